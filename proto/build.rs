@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 use protox::prost_reflect::{DescriptorPool, Kind, ReflectMessage as _, Value};
 
-/// These schemas define the `call` option, which only this script reads.
+/// The schemas that define the `call` option, which only this build script reads.
 const OPTION_SCHEMAS: [&str; 2] = ["call.proto", "google/protobuf/descriptor.proto"];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -24,7 +24,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut compiler = protox::Compiler::new(["schema"])?;
     compiler.include_source_info(true).open_files(&schemas)?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
-    write_calls(&compiler.descriptor_pool(), &out)?;
+    write_call_tables(&compiler.descriptor_pool(), &out)?;
 
     let mut operator = compiler.include_imports(true).file_descriptor_set();
     let is_needed = |name: &str| !OPTION_SCHEMAS.contains(&name);
@@ -48,8 +48,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Writes the files that `src/call.rs` and `src/stamp.rs` include.
-fn write_calls(pool: &DescriptorPool, out: &Path) -> Result<(), Box<dyn Error>> {
+/// Generates the tables of API calls and reply types that `src/call.rs` and `src/stamp.rs` include.
+fn write_call_tables(pool: &DescriptorPool, out: &Path) -> Result<(), Box<dyn Error>> {
     let extension = pool.get_extension_by_name("tandem.ops.call");
     let extension = extension.ok_or("call.proto does not define the call option")?;
     let (mut code, mut requests, mut replies) = (String::new(), String::new(), BTreeSet::new());
@@ -71,7 +71,7 @@ fn write_calls(pool: &DescriptorPool, out: &Path) -> Result<(), Box<dyn Error>> 
                 service.full_name()
             );
             for field in spec.descriptor().fields() {
-                let value = literal(&spec.get_field(&field), &field.kind());
+                let value = rust_literal(&spec.get_field(&field), &field.kind());
                 let value = match (field.supports_presence(), spec.has_field(&field)) {
                     (false, _) => value,
                     (true, true) => format!("Some({value})"),
@@ -101,10 +101,10 @@ fn write_calls(pool: &DescriptorPool, out: &Path) -> Result<(), Box<dyn Error>> 
     Ok(())
 }
 
-/// The Rust expression for the value of an option's field.
-fn literal(value: &Value, kind: &Kind) -> String {
+/// Formats the value of a protobuf option's field as a Rust expression.
+fn rust_literal(value: &Value, kind: &Kind) -> String {
     if let Some(items) = value.as_list() {
-        let items: Vec<_> = items.iter().map(|item| literal(item, kind)).collect();
+        let items: Vec<_> = items.iter().map(|item| rust_literal(item, kind)).collect();
         return format!("&[{}]", items.join(", "));
     }
     let variant = kind.as_enum().zip(value.as_enum_number());

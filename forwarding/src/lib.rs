@@ -69,7 +69,7 @@ pub use control::reports::{
 };
 pub use control::routes::RoutesHandle;
 pub use control::sessions::SessionsHandle;
-pub use control::start::{start, start_on};
+pub use control::start::{start, start_on_devices};
 pub use control::status::StatusHandle;
 pub use diagnostics::capture_file::CaptureEnd;
 pub use diagnostics::echo::EchoResponse;
@@ -77,8 +77,8 @@ pub use diagnostics::tap::CaptureOptions;
 pub use fabric::{FabricLink, FabricPlan};
 pub use fast_path::{FastPathState, FlowEntry};
 pub use io::device::{
-    Device, DeviceError, Driver, LinkState, byte_counts_by_address, check as check_device,
-    closing_sysctls, driver, is_used_by_host, link_state, save_device_settings_in, speed,
+    Device, DeviceError, Driver, LinkState, byte_counts_by_address, check_device, driver,
+    ip_disabling_sysctls, is_used_by_host, link_speed_mbps, link_state, save_device_settings_in,
 };
 pub use io::port::PortKind;
 pub use io::punt_socket::PuntSocket;
@@ -91,7 +91,9 @@ pub use neighbors::conflicts::AddressConflict;
 pub use neighbors::table::{NeighborKey, NeighborMap};
 pub use peers::{PathCounter, PathCounters, PathSnapshot, Peers, RECOVERY_BOUNDS};
 pub use pipeline::{Outcome, flow_of};
-pub use shard::flows::Deletion;
-pub use shard::reader::{SessionRow, SessionTraffic, TableReader};
+pub use shard::flows::SessionDeletion;
 pub use shard::replicate::{RepairCounts, TableReport};
-pub use state::punt::{PuntCandidate, PuntPath, PuntService, PuntVerdict, Punted, Subscription};
+pub use shard::table_reader::{SessionRow, SessionTraffic, TableReader};
+pub use state::punt::{
+    PuntCandidate, PuntPath, PuntService, PuntVerdict, PuntedFrame, Subscription,
+};

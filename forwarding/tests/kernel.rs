@@ -32,7 +32,7 @@ use support::{
     from_server, source_port,
 };
 use types::{EpochGate, GroupId, Instant};
-use xdp::{DevicePlace, Flow, Flows, Mode, NextHop, NextHopSlot, NextHops, Program};
+use xdp::{Flow, Flows, InterfaceSlot, Mode, NextHop, NextHopSlot, NextHops, Program};
 
 /// The ifindex of the loopback device in a new network namespace, which stands in for all three test interfaces.
 const LOOPBACK_IFINDEX: u32 = 1;
@@ -50,7 +50,7 @@ struct KernelFastPath {
     next_hops: NextHops,
     tap: tap::Tap,
     /// The device slots for XDP and for TC.
-    devices: [DevicePlace; 2],
+    devices: [InterfaceSlot; 2],
 }
 
 impl KernelFastPath {
@@ -58,12 +58,12 @@ impl KernelFastPath {
         unshare(CloneFlags::CLONE_NEWNET).expect("root may have a network namespace of its own");
         let (mut program, control, next_hops) = Program::load(64).expect("root may load programs");
         let gate = EpochGate::closed();
-        gate.copy_to(control.gate(GroupId::First, Instant::START).unwrap());
+        gate.mirror_to(control.gate(GroupId::First, Instant::START).unwrap());
         gate.open(EPOCH);
         control.set_generation(1);
         let device = program.attach(LOOPBACK_IFINDEX, Mode::Generic).unwrap();
         let (tap, tc_device) = tap::Tap::attach(&mut program);
-        let flows = program.flows();
+        let flows = program.flow_writer();
         Self {
             program,
             flows,
@@ -74,8 +74,8 @@ impl KernelFastPath {
     }
 
     /// Runs `frame` through TC and XDP, asserts that both agree, and returns the forwarded frame, if any.
-    fn run(&self, frame: &[u8]) -> Option<Vec<u8>> {
-        let by_tc = self.tap.run(frame);
+    fn run_frame(&self, frame: &[u8]) -> Option<Vec<u8>> {
+        let by_tc = self.tap.forward_frame(frame);
         // XDP leaves frames with an offloaded checksum to TC.
         if !partial::has_partial_checksum(frame) {
             assert_eq!(
@@ -106,7 +106,7 @@ impl KernelFastPath {
                 to_peer: false,
                 dst,
                 src,
-                own: src,
+                device_mac: src,
                 mtu,
             };
             self.next_hops.set(place, Some(next_hop));
@@ -137,7 +137,7 @@ struct Packet {
     dont_fragment: bool,
     /// The number of trailing bytes in the frame after the IP packet.
     trailing_len: usize,
-    damage: Option<(usize, u8)>,
+    corruption: Option<(usize, u8)>,
 }
 
 impl Packet {
@@ -149,7 +149,7 @@ impl Packet {
             data: Vec::new(),
             dont_fragment: false,
             trailing_len: 0,
-            damage: None,
+            corruption: None,
         }
     }
 
@@ -171,7 +171,7 @@ impl Packet {
     }
 
     /// Builds the frame. The argument has the translated source ports of the UDP, TCP and ICMP echo sessions.
-    fn frame(&self, [udp, tcp, ping]: [u16; 3]) -> Vec<u8> {
+    fn build_frame(&self, [udp, tcp, ping]: [u16; 3]) -> Vec<u8> {
         let build = |mut build: FrameBuilder| {
             build.ttl = self.ttl;
             build.dont_fragment = self.dont_fragment;
@@ -197,7 +197,7 @@ impl Packet {
             _ => outside.echo(false, 78, data),
         };
         frame.resize(frame.len() + self.trailing_len, 0xaa);
-        if let Some((at, byte)) = self.damage {
+        if let Some((at, byte)) = self.corruption {
             let place = at % frame.len();
             frame[place] = byte;
         }
@@ -207,7 +207,7 @@ impl Packet {
     /// Whether the fast path should forward this packet without a session processor.
     fn is_fast_path_eligible(&self) -> bool {
         let is_data = !matches!(self.flow_index, 2 | 3 | 8 | 9) || self.flags & (SYN | ACK) == ACK;
-        self.damage.is_none()
+        self.corruption.is_none()
             && self.ttl > 1
             && self.data.len() <= self.max_payload_len()
             && is_data
@@ -218,19 +218,19 @@ fn any_packet() -> impl Strategy<Value = Packet> {
     // A FIN or RST would end the connection for the later test cases.
     let flags = prop_oneof![Just(ACK), Just(ACK | PSH), Just(0), Just(SYN)];
     let data = proptest::collection::vec(any::<u8>(), 0..1600);
-    let damage = proptest::option::weighted(0.3, (any::<usize>(), any::<u8>()));
+    let corruption = proptest::option::weighted(0.3, (any::<usize>(), any::<u8>()));
     let trailing_len = prop_oneof![3 => Just(0), 1 => 1..80_usize];
-    let fate = (any::<bool>(), trailing_len, damage);
+    let fate = (any::<bool>(), trailing_len, corruption);
     let parts = (0..FLOW_COUNT, any::<u8>(), flags, data, fate);
     parts.prop_map(
-        |(flow_index, ttl, flags, data, (dont_fragment, trailing_len, damage))| Packet {
+        |(flow_index, ttl, flags, data, (dont_fragment, trailing_len, corruption))| Packet {
             flow_index,
             ttl,
             flags,
             data,
             dont_fragment,
             trailing_len,
-            damage,
+            corruption,
         },
     )
 }
@@ -246,11 +246,11 @@ fn truncated_packet_is_forwarded_by_neither_fast_nor_slow_path() {
             data: vec![7; 100],
             ..Packet::new(flow_index, ACK)
         };
-        let frame = packet.frame(ports);
+        let frame = packet.build_frame(ports);
         // The kernel rejects test frames shorter than an Ethernet header.
         for length in 14..=frame.len() {
             let cut = &frame[..length];
-            let by_kernel = kernel.run(cut).is_some();
+            let by_kernel = kernel.run_frame(cut).is_some();
             let by_processor = bench.receive(packet.ingress(), cut.to_vec()).is_ok();
             let is_whole = length == frame.len();
             assert_eq!(
@@ -268,7 +268,7 @@ fn open_sessions(bench: &mut TestBench) -> [u16; 3] {
     let mut ports = [0; 3];
     let mut pass = |ports: [u16; 3], flow_index, flags| {
         let packet = Packet::new(flow_index, flags);
-        let outcome = bench.receive(packet.ingress(), packet.frame(ports));
+        let outcome = bench.receive(packet.ingress(), packet.build_frame(ports));
         assert_eq!(outcome, Ok(Outcome::Sent), "{packet:?}");
         bench.only_sent().1
     };
@@ -289,7 +289,7 @@ fn open_sessions(bench: &mut TestBench) -> [u16; 3] {
 }
 
 #[test]
-fn the_fast_path_sends_what_its_session_processor_would_send() {
+fn fast_path_and_session_processor_send_identical_frames() {
     let mut bench = TestBench::active();
     let ports = open_sessions(&mut bench);
     let mut kernel = KernelFastPath::new();
@@ -303,13 +303,13 @@ fn the_fast_path_sends_what_its_session_processor_would_send() {
 
     let (bench, fast) = (RefCell::new(bench), Cell::new(0_u32));
     let case = |packet: Packet| {
-        let frame = packet.frame(ports);
-        let by_kernel = kernel.run(&frame);
+        let frame = packet.build_frame(ports);
+        let by_kernel = kernel.run_frame(&frame);
         let is_plain =
             packet.is_fast_path_eligible() && !partial::resembles_partial_checksum(&frame);
         let mut bench = bench.borrow_mut();
         let outcome = bench.receive(packet.ingress(), frame);
-        let by_processor = bench.sent();
+        let by_processor = bench.take_sent();
         match by_kernel {
             Some(sent) => {
                 fast.set(fast.get() + 1);

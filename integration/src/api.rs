@@ -5,36 +5,37 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use lab::cluster::Member;
-use lab::host::Change;
+use lab::host::NetChange;
 use lab::sandbox::Sandbox;
-use lab::topology::pair_witness::{WITNESS, net};
+use lab::topology::pair_witness::{WITNESS_ADDRESS, net};
 use lab::topology::{QuorumMode, Side};
 
 use crate::pair::{Pair, PairOptions};
 use crate::wait;
 
 /// The HTTPS port of the API on both nodes.
-pub const PORT: u16 = 8443;
+pub const API_PORT: u16 = 8443;
 
-/// Starts a pair that serves the API, with the extra `lines` below `config authority`. The client's own address is
-/// trusted; its further addresses 198.18.0.64 to .127 are not.
-pub fn start(sandbox: &Sandbox, program: &str, lines: &[String]) -> Result<Pair> {
-    start_with(sandbox, program, QuorumMode::Witness, lines)
+/// Starts a pair that serves the HTTPS API, with extra `lines` below `config authority`. The API client's host has one
+/// trusted address and the untrusted 198.18.0.64 to .127.
+pub fn start_api_pair(sandbox: &Sandbox, program: &str, lines: &[String]) -> Result<Pair> {
+    start_api_pair_with(sandbox, program, QuorumMode::Witness, lines)
 }
 
-/// Like `start`, with the cluster members that `arbiter` selects.
-pub fn start_with(
+/// Starts a pair that serves the HTTPS API, with the cluster members of `quorum_mode` and extra `lines` below `config
+/// authority`.
+pub fn start_api_pair_with(
     sandbox: &Sandbox,
     program: &str,
     quorum_mode: QuorumMode,
     lines: &[String],
 ) -> Result<Pair> {
     let settings = [
-        format!("port {PORT}"),
-        format!("trusted-prefix {WITNESS}/32"),
+        format!("port {API_PORT}"),
+        format!("trusted-prefix {WITNESS_ADDRESS}/32"),
         "max-connections 1500".to_owned(),
         "max-connections-per-key 1500".to_owned(),
-        // A debug build among its clients on two cores is held up for longer than the default.
+        // A debug build that shares two cores with its clients can stall for longer than the default timeout.
         "peer-ack-timeout 3000".to_owned(),
         "prometheus true".to_owned(),
     ];
@@ -43,7 +44,7 @@ pub fn start_with(
         quorum_mode
             .sides()
             .iter()
-            .map(|side| format!("node {} api-address {}", side.name(), side.ha0())),
+            .map(|side| format!("node {} api-address {}", side.name(), side.ha0_address())),
     );
     let all = all
         .map(|it| format!("router pair {it}"))
@@ -58,25 +59,25 @@ pub fn start_with(
         program,
         PairOptions {
             quorum_mode,
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;
     let others: Vec<_> = (64..128)
-        .map(|host| Change::Address("ha0", net(Ipv4Addr::new(198, 18, 0, host), 24)))
+        .map(|host| NetChange::Address("ha0", net(Ipv4Addr::new(198, 18, 0, host), 24)))
         .collect();
     pair.network.witness.apply(&others)?;
     wait::until_true("the nodes' certificates", || {
         Ok(quorum_mode
             .sides()
             .iter()
-            .all(|side| certificate(&pair, *side).exists()))
+            .all(|side| certificate_path(&pair, *side).exists()))
     })?;
     Ok(pair)
 }
 
 /// The path of a node's self-signed API certificate.
-pub fn certificate(pair: &Pair, side: Side) -> PathBuf {
-    pair.home(Member::Node(side))
-        .join(format!("data/api-{}.crt", side.ha0()))
+pub fn certificate_path(pair: &Pair, side: Side) -> PathBuf {
+    pair.member_dir(Member::Node(side))
+        .join(format!("data/api-{}.crt", side.ha0_address()))
 }

@@ -16,19 +16,19 @@ impl Pair {
         Self::bootstrapped_with(sandbox, program, &|_, text| text.to_owned())
     }
 
-    /// Like `bootstrapped`, with the files changed by `edit`.
+    /// Bootstraps a cluster on node A with configuration files changed by `edit`, and waits until that node is active.
     pub fn bootstrapped_with(
         sandbox: &Sandbox,
         program: &str,
-        edit: &dyn Fn(&str, &str) -> String,
+        edit_file: &dyn Fn(&str, &str) -> String,
     ) -> Result<Self> {
         let files = PairOptions {
             quorum_mode: QuorumMode::Freeze,
-            edit,
+            edit_file,
             ..PairOptions::default()
         };
         let mut pair = Self::prepare(sandbox, program, files)?;
-        let site = pair.home(Member::Node(Side::A)).join("site.conf");
+        let site = pair.member_dir(Member::Node(Side::A)).join("site.conf");
         let site = site.to_str().context("a path in Unicode")?;
         let init = ["init", "--cluster", "lab", "--router", "pair"];
         pair.run_cluster_setup(Side::A, &[&init[..], &["--configuration", site]].concat())?;
@@ -53,7 +53,7 @@ impl Pair {
     pub fn start_second_node(&mut self) -> Result<()> {
         let printed = wait::until("a token", || {
             let printed = self.run_cli(Side::A, &["cluster", "token", "--json"])?;
-            ensure!(printed.exit == Some(0), "{}", printed.text);
+            ensure!(printed.exit_code == Some(0), "{}", printed.text);
             Ok(Some(printed.text))
         })?;
         let reply: Value = serde_json::from_str(&printed)?;
@@ -61,12 +61,12 @@ impl Pair {
         self.run_cluster_setup(Side::B, &["join", "--token", token.context("a token")?])?;
         self.start(Member::Node(Side::B))?;
         wait::until_true("the second member", || {
-            Ok(self.members(Side::A)? == ["a", "b"])
+            Ok(self.member_names(Side::A)? == ["a", "b"])
         })
     }
 
-    /// Names of the members, as a node lists them.
-    pub fn members(&self, side: Side) -> Result<Vec<String>> {
+    /// The names of the cluster members in `cluster status` on node `side`.
+    pub fn member_names(&self, side: Side) -> Result<Vec<String>> {
         let listed = self.listed_members(side)?;
         Ok(listed.into_iter().map(|(name, _)| name).collect())
     }
@@ -93,12 +93,12 @@ impl Pair {
     /// Runs `cluster init` or `cluster join` on a node, which creates its certificate and replaces the lab's
     /// `node.toml`.
     fn run_cluster_setup(&self, side: Side, args: &[&str]) -> Result<()> {
-        let home = self.home(Member::Node(side));
+        let home = self.member_dir(Member::Node(side));
         std::fs::remove_file(home.join("node.toml"))?;
-        let (own, peer) = (side.ha0(), side.other().ha0());
+        let (own, peer) = (side.ha0_address(), side.other().ha0_address());
         let link = format!("ha0={own}:7401,{peer}:7401,ha0");
         let address = format!("{own}:7400");
-        let mut command = self.client(&["cluster"]);
+        let mut command = self.cli_command(&["cluster"]);
         command.args(args);
         command.args(["--node", side.name(), "--address", &address]);
         command.args(["--ha-link", &link, "--directory"]).arg(&home);
@@ -109,7 +109,7 @@ impl Pair {
         ensure!(output.status.success(), "{output:?}");
         let file = home.join("node.toml");
         let text = std::fs::read_to_string(&file)?;
-        let socket = self.socket(side);
+        let socket = self.api_socket(side);
         let socket = format!("api-socket = \"{}\"\n", socket.display());
         Ok(std::fs::write(file, socket + &text)?)
     }

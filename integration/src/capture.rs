@@ -9,7 +9,7 @@ use lab::process::Process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::packages::program;
+use crate::packages::find_program;
 use crate::wait;
 
 /// A capture file, written by dumpcap and decoded by tshark.
@@ -23,7 +23,7 @@ impl Capture {
     /// Starts capturing on `device` with the capture `filter`, and waits until dumpcap is ready.
     pub fn start(host: &Host, device: &str, filter: &str, directory: &Path) -> Result<Self> {
         let file = directory.join(format!("{device}.pcapng"));
-        let mut command = Command::new(program("dumpcap")?);
+        let mut command = Command::new(find_program("dumpcap")?);
         command
             .args(["-i", device, "-n", "-q", "-f", filter, "-w"])
             .arg(&file);
@@ -39,7 +39,7 @@ impl Capture {
     pub fn wait_for(&self, filters: &[(&str, &str)]) -> Result<()> {
         for (what, filter) in filters {
             wait::until_true(&format!("{what} in the capture"), || {
-                Ok(!self.read(filter)?.is_empty())
+                Ok(!self.matching_summaries(filter)?.is_empty())
             })?;
         }
         Ok(())
@@ -60,7 +60,7 @@ impl Capture {
             .collect())
     }
 
-    /// Ends the capture; the file stays.
+    /// Stops the capture and keeps its file for reading.
     pub fn stop(mut self) -> Result<Self> {
         kill(
             Pid::from_raw(i32::try_from(self.process.id())?),
@@ -71,13 +71,13 @@ impl Capture {
     }
 
     /// tshark's one-line summaries of the frames that match a display filter.
-    pub fn read(&self, filter: &str) -> Result<String> {
-        let output = Command::new(program("tshark")?)
+    pub fn matching_summaries(&self, filter: &str) -> Result<String> {
+        let output = Command::new(find_program("tshark")?)
             .args(["-n", "-o", "ip.check_checksum:TRUE", "-Y", filter, "-r"])
             .arg(&self.file)
             .stdin(Stdio::null())
             .output()?;
-        // A file that is still being written ends in the middle of a frame, which is no failure.
+        // A file that is still being written ends in the middle of a frame, which is not an error.
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(
             output.status.success() || errors.contains("cut short"),

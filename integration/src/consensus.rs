@@ -7,7 +7,7 @@ use lab::cluster::Member;
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::reply::{list, number, string_field};
+use crate::reply::{array_field, string_field, u64_field};
 use crate::{Pair, wait};
 
 /// The cluster generation and quorum state from `show cluster`.
@@ -15,9 +15,9 @@ use crate::{Pair, wait};
 pub struct ClusterStatus {
     /// The number of the cluster generation and the name of the node that started it.
     pub generation: (u64, String),
-    /// The quorum state: `wait_until_settled`, `waiting`, `frozen`, `surviving` or `yielding`.
-    pub state: String,
-    /// The reasons why the state is not `wait_until_settled`.
+    /// The quorum state as printed: "settled", "waiting", "frozen", "surviving" or "yielding".
+    pub quorum_state: String,
+    /// The reasons why the quorum state is not "settled".
     pub reasons: Vec<String>,
     /// The recorded forced quorums.
     pub forced_quorums: Vec<ForcedQuorumRecord>,
@@ -32,27 +32,28 @@ pub struct ForcedQuorumRecord {
     pub generation: u64,
     /// The name of the node that forced the quorum.
     pub node: String,
-    /// The trigger: `evidence`, `operator` or `thaw`.
+    /// The cause of the forced quorum as printed: "evidence" (automatic, by policy), "operator" or "thaw" (unfreeze).
     pub reason: String,
     /// The user or component that requested the forced quorum.
-    pub by: String,
+    pub requested_by: String,
     /// Whether this node stepped down because its peer also forced a quorum and won.
     pub stepped_down: bool,
 }
 
 impl ForcedQuorumRecord {
-    fn read(one: &Value) -> Self {
-        let [node, reason, by] = ["founder", "reason", "by"].map(|name| string_field(one, name));
+    fn from_json(one: &Value) -> Self {
+        let [node, reason, requested_by] =
+            ["founder", "reason", "by"].map(|name| string_field(one, name));
         Self {
-            generation: number(one, "generation"),
+            generation: u64_field(one, "generation"),
             node,
             reason,
-            by,
+            requested_by,
             stepped_down: one.get("gave_way").and_then(Value::as_bool) == Some(true),
         }
     }
 
-    /// Whether the record has these values and the node did not step down.
+    /// Whether the forced quorum has the given generation, node and reason, and its node did not step down.
     pub fn matches(&self, generation: u64, bootstrap_node: &str, reason: &str) -> bool {
         let it = (self.generation, self.node.as_str(), self.reason.as_str());
         it == (generation, bootstrap_node, reason) && !self.stepped_down
@@ -60,29 +61,29 @@ impl ForcedQuorumRecord {
 }
 
 impl ClusterStatus {
-    fn read(object: &Value) -> Result<Self> {
+    fn from_json(object: &Value) -> Result<Self> {
         let control = object.pointer("/groups/0").context("a control group")?;
-        let quorum = object.get("quorum").context("a word on quorums")?;
+        let quorum = object.get("quorum").context("the quorum field")?;
         let text = |one: &Value| one.as_str().unwrap_or_default().to_owned();
         Ok(Self {
             generation: (
-                number(control, "generation"),
+                u64_field(control, "generation"),
                 string_field(control, "founder"),
             ),
-            state: string_field(quorum, "state"),
-            reasons: list(quorum, "reasons").iter().map(text).collect(),
-            forced_quorums: list(object, "survivals")
+            quorum_state: string_field(quorum, "state"),
+            reasons: array_field(quorum, "reasons").iter().map(text).collect(),
+            forced_quorums: array_field(object, "survivals")
                 .iter()
-                .map(ForcedQuorumRecord::read)
+                .map(ForcedQuorumRecord::from_json)
                 .collect(),
-            candidates: list(object, "candidates")
+            candidates: array_field(object, "candidates")
                 .iter()
                 .map(|one| string_field(one, "name"))
                 .collect(),
         })
     }
 
-    /// Whether one of the reasons contains `text`.
+    /// Whether one of the reasons for the quorum state contains `text`.
     pub fn has_reason(&self, text: &str) -> bool {
         self.reasons.iter().any(|reason| reason.contains(text))
     }
@@ -92,7 +93,7 @@ impl ClusterStatus {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct CliOutput {
     /// The exit code, or `None` if a signal ended the command.
-    pub exit: Option<i32>,
+    pub exit_code: Option<i32>,
     /// Standard output followed by standard error.
     pub text: String,
 }
@@ -107,9 +108,9 @@ impl CliOutput {
     pub fn expect_exit(&self, exit: i32, words: &[&str]) -> Result<()> {
         let contains_all = words.iter().all(|words| self.text.contains(words));
         ensure!(
-            self.exit == Some(exit) && contains_all,
+            self.exit_code == Some(exit) && contains_all,
             "{exit} and {words:?} were expected of {:?}:\n{}",
-            self.exit,
+            self.exit_code,
             self.text
         );
         Ok(())
@@ -120,7 +121,7 @@ impl From<Output> for CliOutput {
     fn from(output: Output) -> Self {
         let texts = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         Self {
-            exit: output.status.code(),
+            exit_code: output.status.code(),
             text: texts.concat(),
         }
     }
@@ -129,13 +130,13 @@ impl From<Output> for CliOutput {
 impl Pair {
     /// Runs `show cluster` on a node and parses the result.
     pub fn cluster_status(&self, side: Side) -> Result<ClusterStatus> {
-        ClusterStatus::read(&self.show(side, "cluster")?)
+        ClusterStatus::from_json(&self.show(side, "cluster")?)
     }
 
     /// Runs the CLI with `args` against a node's API socket.
     pub fn run_cli(&self, side: Side, args: &[&str]) -> Result<CliOutput> {
-        let mut command = self.client(args);
-        command.arg("--socket").arg(self.socket(side));
+        let mut command = self.cli_command(args);
+        command.arg("--socket").arg(self.api_socket(side));
         Ok(command.output()?.into())
     }
 
@@ -144,7 +145,7 @@ impl Pair {
         self.commit_with(side, text, &[])
     }
 
-    /// Like `commit`, with extra command-line options.
+    /// Commits the configuration `text` with `configure commit` and extra command-line `options`.
     pub fn commit_with(&self, side: Side, text: &str, options: &[&str]) -> Result<CliOutput> {
         let file = self.directory().join("next.conf");
         std::fs::write(&file, text)?;
@@ -152,9 +153,9 @@ impl Pair {
         self.run_cli(side, &[&["configure", "commit", file], options].concat())
     }
 
-    /// The site configuration with an extra tenant `name`, which identifies that configuration later.
-    pub fn with_tenant(&self, name: &str) -> Result<String> {
-        let file = self.home(Member::Node(Side::A)).join("site.conf");
+    /// The text of the site configuration with an extra tenant `name`, by which a test can recognize this revision.
+    pub fn config_with_tenant(&self, name: &str) -> Result<String> {
+        let file = self.member_dir(Member::Node(Side::A)).join("site.conf");
         let text = std::fs::read_to_string(file)?;
         let tenant = format!("        tenant  {name}\n            name  {name}\n        exit\n");
         let position = text.find("        service").context("there are services")?;
@@ -190,12 +191,12 @@ impl Pair {
         })
     }
 
-    /// Waits until both nodes report the same cluster status with the state `wait_until_settled`.
+    /// Waits until both nodes report the same cluster status with the quorum state "settled".
     pub fn wait_until_settled(&self) -> Result<ClusterStatus> {
         wait::until("both nodes to be settled", || {
             let [a, b] = Side::BOTH.map(|side| self.cluster_status(side));
             let (a, b) = (a?, b?);
-            ensure!(a == b && a.state == "settled", "{a:?}, {b:?}");
+            ensure!(a == b && a.quorum_state == "settled", "{a:?}, {b:?}");
             Ok(Some(a))
         })
     }
@@ -204,7 +205,7 @@ impl Pair {
     pub fn wait_for_alarm(&self, side: Side, kind: &str) -> Result<Vec<String>> {
         wait::until(&format!("the alarm {kind} on {}", side.name()), || {
             let reply = self.show(side, "alarms")?;
-            let alarms = crate::reply::list(&reply, "alarms").iter();
+            let alarms = crate::reply::array_field(&reply, "alarms").iter();
             let alarms = alarms.filter(|alarm| string_field(alarm, "kind") == kind);
             let messages: Vec<_> = alarms.map(|it| string_field(it, "message")).collect();
             Ok(Some(messages).filter(|messages| !messages.is_empty()))

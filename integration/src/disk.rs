@@ -1,4 +1,4 @@
-//! A small file system of its own, which a test can fill or make read-only.
+//! A small separate file system, which a test can fill or make read-only.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -8,12 +8,12 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 /// A mounted test file system, unmounted on drop.
 #[derive(Debug)]
-pub struct Disk {
+pub struct TestFileSystem {
     /// The mount point.
     pub path: PathBuf,
 }
 
-impl Disk {
+impl TestFileSystem {
     /// Mounts an empty 40 MiB tmpfs at `path`, creating the directory if needed.
     pub fn mount(path: &Path) -> Result<Self> {
         std::fs::create_dir_all(path)?;
@@ -55,12 +55,12 @@ impl Disk {
     }
 
     /// Removes the ballast file, which frees the space again.
-    pub fn empty(&self) -> Result<()> {
+    pub fn free_space(&self) -> Result<()> {
         Ok(std::fs::remove_file(self.path.join("ballast"))?)
     }
 }
 
-impl Drop for Disk {
+impl Drop for TestFileSystem {
     fn drop(&mut self) {
         // If this fails, the mount ends with the sandbox.
         let _unmounted = umount2(&self.path, MntFlags::MNT_DETACH);

@@ -9,13 +9,13 @@ use serde_json::Value;
 use crate::{Pair, PairOptions};
 
 #[derive(Parser)]
-struct TraceLine {
+struct TraceCommandLine {
     #[command(flatten)]
     args: cli::TraceArgs,
 }
 
-/// Lines below `config authority` as configuration text. `NODE` stands for each node.
-pub fn settings(lines: &str) -> String {
+/// Prefixes each of `lines` with `config authority`. A line that contains `NODE` is repeated for nodes a and b.
+pub fn authority_config(lines: &str) -> String {
     let for_nodes = |line: &str| {
         let nodes: &[&str] = if line.contains("NODE") {
             &["a", "b"]
@@ -31,9 +31,9 @@ pub fn settings(lines: &str) -> String {
 }
 
 impl Pair {
-    /// Starts a pair with these additional [`settings`], and returns its active node.
+    /// Starts a pair with the additional configuration `lines` below `config authority`. Also returns the active side.
     pub fn with_settings(sandbox: &Sandbox, program: &str, lines: &str) -> Result<(Self, Side)> {
-        let more = settings(lines);
+        let more = authority_config(lines);
         let edit =
             |name: &str, text: &str| [text, if name == "site.conf" { &more } else { "" }].concat();
         Self::start_all(
@@ -41,18 +41,19 @@ impl Pair {
             program,
             PairOptions {
                 advertisement_ms: 250,
-                edit: &edit,
+                edit_file: &edit,
                 ..PairOptions::default()
             },
         )
     }
 
-    /// `tandem trace … --json` inside the test process.
+    /// Runs `tandem trace … --json` against a node inside the test process, and returns the reply.
     pub fn trace(&self, side: Side, arguments: &str, candidate: Option<&str>) -> Result<Value> {
-        let mut args =
-            TraceLine::try_parse_from(["trace", "--json"].into_iter().chain(arguments.split(' ')))?
-                .args;
-        args.options.socket = self.socket(side);
+        let mut args = TraceCommandLine::try_parse_from(
+            ["trace", "--json"].into_iter().chain(arguments.split(' ')),
+        )?
+        .args;
+        args.options.socket = self.api_socket(side);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;

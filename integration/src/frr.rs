@@ -9,7 +9,7 @@ use lab::process::Process;
 use nix::mount::{MsFlags, mount};
 use serde_json::Value;
 
-use crate::packages::program;
+use crate::packages::find_program;
 use crate::wait;
 
 /// A running FRR instance, whose processes are killed on drop.
@@ -30,7 +30,7 @@ impl Frr {
         let start = |name: &str, configuration: &str| -> Result<Process> {
             let file = |kind| home.join(format!("{name}.{kind}"));
             std::fs::write(file("conf"), configuration)?;
-            let mut command = Command::new(program(name)?);
+            let mut command = Command::new(find_program(name)?);
             command.args(["-u", "root", "-g", "root", "--log", "stdout"]);
             command.arg("--vty_socket").arg(&home);
             command.arg("-z").arg(home.join("zserv"));
@@ -50,7 +50,7 @@ impl Frr {
         })
     }
 
-    /// The list that `show WHAT json` prints.
+    /// Runs `show RESTART_REASON_TEXT json` in vtysh and returns the JSON array that it prints.
     pub fn show(&self, what: &str) -> Result<Vec<Value>> {
         let output = self.vtysh(&[&format!("show {what} json")])?;
         serde_json::from_slice(&output).with_context(|| self.daemon.log_tail(5))
@@ -58,7 +58,7 @@ impl Frr {
 
     /// Runs `commands` in vtysh and returns their output.
     pub fn vtysh(&self, commands: &[&str]) -> Result<Vec<u8>> {
-        let output = Command::new(program("vtysh")?)
+        let output = Command::new(find_program("vtysh")?)
             .arg("--vty_socket")
             .arg(&self.home)
             .args(commands.iter().flat_map(|command| ["-c", command]))

@@ -60,12 +60,12 @@ impl IcmpSocket {
     /// Waits for a message that satisfies `predicate`, and discards others.
     pub fn wait_for(&self, what: &str, predicate: impl Fn(&Message) -> bool) -> Result<Message> {
         wait::until(what, || {
-            Ok(self.next().filter(|message| predicate(message)))
+            Ok(self.receive().filter(|message| predicate(message)))
         })
     }
 
     /// The next message, if one arrives within the read timeout.
-    pub fn next(&self) -> Option<Message> {
+    pub fn receive(&self) -> Option<Message> {
         let mut buffer = vec![0; 65_536];
         let (length, from) = self.socket.recv_from(&mut buffer).ok()?;
         buffer.truncate(length);
@@ -86,8 +86,8 @@ impl IcmpSocket {
 }
 
 impl Message {
-    /// The source and destination of the UDP or TCP packet quoted in an ICMP error.
-    pub fn quoted(&self) -> Option<(SocketAddr, SocketAddr)> {
+    /// The source and destination socket addresses of the UDP or TCP packet quoted in an ICMP error.
+    pub fn quoted_endpoints(&self) -> Option<(SocketAddr, SocketAddr)> {
         let packet = self.body.as_slice();
         let (source, destination, transport): (IpAddr, IpAddr, _) = match packet.first()? >> 4 {
             4 => {

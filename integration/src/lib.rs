@@ -22,5 +22,5 @@ pub mod svr;
 pub mod wait;
 pub mod wall_clock;
 
-pub use disk::Disk;
+pub use disk::TestFileSystem;
 pub use pair::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS};

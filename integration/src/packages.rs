@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail};
 const PROGRAM_DIRECTORIES: [&str; 5] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin", "/usr/lib/frr"];
 
 /// The path of the installed program `name`.
-pub fn program(name: &str) -> Result<PathBuf> {
+pub fn find_program(name: &str) -> Result<PathBuf> {
     let files = PROGRAM_DIRECTORIES
         .iter()
         .map(|directory| Path::new(directory).join(name));
@@ -21,7 +21,9 @@ pub fn program(name: &str) -> Result<PathBuf> {
 /// Checks that each program of the (program, package) pairs is installed. The error names the missing packages and how
 /// to install them.
 pub fn check_installed(programs: &[(&str, &str)]) -> Result<()> {
-    let missing = programs.iter().filter(|(name, _)| program(name).is_err());
+    let missing = programs
+        .iter()
+        .filter(|(name, _)| find_program(name).is_err());
     let missing: Vec<_> = missing.map(|(_, package)| *package).collect();
     if missing.is_empty() {
         return Ok(());

@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::cluster::{Member, MemberFile};
 use lab::host::Host;
-use lab::observe::{HaView, Observer, ha_view};
+use lab::observe::{HaView, Observer, parse_ha_view};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::files::{self, SiteOptions};
-use lab::topology::{GroupLayout, PairWitness, QuorumMode, Side};
+use lab::topology::{GroupLayout, PairNetwork, QuorumMode, Side};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -27,12 +27,12 @@ pub struct PairOptions<'a> {
     /// The minimum is 10 ms, but a debug build sharing two cores can stall for longer than the resulting 30 ms failover
     /// timeout. These tests do not measure speed, so the default is 100 ms.
     pub advertisement_ms: u16,
-    /// How quorum is handled when the nodes lose contact.
+    /// Whether the cluster has a witness, and what the nodes do when they lose their quorum.
     pub quorum_mode: QuorumMode,
     /// How interfaces are assigned to redundancy groups.
     pub groups: GroupLayout,
-    /// Called with the name and text of each generated file; returns the text to write.
-    pub edit: &'a dyn Fn(&str, &str) -> String,
+    /// A hook that receives the name and text of each generated file, and returns the text to write.
+    pub edit_file: &'a dyn Fn(&str, &str) -> String,
 }
 
 impl Default for PairOptions<'_> {
@@ -40,8 +40,8 @@ impl Default for PairOptions<'_> {
         Self {
             advertisement_ms: 100,
             quorum_mode: QuorumMode::Witness,
-            groups: GroupLayout::One,
-            edit: &|_, text| text.to_owned(),
+            groups: GroupLayout::SingleGroup,
+            edit_file: &|_, text| text.to_owned(),
         }
     }
 }
@@ -55,7 +55,7 @@ pub const VRRP_ONLY_ADVERTISEMENT_MS: u16 = 250;
 pub struct Pair {
     members: Vec<(Member, Process)>,
     /// The lab network, in which tests cut links and run traffic.
-    pub network: PairWitness,
+    pub network: PairNetwork,
     quorum_mode: QuorumMode,
     program: PathBuf,
     directory: PathBuf,
@@ -65,11 +65,11 @@ impl Pair {
     /// Builds the network and writes all files; starts nothing.
     pub fn prepare(sandbox: &Sandbox, program: &str, options: PairOptions<'_>) -> Result<Self> {
         // Cases of one run share the sandbox's directory, and must not share their data.
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
+        static NEXT_PAIR_NUMBER: AtomicU32 = AtomicU32::new(0);
+        let number = NEXT_PAIR_NUMBER.fetch_add(1, Ordering::Relaxed);
         let pair = Self {
             members: Vec::new(),
-            network: PairWitness::build()?,
+            network: PairNetwork::build()?,
             quorum_mode: options.quorum_mode,
             program: PathBuf::from(program),
             directory: sandbox.directory().join(number.to_string()),
@@ -77,14 +77,14 @@ impl Pair {
         let site = SiteOptions {
             advertisement_ms: options.advertisement_ms,
             quorum_mode: options.quorum_mode,
-            groups: options.groups,
+            group_layout: options.groups,
             ..SiteOptions::default()
         };
         for member in options.quorum_mode.members() {
-            let home = pair.home(*member);
+            let home = pair.member_dir(*member);
             std::fs::create_dir_all(&home)?;
-            for file in files::files(*member, &home, site) {
-                let text = (options.edit)(file.name, &file.text);
+            for file in files::member_files(*member, &home, site) {
+                let text = (options.edit_file)(file.name, &file.text);
                 std::fs::write(home.join(file.name), text)?;
             }
         }
@@ -113,12 +113,12 @@ impl Pair {
     ) -> Result<(Self, Side)> {
         let mut pair = Self::prepare(sandbox, program, PairOptions::default())?;
         for side in Side::BOTH {
-            let home = pair.home(Member::Node(side));
+            let home = pair.member_dir(Member::Node(side));
             for file in files(side, &home) {
                 std::fs::write(home.join(file.name), file.text)?;
             }
             pair.start(Member::Node(side))?;
-            wait::until_true("the router to be ready", || Ok(pair.ha(side)?.ready))?;
+            wait::until_true("the router to be ready", || Ok(pair.ha_status(side)?.ready))?;
             // Let the first router become active before the second one starts.
             pair.wait_until_active(Side::A)?;
         }
@@ -130,17 +130,17 @@ impl Pair {
         self.program = program.into();
     }
 
-    /// A member's directory.
-    pub fn home(&self, member: Member) -> PathBuf {
+    /// The directory with a cluster member's configuration, data and log.
+    pub fn member_dir(&self, member: Member) -> PathBuf {
         self.directory.join(member.name())
     }
 
     /// The path of a node's API socket.
-    pub fn socket(&self, side: Side) -> PathBuf {
-        self.home(Member::Node(side)).join("tandem.sock")
+    pub fn api_socket(&self, side: Side) -> PathBuf {
+        self.member_dir(Member::Node(side)).join("tandem.sock")
     }
 
-    /// A member's host.
+    /// The lab host, a network namespace, on which a cluster member runs.
     pub fn host(&self, member: Member) -> &Host {
         match member {
             Member::Node(side) => &self.network.node(side).host,
@@ -155,7 +155,7 @@ impl Pair {
 
     /// Starts a member with `command`, to which the member's arguments are appended.
     pub fn start_with_command(&mut self, member: Member, mut command: Command) -> Result<()> {
-        let home = self.home(member);
+        let home = self.member_dir(member);
         let subcommand = match member {
             Member::Node(_) => "node",
             Member::Witness => "witness",
@@ -171,8 +171,8 @@ impl Pair {
     }
 
     /// Simulates a power failure of a node: sends `SIGKILL` and cuts all its links.
-    pub fn fail(&mut self, side: Side) -> Result<()> {
-        let mut process = self.take(Member::Node(side))?;
+    pub fn power_off(&mut self, side: Side) -> Result<()> {
+        let mut process = self.take_process(Member::Node(side))?;
         process.send_sigkill()?;
         self.network.unplug(side)?;
         Ok(process.kill()?)
@@ -180,7 +180,7 @@ impl Pair {
 
     /// Kills a member's process and leaves its links alone.
     pub fn kill(&mut self, member: Member) -> Result<()> {
-        Ok(self.take(member)?.kill()?)
+        Ok(self.take_process(member)?.kill()?)
     }
 
     /// Sends `SIGTERM` to a member and waits for it to exit. Fails if the shutdown timed out.
@@ -196,7 +196,7 @@ impl Pair {
 
     /// Waits until a member's process exits, without signalling it.
     pub fn wait_for_exit(&mut self, member: Member) -> Result<ExitStatus> {
-        let mut process = self.take(member)?;
+        let mut process = self.take_process(member)?;
         wait::until(&format!("the end of {}", member.name()), || {
             Ok(process.try_wait()?)
         })
@@ -217,7 +217,7 @@ impl Pair {
 
     /// The last `lines` lines of a member's log.
     pub fn log_tail(&self, member: Member, lines: usize) -> String {
-        let log = self.home(member).join("log");
+        let log = self.member_dir(member).join("log");
         let text = std::fs::read(log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let all: Vec<_> = text.lines().collect();
@@ -246,7 +246,7 @@ impl Pair {
         let mut last_status = String::new();
         let ready = wait::until("both nodes to be ready", || {
             self.check_running()?;
-            let [a, b] = Side::BOTH.map(|side| self.ha(side));
+            let [a, b] = Side::BOTH.map(|side| self.ha_status(side));
             last_status = format!("a: {a:?}\nb: {b:?}");
             let (a, b) = (a?, b?);
             let active = match (a.is_active(), b.is_active()) {
@@ -268,7 +268,7 @@ impl Pair {
     /// Waits until the node on `side` reports that it is active, whatever its peer's state.
     pub fn wait_until_active(&self, side: Side) -> Result<HaView> {
         wait::until(&format!("node {} to be active", side.name()), || {
-            let view = self.ha(side)?;
+            let view = self.ha_status(side)?;
             Ok(view.is_active().then_some(view))
         })
     }
@@ -290,23 +290,23 @@ impl Pair {
     }
 
     /// A node's HA status from `show ha`.
-    pub fn ha(&self, side: Side) -> Result<HaView> {
-        Ok(ha_view(&self.show(side, "ha")?))
+    pub fn ha_status(&self, side: Side) -> Result<HaView> {
+        Ok(parse_ha_view(&self.show(side, "ha")?))
     }
 
     /// The JSON reply of a node to `show VIEW`.
     pub fn show(&self, side: Side, view: &str) -> Result<Value> {
-        crate::show::show(&self.socket(side), view)
+        crate::show::show_json(&self.api_socket(side), view)
     }
 
     /// The value of one of a node's session metrics.
     pub fn session_metric(&self, side: Side, metric: &str) -> Result<f64> {
-        let figure = Observer::new(&self.program, &self.socket(side)).session_metric(metric)?;
+        let figure = Observer::new(&self.program, &self.api_socket(side)).session_metric(metric)?;
         figure.with_context(|| format!("node {} tells no {metric}", side.name()))
     }
 
     /// The number of packets that a node has dropped for `reason`.
-    pub fn dropped(&self, side: Side, reason: &str) -> Result<u64> {
+    pub fn drop_count(&self, side: Side, reason: &str) -> Result<u64> {
         let reply = self.show(side, "drops")?;
         let drops = reply.get("drops").and_then(Value::as_array);
         let drop = drops
@@ -319,7 +319,7 @@ impl Pair {
     }
 
     /// A command that runs the CLI with `arguments`.
-    pub fn client(&self, arguments: &[&str]) -> Command {
+    pub fn cli_command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
         command.args(arguments);
         command
@@ -329,7 +329,7 @@ impl Pair {
     pub fn expect_no_failover(&mut self, side: Side, span: Duration) -> Result<()> {
         wait::throughout(span, || {
             self.check_running()?;
-            let (active, other) = (self.ha(side)?, self.ha(side.other())?);
+            let (active, other) = (self.ha_status(side)?, self.ha_status(side.other())?);
             ensure!(
                 active.is_active(),
                 "node {} is {}",
@@ -341,7 +341,7 @@ impl Pair {
         })
     }
 
-    fn take(&mut self, member: Member) -> Result<Process> {
+    fn take_process(&mut self, member: Member) -> Result<Process> {
         let position = self.members.iter().position(|(name, _)| *name == member);
         let position = position.with_context(|| format!("{} does not run", member.name()))?;
         Ok(self.members.swap_remove(position).1)

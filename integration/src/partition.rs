@@ -1,7 +1,7 @@
 //! Partitions the nodes while all carriers stay up.
 
 use anyhow::Result;
-use lab::link::{Cut, Port};
+use lab::link::{LinkFault, SwitchPort};
 use lab::topology::Side;
 
 use crate::Pair;
@@ -20,12 +20,12 @@ impl Pair {
     pub fn partition(&self, side: Side, from: &[DataNetwork]) -> Result<()> {
         for network in from {
             let port = self.port(side, *network);
-            self.network.cut(side, port, Cut::Silent)?;
+            self.network.cut(side, port, LinkFault::SilentDrop)?;
         }
         Ok(self.network.cut_ha(side)?)
     }
 
-    /// Undoes [`Pair::partition`].
+    /// Restores a node's HA links and its frames on the data networks in `with`, after a partition.
     pub fn heal_partition(&self, side: Side, with: &[DataNetwork]) -> Result<()> {
         for network in with {
             self.network.restore(side, self.port(side, *network))?;
@@ -33,7 +33,7 @@ impl Pair {
         Ok(self.network.restore_ha(side)?)
     }
 
-    fn port(&self, side: Side, network: DataNetwork) -> &Port {
+    fn port(&self, side: Side, network: DataNetwork) -> &SwitchPort {
         let node = self.network.node(side);
         match network {
             DataNetwork::Lan => &node.lan,

@@ -1,4 +1,4 @@
-//! Support for tests that run a release, or open its files, beside the current build.
+//! Support for tests that run a released binary, or open its files, together with the current build.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,56 +13,57 @@ use types::ClusterVersion;
 
 use crate::{Pair, wait};
 
-/// A released build.
+/// A released version of Tandem, used in upgrade and compatibility tests.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Release {
-    /// Its abbreviated commit hash.
+    /// The abbreviated Git commit hash of the release.
     pub commit: &'static str,
-    /// The newest cluster version that it supports.
-    pub version: ClusterVersion,
+    /// The newest cluster version that the release supports.
+    pub cluster_version: ClusterVersion,
 }
 
 /// The first release.
-pub const FIRST: Release = Release {
+pub const FIRST_RELEASE: Release = Release {
     commit: "3e872bf7",
-    version: ClusterVersion::V13,
+    cluster_version: ClusterVersion::V13,
 };
 /// The second release, which added backups and DHCP.
-pub const SECOND: Release = Release {
+pub const SECOND_RELEASE: Release = Release {
     commit: "dae33d6f",
-    version: ClusterVersion::V16,
+    cluster_version: ClusterVersion::V16,
 };
 /// All releases, oldest first. `.ci/run` has the same list.
-pub const ALL: [Release; 2] = [FIRST, SECOND];
+pub const ALL_RELEASES: [Release; 2] = [FIRST_RELEASE, SECOND_RELEASE];
 
 impl Release {
     /// The path of the released binary.
-    pub fn program(self) -> Result<String> {
+    pub fn binary_path(self) -> Result<String> {
         let variable = format!("TANDEM_RELEASE_{}", self.commit.to_uppercase());
         std::env::var(&variable).with_context(|| {
             format!("{variable} must name the binary of that release; '.ci/run upgrade' builds it")
         })
     }
 
-    /// The committed recording `name`, in which `*` stands for the commit.
-    pub fn recorded(self, name: &str) -> PathBuf {
+    /// The path of this release's golden file `name` in `tests/released`. A `*` in `name` stands for the commit hash.
+    pub fn golden_path(self, name: &str) -> PathBuf {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
         directory.join(name.replace('*', self.commit))
     }
 
-    /// The path for a new recording: in the directory `TANDEM_GOLDEN_OUTPUT`, or else in `scratch`.
-    pub fn output(self, name: &str, scratch: &Path) -> PathBuf {
+    /// The path at which to write the new golden file `name`: in the directory `TANDEM_GOLDEN_OUTPUT`, or else in
+    /// `scratch`.
+    pub fn golden_output_path(self, name: &str, scratch: &Path) -> PathBuf {
         let directory = std::env::var_os("TANDEM_GOLDEN_OUTPUT")
             .map_or_else(|| scratch.to_owned(), PathBuf::from);
         directory.join(name.replace('*', self.commit))
     }
 }
 
-/// The lines of all releases' recordings `name` that are not in `current`.
-pub fn missing_lines(name: &str, current: &BTreeSet<String>) -> Result<BTreeSet<String>> {
+/// The lines of every release's golden file `name` that are missing from `current`.
+pub fn missing_golden_lines(name: &str, current: &BTreeSet<String>) -> Result<BTreeSet<String>> {
     let mut missing = BTreeSet::new();
-    for release in ALL {
-        let text = fs::read_to_string(release.recorded(name))?;
+    for release in ALL_RELEASES {
+        let text = fs::read_to_string(release.golden_path(name))?;
         missing.extend(
             text.lines()
                 .filter(|it| !current.contains(*it))
@@ -72,13 +73,13 @@ pub fn missing_lines(name: &str, current: &BTreeSet<String>) -> Result<BTreeSet<
     Ok(missing)
 }
 
-/// All files below `folder`.
-pub fn contents(directory: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
+/// Reads all files below `directory` recursively, keyed by path.
+pub fn read_files_recursively(directory: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut files = BTreeMap::new();
     for entry in directory.read_dir()? {
         let path = entry?.path();
         if path.is_dir() {
-            files.extend(contents(&path)?);
+            files.extend(read_files_recursively(&path)?);
         } else if path.is_file() {
             files.insert(path.clone(), fs::read(path)?);
         }
@@ -87,8 +88,9 @@ pub fn contents(directory: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
 }
 
 impl Pair {
-    /// Archives `paths` of the pair's directory. Fails if a file mentions that directory.
-    pub fn pack(&self, archive: &Path, paths: &[&str]) -> Result<()> {
+    /// Writes `paths`, relative to the pair's directory, to the tar file `archive`. Fails if a file contains that
+    /// directory's absolute path.
+    pub fn create_archive(&self, archive: &Path, paths: &[&str]) -> Result<()> {
         // The nodes must write running.conf again from their stores.
         let options = [
             "--exclude=reserve",
@@ -96,9 +98,9 @@ impl Pair {
             "--exclude=log",
             "--numeric-owner",
         ];
-        self.tar("-czf", archive, &[&options, paths].concat())?;
+        self.run_tar("-czf", archive, &[&options, paths].concat())?;
         let directory = self.directory().to_string_lossy();
-        let packed = self.tar("-xzOf", archive, &[])?;
+        let packed = self.run_tar("-xzOf", archive, &[])?;
         ensure!(
             !String::from_utf8_lossy(&packed).contains(&*directory),
             "the archive mentions {directory}"
@@ -107,11 +109,12 @@ impl Pair {
     }
 
     /// Extracts `archive` into the pair's directory.
-    pub fn unpack(&self, archive: &Path) -> Result<()> {
-        self.tar("-xzf", archive, &["--no-same-owner"]).map(drop)
+    pub fn extract_archive(&self, archive: &Path) -> Result<()> {
+        self.run_tar("-xzf", archive, &["--no-same-owner"])
+            .map(drop)
     }
 
-    fn tar(&self, mode: &str, archive: &Path, arguments: &[&str]) -> Result<Vec<u8>> {
+    fn run_tar(&self, mode: &str, archive: &Path, arguments: &[&str]) -> Result<Vec<u8>> {
         let output = Command::new("tar")
             .current_dir(self.directory())
             .arg(mode)
@@ -126,7 +129,7 @@ impl Pair {
         Ok(output.stdout)
     }
 
-    /// Runs shell lines below `config authority` and commits them.
+    /// Applies `settings` below `config authority` in the CLI shell of node `side`, and commits them.
     pub fn configure(&self, side: Side, settings: &[&str]) -> Result<()> {
         let lines: Vec<_> = settings
             .iter()
@@ -140,8 +143,8 @@ impl Pair {
             .expect_success("is committed")
     }
 
-    /// The list called `name` in a `show` view, which must not be empty.
-    pub fn list(&self, side: Side, view: &str, name: &str) -> Result<Vec<Value>> {
+    /// The array field `name` in a node's reply to `show VIEW`. Fails if it is missing or empty.
+    pub fn show_list(&self, side: Side, view: &str, name: &str) -> Result<Vec<Value>> {
         let reply = self.show(side, view)?;
         let list = reply
             .get(name)
@@ -153,16 +156,19 @@ impl Pair {
 
     /// A node's configuration with its secrets, its commit history and its events.
     pub fn stored_records(&self, side: Side) -> Result<Vec<Value>> {
-        let text =
-            std::fs::read_to_string(self.home(Member::Node(side)).join("data/running.conf"))?;
+        let text = std::fs::read_to_string(
+            self.member_dir(Member::Node(side))
+                .join("data/running.conf"),
+        )?;
         let mut records = vec![json!({ "file": text, "shown": self.running_config(side)? })];
-        records.extend(self.list(side, "config history", "commits")?);
-        records.extend(self.list(side, "events --rows all", "events")?);
+        records.extend(self.show_list(side, "config history", "commits")?);
+        records.extend(self.show_list(side, "events --rows all", "events")?);
         Ok(records)
     }
 
-    /// Waits until both nodes have all of `records`. A record may have gained keys, and an event its revision.
-    pub fn has_records(&self, records: &[Value]) -> Result<()> {
+    /// Waits until `stored_records` of both nodes includes all of `records`. A record may have additional keys, and an
+    /// event a revision that was null.
+    pub fn wait_for_records(&self, records: &[Value]) -> Result<()> {
         wait::until_true("the stored records", || {
             for side in Side::BOTH {
                 let found = self.stored_records(side)?;
@@ -183,12 +189,12 @@ impl Pair {
         })
     }
 
-    /// Fails if a member has moved its store aside.
-    pub fn kept_its_stores(&self) -> Result<()> {
+    /// Fails if any member has quarantined its control store as damaged or outdated.
+    pub fn expect_no_quarantine(&self) -> Result<()> {
         for member in Member::ALL {
             for name in ["data/control.damaged", "data/control.older"] {
                 ensure!(
-                    !self.home(member).join(name).exists(),
+                    !self.member_dir(member).join(name).exists(),
                     "{} has {name}",
                     member.name()
                 );
@@ -198,7 +204,7 @@ impl Pair {
     }
 
     /// Waits until both nodes report this cluster version.
-    pub fn has_cluster_version(&self, version: ClusterVersion) -> Result<()> {
+    pub fn wait_for_version(&self, version: ClusterVersion) -> Result<()> {
         wait::until_true("the cluster version", || {
             for side in Side::BOTH {
                 self.run_cli(side, &["cluster", "upgrade", "status"])?

@@ -1,4 +1,4 @@
-//! Fields of what `--json` prints.
+//! Reads fields from the CLI's `--json` output.
 
 use serde_json::Value;
 
@@ -9,12 +9,12 @@ pub fn string_field(object: &Value, name: &str) -> String {
 }
 
 /// The array field `name` of `object`, or an empty slice if it is missing.
-pub fn list<'a>(object: &'a Value, name: &str) -> &'a [Value] {
+pub fn array_field<'a>(object: &'a Value, name: &str) -> &'a [Value] {
     let list = object.get(name).and_then(Value::as_array);
     list.map(Vec::as_slice).unwrap_or_default()
 }
 
 /// The integer field `name` of `object`, or 0 if it is missing.
-pub fn number(object: &Value, name: &str) -> u64 {
+pub fn u64_field(object: &Value, name: &str) -> u64 {
     object.get(name).and_then(Value::as_u64).unwrap_or_default()
 }

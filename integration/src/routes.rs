@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use lab::host::Change;
+use lab::host::NetChange;
 use lab::topology::Side;
 use lab::traffic::{UdpProbe, unix_nanos};
 use serde_json::Value;
 
-use crate::reply::{list, string_field};
+use crate::reply::{array_field, string_field};
 use crate::{Pair, sockets, wait};
 
 /// The IPv4 address of a remote host behind the server, which the server's host simulates.
@@ -21,23 +21,28 @@ pub const REMOTE_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 7, 0, 0, 0, 0,
 
 /// A 1 kHz UDP probe from the client to an address on the server's host, which echoes from that address.
 #[derive(Debug)]
-pub struct Probe {
+pub struct RouteProbe {
     probe: UdpProbe,
-    is_over: Arc<AtomicBool>,
+    is_stopped: Arc<AtomicBool>,
 }
 
-impl Probe {
+impl RouteProbe {
     /// Starts the probe to `address`, and adds that address to the server if needed.
     pub fn start(pair: &Pair, address: IpAddr) -> Result<Self> {
         let server = &pair.network.server;
         if !server.has_address(address)? {
-            server.apply(&[Change::Up("lo"), Change::Address("lo", address.into())])?;
+            server.apply(&[
+                NetChange::Up("lo"),
+                NetChange::Address("lo", address.into()),
+            ])?;
         }
-        let socket = wait::until("the address", || sockets::udp(server, address).map(Some))?;
+        let socket = wait::until("the address", || {
+            sockets::bind_udp(server, address).map(Some)
+        })?;
         socket.set_read_timeout(Some(Duration::from_millis(100)))?;
-        let (target, is_over) = (socket.local_addr()?, Arc::<AtomicBool>::default());
-        let ends = Arc::clone(&is_over);
-        server.thread("far-echo", move || {
+        let (target, is_stopped) = (socket.local_addr()?, Arc::<AtomicBool>::default());
+        let ends = Arc::clone(&is_stopped);
+        server.spawn_thread("far-echo", move || {
             let mut datagram = [0; 16];
             while !ends.load(Ordering::Relaxed) {
                 if let Ok((_, from)) = socket.recv_from(&mut datagram) {
@@ -46,14 +51,14 @@ impl Probe {
             }
         })?;
         let probe = UdpProbe::start(&pair.network.client, target, Duration::from_millis(1))?;
-        Ok(Self { probe, is_over })
+        Ok(Self { probe, is_stopped })
     }
 
     /// Waits for a new reply, and returns its arrival time in Unix nanoseconds.
     pub fn wait_for_reply(&self) -> Result<u64> {
         let since = unix_nanos();
         wait::until("an answer to the probe", || {
-            Ok(self.probe.timeline().first_answer_after(since))
+            Ok(self.probe.timeline().first_reply_after(since))
         })
     }
 
@@ -64,29 +69,30 @@ impl Probe {
             Ok(self
                 .probe
                 .timeline()
-                .first_answer_after(until + 300_000_000)
+                .first_reply_after(until + 300_000_000)
                 .is_some())
         })?;
-        Ok(self.probe.timeline().window(since, until).lost)
+        Ok(self.probe.timeline().report_between(since, until).lost)
     }
 }
 
-impl Drop for Probe {
+impl Drop for RouteProbe {
     fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.is_stopped.store(true, Ordering::Relaxed);
     }
 }
 
 impl Pair {
-    /// The route of `address` in a node's FIB as `ORIGIN VIA STATE`, one such for each next hop; empty without a route.
-    pub fn route(&self, side: Side, address: &str) -> Result<String> {
+    /// The route for `address` in a node's FIB, as one `ORIGIN VIA VRRP_STATE_KEY` per next hop. Empty if there is no
+    /// route.
+    pub fn fib_route(&self, side: Side, address: &str) -> Result<String> {
         let reply = self.show(side, &format!("fib lookup {address}"))?;
         let describe = |route: &Value| {
             ["origin", "via", "state"]
                 .map(|name| string_field(route, name))
                 .join(" ")
         };
-        Ok(list(&reply, "routes")
+        Ok(array_field(&reply, "routes")
             .iter()
             .map(describe)
             .collect::<Vec<_>>()
@@ -98,7 +104,7 @@ impl Pair {
         wait::until(
             &format!("node {} to have '{expected}' for {address}", side.name()),
             || {
-                let found = self.route(side, address)?;
+                let found = self.fib_route(side, address)?;
                 let short = found.split(' ').map(|word| {
                     if word.starts_with("fe80:") {
                         "fe80"
@@ -121,7 +127,7 @@ impl Pair {
             let [a, b] = Side::BOTH.map(|side| self.show(side, "fib --rows all"));
             let (a, b) = (a?, b?);
             let routes = |reply: &Value| -> Vec<_> {
-                let routes = list(reply, "routes").iter();
+                let routes = array_field(reply, "routes").iter();
                 routes
                     .map(|it| ["prefix", "via", "origin"].map(|name| string_field(it, name)))
                     .collect()
@@ -138,9 +144,12 @@ impl Pair {
     pub fn wait_for_convergence(&self, side: Side, sweeps: usize) -> Result<Value> {
         wait::until(&format!("node {} to converge", side.name()), || {
             let reply = self.show(side, "routing convergence")?;
-            let mut protocols = list(&reply, "protocols").iter();
+            let mut protocols = array_field(&reply, "protocols").iter();
             let is_over = protocols.all(|protocol| string_field(protocol, "state") == "converged");
-            ensure!(is_over && list(&reply, "sweeps").len() >= sweeps, "{reply}");
+            ensure!(
+                is_over && array_field(&reply, "sweeps").len() >= sweeps,
+                "{reply}"
+            );
             Ok(Some(reply))
         })
     }

@@ -11,21 +11,22 @@ use cli::ShowCommand;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-static PARSER: LazyLock<Mutex<Command>> =
+static SHOW_PARSER: LazyLock<Mutex<Command>> =
     LazyLock::new(|| Mutex::new(ShowCommand::augment_subcommands(Command::new("show"))));
 
-/// Asks the node at `socket` for a view, such as `ha` or `stats aggregate-session node`.
-pub fn show(socket: &Path, view: &str) -> Result<Value> {
+/// Runs `show VIEW --json` against the node at `socket` and returns the reply. A view is, for example, `ha` or `stats
+/// aggregate-session node`.
+pub fn show_json(socket: &Path, view: &str) -> Result<Value> {
     let socket = socket.to_string_lossy();
     let words = ["show"].into_iter().chain(view.split(' '));
     let words = words.chain(["--json", "--socket", &socket]);
     let words: Vec<_> = words.map(str::to_owned).collect();
     let matches = {
-        let mut parser = PARSER.lock();
+        let mut parser = SHOW_PARSER.lock();
         // Like the binary, accept options without dashes.
         parser.try_get_matches_from_mut(&words).or_else(|_| {
             let root = Command::new("tandem").subcommand(parser.clone());
-            parser.try_get_matches_from_mut(cli::with_dashes(&root, &words))
+            parser.try_get_matches_from_mut(cli::add_option_dashes(&root, &words))
         })?
     };
     let command = ShowCommand::from_arg_matches(&matches)?;

@@ -6,46 +6,46 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::host::Host;
-use lab::topology::PairWitness;
+use lab::topology::PairNetwork;
 use pnet_datalink::{Channel, DataLinkSender};
 
 use crate::wait::WAIT_TIMEOUT;
 
 /// Binds a UDP socket on `host` to an ephemeral port of `address`, with the tests' wait timeout for reads.
-pub fn udp(host: &Host, address: IpAddr) -> Result<UdpSocket> {
+pub fn bind_udp(host: &Host, address: IpAddr) -> Result<UdpSocket> {
     let socket = host.run(|| UdpSocket::bind((address, 0)))??;
-    // The default holds about 250 datagrams, which a probe exceeds after a scheduling delay.
+    // The default buffer holds about 250 datagrams, which a probe exceeds after a scheduling delay.
     socket2::SockRef::from(&socket).set_recv_buffer_size(4 << 20)?;
     socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
     Ok(socket)
 }
 
 /// A UDP socket on `host` that is connected to `target`.
-pub fn udp_to(host: &Host, target: SocketAddr) -> Result<UdpSocket> {
+pub fn connect_udp(host: &Host, target: SocketAddr) -> Result<UdpSocket> {
     let any: IpAddr = match target {
         SocketAddr::V4(_) => [0; 4].into(),
         SocketAddr::V6(_) => [0; 16].into(),
     };
-    let socket = udp(host, any)?;
+    let socket = bind_udp(host, any)?;
     host.run(|| socket.connect(target))??;
     Ok(socket)
 }
 
 /// Binds a TCP listener on `host` to an ephemeral port of `address`.
-pub fn listener(host: &Host, address: IpAddr) -> Result<TcpListener> {
+pub fn listen_tcp(host: &Host, address: IpAddr) -> Result<TcpListener> {
     Ok(host.run(|| TcpListener::bind((address, 0)))??)
 }
 
 /// Opens a TCP connection from `host` to `target`.
-pub fn connect(host: &Host, target: SocketAddr) -> Result<TcpStream> {
+pub fn connect_tcp(host: &Host, target: SocketAddr) -> Result<TcpStream> {
     let stream = host.run(|| TcpStream::connect_timeout(&target, WAIT_TIMEOUT))??;
     stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
     stream.set_write_timeout(Some(WAIT_TIMEOUT))?;
     Ok(stream)
 }
 
-/// The next datagram and its sender.
-pub fn receive(socket: &UdpSocket) -> Result<(Vec<u8>, SocketAddr)> {
+/// Receives the next datagram on `socket`, and returns its payload and source address.
+pub fn receive_datagram(socket: &UdpSocket) -> Result<(Vec<u8>, SocketAddr)> {
     let mut buffer = vec![0; 65_536];
     let (length, from) = socket.recv_from(&mut buffer)?;
     buffer.truncate(length);
@@ -55,7 +55,7 @@ pub fn receive(socket: &UdpSocket) -> Result<(Vec<u8>, SocketAddr)> {
 /// Fails if `socket` receives a datagram within `span`.
 pub fn expect_no_datagram(socket: &UdpSocket, span: Duration) -> Result<()> {
     socket.set_read_timeout(Some(span))?;
-    let received = receive(socket);
+    let received = receive_datagram(socket);
     socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
     ensure!(received.is_err(), "something arrived: {received:?}");
     Ok(())
@@ -70,7 +70,7 @@ pub fn is_all_acknowledged(host: &Host) -> Result<bool> {
 }
 
 /// Generates `length` pseudo-random bytes from `seed`.
-pub fn bytes(seed: u8, length: usize) -> Vec<u8> {
+pub fn seeded_bytes(seed: u8, length: usize) -> Vec<u8> {
     let mut state = u32::from(seed);
     let next = || {
         // A linear congruential generator; its high bits are the better ones.
@@ -83,11 +83,11 @@ pub fn bytes(seed: u8, length: usize) -> Vec<u8> {
 /// Opens a TCP connection from the client to the server. Returns both ends and the client's address as the server sees
 /// it.
 pub fn tcp_pair(
-    network: &PairWitness,
+    network: &PairNetwork,
     server: IpAddr,
 ) -> Result<(TcpStream, TcpStream, SocketAddr)> {
-    let listener = listener(&network.server, server)?;
-    let client = connect(&network.client, listener.local_addr()?)?;
+    let listener = listen_tcp(&network.server, server)?;
+    let client = connect_tcp(&network.client, listener.local_addr()?)?;
     let (server, from) = listener.accept()?;
     server.set_read_timeout(Some(WAIT_TIMEOUT))?;
     server.set_write_timeout(Some(WAIT_TIMEOUT))?;
@@ -96,8 +96,11 @@ pub fn tcp_pair(
 
 /// Transfers 512 KiB in each direction at once, and verifies the data at both ends.
 pub fn transfer_bulk(client: &mut TcpStream, server: &mut TcpStream) -> Result<()> {
-    const LENGTH: usize = 512 * 1024;
-    let (forth, back) = (bytes(7, LENGTH), bytes(8, LENGTH));
+    const TRANSFER_BYTES: usize = 512 * 1024;
+    let (forth, back) = (
+        seeded_bytes(7, TRANSFER_BYTES),
+        seeded_bytes(8, TRANSFER_BYTES),
+    );
     let read = |mut stream: TcpStream, expected: Vec<u8>| -> Result<()> {
         let mut arrived = vec![0; expected.len()];
         stream.read_exact(&mut arrived)?;
@@ -128,16 +131,18 @@ pub fn udp_round_trip(
     length: usize,
     outside: IpAddr,
 ) -> Result<SocketAddr> {
-    let (there, back) = (bytes(1, length), bytes(2, length));
+    let (there, back) = (seeded_bytes(1, length), seeded_bytes(2, length));
     client.send_to(&there, server.local_addr()?)?;
-    let (arrived, source) = receive(server).with_context(|| format!("{length} bytes there"))?;
+    let (arrived, source) =
+        receive_datagram(server).with_context(|| format!("{length} bytes there"))?;
     ensure!(
         arrived == there,
         "{length} bytes changed on their way there"
     );
     ensure!(source.ip() == outside, "the server sees {source}");
     server.send_to(&back, source)?;
-    let (arrived, from) = receive(client).with_context(|| format!("{length} bytes back"))?;
+    let (arrived, from) =
+        receive_datagram(client).with_context(|| format!("{length} bytes back"))?;
     ensure!(arrived == back, "{length} bytes changed on their way back");
     ensure!(from == server.local_addr()?, "the answer comes from {from}");
     Ok(source)

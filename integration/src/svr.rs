@@ -7,11 +7,11 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
-use lab::topology::svr_peers::{self, FILE_SERVER, Hub, PeerOptions};
+use lab::topology::svr_peers::{self, FILE_SERVER, Hub, SvrOptions};
 use lab::topology::{Side, SiteOptions};
 use serde_json::Value;
 
-use crate::reply::{list, string_field};
+use crate::reply::{array_field, string_field};
 use crate::{Pair, PairOptions, sockets, wait};
 
 /// The two sites of an SVR test: the branch and the hub.
@@ -35,15 +35,17 @@ impl SvrSites {
     pub fn start(
         sandbox: &Sandbox,
         program: &str,
-        options: PeerOptions,
+        options: SvrOptions,
         prepare_provider: impl FnOnce(&Host) -> Result<()>,
     ) -> Result<Self> {
         let edit = |name: &str, text: &str| match name {
-            "site.conf" => text.to_owned() + &svr_peers::branch("pair", &Side::BOTH, options),
+            "site.conf" => {
+                text.to_owned() + &svr_peers::branch_config("pair", &Side::BOTH, options)
+            }
             _ => text.to_owned(),
         };
         let files = PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         };
         let (branch, active) = Pair::start_all(sandbox, program, files)?;
@@ -51,11 +53,11 @@ impl SvrSites {
         Self::with_hub(branch, active, program, options)
     }
 
-    /// Like `start`, with two independent routers as the branch.
+    /// Starts a branch of two independent routers and its hub, and waits until all SVR paths are up.
     pub fn start_dual_router(
         sandbox: &Sandbox,
         program: &str,
-        options: PeerOptions,
+        options: SvrOptions,
     ) -> Result<Self> {
         let site = SiteOptions {
             advertisement_ms: crate::VRRP_ONLY_ADVERTISEMENT_MS,
@@ -66,7 +68,7 @@ impl SvrSites {
         Self::with_hub(branch, active, program, options)
     }
 
-    fn with_hub(branch: Pair, active: Side, program: &str, options: PeerOptions) -> Result<Self> {
+    fn with_hub(branch: Pair, active: Side, program: &str, options: SvrOptions) -> Result<Self> {
         let home = branch.directory().join("hub");
         let mut hub = Hub::build(&branch.network, Path::new(program), &home, options)?;
         hub.start()?;
@@ -79,12 +81,12 @@ impl SvrSites {
         Ok(peers)
     }
 
-    /// Waits until the branch reports the `expected` statuses for the first path over IPv4, the first path over IPv6
-    /// and the second path.
+    /// Waits until the branch router reports the `expected` statuses of its three SVR paths: provider link 1 over IPv4
+    /// and IPv6, and link 2.
     pub fn wait_for_paths(&self, expected: [&str; 3]) -> Result<()> {
         wait::until_true("the paths", || {
             let peers = self.branch.show(self.active, "peers")?;
-            let statuses = list(&peers, "paths")
+            let statuses = array_field(&peers, "paths")
                 .iter()
                 .map(|path| string_field(path, "status"));
             ensure!(statuses.eq(expected), "{peers}");
@@ -94,7 +96,7 @@ impl SvrSites {
 
     /// Cuts the power of the branch's active node, and waits for the takeover.
     pub fn fail_over(&mut self) -> Result<()> {
-        self.branch.fail(self.active)?;
+        self.branch.power_off(self.active)?;
         self.active = self.active.other();
         self.branch.wait_until_active(self.active).map(drop)
     }
@@ -117,8 +119,8 @@ impl SvrSites {
 
     /// Opens a TCP connection from the client to the hub's server at `address`, and returns both ends.
     pub fn connect(&self, address: IpAddr) -> Result<(TcpStream, TcpStream)> {
-        let listener = sockets::listener(&self.hub.server, address)?;
-        let client = sockets::connect(&self.branch.network.client, listener.local_addr()?)?;
+        let listener = sockets::listen_tcp(&self.hub.server, address)?;
+        let client = sockets::connect_tcp(&self.branch.network.client, listener.local_addr()?)?;
         let (server, from) = listener.accept()?;
         ensure!(from == client.local_addr()?, "the server sees {from}");
         server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
@@ -126,12 +128,12 @@ impl SvrSites {
         Ok((client, server))
     }
 
-    /// Opens `count` connections and transfers a first block on each.
+    /// Opens `count` TCP connections to the hub's file server, and downloads a first block on each.
     pub fn start_downloads(&self, count: usize) -> Result<Downloads> {
         let all = (0..count).map(|_| self.connect(FILE_SERVER.into()));
         let mut downloads = Downloads(all.collect::<Result<_>>()?);
-        downloads.send()?;
-        downloads.receive()?;
+        downloads.send_blocks()?;
+        downloads.verify_blocks()?;
         Ok(downloads)
     }
 }
@@ -141,22 +143,22 @@ impl Downloads {
     const BLOCK_BYTES: usize = 4_000;
 
     /// Writes one block from the server on each connection.
-    pub fn send(&mut self) -> Result<()> {
+    pub fn send_blocks(&mut self) -> Result<()> {
         for (number, (_, server)) in (0..=u8::MAX).cycle().zip(&mut self.0) {
-            server.write_all(&sockets::bytes(number, Self::BLOCK_BYTES))?;
+            server.write_all(&sockets::seeded_bytes(number, Self::BLOCK_BYTES))?;
         }
         Ok(())
     }
 
     /// Reads and verifies one block at the client on each connection.
-    pub fn receive(&mut self) -> Result<()> {
+    pub fn verify_blocks(&mut self) -> Result<()> {
         for (number, (client, _)) in (0..=u8::MAX).cycle().zip(&mut self.0) {
             let mut arrived = vec![0; Self::BLOCK_BYTES];
             client
                 .read_exact(&mut arrived)
                 .with_context(|| format!("download {number}"))?;
             ensure!(
-                arrived == sockets::bytes(number, Self::BLOCK_BYTES),
+                arrived == sockets::seeded_bytes(number, Self::BLOCK_BYTES),
                 "download {number} has changed"
             );
         }
@@ -164,7 +166,7 @@ impl Downloads {
     }
 
     /// Whether any connection has unread data at the client.
-    pub fn has_any_arrived(&self) -> Result<bool> {
+    pub fn has_unread_data(&self) -> Result<bool> {
         let mut any = false;
         for (client, _) in &self.0 {
             client.set_nonblocking(true)?;
@@ -176,7 +178,7 @@ impl Downloads {
 }
 
 fn metric_value(reply: &Value, metric: &str) -> Result<f64> {
-    let found = list(reply, "stats")
+    let found = array_field(reply, "stats")
         .iter()
         .find(|it| string_field(it, "metric") == metric);
     let value = found.and_then(|it| it.get("value")?.as_f64());

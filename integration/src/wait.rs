@@ -16,17 +16,17 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// Errors from `found` are retried, because tests often wait for errors to stop.
 pub fn until<T>(what: &str, mut found: impl FnMut() -> Result<Option<T>>) -> Result<T> {
-    let started = now();
+    let started = monotonic_now();
     loop {
         let seen = match found() {
             Ok(Some(found)) => return Ok(found),
             Ok(None) => String::from("not yet"),
             Err(error) => format!("{error:#}"),
         };
-        if now().saturating_sub(started) > WAIT_TIMEOUT {
+        if monotonic_now().saturating_sub(started) > WAIT_TIMEOUT {
             bail!("still waiting after {WAIT_TIMEOUT:?} for {what}: {seen}");
         }
-        pause(started);
+        sleep_between_polls(started);
     }
 }
 
@@ -35,24 +35,26 @@ pub fn until_true(what: &str, mut condition: impl FnMut() -> Result<bool>) -> Re
     until(what, || Ok(condition()?.then_some(())))
 }
 
-/// Polls `holds` for the duration `span`, and fails at its first error. For checking that something does not happen.
+/// Calls `holds` repeatedly for the duration `span`, and fails at its first error. Used to check that something does
+/// not happen.
 pub fn throughout(span: Duration, mut holds: impl FnMut() -> Result<()>) -> Result<()> {
-    let started = now();
-    while now().saturating_sub(started) < span {
+    let started = monotonic_now();
+    while monotonic_now().saturating_sub(started) < span {
         holds()?;
-        pause(started);
+        sleep_between_polls(started);
     }
     Ok(())
 }
 
-/// Pauses for a tenth of the time since `begun`: a short wait ends promptly, and a long one uses little CPU.
-fn pause(started: Duration) {
+/// Sleeps for a tenth of the time since `started`, so that a short wait ends promptly and a long one uses little CPU.
+fn sleep_between_polls(started: Duration) {
     std::thread::sleep(
-        (now().saturating_sub(started) / 10).clamp(POLL_INTERVAL_RANGE.0, POLL_INTERVAL_RANGE.1),
+        (monotonic_now().saturating_sub(started) / 10)
+            .clamp(POLL_INTERVAL_RANGE.0, POLL_INTERVAL_RANGE.1),
     );
 }
 
 /// The monotonic time since boot, or zero if that clock is unavailable.
-pub fn now() -> Duration {
+pub fn monotonic_now() -> Duration {
     clock_gettime(ClockId::CLOCK_MONOTONIC).map_or(Duration::ZERO, Duration::from)
 }

@@ -8,16 +8,16 @@ use lab::cluster::Member;
 use lab::topology::Side;
 use lab::traffic::unix_nanos;
 
-use crate::reply::number;
+use crate::reply::u64_field;
 use crate::{Pair, wait};
 
 /// The machine's Unix time in seconds.
-pub fn unix_s() -> i64 {
+pub fn now_unix_s() -> i64 {
     (unix_nanos() / 1_000_000_000).cast_signed()
 }
 
 impl Pair {
-    /// Starts a member whose clock has the offset in the file `faketime` of its directory.
+    /// Starts a member under libfaketime, with the wall-clock offset in the file `faketime` of its directory.
     pub fn start_with_fake_clock(&mut self, member: Member) -> Result<()> {
         let library = format!(
             "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
@@ -28,41 +28,41 @@ impl Pair {
             "a package is missing: install it with: sudo apt-get install libfaketime"
         );
         let options = ["CACHE_DURATION", "DONT_FAKE_MONOTONIC", "DISABLE_SHM"];
-        let mut command = self.client(&[]);
+        let mut command = self.cli_command(&[]);
         command
             .env("LD_PRELOAD", library)
             .env(
                 "FAKETIME_TIMESTAMP_FILE",
-                self.home(member).join("faketime"),
+                self.member_dir(member).join("faketime"),
             )
             .envs(options.map(|it| (format!("FAKETIME_{it}"), "1")));
         self.start_with_command(member, command)
     }
 
-    /// Starts a member whose clock is `offset_s` ahead. Kills it first if it runs.
-    pub fn boot_with_offset(&mut self, member: Member, offset_s: i64) -> Result<()> {
+    /// Starts a member with its wall clock `offset_s` seconds ahead. Kills its process first if one is running.
+    pub fn start_with_clock_offset(&mut self, member: Member, offset_s: i64) -> Result<()> {
         if self.process_id(member).is_ok() {
             self.kill(member)?;
         }
-        self.write_offset(member, offset_s)?;
+        self.write_clock_offset(member, offset_s)?;
         self.start_with_fake_clock(member)
     }
 
     /// Steps the fake clocks of running nodes to `offset_s`, and waits until they report that time.
     pub fn step_clocks(&self, sides: &[Side], offset_s: i64) -> Result<()> {
         for side in sides {
-            self.write_offset(Member::Node(*side), offset_s)?;
+            self.write_clock_offset(Member::Node(*side), offset_s)?;
         }
         sides.iter().try_for_each(|side| {
             wait::until_true("the clock step", || {
-                let shown_s = number(&self.show(*side, "ha")?, "unix_ms") / 1_000;
-                Ok(shown_s.cast_signed().abs_diff(unix_s() + offset_s) < 5)
+                let shown_s = u64_field(&self.show(*side, "ha")?, "unix_ms") / 1_000;
+                Ok(shown_s.cast_signed().abs_diff(now_unix_s() + offset_s) < 5)
             })
         })
     }
 
-    fn write_offset(&self, member: Member, offset_s: i64) -> Result<()> {
-        let draft = self.home(member).join("faketime.next");
+    fn write_clock_offset(&self, member: Member, offset_s: i64) -> Result<()> {
+        let draft = self.member_dir(member).join("faketime.next");
         fs::write(&draft, format!("{offset_s:+}\n"))?;
         Ok(fs::rename(&draft, draft.with_extension(""))?)
     }

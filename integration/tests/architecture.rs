@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// Crate → the workspace crates it may depend on. Dev-dependencies are free.
+/// Each crate with the workspace crates that it may depend on. Dev-dependencies are not restricted.
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // Shared definitions.
     ("types", &[]),
@@ -181,7 +181,7 @@ const STD_IO_ITEMS: &[&str] = &[
 #[test]
 fn crates_depend_only_on_lower_layers() {
     let mut wrong = Vec::new();
-    for (name, dependencies) in manifests() {
+    for (name, dependencies) in dependencies_by_package() {
         let ours: BTreeSet<_> = dependencies
             .iter()
             .filter(|name| is_workspace_crate(name))
@@ -208,7 +208,11 @@ fn crates_depend_only_on_lower_layers() {
 
 #[test]
 fn pure_crates_use_no_io_threads_or_clocks() {
-    let (manifests, folders, root) = (manifests(), package_directories(), root());
+    let (manifests, folders, root) = (
+        dependencies_by_package(),
+        package_directories(),
+        workspace_root(),
+    );
     let mut wrong = Vec::new();
     for name in PURE_CRATES {
         for dependency in &manifests[*name] {
@@ -222,7 +226,7 @@ fn pure_crates_use_no_io_threads_or_clocks() {
                 ));
             }
         }
-        visit(&folders[*name].join("src"), &mut |path| {
+        visit_rust_files(&folders[*name].join("src"), &mut |path| {
             let relative = path.strip_prefix(&root).expect("below the root");
             for (number, word) in std_io_uses(path) {
                 let relative = relative.display();
@@ -267,9 +271,9 @@ fn unsafe_code_appears_only_in_allowed_files() {
         "integration/lab/src/sys.rs",
         "integration/lab/src/sys/packet_ring.rs",
     ];
-    let root = root();
+    let root = workspace_root();
     let mut wrong = Vec::new();
-    visit(&root, &mut |path| {
+    visit_rust_files(&root, &mut |path| {
         let text = std::fs::read_to_string(path).expect("a source file is readable");
         let relative = path
             .strip_prefix(&root)
@@ -300,14 +304,16 @@ fn unsafe_code_appears_only_in_allowed_files() {
     );
 }
 
-/// With `autotests = false`, cargo silently skips a file that nothing declares.
+/// Checks that every test file is declared as a module or target. With `autotests = false`, cargo silently skips the
+/// others.
 #[test]
 fn every_test_file_is_built() {
     let read = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
     let tests = package_directories()
         .into_values()
         .map(|directory| directory.join("tests"));
-    let suites = ["e2e", "interop"].map(|name| root().join("integration/tests").join(name));
+    let suites =
+        ["e2e", "interop"].map(|name| workspace_root().join("integration/tests").join(name));
     for directory in tests.chain(suites).filter(|it| it.join("main.rs").exists()) {
         let (main, manifest) = (
             read(directory.join("main.rs")),
@@ -331,7 +337,7 @@ fn is_workspace_crate(name: &str) -> bool {
     name == BINARY_CRATE || ALLOWED_DEPENDENCIES.iter().any(|(known, _)| *known == name)
 }
 
-pub(crate) fn root() -> PathBuf {
+pub(crate) fn workspace_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .expect("integration/ has a parent")
@@ -340,7 +346,7 @@ pub(crate) fn root() -> PathBuf {
 
 /// The directory of each workspace package, by name.
 fn package_directories() -> BTreeMap<String, PathBuf> {
-    let root = root();
+    let root = workspace_root();
     let workspace = read_toml(&root.join("Cargo.toml"));
     let members = workspace["workspace"]["members"]
         .as_array()
@@ -355,7 +361,7 @@ fn package_directories() -> BTreeMap<String, PathBuf> {
 }
 
 /// The dependencies of each workspace package, on all platforms and with renames resolved.
-fn manifests() -> BTreeMap<String, Vec<String>> {
+fn dependencies_by_package() -> BTreeMap<String, Vec<String>> {
     let folders = package_directories().into_iter();
     let read = folders.map(|(name, directory)| {
         let manifest = read_toml(&directory.join("Cargo.toml"));
@@ -364,13 +370,13 @@ fn manifests() -> BTreeMap<String, Vec<String>> {
         let tables = platforms
             .filter_map(toml::Value::as_table)
             .chain([&manifest]);
-        (name, tables.flat_map(dependencies).collect())
+        (name, tables.flat_map(dependency_names).collect())
     });
     read.collect()
 }
 
-/// The packages of a table's `dependencies` and `build-dependencies`.
-fn dependencies(table: &toml::Table) -> Vec<String> {
+/// The package names under `dependencies` and `build-dependencies` in a manifest table.
+fn dependency_names(table: &toml::Table) -> Vec<String> {
     let kinds = ["dependencies", "build-dependencies"].iter();
     let lists = kinds.filter_map(|kind| table.get(*kind)?.as_table());
     let package = |(name, value): (&String, &toml::Value)| {
@@ -386,7 +392,7 @@ fn read_toml(path: &Path) -> toml::Table {
         .unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
-pub(crate) fn visit(directory: &Path, see: &mut impl FnMut(&Path)) {
+pub(crate) fn visit_rust_files(directory: &Path, see: &mut impl FnMut(&Path)) {
     for entry in std::fs::read_dir(directory).expect("a folder of the workspace is readable") {
         let path = entry.expect("a directory entry is readable").path();
         let name = path
@@ -395,7 +401,7 @@ pub(crate) fn visit(directory: &Path, see: &mut impl FnMut(&Path)) {
             .to_string_lossy()
             .into_owned();
         if path.is_dir() && !name.starts_with('.') && name != "target" {
-            visit(&path, see);
+            visit_rust_files(&path, see);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             see(&path);
         }

@@ -46,17 +46,17 @@ fn alarm_table_in_the_manual_matches_the_catalog() {
 #[test]
 fn metric_table_in_the_manual_matches_the_registry() {
     let row = |it: Metric| {
-        let labels = it.family.table().labels.join(", ");
+        let labels = it.family.info().labels.join(", ");
         format!(
             "| `{}` | {labels} | {} | {} | {} |\n",
             it.id(),
-            if it.row.is_detail {
+            if it.info.needs_profile {
                 "detail"
             } else {
-                it.row.kind.as_str()
+                it.info.kind.as_str()
             },
-            it.row.unit,
-            it.row.help
+            it.info.unit,
+            it.info.help
         )
     };
     assert_last_table_rows("metrics.md", &Metric::all().map(row).collect::<String>());
@@ -66,14 +66,15 @@ fn metric_table_in_the_manual_matches_the_registry() {
 /// instead.
 #[expect(clippy::expect_used, reason = "a missing file fails the test")]
 fn assert_last_table_rows(page: &str, rows: &str) {
-    const RULE: &str = "--- |\n";
+    const TABLE_HEADER_END: &str = "--- |\n";
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../docs/operate")
         .join(page);
     let text = std::fs::read_to_string(&path).expect("the page is readable");
-    let (above, found) = text.rsplit_once(RULE).expect("it has a table");
+    let (above, found) = text.rsplit_once(TABLE_HEADER_END).expect("it has a table");
     if std::env::var_os("TANDEM_UPDATE_MANUAL").is_some() {
-        std::fs::write(&path, [above, RULE, rows].concat()).expect("the page is writable");
+        std::fs::write(&path, [above, TABLE_HEADER_END, rows].concat())
+            .expect("the page is writable");
     } else {
         assert!(
             found == rows,

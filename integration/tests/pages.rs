@@ -7,13 +7,13 @@ use std::path::PathBuf;
 
 use config::secrets::{fill_placeholders, hide};
 
-use crate::architecture::root;
+use crate::architecture::workspace_root;
 
-fn pages() -> Vec<(PathBuf, String)> {
+fn markdown_pages() -> Vec<(PathBuf, String)> {
     let folders = ["", "docs", "docs/design", "docs/operate", "docs/protocol"];
     let files = folders
         .iter()
-        .flat_map(|it| root().join(it).read_dir().unwrap())
+        .flat_map(|it| workspace_root().join(it).read_dir().unwrap())
         .map(|it| it.unwrap().path());
     files
         .filter(|file| file.extension().is_some_and(|it| it == "md"))
@@ -21,18 +21,18 @@ fn pages() -> Vec<(PathBuf, String)> {
         .collect()
 }
 
-fn example(name: &str) -> String {
-    read_to_string(root().join("proto/config/examples").join(name)).unwrap()
+fn read_example_config(name: &str) -> String {
+    read_to_string(workspace_root().join("proto/config/examples").join(name)).unwrap()
 }
 
-/// A `conf` block is a whole configuration or adds to one of the examples.
+/// Checks that a `conf` code block is a valid configuration, on its own or appended to one of the example files.
 fn check_configuration(block: &str) -> Result<(), String> {
     let bases = [
         String::new(),
-        example("site.conf"),
-        example("pair.conf"),
-        example("dual-router.conf"),
-        example("peers.conf"),
+        read_example_config("site.conf"),
+        read_example_config("pair.conf"),
+        read_example_config("dual-router.conf"),
+        read_example_config("peers.conf"),
     ];
     let errors =
         bases.map(
@@ -47,10 +47,10 @@ fn check_configuration(block: &str) -> Result<(), String> {
         .map_or(Ok(()), |all| Err(all.join("\nor: ")))
 }
 
-/// A `toml` block is a whole `node.toml` or replaces keys of the example.
+/// Checks that a `toml` code block is a valid `node.toml`, on its own or merged into the example file.
 fn check_node_toml(block: &str) -> Result<(), String> {
     let keys: toml::Table = block.parse().map_err(|it| format!("{it}"))?;
-    let mut file: toml::Table = example("node.toml").parse().unwrap();
+    let mut file: toml::Table = read_example_config("node.toml").parse().unwrap();
     if keys.contains_key("cluster") {
         file.clear();
     }
@@ -63,7 +63,7 @@ fn check_node_toml(block: &str) -> Result<(), String> {
 #[test]
 fn configuration_examples_are_valid() {
     let (mut checked, mut errors) = (0, Vec::new());
-    for (page, text) in pages() {
+    for (page, text) in markdown_pages() {
         for block in text.split("```").skip(1).step_by(2) {
             let (language, body) = block.split_once('\n').unwrap();
             let result = match language {
@@ -90,7 +90,7 @@ fn configuration_examples_are_valid() {
 }
 
 #[test]
-fn links_lead_to_files_and_headings() {
+fn markdown_links_lead_to_existing_files_and_headings() {
     let anchor = |heading: &str| -> String {
         let words = heading
             .trim_start_matches('#')
@@ -103,7 +103,7 @@ fn links_lead_to_files_and_headings() {
             .collect()
     };
     let mut broken = Vec::new();
-    for (page, text) in pages() {
+    for (page, text) in markdown_pages() {
         let links = text
             .split("](")
             .skip(1)

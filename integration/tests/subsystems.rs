@@ -5,14 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::architecture::{root, visit};
+use crate::architecture::{visit_rust_files, workspace_root};
 
-type Imports = BTreeMap<String, BTreeSet<String>>;
+type ImportGraph = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
 fn subsystems_have_no_import_cycle() {
     for directory in ["forwarding/src", "node/src", "ops/src", "raft/src"] {
-        let imports = imports(&root().join(directory));
+        let imports = read_import_graph(&workspace_root().join(directory));
         assert!(imports.values().flatten().count() > 5, "{imports:?}");
         for name in imports.values().flatten() {
             // A re-export or a `use crate::{…}` list would hide the subsystem.
@@ -21,19 +21,23 @@ fn subsystems_have_no_import_cycle() {
                 "{directory}: write `crate::SUBSYSTEM::…` instead of `crate::{name}`"
             );
         }
-        assert_eq!(cycles(imports), Imports::new(), "{directory}");
+        assert_eq!(
+            modules_in_cycles(imports),
+            ImportGraph::new(),
+            "{directory}"
+        );
     }
 }
 
 #[test]
-fn a_cycle_is_found() {
+fn cycle_detection_finds_a_three_module_import_cycle() {
     let edges = [("a", "b"), ("b", "c"), ("c", "a"), ("d", "e")];
     let imports = edges.map(|(from, to)| (from.into(), [to.into()].into()));
-    assert!(cycles(imports.into()).keys().eq(["a", "b", "c"]));
+    assert!(modules_in_cycles(imports.into()).keys().eq(["a", "b", "c"]));
 }
 
-/// The modules that are on a cycle or import one.
-fn cycles(mut imports: Imports) -> Imports {
+/// Reduces the import graph to the modules that are on a cycle or import one.
+fn modules_in_cycles(mut imports: ImportGraph) -> ImportGraph {
     loop {
         let left: BTreeSet<_> = imports.keys().cloned().collect();
         imports.retain(|_, imported| !imported.is_disjoint(&left));
@@ -43,9 +47,9 @@ fn cycles(mut imports: Imports) -> Imports {
     }
 }
 
-fn imports(source: &Path) -> Imports {
-    let mut imports = Imports::new();
-    visit(source, &mut |file| {
+fn read_import_graph(source: &Path) -> ImportGraph {
+    let mut imports = ImportGraph::new();
+    visit_rust_files(source, &mut |file| {
         let path = file.strip_prefix(source).unwrap().with_extension("");
         let modules: Vec<_> = path.iter().filter(|it| *it != "mod").collect();
         let subsystem = modules.first().unwrap().to_str().unwrap();

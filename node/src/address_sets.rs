@@ -5,7 +5,8 @@
 //!        peer ◄──replica──►   └──► files
 //! ```
 //!
-//! Each list and each host name has one versioned copy. Both nodes take the newer one, so none of this needs a quorum.
+//! A source is a downloaded list or a host name. Each has one versioned copy of its addresses. Both nodes keep the
+//! newer copy, so none of this needs a quorum.
 
 mod download;
 mod fetcher;
@@ -30,27 +31,28 @@ use tokio::sync::oneshot;
 use types::Instant;
 
 use self::fetcher::FetcherThread;
-use self::merge::Merged;
-use self::state::{Index, Key, SetCopy, State};
+use self::merge::MergedSets;
+use self::state::{AddressSetState, CopyIndex, FetchedCopy, SourceKey};
 use crate::configuration::running::RunningConfig;
 use crate::peer::replicator::Replicator;
 use crate::peer::rpc::PeerClient;
-use crate::plan::firewall::Fetched;
-use crate::roles::Roles;
+use crate::plan::firewall::FetchedAddresses;
+use crate::roles::GroupRoles;
 
-/// The shortest time between two changes of the sets, each of which makes the data plane revalidate all sessions.
+/// The minimum time between two address-set updates, each of which makes the data plane revalidate all sessions.
 const MERGE_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause before a failed fetcher thread starts again.
 const RESTART_DELAY: Duration = Duration::from_secs(2);
-/// Senders wait while the mailbox is full.
+/// The capacity of the address-set actor's mailbox. Senders wait while it is full.
 const MAILBOX_CAPACITY: usize = 64;
 
-/// The fetched part of one address-set.
+/// The status of the addresses that one address-set gets from its URL and host names.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(crate) struct SetStatus {
-    /// The number of ranges after merging.
-    pub(crate) ranges: u64,
-    /// When the list was last downloaded or, without a list, the addresses last changed; `None` without a copy.
+pub(crate) struct AddressSetStatus {
+    /// The number of address ranges in the set, after merging all its sources.
+    pub(crate) range_count: u64,
+    /// When the set's list was last downloaded or, if it has only host names, when their addresses last changed. `None`
+    /// if nothing has been fetched.
     pub(crate) fetched_unix_ms: Option<u64>,
     /// The error of the last fetch, if it failed.
     pub(crate) error: Option<String>,
@@ -58,194 +60,211 @@ pub(crate) struct SetStatus {
     pub(crate) checksum: u64,
 }
 
-/// The snapshots of this node's fetched lists and resolved host names.
+/// Read access to this node's downloaded address lists and resolved host names.
 #[derive(Clone)]
 pub(crate) struct AddressSets {
     directory: PathBuf,
-    state: watch::Sender<State>,
-    merged: watch::Sender<Merged>,
-    fetched: watch::Sender<Fetched>,
-    /// The digest of the peer's index, from its last request.
-    peer_digest: watch::Sender<u64>,
+    state: watch::Sender<AddressSetState>,
+    merged: watch::Sender<MergedSets>,
+    fetched: watch::Sender<FetchedAddresses>,
+    /// The hash of the peer's index of fetched address lists, as sent in its last request.
+    peer_index_digest: watch::Sender<u64>,
 }
 
 impl AddressSets {
-    /// Reads the stored copies of the sets in `valid`.
+    /// Loads the stored addresses of each address-set in the configuration `valid` from `data_directory`.
     pub(crate) fn load(data_directory: &Path, valid: &Valid) -> Self {
-        let directory = data_directory.join(files::DIRECTORY);
-        let mut state = State::default();
+        let directory = data_directory.join(files::ADDRESS_SETS_DIRECTORY);
+        let mut state = AddressSetState::default();
         state.configure(valid);
-        state.copies = files::read(&directory, state.sources.keys());
-        let merged = Merged::default().updated(&state.sets, &state.copies);
+        state.copies = files::read_copy_files(&directory, state.source_settings.keys());
+        let merged = MergedSets::default().remerge_changed(&state.sources_by_set, &state.copies);
         Self {
             directory,
             state: watch::Sender::new(state),
-            fetched: watch::Sender::new(merged.fetched()),
+            fetched: watch::Sender::new(merged.ranges_by_set()),
             merged: watch::Sender::new(merged),
-            peer_digest: watch::Sender::default(),
+            peer_index_digest: watch::Sender::default(),
         }
     }
 
-    pub(crate) fn fetched(&self) -> Arc<Fetched> {
+    pub(crate) fn fetched_addresses(&self) -> Arc<FetchedAddresses> {
         self.fetched.get()
     }
 
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Fetched> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<FetchedAddresses> {
         self.fetched.subscribe()
     }
 
-    /// Starts the actors that fetch, replicate and store the copies.
-    pub(crate) fn start(&self, ctx: Context, replicator: &Replicator, subsystem: &mut Subsystem) {
+    /// Starts the actors that fetch, replicate and store the addresses of address-sets.
+    pub(crate) fn start(
+        &self,
+        ctx: AddressSetContext,
+        replicator: &Replicator,
+        subsystem: &mut Subsystem,
+    ) {
         let (clock, (sender, mailbox)) = (ctx.clock, mailbox(MAILBOX_CAPACITY));
-        let stream = replica::CopyStream {
+        let stream = replica::AddressSetReplication {
             state: self.state.subscribe(),
-            peer_digest: self.peer_digest.subscribe(),
-            owner: sender.clone(),
+            peer_index_digest: self.peer_index_digest.subscribe(),
+            actor_mailbox: sender.clone(),
             peer: ctx.peer.clone(),
         };
-        replicator.spawn(stream, subsystem);
-        let writer = files::Writer::new(self, sender.clone());
+        replicator.spawn_stream(stream, subsystem);
+        let writer = files::CopyFileWriter::new(self, sender.clone());
         subsystem.spawn_actor("address-set files", clock, writer);
-        let actor = SetActor {
+        let actor = AddressSetActor {
             role_changes: ctx.roles.changes(),
             ctx,
-            state: State::clone(&self.state.get()),
+            state: AddressSetState::clone(&self.state.get()),
             published: self.clone(),
             mailbox,
             sender,
             fetcher: None,
-            restart_at: None,
+            fetcher_restart_at: None,
             merge_at: None,
-            merge_pause_end: Instant::START,
+            earliest_merge_at: Instant::START,
         };
         subsystem.spawn_actor("address-sets", clock, actor);
     }
 }
 
-pub(crate) struct Context {
+pub(crate) struct AddressSetContext {
     pub(crate) clock: Clock,
     pub(crate) punt: PuntHandle,
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     pub(crate) peer: PeerClient,
-    pub(crate) running: watch::Receiver<RunningConfig>,
-    /// The resolvers of an expired lease, which the DNS forwarder also falls back on.
+    pub(crate) running_config: watch::Receiver<RunningConfig>,
+    /// The DNS servers of the last DHCP lease, even if it has expired; used if the router has no others.
     pub(crate) last_resolvers: watch::Receiver<Vec<IpAddr>>,
 }
 
-enum Message {
-    /// The configuration, the resolvers or a role has changed.
+enum AddressSetMessage {
+    /// The configuration, the DNS servers or a redundancy group's role has changed.
     Reconfigure,
-    /// A copy that this node has fetched. The reply says whether it fits.
-    Fetched(Key, SetCopy, oneshot::Sender<Result<(), String>>),
-    /// The error of an attempt to fetch, or `None` for a success.
-    Attempted(Key, Option<String>),
+    /// The addresses that this node has fetched for a list or host name. The reply is an error if they exceed the total
+    /// range limit.
+    Fetched(SourceKey, FetchedCopy, oneshot::Sender<Result<(), String>>),
+    /// A download or DNS lookup has ended, with its error, or `None` on success.
+    FetchFinished(SourceKey, Option<String>),
     FetcherEnded(anyhow::Result<()>),
-    /// `None` if the peer is unreachable.
-    PeerIndex(Option<Index>),
-    PeerCopy(Key, SetCopy),
-    /// The error of the last write, or `None` for a success.
-    Written(Option<String>),
+    /// The peer's index of fetched address lists, or `None` if the peer is unreachable.
+    PeerIndex(Option<CopyIndex>),
+    PeerCopy(SourceKey, FetchedCopy),
+    /// The fetched addresses were written to disk, with the error, or `None` on success.
+    FilesWritten(Option<String>),
 }
 
-/// Owns the copies, and runs the fetcher while this node is active.
-struct SetActor {
-    ctx: Context,
-    state: State,
+/// The actor that owns the fetched addresses of all address-sets, and runs the fetcher thread while this node is
+/// active.
+struct AddressSetActor {
+    ctx: AddressSetContext,
+    state: AddressSetState,
     published: AddressSets,
-    mailbox: Mailbox<Message>,
-    sender: MailboxSender<Message>,
+    mailbox: Mailbox<AddressSetMessage>,
+    sender: MailboxSender<AddressSetMessage>,
     role_changes: watch::Receiver<()>,
     fetcher: Option<FetcherThread>,
-    restart_at: Option<Instant>,
+    fetcher_restart_at: Option<Instant>,
     merge_at: Option<Instant>,
-    merge_pause_end: Instant,
+    earliest_merge_at: Instant,
 }
 
-impl Actor for SetActor {
-    type Message = Message;
+impl Actor for AddressSetActor {
+    type Message = AddressSetMessage;
 
-    async fn receive(&mut self) -> Option<Message> {
-        let has_sources = !self.state.sources.is_empty();
-        let ended = async { Some(self.fetcher.as_mut()?.ended().await) };
+    async fn receive(&mut self) -> Option<AddressSetMessage> {
+        let has_sources = !self.state.source_settings.is_empty();
+        let ended = async { Some(self.fetcher.as_mut()?.wait_for_exit().await) };
         // Cancel safe: no branch consumes input until it completes.
         tokio::select! {
             message = self.mailbox.next() => message,
-            Some(result) = ended => Some(Message::FetcherEnded(result)),
-            Ok(()) = self.ctx.running.changed() => Some(Message::Reconfigure),
-            Ok(()) = self.ctx.last_resolvers.changed(), if has_sources => Some(Message::Reconfigure),
-            Ok(()) = self.role_changes.changed(), if has_sources => Some(Message::Reconfigure),
+            Some(result) = ended => Some(AddressSetMessage::FetcherEnded(result)),
+            Ok(()) = self.ctx.running_config.changed() => Some(AddressSetMessage::Reconfigure),
+            Ok(()) = self.ctx.last_resolvers.changed(), if has_sources => Some(AddressSetMessage::Reconfigure),
+            Ok(()) = self.role_changes.changed(), if has_sources => Some(AddressSetMessage::Reconfigure),
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.merge_at.into_iter().chain(self.restart_at).min()
+        self.merge_at
+            .into_iter()
+            .chain(self.fetcher_restart_at)
+            .min()
     }
 
-    async fn handle(&mut self, event: Event<Message>, now: Instant) {
+    async fn handle(&mut self, event: Event<AddressSetMessage>, now: Instant) {
         match event {
-            Event::Started => self.configure(),
-            Event::Message(message) => self.apply(message, now),
+            Event::Started => self.apply_running_config(),
+            Event::Message(message) => self.handle_message(message, now),
             Event::Deadline => {}
         }
         for _ in 0..MAILBOX_CAPACITY {
             let Some(message) = self.mailbox.try_next() else {
                 break;
             };
-            self.apply(message, now);
+            self.handle_message(message, now);
         }
-        self.restart_at.take_if(|at| now >= *at);
-        let should_fetch = self.ctx.roles.is_active() && !self.state.sources.is_empty();
+        self.fetcher_restart_at.take_if(|at| now >= *at);
+        let should_fetch = self.ctx.roles.is_active() && !self.state.source_settings.is_empty();
         if !should_fetch {
-            self.state.outcomes.clear();
+            self.state.fetch_results.clear();
             self.fetcher.iter_mut().for_each(FetcherThread::stop);
         }
         self.state.update_differences(now);
         if self.published.state.send_if_changed(self.state.clone()) {
-            self.merge_at = Some(self.merge_pause_end);
+            self.merge_at = Some(self.earliest_merge_at);
         }
-        if should_fetch && self.fetcher.is_none() && self.restart_at.is_none() {
+        if should_fetch && self.fetcher.is_none() && self.fetcher_restart_at.is_none() {
             let state = self.published.state.subscribe();
             self.fetcher = Some(FetcherThread::start(&self.ctx, state, self.sender.clone()));
         }
         if self.merge_at.take_if(|at| now >= *at).is_some() {
-            self.merge().await;
+            self.merge_and_publish().await;
         }
     }
 }
 
-impl SetActor {
-    fn apply(&mut self, message: Message, now: Instant) {
+impl AddressSetActor {
+    fn handle_message(&mut self, message: AddressSetMessage, now: Instant) {
         let state = &mut self.state;
         match message {
-            Message::Reconfigure => self.configure(),
-            Message::Fetched(key, copy, reply) => drop(reply.send(state.record(&key, copy))),
-            Message::Attempted(key, error) if state.sources.contains_key(&key) => {
-                let previous = state.outcomes.insert(key.clone(), error.clone()).flatten();
+            AddressSetMessage::Reconfigure => self.apply_running_config(),
+            AddressSetMessage::Fetched(key, copy, reply) => {
+                drop(reply.send(state.store_fetched(&key, copy)));
+            }
+            AddressSetMessage::FetchFinished(key, error)
+                if state.source_settings.contains_key(&key) =>
+            {
+                let previous = state
+                    .fetch_results
+                    .insert(key.clone(), error.clone())
+                    .flatten();
                 if let Some(error) = error.filter(|it| previous.as_ref() != Some(it)) {
                     tracing::warn!(%key, %error, "fetch failed; the last copy stays in use");
                 }
             }
-            Message::Attempted(..) => {}
-            Message::FetcherEnded(result) => {
+            AddressSetMessage::FetchFinished(..) => {}
+            AddressSetMessage::FetcherEnded(result) => {
                 self.fetcher = None;
                 if let Err(error) = result {
                     let error = format!("cannot open connections: {error:#}");
-                    let keys = state.sources.keys().cloned();
-                    state.outcomes = keys.map(|key| (key, Some(error.clone()))).collect();
-                    self.restart_at = Some(now + RESTART_DELAY);
+                    let keys = state.source_settings.keys().cloned();
+                    state.fetch_results = keys.map(|key| (key, Some(error.clone()))).collect();
+                    self.fetcher_restart_at = Some(now + RESTART_DELAY);
                 }
             }
-            Message::PeerIndex(index) => state.peer = index,
-            Message::PeerCopy(key, copy) => {
-                state.offer(&key, copy);
-                state.differences.remove(&key);
+            AddressSetMessage::PeerIndex(index) => state.peer_index = index,
+            AddressSetMessage::PeerCopy(key, copy) => {
+                state.store_if_newer(&key, copy);
+                state.differs_since.remove(&key);
             }
-            Message::Written(error) => state.file_error = error,
+            AddressSetMessage::FilesWritten(error) => state.file_error = error,
         }
     }
 
-    fn configure(&mut self) {
-        let valid = Arc::clone(&self.ctx.running.get().valid);
+    fn apply_running_config(&mut self) {
+        let valid = Arc::clone(&self.ctx.running_config.get().valid);
         self.state.configure(&valid);
         let router = valid.router(&self.ctx.peer.site.router);
         let resolvers = router.map(|it| &it.resolvers).filter(|it| !it.is_empty());
@@ -253,14 +272,14 @@ impl SetActor {
         self.state.resolvers = resolvers.unwrap_or(&fallback).clone();
     }
 
-    /// Passes changed addresses to the reconciler.
-    async fn merge(&mut self) {
+    /// Merges the sources of each address-set, and publishes the result if any address has changed.
+    async fn merge_and_publish(&mut self) {
         let (state, old) = (self.published.state.get(), self.published.merged.get());
-        let merge = move || old.updated(&state.sets, &state.copies);
+        let merge = move || old.remerge_changed(&state.sources_by_set, &state.copies);
         if let Ok(new) = tokio::task::spawn_blocking(merge).await {
             if !new.has_same_addresses(&self.published.merged.get()) {
-                self.published.fetched.send(new.fetched());
-                self.merge_pause_end = self.ctx.clock.now() + MERGE_INTERVAL;
+                self.published.fetched.send(new.ranges_by_set());
+                self.earliest_merge_at = self.ctx.clock.now() + MERGE_INTERVAL;
             }
             self.published.merged.send(new);
         }

@@ -36,13 +36,13 @@ pub(crate) struct Api {
     pub(crate) records: Records,
     pub(crate) peer: PeerClient,
     pub(crate) telemetry: Telemetry,
-    pub(crate) drills: MailboxSender<crate::redundancy::drill::DrillJob>,
+    pub(crate) drill_requests: MailboxSender<crate::redundancy::drill::DrillJob>,
     pub(crate) routing_requests: MailboxSender<crate::routing::RoutingCommand>,
-    /// Held for the duration of a switchover or drill.
+    /// A lock that allows only one switchover or drill at a time.
     pub(crate) role_change_lock: Arc<tokio::sync::Mutex<()>>,
-    /// Password checks run one at a time, because each is memory-intensive and a failure must be counted before the
-    /// next check. The Unix socket and the network have separate authenticators, so that a remote client cannot lock an
-    /// operator out of the shell.
+    /// The password checkers of the Unix socket and of the network, separate so that a remote client cannot lock an
+    /// operator out of the shell. Each runs one check at a time, because a check is memory-intensive and a failure must
+    /// be counted before the next.
     pub(crate) authenticators: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
     pub(crate) pair_key: wire::PairKey,
     pub(crate) capture: CaptureSlot,

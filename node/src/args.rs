@@ -8,7 +8,7 @@ use crate::bootstrap;
 
 /// Two Linux machines, one gateway: a highly available, session-aware router.
 #[derive(Debug, Parser)]
-#[command(name = "tandem", version, propagate_version = true, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
+#[command(name = "tandem", version, propagate_version = true, args_conflicts_with_subcommands = true, after_help = HELP_EXAMPLES)]
 pub(crate) struct Arguments {
     /// The command to run; without one, the shell opens.
     #[command(subcommand)]
@@ -31,8 +31,8 @@ impl Arguments {
     }
 }
 
-/// Rewrites `words` into the form that clap expects: `--socket` may precede the command, and `show` and `request` may
-/// use the shell's syntax.
+/// Rewrites the command-line arguments into the form that clap expects: `--socket` may precede the command, and `show`
+/// and `request` may use the shell's syntax.
 fn normalize_args(words: &[String]) -> Vec<String> {
     let (socket, command) = words.split_at(match words {
         [option, _, _, ..] if option == "--socket" => 2,
@@ -43,13 +43,13 @@ fn normalize_args(words: &[String]) -> Vec<String> {
         Some(
             "show" | "request" | "clear" | "trace" | "delete" | "ping" | "service-ping"
             | "traceroute",
-        ) => cli::with_dashes(&Arguments::command(), command),
+        ) => cli::add_option_dashes(&Arguments::command(), command),
         _ => command.to_vec(),
     };
     [&command, socket].concat()
 }
 
-const EXAMPLES: &str = "\
+const HELP_EXAMPLES: &str = "\
 Examples:
   tandem demo                              demonstrate a failover that keeps every session
   tandem setup                             write a first configuration
@@ -157,7 +157,7 @@ pub(crate) struct ProcessArgs {
 mod tests {
     use super::*;
 
-    /// The examples of `show` and `request` are executed by the shell's tests.
+    /// Every command's help has an example, and every command that exits by itself has `--json`.
     #[test]
     fn every_command_has_an_example_and_one_shot_commands_have_json() {
         let mut open = vec![("tandem".to_owned(), Arguments::command())];

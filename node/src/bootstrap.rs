@@ -25,29 +25,32 @@ use identity::MemberKey;
 use runtime::files;
 use serde_json::{Value, json};
 
-use crate::process::client::{client, client_runtime};
+use crate::process::client::{block_on_client, run_client_command};
 
-pub(crate) use inspect::{inspect, world_readable_keys};
+pub(crate) use inspect::{find_identity_problems, world_readable_keys};
 pub(crate) use seeds::MemberListWriter;
 
 /// Name of the directory beside node.toml that holds the member's certificates and keys.
 const IDENTITY_DIR: &str = "identity";
-/// The files in the identity directory. They are never overwritten: losing the CA key affects the whole cluster.
+/// The names of the key and certificate files in the identity directory. They are never overwritten, because losing the
+/// CA key affects the whole cluster.
 const IDENTITY_FILES: [&str; 4] = ["member.pem", "ca-key.pem", "ca.pem", "heartbeat.key"];
 /// The file in the identity directory that holds a joining member's private key until the join completes.
 const JOIN_KEY_FILE: &str = "newcomer.pem";
 
 const EXIT_FAILED: u8 = 1;
 
-/// Free disk space required before a join. It exceeds the total size of a member's files.
+/// The free disk space required before a join, which exceeds the total size of a member's files.
 const REQUIRED_FREE_BYTES: usize = 64 << 10;
 
 /// Runs `tandem cluster …`.
-pub(crate) fn run(command: ClusterCommand) -> ExitCode {
+pub(crate) fn run_cluster_command(command: ClusterCommand) -> ExitCode {
     let asked = match command {
-        ClusterCommand::Init(args) => return report(init::run(&args), args.machine.json),
+        ClusterCommand::Init(args) => {
+            return print_command_result(init::run(&args), args.machine.json);
+        }
         ClusterCommand::Join(args) => {
-            return report(client_runtime(join::run(&args)), args.machine.json);
+            return print_command_result(block_on_client(join::run(&args)), args.machine.json);
         }
         ClusterCommand::Token(args) => MembersAction::Token(args),
         ClusterCommand::Revoke(args) => MembersAction::Revoke(args),
@@ -57,18 +60,18 @@ pub(crate) fn run(command: ClusterCommand) -> ExitCode {
         ClusterCommand::Status(options) => MembersAction::Status(options),
         ClusterCommand::Upgrade(command) => MembersAction::Upgrade(command),
     };
-    client(cli::run_members(asked))
+    run_client_command(cli::run_members(asked))
 }
 
 /// A command's result, as text and as JSON.
 struct CommandOutput {
     text: String,
-    object: Value,
+    json: Value,
 }
 
-fn report(made: anyhow::Result<CommandOutput>, json: bool) -> ExitCode {
+fn print_command_result(made: anyhow::Result<CommandOutput>, json: bool) -> ExitCode {
     match made {
-        Ok(made) if json => println!("{}", made.object),
+        Ok(made) if json => println!("{}", made.json),
         Ok(made) => print!("{}", made.text),
         Err(error) => {
             let what = format!("{error:#}");
@@ -88,12 +91,14 @@ struct MemberPaths {
     directory: PathBuf,
     node_toml: PathBuf,
     identity_dir: PathBuf,
-    /// Always absolute, because relative paths in node.toml are resolved against that file's directory.
+    /// The member's data directory, as an absolute path, because node.toml resolves relative paths against its own
+    /// directory.
     data_directory: PathBuf,
 }
 
 impl MemberPaths {
-    /// Like `new`, for `cluster init`: also fails on identity files left by an interrupted join.
+    /// Builds the member's paths for `cluster init`. Unlike `new`, it also fails on identity files left by an
+    /// interrupted join.
     fn for_init(machine: &MachineArgs) -> anyhow::Result<Self> {
         let directory = machine.directory.join(IDENTITY_DIR);
         let mut files = IDENTITY_FILES.iter().map(|name| directory.join(name));
@@ -174,13 +179,13 @@ impl MemberPaths {
 
     fn write_secret(&self, name: &str, content: &str) -> anyhow::Result<()> {
         let path = self.identity_file(name);
-        files::replace(&path, content, files::Readers::Owner)
+        files::replace(&path, content, files::ReadAccess::Owner)
             .with_context(|| format!("cannot write {}", path.display()))
     }
 
     fn write_public(&self, name: &str, content: &str) -> anyhow::Result<()> {
         let path = self.identity_file(name);
-        files::replace(&path, content, files::Readers::Everybody)
+        files::replace(&path, content, files::ReadAccess::Everybody)
             .with_context(|| format!("cannot write {}", path.display()))
     }
 }
@@ -258,7 +263,7 @@ fn heartbeat_only_links_warning(machine: &MachineArgs) -> String {
 mod tests {
     use super::*;
 
-    fn machine(directory: &std::path::Path) -> MachineArgs {
+    fn machine_args(directory: &std::path::Path) -> MachineArgs {
         MachineArgs {
             addresses: Vec::new(),
             ha_links: Vec::new(),
@@ -271,7 +276,7 @@ mod tests {
     #[test]
     fn interrupted_join_resumes_with_the_same_key() {
         let directory = std::env::temp_dir().join(format!("tandem-places-{}", std::process::id()));
-        let machine = machine(&directory);
+        let machine = machine_args(&directory);
         let refused = |machine: &MachineArgs| MemberPaths::new(machine).err().unwrap().to_string();
         let paths = MemberPaths::new(&machine).unwrap();
         let key = paths.load_or_create_join_key().unwrap().to_pem();
@@ -297,7 +302,7 @@ mod tests {
         let directory = std::env::temp_dir().join(format!("tandem-root-{}", std::process::id()));
         let machine = MachineArgs {
             data_directory: "a/var".into(),
-            ..machine(&directory)
+            ..machine_args(&directory)
         };
         let paths = MemberPaths::new(&machine).unwrap();
         let here = std::env::current_dir().unwrap();
@@ -309,7 +314,7 @@ mod tests {
     fn existing_ca_key_is_not_overwritten() {
         let directory =
             std::env::temp_dir().join(format!("tandem-authority-{}", std::process::id()));
-        let machine = machine(&directory);
+        let machine = machine_args(&directory);
         let paths = MemberPaths::new(&machine).unwrap();
         paths
             .write_secret("ca-key.pem", "of the whole cluster")
@@ -327,7 +332,7 @@ mod tests {
 
     #[test]
     fn unassigned_local_addresses_and_swapped_link_ends_are_reported() {
-        let mut machine = machine(std::path::Path::new("/nowhere"));
+        let mut machine = machine_args(std::path::Path::new("/nowhere"));
         machine.addresses = vec!["127.0.0.1:7400".parse().unwrap()];
         assert_eq!(setup_warnings(&machine), "");
         machine.ha_links = vec!["ha0=192.0.2.77:7401,192.0.2.78:7401".parse().unwrap()];
@@ -340,7 +345,7 @@ mod tests {
 
     #[test]
     fn ha_links_without_a_raft_address_cause_a_warning() {
-        let mut machine = machine(std::path::Path::new("/nowhere"));
+        let mut machine = machine_args(std::path::Path::new("/nowhere"));
         let link = |name| format!("{name}=198.18.0.1:7401,198.18.0.2:7401").parse();
         machine.ha_links = vec![link("ha0").unwrap(), link("ha1").unwrap()];
         machine.addresses = vec!["198.18.0.1:7400".parse().unwrap()];

@@ -9,30 +9,30 @@ use forwarding::PuntService;
 use runtime::{Clock, Subsystem, watch};
 
 use self::dns::DnsDataPlane;
-use self::network::DataPlane;
+use self::network::DhcpDataPlane;
 use crate::configuration::running::RunningConfig;
 use crate::process::site::{NodeIdentity, network_interfaces};
 
 pub(crate) const LEASE_FILE: &str = "dhcp.leases";
 
-pub(crate) type Dhcp = ::dhcp::Handle;
+pub(crate) type DhcpHandle = ::dhcp::Handle;
 
-pub(crate) fn start(
+pub(crate) fn start_pair(
     settings: Settings,
     (handle, site): (forwarding::Handle, NodeIdentity),
     (running, role_changes): (watch::Receiver<RunningConfig>, watch::Receiver<()>),
     clock: Clock,
     subsystem: &mut Subsystem,
-) -> Dhcp {
+) -> DhcpHandle {
     let punt = handle.punt();
-    let network = DataPlane {
+    let network = DhcpDataPlane {
         handle,
         site,
         running,
         role_changes,
-        server: punt.subscribe(PuntService::DhcpServer),
-        client: punt.subscribe(PuntService::DhcpClient),
-        arp: None,
+        server_frames: punt.subscribe(PuntService::DhcpServer),
+        client_frames: punt.subscribe(PuntService::DhcpClient),
+        arp_socket: None,
     };
     ::dhcp::start(settings, network, DnsDataPlane(punt), clock, subsystem)
 }

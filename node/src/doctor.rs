@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use report::Report;
-use site::Site;
+use site::MachineConfig;
 
 /// The arguments of `tandem doctor`.
 #[derive(Debug, clap::Args)]
@@ -48,26 +48,31 @@ pub(crate) struct DoctorArgs {
     json: bool,
 }
 
-pub(crate) async fn run(args: DoctorArgs) -> ExitCode {
+pub(crate) async fn run_doctor(args: DoctorArgs) -> ExitCode {
     let mut report = Report::default();
-    let site = Site::load(args.config, args.device, &mut report.check("configuration"));
+    let site = MachineConfig::load(
+        args.config,
+        args.device,
+        &mut report.start_check("configuration"),
+    );
     if !site.is_witness() {
-        let node = running::find(&site, &mut report.check("node")).await;
-        kernel::check(&mut report.check("kernel"));
-        privileges::check(&site, node, &mut report.check("privileges"));
-        let devices = devices::check(&site, &mut report.check("devices")).await;
-        closed_ports::check(&site, &mut report.check("closed-ports"));
-        drivers::check(&devices, &mut report).await;
-        managers::check(&devices, &mut report.check("network-managers")).await;
-        daemons::check_frr(&site, &mut report.check("frr"));
-        daemons::check_dnsmasq(&mut report.check("dnsmasq")).await;
-        daemons::check_tcpdump(&mut report.check("tcpdump")).await;
-        running::check(&site, node, &mut report).await;
+        let node = running::find_running_node(&site, &mut report.start_check("node")).await;
+        kernel::check_kernel(&mut report.start_check("kernel"));
+        privileges::check_privileges(&site, node, &mut report.start_check("privileges"));
+        let devices = devices::check_devices(&site, &mut report.start_check("devices")).await;
+        closed_ports::check_closed_ports(&site, &mut report.start_check("closed-ports"));
+        drivers::check_drivers(&devices, &mut report).await;
+        managers::check_network_managers(&devices, &mut report.start_check("network-managers"))
+            .await;
+        daemons::check_frr(&site, &mut report.start_check("frr"));
+        daemons::check_dnsmasq(&mut report.start_check("dnsmasq")).await;
+        daemons::check_tcpdump(&mut report.start_check("tcpdump")).await;
+        running::check_running_node(&site, node, &mut report).await;
     }
-    clocks::check(&mut report.check("clocks")).await;
+    clocks::check_clocks(&mut report.start_check("clocks")).await;
 
     let output = if args.json {
-        report.json(args.strict).to_string()
+        report.to_json(args.strict).to_string()
     } else {
         report.to_string()
     };

@@ -9,15 +9,15 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
-const COMPLETIONS: [(Shell, &str); 3] = [
+const COMPLETION_FILES: [(Shell, &str); 3] = [
     (Shell::Bash, "bash-completion/completions/tandem"),
     (Shell::Fish, "fish/vendor_completions.d/tandem.fish"),
     (Shell::Zsh, "zsh/site-functions/_tandem"),
 ];
 
-/// Writes the files below `share`, a directory such as `/usr/local/share`.
+/// Writes the man pages and shell completions under `share`, a directory such as `/usr/local/share`.
 pub(crate) fn run(command: Command, share: &Path) -> ExitCode {
-    match write_all(command, share) {
+    match write_generated_files(command, share) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -26,13 +26,13 @@ pub(crate) fn run(command: Command, share: &Path) -> ExitCode {
     }
 }
 
-fn write_all(command: Command, share: &Path) -> Result<()> {
+fn write_generated_files(command: Command, share: &Path) -> Result<()> {
     let mut command = command.disable_help_subcommand(true);
     command.build();
-    for (shell, file) in COMPLETIONS {
+    for (shell, file) in COMPLETION_FILES {
         let mut script = Vec::new();
         clap_complete::generate(shell, &mut command, "tandem", &mut script);
-        write(&share.join(file), &script)?;
+        write_file(&share.join(file), &script)?;
     }
     write_man_pages(&command, &share.join("man/man1"))
 }
@@ -58,7 +58,7 @@ fn write_man_pages(command: &Command, directory: &Path) -> Result<()> {
     end.control("SH", ["SEE ALSO"]);
     end.text([roman("The manual in /usr/share/doc/tandem")]);
     end.to_writer(&mut page)?;
-    write(&directory.join(man.get_filename()), &page)?;
+    write_file(&directory.join(man.get_filename()), &page)?;
 
     command
         .get_subcommands()
@@ -66,7 +66,8 @@ fn write_man_pages(command: &Command, directory: &Path) -> Result<()> {
         .try_for_each(|subcommand| write_man_pages(subcommand, directory))
 }
 
-/// The usage line of `--help`. `clap_mangen`'s own synopsis lists options without their values.
+/// Builds a man page's SYNOPSIS section from the usage line of `--help`, because `clap_mangen`'s own omits option
+/// values.
 fn synopsis(command: &Command) -> Roff {
     let usage = command.clone().render_usage().to_string();
     let mut roff = Roff::new();
@@ -77,7 +78,7 @@ fn synopsis(command: &Command) -> Roff {
     roff
 }
 
-fn write(file: &Path, contents: &[u8]) -> Result<()> {
+fn write_file(file: &Path, contents: &[u8]) -> Result<()> {
     file.parent()
         .map_or(Ok(()), std::fs::create_dir_all)
         .and_then(|()| std::fs::write(file, contents))
@@ -89,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_synopsis_names_the_value_of_a_required_option() {
+    fn man_page_synopsis_shows_the_value_of_a_required_option() {
         let option = clap::Arg::new("FILE").long("config").required(true);
         let page = synopsis(&Command::new("run").arg(option)).to_roff();
         assert!(page.contains("\nrun \\-\\-config <FILE>\n"), "{page}");

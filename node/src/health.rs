@@ -1,7 +1,8 @@
-//! Computes this node's readiness, verified against the committed session table, and the HA verdict from the
-//! status of both nodes.
+//! Computes this node's readiness, verified against the committed session table, and the HA verdict from the status of
+//! both nodes.
 //!
-//! The monitor evaluates after each change of an input, and once a second. While a timer of a check runs, it polls.
+//! The health monitor evaluates them after each change of an input, and once a second. It polls faster while a check's
+//! grace period runs.
 
 mod address_conflicts;
 pub(crate) mod conditions;
@@ -28,22 +29,23 @@ use types::{Instant, Name, Revision};
 
 use crate::configuration::running::RunningConfig;
 use crate::peer::status_message;
-use crate::process::inputs::{InputChanged, Inputs};
+use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::{NodeIdentity, is_voter};
 use crate::replication::drift::DriftStatus;
-use crate::roles::Roles;
+use crate::roles::GroupRoles;
 use conditions::ConditionStatus;
 use storage::DiskAlarm;
 use traffic::accepted_packet_counts;
 
 /// How often the status report is sent to the peer when nothing changes.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The polling interval while a timer of a check runs.
+/// The interval between health evaluations while a check's grace period or timeout is running.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The minimum time between two evaluations, which limits the load during a burst of changes.
-const MIN_INTERVAL: Duration = Duration::from_millis(20);
-/// How long polling continues after a change of role, peer, revision or verdict. It exceeds the checks' grace periods.
-const SETTLE_TIME: Duration = Duration::from_secs(5);
+/// The minimum time between two health evaluations, which limits the load during a burst of changes.
+const MIN_EVALUATION_INTERVAL: Duration = Duration::from_millis(20);
+/// How long the health monitor keeps polling after a change of role, peer, revision or verdict. It exceeds all checks'
+/// grace periods.
+const POLL_PERIOD_AFTER_CHANGE: Duration = Duration::from_secs(5);
 /// How long the committed and installed session tables count as equal after they last matched. Under load they usually
 /// differ by the changes in flight.
 const TABLE_MATCH_VALIDITY: Duration = Duration::from_secs(3);
@@ -54,8 +56,8 @@ pub(crate) struct HealthSnapshot {
     pub(crate) assessment: Assessment,
     pub(crate) committed_table: TableSummary,
     pub(crate) installed_table: TableSummary,
-    pub(crate) lag: Duration,
-    pub(crate) judgement: VerdictReport,
+    pub(crate) replication_lag: Duration,
+    pub(crate) verdict_report: VerdictReport,
     /// The status of both nodes that the verdict is based on; `None` before the first evaluation.
     pub(crate) pair: Option<Arc<PairFacts>>,
 }
@@ -70,8 +72,8 @@ impl Default for HealthSnapshot {
             },
             committed_table: TableSummary::default(),
             installed_table: TableSummary::default(),
-            lag: Duration::ZERO,
-            judgement: VerdictReport {
+            replication_lag: Duration::ZERO,
+            verdict_report: VerdictReport {
                 verdict: Verdict::Unprotected,
                 failed: Vec::new(),
             },
@@ -86,30 +88,30 @@ pub(crate) struct HealthMonitor {
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
     pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
     pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
     pub(crate) verdict: watch::Sender<HealthSnapshot>,
     pub(crate) data_directory: PathBuf,
-    pub(crate) started_with: Arc<Valid>,
+    pub(crate) startup_config: Arc<Valid>,
     /// Virtual addresses that are also configured in the kernel.
     pub(crate) kernel_addresses: watch::Receiver<Vec<String>>,
     pub(crate) services: watch::Receiver<measured::ServiceReport>,
-    pub(crate) inputs: Inputs,
+    pub(crate) inputs: WatchedInputs,
     pub(crate) state: HealthState,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct HealthState {
     evaluated_at: Instant,
-    /// When the next evaluation is due, and the next periodic status report.
+    /// When the next health evaluation is due.
     evaluate_at: Instant,
-    report_at: Instant,
-    /// Until when the monitor polls; see [`SETTLE_TIME`].
-    settles_at: Instant,
-    drops: traffic::RecentDrops,
+    next_report_at: Instant,
+    /// The time until which the health monitor polls after a change; see [`POLL_PERIOD_AFTER_CHANGE`].
+    poll_until: Instant,
+    recent_drops: traffic::RecentDrops,
     /// When the committed and installed session tables last matched.
     tables_matched_at: Option<Instant>,
     /// The index of an unapplied state group entry, and when it was first seen. Used to measure replication lag.
@@ -129,11 +131,11 @@ pub(crate) struct HealthState {
     /// When the virtual addresses were last announced because of an address conflict.
     defended_at: Option<Instant>,
     conflict_logged_at: Option<Instant>,
-    /// The last logged verdict, and the latest one with the time at which it first appeared.
+    /// The HA verdict that was last logged.
     logged_verdict: Option<Verdict>,
     latest_verdict: Option<(Verdict, Instant)>,
-    disk: DiskAlarm,
-    /// The superseded configurations seen at the last evaluation.
+    disk_alarm: DiskAlarm,
+    /// The names of the configuration candidates, which are superseded commits, at the last evaluation.
     candidates: Vec<Name>,
     /// Since when the peer has been running a different configuration.
     peer_config_differs_since: Option<Instant>,
@@ -155,29 +157,29 @@ impl Actor for HealthMonitor {
     }
 
     async fn handle(&mut self, event: Event<InputChanged>, now: Instant) {
-        let earliest = self.state.evaluated_at + MIN_INTERVAL;
+        let earliest = self.state.evaluated_at + MIN_EVALUATION_INTERVAL;
         if event != Event::Started && now < earliest {
             self.state.evaluate_at = earliest;
             return;
         }
         let mut state = std::mem::take(&mut self.state);
-        let is_report_due = now >= state.report_at;
+        let is_report_due = now >= state.next_report_at;
         if is_report_due {
-            state.report_at = self.clock.next_tick(REPORT_INTERVAL);
+            state.next_report_at = self.clock.next_tick(REPORT_INTERVAL);
             state.damaged_stores = raft::damaged_stores(&self.data_directory);
         }
         let (snapshot, facts) = self.evaluate(&mut state, now);
         // Send changes at once: the active node bases placement decisions on them.
         if state.needs_immediate_report(&facts) || is_report_due || self.is_active_for_drill() {
             let counts = accepted_packet_counts(&self.data_plane, self.clock);
-            let report = pair::report(facts, &self.drift.get(), counts);
+            let report = pair::status_report(facts, &self.drift.get(), counts);
             status_message::send(&self.cluster.state, report);
         }
         self.update_fabric_link_health();
         self.log_readiness_change(&snapshot);
-        state.log_verdict_change(&snapshot.judgement, now);
-        if self.verdict.get().summary() != snapshot.summary() {
-            state.settles_at = now + SETTLE_TIME;
+        state.log_verdict_change(&snapshot.verdict_report, now);
+        if self.verdict.get().change_key() != snapshot.change_key() {
+            state.poll_until = now + POLL_PERIOD_AFTER_CHANGE;
         }
         state.evaluated_at = now;
         state.evaluate_at = self.next_evaluation(&state, &snapshot, now);
@@ -187,20 +189,27 @@ impl Actor for HealthMonitor {
 }
 
 impl HealthSnapshot {
-    /// The values whose change starts a grace period in some check.
-    fn summary(&self) -> impl PartialEq + use<> {
+    /// The role, verdict, revisions and peer state of this snapshot, for detecting changes that start a check's grace
+    /// period.
+    fn change_key(&self) -> impl PartialEq + use<> {
         let pair = self.pair.as_deref();
-        let here = pair.map(|it| (it.here.active, it.here.revision, it.here.running));
+        let here = pair.map(|it| (it.local.active, it.local.revision, it.local.running));
         let peer = pair.and_then(|it| it.peer.as_ref()).map(|peer| {
             let running = peer.report.as_ref().map(|it| it.running);
             (peer.has_heartbeats, peer.active, running)
         });
-        (self.assessment.role, self.judgement.verdict, here, peer)
+        (
+            self.assessment.role,
+            self.verdict_report.verdict,
+            here,
+            peer,
+        )
     }
 }
 
 impl HealthMonitor {
-    /// When a check can next change its result without a change of an input.
+    /// The time of the next health evaluation if no input changes: the earliest time at which a check's result can
+    /// change.
     fn next_evaluation(
         &self,
         state: &HealthState,
@@ -208,19 +217,23 @@ impl HealthMonitor {
         now: Instant,
     ) -> Instant {
         let statuses = self.roles.statuses();
-        let is_polling = now < state.settles_at
+        let is_polling = now < state.poll_until
             || state.unapplied_entry.is_some()
             || latest.committed_table != latest.installed_table && !self.roles.is_active()
             || self.is_active_for_drill()
             || latest.pair.as_deref().is_some_and(needs_polling);
         let poll_at = is_polling.then(|| self.clock.next_tick(POLL_INTERVAL));
-        let report_expiry = self.drift.get().peer().map(|it| it.at + MAX_REPORT_AGE);
-        let worked_at = self.data_plane.fabric().worked_at();
+        let report_expiry = self
+            .drift
+            .get()
+            .peer()
+            .map(|it| it.received_at + MAX_REPORT_AGE);
+        let worked_at = self.data_plane.fabric().last_working_at();
         let fabric_timeout = self.roles.fabric_deadline(worked_at);
         let start_holds = statuses.iter().map(|it| it.ready_at);
         let adverts = statuses.iter().flat_map(|it| &it.members);
         // The audit at each tick usually triggers the periodic evaluation, so that the report includes its result.
-        let periodic = state.report_at + POLL_INTERVAL;
+        let periodic = state.next_report_at + POLL_INTERVAL;
         [poll_at, report_expiry, fabric_timeout]
             .into_iter()
             .flatten()
@@ -236,44 +249,48 @@ impl HealthMonitor {
         let [committed_table, installed_table] = self.table_summaries();
         let is_verified =
             history.are_tables_verified(committed_table == installed_table, &drift, now);
-        let lag = history.lag(state.applied, state.last_log, now);
-        let storage = self.cluster.control.storage();
+        let replication_lag = history.replication_lag(state.applied, state.last_log_index, now);
+        let storage = self.cluster.control.storage_health();
         history.check_disk_space(&storage);
         let statuses = self.roles.statuses();
         let peer = self.site.peer();
-        let revision = self.cluster.control.state().revision();
+        let committed_revision = self.cluster.control.state().revision();
         let running_revision = self.running.get().revision;
         let interfaces_down = self.interfaces_down(&statuses);
         let facts = ReadinessFacts {
-            revision,
-            running: history.effective_running_revision(revision, running_revision, now),
-            active: self.roles.epoch(),
+            committed_revision,
+            running_revision: history.effective_running_revision(
+                committed_revision,
+                running_revision,
+                now,
+            ),
+            active_epoch: self.roles.highest_active_epoch(),
             standby_groups: self.roles.standby_group_count(),
             is_peer_reachable: peer.is_none() || self.roles.is_peer_reachable(),
             control: self.group_facts(&control, Duration::ZERO),
-            state: self.group_facts(&state, lag),
+            state: self.group_facts(&state, replication_lag),
             is_peer_republishing: drift.is_peer_republishing(peer.as_ref(), state.generation, now),
             is_active_peer_unresponsive: pair::is_active_peer_unresponsive(
                 &statuses,
                 peer.as_ref(),
                 &state,
             ),
-            start_hold: start_hold(&statuses, now),
-            unavailable: self.unavailable(&interfaces_down),
+            start_hold: remaining_start_hold(&statuses, now),
+            local_faults: self.unavailable_services(&interfaces_down),
             interfaces_down,
             storage_error: storage.fault(now),
-            committed: committed_table,
-            installed: if is_verified {
+            committed_table,
+            installed_table: if is_verified {
                 committed_table
             } else {
                 installed_table
             },
         };
-        let assessment = ha::readiness::assess(&facts);
+        let assessment = ha::readiness::assess_readiness(&facts);
         let (own, groups) = ((&facts, &assessment), [&control, &state]);
         history.record_peer_liveness(statuses.first().map(Arc::as_ref), now);
         let beside = (&*drift, statuses.as_slice());
-        let storage = history.storage(&storage, &facts);
+        let storage = history.storage_facts(&storage, &facts);
         let here = self.node_facts(own, groups, storage, beside, history, now);
         let pair = self.pair_facts(here.clone(), (peer, history), groups, beside, now);
         history.log_candidate_changes(&pair.candidates);
@@ -281,8 +298,8 @@ impl HealthMonitor {
             assessment,
             committed_table,
             installed_table,
-            lag,
-            judgement: ha::verdict::evaluate(&pair),
+            replication_lag,
+            verdict_report: ha::verdict::evaluate_verdict(&pair),
             pair: Some(Arc::new(pair)),
         };
         (verdict, here)
@@ -290,7 +307,7 @@ impl HealthMonitor {
 
     fn table_summaries(&self) -> [TableSummary; 2] {
         let committed = self.cluster.state.total_digest();
-        let installed = self.data_plane.status().counts();
+        let installed = self.data_plane.status().counters();
         [
             (committed.sessions, committed.sum),
             (installed.sessions, installed.digest),
@@ -339,7 +356,7 @@ impl HealthState {
 
     /// Returns how long the tracked log entry has been waiting to be applied. A backlog alone is not lag, because there
     /// is always one under load.
-    fn lag(&mut self, applied: u64, last_log: u64, now: Instant) -> Duration {
+    fn replication_lag(&mut self, applied: u64, last_log: u64, now: Instant) -> Duration {
         let is_waiting = |(entry, _): &(u64, Instant)| (applied + 1..=last_log).contains(entry);
         let waiting = self.unapplied_entry.filter(is_waiting);
         self.unapplied_entry = waiting.or((applied < last_log).then_some((last_log, now)));
@@ -429,18 +446,20 @@ impl HealthState {
     }
 }
 
-/// Whether `pair` shows a fault whose end has no notification, or a period that ends before the next tick.
+/// Whether the health monitor must poll, because `pair` shows a fault whose end has no notification, or a period that
+/// is about to end.
 fn needs_polling(pair: &PairFacts) -> bool {
-    let ends_soon = |it: &Maintenance| matches!(it, Maintenance::Node { left, .. } if *left <= REPORT_INTERVAL * 2);
+    let ends_soon = |it: &Maintenance| matches!(it, Maintenance::Node { remaining, .. } if *remaining <= REPORT_INTERVAL * 2);
     let witness_silence = pair.witness.as_ref().and_then(|it| it.last_seen_ago);
-    !pair.here.address_conflicts.is_empty()
-        || !pair.here.missing_adverts_on.is_empty()
+    !pair.local.address_conflicts.is_empty()
+        || !pair.local.missing_adverts_on.is_empty()
         || pair.is_fabric_down
         || pair.maintenance.iter().any(ends_soon)
-        || witness_silence.is_some_and(|it| (REPORT_INTERVAL * 2..SETTLE_TIME).contains(&it))
+        || witness_silence
+            .is_some_and(|it| (REPORT_INTERVAL * 2..POLL_PERIOD_AFTER_CHANGE).contains(&it))
 }
 
-fn start_hold(statuses: &[Arc<vrrp::GroupStatus>], now: Instant) -> Duration {
+fn remaining_start_hold(statuses: &[Arc<vrrp::GroupStatus>], now: Instant) -> Duration {
     let left = statuses.iter().map(|it| it.ready_at.saturating_since(now));
     left.max().unwrap_or_default()
 }
@@ -481,12 +500,19 @@ mod tests {
         let at = |millis| Instant::START + Duration::from_millis(millis);
         for entry in 1..=20 {
             assert_eq!(
-                history.lag(entry - 1, entry, at(entry * 200)),
+                history.replication_lag(entry - 1, entry, at(entry * 200)),
                 Duration::ZERO
             );
         }
-        assert_eq!(history.lag(19, 25, at(4_900)), Duration::from_millis(900));
-        assert_eq!(history.lag(2, 2, at(5_000)), Duration::ZERO, "a new log");
+        assert_eq!(
+            history.replication_lag(19, 25, at(4_900)),
+            Duration::from_millis(900)
+        );
+        assert_eq!(
+            history.replication_lag(2, 2, at(5_000)),
+            Duration::ZERO,
+            "a new log"
+        );
     }
 
     #[test]

@@ -18,15 +18,15 @@ use config::bootstrap::Hook;
 use runtime::{Subsystem, watch};
 
 pub(crate) use client_link::ClientLink;
-pub(crate) use context::{Context, Status};
-pub(crate) use host::prepare;
+pub(crate) use context::{LocalServicesContext, LocalServicesStatus};
+pub(crate) use host::prepare_host_links;
 
 pub(crate) fn start(
-    context: Context,
+    context: LocalServicesContext,
     hooks: Vec<Hook>,
     subsystem: &mut Subsystem,
-) -> anyhow::Result<watch::Receiver<Status>> {
-    let (status, shown) = watch::channel(Status::default());
+) -> anyhow::Result<watch::Receiver<LocalServicesStatus>> {
+    let (status, shown) = watch::channel(LocalServicesStatus::default());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -36,7 +36,7 @@ pub(crate) fn start(
         let devices = Subsystem::default();
         let host = host::HostLinks::new(context.clone(), !hooks.is_empty(), status.clone());
         let host = actors.run("host links", clock, host, devices.shutdown());
-        let advertisers = advertise::Advertisers::new(context.clone());
+        let advertisers = advertise::RouterAdvertActor::new(context.clone());
         let stop = shutdown.clone();
         let advertisers = actors.run("router advertisements", clock, advertisers, stop);
         let hooks = hooks::HookRunner::new(&context, hooks, status);

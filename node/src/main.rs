@@ -55,7 +55,7 @@ use anyhow::Context;
 use clap::CommandFactory as _;
 
 use crate::bootstrap::node_toml::read_bootstrap;
-use crate::process::client::client;
+use crate::process::client::run_client_command;
 use args::{Arguments, Command};
 
 /// How long process exit waits for blocking system calls that are still running.
@@ -68,11 +68,11 @@ fn main() -> ExitCode {
         args: arguments.shell,
     };
     match arguments.command.unwrap_or(shell) {
-        Command::Shell { lines, args } => client(cli::run_shell(args, lines)),
+        Command::Shell { lines, args } => run_client_command(cli::run_shell(args, lines)),
         Command::Generate { directory } => generate::run(Arguments::command(), &directory),
-        Command::Diagnostic(command) => client(cli::run_diagnostic(command)),
-        Command::Doctor(args) => client(doctor::run(args)),
-        Command::Top(args) => client(cli::run_top(args)),
+        Command::Diagnostic(command) => run_client_command(cli::run_diagnostic(command)),
+        Command::Doctor(args) => run_client_command(doctor::run_doctor(args)),
+        Command::Top(args) => run_client_command(cli::run_top(args)),
         Command::Node(args) => run_process(&args.config, ProcessKind::Node),
         Command::Witness(args) => run_process(&args.config, ProcessKind::Witness),
         // The lab enters new namespaces, which the kernel allows only while the process has a single thread.
@@ -85,22 +85,24 @@ fn main() -> ExitCode {
             eprintln!("error: this build has no demo or lab; rebuild it with '--features lab'");
             ExitCode::from(2)
         }
-        Command::Show(command) => client(cli::run_show(command)),
-        Command::Clear(command) => client(cli::run_request(command.into())),
-        Command::Request(command) => client(cli::run_request(command)),
-        Command::Trace(args) => client(cli::run_trace(args)),
-        Command::Delete(command) => client(cli::run_delete(command)),
-        Command::Configure(command) => client(cli::run_configure(command)),
-        Command::Cluster(command) => bootstrap::run(command),
+        Command::Show(command) => run_client_command(cli::run_show(command)),
+        Command::Clear(command) => run_client_command(cli::run_request(command.into())),
+        Command::Request(command) => run_client_command(cli::run_request(command)),
+        Command::Trace(args) => run_client_command(cli::run_trace(args)),
+        Command::Delete(command) => run_client_command(cli::run_delete(command)),
+        Command::Configure(command) => run_client_command(cli::run_configure(command)),
+        Command::Cluster(command) => bootstrap::run_cluster_command(command),
         Command::Backup(args) => bootstrap::backup::run(&args),
         Command::Restore(args) => bootstrap::restore::run(&args),
         Command::Setup(args) => cli::run_setup(&args),
-        Command::CreateAdmin(args) => client(cli::run_create_admin(args)),
+        Command::CreateAdmin(args) => run_client_command(cli::run_create_admin(args)),
         Command::Import(args) => cli::run_import(&args),
-        Command::Validate(args) => cli::run_validate(&args, bootstrap::inspect, |old, new| {
-            let found = review::review(old, new, None);
-            (found.access, found.problems)
-        }),
+        Command::Validate(args) => {
+            cli::run_validate(&args, bootstrap::find_identity_problems, |old, new| {
+                let found = review::review_config(old, new, None);
+                (found.access_changes, found.problems)
+            })
+        }
     }
 }
 
@@ -112,7 +114,7 @@ enum ProcessKind {
 
 fn run_process(file: &Path, kind: ProcessKind) -> ExitCode {
     runtime::resident::configure_allocator();
-    crate::telemetry::subscriber::install(matches!(kind, ProcessKind::Node));
+    crate::telemetry::subscriber::install_subscriber(matches!(kind, ProcessKind::Node));
     if matches!(kind, ProcessKind::Node)
         && let Err(refusal) = runtime::resident::lock_process_memory()
     {
@@ -122,7 +124,7 @@ fn run_process(file: &Path, kind: ProcessKind) -> ExitCode {
              LimitMEMLOCK=infinity in a systemd unit"
         );
     }
-    match run(file, kind) {
+    match run_member(file, kind) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if let Some(diverged) = error.downcast_ref::<replication::divergence::Diverged>() {
@@ -130,7 +132,7 @@ fn run_process(file: &Path, kind: ProcessKind) -> ExitCode {
                 eprintln!("error: automatic restart failed: {refused}; start the node manually");
             }
             eprintln!("error: {error:#}");
-            match error.downcast_ref::<bootstrap::removed::Removed>() {
+            match error.downcast_ref::<bootstrap::removed::MemberRemovedError>() {
                 Some(_) => ExitCode::from(bootstrap::removed::EXIT_REMOVED),
                 None => ExitCode::FAILURE,
             }
@@ -138,7 +140,7 @@ fn run_process(file: &Path, kind: ProcessKind) -> ExitCode {
     }
 }
 
-fn run(file: &Path, kind: ProcessKind) -> anyhow::Result<()> {
+fn run_member(file: &Path, kind: ProcessKind) -> anyhow::Result<()> {
     let bootstrap = read_bootstrap(file)?;
     bootstrap::removed::check_not_removed(&bootstrap.data_directory)?;
     for problem in bootstrap::world_readable_keys(&bootstrap) {

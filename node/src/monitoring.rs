@@ -26,7 +26,7 @@ use crate::status::NodeView;
 
 /// The handles that the monitoring actors share.
 #[derive(Clone)]
-pub(crate) struct Monitor {
+pub(crate) struct MonitoringContext {
     pub(crate) view: NodeView,
     pub(crate) records: Records,
     pub(crate) peer: PeerClient,
@@ -34,7 +34,7 @@ pub(crate) struct Monitor {
 
 /// Starts the monitoring actors, which keep their files in `directory`.
 pub(crate) fn start(
-    ctx: &Monitor,
+    ctx: &MonitoringContext,
     ends: RecordChannels,
     directory: PathBuf,
     subsystem: &mut Subsystem,

@@ -63,7 +63,9 @@ pub(crate) fn other_node<'a>(router: &'a Router, here: &Node) -> Option<&'a Node
 }
 
 /// The network-interfaces of all devices of `node`.
-pub(crate) fn networks(node: &Node) -> impl Iterator<Item = &NetworkInterface> + Clone {
+pub(crate) fn all_network_interfaces(
+    node: &Node,
+) -> impl Iterator<Item = &NetworkInterface> + Clone {
     let devices = node.device_interfaces.iter();
     devices.flat_map(|it| &it.network_interfaces)
 }
@@ -74,8 +76,8 @@ pub(crate) fn link_id(device: &DeviceInterface) -> Option<Giid> {
     ids.min().filter(|_| device.is_shared())
 }
 
-/// The [`link_id`] of a Linux device of `node`.
-pub(crate) fn link_of(node: &Node, device: &str) -> Option<Giid> {
+/// The `link_id` of the device-interface of `node` whose Linux device is named `device`.
+pub(crate) fn link_id_by_device_name(node: &Node, device: &str) -> Option<Giid> {
     let mut devices = node.device_interfaces.iter();
     link_id(devices.find(|it| it.interface_name == device)?)
 }

@@ -14,7 +14,7 @@ use pnet_datalink::Channel;
 use runtime::Clock;
 use socket2::{Domain, Protocol, Socket, Type};
 use types::{MacAddr, Name, VlanId};
-use wire::icmp::Echo;
+use wire::icmp::EchoCodec;
 use wire::presence;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
@@ -31,7 +31,7 @@ pub(crate) struct ProbeDestination {
 #[derive(Clone, Debug, Eq, PartialEq)]
 enum ProbePath {
     /// Probed by ARP or Neighbor Discovery on a data-plane interface.
-    OnLink(OnLink),
+    OnLink(OnLinkSource),
     /// Probed by ICMP echo through the kernel's routing table.
     Kernel,
     /// One of the router's own addresses. It is not probed, because a reply would prove nothing about the network.
@@ -40,8 +40,8 @@ enum ProbePath {
 
 /// The data-plane interface and source address from which an on-link target is probed.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct OnLink {
-    /// The Linux device.
+pub(crate) struct OnLinkSource {
+    /// The name of the Linux device from which the probe is sent.
     pub(crate) device: String,
     pub(crate) vlan: VlanId,
     /// This node's own address on the interface, or the unspecified address if it has none.
@@ -54,7 +54,7 @@ impl ProbeDestination {
         let path = if is_own_address(address, router) {
             ProbePath::OwnAddress
         } else {
-            on_link(address, node).map_or(ProbePath::Kernel, ProbePath::OnLink)
+            find_on_link_source(address, node).map_or(ProbePath::Kernel, ProbePath::OnLink)
         };
         Self { address, path }
     }
@@ -67,7 +67,7 @@ impl ProbeDestination {
         let addresses = interfaces.flat_map(|interface| &interface.addresses);
         let own = addresses.filter_map(|address| address.interface.utility);
         own.filter_map(|address| {
-            let link = on_link(address, node)?;
+            let link = find_on_link_source(address, node)?;
             let device = Name::from(link.device.as_str());
             let path = ProbePath::OnLink(link);
             Some((device, Self { address, path }))
@@ -79,7 +79,7 @@ impl ProbeDestination {
     /// thread.
     pub(crate) fn probe(&self, clock: Clock) -> bool {
         let answered = match &self.path {
-            ProbePath::OnLink(link) => solicit(link, self.address, clock),
+            ProbePath::OnLink(link) => solicit_neighbor(link, self.address, clock),
             ProbePath::OwnAddress => Ok(false),
             ProbePath::Kernel => ping_via_kernel(self.address, clock),
         };
@@ -91,7 +91,7 @@ impl ProbeDestination {
 }
 
 /// The unspecified address of the target's family, the probe source for a node without an address (RFC 5227, RFC 4862).
-const fn unspecified(target: IpAddr) -> IpAddr {
+const fn unspecified_like(target: IpAddr) -> IpAddr {
     match target {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
@@ -99,7 +99,7 @@ const fn unspecified(target: IpAddr) -> IpAddr {
 }
 
 /// Finds the data-plane interface of `node` whose subnet contains `address`.
-pub(crate) fn on_link(address: IpAddr, node: &Node) -> Option<OnLink> {
+pub(crate) fn find_on_link_source(address: IpAddr, node: &Node) -> Option<OnLinkSource> {
     let interfaces = node.device_interfaces.iter().flat_map(|device| {
         let interfaces = device.network_interfaces.iter();
         interfaces.map(move |interface| (device, interface))
@@ -113,8 +113,8 @@ pub(crate) fn on_link(address: IpAddr, node: &Node) -> Option<OnLink> {
         subnet.is_some_and(|subnet| subnet.contains(&address))
     })?;
     let source = own.utility.or((!device.is_shared()).then_some(own.ip));
-    let source = source.unwrap_or_else(|| unspecified(address));
-    Some(OnLink {
+    let source = source.unwrap_or_else(|| unspecified_like(address));
+    Some(OnLinkSource {
         device: device.interface_name.clone(),
         vlan,
         source,
@@ -129,7 +129,7 @@ fn is_own_address(address: IpAddr, router: &Router) -> bool {
 }
 
 /// Sends an ARP request or Neighbor Solicitation, and returns whether `target` replied in time.
-fn solicit(link: &OnLink, target: IpAddr, clock: Clock) -> io::Result<bool> {
+fn solicit_neighbor(link: &OnLinkSource, target: IpAddr, clock: Clock) -> io::Result<bool> {
     let mut devices = pnet_datalink::interfaces().into_iter();
     let device = devices.find(|it| it.name == link.device);
     let device = device.ok_or(io::ErrorKind::NotFound)?;
@@ -167,7 +167,7 @@ fn ping_via_kernel(target: IpAddr, clock: Clock) -> io::Result<bool> {
     // The identifier only has to distinguish these echo requests from those of other programs.
     let id = u16::try_from(std::process::id() & 0xffff).unwrap_or_default();
     let sequence = u16::try_from(clock.unix_millis() & 0xffff).unwrap_or_default();
-    let echo = Echo::new(remote.ip(), id);
+    let echo = EchoCodec::new(remote.ip(), id);
     socket.send(&echo.request(sequence))?;
     let mut packet = [0; 1024];
     wait_for_reply(clock, || {
@@ -209,7 +209,7 @@ mod tests {
         let tie_breaker = ProbeDestination::tie_breaker(neighbour, router, node);
         assert_eq!(
             tie_breaker.path,
-            ProbePath::OnLink(OnLink {
+            ProbePath::OnLink(OnLinkSource {
                 device: device.interface_name.clone(),
                 vlan: VlanId::UNTAGGED,
                 source: own.utility.unwrap_or(own.ip),
@@ -226,7 +226,7 @@ mod tests {
         );
     }
 
-    /// A standby sends nothing on the shared interfaces, so the active node must probe it there.
+    /// The peer is probed on each shared interface, because a standby sends nothing there by itself.
     #[test]
     fn peer_is_probed_at_its_utility_address_on_each_shared_interface() {
         let text = include_str!("../../proto/config/examples/site.conf");
@@ -258,7 +258,7 @@ mod tests {
             let source = own;
             assert_eq!(
                 asked.path,
-                ProbePath::OnLink(OnLink {
+                ProbePath::OnLink(OnLinkSource {
                     device,
                     vlan: VlanId::UNTAGGED,
                     source

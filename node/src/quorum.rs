@@ -18,19 +18,20 @@ use types::{Instant, Name};
 
 use crate::configuration::running::RunningConfig;
 use crate::probe::ProbeDestination;
-use crate::process::inputs::{InputChanged, Inputs};
+use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::{NodeIdentity, Peer};
-use crate::roles::Roles;
-use probes::{ProbeTarget, Probes};
+use crate::roles::GroupRoles;
+use probes::{ProbeRunner, ProbeTarget};
 
-/// The sampling interval while there is a quorum and the peer is reachable.
+/// The quorum monitor's sampling interval while there is a quorum and the peer is reachable.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The sampling interval otherwise. The policy treats a longer gap as a stall of this node.
+/// The quorum monitor's sampling interval while the quorum or the peer is lost. The quorum-loss policy treats a longer
+/// gap as a stall of this node.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a message from the peer counts as evidence that it is alive.
 const PEER_EVIDENCE_TTL: Duration = Duration::from_secs(2);
 /// The name under which the Raft connection is listed among the paths on which the peer was seen.
-pub(crate) const RAFT_CONNECTION: &str = "the Raft connection";
+pub(crate) const RAFT_PATH_NAME: &str = "the Raft connection";
 
 /// The quorum monitor's state, which operators see and against which their requests are checked.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,39 +46,44 @@ pub(crate) struct QuorumStatus {
 pub(crate) struct QuorumMonitor {
     pub(crate) clock: Clock,
     pub(crate) control: Control,
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) site: NodeIdentity,
     /// The configured quorum-loss policy, which applies while the cluster has no witness.
     pub(crate) policy: QuorumLossPolicy,
     pub(crate) tie_breakers: Vec<IpAddr>,
     /// Publishes the quorum status; `None` while this node has no peer.
-    pub(crate) view: watch::Sender<Option<QuorumStatus>>,
-    pub(crate) inputs: Inputs,
-    /// `None` while this node has no peer.
+    pub(crate) status_sender: watch::Sender<Option<QuorumStatus>>,
+    pub(crate) inputs: WatchedInputs,
+    /// The observations about the peer; `None` while this node has no peer.
     pub(crate) evidence: Option<PeerEvidence>,
 }
 
-/// What this node has observed of one peer.
+/// This node's observations of whether the peer is alive, as input to the quorum-loss policy.
 pub(crate) struct PeerEvidence {
     peer: Peer,
     policy: QuorumLossPolicy,
     machine: ForceQuorumMachine,
     sample_at: Instant,
     /// The number of advertisements received on each shared device, as of the last sample.
-    adverts: BTreeMap<String, u64>,
+    advert_counts: BTreeMap<String, u64>,
     /// When the peer was last seen on each link or device.
     last_seen: BTreeMap<Name, Instant>,
-    probes: Probes,
+    probes: ProbeRunner,
 }
 
 /// Converts the quorum-loss setting of `node.toml` into a policy and its tie-breaker addresses.
-pub(crate) fn policy(without_quorum: &WithoutQuorum) -> (QuorumLossPolicy, Vec<IpAddr>) {
+pub(crate) fn quorum_loss_policy(
+    without_quorum: &WithoutQuorum,
+) -> (QuorumLossPolicy, Vec<IpAddr>) {
     match without_quorum {
         WithoutQuorum::Freeze => (QuorumLossPolicy::Freeze, Vec::new()),
-        WithoutQuorum::Survive { hold_time, anchors } => (
+        WithoutQuorum::ForceQuorum {
+            hold_time,
+            tie_breakers,
+        } => (
             QuorumLossPolicy::Survive { hold: *hold_time },
-            anchors.clone(),
+            tie_breakers.clone(),
         ),
     }
 }
@@ -96,7 +102,7 @@ impl Actor for QuorumMonitor {
     async fn handle(&mut self, _: actor::Event<InputChanged>, now: Instant) {
         let (known, policy) = (self.evidence.take(), self.effective_policy());
         let Some(peer) = self.site.peer() else {
-            self.view.send_if_changed(None);
+            self.status_sender.send_if_changed(None);
             return;
         };
         // The evidence starts again when the peer changes, or a witness joins or leaves.
@@ -106,9 +112,9 @@ impl Actor for QuorumMonitor {
             policy,
             machine: ForceQuorumMachine::new(policy),
             sample_at: now,
-            adverts: BTreeMap::new(),
+            advert_counts: BTreeMap::new(),
             last_seen: BTreeMap::new(),
-            probes: Probes::default(),
+            probes: ProbeRunner::default(),
         });
         let facts = self.collect_facts(&mut evidence, now);
         let is_idle = facts.quorum
@@ -121,15 +127,15 @@ impl Actor for QuorumMonitor {
         });
         let sample = Event::Sample(facts);
         let actions = evidence.machine.handle(sample, self.clock.now());
-        self.view.send_if_changed(Some(QuorumStatus {
+        self.status_sender.send_if_changed(Some(QuorumStatus {
             policy,
-            verdict: evidence.machine.verdict().clone(),
+            verdict: evidence.machine.decision().clone(),
             peer_seen_on: evidence.last_seen.keys().cloned().collect(),
         }));
         self.evidence = Some(evidence);
         for action in actions {
             match action {
-                Action::Report(verdict) => report(&verdict),
+                Action::Report(verdict) => log_quorum_decision(&verdict),
                 Action::ForceQuorum { silent_for } => self.force_quorum(silent_for).await,
             }
         }
@@ -147,12 +153,14 @@ impl QuorumMonitor {
         let last_seen_ago = control.member(peer.id).and_then(|it| it.last_seen_ago);
         let raft_message_age = last_seen_ago.filter(|ago| *ago < PEER_EVIDENCE_TTL);
         if raft_message_age.is_some() {
-            links_up.push(Name::from(RAFT_CONNECTION));
+            links_up.push(Name::from(RAFT_PATH_NAME));
         }
         let mut adverts_on = Vec::new();
         for member in redundancy.iter().flat_map(|status| &status.members) {
             let device = format!("{} {}", member.device, member.family);
-            let before = evidence.adverts.insert(device, member.adverts_received);
+            let before = evidence
+                .advert_counts
+                .insert(device, member.adverts_received);
             let received = before.is_some_and(|before| before != member.adverts_received);
             let device = Name::from(member.device.as_str());
             // List a device once, although IPv4 and IPv6 have separate virtual routers.
@@ -160,7 +168,7 @@ impl QuorumMonitor {
                 adverts_on.push(device);
             }
         }
-        evidence.probes.collect(now);
+        evidence.probes.collect_results(now);
         if !quorum && evidence.probes.is_due(now) {
             let targets = self.probe_targets(peer);
             evidence.probes.start_round(targets, self.clock, now);
@@ -179,7 +187,7 @@ impl QuorumMonitor {
             let now = now.as_nanos();
             let ago = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
             let at = Instant::from_nanos(now.saturating_sub(ago));
-            evidence.last_seen.insert(Name::from(RAFT_CONNECTION), at);
+            evidence.last_seen.insert(Name::from(RAFT_PATH_NAME), at);
         }
         evidence
             .last_seen
@@ -196,7 +204,7 @@ impl QuorumMonitor {
     /// Whether the control group has a quorum. A starting or stopped group counts as having one, because a quorum
     /// cannot be forced on it.
     fn has_quorum(&self) -> bool {
-        if self.control.cluster_generation().frozen {
+        if self.control.cluster_generation().is_frozen {
             return false;
         }
         match self.control.status().health {
@@ -225,7 +233,7 @@ impl QuorumMonitor {
     /// The policy in effect: `QuorumLossPolicy::Witness` while the member list has a witness, even if the list comes
     /// only from node.toml.
     fn effective_policy(&self) -> QuorumLossPolicy {
-        let members = self.control.members();
+        let members = self.control.watch_members();
         let view = members.get();
         let mut members = view.members().iter();
         if members.any(|member| member.kind == MemberKind::Witness) {
@@ -240,7 +248,7 @@ impl QuorumMonitor {
             ?silent_for,
             "all checks show that the peer is down; forcing a quorum"
         );
-        let (reason, by) = (ForcedQuorumReason::Evidence, "policy".to_owned());
+        let (reason, by) = (ForcedQuorumReason::Automatic, "policy".to_owned());
         match self.control.force_quorum(reason, by).await {
             Ok(cluster_generation) => tracing::warn!(%cluster_generation, "quorum forced"),
             // The next sample evaluates the policy again, and retries.
@@ -249,7 +257,7 @@ impl QuorumMonitor {
     }
 }
 
-fn report(verdict: &QuorumDecision) {
+fn log_quorum_decision(verdict: &QuorumDecision) {
     match verdict {
         QuorumDecision::HasQuorum => tracing::info!("the control group has a quorum"),
         QuorumDecision::Waiting(reasons) => {
@@ -275,7 +283,7 @@ impl QuorumStatus {
         }
     }
 
-    /// Whether the quorum is lost for longer than a leader election.
+    /// Whether the quorum has been lost for longer than a leader election takes.
     pub(crate) fn is_stalled(&self) -> bool {
         match &self.verdict {
             QuorumDecision::Frozen => true,

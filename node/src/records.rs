@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{Condition, Entry, EntryPayload, Journal, JournalView, VersionVector};
+use alarms::{Entry, EntryPayload, FaultCondition, Journal, JournalView, VersionVector};
 use ops::ApiError;
 use parking_lot::Mutex;
 use recovery::{Cursor, Position};
@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use types::{Instant, Rate, TokenBucket};
 
 use traffic::TrafficSummary;
-use writer::{Archive, Job};
+use writer::{Archive, ArchiveJob};
 
 use crate::peer::rpc::MAX_JOURNAL_BATCH;
 
@@ -29,10 +29,11 @@ const JOURNAL_QUEUE_CAPACITY: usize = 1_024;
 /// Capacity of the archive thread's job queue. Senders wait while it is full.
 const ARCHIVE_QUEUE_CAPACITY: usize = 16;
 
-/// The limit on refusals, logins, recoveries, link flaps and role changes. At this rate, filling the journal takes days.
-const EVENT_RATE: Rate = Rate::new(Duration::from_secs(30), 1_000);
+/// The rate limit for journal events about refusals, logins, recoveries, link flaps and role changes. At this rate,
+/// filling the journal takes days.
+const EVENT_RATE_LIMIT: Rate = Rate::new(Duration::from_secs(30), 1_000);
 
-/// Prefixes of the audit entries for logins and WebSocket session recoveries.
+/// The message prefix of the audit entries for logins.
 pub(crate) const AUDIT_LOGIN: &str = "Login";
 
 pub(crate) const AUDIT_RECOVER_SESSION: &str = "RecoverSession";
@@ -46,27 +47,27 @@ pub(crate) enum JournalInput {
     FromPeer(Vec<Entry>),
 }
 
-/// Events are rate-limited per class, so that failed logins cannot hide successful ones.
+/// A class of journal events with its own rate limit, so that failed logins, for example, cannot hide successful ones.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum RateClass {
     Authenticated,
     Unauthenticated,
     /// Brief link losses, as from a loose cable.
-    Flap,
+    LinkFlap,
     /// VRRP role changes and dual-active conflicts.
-    Role,
+    RoleChange,
 }
 
 /// Read and write access to the journal and the metric store. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Records {
     pub(crate) snapshot: watch::Receiver<JournalSnapshot>,
-    pub(crate) store_stats: watch::Receiver<StoreStats>,
+    pub(crate) store_stats: watch::Receiver<MetricStoreStats>,
     pub(crate) traffic: watch::Receiver<TrafficSummary>,
     pub(crate) journal_inputs: MailboxSender<JournalInput>,
-    /// The version vector in the peer's last request.
+    /// The journal version vector in the peer's last request.
     pub(crate) peer_vector: watch::Sender<VersionVector>,
-    jobs: MailboxSender<Job>,
+    archive_jobs: MailboxSender<ArchiveJob>,
     /// The rate limiter of each class, and the number of events skipped since the last recorded one.
     rate_limits: Arc<Mutex<BTreeMap<RateClass, (TokenBucket, u64)>>>,
 }
@@ -77,37 +78,37 @@ pub(crate) struct JournalSnapshot {
     pub(crate) journal: Arc<Journal>,
     pub(crate) view: Arc<JournalView>,
     /// The alarm conditions that currently hold on this node, including those not yet raised as alarms.
-    pub(crate) conditions: Arc<[Condition]>,
-    /// Entries that this node has added to the audit trail since its start.
-    pub(crate) audited: u64,
+    pub(crate) conditions: Arc<[FaultCondition]>,
+    /// The number of audit entries that this node has written since it started.
+    pub(crate) audit_entry_count: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct StoreStats {
+pub(crate) struct MetricStoreStats {
     pub(crate) bytes: u64,
     pub(crate) series: u64,
     pub(crate) last_write_time: std::time::Duration,
     /// The distribution of the times taken to store each sample.
     pub(crate) write_times: types::DurationHistogram,
     /// The number of samples taken one second or more after they were due.
-    pub(crate) late: u64,
+    pub(crate) late_samples: u64,
     /// The number of metric values dropped since the process started.
-    pub(crate) dropped: u64,
-    /// Whether values of the last sample were dropped.
+    pub(crate) dropped_values: u64,
+    /// Whether any values of the last metric sample were dropped.
     pub(crate) is_dropping: bool,
 }
 
 /// The channel ends of [`Records`] that the monitoring tasks own.
 pub(crate) struct RecordChannels {
     pub(crate) snapshot: watch::Sender<JournalSnapshot>,
-    pub(crate) store_stats: watch::Sender<StoreStats>,
+    pub(crate) store_stats: watch::Sender<MetricStoreStats>,
     pub(crate) traffic: watch::Sender<TrafficSummary>,
     pub(crate) journal_inputs: Mailbox<JournalInput>,
-    pub(crate) jobs: Mailbox<Job>,
+    pub(crate) jobs: Mailbox<ArchiveJob>,
 }
 
 impl Records {
-    /// Returns a handle that cannot write.
+    /// Returns a read-only handle to the journal, the metric store's statistics and the traffic totals.
     pub(crate) fn reader(&self) -> RecordsReader {
         RecordsReader {
             snapshot: self.snapshot.clone(),
@@ -119,7 +120,7 @@ impl Records {
 
     pub(crate) fn new() -> (Self, RecordChannels) {
         let (journal_inputs, queued_inputs) = mailbox(JOURNAL_QUEUE_CAPACITY);
-        let (jobs, queued_jobs) = mailbox(ARCHIVE_QUEUE_CAPACITY);
+        let (archive_jobs, queued_jobs) = mailbox(ARCHIVE_QUEUE_CAPACITY);
         let ends = RecordChannels {
             snapshot: watch::Sender::default(),
             store_stats: watch::Sender::default(),
@@ -133,14 +134,15 @@ impl Records {
             traffic: ends.traffic.subscribe(),
             journal_inputs,
             peer_vector: watch::Sender::default(),
-            jobs,
+            archive_jobs,
             rate_limits: Arc::default(),
         };
         (records, ends)
     }
 
-    /// Returns the next entries that the peer lacks, and wakes the replication if the peer has new ones.
-    pub(crate) fn answer_peer(&self, known: VersionVector) -> Vec<Entry> {
+    /// Returns the next journal entries that the peer lacks according to its version vector `known`, and starts a fetch
+    /// if the peer has new ones.
+    pub(crate) fn entries_for_peer(&self, known: VersionVector) -> Vec<Entry> {
         let journal = Arc::clone(&self.snapshot.get().journal);
         let entries = journal.entries_missing_from(&known, MAX_JOURNAL_BATCH);
         self.peer_vector.send_if_changed(known);
@@ -158,7 +160,7 @@ impl Records {
     pub(crate) fn check_rate_limit(&self, kind: RateClass, now: Instant) -> Option<u64> {
         let mut rate_limits = self.rate_limits.lock();
         let (tokens, skipped) = rate_limits.entry(kind).or_default();
-        if !tokens.take(EVENT_RATE, now) {
+        if !tokens.take(EVENT_RATE_LIMIT, now) {
             *skipped += 1;
             return None;
         }
@@ -170,26 +172,28 @@ impl Records {
         let (done, written) = oneshot::channel();
         let input = JournalInput::Local(fact, Some(done));
         let _or_dropped = self.journal_inputs.send(input).await;
-        let stopped = ApiError::NotRunning { part: "journal" };
+        let stopped = ApiError::NotRunning {
+            subsystem: "journal",
+        };
         written.await.map_err(|_| stopped)
     }
 
     /// Runs `work` on the archive thread and returns its result. If the future is cancelled, `work` may not run.
-    pub(crate) async fn archive<T: Send + 'static>(
+    pub(crate) async fn with_archive<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Archive) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let (done, result) = oneshot::channel();
-        let job: Job = Box::new(move |archive| {
+        let job: ArchiveJob = Box::new(move |archive| {
             // Skip the work if the caller has stopped waiting.
             if !done.is_closed() {
                 drop(done.send(work(archive)));
             }
         });
-        let _or_dropped = self.jobs.send(job).await;
-        result
-            .await
-            .map_err(|_| ApiError::NotRunning { part: "archive" })
+        let _or_dropped = self.archive_jobs.send(job).await;
+        result.await.map_err(|_| ApiError::NotRunning {
+            subsystem: "archive",
+        })
     }
 }
 
@@ -204,7 +208,7 @@ pub(crate) fn events_after<'a>(
         let epoch = epochs
             .entry((&event.node, event.incarnation))
             .or_insert_with(|| format!("{}-{:x}", event.node, event.incarnation));
-        if cursor.is_before(epoch, event.sequence) {
+        if cursor.is_unread(epoch, event.sequence) {
             let (epoch, offset) = (epoch.clone(), event.sequence);
             let (_, position) = news.push_mut((event, Position { epoch, offset }));
             cursor.advance(position);
@@ -217,7 +221,7 @@ pub(crate) fn events_after<'a>(
 #[derive(Clone)]
 pub(crate) struct RecordsReader {
     pub(crate) snapshot: watch::Receiver<JournalSnapshot>,
-    pub(crate) store_stats: watch::Receiver<StoreStats>,
+    pub(crate) store_stats: watch::Receiver<MetricStoreStats>,
     pub(crate) traffic: watch::Receiver<TrafficSummary>,
     journal_inputs: MailboxSender<JournalInput>,
 }
@@ -225,6 +229,6 @@ pub(crate) struct RecordsReader {
 impl RecordsReader {
     /// The number of journal entries dropped because the input queue was full.
     pub(crate) fn dropped_entries(&self) -> u64 {
-        self.journal_inputs.lost()
+        self.journal_inputs.dropped_count()
     }
 }

@@ -1,39 +1,49 @@
-//! Reviews a configuration before it is committed: who gains and loses access, broken assertions, and likely mistakes.
+//! Reviews a configuration before it is committed: which senders gain and lose access, broken assertions, and likely
+//! mistakes.
 //!
 //! The review depends only on the configurations, so it gives the same result offline and on either node.
 
 mod messages;
 mod sites;
 
-use config::valid::{Addresses, Assertion, Node, Reaches, Router};
+use config::valid::{Addresses, Assertion, AssertionExpectation, Node, Router};
 use config::{Problem, Valid};
 use forwarding::analysis::{
-    Analysis, AssertionResult, Change, ChangeKind, Expectation, Reach, Site, Target, Vocabulary,
+    AccessChange, Analysis, AnalysisInput, AssertionResult, ChangeKind, DeliveryTarget,
+    Expectation, FlowFormatter, Reachability,
 };
 use session::policy::transport_key;
 use types::Protocol;
 
-use crate::plan::firewall::Compiler;
-use sites::StandIns;
+use crate::plan::firewall::FirewallCompiler;
+use sites::AddressPlaceholders;
 
-/// The limit for sentences about access, and for warnings.
-const LISTED: usize = 40;
+/// The maximum number of access changes, and of warnings, that a configuration review lists.
+const MAX_LISTED_ITEMS: usize = 40;
 
 #[derive(Debug, Default)]
-pub(crate) struct Review {
-    /// Who gains and who loses access, a sentence each.
-    pub(crate) access: Vec<String>,
+pub(crate) struct ConfigReview {
+    /// The changes in allowed traffic, as one sentence per gain or loss of access.
+    pub(crate) access_changes: Vec<String>,
     /// Errors for broken assertions, and warnings.
     pub(crate) problems: Vec<Problem>,
 }
 
-/// Reviews `new` for one router or for all, and compares it with `old`. This can take seconds.
-pub(crate) fn review(old: Option<&Valid>, new: &Valid, router: Option<&str>) -> Review {
-    let mut review = Review::default();
+/// Reviews the configuration `new` for one `router` or for all, and compares its allowed traffic with that of `old`.
+/// This can take seconds.
+pub(crate) fn review_config(
+    old: Option<&Valid>,
+    new: &Valid,
+    router: Option<&str>,
+) -> ConfigReview {
+    let mut review = ConfigReview::default();
     let names = new.routers().iter().map(|it| it.name.as_str());
     for name in names.filter(|it| router.is_none_or(|only| only == *it)) {
-        let stand_ins = StandIns::new(old.into_iter().chain([new]), name);
-        let (old, new) = (old.map(|it| stand_ins.lease(it)), stand_ins.lease(new));
+        let placeholders = AddressPlaceholders::new(old.into_iter().chain([new]), name);
+        let (old, new) = (
+            old.map(|it| placeholders.with_placeholder_leases(it)),
+            placeholders.with_placeholder_leases(new),
+        );
         let Some(located) = new.router(name) else {
             continue;
         };
@@ -41,80 +51,89 @@ pub(crate) fn review(old: Option<&Valid>, new: &Valid, router: Option<&str>) -> 
         let prefix = is_ambiguous.then(|| format!("router {name}: "));
         let prefix = prefix.unwrap_or_default();
         for node in sites::distinct_nodes(located) {
-            let reviewer = Reviewer {
-                stand_ins: &stand_ins,
+            let reviewer = NodeReviewer {
+                placeholders: &placeholders,
                 valid: &new,
                 router: located,
                 node,
             };
-            let Review { access, problems } = reviewer.run(old.as_deref());
-            for line in access {
-                add_new(&mut review.access, format!("{prefix}{line}"));
+            let ConfigReview {
+                access_changes,
+                problems,
+            } = reviewer.run(old.as_deref());
+            for line in access_changes {
+                push_if_absent(&mut review.access_changes, format!("{prefix}{line}"));
             }
             for problem in problems {
-                add_new(&mut review.problems, problem);
+                push_if_absent(&mut review.problems, problem);
             }
         }
     }
-    if review.access.len() > LISTED {
-        review.access.truncate(LISTED);
+    if review.access_changes.len() > MAX_LISTED_ITEMS {
+        review.access_changes.truncate(MAX_LISTED_ITEMS);
         let note = "Further changes of access are not listed.";
-        review.access.push(note.to_owned());
+        review.access_changes.push(note.to_owned());
     }
     review
 }
 
-/// One line for each problem.
+/// Formats configuration problems as text, one per line.
 pub(crate) fn problem_lines(problems: &[Problem]) -> String {
     let lines: Vec<_> = problems.iter().map(ToString::to_string).collect();
     lines.join("\n")
 }
 
-fn add_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
+fn push_if_absent<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);
     }
 }
 
 /// Reviews one node of the new configuration.
-struct Reviewer<'a> {
-    stand_ins: &'a StandIns,
+struct NodeReviewer<'a> {
+    placeholders: &'a AddressPlaceholders,
     valid: &'a Valid,
     router: &'a Router,
     node: &'a Node,
 }
 
-impl Reviewer<'_> {
-    fn run(&self, old: Option<&Valid>) -> Review {
-        let site = self.stand_ins.site(self.valid, self.router, self.node);
+impl NodeReviewer<'_> {
+    fn run(&self, old: Option<&Valid>) -> ConfigReview {
+        let site = self
+            .placeholders
+            .compile_site(self.valid, self.router, self.node);
         let old_site = old.and_then(|old| {
             let router = old.router(self.router.name.as_str())?;
             let same = router.nodes.iter().find(|it| it.name == self.node.name);
             let node = same.or(router.nodes.first())?;
-            Some(self.stand_ins.site(old, router, node))
+            Some(self.placeholders.compile_site(old, router, node))
         });
         let sites: Vec<_> = old_site.iter().chain([&site]).collect();
-        let vocabulary = Vocabulary::new(&sites, self.stand_ins.names());
-        let (mut analysis, mut review) = (Analysis::default(), Review::default());
-        let reach = analysis.reach(&site);
+        let vocabulary = FlowFormatter::new(&sites, self.placeholders.display_names());
+        let (mut analysis, mut review) = (Analysis::default(), ConfigReview::default());
+        let reach = analysis.analyze(&site);
         review.problems = self.check_assertions(&mut analysis, &reach, &vocabulary);
         // Access matters more than the warnings, so it gets the remaining work first.
         if let Some(old_site) = &old_site {
-            let before = analysis.reach(old_site);
-            let changes = analysis.difference(&before, &reach, LISTED + 1);
+            let before = analysis.analyze(old_site);
+            let changes = analysis.access_changes(&before, &reach, MAX_LISTED_ITEMS + 1);
             if !analysis.is_exhausted() {
-                review.access = vocabulary.changes(&changes);
-                review.access.truncate(LISTED + 1);
-                let lockouts = self.lockouts(old_site, &changes, &vocabulary);
+                review.access_changes = vocabulary.describe_changes(&changes);
+                review.access_changes.truncate(MAX_LISTED_ITEMS + 1);
+                let lockouts = self.lockout_warnings(old_site, &changes, &vocabulary);
                 review.problems.extend(lockouts);
             }
         }
         let findings = analysis.findings(&reach);
         if analysis.is_exhausted() {
-            review.problems.push(messages::too_large());
+            review.problems.push(messages::policy_too_large());
         } else {
-            let findings = findings.iter().filter(|it| self.is_certain(it, &site));
-            let warnings = findings.take(LISTED).map(messages::finding);
+            let findings = findings
+                .iter()
+                .filter(|it| self.is_finding_certain(it, &site));
+            let warnings = findings
+                .take(MAX_LISTED_ITEMS)
+                .map(messages::finding_warning);
             review.problems.extend(warnings);
         }
         review
@@ -123,30 +142,34 @@ impl Reviewer<'_> {
     fn check_assertions(
         &self,
         analysis: &mut Analysis,
-        reach: &Reach<'_>,
-        vocabulary: &Vocabulary,
+        reach: &Reachability<'_>,
+        vocabulary: &FlowFormatter,
     ) -> Vec<Problem> {
         let firewall = &self.valid.authority().firewall;
         if firewall.assertions.is_empty() {
             return Vec::new();
         }
-        let compiler = Compiler::new(firewall, self.router, &self.stand_ins.fetched(self.valid));
+        let compiler = FirewallCompiler::new(
+            firewall,
+            self.router,
+            &self.placeholders.fetched_placeholders(self.valid),
+        );
         let check = |assertion: &Assertion| {
-            let expectation = match assertion.reaches {
-                Reaches::Never => Expectation::Never,
-                Reaches::Always => Expectation::Always,
+            let expectation = match assertion.expectation {
+                AssertionExpectation::Never => Expectation::Never,
+                AssertionExpectation::Always => Expectation::Always,
             };
             let mut destinations = assertion.conditions.destinations.iter();
             let includes_router =
                 destinations.any(|it| it.value == Addresses::Router && !it.is_negated);
             let conditions = compiler.flow_match(&assertion.conditions);
-            match analysis.check(reach, &conditions, expectation, includes_router) {
-                _ if analysis.is_exhausted() => Some(messages::unchecked(assertion)),
-                AssertionResult::Broken(example) => {
-                    Some(messages::broken(assertion, &example, vocabulary))
+            match analysis.check_assertion(reach, &conditions, expectation, includes_router) {
+                _ if analysis.is_exhausted() => Some(messages::unchecked_assertion(assertion)),
+                AssertionResult::Violated(example) => {
+                    Some(messages::broken_assertion(assertion, &example, vocabulary))
                 }
                 AssertionResult::Vacuous if self.is_only_node() => {
-                    Some(messages::vacuous(assertion))
+                    Some(messages::vacuous_assertion(assertion))
                 }
                 AssertionResult::Vacuous | AssertionResult::Holds => None,
             }
@@ -154,50 +177,62 @@ impl Reviewer<'_> {
         firewall.assertions.iter().filter_map(check).collect()
     }
 
-    /// Whether no other node has other interfaces, on which a rule or an assertion could match.
+    /// Whether this node's interfaces are all that the configuration has, so that no rule or assertion could match only
+    /// on another node.
     fn is_only_node(&self) -> bool {
         self.valid.routers().len() == 1 && sites::distinct_nodes(self.router).count() == 1
     }
 
-    /// Whether `finding` holds whatever other nodes and fetched sets contribute.
-    fn is_certain(&self, finding: &forwarding::analysis::Finding, site: &Site) -> bool {
-        use forwarding::analysis::Finding;
+    /// Whether the policy warning `finding` holds regardless of other nodes' interfaces and of the contents of fetched
+    /// address-sets.
+    fn is_finding_certain(
+        &self,
+        finding: &forwarding::analysis::PolicyFinding,
+        site: &AnalysisInput,
+    ) -> bool {
+        use forwarding::analysis::PolicyFinding;
         match finding {
-            Finding::UnmatchedRule(number) | Finding::UndeliverableRule(number) => {
+            PolicyFinding::UnmatchedRule(number) | PolicyFinding::UndeliverableRule(number) => {
                 let mut rules = site.topology.plan.policy.firewall().rules().iter();
                 let rule = rules.find(|it| it.number == *number);
                 self.is_only_node()
-                    && rule.is_some_and(|it| !self.stand_ins.is_named_by(&it.conditions))
+                    && rule.is_some_and(|it| !self.placeholders.is_referenced_by(&it.conditions))
             }
             // The validator already warns of a service without a service-route.
-            Finding::NoRoute(service) => {
+            PolicyFinding::NoRoute(service) => {
                 let mut routes = self.router.service_routes.iter();
                 sites::distinct_nodes(self.router).count() == 1
                     && routes.any(|it| it.service == *service)
             }
-            Finding::ShadowedRule { .. }
-            | Finding::MissesForward { .. }
-            | Finding::ShadowedEntry { .. }
-            | Finding::LiftedDenial { .. }
-            | Finding::RoutedToUplink(_)
-            | Finding::JoinsTenants { .. } => true,
+            PolicyFinding::ShadowedRule { .. }
+            | PolicyFinding::RuleMissesPortForward { .. }
+            | PolicyFinding::ShadowedEntry { .. }
+            | PolicyFinding::OverriddenDenial { .. }
+            | PolicyFinding::RoutedToUplink(_)
+            | PolicyFinding::JoinsTenants { .. } => true,
         }
     }
 
-    /// One warning for ssh and one for the web page, if a sender loses them.
-    fn lockouts(&self, old: &Site, changes: &[Change], vocabulary: &Vocabulary) -> Vec<Problem> {
+    /// Returns a warning each for ssh and for the web page, if `changes` take that access away from any sender.
+    fn lockout_warnings(
+        &self,
+        old: &AnalysisInput,
+        changes: &[AccessChange],
+        vocabulary: &FlowFormatter,
+    ) -> Vec<Problem> {
         let warning = |(name, port)| {
             let key = transport_key(Protocol::TCP, port);
             let mut who = Vec::new();
             for change in changes {
-                let loses = change.kind == ChangeKind::Loses && change.target == Target::Router;
+                let loses =
+                    change.kind == ChangeKind::Loses && change.target == DeliveryTarget::Router;
                 if loses && change.flows.transports.contains(key) {
-                    add_new(&mut who, vocabulary.subject(change));
+                    push_if_absent(&mut who, vocabulary.describe_senders(change));
                 }
             }
             let mut offered = old.local_services.iter();
             let was_offered = offered.any(|it| it.transports.contains(key));
-            (was_offered && !who.is_empty()).then(|| messages::lockout(name, &who))
+            (was_offered && !who.is_empty()).then(|| messages::lockout_warning(name, &who))
         };
         let services = [
             ("ssh", 22),

@@ -10,13 +10,14 @@ use std::time::Duration;
 use ha::placement::FABRIC_TIMEOUT;
 use raft_state::ControlState;
 use runtime::watch;
-use types::{Epoch, GroupGates, GroupId, Instant, Name, PeerState, SwitchoverReason};
+use types::{Epoch, GroupFences, GroupId, Instant, Name, PeerState, SwitchoverReason};
 use vrrp::GroupStatus;
 
 use crate::process::site::NodeIdentity;
-use switchover::{Role, failover_target};
+use switchover::{GroupRole, failover_target};
 
-/// How long the fabric may be down while heartbeats still arrive. Its thread has normal priority and may be delayed.
+/// How long the fabric may be unresponsive, while heartbeats still arrive, before it counts as down. Its thread has
+/// normal priority and may be delayed.
 const FABRIC_TIMEOUT_WITH_HEARTBEATS: Duration = Duration::from_secs(2);
 /// Advertisements that arrive this soon after the fabric last worked may be the final ones of a failed node, and are
 /// ignored.
@@ -24,15 +25,15 @@ const IN_FLIGHT_GRACE: Duration = Duration::from_millis(100);
 
 /// All redundancy groups of this node, in the order of the startup configuration. Clones share their state.
 #[derive(Clone, Debug)]
-pub(crate) struct Roles {
-    groups: Arc<[Role]>,
-    gates: GroupGates,
+pub(crate) struct GroupRoles {
+    groups: Arc<[GroupRole]>,
+    gates: GroupFences,
     changes: watch::Sender<()>,
 }
 
-impl Roles {
-    /// Creates the set. If `groups` is empty, the first epoch fence controls the whole node.
-    pub(crate) fn new(groups: Vec<Role>, gates: GroupGates) -> Self {
+impl GroupRoles {
+    /// Creates the set of redundancy groups. If `groups` is empty, the first epoch fence controls the whole node.
+    pub(crate) fn new(groups: Vec<GroupRole>, gates: GroupFences) -> Self {
         Self {
             groups: groups.into(),
             gates,
@@ -46,23 +47,23 @@ impl Roles {
         self.changes.subscribe()
     }
 
-    /// Wakes the subscribers of [`Roles::changes`].
+    /// Wakes all subscribers to changes of the redundancy groups' state.
     pub(crate) fn notify_change(&self) {
         self.changes.send(());
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Role> + Clone {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &GroupRole> + Clone {
         self.groups.iter()
     }
 
     /// The first redundancy group. Its heartbeats determine the state of the HA links, and the other groups move to its
     /// node if those fail.
-    pub(crate) fn first(&self) -> Option<&Role> {
+    pub(crate) fn first(&self) -> Option<&GroupRole> {
         self.groups.first()
     }
 
-    /// The groups, if there is more than one.
-    pub(crate) fn groups_if_several(&self) -> &[Role] {
+    /// All redundancy groups if there is more than one; otherwise an empty slice.
+    pub(crate) fn groups_if_several(&self) -> &[GroupRole] {
         if self.gates.has_multiple_groups() {
             &self.groups
         } else {
@@ -70,25 +71,28 @@ impl Roles {
         }
     }
 
-    /// The group's name for display; `None` if it is the only group.
-    pub(crate) fn label(&self, role: &Role) -> Option<String> {
+    /// The name of the redundancy group `role` for display; `None` if it is the only group.
+    pub(crate) fn display_label(&self, role: &GroupRole) -> Option<String> {
         self.gates
             .has_multiple_groups()
             .then(|| role.name.to_string())
     }
 
-    pub(crate) const fn gates(&self) -> &GroupGates {
+    pub(crate) const fn gates(&self) -> &GroupFences {
         &self.gates
     }
 
     /// The highest epoch among the groups for which this node is active.
-    pub(crate) fn epoch(&self) -> Option<Epoch> {
-        self.gates.iter().filter_map(|(_, gate)| gate.role()).max()
+    pub(crate) fn highest_active_epoch(&self) -> Option<Epoch> {
+        self.gates
+            .iter()
+            .filter_map(|(_, gate)| gate.active_epoch())
+            .max()
     }
 
-    /// Whether this node is active for any group.
+    /// Whether this node is active for any redundancy group.
     pub(crate) fn is_active(&self) -> bool {
-        self.epoch().is_some()
+        self.highest_active_epoch().is_some()
     }
 
     /// The number of groups for which this node is not active; 0 unless there are several groups.
@@ -132,12 +136,12 @@ impl Roles {
         for role in self.iter() {
             role.redundancy
                 .report_other_groups_epoch(state.highest_epoch());
-            let seen = seen_epoch(state, &role.name, &names.clone());
+            let seen = recorded_epoch_for(state, &role.name, &names.clone());
             role.redundancy.report_recorded_epoch(seen);
         }
     }
 
-    /// Whether this node has several groups and the fabric, which last worked at `worked_at`, has timed out.
+    /// Whether this node has several groups and the fabric, which last worked at `last_working_at`, has timed out.
     pub(crate) fn is_fabric_down(&self, worked_at: Instant, now: Instant) -> bool {
         self.fabric_deadline(worked_at).is_some_and(|at| now >= at)
     }
@@ -154,16 +158,16 @@ impl Roles {
             .then(|| worked_at + timeout)
     }
 
-    /// Whether `role` is cut off from the first group, because the peer has that group and the fabric is down. A dead
-    /// peer does not count: it must have been seen active since the fabric failed, unless this node has no link on
+    /// Whether the redundancy group `role` is cut off from the first group, because that is active on the peer and the
+    /// fabric is down. The peer must have been seen active since the fabric failed, unless this node has no link on
     /// which to see it.
     pub(crate) fn is_split_from_first_group(
         &self,
-        role: &Role,
+        role: &GroupRole,
         worked_at: Instant,
         now: Instant,
     ) -> bool {
-        let is_there = |first: &Role| {
+        let is_there = |first: &GroupRole| {
             let status = first.redundancy.status();
             let mut received = status.members.iter().filter_map(|it| it.last_advert_at);
             let is_seen = status.peer.is_some_and(|it| it.state == PeerState::Active)
@@ -193,9 +197,9 @@ impl Roles {
     }
 }
 
-/// The highest recorded epoch that applies to `group`, one of this node's `groups`. Epochs of groups unknown to this
-/// node apply to all, because it has their interfaces under another name.
-pub(crate) fn seen_epoch<'a>(
+/// The highest epoch in the control state that applies to `group`, one of this node's `groups`. Epochs of groups
+/// unknown to this node apply to all, because it has their interfaces under another name.
+pub(crate) fn recorded_epoch_for<'a>(
     state: &ControlState,
     group: &Name,
     groups: &(impl Iterator<Item = &'a Name> + Clone),
@@ -225,7 +229,7 @@ mod tests {
         let groups = [Name::from("east"), Name::from("west")];
         let seen = groups
             .each_ref()
-            .map(|group| seen_epoch(&state, group, &groups.iter()));
+            .map(|group| recorded_epoch_for(&state, group, &groups.iter()));
         assert_eq!(seen, [Epoch(0x301), Epoch(0x901)]);
     }
 }

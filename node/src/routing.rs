@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ::routing::{DependentRoute, Event};
-use config::valid::Placement;
+use config::valid::RoutingPlacement;
 use fib::{Fib, Origin};
 use forwarding::Routing;
 use raft::{Cluster, StateGroup};
@@ -40,9 +40,9 @@ use vrrp::NeighborReachability;
 
 use crate::configuration::running::RunningConfig;
 use crate::plan::routes::RoutingIntent;
-use crate::process::inputs::Inputs;
+use crate::process::inputs::WatchedInputs;
 use crate::process::site::NodeIdentity;
-use crate::roles::Roles;
+use crate::roles::GroupRoles;
 use local::{LocalStack, StackInputs};
 use updates::RouteUpdateStats;
 
@@ -54,114 +54,122 @@ const SWEEP_HISTORY_LEN: usize = 20;
 pub(crate) struct RoutingContext {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
-    pub(crate) state: StateGroup,
+    pub(crate) state_group: StateGroup,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     /// The directory of the FRR daemons' executables.
     pub(crate) frr_directory: PathBuf,
     /// The default directory for the FRR daemons' sockets.
-    pub(crate) home: PathBuf,
-    pub(crate) view: watch::Sender<RoutingSnapshot>,
+    pub(crate) default_socket_directory: PathBuf,
+    pub(crate) snapshot: watch::Sender<RoutingSnapshot>,
 }
 
 pub(crate) enum RoutingCommand {
     Restart,
     /// Notify the routing neighbours that this node is stopping and no peer takes over. The reply is sent once that is
     /// done.
-    Leave(oneshot::Sender<()>),
+    NotifyShutdown(oneshot::Sender<()>),
 }
 
-pub(crate) enum Message {
-    Configured,
+pub(crate) enum RoutingMessage {
+    ConfigChanged,
     Command(RoutingCommand),
     /// A role, a link, a tracked neighbour or the peer's status has changed.
-    Reachability,
-    /// An event of the local stack; `None` if only FRR's status or the replicated routes have changed.
-    Routes(Option<Event>),
+    ReachabilityChanged,
+    /// The routes have changed: by an event of the local FRR stack or, with `None`, only in FRR's status or the
+    /// replicated routes.
+    RoutesChanged(Option<Event>),
 }
 
 pub(crate) struct RoutingActor {
     ctx: RoutingContext,
-    programs: frr::Installation,
+    frr_installation: frr::Installation,
     running: watch::Receiver<RunningConfig>,
     commands: Mailbox<RoutingCommand>,
     role_changes: watch::Receiver<()>,
-    link_changes: Inputs,
+    link_changes: WatchedInputs,
     status_changes: watch::Receiver<()>,
     route_changes: watch::Receiver<()>,
     /// The learned routes to replicate through the state group; `None` while this node must not write them.
     replicated_routes: watch::Sender<Option<Fib>>,
-    convergence_records: MailboxSender<raft_state::Convergence>,
-    /// The tasks that commit these two, so that the actor never waits for a quorum.
-    proposers: JoinSet<()>,
-    /// Set by [`RoutingCommand::Leave`]. The actor then waits for the shutdown.
-    has_left: bool,
+    convergence_records: MailboxSender<raft_state::RoutingConvergence>,
+    /// The tasks that commit the learned routes and the convergence records through Raft, so that the actor never waits
+    /// for a quorum.
+    proposal_tasks: JoinSet<()>,
+    /// Whether the routing neighbours have been notified of the shutdown. The actor then only waits to be stopped.
+    has_notified_shutdown: bool,
     intent: Arc<RoutingIntent>,
-    dependent: Vec<DependentRoute>,
-    next_hops: next_hops::Monitor,
+    dependent_routes: Vec<DependentRoute>,
+    next_hops: next_hops::NextHopMonitor,
     /// The FRR stack and its RIB; `None` while routing is not placed on this node.
     local_stack: Option<LocalStack>,
     /// The replica of the routes that the peer has learned.
     peer_routes: Fib,
-    /// The protocols taken over from the peer whose first hold of stale routes has not ended yet.
-    taken_over: BTreeSet<Origin>,
+    /// The routing protocols taken over from the peer whose first hold of stale routes has not ended yet.
+    taken_over_protocols: BTreeSet<Origin>,
     sweeps: VecDeque<SweepRecord>,
     /// Old FIB versions that session processors may still be reading.
-    retired: Vec<Arc<Routing>>,
+    retired_versions: Vec<Arc<Routing>>,
     polled_at: Instant,
     poll_at: Option<Instant>,
     updates: RouteUpdateStats,
 }
 
 impl Actor for RoutingActor {
-    type Message = Message;
+    type Message = RoutingMessage;
 
-    async fn receive(&mut self) -> Option<Message> {
-        if self.has_left {
+    async fn receive(&mut self) -> Option<RoutingMessage> {
+        if self.has_notified_shutdown {
             return std::future::pending().await;
         }
         let replica = self.local_stack.as_ref().map(|here| &here.replica);
-        let follows_status = self.next_hops.is_standby()
-            || self.is_shared() && replica.is_some_and(|it| !it.has_inherited);
+        let follows_status = self.next_hops.has_standby_interface()
+            || self.runs_on_active_only() && replica.is_some_and(|it| !it.has_inherited);
         // Cancel safe: no branch consumes input until it completes. Biased, so that a full table delays no other input.
         tokio::select! {
             biased;
-            Ok(()) = self.running.changed() => Some(Message::Configured),
-            Some(command) = self.commands.next() => Some(Message::Command(command)),
-            Ok(()) = self.role_changes.changed() => Some(Message::Reachability),
-            _ = self.link_changes.changed(), if !self.next_hops.is_idle() => Some(Message::Reachability),
-            Ok(()) = self.status_changes.changed(), if follows_status => Some(Message::Reachability),
-            Ok(()) = self.route_changes.changed() => Some(Message::Routes(None)),
-            event = next_stack_event(self.local_stack.as_mut()) => Some(Message::Routes(event)),
-            _ended = self.proposers.join_next() => None,
+            Ok(()) = self.running.changed() => Some(RoutingMessage::ConfigChanged),
+            Some(command) = self.commands.next() => Some(RoutingMessage::Command(command)),
+            Ok(()) = self.role_changes.changed() => Some(RoutingMessage::ReachabilityChanged),
+            _ = self.link_changes.changed(), if !self.next_hops.is_idle() => Some(RoutingMessage::ReachabilityChanged),
+            Ok(()) = self.status_changes.changed(), if follows_status => Some(RoutingMessage::ReachabilityChanged),
+            Ok(()) = self.route_changes.changed() => Some(RoutingMessage::RoutesChanged(None)),
+            event = next_stack_event(self.local_stack.as_mut()) => Some(RoutingMessage::RoutesChanged(event)),
+            _ended = self.proposal_tasks.join_next() => None,
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.poll_at.filter(|_| !self.has_left)
+        self.poll_at.filter(|_| !self.has_notified_shutdown)
     }
 
-    async fn handle(&mut self, event: actor::Event<Message>, now: Instant) {
+    async fn handle(&mut self, event: actor::Event<RoutingMessage>, now: Instant) {
         match event {
-            actor::Event::Started | actor::Event::Message(Message::Configured) => {
+            actor::Event::Started | actor::Event::Message(RoutingMessage::ConfigChanged) => {
                 self.configure();
                 return self.poll().await;
             }
             actor::Event::Deadline => return self.poll().await,
-            actor::Event::Message(Message::Command(RoutingCommand::Leave(done))) => {
+            actor::Event::Message(RoutingMessage::Command(RoutingCommand::NotifyShutdown(
+                done,
+            ))) => {
                 self.notify_neighbors_of_shutdown().await;
                 let _may_have_timed_out = done.send(());
-                self.has_left = true;
+                self.has_notified_shutdown = true;
                 return;
             }
-            actor::Event::Message(Message::Command(RoutingCommand::Restart)) => {
+            actor::Event::Message(RoutingMessage::Command(RoutingCommand::Restart)) => {
                 if let Some(here) = &mut self.local_stack {
                     here.stop(now);
                 }
             }
-            actor::Event::Message(Message::Reachability) => self.next_hops.poll_by(now),
-            actor::Event::Message(Message::Routes(Some(event))) => self.update_rib(event),
-            actor::Event::Message(Message::Routes(None)) => {}
+            actor::Event::Message(RoutingMessage::ReachabilityChanged) => {
+                self.next_hops.poll_no_later_than(now);
+            }
+            actor::Event::Message(RoutingMessage::RoutesChanged(Some(event))) => {
+                self.update_rib(event);
+            }
+            actor::Event::Message(RoutingMessage::RoutesChanged(None)) => {}
         }
         // A burst of messages shares one poll.
         self.poll_at = Some(self.polled_at + self.updates.publish_delay());
@@ -172,7 +180,7 @@ impl Actor for RoutingActor {
 }
 
 impl RoutingActor {
-    /// `links` wakes when a Linux device changes.
+    /// Creates the routing actor. `links` signals each change of a Linux device.
     pub(crate) fn new(
         ctx: RoutingContext,
         cluster: &Cluster,
@@ -182,33 +190,33 @@ impl RoutingActor {
     ) -> Self {
         let (replicated_routes, wanted) = watch::channel(None);
         let (convergence_records, records) = mailbox(convergence::RECORD_QUEUE_CAPACITY);
-        let mut proposers = JoinSet::new();
-        proposers.spawn(cluster.state.clone().replicate_routes(wanted));
+        let mut proposal_tasks = JoinSet::new();
+        proposal_tasks.spawn(cluster.state.clone().replicate_routes(wanted));
         let control = cluster.control.clone();
-        proposers.spawn(convergence::record(records, control, ctx.clock));
+        proposal_tasks.spawn(convergence::commit_records(records, control, ctx.clock));
         Self {
-            programs: frr::Installation::new(ctx.frr_directory.clone()),
+            frr_installation: frr::Installation::new(ctx.frr_directory.clone()),
             running,
             commands,
             role_changes: ctx.roles.changes(),
-            link_changes: Inputs::default()
+            link_changes: WatchedInputs::default()
                 .with(links)
                 .with(ctx.data_plane.topology_changes()),
-            status_changes: ctx.state.status_changes(),
-            route_changes: ctx.state.route_changes(),
+            status_changes: ctx.state_group.status_changes(),
+            route_changes: ctx.state_group.route_changes(),
             replicated_routes,
             convergence_records,
-            proposers,
-            has_left: false,
+            proposal_tasks,
+            has_notified_shutdown: false,
             ctx,
             intent: Arc::default(),
-            dependent: Vec::new(),
-            next_hops: next_hops::Monitor::default(),
+            dependent_routes: Vec::new(),
+            next_hops: next_hops::NextHopMonitor::default(),
             local_stack: None,
             peer_routes: Fib::default(),
-            taken_over: BTreeSet::new(),
+            taken_over_protocols: BTreeSet::new(),
             sweeps: VecDeque::new(),
-            retired: Vec::new(),
+            retired_versions: Vec::new(),
             polled_at: Instant::START,
             poll_at: None,
             updates: RouteUpdateStats::default(),
@@ -224,60 +232,69 @@ impl RoutingActor {
         }
     }
 
-    fn has_role(&self) -> bool {
-        self.ctx.roles.gates().of(GroupId::First).role().is_some()
+    fn is_active_node(&self) -> bool {
+        self.ctx
+            .roles
+            .gates()
+            .for_group(GroupId::First)
+            .active_epoch()
+            .is_some()
     }
 
     /// Whether routing runs only on the active node, which learns routes for both.
-    fn is_shared(&self) -> bool {
+    fn runs_on_active_only(&self) -> bool {
         let placement = self.intent.protocols.as_ref().map(|it| it.placement);
-        placement == Some(Placement::Active) && self.ctx.roles.first().is_some()
+        placement == Some(RoutingPlacement::Active) && self.ctx.roles.first().is_some()
     }
 
     /// Whether a peer would continue this node's routing sessions after a failure.
     fn has_failover_target(&self) -> bool {
-        self.is_shared() && self.ctx.site.peer().is_some()
+        self.runs_on_active_only() && self.ctx.site.peer().is_some()
     }
 
     fn should_run_here(&self) -> bool {
-        self.intent.protocols.is_some() && (self.has_role() || !self.is_shared())
+        self.intent.protocols.is_some() && (self.is_active_node() || !self.runs_on_active_only())
     }
 
     fn update_rib(&mut self, event: Event) {
         // Ignore events from a stack that should no longer run here: it is cut off from its neighbours.
-        let (is_placed, is_shared) = (self.should_run_here(), self.is_shared());
+        let (is_placed, is_shared) = (self.should_run_here(), self.runs_on_active_only());
         let Some(here) = self.local_stack.as_mut().filter(|_| is_placed) else {
             return;
         };
         self.updates.record_event(&event, self.ctx.clock.now());
-        self.updates.hold(here.rib.stale());
+        self.updates.mark_restarting(here.rib.stale());
         for swept in here.handle(event, &self.intent, self.ctx.clock) {
-            let ends_takeover = self.taken_over.remove(&swept.sweep.origin);
+            let ends_takeover = self.taken_over_protocols.remove(&swept.sweep.origin);
             let role = self.ctx.roles.first();
             let role = role.filter(|_| is_shared && ends_takeover);
             if let Some(record) = role.and_then(|role| convergence::from_sweep(&swept, role)) {
                 let _logged_anyway = self.convergence_records.offer(record);
             }
-            self.updates.swept(&swept.sweep);
+            self.updates.record_sweep(&swept.sweep);
             self.sweeps.push_back(swept);
         }
         let surplus = self.sweeps.len().saturating_sub(SWEEP_HISTORY_LEN);
         self.sweeps.drain(..surplus);
     }
 
-    /// The directory of the running daemons' sockets.
-    fn home(&self) -> &Path {
-        let home = self.local_stack.as_ref().and_then(LocalStack::home);
-        home.unwrap_or(&self.ctx.home)
+    /// The directory of the running FRR daemons' sockets.
+    fn socket_directory(&self) -> &Path {
+        let home = self
+            .local_stack
+            .as_ref()
+            .and_then(LocalStack::socket_directory);
+        home.unwrap_or(&self.ctx.default_socket_directory)
     }
 
     async fn notify_neighbors_of_shutdown(&mut self) {
         let status = self.local_stack.as_ref().map(LocalStack::status);
         let daemons: Vec<_> = status.unwrap_or_default().daemons.into_keys().collect();
-        frr::shut_down_protocols(self.home(), &daemons, self.ctx.clock).await;
+        frr::shut_down_protocols(self.socket_directory(), &daemons, self.ctx.clock).await;
     }
 
-    /// Applies all inputs, and sets the next deadline.
+    /// Updates tracked routes, next hops, placement and FRR from the current inputs, publishes the result, and
+    /// schedules the next poll.
     async fn poll(&mut self) {
         if !self.should_run_here() && !self.has_failover_target() {
             self.notify_neighbors_of_shutdown().await;
@@ -288,8 +305,8 @@ impl RoutingActor {
         self.publish();
         self.reconcile_stack().await;
         // Nothing signals that a session processor has released an old FIB version.
-        let tick =
-            (!self.retired.is_empty()).then(|| self.ctx.clock.next_tick(next_hops::IDLE_POLL));
+        let tick = (!self.retired_versions.is_empty())
+            .then(|| self.ctx.clock.next_tick(next_hops::IDLE_POLL_INTERVAL));
         let stack = self.local_stack.as_ref();
         let sweep = stack.and_then(|it| it.rib.next_deadline());
         let deadlines = [self.next_hops.poll_at, sweep, tick];
@@ -298,20 +315,20 @@ impl RoutingActor {
     }
 
     async fn reconcile_stack(&mut self) {
-        let (is_standby, now) = (!self.has_role(), self.ctx.clock.now());
+        let (is_standby, now) = (!self.is_active_node(), self.ctx.clock.now());
         let Some(here) = &mut self.local_stack else {
             return;
         };
         let inputs = StackInputs {
             intent: Arc::clone(&self.intent),
-            dependent: self.dependent.clone(),
+            dependent_routes: self.dependent_routes.clone(),
             is_standby,
         };
-        let version = self.programs.version(now).ok();
+        let version = self.frr_installation.version(now).ok();
         let down = self.next_hops.links_down_for_frr(now);
-        let before = (here.speaker(), here.failure.clone());
+        let before = (here.punt_filter(), here.start_failure.clone());
         here.reconcile(&self.ctx, inputs, version, down).await;
-        if before != (here.speaker(), here.failure.clone()) {
+        if before != (here.punt_filter(), here.start_failure.clone()) {
             self.publish();
         }
     }
@@ -322,12 +339,12 @@ impl RoutingActor {
         let lost =
             neighbors.filter(|neighbor| neighbor.reachability != NeighborReachability::Reached);
         let lost: BTreeSet<_> = lost.map(|neighbor| neighbor.address).collect();
-        let routes = self.intent.dependent.iter();
+        let routes = self.intent.dependent_routes.iter();
         let routes = routes.map(|&(route, is_tracked)| DependentRoute {
-            is_lost: is_tracked && lost.contains(&route.gateway),
+            is_gateway_down: is_tracked && lost.contains(&route.gateway),
             ..route
         });
-        self.dependent = routes.collect();
+        self.dependent_routes = routes.collect();
     }
 
     fn apply_placement(&mut self) {
@@ -338,9 +355,9 @@ impl RoutingActor {
                 self.peer_routes = here.rib.learnt().clone();
             }
             let origins = intent.protocols.iter().flat_map(local::configured_origins);
-            self.taken_over = origins.collect();
-            let committed = self.ctx.state.routes();
-            if !self.is_shared() {
+            self.taken_over_protocols = origins.collect();
+            let committed = self.ctx.state_group.routes();
+            if !self.runs_on_active_only() {
                 self.peer_routes = Fib::default();
             } else if committed.was_complete {
                 self.peer_routes = committed.fib;
@@ -354,18 +371,18 @@ impl RoutingActor {
         if is_new {
             let copy = std::mem::take(&mut self.peer_routes);
             tracing::info!(held = copy.len(), "starting the routing stack on this node");
-            self.inherit(&copy);
+            self.inherit_routes(&copy);
         }
         // A node that has just started may become active before it has received the peer's routes.
-        let (is_shared, ctx) = (self.is_shared(), &self.ctx);
+        let (is_shared, ctx) = (self.runs_on_active_only(), &self.ctx);
         let here = self.local_stack.as_mut().filter(|_| is_shared);
         if let Some(committed) = here.and_then(|here| here.replica.take_committed_routes(ctx)) {
-            self.inherit(&committed);
+            self.inherit_routes(&committed);
         }
     }
 
-    /// Loads `routes` into the RIB as inherited, except those that use only the peer's own interfaces.
-    fn inherit(&mut self, routes: &Fib) {
+    /// Loads the peer's `routes` into the RIB as stale, except those that use only the peer's own interfaces.
+    fn inherit_routes(&mut self, routes: &Fib) {
         let (foreign, mut usable) = (&self.intent.peer_only_interfaces, routes.clone());
         if !foreign.is_empty() {
             for route in routes.iter() {
@@ -375,19 +392,19 @@ impl RoutingActor {
                 }
             }
         }
-        self.update_rib(Event::Inherited(usable));
+        self.update_rib(Event::InheritedRoutes(usable));
     }
 
     fn publish(&mut self) {
         let began = self.ctx.clock.now();
-        let (is_shared, has_role) = (self.is_shared(), self.has_role());
+        let (is_shared, has_role) = (self.runs_on_active_only(), self.is_active_node());
         let local = self.local_stack.as_ref().map(|here| here.rib.learnt());
         let learnt = local.unwrap_or(&self.peer_routes).clone();
         let shared = match &mut self.local_stack {
-            Some(here) if is_shared => here.replica.offer(&learnt, &self.ctx),
+            Some(here) if is_shared => here.replica.routes_to_replicate(&learnt, &self.ctx),
             // Clear the replicated routes, or they would be held as stale whenever the protocols are enabled again.
             Some(_) | None if !is_shared && has_role => {
-                (!self.ctx.state.routes().fib.is_empty()).then(Fib::default)
+                (!self.ctx.state_group.routes().fib.is_empty()).then(Fib::default)
             }
             Some(_) | None => None,
         };
@@ -397,37 +414,40 @@ impl RoutingActor {
             self.replicated_routes.send(shared);
         }
         let mut view = RoutingSnapshot::of(self, learnt);
-        view.unreachable = self.next_hops.unreachable(&view.routing, &self.dependent);
-        let before = self.ctx.view.get().routing.clone();
+        view.unreachable = self
+            .next_hops
+            .unreachable_names(&view.routing, &self.dependent_routes);
+        let before = self.ctx.snapshot.get().routing.clone();
         let is_new = before.fib.checksum() != view.routing.fib.checksum();
         if !is_new
-            && before.speaker == view.routing.speaker
+            && before.punt_filter == view.routing.punt_filter
             && before.next_hops == view.routing.next_hops
         {
             view.routing = before;
         } else {
-            self.retired
+            self.retired_versions
                 .push(self.ctx.data_plane.routes().publish(view.routing.clone()));
         }
         if is_new {
             // The FIB provides the next hop of a service-route that has only a target.
-            self.next_hops.poll_by(began + next_hops::POLL);
+            self.next_hops
+                .poll_no_later_than(began + next_hops::FAST_POLL_INTERVAL);
         }
         self.updates
             .finish_poll(began, is_new.then(|| self.ctx.clock.now()));
         view.updates = self.updates;
-        self.retired
+        self.retired_versions
             .retain(|version| Arc::strong_count(version) > 1);
-        if view.may_differ_from(&self.ctx.view.get()) {
-            self.ctx.view.send(view);
+        if view.may_differ_from(&self.ctx.snapshot.get()) {
+            self.ctx.snapshot.send(view);
         }
     }
 }
 
-/// Waits for the next event of the local stack, or forever if there is none. Cancel safe.
+/// Waits for the next event of the local FRR stack, or forever if none runs. Cancel safe.
 async fn next_stack_event(here: Option<&mut LocalStack>) -> Option<Event> {
     match here {
-        Some(here) => here.next().await,
+        Some(here) => here.next_event().await,
         None => std::future::pending().await,
     }
 }

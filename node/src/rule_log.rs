@@ -10,9 +10,10 @@ use types::{DropReason, Instant, Name};
 use crate::configuration::running::RunningConfig;
 use crate::process::format;
 
-const INTERVAL: Duration = Duration::from_secs(1);
+const LOG_FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Empties the session processors' logs while a rule has `log true`.
+/// The actor that periodically moves firewall decisions from the session processors to the node's log, while any rule
+/// has `log true`.
 pub(crate) struct RuleLogWriter {
     pub(crate) clock: Clock,
     pub(crate) data_plane: forwarding::Handle,
@@ -21,7 +22,7 @@ pub(crate) struct RuleLogWriter {
 }
 
 impl Actor for RuleLogWriter {
-    /// The configuration has changed.
+    /// A wake-up after the configuration has changed.
     type Message = ();
 
     async fn receive(&mut self) -> Option<()> {
@@ -34,22 +35,23 @@ impl Actor for RuleLogWriter {
 
     async fn handle(&mut self, event: Event<()>, _: Instant) {
         if event == Event::Deadline {
-            write(&self.data_plane, &self.data_plane.flows().take_rule_log());
+            write_rule_log(&self.data_plane, &self.data_plane.flows().take_rule_log());
             self.write_at = None;
         }
         let running = self.running.get();
         let rules = &running.valid.authority().firewall.rules;
         if rules.iter().any(|it| it.log) {
-            self.write_at.get_or_insert(self.clock.next_tick(INTERVAL));
+            self.write_at
+                .get_or_insert(self.clock.next_tick(LOG_FLUSH_INTERVAL));
         }
     }
 
     async fn stop(self) {
-        write(&self.data_plane, &self.data_plane.flows().take_rule_log());
+        write_rule_log(&self.data_plane, &self.data_plane.flows().take_rule_log());
     }
 }
 
-fn write(data_plane: &forwarding::Handle, log: &RuleLog) {
+fn write_rule_log(data_plane: &forwarding::Handle, log: &RuleLog) {
     for event in &log.events {
         let action = match event.refusal {
             None => "allow",
@@ -60,7 +62,7 @@ fn write(data_plane: &forwarding::Handle, log: &RuleLog) {
         tracing::info!(
             rule = event.rule,
             %action,
-            interface = %format::interface(data_plane, event.ingress),
+            interface = %format::interface_display_name(data_plane, event.ingress),
             tenant = %event.tenant.as_ref().map_or("<global>", Name::as_str),
             protocol = %event.key.protocol,
             source = %event.key.src,

@@ -18,28 +18,29 @@ use types::Instant;
 use crate::process::site::network_interfaces;
 use crate::status::NodeView;
 use collector::Collector;
-use text::Origin;
+use text::RecordOrigin;
 
-/// Records are batched for this long while they keep arriving.
+/// Session records are batched for this long while they keep arriving.
 const EXPORT_INTERVAL: Duration = Duration::from_millis(10);
-/// How often idle connections are checked for errors.
-const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// OTLP is slow to encode. The rest of a larger batch is lost to it, so that the other formats keep up.
+/// The interval at which idle collector connections are checked for errors.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of session records per batch that are exported by OTLP, which is slow to encode. The rest are
+/// skipped for OTLP only, so that the other formats keep up.
 const MAX_OTLP_BATCH: usize = 8_192;
 
 pub(crate) fn start(view: &NodeView, subsystem: &mut Subsystem) -> std::io::Result<()> {
-    let mut export = Export {
+    let mut export = SessionRecordExporter {
         view: view.clone(),
-        origin: Origin {
-            host: format!("{}.{}", view.site.node, view.site.router),
-            domain: view.site.id.0.into(),
-            interfaces: std::collections::BTreeMap::new(),
+        origin: RecordOrigin {
+            host: format!("{}.{}", view.identity.node, view.identity.router),
+            observation_domain: view.identity.id.0.into(),
+            interface_names: std::collections::BTreeMap::new(),
         },
         collectors: Vec::new(),
         has_otlp: false,
-        otlp_total: 0,
+        otlp_record_count: 0,
         otlp_skipped: 0,
-        spare: Vec::new(),
+        spare_buffer: Vec::new(),
         is_batching: false,
         deadline: None,
     };
@@ -51,36 +52,36 @@ pub(crate) fn start(view: &NodeView, subsystem: &mut Subsystem) -> std::io::Resu
     subsystem.spawn_thread("SessionRecords", move |_| runtime.block_on(run))
 }
 
-struct Export {
+struct SessionRecordExporter {
     view: NodeView,
-    origin: Origin,
+    origin: RecordOrigin,
     collectors: Vec<Collector>,
     has_otlp: bool,
-    otlp_total: u64,
-    /// Records that were not passed to the OTLP exporter.
+    otlp_record_count: u64,
+    /// The number of session records that were not passed to the OTLP exporter.
     otlp_skipped: u64,
-    /// The empty queue that a session processor gets in exchange for its own.
-    spare: Vec<FlowRecord>,
-    /// Whether the last export found records, so that further ones wait for the next.
+    /// An empty buffer that is swapped with a session processor's queue of records.
+    spare_buffer: Vec<FlowRecord>,
+    /// Whether the last export found records, in which case new ones wait for the next export interval.
     is_batching: bool,
-    /// `None` without a collector.
+    /// When records are next exported; `None` without a collector.
     deadline: Option<Instant>,
 }
 
-enum Message {
-    Configured,
-    Records,
+enum ExporterMessage {
+    ConfigChanged,
+    RecordsAvailable,
 }
 
-impl Actor for Export {
-    type Message = Message;
+impl Actor for SessionRecordExporter {
+    type Message = ExporterMessage;
 
-    async fn receive(&mut self) -> Option<Message> {
+    async fn receive(&mut self) -> Option<ExporterMessage> {
         let is_waiting = self.is_enabled() && !self.is_batching;
         // Cancel safe: both branches only wait.
         tokio::select! {
-            changed = self.view.running.changed() => changed.ok().map(|()| Message::Configured),
-            () = self.view.data_plane.flows().wait_for_records(), if is_waiting => Some(Message::Records),
+            changed = self.view.running_config.changed() => changed.ok().map(|()| ExporterMessage::ConfigChanged),
+            () = self.view.data_plane.flows().wait_for_records(), if is_waiting => Some(ExporterMessage::RecordsAvailable),
         }
     }
 
@@ -88,14 +89,14 @@ impl Actor for Export {
         self.deadline
     }
 
-    async fn handle(&mut self, event: Event<Message>, _: Instant) {
-        if matches!(event, Event::Message(Message::Configured)) {
+    async fn handle(&mut self, event: Event<ExporterMessage>, _: Instant) {
+        if matches!(event, Event::Message(ExporterMessage::ConfigChanged)) {
             self.configure();
         }
         self.export();
         let soon = self.view.clock.now() + EXPORT_INTERVAL;
         let backlogs = self.collectors.iter().filter_map(Collector::resume_at);
-        let tick = || self.view.clock.next_tick(IDLE_INTERVAL);
+        let tick = || self.view.clock.next_tick(IDLE_CHECK_INTERVAL);
         self.deadline = backlogs
             .map(|at| at.max(soon))
             .chain(self.is_batching.then_some(soon))
@@ -108,15 +109,15 @@ impl Actor for Export {
     }
 }
 
-impl Export {
+impl SessionRecordExporter {
     fn export(&mut self) {
         let data_plane = self.view.data_plane.clone();
-        let mut spare = std::mem::take(&mut self.spare);
+        let mut spare = std::mem::take(&mut self.spare_buffer);
         self.is_batching = false;
         data_plane
             .flows()
             .drain_records(&mut spare, |records| self.enqueue(records));
-        self.spare = spare;
+        self.spare_buffer = spare;
         for collector in &mut self.collectors {
             collector.send(&self.origin, self.view.clock);
         }
@@ -129,9 +130,10 @@ impl Export {
         self.has_otlp || !self.collectors.is_empty()
     }
 
-    /// An unchanged collector keeps its connection, queue and counters.
+    /// Applies the configured collectors and record selection. An unchanged collector keeps its connection, queue and
+    /// counters.
     fn configure(&mut self) {
-        let valid = self.view.running.get_and_update().valid.clone();
+        let valid = self.view.running_config.get_and_update().valid.clone();
         let settings = &valid.authority().session_records;
         self.collectors
             .retain(|it| settings.collectors.contains(&it.settings));
@@ -142,16 +144,16 @@ impl Export {
         }
         self.has_otlp = settings.otlp;
         // Removed interfaces keep their names, for the end records of their sessions.
-        if let Ok((_, node)) = self.view.site.locate(&valid) {
+        if let Ok((_, node)) = self.view.identity.locate(&valid) {
             let names = network_interfaces(node).map(|it| (it.giid, it.name.clone()));
-            self.origin.interfaces.extend(names);
+            self.origin.interface_names.extend(names);
         }
         let ends = self.is_enabled();
         let flows = self.view.data_plane.flows();
         flows.select_records(RecordSelection {
-            starts: ends && settings.starts,
+            starts: ends && settings.include_starts,
             ends,
-            denials: ends && settings.denials,
+            denials: ends && settings.include_denials,
         });
     }
 
@@ -166,18 +168,18 @@ impl Export {
             } else {
                 0
             };
-            self.otlp_total += records.len() as u64;
+            self.otlp_record_count += records.len() as u64;
             self.otlp_skipped += records.len().saturating_sub(room) as u64;
             let exported = records.iter().take(room);
-            let logs = exported.map(|it| text::otlp(it, &self.origin));
-            self.view.exporter.session_records(logs.collect());
+            let logs = exported.map(|it| text::otlp_record(it, &self.origin));
+            self.view.exporter.export_session_records(logs.collect());
         }
     }
 
     fn otlp_status(&self) -> Option<RecordCollector> {
         let exporter = self.has_otlp.then_some(&self.view.exporter)?;
         let lost = self.otlp_skipped + exporter.lost_session_records();
-        let kept = self.otlp_total.saturating_sub(lost);
+        let kept = self.otlp_record_count.saturating_sub(lost);
         let logs = exporter.counts(telemetry::Signal::Logs);
         let queued = kept.min(logs.queued + logs.in_flight);
         Some(RecordCollector {
@@ -188,7 +190,7 @@ impl Export {
             queued,
             lost,
             error: if exporter.exports(telemetry::Signal::Logs) {
-                exporter.error()
+                exporter.export_error()
             } else {
                 Some("no endpoint is configured".to_owned())
             },

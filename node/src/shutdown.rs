@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use runtime::{MailboxSender, Subsystem, SubsystemEnd, watch};
+use runtime::{MailboxSender, Subsystem, TaskExit, watch};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use types::SwitchoverReason;
 
-use crate::bootstrap::removed::{RemovalWatch, Removed};
+use crate::bootstrap::removed::{MemberRemovedError, RemovalWatch};
 use crate::replication::divergence::{Diverged, DivergenceMonitor};
-use crate::roles::Roles;
+use crate::roles::GroupRoles;
 use crate::routing;
 
 /// Time allowed for the tasks to stop. A redundancy group resigns within one advertisement interval, and the stores
@@ -21,15 +21,15 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The longest that a single-node router waits at shutdown for another VRRP router to take over.
-const MAX_SKEW_WAIT: Duration = Duration::from_secs(1);
+const MAX_TAKEOVER_WAIT: Duration = Duration::from_secs(1);
 /// Time allowed for FRR to notify its neighbours at shutdown.
 const ROUTING_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Releases the roles and notifies routing neighbours before the node stops.
 pub(crate) struct ShutdownSteps {
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     /// Whether this is a single-node router.
-    pub(crate) is_alone: bool,
+    pub(crate) is_single_node: bool,
     pub(crate) routing: (
         watch::Receiver<routing::RoutingSnapshot>,
         MailboxSender<routing::RoutingCommand>,
@@ -37,15 +37,15 @@ pub(crate) struct ShutdownSteps {
 }
 
 impl ShutdownSteps {
-    /// Hands over the active role, then notifies the routing neighbours. In that order, because they must keep sending
-    /// here until the role has moved.
+    /// Hands over the active role, and only then notifies the routing neighbours, because they must keep sending to
+    /// this node until the role has moved.
     async fn run(self) {
         let (view, commands) = self.routing;
         self.roles.hand_over_all(HANDOVER_TIMEOUT).await;
         let role = self.roles.first();
-        if let Some(role) = role.filter(|role| self.is_alone && role.is_active()) {
+        if let Some(role) = role.filter(|role| self.is_single_node && role.is_active()) {
             // Another router, if there is one, takes over after its skew time (RFC 9568 §6.4.2).
-            let skew = role.redundancy.status().interval.min(MAX_SKEW_WAIT);
+            let skew = role.redundancy.status().interval.min(MAX_TAKEOVER_WAIT);
             role.hand_over(SwitchoverReason::Stop, skew).await;
         }
         if !view.get().must_notify_neighbors {
@@ -53,7 +53,7 @@ impl ShutdownSteps {
         }
         let (done, is_done) = oneshot::channel();
         let notified = async {
-            let leave = routing::RoutingCommand::Leave(done);
+            let leave = routing::RoutingCommand::NotifyShutdown(done);
             commands.send(leave).await.ok()?;
             is_done.await.ok()
         };
@@ -64,10 +64,10 @@ impl ShutdownSteps {
 enum StopReason {
     /// SIGTERM or SIGINT was received.
     Signal,
-    Removed(Removed),
+    RemovedFromCluster(MemberRemovedError),
     /// The replicated state has diverged, and the process must restart.
     Diverged(Diverged),
-    TaskExited(Option<SubsystemEnd>),
+    TaskExited(Option<TaskExit>),
 }
 
 /// Runs until SIGTERM, SIGINT, removal from the cluster, diverged state or the exit of any task, then stops the
@@ -85,9 +85,9 @@ pub(crate) async fn run_until_stopped(
         biased;
         _ = terminate.recv() => StopReason::Signal,
         _ = interrupt.recv() => StopReason::Signal,
-        removed = removal.wait_for_removal() => StopReason::Removed(removed),
+        removed = removal.wait_for_removal() => StopReason::RemovedFromCluster(removed),
         diverged = wait_for_optional_divergence(divergence) => StopReason::Diverged(diverged),
-        end = subsystem.first_end() => StopReason::TaskExited(end),
+        end = subsystem.next_exit() => StopReason::TaskExited(end),
     };
     tracing::info!("stopping");
     if let Some(departure) = departure.filter(|_| !matches!(end, StopReason::TaskExited(_))) {
@@ -106,7 +106,7 @@ pub(crate) async fn run_until_stopped(
     };
     match end {
         StopReason::Signal => Ok(()),
-        StopReason::Removed(removed) => Err(removed.into()),
+        StopReason::RemovedFromCluster(removed) => Err(removed.into()),
         StopReason::Diverged(_) if is_signalled => Ok(()),
         StopReason::Diverged(diverged) => Err(diverged.into()),
         StopReason::TaskExited(end) => task_exit_error(end),
@@ -121,8 +121,8 @@ async fn wait_for_optional_divergence(divergence: Option<DivergenceMonitor>) -> 
     }
 }
 
-pub(crate) fn task_exit_error(end: Option<SubsystemEnd>) -> anyhow::Result<()> {
-    let SubsystemEnd { name, outcome } = end.context("all tasks exited unexpectedly")?;
+pub(crate) fn task_exit_error(end: Option<TaskExit>) -> anyhow::Result<()> {
+    let TaskExit { name, outcome } = end.context("all tasks exited unexpectedly")?;
     match outcome {
         Ok(()) => bail!("{name} exited unexpectedly"),
         Err(why) => bail!("{name} failed: {why}"),

@@ -35,7 +35,7 @@ use std::sync::Arc;
 use ::ha::Timeline;
 use config::Valid;
 use ops::ApiError;
-use ops::web::Settings;
+use ops::web::WebSettings;
 use proto::call::Call;
 use raft::Cluster;
 use runtime::{Clock, watch};
@@ -53,7 +53,7 @@ use crate::process::threads::ThreadStats;
 use crate::records::RecordsReader;
 use crate::redundancy::placement;
 use crate::replication::drift::DriftStatus;
-use crate::roles::Roles;
+use crate::roles::GroupRoles;
 
 /// An API call that only reads the [`NodeView`]. See [`ops::Handler`] for the contract.
 pub(crate) trait Query: Call {
@@ -65,17 +65,17 @@ pub(crate) trait Query: Call {
 /// It holds no command channel of the node's tasks. Its handles to other crates are shared; this module only reads them.
 #[derive(Clone)]
 pub(crate) struct NodeView {
-    pub(crate) site: NodeIdentity,
+    pub(crate) identity: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) actors: runtime::Actors,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) roles: Roles,
-    pub(crate) running: watch::Receiver<RunningConfig>,
+    pub(crate) roles: GroupRoles,
+    pub(crate) running_config: watch::Receiver<RunningConfig>,
     pub(crate) config_cache: crate::configuration::cache::ConfigCache,
-    /// The configuration at startup, from which the parts that need a restart to change were built.
-    pub(crate) started_with: Arc<Valid>,
-    pub(crate) verdict: watch::Receiver<HealthSnapshot>,
+    /// The configuration at process start. It still applies to the settings whose change needs a restart.
+    pub(crate) startup_config: Arc<Valid>,
+    pub(crate) health: watch::Receiver<HealthSnapshot>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
     /// The failover timeline of each redundancy group, in group order.
     pub(crate) timelines: Vec<watch::Receiver<Timeline>>,
@@ -85,30 +85,30 @@ pub(crate) struct NodeView {
     /// The placement status of each redundancy group, in group order.
     pub(crate) placements: Vec<watch::Receiver<placement::PlacementStatus>>,
     pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
-    pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
+    pub(crate) tracked_conditions: watch::Receiver<Vec<ConditionStatus>>,
     pub(crate) address_sets: crate::address_sets::AddressSets,
-    pub(crate) dhcp: crate::dhcp::Dhcp,
-    pub(crate) multicast: crate::multicast::Multicast,
+    pub(crate) dhcp: crate::dhcp::DhcpHandle,
+    pub(crate) multicast: crate::multicast::MulticastHandle,
     pub(crate) replicator: crate::peer::replicator::Replicator,
-    pub(crate) web: ops::web::Web,
-    pub(crate) local_services: watch::Receiver<crate::local_services::Status>,
+    pub(crate) web: ops::web::WebServerHandle,
+    pub(crate) local_services: watch::Receiver<crate::local_services::LocalServicesStatus>,
     pub(crate) records: RecordsReader,
-    /// Written by the thread that exports session records.
+    /// The status of each session record collector, written by the export thread.
     pub(crate) record_collectors: watch::Sender<Vec<proto::ops::RecordCollector>>,
-    /// Written by the task that collects the faults of services.
-    pub(crate) services: watch::Sender<crate::health::measured::ServiceReport>,
+    /// The current faults of all services, written by the task that collects them.
+    pub(crate) service_report: watch::Sender<crate::health::measured::ServiceReport>,
     pub(crate) exporter: telemetry::Exporter,
 }
 
 impl NodeView {
-    pub(crate) fn valid(&self) -> Arc<Valid> {
-        Arc::clone(&self.running.get().valid)
+    pub(crate) fn valid_config(&self) -> Arc<Valid> {
+        Arc::clone(&self.running_config.get().valid)
     }
 
     /// The metric retention tiers that the running configuration enables.
-    pub(crate) fn tiers(&self) -> Vec<types::retention::Retention> {
-        let valid = self.valid();
-        let router = valid.router(&self.site.router);
+    pub(crate) fn retention_tiers(&self) -> Vec<types::retention::Retention> {
+        let valid = self.valid_config();
+        let router = valid.router(&self.identity.router);
         router
             .map(|it| it.monitoring.retention.clone())
             .unwrap_or_default()
@@ -116,10 +116,10 @@ impl NodeView {
 
     /// The configured name of an interface, or its global ID if the running plan lacks it.
     pub(crate) fn interface_name(&self, giid: Giid) -> String {
-        format::interface(&self.data_plane, giid)
+        format::interface_display_name(&self.data_plane, giid)
     }
 
-    pub(crate) fn unix_string(&self, at: types::Instant) -> String {
+    pub(crate) fn unix_nanos_text(&self, at: types::Instant) -> String {
         self.clock.unix_nanos(at).to_string()
     }
 
@@ -127,17 +127,17 @@ impl NodeView {
         self.clock.unix_nanos(at) / 1_000_000
     }
 
-    /// Whether member `name` has answered recently.
+    /// Whether the cluster member `name` has replied recently.
     pub(crate) fn is_reachable(&self, name: &str) -> bool {
         is_reachable(&self.cluster, name)
     }
 
     /// The settings of the HTTPS API, if it is enabled.
-    pub(crate) fn api_settings(&self) -> Option<Settings> {
-        let peer = self.site.peer().map(|peer| peer.name.to_string());
-        let valid = self.valid();
-        let router = valid.router(&self.site.router)?;
-        let mut settings = plan::management::api(router, &self.site.node, peer)?;
+    pub(crate) fn api_settings(&self) -> Option<WebSettings> {
+        let peer = self.identity.peer().map(|peer| peer.name.to_string());
+        let valid = self.valid_config();
+        let router = valid.router(&self.identity.router)?;
+        let mut settings = plan::management::api_settings(router, &self.identity.node, peer)?;
         settings.also_listen = self.local_services.get().web_endpoints(settings.listen);
         Some(settings)
     }

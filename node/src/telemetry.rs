@@ -29,7 +29,7 @@ use crate::status::NodeView;
 use crate::status::readings::all_readings;
 use collect::all_measures;
 use moved_sessions::MovedSessions;
-use spans::{trace_apply, trace_setups};
+use spans::{trace_apply, trace_session_setups};
 
 /// How often new events, failovers and metric samples are checked for export.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,44 +40,44 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct Telemetry {
     view: NodeView,
-    tally: telemetry::Tally,
-    moves: MovedSessions,
+    accumulator: telemetry::MetricAccumulator,
+    moved_sessions: MovedSessions,
     /// The latest host metrics.
-    machine: watch::Sender<Vec<telemetry::Measure>>,
+    host_metrics: watch::Sender<Vec<telemetry::Measurement>>,
 }
 
 impl Telemetry {
     pub(crate) fn new(view: NodeView) -> Self {
         Self {
             view,
-            tally: telemetry::Tally::default(),
-            moves: MovedSessions::default(),
-            machine: watch::Sender::default(),
+            accumulator: telemetry::MetricAccumulator::default(),
+            moved_sessions: MovedSessions::default(),
+            host_metrics: watch::Sender::default(),
         }
     }
 }
 
-/// Exports whenever the configuration or the environment names a collector.
-pub(crate) fn start(ctx: &Telemetry, subsystem: &mut Subsystem) {
+/// Spawns the telemetry actor, which exports whenever the configuration or the environment names an OTLP collector.
+pub(crate) fn start_exporter(ctx: &Telemetry, subsystem: &mut Subsystem) {
     let (exporter, clock) = (ctx.view.exporter.clone(), ctx.view.clock);
-    collect::init_rare_series(ctx);
-    let export = Export {
+    collect::register_zero_series(ctx);
+    let export = ExportActor {
         ctx: ctx.clone(),
-        sending: Box::pin(async move { exporter.run(clock).await }),
+        send_loop: Box::pin(async move { exporter.run(clock).await }),
         revision: None,
         logs: logs::ExportState::default(),
         alarms: collect::AlarmCounter::new(ctx),
         failovers: failover::ExportState::default(),
-        counted: failover_counts::Counted::new(ctx),
-        host: collect::HostSampler::default(),
+        failover_counter: failover_counts::FailoverCounter::new(ctx),
+        host_sampler: collect::HostSampler::default(),
         has_prometheus: false,
-        metrics_step: 0,
+        last_export_interval: 0,
         poll_at: None,
     };
     subsystem.spawn_actor("telemetry", clock, export);
 }
 
-/// A read position in the journal, with the journal view that was last read.
+/// A read position in the event journal, with the journal snapshot that was last read.
 #[derive(Default)]
 struct JournalReader(Cursor, Arc<alarms::JournalView>);
 
@@ -91,42 +91,42 @@ impl JournalReader {
         let started = ctx.view.clock.unix_nanos(Instant::START);
         let news = events_after(&view, &mut self.0).into_iter();
         news.map(|(event, _)| event)
-            .filter(|event| event.node == ctx.view.site.node && event.incarnation >= started)
+            .filter(|event| event.node == ctx.view.identity.node && event.incarnation >= started)
             .for_each(take);
     }
 }
 
-enum Message {
-    Configured,
-    HostMetrics(Vec<telemetry::Measure>),
+enum ExportMessage {
+    ConfigChanged,
+    HostMetrics(Vec<telemetry::Measurement>),
 }
 
-struct Export {
+struct ExportActor {
     ctx: Telemetry,
-    /// Sends the exporter's queue to the collectors.
-    sending: BoxFuture<'static, ()>,
+    /// The future that sends the exporter's queued data to the OTLP collectors.
+    send_loop: BoxFuture<'static, ()>,
     revision: Option<Revision>,
     logs: logs::ExportState,
     alarms: collect::AlarmCounter,
     failovers: failover::ExportState,
-    counted: failover_counts::Counted,
-    host: collect::HostSampler,
+    failover_counter: failover_counts::FailoverCounter,
+    host_sampler: collect::HostSampler,
     has_prometheus: bool,
-    /// The Unix time of the last metric export, in export intervals.
-    metrics_step: u64,
-    /// `None` without a collector and without Prometheus.
+    /// The Unix time of the last metric export, divided by the export interval.
+    last_export_interval: u64,
+    /// When to next check for new data to export; `None` if neither an OTLP collector nor Prometheus is configured.
     poll_at: Option<Instant>,
 }
 
-impl Actor for Export {
-    type Message = Message;
+impl Actor for ExportActor {
+    type Message = ExportMessage;
 
-    async fn receive(&mut self) -> Option<Message> {
+    async fn receive(&mut self) -> Option<ExportMessage> {
         // Cancel safe: `sending` keeps its progress, and the other branches only wait.
         tokio::select! {
-            () = &mut self.sending => None,
-            changed = self.ctx.view.running.changed() => changed.ok().map(|()| Message::Configured),
-            Some(measures) = self.host.next() => Some(Message::HostMetrics(measures)),
+            () = &mut self.send_loop => None,
+            changed = self.ctx.view.running_config.changed() => changed.ok().map(|()| ExportMessage::ConfigChanged),
+            Some(measures) = self.host_sampler.next_sample() => Some(ExportMessage::HostMetrics(measures)),
         }
     }
 
@@ -134,10 +134,12 @@ impl Actor for Export {
         self.poll_at
     }
 
-    async fn handle(&mut self, event: Event<Message>, _: Instant) {
+    async fn handle(&mut self, event: Event<ExportMessage>, _: Instant) {
         match event {
-            Event::Started | Event::Message(Message::Configured) => self.configure(),
-            Event::Message(Message::HostMetrics(measures)) => self.ctx.machine.send(measures),
+            Event::Started | Event::Message(ExportMessage::ConfigChanged) => self.configure(),
+            Event::Message(ExportMessage::HostMetrics(measures)) => {
+                self.ctx.host_metrics.send(measures);
+            }
             Event::Deadline => {
                 self.poll_at = None;
                 self.export_pending(false);
@@ -146,7 +148,7 @@ impl Actor for Export {
         }
         let view = &self.ctx.view;
         if self.has_prometheus || view.exporter.exports(telemetry::Signal::Metrics) {
-            self.host.start_if_due(view);
+            self.host_sampler.start_if_due(view);
         }
         if self.has_prometheus || view.exporter.is_enabled() {
             self.poll_at
@@ -156,21 +158,21 @@ impl Actor for Export {
 
     async fn stop(mut self) {
         // A cancelled export returns its data to the queue.
-        self.sending = Box::pin(std::future::pending());
+        self.send_loop = Box::pin(std::future::pending());
         self.export_pending(true);
         let view = self.ctx.view;
         let _or_lost = tokio::time::timeout(FLUSH_TIMEOUT, view.exporter.flush(view.clock)).await;
     }
 }
 
-impl Export {
-    /// Configures the exporter, and traces each applied revision.
+impl ExportActor {
+    /// Applies the running configuration to the exporter, and emits a span if its revision has changed.
     fn configure(&mut self) {
         let view = &self.ctx.view;
-        let record = Arc::clone(&view.running.get().record);
+        let record = Arc::clone(&view.running_config.get().record);
         view.exporter
             .configure(settings::collectors(view), otel_resource(view));
-        self.has_prometheus = view.api_settings().is_some_and(|it| it.prometheus);
+        self.has_prometheus = view.api_settings().is_some_and(|it| it.prometheus_enabled);
         let last = self.revision.replace(record.revision);
         if last.is_some_and(|last| last != record.revision) {
             trace_apply(view, &record);
@@ -181,9 +183,11 @@ impl Export {
         let view = &self.ctx.view;
         let step = settings::metrics_interval(view)
             .map(|it| view.clock.unix_millis() / 1_000 / it.as_secs().max(1));
-        if step.is_some_and(|step| std::mem::replace(&mut self.metrics_step, step) != step) {
+        if step.is_some_and(|step| std::mem::replace(&mut self.last_export_interval, step) != step)
+        {
             let (values, measures) = (metric_values(view), all_measures(&self.ctx));
-            view.exporter.metrics(&values, &measures, unix_nanos(view));
+            view.exporter
+                .export_metrics(&values, &measures, unix_nanos(view));
         }
     }
 
@@ -191,18 +195,18 @@ impl Export {
     fn export_pending(&mut self, is_last: bool) {
         let ctx = &self.ctx;
         // Update these counters even without an OTLP collector, because Prometheus reads them too.
-        self.counted.update(ctx);
+        self.failover_counter.update(ctx);
         self.alarms.update(ctx);
         if !ctx.view.exporter.is_enabled() {
             return;
         }
         self.failovers.export(ctx, is_last);
         self.logs.export(ctx, is_last);
-        trace_setups(ctx);
+        trace_session_setups(ctx);
     }
 }
 
-fn seconds(us: i64) -> f64 {
+fn micros_to_seconds(us: i64) -> f64 {
     count_to_f64(us.unsigned_abs()) / if us < 0 { -1e6 } else { 1e6 }
 }
 
@@ -213,7 +217,7 @@ fn read_trimmed(path: &str) -> String {
 }
 
 /// The CPU architecture, named according to the OpenTelemetry semantic conventions.
-fn architecture() -> &'static str {
+fn cpu_architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -223,19 +227,22 @@ fn architecture() -> &'static str {
 
 /// The OpenTelemetry resource attributes that identify this node.
 pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
-    let (cluster, router, node) = (ctx.cluster.id(), &ctx.site.router, &ctx.site.node);
+    let (cluster, router, node) = (ctx.cluster.id(), &ctx.identity.router, &ctx.identity.node);
     let host = read_trimmed("/etc/machine-id");
     // Include the node's names, because cloned machines share a machine ID.
     let instance = telemetry::instance_id(&format!("{host}/{cluster}/{router}/{node}"));
     let attributes = [
-        ("service.namespace", ctx.valid().authority().name.as_str()),
+        (
+            "service.namespace",
+            ctx.valid_config().authority().name.as_str(),
+        ),
         ("service.name", "tandem"),
         ("service.instance.id", &instance),
         ("service.version", env!("CARGO_PKG_VERSION")),
         ("service.criticality", "critical"),
         ("host.id", &host),
         ("host.name", node),
-        ("host.arch", architecture()),
+        ("host.arch", cpu_architecture()),
         ("os.type", std::env::consts::OS),
         ("os.version", &read_trimmed("/proc/sys/kernel/osrelease")),
         ("tandem.cluster.id", cluster),

@@ -15,7 +15,7 @@ use ops::NodeSlot;
 use raft::Cluster;
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Subsystem};
-use types::GroupGates;
+use types::GroupFences;
 use wire::PairKey;
 
 use crate::address_sets::AddressSets;
@@ -26,7 +26,7 @@ use crate::bootstrap::{MemberListWriter, heartbeat_key};
 use crate::configuration::cache::ConfigCache;
 use crate::configuration::running::RunningConfig;
 use crate::configuration::{boot_sysctls, reconcile, running};
-use crate::monitoring::{self, Monitor};
+use crate::monitoring::{self, MonitoringContext};
 use crate::plan;
 use crate::plan::forwarding::ProcessParams;
 use crate::plan::redundancy::GroupAssignment;
@@ -35,7 +35,7 @@ use crate::quorum;
 use crate::records::{RecordChannels, Records};
 use crate::replication::divergence::DivergenceMonitor;
 use crate::replication::{latency, publish};
-use crate::roles::{Roles, seen_epoch};
+use crate::roles::{GroupRoles, recorded_epoch_for};
 use crate::shutdown::{self, ShutdownSteps};
 use crate::telemetry;
 
@@ -48,15 +48,15 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let heartbeat_key = PairKey::from(heartbeat_key::load(bootstrap)?);
     let clock = Clock::start();
     let mut subsystem = Subsystem::default();
-    let cluster = raft::start(plan::cluster::compile(bootstrap), clock, &mut subsystem)
+    let cluster = raft::start_raft_groups(plan::cluster::compile(bootstrap), clock, &mut subsystem)
         .await
         .context("cannot start Raft on this node")?;
     forwarding::save_device_settings_in(&bootstrap.data_directory);
-    let site = NodeIdentity::of(bootstrap, cluster.control.members());
+    let site = NodeIdentity::of(bootstrap, cluster.control.watch_members());
     let seeds = MemberListWriter::new(file, bootstrap.local, &cluster.control);
     subsystem.spawn_actor("node.toml", clock, seeds);
     tracing::info!(cluster = %bootstrap.cluster, node = site.node, "waiting for a configuration");
-    let startup_message = startup::startup_message_fn(site.clone(), cluster.control.clone());
+    let startup_message = startup::startup_status_provider(site.clone(), cluster.control.clone());
     let operators = NodeSlot::empty(startup_message);
     ops::serve(&bootstrap.api_socket, operators.clone(), &mut subsystem)
         .await
@@ -65,22 +65,21 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let mut removal = RemovalWatch::new(bootstrap, &cluster.control);
     // Cancel safe: the initial configuration can be proposed again.
     let running = tokio::select! {
-        running = running::obtain(&cluster.control, first, &site, clock) => running?,
+        running = running::obtain_startup_config(&cluster.control, first, &site, clock) => running?,
         removed = removal.wait_for_removal() => return Err(removed.into()),
-        end = subsystem.first_end() => return shutdown::task_exit_error(end),
+        end = subsystem.next_exit() => return shutdown::task_exit_error(end),
     };
     for problem in bootstrap.check_against(&running.valid) {
         tracing::warn!(%problem, "node.toml and configuration");
     }
     tracing::info!(revision = %running.revision, "configuration");
-    crate::local_services::prepare(&running.valid, &site).await;
-    let committed = (cluster, running);
+    crate::local_services::prepare_host_links(&running.valid, &site).await;
     let (records, ends) = Records::new();
-    let parts = start(
+    let parts = start_subsystems(
         bootstrap,
         site,
         clock,
-        committed,
+        (cluster, running),
         &heartbeat_key,
         records,
         &mut subsystem,
@@ -88,8 +87,10 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     if let Some(reloader) = KeyReloader::new(bootstrap, &parts.view.cluster, heartbeat_key) {
         subsystem.spawn_actor("heartbeat key", clock, reloader);
     }
-    let (site, running) = (parts.view.site.clone(), parts.view.running.clone());
-    let sysctls = boot_sysctls::writer(boot_sysctls::path(file), site, running);
+    let site = parts.view.identity.clone();
+    let running = parts.view.running_config.clone();
+    let sysctl_file = boot_sysctls::sysctl_file_path(file);
+    let sysctls = boot_sysctls::sysctl_file_writer(sysctl_file, site, running);
     subsystem.spawn_actor("node.sysctl", parts.view.clock, sysctls);
     let directory = bootstrap.data_directory.clone();
     start_management(&parts, ends, &operators, directory, &mut subsystem)?;
@@ -109,18 +110,18 @@ fn start_management(
     directory: PathBuf,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
-    let monitor = Monitor {
+    let monitor = MonitoringContext {
         view: api.view.clone(),
         records: api.records.clone(),
         peer: api.peer.clone(),
     };
-    peer_rpc::start(api, operators, subsystem);
+    peer_rpc::start_peer_server(api, operators, subsystem);
     monitoring::start(&monitor, ends, directory.clone(), subsystem)?;
-    telemetry::start(&api.telemetry, subsystem);
+    telemetry::start_exporter(&api.telemetry, subsystem);
     let rule_log = crate::rule_log::RuleLogWriter {
         clock: api.view.clock,
         data_plane: api.view.data_plane.clone(),
-        running: api.view.running.clone(),
+        running: api.view.running_config.clone(),
         write_at: None,
     };
     subsystem.spawn_actor("firewall log", api.view.clock, rule_log);
@@ -141,13 +142,13 @@ struct SharedHandles {
     frr_directory: PathBuf,
     dnsmasq_program: PathBuf,
     unchecked_devices: Vec<String>,
-    process: ProcessParams,
-    site: NodeIdentity,
+    process_params: ProcessParams,
+    identity: NodeIdentity,
     clock: Clock,
     cluster: Cluster,
     data_plane: forwarding::Handle,
-    roles: Roles,
-    grouping: GroupAssignment,
+    roles: GroupRoles,
+    group_assignment: GroupAssignment,
     config_cache: ConfigCache,
     hooks: Vec<config::bootstrap::Hook>,
     pair_key: PairKey,
@@ -155,9 +156,9 @@ struct SharedHandles {
     address_sets: AddressSets,
 }
 
-fn start(
+fn start_subsystems(
     bootstrap: &Bootstrap,
-    site: NodeIdentity,
+    identity: NodeIdentity,
     clock: Clock,
     (cluster, mut running): (Cluster, RunningConfig),
     heartbeat_key: &PairKey,
@@ -165,32 +166,34 @@ fn start(
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Api> {
     let (packets, packet_events) = mailbox(publish::EVENT_QUEUE_CAPACITY);
-    let process = process(bootstrap, &cluster);
+    let process = process_params(bootstrap, &cluster);
     let address_sets = AddressSets::load(&bootstrap.data_directory, &running.valid);
-    running.fetched = address_sets.fetched();
-    let (router, node) = site.locate(&running.valid)?;
-    let gates = GroupGates::closed(router.redundancy_groups.len());
-    let grouping = GroupAssignment::of(router, node);
-    let policy = (running.valid.authority(), &*running.fetched);
-    let planned = plan::forwarding::compile((process, &grouping), policy, router, node);
+    running.fetched_addresses = address_sets.fetched_addresses();
+    let (router, node) = identity.locate(&running.valid)?;
+    let gates = GroupFences::closed(router.redundancy_groups.len());
+    let group_assignment = GroupAssignment::of(router, node);
+    let policy = (running.valid.authority(), &*running.fetched_addresses);
+    let planned = plan::forwarding::compile((process, &group_assignment), policy, router, node);
     let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
-    reconcile::assign_preassigned_blocks(&data_plane, &site.nodes(), &site, &running);
+    reconcile::assign_preassigned_blocks(&data_plane, &identity.node_ids(), &identity, &running);
     local::warn_about_cores(node, process.cores);
     let state = cluster.control.state();
-    let peer_and_key = (site.peer().map(|peer| peer.id), heartbeat_key);
+    let peer_and_key = (identity.peer().map(|peer| peer.id), heartbeat_key);
     let found = data_plane.interfaces().devices();
     let names = router.redundancy_groups.iter().map(|group| &group.name);
-    let planned = plan::redundancy::groups(router).filter_map(|group @ (_, configured)| {
-        let seen = seen_epoch(&state, &configured.name, &names);
-        plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, peer_and_key)
-    });
+    let planned =
+        plan::redundancy::groups_with_ids(router).filter_map(|group @ (_, configured)| {
+            let seen = recorded_epoch_for(&state, &configured.name, &names);
+            plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, peer_and_key)
+        });
     let alone = state.highest_epoch().next_for(process.node);
     let (roles, role_events) =
         local::start_redundancy(planned, alone, gates, &data_plane, clock, subsystem)?;
     if let Some(first) = roles.first() {
         let incarnation = cluster.state.incarnation().0;
-        let fabric = plan::redundancy::fabric(bootstrap, &first.name, heartbeat_key, incarnation);
-        if let Err(error) = data_plane.fabric().join(&fabric, subsystem) {
+        let fabric =
+            plan::redundancy::fabric_plan(bootstrap, &first.name, heartbeat_key, incarnation);
+        if let Err(error) = data_plane.fabric().start(&fabric, subsystem) {
             tracing::warn!(%error, "cannot start the fabric; neither node can use the other's links");
         }
     }
@@ -199,13 +202,13 @@ fn start(
         frr_directory: bootstrap.frr_directory.clone(),
         dnsmasq_program: bootstrap.dnsmasq_program.clone(),
         unchecked_devices: bootstrap.unchecked_devices.clone(),
-        process,
-        site,
+        process_params: process,
+        identity,
         clock,
         cluster,
         data_plane,
         roles,
-        grouping,
+        group_assignment,
         hooks: bootstrap.hooks.clone(),
         config_cache: ConfigCache::default(),
         pair_key: heartbeat_key.clone(),
@@ -214,17 +217,17 @@ fn start(
     };
     let (traces, followed) = mailbox(latency::MAX_TRACES);
     let timelines = publishers::start(&parts, (packet_events, traces), role_events, subsystem);
-    let without_quorum = quorum::policy(&bootstrap.without_quorum);
+    let without_quorum = quorum::quorum_loss_policy(&bootstrap.without_quorum);
     let receivers = (timelines, followed);
     control_tasks::start(&parts, running, receivers, without_quorum, subsystem)
 }
 
-fn process(bootstrap: &Bootstrap, cluster: &Cluster) -> ProcessParams {
+fn process_params(bootstrap: &Bootstrap, cluster: &Cluster) -> ProcessParams {
     ProcessParams {
         node: bootstrap.local,
         // The seed only has to differ between nodes and between restarts. Hash seeds also mix in system randomness.
         seed: u64::from(bootstrap.local.0) << 32 | u64::from(cluster.state.incarnation().0),
-        cores: plan::forwarding::cores(),
+        cores: plan::forwarding::available_cores(),
         port: bootstrap.port,
         fast_path: bootstrap.fast_path,
     }
@@ -242,7 +245,7 @@ fn divergence_monitor(api: &Api) -> DivergenceMonitor {
 fn shutdown_steps(api: &Api) -> ShutdownSteps {
     ShutdownSteps {
         roles: api.view.roles.clone(),
-        is_alone: api.view.site.peer().is_none(),
+        is_single_node: api.view.identity.peer().is_none(),
         routing: (api.view.routing.clone(), api.routing_requests.clone()),
     }
 }

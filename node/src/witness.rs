@@ -18,7 +18,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     }
     let mut subsystem = Subsystem::default();
     let clock = Clock::start();
-    let cluster = raft::start(plan::cluster::compile(bootstrap), clock, &mut subsystem)
+    let cluster = raft::start_raft_groups(plan::cluster::compile(bootstrap), clock, &mut subsystem)
         .await
         .context("cannot start Raft on this witness")?;
     let seeds = MemberListWriter::new(file, bootstrap.local, &cluster.control);

@@ -16,10 +16,10 @@ pub mod web;
 
 pub use backend::context::CallContext;
 pub use backend::handler::{Backend, Handler, Handlers};
-pub use backend::ports::{ApiError, Header, Node, Relayed, RelayedReply, ReplyFuture};
+pub use backend::ports::{ApiError, Node, RelayedCall, RelayedReply, ReplyFuture, ReplyMetadata};
 pub use backend::slot::NodeSlot;
-pub use query::commit::Commit;
-pub use query::drill::{Drill, DrillKind};
+pub use query::commit::CommitParams;
+pub use query::drill::{DrillKind, DrillParams};
 pub use query::flows::{DropFilter, NameFilter, TracedFlow};
 pub use query::history::HistoryQuery;
 pub use query::view::{FibFilter, RibFilter, SessionFilter};

@@ -16,7 +16,7 @@ use crate::rpc::dispatch;
 use socket::ServeError;
 
 /// Maximum number of concurrent calls per connection. Further calls wait.
-const CALLS_PER_CONNECTION: usize = 8;
+const MAX_CALLS_PER_CONNECTION: usize = 8;
 
 /// Time allowed for open connections to finish at shutdown, after which they are closed.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ const REBIND_INTERVAL: Duration = Duration::from_secs(1);
 /// Serves the operator API on the Unix socket `path` until `subsystem` stops.
 ///
 /// The socket exists, with its permissions, when this returns. It is removed at shutdown. If its disk is unwritable,
-/// the node listens at [`proto::socket_path::fallback`], and also at `path` once that is possible.
+/// the node listens at [`proto::socket_path::fallback_path`], and also at `path` once that is possible.
 pub async fn serve(
     path: &Path,
     slot: impl Into<NodeSlot>,
@@ -45,14 +45,14 @@ pub async fn serve(
     };
     subsystem.spawn("ops", async move {
         let usual = async {
-            if let Some(listener) = rebind(listener, &path, shutdown.clone()).await {
-                run(listener, &path, slot.clone(), shutdown.clone()).await;
+            if let Some(listener) = wait_for_listener(listener, &path, shutdown.clone()).await {
+                run_grpc_server(listener, &path, slot.clone(), shutdown.clone()).await;
             }
         };
         if let Some((listener, fallback)) = fallback {
             tokio::join!(
                 usual,
-                run(listener, &fallback, slot.clone(), shutdown.clone())
+                run_grpc_server(listener, &fallback, slot.clone(), shutdown.clone())
             );
         } else {
             usual.await;
@@ -63,7 +63,7 @@ pub async fn serve(
 
 /// Binds the fallback socket. A failure is only logged, because the node must keep forwarding.
 async fn bind_fallback(path: &Path) -> Option<(UnixListener, PathBuf)> {
-    let fallback = proto::socket_path::fallback(path);
+    let fallback = proto::socket_path::fallback_path(path);
     match socket::bind(&fallback).await {
         Ok(listener) => {
             tracing::warn!(socket = %fallback.display(), "the API socket's directory is unwritable; using another socket");
@@ -76,8 +76,9 @@ async fn bind_fallback(path: &Path) -> Option<(UnixListener, PathBuf)> {
     }
 }
 
-/// Returns `listener`, or retries `path` until the shutdown.
-async fn rebind(
+/// Returns `listener` if there is one. Otherwise retries binding `path` until it succeeds, or returns `None` at
+/// shutdown.
+async fn wait_for_listener(
     mut listener: Option<UnixListener>,
     path: &Path,
     mut shutdown: Shutdown,
@@ -92,9 +93,14 @@ async fn rebind(
     listener
 }
 
-async fn run(listener: UnixListener, path: &Path, slot: NodeSlot, mut shutdown: Shutdown) {
-    let server =
-        tonic::transport::Server::builder().concurrency_limit_per_connection(CALLS_PER_CONNECTION);
+async fn run_grpc_server(
+    listener: UnixListener,
+    path: &Path,
+    slot: NodeSlot,
+    mut shutdown: Shutdown,
+) {
+    let server = tonic::transport::Server::builder()
+        .concurrency_limit_per_connection(MAX_CALLS_PER_CONNECTION);
     let service = tower::service_fn(move |request| {
         dispatch::handle_socket_call(slot.clone(), request).map(Ok::<_, Infallible>)
     });
@@ -115,5 +121,5 @@ async fn run(listener: UnixListener, path: &Path, slot: NodeSlot, mut shutdown: 
         }
         () = late => {}
     }
-    socket::unlink(path).await;
+    socket::remove_socket(path).await;
 }

@@ -33,37 +33,37 @@ use runtime::{Clock, Shutdown, Subsystem, watch};
 use tokio::sync::oneshot;
 
 use crate::backend::slot::NodeSlot;
-use context::{CallCounter, Context, DriverMessage, Status};
-pub use port::{CompletedCall, Settings, WebPort};
-pub use rest::openapi::openapi;
+use context::{CallCounter, DriverMessage, ServerContext, ServerStatus};
+pub use port::{CompletedCall, WebPort, WebSettings};
+pub use rest::openapi::openapi_document;
 use ws::{driver, feeder};
 
 /// Interval for retrying a failed listen.
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const LISTEN_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's handle to the HTTPS server. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub struct Web(watch::Sender<Status>);
+pub struct WebServerHandle(watch::Sender<ServerStatus>);
 
-impl Web {
+impl WebServerHandle {
     /// Recent statistics of the WebSocket sessions.
     pub fn hub_stats(&self) -> HubStats {
         self.0.get().hub_stats
     }
 
     /// The number of REST calls in progress.
-    pub fn calls(&self) -> usize {
+    pub fn calls_in_progress(&self) -> usize {
         self.0.get().calls.receiver_count()
     }
 
     /// The reason why the server is not listening although it is configured to.
-    pub fn error(&self) -> Option<String> {
+    pub fn listen_error(&self) -> Option<String> {
         self.0.get().error.clone()
     }
 
     /// Passes a `message` from the peer's hub to the local hub and returns the reply. Returns `None` if the message is
     /// invalid or the server is not running.
-    pub async fn deliver(&self, message: Vec<u8>) -> Option<Vec<u8>> {
+    pub async fn handle_peer_message(&self, message: Vec<u8>) -> Option<Vec<u8>> {
         let (driver, (answer, answered)) = (self.0.get().driver.clone()?, oneshot::channel());
         driver
             .send(DriverMessage::PeerRequest(message, answer))
@@ -85,9 +85,9 @@ impl Web {
             .enable_all()
             .thread_name("api-aside")
             .build()?;
-        let supervisor = Supervisor {
+        let supervisor = ServerSupervisor {
             web: self.clone(),
-            changes: port.settings_changes(),
+            settings_changes: port.settings_changes(),
             port: Arc::new(port),
             slot,
             clock,
@@ -101,16 +101,16 @@ impl Web {
 }
 
 /// Starts, restarts and stops the server as the configuration changes.
-struct Supervisor {
-    web: Web,
+struct ServerSupervisor {
+    web: WebServerHandle,
     port: Arc<dyn WebPort>,
-    changes: BoxStream<'static, ()>,
+    settings_changes: BoxStream<'static, ()>,
     slot: NodeSlot,
     clock: Clock,
     directory: PathBuf,
 }
 
-impl Supervisor {
+impl ServerSupervisor {
     async fn run(mut self, mut shutdown: Shutdown) {
         while !shutdown.is_requested() {
             let (settings, mut error) = (self.port.settings(), None);
@@ -123,62 +123,63 @@ impl Supervisor {
                     .unwrap_or_else(|_| Err("the server panicked and is restarting".to_owned()))
                     .err();
             }
-            if let Some(why) = error.as_ref().filter(|_| error != self.web.error()) {
+            if let Some(why) = error.as_ref().filter(|_| error != self.web.listen_error()) {
                 tracing::warn!(why, "HTTPS API unavailable");
             }
-            self.web.0.send(Status {
+            self.web.0.send(ServerStatus {
                 error,
-                ..Status::default()
+                ..ServerStatus::default()
             });
-            self.wait(was_enabled, &mut shutdown).await;
+            self.wait_for_change(was_enabled, &mut shutdown).await;
         }
     }
 
-    /// Waits for new settings or the shutdown, but only for [`RETRY_INTERVAL`] if `must_retry` is set.
-    async fn wait(&mut self, must_retry: bool, shutdown: &mut Shutdown) {
+    /// Waits for new settings or the shutdown, but only for [`LISTEN_RETRY_INTERVAL`] if `must_retry` is set.
+    async fn wait_for_change(&mut self, must_retry: bool, shutdown: &mut Shutdown) {
         // Cancel safe: all branches only wait.
         tokio::select! {
-            Some(()) = self.changes.next() => {}
-            () = tokio::time::sleep(RETRY_INTERVAL), if must_retry => {}
+            Some(()) = self.settings_changes.next() => {}
+            () = tokio::time::sleep(LISTEN_RETRY_INTERVAL), if must_retry => {}
             () = shutdown.requested() => {}
         }
     }
 
     /// Serves until the node stops or the listen address changes.
-    async fn serve(&mut self, settings: Settings, mut shutdown: Shutdown) -> Result<(), String> {
+    async fn serve(&mut self, settings: WebSettings, mut shutdown: Shutdown) -> Result<(), String> {
         let listen = settings.listen;
         // Host-service addresses are served even while the node lacks its API address.
-        let listener = listener::bind_with(listen, !settings.also_listen.is_empty())
+        let listener = listener::bind_with_freebind(listen, !settings.also_listen.is_empty())
             .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
-        let certificate = tls::Certificate::load(&self.directory, &settings, self.clock)?;
+        let certificate = tls::ServerCertificate::load(&self.directory, &settings, self.clock)?;
         tracing::info!(%listen, sha256 = certificate.fingerprint(), "HTTPS API listening");
         let ((configured, settings), (driver, messages)) =
-            (watch::channel(settings), driver::mailbox());
-        let context = Arc::new(Context {
+            (watch::channel(settings), driver::driver_mailbox());
+        let context = Arc::new(ServerContext {
             port: Arc::clone(&self.port),
             slot: self.slot.clone(),
             clock: self.clock,
             settings,
             driver,
-            sockets: watch::Sender::new(()),
+            open_sockets: watch::Sender::new(()),
             calls: CallCounter::default(),
         });
-        let (driver, wanted) = driver::Driver::new(&context, self.web.0.clone())?;
-        self.web.0.send(Status {
+        let (driver, wanted) = driver::HubDriver::new(&context, self.web.0.clone())?;
+        self.web.0.send(ServerStatus {
             driver: Some(context.driver.clone()),
             calls: context.calls.clone(),
             error: listener::missing_address_error(listen),
-            ..Status::default()
+            ..ServerStatus::default()
         });
         let following = async {
             loop {
-                self.wait(self.web.error().is_some(), &mut shutdown).await;
+                self.wait_for_change(self.web.listen_error().is_some(), &mut shutdown)
+                    .await;
                 let now = self.port.settings().filter(|now| now.listen == listen);
                 let Some(now) = now.filter(|_| !shutdown.is_requested()) else {
                     return;
                 };
                 configured.send_if_changed(now);
-                if self.web.error().is_some() {
+                if self.web.listen_error().is_some() {
                     self.web.0.send_modify(|status| {
                         status.error = listener::missing_address_error(listen);
                     });
@@ -186,9 +187,9 @@ impl Supervisor {
             }
         };
         let working = async {
-            let (feeder, log) = feeder::Feeder::start(&context).await;
+            let (feeder, log) = feeder::HubFeeder::start(&context).await;
             tokio::join!(
-                listener::run(listener, certificate, &context),
+                listener::accept_loop(listener, certificate, &context),
                 feeder.run(log, wanted)
             );
         };

@@ -18,7 +18,7 @@ use tokio::net::UnixStream;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn reply_has_node_name_router_name_and_time() {
@@ -67,10 +67,10 @@ async fn session_filter_is_applied_and_an_invalid_one_rejected() {
 #[tokio::test]
 async fn stopped_subsystem_is_named_in_an_unavailable_status() {
     let broken = ApiError::NotRunning {
-        part: "control group",
+        subsystem: "control group",
     };
     let site = TestNode::open(SampleNode {
-        cluster: Some(broken),
+        cluster_error: Some(broken),
         ..SampleNode::default()
     })
     .await;
@@ -135,33 +135,38 @@ async fn second_server_on_a_socket_is_rejected_and_shutdown_removes_the_socket()
     let site = TestNode::open(SampleNode::default()).await;
     let mut second = Subsystem::default();
 
-    let refused = ops::serve(&site.path(), SampleNode::default(), &mut second)
+    let refused = ops::serve(&site.socket_path(), SampleNode::default(), &mut second)
         .await
         .unwrap_err();
-    assert!(
-        matches!(refused, ServeError::Occupied { .. }),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, ServeError::InUse { .. }), "{refused:?}");
 
-    let path = site.path();
+    let path = site.socket_path();
     site.client().await.show_ha(ShowHaRequest {}).await.unwrap();
-    let TestNode { parts, folder } = site;
-    parts.stop(TIMEOUT).await;
+    let TestNode {
+        subsystem,
+        directory,
+    } = site;
+    subsystem.stop(SHUTDOWN_TIMEOUT).await;
     assert!(
         !path.exists(),
         "the socket stays behind after an orderly stop"
     );
-    drop(folder);
+    drop(directory);
 }
 
 #[tokio::test]
 async fn call_during_startup_fails_with_the_reason_for_the_wait() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("tandem.sock");
-    let mut parts = Subsystem::default();
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("tandem.sock");
+    let mut subsystem = Subsystem::default();
     let slot = NodeSlot::empty(|| "it waits for b".to_owned());
-    ops::serve(&path, slot.clone(), &mut parts).await.unwrap();
-    let site = TestNode { parts, folder };
+    ops::serve(&path, slot.clone(), &mut subsystem)
+        .await
+        .unwrap();
+    let site = TestNode {
+        subsystem,
+        directory,
+    };
     let mut client = site.client().await;
     let early = client.show_ha(ShowHaRequest {}).await.unwrap_err();
     assert_eq!(
@@ -178,36 +183,43 @@ async fn call_during_startup_fails_with_the_reason_for_the_wait() {
 #[tokio::test]
 async fn idle_connection_does_not_delay_shutdown() {
     let site = TestNode::open(SampleNode::default()).await;
-    let path = site.path();
+    let path = site.socket_path();
     let _silent = UnixStream::connect(&path).await.unwrap();
     site.client().await.show_ha(ShowHaRequest {}).await.unwrap();
-    let TestNode { parts, folder } = site;
-    let stopped = tokio::time::timeout(TIMEOUT / 2, parts.stop(TIMEOUT)).await;
+    let TestNode {
+        subsystem,
+        directory,
+    } = site;
+    let stopped =
+        tokio::time::timeout(SHUTDOWN_TIMEOUT / 2, subsystem.stop(SHUTDOWN_TIMEOUT)).await;
     assert!(stopped.is_ok(), "shutdown waits for an idle connection");
     assert!(!path.exists(), "the socket stays behind");
-    drop(folder);
+    drop(directory);
 }
 
 struct TestNode {
-    parts: Subsystem,
-    folder: tempfile::TempDir,
+    subsystem: Subsystem,
+    directory: tempfile::TempDir,
 }
 
 impl TestNode {
     async fn open(node: SampleNode) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let mut parts = Subsystem::default();
-        let path = folder.path().join("tandem.sock");
-        ops::serve(&path, node, &mut parts).await.unwrap();
-        Self { parts, folder }
+        let directory = tempfile::tempdir().unwrap();
+        let mut subsystem = Subsystem::default();
+        let path = directory.path().join("tandem.sock");
+        ops::serve(&path, node, &mut subsystem).await.unwrap();
+        Self {
+            subsystem,
+            directory,
+        }
     }
 
-    fn path(&self) -> std::path::PathBuf {
-        self.folder.path().join("tandem.sock")
+    fn socket_path(&self) -> std::path::PathBuf {
+        self.directory.path().join("tandem.sock")
     }
 
     async fn client(&self) -> OperatorClient<Channel> {
-        let path = Arc::<Path>::from(self.path());
+        let path = Arc::<Path>::from(self.socket_path());
         let connect = tower::service_fn(move |_| {
             let path = Arc::clone(&path);
             async move { UnixStream::connect(path).await.map(TokioIo::new) }
@@ -220,6 +232,6 @@ impl TestNode {
     }
 
     async fn close(self) {
-        self.parts.stop(TIMEOUT).await;
+        self.subsystem.stop(SHUTDOWN_TIMEOUT).await;
     }
 }

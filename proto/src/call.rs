@@ -13,7 +13,7 @@ pub trait Call: Message + Default + Serialize + 'static {
     /// The method's reply.
     type Reply: Message + Default + Serialize + HasReplyHeader + 'static;
 
-    /// The method's declaration.
+    /// The name, REST routes and access rules of the request's gRPC method.
     const SPEC: &'static CallSpec;
 }
 
@@ -40,13 +40,14 @@ pub struct CallSpec {
     pub list: &'static str,
     /// The capabilities that the caller needs.
     pub requires: Requirement,
-    /// Whether the audit log records the call and its fields, which must contain no secret.
+    /// Whether the audit log records the call and its fields, which must then contain no secret.
     pub audited: bool,
-    /// Replaces the server's default timeout of five seconds.
+    /// The call's timeout in seconds, instead of the server's default of five.
     pub timeout_s: Option<u32>,
-    /// Like `timeout_s`, for a call that may still take effect: the error says that the outcome is unknown.
+    /// The timeout in seconds of a call that may still take effect afterwards; its error says that the outcome is
+    /// unknown.
     pub outcome_timeout_s: Option<u32>,
-    /// The support bundle's files that hold a reply, each as `NAME` or `NAME?FIELD=VALUE`.
+    /// The files of the support bundle that store a reply to this call, each as `NAME` or `NAME?FIELD=VALUE`.
     pub bundle: &'static [&'static str],
 }
 
@@ -70,15 +71,16 @@ pub enum RouteKind {
 /// The capabilities that an authenticated caller needs for a call.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Requirement {
-    /// All capabilities, without resource restrictions. This is the default, and suits calls that reveal secrets.
+    /// Requires all capabilities, without resource restrictions. This is the default, and suits calls that reveal
+    /// secrets.
     Everything,
-    /// No capability.
+    /// Requires only authentication.
     Nothing,
-    /// `config-read`.
+    /// Requires the `config-read` capability.
     ConfigRead,
-    /// `config-write`.
+    /// Requires the `config-write` capability.
     ConfigWrite,
-    /// `provisioning`.
+    /// Requires the `provisioning` capability.
     Provisioning,
 }
 
@@ -86,7 +88,7 @@ include!(concat!(env!("OUT_DIR"), "/calls.rs"));
 
 macro_rules! list_calls {
     ($($request:ident)*) => {
-        /// The declarations of all calls.
+        /// The `CallSpec` of every method of the operator API.
         pub static CALLS: &[&CallSpec] = &[$(<crate::ops::$request as Call>::SPEC),*];
     };
 }

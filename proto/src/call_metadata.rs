@@ -5,10 +5,10 @@ use tonic::service::Interceptor;
 use tonic::{Request, Status};
 use types::access::Credentials;
 
-const NODE: &str = "tandem-node";
-const USER: &str = "tandem-user-bin";
-const PASSWORD: &str = "tandem-password-bin";
-const KEY: &str = "tandem-key-bin";
+const NODE_HEADER: &str = "tandem-node";
+const USER_HEADER: &str = "tandem-user-bin";
+const PASSWORD_HEADER: &str = "tandem-password-bin";
+const API_KEY_HEADER: &str = "tandem-key-bin";
 
 /// The credentials and target node of a call.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -22,18 +22,20 @@ pub struct CallMetadata {
 impl CallMetadata {
     /// Extracts the credentials and target node from gRPC metadata. An undecodable value becomes an empty string, so
     /// that authentication fails instead of falling back to the caller's Unix account.
-    pub fn of(metadata: &MetadataMap) -> Self {
+    pub fn from_grpc(metadata: &MetadataMap) -> Self {
         let text = |name| {
             let bytes = metadata.get_bin(name)?.to_bytes().unwrap_or_default();
             Some(String::from_utf8_lossy(&bytes).into_owned())
         };
-        let credentials = match (text(KEY), text(USER)) {
+        let credentials = match (text(API_KEY_HEADER), text(USER_HEADER)) {
             (Some(key), _) => Credentials::Key(key),
-            (None, Some(user)) => Credentials::Password(user, text(PASSWORD).unwrap_or_default()),
+            (None, Some(user)) => {
+                Credentials::Password(user, text(PASSWORD_HEADER).unwrap_or_default())
+            }
             (None, None) => Credentials::None,
         };
         let node = metadata
-            .get(NODE)
+            .get(NODE_HEADER)
             .map(|node| node.to_str().unwrap_or_default().to_owned());
         Self { credentials, node }
     }
@@ -43,8 +45,10 @@ impl Interceptor for CallMetadata {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let shown = match &self.credentials {
             Credentials::None => Vec::new(),
-            Credentials::Password(user, password) => vec![(USER, user), (PASSWORD, password)],
-            Credentials::Key(key) => vec![(KEY, key)],
+            Credentials::Password(user, password) => {
+                vec![(USER_HEADER, user), (PASSWORD_HEADER, password)]
+            }
+            Credentials::Key(key) => vec![(API_KEY_HEADER, key)],
         };
         for (name, value) in shown {
             request
@@ -55,7 +59,7 @@ impl Interceptor for CallMetadata {
             let node = node
                 .parse()
                 .map_err(|_| Status::invalid_argument("invalid node name"))?;
-            request.metadata_mut().insert(NODE, node);
+            request.metadata_mut().insert(NODE_HEADER, node);
         }
         Ok(request)
     }

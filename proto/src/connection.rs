@@ -15,11 +15,11 @@ use tonic::transport::server::Connected;
 
 /// The time limit for a new connection's first bytes. Tandem's clients send them immediately.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The bytes that a client must send before the deadline: the length of the HTTP/2 preface, and less than any TLS
-/// `ClientHello`.
+/// The number of bytes that a client must send within the preface timeout: the length of the HTTP/2 preface, and less
+/// than any TLS `ClientHello`.
 const PREFACE_LEN: usize = 24;
 
-/// The connection `S` with its admission permit `P`.
+/// An accepted connection `S` that holds its admission permit `P`, and times out unless its first bytes arrive in time.
 pub struct AdmittedConnection<S, P> {
     stream: S,
     /// The number of bytes received, counted until it reaches [`PREFACE_LEN`].
@@ -49,7 +49,7 @@ impl<S, P> AdmittedConnection<S, P> {
 
 impl<S: fmt::Debug, P> fmt::Debug for AdmittedConnection<S, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Guest {:?}", self.stream)
+        write!(f, "AdmittedConnection {:?}", self.stream)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The gRPC schemas in `schema/` and the code generated from them.
 //!
-//! The lints that generated code breaks change with the schema, hence `allow` where we otherwise expect.
-//! Generated types stop at the transport (`raft`) and at the operators' API (`ops`, `cli`, `node`); state machines
-//! never see them.
+//! Generated code uses `allow` instead of `expect`, because the lints that it violates change with the schema.
+//! Generated types are used only by the transport (`raft`) and the operator API (`ops`, `cli`, `node`), never by state
+//! machines.
 
 /// The RPCs between cluster members: `schema/raft.proto`.
 #[allow(
@@ -36,4 +36,4 @@ pub use connection::AdmittedConnection;
 pub use stamp::{HasReplyHeader, ReplyHeader};
 
 /// All schemas as an encoded `FileDescriptorSet`, for reflection.
-pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -1,4 +1,4 @@
-//! The place of a node's Unix sockets while their usual directory is full or read-only.
+//! The fallback location of a node's Unix sockets while their usual directory is full or read-only.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use tokio::net::UnixStream;
 
 /// The path in `/run/tandem` that replaces `path`. Its name includes a hash of the directory, because one machine may run several nodes.
-pub fn fallback(path: &Path) -> PathBuf {
+pub fn fallback_path(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let directory = path.parent().unwrap_or(&path);
     let directory = directory
@@ -22,10 +22,12 @@ pub fn fallback(path: &Path) -> PathBuf {
     format!("/run/tandem/{hash:08x}-{name}").into()
 }
 
-/// Connects to the API socket at `path`, or else at its [`fallback`]. An error is that of `path`.
+/// Connects to the API socket at `path`, or else at its [`fallback_path`]. If both fail, returns the error for `path`.
 pub async fn connect(path: &Path) -> io::Result<UnixStream> {
     match UnixStream::connect(path).await {
         Ok(stream) => Ok(stream),
-        Err(error) => UnixStream::connect(fallback(path)).await.map_err(|_| error),
+        Err(error) => UnixStream::connect(fallback_path(path))
+            .await
+            .map_err(|_| error),
     }
 }

@@ -1,4 +1,4 @@
-//! The set of handles that startup returns.
+//! `Cluster`: the handles to both Raft groups, returned by startup.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::handle::{Control, StateGroup};
 use crate::membership::admin::Membership;
 use crate::network::peer_rpc::PeerRpc;
 
-/// The interval at which the groups are checked for status changes, unless they are quiet.
+/// How often the Raft groups are polled for status changes, except while they are idle.
 const STATUS_INTERVAL: Duration = Duration::from_millis(50);
 
 /// This member's handles to both Raft groups. Cheap to clone.
@@ -31,7 +31,7 @@ impl Cluster {
         &self.control.local.cluster_id
     }
 
-    /// See [`Control::set_peer_alive`].
+    /// Records whether the failure detector reports the other node as alive; see [`Control::set_peer_alive`].
     pub fn set_peer_alive(&self, is_alive: bool) {
         self.control.set_peer_alive(is_alive);
     }
@@ -41,25 +41,27 @@ impl Cluster {
         let local = &self.control.local;
         let mut reported = None;
         loop {
-            let groups = [self.control.status(), self.state.status()].map(without_progress);
-            let others = local.others().filter(|other| local.is_reachable(*other));
+            let groups = [self.control.status(), self.state.status()].map(without_volatile_fields);
+            let others = local
+                .other_members()
+                .filter(|other| local.is_reachable(*other));
             let current = Some((groups, others.collect::<Vec<_>>()));
             if current != reported {
                 reported = current;
                 local.status_changes.send(());
             }
-            local.quiet.pause(STATUS_INTERVAL).await;
+            local.quiet_mode.sleep_between_polls(STATUS_INTERVAL).await;
         }
     }
 }
 
 /// Clears the fields of `status` that change with time or with each entry.
-fn without_progress(mut status: GroupStatus) -> GroupStatus {
-    (status.last_log, status.committed, status.applied) = (0, 0, 0);
+fn without_volatile_fields(mut status: GroupStatus) -> GroupStatus {
+    (status.last_log_index, status.committed, status.applied) = (0, 0, 0);
     status.checksum = Checksum::default();
     for member in &mut status.members {
         (member.last_seen_ago, member.acknowledged_ago) = (None, None);
-        (member.matched, member.excessive_rtt) = (None, None);
+        (member.match_index, member.excessive_rtt) = (None, None);
         member.clock_skew = Duration::ZERO;
     }
     status

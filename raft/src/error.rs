@@ -18,7 +18,7 @@ pub enum StartError {
     /// Two members have the same node ID.
     #[error("two members have the ID {0}")]
     DuplicateMember(NodeId),
-    /// The data directory cannot be used.
+    /// The data directory cannot be created or written.
     #[error(
         "the data directory {path} cannot be used: make it writable, or name another data-directory in node.toml"
     )]
@@ -55,7 +55,7 @@ pub enum StartError {
     },
     /// A bound listener cannot be registered with the async runtime.
     #[error("cannot use the listeners for other members")]
-    Listener(#[source] std::io::Error),
+    ListenerRegistration(#[source] std::io::Error),
     /// A TLS certificate or key file cannot be read.
     #[error("cannot read {path}")]
     TlsFile {
@@ -77,7 +77,7 @@ pub enum StartError {
     },
     /// The certificates and the key do not form valid TLS credentials.
     #[error("the certificates in {cert} and {ca} cannot be used")]
-    Tls {
+    InvalidTlsCredentials {
         /// The path of the member's certificate.
         cert: PathBuf,
         /// The path of the CA certificate.
@@ -88,7 +88,7 @@ pub enum StartError {
     },
     /// The CA key is invalid, or does not match the CA certificate.
     #[error("the CA key {path} cannot be used: {reason}")]
-    Authority {
+    InvalidCaKey {
         /// The path of the CA key.
         path: PathBuf,
         /// A description of the defect.
@@ -96,10 +96,10 @@ pub enum StartError {
     },
     /// A thread or the async runtime could not be started.
     #[error("cannot start threads")]
-    Threads(#[source] std::io::Error),
+    ThreadSpawn(#[source] std::io::Error),
     /// A Raft group failed to start.
     #[error("the {group} group did not start: {reason}")]
-    Group {
+    GroupStart {
         /// The group that failed.
         group: GroupName,
         /// A description of the failure.
@@ -118,7 +118,7 @@ pub enum ProposeError {
         /// The time spent retrying.
         waited: Duration,
     },
-    /// The command may still commit. Check the state before proposing a different one.
+    /// The proposal got no reply, so its command may still commit. Check the state before proposing a different one.
     #[error("the {group} group did not answer within {:.1} s; the outcome is unknown", waited.as_secs_f32())]
     Unknown {
         /// The group that received the proposal.
@@ -126,7 +126,8 @@ pub enum ProposeError {
         /// The time spent waiting for a reply.
         waited: Duration,
     },
-    /// Both nodes forced quorum, and this one may have to step down. The command was not appended.
+    /// The group accepts no proposals, because both nodes forced quorum and this one may have to step down. The command
+    /// was not appended.
     #[error(
         "the {group} group is frozen: both nodes forced quorum, and neither has stepped down yet"
     )]
@@ -192,7 +193,7 @@ pub enum StoreError {
         "the store {path} was written by {found}, but {wanted} is configured: choose {found}, \
          or move the store away so that the other members restore it"
     )]
-    OtherKind {
+    WrongEngine {
         /// The path of the store.
         path: PathBuf,
         /// The engine that wrote the store.
@@ -208,9 +209,9 @@ pub enum StoreError {
         /// A description of the damage.
         reason: String,
     },
-    /// A newer build has written the store.
+    /// The store has a format version that only a newer build supports.
     #[error("the store has {0}; its content is unchanged. Start the newer build again")]
-    Unsupported(UnsupportedFormat),
+    NewerFormat(UnsupportedFormat),
     /// Another process has the store open.
     #[error("{path} is in use by another process: stop that one first")]
     InUse {

@@ -53,8 +53,8 @@ pub use error::{ProposeError, PublishRefused, StartError, StoreError, Unsupporte
 pub use group::GroupName;
 pub use handle::upgrade::{Build, FinalizeError, MemberBuild, UpgradeStatus};
 pub use handle::{Control, StateGroup};
-pub use membership::admin::{Invitation, MembersError, Membership, OpenToken};
-pub use membership::join::client::{JoinError, Joined, join};
+pub use membership::admin::{IssuedJoinToken, MembersError, Membership, UnusedJoinToken};
+pub use membership::join::client::{JoinError, JoinResult, join};
 pub use membership::join::validate::check_address;
 pub use membership::maintenance::RenewError;
 pub use network::peer_rpc::PeerRpc;
@@ -64,10 +64,10 @@ pub use peers::roster::RosterView;
 pub use peers::rpc_handler::PeerRequest;
 pub use peers::stats::RaftStats;
 pub use plan::{
-    Applicant, ApplicantCheck, ClusterPlan, GroupTiming, IssuerConfig, Limits, Listen, Member,
-    MemberKind, StoreKind, TimerSettings, Timing, TlsFiles,
+    ApplicantCheck, ClusterPlan, GroupTiming, IssuerConfig, JoinApplicant, Limits, ListenSockets,
+    Member, MemberKind, StoreKind, TimerSettings, Timing, TlsFiles,
 };
 pub use recovery::cluster_generation::{ClusterGenerationStatus, ForceQuorumError};
 pub use replication::changes::{ChangeStream, CommittedUpdate};
-pub use startup::start::{check_identity, damaged_stores, start};
+pub use startup::start::{check_tls_identity, damaged_stores, start_raft_groups};
 pub use store::{BlockedWrite, Headroom, StorageHealth};

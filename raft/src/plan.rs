@@ -22,7 +22,7 @@ pub struct ClusterPlan {
     /// The membership version of `members`. Older lists in the log are ignored.
     pub membership_version: MembershipVersion,
     /// The sockets on which this member accepts connections from other members.
-    pub listen: Listen,
+    pub listen: ListenSockets,
     /// The directory of the control group's store and the incarnation file. It is created if missing.
     pub data_dir: PathBuf,
     /// The storage engine of the control group. A store written by the other engine is rejected.
@@ -50,7 +50,7 @@ pub struct Member {
 
 /// Sockets that peers connect to.
 #[derive(Debug)]
-pub enum Listen {
+pub enum ListenSockets {
     /// Addresses to bind at startup.
     Addresses(Vec<SocketAddr>),
     /// Listeners that are already bound, for tests that let the kernel choose ports.
@@ -68,19 +68,19 @@ pub struct TlsFiles {
     pub key: PathBuf,
     /// The settings for signing other members' certificates; `None` on a witness, or with externally issued
     /// certificates.
-    pub issuing: Option<IssuerConfig>,
+    pub issuer_config: Option<IssuerConfig>,
 }
 
 /// The CA key and settings that a node needs to admit members. Every node of a cluster created by `init` has them.
 #[derive(Clone, Debug)]
 pub struct IssuerConfig {
     /// The path of the CA's private key.
-    pub authority_key: PathBuf,
+    pub ca_key_file: PathBuf,
     /// The name of the router that the cluster implements, which is sent to joining members.
     pub router: Name,
     /// The file with the HA heartbeat key, which is sent to joining nodes. The key is rotated when a node joins a
     /// single-node cluster.
-    pub heartbeat_key: Option<PathBuf>,
+    pub heartbeat_key_file: Option<PathBuf>,
     /// The timer settings that are sent to joining members.
     pub timers: TimerSettings,
     /// Checks that the configuration allows a joining member, before anything is committed.
@@ -98,11 +98,11 @@ pub struct TimerSettings {
 
 /// Checks that the running configuration allows a joining member. The error gives the reason and
 /// remedy.
-pub type ApplicantCheck = fn(&Applicant<'_>) -> Result<(), String>;
+pub type ApplicantCheck = fn(&JoinApplicant<'_>) -> Result<(), String>;
 
 /// A joining machine with a valid token.
 #[derive(Clone, Copy, Debug)]
-pub struct Applicant<'a> {
+pub struct JoinApplicant<'a> {
     /// The member name that the machine requests.
     pub name: &'a str,
     /// Whether the machine joins as a node or a witness.
@@ -120,7 +120,7 @@ pub struct Applicant<'a> {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct GroupTiming {
     /// The interval of the leader's Raft heartbeats.
-    pub heartbeat: Duration,
+    pub heartbeat_interval: Duration,
     /// The lower bound of the randomized election timeout.
     pub election_min: Duration,
     /// The upper bound of the randomized election timeout.
@@ -151,7 +151,7 @@ impl Timing {
     #[must_use]
     pub fn with_rtt(self, rtt: Duration) -> Self {
         let group = |timing: GroupTiming| GroupTiming {
-            heartbeat: timing.heartbeat + rtt,
+            heartbeat_interval: timing.heartbeat_interval + rtt,
             election_min: timing.election_min + 2 * rtt,
             election_max: timing.election_max + 2 * rtt,
         };
@@ -165,7 +165,7 @@ impl Timing {
         }
     }
 
-    pub(crate) const fn of(&self, group: GroupName) -> GroupTiming {
+    pub(crate) const fn for_group(&self, group: GroupName) -> GroupTiming {
         match group {
             GroupName::Control => self.control,
             GroupName::State => self.state,
@@ -175,16 +175,16 @@ impl Timing {
 
 impl Default for Timing {
     fn default() -> Self {
-        const fn group(heartbeat: u64, min: u64, max: u64) -> GroupTiming {
+        const fn group_timing_ms(heartbeat: u64, min: u64, max: u64) -> GroupTiming {
             GroupTiming {
-                heartbeat: Duration::from_millis(heartbeat),
+                heartbeat_interval: Duration::from_millis(heartbeat),
                 election_min: Duration::from_millis(min),
                 election_max: Duration::from_millis(max),
             }
         }
         Self {
-            control: group(100, 400, 800),
-            state: group(50, 150, 300),
+            control: group_timing_ms(100, 400, 800),
+            state: group_timing_ms(50, 150, 300),
             batch_delay: Duration::from_millis(5),
             propose_timeout: Duration::from_secs(5),
             // Well above the slowest election of the state group, 540 ms measured.
@@ -200,36 +200,37 @@ impl Default for Timing {
 pub struct Limits {
     /// The maximum number of queued session and neighbour changes. Beyond it, changes to further sessions are rejected
     /// and counted.
-    pub pending: usize,
+    pub max_pending_changes: usize,
     /// The maximum number of changes per batch while the other node is reachable.
-    pub batch: usize,
+    pub max_batch_changes: usize,
     /// The number of log entries between two snapshots. Logs are in memory and snapshots are cheap clones, so the value
     /// is small.
     pub snapshot_interval: u64,
-    /// A further limit on `snapshot_interval` for the control group, whose entries hold whole configurations.
+    /// The maximum number of log entries between two snapshots of the control group, whose entries hold whole
+    /// configurations. `snapshot_interval` also applies.
     pub control_snapshot_interval: u64,
     /// The maximum size of the configurations that no other node is known to have, each counted as at least 16 KiB.
     /// Beyond it, commits are rejected until the other node has them or is removed.
     pub unreplicated_config_bytes: usize,
     /// The maximum number of committed batches queued for a local consumer. A slower consumer gets the whole state
     /// instead.
-    pub unread_batches: usize,
+    pub max_unread_batches: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
             // Two seconds at 100 000 changes a second: an election and a half.
-            pending: 200_000,
+            max_pending_changes: 200_000,
             // About half a megabyte per round trip, at sixty bytes per change.
-            batch: 8_000,
+            max_batch_changes: 8_000,
             // At least two seconds of batches.
             snapshot_interval: 512,
             // The log then holds about as many configurations as the history.
             control_snapshot_interval: 64,
             // Four thousand configurations of typical size: weeks of work, or a runaway script.
             unreplicated_config_bytes: 64 << 20,
-            unread_batches: 1_024,
+            max_unread_batches: 1_024,
         }
     }
 }

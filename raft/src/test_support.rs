@@ -1,25 +1,27 @@
 //! Entry points for running members without sockets or disks, in tests and the simulator.
 //!
-//! [`start_in`] starts a member on the current tokio runtime and uses its clock. The member sends
-//! through a [`Transport`], receives through its [`Server`] and writes to a [`KvStore`]. [`seed`]
-//! fixes its random numbers, a [`Probe`] observes what it applies, and an [`Issuer`] handles joins.
+//! [`start_simulated`] starts a member on the current tokio runtime and uses its clock. The member sends
+//! through a [`Transport`], receives through its [`Server`] and writes to a [`KvStore`]. [`set_thread_seed`]
+//! fixes its random numbers, a [`ApplyObserver`] observes what it applies, and an [`Issuer`] handles joins.
 //! All code in between is production code.
 
-pub use crate::group::async_runtime::seed;
-pub use crate::group::probe::{AppliedContent, LogLocation, Probe, StateView};
+pub use crate::group::async_runtime::set_thread_seed;
+pub use crate::group::probe::{AppliedContent, ApplyObserver, LogLocation, StateView};
 pub use crate::membership::join::issuer::Issuer;
-pub use crate::membership::leaving::{release_removed_port_blocks, remove_leaving};
-pub use crate::protocol::describe::{describe_entries, describe_progress};
-pub use crate::protocol::transport::{Replies, RpcFailure, Streaming, TrafficClass, Transport};
-pub use crate::protocol::version::PROTOCOL;
+pub use crate::membership::leaving::{release_removed_port_blocks, remove_leaving_members};
+pub use crate::protocol::describe::{describe_append_reply, describe_entries};
+pub use crate::protocol::transport::{
+    ReplyStream, RpcFailure, StreamingTransport, TrafficClass, Transport,
+};
+pub use crate::protocol::version::PROTOCOL_VERSION;
 pub use crate::server::Server;
-pub use crate::startup::assembly::{Environment, start_in};
-pub use crate::store::{Change, Headroom, Key, KvStore, quarantined_configurations};
+pub use crate::startup::assembly::{SimulatedEnvironment, start_simulated};
+pub use crate::store::{Headroom, KvStore, StoreChange, StoreKey, quarantined_configurations};
 
 #[cfg(feature = "mutants")]
-pub use crate::mutants::{Mutant, choose};
+pub use crate::mutants::{Mutant, enable_mutant};
 
-/// Whether both groups are quiet on the member with these handles.
-pub fn is_quiet(cluster: &crate::Cluster) -> bool {
-    cluster.control.local.quiet.is_idle()
+/// Whether both Raft groups of the member `cluster` are in quiet (idle) mode.
+pub fn are_groups_idle(cluster: &crate::Cluster) -> bool {
+    cluster.control.local.quiet_mode.is_idle()
 }

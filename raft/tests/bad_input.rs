@@ -14,9 +14,11 @@ use raft_state::{ClusterGeneration, GenerationRank, Incarnation};
 use types::{Name, NodeId};
 
 use crate::bad::{
-    FOLLOWER, LEADER, RpcDefect, RpcFixture, any_rpc_defect, damage, deterministic_runner,
+    FOLLOWER, LEADER, RpcDefect, RpcFixture, any_corruption, any_rpc_defect, deterministic_runner,
 };
-use crate::memory::mirror::{self, Append, Entry, LeaderId, LogId, Payload, VoteRequest};
+use crate::memory::mirror::{
+    self, AppendRequest, EntryPayload, LeaderId, LogEntry, LogId, VoteRequest,
+};
 use crate::memory::{A, B, W};
 
 #[test]
@@ -30,7 +32,7 @@ fn random_bytes_do_not_change_raft_state() {
                 if let Ok(request) = Request::decode(&*noise) {
                     fixture.assert_refused(target, &request);
                 }
-                let header = fixture.header(target, seed);
+                let header = fixture.valid_header(target, seed);
                 let kind = Kind::try_from(kind).unwrap();
                 let versioned = [&[1], &*noise].concat();
                 for payload in [noise.clone(), versioned] {
@@ -52,9 +54,9 @@ fn corrupted_messages_from_real_members_are_refused() {
     let recorded = fixture.recorded_requests();
     assert!(recorded.len() > 10, "{} messages", recorded.len());
     deterministic_runner(400)
-        .run(&damage(recorded.len()), |damage| {
-            let (to, original) = &recorded[damage.which];
-            let other = &recorded[damage.other % recorded.len()].1;
+        .run(&any_corruption(recorded.len()), |damage| {
+            let (to, original) = &recorded[damage.message_index];
+            let other = &recorded[damage.splice_source_index % recorded.len()].1;
             let bytes = damage.apply(&original.encode_to_vec(), &other.encode_to_vec());
             if let Ok(request) = Request::decode(&*bytes)
                 && request != *original
@@ -92,11 +94,11 @@ fn protocol_violations_with_valid_checksums_are_refused_with_the_reason() {
     fixture.assert_still_works();
 }
 
-/// A plausible term increase is accepted.
+/// A member accepts a vote request with a plausibly higher term, and keeps its data and membership.
 #[test]
 fn vote_request_with_a_higher_term_changes_only_the_term() {
     let fixture = RpcFixture::new();
-    let before = fixture.observe(W);
+    let before = fixture.observe_member(W);
     let header = fixture.header_between(FOLLOWER, W, 2);
     let current = fixture.vote(W, 2);
     let mut vote = current;
@@ -106,13 +108,13 @@ fn vote_request_with_a_higher_term_changes_only_the_term() {
     // Mark the request as a leadership transfer, which overrides the current leader's lease.
     let candidacy = VoteRequest {
         vote,
-        last: fixture.last_log_id(W, 2),
-        transfer: true,
+        last_log_id: fixture.last_log_id(W, 2),
+        is_leader_transfer: true,
     };
     let request =
         mirror::checksummed_request(&header, Kind::Vote, mirror::encode_payload(&candidacy));
     fixture.send_request(W, &request).unwrap();
-    let after = fixture.observe(W);
+    let after = fixture.observe_member(W);
     assert_eq!(after.state.term, current.leader.term + 7);
     assert_eq!(after.control, before.control);
     assert_eq!(after.state.checksum, before.state.checksum);
@@ -123,7 +125,7 @@ fn vote_request_with_a_higher_term_changes_only_the_term() {
 #[test]
 fn requests_from_non_members_or_with_wrong_headers_are_refused() {
     let fixture = RpcFixture::new();
-    let right = fixture.header(FOLLOWER, 0);
+    let right = fixture.valid_header(FOLLOWER, 0);
     let wrong = |change: fn(&mut Header)| {
         let mut header = right.clone();
         change(&mut header);
@@ -142,18 +144,14 @@ fn requests_from_non_members_or_with_wrong_headers_are_refused() {
     ] {
         for kind in 0..8 {
             let kind = Kind::try_from(kind).unwrap();
-            for payload in [
-                Vec::new(),
-                mirror::encode_payload(&(header.source, FOLLOWER.0)),
-            ] {
+            let encoded = mirror::encode_payload(&(header.source, FOLLOWER.0));
+            for payload in [Vec::new(), encoded] {
                 // A join request does not specify the recipient's incarnation.
                 if kind == Kind::Join && header.target != right.target {
                     continue;
                 }
-                fixture.assert_refused(
-                    FOLLOWER,
-                    &mirror::checksummed_request(&header, kind, payload),
-                );
+                let request = mirror::checksummed_request(&header, kind, payload);
+                fixture.assert_refused(FOLLOWER, &request);
             }
         }
     }
@@ -162,26 +160,27 @@ fn requests_from_non_members_or_with_wrong_headers_are_refused() {
         node,
         notice_seen: Some(u64::MAX),
         source,
-        protocol: raft::test_support::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL_VERSION,
         ..HelloRequest::default()
     };
     let server = fixture.server(FOLLOWER);
-    assert!(server.hello(&hello(2, 1, "memory")).is_ok());
+    assert!(server.handle_hello(&hello(2, 1, "memory")).is_ok());
     for request in [
         hello(9, 1, "memory"),
         hello(u32::MAX, 1, "memory"),
         hello(2, 3, "memory"),
         hello(2, 1, "another"),
     ] {
-        assert!(server.hello(&request).is_err());
+        assert!(server.handle_hello(&request).is_err());
     }
     let too_old = HelloRequest {
-        protocol: raft::test_support::PROTOCOL - 1,
+        protocol: raft::test_support::PROTOCOL_VERSION - 1,
         ..hello(2, 1, "memory")
     };
-    let refused = server.hello(&too_old).unwrap_err().to_string();
+    let refused = server.handle_hello(&too_old).unwrap_err().to_string();
     assert!(refused.contains("upgrade that member first"), "{refused}");
-    assert_eq!(fixture.observe(FOLLOWER), fixture.before[&FOLLOWER]);
+    let observed = fixture.observe_member(FOLLOWER);
+    assert_eq!(observed, fixture.baseline[&FOLLOWER]);
     fixture.assert_still_works();
 }
 
@@ -197,14 +196,15 @@ fn step_down_request(
         request_id: 1,
         rank: GenerationRank {
             cluster_generation,
-            committed: 1_000_000,
+            commit_index: 1_000_000,
             name: Name::from(format!("node-{from}").as_str()),
         },
     };
     mirror::checksummed_request(&header, Kind::Yield, mirror::encode_payload(&request))
 }
 
-/// A node that accepted these requests would leave a working group for one that does not exist.
+/// Implausible step-down requests are refused, because the node would leave a working control group for one that does
+/// not exist.
 #[test]
 fn step_down_request_from_a_witness_or_with_an_implausible_generation_is_refused() {
     let fixture = RpcFixture::new();
@@ -212,7 +212,7 @@ fn step_down_request_from_a_witness_or_with_an_implausible_generation_is_refused
     let own = ClusterGeneration::from_wire(own).unwrap();
     let next = own.next(FOLLOWER, Incarnation(7));
     let far = ClusterGeneration {
-        generation: next.generation + 2 * ClusterGeneration::MAX_JUMP,
+        generation: next.generation + 2 * ClusterGeneration::MAX_GENERATION_JUMP,
         ..next
     };
     for (from, cluster_generation, reason) in [
@@ -249,7 +249,10 @@ fn append_stream_refuses_a_change_of_sender() {
         refusal.to_string().contains("sender or group changed"),
         "{refusal}"
     );
-    assert_eq!(fixture.observe(FOLLOWER), fixture.before[&FOLLOWER]);
+    assert_eq!(
+        fixture.observe_member(FOLLOWER),
+        fixture.baseline[&FOLLOWER]
+    );
     fixture.assert_still_works();
 }
 
@@ -264,7 +267,11 @@ fn snapshots_with_invalid_metadata_are_refused_without_effect() {
                     panic!("{reason}: {refusal}");
                 };
                 assert!(message.contains(reason), "{message}, not {reason}");
-                assert_eq!(fixture.observe(target), fixture.before[&target], "{reason}");
+                assert_eq!(
+                    fixture.observe_member(target),
+                    fixture.baseline[&target],
+                    "{reason}"
+                );
             }
         }
     }
@@ -278,8 +285,8 @@ fn missing_misplaced_or_corrupt_snapshot_chunks_are_refused() {
     let half = data.len() / 2;
     let at = u64::try_from(half).unwrap();
     let (front, back) = (
-        mirror::chunk(0, &data[..half]),
-        mirror::chunk(at, &data[half..]),
+        mirror::snapshot_chunk(0, &data[..half]),
+        mirror::snapshot_chunk(at, &data[half..]),
     );
     let mut damaged = back.clone();
     damaged.digest = damaged.digest.map(|digest| digest ^ 1);
@@ -292,18 +299,25 @@ fn missing_misplaced_or_corrupt_snapshot_chunks_are_refused() {
         vec![front.clone(), front.clone()],
         vec![front.clone(), damaged],
         vec![front.clone(), bare],
-        vec![front.clone(), back.clone(), mirror::chunk(2 * at, b"more")],
-        vec![front.clone(), mirror::chunk(at, &data[..data.len() - half])],
+        vec![
+            front.clone(),
+            back.clone(),
+            mirror::snapshot_chunk(2 * at, b"more"),
+        ],
+        vec![
+            front.clone(),
+            mirror::snapshot_chunk(at, &data[..data.len() - half]),
+        ],
         // This offset would require a 1 GiB buffer.
-        vec![front.clone(), mirror::chunk(1 << 30, b"far")],
+        vec![front.clone(), mirror::snapshot_chunk(1 << 30, b"far")],
     ] {
         assert!(
             fixture.send_snapshot(FOLLOWER, &first, &chunks).is_err(),
             "{chunks:?}"
         );
         assert_eq!(
-            fixture.observe(FOLLOWER),
-            fixture.before[&FOLLOWER],
+            fixture.observe_member(FOLLOWER),
+            fixture.baseline[&FOLLOWER],
             "{chunks:?}"
         );
     }
@@ -311,7 +325,10 @@ fn missing_misplaced_or_corrupt_snapshot_chunks_are_refused() {
     fixture
         .send_snapshot(FOLLOWER, &first, &[front, back])
         .unwrap();
-    assert_eq!(fixture.observe(FOLLOWER), fixture.before[&FOLLOWER]);
+    assert_eq!(
+        fixture.observe_member(FOLLOWER),
+        fixture.baseline[&FOLLOWER]
+    );
     fixture.assert_still_works();
 }
 
@@ -319,10 +336,10 @@ fn missing_misplaced_or_corrupt_snapshot_chunks_are_refused() {
 /// target's last entry, and marks all as committed.
 fn append_from_next_term(fixture: &RpcFixture, target: NodeId, terms: &[u64]) -> Request {
     let header = fixture.header_between(LEADER, target, 2);
-    let observed = &fixture.before[&target].state;
+    let observed = &fixture.baseline[&target].state;
     let mut vote = observed.vote;
     vote.leader.term += 1;
-    let previous = observed.last.unwrap();
+    let previous = observed.last_log_id.unwrap();
     let entries: Vec<_> = (previous.index + 1..)
         .zip(terms)
         .map(|(index, term)| {
@@ -330,27 +347,28 @@ fn append_from_next_term(fixture: &RpcFixture, target: NodeId, terms: &[u64]) ->
                 term: *term,
                 node: vote.leader.node,
             };
-            let payload = Payload::<()>::Blank;
-            Entry {
-                at: LogId { leader, index },
+            let payload = EntryPayload::<()>::Blank;
+            LogEntry {
+                log_id: LogId { leader, index },
                 payload,
             }
         })
         .collect();
-    let append = Append {
+    let append = AppendRequest {
         vote,
-        previous: Some(previous),
-        leader_commit: entries.last().map(|entry| entry.at),
+        previous_log_id: Some(previous),
+        leader_commit: entries.last().map(|entry| entry.log_id),
         entries,
     };
     mirror::checksummed_request(&header, Kind::Append, mirror::encode_payload(&append))
 }
 
-/// Each request is valid alone, but they conflict: the second is validated against the result of the first.
+/// Of two appends that are valid alone but conflict, the second is validated against the result of the first, and
+/// refused.
 #[test]
 fn second_of_two_conflicting_concurrent_appends_is_refused() {
     let fixture = RpcFixture::new();
-    let term = fixture.before[&FOLLOWER].state.vote.leader.term;
+    let term = fixture.baseline[&FOLLOWER].state.vote.leader.term;
     let [new, old] =
         [term + 1, term].map(|term| append_from_next_term(&fixture, FOLLOWER, &[term]));
     let [first, second] = fixture.send_concurrently(FOLLOWER, &new, &old);
@@ -360,54 +378,56 @@ fn second_of_two_conflicting_concurrent_appends_is_refused() {
         refusal.contains("conflict with the committed entry"),
         "{refusal}"
     );
-    let after = fixture.observe(FOLLOWER).state;
+    let after = fixture.observe_member(FOLLOWER).state;
     assert_eq!(after.health, raft::Health::Ok);
-    assert_eq!(after.last.map(|last| last.leader.term), Some(term + 1));
+    assert_eq!(
+        after.last_log_id.map(|last| last.leader.term),
+        Some(term + 1)
+    );
 }
 
 /// The log can change during a snapshot transfer, so the snapshot is validated again when it is complete.
 #[test]
 fn snapshot_conflicting_with_entries_committed_during_its_transfer_is_refused() {
     let fixture = RpcFixture::new();
-    let observed = fixture.before[&FOLLOWER].state.clone();
+    let observed = fixture.baseline[&FOLLOWER].state.clone();
     let term = observed.vote.leader.term;
     let (first, data) = fixture.modified_snapshot(FOLLOWER, 2, |description| {
         description.vote.leader.term += 1;
-        let last = description.last.as_mut().unwrap();
+        let last = description.last_log_id.as_mut().unwrap();
         last.leader.term += 1;
         last.index += 1;
     });
     let three = append_from_next_term(&fixture, FOLLOWER, &[term; 3]);
-    let chunks = [mirror::chunk(0, &data)];
-    let [sent, asked] = fixture.interrupted_snapshot(FOLLOWER, (&first, &chunks), &three);
+    let chunks = [mirror::snapshot_chunk(0, &data)];
+    let [sent, asked] = fixture.send_snapshot_with_rpc(FOLLOWER, (&first, &chunks), &three);
     asked.unwrap();
     let refusal = sent.unwrap_err().to_string();
     assert!(
         refusal.contains("conflict with the committed entry"),
         "{refusal}"
     );
-    let after = fixture.observe(FOLLOWER).state;
+    let after = fixture.observe_member(FOLLOWER).state;
     assert_eq!(after.health, raft::Health::Ok);
     assert_eq!(after.applied, observed.applied + 3);
 }
 
-/// The tests' encoder must produce the same bytes as the production code, or the other tests prove nothing.
+/// The tests' message encoder produces the same bytes as the production code.
 #[test]
 fn test_built_messages_match_the_production_encoding() {
     let fixture = RpcFixture::new();
-    for (_, letter) in fixture.recorded_requests() {
-        let header = letter.header.clone().unwrap();
-        let payload = letter.payload.to_vec();
-        let made =
-            mirror::checksummed_request_in_form(&header, letter.kind(), letter.form, payload);
-        assert_eq!(made, letter);
+    for (_, message) in fixture.recorded_requests() {
+        let header = message.header.clone().unwrap();
+        let payload = message.payload.to_vec();
+        let made = mirror::request_with_encoding(&header, message.kind(), message.form, payload);
+        assert_eq!(made, message);
     }
     let honest = RpcDefect::None;
     for target in [FOLLOWER, W] {
         for group in [1, 2] {
             let (request, _) = fixture.defective_request(target, group, &honest).unwrap();
             fixture.send_request(target, &request).unwrap();
-            assert_eq!(fixture.observe(target), fixture.before[&target]);
+            assert_eq!(fixture.observe_member(target), fixture.baseline[&target]);
         }
     }
 }

@@ -7,7 +7,7 @@ use raft::{CommittedUpdate, Health, MemberKind, MemberRole};
 use raft_state::{ControlCommand, ControlOutcome};
 use types::{Revision, SessionId};
 
-use crate::support::{A, B, LoopbackCluster, STORES, W, eventually, put_session, set_config};
+use crate::support::{A, B, LoopbackCluster, STORE_KINDS, W, eventually, put_session, set_config};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
@@ -29,7 +29,7 @@ async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
         })
     );
 
-    let mut changes = lab.cluster(B).state.changes();
+    let mut changes = lab.cluster(B).state.subscribe_changes();
     assert!(matches!(
         changes.next().await,
         Some(CommittedUpdate::Snapshot(_))
@@ -39,8 +39,10 @@ async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
         match changes.next().await.unwrap() {
             CommittedUpdate::Snapshot(all) if all.session(SessionId(7)).is_some() => break,
             CommittedUpdate::Snapshot(_) => {}
-            CommittedUpdate::Batch { own, sessions, .. } => {
-                assert!(!own);
+            CommittedUpdate::Batch {
+                is_local, sessions, ..
+            } => {
+                assert!(!is_local);
                 assert_eq!(sessions, [put_session(7, 1)]);
                 break;
             }
@@ -138,7 +140,7 @@ async fn witness_votes_but_stores_no_configuration_or_sessions() {
     let mut lab = LoopbackCluster::formed().await;
     lab.commit(A, 0, "secret-of-the-nodes").await;
     lab.publish(A, vec![put_session(1, 1)]);
-    let applied = |group: raft::GroupStatus| (group.applied, group.last_log);
+    let applied = |group: raft::GroupStatus| (group.applied, group.last_log_index);
     eventually("the witness has caught up", || {
         let (node, witness) = (lab.cluster(A), lab.cluster(W));
         node.state.state().session_count() == 1
@@ -190,7 +192,7 @@ async fn sessions_survive_when_the_state_group_loses_its_majority() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn single_node_cluster_commits_and_keeps_its_config_across_restart() {
-    for kind in STORES {
+    for kind in STORE_KINDS {
         let mut lab = LoopbackCluster::single_node();
         lab.set_store_kind(kind);
         lab.start(A).await;
@@ -244,7 +246,7 @@ async fn garbage_bytes_and_foreign_cluster_members_do_not_disturb_the_cluster() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lagging_node_catches_up_from_a_snapshot() {
     let mut lab = LoopbackCluster::pair_with_witness();
-    lab.snapshot_often();
+    lab.use_frequent_snapshots();
     lab.start_all().await;
     lab.wait_for_voters(&[A, B, W]).await;
     lab.stop(A).await;
@@ -326,7 +328,7 @@ async fn cluster_works_with_three_of_four_ha_links_down() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pending_session_changes_coalesce_and_are_bounded_without_quorum() {
     let mut lab = LoopbackCluster::pair_with_witness();
-    lab.limit_pending(10);
+    lab.limit_pending_changes(10);
     lab.start(A).await;
     let alone = lab.cluster(A).clone();
     for version in 1..=100 {
@@ -339,7 +341,7 @@ async fn pending_session_changes_coalesce_and_are_bounded_without_quorum() {
     let refused = alone.state.publish(many, vec![]).unwrap_err();
     assert!(refused.refused >= 9, "{refused}");
     assert_eq!(
-        alone.state.refused(),
+        alone.state.refused_change_count(),
         u64::try_from(refused.refused).unwrap()
     );
 
@@ -347,7 +349,7 @@ async fn pending_session_changes_coalesce_and_are_bounded_without_quorum() {
     lab.start(W).await;
 
     eventually("what was accepted is agreed on", || {
-        alone.state.pending() == 0
+        alone.state.queued_change_count() == 0
             && lab
                 .cluster(B)
                 .state
@@ -364,7 +366,7 @@ async fn port_blocks_are_claimed_through_either_node_and_never_twice() {
     let claim = |node| ControlCommand::ClaimPortBlocks {
         node,
         address: "198.51.100.1".parse().unwrap(),
-        held: 0,
+        known_block_count: 0,
         count: 3,
     };
     let (a, b) = tokio::join!(

@@ -4,13 +4,15 @@ use raft::{Health, MemberRole, StoreKind};
 use raft_state::{ClusterGeneration, ForcedQuorumReason};
 use types::Revision;
 
-use crate::force_quorum::{commit, config_text, force_quorum_with_retry};
+use crate::force_quorum::{commit_config, config_text, force_quorum_with_retry};
 use crate::support::backup::Backup;
-use crate::support::{A, B, LoopbackCluster, STORES, W, eventually, next_second, put_session};
+use crate::support::{
+    A, B, LoopbackCluster, STORE_KINDS, W, eventually, put_session, wait_for_next_second,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn configuration_survives_a_restart_of_all_members() {
-    for kind in STORES {
+    for kind in STORE_KINDS {
         let mut lab = LoopbackCluster::pair_with_witness();
         lab.set_store_kind(kind);
         lab.start_all().await;
@@ -54,7 +56,7 @@ async fn a_node_whose_disk_was_replaced_joins_as_a_new_member() {
         .incarnation;
 
     lab.stop(A).await;
-    lab.wipe(A).await;
+    lab.wipe_data_dir(A).await;
     lab.start(A).await;
 
     let returned = lab.cluster(A).clone();
@@ -70,8 +72,8 @@ async fn a_node_whose_disk_was_replaced_joins_as_a_new_member() {
     .await;
 }
 
-/// The lost store held one of the two votes. The other node has all committed entries, so it continues without an
-/// operator.
+/// In a pair without a witness, a node that lost its store rejoins without an operator, because its peer has all
+/// committed entries.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_a_lost_or_damaged_disk_rejoins_a_pair_without_a_witness() {
     let mut lab = LoopbackCluster::pair();
@@ -81,13 +83,13 @@ async fn node_with_a_lost_or_damaged_disk_rejoins_a_pair_without_a_witness() {
     for (node, other, revision) in [(B, A, 1), (A, B, 2)] {
         // A node continues automatically only if it has seen the old incarnation. Hellos are sent several times per
         // second.
-        next_second().await;
-        next_second().await;
+        wait_for_next_second().await;
+        wait_for_next_second().await;
         lab.stop(node).await;
         if node == A {
-            lab.wipe(node).await;
+            lab.wipe_data_dir(node).await;
         } else {
-            lab.damage(node);
+            lab.corrupt_store(node);
         }
         lab.start(node).await;
         lab.wait_for_voters(&[A, B]).await;
@@ -102,14 +104,14 @@ async fn node_with_a_lost_or_damaged_disk_rejoins_a_pair_without_a_witness() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_store_is_quarantined_and_restored_from_the_peer() {
-    for kind in STORES {
+    for kind in STORE_KINDS {
         let mut lab = LoopbackCluster::pair_with_witness();
         lab.set_store_kind(kind);
         lab.start_all().await;
         lab.wait_for_voters(&[A, B, W]).await;
         lab.commit(A, 0, "kept by B").await;
         lab.stop(A).await;
-        lab.damage(A);
+        lab.corrupt_store(A);
 
         lab.start(A).await;
 
@@ -123,8 +125,8 @@ async fn damaged_store_is_quarantined_and_restored_from_the_peer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_node_refuses_to_start_on_a_damaged_store_and_leaves_it_in_place() {
-    for kind in STORES {
+async fn sole_node_refuses_to_start_on_a_damaged_store_and_leaves_it_in_place() {
+    for kind in STORE_KINDS {
         for mut lab in [
             LoopbackCluster::single_node(),
             LoopbackCluster::node_and_witness(),
@@ -134,7 +136,7 @@ async fn only_node_refuses_to_start_on_a_damaged_store_and_leaves_it_in_place() 
             lab.wait_for_voters(&lab.member_ids()).await;
             lab.commit(A, 0, "only here").await;
             lab.stop(A).await;
-            lab.damage(A);
+            lab.corrupt_store(A);
 
             let error = lab.try_start(A).await.unwrap_err();
 
@@ -168,7 +170,8 @@ async fn node_refuses_to_start_on_a_store_of_another_engine() {
     lab.start(A).await;
 }
 
-/// Committed data is not discarded just because no member has it: an empty cluster would look healthy.
+/// After both nodes lose their stores, the cluster waits for a backup instead of restarting empty, which would look
+/// healthy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_that_lost_all_node_stores_waits_for_a_restored_backup() {
     for mut lab in [
@@ -180,13 +183,13 @@ async fn cluster_that_lost_all_node_stores_waits_for_a_restored_backup() {
         lab.commit(A, 0, "on both nodes").await;
         lab.stop_all().await;
         let backup = Backup::take(lab.data_dir(A));
-        lab.damage(A);
-        lab.damage(B);
+        lab.corrupt_store(A);
+        lab.corrupt_store(B);
 
         lab.start_all().await;
 
         for _ in 0..3 {
-            next_second().await;
+            wait_for_next_second().await;
         }
         for node in [A, B] {
             let status = lab.cluster(node).control.status();
@@ -212,8 +215,8 @@ async fn cluster_that_lost_all_node_stores_waits_for_a_restored_backup() {
     }
 }
 
-/// Commits made after a forced quorum exist only on that node's disk. If it is damaged, the peer's older configuration
-/// must not silently replace them: the node does not join the peer, and the peer does not force quorum automatically.
+/// A node that committed alone after a forced quorum and then lost its store does not rejoin automatically, because the
+/// peer's older configuration would silently replace those commits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_that_lost_its_store_after_forced_quorum_needs_an_operator_to_rejoin() {
     for lab in [
@@ -225,13 +228,13 @@ async fn node_that_lost_its_store_after_forced_quorum_needs_an_operator_to_rejoi
         lab.wait_for_voters(&lab.member_ids()).await;
         lab.commit(A, 0, "together").await;
         // Wait for hellos, which are sent several times per second, so that B has seen A's incarnation.
-        next_second().await;
-        next_second().await;
+        wait_for_next_second().await;
+        wait_for_next_second().await;
         lab.partition();
         let alone = force_quorum_with_retry(lab.cluster(A)).await;
-        commit(lab.cluster(A), 1, "alone").await;
+        commit_config(lab.cluster(A), 1, "alone").await;
         lab.stop(A).await;
-        lab.damage(A);
+        lab.corrupt_store(A);
         lab.heal_partition();
 
         lab.start(A).await;
@@ -253,7 +256,7 @@ async fn assert_rejoin_needs_forced_quorum(
 ) -> ClusterGeneration {
     let (a, b) = (lab.cluster(A).clone(), lab.cluster(B).clone());
     eventually("A to report why it waits", || {
-        let why = a.control.wait_reason();
+        let why = a.control.join_wait_reason();
         why.is_some_and(|why| why.contains("lacks commits made here"))
     })
     .await;
@@ -262,7 +265,7 @@ async fn assert_rejoin_needs_forced_quorum(
     })
     .await;
     for _ in 0..3 {
-        next_second().await;
+        wait_for_next_second().await;
     }
     assert_eq!(config_text(&a), "");
     let generation_of_b = b.control.cluster_generation().cluster_generation.unwrap();
@@ -277,8 +280,8 @@ async fn assert_rejoin_needs_forced_quorum(
     generation_of_b
 }
 
-/// Both nodes forced quorum into the same generation number. The node that kept its store still lacks the other's
-/// commits.
+/// If both nodes forced quorum into the same generation number and one loses its store, it does not rejoin
+/// automatically: its peer lacks the lost commits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_both_nodes_forced_quorum_a_lost_store_needs_an_operator_to_rejoin() {
     let mut lab = LoopbackCluster::pair().with_proxies().await;
@@ -291,9 +294,9 @@ async fn after_both_nodes_forced_quorum_a_lost_store_needs_an_operator_to_rejoin
         force_quorum_with_retry(lab.cluster(B)).await,
     ];
     assert_eq!(founded[0].generation, founded[1].generation);
-    commit(lab.cluster(A), 1, "alone").await;
+    commit_config(lab.cluster(A), 1, "alone").await;
     lab.stop(A).await;
-    lab.damage(A);
+    lab.corrupt_store(A);
     lab.heal_partition();
 
     lab.start(A).await;
@@ -304,8 +307,8 @@ async fn after_both_nodes_forced_quorum_a_lost_store_needs_an_operator_to_rejoin
     );
 }
 
-/// The procedure of docs/operate/cluster.md: with the latest incarnation number copied in, the store is accepted as the
-/// newest.
+/// Tests the manual restore of docs/operate/cluster.md: a quarantined store is accepted once the latest incarnation
+/// number is copied into it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quarantined_store_can_be_restored_manually() {
     for mut lab in [
@@ -319,9 +322,9 @@ async fn quarantined_store_can_be_restored_manually() {
         let data = lab.data_dir(A);
         // Simulate a quarantine after a transient disk fault.
         std::fs::rename(data.join("control"), data.join("control.damaged")).unwrap();
-        lab.damage(B);
+        lab.corrupt_store(B);
         lab.start_all().await;
-        next_second().await;
+        wait_for_next_second().await;
         assert_eq!(config_text(lab.cluster(A)), "");
         lab.stop_all().await;
 

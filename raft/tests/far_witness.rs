@@ -9,18 +9,18 @@ use types::{Instant, NodeId};
 use crate::memory::{A, B, MemoryCluster, W, eventually, virtual_time_runtime};
 use crate::support::{put_session, set_config};
 
-const RTT: Duration = Duration::from_millis(100);
+const WITNESS_RTT: Duration = Duration::from_millis(100);
 /// How long the cluster is watched for unnecessary elections.
 const OBSERVATION_PERIOD: Duration = Duration::from_secs(30);
 
 async fn cluster_with_distant_witness() -> MemoryCluster {
     let mut trio = MemoryCluster::new();
-    trio.timing = Timing::default().with_rtt(RTT);
-    trio.network.set_latency(W, RTT / 2);
+    trio.timing = Timing::default().with_rtt(WITNESS_RTT);
+    trio.network.set_latency(W, WITNESS_RTT / 2);
     trio.formed().await
 }
 
-fn groups(trio: &MemoryCluster, id: NodeId) -> [GroupStatus; 2] {
+fn group_statuses(trio: &MemoryCluster, id: NodeId) -> [GroupStatus; 2] {
     let cluster = trio.cluster(id);
     [cluster.control.status(), cluster.state.status()]
 }
@@ -28,12 +28,12 @@ fn groups(trio: &MemoryCluster, id: NodeId) -> [GroupStatus; 2] {
 /// Asserts that for 30 s all `members` stay healthy, `leader` keeps its term, and every proposal commits. Returns the
 /// longest configuration commit latency.
 async fn assert_stable(trio: &MemoryCluster, leader: NodeId, members: &[NodeId]) -> Duration {
-    let terms = groups(trio, leader).map(|status| status.term);
+    let terms = group_statuses(trio, leader).map(|status| status.term);
     let clock = Clock::start();
     let (mut slowest, mut number) = (Duration::ZERO, 0);
     while clock.now() < Instant::START + OBSERVATION_PERIOD {
         for id in members {
-            for (status, term) in groups(trio, *id).into_iter().zip(terms) {
+            for (status, term) in group_statuses(trio, *id).into_iter().zip(terms) {
                 assert_eq!(status.health, Health::Ok, "{} on {id}", status.group);
                 assert_eq!(status.term, term, "{} on {id}", status.group);
                 assert_eq!(status.leader, Some(leader), "{} on {id}", status.group);
@@ -54,7 +54,10 @@ async fn assert_stable(trio: &MemoryCluster, leader: NodeId, members: &[NodeId])
         let session = put_session(u128::from(base), 1);
         assert!(cluster.state.publish(vec![session], vec![]).is_ok());
         let state = &cluster.state;
-        eventually("the session is agreed on", || state.pending() == 0).await;
+        eventually("the session is agreed on", || {
+            state.queued_change_count() == 0
+        })
+        .await;
     }
     slowest
 }
@@ -64,7 +67,7 @@ fn commits_do_not_wait_for_a_distant_witness_while_both_nodes_are_up() {
     virtual_time_runtime().block_on(async {
         let trio = cluster_with_distant_witness().await;
         let slowest = assert_stable(&trio, A, &[A, B, W]).await;
-        assert!(slowest < RTT, "{slowest:?}");
+        assert!(slowest < WITNESS_RTT, "{slowest:?}");
     });
 }
 
@@ -72,12 +75,12 @@ fn commits_do_not_wait_for_a_distant_witness_while_both_nodes_are_up() {
 fn leader_keeps_quorum_with_a_distant_witness_when_the_follower_fails() {
     virtual_time_runtime().block_on(async {
         let mut trio = cluster_with_distant_witness().await;
-        let terms = groups(&trio, A).map(|status| status.term);
+        let terms = group_statuses(&trio, A).map(|status| status.term);
         trio.kill(B).await;
         let slowest = assert_stable(&trio, A, &[A, W]).await;
         // The first commit waits for the failed node: three heartbeats of 100 ms, plus the round trip.
-        assert!(slowest < 6 * RTT, "{slowest:?}");
-        assert_eq!(groups(&trio, A).map(|status| status.term), terms);
+        assert!(slowest < 6 * WITNESS_RTT, "{slowest:?}");
+        assert_eq!(group_statuses(&trio, A).map(|status| status.term), terms);
         trio.start(B).await;
         trio.wait_until_all_vote().await;
         assert_stable(&trio, A, &[A, B, W]).await;
@@ -91,7 +94,7 @@ fn follower_is_elected_by_a_distant_witness_when_the_leader_fails() {
         trio.kill(A).await;
         let clock = Clock::start();
         eventually("the other node leads", || {
-            groups(&trio, B)
+            group_statuses(&trio, B)
                 .iter()
                 .all(|status| status.leader == Some(B) && status.health == Health::Ok)
         })
@@ -102,7 +105,7 @@ fn follower_is_elected_by_a_distant_witness_when_the_leader_fails() {
         // The state generation is unchanged, because the witness voted in time.
         assert_eq!(trio.cluster(B).state.status().generation, 1);
         eventually("the witness follows the new leader", || {
-            groups(&trio, W)
+            group_statuses(&trio, W)
                 .iter()
                 .all(|status| status.leader == Some(B))
         })

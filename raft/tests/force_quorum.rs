@@ -8,7 +8,7 @@ use types::{Name, Revision};
 
 use crate::support::{A, B, LoopbackCluster, W, eventually, put_session, set_config};
 
-pub(crate) async fn commit(cluster: &Cluster, base: u64, text: &str) {
+pub(crate) async fn commit_config(cluster: &Cluster, base: u64, text: &str) {
     let outcome = cluster.control.propose(set_config(base, text)).await;
     assert_eq!(
         outcome,
@@ -22,7 +22,7 @@ pub(crate) async fn force_quorum_with_retry(cluster: &Cluster) -> ClusterGenerat
     let request = || {
         cluster
             .control
-            .force_quorum(ForcedQuorumReason::Evidence, "policy".to_owned())
+            .force_quorum(ForcedQuorumReason::Automatic, "policy".to_owned())
     };
     // Loss of quorum takes a moment to detect.
     for _ in 0..200 {
@@ -52,7 +52,7 @@ async fn wait_until_reunited(lab: &LoopbackCluster, expected: ClusterGeneration)
         [A, B].iter().all(|node| {
             let view = lab.cluster(*node).control.cluster_generation();
             view.cluster_generation == Some(expected)
-                && !view.frozen
+                && !view.is_frozen
                 && view.quarantined_generations == 0
         })
     })
@@ -69,7 +69,7 @@ async fn node_forces_quorum_after_peer_loss_and_the_returning_peer_joins_it() {
     let mut lab = LoopbackCluster::pair();
     lab.start_all().await;
     lab.wait_for_voters(&[A, B]).await;
-    commit(lab.cluster(A), 0, "together").await;
+    commit_config(lab.cluster(A), 0, "together").await;
     let refused = lab
         .cluster(A)
         .control
@@ -88,12 +88,12 @@ async fn node_forces_quorum_after_peer_loss_and_the_returning_peer_joins_it() {
     );
     // The proposal made while frozen is in the log, and may be committed now.
     let base = left.control.state().revision().0;
-    commit(&left, base, "alone").await;
+    commit_config(&left, base, "alone").await;
     assert_eq!(left.control.status().health, Health::Ok);
     assert_eq!(
         (
             left.control.status().generation,
-            left.control.status().founder
+            left.control.status().bootstrap_node
         ),
         (2, Some(A))
     );
@@ -110,31 +110,32 @@ async fn node_forces_quorum_after_peer_loss_and_the_returning_peer_joins_it() {
             (
                 forced_quorum.cluster_generation,
                 forced_quorum.reason,
-                forced_quorum.by.as_str(),
+                forced_quorum.requested_by.as_str(),
             )
         })
         .collect();
     assert_eq!(
         forced_quorums,
-        [(new_generation, ForcedQuorumReason::Evidence, "policy")]
+        [(new_generation, ForcedQuorumReason::Automatic, "policy")]
     );
     let base = state.revision().0;
-    commit(lab.cluster(B), base, "together again").await;
+    commit_config(lab.cluster(B), base, "together again").await;
     eventually("it on A", || {
         config_text(lab.cluster(A)) == "together again"
     })
     .await;
 }
 
-/// If the node later steps down, each of its commits must become a candidate, so all must be retained.
+/// After a forced quorum, commits are refused once the history is full, because each must be retained as a candidate in
+/// case the node steps down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commits_after_forced_quorum_are_limited_to_what_can_be_retained_for_the_peer() {
     let mut lab = LoopbackCluster::pair();
-    lab.snapshot_often();
-    lab.limit_unshared(1 << 20);
+    lab.use_frequent_snapshots();
+    lab.limit_unreplicated_bytes(1 << 20);
     lab.start_all().await;
     lab.wait_for_voters(&[A, B]).await;
-    commit(lab.cluster(A), 0, "together").await;
+    commit_config(lab.cluster(A), 0, "together").await;
     lab.stop(B).await;
     let left = lab.cluster(A).clone();
     let new_generation = force_quorum_with_retry(&left).await;
@@ -161,15 +162,16 @@ async fn commits_after_forced_quorum_are_limited_to_what_can_be_retained_for_the
     while !other_has_all().await {}
 }
 
-/// An operator may force quorum on an isolated node while its peer and the witness continue to commit.
+/// If an isolated node forces quorum while its peer and the witness keep committing, each of their commits later
+/// becomes a configuration candidate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_commit_of_a_superseded_majority_becomes_a_candidate_exactly_once() {
     const COMMITS: u64 = 200;
     let mut lab = LoopbackCluster::pair_with_witness();
-    lab.snapshot_often();
+    lab.use_frequent_snapshots();
     lab.start_all().await;
     lab.wait_for_voters(&[A, B, W]).await;
-    commit(lab.cluster(A), 0, "together").await;
+    commit_config(lab.cluster(A), 0, "together").await;
     eventually("it on B", || config_text(lab.cluster(B)) == "together").await;
     lab.stop(B).await;
     lab.stop(W).await;
@@ -179,7 +181,7 @@ async fn every_commit_of_a_superseded_majority_becomes_a_candidate_exactly_once(
     lab.start(W).await;
     let majority = lab.cluster(B).clone();
     for base in 1..=COMMITS {
-        commit(&majority, base, &format!("majority {base}")).await;
+        commit_config(&majority, base, &format!("majority {base}")).await;
     }
 
     lab.start(A).await;
@@ -209,11 +211,11 @@ async fn forced_quorum_persists_across_a_restart() {
     let mut lab = LoopbackCluster::pair();
     lab.start_all().await;
     lab.wait_for_voters(&[A, B]).await;
-    commit(lab.cluster(A), 0, "together").await;
+    commit_config(lab.cluster(A), 0, "together").await;
     eventually("it on B", || config_text(lab.cluster(B)) == "together").await;
     lab.stop(A).await;
     let new_generation = force_quorum_with_retry(lab.cluster(B)).await;
-    commit(lab.cluster(B), 1, "alone").await;
+    commit_config(lab.cluster(B), 1, "alone").await;
 
     lab.stop(B).await;
     lab.start(B).await;
@@ -227,7 +229,7 @@ async fn forced_quorum_persists_across_a_restart() {
         cluster.control.status().health == Health::Ok
     })
     .await;
-    commit(cluster, 2, "alone again").await;
+    commit_config(cluster, 2, "alone again").await;
     lab.start(A).await;
     wait_until_reunited(&lab, new_generation).await;
 }
@@ -237,14 +239,14 @@ async fn after_both_nodes_force_quorum_one_wins_and_keeps_the_losers_commits_as_
     let mut lab = LoopbackCluster::pair().with_proxies().await;
     lab.start_all().await;
     lab.wait_for_voters(&[A, B]).await;
-    commit(lab.cluster(A), 0, "together").await;
+    commit_config(lab.cluster(A), 0, "together").await;
     eventually("it on B", || config_text(lab.cluster(B)) == "together").await;
     lab.partition();
     let of_a = force_quorum_with_retry(lab.cluster(A)).await;
     let of_b = force_quorum_with_retry(lab.cluster(B)).await;
-    commit(lab.cluster(A), 1, "A 2").await;
+    commit_config(lab.cluster(A), 1, "A 2").await;
     for base in 1..8 {
-        commit(lab.cluster(B), base, &format!("B {}", base + 1)).await;
+        commit_config(lab.cluster(B), base, &format!("B {}", base + 1)).await;
     }
 
     lab.heal_partition();
@@ -280,14 +282,14 @@ async fn node_killed_while_stepping_down_completes_it_after_restart() {
     let mut lab = LoopbackCluster::pair().with_proxies().await;
     lab.start_all().await;
     lab.wait_for_voters(&[A, B]).await;
-    commit(lab.cluster(A), 0, "both").await;
+    commit_config(lab.cluster(A), 0, "both").await;
     eventually("B has it, too", || config_text(lab.cluster(B)) == "both").await;
     lab.partition();
     force_quorum_with_retry(lab.cluster(A)).await;
     let of_b = force_quorum_with_retry(lab.cluster(B)).await;
-    commit(lab.cluster(A), 1, "A 2").await;
+    commit_config(lab.cluster(A), 1, "A 2").await;
     for base in 1..7 {
-        commit(lab.cluster(B), base, "B").await;
+        commit_config(lab.cluster(B), base, "B").await;
     }
     lab.heal_partition();
     eventually("A steps down", || {
@@ -323,7 +325,7 @@ async fn higher_cluster_generation_wins_regardless_of_commit_index() {
     lab.partition();
     let new_generation = force_quorum_with_retry(lab.cluster(A)).await;
     for base in 0..5 {
-        commit(lab.cluster(A), base, "A").await;
+        commit_config(lab.cluster(A), base, "A").await;
     }
     // B did not force quorum, so A wins by its generation number alone.
     let waiting = lab
@@ -345,7 +347,7 @@ async fn witness_cannot_force_quorum_and_follows_the_node_that_does() {
     let mut lab = LoopbackCluster::pair_with_witness();
     lab.start_all().await;
     lab.wait_for_voters(&[A, B, W]).await;
-    commit(lab.cluster(A), 0, "together").await;
+    commit_config(lab.cluster(A), 0, "together").await;
     eventually("it on B", || config_text(lab.cluster(B)) == "together").await;
     lab.stop(A).await;
     lab.stop(B).await;
@@ -358,13 +360,13 @@ async fn witness_cannot_force_quorum_and_follows_the_node_that_does() {
     };
     assert_eq!(
         request(lab.cluster(W)).await,
-        Err(ForceQuorumError::Witness)
+        Err(ForceQuorumError::IsWitness)
     );
     lab.stop(W).await;
 
     lab.start(B).await;
     let new_generation = force_quorum_with_retry(lab.cluster(B)).await;
-    commit(lab.cluster(B), 1, "alone").await;
+    commit_config(lab.cluster(B), 1, "alone").await;
     lab.start(W).await;
     lab.start(A).await;
 

@@ -20,7 +20,7 @@ async fn force_quorum_twice_from_one_backup(
 
     lab.start(A).await;
     let first = lab.force_quorum(A).await;
-    start_the_others(&mut lab).await;
+    start_all_except_a(&mut lab).await;
     lab.wait_for_voters(&everybody).await;
     lab.commit(A, 1, "acknowledged by everybody").await;
     lab.stop_all().await;
@@ -34,14 +34,14 @@ async fn force_quorum_twice_from_one_backup(
     (lab, [first, second])
 }
 
-async fn start_the_others(lab: &mut LoopbackCluster) {
+async fn start_all_except_a(lab: &mut LoopbackCluster) {
     for member in lab.member_ids().into_iter().filter(|member| *member != A) {
         lab.start(member).await;
     }
 }
 
-/// Waits until all members vote in `cluster_generation`, with the configuration `runs` and the other one, `kept`, as a
-/// candidate.
+/// Waits until all members vote in `cluster_generation`, with `runs` as the running configuration and `kept` as the
+/// only candidate.
 async fn assert_generation_wins(
     lab: &LoopbackCluster,
     cluster_generation: ClusterGeneration,
@@ -52,7 +52,7 @@ async fn assert_generation_wins(
         everybody.iter().all(|member| {
             let control = &lab.cluster(*member).control;
             // A member that steps down rejoins on its own, and must not request a forced quorum.
-            let awaits = control.wait_reason().unwrap_or_default();
+            let awaits = control.join_wait_reason().unwrap_or_default();
             assert!(!awaits.contains("force-quorum"), "{member}: {awaits}");
             let view = control.cluster_generation();
             view.cluster_generation == Some(cluster_generation) && view.quarantined_generations == 0
@@ -83,7 +83,7 @@ async fn of_two_forced_quorums_from_one_backup_the_higher_commit_index_wins() {
         (second.generation, second.bootstrap_node)
     );
 
-    start_the_others(&mut lab).await;
+    start_all_except_a(&mut lab).await;
 
     assert_generation_wins(
         &lab,
@@ -93,12 +93,13 @@ async fn of_two_forced_quorums_from_one_backup_the_higher_commit_index_wins() {
     .await;
 }
 
-/// Without a witness, B has no quorum in the first generation, so it cannot win.
+/// Node A forces quorum twice from one backup. Without a witness, B has no quorum in the first generation, so the
+/// second wins.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_witness_the_later_of_two_forced_quorums_from_one_backup_wins() {
     let (mut lab, [_, second]) = force_quorum_twice_from_one_backup(LoopbackCluster::pair()).await;
 
-    start_the_others(&mut lab).await;
+    start_all_except_a(&mut lab).await;
 
     assert_generation_wins(
         &lab,

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use raft::test_support::Key;
+use raft::test_support::StoreKey;
 use raft::{ForceQuorumError, Health, Limits, ProposeError};
 use raft_state::{ControlCommand, ControlOutcome, ForcedQuorumReason};
 use runtime::Clock;
@@ -12,15 +12,15 @@ use types::{NodeId, Revision};
 
 use crate::disk_fixture::{DiskFixture, Topology};
 
-/// Time limit for a commit that nothing blocks.
+/// The time limit for a commit while the control group has a working quorum.
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Upper bound for a change of leader: the longest election timeout plus the longest election.
 const MAX_ELECTION_TIME: Duration = Duration::from_millis(2_500);
-/// A wait far longer than any timeout in the cluster.
-const LONG_WAIT: Duration = Duration::from_secs(20);
+/// A delay long enough for every Raft timeout in the test cluster to expire.
+const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 /// Commits a configuration through `node`, based on its current revision. Returns the new revision.
-async fn commit(fixture: &DiskFixture, node: NodeId) -> Result<Revision, ProposeError> {
+async fn commit_config(fixture: &DiskFixture, node: NodeId) -> Result<Revision, ProposeError> {
     let control = &fixture.cluster(node).control;
     let command = ControlCommand::SetConfig {
         base: control.state().revision(),
@@ -45,15 +45,15 @@ async fn assert_commits_succeed(fixture: &DiskFixture, node: NodeId, count: u64)
             })
             .await;
         let before = fixture.revision(node);
-        let committed = tokio::time::timeout(COMMIT_TIMEOUT, commit(fixture, node)).await;
+        let committed = tokio::time::timeout(COMMIT_TIMEOUT, commit_config(fixture, node)).await;
         assert!(committed.unwrap().unwrap() > before);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn follower_with_a_full_disk_does_not_block_commits_and_catches_up() {
-    let fixture = DiskFixture::start_all(Topology::PairWitness, 1).await;
-    let (leader, full) = fixture.leader_and_other().await;
+    let fixture = DiskFixture::start_all(Topology::PairWithWitness, 1).await;
+    let (leader, full) = fixture.leader_and_follower().await;
     assert_commits_succeed(&fixture, full, 3).await;
     fixture.fill_disk(full);
     assert_commits_succeed(&fixture, leader, 5).await;
@@ -61,48 +61,55 @@ async fn follower_with_a_full_disk_does_not_block_commits_and_catches_up() {
     assert_commits_succeed(&fixture, full, 1).await;
     assert_commits_succeed(&fixture, leader, 30).await;
 
-    tokio::time::sleep(LONG_WAIT).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let of_leader = fixture.cluster(leader).control.status();
     assert_eq!(
         (of_leader.health, of_leader.leader),
         (Health::Ok, Some(leader))
     );
     // Entries that are not on its disk do not count as replicated.
-    let held = fixture.last_on_disk(full);
-    assert!(held + 36 <= of_leader.last_log, "{held}");
+    let held = fixture.last_stored_index(full);
+    assert!(held + 36 <= of_leader.last_log_index, "{held}");
     let matched = |node| {
         let of_leader = fixture.cluster(leader).control.status();
-        of_leader.member(node).unwrap().matched
+        of_leader.member(node).unwrap().match_index
     };
     assert!(matched(full).unwrap() <= held);
-    let storage = fixture.cluster(full).control.storage();
-    assert!(storage.blocked.unwrap().error.contains("no room"));
+    let storage = fixture.cluster(full).control.storage_health();
+    assert!(storage.blocked_write.unwrap().error.contains("no room"));
     // It cannot acknowledge entries, but sees that the others commit without it.
     let of_full = fixture.cluster(full).control.status();
     assert_eq!((of_full.health, of_full.leader), (Health::Ok, Some(leader)));
     assert_eq!(
-        of_full.last_log, of_leader.applied,
+        of_full.last_log_index, of_leader.applied,
         "the follower reports the leader's last index"
     );
-    assert!(of_full.applied < of_full.last_log, "{}", of_full.applied);
+    assert!(
+        of_full.applied < of_full.last_log_index,
+        "{}",
+        of_full.applied
+    );
 
-    fixture.free_disk(full);
+    fixture.restore_free_space(full);
     fixture
         .eventually("everything is on the disk", || {
-            let last = fixture.cluster(leader).control.status().last_log;
-            fixture.last_on_disk(full) == last && matched(full) == Some(last)
+            let last = fixture.cluster(leader).control.status().last_log_index;
+            fixture.last_stored_index(full) == last && matched(full) == Some(last)
         })
         .await;
     assert_eq!(fixture.revision(leader), Revision(39));
-    assert_eq!(fixture.cluster(full).control.storage().blocked, None);
+    assert_eq!(
+        fixture.cluster(full).control.storage_health().blocked_write,
+        None
+    );
     assert_commits_succeed(&fixture, full, 3).await;
     assert_commits_succeed(&fixture, leader, 3).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn leader_with_a_full_disk_is_replaced_once_its_write_queue_fills() {
-    let fixture = DiskFixture::start_all(Topology::PairWitness, 2).await;
-    let (full, other) = fixture.leader_and_other().await;
+    let fixture = DiskFixture::start_all(Topology::PairWithWitness, 2).await;
+    let (full, other) = fixture.leader_and_follower().await;
     fixture.fill_disk(full);
     assert_commits_succeed(&fixture, full, 50).await;
     assert_commits_succeed(&fixture, other, 50).await;
@@ -120,7 +127,7 @@ async fn leader_with_a_full_disk_is_replaced_once_its_write_queue_fills() {
             })
             .await;
         let clock = Clock::start();
-        match commit(&fixture, other).await {
+        match commit_config(&fixture, other).await {
             Ok(revision) => {
                 assert!(revision > acknowledged);
                 acknowledged = revision;
@@ -140,7 +147,7 @@ async fn leader_with_a_full_disk_is_replaced_once_its_write_queue_fills() {
     let status = fixture.cluster(full).control.status();
     assert_eq!(status.health, Health::NoQuorum);
 
-    fixture.free_disk(full);
+    fixture.restore_free_space(full);
     fixture
         .eventually("it has caught up", || {
             fixture.revision(full) == fixture.revision(other)
@@ -153,10 +160,10 @@ async fn leader_with_a_full_disk_is_replaced_once_its_write_queue_fills() {
 
 #[tokio::test(start_paused = true)]
 async fn no_vote_is_granted_before_it_is_written_to_disk() {
-    let mut fixture = DiskFixture::start_all(Topology::PairWitness, 3).await;
-    let (leader, full) = fixture.leader_and_other().await;
+    let mut fixture = DiskFixture::start_all(Topology::PairWithWitness, 3).await;
+    let (leader, full) = fixture.leader_and_follower().await;
     assert_commits_succeed(&fixture, full, 5).await;
-    let before = fixture.on_disk(full, Key::Vote);
+    let before = fixture.stored_value(full, StoreKey::Vote);
     fixture.fill_disk(full);
     fixture.crash(leader);
 
@@ -169,41 +176,41 @@ async fn no_vote_is_granted_before_it_is_written_to_disk() {
         })
         .await;
     for _ in 0..20 {
-        tokio::time::sleep(LONG_WAIT / 20).await;
+        tokio::time::sleep(SETTLE_TIME / 20).await;
         let status = fixture.cluster(full).control.status();
         assert_eq!(status.leader, None);
         let witness = fixture.cluster(DiskFixture::WITNESS).control.status();
         assert_eq!(witness.leader, None);
     }
-    assert_eq!(fixture.on_disk(full, Key::Vote), before);
-    let refused = commit(&fixture, full).await.unwrap_err();
+    assert_eq!(fixture.stored_value(full, StoreKey::Vote), before);
+    let refused = commit_config(&fixture, full).await.unwrap_err();
     assert!(matches!(
         refused,
         ProposeError::NoLeader { .. } | ProposeError::Unknown { .. }
     ));
     assert_eq!(fixture.revision(full), Revision(5));
 
-    fixture.free_disk(full);
+    fixture.restore_free_space(full);
     fixture
         .eventually("it leads", || {
             fixture.cluster(full).control.status().leader == Some(full)
         })
         .await;
-    assert_ne!(fixture.on_disk(full, Key::Vote), before);
+    assert_ne!(fixture.stored_value(full, StoreKey::Vote), before);
     assert_commits_succeed(&fixture, full, 3).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn witness_with_a_full_disk_matters_only_when_its_vote_is_needed() {
-    let mut fixture = DiskFixture::start_all(Topology::PairWitness, 4).await;
-    let (leader, other) = fixture.leader_and_other().await;
+    let mut fixture = DiskFixture::start_all(Topology::PairWithWitness, 4).await;
+    let (leader, other) = fixture.leader_and_follower().await;
     fixture.fill_disk(DiskFixture::WITNESS);
     assert_commits_succeed(&fixture, leader, 5).await;
     assert_commits_succeed(&fixture, other, 5).await;
     fixture.crash(leader);
-    tokio::time::sleep(LONG_WAIT).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     assert_eq!(fixture.cluster(other).control.status().leader, None);
-    fixture.free_disk(DiskFixture::WITNESS);
+    fixture.restore_free_space(DiskFixture::WITNESS);
     fixture
         .eventually("the other node leads", || {
             fixture.cluster(other).control.status().leader == Some(other)
@@ -217,25 +224,25 @@ async fn witness_with_a_full_disk_matters_only_when_its_vote_is_needed() {
 async fn pair_without_a_witness_stalls_on_one_full_disk_and_resumes_when_space_is_freed() {
     for leads in [true, false] {
         let fixture = DiskFixture::start_all(Topology::Pair, 5).await;
-        let (leader, other) = fixture.leader_and_other().await;
+        let (leader, other) = fixture.leader_and_follower().await;
         let full = if leads { leader } else { other };
         assert_commits_succeed(&fixture, leader, 3).await;
         fixture.fill_disk(full);
         for node in [leader, other] {
-            let error = commit(&fixture, node).await.unwrap_err();
+            let error = commit_config(&fixture, node).await.unwrap_err();
             assert!(matches!(
                 error,
                 ProposeError::Unknown { .. } | ProposeError::NoLeader { .. }
             ));
             assert_eq!(fixture.revision(node), Revision(3));
         }
-        tokio::time::sleep(LONG_WAIT).await;
+        tokio::time::sleep(SETTLE_TIME).await;
         let health = |node| fixture.cluster(node).control.status().health;
         assert_eq!(
             [leader, other].map(health),
             [Health::NoQuorum, Health::NoQuorum]
         );
-        fixture.free_disk(full);
+        fixture.restore_free_space(full);
         // A proposal with an unknown outcome may commit now, but only once.
         fixture
             .eventually("both agree", || {
@@ -243,11 +250,11 @@ async fn pair_without_a_witness_stalls_on_one_full_disk_and_resumes_when_space_i
                 let status = fixture.cluster(other).control.status();
                 both[0] == both[1]
                     && status.health == Health::Ok
-                    && status.applied == status.last_log
+                    && status.applied == status.last_log_index
             })
             .await;
         assert!(fixture.revision(other) <= Revision(4));
-        tokio::time::sleep(LONG_WAIT).await;
+        tokio::time::sleep(SETTLE_TIME).await;
         assert_commits_succeed(&fixture, leader, 3).await;
         assert_commits_succeed(&fixture, other, 3).await;
     }
@@ -256,11 +263,11 @@ async fn pair_without_a_witness_stalls_on_one_full_disk_and_resumes_when_space_i
 #[tokio::test(start_paused = true)]
 async fn force_quorum_is_refused_on_a_full_disk() {
     let mut fixture = DiskFixture::start_all(Topology::Pair, 6).await;
-    let (leader, full) = fixture.leader_and_other().await;
+    let (leader, full) = fixture.leader_and_follower().await;
     assert_commits_succeed(&fixture, leader, 3).await;
     fixture.fill_disk(full);
     fixture.crash(leader);
-    tokio::time::sleep(LONG_WAIT).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let control = &fixture.cluster(full).control;
     let force_quorum = || control.force_quorum(ForcedQuorumReason::Operator, "test".to_owned());
     // No write has failed yet, because none is needed before an election.
@@ -271,10 +278,13 @@ async fn force_quorum_is_refused_on_a_full_disk() {
         matches!(&refused, Err(ForceQuorumError::Stopped(why)) if why.contains("no room")),
         "{refused:?}"
     );
-    fixture.free_disk(full);
+    fixture.restore_free_space(full);
     fixture
         .eventually("there is room", || {
-            control.storage().fault(types::Instant::START).is_none()
+            control
+                .storage_health()
+                .fault(types::Instant::START)
+                .is_none()
         })
         .await;
     force_quorum().await.unwrap();
@@ -285,15 +295,16 @@ async fn force_quorum_is_refused_on_a_full_disk() {
     assert_commits_succeed(&fixture, full, 3).await;
 }
 
-/// Forcing quorum writes the whole state. A request that waited for space could run long after the peer has returned.
+/// A forced quorum is refused if the disk cannot hold the whole state. If it waited for space, it could run long after
+/// the peer has returned.
 #[tokio::test(start_paused = true)]
 async fn force_quorum_is_refused_without_space_for_the_whole_state() {
     let mut fixture = DiskFixture::start_all(Topology::Pair, 7).await;
-    let (leader, full) = fixture.leader_and_other().await;
+    let (leader, full) = fixture.leader_and_follower().await;
     assert_commits_succeed(&fixture, leader, 3).await;
     fixture.crash(leader);
     fixture.set_free_bytes(full, 100);
-    tokio::time::sleep(LONG_WAIT).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let control = &fixture.cluster(full).control;
     let force_quorum = || control.force_quorum(ForcedQuorumReason::Operator, "test".to_owned());
     let refused = tokio::time::timeout(COMMIT_TIMEOUT, force_quorum())
@@ -306,18 +317,19 @@ async fn force_quorum_is_refused_without_space_for_the_whole_state() {
     assert_eq!(control.status().health, Health::NoQuorum, "it runs on");
 }
 
-/// While the leader's disk is full, the others commit without it. After a power loss the former leader lacks those
-/// entries, although it proposed them.
+/// Entries that commit while the leader's disk is full are missing on that node after a power loss. If it then forces
+/// quorum, they return as candidates.
 #[tokio::test(start_paused = true)]
 async fn commits_that_a_full_leader_never_stored_become_candidates_after_it_forces_quorum() {
     let limits = Limits {
         snapshot_interval: 8,
         ..Limits::default()
     };
-    let mut fixture = DiskFixture::start_all_with_limits(Topology::PairWitness, limits, 8).await;
-    let (full, other) = fixture.leader_and_other().await;
+    let mut fixture =
+        DiskFixture::start_all_with_limits(Topology::PairWithWitness, limits, 8).await;
+    let (full, other) = fixture.leader_and_follower().await;
     assert_commits_succeed(&fixture, full, 3).await;
-    tokio::time::sleep(LONG_WAIT).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     fixture.fill_disk(full);
     assert_commits_succeed(&fixture, full, 4).await;
     fixture

@@ -19,7 +19,7 @@ mod support;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
-use child::{Process, is_healthy_with_all_voters, plan};
+use child::{MemberProcess, is_healthy_with_all_voters, three_member_plan};
 use proto::raft::peering_client::PeeringClient;
 use proto::raft::{Header, Kind, SnapshotChunk};
 use raft::Cluster;
@@ -29,25 +29,25 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use types::NodeId;
 
-/// Number of concurrent connections, which is below the limit per source address.
-const CONNECTIONS: usize = 8;
+/// The number of concurrent connections to the tested member, which is below its limit per source address.
+const CONCURRENT_CONNECTIONS: usize = 8;
 /// Minimum number of hostile messages to send, of all kinds together.
-const MESSAGES: usize = 10_000;
-/// Time limit for the server to free the slots of closed connections.
-const DEADLINE: Duration = Duration::from_secs(20);
+const MIN_HOSTILE_MESSAGES: usize = 10_000;
+/// The time limit for one connection attempt, during which the server must free the slots of closed connections.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Allowed growth of virtual memory, in MiB, for thread heaps and a stack. Allocating the announced message lengths
 /// would exceed it.
 const MAX_VIRTUAL_GROWTH_MIB: u64 = 512;
 
-/// The load and the memory limit for one kind of member.
-struct Case {
+/// The hostile traffic to send to a node or witness, and the memory growth allowed for it.
+struct MemoryTestCase {
     member_id: NodeId,
     /// The largest message that the member accepts, in bytes.
     max_message_bytes: usize,
     /// The number of full-size messages to send, one after another.
-    full_messages: usize,
+    full_size_messages: usize,
     /// The number of concurrent streams that the member accepts per connection.
-    streams: u32,
+    streams_per_connection: u32,
     /// Allowed growth of resident memory, in MiB.
     max_growth_mib: u64,
 }
@@ -55,27 +55,27 @@ struct Case {
 fn main() {
     child::test_main("hostile_messages_leave_the_memory_as_it_was", || async {
         for case in [
-            Case {
+            MemoryTestCase {
                 member_id: NodeId(3),
                 max_message_bytes: 512 << 10,
-                full_messages: 200,
-                streams: 32,
+                full_size_messages: 200,
+                streams_per_connection: 32,
                 max_growth_mib: 16,
             },
-            Case {
+            MemoryTestCase {
                 member_id: NodeId(2),
                 max_message_bytes: 64 << 20,
-                full_messages: 4,
-                streams: 200,
+                full_size_messages: 4,
+                streams_per_connection: 200,
                 max_growth_mib: 384,
             },
         ] {
-            hostile_messages_leave_the_memory_as_it_was(&case).await;
+            assert_memory_stays_bounded(&case).await;
         }
     });
 }
 
-async fn hostile_messages_leave_the_memory_as_it_was(case: &Case) {
+async fn assert_memory_stays_bounded(case: &MemoryTestCase) {
     let directory = tempfile::tempdir().unwrap();
     let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let addresses = [0, 1, 2].map(|place| listeners[place].local_addr().unwrap());
@@ -84,12 +84,12 @@ async fn hostile_messages_leave_the_memory_as_it_was(case: &Case) {
     for (id, listener) in (1..).map(NodeId).zip(listeners) {
         if id == case.member_id {
             drop(listener);
-            process = Some(Process::start(id, addresses, directory.path()));
+            process = Some(MemberProcess::start(id, addresses, directory.path()));
             continue;
         }
-        let plan = plan(id, addresses, listener, directory.path());
+        let plan = three_member_plan(id, addresses, listener, directory.path());
         let mut subsystem = Subsystem::default();
-        let cluster = raft::start(plan, Clock::start(), &mut subsystem)
+        let cluster = raft::start_raft_groups(plan, Clock::start(), &mut subsystem)
             .await
             .unwrap();
         running.push((subsystem, cluster));
@@ -100,8 +100,9 @@ async fn hostile_messages_leave_the_memory_as_it_was(case: &Case) {
     let target = addresses[usize::from(case.member_id.0) - 1];
     let mib = |key| process.status_kib(key) / 1_024;
     let (rss, size) = (mib("VmRSS:"), mib("VmSize:"));
-    let announced = announce_lengths(target, case).await;
-    let sent = send_full_messages(target, case, &header(cluster, case.member_id)).await;
+    let announced = send_length_prefixes(target, case).await;
+    let sent =
+        send_max_size_messages(target, case, &state_group_header(cluster, case.member_id)).await;
     let (peak, largest) = (mib("VmHWM:"), mib("VmPeak:"));
     println!(
         "member {}: {announced} lengths of {} KiB told, {sent} messages of that size; {rss} MiB before, {peak} at \
@@ -109,7 +110,7 @@ async fn hostile_messages_leave_the_memory_as_it_was(case: &Case) {
         case.member_id,
         case.max_message_bytes >> 10
     );
-    assert!(announced + sent >= MESSAGES);
+    assert!(announced + sent >= MIN_HOSTILE_MESSAGES);
     assert!(peak < rss + case.max_growth_mib, "{peak} MiB");
     assert!(
         largest < size + MAX_VIRTUAL_GROWTH_MIB + case.max_growth_mib,
@@ -121,13 +122,13 @@ async fn hostile_messages_leave_the_memory_as_it_was(case: &Case) {
         .publish(vec![put_session(1, 1)], vec![])
         .unwrap();
     eventually("the cluster still commits", || {
-        cluster.state.pending() == 0 && is_healthy_with_all_voters(cluster)
+        cluster.state.queued_change_count() == 0 && is_healthy_with_all_voters(cluster)
     })
     .await;
 }
 
-/// A valid state group header from node 1 to `to`.
-fn header(cluster: &Cluster, to: NodeId) -> Header {
+/// Builds a valid RPC header for the state group, from node 1 to `to`.
+fn state_group_header(cluster: &Cluster, to: NodeId) -> Header {
     let status = cluster.state.status();
     let raft_member_id = |id| {
         let incarnation = status.member(id).unwrap().incarnation.unwrap();
@@ -144,43 +145,46 @@ fn header(cluster: &Cluster, to: NodeId) -> Header {
             .state_generation()
             .unwrap()
             .to_wire(),
-        protocol: raft::test_support::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL_VERSION,
     }
 }
 
-/// Sends message lengths without the messages, on as many concurrent streams as allowed. Returns how many it sent.
-async fn announce_lengths(target: SocketAddr, case: &Case) -> usize {
+/// Sends gRPC length prefixes without message bodies, on as many concurrent streams as allowed. Returns how many it
+/// sent.
+async fn send_length_prefixes(target: SocketAddr, case: &MemoryTestCase) -> usize {
     let mut announced = 0;
-    while announced < MESSAGES {
+    while announced < MIN_HOSTILE_MESSAGES {
         let mut connections = Vec::new();
-        for _ in 0..CONNECTIONS {
-            let connected = tokio::time::timeout(DEADLINE, connect_and_announce(target, case));
+        for _ in 0..CONCURRENT_CONNECTIONS {
+            let connected =
+                tokio::time::timeout(CONNECT_TIMEOUT, connect_and_send_prefixes(target, case));
             connections.push(connected.await.unwrap());
-            announced += usize::try_from(case.streams).unwrap();
+            announced += usize::try_from(case.streams_per_connection).unwrap();
         }
     }
     announced
 }
 
-/// Opens a connection, announces a maximum-size message on every stream, and waits until the server has read that.
-async fn connect_and_announce(target: SocketAddr, case: &Case) -> TcpStream {
+/// Opens a connection, sends the length prefix of a maximum-size message on every stream, and waits until the server
+/// has read them.
+async fn connect_and_send_prefixes(target: SocketAddr, case: &MemoryTestCase) -> TcpStream {
     let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-    bytes.extend(frame(4, 0, 0, &[]));
-    for stream in 0..case.streams {
+    bytes.extend(http2_frame(4, 0, 0, &[]));
+    for stream in 0..case.streams_per_connection {
         let path = match stream % 3 {
             0 => "Call",
             1 => "Append",
             _ => "Snapshot",
         };
-        bytes.extend(frame(1, 4, 2 * stream + 1, &headers(path)));
+        bytes.extend(http2_frame(1, 4, 2 * stream + 1, &grpc_header_block(path)));
         let length = u32::try_from(case.max_message_bytes).unwrap().to_be_bytes();
         // Send one byte of the body, for which the server should allocate only one byte.
         let data = [&[0], &length[..], &[8]].concat();
-        bytes.extend(frame(0, 0, 2 * stream + 1, &data));
+        bytes.extend(http2_frame(0, 0, 2 * stream + 1, &data));
     }
     // A ping is answered when everything before it has been read.
-    bytes.extend(frame(6, 0, 0, &[7; 8]));
-    let pong = frame(6, 1, 0, &[7; 8]);
+    bytes.extend(http2_frame(6, 0, 0, &[7; 8]));
+    let pong = http2_frame(6, 1, 0, &[7; 8]);
     // The server may refuse this connection until earlier ones are closed.
     loop {
         let mut connection = TcpStream::connect(target).await.unwrap();
@@ -198,14 +202,14 @@ async fn connect_and_announce(target: SocketAddr, case: &Case) -> TcpStream {
 }
 
 /// Encodes an HTTP/2 frame.
-fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+fn http2_frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     let head = [&length[1..], &[kind, flags], &stream.to_be_bytes()[..]].concat();
     [&head, payload].concat()
 }
 
 /// The HPACK header block of a gRPC call, with literal values that are not indexed (RFC 7541 §6.2.2).
-fn headers(method: &str) -> Vec<u8> {
+fn grpc_header_block(method: &str) -> Vec<u8> {
     let text = |text: &str| [&[u8::try_from(text.len()).unwrap()], text.as_bytes()].concat();
     let path = format!("/tandem.raft.Peering/{method}");
     [
@@ -224,7 +228,11 @@ fn headers(method: &str) -> Vec<u8> {
 }
 
 /// Sends invalid messages of nearly the maximum size, and asserts that each is refused. Returns how many it sent.
-async fn send_full_messages(target: SocketAddr, case: &Case, header: &Header) -> usize {
+async fn send_max_size_messages(
+    target: SocketAddr,
+    case: &MemoryTestCase,
+    header: &Header,
+) -> usize {
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{target}"))
         .unwrap()
         .timeout(Duration::from_mins(1))
@@ -233,12 +241,12 @@ async fn send_full_messages(target: SocketAddr, case: &Case, header: &Header) ->
         .unwrap();
     let mut client = PeeringClient::new(channel);
     let payload_len = case.max_message_bytes - 200;
-    for number in 0..case.full_messages {
+    for number in 0..case.full_size_messages {
         // The payload claims a huge number of entries. It is sent in either encoding, with and without a checksum.
         let mut payload = vec![1; payload_len];
         payload[20..28].fill(0xff);
         let form = u32::from(number % 4 == 3);
-        let mut request = mirror::checksummed_request_in_form(header, Kind::Append, form, payload);
+        let mut request = mirror::request_with_encoding(header, Kind::Append, form, payload);
         if number % 2 != 0 {
             request.digest = None;
         }
@@ -264,5 +272,5 @@ async fn send_full_messages(target: SocketAddr, case: &Case, header: &Header) ->
         let refused = refused.unwrap_err();
         assert_eq!(refused.code(), tonic::Code::InvalidArgument, "{refused}");
     }
-    case.full_messages
+    case.full_size_messages
 }

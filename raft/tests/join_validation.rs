@@ -9,7 +9,7 @@ use proto::raft::{JoinRequest, RenewRequest};
 use types::NodeId;
 
 use crate::bad::join_fixture::{JoinFixture, WITNESS_NAME, certificate_request, test_address};
-use crate::bad::{Damage, damage, deterministic_runner};
+use crate::bad::{Corruption, any_corruption, deterministic_runner};
 use crate::memory::{A, B};
 
 #[test]
@@ -29,8 +29,8 @@ fn random_bytes_as_join_or_renewal_request_have_no_effect() {
     fixture.assert_still_works();
 }
 
-/// Corruption of the addresses or the software version is exempt, because the joining machine chooses them. A valid
-/// token with another validly signed key is also a valid request.
+/// Corrupted join and renewal requests are refused. Changes to the addresses, the software version or another validly
+/// signed key are exempt, because the request stays valid.
 #[test]
 fn corrupted_join_and_renewal_requests_are_refused() {
     let mut fixture = JoinFixture::new();
@@ -44,7 +44,7 @@ fn corrupted_join_and_renewal_requests_are_refused() {
         (good || again) && request.name == honest.name && request.cluster_id == honest.cluster_id
     };
     deterministic_runner(300)
-        .run(&damage(1), |damage: Damage| {
+        .run(&any_corruption(1), |damage: Corruption| {
             let (honest, earlier) = (
                 fixture.valid_request.encode_to_vec(),
                 fixture.redeemed_request.encode_to_vec(),
@@ -75,23 +75,23 @@ fn corrupted_join_and_renewal_requests_are_refused() {
 /// The single defect of an otherwise valid join request.
 #[derive(Clone, Debug)]
 enum JoinDefect {
-    Cluster(String),
-    Version,
+    WrongClusterId(String),
+    UnsupportedProtocol,
     SecretOfLength(usize),
     UnknownSecret(Vec<u8>),
     UsedToken,
     ExpiredToken,
-    Name(String),
+    WrongName(String),
     NameOfOtherMember,
-    Key(Vec<u8>),
+    InvalidKey(Vec<u8>),
     KeyOfOtherMember,
-    Signature(Index, u8),
+    CorruptSignature(Index, u8),
     SignatureOfLength(usize),
-    Addresses(usize),
-    Address(String),
+    AddressCount(usize),
+    InvalidAddress(String),
     AddressInUse,
     DuplicateAddress,
-    Software(String),
+    InvalidSoftwareVersion(String),
 }
 
 fn any_join_defect() -> impl Strategy<Value = JoinDefect> {
@@ -112,23 +112,23 @@ fn any_join_defect() -> impl Strategy<Value = JoinDefect> {
         Just(vec![4; 12_000]),
     ];
     prop_oneof![
-        text().prop_map(JoinDefect::Cluster),
-        Just(JoinDefect::Version),
+        text().prop_map(JoinDefect::WrongClusterId),
+        Just(JoinDefect::UnsupportedProtocol),
         prop_oneof![0..20_usize, 21..12_000_usize].prop_map(JoinDefect::SecretOfLength),
         vec(any::<u8>(), 20).prop_map(JoinDefect::UnknownSecret),
         Just(JoinDefect::UsedToken),
         Just(JoinDefect::ExpiredToken),
-        text().prop_map(JoinDefect::Name),
+        text().prop_map(JoinDefect::WrongName),
         Just(JoinDefect::NameOfOtherMember),
-        key.prop_map(JoinDefect::Key),
+        key.prop_map(JoinDefect::InvalidKey),
         Just(JoinDefect::KeyOfOtherMember),
-        (any::<Index>(), 1..=u8::MAX).prop_map(|(at, bits)| JoinDefect::Signature(at, bits)),
+        (any::<Index>(), 1..=u8::MAX).prop_map(|(at, bits)| JoinDefect::CorruptSignature(at, bits)),
         prop_oneof![Just(0), 1..60_usize, 200..9_000_usize].prop_map(JoinDefect::SignatureOfLength),
-        prop_oneof![Just(0), 9..600_usize].prop_map(JoinDefect::Addresses),
-        text().prop_map(JoinDefect::Address),
+        prop_oneof![Just(0), 9..600_usize].prop_map(JoinDefect::AddressCount),
+        text().prop_map(JoinDefect::InvalidAddress),
         Just(JoinDefect::AddressInUse),
         Just(JoinDefect::DuplicateAddress),
-        text().prop_map(JoinDefect::Software),
+        text().prop_map(JoinDefect::InvalidSoftwareVersion),
     ]
 }
 
@@ -138,11 +138,11 @@ impl JoinDefect {
     #[expect(clippy::too_many_lines, reason = "one match arm per defect")]
     fn inject(&self, request: &mut JoinRequest, fixture: &JoinFixture) -> Option<&'static str> {
         Some(match self {
-            Self::Cluster(text) => {
+            Self::WrongClusterId(text) => {
                 request.cluster_id.clone_from(text);
                 "the token is for cluster"
             }
-            Self::Version => {
+            Self::UnsupportedProtocol => {
                 request.protocol = 0;
                 "upgrade that member first"
             }
@@ -162,8 +162,8 @@ impl JoinDefect {
                 request.secret = fixture.secrets.expired.to_bytes().into();
                 "expired"
             }
-            Self::Name(text) if text == WITNESS_NAME => return None,
-            Self::Name(text) => {
+            Self::WrongName(text) if text == WITNESS_NAME => return None,
+            Self::WrongName(text) => {
                 request.name.clone_from(text);
                 ""
             }
@@ -171,7 +171,7 @@ impl JoinDefect {
                 "node-2".clone_into(&mut request.name);
                 "the token is for node-3"
             }
-            Self::Key(key) => {
+            Self::InvalidKey(key) => {
                 request.public_key = key.clone().into();
                 ""
             }
@@ -179,7 +179,7 @@ impl JoinDefect {
                 request.public_key = fixture.renewal.public_key.clone();
                 "signature does not match the key"
             }
-            Self::Signature(at, bits) => {
+            Self::CorruptSignature(at, bits) => {
                 let mut signature = request.signature.to_vec();
                 *at.get_mut(&mut signature) ^= bits;
                 request.signature = signature.into();
@@ -189,13 +189,15 @@ impl JoinDefect {
                 request.signature = vec![0x30; *length].into();
                 "signature does not match the key"
             }
-            Self::Addresses(count) => {
+            Self::AddressCount(count) => {
                 let number = |at| u16::try_from(at).unwrap();
                 request.addresses = (0..*count).map(|at| test_address(number(at))).collect();
                 "1 to 8 addresses"
             }
-            Self::Address(text) if text.parse::<std::net::SocketAddr>().is_ok() => return None,
-            Self::Address(text) => {
+            Self::InvalidAddress(text) if text.parse::<std::net::SocketAddr>().is_ok() => {
+                return None;
+            }
+            Self::InvalidAddress(text) => {
                 request.addresses.push(text.clone());
                 "is not an address and port"
             }
@@ -207,7 +209,7 @@ impl JoinDefect {
                 request.addresses = vec![test_address(9); 2];
                 "named twice"
             }
-            Self::Software(text) => {
+            Self::InvalidSoftwareVersion(text) => {
                 request.software = format!("{text} ");
                 "not a valid software version"
             }

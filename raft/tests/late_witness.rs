@@ -1,19 +1,21 @@
-//! A witness first starts while a node unknown to it is the leader.
+//! A witness starts for the first time under a leader that is missing from its member list.
 
 use raft::MemberKind;
 
-use crate::machines::{A, init_cluster, join};
+use crate::machines::{A, init_cluster, join_new_machine};
 use crate::support::eventually;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_witness_joins_under_a_leader_that_came_after_it() {
+async fn witness_becomes_a_voter_under_a_leader_missing_from_its_member_list() {
     let mut a = init_cluster("west", "a");
     a.start().await;
     a.wait_for_member_list().await;
-    let mut w = join(&a.invite(MemberKind::Witness).await, "w")
+    let mut w = join_new_machine(&a.create_join_token(MemberKind::Witness).await, "w")
         .await
         .unwrap();
-    let mut b = join(&a.invite(MemberKind::Node).await, "b").await.unwrap();
+    let mut b = join_new_machine(&a.create_join_token(MemberKind::Node).await, "b")
+        .await
+        .unwrap();
     b.start().await;
     let votes = |machine: &crate::machines::Machine| machine.cluster().control.has_caught_up();
     eventually("b votes", || votes(&b)).await;

@@ -5,21 +5,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use identity::{Certificate, Label, MemberKey, Secret, Token, join_client_config};
+use identity::{Certificate, DnsLabel, MemberKey, Secret, Token, join_client_config};
 use raft::{JoinError, MemberKind};
 use raft_state::ControlOutcome;
 use types::{Fingerprint, NodeId, Revision};
 
 use crate::machines::{
-    A, B, HEARTBEAT_KEY, Machine, W, init_cluster, init_cluster_in_the_past, join, join_with,
-    make_leader, pair_with_witness,
+    A, B, HEARTBEAT_KEY, Machine, W, init_cluster, init_cluster_in_the_past, join_new_machine,
+    make_leader, pair_with_witness, send_join_request,
 };
 use crate::support::{eventually, put_session, set_config};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_grows_from_one_node_to_two_and_a_witness() {
     let [mut a, b, w] = pair_with_witness().await;
-    assert!(!w.path("ca-key.pem").exists(), "a witness cannot sign");
+    assert!(!w.file_path("ca-key.pem").exists(), "a witness cannot sign");
     let outcome = b.cluster().control.propose(set_config(0, "one")).await;
     let revision = Revision(1);
     assert_eq!(outcome, Ok(ControlOutcome::ConfigSet { revision }));
@@ -49,34 +49,43 @@ async fn a_cluster_grows_from_one_node_to_two_and_a_witness() {
 async fn used_revoked_expired_and_unknown_tokens_are_refused() {
     let mut a = init_cluster("west", "a");
     a.start().await;
-    let used = a.invite(MemberKind::Node).await;
-    join(&used, "b").await.unwrap();
-    let refused = async |token: &str, name| join(token, name).await.err().unwrap().to_string();
+    let used = a.create_join_token(MemberKind::Node).await;
+    join_new_machine(&used, "b").await.unwrap();
+    let refused = async |token: &str, name| {
+        join_new_machine(token, name)
+            .await
+            .err()
+            .unwrap()
+            .to_string()
+    };
     let again = refused(&used, "c").await;
     assert!(again.contains("used already, by b"), "{again}");
 
-    let revoked = a.invite(MemberKind::Witness).await;
-    let [open] = a.membership().open_tokens().try_into().unwrap();
-    let gone = a.membership().revoke(std::slice::from_ref(&open.id)).await;
+    let revoked = a.create_join_token(MemberKind::Witness).await;
+    let [open] = a.membership().unused_tokens().try_into().unwrap();
+    let gone = a
+        .membership()
+        .revoke_tokens(std::slice::from_ref(&open.id))
+        .await;
     assert_eq!(gone.unwrap(), std::slice::from_ref(&open));
     let revoked = refused(&revoked, "w").await;
     assert!(revoked.contains("does not know this token"), "{revoked}");
-    let again = a.membership().revoke(&[open.id]).await.unwrap_err();
+    let again = a.membership().revoke_tokens(&[open.id]).await.unwrap_err();
     assert!(again.to_string().contains("no open token"), "{again}");
 
     let expired = a
         .membership()
-        .invite(MemberKind::Witness, Duration::ZERO)
+        .create_join_token(MemberKind::Witness, Duration::ZERO)
         .await;
     let expired = refused(&expired.unwrap().token, "w").await;
     assert!(expired.contains("expired"), "{expired}");
 
-    let third = refused(&a.invite(MemberKind::Node).await, "c").await;
+    let third = refused(&a.create_join_token(MemberKind::Node).await, "c").await;
     assert!(third.contains("2 members of kind node"), "{third}");
-    let namesake = refused(&a.invite(MemberKind::Witness).await, "a").await;
+    let namesake = refused(&a.create_join_token(MemberKind::Witness).await, "a").await;
     assert!(namesake.contains("has the name a already"), "{namesake}");
 
-    let mut unknown = Token::parse(&a.invite(MemberKind::Witness).await).unwrap();
+    let mut unknown = Token::parse(&a.create_join_token(MemberKind::Witness).await).unwrap();
     unknown.secret = Secret::random().unwrap();
     let unknown = refused(&unknown.to_text().unwrap(), "w").await;
     assert!(unknown.contains("does not know this token"), "{unknown}");
@@ -87,10 +96,10 @@ async fn joining_node_trusts_only_the_cluster_in_its_token() {
     let (mut a, mut other) = (init_cluster("west", "a"), init_cluster("west", "a"));
     a.start().await;
     other.start().await;
-    let token = Token::parse(&a.invite(MemberKind::Node).await).unwrap();
+    let token = Token::parse(&a.create_join_token(MemberKind::Node).await).unwrap();
     let address = "127.0.0.1:9".parse().unwrap();
     let refused = async |token: &Token| {
-        let refused = join_with(token, "b", address).await.unwrap_err();
+        let refused = send_join_request(token, "b", address).await.unwrap_err();
         assert!(
             matches!(refused, JoinError::Unreachable { .. }),
             "{refused}"
@@ -111,7 +120,7 @@ async fn joining_node_trusts_only_the_cluster_in_its_token() {
     let reason = refused(&astray).await;
     assert!(reason.contains("not from the CA in the token"), "{reason}");
     let wrong_cluster = Token {
-        cluster: Label::new("east").unwrap(),
+        cluster: DnsLabel::new("east").unwrap(),
         ..token.clone()
     };
     let reason = refused(&wrong_cluster).await;
@@ -123,10 +132,11 @@ async fn joining_node_trusts_only_the_cluster_in_its_token() {
     let reason = refused(&nobody).await;
     assert!(reason.contains("127.0.0.1:9"), "{reason}");
     // The failed attempts did not consume the token.
-    assert!(join_with(&token, "b", address).await.is_ok());
+    assert!(send_join_request(&token, "b", address).await.is_ok());
 }
 
-/// A joining member replays the leader's log, whose early member lists may not include that leader.
+/// A witness can join under either leader, although the early member lists in the log it replays may not include that
+/// leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_joins_under_either_leader() {
     let fourth = NodeId(4);
@@ -136,7 +146,7 @@ async fn a_witness_joins_under_either_leader() {
         let [a, b, gone] = machines;
         let inviter = if leader == A { &b } else { &a };
         inviter.membership().remove("w", "uid 0").await.unwrap();
-        let mut w = join(&inviter.invite(MemberKind::Witness).await, "w")
+        let mut w = join_new_machine(&inviter.create_join_token(MemberKind::Witness).await, "w")
             .await
             .unwrap();
         assert_eq!(w.id, fourth);
@@ -151,7 +161,7 @@ async fn a_witness_joins_under_either_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificates_are_renewed_while_traffic_goes_on() {
+async fn certificate_renewal_does_not_interrupt_commits() {
     let machines = pair_with_witness().await;
     let [a, b, w] = &machines;
     let stop = Arc::new(AtomicBool::new(false));
@@ -179,17 +189,17 @@ async fn certificates_are_renewed_while_traffic_goes_on() {
         for round in 1..=2 {
             for machine in [a, b, w] {
                 let old = machine.membership().certificate();
-                machine.membership().renew().await.unwrap();
+                machine.membership().renew_certificate().await.unwrap();
                 let new = machine.membership().certificate();
                 assert_ne!(old.fingerprint(), new.fingerprint());
-                let kept = std::fs::read(machine.path("member.pem")).unwrap();
+                let kept = std::fs::read(machine.file_path("member.pem")).unwrap();
                 assert_eq!(Certificate::all_from_pem(&kept).unwrap(), [new]);
                 let goal = committed.load(Ordering::Relaxed) + 5;
                 eventually("traffic under the new certificate", || {
                     committed.load(Ordering::Relaxed) >= goal
                 })
                 .await;
-                let shown = a.membership().records();
+                let shown = a.membership().member_records();
                 let record = shown.iter().find(|record| record.id == machine.id).unwrap();
                 assert_eq!(record.certificates.len(), round + 1);
             }
@@ -215,16 +225,17 @@ async fn certificates_are_renewed_while_traffic_goes_on() {
     }
 }
 
-/// Renewal starts without a request once two thirds of the certificate's lifetime have passed.
+/// A member renews its certificate automatically once two thirds of the lifetime have passed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificate_is_renewed_automatically_when_due() {
-    const DAY: u64 = 24 * 3_600;
+    const SECONDS_PER_DAY: u64 = 24 * 3_600;
     let own = |machine: &Machine| {
-        let file = std::fs::read(machine.path("member.pem")).unwrap();
+        let file = std::fs::read(machine.file_path("member.pem")).unwrap();
         Certificate::all_from_pem(&file).unwrap()
     };
     for (days, is_due) in [(240, false), (250, true)] {
-        let mut machine = init_cluster_in_the_past("west", "a", Duration::from_secs(days * DAY));
+        let mut machine =
+            init_cluster_in_the_past("west", "a", Duration::from_secs(days * SECONDS_PER_DAY));
         let before = own(&machine);
         machine.start().await;
         machine.wait_for_voters(&[A]).await;
@@ -242,16 +253,16 @@ async fn certificate_is_renewed_automatically_when_due() {
     }
 }
 
-/// After a refusal or a lost reply, the machine can retry with the same token.
+/// After a refused join or a lost reply, the joining machine can retry with the same token.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refused_join_does_not_consume_the_token() {
     let mut a = init_cluster("west", "a");
     a.start().await;
-    let token = Token::parse(&a.invite(MemberKind::Witness).await).unwrap();
+    let token = Token::parse(&a.create_join_token(MemberKind::Witness).await).unwrap();
     let address = "127.0.0.1:9".parse().unwrap();
     let key = MemberKey::generate().unwrap();
     let try_join = async |name: &str, address: &str, key| {
-        let name = Label::new(name).unwrap();
+        let name = DnsLabel::new(name).unwrap();
         let addresses = [address.parse().unwrap()];
         let joined = raft::join(&token, &name, &addresses, key).await;
         joined.map_err(|error| error.to_string())
@@ -260,8 +271,8 @@ async fn refused_join_does_not_consume_the_token() {
     assert!(refused.contains("there is no node nobody"), "{refused}");
     let refused = try_join("w", "0.0.0.0:9", &key).await.unwrap_err();
     assert!(refused.contains("is a wildcard address"), "{refused}");
-    assert_eq!(a.membership().records().len(), 1);
-    assert_eq!(a.membership().open_tokens().len(), 1);
+    assert_eq!(a.membership().member_records().len(), 1);
+    assert_eq!(a.membership().unused_tokens().len(), 1);
 
     let first = try_join("w", "127.0.0.1:9", &key).await.unwrap();
     assert_eq!(first.members.last().unwrap().addresses, [address]);
@@ -272,16 +283,17 @@ async fn refused_join_does_not_consume_the_token() {
     assert!(refused.contains("used already, by w"), "{refused}");
 }
 
-/// A node without the heartbeat key could not run, but would count as a voter.
+/// A node's join is refused if the heartbeat key is unavailable, because the node could not run but would count as a
+/// voter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_join_is_refused_unless_the_heartbeat_key_can_be_provided() {
     let mut a = init_cluster("west", "a");
-    let key = a.path("heartbeat.key");
+    let key = a.file_path("heartbeat.key");
     a.start().await;
-    let token = Token::parse(&a.invite(MemberKind::Node).await).unwrap();
+    let token = Token::parse(&a.create_join_token(MemberKind::Node).await).unwrap();
     let address = "127.0.0.1:9".parse().unwrap();
     let refused = async || {
-        let error = join_with(&token, "b", address).await.unwrap_err();
+        let error = send_join_request(&token, "b", address).await.unwrap_err();
         error.to_string()
     };
     std::fs::write(&key, "\n").unwrap();
@@ -293,12 +305,12 @@ async fn node_join_is_refused_unless_the_heartbeat_key_can_be_provided() {
         missing.contains("heartbeat.key on a cannot be read") && missing.contains("still valid"),
         "{missing}"
     );
-    assert_eq!(a.membership().records().len(), 1);
+    assert_eq!(a.membership().member_records().len(), 1);
 
     std::fs::write(&key, HEARTBEAT_KEY).unwrap();
     let joining_key = MemberKey::generate().unwrap();
     let join_for_key = async || {
-        let name = Label::new("b").unwrap();
+        let name = DnsLabel::new("b").unwrap();
         let joined = raft::join(&token, &name, &[address], &joining_key).await;
         joined.unwrap().heartbeat_key.unwrap()
     };
@@ -310,20 +322,21 @@ async fn node_join_is_refused_unless_the_heartbeat_key_can_be_provided() {
     a.membership().heartbeat_key_rotated().await;
 }
 
-/// Each issued certificate displaces an older one from the member list, and eventually the one in use.
+/// A member that cannot save a certificate requests none, because each new one displaces an older one from the member
+/// list, eventually the one in use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewal_requests_no_certificate_if_it_could_not_be_saved() {
     let [a, b, _w] = pair_with_witness().await;
     let known = || {
-        let records = a.membership().records();
+        let records = a.membership().member_records();
         let record = records.into_iter().find(|record| record.id == b.id);
         record.map(|record| record.certificates)
     };
     let before = known();
-    let in_the_way = b.path("member.pem.new");
+    let in_the_way = b.file_path("member.pem.new");
     std::fs::create_dir(&in_the_way).unwrap();
     for _ in 0..6 {
-        let refused = b.membership().renew().await.unwrap_err();
+        let refused = b.membership().renew_certificate().await.unwrap_err();
         let refused = refused.source().unwrap().to_string();
         assert!(
             refused.contains("member.pem.new") && refused.contains("the old one stays in use"),
@@ -333,17 +346,17 @@ async fn renewal_requests_no_certificate_if_it_could_not_be_saved() {
     assert_eq!(known(), before);
 
     std::fs::remove_dir(&in_the_way).unwrap();
-    b.membership().renew().await.unwrap();
+    b.membership().renew_certificate().await.unwrap();
     assert_ne!(known(), before);
 }
 
-/// The offline member's list has only certificates that its peers no longer present.
+/// A member can rejoin although its stored member list has only certificates that its peers have since replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_rejoins_after_its_peers_renewed_certificates_while_it_was_offline() {
     let [a, mut b, w] = pair_with_witness().await;
     b.stop().await;
     for machine in [&a, &w] {
-        machine.membership().renew().await.unwrap();
+        machine.membership().renew_certificate().await.unwrap();
     }
     b.start().await;
     for machine in [&a, &b, &w] {
@@ -359,7 +372,7 @@ async fn unauthenticated_client_may_only_request_to_join() {
 
     let mut a = init_cluster("west", "a");
     a.start().await;
-    let token = Token::parse(&a.invite(MemberKind::Node).await).unwrap();
+    let token = Token::parse(&a.create_join_token(MemberKind::Node).await).unwrap();
     let (config, name) = join_client_config(&token).unwrap();
     let address = a.address;
     let connector = tower::service_fn(move |_uri| {
@@ -380,7 +393,7 @@ async fn unauthenticated_client_may_only_request_to_join() {
         cluster_id: "west".to_owned(),
         node: 1,
         source: 1,
-        protocol: raft::test_support::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL_VERSION,
         ..HelloRequest::default()
     };
     let refused = client.hello(hello).await.unwrap_err();
@@ -391,7 +404,7 @@ async fn unauthenticated_client_may_only_request_to_join() {
         target: 0,
         source: 1 << 32,
         generation: 0,
-        protocol: raft::test_support::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL_VERSION,
     };
     let call = Request {
         header: Some(header),

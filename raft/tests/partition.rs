@@ -11,7 +11,7 @@ use crate::disk_fixture::{DiskFixture, Topology};
 use crate::support::{put_session, set_config};
 
 /// The state generation of `node`, or `None` if its state group has no quorum.
-fn generation(fixture: &DiskFixture, node: NodeId) -> Option<u64> {
+fn state_generation(fixture: &DiskFixture, node: NodeId) -> Option<u64> {
     let status = fixture.cluster(node).state.status();
     (status.health == Health::Ok).then_some(status.generation)
 }
@@ -19,32 +19,34 @@ fn generation(fixture: &DiskFixture, node: NodeId) -> Option<u64> {
 #[tokio::test(start_paused = true)]
 async fn state_generation_is_unchanged_by_the_isolation_of_one_node() {
     for number in 0..10 {
-        let mut fixture = DiskFixture::start_all(Topology::PairWitness, number).await;
-        let (leader, other) = fixture.leader_and_other().await;
+        let mut fixture = DiskFixture::start_all(Topology::PairWithWitness, number).await;
+        let (leader, other) = fixture.leader_and_follower().await;
         fixture
-            .eventually("the state group", || generation(&fixture, leader).is_some())
+            .eventually("the state group", || {
+                state_generation(&fixture, leader).is_some()
+            })
             .await;
-        let before = generation(&fixture, leader);
+        let before = state_generation(&fixture, leader);
         for _ in 0..3 {
             fixture.isolate(other);
             tokio::time::sleep(Duration::from_secs(4 + number)).await;
-            assert_eq!(generation(&fixture, other), None);
+            assert_eq!(state_generation(&fixture, other), None);
             fixture.reconnect(other);
             fixture
-                .eventually("it is back", || generation(&fixture, other).is_some())
+                .eventually("it is back", || state_generation(&fixture, other).is_some())
                 .await;
             tokio::time::sleep(Duration::from_secs(3)).await;
-            let now = [leader, other].map(|node| generation(&fixture, node));
+            let now = [leader, other].map(|node| state_generation(&fixture, node));
             assert_eq!(now, [before, before], "{number}");
         }
     }
 }
 
-/// The node and the witness would form a majority, but the witness refuses its vote. Operators need to see the reason.
+/// A node whose log lacks committed entries gets no vote from the witness, and reports which member has the newer log.
 #[tokio::test(start_paused = true)]
 async fn node_lacking_committed_entries_reports_the_member_that_is_ahead() {
-    let mut fixture = DiskFixture::start_all(Topology::PairWitness, 1).await;
-    let (leader, other) = fixture.leader_and_other().await;
+    let mut fixture = DiskFixture::start_all(Topology::PairWithWitness, 1).await;
+    let (leader, other) = fixture.leader_and_follower().await;
     fixture.crash(other);
     let control = fixture.cluster(leader).control.clone();
     let before = control.state().revision().0;
@@ -80,22 +82,25 @@ async fn state_generation_of_a_pair_is_unchanged_by_a_partition() {
         fixture
             .eventually("the state group", || {
                 both.iter()
-                    .all(|node| generation(&fixture, *node).is_some())
+                    .all(|node| state_generation(&fixture, *node).is_some())
             })
             .await;
-        let before = generation(&fixture, NodeId(1));
+        let before = state_generation(&fixture, NodeId(1));
         fixture.isolate(NodeId(2));
         tokio::time::sleep(Duration::from_secs(4 + number)).await;
-        assert_eq!(both.map(|node| generation(&fixture, node)), [None, None]);
+        assert_eq!(
+            both.map(|node| state_generation(&fixture, node)),
+            [None, None]
+        );
         fixture.reconnect(NodeId(2));
         tokio::time::sleep(Duration::from_secs(5)).await;
-        let now = both.map(|node| generation(&fixture, node));
+        let now = both.map(|node| state_generation(&fixture, node));
         assert_eq!(now, [before, before], "{number}");
     }
 }
 
-/// A new state generation starts when too few members have kept their state. The node that has it republishes
-/// everything, including neighbours: after a takeover, packets would wait for address resolution.
+/// A node that kept its state republishes sessions and neighbours to a new state generation. Without the neighbours,
+/// packets would wait for address resolution after a takeover.
 #[tokio::test(start_paused = true)]
 async fn sessions_and_neighbors_are_republished_to_a_new_state_generation() {
     let mut fixture = DiskFixture::start_all(Topology::Pair, 1).await;
@@ -121,12 +126,12 @@ async fn sessions_and_neighbors_are_republished_to_a_new_state_generation() {
                 .all(|node| known(&fixture, *node) == everything)
         })
         .await;
-    let before = generation(&fixture, a);
+    let before = state_generation(&fixture, a);
     fixture.crash(b);
     fixture.restart(b).await;
     fixture
         .eventually("a new state generation", || {
-            generation(&fixture, b).is_some() && generation(&fixture, b) > before
+            state_generation(&fixture, b).is_some() && state_generation(&fixture, b) > before
         })
         .await;
     fixture

@@ -1,8 +1,9 @@
-//! Idle groups go quiet, and return to the ordinary timers in time. The tests measure virtual time.
+//! Tests quiet mode: idle Raft groups send heartbeats once per second, and return to the ordinary timers soon enough
+//! after a fault. The tests measure virtual time.
 
 use std::time::Duration;
 
-use raft::test_support::is_quiet;
+use raft::test_support::are_groups_idle;
 use raft::{GroupStatus, GroupTiming, Health, MAX_DETECTION_TIME};
 use raft_state::ControlOutcome;
 use runtime::Clock;
@@ -13,10 +14,10 @@ use crate::memory::{A, B, MemoryCluster, W, eventually};
 use crate::support::{self, LoopbackCluster, put_session, set_config};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Offsets of a fault from the last quiet heartbeat.
-const PHASES_MS: [u64; 4] = [10, 330, 660, 990];
+/// The delays between a quiet Raft leader's last heartbeat and an injected fault, in milliseconds.
+const FAULT_OFFSETS_MS: [u64; 4] = [10, 330, 660, 990];
 
-/// A quiet cluster whose groups are both led by `A`, `phase_ms` after a heartbeat.
+/// Starts a cluster whose Raft groups are idle, in quiet mode and led by `A`. Returns `phase_ms` after a heartbeat.
 async fn quiet_cluster(phase_ms: u64) -> MemoryCluster {
     let trio = MemoryCluster::new().formed().await;
     for node in [A, B] {
@@ -24,23 +25,27 @@ async fn quiet_cluster(phase_ms: u64) -> MemoryCluster {
     }
     wait_until_quiet(&trio).await;
     sleep(2 * SECOND + Duration::from_millis(phase_ms)).await;
-    assert_eq!(groups(&trio, B).map(|it| it.leader), [Some(A); 2]);
+    assert_eq!(group_statuses(&trio, B).map(|it| it.leader), [Some(A); 2]);
     trio
 }
 
 async fn wait_until_quiet(trio: &MemoryCluster) {
-    let all_quiet = || [A, B, W].iter().all(|id| is_quiet(trio.cluster(*id)));
+    let all_quiet = || {
+        [A, B, W]
+            .iter()
+            .all(|id| are_groups_idle(trio.cluster(*id)))
+    };
     eventually("all members are quiet", all_quiet).await;
 }
 
-fn groups(trio: &MemoryCluster, id: NodeId) -> [GroupStatus; 2] {
+fn group_statuses(trio: &MemoryCluster, id: NodeId) -> [GroupStatus; 2] {
     let cluster = trio.cluster(id);
     [cluster.control.status(), cluster.state.status()]
 }
 
 /// Asserts that `members` see the same healthy leaders and terms for four seconds.
 async fn assert_stable(trio: &MemoryCluster, members: &[NodeId]) {
-    let view = |id| groups(trio, id).map(|it| (it.health, it.leader, it.term));
+    let view = |id| group_statuses(trio, id).map(|it| (it.health, it.leader, it.term));
     let before = view(A);
     assert_eq!(before.clone().map(|it| it.1), [Some(A); 2]);
     for _ in 0..200 {
@@ -52,16 +57,16 @@ async fn assert_stable(trio: &MemoryCluster, members: &[NodeId]) {
 }
 
 /// The number of requests that `from` sends to `to` in four seconds.
-async fn requests_sent(trio: &MemoryCluster, from: NodeId, to: NodeId) -> usize {
-    trio.network.record();
+async fn count_requests_sent(trio: &MemoryCluster, from: NodeId, to: NodeId) -> usize {
+    trio.network.start_recording();
     trio.network.clear_recording();
     assert_stable(trio, &[A, B, W]).await;
-    let recorded = trio.network.recorded().into_iter();
+    let recorded = trio.network.recorded_messages().into_iter();
     recorded.filter(|it| (it.0, it.1) == (from, to)).count()
 }
 
 /// The longest time for an election with the ordinary timers, plus the test's polling delay.
-fn slowest_election(timing: GroupTiming) -> Duration {
+fn max_election_time(timing: GroupTiming) -> Duration {
     2 * timing.election_max + Duration::from_millis(20)
 }
 
@@ -70,26 +75,26 @@ async fn idle_leader_sends_one_heartbeat_per_group_and_one_hello_a_second() {
     let trio = quiet_cluster(10).await;
     let changes = trio.cluster(B).control.status_changes();
     for (from, to, most) in [(A, B, 12), (A, W, 12), (B, A, 4), (W, A, 4)] {
-        let sent = requests_sent(&trio, from, to).await;
+        let sent = count_requests_sent(&trio, from, to).await;
         assert!((3..=most).contains(&sent), "{from} to {to}: {sent}");
     }
     assert_eq!(changes.has_changed(), Ok(false));
 }
 
 #[tokio::test(start_paused = true)]
-async fn groups_keep_the_ordinary_timers_unless_both_nodes_have_a_detector() {
+async fn raft_heartbeats_slow_down_only_if_both_nodes_have_a_failure_detector() {
     for node in [A, B] {
         let trio = MemoryCluster::new().formed().await;
         trio.cluster(node).set_peer_alive(true);
         sleep(5 * SECOND).await;
-        let sent = requests_sent(&trio, A, B).await;
+        let sent = count_requests_sent(&trio, A, B).await;
         assert!(sent > 110, "only {node} has a detector: {sent}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn leader_lost_while_quiet_is_replaced_within_the_ordinary_timeouts() {
-    for phase_ms in PHASES_MS {
+async fn failed_leader_of_an_idle_group_is_replaced_within_the_election_timeout() {
+    for phase_ms in FAULT_OFFSETS_MS {
         let mut trio = quiet_cluster(phase_ms).await;
         let changes = trio.cluster(B).state.status_changes();
         let clock = Clock::start();
@@ -98,27 +103,30 @@ async fn leader_lost_while_quiet_is_replaced_within_the_ordinary_timeouts() {
         sleep(MAX_DETECTION_TIME).await;
         trio.cluster(B).set_peer_alive(false);
         for (group, timing) in [(1, trio.timing.state), (0, trio.timing.control)] {
-            eventually("B leads", || groups(&trio, B)[group].leader == Some(B)).await;
+            eventually("B leads", || {
+                group_statuses(&trio, B)[group].leader == Some(B)
+            })
+            .await;
             let took = clock.now() - lost_at;
-            assert!(took <= slowest_election(timing), "{phase_ms}: {took:?}");
+            assert!(took <= max_election_time(timing), "{phase_ms}: {took:?}");
         }
         assert_eq!(changes.has_changed(), Ok(true));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn leader_that_the_detector_reports_as_alive_is_replaced_after_a_missed_heartbeat() {
-    for phase_ms in PHASES_MS {
+async fn leader_failure_missed_by_the_failure_detector_still_causes_an_election() {
+    for phase_ms in FAULT_OFFSETS_MS {
         let mut trio = quiet_cluster(phase_ms).await;
         trio.kill(A).await;
-        sleep(SECOND + slowest_election(trio.timing.control)).await;
-        assert_eq!(groups(&trio, B).map(|it| it.leader), [Some(B); 2]);
+        sleep(SECOND + max_election_time(trio.timing.control)).await;
+        assert_eq!(group_statuses(&trio, B).map(|it| it.leader), [Some(B); 2]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn isolated_quiet_member_reports_no_quorum_within_the_ordinary_timeout() {
-    for phase_ms in PHASES_MS {
+async fn isolated_member_of_an_idle_group_reports_no_quorum_within_two_election_timeouts() {
+    for phase_ms in FAULT_OFFSETS_MS {
         let trio = quiet_cluster(phase_ms).await;
         trio.network.partition(&[[A, B], [A, W], [B, W]]);
         sleep(MAX_DETECTION_TIME).await;
@@ -130,28 +138,28 @@ async fn isolated_quiet_member_reports_no_quorum_within_the_ordinary_timeout() {
             sleep((2 * timing.election_max).saturating_sub(waited)).await;
             waited = 2 * timing.election_max;
             for node in [A, B] {
-                assert_eq!(groups(&trio, node)[group].health, Health::NoQuorum);
+                assert_eq!(group_statuses(&trio, node)[group].health, Health::NoQuorum);
             }
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn false_report_of_a_failure_causes_no_election() {
-    for phase_ms in PHASES_MS {
+async fn false_peer_failure_report_causes_no_election() {
+    for phase_ms in FAULT_OFFSETS_MS {
         for (node, recovers) in [(A, false), (A, true), (B, false), (B, true)] {
             let trio = quiet_cluster(phase_ms).await;
             trio.cluster(node).set_peer_alive(false);
             trio.cluster(node).set_peer_alive(recovers);
             assert_stable(&trio, &[A, B, W]).await;
-            assert_eq!(is_quiet(trio.cluster(A)), recovers);
+            assert_eq!(are_groups_idle(trio.cluster(A)), recovers);
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn leader_stays_when_the_ha_link_fails_while_quiet() {
-    for phase_ms in PHASES_MS {
+async fn idle_group_keeps_its_leader_when_the_ha_link_fails() {
+    for phase_ms in FAULT_OFFSETS_MS {
         let trio = quiet_cluster(phase_ms).await;
         trio.network.partition(&[[A, B]]);
         sleep(MAX_DETECTION_TIME).await;
@@ -163,18 +171,18 @@ async fn leader_stays_when_the_ha_link_fails_while_quiet() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lost_witness_ends_the_quiet_period_and_is_reported() {
+async fn witness_failure_restores_fast_raft_heartbeats_and_is_reported() {
     let mut trio = quiet_cluster(10).await;
     let changes = trio.cluster(B).control.status_changes();
     trio.kill(W).await;
     sleep(Duration::from_millis(2_100)).await;
     assert_eq!(changes.has_changed(), Ok(true));
     assert_stable(&trio, &[A, B]).await;
-    assert!(!is_quiet(trio.cluster(A)) && !is_quiet(trio.cluster(B)));
+    assert!(!are_groups_idle(trio.cluster(A)) && !are_groups_idle(trio.cluster(B)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_to_a_quiet_group_succeeds_at_the_first_attempt() {
+async fn write_to_an_idle_raft_group_succeeds_at_the_first_attempt() {
     for node in [A, B] {
         // The leases of both groups have expired.
         let trio = quiet_cluster(900).await;
@@ -194,7 +202,7 @@ async fn write_to_a_quiet_group_succeeds_at_the_first_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn status_message_reaches_a_quiet_peer_within_one_hello_interval() {
+async fn status_message_reaches_an_idle_peer_within_one_hello_interval() {
     let trio = quiet_cluster(10).await;
     let mut changes = trio.cluster(B).state.status_changes();
     for number in 0..8 {
@@ -212,14 +220,14 @@ async fn status_message_reaches_a_quiet_peer_within_one_hello_interval() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_on_grpc_goes_quiet_and_commits_before_and_after_a_node_stops() {
+async fn idle_grpc_cluster_commits_before_and_after_a_node_stops() {
     let mut lab = LoopbackCluster::formed().await;
     for node in [A, B] {
         lab.cluster(node).set_peer_alive(true);
     }
-    support::eventually("B is quiet", || is_quiet(lab.cluster(B))).await;
+    support::eventually("B is quiet", || are_groups_idle(lab.cluster(B))).await;
     lab.commit(B, 0, "while quiet").await;
-    support::eventually("B is quiet again", || is_quiet(lab.cluster(B))).await;
+    support::eventually("B is quiet again", || are_groups_idle(lab.cluster(B))).await;
     lab.stop(A).await;
     lab.cluster(B).set_peer_alive(false);
     lab.commit(B, 1, "without A").await;

@@ -7,7 +7,9 @@ use raft_state::{ControlCommand, ControlOutcome, ForcedQuorumReason};
 use runtime::Clock;
 use types::{NodeId, Revision};
 
-use crate::machines::{A, B, Machine, W, init_cluster, join, make_leader, pair_with_witness};
+use crate::machines::{
+    A, B, Machine, W, init_cluster, join_new_machine, make_leader, pair_with_witness,
+};
 use crate::support::backup::Backup;
 use crate::support::{eventually, put_session, set_config};
 
@@ -44,12 +46,15 @@ async fn removed_member_is_rejected_and_its_name_can_be_reused() {
     assert_eq!(b.cluster().control.state().revision(), Revision(0));
     a.wait_for_voters(&[A, W]).await;
 
-    let mut again = join(&a.invite(MemberKind::Node).await, "b").await.unwrap();
+    let mut again = join_new_machine(&a.create_join_token(MemberKind::Node).await, "b")
+        .await
+        .unwrap();
     again.start().await;
     a.wait_for_voters(&[A, W, NodeId(4)]).await;
 }
 
-/// A witness's certificate may be easier to steal than a node's, and a removal notice stops a machine permanently.
+/// A member ignores a removal notice from the witness, whose certificate may be easier to steal, because the notice
+/// stops a machine permanently.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removal_reported_only_by_a_witness_is_ignored() {
     let [mut a, mut b, _w] = pair_with_witness().await;
@@ -70,10 +75,10 @@ async fn removal_reported_only_by_a_witness_is_ignored() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn port_blocks_of_a_removed_node_are_free_for_the_others() {
     let [a, b, _w] = pair_with_witness().await;
-    let claim = |node, held, count| ControlCommand::ClaimPortBlocks {
+    let claim = |node, known_block_count, count| ControlCommand::ClaimPortBlocks {
         node,
         address: "198.51.100.1".parse().unwrap(),
-        held,
+        known_block_count,
         count,
     };
     let granted = async |machine: &Machine, command| {
@@ -105,14 +110,21 @@ async fn replacement_machine_takes_over_the_member_name_and_id() {
         .unwrap();
     b.stop().await;
     let ttl = Duration::from_mins(10);
-    let invitation = a.membership().replace("b", ttl).await.unwrap();
-    let other_name = join(&invitation.token, "c").await.err().unwrap();
+    let invitation = a
+        .membership()
+        .create_replacement_token("b", ttl)
+        .await
+        .unwrap();
+    let other_name = join_new_machine(&invitation.token, "c")
+        .await
+        .err()
+        .unwrap();
     assert!(
-        matches!(other_name, JoinError::OtherName { .. }),
+        matches!(other_name, JoinError::NameMismatch { .. }),
         "{other_name}"
     );
 
-    let mut new = join(&invitation.token, "b").await.unwrap();
+    let mut new = join_new_machine(&invitation.token, "b").await.unwrap();
     assert_eq!(new.id, B);
     new.start().await;
     new.wait_for_voters(&[A, B, W]).await;
@@ -160,8 +172,12 @@ async fn any_member_can_be_replaced_under_either_leader() {
             "w"
         };
         let ttl = Duration::from_mins(10);
-        let invited = at_leader.membership().replace(name, ttl).await.unwrap();
-        let mut new = join(&invited.token, name).await.unwrap();
+        let invited = at_leader
+            .membership()
+            .create_replacement_token(name, ttl)
+            .await
+            .unwrap();
+        let mut new = join_new_machine(&invited.token, name).await.unwrap();
         assert_eq!(new.id, lost);
         new.start().await;
         rest.push(new);
@@ -171,14 +187,15 @@ async fn any_member_can_be_replaced_under_either_leader() {
     }
 }
 
-/// Incarnation numbers follow the clock, which may be set wrongly or not at all.
+/// A replacement machine gets a higher incarnation number than its predecessor, even if its clock, which the numbers
+/// follow, is behind.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replacement_with_an_earlier_clock_still_gets_a_higher_incarnation() {
     let [a, mut b, _w] = pair_with_witness().await;
     b.stop().await;
     let ahead = u32::try_from(Clock::start().unix_millis() / 1_000).unwrap() + 100_000;
     for noted in ["data/incarnation", "data/control/incarnation"] {
-        std::fs::write(b.path(noted), format!("{ahead}\n")).unwrap();
+        std::fs::write(b.file_path(noted), format!("{ahead}\n")).unwrap();
     }
     b.start().await;
     let before = b.cluster().state.incarnation();
@@ -190,8 +207,12 @@ async fn replacement_with_an_earlier_clock_still_gets_a_higher_incarnation() {
     .await;
     b.stop().await;
     let ttl = Duration::from_mins(10);
-    let invited = a.membership().replace("b", ttl).await.unwrap();
-    let mut new = join(&invited.token, "b").await.unwrap();
+    let invited = a
+        .membership()
+        .create_replacement_token("b", ttl)
+        .await
+        .unwrap();
+    let mut new = join_new_machine(&invited.token, "b").await.unwrap();
     new.start().await;
     assert!(new.cluster().state.incarnation() > before);
     a.wait_for_voters(&[A, B, W]).await;
@@ -211,13 +232,15 @@ async fn replacement_with_an_earlier_clock_still_gets_a_higher_incarnation() {
 async fn failed_voter_can_be_removed_after_forcing_quorum() {
     let mut a = init_cluster("west", "a");
     a.start().await;
-    let never = join(&a.invite(MemberKind::Node).await, "never").await;
+    let never = join_new_machine(&a.create_join_token(MemberKind::Node).await, "never").await;
     assert_eq!(never.unwrap().id, B);
     // This member never became a voter, so the quorum does not need it.
     a.membership().remove("never", "uid 0").await.unwrap();
     a.wait_for_voters(&[A]).await;
 
-    let mut b = join(&a.invite(MemberKind::Node).await, "b").await.unwrap();
+    let mut b = join_new_machine(&a.create_join_token(MemberKind::Node).await, "b")
+        .await
+        .unwrap();
     b.start().await;
     a.wait_for_voters(&[A, b.id]).await;
     b.stop().await;
@@ -235,7 +258,7 @@ async fn failed_voter_can_be_removed_after_forcing_quorum() {
     a.wait_for_voters(&[A]).await;
 }
 
-/// A single node need not retain configurations for a peer. That changes once a second node has joined.
+/// A node that started alone retains its configuration history for the peer once a second node has joined.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn former_single_node_retains_commits_that_its_new_peer_lacks() {
     let mut a = init_cluster("west", "a");
@@ -248,10 +271,12 @@ async fn former_single_node_retains_commits_that_its_new_peer_lacks() {
         let revision = Revision(base + 1);
         assert_eq!(committed, Ok(ControlOutcome::ConfigSet { revision }));
     }
-    let mut b = join(&a.invite(MemberKind::Node).await, "b").await.unwrap();
+    let mut b = join_new_machine(&a.create_join_token(MemberKind::Node).await, "b")
+        .await
+        .unwrap();
     b.start().await;
     a.wait_for_voters(&[A, B]).await;
-    let mut w = join(&a.invite(MemberKind::Witness).await, "w")
+    let mut w = join_new_machine(&a.create_join_token(MemberKind::Witness).await, "w")
         .await
         .unwrap();
     w.start().await;
@@ -275,8 +300,8 @@ async fn former_single_node_retains_commits_that_its_new_peer_lacks() {
     assert!((64..80).contains(&count), "{count}");
 }
 
-/// The restarted node is a new member of the state group. Midway through the removal, its old incarnation's vote would
-/// be missing, while the leaving member would still report a healthy group.
+/// A removal completes while another node restarts, although the state group then lacks the vote of that node's old
+/// incarnation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_removal_completes_while_another_member_restarts() {
     let mut machines = pair_with_witness().await;
@@ -294,7 +319,8 @@ async fn member_removal_completes_while_another_member_restarts() {
     }
 }
 
-/// All data directories are restored from backups, while `node.toml` has a later member list.
+/// Members can be removed and added after all data directories are restored from backups that are older than the member
+/// list in `node.toml`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_restore_the_list_of_members_can_be_changed_again() {
     let mut machines = pair_with_witness().await;
@@ -303,7 +329,7 @@ async fn after_a_restore_the_list_of_members_can_be_changed_again() {
     }
     let backups = machines
         .each_ref()
-        .map(|machine| Backup::take(machine.path("data")));
+        .map(|machine| Backup::take(machine.file_path("data")));
     for machine in &mut machines {
         machine.start().await;
     }
@@ -318,7 +344,7 @@ async fn after_a_restore_the_list_of_members_can_be_changed_again() {
     eventually("both nodes know", || {
         [&*a, &*b]
             .iter()
-            .all(|node| node.membership().records().len() == 2)
+            .all(|node| node.membership().member_records().len() == 2)
     })
     .await;
     for node in [&mut *a, &mut *b] {
@@ -339,7 +365,7 @@ async fn after_a_restore_the_list_of_members_can_be_changed_again() {
     // The restore undid the removal, which can be requested again on either node.
     b.membership().remove("w", "uid 0").await.unwrap();
     a.wait_for_voters(&[A, B]).await;
-    let new_witness = join(&a.invite(MemberKind::Witness).await, "v").await;
+    let new_witness = join_new_machine(&a.create_join_token(MemberKind::Witness).await, "v").await;
     let mut new_witness = new_witness.unwrap();
     new_witness.start().await;
     a.wait_for_voters(&[A, B, new_witness.id]).await;

@@ -13,16 +13,16 @@ use tonic::Code;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 
-use crate::machines::{Machine, init_cluster, join};
+use crate::machines::{Machine, init_cluster, join_new_machine};
 
-/// Time limit that only a failing test reaches.
-const DEADLINE: Duration = Duration::from_secs(10);
+/// The time limit for the server to refuse a request.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts a node, and returns it with a join token and a TLS connection without a client certificate.
 async fn node_and_unauthenticated_client() -> (Machine, Token, Channel) {
     let mut node = init_cluster("west", "a");
     node.start().await;
-    let token = Token::parse(&node.invite(MemberKind::Node).await).unwrap();
+    let token = Token::parse(&node.create_join_token(MemberKind::Node).await).unwrap();
     let channel = connect_unauthenticated(&node, &token).await;
     (node, token, channel)
 }
@@ -48,7 +48,7 @@ async fn connect_unauthenticated(node: &Machine, token: &Token) -> Channel {
 fn join_request(token: &Token) -> JoinRequest {
     JoinRequest {
         cluster_id: token.cluster.to_string(),
-        protocol: raft::test_support::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL_VERSION,
         secret: token.secret.to_bytes().into(),
         name: "b".to_owned(),
         addresses: vec!["192.0.2.1:4000".to_owned()],
@@ -61,11 +61,11 @@ async fn unauthenticated_raft_streams_are_refused_before_their_first_message() {
     let (_node, _token, channel) = node_and_unauthenticated_client().await;
     let mut client = PeeringClient::new(channel);
     let snapshot = client.snapshot(futures::stream::pending());
-    let refused = tokio::time::timeout(DEADLINE, snapshot).await;
+    let refused = tokio::time::timeout(REFUSAL_TIMEOUT, snapshot).await;
     let refused = refused.unwrap().unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated, "{refused}");
     let append = client.append(futures::stream::pending::<Request>());
-    let refused = tokio::time::timeout(DEADLINE, append).await;
+    let refused = tokio::time::timeout(REFUSAL_TIMEOUT, append).await;
     let refused = refused.unwrap().unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated, "{refused}");
 }
@@ -73,7 +73,7 @@ async fn unauthenticated_raft_streams_are_refused_before_their_first_message() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_or_stalled_join_request_is_refused() {
     let (node, token, channel) = node_and_unauthenticated_client().await;
-    let before = node.membership().records();
+    let before = node.membership().member_records();
     let mut client = AdmissionClient::new(channel.clone());
     let long = JoinRequest {
         software: "x".repeat(16 << 10),
@@ -90,13 +90,15 @@ async fn oversized_or_stalled_join_request_is_refused() {
         PathAndQuery::from_static("/tandem.raft.Admission/Join"),
         tonic_prost::ProstCodec::default(),
     );
-    let refused = tokio::time::timeout(DEADLINE, silent).await;
+    let refused = tokio::time::timeout(REFUSAL_TIMEOUT, silent).await;
     let refused = refused.unwrap().unwrap_err();
     assert_eq!(refused.code(), Code::DeadlineExceeded, "{refused}");
 
-    assert_eq!(node.membership().records(), before);
-    assert_eq!(node.membership().open_tokens().len(), 1);
-    join(&token.to_text().unwrap(), "b").await.unwrap();
+    assert_eq!(node.membership().member_records(), before);
+    assert_eq!(node.membership().unused_tokens().len(), 1);
+    join_new_machine(&token.to_text().unwrap(), "b")
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,6 +127,8 @@ async fn flood_of_join_requests_is_limited_and_a_valid_join_still_succeeds() {
         count(Code::ResourceExhausted) + count(Code::FailedPrecondition),
         100
     );
-    assert_eq!(node.membership().open_tokens().len(), 1);
-    join(&token.to_text().unwrap(), "b").await.unwrap();
+    assert_eq!(node.membership().unused_tokens().len(), 1);
+    join_new_machine(&token.to_text().unwrap(), "b")
+        .await
+        .unwrap();
 }

@@ -3,8 +3,8 @@
 use crate::support::backup::Backup;
 use crate::support::{A, B, LoopbackCluster, W, eventually, set_config};
 
-/// Restores `part` of A's data directory from a backup taken while A was the sole voter. Only B has the later commit of
-/// both nodes.
+/// Restores the subdirectory `part` of node A's data from a backup taken while A was the sole voter. Only node B keeps
+/// the later commit.
 async fn restore_sole_voter_backup(mut lab: LoopbackCluster, part: &str) -> LoopbackCluster {
     lab.start_all().await;
     let everybody = lab.member_ids();
@@ -28,8 +28,8 @@ async fn restore_sole_voter_backup(mut lab: LoopbackCluster, part: &str) -> Loop
     lab
 }
 
-/// Waits until A has written its store to the quarantine. A lack of quorum does not show that: A also has none
-/// until it has elected itself.
+/// Waits until node A has quarantined its outdated store. A missing quorum does not show this, because A also has none
+/// until it elects itself.
 async fn wait_for_quarantine(lab: &LoopbackCluster) {
     let control = lab.cluster(A).control.clone();
     eventually("A's store is quarantined", || {
@@ -38,13 +38,14 @@ async fn wait_for_quarantine(lab: &LoopbackCluster) {
     .await;
 }
 
-/// Forces quorum on B, which has the commit of both nodes, and waits until A has joined it.
-async fn recover_from_b(lab: &LoopbackCluster, candidates: &[&str]) {
+/// Forces quorum on node B, which has the latest committed configuration, and waits until node A has joined it.
+async fn force_quorum_on_b(lab: &LoopbackCluster, candidates: &[&str]) {
     lab.force_quorum(B).await;
     wait_until_reunited(lab, candidates).await;
 }
 
-/// Waits until all members vote and run the commit of both nodes, with A's own commits as `candidates`.
+/// Waits until all members vote, and both nodes run the configuration that they committed together, with exactly the
+/// given `candidates`.
 async fn wait_until_reunited(lab: &LoopbackCluster, candidates: &[&str]) {
     lab.wait_for_voters(&lab.member_ids()).await;
     for node in [A, B] {
@@ -68,11 +69,12 @@ async fn restored_sole_voter_store_does_not_override_the_peer() {
         let mut lab = restore_sole_voter_backup(LoopbackCluster::pair(), part).await;
         lab.start(B).await;
         lab.start(A).await;
-        recover_from_b(&lab, &[]).await;
+        force_quorum_on_b(&lab, &[]).await;
     }
 }
 
-/// The quarantined store is kept, because it is the only data left if the peer fails before A has caught up.
+/// A node can force quorum from its quarantined store, which is the only data left if the peer fails before the node
+/// has caught up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operator_can_force_quorum_on_a_quarantined_store_when_the_peer_is_gone() {
     let mut lab = restore_sole_voter_backup(LoopbackCluster::pair(), "").await;
@@ -105,17 +107,17 @@ async fn an_outdated_store_is_quarantined_although_the_first_start_was_interrupt
     let alone = lab.cluster(A).control.propose(set_config(1, "alone"));
     assert!(alone.await.unwrap_err().is_retryable());
     lab.start(B).await;
-    recover_from_b(&lab, &[]).await;
+    force_quorum_on_b(&lab, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restored_sole_voter_store_is_detected_from_the_data_directory_without_a_peer() {
+async fn sole_voter_detects_its_restored_store_without_contacting_a_peer() {
     let mut lab = restore_sole_voter_backup(LoopbackCluster::pair(), "control").await;
     lab.start(A).await;
     let alone = lab.cluster(A).control.propose(set_config(1, "alone"));
     assert!(alone.await.unwrap_err().is_retryable());
     lab.start(B).await;
-    recover_from_b(&lab, &[]).await;
+    force_quorum_on_b(&lab, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -124,10 +126,11 @@ async fn commits_of_an_isolated_restored_sole_voter_become_candidates() {
     lab.start(A).await;
     lab.commit(A, 1, "decided in silence").await;
     lab.start(B).await;
-    recover_from_b(&lab, &["decided in silence"]).await;
+    force_quorum_on_b(&lab, &["decided in silence"]).await;
 }
 
-/// B and the witness have a quorum, and A receives from them the entries that its store lacks.
+/// If node A is restored to a time when it was the sole voter, node B and the witness keep their quorum and send A the
+/// missing entries.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peer_and_witness_recover_from_a_restored_sole_voter_without_an_operator() {
     let mut lab = restore_sole_voter_backup(LoopbackCluster::pair_with_witness(), "").await;
@@ -139,7 +142,8 @@ async fn peer_and_witness_recover_from_a_restored_sole_voter_without_an_operator
     lab.commit(A, 2, "by everybody").await;
 }
 
-/// The witness cannot restore the lost data, so an operator may force quorum with the restored store.
+/// A node quarantines a store that the witness reports as outdated. The witness has no data, so an operator may force
+/// quorum with that store.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_reported_outdated_by_the_witness_is_quarantined_until_quorum_is_forced() {
     let mut lab = restore_sole_voter_backup(LoopbackCluster::pair_with_witness(), "").await;

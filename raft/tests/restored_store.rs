@@ -5,13 +5,13 @@ use raft_state::{ForcedQuorumReason, Incarnation};
 use types::{NodeId, Revision};
 
 use crate::support::backup::Backup;
-use crate::support::{LoopbackCluster, eventually, next_second};
+use crate::support::{LoopbackCluster, eventually, wait_for_next_second};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const W: NodeId = NodeId(3);
 
-/// Returns a running cluster, and a backup of B's data directory, or `part` of it, from before B's latest incarnation.
+/// Returns a running cluster, and a backup of the subdirectory `part` of node B's data, taken before B's latest start.
 pub(crate) async fn cluster_with_backup_of_b(
     mut lab: LoopbackCluster,
     part: &str,
@@ -103,10 +103,11 @@ async fn machine_rollback_is_detected_from_the_peers_reply() {
     assert!(lab.data_dir(B).join("control.older").exists());
 }
 
-/// A new state generation has no record of the previous generation's members.
+/// A rollback is detected from the peer's own record of the last incarnation, since a new state generation has no
+/// record of earlier members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn machine_rollback_is_detected_when_only_the_peer_has_seen_the_last_incarnation() {
-    let (lab, before) = roll_back((0, 1), async |lab| {
+    let (lab, before) = roll_back_node_b((0, 1), async |lab| {
         let started = lab.cluster(A).state.status().generation;
         lab.stop(W).await;
         lab.start(W).await;
@@ -120,17 +121,17 @@ async fn machine_rollback_is_detected_when_only_the_peer_has_seen_the_last_incar
     assert_rejoined_as_new_member(&lab, before).await;
 }
 
-/// Starts B from a backup while it is partitioned, and then reconnects it. The incarnation after the backup was
-/// advanced by `skipped_incarnations`.
+/// Starts node B from a backup while it is partitioned, then reconnects it. `skipped_incarnations` is added to B's
+/// incarnation number after the backup.
 async fn roll_back_while_isolated(
     skipped_incarnations: u32,
 ) -> (LoopbackCluster, Option<Incarnation>) {
-    roll_back((skipped_incarnations, 1), async |_| ()).await
+    roll_back_node_b((skipped_incarnations, 1), async |_| ()).await
 }
 
-/// Rolls B back and starts it `starts` times while partitioned. `meanwhile` runs before the rollback. Also returns B's
-/// previous member incarnation.
-async fn roll_back(
+/// Restores node B from a backup and starts it `starts` times while partitioned; `meanwhile` runs before the restore.
+/// Returns the cluster and B's earlier incarnation.
+async fn roll_back_node_b(
     (skipped_incarnations, starts): (u32, usize),
     meanwhile: impl AsyncFnOnce(&mut LoopbackCluster),
 ) -> (LoopbackCluster, Option<Incarnation>) {
@@ -150,7 +151,7 @@ async fn roll_back(
 
     meanwhile(&mut lab).await;
     old.restore();
-    next_second().await;
+    wait_for_next_second().await;
     lab.partition();
     lab.start(B).await;
     for _ in 1..starts {
@@ -167,10 +168,11 @@ async fn machine_rolled_back_while_isolated_rejoins_as_a_new_member() {
     assert_rejoined_as_new_member(&lab, before).await;
 }
 
-/// Each start writes its incarnation to the store, which does not prove the store current while no peer replies.
+/// A suspected rollback stays unresolved across restarts while no peer replies, although each start writes its
+/// incarnation to the store.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rollback_is_still_detected_after_repeated_starts_while_isolated() {
-    let (lab, before) = roll_back((0, 3), async |_| ()).await;
+    let (lab, before) = roll_back_node_b((0, 3), async |_| ()).await;
     assert_rejoined_as_new_member(&lab, before).await;
     let marker = lab.data_dir(B).join("control.doubt");
     eventually("the suspected rollback is resolved", || !marker.exists()).await;
@@ -234,12 +236,12 @@ async fn unreachable_clone_does_not_displace_the_original_member() {
         let status = lab.cluster(A).control.status();
         status.member(B).unwrap().incarnation
     };
-    let (before, log) = (member(&lab), lab.cluster(A).control.status().last_log);
+    let (before, log) = (member(&lab), lab.cluster(A).control.status().last_log_index);
 
     let cloned = lab.start_clone(B, &copy).await;
 
     eventually("the clone is recorded in the log", || {
-        lab.cluster(A).control.status().last_log > log
+        lab.cluster(A).control.status().last_log_index > log
     })
     .await;
     lab.commit(B, 0, "by the first machine").await;
@@ -316,7 +318,8 @@ async fn witness_refuses_to_vote_for_a_restored_node_until_quorum_is_forced() {
     lab.wait_for_voters(&[A, W]).await;
 }
 
-/// A, the only member with the commit that B lost, was down while B and the witness continued.
+/// A restored node that leads with the witness's vote must not overwrite a committed entry that only its offline peer
+/// still has.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn committed_entries_are_not_overwritten_by_a_restored_leader_that_lost_them() {
     let (mut lab, old) = cluster_with_backup_of_b(LoopbackCluster::pair_with_witness(), "").await;
@@ -360,7 +363,7 @@ async fn committed_entries_are_not_overwritten_by_a_restored_leader_that_lost_th
     .await;
 }
 
-/// The restored node was the leader when the lost entry was committed, and is elected again.
+/// A leader that lost a committed entry in a restore and is elected again must not overwrite that entry on its peer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn committed_entries_are_not_overwritten_by_their_own_leader_after_its_restore() {
     let mut lab = LoopbackCluster::formed().await;

@@ -1,5 +1,5 @@
-//! A witness that may have been restored does not vote until that is resolved, because it may have
-//! lost votes and acknowledgements.
+//! A witness whose store may come from a backup does not vote until a node confirms that the store is current, because
+//! it may have lost votes and acknowledgements.
 
 use proto::raft::{Kind, Request};
 use raft::Health;
@@ -8,9 +8,9 @@ use crate::memory::{A, B, MemoryCluster, RecordedMessage, W, eventually, virtual
 
 /// A recorded control group vote or pre-vote request from B to the witness.
 fn recorded_vote_request(trio: &MemoryCluster) -> Option<Request> {
-    let recorded = trio.network.recorded();
+    let recorded = trio.network.recorded_messages();
     recorded.into_iter().find_map(|(from, to, carried)| {
-        let RecordedMessage::Call(request) = carried else {
+        let RecordedMessage::UnaryCall(request) = carried else {
             return None;
         };
         let asks = matches!(request.kind(), Kind::Vote | Kind::PreVote);
@@ -24,7 +24,7 @@ fn restored_witness_votes_only_after_a_node_confirms_its_store_is_current() {
     virtual_time_runtime().block_on(async {
         let mut trio = MemoryCluster::new().formed().await;
         let older = trio.backup(W);
-        trio.network.record();
+        trio.network.start_recording();
         trio.kill(A).await;
         trio.kill(W).await;
         eventually("B asks for the witness's vote", || {
@@ -37,10 +37,14 @@ fn restored_witness_votes_only_after_a_node_confirms_its_store_is_current() {
         trio.restore(W, older);
         trio.start(W).await;
         eventually("the witness has what is on its disk", || {
-            trio.cluster(W).control.status().last_log > 0
+            trio.cluster(W).control.status().last_log_index > 0
         })
         .await;
-        let refused = trio.server(W).call(vote_request).await.unwrap_err();
+        let refused = trio
+            .server(W)
+            .handle_request(vote_request)
+            .await
+            .unwrap_err();
         assert!(
             refused
                 .to_string()

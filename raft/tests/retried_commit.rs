@@ -1,4 +1,5 @@
-//! A commit's first attempt is in an isolated leader's log, and its retry is stale.
+//! Tests a retried commit whose first attempt is in an isolated leader's log, and whose base revision is outdated by
+//! the time of the retry.
 
 use std::pin::{Pin, pin};
 
@@ -31,18 +32,18 @@ async fn while_pending<T>(
     }
 }
 
-/// Returns the result of a commit that a later one overtakes after a leader change. If `returns`, the former leader is
-/// reconnected.
-async fn overtaken_commit_result(number: u64, returns: bool) -> ProposeResult {
-    let mut fixture = DiskFixture::start_all(Topology::PairWitness, number).await;
-    let (leader, other) = fixture.leader_and_other().await;
+/// Returns the result of a commit that a later one overtakes after a leader change. With `reconnect_leader`, the former
+/// leader is reconnected.
+async fn overtaken_commit_result(rng_seed: u64, reconnect_leader: bool) -> ProposeResult {
+    let mut fixture = DiskFixture::start_all(Topology::PairWithWitness, rng_seed).await;
+    let (leader, other) = fixture.leader_and_follower().await;
     let proposer = fixture.cluster(other).clone();
     let base = fixture.revision(other);
-    let before = fixture.last_on_disk(leader);
+    let before = fixture.last_stored_index(leader);
     fixture.block_sending(leader);
     let mut first = pin!(proposer.control.propose(config_commit(base, "first")));
     let is_written = fixture.eventually("it is on the disk", || {
-        fixture.last_on_disk(leader) > before
+        fixture.last_stored_index(leader) > before
     });
     while_pending(&mut first, is_written).await;
     fixture.isolate(leader);
@@ -54,13 +55,14 @@ async fn overtaken_commit_result(number: u64, returns: bool) -> ProposeResult {
         matches!(second, Ok(ControlOutcome::ConfigSet { .. })),
         "{second:?}"
     );
-    if returns {
+    if reconnect_leader {
         fixture.reconnect(leader);
     }
     first.await
 }
 
-/// The isolated node has the first attempt in its log, and would commit it if it forced quorum.
+/// A retried commit's outcome is unknown while the isolated former leader has the first attempt in its log, and could
+/// commit it by forcing quorum.
 #[tokio::test(start_paused = true)]
 async fn retried_commit_has_an_unknown_outcome_while_the_old_leader_is_unreachable() {
     for number in 1..6 {

@@ -9,10 +9,10 @@ use crate::memory::{
 };
 use crate::support::{put_session, set_config};
 
-/// Enough sessions for a snapshot of several chunks.
-const SESSIONS: u128 = 24_000;
+/// The number of test sessions, which is enough for a snapshot of several chunks.
+const SESSION_COUNT: u128 = 24_000;
 
-/// A cluster with many sessions and A stopped. Its logs are short, so A needs a snapshot when it returns.
+/// Builds a cluster with many sessions and node A stopped. The logs are purged, so A needs a snapshot when it returns.
 async fn cluster_with_sessions() -> MemoryCluster {
     let mut trio = MemoryCluster::new();
     trio.limits.snapshot_interval = 8;
@@ -24,13 +24,17 @@ async fn cluster_with_sessions() -> MemoryCluster {
     })
     .await;
     for some in 0..24 {
-        open_sessions(&trio, some * SESSIONS / 24..(some + 1) * SESSIONS / 24).await;
+        open_sessions(
+            &trio,
+            some * SESSION_COUNT / 24..(some + 1) * SESSION_COUNT / 24,
+        )
+        .await;
     }
-    trio.network.record();
+    trio.network.start_recording();
     trio
 }
 
-/// Publishes the sessions `ids`, which continue the existing ones, and waits until they are committed.
+/// Publishes the sessions `ids`, which must start at the current session count, and waits until they are committed.
 async fn open_sessions(trio: &MemoryCluster, ids: std::ops::Range<u128>) {
     let state = &trio.cluster(B).state;
     let all = usize::try_from(ids.end).unwrap();
@@ -56,8 +60,8 @@ async fn wait_until_a_caught_up(trio: &MemoryCluster) {
 /// The recorded state group snapshot streams to A, each as its first message and its chunks.
 fn snapshot_streams(trio: &MemoryCluster) -> Vec<(SnapshotChunk, Vec<SnapshotChunk>)> {
     let mut streams: Vec<(SnapshotChunk, Vec<SnapshotChunk>)> = Vec::new();
-    for (_, to, carried) in trio.network.recorded() {
-        let RecordedMessage::Chunk(chunk) = carried else {
+    for (_, to, carried) in trio.network.recorded_messages() {
+        let RecordedMessage::SnapshotChunk(chunk) = carried else {
             continue;
         };
         match &chunk.header {
@@ -77,17 +81,17 @@ fn snapshot_streams(trio: &MemoryCluster) -> Vec<(SnapshotChunk, Vec<SnapshotChu
 fn leader_without_its_peer_uses_large_batches_and_purges_its_log() {
     virtual_time_runtime().block_on(async {
         let mut trio = MemoryCluster::new();
-        trio.limits.batch = 10;
+        trio.limits.max_batch_changes = 10;
         let mut trio = trio.formed().await;
         trio.kill(A).await;
         // Advance virtual time until A counts as unreachable.
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
         let before = trio.cluster(B).state.status();
         open_sessions(&trio, 0..1_600).await;
-        let entries = trio.cluster(B).state.status().last_log - before.last_log;
+        let entries = trio.cluster(B).state.status().last_log_index - before.last_log_index;
         assert_eq!(entries, 20);
 
-        trio.network.record();
+        trio.network.start_recording();
         trio.start(A).await;
         wait_until_a_caught_up(&trio).await;
         assert_eq!(trio.cluster(A).state.state().session_count(), 1_600);
@@ -126,7 +130,10 @@ fn broken_snapshot_transfer_resumes_at_the_break() {
         let count = whole[0].1.len();
         assert!(count > 3, "{count} chunks");
         for number in 0..=count {
-            for cut in [StreamBreak::After(number), StreamBreak::Within(number)] {
+            for cut in [
+                StreamBreak::AfterChunks(number),
+                StreamBreak::WithinChunk(number),
+            ] {
                 trio.kill(A).await;
                 trio.network.clear_recording();
                 trio.network.break_snapshot_streams([cut]);
@@ -156,13 +163,13 @@ fn snapshot_transfer_survives_repeated_breaks_while_it_makes_progress() {
         let mut trio = cluster_with_sessions().await;
         // More breaks than the retry limit allows without progress, but the transfer keeps advancing.
         trio.network.break_snapshot_streams([
-            StreamBreak::After(0),
-            StreamBreak::After(1),
-            StreamBreak::Within(1),
-            StreamBreak::After(1),
+            StreamBreak::AfterChunks(0),
+            StreamBreak::AfterChunks(1),
+            StreamBreak::WithinChunk(1),
+            StreamBreak::AfterChunks(1),
         ]);
         trio.network
-            .break_snapshot_streams([StreamBreak::Within(0), StreamBreak::After(1)]);
+            .break_snapshot_streams([StreamBreak::WithinChunk(0), StreamBreak::AfterChunks(1)]);
         trio.start(A).await;
         wait_until_a_caught_up(&trio).await;
         let streams = snapshot_streams(&trio);
@@ -188,14 +195,15 @@ fn snapshot_transfer_restarts_when_the_snapshot_has_changed() {
     let runtime = virtual_time_runtime();
     runtime.block_on(async {
         let mut trio = cluster_with_sessions().await;
-        trio.network.break_snapshot_streams([StreamBreak::After(2)]);
+        trio.network
+            .break_snapshot_streams([StreamBreak::AfterChunks(2)]);
         trio.start(A).await;
         eventually("the first stream breaks", || {
             trio.network.pending_stream_breaks() == 0
         })
         .await;
         trio.network.forbid_snapshots(true);
-        open_sessions(&trio, SESSIONS..SESSIONS + 10).await;
+        open_sessions(&trio, SESSION_COUNT..SESSION_COUNT + 10).await;
         // Wait long enough for openraft to take a new snapshot.
         tokio::time::sleep(std::time::Duration::from_secs(5)).await;
         trio.network.forbid_snapshots(false);
@@ -210,7 +218,7 @@ fn snapshot_transfer_restarts_when_the_snapshot_has_changed() {
     });
 }
 
-/// A witness receives a stripped snapshot, unlike a node.
+/// A witness receives a snapshot without configuration or sessions.
 #[test]
 fn a_witness_gets_a_snapshot_without_content() {
     let runtime = virtual_time_runtime();
@@ -224,10 +232,10 @@ fn a_witness_gets_a_snapshot_without_content() {
         trio.wait_until_all_vote().await;
         let to_witness = trio
             .network
-            .recorded()
+            .recorded_messages()
             .into_iter()
             .filter_map(|carried| match carried {
-                (_, W, RecordedMessage::Chunk(chunk)) => Some(chunk),
+                (_, W, RecordedMessage::SnapshotChunk(chunk)) => Some(chunk),
                 _ => None,
             });
         let chunks: Vec<_> = to_witness.collect();
@@ -243,7 +251,7 @@ fn a_witness_gets_a_snapshot_without_content() {
 }
 
 #[test]
-fn a_node_whose_join_stalls_becomes_a_voter_in_a_new_generation() {
+fn node_that_cannot_catch_up_becomes_a_voter_in_a_new_state_generation() {
     virtual_time_runtime().block_on(async {
         let mut trio = MemoryCluster::new();
         trio.limits.snapshot_interval = 32;

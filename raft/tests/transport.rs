@@ -9,9 +9,9 @@ use crate::support::{A, B, LoopbackCluster, W, eventually, put_session};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_with_certificates_of_one_authority_form_a_cluster() {
     let mut lab = LoopbackCluster::pair_with_witness();
-    let authority = Authority::new();
+    let authority = TestCa::new();
     for node in [A, B, W] {
-        let files = authority.files(&lab, node, &format!("node-{node}"));
+        let files = authority.write_tls_files(&lab, node, &format!("node-{node}"));
         lab.set_tls_files(node, files);
     }
     lab.start_all().await;
@@ -24,13 +24,13 @@ async fn members_with_certificates_of_one_authority_form_a_cluster() {
     .await;
 }
 
-/// The witness has a certificate of the right CA, but it was issued to node 2.
+/// A witness that presents a certificate issued to node 2 is rejected, although the CA is the right one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_with_another_members_certificate_is_rejected() {
     let mut lab = LoopbackCluster::pair_with_witness();
-    let authority = Authority::new();
+    let authority = TestCa::new();
     for (node, name) in [(A, "node-1"), (B, "node-2"), (W, "node-2")] {
-        let files = authority.files(&lab, node, name);
+        let files = authority.write_tls_files(&lab, node, name);
         lab.set_tls_files(node, files);
     }
     lab.start(A).await;
@@ -46,9 +46,9 @@ async fn member_with_another_members_certificate_is_rejected() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_with_a_certificate_of_another_ca_is_rejected() {
     let mut lab = LoopbackCluster::pair_with_witness();
-    let (authority, other) = (Authority::new(), Authority::new());
+    let (authority, other) = (TestCa::new(), TestCa::new());
     for (node, signer) in [(A, &authority), (B, &authority), (W, &other)] {
-        let files = signer.files(&lab, node, &format!("node-{node}"));
+        let files = signer.write_tls_files(&lab, node, &format!("node-{node}"));
         lab.set_tls_files(node, files);
     }
     lab.start_all().await;
@@ -58,9 +58,9 @@ async fn member_with_a_certificate_of_another_ca_is_rejected() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_without_tls_is_rejected() {
     let mut lab = LoopbackCluster::pair_with_witness();
-    let authority = Authority::new();
+    let authority = TestCa::new();
     for node in [A, B] {
-        let files = authority.files(&lab, node, &format!("node-{node}"));
+        let files = authority.write_tls_files(&lab, node, &format!("node-{node}"));
         lab.set_tls_files(node, files);
     }
     lab.start_all().await;
@@ -68,12 +68,12 @@ async fn member_without_tls_is_rejected() {
 }
 
 /// An external test CA that issues member certificates.
-struct Authority {
+struct TestCa {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl TestCa {
     fn new() -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
@@ -86,7 +86,7 @@ impl Authority {
     }
 
     /// Writes the TLS files of `node`, with a certificate issued to `name`.
-    fn files(&self, lab: &LoopbackCluster, node: NodeId, name: &str) -> TlsFiles {
+    fn write_tls_files(&self, lab: &LoopbackCluster, node: NodeId, name: &str) -> TlsFiles {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
@@ -99,7 +99,7 @@ impl Authority {
             ca: write("ca", &self.pem),
             cert: write("cert", &certificate.pem()),
             key: write("key", &key.serialize_pem()),
-            issuing: None,
+            issuer_config: None,
         }
     }
 }

@@ -72,17 +72,17 @@ fn port_blocks_granted_on_both_sides_of_a_split_are_merged() {
                 let claim = ControlCommand::ClaimPortBlocks {
                     node,
                     address,
-                    held: 0,
+                    known_block_count: 0,
                     count,
                 };
                 control.propose(claim).await.unwrap();
-                granted.push((node, control.state().granted(node, address)));
+                granted.push((node, control.state().granted_port_blocks(node, address)));
             }
             trio.network.partition(&[]);
             eventually("each block belongs to one node that had it", || {
                 let [a, b] = [A, B].map(|node| trio.cluster(node).control.state());
                 let kept = granted.iter().flat_map(|(node, before)| {
-                    a.granted(*node, address)
+                    a.granted_port_blocks(*node, address)
                         .into_iter()
                         .filter(|block| before.contains(block))
                 });

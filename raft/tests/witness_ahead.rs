@@ -6,8 +6,8 @@ use types::NodeId;
 use crate::restored_store::cluster_with_backup_of_b;
 use crate::support::{A, B, LoopbackCluster, W, eventually};
 
-/// The entries that the witness and B committed are lost. The witness follows no leader; the nodes continue without it
-/// and report why.
+/// After a restore loses entries that only the witness still has, the nodes continue without the witness and report why
+/// it does not vote.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_replicate_sessions_although_the_witness_log_is_ahead() {
     let (mut lab, old) = cluster_with_backup_of_b(LoopbackCluster::pair_with_witness(), "").await;

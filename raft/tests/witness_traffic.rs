@@ -12,7 +12,7 @@ use crate::support::put_session;
 
 /// Duration of the measurement, in seconds.
 const MEASURED_SECONDS: u64 = 10;
-/// Interval between the node's session batches; shorter than in any real pair.
+/// The interval between published session batches, which is shorter than in any real cluster.
 const BATCH_INTERVAL: Duration = Duration::from_millis(5);
 /// Overhead per TCP segment: Ethernet, IP and TCP headers with timestamps, plus one ACK for every two segments.
 const SEGMENT_OVERHEAD_BYTES: usize = (14 + 20 + 32) * 3 / 2;
@@ -28,49 +28,49 @@ const MAX_KBIT_PER_S: usize = 1_000;
 /// Message and byte counts of the traffic with the witness.
 #[derive(Debug, Default)]
 struct WitnessTraffic {
-    entries: usize,
+    appends_with_entries: usize,
     heartbeats: usize,
-    others: usize,
+    other_messages: usize,
     /// Total bytes in both directions, including headers.
-    bytes: usize,
-    largest: usize,
+    total_bytes: usize,
+    largest_message_bytes: usize,
 }
 
 impl WitnessTraffic {
-    fn of(carried: impl Iterator<Item = RecordedMessage>) -> Self {
+    fn from_messages(carried: impl Iterator<Item = RecordedMessage>) -> Self {
         let mut count = Self::default();
         for message in carried {
             let (length, extra) = match &message {
                 RecordedMessage::Append(request) => {
                     if has_entries(request) {
-                        count.entries += 1;
+                        count.appends_with_entries += 1;
                     } else {
                         count.heartbeats += 1;
                     }
                     (request.encoded_len(), 0)
                 }
-                RecordedMessage::Call(request) => {
-                    count.others += 1;
+                RecordedMessage::UnaryCall(request) => {
+                    count.other_messages += 1;
                     (request.encoded_len(), CALL_HEADER_BYTES)
                 }
                 RecordedMessage::Hello(question) => {
-                    count.others += 1;
+                    count.other_messages += 1;
                     (question.encoded_len(), CALL_HEADER_BYTES)
                 }
-                RecordedMessage::Chunk(chunk) => {
-                    count.others += 1;
+                RecordedMessage::SnapshotChunk(chunk) => {
+                    count.other_messages += 1;
                     (chunk.encoded_len(), CALL_HEADER_BYTES)
                 }
             };
-            count.largest = count.largest.max(length);
-            count.bytes +=
+            count.largest_message_bytes = count.largest_message_bytes.max(length);
+            count.total_bytes +=
                 length + MAX_REPLY_BYTES + extra + 2 * (FRAMING_BYTES + SEGMENT_OVERHEAD_BYTES);
         }
         count
     }
 }
 
-/// Whether an append to a witness has entries. Only those use the run-length form.
+/// Whether an append request to a witness has log entries, which its run-length encoding shows.
 fn has_entries(request: &Request) -> bool {
     request.form == 1
 }
@@ -79,10 +79,10 @@ fn has_entries(request: &Request) -> bool {
 fn witness_traffic_of_a_busy_pair_stays_below_1_mbit_per_second() {
     virtual_time_runtime().block_on(async {
         let trio = MemoryCluster::new().formed().await;
-        trio.network.record();
-        let committed = || trio.cluster(A).state.status().last_log;
+        trio.network.start_recording();
+        let committed = || trio.cluster(A).state.status().last_log_index;
         let before = committed();
-        load(&trio, MEASURED_SECONDS).await;
+        publish_session_load(&trio, MEASURED_SECONDS).await;
         let entries = committed() - before;
         assert!(
             entries > 50 * MEASURED_SECONDS,
@@ -91,8 +91,8 @@ fn witness_traffic_of_a_busy_pair_stays_below_1_mbit_per_second() {
         let count = witness_traffic(&trio);
         let seconds = usize::try_from(MEASURED_SECONDS).unwrap();
         println!("{entries} entries: {count:?}");
-        assert!(count.largest < 200, "{count:?}");
-        let kbit = count.bytes * 8 / 1_000 / seconds;
+        assert!(count.largest_message_bytes < 200, "{count:?}");
+        let kbit = count.total_bytes * 8 / 1_000 / seconds;
         assert!(kbit < MAX_KBIT_PER_S, "{kbit} kbit/s: {count:?}");
     });
 }
@@ -102,30 +102,30 @@ fn witness_traffic_stays_below_1_mbit_per_second_when_one_node_is_down() {
     virtual_time_runtime().block_on(async {
         let mut trio = MemoryCluster::new().formed().await;
         trio.kill(B).await;
-        load(&trio, 4).await;
-        trio.network.record();
+        publish_session_load(&trio, 4).await;
+        trio.network.start_recording();
         let status = || trio.cluster(A).state.status();
         let before = status();
-        load(&trio, MEASURED_SECONDS).await;
-        let entries = status().last_log - before.last_log;
+        publish_session_load(&trio, MEASURED_SECONDS).await;
+        let entries = status().last_log_index - before.last_log_index;
         assert!(
             entries >= 4 * MEASURED_SECONDS,
             "{entries} entries are no load"
         );
         assert_eq!(status().term, before.term);
         let count = witness_traffic(&trio);
-        let kbit = count.bytes * 8 / 1_000 / usize::try_from(MEASURED_SECONDS).unwrap();
+        let kbit = count.total_bytes * 8 / 1_000 / usize::try_from(MEASURED_SECONDS).unwrap();
         assert!(kbit < MAX_KBIT_PER_S, "{kbit} kbit/s: {count:?}");
     });
 }
 
 fn witness_traffic(trio: &MemoryCluster) -> WitnessTraffic {
-    let recorded = trio.network.recorded().into_iter();
+    let recorded = trio.network.recorded_messages().into_iter();
     let with_witness = recorded.filter(|(from, to, _)| [*from, *to].contains(&W));
-    WitnessTraffic::of(with_witness.map(|(_, _, carried)| carried))
+    WitnessTraffic::from_messages(with_witness.map(|(_, _, carried)| carried))
 }
 
-async fn load(trio: &MemoryCluster, seconds: u64) {
+async fn publish_session_load(trio: &MemoryCluster, seconds: u64) {
     let leader = trio.cluster(A).state.status().leader.unwrap();
     assert!([A, B].contains(&leader), "{leader}");
     let (state, clock) = (&trio.cluster(NodeId(1)).state, runtime::Clock::start());

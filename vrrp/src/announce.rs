@@ -18,44 +18,47 @@ pub const ROUND_OFFSETS: [Duration; 6] = [
     Duration::from_millis(5_100),
     Duration::from_millis(5_500),
 ];
-/// The time between the last round and the first refresh.
+/// The time between the last scheduled round of gratuitous ARP or unsolicited NA and the first periodic refresh.
 pub const FIRST_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-/// The minimum time between the starts of two bursts. During a conflict, every advertisement requests one.
+/// The minimum time between the starts of two announcement bursts. During a conflict, every advertisement requests a
+/// burst.
 pub const MIN_BURST_INTERVAL: Duration = Duration::from_secs(1);
 /// The rate limit for announcements in frames per second, which is also the burst size.
-pub const FRAMES_PER_SECOND: u32 = 100;
-/// What each further VLAN of a trunk adds to [`FRAMES_PER_SECOND`]: three rounds of two addresses.
-const RATE_PER_VLAN: u32 = 6;
+pub const ANNOUNCEMENTS_PER_SECOND: u32 = 100;
+/// The frames per second that each additional VLAN of a trunk adds to [`ANNOUNCEMENTS_PER_SECOND`]: three rounds of two
+/// addresses.
+const EXTRA_RATE_PER_VLAN: u32 = 6;
 
-/// The counters of an announcement schedule.
+/// The counters of one member's gratuitous ARP and unsolicited NA schedule.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct AnnouncementCounts {
-    /// Bursts that started a schedule.
+    /// The number of announcement bursts that started a stopped schedule.
     pub first_bursts: u64,
-    /// Bursts that restarted a running schedule, because another router had claimed the addresses.
+    /// The number of announcement bursts that restarted a running schedule, because another router had claimed the
+    /// addresses.
     pub repeated_bursts: u64,
-    /// Frames that were sent as refreshes, long after a burst.
+    /// The number of announcement frames sent as periodic refreshes, long after a burst.
     pub refreshes: u64,
     /// Frames skipped because the previous round was still waiting for the token bucket.
-    pub over_rate: u64,
+    pub skipped_over_rate: u64,
     /// First-round frames of bursts that were skipped because another burst was already waiting for
     /// [`MIN_BURST_INTERVAL`].
-    pub too_soon: u64,
+    pub skipped_too_soon: u64,
 }
 
 /// The schedule of one member's gratuitous ARP and unsolicited neighbour advertisements.
 #[derive(Clone, Debug)]
 pub struct Announcer {
-    addresses: usize,
+    address_count: usize,
     max_refresh_interval: Duration,
-    run: Option<Run>,
+    run: Option<RunningSchedule>,
     rate: Rate,
     tokens: TokenBucket,
     pub(crate) counts: AnnouncementCounts,
 }
 
 #[derive(Clone, Debug)]
-struct Run {
+struct RunningSchedule {
     started_at: Instant,
     next_at: Instant,
     /// The index of the next round in [`ROUND_OFFSETS`]; higher values are refreshes.
@@ -68,12 +71,12 @@ struct Run {
 
 impl Announcer {
     /// Creates a stopped schedule for this many addresses, with at most `max_refresh_interval` between two refreshes.
-    pub fn new(addresses: usize, max_refresh_interval: Duration) -> Self {
+    pub fn new(address_count: usize, max_refresh_interval: Duration) -> Self {
         Self {
-            addresses,
+            address_count,
             max_refresh_interval,
             run: None,
-            rate: Rate::per_second(FRAMES_PER_SECOND, FRAMES_PER_SECOND),
+            rate: Rate::per_second(ANNOUNCEMENTS_PER_SECOND, ANNOUNCEMENTS_PER_SECOND),
             tokens: TokenBucket::default(),
             counts: AnnouncementCounts::default(),
         }
@@ -83,7 +86,7 @@ impl Announcer {
     #[must_use]
     pub fn for_vlans(self, vlans: usize) -> Self {
         let further = u16::try_from(vlans.saturating_sub(1)).unwrap_or(u16::MAX);
-        let frames = FRAMES_PER_SECOND + RATE_PER_VLAN * u32::from(further);
+        let frames = ANNOUNCEMENTS_PER_SECOND + EXTRA_RATE_PER_VLAN * u32::from(further);
         let rate = Rate::per_second(frames, frames);
         Self { rate, ..self }
     }
@@ -93,21 +96,21 @@ impl Announcer {
         match &mut self.run {
             Some(run) if now - run.started_at < MIN_BURST_INTERVAL => {
                 if std::mem::replace(&mut run.restart_pending, true) {
-                    self.counts.too_soon += self.addresses as u64;
+                    self.counts.skipped_too_soon += self.address_count as u64;
                 }
             }
             Some(run) => {
-                *run = Run::starting_at(now);
+                *run = RunningSchedule::starting_at(now);
                 self.counts.repeated_bursts += 1;
             }
             None => {
-                self.run = Some(Run::starting_at(now));
+                self.run = Some(RunningSchedule::starting_at(now));
                 self.counts.first_bursts += 1;
             }
         }
     }
 
-    /// Whether the bursts are over.
+    /// Whether the initial announcement bursts have ended, so that only periodic refreshes remain.
     pub fn is_refreshing(&self) -> bool {
         self.run
             .as_ref()
@@ -133,16 +136,16 @@ impl Announcer {
     pub fn next_due_address(&mut self, now: Instant) -> Option<usize> {
         let run = self.run.as_mut()?;
         if run.restart_pending && now - run.started_at >= MIN_BURST_INTERVAL {
-            *run = Run::starting_at(now);
+            *run = RunningSchedule::starting_at(now);
             self.counts.repeated_bursts += 1;
         }
         // A round that comes due while the previous one is still queued is skipped.
         if run.next_round_at() <= now {
             run.advance(now, self.max_refresh_interval);
             if run.queue.is_empty() {
-                run.queue.extend(0..self.addresses);
+                run.queue.extend(0..self.address_count);
             } else {
-                self.counts.over_rate += self.addresses as u64;
+                self.counts.skipped_over_rate += self.address_count as u64;
             }
         }
         if run.queue.is_empty() || !self.tokens.take(self.rate, now) {
@@ -152,7 +155,7 @@ impl Announcer {
     }
 }
 
-impl Run {
+impl RunningSchedule {
     const fn starting_at(now: Instant) -> Self {
         Self {
             started_at: now,
@@ -193,16 +196,16 @@ mod tests {
 
     const MAX_REFRESH_INTERVAL: Duration = Duration::from_mins(5);
 
-    fn at(millis: u64) -> Instant {
+    fn at_ms(millis: u64) -> Instant {
         Instant::START + Duration::from_millis(millis)
     }
 
     /// Runs the schedule from `from` to `end` milliseconds, and returns the time and address index of each
     /// announcement.
-    fn run(announcer: &mut Announcer, from: u64, end: u64) -> Vec<(u64, usize)> {
+    fn run_schedule(announcer: &mut Announcer, from: u64, end: u64) -> Vec<(u64, usize)> {
         let mut sent = Vec::new();
-        let mut now = at(from);
-        while now <= at(end) {
+        let mut now = at_ms(from);
+        while now <= at_ms(end) {
             while let Some(place) = announcer.next_due_address(now) {
                 sent.push((now.as_nanos() / 1_000_000, place));
             }
@@ -216,11 +219,11 @@ mod tests {
     }
 
     #[test]
-    fn each_address_is_announced_three_times_again_after_five_seconds_and_then_ever_more_rarely() {
+    fn each_address_is_announced_in_two_bursts_and_then_refreshed_with_backoff() {
         let mut announcer = Announcer::new(2, Duration::from_secs(30));
         assert_eq!(announcer.next_deadline(), None);
-        announcer.start(at(0));
-        let sent = run(&mut announcer, 0, 100_000);
+        announcer.start(at_ms(0));
+        let sent = run_schedule(&mut announcer, 0, 100_000);
         let expected: Vec<_> = [
             0, 100, 500, 5_000, 5_100, 5_500, 15_500, 35_500, 65_500, 95_500,
         ]
@@ -232,12 +235,12 @@ mod tests {
     }
 
     #[test]
-    fn a_stopped_schedule_sends_nothing() {
+    fn stopped_announcer_sends_nothing() {
         let mut announcer = Announcer::new(1, MAX_REFRESH_INTERVAL);
-        announcer.start(at(0));
-        assert_eq!(announcer.next_due_address(at(0)), Some(0));
+        announcer.start(at_ms(0));
+        assert_eq!(announcer.next_due_address(at_ms(0)), Some(0));
         announcer.stop();
-        assert_eq!(announcer.next_due_address(at(100)), None);
+        assert_eq!(announcer.next_due_address(at_ms(100)), None);
         assert_eq!(announcer.next_deadline(), None);
     }
 
@@ -246,8 +249,8 @@ mod tests {
         let mut announcer = Announcer::new(1, MAX_REFRESH_INTERVAL);
         let mut sent = Vec::new();
         for millis in (0..2_000).step_by(10) {
-            announcer.start(at(millis));
-            while announcer.next_due_address(at(millis)).is_some() {
+            announcer.start(at_ms(millis));
+            while announcer.next_due_address(at_ms(millis)).is_some() {
                 sent.push(millis);
             }
         }
@@ -255,20 +258,23 @@ mod tests {
         let AnnouncementCounts {
             first_bursts,
             repeated_bursts,
-            too_soon,
+            skipped_too_soon,
             ..
         } = announcer.counts;
-        assert_eq!((first_bursts, repeated_bursts, too_soon), (1, 1, 196));
+        assert_eq!(
+            (first_bursts, repeated_bursts, skipped_too_soon),
+            (1, 1, 196)
+        );
     }
 
     #[test]
     fn announcements_are_limited_to_100_frames_per_second() {
         let mut announcer = Announcer::new(250, MAX_REFRESH_INTERVAL);
-        announcer.start(at(10_000));
-        let sent = run(&mut announcer, 10_000, 14_000);
+        announcer.start(at_ms(10_000));
+        let sent = run_schedule(&mut announcer, 10_000, 14_000);
         let at_once = sent.iter().filter(|(millis, _)| *millis == 10_000).count();
         assert_eq!(at_once, 100);
-        assert_eq!(announcer.counts.over_rate, 2 * 250);
+        assert_eq!(announcer.counts.skipped_over_rate, 2 * 250);
         for second in 10..13 {
             let within =
                 |millis: u64| (second * 1_000 + 1..=second * 1_000 + 1_000).contains(&millis);

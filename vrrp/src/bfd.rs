@@ -7,10 +7,10 @@ use std::num::NonZeroU32;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-use bfd::{Action, Change, Event, Plan, Session, Status};
+use bfd::{Action, Event, Session, SessionConfig, StateChange, Status};
 use types::bfd::{Diagnostic, State};
 use types::{Instant, MacAddr};
-use wire::bfd::{FIRST_SOURCE_PORT, Hops, parse};
+use wire::bfd::{FIRST_SOURCE_PORT, HopMode, parse};
 use wire::build::{BfdEndpoints, bfd_control};
 
 use crate::filter::Filter;
@@ -18,17 +18,17 @@ use crate::plan::BfdPlan;
 use crate::socket::{Device, FramePort};
 
 const MAX_READS_PER_POLL: usize = 16;
-/// The minimum time allowed for a node that does not receive the same BFD packets to notice the failure by its own
-/// probes.
+/// The minimum time allowed for the peer node, which does not receive the same BFD packets, to detect a failure by its
+/// own probes.
 const MIN_DETECTION_SKEW: Duration = Duration::from_millis(150);
 const ADMIN_DOWN_COPIES: u32 = 3;
 
 /// The neighbour's reachability according to its BFD session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum BfdReachability {
-    /// Unknown, because the session has not been Up yet.
+    /// The neighbour's reachability is unknown, because the BFD session has not been Up yet.
     Unknown,
-    /// Unknown, because the session is administratively down, which is not a failure (RFC 5882 §4.1).
+    /// The BFD session is administratively down, which is not a failure (RFC 5882 §4.1), so reachability is unknown.
     AdminDown,
     Up,
     /// The session was Up and has failed.
@@ -37,12 +37,12 @@ pub(crate) enum BfdReachability {
 
 /// A BFD session with its packet socket.
 #[derive(Debug)]
-pub(crate) struct Bfd {
+pub(crate) struct BfdSession {
     session: Session,
     port: FramePort,
     device: Device,
-    ends: (IpAddr, IpAddr),
-    hops: Hops,
+    endpoints: (IpAddr, IpAddr),
+    hops: HopMode,
     src_port: u16,
     reachability: BfdReachability,
     /// Whether sending is suppressed, because the node simulates a failure.
@@ -52,31 +52,31 @@ pub(crate) struct Bfd {
     frame: Vec<u8>,
 }
 
-impl Bfd {
+impl BfdSession {
     /// Starts a session between two addresses, the local one first. `discriminator` must be unique among this system's
     /// sessions.
     pub(crate) fn open(
         device: Device,
-        (ends, hops): ((IpAddr, IpAddr), Hops),
+        (endpoints, hops): ((IpAddr, IpAddr), HopMode),
         timers: BfdPlan,
         discriminator: NonZeroU32,
         now: Instant,
     ) -> io::Result<Self> {
-        let plan = Plan {
+        let plan = SessionConfig {
             discriminator,
             desired_min_tx: timers.desired_min_tx,
             required_min_rx: timers.required_min_rx,
             detect_mult: timers.detect_mult,
-            is_far: hops == Hops::Many,
+            is_multihop: hops == HopMode::Multihop,
             seed: discriminator.get().into(),
         };
         let ports = u32::from(u16::MAX - FIRST_SOURCE_PORT) + 1;
         let offset = u16::try_from(discriminator.get() % ports).unwrap_or(0);
         Ok(Self {
             session: Session::new(plan, now),
-            port: FramePort::open(device, &Filter::bfd(ends.1, hops))?,
+            port: FramePort::open(device, &Filter::bfd(endpoints.1, hops))?,
             device,
-            ends,
+            endpoints,
             hops,
             src_port: FIRST_SOURCE_PORT + offset,
             reachability: BfdReachability::Unknown,
@@ -86,8 +86,8 @@ impl Bfd {
         })
     }
 
-    /// Reads pending packets, then runs the timers. `mac` is the address of the neighbour or of the next hop towards
-    /// it.
+    /// Reads pending BFD packets, then runs the session's timers. `mac` is the address of the neighbour or of the next
+    /// hop towards it.
     pub(crate) fn poll(&mut self, buffer: &mut [u8], mac: MacAddr, now: Instant) {
         for _ in 0..MAX_READS_PER_POLL {
             let Ok(length) = self.port.receive(buffer) else {
@@ -96,7 +96,7 @@ impl Bfd {
             // Ignore everything but this session's control packets.
             if let Ok(received) = parse(buffer.get(..length).unwrap_or(&[]))
                 && (received.dst, received.src, received.hops)
-                    == (self.ends.0, self.ends.1, self.hops)
+                    == (self.endpoints.0, self.endpoints.1, self.hops)
             {
                 self.dispatch(Event::Received(received.control), mac, now);
             }
@@ -120,8 +120,8 @@ impl Bfd {
             match action {
                 Action::Send(control) => {
                     let ends = BfdEndpoints {
-                        from: (self.device.mac, self.ends.0),
-                        to: (mac, self.ends.1),
+                        src: (self.device.mac, self.endpoints.0),
+                        dst: (mac, self.endpoints.1),
                         src_port: self.src_port,
                         hops: self.hops,
                     };
@@ -145,7 +145,7 @@ impl Bfd {
         }
     }
 
-    fn update_reachability(&mut self, change: Change) {
+    fn update_reachability(&mut self, change: StateChange) {
         self.reachability = match (change.to, self.reachability) {
             (State::Up, _) => BfdReachability::Up,
             (State::AdminDown, _) => BfdReachability::AdminDown,
@@ -176,8 +176,8 @@ impl Bfd {
         self.session.next_deadline()
     }
 
-    pub(crate) fn readable(&self) -> BorrowedFd<'_> {
-        self.port.readable()
+    pub(crate) fn poll_fd(&self) -> BorrowedFd<'_> {
+        self.port.poll_fd()
     }
 
     pub(crate) fn status(&self) -> Status {

@@ -49,11 +49,11 @@ pub(crate) struct BoundMember {
     pub(crate) port: Option<Arc<FramePort>>,
     pub(crate) peers: Vec<PeerPort>,
     /// The socket that receives conflict probes for the member's virtual address.
-    pub(crate) probes: Option<Arc<FramePort>>,
+    pub(crate) conflict_probe_port: Option<Arc<FramePort>>,
     /// The socket for liveness probes and link hellos.
-    pub(crate) liveness: Option<Arc<FramePort>>,
-    /// The socket for the replies of hosts to link checks.
-    pub(crate) replies: Option<Arc<FramePort>>,
+    pub(crate) liveness_port: Option<Arc<FramePort>>,
+    /// The socket that receives the replies of hosts to link check probes.
+    pub(crate) host_reply_port: Option<Arc<FramePort>>,
 }
 
 impl BoundMember {
@@ -74,7 +74,7 @@ impl BoundMember {
             if plan.advertises {
                 shared(FramePort::open_vrrp(plan.resolved_device?, family))
             } else {
-                open(Filter::nothing())
+                open(Filter::reject_all())
             }
         });
         let peers = plan.unicast_peers.iter().map(|&address| {
@@ -87,20 +87,24 @@ impl BoundMember {
             }
         });
         let peers = peers.collect();
-        let probes = before.filter(|known| known.plan.probe_address() == plan.probe_address());
-        let probes = probes.and_then(|known| known.probes.clone());
-        let probes = probes.or_else(|| open(Filter::probes(plan.probe_address()?)));
-        let liveness = before.and_then(|known| known.liveness.clone());
-        let liveness = liveness.or_else(|| open(Filter::liveness()));
-        let replies = before.and_then(|known| known.replies.clone());
-        let replies = replies.or_else(|| open(Filter::replies(family, plan.device_mac())));
+        let conflict_probe_port =
+            before.filter(|known| known.plan.probe_address() == plan.probe_address());
+        let conflict_probe_port =
+            conflict_probe_port.and_then(|known| known.conflict_probe_port.clone());
+        let conflict_probe_port =
+            conflict_probe_port.or_else(|| open(Filter::conflict_probes(plan.probe_address()?)));
+        let liveness_port = before.and_then(|known| known.liveness_port.clone());
+        let liveness_port = liveness_port.or_else(|| open(Filter::liveness_frames()));
+        let host_reply_port = before.and_then(|known| known.host_reply_port.clone());
+        let host_reply_port =
+            host_reply_port.or_else(|| open(Filter::link_check_replies(family, plan.device_mac())));
         Self {
             plan,
             port,
             peers,
-            probes,
-            liveness,
-            replies,
+            conflict_probe_port,
+            liveness_port,
+            host_reply_port,
         }
     }
 
@@ -108,8 +112,8 @@ impl BoundMember {
     pub(crate) fn is_open(&self) -> bool {
         let peers = self.peers.iter().map(|peer| &peer.reply_socket);
         let mut ports = peers
-            .chain([&self.port, &self.liveness, &self.replies])
-            .chain(self.plan.probe_address().map(|_| &self.probes));
+            .chain([&self.port, &self.liveness_port, &self.host_reply_port])
+            .chain(self.plan.probe_address().map(|_| &self.conflict_probe_port));
         self.plan.resolved_device.is_none() || ports.all(Option::is_some)
     }
 }

@@ -1,7 +1,7 @@
 //! Finds devices that have lost their carrier although the kernel still marks them as running.
 //!
-//! Linux updates `IFF_RUNNING` and sends link events at most once a second. Asking the driver needs the RTNL lock, for
-//! which the heartbeat thread must not wait, so this runs on a thread of its own.
+//! Linux updates `IFF_RUNNING` and sends link events at most once a second. Querying the driver needs the RTNL lock,
+//! for which the heartbeat thread must not wait, so this runs on a thread of its own.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use std::time::Duration;
 use runtime::Shutdown;
 
 use crate::handle::Requests;
-use crate::socket::LinkProbe;
+use crate::socket::LinkStateQuery;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Polls the group's devices until shutdown.
-pub(crate) fn watch(probe: &LinkProbe, requests: &Requests, shutdown: &Shutdown) {
+/// Polls the carrier of the group's devices until shutdown, and wakes the heartbeat thread on a change.
+pub(crate) fn poll_carriers(probe: &LinkStateQuery, requests: &Requests, shutdown: &Shutdown) {
     // A driver that has never reported a carrier may be unable to.
     let mut had_carrier = BTreeSet::new();
     while !shutdown.is_requested() {

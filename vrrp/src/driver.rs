@@ -24,11 +24,11 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll, ppoll};
 use nix::sys::time::TimeSpec;
-use runtime::scheduling::{run_in_real_time, run_in_short_slices};
+use runtime::scheduling::{set_min_time_slice, set_realtime_priority};
 use runtime::{Clock, MailboxSender, Shutdown};
 use types::{Epoch, EpochGate, Instant};
 use vrrp_machine::{
-    Cause, DualActive, Event as MachineEvent, Group, MemberId, PeerClaim, PriorityPenalty,
+    DualActive, Event as MachineEvent, Group, MemberId, PeerClaim, PriorityPenalty, TransitionCause,
 };
 
 use crate::bound_member::BoundSettings;
@@ -37,7 +37,7 @@ use crate::ha_links::{self, HaLinks};
 use crate::handle::Requests;
 use crate::link_checks::LinkChecks;
 use crate::member::{self, Member};
-use crate::monitor::Monitor;
+use crate::monitor::LinkMonitor;
 use crate::neighbors::Neighbors;
 use crate::plan::{GroupPlan, NeighborPlan, PEER_ALIVE_TIMEOUT, StartError};
 use crate::status::{GroupStatus, Handover, Scheduling};
@@ -52,7 +52,7 @@ const FENCE_LEASE_INTERVALS: u32 = 2;
 const MAX_READS_PER_SOCKET: usize = 64;
 
 #[derive(Debug)]
-pub(crate) struct Outputs {
+pub(crate) struct DriverOutputs {
     pub(crate) gate: EpochGate,
     pub(crate) forwards_flooded: Arc<AtomicBool>,
     pub(crate) clock: Clock,
@@ -69,46 +69,46 @@ pub(crate) struct Driver {
     link_checks: LinkChecks,
     neighbors: Neighbors,
     /// The configured tracked neighbours, from which `neighbors` was built.
-    tracked: Arc<Vec<NeighborPlan>>,
+    neighbor_plans: Arc<Vec<NeighborPlan>>,
     /// The tracking penalty that was last passed to the state machine.
     penalty: PriorityPenalty,
     in_maintenance: bool,
     is_paired: bool,
     injected_fault: Option<fault_injection::InjectedFault>,
     last_settings: Arc<BoundSettings>,
-    monitor: Monitor,
+    monitor: LinkMonitor,
     requests: Arc<Requests>,
-    outputs: Outputs,
+    outputs: DriverOutputs,
     /// The peer's latest heartbeat; `None` after a heartbeat timeout.
     peer: Option<PeerClaim>,
-    /// When [`GroupStatus::is_peer_alive`] ends without another heartbeat; `None` once it has.
+    /// When [`GroupStatus::is_peer_alive`] becomes false unless another heartbeat arrives; `None` while it is false.
     peer_alive_until: Option<Instant>,
     watch: peer_failure::PeerWatch,
-    /// When the next heartbeat or advertisement is overdue; `None` once it is.
-    suspect_at: Option<Instant>,
+    /// When the peer's next heartbeat or advertisement becomes overdue; `None` while it is overdue.
+    peer_overdue_at: Option<Instant>,
     seen_epoch: Epoch,
     /// When this node last stayed active although the cluster had recorded a higher epoch.
     past_epoch_at: Option<Instant>,
     /// Pending repeats of priority 0 advertisements, with their due times.
-    resignations: VecDeque<(Instant, MemberId)>,
+    priority_zero_repeats: VecDeque<(Instant, MemberId)>,
     status: Arc<ArcSwap<GroupStatus>>,
     next_status_at: Instant,
     /// Whether an [`Event::StatusChanged`] is due.
     has_unreported_change: bool,
     next_fence_renewal_at: Instant,
     last_transition: Option<Transition>,
-    last_departure: Option<Cause>,
+    last_departure: Option<TransitionCause>,
     last_handover: Option<Handover>,
     last_dual_active: Option<DualActive>,
     conflict_over_at: Option<Instant>,
-    transitions: u64,
+    transition_count: u64,
     scheduling: Scheduling,
-    lateness: Lateness,
+    lateness: LatenessStats,
     buffer: Vec<u8>,
 }
 
 #[derive(Debug, Default)]
-struct Lateness {
+struct LatenessStats {
     count: u64,
     worst: Duration,
     unreported: Duration,
@@ -120,12 +120,12 @@ impl Driver {
         plan: GroupPlan,
         group: Group,
         members: Vec<Member>,
-        monitor: Monitor,
+        monitor: LinkMonitor,
         requests: Arc<Requests>,
-        outputs: Outputs,
+        outputs: DriverOutputs,
     ) -> Result<Self, StartError> {
         let now = outputs.clock.now();
-        let boot = group.claim(false, now).boot;
+        let boot = group.heartbeat_claim(false, now).boot;
         let links = HaLinks::open(&plan, boot)?;
         let scheduling = Scheduling::Normal {
             refusal: "not asked yet".to_owned(),
@@ -135,7 +135,7 @@ impl Driver {
             neighbors: Neighbors::new(group.tracking_interval(), first_bfd_discriminator(boot)),
             link_checks: LinkChecks::new(&plan),
             past_epoch_at: None,
-            tracked: Arc::default(),
+            neighbor_plans: Arc::default(),
             penalty: PriorityPenalty::default(),
             in_maintenance: false,
             is_paired: false,
@@ -151,9 +151,9 @@ impl Driver {
             outputs,
             peer: None,
             peer_alive_until: None,
-            suspect_at: None,
+            peer_overdue_at: None,
             watch: peer_failure::PeerWatch::default(),
-            resignations: VecDeque::new(),
+            priority_zero_repeats: VecDeque::new(),
             status: Arc::new(ArcSwap::from_pointee(status)),
             next_status_at: now,
             has_unreported_change: true,
@@ -163,9 +163,9 @@ impl Driver {
             last_handover: None,
             last_dual_active: None,
             conflict_over_at: None,
-            transitions: 0,
+            transition_count: 0,
             scheduling,
-            lateness: Lateness::default(),
+            lateness: LatenessStats::default(),
             buffer: vec![0; 64 * 1024],
         })
     }
@@ -203,7 +203,7 @@ impl Driver {
         self.dispatch(MachineEvent::Shutdown, now);
         self.neighbors.shut_down(now);
         self.finish_resigning();
-        self.publish(self.outputs.clock.now());
+        self.publish_status(self.outputs.clock.now());
     }
 
     fn step(&mut self, now: Instant, late: Duration) {
@@ -219,7 +219,7 @@ impl Driver {
         if has_input {
             self.drain_members(now);
         }
-        self.drain_links(now);
+        self.drain_ha_links(now);
         if has_input {
             self.drain_probes(now);
             self.drain_liveness(now);
@@ -228,23 +228,23 @@ impl Driver {
         self.run_link_checks(now);
         self.poll_neighbors(now);
         self.record_lateness(late, now);
-        self.check_links(now);
+        self.check_ha_links(now);
         self.probe_peer(now);
         if self.group.next_deadline().is_some_and(|due| due <= now) {
             self.dispatch(MachineEvent::Tick, now);
         }
-        if self.links.send_due(now) {
+        if self.links.is_send_due(now) {
             self.send_heartbeats(now);
         }
         for member in &mut self.members {
-            member.announce_due(now);
+            member.send_due_announcements(now);
             member.resolve_unicast_peers(&mut self.buffer, now);
         }
-        self.repeat_resignations(now);
-        self.allow_flooded(now);
+        self.repeat_priority_zero(now);
+        self.update_flood_forwarding(now);
         let has_timed_out = self.peer_alive_until.take_if(|at| *at <= now).is_some();
         if has_timed_out || now >= self.next_status_at {
-            self.publish(now);
+            self.publish_status(now);
         }
         self.renew_fence_lease(now);
     }
@@ -264,12 +264,12 @@ impl Driver {
             Some(self.next_fence_renewal_at),
             Some(self.watch.next_at),
             Some(self.link_checks.next_at),
-            self.suspect_at,
+            self.peer_overdue_at,
             self.peer_alive_until,
             self.group.next_deadline(),
             self.links.next_deadline(),
             self.neighbors.next_deadline(),
-            self.resignations.front().map(|(at, _)| *at),
+            self.priority_zero_repeats.front().map(|(at, _)| *at),
         ]
         .into_iter()
         .flatten()
@@ -281,30 +281,30 @@ impl Driver {
     /// Sleeps until `due`, or until any socket is readable. The following step reads all sockets.
     fn wait_until(&self, due: Instant) {
         let mut polled: Vec<_> = self
-            .rarely_readable()
-            .chain(self.links.readable())
-            .chain(self.neighbors.readable())
+            .low_traffic_fds()
+            .chain(self.links.poll_fds())
+            .chain(self.neighbors.poll_fds())
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
             .collect();
-        let timeout = TimeSpec::from(self.outputs.clock.until(due));
+        let timeout = TimeSpec::from(self.outputs.clock.time_until(due));
         // An interrupted wait is a short wait, and any other error shows up at the sockets.
         let _ready = ppoll(&mut polled, Some(timeout), None);
     }
 
     /// The wake-up descriptor, the netlink socket and the sockets on the shared links.
-    fn rarely_readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+    fn low_traffic_fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let sockets = self.members.iter().flat_map(|it| {
-            let liveness = it.liveness.port.as_ref().map(|port| port.readable());
-            [it.readable(), it.probe_fd(), liveness]
+            let liveness = it.liveness.port.as_ref().map(|port| port.poll_fd());
+            [it.advert_fd(), it.probe_fd(), liveness]
         });
         sockets
             .flatten()
-            .chain([self.requests.wake.as_fd(), self.monitor.readable()])
+            .chain([self.requests.wake.as_fd(), self.monitor.poll_fd()])
     }
 
     fn is_any_readable(&self) -> bool {
         let mut polled: Vec<_> = self
-            .rarely_readable()
+            .low_traffic_fds()
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
             .collect();
         poll(&mut polled, PollTimeout::ZERO) != Ok(0)
@@ -320,7 +320,7 @@ impl Driver {
                 match member.next_advert(&mut self.buffer, now) {
                     member::AdvertRead::Advert(advert) => {
                         if self.peer.is_none() {
-                            self.expect_message(advert.interval.duration(), now);
+                            self.expect_next_message(advert.interval.duration(), now);
                         }
                         self.dispatch(MachineEvent::Heard { member: id, advert }, now);
                     }
@@ -334,17 +334,17 @@ impl Driver {
     fn drain_probes(&mut self, now: Instant) {
         let mut received = Vec::new();
         for member in &self.members {
-            member.each_probe(&mut self.buffer, |probe| received.push((member.id, probe)));
+            member.for_each_probe(&mut self.buffer, |probe| received.push((member.id, probe)));
         }
         for (member, probe) in received {
             self.dispatch(MachineEvent::Probed { member, probe }, now);
         }
     }
 
-    fn drain_links(&mut self, now: Instant) {
+    fn drain_ha_links(&mut self, now: Instant) {
         for index in 0..self.links.len() {
             for _ in 0..MAX_READS_PER_SOCKET {
-                match self.links.next(index, &mut self.buffer, now) {
+                match self.links.read_next(index, &mut self.buffer, now) {
                     ha_links::LinkRead::Heartbeat(fresh) => {
                         if let Some(sources) = fresh.sources {
                             self.dispatch(MachineEvent::PeerSources(sources), now);
@@ -356,7 +356,7 @@ impl Driver {
                             self.next_status_at = now;
                         }
                         self.peer = Some(fresh.claim);
-                        self.expect_message(self.links.send_interval(), now);
+                        self.expect_next_message(self.links.send_interval(), now);
                         self.dispatch(MachineEvent::PeerHeartbeat(fresh.claim), now);
                     }
                     ha_links::LinkRead::Consumed => {}
@@ -382,14 +382,14 @@ impl Driver {
         if lateness.unreported > Duration::ZERO
             && now - lateness.reported_at >= LATENESS_REPORT_INTERVAL
         {
-            let by = std::mem::take(&mut lateness.unreported);
+            let delay = std::mem::take(&mut lateness.unreported);
             lateness.reported_at = now;
-            self.emit_event(Event::Lateness { by, at: now });
+            self.emit_event(Event::Lateness { delay, at: now });
         }
     }
 
-    fn check_links(&mut self, now: Instant) {
-        let (is_receiving, changes) = self.links.check(now);
+    fn check_ha_links(&mut self, now: Instant) {
+        let (is_receiving, changes) = self.links.check_timeouts(now);
         if !is_receiving && self.peer.take().is_some() {
             self.dispatch(MachineEvent::PeerSilent, now);
         }
@@ -405,11 +405,11 @@ impl Driver {
         if self.group.is_simulating_failure() {
             return self.links.skip_heartbeat(now);
         }
-        let claim = self.group.claim(self.peer.is_some(), now);
+        let claim = self.group.heartbeat_claim(self.peer.is_some(), now);
         // A source address that is derived from the device is unknown while the device is missing.
         let speaking = self.members.iter();
         let speaking =
-            speaking.filter(|member| member.plan.advertises && member.readable().is_some());
+            speaking.filter(|member| member.plan.advertises && member.advert_fd().is_some());
         let sources: Vec<IpAddr> = speaking.map(Member::source).collect();
         self.links.send(claim, sources, now);
     }
@@ -425,11 +425,11 @@ fn first_bfd_discriminator(boot: u64) -> NonZeroU32 {
 
 /// Requests the best scheduling class that the kernel grants this thread, and returns it.
 fn raise_thread_priority() -> Scheduling {
-    let Err(error) = run_in_real_time(FIFO_PRIORITY) else {
+    let Err(error) = set_realtime_priority(FIFO_PRIORITY) else {
         return Scheduling::Fifo(FIFO_PRIORITY);
     };
     let refusal = error.to_string();
-    match run_in_short_slices() {
+    match set_min_time_slice() {
         Ok(()) => Scheduling::ShortSlices { refusal },
         Err(_) => Scheduling::Normal { refusal },
     }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use types::{Epoch, Instant, Name, NodeId};
-use vrrp_machine::{Cause, DualActive, NeighborReachability, StateName};
+use vrrp_machine::{DualActive, NeighborReachability, StateName, TransitionCause};
 
 /// An event from the heartbeat thread.
 #[derive(Clone, Debug, PartialEq)]
@@ -17,9 +17,9 @@ pub enum Event {
     StatusChanged,
     /// The peer is Active too, under a lower epoch. A heartbeat has been sent to make it step down.
     Conflict {
-        /// The local epoch, which wins.
+        /// The local node's epoch, which is higher and wins the conflict.
         local_epoch: Epoch,
-        /// The peer's lower epoch.
+        /// The peer's epoch, which is lower and loses the conflict.
         peer_epoch: Epoch,
     },
     /// The dual-active conflict has ended, and the virtual addresses have been announced again.
@@ -68,24 +68,24 @@ pub enum Event {
     FailedPeerAddresses(BTreeSet<IpAddr>),
     /// The heartbeat thread woke late. Only the worst delay is reported, at most once a second.
     Lateness {
-        /// How late the thread woke.
-        by: Duration,
-        /// When the thread woke.
+        /// How late the heartbeat thread woke.
+        delay: Duration,
+        /// When the heartbeat thread woke.
         at: Instant,
     },
 }
 
-/// A state change with its timestamps for the failover timeline.
+/// A redundancy group's state change, with its timestamps for the failover timeline.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Transition {
     /// The previous state.
     pub from: StateName,
     /// The new state.
     pub to: StateName,
-    /// The epoch that begins or ends, else the highest one known.
+    /// The epoch that begins or ends with this transition, or else the highest one known.
     pub epoch: Epoch,
     /// The reason for the transition.
-    pub cause: Cause,
+    pub cause: TransitionCause,
     /// Whether the peer reported that it is shutting down, or its kernel reported that the process is gone.
     pub is_peer_process_gone: bool,
     /// Whether the node that loses the active role has a link down.
@@ -94,12 +94,12 @@ pub struct Transition {
     pub dual_active: Option<DualActive>,
     /// When the last advertisement or heartbeat of the Active router was received.
     pub last_seen_at: Option<Instant>,
-    /// When the cause was first detected.
+    /// When the cause of the transition was first detected.
     pub detected_at: Instant,
     /// When the transition was decided.
     pub decided_at: Instant,
     /// When the epoch fence opened or closed; `None` if it did not change.
-    pub gate_at: Option<Instant>,
+    pub fence_changed_at: Option<Instant>,
     /// When the first gratuitous ARP or unsolicited NA had been sent.
     pub announced_at: Option<Instant>,
 }

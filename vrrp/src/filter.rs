@@ -5,21 +5,21 @@ use std::net::{IpAddr, Ipv6Addr};
 use socket2::SockFilter;
 use types::{Protocol, VlanId};
 use vrrp_machine::Family;
-use wire::bfd::Hops;
+use wire::bfd::HopMode;
 use wire::ethernet::{self, EtherType};
 use wire::{ndp, presence};
 
 use crate::socket::Device;
 
-const JUMP_IF_EQUAL: u16 = 0x15;
-const JUMP_IF_SET: u16 = 0x45;
-const RETURN: u16 = 0x06;
-const AND: u16 = 0x54;
+const BPF_JUMP_IF_EQUAL: u16 = 0x15;
+const BPF_JUMP_IF_SET: u16 = 0x45;
+const BPF_RETURN: u16 = 0x06;
+const BPF_AND: u16 = 0x54;
 const ETH_P_ALL: u16 = 3;
 
 /// The classic BPF load opcodes, by operand size.
 #[derive(Clone, Copy)]
-enum Load {
+enum BpfLoad {
     Word = 0x20,
     Half = 0x28,
     Byte = 0x30,
@@ -28,16 +28,16 @@ enum Load {
 /// A value that a frame must have at an offset from the end of its Ethernet header.
 #[derive(Clone, Copy)]
 struct Condition {
-    load: Load,
-    at: u32,
+    load: BpfLoad,
+    offset: u32,
     value: u32,
 }
 
-impl Load {
-    const fn equals(self, at: u32, value: u32) -> Condition {
+impl BpfLoad {
+    const fn equals(self, offset: u32, value: u32) -> Condition {
         Condition {
             load: self,
-            at,
+            offset,
             value,
         }
     }
@@ -68,18 +68,18 @@ impl Filter {
         }
     }
 
-    /// Passes no frame, for a port that only sends.
-    pub(crate) const fn nothing() -> Self {
+    /// A filter that passes no frame, for a port that only sends.
+    pub(crate) const fn reject_all() -> Self {
         Self::on_any_vlan(EtherType(0), Vec::new())
     }
 
     /// Passes ARP replies to the device `mac`, or neighbour advertisements to its link-local address.
-    pub(crate) fn replies(family: Family, mac: types::MacAddr) -> Self {
+    pub(crate) fn link_check_replies(family: Family, mac: types::MacAddr) -> Self {
         match family {
             Family::V4 => {
                 let [_, _, tail @ ..] = mac.0;
-                let target = Load::Word.equals(20, u32::from_be_bytes(tail));
-                Self::on_any_vlan(EtherType::ARP, vec![Load::Half.equals(6, 2), target])
+                let target = BpfLoad::Word.equals(20, u32::from_be_bytes(tail));
+                Self::on_any_vlan(EtherType::ARP, vec![BpfLoad::Half.equals(6, 2), target])
             }
             Family::V6 => {
                 let conditions = ndp_message(ndp::NEIGHBOR_ADVERTISEMENT, 36, mac.link_local());
@@ -89,7 +89,7 @@ impl Filter {
     }
 
     /// Passes liveness probes and link hellos.
-    pub(crate) const fn liveness() -> Self {
+    pub(crate) const fn liveness_frames() -> Self {
         Self::on_any_vlan(wire::liveness::ETHER_TYPE, Vec::new())
     }
 
@@ -110,7 +110,7 @@ impl Filter {
             Family::V4 => (EtherType::IPV4, 9),
             Family::V6 => (EtherType::IPV6, 6),
         };
-        let is_vrrp = Load::Byte.equals(next_header_at, Protocol::VRRP.0.into());
+        let is_vrrp = BpfLoad::Byte.equals(next_header_at, Protocol::VRRP.0.into());
         Self::on_own_vlan(ether_type, vec![is_vrrp])
     }
 
@@ -118,8 +118,8 @@ impl Filter {
     pub(crate) fn neighbor_replies(neighbor: IpAddr) -> Self {
         match neighbor {
             IpAddr::V4(ip) => {
-                let sender = Load::Word.equals(14, ip.to_bits());
-                Self::on_own_vlan(EtherType::ARP, vec![Load::Half.equals(6, 2), sender])
+                let sender = BpfLoad::Word.equals(14, ip.to_bits());
+                Self::on_own_vlan(EtherType::ARP, vec![BpfLoad::Half.equals(6, 2), sender])
             }
             IpAddr::V6(ip) => Self::ndp_for_target(ip, ndp::NEIGHBOR_ADVERTISEMENT),
         }
@@ -127,15 +127,15 @@ impl Filter {
 
     /// Passes ARP probes or duplicate address detection solicitations for `address`, which have an unspecified sender
     /// address.
-    pub(crate) fn probes(address: IpAddr) -> Self {
+    pub(crate) fn conflict_probes(address: IpAddr) -> Self {
         match address {
             IpAddr::V4(ip) => {
-                let target = Load::Word.equals(24, ip.to_bits());
-                Self::on_own_vlan(EtherType::ARP, vec![Load::Word.equals(14, 0), target])
+                let target = BpfLoad::Word.equals(24, ip.to_bits());
+                Self::on_own_vlan(EtherType::ARP, vec![BpfLoad::Word.equals(14, 0), target])
             }
             IpAddr::V6(ip) => {
                 let mut filter = Self::ndp_for_target(ip, ndp::NEIGHBOR_SOLICITATION);
-                filter.conditions.push(Load::Word.equals(8, 0));
+                filter.conditions.push(BpfLoad::Word.equals(8, 0));
                 filter
             }
         }
@@ -146,60 +146,60 @@ impl Filter {
     }
 
     /// Passes a host's replies to this node's pings (RFC 792, RFC 4443 §4.2).
-    pub(crate) fn echoes(host: IpAddr) -> Self {
+    pub(crate) fn echo_replies(host: IpAddr) -> Self {
         let protocol = match host {
             IpAddr::V4(_) => Protocol::ICMP,
             IpAddr::V6(_) => Protocol::ICMPV6,
         };
-        Self::of_host(host, protocol, (4, presence::PING_IDENTIFIER))
+        Self::from_host(host, protocol, (4, presence::PING_IDENTIFIER))
     }
 
     /// Passes TCP segments from a host's port to the address `local` only, because the host may be serving the whole
     /// site's traffic.
-    pub(crate) fn service((host, port): (IpAddr, u16), local: IpAddr) -> Self {
-        let mut filter = Self::of_host(host, Protocol::TCP, (0, port));
+    pub(crate) fn tcp_replies((host, port): (IpAddr, u16), local: IpAddr) -> Self {
+        let mut filter = Self::from_host(host, Protocol::TCP, (0, port));
         let (at, octets) = match local {
             IpAddr::V4(ip) => (16, ip.octets().to_vec()),
             IpAddr::V6(ip) => (24, ip.octets().to_vec()),
         };
         let words = (at..).step_by(4).zip(octets.as_chunks().0);
-        let whole = words.map(|(at, word)| Load::Word.equals(at, u32::from_be_bytes(*word)));
+        let whole = words.map(|(at, word)| BpfLoad::Word.equals(at, u32::from_be_bytes(*word)));
         filter.conditions.extend(whole);
         filter
     }
 
     /// Passes the BFD control packets of one host (RFC 5881 §4, RFC 5883 §5).
-    pub(crate) fn bfd(host: IpAddr, hops: Hops) -> Self {
-        Self::of_host(host, Protocol::UDP, (2, hops.port()))
+    pub(crate) fn bfd(host: IpAddr, hops: HopMode) -> Self {
+        Self::from_host(host, Protocol::UDP, (2, hops.port()))
     }
 
     /// Passes packets from `host` that have no IP options, and the 16-bit `value` at offset `at` of the transport
     /// header.
-    fn of_host(host: IpAddr, protocol: Protocol, (at, value): (u32, u16)) -> Self {
+    fn from_host(host: IpAddr, protocol: Protocol, (at, value): (u32, u16)) -> Self {
         let protocol = protocol.0.into();
         match host {
             IpAddr::V4(ip) => {
                 let conditions = vec![
-                    Load::Byte.equals(0, 0x45),
-                    Load::Byte.equals(9, protocol),
-                    Load::Word.equals(12, ip.to_bits()),
-                    Load::Half.equals(20 + at, value.into()),
+                    BpfLoad::Byte.equals(0, 0x45),
+                    BpfLoad::Byte.equals(9, protocol),
+                    BpfLoad::Word.equals(12, ip.to_bits()),
+                    BpfLoad::Half.equals(20 + at, value.into()),
                 ];
                 Self::on_own_vlan(EtherType::IPV4, conditions)
             }
             IpAddr::V6(ip) => {
                 let conditions = vec![
-                    Load::Byte.equals(6, protocol),
-                    last_word(20, ip),
-                    Load::Half.equals(40 + at, value.into()),
+                    BpfLoad::Byte.equals(6, protocol),
+                    ipv6_suffix_condition(20, ip),
+                    BpfLoad::Half.equals(40 + at, value.into()),
                 ];
                 Self::on_own_vlan(EtherType::IPV6, conditions)
             }
         }
     }
 
-    /// Classic BPF that passes frames on which all conditions hold.
-    pub(crate) fn program(&self, device: Device) -> Vec<SockFilter> {
+    /// Compiles the filter to a classic BPF program that passes frames on which all conditions hold.
+    pub(crate) fn compile(&self, device: Device) -> Vec<SockFilter> {
         let mut program = if self.any_vlan {
             Vec::new()
         } else if device.vlan.is_tagged() {
@@ -209,69 +209,76 @@ impl Filter {
         };
         let conditions = self.conditions.iter();
         for (condition, left) in conditions.zip((1..=self.conditions.len()).rev()) {
-            let at = u32::try_from(ethernet::HEADER_LEN).unwrap_or(u32::MAX) + condition.at;
+            let at = u32::try_from(ethernet::HEADER_LEN).unwrap_or(u32::MAX) + condition.offset;
             program.push(SockFilter::new(condition.load as u16, 0, 0, at));
             // On a mismatch, jump past the remaining conditions (two instructions each) and the accepting return.
             let refuse = u8::try_from(left * 2 - 1).unwrap_or(u8::MAX);
-            program.push(SockFilter::new(JUMP_IF_EQUAL, 0, refuse, condition.value));
+            program.push(SockFilter::new(
+                BPF_JUMP_IF_EQUAL,
+                0,
+                refuse,
+                condition.value,
+            ));
         }
-        program.push(SockFilter::new(RETURN, 0, 0, u32::MAX));
-        program.push(SockFilter::new(RETURN, 0, 0, 0));
+        program.push(SockFilter::new(BPF_RETURN, 0, 0, u32::MAX));
+        program.push(SockFilter::new(BPF_RETURN, 0, 0, 0));
         program
     }
 }
 
-/// Compares only the last four bytes of `ip`, at offset `at`; the parser checks the rest.
-fn last_word(at: u32, ip: Ipv6Addr) -> Condition {
+/// A condition that matches the last four bytes of `ip` at offset `at`; the parser checks the rest.
+fn ipv6_suffix_condition(at: u32, ip: Ipv6Addr) -> Condition {
     let [.., a, b, c, d] = ip.octets();
-    Load::Word.equals(at, u32::from_be_bytes([a, b, c, d]))
+    BpfLoad::Word.equals(at, u32::from_be_bytes([a, b, c, d]))
 }
 
-/// Matches Neighbor Discovery messages of type `kind` that have the [`last_word`] of `ip` at offset `at`.
+/// Matches Neighbor Discovery messages of type `kind` that have the [`ipv6_suffix_condition`] of `ip` at offset `at`.
 fn ndp_message(kind: u8, at: u32, ip: Ipv6Addr) -> Vec<Condition> {
     vec![
-        Load::Byte.equals(6, Protocol::ICMPV6.0.into()),
-        Load::Byte.equals(40, kind.into()),
-        last_word(at, ip),
+        BpfLoad::Byte.equals(6, Protocol::ICMPV6.0.into()),
+        BpfLoad::Byte.equals(40, kind.into()),
+        ipv6_suffix_condition(at, ip),
     ]
 }
 
-/// Refuses frames of other VLANs, whose tag the kernel has already removed.
+/// Builds BPF instructions that reject frames of other VLANs, whose tag the kernel has already removed.
 ///
-/// Those of a VLAN device have its index. The rest are marked `PACKET_OTHERHOST`, although they are addressed to a group or to
-/// this device. Unicast to a virtual MAC address always has that mark, and passes.
+/// Frames of a VLAN device carry that device's index. Other tagged frames are marked `PACKET_OTHERHOST`, although they
+/// are addressed to a multicast group or to this device. Unicast to a virtual MAC address always has that mark, and
+/// passes.
 fn own_vlan_only(ifindex: u32, mac: types::MacAddr) -> [SockFilter; 9] {
     const SKF_AD_PKTTYPE: u32 = 0xffff_f000 + 4;
     const SKF_AD_IFINDEX: u32 = 0xffff_f000 + 8;
     const PACKET_OTHERHOST: u32 = 3;
     let [_, _, tail @ ..] = mac.0;
-    let load = |size: Load, at| SockFilter::new(size as u16, 0, 0, at);
+    let load = |size: BpfLoad, at| SockFilter::new(size as u16, 0, 0, at);
     [
-        load(Load::Word, SKF_AD_IFINDEX),
-        SockFilter::new(JUMP_IF_EQUAL, 0, 6, ifindex),
-        load(Load::Word, SKF_AD_PKTTYPE),
-        SockFilter::new(JUMP_IF_EQUAL, 0, 5, PACKET_OTHERHOST),
-        load(Load::Byte, 0),
-        SockFilter::new(JUMP_IF_SET, 2, 0, 1),
-        load(Load::Word, 2),
-        SockFilter::new(JUMP_IF_EQUAL, 0, 1, u32::from_be_bytes(tail)),
-        SockFilter::new(RETURN, 0, 0, 0),
+        load(BpfLoad::Word, SKF_AD_IFINDEX),
+        SockFilter::new(BPF_JUMP_IF_EQUAL, 0, 6, ifindex),
+        load(BpfLoad::Word, SKF_AD_PKTTYPE),
+        SockFilter::new(BPF_JUMP_IF_EQUAL, 0, 5, PACKET_OTHERHOST),
+        load(BpfLoad::Byte, 0),
+        SockFilter::new(BPF_JUMP_IF_SET, 2, 0, 1),
+        load(BpfLoad::Word, 2),
+        SockFilter::new(BPF_JUMP_IF_EQUAL, 0, 1, u32::from_be_bytes(tail)),
+        SockFilter::new(BPF_RETURN, 0, 0, 0),
     ]
 }
 
-/// Refuses frames of other types and VLANs. The kernel has moved the tag from the frame to its metadata.
+/// Builds BPF instructions that reject frames of other Ethernet types and VLANs. The kernel has moved the tag from the
+/// frame to its metadata.
 fn tagged_only(ether_type: EtherType, vlan: VlanId) -> [SockFilter; 8] {
     const SKF_AD_VLAN_TAG: u32 = 0xffff_f000 + 44;
     const SKF_AD_VLAN_TAG_PRESENT: u32 = 0xffff_f000 + 48;
-    let load = |size: Load, at| SockFilter::new(size as u16, 0, 0, at);
+    let load = |size: BpfLoad, at| SockFilter::new(size as u16, 0, 0, at);
     [
-        load(Load::Half, 12),
-        SockFilter::new(JUMP_IF_EQUAL, 0, 5, ether_type.0.into()),
-        load(Load::Word, SKF_AD_VLAN_TAG_PRESENT),
-        SockFilter::new(JUMP_IF_EQUAL, 3, 0, 0),
-        load(Load::Word, SKF_AD_VLAN_TAG),
-        SockFilter::new(AND, 0, 0, 0x0fff),
-        SockFilter::new(JUMP_IF_EQUAL, 1, 0, vlan.0.into()),
-        SockFilter::new(RETURN, 0, 0, 0),
+        load(BpfLoad::Half, 12),
+        SockFilter::new(BPF_JUMP_IF_EQUAL, 0, 5, ether_type.0.into()),
+        load(BpfLoad::Word, SKF_AD_VLAN_TAG_PRESENT),
+        SockFilter::new(BPF_JUMP_IF_EQUAL, 3, 0, 0),
+        load(BpfLoad::Word, SKF_AD_VLAN_TAG),
+        SockFilter::new(BPF_AND, 0, 0, 0x0fff),
+        SockFilter::new(BPF_JUMP_IF_EQUAL, 1, 0, vlan.0.into()),
+        SockFilter::new(BPF_RETURN, 0, 0, 0),
     ]
 }

@@ -7,7 +7,7 @@ use vrrp_machine::{Advert, AdvertInterval, Family, Priority};
 use wire::vrrp::{AdvertisementV2, ChecksumForm, Header, IpHeaderFields, ReceiveError};
 use wire::{arp, build, ethernet, ipv4, ipv6, ndp, rewrite, vrrp};
 
-use crate::plan::Addresses;
+use crate::plan::VirtualAddresses;
 
 macro_rules! invalid_reasons {
     ($($variant:ident $text:literal $help:literal,)*) => {
@@ -28,20 +28,20 @@ macro_rules! invalid_reasons {
     };
 }
 
-// One macro, because variant and text must never drift apart.
+// A macro declares each variant together with its label, so that they stay in sync.
 invalid_reasons! {
     Malformed "malformed" "The IP header is truncated or contradicts itself.",
     NotGroup "not-group" "Sent to another address than the VRRP group or this node's own.",
-    Own "own" "It carries our own source address: a loop, or two nodes with one address.",
+    Own "own" "The advertisement has the local source address: a loop, or two nodes with one address.",
     Ttl "ttl" "TTL or hop limit is not 255.",
     Version "version" "The version is not 3.",
     Kind "type" "The type is not ADVERTISEMENT.",
     Incomplete "incomplete" "The packet is truncated.",
     Checksum "checksum" "The checksum is wrong.",
     Vrid "vrid" "The VRID is not configured here.",
-    NoAddress "no-address" "It has no address.",
-    NoInterval "no-interval" "Its interval is zero.",
-    NotLinkLocal "not-link-local" "Its first IPv6 address is not link-local.",
+    NoAddress "no-address" "The advertisement lists no address.",
+    NoInterval "no-interval" "The advertised interval is zero.",
+    NotLinkLocal "not-link-local" "The advertisement's first IPv6 address is not link-local.",
 }
 
 impl From<ReceiveError> for Invalid {
@@ -60,17 +60,18 @@ impl From<ReceiveError> for Invalid {
     }
 }
 
-/// A valid advert with diagnostic details.
+/// A valid received VRRP advertisement, with diagnostic details.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Received {
-    /// The fields that the state machine uses.
+pub struct ReceivedAdvert {
+    /// The advertisement's fields that the state machine uses.
     pub advert: Advert,
     /// The form in which the sender computed the checksum.
     pub checksum: ChecksumForm,
     /// Whether the advertised address list equals the local one. An advertisement whose list only overlaps is accepted
     /// too.
     pub same_addresses: bool,
-    /// Whether the list has none of the local addresses, which means that another virtual router uses the same VRID.
+    /// Whether the advertisement lists none of the local virtual addresses, which means that another virtual router
+    /// uses the same VRID.
     pub is_foreign: bool,
 }
 
@@ -80,7 +81,7 @@ pub struct Framer {
     vrid: Vrid,
     mac: MacAddr,
     source: IpAddr,
-    addresses: Addresses,
+    addresses: VirtualAddresses,
     checksum: ChecksumForm,
     /// Local addresses at which unicast advertisements are accepted, in addition to `source`.
     unicast_addresses: Vec<IpAddr>,
@@ -92,14 +93,14 @@ impl Framer {
     pub fn new(
         (vrid, mac): (Vrid, MacAddr),
         source: IpAddr,
-        addresses: Addresses,
+        addresses: VirtualAddresses,
         checksum: ChecksumForm,
     ) -> Self {
         Self {
             vrid,
             mac,
             source,
-            addresses: addresses.advertised(vrid),
+            addresses: addresses.into_advertised(vrid),
             checksum,
             unicast_addresses: Vec::new(),
         }
@@ -127,7 +128,7 @@ impl Framer {
     }
 
     /// Parses and validates a frame that carries VRRP (IP protocol 112).
-    pub fn parse(&self, frame: &[u8]) -> Result<Received, Invalid> {
+    pub fn parse(&self, frame: &[u8]) -> Result<ReceivedAdvert, Invalid> {
         let (_, packet) = ethernet::Header::parse(frame).ok_or(Invalid::Malformed)?;
         match self.addresses.family() {
             Family::V4 => self.parse_v4(packet),
@@ -135,7 +136,7 @@ impl Framer {
         }
     }
 
-    fn parse_v4(&self, packet: &[u8]) -> Result<Received, Invalid> {
+    fn parse_v4(&self, packet: &[u8]) -> Result<ReceivedAdvert, Invalid> {
         let ip = ipv4::Header::parse(packet).map_err(|_| Invalid::Malformed)?;
         let message = packet
             .get(ip.header_len..ip.total_len)
@@ -151,13 +152,13 @@ impl Framer {
         };
         let read = vrrp::parse_v4(carrier, message, |vrid| vrid == self.vrid)?;
         let comparison = match &self.addresses {
-            Addresses::V4 { addresses, .. } => (
-                same_set(addresses, &read.addresses),
+            VirtualAddresses::V4 { addresses, .. } => (
+                is_same_address_set(addresses, &read.addresses),
                 !read.addresses.iter().any(|it| addresses.contains(it)),
             ),
-            Addresses::V6 { .. } => (false, true),
+            VirtualAddresses::V6 { .. } => (false, true),
         };
-        self.received(read.header, ip.src.into(), read.checksum_form, comparison)
+        self.build_received(read.header, ip.src.into(), read.checksum_form, comparison)
     }
 
     /// The sender and content of a VRRP version 2 advertisement for this VRID. Such a router uses the same virtual MAC
@@ -171,7 +172,7 @@ impl Framer {
             .then_some((ip.src, older))
     }
 
-    fn parse_v6(&self, packet: &[u8]) -> Result<Received, Invalid> {
+    fn parse_v6(&self, packet: &[u8]) -> Result<ReceivedAdvert, Invalid> {
         let ip = ipv6::Header::parse(packet).ok_or(Invalid::Malformed)?;
         let message = packet
             .get(ipv6::HEADER_LEN..)
@@ -188,13 +189,13 @@ impl Framer {
         };
         let read = vrrp::parse_v6(carrier, message, |vrid| vrid == self.vrid)?;
         let comparison = match &self.addresses {
-            Addresses::V6 { addresses } => (
-                same_set(addresses, &read.addresses),
+            VirtualAddresses::V6 { addresses } => (
+                is_same_address_set(addresses, &read.addresses),
                 self.is_foreign_v6(addresses, &read.addresses),
             ),
-            Addresses::V4 { .. } => (false, true),
+            VirtualAddresses::V4 { .. } => (false, true),
         };
-        self.received(read.header, ip.src.into(), read.checksum_form, comparison)
+        self.build_received(read.header, ip.src.into(), read.checksum_form, comparison)
     }
 
     /// Whether two IPv6 address lists are disjoint. The link-local address derived from the VRID counts only if one
@@ -206,19 +207,19 @@ impl Framer {
         !theirs.iter().any(|ip| counts(*ip) && ours.contains(ip))
     }
 
-    fn received(
+    fn build_received(
         &self,
         header: Header,
         source: IpAddr,
         checksum: ChecksumForm,
         (same_addresses, is_foreign): (bool, bool),
-    ) -> Result<Received, Invalid> {
+    ) -> Result<ReceivedAdvert, Invalid> {
         if source == self.source {
             return Err(Invalid::Own);
         }
         let interval = AdvertInterval::from_centiseconds(header.max_advertise_interval)
             .ok_or(Invalid::NoInterval)?;
-        Ok(Received {
+        Ok(ReceivedAdvert {
             advert: Advert {
                 priority: Priority::received(header.priority),
                 interval,
@@ -230,23 +231,29 @@ impl Framer {
         })
     }
 
-    /// Writes an ADVERTISEMENT into `out`; `false` when the address list does not fit one, which
-    /// the plan's check rules out.
+    /// Writes an ADVERTISEMENT into `out`. Returns `false` if the address list does not fit, which validation of the
+    /// settings rules out.
     #[must_use]
-    pub fn advert(&self, priority: Priority, interval: AdvertInterval, out: &mut Vec<u8>) -> bool {
+    pub fn write_advert(
+        &self,
+        priority: Priority,
+        interval: AdvertInterval,
+        out: &mut Vec<u8>,
+    ) -> bool {
         let header = Header {
             vrid: self.vrid,
             priority: priority.get(),
             max_advertise_interval: interval.centiseconds(),
         };
         let is_whole = match (&self.addresses, self.source) {
-            (Addresses::V4 { addresses, .. }, IpAddr::V4(source)) => {
+            (VirtualAddresses::V4 { addresses, .. }, IpAddr::V4(source)) => {
                 build::vrrp_advertisement_v4(out, source, header, addresses, self.checksum).is_ok()
             }
-            (Addresses::V6 { addresses }, IpAddr::V6(source)) => {
+            (VirtualAddresses::V6 { addresses }, IpAddr::V6(source)) => {
                 build::vrrp_advertisement_v6(out, source, header, addresses).is_ok()
             }
-            (Addresses::V4 { .. }, IpAddr::V6(_)) | (Addresses::V6 { .. }, IpAddr::V4(_)) => false,
+            (VirtualAddresses::V4 { .. }, IpAddr::V6(_))
+            | (VirtualAddresses::V6 { .. }, IpAddr::V4(_)) => false,
         };
         // Switches learn the virtual MAC address's port from this source address.
         rewrite::set_source_mac(out, self.mac);
@@ -254,17 +261,17 @@ impl Framer {
     }
 
     /// Writes the gratuitous ARP or unsolicited NA for `address` into `out`.
-    pub fn announcement(&self, address: IpAddr, out: &mut Vec<u8>) {
+    pub fn write_announcement(&self, address: IpAddr, out: &mut Vec<u8>) {
         let mac = self.mac;
         match address {
-            IpAddr::V4(ip) => build::gratuitous_arp(out, arp::Station { mac, ip }),
-            IpAddr::V6(ip) => build::unsolicited_na(out, ndp::Station { mac, ip }),
+            IpAddr::V4(ip) => build::gratuitous_arp(out, arp::HostAddresses { mac, ip }),
+            IpAddr::V6(ip) => build::unsolicited_na(out, ndp::HostAddresses { mac, ip }),
         }
     }
 }
 
 /// Compares two address lists as sets, because routers list the same addresses in different orders.
-fn same_set<A: Copy + Ord>(ours: &[A], theirs: &[A]) -> bool {
+fn is_same_address_set<A: Copy + Ord>(ours: &[A], theirs: &[A]) -> bool {
     let sorted = |list: &[A]| {
         let mut list = list.to_vec();
         list.sort_unstable();

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use types::{Instant, NodeId};
 use vrrp_machine::{PeerClaim, Priority};
-use wire::heartbeat::{Codec, Datagram};
+use wire::heartbeat::{Codec, HeartbeatFields};
 
 use crate::event::Event;
 use crate::link::{Freshness, LinkTracker};
@@ -19,21 +19,21 @@ use crate::plan::{GroupPlan, StartError};
 use crate::status::LinkStatus;
 
 use failure_detection::FailureDetector;
-use one_link::{Arrival, Link};
+use one_link::{HaLink, SocketRead};
 
 /// A received heartbeat that is newer than all earlier ones on any link.
 #[derive(Debug)]
 pub(crate) struct NewHeartbeat {
     pub(crate) claim: PeerClaim,
-    /// The peer's advert addresses, when they have changed.
+    /// The source addresses of the peer's advertisements, if they have changed.
     pub(crate) sources: Option<Vec<IpAddr>>,
 }
 
 #[derive(Debug)]
 pub(crate) enum LinkRead {
     Heartbeat(NewHeartbeat),
-    /// A duplicate, an invalid datagram or an error, which only updated the link's state. More datagrams may be
-    /// pending.
+    /// A duplicate, an invalid datagram or an error was read, which only updated the link's state. More datagrams may
+    /// be pending.
     Consumed,
     Empty,
 }
@@ -41,13 +41,14 @@ pub(crate) enum LinkRead {
 /// The heartbeat sockets and state of all of a group's HA links.
 #[derive(Debug)]
 pub(crate) struct HaLinks {
-    links: Vec<Link>,
+    links: Vec<HaLink>,
     /// The node whose heartbeats are accepted; with `None`, any node's are.
     peer: Option<NodeId>,
     codec: Codec,
     /// The interval that heartbeats announce, on which the peer bases its timeout.
     interval: Duration,
-    /// The interval that applies to a stalled peer; see [`GroupPlan::stall_interval`].
+    /// The heartbeat interval on which the timeout is based while the peer's process is stalled; see
+    /// [`GroupPlan::stall_interval`].
     stall_interval: Duration,
     /// The interval in the peer's last heartbeat.
     peer_interval: Duration,
@@ -55,7 +56,7 @@ pub(crate) struct HaLinks {
     boot: u64,
     sequence: u64,
     /// The incarnation and sequence number of the peer's newest heartbeat on any link.
-    newest: Option<(u64, u64)>,
+    newest_heartbeat: Option<(u64, u64)>,
     peer_sources: Vec<IpAddr>,
     next_send_at: Instant,
     datagram: Vec<u8>,
@@ -64,7 +65,7 @@ pub(crate) struct HaLinks {
 impl HaLinks {
     /// Opens a socket for each link. `boot` identifies this incarnation of the process.
     pub(crate) fn open(plan: &GroupPlan, boot: u64) -> Result<Self, StartError> {
-        let links = plan.links.iter().map(|link| Link::open(link, boot));
+        let links = plan.links.iter().map(|link| HaLink::open(link, boot));
         let links = links.collect::<Result<_, _>>()?;
         let key = plan.heartbeat_key.clone();
         Ok(Self {
@@ -77,7 +78,7 @@ impl HaLinks {
             failure_detector: FailureDetector::default(),
             boot,
             sequence: 0,
-            newest: None,
+            newest_heartbeat: None,
             peer_sources: Vec::new(),
             next_send_at: Instant::START,
             datagram: Vec::with_capacity(256),
@@ -87,7 +88,7 @@ impl HaLinks {
     /// Sets the expected peer. If it is a different node, all state from the previous peer's heartbeats is discarded.
     pub(crate) fn expect_peer(&mut self, peer: Option<NodeId>) {
         if peer.is_some() && peer != self.peer {
-            self.newest = None;
+            self.newest_heartbeat = None;
             self.peer_sources.clear();
             for link in &mut self.links {
                 link.tracker = LinkTracker::new(self.boot);
@@ -96,7 +97,7 @@ impl HaLinks {
         self.peer = peer;
     }
 
-    /// Applies the timers of `plan` from the next heartbeat on.
+    /// Applies the heartbeat and stall intervals of `plan` from the next heartbeat on.
     pub(crate) fn set_timers(&mut self, plan: &GroupPlan) {
         (self.interval, self.stall_interval) = (plan.heartbeat_interval(), plan.stall_interval());
     }
@@ -115,7 +116,7 @@ impl HaLinks {
         }
     }
 
-    pub(crate) fn send_due(&self, now: Instant) -> bool {
+    pub(crate) fn is_send_due(&self, now: Instant) -> bool {
         self.sends_heartbeats() && now >= self.next_send_at
     }
 
@@ -125,13 +126,13 @@ impl HaLinks {
     }
 
     /// Sends one heartbeat on every link, if there is a peer.
-    pub(crate) fn send(&mut self, claim: PeerClaim, sources: Vec<IpAddr>, now: Instant) {
+    pub(crate) fn send(&mut self, claim: PeerClaim, vrrp_sources: Vec<IpAddr>, now: Instant) {
         if !self.sends_heartbeats() {
             return;
         }
         self.next_send_at = now + self.send_interval();
         self.sequence += 1;
-        let mut datagram = Datagram {
+        let mut datagram = HeartbeatFields {
             node: claim.node,
             state: claim.state,
             priority: claim.priority.get(),
@@ -140,11 +141,11 @@ impl HaLinks {
             epoch: claim.epoch,
             // The peer rejects an echo that is older than six of these intervals, and an older release sends rarely.
             interval: self.interval.max(self.peer_interval / 4),
-            boot: self.boot,
+            incarnation: self.boot,
             sequence: self.sequence,
-            sent_at: now.as_nanos(),
+            sent_at_ns: now.as_nanos(),
             echo: None,
-            sources,
+            vrrp_sources,
         };
         for link in &mut self.links {
             datagram.echo = link.tracker.echo(now);
@@ -153,20 +154,20 @@ impl HaLinks {
         }
     }
 
-    pub(crate) fn next(&mut self, index: usize, buffer: &mut [u8], now: Instant) -> LinkRead {
+    pub(crate) fn read_next(&mut self, index: usize, buffer: &mut [u8], now: Instant) -> LinkRead {
         let Some(link) = self.links.get_mut(index) else {
             return LinkRead::Empty;
         };
         let length = match link.receive(buffer) {
-            Arrival::Datagram(length) => length,
-            Arrival::Refusal => return LinkRead::Consumed,
-            Arrival::Nothing => return LinkRead::Empty,
+            SocketRead::Datagram(length) => length,
+            SocketRead::PortUnreachable => return LinkRead::Consumed,
+            SocketRead::Nothing => return LinkRead::Empty,
         };
         let bytes = buffer.get(..length).unwrap_or(&[]);
         let decoded = self.codec.decode(bytes).ok();
         let Some(datagram) = decoded.filter(|it| self.peer.is_none_or(|peer| peer == it.node))
         else {
-            link.undecoded += 1;
+            link.rejected_datagrams += 1;
             return LinkRead::Consumed;
         };
         match link.tracker.accept(&datagram, now) {
@@ -179,21 +180,21 @@ impl HaLinks {
 
     /// Whether `datagram` is the newest heartbeat so far. Each one arrives on every link, and late on a slow one, but
     /// must count only once.
-    fn is_newest(&self, datagram: &Datagram, taken: Freshness) -> bool {
-        let this = (datagram.boot, datagram.sequence);
-        self.newest.is_none_or(|newest| {
-            this > newest || (datagram.boot < newest.0 && taken == Freshness::Proven)
+    fn is_newest(&self, datagram: &HeartbeatFields, taken: Freshness) -> bool {
+        let this = (datagram.incarnation, datagram.sequence);
+        self.newest_heartbeat.is_none_or(|newest| {
+            this > newest || (datagram.incarnation < newest.0 && taken == Freshness::Proven)
         })
     }
 
-    fn accept_heartbeat(&mut self, datagram: Datagram) -> NewHeartbeat {
-        self.newest = Some((datagram.boot, datagram.sequence));
+    fn accept_heartbeat(&mut self, datagram: HeartbeatFields) -> NewHeartbeat {
+        self.newest_heartbeat = Some((datagram.incarnation, datagram.sequence));
         self.peer_interval = datagram.interval;
         let mut links = self.links.iter();
         let hears_us = links.any(|link| link.tracker.is_bidirectional());
-        let sources = (datagram.sources != self.peer_sources).then(|| {
-            self.peer_sources.clone_from(&datagram.sources);
-            datagram.sources
+        let sources = (datagram.vrrp_sources != self.peer_sources).then(|| {
+            self.peer_sources.clone_from(&datagram.vrrp_sources);
+            datagram.vrrp_sources
         });
         NewHeartbeat {
             claim: PeerClaim {
@@ -204,7 +205,7 @@ impl HaLinks {
                 lost: datagram.penalty,
                 parting: datagram.switchover_reason,
                 hears_us,
-                boot: datagram.boot,
+                boot: datagram.incarnation,
             },
             sources,
         }
@@ -220,12 +221,12 @@ impl HaLinks {
     }
 
     /// Checks every link's timeout. Returns whether any link is up, and the links whose state changed.
-    pub(crate) fn check(&mut self, now: Instant) -> (bool, Vec<Event>) {
+    pub(crate) fn check_timeouts(&mut self, now: Instant) -> (bool, Vec<Event>) {
         let mut any = false;
         let mut changes = Vec::new();
         for link in &mut self.links {
             link.tracker.tolerate_stalls(self.stall_interval);
-            let (up, change) = link.check(now);
+            let (up, change) = link.check_timeout(now);
             any |= up;
             changes.extend(change);
         }
@@ -234,14 +235,14 @@ impl HaLinks {
 
     /// The peer's addresses on links that have failed while others work; `None` if that set is unchanged.
     pub(crate) fn failed_peer_addresses(&mut self, now: Instant) -> Option<BTreeSet<IpAddr>> {
-        let boot = self.newest.map_or(0, |(boot, _)| boot);
+        let boot = self.newest_heartbeat.map_or(0, |(boot, _)| boot);
         self.failure_detector
             .update(&self.links.iter().map(|link| link.sample(boot)), now)
     }
 
     /// When the next heartbeat or ping is due, or a link times out.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let silent = self.links.iter().filter_map(Link::next_deadline);
+        let silent = self.links.iter().filter_map(HaLink::next_deadline);
         let send = self.sends_heartbeats().then_some(self.next_send_at);
         silent.chain(send).min()
     }
@@ -250,8 +251,8 @@ impl HaLinks {
         self.links.len()
     }
 
-    pub(crate) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        self.links.iter().flat_map(Link::readable)
+    pub(crate) fn poll_fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        self.links.iter().flat_map(HaLink::poll_fds)
     }
 
     /// Whether the peer's kernel has reported that the peer process is gone.
@@ -260,7 +261,7 @@ impl HaLinks {
     }
 
     pub(crate) fn status(&self) -> Vec<LinkStatus> {
-        self.links.iter().map(Link::status).collect()
+        self.links.iter().map(HaLink::status).collect()
     }
 }
 

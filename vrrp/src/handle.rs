@@ -11,13 +11,13 @@ use types::{Epoch, EpochGate, Giid, Instant, NodeId, PerGroup, SwitchoverReason}
 use vrrp_machine::{Group, MemberId, PriorityPenalty};
 
 use crate::bound_member::{BoundMember, BoundSettings};
-use crate::driver::{Driver, Outputs};
+use crate::driver::{Driver, DriverOutputs};
 use crate::event::Event;
 use crate::link_checks::LinkCheckPlan;
 use crate::member::Member;
-use crate::monitor::Monitor;
+use crate::monitor::LinkMonitor;
 use crate::plan::{GroupPlan, GroupSettings, MemberPlan, NeighborPlan, StartError};
-use crate::socket::LinkProbe;
+use crate::socket::LinkStateQuery;
 use crate::status::GroupStatus;
 
 /// The heartbeat thread's name for each group. Each group has its own thread, sockets and heartbeats, so that none can
@@ -38,10 +38,10 @@ const RELEASE_REASONS: [SwitchoverReason; 7] = [
 ];
 const NO_RELEASE: u8 = u8::MAX;
 
-/// The stored value for "no peer", which is outside the range of node IDs.
+/// The value that encodes "no peer" in the atomic peer field; it is outside the range of node IDs.
 const NO_PEER: u16 = u16::MAX;
 
-/// Pending requests to the thread. Each is a single value rather than a queue: the highest epoch wins,
+/// Pending requests to the heartbeat thread. Each is a single value rather than a queue: the highest epoch wins,
 /// repeated releases merge, and the newest peer and neighbour list replace older ones.
 #[derive(Debug)]
 pub(crate) struct Requests {
@@ -52,7 +52,7 @@ pub(crate) struct Requests {
     peer: AtomicU16,
     neighbors: ArcSwap<Vec<NeighborPlan>>,
     settings: ArcSwap<BoundSettings>,
-    expected: ArcSwapOption<BTreeMap<Giid, String>>,
+    expected_devices: ArcSwapOption<BTreeMap<Giid, String>>,
     penalty: ArcSwap<PriorityPenalty>,
     in_maintenance: AtomicBool,
     announce: AtomicBool,
@@ -76,7 +76,7 @@ impl Requests {
             peer: AtomicU16::new(encode_peer(plan.peer)),
             neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
             settings: ArcSwap::from_pointee(bound),
-            expected: ArcSwapOption::empty(),
+            expected_devices: ArcSwapOption::empty(),
             penalty: ArcSwap::default(),
             in_maintenance: AtomicBool::new(false),
             announce: AtomicBool::new(false),
@@ -105,20 +105,20 @@ impl Requests {
         RELEASE_REASONS.get(usize::from(index)).copied()
     }
 
-    /// The node that is expected on the HA links.
+    /// The ID of the peer node whose heartbeats are expected on the HA links.
     pub(crate) fn peer(&self) -> Option<NodeId> {
         let number = self.peer.load(Ordering::Acquire);
         u8::try_from(number).ok().map(NodeId)
     }
 
-    /// The wanted settings. Each change is a new `Arc`.
+    /// The most recently requested group settings, with their sockets. Each change is a new `Arc`.
     pub(crate) fn settings(&self) -> Arc<BoundSettings> {
         self.settings.load_full()
     }
 
     /// Whether a commit is removing `member`; see [`Handle::expect_interfaces`].
-    pub(crate) fn is_leaving(&self, member: &MemberPlan) -> bool {
-        self.expected
+    pub(crate) fn is_being_removed(&self, member: &MemberPlan) -> bool {
+        self.expected_devices
             .load()
             .as_ref()
             .is_some_and(|it| it.get(&member.giid) != Some(&member.device))
@@ -192,21 +192,22 @@ impl Handle {
     }
 
     /// Replaces the list of tracked neighbours.
-    pub fn track(&self, neighbors: Vec<NeighborPlan>) {
+    pub fn track_neighbors(&self, neighbors: Vec<NeighborPlan>) {
         if *self.requests.neighbors() != neighbors {
             self.requests.neighbors.store(Arc::new(neighbors));
             self.wake();
         }
     }
 
-    /// Replaces the inputs of the link checks, from their next tick on.
-    pub fn check_links(&self, plan: LinkCheckPlan) {
+    /// Replaces the networks and hosts that the link checks test, from their next tick on.
+    pub fn set_link_checks(&self, plan: LinkCheckPlan) {
         if **self.requests.link_checks.load() != plan {
             self.requests.link_checks.store(Arc::new(plan));
         }
     }
 
-    /// Sets the priority penalty for other conditions, which is added to that of the tracked neighbours.
+    /// Sets the priority penalty for tracked conditions other than neighbours. It is added to the penalty for lost
+    /// neighbours.
     pub fn set_penalty(&self, penalty: PriorityPenalty) {
         if self.requests.penalty() != penalty {
             self.requests.penalty.store(Arc::new(penalty));
@@ -214,7 +215,8 @@ impl Handle {
         }
     }
 
-    /// Changes the running group. Opening sockets may block for some milliseconds. A repeated call retries those that failed.
+    /// Applies new settings to the running redundancy group. Opening sockets may block for some milliseconds. A
+    /// repeated call retries the sockets that failed to open.
     pub fn reconfigure(&self, settings: GroupSettings) {
         let before = self.requests.settings();
         if before.settings != settings || !before.members.iter().all(BoundMember::is_open) {
@@ -235,10 +237,12 @@ impl Handle {
         self.reconfigure(settings);
     }
 
-    /// Names the device of each interface in the configuration that the data plane is about to apply. The group ignores the
-    /// link state of other members, because releasing a device can take its link down.
+    /// Sets the device of each interface in the configuration that the data plane is about to apply. The group ignores
+    /// the link state of members that are not listed, because releasing a device can take its link down.
     pub fn expect_interfaces(&self, devices: BTreeMap<Giid, String>) {
-        self.requests.expected.store(Some(Arc::new(devices)));
+        self.requests
+            .expected_devices
+            .store(Some(Arc::new(devices)));
     }
 
     /// Starts or ends maintenance mode, in which this node is Active only if the peer is down or lacks a link that this
@@ -289,12 +293,12 @@ impl Handle {
     }
 
     /// Requests the active role back from the peer after a drill.
-    pub fn recall(&self) {
+    pub fn request_role_back(&self) {
         self.requests.recall.store(true, Ordering::Release);
         self.wake();
     }
 
-    /// The newest snapshot, at most a tenth of a second old.
+    /// The redundancy group's newest status snapshot, at most a tenth of a second old.
     pub fn status(&self) -> Arc<GroupStatus> {
         self.status.load_full()
     }
@@ -305,9 +309,9 @@ impl Handle {
     }
 }
 
-/// Opens every socket and starts the group's thread. The gate is closed until the group
-/// becomes Active, and closed again when the subsystem stops.
-/// The thread sets `forwards_flooded` while the standby may forward flooded frames.
+/// Opens every socket and starts the group's heartbeat thread. The epoch fence `gate` is closed until the group becomes
+/// Active, and closed again when the subsystem stops. The thread sets `forwards_flooded` while the standby may forward
+/// flooded frames.
 pub fn start(
     plan: GroupPlan,
     gate: EpochGate,
@@ -325,10 +329,11 @@ pub fn start(
     // The start time makes each incarnation's ID greater without a stored counter. Adding a heartbeat's timestamp to it
     // gives the peer this node's wall clock.
     let boot = clock.unix_nanos(Instant::START).max(1);
-    let group = Group::new(plan.for_machine(&plan.settings, boot)?).map_err(StartError::Group)?;
+    let group =
+        Group::new(plan.to_machine_plan(&plan.settings, boot)?).map_err(StartError::Group)?;
     let requests = Arc::new(Requests::new(&plan, bound).map_err(StartError::Thread)?);
-    let monitor = Monitor::open().map_err(StartError::Thread)?;
-    let outputs = Outputs {
+    let monitor = LinkMonitor::open().map_err(StartError::Thread)?;
+    let outputs = DriverOutputs {
         gate,
         forwards_flooded,
         clock,
@@ -341,11 +346,11 @@ pub fn start(
     subsystem
         .spawn_thread(name, move |shutdown| driver.run(&shutdown))
         .map_err(StartError::Thread)?;
-    let probe = LinkProbe::open().map_err(StartError::Thread)?;
+    let probe = LinkStateQuery::open().map_err(StartError::Thread)?;
     let carrier_requests = Arc::clone(&requests);
     subsystem
         .spawn_thread("carrier", move |shutdown| {
-            crate::carrier::watch(&probe, &carrier_requests, &shutdown);
+            crate::carrier::poll_carriers(&probe, &carrier_requests, &shutdown);
         })
         .map_err(StartError::Thread)?;
     Ok(Handle { requests, status })

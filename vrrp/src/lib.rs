@@ -41,8 +41,8 @@ pub use handle::{Handle, start};
 pub use link_checks::{LinkCheckPlan, LinkCheckStatus, NetworkPlan};
 pub use liveness::PathState;
 pub use plan::{
-    Addresses, BfdPlan, ForwardFlooded, GroupPlan, GroupSettings, LinkPlan, MemberPlan,
-    NeighborPlan, PEER_ALIVE_TIMEOUT, StartError, virtual_link_local,
+    BfdPlan, ForwardFlooded, GroupPlan, GroupSettings, LinkPlan, MemberPlan, NeighborPlan,
+    PEER_ALIVE_TIMEOUT, StartError, VirtualAddresses, virtual_link_local,
 };
 pub use socket::Device;
 pub use status::{
@@ -51,7 +51,7 @@ pub use status::{
 };
 pub use vrrp_machine::link_check::Connectivity;
 pub use vrrp_machine::{
-    Cause, DualActive, Family, GroupState, MemberId, NeighborPenaltyInput, NeighborReachability,
-    PROBE_HOLD_TIME, Priority, PriorityPenalty, SETTLE_TIME, SIMULATED_FAILURE_INTERVALS,
-    StateName, Tracker,
+    CONFIG_SETTLE_TIME, DualActive, Family, GroupState, MemberId, NeighborPenaltyInput,
+    NeighborReachability, NeighborTracker, PROBE_HOLD_TIME, Priority, PriorityPenalty,
+    SIMULATED_FAILURE_INTERVALS, StateName, TransitionCause,
 };

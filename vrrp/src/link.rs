@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use types::{DurationHistogram, Instant};
-use wire::heartbeat::{Datagram, Echo};
+use wire::heartbeat::{Echo, HeartbeatFields};
 
 /// The peer times out on a link after this many of its announced heartbeat intervals without a heartbeat.
-pub const TIMEOUT_INTERVALS: u32 = 3;
+pub const HEARTBEAT_TIMEOUT_INTERVALS: u32 = 3;
 /// A gap of this many consecutive heartbeats is an outage, and does not count as scattered loss.
 const MIN_OUTAGE_GAP: u64 = 10;
 /// The link timeout in heartbeat intervals while the peer's kernel answers pings. With the skew time added, it is no
@@ -26,15 +26,15 @@ pub struct Replayed;
 /// The evidence that an accepted heartbeat was sent recently.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Freshness {
-    /// The heartbeat echoes one that this node has just sent.
+    /// The heartbeat echoes one that this node has just sent, which proves that it is recent.
     Proven,
-    /// The heartbeat only has a new incarnation or sequence number.
+    /// The heartbeat has a new incarnation or sequence number, but no recent echo.
     Plausible,
 }
 
 /// The newest heartbeats delivered on a link in each direction; both are `None` while the link is down.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct HeartbeatProgress {
     /// The send time of the peer's newest heartbeat, on the peer's clock.
     pub(crate) received: Option<Duration>,
     /// The send time of the newest local heartbeat that the peer has echoed, on the local clock.
@@ -49,7 +49,7 @@ struct LastHeartbeat {
     at: Instant,
     sent_at: u64,
     interval: Duration,
-    /// The send time of the local heartbeat that this one echoed, if that echo was recent.
+    /// The send time of the local heartbeat that the peer's heartbeat echoed, if that echo was recent.
     echoed: Option<u64>,
 }
 
@@ -59,7 +59,7 @@ pub struct LinkTracker {
     own_boot: u64,
     last: Option<LastHeartbeat>,
     up: bool,
-    /// The link does not time out before this, because the local thread was late.
+    /// The end of a grace period in which the link does not time out, granted because the local thread was late.
     grace_until: Instant,
     /// Whether the peer's kernel has answered a ping since the last heartbeat.
     kernel_replied: bool,
@@ -67,7 +67,8 @@ pub struct LinkTracker {
     ping_times: Option<(Instant, Instant)>,
     /// When the oldest ping since the last reply was sent.
     unanswered_since: Option<Instant>,
-    /// The interval that applies to a stalled peer; see [`LinkTracker::tolerate_stalls`].
+    /// The heartbeat interval on which the timeout is based while the peer's process is stalled; see
+    /// [`LinkTracker::tolerate_stalls`].
     stall_interval: Duration,
     /// Whether the peer's kernel has reported since the last heartbeat that the process is gone.
     is_refused: bool,
@@ -104,10 +105,14 @@ impl LinkTracker {
 
     /// Accepts a heartbeat unless it is a replay. Within an incarnation the sequence number must increase. An
     /// incarnation with a smaller ID, after the peer's wall clock was set back, must prove itself with a recent echo.
-    pub fn accept(&mut self, datagram: &Datagram, now: Instant) -> Result<Freshness, Replayed> {
+    pub fn accept(
+        &mut self,
+        datagram: &HeartbeatFields,
+        now: Instant,
+    ) -> Result<Freshness, Replayed> {
         let has_fresh_echo = self.is_fresh_echo(datagram, now);
         match self.last {
-            Some(last) if last.boot == datagram.boot => {
+            Some(last) if last.boot == datagram.incarnation => {
                 let step = datagram.sequence.saturating_sub(last.sequence);
                 if step == 0 {
                     self.replayed += 1;
@@ -118,7 +123,7 @@ impl LinkTracker {
                     self.scattered += step - 1;
                 }
             }
-            Some(last) if datagram.boot < last.boot && !has_fresh_echo => {
+            Some(last) if datagram.incarnation < last.boot && !has_fresh_echo => {
                 self.replayed += 1;
                 return Err(Replayed);
             }
@@ -130,16 +135,16 @@ impl LinkTracker {
         self.kernel_replied = false;
         self.ping_times = None;
         if has_fresh_echo {
-            self.measure(datagram, now);
+            self.measure_rtt(datagram, now);
         }
         let fresh_echo = datagram.echo.filter(|_| has_fresh_echo);
         self.last = Some(LastHeartbeat {
-            boot: datagram.boot,
+            boot: datagram.incarnation,
             sequence: datagram.sequence,
             at: now,
-            sent_at: datagram.sent_at,
+            sent_at: datagram.sent_at_ns,
             interval: datagram.interval,
-            echoed: fresh_echo.map(|echo| echo.sent_at),
+            echoed: fresh_echo.map(|echo| echo.sent_at_ns),
         });
         Ok(if has_fresh_echo {
             Freshness::Proven
@@ -149,7 +154,7 @@ impl LinkTracker {
     }
 
     /// Marks the link down after a port unreachable error, which shows that the peer's process is gone.
-    pub const fn on_refused(&mut self) {
+    pub const fn on_port_unreachable(&mut self) {
         self.up = false;
         self.is_refused = true;
     }
@@ -174,8 +179,8 @@ impl LinkTracker {
         }
     }
 
-    /// Marks the link down after [`TIMEOUT_INTERVALS`] intervals without a heartbeat, and returns whether it is up.
-    pub fn check(&mut self, now: Instant) -> bool {
+    /// Marks the link down after [`HEARTBEAT_TIMEOUT_INTERVALS`] intervals without a heartbeat, and returns whether it is up.
+    pub fn check_timeout(&mut self, now: Instant) -> bool {
         if self.timeout_at().is_none_or(|silent_at| now >= silent_at) {
             self.up = false;
         }
@@ -187,14 +192,14 @@ impl LinkTracker {
         let missed = if self.kernel_replied {
             EXTENDED_TIMEOUT_INTERVALS
         } else {
-            TIMEOUT_INTERVALS
+            HEARTBEAT_TIMEOUT_INTERVALS
         };
         let last = self.last.filter(|_| self.up)?;
         let mut silent_at = (last.at + last.interval * missed).max(self.grace_until);
         if self.kernel_replied {
             let stalled_at = last.at + self.stall_interval * EXTENDED_TIMEOUT_INTERVALS;
             let failed_at = self.unanswered_since.map_or(stalled_at, |since| {
-                since + last.interval * TIMEOUT_INTERVALS
+                since + last.interval * HEARTBEAT_TIMEOUT_INTERVALS
             });
             silent_at = silent_at.max(stalled_at.min(failed_at));
         }
@@ -240,9 +245,9 @@ impl LinkTracker {
     }
 
     /// The link's heartbeat progress in the peer's incarnation `boot`.
-    pub(crate) fn progress(&self, boot: u64) -> Progress {
+    pub(crate) fn progress(&self, boot: u64) -> HeartbeatProgress {
         let last = self.last.filter(|last| self.up && last.boot == boot);
-        Progress {
+        HeartbeatProgress {
             received: last.map(|last| Duration::from_nanos(last.sent_at)),
             echoed: last.and_then(|last| last.echoed).map(Duration::from_nanos),
         }
@@ -251,9 +256,9 @@ impl LinkTracker {
     /// The echo of the peer's last heartbeat, to include in the next local one.
     pub fn echo(&self, now: Instant) -> Option<Echo> {
         self.last.filter(|_| self.up).map(|last| Echo {
-            boot: last.boot,
-            sent_at: last.sent_at,
-            held: u64::try_from((now - last.at).as_nanos()).unwrap_or(u64::MAX),
+            incarnation: last.boot,
+            sent_at_ns: last.sent_at,
+            held_ns: u64::try_from((now - last.at).as_nanos()).unwrap_or(u64::MAX),
         })
     }
 
@@ -262,7 +267,7 @@ impl LinkTracker {
         self.up
     }
 
-    /// The smoothed round-trip time.
+    /// The HA link's smoothed round-trip time.
     pub const fn rtt(&self) -> Option<Duration> {
         self.rtt
     }
@@ -299,22 +304,25 @@ impl LinkTracker {
     }
 
     /// Whether `datagram` echoes a recent local heartbeat, which proves that it is not an old replay.
-    fn is_fresh_echo(&self, datagram: &Datagram, now: Instant) -> bool {
+    fn is_fresh_echo(&self, datagram: &HeartbeatFields, now: Instant) -> bool {
         datagram.echo.is_some_and(|echo| {
-            let age = now - Instant::from_nanos(echo.sent_at);
-            echo.boot == self.own_boot
-                && echo.sent_at <= now.as_nanos()
+            let age = now - Instant::from_nanos(echo.sent_at_ns);
+            echo.incarnation == self.own_boot
+                && echo.sent_at_ns <= now.as_nanos()
                 // A peer that no longer receives heartbeats reports that by omitting the echo.
-                && age <= datagram.interval * TIMEOUT_INTERVALS * 2 + MAX_ROUND_TRIP
+                && age <= datagram.interval * HEARTBEAT_TIMEOUT_INTERVALS * 2 + MAX_ROUND_TRIP
         })
     }
 
-    fn measure(&mut self, datagram: &Datagram, now: Instant) {
-        let Some(echo) = datagram.echo.filter(|echo| echo.boot == self.own_boot) else {
+    fn measure_rtt(&mut self, datagram: &HeartbeatFields, now: Instant) {
+        let Some(echo) = datagram
+            .echo
+            .filter(|echo| echo.incarnation == self.own_boot)
+        else {
             return;
         };
-        let away = now - Instant::from_nanos(echo.sent_at);
-        let Some(round_trip) = away.checked_sub(Duration::from_nanos(echo.held)) else {
+        let away = now - Instant::from_nanos(echo.sent_at_ns);
+        let Some(round_trip) = away.checked_sub(Duration::from_nanos(echo.held_ns)) else {
             return;
         };
         self.round_trips.add(round_trip);

@@ -5,38 +5,43 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use types::{Giid, Instant, MacAddr, NodeId, VlanId};
-use vrrp_machine::link_check::{Connectivity, DeviceCheck, Observed, TICK, Transmit};
+use vrrp_machine::link_check::{
+    Connectivity, DeviceCheck, LINK_CHECK_INTERVAL, LinkCheckFrame, TickInputs,
+};
 use wire::link_hello::{Codec, Hello};
 use wire::presence;
 
 use crate::member::Member;
 use crate::plan::GroupPlan;
 
-/// The priority penalty for isolation from a VLAN of a working device. It exceeds that of failed services.
-const VLAN_PENALTY: u16 = 400;
-/// Added for each of the first [`COUNTED_VLANS`] such VLANs.
+/// The base priority penalty for being isolated on a VLAN of a working device. It exceeds the penalty for failed
+/// services.
+const ISOLATED_VLAN_PENALTY: u16 = 400;
+/// The additional priority penalty for each isolated VLAN, up to [`MAX_PENALIZED_VLANS`] of them.
 const PER_VLAN_PENALTY: u16 = 16;
-const COUNTED_VLANS: usize = 8;
-/// The least penalty that outweighs any difference of priorities.
-const TRIAL_PENALTY: u16 = 254;
+const MAX_PENALIZED_VLANS: usize = 8;
+/// The priority penalty that hands the active role to the peer, so that it can test a device; the smallest that
+/// outweighs any difference of priorities.
+const ROLE_TRIAL_PENALTY: u16 = 254;
 
-/// The inputs of the link checks that the heartbeat thread does not have.
+/// The networks that the link checks test, and the peer's results from its status message.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct LinkCheckPlan {
     /// The networks to check, by Linux device.
     pub devices: BTreeMap<String, BTreeMap<Giid, NetworkPlan>>,
-    /// The hosts that answer the peer, from its recent status message, for when no hello arrives on any link.
-    pub peer_reaches: Option<Vec<(Giid, IpAddr)>>,
-    /// The hosts that do not answer the peer, from the same message.
-    pub peer_unanswered: Vec<(Giid, IpAddr)>,
+    /// The hosts that reply to the peer's probes, from its recent status message. Used when no hello arrives on any
+    /// link.
+    pub peer_reachable_hosts: Option<Vec<(Giid, IpAddr)>>,
+    /// The hosts that do not reply to the peer's probes, from its recent status message.
+    pub peer_unanswered_hosts: Vec<(Giid, IpAddr)>,
 }
 
-/// One shared network-interface.
+/// The link check settings of one shared network-interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct NetworkPlan {
-    /// Its VLAN.
+    /// The network-interface's VLAN.
     pub vlan: VlanId,
-    /// The source of ARP requests: this node's utility address, or unspecified.
+    /// The source address of ARP requests: this node's utility address, or the unspecified address.
     pub source: Ipv4Addr,
     /// The hosts to probe, best first.
     pub hosts: Vec<IpAddr>,
@@ -47,10 +52,10 @@ pub struct NetworkPlan {
 pub struct LinkCheckStatus {
     /// The state of each checked network-interface.
     pub networks: BTreeMap<Giid, Connectivity>,
-    /// The answering hosts that this node reports to its peer.
-    pub reached: Vec<(Giid, IpAddr)>,
-    /// The silent hosts that it reports.
-    pub unanswered: Vec<(Giid, IpAddr)>,
+    /// The hosts that reply to this node's probes, which it reports to its peer.
+    pub reachable_hosts: Vec<(Giid, IpAddr)>,
+    /// The hosts that do not reply to this node's probes, which it reports to its peer.
+    pub unanswered_hosts: Vec<(Giid, IpAddr)>,
 }
 
 impl LinkCheckStatus {
@@ -66,8 +71,8 @@ pub(crate) struct LinkChecks {
     codec: Codec,
     plan: Arc<LinkCheckPlan>,
     devices: BTreeMap<String, DeviceCheck>,
-    /// The hosts in the peer's last hello.
-    peer_reaches: Vec<(Giid, IpAddr)>,
+    /// The hosts that reply to the peer's probes, from its last hello.
+    peer_reachable_hosts: Vec<(Giid, IpAddr)>,
     pub(crate) next_at: Instant,
     pub(crate) status: Arc<LinkCheckStatus>,
     pub(crate) penalty: u16,
@@ -81,7 +86,7 @@ impl LinkChecks {
             codec: Codec::new(&plan.cluster, plan.group.as_str(), key),
             plan: Arc::default(),
             devices: BTreeMap::new(),
-            peer_reaches: Vec::new(),
+            peer_reachable_hosts: Vec::new(),
             next_at: Instant::START,
             status: Arc::default(),
             penalty: 0,
@@ -103,28 +108,28 @@ impl LinkChecks {
         self.plan = plan;
     }
 
-    /// The source and content of `frame`, if it is a hello of the peer.
-    pub(crate) fn parse(&self, frame: &[u8]) -> Option<(MacAddr, Hello)> {
+    /// The source MAC address and content of `frame`, if it is a link check hello from the peer.
+    pub(crate) fn parse_hello(&self, frame: &[u8]) -> Option<(MacAddr, Hello)> {
         self.codec
             .parse(frame)
             .filter(|(_, it)| it.node != self.node)
     }
 
-    pub(crate) fn receive(&mut self, member: &Member, (src, hello): (MacAddr, Hello)) {
+    pub(crate) fn on_hello(&mut self, member: &Member, (src, hello): (MacAddr, Hello)) {
         let check = self.devices.get_mut(member.device());
         if let Some(reply) =
-            check.and_then(|it| it.hello(hello.interface, src, hello.receives_peer))
+            check.and_then(|it| it.on_hello(hello.interface, src, hello.receives_peer))
         {
             self.send(member, reply);
         }
-        self.suggest(&hello.unanswered);
-        self.peer_reaches = hello.reached;
+        self.add_suggested_hosts(&hello.unreachable_hosts);
+        self.peer_reachable_hosts = hello.reachable_hosts;
     }
 
-    fn suggest(&mut self, hosts: &[(Giid, IpAddr)]) {
+    fn add_suggested_hosts(&mut self, hosts: &[(Giid, IpAddr)]) {
         for check in self.devices.values_mut() {
             for &(interface, host) in hosts {
-                check.suggest(interface, host);
+                check.add_suggested_host(interface, host);
             }
         }
     }
@@ -137,35 +142,35 @@ impl LinkChecks {
         buffer: &mut [u8],
         now: Instant,
     ) {
-        self.next_at = now + TICK;
-        self.suggest(&Arc::clone(&self.plan).peer_unanswered);
+        self.next_at = now + LINK_CHECK_INTERVAL;
+        self.add_suggested_hosts(&Arc::clone(&self.plan).peer_unanswered_hosts);
         for member in members {
             let check = self.devices.get_mut(member.device());
-            if let Some((check, port)) = check.zip(member.replies.as_ref()) {
+            if let Some((check, port)) = check.zip(member.host_reply_port.as_ref()) {
                 port.for_each_frame(buffer, |frame| {
-                    if let Some((host, _)) = presence::responder(frame) {
-                        check.answered(host);
+                    if let Some((host, _)) = presence::parse_neighbor_reply(frame) {
+                        check.on_probe_reply(host);
                     }
                 });
             }
         }
-        let hears_peer = self.devices.values().any(DeviceCheck::hears_peer);
-        let peer_reaches = hears_peer
-            .then_some(self.peer_reaches.as_slice())
-            .or(self.plan.peer_reaches.as_deref());
+        let hears_peer = self.devices.values().any(DeviceCheck::receives_peer);
+        let peer_reachable_hosts = hears_peer
+            .then_some(self.peer_reachable_hosts.as_slice())
+            .or(self.plan.peer_reachable_hosts.as_deref());
         let mut frames = Vec::new();
         for (name, check) in &mut self.devices {
             if let Some(member) = members.iter().find(|it| it.device() == name) {
-                let seen = Observed {
+                let seen = TickInputs {
                     has_carrier: member.has_carrier,
                     has_address: !member.plan.announced.is_empty(),
                     is_active,
-                    peer_reaches,
+                    peer_reachable_hosts,
                 };
                 frames.extend(check.tick(seen).into_iter().map(|it| (member, it)));
             }
         }
-        self.summarize();
+        self.update_status();
         for (member, frame) in frames {
             self.send(member, frame);
         }
@@ -175,26 +180,31 @@ impl LinkChecks {
         self.devices.get(device).is_some_and(DeviceCheck::is_dead)
     }
 
-    fn summarize(&mut self) {
+    fn update_status(&mut self) {
         let devices = || self.devices.values();
         self.status = Arc::new(LinkCheckStatus {
             networks: devices().flat_map(DeviceCheck::states).collect(),
-            reached: devices().flat_map(DeviceCheck::reached).collect(),
-            unanswered: devices().flat_map(DeviceCheck::unanswered).collect(),
+            reachable_hosts: devices().flat_map(DeviceCheck::reachable_hosts).collect(),
+            unanswered_hosts: devices().flat_map(DeviceCheck::unanswered_hosts).collect(),
         });
         let working = devices()
             .filter(|it| !it.is_dead())
             .flat_map(DeviceCheck::states);
         let isolated = working.filter(|(_, it)| *it == Connectivity::Isolated);
-        self.penalty = match isolated.take(COUNTED_VLANS).map(|_| PER_VLAN_PENALTY).sum() {
-            0 if devices().any(DeviceCheck::wants_trial) => TRIAL_PENALTY,
+        self.penalty = match isolated
+            .take(MAX_PENALIZED_VLANS)
+            .map(|_| PER_VLAN_PENALTY)
+            .sum()
+        {
+            0 if devices().any(DeviceCheck::is_role_trial_due) => ROLE_TRIAL_PENALTY,
             0 => 0,
-            sum => VLAN_PENALTY + sum,
+            sum => ISOLATED_VLAN_PENALTY + sum,
         };
     }
 
-    fn send(&self, member: &Member, transmit: Transmit) {
-        let (Transmit::Hello { interface, .. } | Transmit::Probe(interface, _)) = transmit;
+    fn send(&self, member: &Member, transmit: LinkCheckFrame) {
+        let (LinkCheckFrame::Hello { interface, .. } | LinkCheckFrame::Probe(interface, _)) =
+            transmit;
         let networks = self.plan.devices.get(member.device());
         let network = networks.and_then(|it| it.get(&interface));
         let Some((network, port)) = network.zip(member.port()) else {
@@ -202,21 +212,19 @@ impl LinkChecks {
         };
         let mac = member.plan.device_mac();
         let frame = match transmit {
-            Transmit::Hello {
-                dst,
-                hears_peer: receives_peer,
-                ..
+            LinkCheckFrame::Hello {
+                dst, receives_peer, ..
             } => {
                 let hello = Hello {
                     node: self.node,
                     interface,
                     receives_peer,
-                    reached: self.status.reached.clone(),
-                    unanswered: self.status.unanswered.clone(),
+                    reachable_hosts: self.status.reachable_hosts.clone(),
+                    unreachable_hosts: self.status.unanswered_hosts.clone(),
                 };
                 self.codec.write(dst, mac, &hello)
             }
-            Transmit::Probe(_, host) => {
+            LinkCheckFrame::Probe(_, host) => {
                 let source = if host.is_ipv4() {
                     network.source.into()
                 } else {

@@ -13,90 +13,94 @@ use wire::liveness::{self, Message};
 use crate::plan::MemberPlan;
 use crate::socket::FramePort;
 
-/// Between two probes while heartbeats arrive.
+/// The interval between two liveness probes while heartbeats arrive.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two probes once heartbeats have stopped.
-pub(crate) const CONFIRM_INTERVAL: Duration = Duration::from_millis(25);
-/// The unanswered probes that confirm a failure.
-pub(crate) const CONFIRM_PROBES: u32 = 3;
-/// The consecutive probes that change a [`PathState`] for the worse.
-const MISSES: u8 = 3;
+/// The interval between two liveness probes once heartbeats have stopped.
+pub(crate) const CONFIRM_PROBE_INTERVAL: Duration = Duration::from_millis(25);
+/// The number of unanswered liveness probes that confirm the peer's failure.
+pub(crate) const PROBES_TO_CONFIRM_FAILURE: u32 = 3;
+/// The number of consecutive unanswered probes after which a [`PathState`] is no longer verified.
+const MAX_MISSED_PROBES: u8 = 3;
 
-/// What liveness probes show about the path from the standby to the active node on one link.
+/// The state of the path from the standby to the active node on one link, according to liveness probes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum PathState {
-    /// No probe has passed lately, so silence proves nothing.
+    /// No liveness probe has been delivered recently, so missing replies do not indicate a failure.
     Unknown,
-    /// Probes pass.
+    /// Liveness probes are delivered on the link.
     Verified,
-    /// Broadcast probes pass, and those to the virtual MAC address do not.
+    /// Broadcast probes are answered, but probes to the virtual MAC address are not.
     VirtualMacBlocked,
 }
 
-/// The recent results of probes.
+/// The recent results of liveness probes on one link.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Path {
-    /// The source of the last message, and the probe intervals that have begun since.
-    last: Option<(MacAddr, u8)>,
-    /// Probes since the last reply to a unicast one.
+pub(crate) struct ProbeResults {
+    /// The source MAC address of the last probe or reply received, and its age in probe intervals.
+    last_message: Option<(MacAddr, u8)>,
+    /// The number of probes sent since the last reply to a unicast probe.
     unicast_misses: u8,
-    /// Replies to broadcast probes since then.
+    /// The number of replies to broadcast probes since the last reply to a unicast probe.
     broadcast_replies: u8,
 }
 
-impl Path {
+impl ProbeResults {
     pub(crate) const fn state(self) -> PathState {
-        match self.last {
+        match self.last_message {
             None => PathState::Unknown,
-            Some(_) if self.broadcast_replies >= MISSES && self.unicast_misses >= MISSES => {
+            Some(_)
+                if self.broadcast_replies >= MAX_MISSED_PROBES
+                    && self.unicast_misses >= MAX_MISSED_PROBES =>
+            {
                 PathState::VirtualMacBlocked
             }
             Some(_) => PathState::Verified,
         }
     }
 
-    /// A probe interval begins.
-    pub(crate) fn age(&mut self) {
-        let aged = self.last.map(|(mac, age)| (mac, age + 1));
-        self.last = aged.filter(|(_, age)| *age <= MISSES);
+    /// Ages the last received message by one probe interval, and discards it once it is too old.
+    pub(crate) fn advance_age(&mut self) {
+        let aged = self.last_message.map(|(mac, age)| (mac, age + 1));
+        self.last_message = aged.filter(|(_, age)| *age <= MAX_MISSED_PROBES);
     }
 }
 
-/// The socket and state of one virtual router's probes.
+/// The socket and results of one virtual router's liveness probes.
 #[derive(Debug)]
-pub(crate) struct Liveness {
+pub(crate) struct LivenessProber {
     pub(crate) port: Option<Arc<FramePort>>,
-    pub(crate) path: Path,
+    pub(crate) path: ProbeResults,
 }
 
-impl Liveness {
-    /// Probes the peer's process `boot`.
-    pub(crate) fn ask(&mut self, plan: &MemberPlan, boot: u64) {
-        let unicast = plan.mac.or(self.path.last.map(|(mac, _)| mac));
+impl LivenessProber {
+    /// Sends a liveness probe to the peer's process, which its start time `boot` identifies.
+    pub(crate) fn send_probe(&mut self, plan: &MemberPlan, incarnation: u64) {
+        let unicast = plan.mac.or(self.path.last_message.map(|(mac, _)| mac));
         let broadcast =
             (unicast.is_none() || self.path.unicast_misses > 0).then_some(MacAddr::BROADCAST);
         self.path.unicast_misses = self.path.unicast_misses.saturating_add(1);
         for dst in unicast.into_iter().chain(broadcast) {
-            let (vrid, is_ipv6) = router(plan);
+            let (vrid, is_ipv6) = vrid_and_is_ipv6(plan);
             let message = Message {
                 is_reply: false,
                 was_broadcast: dst.is_group(),
                 is_ipv6,
                 vrid,
-                boot,
+                incarnation,
             };
-            send(self.port.as_deref(), plan, dst, message);
+            send_liveness_message(self.port.as_deref(), plan, dst, message);
         }
     }
 
-    /// Answers requests for the process `own`, and returns whether the process `asked` has replied. Link hellos go to `other`.
+    /// Replies to liveness probes for the local process `local_boot`, and returns whether the peer's process
+    /// `peer_boot` has replied. Other frames, such as link hellos, go to `on_other_frame`.
     pub(crate) fn receive(
         &mut self,
         plan: &MemberPlan,
-        own: Option<u64>,
-        asked: Option<u64>,
+        local_boot: Option<u64>,
+        peer_boot: Option<u64>,
         buffer: &mut [u8],
-        mut other: impl FnMut(&[u8]),
+        mut on_other_frame: impl FnMut(&[u8]),
     ) -> bool {
         let Some(port) = self.port.as_deref() else {
             return false;
@@ -106,18 +110,24 @@ impl Liveness {
             let Some((src, message)) = liveness::parse(frame) else {
                 return;
             };
-            let expected = if message.is_reply { asked } else { own };
-            if (message.vrid, message.is_ipv6) != router(plan) || expected != Some(message.boot) {
-                return other(frame);
+            let expected = if message.is_reply {
+                peer_boot
+            } else {
+                local_boot
+            };
+            if (message.vrid, message.is_ipv6) != vrid_and_is_ipv6(plan)
+                || expected != Some(message.incarnation)
+            {
+                return on_other_frame(frame);
             }
-            path.last = Some((src, 0));
+            path.last_message = Some((src, 0));
             has_replied |= message.is_reply;
             if !message.is_reply {
                 let reply = Message {
                     is_reply: true,
                     ..message
                 };
-                send(Some(port), plan, src, reply);
+                send_liveness_message(Some(port), plan, src, reply);
             } else if message.was_broadcast {
                 let step = u8::from(plan.mac.is_some());
                 path.broadcast_replies = path.broadcast_replies.saturating_add(step);
@@ -129,11 +139,16 @@ impl Liveness {
     }
 }
 
-fn router(plan: &MemberPlan) -> (u8, bool) {
+fn vrid_and_is_ipv6(plan: &MemberPlan) -> (u8, bool) {
     (plan.vrid.get(), plan.addresses.family() == Family::V6)
 }
 
-fn send(port: Option<&FramePort>, plan: &MemberPlan, dst: MacAddr, message: Message) {
+fn send_liveness_message(
+    port: Option<&FramePort>,
+    plan: &MemberPlan,
+    dst: MacAddr,
+    message: Message,
+) {
     let mut frame = Vec::new();
     liveness::write(&mut frame, dst, plan.device_mac(), message);
     // An error counts as a lost probe.

@@ -5,9 +5,10 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::{Instant, Probe, VlanId};
+use types::{ConflictProbe, Instant, VlanId};
 use vrrp_machine::{
-    Advert, AdvertInterval, Cause, MemberId, Priority, RouterState, StateName, VirtualRouter,
+    Advert, AdvertInterval, MemberId, Priority, RouterState, StateName, TransitionCause,
+    VirtualRouter,
 };
 use wire::vrrp::ChecksumForm;
 use wire::{build, probe};
@@ -15,7 +16,7 @@ use wire::{build, probe};
 use crate::announce::Announcer;
 use crate::bound_member::BoundMember;
 use crate::frame::{Framer, Invalid};
-use crate::liveness::{Liveness, Path};
+use crate::liveness::{LivenessProber, ProbeResults};
 use crate::plan::MemberPlan;
 use crate::socket::FramePort;
 use crate::status::{MemberStateChange, MemberStatus, Vrrpv2Router};
@@ -34,10 +35,10 @@ pub(crate) struct Member {
     /// The advertisement socket; `None` while the device is missing.
     port: Option<Arc<FramePort>>,
     unicast: UnicastPeers,
-    probes: Option<Arc<FramePort>>,
-    pub(crate) liveness: Liveness,
-    /// Receives the replies of hosts to link checks.
-    pub(crate) replies: Option<Arc<FramePort>>,
+    conflict_probe_port: Option<Arc<FramePort>>,
+    pub(crate) liveness: LivenessProber,
+    /// The socket that receives the replies of hosts to link check probes.
+    pub(crate) host_reply_port: Option<Arc<FramePort>>,
     pub(crate) has_carrier: bool,
     /// Whether the device has a carrier, and the link check has not found it dead.
     pub(crate) link_up: bool,
@@ -75,16 +76,16 @@ impl Member {
         unicast.set_peers(bound.peers);
         Self {
             id,
-            announcer: announcer(&bound.plan),
-            framer: framer(&bound.plan, checksum),
+            announcer: build_announcer(&bound.plan),
+            framer: build_framer(&bound.plan, checksum),
             port: bound.port,
             unicast,
-            probes: bound.probes,
-            liveness: Liveness {
-                port: bound.liveness,
-                path: Path::default(),
+            conflict_probe_port: bound.conflict_probe_port,
+            liveness: LivenessProber {
+                port: bound.liveness_port,
+                path: ProbeResults::default(),
             },
-            replies: bound.replies,
+            host_reply_port: bound.host_reply_port,
             has_carrier: false,
             link_up: false,
             counters: Counters::default(),
@@ -102,28 +103,30 @@ impl Member {
         &self.plan.device
     }
 
-    /// Applies the plan and sockets of `next`. Returns whether the virtual addresses must be announced again.
+    /// Applies the settings and sockets of `next` to this virtual router. Returns whether the virtual addresses must be
+    /// announced again.
     pub(crate) fn reconfigure(&mut self, next: &BoundMember) -> bool {
         let (old, new) = (&self.plan, &next.plan);
         let has_moved = (new.resolved_device, new.mac) != (old.resolved_device, old.mac);
-        let has_changed =
-            has_moved || new.max_refresh != old.max_refresh || new.announced != old.announced;
+        let has_changed = has_moved
+            || new.max_refresh_interval != old.max_refresh_interval
+            || new.announced != old.announced;
         if has_moved {
-            self.liveness.path = Path::default();
+            self.liveness.path = ProbeResults::default();
         }
         let next = next.clone();
-        self.liveness.port = next.liveness;
-        self.probes = next.probes;
-        self.replies = next.replies;
+        self.liveness.port = next.liveness_port;
+        self.conflict_probe_port = next.conflict_probe_port;
+        self.host_reply_port = next.host_reply_port;
         self.unicast.set_peers(next.peers);
         self.plan = next.plan;
         self.port = next.port;
-        self.framer = framer(&self.plan, self.checksum);
+        self.framer = build_framer(&self.plan, self.checksum);
         if has_changed {
             // The foreign router may have been the peer, which applied the new addresses first.
             self.counters.foreign_router = None;
             let counts = self.announcer.counts;
-            self.announcer = announcer(&self.plan);
+            self.announcer = build_announcer(&self.plan);
             self.announcer.counts = counts;
         }
         has_changed
@@ -140,18 +143,20 @@ impl Member {
     }
 
     /// The descriptor to poll for advertisements.
-    pub(crate) fn readable(&self) -> Option<BorrowedFd<'_>> {
-        self.port.as_deref().map(FramePort::readable)
+    pub(crate) fn advert_fd(&self) -> Option<BorrowedFd<'_>> {
+        self.port.as_deref().map(FramePort::poll_fd)
     }
 
-    /// The descriptor to poll for conflict probes, which [`Member::each_probe`] reads.
+    /// The descriptor to poll for conflict probes, which [`Member::for_each_probe`] reads.
     pub(crate) fn probe_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.probes.as_deref().map(FramePort::readable)
+        self.conflict_probe_port.as_deref().map(FramePort::poll_fd)
     }
 
     /// Calls `take` for each pending conflict probe for the member's virtual address.
-    pub(crate) fn each_probe(&self, buffer: &mut [u8], mut take: impl FnMut(Probe)) {
-        let Some(port) = &self.probes else { return };
+    pub(crate) fn for_each_probe(&self, buffer: &mut [u8], mut take: impl FnMut(ConflictProbe)) {
+        let Some(port) = &self.conflict_probe_port else {
+            return;
+        };
         port.for_each_frame(buffer, |frame| {
             // The socket filter compares only the last four bytes of an IPv6 address.
             let ours = probe::parse(frame).filter(|it| Some(it.0) == self.plan.probe_address());
@@ -162,7 +167,7 @@ impl Member {
     }
 
     /// Sends a conflict probe for the member's virtual address.
-    pub(crate) fn send_probe(&mut self, probe: Probe) {
+    pub(crate) fn send_probe(&mut self, probe: ConflictProbe) {
         if let (Some(device), Some(address)) =
             (self.plan.resolved_device, self.plan.probe_address())
         {
@@ -186,7 +191,7 @@ impl Member {
                 self.counters.address_list_mismatches += 1;
                 self.counters.foreign_router = Some((advert.source, until));
                 let what = "it has our VRID but none of our addresses, and is ignored";
-                self.warn(now, what);
+                self.warn_rate_limited(now, what);
                 AdvertRead::Invalid
             }
             Ok(received) => {
@@ -201,7 +206,7 @@ impl Member {
                     self.counters.last_advert_at = Some(now);
                 }
                 if !received.same_addresses {
-                    self.warn(now, "its address list differs from ours");
+                    self.warn_rate_limited(now, "its address list differs from ours");
                 }
                 AdvertRead::Advert(received.advert)
             }
@@ -222,14 +227,14 @@ impl Member {
                 // Other VRIDs on the same LAN, and unicast advertisements for other routers, are normal and get no
                 // warning.
                 if ![Invalid::Vrid, Invalid::NotGroup].contains(&reason) {
-                    self.warn(now, reason.as_str());
+                    self.warn_rate_limited(now, reason.as_str());
                 }
                 AdvertRead::Invalid
             }
         }
     }
 
-    fn warn(&mut self, now: Instant, what: &str) {
+    fn warn_rate_limited(&mut self, now: Instant, what: &str) {
         let warned_at = self.counters.warned_at;
         if warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL) {
             self.counters.warned_at = Some(now);
@@ -243,7 +248,11 @@ impl Member {
     }
 
     pub(crate) fn advertise(&mut self, priority: Priority, interval: AdvertInterval) {
-        if !self.plan.advertises || !self.framer.advert(priority, interval, &mut self.frame) {
+        if !self.plan.advertises
+            || !self
+                .framer
+                .write_advert(priority, interval, &mut self.frame)
+        {
             return;
         }
         let mut is_sent = false;
@@ -269,7 +278,7 @@ impl Member {
     }
 
     /// Sends the announcements that are due, and returns whether any was sent.
-    pub(crate) fn announce_due(&mut self, now: Instant) -> bool {
+    pub(crate) fn send_due_announcements(&mut self, now: Instant) -> bool {
         let mut any = false;
         for _ in 0..ANNOUNCEMENT_BATCH {
             let due = self.announcer.next_due_address(now);
@@ -277,7 +286,7 @@ impl Member {
             else {
                 break;
             };
-            self.framer.announcement(address, &mut self.frame);
+            self.framer.write_announcement(address, &mut self.frame);
             if self.send_on(vlan) {
                 self.counters.announcements_sent += 1;
                 self.announcer.counts.refreshes += u64::from(self.announcer.is_refreshing());
@@ -303,7 +312,7 @@ impl Member {
     pub(crate) fn record_state(
         &mut self,
         router: &VirtualRouter,
-        cause: Option<Cause>,
+        cause: Option<TransitionCause>,
         now: Instant,
     ) {
         let (to, counters) = (self.state(router), &mut self.counters);
@@ -315,7 +324,7 @@ impl Member {
         let step = MemberStateChange {
             from: from.unwrap_or(StateName::Initialize),
             to,
-            cause: cause.map_or("link", Cause::label),
+            cause: cause.map_or("link", TransitionCause::label),
         };
         let changes = &mut counters.state_changes;
         match changes.iter_mut().find(|(known, _)| *known == step) {
@@ -366,7 +375,7 @@ impl Member {
             send_errors: counters.send_errors,
             adverts_received: counters.adverts_received,
             resignations_received: counters.resignations_received,
-            invalid: invalid
+            invalid_frames: invalid
                 .filter(|(_, count)| *count > 0)
                 .map(|(reason, count)| (*reason, count))
                 .collect(),
@@ -384,16 +393,16 @@ impl Member {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AdvertRead {
     Advert(Advert),
-    /// An invalid frame, which was counted. More frames may be pending.
+    /// An invalid frame was read and counted. More frames may be pending.
     Invalid,
     Empty,
 }
 
-fn announcer(plan: &MemberPlan) -> Announcer {
-    Announcer::new(plan.announced.len(), plan.max_refresh).for_vlans(plan.interfaces.len())
+fn build_announcer(plan: &MemberPlan) -> Announcer {
+    Announcer::new(plan.announced.len(), plan.max_refresh_interval).for_vlans(plan.interfaces.len())
 }
 
-fn framer(plan: &MemberPlan, checksum: ChecksumForm) -> Framer {
+fn build_framer(plan: &MemberPlan, checksum: ChecksumForm) -> Framer {
     let mac = plan.mac.unwrap_or_else(|| plan.device_mac());
     let addresses = plan.addresses.clone();
     Framer::new((plan.vrid, mac), plan.source(), addresses, checksum)

@@ -6,24 +6,24 @@ use std::time::Duration;
 
 use types::Instant;
 
-use crate::socket::{LinkEvents, LinkProbe};
+use crate::socket::{LinkEvents, LinkStateQuery};
 
 /// The interval at which device flags are read even without a link event.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Monitors the link state of devices, by netlink events and interface flags.
 #[derive(Debug)]
-pub(crate) struct Monitor {
+pub(crate) struct LinkMonitor {
     events: LinkEvents,
-    probe: LinkProbe,
+    probe: LinkStateQuery,
     next_check_at: Instant,
 }
 
-impl Monitor {
+impl LinkMonitor {
     pub(crate) fn open() -> io::Result<Self> {
         Ok(Self {
             events: LinkEvents::open()?,
-            probe: LinkProbe::open()?,
+            probe: LinkStateQuery::open()?,
             next_check_at: Instant::START,
         })
     }
@@ -43,7 +43,7 @@ impl Monitor {
         self.probe.is_up(device).unwrap_or(false)
     }
 
-    pub(crate) fn readable(&self) -> BorrowedFd<'_> {
-        self.events.readable()
+    pub(crate) fn poll_fd(&self) -> BorrowedFd<'_> {
+        self.events.poll_fd()
     }
 }

@@ -10,17 +10,17 @@ use std::time::Duration;
 
 use types::{Instant, MacAddr, Prober};
 use vrrp_machine::tracking::MIN_TRACKING_INTERVAL;
-use vrrp_machine::{NeighborPenaltyInput, NeighborReachability, PriorityPenalty, Tracker};
-use wire::bfd::Hops;
+use vrrp_machine::{NeighborPenaltyInput, NeighborReachability, NeighborTracker, PriorityPenalty};
+use wire::bfd::HopMode;
 
-use crate::bfd::{Bfd, BfdReachability};
+use crate::bfd::{BfdReachability, BfdSession};
 use crate::plan::NeighborPlan;
 use crate::socket::close_in_background;
 use crate::status::NeighborStatus;
 use sockets::ProbeSockets;
 
 /// The minimum time between two probes of a remote host or a service, which may belong to a third party.
-const PING_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_HOST_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The two nodes' BFD sessions come up within this time of each other, because packets are sent once a second until
 /// then (RFC 5880 §6.8.3).
@@ -30,8 +30,8 @@ const BFD_BRING_UP_SKEW: Duration = Duration::from_secs(3);
 pub(crate) struct NeighborChange {
     pub(crate) address: IpAddr,
     pub(crate) reachability: NeighborReachability,
-    /// Set if the neighbour is the other VRRP router and its BFD session has just timed out: its device, and the
-    /// detection time.
+    /// The neighbour's device and BFD detection time, if the neighbour is the other VRRP router and its BFD session has
+    /// just timed out.
     pub(crate) router_timeout: Option<(String, Duration)>,
 }
 
@@ -48,15 +48,15 @@ pub(crate) struct Neighbors {
 #[derive(Debug)]
 struct Neighbor {
     plan: NeighborPlan,
-    tracker: Tracker,
+    tracker: NeighborTracker,
     /// The probe sockets; `None` while the device is missing or they cannot be opened.
     sockets: Option<ProbeSockets>,
     /// The MAC address from which the neighbour last replied.
     mac: Option<MacAddr>,
-    /// The probes and their replies. `tracker` also counts BFD.
+    /// The statistics of probes and their replies, without BFD, which only `tracker` counts.
     prober: Prober,
     /// The BFD session, which starts once the neighbour's MAC address is resolved.
-    bfd: Option<Bfd>,
+    bfd: Option<BfdSession>,
     reported: NeighborReachability,
 }
 
@@ -95,7 +95,7 @@ impl Neighbors {
             // The neighbours on one device share the probe rate of a single one, because some switches disable a port
             // that sends too much ARP.
             let floor = if tracked.plan.probes_host() {
-                PING_INTERVAL
+                MIN_HOST_PROBE_INTERVAL
             } else {
                 Duration::ZERO
             };
@@ -156,7 +156,7 @@ impl Neighbors {
     pub(crate) fn penalty(&self, has_link: impl Fn(&str) -> bool) -> PriorityPenalty {
         let tracked = self.tracked.iter();
         let tracked = tracked.filter(|neighbor| has_link(&neighbor.plan.device));
-        PriorityPenalty::of(tracked.map(|neighbor| NeighborPenaltyInput {
+        PriorityPenalty::from_neighbors(tracked.map(|neighbor| NeighborPenaltyInput {
             reachability: neighbor.tracker.reachability(),
             is_doubtful: neighbor.is_doubtful(),
             weight: neighbor.plan.weight,
@@ -164,15 +164,15 @@ impl Neighbors {
     }
 
     /// How long after a neighbour's loss the peer would have reported the same loss. With probes this is only a
-    /// heartbeat's delay, because the standby doubts a neighbour before the active node loses it; a BFD session may
-    /// fail one packet later.
+    /// heartbeat's delay, because the standby reports a missed probe before the active node loses the neighbour; a BFD
+    /// session may fail one packet later.
     pub(crate) fn detection_skew(&self) -> Duration {
         let tracked = self.tracked.iter().filter(|it| !it.plan.is_other_router);
         let lost = tracked
             .filter(|neighbor| neighbor.tracker.reachability() == NeighborReachability::Lost);
         let doubts = lost.map(|lost| {
             lost.decisive_bfd()
-                .map_or(lost.tracker.interval() / 4, Bfd::detection_skew)
+                .map_or(lost.tracker.interval() / 4, BfdSession::detection_skew)
         });
         doubts.max().unwrap_or_default()
     }
@@ -180,16 +180,16 @@ impl Neighbors {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let tracked = self.tracked.iter();
         let deadlines = tracked.flat_map(|neighbor| {
-            let session = neighbor.bfd.as_ref().and_then(Bfd::next_deadline);
+            let session = neighbor.bfd.as_ref().and_then(BfdSession::next_deadline);
             [Some(neighbor.tracker.next_probe_at()), session]
         });
         deadlines.flatten().min()
     }
 
-    pub(crate) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+    pub(crate) fn poll_fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         self.tracked.iter().flat_map(|neighbor| {
-            let sockets = neighbor.sockets.iter().flat_map(ProbeSockets::readable);
-            sockets.chain(neighbor.bfd.as_ref().map(Bfd::readable))
+            let sockets = neighbor.sockets.iter().flat_map(ProbeSockets::poll_fds);
+            sockets.chain(neighbor.bfd.as_ref().map(BfdSession::poll_fd))
         })
     }
 
@@ -201,7 +201,7 @@ impl Neighbors {
 impl Neighbor {
     fn new(plan: NeighborPlan, interval: Duration, now: Instant) -> Self {
         let detection_skew = plan.bfd.map_or(Duration::ZERO, |_| BFD_BRING_UP_SKEW);
-        let tracker = Tracker::new(interval, detection_skew, now);
+        let tracker = NeighborTracker::new(interval, detection_skew, now);
         let reported = tracker.reachability();
         Self {
             plan,
@@ -224,7 +224,7 @@ impl Neighbor {
     }
 
     /// The BFD session if it is Up or has failed, in which case it alone determines the reachability.
-    fn decisive_bfd(&self) -> Option<&Bfd> {
+    fn decisive_bfd(&self) -> Option<&BfdSession> {
         let bfd = self.bfd.as_ref();
         let decisive = [BfdReachability::Up, BfdReachability::Down];
         bfd.filter(|bfd| decisive.contains(&bfd.reachability()))
@@ -245,12 +245,12 @@ impl Neighbor {
     }
 
     fn lacks_bfd(&self) -> bool {
-        let is_up = |bfd: &Bfd| bfd.reachability() != BfdReachability::Unknown;
+        let is_up = |bfd: &BfdSession| bfd.reachability() != BfdReachability::Unknown;
         self.plan.bfd.is_some() && !self.bfd.as_ref().is_some_and(is_up)
     }
 
     fn read_replies(&mut self, buffer: &mut [u8], frame: &mut Vec<u8>, now: Instant) {
-        let by_answers = self.decisive_bfd().is_none();
+        let is_probe_based = self.decisive_bfd().is_none();
         let Some(sockets) = &mut self.sockets else {
             return;
         };
@@ -263,8 +263,8 @@ impl Neighbor {
             self.mac = Some(mac);
         }
         if received.is_answered {
-            self.prober.on_reply(Prober::UNNUMBERED, now);
-            if by_answers {
+            self.prober.on_reply(Prober::NO_SEQUENCE, now);
+            if is_probe_based {
                 self.tracker.on_reply();
             }
         }
@@ -279,11 +279,11 @@ impl Neighbor {
         if self.bfd.is_none() && self.tracker.next_probe_at() <= now {
             *number = number.checked_add(1).unwrap_or(NonZeroU32::MIN);
             let hops = match self.plan.gateway {
-                None => Hops::One,
-                Some(_) => Hops::Many,
+                None => HopMode::SingleHop,
+                Some(_) => HopMode::Multihop,
             };
             let path = ((sockets.source, self.plan.address), hops);
-            self.bfd = Bfd::open(sockets.device, path, timers, *number, now).ok();
+            self.bfd = BfdSession::open(sockets.device, path, timers, *number, now).ok();
         }
         let Some(bfd) = &mut self.bfd else { return };
         let before = bfd.reachability();
@@ -302,9 +302,9 @@ impl Neighbor {
     fn send_probe(&mut self, frame: &mut Vec<u8>, now: Instant) {
         // Broadcast after a missed reply, because another machine may have the address now, such as a gateway's
         // standby.
-        let known = self.mac.filter(|_| !self.prober.is_waiting());
+        let known = self.mac.filter(|_| !self.prober.has_pending_probe());
         self.tracker.on_probe_sent(now);
-        self.prober.on_sent(Prober::UNNUMBERED, now);
+        self.prober.on_sent(Prober::NO_SEQUENCE, now);
         if self.sockets.is_none() {
             self.sockets = ProbeSockets::open(&self.plan);
         }
@@ -339,7 +339,7 @@ impl Neighbor {
             replies_received: stats.received,
             last_reply_at: stats.last_reply_at,
             lacks_bfd: self.lacks_bfd(),
-            bfd: self.bfd.as_ref().map(Bfd::status),
+            bfd: self.bfd.as_ref().map(BfdSession::status),
         }
     }
 }

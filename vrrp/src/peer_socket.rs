@@ -9,9 +9,9 @@ use std::os::fd::{AsFd, BorrowedFd};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
 use crate::plan::LinkPlan;
-use crate::socket::{PRIORITY_CONTROL, receive};
+use crate::socket::{PRIORITY_CONTROL, receive_nonblocking};
 
-/// DSCP CS6, as routing protocols use it.
+/// The IP TOS byte of heartbeats: DSCP CS6, which routing protocols use.
 const TOS_CONTROL: u32 = 0xc0;
 
 /// A socket towards the other end of an HA link. It is connected as soon as there is a route, because only a connected
@@ -20,16 +20,16 @@ const TOS_CONTROL: u32 = 0xc0;
 pub(crate) struct PeerSocket {
     socket: Socket,
     remote: SockAddr,
-    /// The local address, if the socket can be bound only once that address exists.
-    unbound: Option<SockAddr>,
+    /// The local address to bind to before connecting, for a socket that can be bound only once that address exists.
+    deferred_bind_address: Option<SockAddr>,
     connected: bool,
-    /// The device that packets must use.
+    /// The name of the Linux device to which the socket must be bound.
     device: Option<String>,
 }
 
 impl PeerSocket {
-    /// Opens the UDP socket, and binds it to the local address, which need not be configured yet.
-    pub(crate) fn heartbeats(link: &LinkPlan) -> io::Result<Self> {
+    /// Opens the UDP socket for heartbeats, and binds it to the local address, which need not be configured yet.
+    pub(crate) fn open_heartbeat(link: &LinkPlan) -> io::Result<Self> {
         let peer = Self::open(link, Type::DGRAM, Protocol::UDP)?;
         if link.local.is_ipv4() {
             peer.socket.set_freebind_v4(true)?;
@@ -42,15 +42,15 @@ impl PeerSocket {
         Ok(peer)
     }
 
-    /// Opens the raw ICMP socket.
-    pub(crate) fn echoes(link: &LinkPlan) -> io::Result<Self> {
+    /// Opens the raw ICMP socket that pings the peer's kernel.
+    pub(crate) fn open_icmp(link: &LinkPlan) -> io::Result<Self> {
         let protocol = match link.local {
             SocketAddr::V4(_) => Protocol::ICMPV4,
             SocketAddr::V6(_) => Protocol::ICMPV6,
         };
         Ok(Self {
             remote: without_port(link.remote),
-            unbound: Some(without_port(link.local)),
+            deferred_bind_address: Some(without_port(link.local)),
             ..Self::open(link, Type::RAW, protocol)?
         })
     }
@@ -69,7 +69,7 @@ impl PeerSocket {
         Ok(Self {
             socket,
             remote: link.remote.into(),
-            unbound: None,
+            deferred_bind_address: None,
             connected: false,
             device: link.device.clone(),
         })
@@ -92,7 +92,7 @@ impl PeerSocket {
             if let Some(device) = &self.device {
                 self.socket.bind_device(Some(device.as_bytes()))?;
             }
-            if let Some(local) = &self.unbound {
+            if let Some(local) = &self.deferred_bind_address {
                 self.socket.bind(local)?;
             }
             self.socket.connect(&self.remote)?;
@@ -101,22 +101,22 @@ impl PeerSocket {
         self.socket.send(packet).map(drop)
     }
 
-    /// Fails with `WouldBlock` if no packet is pending or the socket is not connected yet, and with `ConnectionRefused`
-    /// after a port unreachable error from the peer.
+    /// Reads the next packet from the peer. Fails with `WouldBlock` if none is pending or the socket is not connected
+    /// yet, and with `ConnectionRefused` after a port unreachable error.
     pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.connected {
-            receive(self.socket.as_fd(), buffer)
+            receive_nonblocking(self.socket.as_fd(), buffer)
         } else {
             Err(io::ErrorKind::WouldBlock.into())
         }
     }
 
-    pub(crate) fn readable(&self) -> Option<BorrowedFd<'_>> {
+    pub(crate) fn poll_fd(&self) -> Option<BorrowedFd<'_>> {
         self.connected.then(|| self.socket.as_fd())
     }
 }
 
-/// Clears the port, because raw IPv6 sockets reject addresses that have one.
+/// Returns `address` with port 0, because raw IPv6 sockets reject addresses that have a port.
 fn without_port(mut address: SocketAddr) -> SockAddr {
     address.set_port(0);
     SockAddr::from(address)

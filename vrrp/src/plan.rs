@@ -11,13 +11,14 @@ use vrrp_machine::{
 use wire::PairKey;
 use wire::vrrp::ChecksumForm;
 
-use crate::link::TIMEOUT_INTERVALS;
+use crate::link::HEARTBEAT_TIMEOUT_INTERVALS;
 use crate::socket::Device;
 
 /// The upper limit of the heartbeat interval, which keeps failure detection fast with slow advertisements.
 const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest time after its last heartbeat for which the peer is reported as alive, with any configuration.
-pub const PEER_ALIVE_TIMEOUT: Duration = MAX_HEARTBEAT_INTERVAL.saturating_mul(TIMEOUT_INTERVALS);
+pub const PEER_ALIVE_TIMEOUT: Duration =
+    MAX_HEARTBEAT_INTERVAL.saturating_mul(HEARTBEAT_TIMEOUT_INTERVALS);
 
 /// The configuration of one redundancy group on this node.
 #[derive(Clone, Debug)]
@@ -28,18 +29,18 @@ pub struct GroupPlan {
     pub group: Name,
     /// The group's ID among the router's redundancy groups.
     pub group_id: GroupId,
-    /// The initial settings; see [`crate::Handle::reconfigure`].
+    /// The group's initial settings, which [`crate::Handle::reconfigure`] can change later.
     pub settings: GroupSettings,
-    /// The tracked neighbours, whose loss lowers this node's priority; see [`crate::Handle::track`].
+    /// The tracked neighbours, whose loss lowers this node's priority; see [`crate::Handle::track_neighbors`].
     pub neighbors: Vec<NeighborPlan>,
 
     /// The peer node, if it is known at startup; see [`crate::Handle::expect_peer`].
     pub peer: Option<NodeId>,
-    /// The HA links.
+    /// The HA links on which the group exchanges heartbeats with the peer.
     pub links: Vec<LinkPlan>,
     /// Time between two heartbeats; `None` chooses it by [`GroupPlan::default_heartbeat_interval`].
     pub heartbeat_interval: Option<Duration>,
-    /// Signs the heartbeats. Both nodes have the same key or none.
+    /// The key that signs heartbeats. Both nodes have the same key or none.
     pub heartbeat_key: PairKey,
     /// The cluster's name; heartbeats of another cluster or group are ignored.
     pub cluster: String,
@@ -47,18 +48,18 @@ pub struct GroupPlan {
     pub initial_epoch: Epoch,
     /// How long after startup this node waits before it may take over.
     pub start_hold: Duration,
-    /// What the checksum of IPv4 adverts covers; keepalived's default is the pseudo-header.
+    /// The form of the checksum in IPv4 advertisements; keepalived's default includes the pseudo-header.
     pub checksum: ChecksumForm,
 }
 
-/// The settings that a commit can change while the group runs.
+/// The redundancy group settings that a commit can change while the group runs.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct GroupSettings {
     /// The VRRP priority: 1 to 254, or 255 for the address owner, which has no peer.
     pub priority: u8,
     /// Whether a higher priority takes the role from a running peer.
     pub preempt: bool,
-    /// Whether the older process wins between two Active nodes of equal priority.
+    /// Whether the node with the longer uptime wins between two Active nodes of equal priority.
     pub uptime_tiebreaker: bool,
     /// `Advertisement_Interval` of every member, 10 ms to 40.95 s in steps of 10 ms.
     pub interval: Duration,
@@ -66,31 +67,31 @@ pub struct GroupSettings {
     pub members: Vec<MemberPlan>,
     /// The configured source addresses of the peer's advertisements.
     pub peer_sources: Vec<IpAddr>,
-    /// When the standby forwards flooded frames.
+    /// When the standby forwards frames for the virtual MAC address that a switch floods to it.
     pub forward_flooded: ForwardFlooded,
 }
 
 /// When the standby forwards frames for the virtual MAC address.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum ForwardFlooded {
-    /// The standby always drops such frames (RFC 9568 §6.4.2).
+    /// The standby always drops frames for the virtual MAC address (RFC 9568 §6.4.2).
     #[default]
     Never,
-    /// The standby forwards such frames while the active node's heartbeat is overdue.
+    /// The standby forwards frames for the virtual MAC address while the active node's heartbeat is overdue.
     Suspect,
-    /// The standby forwards such frames whenever they arrive.
+    /// The standby forwards frames for the virtual MAC address whenever they arrive.
     Always,
 }
 
 impl GroupPlan {
-    /// The state machine's plan for `settings`, in the process that started at `boot`.
-    pub(crate) fn for_machine(
+    /// Builds the state machine's configuration from `settings`. `boot` is the start time of this process.
+    pub(crate) fn to_machine_plan(
         &self,
         settings: &GroupSettings,
         boot: u64,
     ) -> Result<vrrp_machine::GroupPlan, StartError> {
         let members = settings.members.iter();
-        let is_invalid = |it: &&MemberPlan| it.advertises && !it.addresses.fit_an_advert();
+        let is_invalid = |it: &&MemberPlan| it.advertises && !it.addresses.fits_in_advert();
         if let Some(member) = members.clone().find(is_invalid) {
             return Err(StartError::Addresses {
                 device: member.device.clone(),
@@ -147,13 +148,13 @@ impl GroupPlan {
         let others = self.neighbors.iter().filter(|it| it.is_other_router);
         let paces = others.filter_map(|it| it.bfd).map(|bfd| {
             bfd.desired_min_tx.max(bfd.required_min_rx) * u32::from(bfd.detect_mult)
-                / TIMEOUT_INTERVALS
+                / HEARTBEAT_TIMEOUT_INTERVALS
         });
         paces.fold(self.settings.interval, Duration::min)
     }
 }
 
-/// One virtual router: a VRID of one family on one device.
+/// The configuration of one virtual router: a VRID of one address family on one device.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct MemberPlan {
     /// The network-interface on which VRRP runs, or the device's first one if it runs on none.
@@ -162,8 +163,8 @@ pub struct MemberPlan {
     pub interfaces: Vec<Giid>,
     /// The name of the Linux device that sends the advertisements.
     pub device: String,
-    /// The device of that name that the data plane has opened. While it is `None` the link counts as down, because
-    /// nothing would be forwarded.
+    /// The index and MAC address of `device`, once the data plane has opened it. While this is `None` the link counts
+    /// as down, because nothing would be forwarded.
     pub resolved_device: Option<Device>,
     /// The virtual router ID.
     pub vrid: Vrid,
@@ -175,10 +176,11 @@ pub struct MemberPlan {
     /// The addresses that get gratuitous ARP or unsolicited NA, on all VLANs of the device, in the order of sending.
     pub announced: Vec<(VlanId, IpAddr)>,
     /// The longest time between two announcements of the virtual addresses.
-    pub max_refresh: Duration,
+    pub max_refresh_interval: Duration,
     /// The virtual addresses on the interface `giid`.
-    pub addresses: Addresses,
-    /// This node's own addresses of that family on the interface, at which it accepts unicast advertisements.
+    pub addresses: VirtualAddresses,
+    /// This node's own addresses on the interface, in the virtual router's family, at which it accepts unicast
+    /// advertisements.
     pub local_addresses: Vec<IpAddr>,
     /// The routers that receive unicast advertisements instead of multicast ones.
     pub unicast_peers: Vec<IpAddr>,
@@ -194,10 +196,10 @@ impl MemberPlan {
     /// The source address of the virtual router's advertisements; unspecified if it sends none.
     pub(crate) fn source(&self) -> IpAddr {
         match (&self.addresses, self.advertises) {
-            (Addresses::V4 { source, .. }, true) => (*source).into(),
-            (Addresses::V6 { .. }, true) => self.device_mac().link_local().into(),
-            (Addresses::V4 { .. }, false) => Ipv4Addr::UNSPECIFIED.into(),
-            (Addresses::V6 { .. }, false) => Ipv6Addr::UNSPECIFIED.into(),
+            (VirtualAddresses::V4 { source, .. }, true) => (*source).into(),
+            (VirtualAddresses::V6 { .. }, true) => self.device_mac().link_local().into(),
+            (VirtualAddresses::V4 { .. }, false) => Ipv4Addr::UNSPECIFIED.into(),
+            (VirtualAddresses::V6 { .. }, false) => Ipv6Addr::UNSPECIFIED.into(),
         }
     }
 
@@ -208,17 +210,18 @@ impl MemberPlan {
     }
 }
 
-/// The virtual addresses of one family, and where adverts come from.
+/// A virtual router's addresses of one family, and the source address of its advertisements.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Addresses {
-    /// IPv4.
+pub enum VirtualAddresses {
+    /// The addresses of an IPv4 virtual router.
     V4 {
-        /// The utility address of this node on the interface.
+        /// The source address of advertisements: this node's utility address on the interface.
         source: Ipv4Addr,
-        /// The virtual addresses.
+        /// The virtual IPv4 addresses.
         addresses: Vec<Ipv4Addr>,
     },
-    /// IPv6; adverts come from the link-local address that follows from the device's own MAC.
+    /// The addresses of an IPv6 virtual router. Its advertisements come from the link-local address that is derived
+    /// from the device's own MAC address.
     V6 {
         /// The virtual addresses. Unless one of them is link-local, advertisements begin with [`virtual_link_local`],
         /// because RFC 9568 §5.2.9 requires one.
@@ -226,7 +229,7 @@ pub enum Addresses {
     },
 }
 
-impl Addresses {
+impl VirtualAddresses {
     /// The address family.
     pub const fn family(&self) -> Family {
         match self {
@@ -258,13 +261,13 @@ impl Addresses {
 
     /// Whether one advertisement can carry the addresses (RFC 9568 §5.2.5), with space for a leading link-local
     /// address.
-    pub(crate) const fn fit_an_advert(&self) -> bool {
+    pub(crate) const fn fits_in_advert(&self) -> bool {
         !self.is_empty() && self.len() <= 254
     }
 
-    /// The addresses in the order in which adverts carry them.
+    /// The addresses in advertisement order: for IPv6, a link-local address comes first.
     #[must_use]
-    pub(crate) fn advertised(self, vrid: Vrid) -> Self {
+    pub(crate) fn into_advertised(self, vrid: Vrid) -> Self {
         match self {
             Self::V4 { .. } => self,
             Self::V6 { mut addresses } => {
@@ -279,9 +282,9 @@ impl Addresses {
     }
 }
 
-/// The virtual router's link-local address where the configuration has none: `fe80::5e00:2xx` with
-/// the VRID as last byte. It resembles the virtual MAC for the reader's sake but is no interface
-/// identifier made from it, which RFC 9568 §7.4 forbids.
+/// The virtual router's link-local address if the configuration has none: `fe80::5e00:2xx` with the VRID as last byte.
+/// It resembles the virtual MAC address for readability, but is not an interface identifier derived from it, which RFC
+/// 9568 §7.4 forbids.
 pub const fn virtual_link_local(vrid: Vrid) -> Ipv6Addr {
     let [high, low] = [0x02, vrid.get()];
     Ipv6Addr::from_octets([
@@ -302,7 +305,8 @@ pub struct NeighborPlan {
     pub http_path: Option<String>,
     /// The name of the Linux device through which the neighbour is reached.
     pub device: String,
-    /// The device of that name that the data plane has opened; while it is `None`, the neighbour is unreachable.
+    /// The index and MAC address of `device`, once the data plane has opened it; while this is `None`, the neighbour is
+    /// unreachable.
     pub resolved_device: Option<Device>,
     /// This node's own address on the interface. If it is unspecified, probes have no sender address, and only on-link
     /// neighbours can reply.
@@ -329,7 +333,7 @@ pub struct BfdPlan {
 
 impl NeighborPlan {
     /// The on-link address to resolve: the gateway, or else the neighbour itself.
-    pub(crate) fn on_link(&self) -> IpAddr {
+    pub(crate) fn on_link_address(&self) -> IpAddr {
         self.gateway.unwrap_or(self.address)
     }
 
@@ -350,7 +354,7 @@ impl NeighborPlan {
     }
 }
 
-/// One HA link: heartbeats travel between two UDP endpoints.
+/// The configuration of one HA link, on which heartbeats travel between two UDP endpoints.
 #[derive(Clone, Debug)]
 pub struct LinkPlan {
     /// The link's name.
@@ -359,7 +363,7 @@ pub struct LinkPlan {
     pub local: SocketAddr,
     /// The peer's UDP endpoint.
     pub remote: SocketAddr,
-    /// The device that heartbeats must use.
+    /// The name of the Linux device that heartbeats must use, if any.
     pub device: Option<String>,
 }
 

@@ -16,7 +16,7 @@ use wire::vrrp;
 
 use crate::filter::Filter;
 
-/// The kernel's queueing class for control traffic: first band of `pfifo_fast` and its like.
+/// The `SO_PRIORITY` value for control traffic, which selects the first band of `pfifo_fast` and similar qdiscs.
 pub(crate) const PRIORITY_CONTROL: u32 = 7;
 
 /// The requested send buffer size, large enough for the announcements of a trunk. `net.core.wmem_max` may limit it.
@@ -50,7 +50,7 @@ impl FramePort {
             Family::V4 => MacAddr::multicast_v4(vrrp::GROUP_V4),
             Family::V6 => MacAddr::multicast_v6(vrrp::GROUP_V6),
         };
-        join(&port.receiver, device.index, group)?;
+        join_multicast(&port.receiver, device.index, group)?;
         Ok(port)
     }
 
@@ -58,12 +58,12 @@ impl FramePort {
     /// frame is queued.
     pub(crate) fn open(device: Device, filter: &Filter) -> io::Result<Self> {
         let receiver = packet_socket()?;
-        receiver.attach_filter(&filter.program(device))?;
+        receiver.attach_filter(&filter.compile(device))?;
         ignore_outgoing(&receiver)?;
-        receiver.bind(&link_address(device.index, filter.protocol(device.vlan)))?;
+        receiver.bind(&packet_sockaddr(device.index, filter.protocol(device.vlan)))?;
         let sender = packet_socket()?;
         // Protocol 0 receives nothing, and lets the kernel read the type from the frame.
-        sender.bind(&link_address(device.index, 0))?;
+        sender.bind(&packet_sockaddr(device.index, 0))?;
         sender.set_priority(PRIORITY_CONTROL)?;
         sender.set_send_buffer_size(SEND_BUFFER_BYTES)?;
         Ok(Self {
@@ -86,13 +86,13 @@ impl FramePort {
 
     /// Reads the next frame, truncated to `buffer`; `WouldBlock` if there is none.
     pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        receive(self.receiver.as_fd(), buffer)
+        receive_nonblocking(self.receiver.as_fd(), buffer)
     }
 
     /// Calls `take` for each pending frame, up to a batch limit that keeps other sockets from starving.
     pub(crate) fn for_each_frame(&self, buffer: &mut [u8], mut take: impl FnMut(&[u8])) {
-        const BATCH: usize = 16;
-        for _ in 0..BATCH {
+        const MAX_FRAMES_PER_CALL: usize = 16;
+        for _ in 0..MAX_FRAMES_PER_CALL {
             // No frame is pending, or the device went down, which shows up as missing replies.
             let Ok(length) = self.receive(buffer) else {
                 return;
@@ -113,7 +113,7 @@ impl FramePort {
         self.sender.send(&tagged).map(drop)
     }
 
-    pub(crate) fn readable(&self) -> BorrowedFd<'_> {
+    pub(crate) fn poll_fd(&self) -> BorrowedFd<'_> {
         self.receiver.as_fd()
     }
 }
@@ -134,24 +134,24 @@ fn packet_socket() -> io::Result<Socket> {
     Ok(socket)
 }
 
-fn link_address(index: u32, ether_type: u16) -> SockAddr {
+fn packet_sockaddr(index: u32, ether_type: u16) -> SockAddr {
     let mut storage = socket2::SockAddrStorage::zeroed();
     // SAFETY: sockaddr_ll is a plain socket address that fits the storage, and zeroes are valid.
     let address = unsafe { storage.view_as::<libc::sockaddr_ll>() };
     address.sll_family = u16::try_from(libc::AF_PACKET).unwrap_or(0);
     address.sll_protocol = ether_type.to_be();
     address.sll_ifindex = i32::try_from(index).unwrap_or(0);
-    let length = socket_length::<libc::sockaddr_ll>();
+    let length = socklen_of::<libc::sockaddr_ll>();
     // SAFETY: the storage holds an initialised sockaddr_ll of this length.
     unsafe { SockAddr::new(storage, length) }
 }
 
-fn socket_length<T>() -> libc::socklen_t {
+fn socklen_of<T>() -> libc::socklen_t {
     libc::socklen_t::try_from(size_of::<T>()).unwrap_or(0)
 }
 
 /// Joins the multicast `group`, so that the NIC accepts its frames. The membership ends with the socket.
-fn join(socket: &Socket, index: u32, group: MacAddr) -> io::Result<()> {
+fn join_multicast(socket: &Socket, index: u32, group: MacAddr) -> io::Result<()> {
     let [a, b, c, d, e, f] = group.0;
     let request = libc::packet_mreq {
         mr_ifindex: i32::try_from(index).unwrap_or(0),
@@ -177,7 +177,7 @@ fn set_packet_option<T>(socket: &Socket, option: libc::c_int, value: &T) -> io::
             libc::SOL_PACKET,
             option,
             std::ptr::from_ref(value).cast(),
-            socket_length::<T>(),
+            socklen_of::<T>(),
         )
     };
     check_result(result)
@@ -192,7 +192,7 @@ fn check_result(result: libc::c_int) -> io::Result<()> {
 }
 
 /// Reads the next packet, truncated to `buffer`; `WouldBlock` if there is none.
-pub(crate) fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> io::Result<usize> {
+pub(crate) fn receive_nonblocking(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> io::Result<usize> {
     Ok(recv(socket.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT)?)
 }
 
@@ -217,7 +217,7 @@ impl LinkEvents {
     pub(crate) fn drain(&self, buffer: &mut [u8]) -> bool {
         let mut any = false;
         loop {
-            match receive(self.0.as_fd(), buffer) {
+            match receive_nonblocking(self.0.as_fd(), buffer) {
                 Ok(_) => any = true,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return any,
                 // The queue overflowed, which also means that a link changed.
@@ -226,17 +226,17 @@ impl LinkEvents {
         }
     }
 
-    pub(crate) fn readable(&self) -> BorrowedFd<'_> {
+    pub(crate) fn poll_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
 }
 
-/// Reads whether a device is up and running. `SIOCGIFFLAGS` takes no kernel lock that a slow network command could
-/// hold, unlike ethtool and netlink requests.
+/// A socket for querying whether a device is up and running. `SIOCGIFFLAGS` takes no kernel lock that a slow network
+/// command could hold, unlike ethtool and netlink requests.
 #[derive(Debug)]
-pub(crate) struct LinkProbe(Socket);
+pub(crate) struct LinkStateQuery(Socket);
 
-impl LinkProbe {
+impl LinkStateQuery {
     pub(crate) fn open() -> io::Result<Self> {
         Socket::new(Domain::IPV4, Type::DGRAM, None).map(Self)
     }

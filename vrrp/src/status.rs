@@ -18,7 +18,7 @@ use crate::announce::AnnouncementCounts;
 use crate::event::Transition;
 use crate::frame::Invalid;
 use crate::link_checks::LinkCheckStatus;
-use crate::liveness::{CONFIRM_INTERVAL, CONFIRM_PROBES, PathState};
+use crate::liveness::{CONFIRM_PROBE_INTERVAL, PROBES_TO_CONFIRM_FAILURE, PathState};
 
 /// How the heartbeat thread is scheduled.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -39,19 +39,19 @@ pub enum Scheduling {
 
 impl fmt::Display for Scheduling {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const REMEDY: &str = "grant CAP_SYS_NICE, or LimitRTPRIO=50 in a systemd unit";
+        const REAL_TIME_HINT: &str = "grant CAP_SYS_NICE, or LimitRTPRIO=50 in a systemd unit";
         match self {
             Self::Fifo(priority) => write!(f, "in real time, priority {priority}"),
             Self::ShortSlices { refusal } => {
                 write!(
                     f,
-                    "in the shortest slices, real time is refused ({refusal}): {REMEDY}"
+                    "in the shortest slices, real time is refused ({refusal}): {REAL_TIME_HINT}"
                 )
             }
             Self::Normal { refusal } => {
                 write!(
                     f,
-                    "as any other thread, real time is refused ({refusal}): {REMEDY}"
+                    "as any other thread, real time is refused ({refusal}): {REAL_TIME_HINT}"
                 )
             }
         }
@@ -73,7 +73,7 @@ pub struct GroupStatus {
     pub is_simulating_failure: bool,
     /// Whether the nodes may run different priorities or members, because a commit has just changed them.
     pub is_settling: bool,
-    /// When the hold time after startup has ended, and a heartbeat has reported that to the peer.
+    /// The time by which the hold time after startup has ended and a heartbeat has reported that to the peer.
     pub ready_at: Instant,
     /// The highest known epoch, which is this node's own while it is Active.
     pub epoch: Epoch,
@@ -84,18 +84,18 @@ pub struct GroupStatus {
     pub effective_priority: u8,
     /// This node's total priority penalty for unreachable tracked neighbours and links that are down.
     pub penalty: u16,
-    /// How long after a neighbour's loss the peer would have reported the same loss, if it had it too.
+    /// How much later than this node the peer may detect and report the loss of the same tracked neighbour.
     pub detection_skew: Duration,
     /// Whether a node with a higher priority takes the active role from a working peer.
     pub preempt: bool,
     /// Time between two advertisements.
     pub interval: Duration,
     /// Time between two heartbeats.
-    pub heartbeat: Duration,
-    /// The last change of state.
+    pub heartbeat_interval: Duration,
+    /// The redundancy group's last state change.
     pub last_transition: Option<Transition>,
     /// Why this node last left the active role.
-    pub last_departure: Option<vrrp_machine::Cause>,
+    pub last_step_down_cause: Option<vrrp_machine::TransitionCause>,
     /// The last switchover in which this node released the active role and another router took it.
     pub last_handover: Option<Handover>,
     /// The last dual-active incident that this node ended by stepping down.
@@ -104,38 +104,38 @@ pub struct GroupStatus {
     pub is_held_by_probes: bool,
     /// When the last dual-active conflict that this node won ended.
     pub conflict_over_at: Option<Instant>,
-    /// How often the state changed.
-    pub transitions: u64,
+    /// The number of state changes of the redundancy group since startup.
+    pub transition_count: u64,
     /// The peer's state from its latest heartbeat; `None` after a heartbeat timeout.
     pub peer: Option<PeerStatus>,
     /// Whether a heartbeat arrived within [`PEER_ALIVE_TIMEOUT`](crate::PEER_ALIVE_TIMEOUT). The HA links stay up for
     /// longer if the peer's process stalls.
     pub is_peer_alive: bool,
-    /// The virtual routers.
+    /// The status of each virtual router in the group.
     pub members: Vec<MemberStatus>,
-    /// The tracked neighbours.
+    /// The status of each tracked neighbour.
     pub neighbors: Vec<NeighborStatus>,
-    /// The HA links.
+    /// The status of each HA link.
     pub links: Vec<LinkStatus>,
     /// The connectivity of the shared networks.
     pub link_checks: Arc<LinkCheckStatus>,
-    /// How the thread is scheduled.
+    /// How the heartbeat thread is scheduled.
     pub scheduling: Scheduling,
-    /// How often the thread woke at least half an advertisement interval late.
+    /// How often the heartbeat thread woke at least half an advertisement interval late.
     pub late_wakeups: u64,
-    /// The longest wake-up delay since startup.
+    /// The heartbeat thread's longest wake-up delay since startup.
     pub worst_lateness: Duration,
     /// When this snapshot was taken.
     pub at: Instant,
 }
 
-/// A coordinated switchover from this node.
+/// The timing of a planned switchover from this node to another router.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Handover {
-    /// When the successor was first seen to be Active.
-    pub at: Instant,
-    /// The time from this node's release of the role until then.
-    pub after: Duration,
+    /// When the router that took over was first seen to be Active.
+    pub completed_at: Instant,
+    /// The time from this node's release of the active role until the other router was seen to be Active.
+    pub duration: Duration,
 }
 
 /// The peer node's state, as its heartbeats report it.
@@ -160,7 +160,7 @@ impl GroupStatus {
     pub(crate) fn has_same_states(&self, other: &Self) -> bool {
         let group = |it: &Self| {
             (
-                (it.epoch, it.transitions, it.peer, it.last_handover),
+                (it.epoch, it.transition_count, it.peer, it.last_handover),
                 (it.priority, it.effective_priority, it.penalty, it.preempt),
                 (it.interval, it.detection_skew),
                 (it.ready_at, it.conflict_over_at, it.is_held_by_probes),
@@ -196,7 +196,8 @@ impl GroupStatus {
         let mut members = self.members.iter().filter(|it| it.advertises);
         let is_probed = self.peer.is_some() && members.all(|it| it.liveness != PathState::Unknown);
         let by_probes = is_probed.then(|| {
-            self.heartbeat * crate::link::TIMEOUT_INTERVALS + CONFIRM_INTERVAL * CONFIRM_PROBES
+            self.heartbeat_interval * crate::link::HEARTBEAT_TIMEOUT_INTERVALS
+                + CONFIRM_PROBE_INTERVAL * PROBES_TO_CONFIRM_FAILURE
         });
         by_probes.into_iter().chain(self.bfd_detection_time()).min()
     }
@@ -283,7 +284,7 @@ pub struct MemberStatus {
     pub giid: Giid,
     /// All network-interfaces of the device.
     pub interfaces: Vec<Giid>,
-    /// The Linux device.
+    /// The name of the Linux device on which the virtual router runs.
     pub device: String,
     /// The virtual router ID.
     pub vrid: Vrid,
@@ -311,7 +312,8 @@ pub struct MemberStatus {
     pub last_advert_at: Option<Instant>,
     /// The last VRRP version 2 router seen with the same VRID.
     pub vrrpv2_router: Option<Vrrpv2Router>,
-    /// The last router with this VRID but none of its addresses, and until when it counts as present.
+    /// The address of the last router that used this VRID with none of the local virtual addresses, and the time until
+    /// which it counts as present.
     pub foreign_router: Option<(IpAddr, Instant)>,
     /// How often the virtual router became Active.
     pub became_active: u64,
@@ -319,19 +321,19 @@ pub struct MemberStatus {
     pub state_changes: Vec<(MemberStateChange, u64)>,
     /// The number of priority 0 advertisements sent.
     pub resignations_sent: u64,
-    /// Adverts sent.
+    /// The number of advertisements sent.
     pub adverts_sent: u64,
-    /// Adverts that could not be sent.
+    /// The number of advertisements that could not be sent.
     pub send_errors: u64,
-    /// Valid adverts received.
+    /// The number of valid advertisements received.
     pub adverts_received: u64,
     /// The number of priority 0 advertisements received.
     pub resignations_received: u64,
     /// The number of discarded frames by reason; reasons that never occurred are omitted.
-    pub invalid: Vec<(Invalid, u64)>,
+    pub invalid_frames: Vec<(Invalid, u64)>,
     /// The number of advertisements whose address list differs from the local one.
     pub address_list_mismatches: u64,
-    /// Adverts whose IPv4 checksum covers the pseudo-header.
+    /// The number of received advertisements whose IPv4 checksum covers the pseudo-header.
     pub pseudo_header_checksums: u64,
     /// Gratuitous ARPs and unsolicited NAs sent.
     pub announcements_sent: u64,
@@ -396,10 +398,10 @@ pub struct LinkStatus {
     /// Heartbeats of the peer that did not arrive.
     pub lost: u64,
     /// The share of the peer's heartbeats lost in the last 10 to 20 seconds, from 0 to 1; 1 while the link is down.
-    pub loss: f64,
+    pub loss_ratio: f64,
     /// The percentage of recent heartbeats lost in short gaps, excluding outages; 0 while too few were lost to be
     /// significant.
-    pub scattered_percent: u8,
+    pub scattered_loss_percent: u8,
     /// The number of datagrams rejected as unauthenticated, from another node, or replayed.
-    pub refused: u64,
+    pub rejected_datagrams: u64,
 }

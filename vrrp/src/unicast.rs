@@ -44,8 +44,8 @@ impl UnicastPeers {
         self.0.is_empty()
     }
 
-    /// Reads replies, and sends the resolution requests that are due, each from the closest address in `own`. It sets
-    /// no deadline, because resolution is not urgent.
+    /// Resolves the peers' MAC addresses: reads replies, and sends the requests that are due, each from the closest
+    /// local address in `own`. It sets no deadline, because resolution is not urgent.
     pub(crate) fn resolve(
         &mut self,
         (mac, own): (MacAddr, &[IpAddr]),
@@ -62,7 +62,9 @@ impl UnicastPeers {
             });
             let mut frame = Vec::new();
             if known.take_due_request(now)
-                && let Some(source) = own.iter().min_by_key(|own| bits(**own) ^ bits(address))
+                && let Some(source) = own
+                    .iter()
+                    .min_by_key(|own| ip_to_bits(**own) ^ ip_to_bits(address))
                 && let target = (known.confirmed_mac(), address)
                 && presence::neighbor_request(&mut frame, (mac, *source), target).is_ok()
             {
@@ -75,12 +77,13 @@ impl UnicastPeers {
     /// The destination MAC and IP address of each copy of an advertisement.
     pub(crate) fn destinations(&self) -> impl Iterator<Item = (MacAddr, IpAddr)> {
         let peers = self.0.iter();
-        peers.flat_map(|(port, known)| known.macs().map(|mac| (mac, port.address)))
+        peers.flat_map(|(port, known)| known.destination_macs().map(|mac| (mac, port.address)))
     }
 }
 
-/// The address as an integer. By XOR, the local address in a peer's subnet differs least from the peer's.
-fn bits(address: IpAddr) -> u128 {
+/// Converts `address` to an integer, so that XOR can find the local address with the longest prefix in common with a
+/// peer.
+fn ip_to_bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(ip) => ip.to_bits().into(),
         IpAddr::V6(ip) => ip.to_bits(),
@@ -99,7 +102,7 @@ impl PeerResolution {
     fn record_reply(&mut self, answer: Option<MacAddr>, now: Instant) {
         if answer.is_some() {
             self.mac = answer;
-            self.prober.on_reply(Prober::UNNUMBERED, now);
+            self.prober.on_reply(Prober::NO_SEQUENCE, now);
         }
     }
 
@@ -107,7 +110,7 @@ impl PeerResolution {
     fn take_due_request(&mut self, now: Instant) -> bool {
         let is_due = self.prober.is_due(RESOLVE_INTERVAL, now);
         if is_due {
-            self.prober.on_sent(Prober::UNNUMBERED, now);
+            self.prober.on_sent(Prober::NO_SEQUENCE, now);
         }
         is_due
     }
@@ -117,7 +120,7 @@ impl PeerResolution {
         self.mac.filter(|_| self.prober.stats().misses == 0)
     }
 
-    fn macs(&self) -> impl Iterator<Item = MacAddr> {
+    fn destination_macs(&self) -> impl Iterator<Item = MacAddr> {
         let broadcast = self.confirmed_mac().is_none().then_some(MacAddr::BROADCAST);
         self.mac.into_iter().chain(broadcast)
     }
@@ -135,7 +138,7 @@ mod tests {
             assert!(known.take_due_request(Instant::START + RESOLVE_INTERVAL * seconds));
             assert!(!known.take_due_request(Instant::START + RESOLVE_INTERVAL * seconds));
             known.record_reply(answer, Instant::START + RESOLVE_INTERVAL * seconds);
-            known.macs().collect::<Vec<_>>()
+            known.destination_macs().collect::<Vec<_>>()
         };
         assert_eq!(after(0, None), [MacAddr::BROADCAST]);
         assert_eq!(after(1, Some(MAC)), [MAC]);

@@ -10,4 +10,4 @@
 mod session;
 mod timers;
 
-pub use session::{Action, Change, Event, Plan, Session, Status};
+pub use session::{Action, Event, Session, SessionConfig, StateChange, Status};

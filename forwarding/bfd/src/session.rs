@@ -2,17 +2,17 @@
 //!
 //! ```text
 //!                              +--+
-//!                              |  | the other one is Up or AdminDown
+//!                              |  | remote Up or AdminDown
 //!                              |  V
-//!            it is Down      +------+   it is Init
+//!            remote Down     +------+   remote Init
 //!            +---------------| Down |----------------+
 //!            V               +------+                V
 //!        +------+  AdminDown,  ^  ^  AdminDown,   +----+
 //!        | Init |--------------+  +---------------| Up |
-//!        +------+   silence         Down, silence +----+
+//!        +------+   timeout         Down, timeout +----+
 //!            |                                       ^
 //!            +---------------------------------------+
-//!                         it is Init or Up
+//!                       remote Init or Up
 //! ```
 //!
 //! Only an administrative request enters or leaves `AdminDown`.
@@ -22,13 +22,13 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use types::Instant;
-use types::bfd::{Control, Diagnostic, State};
+use types::bfd::{ControlPacket, Diagnostic, State};
 
-use crate::timers::{SLOW_TX_INTERVAL, jittered};
+use crate::timers::{SLOW_TX_INTERVAL, apply_jitter};
 
 /// The configuration of a BFD session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Plan {
+pub struct SessionConfig {
     /// The local discriminator (`bfd.LocalDiscr`), unique among this system's sessions.
     pub discriminator: NonZeroU32,
     /// The desired minimum transmit interval while Up (`bfd.DesiredMinTxInterval`).
@@ -38,8 +38,8 @@ pub struct Plan {
     /// The number of consecutive missed packets after which the remote system declares a failure; at least 1.
     pub detect_mult: u8,
     /// Whether the session is multihop (RFC 5883), so that its source address can be spoofed.
-    pub is_far: bool,
-    /// The seed of the jitter generator; not 0.
+    pub is_multihop: bool,
+    /// The seed of the random generator for transmit jitter; must not be 0.
     pub seed: u64,
 }
 
@@ -47,7 +47,7 @@ pub struct Plan {
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// A valid control packet from the remote system.
-    Received(Control),
+    Received(ControlPacket),
     /// A timer tick. The caller must first deliver all packets that arrived before it.
     Tick,
     /// Administratively disables the session, which signals `AdminDown` to the remote system.
@@ -58,14 +58,14 @@ pub enum Event {
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Action {
     /// Send this control packet to the remote system.
-    Send(Control),
+    Send(ControlPacket),
     /// Report a state change to operators and other subsystems.
-    Report(Change),
+    Report(StateChange),
 }
 
 /// A change of a BFD session's state.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Change {
+pub struct StateChange {
     /// The previous state.
     pub from: State,
     /// The new state.
@@ -76,7 +76,7 @@ pub struct Change {
 
 /// The remote system's parameters, from its last control packet.
 #[derive(Clone, Copy, Debug)]
-struct Remote {
+struct RemoteParameters {
     discriminator: Option<NonZeroU32>,
     state: State,
     demand: bool,
@@ -85,8 +85,9 @@ struct Remote {
     required_min_rx: Duration,
 }
 
-impl Remote {
-    /// The initial values of RFC 5880 §6.8.1, which assume only that the remote system accepts packets.
+impl RemoteParameters {
+    /// The remote system's parameters before any packet is received (RFC 5880 §6.8.1), which assume only that it
+    /// accepts packets.
     const UNKNOWN: Self = Self {
         discriminator: None,
         state: State::Down,
@@ -115,35 +116,35 @@ pub struct Status {
 /// A BFD session.
 #[derive(Clone, Debug)]
 pub struct Session {
-    plan: Plan,
+    config: SessionConfig,
     state: State,
     diagnostic: Diagnostic,
-    remote: Remote,
+    remote: RemoteParameters,
     /// Whether a Poll Sequence is in progress: the local timers have changed, and no Final has arrived yet.
     is_polling: bool,
-    sent_at: Option<Instant>,
+    last_sent_at: Option<Instant>,
     /// When the next periodic packet is due.
-    send_at: Instant,
+    next_send_at: Instant,
     /// When the detection time expires; `None` while no packet is expected.
-    detect_at: Option<Instant>,
-    random: u64,
-    missed: u64,
+    detection_deadline: Option<Instant>,
+    jitter_rng_state: u64,
+    missed_packets: u64,
 }
 
 impl Session {
-    /// A session in Down, whose first packet is due at `now`.
-    pub const fn new(plan: Plan, now: Instant) -> Self {
+    /// Creates a BFD session in the Down state, whose first packet is due at `now`.
+    pub const fn new(config: SessionConfig, now: Instant) -> Self {
         Self {
-            plan,
+            config,
             state: State::Down,
             diagnostic: Diagnostic::None,
-            remote: Remote::UNKNOWN,
+            remote: RemoteParameters::UNKNOWN,
             is_polling: false,
-            sent_at: None,
-            send_at: now,
-            detect_at: None,
-            random: plan.seed,
-            missed: 0,
+            last_sent_at: None,
+            next_send_at: now,
+            detection_deadline: None,
+            jitter_rng_state: config.seed,
+            missed_packets: 0,
         }
     }
 
@@ -159,19 +160,19 @@ impl Session {
             remote_state: self.remote.state,
             diagnostic: self.diagnostic,
             tx_interval: self.tx_interval(),
-            detection_time: self.detect_at.map(|_| self.detection_time()),
+            detection_time: self.detection_deadline.map(|_| self.detection_time()),
         }
     }
 
     /// The estimated number of remote packets lost while the session was Up, since the previous call.
-    pub fn take_missed(&mut self) -> u64 {
-        core::mem::take(&mut self.missed)
+    pub fn take_missed_packets(&mut self) -> u64 {
+        core::mem::take(&mut self.missed_packets)
     }
 
     /// When the next [`Event::Tick`] is due; `None` while only a received packet can change the session.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let send_at = self.tx_interval().map(|_| self.send_at);
-        send_at.into_iter().chain(self.detect_at).min()
+        let send_at = self.tx_interval().map(|_| self.next_send_at);
+        send_at.into_iter().chain(self.detection_deadline).min()
     }
 
     /// Processes one event, and returns the actions for the caller to perform.
@@ -183,26 +184,26 @@ impl Session {
                 if self.state == State::AdminDown {
                     return Vec::new();
                 }
-                self.detect_at = None;
-                self.enter(State::AdminDown, Diagnostic::AdministrativelyDown, now)
+                self.detection_deadline = None;
+                self.enter_state(State::AdminDown, Diagnostic::AdministrativelyDown, now)
             }
         }
     }
 
     /// Processes a control packet as in RFC 5880 §6.8.6, from the step after session selection.
-    fn on_control(&mut self, control: Control, now: Instant) -> Vec<Action> {
+    fn on_control(&mut self, control: ControlPacket, now: Instant) -> Vec<Action> {
         let is_for_us = match control.your_discriminator {
-            Some(ours) => ours == self.plan.discriminator,
+            Some(ours) => ours == self.config.discriminator,
             // Only a packet with the local discriminator may take down a multihop session that is Up. A remote restart
             // is detected by timeout.
-            None if self.plan.is_far && self.state == State::Up => false,
+            None if self.config.is_multihop && self.state == State::Up => false,
             None => matches!(control.state, State::Down | State::AdminDown),
         };
         if !is_for_us || self.state == State::AdminDown {
             return Vec::new();
         }
-        self.missed += self.missed_until(now);
-        self.remote = Remote {
+        self.missed_packets += self.estimate_lost_packets(now);
+        self.remote = RemoteParameters {
             discriminator: Some(control.my_discriminator),
             state: control.state,
             demand: control.demand,
@@ -212,18 +213,18 @@ impl Session {
         };
         self.is_polling &= !control.answers_poll;
         let next = self.next_state(control.state);
-        self.detect_at = Some(now + self.detection_time());
+        self.detection_deadline = Some(now + self.detection_time());
         let mut actions = match next {
-            Some((state, diagnostic)) => self.enter(state, diagnostic, now),
+            Some((state, diagnostic)) => self.enter_state(state, diagnostic, now),
             None => Vec::new(),
         };
         if control.poll {
             // Reply to a Poll at once, regardless of the timers. The reply also carries any state change.
             actions.retain(|action| !matches!(action, Action::Send(_)));
-            let answer = Control {
+            let answer = ControlPacket {
                 poll: false,
                 answers_poll: true,
-                ..self.control()
+                ..self.control_packet()
             };
             actions.push(Action::Send(answer));
         }
@@ -249,11 +250,11 @@ impl Session {
         }
     }
 
-    /// Estimates the packets lost since the last one. Packets have no sequence numbers, but with jitter they are 7/8 of
-    /// an interval apart on average.
-    fn missed_until(&self, now: Instant) -> u64 {
+    /// Estimates how many control packets were lost since the last one received. Packets have no sequence numbers, but
+    /// with jitter they are 7/8 of an interval apart on average.
+    fn estimate_lost_packets(&self, now: Instant) -> u64 {
         let is_up = [self.state, self.remote.state] == [State::Up; 2];
-        let Some(detect_at) = self.detect_at.filter(|_| is_up) else {
+        let Some(detect_at) = self.detection_deadline.filter(|_| is_up) else {
             return 0;
         };
         let whole = self.detection_time();
@@ -266,36 +267,36 @@ impl Session {
 
     fn tick(&mut self, now: Instant) -> Vec<Action> {
         let mut actions = Vec::new();
-        if self.detect_at.is_some_and(|at| at <= now) {
+        if self.detection_deadline.is_some_and(|at| at <= now) {
             // RFC 5880 §6.8.1 and §6.8.4: after the detection time, the remote system may return with another
             // discriminator.
             if self.state == State::Up {
-                self.missed += u64::from(self.remote.detect_mult);
+                self.missed_packets += u64::from(self.remote.detect_mult);
             }
-            self.detect_at = None;
-            self.remote = Remote::UNKNOWN;
+            self.detection_deadline = None;
+            self.remote = RemoteParameters::UNKNOWN;
             match self.state {
                 State::Init | State::Up => {
                     let why = Diagnostic::DetectionTimeExpired;
-                    actions.extend(self.enter(State::Down, why, now));
+                    actions.extend(self.enter_state(State::Down, why, now));
                 }
                 State::AdminDown | State::Down => {}
             }
         }
-        if self.tx_interval().is_some() && self.send_at <= now {
+        if self.tx_interval().is_some() && self.next_send_at <= now {
             actions.push(self.send(now));
         }
         actions
     }
 
     /// Enters a new state, and sends it at once regardless of the timers (RFC 5880 §6.8.7).
-    fn enter(&mut self, to: State, diagnostic: Diagnostic, now: Instant) -> Vec<Action> {
+    fn enter_state(&mut self, to: State, diagnostic: Diagnostic, now: Instant) -> Vec<Action> {
         let from = self.state;
         self.state = to;
         self.diagnostic = diagnostic;
         // Poll only if the transmit interval changes (RFC 5880 §6.8.3).
-        self.is_polling = to == State::Up && self.plan.desired_min_tx != SLOW_TX_INTERVAL;
-        let change = Change {
+        self.is_polling = to == State::Up && self.config.desired_min_tx != SLOW_TX_INTERVAL;
+        let change = StateChange {
             from,
             to,
             diagnostic,
@@ -305,39 +306,44 @@ impl Session {
 
     /// Builds a control packet, and schedules the next periodic one.
     fn send(&mut self, now: Instant) -> Action {
-        self.sent_at = Some(now);
+        self.last_sent_at = Some(now);
         let interval = self.tx_interval().unwrap_or(SLOW_TX_INTERVAL);
-        self.send_at = now + jittered(interval, self.plan.detect_mult, &mut self.random);
-        Action::Send(self.control())
+        self.next_send_at = now
+            + apply_jitter(
+                interval,
+                self.config.detect_mult,
+                &mut self.jitter_rng_state,
+            );
+        Action::Send(self.control_packet())
     }
 
     /// Brings the next periodic packet forward if the transmit interval has become shorter.
     fn reschedule_tx(&mut self, now: Instant) {
-        if let (Some(interval), Some(sent_at)) = (self.tx_interval(), self.sent_at) {
-            self.send_at = self.send_at.min((sent_at + interval).max(now));
+        if let (Some(interval), Some(sent_at)) = (self.tx_interval(), self.last_sent_at) {
+            self.next_send_at = self.next_send_at.min((sent_at + interval).max(now));
         }
     }
 
-    fn control(&self) -> Control {
-        Control {
+    fn control_packet(&self) -> ControlPacket {
+        ControlPacket {
             state: self.state,
             diagnostic: self.diagnostic,
             poll: self.is_polling,
             answers_poll: false,
             demand: false,
-            detect_mult: self.plan.detect_mult,
-            my_discriminator: self.plan.discriminator,
+            detect_mult: self.config.detect_mult,
+            my_discriminator: self.config.discriminator,
             your_discriminator: self.remote.discriminator,
             desired_min_tx: self.desired_min_tx(),
-            required_min_rx: self.plan.required_min_rx,
+            required_min_rx: self.config.required_min_rx,
         }
     }
 
     fn desired_min_tx(&self) -> Duration {
         match self.state {
-            State::Up => self.plan.desired_min_tx,
+            State::Up => self.config.desired_min_tx,
             State::AdminDown | State::Down | State::Init => {
-                self.plan.desired_min_tx.max(SLOW_TX_INTERVAL)
+                self.config.desired_min_tx.max(SLOW_TX_INTERVAL)
             }
         }
     }
@@ -351,9 +357,10 @@ impl Session {
         (!wants_none).then(|| self.desired_min_tx().max(remote.required_min_rx))
     }
 
-    /// The remote multiplier times the larger of the local receive and the remote transmit interval (RFC 5880 §6.8.4).
+    /// The BFD detection time: the remote multiplier times the larger of the local receive and the remote transmit
+    /// interval (RFC 5880 §6.8.4).
     fn detection_time(&self) -> Duration {
-        let interval = self.plan.required_min_rx.max(self.remote.desired_min_tx);
+        let interval = self.config.required_min_rx.max(self.remote.desired_min_tx);
         interval * u32::from(self.remote.detect_mult)
     }
 }

@@ -7,7 +7,7 @@ pub(crate) const SLOW_TX_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reduces `interval` by a random 0 to 25%, so that sessions do not synchronize. With a multiplier of 1 the reduction
 /// is at least 10%, or one late packet would cause a failure (RFC 5880 §6.8.7).
-pub(crate) fn jittered(interval: Duration, detect_mult: u8, random: &mut u64) -> Duration {
+pub(crate) fn apply_jitter(interval: Duration, detect_mult: u8, random: &mut u64) -> Duration {
     // Marsaglia's xorshift: its quality is more than jitter needs.
     *random ^= *random << 13;
     *random ^= *random >> 7;
@@ -29,7 +29,7 @@ mod tests {
         for (mult, most) in [(3, 100), (1, 90)] {
             let mut random = 7;
             let sample: Vec<_> = (0..2_000)
-                .map(|_| jittered(interval, mult, &mut random))
+                .map(|_| apply_jitter(interval, mult, &mut random))
                 .collect();
             let (first, last) = (sample.iter().min().unwrap(), sample.iter().max().unwrap());
             assert!(*first >= Duration::from_millis(75) && *first < Duration::from_millis(76));

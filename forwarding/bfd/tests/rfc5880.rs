@@ -5,32 +5,32 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use bfd::{Action, Change, Event, Plan, Session};
+use bfd::{Action, Event, Session, SessionConfig, StateChange};
 use types::Instant;
-use types::bfd::{Control, Diagnostic, State};
+use types::bfd::{ControlPacket, Diagnostic, State};
 
 const LOCAL_DISCRIMINATOR: u32 = 7;
 const REMOTE_DISCRIMINATOR: u32 = 9;
 const FAST_INTERVAL: Duration = Duration::from_millis(50);
 
-fn ms(millis: u64) -> Instant {
+fn at_ms(millis: u64) -> Instant {
     Instant::START + Duration::from_millis(millis)
 }
 
-fn plan(discriminator: u32) -> Plan {
-    Plan {
+fn session_config(discriminator: u32) -> SessionConfig {
+    SessionConfig {
         discriminator: NonZeroU32::new(discriminator).unwrap(),
         desired_min_tx: FAST_INTERVAL,
         required_min_rx: FAST_INTERVAL,
         detect_mult: 3,
-        is_far: false,
+        is_multihop: false,
         seed: u64::from(discriminator),
     }
 }
 
 /// A control packet from the remote system that carries the local discriminator.
-fn remote_packet(state: State) -> Control {
-    Control {
+fn remote_packet(state: State) -> ControlPacket {
+    ControlPacket {
         state,
         diagnostic: Diagnostic::None,
         poll: false,
@@ -44,7 +44,7 @@ fn remote_packet(state: State) -> Control {
     }
 }
 
-fn sent(actions: &[Action]) -> Vec<Control> {
+fn sent_packets(actions: &[Action]) -> Vec<ControlPacket> {
     let sent = actions.iter().filter_map(|action| match action {
         Action::Send(control) => Some(*control),
         Action::Report(_) => None,
@@ -52,7 +52,7 @@ fn sent(actions: &[Action]) -> Vec<Control> {
     sent.collect()
 }
 
-fn reported(actions: &[Action]) -> Vec<Change> {
+fn reported_changes(actions: &[Action]) -> Vec<StateChange> {
     let reported = actions.iter().filter_map(|action| match action {
         Action::Report(change) => Some(*change),
         Action::Send(_) => None,
@@ -62,17 +62,17 @@ fn reported(actions: &[Action]) -> Vec<Change> {
 
 /// A session brought to `state` by the shortest sequence of events.
 fn session_in(state: State) -> Session {
-    let mut session = Session::new(plan(LOCAL_DISCRIMINATOR), ms(0));
+    let mut session = Session::new(session_config(LOCAL_DISCRIMINATOR), at_ms(0));
     let remote_states: &[State] = match state {
         State::AdminDown | State::Down => &[],
         State::Init => &[State::Down],
         State::Up => &[State::Down, State::Init],
     };
     for remote_state in remote_states {
-        session.handle(Event::Received(remote_packet(*remote_state)), ms(0));
+        session.handle(Event::Received(remote_packet(*remote_state)), at_ms(0));
     }
     if state == State::AdminDown {
-        session.handle(Event::Disable, ms(0));
+        session.handle(Event::Disable, at_ms(0));
     }
     assert_eq!(session.state(), state);
     session
@@ -107,7 +107,7 @@ fn section_6_8_6_transitions_match_for_every_local_and_remote_state() {
     ];
     for (ours, of_theirs, next, diagnostic) in table {
         let mut session = session_in(ours);
-        let actions = session.handle(Event::Received(remote_packet(of_theirs)), ms(1));
+        let actions = session.handle(Event::Received(remote_packet(of_theirs)), at_ms(1));
         let status = session.status();
         assert_eq!(
             (status.state, status.diagnostic),
@@ -115,58 +115,70 @@ fn section_6_8_6_transitions_match_for_every_local_and_remote_state() {
             "{ours} receives {of_theirs}"
         );
         // Only a state change is sent and reported at once.
-        assert_eq!(sent(&actions).len(), usize::from(ours != next));
-        assert_eq!(reported(&actions).len(), usize::from(ours != next));
+        assert_eq!(sent_packets(&actions).len(), usize::from(ours != next));
+        assert_eq!(reported_changes(&actions).len(), usize::from(ours != next));
     }
 }
 
 #[test]
 fn section_6_8_6_packet_with_a_wrong_discriminator_is_discarded() {
     let mut session = session_in(State::Up);
-    let foreign = Control {
+    let foreign = ControlPacket {
         your_discriminator: NonZeroU32::new(LOCAL_DISCRIMINATOR + 1),
         ..remote_packet(State::Down)
     };
-    assert!(session.handle(Event::Received(foreign), ms(1)).is_empty());
+    assert!(
+        session
+            .handle(Event::Received(foreign), at_ms(1))
+            .is_empty()
+    );
     // A packet without Your Discriminator is invalid in Init or Up.
-    let confused = Control {
+    let confused = ControlPacket {
         your_discriminator: None,
         ..remote_packet(State::Init)
     };
-    assert!(session.handle(Event::Received(confused), ms(1)).is_empty());
+    assert!(
+        session
+            .handle(Event::Received(confused), at_ms(1))
+            .is_empty()
+    );
     assert_eq!(session.state(), State::Up);
     // A restarted remote system sends Down without a discriminator, which takes effect at once.
-    let restarted = Control {
+    let restarted = ControlPacket {
         your_discriminator: None,
         ..remote_packet(State::Down)
     };
-    session.handle(Event::Received(restarted), ms(1));
+    session.handle(Event::Received(restarted), at_ms(1));
     assert_eq!(session.state(), State::Down);
 }
 
-/// RFC 5883 §6: the source address of a multihop packet can be spoofed, so only the discriminator identifies the remote
-/// system.
+/// Checks that only the discriminator identifies the remote system of a multihop session, whose source address can be
+/// spoofed (RFC 5883 §6).
 #[test]
 fn multihop_session_ignores_down_without_the_local_discriminator() {
-    let plan = Plan {
-        is_far: true,
-        ..plan(LOCAL_DISCRIMINATOR)
+    let plan = SessionConfig {
+        is_multihop: true,
+        ..session_config(LOCAL_DISCRIMINATOR)
     };
-    let mut session = Session::new(plan, ms(0));
-    let foreign = Control {
+    let mut session = Session::new(plan, at_ms(0));
+    let foreign = ControlPacket {
         your_discriminator: None,
         ..remote_packet(State::Down)
     };
-    session.handle(Event::Received(foreign), ms(0));
+    session.handle(Event::Received(foreign), at_ms(0));
     assert_eq!(session.state(), State::Init);
-    session.handle(Event::Received(remote_packet(State::Init)), ms(0));
+    session.handle(Event::Received(remote_packet(State::Init)), at_ms(0));
     assert_eq!(session.state(), State::Up);
-    assert!(session.handle(Event::Received(foreign), ms(1)).is_empty());
+    assert!(
+        session
+            .handle(Event::Received(foreign), at_ms(1))
+            .is_empty()
+    );
     assert_eq!(session.state(), State::Up);
     // A restarted remote system sends only such packets, so the detection time expires.
-    session.handle(Event::Tick, ms(150));
+    session.handle(Event::Tick, at_ms(150));
     assert_eq!(session.state(), State::Down);
-    session.handle(Event::Received(foreign), ms(151));
+    session.handle(Event::Received(foreign), at_ms(151));
     assert_eq!(session.state(), State::Init);
 }
 
@@ -174,22 +186,22 @@ fn multihop_session_ignores_down_without_the_local_discriminator() {
 fn section_6_8_4_detection_time_is_remote_multiplier_times_slower_interval() {
     for (their_tx, mult, expected) in [(50, 3, 150), (300, 4, 1_200), (10, 3, 150)] {
         let mut session = session_in(State::Up);
-        let packet = Control {
+        let packet = ControlPacket {
             desired_min_tx: Duration::from_millis(their_tx),
             detect_mult: mult,
             ..remote_packet(State::Up)
         };
-        session.handle(Event::Received(packet), ms(1_000));
-        session.handle(Event::Tick, ms(1_000 + expected - 1));
+        session.handle(Event::Received(packet), at_ms(1_000));
+        session.handle(Event::Tick, at_ms(1_000 + expected - 1));
         assert_eq!(session.state(), State::Up);
-        let actions = session.handle(Event::Tick, ms(1_000 + expected));
-        let change = Change {
+        let actions = session.handle(Event::Tick, at_ms(1_000 + expected));
+        let change = StateChange {
             from: State::Up,
             to: State::Down,
             diagnostic: Diagnostic::DetectionTimeExpired,
         };
-        assert_eq!(reported(&actions), [change]);
-        let first = sent(&actions)[0];
+        assert_eq!(reported_changes(&actions), [change]);
+        let first = sent_packets(&actions)[0];
         assert_eq!(first.diagnostic, Diagnostic::DetectionTimeExpired);
         assert_eq!(
             first.your_discriminator, None,
@@ -200,11 +212,11 @@ fn section_6_8_4_detection_time_is_remote_multiplier_times_slower_interval() {
 
 #[test]
 fn section_6_8_3_session_that_is_not_up_sends_once_a_second() {
-    let mut session = Session::new(plan(LOCAL_DISCRIMINATOR), ms(0));
+    let mut session = Session::new(session_config(LOCAL_DISCRIMINATOR), at_ms(0));
     let mut sent_at = Vec::new();
-    while let Some(due) = session.next_deadline().filter(|due| *due < ms(60_000)) {
+    while let Some(due) = session.next_deadline().filter(|due| *due < at_ms(60_000)) {
         let actions = session.handle(Event::Tick, due);
-        for control in sent(&actions) {
+        for control in sent_packets(&actions) {
             assert_eq!(control.desired_min_tx, Duration::from_secs(1));
             sent_at.push(due);
         }
@@ -216,27 +228,27 @@ fn section_6_8_3_session_that_is_not_up_sends_once_a_second() {
 fn section_6_5_interval_change_sets_poll_until_final_is_received() {
     let mut session = session_in(State::Up);
     let due = session.next_deadline().unwrap();
-    let polled = sent(&session.handle(Event::Tick, due))[0];
+    let polled = sent_packets(&session.handle(Event::Tick, due))[0];
     assert!(polled.poll && !polled.answers_poll);
     assert_eq!(polled.desired_min_tx, FAST_INTERVAL);
-    let confirmed = Control {
+    let confirmed = ControlPacket {
         answers_poll: true,
         ..remote_packet(State::Up)
     };
     assert!(session.handle(Event::Received(confirmed), due).is_empty());
     let next = session.next_deadline().unwrap();
-    assert!(!sent(&session.handle(Event::Tick, next))[0].poll);
+    assert!(!sent_packets(&session.handle(Event::Tick, next))[0].poll);
 }
 
 #[test]
 fn section_6_8_6_poll_gets_exactly_one_immediate_final() {
     for state in [State::Down, State::Init, State::Up] {
         let mut session = session_in(state);
-        let asks = Control {
+        let asks = ControlPacket {
             poll: true,
             ..remote_packet(State::Init)
         };
-        let answers = sent(&session.handle(Event::Received(asks), ms(1)));
+        let answers = sent_packets(&session.handle(Event::Received(asks), at_ms(1)));
         assert_eq!(answers.len(), 1, "{state}");
         assert!(answers[0].answers_poll && !answers[0].poll);
         assert_eq!(answers[0].state, session.state());
@@ -247,55 +259,55 @@ fn section_6_8_6_poll_gets_exactly_one_immediate_final() {
 fn section_6_8_7_remote_min_rx_sets_the_tx_interval_and_zero_stops_sending() {
     let mut session = session_in(State::Up);
     let tx_interval = |session: &mut Session, required_min_rx| {
-        let packet = Control {
+        let packet = ControlPacket {
             required_min_rx,
             answers_poll: true,
             ..remote_packet(State::Up)
         };
-        session.handle(Event::Received(packet), ms(10));
+        session.handle(Event::Received(packet), at_ms(10));
         session.status().tx_interval
     };
     let slow = Duration::from_millis(400);
     assert_eq!(tx_interval(&mut session, slow), Some(slow));
     assert_eq!(tx_interval(&mut session, Duration::ZERO), None);
     let due = session.next_deadline().unwrap();
-    assert_eq!(due, ms(10 + 150), "only the detection timer remains");
+    assert_eq!(due, at_ms(10 + 150), "only the detection timer remains");
     assert_eq!(
         tx_interval(&mut session, FAST_INTERVAL),
         Some(FAST_INTERVAL)
     );
-    assert!(session.next_deadline().unwrap() <= ms(10) + FAST_INTERVAL);
+    assert!(session.next_deadline().unwrap() <= at_ms(10) + FAST_INTERVAL);
 }
 
 #[test]
 fn section_6_6_remote_demand_mode_stops_periodic_packets() {
     let mut session = session_in(State::Up);
-    let demands = Control {
+    let demands = ControlPacket {
         demand: true,
         answers_poll: true,
         ..remote_packet(State::Up)
     };
-    session.handle(Event::Received(demands), ms(10));
+    session.handle(Event::Received(demands), at_ms(10));
     assert_eq!(session.status().tx_interval, None);
 }
 
 #[test]
 fn section_6_8_16_admin_down_is_signalled_and_ignores_received_packets() {
     let mut session = session_in(State::Up);
-    let actions = session.handle(Event::Disable, ms(10));
-    let packet = sent(&actions)[0];
+    let actions = session.handle(Event::Disable, at_ms(10));
+    let packet = sent_packets(&actions)[0];
     assert_eq!(packet.state, State::AdminDown);
     assert_eq!(packet.diagnostic, Diagnostic::AdministrativelyDown);
-    assert!(session.handle(Event::Disable, ms(10)).is_empty());
-    session.handle(Event::Received(remote_packet(State::Down)), ms(20));
+    assert!(session.handle(Event::Disable, at_ms(10)).is_empty());
+    session.handle(Event::Received(remote_packet(State::Down)), at_ms(20));
     assert_eq!(session.state(), State::AdminDown);
 }
 
-/// §6.8.7 allows packets to be 75 to 100% of an interval apart.
+/// Checks the loss estimate for gaps between packets, which RFC 5880 §6.8.7 allows to be 75 to 100% of the interval.
 #[test]
 fn missed_packets_are_estimated_from_the_gap_between_packets() {
     let (mut session, mut now) = (session_in(State::Up), 0);
-    session.handle(Event::Received(remote_packet(State::Up)), ms(now));
+    session.handle(Event::Received(remote_packet(State::Up)), at_ms(now));
     for (silence, missed) in [
         (0, 0),
         (38, 0),
@@ -306,9 +318,12 @@ fn missed_packets_are_estimated_from_the_gap_between_packets() {
         (149, 2),
     ] {
         now += silence;
-        session.handle(Event::Received(remote_packet(State::Up)), ms(now));
-        assert_eq!(session.take_missed(), missed, "{silence}");
+        session.handle(Event::Received(remote_packet(State::Up)), at_ms(now));
+        assert_eq!(session.take_missed_packets(), missed, "{silence}");
     }
-    session.handle(Event::Tick, ms(now + 150));
-    assert_eq!([session.take_missed(), session.take_missed()], [3, 0]);
+    session.handle(Event::Tick, at_ms(now + 150));
+    assert_eq!(
+        [session.take_missed_packets(), session.take_missed_packets()],
+        [3, 0]
+    );
 }

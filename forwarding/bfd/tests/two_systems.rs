@@ -9,38 +9,38 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use bfd::{Action, Event, Plan, Session};
+use bfd::{Action, Event, Session, SessionConfig};
 use proptest::prelude::*;
 use types::Instant;
-use types::bfd::{Control, State};
+use types::bfd::{ControlPacket, State};
 
 struct SimulatedLink {
     now: Instant,
     systems: [Session; 2],
-    wire: Vec<(Instant, usize, Control)>,
+    in_flight: Vec<(Instant, usize, ControlPacket)>,
     latency: Duration,
     /// For each system, whether its packets are delivered.
     delivers: [bool; 2],
     steps: u32,
 }
 
-fn plan(discriminator: u32, tx_ms: u64, rx_ms: u64, detect_mult: u8) -> Plan {
-    Plan {
+fn session_config(discriminator: u32, tx_ms: u64, rx_ms: u64, detect_mult: u8) -> SessionConfig {
+    SessionConfig {
         discriminator: NonZeroU32::new(discriminator).unwrap(),
         desired_min_tx: Duration::from_millis(tx_ms),
         required_min_rx: Duration::from_millis(rx_ms),
         detect_mult,
-        is_far: false,
+        is_multihop: false,
         seed: u64::from(discriminator) + 1,
     }
 }
 
 impl SimulatedLink {
-    fn new(plans: [Plan; 2], latency: Duration) -> Self {
+    fn new(plans: [SessionConfig; 2], latency: Duration) -> Self {
         Self {
             now: Instant::START,
             systems: plans.map(|plan| Session::new(plan, Instant::START)),
-            wire: Vec::new(),
+            in_flight: Vec::new(),
             latency,
             delivers: [true; 2],
             steps: 0,
@@ -50,7 +50,7 @@ impl SimulatedLink {
     fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
         loop {
-            let wire = self.wire.iter().map(|(at, ..)| *at).min();
+            let wire = self.in_flight.iter().map(|(at, ..)| *at).min();
             let timers = self.systems.iter().filter_map(Session::next_deadline).min();
             let Some(next) = wire.into_iter().chain(timers).min().filter(|at| *at <= end) else {
                 break;
@@ -58,10 +58,10 @@ impl SimulatedLink {
             self.steps += 1;
             self.now = self.now.max(next);
             let now = self.now;
-            let (due, later) = std::mem::take(&mut self.wire)
+            let (due, later) = std::mem::take(&mut self.in_flight)
                 .into_iter()
                 .partition(|(at, ..)| *at <= now);
-            self.wire = later;
+            self.in_flight = later;
             for (_, to, control) in due {
                 self.dispatch(to, Event::Received(control));
             }
@@ -82,7 +82,7 @@ impl SimulatedLink {
             if let Action::Send(control) = action
                 && self.delivers[system]
             {
-                self.wire
+                self.in_flight
                     .push((self.now + self.latency, 1 - system, control));
             }
         }
@@ -94,9 +94,9 @@ impl SimulatedLink {
 }
 
 #[test]
-fn link_failure_is_detected_within_150_ms_at_50_ms_times_3() {
+fn failure_is_detected_in_150_ms_with_50_ms_interval_and_multiplier_3() {
     let mut world = SimulatedLink::new(
-        [plan(1, 50, 50, 3), plan(2, 50, 50, 3)],
+        [session_config(1, 50, 50, 3), session_config(2, 50, 50, 3)],
         Duration::from_micros(200),
     );
     world.run_for(Duration::from_secs(3));
@@ -120,8 +120,8 @@ proptest! {
         latency_us in 0_u64..1_000,
     ) {
         let plans = [
-            plan(1, first.0, first.1, first.2),
-            plan(2, second.0, second.1, second.2),
+            session_config(1, first.0, first.1, first.2),
+            session_config(2, second.0, second.1, second.2),
         ];
         let mut world = SimulatedLink::new(plans, Duration::from_micros(latency_us));
         world.run_for(Duration::from_secs(8));
@@ -138,9 +138,9 @@ proptest! {
     /// After a tick the next deadline must be in the future, or the caller would busy-loop.
     #[test]
     fn next_deadline_is_in_the_future_after_a_tick(
-        events in proptest::collection::vec((0_u64..2_000, event()), 1..100),
+        events in proptest::collection::vec((0_u64..2_000, arbitrary_event()), 1..100),
     ) {
-        let mut session = Session::new(plan(1, 10, 10, 3), Instant::START);
+        let mut session = Session::new(session_config(1, 10, 10, 3), Instant::START);
         let mut now = Instant::START;
         for (wait_ms, event) in events {
             now += Duration::from_millis(wait_ms);
@@ -154,13 +154,13 @@ proptest! {
     }
 
     #[test]
-    fn events_round_trip_through_json(event in event()) {
+    fn events_round_trip_through_json(event in arbitrary_event()) {
         let text = serde_json::to_string(&event).unwrap();
         prop_assert_eq!(serde_json::from_str::<Event>(&text).unwrap(), event);
     }
 }
 
-fn event() -> impl Strategy<Value = Event> {
+fn arbitrary_event() -> impl Strategy<Value = Event> {
     let state = prop_oneof![
         Just(State::AdminDown),
         Just(State::Down),
@@ -169,7 +169,7 @@ fn event() -> impl Strategy<Value = Event> {
     ];
     let flags = (any::<bool>(), any::<bool>(), any::<bool>());
     let control = (state, flags, 1_u8.., 0_u32..3, (0_u64..3_000, 0_u64..3_000)).prop_map(
-        |(state, (poll, answers_poll, demand), detect_mult, yours, (tx, rx))| Control {
+        |(state, (poll, answers_poll, demand), detect_mult, yours, (tx, rx))| ControlPacket {
             state,
             diagnostic: types::bfd::Diagnostic::None,
             poll,

@@ -39,15 +39,15 @@ impl Delta {
 }
 
 impl Fib {
-    /// Computes the changes from this table to `wanted`, limited to about `limit` routes and next hops, and returns
-    /// whether they are complete. `rotation` selects where the comparison starts, so that flapping routes cannot starve
-    /// others.
+    /// Computes the changes that turn this table into `wanted`, limited to about `limit` routes and next hops. Also
+    /// returns whether that is all of them. `rotation` selects where the comparison starts, so that flapping routes
+    /// cannot starve others.
     pub fn delta_to(&self, wanted: &Self, limit: usize, rotation: u8) -> (Delta, bool) {
         let mut writer = DeltaBuilder {
             delta: Delta::default(),
-            numbers: BTreeMap::new(),
-            budget: limit,
-            rotation: rotation.into(),
+            path_indexes: BTreeMap::new(),
+            remaining_budget: limit,
+            start_byte: rotation.into(),
         };
         let mut roots = [(&self.v4, &wanted.v4), (&self.v6, &wanted.v6)]
             .into_iter()
@@ -55,8 +55,8 @@ impl Fib {
             .cycle()
             .skip(usize::from(rotation % 2))
             .take(2);
-        let is_complete =
-            roots.all(|((known, wanted), node_path)| writer.compare(node_path, known, wanted));
+        let is_complete = roots
+            .all(|((known, wanted), node_path)| writer.diff_subtrees(node_path, known, wanted));
         (writer.delta, is_complete)
     }
 
@@ -85,43 +85,45 @@ impl From<Fib> for Delta {
 
 struct DeltaBuilder<'a> {
     delta: Delta,
-    numbers: BTreeMap<&'a Path, usize>,
-    budget: usize,
-    rotation: usize,
+    path_indexes: BTreeMap<&'a Path, usize>,
+    remaining_budget: usize,
+    start_byte: usize,
 }
 
 impl<'a> DeltaBuilder<'a> {
-    /// Appends the differences between two subtrees. Returns `false` if the budget ran out.
-    fn compare(&mut self, node_path: NodePath, known: &Node, wanted: &'a Node) -> bool {
+    /// Appends the route changes that turn the subtree `known` into `wanted`. Returns `false` if the delta's size limit
+    /// was reached.
+    fn diff_subtrees(&mut self, node_path: NodePath, known: &Node, wanted: &'a Node) -> bool {
         if known.checksum == wanted.checksum {
             return true;
         }
         for slot in known.routes.union_positions(&wanted.routes) {
             let paths = [known, wanted].map(|node| node.routes.get(slot));
             let [was, is] = paths.map(|path| path.map(|path| path.fingerprint()));
-            if was != is && !self.write(node_path.prefix(slot), wanted.routes.get(slot)) {
+            if was != is && !self.push_route_change(node_path.prefix(slot), wanted.routes.get(slot))
+            {
                 return false;
             }
         }
         let bytes = known.children.union_positions(&wanted.children);
-        let rotation = self.rotation;
+        let rotation = self.start_byte;
         let first = bytes.clone().filter(|byte| *byte >= rotation);
         let rest = bytes.filter(|byte| *byte < rotation);
         first.chain(rest).all(|byte| {
             let known = known.children.get(byte).map_or(&EMPTY_NODE, Arc::as_ref);
             let wanted = wanted.children.get(byte).map_or(&EMPTY_NODE, Arc::as_ref);
-            self.compare(node_path.child(byte), known, wanted)
+            self.diff_subtrees(node_path.child(byte), known, wanted)
         })
     }
 
-    fn write(&mut self, prefix: IpNet, path: Option<&'a Arc<Path>>) -> bool {
-        let Some(budget) = self.budget.checked_sub(1) else {
+    fn push_route_change(&mut self, prefix: IpNet, path: Option<&'a Arc<Path>>) -> bool {
+        let Some(budget) = self.remaining_budget.checked_sub(1) else {
             return false;
         };
-        self.budget = budget;
+        self.remaining_budget = budget;
         let number = path.map_or(0, |path| {
-            *self.numbers.entry(path).or_insert_with(|| {
-                self.budget = budget.saturating_sub(path.target().hops().len());
+            *self.path_indexes.entry(path).or_insert_with(|| {
+                self.remaining_budget = budget.saturating_sub(path.target().hops().len());
                 self.delta.paths.push(Arc::clone(path));
                 self.delta.paths.len()
             })

@@ -4,27 +4,27 @@
 use std::sync::Arc;
 
 use crate::path::Path;
-use crate::position::slot;
-use crate::sparse::Sparse;
+use crate::position::route_slot;
+use crate::sparse::SparseArray;
 
 /// A copy-on-write trie node, shared between versions of a table. Only a root can be empty.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Node {
-    /// The routes that end in this byte, by slot.
-    pub(crate) routes: Sparse<Arc<Path>, 8>,
+    /// The routes whose prefix ends in this node's address byte, indexed by the prefix bits within that byte.
+    pub(crate) routes: SparseArray<Arc<Path>, 8>,
     /// The child nodes, by byte value.
-    pub(crate) children: Sparse<Arc<Self>, 4>,
+    pub(crate) children: SparseArray<Arc<Self>, 4>,
     /// The wrapping sum of the fingerprints of all routes in this subtree.
     pub(crate) checksum: u64,
 }
 
-/// The length and path of a matching prefix.
-pub(crate) type Match<'a> = (u8, &'a Arc<Path>);
+/// The prefix length and path of a route that matches an address.
+pub(crate) type PrefixMatch<'a> = (u8, &'a Arc<Path>);
 
-/// Stands in for a missing node.
+/// A trie node without routes or children, used in place of a missing one when two tries are compared.
 pub(crate) static EMPTY_NODE: Node = Node {
-    routes: Sparse::new(),
-    children: Sparse::new(),
+    routes: SparseArray::new(),
+    children: SparseArray::new(),
     checksum: 0,
 };
 
@@ -34,13 +34,13 @@ impl Node {
     pub(crate) fn longest_match<const BYTES: usize>(
         &self,
         address: [u8; BYTES],
-    ) -> Option<Match<'_>> {
+    ) -> Option<PrefixMatch<'_>> {
         // Start with the default route's slot. Only the best match's path is dereferenced, to avoid cache misses.
         let mut best = (self, 1, 0);
         let mut node = self;
         for (byte, above) in address.iter().zip((0..).step_by(8)) {
-            if let Some(bits) = node.covering(*byte) {
-                best = (node, slot(*byte, bits), above + bits);
+            if let Some(bits) = node.longest_covering_bits(*byte) {
+                best = (node, route_slot(*byte, bits), above + bits);
             }
             match node.children.get(usize::from(*byte)) {
                 Some(below) => node = below,
@@ -54,13 +54,13 @@ impl Node {
     /// The length in bits of this node's longest route that covers `byte`. All eight lengths are tested without
     /// branching, to avoid mispredictions.
     #[inline]
-    fn covering(&self, byte: u8) -> Option<u32> {
+    fn longest_covering_bits(&self, byte: u8) -> Option<u32> {
         if self.routes.is_empty() {
             return None;
         }
         let mut lengths = 0;
         for bits in 1..9 {
-            lengths |= u32::from(self.routes.has(slot(byte, bits))) << bits;
+            lengths |= u32::from(self.routes.has(route_slot(byte, bits))) << bits;
         }
         lengths.checked_ilog2()
     }
@@ -73,7 +73,8 @@ impl Node {
         node.routes.get(slot)
     }
 
-    /// Sets or clears a slot, and adds `change` to the checksum of every node on the path.
+    /// Sets or clears the route at `slot` of the node reached by the bytes `steps`, and adds `change` to the checksum
+    /// of every node on the way.
     pub(crate) fn set(&mut self, steps: &[u8], slot: usize, path: Option<Arc<Path>>, change: u64) {
         self.checksum = self.checksum.wrapping_add(change);
         let Some((step, rest)) = steps.split_first() else {

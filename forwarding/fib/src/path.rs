@@ -3,14 +3,14 @@
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use types::digest::mix;
+use types::digest::splitmix64;
 use types::{FlowKey, Giid, Hop};
 
 /// The target, origin and age of a route.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 #[serde(from = "SerializedPath", into = "SerializedPath")]
 pub struct Path {
-    /// A hash of all fields but the time. It comes first, so that most comparisons end here.
+    /// A hash of all fields except `since_unix_s`. It is the first field, so that most comparisons end with it.
     fingerprint: u64,
     origin: Origin,
     distance: u8,
@@ -34,7 +34,7 @@ pub enum Target {
 /// A next hop of a route.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct NextHop {
-    /// Egress network-interface.
+    /// The egress interface.
     pub interface: Giid,
     /// The gateway's address; `None` if the destination is on link.
     pub gateway: Option<IpAddr>,
@@ -57,7 +57,7 @@ pub enum Origin {
     Isis,
     /// RIP or its IPv6 variant.
     Rip,
-    /// Any other or unknown protocol.
+    /// A route from any other or an unknown protocol.
     Other,
 }
 
@@ -73,7 +73,7 @@ impl Origin {
         Self::Other,
     ];
 
-    /// The name in operator output.
+    /// The protocol's name, as shown to operators.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Connected => "connected",
@@ -89,7 +89,7 @@ impl Origin {
 
 impl Target {
     /// A target with a single next hop.
-    pub fn hop(interface: Giid, gateway: Option<IpAddr>) -> Self {
+    pub fn single_hop(interface: Giid, gateway: Option<IpAddr>) -> Self {
         Self::Hops(vec![NextHop {
             interface,
             gateway,
@@ -113,9 +113,9 @@ impl Path {
             hops.sort_unstable();
             hops.dedup_by_key(|hop| (hop.interface, hop.gateway));
         }
-        let mut fingerprint = mix((origin as u64) << 8 | u64::from(distance));
+        let mut fingerprint = splitmix64((origin as u64) << 8 | u64::from(distance));
         for hop in target.hops() {
-            fingerprint = hash_combine(fingerprint, hop.identity());
+            fingerprint = hash_combine(fingerprint, hop.stable_hash());
             fingerprint = hash_combine(fingerprint, u64::from(hop.weight));
         }
         Self {
@@ -129,7 +129,7 @@ impl Path {
 
     /// Sets the time at which the path was learned, in seconds of Unix time.
     #[must_use]
-    pub const fn learnt_at(mut self, unix_s: u32) -> Self {
+    pub const fn with_learned_time(mut self, unix_s: u32) -> Self {
         self.since_unix_s = unix_s;
         self
     }
@@ -156,11 +156,11 @@ impl Path {
 
     /// Whether both paths are equal, ignoring when they were learned.
     pub fn eq_ignoring_age(&self, other: &Self) -> bool {
-        self.rank() == other.rank()
+        self.preference_key() == other.preference_key()
     }
 
     /// The sort key among paths to one prefix: lower is better. It is independent of arrival order.
-    pub(crate) const fn rank(&self) -> (u8, Origin, &Target) {
+    pub(crate) const fn preference_key(&self) -> (u8, Origin, &Target) {
         (self.distance, self.origin, &self.target)
     }
 
@@ -172,17 +172,18 @@ impl Path {
     ///
     /// Each next hop gets a pseudo-random score for the flow, and the lowest wins (rendezvous hashing, RFC 2991 §4).
     /// Both nodes therefore choose alike, and adding or removing a next hop moves no flow between the others.
-    pub fn hop(
+    pub fn select_hop(
         &self,
         destination: IpAddr,
         key: &FlowKey,
         is_allowed: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
-        self.hop_where(destination, key, |hop| is_allowed(hop.interface))
+        self.select_hop_where(destination, key, |hop| is_allowed(hop.interface))
     }
 
-    /// [`Path::hop`] with a condition on the neighbour as well as the interface.
-    pub fn hop_where(
+    /// Selects the next hop of the flow `key` towards `destination` by rendezvous hashing, among the next hops that
+    /// `is_allowed` accepts.
+    pub fn select_hop_where(
         &self,
         destination: IpAddr,
         key: &FlowKey,
@@ -198,8 +199,9 @@ impl Path {
             suitable.next()
         } else {
             let ports = u64::from(key.src.port) << 16 | u64::from(key.dst.port);
-            let session = mix(mix(hash(key.src.ip) ^ ports) ^ hash(key.dst.ip));
-            let scores = suitable.map(|hop| (hop.score(session), hop));
+            let session =
+                splitmix64(splitmix64(hash_address(key.src.ip) ^ ports) ^ hash_address(key.dst.ip));
+            let scores = suitable.map(|hop| (hop.rendezvous_score(session), hop));
             let best = scores.min_by(|(one, _), (other, _)| one.total_cmp(other));
             best.map(|(_, hop)| hop)
         };
@@ -208,14 +210,14 @@ impl Path {
 }
 
 impl NextHop {
-    fn identity(&self) -> u64 {
-        mix(self.gateway.map_or(0, hash) ^ u64::from(self.interface.0))
+    fn stable_hash(&self) -> u64 {
+        splitmix64(self.gateway.map_or(0, hash_address) ^ u64::from(self.interface.0))
     }
 
     /// The rendezvous score for a flow hash. It is exponentially distributed with the weight as its rate, so a next hop
     /// has the lowest score with a probability proportional to its weight.
-    fn score(&self, session: u64) -> f64 {
-        let [a, b, c, d, ..] = mix(session ^ self.identity()).to_be_bytes();
+    fn rendezvous_score(&self, session: u64) -> f64 {
+        let [a, b, c, d, ..] = splitmix64(session ^ self.stable_hash()).to_be_bytes();
         let uniform = (f64::from(u32::from_be_bytes([a, b, c, d])) + 0.5) / 2_f64.powi(32);
         -uniform.ln() / f64::from(self.weight)
     }
@@ -223,7 +225,7 @@ impl NextHop {
 
 impl From<SerializedPath> for Path {
     fn from(SerializedPath(origin, distance, target, since): SerializedPath) -> Self {
-        Self::new(origin, distance, target).learnt_at(since)
+        Self::new(origin, distance, target).with_learned_time(since)
     }
 }
 
@@ -234,14 +236,14 @@ impl From<Path> for SerializedPath {
 }
 
 /// Hashes an address. Both nodes must get the same value, so this uses neither a random seed nor the standard hasher.
-pub(crate) fn hash(address: IpAddr) -> u64 {
+pub(crate) fn hash_address(address: IpAddr) -> u64 {
     match address {
-        IpAddr::V4(ip) => mix(u64::from(ip.to_bits())),
+        IpAddr::V4(ip) => splitmix64(u64::from(ip.to_bits())),
         IpAddr::V6(ip) => {
             let octets = ip.octets();
             let (halves, _) = octets.as_chunks();
             let halves = halves.iter().map(|half| u64::from_be_bytes(*half));
-            halves.fold(6, |sum, half| mix(sum ^ half))
+            halves.fold(6, |sum, half| splitmix64(sum ^ half))
         }
     }
 }
@@ -249,5 +251,5 @@ pub(crate) fn hash(address: IpAddr) -> u64 {
 /// Combines `next` into the hash `sum`. The operation is not commutative, so that swapped or equal inputs do not
 /// collide.
 pub(crate) const fn hash_combine(sum: u64, next: u64) -> u64 {
-    mix(sum.rotate_left(23).wrapping_mul(0xd6e8_feb8_6659_fd93) ^ next)
+    splitmix64(sum.rotate_left(23).wrapping_mul(0xd6e8_feb8_6659_fd93) ^ next)
 }

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
 
-/// The path from a root to a node.
+/// The position of a trie node: its address family, and the address bytes that lead to it from the root.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodePath {
     is_v6: bool,
@@ -26,7 +26,7 @@ impl NodePath {
         }
     }
 
-    /// The node and slot of `prefix`, ignoring its host bits.
+    /// The trie node that stores `prefix`, and the route's slot in it. Host bits are ignored.
     pub(crate) fn locate(prefix: IpNet) -> (Self, usize) {
         let mut node_path = Self::root(prefix.addr().is_ipv6());
         match prefix.network() {
@@ -36,11 +36,11 @@ impl NodePath {
         node_path.depth = prefix.prefix_len().saturating_sub(1) / 8;
         let last = node_path.bytes.get(usize::from(node_path.depth)).copied();
         let bits = prefix.prefix_len() - node_path.depth * 8;
-        (node_path, slot(last.unwrap_or_default(), bits.into()))
+        (node_path, route_slot(last.unwrap_or_default(), bits.into()))
     }
 
-    /// The child index taken at each node from the root.
-    pub(crate) fn steps(&self) -> &[u8] {
+    /// The address bytes that lead from the trie's root to this node.
+    pub(crate) fn bytes_from_root(&self) -> &[u8] {
         self.bytes.get(..self.depth.into()).unwrap_or_default()
     }
 
@@ -52,27 +52,27 @@ impl NodePath {
         self
     }
 
-    /// The prefix at `slot` of the node.
+    /// The IP prefix that is stored at `slot` of this trie node.
     pub(crate) fn prefix(self, slot: usize) -> IpNet {
-        let (byte, bits) = span(slot);
+        let (byte, bits) = decode_slot(slot);
         let bytes @ [a, b, c, d, ..] = self.child(byte).bytes;
         let address = if self.is_v6 {
             Ipv6Addr::from(bytes).into()
         } else {
             Ipv4Addr::new(a, b, c, d).into()
         };
-        network(address, self.depth * 8 + bits)
+        containing_prefix(address, self.depth * 8 + bits)
     }
 }
 
-/// The slot of the first `bits` of `byte`.
+/// The index, within a trie node, of the route whose prefix ends with the first `bits` bits of `byte`.
 #[inline]
-pub(crate) fn slot(byte: u8, bits: u32) -> usize {
+pub(crate) fn route_slot(byte: u8, bits: u32) -> usize {
     (0x100 | usize::from(byte)) >> (8 - bits)
 }
 
-/// The lowest byte value that a slot covers, and its prefix length within the byte.
-pub(crate) fn span(slot: usize) -> (usize, u8) {
+/// Decodes a trie node's route slot into the lowest byte value that it covers, and its prefix length within that byte.
+pub(crate) fn decode_slot(slot: usize) -> (usize, u8) {
     let bits = slot.checked_ilog2().unwrap_or_default();
     let [narrow, ..] = bits.to_le_bytes();
     (slot << (8 - bits) & 0xff, narrow)
@@ -80,6 +80,6 @@ pub(crate) fn span(slot: usize) -> (usize, u8) {
 
 /// The prefix of `length` bits that contains `address`.
 #[inline]
-pub(crate) fn network(address: IpAddr, length: u8) -> IpNet {
+pub(crate) fn containing_prefix(address: IpAddr, length: u8) -> IpNet {
     IpNet::new(address, length).map_or_else(|_| address.into(), |prefix| prefix.trunc())
 }

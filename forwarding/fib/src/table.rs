@@ -9,9 +9,9 @@ use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use crate::delta::Delta;
-use crate::node::{Match, Node};
-use crate::path::{Origin, Path, hash, hash_combine};
-use crate::position::{NodePath, network};
+use crate::node::{Node, PrefixMatch};
+use crate::path::{Origin, Path, hash_address, hash_combine};
+use crate::position::{NodePath, containing_prefix};
 use crate::walk::RouteIter;
 
 /// A longest-prefix match table for IPv4 and IPv6. Clones are cheap, independent snapshots.
@@ -34,8 +34,8 @@ pub struct Route<'a> {
 }
 
 impl<'a> Route<'a> {
-    fn of(destination: IpAddr, (length, path): Match<'a>) -> Self {
-        let prefix = network(destination, length);
+    fn of(destination: IpAddr, (length, path): PrefixMatch<'a>) -> Self {
+        let prefix = containing_prefix(destination, length);
         Self { prefix, path }
     }
 }
@@ -43,23 +43,28 @@ impl<'a> Route<'a> {
 impl Fib {
     /// The most specific route for `destination`. Does not allocate.
     pub fn lookup(&self, destination: IpAddr) -> Option<Route<'_>> {
-        Some(Route::of(destination, self.longest(&destination)?))
+        Some(Route::of(destination, self.longest_match(&destination)?))
     }
 
     /// The most specific route for `destination` in the union of this table and `other`.
-    pub fn lookup_with<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<Route<'a>> {
-        let longest = self.longest_with(other, &destination)?;
+    pub fn lookup_in_union<'a>(
+        &'a self,
+        other: &'a Self,
+        destination: IpAddr,
+    ) -> Option<Route<'a>> {
+        let longest = self.longest_match_in_union(other, &destination)?;
         Some(Route::of(destination, longest))
     }
 
-    /// Like `lookup_with`, but returns only the path, which is all that forwarding needs.
+    /// The path of the most specific route for `destination` in the union of this table and `other`. Forwarding needs
+    /// no prefix.
     #[inline]
-    pub fn path_with<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<&'a Path> {
-        Some(self.longest_with(other, &destination)?.1)
+    pub fn path_in_union<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<&'a Path> {
+        Some(self.longest_match_in_union(other, &destination)?.1)
     }
 
     #[inline]
-    fn longest(&self, destination: &IpAddr) -> Option<Match<'_>> {
+    fn longest_match(&self, destination: &IpAddr) -> Option<PrefixMatch<'_>> {
         match destination {
             IpAddr::V4(ip) => self.v4.longest_match(ip.octets()),
             IpAddr::V6(ip) => self.v6.longest_match(ip.octets()),
@@ -67,25 +72,33 @@ impl Fib {
     }
 
     #[inline]
-    fn longest_with<'a>(&'a self, other: &'a Self, destination: &IpAddr) -> Option<Match<'a>> {
-        match (self.longest(destination), other.longest(destination)) {
+    fn longest_match_in_union<'a>(
+        &'a self,
+        other: &'a Self,
+        destination: &IpAddr,
+    ) -> Option<PrefixMatch<'a>> {
+        match (
+            self.longest_match(destination),
+            other.longest_match(destination),
+        ) {
             (Some(one), Some(other)) => {
                 let by_length = other.0.cmp(&one.0);
-                let order = by_length.then_with(|| one.1.rank().cmp(&other.1.rank()));
+                let order =
+                    by_length.then_with(|| one.1.preference_key().cmp(&other.1.preference_key()));
                 Some(if order.is_le() { one } else { other })
             }
             (one, other) => other.or(one),
         }
     }
 
-    /// The path of exactly this prefix.
+    /// The path of the route for exactly `prefix`, without longest-prefix matching.
     pub fn get(&self, prefix: IpNet) -> Option<&Arc<Path>> {
         let (node_path, slot) = NodePath::locate(prefix);
         let root = match prefix {
             IpNet::V4(_) => &self.v4,
             IpNet::V6(_) => &self.v6,
         };
-        root.get(node_path.steps(), slot)
+        root.get(node_path.bytes_from_root(), slot)
     }
 
     /// Sets or removes the route of `prefix`, and returns its previous path.
@@ -96,31 +109,31 @@ impl Fib {
         }
         let mut change = 0_u64;
         if let Some(before) = &before {
-            change = change.wrapping_sub(fingerprint(prefix, before));
-            self.count(before.origin(), -1);
+            change = change.wrapping_sub(route_fingerprint(prefix, before));
+            self.adjust_route_count(before.origin(), -1);
         }
         if let Some(path) = &path {
-            change = change.wrapping_add(fingerprint(prefix, path));
-            self.count(path.origin(), 1);
+            change = change.wrapping_add(route_fingerprint(prefix, path));
+            self.adjust_route_count(path.origin(), 1);
         }
         let (node_path, slot) = NodePath::locate(prefix);
         let root = match prefix {
             IpNet::V4(_) => &mut self.v4,
             IpNet::V6(_) => &mut self.v6,
         };
-        Arc::make_mut(root).set(node_path.steps(), slot, path, change);
+        Arc::make_mut(root).set(node_path.bytes_from_root(), slot, path, change);
         before
     }
 
     /// Installs `path` unless `prefix` has a better one: by distance, then by origin, then by target.
-    pub fn offer(&mut self, prefix: IpNet, path: Path) {
+    pub fn insert_if_better(&mut self, prefix: IpNet, path: Path) {
         let known = self.get(prefix);
-        if known.is_none_or(|known| path.rank() < known.rank()) {
+        if known.is_none_or(|known| path.preference_key() < known.preference_key()) {
             self.set(prefix, Some(Arc::new(path)));
         }
     }
 
-    fn count(&mut self, origin: Origin, change: isize) {
+    fn adjust_route_count(&mut self, origin: Origin, change: isize) {
         if let Some(count) = self.counts.get_mut(origin as usize) {
             *count = count.wrapping_add_signed(change);
         }
@@ -133,7 +146,7 @@ impl Fib {
     }
 
     /// Iterates over the union of this table and `other`, with the better path of each prefix.
-    pub fn iter_with<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Route<'a>> {
+    pub fn iter_union<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Route<'a>> {
         let (mut ours, mut others) = (self.iter().peekable(), other.iter().peekable());
         core::iter::from_fn(move || {
             let order = match (ours.peek(), others.peek()) {
@@ -146,7 +159,7 @@ impl Fib {
                 Ordering::Greater => others.next(),
                 Ordering::Equal => {
                     let both = ours.next().into_iter().chain(others.next());
-                    both.min_by_key(|route| route.path.rank())
+                    both.min_by_key(|route| route.path.preference_key())
                 }
             }
         })
@@ -158,7 +171,7 @@ impl Fib {
     }
 
     /// The number of routes from `origin`.
-    pub fn len_of(&self, origin: Origin) -> usize {
+    pub fn count_by_origin(&self, origin: Origin) -> usize {
         self.counts.get(origin as usize).map_or(0, |count| *count)
     }
 
@@ -173,8 +186,11 @@ impl Fib {
     }
 }
 
-fn fingerprint(prefix: IpNet, path: &Path) -> u64 {
-    let prefix = hash_combine(hash(prefix.network()), u64::from(prefix.prefix_len()));
+fn route_fingerprint(prefix: IpNet, path: &Path) -> u64 {
+    let prefix = hash_combine(
+        hash_address(prefix.network()),
+        u64::from(prefix.prefix_len()),
+    );
     hash_combine(prefix, path.fingerprint())
 }
 

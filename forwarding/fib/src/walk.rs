@@ -5,29 +5,30 @@ use std::sync::Arc;
 
 use crate::node::Node;
 use crate::path::Path;
-use crate::position::{NodePath, span};
+use crate::position::{NodePath, decode_slot};
 use crate::table::Route;
 
-/// An iterator over the routes of a tree. It is a stack of the entries still to be visited.
-pub(crate) struct RouteIter<'a>(Vec<Pending<'a>>);
+/// An iterator over the routes of a trie in prefix order. It holds a stack of the routes and nodes still to be visited.
+pub(crate) struct RouteIter<'a>(Vec<StackEntry<'a>>);
 
-enum Pending<'a> {
+enum StackEntry<'a> {
     Route(NodePath, usize, &'a Arc<Path>),
     Node(NodePath, &'a Node),
 }
 
 impl<'a> RouteIter<'a> {
     pub(crate) fn new(node_path: NodePath, root: &'a Node) -> Self {
-        Self(vec![Pending::Node(node_path, root)])
+        Self(vec![StackEntry::Node(node_path, root)])
     }
 
-    fn enter(&mut self, node_path: NodePath, node: &'a Node) {
+    fn push_node_entries(&mut self, node_path: NodePath, node: &'a Node) {
         let routes = node.routes.iter();
-        let routes = routes.map(|(slot, path)| (span(slot), Pending::Route(node_path, slot, path)));
+        let routes = routes
+            .map(|(slot, path)| (decode_slot(slot), StackEntry::Route(node_path, slot, path)));
         // A child's prefixes are longer than every route that ends in its byte, so it sorts after them.
         let below = node.children.iter();
         let below =
-            below.map(|(byte, it)| ((byte, u8::MAX), Pending::Node(node_path.child(byte), it)));
+            below.map(|(byte, it)| ((byte, u8::MAX), StackEntry::Node(node_path.child(byte), it)));
         let mut stops: Vec<_> = routes.chain(below).collect();
         stops.sort_by_key(|(order, _)| Reverse(*order));
         self.0.extend(stops.into_iter().map(|(_, stop)| stop));
@@ -40,11 +41,11 @@ impl<'a> Iterator for RouteIter<'a> {
     fn next(&mut self) -> Option<Route<'a>> {
         loop {
             match self.0.pop()? {
-                Pending::Route(node_path, slot, path) => {
+                StackEntry::Route(node_path, slot, path) => {
                     let prefix = node_path.prefix(slot);
                     return Some(Route { prefix, path });
                 }
-                Pending::Node(node_path, node) => self.enter(node_path, node),
+                StackEntry::Node(node_path, node) => self.push_node_entries(node_path, node),
             }
         }
     }

@@ -9,82 +9,82 @@ use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use proptest::prelude::*;
 use types::{Endpoint, FlowKey, Giid, Protocol};
 
-type Change = (IpNet, Option<Path>);
-type Model = BTreeMap<IpNet, Path>;
+type RouteChange = (IpNet, Option<Path>);
+type ReferenceTable = BTreeMap<IpNet, Path>;
 
 proptest! {
     #[test]
     fn lookup_matches_a_linear_search(
-        changes in changes(),
-        destinations in prop::collection::vec(address(), 30),
+        changes in arbitrary_changes(),
+        destinations in prop::collection::vec(arbitrary_address(), 30),
     ) {
-        let (fib, model) = build(&changes);
+        let (fib, model) = build_fib_and_model(&changes);
         let edges = model.keys().flat_map(|prefix| [prefix.network(), prefix.broadcast()]);
         for destination in edges.chain(destinations) {
-            prop_assert_eq!(fib.lookup(destination).map(owned), longest(&model, destination));
+            prop_assert_eq!(fib.lookup(destination).map(to_owned_route), linear_longest_match(&model, destination));
         }
-        prop_assert!(fib.iter().map(owned).eq(model.clone()));
+        prop_assert!(fib.iter().map(to_owned_route).eq(model.clone()));
         for origin in Origin::ALL {
             let count = model.values().filter(|path| path.origin() == origin).count();
-            prop_assert_eq!(fib.len_of(origin), count);
+            prop_assert_eq!(fib.count_by_origin(origin), count);
         }
     }
 
     #[test]
-    fn changing_a_clone_leaves_the_original_table_unchanged(first in changes(), then in changes()) {
-        let (version, model) = build(&first);
+    fn changing_a_clone_leaves_the_original_table_unchanged(first in arbitrary_changes(), then in arbitrary_changes()) {
+        let (version, model) = build_fib_and_model(&first);
         let mut next = version.clone();
         for (prefix, path) in then.into_iter().chain(first.into_iter().map(|(prefix, _)| (prefix, None))) {
             next.set(prefix, path.map(Arc::new));
         }
-        prop_assert!(version.iter().map(owned).eq(model));
+        prop_assert!(version.iter().map(to_owned_route).eq(model));
     }
 
     #[test]
     fn combined_lookup_uses_the_better_path_of_each_prefix(
-        one in changes(),
-        other in changes(),
-        destinations in prop::collection::vec(address(), 30),
+        one in arbitrary_changes(),
+        other in arbitrary_changes(),
+        destinations in prop::collection::vec(arbitrary_address(), 30),
     ) {
-        let ((one, mut model), (other, others)) = (build(&one), build(&other));
+        let ((one, mut model), (other, others)) = (build_fib_and_model(&one), build_fib_and_model(&other));
         let rank = |path: &Path| (path.distance(), path.origin(), path.target().clone());
         let mut offered = one.clone();
         for (prefix, path) in others {
-            offered.offer(prefix, path.clone());
+            offered.insert_if_better(prefix, path.clone());
             if model.get(&prefix).is_none_or(|known| rank(&path) < rank(known)) {
                 model.insert(prefix, path);
             }
         }
         for destination in destinations {
-            prop_assert_eq!(one.lookup_with(&other, destination).map(owned), longest(&model, destination));
-            prop_assert_eq!(one.path_with(&other, destination), one.lookup_with(&other, destination).map(|it| &**it.path));
+            prop_assert_eq!(one.lookup_in_union(&other, destination).map(to_owned_route), linear_longest_match(&model, destination));
+            prop_assert_eq!(one.path_in_union(&other, destination), one.lookup_in_union(&other, destination).map(|it| &**it.path));
         }
-        prop_assert!(one.iter_with(&other).map(owned).eq(model.clone()));
-        prop_assert!(offered.iter().map(owned).eq(model));
+        prop_assert!(one.iter_union(&other).map(to_owned_route).eq(model.clone()));
+        prop_assert!(offered.iter().map(to_owned_route).eq(model));
     }
 
     #[test]
-    fn checksum_depends_on_the_routes_but_not_on_their_order_or_age(changes in changes(), at: prop::sample::Index) {
-        let (fib, model) = build(&changes);
-        let later = |(prefix, path): (IpNet, Path)| (prefix, Some(path.learnt_at(7)));
+    fn checksum_depends_on_the_routes_but_not_on_their_order_or_age(changes in arbitrary_changes(), at: prop::sample::Index) {
+        let (fib, model) = build_fib_and_model(&changes);
+        let later = |(prefix, path): (IpNet, Path)| (prefix, Some(path.with_learned_time(7)));
         let mut rebuilt: Vec<_> = model.into_iter().rev().map(later).collect();
-        prop_assert_eq!(build(&rebuilt).0.checksum(), fib.checksum());
+        prop_assert_eq!(build_fib_and_model(&rebuilt).0.checksum(), fib.checksum());
         prop_assume!(!rebuilt.is_empty());
         let (prefix, _) = rebuilt.swap_remove(at.index(rebuilt.len()));
-        prop_assert_ne!(build(&rebuilt).0.checksum(), fib.checksum());
+        prop_assert_ne!(build_fib_and_model(&rebuilt).0.checksum(), fib.checksum());
         rebuilt.push((prefix, Some(Path::new(Origin::Rip, 120, Target::Blackhole))));
-        prop_assert_ne!(build(&rebuilt).0.checksum(), fib.checksum());
+        prop_assert_ne!(build_fib_and_model(&rebuilt).0.checksum(), fib.checksum());
     }
 
     #[test]
     fn deltas_of_any_size_converge_and_contain_only_changed_routes(
-        known in changes(),
-        then in changes(),
+        known in arbitrary_changes(),
+        then in arbitrary_changes(),
         most in 1..20_usize,
         first_turn: u8,
     ) {
-        let (mut fib, before) = build(&known);
-        let (wanted, after) = build(&[known, then].concat());
+        let (mut fib, before) = build_fib_and_model(&known);
+        let (wanted, after) = build_fib_and_model(&[known, then].concat());
         let prefixes: std::collections::BTreeSet<_> = before.keys().chain(after.keys()).collect();
         let different = prefixes.into_iter().filter(|prefix| before.get(prefix) != after.get(prefix)).count();
         let mut transferred = 0;
@@ -110,10 +110,10 @@ fn paths_with_small_field_values_have_distinct_checksums() {
             let path = Path::new(
                 Origin::Connected,
                 distance,
-                Target::hop(Giid(interface), gateway),
+                Target::single_hop(Giid(interface), gateway),
             );
             let mut fib = Fib::default();
-            fib.offer(Ipv4Net::default().into(), path.clone());
+            fib.insert_if_better(Ipv4Net::default().into(), path.clone());
             assert_eq!(seen.insert(fib.checksum(), path), None);
         }
     }
@@ -123,20 +123,26 @@ fn paths_with_small_field_values_have_distinct_checksums() {
 fn default_route_matches_only_its_own_address_family() {
     let mut fib = Fib::default();
     let nowhere = Path::new(Origin::Static, 1, Target::Blackhole);
-    fib.offer(Ipv4Net::default().into(), nowhere);
+    fib.insert_if_better(Ipv4Net::default().into(), nowhere);
     assert!(fib.lookup([203, 0, 113, 1].into()).is_some());
     assert!(fib.lookup(IpAddr::from([0_u16; 8])).is_none());
 }
 
 #[test]
 fn next_hop_is_the_gateway_or_the_on_link_destination() {
-    let (key, gateway) = (session(1), IpAddr::from([192, 0, 2, 1]));
+    let (key, gateway) = (flow_key(1), IpAddr::from([192, 0, 2, 1]));
     let neighbor = |target| {
-        let hop = Path::new(Origin::Static, 1, target).hop(key.dst.ip, &key, |_| true);
+        let hop = Path::new(Origin::Static, 1, target).select_hop(key.dst.ip, &key, |_| true);
         hop.map(|hop| hop.neighbor)
     };
-    assert_eq!(neighbor(Target::hop(Giid(4), Some(gateway))), Some(gateway));
-    assert_eq!(neighbor(Target::hop(Giid(4), None)), Some(key.dst.ip));
+    assert_eq!(
+        neighbor(Target::single_hop(Giid(4), Some(gateway))),
+        Some(gateway)
+    );
+    assert_eq!(
+        neighbor(Target::single_hop(Giid(4), None)),
+        Some(key.dst.ip)
+    );
     assert_eq!(neighbor(Target::Blackhole), None);
 }
 
@@ -149,8 +155,8 @@ fn sessions_spread_by_weight_and_only_those_of_a_lost_next_hop_move() {
     });
     let path = Path::new(Origin::Bgp, 20, Target::Hops(hops.to_vec()));
     let egress = |port, without| {
-        let key = session(port);
-        let hop = path.hop(key.dst.ip, &key, |interface| interface != Giid(without));
+        let key = flow_key(port);
+        let hop = path.select_hop(key.dst.ip, &key, |interface| interface != Giid(without));
         hop.map(|hop| hop.interface.0)
     };
     for (interface, share) in [(1, 1_000), (2, 3_000), (3, 4_000)] {
@@ -163,7 +169,7 @@ fn sessions_spread_by_weight_and_only_those_of_a_lost_next_hop_move() {
     }
 }
 
-fn session(port: u16) -> FlowKey {
+fn flow_key(port: u16) -> FlowKey {
     FlowKey {
         src: Endpoint::new([192, 0, 2, 100].into(), port),
         dst: Endpoint::new([198, 51, 100, 9].into(), 443),
@@ -171,7 +177,7 @@ fn session(port: u16) -> FlowKey {
     }
 }
 
-fn address() -> impl Strategy<Value = IpAddr> {
+fn arbitrary_address() -> impl Strategy<Value = IpAddr> {
     // Few bits vary, so that prefixes nest and overlap.
     prop_oneof![
         any::<u32>().prop_map(|bits| Ipv4Addr::from_bits(0xc612_0000 | bits & 0x0001_8187).into()),
@@ -180,27 +186,30 @@ fn address() -> impl Strategy<Value = IpAddr> {
     ]
 }
 
-fn prefix() -> impl Strategy<Value = IpNet> {
-    (address(), 0..=44_u8).prop_map(|(address, from_end)| match address {
+fn arbitrary_prefix() -> impl Strategy<Value = IpNet> {
+    (arbitrary_address(), 0..=44_u8).prop_map(|(address, from_end)| match address {
         IpAddr::V4(ip) => Ipv4Net::new_assert(ip, 32_u8.saturating_sub(from_end)).into(),
         IpAddr::V6(ip) => Ipv6Net::new_assert(ip, 128_u8.saturating_sub(from_end * 3)).into(),
     })
 }
 
-fn changes() -> impl Strategy<Value = Vec<Change>> {
-    let hop = (0..3_u16, prop::option::of(address()));
+fn arbitrary_changes() -> impl Strategy<Value = Vec<RouteChange>> {
+    let hop = (0..3_u16, prop::option::of(arbitrary_address()));
     let target = prop_oneof![
         Just(Target::Blackhole),
-        hop.prop_map(|(interface, gateway)| Target::hop(Giid(interface), gateway)),
+        hop.prop_map(|(interface, gateway)| Target::single_hop(Giid(interface), gateway)),
     ];
     let origin = prop::sample::select(&[Origin::Connected, Origin::Static, Origin::Bgp][..]);
     let path = (origin, 0..3_u8, target)
         .prop_map(|(origin, distance, target)| Path::new(origin, distance, target));
-    prop::collection::vec((prefix(), prop::option::weighted(0.7, path)), 0..80)
+    prop::collection::vec(
+        (arbitrary_prefix(), prop::option::weighted(0.7, path)),
+        0..80,
+    )
 }
 
-fn build(changes: &[Change]) -> (Fib, Model) {
-    let (mut fib, mut model) = (Fib::default(), Model::new());
+fn build_fib_and_model(changes: &[RouteChange]) -> (Fib, ReferenceTable) {
+    let (mut fib, mut model) = (Fib::default(), ReferenceTable::new());
     for (prefix, path) in changes {
         let before = match path {
             Some(path) => model.insert(prefix.trunc(), path.clone()),
@@ -212,7 +221,7 @@ fn build(changes: &[Change]) -> (Fib, Model) {
     (fib, model)
 }
 
-fn longest(model: &Model, destination: IpAddr) -> Option<(IpNet, Path)> {
+fn linear_longest_match(model: &ReferenceTable, destination: IpAddr) -> Option<(IpNet, Path)> {
     let covering = model
         .iter()
         .filter(|(prefix, _)| prefix.contains(&destination));
@@ -220,6 +229,6 @@ fn longest(model: &Model, destination: IpAddr) -> Option<(IpNet, Path)> {
     best.map(|(prefix, path)| (*prefix, path.clone()))
 }
 
-fn owned(route: Route<'_>) -> (IpNet, Path) {
+fn to_owned_route(route: Route<'_>) -> (IpNet, Path) {
     (route.prefix, Path::clone(route.path))
 }

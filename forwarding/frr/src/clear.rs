@@ -6,25 +6,38 @@ use std::path::Path;
 use crate::daemon::Daemon;
 use crate::vty::{Vty, VtyError};
 
-/// What to do with a session.
+/// How a BGP session is reset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Reset {
-    /// Close it with a Cease, and reconnect.
+pub enum BgpResetMode {
+    /// Close the BGP session with a Cease notification, and reconnect.
     Hard,
-    /// Keep it, and exchange all routes again (RFC 2918).
+    /// Keep the BGP session, and exchange all routes again (route refresh, RFC 2918).
     Soft,
 }
 
-/// bgpd did not carry out the request.
+/// The error when bgpd fails to clear the BGP session with a neighbour.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot clear the session with {0}: {1}")]
 pub struct ClearError(IpAddr, VtyError);
 
-/// Clears the session with `neighbor` in the bgpd whose socket is in `home`.
-pub async fn clear_bgp(home: &Path, neighbor: IpAddr, reset: Reset) -> Result<(), ClearError> {
+/// Resets the BGP session with `neighbor`, through the bgpd whose socket is in the directory `home`.
+pub async fn clear_bgp(
+    socket_dir: &Path,
+    neighbor: IpAddr,
+    reset: BgpResetMode,
+) -> Result<(), ClearError> {
     let family = if neighbor.is_ipv4() { "ipv4" } else { "ipv6" };
-    let soft = if reset == Reset::Soft { " soft" } else { "" };
+    let soft = if reset == BgpResetMode::Soft {
+        " soft"
+    } else {
+        ""
+    };
     let command = format!("clear bgp {family} unicast {neighbor}{soft}");
-    let cleared = async { Vty::open(home, Daemon::Bgp).await?.execute(&command).await };
+    let cleared = async {
+        Vty::open(socket_dir, Daemon::Bgp)
+            .await?
+            .execute(&command)
+            .await
+    };
     cleared.await.map_err(|error| ClearError(neighbor, error))
 }

@@ -11,18 +11,20 @@ use types::Instant;
 
 use crate::observation::BgpSession;
 
-/// How long bgpd may be without a connection before the neighbour may connect too.
+/// How long bgpd may fail to connect to a BGP neighbour during a graceful restart before the neighbour's own
+/// connections are accepted.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Decides whose connection attempts to refuse.
+/// Prevents BGP connection collisions during a graceful restart, by deciding which neighbours' incoming connections to
+/// refuse.
 #[derive(Debug, Default)]
 pub struct CollisionGuard {
     unconnected_since: BTreeMap<IpAddr, Instant>,
 }
 
 impl CollisionGuard {
-    /// Those of the `restarting` neighbours that must not connect now.
-    pub fn refused(
+    /// Returns the BGP neighbours among `restarting` whose incoming connections must be refused at `now`.
+    pub fn neighbors_to_refuse(
         &mut self,
         restarting: impl Iterator<Item = IpAddr>,
         sessions: &[BgpSession],
@@ -54,7 +56,7 @@ mod tests {
         let (mut guard, neighbor) = (CollisionGuard::default(), IpAddr::from([203, 0, 113, 10]));
         assert_eq!(
             guard
-                .refused([neighbor].into_iter(), &[], Instant::START)
+                .neighbors_to_refuse([neighbor].into_iter(), &[], Instant::START)
                 .len(),
             1
         );
@@ -73,13 +75,13 @@ mod tests {
                 remote_as: 64_510,
                 state: state.to_owned(),
                 up_for: (state == "Established").then_some(Duration::ZERO),
-                accepted: 0,
-                sent: 0,
+                prefixes_accepted: 0,
+                prefixes_sent: 0,
                 has_graceful_restart: true,
                 has_sent_end_of_rib,
                 last_reset: None,
             };
-            let refused = guard.refused(
+            let refused = guard.neighbors_to_refuse(
                 [neighbor].into_iter(),
                 &[session],
                 Instant::START + Duration::from_secs(second),

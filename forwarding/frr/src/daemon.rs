@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use config::valid::{OspfVersion, Protocols};
 use fib::Origin;
-use runtime::daemon::Policy;
+use runtime::daemon::DaemonPolicy;
 use tokio::process::Command;
 
 use crate::namespace::{CONFIG_DIR, DaemonUser, PRIVATE_DIR};
 
-pub(crate) const POLICY: Policy = Policy {
+pub(crate) const SUPERVISION_POLICY: DaemonPolicy = DaemonPolicy {
     max_restart_delay: Duration::from_secs(30),
     log_filter,
     log_failure: |message, again_in| {
@@ -24,15 +24,15 @@ pub(crate) const POLICY: Policy = Policy {
 /// The FRR daemons that Tandem runs, in start order.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Daemon {
-    /// Configures staticd from FRR 9, and parts of zebra from FRR 10.
+    /// mgmtd, through which staticd is configured since FRR 9, and parts of zebra since FRR 10.
     Mgmt,
-    /// Selects the best routes among those of the other daemons.
+    /// zebra, which selects the best routes among those of the other daemons.
     Zebra,
-    /// Static routes.
+    /// staticd, the daemon for static routes.
     Static,
-    /// BFD.
+    /// bfdd, the BFD daemon.
     Bfd,
-    /// BGP.
+    /// bgpd, the BGP daemon.
     Bgp,
     /// OSPF for IPv4.
     Ospf,
@@ -46,13 +46,16 @@ impl Daemon {
     /// The daemons required to run `protocols`.
     pub fn needed_for(protocols: &Protocols) -> impl Iterator<Item = Self> {
         let bgp = protocols.bgp.iter().map(|_| Self::Bgp);
-        let ospf = protocols.ospf.iter().map(|ospf| Self::of(ospf.version));
+        let ospf = protocols
+            .ospf
+            .iter()
+            .map(|ospf| Self::for_ospf(ospf.version));
         let pim = protocols.pim.iter().map(|_| Self::Pim);
         let always = [Self::Zebra, Self::Static].into_iter();
         always.chain(bgp).chain(ospf).chain(pim)
     }
 
-    pub(crate) const fn of(version: OspfVersion) -> Self {
+    pub(crate) const fn for_ospf(version: OspfVersion) -> Self {
         match version {
             OspfVersion::V2 => Self::Ospf,
             OspfVersion::V3 => Self::Ospf6,
@@ -73,8 +76,8 @@ impl Daemon {
         matches!(self, Self::Mgmt | Self::Zebra | Self::Static)
     }
 
-    /// The socket that the daemon creates once it accepts clients.
-    pub(crate) fn socket(self) -> String {
+    /// The file name of the socket that the daemon creates once it accepts clients.
+    pub(crate) fn socket_name(self) -> String {
         if self == Self::Zebra {
             "zserv.api".to_owned()
         } else {
@@ -98,14 +101,15 @@ impl fmt::Display for Daemon {
     }
 }
 
-/// Removes the timestamp and any password from a line of output.
+/// Removes the timestamp and any password from a line of a daemon's output. Returns `None` at the start of its usage
+/// text.
 fn log_filter(line: &str) -> Option<&str> {
     // A daemon that rejects an option prints the cause and then its whole usage text.
     if line.starts_with("Invalid options") || line.starts_with("Usage: ") {
         return None;
     }
     let message = line.split_once("] ").map_or(line, |(_, message)| message);
-    Some(crate::vty::before_secret(message).trim())
+    Some(crate::vty::truncate_at_secret(message).trim())
 }
 
 fn check_multicast_routing() -> io::Result<()> {
@@ -117,8 +121,9 @@ fn check_multicast_routing() -> io::Result<()> {
     ))
 }
 
-/// Writes a daemon's configuration `text` from the namespace thread, and returns its command line.
-pub(crate) fn command(
+/// Writes `text` to a daemon's configuration file, and returns the command that starts the daemon. Must run on the
+/// thread of FRR's namespace.
+pub(crate) fn prepare_command(
     daemon: Daemon,
     program: &Path,
     text: &str,
@@ -173,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_ends_at_the_usage_text() {
+    fn log_filter_keeps_an_option_error_and_rejects_the_usage_text() {
         let cause = "staticd: invalid option -- 'f'";
         assert_eq!(log_filter(cause), Some(cause));
         assert_eq!(log_filter("Invalid options."), None);

@@ -3,21 +3,21 @@
 
 use std::net::Ipv4Addr;
 
-use runtime::daemon::{Namespace, NamespaceError, during};
+use runtime::daemon::{Namespace, NamespaceError, step_error};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
-use wire::fpm::{Malformed, Message, PORT, read};
+use wire::fpm::{FpmError, Message, PORT, read};
 
-/// The read buffer's size: a few thousand routes, and more than the longest frame.
+/// The size of the FPM read buffer: a few thousand routes, and more than the longest frame.
 const READ_BUFFER_BYTES: usize = 128 << 10;
 
 /// An event on zebra's FPM connection.
 pub(crate) enum FpmEvent {
     Connected,
-    /// The messages of one or more complete frames.
+    /// The route messages of one or more complete FPM frames.
     Messages(Vec<Message>),
     /// The connection was closed by zebra (`None`), or by this side because of a malformed frame.
-    Closed(Option<Malformed>),
+    Closed(Option<FpmError>),
 }
 
 pub(crate) struct FpmServer {
@@ -35,7 +35,7 @@ impl FpmServer {
         };
         let listener = namespace.run(listen).await;
         Ok(Self {
-            listener: listener.map_err(during("listen for zebra"))?,
+            listener: listener.map_err(step_error("listen for zebra"))?,
             connection: None,
         })
     }
@@ -46,7 +46,7 @@ impl FpmServer {
     }
 
     /// Waits for the next event. Cancel safe: bytes stay in the buffer until they are returned as messages.
-    pub(crate) async fn next(&mut self) -> FpmEvent {
+    pub(crate) async fn next_event(&mut self) -> FpmEvent {
         let receive = async {
             match &mut self.connection {
                 Some((stream, buffer)) => read_frames(stream, buffer).await,

@@ -11,10 +11,10 @@ use types::Instant;
 
 use crate::daemon::Daemon;
 
-/// How long a failed version query is cached. A successful one is cached until zebra is replaced.
+/// How long a failed query of FRR's version is cached. A successful one is cached until zebra is replaced.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// An FRR release series.
+/// The major and minor version of an FRR release.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Version {
     pub(crate) major: u16,
@@ -23,11 +23,11 @@ pub struct Version {
 
 impl Version {
     /// The oldest supported release.
-    pub const OLDEST: Self = Self { major: 8, minor: 4 };
+    pub const OLDEST_SUPPORTED: Self = Self { major: 8, minor: 4 };
     /// The newest supported major version.
     pub const NEWEST_MAJOR: u16 = 10;
 
-    /// Reads the output of `zebra --version`.
+    /// Parses FRR's version from the output of `zebra --version`.
     fn parse(output: &str) -> Option<Self> {
         let version = output.strip_prefix("zebra version ")?;
         let mut numbers = version.split(|c: char| !c.is_ascii_digit());
@@ -38,7 +38,7 @@ impl Version {
     }
 
     fn is_supported(self) -> bool {
-        self >= Self::OLDEST && self.major <= Self::NEWEST_MAJOR
+        self >= Self::OLDEST_SUPPORTED && self.major <= Self::NEWEST_MAJOR
     }
 
     /// Whether staticd is configured through mgmtd.
@@ -53,85 +53,90 @@ impl fmt::Display for Version {
     }
 }
 
-/// What an installation lacks. The text completes the phrase "there is no".
+/// A required part that an FRR installation lacks. The message completes the phrase "there is no".
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum Missing {
-    /// A daemon's executable.
+pub enum MissingComponent {
+    /// The executable of a daemon does not exist at this path.
     #[error("{0}")]
     Program(PathBuf),
-    /// A supported version.
-    #[error("supported version (found {0}, need {oldest} to {newest})", oldest = Version::OLDEST, newest = Version::NEWEST_MAJOR)]
+    /// The installed FRR has this version, which is not supported.
+    #[error("supported version (found {0}, need {oldest} to {newest})", oldest = Version::OLDEST_SUPPORTED, newest = Version::NEWEST_MAJOR)]
     SupportedVersion(Version),
-    /// A zebra that reports its version.
+    /// zebra did not report its version. Holds its path and the first line of its output.
     #[error("working {0} ('--version' gives: {1})")]
     WorkingZebra(PathBuf, String),
 }
 
-/// The directory of FRR's daemons.
+/// An FRR installation: the directory of its daemons, and its cached version.
 #[derive(Debug)]
 pub struct Installation {
     directory: PathBuf,
-    cached: RefCell<Option<Query>>,
+    cached_version: RefCell<Option<VersionQuery>>,
 }
 
 #[derive(Debug)]
-struct Query {
+struct VersionQuery {
     /// The inode number and change time of zebra.
-    file: (u64, i64, i64),
-    at: Instant,
-    result: Result<Version, Missing>,
+    zebra_file_id: (u64, i64, i64),
+    queried_at: Instant,
+    result: Result<Version, MissingComponent>,
 }
 
 impl Installation {
-    /// The installation in `directory`, which need not exist yet.
+    /// Refers to the FRR installation in `directory`, which need not exist yet.
     pub const fn new(directory: PathBuf) -> Self {
         Self {
             directory,
-            cached: RefCell::new(None),
+            cached_version: RefCell::new(None),
         }
     }
 
-    /// The directory of the executables.
+    /// The directory that contains FRR's daemon executables.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// The version, if it is supported. Blocks while zebra runs, unless the result is cached.
-    pub fn version(&self, now: Instant) -> Result<Version, Missing> {
-        let zebra = self.program(Daemon::Zebra);
+    /// The installed FRR version, or an error if it is unsupported. Blocks to run `zebra --version`, unless the result
+    /// is cached.
+    pub fn version(&self, now: Instant) -> Result<Version, MissingComponent> {
+        let zebra = self.executable_path(Daemon::Zebra);
         let Ok(metadata) = zebra.metadata() else {
-            return Err(Missing::Program(zebra));
+            return Err(MissingComponent::Program(zebra));
         };
-        let file = (metadata.ino(), metadata.ctime(), metadata.ctime_nsec());
-        let mut cached = self.cached.borrow_mut();
-        cached
-            .take_if(|it| it.file != file || (it.result.is_err() && now >= it.at + RETRY_INTERVAL));
-        let query = cached.get_or_insert_with(|| Query {
-            file,
-            at: now,
+        let zebra_file_id = (metadata.ino(), metadata.ctime(), metadata.ctime_nsec());
+        let mut cached = self.cached_version.borrow_mut();
+        cached.take_if(|it| {
+            it.zebra_file_id != zebra_file_id
+                || (it.result.is_err() && now >= it.queried_at + RETRY_INTERVAL)
+        });
+        let query = cached.get_or_insert_with(|| VersionQuery {
+            zebra_file_id,
+            queried_at: now,
             result: query_version(&zebra),
         });
         query.result.clone()
     }
 
-    /// Like [`Self::version`], and also checks that `daemons` are installed.
+    /// Checks that FRR's version is supported and that `daemons` are installed, and returns the version.
     pub fn check(
         &self,
         daemons: impl Iterator<Item = Daemon>,
         now: Instant,
-    ) -> Result<Version, Missing> {
+    ) -> Result<Version, MissingComponent> {
         let version = self.version(now)?;
         let daemons = daemons.chain(version.has_mgmtd().then_some(Daemon::Mgmt));
-        let absent = daemons.map(|it| self.program(it)).find(|it| !it.is_file());
-        absent.map_or(Ok(version), |file| Err(Missing::Program(file)))
+        let absent = daemons
+            .map(|it| self.executable_path(it))
+            .find(|it| !it.is_file());
+        absent.map_or(Ok(version), |file| Err(MissingComponent::Program(file)))
     }
 
-    fn program(&self, daemon: Daemon) -> PathBuf {
+    fn executable_path(&self, daemon: Daemon) -> PathBuf {
         self.directory.join(daemon.to_string())
     }
 }
 
-fn query_version(zebra: &Path) -> Result<Version, Missing> {
+fn query_version(zebra: &Path) -> Result<Version, MissingComponent> {
     let text = match Command::new(zebra).arg("--version").output() {
         Ok(output) => {
             String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
@@ -140,10 +145,13 @@ fn query_version(zebra: &Path) -> Result<Version, Missing> {
     };
     match Version::parse(&text) {
         Some(version) if version.is_supported() => Ok(version),
-        Some(version) => Err(Missing::SupportedVersion(version)),
+        Some(version) => Err(MissingComponent::SupportedVersion(version)),
         None => {
             let line = text.lines().next().unwrap_or("no output");
-            Err(Missing::WorkingZebra(zebra.to_owned(), line.to_owned()))
+            Err(MissingComponent::WorkingZebra(
+                zebra.to_owned(),
+                line.to_owned(),
+            ))
         }
     }
 }

@@ -6,13 +6,14 @@ use std::path::Path;
 
 use nix::mount::{MsFlags, mount};
 use nix::unistd::{Group, User};
-use runtime::daemon::{Namespace, NamespaceError, during, mount_tmpfs};
+use runtime::daemon::{Namespace, NamespaceError, mount_tmpfs, step_error};
 
-/// The thread's name, by which `nsenter` finds the namespaces.
-pub const THREAD: &str = "frr-namespace";
-/// The directory of the daemons' sockets. The node's directory is bind-mounted here.
+/// The name of the thread that lives in FRR's namespaces, by which `nsenter` finds them.
+pub const NAMESPACE_THREAD_NAME: &str = "frr-namespace";
+/// The directory of the daemons' sockets inside FRR's mount namespace. A directory of the node is bind-mounted here.
 pub(crate) const SOCKET_DIR: &str = "/run/frr";
-/// A tmpfs that only this namespace can see, because configuration files contain passwords.
+/// The mount point of a tmpfs that is visible only in FRR's namespace. It holds the configuration files, which contain
+/// passwords.
 pub(crate) const PRIVATE_DIR: &str = "/run";
 pub(crate) const CONFIG_DIR: &str = "/etc/frr";
 /// Where FRR 10 keeps OSPF state and its database.
@@ -21,14 +22,20 @@ pub(crate) const STATE_DIR: &str = "/var/lib/frr";
 /// The name of the user that the daemons run as, and the ID of its group.
 pub(crate) type DaemonUser = (&'static str, u32);
 
-/// Creates the namespaces, with `home` as the directory of the daemons' sockets.
-pub(crate) async fn create(home: &Path) -> Result<(Namespace, DaemonUser), NamespaceError> {
-    std::fs::create_dir_all(home).map_err(during("create a directory for FRR"))?;
-    let (namespace, home) = (Namespace::new(THREAD).await?, home.to_owned());
+/// Creates FRR's namespaces, with `home` as the directory of the daemons' sockets. Also returns the user that the
+/// daemons run as.
+pub(crate) async fn create_namespace(
+    home: &Path,
+) -> Result<(Namespace, DaemonUser), NamespaceError> {
+    std::fs::create_dir_all(home).map_err(step_error("create a directory for FRR"))?;
+    let (namespace, home) = (
+        Namespace::new(NAMESPACE_THREAD_NAME).await?,
+        home.to_owned(),
+    );
     let mounted = namespace.run(move || mount_private_dirs(&home)).await;
-    mounted.map_err(during("mount FRR's directories"))?;
+    mounted.map_err(step_error("mount FRR's directories"))?;
     let user = namespace.run(choose_user).await;
-    let user = user.map_err(during("change the owner of FRR's directory"))?;
+    let user = user.map_err(step_error("change the owner of FRR's directory"))?;
     Ok((namespace, user))
 }
 

@@ -7,21 +7,21 @@ use std::time::Duration;
 
 use config::valid::OspfVersion;
 use fib::Origin;
-use routing::Progress;
+use routing::ConvergenceProgress;
 use serde_json::Value;
 use types::Giid;
 
 use crate::daemon::Daemon;
-use crate::plan::{Plan, giid_of};
+use crate::plan::{Plan, giid_of_device};
 use crate::vty::{Vty, VtyError};
 
 /// A neighbour without graceful restart need not send End-of-RIB. Its initial update is assumed complete once the
 /// session has been up for this long.
 const IMPLICIT_END_OF_RIB_DELAY: Duration = Duration::from_secs(5);
 /// The state shown for an administratively disabled BGP session.
-const SHUTDOWN: &str = "Shutdown";
+const SHUTDOWN_STATE: &str = "Shutdown";
 
-/// The result of polling all daemons.
+/// The BGP sessions and OSPF adjacencies found by one poll of all FRR daemons.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Observation {
     /// The BGP sessions.
@@ -29,9 +29,9 @@ pub struct Observation {
     /// The OSPF adjacencies, for IPv4 and IPv6.
     pub adjacencies: Vec<OspfAdjacency>,
     /// A description of each expected session or adjacency that is missing, with its protocol.
-    pub absent: Vec<(Origin, String)>,
+    pub missing_neighbors: Vec<(Origin, String)>,
     /// The daemons that replied to the poll.
-    pub(crate) responsive: Vec<Daemon>,
+    pub(crate) responsive_daemons: Vec<Daemon>,
 }
 
 /// The state of the session with one BGP neighbour.
@@ -41,14 +41,14 @@ pub struct BgpSession {
     pub neighbor: IpAddr,
     /// The neighbour's AS number.
     pub remote_as: u64,
-    /// The state's name in RFC 4271 §8, or `Shutdown`.
+    /// The name of the BGP state as in RFC 4271 §8, or `Shutdown`.
     pub state: String,
     /// How long the session has been established; `None` if it is not.
     pub up_for: Option<Duration>,
     /// The number of prefixes accepted from the neighbour.
-    pub accepted: u64,
+    pub prefixes_accepted: u64,
     /// The number of prefixes advertised to the neighbour.
-    pub sent: u64,
+    pub prefixes_sent: u64,
     /// Whether both sides advertised graceful restart, so that the neighbour retains this router's routes during a
     /// restart.
     pub has_graceful_restart: bool,
@@ -67,7 +67,7 @@ pub struct OspfAdjacency {
     pub router_id: String,
     /// The interface of the adjacency.
     pub interface: Giid,
-    /// The state's name in RFC 2328 §10.1.
+    /// The name of the OSPF neighbour state, as in RFC 2328 §10.1.
     pub state: String,
 }
 
@@ -79,8 +79,8 @@ impl BgpSession {
             .is_some_and(|time| self.has_sent_end_of_rib || is_unmarked(time))
     }
 
-    fn absence(&self) -> Option<String> {
-        let is_missed = self.up_for.is_none() && self.state != SHUTDOWN;
+    fn describe_if_down(&self) -> Option<String> {
+        let is_missed = self.up_for.is_none() && self.state != SHUTDOWN_STATE;
         is_missed.then(|| format!("there is no session with BGP neighbor {}", self.neighbor))
     }
 }
@@ -91,11 +91,12 @@ impl Observation {
         home: &Path,
         plan: &Plan,
         converging: &[Origin],
-    ) -> (Self, Vec<(Origin, Progress)>) {
+    ) -> (Self, Vec<(Origin, ConvergenceProgress)>) {
         let (mut seen, mut awaited) = (Self::default(), Vec::new());
         for daemon in plan.daemons() {
             let pending = seen.poll_daemon(home, plan, daemon).await;
-            seen.responsive.extend(pending.is_ok().then_some(daemon));
+            seen.responsive_daemons
+                .extend(pending.is_ok().then_some(daemon));
             // Unicast convergence does not wait for pimd.
             if daemon == Daemon::Pim {
                 continue;
@@ -113,17 +114,18 @@ impl Observation {
             }
             let value = if waiting_for.is_empty() {
                 let counted = installed_route_count(home, origin).await;
-                let silent = |_| Progress::Awaits(vec![Daemon::Zebra.to_string()]);
-                counted.map_or_else(silent, |routes| Progress::Complete { routes })
+                let silent = |_| ConvergenceProgress::Waiting(vec![Daemon::Zebra.to_string()]);
+                counted.map_or_else(silent, |routes| ConvergenceProgress::Complete { routes })
             } else {
-                Progress::Awaits(waiting_for)
+                ConvergenceProgress::Waiting(waiting_for)
             };
             progress.push((origin, value));
         }
         (seen, progress)
     }
 
-    /// Polls one daemon, and returns a description of each condition that its convergence still waits for.
+    /// Polls one FRR daemon for its neighbours. Returns a description of each condition that is still unmet for
+    /// convergence.
     async fn poll_daemon(
         &mut self,
         home: &Path,
@@ -137,10 +139,14 @@ impl Observation {
             Daemon::Bgp => {
                 let reply = vty.show("bgp neighbors").await?;
                 let (sessions, awaited): (_, Vec<_>) =
-                    members(&reply).filter_map(parse_bgp_session).unzip();
+                    json_members(&reply).filter_map(parse_bgp_session).unzip();
                 self.sessions = sessions;
-                let absent = self.sessions.iter().filter_map(BgpSession::absence);
-                self.absent.extend(absent.map(|it| (Origin::Bgp, it)));
+                let absent = self
+                    .sessions
+                    .iter()
+                    .filter_map(BgpSession::describe_if_down);
+                self.missing_neighbors
+                    .extend(absent.map(|it| (Origin::Bgp, it)));
                 return Ok(awaited.into_iter().flatten().collect());
             }
             Daemon::Mgmt | Daemon::Zebra | Daemon::Static | Daemon::Bfd | Daemon::Pim => {
@@ -148,7 +154,10 @@ impl Observation {
             }
         };
         let found = parse_adjacencies(version, &vty.show(command).await?);
-        let expected = plan.adjacent.iter().filter(|((of, _), _)| *of == version);
+        let expected = plan
+            .expected_adjacencies
+            .iter()
+            .filter(|((of, _), _)| *of == version);
         let awaited = expected.filter_map(|((_, interface), name)| {
             let there = found.iter().filter(|it| it.interface == *interface);
             let is_full = |it: &OspfAdjacency| it.state == "Full";
@@ -158,7 +167,7 @@ impl Observation {
             let has_full = there.clone().any(is_full);
             if !has_full {
                 let description = format!("{daemon} has no full adjacency on {name}");
-                self.absent.push((Origin::Ospf, description));
+                self.missing_neighbors.push((Origin::Ospf, description));
             }
             let is_converged = has_full && there.clone().all(is_done);
             (!is_converged).then(|| format!("a full adjacency of {daemon} on {name}"))
@@ -169,10 +178,16 @@ impl Observation {
     }
 }
 
-/// Parses one BGP neighbour, and describes what its convergence still waits for.
+/// Parses one neighbour of bgpd's JSON output. Also returns a description of the unmet condition for convergence, if
+/// any.
 fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession, Option<String>)> {
     let text = |name| value.get(name).and_then(Value::as_str).map(str::to_owned);
-    let families = || value.get("addressFamilyInfo").into_iter().flat_map(members);
+    let families = || {
+        value
+            .get("addressFamilyInfo")
+            .into_iter()
+            .flat_map(json_members)
+    };
     let sum = |name| {
         let counts = families().filter_map(|(_, it)| it.get(name)?.as_u64());
         counts.sum()
@@ -190,14 +205,14 @@ fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession,
             .filter(|_| state == "Established")
             .map(Duration::from_millis),
         state: if is_shut_down {
-            SHUTDOWN.to_owned()
+            SHUTDOWN_STATE.to_owned()
         } else {
             state
         },
-        accepted: sum("acceptedPrefixCounter"),
-        sent: sum("sentPrefixCounter"),
+        prefixes_accepted: sum("acceptedPrefixCounter"),
+        prefixes_sent: sum("sentPrefixCounter"),
         has_graceful_restart: offer.is_some_and(|offer| offer == "advertisedAndReceived"),
-        has_sent_end_of_rib: end_of_rib.is_some_and(|it| members(it).next().is_some()),
+        has_sent_end_of_rib: end_of_rib.is_some_and(|it| json_members(it).next().is_some()),
         last_reset: text("lastResetDueTo"),
     };
     let deferral = "timers/selectionDeferralTimerRemaining";
@@ -214,9 +229,9 @@ fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession,
 /// Parses the OSPF neighbours. ospfd groups them by router ID, and ospf6d returns a flat list.
 fn parse_adjacencies(version: OspfVersion, reply: &Value) -> Vec<OspfAdjacency> {
     let all = reply.get("neighbors").unwrap_or(&Value::Null);
-    let by_id =
-        members(all).flat_map(|(id, list)| items(list).map(move |it| (Some(id.as_str()), it)));
-    let listed = items(all).map(|it| (it.get("neighborId").and_then(Value::as_str), it));
+    let by_id = json_members(all)
+        .flat_map(|(id, list)| json_items(list).map(move |it| (Some(id.as_str()), it)));
+    let listed = json_items(all).map(|it| (it.get("neighborId").and_then(Value::as_str), it));
     let adjacency = |(id, value): (Option<&str>, &Value)| {
         let word = |names: [&str; 2]| {
             let text = names.iter().find_map(|name| value.get(name))?.as_str()?;
@@ -225,7 +240,7 @@ fn parse_adjacencies(version: OspfVersion, reply: &Value) -> Vec<OspfAdjacency> 
         Some(OspfAdjacency {
             version,
             router_id: id?.to_owned(),
-            interface: giid_of(word(["ifaceName", "interfaceName"])?)?,
+            interface: giid_of_device(word(["ifaceName", "interfaceName"])?)?,
             state: word(["nbrState", "state"])?.to_owned(),
         })
     };
@@ -253,13 +268,15 @@ async fn unfinished_restarts(home: &Path, plan: &Plan) -> Vec<String> {
 /// Whether `database` has an unexpired Grace-LSA. Searches at any depth, because the layout depends on the daemon and
 /// its version.
 fn has_grace_lsa(database: &Value) -> bool {
-    const MAX_AGE: u64 = 3_600;
+    const LSA_MAX_AGE_S: u64 = 3_600;
     let is_live = |(field, kind, age): (&str, &str, &str)| {
         let age = database.get(age).and_then(Value::as_u64);
-        database.get(field).is_some_and(|it| it == kind) && age.is_some_and(|it| it < MAX_AGE)
+        database.get(field).is_some_and(|it| it == kind) && age.is_some_and(|it| it < LSA_MAX_AGE_S)
     };
     let layouts = [("opaqueType", "Grace-LSA", "lsaAge"), ("type", "GR", "age")];
-    let mut children = members(database).map(|(_, it)| it).chain(items(database));
+    let mut children = json_members(database)
+        .map(|(_, it)| it)
+        .chain(json_items(database));
     layouts.into_iter().any(is_live) || children.any(has_grace_lsa)
 }
 
@@ -269,7 +286,7 @@ async fn installed_route_count(home: &Path, origin: Origin) -> Result<usize, Vty
     let mut routes = 0;
     for family in ["ip", "ipv6"] {
         let summary = vty.show(&format!("{family} route summary")).await?;
-        for line in summary.get("routes").into_iter().flat_map(items) {
+        for line in summary.get("routes").into_iter().flat_map(json_items) {
             // The substring match covers ebgp and ibgp, and ospf and ospf6.
             let name = line.get("type").and_then(Value::as_str);
             if name.is_some_and(|name| name.contains(origin.as_str())) {
@@ -280,11 +297,11 @@ async fn installed_route_count(home: &Path, origin: Origin) -> Result<usize, Vty
     Ok(usize::try_from(routes).unwrap_or(usize::MAX))
 }
 
-pub(crate) fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub(crate) fn json_members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+fn json_items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
@@ -294,35 +311,44 @@ mod tests {
 
     use super::*;
 
-    fn awaited(more: &Value) -> Option<String> {
-        let mut said = json!({
+    fn unmet_condition(more: &Value) -> Option<String> {
+        let mut text = json!({
             "remoteAs": 64510, "bgpState": "Established", "bgpTimerUpMsec": 60_000,
             "addressFamilyInfo": { "ipv4Unicast": {} },
             "neighborCapabilities": { "gracefulRestart": "advertisedAndReceived" },
             "gracefulRestartInfo": { "endOfRibRecv": {} },
         });
-        for (name, value) in members(more) {
-            said[name] = value.clone();
+        for (name, value) in json_members(more) {
+            text[name] = value.clone();
         }
-        parse_bgp_session((&"203.0.113.10".to_owned(), &said))
+        parse_bgp_session((&"203.0.113.10".to_owned(), &text))
             .unwrap()
             .1
     }
 
     #[test]
-    fn graceful_restart_neighbour_is_awaited_until_end_of_rib() {
-        assert_eq!(awaited(&json!({})).unwrap(), "End-of-RIB from 203.0.113.10");
+    fn convergence_waits_for_end_of_rib_from_a_graceful_restart_neighbour() {
+        assert_eq!(
+            unmet_condition(&json!({})).unwrap(),
+            "End-of-RIB from 203.0.113.10"
+        );
         let marked = json!({ "gracefulRestartInfo": { "endOfRibRecv": { "ipv4Unicast": true } } });
-        assert_eq!(awaited(&marked), None);
+        assert_eq!(unmet_condition(&marked), None);
     }
 
     #[test]
-    fn plain_bgp_neighbour_is_awaited_briefly_and_a_shut_down_one_not_at_all() {
-        assert_eq!(awaited(&json!({ "neighborCapabilities": {} })), None);
-        assert!(awaited(&json!({ "neighborCapabilities": {}, "bgpTimerUpMsec": 4_000 })).is_some());
-        assert!(awaited(&json!({ "bgpState": "Active" })).is_some());
+    fn convergence_waits_briefly_without_graceful_restart_and_skips_shut_down_peers() {
         assert_eq!(
-            awaited(&json!({ "bgpState": "Idle", "adminShutDown": true })),
+            unmet_condition(&json!({ "neighborCapabilities": {} })),
+            None
+        );
+        assert!(
+            unmet_condition(&json!({ "neighborCapabilities": {}, "bgpTimerUpMsec": 4_000 }))
+                .is_some()
+        );
+        assert!(unmet_condition(&json!({ "bgpState": "Active" })).is_some());
+        assert_eq!(
+            unmet_condition(&json!({ "bgpState": "Idle", "adminShutDown": true })),
             None
         );
     }

@@ -16,39 +16,39 @@ use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
 use crate::daemon::Daemon;
-use crate::grace::Announcer;
+use crate::grace_lsa::GraceLsaSender;
 use crate::namespace::{SOCKET_DIR, STATE_DIR};
 use crate::plan::RestartLink;
 
 /// An interface, and the address that OSPF uses on it.
-type Source = (Giid, IpAddr);
+type LinkAddress = (Giid, IpAddr);
 
-/// The preparation of one start of a daemon. The default is a normal start.
+/// The graceful restart preparation for one start of an OSPF daemon. The default value means a normal start.
 #[derive(Default)]
-pub(crate) struct Restart {
-    announcements: JoinSet<(Source, bool)>,
-    /// The links that have or may yet have a helper, and the end of their grace period.
-    links: BTreeMap<Source, Instant>,
+pub(crate) struct GracefulRestart {
+    announcements: JoinSet<(LinkAddress, bool)>,
+    /// The links on which a neighbour has acknowledged the Grace-LSA or still may, with the end of each grace period.
+    links: BTreeMap<LinkAddress, Instant>,
     period_s: u16,
-    began_unix_s: u64,
+    started_unix_s: u64,
     is_used: bool,
 }
 
-impl Restart {
-    /// Starts sending Grace-LSAs.
+impl GracefulRestart {
+    /// Starts sending Grace-LSAs on `links`, in background tasks.
     pub(crate) async fn announce(
         namespace: &Namespace,
         links: &[RestartLink],
         clock: Clock,
     ) -> Self {
         let mut restart = Self {
-            began_unix_s: clock.unix_millis() / 1000,
+            started_unix_s: clock.unix_millis() / 1000,
             ..Self::default()
         };
         for link in links.iter().cloned() {
             let source = (link.interface.giid, link.source);
-            restart.period_s = link.period_s;
-            match namespace.run(move || Announcer::open(link)).await {
+            restart.period_s = link.grace_period_s;
+            match namespace.run(move || GraceLsaSender::open(link)).await {
                 Ok(announcer) => {
                     let end = clock.now() + Duration::from_secs(restart.period_s.into());
                     restart.links.insert(source, end);
@@ -63,18 +63,20 @@ impl Restart {
         restart
     }
 
-    /// Whether a daemon was started with it.
+    /// Whether an OSPF daemon has already been started with this preparation.
     pub(crate) const fn is_used(&self) -> bool {
         self.is_used
     }
 
-    /// The links on which the daemon must hear a neighbour before it sends a Hello.
-    pub(crate) fn links(&self, now: Instant) -> impl Iterator<Item = Source> {
+    /// The links still in their grace period, on which the OSPF daemon must receive a neighbour's Hello before it sends
+    /// its own.
+    pub(crate) fn links_in_grace_period(&self, now: Instant) -> impl Iterator<Item = LinkAddress> {
         let current = self.links.iter().filter(move |(_, until)| now < **until);
         current.map(|(source, _)| *source)
     }
 
-    /// Writes the daemon's state file once all announcements have ended. Returns whether the daemon may start.
+    /// Writes the OSPF daemon's restart state file once all Grace-LSA tasks have ended. Returns whether the daemon may
+    /// start.
     pub(crate) async fn finish(&mut self, namespace: &Namespace, daemon: Daemon) -> bool {
         while let Some(result) = self.announcements.try_join_next() {
             if let Ok((source, false)) = result {
@@ -85,7 +87,7 @@ impl Restart {
             return false;
         }
         let state = (!self.links.is_empty()).then(|| {
-            let end = self.began_unix_s + u64::from(self.period_s);
+            let end = self.started_unix_s + u64::from(self.period_s);
             serde_json::json!({"instances": {"default": {"gracePeriod": self.period_s, "timestamp": end}}}).to_string()
         });
         if state.is_some() {
@@ -95,7 +97,10 @@ impl Restart {
                 "no neighbour acknowledged a graceful restart; {daemon} starts normally"
             );
         }
-        if let Err(error) = namespace.run(move || write_state(daemon, state)).await {
+        if let Err(error) = namespace
+            .run(move || write_restart_state(daemon, state))
+            .await
+        {
             tracing::warn!(%error, "cannot write the restart state of {daemon}");
         }
         self.is_used = true;
@@ -103,7 +108,7 @@ impl Restart {
     }
 }
 
-fn write_state(daemon: Daemon, state: Option<String>) -> io::Result<()> {
+fn write_restart_state(daemon: Daemon, state: Option<String>) -> io::Result<()> {
     // FRR 10 reads the older file only if its own is missing.
     let path = format!("{SOCKET_DIR}/{daemon}-gr.json");
     for old in [&path, &format!("{STATE_DIR}/{daemon}.json")] {

@@ -6,46 +6,52 @@ use multicast::{Channel, PimRoute, PimState};
 use serde_json::Value;
 
 use crate::daemon::Daemon;
-use crate::observation::members;
-use crate::plan::giid_of;
+use crate::observation::json_members;
+use crate::plan::giid_of_device;
 use crate::vty::Vty;
 
-/// Bounds the table and the snapshots for the other node.
+/// The maximum number of multicast routes read from pimd. It bounds the table and the snapshots for the other node.
 const MAX_ROUTES: usize = 8192;
 const MAX_NEIGHBORS: usize = 256;
-/// The kernel's device for Register messages.
+/// The name of the kernel device for PIM Register messages.
 const REGISTER_DEVICE: &str = "pimreg";
 
-/// Queries the pimd whose socket is in `home`. Returns `None` if it does not answer.
+/// Reads the multicast routes and PIM neighbours from the pimd whose socket is in `home`. Returns `None` if it does not
+/// reply.
 pub async fn pim_state(home: &Path) -> Option<PimState> {
     let mut vty = Vty::open(home, Daemon::Pim).await.ok()?;
     let routes = vty.show("ip mroute").await.ok()?;
-    Some(parse(&routes, &vty.show("ip pim neighbor").await.ok()?))
+    Some(parse_pim_state(
+        &routes,
+        &vty.show("ip pim neighbor").await.ok()?,
+    ))
 }
 
-fn parse(routes: &Value, neighbors: &Value) -> PimState {
-    let mut routes: Vec<_> = nested(routes).filter_map(route).collect();
+fn parse_pim_state(routes: &Value, neighbors: &Value) -> PimState {
+    let mut routes: Vec<_> = two_level_entries(routes)
+        .filter_map(parse_pim_route)
+        .collect();
     // At the limit, routes without receivers are left out first.
     routes.sort_by_key(|(_, it)| it.egress.is_empty());
-    let neighbors = nested(neighbors)
-        .filter_map(|(device, address, _)| Some((giid_of(device)?, address.parse().ok()?)));
+    let neighbors = two_level_entries(neighbors)
+        .filter_map(|(device, address, _)| Some((giid_of_device(device)?, address.parse().ok()?)));
     PimState {
         routes: routes.into_iter().take(MAX_ROUTES).collect(),
         neighbors: neighbors.take(MAX_NEIGHBORS).collect(),
     }
 }
 
-fn route((group, source, entry): (&str, &str, &Value)) -> Option<(Channel, PimRoute)> {
+fn parse_pim_route((group, source, entry): (&str, &str, &Value)) -> Option<(Channel, PimRoute)> {
     let source = if source == "*" {
         None
     } else {
         Some(source.parse().ok()?)
     };
-    let outgoing = || entry.get("oil").into_iter().flat_map(members);
+    let outgoing = || entry.get("oil").into_iter().flat_map(json_members);
     let devices = || outgoing().map(|(device, _)| device.as_str());
     let route = PimRoute {
-        ingress: giid_of(entry.get("iif")?.as_str()?)?,
-        egress: devices().filter_map(giid_of).collect(),
+        ingress: giid_of_device(entry.get("iif")?.as_str()?)?,
+        egress: devices().filter_map(giid_of_device).collect(),
         // A (*,G) route lists the device only to discover sources.
         is_registering: source.is_some() && devices().any(|it| it == REGISTER_DEVICE),
     };
@@ -53,9 +59,10 @@ fn route((group, source, entry): (&str, &str, &Value)) -> Option<(Channel, PimRo
     Some((Channel { group, source }, route))
 }
 
-fn nested(object: &Value) -> impl Iterator<Item = (&str, &str, &Value)> {
-    members(object)
-        .flat_map(|(outer, it)| members(it).map(move |(inner, value)| (&**outer, &**inner, value)))
+fn two_level_entries(object: &Value) -> impl Iterator<Item = (&str, &str, &Value)> {
+    json_members(object).flat_map(|(outer, it)| {
+        json_members(it).map(move |(inner, value)| (&**outer, &**inner, value))
+    })
 }
 
 #[cfg(test)]
@@ -72,7 +79,7 @@ mod tests {
             "192.0.2.10": {"iif": "g1", "oil": {"pimreg": {}}},
             "198.51.100.10": {"iif": "<iif?>"},
         }});
-        let state = parse(&routes, &json!({"g1": {}, "g2": {"203.0.113.10": {}}}));
+        let state = parse_pim_state(&routes, &json!({"g1": {}, "g2": {"203.0.113.10": {}}}));
         let found: Vec<_> = state
             .routes
             .values()

@@ -18,7 +18,7 @@ use types::{Giid, Name};
 use crate::daemon::Daemon;
 use crate::installation::Version;
 pub(crate) use ospf::RestartLink;
-pub(crate) use stanza::{Stanza, changes, difference, lines};
+pub(crate) use stanza::{Stanza, minimal_update_commands, render_commands, update_commands};
 
 /// The veth that represents a network-interface in FRR's namespace.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -29,7 +29,8 @@ pub struct PuntInterface {
     pub mtu: u16,
     /// The addresses that FRR uses on this interface, with their prefix lengths.
     pub addresses: Vec<IpNet>,
-    /// The next hops to advertise to neighbours in these subnets: the virtual addresses, if FRR uses other ones.
+    /// The next hops that BGP advertises to neighbours in these subnets: the virtual addresses, if FRR itself uses
+    /// other addresses.
     pub next_hops: Vec<IpNet>,
 }
 
@@ -40,49 +41,50 @@ pub struct PlanInputs<'a> {
     pub protocols: &'a Protocols,
     /// The punt interfaces of this node.
     pub interfaces: &'a [PuntInterface],
-    /// The configured interface names, for messages.
-    pub names: &'a BTreeMap<Giid, Name>,
+    /// The configured name of each interface, for use in status messages.
+    pub interface_names: &'a BTreeMap<Giid, Name>,
     /// The static routes, except those whose gateway is down.
-    pub statics: &'a [StaticRoute],
+    pub static_routes: &'a [StaticRoute],
     /// Whether this node is the standby.
     pub is_standby: bool,
     /// The installed FRR version.
     pub version: Version,
 }
 
-/// The daemons to run, their configuration, and the neighbours that convergence waits for.
+/// The generated FRR setup: the daemons to run, their configuration, and the OSPF adjacencies that convergence waits
+/// for.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Plan {
     pub(crate) configs: BTreeMap<Daemon, Vec<Stanza>>,
     /// The interfaces on which each version of OSPF forms adjacencies, with their names.
-    pub(crate) adjacent: BTreeMap<(OspfVersion, Giid), String>,
+    pub(crate) expected_adjacencies: BTreeMap<(OspfVersion, Giid), String>,
     /// For each OSPF daemon, the links on which it restarts gracefully.
     pub(crate) restart_links: BTreeMap<Daemon, Vec<RestartLink>>,
     pub(crate) loopbacks: BTreeSet<IpAddr>,
 }
 
 impl Plan {
-    /// Generates the plan from `inputs`.
+    /// Generates the configuration of each required FRR daemon from `inputs`.
     pub fn new(inputs: PlanInputs<'_>) -> Self {
         let protocols = inputs.protocols;
-        let mut configs = essential_daemons(inputs);
+        let mut configs = core_daemon_configs(inputs);
         if let Some(config) = &protocols.bgp {
             configs.insert(Daemon::Bgp, bgp::bgpd_config(inputs, config));
             configs.extend(bgp::bfdd_config(inputs).map(|text| (Daemon::Bfd, text)));
         }
         if let Some(config) = &protocols.pim {
-            configs.insert(Daemon::Pim, pim::text(inputs, config));
+            configs.insert(Daemon::Pim, pim::pimd_config(inputs, config));
         }
         let mut restart_links = BTreeMap::new();
         for config in &protocols.ospf {
-            let daemon = Daemon::of(config.version);
+            let daemon = Daemon::for_ospf(config.version);
             configs.insert(daemon, ospf::ospf_config(inputs, config));
             restart_links.insert(daemon, ospf::restart_links(inputs, config));
         }
-        let named = |(version, giid)| ((version, giid), inputs.name(giid));
+        let named = |(version, giid)| ((version, giid), inputs.interface_name(giid));
         Self {
             configs,
-            adjacent: inputs.adjacent().map(named).collect(),
+            expected_adjacencies: inputs.active_ospf_interfaces().map(named).collect(),
             restart_links,
             loopbacks: protocols.loopbacks.iter().copied().collect(),
         }
@@ -95,7 +97,7 @@ impl Plan {
 
 impl<'a> PlanInputs<'a> {
     /// The BGP neighbours that this node can reach: multihop ones, and those in a connected subnet.
-    pub fn neighbors(self) -> impl Iterator<Item = &'a BgpNeighbor> {
+    pub fn reachable_bgp_neighbors(self) -> impl Iterator<Item = &'a BgpNeighbor> {
         let all = self.protocols.bgp.iter().flat_map(|bgp| &bgp.neighbors);
         all.filter(move |it| {
             it.multihop_ttl.is_some() || self.interface_towards(it.address).is_some()
@@ -103,7 +105,7 @@ impl<'a> PlanInputs<'a> {
     }
 
     /// The interfaces on which each version of OSPF forms adjacencies on this node.
-    pub fn adjacent(self) -> impl Iterator<Item = (OspfVersion, Giid)> {
+    pub fn active_ospf_interfaces(self) -> impl Iterator<Item = (OspfVersion, Giid)> {
         self.protocols.ospf.iter().flat_map(move |ospf| {
             let interfaces = ospf.interfaces.iter();
             let spoken = interfaces.filter(move |it| !it.is_passive && self.has_interface(it.giid));
@@ -111,10 +113,10 @@ impl<'a> PlanInputs<'a> {
         })
     }
 
-    fn name(self, giid: Giid) -> String {
-        self.names
+    fn interface_name(self, giid: Giid) -> String {
+        self.interface_names
             .get(&giid)
-            .map_or_else(|| device(giid), ToString::to_string)
+            .map_or_else(|| frr_device_name(giid), ToString::to_string)
     }
 
     fn has_interface(self, giid: Giid) -> bool {
@@ -127,13 +129,13 @@ impl<'a> PlanInputs<'a> {
     }
 }
 
-/// The configuration of zebra, staticd and mgmtd. Commands move to mgmtd from one release to the next.
-fn essential_daemons(inputs: PlanInputs<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
+/// Generates the configuration of zebra, staticd and mgmtd. Which daemon takes a command depends on the FRR version.
+fn core_daemon_configs(inputs: PlanInputs<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
     // zebra reconnects whenever this line is repeated.
     let mut zebra = vec![
         Stanza::line(format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT)).startup_only(),
     ];
-    let mut routes = static_routes(inputs.statics);
+    let mut routes = static_route_stanzas(inputs.static_routes);
     // A multihop neighbour may be behind the default route.
     let tracking = ["ip", "ipv6"]
         .map(|ip| Stanza::line(format!("{ip} nht resolve-via-default")).startup_only());
@@ -156,13 +158,13 @@ fn essential_daemons(inputs: PlanInputs<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
     }
 }
 
-/// FRR's name for an interface.
-pub(crate) fn device(giid: Giid) -> String {
+/// The device name of an interface in FRR's namespace, such as `g1`.
+pub(crate) fn frr_device_name(giid: Giid) -> String {
     format!("g{}", giid.0)
 }
 
-/// The inverse of [`device`].
-pub(crate) fn giid_of(device: &str) -> Option<Giid> {
+/// Parses the interface ID from a device name in FRR's namespace, such as `g1`.
+pub(crate) fn giid_of_device(device: &str) -> Option<Giid> {
     device.strip_prefix('g')?.parse().ok().map(Giid)
 }
 
@@ -174,23 +176,25 @@ pub(crate) fn ifindex(giid: Giid) -> u32 {
 }
 
 /// The commands for static routes. FRR keeps one distance per prefix and next hop, so the lowest is used.
-fn static_routes(routes: &[StaticRoute]) -> Vec<Stanza> {
+fn static_route_stanzas(routes: &[StaticRoute]) -> Vec<Stanza> {
     let mut lowest = BTreeMap::new();
     for route in routes {
-        let distance = lowest.entry(static_route(route)).or_insert(route.distance);
+        let distance = lowest
+            .entry(static_route_command(route))
+            .or_insert(route.distance);
         *distance = route.distance.min(*distance);
     }
     let line = |(line, distance)| Stanza::line(line).with_value(&distance).removed_last();
     lowest.into_iter().map(line).collect()
 }
 
-fn static_route(route: &StaticRoute) -> String {
+fn static_route_command(route: &StaticRoute) -> String {
     let target = match route.target {
         StaticTarget::Gateway { gateway, via } => match via {
-            Some(via) => format!("{gateway} {}", device(via)),
+            Some(via) => format!("{gateway} {}", frr_device_name(via)),
             None => gateway.to_string(),
         },
-        StaticTarget::OnLink(via) => device(via),
+        StaticTarget::OnLink(via) => frr_device_name(via),
         StaticTarget::Blackhole => "blackhole".to_owned(),
     };
     let (ip, prefix) = (ip_keyword(route.prefix.addr()), route.prefix);

@@ -7,23 +7,23 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use nix::net::if_::if_nametoindex;
 use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVeth};
-use runtime::daemon::{Namespace, NamespaceError, during};
+use runtime::daemon::{Namespace, NamespaceError, step_error};
 use tokio::task::JoinSet;
 use types::{Giid, MacAddr};
 
-use crate::plan::{PuntInterface, device, ifindex};
+use crate::plan::{PuntInterface, frr_device_name, ifindex};
 
 /// The index of the loopback device in every namespace.
 const LOOPBACK_IFINDEX: u32 = 1;
 
-/// The interface indexes of a punt interface's veth pair.
+/// The kernel interface indexes of the veth pair between FRR and the data plane for one interface.
 #[derive(Clone, Copy, Debug)]
 pub struct VethPair {
     /// The network-interface that the pair represents.
     pub giid: Giid,
-    /// The index of FRR's end.
+    /// The ifindex of the veth's end that FRR uses.
     pub(crate) frr_ifindex: u32,
-    /// The index of the data plane's end.
+    /// The ifindex of the veth's end that the data plane uses.
     pub data_plane_ifindex: u32,
 }
 
@@ -40,7 +40,7 @@ impl PuntInterfaces {
         interfaces: &[PuntInterface],
     ) -> Result<Self, NamespaceError> {
         let opened = namespace.run(rtnetlink::new_connection).await;
-        let (socket, netlink, _) = opened.map_err(during("open a netlink socket"))?;
+        let (socket, netlink, _) = opened.map_err(step_error("open a netlink socket"))?;
         let mut connection = JoinSet::new();
         connection.spawn(socket);
         let mut all = Self {
@@ -51,17 +51,24 @@ impl PuntInterfaces {
         };
         all.set_link_state(LOOPBACK_IFINDEX, true)
             .await
-            .map_err(during("set FRR's loopback up"))?;
+            .map_err(step_error("set FRR's loopback up"))?;
         for interface in interfaces {
-            let made = all.add(namespace, interface).await;
+            let made = all.create_veth_pair(namespace, interface).await;
             all.pairs
-                .push(made.map_err(during("create a veth pair for FRR"))?);
+                .push(made.map_err(step_error("create a veth pair for FRR"))?);
         }
         Ok(all)
     }
 
-    async fn add(&self, namespace: &Namespace, interface: &PuntInterface) -> io::Result<VethPair> {
-        let names = [device(interface.giid), format!("t{}", interface.giid.0)];
+    async fn create_veth_pair(
+        &self,
+        namespace: &Namespace,
+        interface: &PuntInterface,
+    ) -> io::Result<VethPair> {
+        let names = [
+            frr_device_name(interface.giid),
+            format!("t{}", interface.giid.0),
+        ];
         let pair = LinkVeth::new(&names[0], &names[1])
             .index(ifindex(interface.giid))
             .build();

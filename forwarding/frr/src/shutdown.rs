@@ -10,7 +10,7 @@ use crate::vty::Vty;
 
 /// The time limit for a daemon to accept the shutdown command.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
-/// The time allowed for the daemons to send their final messages.
+/// How long the daemons are given to send their final messages to neighbours after a protocol shutdown.
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(200);
 
 /// Makes `daemons`, whose sockets are in `home`, end their sessions: BGP by a Cease (RFC 4486 §4), OSPF by flushing its

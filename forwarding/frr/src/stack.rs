@@ -8,23 +8,26 @@ use std::task::Poll;
 use std::time::Duration;
 
 use fib::Origin;
-use routing::{Event, Progress};
+use routing::{ConvergenceProgress, Event};
 use runtime::daemon::{DaemonState, Namespace, NamespaceError, Supervisor};
 use runtime::{Clock, MailboxSender, watch};
 use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
-use crate::daemon::{self, Daemon, POLICY};
+use crate::daemon::{self, Daemon, SUPERVISION_POLICY};
 use crate::fpm::{FpmEvent, FpmServer};
 use crate::namespace::{self, DaemonUser};
 use crate::observation::Observation;
-use crate::ospf_restart::Restart;
-use crate::plan::{Plan, PuntInterface, Stanza, changes, difference, lines};
+use crate::ospf_restart::GracefulRestart;
+use crate::plan::{
+    Plan, PuntInterface, Stanza, minimal_update_commands, render_commands, update_commands,
+};
 use crate::punt_interfaces::{PuntInterfaces, VethPair};
 use crate::shutdown::shut_down_protocols;
 use crate::vty::{Vty, VtyError};
 
-/// How often a start or a change is tried again while it waits, for example for another daemon's socket.
+/// The interval between retries of a daemon start or configuration change that cannot proceed yet, for example for lack
+/// of another daemon's socket.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between vty polls while a protocol is converging.
 const CONVERGING_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -34,74 +37,75 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A daemon that does not reply to polls for this long is restarted. watchfrr uses the same timeout.
 const HANG_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The desired state of the routing stack.
+/// The state that the node requests from the FRR supervisor.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct DesiredState {
     /// The daemons to run, and their configuration.
     pub plan: Arc<Plan>,
     /// Whether daemons may be started, which requires a supported FRR.
     pub may_start: bool,
-    /// Interfaces without a link.
-    pub down: BTreeSet<Giid>,
+    /// The interfaces whose link is down.
+    pub links_down: BTreeSet<Giid>,
     /// The protocols whose convergence progress should be reported.
     pub converging: Vec<Origin>,
 }
 
-/// The observed state of the routing stack.
+/// The observed state of FRR's daemons and neighbours.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Status {
-    /// The state of each daemon in the plan.
+    /// The process state of each configured FRR daemon.
     pub daemons: BTreeMap<Daemon, DaemonState>,
-    /// The result of the last poll.
+    /// The BGP sessions and OSPF adjacencies found by the last poll of the daemons.
     pub observation: Observation,
     /// The interfaces and addresses on which OSPF is restarting gracefully.
-    pub restarting: BTreeSet<(Giid, IpAddr)>,
+    pub restarting_ospf_links: BTreeSet<(Giid, IpAddr)>,
 }
 
 /// FRR's namespaces with their daemons and punt interfaces. All are destroyed on drop.
-pub struct Stack {
+pub struct FrrStack {
     namespace: Namespace,
     user: DaemonUser,
     punt_interfaces: PuntInterfaces,
     fpm: FpmServer,
-    programs: PathBuf,
-    home: PathBuf,
+    executable_dir: PathBuf,
+    socket_dir: PathBuf,
     clock: Clock,
     daemons: BTreeMap<Daemon, Supervisor>,
     /// The configuration that each daemon was last given.
     configs: BTreeMap<Daemon, Vec<Stanza>>,
-    restarts: BTreeMap<Daemon, Restart>,
-    down: BTreeSet<Giid>,
-    /// The running poll, if any. It is cancelled when a daemon exits, because its result would be outdated.
-    observing: JoinSet<(Observation, Vec<(Origin, Progress)>)>,
-    observe_at: Instant,
+    ospf_restarts: BTreeMap<Daemon, GracefulRestart>,
+    links_down: BTreeSet<Giid>,
+    /// The running poll of the daemons, if any. It is cancelled when a daemon exits, because its result would be
+    /// outdated.
+    poll_task: JoinSet<(Observation, Vec<(Origin, ConvergenceProgress)>)>,
+    next_poll_at: Instant,
     observation: Observation,
     events: Vec<Event>,
 }
 
-impl Stack {
-    /// Creates the namespaces and the punt `interfaces`, without starting any daemon. The binaries are in `programs`,
-    /// and the sockets will be in `home`.
+impl FrrStack {
+    /// Creates FRR's namespaces and the punt `interfaces`, without starting any daemon. The first argument holds the
+    /// directories of the executables and of the sockets.
     pub async fn prepare(
         (programs, home): (&Path, &Path),
         interfaces: &[PuntInterface],
         clock: Clock,
     ) -> Result<Self, NamespaceError> {
-        let (namespace, user) = namespace::create(home).await?;
+        let (namespace, user) = namespace::create_namespace(home).await?;
         Ok(Self {
             punt_interfaces: PuntInterfaces::create(&namespace, interfaces).await?,
             fpm: FpmServer::listen(&namespace).await?,
             namespace,
             user,
-            programs: programs.to_owned(),
-            home: home.to_owned(),
+            executable_dir: programs.to_owned(),
+            socket_dir: home.to_owned(),
             clock,
             daemons: BTreeMap::new(),
             configs: BTreeMap::new(),
-            restarts: BTreeMap::new(),
-            down: BTreeSet::new(),
-            observing: JoinSet::new(),
-            observe_at: Instant::START,
+            ospf_restarts: BTreeMap::new(),
+            links_down: BTreeSet::new(),
+            poll_task: JoinSet::new(),
+            next_poll_at: Instant::START,
             observation: Observation::default(),
             events: Vec::new(),
         })
@@ -125,17 +129,17 @@ impl Stack {
             let deadline = self.deadline(&desired.get(), reconciled_at + RETRY_INTERVAL);
             // Cancel safe: each branch only waits, and consumes nothing unless it wins.
             let must_reconcile = tokio::select! {
-                fpm_event = self.fpm.next() => {
+                fpm_event = self.fpm.next_event() => {
                     self.on_fpm_event(fpm_event);
                     false
                 }
-                Some(polled) = self.observing.join_next() => {
+                Some(polled) = self.poll_task.join_next() => {
                     if let Ok((observation, progress)) = polled {
-                        self.observe(observation, progress);
+                        self.on_poll_result(observation, progress);
                     }
                     false
                 }
-                () = first_exit(&mut self.daemons) => true,
+                () = wait_for_any_exit(&mut self.daemons) => true,
                 Ok(()) = desired.changed() => true,
                 () = self.clock.wait_until(deadline) => true,
             };
@@ -152,18 +156,19 @@ impl Stack {
         }
     }
 
-    /// When the next start, change or poll is due. Unfinished work waits at least until `retry_at`.
+    /// When the next daemon start, configuration change or poll is due. Unfinished work waits at least until
+    /// `retry_at`.
     fn deadline(&self, desired: &DesiredState, retry_at: Instant) -> Option<Instant> {
         let is_outdated =
             |daemon: &Daemon| self.configs.get(daemon) != desired.plan.configs.get(daemon);
         let daemons = self.daemons.iter();
-        let daemons = daemons.filter_map(|(daemon, it)| match it.start_at() {
+        let daemons = daemons.filter_map(|(daemon, it)| match it.next_start_at() {
             Some(at) => desired.may_start.then_some(at.max(retry_at)),
             None => is_outdated(daemon).then_some(retry_at),
         });
-        let links = (desired.down != self.down).then_some(retry_at);
-        let may_poll = self.observing.is_empty() && !desired.plan.configs.is_empty();
-        let poll = may_poll.then_some(self.observe_at);
+        let links = (desired.links_down != self.links_down).then_some(retry_at);
+        let may_poll = self.poll_task.is_empty() && !desired.plan.configs.is_empty();
+        let poll = may_poll.then_some(self.next_poll_at);
         daemons.chain(links).chain(poll).min()
     }
 
@@ -171,7 +176,7 @@ impl Stack {
         let event = match fpm_event {
             FpmEvent::Connected => {
                 let pairs = self.punt_interfaces.pairs.iter();
-                Event::Connected(pairs.map(|it| (it.frr_ifindex, it.giid)).collect())
+                Event::ZebraConnected(pairs.map(|it| (it.frr_ifindex, it.giid)).collect())
             }
             FpmEvent::Messages(messages) => {
                 // Zebra withdraws the routes of a daemon that has exited. The RIB must learn of the exit first.
@@ -179,32 +184,36 @@ impl Stack {
                 let second = u32::try_from(self.clock.unix_millis() / 1000);
                 Event::FpmMessages(messages, second.unwrap_or(u32::MAX))
             }
-            FpmEvent::Closed(None) => Event::Disconnected,
+            FpmEvent::Closed(None) => Event::ZebraDisconnected,
             FpmEvent::Closed(Some(why)) => {
                 tracing::warn!(event = "fpm-malformed", %why, "zebra's FPM connection closed; keeping the FIB");
-                Event::Disconnected
+                Event::ZebraDisconnected
             }
         };
         self.events.push(event);
     }
 
-    fn observe(&mut self, observation: Observation, progress: Vec<(Origin, Progress)>) {
+    fn on_poll_result(
+        &mut self,
+        observation: Observation,
+        progress: Vec<(Origin, ConvergenceProgress)>,
+    ) {
         if self.reap_exited() {
             return;
         }
         let now = self.clock.now();
         for (&daemon, supervisor) in &mut self.daemons {
             let state = supervisor.state();
-            if observation.responsive.contains(&daemon) {
-                supervisor.answered();
-            } else if state.running.is_some() && now - state.answered_at > HANG_TIMEOUT {
+            if observation.responsive_daemons.contains(&daemon) {
+                supervisor.record_response();
+            } else if state.running.is_some() && now - state.last_response_at > HANG_TIMEOUT {
                 supervisor.fail(format!("has not answered for {HANG_TIMEOUT:?}"));
                 return self.kill_with_dependents(daemon);
             }
         }
         self.observation = observation;
         for (origin, progress) in progress {
-            self.events.push(Event::Observed(origin, progress));
+            self.events.push(Event::ProgressReported(origin, progress));
         }
     }
 
@@ -228,9 +237,9 @@ impl Stack {
             self.events.extend(daemon.origin().map(Event::DaemonExited));
         }
         if is_affected(Daemon::Zebra) && self.fpm.close() {
-            self.events.push(Event::Disconnected);
+            self.events.push(Event::ZebraDisconnected);
         }
-        (self.observing, self.observation) = Default::default();
+        (self.poll_task, self.observation) = Default::default();
     }
 
     async fn reconcile(&mut self, desired: Arc<DesiredState>) {
@@ -238,10 +247,10 @@ impl Stack {
         let is_wanted = |daemon: &Daemon| desired.plan.configs.contains_key(daemon);
         let current = self.daemons.keys().copied();
         let unwanted: Vec<_> = current.filter(|it| !is_wanted(it)).collect();
-        shut_down_protocols(&self.home, &unwanted, self.clock).await;
+        shut_down_protocols(&self.socket_dir, &unwanted, self.clock).await;
         self.daemons.retain(|daemon, _| is_wanted(daemon));
         self.configs.retain(|daemon, _| is_wanted(daemon));
-        self.restarts.retain(|daemon, _| is_wanted(daemon));
+        self.ospf_restarts.retain(|daemon, _| is_wanted(daemon));
         let loopbacks = &desired.plan.loopbacks;
         self.punt_interfaces.set_loopbacks(loopbacks).await;
         for &daemon in desired.plan.configs.keys() {
@@ -251,40 +260,47 @@ impl Stack {
             if let Err(error) = self.reconfigure(daemon, &desired.plan).await {
                 tracing::warn!(%error, "restarting {daemon} to apply its new configuration");
                 self.kill_with_dependents(daemon);
-                if let Some(restart) = self.restarts.get_mut(&daemon) {
+                if let Some(restart) = self.ospf_restarts.get_mut(&daemon) {
                     // The router ID may have changed, and the old adjacencies would then never return.
-                    *restart = Restart::default();
+                    *restart = GracefulRestart::default();
                 }
             }
         }
-        let down = &desired.down;
-        if *down != self.down && self.punt_interfaces.set_links_down(down).await.is_ok() {
-            self.down.clone_from(down);
+        let down = &desired.links_down;
+        if *down != self.links_down && self.punt_interfaces.set_links_down(down).await.is_ok() {
+            self.links_down.clone_from(down);
         }
         let now = self.clock.now();
-        if self.observing.is_empty() && now >= self.observe_at {
-            self.observe_at = now
+        if self.poll_task.is_empty() && now >= self.next_poll_at {
+            self.next_poll_at = now
                 + if desired.converging.is_empty() {
                     STABLE_POLL_INTERVAL
                 } else {
                     CONVERGING_POLL_INTERVAL
                 };
-            let home = self.home.clone();
-            self.observing.spawn(async move {
+            let home = self.socket_dir.clone();
+            self.poll_task.spawn(async move {
                 Observation::poll_daemons(&home, &desired.plan, &desired.converging).await
             });
         }
     }
 
     async fn start_if_due(&mut self, daemon: Daemon, plan: &Plan) {
-        let new = || Supervisor::new(daemon.to_string(), POLICY, self.clock);
-        let is_due = self.daemons.entry(daemon).or_insert_with(new).is_due();
+        let new = || Supervisor::new(daemon.to_string(), SUPERVISION_POLICY, self.clock);
+        let is_due = self
+            .daemons
+            .entry(daemon)
+            .or_insert_with(new)
+            .is_start_due();
         if is_due
             && let Some(links) = plan.restart_links.get(&daemon)
-            && self.restarts.get(&daemon).is_none_or(Restart::is_used)
+            && self
+                .ospf_restarts
+                .get(&daemon)
+                .is_none_or(GracefulRestart::is_used)
         {
-            let restart = Restart::announce(&self.namespace, links, self.clock).await;
-            self.restarts.insert(daemon, restart);
+            let restart = GracefulRestart::announce(&self.namespace, links, self.clock).await;
+            self.ospf_restarts.insert(daemon, restart);
         }
         // A daemon that finds no zebra retries only after seconds, and zebra floods the log without mgmtd.
         // bgpd waits for staticd, so that redistributed routes precede its End-of-RIB.
@@ -292,21 +308,22 @@ impl Stack {
         let mut earlier = earlier.filter(|(it, _)| it.is_essential());
         if is_due
             && earlier.all(|(it, supervisor)| {
-                supervisor.state().running.is_some() && self.home.join(it.socket()).exists()
+                supervisor.state().running.is_some()
+                    && self.socket_dir.join(it.socket_name()).exists()
             })
             && let Some((supervisor, config)) =
                 self.daemons.get_mut(&daemon).zip(plan.configs.get(&daemon))
         {
-            if let Some(restart) = self.restarts.get_mut(&daemon)
+            if let Some(restart) = self.ospf_restarts.get_mut(&daemon)
                 && !restart.finish(&self.namespace, daemon).await
             {
                 return;
             }
-            let _may_be_absent = std::fs::remove_file(self.home.join(daemon.socket()));
-            let (program, user) = (self.programs.join(daemon.to_string()), self.user);
-            let text = lines(config).join("\n") + "\n";
+            let _may_be_absent = std::fs::remove_file(self.socket_dir.join(daemon.socket_name()));
+            let (program, user) = (self.executable_dir.join(daemon.to_string()), self.user);
+            let text = render_commands(config).join("\n") + "\n";
             let has_mgmtd = plan.configs.contains_key(&Daemon::Mgmt);
-            let command = move || daemon::command(daemon, &program, &text, user, has_mgmtd);
+            let command = move || daemon::prepare_command(daemon, &program, &text, user, has_mgmtd);
             supervisor.start(&self.namespace, command).await;
             self.configs.insert(daemon, config.clone());
         }
@@ -323,12 +340,12 @@ impl Stack {
         let is_young = self.clock.now() < since + STARTUP_TIMEOUT;
         // mgmtd's stanzas are independent, and it validates the whole configuration after each line.
         let changes = if daemon == Daemon::Mgmt {
-            difference(old, new)
+            minimal_update_commands(old, new)
         } else {
-            changes(old, new)
+            update_commands(old, new)
         };
         let changes = changes.ok_or(VtyError::NeedsRestart)?;
-        match Vty::open(&self.home, daemon).await {
+        match Vty::open(&self.socket_dir, daemon).await {
             Ok(mut vty) => vty.configure(&changes).await?,
             Err(_) if is_young => return Ok(()),
             Err(error) => return Err(error),
@@ -340,17 +357,19 @@ impl Stack {
     fn status(&self) -> Status {
         let daemons = self.daemons.iter();
         let daemons = daemons.map(|(daemon, it)| (*daemon, it.state().clone()));
-        let restarts = self.restarts.values();
+        let restarts = self.ospf_restarts.values();
         Status {
             daemons: daemons.collect(),
             observation: self.observation.clone(),
-            restarting: restarts.flat_map(|it| it.links(self.clock.now())).collect(),
+            restarting_ospf_links: restarts
+                .flat_map(|it| it.links_in_grace_period(self.clock.now()))
+                .collect(),
         }
     }
 }
 
 /// Waits until one of `daemons` has exited. Cancel safe.
-async fn first_exit(daemons: &mut BTreeMap<Daemon, Supervisor>) {
+async fn wait_for_any_exit(daemons: &mut BTreeMap<Daemon, Supervisor>) {
     let exits = daemons.values_mut().map(|it| Box::pin(it.exited()));
     let mut exits: Vec<_> = exits.collect();
     std::future::poll_fn(|context| {

@@ -30,7 +30,7 @@ pub(crate) enum VtyError {
     InvalidReply(#[from] serde_json::Error),
 }
 
-/// A connection to one daemon.
+/// A connection to the vty (command) socket of one FRR daemon.
 pub(crate) struct Vty(UnixStream);
 
 impl Vty {
@@ -43,7 +43,7 @@ impl Vty {
         Ok(vty)
     }
 
-    /// Runs `show WHAT json` and parses the output; `null` if there is none.
+    /// Runs the command `show <what> json` and parses the output; `null` if there is none.
     pub(crate) async fn show(&mut self, what: &str) -> Result<Value, VtyError> {
         let answer = self.send_command(&format!("show {what} json")).await?;
         match answer.trim() {
@@ -66,7 +66,7 @@ impl Vty {
         for line in lines {
             let answer = self.send_command(line).await?;
             let answer = answer.trim();
-            if !answer.is_empty() && !is_secret(line) {
+            if !answer.is_empty() && !contains_secret(line) {
                 tracing::info!(line, answer, "FRR printed a message for a command");
             }
         }
@@ -80,7 +80,7 @@ impl Vty {
         if status <= 1 {
             return Ok(answer);
         }
-        Err(VtyError::Refused(if is_secret(command) {
+        Err(VtyError::Refused(if contains_secret(command) {
             "a password".to_owned()
         } else {
             format!("'{command}': {}", answer.trim())
@@ -103,12 +103,12 @@ impl Vty {
 }
 
 /// Whether a command contains a secret. If so, its reply must not be logged either, because it may quote the command.
-fn is_secret(command: &str) -> bool {
-    before_secret(command) != command
+fn contains_secret(command: &str) -> bool {
+    truncate_at_secret(command) != command
 }
 
-/// `text` up to the first keyword that introduces a secret.
-pub(crate) fn before_secret(text: &str) -> &str {
+/// Truncates `text` at the first FRR keyword that introduces a password or key.
+pub(crate) fn truncate_at_secret(text: &str) -> &str {
     [" password ", " authentication-key ", " message-digest-key "]
         .into_iter()
         .fold(text, |text, keyword| {

@@ -16,7 +16,7 @@ pub struct Channel {
 
 impl Channel {
     /// The (*,G) channel of `group`.
-    pub const fn any(group: IpAddr) -> Self {
+    pub const fn any_source(group: IpAddr) -> Self {
         Self {
             group,
             source: None,
@@ -24,7 +24,7 @@ impl Channel {
     }
 
     /// The (S,G) channel of `source` and `group`.
-    pub const fn of(source: IpAddr, group: IpAddr) -> Self {
+    pub const fn source_specific(source: IpAddr, group: IpAddr) -> Self {
         Self {
             group,
             source: Some(source),
@@ -32,12 +32,12 @@ impl Channel {
     }
 
     /// The range of all channels of `group`.
-    pub(crate) fn all(group: IpAddr) -> RangeInclusive<Self> {
-        Self::any(group)..=Self::of([u8::MAX; 16].into(), group)
+    pub(crate) fn range_of_group(group: IpAddr) -> RangeInclusive<Self> {
+        Self::any_source(group)..=Self::source_specific([u8::MAX; 16].into(), group)
     }
 }
 
-/// Whether `address` is a group whose scope is wider than one link.
+/// Whether `address` is a multicast group whose scope is wider than one link.
 pub const fn is_routable(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(ip) => ip.is_multicast() && !matches!(ip.octets(), [224, 0, 0, _]),

@@ -17,7 +17,7 @@ mod table;
 pub use channel::{Channel, is_routable};
 pub use pim::{PimRoute, PimState};
 pub use plan::{Family, Link, LinkPlan, PimPlan, Plan, Service};
-pub use querier::{Member, Querier};
+pub use querier::{Membership, Querier};
 pub use router::{Output, Router, Snapshot};
 pub use table::{Route, Table};
 

@@ -29,21 +29,22 @@ pub struct PimState {
     pub neighbors: BTreeSet<(Giid, IpAddr)>,
 }
 
-/// The state of the running pimd, plus the stale state from before its restart that it has not confirmed yet.
+/// The routes and neighbours of the running pimd, plus the stale ones from before its restart that it has not confirmed
+/// yet.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct HeldState {
+pub(crate) struct RetainedPimState {
     pub(crate) fresh: PimState,
     pub(crate) stale: PimState,
-    pub(crate) deadline: Option<Instant>,
+    pub(crate) stale_until: Option<Instant>,
 }
 
-impl HeldState {
-    /// Marks everything as stale.
-    pub(crate) fn hold(&mut self, limit: Duration, now: Instant) {
+impl RetainedPimState {
+    /// Marks all PIM routes and neighbours as stale, and retains them for at most `limit`.
+    pub(crate) fn mark_stale(&mut self, limit: Duration, now: Instant) {
         *self = Self {
             stale: self.merged(),
             fresh: PimState::default(),
-            deadline: Some(now + limit),
+            stale_until: Some(now + limit),
         };
     }
 
@@ -58,11 +59,11 @@ impl HeldState {
         self.fresh = fresh;
     }
 
-    /// Drops the stale state once it is all confirmed or the deadline has passed. Returns whether the hold ended in
-    /// this call.
+    /// Drops the stale PIM state once pimd has confirmed all of it or the deadline has passed. Returns whether the
+    /// retention ended in this call.
     pub(crate) fn sweep(&mut self, now: Instant) -> bool {
         let is_converged = self.stale == PimState::default();
-        let ended = self.deadline.take_if(|at| is_converged || now >= *at);
+        let ended = self.stale_until.take_if(|at| is_converged || now >= *at);
         if ended.is_some() {
             self.stale = PimState::default();
         }

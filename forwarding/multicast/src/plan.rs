@@ -8,10 +8,10 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use prefix_trie::joint::JointPrefixMap;
 use serde::{Deserialize, Serialize};
-use session::policy::{Access, Ingress, Transport};
+use session::policy::{Access, PolicyIngress, Transport};
 use types::{DropReason, Giid, Name};
 use wire::IpPacket;
-use wire::membership::Sender;
+use wire::membership::MessageBuilder;
 
 /// An address family.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl Family {
     }
 }
 
-/// One address family of an interface.
+/// An interface and an address family, on which IGMP or MLD runs.
 pub type Link = (Giid, Family);
 
 /// The IGMP or MLD settings of an interface.
@@ -45,10 +45,10 @@ pub struct LinkPlan {
     pub is_legacy: bool,
     /// The time between general queries.
     pub query_interval: Duration,
-    /// The source of the active node's messages.
-    pub active: Sender,
-    /// The source of the standby's reports.
-    pub standby: Sender,
+    /// The source MAC and IP address of the active node's IGMP or MLD messages.
+    pub active_sender: MessageBuilder,
+    /// The source MAC and IP address of the standby node's membership reports.
+    pub standby_sender: MessageBuilder,
     /// The router's addresses with their subnets, which reports and competing queries may come from.
     pub subnets: Vec<IpNet>,
 }
@@ -60,16 +60,16 @@ pub struct PimPlan {
     pub interfaces: BTreeSet<Giid>,
     /// Source-specific groups besides 232.0.0.0/8.
     pub ssm_ranges: Vec<IpNet>,
-    /// How long unconfirmed routes are held.
+    /// How long PIM routes are retained after a pimd restart unless pimd confirms them.
     pub restart_time: Duration,
 }
 
-/// The policy of a range of groups.
+/// A multicast service: the sender and receiver policy for a range of groups.
 #[derive(Clone, Debug)]
 pub struct Service {
     /// The service's name.
     pub name: Name,
-    /// Its protocols and ports; empty for all.
+    /// The protocols and ports that the service allows; empty for all.
     pub transports: Vec<Transport>,
     /// The access policy for senders.
     pub senders: Access,
@@ -86,14 +86,14 @@ pub struct Plan {
     pub pim: Option<PimPlan>,
     /// The services, by group prefix.
     pub services: JointPrefixMap<IpNet, Service>,
-    /// The tenants configured on interfaces.
-    pub tenants: BTreeMap<Giid, Name>,
-    /// Determines the tenant on interfaces without a configured one.
+    /// The tenant of each interface that has one configured.
+    pub interface_tenants: BTreeMap<Giid, Name>,
+    /// The unicast policy, which determines a host's tenant on interfaces without a configured one.
     pub policy: Arc<session::Policy>,
 }
 
 impl Plan {
-    /// Whether multicast is not configured.
+    /// Whether no IGMP, MLD or PIM is configured.
     pub fn is_empty(&self) -> bool {
         self.links.is_empty() && self.pim.is_none()
     }
@@ -133,10 +133,10 @@ impl Plan {
         if !service.transports.is_empty() && !service.transports.iter().any(covers) {
             return Err(DropReason::NoService);
         }
-        self.check(&service.senders, interface, packet.src)
+        self.check_access(&service.senders, interface, packet.src)
     }
 
-    /// Checks a host or a PIM router against the access policy of `group`.
+    /// Checks whether `host`, a receiver or a PIM router, may receive `group` under its service's access policy.
     pub fn check_receiver(
         &self,
         interface: Giid,
@@ -144,7 +144,7 @@ impl Plan {
         group: IpAddr,
     ) -> Result<(), DropReason> {
         let service = self.service(group).ok_or(DropReason::NoService)?;
-        self.check(&service.receivers, interface, host)
+        self.check_access(&service.receivers, interface, host)
     }
 
     /// Whether a join of `group` must name a source (RFC 4607).
@@ -158,9 +158,16 @@ impl Plan {
         }
     }
 
-    fn check(&self, access: &Access, interface: Giid, host: IpAddr) -> Result<(), DropReason> {
-        let tenant = self.tenants.get(&interface);
-        let tenant = self.policy.tenant(&Ingress { interface, tenant }, host);
+    fn check_access(
+        &self,
+        access: &Access,
+        interface: Giid,
+        host: IpAddr,
+    ) -> Result<(), DropReason> {
+        let tenant = self.interface_tenants.get(&interface);
+        let tenant = self
+            .policy
+            .tenant(&PolicyIngress { interface, tenant }, host);
         let is_admitted = access.admits(tenant, host);
         is_admitted.then_some(()).ok_or(DropReason::AccessDenied)
     }

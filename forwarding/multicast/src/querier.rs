@@ -5,31 +5,31 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use types::{DropReason, Instant};
-use wire::membership::{ROBUSTNESS, Record, RecordKind};
+use wire::membership::{GroupRecord, ROBUSTNESS, RecordKind};
 
 use crate::channel::Channel;
 use crate::plan::LinkPlan;
 
 const LAST_MEMBER_INTERVAL: Duration = Duration::from_secs(1);
 const LAST_MEMBER_TIME: Duration = Duration::from_secs(2);
-const MAX_RESPONSE: Duration = Duration::from_secs(10);
-/// Assumed for another querier that does not state its interval.
-const DEFAULT_INTERVAL: Duration = Duration::from_secs(125);
-/// Limits the burst of one poll.
+const MAX_RESPONSE_TIME: Duration = Duration::from_secs(10);
+/// The query interval assumed for another querier that does not state its own.
+const DEFAULT_QUERY_INTERVAL: Duration = Duration::from_secs(125);
+/// The maximum number of group-specific queries that one poll sends on an interface.
 const QUERIES_PER_POLL: usize = 32;
 
-/// A membership of an interface.
+/// The state of one multicast group membership on an interface.
 #[derive(Clone, Copy, Debug)]
-pub struct Member {
-    /// The host that reported last.
+pub struct Membership {
+    /// The host that sent the last report for this membership.
     pub reporter: IpAddr,
     /// When the membership ends without another report.
     pub expires: Instant,
-    /// The next specific query, after a leave.
+    /// When the next group-specific query is due, after a host has left.
     next_query: Option<Instant>,
 }
 
-impl Member {
+impl Membership {
     pub(crate) const fn new(reporter: IpAddr, expires: Instant) -> Self {
         Self {
             reporter,
@@ -38,8 +38,8 @@ impl Member {
         }
     }
 
-    /// Ends the membership soon, unless a host answers the queries.
-    pub(crate) fn verify(&mut self, now: Instant) {
+    /// Starts last-member queries, and shortens the membership so that it ends unless a host reports again.
+    pub(crate) fn start_leave_queries(&mut self, now: Instant) {
         self.expires = self.expires.min(now + LAST_MEMBER_TIME);
         self.next_query.get_or_insert(now);
     }
@@ -52,11 +52,11 @@ struct OtherQuerier {
     expires: Instant,
 }
 
-/// The memberships and timers of a downstream interface.
+/// The IGMP or MLD querier of a downstream interface, with its memberships and timers.
 #[derive(Clone, Debug, Default)]
 pub struct Querier {
-    /// The memberships.
-    pub members: BTreeMap<Channel, Member>,
+    /// The interface's group memberships, by channel.
+    pub members: BTreeMap<Channel, Membership>,
     other: Option<OtherQuerier>,
     next_query: Instant,
     is_starting: bool,
@@ -71,24 +71,24 @@ impl Querier {
     /// Starts querying, and keeps each membership until its hosts have had time to answer.
     pub(crate) fn start(&mut self, plan: &LinkPlan, now: Instant) {
         (self.next_query, self.is_starting, self.other) = (now, true, None);
-        let earliest = now + max_response(plan) + LAST_MEMBER_TIME;
+        let earliest = now + max_response_time(plan) + LAST_MEMBER_TIME;
         for member in self.members.values_mut() {
             member.expires = member.expires.max(earliest);
         }
     }
 
-    pub(crate) fn queried(
+    pub(crate) fn on_query(
         &mut self,
         plan: &LinkPlan,
         address: IpAddr,
         interval: Option<Duration>,
         now: Instant,
     ) {
-        if !address.is_unspecified() && address < plan.active.ip {
+        if !address.is_unspecified() && address < plan.active_sender.ip {
             let interval = interval
                 .filter(|it| !it.is_zero())
-                .unwrap_or(DEFAULT_INTERVAL);
-            let expires = now + interval * u32::from(ROBUSTNESS) + max_response(plan) / 2;
+                .unwrap_or(DEFAULT_QUERY_INTERVAL);
+            let expires = now + interval * u32::from(ROBUSTNESS) + max_response_time(plan) / 2;
             self.other = Some(OtherQuerier {
                 address,
                 interval,
@@ -97,39 +97,46 @@ impl Querier {
         }
     }
 
-    /// Applies a record, without exceeding `limit` memberships.
-    pub(crate) fn reported(
+    /// Applies one group record of a membership report, without exceeding `limit` memberships.
+    pub(crate) fn on_report_record(
         &mut self,
         plan: &LinkPlan,
         reporter: IpAddr,
-        record: &Record,
+        record: &GroupRecord,
         limit: usize,
         now: Instant,
     ) -> Result<(), DropReason> {
         let sources = record.sources.iter();
-        let mut channels: Vec<_> = sources.map(|it| Channel::of(*it, record.group)).collect();
+        let mut channels: Vec<_> = sources
+            .map(|it| Channel::source_specific(*it, record.group))
+            .collect();
         match record.kind {
             RecordKind::IsInclude | RecordKind::Allow => {}
             RecordKind::IsExclude | RecordKind::ToExclude => {
-                channels = vec![Channel::any(record.group)];
+                channels = vec![Channel::any_source(record.group)];
             }
             RecordKind::ToInclude => {
-                for (_, member) in self.members.range_mut(Channel::all(record.group)) {
-                    member.verify(now);
+                for (_, member) in self
+                    .members
+                    .range_mut(Channel::range_of_group(record.group))
+                {
+                    member.start_leave_queries(now);
                 }
             }
             RecordKind::Block => {
                 for channel in channels {
-                    self.members.entry(channel).and_modify(|it| it.verify(now));
+                    self.members
+                        .entry(channel)
+                        .and_modify(|it| it.start_leave_queries(now));
                 }
                 return Ok(());
             }
         }
         let (interval, response) = match self.other {
-            Some(other) => (other.interval, MAX_RESPONSE),
-            None => (plan.query_interval, max_response(plan)),
+            Some(other) => (other.interval, MAX_RESPONSE_TIME),
+            None => (plan.query_interval, max_response_time(plan)),
         };
-        let member = Member::new(reporter, now + interval * u32::from(ROBUSTNESS) + response);
+        let member = Membership::new(reporter, now + interval * u32::from(ROBUSTNESS) + response);
         let mut result = Ok(());
         for channel in channels {
             if self.members.len() < limit || self.members.contains_key(&channel) {
@@ -141,7 +148,7 @@ impl Querier {
         result
     }
 
-    /// Returns whether a membership has ended.
+    /// Removes expired memberships and an expired other querier. Returns whether a membership has ended.
     pub(crate) fn expire(&mut self, now: Instant) -> bool {
         self.other.take_if(|it| now >= it.expires);
         let before = self.members.len();
@@ -149,7 +156,7 @@ impl Querier {
         self.members.len() != before
     }
 
-    /// The next expiry or, on an active interface, query.
+    /// When the next timer expires or, if `is_active`, the next query is due.
     pub(crate) fn next_deadline(&self, is_active: bool) -> Option<Instant> {
         let general = is_active.then_some(self.next_query);
         let own = self.other.map(|it| it.expires).or(general);
@@ -158,13 +165,16 @@ impl Querier {
         timers.flatten().chain(own).min()
     }
 
-    pub(crate) fn poll(&mut self, plan: &LinkPlan, now: Instant) -> Vec<Vec<u8>> {
+    pub(crate) fn take_due_queries(&mut self, plan: &LinkPlan, now: Instant) -> Vec<Vec<u8>> {
         let interval = (!plan.is_legacy).then_some(plan.query_interval);
         let mut frames = Vec::new();
         if self.other.is_none() && now >= self.next_query {
             self.next_query = now + plan.query_interval / if self.is_starting { 4 } else { 1 };
             self.is_starting = false;
-            frames.push(plan.active.query(None, None, max_response(plan), interval));
+            frames.push(
+                plan.active_sender
+                    .query(None, None, max_response_time(plan), interval),
+            );
         }
         let members = self.members.iter_mut();
         let due = members.filter(|(_, it)| it.next_query.is_some_and(|at| now >= at));
@@ -172,7 +182,7 @@ impl Querier {
             member.next_query = Some(now + LAST_MEMBER_INTERVAL);
             let (group, source) = (Some(channel.group), channel.source);
             let query = plan
-                .active
+                .active_sender
                 .query(group, source, LAST_MEMBER_INTERVAL, interval);
             frames.push(query);
         }
@@ -180,6 +190,6 @@ impl Querier {
     }
 }
 
-fn max_response(plan: &LinkPlan) -> Duration {
-    MAX_RESPONSE.min(plan.query_interval / 2)
+fn max_response_time(plan: &LinkPlan) -> Duration {
+    MAX_RESPONSE_TIME.min(plan.query_interval / 2)
 }

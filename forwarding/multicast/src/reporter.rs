@@ -5,51 +5,53 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use types::Instant;
-use wire::membership::{ROBUSTNESS, Record, RecordKind, Sender};
+use wire::membership::{GroupRecord, MessageBuilder, ROBUSTNESS, RecordKind};
 
 use crate::channel::Channel;
 
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(500);
-/// Between unsolicited reports. A switch forgets the groups of a port that goes down, and may not query for minutes.
+/// The interval between unsolicited membership reports. A snooping switch drops the groups of a port that goes down,
+/// and may not query for minutes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-/// Lets one report answer a burst of queries.
+/// The delay before a query is answered, so that one report covers a burst of queries.
 const RESPONSE_DELAY: Duration = Duration::from_millis(50);
 /// The Older Version Querier Present Timeout, with default timers.
-const LEGACY_TIMEOUT: Duration = Duration::from_secs(260);
-/// These fit into the minimum MTU of either family.
+const OLDER_QUERIER_TIMEOUT: Duration = Duration::from_secs(260);
+/// The maximum number of group records in one membership report. They fit into the minimum MTU of either family.
 const RECORDS_PER_REPORT: usize = 32;
-/// Limits the burst of one poll.
+/// The maximum number of group records that one poll sends on an interface.
 const RECORDS_PER_POLL: usize = 64;
 
 #[derive(Clone, Debug)]
-struct Pending {
+struct PendingRecord {
     due: Instant,
-    /// The state-change records left to send. At 0, one current-state record is sent.
-    changes: u8,
+    /// The number of state-change records left to send. At 0, one current-state record is sent.
+    changes_left: u8,
 }
 
-impl Pending {
-    const fn new(due: Instant, changes: u8) -> Self {
-        Self { due, changes }
+impl PendingRecord {
+    const fn new(due: Instant, changes_left: u8) -> Self {
+        Self { due, changes_left }
     }
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reporter {
+pub(crate) struct MembershipReporter {
     joined: BTreeSet<Channel>,
-    pending: BTreeMap<Channel, Pending>,
+    pending: BTreeMap<Channel, PendingRecord>,
     next_refresh: Instant,
     legacy_until: Instant,
 }
 
-impl Reporter {
-    /// Joins `wanted` and leaves everything else.
+impl MembershipReporter {
+    /// Joins the channels in `wanted` and leaves all others.
     pub(crate) fn update(&mut self, wanted: &BTreeSet<Channel>, now: Instant) {
         let is_needed =
-            |it: &Channel| it.source.is_none() || !wanted.contains(&Channel::any(it.group));
+            |it: &Channel| it.source.is_none() || !wanted.contains(&Channel::any_source(it.group));
         let joined = wanted.iter().copied().filter(is_needed).collect();
         for channel in self.joined.symmetric_difference(&joined) {
-            self.pending.insert(*channel, Pending::new(now, ROBUSTNESS));
+            self.pending
+                .insert(*channel, PendingRecord::new(now, ROBUSTNESS));
         }
         // Blocking a source would exclude it from the join of all sources.
         self.pending.retain(|channel, _| is_needed(channel));
@@ -61,20 +63,22 @@ impl Reporter {
     }
 
     /// Reports all memberships again, no later than `at`.
-    pub(crate) fn refresh(&mut self, at: Instant) {
+    pub(crate) fn schedule_refresh(&mut self, at: Instant) {
         self.next_refresh = self.next_refresh.min(at);
     }
 
-    pub(crate) fn queried(&mut self, group: Option<IpAddr>, is_legacy: bool, now: Instant) {
+    pub(crate) fn on_query(&mut self, group: Option<IpAddr>, is_legacy: bool, now: Instant) {
         if is_legacy {
-            self.legacy_until = now + LEGACY_TIMEOUT;
+            self.legacy_until = now + OLDER_QUERIER_TIMEOUT;
         }
         let due = now + RESPONSE_DELAY;
         let Some(group) = group else {
-            return self.refresh(due);
+            return self.schedule_refresh(due);
         };
-        for channel in self.joined.range(Channel::all(group)) {
-            self.pending.entry(*channel).or_insert(Pending::new(due, 0));
+        for channel in self.joined.range(Channel::range_of_group(group)) {
+            self.pending
+                .entry(*channel)
+                .or_insert(PendingRecord::new(due, 0));
         }
     }
 
@@ -83,17 +87,29 @@ impl Reporter {
         self.pending.values().map(|it| it.due).chain(refresh).min()
     }
 
-    pub(crate) fn poll(&mut self, sender: Sender, is_legacy: bool, now: Instant) -> Vec<Vec<u8>> {
+    pub(crate) fn take_due_reports(
+        &mut self,
+        sender: MessageBuilder,
+        is_legacy: bool,
+        now: Instant,
+    ) -> Vec<Vec<u8>> {
         if now >= self.next_refresh {
             self.next_refresh = now + REFRESH_INTERVAL;
             for channel in &self.joined {
-                self.pending.entry(*channel).or_insert(Pending::new(now, 0));
+                self.pending
+                    .entry(*channel)
+                    .or_insert(PendingRecord::new(now, 0));
             }
         }
-        let records = self.take_due(now);
+        let records = self.take_due_records(now);
         if is_legacy || now < self.legacy_until {
             let groups: BTreeSet<_> = records.iter().map(|it| it.group).collect();
-            let is_member = |group| self.joined.range(Channel::all(group)).next().is_some();
+            let is_member = |group| {
+                self.joined
+                    .range(Channel::range_of_group(group))
+                    .next()
+                    .is_some()
+            };
             let report = |group| sender.legacy_report(group, is_member(group));
             return groups.into_iter().map(report).collect();
         }
@@ -101,13 +117,13 @@ impl Reporter {
         chunks.map(|it| sender.report(it)).collect()
     }
 
-    /// Takes the oldest first, so that frequent queries cannot starve a group.
-    fn take_due(&mut self, now: Instant) -> Vec<Record> {
+    /// Dequeues the group records that are due, oldest first so that frequent queries cannot starve a group.
+    fn take_due_records(&mut self, now: Instant) -> Vec<GroupRecord> {
         let mut due: Vec<_> = self
             .pending
             .iter()
             .filter(|(_, it)| now >= it.due)
-            .map(|(channel, it)| (it.due, *channel, it.changes))
+            .map(|(channel, it)| (it.due, *channel, it.changes_left))
             .collect();
         due.sort_unstable();
         let mut records = Vec::new();
@@ -120,13 +136,13 @@ impl Reporter {
                 (false, None, _) => RecordKind::ToInclude,
                 (false, Some(_), _) => RecordKind::Block,
             };
-            records.push(Record {
+            records.push(GroupRecord {
                 kind,
                 group: channel.group,
                 sources: channel.source.into_iter().collect(),
             });
             if changes > 1 {
-                let again = Pending::new(now + RETRANSMIT_INTERVAL, changes - 1);
+                let again = PendingRecord::new(now + RETRANSMIT_INTERVAL, changes - 1);
                 self.pending.insert(channel, again);
             } else {
                 self.pending.remove(&channel);

@@ -10,30 +10,31 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use types::{DropReason, Giid, Instant};
-use wire::membership::{Message, Record, RecordKind, Sender};
+use wire::membership::{GroupRecord, Message, MessageBuilder, RecordKind};
 
 use crate::channel::{Channel, is_routable};
-use crate::pim::{HeldState, PimState};
+use crate::pim::{PimState, RetainedPimState};
 use crate::plan::{Family, Link, LinkPlan, Plan};
-use crate::querier::{Member, Querier};
-use crate::reporter::Reporter;
+use crate::querier::{Membership, Querier};
+use crate::reporter::MembershipReporter;
 use crate::table::Table;
 
 const MAX_MEMBERS_PER_LINK: usize = 1024;
 const MAX_MEMBERS: usize = 4096;
 
-/// An effect of [`Router::poll`].
+/// An action that the caller of the multicast [`Router::poll`] must perform.
 #[derive(Debug)]
 pub enum Output {
     /// Send a frame on an interface.
     Send(Giid, Vec<u8>),
     /// Pass a frame to pimd, as if it had arrived on an interface.
     ToPimd(Giid, Vec<u8>),
-    /// Forward by this table, and send the other node a snapshot.
-    Install(Arc<Table>),
+    /// Install this multicast forwarding table, and send the other node a snapshot.
+    InstallTable(Arc<Table>),
 }
 
-/// The state that a node is active for. This is a wire format of cluster version 16.
+/// The memberships and PIM state that the active node replicates to its peer. This is a wire format of cluster version
+/// 16.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Snapshot {
     /// Each membership with its last reporter and remaining time.
@@ -46,22 +47,25 @@ pub struct Snapshot {
 pub struct Router {
     plan: Arc<Plan>,
     queriers: BTreeMap<Link, Querier>,
-    /// A former upstream interface stays here, with its last settings, until it has left its groups.
-    upstreams: BTreeMap<Link, (LinkPlan, Reporter)>,
-    /// pimd learns memberships only from these, so it sees no denied join and needs no host after a restart.
-    pimd_reporters: BTreeMap<Link, Reporter>,
-    active: BTreeSet<Link>,
+    /// The settings and reporter of each upstream interface. A former upstream interface stays until it has left its
+    /// groups.
+    upstreams: BTreeMap<Link, (LinkPlan, MembershipReporter)>,
+    /// The reporters that pass memberships to pimd. They are its only source, so it sees no denied join and needs no
+    /// host reports after a restart.
+    pimd_reporters: BTreeMap<Link, MembershipReporter>,
+    active_links: BTreeSet<Link>,
     runs_pim: bool,
-    pimd_process: Option<u32>,
-    pim: HeldState,
+    pimd_pid: Option<u32>,
+    pim: RetainedPimState,
     table: Arc<Table>,
     is_changed: bool,
 }
 
 impl Router {
-    /// Applies a plan. A membership whose last reporter is now denied ends, unless a permitted host answers.
+    /// Applies a new multicast configuration. A membership whose last reporter is now denied ends, unless a permitted
+    /// host reports.
     pub fn configure(&mut self, plan: Arc<Plan>, now: Instant) {
-        self.active
+        self.active_links
             .retain(|link| plan.links.get(link) == self.plan.links.get(link));
         self.queriers
             .retain(|link, _| plan.links.get(link).is_some_and(|it| !it.is_upstream));
@@ -75,12 +79,12 @@ impl Router {
             for (channel, member) in &mut self.queriers.entry(*link).or_default().members {
                 let access = plan.check_receiver(link.0, member.reporter, channel.group);
                 if access.is_err() {
-                    member.verify(now);
+                    member.start_leave_queries(now);
                 }
             }
         }
         if plan.pim.is_none() {
-            self.pim = HeldState::default();
+            self.pim = RetainedPimState::default();
         }
         (self.plan, self.is_changed) = (plan, true);
     }
@@ -89,23 +93,23 @@ impl Router {
     pub fn set_roles(&mut self, is_active: impl Fn(Giid) -> bool, runs_pim: bool, now: Instant) {
         for (link, settings) in &self.plan.links {
             if !is_active(link.0) {
-                self.active.remove(link);
-            } else if self.active.insert(*link) {
+                self.active_links.remove(link);
+            } else if self.active_links.insert(*link) {
                 self.queriers
                     .entry(*link)
                     .and_modify(|it| it.start(settings, now));
                 self.upstreams
                     .entry(*link)
-                    .and_modify(|(_, it)| it.refresh(now));
+                    .and_modify(|(_, it)| it.schedule_refresh(now));
             }
         }
         if runs_pim && !self.runs_pim {
-            self.hold(now);
+            self.mark_pim_stale(now);
         }
         self.runs_pim = runs_pim;
     }
 
-    /// Handles a message from `host`. An error refers to one record; the others still apply.
+    /// Handles an IGMP or MLD message from `host`. An error concerns one record of a report; the others still apply.
     pub fn receive(
         &mut self,
         interface: Giid,
@@ -124,10 +128,10 @@ impl Router {
             Message::Query { group, interval } => {
                 self.queriers
                     .entry(link)
-                    .and_modify(|it| it.queried(settings, host, *interval, now));
+                    .and_modify(|it| it.on_query(settings, host, *interval, now));
                 self.upstreams
                     .entry(link)
-                    .and_modify(|(_, it)| it.queried(*group, interval.is_none(), now));
+                    .and_modify(|(_, it)| it.on_query(*group, interval.is_none(), now));
             }
             Message::Report(records) => {
                 for record in records.iter().filter(|it| is_routable(it.group)) {
@@ -142,7 +146,7 @@ impl Router {
         &mut self,
         link: Link,
         host: IpAddr,
-        record: &Record,
+        record: &GroupRecord,
         now: Instant,
     ) -> Result<(), DropReason> {
         let room =
@@ -163,39 +167,39 @@ impl Router {
         }
         let before = querier.members.len();
         let limit = MAX_MEMBERS_PER_LINK.min(before + room);
-        let result = querier.reported(settings, host, record, limit, now);
+        let result = querier.on_report_record(settings, host, record, limit, now);
         self.is_changed |= querier.members.len() != before;
         result
     }
 
-    /// Takes the process ID and the state of pimd, or `None` if it does not answer.
+    /// Updates the PIM routes from a poll of pimd: its process ID and state, or `None` if it did not reply.
     pub fn observe_pimd(&mut self, observed: Option<(u32, PimState)>, now: Instant) {
         if !self.runs_pim || self.plan.pim.is_none() {
             return;
         }
         let (process, state) = observed.unzip();
-        if self.pimd_process.is_some() && self.pimd_process != process {
-            self.hold(now);
+        if self.pimd_pid.is_some() && self.pimd_pid != process {
+            self.mark_pim_stale(now);
         }
         let Some(state) = state else { return };
-        if self.pimd_process != process || state.neighbors != self.pim.fresh.neighbors {
+        if self.pimd_pid != process || state.neighbors != self.pim.fresh.neighbors {
             // New reporters repeat every join.
             self.pimd_reporters.clear();
             self.is_changed = true;
         }
         self.is_changed |= state != self.pim.fresh;
-        self.pimd_process = process;
+        self.pimd_pid = process;
         self.pim.update(state);
     }
 
-    fn hold(&mut self, now: Instant) {
-        self.pimd_process = None;
+    fn mark_pim_stale(&mut self, now: Instant) {
+        self.pimd_pid = None;
         if let Some(plan) = &self.plan.pim {
-            self.pim.hold(plan.restart_time, now);
+            self.pim.mark_stale(plan.restart_time, now);
         }
     }
 
-    /// The state for the other node.
+    /// The memberships and PIM state for which this node is active, for replication to its peer.
     pub fn snapshot(&self, now: Instant) -> Snapshot {
         let mut members = BTreeMap::new();
         for (link, querier) in self.queriers.iter().filter(|it| self.is_active(*it.0)) {
@@ -211,17 +215,19 @@ impl Router {
         }
     }
 
-    /// Takes the other node's state, except where this node is active.
-    pub fn install(&mut self, snapshot: Snapshot, now: Instant) {
+    /// Installs the peer's snapshot of memberships and PIM state, except for the parts for which this node is active.
+    pub fn install_snapshot(&mut self, snapshot: Snapshot, now: Instant) {
         for (link, members) in snapshot.members {
             if let Some(querier) = self.queriers.get_mut(&link)
-                && !self.active.contains(&link)
+                && !self.active_links.contains(&link)
             {
                 let channels = members.iter().map(|(channel, ..)| channel);
                 self.is_changed |= !querier.members.keys().eq(channels);
                 querier.members = members
                     .into_iter()
-                    .map(|(channel, reporter, left)| (channel, Member::new(reporter, now + left)))
+                    .map(|(channel, reporter, left)| {
+                        (channel, Membership::new(reporter, now + left))
+                    })
                     .collect();
             }
         }
@@ -230,9 +236,9 @@ impl Router {
             && self.plan.pim.is_some()
         {
             self.is_changed |= fresh != self.pim.merged();
-            self.pim = HeldState {
+            self.pim = RetainedPimState {
                 fresh,
-                ..HeldState::default()
+                ..RetainedPimState::default()
             };
         }
     }
@@ -247,11 +253,12 @@ impl Router {
         let to_pimd = self.pimd_reporters.iter().filter(|it| can_report(it.0));
         let upstreams = self.upstreams.values().map(|(_, it)| it);
         let reporters = upstreams.chain(to_pimd.map(|(_, it)| it));
-        let timers = queriers.chain(reporters.map(Reporter::next_deadline));
-        timers.flatten().chain(self.pim.deadline).min()
+        let timers = queriers.chain(reporters.map(MembershipReporter::next_deadline));
+        timers.flatten().chain(self.pim.stale_until).min()
     }
 
-    /// Applies the inputs and runs the timers. Each call sends a bounded number of frames, and leaves the others due.
+    /// Runs the multicast timers, rebuilds the table after changes, and returns the actions to perform. Each call
+    /// returns a bounded number of frames; the rest stay due.
     pub fn poll(&mut self, now: Instant) -> Vec<Output> {
         let mut outputs = Vec::new();
         self.is_changed |= self.pim.sweep(now);
@@ -262,29 +269,29 @@ impl Router {
             self.update_reporters(now);
             let pim = self.pim.merged();
             self.table = Arc::new(self.table.rebuilt(&self.plan, &self.queriers, &pim));
-            outputs.push(Output::Install(Arc::clone(&self.table)));
+            outputs.push(Output::InstallTable(Arc::clone(&self.table)));
         }
         let links = self.plan.links.iter();
-        for (link, settings) in links.filter(|(link, _)| self.active.contains(*link)) {
+        for (link, settings) in links.filter(|(link, _)| self.active_links.contains(*link)) {
             if let Some(querier) = self.queriers.get_mut(link) {
-                let frames = querier.poll(settings, now);
+                let frames = querier.take_due_queries(settings, now);
                 outputs.extend(frames.into_iter().map(|it| Output::Send(link.0, it)));
             }
             if let Some(reporter) = self.pimd_reporters.get_mut(link)
                 && let Some(sender) = on_link_sender(settings)
             {
-                let frames = reporter.poll(sender, false, now);
+                let frames = reporter.take_due_reports(sender, false, now);
                 outputs.extend(frames.into_iter().map(|it| Output::ToPimd(link.0, it)));
             }
         }
         // The standby reports too, so that a snooping switch already delivers the streams to it at a takeover.
         self.upstreams.retain(|link, (settings, reporter)| {
-            let sender = if self.active.contains(link) {
-                settings.active
+            let sender = if self.active_links.contains(link) {
+                settings.active_sender
             } else {
-                settings.standby
+                settings.standby_sender
             };
-            let frames = reporter.poll(sender, settings.is_legacy, now);
+            let frames = reporter.take_due_reports(sender, settings.is_legacy, now);
             outputs.extend(frames.into_iter().map(|it| Output::Send(link.0, it)));
             !reporter.is_idle() || self.plan.upstream(link.1) == Some(link.0)
         });
@@ -308,7 +315,7 @@ impl Router {
                 if plan.is_source_specific(it.group) {
                     *it
                 } else {
-                    Channel::any(it.group)
+                    Channel::any_source(it.group)
                 }
             };
             let mut reporter = before.remove(link).unwrap_or_default();
@@ -317,31 +324,31 @@ impl Router {
         }
     }
 
-    /// The current plan.
+    /// The running multicast configuration.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
 
-    /// The current table.
+    /// The current multicast forwarding table.
     pub fn table(&self) -> &Table {
         &self.table
     }
 
-    /// The downstream interfaces.
+    /// The IGMP or MLD querier of each downstream interface.
     pub const fn queriers(&self) -> &BTreeMap<Link, Querier> {
         &self.queriers
     }
 
     /// Whether this node is active on `link`.
     pub fn is_active(&self, link: Link) -> bool {
-        self.active.contains(&link)
+        self.active_links.contains(&link)
     }
 
     /// The state of PIM, as `show pim` prints it.
     pub fn pim_status(&self) -> &'static str {
         let is_enabled = self.plan.pim.is_some();
-        let process = self.pimd_process;
-        match (is_enabled, self.runs_pim, process, self.pim.deadline) {
+        let process = self.pimd_pid;
+        match (is_enabled, self.runs_pim, process, self.pim.stale_until) {
             (false, ..) => "disabled",
             (true, false, ..) => "standby",
             (true, true, None, _) => "down",
@@ -350,18 +357,19 @@ impl Router {
         }
     }
 
-    /// The current PIM state, and the stale state that is held beside it.
+    /// The state of the running pimd, and the stale state retained from before its restart.
     pub const fn pim_states(&self) -> (&PimState, &PimState) {
         (&self.pim.fresh, &self.pim.stale)
     }
 }
 
-/// A source for reports to pimd, which accepts only other hosts of a connected subnet.
-fn on_link_sender(settings: &LinkPlan) -> Option<Sender> {
+/// Picks a source address for membership reports to pimd, which accepts them only from other hosts of a connected
+/// subnet.
+fn on_link_sender(settings: &LinkPlan) -> Option<MessageBuilder> {
     let is_own = |ip: &IpAddr| settings.subnets.iter().any(|it| it.addr() == *ip);
     let ip = settings.subnets.first()?.hosts().find(|it| !is_own(it))?;
-    Some(Sender {
+    Some(MessageBuilder {
         ip,
-        ..settings.active
+        ..settings.active_sender
     })
 }

@@ -12,23 +12,23 @@ use crate::pim::PimState;
 use crate::plan::{Family, Link, Plan};
 use crate::querier::Querier;
 
-/// A forwarding entry.
+/// An entry of the multicast FIB.
 #[derive(Debug, Default)]
 pub struct Route {
-    /// The incoming interface of a PIM route. Other routes check the source against the unicast FIB.
+    /// The incoming interface of a PIM route. `None` for other routes, which check the source against the unicast FIB.
     pub ingress: Option<Giid>,
     /// The interfaces with permitted receivers.
     pub egress: BTreeSet<Giid>,
     /// Whether every packet is also punted to pimd, for Register messages.
     pub is_registering: bool,
-    /// The packets that this node has forwarded. All versions of the table share the counter.
+    /// The number of packets that this node has forwarded on the route. All versions of the table share the counter.
     pub packets: Arc<AtomicU64>,
 }
 
 /// One immutable version of the multicast FIB.
 #[derive(Debug, Default)]
 pub struct Table {
-    /// The plan that the table was built for.
+    /// The multicast configuration that the table was built from.
     pub plan: Arc<Plan>,
     /// The routes, by channel.
     pub routes: BTreeMap<Channel, Route>,
@@ -38,8 +38,8 @@ impl Table {
     /// The (S,G) route, or else the (*,G) route.
     pub fn lookup(&self, source: IpAddr, group: IpAddr) -> Option<&Route> {
         self.routes
-            .get(&Channel::of(source, group))
-            .or_else(|| self.routes.get(&Channel::any(group)))
+            .get(&Channel::source_specific(source, group))
+            .or_else(|| self.routes.get(&Channel::any_source(group)))
     }
 
     /// Builds the next version of the table from memberships and PIM routes, keeping the packet counters.
@@ -56,7 +56,7 @@ impl Table {
             }
         }
         let route = |channel: &Channel| {
-            let keys = [*channel, Channel::any(channel.group)];
+            let keys = [*channel, Channel::any_source(channel.group)];
             let joined = keys.iter().filter_map(|it| members.get(it));
             let known = self.routes.get(channel);
             let mut route = Route {

@@ -1,9 +1,9 @@
 //! The free-port bitmap of a block, with constant-time search.
 
-use crate::port_block::Block;
+use crate::port_block::PortBlock;
 use crate::random::Random;
 
-const WORDS: usize = Block::PORTS as usize / 64;
+const BITMAP_WORDS: usize = PortBlock::PORTS as usize / 64;
 
 /// Whether a port is even or odd. NAT preserves this for RTP and RTCP (RFC 4787 REQ-4).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -21,7 +21,7 @@ impl Parity {
         }
     }
 
-    pub(crate) const fn other(self) -> Self {
+    pub(crate) const fn opposite(self) -> Self {
         match self {
             Self::Even => Self::Odd,
             Self::Odd => Self::Even,
@@ -38,27 +38,27 @@ impl Parity {
     }
 }
 
-/// A bit for each port of a block; set means free.
+/// The free ports of one NAT port block, with one bit per port; set means free.
 #[derive(Clone, Debug)]
-pub(crate) struct Bitmap([u64; WORDS]);
+pub(crate) struct PortBitmap([u64; BITMAP_WORDS]);
 
-impl Bitmap {
-    pub(crate) const ALL_FREE: Self = Self([u64::MAX; WORDS]);
+impl PortBitmap {
+    pub(crate) const ALL_FREE: Self = Self([u64::MAX; BITMAP_WORDS]);
 
     pub(crate) fn is_free(&self, offset: u16) -> bool {
-        let (word, bit) = split(offset);
+        let (word, bit) = word_index_and_mask(offset);
         self.0.get(word).is_some_and(|word| word & bit != 0)
     }
 
     pub(crate) fn set_free(&mut self, offset: u16) {
-        let (word, bit) = split(offset);
+        let (word, bit) = word_index_and_mask(offset);
         if let Some(word) = self.0.get_mut(word) {
             *word |= bit;
         }
     }
 
     pub(crate) fn set_taken(&mut self, offset: u16) {
-        let (word, bit) = split(offset);
+        let (word, bit) = word_index_and_mask(offset);
         if let Some(word) = self.0.get_mut(word) {
             *word &= !bit;
         }
@@ -73,10 +73,10 @@ impl Bitmap {
     }
 
     /// Finds a free offset with this parity, searching from a random position.
-    pub(crate) fn pick(&self, parity: Parity, random: &mut Random) -> Option<u16> {
-        let start = random.below(u32::from(Block::PORTS)) as usize / 64;
-        let rotation = random.below(64);
-        let words = (0..WORDS).map(|step| (start + step) % WORDS);
+    pub(crate) fn pick_free_offset(&self, parity: Parity, random: &mut Random) -> Option<u16> {
+        let start = random.next_below(u32::from(PortBlock::PORTS)) as usize / 64;
+        let rotation = random.next_below(64);
+        let words = (0..BITMAP_WORDS).map(|step| (start + step) % BITMAP_WORDS);
         words
             .filter_map(|at| Some((at, self.0.get(at)? & parity.mask())))
             .find(|(_, word)| *word != 0)
@@ -87,7 +87,7 @@ impl Bitmap {
     }
 }
 
-const fn split(offset: u16) -> (usize, u64) {
+const fn word_index_and_mask(offset: u16) -> (usize, u64) {
     (offset as usize / 64, 1 << (offset % 64))
 }
 
@@ -98,26 +98,33 @@ mod tests {
     #[test]
     fn pick_finds_the_only_free_port_at_any_offset() {
         let mut random = Random::new(1);
-        for offset in 0..Block::PORTS {
-            let mut bitmap = Bitmap([0; WORDS]);
+        for offset in 0..PortBlock::PORTS {
+            let mut bitmap = PortBitmap([0; BITMAP_WORDS]);
             bitmap.set_free(offset);
             let parity = Parity::of(offset);
-            assert_eq!(bitmap.pick(parity, &mut random), Some(offset));
-            assert_eq!(bitmap.pick(parity.other(), &mut random), None);
+            assert_eq!(bitmap.pick_free_offset(parity, &mut random), Some(offset));
+            assert_eq!(
+                bitmap.pick_free_offset(parity.opposite(), &mut random),
+                None
+            );
             assert!(bitmap.is_free(offset) && bitmap.has_free(parity));
-            assert!(!bitmap.has_free(parity.other()));
+            assert!(!bitmap.has_free(parity.opposite()));
             assert_eq!(bitmap.count_free(), 1);
             bitmap.set_taken(offset);
-            assert_eq!(bitmap.pick(parity, &mut random), None);
+            assert_eq!(bitmap.pick_free_offset(parity, &mut random), None);
         }
     }
 
     #[test]
-    fn picks_are_spread_over_the_block() {
+    fn randomly_picked_ports_are_spread_over_the_block() {
         let mut random = Random::new(7);
         let mut seen = std::collections::HashSet::new();
         for _ in 0..1000 {
-            seen.insert(Bitmap::ALL_FREE.pick(Parity::Even, &mut random).unwrap());
+            seen.insert(
+                PortBitmap::ALL_FREE
+                    .pick_free_offset(Parity::Even, &mut random)
+                    .unwrap(),
+            );
         }
         assert!(
             seen.len() > 200,

@@ -11,8 +11,8 @@ use std::sync::{Arc, OnceLock};
 
 use types::{Endpoint, FlowKey, Protocol};
 
-use crate::port_block::Block;
-use crate::port_space::SpaceKind;
+use crate::port_block::PortBlock;
+use crate::port_space::PortSpaceKind;
 use crate::shared_ports::SharedFlows;
 
 /// Maps outside NAT endpoints to inside ones. Any thread can read it without a lock.
@@ -28,7 +28,7 @@ impl Directory {
         Self { addresses }
     }
 
-    /// Whether sessions are translated to `address`.
+    /// Whether `address` is an external address of source NAT.
     #[inline]
     pub fn is_external(&self, address: IpAddr) -> bool {
         self.find(address).is_some()
@@ -37,8 +37,8 @@ impl Directory {
     /// The inside endpoint mapped to `outside`. A mapping stays visible for a while after its last session has ended.
     #[inline]
     pub fn inside_of(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
-        let kind = SpaceKind::of(protocol)?;
-        let (block, offset) = Block::of(outside.port)?;
+        let kind = PortSpaceKind::of(protocol)?;
+        let (block, offset) = PortBlock::containing(outside.port)?;
         self.find(outside.ip)?.cell(kind, block, offset)?.read()
     }
 
@@ -46,14 +46,15 @@ impl Directory {
     /// The inside endpoint for a packet that arrives from outside with the key `reply`.
     #[must_use]
     pub fn inside_of_reply(&self, reply: &FlowKey) -> Option<Endpoint> {
-        let shared = self.find(reply.dst.ip)?.shared.inside_of(reply);
+        let shared = self.find(reply.dst.ip)?.shared_port_flows.inside_of(reply);
         shared.or_else(|| self.inside_of(reply.protocol, reply.dst))
     }
 
     /// Whether any inside endpoint is mapped to `outside`.
     #[must_use]
     pub fn is_mapped(&self, protocol: Protocol, outside: Endpoint) -> bool {
-        let is_shared = |it: &AddressDirectory| it.shared.uses_port(protocol, outside.port);
+        let is_shared =
+            |it: &AddressDirectory| it.shared_port_flows.uses_port(protocol, outside.port);
         self.inside_of(protocol, outside).is_some() || self.find(outside.ip).is_some_and(is_shared)
     }
 
@@ -63,48 +64,52 @@ impl Directory {
     }
 }
 
-/// The cells of one port block, allocated when its first port is used.
-type Cells = OnceLock<Box<[Cell]>>;
+/// The inside endpoint of each port of one NAT port block, allocated when the block's first port is used.
+type BlockCells = OnceLock<Box<[EndpointCell]>>;
 
 /// The directory entries of one external address.
 #[derive(Debug)]
 pub(crate) struct AddressDirectory {
-    blocks: Box<[Cells]>,
-    pub(crate) shared: SharedFlows,
+    blocks: Box<[BlockCells]>,
+    pub(crate) shared_port_flows: SharedFlows,
 }
 
 impl AddressDirectory {
     pub(crate) fn new(hasher: &ahash::RandomState) -> Self {
-        let blocks = SpaceKind::COUNT * Block::COUNT as usize;
+        let blocks = PortSpaceKind::COUNT * PortBlock::COUNT as usize;
         Self {
             blocks: (0..blocks).map(|_| OnceLock::new()).collect(),
-            shared: SharedFlows::new(hasher),
+            shared_port_flows: SharedFlows::new(hasher),
         }
     }
 
     /// Sets or clears the inside endpoint of `port`. Only the single writer may call this.
-    pub(crate) fn write(&self, kind: SpaceKind, port: u16, inside: Option<Endpoint>) {
-        let Some((block, offset)) = Block::of(port) else {
+    pub(crate) fn write(&self, kind: PortSpaceKind, port: u16, inside: Option<Endpoint>) {
+        let Some((block, offset)) = PortBlock::containing(port) else {
             return;
         };
         let Some(cells) = self.blocks.get(block_index(kind, block)) else {
             return;
         };
-        let cells = cells.get_or_init(|| (0..Block::PORTS).map(|_| Cell::default()).collect());
+        let cells = cells.get_or_init(|| {
+            (0..PortBlock::PORTS)
+                .map(|_| EndpointCell::default())
+                .collect()
+        });
         if let Some(cell) = cells.get(usize::from(offset)) {
             cell.write(inside);
         }
     }
 
     #[inline]
-    fn cell(&self, kind: SpaceKind, block: Block, offset: u16) -> Option<&Cell> {
+    fn cell(&self, kind: PortSpaceKind, block: PortBlock, offset: u16) -> Option<&EndpointCell> {
         let cells = self.blocks.get(block_index(kind, block))?.get()?;
         cells.get(usize::from(offset))
     }
 }
 
-const fn block_index(kind: SpaceKind, block: Block) -> usize {
-    kind.index() * Block::COUNT as usize + block.index() as usize
+const fn block_index(kind: PortSpaceKind, block: PortBlock) -> usize {
+    kind.index() * PortBlock::COUNT as usize + block.index() as usize
 }
 
 /// The inside endpoint of one outside port, protected like a seqlock.
@@ -114,42 +119,46 @@ const fn block_index(kind: SpaceKind, block: Block) -> usize {
 ///        kind  |  version   |  port  | IPv4 address      high, low: IPv6 address
 /// ```
 #[derive(Debug, Default)]
-struct Cell {
+struct EndpointCell {
     head: AtomicU64,
-    high: AtomicU64,
-    low: AtomicU64,
+    ipv6_high: AtomicU64,
+    ipv6_low: AtomicU64,
 }
 
 const KIND_SHIFT: u32 = 62;
-const EMPTY: u64 = 0;
-const V4: u64 = 1;
-const V6: u64 = 2;
-/// The kind of a cell whose IPv6 address is being written.
-const BUSY: u64 = 3;
-const VERSION: u64 = 0x3fff << 48;
-const ONE_VERSION: u64 = 1 << 48;
+const KIND_EMPTY: u64 = 0;
+const KIND_V4: u64 = 1;
+const KIND_V6: u64 = 2;
+/// The value of an endpoint cell's kind bits while its IPv6 address is being written.
+const KIND_WRITING: u64 = 3;
+const VERSION_MASK: u64 = 0x3fff << 48;
+const VERSION_INCREMENT: u64 = 1 << 48;
 
-impl Cell {
+impl EndpointCell {
     fn write(&self, inside: Option<Endpoint>) {
-        let version = self.head.load(Ordering::Relaxed).wrapping_add(ONE_VERSION) & VERSION;
+        let version = self
+            .head
+            .load(Ordering::Relaxed)
+            .wrapping_add(VERSION_INCREMENT)
+            & VERSION_MASK;
         let head = |kind: u64, port: u16, address: u32| {
             kind << KIND_SHIFT | version | u64::from(port) << 32 | u64::from(address)
         };
         match inside.map(|it| (it.ip, it.port)) {
-            None => self.head.store(head(EMPTY, 0, 0), Ordering::Release),
+            None => self.head.store(head(KIND_EMPTY, 0, 0), Ordering::Release),
             Some((IpAddr::V4(ip), port)) => {
                 self.head
-                    .store(head(V4, port, ip.to_bits()), Ordering::Release);
+                    .store(head(KIND_V4, port, ip.to_bits()), Ordering::Release);
             }
             Some((IpAddr::V6(ip), port)) => {
-                let [high, low] = halves(ip);
-                self.head.store(head(BUSY, 0, 0), Ordering::Relaxed);
+                let [high, low] = ipv6_halves(ip);
+                self.head.store(head(KIND_WRITING, 0, 0), Ordering::Relaxed);
                 // No reader may see the new address together with the old head. Pairs with the fence
                 // in `read_v6`.
                 fence(Ordering::Release);
-                self.high.store(high, Ordering::Relaxed);
-                self.low.store(low, Ordering::Relaxed);
-                self.head.store(head(V6, port, 0), Ordering::Release);
+                self.ipv6_high.store(high, Ordering::Relaxed);
+                self.ipv6_low.store(low, Ordering::Relaxed);
+                self.head.store(head(KIND_V6, port, 0), Ordering::Release);
             }
         }
     }
@@ -158,11 +167,11 @@ impl Cell {
     fn read(&self) -> Option<Endpoint> {
         let head = self.head.load(Ordering::Acquire);
         match head >> KIND_SHIFT {
-            V4 => Some(Endpoint::new(
-                Ipv4Addr::from_bits(address_of(head)).into(),
-                port_of(head),
+            KIND_V4 => Some(Endpoint::new(
+                Ipv4Addr::from_bits(ipv4_bits_of_head(head)).into(),
+                port_of_head(head),
             )),
-            V6 | BUSY => self.read_v6(),
+            KIND_V6 | KIND_WRITING => self.read_v6(),
             _ => None,
         }
     }
@@ -170,17 +179,17 @@ impl Cell {
     /// Reads an IPv6 entry, with a bounded number of retries. A write takes nanoseconds unless its thread was
     /// preempted; the packet is then lost, and its sender retransmits.
     fn read_v6(&self) -> Option<Endpoint> {
-        const TRIES: usize = 64;
-        for _ in 0..TRIES {
+        const MAX_READ_ATTEMPTS: usize = 64;
+        for _ in 0..MAX_READ_ATTEMPTS {
             let head = self.head.load(Ordering::Acquire);
-            let high = self.high.load(Ordering::Relaxed);
-            let low = self.low.load(Ordering::Relaxed);
+            let high = self.ipv6_high.load(Ordering::Relaxed);
+            let low = self.ipv6_low.load(Ordering::Relaxed);
             fence(Ordering::Acquire);
-            if head >> KIND_SHIFT == V6 && self.head.load(Ordering::Relaxed) == head {
+            if head >> KIND_SHIFT == KIND_V6 && self.head.load(Ordering::Relaxed) == head {
                 let ip = Ipv6Addr::from_bits(u128::from(high) << 64 | u128::from(low));
-                return Some(Endpoint::new(ip.into(), port_of(head)));
+                return Some(Endpoint::new(ip.into(), port_of_head(head)));
             }
-            if head >> KIND_SHIFT == EMPTY {
+            if head >> KIND_SHIFT == KIND_EMPTY {
                 return None;
             }
             core::hint::spin_loop();
@@ -190,17 +199,17 @@ impl Cell {
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the lower half")]
-const fn address_of(head: u64) -> u32 {
+const fn ipv4_bits_of_head(head: u64) -> u32 {
     head as u32
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "the port's 16 bits")]
-const fn port_of(head: u64) -> u16 {
+const fn port_of_head(head: u64) -> u16 {
     (head >> 32) as u16
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "two halves of 128 bits")]
-const fn halves(ip: Ipv6Addr) -> [u64; 2] {
+const fn ipv6_halves(ip: Ipv6Addr) -> [u64; 2] {
     let bits = ip.to_bits();
     [(bits >> 64) as u64, bits as u64]
 }
@@ -211,22 +220,22 @@ mod tests {
 
     use super::*;
 
-    fn v6(half: u64, port: u16) -> Endpoint {
+    fn ipv6_endpoint(half: u64, port: u16) -> Endpoint {
         let ip = Ipv6Addr::from_bits(u128::from(half) << 64 | u128::from(half));
         Endpoint::new(ip.into(), port)
     }
 
     #[test]
     fn cell_returns_the_last_written_endpoint() {
-        let cell = Cell::default();
+        let cell = EndpointCell::default();
         let v4 = Endpoint::new([192, 0, 2, 7].into(), 40_000);
         for inside in [
             None,
             Some(v4),
-            Some(v6(7, 65_535)),
+            Some(ipv6_endpoint(7, 65_535)),
             Some(v4),
             None,
-            Some(v6(9, 0)),
+            Some(ipv6_endpoint(9, 0)),
         ] {
             cell.write(inside);
             assert_eq!(cell.read(), inside);
@@ -237,13 +246,13 @@ mod tests {
     /// speed.
     #[test]
     fn concurrent_reader_never_sees_a_torn_ipv6_address() {
-        let cell = Cell::default();
+        let cell = EndpointCell::default();
         let stop = AtomicBool::new(false);
-        cell.write(Some(v6(1, 1)));
+        cell.write(Some(ipv6_endpoint(1, 1)));
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 for round in 0..200_000_u64 {
-                    cell.write(Some(v6(round, (round & 0xffff) as u16)));
+                    cell.write(Some(ipv6_endpoint(round, (round & 0xffff) as u16)));
                 }
                 stop.store(true, Ordering::Release);
             });
@@ -255,7 +264,7 @@ mod tests {
                 else {
                     continue;
                 };
-                let [high, low] = halves(ip);
+                let [high, low] = ipv6_halves(ip);
                 assert_eq!((high, high & 0xffff), (low, u64::from(port)));
             }
         });

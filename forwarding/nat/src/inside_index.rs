@@ -7,11 +7,12 @@
 use ahash::RandomState;
 use types::Endpoint;
 
-/// Marks an empty slot. No mapping has port zero.
-const EMPTY: u16 = 0;
+/// The value of an empty hash table slot. No NAT mapping has port zero.
+const EMPTY_SLOT: u16 = 0;
 const INITIAL_SLOTS: usize = 64;
 
-/// Maps inside endpoints to ports. The caller supplies each port's holder, and every indexed port must have one.
+/// A hash table from inside endpoint to NAT port that stores only the ports. Callers pass a function that returns the
+/// inside endpoint of each indexed port.
 #[derive(Debug)]
 pub(crate) struct InsideIndex {
     slots: Vec<u16>,
@@ -33,24 +34,24 @@ impl InsideIndex {
         inside: Endpoint,
         holder: impl Fn(u16) -> Option<Endpoint>,
     ) -> Option<u16> {
-        let (_, port) = self.probe(inside, |port| holder(port) == Some(inside))?;
+        let (_, port) = self.find_slot(inside, |port| holder(port) == Some(inside))?;
         Some(port)
     }
 
-    /// Maps `inside` to `port`, which it must already hold.
+    /// Maps `inside` to `port`. `holder` must already return `inside` for that port.
     pub(crate) fn set(
         &mut self,
         inside: Endpoint,
         port: u16,
         holder: impl Fn(u16) -> Option<Endpoint>,
     ) {
-        if let Some((at, _)) = self.probe(inside, |other| holder(other) == Some(inside)) {
-            return self.write(at, port);
+        if let Some((at, _)) = self.find_slot(inside, |other| holder(other) == Some(inside)) {
+            return self.write_slot(at, port);
         }
         if (self.len + 1) * 3 > self.slots.len() * 2 {
             self.grow(holder);
         }
-        self.put(inside, port);
+        self.insert_in_free_slot(inside, port);
         self.len += 1;
     }
 
@@ -61,7 +62,7 @@ impl InsideIndex {
         port: u16,
         holder: impl Fn(u16) -> Option<Endpoint>,
     ) {
-        let Some((mut gap, _)) = self.probe(inside, |other| other == port) else {
+        let Some((mut gap, _)) = self.find_slot(inside, |other| other == port) else {
             return;
         };
         self.len -= 1;
@@ -70,45 +71,45 @@ impl InsideIndex {
         let mut at = gap;
         loop {
             at = (at + 1) & mask;
-            let moved = self.slots.get(at).copied().unwrap_or(EMPTY);
-            if moved == EMPTY {
+            let moved = self.slots.get(at).copied().unwrap_or(EMPTY_SLOT);
+            if moved == EMPTY_SLOT {
                 break;
             }
-            let home = holder(moved).map_or(at, |inside| self.home(inside));
+            let home = holder(moved).map_or(at, |inside| self.home_slot(inside));
             if at.wrapping_sub(home) & mask >= at.wrapping_sub(gap) & mask {
-                self.write(gap, moved);
+                self.write_slot(gap, moved);
                 gap = at;
             }
         }
-        self.write(gap, EMPTY);
+        self.write_slot(gap, EMPTY_SLOT);
     }
 
-    fn home(&self, inside: Endpoint) -> usize {
+    fn home_slot(&self, inside: Endpoint) -> usize {
         let hash = self.hasher.hash_one(inside) & 0xffff_ffff;
         usize::try_from(hash).unwrap_or(0) & (self.slots.len().max(1) - 1)
     }
 
-    fn probe(&self, inside: Endpoint, is_match: impl Fn(u16) -> bool) -> Option<(usize, u16)> {
-        let mut at = self.home(inside);
+    fn find_slot(&self, inside: Endpoint, is_match: impl Fn(u16) -> bool) -> Option<(usize, u16)> {
+        let mut at = self.home_slot(inside);
         loop {
             // At least a third of the slots are empty, so this terminates.
             match self.slots.get(at).copied() {
-                None | Some(EMPTY) => return None,
+                None | Some(EMPTY_SLOT) => return None,
                 Some(port) if is_match(port) => return Some((at, port)),
                 Some(_) => at = (at + 1) & (self.slots.len() - 1),
             }
         }
     }
 
-    fn put(&mut self, inside: Endpoint, port: u16) {
-        let mut at = self.home(inside);
-        while self.slots.get(at).is_some_and(|slot| *slot != EMPTY) {
+    fn insert_in_free_slot(&mut self, inside: Endpoint, port: u16) {
+        let mut at = self.home_slot(inside);
+        while self.slots.get(at).is_some_and(|slot| *slot != EMPTY_SLOT) {
             at = (at + 1) & (self.slots.len() - 1);
         }
-        self.write(at, port);
+        self.write_slot(at, port);
     }
 
-    fn write(&mut self, at: usize, port: u16) {
+    fn write_slot(&mut self, at: usize, port: u16) {
         if let Some(slot) = self.slots.get_mut(at) {
             *slot = port;
         }
@@ -116,10 +117,10 @@ impl InsideIndex {
 
     fn grow(&mut self, holder: impl Fn(u16) -> Option<Endpoint>) {
         let size = (self.slots.len() * 2).max(INITIAL_SLOTS);
-        let old = core::mem::replace(&mut self.slots, vec![EMPTY; size]);
-        for port in old.into_iter().filter(|port| *port != EMPTY) {
+        let old = core::mem::replace(&mut self.slots, vec![EMPTY_SLOT; size]);
+        for port in old.into_iter().filter(|port| *port != EMPTY_SLOT) {
             if let Some(inside) = holder(port) {
-                self.put(inside, port);
+                self.insert_in_free_slot(inside, port);
             }
         }
     }

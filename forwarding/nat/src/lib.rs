@@ -20,5 +20,5 @@ mod shared_ports;
 
 pub use directory::Directory;
 pub use nat::{Mapping, Nat, Settings};
-pub use port_block::Block;
-pub use port_space::Reserved;
+pub use port_block::PortBlock;
+pub use port_space::ReserveOutcome;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use types::{DropReason, Endpoint, Instant, Protocol};
 
 use crate::directory::{AddressDirectory, Directory};
-use crate::port_block::Block;
-use crate::port_space::{PortSpace, Reserved, SpaceKind};
+use crate::port_block::PortBlock;
+use crate::port_space::{PortSpace, PortSpaceKind, ReserveOutcome};
 use crate::random::Random;
 use crate::shared_ports::SharedPorts;
 
@@ -25,13 +25,14 @@ const RECLAIM_LIMIT_WHEN_EXHAUSTED: usize = 1024;
 pub struct Settings {
     /// The seed for port selection. It is random at each start, so that ports cannot be predicted (RFC 6056).
     pub seed: u64,
-    /// How long a mapping keeps its port after its last session has ended, so that late packets do not reach another
-    /// inside host.
+    /// How long a NAT mapping keeps its port after its last session has ended, so that late packets do not reach
+    /// another inside host.
     ///
     /// The session table already keeps a closed TCP connection for minutes, so a few seconds suffice here.
     pub linger: Duration,
-    /// More blocks are requested when an address has fewer free ports than this in any protocol.
-    pub low_water: u32,
+    /// The low-water mark: more port blocks are requested when an address has fewer free ports than this in any
+    /// protocol.
+    pub low_water_ports: u32,
 }
 
 impl Settings {
@@ -40,18 +41,18 @@ impl Settings {
         Self {
             seed,
             linger: Duration::from_secs(5),
-            low_water: 256,
+            low_water_ports: 256,
         }
     }
 }
 
-/// The result of mapping an inside endpoint.
+/// The outside endpoint that source NAT assigned to an inside endpoint.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Mapping {
     /// The translated address and port.
     pub outside: Endpoint,
     /// Whether the mapping was newly created.
-    pub fresh: bool,
+    pub is_new: bool,
 }
 
 /// The NAT mappings of a node. All session processors share one instance, and lock it only when a session starts or
@@ -62,28 +63,29 @@ pub struct Nat {
     addresses: Vec<ExternalAddress>,
     random: Random,
     directory: Arc<Directory>,
-    low: VecDeque<IpAddr>,
+    unreported_shortages: VecDeque<IpAddr>,
 }
 
 #[derive(Debug)]
 struct ExternalAddress {
     ip: IpAddr,
-    spaces: [PortSpace; SpaceKind::COUNT],
+    port_spaces: [PortSpace; PortSpaceKind::COUNT],
     directory: Arc<AddressDirectory>,
     shared_ports: SharedPorts,
-    /// Whether the address is below the low-water mark, and that has been reported since the last grant.
-    low_reported: bool,
+    /// Whether the address is low on free ports, and that shortage has been queued for reporting since the last block
+    /// was granted.
+    is_shortage_reported: bool,
 }
 
 impl Nat {
-    /// Creates a NAT without mappings or granted blocks, so that every address starts below the low-water mark.
+    /// Creates a NAT without mappings or port blocks, so that every external address starts out low on ports.
     pub fn new(settings: Settings, addresses: &[IpAddr]) -> Self {
         let mut nat = Self {
             settings,
             addresses: Vec::new(),
             random: Random::new(settings.seed),
             directory: Arc::default(),
-            low: VecDeque::new(),
+            unreported_shortages: VecDeque::new(),
         };
         nat.set_addresses(addresses);
         nat
@@ -93,7 +95,8 @@ impl Nat {
     /// before removing it, because its mappings are discarded.
     pub fn set_addresses(&mut self, addresses: &[IpAddr]) {
         self.addresses.retain(|known| addresses.contains(&known.ip));
-        self.low.retain(|address| addresses.contains(address));
+        self.unreported_shortages
+            .retain(|address| addresses.contains(address));
         for ip in addresses {
             if self.addresses.iter().all(|known| known.ip != *ip) {
                 let address = ExternalAddress::new(*ip, &mut self.random);
@@ -106,44 +109,49 @@ impl Nat {
         self.directory = Arc::new(Directory::new(directories.collect()));
     }
 
-    /// Allows this node to allocate ports from `block`.
-    pub fn grant(&mut self, address: IpAddr, block: Block) {
-        if let Some(found) = find(&mut self.addresses, address) {
-            found.spaces.iter_mut().for_each(|space| space.grant(block));
-            found.low_reported = false;
-            self.low.retain(|low| *low != address);
+    /// Allows this node to allocate ports from `block` of the external `address`.
+    pub fn grant_block(&mut self, address: IpAddr, block: PortBlock) {
+        if let Some(found) = find_address(&mut self.addresses, address) {
+            found
+                .port_spaces
+                .iter_mut()
+                .for_each(|space| space.grant(block));
+            found.is_shortage_reported = false;
+            self.unreported_shortages.retain(|low| *low != address);
             self.check_low_water(address);
         }
     }
 
-    /// Whether this node may allocate from the block.
-    pub fn is_granted(&self, address: IpAddr, block: Block) -> bool {
+    /// Whether this node may allocate ports from `block` of the external `address`.
+    pub fn is_granted(&self, address: IpAddr, block: PortBlock) -> bool {
         let known = self.addresses.iter().find(|known| known.ip == address);
-        let space = known.and_then(|known| known.spaces.first());
+        let space = known.and_then(|known| known.port_spaces.first());
         space.is_some_and(|space| space.is_granted(block))
     }
 
     /// Stops this node from allocating ports from `block`. Existing mappings in it stay.
-    pub fn revoke(&mut self, address: IpAddr, block: Block) {
-        if let Some(found) = find(&mut self.addresses, address) {
-            found.spaces.iter_mut().for_each(|it| it.revoke(block));
+    pub fn revoke_block(&mut self, address: IpAddr, block: PortBlock) {
+        if let Some(found) = find_address(&mut self.addresses, address) {
+            found.port_spaces.iter_mut().for_each(|it| it.revoke(block));
             self.check_low_water(address);
         }
     }
 
-    /// Revokes all `blocks` if the remaining ones have enough free ports, and otherwise none. Returns whether it did.
+    /// Revokes all of `blocks` if the address's other blocks have enough free ports, and otherwise none. Returns
+    /// whether it did.
     ///
-    /// Enough means [`Settings::low_water`] in every protocol. The number of remaining blocks is irrelevant, because
+    /// Enough means [`Settings::low_water_ports`] in every protocol. The number of other blocks is irrelevant, because
     /// they may be full.
-    pub fn try_revoke_blocks(&mut self, address: IpAddr, blocks: &[Block]) -> bool {
-        let Some(found) = find(&mut self.addresses, address) else {
+    pub fn try_revoke_blocks(&mut self, address: IpAddr, blocks: &[PortBlock]) -> bool {
+        let Some(found) = find_address(&mut self.addresses, address) else {
             return true;
         };
-        let has_enough = |space: &PortSpace| space.free_without(blocks) >= self.settings.low_water;
-        let can = found.spaces.iter().all(has_enough);
+        let has_enough =
+            |space: &PortSpace| space.free_without(blocks) >= self.settings.low_water_ports;
+        let can = found.port_spaces.iter().all(has_enough);
         if can {
             for block in blocks {
-                self.revoke(address, *block);
+                self.revoke_block(address, *block);
             }
         }
         can
@@ -151,28 +159,29 @@ impl Nat {
 
     /// Maps `inside` to an endpoint on `external` for one more session; pair each `Ok` with a [`Nat::release`]. The
     /// mapping is the same for all destinations.
-    pub fn map(
+    pub fn map_endpoint(
         &mut self,
         protocol: Protocol,
         inside: Endpoint,
         external: IpAddr,
         now: Instant,
     ) -> Result<Mapping, DropReason> {
-        let kind = SpaceKind::of(protocol).ok_or(DropReason::UnsupportedProtocol)?;
-        let address = find(&mut self.addresses, external).ok_or(DropReason::NatExhausted)?;
+        let kind = PortSpaceKind::of(protocol).ok_or(DropReason::UnsupportedProtocol)?;
+        let address =
+            find_address(&mut self.addresses, external).ok_or(DropReason::NatExhausted)?;
         let linger = self.settings.linger;
-        address.reclaim(kind, now, linger, RECLAIM_LIMIT);
-        let mapping = |port, fresh| Mapping {
+        address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT);
+        let mapping = |port, is_new| Mapping {
             outside: Endpoint::new(external, port),
-            fresh,
+            is_new,
         };
-        if let Some(port) = address.space(kind).join(inside) {
+        if let Some(port) = address.port_space(kind).join_mapping(inside) {
             return Ok(mapping(port, false));
         }
-        let mut port = address.space(kind).allocate(inside, &mut self.random);
+        let mut port = address.port_space(kind).allocate(inside, &mut self.random);
         if port.is_none() {
-            address.reclaim(kind, now, linger, RECLAIM_LIMIT_WHEN_EXHAUSTED);
-            port = address.space(kind).allocate(inside, &mut self.random);
+            address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT_WHEN_EXHAUSTED);
+            port = address.port_space(kind).allocate(inside, &mut self.random);
         }
         if let Some(port) = port {
             address.directory.write(kind, port, Some(inside));
@@ -192,14 +201,15 @@ impl Nat {
         inside: Endpoint,
         outside: Endpoint,
         now: Instant,
-    ) -> Reserved {
-        let kind = SpaceKind::of(protocol).filter(|_| Block::of(outside.port).is_some());
-        let Some((kind, address)) = kind.zip(find(&mut self.addresses, outside.ip)) else {
-            return Reserved::Unmanaged;
+    ) -> ReserveOutcome {
+        let kind =
+            PortSpaceKind::of(protocol).filter(|_| PortBlock::containing(outside.port).is_some());
+        let Some((kind, address)) = kind.zip(find_address(&mut self.addresses, outside.ip)) else {
+            return ReserveOutcome::Unmanaged;
         };
-        address.reclaim(kind, now, self.settings.linger, RECLAIM_LIMIT);
-        let reserved = address.space(kind).reserve(inside, outside.port);
-        if reserved == Reserved::Fresh {
+        address.reclaim_expired_ports(kind, now, self.settings.linger, RECLAIM_LIMIT);
+        let reserved = address.port_space(kind).reserve(inside, outside.port);
+        if reserved == ReserveOutcome::Created {
             address.directory.write(kind, outside.port, Some(inside));
         }
         reserved
@@ -214,71 +224,82 @@ impl Nat {
         now: Instant,
     ) {
         let linger = self.settings.linger;
-        if let Some(kind) = SpaceKind::of(protocol)
-            && let Some(address) = find(&mut self.addresses, outside.ip)
+        if let Some(kind) = PortSpaceKind::of(protocol)
+            && let Some(address) = find_address(&mut self.addresses, outside.ip)
         {
-            address.reclaim(kind, now, linger, RECLAIM_LIMIT);
+            address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT);
             address
-                .space(kind)
+                .port_space(kind)
                 .release(inside, outside.port, now, linger);
         }
     }
 
     /// The inside endpoint mapped to `outside`, including while the mapping lingers after its last session.
     pub fn inside_of(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
-        let kind = SpaceKind::of(protocol)?;
+        let kind = PortSpaceKind::of(protocol)?;
         let address = self.addresses.iter().find(|known| known.ip == outside.ip)?;
-        address.spaces.get(kind.index())?.inside_of(outside.port)
+        address
+            .port_spaces
+            .get(kind.index())?
+            .inside_of(outside.port)
     }
 
     /// The number of free ports of an address, in the protocol that has the fewest.
     pub fn free_ports(&self, address: IpAddr) -> u32 {
         let known = self.addresses.iter().find(|known| known.ip == address);
-        known.map_or(0, ExternalAddress::free)
+        known.map_or(0, ExternalAddress::min_free_ports)
     }
 
-    /// Whether `address` has fewer free ports than [`Settings::low_water`]. If not, its next shortage will be reported.
+    /// Whether `address` has fewer free ports than [`Settings::low_water_ports`]. If not, its next shortage will be reported.
     pub fn is_low_on_ports(&mut self, address: IpAddr) -> bool {
         self.check_low_water(address);
-        find(&mut self.addresses, address).is_some_and(|found| found.low_reported)
+        find_address(&mut self.addresses, address).is_some_and(|found| found.is_shortage_reported)
     }
 
     /// The number of ports in use by sessions, over all addresses.
     pub fn ports_in_use(&self) -> u32 {
-        let spaces = self.addresses.iter().flat_map(|address| &address.spaces);
-        spaces.map(PortSpace::in_use).sum()
+        let spaces = self
+            .addresses
+            .iter()
+            .flat_map(|address| &address.port_spaces);
+        spaces.map(PortSpace::ports_in_use).sum()
     }
 
     /// Each address with its number of ports in use, in the protocol that has the most.
     pub fn max_usage_per_address(&self) -> impl Iterator<Item = (IpAddr, u32)> {
-        let busiest =
-            |address: &ExternalAddress| address.spaces.iter().map(PortSpace::in_use).max();
+        let busiest = |address: &ExternalAddress| {
+            address
+                .port_spaces
+                .iter()
+                .map(PortSpace::ports_in_use)
+                .max()
+        };
         let addresses = self.addresses.iter();
         addresses.map(move |address| (address.ip, busiest(address).unwrap_or(0)))
     }
 
-    /// Dequeues an address that needs more blocks. Each shortage is reported once, and again after an insufficient
-    /// grant.
-    pub fn take_low_water(&mut self) -> Option<IpAddr> {
-        self.low.pop_front()
+    /// Dequeues an external address that needs more port blocks. Each shortage is reported once, and again after an
+    /// insufficient grant.
+    pub fn take_port_shortage(&mut self) -> Option<IpAddr> {
+        self.unreported_shortages.pop_front()
     }
 
-    /// The lock-free view for steering. [`Nat::set_addresses`] creates a new one, which must be published to the
-    /// readers; all other changes appear in the existing one.
+    /// The lock-free map from outside to inside endpoints, for steering. [`Nat::set_addresses`] creates a new one,
+    /// which must be published to the readers; all other changes appear in the existing one.
     pub fn directory(&self) -> Arc<Directory> {
         Arc::clone(&self.directory)
     }
 
     fn check_low_water(&mut self, address: IpAddr) {
-        let Some(found) = find(&mut self.addresses, address) else {
+        let Some(found) = find_address(&mut self.addresses, address) else {
             return;
         };
-        let is_low = found.free() < self.settings.low_water;
-        if is_low && !found.low_reported {
-            self.low.retain(|low| *low != address);
-            self.low.push_back(address);
+        let is_low = found.min_free_ports() < self.settings.low_water_ports;
+        if is_low && !found.is_shortage_reported {
+            self.unreported_shortages.retain(|low| *low != address);
+            self.unreported_shortages.push_back(address);
         }
-        found.low_reported = is_low;
+        found.is_shortage_reported = is_low;
     }
 }
 
@@ -286,34 +307,45 @@ impl ExternalAddress {
     fn new(ip: IpAddr, random: &mut Random) -> Self {
         Self {
             ip,
-            spaces: SpaceKind::ALL.map(|_| PortSpace::new(random.hasher())),
-            directory: Arc::new(AddressDirectory::new(&random.hasher())),
-            shared_ports: SharedPorts::new(&random.hasher()),
-            low_reported: false,
+            port_spaces: PortSpaceKind::ALL.map(|_| PortSpace::new(random.random_hasher())),
+            directory: Arc::new(AddressDirectory::new(&random.random_hasher())),
+            shared_ports: SharedPorts::new(&random.random_hasher()),
+            is_shortage_reported: false,
         }
     }
 
-    fn space(&mut self, kind: SpaceKind) -> &mut PortSpace {
-        let [tcp, udp, icmp] = &mut self.spaces;
+    fn port_space(&mut self, kind: PortSpaceKind) -> &mut PortSpace {
+        let [tcp, udp, icmp] = &mut self.port_spaces;
         match kind {
-            SpaceKind::Tcp => tcp,
-            SpaceKind::Udp => udp,
-            SpaceKind::Icmp => icmp,
+            PortSpaceKind::Tcp => tcp,
+            PortSpaceKind::Udp => udp,
+            PortSpaceKind::Icmp => icmp,
         }
     }
 
-    fn free(&self) -> u32 {
-        self.spaces.iter().map(PortSpace::free).min().unwrap_or(0)
+    fn min_free_ports(&self) -> u32 {
+        self.port_spaces
+            .iter()
+            .map(PortSpace::free_ports)
+            .min()
+            .unwrap_or(0)
     }
 
-    fn reclaim(&mut self, kind: SpaceKind, now: Instant, linger: Duration, limit: usize) {
+    fn reclaim_expired_ports(
+        &mut self,
+        kind: PortSpaceKind,
+        now: Instant,
+        linger: Duration,
+        limit: usize,
+    ) {
         let directory = Arc::clone(&self.directory);
-        self.space(kind).reclaim(now, linger, limit, |port| {
-            directory.write(kind, port, None);
-        });
+        self.port_space(kind)
+            .reclaim_expired(now, linger, limit, |port| {
+                directory.write(kind, port, None);
+            });
     }
 }
 
-fn find(addresses: &mut [ExternalAddress], ip: IpAddr) -> Option<&mut ExternalAddress> {
+fn find_address(addresses: &mut [ExternalAddress], ip: IpAddr) -> Option<&mut ExternalAddress> {
     addresses.iter_mut().find(|address| address.ip == ip)
 }

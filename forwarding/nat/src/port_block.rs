@@ -5,16 +5,16 @@
 /// Well-known ports are in no block, because the gateway's own services use them. An inside port below 1024 is
 /// therefore translated to a higher one, which RFC 4787 REQ-3 permits.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-pub struct Block(u16);
+pub struct PortBlock(u16);
 
-impl Block {
+impl PortBlock {
     /// The number of blocks per address, which cover the ports 1024 to 65535.
     pub const COUNT: u16 = 126;
     /// The number of ports per block.
     pub const PORTS: u16 = 512;
     const FIRST_PORT: u16 = 1024;
 
-    /// The block with `index`; `None` unless that is less than [`Block::COUNT`].
+    /// The block with `index`; `None` unless that is less than [`PortBlock::COUNT`].
     pub const fn new(index: u16) -> Option<Self> {
         if index < Self::COUNT {
             Some(Self(index))
@@ -34,14 +34,14 @@ impl Block {
     }
 
     /// The block that contains `port`, and the port's offset in it; `None` for well-known ports.
-    pub const fn of(port: u16) -> Option<(Self, u16)> {
+    pub const fn containing(port: u16) -> Option<(Self, u16)> {
         match port.checked_sub(Self::FIRST_PORT) {
             Some(above) => Some((Self(above / Self::PORTS), above % Self::PORTS)),
             None => None,
         }
     }
 
-    pub(crate) const fn bit(self) -> u128 {
+    pub(crate) const fn mask_bit(self) -> u128 {
         1 << self.0
     }
 }
@@ -52,12 +52,12 @@ mod tests {
 
     #[test]
     fn blocks_cover_each_port_from_1024_on_exactly_once() {
-        assert_eq!(Block::of(1023), None);
+        assert_eq!(PortBlock::containing(1023), None);
         for port in 1024..=u16::MAX {
-            let (block, offset) = Block::of(port).unwrap();
+            let (block, offset) = PortBlock::containing(port).unwrap();
             assert_eq!(block.first_port() + offset, port);
-            assert_eq!(Block::new(block.index()), Some(block));
+            assert_eq!(PortBlock::new(block.index()), Some(block));
         }
-        assert_eq!(Block::new(Block::COUNT), None);
+        assert_eq!(PortBlock::new(PortBlock::COUNT), None);
     }
 }

@@ -11,18 +11,18 @@ use types::{Endpoint, FlowKey, Instant};
 
 use crate::bitmap::Parity;
 use crate::inside_index::InsideIndex;
-use crate::port_block::Block;
+use crate::port_block::PortBlock;
 use crate::random::Random;
 
-use grants::Grants;
-use holders::{Holder, Holders};
-pub(crate) use kind::SpaceKind;
+use grants::GrantedBlocks;
+use holders::{PortHolder, PortHolders};
+pub(crate) use kind::PortSpaceKind;
 
-/// The result of reserving a port.
+/// The result of reserving a given NAT port for a session, such as a replicated one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Reserved {
+pub enum ReserveOutcome {
     /// A new mapping was created.
-    Fresh,
+    Created,
     /// The mapping already existed, and has one more session.
     Shared,
     /// Another inside endpoint has sessions on this outside endpoint; nothing changed.
@@ -36,69 +36,69 @@ pub enum Reserved {
 
 #[derive(Debug)]
 pub(crate) struct PortSpace {
-    holders: Holders,
+    holders: PortHolders,
     /// The port of each inside endpoint (RFC 4787 REQ-1).
     by_inside: InsideIndex,
     /// Additional ports of an inside endpoint, which arrive only by replication after both nodes were active. One
-    /// replaces the port in `by_inside` when that has no session left. Nearly always empty.
-    spare: HashMap<Endpoint, Vec<u16>, ahash::RandomState>,
-    grants: Grants,
+    /// becomes the endpoint's primary port when that has no session left. Nearly always empty.
+    spare_ports: HashMap<Endpoint, Vec<u16>, ahash::RandomState>,
+    grants: GrantedBlocks,
     /// The number of free ports in granted blocks.
-    free: u32,
+    free_ports: u32,
     /// The number of ports that have at least one session.
-    in_use: u32,
+    ports_in_use: u32,
     /// Ports without a session, each listed once, roughly in the order of their expiry.
     lingering: VecDeque<(Instant, u16)>,
 }
 
-const NOT_QUEUED: bool = false;
+const NOT_IN_LINGER_QUEUE: bool = false;
 
 impl PortSpace {
     pub(crate) fn new(hasher: ahash::RandomState) -> Self {
         Self {
-            holders: Holders::new(),
+            holders: PortHolders::new(),
             by_inside: InsideIndex::new(hasher.clone()),
-            spare: HashMap::with_hasher(hasher),
-            grants: Grants::default(),
-            free: 0,
-            in_use: 0,
+            spare_ports: HashMap::with_hasher(hasher),
+            grants: GrantedBlocks::default(),
+            free_ports: 0,
+            ports_in_use: 0,
             lingering: VecDeque::new(),
         }
     }
 
-    pub(crate) fn grant(&mut self, block: Block) {
+    pub(crate) fn grant(&mut self, block: PortBlock) {
         if !self.grants.has(block) {
             self.grants.add(block);
-            self.free += self.holders.bitmap(block).count_free();
-            self.refresh(block);
+            self.free_ports += self.holders.free_port_bitmap(block).count_free();
+            self.update_free_block_masks(block);
         }
     }
 
-    pub(crate) const fn is_granted(&self, block: Block) -> bool {
+    pub(crate) const fn is_granted(&self, block: PortBlock) -> bool {
         self.grants.has(block)
     }
 
-    pub(crate) fn revoke(&mut self, block: Block) {
+    pub(crate) fn revoke(&mut self, block: PortBlock) {
         if self.grants.has(block) {
             self.grants.remove(block);
-            self.free -= self.holders.bitmap(block).count_free();
-            self.refresh(block);
+            self.free_ports -= self.holders.free_port_bitmap(block).count_free();
+            self.update_free_block_masks(block);
         }
     }
 
-    pub(crate) const fn free(&self) -> u32 {
-        self.free
+    pub(crate) const fn free_ports(&self) -> u32 {
+        self.free_ports
     }
 
     /// The number of free ports in granted blocks other than `blocks`, which must be distinct.
-    pub(crate) fn free_without(&self, blocks: &[Block]) -> u32 {
+    pub(crate) fn free_without(&self, blocks: &[PortBlock]) -> u32 {
         let granted = blocks.iter().filter(|block| self.grants.has(**block));
-        let excluded = granted.map(|block| self.holders.bitmap(*block).count_free());
-        self.free.saturating_sub(excluded.sum())
+        let excluded = granted.map(|block| self.holders.free_port_bitmap(*block).count_free());
+        self.free_ports.saturating_sub(excluded.sum())
     }
 
-    pub(crate) const fn in_use(&self) -> u32 {
-        self.in_use
+    pub(crate) const fn ports_in_use(&self) -> u32 {
+        self.ports_in_use
     }
 
     pub(crate) fn has_sessions_of(&self, inside: Endpoint) -> bool {
@@ -106,41 +106,41 @@ impl PortSpace {
     }
 
     /// A random port of a granted block, free or not.
-    pub(crate) fn any_granted(&self, random: &mut Random) -> Option<u16> {
-        let offset = u16::try_from(random.below(Block::PORTS.into())).ok()?;
-        Some(self.grants.any(random)?.first_port() + offset)
+    pub(crate) fn random_granted_port(&self, random: &mut Random) -> Option<u16> {
+        let offset = u16::try_from(random.next_below(PortBlock::PORTS.into())).ok()?;
+        Some(self.grants.random_block(random)?.first_port() + offset)
     }
 
     pub(crate) fn add_destination(&mut self, port: u16, destination: Endpoint) {
         let bit = self.filter_bit(port, destination);
         if let Some(holder) = self.holders.get_mut(port) {
-            holder.destinations |= bit;
+            holder.destination_filter |= bit;
         }
     }
 
     /// Whether another inside endpoint holds `port` and may have a session with the destination of `key`.
     pub(crate) fn may_collide(&self, port: u16, key: &FlowKey) -> bool {
         self.holders.get(port).is_some_and(|it| {
-            it.inside != key.src && it.destinations & self.filter_bit(port, key.dst) != 0
+            it.inside != key.src && it.destination_filter & self.filter_bit(port, key.dst) != 0
         })
     }
 
     /// The Bloom filter bit of a destination. The port is hashed too, so that two destinations do not collide on every
     /// port.
     fn filter_bit(&self, port: u16, destination: Endpoint) -> u64 {
-        1 << (self.spare.hasher().hash_one((port, destination)) >> 58)
+        1 << (self.spare_ports.hasher().hash_one((port, destination)) >> 58)
     }
 
     /// Adds a session to the existing mapping of `inside`, and returns its port.
-    pub(crate) fn join(&mut self, inside: Endpoint) -> Option<u16> {
+    pub(crate) fn join_mapping(&mut self, inside: Endpoint) -> Option<u16> {
         let port = self.port_of(inside)?;
-        let granted = Block::of(port).is_some_and(|(block, _)| self.grants.has(block));
+        let granted = PortBlock::containing(port).is_some_and(|(block, _)| self.grants.has(block));
         let holder = self.holders.get_mut(port)?;
         // An idle port in a block that is not granted here may be reallocated by the block's owner.
         if holder.sessions == 0 && !granted {
             return None;
         }
-        self.in_use += u32::from(holder.sessions == 0);
+        self.ports_in_use += u32::from(holder.sessions == 0);
         holder.sessions += 1;
         Some(port)
     }
@@ -148,41 +148,41 @@ impl PortSpace {
     /// Allocates a free port for `inside` from the granted blocks. As RFC 4787 prefers, it tries the same port, then
     /// one of the same parity, then any. The search starts at a random position.
     pub(crate) fn allocate(&mut self, inside: Endpoint, random: &mut Random) -> Option<u16> {
-        let port = self.choose(inside.port, random)?;
-        self.take(port, inside, NOT_QUEUED);
+        let port = self.choose_free_port(inside.port, random)?;
+        self.occupy_port(port, inside, NOT_IN_LINGER_QUEUE);
         self.set_port(inside, port);
         Some(port)
     }
 
     /// Assigns a replicated session's port to `inside`, whether or not its block is granted to this node.
-    pub(crate) fn reserve(&mut self, inside: Endpoint, port: u16) -> Reserved {
-        let mut queued = NOT_QUEUED;
+    pub(crate) fn reserve(&mut self, inside: Endpoint, port: u16) -> ReserveOutcome {
+        let mut queued = NOT_IN_LINGER_QUEUE;
         let shared = match self.holders.get_mut(port) {
             Some(holder) if holder.inside == inside => {
-                self.in_use += u32::from(holder.sessions == 0);
+                self.ports_in_use += u32::from(holder.sessions == 0);
                 holder.sessions += 1;
                 true
             }
             Some(holder) if holder.sessions > 0 => {
-                return Reserved::Conflict {
+                return ReserveOutcome::Conflict {
                     holder: holder.inside,
                 };
             }
             Some(holder) => {
                 // The other node has reallocated the port while it lingered here.
-                queued = holder.queued;
-                self.vacate(port);
+                queued = holder.is_in_linger_queue;
+                self.free_port(port);
                 false
             }
             None => false,
         };
         if !shared {
-            self.take(port, inside, queued);
+            self.occupy_port(port, inside, queued);
         }
         match self.port_of(inside) {
             Some(first) if first == port => {}
             Some(first) if self.is_in_use(first) => {
-                let spare = self.spare.entry(inside).or_default();
+                let spare = self.spare_ports.entry(inside).or_default();
                 if !spare.contains(&port) {
                     spare.push(port);
                 }
@@ -191,9 +191,9 @@ impl PortSpace {
             Some(_) | None => self.set_port(inside, port),
         }
         if shared {
-            Reserved::Shared
+            ReserveOutcome::Shared
         } else {
-            Reserved::Fresh
+            ReserveOutcome::Created
         }
     }
 
@@ -207,11 +207,11 @@ impl PortSpace {
         if holder.sessions > 0 {
             return;
         }
-        self.in_use -= 1;
+        self.ports_in_use -= 1;
         holder.idle_since = now;
-        holder.destinations = 0;
-        if !holder.queued {
-            holder.queued = true;
+        holder.destination_filter = 0;
+        if !holder.is_in_linger_queue {
+            holder.is_in_linger_queue = true;
             self.lingering.push_back((now + linger, port));
         }
         self.promote_spare(inside, port);
@@ -219,10 +219,10 @@ impl PortSpace {
 
     /// Replaces the idle primary port of `inside` with a spare port that still has sessions.
     fn promote_spare(&mut self, inside: Endpoint, port: u16) {
-        if self.spare.is_empty() || self.port_of(inside) != Some(port) {
+        if self.spare_ports.is_empty() || self.port_of(inside) != Some(port) {
             return;
         }
-        let mut spares = self.spare.get(&inside).into_iter().flatten().copied();
+        let mut spares = self.spare_ports.get(&inside).into_iter().flatten().copied();
         if let Some(next) = spares.find(|spare| self.is_in_use(*spare)) {
             self.drop_spare(inside, next);
             self.set_port(inside, next);
@@ -230,10 +230,10 @@ impl PortSpace {
     }
 
     fn drop_spare(&mut self, inside: Endpoint, port: u16) {
-        if let Some(spares) = self.spare.get_mut(&inside) {
+        if let Some(spares) = self.spare_ports.get_mut(&inside) {
             spares.retain(|spare| *spare != port);
             if spares.is_empty() {
-                self.spare.remove(&inside);
+                self.spare_ports.remove(&inside);
             }
         }
     }
@@ -243,7 +243,7 @@ impl PortSpace {
     }
 
     /// Frees up to `limit` ports whose linger time has expired, and calls `freed` for each.
-    pub(crate) fn reclaim(
+    pub(crate) fn reclaim_expired(
         &mut self,
         now: Instant,
         linger: Duration,
@@ -258,17 +258,17 @@ impl PortSpace {
             let Some(holder) = self.holders.get_mut(port) else {
                 continue;
             };
-            holder.queued = false;
+            holder.is_in_linger_queue = false;
             if holder.sessions > 0 {
                 continue;
             }
             let due = holder.idle_since + linger;
             if due > now {
                 // The port was used again after it was queued.
-                holder.queued = true;
+                holder.is_in_linger_queue = true;
                 self.lingering.push_back((due, port));
             } else {
-                self.vacate(port);
+                self.free_port(port);
                 freed(port);
             }
         }
@@ -287,52 +287,56 @@ impl PortSpace {
         self.holders.inside_of(port)
     }
 
-    fn choose(&self, wanted: u16, random: &mut Random) -> Option<u16> {
-        if let Some((block, offset)) = Block::of(wanted)
+    fn choose_free_port(&self, wanted: u16, random: &mut Random) -> Option<u16> {
+        if let Some((block, offset)) = PortBlock::containing(wanted)
             && self.grants.has(block)
-            && self.holders.bitmap(block).is_free(offset)
+            && self.holders.free_port_bitmap(block).is_free(offset)
         {
             return Some(wanted);
         }
         let parity = Parity::of(wanted);
-        [parity, parity.other()].into_iter().find_map(|parity| {
-            let block = self.grants.choose(parity, random)?;
-            let offset = self.holders.bitmap(block).pick(parity, random)?;
+        [parity, parity.opposite()].into_iter().find_map(|parity| {
+            let block = self.grants.choose_free_block(parity, random)?;
+            let offset = self
+                .holders
+                .free_port_bitmap(block)
+                .pick_free_offset(parity, random)?;
             Some(block.first_port() + offset)
         })
     }
 
-    fn take(&mut self, port: u16, inside: Endpoint, queued: bool) {
-        let holder = Holder {
+    fn occupy_port(&mut self, port: u16, inside: Endpoint, is_in_linger_queue: bool) {
+        let holder = PortHolder {
             inside,
             sessions: 1,
-            destinations: 0,
+            destination_filter: 0,
             idle_since: Instant::START,
-            queued,
+            is_in_linger_queue,
         };
         if let Some(block) = self.holders.put(port, holder) {
-            self.in_use += 1;
-            self.free -= u32::from(self.grants.has(block));
-            self.refresh(block);
+            self.ports_in_use += 1;
+            self.free_ports -= u32::from(self.grants.has(block));
+            self.update_free_block_masks(block);
         }
     }
 
     /// Removes the port's mapping and marks it as free.
-    fn vacate(&mut self, port: u16) {
+    fn free_port(&mut self, port: u16) {
         let Some((block, holder)) = self.holders.take(port) else {
             return;
         };
-        self.free += u32::from(self.grants.has(block));
+        self.free_ports += u32::from(self.grants.has(block));
         let holders = &self.holders;
         self.by_inside
             .remove(holder.inside, port, |port| holders.inside_of(port));
-        if !self.spare.is_empty() {
+        if !self.spare_ports.is_empty() {
             self.drop_spare(holder.inside, port);
         }
-        self.refresh(block);
+        self.update_free_block_masks(block);
     }
 
-    fn refresh(&mut self, block: Block) {
-        self.grants.refresh(block, self.holders.bitmap(block));
+    fn update_free_block_masks(&mut self, block: PortBlock) {
+        self.grants
+            .update_free_masks(block, self.holders.free_port_bitmap(block));
     }
 }

@@ -19,11 +19,11 @@ impl Random {
 
     /// A random number below `end`, which must be small enough for the modulo bias not to matter.
     #[expect(clippy::cast_possible_truncation, reason = "a remainder below a u32")]
-    pub(crate) const fn below(&mut self, end: u32) -> u32 {
+    pub(crate) const fn next_below(&mut self, end: u32) -> u32 {
         (self.next_u64() % end as u64) as u32
     }
 
-    pub(crate) fn hasher(&mut self) -> ahash::RandomState {
+    pub(crate) fn random_hasher(&mut self) -> ahash::RandomState {
         let [a, b, c, d] = core::array::from_fn(|_| self.next_u64());
         ahash::RandomState::with_seeds(a, b, c, d)
     }

@@ -12,35 +12,38 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use ahash::RandomState;
 use types::{Endpoint, FlowKey, Protocol};
 
-/// Each stripe has its own lock and grows separately, so that a rehash delays packets only briefly.
-const STRIPES: usize = 64;
+/// The number of partitions of the shared-port maps. Each grows separately, and in `SharedFlows` has its own lock, so
+/// that a rehash delays packets only briefly.
+const STRIPE_COUNT: usize = 64;
 
-/// The shared mappings of one external address, by the key with which replies arrive. Readers take no lock while it is empty.
+/// The flows of one external address that share a NAT port, indexed by the key of their replies. Readers take no lock
+/// while it is empty.
 #[derive(Debug)]
 pub(crate) struct SharedFlows {
     len: AtomicUsize,
-    stripes: Box<[RwLock<Stripe>]>,
+    stripes: Box<[RwLock<FlowStripe>]>,
 }
 
 #[derive(Debug)]
-struct Stripe {
-    /// The inside endpoint and its reference count: a session that replaces another is mapped before that one is released.
+struct FlowStripe {
+    /// The inside endpoint of each reply key, with a reference count: a session that replaces another is mapped before
+    /// the old one is released.
     flows: HashMap<FlowKey, (Endpoint, u32), RandomState>,
-    /// Flows per outside port.
-    ports: HashMap<(Protocol, u16), u32, RandomState>,
+    /// The number of flows on each outside port.
+    flows_per_port: HashMap<(Protocol, u16), u32, RandomState>,
 }
 
 impl SharedFlows {
     pub(crate) fn new(hasher: &RandomState) -> Self {
         let stripe = |_| {
-            RwLock::new(Stripe {
+            RwLock::new(FlowStripe {
                 flows: HashMap::with_hasher(hasher.clone()),
-                ports: HashMap::with_hasher(hasher.clone()),
+                flows_per_port: HashMap::with_hasher(hasher.clone()),
             })
         };
         Self {
             len: AtomicUsize::new(0),
-            stripes: (0..STRIPES).map(stripe).collect(),
+            stripes: (0..STRIPE_COUNT).map(stripe).collect(),
         }
     }
 
@@ -56,20 +59,22 @@ impl SharedFlows {
     pub(crate) fn uses_port(&self, protocol: Protocol, port: u16) -> bool {
         self.stripe(port)
             .and_then(|it| it.read().ok())
-            .is_some_and(|it| it.ports.contains_key(&(protocol, port)))
+            .is_some_and(|it| it.flows_per_port.contains_key(&(protocol, port)))
     }
 
-    /// Adds a reference. The caller has checked that no other inside endpoint has `reply`.
+    /// Maps the key `reply` to `inside`, or increments that mapping's reference count. No other inside endpoint may
+    /// have `reply`.
     pub(crate) fn insert(&self, reply: FlowKey, inside: Endpoint) {
         if let Some(mut stripe) = self.stripe(reply.dst.port).and_then(|it| it.write().ok()) {
             stripe.flows.entry(reply).or_insert((inside, 0)).1 += 1;
             let port = (reply.protocol, reply.dst.port);
-            *stripe.ports.entry(port).or_default() += 1;
+            *stripe.flows_per_port.entry(port).or_default() += 1;
             self.len.fetch_add(1, Ordering::Release);
         }
     }
 
-    /// Removes a reference; `None` if `inside` has none.
+    /// Decrements the reference count of the mapping from `reply` to `inside`, and removes it at zero. `None` if there
+    /// is no such mapping.
     pub(crate) fn remove(&self, reply: &FlowKey, inside: Endpoint) -> Option<()> {
         let stripe = self.stripe(reply.dst.port).filter(|_| !self.is_empty())?;
         let mut stripe = stripe.write().ok()?;
@@ -79,17 +84,17 @@ impl SharedFlows {
             stripe.flows.remove(reply);
         }
         let port = (reply.protocol, reply.dst.port);
-        let flows = stripe.ports.get_mut(&port)?;
+        let flows = stripe.flows_per_port.get_mut(&port)?;
         *flows -= 1;
         if *flows == 0 {
-            stripe.ports.remove(&port);
+            stripe.flows_per_port.remove(&port);
         }
         self.len.fetch_sub(1, Ordering::Release);
         Some(())
     }
 
-    fn stripe(&self, port: u16) -> Option<&RwLock<Stripe>> {
-        self.stripes.get(usize::from(port) % STRIPES)
+    fn stripe(&self, port: u16) -> Option<&RwLock<FlowStripe>> {
+        self.stripes.get(usize::from(port) % STRIPE_COUNT)
     }
 }
 
@@ -97,29 +102,30 @@ impl SharedFlows {
 #[derive(Debug)]
 pub(crate) struct SharedPorts(Box<[PortStripe]>);
 
-/// The port, and the number of sessions that use it.
+/// One partition of the map from inside endpoint to its shared NAT port and that port's number of sessions.
 type PortStripe = HashMap<(Protocol, Endpoint), (u16, u32), RandomState>;
 
 impl SharedPorts {
     pub(crate) fn new(hasher: &RandomState) -> Self {
-        Self(vec![HashMap::with_hasher(hasher.clone()); STRIPES].into())
+        Self(vec![HashMap::with_hasher(hasher.clone()); STRIPE_COUNT].into())
     }
 
     pub(crate) fn get(&self, key: &FlowKey) -> Option<u16> {
-        let stripe = self.0.get(usize::from(key.src.port) % STRIPES)?;
+        let stripe = self.0.get(usize::from(key.src.port) % STRIPE_COUNT)?;
         stripe.get(&(key.protocol, key.src)).map(|(port, _)| *port)
     }
 
-    /// Records a session. An endpoint that already has another port keeps that one.
+    /// Counts a session of the source of `key` on the shared `port`. An endpoint that already has another port keeps
+    /// that one.
     pub(crate) fn insert(&mut self, key: &FlowKey, port: u16) {
-        if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % STRIPES) {
+        if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % STRIPE_COUNT) {
             let (known, sessions) = stripe.entry((key.protocol, key.src)).or_insert((port, 0));
             *sessions += u32::from(*known == port);
         }
     }
 
     pub(crate) fn remove(&mut self, key: &FlowKey, port: u16) {
-        if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % STRIPES)
+        if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % STRIPE_COUNT)
             && let Some((known, sessions)) = stripe.get_mut(&(key.protocol, key.src))
         {
             *sessions -= u32::from(*known == port);

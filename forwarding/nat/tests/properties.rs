@@ -12,15 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use nat::{Block, Nat, Reserved, Settings};
+use nat::{Nat, PortBlock, ReserveOutcome, Settings};
 use proptest::prelude::*;
 use types::{DropReason, Endpoint, Instant, Protocol};
 
-const EXTERNAL: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 1));
-const LINGER: Duration = Duration::from_secs(5);
+const EXTERNAL_ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 1));
+const LINGER_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
-enum Step {
+enum NatOperation {
     Map(Protocol, Endpoint),
     Reserve(Protocol, Endpoint, u16),
     /// Ends the session at this index, modulo the number of sessions.
@@ -30,8 +30,8 @@ enum Step {
     AdvanceTime(u64),
 }
 
-/// A random step. Endpoints, ports and blocks come from small sets, so that they collide often.
-fn step() -> impl Strategy<Value = Step> {
+/// A random NAT operation. Endpoints, ports and blocks come from small sets, so that they collide often.
+fn arbitrary_operation() -> impl Strategy<Value = NatOperation> {
     let protocol = || {
         prop_oneof![
             Just(Protocol::TCP),
@@ -47,17 +47,17 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(host, port)| Endpoint::new([192, 0, 2, host].into(), port))
     };
     prop_oneof![
-        8 => (protocol(), inside()).prop_map(|(protocol, inside)| Step::Map(protocol, inside)),
+        8 => (protocol(), inside()).prop_map(|(protocol, inside)| NatOperation::Map(protocol, inside)),
         4 => (protocol(), inside(), prop_oneof![1020..1032_u16, 1530..1540_u16])
-            .prop_map(|(protocol, inside, port)| Step::Reserve(protocol, inside, port)),
-        8 => any::<usize>().prop_map(Step::Release),
-        1 => (0..3_u16).prop_map(Step::Grant),
-        1 => (0..3_u16).prop_map(Step::Revoke),
-        3 => (0..8_u64).prop_map(Step::AdvanceTime),
+            .prop_map(|(protocol, inside, port)| NatOperation::Reserve(protocol, inside, port)),
+        8 => any::<usize>().prop_map(NatOperation::Release),
+        1 => (0..3_u16).prop_map(NatOperation::Grant),
+        1 => (0..3_u16).prop_map(NatOperation::Revoke),
+        3 => (0..8_u64).prop_map(NatOperation::AdvanceTime),
     ]
 }
 
-/// The mapping that one session uses.
+/// The NAT mapping that one session of the reference model uses.
 #[derive(Clone, Copy, Debug)]
 struct Session {
     protocol: Protocol,
@@ -66,14 +66,14 @@ struct Session {
 }
 
 #[derive(Default)]
-struct Model {
+struct ReferenceNat {
     sessions: Vec<Session>,
     granted: BTreeSet<u16>,
     /// For each outside endpoint, its last inside endpoint and when its last session ended.
     ended: BTreeMap<(Protocol, Endpoint), (Endpoint, Instant)>,
 }
 
-impl Model {
+impl ReferenceNat {
     fn holder(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
         self.sessions
             .iter()
@@ -81,7 +81,7 @@ impl Model {
             .map(|session| session.inside)
     }
 
-    fn outsides(&self, protocol: Protocol, inside: Endpoint) -> BTreeSet<Endpoint> {
+    fn outside_endpoints(&self, protocol: Protocol, inside: Endpoint) -> BTreeSet<Endpoint> {
         self.sessions
             .iter()
             .filter(|session| (session.protocol, session.inside) == (protocol, inside))
@@ -90,27 +90,27 @@ impl Model {
     }
 
     fn is_granted(&self, port: u16) -> bool {
-        Block::of(port).is_some_and(|(block, _)| self.granted.contains(&block.index()))
+        PortBlock::containing(port).is_some_and(|(block, _)| self.granted.contains(&block.index()))
     }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn nat_matches_the_model_for_random_operation_sequences(seed: u64, steps in prop::collection::vec(step(), 1..120)) {
-        let settings = Settings { linger: LINGER, ..Settings::with_seed(seed) };
-        let mut nat = Nat::new(settings, &[EXTERNAL]);
+    fn nat_matches_the_model_for_random_operation_sequences(seed: u64, steps in prop::collection::vec(arbitrary_operation(), 1..120)) {
+        let settings = Settings { linger: LINGER_TIME, ..Settings::with_seed(seed) };
+        let mut nat = Nat::new(settings, &[EXTERNAL_ADDRESS]);
         let directory = nat.directory();
-        let mut model = Model::default();
+        let mut model = ReferenceNat::default();
         let mut now = Instant::START;
         for step in steps {
             match step {
-                Step::Map(protocol, inside) => map(&mut nat, &mut model, protocol, inside, now)?,
-                Step::Reserve(protocol, inside, port) => {
-                    let outside = Endpoint::new(EXTERNAL, port);
-                    reserve(&mut nat, &mut model, Session { protocol, inside, outside }, now)?;
+                NatOperation::Map(protocol, inside) => map_and_check(&mut nat, &mut model, protocol, inside, now)?,
+                NatOperation::Reserve(protocol, inside, port) => {
+                    let outside = Endpoint::new(EXTERNAL_ADDRESS, port);
+                    reserve_and_check(&mut nat, &mut model, Session { protocol, inside, outside }, now)?;
                 }
-                Step::Release(at) => {
+                NatOperation::Release(at) => {
                     if !model.sessions.is_empty() {
                         let session = model.sessions.swap_remove(at % model.sessions.len());
                         let Session { protocol, inside, outside } = session;
@@ -120,15 +120,15 @@ proptest! {
                         }
                     }
                 }
-                Step::Grant(block) => {
-                    nat.grant(EXTERNAL, Block::new(block).unwrap());
+                NatOperation::Grant(block) => {
+                    nat.grant_block(EXTERNAL_ADDRESS, PortBlock::new(block).unwrap());
                     model.granted.insert(block);
                 }
-                Step::Revoke(block) => {
-                    nat.revoke(EXTERNAL, Block::new(block).unwrap());
+                NatOperation::Revoke(block) => {
+                    nat.revoke_block(EXTERNAL_ADDRESS, PortBlock::new(block).unwrap());
                     model.granted.remove(&block);
                 }
-                Step::AdvanceTime(seconds) => now += Duration::from_secs(seconds),
+                NatOperation::AdvanceTime(seconds) => now += Duration::from_secs(seconds),
             }
             for Session { protocol, inside, outside } in &model.sessions {
                 prop_assert_eq!(nat.inside_of(*protocol, *outside), Some(*inside));
@@ -142,15 +142,15 @@ proptest! {
     }
 }
 
-fn map(
+fn map_and_check(
     nat: &mut Nat,
-    model: &mut Model,
+    model: &mut ReferenceNat,
     protocol: Protocol,
     inside: Endpoint,
     now: Instant,
 ) -> Result<(), TestCaseError> {
-    let before = model.outsides(protocol, inside);
-    let mapping = match nat.map(protocol, inside, EXTERNAL, now) {
+    let before = model.outside_endpoints(protocol, inside);
+    let mapping = match nat.map_endpoint(protocol, inside, EXTERNAL_ADDRESS, now) {
         Ok(mapping) => mapping,
         Err(reason) => {
             prop_assert_eq!(reason, DropReason::NatExhausted);
@@ -160,7 +160,7 @@ fn map(
         }
     };
     let outside = mapping.outside;
-    prop_assert_eq!(outside.ip, EXTERNAL);
+    prop_assert_eq!(outside.ip, EXTERNAL_ADDRESS);
     if before.is_empty() {
         prop_assert!(
             model.is_granted(outside.port),
@@ -174,7 +174,7 @@ fn map(
             outside
         );
         if let Some((last, ended)) = model.ended.get(&(protocol, outside)) {
-            let rested = *ended + LINGER <= now;
+            let rested = *ended + LINGER_TIME <= now;
             prop_assert!(
                 rested || *last == inside,
                 "{} was reused within its linger time",
@@ -183,7 +183,7 @@ fn map(
         }
     } else {
         prop_assert!(before.contains(&outside), "{} has one already", inside);
-        prop_assert!(!mapping.fresh);
+        prop_assert!(!mapping.is_new);
     }
     model.sessions.push(Session {
         protocol,
@@ -193,9 +193,9 @@ fn map(
     Ok(())
 }
 
-fn reserve(
+fn reserve_and_check(
     nat: &mut Nat,
-    model: &mut Model,
+    model: &mut ReferenceNat,
     session: Session,
     now: Instant,
 ) -> Result<(), TestCaseError> {
@@ -206,29 +206,37 @@ fn reserve(
     } = session;
     let reserved = nat.reserve(protocol, inside, outside, now);
     match model.holder(protocol, outside) {
-        _ if outside.port < 1024 => prop_assert_eq!(reserved, Reserved::Unmanaged),
+        _ if outside.port < 1024 => prop_assert_eq!(reserved, ReserveOutcome::Unmanaged),
         Some(holder) if holder != inside => {
-            prop_assert_eq!(reserved, Reserved::Conflict { holder });
+            prop_assert_eq!(reserved, ReserveOutcome::Conflict { holder });
             // Releasing a refused reservation does not affect the holder.
             nat.release(protocol, inside, outside, now);
         }
-        Some(_) => prop_assert_eq!(reserved, Reserved::Shared),
-        None => prop_assert!(matches!(reserved, Reserved::Fresh | Reserved::Shared)),
+        Some(_) => prop_assert_eq!(reserved, ReserveOutcome::Shared),
+        None => prop_assert!(matches!(
+            reserved,
+            ReserveOutcome::Created | ReserveOutcome::Shared
+        )),
     }
-    if matches!(reserved, Reserved::Fresh | Reserved::Shared) {
+    if matches!(reserved, ReserveOutcome::Created | ReserveOutcome::Shared) {
         model.sessions.push(session);
     }
     Ok(())
 }
 
 /// Checks that no port leaks: after the linger time, exactly the granted ports without a session are free.
-fn check_free_ports(mut nat: Nat, model: &Model, now: Instant) -> Result<(), TestCaseError> {
-    let later = now + LINGER * 3;
+fn check_free_ports(mut nat: Nat, model: &ReferenceNat, now: Instant) -> Result<(), TestCaseError> {
+    let later = now + LINGER_TIME * 3;
     let unmapped = Endpoint::new([192, 0, 2, 99].into(), 9);
     for protocol in [Protocol::TCP, Protocol::UDP, Protocol::ICMP] {
         // Each call reclaims only a few ports.
         for _ in 0..200 {
-            nat.release(protocol, unmapped, Endpoint::new(EXTERNAL, 2000), later);
+            nat.release(
+                protocol,
+                unmapped,
+                Endpoint::new(EXTERNAL_ADDRESS, 2000),
+                later,
+            );
         }
     }
     let granted = u32::try_from(model.granted.len()).unwrap() * 512;
@@ -246,6 +254,9 @@ fn check_free_ports(mut nat: Nat, model: &Model, now: Instant) -> Result<(), Tes
         .into_iter()
         .map(held)
         .max();
-    prop_assert_eq!(nat.free_ports(EXTERNAL), granted - most_held.unwrap());
+    prop_assert_eq!(
+        nat.free_ports(EXTERNAL_ADDRESS),
+        granted - most_held.unwrap()
+    );
     Ok(())
 }

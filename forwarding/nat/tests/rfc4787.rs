@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use nat::{Block, Nat, Reserved, Settings};
+use nat::{Nat, PortBlock, ReserveOutcome, Settings};
 use types::{DropReason, Endpoint, Instant, Protocol};
 
 const NOW: Instant = Instant::START;
@@ -19,27 +19,47 @@ const NOW: Instant = Instant::START;
 fn an_inside_endpoint_has_one_outside_endpoint_for_all_sessions() {
     let mut nat = nat_with_blocks(&[0, 1]);
     let first = nat
-        .map(Protocol::UDP, inside(1, 5000), external(), NOW)
+        .map_endpoint(
+            Protocol::UDP,
+            inside_endpoint(1, 5000),
+            external_address(),
+            NOW,
+        )
         .unwrap();
     let second = nat
-        .map(Protocol::UDP, inside(1, 5000), external(), NOW)
+        .map_endpoint(
+            Protocol::UDP,
+            inside_endpoint(1, 5000),
+            external_address(),
+            NOW,
+        )
         .unwrap();
-    assert_eq!((second.outside, second.fresh), (first.outside, false));
+    assert_eq!((second.outside, second.is_new), (first.outside, false));
     let tcp = nat
-        .map(Protocol::TCP, inside(1, 5000), external(), NOW)
+        .map_endpoint(
+            Protocol::TCP,
+            inside_endpoint(1, 5000),
+            external_address(),
+            NOW,
+        )
         .unwrap();
-    assert!(tcp.fresh, "protocols have spaces of their own");
+    assert!(tcp.is_new, "protocols have spaces of their own");
 }
 
-/// REQ-3: no port overloading; two hosts with one source port get two outside ports.
+/// RFC 4787 REQ-3: ports are not overloaded, so two hosts with the same source port get two outside ports.
 #[test]
 fn source_port_is_preserved_unless_another_host_holds_it() {
     let mut nat = nat_with_blocks(&[0]);
     let outside = |nat: &mut Nat, host| {
-        nat.map(Protocol::UDP, inside(host, 1100), external(), NOW)
-            .unwrap()
-            .outside
-            .port
+        nat.map_endpoint(
+            Protocol::UDP,
+            inside_endpoint(host, 1100),
+            external_address(),
+            NOW,
+        )
+        .unwrap()
+        .outside
+        .port
     };
     assert_eq!(outside(&mut nat, 1), 1100);
     assert_ne!(outside(&mut nat, 2), 1100);
@@ -50,11 +70,16 @@ fn source_port_is_preserved_unless_another_host_holds_it() {
 fn well_known_source_ports_map_to_granted_ports_above_1023() {
     let mut nat = nat_with_blocks(&[3]);
     let mapping = nat
-        .map(Protocol::UDP, inside(1, 53), external(), NOW)
+        .map_endpoint(
+            Protocol::UDP,
+            inside_endpoint(1, 53),
+            external_address(),
+            NOW,
+        )
         .unwrap();
     assert_eq!(
-        Block::of(mapping.outside.port).unwrap().0,
-        Block::new(3).unwrap()
+        PortBlock::containing(mapping.outside.port).unwrap().0,
+        PortBlock::new(3).unwrap()
     );
 }
 
@@ -64,18 +89,28 @@ fn port_parity_is_preserved_while_such_ports_are_free() {
     let mut nat = nat_with_blocks(&[0]);
     for port in 20_000..20_512 {
         let mapping = nat
-            .map(Protocol::UDP, inside(1, port), external(), NOW)
+            .map_endpoint(
+                Protocol::UDP,
+                inside_endpoint(1, port),
+                external_address(),
+                NOW,
+            )
             .unwrap();
         assert_eq!(mapping.outside.port % 2, port % 2);
     }
-    assert_eq!(nat.free_ports(external()), 0);
+    assert_eq!(nat.free_ports(external_address()), 0);
 
     let mut nat = nat_with_blocks(&[0]);
     let even = (0..512).map(|at| {
-        nat.map(Protocol::UDP, inside(1, 20_000 + 2 * at), external(), NOW)
-            .unwrap()
-            .outside
-            .port
+        nat.map_endpoint(
+            Protocol::UDP,
+            inside_endpoint(1, 20_000 + 2 * at),
+            external_address(),
+            NOW,
+        )
+        .unwrap()
+        .outside
+        .port
     });
     assert_eq!(
         even.collect::<HashSet<_>>().len(),
@@ -89,63 +124,73 @@ fn port_parity_is_preserved_while_such_ports_are_free() {
 fn icmp_and_icmpv6_query_identifiers_are_mapped_like_ports() {
     let mut nat = nat_with_blocks(&[0]);
     let mapping = nat
-        .map(Protocol::ICMP, inside(1, 7), external(), NOW)
+        .map_endpoint(
+            Protocol::ICMP,
+            inside_endpoint(1, 7),
+            external_address(),
+            NOW,
+        )
         .unwrap();
     assert_eq!(
         nat.inside_of(Protocol::ICMP, mapping.outside),
-        Some(inside(1, 7))
+        Some(inside_endpoint(1, 7))
     );
     assert_eq!(nat.inside_of(Protocol::UDP, mapping.outside), None);
 
     let v6: IpAddr = "2001:db8::1".parse().unwrap();
     let host = Endpoint::new("2001:db8:1::9".parse().unwrap(), 7);
     nat.set_addresses(&[v6]);
-    nat.grant(v6, block(5));
-    let mapping = nat.map(Protocol::ICMPV6, host, v6, NOW).unwrap();
+    nat.grant_block(v6, port_block(5));
+    let mapping = nat.map_endpoint(Protocol::ICMPV6, host, v6, NOW).unwrap();
     assert_eq!(
         nat.directory().inside_of(Protocol::ICMPV6, mapping.outside),
         Some(host)
     );
     assert_eq!(
-        nat.inside_of(Protocol::ICMP, Endpoint::new(external(), 1024)),
+        nat.inside_of(Protocol::ICMP, Endpoint::new(external_address(), 1024)),
         None
     );
 }
 
 #[test]
-fn other_protocols_and_addresses_are_not_translated() {
+fn gre_and_unconfigured_external_addresses_get_no_port_mapping() {
     let mut nat = nat_with_blocks(&[0]);
     let gre = Protocol(47);
     assert_eq!(
-        nat.map(gre, inside(1, 0), external(), NOW),
+        nat.map_endpoint(gre, inside_endpoint(1, 0), external_address(), NOW),
         Err(DropReason::UnsupportedProtocol)
     );
     let other: IpAddr = [203, 0, 113, 77].into();
     assert_eq!(
-        nat.map(Protocol::TCP, inside(1, 1), other, NOW),
+        nat.map_endpoint(Protocol::TCP, inside_endpoint(1, 1), other, NOW),
         Err(DropReason::NatExhausted)
     );
     let foreign = Endpoint::new(other, 1024);
     assert_eq!(
-        nat.reserve(Protocol::TCP, inside(1, 1), foreign, NOW),
-        Reserved::Unmanaged
+        nat.reserve(Protocol::TCP, inside_endpoint(1, 1), foreign, NOW),
+        ReserveOutcome::Unmanaged
     );
-    assert!(nat.directory().is_external(external()) && !nat.directory().is_external(other));
+    assert!(nat.directory().is_external(external_address()) && !nat.directory().is_external(other));
 }
 
 /// RFC 6056: one observed port does not predict the next.
 #[test]
 fn allocated_ports_are_spread_over_blocks_and_depend_on_the_seed() {
     let ports = |seed| {
-        let mut nat = Nat::new(Settings::with_seed(seed), &[external()]);
-        for index in 0..Block::COUNT {
-            nat.grant(external(), block(index));
+        let mut nat = Nat::new(Settings::with_seed(seed), &[external_address()]);
+        for index in 0..PortBlock::COUNT {
+            nat.grant_block(external_address(), port_block(index));
         }
         let mut outside = |port| {
-            nat.map(Protocol::UDP, inside(1, port), external(), NOW)
-                .unwrap()
-                .outside
-                .port
+            nat.map_endpoint(
+                Protocol::UDP,
+                inside_endpoint(1, port),
+                external_address(),
+                NOW,
+            )
+            .unwrap()
+            .outside
+            .port
         };
         (0..100).map(&mut outside).collect::<Vec<_>>()
     };
@@ -153,7 +198,7 @@ fn allocated_ports_are_spread_over_blocks_and_depend_on_the_seed() {
     assert_ne!(first, ports(2));
     let blocks: HashSet<_> = first
         .iter()
-        .map(|port| Block::of(*port).unwrap().0)
+        .map(|port| PortBlock::containing(*port).unwrap().0)
         .collect();
     assert!(
         blocks.len() > 30,
@@ -167,45 +212,48 @@ fn lingering_port_is_reusable_only_by_its_previous_inside_endpoint() {
     let mut nat = nat_with_blocks(&[0]);
     let all: Vec<_> = (0..512)
         .map(|at| {
-            let host = inside(1, 30_000 + at);
+            let host = inside_endpoint(1, 30_000 + at);
             (
                 host,
-                nat.map(Protocol::TCP, host, external(), NOW)
+                nat.map_endpoint(Protocol::TCP, host, external_address(), NOW)
                     .unwrap()
                     .outside,
             )
         })
         .collect();
-    let refused = nat.map(Protocol::TCP, inside(2, 1), external(), NOW);
+    let other = inside_endpoint(2, 1);
+    let refused = nat.map_endpoint(Protocol::TCP, other, external_address(), NOW);
     assert_eq!(refused, Err(DropReason::NatExhausted));
 
     let (host, outside) = all[100];
-    nat.release(Protocol::TCP, host, outside, at(10));
+    nat.release(Protocol::TCP, host, outside, at_second(10));
     assert_eq!(
-        nat.map(Protocol::TCP, inside(2, 1), external(), at(14)),
+        nat.map_endpoint(Protocol::TCP, other, external_address(), at_second(14)),
         Err(DropReason::NatExhausted),
         "it lingers"
     );
-    let back = nat.map(Protocol::TCP, host, external(), at(14)).unwrap();
+    let back = nat
+        .map_endpoint(Protocol::TCP, host, external_address(), at_second(14))
+        .unwrap();
     assert_eq!(
-        (back.outside, back.fresh),
+        (back.outside, back.is_new),
         (outside, false),
         "the previous inside endpoint may reuse it"
     );
 
-    nat.release(Protocol::TCP, host, outside, at(15));
+    nat.release(Protocol::TCP, host, outside, at_second(15));
     assert_eq!(
-        nat.map(Protocol::TCP, inside(2, 1), external(), at(19)),
+        nat.map_endpoint(Protocol::TCP, other, external_address(), at_second(19)),
         Err(DropReason::NatExhausted),
         "the linger time restarts after each use"
     );
     let next = nat
-        .map(Protocol::TCP, inside(2, 1), external(), at(20))
+        .map_endpoint(Protocol::TCP, other, external_address(), at_second(20))
         .unwrap();
-    assert_eq!((next.outside, next.fresh), (outside, true));
+    assert_eq!((next.outside, next.is_new), (outside, true));
     assert_eq!(
         nat.directory().inside_of(Protocol::TCP, outside),
-        Some(inside(2, 1))
+        Some(other)
     );
 }
 
@@ -213,20 +261,31 @@ fn lingering_port_is_reusable_only_by_its_previous_inside_endpoint() {
 #[test]
 fn a_mapping_lives_as_long_as_its_last_session() {
     let mut nat = nat_with_blocks(&[0]);
-    let host = inside(1, 1024);
+    let host = inside_endpoint(1, 1024);
     let outside = nat
-        .map(Protocol::TCP, host, external(), NOW)
+        .map_endpoint(Protocol::TCP, host, external_address(), NOW)
         .unwrap()
         .outside;
-    nat.map(Protocol::TCP, host, external(), NOW).unwrap();
-    nat.release(Protocol::TCP, host, outside, at(1));
+    nat.map_endpoint(Protocol::TCP, host, external_address(), NOW)
+        .unwrap();
+    nat.release(Protocol::TCP, host, outside, at_second(1));
     let other_host = nat
-        .map(Protocol::TCP, inside(2, 1024), external(), at(100))
+        .map_endpoint(
+            Protocol::TCP,
+            inside_endpoint(2, 1024),
+            external_address(),
+            at_second(100),
+        )
         .unwrap();
     assert_ne!(other_host.outside, outside);
-    nat.release(Protocol::TCP, host, outside, at(100));
+    nat.release(Protocol::TCP, host, outside, at_second(100));
     let late = nat
-        .map(Protocol::TCP, inside(3, 1024), external(), at(106))
+        .map_endpoint(
+            Protocol::TCP,
+            inside_endpoint(3, 1024),
+            external_address(),
+            at_second(106),
+        )
         .unwrap();
     assert_eq!(late.outside, outside);
 }
@@ -235,87 +294,107 @@ fn a_mapping_lives_as_long_as_its_last_session() {
 #[test]
 fn reserved_port_in_the_peers_block_serves_only_its_inside_endpoint() {
     let mut nat = nat_with_blocks(&[0]);
-    let peers = Endpoint::new(external(), 40_000);
+    let peers = Endpoint::new(external_address(), 40_000);
     assert_eq!(
-        nat.reserve(Protocol::UDP, inside(1, 9), peers, NOW),
-        Reserved::Fresh
+        nat.reserve(Protocol::UDP, inside_endpoint(1, 9), peers, NOW),
+        ReserveOutcome::Created
     );
     assert_eq!(
-        nat.reserve(Protocol::UDP, inside(1, 9), peers, NOW),
-        Reserved::Shared
+        nat.reserve(Protocol::UDP, inside_endpoint(1, 9), peers, NOW),
+        ReserveOutcome::Shared
     );
-    let conflict = Reserved::Conflict {
-        holder: inside(1, 9),
+    let conflict = ReserveOutcome::Conflict {
+        holder: inside_endpoint(1, 9),
     };
     assert_eq!(
-        nat.reserve(Protocol::UDP, inside(2, 9), peers, NOW),
+        nat.reserve(Protocol::UDP, inside_endpoint(2, 9), peers, NOW),
         conflict
     );
     let joined = nat
-        .map(Protocol::UDP, inside(1, 9), external(), NOW)
+        .map_endpoint(
+            Protocol::UDP,
+            inside_endpoint(1, 9),
+            external_address(),
+            NOW,
+        )
         .unwrap();
-    assert_eq!((joined.outside, joined.fresh), (peers, false));
+    assert_eq!((joined.outside, joined.is_new), (peers, false));
 
     for _ in 0..3 {
-        nat.release(Protocol::UDP, inside(1, 9), peers, NOW);
+        nat.release(Protocol::UDP, inside_endpoint(1, 9), peers, NOW);
     }
     let own = nat
-        .map(Protocol::UDP, inside(1, 9), external(), at(1))
+        .map_endpoint(
+            Protocol::UDP,
+            inside_endpoint(1, 9),
+            external_address(),
+            at_second(1),
+        )
         .unwrap();
     assert!(
-        own.fresh && own.outside.port < 1536,
+        own.is_new && own.outside.port < 1536,
         "the peer may reallocate an idle port"
     );
-    let next = nat.reserve(Protocol::UDP, inside(2, 9), peers, at(1));
-    assert_eq!(next, Reserved::Fresh, "the peer has reallocated it");
+    let next = nat.reserve(Protocol::UDP, inside_endpoint(2, 9), peers, at_second(1));
+    assert_eq!(next, ReserveOutcome::Created, "the peer has reallocated it");
 }
 
 /// A newly granted block may already contain reserved ports.
 #[test]
 fn allocation_skips_reserved_ports_in_a_newly_granted_block() {
-    let mut nat = Nat::new(Settings::with_seed(1), &[external()]);
+    let mut nat = Nat::new(Settings::with_seed(1), &[external_address()]);
     for port in 1024..1535 {
-        let outside = Endpoint::new(external(), port);
-        nat.reserve(Protocol::TCP, inside(1, port), outside, NOW);
+        let outside = Endpoint::new(external_address(), port);
+        nat.reserve(Protocol::TCP, inside_endpoint(1, port), outside, NOW);
     }
-    nat.grant(external(), block(0));
+    nat.grant_block(external_address(), port_block(0));
     let last = nat
-        .map(Protocol::TCP, inside(2, 2), external(), NOW)
+        .map_endpoint(
+            Protocol::TCP,
+            inside_endpoint(2, 2),
+            external_address(),
+            NOW,
+        )
         .unwrap();
     assert_eq!(last.outside.port, 1535);
-    assert_eq!(nat.free_ports(external()), 0);
+    assert_eq!(nat.free_ports(external_address()), 0);
 }
 
 #[test]
-fn low_water_is_reported_once_and_again_after_an_insufficient_grant() {
-    let mut nat = Nat::new(Settings::with_seed(1), &[external()]);
+fn port_shortage_is_reported_once_and_again_after_an_insufficient_grant() {
+    let mut nat = Nat::new(Settings::with_seed(1), &[external_address()]);
     assert_eq!(
-        nat.take_low_water(),
-        Some(external()),
+        nat.take_port_shortage(),
+        Some(external_address()),
         "nothing is granted yet"
     );
-    assert_eq!(nat.take_low_water(), None);
-    nat.grant(external(), block(0));
-    assert_eq!(nat.take_low_water(), None, "512 free ports are enough");
+    assert_eq!(nat.take_port_shortage(), None);
+    nat.grant_block(external_address(), port_block(0));
+    assert_eq!(nat.take_port_shortage(), None, "512 free ports are enough");
     let ports: Vec<_> = (0..257)
         .map(|at| {
-            nat.map(Protocol::TCP, inside(1, 1024 + at), external(), NOW)
-                .unwrap()
+            nat.map_endpoint(
+                Protocol::TCP,
+                inside_endpoint(1, 1024 + at),
+                external_address(),
+                NOW,
+            )
+            .unwrap()
         })
         .collect();
-    assert_eq!(nat.take_low_water(), Some(external()));
-    assert_eq!(nat.take_low_water(), None);
-    nat.revoke(external(), block(0));
-    nat.grant(external(), block(0));
+    assert_eq!(nat.take_port_shortage(), Some(external_address()));
+    assert_eq!(nat.take_port_shortage(), None);
+    nat.revoke_block(external_address(), port_block(0));
+    nat.grant_block(external_address(), port_block(0));
     assert_eq!(
-        nat.take_low_water(),
-        Some(external()),
+        nat.take_port_shortage(),
+        Some(external_address()),
         "the grant added no free ports"
     );
-    nat.grant(external(), block(1));
-    assert_eq!(nat.take_low_water(), None);
+    nat.grant_block(external_address(), port_block(1));
+    assert_eq!(nat.take_port_shortage(), None);
     assert_eq!(
-        (ports.len(), nat.free_ports(external())),
+        (ports.len(), nat.free_ports(external_address())),
         (257, 2 * 512 - 257)
     );
 }
@@ -323,27 +402,35 @@ fn low_water_is_reported_once_and_again_after_an_insufficient_grant() {
 #[test]
 fn blocks_are_not_revoked_while_they_hold_the_last_free_ports() {
     let mut nat = nat_with_blocks(&[0, 1]);
-    let (taken, open) = ([block(1)], |nat: &mut Nat, port| {
-        nat.map(Protocol::UDP, inside(1, port), external(), NOW)
+    let (taken, open) = ([port_block(1)], |nat: &mut Nat, port| {
+        nat.map_endpoint(
+            Protocol::UDP,
+            inside_endpoint(1, port),
+            external_address(),
+            NOW,
+        )
     });
     // Each mapping preserves its port, so this fills the first block.
     assert!((1024..1536).all(|port| open(&mut nat, port).is_ok()));
-    assert!(!nat.try_revoke_blocks(external(), &taken));
+    assert!(!nat.try_revoke_blocks(external_address(), &taken));
     assert!(open(&mut nat, 5000).is_ok());
-    nat.grant(external(), block(2));
-    assert!(nat.try_revoke_blocks(external(), &taken));
-    assert!(!nat.is_granted(external(), block(1)));
+    nat.grant_block(external_address(), port_block(2));
+    assert!(nat.try_revoke_blocks(external_address(), &taken));
+    assert!(!nat.is_granted(external_address(), port_block(1)));
 }
 
 #[test]
 fn port_shortage_is_reported_again_after_it_cleared_without_a_grant() {
     let mut nat = nat_with_blocks(&[0]);
-    for now in [NOW, at(60)] {
-        let all = || (1024..1400).map(|port| inside(1, port));
-        let mut map = |inside| nat.map(Protocol::UDP, inside, external(), now).unwrap();
+    for now in [NOW, at_second(60)] {
+        let all = || (1024..1400).map(|port| inside_endpoint(1, port));
+        let mut map = |inside| {
+            nat.map_endpoint(Protocol::UDP, inside, external_address(), now)
+                .unwrap()
+        };
         let outsides: Vec<_> = all().map(|inside| map(inside).outside).collect();
-        assert!(nat.is_low_on_ports(external()));
-        assert_eq!(nat.take_low_water(), Some(external()));
+        assert!(nat.is_low_on_ports(external_address()));
+        assert_eq!(nat.take_port_shortage(), Some(external_address()));
         for (inside, outside) in all().zip(outsides) {
             nat.release(Protocol::UDP, inside, outside, now);
         }
@@ -354,42 +441,47 @@ fn port_shortage_is_reported_again_after_it_cleared_without_a_grant() {
 fn set_addresses_keeps_the_mappings_of_remaining_addresses() {
     let mut nat = nat_with_blocks(&[0]);
     let outside = nat
-        .map(Protocol::TCP, inside(1, 1), external(), NOW)
+        .map_endpoint(
+            Protocol::TCP,
+            inside_endpoint(1, 1),
+            external_address(),
+            NOW,
+        )
         .unwrap()
         .outside;
     let second: IpAddr = [203, 0, 113, 2].into();
-    nat.set_addresses(&[second, external()]);
+    nat.set_addresses(&[second, external_address()]);
     assert_eq!(
         nat.directory().inside_of(Protocol::TCP, outside),
-        Some(inside(1, 1))
+        Some(inside_endpoint(1, 1))
     );
-    assert_eq!(nat.take_low_water(), Some(second));
+    assert_eq!(nat.take_port_shortage(), Some(second));
     nat.set_addresses(&[second]);
     assert_eq!(nat.directory().inside_of(Protocol::TCP, outside), None);
-    assert_eq!(nat.free_ports(external()), 0);
+    assert_eq!(nat.free_ports(external_address()), 0);
 }
 
 fn nat_with_blocks(blocks: &[u16]) -> Nat {
-    let mut nat = Nat::new(Settings::with_seed(42), &[external()]);
+    let mut nat = Nat::new(Settings::with_seed(42), &[external_address()]);
     for index in blocks {
-        nat.grant(external(), block(*index));
+        nat.grant_block(external_address(), port_block(*index));
     }
-    assert_eq!(nat.take_low_water(), None);
+    assert_eq!(nat.take_port_shortage(), None);
     nat
 }
 
-fn block(index: u16) -> Block {
-    Block::new(index).unwrap()
+fn port_block(index: u16) -> PortBlock {
+    PortBlock::new(index).unwrap()
 }
 
-fn external() -> IpAddr {
+fn external_address() -> IpAddr {
     [203, 0, 113, 1].into()
 }
 
-fn inside(host: u8, port: u16) -> Endpoint {
+fn inside_endpoint(host: u8, port: u16) -> Endpoint {
     Endpoint::new([192, 0, 2, host].into(), port)
 }
 
-fn at(seconds: u64) -> Instant {
+fn at_second(seconds: u64) -> Instant {
     NOW + Duration::from_secs(seconds)
 }

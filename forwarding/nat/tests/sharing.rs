@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use nat::{Block, Nat, Reserved, Settings};
-use types::digest::mix;
+use nat::{Nat, PortBlock, ReserveOutcome, Settings};
+use types::digest::splitmix64;
 use types::{Endpoint, FlowKey, Instant, Protocol};
 
 #[test]
-fn every_reply_finds_its_own_inside_and_nothing_leaks() {
+fn replies_on_shared_ports_reach_their_inside_endpoint_and_no_port_leaks() {
     let external = IpAddr::from([203, 0, 113, 1]);
     let mut nodes = [1, 2].map(|seed| Nat::new(Settings::with_seed(seed), &[external]));
     for nat in &mut nodes {
-        nat.grant(external, Block::new(0).unwrap());
+        nat.grant_block(external, PortBlock::new(0).unwrap());
     }
     let (mut live, mut now) = (BTreeMap::new(), Instant::START);
     for step in 0..60_000 {
         now += Duration::from_millis(10);
-        let [host, port, server, ..] = mix(step).to_be_bytes();
+        let [host, port, server, ..] = splitmix64(step).to_be_bytes();
         let key = FlowKey {
             src: Endpoint::new([192, 0, 2, host % 4].into(), 40_000 + u16::from(port)),
             dst: Endpoint::new([203, 0, 113, 10 + server % 3].into(), 53),
@@ -40,7 +40,7 @@ fn every_reply_finds_its_own_inside_and_nothing_leaks() {
         } else if let Ok(outside) = nodes[0].map_flow(&key, external, now) {
             assert!(matches!(
                 nodes[1].reserve_flow(&key, outside, now),
-                Reserved::Fresh | Reserved::Shared
+                ReserveOutcome::Created | ReserveOutcome::Shared
             ));
             live.insert(key, outside);
         }
@@ -48,7 +48,11 @@ fn every_reply_finds_its_own_inside_and_nothing_leaks() {
             nodes.swap(0, 1);
         }
     }
-    assert!(live.len() > 2 * usize::from(Block::PORTS), "{}", live.len());
+    assert!(
+        live.len() > 2 * usize::from(PortBlock::PORTS),
+        "{}",
+        live.len()
+    );
     for nat in &mut nodes {
         for (key, outside) in &live {
             nat.release_flow(key, *outside, now);

@@ -12,7 +12,7 @@ pub(crate) type Key = (Giid, IpAddr);
 pub(crate) struct Entry {
     pub(crate) state: State,
     /// Whether the router sends packets to this neighbour. Entries learned only from requests are evicted first.
-    pub(crate) needed: bool,
+    pub(crate) is_needed: bool,
     /// When the entry was last learned or confirmed.
     pub(crate) updated_at: Instant,
     pub(crate) deadline: Option<Instant>,
@@ -20,21 +20,21 @@ pub(crate) struct Entry {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum State {
-    /// Resolution is in progress; this many multicast solicitations have been sent.
+    /// Address resolution is in progress; `attempts` multicast solicitations have been sent.
     Incomplete { attempts: u8 },
     /// Reachability was confirmed recently.
     Reachable(MacAddr),
     /// The MAC address is usable, but not confirmed.
     Stale(MacAddr),
-    /// The MAC address is in use and being confirmed; this many solicitations have been sent.
+    /// The MAC address is in use and being confirmed; `attempts` solicitations have been sent.
     Probe { mac: MacAddr, attempts: u8 },
 }
 
 impl Entry {
-    pub(crate) const fn new(state: State, needed: bool, now: Instant) -> Self {
+    pub(crate) const fn new(state: State, is_needed: bool, now: Instant) -> Self {
         Self {
             state,
-            needed,
+            is_needed,
             updated_at: now,
             deadline: None,
         }

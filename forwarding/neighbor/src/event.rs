@@ -11,9 +11,9 @@ pub struct Settings {
     /// The maximum number of entries, over all interfaces.
     pub max_entries: usize,
     /// How long a neighbour stays reachable after a confirmation.
-    pub reachable: Duration,
+    pub reachable_time: Duration,
     /// The interval between solicitations.
-    pub retransmit: Duration,
+    pub retransmit_interval: Duration,
 }
 
 impl Settings {
@@ -26,8 +26,8 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             max_entries: Self::MAX_ENTRIES,
-            reachable: Duration::from_secs(30),
-            retransmit: Duration::from_secs(1),
+            reachable_time: Duration::from_secs(30),
+            retransmit_interval: Duration::from_secs(1),
         }
     }
 }
@@ -63,7 +63,7 @@ pub enum Event {
     },
     /// A neighbour was replicated from the other node.
     Installed(NeighborRecord),
-    /// A deadline may have passed.
+    /// A timer tick, which processes the entries whose deadline has passed.
     Tick,
     /// The interface lost its carrier.
     LinkDown(Giid),
@@ -76,7 +76,7 @@ pub enum MessageKind {
     Reply,
     /// A solicited advertisement without the override flag.
     ReplyWithoutOverride,
-    /// The neighbour's own request for one of the router's addresses.
+    /// The neighbour's ARP request or solicitation for one of the router's addresses.
     Request,
     /// A gratuitous ARP, or an unsolicited advertisement with the override flag.
     Gratuitous,

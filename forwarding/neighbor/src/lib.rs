@@ -17,4 +17,4 @@ mod machine;
 mod schedule;
 
 pub use event::{Action, Event, MessageKind, Settings};
-pub use machine::Neighbors;
+pub use machine::NeighborCache;

@@ -12,22 +12,22 @@ use crate::event::{Action, Event, MessageKind, Settings};
 use crate::schedule::EntryTable;
 
 /// The number of multicast solicitations before a neighbour is unreachable (`MAX_MULTICAST_SOLICIT`).
-const MULTICAST_TRIES: u8 = 3;
+const MAX_MULTICAST_SOLICIT: u8 = 3;
 /// The number of unicast probes (`MAX_UNICAST_SOLICIT`) before falling back to multicast, as RFC 7048 advises in case
 /// the neighbour has moved.
-const UNICAST_TRIES: u8 = 3;
+const MAX_UNICAST_SOLICIT: u8 = 3;
 /// At most one in this many entries may be incomplete, so that a subnet scan cannot evict real neighbours.
 const INCOMPLETE_LIMIT_DIVISOR: usize = 4;
 
 /// The neighbour cache of all interfaces, as a state machine without I/O.
 #[derive(Debug)]
-pub struct Neighbors {
+pub struct NeighborCache {
     settings: Settings,
     subnets: BTreeMap<Giid, Vec<IpNet>>,
     entries: EntryTable,
 }
 
-impl Neighbors {
+impl NeighborCache {
     /// Creates an empty cache.
     pub fn new(settings: Settings) -> Self {
         Self {
@@ -59,13 +59,14 @@ impl Neighbors {
                     Vec::new()
                 }
             }
-            Event::Installed(record) => self.installed(record, now),
+            Event::Installed(record) => self.on_replicated(record, now),
             Event::Tick => self.tick(now),
-            Event::LinkDown(interface) => self.link_down(interface),
+            Event::LinkDown(interface) => self.on_link_down(interface),
         }
     }
 
-    /// Removes the resolved entries that match, and returns their number.
+    /// Removes the resolved entries that match `interface` and `ip`, where `None` matches all. Returns how many were
+    /// removed.
     pub fn clear(&mut self, interface: Option<Giid>, ip: Option<IpAddr>) -> usize {
         let matches = |it: &NeighborRecord| {
             interface.is_none_or(|giid| giid == it.interface) && ip.is_none_or(|ip| ip == it.ip)
@@ -91,7 +92,7 @@ impl Neighbors {
     pub fn iter(&self) -> impl Iterator<Item = NeighborRecord> {
         self.entries
             .iter()
-            .filter_map(|(key, state)| Some(record(key, state.mac()?)))
+            .filter_map(|(key, state)| Some(neighbor_record(key, state.mac()?)))
     }
 
     /// The number of entries, including incomplete ones.
@@ -113,11 +114,11 @@ impl Neighbors {
             // The requester has missed the earlier `Learned`, so repeat it.
             State::Reachable(mac) | State::Probe { mac, .. } => {
                 self.mark_needed(key, entry);
-                vec![Action::Learned(record(key, mac))]
+                vec![Action::Learned(neighbor_record(key, mac))]
             }
             State::Stale(mac) => {
-                let mut actions = vec![Action::Learned(record(key, mac))];
-                actions.extend(self.probe(key, entry, mac, now));
+                let mut actions = vec![Action::Learned(neighbor_record(key, mac))];
+                actions.extend(self.start_unicast_probe(key, entry, mac, now));
                 actions
             }
         }
@@ -126,7 +127,7 @@ impl Neighbors {
     fn start_resolution(&mut self, key: Key, now: Instant) -> Vec<Action> {
         let (interface, ip) = key;
         let limit = (self.settings.max_entries / INCOMPLETE_LIMIT_DIVISOR).max(1);
-        if !can_be_neighbor(ip) || self.entries.incomplete() >= limit {
+        if !can_be_neighbor(ip) || self.entries.incomplete_count() >= limit {
             return vec![Action::Unreachable { interface, ip }];
         }
         let Ok(mut actions) = self.evict_if_full(true) else {
@@ -135,9 +136,9 @@ impl Neighbors {
         let entry = Entry::new(State::Incomplete { attempts: 1 }, true, now);
         // The first solicitation is often lost while a switch learns this router's MAC address, so the second
         // is sent sooner than RFC 4861 specifies.
-        let deadline = Some(now + self.settings.retransmit / 5);
+        let deadline = Some(now + self.settings.retransmit_interval / 5);
         self.entries.put(key, Entry { deadline, ..entry });
-        actions.push(solicit(key, None));
+        actions.push(solicit_action(key, None));
         actions
     }
 
@@ -146,7 +147,7 @@ impl Neighbors {
             return Vec::new();
         };
         match entry.state {
-            State::Stale(mac) => self.probe(key, entry, mac, now),
+            State::Stale(mac) => self.start_unicast_probe(key, entry, mac, now),
             State::Reachable(_) => {
                 self.mark_needed(key, entry);
                 Vec::new()
@@ -156,17 +157,24 @@ impl Neighbors {
     }
 
     fn mark_needed(&mut self, key: Key, mut entry: Entry) {
-        entry.needed = true;
+        entry.is_needed = true;
         self.entries.put(key, entry);
     }
 
-    fn probe(&mut self, key: Key, mut entry: Entry, mac: MacAddr, now: Instant) -> Vec<Action> {
-        entry.needed = true;
+    fn start_unicast_probe(
+        &mut self,
+        key: Key,
+        mut entry: Entry,
+        mac: MacAddr,
+        now: Instant,
+    ) -> Vec<Action> {
+        entry.is_needed = true;
         self.await_reply(key, entry, State::Probe { mac, attempts: 1 }, now);
-        vec![solicit(key, Some(mac))]
+        vec![solicit_action(key, Some(mac))]
     }
 
-    /// Handles a request (RFC 4861 §7.2.3) or an advertisement (§7.2.5). ARP packets are treated the same way.
+    /// Handles a received neighbour solicitation (RFC 4861 §7.2.3) or advertisement (§7.2.5). ARP packets are treated
+    /// the same way.
     fn on_received(
         &mut self,
         key: Key,
@@ -178,7 +186,7 @@ impl Neighbors {
             return match kind {
                 // Learning the sender saves a solicitation when traffic to it follows.
                 MessageKind::Request if self.is_on_link(key) => {
-                    self.learn_new(key, mac, false, now)
+                    self.insert_stale_entry(key, mac, false, now)
                 }
                 // No entry awaits this message. Learning it would let any host fill the table.
                 MessageKind::Request
@@ -190,14 +198,14 @@ impl Neighbors {
         let known = entry.state.mac();
         let same = known == Some(mac);
         match kind {
-            MessageKind::Reply => self.learn(key, entry, State::Reachable(mac), now),
+            MessageKind::Reply => self.update_entry(key, entry, State::Reachable(mac), now),
             MessageKind::ReplyWithoutOverride if same || known.is_none() => {
-                self.learn(key, entry, State::Reachable(mac), now)
+                self.update_entry(key, entry, State::Reachable(mac), now)
             }
             MessageKind::ReplyWithoutOverride => {
                 if let State::Reachable(old) = entry.state {
                     // Two MAC addresses claim the IP address: keep the old one, but require a new confirmation.
-                    self.learn(key, entry, State::Stale(old), now)
+                    self.update_entry(key, entry, State::Stale(old), now)
                 } else {
                     Vec::new()
                 }
@@ -205,62 +213,73 @@ impl Neighbors {
             // A request or announcement does not prove two-way reachability.
             MessageKind::Request | MessageKind::Gratuitous if same => Vec::new(),
             MessageKind::Request | MessageKind::Gratuitous => {
-                self.learn(key, entry, State::Stale(mac), now)
+                self.update_entry(key, entry, State::Stale(mac), now)
             }
         }
     }
 
-    fn learn(&mut self, key: Key, entry: Entry, state: State, now: Instant) -> Vec<Action> {
+    fn update_entry(&mut self, key: Key, entry: Entry, state: State, now: Instant) -> Vec<Action> {
         let deadline = match state {
-            State::Reachable(_) => Some(now + self.settings.reachable),
+            State::Reachable(_) => Some(now + self.settings.reachable_time),
             State::Incomplete { .. } | State::Stale(_) | State::Probe { .. } => None,
         };
         let known = entry.state.mac();
-        let entry = Entry::new(state, entry.needed, now);
+        let entry = Entry::new(state, entry.is_needed, now);
         self.entries.put(key, Entry { deadline, ..entry });
         match state.mac() {
-            Some(mac) if known != Some(mac) => vec![Action::Learned(record(key, mac))],
+            Some(mac) if known != Some(mac) => vec![Action::Learned(neighbor_record(key, mac))],
             Some(_) | None => Vec::new(),
         }
     }
 
-    fn installed(&mut self, installed: NeighborRecord, now: Instant) -> Vec<Action> {
+    fn on_replicated(&mut self, installed: NeighborRecord, now: Instant) -> Vec<Action> {
         let NeighborRecord { interface, ip, mac } = installed;
         let key = (interface, ip);
         match self.entries.get(key) {
-            None => self.learn_new(key, mac, true, now),
+            None => self.insert_stale_entry(key, mac, true, now),
             Some(entry) => match entry.state {
                 // A recent local confirmation takes precedence over the replicated entry.
                 State::Reachable(_) => Vec::new(),
                 State::Stale(known) | State::Probe { mac: known, .. } if known == mac => Vec::new(),
                 State::Incomplete { .. } | State::Stale(_) | State::Probe { .. } => {
-                    self.learn(key, entry, State::Stale(mac), now)
+                    self.update_entry(key, entry, State::Stale(mac), now)
                 }
             },
         }
     }
 
-    fn learn_new(&mut self, key: Key, mac: MacAddr, needed: bool, now: Instant) -> Vec<Action> {
+    fn insert_stale_entry(
+        &mut self,
+        key: Key,
+        mac: MacAddr,
+        needed: bool,
+        now: Instant,
+    ) -> Vec<Action> {
         let Ok(mut actions) = self.evict_if_full(needed) else {
             return Vec::new();
         };
         let entry = Entry::new(State::Stale(mac), needed, now);
         self.entries.put(key, entry);
-        actions.push(Action::Learned(record(key, mac)));
+        actions.push(Action::Learned(neighbor_record(key, mac)));
         actions
     }
 
     fn tick(&mut self, now: Instant) -> Vec<Action> {
         let mut actions = Vec::new();
-        while let Some((key, mut entry)) = self.entries.due(now) {
+        while let Some((key, mut entry)) = self.entries.next_expired(now) {
             match entry.state {
-                State::Incomplete { attempts } if attempts < MULTICAST_TRIES => {
+                State::Incomplete { attempts } if attempts < MAX_MULTICAST_SOLICIT => {
                     let attempts = attempts + 1;
                     self.await_reply(key, entry, State::Incomplete { attempts }, now);
-                    actions.push(solicit(key, None));
+                    actions.push(solicit_action(key, None));
                 }
-                State::Probe { mac, attempts } if attempts < UNICAST_TRIES + MULTICAST_TRIES => {
-                    actions.push(solicit(key, (attempts < UNICAST_TRIES).then_some(mac)));
+                State::Probe { mac, attempts }
+                    if attempts < MAX_UNICAST_SOLICIT + MAX_MULTICAST_SOLICIT =>
+                {
+                    actions.push(solicit_action(
+                        key,
+                        (attempts < MAX_UNICAST_SOLICIT).then_some(mac),
+                    ));
                     let attempts = attempts + 1;
                     self.await_reply(key, entry, State::Probe { mac, attempts }, now);
                 }
@@ -279,13 +298,13 @@ impl Neighbors {
     }
 
     fn await_reply(&mut self, key: Key, mut entry: Entry, state: State, now: Instant) {
-        (entry.state, entry.deadline) = (state, Some(now + self.settings.retransmit));
+        (entry.state, entry.deadline) = (state, Some(now + self.settings.retransmit_interval));
         self.entries.put(key, entry);
     }
 
-    fn link_down(&mut self, interface: Giid) -> Vec<Action> {
+    fn on_link_down(&mut self, interface: Giid) -> Vec<Action> {
         let mut actions = Vec::new();
-        for key in self.entries.keys_on(interface) {
+        for key in self.entries.keys_on_interface(interface) {
             let (_, ip) = key;
             let known = self.entries.remove(key).and_then(|entry| entry.state.mac());
             actions.push(match known {
@@ -323,7 +342,7 @@ fn can_be_neighbor(ip: IpAddr) -> bool {
     !(ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() || broadcast)
 }
 
-const fn solicit((interface, ip): Key, unicast: Option<MacAddr>) -> Action {
+const fn solicit_action((interface, ip): Key, unicast: Option<MacAddr>) -> Action {
     Action::Solicit {
         interface,
         ip,
@@ -331,7 +350,7 @@ const fn solicit((interface, ip): Key, unicast: Option<MacAddr>) -> Action {
     }
 }
 
-const fn record((interface, ip): Key, mac: MacAddr) -> NeighborRecord {
+const fn neighbor_record((interface, ip): Key, mac: MacAddr) -> NeighborRecord {
     NeighborRecord { interface, ip, mac }
 }
 
@@ -339,6 +358,7 @@ impl Settings {
     /// The time from the first solicitation to [`Action::Unreachable`]: the longest that a packet waits for an absent
     /// neighbour.
     pub fn resolution_time(&self) -> Duration {
-        self.retransmit / 5 + self.retransmit * (u32::from(MULTICAST_TRIES) - 1)
+        self.retransmit_interval / 5
+            + self.retransmit_interval * (u32::from(MAX_MULTICAST_SOLICIT) - 1)
     }
 }

@@ -28,7 +28,7 @@ impl EntryTable {
         }
         if entry.state.mac().is_some() {
             self.eviction_order
-                .insert((entry.needed, entry.updated_at, key));
+                .insert((entry.is_needed, entry.updated_at, key));
         }
         self.entries.insert(key, entry);
     }
@@ -39,12 +39,12 @@ impl EntryTable {
             self.deadlines.remove(&(deadline, key));
         }
         self.eviction_order
-            .remove(&(entry.needed, entry.updated_at, key));
+            .remove(&(entry.is_needed, entry.updated_at, key));
         Some(entry)
     }
 
     /// The next entry whose deadline has passed.
-    pub(crate) fn due(&self, now: Instant) -> Option<(Key, Entry)> {
+    pub(crate) fn next_expired(&self, now: Instant) -> Option<(Key, Entry)> {
         let (_, key) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
         Some((*key, self.get(*key)?))
     }
@@ -53,13 +53,14 @@ impl EntryTable {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// The entry to evict for a new one. A needed entry is evicted only for another needed one.
+    /// The entry to evict to make space for a new one. An entry that the router sends packets to is evicted only if
+    /// `for_needed` is set.
     pub(crate) fn eviction_candidate(&self, for_needed: bool) -> Option<Key> {
         let (needed, _, key) = self.eviction_order.first()?;
         (for_needed || !needed).then_some(*key)
     }
 
-    pub(crate) fn keys_on(&self, interface: Giid) -> Vec<Key> {
+    pub(crate) fn keys_on_interface(&self, interface: Giid) -> Vec<Key> {
         let keys = self.entries.keys();
         keys.filter(|(on, _)| *on == interface).copied().collect()
     }
@@ -73,7 +74,7 @@ impl EntryTable {
     }
 
     /// The number of entries that await their first reply.
-    pub(crate) fn incomplete(&self) -> usize {
+    pub(crate) fn incomplete_count(&self) -> usize {
         self.entries.len() - self.eviction_order.len()
     }
 }

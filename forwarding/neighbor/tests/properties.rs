@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use neighbor::{Action, Event, MessageKind, Neighbors, Settings};
+use neighbor::{Action, Event, MessageKind, NeighborCache, Settings};
 use proptest::prelude::*;
 use types::{Giid, Instant, MacAddr, NeighborRecord};
 
 const LAN: Giid = Giid(1);
 const MAX_ENTRIES: usize = 6;
 
-fn event() -> impl Strategy<Value = Event> {
+fn arbitrary_event() -> impl Strategy<Value = Event> {
     let host = || (0..16_u8).prop_map(|host| IpAddr::from([192, 0, 2, host]));
     let mac = || (0..3_u8).prop_map(|last| MacAddr([2, 0, 0, 0, 0, last]));
     let kind = prop_oneof![
@@ -56,10 +56,10 @@ impl MirroredCache {
 proptest! {
     #[test]
     fn cache_stays_bounded_matches_its_actions_and_ends_every_resolution(
-        steps in prop::collection::vec((event(), 0..20_000_u64), 1..200),
+        steps in prop::collection::vec((arbitrary_event(), 0..20_000_u64), 1..200),
     ) {
         let settings = Settings { max_entries: MAX_ENTRIES, ..Settings::default() };
-        let mut neighbors = Neighbors::new(settings);
+        let mut neighbors = NeighborCache::new(settings);
         neighbors.set_subnets(LAN, vec!["192.0.2.0/24".parse().unwrap()]);
         let mut reader = MirroredCache::default();
         let mut now = Instant::START;

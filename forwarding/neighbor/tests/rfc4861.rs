@@ -8,7 +8,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use neighbor::{Action, Event, MessageKind, Neighbors, Settings};
+use neighbor::{Action, Event, MessageKind, NeighborCache, Settings};
 use types::{Giid, Instant, MacAddr, NeighborRecord};
 
 const LAN: Giid = Giid(1);
@@ -16,34 +16,44 @@ const WAN: Giid = Giid(2);
 const MAC_A: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xa]);
 const MAC_B: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xb]);
 
-/// §7.2.2: three multicast solicitations, the second one early, and then the queued packets are dropped.
+/// RFC 4861 §7.2.2: three multicast solicitations are sent, the second one early, and then the queued packets are
+/// dropped.
 #[test]
 fn absent_neighbor_is_unreachable_after_three_solicitations() {
     let mut lab = CacheFixture::new();
-    assert_eq!(lab.at(0, needed(1)), [solicit(1, None)]);
     assert_eq!(
-        lab.at(100, needed(1)),
+        lab.handle_at_ms(0, needed_event(1)),
+        [solicit_action(1, None)]
+    );
+    assert_eq!(
+        lab.handle_at_ms(100, needed_event(1)),
         [],
         "resolution is already in progress"
     );
-    assert_eq!(lab.at(199, Event::Tick), []);
-    assert_eq!(lab.at(200, Event::Tick), [solicit(1, None)]);
-    assert_eq!(lab.at(1200, Event::Tick), [solicit(1, None)]);
-    assert_eq!(lab.deadline(), Some(2200));
-    assert_eq!(lab.at(2200, Event::Tick), [unreachable(1)]);
+    assert_eq!(lab.handle_at_ms(199, Event::Tick), []);
+    assert_eq!(
+        lab.handle_at_ms(200, Event::Tick),
+        [solicit_action(1, None)]
+    );
+    assert_eq!(
+        lab.handle_at_ms(1200, Event::Tick),
+        [solicit_action(1, None)]
+    );
+    assert_eq!(lab.next_deadline_ms(), Some(2200));
+    assert_eq!(lab.handle_at_ms(2200, Event::Tick), [unreachable_action(1)]);
     assert_eq!(
         Settings::default().resolution_time(),
         Duration::from_millis(2200)
     );
-    assert_eq!((lab.neighbors.len(), lab.deadline()), (0, None));
+    assert_eq!((lab.neighbors.len(), lab.next_deadline_ms()), (0, None));
     assert_eq!(
-        lab.at(2300, needed(1)),
-        [solicit(1, None)],
+        lab.handle_at_ms(2300, needed_event(1)),
+        [solicit_action(1, None)],
         "a later packet restarts resolution"
     );
 }
 
-/// §7.2.5: any message from the neighbour resolves an incomplete entry.
+/// RFC 4861 §7.2.5: any message from the neighbour resolves an incomplete entry.
 #[test]
 fn incomplete_entry_is_resolved_by_any_message_from_the_neighbor() {
     for (kind, confirmed) in [
@@ -53,101 +63,144 @@ fn incomplete_entry_is_resolved_by_any_message_from_the_neighbor() {
         (MessageKind::Gratuitous, false),
     ] {
         let mut lab = CacheFixture::new();
-        lab.at(0, needed(1));
+        lab.handle_at_ms(0, needed_event(1));
         assert_eq!(
-            lab.at(5, received(1, MAC_A, kind)),
-            [learned(1, MAC_A)],
+            lab.handle_at_ms(5, received_event(1, MAC_A, kind)),
+            [learned_action(1, MAC_A)],
             "{kind:?}"
         );
-        assert_eq!(lab.mac(1), Some(MAC_A));
+        assert_eq!(lab.mac_of_host(1), Some(MAC_A));
         // Only a solicited reply confirms reachability and starts the reachable timer.
-        assert_eq!(lab.deadline(), confirmed.then_some(30_005), "{kind:?}");
+        assert_eq!(
+            lab.next_deadline_ms(),
+            confirmed.then_some(30_005),
+            "{kind:?}"
+        );
     }
 }
 
-/// Invariant: packets never wait for a confirmation.
+/// Checks that a stale neighbour stays usable while it is probed, so that packets never wait for a confirmation.
 #[test]
 fn reachable_neighbor_becomes_stale_and_is_probed_only_when_used() {
-    let mut lab = CacheFixture::resolved(1, MAC_A);
-    assert_eq!(lab.at(29_999, used(1)), []);
-    assert_eq!(lab.at(30_000, Event::Tick), []);
-    assert_eq!((lab.mac(1), lab.deadline()), (Some(MAC_A), None));
-    assert_eq!(lab.at(90_000, used(1)), [solicit(1, Some(MAC_A))]);
-    assert_eq!(lab.at(90_001, used(1)), [], "only one probe is outstanding");
-    assert_eq!(lab.mac(1), Some(MAC_A));
+    let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
+    assert_eq!(lab.handle_at_ms(29_999, used_event(1)), []);
+    assert_eq!(lab.handle_at_ms(30_000, Event::Tick), []);
     assert_eq!(
-        lab.at(90_002, received(1, MAC_A, MessageKind::Reply)),
+        (lab.mac_of_host(1), lab.next_deadline_ms()),
+        (Some(MAC_A), None)
+    );
+    assert_eq!(
+        lab.handle_at_ms(90_000, used_event(1)),
+        [solicit_action(1, Some(MAC_A))]
+    );
+    assert_eq!(
+        lab.handle_at_ms(90_001, used_event(1)),
+        [],
+        "only one probe is outstanding"
+    );
+    assert_eq!(lab.mac_of_host(1), Some(MAC_A));
+    assert_eq!(
+        lab.handle_at_ms(90_002, received_event(1, MAC_A, MessageKind::Reply)),
         [],
         "nothing new: nothing to replicate"
     );
-    assert_eq!(lab.deadline(), Some(120_002));
+    assert_eq!(lab.next_deadline_ms(), Some(120_002));
 }
 
 /// RFC 7048: unicast probes are followed by multicast ones before a neighbour in use is declared unreachable.
 #[test]
 fn unresponsive_neighbor_gets_unicast_then_multicast_probes_before_failing() {
-    let mut lab = CacheFixture::resolved(1, MAC_A);
-    lab.at(30_000, Event::Tick);
-    let mut asked = lab.at(40_000, used(1));
+    let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
+    lab.handle_at_ms(30_000, Event::Tick);
+    let mut asked = lab.handle_at_ms(40_000, used_event(1));
     for second in 41..46 {
-        asked.extend(lab.at(second * 1000, Event::Tick));
-        assert_eq!(lab.mac(1), Some(MAC_A), "in use until the end");
+        asked.extend(lab.handle_at_ms(second * 1000, Event::Tick));
+        assert_eq!(lab.mac_of_host(1), Some(MAC_A), "in use until the end");
     }
-    let unicast = [solicit(1, Some(MAC_A)); 3];
-    assert_eq!(asked, [&unicast[..], &[solicit(1, None); 3]].concat());
-    assert_eq!(lab.at(46_000, Event::Tick), [unreachable(1)]);
-    assert_eq!(lab.mac(1), None);
+    let unicast = [solicit_action(1, Some(MAC_A)); 3];
+    assert_eq!(
+        asked,
+        [&unicast[..], &[solicit_action(1, None); 3]].concat()
+    );
+    assert_eq!(
+        lab.handle_at_ms(46_000, Event::Tick),
+        [unreachable_action(1)]
+    );
+    assert_eq!(lab.mac_of_host(1), None);
 }
 
-/// §7.2.5: only an advertisement with the override flag replaces a known MAC address.
+/// RFC 4861 §7.2.5: only an advertisement with the override flag replaces a known MAC address.
 #[test]
 fn an_advertisement_without_override_does_not_replace_a_known_address() {
-    let mut lab = CacheFixture::resolved(1, MAC_A);
+    let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
     assert_eq!(
-        lab.at(10, received(1, MAC_B, MessageKind::ReplyWithoutOverride)),
+        lab.handle_at_ms(
+            10,
+            received_event(1, MAC_B, MessageKind::ReplyWithoutOverride)
+        ),
         []
     );
-    assert_eq!(lab.mac(1), Some(MAC_A));
+    assert_eq!(lab.mac_of_host(1), Some(MAC_A));
     assert_eq!(
-        lab.deadline(),
+        lab.next_deadline_ms(),
         None,
         "reachable became stale: the old MAC needs confirmation"
     );
     assert_eq!(
-        lab.at(20, received(1, MAC_B, MessageKind::ReplyWithoutOverride)),
+        lab.handle_at_ms(
+            20,
+            received_event(1, MAC_B, MessageKind::ReplyWithoutOverride)
+        ),
         []
     );
     assert_eq!(
-        lab.at(30, received(1, MAC_A, MessageKind::ReplyWithoutOverride)),
+        lab.handle_at_ms(
+            30,
+            received_event(1, MAC_A, MessageKind::ReplyWithoutOverride)
+        ),
         []
     );
-    assert_eq!(lab.deadline(), Some(30_030), "the old MAC is confirmed");
     assert_eq!(
-        lab.at(40, received(1, MAC_B, MessageKind::Reply)),
-        [learned(1, MAC_B)]
+        lab.next_deadline_ms(),
+        Some(30_030),
+        "the old MAC is confirmed"
+    );
+    assert_eq!(
+        lab.handle_at_ms(40, received_event(1, MAC_B, MessageKind::Reply)),
+        [learned_action(1, MAC_B)]
     );
 }
 
-/// A server that fails over announces itself; the new address is used at once and verified in use.
+/// Checks that a known neighbour's announced MAC address, as after a server failover, is used at once and then verified
+/// by a probe.
 #[test]
 fn gratuitous_announcement_updates_a_known_neighbor_but_creates_none() {
-    let mut lab = CacheFixture::resolved(1, MAC_A);
+    let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
     assert_eq!(
-        lab.at(10, received(1, MAC_B, MessageKind::Gratuitous)),
-        [learned(1, MAC_B)]
+        lab.handle_at_ms(10, received_event(1, MAC_B, MessageKind::Gratuitous)),
+        [learned_action(1, MAC_B)]
     );
-    assert_eq!(lab.at(11, used(1)), [solicit(1, Some(MAC_B))]);
-    assert_eq!(lab.at(12, received(2, MAC_B, MessageKind::Gratuitous)), []);
-    assert_eq!(lab.at(12, received(3, MAC_B, MessageKind::Reply)), []);
-    assert_eq!((lab.mac(2), lab.mac(3)), (None, None));
+    assert_eq!(
+        lab.handle_at_ms(11, used_event(1)),
+        [solicit_action(1, Some(MAC_B))]
+    );
+    assert_eq!(
+        lab.handle_at_ms(12, received_event(2, MAC_B, MessageKind::Gratuitous)),
+        []
+    );
+    assert_eq!(
+        lab.handle_at_ms(12, received_event(3, MAC_B, MessageKind::Reply)),
+        []
+    );
+    assert_eq!((lab.mac_of_host(2), lab.mac_of_host(3)), (None, None));
 }
 
 #[test]
 fn repeated_announcement_does_not_extend_reachability() {
-    let mut lab = CacheFixture::resolved(1, MAC_A);
+    let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
     for kind in [MessageKind::Gratuitous, MessageKind::Request] {
-        assert_eq!(lab.at(10, received(1, MAC_A, kind)), []);
-        assert_eq!(lab.deadline(), Some(30_000), "{kind:?}");
+        assert_eq!(lab.handle_at_ms(10, received_event(1, MAC_A, kind)), []);
+        assert_eq!(lab.next_deadline_ms(), Some(30_000), "{kind:?}");
     }
 }
 
@@ -155,8 +208,8 @@ fn repeated_announcement_does_not_extend_reachability() {
 fn sender_of_a_request_is_learned_only_if_on_link() {
     let mut lab = CacheFixture::new();
     assert_eq!(
-        lab.at(0, received(7, MAC_A, MessageKind::Request)),
-        [learned(7, MAC_A)]
+        lab.handle_at_ms(0, received_event(7, MAC_A, MessageKind::Request)),
+        [learned_action(7, MAC_A)]
     );
     for stranger in [
         "203.0.113.9",
@@ -172,7 +225,7 @@ fn sender_of_a_request_is_learned_only_if_on_link() {
             mac: MAC_B,
             kind: MessageKind::Request,
         };
-        assert_eq!(lab.at(1, event), [], "{stranger}");
+        assert_eq!(lab.handle_at_ms(1, event), [], "{stranger}");
     }
     let link_local: IpAddr = "fe80::7".parse().unwrap();
     let event = Event::Received {
@@ -182,7 +235,7 @@ fn sender_of_a_request_is_learned_only_if_on_link() {
         kind: MessageKind::Request,
     };
     assert_eq!(
-        lab.at(2, event).len(),
+        lab.handle_at_ms(2, event).len(),
         1,
         "link-local addresses are on every link"
     );
@@ -192,17 +245,21 @@ fn sender_of_a_request_is_learned_only_if_on_link() {
 #[test]
 fn non_unicast_addresses_are_neither_learned_nor_solicited() {
     let mut lab = CacheFixture::new();
-    lab.at(0, needed(1));
+    lab.handle_at_ms(0, needed_event(1));
     for mac in [
         MacAddr::ZERO,
         MacAddr::BROADCAST,
         MacAddr([1, 0, 0x5e, 0, 0, 1]),
     ] {
-        assert_eq!(lab.at(1, received(1, mac, MessageKind::Reply)), [], "{mac}");
+        assert_eq!(
+            lab.handle_at_ms(1, received_event(1, mac, MessageKind::Reply)),
+            [],
+            "{mac}"
+        );
     }
     for ip in ["255.255.255.255", "224.0.0.1", "0.0.0.0", "ff02::1", "::1"] {
         let ip = ip.parse().unwrap();
-        let answer = lab.at(2, Event::Needed { interface: LAN, ip });
+        let answer = lab.handle_at_ms(2, Event::Needed { interface: LAN, ip });
         assert_eq!(answer, [Action::Unreachable { interface: LAN, ip }]);
     }
 }
@@ -211,214 +268,243 @@ fn non_unicast_addresses_are_neither_learned_nor_solicited() {
 #[test]
 fn a_replicated_neighbor_is_usable_at_once_and_verified_in_use() {
     let mut lab = CacheFixture::new();
-    assert_eq!(lab.at(0, installed(1, MAC_A)), [learned(1, MAC_A)]);
     assert_eq!(
-        lab.at(1, installed(1, MAC_A)),
+        lab.handle_at_ms(0, installed_event(1, MAC_A)),
+        [learned_action(1, MAC_A)]
+    );
+    assert_eq!(
+        lab.handle_at_ms(1, installed_event(1, MAC_A)),
         [],
         "applying twice changes nothing"
     );
     assert_eq!(
-        (lab.mac(1), lab.deadline()),
+        (lab.mac_of_host(1), lab.next_deadline_ms()),
         (Some(MAC_A), None),
         "a standby sends no solicitations"
     );
-    assert_eq!(lab.at(60_000, used(1)), [solicit(1, Some(MAC_A))]);
-    assert_eq!(lab.at(60_001, received(1, MAC_A, MessageKind::Reply)), []);
     assert_eq!(
-        lab.at(60_002, installed(1, MAC_B)),
+        lab.handle_at_ms(60_000, used_event(1)),
+        [solicit_action(1, Some(MAC_A))]
+    );
+    assert_eq!(
+        lab.handle_at_ms(60_001, received_event(1, MAC_A, MessageKind::Reply)),
+        []
+    );
+    assert_eq!(
+        lab.handle_at_ms(60_002, installed_event(1, MAC_B)),
         [],
         "a local confirmation takes precedence"
     );
-    assert_eq!(lab.mac(1), Some(MAC_A));
+    assert_eq!(lab.mac_of_host(1), Some(MAC_A));
 }
 
 #[test]
 fn replicated_record_resolves_an_incomplete_entry_and_replaces_a_stale_one() {
     let mut lab = CacheFixture::new();
-    lab.at(0, needed(1));
-    assert_eq!(lab.at(1, installed(1, MAC_A)), [learned(1, MAC_A)]);
-    assert_eq!(lab.deadline(), None);
-    assert_eq!(lab.at(2, installed(1, MAC_B)), [learned(1, MAC_B)]);
+    lab.handle_at_ms(0, needed_event(1));
+    assert_eq!(
+        lab.handle_at_ms(1, installed_event(1, MAC_A)),
+        [learned_action(1, MAC_A)]
+    );
+    assert_eq!(lab.next_deadline_ms(), None);
+    assert_eq!(
+        lab.handle_at_ms(2, installed_event(1, MAC_B)),
+        [learned_action(1, MAC_B)]
+    );
 }
 
 #[test]
 fn needed_event_for_a_resolved_neighbor_repeats_the_learned_action() {
-    let mut lab = CacheFixture::resolved(1, MAC_A);
-    assert_eq!(lab.at(1, needed(1)), [learned(1, MAC_A)]);
-    lab.at(30_000, Event::Tick);
+    let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
     assert_eq!(
-        lab.at(30_001, needed(1)),
-        [learned(1, MAC_A), solicit(1, Some(MAC_A))]
+        lab.handle_at_ms(1, needed_event(1)),
+        [learned_action(1, MAC_A)]
     );
-    assert_eq!(lab.at(30_002, needed(1)), [learned(1, MAC_A)]);
+    lab.handle_at_ms(30_000, Event::Tick);
+    assert_eq!(
+        lab.handle_at_ms(30_001, needed_event(1)),
+        [learned_action(1, MAC_A), solicit_action(1, Some(MAC_A))]
+    );
+    assert_eq!(
+        lab.handle_at_ms(30_002, needed_event(1)),
+        [learned_action(1, MAC_A)]
+    );
 }
 
 #[test]
 fn link_down_removes_only_the_neighbors_of_that_interface() {
-    let mut lab = CacheFixture::resolved(1, MAC_A);
-    lab.at(1, needed(2));
-    lab.at(
+    let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
+    lab.handle_at_ms(1, needed_event(2));
+    lab.handle_at_ms(
         2,
         Event::Installed(NeighborRecord {
             interface: WAN,
-            ip: ip(1),
+            ip: host_ip(1),
             mac: MAC_B,
         }),
     );
     let forget = Action::Forget {
         interface: LAN,
-        ip: ip(1),
+        ip: host_ip(1),
     };
-    assert_eq!(lab.at(3, Event::LinkDown(LAN)), [forget, unreachable(2)]);
-    assert_eq!(lab.deadline(), None);
-    assert_eq!(lab.neighbors.lookup(WAN, ip(1)), Some(MAC_B));
+    assert_eq!(
+        lab.handle_at_ms(3, Event::LinkDown(LAN)),
+        [forget, unreachable_action(2)]
+    );
+    assert_eq!(lab.next_deadline_ms(), None);
+    assert_eq!(lab.neighbors.lookup(WAN, host_ip(1)), Some(MAC_B));
     assert_eq!(lab.neighbors.iter().count(), 1);
 }
 
 /// Requests from any number of senders cannot evict the neighbours that the router needs.
 #[test]
 fn request_flood_does_not_evict_neighbors_in_use() {
-    let mut lab = CacheFixture::sized(8);
+    let mut lab = CacheFixture::with_capacity(8);
     for host in 1..=6 {
-        lab.at(0, installed(host, MAC_A));
+        lab.handle_at_ms(0, installed_event(host, MAC_A));
     }
     for host in 100..200 {
-        lab.at(1, received(host, MAC_B, MessageKind::Request));
+        lab.handle_at_ms(1, received_event(host, MAC_B, MessageKind::Request));
     }
-    assert!((1..=6).all(|host| lab.mac(host) == Some(MAC_A)));
+    assert!((1..=6).all(|host| lab.mac_of_host(host) == Some(MAC_A)));
     assert_eq!(lab.neighbors.len(), 8);
-    assert_eq!(lab.mac(199), Some(MAC_B), "the newest requester is kept");
+    assert_eq!(
+        lab.mac_of_host(199),
+        Some(MAC_B),
+        "the newest requester is kept"
+    );
 
     for host in 7..=8 {
-        lab.at(2, installed(host, MAC_A));
+        lab.handle_at_ms(2, installed_event(host, MAC_A));
     }
     assert_eq!(
-        lab.at(3, received(201, MAC_B, MessageKind::Request)),
+        lab.handle_at_ms(3, received_event(201, MAC_B, MessageKind::Request)),
         [],
         "no entry can be evicted for a requester"
     );
-    let answer = lab.at(4, needed(9));
+    let answer = lab.handle_at_ms(4, needed_event(9));
     assert_eq!(
         answer,
         [
             Action::Forget {
                 interface: LAN,
-                ip: ip(1)
+                ip: host_ip(1)
             },
-            solicit(9, None)
+            solicit_action(9, None)
         ]
     );
 }
 
-/// An inside host scans the subnet, which starts a resolution for every address.
+/// Checks that a subnet scan, which starts a resolution for every address, cannot evict resolved neighbours.
 #[test]
 fn subnet_scan_cannot_fill_the_table_with_incomplete_entries() {
-    let mut lab = CacheFixture::sized(8);
-    lab.at(0, installed(200, MAC_A));
+    let mut lab = CacheFixture::with_capacity(8);
+    lab.handle_at_ms(0, installed_event(200, MAC_A));
     let mut refused = 0;
     for host in 1..=100 {
-        refused += usize::from(lab.at(0, needed(host)) == [unreachable(host)]);
+        refused +=
+            usize::from(lab.handle_at_ms(0, needed_event(host)) == [unreachable_action(host)]);
     }
     assert_eq!((refused, lab.neighbors.len()), (98, 3));
-    assert_eq!(lab.mac(200), Some(MAC_A));
+    assert_eq!(lab.mac_of_host(200), Some(MAC_A));
 }
 
 struct CacheFixture {
-    neighbors: Neighbors,
+    neighbors: NeighborCache,
 }
 
 impl CacheFixture {
     fn new() -> Self {
-        Self::sized(64)
+        Self::with_capacity(64)
     }
 
-    fn sized(max_entries: usize) -> Self {
+    fn with_capacity(max_entries: usize) -> Self {
         let settings = Settings {
             max_entries,
             ..Settings::default()
         };
-        let mut neighbors = Neighbors::new(settings);
+        let mut neighbors = NeighborCache::new(settings);
         neighbors.set_subnets(LAN, vec!["192.0.2.0/24".parse().unwrap()]);
         Self { neighbors }
     }
 
     /// A cache in which `host` was resolved at time 0.
-    fn resolved(host: u8, mac: MacAddr) -> Self {
+    fn with_resolved_host(host: u8, mac: MacAddr) -> Self {
         let mut lab = Self::new();
-        lab.at(0, needed(host));
-        lab.at(0, received(host, mac, MessageKind::Reply));
+        lab.handle_at_ms(0, needed_event(host));
+        lab.handle_at_ms(0, received_event(host, mac, MessageKind::Reply));
         lab
     }
 
-    fn at(&mut self, ms: u64, event: Event) -> Vec<Action> {
+    fn handle_at_ms(&mut self, ms: u64, event: Event) -> Vec<Action> {
         self.neighbors
             .handle(event, Instant::START + Duration::from_millis(ms))
     }
 
-    fn mac(&self, host: u8) -> Option<MacAddr> {
-        self.neighbors.lookup(LAN, ip(host))
+    fn mac_of_host(&self, host: u8) -> Option<MacAddr> {
+        self.neighbors.lookup(LAN, host_ip(host))
     }
 
-    fn deadline(&self) -> Option<u128> {
+    fn next_deadline_ms(&self) -> Option<u128> {
         let deadline = self.neighbors.next_deadline()?;
         Some((deadline - Instant::START).as_millis())
     }
 }
 
-fn ip(host: u8) -> IpAddr {
+fn host_ip(host: u8) -> IpAddr {
     [192, 0, 2, host].into()
 }
 
-fn needed(host: u8) -> Event {
+fn needed_event(host: u8) -> Event {
     Event::Needed {
         interface: LAN,
-        ip: ip(host),
+        ip: host_ip(host),
     }
 }
 
-fn used(host: u8) -> Event {
+fn used_event(host: u8) -> Event {
     Event::Used {
         interface: LAN,
-        ip: ip(host),
+        ip: host_ip(host),
     }
 }
 
-fn received(host: u8, mac: MacAddr, kind: MessageKind) -> Event {
+fn received_event(host: u8, mac: MacAddr, kind: MessageKind) -> Event {
     Event::Received {
         interface: LAN,
-        ip: ip(host),
+        ip: host_ip(host),
         mac,
         kind,
     }
 }
 
-fn installed(host: u8, mac: MacAddr) -> Event {
+fn installed_event(host: u8, mac: MacAddr) -> Event {
     Event::Installed(NeighborRecord {
         interface: LAN,
-        ip: ip(host),
+        ip: host_ip(host),
         mac,
     })
 }
 
-fn solicit(host: u8, unicast: Option<MacAddr>) -> Action {
+fn solicit_action(host: u8, unicast: Option<MacAddr>) -> Action {
     Action::Solicit {
         interface: LAN,
-        ip: ip(host),
+        ip: host_ip(host),
         unicast,
     }
 }
 
-fn learned(host: u8, mac: MacAddr) -> Action {
+fn learned_action(host: u8, mac: MacAddr) -> Action {
     Action::Learned(NeighborRecord {
         interface: LAN,
-        ip: ip(host),
+        ip: host_ip(host),
         mac,
     })
 }
 
-fn unreachable(host: u8) -> Action {
+fn unreachable_action(host: u8) -> Action {
     Action::Unreachable {
         interface: LAN,
-        ip: ip(host),
+        ip: host_ip(host),
     }
 }

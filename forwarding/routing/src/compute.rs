@@ -11,19 +11,19 @@ use crate::input::{ConnectedInterface, StaticRoute, StaticTarget};
 /// The administrative distance of a connected subnet, which is the lowest possible.
 const CONNECTED_DISTANCE: u8 = 0;
 
-/// The result of route computation.
+/// A FIB built from connected and static routes, with the static routes that could not be resolved.
 #[derive(Clone, Debug, Default)]
 pub struct ComputedRoutes {
     /// The resulting FIB.
     pub fib: Fib,
     /// The static routes that are not in the FIB, with the reasons.
-    pub unresolved: Vec<Unresolved>,
+    pub unresolved: Vec<UnresolvedRoute>,
 }
 
 /// A static route whose next hop cannot currently be resolved.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Unresolved {
-    /// The route as configured.
+pub struct UnresolvedRoute {
+    /// The static route as it is configured.
     pub route: StaticRoute,
     /// Why the route could not be resolved.
     pub reason: UnresolvedReason,
@@ -38,18 +38,18 @@ pub enum UnresolvedReason {
     /// The route and its gateway belong to different address families.
     #[error("gateway {0} is of another address family than the prefix")]
     OtherFamily(IpAddr),
-    /// A link-local gateway is on every link: the route must name the interface.
+    /// The gateway is link-local, and the route does not name the interface that it is on.
     #[error("link-local gateway {0} needs an interface")]
     AmbiguousLinkLocal(IpAddr),
     /// The interface is down, or not configured on this node.
     #[error("interface {0} is not available")]
     NoInterface(Giid),
-    /// A recursive gateway needs a route that is neither the default route nor this one.
+    /// The recursive gateway is reachable by no route other than the default route or the route itself.
     #[error("no other route leads to gateway {0}")]
     NoRouteToGateway(IpAddr),
     /// The gateway is tracked, and does not reply.
     #[error("gateway {0} does not answer")]
-    GatewayLost(IpAddr),
+    GatewayUnresponsive(IpAddr),
 }
 
 /// Computes the FIB of connected and static routes. Pass only usable interfaces, because every given subnet is
@@ -57,14 +57,14 @@ pub enum UnresolvedReason {
 pub fn compute(interfaces: &[ConnectedInterface], statics: &[StaticRoute]) -> ComputedRoutes {
     let mut computed = ComputedRoutes::default();
     for interface in interfaces {
-        let on_link = Target::hop(interface.interface, None);
+        let on_link = Target::single_hop(interface.interface, None);
         let path = Path::new(Origin::Connected, CONNECTED_DISTANCE, on_link);
         for subnet in &interface.subnets {
-            computed.fib.offer(*subnet, path.clone());
+            computed.fib.insert_if_better(*subnet, path.clone());
         }
     }
     for route in statics {
-        computed.add_static_route(route, resolve(route, interfaces));
+        computed.add_static_route(route, resolve_static_route(route, interfaces));
     }
     computed
 }
@@ -78,9 +78,9 @@ impl ComputedRoutes {
         match found {
             Ok(target) => {
                 let path = Path::new(Origin::Static, route.distance, target);
-                self.fib.offer(route.prefix, path);
+                self.fib.insert_if_better(route.prefix, path);
             }
-            Err(reason) => self.unresolved.push(Unresolved {
+            Err(reason) => self.unresolved.push(UnresolvedRoute {
                 route: route.clone(),
                 reason,
             }),
@@ -88,32 +88,34 @@ impl ComputedRoutes {
     }
 }
 
-fn resolve(
+fn resolve_static_route(
     route: &StaticRoute,
     interfaces: &[ConnectedInterface],
 ) -> Result<Target, UnresolvedReason> {
     match route.target {
         StaticTarget::Blackhole => Ok(Target::Blackhole),
-        StaticTarget::OnLink(giid) => find(interfaces, giid).map(|_| Target::hop(giid, None)),
+        StaticTarget::OnLink(giid) => {
+            find_interface(interfaces, giid).map(|_| Target::single_hop(giid, None))
+        }
         StaticTarget::Gateway { gateway, via } => {
             if gateway.is_ipv4() != matches!(route.prefix, IpNet::V4(_)) {
                 return Err(UnresolvedReason::OtherFamily(gateway));
             }
             let interface = match via {
-                Some(giid) => gateway_on(find(interfaces, giid)?, gateway),
+                Some(giid) => interface_if_on_link(find_interface(interfaces, giid)?, gateway),
                 None if is_link_local(gateway) => {
                     return Err(UnresolvedReason::AmbiguousLinkLocal(gateway));
                 }
                 None => interface_for_gateway(interfaces, gateway),
             };
             interface
-                .map(|interface| Target::hop(interface, Some(gateway)))
+                .map(|interface| Target::single_hop(interface, Some(gateway)))
                 .ok_or(UnresolvedReason::GatewayNotConnected(gateway))
         }
     }
 }
 
-fn find(
+fn find_interface(
     interfaces: &[ConnectedInterface],
     giid: Giid,
 ) -> Result<&ConnectedInterface, UnresolvedReason> {
@@ -121,7 +123,7 @@ fn find(
     found.ok_or(UnresolvedReason::NoInterface(giid))
 }
 
-fn gateway_on(interface: &ConnectedInterface, gateway: IpAddr) -> Option<Giid> {
+fn interface_if_on_link(interface: &ConnectedInterface, gateway: IpAddr) -> Option<Giid> {
     let connected = interface.subnets.iter().any(|net| net.contains(&gateway));
     // A link-local address needs no connected subnet, because every link has that prefix (RFC 4291 §2.5.6).
     (connected || is_link_local(gateway)).then_some(interface.interface)

@@ -18,16 +18,16 @@ use types::Instant;
 pub enum Convergence {
     /// The protocol has not converged, and its stale routes are retained.
     Waiting {
-        /// When the hold started.
+        /// When the retention of the protocol's stale routes started.
         since: Instant,
-        /// Descriptions of the conditions that are still awaited.
+        /// Descriptions of the conditions that must still be met for convergence.
         awaited: Vec<String>,
     },
     /// The daemons have converged, but stale routes are retained while the last updates arrive from zebra.
     Settling {
-        /// When the hold started.
+        /// When the retention of the protocol's stale routes started.
         since: Instant,
-        /// When a stale route was last confirmed, or settling started.
+        /// When a stale route was last refreshed, or else when this state was entered.
         quiet_since: Instant,
     },
     /// The protocol has converged, and has no stale routes.
@@ -39,9 +39,9 @@ pub enum Convergence {
 
 /// The convergence progress that a protocol's daemons report.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Progress {
-    /// The daemons still wait for the described conditions.
-    Awaits(Vec<String>),
+pub enum ConvergenceProgress {
+    /// The daemons have not converged; each string describes an unmet condition.
+    Waiting(Vec<String>),
     /// All neighbours have sent their routes: End-of-RIB was received, or the adjacencies are full.
     Complete {
         /// The number of the protocol's routes that zebra has selected.
@@ -49,19 +49,19 @@ pub enum Progress {
     },
 }
 
-/// A report that a protocol's hold has ended and its stale routes were removed.
+/// A report that a routing protocol's stale routes were removed, which ends their retention.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Sweep {
-    /// The protocol.
+pub struct StaleRouteSweep {
+    /// The routing protocol whose stale routes were removed.
     pub origin: Origin,
-    /// Why the hold ended.
+    /// Why the stale routes were removed.
     pub cause: SweepCause,
     /// How long the stale routes were retained.
     pub held_for: Duration,
     /// The number of stale routes removed.
-    pub swept: usize,
+    pub routes_removed: usize,
     /// The number of the protocol's routes that remain.
-    pub kept: usize,
+    pub routes_kept: usize,
 }
 
 /// Why stale routes were removed.
@@ -69,15 +69,15 @@ pub struct Sweep {
 pub enum SweepCause {
     /// The protocol has converged.
     Converged,
-    /// The hold time expired while the protocol still waited for these conditions.
-    HoldTime(Vec<String>),
+    /// The hold time of the stale routes expired while these convergence conditions were unmet.
+    HoldTimeExpired(Vec<String>),
     /// The protocol is not configured.
     NotConfigured,
 }
 
 impl Convergence {
     /// When the current hold of stale routes started; `None` if there is none.
-    pub const fn holds_since(&self) -> Option<Instant> {
+    pub const fn hold_started_at(&self) -> Option<Instant> {
         match self {
             Self::Waiting { since, .. } | Self::Settling { since, .. } => Some(*since),
             Self::Converged { .. } => None,
@@ -85,7 +85,7 @@ impl Convergence {
     }
 
     /// Descriptions of the conditions that convergence still waits for.
-    pub fn awaited(&self) -> Vec<String> {
+    pub fn unmet_conditions(&self) -> Vec<String> {
         match self {
             Self::Waiting { awaited, .. } => awaited.clone(),
             Self::Settling { .. } => vec!["the last routes".to_owned()],
@@ -100,14 +100,14 @@ impl Convergence {
         }
     }
 
-    /// Returns to the initial state, but keeps the hold's start time, so that a daemon that keeps crashing cannot
-    /// retain routes forever.
+    /// Returns to the initial waiting state. A running hold of stale routes keeps its start time, so that a daemon that
+    /// keeps crashing cannot retain routes forever.
     pub(crate) fn restart(&mut self, now: Instant) {
-        *self = Self::initial(self.holds_since().unwrap_or(now));
+        *self = Self::initial(self.hold_started_at().unwrap_or(now));
     }
 
-    /// Records that a stale route was confirmed, which restarts the quiet period.
-    pub(crate) const fn confirmed(&mut self, now: Instant) {
+    /// Records that zebra has advertised a stale route again, which restarts the quiet period required for convergence.
+    pub(crate) const fn on_route_refreshed(&mut self, now: Instant) {
         if let Self::Settling { quiet_since, .. } = self {
             *quiet_since = now;
         }
@@ -117,23 +117,26 @@ impl Convergence {
     /// protocol has now converged.
     pub(crate) fn on_progress(
         &mut self,
-        (origin, progress): (Origin, Progress),
+        (origin, progress): (Origin, ConvergenceProgress),
         arrived: usize,
         now: Instant,
     ) -> bool {
         match (&*self, progress) {
-            (Self::Converged { .. }, Progress::Awaits(_) | Progress::Complete { .. }) => {}
+            (
+                Self::Converged { .. },
+                ConvergenceProgress::Waiting(_) | ConvergenceProgress::Complete { .. },
+            ) => {}
             (
                 &Self::Waiting { since, .. } | &Self::Settling { since, .. },
-                Progress::Awaits(awaited),
+                ConvergenceProgress::Waiting(awaited),
             ) => {
                 *self = Self::Waiting { since, awaited };
             }
-            (&Self::Waiting { since, .. }, Progress::Complete { .. }) => {
+            (&Self::Waiting { since, .. }, ConvergenceProgress::Complete { .. }) => {
                 let quiet_since = now;
                 *self = Self::Settling { since, quiet_since };
             }
-            (&Self::Settling { quiet_since, .. }, Progress::Complete { routes }) => {
+            (&Self::Settling { quiet_since, .. }, ConvergenceProgress::Complete { routes }) => {
                 return arrived >= routes
                     && now.saturating_since(quiet_since) >= settling_time(origin);
             }

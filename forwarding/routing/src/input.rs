@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use types::Giid;
 
-/// A network-interface with the subnets it is connected to.
+/// An interface and its connected subnets.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ConnectedInterface {
     /// The interface's ID.
@@ -51,7 +51,7 @@ pub struct DependentRoute {
     /// The gateway, which may be on link or behind another router.
     pub gateway: IpAddr,
     /// Whether the gateway is tracked and does not reply.
-    pub is_lost: bool,
+    pub is_gateway_down: bool,
 }
 
 impl From<DependentRoute> for StaticRoute {

@@ -17,8 +17,8 @@ mod overlay;
 mod rib;
 mod selected;
 
-pub use compute::{ComputedRoutes, Unresolved, UnresolvedReason, compute};
-pub use convergence::{Convergence, Progress, Sweep, SweepCause};
+pub use compute::{ComputedRoutes, UnresolvedReason, UnresolvedRoute, compute};
+pub use convergence::{Convergence, ConvergenceProgress, StaleRouteSweep, SweepCause};
 pub use input::{ConnectedInterface, DependentRoute, StaticRoute, StaticTarget};
-pub use overlay::overlay;
+pub use overlay::add_dependent_routes;
 pub use rib::{Event, Rib};

@@ -5,12 +5,16 @@ use fib::{Fib, NextHop, Target};
 use crate::compute::{ComputedRoutes, UnresolvedReason};
 use crate::input::DependentRoute;
 
-/// Adds those of `routes` that can currently be resolved to a copy of `learnt`.
+/// Returns a copy of the FIB `learnt` with each of the tracked and recursive `routes` that can currently be resolved.
 ///
 /// A gateway is looked up among all other routes except the default route, which would match any address. A route is
 /// resolved after those that may cover its gateway. In a dependency cycle, the first route is resolved without the
 /// others.
-pub fn overlay(configured: &Fib, learnt: &Fib, routes: &[DependentRoute]) -> ComputedRoutes {
+pub fn add_dependent_routes(
+    configured: &Fib,
+    learnt: &Fib,
+    routes: &[DependentRoute],
+) -> ComputedRoutes {
     let mut computed = ComputedRoutes {
         fib: learnt.clone(),
         unresolved: Vec::new(),
@@ -24,22 +28,28 @@ pub fn overlay(configured: &Fib, learnt: &Fib, routes: &[DependentRoute]) -> Com
         };
         let is_next = |route| !left.iter().any(|other| needs(route, other));
         let route = left.remove(left.iter().position(is_next).unwrap_or_default());
-        let target = resolve(&route, configured, &computed.fib);
+        let target = resolve_dependent_route(&route, configured, &computed.fib);
         computed.add_static_route(&route.into(), target);
     }
     computed
 }
 
-fn resolve(route: &DependentRoute, one: &Fib, other: &Fib) -> Result<Target, UnresolvedReason> {
-    if route.is_lost {
-        return Err(UnresolvedReason::GatewayLost(route.gateway));
+fn resolve_dependent_route(
+    route: &DependentRoute,
+    one: &Fib,
+    other: &Fib,
+) -> Result<Target, UnresolvedReason> {
+    if route.is_gateway_down {
+        return Err(UnresolvedReason::GatewayUnresponsive(route.gateway));
     }
-    let covering = one.lookup_with(other, route.gateway).filter(|covering| {
-        // Once installed, this route would be the best match for its own gateway.
-        let is_self_referential = route.prefix.contains(&route.gateway)
-            && route.prefix.prefix_len() >= covering.prefix.prefix_len();
-        covering.prefix.prefix_len() > 0 && !is_self_referential
-    });
+    let covering = one
+        .lookup_in_union(other, route.gateway)
+        .filter(|covering| {
+            // Once installed, this route would be the best match for its own gateway.
+            let is_self_referential = route.prefix.contains(&route.gateway)
+                && route.prefix.prefix_len() >= covering.prefix.prefix_len();
+            covering.prefix.prefix_len() > 0 && !is_self_referential
+        });
     let covering = covering.ok_or(UnresolvedReason::NoRouteToGateway(route.gateway))?;
     let further = |hop: &NextHop| NextHop {
         gateway: hop.gateway.or(Some(route.gateway)),

@@ -13,8 +13,8 @@ use ipnet::IpNet;
 use types::{Giid, Instant};
 use wire::fpm::Message;
 
-use crate::convergence::{Convergence, Progress, Sweep, SweepCause};
-use crate::selected::{RouteAttributes, SelectedRoutes, origin};
+use crate::convergence::{Convergence, ConvergenceProgress, StaleRouteSweep, SweepCause};
+use crate::selected::{RouteAttributes, SelectedRoutes, origin_of_protocol};
 
 /// An input to the RIB.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -22,18 +22,18 @@ pub enum Event {
     /// Sets the configured protocols, and the maximum hold time of stale routes.
     Configured(BTreeSet<Origin>, Duration),
     /// The routes that the other node had learnt. Those not already in the RIB are added as stale.
-    Inherited(Fib),
+    InheritedRoutes(Fib),
     /// Zebra has connected and will resend all routes. The map translates its interface indexes.
-    Connected(BTreeMap<u32, Giid>),
+    ZebraConnected(BTreeMap<u32, Giid>),
     /// The connection to zebra was lost.
-    Disconnected,
+    ZebraDisconnected,
     /// FPM messages from zebra, with their arrival time in seconds of Unix time.
     FpmMessages(Vec<Message>, u32),
     /// A daemon of this protocol has exited.
     DaemonExited(Origin),
     /// The convergence progress that a protocol's daemons report.
-    Observed(Origin, Progress),
-    /// A hold timer may have expired.
+    ProgressReported(Origin, ConvergenceProgress),
+    /// A timer tick, which removes the stale routes whose hold time has expired.
     Tick,
 }
 
@@ -43,12 +43,12 @@ pub struct Rib {
     /// The routes received on the current zebra connection; `None` while disconnected.
     selected: Option<SelectedRoutes>,
     learnt: Fib,
-    /// The stale subset of `learnt`.
+    /// The learnt routes that are stale: their source was lost, and they have not been advertised again.
     stale: Fib,
     protocols: BTreeMap<Origin, Convergence>,
     /// The number of daemon exits per protocol, which identifies the daemon's current incarnation.
     incarnations: BTreeMap<Origin, u32>,
-    hold: Duration,
+    hold_time: Duration,
 }
 
 impl Rib {
@@ -68,8 +68,10 @@ impl Rib {
     }
 
     /// The number of routes of `origin` that zebra has selected, whether usable or not.
-    pub fn len_of(&self, origin: Origin) -> usize {
-        self.selected.as_ref().map_or(0, |it| it.len_of(origin))
+    pub fn selected_route_count(&self, origin: Origin) -> usize {
+        self.selected
+            .as_ref()
+            .map_or(0, |it| it.count_by_origin(origin))
     }
 
     /// Whether zebra is connected.
@@ -77,17 +79,20 @@ impl Rib {
         self.selected.is_some()
     }
 
-    /// When the next hold time expires.
+    /// When the hold time of some protocol's stale routes next expires.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let holds = self.protocols.values().filter_map(Convergence::holds_since);
-        holds.min().map(|since| since + self.hold)
+        let holds = self
+            .protocols
+            .values()
+            .filter_map(Convergence::hold_started_at);
+        holds.min().map(|since| since + self.hold_time)
     }
 
-    /// Processes one event, and returns a report for each hold that it ends.
-    pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Sweep> {
+    /// Processes one RIB event, and returns a report for each protocol whose stale routes it removes.
+    pub fn handle(&mut self, event: Event, now: Instant) -> Vec<StaleRouteSweep> {
         match event {
             Event::Configured(configured, hold) => {
-                self.hold = hold;
+                self.hold_time = hold;
                 self.protocols
                     .retain(|origin, _| configured.contains(origin));
                 for origin in configured {
@@ -100,11 +105,11 @@ impl Rib {
                     self.mark_stale(origin);
                 }
             }
-            Event::Inherited(routes) => self.inherit(&routes),
-            Event::Connected(devices) => {
+            Event::InheritedRoutes(routes) => self.add_inherited_routes(&routes),
+            Event::ZebraConnected(devices) => {
                 self.mark_all_stale(Some(SelectedRoutes::new(devices)), now);
             }
-            Event::Disconnected => self.mark_all_stale(None, now),
+            Event::ZebraDisconnected => self.mark_all_stale(None, now),
             Event::FpmMessages(messages, unix_s) => self.apply_messages(messages, unix_s, now),
             Event::DaemonExited(origin) => {
                 *self.incarnations.entry(origin).or_default() += 1;
@@ -112,8 +117,8 @@ impl Rib {
                     protocol.restart(now);
                 }
             }
-            Event::Observed(origin, progress) => {
-                let arrived = self.selected.as_ref().map(|it| it.len_of(origin));
+            Event::ProgressReported(origin, progress) => {
+                let arrived = self.selected.as_ref().map(|it| it.count_by_origin(origin));
                 if let Some((protocol, arrived)) = self.protocols.get_mut(&origin).zip(arrived)
                     && protocol.on_progress((origin, progress), arrived, now)
                 {
@@ -133,23 +138,26 @@ impl Rib {
         }
     }
 
-    fn holds(&self, origin: Origin) -> bool {
+    fn is_retaining_routes(&self, origin: Origin) -> bool {
         let protocol = self.protocols.get(&origin);
-        protocol.is_some_and(|protocol| protocol.holds_since().is_some())
+        protocol.is_some_and(|protocol| protocol.hold_started_at().is_some())
     }
 
-    fn inherit(&mut self, routes: &Fib) {
+    fn add_inherited_routes(&mut self, routes: &Fib) {
         if routes.checksum() == self.learnt.checksum() {
             return;
         }
-        let is_held = |origin| routes.len_of(origin) == 0 || self.holds(origin);
+        let is_held =
+            |origin| routes.count_by_origin(origin) == 0 || self.is_retaining_routes(origin);
         if self.learnt.is_empty() && Origin::ALL.into_iter().all(is_held) {
             // On a takeover the RIB is empty, so the tables are shared instead of copied.
             (self.learnt, self.stale) = (routes.clone(), routes.clone());
             return;
         }
         for route in routes.iter() {
-            if self.holds(route.path.origin()) && self.learnt.get(route.prefix).is_none() {
+            if self.is_retaining_routes(route.path.origin())
+                && self.learnt.get(route.prefix).is_none()
+            {
                 self.learnt.set(route.prefix, Some(Arc::clone(route.path)));
                 self.stale.set(route.prefix, Some(Arc::clone(route.path)));
             }
@@ -158,7 +166,7 @@ impl Rib {
 
     /// Marks all routes of a protocol that is not configured as stale, so that they are swept.
     fn mark_stale(&mut self, origin: Origin) {
-        if self.learnt.len_of(origin) == 0 {
+        if self.learnt.count_by_origin(origin) == 0 {
             return;
         }
         for route in self.learnt.iter().filter(|it| it.path.origin() == origin) {
@@ -173,13 +181,13 @@ impl Rib {
         selected.set_time(unix_s);
         for message in messages {
             match message {
-                Message::Object(id, object) => selected.set_object(id, object),
+                Message::NextHopUpdate(id, object) => selected.set_next_hop_object(id, object),
                 Message::Withdrawal(prefix) => self.withdraw(&mut selected, prefix),
                 Message::Route {
                     prefix,
                     protocol,
                     via,
-                } => match origin(protocol) {
+                } => match origin_of_protocol(protocol) {
                     None => self.withdraw(&mut selected, prefix),
                     Some(origin) => {
                         let attributes = RouteAttributes {
@@ -190,7 +198,9 @@ impl Rib {
                         };
                         // This route may only be replacing one whose daemon has exited.
                         let before = selected.get(prefix);
-                        if before.is_some_and(|it| it.origin != origin && self.is_orphan(it)) {
+                        if before
+                            .is_some_and(|it| it.origin != origin && self.is_from_exited_daemon(it))
+                        {
                             self.withdraw(&mut selected, prefix);
                         }
                         self.install(prefix, selected.insert(prefix, attributes), now);
@@ -198,7 +208,7 @@ impl Rib {
                 },
             }
         }
-        for (prefix, path) in selected.resolve_again() {
+        for (prefix, path) in selected.resolve_changed_routes() {
             self.install(prefix, path, now);
         }
         self.selected = Some(selected);
@@ -208,10 +218,10 @@ impl Rib {
         self.incarnations.get(&origin).copied().unwrap_or(0)
     }
 
-    /// Whether a route came from a daemon that has since exited, and whose successor has not converged.
-    fn is_orphan(&self, attributes: &RouteAttributes) -> bool {
+    /// Whether a route came from a daemon that has since exited, while the restarted daemon has not converged.
+    fn is_from_exited_daemon(&self, attributes: &RouteAttributes) -> bool {
         attributes.incarnation < self.incarnation(attributes.origin)
-            && self.holds(attributes.origin)
+            && self.is_retaining_routes(attributes.origin)
     }
 
     fn install(&mut self, prefix: IpNet, path: Option<Arc<Path>>, now: Instant) {
@@ -230,7 +240,7 @@ impl Rib {
         if self.stale.set(prefix, None).is_some()
             && let Some(protocol) = self.protocols.get_mut(&path.origin())
         {
-            protocol.confirmed(now);
+            protocol.on_route_refreshed(now);
         }
         // An unchanged route keeps its age, and causes no update.
         let known = self.learnt.get(prefix);
@@ -243,7 +253,7 @@ impl Rib {
         let Some(attributes) = selected.remove(prefix) else {
             return;
         };
-        if self.is_orphan(&attributes) {
+        if self.is_from_exited_daemon(&attributes) {
             // Zebra withdraws the routes of a daemon that has exited. No neighbour has withdrawn this one, so retain
             // it.
             self.stale.set(prefix, self.learnt.get(prefix).cloned());
@@ -252,22 +262,24 @@ impl Rib {
         }
     }
 
-    fn sweep_overdue(&mut self, now: Instant) -> Vec<Sweep> {
+    fn sweep_overdue(&mut self, now: Instant) -> Vec<StaleRouteSweep> {
         let mut sweeps = Vec::new();
         for origin in Origin::ALL {
             let cause = match self.protocols.get(&origin) {
-                None => (self.stale.len_of(origin) > 0).then_some(SweepCause::NotConfigured),
+                None => {
+                    (self.stale.count_by_origin(origin) > 0).then_some(SweepCause::NotConfigured)
+                }
                 Some(protocol) => protocol
-                    .holds_since()
-                    .filter(|since| now >= *since + self.hold)
-                    .map(|_| SweepCause::HoldTime(protocol.awaited())),
+                    .hold_started_at()
+                    .filter(|since| now >= *since + self.hold_time)
+                    .map(|_| SweepCause::HoldTimeExpired(protocol.unmet_conditions())),
             };
             sweeps.extend(cause.map(|cause| self.sweep(origin, cause, now)));
         }
         sweeps
     }
 
-    fn sweep(&mut self, origin: Origin, cause: SweepCause, now: Instant) -> Sweep {
+    fn sweep(&mut self, origin: Origin, cause: SweepCause, now: Instant) -> StaleRouteSweep {
         let stale = self.stale.clone();
         for route in stale.iter().filter(|route| route.path.origin() == origin) {
             let selected = self.selected.as_mut();
@@ -279,13 +291,13 @@ impl Rib {
         let protocol = self.protocols.get_mut(&origin);
         let before =
             protocol.map(|it| core::mem::replace(it, Convergence::Converged { since: now }));
-        let since = before.and_then(|before| before.holds_since());
-        Sweep {
+        let since = before.and_then(|before| before.hold_started_at());
+        StaleRouteSweep {
             origin,
             cause,
             held_for: now.saturating_since(since.unwrap_or(now)),
-            swept: stale.len_of(origin),
-            kept: self.learnt.len_of(origin),
+            routes_removed: stale.count_by_origin(origin),
+            routes_kept: self.learnt.count_by_origin(origin),
         }
     }
 }

@@ -7,29 +7,29 @@ use std::sync::Arc;
 use fib::{NextHop, Origin, Path, Target};
 use ipnet::IpNet;
 use types::Giid;
-use wire::fpm::{Hop, NextHopObject, Protocol, Via};
+use wire::fpm::{Hop, NextHopObject, Protocol, RouteTarget};
 
 /// The maximum number of next hops used per route, which is FRR's own build limit.
 const MAX_NEXT_HOPS: usize = 256;
 
-/// The attributes that many routes share.
+/// The protocol and next hops of a route from zebra, interned because many routes share them.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct RouteAttributes {
     pub(crate) origin: Origin,
-    /// The incarnation of the protocol's daemon: how often it had exited before.
+    /// The number of times that the protocol's daemon had exited before it provided the route.
     pub(crate) incarnation: u32,
     pub(crate) is_v6: bool,
-    pub(crate) via: Via,
+    pub(crate) via: RouteTarget,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct SelectedRoutes {
     devices: BTreeMap<u32, Giid>,
     routes: BTreeMap<IpNet, Arc<RouteAttributes>>,
-    counts: BTreeMap<Origin, usize>,
-    objects: BTreeMap<u32, NextHopObject>,
+    routes_per_origin: BTreeMap<Origin, usize>,
+    next_hop_objects: BTreeMap<u32, NextHopObject>,
     /// The next-hop objects that have changed since routes were last resolved.
-    changed: BTreeSet<u32>,
+    changed_objects: BTreeSet<u32>,
     /// The interned attribute sets, each with its path if that was resolved in the current second.
     interned: BTreeMap<Arc<RouteAttributes>, Option<Arc<Path>>>,
     unix_s: u32,
@@ -45,11 +45,14 @@ impl SelectedRoutes {
     }
 
     /// The number of routes of `origin`, whether usable or not.
-    pub(crate) fn len_of(&self, origin: Origin) -> usize {
-        self.counts.get(&origin).map_or(0, |count| *count)
+    pub(crate) fn count_by_origin(&self, origin: Origin) -> usize {
+        self.routes_per_origin
+            .get(&origin)
+            .map_or(0, |count| *count)
     }
 
-    /// Sets the timestamp of the routes that follow. A new second clears the cached paths and unused attribute sets.
+    /// Sets the timestamp for the routes inserted next. When the second changes, clears the cached paths and unused
+    /// attribute sets.
     pub(crate) fn set_time(&mut self, unix_s: u32) {
         if core::mem::replace(&mut self.unix_s, unix_s) != unix_s {
             self.interned.retain(|attributes, path| {
@@ -67,10 +70,10 @@ impl SelectedRoutes {
     ) -> Option<Arc<Path>> {
         let known = self.interned.get_key_value(&attributes);
         let attributes = known.map_or_else(|| Arc::new(attributes), |(known, _)| Arc::clone(known));
-        *self.counts.entry(attributes.origin).or_default() += 1;
+        *self.routes_per_origin.entry(attributes.origin).or_default() += 1;
         let before = self.routes.insert(prefix, Arc::clone(&attributes));
-        self.uncount(before.as_deref());
-        self.path(&attributes)
+        self.decrement_count(before.as_deref());
+        self.cached_path(&attributes)
     }
 
     pub(crate) fn get(&self, prefix: IpNet) -> Option<&RouteAttributes> {
@@ -80,35 +83,35 @@ impl SelectedRoutes {
     /// The path of the route for `prefix`, if there is one with a usable next hop.
     pub(crate) fn path_of(&mut self, prefix: IpNet) -> Option<Arc<Path>> {
         let attributes = Arc::clone(self.routes.get(&prefix)?);
-        self.path(&attributes)
+        self.cached_path(&attributes)
     }
 
     pub(crate) fn remove(&mut self, prefix: IpNet) -> Option<Arc<RouteAttributes>> {
         let before = self.routes.remove(&prefix);
-        self.uncount(before.as_deref());
+        self.decrement_count(before.as_deref());
         before
     }
 
-    fn uncount(&mut self, attributes: Option<&RouteAttributes>) {
-        if let Some(count) = attributes.and_then(|it| self.counts.get_mut(&it.origin)) {
+    fn decrement_count(&mut self, attributes: Option<&RouteAttributes>) {
+        if let Some(count) = attributes.and_then(|it| self.routes_per_origin.get_mut(&it.origin)) {
             *count -= 1;
         }
     }
 
-    pub(crate) fn set_object(&mut self, id: u32, object: Option<NextHopObject>) {
-        if self.objects.get(&id) != object.as_ref() {
-            self.changed.insert(id);
+    pub(crate) fn set_next_hop_object(&mut self, id: u32, object: Option<NextHopObject>) {
+        if self.next_hop_objects.get(&id) != object.as_ref() {
+            self.changed_objects.insert(id);
         }
         match object {
-            Some(object) => self.objects.insert(id, object),
-            None => self.objects.remove(&id),
+            Some(object) => self.next_hop_objects.insert(id, object),
+            None => self.next_hop_objects.remove(&id),
         };
     }
 
     /// Resolves the routes whose next-hop objects have changed, and returns their new paths.
-    pub(crate) fn resolve_again(&mut self) -> Vec<(IpNet, Option<Arc<Path>>)> {
-        let changed = core::mem::take(&mut self.changed);
-        let is_changed = |id: &u32| match self.objects.get(id) {
+    pub(crate) fn resolve_changed_routes(&mut self) -> Vec<(IpNet, Option<Arc<Path>>)> {
+        let changed = core::mem::take(&mut self.changed_objects);
+        let is_changed = |id: &u32| match self.next_hop_objects.get(id) {
             _ if changed.contains(id) => true,
             Some(NextHopObject::Group(members)) => {
                 members.iter().any(|(id, _)| changed.contains(id))
@@ -117,7 +120,7 @@ impl SelectedRoutes {
         };
         let mut paths = BTreeMap::new();
         for attributes in self.interned.keys().filter(|_| !changed.is_empty()) {
-            if matches!(&attributes.via, Via::Object(id) if is_changed(id)) {
+            if matches!(&attributes.via, RouteTarget::Object(id) if is_changed(id)) {
                 let is_used = Arc::strong_count(attributes) > 1;
                 paths.insert(Arc::clone(attributes), (self.resolve(attributes), is_used));
             }
@@ -135,7 +138,7 @@ impl SelectedRoutes {
         again.collect()
     }
 
-    fn path(&mut self, attributes: &Arc<RouteAttributes>) -> Option<Arc<Path>> {
+    fn cached_path(&mut self, attributes: &Arc<RouteAttributes>) -> Option<Arc<Path>> {
         if let Some(Some(path)) = self.interned.get(attributes) {
             return Some(Arc::clone(path));
         }
@@ -146,41 +149,48 @@ impl SelectedRoutes {
 
     fn resolve(&self, attributes: &RouteAttributes) -> Option<Arc<Path>> {
         let hops = match &attributes.via {
-            Via::Blackhole => None,
-            Via::Hops(hops) => Some(hops.clone()),
-            Via::Object(id) => match self.objects.get(id)? {
+            RouteTarget::Blackhole => None,
+            RouteTarget::Hops(hops) => Some(hops.clone()),
+            RouteTarget::Object(id) => match self.next_hop_objects.get(id)? {
                 NextHopObject::Blackhole => None,
                 NextHopObject::Hop(hop) => Some(vec![*hop]),
-                NextHopObject::Group(members) => Some(self.members(members)),
+                NextHopObject::Group(members) => Some(self.group_next_hops(members)),
             },
         };
         let target = match hops {
             None => Target::Blackhole,
             Some(hops) => {
-                let usable = hops.iter().filter_map(|hop| self.usable(hop, attributes));
+                let usable = hops
+                    .iter()
+                    .filter_map(|hop| self.to_fib_next_hop(hop, attributes));
                 let usable: Vec<_> = usable.take(MAX_NEXT_HOPS).collect();
                 (!usable.is_empty()).then_some(Target::Hops(usable))?
             }
         };
-        let path = Path::new(attributes.origin, distance(attributes.origin), target);
-        Some(Arc::new(path.learnt_at(self.unix_s)))
+        let path = Path::new(
+            attributes.origin,
+            default_distance(attributes.origin),
+            target,
+        );
+        Some(Arc::new(path.with_learned_time(self.unix_s)))
     }
 
     /// The members of a next-hop group that have been received so far.
-    fn members(&self, members: &[(u32, u16)]) -> Vec<Hop> {
-        let hop = |&(id, weight): &(u32, u16)| match self.objects.get(&id)? {
+    fn group_next_hops(&self, members: &[(u32, u16)]) -> Vec<Hop> {
+        let hop = |&(id, weight): &(u32, u16)| match self.next_hop_objects.get(&id)? {
             NextHopObject::Hop(hop) => Some(Hop { weight, ..*hop }),
             NextHopObject::Blackhole | NextHopObject::Group(_) => None,
         };
         members.iter().filter_map(hop).collect()
     }
 
-    /// Converts a next hop, if it uses a known interface and its gateway is of the route's address family.
-    fn usable(&self, hop: &Hop, attributes: &RouteAttributes) -> Option<NextHop> {
+    /// Converts a next hop from zebra into a FIB next hop; `None` if its interface is unknown or its gateway is of
+    /// another address family than the route.
+    fn to_fib_next_hop(&self, hop: &Hop, attributes: &RouteAttributes) -> Option<NextHop> {
         let gateway = hop.gateway;
         let suits = gateway.is_none_or(|it| it.is_ipv6() == attributes.is_v6);
         suits.then_some(NextHop {
-            interface: *self.devices.get(&hop.device)?,
+            interface: *self.devices.get(&hop.ifindex)?,
             gateway,
             weight: hop.weight,
         })
@@ -188,7 +198,7 @@ impl SelectedRoutes {
 }
 
 /// The origin of a zebra route; `None` for kernel and static routes, which the node computes itself.
-pub(crate) const fn origin(protocol: Protocol) -> Option<Origin> {
+pub(crate) const fn origin_of_protocol(protocol: Protocol) -> Option<Origin> {
     match protocol {
         Protocol::KERNEL | Protocol::STATIC => None,
         Protocol::BGP => Some(Origin::Bgp),
@@ -199,9 +209,9 @@ pub(crate) const fn origin(protocol: Protocol) -> Option<Origin> {
     }
 }
 
-/// The lowest default administrative distance of each protocol, because FPM does not carry the real one. Zebra has the
-/// static routes too, and sends no route that one of them beats.
-const fn distance(origin: Origin) -> u8 {
+/// The lowest default administrative distance of a protocol, used because FPM does not carry the real one. Zebra has
+/// the static routes too, and sends no route that a static one beats.
+const fn default_distance(origin: Origin) -> u8 {
     match origin {
         Origin::Connected | Origin::Static | Origin::Other => 1,
         Origin::Bgp => 20,

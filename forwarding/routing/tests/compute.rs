@@ -18,16 +18,16 @@ const WAN: Giid = Giid(2);
 
 #[test]
 fn connected_subnets_are_on_link() {
-    let computed = compute(&interfaces(), &[]);
+    let computed = compute(&lan_and_wan_interfaces(), &[]);
     assert_eq!(
-        hop(&computed, "192.0.2.77"),
+        lookup_next_hop(&computed, "192.0.2.77"),
         Some((LAN, "192.0.2.77".into()))
     );
     assert_eq!(
-        hop(&computed, "2001:db8:2::77"),
+        lookup_next_hop(&computed, "2001:db8:2::77"),
         Some((WAN, "2001:db8:2::77".into()))
     );
-    assert_eq!(hop(&computed, "203.0.113.1"), None);
+    assert_eq!(lookup_next_hop(&computed, "203.0.113.1"), None);
     assert!(
         computed
             .fib
@@ -39,23 +39,23 @@ fn connected_subnets_are_on_link() {
 #[test]
 fn static_route_uses_the_interface_connected_to_its_gateway() {
     let computed = compute(
-        &interfaces(),
+        &lan_and_wan_interfaces(),
         &[
-            via("0.0.0.0/0", 1, "198.51.100.1"),
-            via("::/0", 1, "2001:db8:2::1"),
+            route_via_gateway("0.0.0.0/0", 1, "198.51.100.1"),
+            route_via_gateway("::/0", 1, "2001:db8:2::1"),
         ],
     );
     assert_eq!(computed.unresolved, []);
     assert_eq!(
-        hop(&computed, "203.0.113.1"),
+        lookup_next_hop(&computed, "203.0.113.1"),
         Some((WAN, "198.51.100.1".into()))
     );
     assert_eq!(
-        hop(&computed, "2001:db8:ffff::1"),
+        lookup_next_hop(&computed, "2001:db8:ffff::1"),
         Some((WAN, "2001:db8:2::1".into()))
     );
     assert_eq!(
-        hop(&computed, "192.0.2.1"),
+        lookup_next_hop(&computed, "192.0.2.1"),
         Some((LAN, "192.0.2.1".into())),
         "more specific"
     );
@@ -64,60 +64,66 @@ fn static_route_uses_the_interface_connected_to_its_gateway() {
 #[test]
 fn the_lower_distance_wins_and_a_connected_subnet_beats_every_static_route() {
     let computed = compute(
-        &interfaces(),
+        &lan_and_wan_interfaces(),
         &[
-            via("203.0.113.0/24", 20, "192.0.2.1"),
-            via("203.0.113.0/24", 10, "198.51.100.1"),
-            via("192.0.2.0/24", 1, "198.51.100.1"),
+            route_via_gateway("203.0.113.0/24", 20, "192.0.2.1"),
+            route_via_gateway("203.0.113.0/24", 10, "198.51.100.1"),
+            route_via_gateway("192.0.2.0/24", 1, "198.51.100.1"),
         ],
     );
     assert_eq!(
-        hop(&computed, "203.0.113.1"),
+        lookup_next_hop(&computed, "203.0.113.1"),
         Some((WAN, "198.51.100.1".into()))
     );
-    assert_eq!(hop(&computed, "192.0.2.9"), Some((LAN, "192.0.2.9".into())));
+    assert_eq!(
+        lookup_next_hop(&computed, "192.0.2.9"),
+        Some((LAN, "192.0.2.9".into()))
+    );
 }
 
 /// The backup route is used as soon as the preferred route's interface is gone.
 #[test]
 fn backup_route_is_used_when_the_preferred_interface_is_down() {
     let statics = [
-        via("203.0.113.0/24", 10, "198.51.100.1"),
-        via("203.0.113.0/24", 20, "192.0.2.1"),
+        route_via_gateway("203.0.113.0/24", 10, "198.51.100.1"),
+        route_via_gateway("203.0.113.0/24", 20, "192.0.2.1"),
     ];
-    let lan_only = compute(&interfaces()[..1], &statics);
+    let lan_only = compute(&lan_and_wan_interfaces()[..1], &statics);
     assert_eq!(
-        hop(&lan_only, "203.0.113.1"),
+        lookup_next_hop(&lan_only, "203.0.113.1"),
         Some((LAN, "192.0.2.1".into()))
     );
     let reason = UnresolvedReason::GatewayNotConnected("198.51.100.1".parse().unwrap());
-    assert_eq!(reasons(&lan_only), [reason]);
+    assert_eq!(unresolved_reasons(&lan_only), [reason]);
 }
 
 #[test]
 fn blackhole_route_matches_and_has_no_next_hop() {
     let computed = compute(
-        &interfaces(),
+        &lan_and_wan_interfaces(),
         &[
-            via("203.0.113.0/24", 1, "198.51.100.1"),
+            route_via_gateway("203.0.113.0/24", 1, "198.51.100.1"),
             static_route("203.0.113.8/29", StaticTarget::Blackhole),
         ],
     );
     let route = computed.fib.lookup("203.0.113.9".parse().unwrap()).unwrap();
     assert_eq!(route.path.target(), &Target::Blackhole);
-    assert!(hop(&computed, "203.0.113.16").is_some());
+    assert!(lookup_next_hop(&computed, "203.0.113.16").is_some());
 }
 
 #[test]
 fn an_on_link_route_needs_its_interface() {
     let statics = [static_route("203.0.113.0/24", StaticTarget::OnLink(WAN))];
-    let computed = compute(&interfaces(), &statics);
+    let computed = compute(&lan_and_wan_interfaces(), &statics);
     assert_eq!(
-        hop(&computed, "203.0.113.5"),
+        lookup_next_hop(&computed, "203.0.113.5"),
         Some((WAN, "203.0.113.5".into()))
     );
-    let without = compute(&interfaces()[..1], &statics);
-    assert_eq!(reasons(&without), [UnresolvedReason::NoInterface(WAN)]);
+    let without = compute(&lan_and_wan_interfaces()[..1], &statics);
+    assert_eq!(
+        unresolved_reasons(&without),
+        [UnresolvedReason::NoInterface(WAN)]
+    );
 }
 
 #[test]
@@ -131,15 +137,15 @@ fn unresolvable_static_routes_are_reported_with_their_reason() {
     };
     for (route, reason) in [
         (
-            via("0.0.0.0/0", 1, "203.0.113.1"),
+            route_via_gateway("0.0.0.0/0", 1, "203.0.113.1"),
             UnresolvedReason::GatewayNotConnected(off_link),
         ),
         (
-            via("::/0", 1, "192.0.2.1"),
+            route_via_gateway("::/0", 1, "192.0.2.1"),
             UnresolvedReason::OtherFamily(lan_gateway),
         ),
         (
-            via("::/0", 1, "fe80::1"),
+            route_via_gateway("::/0", 1, "fe80::1"),
             UnresolvedReason::AmbiguousLinkLocal(link_local),
         ),
         (
@@ -151,36 +157,42 @@ fn unresolvable_static_routes_are_reported_with_their_reason() {
             UnresolvedReason::NoInterface(Giid(9)),
         ),
     ] {
-        let computed = compute(&interfaces(), std::slice::from_ref(&route));
-        assert_eq!(reasons(&computed), [reason]);
+        let computed = compute(&lan_and_wan_interfaces(), std::slice::from_ref(&route));
+        assert_eq!(unresolved_reasons(&computed), [reason]);
         assert_eq!(computed.unresolved[0].route, route);
-        assert_eq!(computed.fib.len(), compute(&interfaces(), &[]).fib.len());
+        assert_eq!(
+            computed.fib.len(),
+            compute(&lan_and_wan_interfaces(), &[]).fib.len()
+        );
     }
     let target = named(link_local, WAN);
-    let computed = compute(&interfaces(), &[static_route("::/0", target)]);
+    let computed = compute(&lan_and_wan_interfaces(), &[static_route("::/0", target)]);
     assert_eq!(
-        hop(&computed, "2001:db8:ffff::1"),
+        lookup_next_hop(&computed, "2001:db8:ffff::1"),
         Some((WAN, "fe80::1".into()))
     );
 }
 
 #[test]
 fn gateway_in_nested_subnets_resolves_to_the_most_specific_one() {
-    let mut interfaces = interfaces();
+    let mut interfaces = lan_and_wan_interfaces();
     interfaces.push(ConnectedInterface {
         interface: Giid(3),
         subnets: vec!["198.51.100.0/28".parse().unwrap()],
     });
     for interfaces in [interfaces.clone(), interfaces.into_iter().rev().collect()] {
-        let computed = compute(&interfaces, &[via("0.0.0.0/0", 1, "198.51.100.1")]);
+        let computed = compute(
+            &interfaces,
+            &[route_via_gateway("0.0.0.0/0", 1, "198.51.100.1")],
+        );
         assert_eq!(
-            hop(&computed, "203.0.113.1"),
+            lookup_next_hop(&computed, "203.0.113.1"),
             Some((Giid(3), "198.51.100.1".into()))
         );
     }
 }
 
-fn interfaces() -> Vec<ConnectedInterface> {
+fn lan_and_wan_interfaces() -> Vec<ConnectedInterface> {
     let interface = |interface, subnets: [&str; 2]| ConnectedInterface {
         interface,
         subnets: subnets.map(|subnet| subnet.parse().unwrap()).to_vec(),
@@ -191,7 +203,7 @@ fn interfaces() -> Vec<ConnectedInterface> {
     ]
 }
 
-fn via(prefix: &str, distance: u8, gateway: &str) -> StaticRoute {
+fn route_via_gateway(prefix: &str, distance: u8, gateway: &str) -> StaticRoute {
     let target = StaticTarget::Gateway {
         gateway: gateway.parse().unwrap(),
         via: None,
@@ -210,7 +222,7 @@ fn static_route(prefix: &str, target: StaticTarget) -> StaticRoute {
     }
 }
 
-fn hop(computed: &ComputedRoutes, destination: &str) -> Option<(Giid, String)> {
+fn lookup_next_hop(computed: &ComputedRoutes, destination: &str) -> Option<(Giid, String)> {
     let destination = destination.parse().unwrap();
     let route = computed.fib.lookup(destination)?;
     let hop = route.path.target().hops().first()?;
@@ -220,7 +232,7 @@ fn hop(computed: &ComputedRoutes, destination: &str) -> Option<(Giid, String)> {
     ))
 }
 
-fn reasons(computed: &ComputedRoutes) -> Vec<UnresolvedReason> {
+fn unresolved_reasons(computed: &ComputedRoutes) -> Vec<UnresolvedReason> {
     computed
         .unresolved
         .iter()

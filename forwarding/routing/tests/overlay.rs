@@ -3,18 +3,21 @@
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use fib::{Fib, Origin, Path, Target};
-use routing::{ComputedRoutes, DependentRoute, UnresolvedReason, overlay};
+use routing::{ComputedRoutes, DependentRoute, UnresolvedReason, add_dependent_routes};
 use types::Giid;
 
 #[test]
 fn recursive_route_takes_the_next_hop_of_its_gateway_in_any_order() {
     let routes = [
-        via("198.18.2.0/24", "198.18.1.1"),
-        via("198.18.1.0/24", "198.51.100.1"),
+        dependent_route("198.18.2.0/24", "198.18.1.1"),
+        dependent_route("198.18.1.0/24", "198.51.100.1"),
     ];
-    let computed = overlay_on(&[("198.51.100.0/24", "203.0.113.9")], &routes);
-    assert_eq!(gateway(&computed, "198.18.2.7"), Some("203.0.113.9".into()));
-    assert_eq!(overlay_on(&[], &routes).unresolved.len(), 2);
+    let computed = resolve_over_learnt(&[("198.51.100.0/24", "203.0.113.9")], &routes);
+    assert_eq!(
+        lookup_gateway(&computed, "198.18.2.7"),
+        Some("203.0.113.9".into())
+    );
+    assert_eq!(resolve_over_learnt(&[], &routes).unresolved.len(), 2);
 }
 
 #[test]
@@ -24,55 +27,58 @@ fn gateway_is_not_resolved_by_the_default_route_or_the_route_itself() {
         ("198.18.0.0/15", "203.0.113.9"),
     ];
     for route in [
-        via("192.0.2.0/24", "198.51.100.1"),
-        via("198.18.1.0/24", "198.18.1.1"),
+        dependent_route("192.0.2.0/24", "198.51.100.1"),
+        dependent_route("198.18.1.0/24", "198.18.1.1"),
     ] {
         let reason = UnresolvedReason::NoRouteToGateway(route.gateway);
-        assert_eq!(overlay_on(&learnt, &[route]).unresolved[0].reason, reason);
+        assert_eq!(
+            resolve_over_learnt(&learnt, &[route]).unresolved[0].reason,
+            reason
+        );
     }
     let circle = [
-        via("198.18.1.0/24", "198.18.2.1"),
-        via("198.18.2.0/24", "198.18.1.1"),
+        dependent_route("198.18.1.0/24", "198.18.2.1"),
+        dependent_route("198.18.2.0/24", "198.18.1.1"),
     ];
-    assert_eq!(overlay_on(&[], &circle).unresolved.len(), 2);
+    assert_eq!(resolve_over_learnt(&[], &circle).unresolved.len(), 2);
 }
 
 #[test]
 fn tracked_route_is_withdrawn_while_its_gateway_is_down() {
     let learnt = [("0.0.0.0/0", "203.0.113.9")];
-    let mut route = via("0.0.0.0/0", "203.0.113.7");
+    let mut route = dependent_route("0.0.0.0/0", "203.0.113.7");
     assert_eq!(
-        gateway(&overlay_on(&learnt, &[route]), "192.0.2.1"),
+        lookup_gateway(&resolve_over_learnt(&learnt, &[route]), "192.0.2.1"),
         Some("203.0.113.7".into())
     );
-    route.is_lost = true;
+    route.is_gateway_down = true;
     assert_eq!(
-        gateway(&overlay_on(&learnt, &[route]), "192.0.2.1"),
+        lookup_gateway(&resolve_over_learnt(&learnt, &[route]), "192.0.2.1"),
         Some("203.0.113.9".into())
     );
 }
 
-fn overlay_on(learnt: &[(&str, &str)], routes: &[DependentRoute]) -> ComputedRoutes {
+fn resolve_over_learnt(learnt: &[(&str, &str)], routes: &[DependentRoute]) -> ComputedRoutes {
     let (mut configured, mut fib) = (Fib::default(), Fib::default());
-    let on_link = Path::new(Origin::Connected, 0, Target::hop(Giid(2), None));
-    configured.offer("203.0.113.0/24".parse().unwrap(), on_link);
+    let on_link = Path::new(Origin::Connected, 0, Target::single_hop(Giid(2), None));
+    configured.insert_if_better("203.0.113.0/24".parse().unwrap(), on_link);
     for (prefix, gateway) in learnt {
-        let target = Target::hop(Giid(2), gateway.parse().ok());
-        fib.offer(prefix.parse().unwrap(), Path::new(Origin::Bgp, 20, target));
+        let target = Target::single_hop(Giid(2), gateway.parse().ok());
+        fib.insert_if_better(prefix.parse().unwrap(), Path::new(Origin::Bgp, 20, target));
     }
-    overlay(&configured, &fib, routes)
+    add_dependent_routes(&configured, &fib, routes)
 }
 
-fn via(prefix: &str, gateway: &str) -> DependentRoute {
+fn dependent_route(prefix: &str, gateway: &str) -> DependentRoute {
     DependentRoute {
         prefix: prefix.parse().unwrap(),
         distance: 1,
         gateway: gateway.parse().unwrap(),
-        is_lost: false,
+        is_gateway_down: false,
     }
 }
 
-fn gateway(computed: &ComputedRoutes, destination: &str) -> Option<String> {
+fn lookup_gateway(computed: &ComputedRoutes, destination: &str) -> Option<String> {
     let route = computed.fib.lookup(destination.parse().unwrap())?;
     Some(route.path.target().hops().first()?.gateway?.to_string())
 }

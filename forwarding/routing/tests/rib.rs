@@ -8,41 +8,44 @@ use std::time::Duration;
 use fib::{Fib, Origin, Path, Target};
 use ipnet::IpNet;
 use proptest::prelude::*;
-use routing::{Event, Progress, Rib, Sweep, SweepCause};
+use routing::{ConvergenceProgress, Event, Rib, StaleRouteSweep, SweepCause};
 use types::{Giid, Instant};
-use wire::fpm::{Hop, Message, NextHopObject, Protocol, Via};
+use wire::fpm::{Hop, Message, NextHopObject, Protocol, RouteTarget};
 
-const HOLD: Duration = Duration::from_mins(2);
-const DEVICE: u32 = 7;
+const HOLD_TIME: Duration = Duration::from_mins(2);
+const DEVICE_IFINDEX: u32 = 7;
 
 #[test]
 fn takeover_applies_updates_at_once_and_sweeps_stale_routes_after_end_of_rib() {
-    let mut node = RibFixture::inheriting(&[(1, 10), (2, 10), (3, 10)]);
-    node.receive([bgp(1, 10), bgp(2, 11), bgp(4, 10)]);
+    let mut node = RibFixture::with_inherited_routes(&[(1, 10), (2, 10), (3, 10)]);
+    node.receive([bgp_route(1, 10), bgp_route(2, 11), bgp_route(4, 10)]);
     assert_eq!(node.next_hops(), [(1, 10), (2, 11), (3, 10), (4, 10)]);
-    assert_eq!(node.stale(), [3]);
-    node.advance(100);
-    let awaits = Progress::Awaits(vec!["End-of-RIB".to_owned()]);
-    assert_eq!(node.handle(Event::Observed(Origin::Bgp, awaits)), []);
+    assert_eq!(node.stale_prefixes(), [3]);
+    node.advance_seconds(100);
+    let awaits = ConvergenceProgress::Waiting(vec!["End-of-RIB".to_owned()]);
     assert_eq!(
-        node.complete(Origin::Bgp, 3),
+        node.handle(Event::ProgressReported(Origin::Bgp, awaits)),
+        []
+    );
+    assert_eq!(
+        node.report_complete(Origin::Bgp, 3),
         [],
         "more routes may still arrive"
     );
-    node.advance(2);
-    let sweep = Sweep {
+    node.advance_seconds(2);
+    let sweep = StaleRouteSweep {
         origin: Origin::Bgp,
         cause: SweepCause::Converged,
         held_for: Duration::from_secs(102),
-        swept: 1,
-        kept: 3,
+        routes_removed: 1,
+        routes_kept: 3,
     };
-    assert_eq!(node.complete(Origin::Bgp, 3), [sweep]);
+    assert_eq!(node.report_complete(Origin::Bgp, 3), [sweep]);
     assert_eq!(node.next_hops(), [(1, 10), (2, 11), (4, 10)]);
     let age = |number| {
         node.rib
             .learnt()
-            .get(prefix(number))
+            .get(host_prefix(number))
             .unwrap()
             .since_unix_s()
     };
@@ -50,62 +53,67 @@ fn takeover_applies_updates_at_once_and_sweeps_stale_routes_after_end_of_rib() {
 }
 
 #[test]
-fn sweep_waits_while_stale_routes_are_refreshed_or_zebra_has_more() {
-    let mut node = RibFixture::inheriting(&[(1, 10), (2, 10), (3, 10)]);
-    node.complete(Origin::Bgp, 0);
-    node.advance(5);
-    assert_eq!(node.complete(Origin::Bgp, 2), []);
-    node.receive([bgp(1, 10), bgp(2, 10)]);
-    node.advance(1);
-    assert_eq!(node.complete(Origin::Bgp, 2), []);
-    node.receive([bgp(9, 10)]);
-    node.advance(1);
+fn stale_route_sweep_waits_while_routes_are_refreshed_or_still_due_from_zebra() {
+    let mut node = RibFixture::with_inherited_routes(&[(1, 10), (2, 10), (3, 10)]);
+    node.report_complete(Origin::Bgp, 0);
+    node.advance_seconds(5);
+    assert_eq!(node.report_complete(Origin::Bgp, 2), []);
+    node.receive([bgp_route(1, 10), bgp_route(2, 10)]);
+    node.advance_seconds(1);
+    assert_eq!(node.report_complete(Origin::Bgp, 2), []);
+    node.receive([bgp_route(9, 10)]);
+    node.advance_seconds(1);
     assert_eq!(
-        node.complete(Origin::Bgp, 3).len(),
+        node.report_complete(Origin::Bgp, 3).len(),
         1,
         "new routes do not delay the sweep"
     );
 }
 
 #[test]
-fn hold_time_expires_however_often_frr_restarts() {
-    let mut node = RibFixture::inheriting(&[(1, 10)]);
+fn frr_restarts_do_not_extend_the_hold_time_of_stale_routes() {
+    let mut node = RibFixture::with_inherited_routes(&[(1, 10)]);
     for _ in 0..7 {
-        node.handle(Event::Disconnected);
-        node.complete(Origin::Bgp, 0);
-        assert_eq!(node.advance(17), []);
+        node.handle(Event::ZebraDisconnected);
+        node.report_complete(Origin::Bgp, 0);
+        assert_eq!(node.advance_seconds(17), []);
         assert_eq!(
-            node.complete(Origin::Bgp, 0),
+            node.report_complete(Origin::Bgp, 0),
             [],
             "without zebra nothing has arrived"
         );
-        node.connect();
+        node.connect_zebra();
     }
-    assert_eq!(node.rib.next_deadline(), Some(Instant::START + HOLD));
+    assert_eq!(node.rib.next_deadline(), Some(Instant::START + HOLD_TIME));
     let causes: Vec<_> = node
-        .advance(1)
+        .advance_seconds(1)
         .into_iter()
-        .map(|it| (it.cause, it.swept))
+        .map(|it| (it.cause, it.routes_removed))
         .collect();
-    let late = SweepCause::HoldTime(vec!["the routing stack".to_owned()]);
+    let late = SweepCause::HoldTimeExpired(vec!["the routing stack".to_owned()]);
     assert_eq!(causes, [(late.clone(), 1), (late, 0)]);
     assert_eq!((node.next_hops(), node.rib.next_deadline()), (vec![], None));
 }
 
 #[test]
 fn routes_of_an_exited_daemon_are_retained_but_neighbour_withdrawals_apply() {
-    let mut node = RibFixture::inheriting(&[]);
-    node.receive([bgp(1, 10), bgp(2, 10), bgp(3, 10), bgp(4, 10)]);
+    let mut node = RibFixture::with_inherited_routes(&[]);
+    node.receive([
+        bgp_route(1, 10),
+        bgp_route(2, 10),
+        bgp_route(3, 10),
+        bgp_route(4, 10),
+    ]);
     node.converge(Origin::Bgp);
     node.handle(Event::DaemonExited(Origin::Bgp));
     node.receive([
-        withdrawal(1),
-        withdrawal(2),
-        route(3, Protocol::OSPF, via_host(12)),
+        withdrawal_message(1),
+        withdrawal_message(2),
+        route_message(3, Protocol::OSPF, via_host(12)),
     ]);
     assert_eq!(node.next_hops(), [(1, 10), (2, 10), (3, 10), (4, 10)]);
-    assert_eq!(node.stale(), [1, 2, 3]);
-    node.receive([bgp(2, 10), withdrawal(2)]);
+    assert_eq!(node.stale_prefixes(), [1, 2, 3]);
+    node.receive([bgp_route(2, 10), withdrawal_message(2)]);
     assert_eq!(node.next_hops(), [(1, 10), (3, 10), (4, 10)]);
     node.converge(Origin::Bgp);
     assert_eq!(node.next_hops(), [(3, 12), (4, 10)]);
@@ -113,22 +121,22 @@ fn routes_of_an_exited_daemon_are_retained_but_neighbour_withdrawals_apply() {
 
 #[test]
 fn sweep_is_per_protocol_and_removes_all_routes_of_an_unconfigured_one() {
-    let mut node = RibFixture::inheriting(&[]);
+    let mut node = RibFixture::with_inherited_routes(&[]);
     node.receive([
-        bgp(1, 10),
-        route(2, Protocol::OSPF, via_host(12)),
-        bgp(3, 10),
+        bgp_route(1, 10),
+        route_message(2, Protocol::OSPF, via_host(12)),
+        bgp_route(3, 10),
     ]);
-    node.connect();
-    node.receive([bgp(3, 10)]);
+    node.connect_zebra();
+    node.receive([bgp_route(3, 10)]);
     node.converge(Origin::Ospf);
     assert_eq!(node.next_hops(), [(1, 10), (3, 10)]);
-    let sweeps = node.handle(Event::Configured([Origin::Ospf].into(), HOLD));
+    let sweeps = node.handle(Event::Configured([Origin::Ospf].into(), HOLD_TIME));
     assert!(matches!(
         sweeps[..],
-        [Sweep {
+        [StaleRouteSweep {
             cause: SweepCause::NotConfigured,
-            swept: 2,
+            routes_removed: 2,
             ..
         }]
     ));
@@ -137,33 +145,36 @@ fn sweep_is_per_protocol_and_removes_all_routes_of_an_unconfigured_one() {
 
 #[test]
 fn stale_route_is_used_until_the_next_hops_of_its_replacement_arrive() {
-    let mut node = RibFixture::inheriting(&[(1, 10)]);
-    node.receive([route(1, Protocol::BGP, Via::Object(12))]);
-    node.receive([Message::Object(
+    let mut node = RibFixture::with_inherited_routes(&[(1, 10)]);
+    node.receive([route_message(1, Protocol::BGP, RouteTarget::Object(12))]);
+    node.receive([Message::NextHopUpdate(
         12,
         Some(NextHopObject::Group(vec![(11, 1), (13, 3)])),
     )]);
-    assert_eq!((node.next_hops(), node.stale()), (vec![(1, 10)], vec![1]));
-    node.receive([object(13, 23), object(11, 21)]);
     assert_eq!(
-        (node.next_hops(), node.stale()),
+        (node.next_hops(), node.stale_prefixes()),
+        (vec![(1, 10)], vec![1])
+    );
+    node.receive([next_hop_object(13, 23), next_hop_object(11, 21)]);
+    assert_eq!(
+        (node.next_hops(), node.stale_prefixes()),
         (vec![(1, 21), (1, 23)], vec![])
     );
-    let path = node.rib.learnt().get(prefix(1)).unwrap();
+    let path = node.rib.learnt().get(host_prefix(1)).unwrap();
     assert!(path.target().hops().iter().map(|hop| hop.weight).eq([1, 3]));
 }
 
 #[test]
-fn late_inherited_routes_fill_gaps_only_before_convergence() {
-    let mut node = RibFixture::inheriting(&[]);
-    node.receive([bgp(1, 11)]);
-    node.handle(Event::Inherited(table(&[(1, 10), (2, 10)])));
+fn inherited_routes_add_missing_prefixes_only_before_convergence() {
+    let mut node = RibFixture::with_inherited_routes(&[]);
+    node.receive([bgp_route(1, 11)]);
+    node.handle(Event::InheritedRoutes(bgp_fib(&[(1, 10), (2, 10)])));
     assert_eq!(
-        (node.next_hops(), node.stale()),
+        (node.next_hops(), node.stale_prefixes()),
         (vec![(1, 11), (2, 10)], vec![2])
     );
     node.converge(Origin::Bgp);
-    node.handle(Event::Inherited(table(&[(2, 10)])));
+    node.handle(Event::InheritedRoutes(bgp_fib(&[(2, 10)])));
     assert_eq!(node.next_hops(), [(1, 11)]);
 }
 
@@ -172,12 +183,12 @@ proptest! {
     #[test]
     fn converged_fib_equals_the_routes_of_the_current_zebra_connection(
         inherited in prop::collection::vec((0..8_u8, 0..4_u8), 0..8),
-        events in prop::collection::vec(event(), 0..40),
+        events in prop::collection::vec(arbitrary_event(), 0..40),
     ) {
-        let mut node = RibFixture::inheriting(&inherited);
+        let mut node = RibFixture::with_inherited_routes(&inherited);
         let (mut routes, mut objects) = (BTreeMap::new(), BTreeMap::new());
         for event in events {
-            if matches!(event, Event::Connected(_)) {
+            if matches!(event, Event::ZebraConnected(_)) {
                 (routes, objects) = Default::default();
             }
             if let Event::FpmMessages(messages, _) = &event {
@@ -186,7 +197,7 @@ proptest! {
                         Message::Route { prefix, protocol: Protocol::STATIC, .. }
                         | Message::Withdrawal(prefix) => drop(routes.remove(&prefix)),
                         Message::Route { prefix, via, .. } => drop(routes.insert(prefix, via)),
-                        Message::Object(id, object) => drop(objects.insert(id, object)),
+                        Message::NextHopUpdate(id, object) => drop(objects.insert(id, object)),
                     }
                 }
             }
@@ -198,24 +209,24 @@ proptest! {
         node.converge(Origin::Ospf);
         let mut expected = Vec::new();
         for (prefix, via) in routes {
-            let hops = expected_hops(&via, &objects).into_iter().filter(|hop| hop.device == DEVICE);
+            let hops = expected_hops(&via, &objects).into_iter().filter(|hop| hop.ifindex == DEVICE_IFINDEX);
             expected.extend(hops.map(|hop| (last_octet(prefix.addr()), last_octet(hop.gateway.unwrap()))));
         }
         expected.sort_unstable();
         expected.dedup();
-        prop_assert_eq!((node.next_hops(), node.stale()), (expected, vec![]));
+        prop_assert_eq!((node.next_hops(), node.stale_prefixes()), (expected, vec![]));
     }
 }
 
-fn expected_hops(via: &Via, objects: &BTreeMap<u32, Option<NextHopObject>>) -> Vec<Hop> {
+fn expected_hops(via: &RouteTarget, objects: &BTreeMap<u32, Option<NextHopObject>>) -> Vec<Hop> {
     let single = |id: &u32| match objects.get(id) {
         Some(Some(NextHopObject::Hop(hop))) => Some(*hop),
         _ => None,
     };
     match via {
-        Via::Hops(hops) => hops.clone(),
-        Via::Blackhole => Vec::new(),
-        Via::Object(id) => match objects.get(id) {
+        RouteTarget::Hops(hops) => hops.clone(),
+        RouteTarget::Blackhole => Vec::new(),
+        RouteTarget::Object(id) => match objects.get(id) {
             Some(Some(NextHopObject::Group(members))) => {
                 members.iter().filter_map(|(id, _)| single(id)).collect()
             }
@@ -224,28 +235,28 @@ fn expected_hops(via: &Via, objects: &BTreeMap<u32, Option<NextHopObject>>) -> V
     }
 }
 
-fn event() -> impl Strategy<Value = Event> {
+fn arbitrary_event() -> impl Strategy<Value = Event> {
     let protocol = prop::sample::select(&[Protocol::BGP, Protocol::OSPF, Protocol::STATIC][..]);
-    let elsewhere = Via::Hops(vec![Hop {
-        device: 9,
-        ..hop(1)
+    let elsewhere = RouteTarget::Hops(vec![Hop {
+        ifindex: 9,
+        ..hop_via_host(1)
     }]);
     let via = prop_oneof![
         (0..4_u8).prop_map(via_host),
-        (0..4_u32).prop_map(Via::Object),
+        (0..4_u32).prop_map(RouteTarget::Object),
         Just(elsewhere)
     ];
     let group = prop::collection::vec((0..4_u32, Just(1)), 0..3).prop_map(NextHopObject::Group);
     let message = prop_oneof![
-        4 => (0..8_u8, protocol, via).prop_map(|(number, protocol, via)| route(number, protocol, via)),
-        2 => (0..8_u8).prop_map(withdrawal),
-        2 => (0..4_u32, 0..4_u8).prop_map(|(id, host)| object(id, host)),
-        1 => (0..4_u32, prop::option::of(group)).prop_map(|(id, group)| Message::Object(id, group)),
+        4 => (0..8_u8, protocol, via).prop_map(|(number, protocol, via)| route_message(number, protocol, via)),
+        2 => (0..8_u8).prop_map(withdrawal_message),
+        2 => (0..4_u32, 0..4_u8).prop_map(|(id, host)| next_hop_object(id, host)),
+        1 => (0..4_u32, prop::option::of(group)).prop_map(|(id, group)| Message::NextHopUpdate(id, group)),
     ];
     let batch = (prop::collection::vec(message, 1..5), 1..3_u32);
     prop_oneof![
         12 => batch.prop_map(|(messages, second)| Event::FpmMessages(messages, second)),
-        1 => Just(Event::Connected([(DEVICE, Giid(2))].into())),
+        1 => Just(Event::ZebraConnected([(DEVICE_IFINDEX, Giid(2))].into())),
         1 => Just(Event::DaemonExited(Origin::Bgp)),
         1 => Just(Event::DaemonExited(Origin::Ospf)),
     ]
@@ -258,42 +269,48 @@ struct RibFixture {
 }
 
 impl RibFixture {
-    fn inheriting(routes: &[(u8, u8)]) -> Self {
+    fn with_inherited_routes(routes: &[(u8, u8)]) -> Self {
         let mut node = Self {
             rib: Rib::default(),
             now: Instant::START,
         };
-        node.handle(Event::Configured([Origin::Bgp, Origin::Ospf].into(), HOLD));
-        node.handle(Event::Inherited(table(routes)));
-        node.connect();
+        node.handle(Event::Configured(
+            [Origin::Bgp, Origin::Ospf].into(),
+            HOLD_TIME,
+        ));
+        node.handle(Event::InheritedRoutes(bgp_fib(routes)));
+        node.connect_zebra();
         node
     }
 
-    fn handle(&mut self, event: Event) -> Vec<Sweep> {
+    fn handle(&mut self, event: Event) -> Vec<StaleRouteSweep> {
         self.rib.handle(event, self.now)
     }
 
-    fn connect(&mut self) {
-        self.handle(Event::Connected([(DEVICE, Giid(2))].into()));
+    fn connect_zebra(&mut self) {
+        self.handle(Event::ZebraConnected([(DEVICE_IFINDEX, Giid(2))].into()));
     }
 
     fn receive<const N: usize>(&mut self, messages: [Message; N]) {
         assert_eq!(self.handle(Event::FpmMessages(messages.into(), 2)), []);
     }
 
-    fn advance(&mut self, seconds: u64) -> Vec<Sweep> {
+    fn advance_seconds(&mut self, seconds: u64) -> Vec<StaleRouteSweep> {
         self.now += Duration::from_secs(seconds);
         self.handle(Event::Tick)
     }
 
-    fn complete(&mut self, origin: Origin, routes: usize) -> Vec<Sweep> {
-        self.handle(Event::Observed(origin, Progress::Complete { routes }))
+    fn report_complete(&mut self, origin: Origin, routes: usize) -> Vec<StaleRouteSweep> {
+        self.handle(Event::ProgressReported(
+            origin,
+            ConvergenceProgress::Complete { routes },
+        ))
     }
 
     fn converge(&mut self, origin: Origin) {
-        self.complete(origin, 0);
-        self.advance(10);
-        assert_eq!(self.complete(origin, 0).len(), 1);
+        self.report_complete(origin, 0);
+        self.advance_seconds(10);
+        assert_eq!(self.report_complete(origin, 0).len(), 1);
     }
 
     fn next_hops(&self) -> Vec<(u8, u8)> {
@@ -310,25 +327,25 @@ impl RibFixture {
         ways.collect()
     }
 
-    fn stale(&self) -> Vec<u8> {
+    fn stale_prefixes(&self) -> Vec<u8> {
         let stale = self.rib.stale().iter();
         stale.map(|route| last_octet(route.prefix.addr())).collect()
     }
 }
 
-fn table(routes: &[(u8, u8)]) -> Fib {
+fn bgp_fib(routes: &[(u8, u8)]) -> Fib {
     let mut fib = Fib::default();
     for (number, host) in routes {
-        let target = Target::hop(Giid(2), hop(*host).gateway);
-        fib.offer(
-            prefix(*number),
-            Path::new(Origin::Bgp, 20, target).learnt_at(1),
+        let target = Target::single_hop(Giid(2), hop_via_host(*host).gateway);
+        fib.insert_if_better(
+            host_prefix(*number),
+            Path::new(Origin::Bgp, 20, target).with_learned_time(1),
         );
     }
     fib
 }
 
-fn prefix(number: u8) -> IpNet {
+fn host_prefix(number: u8) -> IpNet {
     std::net::IpAddr::from([198, 51, 100, number]).into()
 }
 
@@ -337,24 +354,24 @@ fn last_octet(address: std::net::IpAddr) -> u8 {
     text.rsplit('.').next().unwrap().parse().unwrap()
 }
 
-fn hop(host: u8) -> Hop {
+fn hop_via_host(host: u8) -> Hop {
     Hop {
-        device: DEVICE,
+        ifindex: DEVICE_IFINDEX,
         gateway: Some([203, 0, 113, host].into()),
         weight: 1,
     }
 }
 
-fn via_host(host: u8) -> Via {
-    Via::Hops(vec![hop(host)])
+fn via_host(host: u8) -> RouteTarget {
+    RouteTarget::Hops(vec![hop_via_host(host)])
 }
 
-fn object(id: u32, host: u8) -> Message {
-    Message::Object(id, Some(NextHopObject::Hop(hop(host))))
+fn next_hop_object(id: u32, host: u8) -> Message {
+    Message::NextHopUpdate(id, Some(NextHopObject::Hop(hop_via_host(host))))
 }
 
-fn route(number: u8, protocol: Protocol, via: Via) -> Message {
-    let prefix = prefix(number);
+fn route_message(number: u8, protocol: Protocol, via: RouteTarget) -> Message {
+    let prefix = host_prefix(number);
     Message::Route {
         prefix,
         protocol,
@@ -362,10 +379,10 @@ fn route(number: u8, protocol: Protocol, via: Via) -> Message {
     }
 }
 
-fn bgp(number: u8, host: u8) -> Message {
-    route(number, Protocol::BGP, via_host(host))
+fn bgp_route(number: u8, host: u8) -> Message {
+    route_message(number, Protocol::BGP, via_host(host))
 }
 
-fn withdrawal(number: u8) -> Message {
-    Message::Withdrawal(prefix(number))
+fn withdrawal_message(number: u8) -> Message {
+    Message::Withdrawal(host_prefix(number))
 }

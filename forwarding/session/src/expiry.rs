@@ -14,26 +14,26 @@ use crate::slab::ChunkedVec;
 const TICK: Duration = Duration::from_millis(100);
 const TICK_NANOS: u64 = 100_000_000;
 /// The number of buckets. One revolution takes 409.6 s; longer timeouts are checked once per revolution.
-const BUCKETS: u32 = 4096;
-const NONE: u32 = u32::MAX;
+const BUCKET_COUNT: u32 = 4096;
+const NO_INDEX: u32 = u32::MAX;
 
 /// A timing wheel with one doubly linked list per bucket. Timers are identified by their session's slot in the slab.
 #[derive(Debug)]
 pub(crate) struct TimerWheel {
-    heads: Vec<u32>,
-    links: ChunkedVec<Link>,
+    bucket_heads: Vec<u32>,
+    links: ChunkedVec<TimerLink>,
     /// The next bucket to fire, as a count of ticks since `origin`.
     cursor: u64,
-    /// The time of tick 0, shifted by the time that the wheel was paused on standby.
+    /// The time of the timing wheel's tick 0, shifted by the time that the wheel was paused on standby.
     origin: Instant,
     running: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Link {
+struct TimerLink {
     next: u32,
     prev: u32,
-    /// The timer's bucket; `NONE` while it is not armed.
+    /// The timer's bucket; `NO_INDEX` while it is not armed.
     bucket: u32,
 }
 
@@ -41,7 +41,7 @@ impl TimerWheel {
     /// Creates a wheel that is paused until [`TimerWheel::resume`].
     pub(crate) fn new() -> Self {
         Self {
-            heads: vec![NONE; BUCKETS as usize],
+            bucket_heads: vec![NO_INDEX; BUCKET_COUNT as usize],
             links: ChunkedVec::new(),
             cursor: 0,
             origin: Instant::START,
@@ -67,33 +67,34 @@ impl TimerWheel {
     /// over the ticks before it; firing early is harmless.
     pub(crate) fn arm(&mut self, slot: u32, deadline: Instant, now: Instant) {
         self.disarm(slot);
-        let wait = ticks_up(deadline.saturating_since(now)).clamp(1, u64::from(BUCKETS) - 1);
+        let wait =
+            ticks_rounded_up(deadline.saturating_since(now)).clamp(1, u64::from(BUCKET_COUNT) - 1);
         let ahead = if self.running {
             let lag = self.tick_of(now).saturating_sub(self.cursor);
-            wait.saturating_add(lag).min(u64::from(BUCKETS) - 1)
+            wait.saturating_add(lag).min(u64::from(BUCKET_COUNT) - 1)
         } else {
             1 + u64::from(slot) % wait
         };
-        self.link(slot, bucket_of(self.cursor + ahead));
+        self.push_to_bucket(slot, bucket_of(self.cursor + ahead));
     }
 
     pub(crate) fn disarm(&mut self, slot: u32) {
         let Some(link) = self.links.get_mut(slot) else {
             return;
         };
-        let Link { next, prev, bucket } = *link;
-        if bucket == NONE {
+        let TimerLink { next, prev, bucket } = *link;
+        if bucket == NO_INDEX {
             return;
         }
-        link.bucket = NONE;
+        link.bucket = NO_INDEX;
         if let Some(after) = self.links.get_mut(next) {
             after.prev = prev;
         }
-        if prev != NONE {
+        if prev != NO_INDEX {
             if let Some(before) = self.links.get_mut(prev) {
                 before.next = next;
             }
-        } else if let Some(head) = self.heads.get_mut(bucket as usize) {
+        } else if let Some(head) = self.bucket_heads.get_mut(bucket as usize) {
             *head = next;
         }
     }
@@ -105,8 +106,8 @@ impl TimerWheel {
         }
         let current = self.tick_of(now);
         while self.cursor <= current {
-            let head = self.heads.get(bucket_of(self.cursor) as usize);
-            if let Some(&head) = head.filter(|it| **it != NONE) {
+            let head = self.bucket_heads.get(bucket_of(self.cursor) as usize);
+            if let Some(&head) = head.filter(|it| **it != NO_INDEX) {
                 self.disarm(head);
                 return Some(head);
             }
@@ -117,8 +118,9 @@ impl TimerWheel {
 
     /// When the next timer is due; `None` if there is none within `horizon` of the last [`TimerWheel::next_due`].
     pub(crate) fn next_timer(&self, horizon: Duration) -> Option<Instant> {
-        let mut ticks = self.cursor..=self.cursor + ticks_up(horizon);
-        let is_used = |tick: &u64| self.heads.get(bucket_of(*tick) as usize) != Some(&NONE);
+        let mut ticks = self.cursor..=self.cursor + ticks_rounded_up(horizon);
+        let is_used =
+            |tick: &u64| self.bucket_heads.get(bucket_of(*tick) as usize) != Some(&NO_INDEX);
         let tick = self.running.then(|| ticks.find(is_used))??;
         Some(self.origin + Duration::from_nanos(tick.saturating_mul(TICK_NANOS)))
     }
@@ -128,20 +130,20 @@ impl TimerWheel {
         u64::try_from(elapsed).unwrap_or(u64::MAX) / TICK_NANOS
     }
 
-    fn link(&mut self, slot: u32, bucket: u32) {
+    fn push_to_bucket(&mut self, slot: u32, bucket: u32) {
         while self.links.len() <= slot {
-            self.links.push(Link {
-                next: NONE,
-                prev: NONE,
-                bucket: NONE,
+            self.links.push(TimerLink {
+                next: NO_INDEX,
+                prev: NO_INDEX,
+                bucket: NO_INDEX,
             });
         }
-        let Some(head) = self.heads.get_mut(bucket as usize) else {
+        let Some(head) = self.bucket_heads.get_mut(bucket as usize) else {
             return;
         };
         let next = core::mem::replace(head, slot);
         if let Some(link) = self.links.get_mut(slot) {
-            (link.next, link.prev, link.bucket) = (next, NONE, bucket);
+            (link.next, link.prev, link.bucket) = (next, NO_INDEX, bucket);
         }
         if let Some(after) = self.links.get_mut(next) {
             after.prev = slot;
@@ -149,13 +151,13 @@ impl TimerWheel {
     }
 }
 
-fn ticks_up(wait: Duration) -> u64 {
+fn ticks_rounded_up(wait: Duration) -> u64 {
     u64::try_from(wait.as_nanos().div_ceil(TICK.as_nanos())).unwrap_or(u64::MAX)
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "a remainder below BUCKETS")]
 const fn bucket_of(tick: u64) -> u32 {
-    (tick % BUCKETS as u64) as u32
+    (tick % BUCKET_COUNT as u64) as u32
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 use types::{FlowKey, Instant, Protocol};
 
-/// The fragments of a datagram normally arrive within this time.
+/// The time within which all fragments of a datagram normally arrive.
 const FRAGMENT_ARRIVAL_WINDOW: Duration = Duration::from_millis(20);
 
 /// The fields that all fragments of one datagram share (RFC 791 §3.2, RFC 8200 §4.5).
@@ -30,17 +30,17 @@ pub struct FragmentKey {
 #[derive(Clone, Copy, Debug)]
 pub struct FragmentLimits {
     /// The maximum number of tracked datagrams.
-    pub datagrams: usize,
+    pub max_datagrams: usize,
     /// How long a datagram is tracked after the earliest of its fragments arrived.
     pub lifetime: Duration,
 }
 
-/// 4096 datagrams for 30 s, roughly the reassembly timeout of hosts. RFC 1122 §3.3.2 recommends 60 s to 120 s and Linux
-/// uses 30 s; later fragments would not be reassembled anyway.
+/// The default limits: 4096 datagrams for 30 s, roughly the reassembly timeout of hosts. RFC 1122 §3.3.2 recommends 60
+/// s to 120 s and Linux uses 30 s; later fragments would not be reassembled anyway.
 impl Default for FragmentLimits {
     fn default() -> Self {
         Self {
-            datagrams: 4096,
+            max_datagrams: 4096,
             lifetime: Duration::from_secs(30),
         }
     }
@@ -49,23 +49,23 @@ impl Default for FragmentLimits {
 /// What to do with a non-first fragment.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum LaterFragmentAction {
-    /// Forward it in the flow of its first fragment, which had this untranslated key.
-    Known(FlowKey),
+    /// Forward the fragment in the flow of its first fragment, which had this untranslated key.
+    Forward(FlowKey),
     /// The first fragment has not arrived yet: hold the frame.
     Wait,
     /// The tracker is full: drop the fragment (`FragmentTableFull`).
-    Full,
+    DropTrackerFull,
     /// The fragment would overwrite the transport header that policy has checked: drop it (`Malformed`).
-    Overlap,
+    DropOverlap,
 }
 
 /// The result of tracking a first fragment.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum FirstFragmentResult {
     /// The datagram is now tracked.
-    Remembered,
-    /// The datagram is now tracked, and later fragments are waiting: send them after this one.
-    Awaited,
+    Tracked,
+    /// The datagram is now tracked, and its later fragments are already held: send them after the first.
+    TrackedWithHeld,
     /// The tracker is full, so the later fragments will not find their flow.
     Full,
 }
@@ -73,17 +73,17 @@ pub enum FirstFragmentResult {
 /// Tracks the flow of each fragmented datagram.
 #[derive(Debug)]
 pub struct FragmentTracker {
-    datagrams: HashMap<FragmentKey, Datagram, ahash::RandomState>,
-    /// One entry per datagram. If an identification is reused, its entry is moved to the back only when it reaches the
-    /// front.
+    datagrams: HashMap<FragmentKey, TrackedDatagram, ahash::RandomState>,
+    /// The expiry queue, with one entry per tracked datagram. If an IP identification is reused, its entry is moved to
+    /// the back only when it reaches the front.
     deadlines: VecDeque<(Instant, FragmentKey)>,
     limits: FragmentLimits,
-    overlaps: u64,
+    header_overlaps: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Datagram {
-    /// `None` while later fragments wait for the first one.
+struct TrackedDatagram {
+    /// The flow of the datagram's first fragment; `None` until that has arrived.
     flow: Option<FlowKey>,
     deadline: Instant,
 }
@@ -92,10 +92,10 @@ impl FragmentTracker {
     /// Creates an empty tracker. The hasher's seeds must be random, because senders choose the identifications.
     pub fn new(limits: FragmentLimits, hasher: ahash::RandomState) -> Self {
         Self {
-            datagrams: HashMap::with_capacity_and_hasher(limits.datagrams, hasher),
-            deadlines: VecDeque::with_capacity(limits.datagrams),
+            datagrams: HashMap::with_capacity_and_hasher(limits.max_datagrams, hasher),
+            deadlines: VecDeque::with_capacity(limits.max_datagrams),
             limits,
-            overlaps: 0,
+            header_overlaps: 0,
         }
     }
 
@@ -110,21 +110,21 @@ impl FragmentTracker {
         now: Instant,
     ) -> FirstFragmentResult {
         let deadline = now + self.limits.lifetime;
-        let known = Datagram {
+        let known = TrackedDatagram {
             flow: Some(flow),
             deadline,
         };
         let full = !self.ensure_capacity(&key, now);
         match self.datagrams.entry(key) {
             Entry::Occupied(mut datagram) => match datagram.insert(known).flow {
-                None => FirstFragmentResult::Awaited,
-                Some(_) => FirstFragmentResult::Remembered,
+                None => FirstFragmentResult::TrackedWithHeld,
+                Some(_) => FirstFragmentResult::Tracked,
             },
             Entry::Vacant(_) if full => FirstFragmentResult::Full,
             Entry::Vacant(vacant) => {
                 vacant.insert(known);
                 self.deadlines.push_back((deadline, key));
-                FirstFragmentResult::Remembered
+                FirstFragmentResult::Tracked
             }
         }
     }
@@ -137,19 +137,19 @@ impl FragmentTracker {
         now: Instant,
     ) -> LaterFragmentAction {
         if overlaps_header(key.protocol, offset) {
-            self.overlaps += 1;
-            return LaterFragmentAction::Overlap;
+            self.header_overlaps += 1;
+            return LaterFragmentAction::DropOverlap;
         }
         let full = !self.ensure_capacity(&key, now);
         match self.datagrams.entry(key) {
             Entry::Occupied(datagram) => datagram
                 .get()
                 .flow
-                .map_or(LaterFragmentAction::Wait, LaterFragmentAction::Known),
-            Entry::Vacant(_) if full => LaterFragmentAction::Full,
+                .map_or(LaterFragmentAction::Wait, LaterFragmentAction::Forward),
+            Entry::Vacant(_) if full => LaterFragmentAction::DropTrackerFull,
             Entry::Vacant(vacant) => {
                 let deadline = now + self.limits.lifetime;
-                vacant.insert(Datagram {
+                vacant.insert(TrackedDatagram {
                     flow: None,
                     deadline,
                 });
@@ -159,16 +159,17 @@ impl FragmentTracker {
         }
     }
 
-    /// Whether `key` fits. A full tracker drops its oldest datagram whose first fragment passed at least [`FRAGMENT_ARRIVAL_WINDOW`] ago.
+    /// Whether the tracker has space for the datagram `key`. If it is full, it evicts the oldest datagram whose first
+    /// fragment passed at least [`FRAGMENT_ARRIVAL_WINDOW`] ago.
     fn ensure_capacity(&mut self, key: &FragmentKey, now: Instant) -> bool {
-        const MAX_SEARCHED: usize = 64;
-        if self.datagrams.len() < self.limits.datagrams || self.datagrams.contains_key(key) {
+        const MAX_EVICTION_SCAN: usize = 64;
+        if self.datagrams.len() < self.limits.max_datagrams || self.datagrams.contains_key(key) {
             return true;
         }
-        let is_done = |it: &Datagram| {
+        let is_done = |it: &TrackedDatagram| {
             it.flow.is_some() && it.deadline + FRAGMENT_ARRIVAL_WINDOW <= now + self.limits.lifetime
         };
-        let mut searched = self.deadlines.iter().take(MAX_SEARCHED);
+        let mut searched = self.deadlines.iter().take(MAX_EVICTION_SCAN);
         let oldest = searched.position(|(_, key)| self.datagrams.get(key).is_some_and(is_done));
         let removed = oldest.and_then(|index| self.deadlines.remove(index));
         removed.is_some_and(|(_, key)| self.datagrams.remove(&key).is_some())
@@ -182,7 +183,7 @@ impl FragmentTracker {
             let Entry::Occupied(datagram) = self.datagrams.entry(key) else {
                 continue;
             };
-            let Datagram { flow, deadline } = *datagram.get();
+            let TrackedDatagram { flow, deadline } = *datagram.get();
             if deadline > now {
                 self.deadlines.push_back((deadline, key));
             } else {
@@ -200,8 +201,8 @@ impl FragmentTracker {
     }
 
     /// How many later fragments tried to overwrite a transport header.
-    pub const fn overlaps(&self) -> u64 {
-        self.overlaps
+    pub const fn header_overlaps(&self) -> u64 {
+        self.header_overlaps
     }
 
     /// The number of tracked datagrams.
@@ -219,8 +220,8 @@ impl FragmentTracker {
 /// reassembly (RFC 1858 §4.2, RFC 3128). Only TCP's 20-byte header is affected: the smallest offset is 8, past the
 /// headers of UDP and ICMP echo.
 fn overlaps_header(protocol: Protocol, offset: u16) -> bool {
-    const TCP_HEADER: u16 = 20;
-    protocol == Protocol::TCP && offset < TCP_HEADER
+    const TCP_HEADER_LEN: u16 = 20;
+    protocol == Protocol::TCP && offset < TCP_HEADER_LEN
 }
 
 #[cfg(test)]
@@ -233,17 +234,17 @@ mod tests {
 
     #[test]
     fn later_fragments_get_the_flow_of_their_first_fragment() {
-        let mut fragments = tracker(8);
+        let mut fragments = tracker_with_capacity(8);
         assert_eq!(
-            fragments.on_first_fragment(key(1), flow(10), at(0)),
-            FirstFragmentResult::Remembered
+            fragments.on_first_fragment(fragment_key(1), udp_flow(10), at_second(0)),
+            FirstFragmentResult::Tracked
         );
         assert_eq!(
-            fragments.on_later_fragment(key(1), 1480, at(1)),
-            LaterFragmentAction::Known(flow(10))
+            fragments.on_later_fragment(fragment_key(1), 1480, at_second(1)),
+            LaterFragmentAction::Forward(udp_flow(10))
         );
         assert_eq!(
-            fragments.on_later_fragment(key(2), 1480, at(1)),
+            fragments.on_later_fragment(fragment_key(2), 1480, at_second(1)),
             LaterFragmentAction::Wait,
             "another datagram"
         );
@@ -251,125 +252,128 @@ mod tests {
 
     #[test]
     fn late_first_fragment_releases_the_waiting_fragments() {
-        let mut fragments = tracker(8);
+        let mut fragments = tracker_with_capacity(8);
         assert_eq!(
-            fragments.on_later_fragment(key(1), 2960, at(0)),
+            fragments.on_later_fragment(fragment_key(1), 2960, at_second(0)),
             LaterFragmentAction::Wait
         );
         assert_eq!(
-            fragments.on_later_fragment(key(1), 1480, at(0)),
+            fragments.on_later_fragment(fragment_key(1), 1480, at_second(0)),
             LaterFragmentAction::Wait
         );
         assert_eq!(
-            fragments.on_first_fragment(key(1), flow(10), at(1)),
-            FirstFragmentResult::Awaited
+            fragments.on_first_fragment(fragment_key(1), udp_flow(10), at_second(1)),
+            FirstFragmentResult::TrackedWithHeld
         );
         assert_eq!(
-            fragments.on_later_fragment(key(1), 4440, at(1)),
-            LaterFragmentAction::Known(flow(10))
+            fragments.on_later_fragment(fragment_key(1), 4440, at_second(1)),
+            LaterFragmentAction::Forward(udp_flow(10))
         );
-        fragments.expire(at(100), |key| panic!("{key:?} must not be abandoned"));
+        fragments.expire(at_second(100), |key| {
+            panic!("{key:?} must not be abandoned")
+        });
         assert!(fragments.is_empty());
     }
 
     #[test]
     fn reused_identification_maps_to_the_new_flow() {
-        let mut fragments = tracker(8);
-        fragments.on_first_fragment(key(1), flow(10), at(0));
+        let mut fragments = tracker_with_capacity(8);
+        fragments.on_first_fragment(fragment_key(1), udp_flow(10), at_second(0));
         assert_eq!(
-            fragments.on_first_fragment(key(1), flow(11), at(5)),
-            FirstFragmentResult::Remembered
+            fragments.on_first_fragment(fragment_key(1), udp_flow(11), at_second(5)),
+            FirstFragmentResult::Tracked
         );
-        fragments.expire(at(32), |_| ());
+        fragments.expire(at_second(32), |_| ());
         assert_eq!(
-            fragments.on_later_fragment(key(1), 1480, at(32)),
-            LaterFragmentAction::Known(flow(11))
+            fragments.on_later_fragment(fragment_key(1), 1480, at_second(32)),
+            LaterFragmentAction::Forward(udp_flow(11))
         );
-        fragments.expire(at(35), |_| ());
+        fragments.expire(at_second(35), |_| ());
         assert!(fragments.is_empty());
     }
 
     #[test]
     fn datagram_without_a_first_fragment_is_abandoned_once_at_its_deadline() {
-        let mut fragments = tracker(8);
-        fragments.on_later_fragment(key(1), 1480, at(0));
-        fragments.on_first_fragment(key(2), flow(10), at(1));
-        assert_eq!(fragments.next_deadline(), Some(at(0) + LIFETIME));
+        let mut fragments = tracker_with_capacity(8);
+        fragments.on_later_fragment(fragment_key(1), 1480, at_second(0));
+        fragments.on_first_fragment(fragment_key(2), udp_flow(10), at_second(1));
+        assert_eq!(fragments.next_deadline(), Some(at_second(0) + LIFETIME));
         let mut abandoned = Vec::new();
-        fragments.expire(at(29), |key| abandoned.push(key));
+        fragments.expire(at_second(29), |key| abandoned.push(key));
         assert_eq!(abandoned, []);
-        fragments.expire(at(30), |key| abandoned.push(key));
-        fragments.expire(at(300), |key| abandoned.push(key));
-        assert_eq!(abandoned, [key(1)]);
+        fragments.expire(at_second(30), |key| abandoned.push(key));
+        fragments.expire(at_second(300), |key| abandoned.push(key));
+        assert_eq!(abandoned, [fragment_key(1)]);
         assert_eq!((fragments.len(), fragments.next_deadline()), (0, None));
     }
 
     #[test]
     fn full_tracker_refuses_new_datagrams_and_keeps_existing_ones() {
-        let mut fragments = tracker(2);
-        fragments.on_first_fragment(key(1), flow(10), at(0));
-        fragments.on_later_fragment(key(2), 1480, at(0));
+        let mut fragments = tracker_with_capacity(2);
+        fragments.on_first_fragment(fragment_key(1), udp_flow(10), at_second(0));
+        fragments.on_later_fragment(fragment_key(2), 1480, at_second(0));
         assert_eq!(
-            fragments.on_first_fragment(key(3), flow(12), at(0)),
+            fragments.on_first_fragment(fragment_key(3), udp_flow(12), at_second(0)),
             FirstFragmentResult::Full
         );
         assert_eq!(
-            fragments.on_later_fragment(key(4), 1480, at(0)),
-            LaterFragmentAction::Full
+            fragments.on_later_fragment(fragment_key(4), 1480, at_second(0)),
+            LaterFragmentAction::DropTrackerFull
         );
         assert_eq!(
-            fragments.on_later_fragment(key(1), 1480, at(1)),
-            LaterFragmentAction::Known(flow(10))
+            fragments.on_later_fragment(fragment_key(1), 1480, at_second(1)),
+            LaterFragmentAction::Forward(udp_flow(10))
         );
         assert_eq!(
-            fragments.on_first_fragment(key(2), flow(11), at(1)),
-            FirstFragmentResult::Awaited
+            fragments.on_first_fragment(fragment_key(2), udp_flow(11), at_second(1)),
+            FirstFragmentResult::TrackedWithHeld
         );
-        fragments.expire(at(31), |_| ());
+        fragments.expire(at_second(31), |_| ());
         assert_eq!(
-            fragments.on_first_fragment(key(3), flow(12), at(31)),
-            FirstFragmentResult::Remembered
+            fragments.on_first_fragment(fragment_key(3), udp_flow(12), at_second(31)),
+            FirstFragmentResult::Tracked
         );
     }
 
-    /// RFC 3128: a fragment at offset 8 carries TCP's flags byte.
+    /// Checks that TCP fragments that start inside the header are refused: one at offset 8 carries the flags byte (RFC
+    /// 3128).
     #[test]
     fn fragments_that_overwrite_a_tcp_header_are_refused_and_counted() {
-        let mut fragments = tracker(8);
+        let mut fragments = tracker_with_capacity(8);
         let tcp = FragmentKey {
             protocol: Protocol::TCP,
-            ..key(1)
+            ..fragment_key(1)
         };
-        fragments.on_first_fragment(tcp, flow(10), at(0));
+        fragments.on_first_fragment(tcp, udp_flow(10), at_second(0));
         for (offset, expected) in [
-            (0, LaterFragmentAction::Overlap),
-            (8, LaterFragmentAction::Overlap),
-            (16, LaterFragmentAction::Overlap),
-            (24, LaterFragmentAction::Known(flow(10))),
+            (0, LaterFragmentAction::DropOverlap),
+            (8, LaterFragmentAction::DropOverlap),
+            (16, LaterFragmentAction::DropOverlap),
+            (24, LaterFragmentAction::Forward(udp_flow(10))),
         ] {
             assert_eq!(
-                fragments.on_later_fragment(tcp, offset, at(0)),
+                fragments.on_later_fragment(tcp, offset, at_second(0)),
                 expected,
                 "offset {offset}"
             );
         }
         assert_eq!(
-            fragments.on_later_fragment(key(1), 8, at(0)),
+            fragments.on_later_fragment(fragment_key(1), 8, at_second(0)),
             LaterFragmentAction::Wait,
             "UDP's header is 8 bytes"
         );
-        assert_eq!(fragments.overlaps(), 3);
+        assert_eq!(fragments.header_overlaps(), 3);
     }
 
-    fn tracker(datagrams: usize) -> FragmentTracker {
+    fn tracker_with_capacity(max_datagrams: usize) -> FragmentTracker {
         let limits = FragmentLimits {
-            datagrams,
+            max_datagrams,
             lifetime: LIFETIME,
         };
         FragmentTracker::new(limits, ahash::RandomState::with_seeds(1, 2, 3, 4))
     }
 
-    fn key(id: u32) -> FragmentKey {
+    fn fragment_key(id: u32) -> FragmentKey {
         FragmentKey {
             src: [192, 0, 2, 1].into(),
             dst: [198, 51, 100, 1].into(),
@@ -378,7 +382,7 @@ mod tests {
         }
     }
 
-    fn flow(port: u16) -> FlowKey {
+    fn udp_flow(port: u16) -> FlowKey {
         FlowKey {
             src: Endpoint::new([192, 0, 2, 1].into(), port),
             dst: Endpoint::new([198, 51, 100, 1].into(), 53),
@@ -386,7 +390,7 @@ mod tests {
         }
     }
 
-    fn at(seconds: u64) -> Instant {
+    fn at_second(seconds: u64) -> Instant {
         Instant::START + Duration::from_secs(seconds)
     }
 }

@@ -4,24 +4,26 @@
 //! nearly all needless key comparisons. The index is split into stripes that grow separately, so it uses memory only for
 //! its entries, and an insertion rehashes at most one stripe: about 5,000 entries at a million sessions.
 
-/// The number of stripes. The lowest byte of a hash selects one.
-const STRIPES: usize = 256;
+/// The number of separately growing partitions of the hash index. The lowest byte of a hash selects one.
+const STRIPE_COUNT: usize = 256;
 const MIN_STRIPE_LEN: usize = 16;
 
-/// A hash index that grows with its content, and never shrinks. The caller keeps the keys and compares them.
+/// A hash index from key hash to session table slot. It grows with its content and never shrinks. The caller stores the
+/// keys and compares them.
 #[derive(Debug)]
-pub(crate) struct Index(Box<[Stripe; STRIPES]>);
+pub(crate) struct HashIndex(Box<[Stripe; STRIPE_COUNT]>);
 
 #[derive(Debug)]
 struct Stripe {
-    /// Each entry is `tag << 32 | slot + 1`, or zero if empty.
+    /// The hash table entries: the hash's upper 32 bits in the upper half and `slot + 1` in the lower, or zero if
+    /// empty.
     entries: Box<[u64]>,
     mask: u32,
-    used: u32,
+    used_count: u32,
 }
 
 #[expect(clippy::indexing_slicing, reason = "one stripe per byte value")]
-impl Index {
+impl HashIndex {
     pub(crate) fn new() -> Self {
         Self(Box::new(core::array::from_fn(|_| {
             Stripe::new(MIN_STRIPE_LEN)
@@ -33,13 +35,13 @@ impl Index {
     #[inline]
     pub(crate) fn prefetch(&self, hash: u64) {
         let stripe = &self.0[stripe_of(hash)];
-        core::hint::black_box(stripe.at(tag(hash) & stripe.mask));
+        core::hint::black_box(stripe.entry_at(hash_tag(hash) & stripe.mask));
     }
 
     /// The slot stored under `hash` for which `matches` is true.
     #[inline]
     pub(crate) fn find(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<u32> {
-        let found = self.0[stripe_of(hash)].position(hash, matches);
+        let found = self.0[stripe_of(hash)].find_entry(hash, matches);
         found.map(|(_, slot)| slot)
     }
 
@@ -47,12 +49,12 @@ impl Index {
     pub(crate) fn insert(&mut self, hash: u64, slot: u32) {
         let stripe = &mut self.0[stripe_of(hash)];
         // The load factor stays below 5/8.
-        if stripe.used >= (stripe.mask + 1) / 8 * 5 {
+        if stripe.used_count >= (stripe.mask + 1) / 8 * 5 {
             let old = core::mem::replace(stripe, Stripe::new(2 * stripe.entries.len()));
             let entries = old.entries.into_iter().filter(|it| *it != 0);
             entries.for_each(|it| stripe.insert(it));
         }
-        stripe.insert(entry(tag(hash), slot));
+        stripe.insert(pack_entry(hash_tag(hash), slot));
     }
 
     pub(crate) fn remove(&mut self, hash: u64, slot: u32) {
@@ -65,22 +67,22 @@ impl Stripe {
         Self {
             entries: vec![0; len].into(),
             mask: u32::try_from(len - 1).unwrap_or(u32::MAX),
-            used: 0,
+            used_count: 0,
         }
     }
 
     fn insert(&mut self, entry: u64) {
-        let mut at = home(entry) & self.mask;
+        let mut at = tag_of_entry(entry) & self.mask;
         // The load factor leaves empty entries, so this terminates.
-        while self.at(at) != 0 {
+        while self.entry_at(at) != 0 {
             at = (at + 1) & self.mask;
         }
-        self.set(at, entry);
-        self.used += 1;
+        self.set_entry(at, entry);
+        self.used_count += 1;
     }
 
     fn remove(&mut self, hash: u64, slot: u32) {
-        let Some((mut hole, _)) = self.position(hash, |found| found == slot) else {
+        let Some((mut hole, _)) = self.find_entry(hash, |found| found == slot) else {
             return;
         };
         // Backward-shift deletion: later entries move into the hole, unless that would put them before their home
@@ -88,30 +90,30 @@ impl Stripe {
         let mut at = hole;
         loop {
             at = (at + 1) & self.mask;
-            let moved = self.at(at);
+            let moved = self.entry_at(at);
             if moved == 0 {
                 break;
             }
-            let displaced_by = at.wrapping_sub(home(moved)) & self.mask;
+            let displaced_by = at.wrapping_sub(tag_of_entry(moved)) & self.mask;
             if displaced_by >= at.wrapping_sub(hole) & self.mask {
-                self.set(hole, moved);
+                self.set_entry(hole, moved);
                 hole = at;
             }
         }
-        self.set(hole, 0);
-        self.used -= 1;
+        self.set_entry(hole, 0);
+        self.used_count -= 1;
     }
 
     #[inline]
-    fn position(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<(u32, u32)> {
-        let tag = tag(hash);
+    fn find_entry(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<(u32, u32)> {
+        let tag = hash_tag(hash);
         let mut at = tag & self.mask;
         loop {
-            let entry = self.at(at);
+            let entry = self.entry_at(at);
             if entry == 0 {
                 return None;
             }
-            if home(entry) == tag
+            if tag_of_entry(entry) == tag
                 && let Some(slot) = slot_of_entry(entry)
                 && matches(slot)
             {
@@ -122,11 +124,11 @@ impl Stripe {
     }
 
     #[inline]
-    fn at(&self, at: u32) -> u64 {
+    fn entry_at(&self, at: u32) -> u64 {
         self.entries.get(at as usize).copied().unwrap_or(0)
     }
 
-    fn set(&mut self, at: u32, entry: u64) {
+    fn set_entry(&mut self, at: u32, entry: u64) {
         if let Some(cell) = self.entries.get_mut(at as usize) {
             *cell = entry;
         }
@@ -137,11 +139,11 @@ const fn stripe_of(hash: u64) -> usize {
     (hash & 0xff) as usize
 }
 
-const fn tag(hash: u64) -> u32 {
+const fn hash_tag(hash: u64) -> u32 {
     (hash >> 32) as u32
 }
 
-const fn home(entry: u64) -> u32 {
+const fn tag_of_entry(entry: u64) -> u32 {
     (entry >> 32) as u32
 }
 
@@ -150,7 +152,7 @@ const fn slot_of_entry(entry: u64) -> Option<u32> {
     (entry as u32).checked_sub(1)
 }
 
-fn entry(tag: u32, slot: u32) -> u64 {
+fn pack_entry(tag: u32, slot: u32) -> u64 {
     u64::from(tag) << 32 | u64::from(slot.saturating_add(1))
 }
 
@@ -163,7 +165,7 @@ mod tests {
     use super::*;
 
     /// A hash with few distinct stripes and tags, so that probes are long, wrap around and meet equal tags.
-    fn hash_of(key: u8) -> u64 {
+    fn colliding_hash(key: u8) -> u64 {
         let clustered = u32::from(key % 5).wrapping_sub(2);
         u64::from(clustered) << 32 | u64::from(key % 2)
     }
@@ -171,20 +173,20 @@ mod tests {
     proptest! {
         #[test]
         fn index_matches_a_hash_map(steps: Vec<(bool, u8)>) {
-            let mut index = Index::new();
+            let mut index = HashIndex::new();
             let mut model = HashMap::new();
             for (insert, key) in steps {
                 let place = u32::from(key);
                 if insert {
                     if model.insert(key, place).is_none() {
-                        index.insert(hash_of(key), place);
+                        index.insert(colliding_hash(key), place);
                     }
                 } else {
                     model.remove(&key);
-                    index.remove(hash_of(key), place);
+                    index.remove(colliding_hash(key), place);
                 }
                 for key in 0..=u8::MAX {
-                    let found = index.find(hash_of(key), |place| place == u32::from(key));
+                    let found = index.find(colliding_hash(key), |place| place == u32::from(key));
                     prop_assert_eq!(found, model.get(&key).copied());
                 }
             }
@@ -194,9 +196,9 @@ mod tests {
     #[test]
     fn index_keeps_its_entries_and_grows_in_proportion_to_them() {
         let hasher = ahash::RandomState::with_seeds(1, 2, 3, 4);
-        let size = |index: &Index| index.0.iter().map(|it| it.entries.len()).sum::<usize>();
-        let mut index = Index::new();
-        assert_eq!(size(&index), STRIPES * MIN_STRIPE_LEN);
+        let size = |index: &HashIndex| index.0.iter().map(|it| it.entries.len()).sum::<usize>();
+        let mut index = HashIndex::new();
+        assert_eq!(size(&index), STRIPE_COUNT * MIN_STRIPE_LEN);
         (0..100_000).for_each(|place| index.insert(hasher.hash_one(place), place));
         let find = |place: u32| index.find(hasher.hash_one(place), |found| found == place);
         assert!((0..100_000).all(|place| find(place) == Some(place)));

@@ -16,9 +16,10 @@ mod slab;
 
 pub use fragment::{FragmentKey, FragmentLimits, FragmentTracker};
 pub use id::SessionIdGenerator;
-pub use policy::{Ingress, Policy, PolicyInput, Route, Verdict};
+pub use policy::{Policy, PolicyIngress, PolicyInput, Route, Verdict};
 pub use table::{
-    AuditEntry, InstallOutcome, NewSession, Repair, RepairOutcome, Session, SessionBreakdown,
-    SessionMatch, SessionTable, Shortage, Slot, Stamp, Traffic, Transitions, Translation,
+    AuditEntry, InstallOutcome, NewSession, OwnerStamp, Repair, RepairOutcome, Session,
+    SessionBreakdown, SessionMatch, SessionTable, SessionTransitions, Shortage, Slot, Traffic,
+    Translation,
 };
-pub use tcp_state::Segment;
+pub use tcp_state::SegmentKind;

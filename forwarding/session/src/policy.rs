@@ -1,6 +1,6 @@
 //! Classifies first packets by tenant and service, and decides them by firewall rules and access policy.
 //!
-//! A policy is compiled once from the configuration. [`Policy::select`] and [`Policy::authorize`] allocate nothing.
+//! A policy is compiled once from the configuration. [`Policy::classify_flow`] and [`Policy::authorize`] allocate nothing.
 //!
 //! ```text
 //!  source, interface ─► tenant ─┐
@@ -35,12 +35,12 @@ pub use input::{
 };
 pub use nat_rules::{InterfaceRules, NatPool, NatRules, PoolEntry, StaticMapping, addresses_of};
 pub use ranges::{
-    IPV4, Range, RangeSet, address_key, address_ranges, key_address, prefix_ranges, protocol_keys,
-    transport_key,
+    IPV4_KEY_RANGE, Range, RangeSet, address_from_key, address_key, address_ranges, prefix_ranges,
+    protocol_keys, transport_key,
 };
 pub use rate_limit::RateLimit;
 pub use routes::{Egress, NextHop, PathId, RouteSet, ServiceRoute};
-pub use rule::Rule;
+pub use rule::RuleLabel;
 
 use services::Services;
 pub use services::{Service, ServiceMatch};
@@ -52,22 +52,24 @@ const PORTLESS_TIMEOUTS: Timeouts = Timeouts {
     established_ms: 600_000,
 };
 
-/// The service name of sessions that a firewall rule allows and no service delivers. No configured name has brackets.
+/// The service name of sessions that a firewall rule allows but that use no configured service. It cannot collide with
+/// a configured name, which has no brackets.
 static FIREWALL_SERVICE: LazyLock<Name> = LazyLock::new(|| "<firewall>".into());
 
 /// The tenant and the service of a flow.
 #[derive(Clone, Copy, Debug)]
-pub struct Selection<'a> {
+pub struct Classification<'a> {
     /// The sender's tenant; `None` is the global tenant.
     pub tenant: Option<&'a Name>,
-    /// The most specific service for the flow's destination and transport. A refusal never falls back to a wider one.
+    /// The most specific service for the flow's destination and transport. If it denies the flow, no wider service is
+    /// tried.
     pub service: Option<ServiceMatch<'a>>,
 }
 
 /// Why policy refuses a flow.
 #[derive(Clone, Copy, Debug)]
 pub struct Refusal<'a> {
-    /// The drop reason that is counted.
+    /// The reason under which the drop is counted.
     pub reason: DropReason,
     /// The firewall rule that matched, if any.
     pub rule: Option<&'a FirewallRule>,
@@ -87,14 +89,14 @@ impl From<Refusal<'_>> for DropReason {
 
 /// The ingress interface of a first packet, as input to policy.
 #[derive(Clone, Copy, Debug)]
-pub struct Ingress<'a> {
+pub struct PolicyIngress<'a> {
     /// The interface's ID.
     pub interface: Giid,
     /// The interface's configured tenant; with `None`, the source address determines the tenant.
     pub tenant: Option<&'a Name>,
 }
 
-/// The policy result for a first packet.
+/// The policy result for a flow that is allowed: its service, rule, route and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Verdict<'a> {
     /// The matching service.
@@ -102,8 +104,8 @@ pub struct Verdict<'a> {
     /// The sender's tenant; `None` is the global tenant.
     pub tenant: Option<&'a Name>,
     /// The firewall rule or access rule that allows the flow.
-    pub rule: &'a Rule,
-    /// Set if `rule` is a firewall rule.
+    pub rule: &'a RuleLabel,
+    /// The firewall rule that allows the flow; `None` if an access rule does.
     pub firewall_rule: Option<&'a FirewallRule>,
     /// Whether the service allows source NAT. The egress interface determines whether it is applied.
     pub source_nat: bool,
@@ -127,7 +129,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Compiles the configuration.
+    /// Compiles the configured services, tenants and timeouts into a policy without NAT or firewall rules.
     pub fn new(input: PolicyInput) -> Self {
         Self {
             services: Services::new(input.services),
@@ -165,26 +167,31 @@ impl Policy {
     pub fn routes_to(&self, key: &FlowKey) -> Option<&RouteSet> {
         let found = self.services.find(key.dst.ip, key.protocol, key.dst.port)?;
         match &found.service.route {
-            Route::Hops(routes) => Some(routes),
-            Route::Learned | Route::Peers(_) => None,
+            Route::ServiceRoutes(routes) => Some(routes),
+            Route::Fib | Route::SvrPeers(_) => None,
         }
     }
 
     /// Whether a port forward matches the destination of `key`, whatever its access policy.
-    pub fn is_forwarded(&self, key: &FlowKey) -> bool {
-        let width = self.services.forwarded_width(key.protocol, key.dst);
+    pub fn matches_port_forward(&self, key: &FlowKey) -> bool {
+        let width = self.services.port_forward_width(key.protocol, key.dst);
         width.is_some()
     }
 
-    /// Whether source NAT should leave this port to a port forward. A forward of all ports reserves none.
-    pub fn is_reserved(&self, protocol: Protocol, public: types::Endpoint) -> bool {
-        let width = self.services.forwarded_width(protocol, public);
+    /// Whether the port of `public` belongs to a port forward, so that source NAT must not allocate it. A forward of
+    /// all ports reserves none.
+    pub fn is_port_reserved(&self, protocol: Protocol, public: types::Endpoint) -> bool {
+        let width = self.services.port_forward_width(protocol, public);
         width.is_some_and(|width| width < u16::MAX - 1)
     }
 
     /// Finds the tenant and the service of a first packet.
-    pub fn select<'a>(&'a self, ingress: &Ingress<'a>, key: &FlowKey) -> Selection<'a> {
-        Selection {
+    pub fn classify_flow<'a>(
+        &'a self,
+        ingress: &PolicyIngress<'a>,
+        key: &FlowKey,
+    ) -> Classification<'a> {
+        Classification {
             tenant: self.tenant(ingress, key.src.ip),
             service: self.services.find(key.dst.ip, key.protocol, key.dst.port),
         }
@@ -196,14 +203,14 @@ impl Policy {
     /// `port` is the destination port before translation.
     pub fn authorize<'a>(
         &'a self,
-        Selection { tenant, service }: Selection<'a>,
+        Classification { tenant, service }: Classification<'a>,
         (flow, port): (&Flow<'_>, u16),
         bypass: Option<DropReason>,
     ) -> Result<Verdict<'a>, Refusal<'a>> {
         let service = service.map(|it| it.service);
         let firewall_rule = self.firewall.first_match(flow);
         let rule = if let Some(rule) = firewall_rule {
-            if let Some(reason) = rule.action.refusal() {
+            if let Some(reason) = rule.action.drop_reason() {
                 let rule = firewall_rule;
                 return Err(Refusal { reason, rule });
             }
@@ -211,7 +218,7 @@ impl Policy {
         } else {
             let rule = service
                 .ok_or(DropReason::NoService)?
-                .rule(tenant, flow.key.src.ip)
+                .matching_rule(tenant, flow.key.src.ip)
                 .filter(|it| it.allows)
                 .ok_or(DropReason::AccessDenied)?;
             bypass.map_or(Ok(rule), Err)?
@@ -223,7 +230,7 @@ impl Policy {
             rule,
             firewall_rule,
             source_nat: service.is_none_or(|it| it.source_nat),
-            route: service.map_or(&Route::Learned, |it| &it.route),
+            route: service.map_or(&Route::Fib, |it| &it.route),
             timeouts: self.timeouts(flow.key.protocol, port),
             enforcement: service.map(|it| it.enforcement).unwrap_or_default(),
         })
@@ -236,7 +243,7 @@ impl Policy {
 
     /// Looks up a service by name.
     pub fn service(&self, name: &Name) -> Option<&Service> {
-        self.services.named(name)
+        self.services.by_name(name)
     }
 
     /// The services that cover `destination`, in order of precedence.
@@ -255,13 +262,13 @@ impl Policy {
     }
 
     /// The rules of a service in order of precedence, with the default last.
-    pub fn rules(&self, service: &Name) -> &[Rule] {
+    pub fn access_rules(&self, service: &Name) -> &[RuleLabel] {
         self.service(service).map_or(&[], |it| it.rules.as_slice())
     }
 
     /// The tenant of a sender: the interface's, or else the one with the most specific member prefix that contains
     /// `source`.
-    pub fn tenant<'a>(&'a self, ingress: &Ingress<'a>, source: IpAddr) -> Option<&'a Name> {
+    pub fn tenant<'a>(&'a self, ingress: &PolicyIngress<'a>, source: IpAddr) -> Option<&'a Name> {
         ingress
             .tenant
             .or_else(|| self.tenants.find(ingress.interface, source))
@@ -270,8 +277,8 @@ impl Policy {
     /// The SLAs that services require of peer paths.
     pub fn slas(&self) -> impl Iterator<Item = svr::Sla> {
         self.services().filter_map(|service| match &service.route {
-            Route::Peers(preference) => preference.sla,
-            Route::Hops(_) | Route::Learned => None,
+            Route::SvrPeers(preference) => preference.sla,
+            Route::ServiceRoutes(_) | Route::Fib => None,
         })
     }
 
@@ -282,7 +289,7 @@ impl Policy {
             .iter()
             .flat_map(|kind| kind.transports.iter().map(move |it| (it, kind)))
             .filter(|(transport, _)| transport.covers(protocol, port))
-            .min_by_key(|(transport, _)| transport.width())
+            .min_by_key(|(transport, _)| transport.port_range_width())
             .map(|(_, kind)| kind.timeouts);
         by_type.unwrap_or(match protocol {
             Protocol::TCP => self.defaults.tcp,

@@ -32,17 +32,17 @@ mod translation;
 
 use types::{
     Digest, Direction, DropReason, Epoch, FlowKey, Instant, NodeId, PerGroup, SessionId,
-    SessionLimits, Volume,
+    SessionLimits, TrafficCounts,
 };
 
 use crate::expiry::TimerWheel;
-use crate::index::Index;
+use crate::index::HashIndex;
 use crate::slab::Slab;
-use crate::tcp_state::{self, Segment};
+use crate::tcp_state::{self, SegmentKind};
 
 pub use accounting::SessionBreakdown;
 pub use audit::{AuditEntry, Repair, RepairOutcome};
-pub use eviction::{Opener, Shortage};
+pub use eviction::{InitiatorSide, Shortage};
 pub use install::InstallOutcome;
 pub use migration::MigratingSession;
 pub use offload::{EvictedFlow, OffloadUsage};
@@ -82,19 +82,19 @@ pub struct SessionMatch {
 
 /// The state transitions that a packet caused in its session.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Transitions {
-    /// The session became established with this packet.
+pub struct SessionTransitions {
+    /// Whether the session became established with this packet.
     pub established: bool,
-    /// This packet closed the connection. The session stays until its idle timeout.
+    /// Whether this packet closed the connection. The session stays until its idle timeout.
     pub closed: bool,
 }
 
 /// The owner and epoch with which published session records are stamped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Stamp {
-    /// This node.
+pub struct OwnerStamp {
+    /// The ID of the local node, which owns the published sessions.
     pub owner: NodeId,
-    /// The epoch of this node's open fence.
+    /// The epoch in which this node is active.
     pub epoch: Epoch,
 }
 
@@ -102,22 +102,22 @@ pub struct Stamp {
 #[derive(Debug)]
 pub struct SessionTable {
     sessions: Slab<Session>,
-    keys: Index,
-    ids: Index,
-    wheel: TimerWheel,
+    key_index: HashIndex,
+    id_index: HashIndex,
+    timer_wheel: TimerWheel,
     changes: ChangeQueue,
     tombstones: Tombstones,
     hasher: ahash::RandomState,
     limits: SessionLimits,
-    hosts: hosts::HostCounts,
-    scans: eviction::Scans,
+    hosts: hosts::HostSessionCounts,
+    eviction_scans: eviction::EvictionCursors,
     ownerships: PerGroup<Ownership>,
     digest: Digest,
     accounting: Accounting,
     traffic_scan: TrafficScan,
     /// Flows that are still to be removed from the fast path.
     evicted_flows: Vec<EvictedFlow>,
-    collisions: u64,
+    nat_collisions: u64,
     moves_in: u64,
 }
 
@@ -128,21 +128,21 @@ impl SessionTable {
         let limit = max_sessions.min(MAX_SESSIONS);
         Self {
             sessions: Slab::new(),
-            keys: Index::new(),
-            ids: Index::new(),
-            wheel: TimerWheel::new(),
+            key_index: HashIndex::new(),
+            id_index: HashIndex::new(),
+            timer_wheel: TimerWheel::new(),
             changes: ChangeQueue::new(limit),
             tombstones: Tombstones::new(hasher.clone()),
             accounting: Accounting::new(hasher.clone()),
             traffic_scan: TrafficScan::new(),
-            hosts: hosts::HostCounts::new(hasher.clone()),
-            scans: eviction::Scans::default(),
+            hosts: hosts::HostSessionCounts::new(hasher.clone()),
+            eviction_scans: eviction::EvictionCursors::default(),
             hasher,
-            limits: SessionLimits::of_size(limit),
+            limits: SessionLimits::with_capacity(limit),
             ownerships: PerGroup::default(),
             digest: Digest::default(),
             evicted_flows: Vec::new(),
-            collisions: 0,
+            nat_collisions: 0,
             moves_in: 0,
         }
     }
@@ -150,12 +150,12 @@ impl SessionTable {
     /// Finds the session and direction of a packet by its untranslated flow key.
     #[inline]
     pub fn lookup(&self, key: &FlowKey) -> Option<SessionMatch> {
-        let entry = self.keys.find(self.hash_key(key), |entry| {
-            let (index, direction) = unpack(entry);
+        let entry = self.key_index.find(self.hash_key(key), |entry| {
+            let (index, direction) = unpack_slot_direction(entry);
             let session = self.sessions.get(index);
             session.is_some_and(|it| it.matches(direction, key))
         })?;
-        let (index, direction) = unpack(entry);
+        let (index, direction) = unpack_slot_direction(entry);
         Some(SessionMatch {
             slot: Slot(index),
             direction,
@@ -168,7 +168,7 @@ impl SessionTable {
         self.sessions.get(slot.0)
     }
 
-    /// The slot with `index`, if it holds a session; see [`SessionTable::slot_count`].
+    /// The slot with `index`, if it holds a session. Valid indexes are below [`SessionTable::slot_count`].
     pub fn slot_at(&self, index: u32) -> Option<Slot> {
         self.sessions.get(index).map(|_| Slot(index))
     }
@@ -176,17 +176,17 @@ impl SessionTable {
     /// Finds a session's slot by its ID.
     pub fn find(&self, id: SessionId) -> Option<Slot> {
         let has_id = |index| self.sessions.get(index).is_some_and(|it| it.id() == id);
-        self.ids.find(self.hash_id(id), has_id).map(Slot)
+        self.id_index.find(self.hash_id(id), has_id).map(Slot)
     }
 
-    /// Opens a session. The packet that opens it is counted by a [`SessionTable::touch`] afterwards.
+    /// Opens a session, without counting its first packet; call [`SessionTable::record_packet`] for that.
     pub fn open(&mut self, new: NewSession, now: Instant) -> Result<Slot, DropReason> {
         if self.sessions.len() >= self.limits.max_sessions {
             return Err(DropReason::SessionTableFull);
         }
         let (reverse, id) = (self.hash_key(&new.reverse), self.hash_id(new.id));
-        self.keys.prefetch(reverse);
-        self.ids.prefetch(id);
+        self.key_index.prefetch(reverse);
+        self.id_index.prefetch(id);
         // Mappings from `nat` never collide. A collision would let the sender receive the packets of another session.
         if self.lookup(&new.forward).is_some() || self.lookup(&new.reverse).is_some() {
             return Err(DropReason::UnsolicitedInbound);
@@ -194,39 +194,39 @@ impl SessionTable {
         let session = Session::open(new, now);
         self.accounting.account_for(&session).breakdown.opened += 1;
         let slot = self.insert(session, now);
-        self.changes.mark(slot.0);
+        self.changes.mark_changed(slot.0);
         Ok(slot)
     }
 
     /// Updates a session's counters and state for one packet. `segment` is its TCP segment type, `None` for other
     /// protocols.
     #[inline]
-    pub fn touch(
+    pub fn record_packet(
         &mut self,
         hit: SessionMatch,
-        segment: Option<Segment>,
+        segment: Option<SegmentKind>,
         bytes: usize,
         now: Instant,
-    ) -> Transitions {
+    ) -> SessionTransitions {
         let Some(session) = self.sessions.get_mut(hit.slot.0) else {
-            return Transitions::default();
+            return SessionTransitions::default();
         };
-        session.count(hit.direction, Volume::packet(bytes), now);
+        session.add_traffic(hit.direction, TrafficCounts::packet(bytes), now);
         let before = session.connection_state();
         session.track_state(hit.direction, segment);
         let after = session.connection_state();
         if before == after {
-            return Transitions::default();
+            return SessionTransitions::default();
         }
         if !session.is_offloadable() {
             offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         let deadline = now + session.effective_idle_timeout(&self.limits);
-        self.changes.mark(hit.slot.0);
+        self.changes.mark_changed(hit.slot.0);
         // Rearm the timer, because the new state's timeout may be shorter.
-        self.wheel.arm(hit.slot.0, deadline, now);
-        let over = |tcp: Option<_>| tcp.is_some_and(tcp_state::is_over);
-        Transitions {
+        self.timer_wheel.arm(hit.slot.0, deadline, now);
+        let over = |tcp: Option<_>| tcp.is_some_and(tcp_state::is_terminated);
+        SessionTransitions {
             established: after.1 && !before.1,
             closed: over(after.0) && !over(before.0),
         }
@@ -243,7 +243,7 @@ impl SessionTable {
             offload::evict_offloaded(session, &mut self.evicted_flows);
             self.accounting
                 .update_session(session, |it| it.set_hops(hops, now));
-            self.changes.mark(slot.0);
+            self.changes.mark_changed(slot.0);
         }
         moves
     }
@@ -272,7 +272,7 @@ impl SessionTable {
     /// Applies new limits without ending any session.
     pub fn set_limits(&mut self, limits: SessionLimits) {
         let max_sessions = limits.max_sessions.min(MAX_SESSIONS);
-        self.changes.reserve(max_sessions);
+        self.changes.raise_limit(max_sessions);
         self.limits = SessionLimits {
             max_sessions,
             ..limits
@@ -280,7 +280,7 @@ impl SessionTable {
     }
 
     /// The maximum number of sessions.
-    pub const fn limit(&self) -> usize {
+    pub const fn max_sessions(&self) -> usize {
         self.limits.max_sessions
     }
 
@@ -297,12 +297,14 @@ impl SessionTable {
         let deadline = now + session.effective_idle_timeout(&self.limits);
         self.digest.add(session.id(), session.fingerprint());
         self.accounting.add(&session);
-        self.hosts.add(session.context().src.ip, 1);
+        self.hosts.add(session.original_key().src.ip, 1);
         let index = self.sessions.insert(session);
-        self.keys.insert(forward, pack(index, Direction::Forward));
-        self.keys.insert(reverse, pack(index, Direction::Reverse));
-        self.ids.insert(id, index);
-        self.wheel.arm(index, deadline, now);
+        self.key_index
+            .insert(forward, pack_slot_direction(index, Direction::Forward));
+        self.key_index
+            .insert(reverse, pack_slot_direction(index, Direction::Reverse));
+        self.id_index.insert(id, index);
+        self.timer_wheel.arm(index, deadline, now);
         Slot(index)
     }
 
@@ -328,14 +330,14 @@ impl SessionTable {
     }
 }
 
-const fn pack(index: u32, direction: Direction) -> u32 {
+const fn pack_slot_direction(index: u32, direction: Direction) -> u32 {
     match direction {
         Direction::Forward => index << 1,
         Direction::Reverse => index << 1 | 1,
     }
 }
 
-const fn unpack(entry: u32) -> (u32, Direction) {
+const fn unpack_slot_direction(entry: u32) -> (u32, Direction) {
     let direction = if entry & 1 == 0 {
         Direction::Forward
     } else {

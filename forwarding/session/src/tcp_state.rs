@@ -17,8 +17,8 @@ use types::{Direction, TcpState};
 /// The kind of a TCP segment, by its flags. PSH, ECE, CWR and URG are ignored, because they do not affect the
 /// connection state.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub enum Segment {
-    /// SYN alone.
+pub enum SegmentKind {
+    /// A TCP segment with SYN but without ACK.
     Syn,
     /// SYN with ACK.
     SynAck,
@@ -30,7 +30,7 @@ pub enum Segment {
     Rst,
 }
 
-impl Segment {
+impl SegmentKind {
     /// All segment kinds.
     pub const ALL: [Self; 5] = [Self::Syn, Self::SynAck, Self::Ack, Self::Fin, Self::Rst];
 
@@ -56,19 +56,19 @@ impl Segment {
 
 /// The initial TCP state of a session whose first packet is `segment`. Anything but a SYN means that the connection was
 /// picked up midstream (`transport-state-enforcement allow`).
-pub const fn initial_state(segment: Segment) -> TcpState {
+pub const fn initial_state(segment: SegmentKind) -> TcpState {
     match segment {
-        Segment::Syn => TcpState::SynSent,
-        Segment::SynAck | Segment::Ack => TcpState::Established,
-        Segment::Fin => TcpState::FinWait(Direction::Forward),
-        Segment::Rst => TcpState::Reset,
+        SegmentKind::Syn => TcpState::SynSent,
+        SegmentKind::SynAck | SegmentKind::Ack => TcpState::Established,
+        SegmentKind::Fin => TcpState::FinWait(Direction::Forward),
+        SegmentKind::Rst => TcpState::Reset,
     }
 }
 
 /// The TCP state after `segment` is seen in `direction`.
-pub const fn next(state: TcpState, direction: Direction, segment: Segment) -> TcpState {
+pub const fn next_state(state: TcpState, direction: Direction, segment: SegmentKind) -> TcpState {
     use Direction::{Forward, Reverse};
-    use Segment::{Ack, Fin, Rst, Syn, SynAck};
+    use SegmentKind::{Ack, Fin, Rst, Syn, SynAck};
     use TcpState::{Closing, Established, FinWait, Reset, SynReceived, SynSent, TimeWait};
 
     match (state, direction, segment) {
@@ -87,6 +87,6 @@ pub const fn next(state: TcpState, direction: Direction, segment: Segment) -> Tc
 }
 
 /// Whether the connection has ended, by an orderly close or a reset.
-pub const fn is_over(state: TcpState) -> bool {
+pub const fn is_terminated(state: TcpState) -> bool {
     matches!(state, TcpState::TimeWait | TcpState::Reset)
 }

@@ -6,28 +6,28 @@
 
 #![expect(clippy::unwrap_used, reason = "test helpers panic on failure")]
 
-mod moves;
+mod group_transfers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proptest::prelude::*;
 use session::policy::Timeouts;
-use session::{NewSession, Segment, SessionIdGenerator, SessionTable, Stamp};
+use session::{NewSession, OwnerStamp, SegmentKind, SessionIdGenerator, SessionTable};
 use types::{
     Direction, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId, PerGroup,
     Protocol, SessionChange, SessionId, SessionRecord,
 };
 
-const HOSTS: u8 = 6;
+const HOST_COUNT: u8 = 6;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum ClusterStep {
     /// A packet reaches the active node: it opens a session or belongs to one.
     Packet {
         host: u8,
         direction: Direction,
-        segment: Segment,
+        segment: SegmentKind,
     },
     Remove {
         host: u8,
@@ -46,73 +46,73 @@ enum Step {
     TakeOver,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn arbitrary_step() -> impl Strategy<Value = ClusterStep> {
     let direction = prop_oneof![Just(Direction::Forward), Just(Direction::Reverse)];
-    let segment = prop::sample::select(&Segment::ALL[..]);
+    let segment = prop::sample::select(&SegmentKind::ALL[..]);
     prop_oneof![
-        10 => (0..HOSTS, direction, segment)
-            .prop_map(|(host, direction, segment)| Step::Packet { host, direction, segment }),
-        2 => (0..HOSTS).prop_map(|host| Step::Remove { host }),
-        1 => (0..20_000_u64).prop_map(Step::AdvanceMs),
-        4 => (any::<bool>(), 0..4_usize).prop_map(|(active, max)| Step::Publish { active, max }),
-        6 => (any::<bool>(), 0..6_usize).prop_map(|(active, max)| Step::Apply { active, max }),
-        1 => Just(Step::TakeOver),
+        10 => (0..HOST_COUNT, direction, segment)
+            .prop_map(|(host, direction, segment)| ClusterStep::Packet { host, direction, segment }),
+        2 => (0..HOST_COUNT).prop_map(|host| ClusterStep::Remove { host }),
+        1 => (0..20_000_u64).prop_map(ClusterStep::AdvanceMs),
+        4 => (any::<bool>(), 0..4_usize).prop_map(|(active, max)| ClusterStep::Publish { active, max }),
+        6 => (any::<bool>(), 0..6_usize).prop_map(|(active, max)| ClusterStep::Apply { active, max }),
+        1 => Just(ClusterStep::TakeOver),
     ]
 }
 
-struct Node {
+struct SimulatedNode {
     id: NodeId,
     table: SessionTable,
     epoch: Epoch,
-    applied: usize,
-    /// The NAT mappings that the reserve and release calls would have left.
+    applied_entries: usize,
+    /// The NAT mappings that the node would hold, from reserving and releasing as the table directs.
     mappings: BTreeSet<(Endpoint, SessionId)>,
     ids: SessionIdGenerator,
 }
 
-impl Node {
+impl SimulatedNode {
     fn new(id: u8) -> Self {
         Self {
             id: NodeId(id),
             table: SessionTable::new(100, ahash::RandomState::with_seeds(id.into(), 2, 3, 4)),
             epoch: Epoch::NONE,
-            applied: 0,
+            applied_entries: 0,
             mappings: BTreeSet::new(),
             ids: SessionIdGenerator::new(NodeId(id), 0, 7),
         }
     }
 
-    fn publish(&mut self, log: &mut Vec<SessionChange>, max: usize) -> usize {
+    fn publish_changes(&mut self, log: &mut Vec<SessionChange>, max: usize) -> usize {
         if self.epoch == Epoch::NONE {
             return 0;
         }
-        let stamp = Stamp {
+        let stamp = OwnerStamp {
             owner: self.id,
             epoch: self.epoch,
         };
         self.table.take_changes(&PerGroup::all(stamp), max, log)
     }
 
-    fn apply(&mut self, log: &[SessionChange], max: usize, now: Instant) {
-        for change in log.iter().skip(self.applied).take(max) {
+    fn apply_log(&mut self, log: &[SessionChange], max: usize, now: Instant) {
+        for change in log.iter().skip(self.applied_entries).take(max) {
             let mut gone = Vec::new();
             if let session::InstallOutcome::Added(slot) = self.table.install(change, now, &mut gone)
             {
-                self.release(&gone);
-                self.reserve(slot);
+                self.release_mappings(&gone);
+                self.reserve_mapping(slot);
             } else {
-                self.release(&gone);
+                self.release_mappings(&gone);
             }
-            self.applied += 1;
+            self.applied_entries += 1;
         }
     }
 
-    fn reserve(&mut self, slot: session::Slot) {
+    fn reserve_mapping(&mut self, slot: session::Slot) {
         let record = self.table.get(slot).unwrap().record();
         assert!(self.mappings.insert((record.reverse.dst, record.id)));
     }
 
-    fn release(&mut self, gone: &[SessionRecord]) {
+    fn release_mappings(&mut self, gone: &[SessionRecord]) {
         for record in gone {
             assert!(self.mappings.remove(&(record.reverse.dst, record.id)));
         }
@@ -125,19 +125,25 @@ impl Node {
             .collect()
     }
 
-    fn packet(&mut self, host: u8, direction: Direction, segment: Segment, now: Instant) {
+    fn process_packet(
+        &mut self,
+        host: u8,
+        direction: Direction,
+        segment: SegmentKind,
+        now: Instant,
+    ) {
         let key = match direction {
-            Direction::Forward => forward(host),
-            Direction::Reverse => reverse(host, 1),
+            Direction::Forward => forward_key(host),
+            Direction::Reverse => reverse_key(host, 1),
         };
         let hit = self.table.lookup(&key);
         if let Some(hit) = hit {
-            self.table.touch(hit, Some(segment), 60, now);
+            self.table.record_packet(hit, Some(segment), 60, now);
         } else if matches!(direction, Direction::Forward) {
             // Each node translates to ports of its own, so that only the forward keys collide.
             let new = new_session(self.ids.generate(GroupId::First), host, self.id.0);
             let slot = self.table.open(new, now).unwrap();
-            self.reserve(slot);
+            self.reserve_mapping(slot);
         }
     }
 }
@@ -149,37 +155,37 @@ proptest! {
         ..ProptestConfig::default()
     })]
     #[test]
-    fn tables_converge_once_all_changes_are_published(steps in prop::collection::vec(step(), 1..120)) {
+    fn tables_converge_once_all_changes_are_published(steps in prop::collection::vec(arbitrary_step(), 1..120)) {
         let mut now = Instant::START;
         let mut log = Vec::new();
-        let (mut active, mut standby) = (Node::new(1), Node::new(2));
+        let (mut active, mut standby) = (SimulatedNode::new(1), SimulatedNode::new(2));
         active.table.activate(GroupId::First, now);
         active.epoch = Epoch::NONE.next_for(active.id);
         let mut settled = true;
         for step in steps {
             match step {
-                Step::Packet { host, direction, segment } => {
-                    active.packet(host, direction, segment, now);
+                ClusterStep::Packet { host, direction, segment } => {
+                    active.process_packet(host, direction, segment, now);
                 }
-                Step::Remove { host } => {
-                    if let Some(hit) = active.table.lookup(&forward(host)) {
+                ClusterStep::Remove { host } => {
+                    if let Some(hit) = active.table.lookup(&forward_key(host)) {
                         let record = active.table.remove(hit.slot).unwrap();
-                        active.release(&[record]);
+                        active.release_mappings(&[record]);
                     }
                 }
-                Step::AdvanceMs(ms) => {
+                ClusterStep::AdvanceMs(ms) => {
                     now += Duration::from_millis(ms);
                     let mut gone = Vec::new();
                     while active.table.expire(now, 8, &mut gone, |_| None) {}
-                    active.release(&gone);
+                    active.release_mappings(&gone);
                 }
-                Step::Publish { active: true, max } => drop(active.publish(&mut log, max)),
-                Step::Publish { active: false, max } => drop(standby.publish(&mut log, max)),
-                Step::Apply { active: true, max } => active.apply(&log, max, now),
-                Step::Apply { active: false, max } => standby.apply(&log, max, now),
-                Step::TakeOver => {
+                ClusterStep::Publish { active: true, max } => drop(active.publish_changes(&mut log, max)),
+                ClusterStep::Publish { active: false, max } => drop(standby.publish_changes(&mut log, max)),
+                ClusterStep::Apply { active: true, max } => active.apply_log(&log, max, now),
+                ClusterStep::Apply { active: false, max } => standby.apply_log(&log, max, now),
+                ClusterStep::TakeOver => {
                     if !core::mem::replace(&mut settled, false) {
-                        settle(&mut active, &mut standby, &mut log, now);
+                        replicate_all(&mut active, &mut standby, &mut log, now);
                     }
                     active.table.deactivate(GroupId::First);
                     standby.epoch = active.epoch.next_for(standby.id);
@@ -188,7 +194,7 @@ proptest! {
                 }
             }
         }
-        settle(&mut active, &mut standby, &mut log, now);
+        replicate_all(&mut active, &mut standby, &mut log, now);
         prop_assert_eq!(active.table.pending_changes(), 0);
         prop_assert_eq!(active.records(), standby.records());
         prop_assert_eq!(active.table.digest(), standby.table.digest());
@@ -198,18 +204,23 @@ proptest! {
 }
 
 /// Publishes and applies all changes. This takes several rounds, because rejecting a record publishes a removal.
-fn settle(active: &mut Node, standby: &mut Node, log: &mut Vec<SessionChange>, now: Instant) {
+fn replicate_all(
+    active: &mut SimulatedNode,
+    standby: &mut SimulatedNode,
+    log: &mut Vec<SessionChange>,
+    now: Instant,
+) {
     for _ in 0..4 {
         for node in [&mut *active, &mut *standby] {
-            node.publish(log, usize::MAX);
+            node.publish_changes(log, usize::MAX);
         }
         for node in [&mut *active, &mut *standby] {
-            node.apply(log, usize::MAX, now);
+            node.apply_log(log, usize::MAX, now);
         }
     }
 }
 
-fn forward(host: u8) -> FlowKey {
+fn forward_key(host: u8) -> FlowKey {
     FlowKey {
         src: Endpoint::new([192, 0, 2, host].into(), 5000),
         dst: Endpoint::new([198, 51, 100, 1].into(), 80),
@@ -217,17 +228,17 @@ fn forward(host: u8) -> FlowKey {
     }
 }
 
-fn reverse(host: u8, node: u8) -> FlowKey {
+fn reverse_key(host: u8, node: u8) -> FlowKey {
     let outside = Endpoint::new([203, 0, 113, node].into(), 1024 + u16::from(host));
     FlowKey {
-        src: forward(host).dst,
+        src: forward_key(host).dst,
         dst: outside,
         protocol: Protocol::TCP,
     }
 }
 
 fn new_session(id: SessionId, host: u8, node: u8) -> NewSession {
-    let (forward, reverse) = (forward(host), reverse(host, node));
+    let (forward, reverse) = (forward_key(host), reverse_key(host, node));
     NewSession {
         id,
         ingress: Giid(1),
@@ -243,7 +254,7 @@ fn new_session(id: SessionId, host: u8, node: u8) -> NewSession {
         reverse,
         service: Name::from("internet"),
         tenant: None,
-        segment: Some(Segment::Syn),
+        segment: Some(SegmentKind::Syn),
         timeouts: Timeouts {
             initial_ms: 10_000,
             established_ms: 180_000,

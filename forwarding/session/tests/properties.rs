@@ -12,7 +12,8 @@ use std::time::Duration;
 use proptest::prelude::*;
 use session::policy::Timeouts;
 use session::{
-    InstallOutcome, NewSession, Segment, SessionIdGenerator, SessionMatch, SessionTable, Stamp,
+    InstallOutcome, NewSession, OwnerStamp, SegmentKind, SessionIdGenerator, SessionMatch,
+    SessionTable,
 };
 use types::{
     Digest, Direction, DropReason, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name,
@@ -24,7 +25,7 @@ const TABLE_CAPACITY: usize = 12;
 const MAX_EXPIRY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug)]
-enum Step {
+enum TableStep {
     Open {
         host: u8,
         tcp: bool,
@@ -33,7 +34,7 @@ enum Step {
         host: u8,
         tcp: bool,
         direction: Direction,
-        segment: Segment,
+        segment: SegmentKind,
     },
     Remove {
         host: u8,
@@ -46,31 +47,31 @@ enum Step {
     TakeOver,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn arbitrary_step() -> impl Strategy<Value = TableStep> {
     let host = || 0..16_u8;
     let direction = prop_oneof![Just(Direction::Forward), Just(Direction::Reverse)];
-    let segment = prop::sample::select(&Segment::ALL[..]);
+    let segment = prop::sample::select(&SegmentKind::ALL[..]);
     prop_oneof![
-        4 => (host(), any::<bool>()).prop_map(|(host, tcp)| Step::Open { host, tcp }),
+        4 => (host(), any::<bool>()).prop_map(|(host, tcp)| TableStep::Open { host, tcp }),
         8 => (host(), any::<bool>(), direction, segment).prop_map(
-            |(host, tcp, direction, segment)| Step::Packet { host, tcp, direction, segment },
+            |(host, tcp, direction, segment)| TableStep::Packet { host, tcp, direction, segment },
         ),
-        1 => (host(), any::<bool>()).prop_map(|(host, tcp)| Step::Remove { host, tcp }),
-        3 => (0..15_000_u64).prop_map(Step::AdvanceMs),
-        1 => (0..500_000_u64).prop_map(Step::AdvanceMs),
-        2 => any::<bool>().prop_map(|twice| Step::Replicate { twice }),
-        1 => Just(Step::TakeOver),
+        1 => (host(), any::<bool>()).prop_map(|(host, tcp)| TableStep::Remove { host, tcp }),
+        3 => (0..15_000_u64).prop_map(TableStep::AdvanceMs),
+        1 => (0..500_000_u64).prop_map(TableStep::AdvanceMs),
+        2 => any::<bool>().prop_map(|twice| TableStep::Replicate { twice }),
+        1 => Just(TableStep::TakeOver),
     ]
 }
 
-/// A simulated node: its session table, and the NAT mappings that the reserve and release calls would have left.
-struct Node {
+/// A simulated node: its session table, and the NAT mappings that it would hold.
+struct SimulatedNode {
     id: NodeId,
     table: SessionTable,
     mappings: HashMap<Endpoint, SessionId>,
 }
 
-impl Node {
+impl SimulatedNode {
     fn new(id: u8) -> Self {
         let seed = u64::from(id);
         Self {
@@ -83,12 +84,12 @@ impl Node {
         }
     }
 
-    fn reserve(&mut self, record: &SessionRecord) {
+    fn reserve_mapping(&mut self, record: &SessionRecord) {
         let before = self.mappings.insert(record.reverse.dst, record.id);
         assert_eq!(before, None, "two sessions on {}", record.reverse.dst);
     }
 
-    fn release(&mut self, records: &[SessionRecord]) {
+    fn release_mappings(&mut self, records: &[SessionRecord]) {
         for record in records {
             assert_eq!(self.mappings.remove(&record.reverse.dst), Some(record.id));
         }
@@ -97,12 +98,12 @@ impl Node {
     fn install(&mut self, change: &SessionChange, now: Instant) {
         let mut gone = Vec::new();
         let installed = self.table.install(change, now, &mut gone);
-        self.release(&gone);
+        self.release_mappings(&gone);
         if let InstallOutcome::Added(slot) = installed {
             let record = self.table.get(slot).unwrap().record();
-            self.reserve(&record);
+            self.reserve_mapping(&record);
         }
-        assert_ne!(installed, InstallOutcome::Full);
+        assert_ne!(installed, InstallOutcome::TableFull);
     }
 
     fn records(&self) -> BTreeMap<SessionId, SessionRecord> {
@@ -114,8 +115,8 @@ impl Node {
 }
 
 struct Simulation {
-    active: Node,
-    standby: Node,
+    active: SimulatedNode,
+    standby: SimulatedNode,
     epoch: Epoch,
     now: Instant,
     ids: SessionIdGenerator,
@@ -130,11 +131,11 @@ proptest! {
         ..ProptestConfig::default()
     })]
     #[test]
-    fn active_and_standby_tables_match_the_model(steps in prop::collection::vec(step(), 1..150)) {
+    fn active_and_standby_tables_match_the_model(steps in prop::collection::vec(arbitrary_step(), 1..150)) {
         let mut world = Simulation::new();
         for step in steps {
-            world.step(&step)?;
-            world.check()?;
+            world.apply_step(&step)?;
+            world.check_lookups()?;
         }
         world.replicate(false)?;
     }
@@ -142,11 +143,11 @@ proptest! {
 
 impl Simulation {
     fn new() -> Self {
-        let mut active = Node::new(1);
+        let mut active = SimulatedNode::new(1);
         active.table.activate(GroupId::First, Instant::START);
         Self {
             active,
-            standby: Node::new(2),
+            standby: SimulatedNode::new(2),
             epoch: Epoch::NONE.next_for(NodeId(1)),
             now: Instant::START,
             ids: SessionIdGenerator::new(NodeId(1), 0, 7),
@@ -154,37 +155,37 @@ impl Simulation {
         }
     }
 
-    fn step(&mut self, step: &Step) -> Result<(), TestCaseError> {
+    fn apply_step(&mut self, step: &TableStep) -> Result<(), TestCaseError> {
         match *step {
-            Step::Open { host, tcp } => self.open(host, tcp)?,
-            Step::Packet {
+            TableStep::Open { host, tcp } => self.open(host, tcp)?,
+            TableStep::Packet {
                 host,
                 tcp,
                 direction,
                 segment,
             } => {
                 let key = match direction {
-                    Direction::Forward => forward(host, tcp),
-                    Direction::Reverse => reverse(host, tcp),
+                    Direction::Forward => forward_key(host, tcp),
+                    Direction::Reverse => reverse_key(host, tcp),
                 };
                 if let Some(hit) = self.active.table.lookup(&key) {
                     prop_assert_eq!(hit.direction, direction);
                     self.active
                         .table
-                        .touch(hit, tcp.then_some(segment), 100, self.now);
+                        .record_packet(hit, tcp.then_some(segment), 100, self.now);
                     self.model.get_mut(&(host, tcp)).unwrap().1 = self.now;
                 }
             }
-            Step::Remove { host, tcp } => {
-                if let Some(hit) = self.active.table.lookup(&forward(host, tcp)) {
+            TableStep::Remove { host, tcp } => {
+                if let Some(hit) = self.active.table.lookup(&forward_key(host, tcp)) {
                     let record = self.active.table.remove(hit.slot).unwrap();
-                    self.active.release(&[record]);
+                    self.active.release_mappings(&[record]);
                     self.model.remove(&(host, tcp));
                 }
             }
-            Step::AdvanceMs(ms) => self.advance_time(Duration::from_millis(ms))?,
-            Step::Replicate { twice } => self.replicate(twice)?,
-            Step::TakeOver => {
+            TableStep::AdvanceMs(ms) => self.advance_time(Duration::from_millis(ms))?,
+            TableStep::Replicate { twice } => self.replicate(twice)?,
+            TableStep::TakeOver => {
                 // A planned switchover: pending changes are published, then the active role moves.
                 self.replicate(false)?;
                 self.active.table.deactivate(GroupId::First);
@@ -214,7 +215,7 @@ impl Simulation {
                 .unwrap()
                 .record()
                 .clone();
-            self.active.reserve(&record);
+            self.active.reserve_mapping(&record);
             self.model.insert((host, tcp), (id, self.now));
         }
         Ok(())
@@ -230,7 +231,7 @@ impl Simulation {
             .collect();
         let mut gone = Vec::new();
         while self.active.table.expire(self.now, 2, &mut gone, |_| None) {}
-        self.active.release(&gone);
+        self.active.release_mappings(&gone);
         for (id, idle_since) in self.model.values() {
             let idle = self.now - *idle_since;
             let timeout = *timeouts.get(id).unwrap();
@@ -249,7 +250,7 @@ impl Simulation {
     }
 
     fn replicate(&mut self, twice: bool) -> Result<(), TestCaseError> {
-        let stamp = Stamp {
+        let stamp = OwnerStamp {
             owner: self.active.id,
             epoch: self.epoch,
         };
@@ -274,7 +275,7 @@ impl Simulation {
     }
 
     /// Checks that each key finds its session and direction, and that keys without a session find nothing.
-    fn check(&self) -> Result<(), TestCaseError> {
+    fn check_lookups(&self) -> Result<(), TestCaseError> {
         let table = &self.active.table;
         prop_assert_eq!(table.len(), self.model.len());
         for table in [table, &self.standby.table] {
@@ -285,8 +286,8 @@ impl Simulation {
         for (host, tcp) in (0..16).flat_map(|host| [(host, false), (host, true)]) {
             let expected = self.model.get(&(host, tcp)).map(|(id, _)| *id);
             for (key, direction) in [
-                (forward(host, tcp), Direction::Forward),
-                (reverse(host, tcp), Direction::Reverse),
+                (forward_key(host, tcp), Direction::Forward),
+                (reverse_key(host, tcp), Direction::Reverse),
             ] {
                 let found = table.lookup(&key);
                 prop_assert!(found.is_none_or(|hit: SessionMatch| hit.direction == direction));
@@ -298,29 +299,29 @@ impl Simulation {
     }
 }
 
-fn protocol(tcp: bool) -> Protocol {
+fn tcp_or_udp(tcp: bool) -> Protocol {
     if tcp { Protocol::TCP } else { Protocol::UDP }
 }
 
-fn forward(host: u8, tcp: bool) -> FlowKey {
+fn forward_key(host: u8, tcp: bool) -> FlowKey {
     FlowKey {
         src: Endpoint::new([192, 0, 2, host].into(), 5000),
         dst: Endpoint::new([198, 51, 100, 1].into(), 53),
-        protocol: protocol(tcp),
+        protocol: tcp_or_udp(tcp),
     }
 }
 
-fn reverse(host: u8, tcp: bool) -> FlowKey {
+fn reverse_key(host: u8, tcp: bool) -> FlowKey {
     let outside = Endpoint::new([203, 0, 113, u8::from(tcp)].into(), 1024 + u16::from(host));
     FlowKey {
-        src: forward(host, tcp).dst,
+        src: forward_key(host, tcp).dst,
         dst: outside,
-        protocol: protocol(tcp),
+        protocol: tcp_or_udp(tcp),
     }
 }
 
 fn new_session(id: SessionId, host: u8, tcp: bool) -> NewSession {
-    let (forward, reverse) = (forward(host, tcp), reverse(host, tcp));
+    let (forward, reverse) = (forward_key(host, tcp), reverse_key(host, tcp));
     NewSession {
         id,
         ingress: Giid(1),
@@ -336,7 +337,7 @@ fn new_session(id: SessionId, host: u8, tcp: bool) -> NewSession {
         reverse,
         service: Name::from("internet"),
         tenant: None,
-        segment: tcp.then_some(Segment::Syn),
+        segment: tcp.then_some(SegmentKind::Syn),
         timeouts: Timeouts {
             initial_ms: 10_000,
             established_ms: 180_000,

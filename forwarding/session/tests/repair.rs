@@ -8,20 +8,21 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use session::table::AuditEntry;
-use session::{Repair, SessionTable, Stamp};
+use session::{OwnerStamp, Repair, SessionTable};
 use types::{
     DIGEST_SHARDS, Digest, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId,
     PerGroup, Protocol, SessionChange, SessionId, SessionRecord, ShardSet,
 };
 
 /// The active node's owner ID and epoch. Records may also have the previous epoch.
-const STAMP: Stamp = Stamp {
+const ACTIVE_STAMP: OwnerStamp = OwnerStamp {
     owner: NodeId(2),
     epoch: Epoch(0x202),
 };
 const PREVIOUS_EPOCH: Epoch = Epoch(0x101);
-/// Rounds allowed for convergence: publish, detect the difference, repair, and publish again.
-const ROUNDS: usize = 4;
+/// The number of audit and repair cycles allowed for the tables to converge: publish, detect the difference, repair,
+/// and publish again.
+const REPAIR_ROUNDS: usize = 4;
 
 /// Generates one table's copy of a session: absent, or whether it has the current epoch and its version.
 fn stored_version() -> impl Strategy<Value = Option<(bool, u32)>> {
@@ -31,13 +32,13 @@ fn stored_version() -> impl Strategy<Value = Option<(bool, u32)>> {
 proptest! {
     #[test]
     fn repair_makes_active_standby_and_committed_tables_equal(sessions in vec((stored_version(), stored_version(), stored_version()), 1..40)) {
-        let (mut active, mut standby) = (table(), table());
+        let (mut active, mut standby) = (empty_table(), empty_table());
         active.activate(GroupId::First, Instant::START);
         let mut committed = BTreeMap::new();
         let mut gone = Vec::new();
         for (number, (here, there, in_log)) in (0_u16..).zip(&sessions) {
             let record = |of: &Option<(bool, u32)>| {
-                of.map(|(now, version)| record(number, if now { STAMP.epoch } else { PREVIOUS_EPOCH }, version))
+                of.map(|(now, version)| udp_session_record(number, if now { ACTIVE_STAMP.epoch } else { PREVIOUS_EPOCH }, version))
             };
             for (table, of) in [(&mut active, here), (&mut standby, there)] {
                 if let Some(record) = record(of) {
@@ -49,15 +50,15 @@ proptest! {
             }
         }
         // Discard the pending changes, as if they had been published and lost.
-        take(&mut active);
+        take_changes(&mut active);
         let forwarded: Vec<_> = active.iter().map(|(_, session)| session.id()).collect();
 
-        for _ in 0..ROUNDS {
+        for _ in 0..REPAIR_ROUNDS {
             for table in [&mut active, &mut standby] {
                 apply_repair(table, &committed);
             }
-            for change in take(&mut active) {
-                merge(&mut committed, &change);
+            for change in take_changes(&mut active) {
+                commit_change(&mut committed, &change);
                 standby.install(&change, Instant::START, &mut gone);
             }
         }
@@ -91,7 +92,7 @@ fn apply_repair(table: &mut SessionTable, committed: &BTreeMap<SessionId, Sessio
     }
 }
 
-fn merge(committed: &mut BTreeMap<SessionId, SessionRecord>, change: &SessionChange) {
+fn commit_change(committed: &mut BTreeMap<SessionId, SessionRecord>, change: &SessionChange) {
     let known = committed.get(&change.id());
     if known.is_some_and(|known| known.rank() >= change.rank()) {
         return;
@@ -102,17 +103,17 @@ fn merge(committed: &mut BTreeMap<SessionId, SessionRecord>, change: &SessionCha
     };
 }
 
-fn take(table: &mut SessionTable) -> Vec<SessionChange> {
+fn take_changes(table: &mut SessionTable) -> Vec<SessionChange> {
     let mut changes = Vec::new();
-    table.take_changes(&PerGroup::all(STAMP), usize::MAX, &mut changes);
+    table.take_changes(&PerGroup::all(ACTIVE_STAMP), usize::MAX, &mut changes);
     changes
 }
 
-fn table() -> SessionTable {
+fn empty_table() -> SessionTable {
     SessionTable::new(100, ahash::RandomState::with_seeds(1, 2, 3, 4))
 }
 
-fn record(number: u16, epoch: Epoch, version: u32) -> SessionRecord {
+fn udp_session_record(number: u16, epoch: Epoch, version: u32) -> SessionRecord {
     let protocol = Protocol::UDP;
     let server = Endpoint::new([198, 51, 100, 1].into(), 53);
     let source = Endpoint::new([192, 0, 2, 1].into(), 1024 + number);

@@ -3,16 +3,16 @@
 
 #![expect(clippy::expect_used, reason = "test helpers panic on failure")]
 
-use session::Segment::{Ack, Fin, Rst, Syn, SynAck};
-use session::{Segment, tcp_state};
+use session::SegmentKind::{Ack, Fin, Rst, Syn, SynAck};
+use session::{SegmentKind, tcp_state};
 use types::Direction::{Forward, Reverse};
 use types::TcpState::{Closing, Established, FinWait, Reset, SynReceived, SynSent, TimeWait};
 use types::{Direction, TcpState};
 
-/// Each row has a state, its successors for forward segments, and its successors for reverse segments. The columns are
-/// SYN, SYN-ACK, ACK or data, FIN and RST.
+/// The expected TCP state transitions. Each row has a state, its successors for forward segments, and its successors
+/// for reverse segments. The columns are SYN, SYN-ACK, ACK or data, FIN and RST.
 #[rustfmt::skip]
-const TRANSITIONS: [(TcpState, [TcpState; 5], [TcpState; 5]); 8] = [
+const EXPECTED_TRANSITIONS: [(TcpState, [TcpState; 5], [TcpState; 5]); 8] = [
     (SynSent,
         [SynSent, SynSent, Established, FinWait(Forward), Reset],
         [SynReceived, SynReceived, SynSent, SynSent, Reset]),
@@ -41,19 +41,20 @@ const TRANSITIONS: [(TcpState, [TcpState; 5], [TcpState; 5]); 8] = [
 
 #[test]
 fn all_tcp_transitions_match_the_expected_table() {
-    for (state, forward, reverse) in TRANSITIONS {
+    for (state, forward, reverse) in EXPECTED_TRANSITIONS {
         for (direction, expected) in [(Forward, forward), (Reverse, reverse)] {
-            for (segment, expected) in Segment::ALL.into_iter().zip(expected) {
-                let next = tcp_state::next(state, direction, segment);
+            for (segment, expected) in SegmentKind::ALL.into_iter().zip(expected) {
+                let next = tcp_state::next_state(state, direction, segment);
                 assert_eq!(next, expected, "{state:?}, {direction:?} {segment:?}");
             }
         }
     }
 }
 
-/// RFC 9293 §3.5, figure 6, with a retransmitted SYN, followed by §3.6, figure 12.
+/// Checks the states of a normal TCP open with a retransmitted SYN (RFC 9293 §3.5, figure 6) and a normal close (§3.6,
+/// figure 12).
 #[test]
-fn a_connection_opens_carries_data_and_closes() {
+fn normal_tcp_open_and_close_pass_through_the_expected_states() {
     assert_eq!(
         states_after(&[
             (Forward, Syn),
@@ -84,7 +85,7 @@ fn a_connection_opens_carries_data_and_closes() {
 
 /// Simultaneous open: RFC 9293 §3.5, figure 7, and RFC 5382 REQ-2.
 #[test]
-fn both_sides_may_open_at_once() {
+fn simultaneous_tcp_open_reaches_established() {
     let states = states_after(&[
         (Forward, Syn),
         (Reverse, Syn),
@@ -100,7 +101,7 @@ fn both_sides_may_open_at_once() {
 
 /// Simultaneous close: RFC 9293 §3.6, figure 13.
 #[test]
-fn both_sides_may_close_at_once() {
+fn simultaneous_tcp_close_reaches_time_wait() {
     let open = [(Forward, Syn), (Reverse, SynAck), (Forward, Ack)];
     let close = [
         (Forward, Fin),
@@ -114,7 +115,7 @@ fn both_sides_may_close_at_once() {
 
 /// A half-closed connection can carry data in the other direction indefinitely.
 #[test]
-fn a_half_closed_connection_carries_data_the_other_way() {
+fn half_closed_connection_stays_in_fin_wait_while_data_flows() {
     let states = states_after(&[
         (Forward, Syn),
         (Reverse, SynAck),
@@ -131,8 +132,8 @@ fn a_half_closed_connection_carries_data_the_other_way() {
 #[test]
 fn only_the_initiator_can_reopen_a_closed_connection() {
     for over in [TimeWait, Reset, Closing] {
-        assert_eq!(tcp_state::next(over, Forward, Syn), SynSent);
-        assert_eq!(tcp_state::next(over, Reverse, Syn), over);
+        assert_eq!(tcp_state::next_state(over, Forward, Syn), SynSent);
+        assert_eq!(tcp_state::next_state(over, Reverse, Syn), over);
     }
 }
 
@@ -167,18 +168,18 @@ fn invalid_tcp_flag_combinations_are_rejected() {
             (false, false, false, true) => Some(Ack),
             _ => None,
         };
-        assert_eq!(Segment::from_flags(flags), expected, "{flags:#04x}");
+        assert_eq!(SegmentKind::from_flags(flags), expected, "{flags:#04x}");
     }
 }
 
-fn states_after(segments: &[(Direction, Segment)]) -> Vec<TcpState> {
+fn states_after(segments: &[(Direction, SegmentKind)]) -> Vec<TcpState> {
     let ((_, first), rest) = segments
         .split_first()
         .expect("a connection has a first segment");
     let mut state = tcp_state::initial_state(*first);
     let mut states = vec![state];
     for (direction, segment) in rest {
-        state = tcp_state::next(state, *direction, *segment);
+        state = tcp_state::next_state(state, *direction, *segment);
         states.push(state);
     }
     states

@@ -1,15 +1,15 @@
-//! Checks that a site allows none or all of the flows that an assertion names.
+//! Checks that a node's policy allows none or all of the flows that a firewall assertion matches.
 
-use session::policy::{FlowMatch, RangeSet, key_address, transport_key};
+use session::policy::{FlowMatch, RangeSet, address_from_key, transport_key};
 use types::{FlowKey, Name, Protocol};
 
 use super::Analysis;
-use super::classes::{Sender, flow_key, lowest};
-use super::diagram::{Diagrams, FIELDS, Node};
-use super::reach::{Reach, Region};
-use super::target::Target;
+use super::classes::{SenderClass, flow_key, lowest_value};
+use super::diagram::{Diagrams, FLOW_FIELD_COUNT, Node};
+use super::reach::{FlowRegion, Reachability};
+use super::target::DeliveryTarget;
 
-/// What an assertion requires.
+/// Whether a firewall assertion requires that its flows are never or always delivered.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Expectation {
     /// No path delivers a flow whose original or translated destination matches.
@@ -18,41 +18,42 @@ pub enum Expectation {
     Always,
 }
 
-/// The result of checking an assertion.
+/// The result of checking a firewall assertion against the policy and routes.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum AssertionResult {
-    /// It holds.
+    /// The assertion holds for every flow that it matches.
     Holds,
-    /// It names no flow that can arrive.
+    /// The assertion matches no flow that can arrive.
     Vacuous,
-    /// This flow breaks it.
-    Broken(Box<Counterexample>),
+    /// The assertion is violated by this flow.
+    Violated(Box<Counterexample>),
 }
 
-/// A flow that breaks an assertion.
+/// A flow that violates a firewall assertion.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Counterexample {
-    /// The interface on which it arrives.
+    /// The interface on which the flow arrives.
     pub ingress: Name,
-    /// Its tenant.
+    /// The tenant of the flow's source; `None` for the global tenant.
     pub tenant: Option<Name>,
-    /// The flow as it arrives.
+    /// The flow's addresses, ports and protocol on arrival, before NAT.
     pub key: FlowKey,
-    /// Where it is delivered.
-    pub target: Target,
-    /// The number of the firewall rule that matches it.
+    /// Whether the flow goes to the router or to a host, and its destination NAT.
+    pub target: DeliveryTarget,
+    /// The number of the first firewall rule that matches the flow, if any.
     pub rule: Option<u32>,
-    /// Its service, unless it is for the router.
+    /// The service that matches the flow; `None` if there is none or the flow is for the router itself.
     pub service: Option<Name>,
-    /// Whether it would arrive if policy allowed it.
+    /// Whether the flow would reach its destination if policy allowed it.
     pub is_deliverable: bool,
 }
 
 impl Analysis {
-    /// Checks one assertion. Flows to the router itself count only with `includes_router`.
-    pub fn check(
+    /// Checks that the flows matching `conditions` are never or always delivered, as `expectation` requires. Flows to
+    /// the router itself count only with `includes_router`.
+    pub fn check_assertion(
         &mut self,
-        reach: &Reach<'_>,
+        reach: &Reachability<'_>,
         conditions: &FlowMatch,
         expectation: Expectation,
         includes_router: bool,
@@ -63,17 +64,18 @@ impl Analysis {
         regions.sort_by_cached_key(|(sender, _)| {
             let ranges = sender.sources.ranges().iter();
             let widest = ranges.map(|(first, last)| last - first).max();
-            (sender.sample.is_ipv6(), std::cmp::Reverse(widest))
+            (sender.sample_address.is_ipv6(), std::cmp::Reverse(widest))
         });
         for (sender, region) in regions {
             let target = region.outcome.target;
-            if target == Target::Router && !includes_router {
+            if target == DeliveryTarget::Router && !includes_router {
                 continue;
             }
-            let mut named = region.matching(diagrams, sender, (conditions, Target::PLAIN));
-            if expectation == Expectation::Never && target != Target::PLAIN {
-                let translated = region.matching(diagrams, sender, (conditions, target));
-                named = diagrams.first_of(&[named, translated]);
+            let mut named =
+                region.matching_flows(diagrams, sender, (conditions, DeliveryTarget::UNTRANSLATED));
+            if expectation == Expectation::Never && target != DeliveryTarget::UNTRANSLATED {
+                let translated = region.matching_flows(diagrams, sender, (conditions, target));
+                named = diagrams.first_match(&[named, translated]);
             }
             if named != Node::NONE {
                 result = AssertionResult::Holds;
@@ -82,30 +84,36 @@ impl Analysis {
                 Expectation::Never => diagrams.restrict(named, region.allowed),
                 Expectation::Always => diagrams.without(named, region.allowed),
             };
-            if let Some(flow) = example(diagrams, breaking) {
-                let rule = diagrams.leaf(region.rules, flow).rule_position();
-                let found = counterexample(reach, (sender, region), flow, rule);
-                return AssertionResult::Broken(Box::new(found));
+            if let Some(flow) = example_flow(diagrams, breaking) {
+                let rule = diagrams.evaluate(region.rules, flow).rule_position();
+                let found = build_counterexample(reach, (sender, region), flow, rule);
+                return AssertionResult::Violated(Box::new(found));
             }
         }
         result
     }
 }
 
-fn counterexample(
-    reach: &Reach<'_>,
-    (sender, region): (&Sender<'_>, &Region),
-    [destination, transport, source, port]: [u128; FIELDS],
+fn build_counterexample(
+    reach: &Reachability<'_>,
+    (sender, region): (&SenderClass<'_>, &FlowRegion),
+    [destination, transport, source, port]: [u128; FLOW_FIELD_COUNT],
     rule: Option<usize>,
 ) -> Counterexample {
-    let (decider, target) = (reach.site.decider(), region.outcome.target);
-    let mut key = flow_key(key_address(source), key_address(destination), transport);
+    let (decider, target) = (reach.input.decider(), region.outcome.target);
+    let mut key = flow_key(
+        address_from_key(source),
+        address_from_key(destination),
+        transport,
+    );
     if matches!(key.protocol, Protocol::TCP | Protocol::UDP) {
         key.src.port = u16::try_from(port).unwrap_or(u16::MAX);
     }
     let policy = decider.policy();
     let from = crate::pipeline::policy_ingress(sender.interface);
-    let service = policy.select(&from, &decider.service_key(&key)).service;
+    let service = policy
+        .classify_flow(&from, &decider.service_key(&key))
+        .service;
     Counterexample {
         ingress: sender.interface.plan.name.clone(),
         tenant: sender.tenant.cloned(),
@@ -115,23 +123,23 @@ fn counterexample(
             .and_then(|it| policy.firewall().rules().get(it))
             .map(|it| it.number),
         service: service
-            .filter(|_| target != Target::Router)
+            .filter(|_| target != DeliveryTarget::Router)
             .map(|it| it.service.name.clone()),
         is_deliverable: region.outcome.is_deliverable,
     }
 }
 
-/// One flow of `set`, with ordinary values where it has a choice.
-pub(super) fn example(diagrams: &Diagrams, set: Node) -> Option<[u128; FIELDS]> {
-    let first = diagrams.boxes(set, 1).pop()?;
+/// Picks one flow of `set` as an example, preferring host addresses and common ports; `None` if `set` is empty.
+pub(super) fn example_flow(diagrams: &Diagrams, set: Node) -> Option<[u128; FLOW_FIELD_COUNT]> {
+    let first = diagrams.split_into_boxes(set, 1).pop()?;
     let prefer = |set: &RangeSet, values: &[u128]| {
         let found = values.iter().copied().find(|it| set.contains(*it));
-        found.or(lowest(set))
+        found.or(lowest_value(set))
     };
     // The lowest address is often that of a network.
     let host = |set: &RangeSet| {
         let wide = set.ranges().iter().find(|(first, last)| last - first > 10);
-        wide.map(|(first, _)| first + 10).or(lowest(set))
+        wide.map(|(first, _)| first + 10).or(lowest_value(set))
     };
     let ports = [443, 22, 80].map(|it| transport_key(Protocol::TCP, it));
     Some([

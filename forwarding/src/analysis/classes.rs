@@ -5,39 +5,40 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use session::policy::{
-    IPV4, RangeSet, Selection, ServiceMatch, address_key, key_address, protocol_keys, transport_key,
+    Classification, IPV4_KEY_RANGE, RangeSet, ServiceMatch, address_from_key, address_key,
+    protocol_keys, transport_key,
 };
-use session::{Ingress, Route};
+use session::{PolicyIngress, Route};
 use types::{Endpoint, FlowKey, Giid, Hop, Name, Protocol};
 
-use super::Site;
+use super::AnalysisInput;
 use crate::model::plan::Interface;
 use crate::pipeline::policy_ingress;
 
 /// The source addresses on one interface that share a family, a tenant and the kind of their return path.
 #[derive(Debug)]
-pub(super) struct Sender<'a> {
+pub(super) struct SenderClass<'a> {
     pub(super) interface: &'a Interface,
     pub(super) tenant: Option<&'a Name>,
     pub(super) sources: RangeSet,
-    pub(super) sample: IpAddr,
-    /// Only a learned route could lead back to them.
-    pub(super) is_learned: bool,
+    pub(super) sample_address: IpAddr,
+    /// Whether only a dynamically learned route could lead back to these source addresses.
+    pub(super) needs_learned_route: bool,
 }
 
 /// The destination addresses that have the same services and the same route.
 #[derive(Debug)]
-pub(super) struct Destination<'a> {
+pub(super) struct DestinationClass<'a> {
     pub(super) addresses: RangeSet,
-    pub(super) sample: IpAddr,
-    /// Its services in order of precedence.
+    pub(super) sample_address: IpAddr,
+    /// The services that cover these addresses, in order of precedence.
     pub(super) services: Vec<ServiceMatch<'a>>,
-    /// The transport keys that each of them takes, or none of them.
-    pub(super) groups: Vec<(RangeSet, Option<ServiceMatch<'a>>)>,
+    /// The protocols and ports, as sets of transport keys, each with the service that it selects, if any.
+    pub(super) transport_groups: Vec<(RangeSet, Option<ServiceMatch<'a>>)>,
 }
 
 /// The addresses that the pipeline refuses as martian or multicast.
-pub(super) fn unroutable() -> RangeSet {
+pub(super) fn unroutable_addresses() -> RangeSet {
     let v4 = [([0, 0], 8), ([127, 0], 8), ([169, 254], 16), ([224, 0], 3)];
     let v4 = v4.map(|([a, b], length)| Ipv4Net::new_assert(Ipv4Addr::new(a, b, 0, 0), length));
     let v6 = [(0, 127), (0xfe80, 10), (0xff00, 8)];
@@ -46,14 +47,14 @@ pub(super) fn unroutable() -> RangeSet {
     RangeSet::of_prefixes(v4.map(IpNet::V4).into_iter().chain(v6.map(IpNet::V6)))
 }
 
-/// The addresses of one family.
-pub(super) fn family(is_ipv4: bool) -> RangeSet {
-    let ipv4 = RangeSet::from(IPV4);
+/// The set of all IPv4 addresses if `is_ipv4`, or else of all IPv6 addresses.
+pub(super) fn family_addresses(is_ipv4: bool) -> RangeSet {
+    let ipv4 = RangeSet::from(IPV4_KEY_RANGE);
     if is_ipv4 { ipv4 } else { ipv4.complement() }
 }
 
-/// The transport keys that can open a session in one family.
-pub(super) fn transports(is_ipv4: bool) -> RangeSet {
+/// All protocols and ports, as transport keys, that can open an IPv4 or IPv6 session.
+pub(super) fn valid_transports(is_ipv4: bool) -> RangeSet {
     let other_icmp = if is_ipv4 {
         Protocol::ICMPV6
     } else {
@@ -66,8 +67,8 @@ pub(super) fn transports(is_ipv4: bool) -> RangeSet {
     all.difference(&excluded.collect())
 }
 
-/// The protocol and port of a transport key.
-pub(super) fn transport_of(key: u128) -> (Protocol, u16) {
+/// Splits a transport key into its IP protocol and port. The port is 0 unless the protocol is TCP or UDP.
+pub(super) fn split_transport_key(key: u128) -> (Protocol, u16) {
     let [.., number, high, low] = key.to_be_bytes();
     let has_port = matches!(Protocol(number), Protocol::TCP | Protocol::UDP);
     let port = u16::from_be_bytes([high, low]);
@@ -75,7 +76,7 @@ pub(super) fn transport_of(key: u128) -> (Protocol, u16) {
 }
 
 pub(super) fn flow_key(source: IpAddr, destination: IpAddr, transport: u128) -> FlowKey {
-    let (protocol, port) = transport_of(transport);
+    let (protocol, port) = split_transport_key(transport);
     FlowKey {
         src: Endpoint::new(source, 0),
         dst: Endpoint::new(destination, port),
@@ -83,62 +84,63 @@ pub(super) fn flow_key(source: IpAddr, destination: IpAddr, transport: u128) -> 
     }
 }
 
-pub(super) fn lowest(set: &RangeSet) -> Option<u128> {
+pub(super) fn lowest_value(set: &RangeSet) -> Option<u128> {
     set.ranges().first().map(|(first, _)| *first)
 }
 
-impl Site {
+impl AnalysisInput {
     /// The addresses that belong to this node.
     pub(super) fn own_addresses(&self) -> RangeSet {
         RangeSet::of_prefixes(self.topology.own_addresses().map(IpNet::from))
     }
 
-    /// The addresses that belong neither to a host nor to this node.
-    pub(super) fn ignored(&self) -> RangeSet {
+    /// The addresses that the analysis skips as destinations: broadcast, unroutable and the peer node's addresses.
+    pub(super) fn ignored_addresses(&self) -> RangeSet {
         let broadcasts = self.topology.broadcast_addresses().map(IpNet::from);
         let peer = self.peer_addresses.difference(&self.own_addresses());
         RangeSet::of_prefixes(broadcasts)
-            .union(&unroutable())
+            .union(&unroutable_addresses())
             .union(&peer)
     }
 
-    /// The addresses that no host has.
-    pub(super) fn hostless(&self) -> RangeSet {
-        self.own_addresses().union(&self.ignored())
+    /// The addresses that cannot belong to a host: the router's own, broadcast and unroutable addresses.
+    pub(super) fn non_host_addresses(&self) -> RangeSet {
+        self.own_addresses().union(&self.ignored_addresses())
     }
 
     /// Whether at most a default route is configured for `address`.
     pub(super) fn is_unrouted(&self, address: IpAddr) -> bool {
-        let route = self.decider().lookup(address);
+        let route = self.decider().lookup_route(address);
         route.is_none_or(|it| it.prefix.prefix_len() == 0)
     }
 
-    /// The addresses whose route has next hops, is not a default route and uses no uplink.
+    /// The addresses in internal networks: their route has next hops, is not a default route and uses no uplink.
     pub(super) fn inner_addresses(&self) -> RangeSet {
         let decider = self.decider();
         let is_inner = |address| {
-            let route = decider.lookup(address);
+            let route = decider.lookup_route(address);
             route.is_some_and(|it| !it.path.target().hops().is_empty())
                 && !decider.is_external(address)
         };
-        let classes = classes(self.routed_prefixes(), &unroutable());
+        let classes = partition_by_prefix(self.routed_prefixes(), &unroutable_addresses());
         let inner = classes
             .iter()
-            .filter(|it| lowest(it).map(key_address).is_some_and(is_inner));
+            .filter(|it| lowest_value(it).map(address_from_key).is_some_and(is_inner));
         inner.flat_map(RangeSet::ranges).copied().collect()
     }
 
     fn routed_prefixes(&self) -> impl Iterator<Item = IpNet> {
-        let routes = self.topology.plan.fib.iter_with(&self.routing.fib);
+        let routes = self.topology.plan.fib.iter_union(&self.routing.fib);
         routes.map(|it| it.prefix)
     }
 
-    /// The address classes of sources, each with one host address and the position of its 1:1 mapping.
+    /// Divides source addresses into classes with the same route, tenant and NAT. Returns for each a sample address,
+    /// the index of its 1:1 NAT mapping, and its addresses.
     fn source_classes(&self) -> Vec<(IpAddr, Option<usize>, RangeSet)> {
         let policy = self.decider().policy();
-        let mapped = || policy.nat().mappings().map(|it| it.local);
+        let mapped = || policy.nat().mappings().map(|it| it.inside_prefix);
         // A gateway is its own return hop, like a host on the link.
-        let routes = self.topology.plan.fib.iter_with(&self.routing.fib);
+        let routes = self.topology.plan.fib.iter_union(&self.routing.fib);
         let gateways = routes
             .flat_map(|it| it.path.target().hops())
             .filter_map(|it| it.gateway);
@@ -146,19 +148,22 @@ impl Site {
             .routed_prefixes()
             .chain(policy.member_prefixes())
             .chain(mapped());
-        let classes = classes(prefixes.chain(gateways.map(IpNet::from)), &self.hostless());
+        let classes = partition_by_prefix(
+            prefixes.chain(gateways.map(IpNet::from)),
+            &self.non_host_addresses(),
+        );
         let sampled = classes.into_iter().filter_map(|it| {
-            let sample = key_address(lowest(&it)?);
+            let sample = address_from_key(lowest_value(&it)?);
             Some((sample, mapped().position(|net| net.contains(&sample)), it))
         });
         sampled.collect()
     }
 
-    pub(super) fn senders(&self) -> Vec<Sender<'_>> {
+    pub(super) fn sender_classes(&self) -> Vec<SenderClass<'_>> {
         let (decider, policy) = (self.decider(), self.decider().policy());
         let (sampled, mut senders) = (self.source_classes(), BTreeMap::new());
         for interface in &self.topology.interfaces {
-            let is_learning = self.learning.contains(&interface.plan.giid);
+            let is_learning = self.dynamic_route_interfaces.contains(&interface.plan.giid);
             for (sample, mapping, sources) in &sampled {
                 let key = flow_key(*sample, *sample, 0);
                 let kind = |hop: Hop| (hop.interface, hop.neighbor == *sample);
@@ -169,7 +174,7 @@ impl Site {
                 }
                 let back = decider.return_hop(interface, &key).ok().map(kind);
                 let tenant = policy.tenant(&policy_ingress(interface), *sample);
-                let is_learned = is_learnable && back.is_none();
+                let needs_learned_route = is_learnable && back.is_none();
                 let identity = (
                     interface.port.0,
                     tenant,
@@ -177,29 +182,30 @@ impl Site {
                     reply,
                     back,
                     *mapping,
-                    is_learned,
+                    needs_learned_route,
                 );
                 let (_, ranges) = senders.entry(identity).or_insert_with(|| {
-                    let sender = Sender {
+                    let sender = SenderClass {
                         interface,
                         tenant,
                         sources: RangeSet::default(),
-                        sample: *sample,
-                        is_learned,
+                        sample_address: *sample,
+                        needs_learned_route,
                     };
                     (sender, Vec::new())
                 });
                 ranges.extend_from_slice(sources.ranges());
             }
         }
-        let complete = |(sender, ranges)| Sender {
+        let complete = |(sender, ranges)| SenderClass {
             sources: RangeSet::from_iter(ranges),
             ..sender
         };
         senders.into_values().map(complete).collect()
     }
 
-    /// The address classes of destinations, each with its lowest address.
+    /// Divides destination addresses into classes with the same services, route and NAT. Returns each class with its
+    /// lowest address.
     pub(super) fn destination_classes(&self) -> impl Iterator<Item = (RangeSet, IpAddr)> {
         let (policy, nat) = (self.decider().policy(), self.decider().policy().nat());
         let routes = policy.services().flat_map(service_routes);
@@ -210,48 +216,63 @@ impl Site {
         let interfaces = self.topology.interfaces.iter();
         let proxied = interfaces
             .filter_map(|it| nat.interface(it.plan.giid))
-            .flat_map(|it| &it.proxied);
+            .flat_map(|it| &it.proxied_prefixes);
         let mut prefixes: BTreeSet<_> = self.routed_prefixes().collect();
         prefixes.extend(policy.service_prefixes());
         prefixes.extend(hosts.map(IpNet::from).chain(proxied.copied()));
-        // What divides the local side of a 1:1 mapping divides its public side too.
+        // Prefixes that subdivide the local side of a 1:1 NAT mapping subdivide its public side too.
         let mut public = Vec::new();
         for mapping in nat.mappings() {
             let [local, remote] =
-                [mapping.local, mapping.remote].map(|it| address_key(it.network()));
-            public.push(mapping.remote);
-            let inside = prefixes.iter().filter(|it| mapping.local.contains(*it));
+                [mapping.inside_prefix, mapping.public_prefix].map(|it| address_key(it.network()));
+            public.push(mapping.public_prefix);
+            let inside = prefixes
+                .iter()
+                .filter(|it| mapping.inside_prefix.contains(*it));
             public.extend(inside.filter_map(|it| {
-                let network = key_address(address_key(it.network()) - local + remote);
+                let network = address_from_key(address_key(it.network()) - local + remote);
                 IpNet::new(network, it.prefix_len()).ok()
             }));
         }
-        let classes = classes(prefixes.into_iter().chain(public), &self.ignored()).into_iter();
-        classes.filter_map(|it| lowest(&it).map(|first| (it, key_address(first))))
+        let classes = partition_by_prefix(
+            prefixes.into_iter().chain(public),
+            &self.ignored_addresses(),
+        )
+        .into_iter();
+        classes.filter_map(|it| lowest_value(&it).map(|first| (it, address_from_key(first))))
     }
 
-    /// Divides the transports of one address class by service.
-    pub(super) fn destination(&self, (addresses, sample): (RangeSet, IpAddr)) -> Destination<'_> {
+    /// Builds the destination class of `addresses`, grouping its protocols and ports by the service that they select.
+    pub(super) fn destination_class(
+        &self,
+        (addresses, sample_address): (RangeSet, IpAddr),
+    ) -> DestinationClass<'_> {
         let (decider, policy) = (self.decider(), self.decider().policy());
-        let seen = decider.service_key(&flow_key(sample, sample, 0)).dst.ip;
-        let (services, all) = (policy.services_covering(seen), transports(sample.is_ipv4()));
+        let seen = decider
+            .service_key(&flow_key(sample_address, sample_address, 0))
+            .dst
+            .ip;
+        let (services, all) = (
+            policy.services_covering(seen),
+            valid_transports(sample_address.is_ipv4()),
+        );
         // The router's own address takes a flow unless a forward matches it before a 1:1 mapping is applied.
-        let unmapped = (seen != sample).then(|| policy.services_covering(sample));
+        let unmapped = (seen != sample_address).then(|| policy.services_covering(sample_address));
         let starts = transport_boundaries(&all, services.iter().chain(unmapped.iter().flatten()));
-        let anywhere = Ingress {
+        let anywhere = PolicyIngress {
             interface: Giid(0),
             tenant: None,
         };
         let mut groups = BTreeMap::<_, (Vec<_>, _)>::new();
         let intervals = starts.iter().zip(starts.iter().skip(1));
         for (&first, &next) in intervals.filter(|(it, _)| all.contains(**it)) {
-            let key = flow_key(sample, seen, first);
-            let Selection { service, .. } = policy.select(&anywhere, &key);
+            let key = flow_key(sample_address, seen, first);
+            let Classification { service, .. } = policy.classify_flow(&anywhere, &key);
             // A forward may translate each port differently, and peers carry no portless protocol.
             let part = match service.map(|it| it.service) {
                 Some(it) if it.is_port_forward() => first,
                 _ if unmapped.is_some() => first,
-                Some(it) if matches!(it.route, Route::Peers(_)) => {
+                Some(it) if matches!(it.route, Route::SvrPeers(_)) => {
                     key.protocol.is_portless().into()
                 }
                 Some(_) | None => 0,
@@ -263,16 +284,17 @@ impl Site {
         let groups = groups
             .into_values()
             .map(|(keys, service)| (RangeSet::from_iter(keys), service));
-        Destination {
+        DestinationClass {
             addresses,
-            sample,
+            sample_address,
             services,
-            groups: groups.collect(),
+            transport_groups: groups.collect(),
         }
     }
 }
 
-/// The transport keys at which `all`, the kind of protocol, a service or a translated port begins or ends.
+/// The protocol and port values, as transport keys, at which the analysis result may change: the bounds of `all`, of
+/// TCP, UDP and ICMP, and of the ports of `services`.
 fn transport_boundaries<'a>(
     all: &RangeSet,
     services: impl Iterator<Item = &'a ServiceMatch<'a>>,
@@ -283,7 +305,7 @@ fn transport_boundaries<'a>(
     ranges.extend([Protocol::ICMP, Protocol::ICMPV6].map(protocol_keys));
     for matched in services {
         if let Some(transport) = matched.transport {
-            ranges.extend(transport.keys().ranges());
+            ranges.extend(transport.to_range_set().ranges());
         }
         let routes = service_routes(matched.service).iter();
         let ports = routes.filter_map(|it| it.target_port);
@@ -300,13 +322,17 @@ pub(super) fn service_routes(
     service: &session::policy::Service,
 ) -> &[session::policy::ServiceRoute] {
     match &service.route {
-        Route::Hops(set) => &set.routes,
-        Route::Learned | Route::Peers(_) => &[],
+        Route::ServiceRoutes(set) => &set.routes,
+        Route::Fib | Route::SvrPeers(_) => &[],
     }
 }
 
-/// For each prefix and both default prefixes, the addresses whose longest match it is, without `excluded`.
-fn classes(prefixes: impl Iterator<Item = IpNet>, excluded: &RangeSet) -> Vec<RangeSet> {
+/// Partitions the address space by longest match among `prefixes` and both default prefixes, leaving out the `excluded`
+/// addresses.
+fn partition_by_prefix(
+    prefixes: impl Iterator<Item = IpNet>,
+    excluded: &RangeSet,
+) -> Vec<RangeSet> {
     let defaults = [IpNet::V4(Ipv4Net::default()), IpNet::V6(Ipv6Net::default())];
     let prefixes = prefixes
         .chain(defaults)

@@ -4,47 +4,52 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::{IpNet, IpSubnets, Ipv4Subnets, Ipv6Subnets};
-use session::policy::{IPV4, Range, RangeSet, address_key, key_address, protocol_keys};
+use session::policy::{
+    IPV4_KEY_RANGE, Range, RangeSet, address_from_key, address_key, protocol_keys,
+};
 use types::{Endpoint, Protocol};
 
-use super::Site;
+use super::AnalysisInput;
 use super::assertion::Counterexample;
-use super::classes::{family, transports};
-use super::difference::{Change, ChangeKind};
-use super::target::{Target, Translation};
+use super::classes::{family_addresses, valid_transports};
+use super::difference::{AccessChange, ChangeKind};
+use super::target::{DeliveryTarget, Translation};
 
-/// The items of one list.
-const LISTED: usize = 4;
+/// The maximum number of items that a sentence lists before "and N more".
+const MAX_LISTED_ITEMS: usize = 4;
 
-/// The ranges of a set that are turned into text.
-const RANGES: usize = 1_000;
+/// The maximum number of ranges of an address set that are converted to text.
+const MAX_DESCRIBED_RANGES: usize = 1_000;
 
-/// Names sets of addresses.
+/// Formats access changes and flows as sentences, using names for known address sets.
 #[derive(Debug)]
-pub struct Vocabulary {
-    /// Addresses that a prefix may cover although they are not in the set.
-    hostless: RangeSet,
-    names: Vec<(RangeSet, String)>,
+pub struct FlowFormatter {
+    /// The addresses that no host can have. A printed prefix may cover them even if they are not in the described set.
+    non_host_addresses: RangeSet,
+    named_sets: Vec<(RangeSet, String)>,
 }
 
-impl Vocabulary {
-    /// `names` has the addresses that stand for something else.
-    pub fn new(sites: &[&Site], names: Vec<(RangeSet, String)>) -> Self {
-        let special = sites.iter().map(|it| it.hostless());
-        let hostless = special.fold(RangeSet::default(), |all, it| all.union(&it));
-        Self { hostless, names }
+impl FlowFormatter {
+    /// Creates a formatter for `sites`. Each address set in `names` is printed as its name.
+    pub fn new(sites: &[&AnalysisInput], named_sets: Vec<(RangeSet, String)>) -> Self {
+        let special = sites.iter().map(|it| it.non_host_addresses());
+        let non_host_addresses = special.fold(RangeSet::default(), |all, it| all.union(&it));
+        Self {
+            non_host_addresses,
+            named_sets,
+        }
     }
 
-    /// One sentence for each change, gains first. Senders with the same change share a sentence.
-    pub fn changes(&self, changes: &[Change]) -> Vec<String> {
+    /// Formats one sentence for each access change, gains first. Senders with the same change share a sentence.
+    pub fn describe_changes(&self, changes: &[AccessChange]) -> Vec<String> {
         let (mut order, mut subjects) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for change in changes {
-            let key = (change.kind, self.object(change));
+            let key = (change.kind, self.describe_traffic(change));
             let who = subjects.entry(key.clone()).or_insert_with(|| {
                 order.push(key);
                 Vec::new()
             });
-            let subject = self.subject(change);
+            let subject = self.describe_senders(change);
             if !who.contains(&subject) {
                 who.push(subject);
             }
@@ -57,13 +62,17 @@ impl Vocabulary {
                 ChangeKind::Loses | ChangeKind::LosesSomePaths => "lose",
             };
             let ending = if who.len() == 1 { "s" } else { "" };
-            Some(format!("{} {verb}{ending} {}", list(who), key.1))
+            Some(format!(
+                "{} {verb}{ending} {}",
+                join_abbreviated(who),
+                key.1
+            ))
         };
         order.into_iter().filter_map(sentence).collect()
     }
 
-    /// The senders of `change`, such as `guest` or `lan (192.0.2.11)`.
-    pub fn subject(&self, change: &Change) -> String {
+    /// Formats the senders that `change` affects, such as `guest` or `lan (192.0.2.11)`.
+    pub fn describe_senders(&self, change: &AccessChange) -> String {
         let name = match &change.tenant {
             Some(tenant) if change.has_other_interfaces => {
                 format!("{tenant} on {}", change.ingress)
@@ -74,49 +83,59 @@ impl Vocabulary {
         let sources = &change.flows.sources;
         let others = change
             .tenant_sources
-            .intersection(&family(sources.intersects_range(IPV4)));
-        let others = others.difference(sources).difference(&self.hostless);
+            .intersection(&family_addresses(sources.intersects_range(IPV4_KEY_RANGE)));
+        let others = others
+            .difference(sources)
+            .difference(&self.non_host_addresses);
         if others.is_empty() {
             return name;
         }
-        let [included, excluded] = [sources, &others].map(|it| self.hosts(it));
+        let [included, excluded] = [sources, &others].map(|it| self.host_labels(it));
         if excluded.len() < included.len() {
-            format!("{name} (except {})", list(&excluded))
+            format!("{name} (except {})", join_abbreviated(&excluded))
         } else {
-            format!("{name} ({})", list(&included))
+            format!("{name} ({})", join_abbreviated(&included))
         }
     }
 
-    /// Such as `TCP 22 to 192.0.2.0/24`.
-    fn object(&self, change: &Change) -> String {
-        let Change { flows, target, .. } = change;
-        let is_ipv4 = flows.destinations.intersects_range(IPV4);
-        let included = protocols(&flows.transports);
-        let others = transports(is_ipv4).difference(&flows.transports);
-        let mut what = match protocols(&others) {
+    /// Formats the traffic that `change` affects, such as `TCP 22 to 192.0.2.0/24`.
+    fn describe_traffic(&self, change: &AccessChange) -> String {
+        let AccessChange { flows, target, .. } = change;
+        let is_ipv4 = flows.destinations.intersects_range(IPV4_KEY_RANGE);
+        let included = transport_labels(&flows.transports);
+        let others = valid_transports(is_ipv4).difference(&flows.transports);
+        let mut what = match transport_labels(&others) {
             excluded if excluded.is_empty() => "all traffic".to_owned(),
             excluded if excluded.len() < included.len() => {
-                format!("all traffic except {}", list(&excluded))
+                format!("all traffic except {}", join_abbreviated(&excluded))
             }
-            _ => list(&included),
+            _ => join_abbreviated(&included),
         };
         let all_ports = RangeSet::from((1, u16::MAX.into()));
         if !all_ports.difference(&flows.source_ports).is_empty() {
             let ranges = flows.source_ports.ranges().iter();
-            let ports: Vec<_> = ranges.map(|it| span(*it)).collect();
-            what = format!("{what} from port {}", list(&ports));
+            let ports: Vec<_> = ranges.map(|it| range_text(*it)).collect();
+            what = format!("{what} from port {}", join_abbreviated(&ports));
         }
-        let exact = || list(&self.items(&flows.destinations, &RangeSet::default()));
+        let exact =
+            || join_abbreviated(&self.address_labels(&flows.destinations, &RangeSet::default()));
         let to = match *target {
-            Target::Router => format!("the router at {}", exact()),
-            Target::Host(..) if flows.destinations.difference(&self.hostless).is_empty() => exact(),
-            Target::Host(..) => self.destinations(&flows.destinations, is_ipv4),
+            DeliveryTarget::Router => format!("the router at {}", exact()),
+            DeliveryTarget::Host(..)
+                if flows
+                    .destinations
+                    .difference(&self.non_host_addresses)
+                    .is_empty() =>
+            {
+                exact()
+            }
+            DeliveryTarget::Host(..) => self.describe_destinations(&flows.destinations, is_ipv4),
         };
         let names: Vec<_> = change.egress.iter().map(ToString::to_string).collect();
         let through = if names.is_empty() {
             "some paths".to_owned()
         } else {
-            list(&names)
+            join_abbreviated(&names)
         };
         let paths = match change.kind {
             ChangeKind::Gains | ChangeKind::Loses => String::new(),
@@ -125,30 +144,36 @@ impl Vocabulary {
                 format!(" through {through}, but another path stays open")
             }
         };
-        format!("{what} to {to}{}{paths}", translation(*target))
+        format!("{what} to {to}{}{paths}", nat_suffix(*target))
     }
 
-    fn destinations(&self, set: &RangeSet, is_ipv4: bool) -> String {
-        let others = family(is_ipv4).difference(set).difference(&self.hostless);
-        let (included, excluded) = (self.hosts(set), self.hosts(&others));
+    fn describe_destinations(&self, set: &RangeSet, is_ipv4: bool) -> String {
+        let others = family_addresses(is_ipv4)
+            .difference(set)
+            .difference(&self.non_host_addresses);
+        let (included, excluded) = (self.host_labels(set), self.host_labels(&others));
         let any = format!("any IPv{} address", if is_ipv4 { 4 } else { 6 });
         if excluded.is_empty() {
             any
         } else if excluded.len() < included.len() {
-            format!("{any} except {}", list(&excluded))
+            format!("{any} except {}", join_abbreviated(&excluded))
         } else {
-            list(&included)
+            join_abbreviated(&included)
         }
     }
 
-    fn hosts(&self, set: &RangeSet) -> Vec<String> {
-        self.items(&set.difference(&self.hostless), &self.hostless)
+    fn host_labels(&self, set: &RangeSet) -> Vec<String> {
+        self.address_labels(
+            &set.difference(&self.non_host_addresses),
+            &self.non_host_addresses,
+        )
     }
 
-    /// Names, prefixes and ranges that cover `set`, and otherwise only `gaps`.
-    fn items(&self, set: &RangeSet, gaps: &RangeSet) -> Vec<String> {
+    /// Formats the addresses of `set` as names, prefixes and ranges. These may also cover addresses in `gaps`, but no
+    /// others.
+    fn address_labels(&self, set: &RangeSet, gaps: &RangeSet) -> Vec<String> {
         let (mut items, mut rest) = (Vec::new(), set.clone());
-        for (addresses, name) in self.names.iter().filter(|(it, _)| it.intersects(set)) {
+        for (addresses, name) in self.named_sets.iter().filter(|(it, _)| it.intersects(set)) {
             // A name inside a wider range needs no mention.
             let part = addresses.intersection(set);
             let is_inside = |it: &Range| set.contains(it.0.saturating_sub(1 << 16));
@@ -159,18 +184,23 @@ impl Vocabulary {
         }
         let joined = rest.union(gaps);
         let ranges = joined.ranges().iter();
-        for &range in ranges.filter(|it| rest.intersects_range(**it)).take(RANGES) {
+        for &range in ranges
+            .filter(|it| rest.intersects_range(**it))
+            .take(MAX_DESCRIBED_RANGES)
+        {
             let part = rest.intersection(&range.into());
             let Some(((first, _), (_, last))) = part.ranges().first().zip(part.ranges().last())
             else {
                 continue;
             };
-            let (first, last) = (key_address(*first), key_address(*last));
+            let (first, last) = (address_from_key(*first), address_from_key(*last));
             let hull = covering_prefix(first, last).filter(|it| {
                 range.0 <= address_key(it.network()) && address_key(it.broadcast()) <= range.1
             });
-            let prefixes: Vec<_> =
-                hull.map_or_else(|| subnets(first, last).take(3).collect(), |it| vec![it]);
+            let prefixes: Vec<_> = hull.map_or_else(
+                || subnets_in_range(first, last).take(3).collect(),
+                |it| vec![it],
+            );
             match prefixes[..] {
                 _ if first == last => items.push(first.to_string()),
                 [_] | [_, _] => items.extend(prefixes.iter().map(prefix_text)),
@@ -180,11 +210,12 @@ impl Vocabulary {
         items
     }
 
-    /// Such as `TCP from 198.19.30.10:49152 (guest, on guest) to 192.0.2.10:443`.
-    pub fn flow(&self, example: &Counterexample) -> String {
+    /// Formats a flow that violates an assertion, such as `TCP from 198.19.30.10:49152 (tenant guest, interface guest)
+    /// to 192.0.2.10:443`.
+    pub fn describe_flow(&self, example: &Counterexample) -> String {
         let key = example.key;
         let end = |it: Endpoint| {
-            let mut all = self.names.iter();
+            let mut all = self.named_sets.iter();
             let named = all.find(|(set, _)| set.contains(address_key(it.ip)));
             match (named, it.port) {
                 (Some((_, name)), 0) => name.clone(),
@@ -201,20 +232,24 @@ impl Vocabulary {
             end(key.src),
             example.ingress,
             end(key.dst),
-            translation(example.target)
+            nat_suffix(example.target)
         )
     }
 }
 
-fn translation(target: Target) -> String {
+fn nat_suffix(target: DeliveryTarget) -> String {
     match target {
-        Target::PLAIN | Target::Router => String::new(),
-        Target::Host(Translation::Fixed(address), None) => format!(", forwarded to {address}"),
-        Target::Host(Translation::Fixed(address), Some(port)) => {
+        DeliveryTarget::UNTRANSLATED | DeliveryTarget::Router => String::new(),
+        DeliveryTarget::Host(Translation::Fixed(address), None) => {
+            format!(", forwarded to {address}")
+        }
+        DeliveryTarget::Host(Translation::Fixed(address), Some(port)) => {
             format!(", forwarded to {}", SocketAddr::new(address, port))
         }
-        Target::Host(Translation::Mapped { local, .. }, None) => format!(", mapped to {local}"),
-        Target::Host(_, Some(port)) => format!(", forwarded to port {port}"),
+        DeliveryTarget::Host(Translation::Mapped { local, .. }, None) => {
+            format!(", mapped to {local}")
+        }
+        DeliveryTarget::Host(_, Some(port)) => format!(", forwarded to port {port}"),
     }
 }
 
@@ -235,7 +270,7 @@ fn covering_prefix(first: IpAddr, last: IpAddr) -> Option<IpNet> {
     Some(prefix)
 }
 
-fn subnets(first: IpAddr, last: IpAddr) -> impl Iterator<Item = IpNet> {
+fn subnets_in_range(first: IpAddr, last: IpAddr) -> impl Iterator<Item = IpNet> {
     let subnets: Option<IpSubnets> = match (first, last) {
         (IpAddr::V4(first), IpAddr::V4(last)) => Some(Ipv4Subnets::new(first, last, 0).into()),
         (IpAddr::V6(first), IpAddr::V6(last)) => Some(Ipv6Subnets::new(first, last, 0).into()),
@@ -244,8 +279,9 @@ fn subnets(first: IpAddr, last: IpAddr) -> impl Iterator<Item = IpNet> {
     subnets.into_iter().flatten()
 }
 
-/// One item for each protocol or range of ports, such as `ping`, `UDP`, `TCP 80-90` or `TCP (not 25)`.
-fn protocols(keys: &RangeSet) -> Vec<String> {
+/// Formats the transport keys `keys` as one label per protocol or port range, such as `ping`, `UDP`, `TCP 80-90` or
+/// `TCP (not 25)`.
+fn transport_labels(keys: &RangeSet) -> Vec<String> {
     let mut items = Vec::new();
     let all = (1..=254).map(Protocol);
     for protocol in all.filter(|it| keys.intersects_range(protocol_keys(*it))) {
@@ -256,13 +292,16 @@ fn protocols(keys: &RangeSet) -> Vec<String> {
         let spans = |set: &RangeSet| -> Vec<_> {
             let ranges = set.ranges().iter();
             ranges
-                .map(|it| span((it.0 - first, it.1 - first)))
+                .map(|it| range_text((it.0 - first, it.1 - first)))
                 .collect()
         };
         if others.is_empty() {
             items.push(name);
         } else if others.ranges().len() < own.ranges().len() {
-            items.push(format!("{name} (not {})", list(&spans(&others))));
+            items.push(format!(
+                "{name} (not {})",
+                join_abbreviated(&spans(&others))
+            ));
         } else {
             items.extend(spans(&own).iter().map(|it| format!("{name} {it}")));
         }
@@ -280,7 +319,7 @@ fn protocol_name(protocol: Protocol) -> String {
     }
 }
 
-fn span((first, last): Range) -> String {
+fn range_text((first, last): Range) -> String {
     if first == last {
         first.to_string()
     } else {
@@ -288,9 +327,9 @@ fn span((first, last): Range) -> String {
     }
 }
 
-/// Such as `a, b and c`, or `a, b, c, d and 7 more`.
-fn list(items: &[String]) -> String {
-    match items.split_at_checked(LISTED) {
+/// Joins `items` into an English list, such as `a, b and c` or `a, b, c, d and 7 more`.
+fn join_abbreviated(items: &[String]) -> String {
+    match items.split_at_checked(MAX_LISTED_ITEMS) {
         Some((first, rest @ [_, _, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
         _ => match items {
             [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),

@@ -9,32 +9,35 @@ use std::rc::Rc;
 use ahash::{HashMap, HashSet};
 use session::policy::RangeSet;
 
-/// Destination address, transport key, source address and source port.
-pub(super) const FIELDS: usize = 4;
+/// The number of flow fields that a diagram tests: destination address, protocol and port, source address, and source
+/// port.
+pub(super) const FLOW_FIELD_COUNT: usize = 4;
 
-/// The limit on work. One step is one interval or cache entry, so this also bounds memory, to about 500 MiB.
+/// The maximum number of work steps of an analysis. One step is one interval or cache entry, so this also bounds
+/// memory, to about 500 MiB.
 const MAX_STEPS: usize = 16_000_000;
 
-const LEAF: u32 = 1 << 31;
+const LEAF_BIT: u32 = 1 << 31;
 
-/// A function from flows to leaves. As a set, it holds the flows whose leaf is not [`Node::NONE`].
+/// A node of a decision diagram, which maps each flow to a leaf. As a set, it holds the flows whose leaf is not
+/// [`Node::NONE`].
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub(super) struct Node(u32);
 
-/// The flows whose fields are all in these sets.
+/// A set of flows, given as the Cartesian product of one range set per flow field.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct FlowBox {
-    /// Address keys, before translation.
+    /// The destination addresses, as numeric keys, before NAT.
     pub destinations: RangeSet,
-    /// Transport keys, before translation.
+    /// The protocols and destination ports, as transport keys, before NAT.
     pub transports: RangeSet,
-    /// Address keys.
+    /// The source addresses, as numeric keys.
     pub sources: RangeSet,
-    /// Port numbers.
+    /// The source port numbers.
     pub source_ports: RangeSet,
 }
 
-/// The last value of an interval, and the function within it.
+/// An edge of a decision diagram: the last value of an interval, and the child node for that interval.
 type Edge = (u128, Node);
 
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
@@ -44,70 +47,76 @@ struct Branch {
 }
 
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-enum Operation {
+enum DiagramOp {
     Or,
     Restrict,
     Without,
-    Permit,
+    Permitted,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Diagrams {
     branches: Vec<Branch>,
-    unique: HashMap<Branch, Node>,
-    results: HashMap<(Operation, Node, Node), Node>,
-    steps: usize,
+    branch_index: HashMap<Branch, Node>,
+    operation_cache: HashMap<(DiagramOp, Node, Node), Node>,
+    steps_used: usize,
 }
 
 impl Node {
-    pub(super) const NONE: Self = Self(LEAF);
-    pub(super) const ALL: Self = Self(LEAF | 1);
+    pub(super) const NONE: Self = Self(LEAF_BIT);
+    pub(super) const ALL: Self = Self(LEAF_BIT | 1);
 
-    /// The leaf of the firewall rule at `position`.
-    pub(super) fn rule(position: usize, allows: bool) -> Self {
-        Self(LEAF | (u32::try_from(position).unwrap_or_default() + 1) << 1 | u32::from(allows))
+    /// The leaf node that stands for the firewall rule at `position`, and for whether it allows flows.
+    pub(super) fn rule_leaf(position: usize, allows: bool) -> Self {
+        Self(LEAF_BIT | (u32::try_from(position).unwrap_or_default() + 1) << 1 | u32::from(allows))
     }
 
-    /// The inverse of [`Node::rule`].
+    /// The position of the firewall rule that this leaf stands for; `None` for any other node.
     pub(super) fn rule_position(self) -> Option<usize> {
-        let position = ((self.0 & !LEAF) >> 1).checked_sub(1);
+        let position = ((self.0 & !LEAF_BIT) >> 1).checked_sub(1);
         position.filter(|_| self.is_leaf()).map(|it| it as usize)
     }
 
     const fn is_leaf(self) -> bool {
-        self.0 & LEAF != 0
+        self.0 & LEAF_BIT != 0
     }
 }
 
-impl Operation {
-    /// The result, if it needs no recursion. Two leaves always have one.
-    fn shortcut(self, left: Node, right: Node) -> Option<Node> {
+impl DiagramOp {
+    /// The result of this operation on `left` and `right` if it needs no recursion, as is always so for two leaves.
+    fn terminal_case(self, left: Node, right: Node) -> Option<Node> {
         match self {
-            Self::Or | Self::Permit if left == Node::NONE => Some(right),
+            Self::Or | Self::Permitted if left == Node::NONE => Some(right),
             Self::Or if left.is_leaf() || right == Node::NONE || left == right => Some(left),
             Self::Restrict if left == Node::NONE || right == Node::NONE => Some(Node::NONE),
             Self::Restrict if right.is_leaf() || left == right => Some(left),
             Self::Without if left == Node::NONE || right == Node::NONE => Some(left),
             Self::Without if right.is_leaf() || left == right => Some(Node::NONE),
-            Self::Permit if left.is_leaf() => Some(Node(LEAF | left.0 & 1)),
-            Self::Or | Self::Restrict | Self::Without | Self::Permit => None,
+            Self::Permitted if left.is_leaf() => Some(Node(LEAF_BIT | left.0 & 1)),
+            Self::Or | Self::Restrict | Self::Without | Self::Permitted => None,
         }
     }
 }
 
 impl Diagrams {
     pub(super) const fn is_exhausted(&self) -> bool {
-        self.steps > MAX_STEPS
+        self.steps_used > MAX_STEPS
     }
 
-    /// Accounts for work outside the diagrams. Returns whether more is allowed.
-    pub(super) const fn spend(&mut self, steps: usize) -> bool {
-        self.steps += steps;
+    /// Counts `steps` of work done outside the diagrams against the work limit. Returns whether the analysis may
+    /// continue.
+    pub(super) const fn spend_steps(&mut self, steps: usize) -> bool {
+        self.steps_used += steps;
         !self.is_exhausted()
     }
 
-    /// `leaf` for the flows whose fields are in `sets`. `None` does not restrict a field.
-    pub(super) fn product(&mut self, sets: [Option<&RangeSet>; FIELDS], leaf: Node) -> Node {
+    /// Builds a diagram that maps the flows whose fields are all in `sets` to `leaf`. A set of `None` matches any value
+    /// of its field.
+    pub(super) fn product(
+        &mut self,
+        sets: [Option<&RangeSet>; FLOW_FIELD_COUNT],
+        leaf: Node,
+    ) -> Node {
         let mut node = leaf;
         for (field, set) in sets.into_iter().enumerate().rev() {
             let Some(set) = set else {
@@ -121,52 +130,54 @@ impl Diagrams {
             if edges.last().is_none_or(|(last, _)| *last < u128::MAX) {
                 edges.push((u128::MAX, Node::NONE));
             }
-            node = self.branch(field, edges);
+            node = self.intern_branch(field, edges);
         }
         node
     }
 
-    /// The flows from `sources`.
-    pub(super) fn sent_by(&mut self, sources: &RangeSet) -> Node {
+    /// Builds the set of all flows whose source address is in `sources`.
+    pub(super) fn flows_from(&mut self, sources: &RangeSet) -> Node {
         self.product([None, None, Some(sources), None], Node::ALL)
     }
 
-    /// The flows to `destinations`.
-    pub(super) fn sent_to(&mut self, destinations: &RangeSet) -> Node {
+    /// Builds the set of all flows whose destination address is in `destinations`.
+    pub(super) fn flows_to(&mut self, destinations: &RangeSet) -> Node {
         self.product([Some(destinations), None, None, None], Node::ALL)
     }
 
-    /// For each flow, the first leaf that is not [`Node::NONE`]. For sets, this is their union.
-    pub(super) fn first_of(&mut self, nodes: &[Node]) -> Node {
+    /// Combines `nodes` into a diagram that maps each flow to its first leaf other than [`Node::NONE`]. For sets, this
+    /// is their union.
+    pub(super) fn first_match(&mut self, nodes: &[Node]) -> Node {
         match nodes {
             [] => Node::NONE,
             [only] => *only,
             _ => {
                 let halves: [_; 2] = nodes.split_at(nodes.len() / 2).into();
-                let [left, right] = halves.map(|it| self.first_of(it));
-                self.apply(Operation::Or, left, right)
+                let [left, right] = halves.map(|it| self.first_match(it));
+                self.apply(DiagramOp::Or, left, right)
             }
         }
     }
 
-    /// `function` for the flows of `set`.
+    /// Restricts the diagram `function` to the flows in `set`; all others map to [`Node::NONE`].
     pub(super) fn restrict(&mut self, function: Node, set: Node) -> Node {
-        self.apply(Operation::Restrict, function, set)
+        self.apply(DiagramOp::Restrict, function, set)
     }
 
-    /// `function` for the flows outside `set`.
+    /// Restricts the diagram `function` to the flows outside `set`; all others map to [`Node::NONE`].
     pub(super) fn without(&mut self, function: Node, set: Node) -> Node {
-        self.apply(Operation::Without, function, set)
+        self.apply(DiagramOp::Without, function, set)
     }
 
-    /// The flows whose rule allows, and those of `default` that have no rule.
+    /// Builds the set of allowed flows: those that `rules` maps to an allowing rule, and those in `default` that match
+    /// no rule.
     pub(super) fn permitted(&mut self, rules: Node, default: Node) -> Node {
-        self.apply(Operation::Permit, rules, default)
+        self.apply(DiagramOp::Permitted, rules, default)
     }
 
-    /// The leaf of one flow.
-    pub(super) fn leaf(&self, mut node: Node, flow: [u128; FIELDS]) -> Node {
-        while let Some(Branch { field, edges }) = self.get(node) {
+    /// Evaluates the diagram `node` for `flow`, and returns the leaf that it reaches.
+    pub(super) fn evaluate(&self, mut node: Node, flow: [u128; FLOW_FIELD_COUNT]) -> Node {
+        while let Some(Branch { field, edges }) = self.branch_of(node) {
             let value = flow.get(*field).copied().unwrap_or_default();
             let edge = edges.get(edges.partition_point(|(last, _)| *last < value));
             node = edge.map_or(Node::NONE, |(_, child)| *child);
@@ -179,19 +190,22 @@ impl Diagrams {
         let (mut seen, mut positions) = (HashSet::default(), BTreeSet::new());
         while let Some(node) = nodes.pop() {
             positions.extend(node.rule_position());
-            let edges = self.get(node).into_iter().flat_map(|it| it.edges.iter());
+            let edges = self
+                .branch_of(node)
+                .into_iter()
+                .flat_map(|it| it.edges.iter());
             nodes.extend(edges.map(|(_, child)| *child).filter(|it| seen.insert(*it)));
         }
         positions
     }
 
-    /// Divides `set` into disjoint boxes, and returns the first `limit` of them.
-    pub(super) fn boxes(&self, set: Node, limit: usize) -> Vec<FlowBox> {
+    /// Splits the flow set `set` into disjoint Cartesian products, and returns the first `limit` of them.
+    pub(super) fn split_into_boxes(&self, set: Node, limit: usize) -> Vec<FlowBox> {
         let mut all = Vec::new();
-        for (destinations, node) in self.groups(set, 0) {
-            for (transports, node) in self.groups(node, 1) {
-                for (sources, node) in self.groups(node, 2) {
-                    for (source_ports, _) in self.groups(node, 3) {
+        for (destinations, node) in self.values_by_child(set, 0) {
+            for (transports, node) in self.values_by_child(node, 1) {
+                for (sources, node) in self.values_by_child(node, 2) {
+                    for (source_ports, _) in self.values_by_child(node, 3) {
                         if all.len() == limit {
                             return all;
                         }
@@ -208,8 +222,9 @@ impl Diagrams {
         all
     }
 
-    /// The values of `field` that lead to each child other than [`Node::NONE`], in ascending order.
-    fn groups(&self, node: Node, field: usize) -> Vec<(RangeSet, Node)> {
+    /// Groups the values of `field` by the child of `node` to which they lead, in ascending order and without
+    /// [`Node::NONE`].
+    fn values_by_child(&self, node: Node, field: usize) -> Vec<(RangeSet, Node)> {
         let (mut by_child, mut first) = (BTreeMap::<_, Vec<_>>::new(), 0);
         for &(last, child) in self.edges(node, field).iter() {
             if child != Node::NONE {
@@ -225,17 +240,17 @@ impl Diagrams {
         groups
     }
 
-    fn apply(&mut self, operation: Operation, left: Node, right: Node) -> Node {
-        if let Some(result) = operation.shortcut(left, right) {
+    fn apply(&mut self, operation: DiagramOp, left: Node, right: Node) -> Node {
+        if let Some(result) = operation.terminal_case(left, right) {
             return result;
         }
-        if let Some(result) = self.results.get(&(operation, left, right)) {
+        if let Some(result) = self.operation_cache.get(&(operation, left, right)) {
             return *result;
         }
-        if !self.spend(2) {
+        if !self.spend_steps(2) {
             return Node::NONE;
         }
-        let field_of = |node| self.get(node).map_or(FIELDS, |it| it.field);
+        let field_of = |node| self.branch_of(node).map_or(FLOW_FIELD_COUNT, |it| it.field);
         let field = field_of(left).min(field_of(right));
         let (lefts, rights) = (self.edges(left, field), self.edges(right, field));
         let (mut at_left, mut at_right) = (0, 0);
@@ -246,26 +261,28 @@ impl Diagrams {
             at_left += usize::from(one.0 == last);
             at_right += usize::from(other.0 == last);
         }
-        let result = self.branch(field, edges);
-        self.results.insert((operation, left, right), result);
+        let result = self.intern_branch(field, edges);
+        self.operation_cache
+            .insert((operation, left, right), result);
         result
     }
 
-    fn get(&self, node: Node) -> Option<&Branch> {
+    fn branch_of(&self, node: Node) -> Option<&Branch> {
         self.branches.get(node.0 as usize)
     }
 
-    /// How `node` divides `field`, which is not later than its own.
+    /// The edges of `node` for `field`, or one edge to `node` itself if it tests only later fields. `node` must not
+    /// test an earlier field.
     fn edges(&self, node: Node, field: usize) -> Rc<[Edge]> {
-        match self.get(node) {
+        match self.branch_of(node) {
             Some(branch) if branch.field == field => Rc::clone(&branch.edges),
             Some(_) | None => Rc::new([(u128::MAX, node)]),
         }
     }
 
-    fn branch(&mut self, field: usize, mut edges: Vec<Edge>) -> Node {
+    fn intern_branch(&mut self, field: usize, mut edges: Vec<Edge>) -> Node {
         // Intervals that are only compared cost much less than stored ones.
-        self.steps += edges.len() / 8;
+        self.steps_used += edges.len() / 8;
         edges.dedup_by(|next, kept| {
             let is_same = next.1 == kept.1;
             if is_same {
@@ -277,10 +294,10 @@ impl Diagrams {
             return only;
         }
         let edges = edges.into();
-        let next = Node(u32::try_from(self.branches.len()).unwrap_or(LEAF));
-        let entry = self.unique.entry(Branch { field, edges });
+        let next = Node(u32::try_from(self.branches.len()).unwrap_or(LEAF_BIT));
+        let entry = self.branch_index.entry(Branch { field, edges });
         *entry.or_insert_with_key(|branch| {
-            self.steps += branch.edges.len() + 2;
+            self.steps_used += branch.edges.len() + 2;
             self.branches.push(branch.clone());
             next
         })

@@ -1,4 +1,4 @@
-//! Computes who gains and who loses access between two sites.
+//! Computes which senders gain or lose access between two configurations of a node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,55 +6,55 @@ use session::policy::RangeSet;
 use types::Name;
 
 use super::Analysis;
-use super::classes::lowest;
+use super::classes::lowest_value;
 use super::diagram::{Diagrams, FlowBox, Node};
-use super::reach::Reach;
-use super::target::Target;
+use super::reach::Reachability;
+use super::target::DeliveryTarget;
 
-/// How the access of some flows changes.
+/// How the access of a set of flows changes between two configurations.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum ChangeKind {
-    /// No path delivered them, and now one does.
+    /// The flows were delivered on no path, and are now delivered on at least one.
     Gains,
-    /// Some path delivered them, and now none does.
+    /// The flows were delivered on at least one path, and are now delivered on none.
     Loses,
-    /// Only some paths delivered them, and now all do.
+    /// The flows were delivered on only some paths, and are now delivered on all.
     GainsOtherPaths,
-    /// All paths delivered them, and now only some do.
+    /// The flows were delivered on all paths, and are now delivered on only some.
     LosesSomePaths,
 }
 
 /// Flows of one tenant on one interface whose access changes.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Change {
-    /// How it changes.
+pub struct AccessChange {
+    /// Whether the flows gain or lose access.
     pub kind: ChangeKind,
-    /// The ingress interface.
+    /// The interface on which the flows arrive.
     pub ingress: Name,
-    /// `None` is the global tenant.
+    /// The tenant of the flows' sources; `None` for the global tenant.
     pub tenant: Option<Name>,
-    /// All source addresses of that tenant on that interface.
+    /// All source addresses of `tenant` on the ingress interface, whether or not their access changes.
     pub tenant_sources: RangeSet,
     /// Whether the tenant has senders on other interfaces too.
     pub has_other_interfaces: bool,
-    /// Where the flows are or were delivered.
-    pub target: Target,
-    /// If only some paths change, their egress interfaces.
+    /// Whether the flows go to the router or to a host, and their destination NAT.
+    pub target: DeliveryTarget,
+    /// The egress interfaces of the paths that open or close; empty unless only some paths change.
     pub egress: BTreeSet<Name>,
-    /// The flows as they arrive.
+    /// The addresses and ports of the affected flows on arrival, before NAT.
     pub flows: FlowBox,
 }
 
-/// The flows of one ingress interface and target.
+/// The allowed and the denied flows of one ingress interface and delivery target.
 #[derive(Clone, Copy)]
-struct Access {
-    /// Some path delivers them.
+struct FlowAccess {
+    /// The flows that at least one path delivers.
     allowed: Node,
-    /// Some path does not.
+    /// The flows that at least one path does not deliver.
     denied: Node,
 }
 
-impl Access {
+impl FlowAccess {
     const NONE: Self = Self {
         allowed: Node::NONE,
         denied: Node::NONE,
@@ -62,25 +62,33 @@ impl Access {
 }
 
 /// The source addresses of each tenant, by ingress interface.
-type Tenants<'a> = BTreeMap<&'a Name, BTreeMap<Option<&'a Name>, RangeSet>>;
+type TenantSources<'a> = BTreeMap<&'a Name, BTreeMap<Option<&'a Name>, RangeSet>>;
 
 impl Analysis {
-    /// The changes from `old` to `new`: at most `limit` for each kind, interface, tenant and target.
-    pub fn difference(&mut self, old: &Reach<'_>, new: &Reach<'_>, limit: usize) -> Vec<Change> {
+    /// Lists the access changes from `old` to `new`: at most `limit` for each kind, interface, tenant and target.
+    pub fn access_changes(
+        &mut self,
+        old: &Reachability<'_>,
+        new: &Reachability<'_>,
+        limit: usize,
+    ) -> Vec<AccessChange> {
         let diagrams = &mut self.diagrams;
-        let (before, after) = (access(diagrams, old, new), access(diagrams, new, old));
-        let (old_tenants, new_tenants) = (tenants(old), tenants(new));
+        let before = comparable_access(diagrams, old, new);
+        let after = comparable_access(diagrams, new, old);
+        let (old_tenants, new_tenants) = (tenant_sources_of(old), tenant_sources_of(new));
         // On an uplink, a source that moves into or out of the site changes only what counts as spoofed.
-        let left = old.inner.difference(&new.inner);
-        let moved = diagrams.sent_by(&left.union(&new.inner.difference(&old.inner)));
-        let hostless = diagrams.sent_by(&old.site.hostless().union(&new.site.hostless()));
-        let moved = diagrams.first_of(&[moved, hostless]);
+        let left = old.inner_addresses.difference(&new.inner_addresses);
+        let moved =
+            diagrams.flows_from(&left.union(&new.inner_addresses.difference(&old.inner_addresses)));
+        let non_hosts = old.input.non_host_addresses();
+        let hostless = diagrams.flows_from(&non_hosts.union(&new.input.non_host_addresses()));
+        let moved = diagrams.first_match(&[moved, hostless]);
         let mut changes = Vec::new();
         for key @ (ingress, target) in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
             let [was, is] =
-                [&before, &after].map(|it| it.get(key).copied().unwrap_or(Access::NONE));
+                [&before, &after].map(|it| it.get(key).copied().unwrap_or(FlowAccess::NONE));
             let is_uplink = is_uplink(old, ingress) && is_uplink(new, ingress);
-            for (kind, flows) in changed(diagrams, was, is) {
+            for (kind, flows) in flows_by_change_kind(diagrams, was, is) {
                 let flows = diagrams.without(flows, if is_uplink { moved } else { hostless });
                 if flows == Node::NONE {
                     continue;
@@ -100,14 +108,14 @@ impl Analysis {
                     ChangeKind::LosesSomePaths | ChangeKind::GainsOtherPaths
                 );
                 for (tenant, sources) in all.get(ingress).into_iter().flatten() {
-                    let senders = diagrams.sent_by(sources);
+                    let senders = diagrams.flows_from(sources);
                     let flows = diagrams.restrict(flows, senders);
                     let has_other_interfaces =
                         all.values().filter(|it| it.contains_key(tenant)).count() > 1;
-                    for flows in diagrams.boxes(flows, limit) {
+                    for flows in diagrams.split_into_boxes(flows, limit) {
                         let egress =
-                            is_partial.then(|| closed_paths(diagrams, denying, *key, &flows));
-                        changes.push(Change {
+                            is_partial.then(|| denying_egresses(diagrams, denying, *key, &flows));
+                        changes.push(AccessChange {
                             kind,
                             ingress: (*ingress).clone(),
                             tenant: tenant.cloned(),
@@ -126,10 +134,10 @@ impl Analysis {
 }
 
 /// The egress interfaces on which `reach` refuses the first of `flows`.
-fn closed_paths(
+fn denying_egresses(
     diagrams: &Diagrams,
-    reach: &Reach<'_>,
-    (ingress, target): (&Name, Target),
+    reach: &Reachability<'_>,
+    (ingress, target): (&Name, DeliveryTarget),
     flows: &FlowBox,
 ) -> BTreeSet<Name> {
     let sets = [
@@ -138,17 +146,21 @@ fn closed_paths(
         &flows.sources,
         &flows.source_ports,
     ];
-    let flow = sets.map(|it| lowest(it).unwrap_or_default());
+    let flow = sets.map(|it| lowest_value(it).unwrap_or_default());
     let closed = reach.regions().filter(|(sender, region)| {
         (&sender.interface.plan.name, region.outcome.target) == (ingress, target)
-            && diagrams.leaf(region.flows, flow) != Node::NONE
-            && diagrams.leaf(region.allowed, flow) == Node::NONE
+            && diagrams.evaluate(region.flows, flow) != Node::NONE
+            && diagrams.evaluate(region.allowed, flow) == Node::NONE
     });
-    let interfaces = closed.filter_map(|(_, it)| reach.site.topology.by_giid(it.outcome.egress?));
+    let interfaces = closed.filter_map(|(_, it)| reach.input.topology.by_giid(it.outcome.egress?));
     interfaces.map(|it| it.plan.name.clone()).collect()
 }
 
-fn changed(diagrams: &mut Diagrams, was: Access, is: Access) -> [(ChangeKind, Node); 4] {
+fn flows_by_change_kind(
+    diagrams: &mut Diagrams,
+    was: FlowAccess,
+    is: FlowAccess,
+) -> [(ChangeKind, Node); 4] {
     let kept = diagrams.restrict(was.allowed, is.allowed);
     let [was_partial, is_partial] = [was, is].map(|it| diagrams.restrict(kept, it.denied));
     [
@@ -160,16 +172,22 @@ fn changed(diagrams: &mut Diagrams, was: Access, is: Access) -> [(ChangeKind, No
     .map(|(kind, flows, except)| (kind, diagrams.without(flows, except)))
 }
 
-/// The access that `reach` gives, as far as it can be compared with `other`.
+/// The allowed and denied flows of `reach` by ingress interface and target, for a comparison with `other`.
 ///
-/// An address is left out if it is a host here and the router's own there, or outside here and inner there: it names another machine.
-fn access<'a>(
+/// A destination is left out if it is a host in `reach` but the router's own in `other`, or external in `reach` but
+/// internal in `other`: it then names another machine.
+fn comparable_access<'a>(
     diagrams: &mut Diagrams,
-    reach: &Reach<'a>,
-    other: &Reach<'_>,
-) -> BTreeMap<(&'a Name, Target), Access> {
-    let hostless = other.site.hostless();
-    let left_out = diagrams.sent_to(&other.inner.difference(&reach.inner).union(&hostless));
+    reach: &Reachability<'a>,
+    other: &Reachability<'_>,
+) -> BTreeMap<(&'a Name, DeliveryTarget), FlowAccess> {
+    let hostless = other.input.non_host_addresses();
+    let left_out = diagrams.flows_to(
+        &other
+            .inner_addresses
+            .difference(&reach.inner_addresses)
+            .union(&hostless),
+    );
     let mut parts = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
     for (sender, region) in reach.regions().filter(|(_, it)| it.outcome.is_deliverable) {
         let (allowed, denied) = parts
@@ -178,23 +196,23 @@ fn access<'a>(
         allowed.push(region.allowed);
         denied.push(diagrams.without(region.flows, region.allowed));
     }
-    let union = |(key, (allowed, denied)): ((_, Target), (Vec<_>, Vec<_>))| {
-        let left_out = if key.1 == Target::PLAIN {
+    let union = |(key, (allowed, denied)): ((_, DeliveryTarget), (Vec<_>, Vec<_>))| {
+        let left_out = if key.1 == DeliveryTarget::UNTRANSLATED {
             left_out
         } else {
             Node::NONE
         };
         let [allowed, denied] = [allowed, denied].map(|parts| {
-            let flows = diagrams.first_of(&parts);
+            let flows = diagrams.first_match(&parts);
             diagrams.without(flows, left_out)
         });
-        (key, Access { allowed, denied })
+        (key, FlowAccess { allowed, denied })
     };
     parts.into_iter().map(union).collect()
 }
 
-fn tenants<'a>(reach: &Reach<'a>) -> Tenants<'a> {
-    let mut all = Tenants::new();
+fn tenant_sources_of<'a>(reach: &Reachability<'a>) -> TenantSources<'a> {
+    let mut all = TenantSources::new();
     for sender in &reach.senders {
         let by_tenant = all.entry(&sender.interface.plan.name).or_default();
         let sources = by_tenant.entry(sender.tenant).or_default();
@@ -203,11 +221,12 @@ fn tenants<'a>(reach: &Reach<'a>) -> Tenants<'a> {
     all
 }
 
-/// Whether `interface` receives from the addresses that have no route of their own.
-fn is_uplink(reach: &Reach<'_>, interface: &Name) -> bool {
+/// Whether `interface` is an uplink, or accepts source addresses that have at most a default route.
+fn is_uplink(reach: &Reachability<'_>, interface: &Name) -> bool {
     let senders = reach.senders.iter();
     let mut senders = senders.filter(|it| it.interface.plan.name == *interface);
     senders.any(|it| {
-        reach.site.is_unrouted(it.sample) || reach.site.decider().is_uplink(it.interface.plan.giid)
+        reach.input.is_unrouted(it.sample_address)
+            || reach.input.decider().is_uplink(it.interface.plan.giid)
     })
 }

@@ -9,12 +9,15 @@ use session::policy::{
 };
 use types::{DropReason, Endpoint, FlowKey, Name};
 
-use super::assertion::example;
-use super::classes::{Destination, Sender, family, lowest, service_routes, transport_of};
+use super::assertion::example_flow;
+use super::classes::{
+    DestinationClass, SenderClass, family_addresses, lowest_value, service_routes,
+    split_transport_key,
+};
 use super::diagram::FlowBox;
-use super::reach::Reach;
-use super::target::{Target, Translation};
-use super::{Analysis, Site};
+use super::reach::Reachability;
+use super::target::{DeliveryTarget, Translation};
+use super::{Analysis, AnalysisInput};
 use crate::pipeline::Delivery;
 
 /// Maximum number of unused rules for which the cause is determined.
@@ -22,21 +25,22 @@ const MAX_EXPLAINED_RULES: usize = 100;
 
 /// A likely mistake in a policy.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Finding {
-    /// Earlier firewall rules decide every flow that this one matches.
+pub enum PolicyFinding {
+    /// A firewall rule never applies, because earlier rules decide every flow that it matches.
     ShadowedRule {
         /// The number of the shadowed rule.
         rule: u32,
         /// The number of one earlier rule that shadows it.
-        by: u32,
+        shadowed_by: u32,
     },
-    /// No flow that can arrive meets the conditions of this rule.
+    /// No flow that can arrive matches the firewall rule with this number.
     UnmatchedRule(u32),
-    /// No flow that this rule allows has a route or a service of the router.
+    /// The firewall rule with this number allows only flows that have no route and reach no service of the router.
     UndeliverableRule(u32),
-    /// A rule refuses the public address or port of a port forward, and so misses the translated flows.
-    MissesForward {
-        /// The number of the rule.
+    /// A firewall rule denies the public address or port of a port forward, and has no effect because rules match the
+    /// translated destination.
+    RuleMissesPortForward {
+        /// The number of the firewall rule that misses the port forward.
         rule: u32,
         /// The translated destination, which firewall rules match against.
         target: Endpoint,
@@ -45,16 +49,16 @@ pub enum Finding {
     ShadowedEntry {
         /// The service whose access policy has the entry.
         service: Name,
-        /// The entry, such as `deny lan`.
+        /// The text of the shadowed access-policy entry, such as `deny lan`.
         entry: Name,
-        /// The entry that decides instead.
-        by: Name,
+        /// The text of the access-policy entry that takes precedence.
+        shadowed_by: Name,
     },
-    /// A service admits senders that a wider one denies.
-    LiftedDenial {
-        /// The narrower service.
+    /// A service allows senders that an overlapping, less specific service denies.
+    OverriddenDenial {
+        /// The more specific service, which allows the senders.
         service: Name,
-        /// The wider service.
+        /// The less specific service, which denies the senders.
         wider: Name,
         /// The wider service's entry that denies the senders.
         entry: Name,
@@ -76,7 +80,7 @@ pub enum Finding {
 
 /// Facts about a site's services, collected while its flow classes are evaluated.
 #[derive(Debug, Default)]
-pub(super) struct Observations<'a> {
+pub(super) struct ServiceObservations<'a> {
     services: BTreeMap<&'a Name, ServiceUse<'a>>,
     /// Overlapping services, as (narrower, wider, whether only the wider one is limited to specific ports).
     overlaps: BTreeSet<(&'a Name, &'a Name, bool)>,
@@ -85,36 +89,40 @@ pub(super) struct Observations<'a> {
 #[derive(Debug)]
 struct ServiceUse<'a> {
     service: &'a Service,
-    /// Whether the service has an IPv4 and an IPv6 destination.
+    /// Whether the service has IPv4 destinations, and whether it has IPv6 destinations.
     families: (bool, bool),
     has_route: bool,
     has_inner_destination: bool,
     /// The first pair of tenants found whose networks the service connects.
-    joins: Option<(&'a Name, &'a Name)>,
+    joined_tenants: Option<(&'a Name, &'a Name)>,
 }
 
-impl<'a> Observations<'a> {
-    pub(super) fn note_destination(&mut self, site: &Site, destination: &Destination<'a>) {
+impl<'a> ServiceObservations<'a> {
+    pub(super) fn record_destination(
+        &mut self,
+        site: &AnalysisInput,
+        destination: &DestinationClass<'a>,
+    ) {
         let mut denying: Vec<_> = destination.services.iter().collect();
-        denying.retain(|it| denials(it.service).next().is_some());
-        for (transports, matched) in &destination.groups {
+        denying.retain(|it| denying_entries(it.service).next().is_some());
+        for (transports, matched) in &destination.transport_groups {
             let Some(matched) = matched else {
                 continue;
             };
             let families = &mut self.usage_of(matched.service).families;
-            families.0 |= destination.sample.is_ipv4();
-            families.1 |= destination.sample.is_ipv6();
+            families.0 |= destination.sample_address.is_ipv4();
+            families.1 |= destination.sample_address.is_ipv6();
             let name = &matched.service.name;
             for wider in denying.iter().filter(|it| it.service.name != *name) {
                 let keys = wider
                     .transport
-                    .map_or_else(RangeSet::all, session::policy::Transport::keys);
+                    .map_or_else(RangeSet::all, session::policy::Transport::to_range_set);
                 // A denial in an Internet service is not meant to cover internal networks or port forwards.
                 let is_internet = wider.prefix_len == 0
                     && wider.transport.is_none()
                     && !service_routes(wider.service).is_empty();
                 let is_inner = matched.service.is_port_forward()
-                    || !site.decider().is_external(destination.sample);
+                    || !site.decider().is_external(destination.sample_address);
                 if keys.intersects(transports) && !(is_internet && is_inner) {
                     let is_about_ports = !transports.difference(&keys).is_empty();
                     self.usage_of(wider.service);
@@ -127,10 +135,10 @@ impl<'a> Observations<'a> {
 
     /// Records how a flow of a service is delivered. `is_open` means that the path works and the access policy admits
     /// some of the sender's addresses.
-    pub(super) fn note_delivery(
+    pub(super) fn record_delivery(
         &mut self,
-        site: &'a Site,
-        sender: &Sender<'a>,
+        site: &'a AnalysisInput,
+        sender: &SenderClass<'a>,
         (key, delivery): (&FlowKey, &Delivery<'a>),
         is_open: bool,
     ) {
@@ -138,19 +146,22 @@ impl<'a> Observations<'a> {
             return;
         };
         let used = self.usage_of(matched.service);
-        used.has_inner_destination |= delivery.bypass == Some(DropReason::InnerDestination);
-        used.has_route |=
-            delivery.bypass.is_none() && (delivery.egress.is_some() || delivery.is_to_peer());
+        used.has_inner_destination |=
+            delivery.no_service_reason == Some(DropReason::InnerDestination);
+        used.has_route |= delivery.no_service_reason.is_none()
+            && (delivery.egress.is_some() || delivery.is_to_peer());
         if is_open
             && matched.prefix_len == 0
-            && matched.service.route == Route::Learned
+            && matched.service.route == Route::Fib
             && let Some(hop) = delivery.egress.map(|it| it.hop)
             && !site.is_unrouted(key.dst.ip)
             && !site.decider().is_uplink(hop.interface)
             && let Some(egress) = site.topology.by_giid(hop.interface)
         {
             let tenants = sender.tenant.zip(egress.plan.tenant.as_ref());
-            used.joins = used.joins.or(tenants.filter(|(from, to)| from != to));
+            used.joined_tenants = used
+                .joined_tenants
+                .or(tenants.filter(|(from, to)| from != to));
         }
     }
 
@@ -160,65 +171,65 @@ impl<'a> Observations<'a> {
             families: (false, false),
             has_route: false,
             has_inner_destination: false,
-            joins: None,
+            joined_tenants: None,
         })
     }
 }
 
-/// The positions of the access entries of `service` that deny on purpose. The default entry counts if no entry allows
-/// anything.
-fn denials(service: &Service) -> impl Iterator<Item = usize> {
+/// The positions of the access-policy entries of `service` that deny explicitly. The default entry counts if no entry
+/// allows anything.
+fn denying_entries(service: &Service) -> impl Iterator<Item = usize> {
     let is_closed = service.rules.iter().all(|it| !it.allows);
     let entries = service.access.rules().len();
     (0..entries + usize::from(is_closed)).filter(|it| !service.access.allows(*it))
 }
 
 impl Analysis {
-    /// The likely mistakes in the policy of a site.
-    pub fn findings(&mut self, reach: &Reach<'_>) -> BTreeSet<Finding> {
+    /// Finds likely mistakes in the firewall rules and services of the analysed node.
+    pub fn findings(&mut self, reach: &Reachability<'_>) -> BTreeSet<PolicyFinding> {
         let mut all = self.unused_rules(reach);
-        all.extend(self.missed_forwards(reach));
+        all.extend(self.missed_port_forwards(reach));
         let mut tenants = BTreeMap::<_, RangeSet>::new();
         for sender in &reach.senders {
             let sources = tenants.entry(sender.tenant).or_default();
             *sources = sources.union(&sender.sources);
         }
-        let Observations { services, overlaps } = &reach.observations;
+        let ServiceObservations { services, overlaps } = &reach.observations;
         let reachable = services
             .iter()
             .filter(|(_, it)| it.families != (false, false));
         for (name, used) in reachable {
             let service = (*name).clone();
             all.extend(used.shadowed_entries(&tenants));
-            if let Some((from, to)) = used.joins {
-                all.insert(Finding::JoinsTenants {
+            if let Some((from, to)) = used.joined_tenants {
+                all.insert(PolicyFinding::JoinsTenants {
                     service,
                     from: from.clone(),
                     to: to.clone(),
                 });
             } else if !used.has_route && used.service.rules.iter().any(|it| it.allows) {
                 let finding = if used.has_inner_destination {
-                    Finding::RoutedToUplink
+                    PolicyFinding::RoutedToUplink
                 } else {
-                    Finding::NoRoute
+                    PolicyFinding::NoRoute
                 };
                 all.insert(finding(service));
             }
         }
         for (narrow, wide, is_about_ports) in overlaps {
             if let (Some(narrow), Some(wide)) = (services.get(narrow), services.get(wide))
-                && self
-                    .diagrams
-                    .spend(tenants.len() * (narrow.service.rules.len() + wide.service.rules.len()))
+                && self.diagrams.spend_steps(
+                    tenants.len() * (narrow.service.rules.len() + wide.service.rules.len()),
+                )
             {
-                all.extend(narrow.lifted_denial(wide.service, *is_about_ports, &tenants));
+                all.extend(narrow.overridden_denial(wide.service, *is_about_ports, &tenants));
             }
         }
         all
     }
 
-    fn unused_rules(&mut self, reach: &Reach<'_>) -> BTreeSet<Finding> {
-        let rules = reach.site.decider().policy().firewall().rules();
+    fn unused_rules(&mut self, reach: &Reachability<'_>) -> BTreeSet<PolicyFinding> {
+        let rules = reach.input.decider().policy().firewall().rules();
         let [delivering, deciding] = [true, false].map(|needs_path| {
             let regions = reach.regions.iter();
             let regions = regions.filter(|it| it.outcome.is_deliverable || !needs_path);
@@ -232,22 +243,24 @@ impl Analysis {
             if findings.len() == MAX_EXPLAINED_RULES {
                 break;
             } else if !deciding.contains(&position) {
-                let shadow = self.first_shadow(reach, rule).and_then(|it| rules.get(it));
+                let shadow = self
+                    .find_shadowing_rule(reach, rule)
+                    .and_then(|it| rules.get(it));
                 let rule = rule.number;
                 findings.insert(match shadow.map(|it| it.number) {
-                    Some(by) => Finding::ShadowedRule { rule, by },
-                    None => Finding::UnmatchedRule(rule),
+                    Some(shadowed_by) => PolicyFinding::ShadowedRule { rule, shadowed_by },
+                    None => PolicyFinding::UnmatchedRule(rule),
                 });
             } else if rule.action == Action::Allow && !delivering.contains(&position) {
                 // An earlier rule may have taken all the flows that do have a path.
-                findings.insert(Finding::UndeliverableRule(rule.number));
+                findings.insert(PolicyFinding::UndeliverableRule(rule.number));
             }
         }
         findings
     }
 
-    fn missed_forwards(&mut self, reach: &Reach<'_>) -> Vec<Finding> {
-        let (decider, mut findings) = (reach.site.decider(), Vec::new());
+    fn missed_port_forwards(&mut self, reach: &Reachability<'_>) -> Vec<PolicyFinding> {
+        let (decider, mut findings) = (reach.input.decider(), Vec::new());
         let rules = decider.policy().firewall().rules().iter();
         let rules = rules.filter(|it| {
             it.action != Action::Allow && !it.conditions.destination.include.is_empty()
@@ -256,21 +269,24 @@ impl Analysis {
             .map(|it| (it, it.conditions.transport.to_set()))
             .collect();
         for (sender, region) in reach.regions() {
-            let (ingress, Target::Host(Translation::Fixed(address), port)) =
+            let (ingress, DeliveryTarget::Host(Translation::Fixed(address), port)) =
                 (sender.interface.plan.giid, region.outcome.target)
             else {
                 continue;
             };
-            if !decider.is_uplink(ingress) || !self.diagrams.spend(rules.len() / 8) {
+            if !decider.is_uplink(ingress) || !self.diagrams.spend_steps(rules.len() / 8) {
                 continue;
             }
-            for flows in self.diagrams.boxes(region.allowed, MAX_EXPLAINED_RULES) {
+            for flows in self
+                .diagrams
+                .split_into_boxes(region.allowed, MAX_EXPLAINED_RULES)
+            {
                 for (rule, transports) in rules
                     .iter()
                     .filter(|(it, _)| it.conditions.matches_sender(ingress, sender.tenant))
                 {
                     let target = missed_target((rule, transports), &flows, (address, port));
-                    findings.extend(target.map(|target| Finding::MissesForward {
+                    findings.extend(target.map(|target| PolicyFinding::RuleMissesPortForward {
                         rule: rule.number,
                         target,
                     }));
@@ -281,24 +297,29 @@ impl Analysis {
     }
 
     /// The position of an earlier rule that decides one of the flows that `rule` matches.
-    fn first_shadow(&mut self, reach: &Reach<'_>, rule: &FirewallRule) -> Option<usize> {
+    fn find_shadowing_rule(
+        &mut self,
+        reach: &Reachability<'_>,
+        rule: &FirewallRule,
+    ) -> Option<usize> {
         reach.regions().find_map(|(sender, region)| {
             let conditions = (&rule.conditions, region.outcome.target);
-            let flows = region.matching(&mut self.diagrams, sender, conditions);
-            let flow = example(&self.diagrams, flows)?;
-            self.diagrams.leaf(region.rules, flow).rule_position()
+            let flows = region.matching_flows(&mut self.diagrams, sender, conditions);
+            let flow = example_flow(&self.diagrams, flows)?;
+            self.diagrams.evaluate(region.rules, flow).rule_position()
         })
     }
 }
 
-/// The translated destination of `flows`, if `rule` names their public port and either of their addresses but does not match.
+/// Checks whether `rule` names the port-forwarded `flows` by their public port and their public or translated address,
+/// yet does not match them. If so, returns their translated destination.
 fn missed_target(
     (rule, transports): (&FirewallRule, &RangeSet),
     flows: &FlowBox,
     (address, port): (IpAddr, Option<u16>),
 ) -> Option<Endpoint> {
     let (protocol, public_port) =
-        transport_of(lowest(&transports.intersection(&flows.transports))?);
+        split_transport_key(lowest_value(&transports.intersection(&flows.transports))?);
     let target = Endpoint::new(address, port.unwrap_or(public_port));
     let destination = &rule.conditions.destination;
     let names_ports = !RangeSet::from(protocol_keys(protocol))
@@ -314,15 +335,15 @@ fn missed_target(
 }
 
 impl ServiceUse<'_> {
-    /// The addresses among `sources` that are in the service's families.
-    fn senders(&self, sources: &RangeSet) -> RangeSet {
+    /// The addresses among `sources` that are in an address family for which the service has destinations.
+    fn sources_in_families(&self, sources: &RangeSet) -> RangeSet {
         match self.families {
             (true, true) => sources.clone(),
-            (is_ipv4, _) => sources.intersection(&family(is_ipv4)),
+            (is_ipv4, _) => sources.intersection(&family_addresses(is_ipv4)),
         }
     }
 
-    fn shadowed_entries(&self, tenants: &BTreeMap<Option<&Name>, RangeSet>) -> Vec<Finding> {
+    fn shadowed_entries(&self, tenants: &BTreeMap<Option<&Name>, RangeSet>) -> Vec<PolicyFinding> {
         let (access, rules) = (&self.service.access, &self.service.rules);
         let entries = access.rules();
         if entries.iter().all(|it| it.allow) || entries.iter().all(|it| !it.allow) {
@@ -330,13 +351,16 @@ impl ServiceUse<'_> {
         }
         let (mut deciding, mut outranked) = (BTreeSet::new(), BTreeMap::new());
         for (tenant, sources) in tenants {
-            let (sources, parts) = (self.senders(sources), access.partition(*tenant));
+            let (sources, parts) = (
+                self.sources_in_families(sources),
+                access.sources_per_rule(*tenant),
+            );
             for ((position, entry), part) in entries.iter().enumerate().zip(&parts) {
                 if part.intersects(&sources) {
                     deciding.insert(position);
                     continue;
                 }
-                let wanted = entry.sources(*tenant).intersection(&sources);
+                let wanted = entry.matching_sources(*tenant).intersection(&sources);
                 let earlier = parts.iter().zip(rules).take(position);
                 let mut earlier = earlier.filter(|_| !wanted.is_empty());
                 let opposite =
@@ -347,34 +371,37 @@ impl ServiceUse<'_> {
         let unused = outranked
             .into_iter()
             .filter(|(position, _)| !deciding.contains(position));
-        let finding = |(position, by): (usize, &session::policy::Rule)| {
+        let finding = |(position, by): (usize, &session::policy::RuleLabel)| {
             let entry = rules.get(position)?.text.clone();
-            Some(Finding::ShadowedEntry {
+            Some(PolicyFinding::ShadowedEntry {
                 service: self.service.name.clone(),
                 entry,
-                by: by.text.clone(),
+                shadowed_by: by.text.clone(),
             })
         };
         unused.filter_map(finding).collect()
     }
 
-    /// Finds a denial of `wider` that this service overrides. An entry that names the same source is an intended
-    /// exception, unless the denial is limited to specific ports.
-    fn lifted_denial(
+    /// Finds a denial in the less specific service `wider` that this service overrides. An entry that names the same
+    /// source is an intended exception, unless the denial is limited to specific ports.
+    fn overridden_denial(
         &self,
         wider: &Service,
         is_about_ports: bool,
         tenants: &BTreeMap<Option<&Name>, RangeSet>,
-    ) -> Option<Finding> {
+    ) -> Option<PolicyFinding> {
         let access = &self.service.access;
         let specificity = |entry: &session::policy::AccessRule| {
             let tenant_len = entry.tenant.as_ref().map(|it| it.as_str().len());
             (entry.prefix.map(|it| it.prefix_len()), tenant_len)
         };
         tenants.iter().find_map(|(tenant, sources)| {
-            let (sources, parts) = (self.senders(sources), access.partition(*tenant));
-            let denied = wider.access.partition(*tenant);
-            let position = denials(wider).find(|position| {
+            let (sources, parts) = (
+                self.sources_in_families(sources),
+                access.sources_per_rule(*tenant),
+            );
+            let denied = wider.access.sources_per_rule(*tenant);
+            let position = denying_entries(wider).find(|position| {
                 let Some(denied) = denied.get(*position).map(|it| it.intersection(&sources)) else {
                     return false;
                 };
@@ -385,7 +412,7 @@ impl ServiceUse<'_> {
                     access.allows(it) && !is_intended(it) && part.intersects(&denied)
                 })
             })?;
-            Some(Finding::LiftedDenial {
+            Some(PolicyFinding::OverriddenDenial {
                 service: self.service.name.clone(),
                 wider: wider.name.clone(),
                 entry: wider.rules.get(position)?.text.clone(),

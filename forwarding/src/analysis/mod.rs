@@ -24,29 +24,31 @@ use crate::model::routing::Routing;
 use crate::pipeline::Decider;
 
 pub use assertion::{AssertionResult, Counterexample, Expectation};
-pub use describe::Vocabulary;
+pub use describe::FlowFormatter;
 pub use diagram::FlowBox;
-pub use difference::{Change, ChangeKind};
-pub use findings::Finding;
-pub use reach::Reach;
+pub use difference::{AccessChange, ChangeKind};
+pub use findings::PolicyFinding;
+pub use reach::Reachability;
 pub use sessions::{SessionEffect, session_effect};
-pub use target::{Target, Translation};
+pub use target::{DeliveryTarget, Translation};
 
-/// The input of the analysis: one node's plan, with the context needed to evaluate it offline.
+/// The input of the access analysis: one node's interfaces, policy and routes, with the context needed to evaluate them
+/// offline.
 #[derive(Debug)]
-pub struct Site {
+pub struct AnalysisInput {
     /// Interfaces, policy and configured routes.
     pub topology: Topology,
     /// The routes that are resolved through other routes.
     pub routing: Routing,
-    /// The peer node's addresses. Traffic to them is addressed to the router, and the peer decides on it.
+    /// The peer node's addresses. The analysis skips traffic to them, because the peer filters it.
     pub peer_addresses: RangeSet,
     /// The services on the router's own addresses. For each address and port, the first matching entry applies.
     pub local_services: Vec<LocalService>,
     /// The interfaces on which a routing protocol may learn any prefix that has no configured route.
-    pub learning: Vec<Giid>,
-    /// Whether an assertion names an egress interface. If none does and no rule either, paths need not be distinguished.
-    pub asserts_egress: bool,
+    pub dynamic_route_interfaces: Vec<Giid>,
+    /// Whether an assertion names an egress interface. If neither an assertion nor a rule does, the analysis need not
+    /// distinguish paths.
+    pub has_egress_assertion: bool,
 }
 
 /// A service on one of the router's addresses.
@@ -58,19 +60,20 @@ pub struct LocalService {
     pub transports: RangeSet,
     /// The ingress interfaces on which the service is offered.
     pub interfaces: RangeSet,
-    /// Whether later entries may use the service's ports on other interfaces. If not, the ports are closed there.
-    pub yields_elsewhere: bool,
+    /// Whether later services may use this service's ports on the interfaces on which it is not offered. If not, the
+    /// ports are closed there.
+    pub frees_ports_elsewhere: bool,
     /// The senders that may use the service if no firewall rule matches.
     pub access: Access,
 }
 
-/// The working memory for the sites that are analysed together.
+/// The decision diagrams shared by all configurations that are analysed or compared together.
 #[derive(Debug, Default)]
 pub struct Analysis {
     diagrams: diagram::Diagrams,
 }
 
-impl Site {
+impl AnalysisInput {
     const fn decider(&self) -> Decider<'_> {
         Decider {
             topology: &self.topology,
@@ -80,7 +83,8 @@ impl Site {
 }
 
 impl Analysis {
-    /// Whether the limit on time and memory was reached. If so, results since the last check are incomplete.
+    /// Whether the analysis has reached its limit on time and memory. If so, the results since this last returned false
+    /// are incomplete.
     pub const fn is_exhausted(&self) -> bool {
         self.diagrams.is_exhausted()
     }

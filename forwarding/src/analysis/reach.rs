@@ -6,102 +6,103 @@ use std::net::IpAddr;
 use ahash::HashMap;
 use session::Route;
 use session::policy::{
-    Access, Action, Egress, Range, RangeSet, Selection, interface_key, protocol_keys,
+    Access, Action, Classification, Egress, Range, RangeSet, interface_key, protocol_keys,
 };
 use types::{DropReason, FlowKey, Giid, Hop, Name, Protocol};
 
-use super::classes::{Destination, Sender, flow_key, lowest, service_routes};
+use super::classes::{DestinationClass, SenderClass, flow_key, lowest_value, service_routes};
 use super::diagram::{Diagrams, Node};
-use super::findings::Observations;
-use super::target::{Target, Translation};
-use super::{Analysis, LocalService, Site};
+use super::findings::ServiceObservations;
+use super::target::{DeliveryTarget, Translation};
+use super::{Analysis, AnalysisInput, LocalService};
 use crate::model::plan::{AddressKind, OwnAddress};
 use crate::pipeline::Delivery;
 
-/// The steps that the routing of one class counts as.
+/// The number of work steps charged for routing one class of flows.
 const STEPS_PER_CLASS: usize = 4;
 
-/// What a site does with every flow.
+/// The analysis result for one node: the outcome of every possible flow, and whether policy allows it.
 #[derive(Debug)]
-pub struct Reach<'a> {
-    pub(super) site: &'a Site,
-    pub(super) senders: Vec<Sender<'a>>,
-    /// The addresses with a route into the site.
-    pub(super) inner: RangeSet,
-    /// A flow with several paths is in several regions.
-    pub(super) regions: Vec<Region>,
-    pub(super) observations: Observations<'a>,
+pub struct Reachability<'a> {
+    pub(super) input: &'a AnalysisInput,
+    pub(super) senders: Vec<SenderClass<'a>>,
+    /// The addresses that are routed to internal networks.
+    pub(super) inner_addresses: RangeSet,
+    /// All flows, grouped by sender class and outcome. A flow with several paths is in several regions.
+    pub(super) regions: Vec<FlowRegion>,
+    pub(super) observations: ServiceObservations<'a>,
 }
 
-/// Flows of one sender class with one outcome.
+/// The flows of one class of senders that have the same routing outcome.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Region {
-    /// A position in [`Reach::senders`].
-    pub(super) sender: usize,
-    pub(super) outcome: Outcome,
+pub(super) struct FlowRegion {
+    /// The index of the region's sender class in [`Reachability::senders`].
+    pub(super) sender_index: usize,
+    pub(super) outcome: RoutingOutcome,
     pub(super) flows: Node,
-    /// The first matching firewall rule of any flow.
+    /// A diagram that maps each flow to its first matching firewall rule.
     pub(super) rules: Node,
     /// The part of `flows` that is delivered.
     pub(super) allowed: Node,
 }
 
-/// What services and routes do with a flow.
+/// The result of service selection and routing for a flow, before firewall rules apply.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) struct Outcome {
-    pub(super) target: Target,
-    /// Also `None` if no condition depends on it.
+pub(super) struct RoutingOutcome {
+    pub(super) target: DeliveryTarget,
+    /// The egress interface; `None` if there is none, or if no rule or assertion depends on it.
     pub(super) egress: Option<Giid>,
-    /// Whether the flow arrives if policy allows it.
+    /// Whether the flow reaches its destination if policy allows it.
     pub(super) is_deliverable: bool,
     /// The flows that are allowed if no firewall rule matches.
-    default: Node,
+    allowed_by_default: Node,
 }
 
-/// The destination addresses for each outcome and set of transport keys.
-type Cells = BTreeMap<Outcome, BTreeMap<RangeSet, Vec<Range>>>;
+/// Destination address ranges, grouped by routing outcome and then by set of protocols and ports.
+type RangesByOutcome = BTreeMap<RoutingOutcome, BTreeMap<RangeSet, Vec<Range>>>;
 
-struct Builder<'a, 'd> {
-    site: &'a Site,
+struct RegionBuilder<'a, 'd> {
+    input: &'a AnalysisInput,
     diagrams: &'d mut Diagrams,
     has_egress_conditions: bool,
     local_services: BTreeMap<IpAddr, Vec<&'a LocalService>>,
-    /// By the address of the access policy.
-    admitted: HashMap<(*const Access, Option<&'a Name>), Node>,
-    /// By the positions of the rules that apply.
-    rule_lists: HashMap<(Target, Vec<usize>), Node>,
-    observations: Observations<'a>,
+    /// A cache of the flows that an access policy allows, keyed by a pointer to the policy and by tenant.
+    access_cache: HashMap<(*const Access, Option<&'a Name>), Node>,
+    /// A cache of first-match rule diagrams, keyed by delivery target and the positions of the applicable rules.
+    rule_cache: HashMap<(DeliveryTarget, Vec<usize>), Node>,
+    observations: ServiceObservations<'a>,
 }
 
 impl Analysis {
-    /// Analyses `site`.
-    pub fn reach<'a>(&mut self, site: &'a Site) -> Reach<'a> {
-        let mut rules = site.decider().policy().firewall().rules().iter();
-        let mut builder = Builder {
-            site,
+    /// Computes the outcome of every possible flow through `site`, and which flows are allowed.
+    pub fn analyze<'a>(&mut self, input: &'a AnalysisInput) -> Reachability<'a> {
+        let mut rules = input.decider().policy().firewall().rules().iter();
+        let mut builder = RegionBuilder {
+            input,
             diagrams: &mut self.diagrams,
-            has_egress_conditions: site.asserts_egress
-                || rules.any(|it| !it.conditions.egress.is_any()),
+            has_egress_conditions: input.has_egress_assertion
+                || rules.any(|it| !it.conditions.egress.is_unrestricted()),
             local_services: BTreeMap::new(),
-            admitted: HashMap::default(),
-            rule_lists: HashMap::default(),
-            observations: Observations::default(),
+            access_cache: HashMap::default(),
+            rule_cache: HashMap::default(),
+            observations: ServiceObservations::default(),
         };
-        for service in &site.local_services {
+        for service in &input.local_services {
             let entry = builder.local_services.entry(service.address);
             entry.or_default().push(service);
         }
-        let senders = site.senders();
-        let mut cells = vec![Cells::new(); senders.len()];
-        for class in site.destination_classes() {
-            let destination = site.destination(class);
-            let steps = destination.services.len() + senders.len() * destination.groups.len();
-            if !builder.diagrams.spend(STEPS_PER_CLASS * steps) {
+        let senders = input.sender_classes();
+        let mut cells = vec![RangesByOutcome::new(); senders.len()];
+        for class in input.destination_classes() {
+            let destination = input.destination_class(class);
+            let steps =
+                destination.services.len() + senders.len() * destination.transport_groups.len();
+            if !builder.diagrams.spend_steps(STEPS_PER_CLASS * steps) {
                 break;
             }
-            builder.observations.note_destination(site, &destination);
+            builder.observations.record_destination(input, &destination);
             for (sender, cells) in senders.iter().zip(&mut cells) {
-                if sender.sample.is_ipv4() == destination.sample.is_ipv4() {
+                if sender.sample_address.is_ipv4() == destination.sample_address.is_ipv4() {
                     builder.add_destination(sender, &destination, cells);
                 }
             }
@@ -110,9 +111,9 @@ impl Analysis {
         for ((position, sender), cells) in senders.iter().enumerate().zip(cells) {
             builder.add_regions((position, sender), cells, &mut regions);
         }
-        Reach {
-            site,
-            inner: site.inner_addresses(),
+        Reachability {
+            input,
+            inner_addresses: input.inner_addresses(),
             senders,
             regions,
             observations: builder.observations,
@@ -120,12 +121,12 @@ impl Analysis {
     }
 }
 
-impl<'a> Builder<'a, '_> {
+impl<'a> RegionBuilder<'a, '_> {
     fn add_destination(
         &mut self,
-        sender: &Sender<'a>,
-        destination: &Destination<'a>,
-        cells: &mut Cells,
+        sender: &SenderClass<'a>,
+        destination: &DestinationClass<'a>,
+        cells: &mut RangesByOutcome,
     ) {
         let mut add = |outcome, transports: &RangeSet| {
             let by_transport = cells.entry(outcome).or_default();
@@ -136,45 +137,50 @@ impl<'a> Builder<'a, '_> {
                 by_transport.insert(transports.clone(), addresses.to_vec());
             }
         };
-        let own = self.site.topology.own_address(destination.sample);
+        let own = self.input.topology.own_address(destination.sample_address);
         let mut local = Vec::new();
-        for (transports, service) in &destination.groups {
-            let transport = lowest(transports).unwrap_or_default();
-            let key = flow_key(sender.sample, destination.sample, transport);
-            if own.is_some() && !self.site.decider().policy().is_forwarded(&key) {
+        for (transports, service) in &destination.transport_groups {
+            let transport = lowest_value(transports).unwrap_or_default();
+            let key = flow_key(sender.sample_address, destination.sample_address, transport);
+            if own.is_some() && !self.input.decider().policy().matches_port_forward(&key) {
                 local.extend_from_slice(transports.ranges());
                 continue;
             }
-            let selection = Selection {
+            let selection = Classification {
                 tenant: sender.tenant,
                 service: *service,
             };
             for delivery in self.deliveries(selection, &key) {
-                if let Some(outcome) = self.outcome(sender, &key, &delivery) {
+                if let Some(outcome) = self.routing_outcome(sender, &key, &delivery) {
                     add(outcome, transports);
                 }
             }
         }
         if let Some(own) = own {
             let transports = local.into_iter().collect();
-            self.add_local(sender, (destination.sample, own), transports, add);
+            self.add_router_address(sender, (destination.sample_address, own), transports, add);
         }
     }
 
     /// Every path that the flow `key` can take.
-    fn deliveries(&self, selection: Selection<'a>, key: &FlowKey) -> Vec<Delivery<'a>> {
-        let decider = self.site.decider();
+    fn deliveries(&self, selection: Classification<'a>, key: &FlowKey) -> Vec<Delivery<'a>> {
+        let decider = self.input.decider();
         let seen = decider.service_key(key);
-        let configured = decider.egresses(selection, &seen);
+        let configured = decider.all_egresses(selection, &seen);
         let mut egresses: Vec<_> = configured.into_iter().map(Some).collect();
         let follows_fib = selection.service.is_none_or(|it| {
             let mut routes = service_routes(it.service).iter();
-            it.service.route == Route::Learned
+            it.service.route == Route::Fib
                 || routes.any(|it| it.next_hops.is_none() && it.target.is_none())
         });
-        let may_learn =
-            follows_fib && !self.site.learning.is_empty() && self.site.is_unrouted(seen.dst.ip);
-        let learning = self.site.learning.iter().filter(|_| may_learn);
+        let may_learn = follows_fib
+            && !self.input.dynamic_route_interfaces.is_empty()
+            && self.input.is_unrouted(seen.dst.ip);
+        let learning = self
+            .input
+            .dynamic_route_interfaces
+            .iter()
+            .filter(|_| may_learn);
         let learned = learning.map(|&interface| Egress {
             route: None,
             hop: Hop {
@@ -193,9 +199,9 @@ impl<'a> Builder<'a, '_> {
         }
         let mut all = Vec::new();
         for egress in egresses {
-            let delivery = decider.delivery_by(selection, key, egress);
+            let delivery = decider.delivery_via(selection, key, egress);
             let before = all.len();
-            if delivery.bypass.is_some() {
+            if delivery.no_service_reason.is_some() {
                 let routed = decider.fib_egresses(seen.dst).chain(learned.clone());
                 all.extend(routed.map(|it| Delivery {
                     egress: Some(it),
@@ -209,14 +215,15 @@ impl<'a> Builder<'a, '_> {
         all
     }
 
-    /// `None` if the sender fails the reverse path check for this path.
-    fn outcome(
+    /// The routing outcome of the flow `key` on the path `delivery`; `None` if `sender` fails the reverse path check
+    /// for it.
+    fn routing_outcome(
         &mut self,
-        sender: &Sender<'a>,
+        sender: &SenderClass<'a>,
         key: &FlowKey,
         delivery: &Delivery<'a>,
-    ) -> Option<Outcome> {
-        let decider = self.site.decider();
+    ) -> Option<RoutingOutcome> {
+        let decider = self.input.decider();
         let path = if delivery.is_to_peer() {
             let back = decider.reverse_hop(sender.interface, key).map(drop);
             let carried = if key.protocol.is_portless() {
@@ -224,11 +231,17 @@ impl<'a> Builder<'a, '_> {
             } else {
                 Ok(())
             };
-            back.or_else(|it| if sender.is_learned { Ok(()) } else { Err(it) })
-                .and(carried)
+            back.or_else(|it| {
+                if sender.needs_learned_route {
+                    Ok(())
+                } else {
+                    Err(it)
+                }
+            })
+            .and(carried)
         } else {
             match decider.session_path(sender.interface, key, delivery) {
-                Err(DropReason::MartianSource) if sender.is_learned => Ok(()),
+                Err(DropReason::MartianSource) if sender.needs_learned_route => Ok(()),
                 result => result.map(drop),
             }
         };
@@ -241,58 +254,62 @@ impl<'a> Builder<'a, '_> {
             Translation::Fixed(translated.ip)
         } else if let Some(it) = decider.policy().nat().mapping_of(key.dst.ip) {
             Translation::Mapped {
-                remote: it.remote,
-                local: it.local,
+                remote: it.public_prefix,
+                local: it.inside_prefix,
             }
         } else {
             Translation::None
         };
         let admitted = delivery
             .service()
-            .map(|it| self.admitted(&it.access, sender.tenant));
+            .map(|it| self.allowed_flows(&it.access, sender.tenant));
         let egress = delivery.egress.map(|it| it.hop.interface);
-        let outcome = Outcome {
-            target: Target::Host(address, Some(translated.port).filter(|it| *it != seen.port)),
+        let outcome = RoutingOutcome {
+            target: DeliveryTarget::Host(
+                address,
+                Some(translated.port).filter(|it| *it != seen.port),
+            ),
             egress: egress.filter(|_| self.has_egress_conditions),
             is_deliverable: path.is_ok() && delivery.drop_reason.is_none(),
-            default: admitted.unwrap_or(Node::NONE),
+            allowed_by_default: admitted.unwrap_or(Node::NONE),
         };
-        let is_open = outcome.is_deliverable && outcome.default != Node::NONE;
+        let is_open = outcome.is_deliverable && outcome.allowed_by_default != Node::NONE;
         self.observations
-            .note_delivery(self.site, sender, (key, delivery), is_open);
+            .record_delivery(self.input, sender, (key, delivery), is_open);
         Some(outcome)
     }
 
     /// Divides the `transports` to one of the router's addresses among its services, ping, and closed ports.
-    fn add_local(
+    fn add_router_address(
         &mut self,
-        sender: &Sender<'a>,
+        sender: &SenderClass<'a>,
         (address, own): (IpAddr, OwnAddress),
         mut transports: RangeSet,
-        mut add: impl FnMut(Outcome, &RangeSet),
+        mut add: impl FnMut(RoutingOutcome, &RangeSet),
     ) {
-        let outcome = |default: Option<Node>| Outcome {
-            target: Target::Router,
+        let outcome = |default: Option<Node>| RoutingOutcome {
+            target: DeliveryTarget::Router,
             egress: None,
             is_deliverable: default.is_some(),
-            default: default.unwrap_or(Node::NONE),
+            allowed_by_default: default.unwrap_or(Node::NONE),
         };
         let ingress = interface_key(Some(sender.interface.plan.giid));
         let services = self.local_services.get(&address).cloned();
         for service in services.unwrap_or_default() {
             let is_offered = service.interfaces.contains(ingress);
-            if is_offered || !service.yields_elsewhere {
-                let default = is_offered.then(|| self.admitted(&service.access, sender.tenant));
+            if is_offered || !service.frees_ports_elsewhere {
+                let default =
+                    is_offered.then(|| self.allowed_flows(&service.access, sender.tenant));
                 let taken = transports.intersection(&service.transports);
                 add(outcome(default), &taken);
                 transports = transports.difference(&service.transports);
             }
         }
-        let home = self.site.topology.interface(own.port);
+        let home = self.input.topology.interface(own.port);
         if own.kind == AddressKind::Local || home.is_some_and(|it| it.plan.accept_mode) {
             let icmp = [Protocol::ICMP, Protocol::ICMPV6].map(protocol_keys);
             let ping = icmp.into_iter().collect();
-            let exposure = self.site.decider().check_exposure(sender.interface, own);
+            let exposure = self.input.decider().check_exposure(sender.interface, own);
             let default = exposure.map_or(Node::NONE, |()| Node::ALL);
             add(outcome(Some(default)), &transports.intersection(&ping));
             transports = transports.difference(&ping);
@@ -301,27 +318,30 @@ impl<'a> Builder<'a, '_> {
     }
 
     /// The flows of `tenant` that `access` admits.
-    fn admitted(&mut self, access: &'a Access, tenant: Option<&'a Name>) -> Node {
-        *self.admitted.entry((access, tenant)).or_insert_with(|| {
-            let parts = access.partition(tenant);
-            let numbered = parts.iter().enumerate();
-            let allowed = numbered.filter(|(position, _)| access.allows(*position));
-            self.diagrams
-                .sent_by(&allowed.flat_map(|(_, it)| it.ranges()).copied().collect())
-        })
+    fn allowed_flows(&mut self, access: &'a Access, tenant: Option<&'a Name>) -> Node {
+        *self
+            .access_cache
+            .entry((access, tenant))
+            .or_insert_with(|| {
+                let parts = access.sources_per_rule(tenant);
+                let numbered = parts.iter().enumerate();
+                let allowed = numbered.filter(|(position, _)| access.allows(*position));
+                self.diagrams
+                    .flows_from(&allowed.flat_map(|(_, it)| it.ranges()).copied().collect())
+            })
     }
 
     fn add_regions(
         &mut self,
-        (position, sender): (usize, &Sender<'a>),
-        cells: Cells,
-        regions: &mut Vec<Region>,
+        (position, sender): (usize, &SenderClass<'a>),
+        cells: RangesByOutcome,
+        regions: &mut Vec<FlowRegion>,
     ) {
         let ports = RangeSet::from((1, u16::MAX.into()));
         let paths: BTreeSet<_> = cells.keys().map(|it| (it.target, it.egress)).collect();
         let rules: BTreeMap<_, _> = paths
             .into_iter()
-            .map(|it| (it, self.rules(sender, it)))
+            .map(|it| (it, self.rule_diagram(sender, it)))
             .collect();
         for (outcome, by_transport) in cells {
             let boxes = by_transport.into_iter().map(|(transports, destinations)| {
@@ -330,18 +350,18 @@ impl<'a> Builder<'a, '_> {
                 self.diagrams.product(sets.map(Some), Node::ALL)
             });
             let boxes: Vec<_> = boxes.collect();
-            let flows = self.diagrams.first_of(&boxes);
+            let flows = self.diagrams.first_match(&boxes);
             let rules = rules.get(&(outcome.target, outcome.egress));
             let rules = rules.copied().unwrap_or(Node::NONE);
             let allowed = if outcome.is_deliverable {
                 let matched = self.diagrams.restrict(rules, flows);
-                let default = self.diagrams.restrict(flows, outcome.default);
+                let default = self.diagrams.restrict(flows, outcome.allowed_by_default);
                 self.diagrams.permitted(matched, default)
             } else {
                 Node::NONE
             };
-            regions.push(Region {
-                sender: position,
+            regions.push(FlowRegion {
+                sender_index: position,
                 outcome,
                 flows,
                 rules,
@@ -350,10 +370,15 @@ impl<'a> Builder<'a, '_> {
         }
     }
 
-    /// The first matching rule for the flows of `sender` on one path.
-    fn rules(&mut self, sender: &Sender<'a>, (target, egress): (Target, Option<Giid>)) -> Node {
-        let all = self.site.decider().policy().firewall().rules();
-        if !self.diagrams.spend(all.len() / 16) {
+    /// Builds the diagram that maps each flow of `sender` to its first matching firewall rule, for one delivery target
+    /// and egress interface.
+    fn rule_diagram(
+        &mut self,
+        sender: &SenderClass<'a>,
+        (target, egress): (DeliveryTarget, Option<Giid>),
+    ) -> Node {
+        let all = self.input.decider().policy().firewall().rules();
+        if !self.diagrams.spend_steps(all.len() / 16) {
             return Node::NONE;
         }
         let applicable = all.iter().enumerate().filter(|(_, rule)| {
@@ -362,42 +387,42 @@ impl<'a> Builder<'a, '_> {
                 && rule.conditions.egress.matches(interface_key(egress))
         });
         let positions = applicable.clone().map(|(position, _)| position).collect();
-        let entry = self.rule_lists.entry((target, positions));
+        let entry = self.rule_cache.entry((target, positions));
         *entry.or_insert_with(|| {
             let nodes = applicable.map(|(position, rule)| {
-                let leaf = Node::rule(position, rule.action == Action::Allow);
-                target.matching(self.diagrams, &rule.conditions, leaf)
+                let leaf = Node::rule_leaf(position, rule.action == Action::Allow);
+                target.matching_flows(self.diagrams, &rule.conditions, leaf)
             });
             let nodes: Vec<_> = nodes.collect();
-            self.diagrams.first_of(&nodes)
+            self.diagrams.first_match(&nodes)
         })
     }
 }
 
-impl<'a> Reach<'a> {
-    /// Each region with its sender class.
-    pub(super) fn regions(&self) -> impl Iterator<Item = (&Sender<'a>, &Region)> {
+impl<'a> Reachability<'a> {
+    /// Iterates over all flow regions, each with the class of senders that it belongs to.
+    pub(super) fn regions(&self) -> impl Iterator<Item = (&SenderClass<'a>, &FlowRegion)> {
         self.regions
             .iter()
-            .filter_map(|it| Some((self.senders.get(it.sender)?, it)))
+            .filter_map(|it| Some((self.senders.get(it.sender_index)?, it)))
     }
 }
 
-impl Region {
-    /// The flows of the region that meet `conditions`, with the destination as `view` translates it.
-    pub(super) fn matching(
+impl FlowRegion {
+    /// The flows of this region that meet `conditions`, with their destination translated as for the target `view`.
+    pub(super) fn matching_flows(
         &self,
         diagrams: &mut Diagrams,
-        sender: &Sender<'_>,
-        (conditions, view): (&session::policy::FlowMatch, Target),
+        sender: &SenderClass<'_>,
+        (conditions, view): (&session::policy::FlowMatch, DeliveryTarget),
     ) -> Node {
         let egress = interface_key(self.outcome.egress);
         let applies = conditions.matches_sender(sender.interface.plan.giid, sender.tenant)
             && conditions.egress.matches(egress);
-        if !applies || !diagrams.spend(STEPS_PER_CLASS) {
+        if !applies || !diagrams.spend_steps(STEPS_PER_CLASS) {
             return Node::NONE;
         }
-        let matching = view.matching(diagrams, conditions, Node::ALL);
+        let matching = view.matching_flows(diagrams, conditions, Node::ALL);
         diagrams.restrict(self.flows, matching)
     }
 }

@@ -1,4 +1,4 @@
-//! What becomes of the destination of a flow, and how conditions on the translated destination read before translation.
+//! The delivery target and destination NAT of a flow, and the conversion of rule conditions to addresses before NAT.
 
 use std::net::IpAddr;
 
@@ -8,37 +8,38 @@ use types::Protocol;
 
 use super::diagram::{Diagrams, Node};
 
-/// Where a flow is delivered.
+/// Whether a flow is delivered to a host or to the router itself, and its destination NAT.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-pub enum Target {
-    /// To a host, with the translation of its address and its translated port.
+pub enum DeliveryTarget {
+    /// The flow goes to a host, with this translation of the destination address and, if it changes, the new port.
     Host(Translation, Option<u16>),
-    /// To the router itself.
+    /// The flow goes to the router itself.
     Router,
 }
 
 /// The translation of a destination address.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub enum Translation {
-    /// It stays.
+    /// The destination address is not translated.
     None,
-    /// A port forward replaces it.
+    /// A port forward replaces the destination address with this one.
     Fixed(IpAddr),
-    /// A 1:1 mapping replaces its prefix.
+    /// A 1:1 NAT mapping replaces the prefix of the destination address.
     Mapped {
-        /// The public prefix.
+        /// The public prefix of the 1:1 NAT mapping.
         remote: IpNet,
-        /// The hosts' own prefix.
+        /// The internal prefix of the 1:1 NAT mapping.
         local: IpNet,
     },
 }
 
-impl Target {
-    /// Transit without destination NAT.
-    pub const PLAIN: Self = Self::Host(Translation::None, None);
+impl DeliveryTarget {
+    /// The target of a transit flow without destination NAT.
+    pub const UNTRANSLATED: Self = Self::Host(Translation::None, None);
 
-    /// `leaf` for the flows whose addresses and ports meet `conditions` after this translation.
-    pub(super) fn matching(
+    /// Builds a diagram that maps flows to `leaf` if their addresses and ports meet `conditions` after this target's
+    /// destination NAT.
+    pub(super) fn matching_flows(
         self,
         diagrams: &mut Diagrams,
         conditions: &FlowMatch,
@@ -47,9 +48,9 @@ impl Target {
         let mut destinations = conditions.destination.to_set();
         let mut transports = conditions.transport.to_set();
         if let Self::Host(address, port) = self {
-            destinations = address.original(destinations);
+            destinations = address.addresses_before_nat(destinations);
             if let Some(port) = port {
-                transports = original_ports(&transports, port);
+                transports = transports_before_nat(&transports, port);
             }
         }
         let (sources, ports) = (conditions.source.to_set(), conditions.source_port.to_set());
@@ -59,8 +60,8 @@ impl Target {
 }
 
 impl Translation {
-    /// The addresses that are translated into `translated`.
-    fn original(self, translated: RangeSet) -> RangeSet {
+    /// The destination addresses before NAT that this translation maps into the set `translated`.
+    fn addresses_before_nat(self, translated: RangeSet) -> RangeSet {
         match self {
             Self::None => translated,
             Self::Fixed(address) if translated.contains(address_key(address)) => RangeSet::all(),
@@ -75,8 +76,9 @@ impl Translation {
     }
 }
 
-/// The transport keys that are in `translated` once their port is `port`.
-fn original_ports(translated: &RangeSet, port: u16) -> RangeSet {
+/// The protocols and ports before NAT, as transport keys, that are in `translated` once their port is rewritten to
+/// `port`.
+fn transports_before_nat(translated: &RangeSet, port: u16) -> RangeSet {
     let ported = [Protocol::TCP, Protocol::UDP];
     let matching = ported
         .into_iter()

@@ -14,30 +14,31 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use types::{Giid, Instant};
 use wire::capture::pcapng::Direction;
-use xdp::{DevicePlace, LoadError};
+use xdp::{InterfaceSlot, LoadError};
 
 use crate::control::context::Context;
 use crate::control::handle::Handle;
 use crate::diagnostics::capture_file::{CaptureEnd, CaptureFile};
-use crate::diagnostics::tap::{CaptureOptions, Note, Record, Tap, now_ns};
+use crate::diagnostics::tap::{CaptureOptions, CapturedFrame, FrameAnnotation, Tap, now_ns};
 use crate::fast_path::FastPath;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// How long a record waits for earlier ones from other CPUs, and for its drop reason.
-const HOLD_NS: u64 = 200_000_000;
+/// How long a captured packet is held before it is written, so that earlier packets from other CPUs and its drop reason
+/// can arrive.
+const REORDER_DELAY_NS: u64 = 200_000_000;
 /// A capture that is not read for this long stops.
-const ABANDONED: Duration = Duration::from_secs(70);
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// Why a capture did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum CaptureError {
-    /// A node runs one at a time.
+    /// Another capture is running; a node runs only one at a time.
     #[error("another capture is running on this node; stop it or wait for its end")]
     Busy,
     /// The BPF maps are inaccessible.
     #[error("cannot capture in the fast path: {0}")]
     FastPath(#[from] LoadError),
-    /// The system refused a thread.
+    /// The capture thread could not be created.
     #[error("cannot start the capture thread: {0}")]
     Thread(#[from] io::Error),
 }
@@ -47,14 +48,14 @@ pub enum CaptureError {
 pub struct CaptureStatus {
     /// Packets in the file so far.
     pub packets: u64,
-    /// Matching packets that found a buffer full.
+    /// The number of matching packets that were not captured because a buffer was full.
     pub lost: u64,
-    /// `None` while it runs.
+    /// Why the capture ended; `None` while it runs.
     pub end: Option<CaptureEnd>,
 }
 
 #[derive(Default)]
-struct Output {
+struct CaptureOutput {
     unread: VecDeque<u8>,
     status: CaptureStatus,
     read_at: Instant,
@@ -63,7 +64,7 @@ struct Output {
 
 /// A packet capture. Dropping it stops its thread and waits for it.
 pub struct Capture {
-    output: Arc<Mutex<Output>>,
+    output: Arc<Mutex<CaptureOutput>>,
     clock: runtime::Clock,
     thread: Option<JoinHandle<()>>,
 }
@@ -73,16 +74,16 @@ impl Capture {
     pub fn start(data_plane: &Handle, options: CaptureOptions) -> Result<Self, CaptureError> {
         let (context, clock) = (Arc::clone(&data_plane.0), data_plane.0.factory.clock);
         let tap = Arc::new(Tap::new(options.clone()));
-        let slot = &context.shared.tap;
+        let slot = &context.shared.capture_tap;
         if slot
             .compare_and_swap(&None::<Arc<Tap>>, Some(Arc::clone(&tap)))
             .is_some()
         {
             return Err(CaptureError::Busy);
         }
-        let output = Arc::new(Mutex::new(Output {
+        let output = Arc::new(Mutex::new(CaptureOutput {
             read_at: clock.now(),
-            ..Output::default()
+            ..CaptureOutput::default()
         }));
         let topology = Arc::clone(&context.running_plan.load().topology);
         let first = topology.interfaces.first().map(|it| it.plan.giid);
@@ -92,12 +93,12 @@ impl Capture {
             .saturating_mul(1_000_000)
             .wrapping_sub(now_ns());
         let name = interface_name(&context, first);
-        let mut collector = Collector {
+        let mut collector = CaptureCollector {
             deadline: clock.now() + options.duration,
             file: CaptureFile::new(options, unix_offset_ns, (first, &name)),
             output: Arc::clone(&output),
-            kernel: None,
-            place: None,
+            xdp_capture: None,
+            device_slot: None,
             tap,
             context,
         };
@@ -112,7 +113,8 @@ impl Capture {
         })
     }
 
-    /// Takes up to `limit` bytes of the pcapng file. After the end, a shorter part is the last.
+    /// Takes up to `limit` unread bytes of the pcapng file, with the capture's status. Once the capture has ended,
+    /// fewer than `limit` bytes mark the end of the file.
     pub fn read(&self, limit: usize) -> (Vec<u8>, CaptureStatus) {
         let mut output = self.output.lock();
         output.read_at = self.clock.now();
@@ -121,7 +123,7 @@ impl Capture {
         (data, output.status)
     }
 
-    /// The time since the last read.
+    /// The time since the capture's output was last read.
     pub fn idle_time(&self) -> Duration {
         self.clock
             .now()
@@ -143,25 +145,25 @@ impl Drop for Capture {
     }
 }
 
-struct Collector {
+struct CaptureCollector {
     context: Arc<Context>,
     tap: Arc<Tap>,
-    kernel: Option<xdp::Capture>,
-    /// Where the fast path has the selected interface.
-    place: Option<DevicePlace>,
+    xdp_capture: Option<xdp::Capture>,
+    /// The fast path's device slot of the interface being captured, if one is selected.
+    device_slot: Option<InterfaceSlot>,
     file: CaptureFile,
-    output: Arc<Mutex<Output>>,
+    output: Arc<Mutex<CaptureOutput>>,
     deadline: Instant,
 }
 
-impl Collector {
+impl CaptureCollector {
     fn start_fast_path(&mut self) -> Result<(), LoadError> {
         let options = &self.tap.options;
         // The fast path drops nothing.
         let fast_path = self.context.shared.fast_path();
         let fast_path = fast_path.filter(|_| !options.only_dropped);
-        self.kernel = fast_path.map(FastPath::capture).transpose()?;
-        match &mut self.kernel {
+        self.xdp_capture = fast_path.map(FastPath::capture).transpose()?;
+        match &mut self.xdp_capture {
             Some(kernel) if options.interface.is_none() => {
                 kernel.start(&options.filter.encode(), None, options.snap_length)
             }
@@ -169,14 +171,14 @@ impl Collector {
         }
     }
 
-    /// A commit may give the selected interface another slot.
+    /// Restarts the fast-path capture if a commit has moved the captured interface to another device slot.
     fn follow_interface(&mut self) -> Result<(), LoadError> {
         let options = &self.tap.options;
         let place = options
             .interface
             .and_then(|it| self.context.shared.fast_path()?.device_slot(it));
-        if std::mem::replace(&mut self.place, place) != place
-            && let Some(kernel) = &mut self.kernel
+        if std::mem::replace(&mut self.device_slot, place) != place
+            && let Some(kernel) = &mut self.xdp_capture
         {
             kernel.stop();
             if place.is_some() {
@@ -192,8 +194,8 @@ impl Collector {
             if let Err(error) = self.follow_interface() {
                 tracing::warn!(%error, "cannot capture in the fast path");
             }
-            let (end, unread) = self.due_end();
-            let until_ns = end.map_or(now_ns().saturating_sub(HOLD_NS), |_| u64::MAX);
+            let (end, unread) = self.check_end();
+            let until_ns = end.map_or(now_ns().saturating_sub(REORDER_DELAY_NS), |_| u64::MAX);
             self.read_fast_path();
             self.tap.drain().for_each(|it| self.file.stage(it));
             let data = self
@@ -201,8 +203,11 @@ impl Collector {
                 .flush(until_ns, unread, |it| interface_name(&self.context, it));
             self.file.end = self.file.end.or(end);
             let lost = self.file.lost
-                + self.tap.lost()
-                + self.kernel.as_ref().map_or(0, xdp::Capture::lost);
+                + self.tap.lost_frames()
+                + self
+                    .xdp_capture
+                    .as_ref()
+                    .map_or(0, xdp::Capture::lost_frames);
             let mut output = self.output.lock();
             output.unread.extend(data);
             output.status = CaptureStatus {
@@ -213,19 +218,20 @@ impl Collector {
         }
     }
 
-    /// The reason to end now, if any, and the number of unread bytes.
-    fn due_end(&self) -> (Option<CaptureEnd>, usize) {
+    /// Why the capture must end now, if it must, and the number of unread output bytes.
+    fn check_end(&self) -> (Option<CaptureEnd>, usize) {
         let (now, output) = (self.context.factory.clock.now(), self.output.lock());
-        let end = if output.is_stopping || now.saturating_since(output.read_at) > ABANDONED {
-            Some(CaptureEnd::Request)
+        let end = if output.is_stopping || now.saturating_since(output.read_at) > UNREAD_TIMEOUT {
+            Some(CaptureEnd::Stopped)
         } else {
-            (now >= self.deadline).then_some(CaptureEnd::Duration)
+            (now >= self.deadline).then_some(CaptureEnd::TimeLimit)
         };
         (end, output.unread.len())
     }
 
     fn read_fast_path(&mut self) {
-        let (Some(kernel), Some(fast_path)) = (&mut self.kernel, self.context.shared.fast_path())
+        let (Some(kernel), Some(fast_path)) =
+            (&mut self.xdp_capture, self.context.shared.fast_path())
         else {
             return;
         };
@@ -241,7 +247,7 @@ impl Collector {
                 self.file.lost += 1;
                 return;
             };
-            self.file.stage(Record {
+            self.file.stage(CapturedFrame {
                 time_ns: sample.time_ns,
                 interface,
                 direction: if sample.is_outbound {
@@ -249,19 +255,19 @@ impl Collector {
                 } else {
                     Direction::Inbound
                 },
-                note: Note::FastPath(if sample.is_tc { "tc" } else { "xdp" }),
-                length: sample.length,
+                annotation: FrameAnnotation::FastPath(if sample.is_tc { "tc" } else { "xdp" }),
+                original_length: sample.length,
                 frame: self.tap.truncate(sample.frame).to_vec(),
             });
         });
     }
 }
 
-impl Drop for Collector {
+impl Drop for CaptureCollector {
     fn drop(&mut self) {
         // The tap also reserves the ring buffer, so it goes last.
-        self.kernel = None;
-        self.context.shared.tap.store(None);
+        self.xdp_capture = None;
+        self.context.shared.capture_tap.store(None);
     }
 }
 

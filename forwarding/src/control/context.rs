@@ -5,30 +5,30 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use runtime::{MailboxSender, watch};
 use tokio::sync::{Mutex, RwLock};
-use types::{DropReason, Giid, GroupGates, Instant};
+use types::{DropReason, Giid, GroupFences, Instant};
 
 use crate::control::devices::RunningPlan;
 use crate::control::workers::{SpawnRequest, WorkerFactory, WorkerPool};
 use crate::io::backend::Devices;
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
-use crate::state::outbox::{QueuedFrame, Stage};
-use crate::state::shared::Shared;
+use crate::state::outbox::{PipelineStage, QueuedFrame};
+use crate::state::shared::SharedState;
 use crate::worker::inbox::HandOver;
 use crate::worker::neighbor_actor::NeighborMessage;
 
-/// The state behind every handle.
+/// The data plane's state, shared by all its control handles.
 pub(crate) struct Context {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedState>,
     pub(crate) pool: ArcSwap<WorkerPool>,
     /// Creates further workers when their number changes.
     pub(crate) factory: WorkerFactory,
     pub(crate) spawn_requests: MailboxSender<SpawnRequest>,
     pub(crate) neighbors: MailboxSender<NeighborMessage>,
-    pub(crate) gates: GroupGates,
+    pub(crate) gates: GroupFences,
     pub(crate) devices: Box<dyn Devices>,
     pub(crate) running_plan: ArcSwap<RunningPlan>,
-    /// Signals each change of `running_plan`.
+    /// Notifies subscribers of each change of `running_plan`.
     pub(crate) topology_changes: watch::Sender<()>,
     /// Serializes reconfigurations. It is a tokio mutex because it is held across awaits.
     pub(crate) reconfiguring: Mutex<()>,
@@ -48,7 +48,7 @@ impl Context {
     /// Queues a frame for the first session processor as if it came from `interface`, bypassing that interface's port.
     pub(crate) fn inject(
         &self,
-        (interface, stage): (Giid, Stage),
+        (interface, stage): (Giid, PipelineStage),
         (frame, offload): (&[u8], Offload),
         now: Instant,
     ) {
@@ -59,7 +59,7 @@ impl Context {
         let input = QueuedFrame {
             // A placeholder: the session processor looks up the port in its current plan.
             ingress: PortIndex(usize::MAX),
-            frame: self.shared.pool.copy(frame),
+            frame: self.shared.buffer_pool.copy(frame),
             offload,
             stage,
             queued_at: now,

@@ -11,10 +11,10 @@ use crate::io::device::Device;
 use crate::model::plan::{InterfacePlan, Plan, Topology};
 use crate::stats::counters::InterfaceCounters;
 
-/// The devices of a plan, and why any of them are unusable.
+/// The network devices of all configured interfaces, and why any of them are unusable.
 #[derive(Debug, Default)]
 pub(crate) struct PreparedDevices {
-    /// In the order of the plan's interfaces; [`Device::NONE`] for an interface that is out of service.
+    /// The device of each interface, in plan order; [`Device::NONE`] for an interface that is out of service.
     pub(crate) devices: Vec<Device>,
     /// The reason why each out-of-service interface is unusable.
     pub(crate) errors: HashMap<Giid, String>,
@@ -131,7 +131,7 @@ pub(crate) fn new_counters(workers: usize) -> Vec<Arc<InterfaceCounters>> {
     (0..workers).map(|_| Arc::default()).collect()
 }
 
-/// The running plan with its devices and interface counters.
+/// The data plane's running configuration, with its devices and interface counters.
 pub(crate) struct RunningPlan {
     pub(crate) topology: Arc<Topology>,
     pub(crate) prepared: PreparedDevices,

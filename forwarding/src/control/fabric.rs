@@ -19,7 +19,7 @@ pub struct FabricHandle<'a>(pub(super) &'a Arc<Context>);
 
 impl FabricHandle<'_> {
     /// Connects the fabric and starts its thread, so that the nodes can use each other's links. Call it once.
-    pub fn join(self, plan: &FabricPlan, subsystem: &mut Subsystem) -> io::Result<()> {
+    pub fn start(self, plan: &FabricPlan, subsystem: &mut Subsystem) -> io::Result<()> {
         let now = self.0.factory.clock.now();
         self.0.shared.fabric.connect(plan, now)?;
         let agent = FabricAgent::new(Arc::clone(self.0), plan.links.len());
@@ -27,8 +27,8 @@ impl FabricHandle<'_> {
     }
 
     /// When the fabric was last known to work in both directions, or else when it was started. Meaningless with a
-    /// single redundancy group, where it is idle unless a link is in use for the peer.
-    pub fn worked_at(self) -> Instant {
+    /// single redundancy group, where the fabric is idle unless one node uses the other's link.
+    pub fn last_working_at(self) -> Instant {
         let channel = self.0.shared.fabric.channel.get();
         let nanos = channel.map_or(0, |channel| channel.last_two_way_ns.load(Ordering::Relaxed));
         Instant::from_nanos(nanos)
@@ -51,7 +51,7 @@ impl FabricHandle<'_> {
         *self.0.shared.fabric.peer_unreachable.lock() = interfaces;
     }
 
-    /// Names the interfaces that pass no traffic although they have a carrier. The fabric treats their links as down.
+    /// Sets the interfaces that pass no traffic although they have a carrier. The fabric treats their links as down.
     pub fn set_isolated(self, interfaces: Vec<Giid>) {
         *self.0.shared.fabric.isolated.lock() = interfaces;
     }
@@ -63,7 +63,7 @@ impl FabricHandle<'_> {
     }
 
     /// Announces the virtual addresses again on the interfaces that use the peer's link.
-    pub fn announce(self) {
+    pub fn reannounce_addresses(self) {
         if let Some(channel) = self.0.shared.fabric.channel.get() {
             channel.needs_announcement.store(true, Ordering::Release);
         }
@@ -75,7 +75,7 @@ impl FabricHandle<'_> {
         self.0.wake_workers();
         if let Some(channel) = self.0.shared.fabric.channel.get() {
             channel.needs_recheck.store(true, Ordering::Release);
-            channel.agent.wake();
+            channel.agent_waker.wake();
         }
     }
 }

@@ -18,46 +18,47 @@ use crate::fabric::link_selection::LinkSelector;
 use crate::fabric::negotiation::{GroupActivity, HOLD_TIME, LocalLinkState, NegotiationInputs};
 use crate::fabric::{LinkUsage, PeerChannel};
 use crate::io::device::Device;
-use crate::io::port::{Offload, Port, Tagger, VnetHeader};
+use crate::io::port::{Offload, Port, VlanTagger, VnetHeader};
 use crate::model::plan::Interface;
-use crate::state::outbox::Stage;
+use crate::state::outbox::PipelineStage;
 
 /// How often links and roles are polled while either node uses the other's link. Otherwise changes wake the thread.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The polling interval while this node drains after releasing the role, since it needs its own links right afterwards.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Maximum number of messages read from one HA link before the next link is served.
-const BATCH: usize = 64;
+const RECEIVE_BATCH: usize = 64;
 /// The polls, counted from the first use of the peer's link, at which the virtual addresses are announced on it.
 const ANNOUNCE_AT_POLLS: [u32; 4] = [0, 2, 10, 100];
 
 /// The state of the fabric thread.
 pub(super) struct FabricAgent {
     context: Arc<Context>,
-    /// Tracks the peer's message numbers, to reject duplicates.
-    seen: ReplayWindow,
-    /// The peer's latest terms, and when they arrived.
-    peer_terms: Option<(LinkSharing, Instant)>,
-    choice: LinkSelector,
-    /// Whether the last terms sent to the peer were not empty, so that they must be withdrawn.
-    has_sent_terms: bool,
-    /// Whether the use of an interface has changed since the fast path was last refreshed.
-    has_changed: bool,
+    /// Tracks the sequence numbers of the peer's messages, to reject duplicates.
+    replay_window: ReplayWindow,
+    /// The links that the peer last requested and offered, and when that message arrived.
+    peer_sharing: Option<(LinkSharing, Instant)>,
+    link_selector: LinkSelector,
+    /// Whether the last keepalive to the peer requested or offered a link, so that an empty one must follow to withdraw
+    /// it.
+    has_advertised_links: bool,
+    /// Whether an interface has switched between the local and the peer's link since the fast path was last refreshed.
+    has_usage_changed: bool,
     next_poll_at: Instant,
     /// For each interface that uses the peer's link, the number of polls since it started to.
-    borrowed: HashMap<Giid, u32>,
+    polls_via_peer: HashMap<Giid, u32>,
     /// The device index and VLAN of each interface that carries frames for the peer.
-    lent: HashMap<Giid, (u32, VlanId)>,
+    serving_peer: HashMap<Giid, (u32, VlanId)>,
     /// The send ports of the devices that carry frames for the peer, by device index.
-    senders: HashMap<u32, Sender>,
-    tagger: Tagger,
+    send_ports: HashMap<u32, SendPort>,
+    tagger: VlanTagger,
     datagram: Vec<u8>,
 }
 
-struct Sender {
-    /// The interface that last queued a frame, and is charged with the next flush.
-    user: Giid,
+struct SendPort {
+    /// The interface that last queued a frame on this port. The next flush is added to its counters.
+    last_interface: Giid,
     port: io::Result<Box<dyn Port>>,
 }
 
@@ -65,16 +66,16 @@ impl FabricAgent {
     pub(super) fn new(context: Arc<Context>, links: usize) -> Self {
         Self {
             context,
-            seen: ReplayWindow::default(),
-            peer_terms: None,
-            choice: LinkSelector::new(links),
-            has_sent_terms: false,
-            has_changed: false,
+            replay_window: ReplayWindow::default(),
+            peer_sharing: None,
+            link_selector: LinkSelector::new(links),
+            has_advertised_links: false,
+            has_usage_changed: false,
             next_poll_at: Instant::START,
-            borrowed: HashMap::default(),
-            lent: HashMap::default(),
-            senders: HashMap::default(),
-            tagger: Tagger::default(),
+            polls_via_peer: HashMap::default(),
+            serving_peer: HashMap::default(),
+            send_ports: HashMap::default(),
+            tagger: VlanTagger::default(),
             datagram: Vec::new(),
         }
     }
@@ -86,7 +87,7 @@ impl FabricAgent {
             return;
         };
         let serve = || self.serve(channel, shutdown);
-        channel.agent.wake_on_shutdown(shutdown, serve);
+        channel.agent_waker.wake_on_shutdown(shutdown, serve);
     }
 
     fn serve(&mut self, channel: &PeerChannel, shutdown: &Shutdown) {
@@ -96,19 +97,19 @@ impl FabricAgent {
             if channel.needs_recheck.swap(false, Ordering::AcqRel) || now >= self.next_poll_at {
                 self.poll_links(channel, now);
             }
-            self.wait(channel);
+            self.wait_for_input(channel);
             if channel.needs_recheck.load(Ordering::Acquire) {
                 // Poll first: a received frame may be for an interface that uses its own link again.
                 continue;
             }
             for (index, link) in channel.links.iter().enumerate() {
-                for _ in 0..BATCH {
+                for _ in 0..RECEIVE_BATCH {
                     let Ok((length, from)) = link.socket.recv_from(&mut buffer) else {
                         break;
                     };
                     let datagram = buffer.get(..length).filter(|_| from == link.remote);
                     match datagram.map(|datagram| channel.codec.decode(datagram)) {
-                        Some(Ok((mark, message))) if self.seen.is_new(mark) => {
+                        Some(Ok((mark, message))) if self.replay_window.record_if_new(mark) => {
                             self.handle_message(message, index, channel);
                         }
                         Some(Ok(_) | Err(_)) | None => self.count_drops(DropReason::NotForUs, 1),
@@ -123,11 +124,11 @@ impl FabricAgent {
         self.context.factory.clock.now()
     }
 
-    fn wait(&self, channel: &PeerChannel) {
+    fn wait_for_input(&self, channel: &PeerChannel) {
         let rest = self.next_poll_at.saturating_since(self.now());
         let sockets = channel.links.iter().map(|link| link.socket.as_fd());
         let has_work = || channel.needs_recheck.load(Ordering::Acquire);
-        channel.agent.sleep(sockets, rest, has_work);
+        channel.agent_waker.sleep(sockets, rest, has_work);
     }
 
     /// Counts frames dropped by the fabric thread in the first session processor's drop counters.
@@ -144,12 +145,13 @@ impl FabricAgent {
         let now = self.now();
         match message {
             Message::LinkSharing {
-                terms,
+                links,
                 receives_peer,
             } => {
-                self.choice.on_keepalive(channel, index, receives_peer, now);
-                let before = self.peer_terms.replace((terms.clone(), now));
-                if before.is_none_or(|(before, _)| before != terms) {
+                self.link_selector
+                    .on_keepalive(channel, index, receives_peer, now);
+                let before = self.peer_sharing.replace((links.clone(), now));
+                if before.is_none_or(|(before, _)| before != links) {
                     self.poll_links(channel, now);
                 }
             }
@@ -170,26 +172,28 @@ impl FabricAgent {
         now: Instant,
     ) {
         let offload = VnetHeader::from_peer(offload).offload();
-        let stage = match (relay_reason, self.lent.get(&interface)) {
-            (RelayReason::Session, _) => Stage::FromPeer,
-            (RelayReason::Link, Some(&(device, vlan))) => {
-                let sender = self.senders.get(&device);
-                if sender.is_some_and(|it| it.user != interface) {
+        let stage = match (relay_reason, self.serving_peer.get(&interface)) {
+            (RelayReason::SessionOwner, _) => PipelineStage::FromPeer,
+            (RelayReason::SharedLink, Some(&(device, vlan))) => {
+                let sender = self.send_ports.get(&device);
+                if sender.is_some_and(|it| it.last_interface != interface) {
                     self.flush();
                 }
-                if let Some(Sender {
-                    user,
+                if let Some(SendPort {
+                    last_interface,
                     port: Ok(port),
-                }) = self.senders.get_mut(&device)
+                }) = self.send_ports.get_mut(&device)
                 {
-                    *user = interface;
+                    *last_interface = interface;
                     return self.tagger.queue(port.as_mut(), vlan, frame, offload);
                 }
                 return self.count_drops(DropReason::EgressDown, 1);
             }
-            (RelayReason::Link, _) if self.borrowed.contains_key(&interface) => Stage::Arrived,
+            (RelayReason::SharedLink, _) if self.polls_via_peer.contains_key(&interface) => {
+                PipelineStage::Arrived
+            }
             // Late frames for a link that is no longer used over the fabric.
-            (RelayReason::Link, _) => return self.count_drops(DropReason::EgressDown, 1),
+            (RelayReason::SharedLink, _) => return self.count_drops(DropReason::EgressDown, 1),
         };
         self.context
             .inject((interface, stage), (frame, offload), now);
@@ -198,10 +202,14 @@ impl FabricAgent {
     /// Flushes the peer's queued frames to the local devices, and updates their counters.
     fn flush(&mut self) {
         let (mut refused, mut down) = (0, 0);
-        for sender in self.senders.values_mut() {
+        for sender in self.send_ports.values_mut() {
             if let Ok(port) = &mut sender.port {
                 let flushed = port.flush();
-                let usage = self.context.shared.fabric.interface_usage(sender.user);
+                let usage = self
+                    .context
+                    .shared
+                    .fabric
+                    .interface_usage(sender.last_interface);
                 usage.counters.tx_packets.add(flushed.packets);
                 usage.counters.tx_bytes.add(flushed.bytes);
                 usage.counters.tx_drops.add(flushed.refused + flushed.down);
@@ -213,18 +221,21 @@ impl FabricAgent {
         self.count_drops(DropReason::EgressDown, down);
     }
 
-    /// Decides how each shared interface is used, and sends the resulting terms to the peer.
+    /// Decides which node's link each shared interface uses, and sends the resulting link requests and offers to the
+    /// peer.
     fn poll_links(&mut self, channel: &PeerChannel, now: Instant) {
         let live = self.context.running_plan.load_full();
         let parts = self.context.gates.forwarding_states();
         if channel.needs_announcement.swap(false, Ordering::AcqRel) {
-            self.borrowed.values_mut().for_each(|polls| *polls = 0);
+            self.polls_via_peer
+                .values_mut()
+                .for_each(|polls| *polls = 0);
         }
-        let terms = self.decide(&live, &parts, now);
-        self.senders
-            .retain(|device, _| self.lent.values().any(|(it, _)| it == device));
+        let terms = self.decide_link_sharing(&live, &parts, now);
+        self.send_ports
+            .retain(|device, _| self.serving_peer.values().any(|(it, _)| it == device));
         let shared = &self.context.shared;
-        if std::mem::take(&mut self.has_changed)
+        if std::mem::take(&mut self.has_usage_changed)
             && let Some(fast_path) = shared.fast_path()
         {
             fast_path.refresh(&shared.neighbors.load(), &shared.fabric);
@@ -232,29 +243,30 @@ impl FabricAgent {
         // With several groups, keep sending, so that both nodes always know whether the fabric works.
         let is_silent =
             terms == LinkSharing::default() && !self.context.gates.has_multiple_groups();
-        if !is_silent || self.has_sent_terms {
-            self.choice
+        if !is_silent || self.has_advertised_links {
+            self.link_selector
                 .send_keepalives(channel, &terms, &mut self.datagram, now);
         }
-        self.has_sent_terms = !is_silent;
-        self.choice.select_link(channel, now);
-        let is_busy = !is_silent || !self.lent.is_empty() || !self.borrowed.is_empty();
+        self.has_advertised_links = !is_silent;
+        self.link_selector.select_link(channel, now);
+        let is_busy =
+            !is_silent || !self.serving_peer.is_empty() || !self.polls_via_peer.is_empty();
         let is_leaving = parts.any(|part| matches!(part, ForwardingState::Draining(_)));
         self.next_poll_at = now
             + match (is_leaving, is_busy) {
                 (true, _) => DRAIN_POLL_INTERVAL,
                 (false, true) => POLL_INTERVAL,
-                (false, false) => IDLE_INTERVAL,
+                (false, false) => IDLE_POLL_INTERVAL,
             };
     }
 
-    fn decide(
+    fn decide_link_sharing(
         &mut self,
         live: &RunningPlan,
         parts: &PerGroup<ForwardingState>,
         now: Instant,
     ) -> LinkSharing {
-        let peer_terms = self.peer_terms.as_ref();
+        let peer_terms = self.peer_sharing.as_ref();
         let peer_terms = peer_terms.filter(|(_, at)| now.saturating_since(*at) < HOLD_TIME);
         let peer_terms = peer_terms
             .map(|(terms, _)| terms.clone())
@@ -264,10 +276,13 @@ impl FabricAgent {
             found.is_some_and(|interface| interface.plan.shared)
         };
         // The configuration may have changed.
-        self.lent.retain(|id, _| is_shared(id));
-        self.borrowed.retain(|id, _| is_shared(id));
+        self.serving_peer.retain(|id, _| is_shared(id));
+        self.polls_via_peer.retain(|id, _| is_shared(id));
         self.context.shared.fabric.reset_unshared(is_shared);
-        let groups = match (self.context.gates.has_multiple_groups(), parts.has_role()) {
+        let groups = match (
+            self.context.gates.has_multiple_groups(),
+            parts.is_any_active(),
+        ) {
             (false, _) => GroupActivity::SingleGroup,
             (true, false) => GroupActivity::ActiveForNone,
             (true, true) => GroupActivity::ActiveForSome,
@@ -279,7 +294,7 @@ impl FabricAgent {
                 continue;
             }
             let peer_requests = peer_terms.requested.contains(&id);
-            let is_of_interest = parts.has_role() || peer_requests;
+            let is_of_interest = parts.is_any_active() || peer_requests;
             let inner = &self.context;
             let has_link = is_of_interest
                 && *device != Device::NONE
@@ -289,7 +304,7 @@ impl FabricAgent {
                     .or_insert_with(|| inner.devices.link_state(&interface.plan).oper_up);
             let is_unreachable = inner.shared.fabric.peer_unreachable.lock().contains(&id);
             let facts = NegotiationInputs {
-                part: parts[interface.plan.group],
+                forwarding_state: parts[interface.plan.group],
                 groups,
                 link: match (has_link, is_unreachable) {
                     (true, false) => LocalLinkState::Up,
@@ -303,41 +318,45 @@ impl FabricAgent {
             if facts.needs_peer_link() && has_virtual_mac(interface) {
                 terms.requested.push(id);
             }
-            if self.apply_use(interface, *device, facts).is_offered() {
+            if self
+                .apply_link_usage(interface, *device, facts)
+                .is_offered_to_peer()
+            {
                 terms.offered.push(id);
             }
         }
         terms
     }
 
-    /// Switches an interface to the use that `facts` call for, if possible, and returns the use in effect.
-    fn apply_use(
+    /// Chooses from `facts` whether `interface` uses the local link, uses the peer's or serves the peer, and applies
+    /// that if possible. Returns the usage in effect.
+    fn apply_link_usage(
         &mut self,
         interface: &Interface,
         device: Device,
         facts: NegotiationInputs,
     ) -> LinkUsage {
         let (id, wanted) = (interface.plan.giid, facts.decide());
-        let is_refused = wanted.is_offered() && !self.open_for_peer(interface, device);
+        let is_refused = wanted.is_offered_to_peer() && !self.open_for_peer(interface, device);
         let usage = if is_refused { LinkUsage::Local } else { wanted };
-        if !wanted.is_offered() {
-            self.lent.remove(&id);
+        if !wanted.is_offered_to_peer() {
+            self.serving_peer.remove(&id);
         }
         let shared = &self.context.shared;
         if shared.fabric.interface_usage(id).set(usage) {
-            log_use_change(interface, usage);
-            self.has_changed = true;
+            log_usage_change(interface, usage);
+            self.has_usage_changed = true;
         }
         if usage == LinkUsage::ViaPeer {
-            let polls = self.borrowed.entry(id).or_default();
-            let has_role = facts.part.has_role();
+            let polls = self.polls_via_peer.entry(id).or_default();
+            let has_role = facts.forwarding_state.is_active();
             let is_due = has_role && ANNOUNCE_AT_POLLS.contains(polls);
             *polls = if has_role { polls.saturating_add(1) } else { 0 };
             if is_due {
-                self.announce(interface);
+                self.announce_addresses(interface);
             }
         } else {
-            self.borrowed.remove(&id);
+            self.polls_via_peer.remove(&id);
         }
         usage
     }
@@ -345,19 +364,20 @@ impl FabricAgent {
     /// Opens the interface's device for the peer's frames, and returns whether that succeeded.
     fn open_for_peer(&mut self, interface: &Interface, device: Device) -> bool {
         let id = interface.plan.giid;
-        self.lent.insert(id, (device.ifindex, interface.plan.vlan));
-        let sender = self.senders.entry(device.ifindex).or_insert_with(|| {
+        self.serving_peer
+            .insert(id, (device.ifindex, interface.plan.vlan));
+        let sender = self.send_ports.entry(device.ifindex).or_insert_with(|| {
             let port = self.context.devices.open_sender(&interface.plan, device);
             if let Err(error) = &port {
                 let name = &interface.plan.name;
                 tracing::warn!(interface = %name, %error, "cannot open this link for the peer node's fabric traffic");
             }
-            Sender { user: id, port } });
+            SendPort { last_interface: id, port } });
         sender.port.is_ok()
     }
 
     /// Sends gratuitous ARP and neighbour advertisements for the virtual addresses through the peer's link.
-    fn announce(&mut self, interface: &Interface) {
+    fn announce_addresses(&mut self, interface: &Interface) {
         let mut frame = Vec::new();
         for address in &interface.plan.addresses {
             let Some(mac) = interface.plan.virtual_mac(address.ip) else {
@@ -365,22 +385,22 @@ impl FabricAgent {
             };
             match address.ip {
                 std::net::IpAddr::V4(ip) => {
-                    build::gratuitous_arp(&mut frame, arp::Station { mac, ip });
+                    build::gratuitous_arp(&mut frame, arp::HostAddresses { mac, ip });
                 }
                 std::net::IpAddr::V6(ip) => {
-                    build::unsolicited_na(&mut frame, ndp::Station { mac, ip });
+                    build::unsolicited_na(&mut frame, ndp::HostAddresses { mac, ip });
                 }
             }
             let whole = (&*frame, Offload::None);
             let fabric = &self.context.shared.fabric;
             // A lost announcement is repeated at a later poll.
-            let purpose = (RelayReason::Link, interface.plan.giid);
+            let purpose = (RelayReason::SharedLink, interface.plan.giid);
             let _lost = fabric.send_to_peer(purpose, whole, &mut self.datagram);
         }
     }
 }
 
-fn log_use_change(interface: &Interface, usage: LinkUsage) {
+fn log_usage_change(interface: &Interface, usage: LinkUsage) {
     let interface = &interface.plan.name;
     match usage {
         LinkUsage::Local => tracing::info!(%interface, "interface no longer uses the fabric"),

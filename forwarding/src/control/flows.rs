@@ -9,29 +9,31 @@ use types::{DropReason, SessionId};
 use crate::control::context::Context;
 use crate::model::error::Stopped;
 use crate::model::trace::{NextHopState, Trace, TraceQuery};
-use crate::shard::flows::Deletion;
+use crate::shard::flows::SessionDeletion;
 use crate::stats::flow_records::{FlowRecord, RecordLosses, RecordSelection};
-use crate::stats::hits::Hits;
+use crate::stats::hits::PolicyHits;
 use crate::stats::recent_drops::RecentDrop;
 use crate::stats::rule_log::RuleLog;
 use crate::worker::command::Command;
 
-/// Sessions in one command, so that packets wait for less than a millisecond.
-const DELETIONS: usize = 256;
-/// Pauses while a next hop is resolved. Together they cover the three solicitations of RFC 4861 §7.2.2.
+/// The maximum number of sessions deleted by one worker command, so that packets wait for less than a millisecond.
+const DELETIONS_PER_COMMAND: usize = 256;
+/// The delays between the retries of a trace while its next hop is being resolved. Together they cover the three
+/// solicitations of RFC 4861 §7.2.2.
 const RESOLUTION_PAUSES_MS: [u64; 7] = [5, 20, 75, 400, 600, 1_000, 900];
 
-/// Explains and manages flows.
+/// Traces flows, deletes sessions, and reads hit counts, recent drops and session records.
 #[derive(Clone, Copy)]
 pub struct FlowsHandle<'a>(pub(super) &'a Context);
 
 impl FlowsHandle<'_> {
-    /// Evaluates the first packet of a flow. Waits up to three seconds for an unknown next hop.
+    /// Reports how the data plane would handle the first packet of a flow. Waits up to three seconds for an unresolved
+    /// next hop.
     pub async fn trace(self, query: &TraceQuery) -> Result<Trace, Stopped> {
         let is_resolving = |it: &Trace| matches!(it.next_hop, Some((_, NextHopState::Resolving)));
         let mut pauses = RESOLUTION_PAUSES_MS.into_iter();
         loop {
-            let trace = self.ask_owner(query).await?;
+            let trace = self.trace_on_workers(query).await?;
             match (trace, pauses.next()) {
                 // No shard claims the flow if a commit moves it between two of their answers.
                 (trace, Some(pause)) if trace.as_ref().is_none_or(is_resolving) => {
@@ -40,7 +42,7 @@ impl FlowsHandle<'_> {
                 (Some(mut trace), _) => {
                     if let Some((ip, NextHopState::Resolving)) = trace.next_hop {
                         trace.next_hop = Some((ip, NextHopState::Unreachable));
-                        trace.drop = Some(DropReason::NeighborUnreachable);
+                        trace.drop_reason = Some(DropReason::NeighborUnreachable);
                     }
                     return Ok(trace);
                 }
@@ -49,22 +51,28 @@ impl FlowsHandle<'_> {
         }
     }
 
-    async fn ask_owner(self, query: &TraceQuery) -> Result<Option<Trace>, Stopped> {
+    async fn trace_on_workers(self, query: &TraceQuery) -> Result<Option<Trace>, Stopped> {
         let _no_resharding = self.0.reshard_lock.read().await;
         let mut answers = Vec::new();
         for worker in &self.0.pool.load_full().workers {
-            answers.extend(worker.ask(|it| Command::Trace(query.clone(), it)).await?);
+            answers.extend(
+                worker
+                    .request(|it| Command::Trace(query.clone(), it))
+                    .await?,
+            );
         }
         Ok(answers.into_iter().max_by_key(|it| it.session))
     }
 
-    /// Ends those of `sessions` that this node owns, also on the fast path.
-    pub async fn delete(self, sessions: &[SessionId]) -> Result<Deletion, Stopped> {
+    /// Deletes the sessions among `sessions` that this node owns, including their offloaded flows.
+    pub async fn delete_sessions(self, sessions: &[SessionId]) -> Result<SessionDeletion, Stopped> {
         let _no_resharding = self.0.reshard_lock.read().await;
-        let mut total = Deletion::default();
+        let mut total = SessionDeletion::default();
         for worker in &self.0.pool.load_full().workers {
-            for chunk in sessions.chunks(DELETIONS) {
-                let part = worker.ask(|it| Command::Delete(chunk.to_vec(), it)).await?;
+            for chunk in sessions.chunks(DELETIONS_PER_COMMAND) {
+                let part = worker
+                    .request(|it| Command::DeleteSessions(chunk.to_vec(), it))
+                    .await?;
                 total.deleted += part.deleted;
                 total.replicas.extend(part.replicas);
             }
@@ -72,14 +80,14 @@ impl FlowsHandle<'_> {
         Ok(total)
     }
 
-    /// The running policy.
+    /// The policy of services, tenants and firewall rules that the data plane runs.
     pub fn policy(self) -> Arc<session::Policy> {
         Arc::clone(&self.0.running_plan.load().topology.plan.policy)
     }
 
-    /// The hit counts of all workers.
-    pub fn hits(self) -> Hits {
-        let mut total = Hits::default();
+    /// The hit counts of policy rules and tenants, summed over all workers.
+    pub fn hits(self) -> PolicyHits {
+        let mut total = PolicyHits::default();
         for counters in self.0.pool.load().counters() {
             let copy = counters.flow_log.lock().hits.clone();
             total.merge(&copy);
@@ -103,9 +111,9 @@ impl FlowsHandle<'_> {
             .counters()
             .flat_map(|it| it.flow_log.lock().drops.list())
             .collect();
-        all.sort_by_key(|it| (it.identity(), Reverse(it.unix_ms)));
+        all.sort_by_key(|it| (it.drop_key(), Reverse(it.unix_ms)));
         all.dedup_by(|older, newest| {
-            let is_same = older.identity() == newest.identity();
+            let is_same = older.drop_key() == newest.drop_key();
             if is_same {
                 newest.packets += older.packets;
             }
@@ -115,12 +123,13 @@ impl FlowsHandle<'_> {
         all
     }
 
-    /// Selects the session records that the workers produce.
+    /// Sets which session records the workers produce for export.
     pub fn select_records(self, selection: RecordSelection) {
-        self.0.shared.recorded.store(Arc::new(selection));
+        self.0.shared.record_selection.store(Arc::new(selection));
     }
 
-    /// Passes each worker's records to `export`. The worker gets `spare` in exchange, so it waits only for a swap.
+    /// Passes each worker's queued session records to `export`. Each queue is swapped with the empty `spare`, so the
+    /// worker waits only for the swap.
     pub fn drain_records(self, spare: &mut Vec<FlowRecord>, mut export: impl FnMut(&[FlowRecord])) {
         for counters in self.0.pool.load_full().counters() {
             std::mem::swap(&mut counters.flow_log.lock().queue.records, spare);
@@ -131,7 +140,7 @@ impl FlowsHandle<'_> {
         }
     }
 
-    /// Waits until one of the current workers has a record. Cancel safe.
+    /// Waits until one of the current workers has queued a session record. Cancel safe.
     pub async fn wait_for_records(self) {
         let poll = |task: &mut std::task::Context<'_>| {
             for counters in self.0.pool.load().counters() {
@@ -146,7 +155,7 @@ impl FlowsHandle<'_> {
         std::future::poll_fn(poll).await;
     }
 
-    /// Records that the workers could not queue.
+    /// The numbers of session records that the workers dropped because of a full queue or the rate limit.
     pub fn record_losses(self) -> RecordLosses {
         let mut total = RecordLosses::default();
         for counters in self.0.pool.load().counters() {

@@ -23,67 +23,67 @@ use crate::control::status::StatusHandle;
 pub struct Handle(pub(crate) Arc<Context>);
 
 impl Handle {
-    /// Queries the session tables.
+    /// Returns the handle that queries the session tables.
     pub fn sessions(&self) -> SessionsHandle<'_> {
         SessionsHandle(&self.0)
     }
 
-    /// Traces flows, deletes sessions, and reads hit counts, drops and session records.
+    /// Returns the handle that traces flows, deletes sessions, and reads hit counts, drops and session records.
     pub fn flows(&self) -> FlowsHandle<'_> {
         FlowsHandle(&self.0)
     }
 
-    /// Installs replicated state, and audits and repairs the session tables.
+    /// Returns the handle that installs replicated state, and audits and repairs the session tables.
     pub fn replication(&self) -> ReplicationHandle<'_> {
         ReplicationHandle(&self.0)
     }
 
-    /// Grants and revokes NAT port blocks, and reports port usage.
+    /// Returns the handle that grants and revokes NAT port blocks, and reports port usage.
     pub fn nat_ports(&self) -> NatPortsHandle<'_> {
         NatPortsHandle(&self.0)
     }
 
-    /// Publishes and reads the dynamic routing state.
+    /// Returns the handle that publishes and reads the dynamic routing state.
     pub fn routes(&self) -> RoutesHandle<'_> {
         RoutesHandle(&self.0)
     }
 
-    /// Reads counters and the state of workers, neighbours and peers.
+    /// Returns the handle that reads counters and the state of workers, neighbours and peers.
     pub fn status(&self) -> StatusHandle<'_> {
         StatusHandle(&self.0)
     }
 
-    /// Reads the state of interfaces and their devices.
+    /// Returns the handle that reads the state of interfaces and their devices.
     pub fn interfaces(&self) -> InterfacesHandle<'_> {
         InterfacesHandle(&self.0)
     }
 
-    /// Changes the neighbour cache.
+    /// Returns the handle that removes entries from the neighbour cache.
     pub fn neighbors(&self) -> NeighborsHandle<'_> {
         NeighborsHandle(&self.0)
     }
 
-    /// Sends echo requests.
+    /// Returns the handle that sends ICMP echo requests.
     pub fn ping(&self) -> PingHandle<'_> {
         PingHandle(&self.0)
     }
 
-    /// Starts the fabric and notifies it of link and role changes.
+    /// Returns the handle that starts the fabric and notifies it of link and role changes.
     pub const fn fabric(&self) -> FabricHandle<'_> {
         FabricHandle(&self.0)
     }
 
-    /// Applies configuration and device changes.
+    /// Returns the handle that applies configuration and device changes.
     pub fn config(&self) -> ConfigHandle<'_> {
         ConfigHandle(&self.0)
     }
 
-    /// Signals each change of the running plan or its devices.
+    /// Returns a receiver that wakes at each change of the running configuration or its devices.
     pub fn topology_changes(&self) -> watch::Receiver<()> {
         self.0.topology_changes.subscribe()
     }
 
-    /// Receives and sends the packets of local services.
+    /// Returns the handle through which local services receive and send packets.
     pub fn punt(&self) -> PuntHandle {
         PuntHandle(Arc::clone(&self.0))
     }

@@ -19,13 +19,13 @@ pub struct InterfacesHandle<'a>(pub(super) &'a Context);
 
 impl InterfacesHandle<'_> {
     /// The link state of one interface.
-    pub fn link(self, interface: Giid) -> Option<crate::io::device::LinkState> {
+    pub fn link_state(self, interface: Giid) -> Option<crate::io::device::LinkState> {
         let live = self.0.running_plan.load();
         let plan = &live.topology.by_giid(interface)?.plan;
         Some(self.0.devices.link_state(plan))
     }
 
-    /// The interfaces of the running plan.
+    /// The status and traffic counters of every configured interface.
     pub fn list(self) -> Vec<InterfaceStatus> {
         let live = self.0.running_plan.load_full();
         // The VLANs of a trunk share one query.
@@ -37,9 +37,9 @@ impl InterfacesHandle<'_> {
             .zip(&live.counters)
             .map(|(interface, counters)| {
                 let plan = &interface.plan;
-                let (port, port_reason) = match live.prepared.errors.get(&plan.giid) {
+                let (receive_backend, backend_reason) = match live.prepared.errors.get(&plan.giid) {
                     Some(why) => ("none", why.clone()),
-                    None => self.port(&live, plan.giid),
+                    None => self.receive_backend(&live, plan.giid),
                 };
                 InterfaceStatus {
                     name: plan.name.clone(),
@@ -51,9 +51,9 @@ impl InterfacesHandle<'_> {
                         .entry(&plan.device)
                         .or_insert_with(|| self.0.devices.link_state(plan)),
                     role: self.role(plan),
-                    port,
-                    port_reason,
-                    path: self.0.shared.fast_path_state(interface.plan.giid),
+                    receive_backend,
+                    backend_reason,
+                    fast_path: self.0.shared.fast_path_state(interface.plan.giid),
                     tc_reason: fast_path
                         .map(|it| it.tc_reason(interface.plan.giid))
                         .unwrap_or_default(),
@@ -74,7 +74,7 @@ impl InterfacesHandle<'_> {
     }
 
     /// Describes each configured address that this machine's kernel also has, with advice. May block in the kernel.
-    pub fn kernel_conflicts(self) -> Vec<String> {
+    pub fn kernel_address_conflicts(self) -> Vec<String> {
         let live = self.0.running_plan.load();
         let running = live.topology.interfaces.iter();
         let found =
@@ -99,7 +99,7 @@ impl InterfacesHandle<'_> {
 
     fn role(self, interface: &InterfacePlan) -> InterfaceRole {
         let usage = self.0.shared.fabric.usage(interface.giid);
-        let role = self.0.gates.of(interface.group).role();
+        let role = self.0.gates.for_group(interface.group).active_epoch();
         match (interface.shared, role, usage) {
             (false, _, _) => InterfaceRole::Unshared,
             (true, Some(_), LinkUsage::ViaPeer) => InterfaceRole::ViaPeer,
@@ -114,12 +114,12 @@ impl InterfacesHandle<'_> {
     }
 
     /// The name of the receive backend of `interface`, and the reason if it is not `AF_XDP`.
-    fn port(self, live: &RunningPlan, interface: Giid) -> (&'static str, String) {
+    fn receive_backend(self, live: &RunningPlan, interface: Giid) -> (&'static str, String) {
         let fast_path = self.0.shared.fast_path();
         match fast_path.map(|it| it.af_xdp_status(interface)) {
             Some(Ok(())) => ("af-xdp", String::new()),
-            Some(Err(why)) => (live.topology.plan.port.as_str(), why),
-            None => (live.topology.plan.port.as_str(), String::new()),
+            Some(Err(why)) => (live.topology.plan.port_kind.as_str(), why),
+            None => (live.topology.plan.port_kind.as_str(), String::new()),
         }
     }
 
@@ -128,7 +128,7 @@ impl InterfacesHandle<'_> {
         let usage = self.0.shared.fabric.interface_usage(interface);
         let writers = counters.iter().map(Arc::as_ref);
         let writers: Vec<_> = writers.chain([&usage.counters]).collect();
-        let slow = traffic(&writers);
+        let slow = sum_counters(&writers);
         let fast_path = self.0.shared.fast_path();
         let fast = fast_path
             .map(|it| it.traffic(interface))
@@ -144,7 +144,7 @@ impl InterfacesHandle<'_> {
     }
 }
 
-fn traffic(writers: &[&InterfaceCounters]) -> Traffic {
+fn sum_counters(writers: &[&InterfaceCounters]) -> Traffic {
     let sum = |counter: fn(&InterfaceCounters) -> &Counter| {
         writers.iter().map(|writer| counter(writer).get()).sum()
     };

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use nat::Block;
+use nat::PortBlock;
 
 use crate::control::context::Context;
 
@@ -15,8 +15,8 @@ impl NatPortsHandle<'_> {
     /// can contain them.
     pub fn grant(self, address: IpAddr, blocks: &[u16]) {
         let mut nat = self.0.shared.nat.lock();
-        for block in blocks.iter().filter_map(|index| Block::new(*index)) {
-            nat.grant(address, block);
+        for block in blocks.iter().filter_map(|index| PortBlock::new(*index)) {
+            nat.grant_block(address, block);
         }
     }
 
@@ -24,7 +24,7 @@ impl NatPortsHandle<'_> {
     pub fn granted(self, address: IpAddr, blocks: &[u16]) -> Vec<u16> {
         let nat = self.0.shared.nat.lock();
         let is_granted =
-            |index| Block::new(index).is_some_and(|block| nat.is_granted(address, block));
+            |index| PortBlock::new(index).is_some_and(|block| nat.is_granted(address, block));
         let blocks = blocks.iter().copied();
         blocks.filter(|index| is_granted(*index)).collect()
     }
@@ -32,19 +32,19 @@ impl NatPortsHandle<'_> {
     /// Stops the allocation of ports of `address` from `blocks`. Existing sessions keep their ports.
     pub fn revoke(self, address: IpAddr, blocks: &[u16]) {
         let mut nat = self.0.shared.nat.lock();
-        for block in blocks.iter().filter_map(|index| Block::new(*index)) {
-            nat.revoke(address, block);
+        for block in blocks.iter().filter_map(|index| PortBlock::new(*index)) {
+            nat.revoke_block(address, block);
         }
     }
 
     /// Revokes `blocks` unless that would leave too few free ports. Returns whether they were revoked.
-    pub fn give_back(self, address: IpAddr, blocks: &[u16]) -> bool {
-        let blocks: Vec<_> = blocks.iter().copied().filter_map(Block::new).collect();
+    pub fn try_revoke(self, address: IpAddr, blocks: &[u16]) -> bool {
+        let blocks: Vec<_> = blocks.iter().copied().filter_map(PortBlock::new).collect();
         self.0.shared.nat.lock().try_revoke_blocks(address, &blocks)
     }
 
     /// Whether `address` has so few free ports that more blocks should be claimed.
-    pub fn is_short(self, address: IpAddr) -> bool {
+    pub fn is_low_on_ports(self, address: IpAddr) -> bool {
         self.0.shared.nat.lock().is_low_on_ports(address)
     }
 

@@ -14,7 +14,8 @@ use crate::worker::neighbor_actor::NeighborMessage;
 pub struct NeighborsHandle<'a>(pub(super) &'a Context);
 
 impl NeighborsHandle<'_> {
-    /// Removes the matching entries, and returns their number. The next packet resolves its neighbour again.
+    /// Removes the neighbour entries that match `interface` and `ip`, and returns their number. The next packet
+    /// resolves its neighbour again.
     pub async fn clear(
         self,
         interface: Option<Giid>,

@@ -13,11 +13,11 @@ use crate::diagnostics::echo::{EchoResponse, PING_ID};
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface};
 use crate::state::env::BatchEnv;
-use crate::state::outbox::Stage;
+use crate::state::outbox::PipelineStage;
 use crate::state::steering::ShardIndex;
 use crate::worker::neighbor_actor::NeighborMessage;
 
-const NEIGHBOR_POLL: Duration = Duration::from_millis(5);
+const NEIGHBOR_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Why an echo request cannot be sent.
 #[derive(Debug, thiserror::Error)]
@@ -83,23 +83,23 @@ pub enum EchoOutcome {
 pub struct PingHandle<'a>(pub(super) &'a Context);
 
 impl PingHandle<'_> {
-    /// The ICMP identifier of all requests.
-    pub const ID: u16 = PING_ID;
+    /// The ICMP identifier of all echo requests that the router sends for ping and traceroute.
+    pub const ICMP_ID: u16 = PING_ID;
 
     /// Chooses the source address and next hop for the router's own echo requests, unless the caller has specified
     /// them.
-    pub fn route(
+    pub fn select_route(
         self,
         destination: IpAddr,
         source: Option<IpAddr>,
         (egress, gateway): (Option<Giid>, Option<IpAddr>),
     ) -> Result<(IpAddr, Hop), PingError> {
-        let (env, target) = (self.env(), gateway.unwrap_or(destination));
+        let (env, target) = (self.pipeline_env(), gateway.unwrap_or(destination));
         let topology = &env.topology;
         let usable = |address| {
             let own = topology.own_address(address)?;
             (own.kind == AddressKind::Local
-                || env.role_on(topology.interface(own.port)?).has_role())
+                || env.role_on(topology.interface(own.port)?).is_active())
             .then_some(own)
         };
         if let Some(address) = [destination, target]
@@ -116,7 +116,7 @@ impl PingHandle<'_> {
         } else {
             next_hop(&env, target, egress)
                 .filter(|it| {
-                    !it.is_closed() && gateway.is_none_or(|gateway| it.neighbor == gateway)
+                    !it.is_unrouted() && gateway.is_none_or(|gateway| it.neighbor == gateway)
                 })
                 .ok_or(PingError::NoRoute(target))?
         };
@@ -133,13 +133,14 @@ impl PingHandle<'_> {
         } else {
             hop.neighbor
         });
-        let is_active = !interface.plan.shared || env.role_on(interface).has_role();
+        let is_active = !interface.plan.shared || env.role_on(interface).is_active();
         let source = address.and_then(|it| if is_active { Some(it.ip) } else { it.utility });
         let source = source.ok_or_else(|| PingError::NoSource(interface.plan.name.clone()))?;
         Ok((source, hop))
     }
 
-    /// Sends one request. `timeout` includes the resolution of the next hop. Cancel safe.
+    /// Sends one ICMP echo request and waits for its result. `timeout` includes the resolution of the next hop. Cancel
+    /// safe.
     pub async fn echo(
         self,
         path: EchoPath,
@@ -155,41 +156,47 @@ impl PingHandle<'_> {
             .ok_or(PingError::NoRoute(path.destination))?;
         let (stage, from, to) = match path.origin {
             EchoOrigin::Host(_) => (
-                Stage::Arrived,
+                PipelineStage::Arrived,
                 interface.mac,
                 interface.forwarding_mac(path.destination),
             ),
             EchoOrigin::Router(hop) => {
-                let Ok(mac) = tokio::time::timeout(timeout, self.resolve(hop)).await else {
+                let Ok(mac) = tokio::time::timeout(timeout, self.resolve_mac(hop)).await else {
                     return Ok(EchoOutcome::NeighborUnreachable);
                 };
                 let own = topology.own_address(path.source);
                 let kind = own.map_or(AddressKind::Local, |it| it.kind);
                 let usual = interface.mac_for(kind, path.source);
-                let from = self.env().source_mac(interface, usual);
-                (Stage::Verbatim, from, mac)
+                let from = self.pipeline_env().source_mac(interface, usual);
+                (PipelineStage::LocalFrame, from, mac)
             }
         };
-        let echoes = &self.0.shared.echoes;
-        let pending = echoes.lock().add(path.source, path.destination);
+        let echoes = &self.0.shared.pending_echoes;
+        let pending = echoes.lock().register(path.source, path.destination);
         let (sequence, response) = pending.ok_or(PingError::Busy)?;
         let mut frame = Vec::new();
         let (from, to) = ((from, path.source), (to, path.destination));
-        build::ping(&mut frame, from, to, (PING_ID, sequence), options)
+        build::echo_request_with(&mut frame, from, to, (PING_ID, sequence), options)
             .ok_or(PingError::ForeignSource(path.source))?;
         let sent_at = clock.now();
-        self.send(interface, stage, &frame)
+        self.inject_fragments(interface, stage, &frame)
             .ok_or(PingError::TooBig(interface.plan.mtu))?;
-        let Ok(Ok(response)) = tokio::time::timeout(clock.until(deadline), response).await else {
+        let Ok(Ok(response)) = tokio::time::timeout(clock.time_until(deadline), response).await
+        else {
             return Ok(EchoOutcome::Timeout);
         };
-        let round_trip = response.at.saturating_since(sent_at);
+        let round_trip = response.received_at.saturating_since(sent_at);
         Ok(EchoOutcome::Response(response, round_trip))
     }
 
     /// Injects `frame`, fragmented to the interface's MTU. Returns the number of fragments, or `None` if it cannot be
     /// sent.
-    fn send(self, interface: &Interface, stage: Stage, frame: &[u8]) -> Option<usize> {
+    fn inject_fragments(
+        self,
+        interface: &Interface,
+        stage: PipelineStage,
+        frame: &[u8],
+    ) -> Option<usize> {
         let Ok(Frame::Ip(ip)) = wire::packet::parse(frame) else {
             return None;
         };
@@ -197,10 +204,10 @@ impl PingHandle<'_> {
             let (target, now) = ((interface.plan.giid, stage), self.0.factory.clock.now());
             self.0.inject(target, (piece, Offload::None), now);
         };
-        build::fragments(&mut Vec::new(), frame, &ip, interface.plan.mtu, inject).ok()
+        build::fragment_ipv4(&mut Vec::new(), frame, &ip, interface.plan.mtu, inject).ok()
     }
 
-    async fn resolve(self, hop: Hop) -> MacAddr {
+    async fn resolve_mac(self, hop: Hop) -> MacAddr {
         let (interface, ip) = (hop.interface, hop.neighbor);
         let mut is_requested = false;
         loop {
@@ -211,12 +218,12 @@ impl PingHandle<'_> {
                 let message = NeighborMessage::Event(neighbor::Event::Needed { interface, ip });
                 is_requested = self.0.neighbors.offer(message).is_ok();
             }
-            tokio::time::sleep(NEIGHBOR_POLL).await;
+            tokio::time::sleep(NEIGHBOR_POLL_INTERVAL).await;
         }
     }
 
     /// Builds a pipeline environment from the current shared state, as a worker would have it.
-    fn env(self) -> BatchEnv {
+    fn pipeline_env(self) -> BatchEnv {
         let (shared, clock) = (&self.0.shared, self.0.factory.clock);
         BatchEnv {
             index: ShardIndex(0),
@@ -226,8 +233,8 @@ impl PingHandle<'_> {
             routing: shared.routing.load_full(),
             peers: shared.peers.load_full(),
             counters: Arc::default(),
-            recorded: **shared.recorded.load(),
-            parts: self.0.gates.forwarding_states(),
+            recorded: **shared.record_selection.load(),
+            roles: self.0.gates.forwarding_states(),
             generation: None,
             now: clock.now(),
             unix_ms: clock.unix_millis(),
@@ -235,8 +242,8 @@ impl PingHandle<'_> {
     }
 }
 
-/// Looks up the next hop as for other local services. With an explicit `egress` that has no route, uses that
-/// interface's gateway.
+/// Looks up the next hop to `target` for a packet that the router sends. With an explicit `egress` that has no route,
+/// uses that interface's gateway.
 fn next_hop(env: &BatchEnv, target: IpAddr, egress: Option<Giid>) -> Option<Hop> {
     let protocol = if target.is_ipv4() {
         Protocol::ICMP

@@ -14,21 +14,21 @@ use crate::worker::ports::{
     DevicePort, InterfacePort, PortChange, PortLayout, Ports, ReceiveFilter,
 };
 
-/// A device with its interfaces.
-pub(crate) struct Link<'a> {
+/// A network device, with the interfaces (one per VLAN) that are configured on it.
+pub(crate) struct DeviceInterfaces<'a> {
     pub(crate) device: Device,
-    /// The first interface, which names the device.
-    pub(crate) first: &'a InterfacePlan,
+    /// The first interface on the device, which supplies the device's name.
+    pub(crate) first_interface: &'a InterfacePlan,
     kind: PortKind,
     interfaces: Vec<&'a Interface>,
 }
 
-impl Link<'_> {
-    fn is_on(&self, name: &str, device: Device) -> bool {
-        self.device.ifindex == device.ifindex && self.first.device == name
+impl DeviceInterfaces<'_> {
+    fn is_device(&self, name: &str, device: Device) -> bool {
+        self.device.ifindex == device.ifindex && self.first_interface.device == name
     }
 
-    fn filter(&self) -> ReceiveFilter {
+    fn receive_filter(&self) -> ReceiveFilter {
         let plans = self.interfaces.iter().map(|it| &it.plan);
         ReceiveFilter {
             macs: plans.flat_map(accepted_macs).collect(),
@@ -36,52 +36,55 @@ impl Link<'_> {
         }
     }
 
-    fn failed(&self, cause: std::io::Error) -> StartError {
+    fn port_error(&self, cause: std::io::Error) -> StartError {
         StartError::Port {
-            device: self.first.device.clone(),
+            device: self.first_interface.device.clone(),
             cause,
         }
     }
 }
 
-/// The devices of a plan, in the order of each thread's ports.
-pub(crate) fn links(live: &RunningPlan) -> Vec<Link<'_>> {
-    let mut links: Vec<Link<'_>> = Vec::new();
+/// Groups the interfaces of `live` by network device, in the order in which each thread holds its ports.
+pub(crate) fn interfaces_by_device(live: &RunningPlan) -> Vec<DeviceInterfaces<'_>> {
+    let mut links: Vec<DeviceInterfaces<'_>> = Vec::new();
     for (interface, &device) in live.topology.interfaces.iter().zip(&live.prepared.devices) {
-        let first = &interface.plan;
-        match links.iter_mut().find(|it| it.is_on(&first.device, device)) {
+        let first_interface = &interface.plan;
+        match links
+            .iter_mut()
+            .find(|it| it.is_device(&first_interface.device, device))
+        {
             Some(link) => link.interfaces.push(interface),
-            None => links.push(Link {
+            None => links.push(DeviceInterfaces {
                 device,
-                first,
-                kind: live.topology.plan.port,
+                first_interface,
+                kind: live.topology.plan.port_kind,
                 interfaces: vec![interface],
             }),
         }
     }
     // pnet's channel cannot read the tag that the kernel has removed from a frame.
-    for link in links.iter_mut().filter(|it| it.filter().is_trunk) {
+    for link in links.iter_mut().filter(|it| it.receive_filter().is_trunk) {
         link.kind = PortKind::Raw;
     }
     links
 }
 
 /// Builds the interface ports of `links` in plan order, with fresh counters that no status query reads.
-fn interface_ports(links: &[Link<'_>], fabric: &Arc<Fabric>) -> Vec<InterfacePort> {
+fn interface_ports(links: &[DeviceInterfaces<'_>], fabric: &Arc<Fabric>) -> Vec<InterfacePort> {
     let mut all: Vec<_> = links
         .iter()
         .enumerate()
-        .flat_map(|(device, link)| {
+        .flat_map(|(device_index, link)| {
             link.interfaces
                 .iter()
-                .map(move |it| (it.port, device, &it.plan))
+                .map(move |it| (it.port, device_index, &it.plan))
         })
         .collect();
     all.sort_unstable_by_key(|(index, ..)| *index);
     all.into_iter()
-        .map(|(_, device, plan)| InterfacePort {
+        .map(|(_, device_index, plan)| InterfacePort {
             giid: plan.giid,
-            device,
+            device_index,
             vlan: plan.vlan,
             counters: Arc::default(),
             relay: plan
@@ -104,27 +107,28 @@ pub(crate) struct PortOpener<'a> {
 }
 
 impl PortOpener<'_> {
-    /// Opens all ports of a plan.
-    pub(crate) fn all(&self, live: &RunningPlan) -> Result<Ports, StartError> {
-        self.layout(live, &[]).map(Ports::new)
+    /// Opens this worker's port on every device of `live`.
+    pub(crate) fn open_all(&self, live: &RunningPlan) -> Result<Ports, StartError> {
+        self.build_layout(live, &[]).map(Ports::new)
     }
 
-    /// Opens the ports of `live` that are not among the `old` ones.
-    pub(crate) fn layout(
+    /// Builds this worker's port layout for `live`: keeps the ports of the `old` devices, and opens the others.
+    pub(crate) fn build_layout(
         &self,
         live: &RunningPlan,
-        old: &[Link<'_>],
+        old: &[DeviceInterfaces<'_>],
     ) -> Result<PortLayout, StartError> {
-        let links = links(live);
+        let links = interfaces_by_device(live);
         let devices = links.iter().map(|link| {
-            let is_same =
-                |it: &Link<'_>| it.is_on(&link.first.device, link.device) && it.kind == link.kind;
+            let is_same = |it: &DeviceInterfaces<'_>| {
+                it.is_device(&link.first_interface.device, link.device) && it.kind == link.kind
+            };
             match old.iter().position(is_same) {
-                Some(position) => Ok(PortChange::Keep(position, link.filter())),
+                Some(position) => Ok(PortChange::Keep(position, link.receive_filter())),
                 None => self
                     .open(link)
                     .map(PortChange::Open)
-                    .map_err(|cause| link.failed(cause)),
+                    .map_err(|cause| link.port_error(cause)),
             }
         });
         let mut interfaces = interface_ports(&links, self.fabric);
@@ -137,22 +141,22 @@ impl PortOpener<'_> {
         })
     }
 
-    fn open(&self, link: &Link<'_>) -> std::io::Result<DevicePort> {
-        let (interface, device) = (link.first, link.device);
+    fn open(&self, link: &DeviceInterfaces<'_>) -> std::io::Result<DevicePort> {
+        let (interface, device) = (link.first_interface, link.device);
         if device == Device::NONE {
             return Ok(DevicePort::new(Box::new(NoPort::default())));
         }
-        let fanout = self.is_shared.then(|| fanout(device));
+        let fanout = self.is_shared.then(|| fanout_group(device));
         let mut port = self.devices.open(interface, device, link.kind, fanout)?;
         if let Some(fast_path) = self.fast_path {
             fast_path.attach_socket_filter(port.as_ref(), device);
-            let receivers = self
-                .xsk_workers
-                .map(|workers| fast_path.receivers(interface, device, (self.worker, workers)));
+            let receivers = self.xsk_workers.map(|workers| {
+                fast_path.open_xsk_receivers(interface, device, (self.worker, workers))
+            });
             port = Box::new(AfXdpPort::new(port, receivers.unwrap_or_default()));
         }
         let mut port = DevicePort::new(port);
-        port.accept(&link.filter())?;
+        port.extend_filter(&link.receive_filter())?;
         Ok(port)
     }
 }
@@ -163,14 +167,14 @@ pub(crate) fn open_senders(
     fabric: &Arc<Fabric>,
     live: &RunningPlan,
 ) -> Result<Ports, StartError> {
-    let links = links(live);
+    let links = interfaces_by_device(live);
     let opened = links.iter().map(|link| {
         let port = if link.device == Device::NONE {
             Box::new(NoPort::default())
         } else {
             devices
-                .open_sender(link.first, link.device)
-                .map_err(|cause| link.failed(cause))?
+                .open_sender(link.first_interface, link.device)
+                .map_err(|cause| link.port_error(cause))?
         };
         Ok(PortChange::Open(DevicePort::new(port)))
     });
@@ -182,7 +186,7 @@ pub(crate) fn open_senders(
 
 /// Derives a packet fan-out group ID from the process ID and the device index. IDs are per network namespace, so this
 /// keeps Tandem processes on one device apart.
-pub(crate) fn fanout(device: Device) -> Fanout {
+pub(crate) fn fanout_group(device: Device) -> Fanout {
     let process = std::process::id().wrapping_mul(31);
     let number = process.wrapping_add(device.ifindex.wrapping_mul(7919)) & 0xffff;
     Fanout {

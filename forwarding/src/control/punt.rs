@@ -20,7 +20,7 @@ use crate::control::context::Context;
 use crate::io::port::{BATCH_SIZE, Offload};
 use crate::io::punt_socket::PuntSocket;
 use crate::model::plan::Topology;
-use crate::state::outbox::Stage;
+use crate::state::outbox::PipelineStage;
 use crate::state::punt::{PuntService, Subscription};
 
 /// Capacity of a punt interface's frame queue. It exceeds the TCP window used to transfer a full BGP table.
@@ -47,17 +47,17 @@ impl PuntPort {
 pub struct PuntHandle(pub(super) Arc<Context>);
 
 impl PuntHandle {
-    /// Subscribes to `service`. Routing protocols use [`Self::serve`] instead.
+    /// Subscribes to the packets addressed to the local `service`. Routing protocols use [`Self::serve`] instead.
     pub fn subscribe(&self, service: PuntService) -> Subscription {
         self.0.shared.punt.subscribe(service)
     }
 
-    /// The running plan, with the devices' MAC addresses and MTUs.
+    /// The running interfaces and policy, with the devices' MAC addresses and MTUs.
     pub fn topology(&self) -> Arc<Topology> {
         Arc::clone(&self.0.running_plan.load().topology)
     }
 
-    /// Signals each change of the running plan or its devices.
+    /// Returns a receiver that wakes at each change of the running configuration or its devices.
     pub fn topology_changes(&self) -> watch::Receiver<()> {
         self.0.topology_changes.subscribe()
     }
@@ -65,14 +65,23 @@ impl PuntHandle {
     /// Whether `interface` is unshared, or this node is active on it.
     pub fn is_active(&self, interface: Giid) -> bool {
         let live = self.0.running_plan.load();
-        live.topology
-            .by_giid(interface)
-            .is_some_and(|it| !it.plan.shared || self.0.gates.of(it.plan.group).role().is_some())
+        live.topology.by_giid(interface).is_some_and(|it| {
+            !it.plan.shared
+                || self
+                    .0
+                    .gates
+                    .for_group(it.plan.group)
+                    .active_epoch()
+                    .is_some()
+        })
     }
 
-    /// Sends an untagged frame on `interface`, in either role.
+    /// Sends an untagged frame on `interface`, whether this node is active or standby.
     pub fn send_frame(&self, interface: Giid, frame: &[u8]) {
-        self.send((interface, Stage::Verbatim), (frame, Offload::None));
+        self.send(
+            (interface, PipelineStage::LocalFrame),
+            (frame, Offload::None),
+        );
     }
 
     /// Routes the IP packet in `frame`, and sets its MAC addresses.
@@ -88,7 +97,10 @@ impl PuntHandle {
             Ok(Frame::Arp(_)) | Err(_) => None,
         };
         if let Some(interface) = home.or(topology.interfaces.first()) {
-            self.send((interface.plan.giid, Stage::Routed), (frame, offload));
+            self.send(
+                (interface.plan.giid, PipelineStage::LocalPacket),
+                (frame, offload),
+            );
         }
     }
 
@@ -112,7 +124,7 @@ impl PuntHandle {
 
     /// Injects a frame from a local service, or drops it if the hand-over queue is half full. The rest is reserved for
     /// routing protocols and forwarded packets.
-    fn send(&self, target: (Giid, Stage), frame: (&[u8], Offload)) {
+    fn send(&self, target: (Giid, PipelineStage), frame: (&[u8], Offload)) {
         let pool = self.0.pool.load();
         let queue = pool.workers.first().map(|worker| &worker.inbox.queue);
         if queue.is_some_and(|queue| queue.len() < queue.capacity() / 2) {
@@ -136,7 +148,10 @@ impl PuntHandle {
         });
         drop(outlet);
         let inject = |frame: &mut [u8], offload| {
-            let (target, now) = ((interface, Stage::FromFrr), self.0.factory.clock.now());
+            let (target, now) = (
+                (interface, PipelineStage::FromFrr),
+                self.0.factory.clock.now(),
+            );
             self.0.inject(target, (frame, offload), now);
         };
         loop {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::control::context::Context;
 use crate::control::devices::{PreparedDevices, RunningPlan};
-use crate::control::ports::{PortOpener, links, open_senders};
+use crate::control::ports::{PortOpener, interfaces_by_device, open_senders};
 use crate::control::reshard::Resharder;
 
 use crate::io::device::Device;
@@ -60,7 +60,7 @@ impl ConfigHandle<'_> {
         let pool = inner.pool.load_full();
         let running = pool.workers.len();
         let topology = Arc::new(Topology::new(plan, &prepared.macs()).clamp_mtus(prepared.mtus()));
-        let counters = counters(&old, &topology, &prepared.devices, running.max(wanted));
+        let counters = carry_over_counters(&old, &topology, &prepared.devices, running.max(wanted));
         let next = RunningPlan {
             topology: Arc::clone(&topology),
             prepared,
@@ -78,7 +78,7 @@ impl ConfigHandle<'_> {
                 is_shared: running > 1,
                 xsk_workers: Some(running),
             };
-            changes.push(opener.layout(&next, &links(&old))?);
+            changes.push(opener.build_layout(&next, &interfaces_by_device(&old))?);
         }
         // Reopen the send ports only if needed: closing a packet socket blocks for a kernel grace period.
         let same = old.topology.interfaces == topology.interfaces
@@ -126,15 +126,16 @@ impl ConfigHandle<'_> {
     }
 
     fn set_nat_addresses(self, topology: &Topology) {
-        let addresses: Vec<_> = topology.translated_addresses().collect();
+        let addresses: Vec<_> = topology.source_nat_addresses().collect();
         let mut nat = self.0.shared.nat.lock();
         nat.set_addresses(&addresses);
         self.0.shared.steering.set_directory(nat.directory());
     }
 }
 
-/// The counters of each interface and worker. They continue while an interface keeps its device.
-fn counters(
+/// Builds the per-worker counters of each interface of `topology`. An interface that keeps its device keeps its
+/// counters from `old`.
+fn carry_over_counters(
     old: &RunningPlan,
     topology: &Topology,
     found: &[Device],

@@ -10,7 +10,7 @@ use types::{GroupId, Instant, NeighborRecord, SessionChange, SessionSyncState, S
 use crate::control::context::Context;
 use crate::model::error::Stopped;
 use crate::shard::replicate::{RepairCounts, TableReport};
-use crate::state::steering::{Arrival, ShardIndex};
+use crate::state::steering::{ShardIndex, SteeringMode};
 use crate::worker::command::Command;
 use crate::worker::neighbor_actor::NeighborMessage;
 
@@ -32,7 +32,7 @@ impl ReplicationHandle<'_> {
         changes: Vec<SessionChange>,
         committed_at: Instant,
     ) -> Result<(), Stopped> {
-        let install = |changes| Command::Install {
+        let install = |changes| Command::InstallSessions {
             changes,
             committed_at,
         };
@@ -48,8 +48,10 @@ impl ReplicationHandle<'_> {
             match &change {
                 SessionChange::Put(record) => {
                     let steering = &self.0.shared.steering;
-                    let ShardIndex(owner) =
-                        steering.shard(&session::Translation::of(record).inside, Arrival::Inside);
+                    let ShardIndex(owner) = steering.owner_shard(
+                        &session::Translation::of(record).inside,
+                        SteeringMode::Inside,
+                    );
                     if let Some((_, batch)) = batches.get_mut(owner) {
                         batch.push(change);
                     }
@@ -78,22 +80,26 @@ impl ReplicationHandle<'_> {
 
     /// Installs replicated neighbour entries, so that a takeover needs no address resolution.
     pub async fn install_neighbors(self, records: Vec<NeighborRecord>) -> Result<(), Stopped> {
-        let message = NeighborMessage::Learn(records);
+        let message = NeighborMessage::InstallReplicated(records);
         self.0.neighbors.send(message).await.map_err(|_| Stopped)
     }
 
     /// Sets how complete the session tables are for `group`. Until they are complete, TCP segments without a session
     /// are not reset: see [`SessionSyncState`].
     pub fn set_sync_state(self, group: GroupId, sync_state: SessionSyncState) {
-        self.0.shared.set_coverage(group, sync_state);
+        self.0.shared.set_sync_state(group, sync_state);
     }
 
-    /// The flag that lets the standby of `group` forward flooded frames of replicated sessions.
-    pub fn forwards_flooded(self, group: GroupId) -> std::sync::Arc<std::sync::atomic::AtomicBool> {
+    /// The shared flag that lets this node, as standby of `group`, forward frames of replicated sessions that a switch
+    /// has flooded to it.
+    pub fn flood_forwarding_flag(
+        self,
+        group: GroupId,
+    ) -> std::sync::Arc<std::sync::atomic::AtomicBool> {
         self.0.shared.forwards_flooded[group].clone()
     }
 
-    /// Requests a digest from every worker. It covers all commands sent to that worker before.
+    /// Requests a digest of the session table from every worker. It covers all commands sent to that worker before.
     pub async fn request_digest(self) -> Result<PendingReport, Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
         let pool = self.0.pool.load_full();
@@ -120,7 +126,7 @@ impl ReplicationHandle<'_> {
                     from,
                     reply,
                 };
-                let (listed, next) = worker.ask(command).await?;
+                let (listed, next) = worker.request(command).await?;
                 held.extend(listed);
                 cursor = next;
             }
@@ -141,8 +147,10 @@ impl ReplicationHandle<'_> {
                     ..
                 } => {
                     let steering = &self.0.shared.steering;
-                    let ShardIndex(owner) =
-                        steering.shard(&session::Translation::of(record).inside, Arrival::Inside);
+                    let ShardIndex(owner) = steering.owner_shard(
+                        &session::Translation::of(record).inside,
+                        SteeringMode::Inside,
+                    );
                     if let Some(batch) = by_shard.get_mut(owner) {
                         batch.push(repair);
                     }
@@ -183,7 +191,7 @@ impl PendingReport {
         for answer in self.0 {
             // No timeout is needed: a worker's loop never blocks, and an exiting thread drops the reply channel.
             let part = answer.await.map_err(|_| Stopped)?;
-            whole.digest.join(&part.digest);
+            whole.digest.merge(&part.digest);
             whole.unpublished += part.unpublished;
             whole.lost_removals += part.lost_removals;
             whole.collisions += part.collisions;

@@ -10,7 +10,7 @@ use crate::io::device::LinkState;
 /// The capacity of the neighbour table, over all interfaces.
 pub const MAX_NEIGHBORS: usize = neighbor::Settings::MAX_ENTRIES;
 /// The number of source NAT ports per external address and protocol.
-pub const NAT_PORTS_PER_ADDRESS: u64 = nat::Block::COUNT as u64 * nat::Block::PORTS as u64;
+pub const NAT_PORTS_PER_ADDRESS: u64 = nat::PortBlock::COUNT as u64 * nat::PortBlock::PORTS as u64;
 
 /// The current redundancy state of an interface.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -45,11 +45,11 @@ pub struct InterfaceStatus {
     /// The interface's redundancy state.
     pub role: InterfaceRole,
     /// How session processors receive frames: `af-xdp`, or the name of the [`PortKind`](crate::PortKind).
-    pub port: &'static str,
-    /// Why the interface does not use `AF_XDP` although the fast path is loaded.
-    pub port_reason: String,
-    /// The fast path level.
-    pub path: FastPathState,
+    pub receive_backend: &'static str,
+    /// Why the interface does not use `AF_XDP` although the fast path is loaded; empty otherwise.
+    pub backend_reason: String,
+    /// The mode in which the kernel fast path forwards the interface's flows, or why it does not.
+    pub fast_path: FastPathState,
     /// Why flows use TC instead of XDP, if they do.
     pub tc_reason: String,
     /// Packet and byte counters.
@@ -89,7 +89,7 @@ pub struct DropCount {
 pub struct ProcessorStatus {
     /// The thread's name.
     pub thread: &'static str,
-    /// Sessions in its shard.
+    /// The number of sessions in this processor's part of the table.
     pub sessions: u64,
     /// Frames processed.
     pub packets: u64,
@@ -97,12 +97,12 @@ pub struct ProcessorStatus {
     pub forwarded: u64,
     /// Frames handed over to other processors.
     pub handed_over: u64,
-    /// Frames in its handover and first-packet queues.
+    /// The number of frames in this processor's handover and first-packet queues.
     pub queue_depth: usize,
     /// Frames queued for neighbour resolution.
-    pub waiting: u64,
+    pub awaiting_neighbor: u64,
     /// Cumulative counters since the thread started.
-    pub work: WorkerTotals,
+    pub totals: WorkerTotals,
     /// The distribution of the time that frames were queued before the processor read them.
     pub queue_times: types::DurationHistogram,
     /// The distribution of the processing time per frame. The time of one loop iteration is split evenly among its
@@ -152,7 +152,7 @@ pub struct DataPlaneCounters {
     pub install_failures: u64,
     /// Sessions ended because the peer had allocated their NAT ports to other sessions.
     pub nat_collisions: u64,
-    /// Mid-stream TCP connections that had no session, while none was expected from replication.
+    /// Mid-stream TCP connections that had no session although the replicated session table was complete.
     pub orphans: u64,
     /// Frames processed.
     pub packets: u64,

@@ -17,7 +17,7 @@ use xdp::Receiver;
 
 use crate::control::context::Context;
 use crate::control::devices::RunningPlan;
-use crate::control::ports::{Link, PortOpener, fanout, links};
+use crate::control::ports::{DeviceInterfaces, PortOpener, fanout_group, interfaces_by_device};
 use crate::control::workers::{SpawnRequest, WorkerHandle, WorkerPool};
 
 use crate::model::error::{ReconfigureError, StartError, Stopped};
@@ -35,8 +35,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 pub(super) struct Resharder<'a>(pub(super) &'a Context);
 
 impl Resharder<'_> {
-    /// Starts workers until `all` has `wanted`. New workers hand over all frames until the flows are redistributed.
-    async fn spawn(&self, all: &mut WorkerPool, wanted: usize) -> Result<(), ReconfigureError> {
+    /// Starts workers until the pool `all` has `wanted` of them. New workers hand over all frames until the flows are
+    /// redistributed.
+    async fn spawn_workers(
+        &self,
+        all: &mut WorkerPool,
+        wanted: usize,
+    ) -> Result<(), ReconfigureError> {
         let missing = all.workers.len()..wanted;
         if missing.is_empty() {
             return Ok(());
@@ -48,14 +53,14 @@ impl Resharder<'_> {
             peers.push(WorkerInbox::new().map_err(StartError::Thread)?);
         }
         for index in missing {
-            let spawned = self.spawn_one(index, &peers, &live).await?;
+            let spawned = self.spawn_worker(index, &peers, &live).await?;
             all.workers.push(spawned);
         }
         Ok(())
     }
 
-    /// Starts the worker with `index` in `peers`.
-    async fn spawn_one(
+    /// Starts the worker whose inbox is at `index` in `peers`.
+    async fn spawn_worker(
         &self,
         index: usize,
         peers: &[WorkerInbox],
@@ -70,13 +75,15 @@ impl Resharder<'_> {
             is_shared: true,
             xsk_workers: None,
         };
-        let ports = opening.all(live)?;
-        let made = inner.factory.worker(index, peers, &live.topology, ports);
+        let ports = opening.open_all(live)?;
+        let made = inner
+            .factory
+            .build_worker(index, peers, &live.topology, ports);
         let (worker, handle) = made.map_err(StartError::Thread)?;
         let (started, reply_rx) = oneshot::channel();
-        let thread = handle.thread;
+        let thread_name = handle.thread_name;
         let spawn = SpawnRequest {
-            thread,
+            thread_name,
             worker,
             started,
         };
@@ -93,11 +100,19 @@ impl Resharder<'_> {
         pool: &WorkerPool,
         live: &RunningPlan,
     ) -> Result<(), ReconfigureError> {
-        let groups: Vec<_> = links(live).iter().map(|link| fanout(link.device)).collect();
+        let fanout_groups: Vec<_> = interfaces_by_device(live)
+            .iter()
+            .map(|link| fanout_group(link.device))
+            .collect();
         for worker in &pool.workers {
-            let groups = groups.clone();
-            let join = |reply| Command::ReshardStep(ReshardStep::JoinFanout { groups, reply });
-            worker.ask(join).await?.map_err(StartError::Fanout)?;
+            let fanout_groups = fanout_groups.clone();
+            let join = |reply| {
+                Command::ReshardStep(ReshardStep::JoinFanout {
+                    fanout_groups,
+                    reply,
+                })
+            };
+            worker.request(join).await?.map_err(StartError::Fanout)?;
         }
         Ok(())
     }
@@ -107,7 +122,7 @@ impl Resharder<'_> {
         let inner = self.0;
         let mut all = WorkerPool::clone(&inner.pool.load());
         let running = all.workers.len();
-        if let Err(error) = self.spawn(&mut all, wanted).await {
+        if let Err(error) = self.spawn_workers(&mut all, wanted).await {
             retire_workers(all.workers.get(running..).unwrap_or_default()).await?;
             return Err(match error {
                 ReconfigureError::Start(cause) => ReconfigureError::Workers {
@@ -121,7 +136,7 @@ impl Resharder<'_> {
             });
         }
         let listeners = all.workers.iter().take(wanted);
-        let message = NeighborMessage::Workers(listeners.map(WorkerHandle::listener).collect());
+        let message = NeighborMessage::SetWorkers(listeners.map(WorkerHandle::notifier).collect());
         inner.neighbors.send(message).await.map_err(|_| Stopped)?;
         inner.shared.set_resharding(true);
         let exclusive = inner.reshard_lock.write().await;
@@ -150,9 +165,9 @@ impl Resharder<'_> {
     async fn migrate_sessions(&self, all: &WorkerPool, wanted: usize) -> Result<(), Stopped> {
         let shared = &self.0.factory.shared;
         for worker in &all.workers {
-            let peers = all.inboxes();
-            let update = |reply| Command::ReshardStep(ReshardStep::SetWorkers { peers, reply });
-            worker.ask(update).await?;
+            let inboxes = all.inboxes();
+            let update = |reply| Command::ReshardStep(ReshardStep::SetWorkers { inboxes, reply });
+            worker.request(update).await?;
         }
         shared.steering.start_resharding(wanted);
         let mut empty = Vec::new();
@@ -192,7 +207,7 @@ impl Resharder<'_> {
         let mut taken = Vec::new();
         for worker in staying.iter().chain(leaving) {
             let detach = |reply| Command::ReshardStep(ReshardStep::DetachAfXdp(reply));
-            taken.extend(worker.ask(detach).await?);
+            taken.extend(worker.request(detach).await?);
         }
         // Closing and opening `AF_XDP` sockets is slow, so it runs on a blocking thread.
         let (shared, workers) = (Arc::clone(&shared), staying.len());
@@ -202,10 +217,14 @@ impl Resharder<'_> {
                 return Vec::new();
             };
             let assigned = (0..workers).map(|worker| {
-                let of = |link: &Link<'_>| {
-                    fast_path.receivers(link.first, link.device, (worker, workers))
+                let of = |link: &DeviceInterfaces<'_>| {
+                    fast_path.open_xsk_receivers(
+                        link.first_interface,
+                        link.device,
+                        (worker, workers),
+                    )
                 };
-                links(&live).iter().map(of).collect()
+                interfaces_by_device(&live).iter().map(of).collect()
             });
             let assigned = assigned.collect();
             fast_path.enable_af_xdp(&live.topology);

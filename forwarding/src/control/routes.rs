@@ -27,7 +27,7 @@ impl RoutesHandle<'_> {
         self.0.shared.multicast.table.store(table);
     }
 
-    /// The gateways in [`NextHops::probed`](crate::NextHops::probed) that no longer reply to ARP requests or neighbour
+    /// The gateways in [`NextHops::probed_gateways`](crate::NextHops::probed_gateways) that no longer reply to ARP requests or neighbour
     /// solicitations.
     #[must_use]
     pub fn unresponsive_gateways(self) -> BTreeSet<Hop> {
@@ -39,7 +39,7 @@ impl RoutesHandle<'_> {
         self.0.shared.responsive_gateways.lock().clone()
     }
 
-    /// The results for those probe targets that this node can ping in its current role.
+    /// The latest result for each path probe target that this node can ping in its current role.
     pub fn probe_results(self) -> BTreeMap<ProbeTarget, ProbeResult> {
         self.0.shared.path_probes.lock().results()
     }

@@ -6,7 +6,7 @@ use types::SessionId;
 
 use crate::control::context::Context;
 use crate::model::error::Stopped;
-use crate::shard::reader::{SessionRow, SessionTraffic};
+use crate::shard::table_reader::{SessionRow, SessionTraffic};
 use crate::worker::command::Command;
 
 /// The number of sessions per worker in one request for traffic counters. Each session costs two kernel lookups.
@@ -26,7 +26,7 @@ impl SessionsHandle<'_> {
             let mut answers = Vec::new();
             for (worker, from) in cursors {
                 let (reply, answer) = oneshot::channel();
-                worker.send(Command::Sessions { from, reply }).await?;
+                worker.send(Command::ListSessions { from, reply }).await?;
                 answers.push((worker, answer));
             }
             cursors = Vec::new();
@@ -39,19 +39,23 @@ impl SessionsHandle<'_> {
         Ok(())
     }
 
-    /// Collects the session breakdown of each worker. Counts of opened and ended sessions are reset by the call, so
-    /// there must be only one caller.
+    /// Collects each worker's session and traffic counts by service, tenant and interface. The call resets the counts
+    /// of opened and ended sessions, so there must be only one caller.
     pub async fn take_breakdown(self) -> Result<Vec<SessionBreakdown>, Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
         let mut shares = Vec::new();
         for worker in &self.0.pool.load_full().workers {
-            shares.extend(worker.ask(|reply| Command::Breakdown { reply }).await?);
+            shares.extend(
+                worker
+                    .request(|reply| Command::SessionBreakdown { reply })
+                    .await?,
+            );
         }
         Ok(shares)
     }
 
     /// The traffic that this node has counted for `sessions`. Sessions that have ended are omitted.
-    pub async fn volumes(
+    pub async fn traffic(
         self,
         sessions: &[SessionId],
     ) -> Result<Vec<(SessionId, SessionTraffic)>, Stopped> {
@@ -64,7 +68,9 @@ impl SessionsHandle<'_> {
             for worker in &pool.workers {
                 let (reply, answer) = oneshot::channel();
                 let sessions = chunk.to_vec();
-                worker.send(Command::Volumes { sessions, reply }).await?;
+                worker
+                    .send(Command::ReadTraffic { sessions, reply })
+                    .await?;
                 answers.push(answer);
             }
             for answer in answers {
@@ -76,7 +82,7 @@ impl SessionsHandle<'_> {
 
     /// The configured size of the session table.
     #[must_use]
-    pub fn limit(self) -> u64 {
+    pub fn max_sessions(self) -> u64 {
         self.0.running_plan.load().topology.plan.limits.max_sessions as u64
     }
 }

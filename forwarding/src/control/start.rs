@@ -4,11 +4,11 @@ use std::io;
 use std::sync::Arc;
 
 use ::nat::Nat;
-use ::neighbor::{Neighbors, Settings};
+use ::neighbor::{NeighborCache, Settings};
 use arc_swap::ArcSwap;
 use runtime::{Clock, MailboxSender, Subsystem};
 use tokio::sync::{Mutex, RwLock};
-use types::GroupGates;
+use types::GroupFences;
 
 use crate::control::context::Context;
 use crate::control::devices::{PreparedDevices, RunningPlan, new_counters};
@@ -25,7 +25,7 @@ use crate::io::device::Device;
 use crate::model::error::{StartError, error_chain};
 use crate::model::event::Event;
 use crate::model::plan::{Plan, Topology};
-use crate::state::shared::Shared;
+use crate::state::shared::SharedState;
 use crate::worker::inbox::WorkerInbox;
 use crate::worker::neighbor_actor::{self, ActorState, NeighborActor};
 
@@ -36,20 +36,20 @@ const NAT_PORTS_LOW_WATER: u32 = 2_048;
 /// Starts the data plane on this host's devices, on standby until one of `gates` opens.
 pub fn start(
     plan: Plan,
-    gates: GroupGates,
+    gates: GroupFences,
     clock: Clock,
     events: MailboxSender<Event>,
     subsystem: &mut Subsystem,
 ) -> Result<Handle, StartError> {
     let devices = Box::new(HostDevices::default());
-    start_on(devices, plan, gates, clock, events, subsystem)
+    start_on_devices(devices, plan, gates, clock, events, subsystem)
 }
 
-/// Like [`start`], but on the given `devices`.
-pub fn start_on(
+/// Starts the data plane on the given `devices`, on standby until one of `gates` opens.
+pub fn start_on_devices(
     devices: Box<dyn Devices>,
     plan: Plan,
-    gates: GroupGates,
+    gates: GroupFences,
     clock: Clock,
     events: MailboxSender<Event>,
     subsystem: &mut Subsystem,
@@ -62,7 +62,7 @@ pub fn start_on(
     let topology = Arc::new(Topology::new(plan, &found.macs()).clamp_mtus(found.mtus()));
     let live = initial_running_plan(&topology, found);
     let found = &live.prepared.devices;
-    let shared = Arc::new(new_shared(&topology));
+    let shared = Arc::new(new_shared_state(&topology));
     let fast_path = start_fast_path(&topology, found, (&gates, &shared.fabric), clock);
     shared.set_fast_path(fast_path);
     let (neighbors, messages) = runtime::mailbox::mailbox(neighbor_actor::MESSAGE_QUEUE_CAPACITY);
@@ -73,19 +73,19 @@ pub fn start_on(
         events: events.clone(),
         neighbors: neighbors.clone(),
     };
-    let senders = open_senders(devices.as_ref(), &shared.fabric, &live)?;
+    let tx_ports = open_senders(devices.as_ref(), &shared.fabric, &live)?;
     let mut threads = WorkerThreads::default();
     let pool = start_workers(devices.as_ref(), &live, &factory, &mut threads)?;
     let actor = NeighborActor {
-        machine: Neighbors::new(Settings::default()),
+        machine: NeighborCache::new(Settings::default()),
         messages,
         topology,
-        senders,
+        tx_ports,
         shared: Arc::clone(&shared),
         gates: gates.clone(),
         clock,
         events,
-        listeners: pool.workers.iter().map(WorkerHandle::listener).collect(),
+        workers: pool.workers.iter().map(WorkerHandle::notifier).collect(),
         state: ActorState::default(),
     };
     let (spawn_requests, wanted) = runtime::mailbox::mailbox(SPAWN_QUEUE_CAPACITY);
@@ -145,15 +145,15 @@ fn start_workers(
             is_shared: workers > 1,
             xsk_workers: Some(workers),
         };
-        let ports = opening.all(live)?;
-        let made = factory.worker(index, &peers, &live.topology, ports);
+        let ports = opening.open_all(live)?;
+        let made = factory.build_worker(index, &peers, &live.topology, ports);
         let (worker, handle) = made.map_err(StartError::Thread)?;
         ready.push(worker);
         pool.workers.push(handle);
     }
     for (worker, handle) in ready.into_iter().zip(&pool.workers) {
         threads
-            .start(handle.thread, worker)
+            .start(handle.thread_name, worker)
             .map_err(StartError::Thread)?;
     }
     Ok(pool)
@@ -163,7 +163,7 @@ fn start_workers(
 fn start_fast_path(
     topology: &Arc<Topology>,
     found: &[Device],
-    (gates, fabric): (&GroupGates, &Fabric),
+    (gates, fabric): (&GroupFences, &Fabric),
     clock: Clock,
 ) -> Result<FastPath, String> {
     if topology.plan.fast_path.is_none() {
@@ -176,12 +176,12 @@ fn start_fast_path(
     })
 }
 
-fn new_shared(topology: &Topology) -> Shared {
+fn new_shared_state(topology: &Topology) -> SharedState {
     let plan = &topology.plan;
-    let addresses: Vec<_> = topology.translated_addresses().collect();
+    let addresses: Vec<_> = topology.source_nat_addresses().collect();
     let settings = ::nat::Settings {
-        low_water: NAT_PORTS_LOW_WATER,
+        low_water_ports: NAT_PORTS_LOW_WATER,
         ..::nat::Settings::with_seed(plan.seed)
     };
-    Shared::new(Nat::new(settings, &addresses), plan.seed, plan.workers)
+    SharedState::new(Nat::new(settings, &addresses), plan.seed, plan.workers)
 }

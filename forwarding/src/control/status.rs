@@ -18,7 +18,7 @@ pub struct StatusHandle<'a>(pub(super) &'a Context);
 
 impl StatusHandle<'_> {
     /// Session and packet counters, summed over all session processors.
-    pub fn counts(self) -> DataPlaneCounters {
+    pub fn counters(self) -> DataPlaneCounters {
         let pool = self.0.pool.load();
         let sum = |counter: fn(&WorkerCounters) -> &Counter| {
             let values = pool.counters().map(|counters| counter(counters).get());
@@ -26,20 +26,20 @@ impl StatusHandle<'_> {
         };
         DataPlaneCounters {
             sessions: sum(|counters| &counters.sessions),
-            opened: sum(|counters| &counters.opened),
-            modified: sum(|counters| &counters.modified),
+            opened: sum(|counters| &counters.sessions_opened),
+            modified: sum(|counters| &counters.sessions_modified),
             pending_revalidation: sum(|counters| &counters.pending_revalidation),
-            installed: sum(|counters| &counters.installed),
+            installed: sum(|counters| &counters.changes_installed),
             install_failures: sum(|counters| &counters.install_failures),
             nat_collisions: sum(|counters| &counters.nat_collisions),
-            orphans: sum(|counters| &counters.orphans),
-            packets: sum(|counters| &counters.packets),
+            orphans: sum(|counters| &counters.orphan_connections),
+            packets: sum(|counters| &counters.frames_processed),
             forwarded: sum(|counters| &counters.forwarded),
             sent_to_peer: sum(|counters| &counters.sent_to_peer),
-            moved_in: sum(|counters| &counters.moved_in),
+            moved_in: sum(|counters| &counters.sessions_moved_in),
             dropped: self.drops().iter().map(|drop| drop.count).sum(),
             replication_refused: sum(|counters| &counters.replication_refused),
-            digest: sum(|counters| &counters.digest),
+            digest: sum(|counters| &counters.session_digest),
             nat_ports: self.0.shared.nat.lock().ports_in_use(),
         }
     }
@@ -64,15 +64,16 @@ impl StatusHandle<'_> {
         let workers = pool.workers.iter();
         workers
             .map(|worker| ProcessorStatus {
-                thread: worker.thread,
+                thread: worker.thread_name,
                 sessions: worker.counters.sessions.get(),
-                packets: worker.counters.packets.get(),
+                packets: worker.counters.frames_processed.get(),
                 forwarded: worker.counters.forwarded.get(),
                 handed_over: worker.counters.handed_over.get(),
                 queue_depth: worker.inbox.queue.len()
-                    + usize::try_from(worker.counters.first_packets.get()).unwrap_or(usize::MAX),
-                waiting: worker.counters.waiting.get(),
-                work: worker_totals(&worker.counters),
+                    + usize::try_from(worker.counters.queued_first_packets.get())
+                        .unwrap_or(usize::MAX),
+                awaiting_neighbor: worker.counters.awaiting_neighbor.get(),
+                totals: worker_totals(&worker.counters),
                 queue_times: worker.counters.queue_times.get(),
                 processing_times: worker.counters.processing_times.get(),
             })
@@ -97,7 +98,7 @@ impl StatusHandle<'_> {
         self.0.shared.address_conflicts.lock().all()
     }
 
-    /// Signals the first address conflict after a pause.
+    /// Returns a receiver that wakes when an address conflict is detected after a period without one.
     pub fn address_conflict_changes(self) -> runtime::watch::Receiver<()> {
         self.0.shared.address_conflicts.lock().subscribe()
     }
@@ -113,7 +114,7 @@ fn worker_totals(counters: &WorkerCounters) -> WorkerTotals {
     let shortages = DropReason::ALL.iter().filter(|reason| reason.is_shortage());
     let refused = drops.get(DropReason::QueueFull);
     WorkerTotals {
-        queued: counters.packets.get().saturating_sub(refused),
+        queued: counters.frames_processed.get().saturating_sub(refused),
         handed_over: counters.handed_over.get(),
         total_wait: Duration::from_nanos(counters.total_wait_ns.get()),
         wait_samples: counters.wait_samples.get(),
@@ -121,7 +122,7 @@ fn worker_totals(counters: &WorkerCounters) -> WorkerTotals {
         errors: shortages.map(|reason| drops.get(*reason)).sum(),
         refused: counters.kernel_drops.get() + refused,
         timeouts: drops.get(DropReason::QueueTimeout),
-        resumed: counters.resumed.get(),
+        resumed: counters.frames_resumed.get(),
         plans_applied: counters.plans_applied.get(),
     }
 }

@@ -4,22 +4,22 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::scheduling::run_in_short_slices;
+use runtime::scheduling::set_min_time_slice;
 use runtime::{Clock, Mailbox, MailboxSender, Shutdown, Subsystem};
 use tokio::sync::oneshot;
-use types::GroupGates;
+use types::GroupFences;
 
 use crate::io::port::RxBatch;
 use crate::model::error::Stopped;
 use crate::model::event::Event;
 use crate::model::plan::Topology;
 use crate::shard::Shard;
-use crate::state::shared::Shared;
+use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
 use crate::stats::counters::WorkerCounters;
 use crate::worker::Worker;
 use crate::worker::command::{COMMAND_QUEUE_CAPACITY, Command};
-use crate::worker::first_forwarded::FirstForwarded;
+use crate::worker::first_forwarded::FirstPacketTracker;
 use crate::worker::flow_installer::FlowInstaller;
 use crate::worker::inbox::WorkerInbox;
 use crate::worker::io::WorkerIo;
@@ -35,7 +35,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The control side's handle to a worker thread.
 #[derive(Clone)]
 pub(crate) struct WorkerHandle {
-    pub(crate) thread: &'static str,
+    pub(crate) thread_name: &'static str,
     pub(crate) commands: MailboxSender<Command>,
     pub(crate) inbox: WorkerInbox,
     pub(crate) counters: Arc<WorkerCounters>,
@@ -50,8 +50,8 @@ pub(crate) struct WorkerPool {
 
 /// Builds workers from the resources that they share.
 pub(crate) struct WorkerFactory {
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) gates: GroupGates,
+    pub(crate) shared: Arc<SharedState>,
+    pub(crate) gates: GroupFences,
     pub(crate) clock: Clock,
     pub(crate) events: MailboxSender<Event>,
     pub(crate) neighbors: MailboxSender<NeighborMessage>,
@@ -59,7 +59,7 @@ pub(crate) struct WorkerFactory {
 
 /// A request to start a worker thread.
 pub(crate) struct SpawnRequest {
-    pub(crate) thread: &'static str,
+    pub(crate) thread_name: &'static str,
     pub(crate) worker: Worker,
     pub(crate) started: oneshot::Sender<io::Result<()>>,
 }
@@ -77,7 +77,7 @@ impl WorkerHandle {
     }
 
     /// Sends a command with a reply channel, and waits for the reply.
-    pub(crate) async fn ask<T: Send>(
+    pub(crate) async fn request<T: Send>(
         &self,
         command: impl FnOnce(oneshot::Sender<T>) -> Command + Send,
     ) -> Result<T, Stopped> {
@@ -87,7 +87,7 @@ impl WorkerHandle {
     }
 
     /// The handle through which the neighbour actor notifies this worker.
-    pub(crate) fn listener(&self) -> WorkerNotifier {
+    pub(crate) fn notifier(&self) -> WorkerNotifier {
         WorkerNotifier {
             commands: self.commands.clone(),
             waker: self.inbox.waker.clone(),
@@ -110,8 +110,8 @@ impl WorkerPool {
 }
 
 impl WorkerFactory {
-    /// Builds the worker with `index` in `peers`. Does not start its thread.
-    pub(crate) fn worker(
+    /// Builds the worker whose inbox is at `index` in `peers`, and its handle. Does not start its thread.
+    pub(crate) fn build_worker(
         &self,
         index: usize,
         peers: &[WorkerInbox],
@@ -134,20 +134,20 @@ impl WorkerFactory {
             io: WorkerIo {
                 ports,
                 to_wake: vec![false; peers.len()],
-                peers: peers.to_vec(),
-                neighbors: self.neighbors.clone(),
+                worker_inboxes: peers.to_vec(),
+                neighbor_actor: self.neighbors.clone(),
                 shared: Arc::clone(&self.shared),
                 counters: Arc::clone(&counters),
                 now: self.clock.now(),
-                first_forwarded: FirstForwarded::default(),
-                datagram: Vec::new(),
-                installer: FlowInstaller::new(&self.shared),
+                first_forwarded: FirstPacketTracker::default(),
+                fabric_buffer: Vec::new(),
+                flow_installer: FlowInstaller::new(&self.shared),
             },
             batch: RxBatch::default(),
             commands: mailbox,
-            handed_over: Arc::clone(&inbox.queue),
+            hand_over_queue: Arc::clone(&inbox.queue),
             waker: inbox.waker.clone(),
-            gates: self.gates.clone(),
+            epoch_gates: self.gates.clone(),
             clock: self.clock,
             events: self.events.clone(),
             timers: Timers::default(),
@@ -156,7 +156,7 @@ impl WorkerFactory {
             is_retiring: false,
         };
         let handle = WorkerHandle {
-            thread: thread_name(index),
+            thread_name: thread_name(index),
             commands,
             inbox,
             counters,
@@ -170,7 +170,7 @@ impl WorkerThreads {
         self.0.spawn_thread(thread, move |shutdown| {
             // Short time slices reduce packet latency. Older kernels do not support them, which only adds a little
             // delay.
-            if let Err(error) = run_in_short_slices() {
+            if let Err(error) = set_min_time_slice() {
                 tracing::debug!(thread, %error, "cannot set a short scheduler time slice");
             }
             worker.run(&shutdown);
@@ -190,13 +190,13 @@ impl WorkerThreads {
             tokio::select! {
                 () = shutdown.requested() => break,
                 spawn = spawn_requests.next(), if accepts_requests => match spawn {
-                    Some(SpawnRequest { thread, worker, started }) => {
+                    Some(SpawnRequest { thread_name, worker, started }) => {
                         // The requester may have been cancelled. The worker then runs like the others.
-                        let _requester_gone = started.send(self.start(thread, worker));
+                        let _requester_gone = started.send(self.start(thread_name, worker));
                     }
                     None => accepts_requests = false,
                 },
-                end = self.0.first_end() => match end {
+                end = self.0.next_exit() => match end {
                     Some(end) => if let Err(why) = end.outcome {
                         tracing::error!(thread = end.name, why, "a session processor failed");
                         return;

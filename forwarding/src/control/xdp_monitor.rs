@@ -9,28 +9,29 @@ use xdp::Flows;
 
 use crate::fast_path::FastPath;
 use crate::model::error::error_chain;
-use crate::state::shared::Shared;
+use crate::state::shared::SharedState;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The polls after a configuration change at which stale flows are swept; twice, because a worker may have been
-/// offloading a flow during the change. The final sweep removes all stale flows that no session has evicted by then.
+/// The polls, counted from a configuration change, at which stale offloaded flows are removed unless their counters are
+/// still needed. There are two, because a worker may have been offloading a flow during the change. `FINAL_SWEEP_POLL`
+/// removes the rest.
 const EARLY_SWEEP_POLLS: [u8; 2] = [1, 2];
 const FINAL_SWEEP_POLL: u8 = 120;
 
 /// The state of the `fast-path` thread.
 pub(crate) struct XdpMonitor {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     clock: Clock,
     flows: Flows,
-    /// Whether the last attempt to enlarge the maps failed, so that the error is logged only once.
+    /// Whether the last attempt to enlarge the flow maps failed, so that the error is logged only once.
     has_failed_to_grow: bool,
-    /// The current flow generation, and the number of polls since it started.
+    /// The configuration generation of offloaded flows, and the number of polls since it started.
     generation_age: (u16, u8),
 }
 
 impl XdpMonitor {
     /// Creates the monitor; `None` if there is no fast path.
-    pub(crate) fn new(shared: &Arc<Shared>, clock: Clock) -> Option<Self> {
+    pub(crate) fn new(shared: &Arc<SharedState>, clock: Clock) -> Option<Self> {
         Some(Self {
             flows: shared.fast_path()?.flows(),
             shared: Arc::clone(shared),
@@ -47,25 +48,27 @@ impl XdpMonitor {
             return;
         };
         let mut poll_at = self.clock.now() + POLL_INTERVAL;
-        fast_path.monitor.wake_on_shutdown(shutdown, || {
+        fast_path.monitor_waker.wake_on_shutdown(shutdown, || {
             while !shutdown.is_requested() {
                 let capacity = fast_path.wanted_capacity();
-                self.grow(capacity);
+                self.grow_flow_maps(capacity);
                 let retired = std::mem::take(&mut *shared.retired_ports.lock());
                 drop(retired);
                 if self.clock.now() >= poll_at {
                     self.poll(fast_path);
                     poll_at = self.clock.now() + POLL_INTERVAL;
                 }
-                fast_path.monitor.sleep([], self.clock.until(poll_at), || {
-                    fast_path.wanted_capacity() != capacity
-                        || !shared.retired_ports.lock().is_empty()
-                });
+                fast_path
+                    .monitor_waker
+                    .sleep([], self.clock.time_until(poll_at), || {
+                        fast_path.wanted_capacity() != capacity
+                            || !shared.retired_ports.lock().is_empty()
+                    });
             }
         });
     }
 
-    fn grow(&mut self, capacity: u32) {
+    fn grow_flow_maps(&mut self, capacity: u32) {
         let result = self.flows.grow(capacity);
         if let (Err(error), false) = (&result, self.has_failed_to_grow) {
             tracing::warn!(%error, capacity, "cannot enlarge the fast path's flow maps; retrying");
@@ -74,7 +77,7 @@ impl XdpMonitor {
     }
 
     fn poll(&mut self, fast_path: &FastPath) {
-        fast_path.repair(&self.shared.fabric);
+        fast_path.reattach_tc(&self.shared.fabric);
         fast_path.refresh(&self.shared.neighbors.load(), &self.shared.fabric);
         let generation = fast_path.generation();
         if self.generation_age.0 != generation {

@@ -5,46 +5,48 @@ use std::collections::VecDeque;
 use types::Giid;
 use wire::capture::pcapng::{self, Direction};
 
-use super::tap::{CaptureOptions, Note, QUEUE_BYTES, QUEUE_FRAMES, Record};
+use super::tap::{
+    CaptureOptions, CapturedFrame, FrameAnnotation, MAX_QUEUED_BYTES, MAX_QUEUED_FRAMES,
+};
 
-/// Output that may wait for the reader. Further frames count as lost.
-const UNREAD_BYTES: usize = 16 << 20;
-/// How many records back a drop looks for the arrival of its frame.
-const DROP_SEARCH: usize = 1024;
+/// The maximum amount of capture output that waits for the reader. Further frames count as lost.
+const MAX_UNREAD_BYTES: usize = 16 << 20;
+/// How many of the latest records are searched for the arrival of a dropped frame, to attach the drop reason to it.
+const DROP_SEARCH_DEPTH: usize = 1024;
 
 /// Why a capture ended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum CaptureEnd {
-    /// It reached its packet limit.
-    Count,
-    /// It reached its time limit.
-    Duration,
-    /// The next packet would have exceeded its size limit.
-    Size,
-    /// It was stopped.
-    Request,
+    /// The capture reached its packet limit.
+    PacketLimit,
+    /// The capture reached its time limit.
+    TimeLimit,
+    /// The next packet would have exceeded the capture's size limit.
+    SizeLimit,
+    /// The capture was stopped on request, or was not read for too long.
+    Stopped,
 }
 
 impl CaptureEnd {
-    /// The name in the API.
+    /// The name of this reason in the API.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Count => "count",
-            Self::Duration => "duration",
-            Self::Size => "size",
-            Self::Request => "request",
+            Self::PacketLimit => "count",
+            Self::TimeLimit => "duration",
+            Self::SizeLimit => "size",
+            Self::Stopped => "request",
         }
     }
 }
 
 pub(crate) struct CaptureFile {
     options: CaptureOptions,
-    /// Converts a record's time to Unix time.
+    /// The offset that is added to a record's monotonic time to get Unix time.
     unix_offset_ns: u64,
-    staged: VecDeque<Record>,
+    staged: VecDeque<CapturedFrame>,
     staged_bytes: usize,
     interfaces: Vec<Giid>,
-    taken_bytes: usize,
+    flushed_bytes: usize,
     output: Vec<u8>,
     pub(crate) packets: u64,
     pub(crate) lost: u64,
@@ -52,22 +54,22 @@ pub(crate) struct CaptureFile {
 }
 
 impl CaptureFile {
-    /// Describes one interface at once, because libpcap refuses a file without any.
+    /// Starts a pcapng file with a description of the interface `first`, because libpcap refuses a file without any.
     pub(crate) fn new(
         options: CaptureOptions,
         unix_offset_ns: u64,
         (first, name): (Giid, &str),
     ) -> Self {
         let mut output = Vec::new();
-        pcapng::section(&mut output);
-        pcapng::interface(&mut output, name, options.snap_length);
+        pcapng::write_section(&mut output);
+        pcapng::write_interface(&mut output, name, options.snap_length);
         Self {
             options,
             unix_offset_ns,
             staged: VecDeque::new(),
             staged_bytes: 0,
             interfaces: vec![first],
-            taken_bytes: 0,
+            flushed_bytes: 0,
             output,
             packets: 0,
             lost: 0,
@@ -75,18 +77,19 @@ impl CaptureFile {
         }
     }
 
-    /// Holds a record until [`Self::flush`]. A drop becomes a note on its frame's arrival, if that is still held.
-    pub(crate) fn stage(&mut self, record: Record) {
-        let is_arrival = |it: &&mut Record| {
-            (it.direction, it.note, it.interface)
-                == (Direction::Inbound, Note::None, record.interface)
+    /// Buffers `record`, in time order, until [`Self::flush`]. A drop is attached to the record of its frame's arrival
+    /// instead, if that is still buffered.
+    pub(crate) fn stage(&mut self, record: CapturedFrame) {
+        let is_arrival = |it: &&mut CapturedFrame| {
+            (it.direction, it.annotation, it.interface)
+                == (Direction::Inbound, FrameAnnotation::None, record.interface)
                 && it.frame == record.frame
         };
-        let mut recent = self.staged.iter_mut().rev().take(DROP_SEARCH);
-        if matches!(record.note, Note::Dropped(_))
+        let mut recent = self.staged.iter_mut().rev().take(DROP_SEARCH_DEPTH);
+        if matches!(record.annotation, FrameAnnotation::Dropped(_))
             && let Some(arrival) = recent.find(is_arrival)
         {
-            arrival.note = record.note;
+            arrival.annotation = record.annotation;
             return;
         }
         self.staged_bytes += record.frame.len();
@@ -96,7 +99,8 @@ impl CaptureFile {
         self.staged.insert(position, record);
     }
 
-    /// Writes the records up to `until_ns`, and more if too many are held. The reader has `unread` bytes left.
+    /// Encodes the buffered records up to `until_ns`, or more if the buffer is full, and returns the pcapng bytes.
+    /// `unread` is the number of bytes that the reader has not taken yet.
     pub(crate) fn flush(
         &mut self,
         until_ns: u64,
@@ -104,52 +108,54 @@ impl CaptureFile {
         name: impl Fn(Giid) -> String,
     ) -> Vec<u8> {
         while self.end.is_none() {
-            let is_full = self.staged.len() > QUEUE_FRAMES || self.staged_bytes > QUEUE_BYTES;
-            let is_due = |it: &mut Record| is_full || it.time_ns <= until_ns;
+            let is_full =
+                self.staged.len() > MAX_QUEUED_FRAMES || self.staged_bytes > MAX_QUEUED_BYTES;
+            let is_due = |it: &mut CapturedFrame| is_full || it.time_ns <= until_ns;
             let Some(record) = self.staged.pop_front_if(is_due) else {
                 break;
             };
             self.staged_bytes -= record.frame.len();
-            if unread + self.output.len() > UNREAD_BYTES {
+            if unread + self.output.len() > MAX_UNREAD_BYTES {
                 self.lost += 1;
             } else {
                 self.write(&record, &name);
             }
         }
-        self.taken_bytes += self.output.len();
+        self.flushed_bytes += self.output.len();
         std::mem::take(&mut self.output)
     }
 
-    fn write(&mut self, record: &Record, name: impl Fn(Giid) -> String) {
+    fn write(&mut self, record: &CapturedFrame, name: impl Fn(Giid) -> String) {
         let start = self.output.len();
         let mut described = self.interfaces.iter();
         let known = described.position(|it| *it == record.interface);
         let interface = known.unwrap_or_else(|| {
             let name = name(record.interface);
-            pcapng::interface(&mut self.output, &name, self.options.snap_length);
+            pcapng::write_interface(&mut self.output, &name, self.options.snap_length);
             self.interfaces.push(record.interface);
             self.interfaces.len() - 1
         });
-        let comment = match record.note {
-            Note::None => String::new(),
-            Note::FastPath(level) => format!("fast path: {level}"),
-            Note::Dropped(reason) => format!("dropped: {}", reason.as_str()),
+        let comment = match record.annotation {
+            FrameAnnotation::None => String::new(),
+            FrameAnnotation::FastPath(level) => format!("fast path: {level}"),
+            FrameAnnotation::Dropped(reason) => format!("dropped: {}", reason.as_str()),
         };
         let packet = pcapng::Packet {
             interface: interface.try_into().unwrap_or_default(),
             unix_ns: record.time_ns.wrapping_add(self.unix_offset_ns),
             direction: record.direction,
             frame: &record.frame,
-            length: record.length,
+            original_len: record.original_length,
             comment: &comment,
         };
-        pcapng::packet(&mut self.output, &packet);
-        if self.taken_bytes + self.output.len() > self.options.max_bytes {
+        pcapng::write_packet(&mut self.output, &packet);
+        if self.flushed_bytes + self.output.len() > self.options.max_bytes {
             self.output.truncate(start);
-            self.end = Some(CaptureEnd::Size);
+            self.end = Some(CaptureEnd::SizeLimit);
         } else {
             self.packets += 1;
-            self.end = (self.packets >= self.options.count).then_some(CaptureEnd::Count);
+            self.end =
+                (self.packets >= self.options.max_packets).then_some(CaptureEnd::PacketLimit);
         }
     }
 }
@@ -166,13 +172,13 @@ mod tests {
 
     const LAN: Giid = Giid(1);
 
-    fn start() -> (Tap, CaptureFile) {
+    fn start_capture() -> (Tap, CaptureFile) {
         let options = CaptureOptions {
             filter: Filter::default(),
             interface: None,
             only_dropped: false,
             snap_length: 1500,
-            count: u64::MAX,
+            max_packets: u64::MAX,
             max_bytes: usize::MAX,
             duration: Duration::MAX,
         };
@@ -182,31 +188,31 @@ mod tests {
         )
     }
 
-    fn flush(tap: &Tap, file: &mut CaptureFile, unread: usize) -> String {
+    fn flush_to_text(tap: &Tap, file: &mut CaptureFile, unread: usize) -> String {
         tap.drain().for_each(|it| file.stage(it));
         String::from_utf8_lossy(&file.flush(u64::MAX, unread, |_| String::new())).into_owned()
     }
 
     #[test]
-    fn a_drop_marks_the_arrival_unless_that_is_already_written() {
-        let (tap, mut file) = start();
-        tap.received(LAN, &[1; 60]);
-        tap.received(LAN, &[2; 60]);
+    fn drop_reason_is_attached_to_the_frames_arrival_record_until_that_is_written() {
+        let (tap, mut file) = start_capture();
+        tap.record_received(LAN, &[1; 60]);
+        tap.record_received(LAN, &[2; 60]);
         for (byte, packets) in [(1, 2), (2, 3)] {
-            tap.dropped(LAN, &[byte; 60], DropReason::NoRoute);
-            assert!(flush(&tap, &mut file, 0).contains("dropped: no-route"));
+            tap.record_dropped(LAN, &[byte; 60], DropReason::NoRoute);
+            assert!(flush_to_text(&tap, &mut file, 0).contains("dropped: no-route"));
             assert_eq!(file.packets, packets);
         }
     }
 
     #[test]
     fn every_frame_is_written_or_counted_as_lost() {
-        let (tap, mut file) = start();
+        let (tap, mut file) = start_capture();
         for _ in 0..5000 {
-            tap.sent(LAN, &[0; 1500]);
+            tap.record_sent(LAN, &[0; 1500]);
         }
-        flush(&tap, &mut file, UNREAD_BYTES - 10_000);
-        let counts = [tap.lost(), file.lost, file.packets];
+        flush_to_text(&tap, &mut file, MAX_UNREAD_BYTES - 10_000);
+        let counts = [tap.lost_frames(), file.lost, file.packets];
         assert!(!counts.contains(&0), "{counts:?}");
         assert_eq!(counts.iter().sum::<u64>(), 5000);
     }

@@ -8,35 +8,37 @@ use tokio::sync::oneshot;
 use types::{FlowKey, Instant};
 use wire::icmp::ErrorKind;
 
-/// The identifier of all requests. Source NAT allocates none below 1024.
+/// The ICMP identifier of all echo requests that the router sends. Source NAT allocates none below 1024, so it cannot
+/// collide.
 pub(crate) const PING_ID: u16 = 0x0275;
-const MAX_PENDING: usize = 1024;
+const MAX_PENDING_ECHOES: usize = 1024;
 
 /// A reply to an echo request, or an ICMP error about it.
 #[derive(Clone, Copy, Debug)]
 pub struct EchoResponse {
-    /// Its sender.
+    /// The source address of the reply or ICMP error.
     pub from: IpAddr,
-    /// Its TTL on arrival.
+    /// The TTL or hop limit with which the response arrived.
     pub ttl: u8,
-    /// `None` for a reply.
+    /// The kind of ICMP error; `None` for an echo reply.
     pub error: Option<ErrorKind>,
-    pub(crate) at: Instant,
+    pub(crate) received_at: Instant,
 }
 
-/// Unanswered requests, by source, destination and sequence number.
+/// The echo requests that await a response, by source, destination and sequence number.
 #[derive(Default)]
 pub(crate) struct PendingEchoes(BTreeMap<(IpAddr, IpAddr, u16), oneshot::Sender<EchoResponse>>);
 
 impl PendingEchoes {
-    /// Reserves a random sequence number until the receiver is dropped; `None` if too many are pending.
-    pub(crate) fn add(
+    /// Registers an echo request under a random sequence number, and returns that with the receiver of its response;
+    /// `None` if too many are pending. Dropping the receiver frees the number.
+    pub(crate) fn register(
         &mut self,
         source: IpAddr,
         destination: IpAddr,
     ) -> Option<(u16, oneshot::Receiver<EchoResponse>)> {
         self.0.retain(|_, waiting| !waiting.is_closed());
-        while self.0.len() < MAX_PENDING {
+        while self.0.len() < MAX_PENDING_ECHOES {
             let sequence = rand::random();
             if let Entry::Vacant(entry) = self.0.entry((source, destination, sequence)) {
                 let (sender, receiver) = oneshot::channel();
@@ -47,8 +49,9 @@ impl PendingEchoes {
         None
     }
 
-    /// Delivers `response`; `false` if no such request was sent. `reply` is the flow towards the request's source.
-    pub(crate) fn answer(
+    /// Delivers `response` to its pending echo request; `false` if there is none. `reply` is the flow towards the
+    /// request's source.
+    pub(crate) fn deliver(
         &mut self,
         reply: &FlowKey,
         sequence: u16,

@@ -8,51 +8,51 @@ use types::{DropReason, Giid};
 use wire::capture::Filter;
 use wire::capture::pcapng::Direction;
 
-/// The limits of the queue. It tail-drops, and counts the frames as lost.
-pub(crate) const QUEUE_FRAMES: usize = 16_384;
-pub(crate) const QUEUE_BYTES: usize = 4 << 20;
+/// The maximum number of frames in the capture queue. Further frames are counted as lost.
+pub(crate) const MAX_QUEUED_FRAMES: usize = 16_384;
+pub(crate) const MAX_QUEUED_BYTES: usize = 4 << 20;
 
-/// What a capture selects, and when it ends.
+/// Which frames a packet capture records, and the limits at which it ends.
 #[derive(Clone, Debug)]
 pub struct CaptureOptions {
-    /// Applies to untagged frames.
+    /// The filter that selects frames. It is applied to frames without their VLAN tag.
     pub filter: Filter,
-    /// `None` selects all interfaces.
+    /// The interface to capture on; `None` for all interfaces.
     pub interface: Option<Giid>,
-    /// Selects only dropped frames.
+    /// Whether only dropped frames are captured.
     pub only_dropped: bool,
     /// Bytes kept of each frame.
     pub snap_length: u32,
-    /// The packet limit.
-    pub count: u64,
-    /// The file size limit.
+    /// The number of packets after which the capture ends.
+    pub max_packets: u64,
+    /// The maximum size of the pcapng file.
     pub max_bytes: usize,
-    /// The time limit.
+    /// The time after which the capture ends.
     pub duration: Duration,
 }
 
-/// A remark on a captured frame.
+/// An annotation on a captured frame: that the fast path forwarded it, or why it was dropped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Note {
+pub(crate) enum FrameAnnotation {
     None,
     FastPath(&'static str),
     Dropped(DropReason),
 }
 
-pub(crate) struct Record {
-    /// By the clock of the fast path.
+pub(crate) struct CapturedFrame {
+    /// When the frame was captured, in nanoseconds of the monotonic clock that the fast path uses.
     pub(crate) time_ns: u64,
     pub(crate) interface: Giid,
     pub(crate) direction: Direction,
-    pub(crate) note: Note,
-    /// Before truncation.
-    pub(crate) length: usize,
+    pub(crate) annotation: FrameAnnotation,
+    /// The length of the frame before it was truncated to the snap length.
+    pub(crate) original_length: usize,
     pub(crate) frame: Vec<u8>,
 }
 
 pub(crate) struct Tap {
     pub(crate) options: CaptureOptions,
-    queue: ArrayQueue<Record>,
+    queue: ArrayQueue<CapturedFrame>,
     queued_bytes: AtomicUsize,
     lost: AtomicU64,
 }
@@ -61,45 +61,56 @@ impl Tap {
     pub(crate) fn new(options: CaptureOptions) -> Self {
         Self {
             options,
-            queue: ArrayQueue::new(QUEUE_FRAMES),
+            queue: ArrayQueue::new(MAX_QUEUED_FRAMES),
             queued_bytes: AtomicUsize::new(0),
             lost: AtomicU64::new(0),
         }
     }
 
     #[cold]
-    pub(crate) fn received(&self, interface: Giid, frame: &[u8]) {
-        self.offer(interface, Direction::Inbound, Note::None, frame);
+    pub(crate) fn record_received(&self, interface: Giid, frame: &[u8]) {
+        self.record_if_selected(interface, Direction::Inbound, FrameAnnotation::None, frame);
     }
 
     #[cold]
-    pub(crate) fn sent(&self, interface: Giid, frame: &[u8]) {
-        self.offer(interface, Direction::Outbound, Note::None, frame);
+    pub(crate) fn record_sent(&self, interface: Giid, frame: &[u8]) {
+        self.record_if_selected(interface, Direction::Outbound, FrameAnnotation::None, frame);
     }
 
     #[cold]
-    pub(crate) fn dropped(&self, interface: Giid, frame: &[u8], reason: DropReason) {
-        self.offer(interface, Direction::Unknown, Note::Dropped(reason), frame);
+    pub(crate) fn record_dropped(&self, interface: Giid, frame: &[u8], reason: DropReason) {
+        self.record_if_selected(
+            interface,
+            Direction::Unknown,
+            FrameAnnotation::Dropped(reason),
+            frame,
+        );
     }
 
-    fn offer(&self, interface: Giid, direction: Direction, note: Note, frame: &[u8]) {
+    fn record_if_selected(
+        &self,
+        interface: Giid,
+        direction: Direction,
+        annotation: FrameAnnotation,
+        frame: &[u8],
+    ) {
         let options = &self.options;
         if options.interface.is_some_and(|it| it != interface)
-            || (options.only_dropped && note == Note::None)
+            || (options.only_dropped && annotation == FrameAnnotation::None)
             || !options.filter.matches(frame)
         {
             return;
         }
         let kept = self.truncate(frame);
-        let record = || Record {
+        let record = || CapturedFrame {
             time_ns: now_ns(),
             interface,
             direction,
-            note,
-            length: frame.len(),
+            annotation,
+            original_length: frame.len(),
             frame: kept.to_vec(),
         };
-        if self.queued_bytes.fetch_add(kept.len(), Relaxed) > QUEUE_BYTES
+        if self.queued_bytes.fetch_add(kept.len(), Relaxed) > MAX_QUEUED_BYTES
             || self.queue.push(record()).is_err()
         {
             self.queued_bytes.fetch_sub(kept.len(), Relaxed);
@@ -113,8 +124,8 @@ impl Tap {
             .unwrap_or(frame)
     }
 
-    /// Takes the records that are queued now.
-    pub(crate) fn drain(&self) -> impl Iterator<Item = Record> {
+    /// Removes and returns the captured frames that are currently queued.
+    pub(crate) fn drain(&self) -> impl Iterator<Item = CapturedFrame> {
         (0..self.queue.len()).map_while(|_| {
             let record = self.queue.pop()?;
             self.queued_bytes.fetch_sub(record.frame.len(), Relaxed);
@@ -122,12 +133,13 @@ impl Tap {
         })
     }
 
-    pub(crate) fn lost(&self) -> u64 {
+    pub(crate) fn lost_frames(&self) -> u64 {
         self.lost.load(Relaxed)
     }
 }
 
-/// The fast path's clock, so that its records and those of user space sort together.
+/// The current time on the fast path's monotonic clock, so that frames captured in the kernel and in user space sort
+/// together.
 pub(crate) fn now_ns() -> u64 {
     xdp::monotonic_ns().unwrap_or_default()
 }

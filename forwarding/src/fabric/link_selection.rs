@@ -45,8 +45,8 @@ impl LinkSelector {
         }
     }
 
-    /// Sends `terms` as a keepalive on every link, with whether that link receives from the peer. `datagram` is a
-    /// scratch buffer.
+    /// Sends the link requests and offers `terms` as a keepalive on every HA link, with whether that link receives from
+    /// the peer. `datagram` is a scratch buffer.
     pub(crate) fn send_keepalives(
         &self,
         channel: &PeerChannel,
@@ -56,7 +56,9 @@ impl LinkSelector {
     ) {
         for (link, activity) in channel.links.iter().zip(&self.0) {
             let is_receiving = is_recent(activity.last_received_at, now);
-            channel.codec.encode_terms(terms, is_receiving, datagram);
+            channel
+                .codec
+                .encode_link_sharing(terms, is_receiving, datagram);
             // A failed send is repeated at the next poll.
             let _sent = link.send(datagram);
         }

@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use types::{Giid, Instant, NodeId};
 use wire::PairKey;
-use wire::fabric::{Codec, MAX_FRAME, RelayReason};
+use wire::fabric::{Codec, MAX_FRAME_LEN, RelayReason};
 
 use crate::io::port::{Offload, VnetHeader};
 use crate::io::waker::Waker;
@@ -71,15 +71,15 @@ pub struct FabricLink {
 #[derive(Default)]
 pub(crate) struct Fabric {
     interfaces: Mutex<HashMap<Giid, Arc<InterfaceUsage>>>,
-    /// See [`crate::FabricHandle::set_missing_advertisements`].
+    /// The interfaces on which the active peer's advertisements do not arrive.
     pub(crate) peer_unreachable: Mutex<Vec<Giid>>,
-    /// See [`crate::FabricHandle::set_isolated`].
+    /// The interfaces that pass no traffic although they have a carrier.
     pub(crate) isolated: Mutex<Vec<Giid>>,
     /// The connection to the peer. Set once, and only on a node that has a peer.
     pub(crate) channel: OnceLock<PeerChannel>,
 }
 
-/// How one interface is currently used. Ports read it for every frame.
+/// Which node's link one shared interface currently uses. Ports read it for every frame.
 #[derive(Debug, Default)]
 pub(crate) struct InterfaceUsage {
     usage: AtomicU8,
@@ -89,27 +89,27 @@ pub(crate) struct InterfaceUsage {
 
 /// The sockets and codec that connect this node to the other one.
 pub(crate) struct PeerChannel {
-    pub(crate) links: Vec<Link>,
+    pub(crate) links: Vec<HaLinkSocket>,
     pub(crate) codec: Codec,
     /// The index of the HA link that carries frames.
     selected_link: AtomicUsize,
     /// When any link last worked in both directions, in nanoseconds of the node's clock.
     pub(crate) last_two_way_ns: AtomicU64,
-    /// A link or the role has changed, so the fabric agent should poll at once.
+    /// Whether a link or the role has changed, so that the fabric thread should poll at once.
     pub(crate) needs_recheck: AtomicBool,
-    /// Another node has claimed the virtual addresses, so they must be announced again.
+    /// Whether the virtual addresses must be announced again, because another node has claimed them.
     pub(crate) needs_announcement: AtomicBool,
-    pub(crate) agent: Waker,
+    pub(crate) agent_waker: Waker,
 }
 
-pub(crate) struct Link {
-    /// The device did not exist when the socket was opened, and has not been bound since.
+pub(crate) struct HaLinkSocket {
+    /// Whether the socket is not yet bound to its device, which did not exist when the socket was opened.
     awaits_device: AtomicBool,
     pub(crate) socket: UdpSocket,
     pub(crate) remote: SocketAddr,
     /// The device that datagrams must use.
     device: Option<String>,
-    /// Heartbeats show that this link is down while another one works.
+    /// Whether heartbeats show that this HA link is down while another one works.
     pub(crate) is_dead: AtomicBool,
 }
 
@@ -132,7 +132,7 @@ impl InterfaceUsage {
 impl Fabric {
     /// Opens a socket on each HA link. Only the first call takes effect.
     pub(crate) fn connect(&self, plan: &FabricPlan, now: Instant) -> io::Result<()> {
-        let links: io::Result<Vec<_>> = plan.links.iter().map(Link::open).collect();
+        let links: io::Result<Vec<_>> = plan.links.iter().map(HaLinkSocket::open).collect();
         let channel = PeerChannel {
             links: links?,
             codec: Codec::new(&plan.cluster, &plan.group, plan.key.clone(), plan.node),
@@ -140,7 +140,7 @@ impl Fabric {
             last_two_way_ns: AtomicU64::new(now.as_nanos()),
             needs_recheck: AtomicBool::new(false),
             needs_announcement: AtomicBool::new(false),
-            agent: Waker::new()?,
+            agent_waker: Waker::new()?,
         };
         let _once = self.channel.set(channel);
         Ok(())
@@ -172,7 +172,7 @@ impl Fabric {
         (frame, offload): (&[u8], Offload),
         datagram: &mut Vec<u8>,
     ) -> bool {
-        let Some(channel) = self.channel.get().filter(|_| frame.len() <= MAX_FRAME) else {
+        let Some(channel) = self.channel.get().filter(|_| frame.len() <= MAX_FRAME_LEN) else {
             return false;
         };
         let link = channel
@@ -186,7 +186,7 @@ impl Fabric {
     }
 }
 
-impl Link {
+impl HaLinkSocket {
     /// Opens the link's UDP socket, on the heartbeat port plus one. The device and address need not exist yet.
     fn open(plan: &FabricLink) -> io::Result<Self> {
         let next = |address: SocketAddr| -> io::Result<SocketAddr> {

@@ -25,7 +25,7 @@ pub(crate) enum LinkUsage {
 
 impl LinkUsage {
     /// Whether the peer may send frames through this link.
-    pub(crate) const fn is_offered(self) -> bool {
+    pub(crate) const fn is_offered_to_peer(self) -> bool {
         matches!(self, Self::ServingPeer | Self::Shared)
     }
 }
@@ -53,12 +53,12 @@ pub(crate) enum LocalLinkState {
 /// The inputs that decide how this node uses one shared interface.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NegotiationInputs {
-    pub(crate) part: ForwardingState,
+    pub(crate) forwarding_state: ForwardingState,
     pub(crate) groups: GroupActivity,
     pub(crate) link: LocalLinkState,
-    /// The peer is forwarding, and requests this node's link because it has none on this interface.
+    /// Whether the peer is forwarding and requests this node's link, because it has none on this interface.
     pub(crate) peer_requests: bool,
-    /// The peer offers its link.
+    /// Whether the peer offers its link on this interface to this node.
     pub(crate) peer_offers: bool,
 }
 
@@ -66,18 +66,18 @@ impl NegotiationInputs {
     /// Whether this node needs the peer's link.
     pub(crate) fn needs_peer_link(self) -> bool {
         let active_for_other_group =
-            !self.part.has_role() && self.groups == GroupActivity::ActiveForSome;
+            !self.forwarding_state.is_active() && self.groups == GroupActivity::ActiveForSome;
         match self.link {
             LocalLinkState::Up => false,
             // The hosts that reach the virtual router are on the peer's side of the partition.
             LocalLinkState::PeerUnreachable => active_for_other_group,
-            LocalLinkState::Down => active_for_other_group || self.part.has_role(),
+            LocalLinkState::Down => active_for_other_group || self.forwarding_state.is_active(),
         }
     }
 
     pub(crate) fn decide(self) -> LinkUsage {
         let can_serve_peer = self.link != LocalLinkState::Down && self.peer_requests;
-        match self.part {
+        match self.forwarding_state {
             ForwardingState::Standby if can_serve_peer => LinkUsage::ServingPeer,
             ForwardingState::Active(_)
                 if can_serve_peer && self.groups != GroupActivity::SingleGroup =>
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     const ACTIVE: ForwardingState = ForwardingState::Active(Epoch(1));
-    const LEAVING: ForwardingState = ForwardingState::Draining(Epoch(1));
+    const DRAINING: ForwardingState = ForwardingState::Draining(Epoch(1));
 
     /// Both nodes' decisions for one interface, after they have exchanged keepalives.
     fn negotiate(
@@ -107,8 +107,8 @@ mod tests {
         here: (ForwardingState, bool),
         there: (ForwardingState, bool),
     ) -> (LinkUsage, LinkUsage) {
-        let facts = |(part, has_link)| NegotiationInputs {
-            part,
+        let facts = |(forwarding_state, has_link)| NegotiationInputs {
+            forwarding_state,
             groups,
             link: if has_link {
                 LocalLinkState::Up
@@ -130,7 +130,7 @@ mod tests {
         );
         let decides = |facts: NegotiationInputs, other: NegotiationInputs| {
             NegotiationInputs {
-                peer_offers: other.decide().is_offered(),
+                peer_offers: other.decide().is_offered_to_peer(),
                 ..facts
             }
             .decide()
@@ -146,14 +146,14 @@ mod tests {
             ((ACTIVE, false), (ForwardingState::Standby, true), lent),
             ((ACTIVE, true), (ForwardingState::Standby, true), own),
             ((ACTIVE, false), (ForwardingState::Standby, false), own),
-            ((LEAVING, false), (ForwardingState::Standby, true), own),
+            ((DRAINING, false), (ForwardingState::Standby, true), own),
             (
                 (ForwardingState::Standby, false),
                 (ForwardingState::Standby, true),
                 own,
             ),
             // A node that is still forwarding does not offer its link.
-            ((ACTIVE, false), (LEAVING, true), own),
+            ((ACTIVE, false), (DRAINING, true), own),
             ((ACTIVE, false), (ACTIVE, true), own),
         ] {
             assert_eq!(
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn node_active_for_another_group_shares_the_active_nodes_link() {
         let shared = (LinkUsage::ViaPeer, LinkUsage::Shared);
-        for part in [ForwardingState::Standby, LEAVING] {
+        for part in [ForwardingState::Standby, DRAINING] {
             assert_eq!(
                 negotiate(GroupActivity::ActiveForSome, (part, false), (ACTIVE, true)),
                 shared
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn link_that_cannot_reach_the_peer_is_avoided_but_still_offered() {
         let unreachable_peer = |peer_requests| NegotiationInputs {
-            part: ForwardingState::Standby,
+            forwarding_state: ForwardingState::Standby,
             groups: GroupActivity::ActiveForSome,
             link: LocalLinkState::PeerUnreachable,
             peer_requests,

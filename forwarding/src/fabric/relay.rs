@@ -17,17 +17,17 @@ pub(crate) struct LinkRelay {
     usage: Arc<InterfaceUsage>,
     fabric: Arc<Fabric>,
     /// The virtual MAC addresses and multicast groups, whose frames are for the active node.
-    accepted: Vec<MacAddr>,
+    accepted_macs: Vec<MacAddr>,
     datagram: Vec<u8>,
 }
 
 impl LinkRelay {
-    pub(crate) fn new(interface: Giid, accepted: Vec<MacAddr>, fabric: &Arc<Fabric>) -> Self {
+    pub(crate) fn new(interface: Giid, accepted_macs: Vec<MacAddr>, fabric: &Arc<Fabric>) -> Self {
         Self {
             interface,
             usage: fabric.interface_usage(interface),
             fabric: Arc::clone(fabric),
-            accepted,
+            accepted_macs,
             datagram: Vec::new(),
         }
     }
@@ -40,8 +40,8 @@ impl LinkRelay {
     /// Whether the other node needs a copy of a received frame.
     pub(crate) fn should_relay_to_peer(&self, frame: &[u8]) -> bool {
         match self.usage.get() {
-            LinkUsage::ServingPeer => is_for_router(frame, &self.accepted),
-            LinkUsage::Shared => is_for_router(frame, &self.accepted) && is_arp_or_nd(frame),
+            LinkUsage::ServingPeer => is_for_router(frame, &self.accepted_macs),
+            LinkUsage::Shared => is_for_router(frame, &self.accepted_macs) && is_arp_or_nd(frame),
             LinkUsage::Local | LinkUsage::ViaPeer => false,
         }
     }
@@ -49,7 +49,7 @@ impl LinkRelay {
     /// Sends a frame to the peer over the fabric, and returns whether it was sent.
     pub(crate) fn send_to_peer(&mut self, frame: &[u8], offload: Offload) -> bool {
         self.fabric.send_to_peer(
-            (RelayReason::Link, self.interface),
+            (RelayReason::SharedLink, self.interface),
             (frame, offload),
             &mut self.datagram,
         )

@@ -4,37 +4,38 @@
 
 use ahash::{HashMap, HashSet};
 use types::{Giid, VlanId};
-use xdp::{DevicePlace, Mode, Program, has_shaper, xdp_features};
+use xdp::{InterfaceSlot, Mode, Program, has_shaper, xdp_features};
 
-use super::level::{Facts, HIDDEN_TAGS};
-use crate::io::device::{self, Device, FOR_XDP, NO_GRO, driver, strips_tags};
+use super::level::{DeviceFacts, HIDDEN_TAGS_REASON};
+use crate::io::device::{self, Device, NO_GRO, XDP_SETTINGS, driver, strips_tags};
 use crate::model::error::error_chain;
 use crate::model::plan::{FastPathPreference as Preference, InterfacePlan, Topology};
 
-/// The fast path of each interface, or the reason for its absence.
+/// The fast path attachment of each interface, or the reason why it has none.
 pub(super) type Attachments = HashMap<Giid, Result<Attachment, String>>;
 
-/// The fast path of one interface.
+/// How the XDP and TC programs are attached for one interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Attachment {
-    pub(super) place: DevicePlace,
+    pub(super) slot: InterfaceSlot,
     pub(super) device: String,
-    /// The XDP mode for its frames, or why there is none.
+    /// The XDP mode in which the interface's frames are processed, or why XDP is not used.
     pub(super) xdp: Result<Mode, String>,
     pub(super) tc: Result<Mode, String>,
-    /// The device has the XDP program in its driver, which a redirect target may need.
+    /// Whether the device runs the XDP program in its driver (native mode), which it may need to be a redirect target.
     is_native: bool,
-    /// See [`xdp::NextHop::xdp_cpus`].
+    /// The number of CPUs from which the device accepts native XDP redirects; see [`xdp::NextHop::xdp_cpus`].
     pub(super) xdp_cpus: u16,
-    /// Its frames go through the other node, which only session processors can do.
-    pub(super) is_borrowed: bool,
+    /// Whether the interface's frames go through the peer's link, which only session processors can do.
+    pub(super) uses_peer_link: bool,
 }
 
 impl Attachment {
-    /// The number of CPUs from which the device takes native redirects now.
+    /// Queries the number of CPUs from which the device currently accepts native XDP redirects.
     pub(super) fn query_xdp_cpus(&self) -> u16 {
-        let ifindex = self.place.ifindex();
-        let is_target = self.is_native && xdp_features(ifindex).is_ok_and(|it| it.is_target);
+        let ifindex = self.slot.ifindex();
+        let is_target =
+            self.is_native && xdp_features(ifindex).is_ok_and(|it| it.is_redirect_target);
         // XDP bypasses the qdisc.
         if !is_target || has_shaper(ifindex).unwrap_or(false) {
             return 0;
@@ -48,25 +49,26 @@ impl Attachment {
     }
 }
 
-/// The hooks of one device. XDP stays until the device leaves the plan, because detaching it loses frames.
-struct Hooks {
+/// The XDP and TC attachments of one device. XDP stays attached until the device is no longer configured, because
+/// detaching it loses frames.
+struct DeviceHooks {
     xdp: Result<Mode, String>,
     tc: Result<Mode, String>,
-    /// The peer of a veth can pass the outer tag as metadata, which XDP cannot see.
+    /// Whether the device is a veth, whose peer can pass the outer VLAN tag as metadata that XDP cannot see.
     is_veth: bool,
     strips_tags: bool,
 }
 
-/// The programs and the devices that they are attached to.
+/// The loaded XDP and TC programs, and the devices that they are attached to.
 pub(super) struct Attacher {
     pub(super) program: Program,
     preference: Preference,
-    devices: HashMap<u32, Hooks>,
+    devices: HashMap<u32, DeviceHooks>,
     trunks: HashSet<u32>,
-    places: HashMap<(Giid, u32, VlanId), DevicePlace>,
-    /// Devices with a packet socket that refused the filter.
-    unfiltered: HashMap<u32, String>,
-    /// `unfiltered` has an entry that no [`Attachment`] shows yet.
+    slots: HashMap<(Giid, u32, VlanId), InterfaceSlot>,
+    /// The devices on whose packet socket the TC level's filter could not be attached, each with the reason.
+    filter_errors: HashMap<u32, String>,
+    /// Whether `unfiltered` has an entry that no [`Attachment`] reflects yet.
     needs_update: bool,
 }
 
@@ -77,8 +79,8 @@ impl Attacher {
             preference,
             devices: HashMap::default(),
             trunks: HashSet::default(),
-            places: HashMap::default(),
-            unfiltered: HashMap::default(),
+            slots: HashMap::default(),
+            filter_errors: HashMap::default(),
             needs_update: false,
         }
     }
@@ -91,13 +93,13 @@ impl Attacher {
             .clone()
             .map(|(plan, ifindex)| (plan.giid, ifindex, plan.vlan))
             .collect();
-        for (_, place) in self.places.extract_if(|key, _| !keys.contains(key)) {
+        for (_, place) in self.slots.extract_if(|key, _| !keys.contains(key)) {
             self.program.stop_xsk_redirect(place);
             self.program.interfaces.remove(place);
         }
         let is_gone = |ifindex: u32| found.iter().all(|it| it.ifindex != ifindex);
         for (ifindex, _) in self.devices.extract_if(|ifindex, _| is_gone(*ifindex)) {
-            self.unfiltered.remove(&ifindex);
+            self.filter_errors.remove(&ifindex);
             if let Err(error) = self.program.detach(ifindex) {
                 tracing::warn!(ifindex, error = %error_chain(&error), "cannot detach the fast path from a device");
             }
@@ -109,11 +111,12 @@ impl Attacher {
             .collect()
     }
 
-    /// Attaches TC again where it has stopped running. Returns whether [`Self::update`] must follow.
+    /// Reattaches the TC program on devices where it has stopped running. Returns whether [`Self::update`] must be
+    /// called next.
     pub(super) fn reattach_stalled(&mut self) -> bool {
-        let places = self.places.values();
+        let places = self.slots.values();
         let stalled = places.filter(|it| self.program.interfaces.is_stalled(**it));
-        let stalled: HashSet<_> = stalled.map(DevicePlace::ifindex).collect();
+        let stalled: HashSet<_> = stalled.map(InterfaceSlot::ifindex).collect();
         let devices = self.devices.iter_mut();
         for (&ifindex, hooks) in devices.filter(|(it, _)| stalled.contains(it)) {
             tracing::warn!(
@@ -125,9 +128,10 @@ impl Attacher {
         std::mem::take(&mut self.needs_update) || !stalled.is_empty()
     }
 
-    /// Records that a packet socket of the device lacks the filter, without which TC forwards nothing.
+    /// Disables TC forwarding on the device `ifindex`, because the filter that it needs could not be attached to a
+    /// packet socket.
     pub(super) fn disable_tc(&mut self, ifindex: u32, reason: String) {
-        self.unfiltered.insert(ifindex, reason);
+        self.filter_errors.insert(ifindex, reason);
         self.needs_update = true;
     }
 
@@ -136,8 +140,8 @@ impl Attacher {
         if let Some(hooks) = self.devices.get(&ifindex) {
             return hooks.xdp == Ok(Mode::Driver);
         }
-        let facts = Facts::query(&plan.device, ifindex, plan.vlan.is_tagged());
-        facts.against_xdp(self.preference).is_none()
+        let facts = DeviceFacts::query(&plan.device, ifindex, plan.vlan.is_tagged());
+        facts.reason_to_avoid_xdp(self.preference).is_none()
     }
 
     fn attach(&mut self, plan: &InterfacePlan, ifindex: u32) -> Result<Attachment, String> {
@@ -147,7 +151,7 @@ impl Attacher {
         let (program, preference) = (&mut self.program, self.preference);
         let is_trunk = self.trunks.contains(&ifindex);
         let hooks = self.devices.entry(ifindex).or_insert_with(|| {
-            let facts = Facts::query(&plan.device, ifindex, is_trunk);
+            let facts = DeviceFacts::query(&plan.device, ifindex, is_trunk);
             attach_device(program, (&plan.device, ifindex), &facts, preference)
         });
         program
@@ -155,34 +159,34 @@ impl Attacher {
             .set_trunk(ifindex, is_trunk)
             .map_err(|error| error_chain(&error))?;
         let key = (plan.giid, ifindex, plan.vlan);
-        let place = match self.places.get(&key) {
-            Some(place) => *place,
+        let slot = match self.slots.get(&key) {
+            Some(slot) => *slot,
             None => program
                 .interfaces
                 .add(ifindex, plan.vlan)
                 .map_err(|error| error_chain(&error))?,
         };
-        self.places.insert(key, place);
+        self.slots.insert(key, slot);
 
         let is_trusted = preference == Preference::Untagged && plan.vlan.is_tagged();
         let hides_tags = hooks.strips_tags || (hooks.is_veth && !is_trusted);
         let xdp = match &hooks.xdp {
-            Ok(_) if is_trunk && hides_tags => Err(HIDDEN_TAGS.to_owned()),
+            Ok(_) if is_trunk && hides_tags => Err(HIDDEN_TAGS_REASON.to_owned()),
             other => other.clone(),
         };
-        let unfiltered = self.unfiltered.get(&ifindex).cloned();
+        let unfiltered = self.filter_errors.get(&ifindex).cloned();
         let tc = unfiltered.map_or_else(|| hooks.tc.clone(), Err);
         program
             .interfaces
-            .enable(place, xdp.iter().chain(&tc).copied());
+            .enable_hooks(slot, xdp.iter().chain(&tc).copied());
         Ok(Attachment {
-            place,
+            slot,
             device: plan.device.clone(),
             xdp,
             tc,
             is_native: hooks.xdp == Ok(Mode::Driver),
             xdp_cpus: 0,
-            is_borrowed: false,
+            uses_peer_link: false,
         })
     }
 }
@@ -190,22 +194,22 @@ impl Attacher {
 fn attach_device(
     program: &mut Program,
     (name, ifindex): (&str, u32),
-    facts: &Facts,
+    facts: &DeviceFacts,
     preference: Preference,
-) -> Hooks {
-    let xdp = match facts.against_xdp(preference) {
+) -> DeviceHooks {
+    let xdp = match facts.reason_to_avoid_xdp(preference) {
         Some(reason) => Err(reason.to_owned()),
         None => attach_xdp(program, (name, ifindex), preference),
     };
     if let Err(reason) = &xdp {
         tracing::info!(device = name, reason, "not using XDP");
-        device::restore(name, FOR_XDP.into_iter().chain(NO_GRO));
+        device::restore(name, XDP_SETTINGS.into_iter().chain(NO_GRO));
     }
     let tc = attach_hook(program, ifindex, Mode::Tc);
     if let Err(reason) = &tc {
         tracing::warn!(device = name, reason, "the TC fast path is unavailable");
     }
-    Hooks {
+    DeviceHooks {
         is_veth: facts.is_veth(),
         strips_tags: strips_tags(name),
         xdp,
@@ -219,9 +223,9 @@ fn attach_xdp(
     preference: Preference,
 ) -> Result<Mode, String> {
     let is_untagged = preference == Preference::Untagged;
-    device::apply(name, &FOR_XDP);
+    device::apply_settings(name, &XDP_SETTINGS);
     if strips_tags(name) && !is_untagged {
-        return Err(HIDDEN_TAGS.to_owned());
+        return Err(HIDDEN_TAGS_REASON.to_owned());
     }
     let native = attach_hook(program, ifindex, Mode::Driver);
     if native.is_ok() || !is_untagged {
@@ -229,7 +233,7 @@ fn attach_xdp(
             format!("the driver has no native XDP at this MTU and queue count ({reason})")
         });
     }
-    device::apply(name, &NO_GRO);
+    device::apply_settings(name, &NO_GRO);
     attach_hook(program, ifindex, Mode::Generic)
 }
 

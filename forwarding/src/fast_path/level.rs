@@ -5,19 +5,19 @@ use xdp::{XdpFeatures, xdp_features};
 use crate::io::device::{Driver, driver, has_vlans};
 use crate::model::plan::FastPathPreference as Preference;
 
-pub(super) const HIDDEN_TAGS: &str = "XDP cannot see VLAN tags on this device";
-const OFFLOADS: &str = "TC keeps the segmentation and checksum offloads of a virtual device";
+pub(super) const HIDDEN_TAGS_REASON: &str = "XDP cannot see VLAN tags on this device";
+const OFFLOADS_REASON: &str = "TC keeps the segmentation and checksum offloads of a virtual device";
 
-/// What the choice depends on.
-pub(super) struct Facts {
+/// The properties of a network device that decide between XDP and TC.
+pub(super) struct DeviceFacts {
     pub(super) driver: Driver,
-    /// `None` if the kernel does not report them.
+    /// The device's XDP features; `None` if the kernel does not report them.
     features: Option<XdpFeatures>,
     has_vlan_devices: bool,
     is_trunk: bool,
 }
 
-impl Facts {
+impl DeviceFacts {
     pub(super) fn query(name: &str, ifindex: u32, is_trunk: bool) -> Self {
         Self {
             driver: driver(name),
@@ -32,7 +32,7 @@ impl Facts {
     }
 
     /// Why the device should use TC alone; `None` if XDP is worth trying.
-    pub(super) fn against_xdp(&self, preference: Preference) -> Option<&'static str> {
+    pub(super) fn reason_to_avoid_xdp(&self, preference: Preference) -> Option<&'static str> {
         let name = self.driver.name.as_str();
         // XDP would run on the lower device, under another interface index, or after its GRO.
         let is_stacked = matches!(name, "hv_netvsc" | "net_failover")
@@ -41,16 +41,16 @@ impl Facts {
         match (preference, self.features) {
             (Preference::Tc, _) => Some("node.toml selects TC"),
             _ if is_stacked => Some("the device receives through another device"),
-            (Preference::Auto | Preference::Xdp, _) if may_hide_tags => Some(HIDDEN_TAGS),
+            (Preference::Auto | Preference::Xdp, _) if may_hide_tags => Some(HIDDEN_TAGS_REASON),
             (Preference::Xdp | Preference::Untagged, _) => None,
             (Preference::Auto, None) => {
                 Some("Linux before 6.3 does not report which devices accept XDP redirects")
             }
             (Preference::Auto, Some(features)) => match name {
-                _ if !features.redirects => Some("the driver has no native XDP"),
+                _ if !features.can_redirect => Some("the driver has no native XDP"),
                 _ if self.has_vlan_devices => Some("the device has kernel VLAN devices"),
-                "virtio_net" | "vmxnet3" | "vif" | "tun" => Some(OFFLOADS),
-                "veth" if !features.is_target => Some(OFFLOADS),
+                "virtio_net" | "vmxnet3" | "vif" | "tun" => Some(OFFLOADS_REASON),
+                "veth" if !features.is_redirect_target => Some(OFFLOADS_REASON),
                 "igb" | "igc" => {
                     Some("the driver resets the port whenever XDP is attached or detached")
                 }
@@ -65,11 +65,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn xdp_is_chosen_only_where_it_is_safe_and_faster() {
-        let features = |redirects, is_target| {
+    fn xdp_is_tried_only_for_suitable_drivers_unless_the_preference_forces_it() {
+        let features = |can_redirect, is_redirect_target| {
             Some(XdpFeatures {
-                redirects,
-                is_target,
+                can_redirect,
+                is_redirect_target,
             })
         };
         let (full, unprepared) = (features(true, true), features(true, false));
@@ -97,7 +97,7 @@ mod tests {
                 bus: bus.to_owned(),
                 receive_queues: 1,
             };
-            let facts = Facts {
+            let facts = DeviceFacts {
                 driver,
                 features,
                 has_vlan_devices: false,
@@ -109,7 +109,7 @@ mod tests {
                 Preference::Xdp,
                 Preference::Tc,
             ]
-            .map(|it| facts.against_xdp(it).is_none());
+            .map(|it| facts.reason_to_avoid_xdp(it).is_none());
             assert_eq!(tries, [auto, untagged, forced, false], "{name}");
         }
     }

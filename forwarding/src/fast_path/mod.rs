@@ -24,8 +24,8 @@ use ahash::HashMap;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use runtime::Clock;
-use types::{Epoch, FlowKey, Giid, GroupGates, GroupId, MacAddr};
-use xdp::{Control, DevicePlace, Flow, Flows, Groups, LoadError, Mode, Program, Traffic};
+use types::{Epoch, FlowKey, Giid, GroupFences, GroupId, MacAddr};
+use xdp::{Control, Flow, FlowGroups, Flows, InterfaceSlot, LoadError, Mode, Program, Traffic};
 
 use crate::fabric::{Fabric, LinkUsage};
 use crate::io::device::Device;
@@ -38,11 +38,12 @@ use attachment::{Attacher, Attachment, Attachments};
 use next_hops::NextHopSlots;
 use receive_mode::ReceiveModes;
 
-/// Each session has one flow per direction.
+/// The number of offloaded flows per session: one for each direction.
 const FLOWS_PER_SESSION: usize = 2;
 /// The flow maps start with capacity for at most this many sessions, and grow to `max-sessions` when half of them exist.
 const INITIAL_SESSIONS: usize = 1 << 15;
-/// The maps have room for at least this many sessions, because outdated flows stay until they are swept.
+/// The minimum number of sessions for which the flow maps have capacity, because outdated flows stay until they are
+/// swept.
 const MIN_SESSIONS: usize = 1 << 11;
 
 /// The forwarding decision for one direction of a session, to be offloaded to the kernel.
@@ -61,7 +62,7 @@ pub struct FlowEntry {
     /// The SVR peer's waypoint address, if the flow is sent to a peer.
     pub waypoint: Option<IpAddr>,
     /// The redundancy groups whose epoch fences must be open for the flow.
-    pub groups: Groups,
+    pub groups: FlowGroups,
 }
 
 /// Whether an interface uses the kernel fast path.
@@ -79,16 +80,16 @@ pub(crate) struct FastPath {
     /// The interfaces and devices that the programs were last attached for.
     attached_for: Mutex<(Arc<Topology>, Vec<Device>)>,
     control: Control,
-    gates: GroupGates,
-    directory: Mutex<NextHopSlots>,
+    gates: GroupFences,
+    next_hop_slots: Mutex<NextHopSlots>,
     attachments: ArcSwap<Attachments>,
     receive_modes: ReceiveModes,
-    /// `attachments` has changed since the next hops were written.
-    is_outdated: AtomicBool,
-    /// The number of sessions has reached half of [`INITIAL_SESSIONS`].
+    /// Whether `attachments` has changed since the next-hop map was last written.
+    next_hops_outdated: AtomicBool,
+    /// Whether the number of sessions has reached half of [`INITIAL_SESSIONS`], so that the flow maps must grow.
     needs_full_capacity: AtomicBool,
     /// Wakes the `fast-path` thread.
-    pub(crate) monitor: Waker,
+    pub(crate) monitor_waker: Waker,
 }
 
 impl FastPath {
@@ -96,7 +97,7 @@ impl FastPath {
     pub(crate) fn start(
         topology: &Arc<Topology>,
         found: &[Device],
-        (gates, fabric): (&GroupGates, &Fabric),
+        (gates, fabric): (&GroupFences, &Fabric),
         clock: Clock,
     ) -> Result<Self, LoadError> {
         let flows = flow_capacity(topology, false);
@@ -111,18 +112,18 @@ impl FastPath {
             attached_for: Mutex::new((Arc::clone(topology), found.to_vec())),
             control,
             gates: gates.clone(),
-            directory: Mutex::new(NextHopSlots::new(next_hops, Arc::clone(topology))),
+            next_hop_slots: Mutex::new(NextHopSlots::new(next_hops, Arc::clone(topology))),
             attachments: ArcSwap::default(),
             receive_modes: ReceiveModes::default(),
-            is_outdated: AtomicBool::new(false),
+            next_hops_outdated: AtomicBool::new(false),
             needs_full_capacity: AtomicBool::new(false),
-            monitor: Waker::new().map_err(LoadError::Share)?,
+            monitor_waker: Waker::new().map_err(LoadError::Mmap)?,
         };
         fast_path.attach(topology, found, fabric);
         fast_path.start_generation(topology);
         fast_path.enable_af_xdp(topology);
         for (group, fence) in gates.iter() {
-            fence.copy_to(control.gate(group, clock.now()).map_err(LoadError::Share)?);
+            fence.mirror_to(control.gate(group, clock.now()).map_err(LoadError::Mmap)?);
         }
         Ok(fast_path)
     }
@@ -138,7 +139,7 @@ impl FastPath {
             now.is_some_and(|now| now.ifindex == device.ifindex)
         };
         let keeps_flows = old.interfaces.iter().zip(old_found).all(has_its_device)
-            && self.directory.lock().adopt_if_compatible(topology);
+            && self.next_hop_slots.lock().adopt_if_compatible(topology);
         if !keeps_flows {
             // No flow has this generation, so none uses a slot while it changes its owner.
             self.control
@@ -154,18 +155,18 @@ impl FastPath {
 
     fn attach(&self, topology: &Topology, found: &[Device], fabric: &Fabric) {
         let mut attachments = self.attacher.lock().update(topology, found);
-        query_egress(&mut attachments, fabric);
+        update_egress_state(&mut attachments, fabric);
         self.attachments.store(Arc::new(attachments));
-        self.is_outdated.store(true, Ordering::Release);
+        self.next_hops_outdated.store(true, Ordering::Release);
     }
 
     fn start_generation(&self, topology: &Arc<Topology>) {
-        let mut directory = self.directory.lock();
+        let mut directory = self.next_hop_slots.lock();
         directory.start_generation(Arc::clone(topology));
         self.control.set_generation(directory.generation());
     }
 
-    /// Attaches the TC level's filter to the packet socket of a new `port`.
+    /// Attaches the socket filter that TC forwarding needs to the packet socket of a new `port`.
     pub(crate) fn attach_socket_filter(&self, port: &dyn Port, device: Device) {
         let mut sockets = Vec::new();
         port.poll_fds(&mut sockets);
@@ -179,13 +180,13 @@ impl FastPath {
         }
     }
 
-    /// Has the flow maps enlarged if the node's `sessions` come near their initial capacity. A standby does so too, so
-    /// that a takeover finds the maps ready.
-    pub(crate) fn expect_sessions(&self, sessions: usize) {
+    /// Requests larger flow maps if the node's number of `sessions` nears their initial capacity. A standby does so
+    /// too, so that the maps are ready at a takeover.
+    pub(crate) fn reserve_for_sessions(&self, sessions: usize) {
         if sessions >= INITIAL_SESSIONS / 2
             && !self.needs_full_capacity.swap(true, Ordering::Relaxed)
         {
-            self.monitor.wake();
+            self.monitor_waker.wake();
         }
     }
 
@@ -196,7 +197,7 @@ impl FastPath {
     }
 
     /// Reattaches a TC program that another process has removed.
-    pub(crate) fn repair(&self, fabric: &Fabric) {
+    pub(crate) fn reattach_tc(&self, fabric: &Fabric) {
         let served = self.attached_for.lock();
         let is_changed = self.attacher.lock().reattach_stalled();
         if is_changed {
@@ -207,15 +208,15 @@ impl FastPath {
     /// Checks whether devices still accept XDP redirects (the peer of a veth may have changed), and reclaims next-hop
     /// slots if they are exhausted.
     pub(crate) fn refresh(&self, neighbors: &NeighborMap, fabric: &Fabric) {
-        let mut directory = self.directory.lock();
+        let mut directory = self.next_hop_slots.lock();
         if directory.reset_if_exhausted() {
             self.control.set_generation(directory.generation());
         }
         drop(directory);
         let old = self.attachments.load_full();
         let mut attachments = HashMap::clone(&old);
-        query_egress(&mut attachments, fabric);
-        if self.is_outdated.swap(false, Ordering::Acquire) || attachments != *old {
+        update_egress_state(&mut attachments, fabric);
+        if self.next_hops_outdated.swap(false, Ordering::Acquire) || attachments != *old {
             // A concurrent plan change may have replaced the attachments.
             let before = self
                 .attachments
@@ -228,13 +229,14 @@ impl FastPath {
 
     /// Rewrites all next-hop slots from the current neighbour table.
     pub(crate) fn update_next_hops(&self, neighbors: &NeighborMap) {
-        let mut directory = self.directory.lock();
+        let mut directory = self.next_hop_slots.lock();
         directory.rewrite_all(neighbors, &self.attachments.load());
     }
 
-    /// See [`Outbox::divert`](crate::state::outbox::Outbox::divert).
+    /// Sets the SVR `paths` whose offloaded flows go to the session processors instead; see
+    /// [`Outbox::set_diverted_paths`](crate::state::outbox::Outbox::set_diverted_paths).
     pub(crate) fn divert(&self, paths: &[(Giid, IpAddr)], neighbors: &ArcSwap<NeighborMap>) {
-        let mut directory = self.directory.lock();
+        let mut directory = self.next_hop_slots.lock();
         directory.diverted = paths.iter().copied().collect();
         // Read under the lock, or a newer map might be overwritten.
         directory.rewrite_all(&neighbors.load(), &self.attachments.load());
@@ -242,7 +244,7 @@ impl FastPath {
 
     /// Whether the fast path has sent packets to `neighbor` since the last call.
     pub(crate) fn take_used(&self, neighbor: &NeighborKey) -> bool {
-        self.directory.lock().take_used(neighbor)
+        self.next_hop_slots.lock().take_used(neighbor)
     }
 
     /// The configuration generation with which new flows are offloaded.
@@ -251,38 +253,38 @@ impl FastPath {
     }
 
     /// How long ago the first packet was forwarded for `group` under `epoch`.
-    pub(crate) fn first_packet(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
-        self.control.first_packet(group, epoch)
+    pub(crate) fn first_packet_age(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
+        self.control.first_packet_age(group, epoch)
     }
 
     /// The interface indexes of the devices that the fast path is attached to.
     pub(crate) fn devices(&self) -> Vec<u32> {
         let attachments = self.attachments.load();
         let places = attachments.values().flatten();
-        places.map(|it| it.place.ifindex()).collect()
+        places.map(|it| it.slot.ifindex()).collect()
     }
 
     pub(crate) fn flows(&self) -> Flows {
-        self.attacher.lock().program.flows()
+        self.attacher.lock().program.flow_writer()
     }
 
     pub(crate) fn capture(&self) -> Result<xdp::Capture, LoadError> {
         self.attacher.lock().program.capture()
     }
 
-    /// The interface that has `slot` in the maps.
+    /// The interface that occupies `slot` in the BPF interface map.
     pub(crate) fn interface_at(&self, slot: u16) -> Option<Giid> {
         let attachments = self.attachments.load();
         attachments.iter().find_map(|(giid, attachment)| {
-            (attachment.as_ref().ok()?.place.slot() == slot).then_some(*giid)
+            (attachment.as_ref().ok()?.slot.slot() == slot).then_some(*giid)
         })
     }
 
-    /// The first level that forwards frames from an interface.
-    pub(crate) fn path(&self, interface: Giid) -> FastPathState {
+    /// The mode, XDP or TC, in which the fast path forwards frames from `interface`, or why it does not.
+    pub(crate) fn interface_state(&self, interface: Giid) -> FastPathState {
         let attachment = self.attachment(interface);
         let level = attachment.and_then(|attachment| match attachment.xdp {
-            _ if attachment.is_borrowed => {
+            _ if attachment.uses_peer_link => {
                 Err("the interface uses the other node's link".to_owned())
             }
             Ok(Mode::Driver) if !self.has_redirect_target() => attachment.tc,
@@ -316,15 +318,16 @@ impl FastPath {
         traffic.unwrap_or_default()
     }
 
-    /// The map entry for `entry`; `None` if its ingress is not attached or no next-hop slot is available.
-    pub(crate) fn resolve(
+    /// Converts `entry` into an entry of the BPF flow map; `None` if its ingress is not attached or no next-hop slot is
+    /// available.
+    pub(crate) fn to_map_entry(
         &self,
         entry: &FlowEntry,
         neighbors: &ArcSwap<NeighborMap>,
     ) -> Option<Flow> {
         let ingress = self.device_slot(entry.ingress)?;
         // A slot is valid for one generation, so both are read under one lock.
-        let mut directory = self.directory.lock();
+        let mut directory = self.next_hop_slots.lock();
         let (neighbors, attachments) = (neighbors.load(), self.attachments.load());
         let slot = directory.slot_for((entry.neighbor, entry.waypoint), &neighbors, &attachments);
         let generation = directory.generation();
@@ -336,17 +339,17 @@ impl FastPath {
             egress_key: entry.egress_key,
             next_hop: slot?,
             generation,
-            groups: Groups {
+            groups: FlowGroups {
                 owner: self.gates.effective_group(entry.groups.owner),
                 ..entry.groups
             },
         })
     }
 
-    /// The slot of `interface`, if the program is attached to it.
-    pub(crate) fn device_slot(&self, interface: Giid) -> Option<DevicePlace> {
+    /// The slot of `interface` in the BPF interface map, if the program is attached to it.
+    pub(crate) fn device_slot(&self, interface: Giid) -> Option<InterfaceSlot> {
         let attachments = self.attachments.load();
-        Some(attachments.get(&interface)?.as_ref().ok()?.place)
+        Some(attachments.get(&interface)?.as_ref().ok()?.slot)
     }
 
     fn attachment(&self, interface: Giid) -> Result<Attachment, String> {
@@ -355,22 +358,23 @@ impl FastPath {
     }
 }
 
-/// The initial or full number of flows per address family. The kernel rounds its buckets up to a power of two anyway.
+/// The capacity of the flow map of each address family: the full one if `is_full`, or else the initial one. It is a
+/// power of two, to which the kernel rounds its buckets anyway.
 fn flow_capacity(topology: &Topology, is_full: bool) -> u32 {
     let most = if is_full { 1 << 26 } else { INITIAL_SESSIONS };
     let sessions = topology.plan.limits.max_sessions.clamp(MIN_SESSIONS, most);
     u32::try_from((sessions * FLOWS_PER_SESSION).next_power_of_two()).unwrap_or(u32::MAX)
 }
 
-/// Updates how each interface can transmit, with one query per device.
-fn query_egress(attachments: &mut Attachments, fabric: &Fabric) {
+/// Updates whether each interface accepts XDP redirects and whether it uses the peer's link, with one query per device.
+fn update_egress_state(attachments: &mut Attachments, fabric: &Fabric) {
     let mut devices = HashMap::default();
     for (interface, attachment) in attachments {
         if let Ok(attachment) = attachment {
             attachment.xdp_cpus = *devices
-                .entry(attachment.place.ifindex())
+                .entry(attachment.slot.ifindex())
                 .or_insert_with(|| attachment.query_xdp_cpus());
-            attachment.is_borrowed = fabric.usage(*interface) == LinkUsage::ViaPeer;
+            attachment.uses_peer_link = fabric.usage(*interface) == LinkUsage::ViaPeer;
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct NextHopSlots {
     free: std::vec::IntoIter<NextHopSlot>,
     generation: u16,
     /// The number of polls since this generation started.
-    age: u32,
+    age_in_polls: u32,
 }
 
 /// The minimum age of a generation, in one-second polls, before exhausted slots are reclaimed. Every flow must then be
@@ -39,7 +39,7 @@ impl NextHopSlots {
             diverted: HashSet::default(),
             free: Vec::new().into_iter(),
             generation: 0,
-            age: 0,
+            age_in_polls: 0,
         }
     }
 
@@ -48,7 +48,7 @@ impl NextHopSlots {
         let is_kept = |old: &Interface| {
             topology
                 .by_giid(old.plan.giid)
-                .is_some_and(|new| forwards_alike(old, new))
+                .is_some_and(|new| keeps_flows_valid(old, new))
         };
         let are_kept = self.topology.interfaces.iter().all(is_kept);
         if are_kept {
@@ -62,7 +62,7 @@ impl NextHopSlots {
         self.topology = topology;
         // Skips one number, which `FastPath` uses to suspend all flows during a change.
         self.generation = self.generation.wrapping_add(2);
-        self.age = 0;
+        self.age_in_polls = 0;
         self.slots.clear();
         self.free = NextHopSlot::all().collect::<Vec<_>>().into_iter();
     }
@@ -70,8 +70,8 @@ impl NextHopSlots {
     /// Counts one poll, and starts a new generation if the slots are exhausted, as neighbour churn eventually causes.
     /// Returns whether it did.
     pub(super) fn reset_if_exhausted(&mut self) -> bool {
-        self.age = self.age.saturating_add(1);
-        let begins = self.free.len() == 0 && self.age >= POLLS_BEFORE_RESET;
+        self.age_in_polls = self.age_in_polls.saturating_add(1);
+        let begins = self.free.len() == 0 && self.age_in_polls >= POLLS_BEFORE_RESET;
         if begins {
             self.start_generation(Arc::clone(&self.topology));
         }
@@ -130,20 +130,20 @@ impl NextHopSlots {
         let interface = self.topology.by_giid(neighbor.interface)?;
         let attachment = attachments.get(&neighbor.interface)?.as_ref().ok()?;
         let known = neighbors.get(neighbor)?;
-        (!attachment.is_borrowed).then(|| NextHop {
-            egress: attachment.place,
+        (!attachment.uses_peer_link).then(|| NextHop {
+            egress: attachment.slot,
             xdp_cpus: attachment.xdp_cpus,
             to_peer: waypoint.is_some(),
             dst: known.mac(),
             src: interface.forwarding_mac(neighbor.ip),
-            own: interface.mac,
+            device_mac: interface.mac,
             mtu: interface.plan.mtu,
         })
     }
 }
 
-/// Whether the flows and next hops of `old` are also right for `new`.
-fn forwards_alike(old: &Interface, new: &Interface) -> bool {
+/// Whether the offloaded flows and next hops of the interface `old` remain valid for its new configuration `new`.
+fn keeps_flows_valid(old: &Interface, new: &Interface) -> bool {
     let facts = |Interface { plan, mac, .. }: &Interface| {
         let macs = (*mac, plan.virtual_mac_v4, plan.virtual_mac_v6);
         let role = (plan.shared, plan.group, plan.source_nat);

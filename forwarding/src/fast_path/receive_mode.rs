@@ -27,7 +27,7 @@ pub(super) type ReceiveModes = Mutex<HashMap<u32, Result<(), String>>>;
 impl FastPath {
     /// Opens an `AF_XDP` socket for each receive queue of `device` that is assigned to `worker` out of `workers`. If
     /// the result is empty, frames arrive through the packet socket.
-    pub(crate) fn receivers(
+    pub(crate) fn open_xsk_receivers(
         &self,
         interface: &InterfacePlan,
         device: Device,
@@ -91,9 +91,11 @@ impl FastPath {
         let mut tries = 0..BIND_RETRIES;
         loop {
             let mut attacher = self.attacher.lock();
-            let opened = attacher.program.receiver(device.ifindex, queue, frames);
+            let opened = attacher
+                .program
+                .open_receiver(device.ifindex, queue, frames);
             drop(attacher);
-            let is_busy = matches!(&opened, Err(LoadError::Receive(error))
+            let is_busy = matches!(&opened, Err(LoadError::XskSetup(error))
                 if error.raw_os_error() == Some(libc::EBUSY));
             if !is_busy || tries.next().is_none() {
                 return opened;
@@ -111,8 +113,9 @@ impl FastPath {
                 continue;
             };
             if member.xdp != Ok(Mode::Driver) {
-                program.stop_xsk_redirect(member.place);
-            } else if let Err(error) = program.redirect_to_xsk(member.place, macs(interface)) {
+                program.stop_xsk_redirect(member.slot);
+            } else if let Err(error) = program.redirect_to_xsk(member.slot, unicast_macs(interface))
+            {
                 tracing::warn!(device = member.device, error = %error_chain(&error), "cannot enable AF_XDP receive");
             }
         }
@@ -122,7 +125,7 @@ impl FastPath {
     pub(crate) fn disable_af_xdp(&self) {
         let program = &mut self.attacher.lock().program;
         for member in self.attachments.load().values().flatten() {
-            program.stop_xsk_redirect(member.place);
+            program.stop_xsk_redirect(member.slot);
         }
     }
 
@@ -132,14 +135,14 @@ impl FastPath {
         if member.xdp? != Mode::Driver {
             return Err("the driver rejected native XDP; using generic XDP".to_owned());
         }
-        let ifindex = member.place.ifindex();
+        let ifindex = member.slot.ifindex();
         let known = self.receive_modes.lock().get(&ifindex).cloned();
         known.unwrap_or_else(|| Err("the device has no AF_XDP socket".to_owned()))
     }
 }
 
 /// The unicast MAC addresses of an interface: its own, then the virtual ones for IPv4 and IPv6.
-fn macs(interface: &Interface) -> [MacAddr; 3] {
+fn unicast_macs(interface: &Interface) -> [MacAddr; 3] {
     let own = interface.mac;
     let (v4, v6) = (interface.plan.virtual_mac_v4, interface.plan.virtual_mac_v6);
     [own, v4.unwrap_or(own), v6.unwrap_or(own)]

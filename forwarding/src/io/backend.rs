@@ -21,7 +21,8 @@ pub trait Devices: Send + Sync {
     /// Looks up the interface's device without changing it.
     fn lookup(&self, plan: &InterfacePlan) -> Option<Device>;
 
-    /// Restores the devices that left the running `plan`, and corrects the settings of the others.
+    /// Restores the original settings of devices that `plan` no longer uses, and corrects the settings of the devices
+    /// that it does use.
     fn maintain(&self, _plan: &Plan) {}
 
     /// Returns an error if one of the interface's addresses is also configured in the kernel, which could then reply
@@ -49,7 +50,7 @@ pub trait Devices: Send + Sync {
 /// The devices of the current network namespace.
 #[derive(Debug, Default)]
 pub struct HostDevices {
-    upkeep: parking_lot::Mutex<device::Upkeep>,
+    upkeep: parking_lot::Mutex<device::SettingsReconciler>,
 }
 
 impl Devices for HostDevices {

@@ -21,17 +21,17 @@ pub(crate) fn seed_checksum(
     let length = u32::try_from(length).map_err(|_| DropReason::Malformed)?;
     let sum = match addresses {
         (IpAddr::V4(src), IpAddr::V4(dst)) => {
-            Sum::new().pseudo_v4((src, dst), packet.protocol, length)
+            Sum::new().add_pseudo_v4((src, dst), packet.protocol, length)
         }
         (IpAddr::V6(src), IpAddr::V6(dst)) => {
-            Sum::new().pseudo_v6((src, dst), packet.protocol, length)
+            Sum::new().add_pseudo_v6((src, dst), packet.protocol, length)
         }
         (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => {
             return Err(DropReason::Malformed);
         }
     };
     // The kernel's offload header gives the position of the field.
-    let (start, offset) = segments.checksum_at();
+    let (start, offset) = segments.checksum_offsets();
     let field = frame
         .get_mut(start + offset..)
         .and_then(|rest| rest.first_chunk_mut::<2>())
@@ -48,7 +48,7 @@ mod tests {
     use crate::io::port::{Offload, VnetHeader};
 
     /// A TCP segment without data from 192.0.2.9, with an arbitrary checksum.
-    const FRAME: [u8; 54] = [
+    const TCP_FRAME: [u8; 54] = [
         0, 0, 0x5e, 0, 1, 10, 2, 0, 0, 0, 1, 9, 8, 0, // Ethernet
         0x45, 0, 0, 40, 0, 0, 0x40, 0, 64, 6, 0x4e, 0x8a, 192, 0, 2, 9, 198, 51, 100,
         9, // IPv4
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn checksum_field_holds_the_outgoing_pseudo_header_sum() {
-        let mut frame = FRAME;
+        let mut frame = TCP_FRAME;
         let Ok(Frame::Ip(packet)) = parse(&frame) else {
             panic!("{:?}", parse(&frame));
         };

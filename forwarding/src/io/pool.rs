@@ -8,9 +8,9 @@ use crossbeam_queue::ArrayQueue;
 /// A bounded stack of empty buffers, shared by all workers.
 pub struct BufferPool(ArrayQueue<Vec<u8>>);
 
-/// The pool's capacity; further buffers are freed.
+/// The maximum number of buffers in the pool; further buffers are freed.
 const MAX_BUFFERS: usize = 4096;
-/// Larger buffers are freed rather than kept: few frames need them.
+/// The maximum size of a buffer that is returned to the pool. Larger ones are freed, because few frames need them.
 const MAX_BUFFER_BYTES: usize = 16 * 1024;
 
 impl Default for BufferPool {

@@ -10,7 +10,7 @@ use wire::{Frame, rewrite};
 use crate::io::gso::seed_checksum;
 use crate::io::port::{Offload, Port, RawSocket, RxBatch};
 
-/// Sends and receives all frames of a device.
+/// An asynchronous packet socket that sends and receives all frames of a veth device to a local service.
 pub struct PuntSocket {
     port: RawSocket,
     /// A duplicate of the descriptor, used only to wait: tokio has no type for packet sockets.

@@ -18,10 +18,10 @@ use runtime::Shutdown;
 
 /// Wakes a sleeping thread through an eventfd. Cheap to clone; all clones wake the same thread.
 #[derive(Clone, Debug)]
-pub(crate) struct Waker(Arc<Inner>);
+pub(crate) struct Waker(Arc<WakerState>);
 
 #[derive(Debug)]
-struct Inner {
+struct WakerState {
     event: EventFd,
     asleep: AtomicBool,
 }
@@ -30,7 +30,7 @@ impl Waker {
     /// Creates a waker, with the thread marked as awake.
     pub(crate) fn new() -> io::Result<Self> {
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
-        Ok(Self(Arc::new(Inner {
+        Ok(Self(Arc::new(WakerState {
             event: EventFd::from_flags(flags)?,
             asleep: AtomicBool::new(false),
         })))
@@ -78,7 +78,7 @@ impl Waker {
     }
 }
 
-impl Wake for Inner {
+impl Wake for WakerState {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }

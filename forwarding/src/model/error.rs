@@ -7,13 +7,13 @@ use types::Name;
 /// Why the data plane could not start, or could not apply a new plan.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The plan asks for zero session processors.
+    /// The configuration specifies zero session processors.
     #[error("the plan has no session processor")]
     NoWorkers,
     /// A packet socket could not be opened.
     #[error("cannot open a packet socket on network device '{device}'")]
     Port {
-        /// The device name.
+        /// The name of the device on which the socket could not be opened.
         device: String,
         /// The socket error.
         #[source]
@@ -45,9 +45,9 @@ pub enum ReconfigureError {
     /// The new plan would take a working interface out of service. The old plan stays in effect.
     #[error("network-interface '{interface}' would be out of service: {why}")]
     OutOfService {
-        /// The interface name.
+        /// The name of the interface that would be out of service.
         interface: Name,
-        /// Why its device is unusable.
+        /// Why the interface's device is unusable.
         why: String,
     },
     /// Sockets could not be opened. The old plan stays in effect.
@@ -56,7 +56,7 @@ pub enum ReconfigureError {
     /// The new plan was applied, but the number of session processors could not be changed.
     #[error("there are still {running} session processors instead of {wanted}")]
     Workers {
-        /// The number of session processors in the plan.
+        /// The configured number of session processors.
         wanted: usize,
         /// The number of running session processors.
         running: usize,

@@ -18,9 +18,9 @@ pub enum Event {
     },
     /// The first packet of a new epoch was transmitted.
     FirstPacket {
-        /// The redundancy group.
+        /// The redundancy group for which the packet was transmitted.
         group: GroupId,
-        /// The new epoch.
+        /// The epoch in which this node has just become active.
         epoch: Epoch,
         /// When the packet was transmitted.
         at: Instant,

@@ -9,21 +9,21 @@ use types::{EnforcedMss, Giid, GroupId, InterfaceAddress, MacAddr, Name, NodeId,
 /// The complete data plane configuration of a node. It is immutable; each commit produces a new plan.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// This node: the owner of sessions it opens.
+    /// This node's ID, which becomes the owner of the sessions that it opens.
     pub node: NodeId,
-    /// Seeds hashes and session ids; differs between starts.
+    /// The seed for hashes and session IDs. It differs between starts.
     pub seed: u64,
     /// The number of session processors. It can change at run time.
     pub workers: usize,
     /// The frame I/O implementation.
-    pub port: PortKind,
-    /// `None` disables the fast path.
+    pub port_kind: PortKind,
+    /// How XDP or TC is chosen for each device; `None` disables the fast path.
     pub fast_path: Option<FastPathPreference>,
     /// The network-interfaces, in any order.
     pub interfaces: Vec<InterfacePlan>,
-    /// The Linux devices of disabled ports. They carry no traffic, and stay closed to the host.
+    /// The Linux devices of disabled ports. They carry no traffic, and the host's IP stack stays disabled on them.
     pub disabled_devices: Vec<String>,
-    /// Tenants, services, access policies, service-routes.
+    /// The policy: tenants, services, access policies and service-routes.
     pub policy: Arc<session::Policy>,
     /// The FIB of configured routes.
     pub fib: Arc<fib::Fib>,
@@ -33,7 +33,7 @@ pub struct Plan {
     pub limits: types::SessionLimits,
 }
 
-/// How the fast path level of a device is chosen. TC is the fallback of every choice.
+/// How XDP or TC is chosen for a device. TC is the fallback of every choice.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum FastPathPreference {
     /// Native XDP on devices where it does not disable offloads.
@@ -41,7 +41,7 @@ pub enum FastPathPreference {
     Auto,
     /// Native XDP wherever the driver has it.
     Xdp,
-    /// TC only.
+    /// Use only TC, and never XDP.
     Tc,
     /// Native or generic XDP, also on devices that hide VLAN tags.
     Untagged,
@@ -78,7 +78,8 @@ pub struct InterfacePlan {
     pub tenant: Option<Name>,
     /// Whether outgoing sessions are source-translated to an address of this interface.
     pub source_nat: bool,
-    /// NAT addresses on its link that are not in `addresses`. They are announced, and their solicited-node groups joined.
+    /// The NAT addresses on the interface's link that are not in `addresses`. They are announced, and their
+    /// solicited-node groups joined.
     pub nat_addresses: Vec<IpAddr>,
     /// Additional multicast MAC addresses to receive, besides those of the router's own protocols.
     pub group_macs: Vec<MacAddr>,
@@ -125,7 +126,7 @@ impl InterfacePlan {
         own.flatten().chain(self.nat_addresses.iter().copied())
     }
 
-    /// The virtual MAC address for `family`'s packets, if it has one.
+    /// The virtual MAC address for the IP version of the address `family`, if the interface has one.
     pub const fn virtual_mac(&self, family: IpAddr) -> Option<MacAddr> {
         match family {
             IpAddr::V4(_) => self.virtual_mac_v4,
@@ -134,7 +135,7 @@ impl InterfacePlan {
     }
 }
 
-/// Position of an interface in the compiled plan, and of its port in each worker.
+/// The index of an interface in [`Topology::interfaces`], and of its port in each worker.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct PortIndex(pub usize);
 
@@ -169,10 +170,10 @@ pub struct OwnAddress {
     pub is_nat_address: bool,
 }
 
-/// A plan with the lookup tables that packet processing needs.
+/// The data plane configuration, with the lookup tables of interfaces and addresses that packet processing needs.
 #[derive(Debug)]
 pub struct Topology {
-    /// The plan from which the tables were built.
+    /// The data plane configuration from which the lookup tables were built.
     pub plan: Plan,
     /// All interfaces; [`PortIndex`] is the position.
     pub interfaces: Vec<Interface>,
@@ -225,7 +226,7 @@ impl Topology {
     }
 
     /// Maps `port` of the `old` topology to this one. Returns an out-of-range index if the interface is gone.
-    pub fn port_of(&self, old: &Self, port: PortIndex) -> PortIndex {
+    pub fn remap_port(&self, old: &Self, port: PortIndex) -> PortIndex {
         let then = old.interface(port);
         let now = then.and_then(|interface| self.by_giid(interface.plan.giid));
         now.map_or(PortIndex(usize::MAX), |interface| interface.port)
@@ -251,7 +252,7 @@ impl Topology {
     }
 
     /// Whether sessions that leave through `interface` are source-translated, to its address or to a pool.
-    pub fn translates(&self, interface: &Interface) -> bool {
+    pub fn has_source_nat(&self, interface: &Interface) -> bool {
         interface.plan.source_nat || self.plan.policy.nat().has_pool(interface.plan.giid)
     }
 
@@ -266,7 +267,7 @@ impl Topology {
     }
 
     /// All source NAT addresses.
-    pub fn translated_addresses(&self) -> impl Iterator<Item = IpAddr> + '_ {
+    pub fn source_nat_addresses(&self) -> impl Iterator<Item = IpAddr> + '_ {
         self.addresses
             .iter()
             .filter(|(_, own)| own.is_nat_address)
@@ -282,7 +283,8 @@ fn broadcast_of(address: &InterfaceAddress) -> Option<Ipv4Addr> {
     }
 }
 
-/// The addresses of dynamic pools behave like an interface's source NAT address.
+/// Adds the addresses of the dynamic NAT pools of `interface` to the router's own addresses `own`, as source NAT
+/// addresses.
 fn insert_pool_addresses(
     own: &mut HashMap<IpAddr, OwnAddress>,
     plan: &Plan,
@@ -377,7 +379,7 @@ impl PortKind {
 mod tests {
     use super::*;
 
-    fn interface() -> Interface {
+    fn sample_interface() -> Interface {
         let address = |ip: &str, utility: Option<&str>, prefix_len| InterfaceAddress {
             ip: ip.parse().unwrap(),
             prefix_len,
@@ -401,7 +403,7 @@ mod tests {
 
     #[test]
     fn source_address_matches_the_destination_subnet_and_family() {
-        let interface = interface();
+        let interface = sample_interface();
         let source = |peer: &str| interface.source_for(peer.parse().unwrap()).unwrap().ip;
         assert_eq!(source("198.51.100.9").to_string(), "198.51.100.1");
         assert_eq!(source("203.0.113.9").to_string(), "192.0.2.1");
@@ -410,7 +412,7 @@ mod tests {
 
     #[test]
     fn virtual_mac_is_used_only_for_virtual_addresses_of_its_family() {
-        let interface = interface();
+        let interface = sample_interface();
         let v4 = "192.0.2.1".parse().unwrap();
         let v6 = "2001:db8::1".parse().unwrap();
         assert_eq!(

@@ -16,10 +16,10 @@ const BGP_PORT: u16 = 179;
 /// A snapshot of the dynamic routing state.
 #[derive(Clone, Debug, Default)]
 pub struct Routing {
-    /// Dynamic routes. They compete with the plan's routes by longest prefix, then by lowest distance.
+    /// The dynamic routes. They compete with the configured routes by longest prefix, then by lowest distance.
     pub fib: Fib,
     /// The filter for packets punted to FRR; `None` while FRR does not run on this node.
-    pub speaker: Option<Arc<RoutingPuntFilter>>,
+    pub punt_filter: Option<Arc<RoutingPuntFilter>>,
     /// Which next hops are usable.
     pub next_hops: Arc<NextHops>,
 }
@@ -29,31 +29,31 @@ impl Routing {
     ///
     /// A dead next hop is replaced by a live one of the same prefix, never of a shorter prefix: traffic for a private
     /// network must not follow the default route.
-    pub fn hop(
+    pub fn next_hop(
         &self,
         configured: &Fib,
         destination: IpAddr,
         key: &FlowKey,
         is_allowed: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
-        let path = configured.path_with(&self.fib, destination)?;
+        let path = configured.path_in_union(&self.fib, destination)?;
         let is_usable = |hop: Hop| is_allowed(hop.interface) && self.next_hops.is_live(hop);
         let backup = || {
             let live_routes = &self.next_hops.live_routes;
-            let backup = live_routes.lookup_with(&self.fib, destination)?;
-            let primary = configured.lookup_with(&self.fib, destination)?;
+            let backup = live_routes.lookup_in_union(&self.fib, destination)?;
+            let primary = configured.lookup_in_union(&self.fib, destination)?;
             let is_down = !path.target().hops().is_empty()
                 && path
-                    .hop_where(destination, key, |hop| self.next_hops.is_live(hop))
+                    .select_hop_where(destination, key, |hop| self.next_hops.is_live(hop))
                     .is_none();
             backup
                 .path
-                .hop_where(destination, key, is_usable)
+                .select_hop_where(destination, key, is_usable)
                 .filter(|_| is_down && backup.prefix == primary.prefix)
         };
-        path.hop_where(destination, key, is_usable)
+        path.select_hop_where(destination, key, is_usable)
             .or_else(backup)
-            .or_else(|| path.hop(destination, key, &is_allowed))
+            .or_else(|| path.select_hop(destination, key, &is_allowed))
     }
 }
 
@@ -61,9 +61,9 @@ impl Routing {
 #[derive(Clone, Debug, Default)]
 pub struct NextHops {
     /// The gateways that the neighbour actor probes; see [`crate::RoutesHandle::unresponsive_gateways`].
-    pub probed: BTreeSet<Hop>,
+    pub probed_gateways: BTreeSet<Hop>,
     /// Gateways that do not reply, or through which a tracked address is unreachable.
-    pub dead: BTreeSet<Hop>,
+    pub dead_gateways: BTreeSet<Hop>,
     /// Interfaces without a link.
     pub links_down: BTreeSet<Giid>,
     /// The configured routes whose next hops are live.
@@ -86,7 +86,7 @@ pub struct ProbeTarget {
 /// The result of this node's probes of one target.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ProbeResult {
-    /// Unanswered probes since the last reply.
+    /// The number of unanswered probes since the last reply.
     pub misses: u8,
     /// The round-trip time of the last reply; `None` before the first.
     pub round_trip: Option<core::time::Duration>,
@@ -96,7 +96,7 @@ impl NextHops {
     /// Whether no failure of `hop` is known.
     #[must_use]
     pub fn is_live(&self, hop: Hop) -> bool {
-        !self.links_down.contains(&hop.interface) && !self.dead.contains(&hop)
+        !self.links_down.contains(&hop.interface) && !self.dead_gateways.contains(&hop)
     }
 
     /// Whether `hop` is live and passes the probes of `route`.
@@ -109,8 +109,8 @@ impl NextHops {
 
 impl PartialEq for NextHops {
     fn eq(&self, other: &Self) -> bool {
-        self.probed == other.probed
-            && self.dead == other.dead
+        self.probed_gateways == other.probed_gateways
+            && self.dead_gateways == other.dead_gateways
             && self.links_down == other.links_down
             && self.probe_targets == other.probe_targets
             && self.failed_paths == other.failed_paths
@@ -122,19 +122,19 @@ impl PartialEq for NextHops {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct RoutingPuntFilter {
     /// The BGP neighbours whose packets are punted.
-    pub bgp: BTreeSet<IpAddr>,
+    pub bgp_neighbors: BTreeSet<IpAddr>,
     /// The BGP neighbours whose incoming connections are refused, to avoid a collision with FRR's outgoing one.
     pub outgoing_only: BTreeSet<IpAddr>,
     /// FRR's loopback addresses, which belong to no interface.
     pub loopbacks: BTreeSet<IpAddr>,
     /// The interfaces and source addresses on which OSPF is restarting, and must send no Hello without neighbours.
-    pub restarting: BTreeSet<(Giid, IpAddr)>,
+    pub restarting_ospf: BTreeSet<(Giid, IpAddr)>,
     /// The BFD peers whose control packets are punted.
-    pub bfd: BTreeSet<IpAddr>,
+    pub bfd_peers: BTreeSet<IpAddr>,
     /// The interfaces on which OSPF packets are punted.
-    pub ospf: BTreeSet<Giid>,
+    pub ospf_interfaces: BTreeSet<Giid>,
     /// The interfaces on which PIM packets are punted.
-    pub pim: BTreeSet<Giid>,
+    pub pim_interfaces: BTreeSet<Giid>,
 }
 
 impl RoutingPuntFilter {
@@ -148,22 +148,22 @@ impl RoutingPuntFilter {
                 ..
             } => {
                 (src_port == BGP_PORT || dst_port == BGP_PORT)
-                    && self.bgp.contains(&ip.src)
+                    && self.bgp_neighbors.contains(&ip.src)
                     && !(dst_port == BGP_PORT
                         && flags.syn()
                         && self.outgoing_only.contains(&ip.src))
             }
-            Payload::Udp { .. } => wire::bfd::is_control(ip) && self.bfd.contains(&ip.src),
+            Payload::Udp { .. } => wire::bfd::is_control(ip) && self.bfd_peers.contains(&ip.src),
             Payload::Other | Payload::LaterFragment => {
-                ip.protocol == Protocol::OSPF && self.ospf.contains(&interface)
-                    || ip.protocol == Protocol::PIM && self.pim.contains(&interface)
+                ip.protocol == Protocol::OSPF && self.ospf_interfaces.contains(&interface)
+                    || ip.protocol == Protocol::PIM && self.pim_interfaces.contains(&interface)
             }
             // ICMP errors about a BGP connection are needed for path MTU discovery.
             Payload::IcmpError(error) => {
-                let FlowKey { src, dst, protocol } = error.embedded.key;
+                let FlowKey { src, dst, protocol } = error.quoted.key;
                 let is_bgp =
                     protocol == Protocol::TCP && (src.port == BGP_PORT || dst.port == BGP_PORT);
-                is_bgp && src.ip == ip.dst && self.bgp.contains(&dst.ip)
+                is_bgp && src.ip == ip.dst && self.bgp_neighbors.contains(&dst.ip)
             }
             Payload::Echo { .. } | Payload::Ndp(_) | Payload::OtherIcmp | Payload::Vrrp => false,
         }

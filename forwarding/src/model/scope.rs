@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use super::plan::{AddressKind, Interface, OwnAddress, Topology};
 
 impl Topology {
-    /// Like [`Self::own_address`] for a packet on `interface`. Several interfaces can have the same IPv6 link-local address, and
-    /// that of one interface can be a neighbour's on another.
-    pub fn own_on(&self, interface: &Interface, address: IpAddr) -> Option<OwnAddress> {
+    /// Looks up `address` among the router's own addresses, scoping an IPv6 link-local one to `interface`. Several
+    /// interfaces can have the same link-local address, and one interface's can belong to a neighbour on another.
+    pub fn own_address_on(&self, interface: &Interface, address: IpAddr) -> Option<OwnAddress> {
         if !matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local()) {
             return self.own_address(address);
         }

@@ -1,4 +1,4 @@
-//! The question and the answer of `tandem trace`.
+//! The request and the result of `tandem trace`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,33 +8,33 @@ use types::{DropReason, Endpoint, FlowKey, Name, SessionId};
 use super::plan::Topology;
 use super::routing::Routing;
 
-/// A flow whose first packet is to be evaluated.
+/// A request to trace how the data plane would handle the first packet of a flow.
 #[derive(Clone, Debug)]
 pub struct TraceQuery {
-    /// The packet.
+    /// The addresses, ports and protocol of the traced packet.
     pub key: FlowKey,
-    /// The name of the ingress interface; `None` for the one that leads to the source.
+    /// The name of the ingress interface; `None` selects the interface of the route to the source address.
     pub ingress: Option<Name>,
-    /// Replaces the running configuration and its routes.
+    /// A candidate configuration and its routes, to evaluate instead of the running ones.
     pub candidate: Option<(Arc<Topology>, Arc<Routing>)>,
 }
 
-/// What is known about a next hop.
+/// The address resolution and probe state of a traced packet's next hop.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum NextHopState {
-    /// Its MAC address is known.
+    /// The next hop's MAC address is known.
     Resolved,
-    /// The same, but the path fails its probes.
+    /// The next hop's MAC address is known, but the path through it fails its probes.
     Failing,
-    /// Its MAC address has been requested.
+    /// The next hop's MAC address has been requested, and no reply has arrived yet.
     Resolving,
-    /// Its MAC address is unknown, and this node cannot request it.
+    /// The next hop's MAC address is unknown, and this node cannot request it.
     Unresolved,
-    /// It does not answer, or the link is down.
+    /// The next hop does not reply, or its link is down.
     Unreachable,
 }
 
-/// Where the next hop came from.
+/// The kind of route that determined a traced packet's next hop.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum TraceRoute {
     /// A service-route with next hops or a NAT target.
@@ -43,46 +43,46 @@ pub enum TraceRoute {
     Fib(ipnet::IpNet, fib::Origin),
     /// A path to this SVR peer.
     Peer {
-        /// The other router.
+        /// The name of the SVR peer router.
         name: Name,
-        /// The service has a `security`.
+        /// Whether the service has a `security` setting, so that its payload is encrypted.
         is_encrypted: bool,
     },
     /// The service has no service-route for this tenant and address family that resolves.
-    Undelivered,
+    NoServiceRoute,
 }
 
-/// The steps of the decision, as far as the packet gets.
+/// The result of a trace: each step of the forwarding decision for a packet, up to its delivery or drop.
 #[derive(Clone, Debug, Default)]
 pub struct Trace {
-    /// `None` if the packet is forwarded or delivered.
-    pub drop: Option<DropReason>,
-    /// The destination is the router itself.
+    /// Why the packet is dropped; `None` if it is forwarded or delivered.
+    pub drop_reason: Option<DropReason>,
+    /// Whether the destination is the router itself.
     pub is_local: bool,
-    /// The other node handles this flow.
+    /// Whether this node is standby for the flow, so that the peer handles it.
     pub is_standby: bool,
-    /// `None` if the query names an unknown interface, or none leads to the source.
+    /// The ingress interface; `None` if the query names an unknown interface, or no route leads to the source.
     pub ingress: Option<Name>,
-    /// `None` is the global tenant.
+    /// The tenant of the packet's source; `None` for the global tenant.
     pub tenant: Option<Name>,
-    /// The tenant is that of the interface, not that of a member prefix.
+    /// Whether the tenant comes from the ingress interface, rather than from a member prefix.
     pub is_interface_tenant: bool,
-    /// The service of the destination.
+    /// The service that matches the packet's destination, if any.
     pub service: Option<Name>,
-    /// The access rule that decides.
+    /// The firewall rule or access-policy entry that allows or denies the packet.
     pub rule: Option<Name>,
-    /// The first rules of the service that allow some source.
+    /// The first access-policy entries of the matched service that allow some source.
     pub allowing_rules: Vec<Name>,
-    /// The route.
+    /// The route that determined the next hop, if one was found.
     pub route: Option<TraceRoute>,
     /// The egress interface.
     pub egress: Option<Name>,
-    /// The neighbour that gets the packet.
+    /// The address of the next hop, and whether it is resolved and reachable.
     pub next_hop: Option<(IpAddr, NextHopState)>,
     /// The source address after NAT.
     pub nat_source: Option<IpAddr>,
     /// The destination after NAT.
     pub nat_destination: Option<Endpoint>,
-    /// The session that the flow has already.
+    /// The flow's existing session, if it has one.
     pub session: Option<SessionId>,
 }

@@ -8,46 +8,51 @@ use std::time::Duration;
 
 use types::{Instant, MacAddr};
 use wire::build::{PrefixInformation, RouterAdvertisement, router_advertisement};
-use wire::ndp::{ALL_NODES, Station};
+use wire::ndp::{ALL_NODES, HostAddresses};
 
 const MAX_INITIAL_RTR_ADVERTISEMENTS: u8 = 3;
 const MIN_DELAY_BETWEEN_RAS: Duration = Duration::from_secs(3);
 const MAX_RA_DELAY_TIME: Duration = Duration::from_millis(500);
-/// Pending unicast replies. Further hosts share a multicast one.
-const MAX_REPLIES: usize = 64;
+/// The maximum number of pending unicast replies to router solicitations. Further hosts share a multicast reply.
+const MAX_PENDING_REPLIES: usize = 64;
 /// How long removed options are advertised with a lifetime of 0. Hosts keep an address this long (RFC 4862 §5.5.3).
 const WITHDRAWAL_TIME: Duration = Duration::from_hours(2);
 /// How long a router lifetime of 0 is advertised: enough for three advertisements.
-const FINAL_TIME: Duration = Duration::from_secs(12);
+const FINAL_ADVERT_TIME: Duration = Duration::from_secs(12);
 
-/// The advertisement settings of an interface.
+/// The IPv6 router advertisement settings of an interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct AdvertiserPlan {
     /// The link-local and MAC address that hosts use as their router.
-    pub source: Station,
-    /// `MaxRtrAdvInterval`.
+    pub source: HostAddresses,
+    /// The maximum time between unsolicited advertisements (`MaxRtrAdvInterval` of RFC 4861).
     pub max_interval: Duration,
-    /// The contents.
+    /// The contents of each router advertisement.
     pub advertisement: RouterAdvertisement,
 }
 
 /// An advertised value that hosts keep until it expires or is withdrawn.
 #[derive(Clone, Debug, PartialEq)]
-enum Item {
+enum AdvertisedItem {
     Router(Ipv6Addr),
     Prefix(Ipv6Addr, u8),
-    Server(Ipv6Addr),
-    Domain(String),
+    DnsServer(Ipv6Addr),
+    SearchDomain(String),
 }
 
 impl AdvertiserPlan {
-    fn items(&self) -> Vec<Item> {
+    fn advertised_items(&self) -> Vec<AdvertisedItem> {
         let contents = &self.advertisement;
-        let mut items = vec![Item::Router(self.source.ip)];
+        let mut items = vec![AdvertisedItem::Router(self.source.ip)];
         let (prefixes, domains) = (contents.prefixes.iter(), contents.search_domains.iter());
-        items.extend(prefixes.map(|it| Item::Prefix(it.network, it.length)));
-        items.extend(contents.dns_servers.iter().map(|it| Item::Server(it.0)));
-        items.extend(domains.map(|it| Item::Domain(it.0.clone())));
+        items.extend(prefixes.map(|it| AdvertisedItem::Prefix(it.network, it.length)));
+        items.extend(
+            contents
+                .dns_servers
+                .iter()
+                .map(|it| AdvertisedItem::DnsServer(it.0)),
+        );
+        items.extend(domains.map(|it| AdvertisedItem::SearchDomain(it.0.clone())));
         items
     }
 
@@ -64,44 +69,46 @@ impl AdvertiserPlan {
     }
 }
 
-/// The advertisement state of one interface. The standby keeps it too, and so knows what to withdraw after a takeover.
+/// The router advertisement state of one interface. The standby keeps it too, so that it can withdraw removed options
+/// after a takeover.
 #[derive(Debug)]
 pub struct Advertiser {
     plan: AdvertiserPlan,
-    withdrawn: Vec<(Item, Instant)>,
+    withdrawn: Vec<(AdvertisedItem, Instant)>,
     /// When the final advertisements of a disabled interface end.
     stops_at: Option<Instant>,
-    initial_left: u8,
+    initial_adverts_left: u8,
     next_multicast: Instant,
     earliest_multicast: Instant,
-    replies: Vec<(Station, Instant)>,
+    replies: Vec<(HostAddresses, Instant)>,
 }
 
 impl Advertiser {
-    /// An advertiser whose first advertisement is due at once.
+    /// Creates an advertiser whose first router advertisement is due at once.
     pub const fn new(plan: AdvertiserPlan) -> Self {
         Self {
             plan,
             withdrawn: Vec::new(),
             stops_at: None,
-            initial_left: MAX_INITIAL_RTR_ADVERTISEMENTS,
+            initial_adverts_left: MAX_INITIAL_RTR_ADVERTISEMENTS,
             next_multicast: Instant::START,
             earliest_multicast: Instant::START,
             replies: Vec::new(),
         }
     }
 
-    /// Applies new settings, and withdraws what they no longer contain.
+    /// Applies new advertisement settings, and withdraws the prefixes, DNS servers, domains and router address that
+    /// they no longer contain.
     pub fn update(&mut self, plan: AdvertiserPlan, now: Instant) {
         self.stops_at = None;
         if plan == self.plan {
             return;
         }
-        let (old, new) = (self.plan.items(), plan.items());
+        let (old, new) = (self.plan.advertised_items(), plan.advertised_items());
         self.withdrawn.extend(old.into_iter().map(|item| {
             // Another router may take the old VRID, and with it the link-local address.
-            let time = if matches!(item, Item::Router(_)) {
-                FINAL_TIME
+            let time = if matches!(item, AdvertisedItem::Router(_)) {
+                FINAL_ADVERT_TIME
             } else {
                 WITHDRAWAL_TIME
             };
@@ -109,10 +116,10 @@ impl Advertiser {
         }));
         self.withdrawn.retain(|(item, _)| !new.contains(item));
         self.plan = plan;
-        self.restart();
+        self.restart_initial_burst();
     }
 
-    /// Withdraws everything in three final advertisements.
+    /// Stops advertising, after three final advertisements that withdraw the default route and all options.
     pub fn disable(&mut self, now: Instant) {
         if self.stops_at.is_none() {
             let last = AdvertiserPlan {
@@ -120,21 +127,21 @@ impl Advertiser {
                 ..self.plan
             };
             self.update(last, now);
-            self.stops_at = Some(now + FINAL_TIME);
+            self.stops_at = Some(now + FINAL_ADVERT_TIME);
         }
     }
 
-    /// Whether the final advertisements are over.
+    /// Whether the advertiser was disabled and has finished its final advertisements.
     pub fn has_stopped(&self, now: Instant) -> bool {
         self.stops_at.is_some_and(|end| now >= end)
     }
 
     /// Schedules the reply to a solicitation, by unicast if `host` has an address (RFC 7772).
-    pub fn solicited(&mut self, host: Station, now: Instant) {
+    pub fn on_solicitation(&mut self, host: HostAddresses, now: Instant) {
         let delay = MAX_RA_DELAY_TIME.mul_f64(rand::random());
         let is_unicast =
             !(host.ip.is_unspecified() || host.ip.is_multicast() || host.mac.is_group());
-        if !is_unicast || self.replies.len() >= MAX_REPLIES {
+        if !is_unicast || self.replies.len() >= MAX_PENDING_REPLIES {
             self.next_multicast = self
                 .next_multicast
                 .min(now.max(self.earliest_multicast) + delay);
@@ -150,24 +157,24 @@ impl Advertiser {
         frames.chain(self.stops_at).min()
     }
 
-    /// Passes the frames that are due to `send`.
+    /// Passes the router advertisement frames that are due to `send`. Sends nothing unless `is_active`.
     pub fn poll(&mut self, is_active: bool, now: Instant, mut send: impl FnMut(&[u8])) {
         self.withdrawn.retain(|(_, until)| now < *until);
         if !is_active {
             self.replies.clear();
-            return self.restart();
+            return self.restart_initial_burst();
         }
         let due = self.replies.extract_if(.., |(_, at)| *at <= now);
         let mut receivers: Vec<_> = due.map(|(host, _)| host).collect();
         if now >= self.next_multicast {
-            receivers.push(Station {
+            receivers.push(HostAddresses {
                 mac: MacAddr::multicast_v6(ALL_NODES),
                 ip: ALL_NODES,
             });
-            self.initial_left = self.initial_left.saturating_sub(1);
+            self.initial_adverts_left = self.initial_adverts_left.saturating_sub(1);
             self.earliest_multicast = now + MIN_DELAY_BETWEEN_RAS;
             self.next_multicast = self.earliest_multicast;
-            if self.initial_left == 0 {
+            if self.initial_adverts_left == 0 {
                 let share = rand::random_range(0.33..1.0);
                 let interval = self.plan.max_interval.mul_f64(share);
                 self.next_multicast = now + interval.max(MIN_DELAY_BETWEEN_RAS);
@@ -178,25 +185,27 @@ impl Advertiser {
         }
     }
 
-    const fn restart(&mut self) {
-        self.initial_left = MAX_INITIAL_RTR_ADVERTISEMENTS;
+    const fn restart_initial_burst(&mut self) {
+        self.initial_adverts_left = MAX_INITIAL_RTR_ADVERTISEMENTS;
         self.next_multicast = self.earliest_multicast;
     }
 
-    fn advertise(&self, to: Station, mut send: impl FnMut(&[u8])) {
+    fn advertise(&self, to: HostAddresses, mut send: impl FnMut(&[u8])) {
         let (source, mut contents) = (self.plan.source, self.plan.advertisement.clone());
         let mut old_sources = Vec::new();
         for (item, _) in &self.withdrawn {
             match item.clone() {
-                Item::Router(ip) => old_sources.push(Station { ip, ..source }),
-                Item::Prefix(network, length) => contents.prefixes.push(PrefixInformation {
-                    network,
-                    length,
-                    valid_s: 0,
-                    preferred_s: 0,
-                }),
-                Item::Server(server) => contents.dns_servers.push((server, 0)),
-                Item::Domain(name) => contents.search_domains.push((name, 0)),
+                AdvertisedItem::Router(ip) => old_sources.push(HostAddresses { ip, ..source }),
+                AdvertisedItem::Prefix(network, length) => {
+                    contents.prefixes.push(PrefixInformation {
+                        network,
+                        length,
+                        valid_s: 0,
+                        preferred_s: 0,
+                    });
+                }
+                AdvertisedItem::DnsServer(server) => contents.dns_servers.push((server, 0)),
+                AdvertisedItem::SearchDomain(name) => contents.search_domains.push((name, 0)),
             }
         }
         router_advertisement(source, to, &contents, &mut send);
@@ -210,22 +219,22 @@ impl Advertiser {
 mod tests {
     use super::*;
 
-    /// Offsets in a frame.
-    const ROUTER_LIFETIME: usize = 60;
-    const FIRST_PREFIX: usize = 86;
+    /// The byte offset of the router lifetime in a router advertisement frame.
+    const LIFETIME_OFFSET: usize = 60;
+    const PREFIX_OFFSET: usize = 86;
 
-    fn station(number: u8) -> Station {
+    fn numbered_station(number: u8) -> HostAddresses {
         let mac = MacAddr([2, 0, 0, 0, 0, number]);
-        Station {
+        HostAddresses {
             mac,
             ip: mac.link_local(),
         }
     }
 
-    fn plan(subnet: u16) -> AdvertiserPlan {
+    fn plan_with_prefix(subnet: u16) -> AdvertiserPlan {
         let network = Ipv6Addr::new(0x2001, 0xdb8, subnet, 0, 0, 0, 0, 0);
         AdvertiserPlan {
-            source: station(1),
+            source: numbered_station(1),
             max_interval: Duration::from_mins(10),
             advertisement: RouterAdvertisement {
                 lifetime_s: 1_800,
@@ -245,18 +254,18 @@ mod tests {
         }
     }
 
-    fn at(seconds: u64) -> Instant {
+    fn at_second(seconds: u64) -> Instant {
         Instant::START + Duration::from_secs(seconds)
     }
 
-    fn run(
+    fn poll_each_second(
         advertiser: &mut Advertiser,
         is_active: bool,
         seconds: std::ops::Range<u64>,
     ) -> (Vec<u64>, Vec<Vec<u8>>) {
         let mut sent = Vec::new();
         for second in seconds {
-            advertiser.poll(is_active, at(second), |frame| {
+            advertiser.poll(is_active, at_second(second), |frame| {
                 sent.push((second, frame.to_vec()));
             });
         }
@@ -264,25 +273,28 @@ mod tests {
     }
 
     #[test]
-    fn the_deadline_is_the_next_frame_and_a_standby_has_none() {
-        let mut advertiser = Advertiser::new(plan(1));
+    fn next_deadline_is_the_next_advertisement_and_none_on_a_standby() {
+        let mut advertiser = Advertiser::new(plan_with_prefix(1));
         assert_eq!(advertiser.next_deadline(false), None);
-        run(&mut advertiser, true, 0..1);
-        assert_eq!(advertiser.next_deadline(true), Some(at(3)));
-        advertiser.solicited(station(2), at(1));
-        assert!(advertiser.next_deadline(true).unwrap() < at(2));
-        advertiser.disable(at(1));
-        run(&mut advertiser, false, 1..2);
-        assert_eq!(advertiser.next_deadline(false), Some(at(13)));
+        poll_each_second(&mut advertiser, true, 0..1);
+        assert_eq!(advertiser.next_deadline(true), Some(at_second(3)));
+        advertiser.on_solicitation(numbered_station(2), at_second(1));
+        assert!(advertiser.next_deadline(true).unwrap() < at_second(2));
+        advertiser.disable(at_second(1));
+        poll_each_second(&mut advertiser, false, 1..2);
+        assert_eq!(advertiser.next_deadline(false), Some(at_second(13)));
     }
 
     #[test]
     fn only_the_active_node_advertises_and_each_takeover_starts_a_burst() {
-        let mut advertiser = Advertiser::new(plan(1));
-        assert_eq!(run(&mut advertiser, true, 0..100).0, [0, 3, 6]);
-        advertiser.solicited(station(2), at(100));
-        assert_eq!(run(&mut advertiser, false, 100..110).0.len(), 0);
-        let (times, _) = run(&mut advertiser, true, 110..10_000);
+        let mut advertiser = Advertiser::new(plan_with_prefix(1));
+        assert_eq!(poll_each_second(&mut advertiser, true, 0..100).0, [0, 3, 6]);
+        advertiser.on_solicitation(numbered_station(2), at_second(100));
+        assert_eq!(
+            poll_each_second(&mut advertiser, false, 100..110).0.len(),
+            0
+        );
+        let (times, _) = poll_each_second(&mut advertiser, true, 110..10_000);
         assert_eq!(times[..3], [110, 113, 116]);
         assert!(
             times.len() > 18
@@ -293,46 +305,46 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_solicitations_gets_a_bounded_reply() {
-        let mut advertiser = Advertiser::new(plan(1));
-        run(&mut advertiser, true, 0..10);
+    fn flood_of_solicitations_gets_limited_unicast_replies_and_one_multicast() {
+        let mut advertiser = Advertiser::new(plan_with_prefix(1));
+        poll_each_second(&mut advertiser, true, 0..10);
         for host in 2..200 {
-            advertiser.solicited(station(host), at(10));
+            advertiser.on_solicitation(numbered_station(host), at_second(10));
         }
-        let (_, frames) = run(&mut advertiser, true, 11..100);
-        assert_eq!(frames.len(), MAX_REPLIES + 1);
-        assert_eq!(frames[0][..6], station(2).mac.0);
-        assert_eq!(frames[MAX_REPLIES][..2], [0x33; 2]);
+        let (_, frames) = poll_each_second(&mut advertiser, true, 11..100);
+        assert_eq!(frames.len(), MAX_PENDING_REPLIES + 1);
+        assert_eq!(frames[0][..6], numbered_station(2).mac.0);
+        assert_eq!(frames[MAX_PENDING_REPLIES][..2], [0x33; 2]);
     }
 
     #[test]
     fn a_prefix_removed_on_standby_is_deprecated_after_the_takeover() {
-        let mut advertiser = Advertiser::new(plan(1));
-        advertiser.update(plan(2), at(0));
-        run(&mut advertiser, false, 0..10);
-        let (_, frames) = run(&mut advertiser, true, 10..8_000);
-        let old = &frames[0][FIRST_PREFIX + 32..];
+        let mut advertiser = Advertiser::new(plan_with_prefix(1));
+        advertiser.update(plan_with_prefix(2), at_second(0));
+        poll_each_second(&mut advertiser, false, 0..10);
+        let (_, frames) = poll_each_second(&mut advertiser, true, 10..8_000);
+        let old = &frames[0][PREFIX_OFFSET + 32..];
         assert_eq!((&old[4..12], old[21]), (&[0; 8][..], 1));
-        assert_eq!(frames.last().unwrap().len(), FIRST_PREFIX + 32);
+        assert_eq!(frames.last().unwrap().len(), PREFIX_OFFSET + 32);
     }
 
     #[test]
     fn a_replaced_source_and_a_disabled_interface_withdraw_the_default_route() {
-        let mut advertiser = Advertiser::new(plan(1));
-        let is_final = |frame: &Vec<u8>| frame[ROUTER_LIFETIME..][..2] == [0, 0];
+        let mut advertiser = Advertiser::new(plan_with_prefix(1));
+        let is_final = |frame: &Vec<u8>| frame[LIFETIME_OFFSET..][..2] == [0, 0];
         advertiser.update(
             AdvertiserPlan {
-                source: station(9),
-                ..plan(1)
+                source: numbered_station(9),
+                ..plan_with_prefix(1)
             },
-            at(0),
+            at_second(0),
         );
-        let (_, frames) = run(&mut advertiser, true, 0..100);
+        let (_, frames) = poll_each_second(&mut advertiser, true, 0..100);
         assert!(!is_final(&frames[0]) && is_final(&frames[1]));
-        assert_eq!(frames[1][22..38], station(1).ip.octets());
-        advertiser.disable(at(100));
-        let (times, frames) = run(&mut advertiser, true, 100..112);
+        assert_eq!(frames[1][22..38], numbered_station(1).ip.octets());
+        advertiser.disable(at_second(100));
+        let (times, frames) = poll_each_second(&mut advertiser, true, 100..112);
         assert_eq!(times, [100, 103, 106]);
-        assert!(frames.iter().all(is_final) && advertiser.has_stopped(at(112)));
+        assert!(frames.iter().all(is_final) && advertiser.has_stopped(at_second(112)));
     }
 }

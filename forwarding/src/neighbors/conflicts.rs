@@ -8,8 +8,9 @@ use types::{Giid, Instant, MacAddr};
 
 /// The maximum number of recorded conflicts. The least recently seen is evicted first.
 const MAX_CONFLICTS: usize = 16;
-/// Only a conflicting packet after a pause of this length is signalled, so that a flood wakes no reader.
-const SIGNAL_PAUSE: Duration = Duration::from_secs(1);
+/// The minimum pause since the last conflicting packet for a new one to notify subscribers, so that a flood does not
+/// keep waking them.
+const NOTIFY_AFTER_PAUSE: Duration = Duration::from_secs(1);
 
 /// A report that another host uses an address of this node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -37,7 +38,7 @@ impl AddressConflicts {
 
     pub(crate) fn record(&mut self, claim: AddressConflict) {
         let last_at = self.0.last().map(|last| last.last_seen_at);
-        if last_at.is_none_or(|at| claim.last_seen_at >= at + SIGNAL_PAUSE) {
+        if last_at.is_none_or(|at| claim.last_seen_at >= at + NOTIFY_AFTER_PAUSE) {
             self.1.send(());
         }
         let key = |claim: &AddressConflict| (claim.interface, claim.ip, claim.mac);

@@ -6,40 +6,44 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Hop, Instant, Prober};
 
-/// Unanswered probes after which a gateway is silent.
-const MISSES: u8 = 5;
+/// The number of unanswered probes after which a gateway counts as unresponsive.
+const MAX_MISSED_PROBES: u8 = 5;
 
 /// The state of each probed gateway.
 #[derive(Default)]
 pub(crate) struct GatewayProbes(BTreeMap<Hop, Prober>);
 
 impl GatewayProbes {
-    pub(crate) fn answered(&mut self, gateway: Hop, now: Instant) {
+    pub(crate) fn record_reply(&mut self, gateway: Hop, now: Instant) {
         if let Some(prober) = self.0.get_mut(&gateway) {
-            prober.on_reply(Prober::UNNUMBERED, now);
+            prober.on_reply(Prober::NO_SEQUENCE, now);
         }
     }
 
     /// The gateways that answered the last round of probes.
-    pub(crate) fn answering(&self) -> BTreeSet<Hop> {
-        let answering = self.0.iter().filter(|(_, it)| !it.is_waiting());
+    pub(crate) fn responsive_gateways(&self) -> BTreeSet<Hop> {
+        let answering = self.0.iter().filter(|(_, it)| !it.has_pending_probe());
         answering.map(|(hop, _)| *hop).collect()
     }
 
     /// Whether `gateway` answered its last probe.
     pub(crate) fn is_answering(&self, gateway: Hop) -> bool {
-        !self.0.get(&gateway).is_some_and(Prober::is_waiting)
+        !self.0.get(&gateway).is_some_and(Prober::has_pending_probe)
     }
 
-    /// Records one round of probes, forgets other gateways, and returns the silent ones.
-    pub(crate) fn sent(&mut self, probed: &[Hop], now: Instant) -> BTreeSet<Hop> {
+    /// Records that a probe was sent to each gateway in `probed`, removes all other gateways, and returns the
+    /// unresponsive ones.
+    pub(crate) fn record_probes_sent(&mut self, probed: &[Hop], now: Instant) -> BTreeSet<Hop> {
         let mut known = std::mem::take(&mut self.0);
         for hop in probed {
             let mut state = known.remove(hop).unwrap_or_default();
-            state.on_sent(Prober::UNNUMBERED, now);
+            state.on_sent(Prober::NO_SEQUENCE, now);
             self.0.entry(*hop).or_insert(state);
         }
-        let silent = self.0.iter().filter(|(_, it)| it.stats().misses >= MISSES);
+        let silent = self
+            .0
+            .iter()
+            .filter(|(_, it)| it.stats().misses >= MAX_MISSED_PROBES);
         silent.map(|(hop, _)| *hop).collect()
     }
 }

@@ -13,21 +13,22 @@ use wire::ndp::ALL_ROUTERS;
 
 use crate::model::plan::Interface;
 
-/// Between unsolicited reports. A switch forgets the groups of a port that goes down, and may not query for minutes.
-const REFRESH: Duration = Duration::from_secs(10);
-/// The shortest time between two answers to queries.
-const GAP: Duration = Duration::from_millis(250);
+/// The interval between unsolicited IGMP and MLD reports. A switch forgets the groups of a port that goes down, and may
+/// not query for minutes.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// The minimum time between two IGMP or MLD reports in response to queries.
+const MIN_REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// The last byte of the groups of OSPF and VRRP, in 224.0.0.0/24 and `ff02::/16`.
 const ROUTER_GROUPS: [u8; 3] = [5, 6, 18];
 
-/// When each interface last reported, and how long it waits from then.
+/// When each interface last sent its IGMP and MLD reports, and the delay until its next ones.
 #[derive(Default)]
-pub(crate) struct Reports(BTreeMap<Giid, (Instant, Duration)>);
+pub(crate) struct ReportSchedule(BTreeMap<Giid, (Instant, Duration)>);
 
-impl Reports {
-    pub(crate) fn queried(&mut self, interface: Giid) {
+impl ReportSchedule {
+    pub(crate) fn on_query(&mut self, interface: Giid) {
         if let Some((_, wait)) = self.0.get_mut(&interface) {
-            *wait = GAP;
+            *wait = MIN_REPORT_INTERVAL;
         }
     }
 
@@ -35,7 +36,7 @@ impl Reports {
         self.0.values().map(|(sent, wait)| *sent + *wait).min()
     }
 
-    /// Queues the reports of `interface` if they are due.
+    /// Passes the IGMP and MLD reports of `interface` to `transmit` if they are due.
     pub(crate) fn send_due(
         &mut self,
         interface: &Interface,
@@ -44,9 +45,9 @@ impl Reports {
     ) {
         let wait = match self.0.get(&interface.plan.giid) {
             Some((sent, wait)) if now < *sent + *wait => return,
-            Some(_) => REFRESH,
+            Some(_) => REPORT_INTERVAL,
             // The first report is repeated, in case it is lost.
-            None => GAP,
+            None => MIN_REPORT_INTERVAL,
         };
         self.0.insert(interface.plan.giid, (now, wait));
         let mut addresses = interface.plan.addresses.iter();
@@ -56,7 +57,7 @@ impl Reports {
         });
         let source = source.unwrap_or(Ipv4Addr::UNSPECIFIED);
         let mut frame = Vec::new();
-        for group in groups(interface) {
+        for group in groups_to_report(interface) {
             match group {
                 IpAddr::V4(group) => igmp_report(&mut frame, interface.mac, source, group),
                 IpAddr::V6(group) => mld_report(&mut frame, interface.mac, group),
@@ -66,7 +67,7 @@ impl Reports {
     }
 }
 
-fn groups(interface: &Interface) -> BTreeSet<IpAddr> {
+fn groups_to_report(interface: &Interface) -> BTreeSet<IpAddr> {
     let mut groups = BTreeSet::new();
     for address in interface.plan.all_addresses() {
         match address {

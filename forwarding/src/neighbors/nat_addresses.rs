@@ -10,16 +10,17 @@ use wire::{arp, build, ndp};
 
 use crate::model::plan::Interface;
 
-/// Rounds in which a change is announced.
-const REPEATS: u8 = 2;
+/// How many times, one second apart, NAT addresses are announced after a change.
+const ANNOUNCEMENT_COUNT: u8 = 2;
 
-/// For each interface, the epoch and addresses that were last announced, and how often.
+/// For each interface, the epoch and the NAT addresses that were last announced, and how often.
 #[derive(Default)]
-pub(crate) struct Announcements(BTreeMap<Giid, (Option<Epoch>, Vec<IpAddr>, u8)>);
+pub(crate) struct NatAnnouncements(BTreeMap<Giid, (Option<Epoch>, Vec<IpAddr>, u8)>);
 
-impl Announcements {
-    /// Runs once a second, and passes the frames that are due to `send`. `epoch` is `None` on the standby.
-    pub(crate) fn round(
+impl NatAnnouncements {
+    /// Passes the due announcements of the NAT addresses of `interface` to `send`. Call it once a second. `epoch` is
+    /// `None` on the standby.
+    pub(crate) fn send_due(
         &mut self,
         interface: &Interface,
         epoch: Option<Epoch>,
@@ -30,7 +31,7 @@ impl Announcements {
             addresses.clone_from(&interface.plan.nat_addresses);
             (*known_epoch, *rounds) = (epoch, 0);
         }
-        if epoch.is_none() || *rounds == REPEATS {
+        if epoch.is_none() || *rounds == ANNOUNCEMENT_COUNT {
             return;
         }
         *rounds += 1;
@@ -38,8 +39,10 @@ impl Announcements {
         for &address in &*addresses {
             let mac = interface.forwarding_mac(address);
             match address {
-                IpAddr::V4(ip) => build::arp_request(&mut frame, arp::Station { mac, ip }, ip),
-                IpAddr::V6(ip) => build::unsolicited_na(&mut frame, ndp::Station { mac, ip }),
+                IpAddr::V4(ip) => {
+                    build::arp_request(&mut frame, arp::HostAddresses { mac, ip }, ip);
+                }
+                IpAddr::V6(ip) => build::unsolicited_na(&mut frame, ndp::HostAddresses { mac, ip }),
             }
             send(&frame);
         }

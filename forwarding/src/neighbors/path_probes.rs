@@ -8,10 +8,10 @@ use types::{Instant, Prober};
 
 use crate::model::routing::{ProbeResult, ProbeTarget};
 
-/// The identifier of all probes. Source NAT allocates none below 1024.
-pub(crate) const ECHO_ID: u16 = 0x0274;
+/// The ICMP identifier of all path probes. Source NAT allocates none below 1024, so it cannot collide.
+pub(crate) const PROBE_ECHO_ID: u16 = 0x0274;
 
-/// Half the time between rounds, so that a slightly early round does not skip a probe.
+/// How early a probe may be sent: half the one-second polling interval, so that a slightly early poll does not skip it.
 const EARLY_MARGIN: Duration = Duration::from_millis(500);
 
 /// The state of each target that this node probes.
@@ -23,10 +23,11 @@ pub(crate) struct PathProbes {
 }
 
 impl PathProbes {
-    /// Runs once a second. Forgets all but `targets`, and returns those that are due, each with a sequence number.
+    /// Returns the `targets` that are due for a probe, each with a sequence number, and removes all other state. Call
+    /// it once a second.
     ///
-    /// An unanswered probe is repeated in the next round, whatever the target's interval.
-    pub(crate) fn round(
+    /// An unanswered probe is repeated at the next call, whatever the target's interval.
+    pub(crate) fn take_due_probes(
         &mut self,
         targets: &[(ProbeTarget, u16)],
         now: Instant,
@@ -43,7 +44,7 @@ impl PathProbes {
                 continue;
             };
             let interval = Duration::from_secs(interval_s.into());
-            if prober.is_waiting() || prober.is_due(interval, now + EARLY_MARGIN) {
+            if prober.has_pending_probe() || prober.is_due(interval, now + EARLY_MARGIN) {
                 *sequence = sequence.wrapping_add(1);
                 prober.on_sent(*sequence, now);
                 due.push((target, *sequence));
@@ -54,7 +55,7 @@ impl PathProbes {
     }
 
     /// Records an echo reply; `false` if no probe is waiting for it.
-    pub(crate) fn answered(&mut self, from: IpAddr, sequence: u16, now: Instant) -> bool {
+    pub(crate) fn record_reply(&mut self, from: IpAddr, sequence: u16, now: Instant) -> bool {
         let mut targets = self.targets.iter_mut();
         targets.any(|(target, prober)| target.address == from && prober.on_reply(sequence, now))
     }
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn late_replies_count_and_silence_is_still_detected() {
+    fn delayed_probe_replies_are_accepted_and_missing_ones_count_as_misses() {
         let address = IpAddr::from([198, 18, 0, 1]);
         let hop = Hop {
             interface: Giid(1),
@@ -92,12 +93,12 @@ mod tests {
                 && let Some(&(sequence, at)) = sent.front()
                 && at <= now
             {
-                assert!(probes.answered(address, sequence, at));
+                assert!(probes.record_reply(address, sequence, at));
                 sent.pop_front();
             }
             sent.extend(
                 probes
-                    .round(&[(target, 3)], now)
+                    .take_due_probes(&[(target, 3)], now)
                     .iter()
                     .map(|it| (it.1, now + latency)),
             );
@@ -108,7 +109,10 @@ mod tests {
             );
         }
         assert_eq!(probes.results()[&target].round_trip, Some(latency));
-        assert!(!probes.answered(address, sent[0].0, sent[0].1), "too old");
+        assert!(
+            !probes.record_reply(address, sent[0].0, sent[0].1),
+            "too old"
+        );
     }
 
     #[test]
@@ -127,13 +131,15 @@ mod tests {
             )
         });
         let mut probes = PathProbes::default();
-        assert!(probes.round(&targets, now).is_empty());
-        let (_, sequence) = probes.round(&targets, now)[0];
-        assert!(!probes.answered([198, 18, 0, 2].into(), sequence, now));
-        assert!(probes.answered(address, sequence, now));
-        assert!(!probes.answered(address, sequence, now));
+        assert!(probes.take_due_probes(&targets, now).is_empty());
+        let (_, sequence) = probes.take_due_probes(&targets, now)[0];
+        assert!(!probes.record_reply([198, 18, 0, 2].into(), sequence, now));
+        assert!(probes.record_reply(address, sequence, now));
+        assert!(!probes.record_reply(address, sequence, now));
         assert_eq!(
-            [1, 2, 3].map(|it| probes.round(&targets, now + Duration::from_secs(it)).len()),
+            [1, 2, 3].map(|it| probes
+                .take_due_probes(&targets, now + Duration::from_secs(it))
+                .len()),
             [1, 1, 2]
         );
         assert!(probes.results().values().map(|it| it.misses).eq([0, 3]));

@@ -37,10 +37,10 @@ pub enum PathCounter {
     Forged,
     /// Signed metadata that was replayed or outdated.
     Stale,
-    /// Enable-metadata requests sent.
-    SentEnable,
-    /// Enable-metadata requests accepted from the peer.
-    ReceivedEnable,
+    /// Requests sent to the peer to enable SVR metadata for a session again.
+    SentEnableMetadata,
+    /// Requests accepted from the peer to enable SVR metadata for a session again.
+    ReceivedEnableMetadata,
     /// BFD packets sent.
     SentHello,
     /// BFD packets accepted from the peer.
@@ -50,7 +50,7 @@ pub enum PathCounter {
     /// Failures of the path.
     Flap,
     /// Restarts of the peer without its sessions.
-    PeerLost,
+    PeerRestart,
     /// Sessions that received nothing for the inactivity timeout.
     SessionSuspect,
     /// Inactive sessions for which the peer was probed.
@@ -86,29 +86,29 @@ impl PathCounters {
             .map(|it| it.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn count(&self, kind: PathCounter) {
+    pub(crate) fn increment(&self, kind: PathCounter) {
         self.count_many(kind, 1);
     }
 
     pub(crate) fn count_many(&self, kind: PathCounter, amount: u64) {
-        add(self.counts.get(kind as usize), amount);
+        add_to_counter(self.counts.get(kind as usize), amount);
     }
 
     pub(crate) fn count_recovery_event(&self, note: HealthEvent) {
-        self.count(match note {
+        self.increment(match note {
             HealthEvent::Suspect => PathCounter::SessionSuspect,
             HealthEvent::Probing => PathCounter::SessionProbed,
             HealthEvent::Lost => PathCounter::SessionLost,
             HealthEvent::Recovered(took) => {
                 let class = RECOVERY_BOUNDS.partition_point(|bound| *bound < took);
-                add(self.recovery_times.get(class), 1);
+                add_to_counter(self.recovery_times.get(class), 1);
                 PathCounter::SessionRecovered
             }
         });
     }
 }
 
-fn add(counter: Option<&AtomicU64>, amount: u64) {
+fn add_to_counter(counter: Option<&AtomicU64>, amount: u64) {
     if let Some(counter) = counter {
         counter.fetch_add(amount, Ordering::Relaxed);
     }

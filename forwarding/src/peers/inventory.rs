@@ -11,30 +11,31 @@ use wire::svr::Capabilities;
 
 use super::Peers;
 
-/// A peer's inventory is complete when no part has arrived for this long.
-const QUIET: Duration = Duration::from_secs(1);
-/// How long after a takeover sessions are compared with it.
-const LIFETIME: Duration = Duration::from_secs(8);
-/// IDs kept per peer. Further sessions count as missing.
-const CAPACITY: usize = 1 << 20;
+/// A peer's list of its sessions counts as complete when no part of it has arrived for this long.
+const LIST_COMPLETE_AFTER: Duration = Duration::from_secs(1);
+/// How long after a peer's takeover the local sessions are compared with the list of sessions that it sent.
+const COMPARISON_PERIOD: Duration = Duration::from_secs(8);
+/// The maximum number of session IDs stored from one peer's list. Further sessions count as missing.
+const MAX_IDS_PER_PEER: usize = 1 << 20;
 
-/// Identifies a session in lists.
-pub(crate) fn short_id(uuid: u128) -> u64 {
+/// The low 64 bits of a session's UUID, which identify it in the session lists that peers exchange.
+pub(crate) fn short_session_id(uuid: u128) -> u64 {
     u64::try_from(uuid & u128::from(u64::MAX)).unwrap_or_default()
 }
 
 #[derive(Default)]
-pub(crate) struct Inventory {
-    /// For each peer, the start of the active period for which it got an inventory.
+pub(crate) struct SessionInventory {
+    /// For each SVR peer, the start of this node's active period for which the peer was sent a session list.
     announced: HashMap<Name, Instant>,
-    /// The unsent IDs of the current pass over the table, by peer and responder port.
+    /// The session IDs collected in the current table scan and not yet sent, by peer and responder port.
     pub(crate) outgoing: HashMap<Name, HashMap<u16, Vec<u8>>>,
-    /// With the arrival of the latest part.
+    /// The session IDs that each peer has listed, with the arrival time of the list's latest part.
     received: HashMap<Name, (Instant, HashSet<u64>)>,
 }
 
-impl Inventory {
-    /// Starts an inventory for each peer that has answered since the takeover. Returns whether any is new.
+impl SessionInventory {
+    /// Starts a list of this shard's sessions for each peer that has replied since the takeover. Returns whether any
+    /// was started.
     pub(crate) fn start(&mut self, peers: &Peers) -> bool {
         let Some(since) = peers.active_since.filter(|_| peers.is_recovery_enabled()) else {
             return false;
@@ -54,32 +55,39 @@ impl Inventory {
 
     pub(crate) fn receive(&mut self, peer: &Name, list: &[u8], now: Instant) {
         let (latest, ids) = self.received.entry(peer.clone()).or_default();
-        if *latest + QUIET < now {
+        if *latest + LIST_COMPLETE_AFTER < now {
             ids.clear();
         }
         *latest = now;
-        let room = CAPACITY.saturating_sub(ids.len());
+        let room = MAX_IDS_PER_PEER.saturating_sub(ids.len());
         let listed = list.as_chunks::<8>().0.iter().take(room);
         ids.extend(listed.map(|it| u64::from_be_bytes(*it)));
     }
 
-    /// Whether the node of `peer` that took over `at` that time has failed to list a session.
-    pub(crate) fn lacks(&self, peer: &Name, uuid: u128, at: Instant, now: Instant) -> bool {
+    /// Whether the session `uuid` is missing from the complete list that `peer` sent after its takeover at the time
+    /// `at`.
+    pub(crate) fn is_missing_on_peer(
+        &self,
+        peer: &Name,
+        uuid: u128,
+        at: Instant,
+        now: Instant,
+    ) -> bool {
         let list = self
             .received
             .get(peer)
-            .filter(|(latest, _)| *latest + QUIET * 2 >= at);
-        let complete_at = list.map_or(at, |(latest, _)| at.max(*latest)) + QUIET;
-        (complete_at..at + LIFETIME).contains(&now)
-            && list.is_none_or(|(_, ids)| !ids.contains(&short_id(uuid)))
+            .filter(|(latest, _)| *latest + LIST_COMPLETE_AFTER * 2 >= at);
+        let complete_at = list.map_or(at, |(latest, _)| at.max(*latest)) + LIST_COMPLETE_AFTER;
+        (complete_at..at + COMPARISON_PERIOD).contains(&now)
+            && list.is_none_or(|(_, ids)| !ids.contains(&short_session_id(uuid)))
     }
 
-    pub(crate) fn holds_lists(&self) -> bool {
+    pub(crate) fn has_received_lists(&self) -> bool {
         !self.received.is_empty()
     }
 
     pub(crate) fn expire(&mut self, now: Instant) {
         self.received
-            .retain(|_, (latest, _)| now < *latest + QUIET * 2 + LIFETIME);
+            .retain(|_, (latest, _)| now < *latest + LIST_COMPLETE_AFTER * 2 + COMPARISON_PERIOD);
     }
 }

@@ -17,7 +17,7 @@ mod restart;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use svr::{PathPlan, PathState, Recovery, Status};
+use svr::{PathPlan, PathState, RecoveryDetection, Status};
 use types::peering::PathId;
 use types::{Endpoint, Giid, Instant};
 use wire::svr::PORT;
@@ -52,22 +52,22 @@ pub struct PathSnapshot {
 
 impl Peers {
     pub(crate) fn is_recovery_enabled(&self) -> bool {
-        self.plan.recovery != Recovery::Disabled
+        self.plan.recovery != RecoveryDetection::Disabled
     }
 
     /// The times at which each peer, or a NAT on the path to it, last lost session state. A loss that is detected later
     /// may have an earlier time.
     pub(crate) fn state_loss_times(&self) -> impl Iterator<Item = Instant> {
         let paths = self.paths.iter();
-        let times = |it: &PathState| [it.lost_at, it.remapped_at, it.taken_over_at];
+        let times = |it: &PathState| [it.sessions_lost_at, it.nat_remapped_at, it.taken_over_at];
         paths.flat_map(move |it| times(&it.state)).flatten()
     }
 
     /// The shortest keepalive interval that any session may have.
-    pub(crate) fn keepalive(&self) -> Option<core::time::Duration> {
+    pub(crate) fn min_keepalive(&self) -> Option<core::time::Duration> {
         self.paths
             .iter()
-            .filter_map(|it| it.keepalive(!self.plan.encrypted.is_empty()))
+            .filter_map(|it| it.keepalive_interval(!self.plan.encrypted_services.is_empty()))
             .min()
     }
 
@@ -96,7 +96,7 @@ impl Peers {
     }
 
     /// The paths to `peer` that are not down.
-    pub(crate) fn usable<'a>(&'a self, peer: &str) -> impl Iterator<Item = &'a PathSnapshot> {
+    pub(crate) fn usable_paths<'a>(&'a self, peer: &str) -> impl Iterator<Item = &'a PathSnapshot> {
         let paths = self.paths.iter();
         paths.filter(move |it| it.plan.peer.as_str() == peer && it.state.status != Status::Down)
     }
@@ -105,19 +105,23 @@ impl Peers {
 impl PathSnapshot {
     /// The path's ID, which both routers compute identically.
     pub(crate) fn id(&self) -> PathId {
-        let own = self.state.observed.map_or(self.plan.local, |it| it.ip);
+        let own = self
+            .state
+            .observed_local
+            .map_or(self.plan.local, |it| it.ip);
         svr::waypoint::path_id([own, self.state.remote.ip])
     }
 
-    /// Whether the peer sees hellos with their original source address and port, so that there is no NAT.
+    /// Whether the peer receives this router's BFD packets with their original source address and port, so that there
+    /// is no NAT.
     pub(crate) fn is_direct(&self) -> bool {
-        self.state.observed == Some(Endpoint::new(self.plan.local, PORT))
+        self.state.observed_local == Some(Endpoint::new(self.plan.local, PORT))
     }
 
-    /// The keepalive interval of a session in UDP. An encrypted one needs it without a NAT too, because a firewall takes
-    /// its idle TCP connection for UDP.
-    pub(crate) fn keepalive(&self, is_encrypted: bool) -> Option<core::time::Duration> {
-        self.plan.keepalive.filter(|_| {
+    /// The keepalive interval of a session carried in UDP on this path; `None` if it needs none. An encrypted session
+    /// needs one even without NAT, because a firewall treats its idle TCP connection as UDP.
+    pub(crate) fn keepalive_interval(&self, is_encrypted: bool) -> Option<core::time::Duration> {
+        self.plan.nat_keepalive_interval.filter(|_| {
             self.state.supports_health_checks()
                 && self.state.status != Status::Down
                 && (is_encrypted || !self.is_direct())

@@ -5,13 +5,13 @@ use core::time::Duration;
 
 use types::Instant;
 
-/// The limit on unacknowledged moves over all shards. It is half a port's receive buffer, and allows 100,000 moves per
-/// second at a round-trip time of 40 ms.
+/// The maximum number of unacknowledged moves of sessions to another SVR path, over all shards. It is half a port's
+/// receive buffer, and allows 100,000 moves per second at a round-trip time of 40 ms.
 const MAX_UNACKED_MOVES: usize = 4_096;
-/// Outstanding moves are considered lost if no move has been sent for this long.
+/// Unacknowledged session moves are considered lost if no move has been sent for this long.
 const ACK_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// One shard's unacknowledged path moves.
+/// Flow control for one shard's moves of sessions to another SVR path: counts those that the peer has not acknowledged.
 #[derive(Debug, Default)]
 pub(crate) struct MoveWindow {
     unacked: usize,

@@ -11,32 +11,35 @@ use parking_lot::Mutex;
 use types::Instant;
 use wire::svr::SenderId;
 
-/// How far the horizon lies behind the latest hello. It exceeds a packet's wait for a neighbour.
-const MAX_AGE: Duration = Duration::from_secs(5);
-/// Beyond this many contexts, the horizon advances early.
-const CAPACITY: usize = 1 << 19;
+/// The maximum age of an accepted message, relative to the peer's latest BFD packet. It exceeds a packet's wait for
+/// neighbour resolution.
+const MAX_MESSAGE_AGE: Duration = Duration::from_secs(5);
+/// The maximum number of session contexts remembered for replay detection. Beyond it, the oldest accepted timestamp
+/// advances early.
+const MAX_SEEN_CONTEXTS: usize = 1 << 19;
 
-/// A context's timestamp and the short ID of its session.
+/// Identifies a received SVR session context for replay detection: its timestamp and its session's short ID.
 pub(crate) type ContextId = (u64, u64);
 
-/// The replay state of one peer for one period in the active role. Only hellos and contexts take its lock.
+/// Detects old and replayed messages of one SVR peer, during one period in the active role. Only BFD packets and
+/// session contexts take its lock.
 #[derive(Debug)]
 pub(crate) struct ReplayGuard {
-    since: Instant,
+    created_at: Instant,
     horizon_us: AtomicU64,
-    history: Mutex<History>,
+    history: Mutex<ReplayHistory>,
 }
 
 #[derive(Debug, Default)]
-struct History {
-    speaker: Option<SenderId>,
+struct ReplayHistory {
+    sender: Option<SenderId>,
     contexts: BTreeSet<ContextId>,
 }
 
 impl ReplayGuard {
     pub(crate) fn new(horizon_us: u64, now: Instant) -> Self {
         Self {
-            since: now,
+            created_at: now,
             horizon_us: AtomicU64::new(horizon_us),
             history: Mutex::default(),
         }
@@ -46,19 +49,20 @@ impl ReplayGuard {
         self.horizon_us.load(Ordering::Relaxed)
     }
 
-    /// Follows a hello that has echoed our random BFD discriminator.
-    pub(crate) fn advance(&self, speaker: SenderId, sent_us: u64, now: Instant) {
+    /// Advances the oldest accepted timestamp, after a BFD packet sent at `sent_us` has proved to be fresh by echoing
+    /// the random local discriminator.
+    pub(crate) fn advance_horizon(&self, speaker: SenderId, sent_us: u64, now: Instant) {
         // Another process may have accepted what was sent before this guard existed.
-        let age = now.saturating_since(self.since).min(MAX_AGE);
+        let age = now.saturating_since(self.created_at).min(MAX_MESSAGE_AGE);
         let horizon_us = sent_us.saturating_sub(u64::try_from(age.as_micros()).unwrap_or_default());
         let mut history = self.history.lock();
-        if history.speaker.replace(speaker) == Some(speaker) {
+        if history.sender.replace(speaker) == Some(speaker) {
             self.horizon_us.fetch_max(horizon_us, Ordering::Relaxed);
         } else {
             self.horizon_us.store(horizon_us, Ordering::Relaxed);
         }
         // The margin covers a takeover by a node whose clock is behind.
-        let margin_us = MAX_AGE.as_secs() * 1_000_000;
+        let margin_us = MAX_MESSAGE_AGE.as_secs() * 1_000_000;
         history.contexts = history
             .contexts
             .split_off(&(horizon_us.saturating_sub(margin_us), 0));
@@ -71,7 +75,7 @@ impl ReplayGuard {
     pub(crate) fn record(&self, context: ContextId) {
         let mut history = self.history.lock();
         history.contexts.insert(context);
-        if history.contexts.len() > CAPACITY
+        if history.contexts.len() > MAX_SEEN_CONTEXTS
             && let Some((sent_us, _)) = history.contexts.pop_first()
         {
             self.horizon_us

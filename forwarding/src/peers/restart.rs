@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use types::{Name, SessionChange};
 
-/// The SVR peers whose sessions were replicated to this node. In the packet path, only outgoing hellos take the lock.
+/// The SVR peers whose sessions were replicated to this node. In the packet path, only outgoing BFD packets take the
+/// lock.
 #[derive(Debug, Default)]
 pub(crate) struct InheritedPeers(Mutex<BTreeSet<Name>>);
 

@@ -49,12 +49,12 @@ impl<O: Outbox> Pipeline<'_, O> {
                 if learnable {
                     self.learn_neighbor(interface, sender_ip, sender.mac, MessageKind::Request);
                 }
-                let ours = arp::Station {
+                let ours = arp::HostAddresses {
                     mac,
                     ip: packet.target.ip,
                 };
                 if is_unicast_mac(sender.mac) && !self.env.topology.is_own(sender_ip) {
-                    build::arp_reply(&mut self.state.scratch, ours, sender);
+                    build::arp_reply(&mut self.state.frame_buffer, ours, sender);
                     self.send_generated(interface);
                     return Outcome::Sent;
                 }
@@ -81,7 +81,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             } => {
                 let mac = target_mac.unwrap_or(ip.src_mac);
                 self.check_address_conflict(interface, IpAddr::V6(target), mac);
-                let ours = self.env.topology.own_on(interface, target.into()).is_some();
+                let ours = self
+                    .env
+                    .topology
+                    .own_address_on(interface, target.into())
+                    .is_some();
                 if let (Some(kind), false) = (advertisement_kind(flags), ours) {
                     self.learn_neighbor(interface, IpAddr::V6(target), mac, kind);
                 }
@@ -104,32 +108,38 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(mac) = self.answering_mac(interface, IpAddr::V6(target)) else {
             return Outcome::Consumed;
         };
-        let ours = ndp::Station { mac, ip: target };
+        let ours = ndp::HostAddresses { mac, ip: target };
         let IpAddr::V6(requester) = ip.src else {
             return Outcome::Consumed;
         };
         if requester.is_unspecified() {
             // Duplicate address detection for a router address: defend it with an advertisement to all nodes.
-            build::unsolicited_na(&mut self.state.scratch, ours);
+            build::unsolicited_na(&mut self.state.frame_buffer, ours);
             self.send_generated(interface);
             return Outcome::Sent;
         }
-        if !is_unicast_mac(requester_mac) || self.env.topology.own_on(interface, ip.src).is_some() {
+        if !is_unicast_mac(requester_mac)
+            || self
+                .env
+                .topology
+                .own_address_on(interface, ip.src)
+                .is_some()
+        {
             return Outcome::Consumed;
         }
         self.learn_neighbor(interface, ip.src, requester_mac, MessageKind::Request);
-        let requester = ndp::Station {
+        let requester = ndp::HostAddresses {
             mac: requester_mac,
             ip: requester,
         };
-        build::neighbor_advertisement(&mut self.state.scratch, ours, requester);
+        build::neighbor_advertisement(&mut self.state.frame_buffer, ours, requester);
         self.send_generated(interface);
         Outcome::Sent
     }
 
     /// The MAC address with which this node currently replies for `address` on `interface`, if it does.
     fn answering_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
-        match self.env.topology.own_on(interface, address) {
+        match self.env.topology.own_address_on(interface, address) {
             Some(own) if self.advertises_address(interface, own) => {
                 Some(interface.mac_for(own.kind, address))
             }
@@ -139,7 +149,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Reports a conflict if another host claims `address` while this node serves it as a virtual address.
     fn check_address_conflict(&mut self, interface: &Interface, address: IpAddr, mac: MacAddr) {
-        let own = self.env.topology.own_on(interface, address);
+        let own = self.env.topology.own_address_on(interface, address);
         let is_served_here = own.is_some_and(|own| {
             own.kind == AddressKind::Virtual && self.advertises_address(interface, own)
         });

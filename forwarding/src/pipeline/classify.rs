@@ -5,23 +5,23 @@
 
 use std::net::IpAddr;
 
-use session::Segment;
+use session::SegmentKind;
 use session::policy::{Route, TransportEnforcement, Verdict};
 use session::table::{Hops, NewSession, SessionMatch, Slot};
 use types::{
-    Direction, DropReason, Endpoint, FlowKey, GroupId, Name, Peering, Protocol, SessionSyncState,
-    SvrRole,
+    Direction, DropReason, Endpoint, FlowKey, GroupId, Name, Protocol, SessionSyncState, SvrRole,
+    SvrSessionInfo,
 };
-use wire::icmp::Cause;
+use wire::icmp::ErrorCause;
 use wire::{Payload, build};
 
-use super::decision::{SessionDecision, SessionPath, ingress};
+use super::decision::{SessionDecision, SessionPath, ingress_of};
 use super::ingress::check_martian;
 use super::{Packet, Pipeline};
 use crate::model::plan::Interface;
-use crate::state::outbox::{Outbox, QueuedFrame, Stage};
-use crate::state::steering::Arrival;
-use crate::stats::sessions::{Setup, Transport};
+use crate::state::outbox::{Outbox, PipelineStage, QueuedFrame};
+use crate::state::steering::SteeringMode;
+use crate::stats::sessions::{Transport, UntimedSetup};
 
 /// The ingress interface, flow keys and next hops of a new session.
 pub(super) struct SessionSetup {
@@ -29,7 +29,7 @@ pub(super) struct SessionSetup {
     pub(super) forward: FlowKey,
     pub(super) reverse: FlowKey,
     pub(super) hops: Hops,
-    pub(super) peering: Option<Box<Peering>>,
+    pub(super) peering: Option<Box<SvrSessionInfo>>,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -40,7 +40,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
         key: &FlowKey,
-        segment: Option<Segment>,
+        segment: Option<SegmentKind>,
     ) -> Result<Option<SessionMatch>, DropReason> {
         let env = self.env;
         check_martian(&packet.ip)?;
@@ -49,12 +49,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let decision = env.decider().decide(interface, key);
         if let Ok(SessionDecision { path: Ok(path), .. }) = &decision
-            && self.hand_to_owner(packet, key, path.destination)?
+            && self.hand_to_owner_shard(packet, key, path.destination)?
         {
             return Ok(None);
         }
         let is_one_armed = decision.as_ref().is_ok_and(SessionDecision::is_one_armed);
-        let must_wait = self.state.is_overloaded && packet.stage != Stage::Hairpin;
+        let must_wait = self.state.is_overloaded && packet.stage != PipelineStage::Hairpin;
         // The first fragment may be queued. A later one follows it, and is checked when it leaves the queue.
         if !(must_wait && decision.is_ok() && packet.ip.is_later_fragment()) {
             check_first_packet(packet, is_one_armed)?;
@@ -64,10 +64,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             group,
             path,
             ..
-        } = decision.map_err(|it| env.refuse(&ingress(interface), key, it))?;
+        } = decision.map_err(|it| env.record_refusal(&ingress_of(interface), key, it))?;
         // The SVR peer may still have the session, and applies the mid-flow check itself if it does not.
         let peer_decides =
-            matches!(verdict.route, Route::Peers(_)) && env.peers.is_recovery_enabled();
+            matches!(verdict.route, Route::SvrPeers(_)) && env.peers.is_recovery_enabled();
         if !peer_decides && !is_one_armed {
             self.check_mid_flow(interface, (packet, key), segment, (&verdict, group))?;
         }
@@ -75,20 +75,25 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.queue_first_packet(packet, key, verdict.tenant)?;
             return Ok(None);
         }
-        env.check_rate(interface.plan.giid, key, &verdict)?;
-        let setup = if let Route::Peers(preference) = verdict.route {
+        env.check_rate_limit(interface.plan.giid, key, &verdict)?;
+        let setup = if let Route::SvrPeers(preference) = verdict.route {
             if key.protocol.is_portless() {
                 return Err(DropReason::UnsupportedProtocol);
             }
             self.check_limits(key)?;
-            self.setup_peer_session(interface, key, preference, self.encrypts(verdict.service))?
+            self.setup_peer_session(
+                interface,
+                key,
+                preference,
+                self.is_encrypted_service(verdict.service),
+            )?
         } else {
             if matches!(path, Err(DropReason::NoRoute)) {
-                self.send_icmp_error(packet, Cause::NoRoute);
+                self.send_icmp_error(packet, ErrorCause::NoRoute);
             }
             self.setup_local_session(interface, key, path?)?
         };
-        let slot = self.establish(setup, &verdict, segment)?;
+        let slot = self.insert_session(setup, &verdict, segment)?;
         Ok(Some(SessionMatch {
             slot,
             direction: Direction::Forward,
@@ -97,7 +102,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Hands the packet over if destination NAT puts its flow on another shard, which is known only after the decision.
     /// Returns whether it did.
-    fn hand_to_owner(
+    fn hand_to_owner_shard(
         &mut self,
         packet: &mut Packet<'_>,
         key: &FlowKey,
@@ -107,12 +112,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(false);
         }
         let steering = &self.env.shared.steering;
-        let owner = steering.shard(&FlowKey { dst, ..*key }, Arrival::Inside);
-        let outcome = self.hand_to_shard(owner, packet, Stage::AtOwner(*key))?;
+        let owner = steering.owner_shard(&FlowKey { dst, ..*key }, SteeringMode::Inside);
+        let outcome = self.hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))?;
         Ok(outcome.is_some())
     }
 
-    /// Allocates the translation of a session that involves no peer.
+    /// Allocates the NAT translation and builds the setup of a session that involves no SVR peer.
     fn setup_local_session(
         &mut self,
         interface: &Interface,
@@ -123,18 +128,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(SessionSetup {
             ingress: interface.plan.giid,
             forward: *key,
-            reverse: self.translate(key, path)?,
+            reverse: self.allocate_translation(key, path)?,
             hops: path.hops,
             peering: None,
         })
     }
 
     /// Inserts a session into the table. On failure, releases its NAT mapping.
-    pub(super) fn establish(
+    pub(super) fn insert_session(
         &mut self,
         setup: SessionSetup,
         verdict: &Verdict<'_>,
-        segment: Option<Segment>,
+        segment: Option<SegmentKind>,
     ) -> Result<Slot, DropReason> {
         let original = match setup.peering.as_deref() {
             None => Some(setup.forward),
@@ -144,7 +149,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let protocol = context.unwrap_or(setup.forward).protocol;
         let group = self.env.decider().group_of(setup.hops.forward);
         let new = NewSession {
-            id: self.state.ids.generate(group),
+            id: self.state.session_ids.generate(group),
             forward: setup.forward,
             reverse: setup.reverse,
             ingress: setup.ingress,
@@ -160,8 +165,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let opened = self.state.table.open(new, self.env.now);
         match (opened, original) {
             (Ok(slot), _) => {
-                self.env.log_start(self.state.table.get(slot), verdict);
-                self.env.counters.opened.add(1);
+                self.env
+                    .log_session_start(self.state.table.get(slot), verdict);
+                self.env.counters.sessions_opened.add(1);
                 self.record_setup(protocol, true);
             }
             (Err(_), Some(key)) => self.release_translation(key, setup.reverse),
@@ -172,10 +178,10 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Records the outcome of a session setup. The worker measures its duration at the end of the loop iteration.
     pub(super) fn record_setup(&mut self, protocol: Protocol, is_opened: bool) {
-        self.state.setups.push(Setup {
+        self.state.untimed_setups.push(UntimedSetup {
             transport: Transport::of(protocol),
             is_opened,
-            since: self.env.now,
+            started_at: self.env.now,
         });
     }
 
@@ -186,7 +192,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
         tenant: Option<&Name>,
     ) -> Result<(), DropReason> {
-        let is_heavy = self.state.table.is_heavy(key.src.ip);
+        let is_heavy = self.state.table.is_heavy_host(key.src.ip);
         if !self.state.first_packets.has_capacity(tenant, is_heavy) {
             return Err(DropReason::QueueFull);
         }
@@ -199,9 +205,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn copy_for_queue(&self, packet: &Packet<'_>, key: &FlowKey) -> QueuedFrame {
         QueuedFrame {
             ingress: packet.ingress,
-            frame: self.env.shared.pool.copy(packet.frame),
+            frame: self.env.shared.buffer_pool.copy(packet.frame),
             offload: packet.offload,
-            stage: Stage::AtOwner(*key),
+            stage: PipelineStage::AtOwner(*key),
             queued_at: self.env.now,
         }
     }
@@ -211,24 +217,24 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         interface: &Interface,
         (packet, key): (&Packet<'_>, &FlowKey),
-        segment: Option<Segment>,
+        segment: Option<SegmentKind>,
         (verdict, group): (&Verdict<'_>, Option<GroupId>),
     ) -> Result<(), DropReason> {
-        if matches!(segment, None | Some(Segment::Syn)) {
+        if matches!(segment, None | Some(SegmentKind::Syn)) {
             return Ok(());
         }
-        if self.state.aborted.contains(key) {
-            return self.reset_sender(interface, packet);
+        if self.state.aborted_connections.contains(key) {
+            return self.send_tcp_reset(interface, packet);
         }
         // A node that has released the active role does not have the new active node's sessions.
         let group = group.unwrap_or(interface.plan.group);
-        let sync_state = if self.env.parts[group].has_role() && !self.is_awaiting_peer_recovery() {
+        let sync_state = if self.env.roles[group].is_active() && !self.is_awaiting_peer_recovery() {
             self.env.shared.sync_state(group)
         } else {
             SessionSyncState::CatchingUp
         };
-        if sync_state != SessionSyncState::CatchingUp && self.state.orphans.insert(key) {
-            self.env.counters.orphans.add(1);
+        if sync_state != SessionSyncState::CatchingUp && self.state.orphan_connections.insert(key) {
+            self.env.counters.orphan_connections.add(1);
         }
         match (verdict.enforcement, sync_state) {
             // The session may still arrive by replication. A new one would get another NAT port, and a reset would end
@@ -247,24 +253,24 @@ impl<O: Outbox> Pipeline<'_, O> {
             ) => Ok(()),
             (TransportEnforcement::Block, _) => Err(DropReason::MidFlowTcp),
             (TransportEnforcement::Reset, SessionSyncState::Complete) => {
-                self.reset_sender(interface, packet)
+                self.send_tcp_reset(interface, packet)
             }
         }
     }
 
-    fn reset_sender(
+    fn send_tcp_reset(
         &mut self,
         interface: &Interface,
         packet: &Packet<'_>,
     ) -> Result<(), DropReason> {
-        if build::tcp_reset(&mut self.state.scratch, &packet.ip) {
+        if build::tcp_reset(&mut self.state.frame_buffer, &packet.ip) {
             self.send_generated(interface);
         }
         Err(DropReason::MidFlowTcp)
     }
 
-    /// Routes an ICMP error about a flow that bypassed the router, between two hosts behind one interface.
-    pub(super) fn pass_one_armed(
+    /// Forwards an ICMP error about a flow that bypassed the router, between two hosts behind one interface.
+    pub(super) fn forward_one_armed_icmp(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,

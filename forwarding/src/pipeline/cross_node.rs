@@ -15,33 +15,33 @@ use types::{DropReason, FlowKey, GroupId};
 
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
-use crate::state::offload::usage_of;
+use crate::state::offload::fast_path_usage;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Whether the session belongs to a redundancy group that this node does not forward for.
     pub(super) fn is_owned_by_peer(&self, hit: SessionMatch) -> bool {
         let session = self.state.table.get(hit.slot);
-        session.is_some_and(|session| !self.env.parts[session.id().group()].forwards())
+        session.is_some_and(|session| !self.env.roles[session.id().group()].is_forwarding())
     }
 
     /// Whether a new session for `key` would belong to a redundancy group that this node does not forward for.
     pub(super) fn would_be_owned_by_peer(&self, interface: &Interface, key: &FlowKey) -> bool {
-        let parts = &self.env.parts;
-        let is_elsewhere = |group: GroupId| !parts[group].forwards();
+        let parts = &self.env.roles;
+        let is_elsewhere = |group: GroupId| !parts[group].is_forwarding();
         let decide = || self.env.decider().decide(interface, key);
-        parts.stands_by() && decide().is_ok_and(|it| it.group.is_some_and(is_elsewhere))
+        parts.is_any_standby() && decide().is_ok_and(|it| it.group.is_some_and(is_elsewhere))
     }
 
     /// Whether the packet was received by the other node and relayed over the fabric.
     pub(super) fn came_via_fabric(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
-        !self.env.role_on(interface).forwards() && packet.ip.dst_mac != interface.mac
+        !self.env.role_on(interface).is_forwarding() && packet.ip.dst_mac != interface.mac
     }
 
     /// Offers the session of a relayed packet to the other node, if moving it there would reduce fabric traffic.
     pub(super) fn offer_session_to_peer(&mut self, interface: &Interface, hit: SessionMatch) {
         let (out, verified) = (&*self.out, &self.env.shared.peer_verified_interfaces);
-        let volume = |session: &Session, direction| usage_of(out, session, direction).volume;
+        let volume = |session: &Session, direction| fast_path_usage(out, session, direction).volume;
         let is_reachable = |egress| verified.lock().contains(&egress);
         let table = &mut self.state.table;
         table.offer_transfer_if_cheaper(hit, interface.plan.group, is_reachable, volume);

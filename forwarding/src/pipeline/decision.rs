@@ -6,9 +6,9 @@
 use std::net::IpAddr;
 
 use fib::{Origin, Target};
-use session::policy::{Egress, FirewallRule, Flow, NatPool, Policy, Refusal, Selection};
+use session::policy::{Classification, Egress, FirewallRule, Flow, NatPool, Policy, Refusal};
 use session::table::Hops;
-use session::{Ingress, Route, Verdict};
+use session::{PolicyIngress, Route, Verdict};
 use types::{DropReason, Endpoint, FlowKey, Giid, GroupId, Hop};
 
 use crate::model::plan::{Interface, OwnAddress, Topology};
@@ -30,14 +30,14 @@ pub(super) struct CurrentPath {
     pub(super) destination: Endpoint,
 }
 
-/// Where a flow goes if policy allows it.
+/// The service and egress path of a flow, before firewall rules and the access policy apply.
 #[derive(Clone, Copy)]
 pub(crate) struct Delivery<'a> {
-    pub(crate) selection: Selection<'a>,
-    /// `None` without a route, and for a service that a peer delivers.
+    pub(crate) selection: Classification<'a>,
+    /// The chosen egress path; `None` without a route, and for a service that an SVR peer delivers.
     pub(crate) egress: Option<Egress<'a>>,
     /// Why no service delivers the flow. Then only a firewall rule can allow it, and `egress` is from the FIB.
-    pub(crate) bypass: Option<DropReason>,
+    pub(crate) no_service_reason: Option<DropReason>,
     /// A reason to drop the flow even if policy allows it.
     pub(crate) drop_reason: Option<DropReason>,
 }
@@ -45,11 +45,12 @@ pub(crate) struct Delivery<'a> {
 /// The policy verdict and path of a permitted flow.
 pub(super) struct SessionDecision<'a> {
     pub(super) verdict: Verdict<'a>,
-    /// The service-route of the path, if it has one.
+    /// The name of the service-route that chose the path, if any.
     pub(super) service_route: Option<&'a types::Name>,
     /// The redundancy group of the egress interface, which owns the session; `None` without a route.
     pub(super) group: Option<GroupId>,
-    /// `NoRoute` for a service that a peer delivers, because the session processor chooses that path.
+    /// The session's next hops and NAT, or why it has none. It is `NoRoute` for a service that an SVR peer delivers,
+    /// because the session processor chooses that path.
     pub(super) path: Result<SessionPath, DropReason>,
 }
 
@@ -58,7 +59,7 @@ pub(super) struct SessionDecision<'a> {
 pub(crate) struct SessionPath {
     pub(super) hops: Hops,
     /// The source NAT address.
-    pub(super) external: Option<IpAddr>,
+    pub(super) source_nat: Option<IpAddr>,
     /// The destination after translation.
     pub(super) destination: Endpoint,
     /// Whether the forward path has no known failure.
@@ -69,13 +70,13 @@ impl SessionDecision<'_> {
     /// Whether both ends are behind one interface and untranslated, so that the other direction may bypass the router.
     pub(super) fn is_one_armed(&self) -> bool {
         self.path.is_ok_and(|it| {
-            it.hops.forward.interface == it.hops.reverse.interface && it.external.is_none()
+            it.hops.forward.interface == it.hops.reverse.interface && it.source_nat.is_none()
         })
     }
 }
 
 impl CurrentPath {
-    pub(super) fn of(session: &session::Session) -> Self {
+    pub(super) fn of_session(session: &session::Session) -> Self {
         Self {
             hop: session.hop(types::Direction::Forward),
             destination: session.key(types::Direction::Reverse).src,
@@ -98,28 +99,28 @@ impl<'a> Decider<'a> {
     }
 
     /// The most specific configured or dynamic route to `address`.
-    pub(crate) fn lookup(self, address: IpAddr) -> Option<fib::Route<'a>> {
+    pub(crate) fn lookup_route(self, address: IpAddr) -> Option<fib::Route<'a>> {
         let configured = &self.topology.plan.fib;
-        configured.lookup_with(&self.routing.fib, address)
+        configured.lookup_in_union(&self.routing.fib, address)
     }
 
-    /// Decides the flow `key`, which arrives on `interface`.
+    /// Decides policy, route and NAT for the new flow `key`, which arrives on `interface`.
     pub(super) fn decide(
         self,
         interface: &'a Interface,
         key: &FlowKey,
     ) -> Result<SessionDecision<'a>, Refusal<'a>> {
-        self.decide_for(interface, key, None)
+        self.decide_with_path(interface, key, None)
     }
 
-    /// [`Decider::decide`] for a flow that may have a session.
-    pub(super) fn decide_for(
+    /// Decides policy, route and NAT for the flow `key`, preferring the `current` path of its session if it has one.
+    pub(super) fn decide_with_path(
         self,
         interface: &'a Interface,
         key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Result<SessionDecision<'a>, Refusal<'a>> {
-        let delivery = self.delivery(&ingress(interface), key, current);
+        let delivery = self.select_delivery(&ingress_of(interface), key, current);
         let verdict = self.authorize(interface.plan.giid, key, &delivery, current)?;
         Ok(SessionDecision {
             verdict,
@@ -129,14 +130,14 @@ impl<'a> Decider<'a> {
         })
     }
 
-    /// The same without return path and source NAT, for either end of a session between SVR peers.
+    /// Decides policy and route, without return path and source NAT, for either end of a session between SVR peers.
     pub(super) fn decide_peered(
         self,
-        from: &Ingress<'a>,
+        from: &PolicyIngress<'a>,
         key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Result<(Verdict<'a>, Delivery<'a>), Refusal<'a>> {
-        let delivery = self.delivery(from, key, current);
+        let delivery = self.select_delivery(from, key, current);
         let verdict = self.authorize(from.interface, key, &delivery, current)?;
         // Peers agree on a session by its service, so a rule alone cannot open one.
         let matched = delivery.selection.service.ok_or(DropReason::NoService)?;
@@ -144,7 +145,8 @@ impl<'a> Decider<'a> {
         Ok((Verdict { service, ..verdict }, delivery))
     }
 
-    /// Decides a packet to the router itself. Without a matching rule, the result is `default`.
+    /// Applies the firewall rules to a packet for the router itself, and returns the rule that allows it. Without a
+    /// matching rule, the result is `default`.
     pub(super) fn decide_local(
         self,
         interface: &'a Interface,
@@ -153,7 +155,7 @@ impl<'a> Decider<'a> {
     ) -> Result<Option<&'a FirewallRule>, Refusal<'a>> {
         let flow = self.local_flow(interface, key);
         let rule = self.policy().firewall().first_match(&flow);
-        match rule.map_or(default.err(), |it| it.action.refusal()) {
+        match rule.map_or(default.err(), |it| it.action.drop_reason()) {
             None => Ok(rule),
             Some(reason) => Err(Refusal { reason, rule }),
         }
@@ -163,7 +165,7 @@ impl<'a> Decider<'a> {
         Flow {
             ingress: interface.plan.giid,
             egress: None,
-            tenant: self.policy().tenant(&ingress(interface), key.src.ip),
+            tenant: self.policy().tenant(&ingress_of(interface), key.src.ip),
             key: *key,
         }
     }
@@ -183,39 +185,44 @@ impl<'a> Decider<'a> {
         Ok(())
     }
 
-    /// The service of a flow and its best path.
-    pub(super) fn delivery(
+    /// Selects the service of the flow `key` and its best egress path.
+    pub(super) fn select_delivery(
         self,
-        from: &Ingress<'a>,
+        from: &PolicyIngress<'a>,
         key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Delivery<'a> {
         let classified = self.service_key(key);
-        let selection = self.policy().select(from, &classified);
-        self.delivery_by(selection, key, self.egress(selection, &classified, current))
+        let selection = self.policy().classify_flow(from, &classified);
+        self.delivery_via(
+            selection,
+            key,
+            self.choose_egress(selection, &classified, current),
+        )
     }
 
-    /// Checks the path `egress` of the flow's service against the FIB and the 1:1 mappings.
-    pub(crate) fn delivery_by(
+    /// Builds the delivery of the flow `key` over `egress`, after checking that path against the FIB and the 1:1 NAT
+    /// mappings.
+    pub(crate) fn delivery_via(
         self,
-        selection: Selection<'a>,
+        selection: Classification<'a>,
         key: &FlowKey,
         egress: Option<Egress<'a>>,
     ) -> Delivery<'a> {
-        let mapped = self.policy().nat().to_local(key.dst.ip);
+        let mapped = self.policy().nat().to_inside_address(key.dst.ip);
         let classified = mapped.map_or(*key, |_| self.service_key(key));
         let mut delivery = Delivery {
             selection,
             egress,
-            bypass: selection.service.is_none().then_some(DropReason::NoService),
+            no_service_reason: selection.service.is_none().then_some(DropReason::NoService),
             drop_reason: None,
         };
         self.apply_fib(&mut delivery, classified.dst);
-        if delivery.bypass.is_some() {
+        if delivery.no_service_reason.is_some() {
             delivery.egress = self.fib_egress(&classified);
         }
         if let Some((inner, _)) = mapped {
-            delivery.bypass = delivery.bypass.map(|_| DropReason::NoService);
+            delivery.no_service_reason = delivery.no_service_reason.map(|_| DropReason::NoService);
             if delivery.is_to_peer() || delivery.egress.is_some_and(|it| it.hop.interface != inner)
             {
                 delivery.drop_reason = Some(DropReason::NoService);
@@ -228,7 +235,7 @@ impl<'a> Decider<'a> {
     /// otherwise ignores the FIB.
     fn apply_fib(self, delivery: &mut Delivery<'a>, destination: Endpoint) {
         let is_unchecked = |service: &session::policy::Service| {
-            matches!(service.route, Route::Hops(_) | Route::Peers(_))
+            matches!(service.route, Route::ServiceRoutes(_) | Route::SvrPeers(_))
                 && delivery
                     .egress
                     .is_none_or(|it| it.destination == destination)
@@ -237,7 +244,7 @@ impl<'a> Decider<'a> {
         let Some(matched) = matched.filter(|it| is_unchecked(it.service)) else {
             return;
         };
-        let Some(route) = self.lookup(destination.ip) else {
+        let Some(route) = self.lookup_route(destination.ip) else {
             return;
         };
         let is_narrower = route.prefix.prefix_len() > matched.prefix_len;
@@ -254,7 +261,7 @@ impl<'a> Decider<'a> {
                 let leaves_site = exit.is_some_and(|it| self.is_uplink(it))
                     || is_connected && matched.prefix_len == 0;
                 if leaves_site && hops.iter().all(|it| is_inner(it.interface)) {
-                    delivery.bypass = Some(DropReason::InnerDestination);
+                    delivery.no_service_reason = Some(DropReason::InnerDestination);
                 }
             }
             Target::Blackhole | Target::Hops(_) => {}
@@ -279,8 +286,11 @@ impl<'a> Decider<'a> {
             key: path.map_or_else(|| self.service_key(key), |(_, dst)| FlowKey { dst, ..*key }),
         };
         let policy = self.policy();
-        let verdict =
-            policy.authorize(delivery.selection, (&flow, key.dst.port), delivery.bypass)?;
+        let verdict = policy.authorize(
+            delivery.selection,
+            (&flow, key.dst.port),
+            delivery.no_service_reason,
+        )?;
         delivery
             .drop_reason
             .map_or(Ok(verdict), |it| Err(it.into()))
@@ -289,7 +299,7 @@ impl<'a> Decider<'a> {
     /// `key` as used for service matching: a 1:1 NAT destination is replaced by its inside address. Otherwise access to
     /// the Internet would include the mapped hosts.
     pub(crate) fn service_key(self, key: &FlowKey) -> FlowKey {
-        let mapped = self.policy().nat().to_local(key.dst.ip);
+        let mapped = self.policy().nat().to_inside_address(key.dst.ip);
         let dst = mapped.map_or(key.dst, |(_, local)| Endpoint::new(local, key.dst.port));
         FlowKey { dst, ..*key }
     }
@@ -329,10 +339,10 @@ impl<'a> Decider<'a> {
             self.return_hop(interface, key)?
         };
         let hops = Hops { forward, reverse };
-        if !is_redirected && self.is_relay(interface, key, delivery.selection.tenant, hops) {
+        if !is_redirected && self.is_uplink_relay(interface, key, delivery.selection.tenant, hops) {
             return Err(DropReason::RelayDenied);
         }
-        let external = match rules.to_remote(ingress, forward.interface, key.src.ip) {
+        let external = match rules.to_public_address(ingress, forward.interface, key.src.ip) {
             Some(remote) => Some(remote),
             None => self.source_nat_address(delivery, (forward, pool), key)?,
         };
@@ -340,7 +350,7 @@ impl<'a> Decider<'a> {
         let reflected = (is_redirected && forward.interface == ingress).then_some(key.dst.ip);
         Ok(SessionPath {
             hops,
-            external: external.or(reflected),
+            source_nat: external.or(reflected),
             destination,
             is_live,
         })
@@ -382,13 +392,16 @@ impl<'a> Decider<'a> {
 impl<'a> Delivery<'a> {
     /// The service that delivers the flow.
     pub(crate) fn service(&self) -> Option<&'a session::policy::Service> {
-        let matched = self.selection.service.filter(|_| self.bypass.is_none());
+        let matched = self
+            .selection
+            .service
+            .filter(|_| self.no_service_reason.is_none());
         matched.map(|it| it.service)
     }
 
     pub(crate) fn is_to_peer(&self) -> bool {
         self.service()
-            .is_some_and(|it| matches!(it.route, Route::Peers(_)))
+            .is_some_and(|it| matches!(it.route, Route::SvrPeers(_)))
     }
 }
 
@@ -412,8 +425,8 @@ impl BatchEnv {
 }
 
 /// The policy input (ID and tenant) for packets that arrive on `interface`.
-pub(crate) const fn ingress(interface: &Interface) -> Ingress<'_> {
-    Ingress {
+pub(crate) const fn ingress_of(interface: &Interface) -> PolicyIngress<'_> {
+    PolicyIngress {
         interface: interface.plan.giid,
         tenant: interface.plan.tenant.as_ref(),
     }

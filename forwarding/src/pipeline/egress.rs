@@ -4,10 +4,10 @@
 
 use std::net::IpAddr;
 
-use session::Segment;
+use session::SegmentKind;
 use session::table::SessionMatch;
 use types::{DropReason, Hop, MacAddr};
-use wire::icmp::Cause;
+use wire::icmp::ErrorCause;
 use wire::{Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
@@ -15,7 +15,7 @@ use crate::io::gso::seed_checksum;
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::neighbors::table::NeighborKey;
-use crate::state::outbox::{Outbox, Stage};
+use crate::state::outbox::{Outbox, PipelineStage};
 use crate::state::unresolved::FirstForNeighbor;
 
 /// How the egress stage forwards a packet.
@@ -63,18 +63,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
-        segment: Option<Segment>,
+        segment: Option<SegmentKind>,
     ) -> Result<Outcome, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let arrived = session.key(hit.direction);
         let leaving = session.outgoing_key(hit.direction);
         let hop = session.hop(hit.direction);
-        let is_peered = session.peered().is_some();
+        let is_peered = session.svr_state().is_some();
         if session.is_encrypted() {
             return self.send_encrypted(packet, hit, segment);
         }
         // A commit has enabled encryption, and revalidation has not ended this session yet.
-        if is_peered && self.encrypts(session.service()) {
+        if is_peered && self.is_encrypted_service(session.service()) {
             return Err(DropReason::EncryptionMismatch);
         }
         let is_ping = super::ping::is_ping_reply(&leaving);
@@ -88,7 +88,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if matches!(mode, EgressMode::AwaitingNeighbor) {
             return Ok(Outcome::Waiting);
         }
-        super::mss::enforce(&self.env.topology, packet, hop.interface);
+        super::mss::enforce_mss(&self.env.topology, packet, hop.interface);
         if is_peered && self.try_send_rebuilt(packet, hit, mode)? {
             return Ok(self.finish_rebuilt_send(packet, hit, segment, mode.egress()));
         }
@@ -97,14 +97,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         if arrived != leaving {
             rewrite::translate(packet.frame, &packet.ip, leaving.src, leaving.dst)?;
-            offset_fragments(packet, mode, arrived.src.ip, leaving.src.ip)?;
+            adjust_fragment_id(packet, mode, arrived.src.ip, leaving.src.ip)?;
         }
         if let Offload::Segments(segments) = packet.offload {
             let addresses = (leaving.src.ip, leaving.dst.ip);
             seed_checksum(packet.frame, &packet.ip, addresses, segments)?;
         }
         let bytes = packet.ip.ip_len();
-        let _progress = self.state.table.touch(hit, segment, bytes, self.env.now);
+        let _progress = self
+            .state
+            .table
+            .record_packet(hit, segment, bytes, self.env.now);
         // The fast path would deliver later replies of a service-ping to the host.
         if matches!(mode, EgressMode::Transmit { .. }) && !is_ping {
             self.offload_flow(packet, hit);
@@ -122,14 +125,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         let env = self.env;
         let egress = env.egress_of(hop)?;
         if packet.ip.ttl <= 1 {
-            self.send_icmp_error(packet, Cause::TtlExceeded);
+            self.send_icmp_error(packet, ErrorCause::TtlExceeded);
             return Err(DropReason::TtlExceeded);
         }
-        if hop.is_closed() {
-            self.send_icmp_error(packet, Cause::NoRoute);
+        if hop.is_unrouted() {
+            self.send_icmp_error(packet, ErrorCause::NoRoute);
             return Err(DropReason::NoRoute);
         }
-        if env.topology.translates(egress)
+        if env.topology.has_source_nat(egress)
             && let Some(own) = env.topology.own_address(dst)
             && own.is_nat_address
         {
@@ -140,7 +143,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let size = mtu_fit(packet, egress.plan.mtu);
         if size == MtuFit::TooBig {
             let mtu = egress.plan.mtu;
-            self.send_icmp_error(packet, Cause::TooBig { mtu });
+            self.send_icmp_error(packet, ErrorCause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
         let neighbor = NeighborKey::from(hop);
@@ -163,8 +166,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         neighbor: NeighborKey,
         packet: &Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        let held = packet.to_held(packet.stage);
-        let first = self.state.pending.hold(neighbor, held, self.env.now);
+        let held = packet.to_owned_frame(packet.stage);
+        let first = self
+            .state
+            .awaiting_neighbor
+            .hold(neighbor, held, self.env.now);
         if first.ok_or(DropReason::NeighborPending)? == FirstForNeighbor::Yes {
             self.request_neighbor(neighbor);
         }
@@ -186,7 +192,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         match mode {
             EgressMode::AwaitingNeighbor => Ok(Outcome::Waiting),
             EgressMode::Hairpin { egress } => {
-                let mut held = packet.to_held(Stage::Hairpin);
+                let mut held = packet.to_owned_frame(PipelineStage::Hairpin);
                 held.ingress = egress;
                 self.state.queue_follow_up(held, self.env.now);
                 Ok(Outcome::HandedOver)
@@ -227,9 +233,15 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let interface = self.env.topology.interface(egress);
                 let mtu = interface.map_or(u16::MAX, |it| it.plan.mtu);
                 let Self { state, out, .. } = self;
-                let cut = build::fragments(&mut state.scratch, whole, &packet.ip, mtu, |piece| {
-                    out.transmit(egress, piece, Offload::None);
-                });
+                let cut = build::fragment_ipv4(
+                    &mut state.frame_buffer,
+                    whole,
+                    &packet.ip,
+                    mtu,
+                    |piece| {
+                        out.transmit(egress, piece, Offload::None);
+                    },
+                );
                 cut.map(|_| ()).map_err(|_| DropReason::TooBig)
             }
             MtuFit::TooBig => Err(DropReason::TooBig),
@@ -242,19 +254,19 @@ impl<O: Outbox> Pipeline<'_, O> {
             return;
         };
         let group = interface.plan.group;
-        if let Some(epoch) = self.env.parts[group].epoch()
-            && self.state.first_sent[group] != Some(epoch)
+        if let Some(epoch) = self.env.roles[group].epoch()
+            && self.state.last_sent_epoch[group] != Some(epoch)
         {
-            self.state.first_sent[group] = Some(epoch);
+            self.state.last_sent_epoch[group] = Some(epoch);
             if self.env.shared.claim_first_packet(group, epoch) {
-                self.out.first_packet(group, epoch);
+                self.out.report_first_packet(group, epoch);
             }
         }
     }
 }
 
-/// Applies [`identification_offset`] to a translated packet that leaves in fragments.
-fn offset_fragments(
+/// Adds [`identification_offset`] to the IPv4 identification of a source-translated packet that leaves in fragments.
+fn adjust_fragment_id(
     packet: &mut Packet<'_>,
     mode: EgressMode,
     inside: IpAddr,
@@ -268,13 +280,14 @@ fn offset_fragments(
         && (packet.ip.fragment.is_some() || will_fragment)
         && outside != inside
     {
-        rewrite::offset_identification(packet.frame, &packet.ip, identification_offset(inside))?;
+        rewrite::add_to_ipv4_id(packet.frame, &packet.ip, identification_offset(inside))?;
     }
     Ok(())
 }
 
-/// Keeps equal identifications of different inside hosts apart after translation (RFC 6864 §5.3.1). The offset is unique
-/// within a /16, and the same for all fragments and on both nodes.
+/// The value that source NAT adds to the IPv4 identification of packets from `inside`, so that the fragments of
+/// different hosts stay apart (RFC 6864 §5.3.1). It is unique within a /16, and the same for all fragments and on both
+/// nodes.
 pub(super) const fn identification_offset(inside: std::net::Ipv4Addr) -> u16 {
     let [a, b, c, d] = inside.octets();
     u16::from_be_bytes([a ^ c, b ^ d]).wrapping_mul(0x9e37)

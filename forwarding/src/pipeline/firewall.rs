@@ -1,12 +1,12 @@
 //! Carries out what a firewall rule adds to a decision: its rate limit, its log entry and the reply of `reject`.
 
 use session::policy::{FirewallRule, Refusal};
-use session::{Ingress, Verdict};
+use session::{PolicyIngress, Verdict};
 use types::{DropReason, FlowKey, Giid, Name, SessionSyncState};
-use wire::icmp::Cause;
+use wire::icmp::ErrorCause;
 use wire::{Payload, build};
 
-use super::decision::ingress;
+use super::decision::ingress_of;
 use super::punt::flow_of;
 use super::{Packet, Pipeline};
 use crate::model::plan::Interface;
@@ -15,66 +15,66 @@ use crate::state::outbox::Outbox;
 use crate::stats::rule_log::RuleEvent;
 
 /// The ingress interface and the tenant of a flow.
-type Sender<'a> = (Giid, Option<&'a Name>);
+type FlowOrigin<'a> = (Giid, Option<&'a Name>);
 
 impl BatchEnv {
-    /// Counts and logs a refusal by a firewall rule, and returns the reason of any refusal.
-    pub(super) fn refuse(
+    /// Counts and logs `refusal` if a firewall rule caused it, and returns its drop reason.
+    pub(super) fn record_refusal(
         &self,
-        from: &Ingress<'_>,
+        from: &PolicyIngress<'_>,
         key: &FlowKey,
         refusal: Refusal<'_>,
     ) -> DropReason {
         if let Some(rule) = refusal.rule {
             let tenant = self.topology.plan.policy.tenant(from, key.src.ip);
-            self.record_rule((from.interface, tenant), key, rule, Some(refusal.reason));
+            self.record_rule_hit((from.interface, tenant), key, rule, Some(refusal.reason));
         }
         refusal.reason
     }
 
     /// Charges a new session to the rate limit of the rule that allows it.
-    pub(super) fn check_rate(
+    pub(super) fn check_rate_limit(
         &self,
         ingress: Giid,
         key: &FlowKey,
         verdict: &Verdict<'_>,
     ) -> Result<(), DropReason> {
-        let charge = |rule| self.charge((ingress, verdict.tenant), key, rule);
+        let charge = |rule| self.charge_rate_limit((ingress, verdict.tenant), key, rule);
         verdict.firewall_rule.map_or(Ok(()), charge)
     }
 
-    fn charge(
+    fn charge_rate_limit(
         &self,
-        sender: Sender<'_>,
+        sender: FlowOrigin<'_>,
         key: &FlowKey,
         rule: &FirewallRule,
     ) -> Result<(), DropReason> {
         let (limit, seed) = (rule.limit.as_ref(), self.topology.plan.seed);
-        if limit.is_none_or(|it| it.admits(key.src.ip, seed, self.now)) {
+        if limit.is_none_or(|it| it.try_admit(key.src.ip, seed, self.now)) {
             return Ok(());
         }
-        self.record_rule(sender, key, rule, Some(DropReason::FirewallRateLimited));
+        self.record_rule_hit(sender, key, rule, Some(DropReason::FirewallRateLimited));
         Err(DropReason::FirewallRateLimited)
     }
 
-    /// Applies the rules to a request for the router itself. Without a matching rule, the result is `default`.
+    /// Applies the firewall rules to a request for the router itself. Without a matching rule, the result is `default`.
     ///
-    /// Such traffic has no sessions, so each TCP SYN and each other datagram counts as a new one.
+    /// Such traffic has no sessions, so each TCP SYN and each other datagram counts as a new flow.
     pub(super) fn check_local_rules(
         &self,
         interface: &Interface,
         packet: &Packet<'_>,
         default: Result<(), DropReason>,
     ) -> Result<(), DropReason> {
-        let (decider, key, from) = (self.decider(), flow_of(&packet.ip), ingress(interface));
+        let (decider, key, from) = (self.decider(), flow_of(&packet.ip), ingress_of(interface));
         if packet.ip.is_later_fragment() {
-            // It has no ports. Linux discards it unless the first fragment was admitted.
+            // A later fragment has no ports. Linux discards it unless the first fragment was admitted.
             let flow = decider.local_flow(interface, &key);
             let firewall = decider.policy().firewall();
             return default.or_else(|it| firewall.may_allow(&flow).then_some(()).ok_or(it));
         }
         let rule = decider.decide_local(interface, &key, default);
-        let rule = rule.map_err(|it| self.refuse(&from, &key, it))?;
+        let rule = rule.map_err(|it| self.record_refusal(&from, &key, it))?;
         let is_first = if let Payload::Tcp { flags, .. } = packet.ip.payload {
             flags.syn()
         } else {
@@ -82,16 +82,16 @@ impl BatchEnv {
         };
         if let Some(rule) = rule.filter(|_| is_first) {
             let sender = (from.interface, decider.policy().tenant(&from, key.src.ip));
-            self.charge(sender, &key, rule)?;
-            self.record_rule(sender, &key, rule, None);
+            self.charge_rate_limit(sender, &key, rule)?;
+            self.record_rule_hit(sender, &key, rule, None);
         }
         Ok(())
     }
 
     /// Counts one decision of `rule`, and logs it if the rule says so.
-    pub(super) fn record_rule(
+    pub(super) fn record_rule_hit(
         &self,
-        (ingress, tenant): Sender<'_>,
+        (ingress, tenant): FlowOrigin<'_>,
         key: &FlowKey,
         rule: &FirewallRule,
         refusal: Option<DropReason>,
@@ -100,7 +100,7 @@ impl BatchEnv {
         if refusal == Some(DropReason::FirewallRateLimited) {
             log.hits.count_limited(tenant, &rule.label);
         } else {
-            log.hits.count(tenant, Some(&rule.label));
+            log.hits.count_decision(tenant, Some(&rule.label));
         }
         if rule.log {
             log.rules.push(rule.number, || RuleEvent {
@@ -117,7 +117,7 @@ impl BatchEnv {
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Answers a packet that a `reject` rule refused: TCP with a reset, the rest with "administratively prohibited".
-    pub(super) fn reject(&mut self, interface: &Interface, packet: &Packet<'_>) {
+    pub(super) fn send_rejection(&mut self, interface: &Interface, packet: &Packet<'_>) {
         let env = self.env;
         // Without a route back, the source is probably spoofed.
         let back = env.decider().reply_hop(interface, &flow_of(&packet.ip));
@@ -125,11 +125,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             return;
         }
         let Payload::Tcp { flags, .. } = packet.ip.payload else {
-            return self.send_icmp_error(packet, Cause::Prohibited);
+            return self.send_icmp_error(packet, ErrorCause::Prohibited);
         };
         // After a takeover, the segment may be a reply of a session that has not arrived yet (invariant 7).
         let is_settled = |group| {
-            !env.parts[group].has_role()
+            !env.roles[group].is_active()
                 || env.shared.sync_state(group) == SessionSyncState::Complete
         };
         let mut groups = env.topology.interfaces.iter().map(|it| it.plan.group);
@@ -139,7 +139,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         if !self.state.may_send_error(env.now) {
             env.counters.drops.count(DropReason::IcmpRateLimited);
-        } else if build::tcp_reset(&mut self.state.scratch, &packet.ip) {
+        } else if build::tcp_reset(&mut self.state.frame_buffer, &packet.ip) {
             self.send_generated(interface);
         }
     }

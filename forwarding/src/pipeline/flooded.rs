@@ -5,18 +5,19 @@
 
 use std::sync::atomic::Ordering;
 
-use session::Segment;
+use session::SegmentKind;
 use types::{DropReason, FlowKey};
 use wire::Payload;
 
-use super::session_lookup::segment;
+use super::session_lookup::tcp_segment;
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Passes a flooded frame to the shard of its flow.
-    pub(super) fn flooded(
+    /// Passes a frame that a switch has flooded to this standby to the shard of its flow, if `forward-flooded` allows
+    /// that.
+    pub(super) fn steer_flooded(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -26,7 +27,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.steer_flow(interface, packet, &key.ok_or(DropReason::Standby)?)
     }
 
-    /// Forwards it there, if it belongs to an established session.
+    /// Forwards a frame that a switch has flooded to this standby, if it belongs to an established session of this
+    /// shard.
     pub(super) fn forward_flooded(
         &mut self,
         interface: &Interface,
@@ -37,10 +39,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::Standby)?;
         let passes = self.accepts_flooded(interface, packet)
             && session.is_steady()
-            && session.peered().is_none()
+            && session.svr_state().is_none()
             && session.ingress_interface(hit.direction) == interface.plan.giid;
-        match segment(&packet.ip) {
-            Ok(segment @ (None | Some(Segment::Ack))) if passes => {
+        match tcp_segment(&packet.ip) {
+            Ok(segment @ (None | Some(SegmentKind::Ack))) if passes => {
                 self.forward(packet, hit, segment)
             }
             Ok(_) | Err(_) => Err(DropReason::Standby),
@@ -49,7 +51,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     fn accepts_flooded(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
         self.env.shared.forwards_flooded[interface.plan.group].load(Ordering::Relaxed)
-            && !self.env.parts.forwards()
+            && !self.env.roles.forwards_any()
             && packet.ip.fragment.is_none()
             && !matches!(packet.ip.payload, Payload::IcmpError(_))
     }

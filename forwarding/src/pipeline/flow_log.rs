@@ -1,29 +1,30 @@
 //! Records the pipeline's decisions: hit counts, recent drops and session records.
 
-use session::policy::Rule;
-use session::{Ingress, Session, Verdict};
+use session::policy::RuleLabel;
+use session::{PolicyIngress, Session, Verdict};
 use types::{Direction, DropReason, FlowKey};
 use wire::packet::{Frame, parse};
 
-use super::decision::ingress;
+use super::decision::ingress_of;
 use super::punt::flow_of;
 use crate::model::plan::PortIndex;
 use crate::state::env::BatchEnv;
-use crate::state::offload::usage_of;
+use crate::state::offload::fast_path_usage;
 use crate::state::outbox::Outbox;
 use crate::stats::flow_records::{FlowEvent, FlowRecord};
 use crate::stats::recent_drops::RecentDrop;
 use crate::stats::sessions::Ending;
 
-/// Frames for other stations are not of interest, and an overloaded worker must not do more work.
-const UNLISTED: [DropReason; 3] = [
+/// The drop reasons that are left out of the list of recent drops: frames for other stations are of no interest, and an
+/// overloaded worker must not do more work.
+const UNLISTED_DROPS: [DropReason; 3] = [
     DropReason::Standby,
     DropReason::NotForUs,
     DropReason::QueueFull,
 ];
 
-/// Refusals of a new flow, which get a session record.
-const DENIALS: [DropReason; 14] = [
+/// The drop reasons that refuse a new flow, for which a session record is exported.
+const DENIAL_REASONS: [DropReason; 14] = [
     DropReason::FirewallDropped,
     DropReason::FirewallRejected,
     DropReason::FirewallRateLimited,
@@ -41,14 +42,14 @@ const DENIALS: [DropReason; 14] = [
 ];
 
 impl BatchEnv {
-    pub(super) fn log_start(&self, session: Option<&Session>, verdict: &Verdict<'_>) {
+    pub(super) fn log_session_start(&self, session: Option<&Session>, verdict: &Verdict<'_>) {
         if let Some((rule, session)) = verdict.firewall_rule.zip(session) {
             let giid = session.ingress_interface(Direction::Forward);
-            self.record_rule((giid, verdict.tenant), &session.context(), rule, None);
+            self.record_rule_hit((giid, verdict.tenant), &session.original_key(), rule, None);
         }
         let mut log = self.counters.flow_log.lock();
         if verdict.firewall_rule.is_none() {
-            log.hits.count(verdict.tenant, Some(verdict.rule));
+            log.hits.count_decision(verdict.tenant, Some(verdict.rule));
         }
         if let Some(session) = session.filter(|_| self.recorded.starts) {
             let record = FlowRecord::of_session(FlowEvent::Start, session.record(), self.unix_ms);
@@ -56,15 +57,21 @@ impl BatchEnv {
         }
     }
 
-    /// Call this before the session is removed, while the fast path still has its counters. Without `why`, it has expired.
-    pub(crate) fn log_end(&self, session: &Session, why: Option<Ending>, out: &impl Outbox) {
+    /// Queues the session record for the end of `session`; `why` is `None` if it expired. Call this before the session
+    /// is removed, while the fast path still has its counters.
+    pub(crate) fn log_session_end(
+        &self,
+        session: &Session,
+        why: Option<Ending>,
+        out: &impl Outbox,
+    ) {
         if !self.recorded.ends {
             return;
         }
         let volumes = [Direction::Forward, Direction::Reverse].map(|direction| {
             let mut volume = session.volume(direction);
             if session.is_offloaded(direction) {
-                volume.add(usage_of(out, session, direction).volume);
+                volume.add(fast_path_usage(out, session, direction).volume);
             }
             volume
         });
@@ -76,24 +83,24 @@ impl BatchEnv {
 
     pub(crate) fn log_dropped_frame(&self, port: PortIndex, frame: &[u8], reason: DropReason) {
         self.capture_drop(port, frame, reason);
-        if !UNLISTED.contains(&reason)
+        if !UNLISTED_DROPS.contains(&reason)
             && let Some(interface) = self.topology.interface(port)
             && let Ok(Frame::Ip(ip)) = parse(frame)
         {
-            self.log_drop(&ingress(interface), &flow_of(&ip), reason);
+            self.log_drop(&ingress_of(interface), &flow_of(&ip), reason);
         }
     }
 
-    pub(super) fn log_drop(&self, from: &Ingress<'_>, key: &FlowKey, reason: DropReason) {
+    pub(super) fn log_drop(&self, from: &PolicyIngress<'_>, key: &FlowKey, reason: DropReason) {
         let policy = &self.topology.plan.policy;
-        let is_transit = !self.topology.is_own(key.dst.ip) || policy.is_forwarded(key);
-        let selection = policy.select(from, &self.decider().service_key(key));
+        let is_transit = !self.topology.is_own(key.dst.ip) || policy.matches_port_forward(key);
+        let selection = policy.classify_flow(from, &self.decider().service_key(key));
         let tenant = selection.tenant;
         let service = selection.service.map(|it| it.service);
         let is_denied = reason == DropReason::AccessDenied;
         // A rule that contradicts the reason was never consulted, as for a reply.
         let access_rule = service
-            .and_then(|it| it.rule(tenant, key.src.ip))
+            .and_then(|it| it.matching_rule(tenant, key.src.ip))
             .filter(|it| {
                 is_transit
                     && it.allows != is_denied
@@ -120,28 +127,28 @@ impl BatchEnv {
         };
         let mut log = self.counters.flow_log.lock();
         if is_transit && is_denied {
-            log.hits.count(tenant, access_rule);
+            log.hits.count_decision(tenant, access_rule);
         } else if is_transit
             && matches!(reason, DropReason::NoService | DropReason::InnerDestination)
         {
-            log.hits.count(tenant, None);
+            log.hits.count_decision(tenant, None);
         }
-        if self.recorded.denials && DENIALS.contains(&reason) {
+        if self.recorded.denials && DENIAL_REASONS.contains(&reason) {
             log.queue.push_denial(&drop);
         }
         log.drops.add(drop);
     }
 
-    /// The firewall rule that decides `key`.
+    /// The firewall rule that allows or denies the flow `key`, if one matches.
     fn firewall_rule<'a>(
         &'a self,
-        from: &Ingress<'a>,
+        from: &PolicyIngress<'a>,
         key: &FlowKey,
         is_transit: bool,
-    ) -> Option<&'a Rule> {
+    ) -> Option<&'a RuleLabel> {
         let decider = self.decider();
         let rule = if is_transit {
-            let delivery = decider.delivery(from, key, None);
+            let delivery = decider.select_delivery(from, key, None);
             let decision = decider.authorize(from.interface, key, &delivery, None);
             decision.map_or_else(|it| it.rule, |it| it.firewall_rule)
         } else {

@@ -5,21 +5,21 @@
 
 use types::DropReason;
 use wire::build;
-use wire::icmp::Cause;
+use wire::icmp::ErrorCause;
 
 use super::{Packet, Pipeline};
-use crate::state::outbox::{Outbox, Stage};
+use crate::state::outbox::{Outbox, PipelineStage};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends an ICMP error about the unmodified `packet`, if one is allowed.
-    pub(crate) fn send_icmp_error(&mut self, packet: &Packet<'_>, cause: Cause) {
+    pub(crate) fn send_icmp_error(&mut self, packet: &Packet<'_>, cause: ErrorCause) {
         let env = self.env;
         let Some(interface) = env.topology.interface(packet.ingress) else {
             return;
         };
         // A hairpinned packet has a router address as its source, so there is no host to notify.
         let is_suppressed = env.topology.is_own(packet.ip.src)
-            || packet.stage == Stage::Routed
+            || packet.stage == PipelineStage::LocalPacket
             || build::icmp_error_allowed(packet.frame, &packet.ip).is_err();
         if is_suppressed {
             return;
@@ -34,7 +34,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             env.counters.drops.count(DropReason::IcmpRateLimited);
             return;
         }
-        let scratch = &mut self.state.scratch;
+        let scratch = &mut self.state.frame_buffer;
         if build::icmp_error(scratch, packet.frame, &packet.ip, cause, source).is_ok()
             && !env.take_own_ping_error(scratch)
         {

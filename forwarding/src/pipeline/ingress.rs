@@ -27,8 +27,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::NotForUs);
         }
         // A node that is active for another group may have solicited a neighbour through the other node's link.
-        let is_ndp_reply = || matches!(ip.payload, Payload::Ndp(_)) && self.env.parts.forwards();
-        if self.env.role_on(interface).forwards() || is_ndp_reply() {
+        let is_ndp_reply =
+            || matches!(ip.payload, Payload::Ndp(_)) && self.env.roles.forwards_any();
+        if self.env.role_on(interface).is_forwarding() || is_ndp_reply() {
             Ok(())
         } else {
             Err(DropReason::Standby)
@@ -39,13 +40,13 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn serves_address(&self, own: OwnAddress) -> bool {
         match own.kind {
             AddressKind::Local => true,
-            AddressKind::Virtual => self.env.parts.forwards(),
+            AddressKind::Virtual => self.env.roles.forwards_any(),
         }
     }
 
     /// Whether this node replies to ARP and Neighbor Discovery for the router address `own` on `interface`.
     pub(super) fn advertises_address(&self, interface: &Interface, own: OwnAddress) -> bool {
-        let is_ours = own.kind == AddressKind::Local || self.env.role_on(interface).forwards();
+        let is_ours = own.kind == AddressKind::Local || self.env.role_on(interface).is_forwarding();
         own.port == interface.port && is_ours
     }
 }

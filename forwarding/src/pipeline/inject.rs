@@ -8,7 +8,7 @@ use wire::rewrite;
 use super::classify::portless_key;
 use super::egress::mtu_fit;
 use super::ingress::check_addresses;
-use super::punt::{finished, flow_of};
+use super::punt::{finalize_frame, flow_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::gso::seed_checksum;
 use crate::io::port::Offload;
@@ -18,13 +18,14 @@ use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Implements [`crate::PuntHandle::send_frame`].
+    /// Sends a local service's `frame` unmodified on `interface`, for [`crate::PuntHandle::send_frame`].
     pub(super) fn send_verbatim(&mut self, interface: &Interface, frame: &[u8]) -> Outcome {
         self.out.transmit(interface.port, frame, Offload::None);
         Outcome::Sent
     }
 
-    /// Implements [`crate::PuntHandle::send_routed`].
+    /// Routes and sends a local service's packet, setting its source and MAC addresses, for
+    /// [`crate::PuntHandle::send_routed`].
     pub(super) fn send_routed(&mut self, packet: &mut Packet<'_>) -> Result<Outcome, DropReason> {
         let (env, ip) = (self.env, packet.ip);
         let flow = flow_of(&ip);
@@ -50,7 +51,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(known) = env.neighbors.get(&neighbor) else {
             return self.queue_for_neighbor(neighbor, packet);
         };
-        finished(packet)?;
+        finalize_frame(packet)?;
         if src != ip.src {
             let source = Endpoint::new(src, flow.src.port);
             rewrite::translate(packet.frame, &ip, source, flow.dst)?;
@@ -71,9 +72,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        let (speaker, src) = (self.env.routing.speaker.as_deref(), packet.ip.src);
+        let (speaker, src) = (self.env.routing.punt_filter.as_deref(), packet.ip.src);
         let is_loopback = speaker.is_some_and(|it| it.loopbacks.contains(&src));
-        let role = match self.env.topology.own_on(interface, src) {
+        let role = match self.env.topology.own_address_on(interface, src) {
             Some(own) => own.kind,
             None if is_loopback && interface.plan.shared => AddressKind::Virtual,
             None if is_loopback => AddressKind::Local,
@@ -82,7 +83,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         // Such a Hello names no designated router, so a helper would elect another one when the restart ends.
         if packet.ip.protocol == Protocol::OSPF
-            && speaker.is_some_and(|it| it.restarting.contains(&(interface.plan.giid, src)))
+            && speaker.is_some_and(|it| it.restarting_ospf.contains(&(interface.plan.giid, src)))
             && packet
                 .frame
                 .get(packet.ip.layout.l4..)
@@ -90,7 +91,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         {
             return Ok(Outcome::Consumed);
         }
-        if role == AddressKind::Virtual && !self.env.role_on(interface).has_role() {
+        if role == AddressKind::Virtual && !self.env.role_on(interface).is_active() {
             return Err(DropReason::Standby);
         }
         if !self.frr_may_send(interface, packet)? {
@@ -101,7 +102,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             IpAddr::V6(group) if group.is_multicast() => MacAddr::multicast_v6(group),
             IpAddr::V4(_) | IpAddr::V6(_) => {
                 let neighbor =
-                    self.next_hop(interface, (src, packet.ip.dst), packet.ip.protocol)?;
+                    self.next_hop_via(interface, (src, packet.ip.dst), packet.ip.protocol)?;
                 match self.env.neighbors.get(&neighbor) {
                     Some(known) => known.use_mac(),
                     None => return self.queue_for_neighbor(neighbor, packet),
@@ -109,13 +110,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
         };
         rewrite::set_macs(packet.frame, dst, interface.mac_for(role, packet.ip.dst));
-        let (frame, offload) = finished(packet)?;
+        let (frame, offload) = finalize_frame(packet)?;
         self.out.transmit(interface.port, frame, offload);
         Ok(Outcome::Sent)
     }
 
     /// The neighbour towards `dst`, if the route leaves by `interface`.
-    pub(super) fn next_hop(
+    pub(super) fn next_hop_via(
         &self,
         interface: &Interface,
         (src, dst): (IpAddr, IpAddr),
@@ -137,7 +138,8 @@ impl<O: Outbox> Pipeline<'_, O> {
 }
 
 impl BatchEnv {
-    /// Prefers the interface of the source address, so that a reply leaves by the uplink of its request.
+    /// The next hop for a packet that a local service sends. Prefers the interface of the source address, so that a
+    /// reply leaves by the uplink of its request.
     pub(crate) fn route_from_service(&self, flow: &FlowKey) -> Option<Hop> {
         let topology = &self.topology;
         let through = |interface| self.decider().reply_hop(interface, &flow.reversed()).ok();

@@ -8,7 +8,7 @@
 use std::net::IpAddr;
 
 use types::DropReason;
-use wire::icmp::Cause;
+use wire::icmp::ErrorCause;
 use wire::{IpPacket, Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
@@ -26,7 +26,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         let outcome = self.serve_local(interface, packet, own);
         if outcome == Err(DropReason::FirewallRejected) {
-            self.reject(interface, packet);
+            self.send_rejection(interface, packet);
         }
         outcome
     }
@@ -38,7 +38,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         own: OwnAddress,
     ) -> Result<Outcome, DropReason> {
         let own = if is_link_local(packet.ip.dst) {
-            let scoped = self.env.topology.own_on(interface, packet.ip.dst);
+            let scoped = self.env.topology.own_address_on(interface, packet.ip.dst);
             scoped.ok_or(DropReason::MartianDestination)?
         } else {
             own
@@ -74,13 +74,13 @@ impl<O: Outbox> Pipeline<'_, O> {
                 Err(DropReason::UnsolicitedInbound)
             }
             Payload::Tcp { .. } => {
-                if build::tcp_reset(&mut self.state.scratch, &packet.ip) {
+                if build::tcp_reset(&mut self.state.frame_buffer, &packet.ip) {
                     self.send_generated(interface);
                 }
                 Err(DropReason::NoService)
             }
             Payload::Udp { .. } => {
-                self.send_icmp_error(packet, Cause::PortUnreachable);
+                self.send_icmp_error(packet, ErrorCause::PortUnreachable);
                 Err(DropReason::NoService)
             }
             Payload::LaterFragment => Err(DropReason::NoService),
@@ -98,7 +98,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !(is_link_local(packet.ip.src) && is_link_local(packet.ip.dst)) {
             super::ingress::check_martian(&packet.ip)?;
         }
-        if self.env.topology.own_on(interface, packet.ip.src).is_some() {
+        if self
+            .env
+            .topology
+            .own_address_on(interface, packet.ip.src)
+            .is_some()
+        {
             return Err(DropReason::MartianSource);
         }
         if packet.offload == Offload::ChecksumMissing {
@@ -124,7 +129,8 @@ fn is_for_heartbeat_thread(ip: &IpPacket, own: OwnAddress) -> bool {
             ) && wire::presence::is_probe_reply(ip))
 }
 
-/// Whether the firewall rules apply. Mid-flow TCP to a NAT address is a late reply, and must get no reset.
+/// Whether a packet to the router address `own` is a request, to which the firewall rules apply. Mid-flow TCP to a NAT
+/// address is a late reply, and must get no reset.
 fn is_request(ip: &IpPacket, own: OwnAddress) -> bool {
     match ip.payload {
         Payload::Tcp { flags, .. } => !own.is_nat_address || flags.syn() && !flags.ack(),

@@ -5,7 +5,7 @@ use types::{DropReason, FlowKey};
 
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
-use crate::state::outbox::{Outbox, Stage};
+use crate::state::outbox::{Outbox, PipelineStage};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends a packet of this shard's flow `key` to the flow's previous shard, which may still have the session.
@@ -17,20 +17,21 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Option<Outcome>, DropReason> {
         let steering = &self.env.shared.steering;
-        let Some(former) = steering.previous_shard(key, self.arrival(interface, key)) else {
+        let Some(former) = steering.previous_shard(key, self.classify_arrival(interface, key))
+        else {
             return Ok(None);
         };
         if self.state.table.lookup(key).is_some() {
             return Ok(None);
         }
         if former == self.env.index {
-            if let Some(session) = self.state.migration.take(key) {
+            if let Some(session) = self.state.migration.take_session(key) {
                 self.state
                     .accept_migrated(vec![session], self.env, self.out);
             }
             return Ok(None);
         }
-        self.hand_to_shard(former, packet, Stage::Fetching(*key))
+        self.hand_to_shard(former, packet, PipelineStage::FetchingSession(*key))
     }
 
     /// Runs on a flow's previous shard: sends the session to its new owner, followed by the packet that requested it.
@@ -41,17 +42,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
         let steering = &self.env.shared.steering;
-        let owner = steering.shard(key, self.arrival(interface, key));
-        if let Some(session) = self.state.migration.take(key)
+        let owner = steering.owner_shard(key, self.classify_arrival(interface, key));
+        if let Some(session) = self.state.migration.take_session(key)
             && let Err(refused) = self
                 .state
                 .send_sessions(owner, vec![session], self.env, self.out)
         {
             let (state, now) = (&mut *self.state, self.env.now);
-            state.migration.restore(refused, now, &mut state.ended);
+            state
+                .migration
+                .requeue_sessions(refused, now, &mut state.ended_sessions);
             return Err(DropReason::QueueFull);
         }
-        match self.hand_to_shard(owner, packet, Stage::AtOwner(*key))? {
+        match self.hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))? {
             Some(elsewhere) => Ok(elsewhere),
             None => self.process_flow(interface, packet, key),
         }

@@ -23,7 +23,6 @@ mod classify;
 mod cross_node;
 mod decision;
 mod egress;
-mod fate;
 mod firewall;
 mod flooded;
 mod flow_log;
@@ -39,6 +38,7 @@ mod ping;
 mod punt;
 mod return_path;
 mod revalidate;
+mod revalidation_rules;
 mod service_path;
 mod session_lookup;
 mod source_nat;
@@ -54,12 +54,12 @@ use crate::io::port::Offload;
 use crate::model::plan::{Interface, PortIndex};
 use crate::state::env::BatchEnv;
 use crate::state::local::ShardState;
-use crate::state::outbox::{InputFrame, Outbox, Stage};
+use crate::state::outbox::{InputFrame, Outbox, PipelineStage};
 use crate::state::unresolved::UnresolvedFrame;
 
-pub(crate) use decision::{Decider, Delivery, ingress as policy_ingress};
-pub(crate) use fate::Revalidated;
+pub(crate) use decision::{Decider, Delivery, ingress_of as policy_ingress};
 pub use punt::flow_of;
+pub(crate) use revalidation_rules::RevalidationResult;
 
 /// The outcome of processing a packet that was not dropped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -83,7 +83,7 @@ pub(crate) struct Packet<'f> {
     pub(crate) ingress: PortIndex,
     pub(crate) offload: Offload,
     /// The stage at which the packet entered or resumes the pipeline.
-    pub(crate) stage: Stage,
+    pub(crate) stage: PipelineStage,
 }
 
 impl Packet<'_> {
@@ -93,7 +93,7 @@ impl Packet<'_> {
         frame.ok_or(DropReason::Malformed)
     }
 
-    fn to_held(&self, stage: Stage) -> UnresolvedFrame {
+    fn to_owned_frame(&self, stage: PipelineStage) -> UnresolvedFrame {
         UnresolvedFrame {
             ingress: self.ingress,
             frame: self.frame.to_vec(),
@@ -127,10 +127,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(Outcome::Consumed);
         }
         let ip = match parsed? {
-            Frame::Arp(_) if stage == Stage::Verbatim => {
+            Frame::Arp(_) if stage == PipelineStage::LocalFrame => {
                 return Ok(self.send_verbatim(interface, frame));
             }
-            Frame::Arp(_) if matches!(stage, Stage::FromFrr | Stage::Routed) => {
+            Frame::Arp(_)
+                if matches!(stage, PipelineStage::FromFrr | PipelineStage::LocalPacket) =>
+            {
                 return Ok(Outcome::Consumed);
             }
             // The heartbeat thread handles these probes. A reply from here would make switches learn the virtual MAC on
@@ -151,22 +153,24 @@ impl<O: Outbox> Pipeline<'_, O> {
             stage,
         };
         match stage {
-            Stage::FromFrr => self.send_from_frr(interface, &mut packet),
-            Stage::Verbatim => Ok(self.send_verbatim(interface, packet.frame)),
-            Stage::Routed => self.send_routed(&mut packet),
-            Stage::Arrived => self.handle_received(interface, &mut packet),
-            Stage::Fragment => self.steer_fragment(interface, &mut packet),
-            Stage::Flow(key) => self.steer_flow(interface, &mut packet, &key),
+            PipelineStage::FromFrr => self.send_from_frr(interface, &mut packet),
+            PipelineStage::LocalFrame => Ok(self.send_verbatim(interface, packet.frame)),
+            PipelineStage::LocalPacket => self.send_routed(&mut packet),
+            PipelineStage::Arrived => self.handle_received(interface, &mut packet),
+            PipelineStage::Fragment => self.steer_fragment(interface, &mut packet),
+            PipelineStage::Flow(key) => self.steer_flow(interface, &mut packet, &key),
             // If the packet gets queued, it must be steered again when it resumes, because its owner may have changed.
-            Stage::Fetching(key) => {
-                packet.stage = Stage::Flow(key);
+            PipelineStage::FetchingSession(key) => {
+                packet.stage = PipelineStage::Flow(key);
                 self.release_session_to_owner(interface, &mut packet, &key)
             }
-            Stage::AtOwner(key) => {
-                packet.stage = Stage::Flow(key);
+            PipelineStage::AtOwner(key) => {
+                packet.stage = PipelineStage::Flow(key);
                 self.process_flow(interface, &mut packet, &key)
             }
-            Stage::Hairpin | Stage::FromPeer => self.handle_unicast(interface, &mut packet),
+            PipelineStage::Hairpin | PipelineStage::FromPeer => {
+                self.handle_unicast(interface, &mut packet)
+            }
         }
     }
 
@@ -180,11 +184,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(Outcome::Consumed);
         }
         let is_group = packet.ip.dst_mac.is_group();
-        if is_group && let Some(outcome) = self.multicast(interface, packet)? {
+        if is_group && let Some(outcome) = self.handle_multicast(interface, packet)? {
             return Ok(outcome);
         }
         match self.check_ingress(interface, &packet.ip) {
-            Err(DropReason::Standby) => return self.flooded(interface, packet),
+            Err(DropReason::Standby) => return self.steer_flooded(interface, packet),
             checked => checked?,
         }
         if let Payload::Ndp(message) = packet.ip.payload {
@@ -208,7 +212,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.env.take_probe_reply(packet) || self.env.take_local_ping_response(packet) {
             return Ok(Outcome::Consumed);
         }
-        if !self.env.parts.forwards() {
+        if !self.env.roles.forwards_any() {
             return self.handle_on_standby(interface, packet);
         }
         if packet.ip.fragment.is_some() {
@@ -216,7 +220,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
             // The error travels in the opposite direction to the packet that it quotes.
-            return self.steer_flow(interface, packet, &error.embedded.key.reversed());
+            return self.steer_flow(interface, packet, &error.quoted.key.reversed());
         }
         match packet.ip.flow_key() {
             Some(key) => self.steer_flow(interface, packet, &key),
@@ -226,8 +230,8 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Sends the locally generated frame in the scratch buffer.
     fn send_generated(&mut self, interface: &Interface) {
-        let frame = &mut self.state.scratch;
-        if !self.env.role_on(interface).has_role() {
+        let frame = &mut self.state.frame_buffer;
+        if !self.env.role_on(interface).is_active() {
             rewrite::set_source_mac(frame, interface.mac);
         }
         self.out.transmit(interface.port, frame, Offload::None);

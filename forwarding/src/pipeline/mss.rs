@@ -7,7 +7,7 @@ use super::Packet;
 use crate::model::plan::{Interface, Topology};
 
 /// Lowers the MSS option of a SYN or SYN-ACK to the smaller limit of its two interfaces.
-pub(super) fn enforce(topology: &Topology, packet: &mut Packet<'_>, egress: Giid) {
+pub(super) fn enforce_mss(topology: &Topology, packet: &mut Packet<'_>, egress: Giid) {
     if !matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn()) {
         return;
     }

@@ -11,7 +11,7 @@ use wire::{IpPacket, rewrite};
 
 use super::egress::mtu_fit;
 use super::ingress::check_source;
-use super::punt::{finished, flow_of};
+use super::punt::{finalize_frame, flow_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::gso::seed_checksum;
 use crate::io::port::Offload;
@@ -21,7 +21,7 @@ use crate::state::punt::PuntService;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Handles IGMP, MLD and packets to routable groups. Returns `None` for other group frames.
-    pub(super) fn multicast(
+    pub(super) fn handle_multicast(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -29,9 +29,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if wire::membership::is_message(packet.frame, &packet.ip) {
             let is_query = wire::membership::is_query(packet.frame, &packet.ip);
             if is_query {
-                self.out.membership_queried(interface.plan.giid);
+                self.out.report_multicast_query(interface.plan.giid);
             }
-            let is_taken = self.offer(PuntService::Membership, interface, packet)?;
+            let is_taken = self.punt_to_service(PuntService::Membership, interface, packet)?;
             return Ok((is_query || is_taken).then_some(Outcome::Consumed));
         }
         if !multicast::is_routable(packet.ip.dst) {
@@ -41,8 +41,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             .map(|()| Some(Outcome::Sent))
     }
 
-    /// Withholds FRR's IGMP, which the node sends itself, and its PIM on passive interfaces. A Register message carries
-    /// data, so the rendezvous point must be a permitted receiver.
+    /// Whether a packet from FRR may be sent. IGMP may not, because the node sends its own, nor may PIM on a passive
+    /// interface. A PIM Register carries data, so the rendezvous point must be a permitted receiver.
     pub(super) fn frr_may_send(
         &self,
         interface: &Interface,
@@ -56,8 +56,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             let table = env.shared.multicast.table.load();
             table.plan.check_receiver(giid, packet.ip.dst, group)?;
         }
-        let speaker = env.routing.speaker.as_ref();
-        Ok(speaker.is_some_and(|it| it.pim.contains(&giid)))
+        let speaker = env.routing.punt_filter.as_ref();
+        Ok(speaker.is_some_and(|it| it.pim_interfaces.contains(&giid)))
     }
 
     fn route_multicast(
@@ -71,7 +71,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !table.plan.is_enabled((ingress, family)) {
             return Err(DropReason::Multicast);
         }
-        if !env.parts.forwards() {
+        if !env.roles.forwards_any() {
             return Err(DropReason::Standby);
         }
         table.plan.check_sender(ingress, &ip)?;
@@ -82,7 +82,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if ip.ttl <= 1 {
             return Err(DropReason::TtlExceeded);
         }
-        finished(packet)?;
+        finalize_frame(packet)?;
         if let Offload::Segments(segments) = packet.offload {
             seed_checksum(packet.frame, &ip, (ip.src, ip.dst), segments)?;
         }
@@ -98,7 +98,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         // Local streams also go upstream (RFC 4605 §4.2), unless that would bypass source NAT.
         let upstream = upstream.filter(|it| {
             let uplink = env.topology.by_giid(*it);
-            uplink.is_some_and(|it| !env.topology.translates(it))
+            uplink.is_some_and(|it| !env.topology.has_source_nat(it))
         });
         let receivers = route.into_iter().flat_map(|it| it.egress.iter().copied());
         let egress = receivers.chain(upstream);
@@ -111,24 +111,30 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Whether at most a default route leads to the source. A provider's multicast sources often have no unicast route.
     fn is_external_source(&self, ip: &IpPacket) -> bool {
-        let route = self.env.decider().lookup(ip.src);
+        let route = self.env.decider().lookup_route(ip.src);
         route.is_none_or(|it| it.prefix.prefix_len() == 0)
     }
 
-    /// pimd needs data packets in its namespace to discover sources, keep routes alive and send Asserts and Registers.
+    /// Copies sampled multicast data packets to FRR's pimd, which needs them to discover sources, keep routes alive and
+    /// send Asserts and Registers.
     fn copy_to_pimd(&mut self, interface: &Interface, packet: &Packet<'_>, route: Option<&Route>) {
         let (env, giid) = (self.env, interface.plan.giid);
-        let is_sample = env.shared.multicast.is_sample(giid, &packet.ip, env.now);
+        let is_sample = env
+            .shared
+            .multicast
+            .should_sample(giid, &packet.ip, env.now);
         // Separate limits keep Registers from displacing samples.
         let (punt, class) = (&env.shared.punt, (PuntService::PimData, is_sample.into()));
         if (is_sample || route.is_some_and(|it| it.is_registering))
-            && punt.charge(class, &interface.plan, env.now).is_ok()
+            && punt
+                .check_rate_limit(class, &interface.plan, env.now)
+                .is_ok()
         {
             let _forwarded_anyway = self.out.punt(giid, packet.frame, packet.offload);
         }
     }
 
-    /// Succeeds if at least one copy was sent.
+    /// Sends a copy of a multicast packet on each of `interfaces`. Succeeds if at least one copy was sent.
     fn send_copies(
         &mut self,
         packet: &mut Packet<'_>,
@@ -143,7 +149,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (mut is_sent, mut failure, mut unsent) = (false, None, DropReason::MulticastNoReceiver);
         for egress in interfaces.filter_map(|it| env.topology.by_giid(it)) {
             // A draining node must not send, because its successor forwards the same packet.
-            if egress.plan.shared && !env.role_on(egress).has_role() {
+            if egress.plan.shared && !env.role_on(egress).is_active() {
                 unsent = DropReason::Standby;
                 continue;
             }

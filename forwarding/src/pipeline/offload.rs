@@ -4,8 +4,8 @@ use session::table::{Session, SessionMatch};
 
 use super::{Packet, Pipeline};
 use crate::fast_path::FlowEntry;
-use crate::state::offload::{groups, waypoint};
-use crate::state::outbox::{Outbox, Stage};
+use crate::state::offload::{peer_waypoint_address, required_groups};
+use crate::state::outbox::{Outbox, PipelineStage};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Offloads the flow of a forwarded packet, if the session table allows it.
@@ -13,7 +13,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(generation) = self.env.generation else {
             return;
         };
-        let plain = packet.ip.fragment.is_none() && packet.stage != Stage::Hairpin;
+        let plain = packet.ip.fragment.is_none() && packet.stage != PipelineStage::Hairpin;
         let env = self.env;
         let entry = |session: &Session| {
             let ingress = session.ingress_interface(hit.direction);
@@ -25,13 +25,18 @@ impl<O: Outbox> Pipeline<'_, O> {
                 mac: expected.map_or(packet.ip.dst_mac, |it| it.forwarding_mac(packet.ip.dst)),
                 ingress_key: session.key(hit.direction),
                 egress_key: session.outgoing_key(hit.direction),
-                waypoint: waypoint(session, hit.direction),
-                groups: groups(env, session, hit.direction),
+                waypoint: peer_waypoint_address(session, hit.direction),
+                groups: required_groups(env, session, hit.direction),
                 neighbor: session.hop(hit.direction).into(),
             }
         };
         let is_installed = |session: &Session| self.out.is_offloaded(&entry(session));
-        if !plain || !self.state.table.offload_flow(hit, generation, is_installed) {
+        if !plain
+            || !self
+                .state
+                .table
+                .try_mark_offloaded(hit, generation, is_installed)
+        {
             return;
         }
         self.state.evict_offloaded(self.out);

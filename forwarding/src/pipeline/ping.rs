@@ -14,7 +14,7 @@ pub(super) fn is_ping_reply(key: &FlowKey) -> bool {
 }
 
 impl BatchEnv {
-    /// Consumes a response that is addressed to the router.
+    /// Consumes `packet` if it is a response to a ping from the router's own address. Returns whether it did.
     #[inline]
     pub(super) fn take_local_ping_response(&self, packet: &Packet<'_>) -> bool {
         matches!(
@@ -27,30 +27,37 @@ impl BatchEnv {
             && self.take_ping_response(packet, &flow_of(&packet.ip), 0)
     }
 
-    /// Consumes a response of the flow `reply`. In an SVR packet, the ICMP message follows `offset` bytes of metadata.
+    /// Consumes `packet` if it is the response to a pending ping, with `reply` as its flow. In an SVR packet, the ICMP
+    /// message follows `offset` bytes of metadata.
     pub(super) fn take_ping_response(
         &self,
         packet: &Packet<'_>,
         reply: &FlowKey,
         offset: usize,
     ) -> bool {
-        self.answer_ping(packet.frame, &packet.ip, reply, offset)
+        self.deliver_ping_response(packet.frame, &packet.ip, reply, offset)
     }
 
     /// Consumes an ICMP error that the router itself has built, if it refers to a service-ping.
     pub(super) fn take_own_ping_error(&self, frame: &[u8]) -> bool {
-        matches!(parse(frame), Ok(Frame::Ip(ip)) if self.answer_ping(frame, &ip, &flow_of(&ip), 0))
+        matches!(parse(frame), Ok(Frame::Ip(ip)) if self.deliver_ping_response(frame, &ip, &flow_of(&ip), 0))
     }
 
-    fn answer_ping(&self, frame: &[u8], ip: &IpPacket, reply: &FlowKey, offset: usize) -> bool {
+    fn deliver_ping_response(
+        &self,
+        frame: &[u8],
+        ip: &IpPacket,
+        reply: &FlowKey,
+        offset: usize,
+    ) -> bool {
         if !is_ping_reply(reply) || ip.is_later_fragment() {
             return false;
         }
         let (from, error, message) = if let Payload::IcmpError(error) = ip.payload {
-            let quoted = frame.get(error.embedded.layout.l4..);
+            let quoted = frame.get(error.quoted.layout.l4..);
             (ip.src, Some(error.kind), quoted)
         } else {
-            (reply.src.ip, None, ip.split(frame).1.get(offset..))
+            (reply.src.ip, None, ip.split_l4(frame).1.get(offset..))
         };
         let Some(&[.., high, low]) = message.and_then(<[u8]>::first_chunk::<8>) else {
             return false;
@@ -59,9 +66,12 @@ impl BatchEnv {
             from,
             ttl: ip.ttl,
             error,
-            at: self.now,
+            received_at: self.now,
         };
         let sequence = u16::from_be_bytes([high, low]);
-        self.shared.echoes.lock().answer(reply, sequence, response)
+        self.shared
+            .pending_echoes
+            .lock()
+            .deliver(reply, sequence, response)
     }
 }

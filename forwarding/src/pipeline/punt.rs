@@ -6,17 +6,17 @@ use types::{DropReason, FlowKey, MacAddr, Protocol};
 use wire::{IpPacket, Payload, ndp, rewrite};
 
 use super::classify::portless_key;
-use super::decision::ingress;
+use super::decision::ingress_of;
 use super::ingress::check_addresses;
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface};
 use crate::state::outbox::Outbox;
-use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict, Punted};
+use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict, PuntedFrame};
 
-pub(super) const BOOTPS: u16 = 67;
-const BOOTPC: u16 = 68;
-const DNS: u16 = 53;
+pub(super) const DHCP_SERVER_PORT: u16 = 67;
+const DHCP_CLIENT_PORT: u16 = 68;
+const DNS_PORT: u16 = 53;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Punts routing protocols, DHCP and router solicitations before the session lookup. Returns whether a service took the packet.
@@ -31,8 +31,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let service = match (&ip.payload, ip.dst.is_ipv4()) {
             (Payload::Udp { dst_port, .. }, true) => match *dst_port {
-                BOOTPS => PuntService::DhcpServer,
-                BOOTPC => PuntService::DhcpClient,
+                DHCP_SERVER_PORT => PuntService::DhcpServer,
+                DHCP_CLIENT_PORT => PuntService::DhcpClient,
                 _ => return Ok(false),
             },
             (Payload::Ndp(ndp::Message::RouterSolicitation { .. }), _) => {
@@ -43,7 +43,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !ip.dst_mac.is_group() {
             self.check_ingress(interface, ip)?;
         }
-        Ok(ip.fragment.is_none() && self.offer(service, interface, packet)?)
+        Ok(ip.fragment.is_none() && self.punt_to_service(service, interface, packet)?)
     }
 
     /// Punts a packet to a router address that matches no session. Returns whether a service took it.
@@ -56,32 +56,33 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !matches!(flow.protocol, Protocol::TCP | Protocol::UDP) || flow.dst.ip != packet.ip.dst {
             return Ok(false);
         }
-        if self.offer(PuntService::Client, interface, packet)? {
+        if self.punt_to_service(PuntService::OutboundClient, interface, packet)? {
             return Ok(true);
         }
-        if self.offer(PuntService::Dns, interface, packet)? {
+        if self.punt_to_service(PuntService::Dns, interface, packet)? {
             // A later fragment has no port, so it may belong to either service.
             if packet.ip.is_later_fragment() {
-                let _already_delivered = self.offer(PuntService::Host, interface, packet);
+                let _already_delivered = self.punt_to_service(PuntService::Host, interface, packet);
             }
             return Ok(true);
         }
-        self.offer(PuntService::Host, interface, packet)
+        self.punt_to_service(PuntService::Host, interface, packet)
     }
 
-    /// Handles an ICMP error that matches no session. Local services need those about their packets for path MTU discovery.
+    /// Handles an ICMP error that matches no session. An error about a local service's packet is passed to that
+    /// service, for path MTU discovery.
     pub(super) fn unmatched_icmp_error(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.is_local(interface, &packet.ip) && self.punt_local(interface, packet)? {
+        if self.is_for_this_node(interface, &packet.ip) && self.punt_local(interface, packet)? {
             return Ok(Outcome::Consumed);
         }
-        self.pass_one_armed(interface, packet)
+        self.forward_one_armed_icmp(interface, packet)
     }
 
-    pub(super) fn offer(
+    pub(super) fn punt_to_service(
         &self,
         service: PuntService,
         interface: &Interface,
@@ -93,13 +94,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(false);
         };
         let flow = flow_of(&packet.ip);
-        let from = ingress(interface);
+        let from = ingress_of(interface);
         let candidate = PuntCandidate {
             interface: plan,
             ip: &packet.ip,
             ports: (!packet.ip.is_later_fragment()).then_some((flow.src.port, flow.dst.port)),
-            is_local: self.is_local(interface, &packet.ip),
-            is_active: !plan.shared || env.role_on(interface).has_role(),
+            is_local: self.is_for_this_node(interface, &packet.ip),
+            is_active: !plan.shared || env.role_on(interface).is_active(),
             tenant: env.topology.plan.policy.tenant(&from, flow.src.ip),
         };
         let denied = Err(DropReason::HostServiceDenied);
@@ -112,14 +113,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             PuntVerdict::Accept => (0, Ok(())),
             PuntVerdict::AcceptClass(class) => (class, Ok(())),
-            PuntVerdict::Restricted(class) => (class, denied),
+            PuntVerdict::AcceptIfRuleAllows(class) => (class, denied),
         };
-        if is_filtered(service, &flow) {
+        if is_subject_to_firewall(service, &flow) {
             env.check_local_rules(interface, packet, default)?;
         }
         if matches!(
             service,
-            PuntService::Dns | PuntService::Host | PuntService::Client
+            PuntService::Dns | PuntService::Host | PuntService::OutboundClient
         ) {
             check_addresses(flow.src.ip, flow.dst.ip)?;
             if env.topology.is_own(flow.src.ip) || env.topology.is_broadcast(flow.src.ip) {
@@ -127,9 +128,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             env.decider().reply_hop(interface, &flow)?;
         }
-        env.shared.punt.charge((service, class), plan, env.now)?;
-        let (frame, offload) = finished(packet)?;
-        let punted = Punted {
+        env.shared
+            .punt
+            .check_rate_limit((service, class), plan, env.now)?;
+        let (frame, offload) = finalize_frame(packet)?;
+        let punted = PuntedFrame {
             interface: plan.giid,
             frame: frame.to_vec(),
             offload,
@@ -138,24 +141,28 @@ impl<O: Outbox> Pipeline<'_, O> {
         queued.map(|()| true).map_err(|_| DropReason::QueueFull)
     }
 
-    fn is_local(&self, interface: &Interface, ip: &IpPacket) -> bool {
+    fn is_for_this_node(&self, interface: &Interface, ip: &IpPacket) -> bool {
         let topology = &self.env.topology;
-        let Some(own) = topology.own_on(interface, ip.dst) else {
+        let Some(own) = topology.own_address_on(interface, ip.dst) else {
             return ip.dst == Ipv4Addr::BROADCAST || topology.is_broadcast(ip.dst);
         };
         own.kind == AddressKind::Local
             || topology
                 .interface(own.port)
-                .is_some_and(|home| self.env.role_on(home).forwards())
+                .is_some_and(|home| self.env.role_on(home).is_forwarding())
     }
 
     /// Whether FRR runs on this node, and the packet is from one of its neighbours.
     fn is_routing_protocol(&self, interface: &Interface, ip: &IpPacket) -> bool {
-        let speaker = self.env.routing.speaker.as_ref();
+        let speaker = self.env.routing.punt_filter.as_ref();
         speaker.is_some_and(|speaker| {
             speaker.accepts(interface.plan.giid, ip)
                 && (ip.dst.is_multicast()
-                    || self.env.topology.own_on(interface, ip.dst).is_some()
+                    || self
+                        .env
+                        .topology
+                        .own_address_on(interface, ip.dst)
+                        .is_some()
                     || speaker.loopbacks.contains(&ip.dst))
         })
     }
@@ -169,7 +176,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !packet.ip.dst.is_multicast() {
             self.check_ingress(interface, &packet.ip)?;
             // The reverse path check stops hosts on other interfaces from spoofing the neighbour.
-            let back = self.next_hop(interface, (packet.ip.dst, flow.src.ip), packet.ip.protocol);
+            let back =
+                self.next_hop_via(interface, (packet.ip.dst, flow.src.ip), packet.ip.protocol);
             back.map_err(|_| DropReason::MartianSource)?;
             rewrite::set_macs(packet.frame, MacAddr::PUNT_INTERFACE, packet.ip.src_mac);
         }
@@ -180,30 +188,33 @@ impl<O: Outbox> Pipeline<'_, O> {
             Protocol(_) => PuntService::Ospf,
         };
         let punt = &self.env.shared.punt;
-        punt.charge((service, 0), &interface.plan, self.env.now)?;
-        let (frame, offload) = finished(packet)?;
+        punt.check_rate_limit((service, 0), &interface.plan, self.env.now)?;
+        let (frame, offload) = finalize_frame(packet)?;
         self.out
             .punt(interface.plan.giid, frame, offload)
             .map_err(|_| DropReason::QueueFull)
     }
 }
 
-/// Whether firewall rules apply. DHCP, routing protocols and the answers of upstream resolvers are exempt.
-pub(super) fn is_filtered(service: PuntService, flow: &FlowKey) -> bool {
-    service == PuntService::Host || service == PuntService::Dns && flow.dst.port == DNS
+/// Whether firewall rules apply to `flow`, which is for the local `service`. DHCP, routing protocols and the answers of
+/// upstream resolvers are exempt.
+pub(super) fn is_subject_to_firewall(service: PuntService, flow: &FlowKey) -> bool {
+    service == PuntService::Host || service == PuntService::Dns && flow.dst.port == DNS_PORT
 }
 
 /// The packet's flow, with ports of 0 if it has none. An ICMP error belongs to the reverse of the flow that it quotes.
 pub fn flow_of(ip: &IpPacket) -> FlowKey {
     if let Payload::IcmpError(error) = ip.payload {
-        return error.embedded.key.reversed();
+        return error.quoted.key.reversed();
     }
     ip.flow_key()
         .unwrap_or(portless_key(ip.src, ip.dst, ip.protocol))
 }
 
 /// Completes the checksum, and returns the frame without Ethernet padding.
-pub(super) fn finished<'f>(packet: &'f mut Packet<'_>) -> Result<(&'f [u8], Offload), DropReason> {
+pub(super) fn finalize_frame<'f>(
+    packet: &'f mut Packet<'_>,
+) -> Result<(&'f [u8], Offload), DropReason> {
     if packet.offload == Offload::ChecksumMissing {
         rewrite::complete_l4_checksum(packet.frame, &packet.ip)?;
         packet.offload = Offload::None;

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use session::table::Hops;
 use types::{DropReason, FlowKey, Hop};
 
-use super::decision::{Decider, ingress};
+use super::decision::{Decider, ingress_of};
 use crate::model::plan::Interface;
 
 impl Decider<'_> {
-    /// The next hop of the flow `key` to `destination`, by an interface that `suits`.
+    /// The next hop of the flow `key` to `destination`, through an interface for which `suits` is true.
     pub(super) fn route(
         self,
         destination: IpAddr,
@@ -17,7 +17,7 @@ impl Decider<'_> {
         suits: impl Fn(types::Giid) -> bool,
     ) -> Option<Hop> {
         self.routing
-            .hop(&self.topology.plan.fib, destination, key, suits)
+            .next_hop(&self.topology.plan.fib, destination, key, suits)
     }
 
     /// The next hop of replies that should leave by `interface`: its route to the source, its gateway, or an equivalent interface.
@@ -42,7 +42,7 @@ impl Decider<'_> {
 
     /// Whether `address` has no route, only a default route, or a route through an uplink.
     pub(crate) fn is_external(self, address: IpAddr) -> bool {
-        self.lookup(address).is_none_or(|route| {
+        self.lookup_route(address).is_none_or(|route| {
             let mut hops = route.path.target().hops().iter();
             route.prefix.prefix_len() == 0 || hops.any(|hop| self.is_uplink(hop.interface))
         })
@@ -56,7 +56,7 @@ impl Decider<'_> {
 
     /// Whether `interface` has source NAT or is one of several uplinks.
     pub(crate) fn is_uplink(self, interface: types::Giid) -> bool {
-        let translates = |it: &Interface| self.topology.translates(it);
+        let translates = |it: &Interface| self.topology.has_source_nat(it);
         self.is_multi_wan(interface) || self.topology.by_giid(interface).is_some_and(translates)
     }
 
@@ -87,21 +87,23 @@ impl Decider<'_> {
         })
     }
 
-    /// Whether `source` gains no access by arriving on `one` instead of `other`.
+    /// Whether `source` gets the same tenant and NAT on the interface `one` as on `other`, so that it gains no access
+    /// by arriving on either.
     fn are_equivalent(self, one: &Interface, other: &Interface, source: IpAddr) -> bool {
         let policy = &self.topology.plan.policy;
-        let tenant = policy.tenant(&ingress(one), source);
+        let tenant = policy.tenant(&ingress_of(one), source);
         let is_internet = || {
-            let route = self.lookup(source);
+            let route = self.lookup_route(source);
             route.is_some_and(|it| it.prefix.prefix_len() == 0)
         };
-        self.topology.translates(one) == self.topology.translates(other)
-            && tenant == policy.tenant(&ingress(other), source)
+        self.topology.has_source_nat(one) == self.topology.has_source_nat(other)
+            && tenant == policy.tenant(&ingress_of(other), source)
             && (tenant.is_some() || is_internet())
     }
 
-    /// Whether a host on an uplink would use the router to reach an uplink. A public service alone must not allow that.
-    pub(super) fn is_relay(
+    /// Whether the flow would enter on an uplink and leave on an uplink, using the router as a relay. A public service
+    /// alone must not allow that.
+    pub(super) fn is_uplink_relay(
         self,
         interface: &Interface,
         key: &FlowKey,
@@ -112,8 +114,8 @@ impl Decider<'_> {
         if reverse.interface != ingress {
             let egress = self.topology.by_giid(forward.interface);
             return [ingress, reverse.interface].contains(&forward.interface)
-                || self.topology.translates(interface)
-                    && egress.is_some_and(|it| self.topology.translates(it));
+                || self.topology.has_source_nat(interface)
+                    && egress.is_some_and(|it| self.topology.has_source_nat(it));
         }
         if self.is_multi_wan(ingress) && self.is_uplink(forward.interface) && tenant.is_none() {
             return true;
@@ -126,10 +128,10 @@ impl Decider<'_> {
             neighbor: key.src.ip,
             ..forward
         }
-        .closed()
+        .unrouted()
         .neighbor;
         let has_default = self.route(unspecified, key, |it| it == ingress).is_some();
         let is_local_tenant = tenant.is_some() && reverse.neighbor == key.src.ip;
-        self.topology.translates(interface) || has_default && !is_local_tenant
+        self.topology.has_source_nat(interface) || has_default && !is_local_tenant
     }
 }

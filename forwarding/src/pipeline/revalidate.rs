@@ -1,11 +1,11 @@
-//! Applies the result of a revalidation to a session; `fate.rs` has the rules.
+//! Applies the result of a revalidation to a session; `revalidation_rules.rs` has the rules.
 
 use std::net::IpAddr;
 
 use session::table::{Hops, Session, Slot};
 use types::{Direction, Hop, TcpState};
 
-use super::{Packet, Pipeline, Revalidated};
+use super::{Packet, Pipeline, RevalidationResult};
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::{Ending, Modification};
@@ -13,29 +13,29 @@ use crate::stats::sessions::{Ending, Modification};
 impl<O: Outbox> Pipeline<'_, O> {
     /// Revalidates the session in `slot` against the current plan, and applies the result. The caller evicts the
     /// affected flows from the fast path, in a batch.
-    pub(crate) fn revalidate_session(&mut self, slot: Slot) -> Revalidated {
+    pub(crate) fn revalidate_session(&mut self, slot: Slot) -> RevalidationResult {
         let Some(session) = self.state.table.get(slot) else {
-            return Revalidated::Ended;
+            return RevalidationResult::Ended;
         };
-        if !self.env.parts[session.id().group()].forwards() {
-            return Revalidated::Unchanged;
+        if !self.env.roles[session.id().group()].is_forwarding() {
+            return RevalidationResult::Unchanged;
         }
-        let result = match session.peered() {
+        let result = match session.svr_state() {
             Some(_) => self.revalidate_peer_session(slot),
             None => self.env.decider().revalidate(&session.into()),
         };
         let modification = match result {
-            Revalidated::Unchanged => return result,
-            Revalidated::WaypointsChanged => Modification::PathMove,
-            Revalidated::Rerouted(hops) => {
+            RevalidationResult::Unchanged => return result,
+            RevalidationResult::WaypointsChanged => Modification::PathMove,
+            RevalidationResult::Rerouted(hops) => {
                 self.state.table.reroute(slot, hops, self.env.now);
                 Modification::Route
             }
-            Revalidated::Aborted => {
-                self.abort(slot);
+            RevalidationResult::Aborted => {
+                self.abort_session(slot);
                 Modification::Policy
             }
-            Revalidated::Ended => {
+            RevalidationResult::Ended => {
                 self.end_session(slot, Ending::Policy);
                 Modification::Policy
             }
@@ -47,7 +47,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Whether a packet that was queued for the unresponsive neighbour `dead` now has another next hop. Ends a session
     /// that was kept on `dead` only because of its source NAT address.
     pub(crate) fn has_other_next_hop(&mut self, packet: &Packet<'_>, dead: NeighborKey) -> bool {
-        let Some(key) = packet.ip.flow_key().filter(|_| self.env.parts.forwards()) else {
+        let Some(key) = packet
+            .ip
+            .flow_key()
+            .filter(|_| self.env.roles.forwards_any())
+        else {
             return false;
         };
         let is_dead = |hop: Hop| NeighborKey::from(hop) == dead;
@@ -58,7 +62,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         // The key of an SVR session does not identify the service, and BFD selects its path.
         let session = known.and_then(|hit| self.state.table.get(hit.slot));
-        let is_peered = session.is_some_and(|session| session.peered().is_some());
+        let is_peered = session.is_some_and(|session| session.svr_state().is_some());
         if is_peered || known.is_some_and(|hit| hit.direction == Direction::Reverse) {
             return false;
         }
@@ -78,12 +82,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     ///
     /// A valid RST needs a sequence number, which sessions do not track. So the initiator gets a SYN, replies with a challenge
     /// ACK (RFC 5961 §4), and that ACK is answered with the RST.
-    fn abort(&mut self, slot: Slot) {
+    fn abort_session(&mut self, slot: Slot) {
         let env = self.env;
         // Evict the flow from the fast path now: the removal of an ended session is batched, and the ACK could arrive
         // first.
         if let Some(hops) = self.state.table.get(slot).map(Session::hops) {
-            let forward = hops.forward.closed();
+            let forward = hops.forward.unrouted();
             let closed = Hops { forward, ..hops };
             self.state.table.reroute(slot, closed, env.now);
             self.state.evict_offloaded(self.out);
@@ -96,13 +100,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         {
             let key = session.key(Direction::Forward);
             let back = session.hop(Direction::Reverse);
-            self.state.aborted.insert(&key);
+            self.state.aborted_connections.insert(&key);
             let neighbor = env.neighbors.get(&back.into());
             if let Some((neighbor, interface)) = neighbor.zip(env.topology.by_giid(back.interface))
             {
                 let from = (interface.forwarding_mac(key.dst.ip), key.dst.ip);
                 let (to, ports) = ((neighbor.mac(), key.src.ip), (key.dst.port, key.src.port));
-                if wire::build::tcp_syn(&mut self.state.scratch, from, to, ports, 0).is_some() {
+                if wire::build::tcp_syn(&mut self.state.frame_buffer, from, to, ports, 0).is_some()
+                {
                     self.send_generated(interface);
                 }
             }
@@ -112,18 +117,20 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     pub(crate) fn end_session(&mut self, slot: Slot, reason: Ending) {
         if let Some(session) = self.state.table.get(slot) {
-            self.env.log_end(session, Some(reason), &*self.out);
+            self.env.log_session_end(session, Some(reason), &*self.out);
         }
         if let Some(record) = self.state.table.remove(slot) {
-            self.env.count_end(&record, reason);
-            self.state.ended.push(record);
+            self.env.count_session_end(&record, reason);
+            self.state.ended_sessions.push(record);
         }
-        self.env.shared.release(&mut self.state.ended, self.env.now);
+        self.env
+            .shared
+            .release_nat_state(&mut self.state.ended_sessions, self.env.now);
     }
 }
 
 /// The session's source NAT address, if it differs from the initiator's address.
 pub(super) fn source_nat_address_of(session: &Session) -> Option<IpAddr> {
-    let (inside, outside) = session.mapping()?;
+    let (inside, outside) = session.source_nat_mapping()?;
     (inside.ip != outside.ip).then_some(outside.ip)
 }

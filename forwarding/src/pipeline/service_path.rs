@@ -1,74 +1,80 @@
 //! Resolves the service-routes of a flow to next hops, and receives the replies to their probes.
 
-use session::policy::{Egress, NatPool, NextHop, Selection, ServiceRoute};
+use session::policy::{Classification, Egress, NatPool, NextHop, ServiceRoute};
 use session::{Route, Verdict};
 use types::{Endpoint, FlowKey, Hop};
 use wire::Payload;
 
 use super::Packet;
 use super::decision::{CurrentPath, Decider};
-use crate::neighbors::path_probes::ECHO_ID;
+use crate::neighbors::path_probes::PROBE_ECHO_ID;
 use crate::state::env::BatchEnv;
 
 impl<'a> Decider<'a> {
-    /// The best live path of a flow. If all are dead it is the best dead one, in case a probe is wrong.
-    pub(super) fn egress(
+    /// Chooses the best live egress path of the flow `key`. If all are dead, chooses the best dead one, in case a probe
+    /// is wrong.
+    pub(super) fn choose_egress(
         self,
-        selection: Selection<'a>,
+        selection: Classification<'a>,
         key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Option<Egress<'a>> {
         match &selection.service?.service.route {
-            Route::Hops(routes) => {
+            Route::ServiceRoutes(routes) => {
                 let is_current = |path: &Egress<'_>| {
                     current.is_some_and(|it| {
                         it.destination == path.destination
                             && (path.destination != key.dst || it.hop == path.hop)
                     })
                 };
-                routes.choose(
+                routes.choose_egress(
                     (selection.tenant, key),
-                    |route| self.resolve(route, key),
+                    |route| self.resolve_service_route(route, key),
                     is_current,
                 )
             }
-            Route::Learned => self.fib_egress(key),
-            Route::Peers(_) => None,
+            Route::Fib => self.fib_egress(key),
+            Route::SvrPeers(_) => None,
         }
     }
 
-    /// Every path that [`Decider::egress`] can choose, depending on load sharing and on failures.
-    pub(crate) fn egresses(self, selection: Selection<'a>, key: &FlowKey) -> Vec<Egress<'a>> {
+    /// Every path that [`Decider::choose_egress`] can choose, depending on load sharing and on failures.
+    pub(crate) fn all_egresses(
+        self,
+        selection: Classification<'a>,
+        key: &FlowKey,
+    ) -> Vec<Egress<'a>> {
         match selection.service.map(|it| &it.service.route) {
-            Some(Route::Hops(routes)) => {
+            Some(Route::ServiceRoutes(routes)) => {
                 let mut all = Vec::new();
                 for route in routes.for_tenant(selection.tenant) {
-                    let Some(dst) = route.destination(key.dst) else {
+                    let Some(dst) = route.translate_destination(key.dst) else {
                         continue;
                     };
                     match &route.next_hops {
                         Some(hops) => all.extend(
                             hops.iter()
-                                .filter_map(|it| self.by_next_hop(route, it, dst)),
+                                .filter_map(|it| self.egress_via_next_hop(route, it, dst)),
                         ),
                         None => all.extend(self.fib_egresses(dst)),
                     }
                 }
                 all
             }
-            Some(Route::Learned) => self.fib_egresses(key.dst).collect(),
-            Some(Route::Peers(_)) | None => Vec::new(),
+            Some(Route::Fib) => self.fib_egresses(key.dst).collect(),
+            Some(Route::SvrPeers(_)) | None => Vec::new(),
         }
     }
 
-    /// The FIB's path of a flow.
+    /// The egress path that the FIB selects for the flow `key`.
     pub(super) fn fib_egress(self, key: &FlowKey) -> Option<Egress<'a>> {
-        self.fib_hop(key).map(|hop| self.by_fib(hop, key.dst))
+        self.fib_hop(key)
+            .map(|hop| self.egress_via_fib(hop, key.dst))
     }
 
     /// All of the FIB's paths to `destination`, with those of floating static routes.
     pub(crate) fn fib_egresses(self, destination: Endpoint) -> impl Iterator<Item = Egress<'a>> {
-        let route = self.lookup(destination.ip);
+        let route = self.lookup_route(destination.ip);
         let backup = self.routing.next_hops.live_routes.lookup(destination.ip);
         let backup =
             backup.filter(|it| route.as_ref().is_some_and(|best| best.prefix == it.prefix));
@@ -82,11 +88,11 @@ impl<'a> Decider<'a> {
                     interface: it.interface,
                     neighbor: it.gateway.unwrap_or(destination.ip),
                 };
-                self.by_fib(hop, destination)
+                self.egress_via_fib(hop, destination)
             })
     }
 
-    fn by_fib(self, hop: Hop, destination: Endpoint) -> Egress<'a> {
+    fn egress_via_fib(self, hop: Hop, destination: Endpoint) -> Egress<'a> {
         Egress {
             route: None,
             hop,
@@ -96,44 +102,51 @@ impl<'a> Decider<'a> {
         }
     }
 
-    /// The uplink for the router's own traffic: that of the matching service, unless the FIB has more than a default route.
+    /// The uplink next hop for the router's own flow `key`, from the service-routes of its matching service; `None` if
+    /// the FIB has a route more specific than the default.
     pub(super) fn uplink_hop(self, key: &FlowKey) -> Option<Hop> {
-        let best = self.lookup(key.dst.ip);
+        let best = self.lookup_route(key.dst.ip);
         let is_routed = best.is_some_and(|it| it.prefix.prefix_len() > 0);
         let routes = self.policy().routes_to(key);
-        let routes = routes.filter(|it| !is_routed && !it.has_target())?;
+        let routes = routes.filter(|it| !is_routed && !it.has_nat_target())?;
         // Later fragments have no port, and must take the same uplink.
         let portless = FlowKey {
             src: Endpoint::new(key.src.ip, 0),
             ..*key
         };
-        let chosen = routes.choose((None, &portless), |it| self.resolve(it, key), |_| false);
+        let chosen = routes.choose_egress(
+            (None, &portless),
+            |it| self.resolve_service_route(it, key),
+            |_| false,
+        );
         Some(chosen?.hop)
     }
 
     /// Whether `hop` is dead, or fails the probes of one of the flow's service-routes.
-    pub(super) fn has_failed(self, verdict: &Verdict<'_>, hop: Hop) -> bool {
+    pub(super) fn has_hop_failed(self, verdict: &Verdict<'_>, hop: Hop) -> bool {
         let state = &self.routing.next_hops;
         let fails = |route| !state.is_path_live(route, hop);
         !state.is_live(hop)
-            || matches!(verdict.route, Route::Hops(routes) if routes.for_tenant(verdict.tenant).any(fails))
+            || matches!(verdict.route, Route::ServiceRoutes(routes) if routes.for_tenant(verdict.tenant).any(fails))
     }
 
-    /// The first live next hop of `route`, or its first one.
-    fn resolve(self, route: &'a ServiceRoute, key: &FlowKey) -> Option<Egress<'a>> {
-        let dst = route.destination(key.dst)?;
+    /// The egress path through the first live next hop of the service-route `route`, or through its first one if all
+    /// are dead.
+    fn resolve_service_route(self, route: &'a ServiceRoute, key: &FlowKey) -> Option<Egress<'a>> {
+        let dst = route.translate_destination(key.dst)?;
         let Some(next_hops) = &route.next_hops else {
             let hop = self.fib_hop(&FlowKey { dst, ..*key })?;
-            return Some(self.by_route(route, (hop, None), dst));
+            return Some(self.egress_via_route(route, (hop, None), dst));
         };
         next_hops
             .iter()
-            .filter_map(|it| self.by_next_hop(route, it, dst))
+            .filter_map(|it| self.egress_via_next_hop(route, it, dst))
             .min_by_key(|it| !it.is_live)
     }
 
-    /// `None` if the interface has no address of the destination's family.
-    fn by_next_hop(
+    /// The egress path through the next hop `next` of `route`; `None` if its interface has no address of the
+    /// destination's family.
+    fn egress_via_next_hop(
         self,
         route: &'a ServiceRoute,
         next: &'a NextHop,
@@ -145,10 +158,10 @@ impl<'a> Decider<'a> {
             interface: next.interface,
             neighbor: next.neighbor(destination.ip),
         };
-        Some(self.by_route(route, (hop, next.pool.as_deref()), destination))
+        Some(self.egress_via_route(route, (hop, next.pool.as_deref()), destination))
     }
 
-    fn by_route(
+    fn egress_via_route(
         self,
         route: &'a ServiceRoute,
         (hop, pool): (Hop, Option<&'a NatPool>),
@@ -171,14 +184,14 @@ impl<'a> Decider<'a> {
 }
 
 impl BatchEnv {
-    /// Records `packet` if it answers a reachability probe.
+    /// Consumes `packet` if it is the reply to a service path's reachability probe. Returns whether it did.
     pub(super) fn take_probe_reply(&self, packet: &Packet<'_>) -> bool {
         let ip = &packet.ip;
         if !matches!(
             ip.payload,
             Payload::Echo {
                 request: false,
-                id: ECHO_ID
+                id: PROBE_ECHO_ID
             }
         ) || !self.topology.is_own(ip.dst)
         {
@@ -188,6 +201,6 @@ impl BatchEnv {
             return false;
         };
         let mut probes = self.shared.path_probes.lock();
-        probes.answered(ip.src, u16::from_be_bytes([high, low]), self.now)
+        probes.record_reply(ip.src, u16::from_be_bytes([high, low]), self.now)
     }
 }

@@ -1,11 +1,11 @@
 //! Finds the session of a packet, or dispatches the packet on a miss.
 
-use session::Segment;
+use session::SegmentKind;
 use session::table::SessionMatch;
 use types::{DropReason, FlowKey, Protocol};
 use wire::{IpPacket, Payload};
 
-use super::{Outcome, Packet, Pipeline, Revalidated};
+use super::{Outcome, Packet, Pipeline, RevalidationResult};
 use crate::model::plan::Interface;
 use crate::state::outbox::Outbox;
 
@@ -17,13 +17,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        if !self.env.parts.forwards() {
+        if !self.env.roles.forwards_any() {
             return self.forward_flooded(interface, packet, key);
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
-            return self.pass_icmp_error(interface, packet, &error, key);
+            return self.forward_icmp_error(interface, packet, &error, key);
         }
-        let segment = segment(&packet.ip)?;
+        let segment = tcp_segment(&packet.ip)?;
         let known = self.lookup_current_session(key);
         if let Some(done) = self.handle_peer_packet(interface, packet, key, known) {
             return done;
@@ -39,7 +39,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             None => match self.env.topology.own_address(packet.ip.dst) {
                 Some(own)
                     if !self.is_hairpin_target(interface, key)
-                        && !self.env.topology.plan.policy.is_forwarded(key) =>
+                        && !self.env.topology.plan.policy.matches_port_forward(key) =>
                 {
                     return self.handle_local(interface, packet, own);
                 }
@@ -52,7 +52,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                     Err(reason) => {
                         self.record_setup(key.protocol, false);
                         if reason == DropReason::FirewallRejected {
-                            self.reject(interface, packet);
+                            self.send_rejection(interface, packet);
                         }
                         return Err(reason);
                     }
@@ -71,7 +71,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn lookup_current_session(&mut self, key: &FlowKey) -> Option<SessionMatch> {
         let hit = self.state.table.lookup(key)?;
         if !self.state.revalidation.is_pending(hit.slot)
-            || self.revalidate_session(hit.slot) == Revalidated::Unchanged
+            || self.revalidate_session(hit.slot) == RevalidationResult::Unchanged
         {
             return Some(hit);
         }
@@ -82,7 +82,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Whether an inside host addresses the NAT mapping of another inside host, which requires hairpinning (RFC 4787
     /// REQ-9).
     pub(super) fn is_hairpin_target(&self, interface: &Interface, key: &FlowKey) -> bool {
-        !self.env.topology.translates(interface)
+        !self.env.topology.has_source_nat(interface)
             && matches!(key.protocol, Protocol::TCP | Protocol::UDP)
             && self.env.shared.steering.is_mapped(key)
     }
@@ -99,7 +99,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if session.ingress_interface(hit.direction) == interface.plan.giid {
             return Ok(());
         }
-        if session.peered().is_some() {
+        if session.svr_state().is_some() {
             return Err(DropReason::MartianSource);
         }
         let key = session.key(hit.direction);
@@ -108,10 +108,10 @@ impl<O: Outbox> Pipeline<'_, O> {
 }
 
 /// Classifies a TCP packet by its flags; `None` for other protocols and non-first fragments.
-pub(super) fn segment(ip: &IpPacket) -> Result<Option<Segment>, DropReason> {
+pub(super) fn tcp_segment(ip: &IpPacket) -> Result<Option<SegmentKind>, DropReason> {
     let Payload::Tcp { flags, .. } = ip.payload else {
         return Ok(None);
     };
-    let segment = Segment::from_flags(flags.0);
+    let segment = SegmentKind::from_flags(flags.0);
     segment.map(Some).ok_or(DropReason::InvalidTcp)
 }

@@ -20,7 +20,7 @@ use crate::state::env::BatchEnv;
 use crate::state::nat_batch::NatBatch;
 use crate::state::outbox::Outbox;
 
-/// The number of source ports tried on a NAT address without port blocks, `STATIC_PORT_STEP` apart.
+/// The number of source ports tried, `STATIC_PORT_STEP` apart, on a NAT address without port blocks.
 const STATIC_PORT_TRIES: usize = 128;
 const STATIC_PORT_STEP: u16 = 4_994;
 const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
@@ -29,14 +29,15 @@ impl BatchEnv {
     /// The MAC address for proxy ARP and ND replies about a NAT address that no interface has; `None` on standby.
     pub(super) fn proxy_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
         let rules = self.topology.plan.policy.nat();
-        (self.role_on(interface).forwards() && rules.is_proxied(interface.plan.giid, address))
+        (self.role_on(interface).is_forwarding() && rules.is_proxied(interface.plan.giid, address))
             .then(|| interface.forwarding_mac(address))
     }
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Allocates the source and the aliases of a new session, and returns the key of its replies.
-    pub(super) fn translate(
+    /// Allocates the NAT source endpoint and the steering aliases of a new session, and returns the flow key of its
+    /// replies.
+    pub(super) fn allocate_translation(
         &mut self,
         key: &FlowKey,
         path: SessionPath,
@@ -47,14 +48,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             ..*key
         };
         let is_redirected = inside != *key;
-        let source = match path.external {
+        let source = match path.source_nat {
             Some(external) if steering.has_port_blocks(external) => {
-                self.map_source(&inside, external)?
+                self.allocate_nat_port(&inside, external)?
             }
-            Some(external) => self.claim_source(key, &inside, external)?,
+            Some(external) => self.claim_source_port(key, &inside, external)?,
             // The two hosts have another session between these ports. Like Linux, give this one another source port.
             None if is_redirected && self.state.table.lookup(&inside.reversed()).is_some() => {
-                self.claim_source(key, &inside, key.src.ip)?
+                self.claim_source_port(key, &inside, key.src.ip)?
             }
             None => key.src,
         };
@@ -71,12 +72,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Releases the translation of a session that was not opened.
     pub(super) fn release_translation(&self, forward: FlowKey, reverse: FlowKey) {
         NatBatch::new(&self.env.shared, self.env.now)
-            .release(&Translation::between(forward, reverse));
+            .release(&Translation::from_keys(forward, reverse));
     }
 
     /// Claims a source endpoint on an address without port blocks. Keeps the original port unless another session has
     /// the resulting key.
-    fn claim_source(
+    fn claim_source_port(
         &self,
         key: &FlowKey,
         inside: &FlowKey,
@@ -88,7 +89,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             let reply = reply_key(inside, *source);
             reply != *key
                 && self.state.table.lookup(&reply).is_none()
-                && self.env.shared.steering.aliases.claim(reply, *inside)
+                && self
+                    .env
+                    .shared
+                    .steering
+                    .aliases
+                    .insert_if_absent(reply, *inside)
         };
         core::iter::successors(Some(key.src.port), next)
             .take(STATIC_PORT_TRIES)
@@ -99,7 +105,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Allocates a port of `external` for `key.src`. Forwarded ports are used only if no other is left.
-    pub(super) fn map_source(
+    pub(super) fn allocate_nat_port(
         &mut self,
         key: &FlowKey,
         external: IpAddr,
@@ -110,7 +116,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_unused = |port| aliases.get(&reply_key(key, public(port))).is_none();
         let has_skipped = Cell::new(false);
         let is_preferred = |port| {
-            let is_reserved = policy.is_reserved(key.protocol, public(port));
+            let is_reserved = policy.is_port_reserved(key.protocol, public(port));
             has_skipped.set(has_skipped.get() || is_reserved);
             !is_reserved && is_unused(port)
         };
@@ -119,34 +125,34 @@ impl<O: Outbox> Pipeline<'_, O> {
         if mapping.is_err() && has_skipped.get() {
             mapping = nat.map_flow_where(key, external, env.now, is_unused);
         }
-        let wants_blocks = nat.take_low_water();
+        let wants_blocks = nat.take_port_shortage();
         drop(nat);
-        self.state.low_blocks.extend(wants_blocks);
+        self.state.low_port_addresses.extend(wants_blocks);
         if mapping != Err(DropReason::NatExhausted) {
             return mapping;
         }
         let evicted = self
-            .evict(key, session::Shortage::Ports(external))
+            .evict(key, session::Shortage::NatPorts(external))
             .ok_or(DropReason::NatExhausted)?;
         // Under one lock, so that no other shard takes the port in between.
         let (mut batch, outside) = (NatBatch::new(&env.shared, env.now), evicted.reverse.dst);
         batch.release(&Translation::of(&evicted));
-        match batch.nat().reserve_flow(key, outside, self.env.now) {
-            nat::Reserved::Fresh | nat::Reserved::Shared => Ok(outside),
-            nat::Reserved::Conflict { .. } | nat::Reserved::Unmanaged => {
+        match batch.lock_nat().reserve_flow(key, outside, self.env.now) {
+            nat::ReserveOutcome::Created | nat::ReserveOutcome::Shared => Ok(outside),
+            nat::ReserveOutcome::Conflict { .. } | nat::ReserveOutcome::Unmanaged => {
                 Err(DropReason::NatExhausted)
             }
         }
     }
 
     /// Releases the source NAT mapping of a session that could not be opened.
-    pub(super) fn unmap_source(&mut self, key: &FlowKey, outside: Endpoint) {
+    pub(super) fn release_nat_port(&mut self, key: &FlowKey, outside: Endpoint) {
         self.release_translation(*key, reply_key(key, outside));
     }
 
     /// Translates and forwards an ICMP error about the session of `key`. The error neither refreshes nor ends the
     /// session (RFC 5508 REQ-4, RFC 5382 REQ-10).
-    pub(super) fn pass_icmp_error(
+    pub(super) fn forward_icmp_error(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -190,7 +196,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if matches!(mode, EgressMode::AwaitingNeighbor) {
             return Ok(Outcome::Waiting);
         }
-        let quoted = error.embedded.key;
+        let quoted = error.quoted.key;
         let outer = (outer_src, dst.ip);
         if (dst, src) != (quoted.src, quoted.dst) || outer != (packet.ip.src, packet.ip.dst) {
             rewrite::translate_icmp_error(packet.frame, &packet.ip, outer, (dst, src))?;

@@ -12,8 +12,8 @@ use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
 use crate::model::plan::Interface;
 use crate::state::fragments::HeldFragment;
-use crate::state::outbox::{InputFrame, Outbox, Stage};
-use crate::state::steering::{Arrival, ShardIndex};
+use crate::state::outbox::{InputFrame, Outbox, PipelineStage};
+use crate::state::steering::{ShardIndex, SteeringMode};
 use crate::state::unresolved::UnresolvedFrame;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -24,9 +24,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        let arrival = self.arrival(interface, key);
-        let owner = self.env.shared.steering.shard(key, arrival);
-        if let Some(elsewhere) = self.hand_to_shard(owner, packet, Stage::Flow(*key))? {
+        let arrival = self.classify_arrival(interface, key);
+        let owner = self.env.shared.steering.owner_shard(key, arrival);
+        if let Some(elsewhere) = self.hand_to_shard(owner, packet, PipelineStage::Flow(*key))? {
             return Ok(elsewhere);
         }
         if let Some(elsewhere) = self.fetch_from_previous_shard(interface, packet, key)? {
@@ -49,24 +49,24 @@ impl<O: Outbox> Pipeline<'_, O> {
             protocol: packet.ip.protocol,
         };
         let home = self.env.shared.steering.fragment_shard(&datagram);
-        if let Some(elsewhere) = self.hand_to_shard(home, packet, Stage::Fragment)? {
+        if let Some(elsewhere) = self.hand_to_shard(home, packet, PipelineStage::Fragment)? {
             return Ok(elsewhere);
         }
         let (fragments, now) = (&mut self.state.fragments, self.env.now);
         let key = if packet.ip.is_later_fragment() {
             match fragments.on_later_fragment(datagram, fragment.offset, now) {
-                LaterFragmentAction::Known(key) => key,
+                LaterFragmentAction::Forward(key) => key,
                 LaterFragmentAction::Wait => return self.hold_fragment(datagram, packet),
-                LaterFragmentAction::Full => return Err(DropReason::FragmentTableFull),
-                LaterFragmentAction::Overlap => return Err(DropReason::Malformed),
+                LaterFragmentAction::DropTrackerFull => return Err(DropReason::FragmentTableFull),
+                LaterFragmentAction::DropOverlap => return Err(DropReason::Malformed),
             }
         } else {
             let Some(key) = packet.ip.flow_key() else {
                 return self.handle_without_flow_key(interface, packet);
             };
             match fragments.on_first_fragment(datagram, key, now) {
-                FirstFragmentResult::Remembered => {}
-                FirstFragmentResult::Awaited => self.release_fragments(datagram),
+                FirstFragmentResult::Tracked => {}
+                FirstFragmentResult::TrackedWithHeld => self.release_fragments(datagram),
                 FirstFragmentResult::Full => return Err(DropReason::FragmentTableFull),
             }
             key
@@ -79,7 +79,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         to: ShardIndex,
         packet: &mut Packet<'_>,
-        stage: Stage,
+        stage: PipelineStage,
     ) -> Result<Option<Outcome>, DropReason> {
         if to == self.env.index {
             return Ok(None);
@@ -119,21 +119,22 @@ impl<O: Outbox> Pipeline<'_, O> {
                 ingress: held.ingress,
                 frame: held.frame,
                 offload: Offload::None,
-                stage: Stage::Fragment,
+                stage: PipelineStage::Fragment,
             };
             self.state.queue_follow_up(held, self.env.now);
         }
     }
 
-    /// Determines how the shard of a packet that arrived on `interface` is derived from its key.
-    pub(super) fn arrival(&self, interface: &Interface, key: &FlowKey) -> Arrival {
-        if let Some(bucket) = self.env.shared.steering.aliased(key) {
-            return Arrival::Aliased(bucket);
+    /// Classifies a packet on `interface` as inside, outside, waypoint or aliased, which determines how its shard is
+    /// derived from `key`.
+    pub(super) fn classify_arrival(&self, interface: &Interface, key: &FlowKey) -> SteeringMode {
+        if let Some(bucket) = self.env.shared.steering.aliased_bucket(key) {
+            return SteeringMode::Aliased(bucket);
         }
         match self.waypoint_bucket(interface, key) {
-            Some(bucket) => Arrival::Waypoint(bucket),
-            None if self.env.topology.translates(interface) => Arrival::Outside,
-            None => Arrival::Inside,
+            Some(bucket) => SteeringMode::Waypoint(bucket),
+            None if self.env.topology.has_source_nat(interface) => SteeringMode::Outside,
+            None => SteeringMode::Inside,
         }
     }
 }

@@ -7,23 +7,24 @@ use wire::{IpPacket, Payload};
 
 use super::Pipeline;
 use super::classify::reply_key;
-use super::decision::{CurrentPath, SessionDecision, SessionPath, ingress};
+use super::decision::{CurrentPath, SessionDecision, SessionPath, ingress_of};
 use super::ingress::check_addresses;
 use crate::model::plan::{AddressKind, Interface, OwnAddress, Topology};
 use crate::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
 use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict};
-use crate::state::steering::Arrival;
+use crate::state::steering::SteeringMode;
 
-/// The length of [`Trace::allowing_rules`].
-const LISTED_RULES: usize = 5;
+/// The maximum number of rules listed in [`Trace::allowing_rules`].
+const MAX_LISTED_RULES: usize = 5;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// `None` if another shard owns the flow. The environment has the candidate, if the query has one.
+    /// Evaluates how the first packet of the queried flow would be handled; `None` if another shard owns the flow. If
+    /// the query has a candidate configuration, `self.env` must hold it.
     pub(crate) fn trace(&mut self, query: &TraceQuery, running: &Topology) -> Option<Trace> {
         let (env, key) = (self.env, &query.key);
-        let Some(interface) = env.trace_ingress(query) else {
+        let Some(interface) = env.ingress_for_query(query) else {
             return Some(Trace::default());
         };
         let known = self.state.table.lookup(key);
@@ -33,9 +34,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let policy = &env.topology.plan.policy;
         let mut trace = Trace {
             ingress: Some(interface.plan.name.clone()),
-            tenant: policy.tenant(&ingress(interface), key.src.ip).cloned(),
+            tenant: policy.tenant(&ingress_of(interface), key.src.ip).cloned(),
             is_interface_tenant: interface.plan.tenant.is_some(),
-            is_standby: !env.parts.forwards() || self.would_be_owned_by_peer(interface, key),
+            is_standby: !env.roles.forwards_any() || self.would_be_owned_by_peer(interface, key),
             session: known.and_then(|hit| Some(self.state.table.get(hit.slot)?.id())),
             ..Trace::default()
         };
@@ -43,19 +44,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         let hop = match (known.filter(|_| query.candidate.is_none()), own) {
             (Some(hit), _) => self.trace_session(interface, hit, &mut trace),
             (None, Some(own))
-                if !self.is_hairpin_target(interface, key) && !policy.is_forwarded(key) =>
+                if !self.is_hairpin_target(interface, key) && !policy.matches_port_forward(key) =>
             {
-                let drop = env.trace_local(interface, key, own, &mut trace).err();
+                let drop_reason = env.trace_local(interface, key, own, &mut trace).err();
                 return Some(Trace {
-                    drop,
+                    drop_reason,
                     is_local: true,
                     ..trace
                 });
             }
             (None, _) => self.trace_transit(interface, key, &mut trace),
         };
-        trace.drop = hop
-            .and_then(|hop| self.trace_hop(hop, running, &mut trace))
+        trace.drop_reason = hop
+            .and_then(|hop| self.trace_next_hop(hop, running, &mut trace))
             .err();
         Some(trace)
     }
@@ -66,14 +67,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         let path = decision.and_then(|it| it.path.ok());
         let owner = match path.map(|it| it.destination) {
             Some(dst) if dst != key.dst => {
-                steering.shard(&FlowKey { dst, ..*key }, Arrival::Inside)
+                steering.owner_shard(&FlowKey { dst, ..*key }, SteeringMode::Inside)
             }
-            Some(_) | None => steering.shard(key, self.arrival(interface, key)),
+            Some(_) | None => steering.owner_shard(key, self.classify_arrival(interface, key)),
         };
         owner == self.env.index
     }
 
-    /// The next hop of an existing session, and whether it is live.
+    /// Fills `trace` from an existing session. Returns the session's next hop, and whether that is live.
     fn trace_session(
         &self,
         interface: &Interface,
@@ -86,15 +87,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         let leaving = session.outgoing_key(hit.direction);
         trace.service = Some(session.service().clone());
         if hit.direction == types::Direction::Forward
-            && let Ok(decision) =
-                self.env
-                    .decider()
-                    .decide_for(interface, &key, Some(CurrentPath::of(session)))
+            && let Ok(decision) = self.env.decider().decide_with_path(
+                interface,
+                &key,
+                Some(CurrentPath::of_session(session)),
+            )
         {
             trace.rule = Some(decision.verdict.rule.text.clone());
             trace.route = self.env.trace_route(&decision, &key);
         }
-        if let Some(peered) = session.peered() {
+        if let Some(peered) = session.svr_state() {
             trace.route = Some(TraceRoute::Peer {
                 name: peered.peering.peer.clone(),
                 is_encrypted: peered.peering.encrypted,
@@ -107,7 +109,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok((hop, self.env.routing.next_hops.is_live(hop)))
     }
 
-    /// The same for a new session. The checks have the order of [`Pipeline::open_session`].
+    /// Fills `trace` for a new transit flow, with the checks of [`Pipeline::open_session`] in the same order. Returns
+    /// the next hop, and whether it is live.
     fn trace_transit(
         &mut self,
         interface: &Interface,
@@ -122,17 +125,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.topology.is_own(key.src.ip) {
             return Err(DropReason::MartianSource);
         }
-        let selection = policy.select(&ingress(interface), &env.decider().service_key(key));
+        let selection =
+            policy.classify_flow(&ingress_of(interface), &env.decider().service_key(key));
         let service = selection.service.map(|it| it.service);
         trace.service = service.map(|it| it.name.clone());
         let rules = service.into_iter().flat_map(|it| &it.rules);
         trace.allowing_rules = rules
             .filter(|it| it.allows)
-            .take(LISTED_RULES)
+            .take(MAX_LISTED_RULES)
             .map(|it| it.text.clone())
             .collect();
         let decision = env.decider().decide(interface, key);
-        let access_rule = service.and_then(|it| it.rule(selection.tenant, key.src.ip));
+        let access_rule = service.and_then(|it| it.matching_rule(selection.tenant, key.src.ip));
         let rule = match &decision {
             Ok(decision) => Some(decision.verdict.rule),
             Err(refusal) => refusal.rule.map(|it| &it.label).or(access_rule),
@@ -140,12 +144,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         trace.rule = rule.map(|it| it.text.clone());
         let decision = decision?;
         trace.service = Some(decision.verdict.service.clone());
-        if let Route::Peers(preference) = decision.verdict.route {
+        if let Route::SvrPeers(preference) = decision.verdict.route {
             if key.protocol.is_portless() {
                 return Err(DropReason::UnsupportedProtocol);
             }
-            self.trace_limits(key)?;
-            let is_encrypted = self.encrypts(decision.verdict.service);
+            self.check_session_limits(key)?;
+            let is_encrypted = self.is_encrypted_service(decision.verdict.service);
             let setup = self.setup_peer_session(interface, key, preference, is_encrypted)?;
             trace.route = setup.peering.map(|it| TraceRoute::Peer {
                 name: it.peer.clone(),
@@ -155,26 +159,26 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         trace.route = env.trace_route(&decision, key);
         let path = decision.path?;
-        trace.nat_source = path.external;
+        trace.nat_source = path.source_nat;
         trace.nat_destination = Some(path.destination).filter(|it| *it != key.dst);
         if trace.session.is_none() {
-            self.trace_limits(key)?;
-            self.trace_nat(key, path)?;
+            self.check_session_limits(key)?;
+            self.check_nat_available(key, path)?;
         }
         Ok((path.hops.forward, path.is_live))
     }
 
-    fn trace_limits(&mut self, key: &FlowKey) -> Result<(), DropReason> {
-        let shortage = self.state.table.shortage(key.src.ip);
+    fn check_session_limits(&mut self, key: &FlowKey) -> Result<(), DropReason> {
+        let shortage = self.state.table.exceeded_limit(key.src.ip);
         match shortage.filter(|it| !self.can_evict(key, *it)) {
             None => Ok(()),
-            Some(Shortage::Host) => Err(DropReason::HostLimit),
-            Some(Shortage::Table | Shortage::Ports(_)) => Err(DropReason::SessionTableFull),
+            Some(Shortage::HostLimit) => Err(DropReason::HostLimit),
+            Some(Shortage::TableFull | Shortage::NatPorts(_)) => Err(DropReason::SessionTableFull),
         }
     }
 
-    fn trace_nat(&mut self, key: &FlowKey, path: SessionPath) -> Result<(), DropReason> {
-        let Some(external) = path.external else {
+    fn check_nat_available(&mut self, key: &FlowKey, path: SessionPath) -> Result<(), DropReason> {
+        let Some(external) = path.source_nat else {
             return Ok(());
         };
         let (shared, dst, now) = (&self.env.shared, path.destination, self.env.now);
@@ -191,22 +195,26 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let checked = shared.nat.lock().check_flow(&inside, external, now);
         if checked == Err(DropReason::NatExhausted)
-            && self.can_evict(&inside, Shortage::Ports(external))
+            && self.can_evict(&inside, Shortage::NatPorts(external))
         {
             return Ok(());
         }
         checked
     }
 
-    /// Requests an unknown MAC address, as the packet would.
-    fn trace_hop(
+    /// Records the egress interface and the state of the next hop in `trace`. Starts resolving an unknown neighbour, as
+    /// a real packet would.
+    fn trace_next_hop(
         &mut self,
         (hop, is_live): (Hop, bool),
         running: &Topology,
         trace: &mut Trace,
     ) -> Result<(), DropReason> {
         let (env, interface, ip) = (self.env, hop.interface, hop.neighbor);
-        let egress = env.topology.by_giid(interface).filter(|_| !hop.is_closed());
+        let egress = env
+            .topology
+            .by_giid(interface)
+            .filter(|_| !hop.is_unrouted());
         let egress = egress.ok_or(DropReason::NoRoute)?;
         trace.egress = Some(egress.plan.name.clone());
         // A hairpinned packet does not leave.
@@ -221,7 +229,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if env.shared.unresponsive_gateways.lock().contains(&hop) || !(is_known || is_live) {
             return Err(DropReason::NeighborUnreachable);
         }
-        let can_ask = env.role_on(egress).forwards()
+        let can_ask = env.role_on(egress).is_forwarding()
             && running
                 .by_giid(interface)
                 .is_some_and(|it| it.plan.addresses == egress.plan.addresses);
@@ -240,7 +248,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 }
 
 impl BatchEnv {
-    fn trace_ingress(&self, query: &TraceQuery) -> Option<&Interface> {
+    fn ingress_for_query(&self, query: &TraceQuery) -> Option<&Interface> {
         let mut all = self.topology.interfaces.iter();
         if let Some(name) = &query.ingress {
             return all.find(|it| it.plan.name == *name);
@@ -253,19 +261,20 @@ impl BatchEnv {
     fn trace_route(&self, decision: &SessionDecision<'_>, key: &FlowKey) -> Option<TraceRoute> {
         let key = self.decider().service_key(key);
         match decision.verdict.route {
-            Route::Hops(_) => {
+            Route::ServiceRoutes(_) => {
                 let name = decision.service_route.cloned();
-                Some(name.map_or(TraceRoute::Undelivered, TraceRoute::Service))
+                Some(name.map_or(TraceRoute::NoServiceRoute, TraceRoute::Service))
             }
-            Route::Learned => {
-                let entry = self.decider().lookup(key.dst.ip)?;
+            Route::Fib => {
+                let entry = self.decider().lookup_route(key.dst.ip)?;
                 Some(TraceRoute::Fib(entry.prefix, entry.path.origin()))
             }
-            Route::Peers(_) => None,
+            Route::SvrPeers(_) => None,
         }
     }
 
-    /// The result of [`Pipeline::handle_local`] on the active node.
+    /// Predicts the result of [`Pipeline::handle_local`] on the active node for a flow to one of the router's own
+    /// addresses.
     fn trace_local(
         &self,
         interface: &Interface,
@@ -281,7 +290,7 @@ impl BatchEnv {
                 .map(|it| it.label.text.clone());
             decision.map(drop).map_err(DropReason::from)
         };
-        let punted = first_packet(interface, key)
+        let punted = synthesize_packet(interface, key)
             .and_then(|ip| self.trace_punt(interface, key, &ip, &mut rules));
         if let Some(result) = punted {
             return result;
@@ -301,7 +310,7 @@ impl BatchEnv {
         }
     }
 
-    /// Asks the filters of the local services; `None` if all ignore the packet.
+    /// Evaluates the punt filters of FRR and the local services for a traced packet; `None` if none of them matches.
     fn trace_punt(
         &self,
         interface: &Interface,
@@ -309,7 +318,10 @@ impl BatchEnv {
         ip: &IpPacket,
         rules: &mut impl FnMut(Result<(), DropReason>) -> Result<(), DropReason>,
     ) -> Option<Result<(), DropReason>> {
-        let (speaker, policy) = (self.routing.speaker.as_ref(), &self.topology.plan.policy);
+        let (speaker, policy) = (
+            self.routing.punt_filter.as_ref(),
+            &self.topology.plan.policy,
+        );
         if speaker.is_some_and(|it| it.accepts(interface.plan.giid, ip)) {
             return Some(Ok(()));
         }
@@ -319,10 +331,10 @@ impl BatchEnv {
             ports: Some((key.src.port, key.dst.port)),
             is_local: true,
             is_active: true,
-            tenant: policy.tenant(&ingress(interface), key.src.ip),
+            tenant: policy.tenant(&ingress_of(interface), key.src.ip),
         };
         let services: &[_] = match (key.protocol, key.dst.port) {
-            (Protocol::UDP, super::punt::BOOTPS) if key.dst.ip.is_ipv4() => {
+            (Protocol::UDP, super::punt::DHCP_SERVER_PORT) if key.dst.ip.is_ipv4() => {
                 &[PuntService::DhcpServer, PuntService::Host]
             }
             (Protocol::TCP | Protocol::UDP, _) => &[PuntService::Dns, PuntService::Host],
@@ -337,10 +349,10 @@ impl BatchEnv {
             let mut result = match (subscriber.filter)(&candidate) {
                 PuntVerdict::Ignore => return None,
                 PuntVerdict::Deny => return Some(rules(denied).and(denied)),
-                PuntVerdict::Restricted(_) => denied,
+                PuntVerdict::AcceptIfRuleAllows(_) => denied,
                 PuntVerdict::Accept | PuntVerdict::AcceptClass(_) => Ok(()),
             };
-            if super::punt::is_filtered(*service, key) {
+            if super::punt::is_subject_to_firewall(*service, key) {
                 result = rules(result);
             }
             Some(result.and(self.decider().reply_hop(interface, key).map(drop)))
@@ -348,8 +360,8 @@ impl BatchEnv {
     }
 }
 
-/// The parsed headers of a packet with `key`, for the filters of local services.
-fn first_packet(interface: &Interface, key: &FlowKey) -> Option<IpPacket> {
+/// Builds the parsed headers of a synthetic first packet of the flow `key`, for the punt filters of local services.
+fn synthesize_packet(interface: &Interface, key: &FlowKey) -> Option<IpPacket> {
     let (mut frame, src_port, dst_port) = (Vec::new(), key.src.port, key.dst.port);
     let [from, to] = [key.src, key.dst].map(|it| (interface.mac, it.ip));
     wire::build::tcp_syn(&mut frame, from, to, (src_port, dst_port), 0)?;

@@ -8,17 +8,17 @@ use types::{Direction, DropReason, ForwardingState, Instant};
 use crate::neighbors::table::NeighborKey;
 use crate::shard::Shard;
 use crate::state::local::ShardState;
-use crate::state::offload::usage_of;
+use crate::state::offload::fast_path_usage;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
 /// The maximum number of session timers checked between two packet batches.
 const TIMERS_PER_ITERATION: usize = 512;
-/// The interval at which a resolution request is repeated to the neighbour actor, which has its own timers for
+/// The interval at which a shard repeats its resolution requests to the neighbour actor, which has its own timers for
 /// solicitations.
 const RESOLUTION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a shard keeps its regular tick after a change of role or plan. Meanwhile it polls for the fast path's first
-/// packet and for the paths that the first shard publishes.
+/// How long a shard keeps polling on its periodic tick after a change of role or configuration, to detect the first
+/// packet that the fast path forwards and new SVR paths from shard 0.
 pub(super) const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 impl Shard {
@@ -26,35 +26,43 @@ impl Shard {
     pub fn expire(&mut self, out: &mut impl Outbox) -> bool {
         let now = self.env.now;
         let forgotten_at = self.state.usage_reset_at;
-        let ShardState { table, ended, .. } = &mut self.state;
+        let ShardState {
+            table,
+            ended_sessions,
+            ..
+        } = &mut self.state;
         // A draining node does not see the packets that the new active node forwards, so it expires no sessions.
-        let parts = &self.env.parts;
+        let parts = &self.env.roles;
         let is_leaving = parts.any(|it| matches!(it, ForwardingState::Draining(_)));
         let more = !is_leaving
             && table.expire_with(
                 now,
                 TIMERS_PER_ITERATION,
-                ended,
+                ended_sessions,
                 |session| {
                     let directions = [Direction::Forward, Direction::Reverse];
-                    let seen = directions.map(|it| usage_of(&*out, session, it).last_packet_at);
+                    let seen =
+                        directions.map(|it| fast_path_usage(&*out, session, it).last_packet_at);
                     // A generation change may have erased the fast path's timestamp of either direction.
                     seen.into_iter().flatten().chain([forgotten_at]).max()
                 },
-                |session| self.env.log_end(session, None, &*out),
+                |session| self.env.log_session_end(session, None, &*out),
             );
         self.state.evict_offloaded(out);
-        for record in &self.state.ended {
-            self.env.count_end(record, Ending::of_expired(record));
+        for record in &self.state.ended_sessions {
+            self.env
+                .count_session_end(record, Ending::of_expired(record));
         }
-        self.env.shared.release(&mut self.state.ended, now);
-        for (neighbor, held) in self.state.pending.expire(now) {
+        self.env
+            .shared
+            .release_nat_state(&mut self.state.ended_sessions, now);
+        for (neighbor, held) in self.state.awaiting_neighbor.expire(now) {
             self.fail_held_frame(neighbor, held, out);
         }
         self.drain_follow_ups(out);
         self.retry_resolution(out);
         self.expire_fragments();
-        self.log_takeovers();
+        self.log_taken_over_flows();
         self.run_svr_timers(out);
         self.update_session_gauges();
         more
@@ -63,11 +71,11 @@ impl Shard {
     /// Repeats the resolution requests for queued frames, because the neighbour actor's queue may have been full.
     fn retry_resolution(&mut self, out: &mut impl Outbox) {
         let now = self.env.now;
-        if self.state.pending.is_empty() || now < self.state.resolution_retry_at {
+        if self.state.awaiting_neighbor.is_empty() || now < self.state.resolution_retry_at {
             return;
         }
         self.state.resolution_retry_at = now + RESOLUTION_RETRY_INTERVAL;
-        for NeighborKey { interface, ip } in self.state.pending.neighbors() {
+        for NeighborKey { interface, ip } in self.state.awaiting_neighbor.neighbors() {
             out.notify_neighbors(neighbor::Event::Needed { interface, ip });
         }
     }
@@ -85,14 +93,17 @@ impl Shard {
             });
     }
 
-    /// Offers each NAT address that is low on ports to `offer`. Refused addresses are kept for the next call.
-    pub fn report_low_blocks(&mut self, mut offer: impl FnMut(std::net::IpAddr) -> bool) {
-        self.state.low_blocks.retain(|address| !offer(*address));
+    /// Passes each NAT address that is low on ports to `offer`. Addresses for which it returns `false` are kept for the
+    /// next call.
+    pub fn report_low_nat_ports(&mut self, mut offer: impl FnMut(std::net::IpAddr) -> bool) {
+        self.state
+            .low_port_addresses
+            .retain(|address| !offer(*address));
     }
 
     /// The next time at which [`Shard::expire`] must run, apart from the regular tick.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let pending = self.state.pending.next_deadline();
+        let pending = self.state.awaiting_neighbor.next_deadline();
         let fragments = self.state.fragments.next_deadline();
         let peers = self.svr_deadline();
         [pending, fragments, peers].into_iter().flatten().min()
@@ -101,19 +112,19 @@ impl Shard {
     /// Whether the shard has work in progress that has no deadline of its own, and so needs the regular tick.
     pub(crate) fn needs_tick(&self) -> bool {
         let Self { env, state } = self;
-        env.now < state.settled_at
-            || !state.pending.is_empty()
-            || !state.low_blocks.is_empty()
+        env.now < state.poll_until
+            || !state.awaiting_neighbor.is_empty()
+            || !state.low_port_addresses.is_empty()
             || state.takeover_scans.0.iter().any(Option::is_some)
             || env.shared.steering.is_migrating()
-            || (env.parts.forwards() && !env.peers.paths.is_empty())
+            || (env.roles.forwards_any() && !env.peers.paths.is_empty())
     }
 
     /// Samples the traffic counters of the next few sessions. Returns when the next call is due.
     pub(crate) fn sample_traffic(&mut self, out: &impl Outbox) -> Instant {
         let table = &mut self.state.table;
         table.scan_traffic(self.env.now, |session, direction| {
-            usage_of(out, session, direction).volume
+            fast_path_usage(out, session, direction).volume
         })
     }
 }

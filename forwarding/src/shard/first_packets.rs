@@ -5,26 +5,26 @@ use types::{DropReason, Instant};
 use super::Shard;
 use crate::pipeline::Outcome;
 use crate::state::first_packets::QUEUE_TIMEOUT;
-use crate::state::outbox::{Outbox, QueuedFrame, Stage};
-use crate::stats::sessions::{Setup, Transport};
+use crate::state::outbox::{Outbox, PipelineStage, QueuedFrame};
+use crate::stats::sessions::{Transport, UntimedSetup};
 
 impl Shard {
-    /// Sets the overload state; `more` means that more than one batch of frames is pending. Under overload, and until
-    /// their queue is empty, first packets are queued so that existing sessions go first.
+    /// Updates the shard's overload state; `more` means that more than one batch of frames is pending. Under overload,
+    /// and until their queue is empty, first packets of new flows are queued so that existing sessions go first.
     pub fn set_overloaded(&mut self, more: bool) {
         self.state.is_overloaded = more || !self.state.first_packets.is_empty();
     }
 
-    /// The number of queued first packets.
+    /// The number of queued packets that would each open a new session.
     pub(crate) const fn queued_first_packets(&self) -> usize {
         self.state.first_packets.len()
     }
 
-    /// Dequeues the next first packet, which the caller must pass to [`Shard::process_first_packet`].
+    /// Dequeues the next first packet of a new flow, which the caller must pass to [`Shard::process_first_packet`].
     pub fn pop_first_packet(&mut self) -> Option<QueuedFrame> {
-        let next = self.state.first_packets.next();
+        let next = self.state.first_packets.pop_round_robin();
         let waiting = self.state.first_packets.len() as u64;
-        self.env.counters.first_packets.set(waiting);
+        self.env.counters.queued_first_packets.set(waiting);
         next
     }
 
@@ -37,35 +37,35 @@ impl Shard {
         let waited = self.env.now.saturating_since(input.queued_at);
         self.env.counters.add_wait(waited);
         if waited > QUEUE_TIMEOUT {
-            if let Stage::AtOwner(key) = input.stage {
-                self.state.setups.push(Setup {
+            if let PipelineStage::AtOwner(key) = input.stage {
+                self.state.untimed_setups.push(UntimedSetup {
                     transport: Transport::of(key.protocol),
                     is_opened: false,
-                    since: input.queued_at,
+                    started_at: input.queued_at,
                 });
             }
             self.env.drop_queued(input, DropReason::QueueTimeout);
             return Err(DropReason::QueueTimeout);
         }
         self.state.is_overloaded = false;
-        let before = self.state.setups.len();
-        let result = self.run_counted(input.as_input(), out);
-        if let Some(setup) = self.state.setups.get_mut(before) {
-            setup.since = input.queued_at;
+        let before = self.state.untimed_setups.len();
+        let result = self.run_pipeline(input.as_input(), out);
+        if let Some(setup) = self.state.untimed_setups.get_mut(before) {
+            setup.started_at = input.queued_at;
         }
         self.drain_follow_ups(out);
         result
     }
 
     /// Whether there are session setups for [`Shard::record_setup_times`] to record.
-    pub(crate) const fn has_setups(&self) -> bool {
-        !self.state.setups.is_empty()
+    pub(crate) const fn has_unrecorded_setups(&self) -> bool {
+        !self.state.untimed_setups.is_empty()
     }
 
     /// Records the duration of this iteration's session setups, whose frames were sent at `now`.
     pub fn record_setup_times(&mut self, now: Instant) {
         let session_stats = &self.env.counters.session_stats;
-        for setup in self.state.setups.drain(..) {
+        for setup in self.state.untimed_setups.drain(..) {
             session_stats.record_setup(setup, now);
         }
     }

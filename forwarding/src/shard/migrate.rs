@@ -18,19 +18,19 @@ use types::{ForwardingState, PerGroup};
 
 use crate::shard::Shard;
 use crate::state::local::shard_limit;
-use crate::state::outbox::{Outbox, Stage};
+use crate::state::outbox::{Outbox, PipelineStage};
 use crate::state::steering::ShardIndex;
 
 impl Shard {
     /// If the shard count has changed, starts a new table and marks the old one for migration.
     pub(crate) fn apply_shard_count(&mut self) {
-        let shards = self.env.shared.steering.shards();
-        if shards == self.state.shards {
+        let shards = self.env.shared.steering.shard_count();
+        if shards == self.state.shard_count {
             return;
         }
-        self.state.shards = shards;
+        self.state.shard_count = shards;
         let limit = shard_limit(self.env.topology.plan.limits.max_sessions, shards);
-        let epochs = PerGroup(self.env.parts.0.map(ForwardingState::epoch));
+        let epochs = PerGroup(self.env.roles.0.map(ForwardingState::epoch));
         let now = self.env.now;
         let table = self.state.table.replace_with_empty(limit, epochs, now);
         self.state.migration.start(table);
@@ -39,37 +39,39 @@ impl Shard {
         self.revalidate_all();
         // Queued first packets may now belong to other shards, so they must be steered again.
         for input in self.state.first_packets.iter_mut() {
-            if let Stage::AtOwner(key) = input.stage {
-                input.stage = Stage::Flow(key);
+            if let PipelineStage::AtOwner(key) = input.stage {
+                input.stage = PipelineStage::Flow(key);
             }
         }
     }
 
     /// Sends a batch of sessions from the old table to their new shards. Returns whether there may be more.
-    pub fn migrate_some(&mut self, out: &mut impl Outbox) -> bool {
+    pub fn migrate_next_batch(&mut self, out: &mut impl Outbox) -> bool {
         let Self { env, state } = self;
-        if state.migration.remaining().is_none() {
+        if state.migration.unmigrated_sessions().is_none() {
             return false;
         }
         // Limits the batches in flight, so that the receiving shards still have time for packets.
-        if env.shared.migrations_in_flight.load(Ordering::Relaxed) >= state.shards {
+        if env.shared.migrations_in_flight.load(Ordering::Relaxed) >= state.shard_count {
             return true;
         }
         let by_owner = state
             .migration
-            .take_batch(&env.shared.steering, state.shards);
+            .take_batch(&env.shared.steering, state.shard_count);
         for (owner, sessions) in by_owner.into_iter().enumerate() {
             if !sessions.is_empty()
                 && let Err(refused) = state.send_sessions(ShardIndex(owner), sessions, env, out)
             {
-                state.migration.restore(refused, env.now, &mut state.ended);
+                state
+                    .migration
+                    .requeue_sessions(refused, env.now, &mut state.ended_sessions);
             }
         }
         self.update_session_gauges();
         self.state.migration.has_more()
     }
 
-    /// Returns the old table once all its sessions have migrated.
+    /// Takes the session table from before a change of the shard count, once all its sessions have migrated.
     pub fn take_drained_table(&mut self) -> Option<SessionTable> {
         self.state.migration.finish()
     }
@@ -83,16 +85,16 @@ impl Shard {
     /// Steers the frames queued for neighbour resolution again, so that they move to their new shards.
     pub fn hand_over_pending_frames(&mut self, out: &mut impl Outbox) {
         let Self { env, state } = self;
-        for held in state.pending.take_resolved(|_| true) {
+        for held in state.awaiting_neighbor.take_resolved(|_| true) {
             state.queue_follow_up(held, env.now);
         }
         self.drain_follow_ups(out);
     }
 
-    /// Whether the shard has no queued frames, reports or unreplicated changes.
+    /// Whether the shard has no queued frames, unreported NAT port shortages or unreplicated changes.
     pub(crate) fn is_idle(&self) -> bool {
         let state = &self.state;
-        let waits = !state.pending.is_empty() || !state.first_packets.is_empty();
-        !waits && state.low_blocks.is_empty() && !self.is_dirty()
+        let waits = !state.awaiting_neighbor.is_empty() || !state.first_packets.is_empty();
+        !waits && state.low_port_addresses.is_empty() && !self.is_dirty()
     }
 }

@@ -8,28 +8,28 @@ mod expiry;
 mod first_packets;
 pub(crate) mod flows;
 mod migrate;
-pub(crate) mod reader;
 pub(crate) mod replicate;
 mod revalidate;
 mod svr;
+pub(crate) mod table_reader;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use session::table::SessionTable;
 use types::{DropReason, ForwardingState, Giid, GroupId, Instant, PerGroup};
-use wire::icmp::Cause;
+use wire::icmp::ErrorCause;
 use wire::packet::{Frame, parse};
 
 use crate::model::plan::{PortIndex, Topology};
 use crate::neighbors::table::NeighborKey;
 use crate::pipeline::{Outcome, Packet, Pipeline};
-use crate::shard::reader::TableReader;
+use crate::shard::table_reader::TableReader;
 use crate::state::env::BatchEnv;
 use crate::state::first_packets::QUEUE_TIMEOUT;
 use crate::state::local::{ShardState, shard_limit};
-use crate::state::outbox::{InputFrame, Outbox, QueuedFrame, Stage};
-use crate::state::shared::Shared;
+use crate::state::outbox::{InputFrame, Outbox, PipelineStage, QueuedFrame};
+use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
 use crate::state::unresolved::UnresolvedFrame;
 use crate::stats::counters::WorkerCounters;
@@ -38,8 +38,8 @@ pub use crate::state::env::BatchContext;
 
 /// How long a frame may wait in the hand-over queue of an overloaded worker.
 pub(crate) const MAX_HAND_OVER_DELAY: Duration = Duration::from_millis(100);
-/// The queue length that indicates overload. In a shorter queue, an old frame only means that the thread was not
-/// scheduled.
+/// The length of the hand-over queue at which a worker counts as overloaded. In a shorter queue, an old frame only
+/// means that the thread was not scheduled.
 const OVERLOAD_BACKLOG: usize = 1_024;
 
 /// The packet processing logic and state of one worker, without I/O.
@@ -52,7 +52,7 @@ impl Shard {
     /// Creates an empty shard, on standby.
     pub fn new(
         index: ShardIndex,
-        shared: Arc<Shared>,
+        shared: Arc<SharedState>,
         topology: Arc<Topology>,
         counters: Arc<WorkerCounters>,
     ) -> Self {
@@ -62,11 +62,11 @@ impl Shard {
             neighbors: shared.neighbors.load_full(),
             routing: shared.routing.load_full(),
             peers: Arc::default(),
-            recorded: **shared.recorded.load(),
+            recorded: **shared.record_selection.load(),
             shared,
             topology,
             counters,
-            parts: PerGroup::default(),
+            roles: PerGroup::default(),
             generation: None,
             now: Instant::START,
             unix_ms: 0,
@@ -76,9 +76,9 @@ impl Shard {
         new
     }
 
-    /// Sets the table's limits to this shard's share of the node's.
+    /// Sets the session table's limits to this shard's share of the node-wide limits.
     pub(crate) fn apply_limits(&mut self) {
-        let (limits, shards) = (self.env.topology.plan.limits, self.state.shards);
+        let (limits, shards) = (self.env.topology.plan.limits, self.state.shard_count);
         self.state.table.set_limits(types::SessionLimits {
             max_sessions: shard_limit(limits.max_sessions, shards),
             max_per_host: limits.max_per_host.map(|limit| shard_limit(limit, shards)),
@@ -91,13 +91,13 @@ impl Shard {
     pub fn start_batch(&mut self, context: BatchContext, out: &mut impl Outbox) {
         self.env.now = context.now;
         self.env.unix_ms = context.unix_ms;
-        self.env.recorded = **self.env.shared.recorded.load();
+        self.env.recorded = **self.env.shared.record_selection.load();
         if context.generation != self.env.generation {
             self.env.generation = context.generation;
             self.state.usage_reset_at = context.now;
         }
-        if context.parts != self.env.parts {
-            self.change_roles(context.parts);
+        if context.roles != self.env.roles {
+            self.change_roles(context.roles);
         }
         self.apply_shard_count();
         self.load_routes();
@@ -105,9 +105,9 @@ impl Shard {
         if !Arc::ptr_eq(&neighbors, &self.env.neighbors) {
             self.env.neighbors = Arc::clone(&neighbors);
             drop(neighbors);
-            self.resume_resolved(out);
+            self.resume_resolved_frames(out);
         }
-        self.load_peers(out);
+        self.load_peer_paths(out);
     }
 
     /// Runs a frame through the pipeline, and then any frames that it releases. Returns the first frame's result; all
@@ -117,7 +117,7 @@ impl Shard {
         input: InputFrame<'_>,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
-        let result = self.run(input, out);
+        let result = self.count_and_process(input, out);
         self.drain_follow_ups(out);
         result
     }
@@ -132,7 +132,8 @@ impl Shard {
         self.state.table.prefetch_keys(keys);
     }
 
-    /// Processes a frame from the hand-over queue, in which `backlog` more frames wait.
+    /// Processes a frame that another shard has handed over. `backlog` is the number of frames still in the hand-over
+    /// queue.
     pub fn process_handed_over(
         &mut self,
         input: &mut QueuedFrame,
@@ -142,20 +143,22 @@ impl Shard {
         let waited = self.env.now.saturating_since(input.queued_at);
         // These stages are not steered again, so they must not outlast a change of the shard count.
         let is_resharding = || {
-            matches!(input.stage, Stage::Fetching(_) | Stage::AtOwner(_))
-                && self.env.shared.is_resharding()
+            matches!(
+                input.stage,
+                PipelineStage::FetchingSession(_) | PipelineStage::AtOwner(_)
+            ) && self.env.shared.is_resharding()
         };
         if waited > MAX_HAND_OVER_DELAY
             && (waited > QUEUE_TIMEOUT || backlog >= OVERLOAD_BACKLOG || is_resharding())
         {
-            self.env.counters.packets.add(1);
+            self.env.counters.frames_processed.add(1);
             self.env.drop_queued(input, DropReason::QueueTimeout);
             return Err(DropReason::QueueTimeout);
         }
         self.process(input.as_input(), out)
     }
 
-    /// The index of `interface` in the running plan.
+    /// The port index of `interface` in the running configuration.
     pub(crate) fn port_of(&self, interface: Giid) -> Option<PortIndex> {
         let found = self.env.topology.by_giid(interface)?;
         Some(found.port)
@@ -163,7 +166,7 @@ impl Shard {
 
     /// Handles a failed neighbour resolution: queued frames are rerouted, or dropped with an ICMP error.
     pub fn neighbor_failed(&mut self, neighbor: NeighborKey, out: &mut impl Outbox) {
-        for held in self.state.pending.take_failed(neighbor) {
+        for held in self.state.awaiting_neighbor.take_failed(neighbor) {
             self.fail_held_frame(neighbor, held, out);
         }
         self.drain_follow_ups(out);
@@ -177,17 +180,17 @@ impl Shard {
         if old.interfaces != now.interfaces {
             let first = self.state.first_packets.iter_mut();
             let first = first.chain(self.state.svr.reorder_queue.iter_mut());
-            let pending = self.state.pending.iter_mut();
+            let pending = self.state.awaiting_neighbor.iter_mut();
             let fragments = self.state.held_fragments.iter_mut();
             let ports = first.map(|it| &mut it.ingress);
             let ports = ports.chain(pending.map(|it| &mut it.ingress));
             for port in ports.chain(fragments.map(|it| &mut it.ingress)) {
-                *port = now.port_of(&old, *port);
+                *port = now.remap_port(&old, *port);
             }
         }
         self.apply_limits();
-        self.state.settled_at = self.env.now + expiry::SETTLE_TIME;
-        self.state.revalidation.note_new_plan();
+        self.state.poll_until = self.env.now + expiry::SETTLE_TIME;
+        self.state.revalidation.mark_new_plan();
         self.revalidate_all();
     }
 
@@ -196,13 +199,17 @@ impl Shard {
         &self.state.table
     }
 
-    fn run(&mut self, input: InputFrame<'_>, out: &mut impl Outbox) -> Result<Outcome, DropReason> {
-        self.env.counters.packets.add(1);
-        self.run_counted(input, out)
+    fn count_and_process(
+        &mut self,
+        input: InputFrame<'_>,
+        out: &mut impl Outbox,
+    ) -> Result<Outcome, DropReason> {
+        self.env.counters.frames_processed.add(1);
+        self.run_pipeline(input, out)
     }
 
-    /// Like `run`, for a frame that was already counted on arrival.
-    fn run_counted(
+    /// Runs a frame through the pipeline and counts its drop, if any, but does not add it to the packet counter.
+    fn run_pipeline(
         &mut self,
         input: InputFrame<'_>,
         out: &mut impl Outbox,
@@ -222,23 +229,23 @@ impl Shard {
         result
     }
 
-    /// Processes the follow-up frames. This terminates, because each hairpin decrements the TTL and a held frame is
-    /// released only once.
+    /// Processes the frames that earlier frames have hairpinned or released. The loop ends because each hairpin
+    /// decrements the TTL and a held frame is released only once.
     pub(crate) fn drain_follow_ups(&mut self, out: &mut impl Outbox) {
         while let Some(mut input) = self.state.follow_ups.pop_front() {
             // Drops are counted in `run`; the result is not reported to the caller.
-            let _counted = self.run(input.as_input(), out);
-            self.env.shared.pool.recycle(input.frame);
+            let _counted = self.count_and_process(input.as_input(), out);
+            self.env.shared.buffer_pool.recycle(input.frame);
         }
     }
 
-    fn resume_resolved(&mut self, out: &mut impl Outbox) {
+    fn resume_resolved_frames(&mut self, out: &mut impl Outbox) {
         let Self { env, state } = self;
         let known = state
-            .pending
+            .awaiting_neighbor
             .take_resolved(|neighbor| env.neighbors.get(neighbor).is_some());
         for held in known {
-            env.counters.resumed.add(1);
+            env.counters.frames_resumed.add(1);
             state.queue_follow_up(held, env.now);
         }
         self.drain_follow_ups(out);
@@ -262,11 +269,11 @@ impl Shard {
             };
             let mut pipeline = self.pipeline(out);
             if pipeline.has_other_next_hop(&packet, neighbor) {
-                self.env.counters.resumed.add(1);
+                self.env.counters.frames_resumed.add(1);
                 self.state.queue_follow_up(held, self.env.now);
                 return;
             }
-            pipeline.send_icmp_error(&packet, Cause::AddressUnreachable);
+            pipeline.send_icmp_error(&packet, ErrorCause::AddressUnreachable);
         }
         let drops = &self.env.counters.drops;
         drops.count(DropReason::NeighborUnreachable);
@@ -276,8 +283,8 @@ impl Shard {
 
     /// Applies this node's new role in each redundancy group, without touching any session.
     fn change_roles(&mut self, parts: PerGroup<ForwardingState>) {
-        let before = std::mem::replace(&mut self.env.parts, parts);
-        self.state.settled_at = self.env.now + expiry::SETTLE_TIME;
+        let before = std::mem::replace(&mut self.env.roles, parts);
+        self.state.poll_until = self.env.now + expiry::SETTLE_TIME;
         let mut has_gained = false;
         for group in GroupId::ALL {
             match (before[group].epoch(), parts[group].epoch()) {
@@ -293,10 +300,10 @@ impl Shard {
                 (_, None) => self.state.table.deactivate(group),
             }
         }
-        if has_gained && before.forwards() {
-            self.state.revalidation.rewind(self.env.now);
+        if has_gained && before.forwards_any() {
+            self.state.revalidation.repeat_last_pass(self.env.now);
         }
-        if has_gained || !parts.forwards() {
+        if has_gained || !parts.forwards_any() {
             self.state.revalidation.discard_if_old(self.env.now);
             self.count_revalidation_backlog();
         }
@@ -312,16 +319,18 @@ impl Shard {
 
     pub(crate) fn update_session_gauges(&self) {
         let counters = &self.env.counters;
-        let unmoved = self.state.migration.remaining();
+        let unmoved = self.state.migration.unmigrated_sessions();
         let sessions = self.state.table.len() + unmoved.map_or(0, SessionTable::len);
         counters.sessions.set(sessions as u64);
-        counters.waiting.set(self.state.pending.len() as u64);
+        counters
+            .awaiting_neighbor
+            .set(self.state.awaiting_neighbor.len() as u64);
         let digest = |table: &SessionTable| table.digest().total().sum;
         let sum = digest(&self.state.table).wrapping_add(unmoved.map_or(0, digest));
-        counters.digest.set(sum);
+        counters.session_digest.set(sum);
     }
 
-    /// Read-only queries of the session table.
+    /// Returns a view of the session table for listings and audits.
     pub const fn reader(&self) -> TableReader<'_> {
         TableReader(&self.state)
     }

@@ -20,29 +20,29 @@ const PREFETCH_BATCH: usize = 16;
 pub struct TableReport {
     /// The digest of the sessions that have been published to the cluster.
     pub digest: Digest,
-    /// The number of changes not yet published.
+    /// The number of local session changes that are not yet published to the cluster.
     pub unpublished: u64,
     /// Session removals that were discarded because they stayed unpublished for too long.
     pub lost_removals: u64,
-    /// Sessions ended because both nodes had allocated the same NAT port to different sessions.
+    /// The number of sessions ended because both nodes had allocated the same NAT port to different sessions.
     pub collisions: u64,
     /// The delay from commit to installation, for each batch since the previous report.
     pub install_lags: Vec<Duration>,
 }
 
-/// The outcomes of session table repairs.
+/// Counts of the outcomes of repairs that align a session table with the state committed in Raft.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RepairCounts {
-    /// Committed sessions that were installed.
+    /// The number of sessions that were installed from the committed Raft state.
     pub installed: u64,
-    /// Sessions removed because only this node had them.
+    /// The number of sessions removed because only this node had them.
     pub removed: u64,
-    /// Sessions that will be published again.
+    /// The number of local sessions that will be published to the cluster again.
     pub republished: u64,
-    /// Session removals that will be published again.
+    /// The number of session removals that will be published to the cluster again.
     pub removals_republished: u64,
-    /// Committed sessions that were not installed because the table was full.
-    pub full: u64,
+    /// The number of committed sessions that were not installed because the table was full.
+    pub table_full: u64,
 }
 
 impl RepairCounts {
@@ -54,7 +54,7 @@ impl RepairCounts {
             RepairOutcome::Removed => self.removed += 1,
             RepairOutcome::Republished => self.republished += 1,
             RepairOutcome::RemovalRepublished => self.removals_republished += 1,
-            RepairOutcome::Full => self.full += 1,
+            RepairOutcome::TableFull => self.table_full += 1,
         }
     }
 
@@ -64,7 +64,7 @@ impl RepairCounts {
         self.removed += other.removed;
         self.republished += other.republished;
         self.removals_republished += other.removals_republished;
-        self.full += other.full;
+        self.table_full += other.table_full;
     }
 }
 
@@ -74,10 +74,15 @@ impl Shard {
         let now = self.env.now;
         let mut counts = RepairCounts::default();
         for repair in repairs {
-            let repaired = self.state.table.repair(repair, now, &mut self.state.ended);
+            let repaired = self
+                .state
+                .table
+                .repair(repair, now, &mut self.state.ended_sessions);
             counts.count(repaired);
             self.state.evict_offloaded(out);
-            self.env.shared.release(&mut self.state.ended, now);
+            self.env
+                .shared
+                .release_nat_state(&mut self.state.ended_sessions, now);
             if let RepairOutcome::Added(slot) = repaired
                 && let Some(session) = self.state.table.get(slot)
             {
@@ -94,14 +99,14 @@ impl Shard {
     /// Installs replicated session changes with their NAT mappings, in either role. A change that is not newer than the
     /// local session is ignored.
     pub fn install(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
-        if !self.env.parts[GroupId::First].has_role() {
+        if !self.env.roles[GroupId::First].is_active() {
             self.env.shared.inherited_peers.record_changes(changes);
         }
         let now = self.env.now;
-        let collisions = self.state.table.collisions();
+        let collisions = self.state.table.nat_collisions();
         let moves_in = self.state.table.transfers_in();
         let mut nat = NatBatch::new(&self.env.shared, now);
-        let (forwards, mut unchecked) = (self.env.parts.forwards(), Vec::new());
+        let (forwards, mut unchecked) = (self.env.roles.forwards_any(), Vec::new());
         let mut ahead = changes.chunks(PREFETCH_BATCH);
         for (number, change) in changes.iter().enumerate() {
             if number % PREFETCH_BATCH == 0 {
@@ -109,7 +114,10 @@ impl Shard {
                     .table
                     .prefetch_changes(ahead.next().unwrap_or_default());
             }
-            let installed = self.state.table.install(change, now, &mut self.state.ended);
+            let installed = self
+                .state
+                .table
+                .install(change, now, &mut self.state.ended_sessions);
             // Evict before offloading, because a new session may have the keys of one that has ended.
             self.state.evict_offloaded(out);
             if let InstallOutcome::Added(slot) | InstallOutcome::Updated(slot) = installed {
@@ -124,13 +132,13 @@ impl Shard {
                 InstallOutcome::Updated(_) | InstallOutcome::Removed | InstallOutcome::Stale => {
                     None
                 }
-                InstallOutcome::Full => {
+                InstallOutcome::TableFull => {
                     self.env.counters.install_failures.add(1);
                     self.env.counters.drops.count(DropReason::SessionTableFull);
                     None
                 }
             };
-            nat.release_all(&mut self.state.ended);
+            nat.release_all(&mut self.state.ended_sessions);
             if let Some(session) = added {
                 nat.reserve(&session.translation());
             }
@@ -139,27 +147,28 @@ impl Shard {
         for slot in unchecked {
             self.revalidate_and_offload(slot, out);
         }
-        let collisions = self.state.table.collisions() - collisions;
+        let collisions = self.state.table.nat_collisions() - collisions;
         let moves_in = self.state.table.transfers_in() - moves_in;
         let counters = &self.env.counters;
         counters.nat_collisions.add(collisions);
         counters
             .session_stats
             .count_ended(Ending::Failover, collisions);
-        counters.moved_in.add(moves_in);
-        counters.installed.add(changes.len() as u64);
+        counters.sessions_moved_in.add(moves_in);
+        counters.changes_installed.add(changes.len() as u64);
         self.update_session_gauges();
     }
 
-    /// A record that arrives after the takeover may predate the running policy, and no scan would check it.
+    /// Checks a replicated session against the running policy, and offloads it. A record that arrives after a takeover
+    /// may predate that policy, and no scan would check it.
     fn revalidate_and_offload(&mut self, slot: Slot, out: &mut impl Outbox) {
         self.pipeline(out).revalidate_session(slot);
         self.state.evict_offloaded(out);
         self.state.offload_replicated(&self.env, slot, out);
     }
 
-    /// Offers up to 1024 local changes to the cluster. A batch that `offer` refuses is offered again unchanged;
-    /// later changes coalesce in the table until it is accepted.
+    /// Passes up to 1024 local session changes to `offer` for replication. A batch that `offer` refuses is passed again
+    /// unchanged; later changes coalesce in the table until it is accepted.
     pub fn replicate(
         &mut self,
         offer: impl FnMut(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
@@ -172,7 +181,7 @@ impl Shard {
         }
     }
 
-    /// Whether there are changes to replicate.
+    /// Whether there are local session changes that are not yet replicated.
     pub fn is_dirty(&self) -> bool {
         self.state.replication.is_dirty(&self.state.table)
     }

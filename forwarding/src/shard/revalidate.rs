@@ -12,15 +12,16 @@ use std::time::Duration;
 
 use types::Instant;
 
-use crate::pipeline::Revalidated;
+use crate::pipeline::RevalidationResult;
 use crate::shard::Shard;
 use crate::state::outbox::Outbox;
 
-/// The pause per modified session. A rate of 50,000 per second leaves replication capacity for new sessions.
-const MODIFY_INTERVAL: Duration = Duration::from_micros(20);
-/// The pause per session that moves to another peer path. It is shorter, because such a session has no working path
-/// until it is moved; its peer must process the move too.
-const PATH_MOVE_INTERVAL: Duration = Duration::from_micros(8);
+/// How long revalidation pauses for each session that it modifies. A rate of 50,000 per second leaves replication
+/// capacity for new sessions.
+const PAUSE_PER_MODIFICATION: Duration = Duration::from_micros(20);
+/// How long revalidation pauses for each session that it moves to another SVR path. The pause is short because such a
+/// session has no working path until then, but its peer must process the move too.
+const PAUSE_PER_PATH_MOVE: Duration = Duration::from_micros(8);
 
 impl Shard {
     /// Starts a revalidation pass over all sessions.
@@ -29,7 +30,8 @@ impl Shard {
         self.count_revalidation_backlog();
     }
 
-    /// Loads the current routes. A running pass is not restarted, or it might never reach the last sessions.
+    /// Loads the current routes and, if they have changed, schedules revalidation of the sessions. A running pass is
+    /// not restarted, or it might never reach the last sessions.
     pub(crate) fn load_routes(&mut self) {
         let routing = self.env.shared.routing.load();
         if Arc::ptr_eq(&routing, &self.env.routing) {
@@ -47,8 +49,8 @@ impl Shard {
 
     pub(super) fn count_revalidation_backlog(&self) {
         let table = &self.state.table;
-        let left = if self.env.parts.forwards() {
-            self.state.revalidation.remaining(table.slot_count())
+        let left = if self.env.roles.forwards_any() {
+            self.state.revalidation.unchecked_slots(table.slot_count())
         } else {
             0
         };
@@ -56,17 +58,21 @@ impl Shard {
         self.env.counters.pending_revalidation.set(sessions);
     }
 
-    /// When [`Shard::revalidate_some`] should next be called.
+    /// When [`Shard::revalidate_next_batch`] should next be called.
     pub fn revalidation_due(&self) -> Option<Instant> {
         // Migrating sessions are revalidated by their new shard.
-        let waits = !self.env.parts.forwards() || self.env.shared.steering.is_migrating();
-        let due = self.state.revalidation.due().filter(|_| !waits)?;
-        let closed = self.state.svr.moves.closed_until(self.state.shards);
+        let waits = !self.env.roles.forwards_any() || self.env.shared.steering.is_migrating();
+        let due = self.state.revalidation.resume_at().filter(|_| !waits)?;
+        let closed = self
+            .state
+            .svr
+            .move_window
+            .closed_until(self.state.shard_count);
         closed.max(Some(due))
     }
 
     /// Revalidates the next batch of sessions. Returns whether more are due at once.
-    pub fn revalidate_some(&mut self, out: &mut impl Outbox) -> bool {
+    pub fn revalidate_next_batch(&mut self, out: &mut impl Outbox) -> bool {
         let now = self.env.now;
         if self.revalidation_due().is_none_or(|due| due > now) {
             return false;
@@ -81,11 +87,13 @@ impl Shard {
             .slot_at(index)
             .map(|slot| pipeline.revalidate_session(slot))
         {
-            None | Some(Revalidated::Unchanged) => Duration::ZERO,
-            Some(Revalidated::Rerouted(_) | Revalidated::Ended | Revalidated::Aborted) => {
-                MODIFY_INTERVAL
-            }
-            Some(Revalidated::WaypointsChanged) => PATH_MOVE_INTERVAL,
+            None | Some(RevalidationResult::Unchanged) => Duration::ZERO,
+            Some(
+                RevalidationResult::Rerouted(_)
+                | RevalidationResult::Ended
+                | RevalidationResult::Aborted,
+            ) => PAUSE_PER_MODIFICATION,
+            Some(RevalidationResult::WaypointsChanged) => PAUSE_PER_PATH_MOVE,
         };
         let pause: Duration = slots.map(pause).sum();
         self.state.evict_offloaded(out);

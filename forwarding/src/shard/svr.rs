@@ -10,15 +10,16 @@ use crate::shard::Shard;
 use crate::state::outbox::Outbox;
 use crate::state::svr::MONITOR_INTERVAL;
 
-/// The table slots that the session monitor scans between two packet batches.
-const SLOTS_PER_ITERATION: u32 = 256;
+/// The number of table slots that the SVR session monitor scans between two packet batches.
+const MONITOR_SLOTS_PER_STEP: u32 = 256;
 
-/// The pause per packet that the monitor sends. A peer can open 100,000 sessions per second on one processor.
+/// How long the SVR session monitor pauses for each packet that it sends. A peer can open 100,000 sessions per second
+/// on one processor.
 const MONITOR_SEND_INTERVAL: Duration = Duration::from_micros(20);
 
 impl Shard {
-    /// Loads the current snapshot of peer paths. The first shard updates the snapshot first.
-    pub(crate) fn load_peers(&mut self, out: &mut impl Outbox) {
+    /// Loads the current snapshot of SVR peer paths. Shard 0 updates the snapshot before loading it.
+    pub(crate) fn load_peer_paths(&mut self, out: &mut impl Outbox) {
         if self.env.index.0 == 0 {
             self.pipeline(out).maintain_paths();
         }
@@ -36,7 +37,7 @@ impl Shard {
             self.state.svr.keep_monitoring(now);
             self.state.svr.monitor_cursor = Some((0, now));
         }
-        if let Some(pause) = monitor_pause(peers) {
+        if let Some(pause) = idle_scan_interval(peers) {
             let (_, due) = self.state.svr.monitor_cursor.get_or_insert((0, now));
             *due = (*due).min(now + pause);
         }
@@ -57,7 +58,7 @@ impl Shard {
                 [now, before].map(|it| it.quality.is_none_or(|it| sla.is_met_by(it)))
             };
             let selection_inputs = |it: &svr::PathState| {
-                let observed = it.observed.map(|it| it.ip);
+                let observed = it.observed_local.map(|it| it.ip);
                 (it.status, it.remote.ip, observed, it.capabilities)
             };
             selection_inputs(now) != selection_inputs(before)
@@ -65,19 +66,20 @@ impl Shard {
         })
     }
 
-    /// Runs the path timers, and the next step of the session monitor.
+    /// Runs the timers of the SVR paths, and scans the next table slots for SVR sessions that need a retransmission or
+    /// keepalive.
     pub(crate) fn run_svr_timers(&mut self, out: &mut impl Outbox) {
         let now = self.env.now;
         self.pipeline(out).tick_paths();
         while let Some(input) = self.state.svr.reorder_queue.pop_expired(now) {
             self.env.drop_queued(&input, DropReason::UnknownWaypoint);
-            self.env.shared.pool.recycle(input.frame);
+            self.env.shared.buffer_pool.recycle(input.frame);
         }
         let Some((next, _)) = self.state.svr.monitor_cursor.filter(|(_, due)| *due <= now) else {
             return;
         };
         let slot_count = self.state.table.slot_count();
-        let until = slot_count.min(next + SLOTS_PER_ITERATION);
+        let until = slot_count.min(next + MONITOR_SLOTS_PER_STEP);
         let mut pipeline = self.pipeline(out);
         let sent = (next..until).filter(|index| pipeline.monitor_session(*index));
         let sent = u32::try_from(sent.count()).unwrap_or(u32::MAX);
@@ -88,17 +90,20 @@ impl Shard {
         let svr = &mut self.state.svr;
         svr.monitor_cursor = if until < slot_count {
             Some((until, now + MONITOR_SEND_INTERVAL * sent))
-        } else if now < svr.monitor_until || svr.inventory.holds_lists() {
+        } else if now < svr.monitor_until || svr.inventory.has_received_lists() {
             Some((0, now + MONITOR_INTERVAL))
         } else {
-            monitor_pause(&self.env.peers).map(|pause| (0, now + pause))
+            idle_scan_interval(&self.env.peers).map(|pause| (0, now + pause))
         };
     }
 
     /// When the next SVR timer is due.
     pub(crate) fn svr_deadline(&self) -> Option<Instant> {
         let svr = &self.state.svr;
-        let paths = svr.machines.iter().filter_map(|(it, _)| it.next_deadline());
+        let paths = svr
+            .path_machines
+            .iter()
+            .filter_map(|(it, _)| it.next_deadline());
         let watch = svr.monitor_cursor.map(|(_, due)| due);
         paths
             .chain(watch)
@@ -107,12 +112,12 @@ impl Shard {
     }
 }
 
-/// The time between monitor passes while no session awaits a reply; `None` if no passes are needed.
-fn monitor_pause(peers: &Peers) -> Option<Duration> {
-    if !peers.paths.is_empty() && peers.plan.recovery.timeout().is_some() {
+/// The time between scans of the SVR sessions while none awaits a reply; `None` if no scans are needed.
+fn idle_scan_interval(peers: &Peers) -> Option<Duration> {
+    if !peers.paths.is_empty() && peers.plan.recovery.inactivity_timeout().is_some() {
         return Some(MONITOR_INTERVAL);
     }
     peers
-        .keepalive()
+        .min_keepalive()
         .map(|interval| MONITOR_INTERVAL.max(interval / 10))
 }

@@ -1,7 +1,7 @@
-//! Finds the inside key of a translated packet where the source NAT directory cannot.
+//! Maps the flow key of a translated packet to its session's inside key, where the source NAT directory has no entry.
 //!
-//! Destination NAT, reflection, 1:1 NAT and static pools add aliases. An alias lasts as long as its session, so steering does
-//! not depend on the current rules.
+//! Destination NAT, reflection, 1:1 NAT and static pools add aliases. An alias lasts as long as its session, so
+//! steering does not depend on the current rules.
 
 use core::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::collections::HashMap;
@@ -12,29 +12,30 @@ use parking_lot::RwLock;
 use session::Translation;
 use types::FlowKey;
 
-/// Each stripe has its own lock and grows separately, so that a rehash delays packets only briefly.
-const STRIPES: usize = 256;
-const BUCKETS: usize = 1 << 14;
+/// The number of partitions of the alias map. Each has its own lock and grows separately, so that a rehash delays
+/// packets only briefly.
+const LOCK_STRIPE_COUNT: usize = 256;
+const HASH_BUCKET_COUNT: usize = 1 << 14;
 
 type Stripe = RwLock<HashMap<FlowKey, FlowKey, RandomState>>;
 
-/// Maps keys on the wire to [`Translation::inside`].
-pub(crate) struct Aliases {
+/// A concurrent map from the on-the-wire flow keys of translated sessions to their [`Translation::inside`] keys.
+pub(crate) struct FlowKeyAliases {
     hasher: RandomState,
     len: AtomicUsize,
-    /// Aliases per hash bucket. A packet whose bucket is empty takes no lock.
-    buckets: Box<[AtomicU32]>,
+    /// The number of aliases in each hash bucket. A packet whose bucket is empty takes no lock.
+    bucket_counts: Box<[AtomicU32]>,
     stripes: Box<[Stripe]>,
 }
 
-impl Aliases {
+impl FlowKeyAliases {
     pub(crate) fn new(seed: u64) -> Self {
         let hasher = |number| RandomState::with_seeds(seed, number, !seed, 0x61_6c69_6173);
         Self {
             hasher: hasher(1),
             len: AtomicUsize::new(0),
-            buckets: (0..BUCKETS).map(|_| AtomicU32::new(0)).collect(),
-            stripes: (0..STRIPES)
+            bucket_counts: (0..HASH_BUCKET_COUNT).map(|_| AtomicU32::new(0)).collect(),
+            stripes: (0..LOCK_STRIPE_COUNT)
                 .map(|_| RwLock::new(HashMap::with_hasher(hasher(2))))
                 .collect(),
         }
@@ -46,23 +47,23 @@ impl Aliases {
 
     /// The inside key of the session that has `key` on the wire.
     pub(crate) fn get(&self, key: &FlowKey) -> Option<FlowKey> {
-        self.occupied(key)?.1.read().get(key).copied()
+        self.locate_if_nonempty(key)?.1.read().get(key).copied()
     }
 
-    /// Adds an alias unless `key` has one already.
-    pub(crate) fn claim(&self, key: FlowKey, inside: FlowKey) -> bool {
-        self.put(key, inside, false)
+    /// Maps `key` to `inside` unless `key` is already mapped. Returns whether the mapping was added.
+    pub(crate) fn insert_if_absent(&self, key: FlowKey, inside: FlowKey) -> bool {
+        self.insert_alias(key, inside, false)
     }
 
-    /// Adds an alias, or takes it from an older session.
+    /// Maps `key` to `inside`, replacing the mapping of any older session.
     pub(crate) fn insert(&self, key: FlowKey, inside: FlowKey) {
-        self.put(key, inside, true);
+        self.insert_alias(key, inside, true);
     }
 
     /// Removes the aliases of a session that has ended.
     pub(crate) fn remove(&self, session: &Translation) {
         for key in session.request_key().into_iter().chain(session.reply_key()) {
-            if let Some((bucket, stripe)) = self.occupied(&key)
+            if let Some((bucket, stripe)) = self.locate_if_nonempty(&key)
                 && let Entry::Occupied(entry) = stripe.write().entry(key)
                 && *entry.get() == session.inside
             {
@@ -73,9 +74,10 @@ impl Aliases {
         }
     }
 
-    /// Returns whether `key` is new.
-    fn put(&self, key: FlowKey, inside: FlowKey, replaces: bool) -> bool {
-        let Some((bucket, stripe)) = self.locate(&key) else {
+    /// Maps `key` to `inside`, overwriting an existing mapping only if `replaces` is set. Returns whether `key` was
+    /// absent.
+    fn insert_alias(&self, key: FlowKey, inside: FlowKey, replaces: bool) -> bool {
+        let Some((bucket, stripe)) = self.bucket_and_stripe(&key) else {
             return false;
         };
         let mut stripe = stripe.write();
@@ -88,19 +90,19 @@ impl Aliases {
         is_new
     }
 
-    fn occupied(&self, key: &FlowKey) -> Option<(&AtomicU32, &Stripe)> {
+    fn locate_if_nonempty(&self, key: &FlowKey) -> Option<(&AtomicU32, &Stripe)> {
         if self.is_empty() {
             return None;
         }
-        self.locate(key)
+        self.bucket_and_stripe(key)
             .filter(|(bucket, _)| bucket.load(Ordering::Acquire) > 0)
     }
 
-    fn locate(&self, key: &FlowKey) -> Option<(&AtomicU32, &Stripe)> {
+    fn bucket_and_stripe(&self, key: &FlowKey) -> Option<(&AtomicU32, &Stripe)> {
         let hash = usize::try_from(self.hasher.hash_one(key) >> 32).ok()?;
-        self.buckets
-            .get(hash % BUCKETS)
-            .zip(self.stripes.get(hash % STRIPES))
+        self.bucket_counts
+            .get(hash % HASH_BUCKET_COUNT)
+            .zip(self.stripes.get(hash % LOCK_STRIPE_COUNT))
     }
 }
 
@@ -119,7 +121,7 @@ mod tests {
             protocol: Protocol::TCP,
         };
         let [old, new] = [3, 4].map(|server| {
-            Translation::between(
+            Translation::from_keys(
                 wire,
                 FlowKey {
                     src: end(server),
@@ -127,9 +129,9 @@ mod tests {
                 },
             )
         });
-        let aliases = Aliases::new(7);
-        assert!(aliases.claim(wire, old.inside));
-        assert!(!aliases.claim(wire, new.inside));
+        let aliases = FlowKeyAliases::new(7);
+        assert!(aliases.insert_if_absent(wire, old.inside));
+        assert!(!aliases.insert_if_absent(wire, new.inside));
         aliases.insert(wire, new.inside);
         aliases.remove(&old);
         assert_eq!(aliases.get(&wire), Some(new.inside));

@@ -12,7 +12,7 @@ use crate::model::routing::Routing;
 use crate::neighbors::table::NeighborMap;
 use crate::peers::Peers;
 use crate::state::outbox::QueuedFrame;
-use crate::state::shared::Shared;
+use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
 use crate::stats::counters::WorkerCounters;
 use crate::stats::flow_records::RecordSelection;
@@ -26,7 +26,7 @@ pub struct BatchContext {
     /// The wall clock, in milliseconds of Unix time, for records and signatures.
     pub unix_ms: u64,
     /// This node's role in each redundancy group, read from the epoch fences.
-    pub parts: PerGroup<ForwardingState>,
+    pub roles: PerGroup<ForwardingState>,
     /// The configuration generation with which flows are offloaded; `None` without a fast path.
     pub generation: Option<u16>,
 }
@@ -35,7 +35,7 @@ pub struct BatchContext {
 #[derive(Clone)]
 pub(crate) struct BatchEnv {
     pub(crate) index: ShardIndex,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedState>,
     pub(crate) topology: Arc<Topology>,
     pub(crate) neighbors: Arc<NeighborMap>,
     pub(crate) routing: Arc<Routing>,
@@ -43,7 +43,7 @@ pub(crate) struct BatchEnv {
     pub(crate) counters: Arc<WorkerCounters>,
     pub(crate) recorded: RecordSelection,
     /// This node's role in each redundancy group.
-    pub(crate) parts: PerGroup<ForwardingState>,
+    pub(crate) roles: PerGroup<ForwardingState>,
     /// The configuration generation with which flows are offloaded; `None` without a fast path.
     pub(crate) generation: Option<u16>,
     pub(crate) now: Instant,
@@ -59,7 +59,7 @@ impl BatchEnv {
         is_allowed: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
         self.routing
-            .hop(&self.topology.plan.fib, destination, key, is_allowed)
+            .next_hop(&self.topology.plan.fib, destination, key, is_allowed)
     }
 
     pub(crate) fn egress_of(&self, hop: Hop) -> Result<&Interface, DropReason> {
@@ -67,7 +67,7 @@ impl BatchEnv {
         egress.ok_or(DropReason::NoRoute)
     }
 
-    pub(crate) fn count_end(&self, record: &SessionRecord, why: Ending) {
+    pub(crate) fn count_session_end(&self, record: &SessionRecord, why: Ending) {
         let stats = &self.counters.session_stats;
         stats.record_end(record, why, self.unix_ms);
     }
@@ -80,22 +80,22 @@ impl BatchEnv {
 
     /// Passes a dropped frame to the running capture, if any.
     pub(crate) fn capture_drop(&self, ingress: PortIndex, frame: &[u8], reason: DropReason) {
-        if let Some(tap) = &*self.shared.tap.load()
+        if let Some(tap) = &*self.shared.capture_tap.load()
             && let Some(interface) = self.topology.interface(ingress)
         {
-            tap.dropped(interface.plan.giid, frame, reason);
+            tap.record_dropped(interface.plan.giid, frame, reason);
         }
     }
 
     /// This node's role in the redundancy group of `interface`.
     pub(crate) fn role_on(&self, interface: &Interface) -> ForwardingState {
-        self.parts[interface.plan.group]
+        self.roles[interface.plan.group]
     }
 
     /// The source MAC address of a frame sent on `interface`: `usual` if this node is active there, else the device's
-    /// own. Switches must learn the virtual MAC only from the active node.
+    /// own MAC. Switches must learn the virtual MAC only from the active node.
     pub(crate) fn source_mac(&self, interface: &Interface, usual: MacAddr) -> MacAddr {
-        if self.role_on(interface).has_role() {
+        if self.role_on(interface).is_active() {
             usual
         } else {
             interface.mac

@@ -19,67 +19,68 @@ const SOFT_CAPACITY: usize = 16_384;
 /// A queued first packet is dropped after this long, when its sender will have retransmitted it (RFC 6298 §2.1).
 pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Selects a queue: the tenant (`None` is the global one), and whether the host is [heavy](session::Table::is_heavy).
-/// Heavy hosts queue apart, so that a flood does not delay the other hosts of its tenant.
+/// The key of a first-packet queue: the tenant (`None` is the global one), and whether the sender is a
+/// [heavy](session::Table::is_heavy) host. Heavy hosts have a separate queue, so that a flood does not delay the other
+/// hosts of its tenant.
 type QueueKey = (Option<Name>, bool);
 
-/// Round-robin queues of first packets, per tenant.
+/// Queues the packets that would open new sessions, per tenant, and serves the tenants round robin.
 #[derive(Debug, Default)]
 pub(crate) struct FirstPacketQueue {
-    tenants: HashMap<QueueKey, VecDeque<QueuedFrame>>,
+    tenant_queues: HashMap<QueueKey, VecDeque<QueuedFrame>>,
     /// The keys of the non-empty queues, in service order.
-    rotation: VecDeque<QueueKey>,
-    waiting: usize,
+    round_robin_order: VecDeque<QueueKey>,
+    packet_count: usize,
 }
 
 impl FirstPacketQueue {
     /// Whether another packet of `tenant` may be queued: always below `SOFT_CAPACITY`, and above it only if the tenant
     /// has less than an equal share. The total stays below twice `SOFT_CAPACITY`.
     pub(crate) fn has_capacity(&self, tenant: Option<&Name>, is_heavy: bool) -> bool {
-        if self.waiting < SOFT_CAPACITY {
+        if self.packet_count < SOFT_CAPACITY {
             return true;
         }
-        let Some(tenants) = NonZero::new(self.rotation.len()) else {
+        let Some(tenants) = NonZero::new(self.round_robin_order.len()) else {
             return true;
         };
-        let of_tenant = self.tenants.get(&(tenant.cloned(), is_heavy));
+        let of_tenant = self.tenant_queues.get(&(tenant.cloned(), is_heavy));
         of_tenant.map_or(0, VecDeque::len) < SOFT_CAPACITY / tenants
     }
 
     pub(crate) fn push(&mut self, tenant: Option<&Name>, is_heavy: bool, input: QueuedFrame) {
         let tenant = (tenant.cloned(), is_heavy);
-        let queue = self.tenants.entry(tenant.clone()).or_default();
+        let queue = self.tenant_queues.entry(tenant.clone()).or_default();
         if queue.is_empty() {
-            self.rotation.push_back(tenant);
+            self.round_robin_order.push_back(tenant);
         }
         queue.push_back(input);
-        self.waiting += 1;
+        self.packet_count += 1;
     }
 
     /// Dequeues the oldest frame of the next tenant in the rotation.
-    pub(crate) fn next(&mut self) -> Option<QueuedFrame> {
-        let tenant = self.rotation.pop_front()?;
-        let queue = self.tenants.get_mut(&tenant)?;
+    pub(crate) fn pop_round_robin(&mut self) -> Option<QueuedFrame> {
+        let tenant = self.round_robin_order.pop_front()?;
+        let queue = self.tenant_queues.get_mut(&tenant)?;
         let input = queue.pop_front();
         if queue.is_empty() {
-            self.tenants.remove(&tenant);
+            self.tenant_queues.remove(&tenant);
         } else {
-            self.rotation.push_back(tenant);
+            self.round_robin_order.push_back(tenant);
         }
-        self.waiting -= usize::from(input.is_some());
+        self.packet_count -= usize::from(input.is_some());
         input
     }
 
     pub(crate) const fn len(&self) -> usize {
-        self.waiting
+        self.packet_count
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
-        self.waiting == 0
+        self.packet_count == 0
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut QueuedFrame> {
-        self.tenants.values_mut().flatten()
+        self.tenant_queues.values_mut().flatten()
     }
 }
 
@@ -90,20 +91,20 @@ mod tests {
     use super::*;
     use crate::io::port::Offload;
     use crate::model::plan::PortIndex;
-    use crate::state::outbox::Stage;
+    use crate::state::outbox::PipelineStage;
 
-    fn input(mark: usize) -> QueuedFrame {
+    fn frame_with_id(mark: usize) -> QueuedFrame {
         QueuedFrame {
             ingress: PortIndex(mark),
             frame: Vec::new(),
             offload: Offload::None,
-            stage: Stage::Arrived,
+            stage: PipelineStage::Arrived,
             queued_at: Instant::START,
         }
     }
 
-    fn marks(queue: &mut FirstPacketQueue) -> Vec<usize> {
-        let next = || queue.next().map(|input| input.ingress.0);
+    fn drain_frame_ids(queue: &mut FirstPacketQueue) -> Vec<usize> {
+        let next = || queue.pop_round_robin().map(|input| input.ingress.0);
         std::iter::from_fn(next).collect()
     }
 
@@ -112,13 +113,13 @@ mod tests {
         let [guests, staff] = ["guests", "staff"].map(Name::from);
         let mut queue = FirstPacketQueue::default();
         for mark in 0..4 {
-            queue.push(Some(&guests), false, input(mark));
+            queue.push(Some(&guests), false, frame_with_id(mark));
         }
-        queue.push(Some(&staff), false, input(10));
-        queue.push(None, false, input(20));
-        queue.push(Some(&staff), false, input(11));
-        assert_eq!(marks(&mut queue), [0, 10, 20, 1, 11, 2, 3]);
-        assert!(queue.is_empty() && queue.tenants.is_empty());
+        queue.push(Some(&staff), false, frame_with_id(10));
+        queue.push(None, false, frame_with_id(20));
+        queue.push(Some(&staff), false, frame_with_id(11));
+        assert_eq!(drain_frame_ids(&mut queue), [0, 10, 20, 1, 11, 2, 3]);
+        assert!(queue.is_empty() && queue.tenant_queues.is_empty());
     }
 
     #[test]
@@ -128,7 +129,7 @@ mod tests {
         let fill = |queue: &mut FirstPacketQueue, tenant: &Name| {
             let mut taken = 0;
             while queue.has_capacity(Some(tenant), false) {
-                queue.push(Some(tenant), false, input(0));
+                queue.push(Some(tenant), false, frame_with_id(0));
                 taken += 1;
             }
             taken

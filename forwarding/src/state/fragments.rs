@@ -6,9 +6,9 @@ use session::FragmentKey;
 use crate::model::plan::PortIndex;
 
 /// The maximum number of held fragments per datagram. A 64 KiB datagram has 45 fragments at an MTU of 1500.
-const MAX_PER_DATAGRAM: usize = 48;
+const MAX_HELD_PER_DATAGRAM: usize = 48;
 /// The maximum number of held fragments per shard.
-const MAX_TOTAL: usize = 1024;
+const MAX_HELD_FRAGMENTS: usize = 1024;
 
 /// An unmodified fragment that waits for its datagram's first fragment.
 #[derive(Debug)]
@@ -24,13 +24,13 @@ pub(crate) struct HeldFragments {
 }
 
 impl HeldFragments {
-    /// Stores a fragment; `false` if a limit is reached.
+    /// Stores a fragment until its datagram's first fragment arrives. Returns `false` if a limit is reached.
     pub(crate) fn hold(&mut self, datagram: FragmentKey, fragment: HeldFragment) -> bool {
-        if self.count >= MAX_TOTAL {
+        if self.count >= MAX_HELD_FRAGMENTS {
             return false;
         }
         let waiting = self.datagrams.entry(datagram).or_default();
-        if waiting.len() >= MAX_PER_DATAGRAM {
+        if waiting.len() >= MAX_HELD_PER_DATAGRAM {
             return false;
         }
         waiting.push(fragment);
@@ -70,7 +70,7 @@ mod tests {
         };
         let mut held = HeldFragments::default();
         let kept = (0..100).filter(|mark| held.hold(datagram(1), fragment(*mark)));
-        assert_eq!(kept.count(), MAX_PER_DATAGRAM);
+        assert_eq!(kept.count(), MAX_HELD_PER_DATAGRAM);
         assert!(held.hold(datagram(2), fragment(7)));
 
         let marks: Vec<_> = held.take(&datagram(1)).iter().map(|f| f.frame[0]).collect();

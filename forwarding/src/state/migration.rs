@@ -3,39 +3,43 @@
 use session::table::{MigratingSession, SessionTable};
 use types::{FlowKey, Instant, SessionRecord};
 
-use crate::state::steering::{Arrival, ShardIndex, Steering};
+use crate::state::steering::{ShardIndex, Steering, SteeringMode};
 
-/// The slots of the old table scanned between two packet batches, which takes a few hundred microseconds.
+/// The number of old table slots that a migration scans between two packet batches, which takes a few hundred
+/// microseconds.
 const SLOTS_PER_ITERATION: u32 = 256;
 
-/// The table that a shard had before resharding.
+/// The session table that a shard had before the shard count changed, with the position of the scan that drains it.
 #[derive(Debug)]
 struct OldTable {
     table: SessionTable,
     /// The next slot to scan. All earlier slots are empty.
-    next: u32,
+    next_slot: u32,
 }
 
 /// The sessions that a shard still has to hand over after the number of shards changed.
 #[derive(Debug, Default)]
 pub(crate) struct Migration {
-    former: Option<OldTable>,
+    old_table: Option<OldTable>,
 }
 
 impl Migration {
     pub(crate) fn start(&mut self, table: SessionTable) {
-        self.former = Some(OldTable { table, next: 0 });
+        self.old_table = Some(OldTable {
+            table,
+            next_slot: 0,
+        });
     }
 
-    /// The sessions that have not moved yet; `None` if no migration is running.
-    pub(crate) fn remaining(&self) -> Option<&SessionTable> {
-        self.former.as_ref().map(|former| &former.table)
+    /// The old session table, with the sessions that have not migrated yet; `None` if no migration is running.
+    pub(crate) fn unmigrated_sessions(&self) -> Option<&SessionTable> {
+        self.old_table.as_ref().map(|old_table| &old_table.table)
     }
 
-    /// Whether the scan has slots left to visit.
+    /// Whether the migration has slots of the old session table left to scan.
     pub(crate) fn has_more(&self) -> bool {
-        let former = self.former.as_ref();
-        former.is_some_and(|former| former.next < former.table.slot_count())
+        let old_table = self.old_table.as_ref();
+        old_table.is_some_and(|old_table| old_table.next_slot < old_table.table.slot_count())
     }
 
     /// Removes the next few sessions and groups them by their new shard.
@@ -44,50 +48,53 @@ impl Migration {
         steering: &Steering,
         shards: usize,
     ) -> Vec<Vec<MigratingSession>> {
-        let Some(former) = &mut self.former else {
+        let Some(old_table) = &mut self.old_table else {
             return Vec::new();
         };
-        let slot_count = former.table.slot_count();
-        let until = slot_count.min(former.next + SLOTS_PER_ITERATION);
+        let slot_count = old_table.table.slot_count();
+        let until = slot_count.min(old_table.next_slot + SLOTS_PER_ITERATION);
         let mut by_owner: Vec<Vec<MigratingSession>> = Vec::new();
         by_owner.resize_with(shards, Vec::new);
-        for index in former.next..until {
-            if let Some(session) = former.table.extract_at(index) {
-                let ShardIndex(owner) = steering.shard(&session.key(), Arrival::Inside);
+        for index in old_table.next_slot..until {
+            if let Some(session) = old_table.table.extract_at(index) {
+                let ShardIndex(owner) =
+                    steering.owner_shard(&session.steering_key(), SteeringMode::Inside);
                 if let Some(sessions) = by_owner.get_mut(owner) {
                     sessions.push(session);
                 }
             }
         }
-        former.next = until;
+        old_table.next_slot = until;
         by_owner
     }
 
-    /// Removes the session of `key` ahead of the scan.
-    pub(crate) fn take(&mut self, key: &FlowKey) -> Option<MigratingSession> {
-        self.former.as_mut()?.table.extract(key)
+    /// Removes and returns the session of `key` from the old table, before the migration scan reaches it.
+    pub(crate) fn take_session(&mut self, key: &FlowKey) -> Option<MigratingSession> {
+        self.old_table.as_mut()?.table.extract(key)
     }
 
     /// Puts back sessions that did not fit their new shard's queue. Sessions that end as a result are added to `gone`.
-    pub(crate) fn restore(
+    pub(crate) fn requeue_sessions(
         &mut self,
         sessions: Vec<MigratingSession>,
         now: Instant,
         gone: &mut Vec<SessionRecord>,
     ) {
-        let Some(former) = &mut self.former else {
+        let Some(old_table) = &mut self.old_table else {
             return;
         };
         for session in sessions {
-            if let Some(index) = former.table.insert_migrated(session, now, gone) {
-                former.next = former.next.min(index);
+            if let Some(index) = old_table.table.insert_migrated(session, now, gone) {
+                old_table.next_slot = old_table.next_slot.min(index);
             }
         }
     }
 
     /// Ends the migration and returns the old table, once that is empty.
     pub(crate) fn finish(&mut self) -> Option<SessionTable> {
-        let former = self.former.take_if(|former| former.table.is_empty());
-        former.map(|former| former.table)
+        let old_table = self
+            .old_table
+            .take_if(|old_table| old_table.table.is_empty());
+        old_table.map(|old_table| old_table.table)
     }
 }

@@ -10,33 +10,34 @@ use wire::IpPacket;
 const SAMPLE_INTERVAL_NS: u64 = 500_000_000;
 const SAMPLE_SLOTS: u64 = 8192;
 
-/// The multicast FIB, and the sampling of streams for pimd.
-pub struct Multicast {
-    /// The table that the node last published.
+/// The multicast FIB, and the state that samples each stream's packets for FRR's pimd.
+pub struct MulticastState {
+    /// The multicast forwarding table that the control plane last published.
     pub table: ArcSwap<multicast::Table>,
-    sampled: Vec<AtomicU64>,
+    sampled_stream_tags: Vec<AtomicU64>,
     hasher: RandomState,
 }
 
-impl Default for Multicast {
+impl Default for MulticastState {
     fn default() -> Self {
         Self {
             table: ArcSwap::default(),
-            sampled: (0..SAMPLE_SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            sampled_stream_tags: (0..SAMPLE_SLOTS).map(|_| AtomicU64::new(0)).collect(),
             hasher: RandomState::new(),
         }
     }
 }
 
-impl Multicast {
-    /// Whether this is the stream's first packet in the current interval. A hash collision only adds samples.
-    pub(crate) fn is_sample(&self, interface: Giid, packet: &IpPacket, now: Instant) -> bool {
+impl MulticastState {
+    /// Whether to copy `packet` to pimd: true for a multicast stream's first packet in each sampling interval. A hash
+    /// collision only adds samples.
+    pub(crate) fn should_sample(&self, interface: Giid, packet: &IpPacket, now: Instant) -> bool {
         let period = now.as_nanos() / SAMPLE_INTERVAL_NS;
         let stream = (interface, packet.src, packet.dst, period);
         let tag = self.hasher.hash_one(stream);
         let slot = usize::try_from(tag % SAMPLE_SLOTS)
             .ok()
-            .and_then(|it| self.sampled.get(it));
+            .and_then(|it| self.sampled_stream_tags.get(it));
         slot.is_some_and(|it| it.swap(tag, Ordering::Relaxed) != tag)
     }
 }

@@ -1,21 +1,22 @@
 //! Keeps source NAT mappings and steering aliases in step with the session tables.
 
-use nat::{Nat, Reserved};
+use nat::{Nat, ReserveOutcome};
 use parking_lot::MutexGuard;
 use session::Translation;
 use types::{Instant, SessionRecord};
 
-use super::shared::Shared;
+use super::shared::SharedState;
 
-/// A series of updates. It takes the NAT lock when the first one needs it, and holds it until it is dropped.
+/// A batch of updates to NAT mappings and steering aliases. It takes the NAT lock on first use, and holds it until
+/// dropped.
 pub(crate) struct NatBatch<'a> {
-    shared: &'a Shared,
+    shared: &'a SharedState,
     nat: Option<MutexGuard<'a, Nat>>,
     now: Instant,
 }
 
 impl<'a> NatBatch<'a> {
-    pub(crate) const fn new(shared: &'a Shared, now: Instant) -> Self {
+    pub(crate) const fn new(shared: &'a SharedState, now: Instant) -> Self {
         Self {
             shared,
             nat: None,
@@ -23,7 +24,7 @@ impl<'a> NatBatch<'a> {
         }
     }
 
-    /// Records the translation of a replicated session.
+    /// Reserves the NAT port and adds the steering aliases of a replicated session.
     pub(crate) fn reserve(&mut self, session: &Translation) {
         let (aliases, inside, now) = (&self.shared.steering.aliases, session.inside, self.now);
         if let Some(request) = session.request_key() {
@@ -32,11 +33,11 @@ impl<'a> NatBatch<'a> {
         let Some(reply) = session.reply_key() else {
             return;
         };
-        let reserved = self.nat().reserve_flow(&inside, reply.dst, now);
-        if let Reserved::Conflict { holder } = reserved {
+        let reserved = self.lock_nat().reserve_flow(&inside, reply.dst, now);
+        if let ReserveOutcome::Conflict { holder } = reserved {
             tracing::warn!(inside = %inside.src, outside = %reply.dst, %holder, "NAT port conflict: two inside endpoints map to one port");
         }
-        if reserved == Reserved::Unmanaged || session.destination.is_some() {
+        if reserved == ReserveOutcome::Unmanaged || session.destination.is_some() {
             aliases.insert(reply, inside);
         }
     }
@@ -46,18 +47,18 @@ impl<'a> NatBatch<'a> {
         let now = self.now;
         self.shared.steering.aliases.remove(session);
         if let Some(outside) = session.source {
-            self.nat().release_flow(&session.inside, outside, now);
+            self.lock_nat().release_flow(&session.inside, outside, now);
         }
     }
 
-    /// Releases the translations of `gone`, and empties it.
+    /// Releases the NAT ports and steering aliases of the ended sessions in `gone`, and empties that list.
     pub(crate) fn release_all(&mut self, gone: &mut Vec<SessionRecord>) {
         for record in gone.drain(..) {
             self.release(&Translation::of(&record));
         }
     }
 
-    pub(crate) fn nat(&mut self) -> &mut Nat {
+    pub(crate) fn lock_nat(&mut self) -> &mut Nat {
         self.nat.get_or_insert_with(|| self.shared.nat.lock())
     }
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use session::table::{OffloadUsage, Session, Slot};
 use types::{Direction, Giid, GroupId};
-use xdp::Groups;
+use xdp::FlowGroups;
 
 use crate::fast_path::FlowEntry;
 use crate::state::env::BatchEnv;
@@ -25,14 +25,14 @@ impl ShardState {
             let (ingress, hop) = (session.ingress_interface(direction), session.hop(direction));
             let (ingress_key, egress_key) =
                 (session.key(direction), session.outgoing_key(direction));
-            let groups = groups(env, session, direction);
-            let waypoint = waypoint(session, direction);
+            let groups = required_groups(env, session, direction);
+            let waypoint = peer_waypoint_address(session, direction);
             let Some(interface) = env.topology.by_giid(ingress) else {
                 continue;
             };
             // A router address as the destination means hairpinning, which only a session processor can do.
             let is_hairpin = env.topology.is_own(egress_key.dst.ip);
-            if is_hairpin || hop.is_closed() {
+            if is_hairpin || hop.is_unrouted() {
                 continue;
             }
             if self.table.offload_replicated(slot, direction, generation) {
@@ -50,8 +50,8 @@ impl ShardState {
         }
     }
 
-    /// Removes flows from the fast path whose sessions have ended or must see their packets again. Surviving sessions
-    /// are credited with the flows' traffic.
+    /// Removes flows from the fast path whose sessions have ended or need their packets in user space again. Adds the
+    /// flows' traffic counters to the sessions that remain.
     pub(crate) fn evict_offloaded(&mut self, out: &mut impl Outbox) {
         let mut wanted = Vec::new();
         while let Some(flow) = self.table.next_evicted_flow() {
@@ -65,31 +65,39 @@ impl ShardState {
         }
         out.evict_flows(&wanted, |flow, usage| {
             if let Some(hit) = self.table.session_of_evicted(flow) {
-                self.table.credit(hit, usage);
+                self.table.add_offloaded_traffic(hit, usage);
             }
         });
     }
 }
 
-/// What the fast path has forwarded in one direction of a session.
-pub(crate) fn usage_of(out: &impl Outbox, session: &Session, direction: Direction) -> OffloadUsage {
+/// The traffic counters and last packet time that the fast path holds for one direction of a session.
+pub(crate) fn fast_path_usage(
+    out: &impl Outbox,
+    session: &Session,
+    direction: Direction,
+) -> OffloadUsage {
     let ingress = session.ingress_interface(direction);
     out.offload_usage(ingress, &session.key(direction))
 }
 
-pub(crate) fn waypoint(session: &Session, direction: Direction) -> Option<IpAddr> {
+pub(crate) fn peer_waypoint_address(session: &Session, direction: Direction) -> Option<IpAddr> {
     session
         .goes_to_peer(direction)
         .then(|| session.outgoing_key(direction).dst.ip)
 }
 
 /// The redundancy groups whose epoch fences must be open for one direction of a session.
-pub(crate) fn groups(env: &BatchEnv, session: &Session, direction: Direction) -> Groups {
+pub(crate) fn required_groups(
+    env: &BatchEnv,
+    session: &Session,
+    direction: Direction,
+) -> FlowGroups {
     let of = |interface: Giid| {
         let found = env.topology.by_giid(interface);
         found.map_or(GroupId::First, |found| found.plan.group)
     };
-    Groups {
+    FlowGroups {
         ingress: of(session.ingress_interface(direction)),
         owner: session.id().group(),
         egress: of(session.hop(direction).interface),

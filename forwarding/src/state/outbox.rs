@@ -14,30 +14,31 @@ use crate::state::steering::ShardIndex;
 
 /// The point at which a frame enters or resumes a shard's pipeline.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Stage {
-    /// Just received from a link.
+pub enum PipelineStage {
+    /// The frame has just been received from a link, and starts at the beginning of the pipeline.
     Arrived,
     /// A fragment that was handed to the shard that tracks its datagram.
     Fragment,
-    /// Handed to the shard that owns this flow. The key is the untranslated one, and is also set for non-first
-    /// fragments.
+    /// The frame was handed to the shard that owns this flow. The key is the untranslated one, and is also set for
+    /// non-first fragments.
     Flow(FlowKey),
-    /// Sent by the flow's new owner to its previous shard, which returns the frame together with the session.
-    Fetching(FlowKey),
-    /// At the shard that owns this flow, with no further steering needed: no other shard can have the session.
+    /// During resharding, the flow's new shard sent the frame to its previous shard, which returns it together with the
+    /// session.
+    FetchingSession(FlowKey),
+    /// The frame is at the shard that owns this flow, and is not steered again: no other shard can have the session.
     AtOwner(FlowKey),
-    /// Translated once and addressed to another inside host (RFC 4787 REQ-9). It is processed as if it had arrived from
-    /// outside.
+    /// The frame was translated once and is addressed to another inside host (RFC 4787 REQ-9). It is processed as if it
+    /// had arrived from outside.
     Hairpin,
-    /// Relayed over the fabric by the other node, which has checked that it is for the router and that this node owns
-    /// its session.
+    /// The other node relayed the frame over the fabric, after checking that it is for the router and that this node
+    /// owns its session.
     FromPeer,
-    /// Sent by FRR. The frame's interface is its egress interface.
+    /// FRR sent the frame. The frame's interface is its egress interface.
     FromFrr,
     /// An IP packet from a local service. The FIB selects its egress interface.
-    Routed,
+    LocalPacket,
     /// A complete frame from a local service, to be sent on its interface.
-    Verbatim,
+    LocalFrame,
 }
 
 /// A borrowed frame with its ingress metadata, as a shard receives it.
@@ -47,10 +48,10 @@ pub struct InputFrame<'f> {
     pub ingress: PortIndex,
     /// The frame's bytes.
     pub frame: &'f mut [u8],
-    /// The pending checksum or segmentation work.
+    /// The checksum or segmentation offload that the frame still needs.
     pub offload: Offload,
     /// Where the frame enters the pipeline.
-    pub stage: Stage,
+    pub stage: PipelineStage,
 }
 
 /// A frame that is queued for another worker or for later processing.
@@ -60,10 +61,10 @@ pub struct QueuedFrame {
     pub ingress: PortIndex,
     /// The frame's bytes.
     pub frame: Vec<u8>,
-    /// The pending checksum or segmentation work.
+    /// The checksum or segmentation offload that the frame still needs.
     pub offload: Offload,
     /// Where the frame resumes the pipeline.
-    pub stage: Stage,
+    pub stage: PipelineStage,
     /// When the frame was queued.
     pub queued_at: Instant,
 }
@@ -98,8 +99,9 @@ pub trait Outbox {
     /// Passes a frame that arrived on `ingress` to FRR.
     fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), QueueFull>;
 
-    /// Hands sessions to another shard, ahead of any frame handed to it later. Returns them if its queue is full.
-    fn hand_sessions(
+    /// Hands sessions to another shard, which receives them before any later frame. Returns the sessions if that
+    /// shard's queue is full.
+    fn hand_over_sessions(
         &mut self,
         to: ShardIndex,
         sessions: Vec<MigratingSession>,
@@ -109,22 +111,22 @@ pub trait Outbox {
     /// it.
     fn notify_neighbors(&mut self, event: neighbor::Event);
 
-    /// An IGMP or MLD query has arrived on `interface`.
-    fn membership_queried(&mut self, interface: Giid);
+    /// Reports that an IGMP or MLD query has arrived on `interface`.
+    fn report_multicast_query(&mut self, interface: Giid);
 
     /// Wakes all other workers, so that they load newly published state.
-    fn wake_all(&mut self);
+    fn wake_all_workers(&mut self);
 
     /// Reports that another host claims an address that this node serves.
     fn report_address_conflict(&mut self, claim: AddressConflict);
 
     /// Reports that the first packet of `group` in `epoch` has been queued for transmission.
-    fn first_packet(&mut self, group: GroupId, epoch: Epoch);
+    fn report_first_packet(&mut self, group: GroupId, epoch: Epoch);
 
     /// Offloads a flow to the fast path. Called only if there is a fast path.
     fn offload_flow(&mut self, entry: &FlowEntry);
 
-    /// Whether the fast path has exactly this entry, or gets it at the end of the batch.
+    /// Whether exactly `entry` is in the fast path's flow map, or is queued for insertion at the end of the batch.
     fn is_offloaded(&self, entry: &FlowEntry) -> bool;
 
     /// Removes a flow from the fast path, and discards its traffic counters.
@@ -139,7 +141,7 @@ pub trait Outbox {
 
     /// Sets the SVR paths, as egress interface and waypoint, whose flows bypass the fast path and go to their shards.
     /// Replaces the previous set.
-    fn divert(&mut self, paths: &[(Giid, IpAddr)]);
+    fn set_diverted_paths(&mut self, paths: &[(Giid, IpAddr)]);
 
     /// The traffic that the fast path has forwarded for this flow so far.
     fn offload_usage(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage;

@@ -14,12 +14,12 @@ use wire::IpPacket;
 use crate::io::port::Offload;
 use crate::model::plan::InterfacePlan;
 
-/// Frames that may wait for one subscriber. Further ones are dropped as `queue-full`.
+/// The maximum number of punted frames queued for one local service. Further ones are dropped as `queue-full`.
 const QUEUE_LEN: usize = 2_048;
-/// The shortest time between two log messages about one exceeded limit.
+/// The minimum interval between warnings about the same exceeded punt rate limit.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
-/// A local service. Each has its own rate limit on each interface.
+/// A local service to which the data plane punts packets. Each has its own rate limit on each interface.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum PuntService {
     /// BGP, for FRR.
@@ -32,27 +32,28 @@ pub enum PuntService {
     Pim,
     /// Copies of multicast data, for FRR.
     PimData,
-    /// IGMP and MLD.
+    /// IGMP and MLD messages, for multicast group membership.
     Membership,
     /// Router solicitations.
     RouterDiscovery,
-    /// IPv4 UDP to port 67, whatever its addresses.
+    /// The DHCP server or relay, which receives IPv4 UDP to port 67 with any addresses.
     DhcpServer,
-    /// IPv4 UDP to port 68, whatever its addresses.
+    /// The DHCP client, which receives IPv4 UDP to port 68 with any addresses.
     DhcpClient,
     /// TCP and UDP to a router address that match no session, for the DNS forwarder.
     Dns,
-    /// The same packets if the DNS forwarder ignores them, for the node's Linux.
+    /// Services of the node's own Linux. They receive TCP and UDP to a router address that matches no session and that
+    /// the DNS forwarder ignores.
     Host,
-    /// Replies on the connections that the node itself opens. They are offered before the other two.
-    Client,
+    /// Replies on the connections that the node itself opens. This service is matched before `Dns` and `Host`.
+    OutboundClient,
 }
 
 impl PuntService {
-    /// Packets per second, and the burst size.
-    pub const fn limit(self) -> (u32, u32) {
+    /// The service's punt rate limit on each interface: packets per second, and the burst size.
+    pub const fn rate_and_burst(self) -> (u32, u32) {
         match self {
-            Self::Bgp | Self::Client => (50_000, 2_000),
+            Self::Bgp | Self::OutboundClient => (50_000, 2_000),
             Self::Ospf | Self::Pim | Self::PimData => (10_000, 500),
             Self::Bfd => (10_000, 200),
             Self::RouterDiscovery => (100, 50),
@@ -65,34 +66,36 @@ impl PuntService {
     }
 }
 
-/// A packet that a subscriber's filter is asked about.
+/// A packet and its context, from which a local service's filter decides whether to receive it.
 #[derive(Clone, Copy, Debug)]
 pub struct PuntCandidate<'a> {
     /// The ingress interface.
     pub interface: &'a InterfacePlan,
-    /// The packet.
+    /// The packet's parsed IP and transport headers.
     pub ip: &'a IpPacket,
-    /// Source and destination port; of an ICMP error, those of the quoted packet, reversed. A later fragment has none.
+    /// The source and destination ports; for an ICMP error, those of the quoted packet, reversed. `None` for a
+    /// non-first fragment.
     pub ports: Option<(u16, u16)>,
-    /// Whether the destination is a broadcast address, or a router address that this node answers now.
+    /// Whether the destination is a broadcast address, or a router address that this node currently serves.
     pub is_local: bool,
-    /// Whether the interface is unshared, or this node is active on it.
+    /// Whether this node is active on the ingress interface, or that interface belongs to this node alone.
     pub is_active: bool,
     /// The sender's tenant.
     pub tenant: Option<&'a Name>,
 }
 
-/// The result of a subscriber's filter.
+/// A local service's decision on whether it receives a packet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum PuntVerdict {
-    /// The packet continues through the pipeline.
+    /// The packet is not for this service, and continues through the pipeline.
     Ignore,
-    /// The subscriber receives the packet.
+    /// The local service receives the packet.
     Accept,
-    /// The same, with a separate rate limit for each class number.
+    /// The local service receives the packet, under a separate rate limit for each class number.
     AcceptClass(u8),
-    /// The same, but only if a firewall rule allows the packet. Otherwise it is dropped as `host-service-denied`.
-    Restricted(u8),
+    /// The local service receives the packet, in this rate limit class, only if a firewall rule allows it. Otherwise it
+    /// is dropped as `host-service-denied`.
+    AcceptIfRuleAllows(u8),
     /// The packet is dropped as `host-service-denied`.
     Deny,
 }
@@ -103,40 +106,40 @@ impl From<bool> for PuntVerdict {
     }
 }
 
-/// A frame for a subscriber.
+/// A frame that the data plane passes to a local service.
 #[derive(Debug)]
-pub struct Punted {
+pub struct PuntedFrame {
     /// The ingress interface.
     pub interface: Giid,
     /// The frame, without a VLAN tag.
     pub frame: Vec<u8>,
-    /// `Segments` for a GSO frame. Other frames have complete checksums.
+    /// The offload that the frame still needs: `Segments` for a GSO frame. Other frames have complete checksums.
     pub offload: Offload,
 }
 
-type Filter = dyn Fn(&PuntCandidate<'_>) -> PuntVerdict + Send + Sync;
+type PuntFilter = dyn Fn(&PuntCandidate<'_>) -> PuntVerdict + Send + Sync;
 
 #[derive(Clone)]
 pub(crate) struct Subscriber {
-    pub(crate) filter: Arc<Filter>,
-    pub(crate) queue: MailboxSender<Punted>,
+    pub(crate) filter: Arc<PuntFilter>,
+    pub(crate) queue: MailboxSender<PuntedFrame>,
 }
 
-struct Bucket {
+struct PuntRateLimiter {
     rate: Rate,
     tokens: TokenBucket,
-    next_log: Instant,
+    next_warning_at: Instant,
 }
 
 /// The state of the punt path, which all session processors share.
 #[derive(Default)]
 pub struct PuntPath {
     pub(crate) subscribers: ArcSwap<BTreeMap<PuntService, Subscriber>>,
-    buckets: Mutex<BTreeMap<(PuntService, u8, Giid), Bucket>>,
+    buckets: Mutex<BTreeMap<(PuntService, u8, Giid), PuntRateLimiter>>,
 }
 
 impl PuntPath {
-    /// Creates a subscription, which receives nothing until it has a filter.
+    /// Subscribes to the punted packets of `service`. The subscription receives nothing until it has a filter.
     pub fn subscribe(self: &Arc<Self>, service: PuntService) -> Subscription {
         let (queue, frames) = mailbox(QUEUE_LEN);
         Subscription {
@@ -147,27 +150,27 @@ impl PuntPath {
         }
     }
 
-    /// Charges one packet to the limit of a service's class on `interface`.
-    pub(crate) fn charge(
+    /// Counts one packet against the rate limit of a service's class on `interface`. Fails if the limit is exceeded.
+    pub(crate) fn check_rate_limit(
         &self,
         (service, class): (PuntService, u8),
         interface: &InterfacePlan,
         now: Instant,
     ) -> Result<(), DropReason> {
-        let (per_second, burst) = service.limit();
+        let (per_second, burst) = service.rate_and_burst();
         let mut buckets = self.buckets.lock();
         let bucket = buckets
             .entry((service, class, interface.giid))
-            .or_insert_with(|| Bucket {
+            .or_insert_with(|| PuntRateLimiter {
                 rate: Rate::per_second(per_second, burst),
                 tokens: TokenBucket::default(),
-                next_log: now,
+                next_warning_at: now,
             });
         if bucket.tokens.take(bucket.rate, now) {
             return Ok(());
         }
-        if now >= bucket.next_log {
-            bucket.next_log = now + LOG_INTERVAL;
+        if now >= bucket.next_warning_at {
+            bucket.next_warning_at = now + LOG_INTERVAL;
             drop(buckets);
             tracing::warn!(?service, interface = %interface.name, per_second, "packets for a local service exceed its rate limit");
         }
@@ -175,12 +178,12 @@ impl PuntPath {
     }
 }
 
-/// Receives the packets of one service until it is dropped.
+/// A subscription to the punted packets of one local service. Dropping it unsubscribes.
 pub struct Subscription {
     path: Arc<PuntPath>,
     service: PuntService,
-    queue: MailboxSender<Punted>,
-    frames: Mailbox<Punted>,
+    queue: MailboxSender<PuntedFrame>,
+    frames: Mailbox<PuntedFrame>,
 }
 
 impl Subscription {
@@ -201,7 +204,7 @@ impl Subscription {
     }
 
     /// Waits for a frame. Cancel safe.
-    pub async fn next(&mut self) -> Punted {
+    pub async fn next(&mut self) -> PuntedFrame {
         match self.frames.next().await {
             Some(frame) => frame,
             // `self.queue` keeps the queue open.
@@ -210,7 +213,7 @@ impl Subscription {
     }
 
     /// Returns a frame if one is queued.
-    pub fn try_next(&mut self) -> Option<Punted> {
+    pub fn try_next(&mut self) -> Option<PuntedFrame> {
         self.frames.try_next()
     }
 }

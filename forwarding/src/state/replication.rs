@@ -1,6 +1,6 @@
 //! Batches a shard's session changes for replication and retries refused batches.
 
-use session::table::{SessionTable, Stamp};
+use session::table::{OwnerStamp, SessionTable};
 use types::{Epoch, GroupId, NodeId, PerGroup, SessionChange};
 
 /// The maximum number of changes in one replication batch.
@@ -9,9 +9,9 @@ pub(crate) const MAX_BATCH_CHANGES: usize = 1024;
 /// The outbound replication state of one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Replication {
-    /// The last epoch in which this node was active, per group. Changes are stamped with it.
+    /// For each redundancy group, the last epoch in which this node was active. Session changes are stamped with it.
     last_epochs: PerGroup<Option<Epoch>>,
-    /// A batch that was taken from the table and refused by the event queue.
+    /// A batch of session changes that the event queue refused, and that must be retried.
     unsent: Vec<SessionChange>,
 }
 
@@ -21,7 +21,8 @@ impl Replication {
         self.last_epochs[group] = Some(epoch);
     }
 
-    /// Offers the refused batch, or else the next one from `table`. Returns `false` if `offer` refuses it.
+    /// Passes the next batch of session changes to `offer`: a previously refused batch, or else a new one from `table`.
+    /// Returns `false` if `offer` refuses it.
     pub(crate) fn publish(
         &mut self,
         table: &mut SessionTable,
@@ -29,7 +30,7 @@ impl Replication {
         offer: impl FnOnce(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
     ) -> bool {
         if self.unsent.is_empty() && self.was_active() {
-            let stamps = PerGroup::from_fn(|group| Stamp {
+            let stamps = PerGroup::from_fn(|group| OwnerStamp {
                 owner,
                 epoch: self.last_epochs[group].unwrap_or(Epoch::NONE),
             });
@@ -45,13 +46,13 @@ impl Replication {
         true
     }
 
-    /// Whether [`Self::publish`] has something to offer.
+    /// Whether there are session changes for [`Self::publish`] to send.
     pub(crate) fn is_dirty(&self, table: &SessionTable) -> bool {
         !self.unsent.is_empty() || (self.was_active() && table.pending_changes() > 0)
     }
 
-    /// The length of the refused batch.
-    pub(crate) const fn unsent(&self) -> usize {
+    /// The number of session changes in the batch that awaits a retry.
+    pub(crate) const fn unsent_count(&self) -> usize {
         self.unsent.len()
     }
 

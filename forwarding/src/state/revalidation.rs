@@ -6,81 +6,86 @@ use std::time::Duration;
 use session::table::Slot;
 use types::Instant;
 
-/// The table slots revalidated between two packet batches, which takes a few hundred microseconds.
+/// The number of table slots revalidated between two packet batches, which takes a few hundred microseconds.
 const SLOTS_PER_ITERATION: u32 = 256;
 
-/// The pause between two passes caused by route changes, per table slot. It limits revalidation to a quarter of a CPU
-/// when a full routing table changes constantly.
+/// The pause, per table slot, between two revalidation passes caused by route changes. It limits revalidation to a
+/// quarter of a CPU when a full routing table changes constantly.
 const PASS_PAUSE_PER_SLOT: Duration = Duration::from_micros(1);
 
-/// After this long the active node is assumed to have completed a pass, so a standby that takes over skips it.
+/// The age at which a standby that takes over discards a pending revalidation pass, assuming that the active node
+/// completed it.
 const ASSUME_COMPLETE_AFTER: Duration = Duration::from_mins(1);
 
-/// Tracks which sessions have not been checked against the current plan and routes.
+/// Tracks which sessions have not been checked against the current configuration and routes.
 #[derive(Debug, Default)]
 pub(crate) struct Revalidation {
-    pass: Option<Pass>,
-    /// When the plan or the routes last changed.
+    current_pass: Option<RevalidationPass>,
+    /// When the configuration or the routes last changed.
     changed_at: Option<Instant>,
-    /// The running pass applies a new plan, which the other node may never have received.
+    /// Whether the running pass applies a new configuration, which the other node may never have received.
     has_new_plan: bool,
 }
 
 /// One scan of the session table.
 #[derive(Clone, Copy, Debug)]
-struct Pass {
-    /// The time of the change that this pass applies.
+struct RevalidationPass {
+    /// The time of the configuration or route change that this pass applies.
     started_at: Instant,
     /// The first slot that has not been checked.
-    next: u32,
+    next_slot: u32,
     /// When the scan continues.
-    due: Instant,
-    /// Routes changed during the scan, so another one must follow.
+    resume_at: Instant,
+    /// Whether routes changed during this pass, so that another pass must follow.
     is_outdated: bool,
 }
 
-impl Pass {
-    const fn new(started_at: Instant, due: Instant) -> Self {
+impl RevalidationPass {
+    const fn new(started_at: Instant, resume_at: Instant) -> Self {
         Self {
             started_at,
-            next: 0,
-            due,
+            next_slot: 0,
+            resume_at,
             is_outdated: false,
         }
     }
 }
 
 impl Revalidation {
-    /// Starts a pass from the first slot.
+    /// Starts a revalidation pass from the first slot of the session table.
     pub(crate) const fn start(&mut self, now: Instant) {
         self.changed_at = Some(now);
-        self.pass = Some(Pass::new(now, now));
+        self.current_pass = Some(RevalidationPass::new(now, now));
     }
 
-    /// Keeps the running pass until it is complete, however late a takeover comes.
-    pub(crate) const fn note_new_plan(&mut self) {
+    /// Marks the running pass as caused by a configuration change, so that a takeover never discards it as old.
+    pub(crate) const fn mark_new_plan(&mut self) {
         self.has_new_plan = true;
     }
 
     /// Records a route change in the running pass. Returns `false` if no pass is running.
     pub(crate) const fn mark_outdated(&mut self, now: Instant) -> bool {
-        let Some(pass) = &mut self.pass else {
+        let Some(pass) = &mut self.current_pass else {
             return false;
         };
         pass.started_at = now;
-        pass.is_outdated = pass.next > 0;
+        pass.is_outdated = pass.next_slot > 0;
         self.changed_at = Some(now);
         true
     }
 
-    /// Repeats the last pass, which skipped the sessions of a group that has since become active here.
-    pub(crate) fn rewind(&mut self, now: Instant) {
-        self.pass = self.changed_at.map(|started_at| Pass::new(started_at, now));
+    /// Restarts the last revalidation pass, because it skipped the sessions of a redundancy group that has since become
+    /// active on this node.
+    pub(crate) fn repeat_last_pass(&mut self, now: Instant) {
+        self.current_pass = self
+            .changed_at
+            .map(|started_at| RevalidationPass::new(started_at, now));
     }
 
-    /// On a role change, drops a pass for routes that the previously active node has had time to complete.
+    /// On a role change, discards a revalidation pass caused by route changes if the previously active node has had
+    /// time to complete it.
     pub(crate) fn discard_if_old(&mut self, now: Instant) {
-        self.pass = self.pass.filter(|pass| {
+        self.current_pass = self.current_pass.filter(|pass| {
             self.has_new_plan || now.saturating_since(pass.started_at) < ASSUME_COMPLETE_AFTER
         });
     }
@@ -88,42 +93,44 @@ impl Revalidation {
     /// Whether the session in `slot` still has to be checked.
     #[inline]
     pub(crate) fn is_pending(&self, slot: Slot) -> bool {
-        self.pass.is_some_and(|pass| slot.index() >= pass.next)
+        self.current_pass
+            .is_some_and(|pass| slot.index() >= pass.next_slot)
     }
 
     /// The number of unchecked slots in the table.
-    pub(crate) fn remaining(&self, slot_count: u32) -> u32 {
-        self.pass
-            .map_or(0, |pass| slot_count.saturating_sub(pass.next))
+    pub(crate) fn unchecked_slots(&self, slot_count: u32) -> u32 {
+        self.current_pass
+            .map_or(0, |pass| slot_count.saturating_sub(pass.next_slot))
     }
 
-    /// When the running pass continues.
-    pub(crate) fn due(&self) -> Option<Instant> {
-        self.pass.map(|pass| pass.due)
+    /// When the running revalidation pass resumes; `None` if there is no pass.
+    pub(crate) fn resume_at(&self) -> Option<Instant> {
+        self.current_pass.map(|pass| pass.resume_at)
     }
 
-    /// The slots to check in this iteration.
+    /// The range of session table slots to revalidate in this loop iteration.
     pub(crate) fn next_slots(&self, slot_count: u32) -> Range<u32> {
-        self.pass.map_or(0..0, |pass| {
-            pass.next..slot_count.min(pass.next + SLOTS_PER_ITERATION)
+        self.current_pass.map_or(0..0, |pass| {
+            pass.next_slot..slot_count.min(pass.next_slot + SLOTS_PER_ITERATION)
         })
     }
 
     /// Records that the slots before `until` are checked. An unfinished pass continues after `pause`.
     pub(crate) fn advance(&mut self, until: u32, slot_count: u32, now: Instant, pause: Duration) {
-        let Some(pass) = self.pass else {
+        let Some(pass) = self.current_pass else {
             return;
         };
-        self.pass = if until < slot_count {
-            Some(Pass {
-                next: until,
-                due: now + pause,
+        self.current_pass = if until < slot_count {
+            Some(RevalidationPass {
+                next_slot: until,
+                resume_at: now + pause,
                 ..pass
             })
         } else {
             self.has_new_plan = false;
-            pass.is_outdated
-                .then(|| Pass::new(pass.started_at, now + PASS_PAUSE_PER_SLOT * slot_count))
+            pass.is_outdated.then(|| {
+                RevalidationPass::new(pass.started_at, now + PASS_PAUSE_PER_SLOT * slot_count)
+            })
         };
     }
 }

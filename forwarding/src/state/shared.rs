@@ -24,30 +24,31 @@ use crate::model::routing::Routing;
 use crate::neighbors::conflicts::AddressConflicts;
 use crate::neighbors::table::NeighborMap;
 use crate::peers::{InheritedPeers, Peers};
-use crate::state::multicast::Multicast;
+use crate::state::multicast::MulticastState;
 use crate::state::punt::PuntPath;
 use crate::state::steering::Steering;
 use crate::stats::flow_records::RecordSelection;
 
 /// The data plane state that the workers, the control handle and the neighbour actor share.
-pub struct Shared {
+pub struct SharedState {
     /// The source NAT mappings.
     pub nat: Mutex<Nat>,
     /// Maps each flow to its shard.
     pub steering: Steering,
-    /// Known neighbours, as the actor last published them.
+    /// The resolved neighbours, as last published by the neighbour actor.
     pub neighbors: ArcSwap<NeighborMap>,
     /// Routes and routing protocols, as the node last published them.
     pub routing: ArcSwap<Routing>,
     /// The multicast FIB.
-    pub multicast: Multicast,
-    /// The session records that are exported.
-    pub(crate) recorded: ArcSwap<RecordSelection>,
-    /// The paths to peers, as the first shard last published them.
+    pub multicast: MulticastState,
+    /// Which kinds of session records are exported.
+    pub(crate) record_selection: ArcSwap<RecordSelection>,
+    /// The SVR peer paths, as last published by shard 0.
     pub peers: ArcSwap<Peers>,
     /// A random ID of this process run, by which SVR peers detect a restart.
     pub(crate) boot_id: u64,
-    /// The largest lead of the wall clock over the monotonic clock so far.
+    /// The largest offset so far of the wall clock ahead of the monotonic clock. It keeps SVR timestamps from following
+    /// a backward clock step.
     pub(crate) clock_lead_ms: AtomicU64,
     /// The SVR peers whose sessions this node held before it became active.
     pub(crate) inherited_peers: InheritedPeers,
@@ -55,7 +56,8 @@ pub struct Shared {
     pub punt: Arc<PuntPath>,
     /// The queues of FRR's punt interfaces.
     pub(crate) punt_queues: ArcSwap<BTreeMap<Giid, PuntQueue>>,
-    /// See [`crate::FabricHandle::set_peer_verified`].
+    /// The interfaces on which the standby peer has a verified link, as set by
+    /// [`crate::FabricHandle::set_peer_verified`].
     pub peer_verified_interfaces: Mutex<Vec<Giid>>,
     /// Probed gateways that do not reply.
     pub(crate) unresponsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
@@ -64,34 +66,34 @@ pub struct Shared {
     /// The reachability probes of service paths.
     pub(crate) path_probes: Mutex<crate::neighbors::path_probes::PathProbes>,
     /// The unanswered requests of ping and traceroute.
-    pub(crate) echoes: Mutex<PendingEchoes>,
-    /// Present while a capture runs.
-    pub(crate) tap: ArcSwapOption<Tap>,
-    /// Buffers for frames between workers.
-    pub pool: BufferPool,
+    pub(crate) pending_echoes: Mutex<PendingEchoes>,
+    /// The tap of the running packet capture, if any.
+    pub(crate) capture_tap: ArcSwapOption<Tap>,
+    /// Reusable buffers for frames that are handed between workers.
+    pub buffer_pool: BufferPool,
     /// Other hosts that claim the router's addresses.
     pub(crate) address_conflicts: Mutex<AddressConflicts>,
-    /// The highest epoch whose first packet has been reported.
-    first_packet: PerGroup<AtomicU64>,
+    /// For each redundancy group, the highest epoch whose first forwarded packet has been reported.
+    first_packet_epoch: PerGroup<AtomicU64>,
     /// Each group's [`SessionSyncState`], encoded by [`encode_sync_state`].
     sync_state: PerGroup<AtomicU8>,
-    /// Set once at the start: the fast path, or why there is none.
+    /// The XDP fast path, or the reason why it is unavailable. Set once at startup.
     fast_path: OnceLock<Result<FastPath, String>>,
-    /// Forwarding over the HA links.
+    /// The state for forwarding packets to the other node over the HA links.
     pub(crate) fabric: Arc<Fabric>,
-    /// Ports that are no longer used, and wait to be closed.
+    /// Packet sockets and `AF_XDP` ports that are no longer used, and wait to be closed.
     pub(crate) retired_ports: Mutex<Vec<Box<dyn Port>>>,
     /// The number of shards created since startup.
     shards_created: AtomicU16,
     /// Set while the number of workers changes. Replicated sessions are not installed meanwhile.
     is_resharding: AtomicBool,
-    /// Whether the standby of each group forwards flooded frames.
+    /// For each redundancy group, whether the standby node forwards frames that a switch has flooded to it.
     pub(crate) forwards_flooded: PerGroup<Arc<AtomicBool>>,
     /// The number of session batches in transit between shards.
     pub(crate) migrations_in_flight: AtomicUsize,
 }
 
-impl Shared {
+impl SharedState {
     /// Creates the shared state, without routes, neighbours or peers.
     pub fn new(nat: Nat, seed: u64, shards: usize) -> Self {
         let steering = Steering::new(seed, shards, nat.directory());
@@ -100,8 +102,8 @@ impl Shared {
             steering,
             neighbors: ArcSwap::default(),
             routing: ArcSwap::default(),
-            multicast: Multicast::default(),
-            recorded: ArcSwap::default(),
+            multicast: MulticastState::default(),
+            record_selection: ArcSwap::default(),
             peers: ArcSwap::default(),
             boot_id: rand::random(),
             clock_lead_ms: AtomicU64::new(0),
@@ -109,14 +111,14 @@ impl Shared {
             punt: Arc::default(),
             punt_queues: ArcSwap::default(),
             peer_verified_interfaces: Mutex::default(),
-            pool: BufferPool::default(),
+            buffer_pool: BufferPool::default(),
             address_conflicts: Mutex::default(),
             unresponsive_gateways: Mutex::default(),
             responsive_gateways: Mutex::default(),
             path_probes: Mutex::default(),
-            echoes: Mutex::default(),
-            tap: ArcSwapOption::empty(),
-            first_packet: PerGroup::default(),
+            pending_echoes: Mutex::default(),
+            capture_tap: ArcSwapOption::empty(),
+            first_packet_epoch: PerGroup::default(),
             sync_state: PerGroup::from_fn(|_| {
                 AtomicU8::new(encode_sync_state(SessionSyncState::default()))
             }),
@@ -146,30 +148,31 @@ impl Shared {
 
     /// Queues `ports` to be closed off the session processor threads, because closing an `AF_XDP` socket blocks until
     /// all CPUs have synchronized.
-    pub(crate) fn retire(&self, ports: impl Iterator<Item = Box<dyn Port>>) {
+    pub(crate) fn close_ports_later(&self, ports: impl Iterator<Item = Box<dyn Port>>) {
         // Without a fast path there is no thread to close them and no `AF_XDP` socket, so they are dropped here.
         if let Some(fast_path) = self.fast_path() {
             self.retired_ports.lock().extend(ports);
-            fast_path.monitor.wake();
+            fast_path.monitor_waker.wake();
         }
     }
 
     /// Whether an interface uses the fast path, or why not.
     pub(crate) fn fast_path_state(&self, interface: Giid) -> FastPathState {
         match self.fast_path.get() {
-            Some(Ok(fast_path)) => fast_path.path(interface),
+            Some(Ok(fast_path)) => fast_path.interface_state(interface),
             Some(Err(why)) => FastPathState::Slow(why.clone()),
             None => FastPathState::Slow("the data plane is starting".to_owned()),
         }
     }
 
-    /// Whether the caller is the one to report the first packet of `group` under `epoch`.
+    /// Returns `true` only for the first caller with this `group` and `epoch`, which must then report the epoch's first
+    /// forwarded packet.
     pub fn claim_first_packet(&self, group: GroupId, epoch: Epoch) -> bool {
-        self.first_packet[group].fetch_max(epoch.0, Ordering::Relaxed) < epoch.0
+        self.first_packet_epoch[group].fetch_max(epoch.0, Ordering::Relaxed) < epoch.0
     }
 
     /// Sets how completely the session tables hold the replicated sessions of `group`.
-    pub fn set_coverage(&self, group: GroupId, sync_state: SessionSyncState) {
+    pub fn set_sync_state(&self, group: GroupId, sync_state: SessionSyncState) {
         self.sync_state[group].store(encode_sync_state(sync_state), Ordering::Relaxed);
     }
 
@@ -191,8 +194,8 @@ impl Shared {
         }
     }
 
-    /// Releases the NAT state of ended sessions and empties `gone`.
-    pub fn release(&self, gone: &mut Vec<SessionRecord>, now: Instant) {
+    /// Releases the NAT ports and steering aliases of the ended sessions in `gone`, and empties that list.
+    pub fn release_nat_state(&self, gone: &mut Vec<SessionRecord>, now: Instant) {
         super::nat_batch::NatBatch::new(self, now).release_all(gone);
     }
 }
@@ -205,5 +208,5 @@ const fn encode_sync_state(sync_state: SessionSyncState) -> u8 {
     }
 }
 
-/// The sending end of a punt interface's queue.
+/// The sender of the queue that carries frames to one of FRR's punt interfaces.
 pub(crate) type PuntQueue = MailboxSender<(Vec<u8>, Offload)>;

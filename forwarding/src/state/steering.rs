@@ -17,7 +17,7 @@ use nat::Directory;
 use svr::waypoint::HashBucket;
 use types::{Endpoint, FlowKey};
 
-use super::aliases::Aliases;
+use super::aliases::FlowKeyAliases;
 
 /// The index of a shard and of its session processor.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -25,44 +25,44 @@ pub struct ShardIndex(pub usize);
 
 /// How a packet's flow key is mapped to its shard, which depends on where the packet arrived.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Arrival {
+pub enum SteeringMode {
     /// The key has inside addresses, as on every interface without source NAT.
     Inside,
     /// The packet arrived on a source NAT interface, so its destination may be a NAT mapping.
     Outside,
     /// The packet is from an SVR peer, and its waypoint port encodes this hash bucket.
     Waypoint(HashBucket),
-    /// The key is an alias of a session in this hash bucket.
+    /// The key belongs to a translated session, which the alias table places in this hash bucket.
     Aliased(HashBucket),
 }
 
 /// Maps flows to shards, identically on all workers.
 pub struct Steering {
     hasher: RandomState,
-    secret: u8,
+    bucket_salt: u8,
     /// The shard count in the low 32 bits. The high 32 bits hold the previous count during a migration, and are
     /// otherwise zero.
     shard_counts: AtomicU64,
-    directory: ArcSwap<Directory>,
-    pub(crate) aliases: Aliases,
+    nat_directory: ArcSwap<Directory>,
+    pub(crate) aliases: FlowKeyAliases,
 }
 
 impl Steering {
-    /// Creates the steering for `shards` shards.
+    /// Creates a flow-to-shard mapping for `shards` shards.
     pub fn new(seed: u64, shards: usize, directory: Arc<Directory>) -> Self {
-        let [secret, ..] = types::digest::mix(seed).to_be_bytes();
+        let [bucket_salt, ..] = types::digest::splitmix64(seed).to_be_bytes();
         Self {
-            secret,
+            bucket_salt,
             hasher: RandomState::with_seeds(seed, 0x7461_6e64, 0x656d_2073, 0x6861_7264),
             shard_counts: AtomicU64::new(shards.max(1) as u64),
-            directory: ArcSwap::new(directory),
-            aliases: Aliases::new(seed),
+            nat_directory: ArcSwap::new(directory),
+            aliases: FlowKeyAliases::new(seed),
         }
     }
 
     /// Replaces the NAT directory, which maps outside endpoints to inside ones.
     pub fn set_directory(&self, directory: Arc<Directory>) {
-        self.directory.store(directory);
+        self.nat_directory.store(directory);
     }
 
     /// Sets the shard count to `shards`, and marks sessions as migrating.
@@ -73,7 +73,7 @@ impl Steering {
             .store(now << 32 | shards, Ordering::Release);
     }
 
-    /// Marks the migration as complete.
+    /// Marks the migration of sessions between shards as complete.
     pub fn finish_resharding(&self) {
         let (now, _) = self.shard_counts();
         self.shard_counts.store(now, Ordering::Release);
@@ -85,7 +85,7 @@ impl Steering {
     }
 
     /// The number of shards.
-    pub fn shards(&self) -> usize {
+    pub fn shard_count(&self) -> usize {
         usize::try_from(self.shard_counts().0).unwrap_or(1)
     }
 
@@ -96,50 +96,51 @@ impl Steering {
     }
 
     /// The shard that owns the flow `key`.
-    pub fn shard(&self, key: &FlowKey, arrival: Arrival) -> ShardIndex {
-        self.choose(self.shard_counts().0, key, arrival)
+    pub fn owner_shard(&self, key: &FlowKey, arrival: SteeringMode) -> ShardIndex {
+        self.select_shard(self.shard_counts().0, key, arrival)
     }
 
     /// During a migration, the flow's previous shard, which may still have its session.
-    pub fn previous_shard(&self, key: &FlowKey, arrival: Arrival) -> Option<ShardIndex> {
+    pub fn previous_shard(&self, key: &FlowKey, arrival: SteeringMode) -> Option<ShardIndex> {
         let (_, former) = self.shard_counts();
-        (former > 0).then(|| self.choose(former, key, arrival))
+        (former > 0).then(|| self.select_shard(former, key, arrival))
     }
 
-    fn choose(&self, shards: u64, key: &FlowKey, arrival: Arrival) -> ShardIndex {
+    fn select_shard(&self, shards: u64, key: &FlowKey, arrival: SteeringMode) -> ShardIndex {
         if shards == 1 {
             return ShardIndex(0);
         }
         let bucket = match arrival {
-            Arrival::Inside => HashBucket::of(key),
-            Arrival::Outside => {
-                HashBucket::between(key.src, self.inside_of(key).unwrap_or(key.dst))
+            SteeringMode::Inside => HashBucket::of(key),
+            SteeringMode::Outside => {
+                HashBucket::between(key.src, self.inside_endpoint_of(key).unwrap_or(key.dst))
             }
-            Arrival::Waypoint(bucket) | Arrival::Aliased(bucket) => bucket,
+            SteeringMode::Waypoint(bucket) | SteeringMode::Aliased(bucket) => bucket,
         };
-        ShardIndex(bucket.shard_index(usize::try_from(shards).unwrap_or(1), self.secret))
+        ShardIndex(bucket.shard_index(usize::try_from(shards).unwrap_or(1), self.bucket_salt))
     }
 
-    /// The bucket of the session that has `key` as an alias. A single shard skips the lookup.
-    pub(crate) fn aliased(&self, key: &FlowKey) -> Option<HashBucket> {
+    /// The hash bucket of the translated session whose on-the-wire key is `key`. `None` if there is none, or only one
+    /// shard.
+    pub(crate) fn aliased_bucket(&self, key: &FlowKey) -> Option<HashBucket> {
         (self.shard_counts() != (1, 0))
             .then(|| self.aliases.get(key))?
             .map(|inside| HashBucket::of(&inside))
     }
 
-    /// Whether the ports of `address` are allocated from port blocks.
+    /// Whether `address` is a source NAT address whose ports are allocated from port blocks.
     pub(crate) fn has_port_blocks(&self, address: std::net::IpAddr) -> bool {
-        self.directory.load().is_external(address)
+        self.nat_directory.load().is_external(address)
     }
 
     /// The inside endpoint that NAT maps to the destination of the reply `key`.
-    pub fn inside_of(&self, key: &FlowKey) -> Option<Endpoint> {
-        self.directory.load().inside_of_reply(key)
+    pub fn inside_endpoint_of(&self, key: &FlowKey) -> Option<Endpoint> {
+        self.nat_directory.load().inside_of_reply(key)
     }
 
     /// Whether any inside endpoint is mapped to the destination of `key`.
     pub fn is_mapped(&self, key: &FlowKey) -> bool {
-        self.directory.load().is_mapped(key.protocol, key.dst)
+        self.nat_directory.load().is_mapped(key.protocol, key.dst)
     }
 
     /// The shard that tracks a fragmented datagram. It is chosen without ports, which only the first fragment has.
@@ -148,12 +149,12 @@ impl Steering {
         if shards == 1 {
             return ShardIndex(0);
         }
-        reduce(self.hasher.hash_one(fragment), shards)
+        hash_to_shard(self.hasher.hash_one(fragment), shards)
     }
 }
 
 /// Maps a hash to a shard index by its high bits.
-fn reduce(hash: u64, shards: u64) -> ShardIndex {
+fn hash_to_shard(hash: u64, shards: u64) -> ShardIndex {
     let scaled = (u128::from(hash) * u128::from(shards)) >> 64;
     ShardIndex(usize::try_from(scaled).unwrap_or(0))
 }

@@ -8,14 +8,15 @@ use std::collections::VecDeque;
 
 use types::{FlowKey, Instant};
 
-use crate::state::outbox::{QueuedFrame, Stage};
+use crate::state::outbox::{PipelineStage, QueuedFrame};
 
 /// The queue capacity: enough for the fragments of two maximum-size datagrams.
 const CAPACITY: usize = 128;
-/// Equal to the first-packet queue's timeout, because the metadata may be queued there.
+/// How long a datagram may wait for its SVR metadata. It equals the first-packet queue's timeout, because the metadata
+/// may be queued there.
 const QUEUE_TIMEOUT: Duration = crate::state::first_packets::QUEUE_TIMEOUT;
 
-/// One shard's datagrams that await their metadata, oldest first.
+/// One shard's queue of datagrams that arrived ahead of their SVR metadata, oldest first.
 #[derive(Default)]
 pub(crate) struct ReorderQueue(VecDeque<QueuedFrame>);
 
@@ -24,14 +25,14 @@ impl ReorderQueue {
         self.0.len() < CAPACITY
     }
 
-    /// Queues a frame, whose stage must be [`Stage::AtOwner`] with its flow key.
+    /// Queues a frame, whose stage must be [`PipelineStage::AtOwner`] with its flow key.
     pub(crate) fn hold(&mut self, input: QueuedFrame) {
         self.0.push_back(input);
     }
 
     /// Moves the frames of the flow `key` to `next`.
     pub(crate) fn release(&mut self, key: &FlowKey, next: &mut VecDeque<QueuedFrame>) {
-        let stage = Stage::AtOwner(*key);
+        let stage = PipelineStage::AtOwner(*key);
         while let Some(index) = self.0.iter().position(|it| it.stage == stage) {
             next.extend(self.0.remove(index));
         }

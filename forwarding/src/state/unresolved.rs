@@ -13,12 +13,12 @@ use types::Instant;
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::neighbors::table::NeighborKey;
-use crate::state::outbox::Stage;
+use crate::state::outbox::PipelineStage;
 
 /// The maximum number of queued frames per neighbour.
-const MAX_PER_NEIGHBOR: usize = 64;
+const MAX_FRAMES_PER_NEIGHBOR: usize = 64;
 /// The maximum number of queued frames per shard.
-const MAX_TOTAL: usize = 2048;
+const MAX_QUEUED_FRAMES: usize = 2048;
 /// A neighbour is considered unreachable this long after its first frame was queued, in case no failure is reported.
 /// Resolution takes three solicitations, one second apart (RFC 4861 §7.2.2).
 const RESOLUTION_TIMEOUT: Duration = Duration::from_secs(4);
@@ -30,19 +30,19 @@ pub(crate) struct UnresolvedFrame {
     pub frame: Vec<u8>,
     pub offload: Offload,
     /// Where the frame resumes the pipeline.
-    pub stage: Stage,
+    pub stage: PipelineStage,
 }
 
 /// The frames that wait for neighbour resolution, by neighbour.
 #[derive(Debug, Default)]
 pub(crate) struct ResolutionQueue {
-    neighbors: HashMap<NeighborKey, Queue>,
-    frames: usize,
+    neighbors: HashMap<NeighborKey, NeighborQueue>,
+    frame_count: usize,
 }
 
 #[derive(Debug)]
-struct Queue {
-    held: VecDeque<UnresolvedFrame>,
+struct NeighborQueue {
+    frames: VecDeque<UnresolvedFrame>,
     expires_at: Instant,
 }
 
@@ -55,19 +55,22 @@ impl ResolutionQueue {
         held: UnresolvedFrame,
         now: Instant,
     ) -> Option<FirstForNeighbor> {
-        if self.frames >= MAX_TOTAL {
+        if self.frame_count >= MAX_QUEUED_FRAMES {
             return None;
         }
         let first = !self.neighbors.contains_key(&neighbor);
-        let queue = self.neighbors.entry(neighbor).or_insert_with(|| Queue {
-            held: VecDeque::with_capacity(4),
-            expires_at: now + RESOLUTION_TIMEOUT,
-        });
-        if queue.held.len() >= MAX_PER_NEIGHBOR {
+        let queue = self
+            .neighbors
+            .entry(neighbor)
+            .or_insert_with(|| NeighborQueue {
+                frames: VecDeque::with_capacity(4),
+                expires_at: now + RESOLUTION_TIMEOUT,
+            });
+        if queue.frames.len() >= MAX_FRAMES_PER_NEIGHBOR {
             return None;
         }
-        queue.held.push_back(held);
-        self.frames += 1;
+        queue.frames.push_back(held);
+        self.frame_count += 1;
         Some(if first {
             FirstForNeighbor::Yes
         } else {
@@ -80,7 +83,7 @@ impl ResolutionQueue {
         &mut self,
         is_known: impl Fn(&NeighborKey) -> bool,
     ) -> Vec<UnresolvedFrame> {
-        let taken = self.take(|neighbor, _| is_known(neighbor));
+        let taken = self.take_matching(|neighbor, _| is_known(neighbor));
         taken.into_iter().map(|(_, held)| held).collect()
     }
 
@@ -91,7 +94,7 @@ impl ResolutionQueue {
 
     /// Removes and returns the frames that have timed out, with their neighbours.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<(NeighborKey, UnresolvedFrame)> {
-        self.take(|_, queue| queue.expires_at <= now)
+        self.take_matching(|_, queue| queue.expires_at <= now)
     }
 
     /// The neighbours that have queued frames.
@@ -108,28 +111,30 @@ impl ResolutionQueue {
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut UnresolvedFrame> {
         self.neighbors
             .values_mut()
-            .flat_map(|queue| &mut queue.held)
+            .flat_map(|queue| &mut queue.frames)
     }
 
     pub(crate) const fn len(&self) -> usize {
-        self.frames
+        self.frame_count
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
-        self.frames == 0
+        self.frame_count == 0
     }
 
-    fn take(
+    fn take_matching(
         &mut self,
-        wanted: impl Fn(&NeighborKey, &Queue) -> bool,
+        wanted: impl Fn(&NeighborKey, &NeighborQueue) -> bool,
     ) -> Vec<(NeighborKey, UnresolvedFrame)> {
         let queues = self
             .neighbors
             .extract_if(|neighbor, queue| wanted(neighbor, queue));
         let taken: Vec<_> = queues
-            .flat_map(|(neighbor, queue)| queue.held.into_iter().map(move |held| (neighbor, held)))
+            .flat_map(|(neighbor, queue)| {
+                queue.frames.into_iter().map(move |held| (neighbor, held))
+            })
             .collect();
-        self.frames -= taken.len();
+        self.frame_count -= taken.len();
         taken
     }
 }
@@ -156,16 +161,16 @@ mod tests {
         }
     }
 
-    fn held(mark: u8) -> UnresolvedFrame {
+    fn frame_with_id(mark: u8) -> UnresolvedFrame {
         UnresolvedFrame {
             ingress: PortIndex(0),
             frame: vec![mark],
             offload: Offload::None,
-            stage: Stage::Arrived,
+            stage: PipelineStage::Arrived,
         }
     }
 
-    fn marks(held: &[UnresolvedFrame]) -> Vec<u8> {
+    fn frame_ids(held: &[UnresolvedFrame]) -> Vec<u8> {
         held.iter().map(|held| held.frame[0]).collect()
     }
 
@@ -174,22 +179,22 @@ mod tests {
         let mut pending = ResolutionQueue::default();
         let now = Instant::START;
         assert_eq!(
-            pending.hold(neighbor(1), held(1), now),
+            pending.hold(neighbor(1), frame_with_id(1), now),
             Some(FirstForNeighbor::Yes)
         );
         assert_eq!(
-            pending.hold(neighbor(2), held(2), now),
+            pending.hold(neighbor(2), frame_with_id(2), now),
             Some(FirstForNeighbor::Yes)
         );
         assert_eq!(
-            pending.hold(neighbor(1), held(3), now),
+            pending.hold(neighbor(1), frame_with_id(3), now),
             Some(FirstForNeighbor::No)
         );
 
         let known = pending.take_resolved(|waiting| *waiting == neighbor(1));
-        assert_eq!(marks(&known), [1, 3]);
+        assert_eq!(frame_ids(&known), [1, 3]);
         assert_eq!(pending.len(), 1);
-        assert_eq!(marks(&pending.take_failed(neighbor(2))), [2]);
+        assert_eq!(frame_ids(&pending.take_failed(neighbor(2))), [2]);
         assert!(pending.is_empty());
     }
 
@@ -197,16 +202,24 @@ mod tests {
     fn one_unresolved_neighbour_cannot_fill_the_whole_queue() {
         let mut pending = ResolutionQueue::default();
         let kept = (0..200)
-            .filter(|_| pending.hold(neighbor(1), held(1), Instant::START).is_some())
+            .filter(|_| {
+                pending
+                    .hold(neighbor(1), frame_with_id(1), Instant::START)
+                    .is_some()
+            })
             .count();
-        assert_eq!(kept, MAX_PER_NEIGHBOR);
-        assert!(pending.hold(neighbor(2), held(2), Instant::START).is_some());
+        assert_eq!(kept, MAX_FRAMES_PER_NEIGHBOR);
+        assert!(
+            pending
+                .hold(neighbor(2), frame_with_id(2), Instant::START)
+                .is_some()
+        );
     }
 
     #[test]
     fn queued_frames_expire_after_the_resolution_timeout() {
         let mut pending = ResolutionQueue::default();
-        pending.hold(neighbor(1), held(1), Instant::START);
+        pending.hold(neighbor(1), frame_with_id(1), Instant::START);
         let deadline = pending.next_deadline().unwrap();
         assert!(pending.expire(Instant::START).is_empty());
         let expired = pending.expire(deadline);

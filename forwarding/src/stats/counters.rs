@@ -9,7 +9,7 @@ use core::time::Duration;
 use types::{DropCounters, DurationHistogram};
 
 use crate::stats::flow_records::RecordQueue;
-use crate::stats::hits::Hits;
+use crate::stats::hits::PolicyHits;
 use crate::stats::recent_drops::RecentDrops;
 use crate::stats::sessions::SessionStats;
 
@@ -49,7 +49,8 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Records `count` samples of the duration `each`; only the histogram's writer calls this.
+    /// Records `count` samples that all have the duration `each`. Only the histogram's single writer thread may call
+    /// this.
     pub(crate) fn add(&self, count: usize, each: Duration) {
         let times = count as u64;
         if let Some(class) = self.buckets.get(DurationHistogram::bucket_index(each)) {
@@ -95,7 +96,7 @@ pub struct InterfaceCounters {
 /// One worker's policy hit counts, recent drops, session records and rule log.
 #[derive(Debug, Default)]
 pub(crate) struct FlowLog {
-    pub(crate) hits: Hits,
+    pub(crate) hits: PolicyHits,
     pub(crate) drops: RecentDrops,
     pub(crate) queue: RecordQueue,
     pub(crate) rules: super::rule_log::RuleLog,
@@ -107,42 +108,42 @@ pub(crate) struct FlowLog {
 pub struct WorkerCounters {
     /// Dropped packets, by reason.
     pub drops: DropCounters,
-    /// Readers hold this lock only for a copy or a swap.
+    /// The worker's hit counts, recent drops and flow records. Readers hold the lock only for a copy or a swap.
     pub(crate) flow_log: parking_lot::Mutex<FlowLog>,
-    /// Frames processed, those handed over by other workers included.
-    pub packets: Counter,
-    /// Session packets forwarded.
+    /// The number of frames processed, including those handed over by other workers.
+    pub frames_processed: Counter,
+    /// The number of packets forwarded for a session.
     pub forwarded: Counter,
     /// Frames handed over to other workers.
     pub handed_over: Counter,
     /// Packets sent over the fabric to the other node, which owns their sessions.
     pub sent_to_peer: Counter,
     /// Sessions that the other node transferred to this one, because most of their packets crossed the fabric.
-    pub moved_in: Counter,
+    pub sessions_moved_in: Counter,
     /// Sessions in the worker's shard.
     pub sessions: Counter,
-    /// The shard's digest: summed over the shards, equal on two nodes that hold the same sessions.
-    pub digest: Counter,
-    /// Sessions opened by this worker's packets.
-    pub opened: Counter,
-    /// Sessions rerouted or ended by a plan change.
-    pub modified: Counter,
+    /// The checksum of the shard's sessions. Its sum over all shards is equal on two nodes that hold the same sessions.
+    pub session_digest: Counter,
+    /// The number of sessions that this worker has opened.
+    pub sessions_opened: Counter,
+    /// The number of sessions that revalidation has rerouted or ended.
+    pub sessions_modified: Counter,
     /// Statistics of session setup, modification and removal.
     pub session_stats: SessionStats,
-    /// An upper bound on the sessions still to be revalidated against the running plan.
+    /// An upper bound on the sessions still to be revalidated against the running configuration.
     pub pending_revalidation: Counter,
     /// Replicated session changes received for installation.
-    pub installed: Counter,
+    pub changes_installed: Counter,
     /// Replicated sessions that were not installed because the table was full.
     pub install_failures: Counter,
     /// Sessions ended because the other node had allocated their NAT ports to other sessions.
     pub nat_collisions: Counter,
-    /// Mid-stream TCP connections that had no session, while none was expected from replication.
-    pub orphans: Counter,
+    /// The number of mid-stream TCP connections that had no session although replication was complete.
+    pub orphan_connections: Counter,
     /// Frames waiting for a neighbour's MAC address.
-    pub waiting: Counter,
+    pub awaiting_neighbor: Counter,
     /// First packets waiting for their session to be opened.
-    pub first_packets: Counter,
+    pub queued_first_packets: Counter,
     /// How often a batch of session changes was refused and had to be retried.
     pub replication_refused: Counter,
     /// The total queueing time of the sampled frames, in nanoseconds.
@@ -159,13 +160,13 @@ pub struct WorkerCounters {
     /// Frames that the kernel dropped because the worker's receive buffer was full.
     pub kernel_drops: Counter,
     /// Frames processed again after their neighbour was resolved.
-    pub resumed: Counter,
-    /// The number of plans that the worker has applied.
+    pub frames_resumed: Counter,
+    /// The number of compiled configurations that the worker has applied.
     pub plans_applied: Counter,
 }
 
-/// Saturates at `u64::MAX`.
-pub(crate) fn nanos(time: Duration) -> u64 {
+/// Converts a duration to nanoseconds, saturating at `u64::MAX`.
+pub(crate) fn saturating_nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
@@ -173,23 +174,23 @@ impl WorkerCounters {
     /// Records that `frames` frames were each queued for the duration `each`.
     pub(crate) fn record_wait(&self, frames: usize, each: Duration) {
         self.total_wait_ns
-            .add(nanos(each).saturating_mul(frames as u64));
+            .add(saturating_nanos(each).saturating_mul(frames as u64));
         self.wait_samples.add(frames as u64);
         self.queue_times.add(frames, each);
     }
 
     /// Records a loop iteration that processed `frames` frames in the time `spent`.
     pub(crate) fn record_iteration(&self, frames: usize, spent: Duration) {
-        self.busy_ns.add(nanos(spent));
+        self.busy_ns.add(saturating_nanos(spent));
         let count = u32::try_from(frames).ok();
         if let Some(each) = count.and_then(|it| spent.checked_div(it)) {
             self.processing_times.add(frames, each);
         }
     }
 
-    /// Adds further queueing time for a frame that was already sampled.
+    /// Adds further queueing time for a frame that `wait_samples` already counts.
     pub(crate) fn add_wait(&self, time: Duration) {
-        self.total_wait_ns.add(nanos(time));
+        self.total_wait_ns.add(saturating_nanos(time));
     }
 }
 

@@ -1,13 +1,13 @@
 //! Session records for export, and each worker's bounded queue of them.
 
 use session::Translation;
-use types::{DropReason, FlowKey, Giid, Name, SessionId, SessionRecord, Volume};
+use types::{DropReason, FlowKey, Giid, Name, SessionId, SessionRecord, TrafficCounts};
 
 use super::recent_drops::RecentDrop;
 use super::sessions::Ending;
 
-/// Records that wait for the exporter, per worker. Further ones are counted as lost.
-const CAPACITY: usize = 32_768;
+/// The maximum number of flow records queued for export, per worker. Further ones are counted as lost.
+const MAX_QUEUED_RECORDS: usize = 32_768;
 /// The rate limit for denial records, per worker. Any sender can cause denials, which must not displace session
 /// records.
 const DENIALS_PER_SECOND: u32 = 1_000;
@@ -15,11 +15,11 @@ const DENIALS_PER_SECOND: u32 = 1_000;
 /// Selects which kinds of session records the workers produce.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RecordSelection {
-    /// Record session starts and takeovers.
+    /// Whether session starts and takeovers are recorded.
     pub starts: bool,
-    /// Record session ends.
+    /// Whether session ends are recorded.
     pub ends: bool,
-    /// Record refused first packets.
+    /// Whether the first packets of denied flows are recorded.
     pub denials: bool,
 }
 
@@ -28,15 +28,16 @@ pub struct RecordSelection {
 pub enum FlowEvent {
     /// This node opened the session.
     Start,
-    /// This node became active for the session.
+    /// This node took the session over from its peer, on becoming active.
     Takeover,
     /// The session ended, with the traffic that this node forwarded from and to its initiator.
-    End(Ending, [Volume; 2]),
+    End(Ending, [TrafficCounts; 2]),
     /// A first packet was refused, with the name of the access rule if one matched.
     Denial(DropReason, Option<Name>),
 }
 
-/// One event of a flow. It is complete without earlier records, which a failed node may have lost.
+/// An exportable record of one event of a flow. It is self-contained, because a failed node may have lost the flow's
+/// earlier records.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct FlowRecord {
     /// The reported event.
@@ -57,7 +58,7 @@ pub struct FlowRecord {
     pub egress: Option<Giid>,
     /// The flow's tenant; `None` is the global tenant.
     pub tenant: Option<Name>,
-    /// The service of the destination.
+    /// The configured service that the flow's destination matched.
     pub service: Option<Name>,
 }
 
@@ -69,7 +70,7 @@ impl FlowRecord {
             unix_ms,
             opened_unix_ms: session.opened_unix_ms,
             session: Some(session.id),
-            key: session.context(),
+            key: session.original_key(),
             translated: FlowKey {
                 src: source.unwrap_or(inside.src),
                 ..inside
@@ -82,12 +83,12 @@ impl FlowRecord {
     }
 }
 
-/// Records that never reached the exporter.
+/// Counts of flow records that were discarded before export.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RecordLosses {
     /// Records dropped because a worker's queue was full.
     pub overflowed: u64,
-    /// Denials beyond the rate limit.
+    /// Denial records discarded by the rate limit.
     pub suppressed: u64,
 }
 
@@ -95,15 +96,15 @@ pub struct RecordLosses {
 pub(crate) struct RecordQueue {
     pub(crate) records: Vec<FlowRecord>,
     pub(crate) losses: RecordLosses,
-    /// The exporter, while it waits for a record.
+    /// Wakes the exporter task that waits for the next record.
     pub(crate) waker: Option<std::task::Waker>,
     /// The current second of Unix time, and the number of denials recorded in it.
-    denials: (u64, u32),
+    denials_this_second: (u64, u32),
 }
 
 impl RecordQueue {
     pub(crate) fn push(&mut self, record: FlowRecord) {
-        if self.records.len() < CAPACITY {
+        if self.records.len() < MAX_QUEUED_RECORDS {
             self.records.push(record);
             if let Some(waker) = self.waker.take() {
                 waker.wake();
@@ -114,14 +115,14 @@ impl RecordQueue {
     }
 
     pub(crate) fn push_denial(&mut self, drop: &RecentDrop) {
-        if self.denials.0 != drop.unix_ms / 1_000 {
-            self.denials = (drop.unix_ms / 1_000, 0);
+        if self.denials_this_second.0 != drop.unix_ms / 1_000 {
+            self.denials_this_second = (drop.unix_ms / 1_000, 0);
         }
-        if self.denials.1 >= DENIALS_PER_SECOND {
+        if self.denials_this_second.1 >= DENIALS_PER_SECOND {
             self.losses.suppressed += 1;
             return;
         }
-        self.denials.1 += 1;
+        self.denials_this_second.1 += 1;
         self.push(FlowRecord {
             event: FlowEvent::Denial(drop.reason, drop.rule.clone()),
             unix_ms: drop.unix_ms,
@@ -138,6 +139,6 @@ impl RecordQueue {
 
     /// Whether the queue is at least a quarter full, so that deferrable records should wait.
     pub(crate) const fn is_busy(&self) -> bool {
-        self.records.len() >= CAPACITY / 4
+        self.records.len() >= MAX_QUEUED_RECORDS / 4
     }
 }

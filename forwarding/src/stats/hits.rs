@@ -1,27 +1,28 @@
 //! Hit counts of firewall rules, access rules and tenants.
 
 use ahash::HashMap;
-use session::policy::Rule;
+use session::policy::RuleLabel;
 use types::Name;
 
-/// Rules, and tenants, that one worker counts. Entries outlive their configuration, so they need a bound.
+/// The maximum number of rules, and of tenants, with hit counts in one worker. Entries outlive their configuration, so
+/// they need a bound.
 const MAX_ENTRIES: usize = 1 << 18;
 
-/// The first packets of one tenant.
+/// Counts of one tenant's allowed and denied flows.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct TenantHits {
-    /// Sessions opened.
+    /// The number of sessions opened.
     pub allowed: u64,
-    /// Packets that policy refused.
+    /// The number of packets that policy denied.
     pub denied: u64,
 }
 
-/// Hit counts since the node started.
+/// Hit counts per rule and per tenant since the node started.
 #[derive(Clone, Debug, Default)]
-pub struct Hits {
+pub struct PolicyHits {
     rules: HashMap<u64, u64>,
     tenants: HashMap<Name, TenantHits>,
-    global: TenantHits,
+    global_tenant: TenantHits,
 }
 
 impl TenantHits {
@@ -31,31 +32,32 @@ impl TenantHits {
     }
 }
 
-impl Hits {
-    /// Sessions that `rule` has allowed, or packets that it has denied.
-    pub fn of_rule(&self, rule: &Rule) -> u64 {
+impl PolicyHits {
+    /// The number of sessions that `rule` has allowed, or of packets that it has denied.
+    pub fn of_rule(&self, rule: &RuleLabel) -> u64 {
         self.rules.get(&rule.id).copied().unwrap_or_default()
     }
 
-    /// Packets that the rate limit of the firewall rule `rule` has dropped.
-    pub fn limited_by(&self, rule: &Rule) -> u64 {
+    /// The number of packets that the rate limit of the firewall rule `rule` has dropped.
+    pub fn rate_limit_drops(&self, rule: &RuleLabel) -> u64 {
         self.rules.get(&!rule.id).copied().unwrap_or_default()
     }
 
-    pub(crate) fn count_limited(&mut self, tenant: Option<&Name>, rule: &Rule) {
+    pub(crate) fn count_limited(&mut self, tenant: Option<&Name>, rule: &RuleLabel) {
         self.add_rule(!rule.id, 1);
-        self.count(tenant, None);
+        self.count_decision(tenant, None);
     }
 
     /// The counts of a tenant; `None` is the global one.
     pub fn of_tenant(&self, tenant: Option<&Name>) -> TenantHits {
-        tenant.map_or(self.global, |it| {
+        tenant.map_or(self.global_tenant, |it| {
             self.tenants.get(it).copied().unwrap_or_default()
         })
     }
 
-    /// Counts one decision. A packet without a rule matched no service.
-    pub(crate) fn count(&mut self, tenant: Option<&Name>, rule: Option<&Rule>) {
+    /// Counts one policy decision for `tenant` and `rule`. `None` for `rule` counts as a denial: the packet matched no
+    /// service.
+    pub(crate) fn count_decision(&mut self, tenant: Option<&Name>, rule: Option<&RuleLabel>) {
         let is_allowed = rule.is_some_and(|it| it.allows);
         if let Some(rule) = rule {
             self.add_rule(rule.id, 1);
@@ -66,7 +68,7 @@ impl Hits {
         };
         match tenant {
             Some(name) => self.add_tenant(name, hit),
-            None => self.global.add(hit),
+            None => self.global_tenant.add(hit),
         }
     }
 
@@ -77,7 +79,7 @@ impl Hits {
         for (name, hits) in &other.tenants {
             self.add_tenant(name, *hits);
         }
-        self.global.add(other.global);
+        self.global_tenant.add(other.global_tenant);
     }
 
     fn add_rule(&mut self, id: u64, hits: u64) {

@@ -7,15 +7,15 @@ use super::sessions::Ending;
 use types::{Name, SessionId};
 
 const VERSION: u16 = 10;
-const TEMPLATE_SET: u16 = 2;
-const VARIABLE: u16 = u16::MAX;
-/// The longest name of the configuration.
-const MAX_NAME: u8 = 63;
-/// An upper bound for a record with its set header.
-const MAX_RECORD: usize = 288;
+const TEMPLATE_SET_ID: u16 = 2;
+const VARIABLE_LENGTH: u16 = u16::MAX;
+/// The maximum length of a service or tenant name, in bytes.
+const MAX_NAME_LEN: u8 = 63;
+/// An upper bound on the bytes of one IPFIX data record with its set header.
+const MAX_RECORD_LEN: usize = 288;
 
-/// Information elements with their lengths, in the order of [`write_record`].
-const COMMON: &[[u16; 2]] = &[
+/// The IDs and lengths of the IPFIX information elements in every record, in the order of [`write_record`].
+const COMMON_FIELDS: &[[u16; 2]] = &[
     [148, 8], // flowId
     [323, 8], // observationTimeMilliseconds
     [152, 8], // flowStartMilliseconds
@@ -29,10 +29,10 @@ const COMMON: &[[u16; 2]] = &[
     [10, 2],  // ingressInterface
     [14, 2],  // egressInterface
 ];
-/// Source and destination address, before and after NAT.
-const IPV4: &[[u16; 2]] = &[[8, 4], [12, 4], [225, 4], [226, 4]];
-const IPV6: &[[u16; 2]] = &[[27, 16], [28, 16], [281, 16], [282, 16]];
-const END: &[[u16; 2]] = &[
+/// The IPFIX information elements for the IPv4 source and destination addresses, before and after NAT.
+const IPV4_ADDRESS_FIELDS: &[[u16; 2]] = &[[8, 4], [12, 4], [225, 4], [226, 4]];
+const IPV6_ADDRESS_FIELDS: &[[u16; 2]] = &[[27, 16], [28, 16], [281, 16], [282, 16]];
+const FLOW_END_FIELDS: &[[u16; 2]] = &[
     [153, 8], // flowEndMilliseconds
     [136, 1], // flowEndReason
     [298, 8], // initiatorPackets
@@ -40,29 +40,29 @@ const END: &[[u16; 2]] = &[
     [299, 8], // responderPackets
     [232, 8], // responderOctets
 ];
-const NAMES: &[[u16; 2]] = &[
-    [96, VARIABLE],  // applicationName
-    [371, VARIABLE], // userName
+const NAME_FIELDS: &[[u16; 2]] = &[
+    [96, VARIABLE_LENGTH],  // applicationName
+    [371, VARIABLE_LENGTH], // userName
 ];
 
-/// The fields of a message header.
+/// The variable fields of an IPFIX message header.
 #[derive(Clone, Copy)]
 pub struct Header {
     /// The export time.
     pub unix_ms: u64,
-    /// The number of earlier records.
+    /// The IPFIX sequence number: the count of data records sent before this message.
     pub sequence: u64,
-    /// The observation domain.
+    /// The IPFIX observation domain ID.
     pub domain: u32,
 }
 
-/// A message with all templates.
-pub fn templates(header: Header) -> Vec<u8> {
+/// Encodes an IPFIX message that defines all templates.
+pub fn encode_templates(header: Header) -> Vec<u8> {
     let mut out = begin_message(header, 0);
-    let set = begin(&mut out, TEMPLATE_SET);
-    for (is_ipv6, addresses) in [(false, IPV4), (true, IPV6)] {
-        for (is_end, counters) in [(false, &[][..]), (true, END)] {
-            let fields = [COMMON, addresses, counters, NAMES].concat();
+    let set = write_id_and_length(&mut out, TEMPLATE_SET_ID);
+    for (is_ipv6, addresses) in [(false, IPV4_ADDRESS_FIELDS), (true, IPV6_ADDRESS_FIELDS)] {
+        for (is_end, counters) in [(false, &[][..]), (true, FLOW_END_FIELDS)] {
+            let fields = [COMMON_FIELDS, addresses, counters, NAME_FIELDS].concat();
             let head = [
                 template_id(is_ipv6, is_end),
                 u16::try_from(fields.len()).unwrap_or_default(),
@@ -71,30 +71,31 @@ pub fn templates(header: Header) -> Vec<u8> {
             out.extend(pairs.flatten().flat_map(u16::to_be_bytes));
         }
     }
-    set_length(&mut out, set);
-    set_length(&mut out, 0);
+    patch_length(&mut out, set);
+    patch_length(&mut out, 0);
     out
 }
 
-/// A message of at most `limit` bytes with the first `records`, and their number.
-pub fn data(header: Header, records: &[FlowRecord], limit: usize) -> (Vec<u8>, usize) {
-    let mut out = begin_message(header, limit.min((records.len() + 1) * MAX_RECORD));
+/// Encodes as many of `records` as fit in an IPFIX message of `limit` bytes. Returns the message and the number of
+/// records in it.
+pub fn encode_records(header: Header, records: &[FlowRecord], limit: usize) -> (Vec<u8>, usize) {
+    let mut out = begin_message(header, limit.min((records.len() + 1) * MAX_RECORD_LEN));
     let (mut template, mut set, mut count) = (0, 0, 0);
     for record in records {
         let is_end = matches!(record.event, FlowEvent::End(..));
         let wanted = template_id(record.key.src.ip.is_ipv6(), is_end);
         if wanted != template {
-            set_length(&mut out, set);
-            (template, set) = (wanted, begin(&mut out, wanted));
+            patch_length(&mut out, set);
+            (template, set) = (wanted, write_id_and_length(&mut out, wanted));
         }
         write_record(&mut out, record);
         count += 1;
-        if out.len() + MAX_RECORD > limit {
+        if out.len() + MAX_RECORD_LEN > limit {
             break;
         }
     }
-    set_length(&mut out, set);
-    set_length(&mut out, 0);
+    patch_length(&mut out, set);
+    patch_length(&mut out, 0);
     (out, count)
 }
 
@@ -104,7 +105,7 @@ fn template_id(is_ipv6: bool, is_end: bool) -> u16 {
 
 fn begin_message(header: Header, capacity: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(capacity);
-    begin(&mut out, VERSION);
+    write_id_and_length(&mut out, VERSION);
     for field in [
         header.unix_ms / 1_000,
         header.sequence,
@@ -116,14 +117,15 @@ fn begin_message(header: Header, capacity: usize) -> Vec<u8> {
     out
 }
 
-/// Starts a message or a set, and returns its offset for [`set_length`].
-fn begin(out: &mut Vec<u8>, id: u16) -> usize {
+/// Appends the ID and a placeholder length that start an IPFIX message or set. Returns their offset for
+/// [`patch_length`].
+fn write_id_and_length(out: &mut Vec<u8>, id: u16) -> usize {
     let [high, low] = id.to_be_bytes();
     out.extend_from_slice(&[high, low, 0, 0]);
     out.len() - 4
 }
 
-fn set_length(out: &mut [u8], start: usize) {
+fn patch_length(out: &mut [u8], start: usize) {
     let length = u16::try_from(out.len() - start).unwrap_or(u16::MAX);
     if let Some(field) = out.get_mut(start + 2..start + 4) {
         field.copy_from_slice(&length.to_be_bytes());
@@ -146,11 +148,8 @@ fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
         FlowEvent::Takeover => (5, 0),
     };
     let is_nat44 = key.src.ip.is_ipv4() && key != nat;
-    out.extend_from_slice(&[
-        firewall_event,
-        if is_nat44 { nat_event } else { 0 },
-        key.protocol.0,
-    ]);
+    let nat_event = if is_nat44 { nat_event } else { 0 };
+    out.extend_from_slice(&[firewall_event, nat_event, key.protocol.0]);
     for field in [
         key.src.port,
         key.dst.port,
@@ -186,7 +185,9 @@ fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
     }
     for name in [&record.service, &record.tenant] {
         let name = name.as_ref().map_or("", Name::as_str).as_bytes();
-        let length = u8::try_from(name.len()).unwrap_or(MAX_NAME).min(MAX_NAME);
+        let length = u8::try_from(name.len())
+            .unwrap_or(MAX_NAME_LEN)
+            .min(MAX_NAME_LEN);
         out.push(length);
         out.extend_from_slice(name.get(..usize::from(length)).unwrap_or_default());
     }

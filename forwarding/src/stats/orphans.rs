@@ -23,18 +23,18 @@ impl RecentConnections {
 
     /// Records the connection, and returns whether it was not seen before in either direction.
     pub(crate) fn insert(&mut self, key: &FlowKey) -> bool {
-        let (index, fingerprint) = self.locate(key);
+        let (index, fingerprint) = self.index_and_fingerprint(key);
         let seen = self.seen.get_mut(index);
         seen.is_some_and(|seen| core::mem::replace(seen, fingerprint) != fingerprint)
     }
 
     /// Whether the connection was recently recorded by [`RecentConnections::insert`].
     pub(crate) fn contains(&self, key: &FlowKey) -> bool {
-        let (index, fingerprint) = self.locate(key);
+        let (index, fingerprint) = self.index_and_fingerprint(key);
         self.seen.get(index) == Some(&fingerprint)
     }
 
-    fn locate(&self, key: &FlowKey) -> (usize, u64) {
+    fn index_and_fingerprint(&self, key: &FlowKey) -> (usize, u64) {
         let fingerprint = self.hasher.hash_one(key) ^ self.hasher.hash_one(key.reversed());
         let index = usize::try_from(fingerprint % TABLE_SIZE as u64).unwrap_or_default();
         (index, fingerprint)

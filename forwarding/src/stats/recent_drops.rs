@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use ahash::HashMap;
 use types::{DropReason, Endpoint, FlowKey, Giid, Name};
 
-/// Each reason keeps two generations of this many flows, so that a port scan does not displace drops of other reasons.
+/// The number of dropped flows in each of the two generations kept per drop reason. Reasons are kept apart so that a
+/// port scan does not displace other drops.
 const FLOWS_PER_GENERATION: usize = 128;
 
 /// A summary of dropped packets that differ only in their source port.
@@ -23,28 +24,28 @@ pub struct RecentDrop {
     pub key: FlowKey,
     /// The flow's tenant; `None` is the global tenant.
     pub tenant: Option<Name>,
-    /// The service of the destination.
+    /// The configured service that the flow's destination matched.
     pub service: Option<Name>,
     /// The access rule that matched.
     pub rule: Option<Name>,
 }
 
-type Identity = (DropReason, Giid, FlowKey);
+type DropKey = (DropReason, Giid, FlowKey);
 
 impl RecentDrop {
-    pub(crate) const fn identity(&self) -> Identity {
+    pub(crate) const fn drop_key(&self) -> DropKey {
         let src = Endpoint::new(self.key.src.ip, 0);
         (self.reason, self.ingress, FlowKey { src, ..self.key })
     }
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct RecentDrops(BTreeMap<DropReason, [HashMap<Identity, RecentDrop>; 2]>);
+pub(crate) struct RecentDrops(BTreeMap<DropReason, [HashMap<DropKey, RecentDrop>; 2]>);
 
 impl RecentDrops {
     pub(crate) fn add(&mut self, mut drop: RecentDrop) {
         let [young, old] = self.0.entry(drop.reason).or_default();
-        let identity = drop.identity();
+        let identity = drop.drop_key();
         let known = young.remove(&identity).or_else(|| old.remove(&identity));
         drop.packets += known.map_or(0, |it| it.packets);
         if young.len() >= FLOWS_PER_GENERATION {

@@ -2,44 +2,44 @@
 
 use types::{DropReason, FlowKey, Giid, Name};
 
-/// The events that one worker holds between two reads.
-const CAPACITY: usize = 200;
+/// The maximum number of firewall rule events that one worker buffers between two reads.
+const MAX_BUFFERED_EVENTS: usize = 200;
 
-/// The events of one rule among them, so that a flood on one rule does not hide the others.
-const PER_RULE: usize = 50;
+/// The maximum number of buffered events of one firewall rule, so that a flood on one rule does not hide the others.
+const MAX_EVENTS_PER_RULE: usize = 50;
 
-/// One decision of a rule.
+/// A logged decision of a firewall rule on one flow.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RuleEvent {
-    /// When it was made.
+    /// When the rule matched, in Unix milliseconds.
     pub unix_ms: u64,
-    /// The number of the rule.
+    /// The number of the firewall rule that matched.
     pub rule: u32,
     /// Why the packet was dropped; `None` if the flow was allowed.
     pub refusal: Option<DropReason>,
-    /// Where the flow arrived.
+    /// The flow's ingress interface.
     pub ingress: Giid,
-    /// `None` is the global tenant.
+    /// The flow's tenant; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// The flow before translation.
     pub key: FlowKey,
 }
 
-/// The events since the last read.
+/// The logged firewall rule decisions that have accumulated since the last read.
 #[derive(Debug, Default)]
 pub struct RuleLog {
-    /// In order of arrival for each worker.
+    /// The logged decisions, in order of arrival for each worker.
     pub events: Vec<RuleEvent>,
-    /// Decisions that exceeded the limits.
+    /// The number of decisions that were not logged because a buffer limit was reached.
     pub suppressed: u64,
-    counts: ahash::HashMap<u32, usize>,
+    events_per_rule: ahash::HashMap<u32, usize>,
 }
 
 impl RuleLog {
     pub(crate) fn push(&mut self, rule: u32, event: impl FnOnce() -> RuleEvent) {
-        if self.events.len() < CAPACITY
-            && let count = self.counts.entry(rule).or_default()
-            && *count < PER_RULE
+        if self.events.len() < MAX_BUFFERED_EVENTS
+            && let count = self.events_per_rule.entry(rule).or_default()
+            && *count < MAX_EVENTS_PER_RULE
         {
             *count += 1;
             self.events.push(event());
@@ -48,10 +48,10 @@ impl RuleLog {
         }
     }
 
-    /// Moves the content of a worker's log into this one.
+    /// Moves all events and the suppressed count from `other` into this log.
     pub(crate) fn take_from(&mut self, other: &mut Self) {
         self.events.append(&mut other.events);
         self.suppressed += std::mem::take(&mut other.suppressed);
-        other.counts.clear();
+        other.events_per_rule.clear();
     }
 }

@@ -94,24 +94,24 @@ impl Ending {
 
 /// A session setup of the current loop iteration, successful or refused, that is still to be timed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Setup {
+pub(crate) struct UntimedSetup {
     pub(crate) transport: Transport,
     pub(crate) is_opened: bool,
     /// When the first packet was read, or entered the first-packet queue.
-    pub(crate) since: Instant,
+    pub(crate) started_at: Instant,
 }
 
-/// One in this many opened sessions is kept as a [`Sample`].
-const SAMPLE_INTERVAL: u64 = 10_000;
+/// One in this many opened sessions is kept as a [`SetupSample`].
+const SETUPS_PER_SAMPLE: u64 = 10_000;
 
 /// A session setup that was sampled for tracing.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Sample {
+pub struct SetupSample {
     /// The transport protocol of the first packet.
     pub transport: Transport,
     /// Whether the session was opened rather than refused.
     pub is_opened: bool,
-    /// From the arrival of the first packet until it was sent or refused.
+    /// The time span from the arrival of the session's first packet until that packet was sent or refused.
     pub time: Range<Instant>,
 }
 
@@ -119,9 +119,10 @@ pub struct Sample {
 #[derive(Debug, Default)]
 pub struct SessionStats {
     /// Setup times by transport, indexed by refused (0) or opened (1).
-    setups: [[Histogram; 2]; Transport::ALL.len()],
-    /// The latest uncollected refused and opened samples. These locks are only ever tried, never waited for.
-    samples: [Mutex<Option<Sample>>; 2],
+    setup_times: [[Histogram; 2]; Transport::ALL.len()],
+    /// The latest uncollected sample of a refused (index 0) and of an opened (index 1) session. The locks are only
+    /// taken with `try_lock`.
+    samples: [Mutex<Option<SetupSample>>; 2],
     opened: Counter,
     modified: [Counter; Modification::ALL.len()],
     ended: [Counter; Ending::ALL.len()],
@@ -129,19 +130,20 @@ pub struct SessionStats {
 }
 
 impl SessionStats {
-    /// The setup times, from the arrival of a first packet until it was sent or refused.
-    pub fn setups(&self, transport: Transport, is_opened: bool) -> DurationHistogram {
+    /// The histogram of setup times of opened or refused sessions, from the arrival of a first packet until it was sent
+    /// or refused.
+    pub fn setup_times(&self, transport: Transport, is_opened: bool) -> DurationHistogram {
         let found = self.setup_histogram(transport, is_opened);
         found.map(Histogram::get).unwrap_or_default()
     }
 
     /// The number of sessions modified in the given way.
-    pub fn modified(&self, how: Modification) -> u64 {
+    pub fn modified_count(&self, how: Modification) -> u64 {
         self.modified.get(how as usize).map_or(0, Counter::get)
     }
 
     /// The number of sessions that ended for the given reason.
-    pub fn ended(&self, why: Ending) -> u64 {
+    pub fn ended_count(&self, why: Ending) -> u64 {
         self.ended.get(why as usize).map_or(0, Counter::get)
     }
 
@@ -150,20 +152,21 @@ impl SessionStats {
         self.lifetimes.get()
     }
 
-    /// Takes the latest refusal and the latest sampled session since the previous call.
-    pub fn take_samples(&self) -> Vec<Sample> {
+    /// Takes the latest setup samples of a refused and of an opened session, if there are new ones since the previous
+    /// call.
+    pub fn take_samples(&self) -> Vec<SetupSample> {
         self.samples
             .iter()
             .filter_map(|it| it.try_lock()?.take())
             .collect()
     }
 
-    pub(crate) fn record_setup(&self, setup: Setup, now: Instant) {
-        let (transport, is_opened, since) = (setup.transport, setup.is_opened, setup.since);
+    pub(crate) fn record_setup(&self, setup: UntimedSetup, now: Instant) {
+        let (transport, is_opened, since) = (setup.transport, setup.is_opened, setup.started_at);
         if let Some(histogram) = self.setup_histogram(transport, is_opened) {
             histogram.add(1, now.saturating_since(since));
         }
-        let is_sampled = !is_opened || self.opened.get().is_multiple_of(SAMPLE_INTERVAL);
+        let is_sampled = !is_opened || self.opened.get().is_multiple_of(SETUPS_PER_SAMPLE);
         self.opened.add(is_opened.into());
         if is_sampled
             && let Some(mut slot) = self
@@ -171,7 +174,7 @@ impl SessionStats {
                 .get(usize::from(is_opened))
                 .and_then(Mutex::try_lock)
         {
-            *slot = Some(Sample {
+            *slot = Some(SetupSample {
                 transport,
                 is_opened,
                 time: since..now,
@@ -180,7 +183,7 @@ impl SessionStats {
     }
 
     fn setup_histogram(&self, transport: Transport, is_opened: bool) -> Option<&Histogram> {
-        let both = self.setups.get(transport as usize)?;
+        let both = self.setup_times.get(transport as usize)?;
         both.get(usize::from(is_opened))
     }
 
@@ -200,7 +203,7 @@ impl SessionStats {
 
 impl WorkerCounters {
     pub(crate) fn count_modification(&self, how: Modification) {
-        self.modified.add(1);
+        self.sessions_modified.add(1);
         if let Some(counter) = self.session_stats.modified.get(how as usize) {
             counter.add(1);
         }
@@ -213,19 +216,19 @@ mod tests {
 
     #[test]
     fn every_ten_thousandth_setup_and_the_last_refusal_are_sampled() {
-        let (session_stats, since) = (SessionStats::default(), Instant::START);
+        let (session_stats, started_at) = (SessionStats::default(), Instant::START);
         let set_up = |transport, is_opened| {
             session_stats.record_setup(
-                Setup {
+                UntimedSetup {
                     transport,
                     is_opened,
-                    since,
+                    started_at,
                 },
-                since,
+                started_at,
             );
         };
         let mut taken = Vec::new();
-        for _ in 0..2 * SAMPLE_INTERVAL {
+        for _ in 0..2 * SETUPS_PER_SAMPLE {
             set_up(Transport::Tcp, true);
             taken.extend(session_stats.take_samples());
         }

@@ -1,51 +1,59 @@
 //! Reports the first packet forwarded for a group in a new epoch, which ends the failover timeline.
 
-use types::{Epoch, GroupGates, GroupId, Instant, PerGroup};
+use types::{Epoch, GroupFences, GroupId, Instant, PerGroup};
 
 use crate::model::event::Event;
-use crate::state::shared::Shared;
-use crate::stats::counters::nanos;
+use crate::state::shared::SharedState;
+use crate::stats::counters::saturating_nanos;
 
-/// One worker's record of the first packet forwarded in each epoch.
+/// Tracks, for one worker, the first packet forwarded in each epoch until it is reported to the node.
 #[derive(Debug, Default)]
-pub(crate) struct FirstForwarded {
-    /// The epochs whose first packet is still to be reported, with its transmit time once known.
+pub(crate) struct FirstPacketTracker {
+    /// For each redundancy group, the epoch whose first packet is still to be reported, with the transmit time once
+    /// known.
     unreported: PerGroup<Option<(Epoch, Option<Instant>)>>,
     /// The latest epochs for which the fast path's first packet has been seen.
     seen_in_fast_path: PerGroup<Option<Epoch>>,
 }
 
-impl FirstForwarded {
+impl FirstPacketTracker {
     /// Records that this worker has queued the first packet of `group` in `epoch`.
     pub(crate) fn on_queued(&mut self, group: GroupId, epoch: Epoch) {
         self.unreported[group] = Some((epoch, None));
     }
 
     /// Checks whether the fast path has forwarded an epoch's first packet, which no session processor would see.
-    pub(crate) fn poll_fast_path(&mut self, gates: &GroupGates, shared: &Shared, now: Instant) {
+    pub(crate) fn poll_fast_path(
+        &mut self,
+        gates: &GroupFences,
+        shared: &SharedState,
+        now: Instant,
+    ) {
         let Some(fast_path) = shared.fast_path() else {
             return;
         };
         for (group, gate) in gates.iter() {
             let epoch = gate.epoch();
             if let Some(epoch) = epoch.filter(|_| epoch != self.seen_in_fast_path[group])
-                && let Some(ago) = fast_path.first_packet(group, epoch)
+                && let Some(ago) = fast_path.first_packet_age(group, epoch)
             {
                 self.seen_in_fast_path[group] = Some(epoch);
                 if shared.claim_first_packet(group, epoch) {
-                    let at = Instant::from_nanos(now.as_nanos().saturating_sub(nanos(ago)));
+                    let at =
+                        Instant::from_nanos(now.as_nanos().saturating_sub(saturating_nanos(ago)));
                     self.unreported[group] = Some((epoch, Some(at)));
                 }
             }
         }
     }
 
-    /// Whether the node has refused an event, which must be offered again.
+    /// Whether a first-packet event has not been accepted by the node's event queue yet, and must be sent again.
     pub(crate) fn has_unreported(&self) -> bool {
         self.unreported.0.iter().any(Option::is_some)
     }
 
-    /// Offers an event for each unreported first packet, and keeps those that are refused. Call this after a flush.
+    /// Passes an event for each unreported first packet to `offer`, and keeps those that it refuses. Call this after
+    /// the frames are transmitted.
     pub(crate) fn report(&mut self, now: impl Fn() -> Instant, offer: impl Fn(Event) -> bool) {
         for group in GroupId::ALL {
             if let Some((epoch, at)) = self.unreported[group] {

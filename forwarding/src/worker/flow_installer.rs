@@ -3,25 +3,25 @@
 use std::sync::Arc;
 
 use session::table::{EvictedFlow, OffloadUsage};
-use types::{FlowKey, Giid, Instant, Volume};
-use xdp::{DevicePlace, Flows, Usage};
+use types::{FlowKey, Giid, Instant, TrafficCounts};
+use xdp::{Flows, InterfaceSlot, Usage};
 
 use crate::fast_path::FlowEntry;
 use crate::model::error::error_chain;
-use crate::state::shared::Shared;
-use crate::stats::counters::nanos;
+use crate::state::shared::SharedState;
+use crate::stats::counters::saturating_nanos;
 
 /// Writes one worker's flows to the BPF maps.
 pub(crate) struct FlowInstaller {
     flows: Flows,
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     /// Whether the last flush failed, so that the error is logged only once.
     last_flush_failed: bool,
 }
 
 impl FlowInstaller {
     /// Creates the installer; `None` if there is no fast path.
-    pub(crate) fn new(shared: &Arc<Shared>) -> Option<Self> {
+    pub(crate) fn new(shared: &Arc<SharedState>) -> Option<Self> {
         Some(Self {
             flows: shared.fast_path()?.flows(),
             shared: Arc::clone(shared),
@@ -29,20 +29,20 @@ impl FlowInstaller {
         })
     }
 
-    /// Whether the maps have exactly `entry` after the next flush.
+    /// Whether the BPF maps will hold exactly `entry` after the next flush.
     pub(crate) fn is_offloaded(&self, entry: &FlowEntry) -> bool {
         self.shared
             .fast_path()
-            .and_then(|it| it.resolve(entry, &self.shared.neighbors))
+            .and_then(|it| it.to_map_entry(entry, &self.shared.neighbors))
             .is_some_and(|flow| self.flows.contains(&flow))
     }
 
-    /// Adds `entry` at the next flush.
+    /// Queues `entry` for insertion into the BPF maps at the next flush.
     pub(crate) fn offload_flow(&mut self, entry: &FlowEntry) {
         let Some(fast_path) = self.shared.fast_path() else {
             return;
         };
-        if let Some(flow) = fast_path.resolve(entry, &self.shared.neighbors) {
+        if let Some(flow) = fast_path.to_map_entry(entry, &self.shared.neighbors) {
             self.flows.put(&flow);
         }
     }
@@ -90,16 +90,16 @@ impl FlowInstaller {
         self.last_flush_failed = result.is_err();
     }
 
-    fn device_slot(&self, ingress: Giid) -> Option<DevicePlace> {
+    fn device_slot(&self, ingress: Giid) -> Option<InterfaceSlot> {
         self.shared.fast_path()?.device_slot(ingress)
     }
 }
 
 fn to_offload_usage(usage: Usage, now: Instant) -> OffloadUsage {
     let (packets, bytes) = (usage.packets, usage.bytes);
-    let before = |idle| Instant::from_nanos(now.as_nanos().saturating_sub(nanos(idle)));
+    let before = |idle| Instant::from_nanos(now.as_nanos().saturating_sub(saturating_nanos(idle)));
     OffloadUsage {
-        volume: Volume { packets, bytes },
+        volume: TrafficCounts { packets, bytes },
         last_packet_at: usage.idle.map(before),
     }
 }

@@ -15,13 +15,13 @@ use crate::state::outbox::QueuedFrame;
 
 /// The capacity of a worker's hand-over queue for frames. Further frames are dropped as `queue-full`.
 const FRAME_CAPACITY: usize = 4096;
-/// Extra capacity reserved for SVR hellos, so that overload does not take a path down.
+/// Extra capacity of a worker's hand-over queue, reserved for SVR hellos so that overload does not take a path down.
 const HELLO_RESERVE: u16 = 256;
-/// The minimum average interval between hellos that use the reserve. Otherwise forged hellos could crowd out all other
-/// frames.
+/// The minimum average interval between SVR hellos admitted to a full hand-over queue. Otherwise forged hellos could
+/// crowd out all other frames.
 const HELLO_ADMIT_INTERVAL: Duration = Duration::from_micros(500);
 const HELLO_RATE: Rate = Rate::new(HELLO_ADMIT_INTERVAL, HELLO_RESERVE as u32);
-/// Extra capacity reserved for migrating sessions, which are never dropped.
+/// Extra capacity of a worker's hand-over queue, reserved for batches of migrating sessions, which are never dropped.
 const MIGRATION_RESERVE: usize = 256;
 
 /// An item in a worker's hand-over queue. Items are processed in order.
@@ -29,7 +29,7 @@ pub(crate) enum HandOver {
     /// A frame for the receiving worker's shard. Its ingress is given by ID, because port indexes can differ between
     /// workers during a commit.
     Frame(Giid, QueuedFrame),
-    /// A frame for this interface that came over the fabric or from its punt interface.
+    /// A frame for the given interface that came over the fabric, or from FRR or a local service.
     Injected(Giid, QueuedFrame),
     /// Sessions that migrate to the receiving worker's shard.
     Sessions(Vec<MigratingSession>),
@@ -56,7 +56,8 @@ impl WorkerInbox {
         })
     }
 
-    /// Whether `frame` may be queued. It is parsed only if the queue is full, to admit hellos.
+    /// Whether the hand-over queue admits `frame`. If the queue is full, the frame is parsed and only SVR hellos are
+    /// admitted.
     pub(crate) fn has_capacity(&self, frame: &[u8], now: Instant) -> bool {
         let waiting = self.queue.len();
         waiting < FRAME_CAPACITY
@@ -69,13 +70,13 @@ impl WorkerInbox {
 #[cfg(test)]
 mod tests {
     use types::{Endpoint, FlowKey, MacAddr, Protocol};
-    use wire::build::{FrameParts, Segment, remake};
+    use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame};
     use wire::svr::{COOKIE, PORT, TcpNumbers};
 
     use super::*;
 
     /// A datagram to the SVR control port, with the metadata cookie after `front` bytes.
-    fn datagram(front: usize) -> Vec<u8> {
+    fn svr_control_frame(front: usize) -> Vec<u8> {
         let end = |last| Endpoint::new([198, 51, 100, last].into(), PORT);
         let remade = FrameParts {
             dst_mac: MacAddr::ZERO,
@@ -87,23 +88,26 @@ mod tests {
             },
             tos: 0,
             ttl: 255,
-            segment: Segment::Own(TcpNumbers::default()),
+            segment: TcpHeaderSource::Generated(TcpNumbers::default()),
             data: &[vec![0; front].as_slice(), &COOKIE].concat(),
         };
         let mut frame = Vec::new();
-        remake(&mut frame, &remade).unwrap();
+        rebuild_frame(&mut frame, &remade).unwrap();
         frame
     }
 
     #[test]
     fn full_inbox_admits_hellos_at_a_limited_rate_and_reserves_space_for_sessions() {
-        let (peer, hello) = (WorkerInbox::new().unwrap(), datagram(wire::bfd::LEN));
+        let (peer, hello) = (
+            WorkerInbox::new().unwrap(),
+            svr_control_frame(wire::bfd::PACKET_LEN),
+        );
         let fill = |frame: &[u8], intervals: u32| {
             let now = Instant::START + HELLO_ADMIT_INTERVAL * intervals;
             let push = || peer.queue.push(HandOver::Sessions(Vec::new())).ok();
             std::iter::from_fn(|| peer.has_capacity(frame, now).then(push)?).count()
         };
-        assert_eq!(fill(&datagram(0), 0), FRAME_CAPACITY);
+        assert_eq!(fill(&svr_control_frame(0), 0), FRAME_CAPACITY);
         assert_eq!(fill(&hello, 0), HELLO_RESERVE.into());
         (0..100).for_each(|_| drop(peer.queue.pop()));
         assert_eq!(fill(&hello, 3), 3);

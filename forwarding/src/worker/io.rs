@@ -16,10 +16,10 @@ use crate::io::port::{Offload, RxBatch};
 use crate::model::plan::PortIndex;
 use crate::neighbors::conflicts::AddressConflict;
 use crate::state::outbox::{InputFrame, Outbox, QueueFull, QueuedFrame};
-use crate::state::shared::Shared;
+use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
 use crate::stats::counters::WorkerCounters;
-use crate::worker::first_forwarded::FirstForwarded;
+use crate::worker::first_forwarded::FirstPacketTracker;
 use crate::worker::flow_installer::FlowInstaller;
 use crate::worker::inbox::{HandOver, WorkerInbox};
 use crate::worker::neighbor_actor::NeighborMessage;
@@ -28,24 +28,24 @@ use crate::worker::ports::Ports;
 /// A worker's ports, queues and fast path access: the production implementation of `Outbox`.
 pub(crate) struct WorkerIo {
     pub(crate) ports: Ports,
-    pub(crate) peers: Vec<WorkerInbox>,
-    pub(crate) neighbors: MailboxSender<NeighborMessage>,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) worker_inboxes: Vec<WorkerInbox>,
+    pub(crate) neighbor_actor: MailboxSender<NeighborMessage>,
+    pub(crate) shared: Arc<SharedState>,
     pub(crate) counters: Arc<WorkerCounters>,
     pub(crate) now: Instant,
-    pub(crate) first_forwarded: FirstForwarded,
+    pub(crate) first_forwarded: FirstPacketTracker,
     /// A scratch buffer for fabric datagrams.
-    pub(crate) datagram: Vec<u8>,
+    pub(crate) fabric_buffer: Vec<u8>,
     /// Writes flows to the fast path, if there is one.
-    pub(crate) installer: Option<FlowInstaller>,
-    /// The workers that were handed frames since the last flush.
+    pub(crate) flow_installer: Option<FlowInstaller>,
+    /// For each worker, whether it was handed frames since the last flush and must be woken.
     pub(crate) to_wake: Vec<bool>,
 }
 
 impl WorkerIo {
-    /// Loads the time and the running capture at the start of a batch.
+    /// Loads the current time and the packet capture tap, if any, at the start of a batch.
     pub(crate) fn start_batch(&mut self, now: Instant) {
-        self.ports.tap = self.shared.tap.load_full();
+        self.ports.tap = self.shared.capture_tap.load_full();
         self.now = now;
     }
 
@@ -73,10 +73,10 @@ impl WorkerIo {
             }
         }
         // Offload after transmitting, so that packets from the fast path cannot overtake the queued ones.
-        if let Some(installer) = &mut self.installer {
+        if let Some(installer) = &mut self.flow_installer {
             installer.flush();
         }
-        for (peer, wanted) in self.peers.iter().zip(&mut self.to_wake) {
+        for (peer, wanted) in self.worker_inboxes.iter().zip(&mut self.to_wake) {
             if std::mem::take(wanted) {
                 peer.waker.wake();
             }
@@ -85,17 +85,17 @@ impl WorkerIo {
 
     pub(crate) fn set_inboxes(&mut self, peers: Vec<WorkerInbox>) {
         self.to_wake.resize(peers.len(), false);
-        self.peers = peers;
+        self.worker_inboxes = peers;
     }
 
-    fn wake(&mut self, to: ShardIndex) {
+    fn schedule_wakeup(&mut self, to: ShardIndex) {
         if let Some(wanted) = self.to_wake.get_mut(to.0) {
             *wanted = true;
         }
     }
 
-    pub(crate) fn recycle(&self, buffer: Vec<u8>) {
-        self.shared.pool.recycle(buffer);
+    pub(crate) fn recycle_buffer(&self, buffer: Vec<u8>) {
+        self.shared.buffer_pool.recycle(buffer);
     }
 
     pub(crate) fn count_received(&self, port: PortIndex, packets: u64, bytes: u64) {
@@ -115,7 +115,7 @@ impl WorkerIo {
 
     /// Counts the frames that the kernel dropped since the last call.
     pub(crate) fn count_kernel_drops(&mut self) {
-        let missed = self.ports.missed();
+        let missed = self.ports.take_kernel_drops();
         self.counters.kernel_drops.add(missed);
         self.counters.drops.add(DropReason::ReceiveOverrun, missed);
     }
@@ -123,37 +123,37 @@ impl WorkerIo {
 
 impl Outbox for WorkerIo {
     fn transmit(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
-        self.ports.queue(egress, frame, offload);
+        self.ports.queue_frame(egress, frame, offload);
     }
 
     fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), QueueFull> {
-        let peer = self.peers.get(to.0).ok_or(QueueFull)?;
+        let peer = self.worker_inboxes.get(to.0).ok_or(QueueFull)?;
         if !peer.has_capacity(input.frame, self.now) {
             return Err(QueueFull);
         }
         let ingress = self.ports.interface(input.ingress).ok_or(QueueFull)?.giid;
         let owned = QueuedFrame {
             ingress: input.ingress,
-            frame: self.shared.pool.copy(input.frame),
+            frame: self.shared.buffer_pool.copy(input.frame),
             offload: input.offload,
             stage: input.stage,
             queued_at: self.now,
         };
         if let Err(refused) = peer.queue.push(HandOver::Frame(ingress, owned)) {
             if let HandOver::Frame(_, refused) = refused {
-                self.shared.pool.recycle(refused.frame);
+                self.shared.buffer_pool.recycle(refused.frame);
             }
             return Err(QueueFull);
         }
         self.counters.handed_over.add(1);
-        self.wake(to);
+        self.schedule_wakeup(to);
         Ok(())
     }
 
     fn relay_to_peer(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool {
-        let purpose = (RelayReason::Session, ingress);
+        let purpose = (RelayReason::SessionOwner, ingress);
         let fabric = &self.shared.fabric;
-        fabric.send_to_peer(purpose, (frame, offload), &mut self.datagram)
+        fabric.send_to_peer(purpose, (frame, offload), &mut self.fabric_buffer)
     }
 
     fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), QueueFull> {
@@ -164,23 +164,23 @@ impl Outbox for WorkerIo {
             .map_err(|_| QueueFull)
     }
 
-    fn hand_sessions(
+    fn hand_over_sessions(
         &mut self,
         to: ShardIndex,
         sessions: Vec<MigratingSession>,
     ) -> Result<(), Vec<MigratingSession>> {
         // Flush first, so that the new owner's updates to these flows are applied after this worker's.
-        if let Some(installer) = &mut self.installer {
+        if let Some(installer) = &mut self.flow_installer {
             installer.flush();
         }
-        let Some(peer) = self.peers.get(to.0) else {
+        let Some(peer) = self.worker_inboxes.get(to.0) else {
             return Err(sessions);
         };
         let in_flight = &self.shared.migrations_in_flight;
         in_flight.fetch_add(1, Ordering::SeqCst);
         match peer.queue.push(HandOver::Sessions(sessions)) {
             Ok(()) => {
-                self.wake(to);
+                self.schedule_wakeup(to);
                 Ok(())
             }
             Err(refused) => {
@@ -195,16 +195,16 @@ impl Outbox for WorkerIo {
 
     fn notify_neighbors(&mut self, event: neighbor::Event) {
         // A full queue refuses and counts the event. The next packet repeats it.
-        let _repeated_later = self.neighbors.offer(NeighborMessage::Event(event));
+        let _repeated_later = self.neighbor_actor.offer(NeighborMessage::Event(event));
     }
 
-    fn membership_queried(&mut self, interface: Giid) {
+    fn report_multicast_query(&mut self, interface: Giid) {
         let message = NeighborMessage::MembershipQuery(interface);
-        let _reported_periodically = self.neighbors.offer(message);
+        let _reported_periodically = self.neighbor_actor.offer(message);
     }
 
-    fn wake_all(&mut self) {
-        for peer in &self.peers {
+    fn wake_all_workers(&mut self) {
+        for peer in &self.worker_inboxes {
             peer.waker.wake();
         }
     }
@@ -213,29 +213,29 @@ impl Outbox for WorkerIo {
         self.shared.address_conflicts.lock().record(claim);
     }
 
-    fn first_packet(&mut self, group: GroupId, epoch: Epoch) {
+    fn report_first_packet(&mut self, group: GroupId, epoch: Epoch) {
         self.first_forwarded.on_queued(group, epoch);
     }
 
     fn offload_flow(&mut self, entry: &FlowEntry) {
-        if let Some(installer) = &mut self.installer {
+        if let Some(installer) = &mut self.flow_installer {
             installer.offload_flow(entry);
         }
     }
 
     fn is_offloaded(&self, entry: &FlowEntry) -> bool {
-        self.installer
+        self.flow_installer
             .as_ref()
             .is_some_and(|it| it.is_offloaded(entry))
     }
 
     fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey) {
-        if let Some(installer) = &mut self.installer {
+        if let Some(installer) = &mut self.flow_installer {
             installer.evict_offloaded(ingress, key);
         }
     }
 
-    fn divert(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
+    fn set_diverted_paths(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
         if let Some(fast_path) = self.shared.fast_path() {
             fast_path.divert(paths, &self.shared.neighbors);
         }
@@ -246,13 +246,13 @@ impl Outbox for WorkerIo {
         flows: &[EvictedFlow],
         credit: impl FnMut(&EvictedFlow, OffloadUsage),
     ) {
-        if let Some(installer) = &mut self.installer {
+        if let Some(installer) = &mut self.flow_installer {
             installer.evict_flows(flows, self.now, credit);
         }
     }
 
     fn offload_usage(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage {
-        let installer = self.installer.as_ref();
+        let installer = self.flow_installer.as_ref();
         installer.map_or_else(OffloadUsage::default, |installer| {
             installer.offload_usage(ingress, key, self.now)
         })

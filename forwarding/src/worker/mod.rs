@@ -35,35 +35,38 @@ use crossbeam_queue::ArrayQueue;
 use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
 use session::table::SessionTable;
 use tokio::sync::oneshot;
-use types::{DropReason, Giid, GroupGates, Instant};
+use types::{DropReason, Giid, GroupFences, Instant};
 
 use crate::io::port::{BATCH_SIZE, RxBatch};
 use crate::io::waker::Waker;
 use crate::model::event::Event;
 
 use crate::shard::{BatchContext, Shard};
-use crate::state::outbox::{InputFrame, QueuedFrame, Stage};
+use crate::state::outbox::{InputFrame, PipelineStage, QueuedFrame};
 use crate::worker::command::Command;
 use crate::worker::inbox::HandOver;
 use crate::worker::io::WorkerIo;
 use crate::worker::timers::{KERNEL_DROPS_INTERVAL, Timers};
 
-/// The maximum number of hand-overs per iteration, so that a busy worker cannot starve this worker's ports.
+/// The maximum number of hand-over queue items processed per loop iteration, so that other workers cannot starve this
+/// worker's ports.
 const HAND_OVERS_PER_ITERATION: usize = 4 * BATCH_SIZE;
-/// The minimum number of queued first packets processed per iteration, whatever the load from existing sessions. They
-/// may also use the rest of a batch, which spreads an iteration's system calls over more setups.
+/// The minimum number of queued first packets processed per loop iteration, whatever the load from existing sessions.
+/// More are processed if the receive batch was not full, which spreads the system calls over more session setups.
 const SETUPS_PER_ITERATION: usize = 16;
-/// The number of queued first packets processed per iteration while frames are pending in a receive queue that
-/// overflowed within [`OVERRUN_HOLD`].
+/// The number of queued first packets processed per loop iteration while receive batches are full and the kernel has
+/// dropped frames within [`RX_OVERRUN_HOLD_TIME`].
 const SETUPS_DURING_OVERRUN: usize = 4;
-const OVERRUN_HOLD: Duration = Duration::from_secs(2);
+const RX_OVERRUN_HOLD_TIME: Duration = Duration::from_secs(2);
 /// The maximum number of commands per iteration. Installing 512 sessions takes about half a millisecond.
 const COMMANDS_PER_ITERATION: usize = 4;
-/// The maximum number of installation delays recorded between two reports, which are one second apart.
+/// The maximum number of samples of the delay from Raft commit to session installation that a worker keeps between two
+/// table reports, which are one second apart.
 const MAX_LAG_SAMPLES: usize = 4_096;
 /// The minimum interval between replication batches, so that a burst of sessions shares one batch.
 const REPLICATION_INTERVAL: Duration = Duration::from_millis(2);
-/// The maximum sleep time, which bounds how late a change without a wake-up is noticed, such as a raised epoch.
+/// The maximum time that an idle worker sleeps. It bounds how late the worker notices a change that does not wake it,
+/// such as a raised epoch.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
 
 /// A session processor: a shard with its I/O, queues and timers.
@@ -72,13 +75,13 @@ pub(crate) struct Worker {
     pub(crate) io: WorkerIo,
     pub(crate) batch: RxBatch,
     pub(crate) commands: Mailbox<Command>,
-    pub(crate) handed_over: Arc<ArrayQueue<HandOver>>,
+    pub(crate) hand_over_queue: Arc<ArrayQueue<HandOver>>,
     pub(crate) waker: Waker,
-    pub(crate) gates: GroupGates,
+    pub(crate) epoch_gates: GroupFences,
     pub(crate) clock: Clock,
     pub(crate) events: MailboxSender<Event>,
     pub(crate) timers: Timers,
-    /// During resharding, receives the old table once it is drained.
+    /// During resharding, the channel on which the old session table is returned once it is empty.
     pub(crate) drained_reply: Option<oneshot::Sender<SessionTable>>,
     /// The delay from commit to installation, for each batch since the last report.
     pub(crate) install_lags: Vec<Duration>,
@@ -100,12 +103,13 @@ impl Worker {
         self.io.flush();
     }
 
-    /// Polls every source once. Returns whether there was any work.
+    /// Runs one iteration of the event loop, which polls commands, hand-overs, devices and timers once. Returns whether
+    /// there was any work.
     pub(crate) fn run_iteration(&mut self) -> bool {
         let now = self.refresh_context();
         self.io
             .first_forwarded
-            .poll_fast_path(&self.gates, &self.io.shared, now);
+            .poll_fast_path(&self.epoch_gates, &self.io.shared, now);
         let mut busy = self.process_commands();
         let before = self.shard.queued_first_packets();
         let mut frames = self.process_hand_overs();
@@ -124,11 +128,11 @@ impl Worker {
             left.max(SETUPS_PER_ITERATION)
         });
         busy |= self.migrate_sessions();
-        busy |= self.shard.revalidate_some(&mut self.io);
+        busy |= self.shard.revalidate_next_batch(&mut self.io);
         busy |= self.run_timers(now, busy);
         self.io.flush();
         self.report_events();
-        if busy || self.shard.has_setups() {
+        if busy || self.shard.has_unrecorded_setups() {
             let end = self.clock.now();
             self.io
                 .counters
@@ -145,7 +149,7 @@ impl Worker {
         let context = BatchContext {
             now,
             unix_ms: self.clock.unix_millis(),
-            parts: self.gates.forwarding_states(),
+            roles: self.epoch_gates.forwarding_states(),
             generation: self.io.generation(),
         };
         self.io.start_batch(now);
@@ -166,7 +170,7 @@ impl Worker {
 
     fn handle_command(&mut self, command: Command) {
         match command {
-            Command::Install {
+            Command::InstallSessions {
                 changes,
                 committed_at,
             } => {
@@ -180,21 +184,22 @@ impl Worker {
                 self.io.flush();
                 self.io
                     .shared
-                    .retire(self.io.ports.change(ports).into_iter());
+                    .close_ports_later(self.io.ports.apply_layout(ports).into_iter());
                 self.io.counters.plans_applied.add(1);
                 self.shard.reconfigure(topology);
             }
             Command::NeighborFailed(neighbor) => {
                 self.shard.neighbor_failed(neighbor, &mut self.io);
             }
-            Command::Sessions { from, reply } => {
+            Command::ListSessions { from, reply } => {
                 // The requester may have been cancelled, so a failed reply is ignored.
-                let _unwanted = reply.send(self.shard.reader().records(from));
+                let _unwanted = reply.send(self.shard.reader().list_chunk(from));
             }
-            Command::Volumes { sessions, reply } => {
-                let _unwanted = reply.send(self.shard.reader().volumes(&sessions, &self.io));
+            Command::ReadTraffic { sessions, reply } => {
+                let _unwanted =
+                    reply.send(self.shard.reader().session_traffic(&sessions, &self.io));
             }
-            Command::Breakdown { reply } => {
+            Command::SessionBreakdown { reply } => {
                 let _unwanted = reply.send(self.shard.state.table.take_breakdown());
             }
             Command::Digest { reply } => {
@@ -212,8 +217,8 @@ impl Worker {
             Command::Trace(query, reply) => {
                 let _unwanted = reply.send(self.shard.trace(&query, &mut self.io));
             }
-            Command::Delete(sessions, reply) => {
-                let result = self.shard.delete(&sessions, &mut self.io);
+            Command::DeleteSessions(sessions, reply) => {
+                let result = self.shard.delete_sessions(&sessions, &mut self.io);
                 self.io.flush();
                 let _unwanted = reply.send(result);
             }
@@ -225,7 +230,7 @@ impl Worker {
     }
 
     fn process_hand_overs(&mut self) -> usize {
-        let waiting = self.handed_over.len();
+        let waiting = self.hand_over_queue.len();
         if waiting == 0 {
             return 0;
         }
@@ -233,7 +238,7 @@ impl Worker {
         self.shard.set_overloaded(waiting >= BATCH_SIZE);
         let mut taken = 0;
         while taken < waiting.min(HAND_OVERS_PER_ITERATION)
-            && let Some(handed_over) = self.handed_over.pop()
+            && let Some(handed_over) = self.hand_over_queue.pop()
         {
             // The sender may already use a new plan, which is then pending in this worker's command queue.
             self.process_commands();
@@ -254,12 +259,15 @@ impl Worker {
     /// Processes a frame from the fabric or from a local service.
     fn process_injected(&mut self, interface: Giid, input: QueuedFrame) {
         if let Some(tap) = &self.io.ports.tap
-            && matches!(input.stage, Stage::Arrived | Stage::FromPeer)
+            && matches!(
+                input.stage,
+                PipelineStage::Arrived | PipelineStage::FromPeer
+            )
         {
-            tap.received(interface, &input.frame);
+            tap.record_received(interface, &input.frame);
         }
         // A frame that was relayed to its session's owner was counted by the other node.
-        if input.stage == Stage::Arrived
+        if input.stage == PipelineStage::Arrived
             && let Some(port) = self.shard.port_of(interface)
         {
             self.io.count_received(port, 1, input.frame.len() as u64);
@@ -270,21 +278,21 @@ impl Worker {
     fn process_queued(&mut self, interface: Giid, mut input: QueuedFrame) {
         let Some(ingress) = self.shard.port_of(interface) else {
             self.io.counters.drops.count(DropReason::NotForUs);
-            return self.io.recycle(input.frame);
+            return self.io.recycle_buffer(input.frame);
         };
         input.ingress = ingress;
         let waited = self.io.now.saturating_since(input.queued_at);
         self.io.counters.record_wait(1, waited);
         let result =
             self.shard
-                .process_handed_over(&mut input, self.handed_over.len(), &mut self.io);
+                .process_handed_over(&mut input, self.hand_over_queue.len(), &mut self.io);
         if result.is_err() {
             self.io.count_rx_drop(ingress);
         }
-        self.io.recycle(input.frame);
+        self.io.recycle_buffer(input.frame);
     }
 
-    /// Processes one batch of a device, and returns its size.
+    /// Receives and processes one batch of frames from a device. Returns the number of frames.
     pub(crate) fn process_device(&mut self, device: usize) -> usize {
         self.io.receive(device, &mut self.batch);
         let count = self.batch.len();
@@ -303,8 +311,12 @@ impl Worker {
             let Some((frame, offload)) = self.batch.frame(index) else {
                 break;
             };
-            let Some(port) = self.io.ports.received((device, vlan), frame, offload) else {
-                self.io.counters.packets.add(1);
+            let Some(port) = self
+                .io
+                .ports
+                .on_frame_received((device, vlan), frame, offload)
+            else {
+                self.io.counters.frames_processed.add(1);
                 self.io.counters.drops.count(DropReason::UnknownVlan);
                 continue;
             };
@@ -312,7 +324,7 @@ impl Worker {
                 ingress: port,
                 frame,
                 offload,
-                stage: Stage::Arrived,
+                stage: PipelineStage::Arrived,
             };
             if self.shard.process(input, &mut self.io).is_err() {
                 self.io.count_rx_drop(port);
@@ -322,8 +334,8 @@ impl Worker {
         count
     }
 
-    /// Processes up to `limit` queued first packets. Expired ones do not count: otherwise a flood would keep the queue
-    /// so long that every packet expires.
+    /// Processes up to `limit` queued first packets, and returns whether there were any. Expired ones do not count
+    /// towards the limit, or a flood would keep the queue so long that every packet expires.
     fn open_sessions(&mut self, limit: usize) -> bool {
         let (mut opened, mut expired) = (0, 0);
         while opened < limit
@@ -335,7 +347,7 @@ impl Worker {
             if result.is_err() {
                 self.io.count_rx_drop(ingress);
             }
-            self.io.recycle(input.frame);
+            self.io.recycle_buffer(input.frame);
             if result == Err(DropReason::QueueTimeout) {
                 expired += 1;
             } else {
@@ -352,26 +364,27 @@ impl Worker {
             more = self.shard.expire(&mut self.io);
             self.timers.schedule_expiry(now, more);
             if let Some(fast_path) = self.io.shared.fast_path() {
-                fast_path.expect_sessions(self.shard.table().len() * self.io.peers.len());
+                fast_path
+                    .reserve_for_sessions(self.shard.table().len() * self.io.worker_inboxes.len());
             }
         }
-        if self.shard.is_dirty() && now >= self.timers.replicate {
+        if self.shard.is_dirty() && now >= self.timers.next_replication {
             let offer = |changes| match self.events.offer(Event::Sessions(changes)) {
                 Ok(()) => Ok(()),
                 Err(Event::Sessions(refused)) => Err(refused),
                 Err(_) => Err(Vec::new()),
             };
             self.shard.replicate(offer);
-            self.timers.replicate = now + REPLICATION_INTERVAL;
+            self.timers.next_replication = now + REPLICATION_INTERVAL;
         }
-        if now >= self.timers.sample_traffic {
-            self.timers.sample_traffic = self.shard.sample_traffic(&self.io);
+        if now >= self.timers.next_traffic_sample {
+            self.timers.next_traffic_sample = self.shard.sample_traffic(&self.io);
         }
         if self.timers.kernel_drops.is_due(now, was_busy) {
             let before = self.io.counters.kernel_drops.get();
             self.io.count_kernel_drops();
             if self.io.counters.kernel_drops.get() > before {
-                self.timers.overrun_until = now + OVERRUN_HOLD;
+                self.timers.overrun_until = now + RX_OVERRUN_HOLD_TIME;
             }
             self.timers
                 .kernel_drops
@@ -384,7 +397,7 @@ impl Worker {
     fn report_events(&mut self) {
         let events = &self.events;
         self.shard
-            .report_low_blocks(|address| events.offer(Event::NatBlocksLow { address }).is_ok());
+            .report_low_nat_ports(|address| events.offer(Event::NatBlocksLow { address }).is_ok());
         let offer = |event| events.offer(event).is_ok();
         self.io.first_forwarded.report(|| self.clock.now(), offer);
     }
@@ -394,11 +407,11 @@ impl Worker {
         let (timeout, mut command) = (self.sleep_time(), None);
         self.waker.sleep(self.io.ports.poll_fds(), timeout, || {
             command = self.commands.try_next();
-            command.is_some() || !self.handed_over.is_empty()
+            command.is_some() || !self.hand_over_queue.is_empty()
         });
         if let Some(command) = command {
             self.handle_command(command);
-            self.timers.expire.note_work();
+            self.timers.expire.mark_has_work();
         }
     }
 
@@ -411,12 +424,12 @@ impl Worker {
         let deadlines = [
             timers.expire.deadline(expiry),
             timers.kernel_drops.deadline(None),
-            (!shard.table().is_empty()).then_some(timers.sample_traffic),
-            shard.is_dirty().then_some(timers.replicate),
+            (!shard.table().is_empty()).then_some(timers.next_traffic_sample),
+            shard.is_dirty().then_some(timers.next_replication),
             shard.next_deadline(),
             shard.revalidation_due(),
         ];
         let first = deadlines.into_iter().flatten().min();
-        first.map_or(MAX_SLEEP, |at| self.clock.until(at).min(MAX_SLEEP))
+        first.map_or(MAX_SLEEP, |at| self.clock.time_until(at).min(MAX_SLEEP))
     }
 }

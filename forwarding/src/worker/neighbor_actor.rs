@@ -18,9 +18,9 @@ use std::time::Duration;
 
 use ahash::HashMap;
 use ipnet::IpNet;
-use neighbor::{Action, Neighbors};
+use neighbor::{Action, NeighborCache};
 use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
-use types::{Giid, GroupGates, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord};
+use types::{Giid, GroupFences, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord};
 use wire::{arp, build, ndp};
 
 use crate::fabric::LinkUsage;
@@ -29,9 +29,9 @@ use crate::io::waker::Waker;
 use crate::model::event::Event;
 use crate::model::plan::{AddressKind, Interface, Topology};
 use crate::neighbors::gateway_probes::GatewayProbes;
-use crate::neighbors::multicast::Reports;
+use crate::neighbors::multicast::ReportSchedule;
 use crate::neighbors::table::{NeighborKey, NeighborMap};
-use crate::state::shared::Shared;
+use crate::state::shared::SharedState;
 use crate::worker::command::Command;
 use crate::worker::ports::Ports;
 
@@ -49,21 +49,21 @@ pub(crate) enum NeighborMessage {
     /// An IGMP or MLD query has arrived on this interface.
     MembershipQuery(Giid),
     /// Installs neighbours replicated from the other node.
-    Learn(Vec<NeighborRecord>),
-    /// Removes the matching entries, and replies with their number.
+    InstallReplicated(Vec<NeighborRecord>),
+    /// Removes the neighbour entries that match `interface` and `ip`, and replies with their count.
     Clear {
         interface: Option<Giid>,
         ip: Option<IpAddr>,
         reply: tokio::sync::oneshot::Sender<usize>,
     },
-    /// Applies a new plan.
+    /// Applies a new compiled configuration.
     Reconfigure {
         topology: Arc<Topology>,
-        /// The new transmit ports, in the plan's order; `None` if they are unchanged.
+        /// The new transmit ports, in the order of the configured interfaces; `None` if they are unchanged.
         senders: Option<Ports>,
     },
     /// Replaces the list of workers to notify.
-    Workers(Vec<WorkerNotifier>),
+    SetWorkers(Vec<WorkerNotifier>),
 }
 
 /// The handle through which the neighbour actor notifies a worker.
@@ -74,35 +74,35 @@ pub(crate) struct WorkerNotifier {
 
 /// The task that owns the neighbour state machine, and the sockets on which it sends solicitations.
 pub(crate) struct NeighborActor {
-    pub(crate) machine: Neighbors,
+    pub(crate) machine: NeighborCache,
     pub(crate) messages: Mailbox<NeighborMessage>,
     pub(crate) topology: Arc<Topology>,
-    pub(crate) senders: Ports,
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) gates: GroupGates,
+    pub(crate) tx_ports: Ports,
+    pub(crate) shared: Arc<SharedState>,
+    pub(crate) gates: GroupFences,
     pub(crate) clock: Clock,
     pub(crate) events: MailboxSender<Event>,
-    pub(crate) listeners: Vec<WorkerNotifier>,
+    pub(crate) workers: Vec<WorkerNotifier>,
     pub(crate) state: ActorState,
 }
 
 /// The neighbour actor's timers and pending work.
 #[derive(Default)]
 pub(crate) struct ActorState {
-    changed: bool,
-    scan_at: Instant,
+    is_table_changed: bool,
+    next_scan_at: Instant,
     probes: GatewayProbes,
-    announcements: crate::neighbors::nat_addresses::Announcements,
-    reports: Reports,
+    nat_announcements: crate::neighbors::nat_addresses::NatAnnouncements,
+    membership_reports: ReportSchedule,
     scratch: Vec<u8>,
     /// Neighbours learned while active that have not been passed on for replication yet.
-    unsent: HashMap<NeighborKey, NeighborRecord>,
+    unreplicated: HashMap<NeighborKey, NeighborRecord>,
 }
 
 impl NeighborActor {
     /// Handles messages and timers until the subsystem stops.
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
-        self.learn_subnets();
+        self.update_subnets();
         loop {
             let deadline = self.deadline();
             // Cancel safe: each branch only waits; a message is taken only by the branch that wins.
@@ -115,10 +115,10 @@ impl NeighborActor {
         }
     }
 
-    /// Handles pending messages and timers, and then publishes the table once.
+    /// Handles pending messages and timers, and then publishes the neighbour table once.
     pub(crate) fn run_iteration(&mut self, first: Option<NeighborMessage>) {
         let now = self.clock.now();
-        self.senders.tap = self.shared.tap.load_full();
+        self.tx_ports.tap = self.shared.capture_tap.load_full();
         let mut next = first;
         for _ in 0..MESSAGES_PER_ITERATION {
             let Some(message) = next.or_else(|| self.messages.try_next()) else {
@@ -128,26 +128,29 @@ impl NeighborActor {
             next = None;
         }
         self.run_periodic_scan(now);
-        self.feed(neighbor::Event::Tick, EventOrigin::Local, now);
-        self.publish();
+        self.handle_neighbor_event(neighbor::Event::Tick, EventOrigin::Local, now);
+        self.publish_table();
         for interface in &self.topology.interfaces {
-            let send = |frame: &[u8]| self.senders.queue(interface.port, frame, Offload::None);
-            self.state.reports.send_due(interface, send, now);
+            let send = |frame: &[u8]| {
+                self.tx_ports
+                    .queue_frame(interface.port, frame, Offload::None);
+            };
+            self.state.membership_reports.send_due(interface, send, now);
         }
         // Timers repeat any message that a device refuses.
-        let _dropped = self.senders.flush();
-        self.report();
+        let _dropped = self.tx_ports.flush();
+        self.replicate_learned();
     }
 
     fn deadline(&self) -> Instant {
         let retry = self.clock.now() + Duration::from_millis(10);
-        let retry = (!self.state.unsent.is_empty()).then_some(retry);
-        let reports = self.state.reports.next_deadline();
+        let retry = (!self.state.unreplicated.is_empty()).then_some(retry);
+        let reports = self.state.membership_reports.next_deadline();
         let others = [self.machine.next_deadline(), retry, reports];
         others
             .into_iter()
             .flatten()
-            .fold(self.state.scan_at, Ord::min)
+            .fold(self.state.next_scan_at, Ord::min)
     }
 
     fn handle_message(&mut self, message: NeighborMessage, now: Instant) {
@@ -164,27 +167,29 @@ impl NeighborActor {
                         interface,
                         neighbor: ip,
                     };
-                    self.state.probes.answered(gateway, now);
+                    self.state.probes.record_reply(gateway, now);
                 }
-                self.feed(event, EventOrigin::Local, now);
+                self.handle_neighbor_event(event, EventOrigin::Local, now);
             }
-            NeighborMessage::MembershipQuery(interface) => self.state.reports.queried(interface),
-            NeighborMessage::Learn(records) => {
+            NeighborMessage::MembershipQuery(interface) => {
+                self.state.membership_reports.on_query(interface);
+            }
+            NeighborMessage::InstallReplicated(records) => {
                 // The other node may have this node as a neighbour; skip those records.
                 let is_other = |record: &NeighborRecord| !self.topology.is_own(record.ip);
                 let records: Vec<_> = records.into_iter().filter(is_other).collect();
                 for record in records {
                     let event = neighbor::Event::Installed(record);
-                    self.feed(event, EventOrigin::Cluster, now);
+                    self.handle_neighbor_event(event, EventOrigin::Cluster, now);
                 }
             }
             NeighborMessage::Reconfigure { topology, senders } => {
                 self.topology = topology;
                 if let Some(senders) = senders {
-                    self.senders = senders;
-                    self.state.reports = Reports::default();
+                    self.tx_ports = senders;
+                    self.state.membership_reports = ReportSchedule::default();
                 }
-                self.learn_subnets();
+                self.update_subnets();
             }
             NeighborMessage::Clear {
                 interface,
@@ -192,15 +197,15 @@ impl NeighborActor {
                 reply,
             } => {
                 let cleared = self.machine.clear(interface, ip);
-                self.state.changed = true;
-                self.publish();
+                self.state.is_table_changed = true;
+                self.publish_table();
                 let _unwanted = reply.send(cleared);
             }
-            NeighborMessage::Workers(listeners) => self.listeners = listeners,
+            NeighborMessage::SetWorkers(listeners) => self.workers = listeners,
         }
     }
 
-    fn feed(&mut self, event: neighbor::Event, source: EventOrigin, now: Instant) {
+    fn handle_neighbor_event(&mut self, event: neighbor::Event, source: EventOrigin, now: Instant) {
         for action in self.machine.handle(event, now) {
             match action {
                 Action::Solicit {
@@ -209,20 +214,22 @@ impl NeighborActor {
                     unicast,
                 } => self.solicit(NeighborKey { interface, ip }, unicast),
                 Action::Learned(record) => {
-                    self.state.changed = true;
-                    if source == EventOrigin::Local && self.gates.forwarding_states().has_role() {
+                    self.state.is_table_changed = true;
+                    if source == EventOrigin::Local
+                        && self.gates.forwarding_states().is_any_active()
+                    {
                         let key = NeighborKey {
                             interface: record.interface,
                             ip: record.ip,
                         };
-                        self.state.unsent.insert(key, record);
+                        self.state.unreplicated.insert(key, record);
                     }
                 }
                 Action::Unreachable { interface, ip } => {
-                    self.state.changed = true;
+                    self.state.is_table_changed = true;
                     self.notify_failure(NeighborKey { interface, ip });
                 }
-                Action::Forget { .. } => self.state.changed = true,
+                Action::Forget { .. } => self.state.is_table_changed = true,
             }
         }
     }
@@ -230,10 +237,10 @@ impl NeighborActor {
     /// Reports the neighbours used since the last scan, so that they are confirmed before they go stale. Also runs the
     /// periodic probes and announcements.
     fn run_periodic_scan(&mut self, now: Instant) {
-        if now < self.state.scan_at {
+        if now < self.state.next_scan_at {
             return;
         }
-        self.state.scan_at = now + USAGE_SCAN_INTERVAL;
+        self.state.next_scan_at = now + USAGE_SCAN_INTERVAL;
         self.probe_gateways(now);
         self.probe_paths(now);
         self.announce_nat_addresses();
@@ -244,7 +251,7 @@ impl NeighborActor {
             let is_used = fast_path.is_some_and(|it| it.take_used(&NeighborKey { interface, ip }));
             if entry.take_used() || is_used {
                 let event = neighbor::Event::Used { interface, ip };
-                self.feed(event, EventOrigin::Local, now);
+                self.handle_neighbor_event(event, EventOrigin::Local, now);
             }
         }
     }
@@ -257,7 +264,7 @@ impl NeighborActor {
             let identity = interface.and_then(|it| self.solicitation_source(it, hop.neighbor));
             identity.is_some_and(|(ip, _)| self.topology.is_own(ip))
         };
-        let gateways = routing.next_hops.probed.iter().copied();
+        let gateways = routing.next_hops.probed_gateways.iter().copied();
         let probed: Vec<_> = gateways.filter(can_probe).collect();
         for &hop in &probed {
             let (interface, ip) = (hop.interface, hop.neighbor);
@@ -265,17 +272,18 @@ impl NeighborActor {
             if known.is_none() {
                 // Creates the entry that stores the reply.
                 let event = neighbor::Event::Needed { interface, ip };
-                self.feed(event, EventOrigin::Local, now);
+                self.handle_neighbor_event(event, EventOrigin::Local, now);
             }
             let unicast = known.filter(|_| self.state.probes.is_answering(hop));
             self.solicit(hop.into(), unicast);
         }
-        *self.shared.responsive_gateways.lock() = self.state.probes.answering();
-        *self.shared.unresponsive_gateways.lock() = self.state.probes.sent(&probed, now);
+        *self.shared.responsive_gateways.lock() = self.state.probes.responsive_gateways();
+        *self.shared.unresponsive_gateways.lock() =
+            self.state.probes.record_probes_sent(&probed, now);
     }
 
-    fn publish(&mut self) {
-        if std::mem::take(&mut self.state.changed) {
+    fn publish_table(&mut self) {
+        if std::mem::take(&mut self.state.is_table_changed) {
             let old = self.shared.neighbors.load_full();
             let new = NeighborMap::new(self.machine.iter(), &old);
             let new = Arc::new(new);
@@ -283,31 +291,31 @@ impl NeighborActor {
             if let Some(fast_path) = self.shared.fast_path() {
                 fast_path.update_next_hops(&new);
             }
-            for listener in &self.listeners {
+            for listener in &self.workers {
                 listener.waker.wake();
             }
         }
     }
 
-    fn report(&mut self) {
-        if self.state.unsent.is_empty() {
+    fn replicate_learned(&mut self) {
+        if self.state.unreplicated.is_empty() {
             return;
         }
-        let records = self.state.unsent.values().copied().collect();
+        let records = self.state.unreplicated.values().copied().collect();
         if self.events.offer(Event::Neighbors(records)).is_ok() {
-            self.state.unsent.clear();
+            self.state.unreplicated.clear();
         }
     }
 
     fn notify_failure(&self, neighbor: NeighborKey) {
-        for listener in &self.listeners {
+        for listener in &self.workers {
             // If a worker's queue is full, its own timeout drops the frames.
             let _times_out_anyway = listener.commands.offer(Command::NeighborFailed(neighbor));
             listener.waker.wake();
         }
     }
 
-    fn learn_subnets(&mut self) {
+    fn update_subnets(&mut self) {
         for interface in &self.topology.interfaces {
             let addresses = interface.plan.addresses.iter();
             let subnets: Vec<IpNet> = addresses.filter_map(InterfaceAddress::subnet).collect();
@@ -328,27 +336,32 @@ impl NeighborActor {
         let scratch = &mut self.state.scratch;
         match (ip, neighbor.ip) {
             (IpAddr::V4(ip), IpAddr::V4(target)) => {
-                let sender = arp::Station { mac, ip };
+                let sender = arp::HostAddresses { mac, ip };
                 match unicast {
                     None => build::arp_request(scratch, sender, target),
                     Some(mac) => {
-                        build::arp_request_to(scratch, sender, arp::Station { mac, ip: target });
+                        build::unicast_arp_request(
+                            scratch,
+                            sender,
+                            arp::HostAddresses { mac, ip: target },
+                        );
                     }
                 }
             }
             (IpAddr::V6(ip), IpAddr::V6(target)) => {
-                let sender = ndp::Station { mac, ip };
+                let sender = ndp::HostAddresses { mac, ip };
                 match unicast {
                     None => build::neighbor_solicitation(scratch, sender, target),
                     Some(mac) => {
-                        let known = ndp::Station { mac, ip: target };
+                        let known = ndp::HostAddresses { mac, ip: target };
                         build::neighbor_solicitation_to(scratch, sender, known);
                     }
                 }
             }
             (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return,
         }
-        self.senders.queue(interface.port, scratch, Offload::None);
+        self.tx_ports
+            .queue_frame(interface.port, scratch, Offload::None);
     }
 
     fn solicitation_source(
@@ -367,14 +380,14 @@ impl NeighborActor {
         }
         let mac = interface.mac_for(AddressKind::Virtual, peer);
         let parts = self.gates.forwarding_states();
-        if parts[interface.plan.group].has_role() || uses_peer_link {
+        if parts[interface.plan.group].is_active() || uses_peer_link {
             return Some((address.ip, mac));
         }
         let anonymous = match peer {
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             IpAddr::V6(_) => interface.mac.link_local().into(),
         };
-        parts.has_role().then_some((anonymous, interface.mac))
+        parts.is_any_active().then_some((anonymous, interface.mac))
     }
 }
 

@@ -12,7 +12,7 @@ use types::{DropReason, Giid, MacAddr, VlanId};
 
 use crate::diagnostics::tap::Tap;
 use crate::fabric::LinkRelay;
-use crate::io::port::{FlushReport, Offload, Port, Tagger};
+use crate::io::port::{FlushReport, Offload, Port, VlanTagger};
 use crate::model::plan::PortIndex;
 use crate::stats::counters::InterfaceCounters;
 
@@ -25,8 +25,8 @@ pub(crate) struct ReceiveFilter {
 /// The port of one device.
 pub(crate) struct DevicePort {
     pub(crate) port: Box<dyn Port>,
-    accepted: HashSet<MacAddr>,
-    /// Sorted by VLAN.
+    accepted_macs: HashSet<MacAddr>,
+    /// The device's VLANs with their interface indexes, sorted by VLAN ID.
     interfaces: Vec<(VlanId, PortIndex)>,
     /// The interface and length of each frame since the last flush, if the device has several interfaces.
     queued: Vec<(PortIndex, usize)>,
@@ -36,73 +36,75 @@ impl DevicePort {
     pub(crate) fn new(port: Box<dyn Port>) -> Self {
         Self {
             port,
-            accepted: HashSet::default(),
+            accepted_macs: HashSet::default(),
             interfaces: Vec::new(),
             queued: Vec::new(),
         }
     }
 
-    /// Widens the receive filter.
-    pub(crate) fn accept(&mut self, filter: &ReceiveFilter) -> io::Result<()> {
+    /// Adds the MAC addresses and trunk mode of `filter` to the device's receive filter.
+    pub(crate) fn extend_filter(&mut self, filter: &ReceiveFilter) -> io::Result<()> {
         if filter.is_trunk {
             self.port.accept_tagged()?;
         }
         for mac in &filter.macs {
-            if !self.accepted.contains(mac) {
-                self.port.accept(*mac)?;
-                self.accepted.insert(*mac);
+            if !self.accepted_macs.contains(mac) {
+                self.port.accept_mac(*mac)?;
+                self.accepted_macs.insert(*mac);
             }
         }
         Ok(())
     }
 }
 
-/// The source of a device's port in a new plan.
+/// Whether a reconfiguration keeps a device's open port or uses a newly opened one.
 pub(crate) enum PortChange {
-    /// The port at this position of the old plan stays open.
+    /// Keep the open port at this index of the previous layout, and extend its receive filter.
     Keep(usize, ReceiveFilter),
     Open(DevicePort),
 }
 
-/// One VLAN of a device.
+/// The I/O state of one interface, which is one VLAN of a device.
 pub(crate) struct InterfacePort {
     pub(crate) giid: Giid,
-    /// The position of its device.
-    pub(crate) device: usize,
+    /// The index of the interface's device in `Ports::devices`.
+    pub(crate) device_index: usize,
     pub(crate) vlan: VlanId,
     pub(crate) counters: Arc<InterfaceCounters>,
-    /// Present on a shared interface.
+    /// Relays frames over the fabric when one node uses the other's link. Present only on an interface that both nodes
+    /// share.
     pub(crate) relay: Option<LinkRelay>,
 }
 
-/// The ports of a plan.
+/// The device ports and interfaces that a thread must use for a configuration.
 pub(crate) struct PortLayout {
     pub(crate) devices: Vec<PortChange>,
-    /// In the order of [`PortIndex`].
+    /// The configured interfaces, indexed by [`PortIndex`].
     pub(crate) interfaces: Vec<InterfacePort>,
 }
 
-/// All ports of one thread.
+/// The device ports and interfaces through which one thread sends and receives frames.
 #[derive(Default)]
 pub(crate) struct Ports {
     pub(crate) devices: Vec<DevicePort>,
     interfaces: Vec<InterfacePort>,
-    tagger: Tagger,
-    /// The running capture, as of this batch.
+    tagger: VlanTagger,
+    /// The tap of the running packet capture, as loaded at the start of the batch.
     pub(crate) tap: Option<Arc<Tap>>,
-    /// Frames that reached no port since the last flush.
-    lost: FlushReport,
+    /// Counts of the frames since the last flush that could not be queued on any port.
+    unsent_counts: FlushReport,
 }
 
 impl Ports {
     pub(crate) fn new(layout: PortLayout) -> Self {
         let mut ports = Self::default();
-        ports.change(layout);
+        ports.apply_layout(layout);
         ports
     }
 
-    /// Applies a layout after a flush. Returns the ports that it no longer uses.
-    pub(crate) fn change(&mut self, layout: PortLayout) -> Vec<Box<dyn Port>> {
+    /// Replaces the ports and interfaces with those of `layout`, and returns the ports that are no longer used. The
+    /// caller must flush first.
+    pub(crate) fn apply_layout(&mut self, layout: PortLayout) -> Vec<Box<dyn Port>> {
         let mut old: Vec<_> = self.devices.drain(..).map(Some).collect();
         let changes = layout.devices.into_iter();
         let devices = changes.filter_map(|change| match change {
@@ -110,7 +112,7 @@ impl Ports {
             PortChange::Keep(position, filter) => {
                 let mut device = old.get_mut(position)?.take()?;
                 device.interfaces.clear();
-                if let Err(error) = device.accept(&filter) {
+                if let Err(error) = device.extend_filter(&filter) {
                     tracing::warn!(%error, "cannot change the receive filter of a device");
                 }
                 Some(device)
@@ -119,7 +121,7 @@ impl Ports {
         self.devices = devices.collect();
         self.interfaces = layout.interfaces;
         for (index, interface) in self.interfaces.iter().enumerate() {
-            if let Some(device) = self.devices.get_mut(interface.device) {
+            if let Some(device) = self.devices.get_mut(interface.device_index) {
                 device.interfaces.push((interface.vlan, PortIndex(index)));
             }
         }
@@ -133,8 +135,9 @@ impl Ports {
         self.interfaces.get(index.0)
     }
 
-    /// Finds the interface of a received frame, counts the frame, and copies it to the other node if that uses this link.
-    pub(crate) fn received(
+    /// Finds the interface of a received frame, and counts the frame. Also relays it to the other node if that node
+    /// uses this node's link.
+    pub(crate) fn on_frame_received(
         &mut self,
         (device, vlan): (usize, VlanId),
         frame: &[u8],
@@ -146,32 +149,32 @@ impl Ports {
         interface.counters.rx_packets.add(1);
         interface.counters.rx_bytes.add(frame.len() as u64);
         if let Some(tap) = &self.tap {
-            tap.received(interface.giid, frame);
+            tap.record_received(interface.giid, frame);
         }
         if let Some(relay) = &mut interface.relay
             && relay.should_relay_to_peer(frame)
             && !relay.send_to_peer(frame, offload)
         {
             interface.counters.tx_drops.add(1);
-            self.lost.refused += 1;
+            self.unsent_counts.refused += 1;
         }
         Some(index)
     }
 
     /// Queues an untagged frame for the next flush.
-    pub(crate) fn queue(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
+    pub(crate) fn queue_frame(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
         let interface = self.interfaces.get_mut(egress.0);
-        let found = interface.and_then(|it| Some((self.devices.get_mut(it.device)?, it)));
+        let found = interface.and_then(|it| Some((self.devices.get_mut(it.device_index)?, it)));
         let Some((device, interface)) = found else {
-            self.lost.down += 1;
+            self.unsent_counts.down += 1;
             return;
         };
         if let Some(tap) = &self.tap {
-            tap.sent(interface.giid, frame);
+            tap.record_sent(interface.giid, frame);
         }
         if let Some(relay) = interface.relay.as_mut().filter(|it| it.uses_peer_link()) {
             let is_sent = relay.send_to_peer(frame, offload);
-            self.lost.refused += u64::from(!is_sent);
+            self.unsent_counts.refused += u64::from(!is_sent);
             return count_sent(&interface.counters, frame.len(), is_sent);
         }
         if device.interfaces.len() > 1 {
@@ -183,7 +186,7 @@ impl Ports {
 
     /// Sends all queued frames. Returns the drops since the last call.
     pub(crate) fn flush(&mut self) -> [(DropReason, u64); 2] {
-        let mut lost = std::mem::take(&mut self.lost);
+        let mut lost = std::mem::take(&mut self.unsent_counts);
         let counters = |index: PortIndex| self.interfaces.get(index.0).map(|it| &it.counters);
         for device in &mut self.devices {
             let flushed = device.port.flush();
@@ -211,7 +214,7 @@ impl Ports {
     }
 
     /// Returns the frames that the kernel dropped since the last call, and counts them for the lowest VLAN of their device.
-    pub(crate) fn missed(&mut self) -> u64 {
+    pub(crate) fn take_kernel_drops(&mut self) -> u64 {
         let mut total = 0;
         for device in &mut self.devices {
             let missed = device.port.take_kernel_drops();

@@ -18,13 +18,13 @@ pub(crate) enum ReshardStep {
     /// Joins each port to its fanout group, so that other workers can share the devices.
     JoinFanout {
         /// The fanout group of each port.
-        groups: Vec<Fanout>,
+        fanout_groups: Vec<Fanout>,
         reply: oneshot::Sender<io::Result<()>>,
     },
-    /// Replaces the list of workers. The reply also confirms that all earlier commands are done.
+    /// Replaces the list of worker inboxes. The reply also confirms that all earlier commands are done.
     SetWorkers {
         /// The inboxes of all workers.
-        peers: Vec<WorkerInbox>,
+        inboxes: Vec<WorkerInbox>,
         reply: oneshot::Sender<()>,
     },
     /// Migrates the old table's sessions, and replies with that table once it is empty.
@@ -40,13 +40,16 @@ pub(crate) enum ReshardStep {
 impl Worker {
     pub(crate) fn run_reshard_step(&mut self, step: ReshardStep) {
         match step {
-            ReshardStep::JoinFanout { groups, reply } => {
-                let ports = self.io.ports.devices.iter_mut().zip(groups);
-                let joined = ports.map(|(entry, group)| entry.port.join(group));
+            ReshardStep::JoinFanout {
+                fanout_groups,
+                reply,
+            } => {
+                let ports = self.io.ports.devices.iter_mut().zip(fanout_groups);
+                let joined = ports.map(|(entry, group)| entry.port.join_fanout(group));
                 let _requester_gone = reply.send(joined.collect());
             }
-            ReshardStep::SetWorkers { peers, reply } => {
-                self.io.set_inboxes(peers);
+            ReshardStep::SetWorkers { inboxes, reply } => {
+                self.io.set_inboxes(inboxes);
                 let _requester_gone = reply.send(());
             }
             ReshardStep::DrainTable(reply) => {
@@ -93,7 +96,7 @@ impl Worker {
 
     /// Migrates a batch of sessions to their new shards. Returns whether there may be more.
     pub(crate) fn migrate_sessions(&mut self) -> bool {
-        let more = self.shard.migrate_some(&mut self.io);
+        let more = self.shard.migrate_next_batch(&mut self.io);
         if !more
             && self.drained_reply.is_some()
             && let Some(table) = self.shard.take_drained_table()
@@ -107,6 +110,6 @@ impl Worker {
 
     /// Whether the worker is retiring and has no work left.
     pub(crate) fn has_retired(&self) -> bool {
-        self.is_retiring && self.handed_over.is_empty() && self.shard.is_idle()
+        self.is_retiring && self.hand_over_queue.is_empty() && self.shard.is_idle()
     }
 }

@@ -11,19 +11,19 @@ pub(super) const KERNEL_DROPS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A task that runs periodically while the worker is busy, and once more after its last work.
 #[derive(Debug, Default)]
-pub(crate) struct Periodic {
+pub(crate) struct PeriodicTask {
     not_before: Instant,
     has_work: bool,
 }
 
-impl Periodic {
-    /// Whether the task runs in this iteration. If not, a busy iteration makes it run later.
+impl PeriodicTask {
+    /// Whether the task should run at `now`. If `was_busy`, also records that there is work for its next run.
     pub(crate) fn is_due(&mut self, now: Instant, was_busy: bool) -> bool {
         self.has_work |= was_busy;
         now >= self.not_before
     }
 
-    pub(crate) const fn note_work(&mut self) {
+    pub(crate) const fn mark_has_work(&mut self) {
         self.has_work = true;
     }
 
@@ -32,7 +32,8 @@ impl Periodic {
         (self.not_before, self.has_work) = (not_before, false);
     }
 
-    /// When an idle worker must wake for the task, given the time at which it is `wanted` for other reasons.
+    /// When an idle worker must wake to run the task: as soon as allowed if it has work, otherwise not before `wanted`,
+    /// if given.
     pub(crate) fn deadline(&self, wanted: Option<Instant>) -> Option<Instant> {
         let wanted = self.has_work.then_some(self.not_before).or(wanted);
         wanted.map(|at| at.max(self.not_before))
@@ -42,12 +43,12 @@ impl Periodic {
 /// The next deadline of each periodic task.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
-    pub(crate) replicate: Instant,
-    pub(crate) expire: Periodic,
-    pub(crate) kernel_drops: Periodic,
+    pub(crate) next_replication: Instant,
+    pub(crate) expire: PeriodicTask,
+    pub(crate) kernel_drops: PeriodicTask,
     /// Until this time, receiving has priority over opening sessions.
     pub(crate) overrun_until: Instant,
-    pub(crate) sample_traffic: Instant,
+    pub(crate) next_traffic_sample: Instant,
 }
 
 impl Timers {
@@ -76,11 +77,11 @@ mod tests {
     #[test]
     fn periodic_task_has_a_deadline_only_after_work_or_on_request() {
         let [start, soon, late] = [1, 2, 3].map(|it| Instant::START + Duration::from_secs(it));
-        let mut task = Periodic::default();
+        let mut task = PeriodicTask::default();
         task.schedule(soon);
         assert!(!task.is_due(start, false));
         let deadlines =
-            |task: &Periodic| [None, Some(start), Some(late)].map(|it| task.deadline(it));
+            |task: &PeriodicTask| [None, Some(start), Some(late)].map(|it| task.deadline(it));
         assert_eq!(deadlines(&task), [None, Some(soon), Some(late)]);
         assert!(!task.is_due(start, true));
         assert_eq!(deadlines(&task), [Some(soon); 3]);

@@ -9,56 +9,59 @@ use wire::svr::payload::{Header, Salt, Secret, TrafficKey};
 use crate::sequence::DuplicationSequence;
 use crate::session_handshake::MessageStamp;
 
-/// Below the limit for AES-GCM in RFC 8446 §5.5, also with jumbo frames.
-const REKEY_PACKETS: u32 = 1 << 23;
-const REKEY_US: u64 = 3_600_000_000;
-/// Enough for two active nodes of the peer while one of them changes its key.
-const RECEIVE_KEYS: usize = 3;
+/// The number of packets after which a payload key is replaced. It is below the limit for AES-GCM in RFC 8446 §5.5,
+/// even with jumbo frames.
+const REKEY_AFTER_PACKETS: u32 = 1 << 23;
+const REKEY_AFTER_US: u64 = 3_600_000_000;
+/// The number of the peer's payload keys kept per session: enough for two active nodes of the peer while one of them
+/// changes its key.
+const MAX_RECEIVE_KEYS: usize = 3;
 
 /// Encrypts and decrypts the packets of one session on one node.
 #[derive(Debug)]
 pub struct Cipher {
     uuid: u128,
-    end: SvrRole,
-    sending: Option<SendKey>,
-    receiving: Vec<ReceiveKey>,
-    /// No window covers the packets sent until then, so they are refused.
-    floor: Option<MessageStamp>,
+    role: SvrRole,
+    send_key: Option<SendKey>,
+    receive_keys: Vec<ReceiveKey>,
+    /// Packets sent up to this stamp are refused as replays, because no replay window covers them.
+    replay_floor: Option<MessageStamp>,
 }
 
 #[derive(Debug)]
 struct SendKey {
     key: TrafficKey,
-    used: u32,
-    since_us: u64,
+    packets_sent: u32,
+    created_us: u64,
 }
 
 #[derive(Debug)]
 struct ReceiveKey {
     key: TrafficKey,
-    window: DuplicationSequence,
-    latest: MessageStamp,
+    replay_window: DuplicationSequence,
+    latest_stamp: MessageStamp,
 }
 
 impl Cipher {
-    /// For this router's `end` of the session `uuid`.
-    pub const fn new(uuid: u128, end: SvrRole) -> Self {
+    /// Creates the cipher state, without keys, for the session `uuid` in which this router has the role `end`.
+    pub const fn new(uuid: u128, role: SvrRole) -> Self {
         Self {
             uuid,
-            end,
-            sending: None,
-            receiving: Vec::new(),
-            floor: None,
+            role,
+            send_key: None,
+            receive_keys: Vec::new(),
+            replay_floor: None,
         }
     }
 
-    /// Refuses the packets that the peer sent up to `stamp`.
+    /// Refuses as replays all packets that the peer sent up to `stamp`.
     pub fn refuse_until(&mut self, stamp: MessageStamp) {
-        self.floor = self.floor.max(Some(stamp));
+        self.replay_floor = self.replay_floor.max(Some(stamp));
     }
 
-    /// Replaces the content of `out` by the encrypted `packet`. `random` must be a cryptographic generator.
-    pub fn seal(
+    /// Encrypts `packet` into `out`, replacing its content, and changes the key first if that is due. `random` must be
+    /// a cryptographic generator.
+    pub fn encrypt(
         &mut self,
         secret: &Secret,
         sent_us: u64,
@@ -67,25 +70,26 @@ impl Cipher {
         out: &mut Vec<u8>,
     ) -> Option<()> {
         let is_usable = |it: &SendKey| {
-            it.key.is_from(secret)
-                && it.used < REKEY_PACKETS
-                && sent_us.abs_diff(it.since_us) < REKEY_US
+            it.key.is_derived_from(secret)
+                && it.packets_sent < REKEY_AFTER_PACKETS
+                && sent_us.abs_diff(it.created_us) < REKEY_AFTER_US
         };
-        if !self.sending.as_ref().is_some_and(is_usable) {
-            let key = secret.key(self.uuid, self.end, random())?;
-            self.sending = Some(SendKey {
+        if !self.send_key.as_ref().is_some_and(is_usable) {
+            let key = secret.derive_key(self.uuid, self.role, random())?;
+            self.send_key = Some(SendKey {
                 key,
-                used: 0,
-                since_us: sent_us,
+                packets_sent: 0,
+                created_us: sent_us,
             });
         }
-        let sending = self.sending.as_mut()?;
-        sending.used += 1;
-        sending.key.seal(sending.used, sent_us, packet, out)
+        let sending = self.send_key.as_mut()?;
+        sending.packets_sent += 1;
+        sending.key.seal(sending.packets_sent, sent_us, packet, out)
     }
 
-    /// Appends the decrypted packet to `out`, unless it is forged, repeated or older than `horizon`.
-    pub fn open(
+    /// Decrypts the packet `sealed` and appends it to `out`, unless it is forged, replayed or was sent before
+    /// `horizon`.
+    pub fn decrypt(
         &mut self,
         secrets: &[Secret],
         horizon: MessageStamp,
@@ -98,60 +102,60 @@ impl Cipher {
             sent_us: header.sent_us,
             ..horizon
         };
-        let is_recent = stamp >= horizon && Some(stamp) > self.floor;
+        let is_recent = stamp >= horizon && Some(stamp) > self.replay_floor;
         let check_age = is_recent.then_some(()).ok_or(DropReason::PayloadReplayed);
-        let mut receiving = self.receiving.iter_mut();
+        let mut receiving = self.receive_keys.iter_mut();
         if let Some(known) = receiving.find(|it| it.key.salt() == header.salt) {
-            if !secrets.iter().any(|it| known.key.is_from(it)) {
+            if !secrets.iter().any(|it| known.key.is_derived_from(it)) {
                 return Err(FORGED);
             }
             known.key.open(sealed, out).ok_or(FORGED)?;
             check_age?;
-            return known.admit(header.counter, stamp);
+            return known.check_replay(header.counter, stamp);
         }
-        let sender = match self.end {
+        let sender = match self.role {
             SvrRole::Initiator => SvrRole::Responder,
             SvrRole::Responder => SvrRole::Initiator,
         };
         let key = secrets
             .iter()
-            .filter_map(|it| it.key(self.uuid, sender, header.salt))
+            .filter_map(|it| it.derive_key(self.uuid, sender, header.salt))
             .find(|it| it.open(sealed, out).is_some())
             .ok_or(FORGED)?;
         check_age?;
         let mut new = ReceiveKey {
             key,
-            window: DuplicationSequence::default(),
-            latest: stamp,
+            replay_window: DuplicationSequence::default(),
+            latest_stamp: stamp,
         };
-        new.admit(header.counter, stamp)?;
-        self.remember(new);
+        new.check_replay(header.counter, stamp)?;
+        self.add_receive_key(new);
         Ok(())
     }
 
-    fn remember(&mut self, key: ReceiveKey) {
-        if self.receiving.len() >= RECEIVE_KEYS {
-            self.receiving.sort_by_key(|it| it.latest);
-            let oldest = self.receiving.remove(0);
-            self.refuse_until(oldest.latest);
+    fn add_receive_key(&mut self, key: ReceiveKey) {
+        if self.receive_keys.len() >= MAX_RECEIVE_KEYS {
+            self.receive_keys.sort_by_key(|it| it.latest_stamp);
+            let oldest = self.receive_keys.remove(0);
+            self.refuse_until(oldest.latest_stamp);
         }
-        self.receiving.reserve_exact(1);
-        self.receiving.push(key);
+        self.receive_keys.reserve_exact(1);
+        self.receive_keys.push(key);
     }
 }
 
 impl ReceiveKey {
-    fn admit(&mut self, counter: u32, stamp: MessageStamp) -> Result<(), DropReason> {
+    fn check_replay(&mut self, counter: u32, stamp: MessageStamp) -> Result<(), DropReason> {
         // One process wrote all packets of a key, so a takeover at the peer must not make any of them look newer.
         let order = MessageStamp {
-            met_at: Instant::START,
+            peer_process_seen_at: Instant::START,
             ..stamp
         };
-        if !self.window.is_new(counter.into(), order) {
+        if !self.replay_window.is_new(counter.into(), order) {
             return Err(DropReason::PayloadReplayed);
         }
-        self.window.mark_delivered(counter.into(), order);
-        self.latest = self.latest.max(stamp);
+        self.replay_window.mark_delivered(counter.into(), order);
+        self.latest_stamp = self.latest_stamp.max(stamp);
         Ok(())
     }
 }
@@ -164,10 +168,10 @@ mod tests {
 
     use super::*;
 
-    fn seal(cipher: &mut Cipher, sent_us: u64, salt: u8, packet: &[u8]) -> Vec<u8> {
+    fn encrypt_packet(cipher: &mut Cipher, sent_us: u64, salt: u8, packet: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         cipher
-            .seal(
+            .encrypt(
                 &Secret::new("one"),
                 sent_us,
                 || [salt; 12],
@@ -178,44 +182,45 @@ mod tests {
         out
     }
 
-    fn open(cipher: &mut Cipher, sealed: &[u8]) -> Result<Vec<u8>, DropReason> {
+    fn decrypt_packet(cipher: &mut Cipher, sealed: &[u8]) -> Result<Vec<u8>, DropReason> {
         let (mut out, horizon) = (
             Vec::new(),
             MessageStamp {
-                met_at: Instant::START,
+                peer_process_seen_at: Instant::START,
                 sent_us: 0,
             },
         );
-        cipher.open(&["two", "one"].map(Secret::new), horizon, sealed, &mut out)?;
+        cipher.decrypt(&["two", "one"].map(Secret::new), horizon, sealed, &mut out)?;
         Ok(out)
     }
 
-    fn ends() -> [Cipher; 2] {
+    fn cipher_pair() -> [Cipher; 2] {
         [SvrRole::Initiator, SvrRole::Responder].map(|end| Cipher::new(7, end))
     }
 
     #[test]
-    fn keys_change_by_count_and_by_age_without_loss() {
-        let [mut sender, mut receiver] = ends();
-        let mut all = vec![seal(&mut sender, 1, 1, b"")];
-        sender.sending.as_mut().unwrap().used = REKEY_PACKETS - 1;
+    fn rekeying_by_packet_count_and_age_loses_no_packet() {
+        let [mut sender, mut receiver] = cipher_pair();
+        let mut all = vec![encrypt_packet(&mut sender, 1, 1, b"")];
+        sender.send_key.as_mut().unwrap().packets_sent = REKEY_AFTER_PACKETS - 1;
         all.extend(
-            [(2, 2), (3, 3), (3 + REKEY_US, 4)].map(|(at, salt)| seal(&mut sender, at, salt, b"")),
+            [(2, 2), (3, 3), (3 + REKEY_AFTER_US, 4)]
+                .map(|(at, salt)| encrypt_packet(&mut sender, at, salt, b"")),
         );
         let headers = all.iter().filter_map(|it| Header::read(it));
         assert!(headers.map(|it| (it.salt[0], it.counter)).eq([
             (1, 1),
-            (1, REKEY_PACKETS),
+            (1, REKEY_AFTER_PACKETS),
             (3, 1),
             (4, 1)
         ]));
         assert!(
             [0, 3, 2, 1]
                 .iter()
-                .all(|it| open(&mut receiver, &all[*it]).is_ok())
+                .all(|it| decrypt_packet(&mut receiver, &all[*it]).is_ok())
         );
         assert_eq!(
-            open(&mut receiver, &all[0]),
+            decrypt_packet(&mut receiver, &all[0]),
             Err(DropReason::PayloadReplayed)
         );
     }
@@ -224,28 +229,28 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
         #[test]
-        fn only_the_unaltered_packet_opens_and_only_at_its_receiver(packet: Vec<u8>, bit: usize) {
-            let [mut sender, mut receiver] = ends();
-            let sealed = seal(&mut sender, 1, 1, &packet);
+        fn only_an_unaltered_packet_decrypts_and_only_at_its_receiver(packet: Vec<u8>, bit: usize) {
+            let [mut sender, mut receiver] = cipher_pair();
+            let sealed = encrypt_packet(&mut sender, 1, 1, &packet);
             let (mut altered, at) = (sealed.clone(), bit / 8 % sealed.len());
             altered[at] ^= 1 << (bit % 8);
             for refused in [
-                open(&mut receiver, &altered),
-                open(&mut receiver, &sealed[..at]),
-                open(&mut sender, &sealed),
-                open(&mut Cipher::new(8, SvrRole::Responder), &sealed),
+                decrypt_packet(&mut receiver, &altered),
+                decrypt_packet(&mut receiver, &sealed[..at]),
+                decrypt_packet(&mut sender, &sealed),
+                decrypt_packet(&mut Cipher::new(8, SvrRole::Responder), &sealed),
             ] {
                 prop_assert_eq!(refused, Err(DropReason::PayloadForged));
             }
-            prop_assert_eq!(open(&mut receiver, &sealed), Ok(packet));
+            prop_assert_eq!(decrypt_packet(&mut receiver, &sealed), Ok(packet));
         }
 
         #[test]
-        fn no_order_delivers_a_packet_twice(order in prop::collection::vec(0..24_usize, 0..80)) {
-            let [mut sender, mut receiver] = ends();
-            let all: Vec<_> = (0..24_u8).map(|it| seal(&mut sender, u64::from(it) * REKEY_US / 4, it, &[it])).collect();
+        fn replayed_packets_are_never_delivered_twice_in_any_arrival_order(order in prop::collection::vec(0..24_usize, 0..80)) {
+            let [mut sender, mut receiver] = cipher_pair();
+            let all: Vec<_> = (0..24_u8).map(|it| encrypt_packet(&mut sender, u64::from(it) * REKEY_AFTER_US / 4, it, &[it])).collect();
             let mut delivered = BTreeSet::new();
-            for packet in order.iter().filter_map(|it| open(&mut receiver, &all[*it]).ok()) {
+            for packet in order.iter().filter_map(|it| decrypt_packet(&mut receiver, &all[*it]).ok()) {
                 prop_assert!(delivered.insert(packet));
             }
         }

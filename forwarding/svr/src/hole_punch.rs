@@ -4,7 +4,7 @@
 use core::time::Duration;
 
 use types::Instant;
-use types::bfd::Control;
+use types::bfd::ControlPacket;
 
 /// The time between two hole-punching hellos. On average, a NAT delays a recovery by half of this.
 const PUNCH_INTERVAL: Duration = Duration::from_millis(20);
@@ -12,36 +12,41 @@ const PUNCH_INTERVAL: Duration = Duration::from_millis(20);
 const HELLO_DELAY_TOLERANCE: Duration = Duration::from_millis(10);
 /// Hole punching stops after this long. By then TCP's retransmission backoff exceeds BFD's interval, and half a
 /// megabyte has been sent on a possibly metered link.
-const MAX_DURATION: Duration = Duration::from_mins(1);
+const MAX_PUNCH_DURATION: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HolePunch {
-    last_sent: Option<Control>,
+    last_hello_sent: Option<ControlPacket>,
     /// When the next extra hello is due, and when hole punching ends.
-    due: Option<(Instant, Instant)>,
+    schedule: Option<(Instant, Instant)>,
 }
 
 impl HolePunch {
     /// Restarts the timer after a hello was received. `interval` is the peer's hello interval, or `None` if this router
     /// is not behind NAT.
     pub(crate) fn on_hello_received(&mut self, interval: Option<Duration>, now: Instant) {
-        self.due = interval.map(|it| (now + it + HELLO_DELAY_TOLERANCE, now + it + MAX_DURATION));
+        self.schedule = interval.map(|it| {
+            (
+                now + it + HELLO_DELAY_TOLERANCE,
+                now + it + MAX_PUNCH_DURATION,
+            )
+        });
     }
 
-    pub(crate) const fn on_hello_sent(&mut self, control: Control) {
-        self.last_sent = Some(control);
+    pub(crate) const fn on_hello_sent(&mut self, control: ControlPacket) {
+        self.last_hello_sent = Some(control);
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.due.map(|(next, _)| next)
+        self.schedule.map(|(next, _)| next)
     }
 
     /// Returns an extra hello if one is due. Its Poll bit is set, so that a peer whose hello was merely lost replies at
     /// once and ends the hole punching.
-    pub(crate) fn tick(&mut self, now: Instant) -> Option<Control> {
-        let (_, last) = self.due.filter(|(next, _)| *next <= now)?;
-        self.due = (now < last).then_some((now + PUNCH_INTERVAL, last));
-        self.last_sent.map(|control| Control {
+    pub(crate) fn tick(&mut self, now: Instant) -> Option<ControlPacket> {
+        let (_, last) = self.schedule.filter(|(next, _)| *next <= now)?;
+        self.schedule = (now < last).then_some((now + PUNCH_INTERVAL, last));
+        self.last_hello_sent.map(|control| ControlPacket {
             poll: true,
             answers_poll: false,
             ..control

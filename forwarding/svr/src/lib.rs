@@ -22,10 +22,10 @@ pub mod session_handshake;
 pub mod waypoint;
 
 pub use cipher::Cipher;
-pub use link_test::Quality;
+pub use link_test::MeasuredQuality;
 pub use path::{PathState, PeerPath, Status};
 pub use path_selection::{PathPreference, Resiliency, Sla};
-pub use plan::{PathPlan, Plan, Recovery, Timers};
+pub use plan::{PathPlan, PathTimers, Plan, RecoveryDetection};
 pub use security::SecurityPolicy;
 pub use sequence::DuplicationSequence;
 pub use session_handshake::MetadataHandshake;

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use types::Instant;
-use wire::svr::Probe;
+use wire::svr::LinkTestProbe;
 
 /// The time between two probes of a link test.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
@@ -13,10 +13,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of recent link tests over which loss is computed.
 const LOSS_WINDOW_TESTS: usize = 10;
 
-/// The path quality that link tests measured.
+/// The latency, jitter and loss of an SVR path, as measured by periodic probes.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Quality {
-    /// Half the mean round-trip time of the last test that received a reply.
+pub struct MeasuredQuality {
+    /// The one-way latency: half the mean round-trip time in the last link test that received a reply.
     pub latency: Duration,
     /// The mean difference between consecutive round-trip times of the last test that received a reply.
     pub jitter: Duration,
@@ -24,10 +24,10 @@ pub struct Quality {
     pub loss: u16,
 }
 
-impl Quality {
+impl MeasuredQuality {
     /// The mean opinion score that a G.711 call would get, from 1 to 4.41: the E-model (ITU-T G.107) as Cole and Rosenbluth have
     /// reduced it, with a jitter buffer of twice the jitter.
-    pub fn mos(self) -> f64 {
+    pub fn mean_opinion_score(self) -> f64 {
         let delay_ms = (self.latency + self.jitter * 2).as_secs_f64() * 1e3;
         let by_delay = 0.024 * delay_ms + 0.11 * (delay_ms - 177.3).max(0.0);
         let by_loss = 30.0 * (15.0 * f64::from(self.loss) / 1e4).ln_1p();
@@ -40,36 +40,36 @@ impl Quality {
 #[derive(Clone, Debug)]
 pub(crate) struct LinkTest {
     interval: Duration,
-    length: u8,
+    probes_per_test: u8,
     started_at: Instant,
     /// The sequence number of the current test's first probe.
     first_sequence: u32,
     /// The round-trip time of each probe sent in the current test; `None` until its reply arrives.
     round_trips: Vec<Option<Duration>>,
     /// The number of probes lost in each recent test, newest first.
-    lost: VecDeque<u32>,
-    quality: Option<Quality>,
+    lost_per_test: VecDeque<u32>,
+    quality: Option<MeasuredQuality>,
 }
 
 impl LinkTest {
     pub(crate) const fn new(
         interval: Duration,
-        length: u8,
+        probes_per_test: u8,
         first_sequence: u32,
         now: Instant,
     ) -> Self {
         Self {
             interval,
-            length,
+            probes_per_test,
             started_at: now,
             first_sequence,
             round_trips: Vec::new(),
-            lost: VecDeque::new(),
+            lost_per_test: VecDeque::new(),
             quality: None,
         }
     }
 
-    pub(crate) const fn quality(&self) -> Option<Quality> {
+    pub(crate) const fn quality(&self) -> Option<MeasuredQuality> {
         self.quality
     }
 
@@ -80,11 +80,11 @@ impl LinkTest {
         } else {
             Duration::ZERO
         };
-        (self.length > 0).then(|| self.started_at + PROBE_INTERVAL * sent + waits)
+        (self.probes_per_test > 0).then(|| self.started_at + PROBE_INTERVAL * sent + waits)
     }
 
     /// Returns the next probe if one is due, and finishes a test that has timed out.
-    pub(crate) fn tick(&mut self, now: Instant) -> Option<Probe> {
+    pub(crate) fn tick(&mut self, now: Instant) -> Option<LinkTestProbe> {
         self.next_deadline().filter(|due| *due <= now)?;
         if self.all_probes_sent() {
             self.finish_test(now);
@@ -94,14 +94,14 @@ impl LinkTest {
         // Shift the schedule after a late tick, so that the delay does not count as loss.
         self.started_at += now.saturating_since(self.started_at + PROBE_INTERVAL * index);
         self.round_trips.push(None);
-        Some(Probe {
+        Some(LinkTestProbe {
             sequence: self.first_sequence.wrapping_add(index),
             sent_us: now.as_nanos() / 1_000,
         })
     }
 
     /// Records the reply to `probe`. Returns the round-trip time, or `None` if the probe is not outstanding.
-    pub(crate) fn on_reply(&mut self, probe: Probe, now: Instant) -> Option<Duration> {
+    pub(crate) fn on_reply(&mut self, probe: LinkTestProbe, now: Instant) -> Option<Duration> {
         let index = probe.sequence.wrapping_sub(self.first_sequence) as usize;
         let took = (now.as_nanos() / 1_000).checked_sub(probe.sent_us);
         let round_trip = self.round_trips.get_mut(index).filter(|it| it.is_none())?;
@@ -113,17 +113,18 @@ impl LinkTest {
     }
 
     fn all_probes_sent(&self) -> bool {
-        self.length > 0 && self.round_trips.len() == usize::from(self.length)
+        self.probes_per_test > 0 && self.round_trips.len() == usize::from(self.probes_per_test)
     }
 
     fn finish_test(&mut self, now: Instant) {
         let answers: Vec<_> = self.round_trips.drain(..).flatten().collect();
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let answered = count(answers.len());
-        self.lost.truncate(LOSS_WINDOW_TESTS - 1);
-        self.lost.push_front(u32::from(self.length) - answered);
-        let sent = u32::from(self.length) * count(self.lost.len());
-        let loss = self.lost.iter().sum::<u32>() * 10_000 / sent;
+        self.lost_per_test.truncate(LOSS_WINDOW_TESTS - 1);
+        self.lost_per_test
+            .push_front(u32::from(self.probes_per_test) - answered);
+        let sent = u32::from(self.probes_per_test) * count(self.lost_per_test.len());
+        let loss = self.lost_per_test.iter().sum::<u32>() * 10_000 / sent;
         let mut quality = self.quality.unwrap_or_default();
         quality.loss = u16::try_from(loss).unwrap_or(u16::MAX);
         if answered > 0 {
@@ -133,7 +134,9 @@ impl LinkTest {
             quality.latency = answers.iter().sum::<Duration>() / (2 * answered);
         }
         self.quality = Some(quality);
-        self.first_sequence = self.first_sequence.wrapping_add(self.length.into());
+        self.first_sequence = self
+            .first_sequence
+            .wrapping_add(self.probes_per_test.into());
         self.started_at = now.max(self.started_at + self.interval);
     }
 }

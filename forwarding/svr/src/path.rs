@@ -12,24 +12,24 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use types::bfd::{Control, State};
-use types::digest::mix;
+use types::bfd::{ControlPacket, State};
+use types::digest::splitmix64;
 use types::{Endpoint, Instant};
-use wire::svr::{Capabilities, PORT, Probe, SenderId};
+use wire::svr::{Capabilities, LinkTestProbe, PORT, SenderId};
 
 use crate::hole_punch::HolePunch;
-use crate::link_test::{LinkTest, Quality};
+use crate::link_test::{LinkTest, MeasuredQuality};
 use crate::plan::PathPlan;
 
-/// BFD sends at most one packet per second while its session is not up (RFC 5880 §6.8.3).
+/// The interval between BFD packets while the session is not up (RFC 5880 §6.8.3).
 const BFD_SLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of peer processes whose last hello timestamp is kept for replay detection.
-const MAX_TRACKED_SPEAKERS: usize = 8;
+const MAX_TRACKED_SENDERS: usize = 8;
 /// The size of the replay window for the peer's probes. A probe is still answered if fewer than this many have
 /// overtaken it.
 const PROBE_REPLAY_WINDOW: usize = 32;
 
-/// Whether a path may be used.
+/// The liveness status of a path to an SVR peer, which determines whether sessions may use it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Status {
     /// BFD has not had time to come up yet. Existing sessions stay on the path.
@@ -57,43 +57,43 @@ impl Status {
 /// The observed state of a path to an SVR peer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct PathState {
-    /// Whether the path may be used.
+    /// The path's liveness status, which determines whether sessions may use it.
     pub status: Status,
-    /// When `status` last changed.
-    pub since: Instant,
+    /// When the path's status last changed.
+    pub status_since: Instant,
     /// The peer's address and port as seen here, after any NAT on the path.
     pub remote: Endpoint,
     /// The local address and port as seen by the peer.
-    pub observed: Option<Endpoint>,
+    pub observed_local: Option<Endpoint>,
     /// The capabilities that the peer has announced; empty before its first hello.
     pub capabilities: Capabilities,
-    /// When the peer's current process was first seen.
-    pub met_at: Instant,
+    /// When the first hello from the peer's current process was received.
+    pub peer_process_seen_at: Instant,
     /// When the peer was last found to have lost its sessions.
-    pub lost_at: Option<Instant>,
+    pub sessions_lost_at: Option<Instant>,
     /// When the peer's other node last took over, if that node sends an inventory of its sessions.
     pub taken_over_at: Option<Instant>,
     /// When the source port of the peer's hellos last changed, which means that a NAT on the path lost its mappings.
-    pub remapped_at: Option<Instant>,
+    pub nat_remapped_at: Option<Instant>,
     /// The measured quality; `None` before the first link test.
-    pub quality: Option<Quality>,
+    pub quality: Option<MeasuredQuality>,
 }
 
-/// A signed BFD packet.
+/// A hello received from an SVR peer: a signed BFD control packet with the sender's identity.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Hello {
     /// The BFD control packet.
-    pub control: Control,
+    pub control: ControlPacket,
     /// The source address and port of the hello.
     pub from: Endpoint,
     /// The peer process that sent the hello.
-    pub speaker: SenderId,
-    /// Set if the sender inherited none of this router's sessions: how long the sender has been the active node.
+    pub sender: SenderId,
+    /// How long the sender has been the active node, if it inherited none of this router's sessions; otherwise `None`.
     pub fresh_start_age: Option<Duration>,
     /// The send time in Unix microseconds, on the sender's clock.
     pub sent_us: u64,
-    /// The local address and port as seen by the sender.
-    pub observed: Option<Endpoint>,
+    /// This router's address and port as seen by the sender of the hello.
+    pub observed_local: Option<Endpoint>,
     /// The capabilities that the sender announces.
     pub capabilities: Capabilities,
 }
@@ -103,8 +103,8 @@ pub struct Hello {
 pub enum Event {
     /// A hello was received that passed [`PeerPath::accepts_hello`].
     Hello(Hello),
-    /// The reply to a local probe was received.
-    Reply(Probe),
+    /// The reply to one of this router's link test probes was received.
+    ProbeReply(LinkTestProbe),
     /// A timer event. All packets that arrived earlier must have been delivered first.
     Tick,
 }
@@ -112,10 +112,10 @@ pub enum Event {
 /// An output of the path state machine: a packet to send to the peer, or a measurement to record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Action {
-    /// Send this BFD control packet in a hello.
-    Hello(Control),
+    /// Send this BFD control packet to the peer, in a signed hello.
+    SendHello(ControlPacket),
     /// Send this link test probe.
-    Probe(Probe),
+    SendProbe(LinkTestProbe),
     /// Record a latency sample: half the round-trip time of a probe.
     LatencySample(Duration),
     /// Record that this many of the peer's hellos were missed.
@@ -133,19 +133,19 @@ pub struct PeerPath {
     status_deadline: Instant,
     /// When this node started to monitor the path.
     started_at: Instant,
-    test: Option<LinkTest>,
+    link_test: Option<LinkTest>,
     hole_punch: HolePunch,
     /// Recent peer processes, the current one first, each with the timestamp of its last hello.
-    speakers: Vec<(SenderId, u64)>,
+    recent_senders: Vec<(SenderId, u64)>,
     /// The timestamps of the latest probes from the peer's current process, for replay detection.
-    probes: BTreeSet<u64>,
+    recent_probe_times: BTreeSet<u64>,
 }
 
 impl PeerPath {
     /// Creates a path whose first hello is due at `now`. `seed` determines the BFD discriminator, and must be unique
     /// among all paths.
     pub fn new(plan: Arc<PathPlan>, seed: u64, now: Instant) -> Self {
-        let [a, b, c, d, ..] = mix(seed).to_be_bytes();
+        let [a, b, c, d, ..] = splitmix64(seed).to_be_bytes();
         let discriminator = NonZeroU32::MIN | u32::from_be_bytes([a, b, c, d]);
         Self {
             state: PathState::unknown(&plan, now),
@@ -153,10 +153,10 @@ impl PeerPath {
             discriminator,
             status_deadline: now + startup_grace_period(&plan),
             started_at: now,
-            test: None,
+            link_test: None,
             hole_punch: HolePunch::default(),
-            speakers: Vec::new(),
-            probes: BTreeSet::new(),
+            recent_senders: Vec::new(),
+            recent_probe_times: BTreeSet::new(),
             plan,
         }
     }
@@ -168,7 +168,7 @@ impl PeerPath {
 
     /// Adopts `plan` and returns `true` if it describes the same path with the same timers.
     pub fn try_update_plan(&mut self, plan: &Arc<PathPlan>) -> bool {
-        let follows = plan.is_same(&self.plan) && plan.timers == self.plan.timers;
+        let follows = plan.is_same_path(&self.plan) && plan.timers == self.plan.timers;
         if follows {
             self.plan = Arc::clone(plan);
         }
@@ -197,22 +197,23 @@ impl PeerPath {
 
     /// Whether this hello, or a later one from the same process, was already received on this path.
     pub fn is_replay(&self, hello: &Hello) -> bool {
-        let mut known = self.speakers.iter();
-        known.any(|(it, last)| *it == hello.speaker && hello.sent_us <= *last)
+        let mut known = self.recent_senders.iter();
+        known.any(|(it, last)| *it == hello.sender && hello.sent_us <= *last)
     }
 
     /// Records the peer's probe with timestamp `sent_us`, and returns whether to reply. Each probe is answered at most
     /// once.
     pub fn accept_probe(&mut self, sent_us: u64) -> bool {
-        let is_new = self.probes.insert(sent_us);
-        let oldest = (self.probes.len() > PROBE_REPLAY_WINDOW).then(|| self.probes.pop_first());
+        let is_new = self.recent_probe_times.insert(sent_us);
+        let oldest = (self.recent_probe_times.len() > PROBE_REPLAY_WINDOW)
+            .then(|| self.recent_probe_times.pop_first());
         is_new && oldest.flatten() != Some(sent_us)
     }
 
     /// When the next [`Event::Tick`] is due.
     pub fn next_deadline(&self) -> Option<Instant> {
         let waits = matches!(self.state.status, Status::Unknown | Status::HoldDown);
-        let test = self.test.as_ref().and_then(LinkTest::next_deadline);
+        let test = self.link_test.as_ref().and_then(LinkTest::next_deadline);
         let all = [
             self.bfd.next_deadline(),
             waits.then_some(self.status_deadline),
@@ -230,8 +231,11 @@ impl PeerPath {
                 self.on_hello(&hello, now);
                 self.bfd.handle(bfd::Event::Received(hello.control), now)
             }
-            Event::Reply(probe) => {
-                round_trip = self.test.as_mut().and_then(|it| it.on_reply(probe, now));
+            Event::ProbeReply(probe) => {
+                round_trip = self
+                    .link_test
+                    .as_mut()
+                    .and_then(|it| it.on_reply(probe, now));
                 Vec::new()
             }
             Event::Tick => self.bfd.handle(bfd::Event::Tick, now),
@@ -242,15 +246,15 @@ impl PeerPath {
             bfd::Action::Report(_) => None,
         });
         let hellos = hellos.inspect(|it| self.hole_punch.on_hello_sent(*it));
-        let mut actions: Vec<_> = hellos.map(Action::Hello).collect();
-        let probe = self.test.as_mut().and_then(|test| test.tick(now));
-        if let Some(test) = &self.test {
+        let mut actions: Vec<_> = hellos.map(Action::SendHello).collect();
+        let probe = self.link_test.as_mut().and_then(|test| test.tick(now));
+        if let Some(test) = &self.link_test {
             self.state.quality = test.quality().or(self.state.quality);
         }
-        let missed = self.bfd.take_missed();
+        let missed = self.bfd.take_missed_packets();
         let others = [
-            self.hole_punch.tick(now).map(Action::Hello),
-            probe.map(Action::Probe),
+            self.hole_punch.tick(now).map(Action::SendHello),
+            probe.map(Action::SendProbe),
             round_trip.map(|it| Action::LatencySample(it / 2)),
             (missed > 0).then_some(Action::HellosMissed(missed)),
         ];
@@ -262,20 +266,20 @@ impl PeerPath {
     /// cluster has inherited the sessions, unless the hello states otherwise. A restarted node or a different cluster
     /// has lost them.
     fn on_hello(&mut self, hello: &Hello, now: Instant) {
-        let present = self.speakers.first().map(|(speaker, _)| *speaker);
-        if let Some(former) = present.filter(|former| *former != hello.speaker) {
-            self.state.met_at = now;
-            self.probes.clear();
+        let present = self.recent_senders.first().map(|(speaker, _)| *speaker);
+        if let Some(former) = present.filter(|former| *former != hello.sender) {
+            self.state.peer_process_seen_at = now;
+            self.recent_probe_times.clear();
             let is_takeover =
-                former.cluster == hello.speaker.cluster && former.node != hello.speaker.node;
+                former.cluster == hello.sender.cluster && former.node != hello.sender.node;
             if hello.fresh_start_age.is_some() || !is_takeover {
-                self.state.lost_at = Some(now);
+                self.state.sessions_lost_at = Some(now);
             } else if hello.capabilities.has(Capabilities::INVENTORY) {
                 self.state.taken_over_at = Some(now);
             }
             self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
             if self.state.status == Status::Up {
-                self.enter(Status::Unknown, now + startup_grace_period(&self.plan), now);
+                self.enter_status(Status::Unknown, now + startup_grace_period(&self.plan), now);
             }
         }
         // This may be the first hello that this node receives. An older restart of the peer was already handled by the
@@ -286,27 +290,28 @@ impl PeerPath {
         if present.is_none()
             && let Some(age) = hello.fresh_start_age.filter(is_unseen)
         {
-            self.state.lost_at = Some(Instant::START + now.saturating_since(Instant::START + age));
+            self.state.sessions_lost_at =
+                Some(Instant::START + now.saturating_since(Instant::START + age));
         }
         let remote = self.state.remote;
         if present.is_some() && hello.from.ip == remote.ip && hello.from.port != remote.port {
-            self.state.remapped_at = Some(now);
+            self.state.nat_remapped_at = Some(now);
         }
         // Earlier hellos went to another endpoint. Restart BFD, so that the next hello does not wait for the one-second
         // slow interval.
         if hello.from != self.state.remote && self.bfd.state() == State::Down {
             self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
         }
-        self.speakers.retain(|(it, _)| *it != hello.speaker);
-        self.speakers.truncate(MAX_TRACKED_SPEAKERS - 1);
-        self.speakers.insert(0, (hello.speaker, hello.sent_us));
+        self.recent_senders.retain(|(it, _)| *it != hello.sender);
+        self.recent_senders.truncate(MAX_TRACKED_SENDERS - 1);
+        self.recent_senders.insert(0, (hello.sender, hello.sent_us));
         self.state.remote = hello.from;
-        self.state.observed = hello.observed.or(self.state.observed);
+        self.state.observed_local = hello.observed_local.or(self.state.observed_local);
         self.state.capabilities = hello.capabilities;
         let required_min_rx = self.plan.timers.required_min_rx;
         let interval = required_min_rx.max(hello.control.desired_min_tx);
         let local = Endpoint::new(self.plan.local, PORT);
-        let is_behind_nat = self.state.observed.is_some_and(|it| it != local);
+        let is_behind_nat = self.state.observed_local.is_some_and(|it| it != local);
         self.hole_punch
             .on_hello_received(is_behind_nat.then_some(interval), now);
     }
@@ -316,11 +321,13 @@ impl PeerPath {
         let works = self.bfd.state() == State::Up;
         match (self.state.status, works, self.status_deadline <= now) {
             (Status::Unknown, true, _) | (Status::HoldDown, true, true) => {
-                self.enter(Status::Up, now, now);
+                self.enter_status(Status::Up, now, now);
             }
-            (Status::Down, true, _) => self.enter(Status::HoldDown, now + timers.hold_down, now),
+            (Status::Down, true, _) => {
+                self.enter_status(Status::HoldDown, now + timers.hold_down, now);
+            }
             (Status::Up | Status::HoldDown, false, _) | (Status::Unknown, false, true) => {
-                self.enter(Status::Down, now, now);
+                self.enter_status(Status::Down, now, now);
                 self.state.quality = None;
             }
             (Status::Up, true, _)
@@ -329,13 +336,13 @@ impl PeerPath {
             | (Status::Unknown, false, false) => {}
         }
         let first = u32::try_from(now.as_nanos() >> 10 & 0xffff_ffff).unwrap_or_default();
-        let test = || LinkTest::new(timers.test_interval, timers.test_length, first, now);
-        self.test = works.then(|| self.test.take().unwrap_or_else(test));
+        let test = || LinkTest::new(timers.test_interval, timers.probes_per_test, first, now);
+        self.link_test = works.then(|| self.link_test.take().unwrap_or_else(test));
     }
 
-    const fn enter(&mut self, status: Status, until: Instant, now: Instant) {
+    const fn enter_status(&mut self, status: Status, until: Instant, now: Instant) {
         self.state.status = status;
-        self.state.since = now;
+        self.state.status_since = now;
         self.status_deadline = until;
     }
 }
@@ -356,34 +363,34 @@ impl PathState {
     pub fn unknown(plan: &PathPlan, now: Instant) -> Self {
         Self {
             status: Status::Unknown,
-            since: now,
+            status_since: now,
             remote: Endpoint::new(plan.remote, PORT),
-            observed: None,
+            observed_local: None,
             capabilities: Capabilities::default(),
-            met_at: now,
-            lost_at: None,
+            peer_process_seen_at: now,
+            sessions_lost_at: None,
             taken_over_at: None,
-            remapped_at: None,
+            nat_remapped_at: None,
             quality: None,
         }
     }
 }
 
 fn new_bfd_session(plan: &PathPlan, discriminator: NonZeroU32, now: Instant) -> bfd::Session {
-    let plan = bfd::Plan {
+    let plan = bfd::SessionConfig {
         discriminator,
         desired_min_tx: plan.timers.desired_min_tx,
         required_min_rx: plan.timers.required_min_rx,
         detect_mult: plan.timers.detect_mult,
         // A hello without the local discriminator may belong to another path. A restart of the peer is detected by its
-        // speaker ID instead.
-        is_far: true,
+        // sender ID instead.
+        is_multihop: true,
         seed: discriminator.get().into(),
     };
     bfd::Session::new(plan, now)
 }
 
-/// How long BFD may take to come up.
+/// How long the BFD session of a new or restarted path may take to come up before the path counts as down.
 fn startup_grace_period(plan: &PathPlan) -> Duration {
     BFD_SLOW_INTERVAL * u32::from(plan.timers.detect_mult)
 }

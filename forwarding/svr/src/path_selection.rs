@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use types::Name;
 
-use crate::link_test::Quality;
+use crate::link_test::MeasuredQuality;
 use crate::path::{PathState, Status};
 use crate::plan::PathPlan;
 
@@ -13,21 +13,21 @@ use crate::plan::PathPlan;
 pub struct PathPreference {
     /// The peers that can deliver the service, the preferred one first.
     pub peers: Vec<Name>,
-    /// The cost of each vector; `None` for a vector that is never used. Unlisted vectors cost more than all listed
-    /// ones.
-    pub vectors: Vec<(Name, Option<u32>)>,
+    /// The cost of each path label (vector); `None` for a label whose paths are never used. Unlisted labels cost more
+    /// than all listed ones.
+    pub vector_costs: Vec<(Name, Option<u32>)>,
     /// The quality limits that a path must meet; `None` if quality is ignored.
     pub sla: Option<Sla>,
-    /// When sessions move to another path.
+    /// The conditions under which an existing session moves to another path.
     pub resiliency: Resiliency,
 }
 
-/// Limits of a path's quality.
+/// The service-level limits on a path's latency, jitter and loss.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Sla {
     /// The maximum one-way latency.
     pub max_latency: Duration,
-    /// The maximum jitter; see [`Quality::jitter`].
+    /// The maximum jitter; see [`MeasuredQuality::jitter`].
     pub max_jitter: Duration,
     /// The maximum loss, in hundredths of a percent.
     pub max_loss: u16,
@@ -43,9 +43,11 @@ pub enum Resiliency {
     None,
     /// A session leaves a path that is down or exceeds the SLA limits.
     Failover,
-    /// Like `Failover`, and a session also moves whenever a better path is available.
+    /// A session leaves a path that is down or exceeds the SLA limits, and also moves whenever a better path is
+    /// available.
     RevertibleFailover,
-    /// Like `Failover`, and datagrams are also duplicated on the next best path.
+    /// A session leaves a path that is down or exceeds the SLA limits, and its datagrams are duplicated on the next
+    /// best path.
     PacketDuplication,
 }
 
@@ -59,11 +61,11 @@ enum PathClass {
 }
 
 /// The sort key of a path, lowest first: class, vector cost, position of the peer in the list, and adjacency cost.
-type Rank = (PathClass, u32, usize, u32);
+type PathRank = (PathClass, u32, usize, u32);
 
 impl PathPreference {
     /// Selects the best of `paths` for a new session. `spread` is a hash that breaks ties.
-    pub fn choose<'a, T: Clone>(
+    pub fn choose_path<'a, T: Clone>(
         &self,
         paths: impl Iterator<Item = (T, &'a PathPlan, &'a PathState)> + Clone,
         spread: u16,
@@ -97,7 +99,7 @@ impl PathPreference {
     }
 
     /// The sort key of a path; `None` if the path must not be used.
-    fn rank(&self, plan: &PathPlan, state: &PathState) -> Option<Rank> {
+    fn rank(&self, plan: &PathPlan, state: &PathState) -> Option<PathRank> {
         let position = self.peers.iter().position(|peer| *peer == plan.peer)?;
         let limits = self.sla.zip(state.quality);
         let missed = limits.filter(|(sla, quality)| !sla.is_met_by(*quality));
@@ -113,7 +115,7 @@ impl PathPreference {
     }
 
     fn vector_cost(&self, plan: &PathPlan) -> Option<u32> {
-        let mut vectors = self.vectors.iter();
+        let mut vectors = self.vector_costs.iter();
         let named = vectors.find(|(name, _)| Some(name) == plan.vector.as_ref());
         named.map_or(Some(u32::MAX), |(_, cost)| *cost)
     }
@@ -121,7 +123,7 @@ impl PathPreference {
 
 impl Sla {
     /// Whether a path of this quality is within the limits.
-    pub fn is_met_by(self, quality: Quality) -> bool {
+    pub fn is_met_by(self, quality: MeasuredQuality) -> bool {
         quality.latency <= self.max_latency
             && quality.jitter <= self.max_jitter
             && quality.loss <= self.max_loss

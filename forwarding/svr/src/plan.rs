@@ -11,19 +11,19 @@ use wire::svr::payload::Secret;
 
 use crate::security::SecurityPolicy;
 
-/// The peer configuration of one node.
+/// The SVR configuration of one node: its names, its paths to peers and its encrypted services.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The peering name by which peers identify this router.
     pub name: Name,
-    /// The router's own name. Two routers with the same [`Plan::name`] share no sessions.
+    /// The router's configured name. Two routers with the same peering name ([`Plan::name`]) share no sessions.
     pub router: Name,
     /// How sessions that a peer has lost are detected.
-    pub recovery: Recovery,
-    /// One path per adjacency.
+    pub recovery: RecoveryDetection,
+    /// The configured paths to SVR peers, one per adjacency.
     pub paths: Vec<Arc<PathPlan>>,
     /// The services whose payload is encrypted, with their secrets. The first secret encrypts.
-    pub encrypted: BTreeMap<Name, Arc<[Secret]>>,
+    pub encrypted_services: BTreeMap<Name, Arc<[Secret]>>,
 }
 
 impl Default for Plan {
@@ -31,16 +31,16 @@ impl Default for Plan {
         Self {
             name: Name::from("unnamed"),
             router: Name::from("unnamed"),
-            recovery: Recovery::PacketBased,
+            recovery: RecoveryDetection::PacketBased,
             paths: Vec::new(),
-            encrypted: BTreeMap::new(),
+            encrypted_services: BTreeMap::new(),
         }
     }
 }
 
 /// The `session-recovery-detection` setting: how sessions that a peer has lost are detected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Recovery {
+pub enum RecoveryDetection {
     /// Sessions that a router has lost are not recovered.
     Disabled,
     /// A router that receives a packet of an unknown session requests its metadata.
@@ -50,9 +50,9 @@ pub enum Recovery {
     InactivityBased(Duration),
 }
 
-impl Recovery {
+impl RecoveryDetection {
     /// The inactivity time after which a session gets a health check; `None` in the other modes.
-    pub const fn timeout(self) -> Option<Duration> {
+    pub const fn inactivity_timeout(self) -> Option<Duration> {
         match self {
             Self::InactivityBased(timeout) => Some(timeout),
             Self::Disabled | Self::PacketBased => None,
@@ -75,25 +75,25 @@ pub struct PathPlan {
     pub remote: IpAddr,
     /// The next hop towards the peer; `None` if the peer is on-link or the FIB provides the route.
     pub gateway: Option<IpAddr>,
-    /// The label to which service-policies give a cost.
+    /// The path's label (vector), to which service-policies assign a cost.
     pub vector: Option<Name>,
-    /// Breaks ties between paths with equal vector cost; lower is better.
+    /// The adjacency's cost, which breaks ties between paths with equal vector cost; lower is better.
     pub cost: u32,
     /// The range of the peer's waypoint ports to which sessions are opened.
-    pub ports: RangeInclusive<u16>,
+    pub responder_ports: RangeInclusive<u16>,
     /// The maximum number of sessions that this router opens on the path.
     pub max_waypoints: usize,
     /// The interval of each session's NAT keepalives, if enabled.
-    pub keepalive: Option<Duration>,
+    pub nat_keepalive_interval: Option<Duration>,
     /// The BFD and link test timers.
-    pub timers: Timers,
+    pub timers: PathTimers,
     /// The security policy shared with the peer.
     pub security: Arc<SecurityPolicy>,
 }
 
 impl PathPlan {
     /// Whether both plans describe the same path: equal peer, interface and addresses. Other settings are ignored.
-    pub fn is_same(&self, other: &Self) -> bool {
+    pub fn is_same_path(&self, other: &Self) -> bool {
         (&self.peer, self.interface, self.local, self.remote)
             == (&other.peer, other.interface, other.local, other.remote)
     }
@@ -101,7 +101,7 @@ impl PathPlan {
 
 /// The BFD and link test settings of a path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Timers {
+pub struct PathTimers {
     /// The desired minimum BFD transmit interval while the path is up.
     pub desired_min_tx: Duration,
     /// The required minimum BFD receive interval.
@@ -113,5 +113,5 @@ pub struct Timers {
     /// The time between the starts of two link tests.
     pub test_interval: Duration,
     /// The number of probes per link test; 0 disables the tests.
-    pub test_length: u8,
+    pub probes_per_test: u8,
 }

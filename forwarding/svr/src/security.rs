@@ -1,7 +1,9 @@
 //! The keys and algorithms of a security policy.
 
 use types::{DropReason, Name};
-use wire::svr::{Attributes, Block, Header, IV_LEN, Invalid, Key, TAG_LEN, TimeWindow};
+use wire::svr::{
+    Attributes, Header, IV_LEN, MetadataBlock, MetadataError, MetadataKey, TAG_LEN, TimeWindow,
+};
 
 /// The security policy that two SVR peers share. Each peer accepts all keys and signs with one, so keys can be rotated
 /// without an outage.
@@ -9,32 +11,37 @@ use wire::svr::{Attributes, Block, Header, IV_LEN, Invalid, Key, TAG_LEN, TimeWi
 pub struct SecurityPolicy {
     /// The policy's name.
     pub name: Name,
-    /// The keys with their IDs; the first key signs.
-    pub keys: Vec<(u32, Key)>,
+    /// The authentication keys with their IDs. The first key signs; all are accepted.
+    pub keys: Vec<(u32, MetadataKey)>,
     /// Whether signatures expire after a few seconds, which requires synchronized clocks on both routers.
     pub is_time_based: bool,
     /// Whether the metadata attributes are encrypted.
-    pub encrypts: bool,
+    pub encrypts_attributes: bool,
 }
 
 impl SecurityPolicy {
-    /// Appends the metadata, `data`, and an authentication tag over the whole of `out`. `iv` must be unpredictable.
-    pub fn seal(
+    /// Appends the SVR metadata, `data`, and an authentication tag over the whole of `out`. `iv` must be unpredictable.
+    pub fn write_signed(
         &self,
         out: &mut Vec<u8>,
         (header, attributes): (&Header<'_>, &Attributes<'_>),
         data: &[u8],
         unix_ms: u64,
         iv: [u8; IV_LEN],
-    ) -> Result<(), Invalid> {
-        let (id, key) = self.keys.first().ok_or(Invalid::Cipher)?;
+    ) -> Result<(), MetadataError> {
+        let (id, key) = self.keys.first().ok_or(MetadataError::Decryption)?;
         let header = Header {
             security_id: Some(*id),
             ..*header
         };
-        wire::svr::write(out, &header, attributes, self.encrypts.then_some((key, iv)))?;
+        wire::svr::write(
+            out,
+            &header,
+            attributes,
+            self.encrypts_attributes.then_some((key, iv)),
+        )?;
         out.extend(data);
-        key.sign(out, self.period(unix_ms));
+        key.sign(out, self.signature_time_window(unix_ms));
         Ok(())
     }
 
@@ -43,19 +50,19 @@ impl SecurityPolicy {
     ///
     /// # Errors
     /// `MetadataForged` if verification fails. `MetadataMalformed` only if the signature is valid.
-    pub fn open<'a: 'b, 'b>(
+    pub fn verify_and_read<'a: 'b, 'b>(
         &self,
         payload: &[u8],
-        block: &Block<'a>,
+        block: &MetadataBlock<'a>,
         unix_ms: u64,
         buffer: &'b mut Vec<u8>,
     ) -> Result<(Attributes<'b>, &'a [u8]), DropReason> {
         let mut keys = self.keys.iter();
         let key = keys.find(|(id, _)| Some(*id) == block.header.security_id);
-        let key = key.filter(|(_, key)| key.verify(payload, self.period(unix_ms)));
+        let key = key.filter(|(_, key)| key.verify(payload, self.signature_time_window(unix_ms)));
         let signed = key.zip(block.rest.split_last_chunk::<TAG_LEN>());
         let ((_, key), (data, _)) = signed.ok_or(DropReason::MetadataForged)?;
-        let section = if self.encrypts {
+        let section = if self.encrypts_attributes {
             key.decrypt(block.attributes, buffer)
         } else {
             Ok(block.attributes)
@@ -64,8 +71,9 @@ impl SecurityPolicy {
         Ok((attributes.map_err(|_| DropReason::MetadataMalformed)?, data))
     }
 
-    /// The replay horizon of a node that becomes active at `unix_ms`, until a hello shows the peer's clock.
-    pub const fn first_horizon_us(&self, unix_ms: u64) -> u64 {
+    /// The send time before which a peer's messages are rejected as replays, on a node that became active at `unix_ms`
+    /// and has not yet learned the peer's clock from a hello.
+    pub const fn initial_replay_cutoff_us(&self, unix_ms: u64) -> u64 {
         if self.is_time_based {
             unix_ms.saturating_mul(1_000)
         } else {
@@ -73,7 +81,8 @@ impl SecurityPolicy {
         }
     }
 
-    fn period(&self, unix_ms: u64) -> Option<TimeWindow> {
-        self.is_time_based.then(|| TimeWindow::of(unix_ms))
+    fn signature_time_window(&self, unix_ms: u64) -> Option<TimeWindow> {
+        self.is_time_based
+            .then(|| TimeWindow::from_unix_ms(unix_ms))
     }
 }

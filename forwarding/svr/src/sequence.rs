@@ -10,7 +10,7 @@ const WINDOW_SIZE: u64 = 1_024;
 /// The sequence numbers of one session's duplicated packets, in both directions. They are not replicated.
 #[derive(Clone, Debug, Default)]
 pub struct DuplicationSequence {
-    sent: Option<u64>,
+    last_sent_number: Option<u64>,
     /// The highest sequence number delivered, and the latest message stamp.
     newest: Option<(u64, MessageStamp)>,
     /// A ring bitmap of the delivered sequence numbers up to `newest`.
@@ -22,8 +22,8 @@ impl DuplicationSequence {
     /// node that takes over starts far from its predecessor's numbers.
     pub fn next_number(&mut self, unix_ms: u64) -> u64 {
         let first = unix_ms.saturating_mul(1_000);
-        let next = self.sent.map_or(first, |it| it.wrapping_add(1));
-        *self.sent.insert(next)
+        let next = self.last_sent_number.map_or(first, |it| it.wrapping_add(1));
+        *self.last_sent_number.insert(next)
     }
 
     /// Whether the peer's packet with this sequence number has not been delivered yet. A number outside the window is
@@ -70,7 +70,7 @@ const fn bit_position(number: u64) -> (usize, u64) {
 mod tests {
     use std::collections::BTreeSet;
 
-    use types::digest::mix;
+    use types::digest::splitmix64;
 
     use super::*;
 
@@ -79,7 +79,7 @@ mod tests {
         for (base, spread) in [(0, 10), (0, 3_000), (u64::MAX - 21_000, 1_000)] {
             let (mut sequence, mut model) =
                 (DuplicationSequence::default(), BTreeSet::<u64>::new());
-            for number in (0..20_000).map(|step| base + step + mix(step) % spread) {
+            for number in (0..20_000).map(|step| base + step + splitmix64(step) % spread) {
                 let is_near = model
                     .last()
                     .is_none_or(|it| it.saturating_sub(number) < 1_024);
@@ -109,7 +109,7 @@ mod tests {
 
     const fn stamp_at(sent_us: u64) -> MessageStamp {
         MessageStamp {
-            met_at: types::Instant::START,
+            peer_process_seen_at: types::Instant::START,
             sent_us,
         }
     }

@@ -21,26 +21,27 @@ use core::time::Duration;
 use types::{Instant, SvrRole};
 use wire::svr::HealthCheck;
 
-pub use state::{Retries, State};
+pub use state::{RetryState, State};
 
 /// The time between two health checks of a session.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before the context is first retransmitted in a packet of its own. The delay doubles with each retry.
 const INITIAL_RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// How often the retry interval may double. A restarted router may need a minute to learn its routes.
+/// The maximum number of times that the retry interval of a session's context doubles. A restarted router may need a
+/// minute to learn its routes.
 const MAX_BACKOFF_DOUBLINGS: u8 = 5;
-/// After this many consecutive contexts, or contexts for this long, the flow counts as one-way, and the acknowledgement
-/// is sent in a packet of its own.
+/// The number of consecutive session contexts, or the time for which they arrive, after which a flow counts as one-way
+/// and the acknowledgement is sent in a packet of its own.
 const ONE_WAY_THRESHOLD: (u8, Duration) = (8, Duration::from_millis(500));
 /// The minimum time between two packets that the router generates for one session, so that packets in flight do not
 /// each trigger a reply.
 const MIN_CONTROL_PACKET_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Orders the signed messages of an SVR peer, also across its restarts and takeovers.
+/// A timestamp that orders the signed messages of an SVR peer, even across its restarts and takeovers.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct MessageStamp {
     /// When the peer's current process was first seen, on the local clock.
-    pub met_at: Instant,
+    pub peer_process_seen_at: Instant,
     /// The message's send time in Unix microseconds, on the peer's clock.
     pub sent_us: u64,
 }
@@ -52,16 +53,16 @@ pub enum Event {
     Sending,
     /// A packet without metadata was received from the peer.
     PlainPacket,
-    /// The peer sent the session's context.
-    Context,
+    /// The SVR peer sent the session's context, the metadata that identifies and describes the session.
+    ContextReceived,
     /// The peer sent the session's context and requires an acknowledgement.
     ContextNeedsAck,
-    /// The peer acknowledged the local context.
+    /// The SVR peer acknowledged the session context that this router sent.
     Acknowledged,
-    /// The peer requested the context with *enable metadata*.
+    /// The SVR peer requested the session's context with an *enable metadata* message.
     EnableMetadata,
     /// The peer sent a health check for the session.
-    Check,
+    HealthCheckReceived,
     /// The peer replied to a health check with *session exists*.
     SessionExists,
     /// The peer restarted without its sessions at the given time.
@@ -75,9 +76,9 @@ pub enum Event {
     DatagramSessionMoved,
     /// The peer reported that it no longer uses the session's current waypoints.
     WaypointsAbandoned,
-    /// The responder's path is down.
+    /// On the session's responder, the path to the initiator is down.
     PathDown,
-    /// The responder's path is up.
+    /// On the session's responder, the path to the initiator is up.
     PathUp,
     /// Nothing was received from the peer within the inactivity timeout.
     InactivityTimeout,
@@ -88,7 +89,7 @@ pub enum Event {
 /// Metadata to send to the SVR peer, in the current packet if that is bound for the peer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum MetadataMessage {
-    /// The context, which identifies and describes the session.
+    /// The session context: the metadata that identifies and describes the session.
     Context,
     /// The acknowledgement of the peer's context.
     Acknowledgement,
@@ -105,9 +106,9 @@ pub enum MetadataMessage {
 /// A change in the health of an SVR session, which is counted for operators.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum HealthEvent {
-    /// The session entered [`State::Suspect`].
+    /// Nothing was received for the session within the inactivity timeout, so it entered [`State::Suspect`].
     Suspect,
-    /// The session entered [`State::Probing`].
+    /// Health checks for the session have started, so it entered [`State::Probing`].
     Probing,
     /// The peer restored the session, this long after its loss was detected.
     Recovered(Duration),
@@ -136,24 +137,24 @@ impl HandshakeOutput {
 /// The metadata handshake and recovery state machine of one session.
 #[derive(Clone, Copy, Debug)]
 pub struct MetadataHandshake {
-    end: SvrRole,
+    role: SvrRole,
     state: State,
     last_received_at: Instant,
     /// When the peer last confirmed the session, or was last assumed to have lost it.
     confirmed_at: Instant,
     last_message: Option<MessageStamp>,
     /// The number of consecutive contexts received, and when the first of them arrived.
-    contexts: Option<(u8, Instant)>,
-    /// No control packet is generated before this time.
+    consecutive_contexts: Option<(u8, Instant)>,
+    /// The earliest time at which the next control packet may be generated for the session.
     next_control_packet_at: Instant,
-    keepalive_at: Instant,
+    last_keepalive_at: Instant,
 }
 
 impl MetadataHandshake {
     /// Creates the handshake state: `Active` if the peer already has the session (`is_known`), or else `Opening`.
-    pub const fn new(end: SvrRole, is_known: bool, now: Instant) -> Self {
+    pub const fn new(role: SvrRole, is_known: bool, now: Instant) -> Self {
         Self {
-            end,
+            role,
             state: if is_known {
                 State::Active
             } else {
@@ -162,9 +163,9 @@ impl MetadataHandshake {
             last_received_at: now,
             confirmed_at: now,
             last_message: None,
-            contexts: None,
+            consecutive_contexts: None,
             next_control_packet_at: now,
-            keepalive_at: now,
+            last_keepalive_at: now,
         }
     }
 
@@ -178,7 +179,7 @@ impl MetadataHandshake {
         matches!(self.state, State::Active)
     }
 
-    /// When the last packet of the session that this state machine was notified of arrived from the peer.
+    /// When a packet of the session last arrived from the peer, as far as reported to this state machine.
     pub const fn last_received_at(&self) -> Instant {
         self.last_received_at
     }
@@ -204,21 +205,23 @@ impl MetadataHandshake {
 
     /// Returns whether a NAT keepalive is due, and if so starts the next `interval`.
     pub fn take_keepalive(&mut self, interval: Duration, now: Instant) -> bool {
-        let is_due = self.keepalive_at + interval <= now;
+        let is_due = self.last_keepalive_at + interval <= now;
         if is_due {
-            self.keepalive_at = now;
+            self.last_keepalive_at = now;
         }
         is_due
     }
 
-    /// Processes `event`, and returns what to send and to count.
+    /// Processes `event`, and returns the metadata to send to the peer and any change in the session's health.
     pub fn handle(&mut self, event: Event, now: Instant) -> HandshakeOutput {
         match event {
             Event::Sending => self.on_sending(now),
             Event::PlainPacket | Event::SessionExists => self.on_peer_alive(now, None),
-            Event::Check => self.on_peer_alive(now, Some(MetadataMessage::SessionExists)),
+            Event::HealthCheckReceived => {
+                self.on_peer_alive(now, Some(MetadataMessage::SessionExists))
+            }
             Event::Acknowledged => self.on_confirmed(State::Active, now),
-            Event::Context => self.on_context(now),
+            Event::ContextReceived => self.on_context(now),
             Event::ContextNeedsAck => HandshakeOutput {
                 message: self.rate_limited(MetadataMessage::Acknowledgement, now),
                 ..self.on_confirmed(State::Active, now)
@@ -230,19 +233,21 @@ impl MetadataHandshake {
                 self.resync(now)
             }
             Event::NatRemapped(at) if at > self.last_received_at && self.can_start_probing() => {
-                let due = Retries::first(now, Duration::ZERO);
+                let due = RetryState::first(now, Duration::ZERO);
                 self.enter(State::Probing(due), Some(HealthEvent::Probing))
             }
             Event::Moved => self.enter(State::Opening, None),
             Event::DatagramSessionMoved => self.enter(
-                State::Moving(Retries::first(now, INITIAL_RETRY_INTERVAL)),
+                State::Moving(RetryState::first(now, INITIAL_RETRY_INTERVAL)),
                 None,
             ),
             Event::WaypointsAbandoned => self.enter(State::AwaitingMove, None),
             Event::PathDown if self.state != State::AwaitingMove => {
-                self.enter(State::Stranded, None)
+                self.enter(State::ResponderPathDown, None)
             }
-            Event::PathUp if self.state == State::Stranded => self.enter(State::Active, None),
+            Event::PathUp if self.state == State::ResponderPathDown => {
+                self.enter(State::Active, None)
+            }
             Event::InactivityTimeout if self.is_active() => {
                 self.enter(State::Suspect, Some(HealthEvent::Suspect))
             }
@@ -258,7 +263,7 @@ impl MetadataHandshake {
     /// The message to send out of band when `message` is attached to a packet of the session. A NAT or firewall that
     /// has lost the session blocks the responder's health checks, and only the initiator can reopen it.
     pub fn out_of_band_message(&self, message: MetadataMessage) -> Option<MetadataMessage> {
-        (message == MetadataMessage::Check(HealthCheck::Retry) && self.end == SvrRole::Responder)
+        (message == MetadataMessage::Check(HealthCheck::Retry) && self.role == SvrRole::Responder)
             .then_some(MetadataMessage::EnableMetadata)
     }
 
@@ -271,18 +276,18 @@ impl MetadataHandshake {
             State::Opening | State::Moving(_) | State::Answering | State::Resync(_) => {
                 (Some(MetadataMessage::Context), None)
             }
-            State::Stranded | State::AwaitingMove => (
+            State::ResponderPathDown | State::AwaitingMove => (
                 self.rate_limited(MetadataMessage::EnableMetadata, now),
                 None,
             ),
             State::Suspect => {
-                self.state = State::Probing(Retries::first(now, CHECK_INTERVAL));
+                self.state = State::Probing(RetryState::first(now, CHECK_INTERVAL));
                 (
                     Some(MetadataMessage::Check(HealthCheck::Request)),
                     Some(HealthEvent::Probing),
                 )
             }
-            State::Probing(tries) if tries.next <= now => (
+            State::Probing(tries) if tries.next_retry_at <= now => (
                 Some(MetadataMessage::Check(HealthCheck::Retry)),
                 tries.record_retry(now + CHECK_INTERVAL),
             ),
@@ -291,28 +296,28 @@ impl MetadataHandshake {
         HandshakeOutput::new(message, health_event)
     }
 
-    /// Handles a sign that the peer has the session. It does not end a resync, because the packet may have been sent
-    /// before the peer lost the session.
+    /// Handles a packet that shows that the peer has the session. It does not end a resync, because it may have been
+    /// sent before the peer lost the session.
     fn on_peer_alive(&mut self, now: Instant, message: Option<MetadataMessage>) -> HandshakeOutput {
         self.last_received_at = now;
-        self.contexts = None;
+        self.consecutive_contexts = None;
         self.state = match self.state {
             State::Answering | State::Active | State::Suspect | State::Probing(_) => State::Active,
             State::Opening
             | State::Moving(_)
             | State::Resync(_)
-            | State::Stranded
+            | State::ResponderPathDown
             | State::AwaitingMove => self.state,
         };
         HandshakeOutput::new(message, None)
     }
 
     fn on_context(&mut self, now: Instant) -> HandshakeOutput {
-        let (count, since) = self.contexts.unwrap_or((0, now));
+        let (count, since) = self.consecutive_contexts.unwrap_or((0, now));
         let (many, long) = ONE_WAY_THRESHOLD;
         let is_one_way = count + 1 >= many || now.saturating_since(since) >= long;
-        self.contexts = (!is_one_way).then_some((count + 1, since));
-        let next = match self.end {
+        self.consecutive_contexts = (!is_one_way).then_some((count + 1, since));
+        let next = match self.role {
             SvrRole::Responder if !is_one_way => State::Answering,
             SvrRole::Responder | SvrRole::Initiator => State::Active,
         };
@@ -328,7 +333,7 @@ impl MetadataHandshake {
         let State::Resync(tries) = self.state else {
             return self.enter(next, None);
         };
-        let outage = now.saturating_since(tries.since);
+        let outage = now.saturating_since(tries.started_at);
         self.enter(next, Some(HealthEvent::Recovered(outage)))
     }
 
@@ -339,8 +344,8 @@ impl MetadataHandshake {
             | State::Active
             | State::Suspect
             | State::Probing(_)
-            | State::Stranded
-            | State::AwaitingMove => State::Resync(Retries::first(now, INITIAL_RETRY_INTERVAL)),
+            | State::ResponderPathDown
+            | State::AwaitingMove => State::Resync(RetryState::first(now, INITIAL_RETRY_INTERVAL)),
         };
         HandshakeOutput::new(Some(MetadataMessage::Context), None)
     }
@@ -349,10 +354,10 @@ impl MetadataHandshake {
         let (State::Resync(tries) | State::Moving(tries)) = &mut self.state else {
             return HandshakeOutput::default();
         };
-        if tries.next > now {
+        if tries.next_retry_at > now {
             return HandshakeOutput::default();
         }
-        let delay = INITIAL_RETRY_INTERVAL * (1 << tries.count.min(MAX_BACKOFF_DOUBLINGS));
+        let delay = INITIAL_RETRY_INTERVAL * (1 << tries.attempts.min(MAX_BACKOFF_DOUBLINGS));
         let health_event = tries.record_retry(now + delay);
         HandshakeOutput::new(Some(MetadataMessage::Context), health_event)
     }

@@ -9,7 +9,7 @@ use core::num::NonZeroU32;
 use core::ops::RangeInclusive;
 use std::net::IpAddr;
 
-use types::digest::mix;
+use types::digest::splitmix64;
 use types::peering::{MIN_WAYPOINT_PORTS, PathId};
 use types::{Endpoint, FlowKey, NodeId};
 
@@ -19,11 +19,12 @@ const LAST_RESPONDER_PORT: u16 = 65_533;
 const RESPONDER_PORT_COUNT: u16 = (LAST_RESPONDER_PORT - FIRST_RESPONDER_PORT) / 2 + 1;
 /// The lowest port that a `port-range` may contain.
 const MIN_RANGE_PORT: u16 = 1_025;
-/// The number of initiator ports of each of the two nodes.
+/// The number of initiator waypoint ports available to each of a router's two nodes.
 const PORTS_PER_NODE: u16 = RESPONDER_PORT_COUNT / 2;
 const MAX_ALLOCATION_ATTEMPTS: u16 = 64;
 
-/// One of the 256 hash buckets of sessions. Any 512 consecutive ports contain an odd port of each bucket.
+/// One of the 256 hash buckets by which sessions are assigned to shards. Any 512 consecutive ports contain an odd port
+/// of each bucket.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct HashBucket(u16);
 
@@ -77,7 +78,7 @@ impl WaypointPort {
 
     /// Returns this port if it is in `ports`, or else a port of the same hash bucket in that range; `None` if the range
     /// has none.
-    pub fn within(self, ports: &RangeInclusive<u16>) -> Option<Self> {
+    pub fn fit_into_range(self, ports: &RangeInclusive<u16>) -> Option<Self> {
         if ports.contains(&self.0) {
             return Some(self);
         }
@@ -93,14 +94,14 @@ impl WaypointPort {
         HashBucket(self.0 % MIN_WAYPOINT_PORTS / 2)
     }
 
-    /// The port number.
+    /// The waypoint port as a number.
     pub const fn get(self) -> u16 {
         self.0
     }
 
     #[inline]
     fn between(one: Endpoint, other: Endpoint) -> Self {
-        let sum = hash(one).wrapping_add(hash(other));
+        let sum = hash_endpoint(one).wrapping_add(hash_endpoint(other));
         let scaled = (u128::from(sum) * u128::from(RESPONDER_PORT_COUNT)) >> 64;
         Self(FIRST_RESPONDER_PORT + 2 * u16::try_from(scaled).unwrap_or_default())
     }
@@ -108,7 +109,7 @@ impl WaypointPort {
 
 /// The ID of the path between two waypoint addresses, each as seen by the other router, in either order.
 pub fn path_id(ends: [IpAddr; 2]) -> PathId {
-    let [one, other] = ends.map(|ip| hash(Endpoint::new(ip, 0)));
+    let [one, other] = ends.map(|ip| hash_endpoint(Endpoint::new(ip, 0)));
     let [a, b, c, d, ..] = one.wrapping_add(other).to_be_bytes();
     PathId(NonZeroU32::MIN | u32::from_be_bytes([a, b, c, d]))
 }
@@ -116,12 +117,12 @@ pub fn path_id(ends: [IpAddr; 2]) -> PathId {
 /// Allocates the initiator ports of one session processor round-robin. A port is reused after about 12,000 others, and
 /// receives late packets of its former session only if the responder port is equal too.
 #[derive(Clone, Debug)]
-pub struct InitiatorPorts {
+pub struct InitiatorPortAllocator {
     first: u16,
     cursor: u16,
 }
 
-impl InitiatorPorts {
+impl InitiatorPortAllocator {
     /// Creates the allocator of `node`. Nodes with even and odd IDs use disjoint ports.
     pub fn new(node: NodeId, seed: u64) -> Self {
         Self {
@@ -132,7 +133,7 @@ impl InitiatorPorts {
 
     /// Returns the next port for which `is_free` holds. The attempts are limited, so that deliberately filling a hash
     /// bucket does not make allocation expensive.
-    pub fn take(&mut self, mut is_free: impl FnMut(u16) -> bool) -> Option<u16> {
+    pub fn allocate(&mut self, mut is_free: impl FnMut(u16) -> bool) -> Option<u16> {
         (0..MAX_ALLOCATION_ATTEMPTS).find_map(|_| {
             self.cursor = (self.cursor + 1) % PORTS_PER_NODE;
             Some(self.first + 4 * self.cursor).filter(|port| is_free(*port))
@@ -141,15 +142,15 @@ impl InitiatorPorts {
 }
 
 #[inline]
-fn hash(endpoint: Endpoint) -> u64 {
+fn hash_endpoint(endpoint: Endpoint) -> u64 {
     let port = u64::from(endpoint.port);
     match endpoint.ip {
-        IpAddr::V4(ip) => mix(u64::from(ip.to_bits()) << 16 | port),
+        IpAddr::V4(ip) => splitmix64(u64::from(ip.to_bits()) << 16 | port),
         IpAddr::V6(ip) => {
             let octets = ip.octets();
             let (halves, _) = octets.as_chunks();
             let halves = halves.iter().map(|half| u64::from_be_bytes(*half));
-            halves.fold(mix(port), |sum, half| mix(sum ^ half))
+            halves.fold(splitmix64(port), |sum, half| splitmix64(sum ^ half))
         }
     }
 }
@@ -162,7 +163,7 @@ mod tests {
 
     use super::*;
 
-    fn context(port: u16) -> FlowKey {
+    fn flow_from_port(port: u16) -> FlowKey {
         FlowKey {
             src: Endpoint::new([192, 0, 2, 10].into(), port),
             dst: Endpoint::new([198, 51, 100, 53].into(), 53),
@@ -174,8 +175,11 @@ mod tests {
     fn all_four_flow_keys_map_to_one_waypoint_port_even_behind_nat() {
         let mut ports = BTreeSet::new();
         for port in 0..=u16::MAX {
-            let waypoint_port = WaypointPort::of(&context(port));
-            assert_eq!(WaypointPort::of(&context(port).reversed()), waypoint_port);
+            let waypoint_port = WaypointPort::of(&flow_from_port(port));
+            assert_eq!(
+                WaypointPort::of(&flow_from_port(port).reversed()),
+                waypoint_port
+            );
             let between = |own| FlowKey {
                 src: Endpoint::new([203, 0, 113, 1].into(), own),
                 dst: Endpoint::new([203, 0, 113, 2].into(), waypoint_port.get()),
@@ -204,8 +208,13 @@ mod tests {
             65_024..=65_535,
         ] {
             let within = |port| {
-                let waypoint_port = WaypointPort::of(&context(port)).within(&range).unwrap();
-                assert_eq!(waypoint_port.hash_bucket(), HashBucket::of(&context(port)));
+                let waypoint_port = WaypointPort::of(&flow_from_port(port))
+                    .fit_into_range(&range)
+                    .unwrap();
+                assert_eq!(
+                    waypoint_port.hash_bucket(),
+                    HashBucket::of(&flow_from_port(port))
+                );
                 waypoint_port.get()
             };
             let used: BTreeSet<_> = (0..=u16::MAX).map(within).collect();
@@ -216,8 +225,8 @@ mod tests {
     #[test]
     fn nodes_allocate_disjoint_ports_and_use_all_before_reusing_one() {
         let all = |node| {
-            let mut ports = InitiatorPorts::new(NodeId(node), 77);
-            let taken = (0..PORTS_PER_NODE).filter_map(|_| ports.take(|_| true));
+            let mut ports = InitiatorPortAllocator::new(NodeId(node), 77);
+            let taken = (0..PORTS_PER_NODE).filter_map(|_| ports.allocate(|_| true));
             taken.collect::<BTreeSet<_>>()
         };
         let (one, other) = (all(1), all(2));
@@ -225,6 +234,9 @@ mod tests {
         assert!(one.is_disjoint(&other));
         let is_ours = |port: &u16| port.is_multiple_of(2) && (16_384..65_533).contains(port);
         assert!(one.union(&other).all(is_ours));
-        assert_eq!(InitiatorPorts::new(NodeId(1), 0).take(|_| false), None);
+        assert_eq!(
+            InitiatorPortAllocator::new(NodeId(1), 0).allocate(|_| false),
+            None
+        );
     }
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use svr::path::{Action, Event, Hello};
 use svr::{
-    PathPlan, PathPreference, PathState, PeerPath, Quality, Resiliency, SecurityPolicy, Sla,
-    Status, Timers,
+    MeasuredQuality, PathPlan, PathPreference, PathState, PathTimers, PeerPath, Resiliency,
+    SecurityPolicy, Sla, Status,
 };
 use types::{Endpoint, Giid, Instant};
 use wire::svr::{Capabilities, PORT, SenderId};
@@ -19,7 +19,7 @@ const fn ms(count: u64) -> Duration {
 }
 
 #[test]
-fn a_link_test_finds_latency_jitter_and_loss() {
+fn link_test_measures_latency_jitter_and_loss() {
     // Round trips alternate between 40 and 46 ms; every tenth probe is lost.
     let quality = measure_quality(|probe| (probe % 10 != 9).then_some(40 + probe % 2 * 6));
     assert_eq!(
@@ -32,7 +32,7 @@ fn a_link_test_finds_latency_jitter_and_loss() {
 
 #[test]
 fn each_probe_is_answered_once_even_if_reordered() {
-    let mut path = PeerPath::new(Arc::new(plan("any")), 1, Instant::START);
+    let mut path = PeerPath::new(Arc::new(path_plan("any")), 1, Instant::START);
     let answered = [20, 10, 20, 10].map(|sent_us| path.accept_probe(sent_us));
     assert_eq!(answered, [true, true, false, false]);
     assert!((100..1_000).all(|sent_us| path.accept_probe(sent_us)));
@@ -42,12 +42,12 @@ fn each_probe_is_answered_once_even_if_reordered() {
 #[test]
 fn mean_opinion_score_falls_with_delay_and_loss() {
     let mos = |latency, loss| {
-        Quality {
+        MeasuredQuality {
             latency: ms(latency),
             jitter: ms(0),
             loss,
         }
-        .mos()
+        .mean_opinion_score()
     };
     // G.107 Annex B: R = 93.2 gives 4.41. The other values are calculated from R = 72.5 and R = 76.4.
     for (found, expected) in [
@@ -63,16 +63,16 @@ fn mean_opinion_score_falls_with_delay_and_loss() {
 #[test]
 fn new_session_takes_the_cheapest_healthy_path_and_ties_are_spread() {
     use Status::{Down, HoldDown, Unknown, Up};
-    let plans = ["cheap", "cheap", "dear", "banned", "unnamed"].map(plan);
+    let plans = ["cheap", "cheap", "dear", "banned", "unnamed"].map(path_plan);
     let chosen = |preference: &PathPreference, statuses: [(Status, u16); 5]| {
-        let states = statuses.map(state);
+        let states = statuses.map(path_state);
         let paths = (0..)
             .zip(plans.iter().zip(&states))
             .map(|(place, (plan, state))| (place, plan, state));
-        [0, 1].map(|spread| preference.choose(paths.clone(), spread))
+        [0, 1].map(|spread| preference.choose_path(paths.clone(), spread))
     };
     let (up, down, poor) = ((Up, 0), (Down, 0), (Up, 900));
-    let best_effort = preference(Resiliency::None, true);
+    let best_effort = path_preference(Resiliency::None, true);
     for (statuses, expected) in [
         ([up, up, up, up, up], [0, 1]),
         ([down, poor, up, up, up], [2, 2]),
@@ -89,7 +89,7 @@ fn new_session_takes_the_cheapest_healthy_path_and_ties_are_spread() {
     }
     assert_eq!(
         chosen(
-            &preference(Resiliency::None, false),
+            &path_preference(Resiliency::None, false),
             [down, poor, down, up, down]
         ),
         [None; 2]
@@ -117,8 +117,10 @@ fn resiliency_mode_decides_when_a_session_changes_path() {
         (("banned", up), ("dear", poor), [true; 3]),
     ] {
         let moves = |it| {
-            preference(it, true)
-                .should_move((&plan(from.0), &state(from.1)), (&plan(to.0), &state(to.1)))
+            path_preference(it, true).should_move(
+                (&path_plan(from.0), &path_state(from.1)),
+                (&path_plan(to.0), &path_state(to.1)),
+            )
         };
         assert_eq!(all.map(moves), expected, "{from:?} {to:?}");
     }
@@ -126,38 +128,41 @@ fn resiliency_mode_decides_when_a_session_changes_path() {
 
 /// Simulates both ends of a path for five seconds, and returns the quality that the first end measured. `round_trip`
 /// maps a probe's index to its round-trip time in milliseconds, or to `None` if it is lost.
-fn measure_quality(round_trip: impl Fn(u64) -> Option<u64>) -> Quality {
-    let mut ends = [1, 2].map(|seed| PeerPath::new(Arc::new(plan("any")), seed, Instant::START));
+fn measure_quality(round_trip: impl Fn(u64) -> Option<u64>) -> MeasuredQuality {
+    let mut ends =
+        [1, 2].map(|seed| PeerPath::new(Arc::new(path_plan("any")), seed, Instant::START));
     let (mut probes, mut replies, mut sent_us) = (0, Vec::new(), 0);
     for now in (0..5_000).map(|time| Instant::START + ms(time)) {
         let due = replies.extract_if(.., |(at, _)| *at <= now);
-        let mut events: VecDeque<_> = due.map(|(_, probe)| (0, Event::Reply(probe))).collect();
+        let mut events: VecDeque<_> = due
+            .map(|(_, probe)| (0, Event::ProbeReply(probe)))
+            .collect();
         events.extend([(0, Event::Tick), (1, Event::Tick)]);
         while let Some((end, event)) = events.pop_front() {
             for action in ends.get_mut(end).unwrap().handle(event, now) {
                 sent_us += 1;
                 match action {
-                    Action::Hello(control) => events.push_back((
+                    Action::SendHello(control) => events.push_back((
                         1 - end,
                         Event::Hello(Hello {
                             control,
-                            from: Endpoint::new(plan("any").remote, PORT),
-                            speaker: SenderId {
+                            from: Endpoint::new(path_plan("any").remote, PORT),
+                            sender: SenderId {
                                 cluster: 1,
                                 node: 1,
-                                boot: 1,
+                                incarnation: 1,
                             },
                             fresh_start_age: None,
                             sent_us,
-                            observed: None,
+                            observed_local: None,
                             capabilities: Capabilities::SUPPORTED,
                         }),
                     )),
-                    Action::Probe(probe) if end == 0 => {
+                    Action::SendProbe(probe) if end == 0 => {
                         replies.extend(round_trip(probes).map(|time| (now + ms(time), probe)));
                         probes += 1;
                     }
-                    Action::Probe(_) | Action::LatencySample(_) | Action::HellosMissed(_) => {}
+                    Action::SendProbe(_) | Action::LatencySample(_) | Action::HellosMissed(_) => {}
                 }
             }
         }
@@ -166,11 +171,11 @@ fn measure_quality(round_trip: impl Fn(u64) -> Option<u64>) -> Quality {
     first.state().quality.unwrap()
 }
 
-fn preference(resiliency: Resiliency, is_best_effort: bool) -> PathPreference {
+fn path_preference(resiliency: Resiliency, is_best_effort: bool) -> PathPreference {
     let vectors = [("cheap", Some(1)), ("dear", Some(10)), ("banned", None)];
     PathPreference {
         peers: vec!["hub".into()],
-        vectors: vectors.map(|(name, cost)| (name.into(), cost)).into(),
+        vector_costs: vectors.map(|(name, cost)| (name.into(), cost)).into(),
         sla: Some(Sla {
             max_latency: ms(250),
             max_jitter: ms(100),
@@ -181,18 +186,18 @@ fn preference(resiliency: Resiliency, is_best_effort: bool) -> PathPreference {
     }
 }
 
-fn state((status, loss): (Status, u16)) -> PathState {
+fn path_state((status, loss): (Status, u16)) -> PathState {
     PathState {
         status,
-        quality: Some(Quality {
+        quality: Some(MeasuredQuality {
             loss,
-            ..Quality::default()
+            ..MeasuredQuality::default()
         }),
-        ..PathState::unknown(&plan("any"), Instant::START)
+        ..PathState::unknown(&path_plan("any"), Instant::START)
     }
 }
 
-fn plan(vector: &str) -> PathPlan {
+fn path_plan(vector: &str) -> PathPlan {
     PathPlan {
         peer: "hub".into(),
         interface: Giid(1),
@@ -201,23 +206,23 @@ fn plan(vector: &str) -> PathPlan {
         remote: [203, 0, 113, 2].into(),
         gateway: None,
         vector: Some(vector.into()),
-        ports: 16_384..=65_535,
+        responder_ports: 16_384..=65_535,
         max_waypoints: 50_000,
         cost: 0,
-        timers: Timers {
+        timers: PathTimers {
             desired_min_tx: ms(100),
             required_min_rx: ms(100),
             detect_mult: 3,
             hold_down: ms(5_000),
             test_interval: ms(2_000),
-            test_length: 10,
+            probes_per_test: 10,
         },
-        keepalive: None,
+        nat_keepalive_interval: None,
         security: Arc::new(SecurityPolicy {
             name: "any".into(),
             keys: Vec::new(),
             is_time_based: true,
-            encrypts: true,
+            encrypts_attributes: true,
         }),
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use forwarding::Outcome;
 use forwarding::io::port::Offload;
-use forwarding::state::outbox::{InputFrame, Stage};
+use forwarding::state::outbox::{InputFrame, PipelineStage};
 use types::{DropReason, Epoch, ForwardingState, Giid, GroupId, NodeId, SessionChange, TcpState};
 
 use crate::support::frames::FrameBuilder;
@@ -17,20 +17,20 @@ const LAN_GROUP: GroupId = GroupId::First;
 const WAN_GROUP: GroupId = GroupId::Second;
 
 /// Creates a node that is active for `group` only.
-fn node(number: u8, group: GroupId) -> TestBench {
+fn node_active_for(number: u8, group: GroupId) -> TestBench {
     let mut plan = plan(NodeId(number), 1);
     plan.interfaces[WAN.0].group = WAN_GROUP;
     let mut bench = TestBench::with_plan(plan);
-    bench.parts[group] = ForwardingState::Active(Epoch::NONE.next_for(NodeId(number)));
+    bench.roles[group] = ForwardingState::Active(Epoch::NONE.next_for(NodeId(number)));
     bench.start_batch();
     bench
 }
 
 /// Creates two nodes: the first is active for the LAN, the second for the WAN.
-fn pair() -> (TestBench, TestBench) {
-    let outside = node(2, WAN_GROUP);
+fn active_active_pair() -> (TestBench, TestBench) {
+    let outside = node_active_for(2, WAN_GROUP);
     *outside.shared.peer_verified_interfaces.lock() = vec![Giid(2)];
-    (node(1, LAN_GROUP), outside)
+    (node_active_for(1, LAN_GROUP), outside)
 }
 
 /// Delivers the single frame that `from` sent over the fabric to `to`, and returns the result.
@@ -41,13 +41,13 @@ fn deliver_over_fabric(from: &mut TestBench, to: &mut TestBench) -> Result<Outco
         ingress: to.topology.by_giid(interface).unwrap().port,
         frame: &mut frame,
         offload: Offload::None,
-        stage: Stage::FromPeer,
+        stage: PipelineStage::FromPeer,
     };
     to.shards[0].process(input, &mut to.out)
 }
 
-fn replicate(from: &mut TestBench, to: &mut TestBench) -> Vec<SessionChange> {
-    let changes = from.changes();
+fn replicate_changes(from: &mut TestBench, to: &mut TestBench) -> Vec<SessionChange> {
+    let changes = from.take_changes();
     to.shards[0].install(&changes, &mut to.out);
     changes
 }
@@ -68,7 +68,7 @@ fn send_request(inside: &mut TestBench, outside: &mut TestBench) -> u16 {
 
 #[test]
 fn first_reply_matches_its_session_before_replication() {
-    let (mut inside, mut outside) = pair();
+    let (mut inside, mut outside) = active_active_pair();
     assert_eq!(
         inside.receive(LAN, request_frame()),
         Ok(Outcome::SentToPeer)
@@ -86,7 +86,7 @@ fn first_reply_matches_its_session_before_replication() {
     let port = source_port(&frame);
     let sent = FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63);
     assert_eq!((egress, frame), (WAN, sent.udp(port, 53, b"question")));
-    assert_eq!((inside.sessions(), outside.sessions()), (0, 1));
+    assert_eq!((inside.session_count(), outside.session_count()), (0, 1));
 
     outside
         .receive(WAN, from_server().udp(53, port, b"answer"))
@@ -98,28 +98,31 @@ fn first_reply_matches_its_session_before_replication() {
 
 #[test]
 fn only_the_owning_node_updates_and_expires_a_session() {
-    let (mut inside, mut outside) = pair();
+    let (mut inside, mut outside) = active_active_pair();
     send_request(&mut inside, &mut outside);
-    replicate(&mut outside, &mut inside);
+    replicate_changes(&mut outside, &mut inside);
     send_request(&mut inside, &mut outside);
-    assert_eq!((inside.sent(), inside.changes()), (Vec::new(), Vec::new()));
+    assert_eq!(
+        (inside.take_sent(), inside.take_changes()),
+        (Vec::new(), Vec::new())
+    );
 
     for bench in [&mut inside, &mut outside] {
         bench.advance(Duration::from_hours(1));
         while bench.shards[0].expire(&mut bench.out) {}
     }
-    assert_eq!((inside.sessions(), outside.sessions()), (1, 0));
-    replicate(&mut outside, &mut inside);
-    assert_eq!(inside.sessions(), 0);
+    assert_eq!((inside.session_count(), outside.session_count()), (1, 0));
+    replicate_changes(&mut outside, &mut inside);
+    assert_eq!(inside.session_count(), 0);
 }
 
 #[test]
-fn sessions_follow_their_group_and_stop_using_the_fabric() {
-    let (mut inside, mut outside) = pair();
+fn session_stops_using_the_fabric_once_one_node_is_active_for_both_groups() {
+    let (mut inside, mut outside) = active_active_pair();
     let port = send_request(&mut inside, &mut outside);
-    replicate(&mut outside, &mut inside);
+    replicate_changes(&mut outside, &mut inside);
     let epoch = Epoch(0x201);
-    inside.parts[WAN_GROUP] = ForwardingState::Active(epoch);
+    inside.roles[WAN_GROUP] = ForwardingState::Active(epoch);
     inside.start_batch();
 
     assert_eq!(inside.receive(LAN, request_frame()), Ok(Outcome::Sent));
@@ -128,7 +131,11 @@ fn sessions_follow_their_group_and_stop_using_the_fabric() {
         .receive(WAN, from_server().udp(53, port, b"answer"))
         .unwrap();
     assert_eq!(inside.only_sent().1[6..12], LAN_VIRTUAL_MAC.0);
-    let ranks: Vec<_> = inside.changes().iter().map(SessionChange::rank).collect();
+    let ranks: Vec<_> = inside
+        .take_changes()
+        .iter()
+        .map(SessionChange::rank)
+        .collect();
     assert_eq!(
         ranks,
         [(epoch, 1)],
@@ -138,7 +145,10 @@ fn sessions_follow_their_group_and_stop_using_the_fabric() {
 
 #[test]
 fn packet_crosses_the_fabric_at_most_once_or_is_dropped_with_a_reason() {
-    let (mut inside, mut elsewhere) = (node(1, LAN_GROUP), node(2, GroupId::Third));
+    let (mut inside, mut elsewhere) = (
+        node_active_for(1, LAN_GROUP),
+        node_active_for(2, GroupId::Third),
+    );
     inside.receive(LAN, request_frame()).unwrap();
     assert_eq!(
         deliver_over_fabric(&mut inside, &mut elsewhere),
@@ -146,7 +156,7 @@ fn packet_crosses_the_fabric_at_most_once_or_is_dropped_with_a_reason() {
     );
     assert_eq!(elsewhere.out.fabric_frames, []);
 
-    inside.out.full = true;
+    inside.out.queues_are_full = true;
     assert_eq!(
         inside.receive(LAN, request_frame()),
         Err(DropReason::FabricDown)
@@ -154,13 +164,13 @@ fn packet_crosses_the_fabric_at_most_once_or_is_dropped_with_a_reason() {
 }
 
 #[test]
-fn frames_for_the_peer_nodes_group_are_dropped() {
-    let (_, mut outside) = pair();
+fn frames_are_dropped_on_an_interface_for_which_the_peer_is_active() {
+    let (_, mut outside) = active_active_pair();
     assert_eq!(
         outside.receive(LAN, request_frame()),
         Err(DropReason::Standby)
     );
-    assert_eq!(outside.sessions(), 0);
+    assert_eq!(outside.session_count(), 0);
 }
 
 /// Sends `requests` requests over the fabric, with replies of `answer` bytes. Returns the session's translated port.
@@ -171,53 +181,53 @@ fn exchange_datagrams(
     answer: usize,
 ) -> u16 {
     let port = send_request(inside, outside);
-    replicate(outside, inside);
+    replicate_changes(outside, inside);
     for _ in 1..requests {
         let large = from_client(SERVER).udp(40_000, 53, &[0; 1_000]);
         assert_eq!(inside.receive(LAN, large), Ok(Outcome::SentToPeer));
         assert_eq!(deliver_over_fabric(inside, outside), Ok(Outcome::Sent));
         let answer = from_server().udp(53, port, &vec![0; answer]);
         assert_eq!(outside.receive(WAN, answer), Ok(Outcome::Sent));
-        outside.sent();
+        outside.take_sent();
     }
     port
 }
 
 #[test]
 fn upload_session_moves_to_its_ingress_node_without_packet_loss() {
-    let (mut inside, mut outside) = pair();
+    let (mut inside, mut outside) = active_active_pair();
     let port = exchange_datagrams(&mut inside, &mut outside, 1_024, 10);
     let answer = || from_server().udp(53, port, b"answer");
-    let offer = replicate(&mut outside, &mut inside);
+    let offer = replicate_changes(&mut outside, &mut inside);
     outside.shards[0].install(&offer, &mut outside.out);
     assert_eq!(inside.receive(LAN, request_frame()), Ok(Outcome::Sent));
     assert_eq!(source_port(&inside.only_sent().1), port);
     assert_eq!(outside.receive(WAN, answer()), Ok(Outcome::Sent));
 
-    let taken = replicate(&mut inside, &mut outside);
+    let taken = replicate_changes(&mut inside, &mut outside);
     assert_eq!(outside.receive(WAN, answer()), Ok(Outcome::SentToPeer));
     assert_eq!(
         deliver_over_fabric(&mut outside, &mut inside),
         Ok(Outcome::Sent)
     );
     assert_eq!(inside.only_sent().0, LAN);
-    let ended = replicate(&mut outside, &mut inside);
+    let ended = replicate_changes(&mut outside, &mut inside);
     assert!(matches!(ended[..], [SessionChange::Remove { id, .. }] if id.group() == WAN_GROUP));
     // Installing the same changes again has no effect.
     for bench in [&mut inside, &mut outside] {
         bench.shards[0].install(&[&offer[..], &taken].concat(), &mut bench.out);
-        assert_eq!(bench.sessions(), 1);
+        assert_eq!(bench.session_count(), 1);
     }
     assert_eq!(inside.receive(LAN, request_frame()), Ok(Outcome::Sent));
-    assert_eq!(inside.counters[0].moved_in.get(), 1);
+    assert_eq!(inside.counters[0].sessions_moved_in.get(), 1);
 }
 
 #[test]
 fn short_or_symmetric_session_does_not_move_between_nodes() {
     for (requests, answer) in [(1_023, 10), (2_048, 1_000)] {
-        let (mut inside, mut outside) = pair();
+        let (mut inside, mut outside) = active_active_pair();
         exchange_datagrams(&mut inside, &mut outside, requests, answer);
-        replicate(&mut outside, &mut inside);
+        replicate_changes(&mut outside, &mut inside);
         assert_eq!(
             inside.receive(LAN, request_frame()),
             Ok(Outcome::SentToPeer)
@@ -227,26 +237,26 @@ fn short_or_symmetric_session_does_not_move_between_nodes() {
 
 #[test]
 fn transfer_offer_does_not_recreate_an_expired_session() {
-    let (mut inside, mut outside) = pair();
+    let (mut inside, mut outside) = active_active_pair();
     exchange_datagrams(&mut inside, &mut outside, 1_024, 10);
-    let offer = outside.changes();
+    let offer = outside.take_changes();
     outside.advance(Duration::from_hours(1));
     while outside.shards[0].expire(&mut outside.out) {}
-    replicate(&mut outside, &mut inside);
+    replicate_changes(&mut outside, &mut inside);
     inside.shards[0].install(&offer[offer.len() - 1..], &mut inside.out);
-    assert_eq!(inside.sessions(), 0);
+    assert_eq!(inside.session_count(), 0);
     assert!(matches!(
-        inside.changes()[..],
+        inside.take_changes()[..],
         [SessionChange::Remove { .. }]
     ));
 }
 
 #[test]
 fn session_is_not_offered_to_a_node_that_cannot_reach_its_egress() {
-    let (mut inside, mut outside) = pair();
+    let (mut inside, mut outside) = active_active_pair();
     outside.shared.peer_verified_interfaces.lock().clear();
     exchange_datagrams(&mut inside, &mut outside, 1_024, 10);
-    replicate(&mut outside, &mut inside);
+    replicate_changes(&mut outside, &mut inside);
     assert_eq!(
         inside.receive(LAN, request_frame()),
         Ok(Outcome::SentToPeer)
@@ -258,29 +268,29 @@ fn tcp_reset_during_a_session_transfer_reaches_the_new_owner() {
     const SYN: u8 = 2;
     const RST: u8 = 4;
     const ACK: u8 = 16;
-    let (mut inside, mut outside) = pair();
+    let (mut inside, mut outside) = active_active_pair();
     let send = |inside: &mut TestBench, outside: &mut TestBench, flags| {
         let segment = from_client(SERVER).tcp((40_000, 443), flags, 1, 1, b"");
         assert_eq!(inside.receive(LAN, segment), Ok(Outcome::SentToPeer));
         assert_eq!(deliver_over_fabric(inside, outside), Ok(Outcome::Sent));
-        source_port(&outside.sent().pop().unwrap().1)
+        source_port(&outside.take_sent().pop().unwrap().1)
     };
     let port = send(&mut inside, &mut outside, SYN);
     let answer = from_server().tcp((443, port), SYN | ACK, 1, 1, b"");
     outside.receive(WAN, answer).unwrap();
-    replicate(&mut outside, &mut inside);
+    replicate_changes(&mut outside, &mut inside);
     for _ in 1..1_024 {
         send(&mut inside, &mut outside, ACK);
     }
-    let offer = outside.changes();
+    let offer = outside.take_changes();
     send(&mut inside, &mut outside, RST);
     inside.shards[0].install(&offer, &mut inside.out);
-    replicate(&mut inside, &mut outside);
-    replicate(&mut outside, &mut inside);
-    let last = replicate(&mut inside, &mut outside);
+    replicate_changes(&mut inside, &mut outside);
+    replicate_changes(&mut outside, &mut inside);
+    let last = replicate_changes(&mut inside, &mut outside);
     let [SessionChange::Remove { .. }, SessionChange::Put(record)] = &last[..] else {
         panic!("{last:?}");
     };
     assert_eq!(record.tcp, Some(TcpState::Reset));
-    assert_eq!((inside.sessions(), outside.sessions()), (1, 1));
+    assert_eq!((inside.session_count(), outside.session_count()), (1, 1));
 }

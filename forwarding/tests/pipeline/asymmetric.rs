@@ -4,41 +4,41 @@ use std::sync::Arc;
 
 use types::DropReason;
 
-use crate::support::frames::{FrameBuilder, quoted};
-use crate::support::plan::routes;
+use crate::support::frames::{FrameBuilder, icmp_error_body};
+use crate::support::plan::fib_with_routes;
 use crate::support::{
     CLIENT, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, TestBench, WAN,
     WAN_VIRTUAL_MAC, from_client,
 };
 
-const REMOTE: &str = "198.18.0.9";
+const REMOTE_HOST: &str = "198.18.0.9";
 
 #[test]
-fn one_direction_of_a_flow_is_enough_behind_one_interface() {
-    let mut bench = TestBench::edited(1, |plan| {
-        plan.fib = Arc::new(routes(&[("198.18.0.0/16", 1, "192.0.2.7")]));
+fn flow_that_leaves_by_its_ingress_interface_is_forwarded_without_replies() {
+    let mut bench = TestBench::with_edited_plan(1, |plan| {
+        plan.fib = Arc::new(fib_with_routes(&[("198.18.0.0/16", 1, "192.0.2.7")]));
     });
     bench.set_neighbors(&[(1, "192.0.2.7", DMZ_MAC)]);
     bench.start_batch();
-    let host = from_client(REMOTE);
-    let direct = FrameBuilder::new(DMZ_MAC, DMZ_MAC, REMOTE, CLIENT).udp(5_000, 53, b"x");
+    let host = from_client(REMOTE_HOST);
+    let direct = FrameBuilder::new(DMZ_MAC, DMZ_MAC, REMOTE_HOST, CLIENT).udp(5_000, 53, b"x");
     for frame in [
         host.tcp((40_000, 443), 0x02, 1, 0, b""),
         host.tcp((40_000, 443), 0x10, 2, 10, b""),
         host.tcp((22, 50_000), 0x12, 1, 10, b""),
         host.echo(false, 7, b"pong"),
-        host.icmp(3, 3, &quoted(&direct)),
+        host.icmp(3, 3, &icmp_error_body(&direct)),
     ] {
         assert_eq!(bench.assert_forwarded(LAN, frame)[..6], DMZ_MAC.0);
     }
-    assert_eq!(bench.sessions_after(1_800), 2);
+    assert_eq!(bench.sessions_after_seconds(1_800), 2);
 }
 
 #[test]
-fn a_public_service_does_not_make_the_router_a_relay() {
+fn public_service_does_not_forward_from_outside_back_to_the_uplink() {
     for source_nat in [true, false] {
-        let mut bench = TestBench::edited(1, |plan| {
-            plan.fib = Arc::new(routes(&[("0.0.0.0/0", 2, SERVER)]));
+        let mut bench = TestBench::with_edited_plan(1, |plan| {
+            plan.fib = Arc::new(fib_with_routes(&[("0.0.0.0/0", 2, SERVER)]));
             plan.interfaces[1].source_nat = source_nat;
             plan.interfaces[2].source_nat = source_nat;
         });
@@ -47,7 +47,8 @@ fn a_public_service_does_not_make_the_router_a_relay() {
             (WAN, WAN_VIRTUAL_MAC, "198.19.0.1"),
             (DMZ, DMZ_DEVICE_MAC, "198.19.0.1"),
         ] {
-            let frame = FrameBuilder::new(SERVER_MAC, mac, source, REMOTE).udp(5_000, 53, b"x");
+            let frame =
+                FrameBuilder::new(SERVER_MAC, mac, source, REMOTE_HOST).udp(5_000, 53, b"x");
             assert_eq!(bench.receive(port, frame), Err(DropReason::RelayDenied));
         }
     }
@@ -56,14 +57,14 @@ fn a_public_service_does_not_make_the_router_a_relay() {
 #[test]
 fn a_reply_may_arrive_on_another_uplink_of_the_same_tenant() {
     for tenant in [None, Some("guests")] {
-        let mut bench = TestBench::edited(1, |plan| {
-            plan.fib = Arc::new(routes(&[("0.0.0.0/0", 2, SERVER)]));
+        let mut bench = TestBench::with_edited_plan(1, |plan| {
+            plan.fib = Arc::new(fib_with_routes(&[("0.0.0.0/0", 2, SERVER)]));
             plan.interfaces[1].source_nat = false;
             plan.interfaces[2].tenant = tenant.map(Into::into);
         });
-        bench.assert_forwarded(LAN, from_client(REMOTE).udp(40_000, 53, b"x"));
+        bench.assert_forwarded(LAN, from_client(REMOTE_HOST).udp(40_000, 53, b"x"));
         let reply =
-            FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, REMOTE, CLIENT).udp(53, 40_000, b"y");
+            FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, REMOTE_HOST, CLIENT).udp(53, 40_000, b"y");
         assert_eq!(
             bench.receive(DMZ, reply).err(),
             tenant.map(|_| DropReason::MartianSource)

@@ -1,4 +1,4 @@
-//! Port sharing, eviction and limits. The bench has 512 NAT ports.
+//! Tests of port sharing, eviction and limits. The test bench has 512 NAT ports.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use crate::support::{
     from_other_client, from_server, source_port,
 };
 
-fn send(bench: &mut TestBench, from: u16, to: u16) -> u16 {
+fn send_udp_get_nat_port(bench: &mut TestBench, from: u16, to: u16) -> u16 {
     source_port(&bench.assert_forwarded(LAN, from_client(SERVER).udp(from, to, b"x")))
 }
 
-fn open_and_close(bench: &mut TestBench, port: u16) {
-    let outside = bench.handshake(port);
+fn open_and_close_tcp(bench: &mut TestBench, port: u16) {
+    let outside = bench.open_tcp_connection(port);
     bench.assert_forwarded(WAN, from_server().tcp((443, outside), 0x11, 10, 2, b""));
     bench.assert_forwarded(LAN, from_client(SERVER).tcp((port, 443), 0x11, 2, 11, b""));
     bench.assert_forwarded(WAN, from_server().tcp((443, outside), 0x10, 11, 3, b""));
@@ -23,9 +23,9 @@ fn open_and_close(bench: &mut TestBench, port: u16) {
 
 #[test]
 fn ports_are_shared_between_destinations_on_every_shard_and_after_a_takeover() {
-    let mut first = TestBench::edited(4, |plan| plan.limits.max_sessions = 10_000);
+    let mut first = TestBench::with_edited_plan(4, |plan| plan.limits.max_sessions = 10_000);
     let flows: Vec<_> = (10_000..14_000)
-        .map(|port| (port, send(&mut first, port, 1 + port % 20)))
+        .map(|port| (port, send_udp_get_nat_port(&mut first, port, 1 + port % 20)))
         .collect();
     let mut second = first.fail_over();
     for bench in [&mut first, &mut second] {
@@ -37,29 +37,31 @@ fn ports_are_shared_between_destinations_on_every_shard_and_after_a_takeover() {
     }
 }
 
-/// UDP hole punching needs RFC 4787 REQ-1.
+/// Checks that the mapping stays endpoint-independent on a shared port (RFC 4787 REQ-1), which UDP hole punching needs.
 #[test]
-fn a_shared_port_is_the_same_for_every_destination() {
+fn inside_endpoint_keeps_its_shared_nat_port_for_other_destinations() {
     let mut bench = TestBench::active();
     for port in 10_000..10_512 {
-        send(&mut bench, port, 53);
+        send_udp_get_nat_port(&mut bench, port, 53);
     }
-    let stable = (20_000..20_050)
-        .filter(|port| send(&mut bench, *port, 3478) == send(&mut bench, *port, *port));
+    let stable = (20_000..20_050).filter(|port| {
+        send_udp_get_nat_port(&mut bench, *port, 3478)
+            == send_udp_get_nat_port(&mut bench, *port, *port)
+    });
     // The filter of the port's holder has a false positive for one destination in 64.
     assert!(stable.count() >= 46);
 }
 
 #[test]
-fn closed_connections_make_room_and_open_ones_stay() {
+fn new_sessions_evict_closed_connections_but_not_open_ones() {
     for (max_sessions, max_per_host) in [(1_000, None), (100, None), (1_000, Some(100))] {
-        let mut bench = TestBench::edited(1, |plan| {
+        let mut bench = TestBench::with_edited_plan(1, |plan| {
             plan.limits.max_sessions = max_sessions;
             plan.limits.max_per_host = max_per_host;
         });
-        let open = bench.handshake(9_000);
+        let open = bench.open_tcp_connection(9_000);
         for port in 10_000..13_000 {
-            open_and_close(&mut bench, port);
+            open_and_close_tcp(&mut bench, port);
         }
         let data =
             bench.assert_forwarded(WAN, from_server().tcp((443, open), 0x10, 10, 2, b"data"));
@@ -68,19 +70,19 @@ fn closed_connections_make_room_and_open_ones_stay() {
 }
 
 #[test]
-fn a_flooding_host_is_refused_and_another_is_not() {
+fn flooding_host_is_refused_while_another_host_still_opens_sessions() {
     for (max_sessions, max_per_host, reason) in [
         (1_000, None, DropReason::NatExhausted),
         (400, None, DropReason::SessionTableFull),
         (1_000, Some(100), DropReason::HostLimit),
     ] {
-        let mut bench = TestBench::edited(1, |plan| {
+        let mut bench = TestBench::with_edited_plan(1, |plan| {
             plan.limits.max_sessions = max_sessions;
             plan.limits.max_per_host = max_per_host;
         });
         for port in 10_000..11_000 {
             let result = bench.receive(LAN, from_client(SERVER).udp(port, 53, b"x"));
-            bench.sent();
+            bench.take_sent();
             if port >= 10_960 {
                 assert_eq!(result, Err(reason));
                 bench.assert_forwarded(LAN, from_other_client().udp(port, 53, b"x"));
@@ -89,10 +91,13 @@ fn a_flooding_host_is_refused_and_another_is_not() {
     }
 }
 
-/// A node with a table of 100 sessions, of which the client has `count` established connections. Returns their outside ports.
-fn busy_client(count: u16) -> (TestBench, Vec<u16>) {
-    let mut bench = TestBench::edited(1, |plan| plan.limits.max_sessions = 100);
-    let ports = (0..count).map(|it| bench.handshake(10_000 + it)).collect();
+/// Creates a node with a table for 100 sessions, in which one client has `count` established connections. Also returns
+/// their outside ports.
+fn bench_with_connections(count: u16) -> (TestBench, Vec<u16>) {
+    let mut bench = TestBench::with_edited_plan(1, |plan| plan.limits.max_sessions = 100);
+    let ports = (0..count)
+        .map(|it| bench.open_tcp_connection(10_000 + it))
+        .collect();
     (bench, ports)
 }
 
@@ -102,19 +107,19 @@ fn flood_from_wan(bench: &mut TestBench) -> usize {
         let source = format!("203.0.113.{}", 30 + host);
         let frame = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, &source, DMZ_HOST);
         let result = bench.receive(WAN, frame.udp(20_000, 5_000, b"x"));
-        bench.sent();
+        bench.take_sent();
         assert!(matches!(result, Ok(_) | Err(DropReason::SessionTableFull)));
         result.is_ok()
     };
     (0..200).filter(is_admitted).count()
 }
 
-/// How many of the client's connections still carry data.
-fn surviving(bench: &mut TestBench, ports: &[u16]) -> usize {
+/// Counts the client's TCP connections on the outside `ports` that still forward data.
+fn count_live_connections(bench: &mut TestBench, ports: &[u16]) -> usize {
     let is_alive = |port: &&u16| {
         let data = from_server().tcp((443, **port), 0x10, 10, 2, b"data");
         let result = bench.receive(WAN, data);
-        let sent = bench.sent();
+        let sent = bench.take_sent();
         result.is_ok() && sent.iter().any(|(port, _)| *port == LAN)
     };
     ports.iter().filter(is_alive).count()
@@ -123,34 +128,34 @@ fn surviving(bench: &mut TestBench, ports: &[u16]) -> usize {
 #[test]
 fn inbound_packets_replace_unanswered_sessions_and_never_established_ones() {
     for (established, admitted) in [(60, 200), (100, 0)] {
-        let (mut bench, ports) = busy_client(established);
+        let (mut bench, ports) = bench_with_connections(established);
         assert_eq!(flood_from_wan(&mut bench), admitted);
-        assert_eq!(surviving(&mut bench, &ports), ports.len());
+        assert_eq!(count_live_connections(&mut bench, &ports), ports.len());
     }
 }
 
 #[test]
 fn an_internal_host_replaces_established_sessions_only_if_none_is_unanswered() {
     for (established, left) in [(60, 60), (100, 99)] {
-        let (mut bench, ports) = busy_client(established);
+        let (mut bench, ports) = bench_with_connections(established);
         flood_from_wan(&mut bench);
         bench.assert_forwarded(LAN, from_other_client().udp(9_000, 53, b"x"));
-        assert_eq!(surviving(&mut bench, &ports), left);
+        assert_eq!(count_live_connections(&mut bench, &ports), left);
     }
 }
 
 #[test]
-fn the_table_grows_and_shrinks_without_losing_sessions() {
-    let mut bench = TestBench::edited(1, |plan| plan.limits.max_sessions = 10);
-    let outside = send(&mut bench, 9_000, 53);
+fn changing_the_session_limit_keeps_existing_sessions() {
+    let mut bench = TestBench::with_edited_plan(1, |plan| plan.limits.max_sessions = 10);
+    let outside = send_udp_get_nat_port(&mut bench, 9_000, 53);
     for max_sessions in [500, 10] {
         let mut plan = bench.topology.plan.clone();
         plan.limits.max_sessions = max_sessions;
         bench.reconfigure(plan);
         for port in 10_000..10_499 {
-            send(&mut bench, port, 53);
+            send_udp_get_nat_port(&mut bench, port, 53);
         }
-        assert_eq!(send(&mut bench, 9_000, 53), outside);
+        assert_eq!(send_udp_get_nat_port(&mut bench, 9_000, 53), outside);
         let another = from_client(SERVER).udp(20_000, 53, b"x");
         assert_eq!(
             bench.receive(LAN, another),
@@ -161,17 +166,17 @@ fn the_table_grows_and_shrinks_without_losing_sessions() {
 
 #[test]
 fn closed_and_reset_connections_have_their_own_timeouts() {
-    let mut bench = TestBench::edited(1, |plan| {
+    let mut bench = TestBench::with_edited_plan(1, |plan| {
         plan.limits.tcp_time_wait = Duration::from_secs(5);
         plan.limits.tcp_closing = Duration::from_secs(20);
     });
-    open_and_close(&mut bench, 10_000);
+    open_and_close_tcp(&mut bench, 10_000);
     for (port, flags) in [(10_001, 0x04), (10_002, 0x11)] {
-        bench.handshake(port);
+        bench.open_tcp_connection(port);
         bench.assert_forwarded(LAN, from_client(SERVER).tcp((port, 443), flags, 2, 10, b""));
     }
     assert_eq!(
-        [4, 2, 15, 1_000].map(|it| bench.sessions_after(it)),
+        [4, 2, 15, 1_000].map(|it| bench.sessions_after_seconds(it)),
         [3, 2, 1, 1]
     );
 }

@@ -11,7 +11,9 @@ use session::policy::{
 use types::{DropReason, Giid, GroupId, Protocol, SessionSyncState};
 
 use crate::support::frames::FrameBuilder;
-use crate::support::rules::{REMOTE, forward, service, two_uplinks, uplink};
+use crate::support::rules::{
+    UNROUTED_HOST, multi_wan_rules, port_forward_service, public_service, uplink_route,
+};
 use crate::support::{
     CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_HOST, DMZ_HOST_V6, EXTERNAL_IP, GATEWAY, LAN,
     LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, TestBench, UTILITY_IP, WAN, WAN_VIRTUAL_MAC,
@@ -22,22 +24,22 @@ const SYN: u8 = 0x02;
 const RST: u8 = 0x04;
 const ACK: u8 = 0x10;
 
-fn internet() -> ServiceInput {
-    service("0.0.0.0/0", vec![uplink(SERVER, 1, 1)])
+fn internet_service() -> ServiceInput {
+    public_service("0.0.0.0/0", vec![uplink_route(SERVER, 1, 1)])
 }
 
-fn site(services: Vec<ServiceInput>, rules: Vec<FirewallRule>) -> TestBench {
-    let mut bench = TestBench::edited(1, |_| {});
-    bench.commit(services, NatRules::default());
+fn bench_with_firewall(services: Vec<ServiceInput>, rules: Vec<FirewallRule>) -> TestBench {
+    let mut bench = TestBench::with_edited_plan(1, |_| {});
+    bench.commit_policy(services, NatRules::default());
     bench.commit_firewall(rules);
     bench
 }
 
-fn everything(action: Action) -> FirewallRule {
+fn catch_all_rule(action: Action) -> FirewallRule {
     FirewallRule::new(99, action, FlowMatch::default(), "")
 }
 
-fn to(prefix: &str, action: Action) -> FirewallRule {
+fn destination_rule(prefix: &str, action: Action) -> FirewallRule {
     let conditions = FlowMatch {
         destination: Condition::within(RangeSet::of_prefixes([prefix.parse().unwrap()])),
         ..FlowMatch::default()
@@ -45,34 +47,47 @@ fn to(prefix: &str, action: Action) -> FirewallRule {
     FirewallRule::new(10, action, conditions, prefix)
 }
 
-fn udp(bench: &mut TestBench, destination: &str, port: u16) -> Result<Outcome, DropReason> {
+fn send_udp_from_lan(
+    bench: &mut TestBench,
+    destination: &str,
+    port: u16,
+) -> Result<Outcome, DropReason> {
     bench.receive(LAN, from_client(destination).udp(port, 53, b""))
 }
 
 #[test]
 fn a_default_service_never_sends_an_inner_subnet_to_the_uplink() {
     for services in [
-        vec![internet()],
-        vec![service("198.51.100.0/24", vec![uplink(SERVER, 1, 1)])],
+        vec![internet_service()],
+        vec![public_service(
+            "198.51.100.0/24",
+            vec![uplink_route(SERVER, 1, 1)],
+        )],
     ] {
-        let mut bench = site(services, Vec::new());
+        let mut bench = bench_with_firewall(services, Vec::new());
         assert_eq!(
-            udp(&mut bench, DMZ_HOST, 1),
+            send_udp_from_lan(&mut bench, DMZ_HOST, 1),
             Err(DropReason::InnerDestination)
         );
-        assert_eq!(bench.sent(), []);
+        assert_eq!(bench.take_sent(), []);
     }
 }
 
 #[test]
 fn one_allow_rule_connects_two_networks_with_or_without_a_service() {
-    for services in [vec![internet()], Vec::new()] {
-        let mut bench = site(services, vec![to("198.51.100.0/24", Action::Allow)]);
-        assert_eq!(udp(&mut bench, DMZ_HOST, 1), Ok(Outcome::Sent));
+    for services in [vec![internet_service()], Vec::new()] {
+        let mut bench = bench_with_firewall(
+            services,
+            vec![destination_rule("198.51.100.0/24", Action::Allow)],
+        );
+        assert_eq!(
+            send_udp_from_lan(&mut bench, DMZ_HOST, 1),
+            Ok(Outcome::Sent)
+        );
         assert_eq!(bench.only_sent().0, DMZ);
         bench.commit_firewall(Vec::new());
         bench.revalidate();
-        assert_eq!(bench.sessions(), 0);
+        assert_eq!(bench.session_count(), 0);
     }
 }
 
@@ -80,27 +95,33 @@ fn one_allow_rule_connects_two_networks_with_or_without_a_service() {
 fn the_first_matching_rule_decides_before_the_access_policy() {
     let closed = ServiceInput {
         scope: Scope::Private,
-        ..internet()
+        ..internet_service()
     };
     let rules = vec![
-        to("198.19.0.7/32", Action::Drop),
-        to("198.19.0.0/24", Action::Allow),
+        destination_rule("198.19.0.7/32", Action::Drop),
+        destination_rule("198.19.0.0/24", Action::Allow),
     ];
-    let mut bench = site(vec![closed], rules);
-    assert_eq!(udp(&mut bench, REMOTE, 1), Err(DropReason::FirewallDropped));
-    assert_eq!(bench.sent(), []);
-    assert_eq!(udp(&mut bench, "198.19.0.8", 1), Ok(Outcome::Sent));
+    let mut bench = bench_with_firewall(vec![closed], rules);
     assert_eq!(
-        udp(&mut bench, "198.19.1.8", 1),
+        send_udp_from_lan(&mut bench, UNROUTED_HOST, 1),
+        Err(DropReason::FirewallDropped)
+    );
+    assert_eq!(bench.take_sent(), []);
+    assert_eq!(
+        send_udp_from_lan(&mut bench, "198.19.0.8", 1),
+        Ok(Outcome::Sent)
+    );
+    assert_eq!(
+        send_udp_from_lan(&mut bench, "198.19.1.8", 1),
         Err(DropReason::AccessDenied)
     );
 }
 
 #[test]
-fn rules_see_the_translated_destination() {
+fn firewall_rules_match_the_translated_destination() {
     let port = |port| {
         let key = transport_key(Protocol::UDP, port);
-        let mut rule = to("192.0.2.9/32", Action::Drop);
+        let mut rule = destination_rule("192.0.2.9/32", Action::Drop);
         rule.conditions.transport = Condition::within((key, key).into());
         rule
     };
@@ -108,7 +129,10 @@ fn rules_see_the_translated_destination() {
         (port(80), Err(DropReason::FirewallDropped)),
         (port(8080), Ok(Outcome::Sent)),
     ] {
-        let mut bench = site(vec![forward(EXTERNAL_IP, 8080, &[CLIENT])], vec![rule]);
+        let mut bench = bench_with_firewall(
+            vec![port_forward_service(EXTERNAL_IP, 8080, &[CLIENT])],
+            vec![rule],
+        );
         assert_eq!(
             bench.receive(WAN, from_server().udp(9, 8080, b"")),
             expected
@@ -117,16 +141,19 @@ fn rules_see_the_translated_destination() {
 }
 
 #[test]
-fn reject_answers_with_a_reset_or_an_administrative_prohibition() {
-    let mut bench = site(vec![internet()], vec![everything(Action::Reject)]);
+fn reject_rule_sends_tcp_reset_or_icmp_administratively_prohibited() {
+    let mut bench = bench_with_firewall(
+        vec![internet_service()],
+        vec![catch_all_rule(Action::Reject)],
+    );
     let rejected = Err(DropReason::FirewallRejected);
-    for destination in [REMOTE, GATEWAY] {
+    for destination in [UNROUTED_HOST, GATEWAY] {
         assert_eq!(
             bench.receive(LAN, from_client(destination).tcp((1, 25), SYN, 7, 0, b"")),
             rejected
         );
         assert_eq!(bench.only_sent().1[47], RST | ACK);
-        assert_eq!(udp(&mut bench, destination, 1), rejected);
+        assert_eq!(send_udp_from_lan(&mut bench, destination, 1), rejected);
         assert_eq!(bench.only_sent().1[34..36], [3, 13]);
     }
     let v6 = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, DMZ_HOST_V6);
@@ -135,26 +162,29 @@ fn reject_answers_with_a_reset_or_an_administrative_prohibition() {
 }
 
 #[test]
-fn reject_is_silent_for_resets_spoofed_sources_and_sessions_that_may_still_arrive() {
-    let mut bench = site(vec![internet()], vec![everything(Action::Reject)]);
+fn reject_rule_sends_no_reply_to_resets_spoofed_sources_or_during_session_sync() {
+    let mut bench = bench_with_firewall(
+        vec![internet_service()],
+        vec![catch_all_rule(Action::Reject)],
+    );
     let spoofed = FrameBuilder::new(
         CLIENT_MAC,
         crate::support::LAN_VIRTUAL_MAC,
         DMZ_HOST,
-        REMOTE,
+        UNROUTED_HOST,
     );
-    let segment = |flags| from_client(REMOTE).tcp((1, 25), flags, 7, 1, b"");
+    let segment = |flags| from_client(UNROUTED_HOST).tcp((1, 25), flags, 7, 1, b"");
     for frame in [segment(RST), spoofed.udp(1, 53, b"")] {
         assert!(bench.receive(LAN, frame).is_err());
     }
     bench
         .shared
-        .set_coverage(GroupId::First, SessionSyncState::CatchingUp);
+        .set_sync_state(GroupId::First, SessionSyncState::CatchingUp);
     assert!(bench.receive(LAN, segment(ACK)).is_err());
-    assert_eq!(bench.sent(), []);
+    assert_eq!(bench.take_sent(), []);
     bench
         .shared
-        .set_coverage(GroupId::First, SessionSyncState::Complete);
+        .set_sync_state(GroupId::First, SessionSyncState::Complete);
     assert!(bench.receive(LAN, segment(ACK)).is_err());
     assert_eq!(bench.only_sent().1[47] & RST, RST);
 }
@@ -164,16 +194,16 @@ fn a_rate_limit_counts_only_new_sessions() {
     let limit = Some(Arc::new(RateLimit::shared(5)));
     let rules = vec![FirewallRule {
         limit,
-        ..everything(Action::Allow)
+        ..catch_all_rule(Action::Allow)
     }];
-    let mut bench = site(vec![internet()], rules.clone());
+    let mut bench = bench_with_firewall(vec![internet_service()], rules.clone());
     let passed = |bench: &mut TestBench| {
         (1..=20)
-            .filter(|it| udp(bench, REMOTE, *it).is_ok())
+            .filter(|it| send_udp_from_lan(bench, UNROUTED_HOST, *it).is_ok())
             .count()
     };
     assert_eq!(passed(&mut bench), 5);
-    assert_eq!(bench.drops(DropReason::FirewallRateLimited), 15);
+    assert_eq!(bench.drop_count(DropReason::FirewallRateLimited), 15);
     bench.advance(Duration::from_secs(1));
     bench.commit_firewall(rules);
     bench.revalidate();
@@ -182,70 +212,94 @@ fn a_rate_limit_counts_only_new_sessions() {
 
 #[test]
 fn a_blackhole_route_beats_a_wider_service_and_stops_open_sessions() {
-    let mut bench = site(vec![internet()], vec![everything(Action::Allow)]);
-    assert_eq!(udp(&mut bench, REMOTE, 1), Ok(Outcome::Sent));
+    let mut bench = bench_with_firewall(
+        vec![internet_service()],
+        vec![catch_all_rule(Action::Allow)],
+    );
+    assert_eq!(
+        send_udp_from_lan(&mut bench, UNROUTED_HOST, 1),
+        Ok(Outcome::Sent)
+    );
     let mut fib = fib::Fib::clone(&bench.topology.plan.fib);
     let blackhole = fib::Path::new(fib::Origin::Static, 1, fib::Target::Blackhole);
-    fib.offer("198.19.0.7/32".parse().unwrap(), blackhole);
+    fib.insert_if_better("198.19.0.7/32".parse().unwrap(), blackhole);
     bench.reconfigure(Plan {
         fib: Arc::new(fib),
         ..bench.topology.plan.clone()
     });
     for port in [1, 2] {
-        assert_eq!(udp(&mut bench, REMOTE, port), Err(DropReason::NoRoute));
+        assert_eq!(
+            send_udp_from_lan(&mut bench, UNROUTED_HOST, port),
+            Err(DropReason::NoRoute)
+        );
     }
-    assert_eq!(udp(&mut bench, "198.19.0.8", 1), Ok(Outcome::Sent));
+    assert_eq!(
+        send_udp_from_lan(&mut bench, "198.19.0.8", 1),
+        Ok(Outcome::Sent)
+    );
 }
 
 #[test]
 fn deleting_a_service_ends_its_sessions_although_a_wider_one_matches() {
-    let inner_route =
-        crate::support::plan::routes(&[("198.19.0.0/24", 3, DMZ_HOST), ("0.0.0.0/0", 2, SERVER)]);
-    for destination in [DMZ_HOST, REMOTE] {
-        let mut bench = TestBench::edited(1, |plan| plan.fib = Arc::new(inner_route.clone()));
+    let inner_route = crate::support::plan::fib_with_routes(&[
+        ("198.19.0.0/24", 3, DMZ_HOST),
+        ("0.0.0.0/0", 2, SERVER),
+    ]);
+    for destination in [DMZ_HOST, UNROUTED_HOST] {
+        let mut bench =
+            TestBench::with_edited_plan(1, |plan| plan.fib = Arc::new(inner_route.clone()));
         let inside = [
-            service("198.51.100.0/24", Vec::new()),
-            service("198.19.0.0/24", Vec::new()),
+            public_service("198.51.100.0/24", Vec::new()),
+            public_service("198.19.0.0/24", Vec::new()),
         ];
-        bench.commit(
-            [vec![internet()], inside.into()].concat(),
+        bench.commit_policy(
+            [vec![internet_service()], inside.into()].concat(),
             NatRules::default(),
         );
-        assert_eq!(udp(&mut bench, destination, 1), Ok(Outcome::Sent));
-        bench.commit(vec![internet()], NatRules::default());
+        assert_eq!(
+            send_udp_from_lan(&mut bench, destination, 1),
+            Ok(Outcome::Sent)
+        );
+        bench.commit_policy(vec![internet_service()], NatRules::default());
         bench.revalidate();
-        assert_eq!(bench.sessions(), 0, "{destination}");
+        assert_eq!(bench.session_count(), 0, "{destination}");
     }
 }
 
 #[test]
 fn a_session_keeps_a_backup_uplink_only_while_policy_permits_that_uplink() {
     let routes = |backup| {
-        vec![service(
+        vec![public_service(
             "0.0.0.0/0",
-            vec![uplink(SERVER, 2, 1), uplink(DMZ_HOST, backup, 1)],
+            vec![
+                uplink_route(SERVER, 2, 1),
+                uplink_route(DMZ_HOST, backup, 1),
+            ],
         )]
     };
-    let mut by_backup = everything(Action::Drop);
+    let mut by_backup = catch_all_rule(Action::Drop);
     let key = interface_key(Some(Giid(3)));
     by_backup.conditions.egress = Condition::within((key, key).into());
     for (services, rules, left) in [
         (routes(3), Vec::new(), 1),
         (routes(3), vec![by_backup], 0),
-        (vec![internet()], Vec::new(), 0),
+        (vec![internet_service()], Vec::new(), 0),
     ] {
-        let mut bench = TestBench::with_rules(routes(1), two_uplinks());
-        assert_eq!(udp(&mut bench, REMOTE, 1), Ok(Outcome::Sent));
-        bench.commit(services, two_uplinks());
+        let mut bench = TestBench::with_rules(routes(1), multi_wan_rules());
+        assert_eq!(
+            send_udp_from_lan(&mut bench, UNROUTED_HOST, 1),
+            Ok(Outcome::Sent)
+        );
+        bench.commit_policy(services, multi_wan_rules());
         bench.commit_firewall(rules);
         bench.revalidate();
-        assert_eq!(bench.sessions(), left);
+        assert_eq!(bench.session_count(), left);
     }
 }
 
 #[test]
-fn an_uplink_reaches_only_uplink_addresses_unless_a_rule_allows_more() {
-    let mut bench = site(vec![internet()], Vec::new());
+fn wan_host_cannot_reach_the_routers_lan_addresses_unless_a_rule_allows_it() {
+    let mut bench = bench_with_firewall(vec![internet_service()], Vec::new());
     let ping = |to| FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, to).echo(true, 1, b"");
     for inner in [GATEWAY, UTILITY_IP] {
         assert_eq!(
@@ -261,11 +315,11 @@ fn an_uplink_reaches_only_uplink_addresses_unless_a_rule_allows_more() {
         );
         assert_eq!(bench.receive(WAN, syn), Err(DropReason::UnsolicitedInbound));
     }
-    assert_eq!(bench.sent(), []);
+    assert_eq!(bench.take_sent(), []);
     assert_eq!(bench.receive(WAN, ping(EXTERNAL_IP)), Ok(Outcome::Sent));
     bench.commit_firewall(vec![
-        to("192.0.2.1/32", Action::Allow),
-        everything(Action::Drop),
+        destination_rule("192.0.2.1/32", Action::Allow),
+        catch_all_rule(Action::Drop),
     ]);
     assert_eq!(bench.receive(WAN, ping(GATEWAY)), Ok(Outcome::Sent));
     assert_eq!(
@@ -275,32 +329,40 @@ fn an_uplink_reaches_only_uplink_addresses_unless_a_rule_allows_more() {
 }
 
 #[test]
-fn rules_decide_about_local_services_but_not_about_answers_to_the_router() {
+fn firewall_rules_filter_requests_to_local_services_but_not_replies_to_the_router() {
     let denied = Err(DropReason::HostServiceDenied);
     for (verdict, rules, expected) in [
         (
             PuntVerdict::Accept,
-            vec![everything(Action::Drop)],
+            vec![catch_all_rule(Action::Drop)],
             Err(DropReason::FirewallDropped),
         ),
-        (PuntVerdict::Restricted(0), Vec::new(), denied),
+        (PuntVerdict::AcceptIfRuleAllows(0), Vec::new(), denied),
         (
-            PuntVerdict::Restricted(0),
-            vec![everything(Action::Allow)],
+            PuntVerdict::AcceptIfRuleAllows(0),
+            vec![catch_all_rule(Action::Allow)],
             Ok(Outcome::Consumed),
         ),
-        (PuntVerdict::Deny, vec![everything(Action::Allow)], denied),
+        (
+            PuntVerdict::Deny,
+            vec![catch_all_rule(Action::Allow)],
+            denied,
+        ),
     ] {
-        let mut bench = site(Vec::new(), rules);
+        let mut bench = bench_with_firewall(Vec::new(), rules);
         let host = bench.shared.punt.subscribe(PuntService::Host);
         host.set_filter(move |_| verdict);
-        assert_eq!(udp(&mut bench, GATEWAY, 1), expected, "{verdict:?}");
+        assert_eq!(
+            send_udp_from_lan(&mut bench, GATEWAY, 1),
+            expected,
+            "{verdict:?}"
+        );
     }
-    let mut bench = site(Vec::new(), vec![everything(Action::Drop)]);
+    let mut bench = bench_with_firewall(Vec::new(), vec![catch_all_rule(Action::Drop)]);
     let forwarder = bench.shared.punt.subscribe(PuntService::Dns);
     forwarder.set_filter(|_| PuntVerdict::Accept);
     assert_eq!(
-        udp(&mut bench, GATEWAY, 1),
+        send_udp_from_lan(&mut bench, GATEWAY, 1),
         Err(DropReason::FirewallDropped)
     );
     assert_eq!(

@@ -18,8 +18,8 @@ fn first_packet(port: u16) -> Vec<u8> {
     from_client(SERVER).udp(port, 53, b"x")
 }
 
-/// Processes all queued first packets.
-pub(crate) fn open_all(bench: &mut TestBench) -> Vec<Result<Outcome, DropReason>> {
+/// Processes all queued first packets of shard 0, and returns their results.
+pub(crate) fn process_queued_packets(bench: &mut TestBench) -> Vec<Result<Outcome, DropReason>> {
     let mut results = Vec::new();
     while let Some(mut input) = bench.shards[0].pop_first_packet() {
         results.push(bench.shards[0].process_first_packet(&mut input, &mut bench.out));
@@ -41,7 +41,7 @@ fn overload_forwards_existing_sessions_and_queues_new_ones_without_loss() {
         Ok(Outcome::Waiting)
     );
     assert_eq!(bench.receive(LAN, first_packet(40_000)), Ok(Outcome::Sent));
-    assert_eq!((bench.sent().len(), bench.sessions()), (2, 1));
+    assert_eq!((bench.take_sent().len(), bench.session_count()), (2, 1));
 
     // A first packet that arrives after the overload has ended does not overtake the queued ones.
     bench.shards[0].set_overloaded(false);
@@ -49,9 +49,13 @@ fn overload_forwards_existing_sessions_and_queues_new_ones_without_loss() {
         bench.receive(LAN, first_packet(40_003)),
         Ok(Outcome::Waiting)
     );
-    assert_eq!(open_all(&mut bench), [Ok(Outcome::Sent); 3]);
-    assert_eq!((bench.sent().len(), bench.sessions()), (3, 4));
-    assert_eq!(bench.counters[0].packets.get(), 5, "each counts once");
+    assert_eq!(process_queued_packets(&mut bench), [Ok(Outcome::Sent); 3]);
+    assert_eq!((bench.take_sent().len(), bench.session_count()), (3, 4));
+    assert_eq!(
+        bench.counters[0].frames_processed.get(),
+        5,
+        "each counts once"
+    );
 
     bench.shards[0].set_overloaded(false);
     assert_eq!(bench.receive(LAN, first_packet(40_004)), Ok(Outcome::Sent));
@@ -67,8 +71,8 @@ fn two_queued_packets_of_one_flow_open_one_session() {
             Ok(Outcome::Waiting)
         );
     }
-    assert_eq!(open_all(&mut bench), [Ok(Outcome::Sent); 2]);
-    assert_eq!((bench.sent().len(), bench.sessions()), (2, 1));
+    assert_eq!(process_queued_packets(&mut bench), [Ok(Outcome::Sent); 2]);
+    assert_eq!((bench.take_sent().len(), bench.session_count()), (2, 1));
 }
 
 #[test]
@@ -77,7 +81,7 @@ fn packet_denied_by_policy_is_not_queued() {
     bench.shards[0].set_overloaded(true);
     let secret = from_client("198.51.100.66").udp(40_000, 53, b"x");
     assert!(bench.receive(LAN, secret).is_err());
-    assert!(open_all(&mut bench).is_empty());
+    assert!(process_queued_packets(&mut bench).is_empty());
 }
 
 #[test]
@@ -89,9 +93,12 @@ fn queued_first_packet_is_dropped_after_the_queue_timeout() {
         Ok(Outcome::Waiting)
     );
     bench.advance(Duration::from_millis(1_001));
-    assert_eq!(open_all(&mut bench), [Err(DropReason::QueueTimeout)]);
-    assert_eq!(bench.drops(DropReason::QueueTimeout), 1);
-    assert_eq!(bench.sessions(), 0);
+    assert_eq!(
+        process_queued_packets(&mut bench),
+        [Err(DropReason::QueueTimeout)]
+    );
+    assert_eq!(bench.drop_count(DropReason::QueueTimeout), 1);
+    assert_eq!(bench.session_count(), 0);
 }
 
 #[test]
@@ -113,7 +120,7 @@ fn flooding_tenant_does_not_delay_first_packets_of_other_tenants() {
     assert_eq!(bench.receive(DMZ, staff), Ok(Outcome::Waiting));
 
     let turns = [0, 1].map(|_| bench.shards[0].pop_first_packet().unwrap().ingress);
-    assert_eq!(turns, [LAN, DMZ], "the second turn is the other tenant's");
+    assert_eq!(turns, [LAN, DMZ], "the other tenant is served second");
 }
 
 #[test]
@@ -125,7 +132,10 @@ fn queued_first_packets_are_dropped_after_becoming_standby() {
         Ok(Outcome::Waiting)
     );
     bench.become_standby();
-    assert_eq!(open_all(&mut bench), [Err(DropReason::Standby)]);
+    assert_eq!(
+        process_queued_packets(&mut bench),
+        [Err(DropReason::Standby)]
+    );
 }
 
 #[test]
@@ -145,7 +155,7 @@ fn queued_packet_keeps_its_ingress_interface_across_reconfiguration() {
     next.interfaces.reverse();
     let next = Topology::new(next, &[WAN_DEVICE_MAC, LAN_DEVICE_MAC]);
     bench.shards[0].reconfigure(Arc::new(next));
-    let results = open_all(&mut bench);
+    let results = process_queued_packets(&mut bench);
     assert_eq!(results, [Ok(Outcome::Sent), Err(DropReason::NotForUs)]);
     let (port, _) = bench.only_sent();
     assert_eq!(port, PortIndex(0), "the WAN is the first one now");

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use forwarding::Outcome;
 use session::table::OffloadUsage;
-use types::{SessionId, Volume};
+use types::{SessionId, TrafficCounts};
 
 use crate::support::{DMZ_HOST, LAN, SERVER, TestBench, from_client};
 
@@ -23,7 +23,7 @@ fn long_session_listing_is_paginated_and_complete() {
     }
     let (mut ids, mut pieces, mut next) = (HashSet::new(), 0, Some(0));
     while let Some(from) = next {
-        let (records, rest) = bench.shards[0].reader().records(from);
+        let (records, rest) = bench.shards[0].reader().list_chunk(from);
         assert!(records.len() <= 512);
         ids.extend(records.iter().map(|it| it.record.id));
         (pieces, next) = (pieces + 1, rest);
@@ -31,26 +31,26 @@ fn long_session_listing_is_paginated_and_complete() {
     assert_eq!((ids.len(), pieces), (600, 2));
 }
 
-/// The counters shown to operators cover both the fast path and the session processor.
+/// Checks that the traffic counters shown to operators cover both the fast path and the session processor.
 #[test]
 fn packets_are_counted_once_across_fast_and_slow_path() {
     let mut bench = TestBench::active();
     for _ in 0..2 {
         send_request(&mut bench, 40_000);
     }
-    let (records, rest) = bench.shards[0].reader().records(0);
+    let (records, rest) = bench.shards[0].reader().list_chunk(0);
     assert_eq!((records.len(), rest), (1, None));
     let ids = [records[0].record.id, SessionId(0)];
     let forward = |bench: &TestBench| {
-        let volumes = bench.shards[0].reader().volumes(&ids, &bench.out);
+        let volumes = bench.shards[0].reader().session_traffic(&ids, &bench.out);
         assert_eq!(volumes.len(), 1, "the second ID is unknown");
-        assert_eq!(volumes[0].1.reverse, Volume::default());
+        assert_eq!(volumes[0].1.reverse, TrafficCounts::default());
         (volumes[0].1.forward.packets, volumes[0].1.forward.bytes)
     };
     let request = 28 + 8;
     assert_eq!(forward(&bench), (2, 2 * request));
     bench.out.fast_path_usage = OffloadUsage {
-        volume: Volume {
+        volume: TrafficCounts {
             packets: 10,
             bytes: 10 * request,
         },

@@ -4,7 +4,7 @@ use forwarding::Outcome;
 use neighbor::{Event, MessageKind};
 use types::{DropReason, Giid, MacAddr};
 
-use crate::support::frames::{FrameBuilder, arp, quoted, solicitation};
+use crate::support::frames::{FrameBuilder, arp_frame, icmp_error_body, neighbor_solicitation};
 use crate::support::{
     CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, EXTERNAL_IP, GATEWAY,
     GATEWAY_V6, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER, TestBench,
@@ -12,7 +12,7 @@ use crate::support::{
 };
 
 fn arp_request(target: &str) -> Vec<u8> {
-    arp(
+    arp_frame(
         1,
         MacAddr::BROADCAST,
         (CLIENT_MAC, CLIENT),
@@ -24,7 +24,7 @@ fn arp_request(target: &str) -> Vec<u8> {
 fn the_active_node_answers_arp_for_the_virtual_address_with_the_virtual_mac() {
     let mut bench = TestBench::active();
     assert_eq!(bench.receive(LAN, arp_request(GATEWAY)), Ok(Outcome::Sent));
-    let expected = arp(
+    let expected = arp_frame(
         2,
         CLIENT_MAC,
         (LAN_VIRTUAL_MAC, GATEWAY),
@@ -48,13 +48,13 @@ fn on_standby_only_the_nodes_own_addresses_answer_arp() {
         bench.receive(LAN, arp_request(GATEWAY)),
         Ok(Outcome::Consumed)
     );
-    assert!(bench.sent().is_empty() && bench.out.neighbor_events.is_empty());
+    assert!(bench.take_sent().is_empty() && bench.out.neighbor_events.is_empty());
 
     assert_eq!(
         bench.receive(LAN, arp_request(UTILITY_IP)),
         Ok(Outcome::Sent)
     );
-    let expected = arp(
+    let expected = arp_frame(
         2,
         CLIENT_MAC,
         (LAN_DEVICE_MAC, UTILITY_IP),
@@ -62,14 +62,14 @@ fn on_standby_only_the_nodes_own_addresses_answer_arp() {
     );
     assert_eq!(bench.only_sent(), (LAN, expected));
 
-    let of_dmz = arp(
+    let of_dmz = arp_frame(
         1,
         MacAddr::BROADCAST,
         (DMZ_MAC, DMZ_HOST),
         (MacAddr::ZERO, "198.51.100.1"),
     );
     assert_eq!(bench.receive(DMZ, of_dmz), Ok(Outcome::Sent));
-    let expected = arp(
+    let expected = arp_frame(
         2,
         DMZ_MAC,
         (DMZ_DEVICE_MAC, "198.51.100.1"),
@@ -87,25 +87,25 @@ fn arp_for_an_address_of_another_interface_or_host_is_not_answered() {
             Ok(Outcome::Consumed)
         );
     }
-    assert!(bench.sent().is_empty());
+    assert!(bench.take_sent().is_empty());
 }
 
 #[test]
 fn arp_replies_and_gratuitous_arp_update_neighbors_but_address_conflicts_do_not() {
     let mut bench = TestBench::active();
-    let gratuitous = arp(
+    let gratuitous = arp_frame(
         1,
         MacAddr::BROADCAST,
         (CLIENT_MAC, CLIENT),
         (MacAddr::ZERO, CLIENT),
     );
-    let reply = arp(
+    let reply = arp_frame(
         2,
         LAN_VIRTUAL_MAC,
         (CLIENT_MAC, CLIENT),
         (LAN_VIRTUAL_MAC, GATEWAY),
     );
-    let claim = arp(
+    let claim = arp_frame(
         2,
         MacAddr::BROADCAST,
         (CLIENT_MAC, GATEWAY),
@@ -126,19 +126,18 @@ fn arp_replies_and_gratuitous_arp_update_neighbors_but_address_conflicts_do_not(
     assert_eq!(kinds, [MessageKind::Gratuitous, MessageKind::Reply]);
 }
 
-/// The conflict may come from a host with the gateway's address or from a second active router. Only the active node
-/// reports it.
+/// Checks that the active node, and only it, reports a host or a second active router that claims the virtual address.
 #[test]
 fn conflict_on_a_virtual_address_is_reported() {
     let claim = |mac, ip, operation| {
-        arp(
+        arp_frame(
             operation,
             MacAddr::BROADCAST,
             (mac, ip),
             (MacAddr::ZERO, ip),
         )
     };
-    let solicits = solicitation(CLIENT_MAC, GATEWAY_V6, CLIENT_V6);
+    let solicits = neighbor_solicitation(CLIENT_MAC, GATEWAY_V6, CLIENT_V6);
     let frames = [
         claim(CLIENT_MAC, GATEWAY, 1),
         claim(LAN_VIRTUAL_MAC, GATEWAY, 2),
@@ -167,11 +166,12 @@ fn conflict_on_a_virtual_address_is_reported() {
     assert_eq!(claims, contested);
 }
 
-/// RFC 4861 §7.2.4, with RFC 9568 §8.2.2's MAC address: router, solicited, override.
+/// Checks the neighbour advertisement: the router, solicited and override flags (RFC 4861 §7.2.4), and the virtual MAC
+/// address (RFC 9568 §8.2.2).
 #[test]
 fn the_active_node_answers_solicitations_for_the_virtual_address() {
     let mut bench = TestBench::active();
-    let asked = solicitation(CLIENT_MAC, CLIENT_V6, GATEWAY_V6);
+    let asked = neighbor_solicitation(CLIENT_MAC, CLIENT_V6, GATEWAY_V6);
     assert_eq!(bench.receive(LAN, asked), Ok(Outcome::Sent));
     let (port, sent) = bench.only_sent();
 
@@ -189,13 +189,13 @@ fn the_active_node_answers_solicitations_for_the_virtual_address() {
 #[test]
 fn on_standby_solicitations_for_the_virtual_address_are_not_answered() {
     let mut bench = TestBench::standby();
-    let asked = solicitation(CLIENT_MAC, CLIENT_V6, GATEWAY_V6);
+    let asked = neighbor_solicitation(CLIENT_MAC, CLIENT_V6, GATEWAY_V6);
     assert_eq!(bench.receive(LAN, asked), Ok(Outcome::Consumed));
-    assert!(bench.sent().is_empty());
+    assert!(bench.take_sent().is_empty());
 }
 
 #[test]
-fn the_gateway_answers_pings() {
+fn active_node_answers_pings_to_its_virtual_addresses() {
     let mut bench = TestBench::active();
     let ping = from_client(GATEWAY).echo(true, 5, b"abcd");
     assert_eq!(bench.receive(LAN, ping), Ok(Outcome::Sent));
@@ -238,7 +238,7 @@ fn closed_gateway_port_returns_port_unreachable_or_tcp_reset() {
     );
     let (_, sent) = bench.only_sent();
     assert_eq!((sent[34], sent[35]), (3, 3), "port unreachable");
-    assert_eq!(sent[42..], quoted(&frame)[4..]);
+    assert_eq!(sent[42..], icmp_error_body(&frame)[4..]);
 
     let syn = from_client(GATEWAY).tcp((40_000, 22), 0x02, 100, 0, b"");
     assert_eq!(bench.receive(LAN, syn), Err(DropReason::NoService));
@@ -262,7 +262,7 @@ fn port_scans_of_the_nat_address_get_no_reply() {
         );
     }
     assert_eq!(bench.receive(WAN, reply), Err(DropReason::UnsolicitedIcmp));
-    assert!(bench.sent().is_empty());
+    assert!(bench.take_sent().is_empty());
     let ping = from_server().echo(true, 9, b"x");
     assert_eq!(bench.receive(WAN, ping), Ok(Outcome::Sent));
 }
@@ -275,14 +275,14 @@ fn bfd_packets_are_left_to_the_bfd_socket() {
         let control = to_us().udp(50_000, port, &[0x20, 0xc0, 3, 24]);
         assert_eq!(bench.receive(LAN, control), Ok(Outcome::Consumed));
     }
-    assert!(bench.sent().is_empty());
+    assert!(bench.take_sent().is_empty());
     let other = to_us().udp(50_000, 3785, b"x");
     assert_eq!(bench.receive(LAN, other), Err(DropReason::NoService));
-    assert_eq!(bench.sent().len(), 1, "the sender gets an ICMP error");
+    assert_eq!(bench.take_sent().len(), 1, "the sender gets an ICMP error");
 }
 
 #[test]
-fn replies_to_the_nodes_liveness_pings_are_consumed() {
+fn replies_to_liveness_pings_are_consumed_without_counting_a_drop() {
     let mut bench = TestBench::active();
     let answer =
         |id| FrameBuilder::new(CLIENT_MAC, LAN_DEVICE_MAC, CLIENT, UTILITY_IP).echo(false, id, b"");
@@ -290,7 +290,7 @@ fn replies_to_the_nodes_liveness_pings_are_consumed() {
     assert_eq!(bench.receive(LAN, ours), Ok(Outcome::Consumed));
     let other = answer(7);
     assert_eq!(bench.receive(LAN, other), Err(DropReason::UnsolicitedIcmp));
-    assert!(bench.sent().is_empty());
+    assert!(bench.take_sent().is_empty());
 }
 
 #[test]
@@ -300,16 +300,16 @@ fn vrrp_advertisements_are_left_to_the_vrrp_socket() {
     let advertisement = FrameBuilder::new(CLIENT_MAC, group, UTILITY_IP, "224.0.0.18");
     let frame = advertisement
         .ttl(255)
-        .ip(112, &[0x31, 10, 100, 0, 0, 1, 0, 0]);
+        .ip_frame(112, &[0x31, 10, 100, 0, 0, 1, 0, 0]);
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Consumed));
     let other = FrameBuilder::new(CLIENT_MAC, group, CLIENT, SERVER).udp(1, 2, b"x");
     assert_eq!(bench.receive(LAN, other), Err(DropReason::Multicast));
 }
 
 #[test]
-fn the_other_nodes_conflict_probes_are_not_answered() {
+fn dual_active_probes_from_the_peer_get_no_arp_or_nd_reply() {
     let mut bench = TestBench::active();
-    let probe = types::Probe {
+    let probe = types::ConflictProbe {
         epoch: types::Epoch::NONE.next_for(types::NodeId(2)),
         links_down: 0,
         hears_us: false,
@@ -318,6 +318,6 @@ fn the_other_nodes_conflict_probes_are_not_answered() {
         let mut frame = Vec::new();
         wire::probe::write(&mut frame, CLIENT_MAC, address.parse().unwrap(), probe);
         assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Consumed));
-        assert!(bench.sent().is_empty());
+        assert!(bench.take_sent().is_empty());
     }
 }

@@ -13,8 +13,9 @@ use crate::support::{
 
 /// An event that occurs while sessions migrate between shards.
 #[derive(Clone, Copy, Debug)]
-enum Step {
-    /// A request from the given client port arrives at the first shard index, and its reply at the second.
+enum ReshardingEvent {
+    /// A request and its reply, given as the client port offset, the shard that receives the request, and the shard
+    /// that receives the reply.
     Exchange(u16, usize, usize),
     /// The given shard migrates a batch of sessions.
     Migrate(usize),
@@ -22,25 +23,25 @@ enum Step {
     RoleFlap,
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn arbitrary_events() -> impl Strategy<Value = Vec<ReshardingEvent>> {
     let step = prop_oneof![
-        8 => (0..40_u16, 0..6_usize, 0..6_usize).prop_map(|(port, at, back)| Step::Exchange(port, at, back)),
-        4 => (0..6_usize).prop_map(Step::Migrate),
-        1 => Just(Step::RoleFlap),
+        8 => (0..40_u16, 0..6_usize, 0..6_usize).prop_map(|(port, at, back)| ReshardingEvent::Exchange(port, at, back)),
+        4 => (0..6_usize).prop_map(ReshardingEvent::Migrate),
+        1 => Just(ReshardingEvent::RoleFlap),
     ];
     proptest::collection::vec(step, 0..80)
 }
 
 /// Sends a request from client port 20,000 + `port` to shard `at`, and its reply to shard `back`. Returns the
 /// translated port.
-fn exchange(bench: &mut TestBench, port: u16, at: usize, back: usize) -> u16 {
+fn exchange_udp(bench: &mut TestBench, port: u16, at: usize, back: usize) -> u16 {
     let port = 20_000 + port;
     let request = from_client(SERVER).udp(port, 53, b"question");
-    let asked = bench.receive_at(at, LAN, request, Offload::None);
+    let asked = bench.receive_on_shard(at, LAN, request, Offload::None);
     assert_eq!(asked, Ok(Outcome::Sent));
     let external = source_port(&bench.only_sent().1);
     let answer = from_server().udp(53, external, b"answer");
-    let answered = bench.receive_at(back, WAN, answer, Offload::None);
+    let answered = bench.receive_on_shard(back, WAN, answer, Offload::None);
     assert_eq!(answered, Ok(Outcome::Sent));
     let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
     assert_eq!(bench.only_sent().1, expected.udp(53, port, b"answer"));
@@ -50,10 +51,10 @@ fn exchange(bench: &mut TestBench, port: u16, at: usize, back: usize) -> u16 {
 /// Migrates all remaining sessions to their new shards, and ends the resharding.
 fn finish_resharding(bench: &mut TestBench) {
     for at in 0..bench.shards.len() {
-        while bench.shards[at].migrate_some(&mut bench.out) {}
+        while bench.shards[at].migrate_next_batch(&mut bench.out) {}
         assert!(bench.shards[at].take_drained_table().is_some());
     }
-    bench.deliver();
+    bench.deliver_hand_overs();
     bench.shared.steering.finish_resharding();
 }
 
@@ -62,29 +63,29 @@ proptest! {
     fn packets_find_their_session_during_resharding(
         before in 1_usize..6,
         after in 1_usize..6,
-        steps in steps(),
+        steps in arbitrary_events(),
     ) {
         prop_assume!(before != after);
         let mut bench = TestBench::with_plan(plan(NodeId(1), before));
         bench.become_active(EPOCH);
         let mut external: Vec<Option<u16>> = vec![None; 40];
         for port in 0..20 {
-            external[usize::from(port)] = Some(exchange(&mut bench, port, 0, 0));
+            external[usize::from(port)] = Some(exchange_udp(&mut bench, port, 0, 0));
         }
         bench.begin_resharding(after);
         let shards = bench.shards.len();
         for step in steps {
             match step {
-                Step::Exchange(port, at, back) => {
-                    let got = exchange(&mut bench, port, at % shards, back % shards);
+                ReshardingEvent::Exchange(port, at, back) => {
+                    let got = exchange_udp(&mut bench, port, at % shards, back % shards);
                     let known = external[usize::from(port)].get_or_insert(got);
                     prop_assert_eq!(got, *known);
                 }
-                Step::Migrate(at) => {
-                    bench.shards[at % shards].migrate_some(&mut bench.out);
-                    bench.deliver();
+                ReshardingEvent::Migrate(at) => {
+                    bench.shards[at % shards].migrate_next_batch(&mut bench.out);
+                    bench.deliver_hand_overs();
                 }
-                Step::RoleFlap => {
+                ReshardingEvent::RoleFlap => {
                     bench.become_standby();
                     bench.become_active(EPOCH);
                 }
@@ -92,13 +93,13 @@ proptest! {
         }
         finish_resharding(&mut bench);
         let sessions = external.iter().flatten().count();
-        prop_assert_eq!(bench.sessions(), sessions);
+        prop_assert_eq!(bench.session_count(), sessions);
         for (port, known) in (0..).zip(external) {
             if let Some(known) = known {
-                prop_assert_eq!(exchange(&mut bench, port, 0, 0), known);
+                prop_assert_eq!(exchange_udp(&mut bench, port, 0, 0), known);
             }
         }
-        let opened: u64 = bench.counters.iter().map(|counters| counters.opened.get()).sum();
+        let opened: u64 = bench.counters.iter().map(|counters| counters.sessions_opened.get()).sum();
         prop_assert_eq!(opened, sessions as u64);
         let owners = bench.shards.iter().take(after).map(|shard| shard.table().len());
         prop_assert_eq!(owners.sum::<usize>(), sessions);
@@ -110,12 +111,12 @@ fn session_stays_on_its_old_shard_while_the_new_shards_queue_is_full() {
     let mut bench = TestBench::with_plan(plan(NodeId(1), 1));
     bench.become_active(EPOCH);
     let external: Vec<_> = (0..40)
-        .map(|port| exchange(&mut bench, port, 0, 0))
+        .map(|port| exchange_udp(&mut bench, port, 0, 0))
         .collect();
     bench.begin_resharding(4);
-    bench.out.full = true;
+    bench.out.queues_are_full = true;
     assert!(
-        bench.shards[0].migrate_some(&mut bench.out),
+        bench.shards[0].migrate_next_batch(&mut bench.out),
         "there is more to do"
     );
     assert!(bench.shards[0].take_drained_table().is_none());
@@ -124,14 +125,14 @@ fn session_stays_on_its_old_shard_while_the_new_shards_queue_is_full() {
         bench.receive(LAN, request) == Err(DropReason::QueueFull)
     });
     assert!(refused.count() > 10);
-    bench.sent();
-    bench.out.full = false;
+    bench.take_sent();
+    bench.out.queues_are_full = false;
     let again: Vec<_> = (0..40)
-        .map(|port| exchange(&mut bench, port, 3, 2))
+        .map(|port| exchange_udp(&mut bench, port, 3, 2))
         .collect();
     assert_eq!(again, external);
     finish_resharding(&mut bench);
-    assert_eq!(bench.sessions(), 40);
+    assert_eq!(bench.session_count(), 40);
 }
 
 /// Under load, a first packet whose flow belonged to another shard is queued only once, like any other.
@@ -146,7 +147,7 @@ fn queued_first_packets_are_processed_during_resharding() {
         .for_each(|shard| shard.set_overloaded(true));
     for port in 20_000..20_040 {
         let request = from_client(SERVER).udp(port, 53, b"question");
-        let asked = bench.receive_at(0, LAN, request, Offload::None);
+        let asked = bench.receive_on_shard(0, LAN, request, Offload::None);
         assert_eq!(asked, Ok(Outcome::Waiting));
     }
     for shard in &mut bench.shards {
@@ -155,7 +156,7 @@ fn queued_first_packets_are_processed_during_resharding() {
             assert_eq!(opened, Ok(Outcome::Sent));
         }
     }
-    assert_eq!((bench.sent().len(), bench.sessions()), (40, 40));
+    assert_eq!((bench.take_sent().len(), bench.session_count()), (40, 40));
 }
 
 #[test]
@@ -166,7 +167,7 @@ fn removed_shard_hands_over_frames_awaiting_neighbor_resolution() {
     bench.start_batch();
     for port in 20_000..20_040 {
         let request = from_client(SERVER).udp(port, 53, b"question");
-        let asked = bench.receive_at(0, LAN, request, Offload::None);
+        let asked = bench.receive_on_shard(0, LAN, request, Offload::None);
         assert_eq!(asked, Ok(Outcome::Waiting));
     }
     bench.begin_resharding(1);
@@ -174,11 +175,11 @@ fn removed_shard_hands_over_frames_awaiting_neighbor_resolution() {
     for shard in &mut bench.shards[1..] {
         shard.hand_over_pending_frames(&mut bench.out);
     }
-    bench.deliver();
-    assert!(bench.sent().is_empty());
+    bench.deliver_hand_overs();
+    assert!(bench.take_sent().is_empty());
 
     bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (2, SERVER, SERVER_MAC)]);
     bench.start_batch();
-    assert_eq!((bench.sent().len(), bench.sessions()), (40, 40));
+    assert_eq!((bench.take_sent().len(), bench.session_count()), (40, 40));
     assert_eq!(bench.shards[0].table().len(), 40);
 }

@@ -7,37 +7,39 @@ use session::policy::{Route, ServiceRoute};
 use types::{DropReason, Giid, Hop};
 
 use crate::support::frames::FrameBuilder;
-use crate::support::rules::{REMOTE, forward, service, two_uplinks, uplink};
+use crate::support::rules::{
+    UNROUTED_HOST, multi_wan_rules, port_forward_service, public_service, uplink_route,
+};
 use crate::support::{
     CLIENT, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, TestBench, from_client,
 };
 
-fn bench(routes: [ServiceRoute; 2]) -> TestBench {
+fn multi_wan_bench(routes: [ServiceRoute; 2]) -> TestBench {
     let services = vec![
-        service("0.0.0.0/0", routes.into()),
-        service("192.0.2.0/24", Vec::new()),
-        forward("198.51.100.1", 8080, &[CLIENT]),
+        public_service("0.0.0.0/0", routes.into()),
+        public_service("192.0.2.0/24", Vec::new()),
+        port_forward_service("198.51.100.1", 8080, &[CLIENT]),
     ];
-    TestBench::with_rules(services, two_uplinks())
+    TestBench::with_rules(services, multi_wan_rules())
 }
 
-fn with_backup() -> TestBench {
-    bench([uplink(DMZ_HOST, 2, 1), uplink(SERVER, 1, 1)])
+fn bench_with_backup_uplink() -> TestBench {
+    multi_wan_bench([uplink_route(DMZ_HOST, 2, 1), uplink_route(SERVER, 1, 1)])
 }
 
-/// How many of 400 UDP flows leave by the WAN.
-fn on_wan(bench: &mut TestBench) -> usize {
+/// Sends 400 UDP flows, and returns how many leave by the WAN.
+fn count_flows_on_wan(bench: &mut TestBench) -> usize {
     (20_000..20_400)
         .filter(|port| {
-            bench.assert_forwarded(LAN, from_client(REMOTE).udp(*port, 53, b""))[..6]
+            bench.assert_forwarded(LAN, from_client(UNROUTED_HOST).udp(*port, 53, b""))[..6]
                 == SERVER_MAC.0
         })
         .count()
 }
 
-fn fail_probes(bench: &mut TestBench, paths: &[(u16, &str)]) {
+fn mark_paths_failed(bench: &mut TestBench, paths: &[(u16, &str)]) {
     let id = |(giid, gateway): &(u16, &str)| {
-        uplink(gateway, 1, 1).path_id(Hop {
+        uplink_route(gateway, 1, 1).path_id(Hop {
             interface: Giid(*giid),
             neighbor: gateway.parse().unwrap(),
         })
@@ -55,51 +57,54 @@ fn fail_probes(bench: &mut TestBench, paths: &[(u16, &str)]) {
 
 #[test]
 fn equal_routes_share_by_weight_and_new_weights_move_no_session() {
-    let mut bench = bench([uplink(SERVER, 1, 3), uplink(DMZ_HOST, 1, 1)]);
-    let share = on_wan(&mut bench);
+    let mut bench = multi_wan_bench([uplink_route(SERVER, 1, 3), uplink_route(DMZ_HOST, 1, 1)]);
+    let share = count_flows_on_wan(&mut bench);
     assert!((270..330).contains(&share), "{share}");
-    bench.commit(
-        vec![service(
+    bench.commit_policy(
+        vec![public_service(
             "0.0.0.0/0",
-            vec![uplink(SERVER, 1, 1), uplink(DMZ_HOST, 1, 9)],
+            vec![uplink_route(SERVER, 1, 1), uplink_route(DMZ_HOST, 1, 9)],
         )],
-        two_uplinks(),
+        multi_wan_rules(),
     );
-    assert_eq!(on_wan(&mut bench), share);
+    assert_eq!(count_flows_on_wan(&mut bench), share);
 }
 
 #[test]
 fn source_affinity_keeps_a_host_on_one_route() {
-    let mut internet = service(
+    let mut internet = public_service(
         "0.0.0.0/0",
-        vec![uplink(SERVER, 1, 1), uplink(DMZ_HOST, 1, 1)],
+        vec![uplink_route(SERVER, 1, 1), uplink_route(DMZ_HOST, 1, 1)],
     );
-    if let Route::Hops(set) = &mut internet.route {
+    if let Route::ServiceRoutes(set) = &mut internet.route {
         set.source_affinity = true;
     }
     assert!(matches!(
-        on_wan(&mut TestBench::with_rules(vec![internet], two_uplinks())),
+        count_flows_on_wan(&mut TestBench::with_rules(
+            vec![internet],
+            multi_wan_rules()
+        )),
         0 | 400
     ));
 }
 
 #[test]
 fn flows_leave_a_failed_path_only_for_a_live_one() {
-    let mut bench = with_backup();
-    assert_eq!(on_wan(&mut bench), 400);
-    fail_probes(&mut bench, &[(2, SERVER), (3, DMZ_HOST)]);
-    assert_eq!(on_wan(&mut bench), 400);
-    fail_probes(&mut bench, &[(2, SERVER)]);
-    assert_eq!(on_wan(&mut bench), 0);
+    let mut bench = bench_with_backup_uplink();
+    assert_eq!(count_flows_on_wan(&mut bench), 400);
+    mark_paths_failed(&mut bench, &[(2, SERVER), (3, DMZ_HOST)]);
+    assert_eq!(count_flows_on_wan(&mut bench), 400);
+    mark_paths_failed(&mut bench, &[(2, SERVER)]);
+    assert_eq!(count_flows_on_wan(&mut bench), 0);
 }
 
 #[test]
 fn an_idle_connection_on_a_failed_path_is_reset() {
-    let mut bench = with_backup();
-    bench.handshake(50_000);
-    fail_probes(&mut bench, &[(2, SERVER)]);
+    let mut bench = bench_with_backup_uplink();
+    bench.open_tcp_connection(50_000);
+    mark_paths_failed(&mut bench, &[(2, SERVER)]);
     bench.revalidate();
-    assert_eq!((bench.sessions(), bench.only_sent().0), (0, LAN));
+    assert_eq!((bench.session_count(), bench.only_sent().0), (0, LAN));
     let challenge_ack = from_client(SERVER).tcp((50_000, 443), 0x10, 2, 10, b"");
     assert_eq!(
         bench.receive(LAN, challenge_ack),
@@ -110,44 +115,44 @@ fn an_idle_connection_on_a_failed_path_is_reset() {
 
 #[test]
 fn an_uplink_that_loses_its_address_is_not_used() {
-    let mut bench = with_backup();
-    assert_eq!(on_wan(&mut bench), 400);
+    let mut bench = bench_with_backup_uplink();
+    assert_eq!(count_flows_on_wan(&mut bench), 400);
     let mut plan = bench.topology.plan.clone();
     plan.interfaces[1].addresses.clear();
     bench.reconfigure(plan);
-    assert_eq!(on_wan(&mut bench), 0);
+    assert_eq!(count_flows_on_wan(&mut bench), 0);
 }
 
 #[test]
 fn a_named_tenant_uses_only_its_own_routes_even_when_they_fail() {
     for (tenant, expected) in [("staff", 400), ("guest", 0), ("lobby.guest", 0)] {
-        let mut bench = bench([
-            uplink(SERVER, 1, 1),
+        let mut bench = multi_wan_bench([
+            uplink_route(SERVER, 1, 1),
             ServiceRoute {
                 tenants: vec!["guest".into()],
-                ..uplink(DMZ_HOST, 1, 1)
+                ..uplink_route(DMZ_HOST, 1, 1)
             },
         ]);
         let mut plan = bench.topology.plan.clone();
         plan.interfaces[0].tenant = Some(tenant.into());
         bench.reconfigure(plan);
-        assert_eq!(on_wan(&mut bench), expected);
-        fail_probes(&mut bench, &[(3, DMZ_HOST)]);
-        assert_eq!(on_wan(&mut bench), expected);
+        assert_eq!(count_flows_on_wan(&mut bench), expected);
+        mark_paths_failed(&mut bench, &[(3, DMZ_HOST)]);
+        assert_eq!(count_flows_on_wan(&mut bench), expected);
     }
 }
 
 #[test]
 fn replies_leave_by_the_uplink_of_the_request() {
     for (public, port) in [("198.51.100.1", 8080), (CLIENT, 80)] {
-        let mut bench = with_backup();
+        let mut bench = bench_with_backup_uplink();
         bench.assert_forwarded(
             DMZ,
-            FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, REMOTE, public).udp(9, port, b""),
+            FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, UNROUTED_HOST, public).udp(9, port, b""),
         );
-        let expected = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, public, REMOTE).ttl(63);
+        let expected = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, public, UNROUTED_HOST).ttl(63);
         assert_eq!(
-            bench.assert_forwarded(LAN, from_client(REMOTE).udp(80, 9, b"")),
+            bench.assert_forwarded(LAN, from_client(UNROUTED_HOST).udp(80, 9, b"")),
             expected.udp(port, 9, b"")
         );
     }
@@ -156,10 +161,10 @@ fn replies_leave_by_the_uplink_of_the_request() {
 #[test]
 fn a_public_service_does_not_relay_between_uplinks() {
     for (source, reason) in [
-        (REMOTE, DropReason::MartianSource),
+        (UNROUTED_HOST, DropReason::MartianSource),
         (DMZ_HOST, DropReason::RelayDenied),
     ] {
         let frame = FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, source, "198.19.0.8").udp(1, 2, b"");
-        assert_eq!(with_backup().receive(DMZ, frame), Err(reason));
+        assert_eq!(bench_with_backup_uplink().receive(DMZ, frame), Err(reason));
     }
 }

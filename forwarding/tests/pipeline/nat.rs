@@ -1,6 +1,6 @@
 //! Source NAT through the whole pipeline, byte for byte.
 
-use crate::support::frames::{FrameBuilder, quoted};
+use crate::support::frames::{FrameBuilder, icmp_error_body};
 use crate::support::{
     CLIENT, CLIENT_MAC, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, EXTERNAL_IP, LAN, LAN_VIRTUAL_MAC,
     SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client, from_server, source_port,
@@ -9,12 +9,12 @@ use forwarding::Outcome;
 use types::DropReason;
 
 /// A builder for the client's packets as the server receives them: translated, with the TTL decremented.
-fn to_server() -> FrameBuilder {
+fn as_received_by_server() -> FrameBuilder {
     FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63)
 }
 
 /// A builder for the server's packets as the client receives them.
-fn to_client() -> FrameBuilder {
+fn as_received_by_client() -> FrameBuilder {
     FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63)
 }
 
@@ -33,14 +33,14 @@ fn udp_leaves_from_the_external_address_and_its_answer_comes_back() {
     let (port, sent) = bench.only_sent();
     let external = source_port(&sent);
     assert_eq!(port, WAN);
-    assert_eq!(sent, to_server().udp(external, 53, b"question"));
+    assert_eq!(sent, as_received_by_server().udp(external, 53, b"question"));
 
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
     let (port, sent) = bench.only_sent();
     assert_eq!(port, LAN);
-    assert_eq!(sent, to_client().udp(53, 40_000, b"answer"));
-    assert_eq!(bench.sessions(), 1);
+    assert_eq!(sent, as_received_by_client().udp(53, 40_000, b"answer"));
+    assert_eq!(bench.session_count(), 1);
 }
 
 #[test]
@@ -50,43 +50,49 @@ fn tcp_checksums_survive_translation_both_ways() {
     assert_eq!(bench.receive(LAN, syn), Ok(Outcome::Sent));
     let (_, sent) = bench.only_sent();
     let external = source_port(&sent);
-    assert_eq!(sent, to_server().tcp((external, 443), 0x02, 1000, 0, b""));
+    assert_eq!(
+        sent,
+        as_received_by_server().tcp((external, 443), 0x02, 1000, 0, b"")
+    );
 
     let syn_ack = from_server().tcp((443, external), 0x12, 7, 1001, b"");
     assert_eq!(bench.receive(WAN, syn_ack), Ok(Outcome::Sent));
     let (_, sent) = bench.only_sent();
-    assert_eq!(sent, to_client().tcp((443, 40_000), 0x12, 7, 1001, b""));
+    assert_eq!(
+        sent,
+        as_received_by_client().tcp((443, 40_000), 0x12, 7, 1001, b"")
+    );
 }
 
 /// RFC 5508 REQ-1: queries and their answers are translated by identifier.
 #[test]
-fn a_ping_through_nat_gets_its_answer() {
+fn icmp_echo_request_and_reply_are_translated_by_identifier() {
     let mut bench = TestBench::active();
     let request = from_client(SERVER).echo(true, 77, b"abcdefgh");
     assert_eq!(bench.receive(LAN, request), Ok(Outcome::Sent));
     let (_, sent) = bench.only_sent();
     let id = u16::from_be_bytes([sent[38], sent[39]]);
-    assert_eq!(sent, to_server().echo(true, id, b"abcdefgh"));
+    assert_eq!(sent, as_received_by_server().echo(true, id, b"abcdefgh"));
 
     let reply = from_server().echo(false, id, b"abcdefgh");
     assert_eq!(bench.receive(WAN, reply), Ok(Outcome::Sent));
     let (_, sent) = bench.only_sent();
-    assert_eq!(sent, to_client().echo(false, 77, b"abcdefgh"));
+    assert_eq!(sent, as_received_by_client().echo(false, 77, b"abcdefgh"));
 }
 
 /// RFC 5508 REQ-4: an ICMP error about a translated packet reaches the sender as if there were no NAT.
 #[test]
-fn an_icmp_error_from_outside_quotes_what_the_client_sent() {
+fn inbound_icmp_error_is_translated_to_quote_the_clients_original_packet() {
     let mut bench = TestBench::active();
     let external = open_udp(&mut bench, 40_000);
-    let quotation = quoted(&to_server().udp(external, 53, b"question"));
+    let quotation = icmp_error_body(&as_received_by_server().udp(external, 53, b"question"));
     let router = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, "203.0.113.200", EXTERNAL_IP);
 
     let error = router.icmp(3, 1, &quotation);
     assert_eq!(bench.receive(WAN, error), Ok(Outcome::Sent));
 
     let (port, sent) = bench.only_sent();
-    let original = quoted(&from_client(SERVER).ttl(63).udp(40_000, 53, b"question"));
+    let original = icmp_error_body(&from_client(SERVER).ttl(63).udp(40_000, 53, b"question"));
     let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, "203.0.113.200", CLIENT).ttl(63);
     assert_eq!((port, sent), (LAN, expected.icmp(3, 1, &original)));
 }
@@ -101,12 +107,15 @@ fn outbound_icmp_error_quotes_the_servers_packet_and_hides_inside_addresses() {
     assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
     let (_, delivered) = bench.only_sent();
 
-    let error = from_client(SERVER).icmp(3, 3, &quoted(&delivered));
+    let error = from_client(SERVER).icmp(3, 3, &icmp_error_body(&delivered));
     assert_eq!(bench.receive(LAN, error), Ok(Outcome::Sent));
 
     let (port, sent) = bench.only_sent();
-    let original = quoted(&from_server().ttl(63).udp(53, external, b"answer"));
-    assert_eq!((port, sent), (WAN, to_server().icmp(3, 3, &original)));
+    let original = icmp_error_body(&from_server().ttl(63).udp(53, external, b"answer"));
+    assert_eq!(
+        (port, sent),
+        (WAN, as_received_by_server().icmp(3, 3, &original))
+    );
 }
 
 /// RFC 4787 REQ-8, address- and port-dependent filtering: only endpoints that the inside host has sent to may reply.
@@ -124,8 +133,8 @@ fn unsolicited_packets_to_a_mapped_port_are_dropped() {
         bench.receive(WAN, other_port),
         Err(DropReason::UnsolicitedInbound)
     );
-    assert_eq!(bench.drops(DropReason::UnsolicitedInbound), 2);
-    assert!(bench.sent().is_empty());
+    assert_eq!(bench.drop_count(DropReason::UnsolicitedInbound), 2);
+    assert!(bench.take_sent().is_empty());
 }
 
 /// RFC 4787 REQ-1: an inside endpoint maps to the same outside endpoint for every destination.
@@ -142,7 +151,7 @@ fn nat_mapping_is_endpoint_independent() {
     let frame = from_client("203.0.113.10").udp(40_000, 53, b"question");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
     assert_eq!(source_port(&bench.only_sent().1), first);
-    assert_eq!(bench.sessions(), 2);
+    assert_eq!(bench.session_count(), 2);
 }
 
 /// RFC 4787 REQ-9, hairpinning: two inside hosts can reach each other by their outside endpoints.
@@ -168,7 +177,7 @@ fn hairpinning_connects_two_inside_hosts_by_their_outside_endpoints() {
     // As in hole punching, the client's packet opens its own session but is dropped by the other host's filter.
     let frame = from_client(EXTERNAL_IP).udp(40_000, other_outside_port, b"punch");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::HandedOver));
-    assert!(bench.sent().is_empty());
+    assert!(bench.take_sent().is_empty());
     // The other host's packet now passes, and so does the client's next one.
     let frame = from_other.udp(50_000, client_outside_port, b"hi");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::HandedOver));
@@ -201,7 +210,7 @@ fn nat_port_exhaustion_drops_the_packet_and_requests_more_blocks() {
     }
     assert_eq!(exhausted, 600 - 512);
     let mut wanted = Vec::new();
-    bench.shards[0].report_low_blocks(|address| {
+    bench.shards[0].report_low_nat_ports(|address| {
         wanted.push(address.to_string());
         true
     });

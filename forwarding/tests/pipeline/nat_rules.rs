@@ -6,35 +6,35 @@ use forwarding::Outcome;
 use session::policy::{InterfaceRules, NatPool, NatRules, PoolEntry, StaticMapping};
 use types::{DropReason, Giid, MacAddr};
 
-use crate::support::frames::{FrameBuilder, arp};
-use crate::support::rules::{service, uplink};
+use crate::support::frames::{FrameBuilder, arp_frame};
+use crate::support::rules::{public_service, uplink_route};
 use crate::support::{
     CLIENT, CLIENT_MAC, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, LAN_VIRTUAL_MAC, SERVER,
     SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client, from_other_client, source_port,
 };
 
-const PREFIX: &str = "203.0.113.64/28";
-/// The address of `CLIENT` in it.
-const PUBLIC: &str = "203.0.113.73";
+const PUBLIC_PREFIX: &str = "203.0.113.64/28";
+/// The public address to which `CLIENT` is translated.
+const CLIENT_PUBLIC_IP: &str = "203.0.113.73";
 
-fn one_to_one() -> NatRules {
-    let remote = PREFIX.parse().unwrap();
+fn one_to_one_nat_rules() -> NatRules {
+    let public_prefix = PUBLIC_PREFIX.parse().unwrap();
     let wan = InterfaceRules {
-        proxied: vec![remote],
+        proxied_prefixes: vec![public_prefix],
         ..InterfaceRules::default()
     };
     NatRules::new(
         [(Giid(2), wan)].into(),
         &[StaticMapping {
-            inner: Giid(1),
-            outer: Some(Giid(2)),
-            local: "192.0.2.0/28".parse().unwrap(),
-            remote,
+            inside_interface: Giid(1),
+            outside_interface: Some(Giid(2)),
+            inside_prefix: "192.0.2.0/28".parse().unwrap(),
+            public_prefix,
         }],
     )
 }
 
-fn pool(prefix: &str, is_dynamic: bool, tenants: &[&str]) -> NatRules {
+fn nat_pool_rules(prefix: &str, is_dynamic: bool, tenants: &[&str]) -> NatRules {
     let prefix = prefix.parse().unwrap();
     let pool = Arc::new(NatPool(vec![PoolEntry {
         prefix,
@@ -42,7 +42,7 @@ fn pool(prefix: &str, is_dynamic: bool, tenants: &[&str]) -> NatRules {
         tenants: tenants.iter().map(|it| (*it).into()).collect(),
     }]));
     let wan = InterfaceRules {
-        proxied: vec![prefix],
+        proxied_prefixes: vec![prefix],
         pools: vec![Arc::clone(&pool)],
         default_pool: Some(pool),
         ..InterfaceRules::default()
@@ -50,30 +50,30 @@ fn pool(prefix: &str, is_dynamic: bool, tenants: &[&str]) -> NatRules {
     NatRules::new([(Giid(2), wan)].into(), &[])
 }
 
-fn bench(rules: NatRules) -> TestBench {
-    TestBench::with_rules(vec![service("0.0.0.0/0", Vec::new())], rules)
+fn bench_with_nat_rules(rules: NatRules) -> TestBench {
+    TestBench::with_rules(vec![public_service("0.0.0.0/0", Vec::new())], rules)
 }
 
-fn to_public() -> FrameBuilder {
-    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, PUBLIC)
+fn to_public_address() -> FrameBuilder {
+    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, CLIENT_PUBLIC_IP)
 }
 
-fn from_public() -> FrameBuilder {
-    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, PUBLIC, SERVER).ttl(63)
+fn from_public_address() -> FrameBuilder {
+    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, CLIENT_PUBLIC_IP, SERVER).ttl(63)
 }
 
-fn delivered() -> FrameBuilder {
+fn as_received_by_client() -> FrameBuilder {
     FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63)
 }
 
 #[test]
-fn replies_find_their_session_on_both_nodes() {
+fn replies_to_one_to_one_and_pool_addresses_are_translated_on_both_nodes() {
     for (rules, keeps_port) in [
-        (one_to_one(), true),
-        (pool(PREFIX, false, &[]), true),
-        (pool(PREFIX, true, &[]), false),
+        (one_to_one_nat_rules(), true),
+        (nat_pool_rules(PUBLIC_PREFIX, false, &[]), true),
+        (nat_pool_rules(PUBLIC_PREFIX, true, &[]), false),
     ] {
-        let mut bench = bench(rules);
+        let mut bench = bench_with_nat_rules(rules);
         let sent: Vec<_> = (500..516)
             .map(|port| {
                 (
@@ -83,55 +83,56 @@ fn replies_find_their_session_on_both_nodes() {
             })
             .collect();
         assert_eq!(
-            bench.assert_forwarded(LAN, from_client(SERVER).ip(47, &[0; 8])),
-            from_public().ip(47, &[0; 8])
+            bench.assert_forwarded(LAN, from_client(SERVER).ip_frame(47, &[0; 8])),
+            from_public_address().ip_frame(47, &[0; 8])
         );
         for mut node in [bench.fail_over(), bench] {
             for (port, frame) in &sent {
                 let outside = source_port(frame);
                 assert_eq!(outside == *port, keeps_port);
-                assert_eq!(*frame, from_public().udp(outside, 53, b"q"));
+                assert_eq!(*frame, from_public_address().udp(outside, 53, b"q"));
                 assert_eq!(
-                    node.assert_forwarded(WAN, to_public().udp(53, outside, b"a")),
-                    delivered().udp(53, *port, b"a")
+                    node.assert_forwarded(WAN, to_public_address().udp(53, outside, b"a")),
+                    as_received_by_client().udp(53, *port, b"a")
                 );
             }
             assert_eq!(
-                node.assert_forwarded(WAN, to_public().ip(47, &[0; 8])),
-                delivered().ip(47, &[0; 8])
+                node.assert_forwarded(WAN, to_public_address().ip_frame(47, &[0; 8])),
+                as_received_by_client().ip_frame(47, &[0; 8])
             );
-            assert_eq!(node.sessions(), 17);
+            assert_eq!(node.session_count(), 17);
         }
     }
 }
 
 #[test]
 fn a_mapped_host_is_reachable_only_through_a_service_for_its_local_address() {
-    let mut bench = bench(one_to_one());
+    let mut bench = bench_with_nat_rules(one_to_one_nat_rules());
     assert_eq!(
-        bench.assert_forwarded(WAN, to_public().echo(true, 7, b"")),
-        delivered().echo(true, 7, b"")
+        bench.assert_forwarded(WAN, to_public_address().echo(true, 7, b"")),
+        as_received_by_client().echo(true, 7, b"")
     );
     assert_eq!(
         bench.assert_forwarded(LAN, from_client(SERVER).echo(false, 7, b"")),
-        from_public().echo(false, 7, b"")
+        from_public_address().echo(false, 7, b"")
     );
-    bench.commit(
+    bench.commit_policy(
         vec![
-            service("0.0.0.0/0", vec![uplink(SERVER, 1, 1)]),
-            service(PREFIX, Vec::new()),
+            public_service("0.0.0.0/0", vec![uplink_route(SERVER, 1, 1)]),
+            public_service(PUBLIC_PREFIX, Vec::new()),
         ],
-        one_to_one(),
+        one_to_one_nat_rules(),
     );
     assert_eq!(
-        bench.receive(WAN, to_public().echo(true, 7, b"")),
+        bench.receive(WAN, to_public_address().echo(true, 7, b"")),
         Err(DropReason::NoService)
     );
 }
 
 #[test]
-fn a_mapping_translates_sources_only_on_its_outer_interface() {
-    let sent = bench(one_to_one()).assert_forwarded(LAN, from_client(DMZ_HOST).udp(1, 2, b""));
+fn one_to_one_nat_translates_sources_only_on_its_outside_interface() {
+    let sent = bench_with_nat_rules(one_to_one_nat_rules())
+        .assert_forwarded(LAN, from_client(DMZ_HOST).udp(1, 2, b""));
     assert_eq!(
         sent,
         FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT, DMZ_HOST)
@@ -142,37 +143,40 @@ fn a_mapping_translates_sources_only_on_its_outer_interface() {
 
 #[test]
 fn hosts_that_share_a_static_address_get_different_ports_until_one_is_free() {
-    let mut bench = bench(pool("203.0.113.73/32", false, &[]));
+    let mut bench = bench_with_nat_rules(nat_pool_rules("203.0.113.73/32", false, &[]));
     let port = |bench: &mut TestBench, host: FrameBuilder| {
         source_port(&bench.assert_forwarded(LAN, host.udp(5060, 5060, b"")))
     };
     assert_eq!(port(&mut bench, from_other_client()), 5060);
     let second = port(&mut bench, from_client(SERVER));
     assert_eq!(
-        bench.assert_forwarded(WAN, to_public().udp(5060, second, b"")),
-        delivered().udp(5060, 5060, b"")
+        bench.assert_forwarded(WAN, to_public_address().udp(5060, second, b"")),
+        as_received_by_client().udp(5060, 5060, b"")
     );
-    assert_eq!(bench.sessions_after(1_000), 0);
+    assert_eq!(bench.sessions_after_seconds(1_000), 0);
     assert_eq!(
-        bench.receive(WAN, to_public().udp(5060, second, b"")),
+        bench.receive(WAN, to_public_address().udp(5060, second, b"")),
         Err(DropReason::UnsolicitedInbound)
     );
     assert_eq!(port(&mut bench, from_client(SERVER)), 5060);
 }
 
 #[test]
-fn a_tenant_without_a_pool_entry_is_dropped() {
-    let result =
-        bench(pool(PREFIX, true, &["guest"])).receive(LAN, from_client(SERVER).udp(1, 2, b""));
+fn packet_of_a_tenant_without_a_nat_pool_entry_is_dropped() {
+    let result = bench_with_nat_rules(nat_pool_rules(PUBLIC_PREFIX, true, &["guest"]))
+        .receive(LAN, from_client(SERVER).udp(1, 2, b""));
     assert_eq!(result, Err(DropReason::NatNoPool));
 }
 
 #[test]
-fn only_the_active_node_answers_arp_and_only_on_the_outer_interface() {
-    for rules in [one_to_one(), pool(PREFIX, true, &[])] {
-        let mut bench = bench(rules);
+fn arp_for_nat_addresses_is_answered_only_by_the_active_node_on_the_wan() {
+    for rules in [
+        one_to_one_nat_rules(),
+        nat_pool_rules(PUBLIC_PREFIX, true, &[]),
+    ] {
+        let mut bench = bench_with_nat_rules(rules);
         let request = |target| {
-            arp(
+            arp_frame(
                 1,
                 MacAddr::BROADCAST,
                 (SERVER_MAC, SERVER),
@@ -180,11 +184,11 @@ fn only_the_active_node_answers_arp_and_only_on_the_outer_interface() {
             )
         };
         assert_eq!(
-            bench.assert_forwarded(WAN, request(PUBLIC))[..42],
-            arp(
+            bench.assert_forwarded(WAN, request(CLIENT_PUBLIC_IP))[..42],
+            arp_frame(
                 2,
                 SERVER_MAC,
-                (WAN_VIRTUAL_MAC, PUBLIC),
+                (WAN_VIRTUAL_MAC, CLIENT_PUBLIC_IP),
                 (SERVER_MAC, SERVER)
             )
         );
@@ -192,8 +196,14 @@ fn only_the_active_node_answers_arp_and_only_on_the_outer_interface() {
             bench.receive(WAN, request("203.0.113.80")),
             Ok(Outcome::Consumed)
         );
-        assert_eq!(bench.receive(LAN, request(PUBLIC)), Ok(Outcome::Consumed));
+        assert_eq!(
+            bench.receive(LAN, request(CLIENT_PUBLIC_IP)),
+            Ok(Outcome::Consumed)
+        );
         bench.become_standby();
-        assert_eq!(bench.receive(WAN, request(PUBLIC)), Ok(Outcome::Consumed));
+        assert_eq!(
+            bench.receive(WAN, request(CLIENT_PUBLIC_IP)),
+            Ok(Outcome::Consumed)
+        );
     }
 }

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use forwarding::{NextHops, Routing};
 use types::{Giid, Hop};
 
-use crate::support::plan::routes;
+use crate::support::plan::fib_with_routes;
 use crate::support::{DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, TestBench, from_client};
 
 #[test]
-fn a_dead_next_hop_yields_only_to_a_route_of_the_same_prefix() {
+fn dead_next_hop_is_replaced_only_by_a_route_for_the_same_prefix() {
     for (backup, expected) in [("198.18.0.0/16", DMZ_MAC), ("0.0.0.0/0", SERVER_MAC)] {
-        let mut bench = TestBench::edited(1, |plan| {
-            plan.fib = Arc::new(routes(&[("198.18.0.0/16", 2, SERVER)]));
+        let mut bench = TestBench::with_edited_plan(1, |plan| {
+            plan.fib = Arc::new(fib_with_routes(&[("198.18.0.0/16", 2, SERVER)]));
         });
         let frame = from_client("198.18.0.9").udp(40_000, 5060, b"x");
         assert_eq!(
@@ -20,12 +20,12 @@ fn a_dead_next_hop_yields_only_to_a_route_of_the_same_prefix() {
             SERVER_MAC.0
         );
         let next_hops = Arc::new(NextHops {
-            dead: [Hop {
+            dead_gateways: [Hop {
                 interface: Giid(2),
                 neighbor: SERVER.parse().unwrap(),
             }]
             .into(),
-            live_routes: routes(&[(backup, 3, DMZ_HOST)]),
+            live_routes: fib_with_routes(&[(backup, 3, DMZ_HOST)]),
             ..NextHops::default()
         });
         bench.shared.routing.store(Arc::new(Routing {

@@ -11,7 +11,7 @@ use crate::support::{
     from_server, plan, source_port,
 };
 
-fn key(src: (&str, u16), dst: (&str, u16)) -> FlowKey {
+fn udp_flow_key(src: (&str, u16), dst: (&str, u16)) -> FlowKey {
     let endpoint = |(ip, port): (&str, u16)| types::Endpoint::new(ip.parse().unwrap(), port);
     FlowKey {
         src: endpoint(src),
@@ -26,7 +26,7 @@ fn send_two_requests(bench: &mut TestBench) -> u16 {
         let frame = from_client(SERVER).udp(40_000, 53, b"question");
         assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
     }
-    let (_, sent) = bench.sent().remove(0);
+    let (_, sent) = bench.take_sent().remove(0);
     source_port(&sent)
 }
 
@@ -37,10 +37,10 @@ fn offloaded_flow_entry_matches_the_sessions_translation_and_next_hop() {
     let forward = FlowEntry {
         waypoint: None,
         ingress: Giid(1),
-        groups: xdp::Groups::default(),
+        groups: xdp::FlowGroups::default(),
         mac: LAN_VIRTUAL_MAC,
-        ingress_key: key((CLIENT, 40_000), (SERVER, 53)),
-        egress_key: key((EXTERNAL_IP, external), (SERVER, 53)),
+        ingress_key: udp_flow_key((CLIENT, 40_000), (SERVER, 53)),
+        egress_key: udp_flow_key((EXTERNAL_IP, external), (SERVER, 53)),
         neighbor: NeighborKey {
             interface: Giid(2),
             ip: SERVER.parse().unwrap(),
@@ -77,11 +77,11 @@ fn slow_path_packets_keep_a_correct_flow_entry_and_restore_a_missing_one() {
 }
 
 #[test]
-fn a_flow_with_checksum_offload_is_offloaded() {
+fn flow_with_partial_checksums_is_offloaded_to_the_fast_path() {
     let mut bench = TestBench::active();
     for _ in 0..2 {
         let frame = from_client(SERVER).udp(40_000, 53, b"question");
-        let sent = bench.receive_at(0, LAN, frame, Offload::ChecksumMissing);
+        let sent = bench.receive_on_shard(0, LAN, frame, Offload::ChecksumMissing);
         assert_eq!(sent, Ok(Outcome::Sent));
     }
     assert_eq!(bench.take_offloaded().len(), 1);
@@ -110,7 +110,7 @@ fn fast_path_traffic_keeps_a_session_alive() {
         bench.advance(Duration::from_secs(100));
         bench.out.fast_path_usage.last_packet_at = seen;
         while bench.shards[0].expire(&mut bench.out) {}
-        bench.sessions()
+        bench.session_count()
     };
     let now = bench.now + Duration::from_secs(99);
     assert_eq!(step(&mut bench, Some(now)), 1);
@@ -118,7 +118,7 @@ fn fast_path_traffic_keeps_a_session_alive() {
     assert_eq!(step(&mut bench, Some(now)), 0);
     assert_eq!(
         bench.out.evicted_flows,
-        [key((CLIENT, 40_000), (SERVER, 53))]
+        [udp_flow_key((CLIENT, 40_000), (SERVER, 53))]
     );
 }
 
@@ -129,14 +129,14 @@ fn standby_offloads_sessions_replicated_from_the_active_node() {
     let external = send_two_requests(&mut first);
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(first.receive(WAN, answer), Ok(Outcome::Sent));
-    let changes = first.changes();
+    let changes = first.take_changes();
 
     let mut second = TestBench::with_plan(plan(NodeId(2), 1));
     second.shards[0].install(&changes, &mut second.out);
     let offloaded = second.take_offloaded();
     let arrives: Vec<_> = offloaded.iter().map(|flow| flow.ingress_key).collect();
-    let forward = key((CLIENT, 40_000), (SERVER, 53));
-    let reverse = key((SERVER, 53), (EXTERNAL_IP, external));
+    let forward = udp_flow_key((CLIENT, 40_000), (SERVER, 53));
+    let reverse = udp_flow_key((SERVER, 53), (EXTERNAL_IP, external));
     assert_eq!(arrives, [forward, reverse]);
     assert_eq!(
         first.take_offloaded()[0],
@@ -159,9 +159,13 @@ fn fast_path_generation_change_restarts_the_idle_timeout() {
         bench.generation = generation;
         bench.advance(Duration::from_secs(seconds));
         while bench.shards[0].expire(&mut bench.out) {}
-        bench.sessions()
+        bench.session_count()
     };
     assert_eq!(sessions_after(8, 2), 1);
-    assert_eq!(sessions_after(8, 2), 1, "ten seconds from then");
+    assert_eq!(
+        sessions_after(8, 2),
+        1,
+        "the idle timeout restarts at the generation change"
+    );
     assert_eq!(sessions_after(8, 2), 0);
 }

@@ -4,7 +4,7 @@ use forwarding::Outcome;
 use forwarding::io::port::{Offload, VnetHeader};
 use types::{DropReason, MacAddr};
 
-use crate::support::frames::{FrameBuilder, quoted};
+use crate::support::frames::{FrameBuilder, icmp_error_body};
 use crate::support::{
     CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_HOST_V6, DMZ_MAC, GATEWAY,
     GATEWAY_V6, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER, TestBench,
@@ -33,15 +33,16 @@ fn icmp_message(frame: &[u8]) -> &[u8] {
     }
 }
 
-/// Asserts that the client got this ICMP error about `original`, and got it from `src`.
-fn assert_error(sent: &[u8], src: &str, kind: u8, code: u8, word: [u8; 4], original: &[u8]) {
+/// Asserts that `sent` is an ICMP error from `src` to the client about `original`, with the type `kind`, the `code`,
+/// and `word` as the rest of its header.
+fn assert_icmp_error(sent: &[u8], src: &str, kind: u8, code: u8, word: [u8; 4], original: &[u8]) {
     let dst = if src.contains(':') { CLIENT_V6 } else { CLIENT };
     let mac = if src.contains(':') {
         LAN_VIRTUAL_MAC_V6
     } else {
         LAN_VIRTUAL_MAC
     };
-    let mut body = quoted(original);
+    let mut body = icmp_error_body(original);
     body[..4].copy_from_slice(&word);
     let limit = if src.contains(':') {
         1280 - 44
@@ -93,7 +94,7 @@ fn partial_checksum_from_checksum_offload_is_completed() {
     let complete = from_client(DMZ_HOST).udp(40_000, 53, b"question");
     let mut partial = complete.clone();
     partial[40..42].copy_from_slice(&[0x12, 0x34]);
-    let result = bench.receive_at(0, LAN, partial, Offload::ChecksumMissing);
+    let result = bench.receive_on_shard(0, LAN, partial, Offload::ChecksumMissing);
     assert_eq!(result, Ok(Outcome::Sent));
     let expected = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT, DMZ_HOST).ttl(63);
     assert_eq!(bench.only_sent().1, expected.udp(40_000, 53, b"question"));
@@ -110,7 +111,7 @@ fn expired_ttl_returns_icmp_time_exceeded() {
         );
         let (port, sent) = bench.only_sent();
         assert_eq!(port, LAN);
-        assert_error(&sent, GATEWAY, 11, 0, [0; 4], &frame);
+        assert_icmp_error(&sent, GATEWAY, 11, 0, [0; 4], &frame);
     }
 }
 
@@ -122,10 +123,10 @@ fn expired_hop_limit_returns_icmpv6_time_exceeded() {
         bench.receive(LAN, frame.clone()),
         Err(DropReason::TtlExceeded)
     );
-    assert_error(&bench.only_sent().1, GATEWAY_V6, 3, 0, [0; 4], &frame);
+    assert_icmp_error(&bench.only_sent().1, GATEWAY_V6, 3, 0, [0; 4], &frame);
 }
 
-/// RFC 1191 §4: the error carries the MTU of the next link.
+/// Checks that the ICMP error for an oversized packet carries the MTU of the next link (RFC 1191 §4).
 #[test]
 fn oversized_packet_with_df_returns_fragmentation_needed_with_the_mtu() {
     let mut bench = TestBench::active();
@@ -133,13 +134,13 @@ fn oversized_packet_with_df_returns_fragmentation_needed_with_the_mtu() {
         .dont_fragment()
         .udp(1, 2, &[7; 1000 - 28]);
     assert_eq!(bench.receive(LAN, fits), Ok(Outcome::Sent));
-    bench.sent();
+    bench.take_sent();
 
     let frame = from_client(DMZ_HOST)
         .dont_fragment()
         .udp(1, 2, &[7; 1000 - 27]);
     assert_eq!(bench.receive(LAN, frame.clone()), Err(DropReason::TooBig));
-    assert_error(
+    assert_icmp_error(
         &bench.only_sent().1,
         GATEWAY,
         3,
@@ -155,7 +156,7 @@ fn oversized_ipv6_packet_returns_packet_too_big() {
     let mut bench = TestBench::active();
     let frame = from_client_v6().udp(1, 2, &[7; 1400]);
     assert_eq!(bench.receive(LAN, frame.clone()), Err(DropReason::TooBig));
-    assert_error(
+    assert_icmp_error(
         &bench.only_sent().1,
         GATEWAY_V6,
         2,
@@ -172,11 +173,14 @@ fn oversized_packet_without_df_is_fragmented() {
     let frame = from_client(DMZ_HOST).udp(1, 2, &data);
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
 
-    let sent = bench.sent();
+    let sent = bench.take_sent();
     let build = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT, DMZ_HOST).ttl(63);
-    let datagram = build.datagram(1, 2, &data);
-    let first = build.clone().fragment(0, true).ip(17, &datagram[..976]);
-    let second = build.fragment(976, false).ip(17, &datagram[976..]);
+    let datagram = build.udp_datagram(1, 2, &data);
+    let first = build
+        .clone()
+        .fragment(0, true)
+        .ip_frame(17, &datagram[..976]);
+    let second = build.fragment(976, false).ip_frame(17, &datagram[976..]);
     assert_eq!(sent, [(DMZ, first), (DMZ, second)]);
 }
 
@@ -185,7 +189,7 @@ fn destinations_without_a_route_are_unreachable() {
     let mut bench = TestBench::active();
     let frame = from_client("198.18.0.9").udp(1, 2, b"x");
     assert_eq!(bench.receive(LAN, frame.clone()), Err(DropReason::NoRoute));
-    assert_error(&bench.only_sent().1, GATEWAY, 3, 0, [0; 4], &frame);
+    assert_icmp_error(&bench.only_sent().1, GATEWAY, 3, 0, [0; 4], &frame);
 }
 
 #[test]
@@ -200,11 +204,11 @@ fn policy_drops_send_no_icmp_error() {
         assert_eq!(bench.receive(LAN, frame), Err(reason), "{dst}");
     }
     assert_eq!(
-        bench.sent().len(),
+        bench.take_sent().len(),
         1,
         "only the missing route causes an ICMP error"
     );
-    assert_eq!(bench.sessions(), 0);
+    assert_eq!(bench.session_count(), 0);
 }
 
 #[test]
@@ -243,13 +247,13 @@ fn martian_and_multicast_addresses_are_dropped() {
         let frame = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, src, dst).udp(1, 2, b"x");
         assert_eq!(bench.receive(LAN, frame), Err(reason), "{src} -> {dst}");
     }
-    assert!(bench.sent().is_empty());
+    assert!(bench.take_sent().is_empty());
 }
 
 #[test]
 fn transit_vrrp_and_unsolicited_echo_replies_are_dropped() {
     let mut bench = TestBench::active();
-    let frame = from_client(DMZ_HOST).ip(112, &[0; 16]);
+    let frame = from_client(DMZ_HOST).ip_frame(112, &[0; 16]);
     assert_eq!(
         bench.receive(LAN, frame),
         Err(DropReason::UnsupportedProtocol)
@@ -266,9 +270,9 @@ fn icmp_errors_are_rate_limited() {
         let frame = from_client(DMZ_HOST).ttl(1).udp(1, 2, b"x");
         assert_eq!(bench.receive(LAN, frame), Err(DropReason::TtlExceeded));
     }
-    assert_eq!(bench.sent().len(), 100);
-    assert_eq!(bench.drops(DropReason::IcmpRateLimited), 150);
-    assert_eq!(bench.drops(DropReason::TtlExceeded), 250);
+    assert_eq!(bench.take_sent().len(), 100);
+    assert_eq!(bench.drop_count(DropReason::IcmpRateLimited), 150);
+    assert_eq!(bench.drop_count(DropReason::TtlExceeded), 250);
 }
 
 /// The offload information that the kernel attaches to a TCP GSO frame with segment size `size`.
@@ -286,15 +290,15 @@ fn gso_frame_is_forwarded_unsegmented_if_its_segments_fit_the_mtu() {
     let client = from_client(DMZ_HOST).dont_fragment();
     let syn = client.tcp((40_000, 443), 0x02, 1, 0, b"");
     assert_eq!(bench.receive(LAN, syn), Ok(Outcome::Sent));
-    bench.sent();
+    bench.take_sent();
     let large = client.tcp((40_000, 443), 0x10, 2, 1, &[5; 4000]);
 
     let fits = gso_with_segment_size(960);
-    let result = bench.receive_at(0, LAN, large.clone(), fits);
+    let result = bench.receive_on_shard(0, LAN, large.clone(), fits);
     assert_eq!(result, Ok(Outcome::Sent));
     assert_eq!(bench.only_sent().1.len(), large.len());
     assert_eq!(bench.out.offloads.last(), Some(&fits));
 
-    let result = bench.receive_at(0, LAN, large, gso_with_segment_size(961));
+    let result = bench.receive_on_shard(0, LAN, large, gso_with_segment_size(961));
     assert_eq!(result, Err(DropReason::TooBig));
 }

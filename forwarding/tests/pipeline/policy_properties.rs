@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use forwarding::analysis::{
-    Analysis, AssertionResult, Change, ChangeKind, Expectation, Site, Target, Translation,
+    AccessChange, Analysis, AnalysisInput, AssertionResult, ChangeKind, DeliveryTarget,
+    Expectation, Translation,
 };
 use forwarding::model::plan::{PortIndex, Topology};
 use forwarding::{NextHops, Outcome, Plan, Routing};
@@ -14,22 +15,24 @@ use session::policy::{
     NatRules, Policy, PolicyInput, RangeSet, Scope, ServiceInput, StaticMapping, TenantInput,
     Transport, address_key, interface_key, protocol_keys, transport_key,
 };
-use types::digest::mix;
+use types::digest::splitmix64;
 use types::{Direction, Endpoint, FlowKey, Giid, Hop, NodeId, Protocol};
 
 use crate::support::frames::FrameBuilder;
-use crate::support::plan::{plan, routes};
-use crate::support::rules::{REMOTE, forward, service, two_uplinks, uplink};
+use crate::support::plan::{fib_with_routes, plan};
+use crate::support::rules::{
+    UNROUTED_HOST, multi_wan_rules, port_forward_service, public_service, uplink_route,
+};
 use crate::support::{
     CLIENT, CLIENT_MAC, CLIENT_V6, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_HOST_V6, EXTERNAL_IP, GATEWAY,
     GATEWAY_V6, LAN_DEVICE_MAC, SERVER, TestBench, WAN_DEVICE_MAC,
 };
 
-const SEEDS: u64 = 48;
-const PROBES: usize = 250;
-const DEVICES: [types::MacAddr; 3] = [LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC];
+const SEED_COUNT: u64 = 48;
+const PROBES_PER_SEED: usize = 250;
+const DEVICE_MACS: [types::MacAddr; 3] = [LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC];
 
-/// Senders by port, with a spoofed one.
+/// The test senders, as ingress port index and source address, including a spoofed one.
 const SOURCES: [(usize, &str); 10] = [
     (0, CLIENT),
     (0, "192.0.2.200"),
@@ -37,7 +40,7 @@ const SOURCES: [(usize, &str); 10] = [
     (0, CLIENT_V6),
     (0, DMZ_HOST),
     (1, SERVER),
-    (1, REMOTE),
+    (1, UNROUTED_HOST),
     (2, DMZ_HOST),
     (2, "198.19.9.9"),
     (2, DMZ_HOST_V6),
@@ -69,34 +72,35 @@ const PREFIXES: [&str; 10] = [
     "::/0",
     "2001:db8:3::/64",
 ];
-const PORTS: [u16; 4] = [22, 53, 80, 8080];
+const DESTINATION_PORTS: [u16; 4] = [22, 53, 80, 8080];
 const SOURCE_PORTS: [u16; 2] = [1_000, 2_000];
 const TENANTS: [&str; 3] = ["staff", "admin.staff", "guest"];
 
-/// Stands for the destination of a packet that the router answers.
-const ROUTER: Endpoint = Endpoint::new(IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0);
+/// A placeholder destination for packets that the router itself answers.
+const ROUTER_DESTINATION: Endpoint = Endpoint::new(IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0);
 
-struct Random(u64);
+struct RandomGenerator(u64);
 
-/// A first packet and the port on which it arrives.
+/// A test flow's first packet: the index of its ingress port, and its flow key.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 struct Probe(usize, FlowKey);
 
-/// The egress interface and the translated destination; `None` for a reply of the router.
-type Delivered = Option<(Giid, Endpoint)>;
+/// Where a packet was delivered: the egress interface and the translated destination, or `None` if the router itself
+/// replied.
+type Delivery = Option<(Giid, Endpoint)>;
 
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = mix(self.0.wrapping_add(1));
+impl RandomGenerator {
+    fn next_below(&mut self, limit: usize) -> usize {
+        self.0 = splitmix64(self.0.wrapping_add(1));
         usize::try_from(self.0 % limit as u64).unwrap()
     }
 
     fn pick<T: Clone>(&mut self, items: &[T]) -> T {
-        items[self.below(items.len())].clone()
+        items[self.next_below(items.len())].clone()
     }
 
     fn one_in(&mut self, count: usize) -> bool {
-        self.below(count) == 0
+        self.next_below(count) == 0
     }
 
     fn condition(&mut self, rarity: usize, set: impl Fn(&mut Self) -> RangeSet) -> Condition {
@@ -109,7 +113,8 @@ impl Random {
 
     fn flow_match(&mut self) -> FlowMatch {
         let prefix = |it: &mut Self| RangeSet::of_prefixes([it.pick(&PREFIXES).parse().unwrap()]);
-        let interface = |it: &mut Self| single(interface_key(Some(Giid(it.pick(&[1, 2, 3])))));
+        let interface =
+            |it: &mut Self| singleton_set(interface_key(Some(Giid(it.pick(&[1, 2, 3])))));
         let mut conditions = FlowMatch {
             tenants: Vec::from_iter(self.one_in(4).then(|| self.pick(&TENANTS).into())),
             excluded_tenants: Vec::from_iter(self.one_in(8).then(|| self.pick(&TENANTS).into())),
@@ -117,18 +122,21 @@ impl Random {
             egress: self.condition(4, interface),
             source: self.condition(3, prefix),
             destination: self.condition(2, prefix),
-            transport: self.condition(2, |it| it.transport().keys()),
+            transport: self.condition(2, |it| it.transport().to_range_set()),
             source_port: Condition::default(),
         };
         if self.one_in(6) {
             conditions.transport = Condition::within(protocol_keys(Protocol::UDP).into());
-            conditions.source_port = Condition::within(single(SOURCE_PORTS[0].into()));
+            conditions.source_port = Condition::within(singleton_set(SOURCE_PORTS[0].into()));
         }
         conditions
     }
 
     fn transport(&mut self) -> Transport {
-        let (first, protocol) = (self.pick(&PORTS), self.pick(&[6, 6, 17, 17, 1, 47]));
+        let (first, protocol) = (
+            self.pick(&DESTINATION_PORTS),
+            self.pick(&[6, 6, 17, 17, 1, 47]),
+        );
         match Protocol(protocol) {
             protocol @ (Protocol::TCP | Protocol::UDP) => Transport {
                 protocol,
@@ -144,20 +152,21 @@ impl Random {
         } else {
             self.pick(&PREFIXES)
         };
-        let mut service = match self.below(6) {
-            0 | 1 => service(prefix, Vec::new()),
-            2 if name > 0 => forward(EXTERNAL_IP, 8080, &["192.0.2.99"]),
-            3 | 4 if has_two_uplinks => {
-                service(prefix, vec![uplink(SERVER, 1, 1), uplink(DMZ_HOST, 1, 1)])
-            }
-            _ => service(prefix, vec![uplink(SERVER, 1, 1)]),
+        let mut service = match self.next_below(6) {
+            0 | 1 => public_service(prefix, Vec::new()),
+            2 if name > 0 => port_forward_service(EXTERNAL_IP, 8080, &["192.0.2.99"]),
+            3 | 4 if has_two_uplinks => public_service(
+                prefix,
+                vec![uplink_route(SERVER, 1, 1), uplink_route(DMZ_HOST, 1, 1)],
+            ),
+            _ => public_service(prefix, vec![uplink_route(SERVER, 1, 1)]),
         };
         service.name = format!("s{name}").into();
         service.scope = self.pick(&[Scope::Public, Scope::Public, Scope::Private]);
         if service.transports.is_empty() && self.one_in(4) {
             service.transports.push(self.transport());
         }
-        for _ in 0..self.below(3) {
+        for _ in 0..self.next_below(3) {
             service.access.push(AccessRule {
                 tenant: self.one_in(2).then(|| self.pick(&TENANTS).into()),
                 prefix: self
@@ -169,38 +178,38 @@ impl Random {
         service
     }
 
-    /// Two plans with the same interfaces, and with some services and rules in common.
-    fn plans(&mut self) -> [Plan; 2] {
+    /// Generates two random plans with the same interfaces, and with some services and rules in common.
+    fn plan_pair(&mut self) -> [Plan; 2] {
         let (mut base, has_two_uplinks) = (plan(NodeId(1), 1), self.one_in(3));
         base.interfaces[2].tenant = (!has_two_uplinks).then(|| "guest".into());
         let more = [("198.18.5.0/24", 1, CLIENT), ("0.0.0.0/0", 2, SERVER)];
-        let fib = routes(&more[..=self.below(2)]);
+        let fib = fib_with_routes(&more[..=self.next_below(2)]);
         let nat = if has_two_uplinks {
-            two_uplinks()
+            multi_wan_rules()
         } else {
-            one_to_one()
+            one_to_one_nat_rules()
         };
         let mut services: Vec<_> = (0..5).map(|it| self.service(it, has_two_uplinks)).collect();
         let mut rules = Vec::new();
         [8, 2].map(|new_rules| {
-            let changed = self.below(services.len());
+            let changed = self.next_below(services.len());
             services[changed] = self.service(changed, has_two_uplinks);
             rules.retain(|_| !self.one_in(4));
-            for number in 0..self.below(new_rules) {
+            for number in 0..self.next_below(new_rules) {
                 let action =
                     self.pick(&[Action::Allow, Action::Allow, Action::Drop, Action::Reject]);
                 let rule =
                     FirewallRule::new(number.try_into().unwrap(), action, self.flow_match(), "");
-                rules.insert(self.below(rules.len() + 1), rule);
+                rules.insert(self.next_below(rules.len() + 1), rule);
             }
             let mut fib = fib.clone();
             if self.one_in(3) {
                 let blackhole = fib::Path::new(fib::Origin::Static, 1, fib::Target::Blackhole);
-                fib.offer("198.19.7.0/24".parse().unwrap(), blackhole);
+                fib.insert_if_better("198.19.7.0/24".parse().unwrap(), blackhole);
             }
             let input = PolicyInput {
                 services: services.clone(),
-                tenants: tenants(),
+                tenants: lan_tenants(),
                 ..PolicyInput::default()
             };
             let policy = Policy::new(input)
@@ -216,7 +225,7 @@ impl Random {
 
     fn probes(&mut self) -> BTreeSet<Probe> {
         let mut probes = BTreeSet::new();
-        while probes.len() < PROBES {
+        while probes.len() < PROBES_PER_SEED {
             let ((port, source), destination) = (self.pick(&SOURCES), self.pick(&DESTINATIONS));
             let [source, destination] =
                 [source, destination].map(|it| it.parse::<IpAddr>().unwrap());
@@ -233,7 +242,9 @@ impl Random {
                 Protocol(47),
             ]);
             let (from, to) = match protocol {
-                Protocol::TCP | Protocol::UDP => (self.pick(&SOURCE_PORTS), self.pick(&PORTS)),
+                Protocol::TCP | Protocol::UDP => {
+                    (self.pick(&SOURCE_PORTS), self.pick(&DESTINATION_PORTS))
+                }
                 _ => (0, 0),
             };
             let key = FlowKey {
@@ -254,11 +265,11 @@ impl Random {
     }
 }
 
-fn single(key: u128) -> RangeSet {
+fn singleton_set(key: u128) -> RangeSet {
     (key, key).into()
 }
 
-fn tenants() -> Vec<TenantInput> {
+fn lan_tenants() -> Vec<TenantInput> {
     let members = [
         ("staff", "0.0.0.0/0"),
         ("staff", "::/0"),
@@ -274,18 +285,18 @@ fn tenants() -> Vec<TenantInput> {
     members.map(tenant).into()
 }
 
-fn one_to_one() -> NatRules {
-    let remote = "203.0.113.64/28".parse().unwrap();
+fn one_to_one_nat_rules() -> NatRules {
+    let public_prefix = "203.0.113.64/28".parse().unwrap();
     let wan = InterfaceRules {
-        proxied: vec![remote],
+        proxied_prefixes: vec![public_prefix],
         gateways: vec![SERVER.parse().unwrap()],
         ..InterfaceRules::default()
     };
     let mapping = StaticMapping {
-        inner: Giid(1),
-        outer: Some(Giid(2)),
-        local: "192.0.2.0/28".parse().unwrap(),
-        remote,
+        inside_interface: Giid(1),
+        outside_interface: Some(Giid(2)),
+        inside_prefix: "192.0.2.0/28".parse().unwrap(),
+        public_prefix,
     };
     NatRules::new([(Giid(2), wan)].into(), &[mapping])
 }
@@ -295,7 +306,7 @@ impl Probe {
         let FlowKey { src, dst, protocol } = self.1;
         let build = FrameBuilder::new(
             CLIENT_MAC,
-            DEVICES[self.0],
+            DEVICE_MACS[self.0],
             &src.ip.to_string(),
             &dst.ip.to_string(),
         );
@@ -303,12 +314,13 @@ impl Probe {
             Protocol::TCP => build.tcp((src.port, dst.port), 2, 1, 0, b""),
             Protocol::UDP => build.udp(src.port, dst.port, b""),
             Protocol::ICMP | Protocol::ICMPV6 => build.echo(true, 0, b""),
-            Protocol(number) => build.ip(number, &[0; 8]),
+            Protocol(number) => build.ip_frame(number, &[0; 8]),
         }
     }
 
-    /// The keys of its fields, in the order of a flow box.
-    fn fields(self) -> [u128; 4] {
+    /// The probe's destination, transport, source and source port as `RangeSet` values, in the order that the flow
+    /// analysis uses.
+    fn range_keys(self) -> [u128; 4] {
         let FlowKey { src, dst, protocol } = self.1;
         [
             address_key(dst.ip),
@@ -319,9 +331,10 @@ impl Probe {
     }
 
     fn flow_match(self) -> FlowMatch {
-        let [destination, transport, source, source_port] =
-            self.fields().map(|it| Condition::within(single(it)));
-        let ingress = Condition::within(single(self.0 as u128 + 1));
+        let [destination, transport, source, source_port] = self
+            .range_keys()
+            .map(|it| Condition::within(singleton_set(it)));
+        let ingress = Condition::within(singleton_set(self.0 as u128 + 1));
         FlowMatch {
             ingress,
             source,
@@ -332,8 +345,8 @@ impl Probe {
         }
     }
 
-    /// Its translated destination, if it is among the flows of `change`.
-    fn destination_in(self, change: &Change) -> Option<Endpoint> {
+    /// The probe's translated destination, if the probe is among the flows of `change`.
+    fn destination_in(self, change: &AccessChange) -> Option<Endpoint> {
         let (flows, dst) = (&change.flows, self.1.dst);
         let sets = [
             &flows.destinations,
@@ -344,15 +357,17 @@ impl Probe {
         let is_in = change.ingress.as_str() == ["lan", "wan", "dmz"][self.0]
             && sets
                 .iter()
-                .zip(self.fields())
+                .zip(self.range_keys())
                 .all(|(set, key)| set.contains(key));
         is_in.then(|| match change.target {
-            Target::Router => ROUTER,
-            Target::Host(address, port) => {
+            DeliveryTarget::Router => ROUTER_DESTINATION,
+            DeliveryTarget::Host(address, port) => {
                 let ip = match address {
                     Translation::None => dst.ip,
                     Translation::Fixed(ip) => ip,
-                    Translation::Mapped { .. } => one_to_one().to_local(dst.ip).unwrap().1,
+                    Translation::Mapped { .. } => {
+                        one_to_one_nat_rules().to_inside_address(dst.ip).unwrap().1
+                    }
                 };
                 Endpoint::new(ip, port.unwrap_or(dst.port))
             }
@@ -360,16 +375,16 @@ impl Probe {
     }
 }
 
-/// An active node on which the uplink `dead` has failed.
-fn bench(plan: &Plan, (giid, gateway): (u16, &str)) -> TestBench {
-    let mut bench = TestBench::edited(1, |it| *it = plan.clone());
-    let dead = [Hop {
+/// Creates an active node with `plan`, on which the next hop `gateway` on interface `giid` is dead.
+fn bench_with_dead_gateway(plan: &Plan, (giid, gateway): (u16, &str)) -> TestBench {
+    let mut bench = TestBench::with_edited_plan(1, |it| *it = plan.clone());
+    let dead_gateways = [Hop {
         interface: Giid(giid),
         neighbor: gateway.parse().unwrap(),
     }]
     .into();
     let next_hops = Arc::new(NextHops {
-        dead,
+        dead_gateways,
         ..NextHops::default()
     });
     bench.shared.routing.store(Arc::new(Routing {
@@ -380,22 +395,22 @@ fn bench(plan: &Plan, (giid, gateway): (u16, &str)) -> TestBench {
     bench
 }
 
-/// Sends real packets, once for each preferred uplink. An entry is `None` where the flow is dropped.
-struct Observer([TestBench; 2]);
+/// Determines where flows are delivered by sending packets through two nodes, each with a different uplink dead.
+struct DeliveryObserver([TestBench; 2]);
 
-impl Observer {
+impl DeliveryObserver {
     fn new(plan: &Plan) -> Self {
-        Self([(3, DMZ_HOST), (2, SERVER)].map(|dead| bench(plan, dead)))
+        Self([(3, DMZ_HOST), (2, SERVER)].map(|dead| bench_with_dead_gateway(plan, dead)))
     }
 
-    fn observe(&mut self, probe: Probe) -> [Option<Delivered>; 2] {
+    fn observe(&mut self, probe: Probe) -> [Option<Delivery>; 2] {
         self.0.each_mut().map(|bench| {
             let outcome = bench.receive(PortIndex(probe.0), probe.frame());
             let table = bench.shards[0].table();
             let session = table
                 .lookup(&probe.1)
                 .and_then(|it| table.get(it.slot))
-                .map(route_of);
+                .map(egress_and_destination);
             // Two hosts cannot share a portless mapping, so an empty policy ends the session.
             if session.is_some() && probe.1.protocol.is_portless() {
                 let plan = bench.topology.plan.clone();
@@ -416,40 +431,40 @@ impl Observer {
         self.observe(probe)
             .into_iter()
             .flatten()
-            .map(|it| it.map_or(ROUTER, |(_, to)| to))
+            .map(|it| it.map_or(ROUTER_DESTINATION, |(_, to)| to))
             .collect()
     }
 }
 
-fn route_of(session: &session::Session) -> (Giid, Endpoint) {
+fn egress_and_destination(session: &session::Session) -> (Giid, Endpoint) {
     (
         session.hop(Direction::Forward).interface,
         session.key(Direction::Reverse).src,
     )
 }
 
-fn site(plan: &Plan) -> Site {
-    Site {
-        topology: Topology::new(plan.clone(), &DEVICES),
+fn analysis_site(plan: &Plan) -> AnalysisInput {
+    AnalysisInput {
+        topology: Topology::new(plan.clone(), &DEVICE_MACS),
         routing: Routing::default(),
         peer_addresses: RangeSet::default(),
         local_services: Vec::new(),
-        learning: Vec::new(),
-        asserts_egress: true,
+        dynamic_route_interfaces: Vec::new(),
+        has_egress_assertion: true,
     }
 }
 
 #[test]
-fn the_access_difference_agrees_with_the_pipeline() {
+fn computed_access_changes_between_two_policies_match_real_forwarding() {
     let mut differing = 0;
-    for seed in 0..SEEDS {
-        let mut random = Random(seed << 32);
-        let plans = random.plans();
-        let (sites, mut analysis) = (plans.each_ref().map(site), Analysis::default());
-        let [old, new] = sites.each_ref().map(|it| analysis.reach(it));
-        let changes = analysis.difference(&old, &new, usize::MAX);
-        assert_eq!(analysis.difference(&new, &new, usize::MAX), []);
-        let mut observers = plans.each_ref().map(Observer::new);
+    for seed in 0..SEED_COUNT {
+        let mut random = RandomGenerator(seed << 32);
+        let plans = random.plan_pair();
+        let (sites, mut analysis) = (plans.each_ref().map(analysis_site), Analysis::default());
+        let [old, new] = sites.each_ref().map(|it| analysis.analyze(it));
+        let changes = analysis.access_changes(&old, &new, usize::MAX);
+        assert_eq!(analysis.access_changes(&new, &new, usize::MAX), []);
+        let mut observers = plans.each_ref().map(DeliveryObserver::new);
         for probe in random.probes() {
             let [before, after] = observers.each_mut().map(|it| it.destinations(probe));
             let listed = |kind| -> BTreeSet<_> {
@@ -476,22 +491,25 @@ fn the_access_difference_agrees_with_the_pipeline() {
 }
 
 #[test]
-fn assertions_agree_with_the_pipeline() {
+fn policy_assertion_results_match_real_forwarding() {
     let (mut holding, mut broken) = (0, 0);
-    for seed in 0..SEEDS {
-        let mut random = Random((SEEDS + seed) << 32);
-        let [plan, _] = random.plans();
-        let (site, mut analysis, mut observer) =
-            (site(&plan), Analysis::default(), Observer::new(&plan));
-        let reach = analysis.reach(&site);
-        let is_broken = |it: &AssertionResult| matches!(it, AssertionResult::Broken(_));
+    for seed in 0..SEED_COUNT {
+        let mut random = RandomGenerator((SEED_COUNT + seed) << 32);
+        let [plan, _] = random.plan_pair();
+        let (site, mut analysis, mut observer) = (
+            analysis_site(&plan),
+            Analysis::default(),
+            DeliveryObserver::new(&plan),
+        );
+        let reach = analysis.analyze(&site);
+        let is_broken = |it: &AssertionResult| matches!(it, AssertionResult::Violated(_));
         for probe in random.probes().into_iter().step_by(5) {
             let paths = observer.observe(probe).map(|it| it.is_some());
             let [never, always] = [Expectation::Never, Expectation::Always]
-                .map(|it| analysis.check(&reach, &probe.flow_match(), it, true));
+                .map(|it| analysis.check_assertion(&reach, &probe.flow_match(), it, true));
             // `never` also names the flows that are translated to the destination.
             let is_translated =
-                matches!(&never, AssertionResult::Broken(it) if it.key.dst != probe.1.dst);
+                matches!(&never, AssertionResult::Violated(it) if it.key.dst != probe.1.dst);
             assert!(
                 is_translated || is_broken(&never) == paths.contains(&true),
                 "seed {seed}: {probe:?}"
@@ -502,8 +520,8 @@ fn assertions_agree_with_the_pipeline() {
             holding += usize::from(holds);
         }
         for expectation in [Expectation::Never, Expectation::Always].repeat(10) {
-            if let AssertionResult::Broken(example) =
-                analysis.check(&reach, &random.flow_match(), expectation, true)
+            if let AssertionResult::Violated(example) =
+                analysis.check_assertion(&reach, &random.flow_match(), expectation, true)
             {
                 let port = plan
                     .interfaces
@@ -530,23 +548,23 @@ fn assertions_agree_with_the_pipeline() {
 #[test]
 fn no_session_outlives_the_policy_that_allowed_it() {
     let (mut ended, mut kept) = (0, 0);
-    for seed in 0..SEEDS {
-        let mut random = Random((2 * SEEDS + seed) << 32);
-        let [old, new] = random.plans();
-        let mut running = bench(&old, random.pick(&[(2, SERVER), (3, DMZ_HOST)]));
+    for seed in 0..SEED_COUNT {
+        let mut random = RandomGenerator((2 * SEED_COUNT + seed) << 32);
+        let [old, new] = random.plan_pair();
+        let mut running = bench_with_dead_gateway(&old, random.pick(&[(2, SERVER), (3, DMZ_HOST)]));
         for probe in random.probes() {
             let _any_outcome = running.receive(PortIndex(probe.0), probe.frame());
         }
-        let opened = running.sessions();
+        let opened = running.session_count();
         running.shared.routing.store(Arc::default());
         running.reconfigure(new.clone());
         running.start_batch();
         running.revalidate();
-        ended += opened - running.sessions();
-        let mut observer = Observer::new(&new);
+        ended += opened - running.session_count();
+        let mut observer = DeliveryObserver::new(&new);
         for (_, session) in running.shards[0].table().iter() {
             // A session without a route carries nothing.
-            if !session.hop(Direction::Forward).is_closed() {
+            if !session.hop(Direction::Forward).is_unrouted() {
                 let port = usize::from(session.ingress_interface(Direction::Forward).0 - 1);
                 let probe = Probe(port, session.key(Direction::Forward));
                 let allowed = observer.observe(probe);
@@ -557,7 +575,7 @@ fn no_session_outlives_the_policy_that_allowed_it() {
                         .interface(giid)
                         .is_some_and(|it| it.is_multi_wan)
                 };
-                let (egress, destination) = route_of(session);
+                let (egress, destination) = egress_and_destination(session);
                 let is_allowed = allowed.iter().flatten().flatten().any(|(by, to)| {
                     *to == destination && (*by == egress || is_uplink(*by) && is_uplink(egress))
                 });

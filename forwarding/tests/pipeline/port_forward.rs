@@ -4,121 +4,125 @@ use forwarding::Outcome;
 use session::policy::{NatRules, Scope, ServiceInput};
 use types::DropReason;
 
-use crate::support::frames::{FrameBuilder, UDP, quoted};
-use crate::support::rules::{REMOTE, forward, service, two_uplinks};
+use crate::support::frames::{FrameBuilder, UDP, icmp_error_body};
+use crate::support::rules::{UNROUTED_HOST, multi_wan_rules, port_forward_service, public_service};
 use crate::support::{
     CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST_V6, DMZ_MAC, EXTERNAL_IP, LAN,
     LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC,
     from_client, from_server, source_port,
 };
 
-/// Enough source ports to use every shard.
-const PORTS: core::ops::Range<u16> = 40_000..40_016;
-const NEIGHBOR: &str = "192.0.2.10";
+/// The source ports of the test flows: enough to spread them over every shard.
+const SOURCE_PORTS: core::ops::Range<u16> = 40_000..40_016;
+const OTHER_LAN_HOST: &str = "192.0.2.10";
 
-fn services(port: u16, targets: &[&str]) -> Vec<ServiceInput> {
+fn port_forward_services(port: u16, targets: &[&str]) -> Vec<ServiceInput> {
     vec![
-        forward(EXTERNAL_IP, port, targets),
-        service("203.0.113.0/24", Vec::new()),
+        port_forward_service(EXTERNAL_IP, port, targets),
+        public_service("203.0.113.0/24", Vec::new()),
     ]
 }
 
-fn bench() -> TestBench {
-    let mut bench = TestBench::with_rules(services(8080, &[CLIENT]), two_uplinks());
+fn port_forward_bench() -> TestBench {
+    let mut bench =
+        TestBench::with_rules(port_forward_services(8080, &[CLIENT]), multi_wan_rules());
     bench.set_neighbors(&[
         (1, CLIENT, CLIENT_MAC),
-        (1, NEIGHBOR, DMZ_MAC),
+        (1, OTHER_LAN_HOST, DMZ_MAC),
         (2, SERVER, SERVER_MAC),
     ]);
     bench.start_batch();
     bench
 }
 
-fn inbound() -> FrameBuilder {
-    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, REMOTE, EXTERNAL_IP)
+fn from_remote_host() -> FrameBuilder {
+    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, UNROUTED_HOST, EXTERNAL_IP)
 }
 
-fn delivered(source: &str) -> FrameBuilder {
+fn as_received_by_target(source: &str) -> FrameBuilder {
     FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, source, CLIENT).ttl(63)
 }
 
-fn returned() -> FrameBuilder {
-    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, REMOTE).ttl(63)
+fn as_received_by_remote() -> FrameBuilder {
+    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, UNROUTED_HOST).ttl(63)
 }
 
 #[track_caller]
-fn exchange(bench: &mut TestBench, public: u16) {
-    for port in PORTS {
+fn assert_udp_round_trips(bench: &mut TestBench, public: u16) {
+    for port in SOURCE_PORTS {
         assert_eq!(
-            bench.assert_forwarded(WAN, inbound().udp(port, public, b"q")),
-            delivered(REMOTE).udp(port, 80, b"q")
+            bench.assert_forwarded(WAN, from_remote_host().udp(port, public, b"q")),
+            as_received_by_target(UNROUTED_HOST).udp(port, 80, b"q")
         );
         assert_eq!(
-            bench.assert_forwarded(LAN, from_client(REMOTE).udp(80, port, b"a")),
-            returned().udp(public, port, b"a")
+            bench.assert_forwarded(LAN, from_client(UNROUTED_HOST).udp(80, port, b"a")),
+            as_received_by_remote().udp(public, port, b"a")
         );
     }
 }
 
 #[test]
-fn sessions_survive_a_takeover_and_resharding() {
-    let mut bench = bench();
-    exchange(&mut bench, 8080);
+fn port_forwarded_sessions_survive_a_takeover_and_resharding() {
+    let mut bench = port_forward_bench();
+    assert_udp_round_trips(&mut bench, 8080);
     let mut next = bench.fail_over();
-    assert_eq!(next.take_offloaded().len(), 2 * PORTS.len());
-    exchange(&mut next, 8080);
+    assert_eq!(next.take_offloaded().len(), 2 * SOURCE_PORTS.len());
+    assert_udp_round_trips(&mut next, 8080);
     next.begin_resharding(3);
-    exchange(&mut next, 8080);
-    assert_eq!(next.sessions(), PORTS.len());
-    assert!(next.counters.iter().all(|it| it.opened.get() == 0));
+    assert_udp_round_trips(&mut next, 8080);
+    assert_eq!(next.session_count(), SOURCE_PORTS.len());
+    assert!(next.counters.iter().all(|it| it.sessions_opened.get() == 0));
 }
 
 #[test]
-fn other_ports_denied_senders_and_internal_sources_are_dropped() {
-    let mut bench = bench();
+fn port_forward_drops_other_ports_denied_senders_and_spoofed_lan_sources() {
+    let mut bench = port_forward_bench();
     assert_eq!(
-        bench.receive(WAN, inbound().udp(1, 8081, b"")),
+        bench.receive(WAN, from_remote_host().udp(1, 8081, b"")),
         Err(DropReason::UnsolicitedInbound)
     );
-    let spoofed = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, NEIGHBOR, EXTERNAL_IP);
+    let spoofed = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, OTHER_LAN_HOST, EXTERNAL_IP);
     assert_eq!(
         bench.receive(WAN, spoofed.udp(1, 8080, b"")),
         Err(DropReason::MartianSource)
     );
-    bench.commit(
+    bench.commit_policy(
         vec![ServiceInput {
             scope: Scope::Private,
-            ..forward(EXTERNAL_IP, 8080, &[CLIENT])
+            ..port_forward_service(EXTERNAL_IP, 8080, &[CLIENT])
         }],
-        two_uplinks(),
+        multi_wan_rules(),
     );
     assert_eq!(
-        bench.receive(WAN, inbound().udp(1, 8080, b"")),
+        bench.receive(WAN, from_remote_host().udp(1, 8080, b"")),
         Err(DropReason::AccessDenied)
     );
 }
 
 #[test]
-fn a_reflected_session_comes_from_the_public_address() {
+fn nat_reflection_translates_the_lan_source_to_the_public_address() {
     for public in [EXTERNAL_IP, "203.0.113.80"] {
-        let mut bench = bench();
-        bench.commit(vec![forward(public, 8080, &[CLIENT])], two_uplinks());
-        let request = FrameBuilder::new(DMZ_MAC, LAN_VIRTUAL_MAC, NEIGHBOR, public);
-        let seen: Vec<_> = PORTS
+        let mut bench = port_forward_bench();
+        bench.commit_policy(
+            vec![port_forward_service(public, 8080, &[CLIENT])],
+            multi_wan_rules(),
+        );
+        let request = FrameBuilder::new(DMZ_MAC, LAN_VIRTUAL_MAC, OTHER_LAN_HOST, public);
+        let seen: Vec<_> = SOURCE_PORTS
             .map(|port| bench.assert_forwarded(LAN, request.udp(port, 8080, b"q")))
             .collect();
         for mut node in [bench.fail_over(), bench] {
-            for (port, frame) in PORTS.zip(&seen) {
+            for (port, frame) in SOURCE_PORTS.zip(&seen) {
                 let outside = source_port(frame);
-                assert_eq!(*frame, delivered(public).udp(outside, 80, b"q"));
+                assert_eq!(*frame, as_received_by_target(public).udp(outside, 80, b"q"));
                 let expected =
-                    FrameBuilder::new(LAN_VIRTUAL_MAC, DMZ_MAC, public, NEIGHBOR).ttl(63);
+                    FrameBuilder::new(LAN_VIRTUAL_MAC, DMZ_MAC, public, OTHER_LAN_HOST).ttl(63);
                 assert_eq!(
                     node.assert_forwarded(LAN, from_client(public).udp(80, outside, b"a")),
                     expected.udp(8080, port, b"a")
                 );
             }
-            assert_eq!(node.sessions_after(1_000), 0);
+            assert_eq!(node.sessions_after_seconds(1_000), 0);
             assert_eq!(node.shared.nat.lock().ports_in_use(), 0);
         }
     }
@@ -126,65 +130,72 @@ fn a_reflected_session_comes_from_the_public_address() {
 
 #[test]
 fn icmp_errors_are_translated_and_hide_inner_routers() {
-    let mut bench = bench();
-    for port in PORTS {
-        let request = bench.assert_forwarded(WAN, inbound().udp(port, 8080, b"q"));
-        let error = FrameBuilder::new(DMZ_MAC, LAN_VIRTUAL_MAC, NEIGHBOR, REMOTE).icmp(
-            3,
-            1,
-            &quoted(&request),
-        );
+    let mut bench = port_forward_bench();
+    for port in SOURCE_PORTS {
+        let request = bench.assert_forwarded(WAN, from_remote_host().udp(port, 8080, b"q"));
+        let error = FrameBuilder::new(DMZ_MAC, LAN_VIRTUAL_MAC, OTHER_LAN_HOST, UNROUTED_HOST)
+            .icmp(3, 1, &icmp_error_body(&request));
         assert_eq!(
             bench.assert_forwarded(LAN, error),
-            returned().icmp(3, 1, &quoted(&inbound().ttl(63).udp(port, 8080, b"q")))
+            as_received_by_remote().icmp(
+                3,
+                1,
+                &icmp_error_body(&from_remote_host().ttl(63).udp(port, 8080, b"q"))
+            )
         );
-        let reply = bench.assert_forwarded(LAN, from_client(REMOTE).udp(80, port, b"a"));
-        let original = from_client(REMOTE).ttl(63).udp(80, port, b"a");
+        let reply = bench.assert_forwarded(LAN, from_client(UNROUTED_HOST).udp(80, port, b"a"));
+        let original = from_client(UNROUTED_HOST).ttl(63).udp(80, port, b"a");
         assert_eq!(
-            bench.assert_forwarded(WAN, from_server().icmp(3, 4, &quoted(&reply))),
-            delivered(SERVER).icmp(3, 4, &quoted(&original))
+            bench.assert_forwarded(WAN, from_server().icmp(3, 4, &icmp_error_body(&reply))),
+            as_received_by_target(SERVER).icmp(3, 4, &icmp_error_body(&original))
         );
     }
 }
 
 #[test]
 fn fragments_in_reverse_order_open_a_session() {
-    let mut bench = bench();
-    for port in PORTS {
+    let mut bench = port_forward_bench();
+    for port in SOURCE_PORTS {
         let pieces = |build: FrameBuilder, to| {
             let build = FrameBuilder { id: port, ..build };
-            let datagram = build.datagram(port, to, &[3; 100]);
+            let datagram = build.udp_datagram(port, to, &[3; 100]);
             [
-                build.clone().fragment(0, true).ip(UDP, &datagram[..56]),
-                build.fragment(56, false).ip(UDP, &datagram[56..]),
+                build
+                    .clone()
+                    .fragment(0, true)
+                    .ip_frame(UDP, &datagram[..56]),
+                build.fragment(56, false).ip_frame(UDP, &datagram[56..]),
             ]
         };
-        let [first, last] = pieces(inbound(), 8080);
+        let [first, last] = pieces(from_remote_host(), 8080);
         assert_eq!(bench.receive(WAN, last), Ok(Outcome::Waiting));
         bench.receive(WAN, first).unwrap();
         assert_eq!(
-            bench.sent(),
-            pieces(delivered(REMOTE), 80).map(|it| (LAN, it))
+            bench.take_sent(),
+            pieces(as_received_by_target(UNROUTED_HOST), 80).map(|it| (LAN, it))
         );
     }
 }
 
 #[test]
-fn a_new_forward_shares_its_port_with_an_existing_session() {
-    let mut bench = bench();
-    let port = bench.handshake(50_000);
-    bench.commit(services(port, &[CLIENT]), two_uplinks());
-    exchange(&mut bench, port);
+fn new_port_forward_coexists_with_a_source_nat_session_on_the_same_port() {
+    let mut bench = port_forward_bench();
+    let port = bench.open_tcp_connection(50_000);
+    bench.commit_policy(port_forward_services(port, &[CLIENT]), multi_wan_rules());
+    assert_udp_round_trips(&mut bench, port);
     for mut node in [bench.fail_over(), bench] {
-        exchange(&mut node, port);
-        for source in PORTS {
-            node.assert_forwarded(WAN, inbound().tcp((source, port), 0x02, 1, 0, b""));
-            node.assert_forwarded(LAN, from_client(REMOTE).tcp((80, source), 0x12, 1, 2, b""));
+        assert_udp_round_trips(&mut node, port);
+        for source in SOURCE_PORTS {
+            node.assert_forwarded(WAN, from_remote_host().tcp((source, port), 0x02, 1, 0, b""));
+            node.assert_forwarded(
+                LAN,
+                from_client(UNROUTED_HOST).tcp((80, source), 0x12, 1, 2, b""),
+            );
         }
         let data = node.assert_forwarded(WAN, from_server().tcp((443, port), 0x10, 10, 2, b"x"));
         assert_eq!(
             data,
-            delivered(SERVER).tcp((443, 50_000), 0x10, 10, 2, b"x")
+            as_received_by_target(SERVER).tcp((443, 50_000), 0x10, 10, 2, b"x")
         );
     }
 }
@@ -192,26 +203,29 @@ fn a_new_forward_shares_its_port_with_an_existing_session() {
 #[test]
 fn source_nat_takes_a_forwarded_port_only_if_no_other_is_left() {
     // The node's port block is 1536 to 2047.
-    let mut bench = TestBench::with_rules(services(1600, &[NEIGHBOR]), two_uplinks());
+    let mut bench = TestBench::with_rules(
+        port_forward_services(1600, &[OTHER_LAN_HOST]),
+        multi_wan_rules(),
+    );
     let outside = |bench: &mut TestBench, port| {
         source_port(&bench.assert_forwarded(LAN, from_client(SERVER).udp(port, 53, b"")))
     };
     assert_eq!(outside(&mut bench, 1601), 1601);
     assert_ne!(outside(&mut bench, 1600), 1600);
-    bench.commit(
+    bench.commit_policy(
         (1500..2500)
-            .flat_map(|port| services(port, &[CLIENT]))
+            .flat_map(|port| port_forward_services(port, &[CLIENT]))
             .collect(),
-        two_uplinks(),
+        multi_wan_rules(),
     );
     assert!((1536..2048).contains(&outside(&mut bench, 50_000)));
-    exchange(&mut bench, 2499);
+    assert_udp_round_trips(&mut bench, 2499);
 }
 
 #[test]
-fn two_sessions_between_the_same_ports_stay_apart() {
-    let mut bench = bench();
-    for port in PORTS {
+fn inbound_and_outbound_sessions_between_the_same_endpoints_keep_separate_translations() {
+    let mut bench = port_forward_bench();
+    for port in SOURCE_PORTS {
         let outside =
             source_port(&bench.assert_forwarded(LAN, from_client(SERVER).udp(80, port, b"")));
         let seen = source_port(&bench.assert_forwarded(WAN, from_server().udp(port, 8080, b"")));
@@ -227,37 +241,46 @@ fn two_sessions_between_the_same_ports_stay_apart() {
 }
 
 #[test]
-fn sessions_keep_their_target_until_it_is_removed() {
-    let mut bench = bench();
-    exchange(&mut bench, 8080);
-    bench.commit(services(8080, &[NEIGHBOR, CLIENT]), two_uplinks());
-    exchange(&mut bench, 8080);
-    bench.commit(services(8080, &[NEIGHBOR]), two_uplinks());
-    for port in PORTS {
+fn port_forwarded_session_keeps_its_target_host_until_that_is_unconfigured() {
+    let mut bench = port_forward_bench();
+    assert_udp_round_trips(&mut bench, 8080);
+    bench.commit_policy(
+        port_forward_services(8080, &[OTHER_LAN_HOST, CLIENT]),
+        multi_wan_rules(),
+    );
+    assert_udp_round_trips(&mut bench, 8080);
+    bench.commit_policy(
+        port_forward_services(8080, &[OTHER_LAN_HOST]),
+        multi_wan_rules(),
+    );
+    for port in SOURCE_PORTS {
         assert_eq!(
-            bench.assert_forwarded(WAN, inbound().udp(port, 8080, b""))[..6],
+            bench.assert_forwarded(WAN, from_remote_host().udp(port, 8080, b""))[..6],
             DMZ_MAC.0
         );
     }
-    assert_eq!(bench.sessions(), PORTS.len());
-    bench.commit(services(9, &[NEIGHBOR]), two_uplinks());
-    for port in PORTS {
+    assert_eq!(bench.session_count(), SOURCE_PORTS.len());
+    bench.commit_policy(
+        port_forward_services(9, &[OTHER_LAN_HOST]),
+        multi_wan_rules(),
+    );
+    for port in SOURCE_PORTS {
         assert_eq!(
-            bench.receive(WAN, inbound().udp(port, 8080, b"")),
+            bench.receive(WAN, from_remote_host().udp(port, 8080, b"")),
             Err(DropReason::UnsolicitedInbound)
         );
     }
-    assert_eq!(bench.sessions(), 0);
+    assert_eq!(bench.session_count(), 0);
 }
 
 #[test]
-fn ipv6_ports_are_forwarded() {
+fn port_forward_translates_ipv6_destinations() {
     let public = "2001:db8:3::1";
     let mut bench = TestBench::with_rules(
-        vec![forward(public, 8080, &[CLIENT_V6])],
+        vec![port_forward_service(public, 8080, &[CLIENT_V6])],
         NatRules::default(),
     );
-    for port in PORTS {
+    for port in SOURCE_PORTS {
         bench.assert_forwarded(
             DMZ,
             FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, DMZ_HOST_V6, public).udp(port, 8080, b"q"),

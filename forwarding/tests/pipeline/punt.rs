@@ -3,48 +3,55 @@
 use std::time::Duration;
 
 use forwarding::io::port::Offload;
-use forwarding::state::outbox::{InputFrame, Stage};
+use forwarding::state::outbox::{InputFrame, PipelineStage};
 use forwarding::{Outcome, PuntService, PuntVerdict, Subscription};
 use types::{DropReason, InterfaceAddress, MacAddr};
 
-use crate::support::frames::{FrameBuilder, quoted, solicitation};
+use crate::support::frames::{FrameBuilder, icmp_error_body, neighbor_solicitation};
 use crate::support::{
     CLIENT, CLIENT_MAC, EXTERNAL_IP, GATEWAY, LAN, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER,
     SERVER_MAC, TestBench, UTILITY_IP, WAN, WAN_VIRTUAL_MAC, WAN_VIRTUAL_MAC_V6, from_client,
     from_server,
 };
 
-fn subscribe(bench: &TestBench, service: PuntService) -> Subscription {
+fn subscribe_to_local(bench: &TestBench, service: PuntService) -> Subscription {
     let subscription = bench.shared.punt.subscribe(service);
     subscription.set_filter(|candidate| candidate.is_local.into());
     subscription
 }
 
-fn send_routed(bench: &mut TestBench, src: &str, dst: &str) -> Result<Outcome, DropReason> {
+fn send_from_local_service(
+    bench: &mut TestBench,
+    src: &str,
+    dst: &str,
+) -> Result<Outcome, DropReason> {
     let mut frame = FrameBuilder::new(MacAddr::PUNT_INTERFACE, MacAddr::PUNT_INTERFACE, src, dst)
         .udp(5_000, 53, b"query");
     let input = InputFrame {
         ingress: LAN,
         frame: &mut frame,
         offload: Offload::None,
-        stage: Stage::Routed,
+        stage: PipelineStage::LocalPacket,
     };
     bench.shards[0].process(input, &mut bench.out)
 }
 
 #[test]
-fn a_flood_affects_only_its_service_and_interface() {
+fn punt_rate_limit_applies_separately_per_service_and_interface() {
     let mut bench = crate::routing::bench_with_bgp_and_ospf();
-    let _host = subscribe(&bench, PuntService::Host);
+    let _host = subscribe_to_local(&bench, PuntService::Host);
     let ntp = from_server().udp(123, 123, b"time");
     for (service, frame) in [
         (PuntService::Host, ntp.clone()),
-        (PuntService::Ospf, from_server().ip(89, &[2; 44])),
+        (PuntService::Ospf, from_server().ip_frame(89, &[2; 44])),
     ] {
         let results = (0..2_000).map(|_| bench.receive(WAN, frame.clone()));
-        assert_eq!(results.flatten().count(), service.limit().1 as usize);
+        assert_eq!(
+            results.flatten().count(),
+            service.rate_and_burst().1 as usize
+        );
     }
-    assert_eq!(bench.drops(DropReason::PuntRateLimited), 3_000);
+    assert_eq!(bench.drop_count(DropReason::PuntRateLimited), 3_000);
     assert_eq!(
         bench.receive(WAN, from_server().tcp((50_000, 179), 2, 1, 0, b"")),
         Ok(Outcome::Consumed)
@@ -60,7 +67,7 @@ fn a_flood_affects_only_its_service_and_interface() {
 #[test]
 fn dhcp_broadcasts_are_punted_and_transit_renewals_are_forwarded() {
     let mut bench = TestBench::active();
-    let mut server = subscribe(&bench, PuntService::DhcpServer);
+    let mut server = subscribe_to_local(&bench, PuntService::DhcpServer);
     let discover = FrameBuilder::new(CLIENT_MAC, MacAddr::BROADCAST, "0.0.0.0", "255.255.255.255")
         .udp(68, 67, &[1; 300]);
     assert_eq!(bench.receive(LAN, discover.clone()), Ok(Outcome::Consumed));
@@ -76,18 +83,18 @@ fn dhcp_broadcasts_are_punted_and_transit_renewals_are_forwarded() {
 #[test]
 fn the_host_gets_fragments_and_icmp_errors_but_no_spoofed_or_denied_packets() {
     let mut bench = TestBench::active();
-    let mut host = subscribe(&bench, PuntService::Host);
-    let datagram = from_client(GATEWAY).datagram(5_000, 53, &[0; 56]);
+    let mut host = subscribe_to_local(&bench, PuntService::Host);
+    let datagram = from_client(GATEWAY).udp_datagram(5_000, 53, &[0; 56]);
     let reply =
         FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, GATEWAY, CLIENT).udp(53, 5_000, b"answer");
     for frame in [
         from_client(GATEWAY)
             .fragment(0, true)
-            .ip(17, &datagram[..32]),
+            .ip_frame(17, &datagram[..32]),
         from_client(GATEWAY)
             .fragment(32, false)
-            .ip(17, &datagram[32..]),
-        from_client(GATEWAY).icmp(3, 3, &quoted(&reply)),
+            .ip_frame(17, &datagram[32..]),
+        from_client(GATEWAY).icmp(3, 3, &icmp_error_body(&reply)),
     ] {
         assert_eq!(bench.receive(LAN, frame.clone()), Ok(Outcome::Consumed));
         assert_eq!(host.try_next().unwrap().frame, frame);
@@ -104,10 +111,10 @@ fn the_host_gets_fragments_and_icmp_errors_but_no_spoofed_or_denied_packets() {
 }
 
 #[test]
-fn a_routed_packet_gets_the_egress_address_and_respects_the_role() {
+fn local_service_packet_gets_the_egress_address_and_standby_cannot_use_the_virtual_ip() {
     let mut bench = TestBench::active();
     assert_eq!(
-        send_routed(&mut bench, "198.19.0.1", SERVER),
+        send_from_local_service(&mut bench, "198.19.0.1", SERVER),
         Ok(Outcome::Sent)
     );
     assert_eq!(
@@ -120,11 +127,11 @@ fn a_routed_packet_gets_the_egress_address_and_respects_the_role() {
     );
     bench.become_standby();
     assert_eq!(
-        send_routed(&mut bench, GATEWAY, CLIENT),
+        send_from_local_service(&mut bench, GATEWAY, CLIENT),
         Err(DropReason::Standby)
     );
     assert_eq!(
-        send_routed(&mut bench, UTILITY_IP, CLIENT),
+        send_from_local_service(&mut bench, UTILITY_IP, CLIENT),
         Ok(Outcome::Sent)
     );
     assert_ne!(bench.only_sent().1[6..12], LAN_VIRTUAL_MAC.0);
@@ -137,14 +144,17 @@ fn one_link_local_address_answers_on_each_interface_that_has_it() {
         prefix_len: 64,
         utility: None,
     };
-    let mut bench = TestBench::edited(1, |plan| {
+    let mut bench = TestBench::with_edited_plan(1, |plan| {
         for interface in &mut plan.interfaces[..2] {
             interface.addresses.push(address);
         }
     });
     for (port, mac) in [(LAN, LAN_VIRTUAL_MAC_V6), (WAN, WAN_VIRTUAL_MAC_V6)] {
         let ping = FrameBuilder::new(CLIENT_MAC, mac, "fe80::9", "fe80::1").echo(true, 1, b"ping");
-        for request in [solicitation(CLIENT_MAC, "fe80::9", "fe80::1"), ping] {
+        for request in [
+            neighbor_solicitation(CLIENT_MAC, "fe80::9", "fe80::1"),
+            ping,
+        ] {
             assert_eq!(bench.receive(port, request), Ok(Outcome::Sent));
             let (egress, reply) = bench.only_sent();
             assert_eq!((egress, &reply[6..12]), (port, &mac.0[..]));

@@ -8,41 +8,41 @@ use session::table::Hops;
 use types::{Direction, DropReason, Giid, Hop, MacAddr, NodeId, SessionChange};
 
 use crate::support::frames::FrameBuilder;
-use crate::support::plan::routes;
+use crate::support::plan::fib_with_routes;
 use crate::support::{
     CLIENT, CLIENT_MAC, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, EPOCH, LAN, SERVER, SERVER_MAC,
     TestBench, WAN, from_client, from_server, plan, source_port,
 };
 
-/// Another router in the DMZ.
-const ROUTER: &str = "198.51.100.7";
-const ROUTER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 3, 7]);
+/// The address of a neighbouring router in the DMZ.
+const DMZ_ROUTER: &str = "198.51.100.7";
+const DMZ_ROUTER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 3, 7]);
 /// The gateway's own address in the DMZ.
 const DMZ_GATEWAY: &str = "198.51.100.1";
 
 /// The default test plan with the additional routes `more`.
 fn plan_with_routes(more: &[(&str, u16, &str)]) -> Plan {
     Plan {
-        fib: Arc::new(routes(more)),
+        fib: Arc::new(fib_with_routes(more)),
         ..plan(NodeId(1), 1)
     }
 }
 
 /// A plan that routes the server through the DMZ's router, with source NAT on the DMZ interface.
 fn plan_via_dmz() -> Plan {
-    let mut plan = plan_with_routes(&[("203.0.113.9/32", 3, ROUTER)]);
+    let mut plan = plan_with_routes(&[("203.0.113.9/32", 3, DMZ_ROUTER)]);
     plan.interfaces[2].source_nat = true;
     plan
 }
 
 /// An active test node that has the DMZ's router in its neighbour table.
-fn bench() -> TestBench {
+fn bench_with_dmz_router() -> TestBench {
     let mut bench = TestBench::active();
     bench.set_neighbors(&[
         (1, CLIENT, CLIENT_MAC),
         (2, SERVER, SERVER_MAC),
         (3, DMZ_HOST, DMZ_MAC),
-        (3, ROUTER, ROUTER_MAC),
+        (3, DMZ_ROUTER, DMZ_ROUTER_MAC),
     ]);
     bench.start_batch();
     bench
@@ -64,7 +64,7 @@ fn revalidate_all(bench: &mut TestBench) -> (u32, Duration) {
     let (started, mut batches) = (bench.now, 0);
     while let Some(due) = bench.shards[0].revalidation_due() {
         bench.advance(due.saturating_since(bench.now));
-        bench.shards[0].revalidate_some(&mut bench.out);
+        bench.shards[0].revalidate_next_batch(&mut bench.out);
         batches += 1;
     }
     (batches, bench.now - started)
@@ -72,55 +72,56 @@ fn revalidate_all(bench: &mut TestBench) -> (u32, Duration) {
 
 #[test]
 fn existing_session_follows_a_route_change() {
-    let mut bench = bench();
+    let mut bench = bench_with_dmz_router();
     for _ in 0..3 {
         assert_eq!(
             send_request(&mut bench, 40_000, DMZ_HOST),
             Ok(Outcome::Sent)
         );
     }
-    bench.changes();
-    bench.sent();
+    bench.take_changes();
+    bench.take_sent();
     bench.take_offloaded();
 
-    bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, ROUTER)]));
+    bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, DMZ_ROUTER)]));
     assert_eq!(
         send_request(&mut bench, 40_000, DMZ_HOST),
         Ok(Outcome::Sent)
     );
-    assert_eq!(sent_egress(&mut bench), (DMZ, ROUTER_MAC, 40_000));
-    let [SessionChange::Put(record)] = &bench.changes()[..] else {
+    assert_eq!(sent_egress(&mut bench), (DMZ, DMZ_ROUTER_MAC, 40_000));
+    let [SessionChange::Put(record)] = &bench.take_changes()[..] else {
         panic!("the change is published");
     };
     assert_eq!(
         record.forward_hop.neighbor,
-        ROUTER.parse::<std::net::IpAddr>().unwrap()
+        DMZ_ROUTER.parse::<std::net::IpAddr>().unwrap()
     );
     // The old flow entry is evicted before the new one is offloaded.
     assert_eq!(bench.out.evicted_flows, [record.forward]);
     let neighbor = NeighborKey {
         interface: Giid(3),
-        ip: ROUTER.parse().unwrap(),
+        ip: DMZ_ROUTER.parse().unwrap(),
     };
     assert_eq!(bench.take_offloaded().last().unwrap().neighbor, neighbor);
 
-    let answer =
-        FrameBuilder::new(ROUTER_MAC, DMZ_DEVICE_MAC, DMZ_HOST, CLIENT).udp(53, 40_000, b"answer");
+    let answer = FrameBuilder::new(DMZ_ROUTER_MAC, DMZ_DEVICE_MAC, DMZ_HOST, CLIENT)
+        .udp(53, 40_000, b"answer");
     assert_eq!(bench.receive(DMZ, answer), Ok(Outcome::Sent));
-    assert_eq!(bench.counters[0].modified.get(), 1);
+    assert_eq!(bench.counters[0].sessions_modified.get(), 1);
 }
 
-/// Each modified session is replicated, so the rate is limited to leave capacity for new sessions.
+/// Checks that revalidation is rate limited, because each modified session is replicated and new sessions need capacity
+/// too.
 #[test]
 fn idle_sessions_are_revalidated_at_a_limited_rate() {
-    let mut bench = bench();
+    let mut bench = bench_with_dmz_router();
     for port in 0..600 {
         assert_eq!(
             send_request(&mut bench, 20_000 + port, DMZ_HOST),
             Ok(Outcome::Sent)
         );
     }
-    bench.changes();
+    bench.take_changes();
     bench.reconfigure(plan_with_routes(&[]));
     let (batches, time) = revalidate_all(&mut bench);
     assert_eq!(
@@ -128,23 +129,26 @@ fn idle_sessions_are_revalidated_at_a_limited_rate() {
         (3, Duration::ZERO),
         "nothing has changed for them"
     );
-    assert_eq!(bench.changes().len(), 0);
+    assert_eq!(bench.take_changes().len(), 0);
 
-    bench.reconfigure(plan_with_routes(&[("198.51.100.0/25", 3, ROUTER)]));
+    bench.reconfigure(plan_with_routes(&[("198.51.100.0/25", 3, DMZ_ROUTER)]));
     let (batches, time) = revalidate_all(&mut bench);
     assert_eq!((batches, time), (3, Duration::from_micros(512 * 20)));
-    assert_eq!(bench.changes().len(), 600);
+    assert_eq!(bench.take_changes().len(), 600);
     let counters = &bench.counters[0];
     assert_eq!(
-        (counters.modified.get(), counters.pending_revalidation.get()),
+        (
+            counters.sessions_modified.get(),
+            counters.pending_revalidation.get()
+        ),
         (600, 0)
     );
-    assert!(!bench.shards[0].revalidate_some(&mut bench.out));
+    assert!(!bench.shards[0].revalidate_next_batch(&mut bench.out));
 }
 
 #[test]
 fn session_is_removed_when_the_new_policy_denies_it() {
-    let mut bench = bench();
+    let mut bench = bench_with_dmz_router();
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
     let (_, _, external) = sent_egress(&mut bench);
     let closed = Plan {
@@ -156,15 +160,16 @@ fn session_is_removed_when_the_new_policy_denies_it() {
         send_request(&mut bench, 40_000, SERVER),
         Err(DropReason::NoService)
     );
-    assert_eq!(bench.sessions(), 0);
+    assert_eq!(bench.session_count(), 0);
     let answer = from_server().udp(53, external, b"late");
     assert!(bench.receive(WAN, answer).is_err());
 }
 
-/// The server identifies the session by the WAN address, so moving it to another NAT address would break it.
+/// Checks that a NAT session keeps its egress after a route change, because another NAT address would break it at the
+/// server.
 #[test]
 fn nat_session_keeps_its_egress_while_new_sessions_use_the_new_route() {
-    let mut bench = bench();
+    let mut bench = bench_with_dmz_router();
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
     let known = sent_egress(&mut bench);
     bench.reconfigure(plan_via_dmz());
@@ -173,22 +178,22 @@ fn nat_session_keeps_its_egress_while_new_sessions_use_the_new_route() {
     assert_eq!(sent_egress(&mut bench), known);
     let answer = from_server().udp(53, known.2, b"answer");
     assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
-    bench.sent();
+    bench.take_sent();
 
     assert_eq!(send_request(&mut bench, 40_001, SERVER), Ok(Outcome::Sent));
     let (port, mac, _) = sent_egress(&mut bench);
-    assert_eq!((port, mac), (DMZ, ROUTER_MAC));
-    assert_eq!(bench.counters[0].modified.get(), 0);
+    assert_eq!((port, mac), (DMZ, DMZ_ROUTER_MAC));
+    assert_eq!(bench.counters[0].sessions_modified.get(), 0);
 }
 
 #[test]
 fn nat_session_moves_to_the_new_route_when_its_old_next_hop_fails() {
-    let mut bench = bench();
+    let mut bench = bench_with_dmz_router();
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    bench.sent();
+    bench.take_sent();
     bench.reconfigure(plan_via_dmz());
     revalidate_all(&mut bench);
-    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, ROUTER, ROUTER_MAC)]);
+    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, DMZ_ROUTER, DMZ_ROUTER_MAC)]);
     bench.start_batch();
     for _ in 0..3 {
         assert_eq!(
@@ -201,14 +206,14 @@ fn nat_session_moves_to_the_new_route_when_its_old_next_hop_fails() {
         ip: SERVER.parse().unwrap(),
     };
     bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
-    let mut all = bench.sent();
+    let mut all = bench.take_sent();
     assert_eq!(all.len(), 3, "all queued packets take the new route");
     let (port, sent) = all.remove(0);
-    assert_eq!((port, &sent[..6]), (DMZ, &ROUTER_MAC.0[..]));
+    assert_eq!((port, &sent[..6]), (DMZ, &DMZ_ROUTER_MAC.0[..]));
     let gateway: std::net::Ipv4Addr = DMZ_GATEWAY.parse().unwrap();
     assert_eq!(sent[26..30], gateway.octets());
-    assert_eq!(bench.drops(DropReason::NeighborUnreachable), 0);
-    assert_eq!(bench.sessions(), 1);
+    assert_eq!(bench.drop_count(DropReason::NeighborUnreachable), 0);
+    assert_eq!(bench.session_count(), 1);
 
     // Without an alternative route, a failed next hop does not end the session.
     bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC)]);
@@ -219,65 +224,67 @@ fn nat_session_moves_to_the_new_route_when_its_old_next_hop_fails() {
     );
     let neighbor = NeighborKey {
         interface: Giid(3),
-        ip: ROUTER.parse().unwrap(),
+        ip: DMZ_ROUTER.parse().unwrap(),
     };
     bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
-    assert_eq!(bench.drops(DropReason::NeighborUnreachable), 1);
-    assert_eq!(bench.sessions(), 1);
+    assert_eq!(bench.drop_count(DropReason::NeighborUnreachable), 1);
+    assert_eq!(bench.session_count(), 1);
 }
 
-/// The peer node owns the session now, and may be able to reach the next hop.
+/// Checks that a standby keeps a session whose next hop fails: the peer node owns it, and may be able to reach that
+/// next hop.
 #[test]
 fn standby_removes_no_session_when_a_next_hop_fails() {
-    let mut bench = bench();
+    let mut bench = bench_with_dmz_router();
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
     bench.reconfigure(plan_via_dmz());
     revalidate_all(&mut bench);
-    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, ROUTER, ROUTER_MAC)]);
+    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, DMZ_ROUTER, DMZ_ROUTER_MAC)]);
     bench.start_batch();
     assert_eq!(
         send_request(&mut bench, 40_000, SERVER),
         Ok(Outcome::Waiting)
     );
-    bench.changes();
+    bench.take_changes();
     bench.become_standby();
     let neighbor = NeighborKey {
         interface: Giid(2),
         ip: SERVER.parse().unwrap(),
     };
     bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
-    assert_eq!((bench.sessions(), bench.changes().len()), (1, 0));
+    assert_eq!((bench.session_count(), bench.take_changes().len()), (1, 0));
 }
 
-/// A route through another router is committed while packets are queued for an unreachable next hop.
+/// Checks that packets queued for an unreachable next hop take a route through another router that is committed
+/// meanwhile.
 #[test]
 fn packets_queued_for_a_failed_next_hop_take_a_newly_committed_route() {
     for is_revalidated in [false, true] {
-        let mut bench = bench();
+        let mut bench = bench_with_dmz_router();
         assert_eq!(
             send_request(&mut bench, 40_000, DMZ_HOST),
             Ok(Outcome::Sent)
         );
-        bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, ROUTER, ROUTER_MAC)]);
+        bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, DMZ_ROUTER, DMZ_ROUTER_MAC)]);
         bench.start_batch();
-        bench.sent();
+        bench.take_sent();
         assert_eq!(
             send_request(&mut bench, 40_000, DMZ_HOST),
             Ok(Outcome::Waiting)
         );
-        bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, ROUTER)]));
+        bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, DMZ_ROUTER)]));
         if is_revalidated {
             revalidate_all(&mut bench);
         }
-        let opened = bench.counters[0].opened.get();
+        let opened = bench.counters[0].sessions_opened.get();
         let neighbor = NeighborKey {
             interface: Giid(3),
             ip: DMZ_HOST.parse().unwrap(),
         };
         bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
-        assert_eq!(sent_egress(&mut bench), (DMZ, ROUTER_MAC, 40_000));
+        assert_eq!(sent_egress(&mut bench), (DMZ, DMZ_ROUTER_MAC, 40_000));
         assert_eq!(
-            bench.counters[0].opened.get(),
+            bench.counters[0].sessions_opened.get(),
             opened,
             "it is the same session"
         );
@@ -286,34 +293,34 @@ fn packets_queued_for_a_failed_next_hop_take_a_newly_committed_route() {
 
 #[test]
 fn session_is_reopened_on_the_new_route_when_its_nat_address_is_removed() {
-    let mut bench = bench();
+    let mut bench = bench_with_dmz_router();
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    bench.sent();
+    bench.take_sent();
     let mut next = plan_via_dmz();
     next.interfaces[1].addresses[0].ip = "203.0.113.2".parse().unwrap();
     bench.reconfigure(next);
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
     let (port, mac, _) = sent_egress(&mut bench);
-    assert_eq!((port, mac, bench.sessions()), (DMZ, ROUTER_MAC, 1));
+    assert_eq!((port, mac, bench.session_count()), (DMZ, DMZ_ROUTER_MAC, 1));
 }
 
 /// Only the active node changes sessions. A standby applies the plan changes that it skipped when it takes over.
 #[test]
-fn a_standby_modifies_nothing_until_it_takes_over() {
-    let mut bench = bench();
+fn standby_revalidates_sessions_only_after_it_takes_over() {
+    let mut bench = bench_with_dmz_router();
     assert_eq!(
         send_request(&mut bench, 40_000, DMZ_HOST),
         Ok(Outcome::Sent)
     );
-    bench.changes();
+    bench.take_changes();
     bench.become_standby();
-    bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, ROUTER)]));
+    bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, DMZ_ROUTER)]));
     assert_eq!(bench.shards[0].revalidation_due(), None);
-    assert!(!bench.shards[0].revalidate_some(&mut bench.out));
-    assert_eq!(bench.counters[0].modified.get(), 0);
+    assert!(!bench.shards[0].revalidate_next_batch(&mut bench.out));
+    assert_eq!(bench.counters[0].sessions_modified.get(), 0);
     bench.become_active(types::Epoch(EPOCH.0 + 1));
     revalidate_all(&mut bench);
-    assert_eq!(bench.counters[0].modified.get(), 1);
+    assert_eq!(bench.counters[0].sessions_modified.get(), 1);
 
     // The node that was active may never have received the commit.
     bench.become_standby();
@@ -321,28 +328,28 @@ fn a_standby_modifies_nothing_until_it_takes_over() {
     bench.advance(Duration::from_mins(2));
     bench.become_active(types::Epoch(EPOCH.0 + 2));
     revalidate_all(&mut bench);
-    assert_eq!(bench.counters[0].modified.get(), 2);
+    assert_eq!(bench.counters[0].sessions_modified.get(), 2);
 }
 
 /// A replicated next-hop change evicts the old flow entry from the standby's fast path.
 #[test]
 fn standby_installs_a_replicated_next_hop_change() {
-    let mut active = bench();
+    let mut active = bench_with_dmz_router();
     assert_eq!(
         send_request(&mut active, 40_000, DMZ_HOST),
         Ok(Outcome::Sent)
     );
     let mut standby = TestBench::standby();
-    standby.shards[0].install(&active.changes(), &mut standby.out);
+    standby.shards[0].install(&active.take_changes(), &mut standby.out);
     let before = standby.take_offloaded();
-    active.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, ROUTER)]));
+    active.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, DMZ_ROUTER)]));
     revalidate_all(&mut active);
-    standby.shards[0].install(&active.changes(), &mut standby.out);
+    standby.shards[0].install(&active.take_changes(), &mut standby.out);
     let after = standby.take_offloaded();
     assert_eq!(standby.out.evicted_flows, [before[0].ingress_key]);
     assert_eq!(
         after[0].neighbor.ip,
-        ROUTER.parse::<std::net::IpAddr>().unwrap()
+        DMZ_ROUTER.parse::<std::net::IpAddr>().unwrap()
     );
     let slot = standby.shards[0].table().slot_at(0).unwrap();
     let hop = |interface, neighbor: &str| Hop {
@@ -353,7 +360,7 @@ fn standby_installs_a_replicated_next_hop_change() {
     assert_eq!(
         session.hops(),
         Hops {
-            forward: hop(3, ROUTER),
+            forward: hop(3, DMZ_ROUTER),
             reverse: hop(1, CLIENT),
         }
     );
@@ -363,24 +370,25 @@ fn standby_installs_a_replicated_next_hop_change() {
     );
 }
 
-/// A node that forwards before it has caught up replays sessions that a later commit has ended.
+/// Checks that replicated sessions are revalidated on an active node, which may still be replaying sessions that a
+/// later commit has denied.
 #[test]
 fn an_active_node_ends_a_replicated_session_that_its_policy_denies() {
-    let mut former = bench();
+    let mut former = bench_with_dmz_router();
     assert_eq!(
         send_request(&mut former, 40_000, DMZ_HOST),
         Ok(Outcome::Sent)
     );
-    let (mut active, mut denying) = (bench(), plan_with_routes(&[]));
+    let (mut active, mut denying) = (bench_with_dmz_router(), plan_with_routes(&[]));
     active.become_active(types::Epoch(EPOCH.0 + 0x100));
     denying.policy = Arc::default();
     active.reconfigure(denying);
     revalidate_all(&mut active);
-    active.shards[0].install(&former.changes(), &mut active.out);
+    active.shards[0].install(&former.take_changes(), &mut active.out);
     assert!(active.take_offloaded().is_empty());
     assert!(send_request(&mut active, 40_000, DMZ_HOST).is_err());
     assert!(matches!(
-        active.changes()[..],
+        active.take_changes()[..],
         [SessionChange::Remove { .. }]
     ));
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fib::{Fib, Origin, Path, Target};
 use forwarding::io::port::Offload;
-use forwarding::state::outbox::{InputFrame, Stage};
+use forwarding::state::outbox::{InputFrame, PipelineStage};
 use forwarding::{Outcome, Routing, RoutingPuntFilter};
 use types::{DropReason, Giid, MacAddr};
 
@@ -16,8 +16,8 @@ use crate::support::{
 
 const REMOTE_HOST: &str = "198.18.0.7";
 const ALL_SPF_ROUTERS_MAC: MacAddr = MacAddr([1, 0, 0x5e, 0, 0, 5]);
-const SYN: u8 = 2;
-const OSPF: u8 = 89;
+const TCP_SYN: u8 = 2;
+const OSPF_PROTOCOL: u8 = 89;
 
 #[test]
 fn session_keeps_its_nat_port_across_a_route_withdrawal() {
@@ -29,7 +29,7 @@ fn session_keeps_its_nat_port_across_a_route_withdrawal() {
     set_learned_routes(&mut bench, &[]);
     assert_eq!(send_request(&mut bench), Err(DropReason::NoRoute));
     assert_eq!(
-        (bench.only_sent().0, bench.sessions()),
+        (bench.only_sent().0, bench.session_count()),
         (LAN, 1),
         "the client gets an ICMP error"
     );
@@ -50,9 +50,9 @@ fn continuous_route_changes_do_not_starve_session_revalidation() {
         set_learned_routes(&mut bench, &[prefix]);
         let due = bench.shards[0].revalidation_due().unwrap();
         bench.advance(due.saturating_since(bench.now));
-        bench.shards[0].revalidate_some(&mut bench.out);
+        bench.shards[0].revalidate_next_batch(&mut bench.out);
     }
-    assert_eq!(bench.counters[0].modified.get(), 1_000);
+    assert_eq!(bench.counters[0].sessions_modified.get(), 1_000);
     assert!(
         bench.shards[0].revalidation_due().is_some(),
         "the first sessions are revalidated again"
@@ -64,20 +64,33 @@ fn only_configured_bgp_and_ospf_traffic_is_punted_to_frr() {
     let mut bench = bench_with_bgp_and_ospf();
     let other_host = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, "203.0.113.66", EXTERNAL_IP);
     let hello = |src| {
-        FrameBuilder::new(SERVER_MAC, ALL_SPF_ROUTERS_MAC, src, "224.0.0.5").ip(OSPF, &[2; 44])
+        FrameBuilder::new(SERVER_MAC, ALL_SPF_ROUTERS_MAC, src, "224.0.0.5")
+            .ip_frame(OSPF_PROTOCOL, &[2; 44])
     };
     let through = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, "192.0.2.9");
     let forged = FrameBuilder::new(SERVER_MAC, LAN_VIRTUAL_MAC, SERVER, EXTERNAL_IP);
     for (port, frame, is_punted) in [
-        (WAN, from_server().tcp((50_000, 179), SYN, 1, 0, b""), true),
+        (
+            WAN,
+            from_server().tcp((50_000, 179), TCP_SYN, 1, 0, b""),
+            true,
+        ),
         (WAN, from_server().tcp((179, 50_000), 0x12, 1, 1, b""), true),
         (WAN, hello(SERVER), true),
-        (WAN, from_server().tcp((50_000, 22), SYN, 1, 0, b""), false),
+        (
+            WAN,
+            from_server().tcp((50_000, 22), TCP_SYN, 1, 0, b""),
+            false,
+        ),
         (WAN, from_server().udp(50_000, 3784, &[0; 24]), false),
-        (WAN, other_host.tcp((50_000, 179), SYN, 1, 0, b""), false),
-        (WAN, through.tcp((50_000, 179), SYN, 1, 0, b""), false),
+        (
+            WAN,
+            other_host.tcp((50_000, 179), TCP_SYN, 1, 0, b""),
+            false,
+        ),
+        (WAN, through.tcp((50_000, 179), TCP_SYN, 1, 0, b""), false),
         (LAN, hello("192.0.2.9"), false),
-        (LAN, forged.tcp((50_000, 179), SYN, 1, 0, b""), false),
+        (LAN, forged.tcp((50_000, 179), TCP_SYN, 1, 0, b""), false),
     ] {
         let _whatever = bench.receive(port, frame.clone());
         assert_eq!(bench.out.punted.pop().is_some(), is_punted, "{frame:?}");
@@ -98,11 +111,11 @@ fn frr_packets_use_the_virtual_mac_and_are_dropped_after_a_switchover() {
     };
     for (frame, mac) in [
         (
-            from_frr(SERVER).tcp((50_000, 179), SYN, 1, 0, b""),
+            from_frr(SERVER).tcp((50_000, 179), TCP_SYN, 1, 0, b""),
             SERVER_MAC,
         ),
         (
-            from_frr("224.0.0.5").ip(OSPF, &[2; 44]),
+            from_frr("224.0.0.5").ip_frame(OSPF_PROTOCOL, &[2; 44]),
             ALL_SPF_ROUTERS_MAC,
         ),
     ] {
@@ -112,7 +125,7 @@ fn frr_packets_use_the_virtual_mac_and_are_dropped_after_a_switchover() {
             (WAN, [&mac.0, &WAN_VIRTUAL_MAC.0, &frame[12..]].concat())
         );
     }
-    let unknown = from_frr("203.0.113.77").tcp((50_000, 179), SYN, 1, 0, b"");
+    let unknown = from_frr("203.0.113.77").tcp((50_000, 179), TCP_SYN, 1, 0, b"");
     assert_eq!(
         send_from_frr(&mut bench, unknown.clone()),
         Ok(Outcome::Waiting)
@@ -124,14 +137,14 @@ fn frr_packets_use_the_virtual_mac_and_are_dropped_after_a_switchover() {
 pub(crate) fn bench_with_bgp_and_ospf() -> TestBench {
     let mut bench = TestBench::active();
     let speaker = RoutingPuntFilter {
-        bgp: [SERVER.parse().unwrap()].into(),
-        ospf: [Giid(2)].into(),
+        bgp_neighbors: [SERVER.parse().unwrap()].into(),
+        ospf_interfaces: [Giid(2)].into(),
         ..RoutingPuntFilter::default()
     };
     bench.shared.routing.store(Arc::new(Routing {
         next_hops: Arc::default(),
         fib: Fib::default(),
-        speaker: Some(Arc::new(speaker)),
+        punt_filter: Some(Arc::new(speaker)),
     }));
     bench.start_batch();
     bench
@@ -142,7 +155,7 @@ fn send_from_frr(bench: &mut TestBench, mut frame: Vec<u8>) -> Result<Outcome, D
         ingress: WAN,
         frame: &mut frame,
         offload: Offload::None,
-        stage: Stage::FromFrr,
+        stage: PipelineStage::FromFrr,
     };
     bench.shards[0].process(input, &mut bench.out)
 }
@@ -151,16 +164,16 @@ fn send_from_frr(bench: &mut TestBench, mut frame: Vec<u8>) -> Result<Outcome, D
 fn set_learned_routes(bench: &mut TestBench, prefixes: &[&str]) {
     let mut fib = Fib::default();
     for prefix in prefixes {
-        let target = Target::hop(Giid(2), SERVER.parse().ok());
-        fib.offer(prefix.parse().unwrap(), Path::new(Origin::Bgp, 20, target));
+        let target = Target::single_hop(Giid(2), SERVER.parse().ok());
+        fib.insert_if_better(prefix.parse().unwrap(), Path::new(Origin::Bgp, 20, target));
     }
     bench.shared.routing.store(Arc::new(Routing {
         next_hops: Arc::default(),
         fib,
-        speaker: None,
+        punt_filter: None,
     }));
     bench.start_batch();
-    bench.sent();
+    bench.take_sent();
 }
 
 fn send_request(bench: &mut TestBench) -> Result<Outcome, DropReason> {

@@ -32,14 +32,14 @@ fn each_ended_session_is_counted_under_one_reason() {
             let external = source_port(&bench.only_sent().1);
             let frame = from_server().tcp((443, external), *answered, 1, 1, b"");
             bench.receive(WAN, frame).unwrap();
-            bench.sent();
+            bench.take_sent();
         }
     }
     bench.advance(Duration::from_hours(3));
     while bench.shards[0].expire(&mut bench.out) {}
     let session_stats = &bench.counters[0].session_stats;
     assert_eq!(
-        Ending::ALL.map(|it| session_stats.ended(it)),
+        Ending::ALL.map(|it| session_stats.ended_count(it)),
         [1, 1, 1, 0, 0, 0, 0, 0]
     );
     assert_eq!(session_stats.lifetimes().sum, Duration::from_hours(9));
@@ -67,7 +67,7 @@ fn session_setup_time_includes_queueing_and_ends_with_the_batch() {
         (Transport::Udp, true),
         (Transport::Udp, false),
     ]
-    .map(|(it, is_opened)| session_stats.setups(it, is_opened));
+    .map(|(it, is_opened)| session_stats.setup_times(it, is_opened));
     assert_eq!(
         found.map(|it| (it.count(), it.sum)),
         [(1, ms(1)), (1, ms(8)), (0, ms(0))]

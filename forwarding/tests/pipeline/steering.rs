@@ -2,18 +2,18 @@
 
 use forwarding::Outcome;
 use forwarding::io::port::Offload;
-use forwarding::state::steering::{Arrival, ShardIndex, Steering};
-use nat::{Block, Nat, Settings};
+use forwarding::state::steering::{ShardIndex, Steering, SteeringMode};
+use nat::{Nat, PortBlock, Settings};
 use proptest::prelude::*;
 use types::{DropReason, Endpoint, FlowKey, Instant, NodeId, Protocol};
 
-use crate::support::frames::{FrameBuilder, quoted};
+use crate::support::frames::{FrameBuilder, icmp_error_body};
 use crate::support::{
     CLIENT, CLIENT_MAC, EPOCH, EXTERNAL_IP, HandOver, LAN, LAN_VIRTUAL_MAC, SERVER, TestBench, WAN,
     from_client, from_server, plan, source_port,
 };
 
-fn bench(shards: usize) -> TestBench {
+fn bench_with_shards(shards: usize) -> TestBench {
     let mut bench = TestBench::with_plan(plan(NodeId(1), shards));
     bench.become_active(EPOCH);
     bench
@@ -29,10 +29,10 @@ proptest! {
         client_port in 1024_u16..,
         tcp: bool,
     ) {
-        let mut bench = bench(shards);
+        let mut bench = bench_with_shards(shards);
         let at = arrivals.map(|at| at % shards);
         let receive = |bench: &mut TestBench, at, port, frame| {
-            bench.receive_at(at, port, frame, Offload::None)
+            bench.receive_on_shard(at, port, frame, Offload::None)
         };
         let client = from_client(SERVER);
         let forward = if tcp {
@@ -58,23 +58,23 @@ proptest! {
         };
         prop_assert_eq!(answered, expected);
 
-        let error = from_server().icmp(3, 1, &quoted(&left));
+        let error = from_server().icmp(3, 1, &icmp_error_body(&left));
         prop_assert_eq!(receive(&mut bench, at[2], WAN, error), Ok(Outcome::Sent));
-        prop_assert_eq!(&bench.only_sent().1[42..], &forward_quote(&forward)[..]);
-        prop_assert_eq!(bench.sessions(), 1);
+        prop_assert_eq!(&bench.only_sent().1[42..], &quoted_after_one_hop(&forward)[..]);
+        prop_assert_eq!(bench.session_count(), 1);
 
         if !tcp {
-            let datagram = client.datagram(client_port, 443, &[3; 100]);
-            let first = client.clone().fragment(0, true).ip(17, &datagram[..56]);
-            let last = client.clone().fragment(56, false).ip(17, &datagram[56..]);
+            let datagram = client.udp_datagram(client_port, 443, &[3; 100]);
+            let first = client.clone().fragment(0, true).ip_frame(17, &datagram[..56]);
+            let last = client.clone().fragment(56, false).ip_frame(17, &datagram[56..]);
             prop_assert_eq!(receive(&mut bench, at[3], LAN, last), Ok(Outcome::Waiting));
             receive(&mut bench, at[4], LAN, first).unwrap();
-            let mut sent = bench.sent();
+            let mut sent = bench.take_sent();
             sent.sort_by_key(|(_, frame)| frame.len());
             prop_assert_eq!(sent.len(), 2);
             prop_assert_eq!(source_port(&sent[1].1), external);
         }
-        prop_assert_eq!(bench.sessions(), 1);
+        prop_assert_eq!(bench.session_count(), 1);
     }
 
     #[test]
@@ -88,24 +88,24 @@ proptest! {
         let (inside, peer) = (endpoint(inside), endpoint(peer));
         let external = EXTERNAL_IP.parse().unwrap();
         let mut nat = Nat::new(Settings::with_seed(seed), &[external]);
-        nat.grant(external, Block::new(0).unwrap());
+        nat.grant_block(external, PortBlock::new(0).unwrap());
         let steering = Steering::new(seed, shards, nat.directory());
         let protocol = Protocol::UDP;
         let forward = FlowKey { src: inside, dst: peer, protocol };
-        let owner = steering.shard(&forward, Arrival::Inside);
+        let owner = steering.owner_shard(&forward, SteeringMode::Inside);
         prop_assert!(owner.0 < shards);
-        prop_assert_eq!(steering.shard(&forward.reversed(), Arrival::Inside), owner);
+        prop_assert_eq!(steering.owner_shard(&forward.reversed(), SteeringMode::Inside), owner);
 
-        let mapping = nat.map(protocol, inside, external, Instant::START);
+        let mapping = nat.map_endpoint(protocol, inside, external, Instant::START);
         if let Ok(mapping) = mapping {
             let reverse = FlowKey { src: peer, dst: mapping.outside, protocol };
-            prop_assert_eq!(steering.shard(&reverse, Arrival::Outside), owner);
+            prop_assert_eq!(steering.owner_shard(&reverse, SteeringMode::Outside), owner);
         }
     }
 }
 
 /// The IP packet that an error about `frame` quotes after one hop.
-fn forward_quote(frame: &[u8]) -> Vec<u8> {
+fn quoted_after_one_hop(frame: &[u8]) -> Vec<u8> {
     let mut packet = frame[14..].to_vec();
     packet[8] -= 1;
     // Decrementing the TTL adds 0x0100 to the header checksum, with end-around carry.
@@ -117,11 +117,11 @@ fn forward_quote(frame: &[u8]) -> Vec<u8> {
 
 #[test]
 fn sessions_of_one_client_spread_over_all_shards() {
-    let mut bench = bench(4);
+    let mut bench = bench_with_shards(4);
     for client_port in 20_000..20_400 {
         let frame = from_client(SERVER).udp(client_port, 53, b"x");
         assert_eq!(
-            bench.receive_at(0, LAN, frame, Offload::None),
+            bench.receive_on_shard(0, LAN, frame, Offload::None),
             Ok(Outcome::Sent)
         );
     }
@@ -135,9 +135,9 @@ fn sessions_of_one_client_spread_over_all_shards() {
 }
 
 #[test]
-fn a_full_queue_drops_the_frame_and_counts_it() {
-    let mut bench = bench(8);
-    bench.out.full = true;
+fn full_hand_over_queue_drops_the_frame_and_counts_it() {
+    let mut bench = bench_with_shards(8);
+    bench.out.queues_are_full = true;
     let results: Vec<_> = (20_000..20_040)
         .map(|port| {
             let frame = from_client(SERVER).udp(port, 53, b"x");
@@ -149,12 +149,12 @@ fn a_full_queue_drops_the_frame_and_counts_it() {
         .filter(|result| **result == Err(DropReason::QueueFull))
         .count();
     assert!(dropped > 10, "{results:?}");
-    assert_eq!(bench.drops(DropReason::QueueFull), dropped as u64);
+    assert_eq!(bench.drop_count(DropReason::QueueFull), dropped as u64);
 }
 
 /// Processes a frame that waited `age_ms` for its shard, with `backlog` frames behind it.
-fn process_after(age_ms: u64, backlog: usize) -> Result<Outcome, DropReason> {
-    let mut bench = bench(8);
+fn process_delayed_frame(age_ms: u64, backlog: usize) -> Result<Outcome, DropReason> {
+    let mut bench = bench_with_shards(8);
     // Finds a port whose session belongs to another shard.
     let (to, mut input) = (20_000..20_100)
         .find_map(|port| {
@@ -163,7 +163,7 @@ fn process_after(age_ms: u64, backlog: usize) -> Result<Outcome, DropReason> {
                 ingress: LAN,
                 frame: &mut frame,
                 offload: Offload::None,
-                stage: forwarding::state::outbox::Stage::Arrived,
+                stage: forwarding::state::outbox::PipelineStage::Arrived,
             };
             let _sent_or_handed = bench.shards[0].process(input, &mut bench.out);
             match bench.out.hand_overs.pop_front()? {
@@ -178,13 +178,19 @@ fn process_after(age_ms: u64, backlog: usize) -> Result<Outcome, DropReason> {
 }
 
 #[test]
-fn a_scheduling_delay_drops_no_frame_of_a_short_queue() {
-    assert_eq!(process_after(900, 200), Ok(Outcome::Sent));
-    assert_eq!(process_after(1_001, 0), Err(DropReason::QueueTimeout));
+fn frame_in_a_short_hand_over_queue_is_dropped_only_after_one_second() {
+    assert_eq!(process_delayed_frame(900, 200), Ok(Outcome::Sent));
+    assert_eq!(
+        process_delayed_frame(1_001, 0),
+        Err(DropReason::QueueTimeout)
+    );
 }
 
 #[test]
-fn an_overloaded_shard_drops_frames_after_100_ms() {
-    assert_eq!(process_after(99, 4_000), Ok(Outcome::Sent));
-    assert_eq!(process_after(101, 4_000), Err(DropReason::QueueTimeout));
+fn frame_in_a_long_hand_over_queue_is_dropped_after_100_ms() {
+    assert_eq!(process_delayed_frame(99, 4_000), Ok(Outcome::Sent));
+    assert_eq!(
+        process_delayed_frame(101, 4_000),
+        Err(DropReason::QueueTimeout)
+    );
 }

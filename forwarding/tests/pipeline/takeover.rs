@@ -6,7 +6,7 @@ use std::time::Duration;
 use forwarding::Outcome;
 use types::{DropReason, Epoch, MacAddr, NodeId, SessionChange};
 
-use crate::support::frames::{FrameBuilder, arp};
+use crate::support::frames::{FrameBuilder, arp_frame};
 use crate::support::{
     CLIENT, CLIENT_MAC, EPOCH, EXTERNAL_IP, GATEWAY, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, SERVER,
     SERVER_MAC, TestBench, WAN, WAN_DEVICE_MAC, WAN_VIRTUAL_MAC, from_client, from_server, plan,
@@ -16,7 +16,7 @@ use crate::support::{
 const NEXT_EPOCH: Epoch = Epoch(0x202);
 
 /// Creates the active node with one UDP session of the client, and returns it with the session's external port.
-fn first_node() -> (TestBench, u16) {
+fn active_with_session() -> (TestBench, u16) {
     let mut bench = TestBench::active();
     let frame = from_client(SERVER).udp(40_000, 53, b"question");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
@@ -25,7 +25,7 @@ fn first_node() -> (TestBench, u16) {
 }
 
 /// Creates the standby node, and installs the `changes` that the active node published.
-fn second_node(changes: &[SessionChange]) -> TestBench {
+fn standby_with_changes(changes: &[SessionChange]) -> TestBench {
     let mut bench = TestBench::with_plan(plan(NodeId(2), 1));
     bench.shards[0].install(changes, &mut bench.out);
     bench
@@ -40,16 +40,16 @@ fn standby_forwards_no_packets_and_opens_no_sessions() {
     for frame in [to_virtual, to_device.udp(40_000, 53, b"question")] {
         assert_eq!(bench.receive(LAN, frame), Err(DropReason::Standby));
     }
-    assert!(bench.sent().is_empty());
-    assert_eq!(bench.sessions(), 0);
-    assert_eq!(bench.drops(DropReason::Standby), 2);
+    assert!(bench.take_sent().is_empty());
+    assert_eq!(bench.session_count(), 0);
+    assert_eq!(bench.drop_count(DropReason::Standby), 2);
 }
 
 #[test]
 fn the_very_next_packet_after_a_takeover_is_forwarded_in_both_directions() {
-    let (mut first, external) = first_node();
-    let mut second = second_node(&first.changes());
-    assert_eq!(second.sessions(), 1);
+    let (mut first, external) = active_with_session();
+    let mut second = standby_with_changes(&first.take_changes());
+    assert_eq!(second.session_count(), 1);
 
     first.become_standby();
     second.become_active(NEXT_EPOCH);
@@ -74,10 +74,11 @@ fn the_very_next_packet_after_a_takeover_is_forwarded_in_both_directions() {
     );
 }
 
-/// By then the switches have learned the virtual MAC address on the peer node's port.
+/// Checks that a draining node stops sending from the virtual MAC address, which the switches have by then learned on
+/// the peer node's port.
 #[test]
 fn draining_node_sends_from_its_device_mac_instead_of_the_virtual_mac() {
-    let (mut bench, external) = first_node();
+    let (mut bench, external) = active_with_session();
     bench.start_draining();
 
     let more = from_client(SERVER).udp(40_000, 53, b"more");
@@ -90,10 +91,10 @@ fn draining_node_sends_from_its_device_mac_instead_of_the_virtual_mac() {
     // The ARP reply carries the virtual MAC address, but its Ethernet source is the device's own address.
     let request = |sender| {
         let target = (MacAddr::ZERO, GATEWAY);
-        arp(1, MacAddr::BROADCAST, (sender, CLIENT), target)
+        arp_frame(1, MacAddr::BROADCAST, (sender, CLIENT), target)
     };
     assert_eq!(bench.receive(LAN, request(CLIENT_MAC)), Ok(Outcome::Sent));
-    let mut expected = arp(
+    let mut expected = arp_frame(
         2,
         CLIENT_MAC,
         (LAN_VIRTUAL_MAC, GATEWAY),
@@ -127,7 +128,7 @@ fn first_forwarded_packet_of_an_epoch_is_reported_once() {
     assert_eq!(
         bench.out.first_packet_epochs,
         [EPOCH],
-        "an answer is not forwarding"
+        "a local reply does not count as forwarding"
     );
     let frame = from_client(SERVER).udp(40_000, 53, b"x");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
@@ -135,14 +136,14 @@ fn first_forwarded_packet_of_an_epoch_is_reported_once() {
 }
 
 #[test]
-fn the_new_owner_stamps_its_records_with_its_epoch() {
-    let (mut first, external) = first_node();
-    let mut second = second_node(&first.changes());
+fn session_records_carry_the_new_owner_and_epoch_after_a_takeover() {
+    let (mut first, external) = active_with_session();
+    let mut second = standby_with_changes(&first.take_changes());
     second.become_active(NEXT_EPOCH);
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(second.receive(WAN, answer), Ok(Outcome::Sent));
 
-    let changes = second.changes();
+    let changes = second.take_changes();
     let [SessionChange::Put(record)] = changes.as_slice() else {
         panic!("{changes:?}");
     };
@@ -152,8 +153,8 @@ fn the_new_owner_stamps_its_records_with_its_epoch() {
 
 #[test]
 fn nat_ports_of_replicated_sessions_are_not_reallocated() {
-    let (mut first, external) = first_node();
-    let mut second = second_node(&first.changes());
+    let (mut first, external) = active_with_session();
+    let mut second = standby_with_changes(&first.take_changes());
     second.become_active(NEXT_EPOCH);
     let mut ports = vec![external];
     for client_port in 41_000..41_100 {
@@ -168,19 +169,19 @@ fn nat_ports_of_replicated_sessions_are_not_reallocated() {
 
 #[test]
 fn expired_session_is_removed_from_the_standby_too() {
-    let (mut first, external) = first_node();
-    let mut second = second_node(&first.changes());
+    let (mut first, external) = active_with_session();
+    let mut second = standby_with_changes(&first.take_changes());
     first.advance(Duration::from_secs(1000));
     while first.shards[0].expire(&mut first.out) {}
-    assert_eq!(first.sessions(), 0);
+    assert_eq!(first.session_count(), 0);
 
-    let changes = first.changes();
+    let changes = first.take_changes();
     assert!(
         matches!(changes.as_slice(), [SessionChange::Remove { .. }]),
         "{changes:?}"
     );
     second.shards[0].install(&changes, &mut second.out);
-    assert_eq!(second.sessions(), 0);
+    assert_eq!(second.session_count(), 0);
     second.become_active(NEXT_EPOCH);
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(
@@ -191,11 +192,11 @@ fn expired_session_is_removed_from_the_standby_too() {
 
 #[test]
 fn standby_does_not_expire_sessions() {
-    let (mut first, external) = first_node();
-    let mut second = second_node(&first.changes());
+    let (mut first, external) = active_with_session();
+    let mut second = standby_with_changes(&first.take_changes());
     second.advance(Duration::from_secs(1000));
     while second.shards[0].expire(&mut second.out) {}
-    assert_eq!(second.sessions(), 1);
+    assert_eq!(second.session_count(), 1);
     second.become_active(NEXT_EPOCH);
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(second.receive(WAN, answer), Ok(Outcome::Sent));
@@ -203,7 +204,7 @@ fn standby_does_not_expire_sessions() {
 
 #[test]
 fn changes_refused_by_replication_are_retried_before_newer_ones() {
-    let (mut bench, external) = first_node();
+    let (mut bench, external) = active_with_session();
     let mut refused = Vec::new();
     bench.shards[0].replicate(|changes| {
         refused.clone_from(&changes);
@@ -215,7 +216,7 @@ fn changes_refused_by_replication_are_retried_before_newer_ones() {
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
 
-    let changes = bench.changes();
+    let changes = bench.take_changes();
     assert_eq!(changes[0], refused[0]);
     let SessionChange::Put(last) = changes.last().unwrap() else {
         panic!("{changes:?}");

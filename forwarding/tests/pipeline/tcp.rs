@@ -5,7 +5,7 @@ use session::policy::TransportEnforcement;
 use types::{DropReason, GroupId, NodeId, SessionSyncState, TcpState};
 
 use crate::support::frames::FrameBuilder;
-use crate::support::plan::plan_with;
+use crate::support::plan::plan_with_enforcement;
 use crate::support::{
     CLIENT, CLIENT_MAC, EPOCH, LAN, LAN_VIRTUAL_MAC, SERVER, TestBench, WAN, from_client,
     from_server, source_port,
@@ -15,19 +15,19 @@ const SYN: u8 = 0x02;
 const ACK: u8 = 0x10;
 const RST: u8 = 0x04;
 
-fn bench(enforcement: TransportEnforcement) -> TestBench {
-    let mut bench = TestBench::with_plan(plan_with(NodeId(1), 1, enforcement));
+fn bench_with_enforcement(enforcement: TransportEnforcement) -> TestBench {
+    let mut bench = TestBench::with_plan(plan_with_enforcement(NodeId(1), 1, enforcement));
     bench.become_active(EPOCH);
     bench
         .shared
-        .set_coverage(GroupId::First, SessionSyncState::Complete);
+        .set_sync_state(GroupId::First, SessionSyncState::Complete);
     bench
 }
 
 /// RFC 9293 §3.10.7.1: the reset takes its sequence number from the segment's acknowledgment.
 #[test]
 fn mid_flow_tcp_is_reset_by_default() {
-    let mut bench = bench(TransportEnforcement::Reset);
+    let mut bench = bench_with_enforcement(TransportEnforcement::Reset);
     let data = from_client(SERVER).tcp((40_000, 443), ACK, 1000, 2000, b"data");
     assert_eq!(bench.receive(LAN, data), Err(DropReason::MidFlowTcp));
     let (port, sent) = bench.only_sent();
@@ -39,20 +39,20 @@ fn mid_flow_tcp_is_reset_by_default() {
 
     let stray = from_client(SERVER).tcp((40_000, 443), RST, 1000, 0, b"");
     assert_eq!(bench.receive(LAN, stray), Err(DropReason::MidFlowTcp));
-    assert!(bench.sent().is_empty(), "a reset is not answered");
-    assert_eq!(bench.sessions(), 0);
+    assert!(bench.take_sent().is_empty(), "a reset is not answered");
+    assert_eq!(bench.session_count(), 0);
 }
 
 #[test]
 fn mid_flow_tcp_is_dropped_silently_in_block_mode() {
-    let mut bench = bench(TransportEnforcement::Block);
+    let mut bench = bench_with_enforcement(TransportEnforcement::Block);
     let data = from_client(SERVER).tcp((40_000, 443), ACK, 1000, 2000, b"data");
     assert_eq!(bench.receive(LAN, data), Err(DropReason::MidFlowTcp));
-    assert!(bench.sent().is_empty());
+    assert!(bench.take_sent().is_empty());
 }
 
-/// A reset would end the connection. After a silent drop the sender retransmits, and by then the session may have been
-/// replicated from the peer node.
+/// Checks that mid-flow TCP gets no reset during session sync. After a silent drop the sender retransmits, and by then
+/// the session may have been replicated from the peer node.
 #[test]
 fn mid_flow_tcp_is_dropped_silently_until_session_sync_is_complete() {
     for (enforcement, sync_state) in [
@@ -60,27 +60,30 @@ fn mid_flow_tcp_is_dropped_silently_until_session_sync_is_complete() {
         (TransportEnforcement::Reset, SessionSyncState::Severed),
         (TransportEnforcement::Allow, SessionSyncState::CatchingUp),
     ] {
-        let mut bench = bench(enforcement);
-        bench.shared.set_coverage(GroupId::First, sync_state);
+        let mut bench = bench_with_enforcement(enforcement);
+        bench.shared.set_sync_state(GroupId::First, sync_state);
         let data = from_client(SERVER).tcp((40_000, 443), ACK, 1000, 2000, b"data");
         assert_eq!(bench.receive(LAN, data), Err(DropReason::SessionAwaited));
-        assert!(bench.sent().is_empty(), "{enforcement:?} {sync_state:?}");
-        assert_eq!(bench.sessions(), 0);
+        assert!(
+            bench.take_sent().is_empty(),
+            "{enforcement:?} {sync_state:?}"
+        );
+        assert_eq!(bench.session_count(), 0);
     }
 }
 
 #[test]
 fn mid_flow_tcp_opens_a_session_in_allow_mode() {
-    let mut bench = bench(TransportEnforcement::Allow);
+    let mut bench = bench_with_enforcement(TransportEnforcement::Allow);
     let data = from_client(SERVER).tcp((40_000, 443), ACK, 1000, 2000, b"data");
     assert_eq!(bench.receive(LAN, data), Ok(Outcome::Sent));
     assert_eq!(bench.only_sent().0, WAN);
-    assert_eq!(bench.sessions(), 1);
+    assert_eq!(bench.session_count(), 1);
 }
 
 #[test]
 fn tcp_handshake_establishes_the_session() {
-    let mut bench = bench(TransportEnforcement::Reset);
+    let mut bench = bench_with_enforcement(TransportEnforcement::Reset);
     let client = from_client(SERVER);
     let syn = client.tcp((40_000, 443), SYN, 1, 0, b"");
     assert_eq!(bench.receive(LAN, syn), Ok(Outcome::Sent));
@@ -90,7 +93,7 @@ fn tcp_handshake_establishes_the_session() {
     let ack = client.tcp((40_000, 443), ACK, 2, 10, b"");
     assert_eq!(bench.receive(LAN, ack), Ok(Outcome::Sent));
 
-    let (records, _) = bench.shards[0].reader().records(0);
+    let (records, _) = bench.shards[0].reader().list_chunk(0);
     assert_eq!(records.len(), 1);
     assert_eq!(records[0].record.tcp, Some(TcpState::Established));
     assert!(records[0].record.established);
@@ -98,7 +101,7 @@ fn tcp_handshake_establishes_the_session() {
 
 #[test]
 fn invalid_tcp_flag_combinations_are_dropped() {
-    let mut bench = bench(TransportEnforcement::Allow);
+    let mut bench = bench_with_enforcement(TransportEnforcement::Allow);
     for flags in [0, SYN | RST, SYN | 0x01, 0x29] {
         let frame = from_client(SERVER).tcp((40_000, 443), flags, 1, 0, b"");
         assert_eq!(bench.receive(LAN, frame), Err(DropReason::InvalidTcp));
@@ -109,12 +112,12 @@ fn invalid_tcp_flag_combinations_are_dropped() {
 fn sessionless_connection_is_counted_once_and_only_after_sync_completes() {
     let mut bench = TestBench::active();
     let mut orphans = |sync_state, ports: &[u16]| {
-        bench.shared.set_coverage(GroupId::First, sync_state);
+        bench.shared.set_sync_state(GroupId::First, sync_state);
         for port in ports {
             let segment = from_client(SERVER).tcp((*port, 443), ACK, 1, 1, b"");
             bench.receive(LAN, segment).unwrap_err();
         }
-        bench.counters[0].orphans.get()
+        bench.counters[0].orphan_connections.get()
     };
     assert_eq!(orphans(SessionSyncState::CatchingUp, &[40_000, 40_001]), 0);
     assert_eq!(
@@ -126,12 +129,12 @@ fn sessionless_connection_is_counted_once_and_only_after_sync_completes() {
     );
 }
 
-/// RFC 7857 §2.2.
+/// Checks that further data restores a session that a stray TCP reset has closed, on both nodes (RFC 7857 §2.2).
 #[test]
 fn data_revives_a_session_after_a_stray_reset_and_a_takeover() {
     for strays in [&[RST][..], &[RST, SYN]] {
         let mut first = TestBench::active();
-        let outside = first.handshake(40_000);
+        let outside = first.open_tcp_connection(40_000);
         for flags in strays {
             first.assert_forwarded(
                 LAN,
@@ -140,9 +143,9 @@ fn data_revives_a_session_after_a_stray_reset_and_a_takeover() {
         }
         let mut second = first.fail_over();
         for bench in [&mut first, &mut second] {
-            assert_eq!(bench.sessions_after(200), 1);
+            assert_eq!(bench.sessions_after_seconds(200), 1);
             bench.assert_forwarded(WAN, from_server().tcp((443, outside), ACK, 10, 2, b"data"));
-            assert_eq!(bench.sessions_after(1_800), 1);
+            assert_eq!(bench.sessions_after_seconds(1_800), 1);
         }
     }
 }
@@ -160,5 +163,5 @@ fn a_takeover_during_the_handshake_leaves_an_established_session() {
         WAN,
         from_server().tcp((443, source_port(&syn)), ACK, 10, 3, b""),
     );
-    assert_eq!(second.sessions_after(1_800), 1);
+    assert_eq!(second.sessions_after_seconds(1_800), 1);
 }

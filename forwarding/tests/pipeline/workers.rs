@@ -10,13 +10,13 @@ use types::{
     SessionId, SessionRecord, ShardSet,
 };
 
-use crate::support::frames::{FrameBuilder, arp};
+use crate::support::frames::{FrameBuilder, arp_frame};
 use crate::support::{
     CLIENT, CLIENT_MAC, EPOCH, EXTERNAL_IP, GATEWAY, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC,
     WAN_VIRTUAL_MAC, from_client, from_server, plan,
 };
 use fake_devices::FakeDevices;
-use node::{Node, exchange};
+use node::{Node, forward_udp_exchange};
 
 #[tokio::test]
 async fn sessions_are_forwarded_with_any_number_of_workers() {
@@ -25,11 +25,11 @@ async fn sessions_are_forwarded_with_any_number_of_workers() {
         node.install_test_neighbors().await;
         node.gate.open(EPOCH);
         for client_port in 20_000..20_020 {
-            exchange(&node, client_port).await;
+            forward_udp_exchange(&node, client_port).await;
         }
-        let sessions = node.sessions().await;
+        let sessions = node.session_ids().await;
         assert_eq!(sessions.len(), 20);
-        let volumes = node.handle.sessions().volumes(&sessions).await.unwrap();
+        let volumes = node.handle.sessions().traffic(&sessions).await.unwrap();
         assert_eq!(volumes.len(), 20, "whichever worker has them");
         let once = |(_, it): &(SessionId, SessionTraffic)| {
             (it.forward.packets, it.reverse.packets) == (1, 1)
@@ -38,8 +38,8 @@ async fn sessions_are_forwarded_with_any_number_of_workers() {
         let processors = node.handle.status().processors();
         assert_eq!(processors.len(), workers);
         assert_eq!(processors[0].thread, "SessionProc-00");
-        assert_eq!(node.handle.status().counts().opened, 20);
-        assert!(node.handle.status().counts().forwarded >= 40);
+        assert_eq!(node.handle.status().counters().opened, 20);
+        assert!(node.handle.status().counters().forwarded >= 40);
         node.stop().await;
     }
 }
@@ -49,7 +49,7 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
     let mut first = Node::start(NodeId(1), 2);
     first.install_test_neighbors().await;
     first.gate.open(EPOCH);
-    let external = exchange(&first, 40_000).await;
+    let external = forward_udp_exchange(&first, 40_000).await;
     let records = first.wait_for_established(1).await;
     assert_eq!(records[0].source_nat().unwrap().port, external);
 
@@ -64,7 +64,7 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
         .unwrap();
     second
         .wait_until("the session is programmed", || {
-            second.handle.status().counts().sessions == 1
+            second.handle.status().counters().sessions == 1
         })
         .await;
     for timed in [1, 0] {
@@ -109,7 +109,7 @@ async fn unknown_neighbor_is_resolved_by_arp_and_the_queued_packet_is_sent() {
     assert!(node.devices.wire("fake-lan").send(request));
     // The interface has no utility address, so the active node sends the ARP request from the virtual address.
     let asked = node.next_frame("fake-wan").await;
-    let expected = arp(
+    let expected = arp_frame(
         1,
         MacAddr::BROADCAST,
         (WAN_VIRTUAL_MAC, EXTERNAL_IP),
@@ -117,7 +117,7 @@ async fn unknown_neighbor_is_resolved_by_arp_and_the_queued_packet_is_sent() {
     );
     assert_eq!(asked, expected);
 
-    let reply = arp(
+    let reply = arp_frame(
         2,
         WAN_VIRTUAL_MAC,
         (SERVER_MAC, SERVER),
@@ -135,7 +135,7 @@ async fn new_plan_is_applied_without_losing_sessions() {
     let node = Node::start(NodeId(1), 2);
     node.install_test_neighbors().await;
     node.gate.open(EPOCH);
-    exchange(&node, 40_000).await;
+    forward_udp_exchange(&node, 40_000).await;
 
     let mut without_dmz = plan(NodeId(1), 2);
     without_dmz.interfaces.pop();
@@ -149,9 +149,9 @@ async fn new_plan_is_applied_without_losing_sessions() {
         .map(|status| status.name.to_string())
         .collect();
     assert_eq!(names, ["wan", "lan"]);
-    exchange(&node, 40_000).await;
+    forward_udp_exchange(&node, 40_000).await;
     assert_eq!(
-        node.handle.status().counts().opened,
+        node.handle.status().counters().opened,
         1,
         "the session went on"
     );
@@ -163,12 +163,12 @@ async fn new_plan_is_applied_without_losing_sessions() {
         error.to_string(),
         "network-interface 'lan' would be out of service: there is no network device 'gone'"
     );
-    exchange(&node, 40_001).await;
+    forward_udp_exchange(&node, 40_001).await;
     node.stop().await;
 }
 
 #[tokio::test]
-async fn topology_changes_signals_a_new_plan_or_device_and_nothing_else() {
+async fn topology_watch_fires_only_for_a_new_configuration_or_a_device_change() {
     let node = Node::start(NodeId(1), 1);
     let (config, mut changes) = (node.handle.config(), node.handle.topology_changes());
     assert!(!config.refresh_devices().await.unwrap());
@@ -186,11 +186,11 @@ async fn topology_changes_signals_a_new_plan_or_device_and_nothing_else() {
 async fn interface_follows_its_device_being_created_removed_and_recreated() {
     let devices = FakeDevices::new();
     devices.set_ifindex("fake-wan", 0);
-    let node = Node::start_on(devices, NodeId(1), 2);
+    let node = Node::start_on_devices(devices, NodeId(1), 2);
     node.install_test_neighbors().await;
     node.gate.open(EPOCH);
     let missing = ["wan: there is no network device 'fake-wan'"];
-    assert_eq!(out_of_service(&node), missing);
+    assert_eq!(out_of_service_reasons(&node), missing);
     assert!(
         !node.handle.config().refresh_devices().await.unwrap(),
         "nothing new"
@@ -201,15 +201,15 @@ async fn interface_follows_its_device_being_created_removed_and_recreated() {
 
     node.devices.set_ifindex("fake-wan", 7);
     assert!(node.handle.config().refresh_devices().await.unwrap());
-    assert_eq!(out_of_service(&node), [""; 0]);
-    exchange(&node, 40_000).await;
+    assert_eq!(out_of_service_reasons(&node), [""; 0]);
+    forward_udp_exchange(&node, 40_000).await;
     // The device is recreated between two polls.
     node.devices.set_ifindex("fake-wan", 8);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     assert_eq!(node.handle.interfaces().devices()[&Giid(2)].ifindex, 8);
-    exchange(&node, 40_000).await;
+    forward_udp_exchange(&node, 40_000).await;
     assert_eq!(
-        node.handle.status().counts().opened,
+        node.handle.status().counters().opened,
         1,
         "the session went on"
     );
@@ -225,7 +225,7 @@ async fn interface_follows_its_device_being_created_removed_and_recreated() {
         [3, 4],
         "fragmentation needed: {icmp_error:02x?}"
     );
-    assert_eq!(node.dropped_for(DropReason::TooBig), 1);
+    assert_eq!(node.drop_count(DropReason::TooBig), 1);
     node.devices.set_mtu("fake-wan", 1_500);
     assert!(node.handle.config().refresh_devices().await.unwrap());
 
@@ -233,41 +233,42 @@ async fn interface_follows_its_device_being_created_removed_and_recreated() {
     node.devices.set_kernel_address("fake-wan", true);
     let config = node.handle.config();
     config.apply(plan(NodeId(1), 2)).await.unwrap();
-    exchange(&node, 40_000).await;
+    forward_udp_exchange(&node, 40_000).await;
     node.devices.set_ifindex("fake-wan", 9);
     assert!(node.handle.config().refresh_devices().await.unwrap());
-    let reason = &out_of_service(&node)[0];
+    let reason = &out_of_service_reasons(&node)[0];
     assert!(reason.starts_with("wan: router address") && reason.contains("in the kernel"));
     assert!(!config.refresh_devices().await.unwrap(), "nothing new");
     node.devices.set_kernel_address("fake-wan", false);
     assert!(node.handle.config().refresh_devices().await.unwrap());
-    exchange(&node, 40_000).await;
+    forward_udp_exchange(&node, 40_000).await;
 
     node.devices.set_ifindex("fake-wan", 0);
     assert!(node.handle.config().refresh_devices().await.unwrap());
-    assert_eq!(out_of_service(&node), missing);
+    assert_eq!(out_of_service_reasons(&node), missing);
     assert!(!node.handle.interfaces().devices().contains_key(&Giid(2)));
     node.stop().await;
 }
 
-fn out_of_service(node: &Node) -> Vec<String> {
+fn out_of_service_reasons(node: &Node) -> Vec<String> {
     let interfaces = node.handle.interfaces().list().into_iter();
-    let without = interfaces.filter(|status| status.port == "none");
+    let without = interfaces.filter(|status| status.receive_backend == "none");
     without
-        .map(|status| format!("{}: {}", status.name, status.port_reason))
+        .map(|status| format!("{}: {}", status.name, status.backend_reason))
         .collect()
 }
 
-/// Forwarding continues throughout the change, and no session is opened twice.
+/// Checks that forwarding continues while the number of session processors changes, and that no session is opened
+/// twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_number_of_session_processors_changes_under_traffic() {
+async fn changing_the_number_of_session_processors_under_traffic_loses_no_session() {
     let mut node = Node::start(NodeId(1), 2);
     node.install_test_neighbors().await;
     node.gate.open(EPOCH);
     let ports = 20_000..20_100;
     let mut external = Vec::new();
     for port in ports.clone() {
-        external.push(exchange(&node, port).await);
+        external.push(forward_udp_exchange(&node, port).await);
     }
     let records = node.wait_for_established(100).await;
     let committed: Digest = records.iter().collect();
@@ -282,7 +283,11 @@ async fn the_number_of_session_processors_changes_under_traffic() {
         let mut rounds = 0;
         while rounds < 2 || !change.is_finished() {
             for (port, external) in ports.clone().zip(&external) {
-                assert_eq!(exchange(&node, port).await, *external, "{workers} workers");
+                assert_eq!(
+                    forward_udp_exchange(&node, port).await,
+                    *external,
+                    "{workers} workers"
+                );
             }
             rounds += 1;
         }
@@ -291,11 +296,11 @@ async fn the_number_of_session_processors_changes_under_traffic() {
         assert_eq!(processors.len(), workers);
         assert!(processors.iter().all(|processor| processor.sessions > 0));
         assert_eq!(
-            node.handle.status().counts().opened,
+            node.handle.status().counters().opened,
             100,
             "{workers} workers"
         );
-        assert_eq!(node.sessions().await.len(), 100);
+        assert_eq!(node.session_ids().await.len(), 100);
         let asked = node.handle.replication().request_digest().await.unwrap();
         assert_eq!(asked.wait().await.unwrap().digest, committed);
     }
@@ -315,7 +320,7 @@ async fn status_reports_interfaces_drops_and_routes() {
     let length = dropped.len() as u64;
     assert!(node.devices.wire("fake-lan").send(dropped));
     node.wait_until("the drop is counted", || {
-        node.handle.status().counts().dropped == 1
+        node.handle.status().counters().dropped == 1
     })
     .await;
     let standby = node
@@ -346,7 +351,7 @@ async fn status_reports_interfaces_drops_and_routes() {
     assert_eq!((lan.traffic.rx_packets, lan.traffic.rx_drops), (2, 1));
     assert!(lan.traffic.rx_bytes > length);
     assert_eq!(node.handle.routes().fib().map(|fib| fib.len()), [5, 0]);
-    let accepted = node.devices.wire("fake-lan").accepted();
+    let accepted = node.devices.wire("fake-lan").accepted_macs();
     assert!(accepted.contains(&LAN_VIRTUAL_MAC), "{accepted:?}");
     node.stop().await;
 }
@@ -358,7 +363,7 @@ async fn session_digest_listing_and_repair_cover_all_workers() {
     first.install_test_neighbors().await;
     first.gate.open(EPOCH);
     for client_port in 20_000..20_008 {
-        exchange(&first, client_port).await;
+        forward_udp_exchange(&first, client_port).await;
     }
     let records = first.wait_for_established(8).await;
     let committed: Digest = records.iter().collect();

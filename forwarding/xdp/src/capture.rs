@@ -1,43 +1,44 @@
-//! Controls packet capture in the programs, and reads their ring buffer.
+//! Controls packet capture in the BPF programs, and reads their ring buffer.
 
 use std::os::fd::{AsFd, OwnedFd};
 
 use aya::Ebpf;
 use aya::maps::{Array, Map, MapData, RingBuf};
 
-use crate::{DevicePlace, LoadError};
+use crate::{InterfaceSlot, LoadError};
 
 const RING_BYTES: usize = 4 << 20;
-const FILTER_LENGTH: usize = 512;
+const MAX_FILTER_LENGTH: usize = 512;
 const ANY_INTERFACE: u32 = u32::MAX;
 const SAMPLE_OUTBOUND: u32 = 1;
 const SAMPLE_TC: u32 = 2;
 const SAMPLE_UNFILTERED: u32 = 4;
 
-/// `struct capture`: the snap length and interface, then the instructions.
-type Settings = [[u8; 8]; 1 + FILTER_LENGTH];
+/// The BPF `struct capture`: the snap length and interface, then the filter instructions.
+type CaptureSettings = [[u8; 8]; 1 + MAX_FILTER_LENGTH];
 
-/// The programs' capture facility. Only one may exist at a time; dropping it ends the capture.
+/// A handle to packet capture in the BPF programs. Only one may exist at a time; dropping it ends the capture.
 pub struct Capture {
-    settings: Array<MapData, Settings>,
+    settings: Array<MapData, CaptureSettings>,
     lost: Array<MapData, u64>,
     samples: RingBuf<MapData>,
 }
 
-/// A frame that the fast path has forwarded.
+/// A captured copy of a frame that the fast path has forwarded.
 #[derive(Debug)]
 pub struct Sample<'a> {
-    /// When, by [`crate::monotonic_ns`].
+    /// The capture time, on the clock of [`crate::monotonic_ns`].
     pub time_ns: u64,
-    /// The [`DevicePlace::slot`] of its interface.
+    /// The [`InterfaceSlot::slot`] of the interface on which the frame was captured.
     pub slot: u16,
-    /// It was captured after rewriting.
+    /// Whether the frame was captured on egress, after rewriting.
     pub is_outbound: bool,
-    /// TC forwarded it, not XDP.
+    /// Whether the TC program forwarded the frame, rather than XDP.
     pub is_tc: bool,
-    /// The filter reads deeper than the programs do, so the caller must apply it.
+    /// Whether the caller must still apply the capture filter, because it reads deeper into the frame than the BPF
+    /// programs do.
     pub is_unfiltered: bool,
-    /// Its original length.
+    /// The frame's length in bytes before truncation.
     pub length: usize,
     /// The captured bytes, without a VLAN tag.
     pub frame: &'a [u8],
@@ -47,10 +48,10 @@ impl Capture {
     pub(crate) fn open(ebpf: &Ebpf) -> Result<Self, LoadError> {
         let map = |name| -> Result<Map, LoadError> {
             let Some(Map::Array(data) | Map::RingBuf(data)) = ebpf.map(name) else {
-                return Err(LoadError::Incomplete(name));
+                return Err(LoadError::MissingFromObject(name));
             };
             let fd = data.fd().as_fd().try_clone_to_owned();
-            let fd: OwnedFd = fd.map_err(LoadError::Share)?;
+            let fd: OwnedFd = fd.map_err(LoadError::Mmap)?;
             Ok(Map::from_map_data(MapData::from_fd(fd)?)?)
         };
         let mut capture = Self {
@@ -58,7 +59,7 @@ impl Capture {
             lost: map("samples_lost")?.try_into()?,
             samples: map("samples")?.try_into()?,
         };
-        // The previous capture may have left some.
+        // Discard samples left over from the previous capture.
         while capture.samples.next().is_some() {}
         capture.lost.set(0, 0, 0)?;
         Ok(capture)
@@ -68,12 +69,12 @@ impl Capture {
     pub fn start(
         &mut self,
         filter: &[[u8; 8]],
-        interface: Option<DevicePlace>,
+        interface: Option<InterfaceSlot>,
         snap_length: u32,
     ) -> Result<(), LoadError> {
-        let mut settings: Settings = [[0; 8]; _];
+        let mut settings: CaptureSettings = [[0; 8]; _];
         let room = settings.get_mut(1..=filter.len());
-        room.ok_or(LoadError::Full(512, "filter instructions"))?
+        room.ok_or(LoadError::TableFull(512, "filter instructions"))?
             .copy_from_slice(filter);
         let [e, f, g, h] = interface
             .map_or(ANY_INTERFACE, |it| it.slot.into())
@@ -91,7 +92,7 @@ impl Capture {
         let _cannot_fail_on_an_array = self.start(&[], None, 0);
     }
 
-    /// Passes the buffered frames to `each`, at most one buffer's worth.
+    /// Passes the captured frames to `each`, at most one ring buffer's worth per call.
     pub fn read(&mut self, mut each: impl FnMut(Sample<'_>)) {
         let mut bytes = 0;
         while bytes < RING_BYTES
@@ -104,8 +105,8 @@ impl Capture {
         }
     }
 
-    /// The frames that found the ring buffer full.
-    pub fn lost(&self) -> u64 {
+    /// The number of frames that were not captured because the ring buffer was full.
+    pub fn lost_frames(&self) -> u64 {
         self.lost.get(&0, 0).unwrap_or_default()
     }
 }

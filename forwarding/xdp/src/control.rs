@@ -6,10 +6,10 @@ use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use nix::time::{ClockId, clock_gettime};
-use types::{Epoch, GateCopy, GroupId, Instant, PerGroup};
+use types::{Epoch, GroupId, Instant, KernelFence, PerGroup};
 
 use crate::layout::{CONTROL_WORDS, GATE_WORDS};
-use crate::syscall::share_u64;
+use crate::syscall::mmap_atomic_u64;
 
 /// The epoch fence and configuration generation that the XDP program reads. Clones share the same memory.
 #[derive(Clone, Copy, Debug)]
@@ -19,8 +19,8 @@ pub struct Control {
 }
 
 impl Control {
-    pub(crate) fn share(map: BorrowedFd<'_>) -> io::Result<Self> {
-        let words = share_u64(map, CONTROL_WORDS)?.split_first();
+    pub(crate) fn from_map(map: BorrowedFd<'_>) -> io::Result<Self> {
+        let words = mmap_atomic_u64(map, CONTROL_WORDS)?.split_first();
         match words.map(|(generation, gates)| (generation, gates.as_chunks().0)) {
             Some((generation, [first, second, third, fourth])) => Ok(Self {
                 generation,
@@ -32,13 +32,13 @@ impl Control {
 
     /// Returns the shared-memory copy of `group`'s epoch fence, for its `EpochGate` to write. `now` is on the gate's
     /// clock. The program forwards nothing for the group until the fence is opened.
-    pub fn gate(&self, group: GroupId, now: Instant) -> io::Result<GateCopy> {
-        let [epoch, until, draining, ..] = self.gates[group];
-        Ok(GateCopy {
+    pub fn gate(&self, group: GroupId, now: Instant) -> io::Result<KernelFence> {
+        let [epoch, lease_until, draining, ..] = self.gates[group];
+        Ok(KernelFence {
             epoch,
             draining,
-            until,
-            origin: monotonic_ns()?.saturating_sub(now.as_nanos()),
+            lease_until,
+            clock_offset_ns: monotonic_ns()?.saturating_sub(now.as_nanos()),
         })
     }
 
@@ -56,7 +56,7 @@ impl Control {
     }
 
     /// How long ago the first packet was forwarded for `group` under `epoch`; `None` if none has been.
-    pub fn first_packet(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
+    pub fn first_packet_age(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
         let [.., first_epoch, first_at] = self.gates[group];
         if first_epoch.load(Ordering::Acquire) != epoch.0 {
             return None;

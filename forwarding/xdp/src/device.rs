@@ -4,19 +4,19 @@ use types::VlanId;
 
 /// An interface: one VLAN of a device, with its slot in the maps.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub struct DevicePlace {
+pub struct InterfaceSlot {
     pub(crate) ifindex: u32,
     pub(crate) vlan: VlanId,
     pub(crate) slot: u16,
 }
 
-impl DevicePlace {
+impl InterfaceSlot {
     /// The device's interface index.
     pub const fn ifindex(&self) -> u32 {
         self.ifindex
     }
 
-    /// The interface's index in the maps.
+    /// The interface's index in the BPF maps.
     pub const fn slot(&self) -> u16 {
         self.slot
     }
@@ -39,7 +39,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// The name in status output.
+    /// The hook's name in status output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Driver => "xdp",

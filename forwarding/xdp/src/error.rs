@@ -9,7 +9,7 @@ use aya::programs::ProgramError;
 /// Why the fast path is unavailable, entirely or on one device. No message contains a verifier log.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// The kernel refused a map or the type information.
+    /// The kernel refused to load a BPF map or the BTF type information.
     #[error("cannot load the BPF programs (they need Linux 6.1, CAP_BPF and CAP_PERFMON): {0}")]
     Refused(String),
     /// The verifier rejected a program.
@@ -29,19 +29,19 @@ pub enum LoadError {
     FlowTable(#[source] io::Error),
     /// `BPF_PROG_TEST_RUN` failed.
     #[error("test run of the XDP program failed")]
-    Rehearse(#[source] io::Error),
+    TestRun(#[source] io::Error),
     /// An `AF_XDP` socket could not be opened or bound.
     #[error("cannot set up an AF_XDP socket")]
-    Receive(#[source] io::Error),
+    XskSetup(#[source] io::Error),
     /// `mmap` of a map failed.
     #[error("cannot map the fast path's shared memory")]
-    Share(#[source] io::Error),
-    /// A table is full.
+    Mmap(#[source] io::Error),
+    /// A fixed-size table is full; holds its capacity and the name of its entries.
     #[error("the fast path supports at most {0} {1}")]
-    Full(u16, &'static str),
-    /// The embedded object lacks a program or map.
+    TableFull(u16, &'static str),
+    /// The embedded BPF object lacks the named program or map.
     #[error("the fast path's object has no {0}")]
-    Incomplete(&'static str),
+    MissingFromObject(&'static str),
 }
 
 /// The first line of the innermost cause. Aya's outer messages can include a verifier log.

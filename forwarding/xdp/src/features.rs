@@ -29,16 +29,16 @@ const GENL_HEADERS_LEN: usize = 16 + 4;
 /// What a driver supports in native XDP.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct XdpFeatures {
-    /// A program on the device can redirect frames.
-    pub redirects: bool,
-    /// The device transmits redirected frames. Many drivers need a program attached for that, and
-    /// a veth needs GRO or a program on its peer.
-    pub is_target: bool,
+    /// Whether an XDP program on the device can redirect frames.
+    pub can_redirect: bool,
+    /// Whether the device can transmit redirected frames. Many drivers need a program attached for that, and a veth
+    /// needs GRO or a program on its peer.
+    pub is_redirect_target: bool,
 }
 
-/// Queries the generic netlink family `netdev`. Fails before Linux 6.3.
+/// Queries a device's XDP features through the generic netlink family `netdev`. Fails before Linux 6.3.
 pub fn xdp_features(ifindex: u32) -> io::Result<XdpFeatures> {
-    let kernel = connect(SockProtocol::NetlinkGeneric)?;
+    let kernel = open_netlink(SockProtocol::NetlinkGeneric)?;
     let family = query_attribute(
         &kernel,
         (GENL_ID_CTRL, CTRL_CMD_GETFAMILY),
@@ -50,14 +50,14 @@ pub fn xdp_features(ifindex: u32) -> io::Result<XdpFeatures> {
     let command = (family, NETDEV_CMD_DEV_GET);
     let features = query_attribute(&kernel, command, device, NETDEV_A_DEV_XDP_FEATURES)?;
     Ok(XdpFeatures {
-        redirects: features & NETDEV_XDP_ACT_REDIRECT != 0,
-        is_target: features & NETDEV_XDP_ACT_NDO_XMIT != 0,
+        can_redirect: features & NETDEV_XDP_ACT_REDIRECT != 0,
+        is_redirect_target: features & NETDEV_XDP_ACT_NDO_XMIT != 0,
     })
 }
 
 /// Whether the root qdisc of a device is one that limits or delays traffic.
 pub fn has_shaper(ifindex: u32) -> io::Result<bool> {
-    const SHAPERS: [&[u8]; 5] = [b"cake\0", b"hfsc\0", b"htb\0", b"netem\0", b"tbf\0"];
+    const SHAPING_QDISCS: [&[u8]; 5] = [b"cake\0", b"hfsc\0", b"htb\0", b"netem\0", b"tbf\0"];
     // `struct nlmsghdr` and `struct ifinfomsg`.
     let request = [
         &32_u32.to_ne_bytes()[..],
@@ -68,12 +68,13 @@ pub fn has_shaper(ifindex: u32) -> io::Result<bool> {
         &[0; 8],
     ]
     .concat();
-    let reply = exchange(&connect(SockProtocol::NetlinkRoute)?, &request)?;
+    let reply = netlink_request(&open_netlink(SockProtocol::NetlinkRoute)?, &request)?;
     let attributes = reply.get(request.len()..).unwrap_or_default();
-    Ok(find_attribute(attributes, libc::IFLA_QDISC).is_some_and(|kind| SHAPERS.contains(&kind)))
+    Ok(find_attribute(attributes, libc::IFLA_QDISC)
+        .is_some_and(|kind| SHAPING_QDISCS.contains(&kind)))
 }
 
-fn connect(protocol: SockProtocol) -> io::Result<OwnedFd> {
+fn open_netlink(protocol: SockProtocol) -> io::Result<OwnedFd> {
     let (family, kind) = (AddressFamily::Netlink, SockType::Raw);
 
     let kernel = socket(family, kind, SockFlag::SOCK_CLOEXEC, protocol)?;
@@ -88,12 +89,12 @@ fn query_attribute(
     (attribute, value): (u16, &[u8]),
     wanted: u16,
 ) -> io::Result<u64> {
-    let reply = exchange(kernel, &encode_request(family, command, attribute, value)?)?;
+    let reply = netlink_request(kernel, &encode_request(family, command, attribute, value)?)?;
     let attributes = reply.get(GENL_HEADERS_LEN..).unwrap_or_default();
     integer_attribute(attributes, wanted).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-fn exchange(kernel: &OwnedFd, request: &[u8]) -> io::Result<Vec<u8>> {
+fn netlink_request(kernel: &OwnedFd, request: &[u8]) -> io::Result<Vec<u8>> {
     send(kernel.as_raw_fd(), request, MsgFlags::empty())?;
     let mut reply = vec![0; 8192];
     let length = recv(kernel.as_raw_fd(), &mut reply, MsgFlags::empty())?;

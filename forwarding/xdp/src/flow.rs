@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use types::{FlowKey, GroupId, MacAddr};
 
-use crate::device::DevicePlace;
+use crate::device::InterfaceSlot;
 use crate::layout::{Flow4, Flow6, FlowHeader, Key4, Key6, RawKey};
 use crate::next_hops::NextHopSlot;
 
@@ -13,7 +13,7 @@ use crate::next_hops::NextHopSlot;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Flow {
     /// The ingress interface.
-    pub ingress: DevicePlace,
+    pub ingress: InterfaceSlot,
     /// The destination MAC address of arriving frames.
     pub mac: MacAddr,
     /// The flow key of arriving packets, before translation.
@@ -24,13 +24,13 @@ pub struct Flow {
     pub next_hop: NextHopSlot,
     /// The configuration generation in which the flow is valid; see [`crate::Control::set_generation`].
     pub generation: u16,
-    /// The groups whose epoch fences apply.
-    pub groups: Groups,
+    /// The redundancy groups whose epoch fences apply to the flow.
+    pub groups: FlowGroups,
 }
 
 /// The redundancy groups of a flow's interfaces and session.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Groups {
+pub struct FlowGroups {
     /// The group of the ingress interface. The flow is forwarded only while this group's epoch fence is open.
     pub ingress: GroupId,
     /// The group that owns the session. The flow is forwarded only while this group's epoch fence is open.
@@ -53,21 +53,21 @@ pub struct Usage {
 }
 
 /// The key and value of a flow, encoded for the IPv4 or the IPv6 map.
-pub(crate) enum Entry {
+pub(crate) enum EncodedFlow {
     V4(Key4, Flow4),
     V6(Key6, Flow6),
 }
 
 /// A flow key, encoded for the IPv4 or the IPv6 map.
 #[derive(Clone, Copy)]
-pub(crate) enum Key {
+pub(crate) enum EncodedKey {
     V4(Key4),
     V6(Key6),
 }
 
-impl Key {
+impl EncodedKey {
     /// Encodes `key`; `None` if its addresses are of different families.
-    pub(crate) fn new(ingress: DevicePlace, key: &FlowKey) -> Option<Self> {
+    pub(crate) fn new(ingress: InterfaceSlot, key: &FlowKey) -> Option<Self> {
         Some(match (key.src.ip, key.dst.ip) {
             (IpAddr::V4(src), IpAddr::V4(dst)) => {
                 Self::V4(raw_key(ingress, key, [src.octets(), dst.octets()]))
@@ -80,24 +80,24 @@ impl Key {
     }
 }
 
-fn raw_key<A>(ingress: DevicePlace, key: &FlowKey, addresses: [A; 2]) -> RawKey<A> {
+fn raw_key<A>(ingress: InterfaceSlot, key: &FlowKey, addresses: [A; 2]) -> RawKey<A> {
     RawKey {
         ifindex: ingress.ifindex,
         vlan: ingress.vlan.0,
         protocol: key.protocol.0,
         is_v6: key.src.ip.is_ipv6().into(),
-        ports: ports(key),
+        ports: encode_ports(key),
         addresses,
     }
 }
 
-const fn ports(key: &FlowKey) -> [[u8; 2]; 2] {
+const fn encode_ports(key: &FlowKey) -> [[u8; 2]; 2] {
     [key.src.port.to_be_bytes(), key.dst.port.to_be_bytes()]
 }
 
 impl Flow {
     /// Encodes the flow for its map; `None` if the translation would change the address family.
-    pub(crate) fn entry(&self) -> Option<Entry> {
+    pub(crate) fn entry(&self) -> Option<EncodedFlow> {
         let groups = self.groups;
         let groups =
             groups.ingress.ordinal() | groups.owner.ordinal() << 2 | groups.egress.ordinal() << 4;
@@ -107,18 +107,20 @@ impl Flow {
             generation: self.generation,
             mac: self.mac.0,
             interface: self.ingress.slot,
-            ports: ports(&self.egress_key),
+            ports: encode_ports(&self.egress_key),
             ..FlowHeader::default()
         };
-        let key = Key::new(self.ingress, &self.ingress_key)?;
-        match (key, Key::new(self.ingress, &self.egress_key)?) {
-            (Key::V4(key), Key::V4(egress)) => {
-                Some(Entry::V4(key, Flow4::new(&key, head, egress.addresses)))
-            }
-            (Key::V6(key), Key::V6(egress)) => {
-                Some(Entry::V6(key, Flow6::new(&key, head, egress.addresses)))
-            }
-            (Key::V4(_), Key::V6(_)) | (Key::V6(_), Key::V4(_)) => None,
+        let key = EncodedKey::new(self.ingress, &self.ingress_key)?;
+        match (key, EncodedKey::new(self.ingress, &self.egress_key)?) {
+            (EncodedKey::V4(key), EncodedKey::V4(egress)) => Some(EncodedFlow::V4(
+                key,
+                Flow4::new(&key, head, egress.addresses),
+            )),
+            (EncodedKey::V6(key), EncodedKey::V6(egress)) => Some(EncodedFlow::V6(
+                key,
+                Flow6::new(&key, head, egress.addresses),
+            )),
+            (EncodedKey::V4(_), EncodedKey::V6(_)) | (EncodedKey::V6(_), EncodedKey::V4(_)) => None,
         }
     }
 }

@@ -9,12 +9,15 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use parking_lot::{RwLock, RwLockWriteGuard};
 
-use crate::layout::Plain;
-use crate::syscall::{create_hash, delete, insert, list, lookup, set_inner, take, update};
+use crate::layout::PlainData;
+use crate::syscall::{
+    create_hash_map, map_delete_batch, map_insert, map_lookup, map_lookup_batch, map_take,
+    map_update_batch, set_inner_map,
+};
 
-/// The positions in the array of maps, as in `maps.h`.
-const CURRENT: u32 = 0;
-const PREVIOUS: u32 = 1;
+/// The index of the current hash map in the array of maps, as in `maps.h`.
+const CURRENT_MAP_INDEX: u32 = 0;
+const PREVIOUS_MAP_INDEX: u32 = 1;
 /// The number of entries that a scan reads per system call.
 const SCAN_BATCH_SIZE: usize = 4096;
 /// The number of flows that are moved under one lock. Each takes two system calls.
@@ -24,39 +27,41 @@ const MOVE_BATCH_SIZE: usize = 32;
 #[derive(Debug)]
 pub(crate) struct FlowTable<K, V> {
     name: &'static str,
-    outer: OwnedFd,
-    /// Locked for writing while flows are moved, so that a flow cannot reappear after its removal.
-    maps: RwLock<Maps>,
+    outer_map: OwnedFd,
+    /// The current and previous hash maps. Locked for writing while flows are moved, so that a flow cannot reappear
+    /// after its removal.
+    maps: RwLock<InnerMaps>,
     entry: PhantomData<(K, V)>,
 }
 
 #[derive(Debug)]
-struct Maps {
+struct InnerMaps {
     current: OwnedFd,
     previous: Option<OwnedFd>,
     capacity: u32,
 }
 
-impl Maps {
+impl InnerMaps {
     fn newest_first(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let maps = [&self.current].into_iter().chain(&self.previous);
         maps.map(AsFd::as_fd)
     }
 }
 
-impl<K: Plain, V: Plain> FlowTable<K, V> {
-    /// Creates the table in the array `outer`. The kernel checks the sizes of `K` and `V` against the program's.
-    pub(crate) fn new(name: &'static str, outer: OwnedFd, capacity: u32) -> io::Result<Self> {
-        let current = create_hash::<K, V>(name, capacity)?;
-        set_inner(outer.as_fd(), CURRENT, Some(current.as_fd()))?;
-        let maps = RwLock::new(Maps {
+impl<K: PlainData, V: PlainData> FlowTable<K, V> {
+    /// Creates the table in the array of maps `outer_map`. The kernel checks the sizes of `K` and `V` against the
+    /// program's.
+    pub(crate) fn new(name: &'static str, outer_map: OwnedFd, capacity: u32) -> io::Result<Self> {
+        let current = create_hash_map::<K, V>(name, capacity)?;
+        set_inner_map(outer_map.as_fd(), CURRENT_MAP_INDEX, Some(current.as_fd()))?;
+        let maps = RwLock::new(InnerMaps {
             current,
             previous: None,
             capacity,
         });
         Ok(Self {
             name,
-            outer,
+            outer_map,
             maps,
             entry: PhantomData,
         })
@@ -65,26 +70,27 @@ impl<K: Plain, V: Plain> FlowTable<K, V> {
     pub(crate) fn get(&self, key: &K) -> io::Result<Option<V>> {
         let maps = self.maps.read();
         let mut maps = maps.newest_first();
-        maps.find_map(|it| lookup(it, key).transpose()).transpose()
+        maps.find_map(|it| map_lookup(it, key).transpose())
+            .transpose()
     }
 
     /// Removes a flow and returns it.
     pub(crate) fn take(&self, key: &K) -> io::Result<Option<V>> {
         let maps = self.maps.read();
         let mut maps = maps.newest_first();
-        maps.try_fold(None, |newer, map| Ok(newer.or(take(map, key)?)))
+        maps.try_fold(None, |newer, map| Ok(newer.or(map_take(map, key)?)))
     }
 
     /// Inserts or overwrites flows. Returns the number written, which is less than all on an error.
     pub(crate) fn update(&self, keys: &[K], values: &[V]) -> (usize, io::Result<()>) {
-        update(self.maps.read().current.as_fd(), keys, values)
+        map_update_batch(self.maps.read().current.as_fd(), keys, values)
     }
 
     pub(crate) fn delete(&self, keys: &[K]) {
         for map in self.maps.read().newest_first() {
             let mut rest = keys;
             while !rest.is_empty() {
-                let (done, result) = delete(map, rest);
+                let (done, result) = map_delete_batch(map, rest);
                 // A missing key stops the batch; skip it and continue with the rest.
                 let stopped = usize::from(result.is_err());
                 rest = rest.get(done + stopped..).unwrap_or_default();
@@ -118,10 +124,14 @@ impl<K: Plain, V: Plain> FlowTable<K, V> {
             return Ok(());
         }
         let old = self.maps.read().current.try_clone()?;
-        let new = create_hash::<K, V>(self.name, capacity)?;
+        let new = create_hash_map::<K, V>(self.name, capacity)?;
         self.maps.write().previous = Some(old.try_clone()?);
-        set_inner(self.outer.as_fd(), PREVIOUS, Some(old.as_fd()))?;
-        set_inner(self.outer.as_fd(), CURRENT, Some(new.as_fd()))?;
+        set_inner_map(
+            self.outer_map.as_fd(),
+            PREVIOUS_MAP_INDEX,
+            Some(old.as_fd()),
+        )?;
+        set_inner_map(self.outer_map.as_fd(), CURRENT_MAP_INDEX, Some(new.as_fd()))?;
         {
             let mut maps = self.maps.write();
             (maps.current, maps.capacity) = (new, capacity);
@@ -131,14 +141,14 @@ impl<K: Plain, V: Plain> FlowTable<K, V> {
             for keys in keys.chunks(MOVE_BATCH_SIZE) {
                 let maps = self.maps.write();
                 for key in keys {
-                    if let Ok(Some(value)) = take::<K, V>(old.as_fd(), key) {
-                        let _has_newer = insert(maps.current.as_fd(), key, &value);
+                    if let Ok(Some(value)) = map_take::<K, V>(old.as_fd(), key) {
+                        let _has_newer = map_insert(maps.current.as_fd(), key, &value);
                     }
                 }
                 RwLockWriteGuard::unlock_fair(maps);
             }
         });
-        set_inner(self.outer.as_fd(), PREVIOUS, None)?;
+        set_inner_map(self.outer_map.as_fd(), PREVIOUS_MAP_INDEX, None)?;
         self.maps.write().previous = None;
         moved
     }
@@ -149,7 +159,7 @@ impl<K: Plain, V: Plain> FlowTable<K, V> {
         let mut values = vec![V::default(); SCAN_BATCH_SIZE];
         let mut from = None;
         loop {
-            let (count, next) = list(map, from, &mut keys, &mut values)?;
+            let (count, next) = map_lookup_batch(map, from, &mut keys, &mut values)?;
             each(keys.get(..count).unwrap_or_default(), &values);
             if next.is_none() {
                 return Ok(());

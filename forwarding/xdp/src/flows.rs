@@ -8,10 +8,12 @@ use std::sync::Arc;
 use types::FlowKey;
 
 use crate::control::monotonic_ns;
-use crate::device::DevicePlace;
-use crate::flow::{Entry, Flow, Key, Usage};
+use crate::device::InterfaceSlot;
+use crate::flow::{EncodedFlow, EncodedKey, Flow, Usage};
 use crate::flow_table::FlowTable;
-use crate::layout::{EvictRequest, Flow4, Flow6, FlowHeader, Key4, Key6, Plain, RECALLS};
+use crate::layout::{
+    EVICT_BATCH_SIZE, EvictRequest, Flow4, Flow6, FlowHeader, Key4, Key6, PlainData,
+};
 use crate::syscall::run_on_requests;
 
 /// Pending map changes are written without waiting for a flush once there are this many.
@@ -27,7 +29,7 @@ const MIN_BULK_EVICTION: usize = 16;
 pub struct FlowsError {
     /// The number of flows that were not written.
     pub lost: usize,
-    /// The error that the kernel returned.
+    /// The error that the kernel returned for the map update.
     #[source]
     pub cause: io::Error,
 }
@@ -75,40 +77,42 @@ impl Flows {
     /// Adds or replaces `flow`, so that the fast path forwards its packets.
     pub fn put(&mut self, flow: &Flow) {
         match flow.entry() {
-            Some(Entry::V4(key, value)) => self.ipv4.put(key, value),
-            Some(Entry::V6(key, value)) => self.ipv6.put(key, value),
+            Some(EncodedFlow::V4(key, value)) => self.ipv4.put(key, value),
+            Some(EncodedFlow::V6(key, value)) => self.ipv6.put(key, value),
             None => {}
         }
     }
 
-    /// Whether the maps have exactly this flow after the next [`Flows::flush`].
+    /// Whether the BPF maps will contain exactly `flow` after the next [`Flows::flush`].
     pub fn contains(&self, flow: &Flow) -> bool {
         match flow.entry() {
-            Some(Entry::V4(key, value)) => {
-                self.ipv4.latest(&key).map(Flow4::without_counters) == Some(value)
+            Some(EncodedFlow::V4(key, value)) => {
+                self.ipv4.latest_value(&key).map(Flow4::without_counters) == Some(value)
             }
-            Some(Entry::V6(key, value)) => {
-                self.ipv6.latest(&key).map(Flow6::without_counters) == Some(value)
+            Some(EncodedFlow::V6(key, value)) => {
+                self.ipv6.latest_value(&key).map(Flow6::without_counters) == Some(value)
             }
             None => false,
         }
     }
 
     /// Removes a flow, so that its packets go to the session processor again.
-    pub fn remove(&mut self, ingress: DevicePlace, key: &FlowKey) {
-        match Key::new(ingress, key) {
-            Some(Key::V4(key)) => self.ipv4.remove(key),
-            Some(Key::V6(key)) => self.ipv6.remove(key),
+    pub fn remove(&mut self, ingress: InterfaceSlot, key: &FlowKey) {
+        match EncodedKey::new(ingress, key) {
+            Some(EncodedKey::V4(key)) => self.ipv4.remove(key),
+            Some(EncodedKey::V6(key)) => self.ipv6.remove(key),
             None => {}
         }
     }
 
     /// Removes `flows` immediately, and returns the counters of each. The counters are zero for a flow that is absent
     /// or cannot be read.
-    pub fn take(&mut self, flows: &[(DevicePlace, FlowKey)]) -> Vec<Usage> {
+    pub fn take(&mut self, flows: &[(InterfaceSlot, FlowKey)]) -> Vec<Usage> {
         let mut usages = Vec::with_capacity(flows.len());
-        for batch in flows.chunks(RECALLS) {
-            let keys = batch.iter().map(|(ingress, key)| Key::new(*ingress, key));
+        for batch in flows.chunks(EVICT_BATCH_SIZE) {
+            let keys = batch
+                .iter()
+                .map(|(ingress, key)| EncodedKey::new(*ingress, key));
             let together = (batch.len() >= MIN_BULK_EVICTION).then(|| self.take_many(keys.clone()));
             match together {
                 Some(Ok(taken)) => usages.extend(taken),
@@ -120,45 +124,51 @@ impl Flows {
         usages
     }
 
-    fn take_one(&mut self, key: Option<Key>) -> io::Result<Usage> {
+    fn take_one(&mut self, key: Option<EncodedKey>) -> io::Result<Usage> {
         let head = match key {
-            Some(Key::V4(key)) => self.ipv4.take(&key)?.map(|flow| flow.head),
-            Some(Key::V6(key)) => self.ipv6.take(&key)?.map(|flow| flow.head),
+            Some(EncodedKey::V4(key)) => self.ipv4.take(&key)?.map(|flow| flow.head),
+            Some(EncodedKey::V6(key)) => self.ipv6.take(&key)?.map(|flow| flow.head),
             None => None,
         };
         let it = head.unwrap_or_default();
-        Ok(usage((it.packets, it.bytes, it.seen), monotonic_ns()?))
+        Ok(decode_usage(
+            (it.packets, it.bytes, it.last_seen),
+            monotonic_ns()?,
+        ))
     }
 
-    fn take_many(&mut self, keys: impl Iterator<Item = Option<Key>>) -> io::Result<Vec<Usage>> {
+    fn take_many(
+        &mut self,
+        keys: impl Iterator<Item = Option<EncodedKey>>,
+    ) -> io::Result<Vec<Usage>> {
         let request = |key| match key {
-            Some(Key::V4(key)) => EvictRequest::from(key),
-            Some(Key::V6(key)) => EvictRequest::from(key),
+            Some(EncodedKey::V4(key)) => EvictRequest::from(key),
+            Some(EncodedKey::V6(key)) => EvictRequest::from(key),
             None => EvictRequest::default(),
         };
         let mut requests: Vec<_> = keys.map(request).collect();
         // Write the pending changes first, to keep their order.
-        self.ipv4.write();
-        self.ipv6.write();
+        self.ipv4.write_pending();
+        self.ipv6.write_pending();
         // The program searches only the current maps.
         let run = || run_on_requests(self.evict_program.as_fd(), &mut requests);
         let (ipv4, ipv6) = (&self.ipv4.table, &self.ipv6.table);
         let ran = ipv4.unless_growing(|| ipv6.unless_growing(run));
         ran.flatten().ok_or(io::ErrorKind::ResourceBusy)??;
         let now = monotonic_ns()?;
-        let usage = |it: &EvictRequest| usage((it.packets, it.bytes, it.seen), now);
+        let usage = |it: &EvictRequest| decode_usage((it.packets, it.bytes, it.last_seen), now);
         Ok(requests.iter().map(usage).collect())
     }
 
     /// The counters of a flow; `None` if the flow is not in the map.
-    pub fn usage(&self, ingress: DevicePlace, key: &FlowKey) -> io::Result<Option<Usage>> {
-        let head = match Key::new(ingress, key) {
-            Some(Key::V4(key)) => self.ipv4.table.get(&key)?.map(|flow| flow.head),
-            Some(Key::V6(key)) => self.ipv6.table.get(&key)?.map(|flow| flow.head),
+    pub fn usage(&self, ingress: InterfaceSlot, key: &FlowKey) -> io::Result<Option<Usage>> {
+        let head = match EncodedKey::new(ingress, key) {
+            Some(EncodedKey::V4(key)) => self.ipv4.table.get(&key)?.map(|flow| flow.head),
+            Some(EncodedKey::V6(key)) => self.ipv6.table.get(&key)?.map(|flow| flow.head),
             None => None,
         };
         let now = monotonic_ns()?;
-        Ok(head.map(|it| usage((it.packets, it.bytes, it.seen), now)))
+        Ok(head.map(|it| decode_usage((it.packets, it.bytes, it.last_seen), now)))
     }
 
     /// Removes the flows of generations other than `generation`, which the program no longer forwards. A flow that has
@@ -188,7 +198,7 @@ impl Flows {
 }
 
 /// Converts a flow's raw counters. `now` is the monotonic time in nanoseconds.
-fn usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> Usage {
+fn decode_usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> Usage {
     // Truncate `now` to the width of `seen`, so that the difference is correct across a wraparound.
     let now = u32::try_from(now >> 20 & u64::from(u32::MAX)).unwrap_or_default();
     let age = match now.wrapping_sub(seen) {
@@ -207,84 +217,87 @@ fn usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> Usage {
 #[derive(Debug)]
 struct FlowMap<K, V> {
     table: Arc<FlowTable<K, V>>,
-    /// The keys and values of pending insertions. To keep changes in order, either this or `removed` is always empty.
-    put: (Vec<K>, Vec<V>),
-    removed: Vec<K>,
-    lost: Option<FlowsError>,
+    /// The keys and values of pending insertions. To keep changes in order, either this or `pending_removals` is always
+    /// empty.
+    pending_puts: (Vec<K>, Vec<V>),
+    pending_removals: Vec<K>,
+    write_error: Option<FlowsError>,
 }
 
-impl<K: Plain + PartialEq, V: Plain> FlowMap<K, V> {
+impl<K: PlainData + PartialEq, V: PlainData> FlowMap<K, V> {
     const fn new(table: Arc<FlowTable<K, V>>) -> Self {
         Self {
             table,
-            put: (Vec::new(), Vec::new()),
-            removed: Vec::new(),
-            lost: None,
+            pending_puts: (Vec::new(), Vec::new()),
+            pending_removals: Vec::new(),
+            write_error: None,
         }
     }
 
     const fn is_dirty(&self) -> bool {
-        !self.put.0.is_empty() || !self.removed.is_empty() || self.lost.is_some()
+        !self.pending_puts.0.is_empty()
+            || !self.pending_removals.is_empty()
+            || self.write_error.is_some()
     }
 
     /// The value of `key`, including pending changes.
-    fn latest(&self, key: &K) -> Option<V> {
-        match self.put.0.iter().rposition(|it| it == key) {
-            Some(position) => self.put.1.get(position).copied(),
-            None if self.removed.contains(key) => None,
+    fn latest_value(&self, key: &K) -> Option<V> {
+        match self.pending_puts.0.iter().rposition(|it| it == key) {
+            Some(position) => self.pending_puts.1.get(position).copied(),
+            None if self.pending_removals.contains(key) => None,
             None => self.table.get(key).ok().flatten(),
         }
     }
 
     fn take(&mut self, key: &K) -> io::Result<Option<V>> {
         // Write pending changes to this key first, to keep their order.
-        if self.put.0.contains(key) || self.removed.contains(key) {
-            self.write();
+        if self.pending_puts.0.contains(key) || self.pending_removals.contains(key) {
+            self.write_pending();
         }
         self.table.take(key)
     }
 
     fn put(&mut self, key: K, value: V) {
-        if !self.removed.is_empty() {
-            self.write();
+        if !self.pending_removals.is_empty() {
+            self.write_pending();
         }
-        self.put.0.push(key);
-        self.put.1.push(value);
-        if self.put.0.len() >= WRITE_BATCH_SIZE {
-            self.write();
+        self.pending_puts.0.push(key);
+        self.pending_puts.1.push(value);
+        if self.pending_puts.0.len() >= WRITE_BATCH_SIZE {
+            self.write_pending();
         }
     }
 
     fn remove(&mut self, key: K) {
-        if !self.put.0.is_empty() {
-            self.write();
+        if !self.pending_puts.0.is_empty() {
+            self.write_pending();
         }
-        self.removed.push(key);
-        if self.removed.len() >= WRITE_BATCH_SIZE {
-            self.write();
+        self.pending_removals.push(key);
+        if self.pending_removals.len() >= WRITE_BATCH_SIZE {
+            self.write_pending();
         }
     }
 
     fn flush(&mut self) -> Result<(), FlowsError> {
-        self.write();
-        self.lost.take().map_or(Ok(()), Err)
+        self.write_pending();
+        self.write_error.take().map_or(Ok(()), Err)
     }
 
-    fn write(&mut self) {
-        let (keys, values) = &self.put;
+    fn write_pending(&mut self) {
+        let (keys, values) = &self.pending_puts;
         if !keys.is_empty() {
             let (done, result) = self.table.update(keys, values);
             if let Err(cause) = result {
-                let before = self.lost.take().map_or(0, |error| error.lost);
+                let before = self.write_error.take().map_or(0, |error| error.lost);
                 let lost = before + keys.len().saturating_sub(done);
-                self.lost = Some(FlowsError { lost, cause });
+                self.write_error = Some(FlowsError { lost, cause });
             }
         }
-        if !self.removed.is_empty() {
-            self.table.delete(&self.removed);
+        if !self.pending_removals.is_empty() {
+            self.table.delete(&self.pending_removals);
         }
-        self.put.0.clear();
-        self.put.1.clear();
-        self.removed.clear();
+        self.pending_puts.0.clear();
+        self.pending_puts.1.clear();
+        self.pending_removals.clear();
     }
 }

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use aya::maps::{Array, HashMap, IterableMap, MapData, PerCpuArray, PerCpuValues};
 use types::VlanId;
 
-use crate::device::{DevicePlace, Mode};
+use crate::device::{InterfaceSlot, Mode};
 use crate::error::LoadError;
-use crate::layout::{HOOK_GENERIC, HOOK_NATIVE, HOOK_TC, INTERFACES, MAX_MISSED};
-use crate::syscall::share_u32;
+use crate::layout::{HOOK_GENERIC, HOOK_NATIVE, HOOK_TC, MAX_INTERFACES, MAX_TC_MISSED_FRAMES};
+use crate::syscall::mmap_atomic_u32;
 
-/// What the fast path has forwarded. A GSO frame counts as one packet.
+/// An interface's counters of traffic that the fast path has forwarded. A GSO frame counts as one packet.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Traffic {
     /// Packets that arrived on the interface.
@@ -31,7 +31,7 @@ pub struct Interfaces {
     states: &'static [[AtomicU32; 2]],
     traffic: PerCpuArray<MapData, [u64; 4]>,
     trunks: HashMap<MapData, u32, u32>,
-    free: VecDeque<u16>,
+    free_slots: VecDeque<u16>,
 }
 
 impl Interfaces {
@@ -40,37 +40,37 @@ impl Interfaces {
         traffic: PerCpuArray<MapData, [u64; 4]>,
         trunks: HashMap<MapData, u32, u32>,
     ) -> Result<Self, LoadError> {
-        let words = share_u32(states.map().fd().as_fd(), 2 * usize::from(INTERFACES));
+        let words = mmap_atomic_u32(states.map().fd().as_fd(), 2 * usize::from(MAX_INTERFACES));
         Ok(Self {
-            states: words.map_err(LoadError::Share)?.as_chunks().0,
+            states: words.map_err(LoadError::Mmap)?.as_chunks().0,
             traffic,
             trunks,
-            free: (0..INTERFACES).collect(),
+            free_slots: (0..MAX_INTERFACES).collect(),
         })
     }
 
     /// Adds an interface, with zeroed counters and no hook enabled.
-    pub fn add(&mut self, ifindex: u32, vlan: VlanId) -> Result<DevicePlace, LoadError> {
-        let slot = self.free.pop_front();
-        let slot = slot.ok_or(LoadError::Full(INTERFACES, "interfaces"))?;
+    pub fn add(&mut self, ifindex: u32, vlan: VlanId) -> Result<InterfaceSlot, LoadError> {
+        let slot = self.free_slots.pop_front();
+        let slot = slot.ok_or(LoadError::TableFull(MAX_INTERFACES, "interfaces"))?;
         let cpus = self.traffic.get(&slot.into(), 0)?.len();
-        let zeros = PerCpuValues::try_from(vec![[0; 4]; cpus]).map_err(LoadError::Share)?;
+        let zeros = PerCpuValues::try_from(vec![[0; 4]; cpus]).map_err(LoadError::Mmap)?;
         self.traffic.set(slot.into(), zeros, 0)?;
-        Ok(DevicePlace {
+        Ok(InterfaceSlot {
             ifindex,
             vlan,
             slot,
         })
     }
 
-    /// Frees an interface's slot. The caller must start a new generation.
-    pub fn remove(&mut self, place: DevicePlace) {
-        self.enable(place, []);
-        self.free.push_back(place.slot);
+    /// Frees an interface's slot. The caller must start a new configuration generation.
+    pub fn remove(&mut self, place: InterfaceSlot) {
+        self.enable_hooks(place, []);
+        self.free_slots.push_back(place.slot);
     }
 
     /// Selects the hooks that forward frames from `place`, and ends a [stall](Self::is_stalled).
-    pub fn enable(&self, place: DevicePlace, modes: impl IntoIterator<Item = Mode>) {
+    pub fn enable_hooks(&self, place: InterfaceSlot, modes: impl IntoIterator<Item = Mode>) {
         let bits = modes.into_iter().map(|mode| match mode {
             Mode::Driver => HOOK_NATIVE,
             Mode::Generic => HOOK_GENERIC,
@@ -83,9 +83,9 @@ impl Interfaces {
     }
 
     /// Whether the socket filter has stopped claiming frames, because the TC program no longer runs.
-    pub fn is_stalled(&self, place: DevicePlace) -> bool {
+    pub fn is_stalled(&self, place: InterfaceSlot) -> bool {
         let state = self.states.get(usize::from(place.slot));
-        state.is_some_and(|[_, missed]| missed.load(Ordering::Relaxed) >= MAX_MISSED)
+        state.is_some_and(|[_, missed]| missed.load(Ordering::Relaxed) >= MAX_TC_MISSED_FRAMES)
     }
 
     /// Sets whether the socket filter admits tagged frames of a device.
@@ -98,7 +98,7 @@ impl Interfaces {
     }
 
     /// The counters of an interface, summed over all CPUs.
-    pub fn traffic(&self, place: DevicePlace) -> Result<Traffic, LoadError> {
+    pub fn traffic(&self, place: InterfaceSlot) -> Result<Traffic, LoadError> {
         let mut sum = Traffic::default();
         for [rx_packets, rx_bytes, tx_packets, tx_bytes] in
             self.traffic.get(&place.slot.into(), 0)?.iter()

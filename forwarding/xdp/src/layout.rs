@@ -1,25 +1,26 @@
 //! Map layouts shared with the programs. `bpf/fast_path.h` documents the fields.
 #![expect(unsafe_code, reason = "aya's Pod trait is unsafe to implement")]
 
-pub(crate) const INTERFACES: u16 = 8192;
-pub(crate) const XSK_DEVICES: u16 = 64;
-pub(crate) const QUEUES: u16 = 64;
-pub(crate) const NEXT_HOPS: u16 = 16384;
-pub(crate) const RECALLS: usize = 48;
+pub(crate) const MAX_INTERFACES: u16 = 8192;
+pub(crate) const MAX_XSK_DEVICES: u16 = 64;
+pub(crate) const MAX_XSK_QUEUES: u16 = 64;
+pub(crate) const MAX_NEXT_HOPS: u16 = 16384;
+pub(crate) const EVICT_BATCH_SIZE: usize = 48;
 
-/// 32-bit words in `struct next_hop`.
+/// The size of the BPF `struct next_hop` in 32-bit words.
 pub(crate) const NEXT_HOP_WORDS: usize = 10;
-/// 64-bit words in `struct gate`.
+/// The size of the BPF `struct gate`, an epoch fence, in 64-bit words.
 pub(crate) const GATE_WORDS: usize = 5;
-/// 64-bit words in `struct control`.
+/// The size of the BPF `struct control` in 64-bit words.
 pub(crate) const CONTROL_WORDS: usize = 1 + types::MAX_GROUPS * GATE_WORDS;
 
 pub(crate) const HOOK_NATIVE: u32 = 1;
 pub(crate) const HOOK_GENERIC: u32 = 2;
 pub(crate) const HOOK_TC: u32 = 4;
-pub(crate) const MAX_MISSED: u32 = 8;
+pub(crate) const MAX_TC_MISSED_FRAMES: u32 = 8;
 
-/// `struct key`, with an address type `A`. Ports and addresses are in network order.
+/// The key of a flow map, with an address type `A`; mirrors the BPF `struct key`. Ports and addresses are in network
+/// order.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct RawKey<A> {
@@ -44,13 +45,13 @@ pub(crate) type Key6 = RawKey<[u8; 16]>;
 pub(crate) type Flow4 = RawFlow<[u8; 4]>;
 pub(crate) type Flow6 = RawFlow<[u8; 16]>;
 
-/// The part of `struct flow` that is the same for both families.
+/// The part of the BPF `struct flow` that is the same for IPv4 and IPv6.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct FlowHeader {
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
-    pub(crate) seen: u32,
+    pub(crate) last_seen: u32,
     pub(crate) check: u16,
     pub(crate) groups: u16,
     pub(crate) next_hop: u16,
@@ -62,10 +63,10 @@ pub(crate) struct FlowHeader {
 
 impl<A> RawFlow<A>
 where
-    Self: Plain,
-    RawKey<A>: Plain,
+    Self: PlainData,
+    RawKey<A>: PlainData,
 {
-    /// The value for `key`, with its check field set. `head.check` must be 0.
+    /// Builds the map value for `key`, and computes its `check` digest. `head.check` must be 0.
     pub(crate) fn new(key: &RawKey<A>, head: FlowHeader, addresses: [A; 2]) -> Self {
         let mut flow = Self { head, addresses };
         let decision = flow.bytes().get(std::mem::offset_of!(FlowHeader, check)..);
@@ -76,7 +77,7 @@ where
 
     /// The value with its counters zeroed, as user space wrote it.
     pub(crate) const fn without_counters(mut self) -> Self {
-        (self.head.packets, self.head.bytes, self.head.seen) = (0, 0, 0);
+        (self.head.packets, self.head.bytes, self.head.last_seen) = (0, 0, 0);
         self
     }
 }
@@ -89,7 +90,7 @@ pub(crate) fn digest(sum: u32, bytes: &[u8]) -> u32 {
     })
 }
 
-/// `struct next_hop` without its first and last field.
+/// An entry of the next-hop map: the BPF `struct next_hop` without its leading digest and trailing used flag.
 #[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
 pub(crate) struct RawNextHop {
@@ -107,14 +108,14 @@ pub(crate) struct RawNextHop {
 #[repr(C)]
 pub(crate) struct EvictRequest {
     key: [[u8; 4]; 11],
-    pub(crate) seen: u32,
+    pub(crate) last_seen: u32,
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
 }
 
 impl<A> From<RawKey<A>> for EvictRequest
 where
-    RawKey<A>: Plain,
+    RawKey<A>: PlainData,
 {
     fn from(key: RawKey<A>) -> Self {
         let mut request = Self::default();
@@ -130,25 +131,25 @@ where
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct XskRedirect {
-    pub(crate) first: u32,
+    pub(crate) first_socket: u32,
     pub(crate) macs: [[u8; 6]; 3],
     pub(crate) unused: u16,
 }
 
 /// Marks plain-old-data types: every bit pattern is valid, and there is no padding.
-pub(crate) trait Plain: Copy + Default {
+pub(crate) trait PlainData: Copy + Default {
     fn bytes(&self) -> &[u8] {
         // SAFETY: the types below have no padding, so all their bytes are initialised.
         unsafe { std::slice::from_raw_parts(std::ptr::from_ref(self).cast(), size_of::<Self>()) }
     }
 }
-impl Plain for u32 {}
-impl Plain for Key4 {}
-impl Plain for Key6 {}
-impl Plain for Flow4 {}
-impl Plain for Flow6 {}
-impl Plain for RawNextHop {}
-impl Plain for EvictRequest {}
+impl PlainData for u32 {}
+impl PlainData for Key4 {}
+impl PlainData for Key6 {}
+impl PlainData for Flow4 {}
+impl PlainData for Flow6 {}
+impl PlainData for RawNextHop {}
+impl PlainData for EvictRequest {}
 
 // SAFETY: 4 + 18 + 2 bytes, no padding, any bits are a value.
 unsafe impl aya::Pod for XskRedirect {}

@@ -31,10 +31,10 @@ mod tc;
 
 pub use capture::{Capture, Sample};
 pub use control::{Control, monotonic_ns};
-pub use device::{DevicePlace, Mode};
+pub use device::{InterfaceSlot, Mode};
 pub use error::LoadError;
 pub use features::{XdpFeatures, has_shaper, xdp_features};
-pub use flow::{Flow, Groups, Usage};
+pub use flow::{Flow, FlowGroups, Usage};
 pub use flows::{Flows, FlowsError};
 pub use interfaces::{Interfaces, Traffic};
 pub use next_hops::{NextHop, NextHopSlot, NextHops};

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use types::MacAddr;
 
-use crate::device::DevicePlace;
-use crate::layout::{NEXT_HOP_WORDS as WORDS, NEXT_HOPS, Plain, RawNextHop, digest};
-use crate::syscall::share_u32;
+use crate::device::InterfaceSlot;
+use crate::layout::{MAX_NEXT_HOPS, NEXT_HOP_WORDS as WORDS, PlainData, RawNextHop, digest};
+use crate::syscall::mmap_atomic_u32;
 
 const USED_FLAG_WORD: usize = WORDS - 1;
 
@@ -21,7 +21,7 @@ pub struct NextHopSlot(pub(crate) u16);
 impl NextHopSlot {
     /// Iterates over all slots of the map.
     pub fn all() -> impl Iterator<Item = Self> {
-        (0..NEXT_HOPS).map(Self)
+        (0..MAX_NEXT_HOPS).map(Self)
     }
 }
 
@@ -29,7 +29,7 @@ impl NextHopSlot {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct NextHop {
     /// The egress interface.
-    pub egress: DevicePlace,
+    pub egress: InterfaceSlot,
     /// Native XDP redirects to this next hop only on CPUs below this number. On the others, TC forwards.
     pub xdp_cpus: u16,
     /// The neighbour's MAC address.
@@ -37,7 +37,7 @@ pub struct NextHop {
     /// The source MAC address: the virtual one, if the interface has one.
     pub src: MacAddr,
     /// The device's MAC address, which is the source while this node is not active for the interface.
-    pub own: MacAddr,
+    pub device_mac: MacAddr,
     /// The egress MTU.
     pub mtu: u16,
     /// Whether the next hop leads to an SVR waypoint, in which case no segment of a GSO frame may resemble metadata.
@@ -49,8 +49,8 @@ pub struct NextHop {
 pub struct NextHops(&'static [AtomicU32]);
 
 impl NextHops {
-    pub(crate) fn share(map: BorrowedFd<'_>) -> io::Result<Self> {
-        share_u32(map, usize::from(NEXT_HOPS) * WORDS).map(Self)
+    pub(crate) fn from_map(map: BorrowedFd<'_>) -> io::Result<Self> {
+        mmap_atomic_u32(map, usize::from(MAX_NEXT_HOPS) * WORDS).map(Self)
     }
 
     /// Writes a slot. With `None`, and during the write, its packets go to the session processors.
@@ -58,7 +58,7 @@ impl NextHops {
         let Some([check, words @ ..]) = self.entry(slot) else {
             return;
         };
-        let raw = next_hop.map(encode).unwrap_or_default();
+        let raw = next_hop.map(encode_next_hop).unwrap_or_default();
         for (word, value) in words.iter().zip(raw.bytes().as_chunks().0) {
             word.store(u32::from_ne_bytes(*value), Ordering::Relaxed);
         }
@@ -79,11 +79,11 @@ impl NextHops {
     }
 }
 
-fn encode(next_hop: NextHop) -> RawNextHop {
+fn encode_next_hop(next_hop: NextHop) -> RawNextHop {
     RawNextHop {
         ifindex: next_hop.egress.ifindex,
         mtu: next_hop.mtu,
-        macs: [next_hop.dst.0, next_hop.src.0, next_hop.own.0],
+        macs: [next_hop.dst.0, next_hop.src.0, next_hop.device_mac.0],
         interface: next_hop.egress.slot,
         vlan: next_hop.egress.vlan.0,
         xdp_cpus: next_hop.xdp_cpus,

@@ -12,22 +12,22 @@ use types::{MacAddr, VlanId};
 
 use crate::capture::Capture;
 use crate::control::Control;
-use crate::device::{DevicePlace, Mode};
+use crate::device::{InterfaceSlot, Mode};
 use crate::error::LoadError;
 use crate::flows::Flows;
 use crate::interfaces::Interfaces;
-use crate::layout::{CONTROL_WORDS, NEXT_HOP_WORDS, QUEUES, XSK_DEVICES, XskRedirect};
+use crate::layout::{CONTROL_WORDS, MAX_XSK_DEVICES, MAX_XSK_QUEUES, NEXT_HOP_WORDS, XskRedirect};
 use crate::next_hops::NextHops;
 use crate::receiver::Receiver;
 use crate::syscall::test_run;
 use crate::tc;
 
-static OBJECT: &[u8] = include_bytes_aligned!("../bpf/fast_path.o");
+static BPF_OBJECT: &[u8] = include_bytes_aligned!("../bpf/fast_path.o");
 const FAST_PATH_PROGRAM: &str = "fast_path";
 const FILTER_PROGRAM: &str = "tandem_filter";
 const EVICT_PROGRAM: &str = "recall";
 
-/// The loaded programs. Dropping this detaches them from all devices.
+/// The loaded XDP, TC and socket filter programs. Dropping this detaches them from all devices.
 pub struct Program {
     /// The interfaces that flows and next hops refer to.
     pub interfaces: Interfaces,
@@ -48,32 +48,33 @@ impl Program {
         let mut loader = EbpfLoader::new();
         // The default level traces every instruction, which makes a rejection very slow.
         loader.verifier_log_level(VerifierLogLevel::STATS);
-        let mut ebpf = loader.load(OBJECT)?;
-        program::<Xdp>(&mut ebpf, FAST_PATH_PROGRAM)?.load()?;
-        program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.load()?;
-        program::<SocketFilter>(&mut ebpf, FILTER_PROGRAM)?.load()?;
-        program::<SchedClassifier>(&mut ebpf, tc::PROGRAM)?.load()?;
-        let control: Array<_, [u64; CONTROL_WORDS]> = map(&mut ebpf, "control")?;
-        let next_hops: Array<_, [u32; NEXT_HOP_WORDS]> = map(&mut ebpf, "next_hops")?;
-        let control = Control::share(control.map().fd().as_fd()).map_err(LoadError::Share)?;
-        let next_hops = NextHops::share(next_hops.map().fd().as_fd()).map_err(LoadError::Share)?;
-        let own = |fd: BorrowedFd<'_>| fd.try_clone_to_owned().map_err(LoadError::Share);
+        let mut ebpf = loader.load(BPF_OBJECT)?;
+        find_program::<Xdp>(&mut ebpf, FAST_PATH_PROGRAM)?.load()?;
+        find_program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.load()?;
+        find_program::<SocketFilter>(&mut ebpf, FILTER_PROGRAM)?.load()?;
+        find_program::<SchedClassifier>(&mut ebpf, tc::TC_PROGRAM_NAME)?.load()?;
+        let control: Array<_, [u64; CONTROL_WORDS]> = take_map(&mut ebpf, "control")?;
+        let next_hops: Array<_, [u32; NEXT_HOP_WORDS]> = take_map(&mut ebpf, "next_hops")?;
+        let control = Control::from_map(control.map().fd().as_fd()).map_err(LoadError::Mmap)?;
+        let next_hops =
+            NextHops::from_map(next_hops.map().fd().as_fd()).map_err(LoadError::Mmap)?;
+        let own = |fd: BorrowedFd<'_>| fd.try_clone_to_owned().map_err(LoadError::Mmap);
         let tables = |name| match ebpf.map(name) {
             Some(Map::ArrayOfMaps(data)) => own(data.fd().as_fd()),
-            _ => Err(LoadError::Incomplete(name)),
+            _ => Err(LoadError::MissingFromObject(name)),
         };
         let tables = [tables("tables4")?, tables("tables6")?];
-        let evict_program = own(program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.fd()?.as_fd())?;
+        let evict_program = own(find_program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.fd()?.as_fd())?;
         let flows = Flows::new(tables, evict_program, flows).map_err(LoadError::FlowTable)?;
         let program = Self {
             interfaces: Interfaces::new(
-                &map(&mut ebpf, "interfaces")?,
-                map(&mut ebpf, "traffic")?,
-                map(&mut ebpf, "trunks")?,
+                &take_map(&mut ebpf, "interfaces")?,
+                take_map(&mut ebpf, "traffic")?,
+                take_map(&mut ebpf, "trunks")?,
             )?,
-            xsk_sockets: map(&mut ebpf, "processors")?,
+            xsk_sockets: take_map(&mut ebpf, "processors")?,
             first_socket_indexes: BTreeMap::new(),
-            xsk_redirects: map(&mut ebpf, "rows")?,
+            xsk_redirects: take_map(&mut ebpf, "rows")?,
             flows,
             xdp_links: BTreeMap::new(),
             tc_links: BTreeMap::new(),
@@ -82,21 +83,21 @@ impl Program {
         Ok((program, control, next_hops))
     }
 
-    /// Opens the capture facility.
+    /// Opens the handle to packet capture in the BPF programs.
     pub fn capture(&self) -> Result<Capture, LoadError> {
         Capture::open(&self.ebpf)
     }
 
     /// Creates a writer for the flow maps, for use by one session processor.
-    pub fn flows(&self) -> Flows {
+    pub fn flow_writer(&self) -> Flows {
         self.flows.new_writer()
     }
 
     /// Attaches one hook to a device, and adds an untagged interface that uses it.
-    pub fn attach(&mut self, ifindex: u32, mode: Mode) -> Result<DevicePlace, LoadError> {
+    pub fn attach(&mut self, ifindex: u32, mode: Mode) -> Result<InterfaceSlot, LoadError> {
         self.attach_hook(ifindex, mode)?;
         let place = self.interfaces.add(ifindex, VlanId::UNTAGGED)?;
-        self.interfaces.enable(place, [mode]);
+        self.interfaces.enable_hooks(place, [mode]);
         Ok(place)
     }
 
@@ -107,13 +108,13 @@ impl Program {
             Mode::Generic => XdpMode::Skb,
             Mode::Tc => {
                 self.detach_tc(ifindex)?;
-                let link = tc::attach(program(&mut self.ebpf, tc::PROGRAM)?, ifindex)?;
+                let link = tc::attach(find_program(&mut self.ebpf, tc::TC_PROGRAM_NAME)?, ifindex)?;
                 self.tc_links.insert(ifindex, link);
                 return Ok(());
             }
         };
-        let link =
-            program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?.attach_to_if_index(ifindex, mode)?;
+        let link = find_program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?
+            .attach_to_if_index(ifindex, mode)?;
         self.xdp_links.insert(ifindex, link);
         Ok(())
     }
@@ -121,22 +122,22 @@ impl Program {
     /// Replaces the filter of an `ETH_P_ALL` packet socket by the one that selects frames for the TC
     /// program. A device must have only one such socket or fanout group.
     pub fn attach_socket_filter(&mut self, socket: BorrowedFd<'_>) -> Result<(), LoadError> {
-        Ok(program::<SocketFilter>(&mut self.ebpf, FILTER_PROGRAM)?.attach(socket)?)
+        Ok(find_program::<SocketFilter>(&mut self.ebpf, FILTER_PROGRAM)?.attach(socket)?)
     }
 
     /// Opens an `AF_XDP` socket for `frames` frames, a power of two, on one receive queue. It gets the frames that
     /// [`Program::redirect_to_xsk`] selects. Returns `None` for a queue beyond the 64th.
-    pub fn receiver(
+    pub fn open_receiver(
         &mut self,
         ifindex: u32,
         queue: u32,
         frames: u32,
     ) -> Result<Option<Receiver>, LoadError> {
-        if queue >= u32::from(QUEUES) {
+        if queue >= u32::from(MAX_XSK_QUEUES) {
             return Ok(None);
         }
         let first = self.first_socket_index(ifindex)?;
-        let receiver = Receiver::open(ifindex, queue, frames).map_err(LoadError::Receive)?;
+        let receiver = Receiver::open(ifindex, queue, frames).map_err(LoadError::XskSetup)?;
         let socket = receiver.as_fd().as_raw_fd();
         self.xsk_sockets.set(first + queue, socket, 0)?;
         Ok(Some(receiver))
@@ -145,30 +146,30 @@ impl Program {
     /// Sends an interface's unmatched frames for `macs` to the device's `AF_XDP` sockets.
     pub fn redirect_to_xsk(
         &mut self,
-        place: DevicePlace,
+        place: InterfaceSlot,
         macs: [MacAddr; 3],
     ) -> Result<(), LoadError> {
         let row = XskRedirect {
-            first: self.first_socket_index(place.ifindex)?,
+            first_socket: self.first_socket_index(place.ifindex)?,
             macs: macs.map(|mac| mac.0),
             unused: 0,
         };
-        Ok(self.xsk_redirects.insert(row_key(place), row, 0)?)
+        Ok(self.xsk_redirects.insert(xsk_redirect_key(place), row, 0)?)
     }
 
     /// Stops redirecting an interface's frames to the `AF_XDP` sockets, undoing [`Program::redirect_to_xsk`].
-    pub fn stop_xsk_redirect(&mut self, place: DevicePlace) {
-        let _absent = self.xsk_redirects.remove(&row_key(place));
+    pub fn stop_xsk_redirect(&mut self, place: InterfaceSlot) {
+        let _absent = self.xsk_redirects.remove(&xsk_redirect_key(place));
     }
 
     fn first_socket_index(&mut self, ifindex: u32) -> Result<u32, LoadError> {
         if let Some(first) = self.first_socket_indexes.get(&ifindex) {
             return Ok(*first);
         }
-        let mut all = (0..u32::from(XSK_DEVICES)).map(|row| row * u32::from(QUEUES));
+        let mut all = (0..u32::from(MAX_XSK_DEVICES)).map(|row| row * u32::from(MAX_XSK_QUEUES));
         let taken = &self.first_socket_indexes;
         let free = all.find(|first| taken.values().all(|it| it != first));
-        let first = free.ok_or(LoadError::Full(XSK_DEVICES, "devices with AF_XDP"))?;
+        let first = free.ok_or(LoadError::TableFull(MAX_XSK_DEVICES, "devices with AF_XDP"))?;
         self.first_socket_indexes.insert(ifindex, first);
         Ok(first)
     }
@@ -178,7 +179,7 @@ impl Program {
         self.first_socket_indexes.remove(&ifindex);
         self.detach_tc(ifindex)?;
         if let Some(link) = self.xdp_links.remove(&ifindex) {
-            program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?.detach(link)?;
+            find_program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?.detach(link)?;
         }
         self.interfaces.set_trunk(ifindex, false)
     }
@@ -186,7 +187,8 @@ impl Program {
     fn detach_tc(&mut self, ifindex: u32) -> Result<(), LoadError> {
         if let Some(link) = self.tc_links.remove(&ifindex) {
             // A `clsact` filter disappears with its qdisc or device.
-            let _gone = program::<SchedClassifier>(&mut self.ebpf, tc::PROGRAM)?.detach(link);
+            let _gone =
+                find_program::<SchedClassifier>(&mut self.ebpf, tc::TC_PROGRAM_NAME)?.detach(link);
         }
         Ok(())
     }
@@ -196,30 +198,34 @@ impl Program {
     pub fn test_run(&self, ifindex: u32, frame: &[u8]) -> Result<Option<Vec<u8>>, LoadError> {
         let program = self.ebpf.program(FAST_PATH_PROGRAM);
         let program: &Xdp = program
-            .ok_or(LoadError::Incomplete(FAST_PATH_PROGRAM))?
+            .ok_or(LoadError::MissingFromObject(FAST_PATH_PROGRAM))?
             .try_into()?;
         let program = program.fd()?;
-        test_run(program.as_fd(), ifindex, frame).map_err(LoadError::Rehearse)
+        test_run(program.as_fd(), ifindex, frame).map_err(LoadError::TestRun)
     }
 }
 
-fn row_key(place: DevicePlace) -> [u32; 2] {
+fn xsk_redirect_key(place: InterfaceSlot) -> [u32; 2] {
     [place.ifindex, place.vlan.0.into()]
 }
 
-fn program<'e, P>(ebpf: &'e mut Ebpf, name: &'static str) -> Result<&'e mut P, LoadError>
+fn find_program<'e, P>(ebpf: &'e mut Ebpf, name: &'static str) -> Result<&'e mut P, LoadError>
 where
     &'e mut P: TryFrom<&'e mut aya::programs::Program, Error = ProgramError>,
 {
-    let program = ebpf.program_mut(name).ok_or(LoadError::Incomplete(name))?;
+    let program = ebpf
+        .program_mut(name)
+        .ok_or(LoadError::MissingFromObject(name))?;
     Ok(program.try_into()?)
 }
 
 /// Takes the map `name` from the loaded object, checking that its key and value sizes match `M`.
-fn map<M>(ebpf: &mut Ebpf, name: &'static str) -> Result<M, LoadError>
+fn take_map<M>(ebpf: &mut Ebpf, name: &'static str) -> Result<M, LoadError>
 where
     M: TryFrom<aya::maps::Map, Error = MapError>,
 {
-    let map = ebpf.take_map(name).ok_or(LoadError::Incomplete(name))?;
+    let map = ebpf
+        .take_map(name)
+        .ok_or(LoadError::MissingFromObject(name))?;
     Ok(map.try_into()?)
 }

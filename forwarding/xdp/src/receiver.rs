@@ -60,7 +60,7 @@ impl Mapping {
         Ok(Self { start, length })
     }
 
-    fn ring(socket: BorrowedFd<'_>, bytes: usize, at: libc::off_t) -> io::Result<Self> {
+    fn map_ring(socket: BorrowedFd<'_>, bytes: usize, at: libc::off_t) -> io::Result<Self> {
         let length = NonZeroUsize::new(bytes).ok_or(io::ErrorKind::InvalidInput)?;
         let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
         let flags = MapFlags::MAP_SHARED | MapFlags::MAP_POPULATE;
@@ -70,7 +70,7 @@ impl Mapping {
     }
 
     /// A pointer to `offset`, if `size` bytes from there lie within the mapping.
-    fn at(&self, offset: usize, size: usize) -> Option<NonNull<u8>> {
+    fn pointer_at(&self, offset: usize, size: usize) -> Option<NonNull<u8>> {
         let end = offset.checked_add(size)?;
         // SAFETY: `offset` is within the mapping.
         (end <= self.length.get()).then(|| unsafe { self.start.cast::<u8>().add(offset) })
@@ -103,7 +103,7 @@ impl<T: Copy> Ring<T> {
         ];
         let elements = usize::try_from(size).map_err(io::Error::other)? * size_of::<T>();
         let ring = Self {
-            mapping: Mapping::ring(socket, first + elements, at)?,
+            mapping: Mapping::map_ring(socket, first + elements, at)?,
             offsets,
             size,
             element: std::marker::PhantomData,
@@ -117,7 +117,10 @@ impl<T: Copy> Ring<T> {
     /// The ring's [`PRODUCER`] or [`CONSUMER`] index, as selected by `which`.
     fn counter(&self, which: usize) -> Option<&AtomicU32> {
         let offset = *self.offsets.get(which)?;
-        let counter = self.mapping.at(offset, size_of::<AtomicU32>())?.cast();
+        let counter = self
+            .mapping
+            .pointer_at(offset, size_of::<AtomicU32>())?
+            .cast();
         if !counter.is_aligned() {
             return None;
         }
@@ -136,7 +139,7 @@ impl<T: Copy> Ring<T> {
         let index = usize::try_from(number & (self.size - 1)).ok()?;
         let [.., first] = self.offsets;
         let offset = first + index * size_of::<T>();
-        Some(self.mapping.at(offset, size_of::<T>())?.cast())
+        Some(self.mapping.pointer_at(offset, size_of::<T>())?.cast())
     }
 
     /// Reads an element that the kernel has produced.
@@ -165,13 +168,13 @@ impl<T: Copy> Ring<T> {
 }
 
 /// A session processor's `AF_XDP` socket for one receive queue of a device. It receives frames once
-/// [`Program::receiver`](crate::Program::receiver) has registered it.
+/// [`Program::open_receiver`](crate::Program::open_receiver) has registered it.
 #[derive(Debug)]
 pub struct Receiver {
     rx_ring: Ring<libc::xdp_desc>,
     fill_ring: Ring<u64>,
-    /// Declared after the rings and before `memory`, for drop order: closing the socket makes the kernel release the
-    /// UMEM.
+    /// The `AF_XDP` socket. Declared after the rings and before `memory`, for drop order: closing it makes the kernel
+    /// release the UMEM.
     socket: OwnedFd,
     memory: Mapping,
     /// The number of dropped frames that `take_missed` has already reported.
@@ -206,7 +209,7 @@ impl Receiver {
             &COMPLETION_RING_SIZE,
         )?;
         set_option(&socket, libc::XDP_RX_RING, &frames)?;
-        let offsets = offsets(&socket)?;
+        let offsets = read_mmap_offsets(&socket)?;
         let fill = libc::off_t::try_from(libc::XDP_UMEM_PGOFF_FILL_RING);
         let fill = fill.map_err(io::Error::other)?;
         let mut fill_ring = Ring::open(socket.as_fd(), fill, &offsets.fr, fill_ring_size)?;
@@ -238,7 +241,7 @@ impl Receiver {
             libc::bind(
                 self.socket.as_raw_fd(),
                 (&raw const address).cast(),
-                length_of::<libc::sockaddr_xdp>(),
+                socklen_of::<libc::sockaddr_xdp>(),
             )
         })
     }
@@ -276,7 +279,7 @@ impl Receiver {
     fn frame(&self, arrived: &libc::xdp_desc) -> Option<(u64, &[u8])> {
         let length = usize::try_from(arrived.len).ok()?;
         let offset = usize::try_from(arrived.addr).ok()?;
-        let start = self.memory.at(offset, length)?;
+        let start = self.memory.pointer_at(offset, length)?;
         // SAFETY: the bytes are in the mapping, and the kernel does not modify a received frame until its chunk returns
         // to the fill ring, which cannot happen while `self` is borrowed.
         let bytes = unsafe { std::slice::from_raw_parts(start.as_ptr(), length) };
@@ -308,7 +311,7 @@ impl AsFd for Receiver {
     }
 }
 
-fn offsets(socket: &OwnedFd) -> io::Result<libc::xdp_mmap_offsets> {
+fn read_mmap_offsets(socket: &OwnedFd) -> io::Result<libc::xdp_mmap_offsets> {
     let none = || libc::xdp_ring_offset {
         producer: 0,
         consumer: 0,
@@ -333,13 +336,13 @@ fn set_option<T>(socket: &OwnedFd, name: c_int, value: &T) -> io::Result<()> {
             libc::SOL_XDP,
             name,
             std::ptr::from_ref(value).cast(),
-            length_of::<T>(),
+            socklen_of::<T>(),
         )
     })
 }
 
 fn get_option<T>(socket: &OwnedFd, name: c_int, value: &mut T) -> io::Result<()> {
-    let mut length = length_of::<T>();
+    let mut length = socklen_of::<T>();
     // SAFETY: the pointers describe `value`, for which any bit pattern is valid, and its length; both outlive the call.
     check_result(unsafe {
         libc::getsockopt(
@@ -360,6 +363,6 @@ fn check_result(result: c_int) -> io::Result<()> {
     }
 }
 
-fn length_of<T>() -> libc::socklen_t {
+fn socklen_of<T>() -> libc::socklen_t {
     libc::socklen_t::try_from(size_of::<T>()).unwrap_or_default()
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use nix::sys::mman::{MapFlags, ProtFlags, mmap};
 
-use crate::layout::Plain;
+use crate::layout::PlainData;
 
 const BPF_MAP_CREATE: libc::c_long = 0;
 const BPF_MAP_LOOKUP_ELEM: libc::c_long = 1;
@@ -53,7 +53,7 @@ struct BatchAttr {
     out_batch: u64,
     keys: u64,
     values: u64,
-    /// On input the number of entries, and on output the number processed.
+    /// The number of entries in the batch on input, and the number processed on output.
     count: u32,
     map_fd: u32,
     elem_flags: u64,
@@ -61,7 +61,10 @@ struct BatchAttr {
 }
 
 /// Creates a hash map that allocates its elements on demand. `name` must be shorter than 16 bytes.
-pub(crate) fn create_hash<K: Plain, V: Plain>(name: &str, capacity: u32) -> io::Result<OwnedFd> {
+pub(crate) fn create_hash_map<K: PlainData, V: PlainData>(
+    name: &str,
+    capacity: u32,
+) -> io::Result<OwnedFd> {
     let mut attr = CreateAttr {
         map_type: BPF_MAP_TYPE_HASH,
         key_size: u32::try_from(size_of::<K>()).map_err(io::Error::other)?,
@@ -78,7 +81,7 @@ pub(crate) fn create_hash<K: Plain, V: Plain>(name: &str, capacity: u32) -> io::
 }
 
 /// Sets or clears an element of an array of maps. Blocks until no program uses the former element.
-pub(crate) fn set_inner(
+pub(crate) fn set_inner_map(
     outer: BorrowedFd<'_>,
     index: u32,
     inner: Option<BorrowedFd<'_>>,
@@ -90,8 +93,8 @@ pub(crate) fn set_inner(
     }
 }
 
-/// Inserts one entry. Fails if the key exists.
-pub(crate) fn insert<K: Plain, V: Plain>(
+/// Inserts one entry into a BPF map. Fails if the key exists.
+pub(crate) fn map_insert<K: PlainData, V: PlainData>(
     map: BorrowedFd<'_>,
     key: &K,
     value: &V,
@@ -99,7 +102,7 @@ pub(crate) fn insert<K: Plain, V: Plain>(
     write_element(BPF_MAP_UPDATE_ELEM, map, key, Some(value), BPF_NOEXIST)
 }
 
-fn write_element<K: Plain, V: Plain>(
+fn write_element<K: PlainData, V: PlainData>(
     command: libc::c_long,
     map: BorrowedFd<'_>,
     key: &K,
@@ -109,27 +112,33 @@ fn write_element<K: Plain, V: Plain>(
     let mut attr = ElementAttr {
         map_fd: fd_number(map)?,
         _pad: 0,
-        key: address(key),
-        value: value.map_or(0, address),
+        key: address_of(key),
+        value: value.map_or(0, address_of),
         flags,
     };
     // SAFETY: key and value outlive the call and are as large as the map's.
     unsafe { sys_bpf(command, &mut attr) }.map(drop)
 }
 
-/// Reads one entry; `None` if there is none.
-pub(crate) fn lookup<K: Plain, V: Plain>(map: BorrowedFd<'_>, key: &K) -> io::Result<Option<V>> {
+/// Reads one entry of a BPF map; `None` if the key is absent.
+pub(crate) fn map_lookup<K: PlainData, V: PlainData>(
+    map: BorrowedFd<'_>,
+    key: &K,
+) -> io::Result<Option<V>> {
     element_command(BPF_MAP_LOOKUP_ELEM, map, key)
 }
 
 /// Atomically removes one entry and returns its value; `None` if there is none.
-pub(crate) fn take<K: Plain, V: Plain>(map: BorrowedFd<'_>, key: &K) -> io::Result<Option<V>> {
+pub(crate) fn map_take<K: PlainData, V: PlainData>(
+    map: BorrowedFd<'_>,
+    key: &K,
+) -> io::Result<Option<V>> {
     match element_command(BPF_MAP_LOOKUP_AND_DELETE_ELEM, map, key) {
         // Linux before 5.14 has no atomic lookup and delete, so packets counted between the two calls are lost.
         Err(_) => {
-            let value = lookup(map, key);
+            let value = map_lookup(map, key);
             // Another thread may have deleted the entry already.
-            let _gone = delete(map, std::slice::from_ref(key));
+            let _gone = map_delete_batch(map, std::slice::from_ref(key));
             value
         }
         taken => taken,
@@ -137,7 +146,7 @@ pub(crate) fn take<K: Plain, V: Plain>(map: BorrowedFd<'_>, key: &K) -> io::Resu
 }
 
 /// Runs a lookup `command` on one entry and returns its value; `None` if there is no such entry.
-fn element_command<K: Plain, V: Plain>(
+fn element_command<K: PlainData, V: PlainData>(
     command: libc::c_long,
     map: BorrowedFd<'_>,
     key: &K,
@@ -146,7 +155,7 @@ fn element_command<K: Plain, V: Plain>(
     let mut attr = ElementAttr {
         map_fd: fd_number(map)?,
         _pad: 0,
-        key: address(key),
+        key: address_of(key),
         value: std::ptr::from_mut(&mut value) as u64,
         flags: 0,
     };
@@ -159,7 +168,7 @@ fn element_command<K: Plain, V: Plain>(
 }
 
 /// Inserts or overwrites entries. Returns the number written, which is less than all on an error.
-pub(crate) fn update<K: Plain, V: Plain>(
+pub(crate) fn map_update_batch<K: PlainData, V: PlainData>(
     map: BorrowedFd<'_>,
     keys: &[K],
     values: &[V],
@@ -169,11 +178,14 @@ pub(crate) fn update<K: Plain, V: Plain>(
 }
 
 /// Removes entries, stopping at the first missing key. Returns the number removed.
-pub(crate) fn delete<K: Plain>(map: BorrowedFd<'_>, keys: &[K]) -> (usize, io::Result<()>) {
+pub(crate) fn map_delete_batch<K: PlainData>(
+    map: BorrowedFd<'_>,
+    keys: &[K],
+) -> (usize, io::Result<()>) {
     batch_command::<K, K>(BPF_MAP_DELETE_BATCH, map, keys, None)
 }
 
-fn batch_command<K: Plain, V: Plain>(
+fn batch_command<K: PlainData, V: PlainData>(
     command: libc::c_long,
     map: BorrowedFd<'_>,
     keys: &[K],
@@ -202,7 +214,7 @@ pub(crate) struct Cursor(u32);
 
 /// Fills `keys` and `values` with map entries, starting at `from` or at the beginning. Returns the number read, and the
 /// next cursor unless the end was reached. Entries that change concurrently may be missed or seen twice.
-pub(crate) fn list<K: Plain, V: Plain>(
+pub(crate) fn map_lookup_batch<K: PlainData, V: PlainData>(
     map: BorrowedFd<'_>,
     from: Option<Cursor>,
     keys: &mut [K],
@@ -210,7 +222,7 @@ pub(crate) fn list<K: Plain, V: Plain>(
 ) -> io::Result<(usize, Option<Cursor>)> {
     let mut next = Cursor::default();
     let mut attr = BatchAttr {
-        in_batch: from.as_ref().map_or(0, |cursor| address(&cursor.0)),
+        in_batch: from.as_ref().map_or(0, |cursor| address_of(&cursor.0)),
         out_batch: std::ptr::from_mut(&mut next.0) as u64,
         keys: keys.as_mut_ptr() as u64,
         values: values.as_mut_ptr() as u64,
@@ -285,7 +297,7 @@ pub(crate) fn test_run(
         data_in: frame.as_ptr() as u64,
         data_out: out.as_mut_ptr() as u64,
         context_size_in: u32::try_from(size_of::<XdpContext>()).map_err(io::Error::other)?,
-        context_in: address(&context),
+        context_in: address_of(&context),
         ..TestRunAttr::default()
     };
     // SAFETY: both buffers and the context have the stated lengths, and outlive the call.
@@ -301,7 +313,7 @@ pub(crate) fn test_run(
 }
 
 /// Runs a BPF program with `requests` as its packet data, which the program modifies in place.
-pub(crate) fn run_on_requests<T: Plain>(
+pub(crate) fn run_on_requests<T: PlainData>(
     program: BorrowedFd<'_>,
     requests: &mut [T],
 ) -> io::Result<()> {
@@ -339,27 +351,33 @@ fn fd_number(map: BorrowedFd<'_>) -> io::Result<u32> {
     u32::try_from(map.as_fd().as_raw_fd()).map_err(io::Error::other)
 }
 
-fn address<T>(value: &T) -> u64 {
+fn address_of<T>(value: &T) -> u64 {
     std::ptr::from_ref(value) as u64
 }
 
 /// Memory-maps a BPF array as 64-bit atomics, which the program reads while this process writes them. The mapping lasts
 /// as long as the process, so a takeover can write to it whatever else has been dropped.
-pub(crate) fn share_u64(map: BorrowedFd<'_>, words: usize) -> io::Result<&'static [AtomicU64]> {
-    let start = share(map, words * size_of::<u64>())?.cast::<AtomicU64>();
+pub(crate) fn mmap_atomic_u64(
+    map: BorrowedFd<'_>,
+    words: usize,
+) -> io::Result<&'static [AtomicU64]> {
+    let start = mmap_bpf_array(map, words * size_of::<u64>())?.cast::<AtomicU64>();
     // SAFETY: the mapping has that length, is page-aligned and is never unmapped. Any bit pattern is valid, and all
     // accesses in this process are atomic.
     Ok(unsafe { std::slice::from_raw_parts(start, words) })
 }
 
-/// Like [`share_u64`], but memory-maps the BPF array as 32-bit atomics.
-pub(crate) fn share_u32(map: BorrowedFd<'_>, words: usize) -> io::Result<&'static [AtomicU32]> {
-    let start = share(map, words * size_of::<u32>())?.cast::<AtomicU32>();
-    // SAFETY: as in `share_u64`.
+/// Like [`mmap_atomic_u64`], but memory-maps the BPF array as 32-bit atomics.
+pub(crate) fn mmap_atomic_u32(
+    map: BorrowedFd<'_>,
+    words: usize,
+) -> io::Result<&'static [AtomicU32]> {
+    let start = mmap_bpf_array(map, words * size_of::<u32>())?.cast::<AtomicU32>();
+    // SAFETY: as in `mmap_atomic_u64`.
     Ok(unsafe { std::slice::from_raw_parts(start, words) })
 }
 
-fn share(map: BorrowedFd<'_>, bytes: usize) -> io::Result<*const libc::c_void> {
+fn mmap_bpf_array(map: BorrowedFd<'_>, bytes: usize) -> io::Result<*const libc::c_void> {
     let length = NonZeroUsize::new(bytes).ok_or(io::ErrorKind::InvalidInput)?;
     let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
     // SAFETY: a new mapping at an address that the kernel chooses overlaps no existing memory.

@@ -8,10 +8,11 @@ use nix::net::if_::if_indextoname;
 
 use crate::error::LoadError;
 
-/// The name of the program, and of its filter.
-pub(crate) const PROGRAM: &str = "tandem_tc";
+/// The name of the TC program, and of its `clsact` filter.
+pub(crate) const TC_PROGRAM_NAME: &str = "tandem_tc";
 
-/// Attaches `program` before all others, because it must see every frame that the socket filter claims.
+/// Attaches `program` to TC ingress before all other programs, because it must see every frame that the socket filter
+/// claims.
 pub(crate) fn attach(
     program: &mut SchedClassifier,
     ifindex: u32,
@@ -34,5 +35,5 @@ pub(crate) fn attach(
 
 /// Removes the `clsact` filter of a killed process, if `device` has one. It forwards nothing, but holds memory.
 pub fn remove_stale_filter(device: &str) {
-    let _absent = qdisc_detach_program(device, TcAttachType::Ingress, PROGRAM);
+    let _absent = qdisc_detach_program(device, TcAttachType::Ingress, TC_PROGRAM_NAME);
 }

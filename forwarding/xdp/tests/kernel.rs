@@ -25,12 +25,12 @@ mod vlans;
 
 use std::time::Duration;
 
-use naive::{PacketSpec, spec, spec_and_endpoints};
+use naive::{PacketSpec, any_spec, spec_and_endpoints};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use rig::{
-    DEVICE_MAC, EPOCH, FastPathBench, GENERATION, PROCESS_AGE, VIRTUAL_MAC, expected, mostly_plain,
-    next_hop, runner, translated_key,
+    CONFIG_GENERATION, DEVICE_MAC, FastPathBench, PROCESS_AGE, TEST_EPOCH, VIRTUAL_MAC,
+    expected_output, next_hop_via, proptest_runner, simplify_packet, translated_key,
 };
 use types::{Endpoint, Epoch, FlowKey, GroupId, Instant, Protocol};
 use wire::packet::{Frame, parse};
@@ -43,7 +43,7 @@ crate::rig::at_both_levels!(
     payload_starting_with_the_svr_cookie_takes_the_slow_path,
     flow_is_forwarded_only_while_fence_generation_and_next_hop_are_valid,
     forwarding_stops_when_the_epoch_fence_lease_expires,
-    every_packet_is_counted
+    forwarded_packets_are_counted_per_flow_and_interface
 );
 
 fn fast_path_output_matches_the_session_processors(bench: FastPathBench) {
@@ -51,22 +51,25 @@ fn fast_path_output_matches_the_session_processors(bench: FastPathBench) {
     let forwarded = std::cell::Cell::new(0_u32);
     let case = |((spec, src, dst), dice): ((PacketSpec, Endpoint, Endpoint), u8)| {
         let mut bench = bench.borrow_mut();
-        let spec = mostly_plain(spec, dice);
+        let spec = simplify_packet(spec, dice);
         let (frame, key) = (spec.frame(), spec.key());
-        for leaves in [translated_key(&key, src, dst), key] {
-            let flow = bench.flow(&frame, key, leaves);
+        for egress_key in [translated_key(&key, src, dst), key] {
+            let flow = bench.make_flow(&frame, key, egress_key);
             bench.install_flow(&flow);
-            let (expected, sent) = (expected(&frame, &leaves), bench.run(&frame));
+            let (expected, sent) = (
+                expected_output(&frame, &egress_key),
+                bench.forward_frame(&frame),
+            );
             forwarded.set(forwarded.get() + u32::from(sent.is_some()));
             // Evict before asserting, or failing cases would fill the map while they are shrunk.
             bench.evict_flow(&key);
             prop_assert_eq!(sent, expected);
-            prop_assert_eq!(bench.run(&frame), None);
+            prop_assert_eq!(bench.forward_frame(&frame), None);
         }
         Ok(())
     };
     let packets = (spec_and_endpoints(), any::<u8>());
-    runner(4_000).run(&packets, case).unwrap();
+    proptest_runner(4_000).run(&packets, case).unwrap();
     assert!(forwarded.get() > 5_000, "only {} passed", forwarded.get());
 }
 
@@ -76,9 +79,9 @@ fn corrupted_packet_is_forwarded_only_if_the_slow_path_would_forward_it(bench: F
     let bench = std::cell::RefCell::new(bench);
     let case = |(spec, at, byte): (PacketSpec, usize, u8)| {
         let mut bench = bench.borrow_mut();
-        let spec = mostly_plain(spec, byte);
+        let spec = simplify_packet(spec, byte);
         let (frame, key) = (spec.frame(), spec.key());
-        let flow = bench.flow(&frame, key, key);
+        let flow = bench.make_flow(&frame, key, key);
         bench.install_flow(&flow);
         // The kernel rejects test frames shorter than an Ethernet header.
         let cuts = (14..frame.len()).map(|length| &frame[..length]);
@@ -94,37 +97,38 @@ fn corrupted_packet_is_forwarded_only_if_the_slow_path_would_forward_it(bench: F
             if bench.tap.is_some() && partial::has_partial_checksum(damaged) {
                 continue;
             }
-            let expected = expected(damaged, &key).filter(|_| known);
-            prop_assert_eq!(bench.run(damaged), expected);
+            let expected = expected_output(damaged, &key).filter(|_| known);
+            prop_assert_eq!(bench.forward_frame(damaged), expected);
         }
         bench.evict_flow(&key);
         Ok(())
     };
-    let damage = (spec(), any::<usize>(), any::<u8>());
-    runner(4_000).run(&damage, case).unwrap();
+    let damage = (any_spec(), any::<usize>(), any::<u8>());
+    proptest_runner(4_000).run(&damage, case).unwrap();
 }
 
-/// One of the 65,536 echo identifiers is that of the node's own pings, and a session may use it as well.
+/// An echo reply with the identifier of the node's own pings is not forwarded, even if a session uses that identifier
+/// too.
 fn replies_to_the_nodes_own_pings_are_not_forwarded(mut bench: FastPathBench) {
     for (id, passes) in [(wire::presence::PING_IDENTIFIER, false), (7, true)] {
         let dst = Endpoint {
             port: id,
-            ..sample().dst
+            ..sample_udp_packet().dst
         };
         let spec = PacketSpec {
             src: Endpoint {
                 port: 0,
-                ..sample().src
+                ..sample_udp_packet().src
             },
             dst,
             transport: naive::Transport::EchoReply,
-            ..sample()
+            ..sample_udp_packet()
         };
         let (frame, key) = (spec.frame(), spec.key());
-        let flow = bench.flow(&frame, key, key);
+        let flow = bench.make_flow(&frame, key, key);
         bench.install_flow(&flow);
-        assert_eq!(bench.run(&frame).is_some(), passes);
-        assert_eq!(expected(&frame, &key).is_some(), passes);
+        assert_eq!(bench.forward_frame(&frame).is_some(), passes);
+        assert_eq!(expected_output(&frame, &key).is_some(), passes);
     }
 }
 
@@ -145,114 +149,128 @@ fn payload_starting_with_the_svr_cookie_takes_the_slow_path(mut bench: FastPathB
             let spec = PacketSpec {
                 transport: transport.clone(),
                 data,
-                ..sample()
+                ..sample_udp_packet()
             };
             let (frame, key) = (spec.frame(), spec.key());
-            let flow = bench.flow(&frame, key, key);
+            let flow = bench.make_flow(&frame, key, key);
             bench.install_flow(&flow);
-            assert_eq!(bench.run(&frame).is_some(), passes, "{spec:?}");
+            assert_eq!(bench.forward_frame(&frame).is_some(), passes, "{spec:?}");
         }
     }
 }
 
 fn flow_is_forwarded_only_while_fence_generation_and_next_hop_are_valid(mut bench: FastPathBench) {
-    let spec = sample();
+    let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
-    let flow = bench.flow(&frame, key, key);
+    let flow = bench.make_flow(&frame, key, key);
     bench.install_flow(&flow);
-    assert!(bench.run(&frame).is_some());
+    assert!(bench.forward_frame(&frame).is_some());
 
     let source = |frame: Option<Vec<u8>>| frame.map(|frame| frame[6..12].to_vec());
-    assert_eq!(source(bench.run(&frame)), Some(VIRTUAL_MAC.0.to_vec()));
+    assert_eq!(
+        source(bench.forward_frame(&frame)),
+        Some(VIRTUAL_MAC.0.to_vec())
+    );
     bench.gate.start_drain();
-    assert_eq!(source(bench.run(&frame)), Some(DEVICE_MAC.0.to_vec()));
+    assert_eq!(
+        source(bench.forward_frame(&frame)),
+        Some(DEVICE_MAC.0.to_vec())
+    );
 
     bench.gate.close();
-    assert_eq!(bench.run(&frame), None, "on standby");
-    bench.gate.open(Epoch(EPOCH + 1));
-    assert!(bench.run(&frame).is_some());
+    assert_eq!(bench.forward_frame(&frame), None, "on standby");
+    bench.gate.open(Epoch(TEST_EPOCH + 1));
+    assert!(bench.forward_frame(&frame).is_some());
     assert!(
         bench
             .control
-            .first_packet(GroupId::First, Epoch(EPOCH + 1))
+            .first_packet_age(GroupId::First, Epoch(TEST_EPOCH + 1))
             .is_some()
     );
     assert_eq!(
-        bench.control.first_packet(GroupId::First, Epoch(EPOCH)),
+        bench
+            .control
+            .first_packet_age(GroupId::First, Epoch(TEST_EPOCH)),
         None
     );
 
-    bench.control.set_generation(GENERATION + 1);
-    assert_eq!(bench.run(&frame), None, "another configuration");
-    bench.control.set_generation(GENERATION);
+    bench.control.set_generation(CONFIG_GENERATION + 1);
+    assert_eq!(bench.forward_frame(&frame), None, "another configuration");
+    bench.control.set_generation(CONFIG_GENERATION);
 
     let mut flooded = frame.clone();
     flooded[5] ^= 1;
-    assert_eq!(bench.run(&flooded), None, "for another station");
+    assert_eq!(bench.forward_frame(&flooded), None, "for another station");
 
     let length = u16::try_from(frame.len() - 14).unwrap();
     let (neighbor, device) = (bench.neighbor, bench.device);
     assert!(bench.next_hops.take_used(neighbor) && !bench.next_hops.take_used(neighbor));
     bench
         .next_hops
-        .set(neighbor, Some(next_hop(device, length - 1)));
-    assert_eq!(bench.run(&frame), None, "too big");
+        .set(neighbor, Some(next_hop_via(device, length - 1)));
+    assert_eq!(bench.forward_frame(&frame), None, "too big");
     bench.next_hops.set(neighbor, None);
-    assert_eq!(bench.run(&frame), None, "the neighbour is unresolved");
+    assert_eq!(
+        bench.forward_frame(&frame),
+        None,
+        "the neighbour is unresolved"
+    );
     bench
         .next_hops
-        .set(neighbor, Some(next_hop(device, length)));
-    assert!(bench.run(&frame).is_some());
+        .set(neighbor, Some(next_hop_via(device, length)));
+    assert!(bench.forward_frame(&frame).is_some());
 }
 
-/// The peer may have taken over from a stalled node, which cannot close its own epoch fence.
+/// The fast path stops when the fence's lease expires, because a stalled node cannot close its epoch fence and the peer
+/// may have taken over.
 fn forwarding_stops_when_the_epoch_fence_lease_expires(mut bench: FastPathBench) {
-    let spec = sample();
+    let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
-    let flow = bench.flow(&frame, key, key);
+    let flow = bench.make_flow(&frame, key, key);
     bench.install_flow(&flow);
     bench
         .gate
         .renew_lease(Instant::START + PROCESS_AGE + Duration::from_hours(1));
-    assert!(bench.run(&frame).is_some());
+    assert!(bench.forward_frame(&frame).is_some());
     bench.gate.renew_lease(Instant::START + PROCESS_AGE / 2);
-    assert_eq!(bench.run(&frame), None);
+    assert_eq!(bench.forward_frame(&frame), None);
     bench
         .gate
         .renew_lease(Instant::START + PROCESS_AGE + Duration::from_hours(1));
-    assert!(bench.run(&frame).is_some(), "it goes on");
+    assert!(bench.forward_frame(&frame).is_some(), "it goes on");
 }
 
-/// An incremental update cannot turn a partial checksum into a correct one.
+/// XDP passes on a packet with a partial checksum, because an incremental update cannot make that checksum correct.
 #[test]
 fn xdp_does_not_forward_a_packet_with_a_partial_checksum() {
     let bench = std::cell::RefCell::new(FastPathBench::new());
     let forwarded = std::cell::Cell::new(0_u32);
     let case = |spec: PacketSpec| {
         let mut bench = bench.borrow_mut();
-        let spec = mostly_plain(spec, 1);
+        let spec = simplify_packet(spec, 1);
         let (mut frame, key) = (spec.frame(), spec.key());
-        let flow = bench.flow(&frame, key, key);
+        let flow = bench.make_flow(&frame, key, key);
         bench.install_flow(&flow);
-        forwarded.set(forwarded.get() + u32::from(bench.run(&frame).is_some()));
+        forwarded.set(forwarded.get() + u32::from(bench.forward_frame(&frame).is_some()));
         partial::set_partial_checksum(&mut frame);
         if partial::has_partial_checksum(&frame) {
-            prop_assert_eq!(bench.run(&frame), None);
+            prop_assert_eq!(bench.forward_frame(&frame), None);
         }
         bench.evict_flow(&key);
         Ok(())
     };
-    runner(1_000).run(&spec(), case).unwrap();
+    proptest_runner(1_000).run(&any_spec(), case).unwrap();
     assert!(forwarded.get() > 500, "only {} passed", forwarded.get());
 }
 
-/// On the slow path, the packet would be overtaken by later packets of its flow.
+/// XDP forwards a packet whose valid checksum equals the pseudo-header sum; on the slow path, later packets of its flow
+/// would overtake it.
 #[test]
 fn xdp_forwards_a_valid_checksum_that_resembles_a_partial_one() {
-    let (mut bench, mut runner) = (FastPathBench::new(), runner(1));
+    let (mut bench, mut runner) = (FastPathBench::new(), proptest_runner(1));
     let mut tried = 0;
     while tried < 40 {
-        let mut spec = mostly_plain(spec().new_tree(&mut runner).unwrap().current(), 1);
+        let mut spec = simplify_packet(any_spec().new_tree(&mut runner).unwrap().current(), 1);
         spec.data.resize([2, 3, 1_399, 1_400][tried % 4], 0x5a);
         let mut left = spec.frame();
         partial::set_partial_checksum(&mut left);
@@ -262,34 +280,34 @@ fn xdp_forwards_a_valid_checksum_that_resembles_a_partial_one() {
         // Adjust two payload bytes so that the partial checksum becomes the correct one.
         let off = wire::checksum::transport(ip.src, ip.dst, ip.protocol, ip.l4(&left)).unwrap();
         let word = wire::checksum::Sum::new()
-            .bytes(&spec.data[..2])
-            .word(off)
+            .add_bytes(&spec.data[..2])
+            .add_u16(off)
             .fold();
         spec.data[..2].copy_from_slice(&word.to_be_bytes());
         let (frame, key) = (spec.frame(), spec.key());
         if let Some(expected) =
-            expected(&frame, &key).filter(|_| partial::resembles_partial_checksum(&frame))
+            expected_output(&frame, &key).filter(|_| partial::resembles_partial_checksum(&frame))
         {
-            let flow = bench.flow(&frame, key, key);
+            let flow = bench.make_flow(&frame, key, key);
             bench.install_flow(&flow);
-            assert_eq!(bench.run(&frame), Some(expected));
+            assert_eq!(bench.forward_frame(&frame), Some(expected));
             bench.evict_flow(&key);
             tried += 1;
         }
     }
 }
 
-fn every_packet_is_counted(mut bench: FastPathBench) {
-    let spec = sample();
+fn forwarded_packets_are_counted_per_flow_and_interface(mut bench: FastPathBench) {
+    let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
-    let flow = bench.flow(&frame, key, key);
+    let flow = bench.make_flow(&frame, key, key);
     let place = bench.device;
     assert_eq!(bench.flows.usage(place, &key).unwrap(), None);
     bench.install_flow(&flow);
     let before = bench.flows.usage(place, &key).unwrap().unwrap();
     assert_eq!((before.packets, before.idle), (0, None));
     for _ in 0..5 {
-        bench.run(&frame);
+        bench.forward_frame(&frame);
     }
     let usage = bench.flows.usage(place, &key).unwrap().unwrap();
     let length = u64::try_from(frame.len() - 14).unwrap();
@@ -300,19 +318,19 @@ fn every_packet_is_counted(mut bench: FastPathBench) {
 }
 
 #[test]
-fn contains_sees_pending_changes_and_ignores_counters() {
+fn flows_contains_includes_pending_changes_and_ignores_counters() {
     let mut bench = FastPathBench::new();
-    let spec = sample();
+    let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
-    let flow = bench.flow(&frame, key, key);
+    let flow = bench.make_flow(&frame, key, key);
     assert!(!bench.flows.contains(&flow));
     bench.flows.put(&flow);
     assert!(bench.flows.contains(&flow));
     bench.install_flow(&flow);
-    assert!(bench.run(&frame).is_some());
+    assert!(bench.forward_frame(&frame).is_some());
     assert!(bench.flows.contains(&flow));
     assert!(!bench.flows.contains(&Flow {
-        generation: GENERATION + 1,
+        generation: CONFIG_GENERATION + 1,
         ..flow
     }));
     bench.flows.remove(bench.device, &key);
@@ -322,9 +340,9 @@ fn contains_sees_pending_changes_and_ignores_counters() {
 #[test]
 fn flow_changes_apply_in_order_and_a_full_map_is_reported() {
     let mut bench = FastPathBench::new();
-    let spec = sample();
+    let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
-    let flow = bench.flow(&frame, key, key);
+    let flow = bench.make_flow(&frame, key, key);
     let place = bench.device;
     let other = |port: u16| FlowKey {
         src: Endpoint::new(key.src.ip, port),
@@ -334,13 +352,13 @@ fn flow_changes_apply_in_order_and_a_full_map_is_reported() {
     bench.flows.remove(place, &key);
     bench.flows.put(&flow);
     bench.flows.flush().unwrap();
-    assert!(bench.run(&frame).is_some(), "removed, then put");
+    assert!(bench.forward_frame(&frame).is_some(), "removed, then put");
     bench.flows.put(&flow);
     bench.flows.remove(place, &other(2));
     bench.flows.remove(place, &key);
     bench.flows.flush().unwrap();
     assert_eq!(
-        bench.run(&frame),
+        bench.forward_frame(&frame),
         None,
         "put, then removed, behind one that is not there"
     );
@@ -359,9 +377,9 @@ fn flow_changes_apply_in_order_and_a_full_map_is_reported() {
 #[test]
 fn sweep_removes_flows_of_other_generations() {
     let mut bench = FastPathBench::new();
-    let spec = sample();
+    let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
-    let flow = bench.flow(&frame, key, key);
+    let flow = bench.make_flow(&frame, key, key);
     let place = bench.device;
     for port in 0..40 {
         let key = FlowKey {
@@ -371,20 +389,20 @@ fn sweep_removes_flows_of_other_generations() {
         bench.flows.put(&Flow {
             ingress_key: key,
             egress_key: key,
-            generation: GENERATION - 1,
+            generation: CONFIG_GENERATION - 1,
             ..flow
         });
     }
     bench.install_flow(&flow);
     let devices = [place.ifindex()];
-    assert_eq!(bench.flows.sweep(GENERATION, &devices).unwrap(), 40);
-    assert_eq!(bench.flows.sweep(GENERATION, &devices).unwrap(), 0);
+    assert_eq!(bench.flows.sweep(CONFIG_GENERATION, &devices).unwrap(), 40);
+    assert_eq!(bench.flows.sweep(CONFIG_GENERATION, &devices).unwrap(), 0);
     assert!(
-        bench.run(&frame).is_some(),
+        bench.forward_frame(&frame).is_some(),
         "the current generation's flow is kept"
     );
 
-    let next = GENERATION + 1;
+    let next = CONFIG_GENERATION + 1;
     assert_eq!(bench.flows.sweep(next, &devices).unwrap(), 0);
     let usage = bench.flows.usage(place, &key).unwrap().unwrap();
     assert_eq!(usage.packets, 1, "the counters are kept for the session");
@@ -396,13 +414,15 @@ fn sweep_removes_flows_of_other_generations() {
 }
 
 /// Generates an IPv4 UDP datagram that the fast path can forward.
-fn sample() -> PacketSpec {
-    let mut runner = runner(1);
+fn sample_udp_packet() -> PacketSpec {
+    let mut runner = proptest_runner(1);
     loop {
-        let spec = spec().new_tree(&mut runner).unwrap().current();
+        let spec = any_spec().new_tree(&mut runner).unwrap().current();
         let key = spec.key();
         let frame = spec.frame();
-        if key.protocol == Protocol::UDP && key.src.ip.is_ipv4() && expected(&frame, &key).is_some()
+        if key.protocol == Protocol::UDP
+            && key.src.ip.is_ipv4()
+            && expected_output(&frame, &key).is_some()
         {
             return spec;
         }

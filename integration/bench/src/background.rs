@@ -10,42 +10,45 @@ use types::MacAddr;
 
 use super::fast_path::datagram::Endpoints;
 use super::fast_path::traffic::{FrameSource, Recirculator};
-use super::forwarding::session::own_mac;
-use lab::host::{Change, Host};
+use super::forwarding::session::device_mac;
+use lab::host::{Host, NetChange};
 use lab::link::PortConfig;
 use lab::progress::Progress;
 use lab::topology::pair_witness::net;
-use lab::topology::{PairWitness, Side};
+use lab::topology::{PairNetwork, Side};
 
-/// The first of the sixteen source addresses.
-const FIRST_SOURCE: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 128);
+/// The first of the sixteen source addresses of the background sessions.
+const FIRST_SOURCE_IP: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 128);
 /// The destination address of all background sessions.
-const DESTINATION: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 200);
+const DESTINATION_IP: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 200);
 /// The virtual MAC address of the LAN's virtual router (RFC 9568 §7.3, VRID 10), held by the active node.
 const VIRTUAL_MAC: MacAddr = MacAddr([0, 0, 0x5e, 0, 1, 10]);
-/// Length of each frame, without the frame check sequence.
+/// Length of each generated frame, without the frame check sequence.
 const FRAME_BYTES: usize = 60;
 /// New sessions per second: the rate that two cores can replicate while they also run both routers, the witness and all
 /// traffic.
-const OPEN_RATE: f64 = 25_000.0;
+const NEW_SESSIONS_PER_SECOND: f64 = 25_000.0;
 /// Packets per second when refreshing existing sessions.
-const REFRESH_RATE: f64 = 100_000.0;
+const REFRESH_PPS: f64 = 100_000.0;
 
 /// Opens and refreshes the background sessions.
 pub(super) struct BackgroundSessions {
-    sessions: u32,
-    rate: f64,
-    offer: FrameSource,
-    /// Keeps the destination's kernel from answering each datagram with an ICMP error, which costs a third as much as
-    /// opening the session. Requires root.
+    session_count: u32,
+    refresh_pps: f64,
+    frame_source: FrameSource,
+    /// Absorbs the datagrams at the destination, whose kernel would answer each with an ICMP error at a third of the
+    /// cost of opening the session. Requires root.
     sink: Option<Recirculator>,
     hosts: [Host; 2],
 }
 
 impl BackgroundSessions {
     /// Adds a source and a destination host to `network`, without sending yet. Returns `None` if `sessions` is 0.
-    pub(super) fn attach(network: &PairWitness, sessions: u32) -> anyhow::Result<Option<Self>> {
-        if sessions == 0 {
+    pub(super) fn attach(
+        network: &PairNetwork,
+        session_count: u32,
+    ) -> anyhow::Result<Option<Self>> {
+        if session_count == 0 {
             return Ok(None);
         }
         let [sender, listener] = [Host::new("speaker")?, Host::new("listener")?];
@@ -55,22 +58,22 @@ impl BackgroundSessions {
         network
             .switch
             .connect(&listener, PortConfig::new("wan", "wan0"))?;
-        listener.apply(&[Change::Address("wan0", net(DESTINATION, 24))])?;
+        listener.apply(&[NetChange::Address("wan0", net(DESTINATION_IP, 24))])?;
         let ends = Endpoints {
-            client_mac: own_mac(&sender, "lan0")?,
+            client_mac: device_mac(&sender, "lan0")?,
             router_mac: VIRTUAL_MAC,
-            client: FIRST_SOURCE.into(),
-            server: DESTINATION.into(),
+            client: FIRST_SOURCE_IP.into(),
+            server: DESTINATION_IP.into(),
         };
         let sink = Recirculator::start(&listener, "wan0", &sender);
         if let Err(error) = &sink {
             tracing::debug!(%error, "the listener answers datagrams with errors");
         }
         Ok(Some(Self {
-            sessions,
-            rate: OPEN_RATE,
-            offer: FrameSource::new(&sender, ends, sessions, &[FRAME_BYTES])?
-                .grouped_by_source_port(sessions),
+            session_count,
+            refresh_pps: NEW_SESSIONS_PER_SECOND,
+            frame_source: FrameSource::new(&sender, ends, session_count, &[FRAME_BYTES])?
+                .grouped_by_source_port(session_count),
             sink: sink.ok(),
             hosts: [sender, listener],
         }))
@@ -80,11 +83,11 @@ impl BackgroundSessions {
     /// switch would otherwise use a sixth of the measured cores.
     pub(super) fn bypass_switches(
         &mut self,
-        network: &PairWitness,
+        network: &PairNetwork,
         side: Side,
     ) -> anyhow::Result<()> {
         let (switch, node) = (network.switch.host(), network.node(side));
-        self.offer.set_device(switch, node.lan.name())?;
+        self.frame_source.set_device(switch, node.lan.name())?;
         let [sender, _] = &self.hosts;
         if let Some(sink) = &mut self.sink {
             *sink = Recirculator::start(switch, node.wan.name(), sender)?;
@@ -100,21 +103,24 @@ impl BackgroundSessions {
         rate: f64,
         clock: Clock,
     ) -> anyhow::Result<()> {
-        self.offer.send_paced(packets, rate, clock)
+        self.frame_source.send_paced(packets, rate, clock)
     }
 
-    /// Sends one datagram for each session. The first call sends three, in case a busy router drops some.
+    /// Sends one datagram for each background session. The first call sends three, in case a busy router drops some.
     pub(super) fn refresh(&mut self, clock: Clock, progress: &Progress) -> anyhow::Result<()> {
         progress.step(&format!(
             "{} background sessions, at {:.0} per second",
-            self.sessions, self.rate
+            self.session_count, self.refresh_pps
         ));
-        if self.rate < REFRESH_RATE {
-            self.offer.send_paced(self.sessions, OPEN_RATE, clock)?;
+        if self.refresh_pps < REFRESH_PPS {
+            self.frame_source
+                .send_paced(self.session_count, NEW_SESSIONS_PER_SECOND, clock)?;
             // Second packets cost as much as first ones, because they install the XDP flows.
-            self.offer.send_paced(self.sessions, OPEN_RATE, clock)?;
-            self.rate = REFRESH_RATE;
+            self.frame_source
+                .send_paced(self.session_count, NEW_SESSIONS_PER_SECOND, clock)?;
+            self.refresh_pps = REFRESH_PPS;
         }
-        self.offer.send_paced(self.sessions, self.rate, clock)
+        self.frame_source
+            .send_paced(self.session_count, self.refresh_pps, clock)
     }
 }

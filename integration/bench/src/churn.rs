@@ -23,29 +23,29 @@ use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{Side, SiteOptions};
 use lab::traffic::{EchoServer, TcpOptions, TcpTraffic};
-use leaks::Leaks;
+use leaks::LeakCounts;
 
 /// The port of the echo protocol (RFC 862).
 const ECHO_PORT: u16 = 7;
 /// The idle timeout of UDP sessions.
 const UDP_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-const ADVERTISEMENTS_MS: u16 = 200;
+const ADVERT_INTERVAL_MS: u16 = 200;
 /// Seconds between two datagrams of one flow. By then its session has expired, and its NAT port was released five
 /// seconds after that.
-const PERIOD_S: u32 = 20;
-/// Number of TCP connections that open, exchange data and close in each period.
-const CONNECTIONS: u32 = 200;
+const FLOW_REUSE_PERIOD_S: u32 = 20;
+/// Number of TCP connections that open, exchange data and close every `FLOW_REUSE_PERIOD_S` seconds.
+const CONNECTIONS_PER_PERIOD: u32 = 200;
 /// Number of datagrams in the final burst. It exceeds a device's frame pool, so the burst fails if frames have leaked.
-const LAST_BURST: u32 = 20_000;
+const FINAL_BURST_PACKETS: u32 = 20_000;
 /// Minimum number of sessions that the final burst must open, allowing for 1 % of unrelated loss.
-const MIN_BURST_SESSIONS: u32 = LAST_BURST / 100 * 99;
+const MIN_BURST_SESSIONS: u32 = FINAL_BURST_PACKETS / 100 * 99;
 /// Time allowed for both nodes to have the sessions of the final burst.
 const BURST_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Packets per second of the final burst, fast enough that it ends before its first session expires.
-const LAST_BURST_RATE: f64 = 10_000.0;
+const FINAL_BURST_PPS: f64 = 10_000.0;
 /// Relative memory growth that is not counted as a leak, because allocators retain varying amounts.
-const TOLERANCE: f64 = 0.05;
-const TOLERANCE_BYTES: f64 = 4.0 * 1024.0 * 1024.0;
+const MEMORY_GROWTH_TOLERANCE: f64 = 0.05;
+const GROWTH_TOLERANCE_BYTES: f64 = 4.0 * 1024.0 * 1024.0;
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// Options of `tandem lab bench churn`.
@@ -73,17 +73,17 @@ pub struct ChurnArgs {
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &ChurnArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        perform(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
 /// The memory use of one member during the run, in bytes.
-struct Memory {
+struct MemorySamples {
     member: Member,
     samples: Vec<f64>,
 }
 
-impl Memory {
+impl MemorySamples {
     /// The median memory use in the second and in the last quarter of the run.
     fn quarter_medians(&self) -> Option<(f64, f64)> {
         let quarter = self.samples.len() / 4;
@@ -91,32 +91,35 @@ impl Memory {
         part(quarter).zip(part(self.samples.len() - quarter))
     }
 
-    fn is_flat(&self) -> bool {
-        let grown = |(then, now): (f64, f64)| now - then > TOLERANCE_BYTES.max(then * TOLERANCE);
+    fn is_stable(&self) -> bool {
+        let grown = |(then, now): (f64, f64)| {
+            now - then > GROWTH_TOLERANCE_BYTES.max(then * MEMORY_GROWTH_TOLERANCE)
+        };
         self.quarter_medians().is_some_and(|both| !grown(both))
     }
 }
 
-fn perform(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+fn run_benchmark(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
         udp_timeout: Some(UDP_IDLE_TIMEOUT),
         // Use a longer advertisement interval. On a shared machine, a 30 ms stall would cause a spurious takeover,
         // which restarts the timeouts of all sessions.
-        advertisement_ms: ADVERTISEMENTS_MS,
+        advertisement_ms: ADVERT_INTERVAL_MS,
         ..SiteOptions::default()
     };
     let mut testbed = Testbed::build(sandbox, options, clock, &progress)?;
     let active = testbed.wait_until_ready(&progress)?;
-    let background = BackgroundSessions::attach(testbed.cluster.network(), args.rate * PERIOD_S)?;
-    let mut traffic = Traffic {
+    let background =
+        BackgroundSessions::attach(testbed.cluster.network(), args.rate * FLOW_REUSE_PERIOD_S)?;
+    let mut traffic = ChurnTraffic {
         background: background.context("no background sessions to open")?,
-        rate: f64::from(args.rate),
+        sessions_per_second: f64::from(args.rate),
         server: EchoServer::start(&testbed.cluster.network().server, ECHO_PORT)?,
         clock,
     };
-    let mut memories = Member::ALL.map(|member| Memory {
+    let mut memories = Member::ALL.map(|member| MemorySamples {
         member,
         samples: Vec::new(),
     });
@@ -126,49 +129,54 @@ fn perform(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         args.rate, args.minutes
     ));
     while clock.now() < end {
-        traffic.one_period(&mut testbed, args.rate * PERIOD_S)?;
+        traffic.run_period(&mut testbed, args.rate * FLOW_REUSE_PERIOD_S)?;
         for memory in &mut memories {
-            let bytes = testbed.cluster.memory(memory.member)?;
+            let bytes = testbed.cluster.memory_bytes(memory.member)?;
             memory
                 .samples
                 .push(f64::from(u32::try_from(bytes / 1024)?) * 1024.0);
         }
         let minutes = end.saturating_since(clock.now()).as_secs().div_ceil(60);
-        let sessions = testbed.ha(active)?.sessions;
+        let sessions = testbed.ha_status(active)?.sessions;
         let [_witness, nodes @ ..] = &memories;
-        let last = |memory: &Memory| memory.samples.last().copied().unwrap_or_default() / MIB;
+        let last =
+            |memory: &MemorySamples| memory.samples.last().copied().unwrap_or_default() / MIB;
         let [a, b] = nodes.each_ref().map(last);
-        progress.detail(&format!(
+        progress.show_detail(&format!(
             "{minutes} minutes to go: {sessions} sessions in {a:.0} and {b:.0} MiB"
         ));
     }
     progress.step("waiting until the last session has ended");
-    let left = Leaks::wait_for_none(&mut testbed, clock, &progress)?;
+    let left = LeakCounts::wait_for_none(&mut testbed, clock, &progress)?;
     progress.step("sending a burst larger than the frame pool");
-    let opened = traffic.last_burst(&mut testbed, active, &progress)?;
+    let opened = traffic.send_final_burst(&mut testbed, active, &progress)?;
     progress.end();
-    Ok(report(args, &memories, &left, opened))
+    Ok(print_report(args, &memories, &left, opened))
 }
 
 /// The generators of the short-lived UDP sessions and TCP connections.
-struct Traffic {
+struct ChurnTraffic {
     background: BackgroundSessions,
-    rate: f64,
+    sessions_per_second: f64,
     server: EchoServer,
     clock: Clock,
 }
 
-impl Traffic {
+impl ChurnTraffic {
     /// Sends datagrams for `sessions` sessions, while TCP connections open, exchange data and close.
-    fn one_period(&mut self, testbed: &mut Testbed, sessions: u32) -> anyhow::Result<()> {
-        let options = TcpOptions::new(SocketAddr::from((SERVER, ECHO_PORT)), CONNECTIONS);
+    fn run_period(&mut self, testbed: &mut Testbed, sessions: u32) -> anyhow::Result<()> {
+        let options = TcpOptions::new(
+            SocketAddr::from((SERVER, ECHO_PORT)),
+            CONNECTIONS_PER_PERIOD,
+        );
         let client = &testbed.cluster.network().client;
         let tcp = TcpTraffic::start(client, options, self.clock)?;
-        self.background.send_next(sessions, self.rate, self.clock)?;
+        self.background
+            .send_next(sessions, self.sessions_per_second, self.clock)?;
         testbed.cluster.check_running()?;
         let (report, deaths) = tcp.stop()?;
         ensure!(
-            report.alive == u64::from(CONNECTIONS) && report.corrupt == 0,
+            report.alive == u64::from(CONNECTIONS_PER_PERIOD) && report.corrupt == 0,
             "connections died: {report:?} {deaths:?}, {} at the server",
             self.server.connections()
         );
@@ -177,25 +185,30 @@ impl Traffic {
 
     /// Sends the final burst and returns the number of sessions it opened, once both nodes have nearly all of them or
     /// the timeout expires.
-    fn last_burst(
+    fn send_final_burst(
         &mut self,
         testbed: &mut Testbed,
         active: Side,
         progress: &Progress,
     ) -> anyhow::Result<u32> {
         self.background
-            .send_next(LAST_BURST, LAST_BURST_RATE, self.clock)?;
+            .send_next(FINAL_BURST_PACKETS, FINAL_BURST_PPS, self.clock)?;
         let wanted = u64::from(MIN_BURST_SESSIONS);
         let copied = testbed.wait_for_replication(active, wanted, BURST_SYNC_TIMEOUT, progress);
         let sessions = match copied {
             Ok([a, _]) => a.sessions,
-            Err(_) => testbed.ha(active)?.sessions,
+            Err(_) => testbed.ha_status(active)?.sessions,
         };
         Ok(u32::try_from(sessions)?)
     }
 }
 
-fn report(args: &ChurnArgs, memories: &[Memory], left: &Leaks, opened: u32) -> bool {
+fn print_report(
+    args: &ChurnArgs,
+    memories: &[MemorySamples],
+    left: &LeakCounts,
+    opened: u32,
+) -> bool {
     let mut table = Table::new();
     table.set_header(["member", "memory, second quarter", "memory, last quarter"]);
     let mut cases = Vec::new();
@@ -208,26 +221,26 @@ fn report(args: &ChurnArgs, memories: &[Memory], left: &Leaks, opened: u32) -> b
             format!("{then:.1} MiB"),
             format!("{now:.1} MiB"),
         ]);
-        cases.push(case(
+        cases.push(bench_case(
             format!("memory of {name}"),
             now,
             "at most 5 % or 4 MiB more than in the second quarter".to_owned(),
-            memory.is_flat(),
+            memory.is_stable(),
             json!({ "second_quarter_mib": then, "last_quarter_mib": now }),
         ));
     }
     println!("\n{table}");
-    cases.push(case(
+    cases.push(bench_case(
         "left behind".to_owned(),
         f64::from(left.total()),
         format!("nothing: {left}"),
         left.total() == 0,
         left.as_json(),
     ));
-    cases.push(case(
+    cases.push(bench_case(
         "packets after it all".to_owned(),
         f64::from(opened),
-        format!("at least {MIN_BURST_SESSIONS} of {LAST_BURST} open a session"),
+        format!("at least {MIN_BURST_SESSIONS} of {FINAL_BURST_PACKETS} open a session"),
         opened >= MIN_BURST_SESSIONS,
         Value::Null,
     ));
@@ -241,7 +254,7 @@ fn report(args: &ChurnArgs, memories: &[Memory], left: &Leaks, opened: u32) -> b
     passed
 }
 
-fn case(name: String, ours: f64, target: String, pass: bool, details: Value) -> BenchCase {
+fn bench_case(name: String, ours: f64, target: String, pass: bool, details: Value) -> BenchCase {
     BenchCase {
         name,
         ours: Some(ours),
@@ -258,8 +271,8 @@ fn case(name: String, ours: f64, target: String, pass: bool, details: Value) -> 
 mod tests {
     use super::*;
 
-    fn memory(samples: impl IntoIterator<Item = f64>) -> Memory {
-        Memory {
+    fn memory_samples(samples: impl IntoIterator<Item = f64>) -> MemorySamples {
+        MemorySamples {
             member: Member::Witness,
             samples: samples.into_iter().map(|mib| mib * MIB).collect(),
         }
@@ -268,11 +281,11 @@ mod tests {
     #[test]
     fn initial_memory_growth_is_not_a_leak_but_steady_growth_is() {
         let filled = (0..40).map(|number| f64::from(number.min(10)) * 20.0);
-        assert!(memory(filled).is_flat());
+        assert!(memory_samples(filled).is_stable());
         let leaks = (0..40).map(|number| 200.0 + f64::from(number));
-        assert!(!memory(leaks).is_flat());
+        assert!(!memory_samples(leaks).is_stable());
         let noise = (0..40).map(|number| 10.0 + f64::from(number % 3));
-        assert!(memory(noise).is_flat());
-        assert!(!memory([]).is_flat(), "nothing was seen");
+        assert!(memory_samples(noise).is_stable());
+        assert!(!memory_samples([]).is_stable(), "nothing was seen");
     }
 }

@@ -6,27 +6,29 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use lab::failure::OutputFormat;
-use lab::host::{Change, Host, UnknownUnicast};
+use lab::host::{Host, NetChange, UnknownUnicast};
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS, net};
-use lab::topology::{PairWitness, Side};
+use lab::topology::{PairNetwork, Side};
 use runtime::Clock;
 
-use crate::pair::{DEFAULT_INTERVAL_MS, Pair, SessionCounts, default_timers, start_tandem};
-use crate::peer::{self, KeepalivedPair, output};
+use crate::pair::{
+    DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, default_timers, start_tandem,
+};
+use crate::peer::{self, KeepalivedPair, run_for_stdout};
 use crate::report::{BenchCase, print_conclusion, ratio_case};
 use workload::{Servers, Workload};
 
-const LINUX: &str = "one Linux router";
-const PROGRAMS: [(&str, &str); 4] = [
+const LINUX_ROUTER_LABEL: &str = "one Linux router";
+const REQUIRED_PROGRAMS: [(&str, &str); 4] = [
     ("ethtool", "ethtool"),
     ("iperf3", "iperf3"),
     ("nginx", "nginx-light"),
     ("wrk", "wrk"),
 ];
 
-/// Benchmark options.
+/// Options of `tandem lab bench clients`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Exit status:
   0 every target was met   1 a target was missed, or the lab failed   2 a package is missing
@@ -38,8 +40,8 @@ Examples:
   tandem lab bench clients --links offloads --seconds 5 --json")]
 pub struct ClientsArgs {
     /// Link setups to measure.
-    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Links::Offloads, Links::Mtu])]
-    links: Vec<Links>,
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [LinkSetup::Offloads, LinkSetup::Mtu])]
+    links: Vec<LinkSetup>,
     /// Duration of each run.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub seconds: u8,
@@ -52,18 +54,19 @@ pub struct ClientsArgs {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
-enum Links {
+enum LinkSetup {
     /// Every veth has its default offloads, as between containers.
     Offloads,
     /// Hosts and switches send MTU-sized frames with complete checksums, as on a cable.
     Mtu,
 }
 
-impl Links {
-    /// The lab creates its hosts' devices with transmit offloads off.
-    fn apply(self, network: &PairWitness) -> Result<()> {
+impl LinkSetup {
+    /// Configures the offloads of all devices in `network` for this link setup. The lab creates its hosts' devices with
+    /// transmit offloads off.
+    fn apply(self, network: &PairNetwork) -> Result<()> {
         let offloads = |host: &Host, device: &str, state: &str| {
-            output(
+            run_for_stdout(
                 host,
                 "ethtool",
                 &["-K", device, "tx", state, "tso", state, "gso", state],
@@ -89,13 +92,13 @@ impl Links {
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &ClientsArgs) -> ExitCode {
     let audience = OutputFormat::from_json_flag(args.json);
-    if let Err(missing) = peer::check_installed().and(peer::check_programs(&PROGRAMS)) {
+    if let Err(missing) = peer::check_installed().and(peer::check_programs(&REQUIRED_PROGRAMS)) {
         return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
     }
     sandbox::run_sandboxed(audience, |sandbox| {
         let mut cases = Vec::new();
         for links in &args.links {
-            cases.extend(compare(args, *links, sandbox)?);
+            cases.extend(compare_routers(args, *links, sandbox)?);
         }
         Ok(print_conclusion(
             "clients",
@@ -106,14 +109,18 @@ pub(crate) fn run(args: &ClientsArgs) -> ExitCode {
     })
 }
 
-fn compare(args: &ClientsArgs, links: Links, sandbox: &Sandbox) -> Result<[BenchCase; 3]> {
+fn compare_routers(
+    args: &ClientsArgs,
+    links: LinkSetup,
+    sandbox: &Sandbox,
+) -> Result<[BenchCase; 3]> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let (setup, bulk_target) = match links {
-        Links::Offloads => ("default offloads", 1.0),
-        Links::Mtu => ("MTU-sized frames", 1.5),
+        LinkSetup::Offloads => ("default offloads", 1.0),
+        LinkSetup::Mtu => ("MTU-sized frames", 1.5),
     };
-    let measure = |router: &str, network: &PairWitness, workload: Workload| -> Result<Vec<f64>> {
+    let measure = |router: &str, network: &PairNetwork, workload: Workload| -> Result<Vec<f64>> {
         progress.step(&format!("{setup}, {router}: {}", workload.name()));
         let _servers = Servers::start(network, sandbox.directory(), clock)?;
         (0..args.rounds)
@@ -122,24 +129,21 @@ fn compare(args: &ClientsArgs, links: Links, sandbox: &Sandbox) -> Result<[Bench
     };
     // Each lab is removed before the next one starts, so that the routers do not compete for CPU time.
     let [bulk, requests, connections] = {
-        let network = PairWitness::build()?;
+        let network = PairNetwork::build()?;
         links.apply(&network)?;
         let mut pair = start_tandem(network, sandbox, default_timers(), "", clock)?;
         pair.wait_until_ready(&progress)?;
-        [
-            Workload::Bulk,
-            Workload::KeepAlive,
-            Workload::NewConnections,
-        ]
-        .map(|it| measure("Tandem", pair.network(), it))
+        let (bulk, requests) = (Workload::Bulk, Workload::KeepAlive);
+        [bulk, requests, Workload::NewConnections].map(|it| measure("Tandem", pair.network(), it))
     };
     let [linux_bulk, linux_requests] = {
-        let network = linux_router()?;
+        let network = build_linux_router()?;
         links.apply(&network)?;
-        [Workload::Bulk, Workload::KeepAlive].map(|it| measure(LINUX, &network, it))
+        [Workload::Bulk, Workload::KeepAlive].map(|it| measure(LINUX_ROUTER_LABEL, &network, it))
     };
-    let mut pair = linux_pair(links, sandbox, clock, &progress)?;
-    let pair_connections = measure(peer::NAME, pair.network(), Workload::NewConnections)?;
+    let mut pair = start_linux_pair(links, sandbox, clock, &progress)?;
+    let baseline = peer::BASELINE_NAME;
+    let pair_connections = measure(baseline, pair.network(), Workload::NewConnections)?;
     pair.check_running()?;
     for side in Side::BOTH {
         pair.fail(side)?;
@@ -151,49 +155,49 @@ fn compare(args: &ClientsArgs, links: Links, sandbox: &Sandbox) -> Result<[Bench
         ratio_case(
             &name(Workload::Bulk),
             &bulk?,
-            (LINUX, &linux_bulk?),
+            (LINUX_ROUTER_LABEL, &linux_bulk?),
             bulk_target,
         ),
         ratio_case(
             &name(Workload::KeepAlive),
             &requests?,
-            (LINUX, &linux_requests?),
+            (LINUX_ROUTER_LABEL, &linux_requests?),
             1.0,
         ),
         ratio_case(
             &name(Workload::NewConnections),
             &connections?,
-            (peer::NAME, &pair_connections),
+            (baseline, &pair_connections),
             1.2,
         ),
     ])
 }
 
-/// The pair's network, with node a as a masquerading Linux router.
-fn linux_router() -> Result<PairWitness> {
-    let network = PairWitness::build()?;
+/// Builds the HA pair's lab network, with node a configured as a masquerading Linux router.
+fn build_linux_router() -> Result<PairNetwork> {
+    let network = PairNetwork::build()?;
     let host = &network.node(Side::A).host;
     host.apply(&[
-        Change::Address("lan0", net(LAN_GATEWAY, 24)),
-        Change::Address("wan0", net(WAN_ADDRESS, 24)),
+        NetChange::Address("lan0", net(LAN_GATEWAY, 24)),
+        NetChange::Address("wan0", net(WAN_ADDRESS, 24)),
     ])?;
     host.enable_forwarding()?;
     let rules = "table ip nat { chain out { type nat hook postrouting priority srcnat; oifname wan0 masquerade; }; }";
-    output(host, "nft", &[rules])?;
+    run_for_stdout(host, "nft", &[rules])?;
     Ok(network)
 }
 
-fn linux_pair(
-    links: Links,
+fn start_linux_pair(
+    links: LinkSetup,
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
 ) -> Result<KeepalivedPair> {
-    // conntrackd's tables get room for every client port.
+    // Size conntrackd's tables for every client port.
     let mut pair = KeepalivedPair::build(
         UnknownUnicast::Block,
         sandbox,
-        DEFAULT_INTERVAL_MS,
+        DEFAULT_ADVERT_INTERVAL_MS,
         u16::MAX.into(),
         clock,
     )?;

@@ -13,26 +13,28 @@ use lab::process::resident_bytes;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::LAN_GATEWAY;
-use lab::topology::{PairWitness, Side};
+use lab::topology::{PairNetwork, Side};
 use nix::time::ClockId;
 use nix::unistd::Pid;
 use runtime::Clock;
 use serde_json::json;
 
-use crate::pair::{DEFAULT_INTERVAL_MS, Pair, SessionCounts, default_timers, start_tandem};
+use crate::pair::{
+    DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, default_timers, start_tandem,
+};
 use crate::peer::{self, KeepalivedPair};
-use crate::report::{BenchCase, case, print_conclusion};
+use crate::report::{BenchCase, absolute_target_case, print_conclusion};
 
 const CPU_TARGET_PERCENT: f64 = 1.0;
 const MEMORY_TARGET_MIB: f64 = 100.0;
 /// The numbers of commits after which resident memory is read.
 const COMMIT_COUNTS: [u32; 4] = [0, 100, 300, 1_000];
-/// Memory counts as level if it grows by less than this from the second reading to the last.
+/// Memory counts as stable if it grows by less than this between the 100th and the 1,000th commit.
 const GROWTH_TARGET_MIB: f64 = 5.0;
-/// Excludes the work that follows a start.
-const WARM_UP: Duration = Duration::from_secs(3);
+/// Time before the measurement starts, which excludes the routers' startup work.
+const WARM_UP_TIME: Duration = Duration::from_secs(3);
 
-/// Benchmark options.
+/// Options of `tandem lab bench idle`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Exit status:
   0 every target was met   1 a target was missed, or the lab failed   2 a package is missing
@@ -63,21 +65,21 @@ pub(crate) fn run(args: &IdleArgs) -> ExitCode {
         Ok(print_conclusion(
             "idle",
             "% of a core or MiB",
-            &measure(args, sandbox)?,
+            &measure_idle_usage(args, sandbox)?,
             args.json,
         ))
     })
 }
 
-fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
+fn measure_idle_usage(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     progress.step("starting both pairs");
-    let mut ours = start_tandem(PairWitness::build()?, sandbox, default_timers(), "", clock)?;
+    let mut ours = start_tandem(PairNetwork::build()?, sandbox, default_timers(), "", clock)?;
     let mut theirs = KeepalivedPair::build(
         UnknownUnicast::Block,
         sandbox,
-        DEFAULT_INTERVAL_MS,
+        DEFAULT_ADVERT_INTERVAL_MS,
         0,
         clock,
     )?;
@@ -88,8 +90,10 @@ fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
     let of_routers = |own: Side, other: Side| -> Result<_> {
         let node = ours.cluster.process_id(Member::Node(own))?;
         Ok([
-            Usage::of(&[node])?,
-            Usage::of(&peer_daemons(&theirs.network().node(other).host)?)?,
+            ResourceUsage::of_processes(&[node])?,
+            ResourceUsage::of_processes(&linux_ha_daemon_pids(
+                &theirs.network().node(other).host,
+            )?)?,
         ])
     };
     let sample = || -> Result<_> {
@@ -102,33 +106,39 @@ fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
         ))
     };
     progress.step("measuring");
-    std::thread::sleep(WARM_UP);
+    std::thread::sleep(WARM_UP_TIME);
     let (start, before) = sample()?;
     std::thread::sleep(Duration::from_secs(args.seconds.into()));
     let (end, after) = sample()?;
-    let mut cases = cases(before, after, end - start);
+    let mut cases = usage_cases(before, after, end - start);
     if args.commits {
         progress.step("committing");
-        cases.extend(growth_cases(&ours.cluster, active.0)?);
+        cases.extend(memory_growth_cases(&ours.cluster, active.0)?);
     }
     progress.end();
     Ok(cases)
 }
 
 /// Commits settings that restart the DNS forwarder each time, and reads the resident memory of every member.
-fn growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>> {
-    const ROUTER: &str = "config authority router pair";
+fn memory_growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>> {
+    const ROUTER_CONFIG_PATH: &str = "config authority router pair";
     let (operator, mut done) = (cluster.operator(active), 0);
     let mut readings = Member::ALL.map(|_| Vec::new());
     for count in COMMIT_COUNTS {
         for round in done..count {
-            let lan =
-                |node| format!("{ROUTER} node {node} device-interface lan network-interface lan");
+            let lan = |node| {
+                format!(
+                    "{ROUTER_CONFIG_PATH} node {node} device-interface lan network-interface lan"
+                )
+            };
             let server = format!("address {LAN_GATEWAY} host-service dhcp-server");
-            let mut lines = vec![format!("{ROUTER} dns server 198.51.100.{}", 1 + round % 2)];
+            let mut lines = vec![format!(
+                "{ROUTER_CONFIG_PATH} dns server 198.51.100.{}",
+                1 + round % 2
+            )];
             if round > 0 {
                 lines.push(format!(
-                    "delete {ROUTER} dns server 198.51.100.{}",
+                    "delete {ROUTER_CONFIG_PATH} dns server 198.51.100.{}",
                     2 - round % 2
                 ));
             }
@@ -140,11 +150,12 @@ fn growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>> {
                 ]);
             }
             let lines = lines.iter().map(String::as_str).chain(["commit"]);
-            operator.shell(&lines.collect::<Vec<_>>())?;
+            operator.run_shell(&lines.collect::<Vec<_>>())?;
         }
         done = count;
         for (member, readings) in Member::ALL.into_iter().zip(&mut readings) {
-            readings.push(Usage::of(&[cluster.process_id(member)?])?.resident_mib);
+            readings
+                .push(ResourceUsage::of_processes(&[cluster.process_id(member)?])?.resident_mib);
         }
     }
     let cases = Member::ALL.into_iter().zip(readings).map(|(member, mib)| {
@@ -157,19 +168,24 @@ fn growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>> {
         let name = format!("{}, growth from 100 to 1,000 commits", member.name());
         BenchCase {
             details: json!({ "commits": COMMIT_COUNTS, "resident_mib": mib }),
-            ..case(&name, growth, None, (&bar, growth < GROWTH_TARGET_MIB))
+            ..absolute_target_case(&name, growth, None, (&bar, growth < GROWTH_TARGET_MIB))
         }
     });
     Ok(cases.collect())
 }
 
-/// A sample is indexed by role, and then holds Tandem's usage and the peer's.
-fn cases(before: [[Usage; 2]; 2], after: [[Usage; 2]; 2], elapsed: Duration) -> Vec<BenchCase> {
-    let percent = |before: Usage, after: Usage| {
+/// Builds the CPU and memory cases from the usage `before` and `after` the idle period. Both are indexed by role
+/// (active, standby), then by implementation (Tandem, keepalived).
+fn usage_cases(
+    before: [[ResourceUsage; 2]; 2],
+    after: [[ResourceUsage; 2]; 2],
+    elapsed: Duration,
+) -> Vec<BenchCase> {
+    let percent = |before: ResourceUsage, after: ResourceUsage| {
         100.0
             * after
-                .cpu
-                .saturating_sub(before.cpu)
+                .cpu_time
+                .saturating_sub(before.cpu_time)
                 .div_duration_f64(elapsed)
     };
     let mut cases = Vec::new();
@@ -177,26 +193,27 @@ fn cases(before: [[Usage; 2]; 2], after: [[Usage; 2]; 2], elapsed: Duration) -> 
         let (cpu, peer_cpu) = (percent(before[0], own), percent(before[1], other));
         let bar = format!(
             "{cpu:.2} % of a core (target {CPU_TARGET_PERCENT}); {} {peer_cpu:.2} %",
-            peer::NAME
+            peer::BASELINE_NAME
         );
-        cases.push(case(
+        cases.push(absolute_target_case(
             &format!("{role} node, CPU"),
             cpu,
-            Some((peer::NAME, peer_cpu)),
+            Some((peer::BASELINE_NAME, peer_cpu)),
             (&bar, cpu < CPU_TARGET_PERCENT),
         ));
-        let (resident, maps, peer_memory) = (own.resident_mib, own.maps_mib, other.resident_mib);
+        let (resident, maps, peer_memory) =
+            (own.resident_mib, own.bpf_maps_mib, other.resident_mib);
         let memory = resident + maps;
         let bar = format!(
             "{resident:.0} MiB resident + {maps:.0} MiB of BPF maps (target {MEMORY_TARGET_MIB}); {} {peer_memory:.0} MiB",
-            peer::NAME
+            peer::BASELINE_NAME
         );
         cases.push(BenchCase {
             details: json!({ "resident_mib": resident, "bpf_maps_mib": maps }),
-            ..case(
+            ..absolute_target_case(
                 &format!("{role} node, memory"),
                 memory,
-                Some((peer::NAME, peer_memory)),
+                Some((peer::BASELINE_NAME, peer_memory)),
                 (&bar, memory < MEMORY_TARGET_MIB),
             )
         });
@@ -205,28 +222,28 @@ fn cases(before: [[Usage; 2]; 2], after: [[Usage; 2]; 2], elapsed: Duration) -> 
 }
 
 #[derive(Clone, Copy, Default)]
-struct Usage {
-    cpu: Duration,
+struct ResourceUsage {
+    cpu_time: Duration,
     resident_mib: f64,
-    maps_mib: f64,
+    bpf_maps_mib: f64,
 }
 
-impl Usage {
-    fn of(processes: &[u32]) -> Result<Self> {
+impl ResourceUsage {
+    fn of_processes(processes: &[u32]) -> Result<Self> {
         let mib = |bytes: u64| u32::try_from(bytes >> 10).map(|kib| f64::from(kib) / 1024.0);
         let mut usage = Self::default();
         for &id in processes {
-            usage.cpu +=
+            usage.cpu_time +=
                 Duration::from(ClockId::pid_cpu_clock_id(Pid::from_raw(id.try_into()?))?.now()?);
             usage.resident_mib += mib(resident_bytes(id)?)?;
-            usage.maps_mib += mib(map_bytes(id)?)?;
+            usage.bpf_maps_mib += mib(bpf_map_bytes(id)?)?;
         }
         Ok(usage)
     }
 }
 
 /// The kernel memory of the BPF maps that a process has open.
-fn map_bytes(process: u32) -> Result<u64> {
+fn bpf_map_bytes(process: u32) -> Result<u64> {
     let mut maps = BTreeMap::new();
     for entry in fs::read_dir(format!("/proc/{process}/fdinfo"))? {
         let text = fs::read_to_string(entry?.path()).unwrap_or_default();
@@ -240,7 +257,7 @@ fn map_bytes(process: u32) -> Result<u64> {
 }
 
 /// The keepalived and conntrackd processes of `host`.
-fn peer_daemons(host: &Host) -> Result<Vec<u32>> {
+fn linux_ha_daemon_pids(host: &Host) -> Result<Vec<u32>> {
     let namespace = host.run(|| fs::read_link("/proc/thread-self/ns/net"))??;
     let all =
         fs::read_dir("/proc")?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());

@@ -9,28 +9,28 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::demo::testbed::{READY_TIMEOUT, Testbed};
 use lab::failure::OutputFormat;
-use lab::load::Load;
+use lab::load::TrafficLoad;
 use lab::operator::CommitOutcome;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::WAN_ADDRESS;
-use lab::topology::{PairWitness, Side, SiteOptions};
+use lab::topology::{PairNetwork, Side, SiteOptions};
 use lab::traffic::stamped;
 use nix::sys::socket::{setsockopt, sockopt};
 use runtime::Clock;
 use serde_json::json;
 use socket2::{SockFilter, Socket};
 
-use crate::pair::{Pair, SessionCounts, start_tandem};
-use crate::report::{BenchCase, case, median, print_conclusion};
+use crate::pair::{RouterPair, SessionCounts, start_tandem};
+use crate::report::{BenchCase, absolute_target_case, median, print_conclusion};
 
 const COMMIT_TARGET_MS: f64 = 2_000.0;
-const OUTAGE_TARGET: f64 = 1.5;
-const CONNECTIONS: u32 = 200;
-/// The pause between readiness and a failure.
-const PAUSE: Duration = Duration::from_millis(500);
+const MAX_OUTAGE_RATIO: f64 = 1.5;
+const TCP_CONNECTION_COUNT: u32 = 200;
+/// The pause between both nodes becoming ready and the injected node failure.
+const PAUSE_BEFORE_FAILURE: Duration = Duration::from_millis(500);
 /// The offset of the sender's IPv4 address in an ARP frame.
-const ARP_SENDER: usize = 28;
+const ARP_SENDER_IP_OFFSET: usize = 28;
 
 /// Options of `tandem lab bench large-site`.
 #[derive(Clone, Debug, clap::Args)]
@@ -66,34 +66,34 @@ pub(crate) fn run(args: &LargeSiteArgs) -> ExitCode {
         Ok(print_conclusion(
             "large-site",
             "ms",
-            &measure(args, sandbox)?,
+            &measure_large_site(args, sandbox)?,
             args.json,
         ))
     })
 }
 
-fn measure(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[BenchCase; 2]> {
+fn measure_large_site(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[BenchCase; 2]> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
         advertisement_ms: args.advertisement_interval,
         ..SiteOptions::default()
     };
-    let mut pair = start_tandem(PairWitness::build()?, sandbox, options, "", clock)?;
+    let mut pair = start_tandem(PairNetwork::build()?, sandbox, options, "", clock)?;
     pair.wait_until_ready(&progress)?;
-    let load = Load::start(pair.network(), CONNECTIONS, clock, &progress)?;
+    let load = TrafficLoad::start(pair.network(), TCP_CONNECTION_COUNT, clock, &progress)?;
     let outages = |pair: &mut Testbed, vlans| -> Result<Vec<f64>> {
         (0..args.rounds)
-            .map(|_| outage_ms(pair, &load, vlans, &progress))
+            .map(|_| measure_outage_ms(pair, &load, vlans, &progress))
             .collect()
     };
     let small = outages(&mut pair, 0)?;
 
     progress.step("committing");
     pair.wait_until_ready(&progress)?;
-    let site = pair.cluster.operator(Side::A).config()?.text;
-    let all = commit_ms(&pair, &extended(&site, args, 80)?, sandbox)?;
-    let changed = commit_ms(&pair, &extended(&site, args, 8080)?, sandbox)?;
+    let site = pair.cluster.operator(Side::A).running_config()?.text;
+    let all = measure_commit_ms(&pair, &large_site_config(&site, args, 80)?, sandbox)?;
+    let changed = measure_commit_ms(&pair, &large_site_config(&site, args, 8080)?, sandbox)?;
     let large = outages(&mut pair, args.vlans)?;
     progress.end();
 
@@ -110,10 +110,10 @@ fn measure(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[BenchCase; 2]> {
         .context("no round was measured")?;
     let ratio = ours / baseline;
     let bar = format!(
-        "{ours:.1} ms against {baseline:.1} ms, {ratio:.2} x two interfaces (target {OUTAGE_TARGET})"
+        "{ours:.1} ms against {baseline:.1} ms, {ratio:.2} x two interfaces (target {MAX_OUTAGE_RATIO})"
     );
     Ok([
-        case(
+        absolute_target_case(
             &format!("commit of {scale}"),
             slowest,
             None,
@@ -121,22 +121,23 @@ fn measure(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[BenchCase; 2]> {
         ),
         BenchCase {
             details: json!({ "ours": large, "peer": small }),
-            ..case(
+            ..absolute_target_case(
                 &format!("failover with {scale}"),
                 ours,
                 Some(("two interfaces", baseline)),
-                (&bar, ratio <= OUTAGE_TARGET),
+                (&bar, ratio <= MAX_OUTAGE_RATIO),
             )
         },
     ])
 }
 
-const fn address(vlan: u8, host: u8) -> Ipv4Addr {
+const fn vlan_address(vlan: u8, host: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 19, vlan, host)
 }
 
-/// Adds the VLANs to `site`, and forwards ports to `target_port` of hosts on them.
-fn extended(site: &str, args: &LargeSiteArgs, target_port: u16) -> Result<String> {
+/// Extends the configuration text `site` with the VLANs of `args`, and with port forwards to `target_port` of hosts on
+/// them.
+fn large_site_config(site: &str, args: &LargeSiteArgs, target_port: u16) -> Result<String> {
     let mut text = site.to_owned();
     for side in Side::BOTH {
         for vlan in 1..=args.vlans {
@@ -144,7 +145,7 @@ fn extended(site: &str, args: &LargeSiteArgs, target_port: u16) -> Result<String
                 "config authority router pair node {} device-interface lan network-interface v{vlan}",
                 side.name()
             );
-            let (id, gateway) = (100 + u16::from(vlan), address(vlan, 1));
+            let (id, gateway) = (100 + u16::from(vlan), vlan_address(vlan, 1));
             writeln!(
                 text,
                 "{network} vlan {id}\n{network} global-id {id}\n{network} tenant lan"
@@ -155,7 +156,7 @@ fn extended(site: &str, args: &LargeSiteArgs, target_port: u16) -> Result<String
     for (port, vlan) in (10_000..10_000 + args.port_forwards).zip((1..=args.vlans).cycle()) {
         let service = format!("config authority service p{port}");
         let route = format!("config authority router pair service-route p{port}");
-        let target = address(
+        let target = vlan_address(
             vlan,
             10 + u8::try_from((port - 10_000) / u16::from(args.vlans) % 240)?,
         );
@@ -171,19 +172,19 @@ fn extended(site: &str, args: &LargeSiteArgs, target_port: u16) -> Result<String
     Ok(text)
 }
 
-/// The time from the start of the CLI until both nodes run `text`.
-fn commit_ms(pair: &Testbed, text: &str, sandbox: &Sandbox) -> Result<f64> {
+/// Commits the configuration `text`, and returns the milliseconds from the start of the CLI until both nodes run it.
+fn measure_commit_ms(pair: &Testbed, text: &str, sandbox: &Sandbox) -> Result<f64> {
     let file = sandbox.directory().join("large.conf");
     std::fs::write(&file, text)?;
     let operator = pair.cluster.operator(Side::A);
-    let base = operator.config()?.revision;
+    let base = operator.running_config()?.revision;
     let start = pair.clock.now();
     let CommitOutcome::Committed { revision, .. } = operator.commit(&file, base)? else {
         operator.validate(&file)?;
         bail!("the commit failed");
     };
     for side in Side::BOTH {
-        while pair.cluster.operator(side).config()?.revision < revision {
+        while pair.cluster.operator(side).running_config()?.revision < revision {
             ensure!(
                 pair.clock.now() - start < READY_TIMEOUT,
                 "node {} did not apply the commit",
@@ -194,32 +195,39 @@ fn commit_ms(pair: &Testbed, text: &str, sandbox: &Sandbox) -> Result<f64> {
     Ok((pair.clock.now() - start).as_secs_f64() * 1e3)
 }
 
-/// Fails the active node and restarts it. The outage lasts until the probe resumes and every VLAN has
-/// had an ARP announcement, because a VLAN-aware switch learns the virtual MAC address per VLAN.
-fn outage_ms(pair: &mut Testbed, load: &Load, vlans: u8, progress: &Progress) -> Result<f64> {
-    let active = Pair::wait_until_ready(
+/// Fails the active node, restarts it, and returns the outage in milliseconds. The outage lasts until the probe resumes
+/// and every VLAN has had an ARP announcement, because a VLAN-aware switch learns the virtual MAC address per VLAN.
+fn measure_outage_ms(
+    pair: &mut Testbed,
+    load: &TrafficLoad,
+    vlans: u8,
+    progress: &Progress,
+) -> Result<f64> {
+    let active = RouterPair::wait_until_ready(
         pair,
         SessionCounts {
-            tcp: CONNECTIONS,
+            tcp_connections: TCP_CONNECTION_COUNT,
             background: 0,
         },
         progress,
     )?;
     let capture = pair.network().client.run(capture_arp)??;
-    std::thread::sleep(PAUSE);
+    std::thread::sleep(PAUSE_BEFORE_FAILURE);
     let failed_at = pair.fail(active)?;
     load.tcp.start_liveness_check();
     load.wait_until_resumed(pair.clock, progress, || pair.check_running())?;
     ensure!(
-        load.tcp.confirmed_alive() >= CONNECTIONS.into(),
+        load.tcp.confirmed_alive() >= TCP_CONNECTION_COUNT.into(),
         "a TCP connection did not survive"
     );
     let [(probe, _), ..] = load.probe_reports_since(failed_at);
 
-    let mut pending: BTreeSet<_> = (1..=vlans).map(|vlan| address(vlan, 1).octets()).collect();
-    let (mut frame, mut announced_at) = ([0; ARP_SENDER + 4], failed_at);
-    while let Ok((_, at)) = stamped::receive(&capture, &mut frame) {
-        if at > failed_at && pending.remove(&frame[ARP_SENDER..]) {
+    let mut pending: BTreeSet<_> = (1..=vlans)
+        .map(|vlan| vlan_address(vlan, 1).octets())
+        .collect();
+    let (mut frame, mut announced_at) = ([0; ARP_SENDER_IP_OFFSET + 4], failed_at);
+    while let Ok((_, at)) = stamped::receive_with_timestamp(&capture, &mut frame) {
+        if at > failed_at && pending.remove(&frame[ARP_SENDER_IP_OFFSET..]) {
             announced_at = at;
         }
     }
@@ -237,17 +245,17 @@ fn outage_ms(pair: &mut Testbed, load: &Load, vlans: u8, progress: &Progress) ->
     Ok(probe.longest_gap_ms.max(announced_ms))
 }
 
-/// Queues the ARP frames of all VLANs with timestamps. The kernel removes their tags.
+/// Opens a socket that queues the ARP frames of all VLANs on `lan0`, with timestamps. The kernel removes their tags.
 fn capture_arp() -> Result<Socket> {
-    const LOAD_HALF_WORD: u16 = 0x28;
-    const JUMP_IF_EQUAL: u16 = 0x15;
-    const RETURN: u16 = 0x06;
-    let socket = lab::sys::frame_receiver("lan0")?;
+    const BPF_LOAD_HALF_WORD: u16 = 0x28;
+    const BPF_JUMP_IF_EQUAL: u16 = 0x15;
+    const BPF_RETURN: u16 = 0x06;
+    let socket = lab::sys::open_frame_receiver("lan0")?;
     socket.attach_filter(&[
-        SockFilter::new(LOAD_HALF_WORD, 0, 0, 12),
-        SockFilter::new(JUMP_IF_EQUAL, 0, 1, libc::ETH_P_ARP.cast_unsigned()),
-        SockFilter::new(RETURN, 0, 0, u32::MAX),
-        SockFilter::new(RETURN, 0, 0, 0),
+        SockFilter::new(BPF_LOAD_HALF_WORD, 0, 0, 12),
+        SockFilter::new(BPF_JUMP_IF_EQUAL, 0, 1, libc::ETH_P_ARP.cast_unsigned()),
+        SockFilter::new(BPF_RETURN, 0, 0, u32::MAX),
+        SockFilter::new(BPF_RETURN, 0, 0, 0),
     ])?;
     setsockopt(&socket, sockopt::RcvBufForce, &(16 << 20))
         .context("cannot size the capture buffer: run as root")?;

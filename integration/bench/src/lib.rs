@@ -54,7 +54,7 @@ pub use management::ManagementArgs;
 pub use multicast::MulticastArgs;
 pub use raft::RaftArgs;
 pub use replication::{MemberArgs, ReplicationArgs};
-pub use report::Layout;
+pub use report::TableFormat;
 pub use sim::SimArgs;
 pub use switchover::SwitchoverArgs;
 pub use takeover::TakeoverArgs;

@@ -13,12 +13,12 @@ use runtime::Clock;
 use serde_json::{Value, json};
 use types::Instant;
 
-use super::operators::{Clients, DEADLINE, POLL_INTERVAL, Recorder, check_history};
+use super::operators::{HistoryRecorder, LoadClients, POLL_INTERVAL, WAIT_TIMEOUT, check_history};
 use super::report::{BenchCase, json_report, median, print_verdicts};
 use lab::demo::testbed::Testbed;
 use lab::failure::OutputFormat;
-use lab::host::Change;
-use lab::link::Cut;
+use lab::host::NetChange;
+use lab::link::LinkFault;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::files::RaftListenLinks;
@@ -27,7 +27,7 @@ use lab::topology::{Side, SiteOptions};
 /// The shortest silence after which a Raft group may elect another leader. No commit may take this long.
 const ELECTION_TIMEOUT_MS: u16 = 150;
 /// How long a link stays cut, and how long commits are measured before the cut.
-const WINDOW: Duration = Duration::from_millis(700);
+const MEASUREMENT_WINDOW: Duration = Duration::from_millis(700);
 
 /// Options of `tandem lab bench links`.
 #[derive(Clone, Debug, Args)]
@@ -56,44 +56,44 @@ pub struct LinksArgs {
 }
 
 /// The results of the links benchmark.
-struct Outcome {
+struct LinkCutResults {
     /// The latency of the slowest commit before each cut.
-    before_ms: Vec<f64>,
+    slowest_before_ms: Vec<f64>,
     /// The latency of the slowest commit during each cut.
-    during_ms: Vec<f64>,
-    /// Descriptions of any other effects, such as elections or failed commits.
+    slowest_during_ms: Vec<f64>,
+    /// Descriptions of the link cuts' effects other than latency, such as elections or failed commits.
     disruptions: Vec<String>,
 }
 
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &LinksArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        Ok(print(args, &measure(args, sandbox)?))
+        Ok(print_results(args, &measure_link_cuts(args, sandbox)?))
     })
 }
 
-fn measure(args: &LinksArgs, sandbox: &Sandbox) -> anyhow::Result<Outcome> {
+fn measure_link_cuts(args: &LinksArgs, sandbox: &Sandbox) -> anyhow::Result<LinkCutResults> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
         advertisement_ms: args.interval,
         election_timeout_ms: Some(ELECTION_TIMEOUT_MS),
-        listening: RaftListenLinks::OnBothLinks,
+        raft_links: RaftListenLinks::OnBothLinks,
         ..SiteOptions::default()
     };
     let mut testbed = Testbed::build(sandbox, options, clock, &progress)?;
     let active = testbed.wait_until_ready(&progress)?;
-    let first = testbed.cluster.operator(active).config()?;
-    let recorder = Arc::new(Recorder::default());
-    let clients = Clients::start(&testbed.cluster, 2, &first.text, clock, &recorder)?;
+    let first = testbed.cluster.operator(active).running_config()?;
+    let recorder = Arc::new(HistoryRecorder::default());
+    let clients = LoadClients::start(&testbed.cluster, 2, &first.text, clock, &recorder)?;
     let state_before = terms_and_epoch(&testbed, active)?;
     let (mut before, mut during) = (Vec::new(), Vec::new());
     for number in 0..args.cuts {
         progress.step(&format!("cut {} of {}", number + 1, args.cuts));
-        let quiet = run_window(clock);
+        let quiet = sleep_one_window(clock);
         // Evaluate now, so that a commit delayed by the cut does not count for the time before it.
-        before.push(recorder.slowest(&quiet));
-        during.push(cut(&testbed, number)?);
+        before.push(recorder.slowest_commit(&quiet));
+        during.push(cut_and_restore_link(&testbed, number)?);
     }
     clients.stop()?;
     let state_after = terms_and_epoch(&testbed, active)?;
@@ -103,16 +103,16 @@ fn measure(args: &LinksArgs, sandbox: &Sandbox) -> anyhow::Result<Outcome> {
     );
     match check_history(&recorder, &first, &mut testbed, sandbox)? {
         Ok(summary) => {
-            let failed = summary.unknown + recorder.not_done();
+            let failed = summary.unknown + recorder.failed_commits();
             disruptions
                 .extend((failed > 0).then(|| format!("{failed} commits failed or had no answer")));
         }
         Err(violation) => disruptions.push(violation.to_string()),
     }
     progress.end();
-    Ok(Outcome {
-        before_ms: milliseconds(before)?,
-        during_ms: milliseconds(during.iter().map(|cut| recorder.slowest(cut)))?,
+    Ok(LinkCutResults {
+        slowest_before_ms: milliseconds(before)?,
+        slowest_during_ms: milliseconds(during.iter().map(|cut| recorder.slowest_commit(cut)))?,
         disruptions,
     })
 }
@@ -126,24 +126,24 @@ fn milliseconds(slowest: impl IntoIterator<Item = Option<Duration>>) -> anyhow::
 }
 
 /// Sleeps for one measurement window, and returns its time range.
-fn run_window(clock: Clock) -> Range<Instant> {
+fn sleep_one_window(clock: Clock) -> Range<Instant> {
     let started = clock.now();
-    std::thread::sleep(WINDOW);
+    std::thread::sleep(MEASUREMENT_WINDOW);
     started..clock.now()
 }
 
 /// Cuts one HA link at one node, both selected by `number`, and restores it. Returns the time range of the cut.
-fn cut(testbed: &Testbed, number: u16) -> anyhow::Result<Range<Instant>> {
+fn cut_and_restore_link(testbed: &Testbed, number: u16) -> anyhow::Result<Range<Instant>> {
     let side = if number % 4 < 2 { Side::B } else { Side::A };
     let network = testbed.cluster.network();
     let node = network.node(side);
     let started = testbed.clock.now();
     if number.is_multiple_of(2) {
-        network.cut(side, &node.ha, Cut::Silent)?;
+        network.cut(side, &node.ha, LinkFault::SilentDrop)?;
     } else {
-        node.host.apply(&[Change::Down("ha1")])?;
+        node.host.apply(&[NetChange::Down("ha1")])?;
     }
-    let ended = run_window(testbed.clock).end;
+    let ended = sleep_one_window(testbed.clock).end;
     network.restore_ha(side)?;
     wait_for_both_links(testbed)?;
     Ok(started..ended)
@@ -152,7 +152,7 @@ fn cut(testbed: &Testbed, number: u16) -> anyhow::Result<Range<Instant>> {
 /// Waits until both nodes receive heartbeats on both links. That takes a second after a lost ARP request, and an
 /// earlier cut would leave no link.
 fn wait_for_both_links(testbed: &Testbed) -> anyhow::Result<()> {
-    let deadline = testbed.clock.now() + DEADLINE;
+    let deadline = testbed.clock.now() + WAIT_TIMEOUT;
     for side in Side::BOTH {
         let received = || field_values(testbed, side, "ha links", ("links", "heard"));
         let before = received()?;
@@ -189,23 +189,23 @@ fn terms_and_epoch(testbed: &Testbed, side: Side) -> anyhow::Result<String> {
     let terms = field_values(testbed, side, "cluster", ("groups", "term"))?;
     Ok(format!(
         "terms {terms:?} and epoch {}",
-        testbed.ha(side)?.epoch
+        testbed.ha_status(side)?.epoch
     ))
 }
 
 /// Prints the results, and returns whether all targets were met.
-fn print(args: &LinksArgs, outcome: &Outcome) -> bool {
+fn print_results(args: &LinksArgs, outcome: &LinkCutResults) -> bool {
     let worst = |figures: &[f64]| figures.iter().copied().fold(0.0, f64::max);
-    let Outcome {
-        before_ms,
-        during_ms,
+    let LinkCutResults {
+        slowest_before_ms,
+        slowest_during_ms,
         disruptions,
     } = outcome;
     let mut table = Table::new();
     table.set_header(["the slowest commit", "median", "worst"]);
     for (name, figures) in [
-        ("with both links", before_ms),
-        ("while one fails", during_ms),
+        ("with both links", slowest_before_ms),
+        ("while one fails", slowest_during_ms),
     ] {
         let [median, worst] =
             [median(figures).unwrap_or_default(), worst(figures)].map(|ms| format!("{ms:.0} ms"));
@@ -215,7 +215,7 @@ fn print(args: &LinksArgs, outcome: &Outcome) -> bool {
     for line in disruptions {
         println!("{line}");
     }
-    let (ours, before) = (worst(during_ms), worst(before_ms));
+    let (ours, before) = (worst(slowest_during_ms), worst(slowest_before_ms));
     let cases = [BenchCase {
         name: format!("slowest commit, {} cuts", args.cuts),
         ours: Some(ours),
@@ -224,7 +224,7 @@ fn print(args: &LinksArgs, outcome: &Outcome) -> bool {
         ratio: Some(ours / before),
         bar: format!("ours < {ELECTION_TIMEOUT_MS} ms; no commit fails, no election, no takeover"),
         pass: Some(ours < f64::from(ELECTION_TIMEOUT_MS) && disruptions.is_empty()),
-        details: json!({ "before_ms": before_ms, "during_ms": during_ms, "felt": disruptions }),
+        details: json!({ "before_ms": slowest_before_ms, "during_ms": slowest_during_ms, "felt": disruptions }),
     }];
     let passed = print_verdicts(&cases);
     if args.json {

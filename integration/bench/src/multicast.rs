@@ -9,20 +9,20 @@ use clap::Args;
 use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::pair_witness::{CLIENT, PairWitness, SERVER};
+use lab::topology::pair_witness::{CLIENT, PairNetwork, SERVER};
 use lab::traffic::stream::{Receiver, Sender};
 use lab::traffic::unix_nanos;
 use runtime::Clock;
 use serde_json::json;
 
-use crate::pair::{Pair, SessionCounts, default_timers, start_tandem};
+use crate::pair::{RouterPair, SessionCounts, default_timers, start_tandem};
 use crate::report::{self, BenchCase, median};
 
-const GROUP: Ipv4Addr = Ipv4Addr::new(233, 252, 0, 1);
-const PORT: u16 = 5004;
-const INTERVAL: Duration = Duration::from_micros(500);
-const TARGET_RATIO: f64 = 1.5;
-const CONFIGURATION: &str = "
+const MULTICAST_GROUP: Ipv4Addr = Ipv4Addr::new(233, 252, 0, 1);
+const STREAM_PORT: u16 = 5004;
+const PACKET_INTERVAL: Duration = Duration::from_micros(500);
+const MAX_OUTAGE_RATIO: f64 = 1.5;
+const MULTICAST_CONFIG: &str = "
 config authority service tv address 233.252.0.0/24
 config authority service tv access-policy lan permission allow
 config authority service tv multicast-sender-policy 203.0.113.0/24 permission allow
@@ -30,7 +30,7 @@ config authority router pair routing default-instance igmp interface a lan upstr
 config authority router pair routing default-instance igmp interface a wan upstream true
 ";
 
-/// Benchmark options.
+/// Options of `tandem lab bench multicast`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit status:
   0 the median multicast outage is at most 1.5 times the unicast outage
@@ -50,17 +50,17 @@ pub struct MulticastArgs {
 
 pub(crate) fn run(args: &MulticastArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        let [multicast, unicast] = measure(args.rounds, sandbox)?;
+        let [multicast, unicast] = measure_outages(args.rounds, sandbox)?;
         let [ours, peer] = [&multicast, &unicast].map(|it| median(it).unwrap_or_default());
         let target =
-            format!("{ours:.1} ms against {peer:.1} ms for unicast (target {TARGET_RATIO} x)");
+            format!("{ours:.1} ms against {peer:.1} ms for unicast (target {MAX_OUTAGE_RATIO} x)");
         let case = BenchCase {
             details: json!({ "multicast": multicast, "unicast": unicast }),
-            ..report::case(
+            ..report::absolute_target_case(
                 "median multicast outage",
                 ours,
                 Some(("unicast", peer)),
-                (&target, ours <= peer * TARGET_RATIO),
+                (&target, ours <= peer * MAX_OUTAGE_RATIO),
             )
         };
         Ok(report::print_conclusion(
@@ -72,34 +72,35 @@ pub(crate) fn run(args: &MulticastArgs) -> ExitCode {
     })
 }
 
-/// The multicast and the unicast outages, in milliseconds.
-fn measure(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
+/// Fails the active node `rounds` times, and returns the outages of the multicast and of the unicast stream, in
+/// milliseconds.
+fn measure_outages(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let mut testbed = start_tandem(
-        PairWitness::build()?,
+        PairNetwork::build()?,
         sandbox,
         default_timers(),
-        CONFIGURATION,
+        MULTICAST_CONFIG,
         clock,
     )?;
-    let pair: &mut dyn Pair = &mut testbed;
+    let pair: &mut dyn RouterPair = &mut testbed;
     pair.wait_until_ready(SessionCounts::default(), &progress)?;
-    let PairWitness { client, server, .. } = pair.network();
-    let [group, unicast] = [GROUP, SERVER].map(|ip| SocketAddr::from((ip, PORT)));
+    let PairNetwork { client, server, .. } = pair.network();
+    let [group, unicast] = [MULTICAST_GROUP, SERVER].map(|ip| SocketAddr::from((ip, STREAM_PORT)));
     let receivers = [
         Receiver::start(client, "lan0", group, None)?,
         Receiver::start(server, "wan0", unicast, None)?,
     ];
     let _senders = [
-        Sender::start(server, SERVER.into(), group, INTERVAL)?,
-        Sender::start(client, CLIENT.into(), unicast, INTERVAL)?,
+        Sender::start(server, SERVER.into(), group, PACKET_INTERVAL)?,
+        Sender::start(client, CLIENT.into(), unicast, PACKET_INTERVAL)?,
     ];
     let mut outages = [Vec::new(), Vec::new()];
     for _ in 0..rounds {
         let active = pair.wait_until_ready(
             SessionCounts {
-                tcp: 0,
+                tcp_connections: 0,
                 background: 1,
             },
             &progress,

@@ -7,13 +7,13 @@ use lab::demo::Deployment;
 use lab::demo::testbed::{READY_TIMEOUT, Testbed};
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
-use lab::topology::{PairWitness, Side, SiteOptions, files};
+use lab::topology::{PairNetwork, Side, SiteOptions, files};
 use runtime::Clock;
 
 /// A pair of routers that can be failed and restarted.
-pub(super) trait Pair {
+pub(super) trait RouterPair {
     /// The lab network that contains the routers.
-    fn network(&self) -> &PairWitness;
+    fn network(&self) -> &PairNetwork;
     /// Waits until one router is active and the other could take over, with at least `copies` replicated sessions.
     /// Returns the active router.
     fn wait_until_ready(
@@ -23,14 +23,15 @@ pub(super) trait Pair {
     ) -> anyhow::Result<Side>;
     /// Kills the router `side`, and returns the time in Unix nanoseconds.
     fn fail(&mut self, side: Side) -> anyhow::Result<u64>;
-    /// Like `fail`, for a router with much memory, which must not be freed on the shared cores during the measurement.
+    /// Stops the router `side` as a failure would, but without freeing its memory, which would load the measured cores.
+    /// Returns the time in Unix nanoseconds.
     fn halt(&mut self, side: Side) -> anyhow::Result<u64> {
         self.fail(side)
     }
     /// Requests a switchover from the active router `side`. Returns once the request is delivered or completed.
-    fn hand_over(&mut self, side: Side) -> anyhow::Result<()>;
+    fn switch_over(&mut self, side: Side) -> anyhow::Result<()>;
     /// Makes the router `side` a standby again after it has handed over the active role.
-    fn stand_by(&mut self, side: Side) -> anyhow::Result<()>;
+    fn return_to_standby(&mut self, side: Side) -> anyhow::Result<()>;
     /// Restarts the failed router `side`.
     fn restart(&mut self, side: Side) -> anyhow::Result<()>;
     /// Fails if a process has exited unexpectedly.
@@ -40,20 +41,20 @@ pub(super) trait Pair {
 /// The numbers of sessions that both routers must have.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SessionCounts {
-    /// Established TCP connections.
-    pub(super) tcp: u32,
-    /// Background sessions.
+    /// The number of established TCP connections.
+    pub(super) tcp_connections: u32,
+    /// The number of idle UDP sessions that fill the session table.
     pub(super) background: u32,
 }
 
 impl SessionCounts {
     /// The total number of sessions.
     pub(super) const fn total(self) -> u32 {
-        self.tcp.saturating_add(self.background)
+        self.tcp_connections.saturating_add(self.background)
     }
 
-    /// Extends `time_limit` by the time that a restarted router may need to receive these sessions.
-    pub(super) fn time_limit(self, time_limit: Duration) -> Duration {
+    /// Extends `extend_timeout` by the time that a restarted router may need to receive these sessions.
+    pub(super) fn extend_timeout(self, time_limit: Duration) -> Duration {
         time_limit + Duration::from_micros(REPLICATION_US_PER_SESSION * u64::from(self.total()))
     }
 }
@@ -62,19 +63,19 @@ impl SessionCounts {
 const REPLICATION_US_PER_SESSION: u64 = 50;
 
 /// The default advertisement interval of both Tandem and keepalived.
-pub(super) const DEFAULT_INTERVAL_MS: u16 = 1_000;
+pub(super) const DEFAULT_ADVERT_INTERVAL_MS: u16 = 1_000;
 
-/// The lab's site with default timers.
+/// The options for the lab's site with the default VRRP advertisement interval.
 pub(super) fn default_timers() -> SiteOptions {
     SiteOptions {
-        advertisement_ms: DEFAULT_INTERVAL_MS,
+        advertisement_ms: DEFAULT_ADVERT_INTERVAL_MS,
         ..SiteOptions::default()
     }
 }
 
 /// Starts a new cluster on `network`, with `more` lines of configuration.
 pub(super) fn start_tandem(
-    network: PairWitness,
+    network: PairNetwork,
     sandbox: &Sandbox,
     options: SiteOptions,
     more: &str,
@@ -85,7 +86,7 @@ pub(super) fn start_tandem(
         sandbox.program(),
         sandbox.directory(),
         |member, home| {
-            let mut files = files::files(member, home, options);
+            let mut files = files::member_files(member, home, options);
             for file in files.iter_mut().filter(|it| it.name == "site.conf") {
                 file.text += more;
             }
@@ -93,7 +94,7 @@ pub(super) fn start_tandem(
         },
     )?;
     for member in Member::ALL {
-        let data = cluster.home(member).join("data");
+        let data = cluster.member_directory(member).join("data");
         if data.exists() {
             std::fs::remove_dir_all(data)?;
         }
@@ -103,12 +104,12 @@ pub(super) fn start_tandem(
         cluster,
         clock,
         deployment: Deployment::DualNode,
-        takeovers: 0,
+        last_takeover_count: 0,
     })
 }
 
-impl Pair for Testbed {
-    fn network(&self) -> &PairWitness {
+impl RouterPair for Testbed {
+    fn network(&self) -> &PairNetwork {
         Cluster::network(&self.cluster)
     }
 
@@ -117,7 +118,7 @@ impl Pair for Testbed {
         copies: SessionCounts,
         progress: &Progress,
     ) -> anyhow::Result<Side> {
-        let time_limit = copies.time_limit(READY_TIMEOUT);
+        let time_limit = copies.extend_timeout(READY_TIMEOUT);
         let active = self.wait_until_ready_for(time_limit, progress)?;
         self.wait_for_same_epoch(progress)?;
         if copies.total() > 0 {
@@ -134,11 +135,11 @@ impl Pair for Testbed {
         Ok(self.cluster.halt(side)?)
     }
 
-    fn hand_over(&mut self, side: Side) -> anyhow::Result<()> {
+    fn switch_over(&mut self, side: Side) -> anyhow::Result<()> {
         Ok(self.cluster.operator(side).switch_over()?)
     }
 
-    fn stand_by(&mut self, _side: Side) -> anyhow::Result<()> {
+    fn return_to_standby(&mut self, _side: Side) -> anyhow::Result<()> {
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 /// Table format.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
-pub enum Layout {
+pub enum TableFormat {
     /// Plain text for a terminal.
     #[default]
     Text,
@@ -16,12 +16,12 @@ pub enum Layout {
     Markdown,
 }
 
-impl Layout {
+impl TableFormat {
     pub(super) fn print(self, mut table: Table) {
         match self {
             Self::Text => println!("\n{table}"),
             Self::Markdown => {
-                let Machine { cores, cpu, kernel } = machine();
+                let MachineInfo { cores, cpu, kernel } = read_machine_info();
                 table.load_style(ASCII_MARKDOWN);
                 println!("\nOn {cores} cores ({cpu}), Linux {kernel}:\n\n{table}\n");
             }
@@ -48,7 +48,7 @@ pub(super) struct BenchCase {
 }
 
 /// Builds a case with an absolute target, and optionally a baseline value for comparison.
-pub(super) fn case(
+pub(super) fn absolute_target_case(
     name: &str,
     ours: f64,
     peer: Option<(&str, f64)>,
@@ -78,7 +78,7 @@ pub(super) fn ratio_case(
     let bar = format!("{own:.0} against {other:.0}, {ratio:.2} x {peer_name} (target {target:.2})");
     BenchCase {
         details: json!({ "ours": ours, "peer": peer }),
-        ..case(
+        ..absolute_target_case(
             name,
             own,
             Some((peer_name, other)),
@@ -99,7 +99,7 @@ pub(super) fn print_conclusion(bench: &str, unit: &str, cases: &[BenchCase], jso
 /// Builds the JSON result object of a benchmark.
 pub(super) fn json_report(bench: &str, unit: &str, cases: &[BenchCase], ceiling: &Value) -> Value {
     json!({
-        "bench": bench, "unit": unit, "cases": cases, "machine": machine(), "ceiling": ceiling,
+        "bench": bench, "unit": unit, "cases": cases, "machine": read_machine_info(), "ceiling": ceiling,
         "pass": cases.iter().map(|case| case.pass).collect::<Option<Vec<_>>>().map(|all| all.iter().all(|pass| *pass)),
     })
 }
@@ -116,13 +116,13 @@ pub(super) fn print_verdicts(cases: &[BenchCase]) -> bool {
 
 /// The properties of the machine that affect benchmark results.
 #[derive(Serialize)]
-struct Machine {
+struct MachineInfo {
     cores: usize,
     cpu: String,
     kernel: String,
 }
 
-fn machine() -> Machine {
+fn read_machine_info() -> MachineInfo {
     let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
     let processors = read("/proc/cpuinfo");
     let model = processors
@@ -134,7 +134,7 @@ fn machine() -> Machine {
         .lines()
         .filter(|line| line.starts_with("processor"))
         .count();
-    Machine {
+    MachineInfo {
         cores,
         cpu: model.to_owned(),
         kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),

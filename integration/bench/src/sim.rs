@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ::sim::campaign::{Campaign, Report, StopAt};
-use ::sim::{MinimalFailure, Seeds, Topology, Trace};
+use ::sim::campaign::{Campaign, Report, StopCondition};
+use ::sim::{MinimalFailure, SeedRange, Topology, Trace};
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use comfy_table::Table;
@@ -62,9 +62,9 @@ impl TopologyChoice {
         match self {
             Self::PairWitness => vec![Topology::PairWitness],
             Self::Pair => vec![Topology::Pair],
-            Self::PairSurvivor => vec![Topology::PairSurvivor],
-            Self::WitnessSurvivor => vec![Topology::WitnessSurvivor],
-            Self::Exchange => vec![Topology::Exchange],
+            Self::PairSurvivor => vec![Topology::PairForcedQuorum],
+            Self::WitnessSurvivor => vec![Topology::WitnessForcedQuorum],
+            Self::Exchange => vec![Topology::MemberReplacement],
             Self::All => Topology::ALL.to_vec(),
         }
     }
@@ -84,7 +84,7 @@ pub fn run(args: &SimArgs) -> ExitCode {
 
 fn try_run(args: &SimArgs) -> anyhow::Result<bool> {
     let clock = Clock::start();
-    let seeds = Seeds::starting_at(args.first_seed, args.seeds)?;
+    let seeds = SeedRange::starting_at(args.first_seed, args.seeds)?;
     let topologies = args.topology.topologies();
     if args.trace {
         for topology in &topologies {
@@ -106,7 +106,7 @@ fn try_run(args: &SimArgs) -> anyhow::Result<bool> {
     let progress = Progress::new(clock);
     let total = u128::from(seeds.count()) * u128::try_from(campaign.topologies.len())?;
     let done = AtomicU64::new(0);
-    let report = campaign.run(StopAt::LastSeed, || {
+    let report = campaign.run(StopCondition::LastSeed, || {
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;
         if done.is_multiple_of(100) {
             progress.step(&format!("{done} of {total} runs"));
@@ -116,8 +116,8 @@ fn try_run(args: &SimArgs) -> anyhow::Result<bool> {
         .now()
         .saturating_since(types::Instant::START)
         .as_secs_f64();
-    print(&report, seconds);
-    print_shrunk(&report, &campaign.topologies);
+    print_report(&report, seconds);
+    print_minimal_failure(&report, &campaign.topologies);
     if args.json {
         let figures = json!({
             "seeds": seeds.count(), "first_seed": seeds.first(),
@@ -129,7 +129,7 @@ fn try_run(args: &SimArgs) -> anyhow::Result<bool> {
     Ok(report.failures.is_empty())
 }
 
-fn print(report: &Report, seconds: f64) {
+fn print_report(report: &Report, seconds: f64) {
     let mut table = Table::new();
     table.set_header([
         "topology",
@@ -160,7 +160,7 @@ fn print(report: &Report, seconds: f64) {
 }
 
 /// Prints a minimal fault list for the first failure only, since shrinking takes dozens of runs.
-fn print_shrunk(report: &Report, topologies: &[Topology]) {
+fn print_minimal_failure(report: &Report, topologies: &[Topology]) {
     let shrunk = report.failures.first().and_then(|first| {
         let topology = topologies.iter().find(|it| it.name() == first.topology)?;
         Some((first.seed, ::sim::shrink(*topology, first.seed)?))
@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zero_seeds_is_rejected() {
+    fn sim_command_rejects_a_seed_count_of_zero() {
         let command = SimArgs::augment_args(Command::new("sim"));
         let parse = |seeds| {
             command

@@ -3,16 +3,16 @@
 /// Total and stolen CPU ticks since boot, for one CPU or all, from `proc_stat(5)`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct CpuTicks {
-    all: u64,
+    total: u64,
     stolen: u64,
 }
 
 impl CpuTicks {
-    pub(super) fn now() -> Option<Self> {
+    pub(super) fn read_all_cores() -> Option<Self> {
         Self::parse(&std::fs::read_to_string("/proc/stat").ok()?)
     }
 
-    pub(super) fn of_core(core: usize) -> Option<Self> {
+    pub(super) fn read_core(core: usize) -> Option<Self> {
         let (stat, name) = (
             std::fs::read_to_string("/proc/stat").ok()?,
             format!("cpu{core} "),
@@ -22,14 +22,14 @@ impl CpuTicks {
 
     /// Adds the ticks that elapsed between the readings `before` and `after`.
     pub(super) const fn add_between(&mut self, before: Self, after: Self) {
-        self.all += after.all.saturating_sub(before.all);
+        self.total += after.total.saturating_sub(before.total);
         self.stolen += after.stolen.saturating_sub(before.stolen);
     }
 
     /// The fraction of CPU time that was stolen, from 0 to 1.
     pub(super) fn stolen_fraction(self) -> f64 {
         let [stolen, all] =
-            [self.stolen, self.all].map(|it| f64::from(u32::try_from(it).unwrap_or(u32::MAX)));
+            [self.stolen, self.total].map(|it| f64::from(u32::try_from(it).unwrap_or(u32::MAX)));
         stolen / all.max(1.0)
     }
 
@@ -43,8 +43,8 @@ impl CpuTicks {
     }
 
     fn percent_stolen_since(self) -> Option<u64> {
-        let now = Self::now()?;
-        (now.stolen.checked_sub(self.stolen)? * 100).checked_div(now.all.checked_sub(self.all)?)
+        let now = Self::read_all_cores()?;
+        (now.stolen.checked_sub(self.stolen)? * 100).checked_div(now.total.checked_sub(self.total)?)
     }
 
     /// Parses a `cpu` line of `/proc/stat`. The eighth field is steal time; the guest fields after it are already
@@ -53,7 +53,7 @@ impl CpuTicks {
         let figures = stat.split_whitespace().skip(1).take(8);
         let figures: Vec<u64> = figures.map_while(|word| word.parse().ok()).collect();
         Some(Self {
-            all: figures.iter().sum(),
+            total: figures.iter().sum(),
             stolen: *figures.get(7)?,
         })
     }
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn stolen_fraction_covers_only_added_intervals() {
-        let at = |all, stolen| CpuTicks { all, stolen };
+        let at = |total, stolen| CpuTicks { total, stolen };
         let mut sum = CpuTicks::default();
         assert!(sum.stolen_fraction() < 1e-9);
         sum.add_between(at(100, 50), at(110, 51));
@@ -75,10 +75,10 @@ mod tests {
 
     #[test]
     fn parse_ignores_guest_time_and_requires_the_steal_field() {
-        let (all, stolen) = (36, 8);
+        let (total, stolen) = (36, 8);
         assert_eq!(
             CpuTicks::parse("cpu  1 2 3 4 5 6 7 8 9 10\ncpu0 1"),
-            Some(CpuTicks { all, stolen })
+            Some(CpuTicks { total, stolen })
         );
         assert_eq!(CpuTicks::parse("cpu  1 2 3 4\ncpu0 1 2 3 4"), None);
     }

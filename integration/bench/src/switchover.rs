@@ -18,19 +18,19 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::failover::Implementation;
-use super::pair::{Pair, SessionCounts};
+use super::pair::{RouterPair, SessionCounts};
 use super::peer::{self, KeepalivedPair};
 use super::report::{BenchCase, json_report};
 use super::steal::CpuTicks;
 use lab::demo::testbed::Testbed;
 use lab::failure::OutputFormat;
 use lab::host::{Host, UnknownUnicast};
-use lab::load::{ECHO_PORT, Load};
+use lab::load::{ECHO_PORT, TrafficLoad};
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::sys::on_one_core;
 use lab::topology::pair_witness::{SERVER, SERVER_V6};
-use lab::topology::{PairWitness, SiteOptions};
+use lab::topology::{PairNetwork, SiteOptions};
 use lab::traffic::tap::{Tap, TapCounts};
 use lab::traffic::{TcpOptions, UdpProbe, unix_nanos};
 
@@ -40,13 +40,13 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 const PROBE_INTERVAL: Duration = Duration::from_micros(100);
 /// Minimum interval between data blocks on each TCP connection. Longer if the probe leaves too little CPU time.
 const TCP_EXCHANGE_INTERVAL: Duration = Duration::from_millis(500);
-/// Datagrams that are answered later than this count as lost.
+/// A probe datagram counts as lost if its reply has not arrived this long after the measurement window.
 const REPLY_GRACE_PERIOD: Duration = Duration::from_millis(250);
 /// Time for the nodes to detect changed devices, which they poll once per second. Flows then move to the fast path and
 /// overtake queued packets, which must not be counted as reordering by a switchover.
 const DEVICE_CHANGE_DELAY: Duration = Duration::from_secs(2);
 
-/// Benchmark options.
+/// Options of `tandem lab bench switchover`.
 #[derive(Clone, Debug, Args)]
 #[command(
     after_help = "keepalived is stopped to make it release the active role. Both are measured with a probe of
@@ -128,12 +128,12 @@ pub fn run(args: &SwitchoverArgs) -> ExitCode {
     {
         return audience.report_error(&missing.to_string(), super::EXIT_MISSING_PACKAGE);
     }
-    sandbox::run_sandboxed(audience, |sandbox| compare(args, sandbox))
+    sandbox::run_sandboxed(audience, |sandbox| run_benchmark(args, sandbox))
 }
 
-fn compare(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+fn run_benchmark(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
-    let (progress, before) = (Progress::new(clock), CpuTicks::now());
+    let (progress, before) = (Progress::new(clock), CpuTicks::read_all_cores());
     let interval = args.advertisement_interval;
     let (mut ours, mut theirs) = Default::default();
     if args.only != Some(Implementation::Peer) {
@@ -147,15 +147,19 @@ fn compare(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         ours = measure_both_families(&mut pair, args, clock, &progress).context("Tandem")?;
     }
     if args.only != Some(Implementation::Ours) {
-        progress.step(peer::NAME);
+        progress.step(peer::BASELINE_NAME);
         let mut pair = KeepalivedPair::build(UnknownUnicast::Block, sandbox, interval, 0, clock)?;
-        theirs = measure_both_families(&mut pair, args, clock, &progress).context(peer::NAME)?;
+        theirs = measure_both_families(&mut pair, args, clock, &progress)
+            .context(peer::BASELINE_NAME)?;
     }
     progress.end();
     CpuTicks::warn_if_stolen_since(before, "gaps, and packets that wait in the old node,");
-    println!("\n{}", table([("Tandem", &ours), (peer::NAME, &theirs)]));
+    println!(
+        "\n{}",
+        results_table([("Tandem", &ours), (peer::BASELINE_NAME, &theirs)])
+    );
     let (ours, theirs) = (ours.concat(), theirs.concat());
-    let case = verdict(&ours, &theirs);
+    let case = switchover_case(&ours, &theirs);
     if let Some(pass) = case.pass {
         let word = if pass { "passed" } else { "MISSED" };
         println!("{}: {}: {word}", case.name, case.bar);
@@ -172,7 +176,7 @@ fn compare(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
 
 /// Measures switchovers with an IPv4 probe, then with an IPv6 probe.
 fn measure_both_families(
-    pair: &mut impl Pair,
+    pair: &mut impl RouterPair,
     args: &SwitchoverArgs,
     clock: Clock,
     progress: &Progress,
@@ -185,14 +189,14 @@ fn measure_both_families(
         interval: TCP_EXCHANGE_INTERVAL,
         ..TcpOptions::new((SERVER, ECHO_PORT).into(), args.connections)
     };
-    let load = on_one_core(|| Load::start_with(pair.network(), options, clock, progress))??;
-    let mut by = |server| measure(pair, (&load, server), args.rounds, clock, progress);
+    let load = on_one_core(|| TrafficLoad::start_with(pair.network(), options, clock, progress))??;
+    let mut by = |server| measure_switchovers(pair, (&load, server), args.rounds, clock, progress);
     Ok([by(SERVER.into())?, by(SERVER_V6.into())?])
 }
 
-fn measure(
-    pair: &mut impl Pair,
-    (load, server): (&Load, IpAddr),
+fn measure_switchovers(
+    pair: &mut impl RouterPair,
+    (load, server): (&TrafficLoad, IpAddr),
     rounds: u8,
     clock: Clock,
     progress: &Progress,
@@ -205,7 +209,7 @@ fn measure(
     for number in 1..=rounds {
         let before = load.tcp.report();
         let copies = SessionCounts {
-            tcp: u32::try_from(before.alive).unwrap_or(u32::MAX),
+            tcp_connections: u32::try_from(before.alive).unwrap_or(u32::MAX),
             background: 0,
         };
         let active = pair.wait_until_ready(copies, progress)?;
@@ -213,12 +217,12 @@ fn measure(
         let resent = retransmitted_segments(pair.network())?;
         let passage = tap.counts();
         let (started, overtaken) = (unix_nanos(), probe.timeline().reordered());
-        pair.hand_over(active)?;
+        pair.switch_over(active)?;
         load.tcp.start_liveness_check();
         let after = load.wait_until_resumed(clock, progress, || pair.check_running())?;
         let until = unix_nanos();
         std::thread::sleep(REPLY_GRACE_PERIOD);
-        let seen = probe.timeline().window(started, until);
+        let seen = probe.timeline().report_between(started, until);
         let cost = SwitchoverImpact {
             sent: seen.sent,
             lost: seen.lost,
@@ -232,13 +236,13 @@ fn measure(
         let name = active.name();
         progress.step(&format!("round {number}, away from router {name}: {cost}"));
         costs.push(cost);
-        pair.stand_by(active)?;
+        pair.return_to_standby(active)?;
     }
     Ok(costs)
 }
 
 /// The total TCP segments that the client and server kernels have retransmitted.
-fn retransmitted_segments(network: &PairWitness) -> anyhow::Result<u64> {
+fn retransmitted_segments(network: &PairNetwork) -> anyhow::Result<u64> {
     let of = |host: &Host| {
         let table = host.run(|| std::fs::read_to_string("/proc/thread-self/net/snmp"))??;
         let mut rows = table.lines().filter(|row| row.starts_with("Tcp:"));
@@ -255,7 +259,7 @@ fn retransmitted_segments(network: &PairWitness) -> anyhow::Result<u64> {
     Ok(of(&network.client)? + of(&network.server)?)
 }
 
-fn verdict(ours: &[SwitchoverImpact], theirs: &[SwitchoverImpact]) -> BenchCase {
+fn switchover_case(ours: &[SwitchoverImpact], theirs: &[SwitchoverImpact]) -> BenchCase {
     let lost = |costs: &[SwitchoverImpact]| {
         let lost: u64 = costs.iter().map(|cost| cost.lost).sum();
         let lost = f64::from(u32::try_from(lost).unwrap_or(u32::MAX));
@@ -265,7 +269,7 @@ fn verdict(ours: &[SwitchoverImpact], theirs: &[SwitchoverImpact]) -> BenchCase 
         name: "planned switchovers, 10 000 packets a second".to_owned(),
         ours: lost(ours),
         peer: lost(theirs),
-        peer_name: peer::NAME.to_owned(),
+        peer_name: peer::BASELINE_NAME.to_owned(),
         // A ratio is meaningless when the expected loss is zero.
         ratio: None,
         bar: "no packet of ours is lost or reordered by a router, and no TCP connection dies"
@@ -275,7 +279,7 @@ fn verdict(ours: &[SwitchoverImpact], theirs: &[SwitchoverImpact]) -> BenchCase 
     }
 }
 
-fn table(sides: [(&str, &[Vec<SwitchoverImpact>; 2]); 2]) -> Table {
+fn results_table(sides: [(&str, &[Vec<SwitchoverImpact>; 2]); 2]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "",
@@ -318,7 +322,7 @@ fn table(sides: [(&str, &[Vec<SwitchoverImpact>; 2]); 2]) -> Table {
 mod tests {
     use super::*;
 
-    const CLEAN: SwitchoverImpact = SwitchoverImpact {
+    const HITLESS_IMPACT: SwitchoverImpact = SwitchoverImpact {
         sent: 100,
         lost: 0,
         overtaken: 7,
@@ -335,27 +339,33 @@ mod tests {
 
     #[test]
     fn one_lost_or_reordered_packet_or_dead_connection_fails_the_target() {
-        assert_eq!(verdict(&[CLEAN], &[]).pass, Some(true));
+        assert_eq!(switchover_case(&[HITLESS_IMPACT], &[]).pass, Some(true));
         let seen = |passed, reordered| SwitchoverImpact {
             in_routers: TapCounts {
                 passed,
                 reordered,
                 swallowed: 0,
             },
-            ..CLEAN
+            ..HITLESS_IMPACT
         };
         let spoilt = [
             seen(200, 1),
             seen(150, 0),
-            SwitchoverImpact { lost: 1, ..CLEAN },
+            SwitchoverImpact {
+                lost: 1,
+                ..HITLESS_IMPACT
+            },
             SwitchoverImpact {
                 tcp_after: 199,
-                ..CLEAN
+                ..HITLESS_IMPACT
             },
         ];
         for cost in spoilt {
-            assert_eq!(verdict(&[CLEAN, cost], &[CLEAN]).pass, Some(false));
+            assert_eq!(
+                switchover_case(&[HITLESS_IMPACT, cost], &[HITLESS_IMPACT]).pass,
+                Some(false)
+            );
         }
-        assert_eq!(verdict(&[], &[CLEAN]).pass, None);
+        assert_eq!(switchover_case(&[], &[HITLESS_IMPACT]).pass, None);
     }
 }

@@ -9,11 +9,13 @@ use clap::Args;
 use runtime::Clock;
 use serde_json::{Value, json};
 
-use super::failover::trial::{RoundResult, Trial, all_survived, measure, outages, table};
+use super::failover::trial::{
+    RoundResult, Trial, all_tcp_survived, results_table, run_trial, v4_outages_ms,
+};
 use super::failover::{Implementation, Scenario};
 use super::peer::{self, KeepalivedPair};
 use super::replication::max_connections;
-use super::report::{self, BenchCase, Layout, json_report, median};
+use super::report::{self, BenchCase, TableFormat, json_report, median};
 use lab::demo::testbed::Testbed;
 use lab::failure::OutputFormat;
 use lab::host::UnknownUnicast;
@@ -22,13 +24,13 @@ use lab::sandbox::{self, Sandbox};
 use lab::topology::SiteOptions;
 
 /// The VRRP advertisement interval of both Tandem and keepalived.
-const ADVERTISEMENT_MS: u16 = 10;
+const ADVERT_INTERVAL_MS: u16 = 10;
 /// The number of connections in the small-table run that the other runs are compared with.
 const BASELINE_CONNECTIONS: u32 = 200;
 /// How much longer an outage may be with a full table than with a small one.
-const TOLERANCE_MS: f64 = 20.0;
+const MAX_EXTRA_OUTAGE_MS: f64 = 20.0;
 
-/// Benchmark options.
+/// Options of `tandem lab bench takeover-at-scale`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit status:
   0 outage and longest TCP stall are not 20 ms longer than with 200 sessions, and no TCP connection dies
@@ -55,7 +57,7 @@ pub struct TakeoverArgs {
     pub rounds: u8,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: Layout,
+    pub table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -72,10 +74,10 @@ pub fn run(args: &TakeoverArgs) -> ExitCode {
     {
         return audience.report_error(&missing.to_string(), super::EXIT_MISSING_PACKAGE);
     }
-    sandbox::run_sandboxed(audience, |sandbox| compare(args, sandbox))
+    sandbox::run_sandboxed(audience, |sandbox| run_benchmark(args, sandbox))
 }
 
-fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+fn run_benchmark(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let few = Trial {
@@ -83,9 +85,9 @@ fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         rounds: args.rounds,
         connections: BASELINE_CONNECTIONS,
         background_sessions: 0,
-        at_scale: true,
+        has_large_tables: true,
         seed: 0,
-        interval: Duration::from_millis(ADVERTISEMENT_MS.into()),
+        advert_interval: Duration::from_millis(ADVERT_INTERVAL_MS.into()),
     };
     let many = |background_sessions| Trial {
         connections: args.connections,
@@ -105,12 +107,12 @@ fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         *ours_many = measure_tandem(many(args.sessions), sandbox, clock, &progress)?;
     }
     if args.only != Some(Implementation::Ours) {
-        progress.step(peer::NAME);
+        progress.step(peer::BASELINE_NAME);
         let background_sessions = args.peer_sessions;
         let mut pair = KeepalivedPair::build(
             UnknownUnicast::Block,
             sandbox,
-            ADVERTISEMENT_MS,
+            ADVERT_INTERVAL_MS,
             background_sessions,
             clock,
         )?;
@@ -118,7 +120,7 @@ fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
             rounds: 1,
             ..many(background_sessions)
         };
-        *peers = measure(&mut pair, once, clock, &progress).context(peer::NAME)?;
+        *peers = run_trial(&mut pair, once, clock, &progress).context(peer::BASELINE_NAME)?;
     }
     progress.end();
     Ok(print_results(args, &costs))
@@ -126,17 +128,17 @@ fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
 
 /// Prints the results. Returns true if the targets are met or Tandem was not measured.
 fn print_results(args: &TakeoverArgs, [few, busy, many, peers]: &[Vec<RoundResult>; 4]) -> bool {
-    args.table.print(table(&[
+    args.table.print(results_table(&[
         (format!("Tandem, {BASELINE_CONNECTIONS} sessions"), few),
         (format!("Tandem, {} sessions", args.connections), busy),
         (format!("Tandem, {} sessions", args.sessions), many),
         (
-            format!("{}, {} sessions", peer::NAME, args.peer_sessions),
+            format!("{}, {} sessions", peer::BASELINE_NAME, args.peer_sessions),
             peers,
         ),
     ]));
     let cases = [
-        verdict(args, few, many, peers),
+        outage_case(args, few, many, peers),
         tcp_stall_case([few, busy, many, peers]),
     ];
     let passed = many.is_empty() || report::print_verdicts(&cases);
@@ -160,11 +162,11 @@ fn measure_tandem(
         trial.background_sessions.max(trial.connections)
     ));
     let options = SiteOptions {
-        advertisement_ms: ADVERTISEMENT_MS,
+        advertisement_ms: ADVERT_INTERVAL_MS,
         ..SiteOptions::default()
     };
     let mut pair = Testbed::build(sandbox, options, clock, progress)?;
-    measure(&mut pair, trial, clock, progress).context("Tandem")
+    run_trial(&mut pair, trial, clock, progress).context("Tandem")
 }
 
 fn check_conntrack_limit(args: &TakeoverArgs) -> anyhow::Result<()> {
@@ -179,26 +181,26 @@ fn check_conntrack_limit(args: &TakeoverArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn verdict(
+fn outage_case(
     args: &TakeoverArgs,
     few: &[RoundResult],
     many: &[RoundResult],
     peers: &[RoundResult],
 ) -> BenchCase {
-    let [base, ours, theirs] = [few, many, peers].map(|costs| median(&outages(costs)));
+    let [base, ours, theirs] = [few, many, peers].map(|costs| median(&v4_outages_ms(costs)));
     BenchCase {
         name: format!("node failure with {} sessions", args.sessions),
         ours,
         peer: theirs,
-        peer_name: peer::NAME.to_owned(),
+        peer_name: peer::BASELINE_NAME.to_owned(),
         ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
         bar: format!(
-            "an outage at most {TOLERANCE_MS} ms longer than with {BASELINE_CONNECTIONS}, and all {} TCP connections survive",
+            "an outage at most {MAX_EXTRA_OUTAGE_MS} ms longer than with {BASELINE_CONNECTIONS}, and all {} TCP connections survive",
             args.connections
         ),
         pass: base
             .zip(ours)
-            .map(|(base, ours)| ours <= base + TOLERANCE_MS && all_survived(many)),
+            .map(|(base, ours)| ours <= base + MAX_EXTRA_OUTAGE_MS && all_tcp_survived(many)),
         details: json!({
             "statistic": "median outage",
             "few_sessions": few, "ours": many,
@@ -217,14 +219,14 @@ fn tcp_stall_case(costs: [&[RoundResult]; 4]) -> BenchCase {
         name: "longest TCP stall of a failure, median".to_owned(),
         ours,
         peer: theirs,
-        peer_name: peer::NAME.to_owned(),
+        peer_name: peer::BASELINE_NAME.to_owned(),
         ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
         bar: format!(
-            "{many:.0} ms, and {few:.0} ms with {BASELINE_CONNECTIONS} sessions (target {TOLERANCE_MS} ms more)"
+            "{many:.0} ms, and {few:.0} ms with {BASELINE_CONNECTIONS} sessions (target {MAX_EXTRA_OUTAGE_MS} ms more)"
         ),
         pass: base
             .zip(ours)
-            .map(|(base, ours)| ours <= base + TOLERANCE_MS),
+            .map(|(base, ours)| ours <= base + MAX_EXTRA_OUTAGE_MS),
         details: json!({ "few_sessions_ms": base, "connections_alone_ms": busy }),
     }
 }

@@ -18,9 +18,10 @@ mod violation;
 
 pub use linearize::{Call, Model, NotLinearizable, linearize};
 pub use record::{
-    Commit, CommitReply, FinalVersion, History, Moment, Read, ReadSource, Summary, Version,
+    Commit, CommitReply, FinalVersion, History, HistorySummary, Read, ReadSource, Timestamp,
+    Version,
 };
-pub use register::{Operation, Register};
+pub use register::{CasRegister, Operation};
 pub use violation::Violation;
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::record::Moment;
+use crate::record::Timestamp;
 
 /// The sequential specification of an object whose operations take effect atomically.
 pub trait Model {
@@ -26,9 +26,9 @@ pub trait Model {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Call<O> {
     /// When the client sent the request.
-    pub invoked_at: Moment,
+    pub invoked_at: Timestamp,
     /// When the client received the reply, or `None` if it received none.
-    pub replied_at: Option<Moment>,
+    pub replied_at: Option<Timestamp>,
     /// The request and its reply.
     pub operation: O,
 }
@@ -37,29 +37,30 @@ pub struct Call<O> {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct NotLinearizable<S> {
     /// The length of the longest linearizable prefix, counting only calls with a reply.
-    pub linearized: usize,
+    pub linearized_count: usize,
     /// The total number of calls with a reply.
-    pub total: usize,
+    pub completed_count: usize,
     /// The model's state after the longest linearizable prefix.
     pub state: S,
-    /// The index of the call that had to take effect next but could not.
-    pub call: Option<usize>,
+    /// The index of the call that had to take effect next but could not, if there is one.
+    pub stuck_call: Option<usize>,
 }
 
-/// A partial linearization: the completed calls before index `low` and those in `ahead` have taken effect.
+/// A partial linearization: the completed calls before index `applied_prefix` and those in `applied_later` have taken
+/// effect.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 struct SearchState<S> {
-    low: usize,
-    ahead: BTreeSet<usize>,
+    applied_prefix: usize,
+    applied_later: BTreeSet<usize>,
     state: S,
 }
 
 /// The input of the search: completed calls with their original indexes, sorted by invocation time, and calls without a
 /// reply.
-struct Search<'a, M: Model> {
+struct LinearizationSearch<'a, M: Model> {
     model: &'a M,
-    answered: Vec<(usize, Moment, &'a Call<M::Operation>)>,
-    unanswered: Vec<&'a Call<M::Operation>>,
+    completed: Vec<(usize, Timestamp, &'a Call<M::Operation>)>,
+    without_reply: Vec<&'a Call<M::Operation>>,
 }
 
 /// Searches for a linearization of `calls`, starting from the state `first`.
@@ -68,28 +69,28 @@ pub fn linearize<M: Model>(
     first: M::State,
     calls: &[Call<M::Operation>],
 ) -> Result<(), NotLinearizable<M::State>> {
-    let mut search = Search {
+    let mut search = LinearizationSearch {
         model,
-        answered: Vec::new(),
-        unanswered: Vec::new(),
+        completed: Vec::new(),
+        without_reply: Vec::new(),
     };
     for (index, call) in calls.iter().enumerate() {
         match call.replied_at {
-            Some(answered) => search.answered.push((index, answered, call)),
-            None => search.unanswered.push(call),
+            Some(answered) => search.completed.push((index, answered, call)),
+            None => search.without_reply.push(call),
         }
     }
-    search.answered.sort_by_key(|(_, _, call)| call.invoked_at);
+    search.completed.sort_by_key(|(_, _, call)| call.invoked_at);
     let initial = SearchState {
-        low: 0,
-        ahead: BTreeSet::new(),
+        applied_prefix: 0,
+        applied_later: BTreeSet::new(),
         state: first,
     };
     let mut furthest = initial.clone();
     let mut seen = BTreeSet::from([initial.clone()]);
     let mut waiting = vec![initial];
     while let Some(point) = waiting.pop() {
-        if point.low == search.answered.len() {
+        if point.applied_prefix == search.completed.len() {
             return Ok(());
         }
         if point.linearized_count() > furthest.linearized_count() {
@@ -102,26 +103,26 @@ pub fn linearize<M: Model>(
         }
     }
     Err(NotLinearizable {
-        linearized: furthest.linearized_count(),
-        total: search.answered.len(),
-        call: search.earliest_unapplied(&furthest),
+        linearized_count: furthest.linearized_count(),
+        completed_count: search.completed.len(),
+        stuck_call: search.earliest_unapplied(&furthest),
         state: furthest.state,
     })
 }
 
 impl<S> SearchState<S> {
     fn linearized_count(&self) -> usize {
-        self.low + self.ahead.len()
+        self.applied_prefix + self.applied_later.len()
     }
 }
 
-impl<M: Model> Search<'_, M> {
+impl<M: Model> LinearizationSearch<'_, M> {
     /// The search states reachable from `point` by applying one more call.
     fn successors(&self, point: &SearchState<M::State>) -> Vec<SearchState<M::State>> {
         let (due, candidates) = self.next_candidates(point);
         let mut successors = Vec::new();
         for index in candidates {
-            let Some((_, _, call)) = self.answered.get(index) else {
+            let Some((_, _, call)) = self.completed.get(index) else {
                 continue;
             };
             let Some(state) = self.model.step(&point.state, &call.operation) else {
@@ -135,7 +136,7 @@ impl<M: Model> Search<'_, M> {
             }
             successors.push(next);
         }
-        for call in &self.unanswered {
+        for call in &self.without_reply {
             if due.is_some_and(|due| call.invoked_at > due) {
                 continue;
             }
@@ -150,16 +151,18 @@ impl<M: Model> Search<'_, M> {
     }
 
     /// Returns the earliest reply time of the calls not yet applied, and the indexes of those invoked before that time.
-    fn next_candidates(&self, point: &SearchState<M::State>) -> (Option<Moment>, Vec<usize>) {
-        let mut due: Option<Moment> = None;
+    fn next_candidates(&self, point: &SearchState<M::State>) -> (Option<Timestamp>, Vec<usize>) {
+        let mut due: Option<Timestamp> = None;
         let mut candidates = Vec::new();
-        for (index, (_, answered, call)) in self.answered.iter().enumerate().skip(point.low) {
+        for (index, (_, answered, call)) in
+            self.completed.iter().enumerate().skip(point.applied_prefix)
+        {
             // Calls are sorted by invocation time, so no later call has an earlier reply. Calls that share an instant
             // count as overlapping.
             if due.is_some_and(|due| call.invoked_at > due) {
                 break;
             }
-            if !point.ahead.contains(&index) {
+            if !point.applied_later.contains(&index) {
                 due = Some(due.map_or(*answered, |due| due.min(*answered)));
                 candidates.push(index);
             }
@@ -175,13 +178,15 @@ impl<M: Model> Search<'_, M> {
         state: M::State,
     ) -> SearchState<M::State> {
         let mut next = SearchState {
-            low: point.low,
-            ahead: point.ahead.clone(),
+            applied_prefix: point.applied_prefix,
+            applied_later: point.applied_later.clone(),
             state,
         };
-        next.ahead.insert(index);
-        while next.low < self.answered.len() && next.ahead.remove(&next.low) {
-            next.low += 1;
+        next.applied_later.insert(index);
+        while next.applied_prefix < self.completed.len()
+            && next.applied_later.remove(&next.applied_prefix)
+        {
+            next.applied_prefix += 1;
         }
         next
     }
@@ -189,7 +194,7 @@ impl<M: Model> Search<'_, M> {
     /// The original index of the unapplied call with the earliest reply.
     fn earliest_unapplied(&self, point: &SearchState<M::State>) -> Option<usize> {
         let (due, candidates) = self.next_candidates(point);
-        let of = |index: &usize| self.answered.get(*index);
+        let of = |index: &usize| self.completed.get(*index);
         let urgent = candidates
             .iter()
             .filter_map(of)

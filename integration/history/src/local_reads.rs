@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::{CommitReply, History, Moment, Read, ReadSource};
+use crate::record::{CommitReply, History, Read, ReadSource, Timestamp};
 use crate::violation::Violation;
 
-pub(crate) fn check(history: &History) -> Result<(), Violation> {
+pub(crate) fn check_local_reads(history: &History) -> Result<(), Violation> {
     check_proposed_before_read(history)?;
     let mut by_source: BTreeMap<ReadSource, Vec<&Read>> = BTreeMap::new();
     for read in &history.reads {
@@ -19,11 +19,11 @@ pub(crate) fn check(history: &History) -> Result<(), Violation> {
 
 /// Checks that each version was proposed before it was read.
 fn check_proposed_before_read(history: &History) -> Result<(), Violation> {
-    let mut proposed: BTreeMap<(u64, u64), Moment> = BTreeMap::new();
+    let mut proposed: BTreeMap<(u64, u64), Timestamp> = BTreeMap::new();
     for commit in &history.commits {
         let revision = match commit.outcome {
             CommitReply::Committed(revision) => revision,
-            CommitReply::Unknown => commit.base.saturating_add(1),
+            CommitReply::Unknown => commit.base_revision.saturating_add(1),
             CommitReply::Stale(_) => continue,
         };
         proposed.insert((revision, commit.digest), commit.invoked_at);
@@ -38,7 +38,7 @@ fn check_proposed_before_read(history: &History) -> Result<(), Violation> {
             Some(asked) if *asked > read.replied_at => {
                 return Err(Violation::ReadBeforeProposal {
                     read: *read,
-                    asked: *asked,
+                    proposed_at: *asked,
                 });
             }
             Some(_) => {}

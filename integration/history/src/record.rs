@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use crate::linearize::{Call, linearize};
 use crate::local_reads;
-use crate::register::{Operation, Register};
+use crate::register::{CasRegister, Operation};
 use crate::violation::Violation;
 
 /// A timestamp in any unit. All timestamps of a history come from the same clock.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Moment(pub u64);
+pub struct Timestamp(pub u64);
 
 /// A configuration revision and the digest of its text.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -27,20 +27,20 @@ pub enum CommitReply {
     Committed(u64),
     /// The commit was refused because its base is outdated. Holds the newest revision.
     Stale(u64),
-    /// The commit may have been applied, may be applied later, or never. Commits that certainly failed for other
-    /// reasons are not recorded.
+    /// The commit's outcome is unknown: it may have been applied, may be applied later, or never. Commits that
+    /// certainly failed for other reasons are not recorded.
     Unknown,
 }
 
-/// A commit, made on condition that `base` is still the newest.
+/// A recorded configuration commit, which succeeds only if its `base` is still the newest revision.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Commit {
     /// When the client sent the commit.
-    pub invoked_at: Moment,
+    pub invoked_at: Timestamp,
     /// When the client received the reply. Meaningless if the outcome is unknown.
-    pub replied_at: Moment,
+    pub replied_at: Timestamp,
     /// The revision that the commit is based on.
-    pub base: u64,
+    pub base_revision: u64,
     /// The digest of the committed text, unique within a history.
     pub digest: u64,
     /// The reply that the client received.
@@ -61,9 +61,9 @@ pub struct ReadSource {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Read {
     /// When the client sent the request.
-    pub invoked_at: Moment,
+    pub invoked_at: Timestamp,
     /// When the client received the reply.
-    pub replied_at: Moment,
+    pub replied_at: Timestamp,
     /// The node incarnation that served the read.
     pub source: ReadSource,
     /// The version that the node returned.
@@ -96,16 +96,16 @@ pub struct History {
 
 /// Statistics of a history that passed the check.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Summary {
-    /// Commits that were acknowledged.
+pub struct HistorySummary {
+    /// The number of commits that were acknowledged.
     pub committed: usize,
-    /// Commits that were refused as stale.
+    /// The number of commits that were refused as stale.
     pub stale: usize,
-    /// Commits whose outcome the client never learned.
+    /// The number of commits whose outcome the client never learned.
     pub unknown: usize,
-    /// Commits with an unknown outcome that were later observed to be applied.
+    /// The number of commits with an unknown outcome that were later observed to be applied.
     pub unknown_applied: usize,
-    /// The number of reads.
+    /// The number of reads of a node's running configuration.
     pub reads: usize,
     /// The newest revision observed.
     pub last_revision: u64,
@@ -114,21 +114,24 @@ pub struct Summary {
 impl History {
     /// Checks the history against a compare-and-set register: commits are linearizable, no acknowledged commit is lost,
     /// and reads return only proposed versions and are monotonic within each node incarnation.
-    pub fn check(&self) -> Result<Summary, Violation> {
+    pub fn check(&self) -> Result<HistorySummary, Violation> {
         let known = self.observed_digests()?;
-        local_reads::check(self)?;
+        local_reads::check_local_reads(self)?;
         self.check_no_lost_commits(&known)?;
-        let register = Register::new(known);
-        let calls: Vec<_> = self.commits.iter().map(Commit::call).collect();
+        let register = CasRegister::new(known);
+        let calls: Vec<_> = self.commits.iter().copied().map(Commit::to_call).collect();
         linearize(&register, self.initial.revision, &calls).map_err(|stuck| {
             Violation::NotLinearizable {
-                explained: stuck.linearized,
-                of: stuck.total,
+                linearized_count: stuck.linearized_count,
+                completed_count: stuck.completed_count,
                 revision: stuck.state,
-                commit: stuck.call.and_then(|at| self.commits.get(at)).copied(),
+                commit: stuck
+                    .stuck_call
+                    .and_then(|at| self.commits.get(at))
+                    .copied(),
             }
         })?;
-        Ok(self.summary(register.known()))
+        Ok(self.summary(register.observed_digests()))
     }
 
     /// The digest of each observed revision. Fails if one revision was observed with two digests.
@@ -167,11 +170,11 @@ impl History {
         Ok(())
     }
 
-    fn summary(&self, known: &BTreeMap<u64, u64>) -> Summary {
-        let mut summary = Summary {
+    fn summary(&self, known: &BTreeMap<u64, u64>) -> HistorySummary {
+        let mut summary = HistorySummary {
             reads: self.reads.len(),
             last_revision: known.last_key_value().map_or(0, |(last, _)| *last),
-            ..Summary::default()
+            ..HistorySummary::default()
         };
         for commit in &self.commits {
             match commit.outcome {
@@ -179,7 +182,7 @@ impl History {
                 CommitReply::Stale(_) => summary.stale += 1,
                 CommitReply::Unknown => {
                     summary.unknown += 1;
-                    let seen = known.get(&commit.base.saturating_add(1));
+                    let seen = known.get(&commit.base_revision.saturating_add(1));
                     summary.unknown_applied += usize::from(seen == Some(&commit.digest));
                 }
             }
@@ -200,7 +203,7 @@ impl Commit {
         }
     }
 
-    fn call(&self) -> Call<Operation> {
+    fn to_call(self) -> Call<Operation> {
         Call {
             invoked_at: self.invoked_at,
             replied_at: match self.outcome {
@@ -208,7 +211,7 @@ impl Commit {
                 CommitReply::Unknown => None,
             },
             operation: Operation {
-                base: self.base,
+                base: self.base_revision,
                 digest: self.digest,
                 outcome: self.outcome,
             },

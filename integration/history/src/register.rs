@@ -18,22 +18,22 @@ pub struct Operation {
 
 /// A compare-and-set register whose state is the newest revision. Holds the observed digest of each revision.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Register {
-    known: BTreeMap<u64, u64>,
+pub struct CasRegister {
+    observed_digests: BTreeMap<u64, u64>,
 }
 
-impl Register {
+impl CasRegister {
     /// Creates a register from the observed digest of each revision.
-    pub const fn new(known: BTreeMap<u64, u64>) -> Self {
-        Self { known }
+    pub const fn new(observed_digests: BTreeMap<u64, u64>) -> Self {
+        Self { observed_digests }
     }
 
-    pub(crate) const fn known(&self) -> &BTreeMap<u64, u64> {
-        &self.known
+    pub(crate) const fn observed_digests(&self) -> &BTreeMap<u64, u64> {
+        &self.observed_digests
     }
 }
 
-impl Model for Register {
+impl Model for CasRegister {
     type State = u64;
     type Operation = Operation;
 
@@ -47,7 +47,7 @@ impl Model for Register {
             CommitReply::Unknown => {
                 applies
                     && self
-                        .known
+                        .observed_digests
                         .get(&next)
                         .is_none_or(|digest| *digest == operation.digest)
             }

@@ -1,6 +1,6 @@
 //! The consistency violations that the checker reports.
 
-use crate::record::{Commit, Moment, Read};
+use crate::record::{Commit, Read, Timestamp};
 
 /// A consistency violation found in a history.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
@@ -10,7 +10,7 @@ pub enum Violation {
     ConflictingTexts {
         /// The revision number.
         revision: u64,
-        /// The digests of the two texts.
+        /// The digests of the two different texts that were observed for the revision.
         digests: [u64; 2],
     },
     /// A revision that a client observed is missing from a node's final state.
@@ -25,14 +25,14 @@ pub enum Violation {
     },
     /// No order of the commits is consistent with their replies.
     #[error(
-        "history is not linearizable: after {explained} of {of} calls, at revision \
+        "history is not linearizable: after {linearized_count} of {completed_count} calls, at revision \
          {revision}, no order explains {commit:?}"
     )]
     NotLinearizable {
         /// The length of the longest linearizable prefix.
-        explained: usize,
+        linearized_count: usize,
         /// The total number of commits with a reply.
-        of: usize,
+        completed_count: usize,
         /// The newest revision after the longest linearizable prefix.
         revision: u64,
         /// The commit that had to take effect next but could not.
@@ -41,23 +41,23 @@ pub enum Violation {
     /// A read returned a version that was never proposed.
     #[error("read returned a value that was never proposed: {read:?}")]
     ReadNeverProposed {
-        /// The offending read.
+        /// The read that returned the version that was never proposed.
         read: Read,
     },
     /// A read returned a version before that version was proposed.
-    #[error("value was read before its proposal at {asked:?}: {read:?}")]
+    #[error("value was read before its proposal at {proposed_at:?}: {read:?}")]
     ReadBeforeProposal {
-        /// The offending read.
+        /// The read that returned the version too early.
         read: Read,
-        /// When the client sent the commit.
-        asked: Moment,
+        /// When the client sent the commit that proposed the version.
+        proposed_at: Timestamp,
     },
     /// A node returned an older revision than in an earlier read.
     #[error("reads on one node are not monotonic: {before:?}, then {read:?}")]
     NonMonotonicRead {
-        /// The earlier read.
+        /// The earlier read, which returned the newer revision.
         before: Read,
-        /// The later read.
+        /// The later read, which returned the older revision.
         read: Read,
     },
 }

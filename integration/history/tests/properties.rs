@@ -5,50 +5,50 @@
 
 use std::collections::BTreeMap;
 
-use history::{Call, CommitReply, Model, Moment, Operation, Register, linearize};
+use history::{Call, CasRegister, CommitReply, Model, Operation, Timestamp, linearize};
 use proptest::prelude::*;
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn linearizability_search_agrees_with_brute_force(calls in prop::collection::vec(call(), 0..6)) {
-        let register = Register::default();
+    fn linearizability_search_agrees_with_brute_force(calls in prop::collection::vec(call_strategy(), 0..6)) {
+        let register = CasRegister::default();
         let mut order = Vec::new();
         let naive = is_linearizable_by_brute_force(&register, 1, &calls, &mut order);
         prop_assert_eq!(linearize(&register, 1, &calls).is_ok(), naive);
     }
 
     #[test]
-    fn history_of_a_correct_register_is_linearizable(steps in prop::collection::vec(step(), 0..60)) {
-        linearize(&Register::default(), 1, &simulate_register(&steps)).unwrap();
+    fn history_of_a_correct_register_is_linearizable(steps in prop::collection::vec(call_spec_strategy(), 0..60)) {
+        linearize(&CasRegister::default(), 1, &simulate_register(&steps)).unwrap();
     }
 
-    /// Replaces one reply with a revision that never existed.
+    /// Checks that a correct history is rejected once one reply names a revision that never existed.
     #[test]
     fn stale_reply_with_a_nonexistent_revision_is_rejected(
-        steps in prop::collection::vec(step(), 1..60),
+        steps in prop::collection::vec(call_spec_strategy(), 1..60),
         which in any::<prop::sample::Index>(),
     ) {
         let mut calls = simulate_register(&steps);
         let at = which.index(calls.len());
         let call = calls.get_mut(at).unwrap();
-        call.replied_at.get_or_insert(Moment(1_000));
+        call.replied_at.get_or_insert(Timestamp(1_000));
         call.operation.outcome = CommitReply::Stale(1_000);
-        prop_assert!(linearize(&Register::default(), 1, &calls).is_err());
+        prop_assert!(linearize(&CasRegister::default(), 1, &calls).is_err());
     }
 }
 
 /// Generates calls from small ranges of times and revisions, so that they overlap and conflict.
-fn call() -> impl Strategy<Value = Call<Operation>> {
+fn call_strategy() -> impl Strategy<Value = Call<Operation>> {
     let outcome = prop_oneof![
         (2..4_u64).prop_map(CommitReply::Committed),
         (1..4_u64).prop_map(CommitReply::Stale),
         Just(CommitReply::Unknown),
     ];
     (0..8_u64, 0..4_u64, 1..4_u64, outcome).prop_map(|(asked, length, base, outcome)| Call {
-        invoked_at: Moment(asked),
-        replied_at: (outcome != CommitReply::Unknown).then_some(Moment(asked + length)),
+        invoked_at: Timestamp(asked),
+        replied_at: (outcome != CommitReply::Unknown).then_some(Timestamp(asked + length)),
         operation: Operation {
             base,
             digest: 0,
@@ -59,7 +59,7 @@ fn call() -> impl Strategy<Value = Call<Operation>> {
 
 /// Checks linearizability by brute force: tries every order of the calls, optionally omitting those without a reply.
 fn is_linearizable_by_brute_force(
-    register: &Register,
+    register: &CasRegister,
     state: u64,
     calls: &[Call<Operation>],
     order: &mut Vec<usize>,
@@ -91,19 +91,19 @@ fn is_linearizable_by_brute_force(
 /// arrives, and whether it is applied.
 #[derive(Clone, Copy, Debug)]
 struct CallSpec {
-    behind: u64,
-    before: u64,
-    after: u64,
+    base_age: u64,
+    time_before_effect: u64,
+    time_after_effect: u64,
     reply_received: bool,
     applied: bool,
 }
 
-fn step() -> impl Strategy<Value = CallSpec> {
+fn call_spec_strategy() -> impl Strategy<Value = CallSpec> {
     (0..3_u64, 0..30_u64, 0..30_u64, any::<bool>(), any::<bool>()).prop_map(
-        |(behind, before, after, reply_received, applied)| CallSpec {
-            behind,
-            before,
-            after,
+        |(base_age, time_before_effect, time_after_effect, reply_received, applied)| CallSpec {
+            base_age,
+            time_before_effect,
+            time_after_effect,
             reply_received,
             applied,
         },
@@ -115,7 +115,7 @@ fn simulate_register(steps: &[CallSpec]) -> Vec<Call<Operation>> {
     let mut newest = 1_u64;
     let mut calls = Vec::new();
     for (at, step) in (10..).step_by(10).zip(steps) {
-        let base = newest.saturating_sub(step.behind);
+        let base = newest.saturating_sub(step.base_age);
         let applied = step.reply_received || step.applied;
         let answer = if base == newest {
             newest += u64::from(applied);
@@ -124,8 +124,10 @@ fn simulate_register(steps: &[CallSpec]) -> Vec<Call<Operation>> {
             CommitReply::Stale(newest)
         };
         calls.push(Call {
-            invoked_at: Moment(at.max(step.before) - step.before),
-            replied_at: step.reply_received.then_some(Moment(at + step.after)),
+            invoked_at: Timestamp(at.max(step.time_before_effect) - step.time_before_effect),
+            replied_at: step
+                .reply_received
+                .then_some(Timestamp(at + step.time_after_effect)),
             operation: Operation {
                 base,
                 digest: at,
@@ -142,7 +144,7 @@ fn simulate_register(steps: &[CallSpec]) -> Vec<Call<Operation>> {
 
 #[test]
 fn unknown_commit_applies_only_if_its_digest_matches_the_observed_one() {
-    let seen = Register::new(BTreeMap::from([(2, 7)]));
+    let seen = CasRegister::new(BTreeMap::from([(2, 7)]));
     let unknown = |digest| Operation {
         base: 1,
         digest,

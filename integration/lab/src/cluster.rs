@@ -14,15 +14,15 @@ use crate::host::HostError;
 use crate::observe::{HaView, ObserveError, Observer};
 use crate::operator::Operator;
 use crate::process::{Process, ProcessError, resident_bytes};
-use crate::topology::{PairWitness, Side};
+use crate::topology::{PairNetwork, Side};
 use crate::traffic::unix_nanos;
 
 /// A member of the lab cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Member {
-    /// A node.
+    /// One of the two nodes, identified by its side.
     Node(Side),
-    /// The witness.
+    /// The witness, which votes in Raft but forwards no traffic.
     Witness,
 }
 
@@ -39,7 +39,7 @@ impl Member {
     }
 
     /// The `tandem` subcommand that runs this member.
-    const fn command(self) -> &'static str {
+    const fn subcommand(self) -> &'static str {
         match self {
             Self::Node(_) => "node",
             Self::Witness => "witness",
@@ -61,7 +61,7 @@ pub struct MemberFile {
 pub enum ClusterError {
     /// A member's files could not be written.
     #[error("cannot write {path}")]
-    File {
+    WriteFile {
         /// The path that could not be written.
         path: PathBuf,
         /// The underlying I/O error.
@@ -89,27 +89,27 @@ pub enum ClusterError {
 /// A lab cluster: the virtual network and the processes of two nodes and a witness.
 #[derive(Debug)]
 pub struct Cluster {
-    network: PairWitness,
+    network: PairNetwork,
     program: PathBuf,
     directory: PathBuf,
     members: Vec<(Member, Process)>,
     /// The process of a node that was halted but not yet killed.
-    halted: Option<Process>,
+    halted_process: Option<Process>,
 }
 
 impl Cluster {
     /// Writes the files of all members below `directory`; starts nothing yet.
     pub fn prepare(
-        network: PairWitness,
+        network: PairNetwork,
         program: &Path,
         directory: &Path,
         files: impl Fn(Member, &Path) -> Vec<MemberFile>,
     ) -> Result<Self, ClusterError> {
         for member in Member::ALL {
             let home = directory.join(member.name());
-            write(&home, |home| fs::create_dir_all(home))?;
+            write_with_context(&home, |home| fs::create_dir_all(home))?;
             for file in files(member, &home) {
-                write(&home.join(file.name), |path| fs::write(path, &file.text))?;
+                write_with_context(&home.join(file.name), |path| fs::write(path, &file.text))?;
             }
         }
         Ok(Self {
@@ -117,31 +117,31 @@ impl Cluster {
             program: program.to_owned(),
             directory: directory.to_owned(),
             members: Vec::new(),
-            halted: None,
+            halted_process: None,
         })
     }
 
     /// The cluster's virtual network.
-    pub fn network(&self) -> &PairWitness {
+    pub fn network(&self) -> &PairNetwork {
         &self.network
     }
 
     /// A member's directory.
-    pub fn home(&self, member: Member) -> PathBuf {
+    pub fn member_directory(&self, member: Member) -> PathBuf {
         self.directory.join(member.name())
     }
 
     /// The path of a member's API socket.
-    pub fn socket(&self, member: Member) -> PathBuf {
-        self.home(member).join("tandem.sock")
+    pub fn api_socket(&self, member: Member) -> PathBuf {
+        self.member_directory(member).join("tandem.sock")
     }
 
     /// Starts a member's process without changing its links.
     pub fn start(&mut self, member: Member) -> Result<(), ClusterError> {
-        let home = self.home(member);
+        let home = self.member_directory(member);
         let mut command = Command::new(&self.program);
         command
-            .arg(member.command())
+            .arg(member.subcommand())
             .arg("--config")
             .arg(home.join("node.toml"));
         let host = match member {
@@ -156,7 +156,7 @@ impl Cluster {
     /// Simulates a power failure of a node: sends `SIGKILL` and cuts all its links. Returns the time in Unix
     /// nanoseconds.
     pub fn fail(&mut self, side: Side) -> Result<u64, ClusterError> {
-        let mut killed = self.take(Member::Node(side));
+        let mut killed = self.take_process(Member::Node(side));
         let at = unix_nanos();
         if let Some(process) = &mut killed {
             process.send_sigkill()?;
@@ -172,20 +172,20 @@ impl Cluster {
     /// make the kernel free its memory on the survivors' cores, and lengthen the outage. Returns the time in Unix
     /// nanoseconds.
     pub fn halt(&mut self, side: Side) -> Result<u64, ClusterError> {
-        let halted = self.take(Member::Node(side));
+        let halted = self.take_process(Member::Node(side));
         let at = unix_nanos();
         if let Some(process) = &halted {
-            process.halt()?;
+            process.suspend()?;
         }
         self.network.unplug(side)?;
-        self.halted = halted;
+        self.halted_process = halted;
         Ok(at)
     }
 
-    /// Kills a member's process and leaves its links alone.
+    /// Kills a member's process without changing its links. Returns the time in Unix nanoseconds.
     pub fn kill(&mut self, member: Member) -> Result<u64, ClusterError> {
         let at = unix_nanos();
-        if let Some(mut process) = self.take(member) {
+        if let Some(mut process) = self.take_process(member) {
             process.kill()?;
         }
         Ok(at)
@@ -193,7 +193,7 @@ impl Cluster {
 
     /// Restarts a failed node and restores its links.
     pub fn revive(&mut self, side: Side) -> Result<(), ClusterError> {
-        if let Some(mut process) = self.halted.take() {
+        if let Some(mut process) = self.halted_process.take() {
             process.kill()?;
         }
         self.network.plug_in(side)?;
@@ -214,8 +214,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Memory that a member's process has now, in bytes.
-    pub fn memory(&self, member: Member) -> anyhow::Result<u64> {
+    /// The resident memory of a member's process, in bytes.
+    pub fn memory_bytes(&self, member: Member) -> anyhow::Result<u64> {
         resident_bytes(self.process_id(member)?)
     }
 
@@ -228,13 +228,13 @@ impl Cluster {
     }
 
     /// Queries a node's HA status through its API socket.
-    pub fn ha(&self, side: Side) -> Result<HaView, ObserveError> {
-        self.observer(side).ha()
+    pub fn ha_status(&self, side: Side) -> Result<HaView, ObserveError> {
+        self.observer(side).ha_status()
     }
 
     /// A read-only client for a node's API socket.
     pub fn observer(&self, side: Side) -> Observer {
-        Observer::new(&self.program, &self.socket(Member::Node(side)))
+        Observer::new(&self.program, &self.api_socket(Member::Node(side)))
     }
 
     /// The value of one of a node's session metrics.
@@ -245,17 +245,20 @@ impl Cluster {
 
     /// A client that runs operator commands on a node's API socket.
     pub fn operator(&self, side: Side) -> Operator {
-        Operator::new(&self.program, &self.socket(Member::Node(side)))
+        Operator::new(&self.program, &self.api_socket(Member::Node(side)))
     }
 
-    fn take(&mut self, member: Member) -> Option<Process> {
+    fn take_process(&mut self, member: Member) -> Option<Process> {
         let position = self.members.iter().position(|(name, _)| *name == member)?;
         Some(self.members.swap_remove(position).1)
     }
 }
 
-fn write(path: &Path, action: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), ClusterError> {
-    action(path).map_err(|source| ClusterError::File {
+fn write_with_context(
+    path: &Path,
+    action: impl FnOnce(&Path) -> io::Result<()>,
+) -> Result<(), ClusterError> {
+    action(path).map_err(|source| ClusterError::WriteFile {
         path: path.to_owned(),
         source,
     })

@@ -11,34 +11,34 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use types::MacAddr;
 
-use crate::host::{Change, Host, HostError, UnknownUnicast, VethEnd};
+use crate::host::{Host, HostError, NetChange, UnknownUnicast, VethEnd};
 
 /// The usual MTU for jumbo frames.
 pub const JUMBO_MTU: u32 = 9_000;
 
 /// How a link fails.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Cut {
+pub enum LinkFault {
     /// The switch's port goes down: the host loses its carrier.
-    Carrier,
+    CarrierLoss,
     /// The host's device is set down: the switch loses its carrier.
-    Device,
+    DeviceDown,
     /// Frames are dropped while both ends keep their carrier.
-    Silent,
+    SilentDrop,
     /// Multicast frames no longer reach the host, and nothing else changes.
     MulticastBlocked,
 }
 
 /// A host's link to a switch.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Port {
+pub struct SwitchPort {
     name: String,
     bridge: String,
     device: String,
     unknown_unicast: UnknownUnicast,
 }
 
-impl Port {
+impl SwitchPort {
     /// The name of the port's device on the switch.
     pub fn name(&self) -> &str {
         &self.name
@@ -79,7 +79,7 @@ pub struct Switch {
 
 /// The first interface index used on a switch. The kernel reports carrier loss immediately only if a veth's index
 /// differs from its peer's. With equal indexes, common in new namespaces, it takes up to a second.
-const FIRST_INDEX: u32 = 1000;
+const FIRST_IFINDEX: u32 = 1000;
 
 impl Switch {
     /// Creates a switch without bridges.
@@ -94,7 +94,7 @@ impl Switch {
         }
         Ok(Self {
             host,
-            next_index: AtomicU32::new(FIRST_INDEX),
+            next_index: AtomicU32::new(FIRST_IFINDEX),
         })
     }
 
@@ -104,12 +104,12 @@ impl Switch {
     }
 
     /// Adds a bridge: one broadcast domain.
-    pub fn bridge(&self, name: &str) -> Result<(), HostError> {
-        self.host.apply(&[Change::Bridge(name)])
+    pub fn add_bridge(&self, name: &str) -> Result<(), HostError> {
+        self.host.apply(&[NetChange::AddBridge(name)])
     }
 
     /// Connects `host` to a bridge by a veth pair, with both ends up and offloads disabled on the host's end.
-    pub fn connect(&self, host: &Host, plug: PortConfig<'_>) -> Result<Port, HostError> {
+    pub fn connect(&self, host: &Host, plug: PortConfig<'_>) -> Result<SwitchPort, HostError> {
         let PortConfig {
             bridge,
             device,
@@ -119,7 +119,7 @@ impl Switch {
         let index = self.next_index.fetch_add(1, Ordering::Relaxed);
         let name = format!("p{index}");
         self.host.apply(&[
-            Change::Veth {
+            NetChange::Veth {
                 local: VethEnd {
                     device: &name,
                     index: Some(index),
@@ -132,16 +132,16 @@ impl Switch {
                 },
                 namespace: host.netns().as_fd(),
             },
-            Change::Join {
+            NetChange::JoinBridge {
                 device: &name,
                 bridge,
                 unknown_unicast,
             },
-            Change::Up(&name),
+            NetChange::Up(&name),
         ])?;
         host.disable_offloads(device)?;
-        host.apply(&[Change::Up(device)])?;
-        Ok(Port {
+        host.apply(&[NetChange::Up(device)])?;
+        Ok(SwitchPort {
             name,
             bridge: bridge.to_owned(),
             device: device.to_owned(),
@@ -150,62 +150,64 @@ impl Switch {
     }
 
     /// Lets the link at `port` accept frames that the host's native XDP program redirects, as real NICs do.
-    pub fn enable_xdp_redirect(&self, port: &Port) -> Result<(), HostError> {
+    pub fn enable_xdp_redirect(&self, port: &SwitchPort) -> Result<(), HostError> {
         self.host.enable_gro(&port.name)
     }
 
     /// Sets a jumbo MTU on `port`, which prevents native XDP on the host's end of the link.
-    pub fn allow_jumbo_frames(&self, port: &Port) -> Result<(), HostError> {
-        self.host.apply(&[Change::Mtu(&port.name, JUMBO_MTU)])
+    pub fn allow_jumbo_frames(&self, port: &SwitchPort) -> Result<(), HostError> {
+        self.host.apply(&[NetChange::Mtu(&port.name, JUMBO_MTU)])
     }
 
     /// Sets all `ports` down in one netlink batch, so that their hosts lose the carrier.
     pub fn cut_carriers<'a>(
         &self,
-        ports: impl IntoIterator<Item = &'a Port>,
+        ports: impl IntoIterator<Item = &'a SwitchPort>,
     ) -> Result<(), HostError> {
         let downs: Vec<_> = ports
             .into_iter()
-            .map(|port| Change::Down(&port.name))
+            .map(|port| NetChange::Down(&port.name))
             .collect();
         self.host.apply(&downs)
     }
 
     /// Cuts the link of `host` at `port`.
-    pub fn cut(&self, host: &Host, port: &Port, cut: Cut) -> Result<(), HostError> {
+    pub fn cut(&self, host: &Host, port: &SwitchPort, cut: LinkFault) -> Result<(), HostError> {
         match cut {
-            Cut::Carrier => self.host.apply(&[Change::Down(&port.name)]),
-            Cut::Device => host.apply(&[Change::Down(&port.device)]),
-            Cut::Silent => self.host.apply(&[Change::Leave(&port.name)]),
-            Cut::MulticastBlocked => self.host.apply(&[Change::BlockMulticast(&port.name)]),
+            LinkFault::CarrierLoss => self.host.apply(&[NetChange::Down(&port.name)]),
+            LinkFault::DeviceDown => host.apply(&[NetChange::Down(&port.device)]),
+            LinkFault::SilentDrop => self.host.apply(&[NetChange::LeaveBridge(&port.name)]),
+            LinkFault::MulticastBlocked => {
+                self.host.apply(&[NetChange::BlockMulticast(&port.name)])
+            }
         }
     }
 
     /// Moves `port` to another bridge.
-    pub fn replug(&self, port: &Port, bridge: &str) -> Result<(), HostError> {
-        self.host.apply(&[Change::Join {
+    pub fn move_to_bridge(&self, port: &SwitchPort, bridge: &str) -> Result<(), HostError> {
+        self.host.apply(&[NetChange::JoinBridge {
             device: &port.name,
             bridge,
             unknown_unicast: port.unknown_unicast,
         }])
     }
 
-    /// Undoes every kind of cut. A host's IPv6 addresses and routes through the device do not
-    /// survive [`Cut::Device`]: the kernel drops them with the device.
-    pub fn restore(&self, host: &Host, port: &Port) -> Result<(), HostError> {
+    /// Restores the link of `host` at `port` after any kind of fault. The host's IPv6 addresses and routes on the
+    /// device do not survive [`LinkFault::DeviceDown`]: the kernel drops them.
+    pub fn restore(&self, host: &Host, port: &SwitchPort) -> Result<(), HostError> {
         self.host.apply(&[
-            Change::Join {
+            NetChange::JoinBridge {
                 device: &port.name,
                 bridge: &port.bridge,
                 unknown_unicast: port.unknown_unicast,
             },
-            Change::Up(&port.name),
+            NetChange::Up(&port.name),
         ])?;
-        host.apply(&[Change::Up(&port.device)])
+        host.apply(&[NetChange::Up(&port.device)])
     }
 }
 
-/// A direct wire between two hosts.
+/// A direct veth link between two hosts.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Wire {
     device: String,
@@ -214,12 +216,12 @@ pub struct Wire {
 impl Wire {
     /// Connects two hosts by a veth pair named `device` at both ends, up and with offloads disabled.
     pub fn between(one: &Host, other: &Host, device: &str) -> Result<Self, HostError> {
-        static WIRES: AtomicU32 = AtomicU32::new(0);
-        one.apply(&[Change::Veth {
+        static WIRE_COUNT: AtomicU32 = AtomicU32::new(0);
+        one.apply(&[NetChange::Veth {
             // See FIRST_INDEX.
             local: VethEnd {
                 device,
-                index: Some(FIRST_INDEX + WIRES.fetch_add(1, Ordering::Relaxed)),
+                index: Some(FIRST_IFINDEX + WIRE_COUNT.fetch_add(1, Ordering::Relaxed)),
                 mac: None,
             },
             peer: VethEnd {
@@ -231,7 +233,7 @@ impl Wire {
         }])?;
         for host in [one, other] {
             host.disable_offloads(device)?;
-            host.apply(&[Change::Up(device)])?;
+            host.apply(&[NetChange::Up(device)])?;
         }
         Ok(Self {
             device: device.to_owned(),
@@ -240,11 +242,11 @@ impl Wire {
 
     /// Sets the wire down at `host`; the other end loses its carrier.
     pub fn cut(&self, host: &Host) -> Result<(), HostError> {
-        host.apply(&[Change::Down(&self.device)])
+        host.apply(&[NetChange::Down(&self.device)])
     }
 
-    /// Undoes [`Wire::cut`] at the same host.
+    /// Sets the wire up again at `host`, which undoes [`Wire::cut`] at that host.
     pub fn restore(&self, host: &Host) -> Result<(), HostError> {
-        host.apply(&[Change::Up(&self.device)])
+        host.apply(&[NetChange::Up(&self.device)])
     }
 }

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use runtime::Clock;
 
 use crate::progress::Progress;
-use crate::topology::PairWitness;
+use crate::topology::PairNetwork;
 use crate::topology::pair_witness::{SERVER, SERVER_V6};
 use crate::traffic::tcp::FailureCounts;
 use crate::traffic::{
@@ -27,11 +27,11 @@ const MIN_OBSERVATION_TIME: Duration = Duration::from_secs(2);
 /// doubles from 200 ms, and a connection is abandoned after ten seconds without an echo.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The running traffic sources.
+/// The running test traffic through the pair: TCP connections, UDP probes and pings.
 #[derive(Debug)]
-pub struct Load {
+pub struct TrafficLoad {
     _server: EchoServer,
-    /// The TCP connections.
+    /// The TCP connections that exchange verified data through the pair.
     pub tcp: TcpTraffic,
     udp: UdpProbe,
     udp_v6: UdpProbe,
@@ -43,18 +43,18 @@ pub struct Load {
 pub struct TrafficTotals {
     /// The final counters of the TCP connections.
     pub tcp: TcpReport,
-    /// Why TCP connections failed.
-    pub deaths: FailureCounts,
+    /// The number of failed TCP connections, by cause.
+    pub tcp_failures: FailureCounts,
     /// The final counters of the IPv4 UDP probe.
     pub udp: ProbeReport,
     pub(crate) udp_corrupt: u64,
     pub(crate) udp_duplicates: u64,
 }
 
-impl Load {
+impl TrafficLoad {
     /// Starts all traffic and waits until it flows.
     pub fn start(
-        network: &PairWitness,
+        network: &PairNetwork,
         connections: u32,
         clock: Clock,
         progress: &Progress,
@@ -63,9 +63,9 @@ impl Load {
         Self::start_with(network, options, clock, progress)
     }
 
-    /// Like `start`, with custom TCP options.
+    /// Starts all traffic with custom TCP `options`, and waits until it flows.
     pub fn start_with(
-        network: &PairWitness,
+        network: &PairNetwork,
         options: TcpOptions,
         clock: Clock,
         progress: &Progress,
@@ -82,7 +82,7 @@ impl Load {
         let tcp = TcpTraffic::start(&network.client, options, clock)?;
         let deadline = clock.now() + OPEN_TIMEOUT;
         while !tcp.is_settled() {
-            progress.detail(&format!(
+            progress.show_detail(&format!(
                 "{} of {connections} connections open",
                 tcp.report().opened
             ));
@@ -125,7 +125,7 @@ impl Load {
         loop {
             check()?;
             let (report, proven) = (self.tcp.report(), self.tcp.confirmed_alive());
-            progress.detail(&format!(
+            progress.show_detail(&format!(
                 "{proven} of {} connections have resumed",
                 report.opened
             ));
@@ -154,14 +154,14 @@ impl Load {
         ]
         .map(|timeline| {
             (
-                timeline.window(from, until),
-                timeline.first_answer_after(late).is_some(),
+                timeline.report_between(from, until),
+                timeline.first_reply_after(late).is_some(),
             )
         })
     }
 
     /// The number of sessions that this traffic needs on a router: one per live connection, probe and ping.
-    pub fn sessions(&self) -> u64 {
+    pub fn required_sessions(&self) -> u64 {
         self.tcp.report().alive + 4
     }
 
@@ -171,11 +171,11 @@ impl Load {
             _server, tcp, udp, ..
         } = self;
         let udp = udp.stop();
-        let (tcp, deaths) = tcp.stop()?;
+        let (tcp, tcp_failures) = tcp.stop()?;
         Ok(TrafficTotals {
             tcp,
-            deaths,
-            udp: udp.overall(),
+            tcp_failures,
+            udp: udp.overall_report(),
             udp_corrupt: udp.corrupt(),
             udp_duplicates: udp.duplicates(),
         })

@@ -39,7 +39,7 @@ impl NetNs {
             Ok(File::open("/proc/thread-self/ns/net")?.into())
         };
         // Use a temporary thread, because the thread that unshares stays in the new namespace.
-        let descriptor = on_thread(make)?.map_err(NamespaceError::Create)?;
+        let descriptor = run_on_new_thread(make)?.map_err(NamespaceError::Create)?;
         Ok(Self { descriptor })
     }
 
@@ -51,11 +51,11 @@ impl NetNs {
 
     /// Runs `work` on a thread in the namespace and waits for it. A panic propagates to the caller.
     pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, NamespaceError> {
-        on_thread(|| self.enter_thread().map(|()| work()))?
+        run_on_new_thread(|| self.enter_thread().map(|()| work()))?
     }
 
     /// Spawns a thread named `name` in the namespace, without waiting for it.
-    pub fn thread<T: Send + 'static>(
+    pub fn spawn_thread<T: Send + 'static>(
         &self,
         name: &str,
         work: impl FnOnce() -> T + Send + 'static,
@@ -102,7 +102,7 @@ impl AsFd for NetNs {
     }
 }
 
-fn on_thread<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, NamespaceError> {
+fn run_on_new_thread<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, NamespaceError> {
     thread::scope(|scope| {
         let thread = thread::Builder::new()
             .name("netns".to_owned())

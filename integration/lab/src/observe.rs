@@ -21,7 +21,7 @@ pub struct Observer {
 pub enum ObserveError {
     /// The CLI could not be started.
     #[error("cannot run the CLI")]
-    Run(#[source] io::Error),
+    SpawnFailed(#[source] io::Error),
     /// The CLI exited with an error, usually because the node is not reachable yet.
     #[error("the node does not answer: {0}")]
     CommandFailed(String),
@@ -36,14 +36,14 @@ pub enum ObserveError {
 /// A node's HA status, parsed from `show ha --json`.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct HaView {
-    /// The node's role.
+    /// The node's HA role, such as `active`.
     pub role: String,
     /// The highest epoch that the node has seen.
     pub epoch: String,
     /// Whether the node can take over, or stay active, without losing sessions.
     pub ready: bool,
     /// The reasons why the node is not ready.
-    pub reasons: Vec<String>,
+    pub not_ready_reasons: Vec<String>,
     /// The names of the HA checks that fail.
     pub failed_checks: Vec<String>,
     /// The number of sessions installed in the node's session processors.
@@ -75,15 +75,15 @@ pub struct FailoverTimeline {
     /// The reason for the takeover.
     pub cause: String,
     /// When the loss of the peer was detected.
-    pub detected: Option<u64>,
+    pub detected_ns: Option<u64>,
     /// When the node decided to take over.
-    pub decided: Option<u64>,
+    pub decided_ns: Option<u64>,
     /// When the session processors were activated.
-    pub programmed: Option<u64>,
+    pub programmed_ns: Option<u64>,
     /// When the first address announcement was sent.
-    pub announced: Option<u64>,
+    pub announced_ns: Option<u64>,
     /// When the first packet was forwarded.
-    pub first_packet: Option<u64>,
+    pub first_packet_ns: Option<u64>,
     /// The number of sessions that were installed at the takeover.
     pub sessions: u64,
 }
@@ -98,8 +98,8 @@ impl Observer {
     }
 
     /// Runs `show ha` and parses the result.
-    pub fn ha(&self) -> Result<HaView, ObserveError> {
-        Ok(ha_view(&self.show("ha")?))
+    pub fn ha_status(&self) -> Result<HaView, ObserveError> {
+        Ok(parse_ha_view(&self.show("ha")?))
     }
 
     /// A metric from `show stats aggregate-session node`, or `None` if it is not reported.
@@ -125,17 +125,17 @@ impl Observer {
             .arg(&self.socket)
             .stdin(Stdio::null())
             .output()
-            .map_err(ObserveError::Run)?;
+            .map_err(ObserveError::SpawnFailed)?;
         if !output.status.success() {
             let why = String::from_utf8_lossy(&output.stderr);
             return Err(ObserveError::CommandFailed(why.trim().to_owned()));
         }
-        last_object(&output.stdout)
+        parse_last_line(&output.stdout)
     }
 }
 
 /// Parses the last line of a program's output as JSON.
-pub(crate) fn last_object(printed: &[u8]) -> Result<Value, ObserveError> {
+pub(crate) fn parse_last_line(printed: &[u8]) -> Result<Value, ObserveError> {
     let text = String::from_utf8_lossy(printed);
     let line = text.lines().next_back().unwrap_or_default();
     serde_json::from_str(line).map_err(|_| ObserveError::NotJson {
@@ -144,7 +144,7 @@ pub(crate) fn last_object(printed: &[u8]) -> Result<Value, ObserveError> {
 }
 
 /// Reads the reply to `show ha --json`.
-pub fn ha_view(object: &Value) -> HaView {
+pub fn parse_ha_view(object: &Value) -> HaView {
     HaView {
         role: string_field(object, "role"),
         epoch: string_field(object, "epoch"),
@@ -152,27 +152,29 @@ pub fn ha_view(object: &Value) -> HaView {
             .get("ready")
             .and_then(Value::as_bool)
             .unwrap_or(false),
-        reasons: list(object, "reasons")
+        not_ready_reasons: array_field(object, "reasons")
             .filter_map(|reason| reason.as_str().map(str::to_owned))
             .collect(),
-        failed_checks: list(object, "checks")
+        failed_checks: array_field(object, "checks")
             .map(|check| string_field(check, "name"))
             .collect(),
-        sessions: number(object, "sessions").unwrap_or(0),
-        failovers: list(object, "failovers").map(timeline).collect(),
+        sessions: u64_field(object, "sessions").unwrap_or(0),
+        failovers: array_field(object, "failovers")
+            .map(parse_timeline)
+            .collect(),
     }
 }
 
-fn timeline(object: &Value) -> FailoverTimeline {
+fn parse_timeline(object: &Value) -> FailoverTimeline {
     FailoverTimeline {
         epoch: string_field(object, "epoch"),
         cause: string_field(object, "cause"),
-        detected: number(object, "detected_unix_ns"),
-        decided: number(object, "decided_unix_ns"),
-        programmed: number(object, "programmed_unix_ns"),
-        announced: number(object, "announced_unix_ns"),
-        first_packet: number(object, "first_packet_unix_ns"),
-        sessions: number(object, "sessions").unwrap_or(0),
+        detected_ns: u64_field(object, "detected_unix_ns"),
+        decided_ns: u64_field(object, "decided_unix_ns"),
+        programmed_ns: u64_field(object, "programmed_unix_ns"),
+        announced_ns: u64_field(object, "announced_unix_ns"),
+        first_packet_ns: u64_field(object, "first_packet_unix_ns"),
+        sessions: u64_field(object, "sessions").unwrap_or(0),
     }
 }
 
@@ -184,12 +186,12 @@ fn string_field(object: &Value, name: &str) -> String {
         .to_owned()
 }
 
-fn number(object: &Value, name: &str) -> Option<u64> {
+fn u64_field(object: &Value, name: &str) -> Option<u64> {
     let value = object.get(name)?;
     value.as_u64().or_else(|| value.as_str()?.parse().ok())
 }
 
-fn list<'a>(object: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
+fn array_field<'a>(object: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
     object
         .get(name)
         .and_then(Value::as_array)
@@ -213,16 +215,20 @@ mod tests {
             }],
         });
 
-        let view = ha_view(&object);
+        let view = parse_ha_view(&object);
 
         assert!(view.is_active());
-        assert_eq!(view.reasons, ["the peer is not heard"]);
+        assert_eq!(view.not_ready_reasons, ["the peer is not heard"]);
         assert_eq!(view.sessions, 204);
         assert_eq!(view.failed_checks, ["witness"]);
         let timeline = view.failovers.first().unwrap();
-        assert_eq!(timeline.detected, Some(1_763_720_000_000_000_001));
+        assert_eq!(timeline.detected_ns, Some(1_763_720_000_000_000_001));
         assert_eq!(
-            (timeline.decided, timeline.announced, timeline.first_packet),
+            (
+                timeline.decided_ns,
+                timeline.announced_ns,
+                timeline.first_packet_ns
+            ),
             (Some(5), None, None)
         );
     }

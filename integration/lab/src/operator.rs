@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::observe::{ObserveError, Observer, last_object};
+use crate::observe::{ObserveError, Observer, parse_last_line};
 
-/// Exit statuses of `tandem configure commit`.
+/// Exit status of `tandem configure commit` when the commit succeeded.
 const EXIT_COMMITTED: i32 = 0;
 const EXIT_STALE: i32 = 6;
 const EXIT_UNKNOWN: i32 = 7;
@@ -44,7 +44,7 @@ pub enum CommitOutcome {
         /// The newest revision.
         revision: u64,
         /// Revisions after the base, and the checksums of their texts.
-        since: Vec<(u64, u64)>,
+        newer_revisions: Vec<(u64, u64)>,
     },
     /// The client cannot tell whether the commit was applied.
     Unknown,
@@ -71,7 +71,7 @@ impl Operator {
     }
 
     /// Reads the running configuration with `show config`.
-    pub fn config(&self) -> Result<RunningConfig, ObserveError> {
+    pub fn running_config(&self) -> Result<RunningConfig, ObserveError> {
         let object = self.observer().show("config")?;
         let revision = object.get("revision").and_then(Value::as_u64);
         let text = object.get("text").and_then(Value::as_str);
@@ -88,7 +88,7 @@ impl Operator {
 
     /// Reads the control group's leader and term with `show cluster`.
     pub fn leadership(&self) -> Result<Leadership, ObserveError> {
-        Ok(leadership(&self.observer().show("cluster")?))
+        Ok(parse_leadership(&self.observer().show("cluster")?))
     }
 
     /// Commits `file` with `configure commit`, based on revision `base`.
@@ -100,11 +100,11 @@ impl Operator {
             .arg(&self.socket)
             .stdin(Stdio::null())
             .output()
-            .map_err(ObserveError::Run)?;
+            .map_err(ObserveError::SpawnFailed)?;
         match output.status.code() {
             // The CLI was killed by a signal; its request may still be applied.
             None => Ok(CommitOutcome::Unknown),
-            Some(exit) => parse_commit_outcome(exit, &last_object(&output.stdout)?),
+            Some(exit) => parse_commit_outcome(exit, &parse_last_line(&output.stdout)?),
         }
     }
 
@@ -118,8 +118,8 @@ impl Operator {
         )
     }
 
-    /// Runs `lines` in one shell.
-    pub fn shell(&self, lines: &[&str]) -> Result<(), ObserveError> {
+    /// Runs the command `lines` in one `tandem shell` session.
+    pub fn run_shell(&self, lines: &[&str]) -> Result<(), ObserveError> {
         self.run_command(["shell"].iter().chain(lines).map(OsStr::new))
     }
 
@@ -138,7 +138,7 @@ impl Operator {
             .arg(&self.socket)
             .stdin(Stdio::null())
             .output()
-            .map_err(ObserveError::Run)?;
+            .map_err(ObserveError::SpawnFailed)?;
         if output.status.success() {
             return Ok(());
         }
@@ -151,7 +151,7 @@ impl Operator {
     }
 }
 
-fn leadership(object: &Value) -> Leadership {
+fn parse_leadership(object: &Value) -> Leadership {
     let groups = object.get("groups").and_then(Value::as_array);
     let control = groups
         .into_iter()
@@ -178,7 +178,7 @@ fn parse_commit_outcome(exit: i32, object: &Value) -> Result<CommitOutcome, Obse
         }),
         (EXIT_STALE, Some(revision)) => Ok(CommitOutcome::Stale {
             revision,
-            since: revisions_since_base(object),
+            newer_revisions: revisions_since_base(object),
         }),
         (EXIT_UNKNOWN, _) => Ok(CommitOutcome::Unknown),
         (EXIT_COMMITTED | EXIT_STALE, None) => Err(ObserveError::NotJson {
@@ -232,7 +232,7 @@ mod tests {
             parse(6, &stale),
             CommitOutcome::Stale {
                 revision: 9,
-                since: vec![(9, 255)]
+                newer_revisions: vec![(9, 255)]
             }
         );
         let error = json!({ "error": { "what": "no leader", "exit": 1 } });
@@ -254,8 +254,8 @@ mod tests {
             { "name": "state", "leader": "b", "term": 9 },
             { "name": "control", "leader": "a", "term": 3 },
         ]});
-        let seen = leadership(&object);
+        let seen = parse_leadership(&object);
         assert_eq!((seen.leader.as_deref(), seen.term), (Some("a"), 3));
-        assert_eq!(leadership(&json!({})), Leadership::default());
+        assert_eq!(parse_leadership(&json!({})), Leadership::default());
     }
 }

@@ -24,7 +24,7 @@ pub struct Process {
 pub enum ProcessError {
     /// The process's log file could not be opened.
     #[error("cannot open the log {path}")]
-    Log {
+    OpenLog {
         /// The path of the log file.
         path: PathBuf,
         /// The underlying I/O error.
@@ -63,7 +63,7 @@ impl Process {
             let file = File::options().create(true).append(true).open(log)?;
             Ok((file.try_clone()?, file))
         };
-        let (output, errors) = open().map_err(|source| ProcessError::Log {
+        let (output, errors) = open().map_err(|source| ProcessError::OpenLog {
             path: log.to_owned(),
             source,
         })?;
@@ -109,7 +109,7 @@ impl Process {
     }
 
     /// Suspends the process with `SIGSTOP`; it keeps its memory and sockets.
-    pub fn halt(&self) -> Result<(), ProcessError> {
+    pub fn suspend(&self) -> Result<(), ProcessError> {
         self.signal(Signal::SIGSTOP)
     }
 

@@ -32,11 +32,11 @@ impl Progress {
     pub fn step(&self, text: &str) {
         let elapsed = self.clock.now().saturating_since(types::Instant::START);
         self.print_line(&format!("{:5.1} s  {text}", elapsed.as_secs_f64()));
-        self.detail(text);
+        self.show_detail(text);
     }
 
     /// Shows the progress of the current step in the spinner. Does nothing without a terminal.
-    pub fn detail(&self, text: &str) {
+    pub fn show_detail(&self, text: &str) {
         if let Some(bar) = &self.bar {
             bar.set_message(text.to_owned());
         }

@@ -107,10 +107,10 @@ pub(crate) enum OffloadState {
     On,
 }
 
-/// Marks the argument structures of `SIOCETHTOOL`, laid out as in linux/ethtool.h.
+/// Marker trait for the argument structures of `SIOCETHTOOL`, laid out as in linux/ethtool.h.
 trait EthtoolCommand {}
 
-/// `struct ethtool_value`.
+/// The kernel's `struct ethtool_value`: an ethtool command with one 32-bit argument.
 #[repr(C)]
 struct EthtoolValue {
     command: u32,
@@ -119,7 +119,7 @@ struct EthtoolValue {
 
 impl EthtoolCommand for EthtoolValue {}
 
-/// `struct ethtool_channels`.
+/// The kernel's `struct ethtool_channels`, which sets a device's queue counts.
 #[repr(C)]
 struct EthtoolChannels {
     command: u32,
@@ -131,7 +131,7 @@ struct EthtoolChannels {
 impl EthtoolCommand for EthtoolChannels {}
 
 /// Enables or disables an offload of the device `name`. `socket` is any socket in the device's namespace.
-pub(crate) fn switch_offload(
+pub(crate) fn set_offload(
     socket: BorrowedFd<'_>,
     name: &str,
     offload: Offload,
@@ -147,7 +147,7 @@ pub(crate) fn switch_offload(
         OffloadState::Off => 0,
         OffloadState::On => 1,
     };
-    ethtool(socket, name, &mut EthtoolValue { command, data })
+    ethtool_ioctl(socket, name, &mut EthtoolValue { command, data })
 }
 
 /// Sets the number of receive and transmit queues of the device `name`. `socket` is any socket in the device's
@@ -158,10 +158,14 @@ pub(crate) fn set_queues(socket: BorrowedFd<'_>, name: &str, queues: u32) -> io:
         max_counts: [0; 4],
         counts: [queues, queues, 0, 0],
     };
-    ethtool(socket, name, &mut channels)
+    ethtool_ioctl(socket, name, &mut channels)
 }
 
-fn ethtool<T: EthtoolCommand>(socket: BorrowedFd<'_>, name: &str, value: &mut T) -> io::Result<()> {
+fn ethtool_ioctl<T: EthtoolCommand>(
+    socket: BorrowedFd<'_>,
+    name: &str,
+    value: &mut T,
+) -> io::Result<()> {
     // SAFETY: every field of ifreq is an integer, an array or a pointer, all valid when zero.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     // The last byte stays zero to terminate the name.
@@ -220,9 +224,9 @@ impl FrameSender {
     }
 }
 
-/// A packet socket that gets a copy of every frame that arrives at `device` of the calling thread's
+/// Opens a packet socket that receives a copy of every frame that arrives at `device` of the calling thread's
 /// namespace.
-pub fn frame_receiver(device: &str) -> io::Result<Socket> {
+pub fn open_frame_receiver(device: &str) -> io::Result<Socket> {
     let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
     let every = u16::try_from(libc::ETH_P_ALL).map_err(io::Error::other)?;
     bind_to_device(socket.as_fd(), device, every)?;

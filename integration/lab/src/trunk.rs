@@ -15,11 +15,11 @@ use crate::host::Host;
 use crate::link::{PortConfig, Switch};
 use crate::sys;
 
-/// The VLANs of one bridge. Dropping it stops the relays.
+/// Emulates 802.1Q VLANs on one bridge of a lab switch with relay threads. Dropping it stops the threads.
 #[derive(Debug)]
 pub struct Trunk {
     bridge: String,
-    relay: Host,
+    relay_host: Host,
     running: Arc<()>,
 }
 
@@ -28,22 +28,28 @@ impl Trunk {
     pub fn new(switch: &Switch, bridge: &str, vlans: &[u16]) -> Result<Self> {
         let trunk = Self {
             bridge: bridge.to_owned(),
-            relay: Host::new("trunk")?,
+            relay_host: Host::new("trunk")?,
             running: Arc::default(),
         };
         trunk
-            .relay
+            .relay_host
             .set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
         for &vlan in vlans {
             let access = trunk.access_bridge(vlan);
-            switch.bridge(&access)?;
-            let tagged =
-                trunk.socket(switch, PortConfig::new(bridge, &format!("t{vlan}")), vlan)?;
-            let untagged =
-                trunk.socket(switch, PortConfig::new(&access, &format!("u{vlan}")), 0)?;
+            switch.add_bridge(&access)?;
+            let tagged = trunk.open_relay_socket(
+                switch,
+                PortConfig::new(bridge, &format!("t{vlan}")),
+                vlan,
+            )?;
+            let untagged = trunk.open_relay_socket(
+                switch,
+                PortConfig::new(&access, &format!("u{vlan}")),
+                0,
+            )?;
             // The kernel has already removed the tag of a received frame.
-            trunk.copy(tagged.try_clone()?, untagged.try_clone()?, VlanId::UNTAGGED);
-            trunk.copy(untagged, tagged, VlanId(vlan));
+            trunk.spawn_relay(tagged.try_clone()?, untagged.try_clone()?, VlanId::UNTAGGED);
+            trunk.spawn_relay(untagged, tagged, VlanId(vlan));
         }
         Ok(trunk)
     }
@@ -60,10 +66,17 @@ impl Trunk {
         Ok(host)
     }
 
-    fn socket(&self, switch: &Switch, plug: PortConfig<'_>, vlan: u16) -> Result<Socket> {
-        let port = switch.connect(&self.relay, plug)?;
+    fn open_relay_socket(
+        &self,
+        switch: &Switch,
+        plug: PortConfig<'_>,
+        vlan: u16,
+    ) -> Result<Socket> {
+        let port = switch.connect(&self.relay_host, plug)?;
         switch.host().disable_offloads(port.name())?;
-        let socket = self.relay.run(|| sys::frame_receiver(plug.device))??;
+        let socket = self
+            .relay_host
+            .run(|| sys::open_frame_receiver(plug.device))??;
         // Accept a frame if `SKF_AD_VLAN_TAG & 0xfff` equals `vlan`.
         socket.attach_filter(&[
             SockFilter::new(0x20, 0, 0, 0xffff_f000 + 44),
@@ -81,7 +94,7 @@ impl Trunk {
         Ok(socket)
     }
 
-    fn copy(&self, mut from: Socket, to: Socket, vlan: VlanId) {
+    fn spawn_relay(&self, mut from: Socket, to: Socket, vlan: VlanId) {
         let running = Arc::downgrade(&self.running);
         std::thread::spawn(move || {
             sys::set_realtime_priority();

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, TcpStream};
 use anyhow::{Context as _, Result};
 use ipnet::IpNet;
 use nix::net::if_::if_nametoindex;
-use wire::fpm::{self, Hop, Message, Protocol, Via};
+use wire::fpm::{self, Hop, Message, Protocol, RouteTarget};
 
 use crate::netns::NetNs;
 use crate::topology::pair_witness::SERVER;
@@ -16,8 +16,9 @@ const FRR_NAMESPACE_THREAD: &str = "frr-namespace";
 /// The name of the lab's WAN interface in the FRR namespace.
 const WAN_PUNT_INTERFACE: &str = "g2";
 
-/// Adapts the member file `name` for a node that has BGP configured but cannot find FRR.
-pub fn without_frr(name: &str, text: &str) -> String {
+/// Adapts the member's configuration file `name` with contents `text`, so that the node has BGP configured but cannot
+/// find FRR.
+pub fn config_without_frr(name: &str, text: &str) -> String {
     if name == "node.toml" {
         return format!("frr-directory = \"nowhere\"\n{text}");
     }
@@ -33,21 +34,21 @@ pub fn without_frr(name: &str, text: &str) -> String {
 }
 
 /// An FPM message for a BGP route to `prefix` via `gateway` on `device`.
-pub fn route(prefix: IpNet, device: u32, gateway: IpAddr) -> Message {
+pub fn bgp_route_message(prefix: IpNet, ifindex: u32, gateway: IpAddr) -> Message {
     let hop = Hop {
-        device,
+        ifindex,
         gateway: Some(gateway),
         weight: 1,
     };
     Message::Route {
         prefix,
         protocol: Protocol::BGP,
-        via: Via::Hops(vec![hop]),
+        via: RouteTarget::Hops(vec![hop]),
     }
 }
 
 /// Encodes `messages` as FPM frames, as zebra sends them.
-pub fn frames(messages: impl IntoIterator<Item = Message>) -> Vec<u8> {
+pub fn encode_fpm_frames(messages: impl IntoIterator<Item = Message>) -> Vec<u8> {
     let mut frames = Vec::new();
     for message in messages {
         fpm::write(&mut frames, &message);
@@ -55,16 +56,16 @@ pub fn frames(messages: impl IntoIterator<Item = Message>) -> Vec<u8> {
     frames
 }
 
-/// A connection to a node's Forwarding Plane Manager.
+/// A mock zebra, connected to a node's Forwarding Plane Manager (FPM) port.
 #[derive(Debug)]
-pub struct Zebra {
+pub struct MockZebra {
     /// The FPM connection, for writing raw bytes.
     pub stream: TcpStream,
     /// The interface index of the WAN's punt interface.
-    pub wan: u32,
+    pub wan_ifindex: u32,
 }
 
-impl Zebra {
+impl MockZebra {
     /// Connects to the node with process ID `node`. Fails until the node has created its FRR namespace.
     pub fn connect(node: u32) -> Result<Self> {
         let threads = std::fs::read_dir(format!("/proc/{node}/task"))?;
@@ -80,13 +81,13 @@ impl Zebra {
         NetNs::open(&thread.join("ns/net"))?.run(|| {
             Ok(Self {
                 stream: TcpStream::connect((Ipv4Addr::LOCALHOST, fpm::PORT))?,
-                wan: if_nametoindex(WAN_PUNT_INTERFACE)?,
+                wan_ifindex: if_nametoindex(WAN_PUNT_INTERFACE)?,
             })
         })?
     }
 
     /// Sends `messages` to the node.
     pub fn send(&mut self, messages: impl IntoIterator<Item = Message>) -> Result<()> {
-        Ok(self.stream.write_all(&frames(messages))?)
+        Ok(self.stream.write_all(&encode_fpm_frames(messages))?)
     }
 }

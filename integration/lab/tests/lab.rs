@@ -9,15 +9,15 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use ipnet::IpNet;
 use lab::harness::{self, Case, case};
-use lab::host::{Change, Host};
-use lab::link::{Cut, Port, PortConfig, Switch, Wire};
+use lab::host::{Host, NetChange};
+use lab::link::{LinkFault, PortConfig, Switch, SwitchPort, Wire};
 use lab::sandbox::{self, Sandbox, SandboxSide};
-use lab::topology::{PairWitness, Side};
+use lab::topology::{PairNetwork, Side};
 use lab::traffic::{EchoServer, Ping, TcpOptions, TcpTraffic, UdpProbe, unix_nanos};
 use runtime::Clock;
 
 /// Environment variable that makes this executable run [`FIXTURE_CASES`].
-const FIXTURE: &str = "TANDEM_HARNESS_FIXTURE";
+const FIXTURE_ENV_VAR: &str = "TANDEM_HARNESS_FIXTURE";
 
 #[expect(clippy::panic, reason = "the harness must report it")]
 const FIXTURE_CASES: &[Case] = &[
@@ -51,29 +51,29 @@ const VICTIM_ARGUMENT: &str = "--victim";
 
 fn main() -> ExitCode {
     if std::env::args().any(|argument| argument == VICTIM_ARGUMENT) {
-        return run_victim();
+        return run_sandbox_until_killed();
     }
-    if std::env::var_os(FIXTURE).is_some() {
+    if std::env::var_os(FIXTURE_ENV_VAR).is_some() {
         return harness::main(&[("fixture", FIXTURE_CASES)]);
     }
     harness::main(&[("lab", CASES)])
 }
 
-const PORT: u16 = 7;
+const ECHO_PORT: u16 = 7;
 const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 100);
 const SERVER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 10);
 const SERVER_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 0x10);
 
-struct Net {
+struct TestNetwork {
     switch: Switch,
     client: Host,
     server: Host,
-    server_port: Port,
+    server_port: SwitchPort,
 }
 
-fn net() -> anyhow::Result<Net> {
+fn build_test_network() -> anyhow::Result<TestNetwork> {
     let switch = Switch::new("switch")?;
-    switch.bridge("lan")?;
+    switch.add_bridge("lan")?;
     let (client, server) = (Host::new("client")?, Host::new("server")?);
     switch.connect(&client, PortConfig::new("lan", "lan0"))?;
     let server_port = switch.connect(&server, PortConfig::new("lan", "lan0"))?;
@@ -81,9 +81,12 @@ fn net() -> anyhow::Result<Net> {
         let v4 = IpNet::new(Ipv4Addr::new(192, 0, 2, last).into(), 24)?;
         let v6 = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, last.into());
         let v6 = IpNet::new(if last == 10 { SERVER_V6 } else { v6 }.into(), 64)?;
-        host.apply(&[Change::Address("lan0", v4), Change::Address("lan0", v6)])?;
+        host.apply(&[
+            NetChange::Address("lan0", v4),
+            NetChange::Address("lan0", v6),
+        ])?;
     }
-    Ok(Net {
+    Ok(TestNetwork {
         switch,
         client,
         server,
@@ -92,7 +95,7 @@ fn net() -> anyhow::Result<Net> {
 }
 
 /// Waits until `condition` holds, ten seconds at most.
-fn eventually(what: &str, mut condition: impl FnMut() -> bool) -> anyhow::Result<()> {
+fn wait_until(what: &str, mut condition: impl FnMut() -> bool) -> anyhow::Result<()> {
     let clock = Clock::start();
     let deadline = clock.now() + Duration::from_secs(10);
     while !condition() {
@@ -103,12 +106,12 @@ fn eventually(what: &str, mut condition: impl FnMut() -> bool) -> anyhow::Result
 }
 
 fn tcp_connections_exchange_uncorrupted_data(_: &Sandbox) -> anyhow::Result<()> {
-    let net = net()?;
-    let server = EchoServer::start(&net.server, PORT)?;
-    let options = TcpOptions::new((SERVER, PORT).into(), 200);
+    let net = build_test_network()?;
+    let server = EchoServer::start(&net.server, ECHO_PORT)?;
+    let options = TcpOptions::new((SERVER, ECHO_PORT).into(), 200);
     let traffic = TcpTraffic::start(&net.client, options, Clock::start())?;
-    eventually("all connections are open", || traffic.is_settled())?;
-    eventually("each had several turns", || {
+    wait_until("all connections are open", || traffic.is_settled())?;
+    wait_until("each had several turns", || {
         traffic.report().exchanged > 1_000
     })?;
     ensure!(
@@ -128,10 +131,10 @@ fn tcp_connections_exchange_uncorrupted_data(_: &Sandbox) -> anyhow::Result<()> 
 }
 
 fn connection_to_a_closed_port_counts_as_refused(_: &Sandbox) -> anyhow::Result<()> {
-    let net = net()?;
-    let options = TcpOptions::new((SERVER, PORT).into(), 3);
+    let net = build_test_network()?;
+    let options = TcpOptions::new((SERVER, ECHO_PORT).into(), 3);
     let traffic = TcpTraffic::start(&net.client, options, Clock::start())?;
-    eventually("all connections are refused", || traffic.is_settled())?;
+    wait_until("all connections are refused", || traffic.is_settled())?;
     let (report, deaths) = traffic.stop()?;
     ensure!((report.opened, report.refused) == (0, 3), "{report:?}");
     ensure!(deaths.values().sum::<u64>() == 3, "{deaths:?}");
@@ -139,28 +142,29 @@ fn connection_to_a_closed_port_counts_as_refused(_: &Sandbox) -> anyhow::Result<
 }
 
 fn udp_probe_measures_a_short_link_cut(_: &Sandbox) -> anyhow::Result<()> {
-    let net = net()?;
-    let _server = EchoServer::start(&net.server, PORT)?;
-    let target = SocketAddr::from((SERVER, PORT));
+    let net = build_test_network()?;
+    let _server = EchoServer::start(&net.server, ECHO_PORT)?;
+    let target = SocketAddr::from((SERVER, ECHO_PORT));
     let probe = UdpProbe::start(&net.client, target, Duration::from_millis(1))?;
     let timeline = probe.timeline();
-    eventually("answers come", || timeline.overall().sent > 200)?;
+    wait_until("answers come", || timeline.overall_report().sent > 200)?;
 
     let clock = Clock::start();
     let started = unix_nanos();
-    net.switch.cut(&net.server, &net.server_port, Cut::Silent)?;
+    net.switch
+        .cut(&net.server, &net.server_port, LinkFault::SilentDrop)?;
     let cut_for = Duration::from_millis(50);
     let cut_until = clock.now() + cut_for;
     // A real sleep is intended: the probe must measure the duration of the cut.
-    std::thread::sleep(clock.until(cut_until));
+    std::thread::sleep(clock.time_until(cut_until));
     net.switch.restore(&net.server, &net.server_port)?;
-    eventually("answers come again", || {
-        timeline.first_answer_after(started + 80_000_000).is_some()
+    wait_until("answers come again", || {
+        timeline.first_reply_after(started + 80_000_000).is_some()
     })?;
     let ended = unix_nanos();
     let timeline = probe.stop();
 
-    let report = timeline.window(started, ended);
+    let report = timeline.report_between(started, ended);
     ensure!((40..=150).contains(&report.lost), "{report:?}");
     ensure!(
         (45.0..=160.0).contains(&report.longest_gap_ms),
@@ -170,18 +174,22 @@ fn udp_probe_measures_a_short_link_cut(_: &Sandbox) -> anyhow::Result<()> {
         timeline.duplicates() == 0 && timeline.corrupt() == 0,
         "{timeline:?}"
     );
-    let before = timeline.window(0, started);
+    let before = timeline.report_between(0, started);
     ensure!(before.lost == 0, "before the cut: {before:?}");
     Ok(())
 }
 
 fn each_kind_of_link_cut_stops_traffic_until_restored(_: &Sandbox) -> anyhow::Result<()> {
-    let net = net()?;
+    let net = build_test_network()?;
     let interval = Duration::from_millis(10);
     let targets = [IpAddr::from(SERVER), IpAddr::from(SERVER_V6)];
-    for cut in [Cut::Carrier, Cut::Silent, Cut::Device] {
+    for cut in [
+        LinkFault::CarrierLoss,
+        LinkFault::SilentDrop,
+        LinkFault::DeviceDown,
+    ] {
         // The kernel removes the IPv6 addresses of a device that is set down.
-        let targets = if cut == Cut::Device {
+        let targets = if cut == LinkFault::DeviceDown {
             targets.get(..1)
         } else {
             targets.get(..)
@@ -189,24 +197,24 @@ fn each_kind_of_link_cut_stops_traffic_until_restored(_: &Sandbox) -> anyhow::Re
         for target in targets.context("there is a first target")? {
             let ping = Ping::start(&net.client, *target, interval, Clock::start())?;
             let timeline = ping.timeline();
-            let answered = |since| timeline.first_answer_after(since).is_some();
-            eventually("pings are answered", || answered(1))?;
+            let answered = |since| timeline.first_reply_after(since).is_some();
+            wait_until("pings are answered", || answered(1))?;
             net.switch.cut(&net.server, &net.server_port, cut)?;
             // Replies already in flight may still arrive.
             let since = unix_nanos() + 20_000_000;
             let until = unix_nanos() + 100_000_000;
-            eventually("time passes", || unix_nanos() > until)?;
+            wait_until("time passes", || unix_nanos() > until)?;
             ensure!(!answered(since), "{cut:?} lets answers of {target} through");
             net.switch.restore(&net.server, &net.server_port)?;
             let since = unix_nanos();
-            eventually("pings are answered again", || answered(since))?;
+            wait_until("pings are answered again", || answered(since))?;
         }
     }
     Ok(())
 }
 
 fn carrier_loss_is_reported_without_delay(_: &Sandbox) -> anyhow::Result<()> {
-    let net = net()?;
+    let net = build_test_network()?;
     let carrier = |host: &Host| -> anyhow::Result<bool> {
         // IFF_RUNNING follows the kernel's link events, unlike the carrier itself.
         let running = host.run(|| -> anyhow::Result<bool> {
@@ -224,14 +232,14 @@ fn carrier_loss_is_reported_without_delay(_: &Sandbox) -> anyhow::Result<()> {
     for _ in 0..2 {
         let started = clock.now();
         net.switch
-            .cut(&net.server, &net.server_port, Cut::Carrier)?;
-        eventually("the carrier is lost", || {
+            .cut(&net.server, &net.server_port, LinkFault::CarrierLoss)?;
+        wait_until("the carrier is lost", || {
             carrier(&net.server).is_ok_and(|up| !up)
         })?;
         let took = clock.now() - started;
         ensure!(took < Duration::from_millis(200), "after {took:?}");
         net.switch.restore(&net.server, &net.server_port)?;
-        eventually("the carrier is back", || {
+        wait_until("the carrier is back", || {
             carrier(&net.server).is_ok_and(|up| up)
         })?;
     }
@@ -242,28 +250,28 @@ fn direct_wire_connects_two_hosts(_: &Sandbox) -> anyhow::Result<()> {
     let (one, other) = (Host::new("one")?, Host::new("other")?);
     let wire = Wire::between(&one, &other, "ha1")?;
     for (host, address) in [(&one, "198.18.1.1/30"), (&other, "198.18.1.2/30")] {
-        host.apply(&[Change::Address("ha1", address.parse()?)])?;
+        host.apply(&[NetChange::Address("ha1", address.parse()?)])?;
     }
     let target = IpAddr::from([198, 18, 1, 2]);
     let ping = Ping::start(&one, target, Duration::from_millis(10), Clock::start())?;
-    eventually("pings are answered", || {
-        ping.timeline().first_answer_after(1).is_some()
+    wait_until("pings are answered", || {
+        ping.timeline().first_reply_after(1).is_some()
     })?;
     wire.cut(&one)?;
     wire.restore(&one)?;
     let since = unix_nanos();
-    eventually("and again", || {
-        ping.timeline().first_answer_after(since).is_some()
+    wait_until("and again", || {
+        ping.timeline().first_reply_after(since).is_some()
     })
 }
 
 fn process_runs_in_the_namespace_of_its_host(sandbox: &Sandbox) -> anyhow::Result<()> {
-    let net = net()?;
+    let net = build_test_network()?;
     let mut command = Command::new("/bin/cat");
     command.arg("/proc/self/net/route");
     let log = sandbox.directory().join("cat.log");
     let mut process = lab::process::Process::start(&net.client, "cat", command, &log)?;
-    eventually("it has ended", || matches!(process.try_wait(), Ok(Some(_))))?;
+    wait_until("it has ended", || matches!(process.try_wait(), Ok(Some(_))))?;
     let output = process.log_tail(10);
     ensure!(
         output.contains("lan0"),
@@ -273,19 +281,19 @@ fn process_runs_in_the_namespace_of_its_host(sandbox: &Sandbox) -> anyhow::Resul
     Ok(())
 }
 
-/// A kernel router stands in for node a: no NAT, so that only the network itself is tested.
+/// Tests the pair topology alone, with a kernel router without NAT in place of node a.
 fn pair_topology_forwards_through_the_node_with_the_virtual_addresses(
     _: &Sandbox,
 ) -> anyhow::Result<()> {
     use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS};
-    let pair = PairWitness::build()?;
+    let pair = PairNetwork::build()?;
     let router = &pair.node(Side::A).host;
     router.enable_forwarding()?;
     for (device, address) in [("lan0", LAN_GATEWAY), ("wan0", WAN_ADDRESS)] {
         let address = IpNet::new(address.into(), 24)?;
-        router.apply(&[Change::Address(device, address)])?;
+        router.apply(&[NetChange::Address(device, address)])?;
     }
-    let back = Change::Route {
+    let back = NetChange::Route {
         to: IpNet::new(CLIENT.into(), 32)?,
         via: WAN_ADDRESS.into(),
     };
@@ -293,24 +301,24 @@ fn pair_topology_forwards_through_the_node_with_the_virtual_addresses(
 
     let interval = Duration::from_millis(10);
     let ping = Ping::start(&pair.client, SERVER.into(), interval, Clock::start())?;
-    let answered = |since| ping.timeline().first_answer_after(since).is_some();
-    eventually("the server answers through node a", || answered(1))?;
+    let answered = |since| ping.timeline().first_reply_after(since).is_some();
+    wait_until("the server answers through node a", || answered(1))?;
     pair.unplug(Side::A)?;
     let since = unix_nanos() + 20_000_000;
     let until = unix_nanos() + 100_000_000;
-    eventually("time passes", || unix_nanos() > until)?;
+    wait_until("time passes", || unix_nanos() > until)?;
     ensure!(!answered(since), "an unplugged node forwards");
     pair.plug_in(Side::A)?;
     // The switch floods no unicast to a node, so a reconnected node must send first to be learned.
     let _pings =
         [CLIENT, SERVER].map(|target| Ping::start(router, target.into(), interval, Clock::start()));
     let since = unix_nanos();
-    eventually("the server answers again", || answered(since))
+    wait_until("the server answers again", || answered(since))
 }
 
 fn the_harness_reports_every_kind_of_failure(sandbox: &Sandbox) -> anyhow::Result<()> {
     let mut command = Command::new(sandbox.program());
-    let output = command.env_clear().env(FIXTURE, "1").output()?;
+    let output = command.env_clear().env(FIXTURE_ENV_VAR, "1").output()?;
     let report = String::from_utf8(output.stdout)?;
     ensure!(output.status.code() == Some(101), "{report}");
     for text in [
@@ -324,7 +332,7 @@ fn the_harness_reports_every_kind_of_failure(sandbox: &Sandbox) -> anyhow::Resul
 }
 
 /// Enters a sandbox, starts a process on a host, prints the run's directory and blocks forever.
-fn run_victim() -> ExitCode {
+fn run_sandbox_until_killed() -> ExitCode {
     let stay = || -> anyhow::Result<ExitCode> {
         let sandbox = match sandbox::enter()? {
             SandboxSide::Inside(sandbox) => sandbox,
@@ -346,32 +354,33 @@ fn run_victim() -> ExitCode {
 }
 
 /// A sandbox run to be killed, and the pipe that closes when its last process exits.
-struct Victim {
-    outer: Child,
+struct SandboxToKill {
+    outer_process: Child,
     output: BufReader<ChildStdout>,
     directory: PathBuf,
 }
 
-impl Victim {
+impl SandboxToKill {
     fn start(sandbox: &Sandbox) -> anyhow::Result<Self> {
-        let mut outer = sandbox::nested(sandbox.program())
+        let mut outer_process = sandbox::nested_command(sandbox.program())
             .arg(VICTIM_ARGUMENT)
             .stdout(Stdio::piped())
             .spawn()?;
-        let mut output = BufReader::new(outer.stdout.take().context("the output is piped")?);
+        let mut output =
+            BufReader::new(outer_process.stdout.take().context("the output is piped")?);
         let mut line = String::new();
         output.read_line(&mut line)?;
         let directory = PathBuf::from(line.trim());
         ensure!(directory.is_dir(), "the victim says {line:?}");
         Ok(Self {
-            outer,
+            outer_process,
             output,
             directory,
         })
     }
 
-    fn wait_for_its_last_process(&mut self) -> anyhow::Result<ExitStatus> {
-        let status = self.outer.wait()?;
+    fn wait_for_all_processes(&mut self) -> anyhow::Result<ExitStatus> {
+        let status = self.outer_process.wait()?;
         let mut rest = Vec::new();
         self.output.read_to_end(&mut rest)?;
         ensure!(rest.is_empty(), "nothing else was said");
@@ -380,17 +389,17 @@ impl Victim {
 }
 
 fn killed_sandbox_leaves_no_processes_or_files(sandbox: &Sandbox) -> anyhow::Result<()> {
-    let mut killed = Victim::start(sandbox)?;
-    killed.outer.kill()?;
-    killed.wait_for_its_last_process()?;
+    let mut killed = SandboxToKill::start(sandbox)?;
+    killed.outer_process.kill()?;
+    killed.wait_for_all_processes()?;
     // After SIGKILL, no process was left to remove the run's files.
     ensure!(killed.directory.exists());
 
-    let mut ended = Victim::start(sandbox)?;
+    let mut ended = SandboxToKill::start(sandbox)?;
     ensure!(!killed.directory.exists(), "the next run removes them");
-    let outer = nix::unistd::Pid::from_raw(ended.outer.id().cast_signed());
+    let outer = nix::unistd::Pid::from_raw(ended.outer_process.id().cast_signed());
     nix::sys::signal::kill(outer, nix::sys::signal::Signal::SIGTERM)?;
-    let status = ended.wait_for_its_last_process()?;
+    let status = ended.wait_for_all_processes()?;
     ensure!(status.code() == Some(128 + 15), "{status:?}");
     ensure!(!ended.directory.exists(), "a signal leaves nothing behind");
     Ok(())

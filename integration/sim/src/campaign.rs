@@ -6,16 +6,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use crate::seeds::Seeds;
+use crate::seeds::SeedRange;
 use crate::topology::Topology;
 use crate::trace::Trace;
-use crate::world::{Run, Violation, run};
+use crate::world::{RunResult, Violation, run};
 
 /// A set of simulation runs: every seed in every topology.
 #[derive(Clone, Debug)]
 pub struct Campaign {
     /// The seeds to run in each topology.
-    pub seeds: Seeds,
+    pub seeds: SeedRange,
     /// The topologies to simulate.
     pub topologies: Vec<Topology>,
     /// The number of runs executed in parallel.
@@ -44,7 +44,7 @@ pub struct Failure {
     pub topology: &'static str,
     /// The run's seed.
     pub seed: u64,
-    /// The invariant violation.
+    /// The invariant violation that ended the run.
     pub violation: Violation,
 }
 
@@ -58,12 +58,12 @@ pub struct Report {
 }
 
 impl Report {
-    fn add(&mut self, topology: Topology, seed: u64, run: Run) {
+    fn add_run(&mut self, topology: Topology, seed: u64, run: RunResult) {
         let tally = self.topologies.entry(topology.name()).or_default();
         tally.seeds += 1;
-        tally.simulated_ms += run.simulated.0;
-        tally.longest_recovery_ms = tally.longest_recovery_ms.max(run.recovered_in.0);
-        tally.answers += run.answers;
+        tally.simulated_ms += run.simulated_time.0;
+        tally.longest_recovery_ms = tally.longest_recovery_ms.max(run.recovery_time.0);
+        tally.answers += run.reply_count;
         if let Err(violation) = run.outcome {
             tally.violations += 1;
             self.failures.push(Failure {
@@ -78,7 +78,7 @@ impl Report {
 impl Campaign {
     /// Runs the campaign, and calls `progress` after each run. `stop_at_first` selects whether the first violation ends
     /// it.
-    pub fn run(&self, stop_at_first: StopAt, progress: impl Fn() + Sync) -> Report {
+    pub fn run(&self, stop_at_first: StopCondition, progress: impl Fn() + Sync) -> Report {
         let next = AtomicU64::new(0);
         let stop = AtomicBool::new(false);
         let report = Mutex::new(Report::default());
@@ -98,10 +98,10 @@ impl Campaign {
                     return;
                 };
                 let run = run(*topology, seed, Trace::default());
-                if run.outcome.is_err() && stop_at_first == StopAt::FirstViolation {
+                if run.outcome.is_err() && stop_at_first == StopCondition::FirstViolation {
                     stop.store(true, Ordering::Relaxed);
                 }
-                report.lock().add(*topology, seed, run);
+                report.lock().add_run(*topology, seed, run);
                 progress();
             }
         };
@@ -120,9 +120,9 @@ impl Campaign {
 
 /// When a campaign ends.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum StopAt {
-    /// After the last seed.
+pub enum StopCondition {
+    /// The campaign ends after the last seed.
     LastSeed,
-    /// After the first run that violates an invariant.
+    /// The campaign ends after the first run that violates an invariant.
     FirstViolation,
 }

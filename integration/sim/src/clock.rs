@@ -33,7 +33,7 @@ impl AddAssign for Millis {
     }
 }
 
-/// Saturates at zero.
+/// Subtracts simulated times, saturating at zero.
 impl Sub for Millis {
     type Output = Self;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft::StoreError;
-use raft::test_support::{Change, Key, KvStore};
+use raft::test_support::{KvStore, StoreChange, StoreKey};
 use raft_state::Incarnation;
 
 use crate::clock::Millis;
@@ -21,10 +21,10 @@ pub struct Disk(Arc<Mutex<DiskContent>>);
 #[derive(Debug)]
 struct DiskContent {
     /// The synced contents, which survive any crash.
-    durable: BTreeMap<Key, Vec<u8>>,
+    durable: BTreeMap<StoreKey, Vec<u8>>,
     /// The contents that reads return, including unsynced writes.
-    visible: BTreeMap<Key, Vec<u8>>,
-    unsynced: VecDeque<Vec<Change>>,
+    visible: BTreeMap<StoreKey, Vec<u8>>,
+    unsynced: VecDeque<Vec<StoreChange>>,
     /// The incarnation that last opened the store, recorded before any other write.
     incarnation: Option<Incarnation>,
     /// The latest backup of the disk.
@@ -32,14 +32,14 @@ struct DiskContent {
     /// Whether an outdated store was quarantined on this disk.
     has_quarantined_store: bool,
     /// The minimum and maximum duration of a sync.
-    latency: (Millis, Millis),
+    sync_latency: (Millis, Millis),
     full: bool,
     random: Random,
 }
 
 #[derive(Clone, Debug)]
 struct DiskBackup {
-    durable: BTreeMap<Key, Vec<u8>>,
+    durable: BTreeMap<StoreKey, Vec<u8>>,
     incarnation: Option<Incarnation>,
 }
 
@@ -56,7 +56,7 @@ impl Disk {
             incarnation: None,
             backup: None,
             has_quarantined_store: false,
-            latency: NORMAL_LATENCY,
+            sync_latency: NORMAL_LATENCY,
             full: false,
             random,
         })))
@@ -68,7 +68,7 @@ impl Disk {
         let unsynced = u64::try_from(content.unsynced.len()).unwrap_or(u64::MAX);
         let kept = content.random.between(0, unsynced);
         for _ in 0..kept {
-            content.sync_oldest();
+            content.sync_oldest_write();
         }
         let lost = content.unsynced.len();
         content.unsynced.clear();
@@ -77,8 +77,8 @@ impl Disk {
     }
 
     /// Sets the minimum and maximum duration of a sync.
-    pub fn slow_down(&self, least: Millis, most: Millis) {
-        self.0.lock().latency = (least, most);
+    pub fn set_sync_latency(&self, least: Millis, most: Millis) {
+        self.0.lock().sync_latency = (least, most);
     }
 
     /// Sets whether writes fail for lack of space.
@@ -89,7 +89,7 @@ impl Disk {
     /// Restores normal latency and free space. Lost data stays lost.
     pub fn repair(&self) {
         let mut content = self.0.lock();
-        content.latency = NORMAL_LATENCY;
+        content.sync_latency = NORMAL_LATENCY;
         content.full = false;
     }
 
@@ -100,7 +100,7 @@ impl Disk {
 
     /// Whether the disk has an unsynced Raft vote.
     pub fn has_unsynced_vote(&self) -> bool {
-        let is_vote = |change: &Change| matches!(change, Change::Put(Key::Vote, _));
+        let is_vote = |change: &StoreChange| matches!(change, StoreChange::Put(StoreKey::Vote, _));
         let content = self.0.lock();
         let mut unsynced = content.unsynced.iter().flatten();
         unsynced.any(is_vote)
@@ -108,7 +108,8 @@ impl Disk {
 
     /// Whether the disk has an unsynced log entry.
     pub fn has_unsynced_entry(&self) -> bool {
-        let is_entry = |change: &Change| matches!(change, Change::Put(Key::Entry(_), _));
+        let is_entry =
+            |change: &StoreChange| matches!(change, StoreChange::Put(StoreKey::Entry(_), _));
         let content = self.0.lock();
         let mut unsynced = content.unsynced.iter().flatten();
         unsynced.any(is_entry)
@@ -116,7 +117,7 @@ impl Disk {
 
     /// Whether the log entry at `index` is synced and survives any crash.
     pub fn is_entry_durable(&self, index: u64) -> bool {
-        self.0.lock().durable.contains_key(&Key::Entry(index))
+        self.0.lock().durable.contains_key(&StoreKey::Entry(index))
     }
 
     /// Replaces the disk with an empty one.
@@ -136,8 +137,8 @@ impl Disk {
         });
     }
 
-    /// Whether a backup exists. With `earlier`, it must be from an earlier incarnation, since a restore within one
-    /// incarnation cannot be detected.
+    /// Whether a backup of the disk exists. If `earlier` is set, it must be from an earlier incarnation, since a
+    /// restore within one incarnation cannot be detected.
     pub fn has_backup(&self, earlier: bool) -> bool {
         let content = self.0.lock();
         let mut copy = content.backup.iter();
@@ -176,18 +177,18 @@ impl Disk {
         self.0.lock().has_quarantined_store
     }
 
-    /// Whether any value contains `needle`.
+    /// Whether any value stored on the disk contains the bytes `needle`.
     pub fn contains(&self, needle: &[u8]) -> bool {
         let content = self.0.lock();
         content
             .visible
             .values()
-            .any(|value| contains(value, needle))
+            .any(|value| contains_bytes(value, needle))
     }
 }
 
 /// Whether `haystack` contains `needle`.
-pub(crate) fn contains(haystack: &[u8], needle: &[u8]) -> bool {
+pub(crate) fn contains_bytes(haystack: &[u8], needle: &[u8]) -> bool {
     haystack
         .windows(needle.len())
         .any(|window| window == needle)
@@ -201,22 +202,22 @@ impl DiskContent {
         self.incarnation = None;
     }
 
-    fn sync_oldest(&mut self) {
+    fn sync_oldest_write(&mut self) {
         for change in self.unsynced.pop_front().into_iter().flatten() {
             apply_change(&mut self.durable, change);
         }
     }
 }
 
-fn apply_change(map: &mut BTreeMap<Key, Vec<u8>>, change: Change) {
+fn apply_change(map: &mut BTreeMap<StoreKey, Vec<u8>>, change: StoreChange) {
     match change {
-        Change::Put(key, value) => drop(map.insert(key, value)),
-        Change::Delete(key) => drop(map.remove(&key)),
+        StoreChange::Put(key, value) => drop(map.insert(key, value)),
+        StoreChange::Delete(key) => drop(map.remove(&key)),
     }
 }
 
 impl KvStore for Disk {
-    fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
+    fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
         let mut content = self.0.lock();
         if content.full {
             return Err(StoreError::NoSpace {
@@ -235,7 +236,7 @@ impl KvStore for Disk {
     async fn before_sync(&mut self) {
         let pause = {
             let mut content = self.0.lock();
-            let (least, most) = content.latency;
+            let (least, most) = content.sync_latency;
             content.random.between(least.0, most.0)
         };
         if pause > 0 {
@@ -246,25 +247,25 @@ impl KvStore for Disk {
     fn sync(&mut self) -> Result<(), StoreError> {
         let mut content = self.0.lock();
         while !content.unsynced.is_empty() {
-            content.sync_oldest();
+            content.sync_oldest_write();
         }
         Ok(())
     }
 
-    fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.0.lock().visible.get(&key).cloned())
     }
 
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let content = self.0.lock();
-        let entry = |(key, value): (&Key, &Vec<u8>)| {
-            let index = Key::entry_index(&key.to_bytes())?;
+        let entry = |(key, value): (&StoreKey, &Vec<u8>)| {
+            let index = StoreKey::entry_index(&key.to_bytes())?;
             Some((index, value.clone()))
         };
         Ok(content.visible.iter().filter_map(entry).collect())
     }
 
-    fn damaged(&self, reason: String) -> StoreError {
+    fn damaged_error(&self, reason: String) -> StoreError {
         StoreError::Damaged {
             path: "(simulated)".into(),
             reason,
@@ -278,7 +279,7 @@ mod tests {
 
     #[test]
     fn crash_keeps_synced_writes_and_a_prefix_of_unsynced_ones() {
-        let put = |value| [Change::Put(Key::Vote, vec![value])];
+        let put = |value| [StoreChange::Put(StoreKey::Vote, vec![value])];
         for seed in 0..20 {
             let mut disk = Disk::new(Random::new(seed));
             disk.write(&put(1)).unwrap();
@@ -286,14 +287,14 @@ mod tests {
             disk.write(&put(2)).unwrap();
             disk.write(&put(3)).unwrap();
             let lost = disk.crash();
-            let left = disk.get(Key::Vote).unwrap().unwrap();
+            let left = disk.get(StoreKey::Vote).unwrap().unwrap();
             assert_eq!(left, [3 - u8::try_from(lost).unwrap()]);
         }
     }
 
     #[test]
     fn backup_holds_synced_data_and_is_detected_by_its_incarnation() {
-        let put = |value| [Change::Put(Key::Vote, vec![value])];
+        let put = |value| [StoreChange::Put(StoreKey::Vote, vec![value])];
         let mut disk = Disk::new(Random::new(1));
         let incarnations = [1, 2, 3].map(Incarnation);
         assert_eq!(disk.open(incarnations[0], None, false), None);
@@ -308,18 +309,18 @@ mod tests {
         );
 
         disk.restore_backup();
-        assert_eq!(disk.get(Key::Vote).unwrap(), Some(vec![1]));
+        assert_eq!(disk.get(StoreKey::Vote).unwrap(), Some(vec![1]));
         assert_eq!(
             disk.open(incarnations[2], Some(incarnations[1]), true),
             Some(incarnations[0])
         );
-        assert!(disk.get(Key::Vote).unwrap().is_some());
+        assert!(disk.get(StoreKey::Vote).unwrap().is_some());
 
         disk.restore_backup();
         assert_eq!(
             disk.open(incarnations[2], Some(incarnations[1]), false),
             None
         );
-        assert!(disk.get(Key::Vote).unwrap().is_none());
+        assert!(disk.get(StoreKey::Vote).unwrap().is_none());
     }
 }

@@ -34,9 +34,9 @@ mod workload;
 mod world;
 
 pub use clock::Millis;
-pub use seeds::{BeyondLastSeed, Seeds};
+pub use seeds::{BeyondLastSeed, SeedRange};
 pub use shrink::{MinimalFailure, shrink};
 pub use topology::{Topology, UnknownTopology};
 pub use trace::Trace;
 pub use workload::{OpenedSession, Request, RequestId, RequestOutcome};
-pub use world::{Run, Violation, run, run_plain, run_with};
+pub use world::{RunResult, Violation, run, run_random_faults_only, run_with_faults};

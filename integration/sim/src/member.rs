@@ -9,10 +9,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest};
 use raft::test_support::{
-    AppliedContent, Environment, LogLocation, Probe, Server, StateView,
-    release_removed_port_blocks, remove_leaving, start_in,
+    AppliedContent, ApplyObserver, LogLocation, Server, SimulatedEnvironment, StateView,
+    release_removed_port_blocks, remove_leaving_members, start_simulated,
 };
-use raft::{Cluster, ClusterPlan, Limits, Listen, MemberKind, StartError, Timing};
+use raft::{Cluster, ClusterPlan, Limits, ListenSockets, MemberKind, StartError, Timing};
 use raft_state::{ControlState, Incarnation};
 use runtime::{Clock, Subsystem};
 use types::{Instant, MembershipVersion, NodeId};
@@ -21,26 +21,26 @@ use crate::clock::{Millis, START_UNIX_NS};
 use crate::disk::Disk;
 use crate::invariant::SessionSummary;
 use crate::network::{
-    Body, EncodedRequest, Envelope, Outbox, ServerStreams, SimTransport, StreamFrame,
+    EncodedRequest, Envelope, MessageBody, Outbox, ServerStreams, SimTransport, StreamFrame,
 };
 use crate::topology::Topology;
 
 /// Time limit for a member's tasks to shut down.
 const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Up to this round-trip time to the witness, the default Raft timers are used.
+/// The longest round-trip time to the witness for which the default Raft timers are used.
 pub(crate) const MAX_LOCAL_RTT: Millis = Millis(20);
 
-/// Interval at which a member removes leaving members and frees their port blocks.
+/// Interval at which a member completes pending member removals and frees the removed nodes' NAT port blocks.
 const HOUSEKEEPING_INTERVAL: std::time::Duration = std::time::Duration::from_millis(200);
 
 /// The cluster's name.
-pub(crate) const CLUSTER: &str = "sim";
-/// The step between consecutive incarnation numbers. In production they are start times in seconds, far above the terms
-/// of any earlier incarnation.
+pub(crate) const CLUSTER_NAME: &str = "sim";
+/// The step between a member's consecutive incarnation numbers. It is large because real ones are start times in
+/// seconds, far above any earlier Raft term.
 const INCARNATION_STEP: u32 = 1_000;
 
-/// What the other members report about a member before it starts.
+/// A summary of the hello replies that a starting member receives from the other nodes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StartupReplies {
     /// The member's newest incarnation that the cluster has committed.
@@ -56,7 +56,7 @@ pub(crate) struct MemberSettings {
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
     /// Whether log entries are replicated on streams, as in production.
-    pub(crate) streams: bool,
+    pub(crate) uses_streams: bool,
 }
 
 /// The member list and membership version, as stored in `node.toml`.
@@ -70,7 +70,7 @@ impl MemberList {
     /// The initial member list of a new cluster.
     pub(crate) fn initial(topology: Topology) -> Self {
         Self {
-            members: topology.plan(),
+            members: topology.raft_members(),
             version: MembershipVersion::default(),
         }
     }
@@ -84,8 +84,8 @@ impl MemberList {
 pub(crate) struct Member {
     pub(crate) id: NodeId,
     pub(crate) kind: MemberKind,
-    /// Follows the committed member list for as long as this member is in it.
-    pub(crate) list: MemberList,
+    /// The member's stored member list, updated from the committed one for as long as that includes this member.
+    pub(crate) stored_list: MemberList,
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
     /// The number of times that the member has started.
@@ -111,10 +111,10 @@ pub(crate) struct Process {
     now: Millis,
     /// The simulation time at which the member was last advanced.
     advanced_at: Millis,
-    /// If set, the member is not advanced until this time.
+    /// The simulation time until which the process is stalled, if it is.
     pub(crate) stalled_until: Option<Millis>,
-    inflows: ServerStreams,
-    recorder: Arc<Recorder>,
+    server_streams: ServerStreams,
+    recorder: Arc<ApplyRecorder>,
     // Drop order: tasks must be dropped before the resources that they use.
     runtime: tokio::runtime::Runtime,
     subsystem: Subsystem,
@@ -128,7 +128,7 @@ pub(crate) struct AppliedRecord {
     pub(crate) state: GroupState,
 }
 
-/// The state of a Raft group after an apply.
+/// The state of a Raft group after it applied an entry or snapshot.
 #[derive(Debug)]
 pub(crate) enum GroupState {
     Control(Box<ControlState>),
@@ -136,10 +136,10 @@ pub(crate) enum GroupState {
 }
 
 #[derive(Debug, Default)]
-struct Recorder(Mutex<Vec<AppliedRecord>>);
+struct ApplyRecorder(Mutex<Vec<AppliedRecord>>);
 
-impl Probe for Recorder {
-    fn applied(&self, position: LogLocation, content: AppliedContent, state: StateView<'_>) {
+impl ApplyObserver for ApplyRecorder {
+    fn on_applied(&self, position: LogLocation, content: AppliedContent, state: StateView<'_>) {
         let state = match state {
             StateView::Control(state) => GroupState::Control(Box::new(state.clone())),
             StateView::State(state) => GroupState::GroupState(state.into()),
@@ -153,11 +153,16 @@ impl Probe for Recorder {
 }
 
 impl Member {
-    pub(crate) const fn new(id: NodeId, kind: MemberKind, disk: Disk, list: MemberList) -> Self {
+    pub(crate) const fn new(
+        id: NodeId,
+        kind: MemberKind,
+        disk: Disk,
+        stored_list: MemberList,
+    ) -> Self {
         Self {
             id,
             kind,
-            list,
+            stored_list,
             disk,
             process: None,
             incarnation_count: 0,
@@ -178,36 +183,37 @@ impl Member {
             .start_paused(true)
             .build()
             .map_err(BootError::Runtime)?;
-        let recorder = Arc::<Recorder>::default();
+        let recorder = Arc::<ApplyRecorder>::default();
         let incarnation = Incarnation(self.incarnation_count * INCARNATION_STEP);
-        // With two members, each has everything that the other lacks, except entries that one committed alone.
-        let accept_outdated = self.list.members.len() <= 2;
+        // In a two-member cluster, the peer has every entry that an outdated store lacks, except those that one member
+        // committed alone.
+        let accept_outdated = self.stored_list.members.len() <= 2;
         let store_incarnation =
             self.disk
                 .open(incarnation, replies.committed_incarnation, accept_outdated);
-        let environment = Environment {
-            plan: self.plan(settings),
+        let environment = SimulatedEnvironment {
+            plan: self.cluster_plan(settings),
             incarnation,
             store_incarnation,
             store_is_behind: store_incarnation.is_some()
                 && store_incarnation < replies.committed_incarnation,
             started_isolated: replies.no_reply,
-            had_data: self.disk.has_quarantined_store() || self.list.version.is_committed(),
+            had_data: self.disk.has_quarantined_store() || self.stored_list.version.is_committed(),
             clock: {
                 let _inside = runtime.enter();
-                Clock::start_at(self.wall_clock(now))
+                Clock::start_at(self.wall_clock_ns(now))
             },
             store: self.disk.clone(),
             transport: Arc::new(SimTransport {
-                me: self.id,
+                local_id: self.id,
                 outbox: Arc::clone(outbox),
-                streams: settings.streams,
+                uses_streams: settings.uses_streams,
             }),
-            probe: Some(Arc::<Recorder>::clone(&recorder) as Arc<dyn Probe>),
+            apply_observer: Some(Arc::<ApplyRecorder>::clone(&recorder) as Arc<dyn ApplyObserver>),
         };
         let clock = environment.clock;
         let mut subsystem = Subsystem::default();
-        let (cluster, server) = runtime.block_on(start_in(environment, &mut subsystem))?;
+        let (cluster, server) = runtime.block_on(start_simulated(environment, &mut subsystem))?;
         self.process = Some(Process {
             cluster,
             server,
@@ -215,17 +221,17 @@ impl Member {
             now: Millis(0),
             advanced_at: now,
             stalled_until: None,
-            inflows: ServerStreams::default(),
+            server_streams: ServerStreams::default(),
             recorder,
             runtime,
             subsystem,
         });
-        if let (Some(process), Topology::Exchange) = (&self.process, settings.topology) {
+        if let (Some(process), Topology::MemberReplacement) = (&self.process, settings.topology) {
             let cluster = process.cluster.clone();
             process.spawn(async move {
                 loop {
                     tokio::time::sleep(HOUSEKEEPING_INTERVAL).await;
-                    remove_leaving(&cluster.control, &cluster.state).await;
+                    remove_leaving_members(&cluster.control, &cluster.state).await;
                     release_removed_port_blocks(&cluster.control).await;
                 }
             });
@@ -235,19 +241,19 @@ impl Member {
 
     /// The member's wall clock in Unix nanoseconds. It is off by up to half an hour in each incarnation, so it can go
     /// backwards across restarts.
-    fn wall_clock(&self, now: Millis) -> u64 {
-        const TEN_MINUTES: u64 = 600 * 1_000_000_000;
+    fn wall_clock_ns(&self, now: Millis) -> u64 {
+        const TEN_MINUTES_NS: u64 = 600 * 1_000_000_000;
         let wrong = (u64::from(self.id.0) + u64::from(self.incarnation_count) * 3) % 7;
-        START_UNIX_NS + now.0 * 1_000_000 + wrong * TEN_MINUTES - 3 * TEN_MINUTES
+        START_UNIX_NS + now.0 * 1_000_000 + wrong * TEN_MINUTES_NS - 3 * TEN_MINUTES_NS
     }
 
-    fn plan(&self, settings: &MemberSettings) -> ClusterPlan {
+    fn cluster_plan(&self, settings: &MemberSettings) -> ClusterPlan {
         ClusterPlan {
-            cluster_id: CLUSTER.to_owned(),
+            cluster_id: CLUSTER_NAME.to_owned(),
             local_id: self.id,
-            members: self.list.members.clone(),
-            membership_version: self.list.version,
-            listen: Listen::Addresses(Vec::new()),
+            members: self.stored_list.members.clone(),
+            membership_version: self.stored_list.version,
+            listen: ListenSockets::Addresses(Vec::new()),
             data_dir: "(simulated)".into(),
             store: raft::StoreKind::default(),
             tls: None,
@@ -261,10 +267,10 @@ impl Member {
         let Some(process) = &self.process else {
             return;
         };
-        let (members, version) = process.inspect(|cluster| cluster.control.roster());
+        let (members, version) = process.inspect(|cluster| cluster.control.member_list());
         let list = MemberList { members, version };
         if list.contains(self.id) {
-            self.list = list;
+            self.stored_list = list;
         }
     }
 
@@ -303,13 +309,13 @@ impl Process {
     }
 
     /// Advances the member's clock at once, so that all timers in between fire together.
-    pub(crate) fn jump(&mut self, by: Millis) {
+    pub(crate) fn jump_clock(&mut self, by: Millis) {
         self.now += by;
         self.runtime.block_on(tokio::time::advance(by.duration()));
     }
 
     /// Delivers a request to the member. The reply is queued in `outbox` in the given envelope.
-    pub(crate) fn deliver(
+    pub(crate) fn deliver_request(
         &self,
         request: EncodedRequest,
         mut envelope: Envelope,
@@ -317,7 +323,7 @@ impl Process {
     ) {
         let (server, outbox) = (self.server.clone(), Arc::clone(outbox));
         self.spawn(async move {
-            envelope.body = Body::Reply(request.dispatch(&server).await);
+            envelope.body = MessageBody::Reply(request.dispatch(&server).await);
             outbox.lock().messages.push(envelope);
         });
     }
@@ -329,23 +335,25 @@ impl Process {
         envelope: Envelope,
         outbox: &Arc<Mutex<Outbox>>,
     ) {
-        let task = self.inflows.arrived(part, envelope, &self.server, outbox);
+        let task = self
+            .server_streams
+            .handle_frame(part, envelope, &self.server, outbox);
         if let Some(task) = task {
             self.spawn(task);
         }
     }
 
     /// The member's reply to a hello request.
-    pub(crate) fn hello(&self, request: &HelloRequest) -> Option<HelloReply> {
+    pub(crate) fn reply_to_hello(&self, request: &HelloRequest) -> Option<HelloReply> {
         let _inside = self.runtime.enter();
-        self.server.hello(request).ok()
+        self.server.handle_hello(request).ok()
     }
 
     /// Resumes the member after a stall, and advances its clock by the time missed.
-    pub(crate) fn wake(&mut self, now: Millis) {
+    pub(crate) fn resume_after_stall(&mut self, now: Millis) {
         if self.stalled_until.take().is_some() {
             let missed = now - self.advanced_at;
-            self.jump(missed);
+            self.jump_clock(missed);
             self.advanced_at = now;
         }
     }
@@ -362,7 +370,7 @@ impl Process {
         look(&self.cluster)
     }
 
-    /// Takes the records of everything applied since the last call.
+    /// Returns and clears the records of the entries and snapshots that the member applied since the last call.
     pub(crate) fn take_applied(&self) -> Vec<AppliedRecord> {
         std::mem::take(&mut self.recorder.0.lock())
     }
@@ -378,7 +386,7 @@ pub(crate) enum BootError {
 }
 
 /// The default Raft timers, with the proposal timeout `propose`, adjusted for a witness at round-trip time `rtt`.
-pub(crate) fn timing(propose: Millis, rtt: Millis) -> Timing {
+pub(crate) fn raft_timing(propose: Millis, rtt: Millis) -> Timing {
     let timing = Timing {
         propose_timeout: propose.duration(),
         ..Timing::default()
@@ -392,14 +400,14 @@ pub(crate) fn timing(propose: Millis, rtt: Millis) -> Timing {
     }
 }
 
-/// Raft limits with a short log, so that returning members need snapshots as often as entries. A small `batch` lets a
-/// few sessions fill batches and a lone node's log, as on a busy router.
-pub(crate) fn limits(snapshot_interval: u64, batch: Option<usize>) -> Limits {
+/// Raft limits with a short log, so that restarted members need snapshots as often as entries. A small `batch` lets a
+/// few sessions fill a batch, as on a busy router.
+pub(crate) fn raft_limits(snapshot_interval: u64, batch: Option<usize>) -> Limits {
     let usual = Limits::default();
     Limits {
         snapshot_interval,
         control_snapshot_interval: snapshot_interval,
-        batch: batch.unwrap_or(usual.batch),
+        max_batch_changes: batch.unwrap_or(usual.max_batch_changes),
         ..usual
     }
 }

@@ -10,9 +10,9 @@ use crate::member::{Member, Process};
 /// An action of the simulated operator.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum OperatorAction {
-    /// Start the member again.
+    /// Restart the member, because one of its Raft groups has stopped.
     Restart(NodeId),
-    /// Force a quorum, because the policy's conditions are met.
+    /// Force a quorum on the node, because the conditions of the quorum-loss policy are met.
     ForceQuorumByPolicy(NodeId),
     /// Force a quorum on an operator's request.
     ForceQuorumByOperator(NodeId),
@@ -21,7 +21,7 @@ pub(crate) enum OperatorAction {
 /// Periodically restarts members on which a Raft group has stopped.
 #[derive(Debug, Default)]
 pub(crate) struct Operator {
-    next: Millis,
+    next_check_at: Millis,
 }
 
 /// Interval between the operator's checks.
@@ -34,10 +34,10 @@ impl Operator {
         now: Millis,
         members: &mut [Member],
     ) -> Vec<OperatorAction> {
-        if now < self.next {
+        if now < self.next_check_at {
             return Vec::new();
         }
-        self.next = now + CHECK_INTERVAL;
+        self.next_check_at = now + CHECK_INTERVAL;
         let mut orders = Vec::new();
         for member in members {
             let id = member.id;

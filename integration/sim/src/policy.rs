@@ -27,27 +27,27 @@ const TIE_BREAKER: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
 
 /// The simulated state of the LAN and the tie-breakers.
 #[derive(Debug, Default)]
-pub(crate) struct Site {
+pub(crate) struct SiteState {
     /// Whether VRRP advertisements between the nodes are dropped.
-    pub(crate) lan_is_cut: bool,
+    pub(crate) drops_advertisements: bool,
     /// Nodes that cannot reach any tie-breaker.
     pub(crate) without_tie_breaker: BTreeSet<NodeId>,
 }
 
 /// The forced-quorum policy state machines of all nodes.
 #[derive(Debug)]
-pub(crate) struct Policies {
+pub(crate) struct QuorumLossPolicies {
     policy: QuorumLossPolicy,
-    /// Keyed by node and incarnation, because a policy keeps no state across restarts.
+    /// The forced-quorum state machine of each node incarnation. A machine keeps no state across restarts.
     machines: BTreeMap<(NodeId, u32), ForceQuorumMachine>,
-    next: Millis,
+    next_evaluation_at: Millis,
 }
 
-impl Policies {
-    /// Picks the run's policy. If `can_force` is set, most runs force a quorum automatically; the others need an
-    /// operator.
+impl QuorumLossPolicies {
+    /// Picks the run's quorum-loss policy. If `can_force` is set, most runs force a quorum automatically; the others
+    /// need an operator.
     pub(crate) fn new(can_force: bool, mut random: Random) -> Self {
-        let policy = if can_force && random.happens(850) {
+        let policy = if can_force && random.chance_permille(850) {
             let hold = Duration::from_millis(random.between(300, 2_500));
             QuorumLossPolicy::Survive { hold }
         } else {
@@ -56,24 +56,25 @@ impl Policies {
         Self {
             policy,
             machines: BTreeMap::new(),
-            next: Millis(0),
+            next_evaluation_at: Millis(0),
         }
     }
 
-    /// Evaluates the policy of every running node, if an evaluation is due.
+    /// Evaluates the quorum-loss policy of every running node if an evaluation is due, and returns the resulting
+    /// forced-quorum actions.
     pub(crate) fn due_actions(
         &mut self,
         now: Millis,
         members: &[Member],
-        (network, site): (&Network, &Site),
+        (network, site): (&Network, &SiteState),
     ) -> Vec<OperatorAction> {
-        if self.policy == QuorumLossPolicy::Freeze || now < self.next {
+        if self.policy == QuorumLossPolicy::Freeze || now < self.next_evaluation_at {
             return Vec::new();
         }
-        self.next = now + EVALUATION_INTERVAL;
+        self.next_evaluation_at = now + EVALUATION_INTERVAL;
         let mut orders = Vec::new();
         for member in members.iter().filter(|member| is_running(member)) {
-            let facts = facts(member, members, (network, site));
+            let facts = quorum_facts(member, members, (network, site));
             let machine = self
                 .machines
                 .entry((member.id, member.incarnation_count))
@@ -97,12 +98,16 @@ fn is_running(member: &Member) -> bool {
     process.is_some_and(|process| process.stalled_until.is_none())
 }
 
-fn facts(local: &Member, members: &[Member], (network, site): (&Network, &Site)) -> QuorumFacts {
+fn quorum_facts(
+    local: &Member,
+    members: &[Member],
+    (network, site): (&Network, &SiteState),
+) -> QuorumFacts {
     let mut others = members.iter().filter(|other| other.id != local.id);
     let speaking = |other: &&Member| is_running(other);
     let peer = others.find(speaking);
-    let on_link = peer.filter(|peer| network.is_open(peer.id, local.id));
-    let on_lan = peer.filter(|peer| !site.lan_is_cut && is_active(peer));
+    let on_link = peer.filter(|peer| network.is_link_up(peer.id, local.id));
+    let on_lan = peer.filter(|peer| !site.drops_advertisements && is_active(peer));
     let quorum = local.process.as_ref().is_some_and(|process| {
         process.inspect(|cluster| cluster.control.status().health == Health::Ok)
     });

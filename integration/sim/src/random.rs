@@ -5,7 +5,7 @@
 pub struct Random(u64);
 
 impl Random {
-    /// The stream of `seed`.
+    /// Creates a generator seeded with `seed`.
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -14,12 +14,12 @@ impl Random {
     #[must_use]
     pub const fn fork(&self, purpose: u64) -> Self {
         let mut fork = Self(self.0 ^ purpose.wrapping_mul(0xd6e8_feb8_6659_fd93));
-        let _mixed = fork.next();
+        let _mixed = fork.next_u64();
         fork
     }
 
     /// The next random 64-bit number.
-    pub const fn next(&mut self) -> u64 {
+    pub const fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -29,7 +29,7 @@ impl Random {
     /// A random number below `bound`, or 0 if `bound` is 0.
     pub const fn below(&mut self, bound: u64) -> u64 {
         // The modulo bias is negligible here.
-        match self.next().checked_rem(bound) {
+        match self.next_u64().checked_rem(bound) {
             Some(number) => number,
             None => 0,
         }
@@ -41,7 +41,7 @@ impl Random {
     }
 
     /// Returns true with a probability of `permille` per thousand.
-    pub const fn happens(&mut self, permille: u64) -> bool {
+    pub const fn chance_permille(&mut self, permille: u64) -> bool {
         self.below(1_000) < permille
     }
 
@@ -62,8 +62,8 @@ mod tests {
         let mut origin = Random::new(1);
         let mut fork = origin.fork(1);
         let mut other = origin.fork(2);
-        let numbers = [origin.next(), fork.next(), other.next()];
-        assert_eq!(Random::new(1).next(), numbers[0]);
+        let numbers = [origin.next_u64(), fork.next_u64(), other.next_u64()];
+        assert_eq!(Random::new(1).next_u64(), numbers[0]);
         assert!(numbers[0] != numbers[1] && numbers[1] != numbers[2]);
     }
 }

@@ -2,7 +2,7 @@
 
 /// A range of consecutive seeds that does not overflow `u64`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Seeds {
+pub struct SeedRange {
     first: u64,
     count: u64,
 }
@@ -20,7 +20,7 @@ pub struct BeyondLastSeed {
     count: u64,
 }
 
-impl Seeds {
+impl SeedRange {
     /// `count` seeds, `first` being the first. A range that began anew at zero would be one that nobody
     /// asked for, so it is none.
     pub const fn starting_at(first: u64, count: u64) -> Result<Self, BeyondLastSeed> {
@@ -54,18 +54,18 @@ mod tests {
 
     #[test]
     fn seed_range_may_end_at_u64_max_but_not_overflow() {
-        let last = Seeds::starting_at(u64::MAX - 1, 2).unwrap();
+        let last = SeedRange::starting_at(u64::MAX - 1, 2).unwrap();
         let seeds = [last.nth(0), last.nth(1), last.nth(2)];
         assert_eq!(seeds, [Some(u64::MAX - 1), Some(u64::MAX), None]);
-        assert!(Seeds::starting_at(0, u64::MAX).is_ok());
-        assert!(Seeds::starting_at(u64::MAX, 1).is_ok());
-        assert!(Seeds::starting_at(1, u64::MAX).is_ok());
-        assert!(Seeds::starting_at(2, u64::MAX).is_err());
+        assert!(SeedRange::starting_at(0, u64::MAX).is_ok());
+        assert!(SeedRange::starting_at(u64::MAX, 1).is_ok());
+        assert!(SeedRange::starting_at(1, u64::MAX).is_ok());
+        assert!(SeedRange::starting_at(2, u64::MAX).is_err());
     }
 
     #[test]
     fn overflowing_seed_range_error_suggests_a_fix() {
-        let refused = Seeds::starting_at(u64::MAX - 1, 3).unwrap_err();
+        let refused = SeedRange::starting_at(u64::MAX - 1, 3).unwrap_err();
         assert_eq!(
             refused.to_string(),
             "3 seeds from 18446744073709551614 exceed the last seed, \

@@ -3,16 +3,16 @@
 use crate::clock::Millis;
 use crate::fault::Fault;
 use crate::topology::Topology;
-use crate::world::{Violation, planned_faults, run_with};
+use crate::world::{Violation, planned_faults, run_with_faults};
 
 /// A minimal set of faults that reproduces an invariant violation.
 #[derive(Clone, Debug)]
 pub struct MinimalFailure {
-    /// The remaining faults and their times. Without any one of them, the invariant holds.
+    /// The minimal faults with their injection times. If any one is removed, the invariant holds.
     pub faults: Vec<(Millis, Fault)>,
     /// The number of faults in the seed's full schedule.
     pub original_count: usize,
-    /// The violation that the remaining faults cause.
+    /// The invariant violation that the minimal faults cause.
     pub violation: Violation,
 }
 
@@ -20,7 +20,7 @@ pub struct MinimalFailure {
 /// violates none.
 pub fn shrink(topology: Topology, seed: u64) -> Option<MinimalFailure> {
     let all = planned_faults(topology, seed);
-    let outcome = |faults: &[_]| run_with(topology, seed, faults).outcome.err();
+    let outcome = |faults: &[_]| run_with_faults(topology, seed, faults).outcome.err();
     let broken = outcome(&all)?.invariant;
     let original_count = all.len();
     let faults = minimize(all, |faults| {
@@ -66,12 +66,16 @@ mod tests {
     #[test]
     fn explicit_fault_list_reproduces_the_seeded_run() {
         let (topology, seed) = (Topology::PairWitness, 1);
-        let figures = |run: crate::Run| (run.simulated, run.answers);
+        let figures = |run: crate::RunResult| (run.simulated_time, run.reply_count);
         let whole = figures(crate::run(topology, seed, crate::Trace::default()));
         assert_eq!(
-            figures(run_with(topology, seed, &planned_faults(topology, seed))),
+            figures(run_with_faults(
+                topology,
+                seed,
+                &planned_faults(topology, seed)
+            )),
             whole
         );
-        assert_ne!(figures(run_with(topology, seed, &[])), whole);
+        assert_ne!(figures(run_with_faults(topology, seed, &[])), whole);
     }
 }

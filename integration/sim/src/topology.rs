@@ -14,11 +14,11 @@ pub enum Topology {
     /// Nodes 1 and 2 without a witness. If either fails, there is no quorum and nothing commits.
     Pair,
     /// Nodes 1 and 2 without a witness, where the policy or an operator may force a quorum on one node.
-    PairSurvivor,
+    PairForcedQuorum,
     /// Nodes 1 and 2 and witness 3, where an isolated node may force a quorum while the other two continue.
-    WitnessSurvivor,
+    WitnessForcedQuorum,
     /// Nodes 1 and 2 and witness 3, where an operator removes members and joins new ones.
-    Exchange,
+    MemberReplacement,
 }
 
 /// The error for an unknown topology name.
@@ -33,9 +33,9 @@ impl Topology {
     pub const ALL: [Self; 5] = [
         Self::PairWitness,
         Self::Pair,
-        Self::PairSurvivor,
-        Self::WitnessSurvivor,
-        Self::Exchange,
+        Self::PairForcedQuorum,
+        Self::WitnessForcedQuorum,
+        Self::MemberReplacement,
     ];
 
     /// The topology's name on the command line.
@@ -43,17 +43,17 @@ impl Topology {
         match self {
             Self::PairWitness => "pair-witness",
             Self::Pair => "pair",
-            Self::PairSurvivor => "pair-survivor",
-            Self::WitnessSurvivor => "witness-survivor",
-            Self::Exchange => "exchange",
+            Self::PairForcedQuorum => "pair-survivor",
+            Self::WitnessForcedQuorum => "witness-survivor",
+            Self::MemberReplacement => "exchange",
         }
     }
 
     /// Whether a node may force a quorum in this topology.
     pub const fn can_force_quorum(self) -> bool {
         match self {
-            Self::PairSurvivor | Self::WitnessSurvivor => true,
-            Self::PairWitness | Self::Pair | Self::Exchange => false,
+            Self::PairForcedQuorum | Self::WitnessForcedQuorum => true,
+            Self::PairWitness | Self::Pair | Self::MemberReplacement => false,
         }
     }
 
@@ -62,11 +62,14 @@ impl Topology {
         match self {
             Self::PairWitness => false,
             // Between a removal and the next join, the cluster has only two members.
-            Self::Pair | Self::PairSurvivor | Self::WitnessSurvivor | Self::Exchange => true,
+            Self::Pair
+            | Self::PairForcedQuorum
+            | Self::WitnessForcedQuorum
+            | Self::MemberReplacement => true,
         }
     }
 
-    /// The members with their kinds.
+    /// The ID and kind, node or witness, of each initial member of the topology.
     pub const fn members(self) -> &'static [(NodeId, MemberKind)] {
         const MEMBERS: [(NodeId, MemberKind); 3] = [
             (NodeId(1), MemberKind::Node),
@@ -74,13 +77,13 @@ impl Topology {
             (NodeId(3), MemberKind::Witness),
         ];
         match self {
-            Self::PairWitness | Self::WitnessSurvivor | Self::Exchange => &MEMBERS,
-            Self::Pair | Self::PairSurvivor => MEMBERS.split_at(2).0,
+            Self::PairWitness | Self::WitnessForcedQuorum | Self::MemberReplacement => &MEMBERS,
+            Self::Pair | Self::PairForcedQuorum => MEMBERS.split_at(2).0,
         }
     }
 
     /// The members for a `ClusterPlan`. They have no addresses, since the network is simulated.
-    pub fn plan(self) -> Vec<Member> {
+    pub fn raft_members(self) -> Vec<Member> {
         let member = |(id, kind): &(NodeId, MemberKind)| Member {
             id: *id,
             name: Name::from(format!("node-{id}")),

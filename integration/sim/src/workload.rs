@@ -16,21 +16,21 @@ use crate::clock::Millis;
 use crate::random::Random;
 
 /// A marker in every configuration text and session record, which must never reach the witness.
-pub(crate) const SECRET: &str = "set secret";
+pub(crate) const PAYLOAD_MARKER: &str = "set secret";
 /// The redundancy groups whose active role the nodes claim.
-const GROUPS: [&str; 2] = ["lan-wan", "dmz"];
+const REDUNDANCY_GROUPS: [&str; 2] = ["lan-wan", "dmz"];
 /// The external NAT addresses whose port blocks the nodes claim.
-const ADDRESSES: [IpAddr; 2] = [
+const NAT_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(198, 51, 100, 1)),
     IpAddr::V4(Ipv4Addr::new(198, 51, 100, 2)),
 ];
 
 /// The number of distinct neighbour addresses.
 const NEIGHBOR_COUNT: u64 = 9;
-/// Session changes per thousand that delete the session.
+/// The share of generated session changes, per thousand, that delete the session.
 const SESSION_END_PERMILLE: u64 = 400;
 
-/// Number of a request in its run.
+/// The sequence number of a request within its simulation run.
 pub type RequestId = u64;
 
 /// A command that a node proposed to the control group.
@@ -46,11 +46,11 @@ pub struct Request {
     pub command: ControlCommand,
 }
 
-/// The outcome that a node received.
+/// The result of a proposal to the control group, as the proposing node received it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum RequestOutcome {
     /// The command was committed, with this outcome.
-    Outcome(ControlOutcome),
+    Committed(ControlOutcome),
     /// The command may or may not be committed, now or later.
     Unknown,
     /// The command was never proposed.
@@ -60,7 +60,7 @@ pub enum RequestOutcome {
 impl From<Result<ControlOutcome, ProposeError>> for RequestOutcome {
     fn from(result: Result<ControlOutcome, ProposeError>) -> Self {
         match result {
-            Ok(outcome) => Self::Outcome(outcome),
+            Ok(outcome) => Self::Committed(outcome),
             Err(ProposeError::Unknown { .. }) => Self::Unknown,
             Err(
                 ProposeError::NoLeader { .. }
@@ -80,7 +80,7 @@ pub struct OpenedSession {
     pub node: NodeId,
     /// The incarnation of the node that opened the session.
     pub incarnation: u32,
-    /// The last version that was accepted for publication.
+    /// The latest version of the session that the state group accepted for replication.
     pub version: u32,
     /// Whether the last published version deletes the session.
     pub ended: bool,
@@ -96,7 +96,7 @@ impl OpenedSession {
                 version: self.version,
             }
         } else {
-            SessionChange::Put(record(self))
+            SessionChange::Put(session_record(self))
         }
     }
 
@@ -119,12 +119,12 @@ pub(crate) struct Workload {
     random: Random,
     /// Whether requests come fast enough to overflow the configuration history, as from scripts.
     is_busy: bool,
-    requests: u64,
-    sessions: u64,
-    /// Sessions that were accepted for publication.
+    request_count: u64,
+    session_count: u64,
+    /// The sessions that the state group accepted for replication.
     pub(crate) opened: Vec<OpenedSession>,
     /// The outcomes received since the simulator last collected them.
-    pub(crate) answered: Arc<Mutex<Vec<(RequestId, RequestOutcome)>>>,
+    pub(crate) received_outcomes: Arc<Mutex<Vec<(RequestId, RequestOutcome)>>>,
 }
 
 impl Workload {
@@ -132,26 +132,31 @@ impl Workload {
         Self {
             random,
             is_busy,
-            requests: 0,
-            sessions: 0,
+            request_count: 0,
+            session_count: 0,
             opened: Vec::new(),
-            answered: Arc::default(),
+            received_outcomes: Arc::default(),
         }
     }
 
     /// The random delay until the next request.
-    pub(crate) const fn pause(&mut self) -> Millis {
+    pub(crate) const fn next_request_delay(&mut self) -> Millis {
         let longest = if self.is_busy { 15 } else { 160 };
         Millis(self.random.between(5, longest))
     }
 
     /// Generates the next request of `node`, based on its local state.
-    pub(crate) fn request(&mut self, node: NodeId, now: Millis, cluster: &Cluster) -> Request {
+    pub(crate) fn random_request(
+        &mut self,
+        node: NodeId,
+        now: Millis,
+        cluster: &Cluster,
+    ) -> Request {
         let state = cluster.control.state();
         let command = match self.random.below(10) {
-            0..=4 => self.commit(node, cluster),
+            0..=4 => self.set_config_command(node, cluster),
             5 | 6 => {
-                let group = Name::from(self.random.pick(&GROUPS).unwrap_or("lan-wan"));
+                let group = Name::from(self.random.pick(&REDUNDANCY_GROUPS).unwrap_or("lan-wan"));
                 let current = state.role(&group).map_or(Epoch::NONE, |role| role.epoch);
                 ControlCommand::TakeRole {
                     epoch: current.next_for(node),
@@ -160,13 +165,13 @@ impl Workload {
                 }
             }
             _ => {
-                let [first, _] = ADDRESSES;
-                let address = self.random.pick(&ADDRESSES).unwrap_or(first);
-                let held = state.granted(node, address).len();
+                let [first, _] = NAT_ADDRESSES;
+                let address = self.random.pick(&NAT_ADDRESSES).unwrap_or(first);
+                let held = state.granted_port_blocks(node, address).len();
                 ControlCommand::ClaimPortBlocks {
                     node,
                     address,
-                    held: u16::try_from(held).unwrap_or(u16::MAX),
+                    known_block_count: u16::try_from(held).unwrap_or(u16::MAX),
                     count: u16::try_from(self.random.between(1, 3)).unwrap_or(1),
                 }
             }
@@ -174,44 +179,44 @@ impl Workload {
         self.new_request(node, now, command)
     }
 
-    /// A configuration commit of `node`.
+    /// Generates the configuration commit that `node` must complete at the end of a run.
     pub(crate) fn final_commit(&mut self, node: NodeId, now: Millis, cluster: &Cluster) -> Request {
-        let command = self.commit(node, cluster);
+        let command = self.set_config_command(node, cluster);
         self.new_request(node, now, command)
     }
 
-    fn commit(&self, node: NodeId, cluster: &Cluster) -> ControlCommand {
-        let number = self.requests + 1;
+    fn set_config_command(&self, node: NodeId, cluster: &Cluster) -> ControlCommand {
+        let number = self.request_count + 1;
         ControlCommand::SetConfig {
             base: cluster.control.state().revision(),
-            text: format!("{SECRET} {number}"),
+            text: format!("{PAYLOAD_MARKER} {number}"),
             author: format!("operator at {node}"),
             at_unix_ms: number,
         }
     }
 
     const fn new_request(&mut self, node: NodeId, at: Millis, command: ControlCommand) -> Request {
-        self.requests += 1;
+        self.request_count += 1;
         Request {
-            id: self.requests,
+            id: self.request_count,
             node,
             at,
             command,
         }
     }
 
-    /// Opens a few sessions on `node`, and learns a neighbour.
+    /// Opens a few sessions on `node`, and publishes them and one neighbour entry to the state group.
     pub(crate) fn open_sessions(&mut self, node: NodeId, incarnation: u32, cluster: &Cluster) {
         for _ in 0..self.random.between(1, 8) {
-            self.sessions += 1;
+            self.session_count += 1;
             let opened = OpenedSession {
-                id: SessionId(u128::from(self.sessions)),
+                id: SessionId(u128::from(self.session_count)),
                 node,
                 incarnation,
                 version: 1,
                 ended: false,
             };
-            if publish(&opened, cluster) {
+            if publish_session(&opened, cluster) {
                 self.opened.push(opened);
             }
         }
@@ -243,7 +248,7 @@ impl Workload {
                 .collect();
             let count = u64::try_from(own.len()).unwrap_or(u64::MAX);
             let index = usize::try_from(self.random.below(count)).unwrap_or_default();
-            let ends = self.random.happens(SESSION_END_PERMILLE);
+            let ends = self.random.chance_permille(SESSION_END_PERMILLE);
             let Some(opened) = own.get_mut(index) else {
                 break;
             };
@@ -252,7 +257,7 @@ impl Workload {
                 ended: ends,
                 ..**opened
             };
-            if publish(&next, cluster) {
+            if publish_session(&next, cluster) {
                 **opened = next;
                 changed.push(next);
             }
@@ -262,12 +267,12 @@ impl Workload {
 }
 
 /// Publishes the current version of a session. Returns whether the state group accepted it.
-fn publish(opened: &OpenedSession, cluster: &Cluster) -> bool {
+fn publish_session(opened: &OpenedSession, cluster: &Cluster) -> bool {
     let change = opened.change();
     cluster.state.publish(vec![change], Vec::new()).is_ok()
 }
 
-fn record(opened: &OpenedSession) -> SessionRecord {
+fn session_record(opened: &OpenedSession) -> SessionRecord {
     let owner = opened.node;
     let inside = Endpoint::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 9)), 4_000);
     let outside = Endpoint::new(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 9)), 53);
@@ -290,7 +295,7 @@ fn record(opened: &OpenedSession) -> SessionRecord {
         ingress: Giid(1),
         forward_hop: hop(2, outside.ip),
         reverse_hop: hop(1, inside.ip),
-        service: Name::from(SECRET),
+        service: Name::from(PAYLOAD_MARKER),
         tenant: None,
         tcp: None,
         established: true,

@@ -6,22 +6,22 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use raft::test_support::{Mutant, choose};
+use raft::test_support::{Mutant, enable_mutant};
 use sim::fault::Fault;
 use sim::{Millis, Topology, Trace};
 use types::NodeId;
 
 /// The number of seeds searched per mutant.
-const SEEDS: u64 = 500;
+const SEEDS_PER_MUTANT: u64 = 500;
 /// The number of seeds run in parallel.
 const THREADS: usize = 2;
 
 /// Asserts that some seed in some topology detects the planted bug.
 fn assert_caught(mutant: Mutant) {
-    search(mutant, &Topology::ALL, SEEDS);
+    assert_some_seed_fails(mutant, &Topology::ALL, SEEDS_PER_MUTANT);
 }
 
-fn search(mutant: Mutant, topologies: &[Topology], count: u64) {
+fn assert_some_seed_fails(mutant: Mutant, topologies: &[Topology], count: u64) {
     let is_caught = AtomicBool::new(false);
     let try_seed = |seed| {
         for &topology in topologies {
@@ -37,7 +37,7 @@ fn search(mutant: Mutant, topologies: &[Topology], count: u64) {
         for first in (1..=count).take(THREADS) {
             let (try_seed, is_caught) = (&try_seed, &is_caught);
             scope.spawn(move || {
-                choose(Some(mutant));
+                enable_mutant(Some(mutant));
                 let mut seeds = (first..=count).step_by(THREADS);
                 while !is_caught.load(Ordering::Relaxed)
                     && let Some(seed) = seeds.next()
@@ -53,15 +53,15 @@ fn search(mutant: Mutant, topologies: &[Topology], count: u64) {
     );
 }
 
-/// For a rare bug: tries the seed that last showed it. If the code has changed that history, searches the same
-/// topology and prints the seed to record.
+/// Asserts that the simulator detects a rare planted bug with a known seed. If that seed passes, searches the same
+/// topology and prints the new seed to record.
 fn assert_caught_by_seed((topology, seed): (Topology, u64), mutant: Mutant) {
-    choose(Some(mutant));
+    enable_mutant(Some(mutant));
     let known = sim::run(topology, seed, Trace::default());
-    choose(None);
+    enable_mutant(None);
     if known.outcome.is_ok() {
         println!("{mutant:?}: seed {seed} of {topology} does not show it any more");
-        search(mutant, &[topology], 5 * SEEDS);
+        assert_some_seed_fails(mutant, &[topology], 5 * SEEDS_PER_MUTANT);
     }
 }
 
@@ -81,7 +81,7 @@ fn simulator_detects_vote_granted_before_sync() {
 #[ignore = "full tier"]
 fn simulator_detects_replicating_to_the_witness_first() {
     assert_caught_by_seed(
-        (Topology::WitnessSurvivor, 10),
+        (Topology::WitnessForcedQuorum, 10),
         Mutant::WitnessReceivesFirst,
     );
 }
@@ -101,7 +101,7 @@ fn simulator_detects_two_nodes_bootstrapping_one_generation() {
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_port_block_claim_granted_twice() {
-    assert_caught(Mutant::ClaimIgnoresHeld);
+    assert_caught(Mutant::PortBlockGrantedTwice);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn simulator_detects_role_granted_with_an_older_epoch() {
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_commit_accepted_on_a_stale_base() {
-    assert_caught(Mutant::BaseUnchecked);
+    assert_caught(Mutant::BaseRevisionUnchecked);
 }
 
 #[test]
@@ -137,7 +137,10 @@ fn simulator_detects_loss_of_an_acknowledged_session_batch() {
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_lost_commits_of_a_superseded_generation() {
-    assert_caught_by_seed((Topology::WitnessSurvivor, 16), Mutant::QuarantineDropped);
+    assert_caught_by_seed(
+        (Topology::WitnessForcedQuorum, 16),
+        Mutant::QuarantineDropped,
+    );
 }
 
 #[test]
@@ -145,7 +148,7 @@ fn simulator_detects_lost_commits_of_a_superseded_generation() {
 fn simulator_detects_unreplicated_commits_discarded_with_the_log() {
     // Needs a run in which the others commit more than a log holds while one node may force a quorum.
     assert_caught_by_seed(
-        (Topology::WitnessSurvivor, 120),
+        (Topology::WitnessForcedQuorum, 120),
         Mutant::UnreplicatedCommitsPurged,
     );
 }
@@ -154,7 +157,7 @@ fn simulator_detects_unreplicated_commits_discarded_with_the_log() {
 #[ignore = "full tier"]
 fn simulator_detects_rejected_commit_applied_after_forced_quorum() {
     assert_caught_by_seed(
-        (Topology::WitnessSurvivor, 264),
+        (Topology::WitnessForcedQuorum, 264),
         Mutant::UncommittedTailIgnored,
     );
 }
@@ -163,24 +166,24 @@ fn simulator_detects_rejected_commit_applied_after_forced_quorum() {
 #[ignore = "full tier"]
 fn simulator_detects_restored_disk_accepted_as_current() {
     // Random faults rarely restore a disk from the time when its node was the only voter.
-    let (node, peer, down) = (NodeId(1), NodeId(2), Millis(200));
+    let (node, peer, downtime) = (NodeId(1), NodeId(2), Millis(200));
     let faults = [
         (Millis(1_500), Fault::Crash(peer, Millis(6_000))),
         (Millis(7_400), Fault::BackUpDisk(node)),
-        (Millis(9_000), Fault::Stop(node, down)),
+        (Millis(9_000), Fault::Stop(node, downtime)),
         (
             Millis(11_000),
             Fault::RestoreDisk {
                 node,
-                down,
+                downtime,
                 other_outage: None,
             },
         ),
     ];
-    let run = |seed| sim::run_with(Topology::PairSurvivor, seed, &faults).outcome;
-    choose(Some(Mutant::RestoredStoreTrusted));
+    let run = |seed| sim::run_with_faults(Topology::PairForcedQuorum, seed, &faults).outcome;
+    enable_mutant(Some(Mutant::RestoredStoreTrusted));
     let found = (1..=20).find_map(|seed| Some((seed, run(seed).err()?)));
-    choose(None);
+    enable_mutant(None);
     let (seed, violation) = found.expect("no seed shows the bug");
     println!("seed {seed}: {violation}");
     assert_eq!(run(seed), Ok(()), "the faults alone break an invariant");

@@ -1,7 +1,7 @@
 //! Checks that runs are deterministic, and that some seeds of each topology pass.
 
-use sim::campaign::{Campaign, StopAt};
-use sim::{Seeds, Topology, Trace};
+use sim::campaign::{Campaign, StopCondition};
+use sim::{SeedRange, Topology, Trace};
 
 /// Environment variable with the number of seeds per topology.
 const SEEDS_VARIABLE: &str = "TANDEM_SIM_SEEDS";
@@ -11,7 +11,7 @@ fn same_seed_produces_an_identical_trace() {
     for topology in Topology::ALL {
         let history = |seed| {
             let run = sim::run(topology, seed, Trace::recording());
-            (run.simulated, run.trace.into_text())
+            (run.simulated_time, run.trace.into_text())
         };
         let first = history(11);
         assert_eq!(history(11), first, "{topology}");
@@ -28,8 +28,12 @@ fn recording_a_trace_does_not_change_the_run() {
     let kept = sim::run(Topology::Pair, 13, Trace::recording());
     let not_kept = sim::run(Topology::Pair, 13, Trace::default());
     assert_eq!(
-        (kept.simulated, kept.recovered_in, kept.answers),
-        (not_kept.simulated, not_kept.recovered_in, not_kept.answers)
+        (kept.simulated_time, kept.recovery_time, kept.reply_count),
+        (
+            not_kept.simulated_time,
+            not_kept.recovery_time,
+            not_kept.reply_count
+        )
     );
 }
 
@@ -40,11 +44,11 @@ fn invariants_hold_for_the_first_seeds_of_every_topology() {
         .and_then(|seeds| seeds.parse().ok());
     let seeds = more.unwrap_or(2);
     let campaign = Campaign {
-        seeds: Seeds::starting_at(1, seeds).unwrap(),
+        seeds: SeedRange::starting_at(1, seeds).unwrap(),
         topologies: Topology::ALL.to_vec(),
         threads: 2,
     };
-    let report = campaign.run(StopAt::LastSeed, || {});
+    let report = campaign.run(StopCondition::LastSeed, || {});
     assert!(report.failures.is_empty(), "{:#?}", report.failures);
     for tally in report.topologies.values() {
         assert_eq!(tally.seeds, seeds);
@@ -52,7 +56,7 @@ fn invariants_hold_for_the_first_seeds_of_every_topology() {
     }
 }
 
-/// Regression test: each of these seeds exposed the bug described above it.
+/// Regression test: reruns seeds that each exposed a bug, and checks that no invariant is violated.
 #[test]
 #[ignore = "full tier"]
 fn regression_seeds_violate_no_invariant() {
@@ -73,17 +77,17 @@ fn regression_seeds_violate_no_invariant() {
         // Only the witness had an entry that the leader had lost, and it never voted again.
         (Topology::PairWitness, 675),
         // After a forced quorum, a node treated entries as committed that the other cluster generation never had.
-        (Topology::PairSurvivor, 20_298),
+        (Topology::PairForcedQuorum, 20_298),
         // Candidates kept for a superseded cluster generation were lost when the keeping generation was superseded too.
-        (Topology::PairSurvivor, 22_989),
+        (Topology::PairForcedQuorum, 22_989),
         // Two generations of the state group had the same number.
-        (Topology::PairSurvivor, 20_352),
+        (Topology::PairForcedQuorum, 20_352),
         // A member that became leader before it was fully admitted kept sending join requests forever.
         (Topology::Pair, 21_667),
         (Topology::Pair, 22_144),
     ];
     for (topology, seed) in found {
-        let run = sim::run_plain(topology, seed, Trace::default());
+        let run = sim::run_random_faults_only(topology, seed, Trace::default());
         assert_eq!(run.outcome, Ok(()), "{topology}, seed {seed}");
     }
     let found_with_scenarios = [
@@ -103,34 +107,34 @@ fn regression_seeds_violate_no_invariant() {
         // A session deletion was published to a finished state generation and not to the next one.
         (Topology::PairWitness, 3_981),
         // A leader that was being removed sent the witness entries that the remaining node never received.
-        (Topology::Exchange, 102),
+        (Topology::MemberReplacement, 102),
         // A newly added learner could not be removed, and the log grew by five entries per second.
-        (Topology::Exchange, 301),
+        (Topology::MemberReplacement, 301),
         // The only voting node was removed, leaving the witness alone.
-        (Topology::Exchange, 238),
+        (Topology::MemberReplacement, 238),
         // Followers reported a healthy group although their leader had permanently lost its quorum.
-        (Topology::Exchange, 334),
+        (Topology::MemberReplacement, 334),
         // A member removed from the control group first never learned that it had to leave the state group.
-        (Topology::Exchange, 2_009),
+        (Topology::MemberReplacement, 2_009),
         // A node that had just started knew no state group members, and removed from the list a member that voted
         // there.
-        (Topology::Exchange, 101_502),
+        (Topology::MemberReplacement, 101_502),
         // A leader that was being removed lacked a vote, and its followers reported a healthy group.
-        (Topology::Exchange, 100_720),
+        (Topology::MemberReplacement, 100_720),
         // The state group's leader was to be removed but was not in the control group, so it was never notified.
-        (Topology::Exchange, 33_009_870),
-        (Topology::Exchange, 34_001_384),
+        (Topology::MemberReplacement, 33_009_870),
+        (Topology::MemberReplacement, 34_001_384),
         // A witness returned to the cluster generation that it had just left, where its vote implied a log that it no
         // longer had.
-        (Topology::WitnessSurvivor, 31_000_999),
+        (Topology::WitnessForcedQuorum, 31_000_999),
         // A commit was reported as stale while its first attempt was in the log of a node that then forced a quorum and
         // applied it.
-        (Topology::WitnessSurvivor, 31_002_766),
+        (Topology::WitnessForcedQuorum, 31_002_766),
         // A node was removed while stalled and then received an earlier grant; the invariant treated it as a member.
-        (Topology::Exchange, 36_001_976),
+        (Topology::MemberReplacement, 36_001_976),
         // A lone node built a snapshot while the entries of the previous one were not yet purged.
         (Topology::PairWitness, 288),
-        (Topology::Exchange, 357),
+        (Topology::MemberReplacement, 357),
     ];
     for (topology, seed) in found_with_scenarios {
         let run = sim::run(topology, seed, Trace::default());

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::reply::{list, number, string_field};
+use integration::reply::{array_field, string_field, u64_field};
 use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[case!(ha_actors_of_a_settled_pair_do_not_poll)];
 
 /// The most events that each actor may handle for each session audit, which runs once a second.
-const LIMITS: [(&str, u64); 10] = [
+const MAX_EVENTS_PER_AUDIT: [(&str, u64); 10] = [
     ("takeover", 0),
     ("role-recorder", 0),
     ("confirmation", 0),
@@ -27,21 +27,21 @@ const LIMITS: [(&str, u64); 10] = [
     ("health", 6),
     ("placement", 6),
 ];
-const WINDOW: Duration = Duration::from_secs(4);
+const SAMPLE_WINDOW: Duration = Duration::from_secs(4);
 
 fn ha_actors_of_a_settled_pair_do_not_poll(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     for side in [active.other(), active] {
         wait::until("a period without polling", || {
             let before = event_counts(&pair, side)?;
-            std::thread::sleep(WINDOW);
+            std::thread::sleep(SAMPLE_WINDOW);
             let mut events = event_counts(&pair, side)?;
             for (name, count) in &mut events {
                 *count -= before.get(name).context("an actor has started late")?;
             }
             let count = |name| events.get(name).copied().context(name);
             let audits = count("session-audit")?;
-            for (name, limit) in LIMITS {
+            for (name, limit) in MAX_EVENTS_PER_AUDIT {
                 ensure!(count(name)? <= limit * audits, "{name}: {events:?}");
             }
             println!("{side:?}: {events:?}");
@@ -53,8 +53,8 @@ fn ha_actors_of_a_settled_pair_do_not_poll(sandbox: &Sandbox) -> Result<()> {
 
 fn event_counts(pair: &Pair, side: Side) -> Result<BTreeMap<String, u64>> {
     let reply = pair.show(side, "processors")?;
-    let actors = list(&reply, "actors").iter();
+    let actors = array_field(&reply, "actors").iter();
     Ok(actors
-        .map(|it| (string_field(it, "name"), number(it, "events")))
+        .map(|it| (string_field(it, "name"), u64_field(it, "events")))
         .collect())
 }

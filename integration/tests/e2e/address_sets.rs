@@ -13,69 +13,76 @@ use anyhow::{Context as _, Result, ensure};
 use integration::{Pair, PairOptions, reply, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Change;
+use lab::host::NetChange;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
 use serde_json::Value;
 
-use self::servers::Servers;
-use crate::TANDEM;
+use self::servers::MockServers;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_block_list_survives_bad_downloads_takeover_and_restart),
     case!(half_a_million_prefixes_reach_both_nodes_over_ipv6).slow(),
 ];
 
-const FIRST: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 21);
-const SECOND: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 23);
-const ADS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 25);
-const NEW_ADS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 27);
-const FAILED: &str = "address-set-fetch-failed";
-const UNAVAILABLE: &str = "503 Service Unavailable\r\n\r\n";
-const RULE: [&str; 2] = [
+const LISTED_ADDRESS_1: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 21);
+const LISTED_ADDRESS_2: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 23);
+const AD_HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 25);
+const NEW_AD_HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 27);
+const FETCH_FAILED_ALARM: &str = "address-set-fetch-failed";
+const HTTP_503_RESPONSE: &str = "503 Service Unavailable\r\n\r\n";
+const REJECT_RULE: [&str; 2] = [
     "firewall rule 10 destination bad",
     "firewall rule 10 action reject",
 ];
 
 fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -> Result<()> {
     let ca_file = sandbox.directory().join("ca.pem");
-    let mut pair = from_setup(sandbox)?;
-    let servers = Servers::start(&pair.network.server, &ca_file)?;
+    let mut pair = prepare_pair_from_setup(sandbox)?;
+    let servers = MockServers::start(&pair.network.server, &ca_file)?;
     for member in Member::ALL {
-        start(&mut pair, member, &ca_file)?;
+        start_with_ca_file(&mut pair, member, &ca_file)?;
     }
     let active = pair.wait_until_ready()?;
     let standby = active.other();
 
-    servers.respond(UNAVAILABLE);
-    servers.resolve_ads(Some(ADS));
+    servers.set_list_response(HTTP_503_RESPONSE);
+    servers.set_ad_host_address(Some(AD_HOST_ADDRESS));
     let set = [
         "router pair dns server 203.0.113.10",
         "address-set bad url http://lists.example/moved",
         "address-set bad host-name ads.example",
         "address-set bad refresh-interval 5",
     ];
-    pair.configure(active, &[set.as_slice(), &RULE].concat())?;
-    alarm_says(&pair, standby, "503")?;
+    pair.configure(active, &[set.as_slice(), &REJECT_RULE].concat())?;
+    wait_for_fetch_alarm(&pair, standby, "503")?;
     let ha = pair.wait_for_verdict(standby, "degraded")?.to_string();
     ensure!(ha.contains("has not been downloaded"), "{ha}");
 
-    servers.serve_list(&format!("{FIRST} ; first\r\n"));
-    both_have(&pair, 2)?;
+    servers.serve_list(&format!("{LISTED_ADDRESS_1} ; first\r\n"));
+    wait_for_set_size(&pair, 2)?;
     pair.wait_for_verdict(active, "protected")?;
-    wait::until("the first list", || blocks(&pair, &[FIRST, ADS]).map(Some))?;
-    a_new_entry_ends_its_connection(&pair, &servers)?;
+    wait::until("the first list", || {
+        expect_blocked(&pair, &[LISTED_ADDRESS_1, AD_HOST_ADDRESS]).map(Some)
+    })?;
+    check_new_entry_ends_session(&pair, &servers)?;
 
-    let all = [FIRST, SECOND, ADS, NEW_ADS];
+    let all = [
+        LISTED_ADDRESS_1,
+        LISTED_ADDRESS_2,
+        AD_HOST_ADDRESS,
+        NEW_AD_HOST_ADDRESS,
+    ];
     servers.serve_list("<html>Try again later</html>\n");
-    alarm_says(&pair, active, "HTML")?;
-    servers.respond("200 OK\r\nContent-Length: 70000000\r\n\r\n");
-    alarm_says(&pair, active, "larger than 64 MiB")?;
+    wait_for_fetch_alarm(&pair, active, "HTML")?;
+    servers.set_list_response("200 OK\r\nContent-Length: 70000000\r\n\r\n");
+    wait_for_fetch_alarm(&pair, active, "larger than 64 MiB")?;
     // The certificate does not name this address.
     pair.configure(active, &["address-set bad url https://203.0.113.10/"])?;
-    alarm_says(&pair, active, "certificate")?;
-    blocks(&pair, &all)?;
+    wait_for_fetch_alarm(&pair, active, "certificate")?;
+    expect_blocked(&pair, &all)?;
     pair.wait_for_verdict(active, "protected")?;
     let url = "address-set bad url http://lists.example/list?key=1";
     pair.configure(active, &[url])?;
@@ -85,31 +92,33 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(active))?;
     pair.wait_until_active(standby)?;
-    blocks(&pair, &all)?;
-    servers.serve_list(&format!("{SECOND}\n"));
-    let rest = [SECOND, ADS, NEW_ADS];
-    wait::until("the shorter list", || blocks(&pair, &rest).map(Some))?;
+    expect_blocked(&pair, &all)?;
+    servers.serve_list(&format!("{LISTED_ADDRESS_2}\n"));
+    let rest = [LISTED_ADDRESS_2, AD_HOST_ADDRESS, NEW_AD_HOST_ADDRESS];
+    wait::until("the shorter list", || {
+        expect_blocked(&pair, &rest).map(Some)
+    })?;
 
-    // It restarts alone while both servers fail, and its peer returns with the older list.
-    servers.respond(UNAVAILABLE);
-    servers.resolve_ads(None);
-    alarm_says(&pair, standby, "(and 1 more)")?;
+    // The node restarts alone while both servers fail, and its peer returns with the older list.
+    servers.set_list_response(HTTP_503_RESPONSE);
+    servers.set_ad_host_address(None);
+    wait_for_fetch_alarm(&pair, standby, "(and 1 more)")?;
     pair.kill(Member::Node(standby))?;
-    start(&mut pair, Member::Node(standby), &ca_file)?;
+    start_with_ca_file(&mut pair, Member::Node(standby), &ca_file)?;
     pair.wait_until_active(standby)?;
-    blocks(&pair, &rest)?;
-    start(&mut pair, Member::Node(active), &ca_file)?;
-    both_have(&pair, 3)?;
-    blocks(&pair, &rest)
+    expect_blocked(&pair, &rest)?;
+    start_with_ca_file(&mut pair, Member::Node(active), &ca_file)?;
+    wait_for_set_size(&pair, 3)?;
+    expect_blocked(&pair, &rest)
 }
 
-fn a_new_entry_ends_its_connection(pair: &Pair, servers: &Servers) -> Result<()> {
-    let (mut client, mut server, _) = sockets::tcp_pair(&pair.network, SECOND.into())?;
+fn check_new_entry_ends_session(pair: &Pair, servers: &MockServers) -> Result<()> {
+    let (mut client, mut server, _) = sockets::tcp_pair(&pair.network, LISTED_ADDRESS_2.into())?;
     let (mut other_client, mut other_server, _) = sockets::tcp_pair(&pair.network, SERVER.into())?;
     sockets::transfer_bulk(&mut client, &mut server)?;
-    servers.serve_list(&format!("{FIRST}\n{SECOND}/32\n"));
-    servers.resolve_ads(Some(NEW_ADS));
-    both_have(pair, 4)?;
+    servers.serve_list(&format!("{LISTED_ADDRESS_1}\n{LISTED_ADDRESS_2}/32\n"));
+    servers.set_ad_host_address(Some(NEW_AD_HOST_ADDRESS));
+    wait_for_set_size(pair, 4)?;
     server.set_read_timeout(Some(Duration::from_secs(2)))?;
     wait::until_true("the connection to end", || {
         let passed = client
@@ -121,8 +130,8 @@ fn a_new_entry_ends_its_connection(pair: &Pair, servers: &Servers) -> Result<()>
 }
 
 fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let servers = Servers::start(&pair.network.server, &sandbox.directory().join("ca.pem"))?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let servers = MockServers::start(&pair.network.server, &sandbox.directory().join("ca.pem"))?;
     let mut list = String::new();
     for number in 0..500_000 {
         let (high, low) = (0x100 + number / 1_000, number % 1_000 * 2);
@@ -133,9 +142,9 @@ fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Resu
         |pair: &Pair, side| lab::process::resident_bytes(pair.process_id(Member::Node(side))?);
     let before = [memory(&pair, Side::A)?, memory(&pair, Side::B)?];
     let url = format!("address-set bad url http://[{SERVER_V6}]/list?key=1");
-    pair.configure(active, &[[url.as_str()].as_slice(), &RULE].concat())?;
+    pair.configure(active, &[[url.as_str()].as_slice(), &REJECT_RULE].concat())?;
     // A debug build on a busy machine needs more than one timeout.
-    let attempt = || both_have(&pair, 500_000);
+    let attempt = || wait_for_set_size(&pair, 500_000);
     if !(0..4).any(|_| attempt().is_ok()) {
         attempt()?;
     }
@@ -148,31 +157,49 @@ fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Resu
     Ok(())
 }
 
-/// A pair with the output of `tandem setup`, whose Linux has no route to the server.
-fn from_setup(sandbox: &Sandbox) -> Result<Pair> {
+/// Prepares a pair with the configuration that `tandem setup` generates. The nodes' kernels have no route to the
+/// server.
+fn prepare_pair_from_setup(sandbox: &Sandbox) -> Result<Pair> {
     let words = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10";
-    let text = String::from_utf8(Command::new(TANDEM).args(words.split(' ')).output()?.stdout)?;
+    let text = String::from_utf8(
+        Command::new(TANDEM_BINARY)
+            .args(words.split(' '))
+            .output()?
+            .stdout,
+    )?;
     let edit = |name: &str, old: &str| if name == "site.conf" { &text } else { old }.to_owned();
     let files = PairOptions {
-        edit: &edit,
+        edit_file: &edit,
         ..PairOptions::default()
     };
-    let pair = Pair::prepare(sandbox, TANDEM, files)?;
-    let addresses = [FIRST, SECOND, ADS, NEW_ADS].map(|it| Change::Address("wan0", net(it, 24)));
+    let pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let addresses = [
+        LISTED_ADDRESS_1,
+        LISTED_ADDRESS_2,
+        AD_HOST_ADDRESS,
+        NEW_AD_HOST_ADDRESS,
+    ]
+    .map(|it| NetChange::Address("wan0", net(it, 24)));
     pair.network.server.apply(&addresses)?;
     Ok(pair)
 }
 
-fn start(pair: &mut Pair, member: Member, ca_file: &Path) -> Result<()> {
-    let mut command = Command::new(TANDEM);
+fn start_with_ca_file(pair: &mut Pair, member: Member, ca_file: &Path) -> Result<()> {
+    let mut command = Command::new(TANDEM_BINARY);
     command.env("SSL_CERT_FILE", ca_file);
     pair.start_with_command(member, command)
 }
 
-/// Checks that the client is refused by exactly the `expected` addresses.
-fn blocks(pair: &Pair, expected: &[Ipv4Addr]) -> Result<()> {
-    for address in [SERVER, FIRST, SECOND, ADS, NEW_ADS] {
-        let listener = sockets::listener(&pair.network.server, address.into())?;
+/// Checks that the firewall rejects the client's connections to the `expected` addresses, and to no other test address.
+fn expect_blocked(pair: &Pair, expected: &[Ipv4Addr]) -> Result<()> {
+    for address in [
+        SERVER,
+        LISTED_ADDRESS_1,
+        LISTED_ADDRESS_2,
+        AD_HOST_ADDRESS,
+        NEW_AD_HOST_ADDRESS,
+    ] {
+        let listener = sockets::listen_tcp(&pair.network.server, address.into())?;
         let target = listener.local_addr()?;
         let connect = || TcpStream::connect_timeout(&target, wait::WAIT_TIMEOUT);
         let error = pair.network.client.run(connect)?.err().map(|it| it.kind());
@@ -184,12 +211,12 @@ fn blocks(pair: &Pair, expected: &[Ipv4Addr]) -> Result<()> {
     Ok(())
 }
 
-/// Waits until both nodes have the same `ranges` ranges.
-fn both_have(pair: &Pair, ranges: u64) -> Result<()> {
+/// Waits until the address set has the same checksum and `ranges` fetched ranges on both nodes.
+fn wait_for_set_size(pair: &Pair, ranges: u64) -> Result<()> {
     wait::until(&format!("{ranges} ranges on both nodes"), || {
         let [a, b] = Side::BOTH.map(|side| -> Result<Value> {
             let shown = pair.show(side, "firewall")?;
-            reply::list(&shown, "sets")
+            reply::array_field(&shown, "sets")
                 .first()
                 .cloned()
                 .context("no set")
@@ -202,9 +229,9 @@ fn both_have(pair: &Pair, ranges: u64) -> Result<()> {
     })
 }
 
-fn alarm_says(pair: &Pair, side: Side, words: &str) -> Result<()> {
+fn wait_for_fetch_alarm(pair: &Pair, side: Side, words: &str) -> Result<()> {
     wait::until(&format!("an alarm with '{words}'"), || {
-        let messages = pair.wait_for_alarm(side, FAILED)?;
+        let messages = pair.wait_for_alarm(side, FETCH_FAILED_ALARM)?;
         ensure!(messages.iter().any(|it| it.contains(words)), "{messages:?}");
         Ok(Some(()))
     })

@@ -4,7 +4,7 @@ use std::io;
 use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{connect, frame_sender, udp_to};
+use integration::sockets::{connect_tcp, connect_udp, frame_sender};
 use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -12,8 +12,8 @@ use lab::topology::Side;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 use serde_json::Value;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(configured_shared_mac_moves_with_the_active_role),
@@ -22,7 +22,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(without_accept_mode_virtual_address_forwards_but_does_not_reply),
 ];
 
-const CONNECTIONS: u32 = 20;
+const LOAD_CONNECTIONS: u32 = 20;
 
 fn configured_shared_mac_moves_with_the_active_role(sandbox: &Sandbox) -> Result<()> {
     let edit = |_: &str, text: &str| {
@@ -36,10 +36,10 @@ fn configured_shared_mac_moves_with_the_active_role(sandbox: &Sandbox) -> Result
             })
     };
     let files = PairOptions {
-        edit: &edit,
+        edit_file: &edit,
         ..PairOptions::default()
     };
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files)?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     switch_over_twice_then_fail(&mut pair, first)?;
     let mac = gateway_mac(&pair)?;
     ensure!(mac == "02:00:5e:10:00:01", "{mac}");
@@ -47,9 +47,9 @@ fn configured_shared_mac_moves_with_the_active_role(sandbox: &Sandbox) -> Result
 }
 
 fn with_physical_macs_hosts_learn_the_new_active_nodes_mac(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
 
     // Change the setting under traffic, as an operator would on finding that the hypervisor requires it.
     let text = pair.running_config(first)?;
@@ -87,13 +87,14 @@ fn gateway_mac(pair: &Pair) -> Result<String> {
     Ok(mac.context("the client knows no gateway")?.to_owned())
 }
 
-/// RFC 5227 §2.4: unless the gateway defends its address, the whole LAN follows the conflicting host.
+/// Checks that the gateway reports and defends a virtual address that another host claims (RFC 5227 §2.4).
 fn virtual_address_conflict_is_reported_and_defended(sandbox: &Sandbox) -> Result<()> {
     const CONFLICTING_MAC: [u8; 6] = [0x02, 0, 0, 0, 0x66, 0x66];
-    /// More gratuitous ARPs than startup can still send: three rounds for six addresses, then none for a minute.
+    /// The number of gratuitous ARPs that proves an address defense. Startup sends fewer: three rounds for six
+    /// addresses, then none for a minute.
     const MIN_DEFENSE_GARPS: u64 = 30;
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let load = Load::start(&pair, CONNECTIONS)?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let announced = || -> Result<u64> {
         let shown = pair.show(active, "vrrp")?;
         let routers = shown.get("virtual_routers").and_then(Value::as_array);
@@ -135,15 +136,16 @@ fn virtual_address_conflict_is_reported_and_defended(sandbox: &Sandbox) -> Resul
     load.stop_and_verify()
 }
 
-/// RFC 9568 §6.4.3.
+/// Checks that with `accept-mode false`, the router forwards traffic but drops packets to its virtual address (RFC 9568
+/// §6.4.3).
 fn without_accept_mode_virtual_address_forwards_but_does_not_reply(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    const DISCARD: u16 = 9;
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    const DISCARD_PORT: u16 = 9;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let client = &pair.network.client;
     let answers = |address: IpAddr| {
-        let error = connect(client, (address, DISCARD).into()).err();
+        let error = connect_tcp(client, (address, DISCARD_PORT).into()).err();
         let kind = error.and_then(|error| Some(error.downcast::<io::Error>().ok()?.kind()));
         kind == Some(io::ErrorKind::ConnectionRefused)
     };
@@ -155,29 +157,32 @@ fn without_accept_mode_virtual_address_forwards_but_does_not_reply(
     pair.commit(active, &text)?
         .expect_success("has applied it.")?;
     for gateway in [IpAddr::from(LAN_GATEWAY), LAN_GATEWAY_V6.into()] {
-        let before = pair.dropped(active, "not-accepted")?;
-        udp_to(client, (gateway, DISCARD).into())?.send(b"anybody?")?;
+        let before = pair.drop_count(active, "not-accepted")?;
+        connect_udp(client, (gateway, DISCARD_PORT).into())?.send(b"anybody?")?;
         wait::until_true("it to be dropped", || {
-            Ok(pair.dropped(active, "not-accepted")? > before)
+            Ok(pair.drop_count(active, "not-accepted")? > before)
         })?;
     }
-    ensure!(answers(active.lan().into()), "the node's own address");
-    let load = Load::start(&pair, CONNECTIONS)?;
+    ensure!(
+        answers(active.lan_address().into()),
+        "the node's own address"
+    );
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
 /// Switches over in both directions, then fails the first node, and checks that all connections survive.
 fn switch_over_twice_then_fail(pair: &mut Pair, first: Side) -> Result<()> {
-    let load = Load::start(pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+    let load = TrafficLoad::start(pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
     for side in [first, first.other()] {
         let output = pair.run_cli(side, &["request", "ha", "switchover"])?;
         output.expect_success(&format!("Node {} is active", side.other().name()))?;
         load.wait_until_flowing()?;
         pair.wait_until_ready()?;
     }
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_until_active(first.other())?;
     load.wait_until_flowing()?;
     load.stop_and_verify()

@@ -9,15 +9,15 @@ use integration::partition::DataNetwork::{Lan, Wan};
 use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::link::Cut;
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
-use lab::topology::files::HOLD_TIME;
+use lab::topology::files::FORCE_QUORUM_HOLD_TIME;
 use lab::topology::pair_witness::{CLIENT, SERVER};
 use lab::topology::{QuorumMode, Side};
 use lab::traffic::unix_nanos;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(surviving_node_forces_quorum_and_its_peer_rejoins),
@@ -29,27 +29,30 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// The number of TCP connections in each test.
-const CONNECTIONS: u32 = 20;
-/// Long enough for the conditions of a forced quorum to be met, if they ever will be: peer silence and tie-breaker
-/// replies.
-const OBSERVATION_TIME: Duration = HOLD_TIME.saturating_mul(3);
+const LOAD_CONNECTIONS: u32 = 20;
+/// How long a test checks that no quorum is forced. Long enough for the peer's silence and the tie-breaker replies to
+/// trigger one.
+const OBSERVATION_TIME: Duration = FORCE_QUORUM_HOLD_TIME.saturating_mul(3);
 
 fn surviving_node_forces_quorum_and_its_peer_rejoins(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, gone) = start(sandbox)?;
+    let (mut pair, gone) = start_pair(sandbox)?;
     let left = gone.other();
-    let mut load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+    let mut load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
 
     pair.kill(Member::Node(gone))?;
     let killed_at = unix_nanos();
     let alone = wait_for_forced_quorum(&pair, left)?;
     let took = Duration::from_nanos(unix_nanos().saturating_sub(killed_at));
-    ensure!(took >= HOLD_TIME, "it has waited for {took:?} only");
+    ensure!(
+        took >= FORCE_QUORUM_HOLD_TIME,
+        "it has waited for {took:?} only"
+    );
     let [forced_quorum] = alone.forced_quorums.as_slice() else {
         bail!("{alone:?}");
     };
     ensure!(
-        forced_quorum.matches(2, left.name(), "evidence") && forced_quorum.by == "policy",
+        forced_quorum.matches(2, left.name(), "evidence") && forced_quorum.requested_by == "policy",
         "{alone:?}"
     );
     let ha = pair.wait_for_verdict(left, "unprotected")?;
@@ -58,8 +61,8 @@ fn surviving_node_forces_quorum_and_its_peer_rejoins(sandbox: &Sandbox) -> Resul
         "{ha}"
     );
     load.wait_until_flowing()?;
-    load.open(&pair, 5)?;
-    let text = pair.with_tenant("alone")?;
+    load.open_connections(&pair, 5)?;
+    let text = pair.config_with_tenant("alone")?;
     pair.commit(left, &text)?
         .expect_success("Configuration 2 is committed")?;
 
@@ -74,28 +77,28 @@ fn surviving_node_forces_quorum_and_its_peer_rejoins(sandbox: &Sandbox) -> Resul
     ensure!(together.candidates.is_empty(), "{together:?}");
     ensure!(pair.wait_for_same_config()? == text);
     wait_until_protected(&pair)?;
-    pair.wait_for_replication(load.sessions())?;
+    pair.wait_for_replication(load.session_count())?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
-/// The node's links keep their carrier, so it stays active. Only the unreachable tie-breakers show that it is the
-/// isolated one.
+/// Checks that an isolated node, which keeps its carriers and stays active, forces no quorum because it reaches no
+/// tie-breaker, and later rejoins.
 fn isolated_node_does_not_force_quorum_and_rejoins_its_peer(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, cut_off) = start(sandbox)?;
+    let (mut pair, cut_off) = start_pair(sandbox)?;
     let left = cut_off.other();
-    let load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
 
     pair.partition(cut_off, &[Lan, Wan])?;
     let alone = wait_for_forced_quorum(&pair, left)?;
-    let text = pair.with_tenant("alone")?;
+    let text = pair.config_with_tenant("alone")?;
     pair.commit(left, &text)?
         .expect_success("Configuration 2 is committed")?;
     pair.wait_for_cluster_status(cut_off, "no anchor", |seen| {
-        seen.state == "waiting" && seen.has_reason("no anchor answers")
+        seen.quorum_state == "waiting" && seen.has_reason("no anchor answers")
     })?;
-    let refused = pair.commit(cut_off, &pair.with_tenant("lost")?)?;
+    let refused = pair.commit(cut_off, &pair.config_with_tenant("lost")?)?;
     refused.expect_exit(
         1,
         &["nothing was changed", "tandem request cluster force-quorum"],
@@ -103,7 +106,7 @@ fn isolated_node_does_not_force_quorum_and_rejoins_its_peer(sandbox: &Sandbox) -
     wait::throughout(OBSERVATION_TIME, || {
         let seen = pair.cluster_status(cut_off)?;
         ensure!(
-            seen.generation.0 == 1 && seen.state == "waiting",
+            seen.generation.0 == 1 && seen.quorum_state == "waiting",
             "{seen:?}"
         );
         Ok(())
@@ -121,15 +124,16 @@ fn isolated_node_does_not_force_quorum_and_rejoins_its_peer(sandbox: &Sandbox) -
     load.stop_and_verify()
 }
 
-/// One node keeps the LAN and the other the WAN, so each reaches a tie-breaker but not its peer.
+/// Checks that the losing node's commit is kept as a candidate when both nodes force a quorum. One keeps the LAN and
+/// the other the WAN, so each reaches a tie-breaker.
 fn when_both_nodes_force_quorum_the_losers_commit_becomes_a_candidate(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, first) = start(sandbox)?;
+    let (mut pair, first) = start_pair(sandbox)?;
     let second = first.other();
     pair.partition(first, &[Wan])?;
     pair.partition(second, &[Lan])?;
-    let texts = [first, second].map(|side| pair.with_tenant(&format!("of-{}", side.name())));
+    let texts = [first, second].map(|side| pair.config_with_tenant(&format!("of-{}", side.name())));
     let [of_first, of_second] = texts;
     let (of_first, of_second) = (of_first?, of_second?);
     for (side, text) in [(first, &of_first), (second, &of_second)] {
@@ -212,11 +216,12 @@ fn expect_candidate_reported(pair: &Pair, side: Side, name: &str) -> Result<()> 
     Ok(())
 }
 
-/// Heartbeats and Raft are cut. A standby sends nothing on the LAN by itself, so the active node must probe it.
+/// Checks that no quorum is forced when heartbeats and Raft are cut but the peer is reachable on the LAN. The active
+/// node must probe the silent standby.
 fn no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start_advertising(sandbox, VRRP_ONLY_ADVERTISEMENT_MS)?;
-    let load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+    let (mut pair, active) = start_pair_with_interval(sandbox, VRRP_ONLY_ADVERTISEMENT_MS)?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
     let before = pair.cluster_status(active)?;
 
     pair.network.cut_ha(active)?;
@@ -224,11 +229,11 @@ fn no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan(sandbox: &Sandbox)
     for side in Side::BOTH {
         pair.wait_for_cluster_status(side, "a sign of the other one", |seen| {
             let settled =
-                seen.state == "waiting" && !seen.has_reason("an election may be under way");
+                seen.quorum_state == "waiting" && !seen.has_reason("an election may be under way");
             settled && seen.has_reason("the peer is heard on")
         })?;
     }
-    let refused = pair.commit(active, &pair.with_tenant("lost")?)?;
+    let refused = pair.commit(active, &pair.config_with_tenant("lost")?)?;
     refused.expect_exit(
         1,
         &["nothing was changed", "is still running and reachable on"],
@@ -247,7 +252,7 @@ fn no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan(sandbox: &Sandbox)
     pair.network.restore_ha(active)?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
     ensure!(pair.wait_until_settled()? == before);
-    let text = pair.with_tenant("together")?;
+    let text = pair.config_with_tenant("together")?;
     pair.commit(active, &text)?
         .expect_success("Configuration 2 is committed")?;
     ensure!(pair.wait_for_same_config()? == text);
@@ -255,28 +260,28 @@ fn no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan(sandbox: &Sandbox)
     load.stop_and_verify()
 }
 
-/// Cuts the HA links of a pair whose VRRP interfaces have only IPv6 addresses.
+/// Checks that no quorum is forced when the HA links are cut but the peer is reachable on IPv6-only VRRP interfaces.
 fn no_quorum_is_forced_while_the_peer_is_reachable_over_ipv6_only(sandbox: &Sandbox) -> Result<()> {
     let files = PairOptions {
         quorum_mode: QuorumMode::ForceQuorum,
-        edit: &|_, text| without_ipv4(text),
+        edit_file: &|_, text| without_ipv4(text),
         ..PairOptions::default()
     };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     wait_until_protected(&pair)?;
     pair.network.cut_ha(active)?;
     for side in Side::BOTH {
         pair.wait_for_cluster_status(side, "a sign of the other one", |seen| {
             let received =
                 ["lan0", "wan0"].map(|on| seen.has_reason(&format!("the peer is heard on {on}")));
-            seen.state == "waiting" && received == [true; 2]
+            seen.quorum_state == "waiting" && received == [true; 2]
         })?;
     }
     pair.expect_no_failover(active, OBSERVATION_TIME)
 }
 
-/// The policy would allow the isolated node to force a quorum, but its peer still commits with the witness, and those
-/// commits must stand.
+/// Checks that the policy forces no quorum on an isolated node if the cluster has a witness, with which the peer still
+/// commits.
 fn no_quorum_is_forced_automatically_in_a_cluster_with_a_witness(sandbox: &Sandbox) -> Result<()> {
     let policy = |name: &str, text: &str| match name {
         "node.toml" if !text.contains("node = \"witness\"") => {
@@ -288,16 +293,16 @@ fn no_quorum_is_forced_automatically_in_a_cluster_with_a_witness(sandbox: &Sandb
         _ => text.to_owned(),
     };
     let files = PairOptions {
-        edit: &policy,
+        edit_file: &policy,
         ..PairOptions::default()
     };
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files)?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     let second = first.other();
     pair.partition(first, &[Wan])?;
     let lan = &pair.network.node(second).lan;
-    pair.network.cut(second, lan, Cut::Silent)?;
+    pair.network.cut(second, lan, LinkFault::SilentDrop)?;
 
-    let text = pair.with_tenant("with-the-witness")?;
+    let text = pair.config_with_tenant("with-the-witness")?;
     wait::until("the other node to agree with the witness", || {
         pair.commit(second, &text)?
             .expect_success("Configuration 2 is committed")?;
@@ -326,7 +331,7 @@ fn no_quorum_is_forced_automatically_in_a_cluster_with_a_witness(sandbox: &Sandb
     Ok(())
 }
 
-/// A configuration whose interfaces have no IPv4 address.
+/// Returns the configuration `text` without its IPv4 addresses and source NAT.
 fn without_ipv4(text: &str) -> String {
     let mut kept = String::new();
     let mut lines = text.lines();
@@ -346,17 +351,17 @@ fn without_ipv4(text: &str) -> String {
 }
 
 /// Starts a pair whose nodes may force a quorum automatically. Also returns the active side.
-fn start(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    start_advertising(sandbox, PairOptions::default().advertisement_ms)
+fn start_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
+    start_pair_with_interval(sandbox, PairOptions::default().advertisement_ms)
 }
 
-fn start_advertising(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, Side)> {
+fn start_pair_with_interval(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, Side)> {
     let files = PairOptions {
         quorum_mode: QuorumMode::ForceQuorum,
         advertisement_ms,
         ..PairOptions::default()
     };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     wait_until_protected(&pair)?;
     Ok((pair, active))
 }
@@ -372,6 +377,6 @@ fn wait_until_protected(pair: &Pair) -> Result<()> {
 fn wait_for_forced_quorum(pair: &Pair, side: Side) -> Result<ClusterStatus> {
     let own = (2, side.name().to_owned());
     pair.wait_for_cluster_status(side, "a generation of its own", |seen| {
-        seen.generation == own && seen.state == "settled"
+        seen.generation == own && seen.quorum_state == "settled"
     })
 }

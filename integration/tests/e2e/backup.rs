@@ -6,33 +6,33 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::release::contents;
+use integration::release::read_files_recursively;
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::WITNESS;
+use lab::topology::pair_witness::WITNESS_ADDRESS;
 use serde_json::Value;
 use types::ClusterVersion;
 
-use crate::TANDEM;
-use crate::support::{Load, USER};
+use crate::TANDEM_BINARY;
+use crate::support::{API_USER_SETTINGS, TrafficLoad};
 
 pub(crate) const CASES: &[Case] = &[case!(a_cluster_is_rebuilt_from_one_backup)];
 
 fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::bootstrapped(sandbox, TANDEM)?;
+    let mut pair = Pair::bootstrapped(sandbox, TANDEM_BINARY)?;
     pair.join_second_node()?;
     add_witness(&mut pair)?;
-    pair.has_cluster_version(ClusterVersion::NEWEST)?;
-    pair.configure(Side::B, USER)?;
+    pair.wait_for_version(ClusterVersion::NEWEST)?;
+    pair.configure(Side::B, API_USER_SETTINGS)?;
     let (file, source) = (
         pair.directory().join("backup"),
-        pair.home(Member::Node(Side::B)),
+        pair.member_dir(Member::Node(Side::B)),
     );
     let output = pair
-        .client(&["backup"])
+        .cli_command(&["backup"])
         .arg(&file)
         .arg("--config")
         .arg(source.join("node.toml"))
@@ -51,57 +51,57 @@ fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
         .map(|name| fs::read(home.join(name)).ok())
     };
     let before = kept(&source);
-    shown_text_is_no_backup(&pair)?;
+    check_shown_config_hides_secrets(&pair)?;
 
     erase_and_restore(&mut pair, &file)?;
     for member in Member::ALL {
         pair.start(member)?;
     }
     let active = pair.wait_until_ready()?;
-    ensure!(pair.members(active)? == ["a", "b", "witness"]);
+    ensure!(pair.member_names(active)? == ["a", "b", "witness"]);
     for side in Side::BOTH {
         pair.wait_for_verdict(side, "protected")?;
-        ensure!(kept(&pair.home(Member::Node(side))) == before);
+        ensure!(kept(&pair.member_dir(Member::Node(side))) == before);
     }
-    let load = Load::start(&pair, 5)?;
-    pair.wait_for_replication(load.sessions())?;
-    pair.fail(active)?;
+    let load = TrafficLoad::start(&pair, 5)?;
+    pair.wait_for_replication(load.session_count())?;
+    pair.power_off(active)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
 fn erase_and_restore(pair: &mut Pair, file: &Path) -> Result<()> {
-    refused(
-        &restore(pair, file, Member::Witness)?,
+    expect_refusal(
+        &run_restore(pair, file, Member::Witness)?,
         "needs an empty machine",
     )?;
     for member in Member::ALL {
         pair.kill(member)?;
-        fs::remove_dir_all(pair.home(member))?;
+        fs::remove_dir_all(pair.member_dir(member))?;
     }
     let (truncated, bytes) = (pair.directory().join("truncated"), fs::read(file)?);
     fs::write(&truncated, bytes.split_at(bytes.len() / 2).0)?;
-    refused(
-        &restore(pair, &truncated, Member::Node(Side::B))?,
+    expect_refusal(
+        &run_restore(pair, &truncated, Member::Node(Side::B))?,
         "truncated",
     )?;
     ensure!(
-        !pair.home(Member::Node(Side::B)).exists(),
+        !pair.member_dir(Member::Node(Side::B)).exists(),
         "a refused restore has written something"
     );
 
     for member in Member::ALL {
-        let output = restore(pair, file, member)?;
+        let output = run_restore(pair, file, member)?;
         ensure!(output.status.success(), "{output:?}");
         // The lab's machines share one file system, so each needs its own socket path.
-        let node_toml = pair.home(member).join("node.toml");
+        let node_toml = pair.member_dir(member).join("node.toml");
         let socket = format!("/{}/tandem.sock", member.name());
         fs::write(
             &node_toml,
             fs::read_to_string(&node_toml)?.replace("/b/tandem.sock", &socket),
         )?;
     }
-    let on_witness = contents(&pair.home(Member::Witness))?;
+    let on_witness = read_files_recursively(&pair.member_dir(Member::Witness))?;
     ensure!(
         on_witness.len() == 3,
         "the witness has {:?}",
@@ -110,10 +110,10 @@ fn erase_and_restore(pair: &mut Pair, file: &Path) -> Result<()> {
     Ok(())
 }
 
-fn shown_text_is_no_backup(pair: &Pair) -> Result<()> {
+fn check_shown_config_hides_secrets(pair: &Pair) -> Result<()> {
     let file = pair.directory().join("shown.conf");
     fs::write(&file, pair.running_config(Side::B)?)?;
-    let output = pair.client(&["validate"]).arg(file).output()?;
+    let output = pair.cli_command(&["validate"]).arg(file).output()?;
     ensure!(
         output.status.success()
             && String::from_utf8_lossy(&output.stdout).contains("secrets are hidden"),
@@ -134,27 +134,27 @@ fn add_witness(pair: &mut Pair) -> Result<()> {
         .get("token")
         .and_then(Value::as_str)
         .context("no token")?;
-    let mut join = pair.client(&[
+    let mut join = pair.cli_command(&[
         "cluster",
         "join",
         "--token",
         token,
         "--address",
-        &format!("{WITNESS}:7400"),
+        &format!("{WITNESS_ADDRESS}:7400"),
     ]);
-    as_member(&mut join, pair, Member::Witness);
+    add_member_args(&mut join, pair, Member::Witness);
     let output = pair.host(Member::Witness).run(move || join.output())??;
     ensure!(output.status.success(), "{output:?}");
     pair.start(Member::Witness)?;
-    let node_toml = pair.home(Member::Node(Side::B)).join("node.toml");
+    let node_toml = pair.member_dir(Member::Node(Side::B)).join("node.toml");
     wait::until_true("node b to list the witness", || {
         Ok(fs::read_to_string(&node_toml)?.contains("witness"))
     })?;
     pair.wait_until_ready().map(drop)
 }
 
-fn as_member(command: &mut Command, pair: &Pair, member: Member) {
-    let home = pair.home(member);
+fn add_member_args(command: &mut Command, pair: &Pair, member: Member) {
+    let home = pair.member_dir(member);
     command
         .args(["--node", member.name(), "--directory"])
         .arg(&home)
@@ -162,13 +162,13 @@ fn as_member(command: &mut Command, pair: &Pair, member: Member) {
         .arg(home.join("data"));
 }
 
-fn restore(pair: &Pair, file: &Path, member: Member) -> Result<Output> {
-    let mut command = pair.client(&["restore"]);
-    as_member(command.arg(file), pair, member);
+fn run_restore(pair: &Pair, file: &Path, member: Member) -> Result<Output> {
+    let mut command = pair.cli_command(&["restore"]);
+    add_member_args(command.arg(file), pair, member);
     Ok(command.output()?)
 }
 
-fn refused(output: &Output, reason: &str) -> Result<()> {
+fn expect_refusal(output: &Output, reason: &str) -> Result<()> {
     ensure!(
         output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains(reason),
         "{output:?}"

@@ -6,23 +6,29 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 use integration::Pair;
 use integration::consensus::CliOutput;
-use integration::release::{FIRST, Release, SECOND, missing_lines};
+use integration::release::{FIRST_RELEASE, Release, SECOND_RELEASE, missing_golden_lines};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(released_exit_codes_and_node_toml_keys_are_unchanged),
-    Case::new("the_recording_matches_3e872bf7", |it| record(it, FIRST)).slow(),
-    Case::new("the_recording_matches_dae33d6f", |it| record(it, SECOND)).slow(),
+    Case::new("golden_cli_file_matches_release_3e872bf7", |it| {
+        check_golden_file(it, FIRST_RELEASE)
+    })
+    .slow(),
+    Case::new("golden_cli_file_matches_release_dae33d6f", |it| {
+        check_golden_file(it, SECOND_RELEASE)
+    })
+    .slow(),
 ];
 
-const RECORDING: &str = "command-line-*.txt";
+const GOLDEN_FILE: &str = "command-line-*.txt";
 
-const TABLES: &[&str] = &[
+const NODE_TOML_TABLES: &[&str] = &[
     "",
     "[tls]",
     "[ha]",
@@ -32,8 +38,8 @@ const TABLES: &[&str] = &[
     "[[hook]]",
 ];
 
-/// Keywords and range limits of the keys that `cluster init` does not write.
-const VALUES: &[&str] = &[
+/// Sample `node.toml` settings with the keywords and range limits of the keys that `cluster init` does not write.
+const NODE_TOML_SAMPLES: &[&str] = &[
     "store = 'sled'",
     "store = 'redb'",
     "port = 'raw'",
@@ -56,46 +62,50 @@ const VALUES: &[&str] = &[
     "hook = [{ command = ['/bin/true', 'x'], role = 'standby', timeout-ms = 300000 }]",
 ];
 
-type Lines = BTreeSet<String>;
+type GoldenLines = BTreeSet<String>;
 
 fn released_exit_codes_and_node_toml_keys_are_unchanged(sandbox: &Sandbox) -> Result<()> {
-    let missing = missing_lines(RECORDING, &observe(sandbox, TANDEM)?)?;
+    let missing =
+        missing_golden_lines(GOLDEN_FILE, &observe_cli_interface(sandbox, TANDEM_BINARY)?)?;
     ensure!(missing.is_empty(), "removed or changed: {missing:#?}");
-    // These need a second user or a commit that is interrupted at the right moment.
-    ensure!([cli::EXIT_NOT_PERMITTED, cli::EXIT_UNKNOWN] == [4, 7]);
+    // These exit codes cannot be provoked here: they need a second user or a commit interrupted at the right moment.
+    ensure!([cli::EXIT_NOT_PERMITTED, cli::EXIT_OUTCOME_UNKNOWN] == [4, 7]);
     Ok(())
 }
 
-fn record(sandbox: &Sandbox, release: Release) -> Result<()> {
-    let lines = observe(sandbox, &release.program()?)?;
+fn check_golden_file(sandbox: &Sandbox, release: Release) -> Result<()> {
+    let lines = observe_cli_interface(sandbox, &release.binary_path()?)?;
     let text: String = lines.iter().flat_map(|it| [it, "\n"]).collect();
-    fs::write(release.output(RECORDING, sandbox.directory()), &text)?;
+    fs::write(
+        release.golden_output_path(GOLDEN_FILE, sandbox.directory()),
+        &text,
+    )?;
     ensure!(
-        text == fs::read_to_string(release.recorded(RECORDING))?,
+        text == fs::read_to_string(release.golden_path(GOLDEN_FILE))?,
         "{text}"
     );
     Ok(())
 }
 
-fn observe(sandbox: &Sandbox, program: &str) -> Result<Lines> {
+fn observe_cli_interface(sandbox: &Sandbox, program: &str) -> Result<GoldenLines> {
     let mut pair = Pair::bootstrapped(sandbox, program)?;
     pair.join_second_node()?;
-    let mut lines = node_toml(&pair)?;
-    for (situation, code) in exit_codes(&mut pair)? {
+    let mut lines = accepted_node_toml_lines(&pair)?;
+    for (situation, code) in collect_exit_codes(&mut pair)? {
         lines.insert(format!("exit {} {situation}", code.context(situation)?));
     }
     Ok(lines)
 }
 
-fn node_toml(pair: &Pair) -> Result<Lines> {
-    let home = pair.home(Member::Node(Side::A));
+fn accepted_node_toml_lines(pair: &Pair) -> Result<GoldenLines> {
+    let home = pair.member_dir(Member::Node(Side::A));
     let validate = |text: String| -> Result<CliOutput> {
         let file = home.join("sample.toml");
         fs::write(&file, text)?;
-        Ok(pair.client(&["validate"]).arg(file).output()?.into())
+        Ok(pair.cli_command(&["validate"]).arg(file).output()?.into())
     };
-    let mut lines = Lines::new();
-    for table in TABLES {
+    let mut lines = GoldenLines::new();
+    for table in NODE_TOML_TABLES {
         // The error for an unknown key lists the keys of its table.
         let printed = validate(format!("{table}\nzzzzzzzzzzzz = 1\n"))?;
         let listed = printed
@@ -106,22 +116,25 @@ fn node_toml(pair: &Pair) -> Result<Lines> {
         lines.extend(keys.map(|key| format!("key {table}{key}")));
     }
     let base = fs::read_to_string(home.join("node.toml"))?;
-    for value in VALUES {
-        if validate(format!("{value}\n{base}"))?.exit == Some(0) {
+    for value in NODE_TOML_SAMPLES {
+        if validate(format!("{value}\n{base}"))?.exit_code == Some(0) {
             lines.insert(format!("value {value}"));
         }
     }
     Ok(lines)
 }
 
-fn exit_codes(pair: &mut Pair) -> Result<Vec<(&'static str, Option<i32>)>> {
+fn collect_exit_codes(pair: &mut Pair) -> Result<Vec<(&'static str, Option<i32>)>> {
     let ask = |pair: &Pair, side, line: &str| {
         pair.run_cli(side, &line.split(' ').collect::<Vec<_>>())
-            .map(|it| it.exit)
+            .map(|it| it.exit_code)
     };
-    let local = |words: &[&str]| pair.client(words).output().map(|it| it.status.code());
+    let local = |words: &[&str]| pair.cli_command(words).output().map(|it| it.status.code());
     let (a, b) = (Side::A, Side::B);
-    let (first, second) = (pair.with_tenant("first")?, pair.with_tenant("second")?);
+    let (first, second) = (
+        pair.config_with_tenant("first")?,
+        pair.config_with_tenant("second")?,
+    );
     let mut codes = vec![
         ("help", local(&["--help"])?),
         ("unknown command", local(&["nonsense"])?),
@@ -137,11 +150,14 @@ fn exit_codes(pair: &mut Pair) -> Result<Vec<(&'static str, Option<i32>)>> {
         ("unknown flag", ask(pair, a, "show ha --nonsense")?),
         ("unknown shell command", ask(pair, a, "shell nonsense")?),
         ("nothing to confirm", ask(pair, a, "configure confirm")?),
-        ("invalid commit", pair.commit(a, "config nonsense")?.exit),
-        ("commit", pair.commit(a, &first)?.exit),
+        (
+            "invalid commit",
+            pair.commit(a, "config nonsense")?.exit_code,
+        ),
+        ("commit", pair.commit(a, &first)?.exit_code),
         (
             "stale commit",
-            pair.commit_with(a, &second, &["--base", "1"])?.exit,
+            pair.commit_with(a, &second, &["--base", "1"])?.exit_code,
         ),
     ];
     codes.push((

@@ -4,12 +4,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::packages::program;
-use integration::reply::{list, string_field};
+use integration::packages::find_program;
+use integration::reply::{array_field, string_field};
 use integration::{Pair, PairOptions, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::link::{Cut, PortConfig};
+use lab::link::{LinkFault, PortConfig};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
@@ -18,7 +18,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use runtime::Clock;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(stopped_tracked_process_causes_a_failover),
@@ -26,15 +26,15 @@ pub(crate) const CASES: &[Case] = &[
     case!(tracked_uplink_loss_causes_failover_and_flapping_is_damped).slow(),
 ];
 
-fn preempting(site: &str) -> String {
+fn with_preemption(site: &str) -> String {
     site.replace(" priority  ", " preempt  true\n priority  ")
 }
 
-fn state(pair: &Pair, side: Side) -> Result<String> {
+fn tracked_condition_state(pair: &Pair, side: Side) -> Result<String> {
     let reply = pair.show(side, "redundancy-groups")?;
-    let conditions = list(&reply, "groups")
+    let conditions = array_field(&reply, "groups")
         .iter()
-        .flat_map(|it| list(it, "conditions"));
+        .flat_map(|it| array_field(it, "conditions"));
     Ok(conditions.map(|it| string_field(it, "state")).collect())
 }
 
@@ -49,15 +49,15 @@ fn stopped_tracked_process_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
         ..SiteOptions::default()
     };
     let files = |side, home: &_| {
-        let mut files = dual_router::files(side, home, options, "allow");
+        let mut files = dual_router::router_files(side, home, options, "allow");
         for file in &mut files {
-            file.text = preempting(&file.text);
+            file.text = with_preemption(&file.text);
         }
         files
     };
-    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM, files)?;
+    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
     let file = pair.directory().join(&name);
-    std::os::unix::fs::symlink(program("cat")?, &file)?;
+    std::os::unix::fs::symlink(find_program("cat")?, &file)?;
     nix::unistd::mkfifo(&file.with_extension("in"), nix::sys::stat::Mode::S_IRWXU)?;
     let mut waits = Command::new(&file);
     waits.arg(file.with_extension("in"));
@@ -74,7 +74,7 @@ fn stopped_tracked_process_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
     pair.commit(first, &(pair.running_config(first)? + &line))?
         .expect_exit(0, &["is committed"])?;
     wait::until_true("the program to be seen", || {
-        Ok(state(&pair, first)? == "holds")
+        Ok(tracked_condition_state(&pair, first)? == "holds")
     })?;
     pair.expect_no_failover(first, Duration::from_secs(1))?;
 
@@ -86,7 +86,9 @@ fn stopped_tracked_process_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
         "{verdict}"
     );
     kill(id, Signal::SIGCONT)?;
-    wait::until_true("it to go on", || Ok(state(&pair, first)? == "returning"))?;
+    wait::until_true("it to go on", || {
+        Ok(tracked_condition_state(&pair, first)? == "returning")
+    })?;
     pair.expect_no_failover(first.other(), Duration::from_secs(2))?;
     pair.wait_until_active(first)?;
     drop(process);
@@ -96,37 +98,40 @@ fn stopped_tracked_process_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
 fn preempting_node_waits_for_session_sync(sandbox: &Sandbox) -> Result<()> {
     let weight = "config authority router pair redundancy-group pair sessions-weight 50\n";
     let edit = |name: &str, text: &str| match name {
-        "site.conf" => preempting(text) + weight,
+        "site.conf" => with_preemption(text) + weight,
         _ => text.to_owned(),
     };
     let files = PairOptions {
-        edit: &edit,
+        edit_file: &edit,
         ..PairOptions::default()
     };
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, files)?;
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     pair.wait_until_active(Side::A)?;
     pair.wait_for_verdict(Side::A, "protected")?;
     pair.kill(Member::Node(Side::A))?;
     pair.wait_until_active(Side::B)?;
-    let listener = sockets::listener(&pair.network.server, SERVER.into())?;
-    let mut client = sockets::connect(&pair.network.client, listener.local_addr()?)?;
+    let listener = sockets::listen_tcp(&pair.network.server, SERVER.into())?;
+    let mut client = sockets::connect_tcp(&pair.network.client, listener.local_addr()?)?;
     let mut server = listener.accept()?.0;
 
     // Node A receives lower-priority advertisements, but no replicated sessions.
     pair.partition(Side::A, &[])?;
     pair.start(Member::Node(Side::A))?;
-    wait::until_true("it to miss them", || Ok(state(&pair, Side::A)? == "fails"))?;
+    wait::until_true("it to miss them", || {
+        Ok(tracked_condition_state(&pair, Side::A)? == "fails")
+    })?;
     pair.expect_no_failover(Side::B, Duration::from_secs(3))?;
     pair.heal_partition(Side::A, &[])?;
     pair.wait_until_active(Side::A)?;
     sockets::transfer_bulk(&mut client, &mut server)
 }
 
-/// Only node a has the uplink, which is tracked but not a member of the redundancy group.
+/// Checks that losing a tracked uplink causes a failover, and that flapping is damped. Only node a has the uplink,
+/// which is outside the redundancy group.
 fn tracked_uplink_loss_causes_failover_and_flapping_is_damped(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let network = &pair.network;
-    network.switch.bridge("uplink")?;
+    network.switch.add_bridge("uplink")?;
     let host = &network.node(Side::A).host;
     let uplink = network
         .switch
@@ -144,7 +149,7 @@ fn tracked_uplink_loss_causes_failover_and_flapping_is_damped(sandbox: &Sandbox)
     commit("node a device-interface up ", &interface)?;
     wait::until_true("the uplink to be up", || {
         let reply = pair.show(Side::A, "interfaces")?;
-        let mut interfaces = list(&reply, "interfaces").iter();
+        let mut interfaces = array_field(&reply, "interfaces").iter();
         Ok(interfaces
             .any(|it| string_field(it, "name") == "up" && string_field(it, "oper") == "up"))
     })?;
@@ -153,24 +158,24 @@ fn tracked_uplink_loss_causes_failover_and_flapping_is_damped(sandbox: &Sandbox)
         &["track-interface a up weight 50", "revert policy immediate"],
     )?;
     wait::until_true("the uplink to be seen", || {
-        Ok(state(&pair, Side::A)? == "holds")
+        Ok(tracked_condition_state(&pair, Side::A)? == "holds")
     })?;
     pair.wait_until_active(Side::A)?;
-    pair.network.cut(Side::A, &uplink, Cut::Carrier)?;
+    pair.network.cut(Side::A, &uplink, LinkFault::CarrierLoss)?;
     pair.wait_until_active(Side::B)?;
-    ensure!(state(&pair, Side::A)? == "fails");
+    ensure!(tracked_condition_state(&pair, Side::A)? == "fails");
     pair.network.restore(Side::A, &uplink)?;
     pair.wait_until_active(Side::A)?;
 
     // The role may revert three times per hour, and has already done so once or twice.
     let lan = pair.network.node(Side::A).lan.clone();
     for _ in 0..3 {
-        pair.network.cut(Side::A, &lan, Cut::Carrier)?;
+        pair.network.cut(Side::A, &lan, LinkFault::CarrierLoss)?;
         pair.wait_until_active(Side::B)?;
         pair.network.restore(Side::A, &lan)?;
         wait::until_true("the role to go back, or to be held", || {
             let groups = pair.show(Side::B, "redundancy-groups")?.to_string();
-            Ok(groups.contains("3 times within an hour") || pair.ha(Side::A)?.is_active())
+            Ok(groups.contains("3 times within an hour") || pair.ha_status(Side::A)?.is_active())
         })?;
     }
     pair.wait_for_alarm(Side::A, "role-held")?;

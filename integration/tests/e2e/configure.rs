@@ -10,7 +10,7 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(commit_applies_on_both_nodes_and_persists_across_restarts).slow(),
@@ -22,29 +22,29 @@ pub(crate) const CASES: &[Case] = &[
 /// The number of commits made before the nodes restart.
 const COMMITS_BEFORE_RESTART: u64 = 30;
 
-/// Exit codes of `tandem configure commit`.
+/// The exit code of `tandem configure commit` for a refused commit.
 const EXIT_REFUSED: i32 = 1;
 const EXIT_STALE: i32 = 6;
 const EXIT_UNKNOWN: i32 = 7;
 
 fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let standby = active.other();
     let first = pair.show(standby, "config")?;
-    ensure!(number(&first, "revision")? == 1, "{first}");
-    let text = with_tenant(&pair, "guests")?;
+    ensure!(required_u64_field(&first, "revision")? == 1, "{first}");
+    let text = config_with_tenant(&pair, "guests")?;
 
-    let output = commit(&pair, standby, &text, &["--base", "1", "--json"])?;
+    let output = run_commit(&pair, standby, &text, &["--base", "1", "--json"])?;
     ensure!(output.status.success(), "{output:?}");
     let reply: Value = serde_json::from_slice(&output.stdout)?;
     ensure!(
-        number(&reply, "revision")? == 2 && number(&reply, "base")? == 1,
+        required_u64_field(&reply, "revision")? == 2 && required_u64_field(&reply, "base")? == 1,
         "{reply}"
     );
     // Once the reply reports the commit as applied, that node must show it immediately.
     ensure!(reply.get("in_force") == Some(&Value::from(true)), "{reply}");
     let shown = pair.show(standby, "config")?;
-    ensure!(number(&shown, "revision")? == 2, "{shown}");
+    ensure!(required_u64_field(&shown, "revision")? == 2, "{shown}");
     let author = shown.get("author").and_then(Value::as_str);
     ensure!(
         author.is_some_and(|author| author.starts_with("uid ")),
@@ -54,8 +54,8 @@ fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) 
 
     // Make the log long enough that replaying it takes time.
     for number in 0..COMMITS_BEFORE_RESTART {
-        let text = with_tenant(&pair, &format!("guests-{number}"))?;
-        let output = commit(&pair, active, &text, &[])?;
+        let text = config_with_tenant(&pair, &format!("guests-{number}"))?;
+        let output = run_commit(&pair, active, &text, &[])?;
         ensure!(output.status.success(), "{output:?}");
     }
     let last = 3 + COMMITS_BEFORE_RESTART;
@@ -63,7 +63,7 @@ fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) 
     // The commit reports the impact of a VRRP change.
     let slower = text.replace("advertisement-interval  100", "advertisement-interval  120");
     ensure!(slower != text, "the site has no such interval");
-    let output = commit(&pair, active, &slower, &[])?;
+    let output = run_commit(&pair, active, &slower, &[])?;
     let page = String::from_utf8(output.stdout)?;
     ensure!(output.status.success(), "{page}");
     let committed = format!("Configuration {last} is committed, based on {}", last - 1);
@@ -96,23 +96,23 @@ fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) 
 }
 
 fn stale_invalid_or_foreign_configuration_is_refused(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let text = with_tenant(&pair, "one")?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let text = config_with_tenant(&pair, "one")?;
     ensure!(
-        commit(&pair, active, &text, &["--base", "1"])?
+        run_commit(&pair, active, &text, &["--base", "1"])?
             .status
             .success()
     );
 
-    let late = with_tenant(&pair, "two")?;
+    let late = config_with_tenant(&pair, "two")?;
     let output =
         commit_until_outcome_known(&pair, active.other(), &late, &["--base", "1", "--json"])?;
     ensure!(output.status.code() == Some(EXIT_STALE), "{output:?}");
     let object: Value = serde_json::from_slice(&output.stdout)?;
     let since = object.pointer("/since/0").context("somebody is named")?;
-    ensure!(number(since, "revision")? == 2, "{object}");
+    ensure!(required_u64_field(since, "revision")? == 2, "{object}");
     ensure!(
-        number(&object, "revision")? == 2 && object.pointer("/error/exit").is_some(),
+        required_u64_field(&object, "revision")? == 2 && object.pointer("/error/exit").is_some(),
         "{object}"
     );
     let output = commit_until_outcome_known(&pair, active, &late, &["--base", "7"])?;
@@ -123,13 +123,13 @@ fn stale_invalid_or_foreign_configuration_is_refused(sandbox: &Sandbox) -> Resul
         "name  pair\n            redundancy",
         "name  pear\n            redundancy",
     );
-    let output = commit(&pair, active, &foreign, &[])?;
+    let output = run_commit(&pair, active, &foreign, &[])?;
     let words = String::from_utf8(output.stderr)?;
     ensure!(output.status.code() == Some(EXIT_REFUSED), "{words}");
     ensure!(words.contains("has no router pair"), "{words}");
 
     let wrong = text.replace("vrid  10", "vrid  256");
-    let output = commit(&pair, active, &wrong, &[])?;
+    let output = run_commit(&pair, active, &wrong, &[])?;
     ensure!(output.status.code() == Some(EXIT_REFUSED), "{output:?}");
     wait_until_both_run(&pair, 2, &text)
 }
@@ -137,14 +137,14 @@ fn stale_invalid_or_foreign_configuration_is_refused(sandbox: &Sandbox) -> Resul
 fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let text = with_tenant(&pair, "lonely")?;
-    let leader = leader(&pair, Side::A)?.context("there is a leader")?;
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let text = config_with_tenant(&pair, "lonely")?;
+    let leader = control_leader(&pair, Side::A)?.context("there is a leader")?;
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(leader))?;
     let other = leader.other();
     wait::until_true("the survivor to see no leader", || {
-        Ok(self::leader(&pair, other)?.is_none())
+        Ok(self::control_leader(&pair, other)?.is_none())
     })?;
     // Retry: a request interrupted with the leader's connection has an unknown outcome.
     let output = commit_until_outcome_known(&pair, other, &text, &["--base", "1"])?;
@@ -154,13 +154,13 @@ fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
     pair.start(Member::Witness)?;
     pair.start(Member::Node(leader))?;
     pair.wait_until_ready()?;
-    ensure!(number(&pair.show(other, "config")?, "revision")? == 1);
+    ensure!(required_u64_field(&pair.show(other, "config")?, "revision")? == 1);
 
     // A leader that has just lost its quorum accepts the commit, but cannot report its outcome.
-    let leader = self::leader(&pair, other)?.context("there is a leader again")?;
+    let leader = self::control_leader(&pair, other)?.context("there is a leader again")?;
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(leader.other()))?;
-    let output = commit(&pair, leader, &text, &["--base", "1", "--json"])?;
+    let output = run_commit(&pair, leader, &text, &["--base", "1", "--json"])?;
     ensure!(output.status.code() == Some(EXIT_UNKNOWN), "{output:?}");
     let object: Value = serde_json::from_slice(&output.stdout)?;
     ensure!(
@@ -172,7 +172,7 @@ fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
     pair.wait_until_ready()?;
     // The entry is in the log, so it commits later. A retry is then refused as stale.
     wait::until_true("the commit to come after all", || {
-        Ok(number(&pair.show(leader, "config")?, "revision")? == 2)
+        Ok(required_u64_field(&pair.show(leader, "config")?, "revision")? == 2)
     })?;
     wait_until_both_run(&pair, 2, &text)?;
     let output = commit_until_outcome_known(&pair, leader, &text, &["--base", "1"])?;
@@ -181,8 +181,8 @@ fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
 }
 
 fn maintenance_mode_sets_the_ha_verdict_on_both_nodes(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let text = with_tenant(&pair, "guests")?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let text = config_with_tenant(&pair, "guests")?;
     let name = "            name  pair\n";
     let working = text.replacen(
         name,
@@ -191,7 +191,7 @@ fn maintenance_mode_sets_the_ha_verdict_on_both_nodes(sandbox: &Sandbox) -> Resu
     );
     ensure!(working != text, "the router has a name");
     for (text, expected) in [(&working, true), (&text, false)] {
-        let output = commit(&pair, active, text, &[])?;
+        let output = run_commit(&pair, active, text, &[])?;
         ensure!(output.status.success(), "{output:?}");
         for side in Side::BOTH {
             // Ignore other verdicts, which depend on the test machine.
@@ -206,8 +206,8 @@ fn maintenance_mode_sets_the_ha_verdict_on_both_nodes(sandbox: &Sandbox) -> Resu
     Ok(())
 }
 
-fn with_tenant(pair: &Pair, name: &str) -> Result<String> {
-    let file = pair.home(Member::Node(Side::A)).join("site.conf");
+fn config_with_tenant(pair: &Pair, name: &str) -> Result<String> {
+    let file = pair.member_dir(Member::Node(Side::A)).join("site.conf");
     let text = std::fs::read_to_string(file)?;
     let tenant = format!("        tenant  {name}\n            name  {name}\n        exit\n");
     let place = text.find("        service").context("there are services")?;
@@ -215,15 +215,15 @@ fn with_tenant(pair: &Pair, name: &str) -> Result<String> {
     Ok([before, &tenant, after].concat())
 }
 
-fn commit(pair: &Pair, side: Side, text: &str, options: &[&str]) -> Result<Output> {
+fn run_commit(pair: &Pair, side: Side, text: &str, options: &[&str]) -> Result<Output> {
     let file = pair.directory().join("next.conf");
     std::fs::write(&file, text)?;
-    let mut command = Command::new(TANDEM);
+    let mut command = Command::new(TANDEM_BINARY);
     command
         .args(["configure", "commit"])
         .arg(&file)
         .args(options);
-    command.arg("--socket").arg(pair.socket(side));
+    command.arg("--socket").arg(pair.api_socket(side));
     Ok(command.output()?)
 }
 
@@ -235,18 +235,18 @@ fn commit_until_outcome_known(
     options: &[&str],
 ) -> Result<Output> {
     wait::until("an answer to a commit", || {
-        let output = commit(pair, side, text, options)?;
+        let output = run_commit(pair, side, text, options)?;
         Ok(Some(output).filter(|output| output.status.code() != Some(EXIT_UNKNOWN)))
     })
 }
 
-/// Waits until both nodes run `text` as that revision.
+/// Waits until both nodes run the configuration `text` as revision `revision`.
 fn wait_until_both_run(pair: &Pair, revision: u64, text: &str) -> Result<()> {
     for side in Side::BOTH {
         let what = format!("node {} to run {revision}", side.name());
         wait::until(&what, || {
             let shown = pair.show(side, "config")?;
-            let runs = number(&shown, "revision")?;
+            let runs = required_u64_field(&shown, "revision")?;
             ensure!(runs == revision, "it runs {runs}");
             ensure!(
                 shown.get("text").and_then(Value::as_str) == Some(text),
@@ -259,7 +259,7 @@ fn wait_until_both_run(pair: &Pair, revision: u64, text: &str) -> Result<()> {
 }
 
 /// The leader of the control group, as `side` reports it.
-fn leader(pair: &Pair, side: Side) -> Result<Option<Side>> {
+fn control_leader(pair: &Pair, side: Side) -> Result<Option<Side>> {
     let cluster = pair.show(side, "cluster")?;
     let name = cluster.pointer("/groups/0/leader").and_then(Value::as_str);
     Ok(Side::BOTH
@@ -267,7 +267,7 @@ fn leader(pair: &Pair, side: Side) -> Result<Option<Side>> {
         .find(|side| Some(side.name()) == name))
 }
 
-fn number(object: &Value, name: &str) -> Result<u64> {
+fn required_u64_field(object: &Value, name: &str) -> Result<u64> {
     let number = object.get(name).and_then(Value::as_u64);
     number.with_context(|| format!("no {name} in {object}"))
 }

@@ -7,27 +7,28 @@ use anyhow::{Context as _, Result, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::{Change, UnknownUnicast};
+use lab::host::{NetChange, UnknownUnicast};
 use lab::sandbox::Sandbox;
 use lab::topology::QuorumMode;
 use lab::topology::Side;
 use nix::sys::signal::Signal;
 use types::{ClusterVersion, MacAddr};
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(probes_detect_a_failed_node_before_advertisements_do),
     case!(failed_ha_links_cause_no_failover),
     case!(saturated_cores_cause_no_failover).slow().exclusive(),
-    case!(a_blocked_virtual_mac_fails_a_check),
+    case!(blocked_virtual_mac_is_reported_in_show_ha),
     case!(the_standby_forwards_flooded_frames_if_allowed),
-    case!(the_start_hold_raises_no_alarm),
+    case!(startup_delay_raises_no_alarm_about_a_missing_active_node),
 ];
 
-/// The duration of the CPU load, 60 by default. Above 420, raise `TANDEM_CASE_MINUTES` too.
-const LOAD_SECONDS: &str = "TANDEM_LOAD_SECONDS";
+/// The environment variable with the duration of the CPU load in seconds, 60 by default. Above 420, raise
+/// `TANDEM_CASE_MINUTES` too.
+const LOAD_SECONDS_VARIABLE: &str = "TANDEM_LOAD_SECONDS";
 
 fn default_timers() -> PairOptions<'static> {
     PairOptions {
@@ -36,16 +37,16 @@ fn default_timers() -> PairOptions<'static> {
     }
 }
 
-fn start(sandbox: &Sandbox) -> Result<(Pair, Side, Load)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, default_timers())?;
-    let load = Load::start(&pair, 10)?;
-    pair.wait_for_replication(load.sessions())?;
-    probes_pass(&pair, active.other())?;
+fn start_pair_under_load(sandbox: &Sandbox) -> Result<(Pair, Side, TrafficLoad)> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, default_timers())?;
+    let load = TrafficLoad::start(&pair, 10)?;
+    pair.wait_for_replication(load.session_count())?;
+    wait_for_liveness_probes(&pair, active.other())?;
     Ok((pair, active, load))
 }
 
 /// Waits until the standby predicts an outage shorter than the advertisement interval.
-fn probes_pass(pair: &Pair, standby: Side) -> Result<()> {
+fn wait_for_liveness_probes(pair: &Pair, standby: Side) -> Result<()> {
     wait::until("liveness probes to pass", || {
         let reply = pair.show(standby, "ha explain")?;
         let gap = reply
@@ -56,20 +57,20 @@ fn probes_pass(pair: &Pair, standby: Side) -> Result<()> {
     })
 }
 
-fn never_took_over(pair: &Pair, standby: Side) -> Result<()> {
-    let view = pair.ha(standby)?;
+fn expect_no_takeover(pair: &Pair, standby: Side) -> Result<()> {
+    let view = pair.ha_status(standby)?;
     ensure!(!view.is_active() && view.failovers.is_empty(), "{view:?}");
     Ok(())
 }
 
 fn probes_detect_a_failed_node_before_advertisements_do(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = start(sandbox)?;
+    let (mut pair, active, load) = start_pair_under_load(sandbox)?;
     // A stalled process is not a failed node.
     pair.signal(Member::Node(active), Signal::SIGSTOP)?;
     std::thread::sleep(Duration::from_millis(600));
     pair.signal(Member::Node(active), Signal::SIGCONT)?;
     pair.wait_until_ready()?;
-    never_took_over(&pair, active.other())?;
+    expect_no_takeover(&pair, active.other())?;
 
     // Without probes, the takeover would now need longer than any wait in this test.
     let slow = [
@@ -81,10 +82,10 @@ fn probes_detect_a_failed_node_before_advertisements_do(sandbox: &Sandbox) -> Re
     .map(|it| format!("router pair node {it} vrrp advertisement-interval 40000"));
     pair.configure(active, &slow.each_ref().map(String::as_str))?;
     wait::until_true("the new interval", || {
-        let routers = pair.list(active.other(), "vrrp", "virtual_routers")?;
+        let routers = pair.show_list(active.other(), "vrrp", "virtual_routers")?;
         Ok(routers
             .iter()
-            .all(|it| integration::reply::number(it, "interval_ms") == 40_000))
+            .all(|it| integration::reply::u64_field(it, "interval_ms") == 40_000))
     })?;
     pair.signal(Member::Node(active), Signal::SIGSTOP)?;
     pair.network.unplug(active)?;
@@ -95,32 +96,32 @@ fn probes_detect_a_failed_node_before_advertisements_do(sandbox: &Sandbox) -> Re
 }
 
 fn failed_ha_links_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = start(sandbox)?;
+    let (mut pair, active, load) = start_pair_under_load(sandbox)?;
     for side in Side::BOTH {
         pair.network.cut_ha(side)?;
         // Longer than `Active_Down_Interval`.
         pair.expect_no_failover(active, Duration::from_secs(4))?;
         pair.network.restore_ha(side)?;
         pair.wait_until_ready()?;
-        probes_pass(&pair, active.other())?;
+        wait_for_liveness_probes(&pair, active.other())?;
     }
-    never_took_over(&pair, active.other())?;
+    expect_no_takeover(&pair, active.other())?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
 fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
-    let seconds = std::env::var(LOAD_SECONDS)
+    let seconds = std::env::var(LOAD_SECONDS_VARIABLE)
         .map_or(Ok(60), |it| it.parse())
-        .context(LOAD_SECONDS)?;
+        .context(LOAD_SECONDS_VARIABLE)?;
     let span = Duration::from_secs(seconds);
     let threads = 4 * std::thread::available_parallelism()?.get();
-    let (mut pair, active, load) = start(sandbox)?;
-    let (end, is_over) = (wait::now() + span, AtomicBool::new(false));
+    let (mut pair, active, load) = start_pair_under_load(sandbox)?;
+    let (end, is_over) = (wait::monotonic_now() + span, AtomicBool::new(false));
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
-                while wait::now() < end && !is_over.load(Ordering::Relaxed) {
+                while wait::monotonic_now() < end && !is_over.load(Ordering::Relaxed) {
                     std::hint::spin_loop();
                 }
             });
@@ -129,19 +130,19 @@ fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
         is_over.store(true, Ordering::Relaxed);
         result
     })?;
-    never_took_over(&pair, active.other())?;
+    expect_no_takeover(&pair, active.other())?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
-fn a_blocked_virtual_mac_fails_a_check(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, default_timers())?;
+fn blocked_virtual_mac_is_reported_in_show_ha(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, default_timers())?;
     // A bridge does not forward frames for its own address.
     for (mac, is_blocked) in [([0, 0, 0x5e, 0, 1, 10], true), ([2, 0, 0, 0, 9, 9], false)] {
         pair.network
             .switch
             .host()
-            .apply(&[Change::Mac("lan", MacAddr(mac))])?;
+            .apply(&[NetChange::Mac("lan", MacAddr(mac))])?;
         for side in Side::BOTH {
             wait::until("the verdict", || {
                 let reply = pair.show(side, "ha")?.to_string();
@@ -153,12 +154,12 @@ fn a_blocked_virtual_mac_fails_a_check(sandbox: &Sandbox) -> Result<()> {
             })?;
         }
     }
-    never_took_over(&pair, active.other())
+    expect_no_takeover(&pair, active.other())
 }
 
 fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = start(sandbox)?;
-    pair.has_cluster_version(ClusterVersion::NEWEST)?;
+    let (mut pair, active, load) = start_pair_under_load(sandbox)?;
+    pair.wait_for_version(ClusterVersion::NEWEST)?;
     let standby = active.other();
     for (setting, forwards) in [("suspect", true), ("never", false), ("always", true)] {
         pair.configure(
@@ -168,7 +169,7 @@ fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<(
             )],
         )?;
         pair.wait_for_same_config()?;
-        let (network, dropped) = (&pair.network, pair.dropped(standby, "standby")?);
+        let (network, dropped) = (&pair.network, pair.drop_count(standby, "standby")?);
         let ports = |side| {
             [
                 ("lan", &network.node(side).lan),
@@ -178,7 +179,7 @@ fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<(
         network
             .switch
             .host()
-            .apply(&ports(standby).map(|(bridge, port)| Change::Join {
+            .apply(&ports(standby).map(|(bridge, port)| NetChange::JoinBridge {
                 device: port.name(),
                 bridge,
                 unknown_unicast: UnknownUnicast::Flood,
@@ -188,12 +189,12 @@ fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<(
         network
             .switch
             .host()
-            .apply(&ports(active).map(|(_, port)| Change::Leave(port.name())))?;
+            .apply(&ports(active).map(|(_, port)| NetChange::LeaveBridge(port.name())))?;
         if forwards {
             load.wait_for_udp_reply()?;
         } else {
             wait::until_true("flooded frames to be dropped", || {
-                Ok(pair.dropped(standby, "standby")? > dropped + 50)
+                Ok(pair.drop_count(standby, "standby")? > dropped + 50)
             })?;
         }
         for (_, port) in ports(active) {
@@ -201,16 +202,16 @@ fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<(
         }
         pair.signal(Member::Node(active), Signal::SIGCONT)?;
         pair.wait_until_ready()?;
-        never_took_over(&pair, standby)?;
+        expect_no_takeover(&pair, standby)?;
         load.wait_until_flowing()?;
     }
     load.stop_and_verify()
 }
 
-fn the_start_hold_raises_no_alarm(sandbox: &Sandbox) -> Result<()> {
+fn startup_delay_raises_no_alarm_about_a_missing_active_node(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
             quorum_mode: QuorumMode::SingleNode,
             ..default_timers()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
-use lab::host::Change;
+use lab::host::NetChange;
 use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -14,8 +14,8 @@ use lab::traffic::Ping;
 use runtime::Clock;
 use serde_json::Value;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(recreated_device_is_attached_again),
@@ -25,14 +25,14 @@ pub(crate) const CASES: &[Case] = &[
     case!(kernel_address_conflict_is_reported_and_ipv6_can_be_removed).slow(),
 ];
 
-const CONNECTIONS: u32 = 20;
+const LOAD_CONNECTIONS: u32 = 20;
 
-/// Network managers recreate VLANs and bonds on reconfiguration. The kernel treats the result as a new device, so
-/// sockets bound to the old one receive nothing.
+/// Checks that a node uses a network device again after it is deleted and recreated, as network managers do with VLANs
+/// and bonds. Sockets bound to the old device receive nothing.
 fn recreated_device_is_attached_again(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
     let track =
         format!("config authority router pair redundancy-group pair track {SERVER} weight 10");
     let text = format!("{}{track}\n", pair.running_config(first)?);
@@ -42,15 +42,15 @@ fn recreated_device_is_attached_again(sandbox: &Sandbox) -> Result<()> {
     pair.network
         .node(first)
         .host
-        .apply(&[Change::Delete("wan0")])?;
+        .apply(&[NetChange::Delete("wan0")])?;
     pair.wait_until_active(first.other())?;
     wait_for_tracked_server(&pair, first, false)?;
     load.wait_until_flowing()?;
     wait::until_true("its node to say what it lacks", || {
-        Ok(wan(&pair, first)?.contains("there is no network device 'wan0'"))
+        Ok(wan_interface_json(&pair, first)?.contains("there is no network device 'wan0'"))
     })?;
 
-    connect(&pair, first, "wan0")?;
+    add_wan_device(&pair, first, "wan0")?;
     wait_for_tracked_server(&pair, first, true)?;
     pair.wait_until_ready()?;
     switch_over_to(&pair, first)?;
@@ -60,8 +60,8 @@ fn recreated_device_is_attached_again(sandbox: &Sandbox) -> Result<()> {
     pair.network
         .node(first)
         .host
-        .apply(&[Change::Delete("wan0")])?;
-    connect(&pair, first, "wan0")?;
+        .apply(&[NetChange::Delete("wan0")])?;
+    add_wan_device(&pair, first, "wan0")?;
     load.wait_until_flowing()?;
     let active = pair.wait_until_ready()?;
     if active != first {
@@ -86,12 +86,12 @@ fn wait_for_tracked_server(pair: &Pair, side: Side, is_reached: bool) -> Result<
 }
 
 fn interface_moves_to_another_device_without_restart(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
-    connect(&pair, active, "wan1")?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
+    add_wan_device(&pair, active, "wan1")?;
 
-    let answer = pair.commit(active, &with_wan1(&pair, active)?)?;
+    let answer = pair.commit(active, &config_with_wan1(&pair, active)?)?;
     answer.expect_success("is committed")?;
     ensure!(!answer.text.contains("restart"), "{}", answer.text);
 
@@ -104,7 +104,7 @@ fn interface_moves_to_another_device_without_restart(sandbox: &Sandbox) -> Resul
     pair.network
         .node(active)
         .host
-        .apply(&[Change::Delete("wan0")])?;
+        .apply(&[NetChange::Delete("wan0")])?;
     load.wait_until_flowing()?;
     ensure!(
         pair.wait_until_ready()? == active,
@@ -113,12 +113,13 @@ fn interface_moves_to_another_device_without_restart(sandbox: &Sandbox) -> Resul
     load.stop_and_verify()
 }
 
-/// Local validation checks only the committing node's devices, so its peer may lack one.
+/// Checks that a node that lacks a newly configured device keeps its old configuration until the device appears.
+/// `--validate-local` lets the peer commit it.
 fn node_keeps_its_old_configuration_until_the_device_appears(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
-    let text = with_wan1(&pair, active)?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
+    let text = config_with_wan1(&pair, active)?;
     let objects = format!("node {} rejects the configuration", active.name());
     pair.commit(active.other(), &text)?
         .expect_exit(1, &[&objects, "wan1"])?;
@@ -133,9 +134,9 @@ fn node_keeps_its_old_configuration_until_the_device_appears(sandbox: &Sandbox) 
         "it has no wan1"
     );
 
-    connect(&pair, active, "wan1")?;
+    add_wan_device(&pair, active, "wan1")?;
     wait::until_true("it to run on the new device", || {
-        Ok(wan(&pair, active)?.contains("wan1"))
+        Ok(wan_interface_json(&pair, active)?.contains("wan1"))
     })?;
     load.wait_until_flowing()?;
     ensure!(
@@ -146,10 +147,10 @@ fn node_keeps_its_old_configuration_until_the_device_appears(sandbox: &Sandbox) 
 }
 
 fn virtual_address_is_added_without_restart(sandbox: &Sandbox) -> Result<()> {
-    const ADDED: &str = "192.0.2.200";
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    const ADDED_ADDRESS: &str = "192.0.2.200";
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let text = pair.running_config(active)?;
-    let more = format!("global-id  1\naddress  {ADDED}\nprefix-length  24\nexit\n");
+    let more = format!("global-id  1\naddress  {ADDED_ADDRESS}\nprefix-length  24\nexit\n");
     let answer = pair.commit(active, &text.replace("global-id  1\n", &more))?;
     answer.expect_success("is committed")?;
     ensure!(!answer.text.contains("restart"), "{}", answer.text);
@@ -159,15 +160,20 @@ fn virtual_address_is_added_without_restart(sandbox: &Sandbox) -> Result<()> {
         let routers = routers.into_iter().flatten();
         Ok(routers
             .map(Value::to_string)
-            .any(|router| router.contains(ADDED)))
+            .any(|router| router.contains(ADDED_ADDRESS)))
     };
     for side in Side::BOTH {
         wait::until_true("both to know it", || advertised(side))?;
     }
     let every = Duration::from_millis(20);
-    let ping = Ping::start(&pair.network.client, ADDED.parse()?, every, Clock::start())?;
+    let ping = Ping::start(
+        &pair.network.client,
+        ADDED_ADDRESS.parse()?,
+        every,
+        Clock::start(),
+    )?;
     wait::until_true("it to answer", || {
-        let report = ping.timeline().overall();
+        let report = ping.timeline().overall_report();
         Ok(report.sent > report.lost)
     })?;
     pair.wait_until_ready()?;
@@ -175,14 +181,14 @@ fn virtual_address_is_added_without_restart(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn kernel_address_conflict_is_reported_and_ipv6_can_be_removed(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let wait_for_report = |pair: &Pair, words: &str| {
         wait::until_true(&format!("it to say: {words}"), || {
             Ok(pair.show(active, "ha")?.to_string().contains(words))
         })
     };
     let host = &pair.network.node(active).host;
-    host.apply(&[Change::Address("lo", net(LAN_GATEWAY, 32))])?;
+    host.apply(&[NetChange::Address("lo", net(LAN_GATEWAY, 32))])?;
     wait_for_report(
         &pair,
         &format!("{LAN_GATEWAY} is also configured in the kernel on network device 'lo'"),
@@ -202,7 +208,7 @@ fn kernel_address_conflict_is_reported_and_ipv6_can_be_removed(sandbox: &Sandbox
     answer.expect_success("is committed")?;
     for side in Side::BOTH {
         wait::until_true("only IPv4 virtual routers", || {
-            let routers = pair.list(side, "vrrp", "virtual_routers")?;
+            let routers = pair.show_list(side, "vrrp", "virtual_routers")?;
             Ok(routers
                 .iter()
                 .all(|it| it.get("family") == Some(&"ipv4".into())))
@@ -213,7 +219,7 @@ fn kernel_address_conflict_is_reported_and_ipv6_can_be_removed(sandbox: &Sandbox
 }
 
 /// The WAN's entry in `show interfaces`, as JSON text.
-fn wan(pair: &Pair, side: Side) -> Result<String> {
+fn wan_interface_json(pair: &Pair, side: Side) -> Result<String> {
     let shown = pair.show(side, "interfaces")?;
     let interfaces = shown.get("interfaces").and_then(Value::as_array);
     let mut interfaces = interfaces.into_iter().flatten();
@@ -222,7 +228,7 @@ fn wan(pair: &Pair, side: Side) -> Result<String> {
 }
 
 /// The running configuration with the WAN device of `side` changed to `wan1`.
-fn with_wan1(pair: &Pair, side: Side) -> Result<String> {
+fn config_with_wan1(pair: &Pair, side: Side) -> Result<String> {
     let text = pair.running_config(side)?;
     let node = format!("node  {}\n", side.name());
     let (before, its) = text.split_once(&node).context("the node is in it")?;
@@ -231,7 +237,7 @@ fn with_wan1(pair: &Pair, side: Side) -> Result<String> {
 }
 
 /// Connects a new device of a node to the WAN bridge.
-fn connect(pair: &Pair, side: Side, device: &str) -> Result<()> {
+fn add_wan_device(pair: &Pair, side: Side, device: &str) -> Result<()> {
     let host = &pair.network.node(side).host;
     pair.network
         .switch

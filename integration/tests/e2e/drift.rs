@@ -10,14 +10,14 @@ use anyhow::{Context as _, Result, ensure};
 use integration::{Pair, PairOptions, memory, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::link::Cut;
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use lab::traffic::EchoServer;
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(changes_refused_by_a_full_queue_are_republished),
@@ -28,69 +28,69 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// The ports of the echo servers.
-const PORTS: [u16; 4] = [7, 1007, 2007, 3007];
+const ECHO_PORTS: [u16; 4] = [7, 1007, 2007, 3007];
 /// Time limit for one echo reply.
 const ECHO_TIMEOUT: Duration = Duration::from_millis(500);
 const ECHO_ATTEMPTS: usize = 20;
 /// The capacity of the replication queue, smaller than one burst of changes.
 const QUEUE_CAPACITY: u32 = 400;
-/// Session changes that must be pending before the quorum returns. The data plane holds only a few batches, so they
-/// arrive in bursts larger than the queue.
+/// The number of session changes that must be pending before the quorum returns, so that they arrive in bursts larger
+/// than the replication queue.
 const MIN_PENDING_CHANGES: u64 = 1_200;
-/// Clients started between two checks of the number of pending changes.
+/// The number of UDP clients started between two checks of the number of pending session changes.
 const CLIENTS_PER_POLL: usize = 25;
 /// Interval between new sessions, short enough that every replication batch has one.
 const NEW_SESSION_INTERVAL: Duration = Duration::from_millis(4);
 
 fn changes_refused_by_a_full_queue_are_republished(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active, _servers) = with_unreplicated_sessions(sandbox)?;
+    let (pair, active, _servers) = start_backlogged_pair(sandbox)?;
 
     pair.network
         .restore(active, &pair.network.node(active).ha)?;
 
-    let own = |row: &Row| row.node == active.name();
+    let own = |row: &DriftRow| row.node == active.name();
     wait::until_true("refused changes to be told again", || {
-        let drift = Drift::of(&pair, active)?;
-        let refused = drift.sum(active, "refused");
+        let drift = DriftReport::fetch(&pair, active)?;
+        let refused = drift.counter_total(active, "refused");
         let repairs = drift.repairs(active)?;
         ensure!(
-            refused > 0 && repairs.number("told_again") > 0,
+            refused > 0 && repairs.counter("told_again") > 0,
             "{refused} refused, {repairs:?}"
         );
         Ok(true)
     })?;
     wait_until_tables_equal(&pair)?;
-    let drift = Drift::of(&pair, active)?;
+    let drift = DriftReport::fetch(&pair, active)?;
     let found = drift.repairs.iter().find(|row| own(row));
     let found = found.context("its row")?;
     ensure!(
-        found.number("unknown") + found.number("newer") > 0,
+        found.counter("unknown") + found.counter("newer") > 0,
         "{found:?}"
     );
     // Everything is repaired, but the status must still report the refusals.
     let verdict = pair.show(active, "ha")?;
     ensure!(
-        checks(&verdict).any(|check| check == "refusals"),
+        failed_check_names(&verdict).any(|check| check == "refusals"),
         "{verdict}"
     );
     Ok(())
 }
 
 fn sessions_present_only_on_the_standby_are_removed(sandbox: &Sandbox) -> Result<()> {
-    let (pair, first, _servers) = with_unreplicated_sessions(sandbox)?;
+    let (pair, first, _servers) = start_backlogged_pair(sandbox)?;
     let second = first.other();
     let node = pair.network.node(first);
 
     // The peer takes over without having received those sessions.
-    pair.network.cut(first, &node.lan, Cut::Carrier)?;
+    pair.network.cut(first, &node.lan, LinkFault::CarrierLoss)?;
     pair.wait_until_active(second)?;
     pair.network.restore(first, &node.lan)?;
     pair.network.restore(first, &node.ha)?;
 
     wait::until_true("what nobody else knows to be removed", || {
-        let drift = Drift::of(&pair, first)?;
-        let removed = drift.repairs(first)?.number("removed");
-        let refused = drift.sum(first, "refused");
+        let drift = DriftReport::fetch(&pair, first)?;
+        let removed = drift.repairs(first)?.counter("removed");
+        let refused = drift.counter_total(first, "refused");
         ensure!(
             removed > 0,
             "{refused} refused, {removed} removed: {drift:?}"
@@ -103,17 +103,18 @@ fn sessions_present_only_on_the_standby_are_removed(sandbox: &Sandbox) -> Result
 }
 
 fn standby_with_corrupted_session_state_restarts_and_resyncs(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     drop(corrupt_session_record(&pair, active.other())?);
     expect_restart_and_resync(pair, active.other())
 }
 
-/// With continuous changes, the nodes are never at the same log index when they compare checksums.
+/// Checks that corrupted session state is detected although, with continuous changes, the nodes never compare checksums
+/// at the same log index.
 fn corrupted_session_state_is_detected_under_continuous_new_sessions(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let client = sockets::udp(&pair.network.client, IpAddr::from([0; 4]))?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let client = sockets::bind_udp(&pair.network.client, IpAddr::from([0; 4]))?;
     let wrong = pair.process_id(Member::Node(active.other()))?;
     let connection = corrupt_session_record(&pair, active.other())?;
     let (_goes_on, ended) = mpsc::sync_channel::<()>(0);
@@ -134,7 +135,7 @@ fn corrupted_session_state_is_detected_under_continuous_new_sessions(
 fn active_node_with_corrupted_session_state_hands_over_and_restarts(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     drop(corrupt_session_record(&pair, active)?);
     expect_restart_and_resync(pair, active)
 }
@@ -177,7 +178,10 @@ fn expect_restart_and_resync(mut pair: Pair, wrong: Side) -> Result<()> {
     wait_until_tables_equal(&pair)?;
     wait::until_true("the drift check to pass", || {
         let verdict = pair.show(right, "ha")?;
-        ensure!(!checks(&verdict).any(|check| check == "drift"), "{verdict}");
+        ensure!(
+            !failed_check_names(&verdict).any(|check| check == "drift"),
+            "{verdict}"
+        );
         Ok(true)
     })
 }
@@ -189,7 +193,7 @@ fn has_restarted(process: u32) -> Result<bool> {
 
 /// Starts a pair whose active node has no quorum and more new sessions than its replication queue holds. The direct HA
 /// link stays up, so there is no failover.
-fn with_unreplicated_sessions(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<EchoServer>)> {
+fn start_backlogged_pair(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<EchoServer>)> {
     let edit = |name: &str, text: &str| {
         if name == "node.toml" && !text.contains("node = \"witness\"") {
             let key = format!("insecure-lab = true\nreplication-queue = {QUEUE_CAPACITY}\n");
@@ -199,29 +203,29 @@ fn with_unreplicated_sessions(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<Echo
         }
     };
     let files = PairOptions {
-        edit: &edit,
+        edit_file: &edit,
         ..PairOptions::default()
     };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     let mut servers = Vec::new();
-    for port in PORTS {
+    for port in ECHO_PORTS {
         servers.push(EchoServer::start(&pair.network.server, port)?);
     }
     wait::until_true("both nodes to have verified their tables", || {
-        let [a, b] = Side::BOTH.map(|side| verdict(&pair, side));
+        let [a, b] = Side::BOTH.map(|side| ha_verdict(&pair, side));
         let (a, b) = (a?, b?);
         ensure!(a == "protected" && b == "protected", "a: {a}, b: {b}");
         Ok(true)
     })?;
 
     let node = pair.network.node(active);
-    pair.network.cut(active, &node.ha, Cut::Silent)?;
+    pair.network.cut(active, &node.ha, LinkFault::SilentDrop)?;
     wait::until_true("the active node to have no quorum", || {
-        Ok(verdict(&pair, active)? == "no-quorum")
+        Ok(ha_verdict(&pair, active)? == "no-quorum")
     })?;
     open_sessions_until_backlogged(&pair, active)?;
     pair.check_running()?;
-    let view = pair.ha(active)?;
+    let view = pair.ha_status(active)?;
     ensure!(view.is_active(), "the active node is {}", view.role);
     Ok((pair, active, servers))
 }
@@ -231,9 +235,9 @@ fn with_unreplicated_sessions(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<Echo
 fn open_sessions_until_backlogged(pair: &Pair, active: Side) -> Result<()> {
     wait::until_true("changes to wait", || {
         for _ in 0..CLIENTS_PER_POLL {
-            echo(pair)?;
+            open_echo_sessions(pair)?;
         }
-        let pending = Drift::of(pair, active)?.sum(active, "pending");
+        let pending = DriftReport::fetch(pair, active)?.counter_total(active, "pending");
         ensure!(pending >= MIN_PENDING_CHANGES, "{pending} wait");
         Ok(true)
     })
@@ -241,14 +245,14 @@ fn open_sessions_until_backlogged(pair: &Pair, active: Side) -> Result<()> {
 
 /// Opens one UDP session to each server port. They share one NAT mapping, since a node without a quorum gets no new
 /// port blocks.
-fn echo(pair: &Pair) -> Result<()> {
+fn open_echo_sessions(pair: &Pair) -> Result<()> {
     let any = IpAddr::from([0; 4]);
-    let socket = sockets::udp(&pair.network.client, any)?;
+    let socket = sockets::bind_udp(&pair.network.client, any)?;
     socket.set_read_timeout(Some(ECHO_TIMEOUT))?;
-    for port in PORTS {
+    for port in ECHO_PORTS {
         let answered = (0..ECHO_ATTEMPTS).any(|_| {
             let sent = socket.send_to(b"0123456789abcdef", (SERVER, port));
-            sent.is_ok() && sockets::receive(&socket).is_ok()
+            sent.is_ok() && sockets::receive_datagram(&socket).is_ok()
         });
         ensure!(answered, "the server does not answer at port {port}");
     }
@@ -259,10 +263,10 @@ fn echo(pair: &Pair) -> Result<()> {
 fn wait_until_tables_equal(pair: &Pair) -> Result<()> {
     wait::until_true("all tables to be equal", || {
         for side in Side::BOTH {
-            let drift = Drift::of(pair, side)?;
+            let drift = DriftReport::fetch(pair, side)?;
             ensure!(drift.comparisons.len() == 3, "{drift:?}");
             for row in &drift.comparisons {
-                let equal = row.number("equal") == 1024 && row.number("sessions_differing") == 0;
+                let equal = row.counter("equal") == 1024 && row.counter("sessions_differing") == 0;
                 ensure!(equal, "{}: {row:?}", side.name());
             }
         }
@@ -272,13 +276,13 @@ fn wait_until_tables_equal(pair: &Pair) -> Result<()> {
     Ok(())
 }
 
-fn verdict(pair: &Pair, side: Side) -> Result<String> {
+fn ha_verdict(pair: &Pair, side: Side) -> Result<String> {
     let reply = pair.show(side, "ha")?;
     let word = reply.get("verdict").and_then(Value::as_str);
     Ok(word.context("a verdict")?.to_owned())
 }
 
-fn checks(reply: &Value) -> impl Iterator<Item = &str> {
+fn failed_check_names(reply: &Value) -> impl Iterator<Item = &str> {
     let checks = reply.get("checks").and_then(Value::as_array);
     checks
         .into_iter()
@@ -288,31 +292,31 @@ fn checks(reply: &Value) -> impl Iterator<Item = &str> {
 
 /// The parsed reply to `show ha drift`.
 #[derive(Debug)]
-struct Drift {
-    comparisons: Vec<Row>,
-    directions: Vec<Row>,
-    repairs: Vec<Row>,
+struct DriftReport {
+    comparisons: Vec<DriftRow>,
+    directions: Vec<DriftRow>,
+    repairs: Vec<DriftRow>,
 }
 
 /// One row of `show ha drift`: the node's name and the row's JSON object.
 #[derive(Clone, Debug)]
-struct Row {
+struct DriftRow {
     node: String,
     object: Value,
 }
 
-impl Row {
-    fn number(&self, name: &str) -> u64 {
+impl DriftRow {
+    fn counter(&self, name: &str) -> u64 {
         self.object.get(name).and_then(Value::as_u64).unwrap_or(0)
     }
 }
 
-impl Drift {
-    fn of(pair: &Pair, side: Side) -> Result<Self> {
+impl DriftReport {
+    fn fetch(pair: &Pair, side: Side) -> Result<Self> {
         let reply = pair.show(side, "ha drift")?;
         let rows = |list: &str, name: &str| {
             let rows = reply.get(list).and_then(Value::as_array);
-            let rows = rows.into_iter().flatten().map(|object| Row {
+            let rows = rows.into_iter().flatten().map(|object| DriftRow {
                 node: object
                     .get(name)
                     .and_then(Value::as_str)
@@ -330,12 +334,12 @@ impl Drift {
     }
 
     /// The sum of the counter `name` over both replication directions of a node.
-    fn sum(&self, side: Side, name: &str) -> u64 {
+    fn counter_total(&self, side: Side, name: &str) -> u64 {
         let own = self.directions.iter().filter(|row| row.node == side.name());
-        own.map(|row| row.number(name)).sum()
+        own.map(|row| row.counter(name)).sum()
     }
 
-    fn repairs(&self, side: Side) -> Result<Row> {
+    fn repairs(&self, side: Side) -> Result<DriftRow> {
         let row = self.repairs.iter().find(|row| row.node == side.name());
         row.cloned().context("no repairs are shown")
     }

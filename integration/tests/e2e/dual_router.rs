@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::routes::Probe;
+use integration::routes::RouteProbe;
 use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -15,7 +15,7 @@ use lab::topology::{Side, SiteOptions, dual_router};
 use nix::sys::signal::Signal;
 use runtime::Clock;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(allow_enforcement_adopts_a_mid_flow_connection_with_large_windows),
@@ -29,7 +29,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(block_enforcement_silently_drops_and_counts_mid_flow_tcp),
 ];
 
-const TRANSITIONS: &str = "/groups/0/nodes/0/transitions";
+const TRANSITIONS_JSON_POINTER: &str = "/groups/0/nodes/0/transitions";
 
 /// Opens a connection and grows its TCP windows through one router, then fails that router. Returns the pair and both
 /// ends.
@@ -41,20 +41,23 @@ fn connection_after_failover(
         advertisement_ms: integration::VRRP_ONLY_ADVERTISEMENT_MS,
         ..SiteOptions::default()
     };
-    let files = |side, home: &_| dual_router::files(side, home, options, enforcement);
-    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM, files)?;
+    let files = |side, home: &_| dual_router::router_files(side, home, options, enforcement);
+    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
     dual_router::add_return_route(&pair.network)?;
-    let (mut client, mut server) = connect(&pair)?;
+    let (mut client, mut server) = open_tcp_connection(&pair)?;
     sockets::transfer_bulk(&mut client, &mut server)?;
-    ensure!(pair.ha(first.other())?.sessions == 0, "something is shared");
-    pair.fail(first)?;
+    ensure!(
+        pair.ha_status(first.other())?.sessions == 0,
+        "something is shared"
+    );
+    pair.power_off(first)?;
     pair.wait_until_active(first.other())?;
     Ok((pair, client, server))
 }
 
-fn connect(pair: &Pair) -> Result<(TcpStream, TcpStream)> {
-    let listener = sockets::listener(&pair.network.server, SERVER.into())?;
-    let client = sockets::connect(&pair.network.client, listener.local_addr()?)?;
+fn open_tcp_connection(pair: &Pair) -> Result<(TcpStream, TcpStream)> {
+    let listener = sockets::listen_tcp(&pair.network.server, SERVER.into())?;
+    let client = sockets::connect_tcp(&pair.network.client, listener.local_addr()?)?;
     Ok((client, listener.accept()?.0))
 }
 
@@ -75,19 +78,19 @@ fn reset_enforcement_resets_a_mid_flow_connection(sandbox: &Sandbox) -> Result<(
     let end = end.and_then(|()| client.read(&mut [0]));
     let end = end.map_err(|error| error.kind());
     ensure!(end == Err(ErrorKind::ConnectionReset), "{end:?}");
-    connect(&pair).map(drop)
+    open_tcp_connection(&pair).map(drop)
 }
 
 fn block_enforcement_silently_drops_and_counts_mid_flow_tcp(sandbox: &Sandbox) -> Result<()> {
     let (pair, mut client, _server) = connection_after_failover(sandbox, "block")?;
     client.write_all(b"still there?")?;
     wait::until_true("retransmissions", || {
-        Ok(pair.dropped(Side::B, "mid-flow-tcp")? >= 2)
+        Ok(pair.drop_count(Side::B, "mid-flow-tcp")? >= 2)
     })?;
     client.set_read_timeout(Some(Duration::from_millis(100)))?;
     let end = client.read(&mut [0]).map_err(|error| error.kind());
     ensure!(end == Err(ErrorKind::WouldBlock), "{end:?}");
-    connect(&pair).map(drop)
+    open_tcp_connection(&pair).map(drop)
 }
 
 fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox) -> Result<()> {
@@ -96,7 +99,7 @@ fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox
         ..SiteOptions::default()
     };
     let files = |side: Side, home: &_| {
-        let mut files = dual_router::files(side, home, options, "allow");
+        let mut files = dual_router::router_files(side, home, options, "allow");
         let (name, other) = (side.name(), if side == Side::A { 3 } else { 2 });
         for subnet in ["192.0.2", "203.0.113"] {
             let track = format!(
@@ -115,7 +118,7 @@ fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox
         }
         files
     };
-    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM, files)?;
+    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
     let second = first.other();
     let is_up = |pair: &Pair| {
         wait::until_true("both sessions of BFD", || {
@@ -135,12 +138,15 @@ fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox
     pair.signal(Member::Node(second), Signal::SIGCONT)?;
     pair.expect_no_failover(first, Duration::from_secs(1))?;
     let after = pair.show(second, "redundancy-groups")?;
-    ensure!(after.pointer(TRANSITIONS) == Some(&1.into()), "{after}");
+    ensure!(
+        after.pointer(TRANSITIONS_JSON_POINTER) == Some(&1.into()),
+        "{after}"
+    );
     is_up(&pair)?;
 
     let clock = Clock::start();
     let started = clock.now();
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_until_active(second)?;
     // Advertisements alone need five seconds at least.
     let took = clock.now() - started;
@@ -153,10 +159,10 @@ fn stopping_router_hands_over_and_last_router_refuses_maintenance(sandbox: &Sand
         advertisement_ms: 1_000,
         ..SiteOptions::default()
     };
-    let files = |side, home: &_| dual_router::files(side, home, options, "allow");
-    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM, files)?;
+    let files = |side, home: &_| dual_router::router_files(side, home, options, "allow");
+    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
     dual_router::add_return_route(&pair.network)?;
-    let probe = Probe::start(&pair, SERVER.into())?;
+    let probe = RouteProbe::start(&pair, SERVER.into())?;
     // A router that has just started does not take over for four advertisement intervals.
     pair.expect_no_failover(first, Duration::from_secs(4))?;
     let since = probe.wait_for_reply()?;

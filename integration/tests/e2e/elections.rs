@@ -5,7 +5,7 @@ use lab::harness::{Case, case};
 use lab::sandbox::{self, Sandbox};
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(no_acknowledged_commit_is_lost_over_three_leader_kills)
@@ -14,7 +14,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 fn no_acknowledged_commit_is_lost_over_three_leader_kills(_: &Sandbox) -> Result<()> {
-    let output = sandbox::nested(TANDEM)
+    let output = sandbox::nested_command(TANDEM_BINARY)
         .args(["lab", "bench", "elections", "--kills", "3", "--json"])
         // A long election timeout, for a machine that is busy with other tests.
         .args(["--election-timeout", "400"])

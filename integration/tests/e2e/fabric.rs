@@ -6,34 +6,34 @@ use anyhow::Result;
 use integration::sockets::{tcp_pair, transfer_bulk};
 use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
-use lab::host::Change;
-use lab::link::Cut;
+use lab::host::NetChange;
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6};
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[case!(
     active_node_forwards_over_the_fabric_when_only_its_peer_has_the_link
 )];
 
-const CONNECTIONS: u32 = 50;
+const LOAD_CONNECTIONS: u32 = 50;
 
 fn active_node_forwards_over_the_fabric_when_only_its_peer_has_the_link(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let mut load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let mut load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
     let standby = active.other();
     let [lan, wan] = [
         (standby, pair.network.node(standby).lan.clone()),
         (active, pair.network.node(active).wan.clone()),
     ];
     for (side, port) in [&lan, &wan] {
-        pair.network.cut(*side, port, Cut::Carrier)?;
+        pair.network.cut(*side, port, LinkFault::CarrierLoss)?;
     }
 
     // One node is active and uses its peer's link over the fabric.
@@ -48,9 +48,9 @@ fn active_node_forwards_over_the_fabric_when_only_its_peer_has_the_link(
     })?;
     load.wait_until_flowing()?;
     // Test new connections, and frames that must be fragmented on the HA links.
-    load.open(&pair, CONNECTIONS)?;
+    load.open_connections(&pair, LOAD_CONNECTIONS)?;
     for side in Side::BOTH {
-        let narrow = ["ha0", "ha1"].map(|device| Change::Mtu(device, 1_280));
+        let narrow = ["ha0", "ha1"].map(|device| NetChange::Mtu(device, 1_280));
         pair.network.node(side).host.apply(&narrow)?;
     }
     for server in [IpAddr::from(SERVER), SERVER_V6.into()] {

@@ -8,14 +8,14 @@ use anyhow::{Result, ensure};
 use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::link::Cut;
+use lab::link::LinkFault;
 use lab::observe::HaView;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS};
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(sessions_survive_failure_of_each_node_in_turn),
@@ -28,55 +28,61 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// The number of TCP connections in each test.
-const CONNECTIONS: u32 = 50;
+const LOAD_CONNECTIONS: u32 = 50;
 
 /// The takeover causes for a voluntary handover, by heartbeat or by priority-zero advertisement, whichever arrives
 /// first.
 const HANDOVER_CAUSES: [&str; 2] = ["the peer stepped down", "the active router resigned"];
 
 /// The cause that a node reports for its latest takeover.
-fn cause(view: &HaView) -> &str {
+fn last_takeover_cause(view: &HaView) -> &str {
     let timeline = view.failovers.last();
     timeline.map_or("no takeover", |timeline| timeline.cause.as_str())
 }
 
 /// Starts a pair with traffic whose sessions are replicated to both nodes. Also returns the active side.
-fn under_load(sandbox: &Sandbox) -> Result<(Pair, Side, Load)> {
+fn start_default_under_load(sandbox: &Sandbox) -> Result<(Pair, Side, TrafficLoad)> {
     start_under_load(sandbox, PairOptions::default())
 }
 
-fn start_under_load(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<(Pair, Side, Load)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
-    let load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+fn start_under_load(
+    sandbox: &Sandbox,
+    files: PairOptions<'_>,
+) -> Result<(Pair, Side, TrafficLoad)> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
     Ok((pair, active, load))
 }
 
 fn sessions_survive_failure_of_each_node_in_turn(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, mut load) = under_load(sandbox)?;
+    let (mut pair, first, mut load) = start_default_under_load(sandbox)?;
     let second = first.other();
 
     // The prediction of `show ha explain` must match what then happens.
     wait_for_predicted_loss(&pair, first, |gap, lost| gap.is_some() && lost == 0)?;
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_until_active(second)?;
     wait_for_predicted_loss(&pair, second, |gap, lost| {
-        gap.is_none() && lost >= load.sessions()
+        gap.is_none() && lost >= load.session_count()
     })?;
     load.wait_until_flowing()?;
-    let sessions = pair.ha(second)?.sessions;
-    ensure!(sessions >= load.sessions(), "{sessions} sessions are left");
+    let sessions = pair.ha_status(second)?.sessions;
+    ensure!(
+        sessions >= load.session_count(),
+        "{sessions} sessions are left"
+    );
 
     // Sessions opened while a node was down must be replicated to it when it returns.
-    load.open(&pair, 10)?;
+    load.open_connections(&pair, 10)?;
     pair.network.plug_in(first)?;
     pair.start(Member::Node(first))?;
     let active = pair.wait_until_ready()?;
     ensure!(active == second, "the returned node took the role back");
-    pair.wait_for_replication(load.sessions())?;
+    pair.wait_for_replication(load.session_count())?;
     wait_for_takeover_in_history(&pair, first, second)?;
 
-    pair.fail(second)?;
+    pair.power_off(second)?;
     pair.wait_until_active(first)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
@@ -117,35 +123,40 @@ fn wait_for_predicted_loss(
 }
 
 fn lan_carrier_loss_causes_an_immediate_handover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = under_load(sandbox)?;
+    let (mut pair, active, load) = start_default_under_load(sandbox)?;
     let node = pair.network.node(active);
 
-    pair.network.cut(active, &node.lan, Cut::Carrier)?;
+    pair.network
+        .cut(active, &node.lan, LinkFault::CarrierLoss)?;
 
     let view = pair.wait_until_active(active.other())?;
     load.wait_until_flowing()?;
     pair.check_running()?;
-    ensure!(!pair.ha(active)?.is_active(), "both nodes are active");
+    ensure!(
+        !pair.ha_status(active)?.is_active(),
+        "both nodes are active"
+    );
     // The node detected the loss and stepped down, so its peer did not wait for missed advertisements.
     ensure!(
         HANDOVER_CAUSES
             .iter()
-            .any(|known| cause(&view).starts_with(known)),
+            .any(|known| last_takeover_cause(&view).starts_with(known)),
         "the cause was: {}",
-        cause(&view)
+        last_takeover_cause(&view)
     );
     load.stop_and_verify()
 }
 
-/// Simulates a restart of the WAN switch, whose ports come up one after the other.
+/// Checks that after both nodes lose their WAN link, as when the switch restarts, the first to regain it becomes
+/// active.
 fn after_both_lose_a_link_the_first_to_regain_it_becomes_active(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, _, load) = under_load(sandbox)?;
+    let (mut pair, _, load) = start_default_under_load(sandbox)?;
     let ports = Side::BOTH.map(|side| pair.network.node(side).wan.clone());
 
     pair.network.switch.cut_carriers(&ports)?;
     // The role may move to the other node first, until that node has lost the link too.
     let active = wait::until("one node to serve the LAN alone", || {
-        let [a, b] = Side::BOTH.map(|side| pair.ha(side));
+        let [a, b] = Side::BOTH.map(|side| pair.ha_status(side));
         let (a, b) = (a?, b?);
         Ok(match (a.is_active(), b.is_active()) {
             (true, false) if b.role == "failed" => Some(Side::A),
@@ -169,7 +180,7 @@ fn after_both_lose_a_link_the_first_to_regain_it_becomes_active(sandbox: &Sandbo
 }
 
 fn killed_process_with_links_up_resets_no_connection(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = under_load(sandbox)?;
+    let (mut pair, active, load) = start_default_under_load(sandbox)?;
 
     // The node's kernel stays on both networks and still receives the connections' frames.
     pair.kill(Member::Node(active))?;
@@ -187,7 +198,7 @@ fn killed_process_with_links_up_resets_no_connection(sandbox: &Sandbox) -> Resul
 }
 
 fn sigterm_hands_the_active_role_to_the_peer(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = under_load(sandbox)?;
+    let (mut pair, active, load) = start_default_under_load(sandbox)?;
 
     let status = pair.terminate(Member::Node(active))?;
 
@@ -197,9 +208,9 @@ fn sigterm_hands_the_active_role_to_the_peer(sandbox: &Sandbox) -> Result<()> {
     ensure!(
         HANDOVER_CAUSES
             .iter()
-            .any(|known| cause(&view).starts_with(known)),
+            .any(|known| last_takeover_cause(&view).starts_with(known)),
         "the cause was: {}",
-        cause(&view)
+        last_takeover_cause(&view)
     );
     load.stop_and_verify()
 }
@@ -210,11 +221,12 @@ fn loss_of_all_ha_links_causes_no_failover_while_the_lan_works(sandbox: &Sandbox
         ..PairOptions::default()
     };
     let (mut pair, active, load) = start_under_load(sandbox, files)?;
-    let epoch = pair.ha(active)?.epoch;
+    let epoch = pair.ha_status(active)?.epoch;
 
     let standby = pair.network.node(active.other());
-    pair.network.cut(active.other(), &standby.ha, Cut::Silent)?;
-    standby.host.apply(&[lab::host::Change::Down("ha1")])?;
+    pair.network
+        .cut(active.other(), &standby.ha, LinkFault::SilentDrop)?;
+    standby.host.apply(&[lab::host::NetChange::Down("ha1")])?;
     wait::until_true("both HA links to be down", || {
         let reply = pair.show(active, "ha")?;
         let links = reply.get("links").and_then(|links| links.as_array());
@@ -224,19 +236,22 @@ fn loss_of_all_ha_links_causes_no_failover_while_the_lan_works(sandbox: &Sandbox
     pair.expect_no_failover(active, Duration::from_secs(1))?;
 
     load.wait_until_flowing()?;
-    ensure!(pair.ha(active)?.epoch == epoch, "the epoch has moved");
+    ensure!(
+        pair.ha_status(active)?.epoch == epoch,
+        "the epoch has moved"
+    );
     load.stop_and_verify()
 }
 
-/// Removing the standby's store stops its control group. Sessions and forwarding do not depend on that store.
+/// Checks that a standby whose control group stopped, because its store was removed, still takes over and forwards.
 fn standby_with_a_stopped_control_group_takes_over_and_keeps_running(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active, load) = under_load(sandbox)?;
+    let (mut pair, active, load) = start_default_under_load(sandbox)?;
     let standby = active.other();
-    let store = pair.home(Member::Node(standby)).join("data/control");
+    let store = pair.member_dir(Member::Node(standby)).join("data/control");
     std::fs::rename(&store, store.with_extension("gone"))?;
-    let text = pair.with_tenant("news")?;
+    let text = pair.config_with_tenant("news")?;
     pair.commit(active, &text)?.expect_success("is committed")?;
     for side in Side::BOTH {
         wait::until_true("either node to say that the group has ended there", || {

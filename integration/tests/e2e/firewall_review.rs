@@ -1,8 +1,8 @@
 //! What the operator sees of the firewall: `show firewall`, `trace`, the log, and the review of a change.
 
 use anyhow::{Result, ensure};
-use integration::reply::{list, number, string_field};
-use integration::sockets::{tcp_pair, transfer_bulk, udp};
+use integration::reply::{array_field, string_field, u64_field};
+use integration::sockets::{bind_udp, tcp_pair, transfer_bulk};
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -10,15 +10,15 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER};
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(views_trace_and_log_name_the_rule),
-    case!(a_change_is_reviewed_before_its_commit),
-    case!(a_new_wan_address_counts_the_sessions_that_end),
+    case!(show_trace_and_log_report_the_matching_firewall_rule),
+    case!(policy_change_shows_warnings_failed_assertions_and_access_diff),
+    case!(wan_address_change_reports_how_many_sessions_will_end),
 ];
 
-const POLICY: &str = "\
+const FIREWALL_CONFIG: &str = "\
 address-set blocked address 203.0.113.16/28
 firewall rule 20 destination router
 firewall rule 20 protocol udp
@@ -38,24 +38,24 @@ router pair service-route web use-learned-routes true
 ";
 
 /// Runs a command line, which must succeed and print all of `expected`.
-fn prints(pair: &Pair, side: Side, line: &str, expected: &[&str]) -> Result<()> {
+fn expect_cli_output(pair: &Pair, side: Side, line: &str, expected: &[&str]) -> Result<()> {
     let printed = pair.run_cli(side, &line.split(' ').collect::<Vec<_>>())?;
     println!("$ tandem {line}\n{}", printed.text);
     printed.expect_exit(0, expected)
 }
 
-fn views_trace_and_log_name_the_rule(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM, POLICY)?;
-    let client = udp(&pair.network.client, CLIENT.into())?;
+fn show_trace_and_log_report_the_matching_firewall_rule(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, FIREWALL_CONFIG)?;
+    let client = bind_udp(&pair.network.client, CLIENT.into())?;
     for _ in 0..3 {
         client.send_to(b"x", ("203.0.113.20", 99))?;
     }
     let _connection = tcp_pair(&pair.network, SERVER.into())?;
     let listed = |name| -> Result<Vec<String>> {
-        let entries = pair.list(active, "firewall", name)?;
+        let entries = pair.show_list(active, "firewall", name)?;
         let line = |it| {
             let words = ["kind", "name", "action", "source"].map(|key| string_field(it, key));
-            format!("{} {}", words.join(" "), number(it, "hits"))
+            format!("{} {}", words.join(" "), u64_field(it, "hits"))
         };
         Ok(entries.iter().map(line).collect())
     };
@@ -94,7 +94,7 @@ fn views_trace_and_log_name_the_rule(sandbox: &Sandbox) -> Result<()> {
             &["is 'firewall rule 20 drop'"],
         ),
     ] {
-        prints(&pair, active, line, expected)?;
+        expect_cli_output(&pair, active, line, expected)?;
     }
     wait::until_true("three lines in the log", || {
         let line =
@@ -102,10 +102,10 @@ fn views_trace_and_log_name_the_rule(sandbox: &Sandbox) -> Result<()> {
         let log = pair.log_tail(Member::Node(active), 1_000);
         Ok(log.matches(line).count() == 3)
     })?;
-    an_inner_destination_names_its_rule(&pair, active)
+    check_trace_suggests_rule(&pair, active)
 }
 
-fn an_inner_destination_names_its_rule(pair: &Pair, active: Side) -> Result<()> {
+fn check_trace_suggests_rule(pair: &Pair, active: Side) -> Result<()> {
     let vlan = ["a", "b"].map(|node| {
         let path = format!("router pair node {node} device-interface lan network-interface guest");
         [
@@ -131,7 +131,7 @@ fn an_inner_destination_names_its_rule(pair: &Pair, active: Side) -> Result<()> 
     pair.configure(active, &settings)?;
     let trace = "trace 192.0.2.100 198.19.30.9:22";
     let advice = "'ingress-interface lan', 'destination subnet:guest' and 'action allow'";
-    prints(pair, active, trace, &["inner-destination", advice])?;
+    expect_cli_output(pair, active, trace, &["inner-destination", advice])?;
     let rule = [
         "ingress-interface lan",
         "destination subnet:guest",
@@ -139,7 +139,7 @@ fn an_inner_destination_names_its_rule(pair: &Pair, active: Side) -> Result<()> 
     ];
     let rule = rule.map(|it| format!("firewall rule 30 {it}"));
     pair.configure(active, &rule.each_ref().map(String::as_str))?;
-    prints(
+    expect_cli_output(
         pair,
         active,
         trace,
@@ -147,7 +147,7 @@ fn an_inner_destination_names_its_rule(pair: &Pair, active: Side) -> Result<()> 
     )
 }
 
-const ASSERTION: &str = "\
+const ASSERTION_CONFIG: &str = "\
 firewall assertion no-ssh tenant lan
 firewall assertion no-ssh destination 203.0.113.10
 firewall assertion no-ssh protocol tcp
@@ -160,8 +160,8 @@ router pair service-route ssh service-name ssh
 router pair service-route ssh use-learned-routes true
 ";
 
-/// A candidate's settings, and the words of the warning about them.
-const DOUBTFUL: [(&[&str], &str); 3] = [
+/// Valid but questionable settings, each with the text of the warning that validation must print.
+const WARNING_CASES: [(&[&str], &str); 3] = [
     (
         &[
             "service partner address 203.0.113.128/25",
@@ -189,8 +189,8 @@ const DOUBTFUL: [(&[&str], &str); 3] = [
     ),
 ];
 
-fn a_change_is_reviewed_before_its_commit(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM, ASSERTION)?;
+fn policy_change_shows_warnings_failed_assertions_and_access_diff(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, ASSERTION_CONFIG)?;
     let shell = |settings: &[&str], command: &str| {
         let lines: Vec<_> = settings
             .iter()
@@ -206,7 +206,7 @@ fn a_change_is_reviewed_before_its_commit(sandbox: &Sandbox) -> Result<()> {
         println!("# {command}\n{}", printed.text);
         anyhow::Ok(printed)
     };
-    for (settings, warning) in DOUBTFUL {
+    for (settings, warning) in WARNING_CASES {
         shell(settings, "validate")?.expect_exit(0, &["is valid", warning])?;
     }
     let open = ["service ssh access-policy lan permission allow"];
@@ -227,14 +227,14 @@ fn a_change_is_reviewed_before_its_commit(sandbox: &Sandbox) -> Result<()> {
         shell(&rule.each_ref().map(String::as_str), command)?.expect_success(gain)?;
     }
     let loss = "loses TCP 22 to 203.0.113.64/26";
-    prints(&pair, active, "configure compare", &["# Access:", gain])?;
-    prints(&pair, active, "configure compare 2 1 --json", &[loss])?;
-    prints(&pair, active, "configure rollback --dry-run", &[loss])?;
-    files_are_reviewed_offline(&pair, &rule, gain)
+    expect_cli_output(&pair, active, "configure compare", &["# Access:", gain])?;
+    expect_cli_output(&pair, active, "configure compare 2 1 --json", &[loss])?;
+    expect_cli_output(&pair, active, "configure rollback --dry-run", &[loss])?;
+    check_offline_review(&pair, &rule, gain)
 }
 
-fn files_are_reviewed_offline(pair: &Pair, rule: &[String], gain: &str) -> Result<()> {
-    let old = pair.home(Member::Node(Side::A)).join("site.conf");
+fn check_offline_review(pair: &Pair, rule: &[String], gain: &str) -> Result<()> {
+    let old = pair.member_dir(Member::Node(Side::A)).join("site.conf");
     let new = pair.directory().join("new.conf");
     let validate = |settings: &[String]| {
         let lines = settings
@@ -244,7 +244,7 @@ fn files_are_reviewed_offline(pair: &Pair, rule: &[String], gain: &str) -> Resul
             &new,
             std::fs::read_to_string(&old)? + &lines.collect::<String>(),
         )?;
-        let mut command = pair.client(&["validate"]);
+        let mut command = pair.cli_command(&["validate"]);
         let output = command.arg(&new).arg("--against").arg(&old).output()?;
         anyhow::Ok((output.status.code(), String::from_utf8(output.stdout)?))
     };
@@ -255,8 +255,8 @@ fn files_are_reviewed_offline(pair: &Pair, rule: &[String], gain: &str) -> Resul
     Ok(())
 }
 
-fn a_new_wan_address_counts_the_sessions_that_end(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM, "")?;
+fn wan_address_change_reports_how_many_sessions_will_end(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, "")?;
     let open = || -> Result<_> {
         let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
         transfer_bulk(&mut client, &mut server)?;
@@ -264,7 +264,7 @@ fn a_new_wan_address_counts_the_sessions_that_end(sandbox: &Sandbox) -> Result<(
     };
     let _connections = [open()?, open()?, open()?];
     pair.wait_for_replication(3)?;
-    let text = std::fs::read_to_string(pair.home(Member::Node(Side::A)).join("site.conf"))?;
+    let text = std::fs::read_to_string(pair.member_dir(Member::Node(Side::A)).join("site.conf"))?;
     let renumber = |line: &str| match line.strip_suffix(" 203.0.113.1") {
         Some(start) => format!("{start} 203.0.113.5\n"),
         None => format!("{line}\n"),
@@ -272,6 +272,6 @@ fn a_new_wan_address_counts_the_sessions_that_end(sandbox: &Sandbox) -> Result<(
     let printed = pair.commit(active, &text.lines().map(renumber).collect::<String>())?;
     printed.expect_exit(0, &["is committed", "Sessions: 3 of 3 will end"])?;
     wait::until_true("the end of the sessions", || {
-        Ok(list(&pair.show(active, "sessions")?, "sessions").is_empty())
+        Ok(array_field(&pair.show(active, "sessions")?, "sessions").is_empty())
     })
 }

@@ -6,8 +6,8 @@ use std::io::{Read as _, Write as _};
 use std::net::UdpSocket;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration::reply::{number, string_field};
-use integration::sockets::{tcp_pair, transfer_bulk, udp};
+use integration::reply::{string_field, u64_field};
+use integration::sockets::{bind_udp, tcp_pair, transfer_bulk};
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -15,17 +15,17 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER};
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 use seeded::trace_agrees_with_1000_real_flows;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(one_command_names_faults_of_policy_and_routing),
-    case!(one_command_names_exhausted_nat).slow(),
+    case!(trace_explains_drops_by_policy_and_routing),
+    case!(trace_reports_exhausted_nat_ports).slow(),
     case!(trace_agrees_with_1000_real_flows).slow(),
     case!(deleted_sessions_stay_deleted_after_a_failover),
 ];
 
-const FAULTS: &str = "\
+const MISCONFIGURED_POLICY: &str = "\
 service blocked address 203.0.113.20
 service blocked access-policy lan
 service blocked access-policy 192.0.2.96/28 permission deny
@@ -41,16 +41,22 @@ router pair sessions dns-timeout 600000
 ";
 
 /// Runs a command line, which must end with `exit` and print all of `expected`.
-fn prints(pair: &Pair, side: Side, line: &str, exit: i32, expected: &[&str]) -> Result<()> {
+fn expect_cli_output(
+    pair: &Pair,
+    side: Side,
+    line: &str,
+    exit: i32,
+    expected: &[&str],
+) -> Result<()> {
     let printed = pair.run_cli(side, &line.split(' ').collect::<Vec<_>>())?;
     println!("$ tandem {line}\n{}", printed.text);
     printed.expect_exit(exit, expected)
 }
 
-fn one_command_names_faults_of_policy_and_routing(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM, FAULTS)?;
+fn trace_explains_drops_by_policy_and_routing(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, MISCONFIGURED_POLICY)?;
     pair.configure(active, &["router pair routing default-instance static-route 198.51.100.0/25 1 next-hop 203.0.113.77"])?;
-    let client = udp(&pair.network.client, CLIENT.into())?;
+    let client = bind_udp(&pair.network.client, CLIENT.into())?;
     for (target, reason, cause) in [
         (
             "203.0.113.20",
@@ -74,7 +80,7 @@ fn one_command_names_faults_of_policy_and_routing(sandbox: &Sandbox) -> Result<(
         ),
     ] {
         client.send_to(b"x", (target, 99))?;
-        prints(
+        expect_cli_output(
             &pair,
             active,
             &format!("trace {CLIENT} {target} --protocol udp --port 99"),
@@ -82,13 +88,13 @@ fn one_command_names_faults_of_policy_and_routing(sandbox: &Sandbox) -> Result<(
             &[reason, cause],
         )?;
         let view = format!("drops recent --address {target} --reason {reason}");
-        wait::until(&view, || pair.list(active, &view, "drops").map(Some))?;
+        wait::until(&view, || pair.show_list(active, &view, "drops").map(Some))?;
     }
-    check_views(&pair, active)?;
-    check_candidate(&pair, active)
+    check_show_and_trace_output(&pair, active)?;
+    check_trace_on_candidate(&pair, active)
 }
 
-fn check_views(pair: &Pair, active: Side) -> Result<()> {
+fn check_show_and_trace_output(pair: &Pair, active: Side) -> Result<()> {
     for (line, exit, expected) in [
         ("show drops recent", 0, "deny 192.0.2.96/28"),
         ("show service", 0, "allow staff"),
@@ -102,9 +108,9 @@ fn check_views(pair: &Pair, active: Side) -> Result<()> {
             "no network-interface",
         ),
     ] {
-        prints(pair, active, line, exit, &[expected])?;
+        expect_cli_output(pair, active, line, exit, &[expected])?;
     }
-    prints(
+    expect_cli_output(
         pair,
         active.other(),
         "trace 192.0.2.100 203.0.113.20",
@@ -113,7 +119,7 @@ fn check_views(pair: &Pair, active: Side) -> Result<()> {
     )
 }
 
-fn check_candidate(pair: &Pair, active: Side) -> Result<()> {
+fn check_trace_on_candidate(pair: &Pair, active: Side) -> Result<()> {
     let (fix, flow) = (
         "config authority service payroll access-policy lan",
         "trace 192.0.2.100 203.0.113.10:99 protocol udp",
@@ -122,8 +128,8 @@ fn check_candidate(pair: &Pair, active: Side) -> Result<()> {
         .expect_exit(0, &["leaves by wan", "access-denied"])
 }
 
-fn one_command_names_exhausted_nat(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM, FAULTS)?;
+fn trace_reports_exhausted_nat_ports(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, MISCONFIGURED_POLICY)?;
     // Resolves the next hop.
     pair.trace(active, "192.0.2.100 203.0.113.10", None)?;
     // The rest needs no quorum, and is faster without replication.
@@ -131,21 +137,21 @@ fn one_command_names_exhausted_nat(sandbox: &Sandbox) -> Result<()> {
     pair.kill(Member::Witness)?;
     exhaust_nat(&pair, active)?;
     let cause = "203.0.113.1 has no free port for UDP 203.0.113.10:53";
-    prints(
+    expect_cli_output(
         &pair,
         active,
         "trace 192.0.2.100:999 203.0.113.10:53 --protocol udp",
         0,
         &["nat-exhausted", cause],
     )?;
-    prints(
+    expect_cli_output(
         &pair,
         active,
         "trace 192.0.2.100:999 203.0.113.10:54 --protocol udp",
         0,
         &["leaves by wan"],
     )?;
-    prints(
+    expect_cli_output(
         &pair,
         active,
         "delete sessions --port 2000",
@@ -162,10 +168,10 @@ fn one_command_names_exhausted_nat(sandbox: &Sandbox) -> Result<()> {
     })
 }
 
-/// Opens sessions to one destination until two batches in a row are refused. Later passes repeat lost packets.
+/// Exhausts the NAT ports by opening sessions to one destination until two batches in a row are refused.
 fn exhaust_nat(pair: &Pair, active: Side) -> Result<()> {
-    const BATCH: u16 = 500;
-    let (batches, mut refused) = ((1_000..65_500).step_by(BATCH.into()), 0);
+    const SESSIONS_PER_BATCH: u16 = 500;
+    let (batches, mut refused) = ((1_000..65_500).step_by(SESSIONS_PER_BATCH.into()), 0);
     let send = |port: u16| UdpSocket::bind((CLIENT, port))?.send_to(b"x", (SERVER, 53));
     let _sink = pair
         .network
@@ -173,16 +179,16 @@ fn exhaust_nat(pair: &Pair, active: Side) -> Result<()> {
         .run(|| UdpSocket::bind((SERVER, 53)))??;
     let mut before = 0;
     for first in batches.cycle().take(400) {
-        pair.network
-            .client
-            .run(|| (first..first + BATCH).try_for_each(|port| send(port).map(drop)))??;
+        pair.network.client.run(|| {
+            (first..first + SESSIONS_PER_BATCH).try_for_each(|port| send(port).map(drop))
+        })??;
         let sessions = wait::until("the queue to drain", || {
-            let processors = pair.list(active, "processors", "processors")?;
-            let sum = |name: &str| processors.iter().map(|it| number(it, name)).sum::<u64>();
+            let processors = pair.show_list(active, "processors", "processors")?;
+            let sum = |name: &str| processors.iter().map(|it| u64_field(it, name)).sum::<u64>();
             Ok((sum("queue_depth") == 0).then(|| sum("sessions")))
         })?;
         if std::mem::replace(&mut before, sessions) == sessions && sessions > 55_000 {
-            let count = pair.dropped(active, "nat-exhausted")?;
+            let count = pair.drop_count(active, "nat-exhausted")?;
             // One shortage may end with the next port block.
             if refused > 0 && count > refused {
                 return Ok(());
@@ -196,7 +202,7 @@ fn exhaust_nat(pair: &Pair, active: Side) -> Result<()> {
 }
 
 fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM, "")?;
+    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, "")?;
     let open = || -> Result<_> {
         let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
         transfer_bulk(&mut client, &mut server)?;
@@ -204,8 +210,8 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
     };
     let [mut first, mut second, mut kept] = [open()?, open()?, open()?];
     pair.wait_for_replication(3)?;
-    prints(&pair, active, "delete sessions", 5, &["--force"])?;
-    prints(
+    expect_cli_output(&pair, active, "delete sessions", 5, &["--force"])?;
+    expect_cli_output(
         &pair,
         active,
         "delete sessions --service typo",
@@ -213,7 +219,7 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
         &["no service"],
     )?;
     let [one, two] = [first.1.local_addr()?.port(), second.1.local_addr()?.port()];
-    prints(
+    expect_cli_output(
         &pair,
         active.other(),
         &format!("delete sessions --port {one}"),
@@ -223,23 +229,23 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
     pair.run_cli(active, &["shell", &format!("delete sessions port {two}")])?
         .expect_success("deleted: 1")?;
     for side in Side::BOTH {
-        let left = pair.list(side, "sessions", "sessions")?;
+        let left = pair.show_list(side, "sessions", "sessions")?;
         ensure!(left.len() == 1, "node {} has {left:?}", side.name());
     }
     wait::until_true("the audit record", || {
-        let events = pair.list(active, "events audit", "events")?;
+        let events = pair.show_list(active, "events audit", "events")?;
         Ok(events
             .iter()
             .any(|it| string_field(it, "message") == format!("DeleteSessions port={two}")))
     })?;
-    is_reset(&mut first.0)?;
-    pair.fail(active)?;
+    expect_connection_reset(&mut first.0)?;
+    pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
     transfer_bulk(&mut kept.0, &mut kept.1)?;
-    is_reset(&mut second.0)
+    expect_connection_reset(&mut second.0)
 }
 
-fn is_reset(stream: &mut std::net::TcpStream) -> Result<()> {
+fn expect_connection_reset(stream: &mut std::net::TcpStream) -> Result<()> {
     let result = stream
         .write_all(b"x")
         .and_then(|()| stream.read_exact(&mut [0]));

@@ -7,14 +7,14 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::icmp::{Family, IcmpSocket};
 use integration::sockets::{
-    connect, expect_no_datagram, listener, receive, tcp_pair, transfer_bulk, udp, udp_round_trip,
-    udp_to,
+    bind_udp, connect_tcp, connect_udp, expect_no_datagram, listen_tcp, receive_datagram, tcp_pair,
+    transfer_bulk, udp_round_trip,
 };
 use integration::{Pair, PairOptions, wait};
 use ipnet::IpNet;
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Change;
+use lab::host::NetChange;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{
@@ -24,7 +24,7 @@ use lab::traffic::Ping;
 use nix::sys::signal::Signal;
 use runtime::Clock;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(tcp_over_ipv4_is_translated_with_intact_payload),
@@ -37,11 +37,11 @@ pub(crate) const CASES: &[Case] = &[
     case!(kernel_neither_forwards_nor_replies_while_the_process_is_stopped),
 ];
 
-/// Long enough for any packet in flight to arrive.
+/// The time after which any packet in flight has arrived.
 const IN_FLIGHT_TIME: Duration = Duration::from_millis(300);
 
 fn tcp_over_ipv4_is_translated_with_intact_payload(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let (mut client, mut server, seen_by_server) = tcp_pair(&pair.network, SERVER.into())?;
 
     ensure!(
@@ -59,8 +59,8 @@ fn tcp_over_ipv4_is_translated_with_intact_payload(sandbox: &Sandbox) -> Result<
         "the session is not shown as it is: {text}"
     );
     // A reset for a closed port must reach the client through the NAT.
-    let closed = listener(&pair.network.server, SERVER.into())?.local_addr()?;
-    let refused = connect(&pair.network.client, closed);
+    let closed = listen_tcp(&pair.network.server, SERVER.into())?.local_addr()?;
+    let refused = connect_tcp(&pair.network.client, closed);
     let why = refused.err().context("nobody listens there")?;
     let kind = why
         .downcast_ref::<std::io::Error>()
@@ -72,13 +72,13 @@ fn tcp_over_ipv4_is_translated_with_intact_payload(sandbox: &Sandbox) -> Result<
     Ok(())
 }
 
-/// RFC 4787 REQ-1: endpoint-independent mapping.
+/// Checks that source NAT uses endpoint-independent mapping (RFC 4787 REQ-1).
 fn udp_keeps_one_translated_port_towards_all_destinations(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let client = udp(&pair.network.client, CLIENT.into())?;
+    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let client = bind_udp(&pair.network.client, CLIENT.into())?;
     let servers = [
-        udp(&pair.network.server, SERVER.into())?,
-        udp(&pair.network.server, SERVER.into())?,
+        bind_udp(&pair.network.server, SERVER.into())?,
+        bind_udp(&pair.network.server, SERVER.into())?,
     ];
     let mut sources = Vec::new();
     for server in &servers {
@@ -93,20 +93,20 @@ fn udp_keeps_one_translated_port_towards_all_destinations(sandbox: &Sandbox) -> 
 }
 
 fn ipv6_is_not_translated(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let (mut client, mut server, seen_by_server) = tcp_pair(&pair.network, SERVER_V6.into())?;
     ensure!(seen_by_server == client.local_addr()?, "{seen_by_server}");
     transfer_bulk(&mut client, &mut server)?;
 
-    let server = udp(&pair.network.server, SERVER_V6.into())?;
-    let client = udp(&pair.network.client, CLIENT_V6.into())?;
+    let server = bind_udp(&pair.network.server, SERVER_V6.into())?;
+    let client = bind_udp(&pair.network.client, CLIENT_V6.into())?;
     let source = udp_round_trip(&client, &server, 1_452, CLIENT_V6.into())?;
     ensure!(source == client.local_addr()?, "{source}");
     Ok(())
 }
 
 fn echo_requests_are_answered_over_both_families(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     // The server has no route to the client's IPv4 address, so a reply proves the translation.
     let targets: [IpAddr; 4] = [
         SERVER.into(),
@@ -118,7 +118,7 @@ fn echo_requests_are_answered_over_both_families(sandbox: &Sandbox) -> Result<()
         let interval = Duration::from_millis(10);
         let ping = Ping::start(&pair.network.client, target, interval, Clock::start())?;
         wait::until_true(&format!("ten answers of {target}"), || {
-            let report = ping.timeline().overall();
+            let report = ping.timeline().overall_report();
             Ok(report.sent - report.lost >= 10)
         })?;
         let (twice, wrong) = (ping.timeline().duplicates(), ping.timeline().corrupt());
@@ -128,14 +128,14 @@ fn echo_requests_are_answered_over_both_families(sandbox: &Sandbox) -> Result<()
 }
 
 fn fragmented_datagrams_pass_both_ways(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let ends: [(IpAddr, IpAddr, IpAddr); 2] = [
         (CLIENT.into(), SERVER.into(), WAN_ADDRESS.into()),
         (CLIENT_V6.into(), SERVER_V6.into(), CLIENT_V6.into()),
     ];
     for (client, server, outside) in ends {
-        let client = udp(&pair.network.client, client)?;
-        let server = udp(&pair.network.server, server)?;
+        let client = bind_udp(&pair.network.client, client)?;
+        let server = bind_udp(&pair.network.server, server)?;
         for length in [1_473, 4_000, 20_000, 60_000] {
             udp_round_trip(&client, &server, length, outside)
                 .with_context(|| format!("drops: {:?}", pair.show(active, "drops")))?;
@@ -149,7 +149,7 @@ const DENIED_PORT: u16 = 9_999;
 
 /// Limits the IPv4 service to the WAN subnet, and adds a service that denies access.
 fn with_restrictive_policy(_name: &str, text: &str) -> String {
-    const DENIED: &str = "\
+    const DENYING_SERVICE: &str = "\
         service  closed
             name  closed
             address  203.0.113.10/32
@@ -167,41 +167,41 @@ fn with_restrictive_policy(_name: &str, text: &str) -> String {
         router  pair
 ";
     text.replace("address  0.0.0.0/0\n", "address  203.0.113.0/24\n")
-        .replacen("        router  pair\n", DENIED, 1)
+        .replacen("        router  pair\n", DENYING_SERVICE, 1)
 }
 
 fn packets_denied_by_policy_are_dropped_and_counted(sandbox: &Sandbox) -> Result<()> {
     let files = PairOptions {
-        edit: &with_restrictive_policy,
+        edit_file: &with_restrictive_policy,
         ..PairOptions::default()
     };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
-    let client = udp(&pair.network.client, CLIENT.into())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let client = bind_udp(&pair.network.client, CLIENT.into())?;
     let denied = SocketAddr::from((SERVER, DENIED_PORT));
     let server = pair.network.server.run(|| UdpSocket::bind(denied))??;
     let nowhere = SocketAddr::from((Ipv4Addr::new(198, 51, 100, 1), 53));
 
     for (target, reason) in [(denied, "access-denied"), (nowhere, "no-service")] {
-        let before = pair.dropped(active, reason)?;
+        let before = pair.drop_count(active, reason)?;
         for _ in 0..3 {
             client.send_to(b"let me in", target)?;
         }
         wait::until_true(&format!("three drops for {reason}"), || {
-            Ok(pair.dropped(active, reason)? == before + 3)
+            Ok(pair.drop_count(active, reason)? == before + 3)
         })?;
     }
     expect_no_datagram(&server, IN_FLIGHT_TIME)?;
-    let open = udp(&pair.network.server, SERVER.into())?;
+    let open = bind_udp(&pair.network.server, SERVER.into())?;
     client.send_to(b"let me in", open.local_addr()?)?;
-    receive(&open).context("another port of the same server")?;
+    receive_datagram(&open).context("another port of the same server")?;
     Ok(())
 }
 
-/// The session update is replicated, so the new next hop also applies after a takeover.
+/// Checks that an existing session follows a new route, also after a takeover, and ends when a commit denies it.
 fn existing_session_follows_a_route_change_and_ends_when_denied(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let next_hop = Ipv4Addr::new(203, 0, 113, 11);
-    let address = Change::Address("wan0", IpNet::new(next_hop.into(), 24)?);
+    let address = NetChange::Address("wan0", IpNet::new(next_hop.into(), 24)?);
     pair.network.server.apply(&[address])?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
     let text = pair.running_config(active)?;
@@ -220,7 +220,7 @@ fn existing_session_follows_a_route_change_and_ends_when_denied(sandbox: &Sandbo
     })?;
 
     pair.wait_for_replication(1)?;
-    pair.fail(active)?;
+    pair.power_off(active)?;
     let survivor = active.other();
     pair.wait_until_active(survivor)?;
     transfer_bulk(&mut client, &mut server)?;
@@ -231,34 +231,34 @@ fn existing_session_follows_a_route_change_and_ends_when_denied(sandbox: &Sandbo
     wait::until_true("the connection to end", || {
         Ok(pair.session_metric(survivor, "session-modified")? > 0.0)
     })?;
-    let refused = pair.dropped(survivor, "access-denied")?;
+    let refused = pair.drop_count(survivor, "access-denied")?;
     client.write_all(b"is anybody there?")?;
     wait::until_true("its packets to be refused", || {
-        Ok(pair.dropped(survivor, "access-denied")? > refused)
+        Ok(pair.drop_count(survivor, "access-denied")? > refused)
     })
 }
 
 fn kernel_neither_forwards_nor_replies_while_the_process_is_stopped(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
     transfer_bulk(&mut client, &mut server)?;
-    let receiver = udp(&pair.network.server, SERVER.into())?;
-    let sender = udp_to(&pair.network.client, receiver.local_addr()?)?;
+    let receiver = bind_udp(&pair.network.server, SERVER.into())?;
+    let sender = connect_udp(&pair.network.client, receiver.local_addr()?)?;
     sender.send(b"the way is open")?;
-    receive(&receiver)?;
+    receive_datagram(&receiver)?;
     pair.kill(Member::Node(active.other()))?;
     let icmp = IcmpSocket::open(&pair.network.client, Family::V4)?;
 
     pair.signal(Member::Node(active), Signal::SIGSTOP)?;
-    while icmp.next().is_some() {}
+    while icmp.receive().is_some() {}
     sender.send(b"is the kernel there?")?;
     // The fast path forwards the offloaded connection until its fence expires.
     expect_no_datagram(&receiver, Duration::from_secs(1))?;
     client.write_all(b"still there?")?;
     expect_no_datagram(&receiver, IN_FLIGHT_TIME)?;
-    let icmp_message = icmp.next();
+    let icmp_message = icmp.receive();
     ensure!(
         icmp_message.is_none(),
         "somebody answered: {icmp_message:?}"

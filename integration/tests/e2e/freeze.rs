@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 use anyhow::{Context as _, Result, ensure};
 use integration::consensus::ClusterStatus;
 use integration::partition::DataNetwork::{Lan, Wan};
-use integration::{Disk, Pair, PairOptions, sockets, wait};
+use integration::{Pair, PairOptions, TestFileSystem, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -13,8 +13,8 @@ use lab::topology::pair_witness::SERVER;
 use lab::topology::{QuorumMode, Side};
 use serde_json::Value;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(operator_forces_quorum_on_a_frozen_node_and_is_recorded),
@@ -23,47 +23,47 @@ pub(crate) const CASES: &[Case] = &[
     case!(both_nodes_report_recovery_steps_after_power_loss_destroys_one_store).slow(),
 ];
 
-/// Commits made on the node that must win, which the longer log decides.
+/// The number of commits made on one node of a split pair, so that its longer log wins when the nodes reconnect.
 const WINNER_COMMITS: u64 = 8;
 /// Exit code of a refused command.
 const EXIT_REFUSED: i32 = 1;
 
-const FORCE_QUORUM: [&str; 3] = ["request", "cluster", "survive"];
+const FORCE_QUORUM_ARGS: [&str; 3] = ["request", "cluster", "survive"];
 const FORCE_QUORUM_UNCHECKED: [&str; 4] = ["request", "cluster", "survive", "--force"];
-const UNFREEZE: [&str; 3] = ["request", "cluster", "thaw"];
+const UNFREEZE_ARGS: [&str; 3] = ["request", "cluster", "thaw"];
 
 fn operator_forces_quorum_on_a_frozen_node_and_is_recorded(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, frozen_pair())?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, freeze_mode_options())?;
     let second = first.other();
-    let load = Load::start(&pair, 10)?;
-    pair.wait_for_replication(load.sessions())?;
+    let load = TrafficLoad::start(&pair, 10)?;
+    pair.wait_for_replication(load.session_count())?;
 
     // With a quorum, all three commands are refused.
-    pair.run_cli(first, &FORCE_QUORUM)?
+    pair.run_cli(first, &FORCE_QUORUM_ARGS)?
         .expect_exit(EXIT_REFUSED, &["has a quorum already"])?;
     pair.run_cli(first, &FORCE_QUORUM_UNCHECKED)?
         .expect_exit(EXIT_REFUSED, &["has a quorum already"])?;
-    pair.run_cli(first, &UNFREEZE)?
+    pair.run_cli(first, &UNFREEZE_ARGS)?
         .expect_exit(EXIT_REFUSED, &["is not frozen"])?;
 
     pair.kill(Member::Node(second))?;
     expect_frozen(&pair, first)?;
-    pair.run_cli(first, &FORCE_QUORUM)?
+    pair.run_cli(first, &FORCE_QUORUM_ARGS)?
         .expect_success("Generation 2 of the control group")?;
     let alone = pair.wait_for_cluster_status(first, "a generation of its own", |seen| {
-        seen.generation.0 == 2 && seen.state == "settled"
+        seen.generation.0 == 2 && seen.quorum_state == "settled"
     })?;
     let ordered = alone.forced_quorums.iter();
-    let ordered =
-        ordered.map(|it| it.matches(2, first.name(), "operator") && it.by.starts_with("uid "));
+    let ordered = ordered
+        .map(|it| it.matches(2, first.name(), "operator") && it.requested_by.starts_with("uid "));
     ensure!(ordered.eq([true]), "{alone:?}");
-    let text = pair.with_tenant("alone")?;
+    let text = pair.config_with_tenant("alone")?;
     pair.commit(first, &text)?
         .expect_success("Configuration 2 is committed")?;
     // A second request is refused.
-    pair.run_cli(first, &FORCE_QUORUM)?
+    pair.run_cli(first, &FORCE_QUORUM_ARGS)?
         .expect_exit(EXIT_REFUSED, &["has a quorum already"])?;
-    pair.run_cli(first, &UNFREEZE)?
+    pair.run_cli(first, &UNFREEZE_ARGS)?
         .expect_exit(EXIT_REFUSED, &["is not frozen"])?;
     load.wait_until_flowing()?;
 
@@ -79,7 +79,7 @@ fn operator_forces_quorum_on_a_frozen_node_and_is_recorded(sandbox: &Sandbox) ->
     pair.kill(Member::Node(first))?;
     pair.wait_until_active(second)?;
     expect_frozen(&pair, second)?;
-    pair.run_cli(second, &UNFREEZE)?
+    pair.run_cli(second, &UNFREEZE_ARGS)?
         .expect_success("Generation 3 of the control group")?;
     pair.start(Member::Node(first))?;
     ensure!(pair.wait_until_ready()? == second, "the role has moved");
@@ -91,9 +91,10 @@ fn operator_forces_quorum_on_a_frozen_node_and_is_recorded(sandbox: &Sandbox) ->
     load.stop_and_verify()
 }
 
-/// The failed node held nearly all port blocks, and without a quorum no more can be granted.
+/// Checks that a node without a quorum finds NAT ports for new sessions, although its failed peer held nearly all port
+/// blocks and none can be granted.
 fn frozen_node_still_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, frozen_pair())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, freeze_mode_options())?;
     let left = active.other();
     open_sessions(&pair, 5_000..60_000)?;
     pair.wait_for_replication(55_000)?;
@@ -103,7 +104,7 @@ fn frozen_node_still_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Result
 
     open_sessions(&pair, 60_000..63_000)?;
     // Blocks used without a grant do not carry over into the new cluster generation.
-    pair.run_cli(left, &UNFREEZE)?
+    pair.run_cli(left, &UNFREEZE_ARGS)?
         .expect_success("Generation 2")?;
     open_sessions(&pair, 63_000..65_000)?;
     open_sessions(&pair, 1_500..5_000)?;
@@ -111,17 +112,17 @@ fn frozen_node_still_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Result
     pair.start(Member::Node(active))?;
     ensure!(pair.wait_until_ready()? == left, "the role stays");
     open_sessions(&pair, 65_000..65_500)?;
-    ensure!(pair.dropped(left, "nat-exhausted")? == 0);
+    ensure!(pair.drop_count(left, "nat-exhausted")? == 0);
     pair.check_running()
 }
 
 /// Opens a UDP session from each of these client ports, and checks that its datagram reaches the server.
 fn open_sessions(pair: &Pair, ports: std::ops::Range<u16>) -> Result<()> {
-    const AT_ONCE: usize = 50;
-    let server = sockets::udp(&pair.network.server, SERVER.into())?;
+    const SESSIONS_PER_BATCH: usize = 50;
+    let server = sockets::bind_udp(&pair.network.server, SERVER.into())?;
     let target = server.local_addr()?;
     let ports: Vec<u16> = ports.collect();
-    for ports in ports.chunks(AT_ONCE) {
+    for ports in ports.chunks(SESSIONS_PER_BATCH) {
         pair.network.client.run(|| -> Result<()> {
             for port in ports {
                 let socket = UdpSocket::bind(("0.0.0.0", *port))?;
@@ -130,20 +131,20 @@ fn open_sessions(pair: &Pair, ports: std::ops::Range<u16>) -> Result<()> {
             Ok(())
         })??;
         for _ in ports {
-            sockets::receive(&server).with_context(|| format!("of {ports:?}"))?;
+            sockets::receive_datagram(&server).with_context(|| format!("of {ports:?}"))?;
         }
     }
     Ok(())
 }
 
-/// A quorum is forced on both sides of a partition. The winner's disk is full, so it cannot admit its peer, and then it
-/// dies. The loser has already stepped down and is the only node left.
+/// Checks that a node that stepped down keeps its own configuration if the winner dies before admitting it. Both nodes
+/// force a quorum, and the winner's disk is full.
 fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, frozen_pair())?;
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, freeze_mode_options())?;
     let (winner, loser) = (Side::A, Side::B);
-    let disk = Disk::mount(&pair.home(Member::Node(winner)).join("data"))?;
+    let disk = TestFileSystem::mount(&pair.member_dir(Member::Node(winner)).join("data"))?;
     for side in Side::BOTH {
         pair.start(Member::Node(side))?;
     }
@@ -151,15 +152,15 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
     pair.partition(winner, &[Lan, Wan])?;
     for side in Side::BOTH {
         expect_frozen(&pair, side)?;
-        pair.run_cli(side, &FORCE_QUORUM)?
+        pair.run_cli(side, &FORCE_QUORUM_ARGS)?
             .expect_success("Generation 2")?;
     }
-    let own = pair.with_tenant("the-losers")?;
+    let own = pair.config_with_tenant("the-losers")?;
     pair.commit(loser, &own)?
         .expect_success("Configuration 2 is committed")?;
     let mut winner_config = String::new();
     for number in 0..WINNER_COMMITS {
-        winner_config = pair.with_tenant(&format!("the-winners-{number}"))?;
+        winner_config = pair.config_with_tenant(&format!("the-winners-{number}"))?;
         pair.commit(winner, &winner_config)?
             .expect_success("is committed")?;
     }
@@ -176,16 +177,16 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
         Ok(known == Some(WINNER_COMMITS + 1))
     })?;
     pair.kill(Member::Node(winner))?;
-    disk.empty()?;
+    disk.free_space()?;
     pair.wait_until_active(loser)?;
 
     // The loser keeps its own configuration and reports how to continue.
     ensure!(pair.running_config(loser)? == own);
     expect_frozen(&pair, loser)?;
-    pair.run_cli(loser, &FORCE_QUORUM)?
+    pair.run_cli(loser, &FORCE_QUORUM_ARGS)?
         .expect_success("was started by b with configuration 2.")?;
     ensure!(pair.running_config(loser)? == own);
-    let text = pair.with_tenant("after-all")?;
+    let text = pair.config_with_tenant("after-all")?;
     pair.commit(loser, &text)?
         .expect_success("Configuration 3 is committed")?;
 
@@ -205,20 +206,21 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
     pair.run_cli(loser, &shown)?.expect_success(&winner_config)
 }
 
-/// The node with the intact store has also restarted, so an operator must confirm that its disk is the newest.
+/// Checks that both nodes report the recovery steps after both restart and one has lost its store. An operator must
+/// confirm that the intact store is the newest.
 fn both_nodes_report_recovery_steps_after_power_loss_destroys_one_store(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, frozen_pair())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, freeze_mode_options())?;
     let intact = active.other();
-    let text = pair.with_tenant("before")?;
+    let text = pair.config_with_tenant("before")?;
     pair.commit(active, &text)?
         .expect_success("Configuration 2 is committed")?;
     pair.wait_for_same_config()?;
     for side in Side::BOTH {
         pair.kill(Member::Node(side))?;
     }
-    std::fs::remove_dir_all(pair.home(Member::Node(active)).join("data/control"))?;
+    std::fs::remove_dir_all(pair.member_dir(Member::Node(active)).join("data/control"))?;
     for side in Side::BOTH {
         pair.start(Member::Node(side))?;
     }
@@ -238,13 +240,15 @@ fn both_nodes_report_recovery_steps_after_power_loss_destroys_one_store(
     pair.wait_until_ready()?;
     ensure!(pair.wait_for_same_config()? == text);
     for side in Side::BOTH {
-        let copy = pair.home(Member::Node(side)).join("data/running.conf");
+        let copy = pair
+            .member_dir(Member::Node(side))
+            .join("data/running.conf");
         ensure!(std::fs::read_to_string(copy)? == text);
     }
     Ok(())
 }
 
-fn frozen_pair() -> PairOptions<'static> {
+fn freeze_mode_options() -> PairOptions<'static> {
     PairOptions {
         quorum_mode: QuorumMode::Freeze,
         ..PairOptions::default()
@@ -254,7 +258,7 @@ fn frozen_pair() -> PairOptions<'static> {
 /// Waits until the node is frozen, then checks that it refuses commits and suggests the unfreeze command.
 fn expect_frozen(pair: &Pair, side: Side) -> Result<()> {
     pair.wait_for_cluster_status(side, "the freeze and its end", |seen| {
-        seen.state == "frozen" && seen.has_reason("tandem request cluster unfreeze")
+        seen.quorum_state == "frozen" && seen.has_reason("tandem request cluster unfreeze")
     })?;
     let ha = pair.wait_for_verdict(side, "no-quorum")?;
     // Both commands would work, but every output must suggest only `unfreeze`.
@@ -264,7 +268,7 @@ fn expect_frozen(pair: &Pair, side: Side) -> Result<()> {
             && !next.contains("tandem request cluster force-quorum")
     });
     ensure!(named, "{ha}");
-    let refused = pair.commit(side, &pair.with_tenant("lost")?)?;
+    let refused = pair.commit(side, &pair.config_with_tenant("lost")?)?;
     refused.expect_exit(
         EXIT_REFUSED,
         &["nothing was changed", "tandem request cluster unfreeze"],

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{bytes, frame_sender};
+use integration::sockets::{frame_sender, seeded_bytes};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -15,8 +15,8 @@ use lab::topology::Side;
 use serde_json::Value;
 use socket2::{Domain, Socket, Type};
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(malformed_input_on_every_socket_is_counted_and_harmless),
@@ -24,59 +24,66 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 fn malformed_input_on_every_socket_is_counted_and_harmless(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let load = Load::start(&pair, 20)?;
-    pair.wait_for_replication(load.sessions())?;
-    let epoch = pair.ha(active)?.epoch;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let load = TrafficLoad::start(&pair, 20)?;
+    pair.wait_for_replication(load.session_count())?;
+    let epoch = pair.ha_status(active)?.epoch;
     let before = (
-        invalid_adverts(&pair, active)?,
-        pair.dropped(active, "malformed")?,
+        invalid_advert_count(&pair, active)?,
+        pair.drop_count(active, "malformed")?,
     );
 
     for side in Side::BOTH {
-        garbage_for_raft(&pair.network.witness, (side.ha0(), 7400).into())?;
-        garbage_for_heartbeats(&pair.network.witness, (side.ha0(), 7401).into())?;
+        send_garbage_to_raft(&pair.network.witness, (side.ha0_address(), 7400).into())?;
+        send_garbage_heartbeats(&pair.network.witness, (side.ha0_address(), 7401).into())?;
     }
-    garbage_adverts(&pair.network.client)?;
-    garbage_frames(&pair.network.client)?;
+    send_garbage_adverts(&pair.network.client)?;
+    send_garbage_frames(&pair.network.client)?;
 
     wait::until_true("the counters to move", || {
         let after = (
-            invalid_adverts(&pair, active)?,
-            pair.dropped(active, "malformed")?,
+            invalid_advert_count(&pair, active)?,
+            pair.drop_count(active, "malformed")?,
         );
         Ok(after.0 > before.0 && after.1 > before.1)
     })?;
     pair.expect_no_failover(active, Duration::from_millis(500))?;
     load.wait_until_flowing()?;
-    ensure!(pair.ha(active)?.epoch == epoch, "the epoch has moved");
+    ensure!(
+        pair.ha_status(active)?.epoch == epoch,
+        "the epoch has moved"
+    );
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
     load.stop_and_verify()
 }
 
-/// Opens 600 connections from the HA network that send nothing and stay open until the node closes them.
+/// Checks that 600 idle TCP connections to the nodes' Raft ports neither exhaust file descriptors nor affect readiness.
 fn idle_connection_flood_does_not_exhaust_descriptors_or_affect_readiness(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    const FLOOD: usize = 300;
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let load = Load::start(&pair, 20)?;
-    pair.wait_for_replication(load.sessions())?;
+    const CONNECTIONS_PER_NODE: usize = 300;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let load = TrafficLoad::start(&pair, 20)?;
+    pair.wait_for_replication(load.session_count())?;
 
     let flood = pair.network.witness.run(|| -> Result<Vec<TcpStream>> {
-        let targets = Side::BOTH.map(|side| SocketAddr::from((side.ha0(), 7400)));
+        let targets = Side::BOTH.map(|side| SocketAddr::from((side.ha0_address(), 7400)));
         let connect = |target: &SocketAddr| Ok(TcpStream::connect(target)?);
         targets
             .iter()
             .cycle()
-            .take(2 * FLOOD)
+            .take(2 * CONNECTIONS_PER_NODE)
             .map(connect)
             .collect()
     })??;
 
     for side in Side::BOTH {
-        let open = descriptors(&pair, side)?;
-        ensure!(open < FLOOD, "node {} has {open} descriptors", side.name());
+        let open = open_descriptor_count(&pair, side)?;
+        ensure!(
+            open < CONNECTIONS_PER_NODE,
+            "node {} has {open} descriptors",
+            side.name()
+        );
     }
     pair.expect_no_failover(active, Duration::from_millis(500))?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
@@ -86,12 +93,12 @@ fn idle_connection_flood_does_not_exhaust_descriptors_or_affect_readiness(
 }
 
 /// The number of open file descriptors of a node's process.
-fn descriptors(pair: &Pair, side: Side) -> Result<usize> {
+fn open_descriptor_count(pair: &Pair, side: Side) -> Result<usize> {
     let id = pair.process_id(Member::Node(side))?;
     Ok(std::fs::read_dir(format!("/proc/{id}/fd"))?.count())
 }
 
-fn invalid_adverts(pair: &Pair, side: Side) -> Result<u64> {
+fn invalid_advert_count(pair: &Pair, side: Side) -> Result<u64> {
     let reply = pair.show(side, "vrrp")?;
     let routers = reply.get("virtual_routers").and_then(Value::as_array);
     let invalid = |router: &Value| router.get("adverts_invalid").and_then(Value::as_u64);
@@ -99,14 +106,14 @@ fn invalid_adverts(pair: &Pair, side: Side) -> Result<u64> {
 }
 
 /// Opens four connections that send random bytes, HTTP/1.1, an HTTP/2 preface followed by noise, and nothing.
-fn garbage_for_raft(host: &Host, target: SocketAddr) -> Result<()> {
+fn send_garbage_to_raft(host: &Host, target: SocketAddr) -> Result<()> {
     let preface = [
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
-        bytes(5, 4_096),
+        seeded_bytes(5, 4_096),
     ]
     .concat();
     let payloads = [
-        bytes(1, 65_536),
+        seeded_bytes(1, 65_536),
         b"GET / HTTP/1.1\r\nHost: a\r\n\r\n".to_vec(),
         preface,
         Vec::new(),
@@ -121,18 +128,18 @@ fn garbage_for_raft(host: &Host, target: SocketAddr) -> Result<()> {
     })?
 }
 
-fn garbage_for_heartbeats(host: &Host, target: SocketAddr) -> Result<()> {
+fn send_garbage_heartbeats(host: &Host, target: SocketAddr) -> Result<()> {
     host.run(|| -> Result<()> {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
         for length in (0..1_400).step_by(7) {
-            socket.send_to(&bytes(9, length), target)?;
+            socket.send_to(&seeded_bytes(9, length), target)?;
         }
         Ok(())
     })?
 }
 
 /// Sends malformed VRRP advertisements of many lengths, with valid and invalid TTL, from a LAN host.
-fn garbage_adverts(host: &Host) -> Result<()> {
+fn send_garbage_adverts(host: &Host) -> Result<()> {
     let group = SocketAddr::from(([224, 0, 0, 18], 0)).into();
     let socket = host.run(|| Socket::new(Domain::IPV4, Type::RAW, Some(112.into())))??;
     for (seed, ttl) in [(1, 255), (2, 64)] {
@@ -140,7 +147,7 @@ fn garbage_adverts(host: &Host) -> Result<()> {
         for length in 0..64 {
             // Version 3, type advertisement and the pair's VRID, followed by random bytes.
             let mut advert = vec![0x31, 10];
-            advert.extend(bytes(seed, length));
+            advert.extend(seeded_bytes(seed, length));
             socket.send_to(&advert, &group)?;
         }
     }
@@ -148,14 +155,14 @@ fn garbage_adverts(host: &Host) -> Result<()> {
 }
 
 /// Sends frames of every Ethernet type that the gateway parses, with random bytes after the Ethernet header.
-fn garbage_frames(host: &Host) -> Result<()> {
-    const DESTINATIONS: [[u8; 6]; 4] = [
+fn send_garbage_frames(host: &Host) -> Result<()> {
+    const DESTINATION_MACS: [[u8; 6]; 4] = [
         [0x00, 0x00, 0x5e, 0x00, 0x01, 0x0a],
         [0x00, 0x00, 0x5e, 0x00, 0x02, 0x0a],
         [0xff; 6],
         [0x33, 0x33, 0, 0, 0, 0x12],
     ];
-    const KINDS: [[u8; 2]; 5] = [
+    const ETHER_TYPES: [[u8; 2]; 5] = [
         [0x08, 0x00],
         [0x86, 0xdd],
         [0x08, 0x06],
@@ -164,9 +171,9 @@ fn garbage_frames(host: &Host) -> Result<()> {
     ];
     let mut sender = frame_sender(host, "lan0")?;
     for (seed, length) in (0..=255).cycle().zip((0..1_486).step_by(3)) {
-        for destination in DESTINATIONS {
-            for kind in KINDS {
-                let noise = bytes(seed, length);
+        for destination in DESTINATION_MACS {
+            for kind in ETHER_TYPES {
+                let noise = seeded_bytes(seed, length);
                 let source = [0x02, 0, 0, 0, 9, 9];
                 let frame = [&destination[..], &source, &kind, &noise].concat();
                 let sent = sender.send_to(&frame, None).context("the link is open")?;

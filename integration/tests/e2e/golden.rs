@@ -1,11 +1,11 @@
-//! Data directories that the released binaries have written: sled on node a, redb on node b, events and metrics.
+//! Opens data directories that the released binaries wrote: sled on node a, redb on node b, events and metrics.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use integration::release::{FIRST, Release, SECOND, contents};
+use integration::release::{FIRST_RELEASE, Release, SECOND_RELEASE, read_files_recursively};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::Case;
@@ -15,34 +15,43 @@ use serde_json::Value;
 use types::ClusterVersion;
 use types::retention::Tier;
 
-use crate::TANDEM;
-use crate::support::USER;
-use crate::upgrade::{FINALIZE, cold_start};
+use crate::TANDEM_BINARY;
+use crate::support::API_USER_SETTINGS;
+use crate::upgrade::{FINALIZE_ARGS, check_cold_start};
 
 pub(crate) const CASES: &[Case] = &[
     Case::new("data_of_3e872bf7_opens", |it| {
-        open(it, FIRST, &FIRST.recorded(ARCHIVE))
+        check_archive_opens(
+            it,
+            FIRST_RELEASE,
+            &FIRST_RELEASE.golden_path(DATA_ARCHIVE_NAME),
+        )
     }),
     Case::new("data_of_dae33d6f_opens", |it| {
-        open(it, SECOND, &SECOND.recorded(ARCHIVE))
+        check_archive_opens(
+            it,
+            SECOND_RELEASE,
+            &SECOND_RELEASE.golden_path(DATA_ARCHIVE_NAME),
+        )
     }),
     Case::new("new_data_of_3e872bf7_opens", |it| {
-        record_and_open(it, FIRST)
+        record_and_open(it, FIRST_RELEASE)
     })
     .slow(),
     Case::new("new_data_of_dae33d6f_opens", |it| {
-        record_and_open(it, SECOND)
+        record_and_open(it, SECOND_RELEASE)
     })
     .slow(),
 ];
 
-const ARCHIVE: &str = "data-*.tar.gz";
+const DATA_ARCHIVE_NAME: &str = "data-*.tar.gz";
 
-const A: Member = Member::Node(Side::A);
-const B: Member = Member::Node(Side::B);
+const NODE_A: Member = Member::Node(Side::A);
+const NODE_B: Member = Member::Node(Side::B);
 
-/// Short intervals, so that a long-tier segment is completed and converted to TMS2 within seconds.
-const RETENTION: &[&str] = &[
+/// Metric retention settings with short intervals, so that a long-tier segment is completed and converted to the TMS2
+/// format within seconds.
+const RETENTION_SETTINGS: &[&str] = &[
     "router pair system metrics retention short interval 1s",
     "router pair system metrics retention short duration 1m",
     "router pair system metrics retention intermediate interval 2s",
@@ -53,47 +62,47 @@ const RETENTION: &[&str] = &[
     "router pair system metrics profile links retention long",
 ];
 
-/// Start, end, number of samples and sum of each point, by tier and series.
-type Metrics = BTreeMap<String, Vec<(u64, u64, u32, String)>>;
+/// Stored metric history: the start, end, sample count and sum of each point, keyed by tier and series.
+type MetricHistory = BTreeMap<String, Vec<(u64, u64, u32, String)>>;
 
 fn record_and_open(sandbox: &Sandbox, release: Release) -> Result<()> {
-    let archive = release.output(ARCHIVE, sandbox.directory());
-    record(sandbox, release, &archive)?;
-    open(sandbox, release, &archive)
+    let archive = release.golden_output_path(DATA_ARCHIVE_NAME, sandbox.directory());
+    record_data_archive(sandbox, release, &archive)?;
+    check_archive_opens(sandbox, release, &archive)
 }
 
-fn open(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
-    let mut pair = prepare(sandbox, TANDEM)?;
-    pair.unpack(archive)?;
-    let (records, expected): (Vec<Value>, Metrics) =
+fn check_archive_opens(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
+    let mut pair = prepare_sled_redb_pair(sandbox, TANDEM_BINARY)?;
+    pair.extract_archive(archive)?;
+    let (records, expected): (Vec<Value>, MetricHistory) =
         serde_json::from_slice(&fs::read(pair.directory().join("expected.json"))?)?;
     // A running node would expire the samples.
-    ensure!(metrics(&pair) == expected, "the metrics differ");
+    ensure!(read_metric_history(&pair) == expected, "the metrics differ");
 
-    pair.start(A)?;
+    pair.start(NODE_A)?;
     pair.wait_until_active(Side::A)?;
-    if release.version < ClusterVersion::NEWEST {
-        pair.run_cli(Side::A, FINALIZE)?
+    if release.cluster_version < ClusterVersion::NEWEST {
+        pair.run_cli(Side::A, FINALIZE_ARGS)?
             .expect_exit(1, &["member b, which does not answer"])?;
     }
-    pair.start(B)?;
+    pair.start(NODE_B)?;
     pair.wait_until_ready()?;
-    pair.has_records(&records)?;
-    pair.has_cluster_version(release.version)?;
-    pair.run_cli(Side::B, FINALIZE)?
+    pair.wait_for_records(&records)?;
+    pair.wait_for_version(release.cluster_version)?;
+    pair.run_cli(Side::B, FINALIZE_ARGS)?
         .expect_success("No upgrade is in progress")?;
-    cold_start(&mut pair, QuorumMode::Freeze, &records)?;
-    a_newer_store_is_left_untouched(&mut pair)
+    check_cold_start(&mut pair, QuorumMode::Freeze, &records)?;
+    check_newer_store_is_refused(&mut pair)
 }
 
-fn a_newer_store_is_left_untouched(pair: &mut Pair) -> Result<()> {
-    for member in [A, B] {
+fn check_newer_store_is_refused(pair: &mut Pair) -> Result<()> {
+    for member in [NODE_A, NODE_B] {
         pair.kill(member)?;
-        let data = pair.home(member).join("data");
+        let data = pair.member_dir(member).join("data");
         let marker = data.join("control/cluster-version");
         ensure!(fs::read_to_string(&marker)? == format!("{}\n", ClusterVersion::NEWEST));
         fs::write(marker, "99\n")?;
-        let before = contents(&data)?;
+        let before = read_files_recursively(&data)?;
         pair.start(member)?;
         ensure!(pair.wait_for_exit(member)?.code() == Some(1));
         let message = pair.log_tail(member, 1);
@@ -102,49 +111,52 @@ fn a_newer_store_is_left_untouched(pair: &mut Pair) -> Result<()> {
             ClusterVersion::NEWEST
         );
         ensure!(message.contains(&both), "{message}");
-        ensure!(contents(&data)? == before, "the data directory has changed");
+        ensure!(
+            read_files_recursively(&data)? == before,
+            "the data directory has changed"
+        );
     }
     Ok(())
 }
 
-fn record(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
-    let mut pair = prepare(sandbox, &release.program()?)?;
-    pair.start(A)?;
-    pair.start(B)?;
+fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
+    let mut pair = prepare_sled_redb_pair(sandbox, &release.binary_path()?)?;
+    pair.start(NODE_A)?;
+    pair.start(NODE_B)?;
     pair.wait_until_ready()?;
-    pair.configure(Side::A, RETENTION)?;
+    pair.configure(Side::A, RETENTION_SETTINGS)?;
     // Forcing quorum writes a snapshot, which node b receives when it returns. Log entries follow it.
-    pair.kill(B)?;
+    pair.kill(NODE_B)?;
     wait::until_true("forced quorum", || {
         Ok(pair
             .run_cli(Side::A, &["request", "cluster", "survive", "--force"])?
-            .exit
+            .exit_code
             == Some(0))
     })?;
-    pair.start(B)?;
+    pair.start(NODE_B)?;
     let active = pair.wait_until_ready()?;
-    pair.configure(active, USER)?;
+    pair.configure(active, API_USER_SETTINGS)?;
     pair.wait_for_verdict(active, "protected")?;
     pair.run_cli(active, &["request", "ha", "switchover"])?
         .expect_exit(0, &[])?;
     wait::until_true("both kinds of metrics file", || {
-        let files = contents(&pair.home(A).join("data/metrics/a"))?;
+        let files = read_files_recursively(&pair.member_dir(NODE_A).join("data/metrics/a"))?;
         Ok([b"TMS1", b"TMS2"]
             .iter()
             .all(|magic| files.values().any(|it| it.starts_with(*magic))))
     })?;
     let records = pair.stored_records(Side::A)?;
-    pair.has_records(&records)?;
-    pair.terminate(B)?;
-    pair.terminate(A)?;
+    pair.wait_for_records(&records)?;
+    pair.terminate(NODE_B)?;
+    pair.terminate(NODE_A)?;
     fs::write(
         pair.directory().join("expected.json"),
-        serde_json::to_vec(&(records, metrics(&pair)))?,
+        serde_json::to_vec(&(records, read_metric_history(&pair)))?,
     )?;
-    pair.pack(archive, &["a/data", "b/data", "expected.json"])
+    pair.create_archive(archive, &["a/data", "b/data", "expected.json"])
 }
 
-fn prepare(sandbox: &Sandbox, program: &str) -> Result<Pair> {
+fn prepare_sled_redb_pair(sandbox: &Sandbox, program: &str) -> Result<Pair> {
     let edit =
         |_: &str, text: &str| text.replace("node = \"b\"\n", "node = \"b\"\nstore = \"redb\"\n");
     Pair::prepare(
@@ -152,15 +164,15 @@ fn prepare(sandbox: &Sandbox, program: &str) -> Result<Pair> {
         program,
         PairOptions {
             quorum_mode: QuorumMode::Freeze,
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )
 }
 
-fn metrics(pair: &Pair) -> Metrics {
-    let store = archive::Store::open(&pair.home(A).join("data/metrics/a"));
-    let mut all = Metrics::new();
+fn read_metric_history(pair: &Pair) -> MetricHistory {
+    let store = archive::HistoryStore::open(&pair.member_dir(NODE_A).join("data/metrics/a"));
+    let mut all = MetricHistory::new();
     for (number, tier) in Tier::ALL.into_iter().enumerate() {
         for series in store.series() {
             let points = store.history(series, 0..u64::MAX, tier).0.into_iter();

@@ -9,15 +9,15 @@ use integration::sockets::{tcp_pair, transfer_bulk};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::link::Cut;
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{SERVER, SERVER_V6};
 use lab::topology::{GroupLayout, Side};
 use lab::traffic::UdpProbe;
 use serde_json::{Value, json};
 
-use crate::TANDEM;
-use crate::support::{ECHO_PORT, Load};
+use crate::TANDEM_BINARY;
+use crate::support::{ECHO_PORT, TrafficLoad};
 
 pub(crate) const CASES: &[Case] = &[
     case!(either_node_takes_over_the_sessions_of_both_groups),
@@ -29,28 +29,28 @@ pub(crate) const CASES: &[Case] = &[
     case!(replies_leave_through_the_peer_when_the_session_owner_has_no_link).slow(),
     case!(replies_avoid_a_link_that_silently_drops_frames).slow(),
     case!(group_does_not_move_to_a_node_isolated_from_its_network).slow(),
-    case!(on_fabric_loss_a_node_without_the_first_groups_link_releases_its_group).slow(),
+    case!(node_without_lan_link_releases_the_wan_group_on_fabric_loss).slow(),
 ];
 
-const CONNECTIONS: u32 = 30;
+const LOAD_CONNECTIONS: u32 = 30;
 const PREFERRED_NODES: [Side; 2] = [Side::A, Side::B];
 /// Probe losses tolerated on a busy machine. A real outage would lose dozens.
 const MAX_STRAY_LOSSES: u64 = 5;
 
 /// Starts a pair with each group on its preferred node, and traffic that crosses the fabric.
-fn start_active_active(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, Load)> {
+fn start_active_active(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, TrafficLoad)> {
     let files = PairOptions {
         advertisement_ms,
         groups: GroupLayout::PerInterface,
         ..PairOptions::default()
     };
-    let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
     for member in Member::ALL {
         pair.start(member)?;
     }
     wait_until_protected(&pair, PREFERRED_NODES)?;
-    let load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
     Ok((pair, load))
 }
 
@@ -67,7 +67,8 @@ fn wait_for_placement(pair: &Pair, queried: Side, [lan, wan]: [Side; 2]) -> Resu
     placed.with_context(|| pair.log_tail(Member::Node(queried), 20))
 }
 
-/// Waits until both nodes report this placement and the verdict `wait_until_protected`.
+/// Waits until both nodes report the LAN and WAN groups as active on the nodes in `places`, and the verdict
+/// "protected".
 fn wait_until_protected(pair: &Pair, places: [Side; 2]) -> Result<()> {
     for side in Side::BOTH {
         wait_for_placement(pair, side, places)?;
@@ -90,11 +91,11 @@ fn either_node_takes_over_the_sessions_of_both_groups(sandbox: &Sandbox) -> Resu
     check_bulk_transfer(&pair)?;
     ensure!(pair.session_metric(Side::A, "fabric-packets-crossed")? > 0.0);
     for lost in [Side::B, Side::A] {
-        pair.wait_for_replication(load.sessions())?;
-        pair.fail(lost)?;
+        pair.wait_for_replication(load.session_count())?;
+        pair.power_off(lost)?;
         wait_for_placement(&pair, lost.other(), [lost.other(); 2])?;
         load.wait_until_flowing()?;
-        load.open(&pair, CONNECTIONS)?;
+        load.open_connections(&pair, LOAD_CONNECTIONS)?;
 
         pair.network.plug_in(lost)?;
         pair.start(Member::Node(lost))?;
@@ -137,11 +138,11 @@ fn upload_session_moves_to_its_ingress_node_and_survives_its_failure(
     );
     // Node a's WAN link drops frames silently, so it must use its peer's link.
     let port = pair.network.node(Side::A).wan.clone();
-    pair.network.cut(Side::A, &port, Cut::Silent)?;
+    pair.network.cut(Side::A, &port, LinkFault::SilentDrop)?;
     upload(160)?;
     pair.network.restore(Side::A, &port)?;
     wait_until_protected(&pair, PREFERRED_NODES)?;
-    pair.fail(Side::A)?;
+    pair.power_off(Side::A)?;
     wait_for_placement(&pair, Side::B, [Side::B; 2])?;
     transfer_bulk(&mut client, &mut server)
 }
@@ -150,7 +151,7 @@ fn groups_switch_over_individually_without_loss(sandbox: &Sandbox) -> Result<()>
     let (pair, load) = start_active_active(sandbox, 100)?;
     let target = SocketAddr::from((SERVER, ECHO_PORT));
     let probe = UdpProbe::start(&pair.network.client, target, Duration::from_millis(1))?;
-    pair.wait_for_replication(load.sessions() + 1)?;
+    pair.wait_for_replication(load.session_count() + 1)?;
     let request = |side, words: &[&str]| pair.run_cli(side, &[&["request", "ha"], words].concat());
 
     request(Side::A, &["switchover", "--group", "wan"])?
@@ -166,7 +167,7 @@ fn groups_switch_over_individually_without_loss(sandbox: &Sandbox) -> Result<()>
     wait_for_placement(&pair, Side::B, [Side::B; 2])?;
 
     load.wait_until_flowing()?;
-    let report = probe.stop().overall();
+    let report = probe.stop().overall_report();
     ensure!(
         report.sent > 0 && report.lost <= MAX_STRAY_LOSSES,
         "{report:?}"
@@ -180,7 +181,10 @@ fn all_groups_move_to_one_node_when_the_fabric_is_lost(sandbox: &Sandbox) -> Res
     wait_for_placement(&pair, Side::A, [Side::A; 2])?;
     load.wait_until_flowing()?;
     wait::throughout(Duration::from_secs(3), || {
-        ensure!(!pair.ha(Side::B)?.is_active(), "node b has a group again");
+        ensure!(
+            !pair.ha_status(Side::B)?.is_active(),
+            "node b has a group again"
+        );
         Ok(())
     })?;
 
@@ -195,7 +199,7 @@ fn replies_leave_through_the_peer_when_the_session_owner_has_no_link(
 ) -> Result<()> {
     let (pair, load) = start_active_active(sandbox, 100)?;
     let port = pair.network.node(Side::B).lan.clone();
-    pair.network.cut(Side::B, &port, Cut::Carrier)?;
+    pair.network.cut(Side::B, &port, LinkFault::CarrierLoss)?;
     pair.wait_for_verdict(Side::B, "unprotected")?;
     load.wait_until_flowing()?;
     // Neither node has resolved the client's IPv6 address yet.
@@ -211,7 +215,7 @@ fn replies_leave_through_the_peer_when_the_session_owner_has_no_link(
 fn replies_avoid_a_link_that_silently_drops_frames(sandbox: &Sandbox) -> Result<()> {
     let (pair, load) = start_active_active(sandbox, 100)?;
     let port = pair.network.node(Side::B).lan.clone();
-    pair.network.cut(Side::B, &port, Cut::Silent)?;
+    pair.network.cut(Side::B, &port, LinkFault::SilentDrop)?;
     load.wait_until_flowing()?;
     wait_for_placement(&pair, Side::B, PREFERRED_NODES)?;
     load.stop_and_verify()
@@ -220,7 +224,7 @@ fn replies_avoid_a_link_that_silently_drops_frames(sandbox: &Sandbox) -> Result<
 fn group_does_not_move_to_a_node_isolated_from_its_network(sandbox: &Sandbox) -> Result<()> {
     let (pair, _load) = start_active_active(sandbox, integration::VRRP_ONLY_ADVERTISEMENT_MS)?;
     let port = pair.network.node(Side::A).wan.clone();
-    pair.network.cut(Side::A, &port, Cut::Silent)?;
+    pair.network.cut(Side::A, &port, LinkFault::SilentDrop)?;
     let wait_for_text = |view, words| {
         wait::until_true(words, || {
             Ok(pair.show(Side::B, view)?.to_string().contains(words))
@@ -238,12 +242,10 @@ fn group_does_not_move_to_a_node_isolated_from_its_network(sandbox: &Sandbox) ->
     Ok(())
 }
 
-fn on_fabric_loss_a_node_without_the_first_groups_link_releases_its_group(
-    sandbox: &Sandbox,
-) -> Result<()> {
+fn node_without_lan_link_releases_the_wan_group_on_fabric_loss(sandbox: &Sandbox) -> Result<()> {
     let (pair, load) = start_active_active(sandbox, integration::VRRP_ONLY_ADVERTISEMENT_MS)?;
     let port = pair.network.node(Side::B).lan.clone();
-    pair.network.cut(Side::B, &port, Cut::Carrier)?;
+    pair.network.cut(Side::B, &port, LinkFault::CarrierLoss)?;
     pair.network.cut_ha(Side::B)?;
     wait_for_placement(&pair, Side::A, [Side::A; 2])?;
     load.wait_until_flowing()?;

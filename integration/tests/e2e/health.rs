@@ -4,28 +4,28 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::reply::{list, string_field};
+use integration::reply::{array_field, string_field};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::link::Cut;
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::{QuorumMode, Side};
 use serde_json::Value;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_dead_port_moves_the_role_without_an_ha_link),
+    case!(silently_dead_port_causes_failover_even_without_ha_links),
     case!(traffic_crosses_the_ha_link_if_each_node_has_a_dead_port),
-    case!(an_unchecked_device_moves_no_role).slow(),
-    case!(a_host_service_moves_the_role_unless_both_nodes_lack_it),
-    case!(a_failed_peer_is_the_only_root_cause),
-    case!(a_returning_node_does_not_depose_the_active_one),
+    case!(dead_port_without_link_checks_causes_no_failover).slow(),
+    case!(host_service_failure_causes_failover_unless_it_is_down_on_both_nodes),
+    case!(peer_failure_is_reported_as_the_root_cause_of_the_quorum_alarm),
+    case!(restarted_node_with_a_higher_epoch_does_not_preempt_the_active_node),
 ];
 
-fn files(quorum_mode: QuorumMode) -> PairOptions<'static> {
+fn pair_options(quorum_mode: QuorumMode) -> PairOptions<'static> {
     PairOptions {
         quorum_mode,
         advertisement_ms: 250,
@@ -33,16 +33,19 @@ fn files(quorum_mode: QuorumMode) -> PairOptions<'static> {
     }
 }
 
-fn under_load(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<(Pair, Side, Load)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
-    let load = Load::start(&pair, 5)?;
-    pair.wait_for_replication(load.sessions())?;
+fn start_under_load(
+    sandbox: &Sandbox,
+    files: PairOptions<'_>,
+) -> Result<(Pair, Side, TrafficLoad)> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let load = TrafficLoad::start(&pair, 5)?;
+    pair.wait_for_replication(load.session_count())?;
     Ok((pair, active, load))
 }
 
-fn reports(pair: &Pair, side: Side, node: Side, text: &str) -> Result<()> {
+fn wait_for_failed_check(pair: &Pair, side: Side, node: Side, text: &str) -> Result<()> {
     wait::until_true(text, || {
-        let checks = Value::from(pair.list(side, "ha", "checks")?).to_string();
+        let checks = Value::from(pair.show_list(side, "ha", "checks")?).to_string();
         ensure!(
             checks.contains(&format!("node {}: {text}", node.name())),
             "{checks}"
@@ -51,13 +54,13 @@ fn reports(pair: &Pair, side: Side, node: Side, text: &str) -> Result<()> {
     })
 }
 
-fn a_dead_port_moves_the_role_without_an_ha_link(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, files(QuorumMode::Freeze))?;
+fn silently_dead_port_causes_failover_even_without_ha_links(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first, load) = start_under_load(sandbox, pair_options(QuorumMode::Freeze))?;
     pair.network.cut_ha(first.other())?;
     pair.network
-        .cut(first, &pair.network.node(first).wan, Cut::Silent)?;
+        .cut(first, &pair.network.node(first).wan, LinkFault::SilentDrop)?;
     pair.wait_until_active(first.other())?;
-    reports(&pair, first, first, "interface wan (wan0) has a carrier")?;
+    wait_for_failed_check(&pair, first, first, "interface wan (wan0) has a carrier")?;
     pair.run_cli(first, &["show", "interfaces"])?
         .expect_success(", isolated")?;
     load.wait_until_flowing()?;
@@ -66,7 +69,7 @@ fn a_dead_port_moves_the_role_without_an_ha_link(sandbox: &Sandbox) -> Result<()
 }
 
 fn traffic_crosses_the_ha_link_if_each_node_has_a_dead_port(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = under_load(sandbox, files(QuorumMode::Freeze))?;
+    let (mut pair, active, load) = start_under_load(sandbox, pair_options(QuorumMode::Freeze))?;
     // The tracked gateway must not count as dead while the active node uses its peer's link.
     pair.configure(
         active,
@@ -78,8 +81,8 @@ fn traffic_crosses_the_ha_link_if_each_node_has_a_dead_port(sandbox: &Sandbox) -
         (active, &network.node(active).wan, "wan"),
     ];
     for (side, port, name) in dead {
-        network.cut(side, port, Cut::Silent)?;
-        reports(
+        network.cut(side, port, LinkFault::SilentDrop)?;
+        wait_for_failed_check(
             &pair,
             active,
             side,
@@ -96,7 +99,7 @@ fn traffic_crosses_the_ha_link_if_each_node_has_a_dead_port(sandbox: &Sandbox) -
     load.stop_and_verify()
 }
 
-fn an_unchecked_device_moves_no_role(sandbox: &Sandbox) -> Result<()> {
+fn dead_port_without_link_checks_causes_no_failover(sandbox: &Sandbox) -> Result<()> {
     let edit = |name: &str, text: &str| {
         let key = if name == "node.toml" {
             "unchecked-devices = [\"wan0\"]\n"
@@ -105,24 +108,33 @@ fn an_unchecked_device_moves_no_role(sandbox: &Sandbox) -> Result<()> {
         };
         [key, text].concat()
     };
-    let (mut pair, active, _load) = under_load(
+    let (mut pair, active, _load) = start_under_load(
         sandbox,
         PairOptions {
-            edit: &edit,
-            ..files(QuorumMode::Freeze)
+            edit_file: &edit,
+            ..pair_options(QuorumMode::Freeze)
         },
     )?;
-    pair.network
-        .cut(active, &pair.network.node(active).wan, Cut::Silent)?;
+    pair.network.cut(
+        active,
+        &pair.network.node(active).wan,
+        LinkFault::SilentDrop,
+    )?;
     pair.expect_no_failover(active, Duration::from_secs(5))?;
-    pair.network
-        .cut(active, &pair.network.node(active).lan, Cut::Silent)?;
+    pair.network.cut(
+        active,
+        &pair.network.node(active).lan,
+        LinkFault::SilentDrop,
+    )?;
     pair.wait_until_active(active.other()).map(drop)
 }
 
-fn a_host_service_moves_the_role_unless_both_nodes_lack_it(sandbox: &Sandbox) -> Result<()> {
-    const MISSING: &str = "no program listens for host-service ssh";
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files(QuorumMode::Freeze))?;
+fn host_service_failure_causes_failover_unless_it_is_down_on_both_nodes(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    const NO_LISTENER_MESSAGE: &str = "no program listens for host-service ssh";
+    let (mut pair, first) =
+        Pair::start_all(sandbox, TANDEM_BINARY, pair_options(QuorumMode::Freeze))?;
     let second = first.other();
     let listen = |pair: &Pair, side| -> Result<TcpListener> {
         Ok(pair
@@ -130,18 +142,18 @@ fn a_host_service_moves_the_role_unless_both_nodes_lack_it(sandbox: &Sandbox) ->
             .run(|| TcpListener::bind("0.0.0.0:22"))??)
     };
     let listener = listen(&pair, second)?;
-    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
     let lines = Side::BOTH.map(|it| {
         format!("router pair node {} device-interface lan network-interface lan host-service ssh access-policy lan permission allow", it.name())
     });
     pair.configure(first, &lines.each_ref().map(String::as_str))?;
     pair.wait_until_active(second)?;
-    reports(&pair, second, first, MISSING)?;
+    wait_for_failed_check(&pair, second, first, NO_LISTENER_MESSAGE)?;
     pair.wait_for_alarm(second, "host-service-down")?;
     ensure!(string_field(&pair.show(first, "ha")?, "role") == "standby-not-ready");
 
     drop(listener);
-    reports(&pair, first, second, MISSING)?;
+    wait_for_failed_check(&pair, first, second, NO_LISTENER_MESSAGE)?;
     pair.expect_no_failover(second, Duration::from_secs(7))?;
 
     let _listeners = (listen(&pair, second)?, listen(&pair, first)?);
@@ -153,12 +165,12 @@ fn a_host_service_moves_the_role_unless_both_nodes_lack_it(sandbox: &Sandbox) ->
     Ok(())
 }
 
-fn a_failed_peer_is_the_only_root_cause(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, _load) = under_load(sandbox, files(QuorumMode::Freeze))?;
+fn peer_failure_is_reported_as_the_root_cause_of_the_quorum_alarm(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active, _load) = start_under_load(sandbox, pair_options(QuorumMode::Freeze))?;
     pair.kill(Member::Node(active.other()))?;
     pair.wait_for_alarm(active, "peer")?;
     pair.wait_for_alarm(active, "quorum")?;
-    let alarms = pair.list(active, "alarms", "alarms")?;
+    let alarms = pair.show_list(active, "alarms", "alarms")?;
     let alarm = |kind| {
         alarms
             .iter()
@@ -170,7 +182,7 @@ fn a_failed_peer_is_the_only_root_cause(sandbox: &Sandbox) -> Result<()> {
         "{alarms:?}"
     );
     let reply = pair.wait_for_verdict(active, "no-quorum")?;
-    let roots = list(&reply, "checks")
+    let roots = array_field(&reply, "checks")
         .iter()
         .filter(|it| it.get("caused_by").is_none_or(Value::is_null));
     ensure!(
@@ -181,8 +193,11 @@ fn a_failed_peer_is_the_only_root_cause(sandbox: &Sandbox) -> Result<()> {
         .expect_success("    causes quorum: the control group has no leader")
 }
 
-fn a_returning_node_does_not_depose_the_active_one(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files(QuorumMode::Freeze))?;
+fn restarted_node_with_a_higher_epoch_does_not_preempt_the_active_node(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, first) =
+        Pair::start_all(sandbox, TANDEM_BINARY, pair_options(QuorumMode::Freeze))?;
     let second = first.other();
     pair.kill(Member::Node(first))?;
     pair.wait_until_active(second)?;
@@ -208,11 +223,11 @@ fn a_returning_node_does_not_depose_the_active_one(sandbox: &Sandbox) -> Result<
     pair.wait_until_active(first)?;
     pair.start(Member::Node(second))?;
     ensure!(pair.wait_until_ready()? == first, "the role has moved");
-    let routers = pair.list(first, "vrrp", "virtual_routers")?;
+    let routers = pair.show_list(first, "vrrp", "virtual_routers")?;
     ensure!(
         routers
             .iter()
-            .all(|it| integration::reply::number(it, "transitions") == 1),
+            .all(|it| integration::reply::u64_field(it, "transitions") == 1),
         "{routers:?}"
     );
     Ok(())

@@ -9,30 +9,31 @@ use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[case!(threads_of_unconfigured_features_sleep)];
 
-const THREADS: [&str; 3] = ["SessionRecords", "api", "local-services"];
-/// Longer than the intervals at which these threads check devices and the certificate.
-const WINDOW: Duration = Duration::from_secs(6);
+const IDLE_THREAD_NAMES: [&str; 3] = ["SessionRecords", "api", "local-services"];
+/// How long wake-ups are counted. Longer than the intervals at which the idle threads would check devices and the API
+/// certificate.
+const SAMPLE_WINDOW: Duration = Duration::from_secs(6);
 
 fn threads_of_unconfigured_features_sleep(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let node = pair.process_id(Member::Node(active))?;
     wait::until("a period without wake-ups", || {
-        let before = wake_ups(node)?;
-        std::thread::sleep(WINDOW);
-        let after = wake_ups(node)?;
-        ensure!(after.keys().eq(THREADS), "{after:?}");
+        let before = wake_up_counts(node)?;
+        std::thread::sleep(SAMPLE_WINDOW);
+        let after = wake_up_counts(node)?;
+        ensure!(after.keys().eq(IDLE_THREAD_NAMES), "{after:?}");
         ensure!(before == after, "{before:?}, then {after:?}");
         Ok(Some(()))
     })?;
     pair.check_running()
 }
 
-/// The voluntary context switches of each of [`THREADS`].
-fn wake_ups(process: u32) -> Result<BTreeMap<String, u64>> {
+/// The number of voluntary context switches of each thread of `process` that is named in [`IDLE_THREAD_NAMES`].
+fn wake_up_counts(process: u32) -> Result<BTreeMap<String, u64>> {
     let mut counts = BTreeMap::new();
     for task in std::fs::read_dir(format!("/proc/{process}/task"))? {
         let status = std::fs::read_to_string(task?.path().join("status"))?;
@@ -41,7 +42,7 @@ fn wake_ups(process: u32) -> Result<BTreeMap<String, u64>> {
             value.map(str::trim).context(name)
         };
         let name = field("Name:")?;
-        if THREADS.contains(&name) {
+        if IDLE_THREAD_NAMES.contains(&name) {
             counts.insert(name.to_owned(), field("voluntary_ctxt_switches:")?.parse()?);
         }
     }

@@ -6,43 +6,46 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use config::schema::{self, Item};
-use integration::release::{contents, missing_lines};
+use integration::release::{missing_golden_lines, read_files_recursively};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use prost_reflect::{DescriptorPool, Kind};
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
-pub(crate) const CASES: &[Case] = &[case!(every_released_item_still_exists)];
+pub(crate) const CASES: &[Case] = &[case!(
+    released_cli_api_and_config_interface_is_still_present
+)];
 
-type Items = BTreeSet<String>;
+type InterfaceItems = BTreeSet<String>;
 
-/// `TANDEM_INTERFACE_OUTPUT` names a file for the current interface, to record it at a release.
-fn every_released_item_still_exists(_: &Sandbox) -> Result<()> {
+/// Checks that every command, API item and name of the releases still exists. Also writes the current list to the file
+/// `TANDEM_INTERFACE_OUTPUT`, if set.
+fn released_cli_api_and_config_interface_is_still_present(_: &Sandbox) -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut items = Items::new();
-    commands("tandem", &mut items)?;
-    api(&mut items)?;
-    names(&root, &mut items)?;
+    let mut items = InterfaceItems::new();
+    collect_cli_items("tandem", &mut items)?;
+    collect_api_items(&mut items)?;
+    collect_stable_names(&root, &mut items)?;
     if let Some(file) = std::env::var_os("TANDEM_INTERFACE_OUTPUT") {
         std::fs::write(
             file,
             items.iter().flat_map(|it| [it, "\n"]).collect::<String>(),
         )?;
     }
-    let mut missing = missing_lines("interface-*.txt", &items)?;
+    let mut missing = missing_golden_lines("interface-*.txt", &items)?;
     // The help text does not list hidden aliases, but the parser accepts them.
     missing.retain(|item| {
         item.strip_prefix("command ")
-            .is_none_or(|line| help(&line.replace("VALUE", "1")).is_err())
+            .is_none_or(|line| help_text(&line.replace("VALUE", "1")).is_err())
     });
     ensure!(missing.is_empty(), "removed or changed: {missing:#?}");
     Ok(())
 }
 
-fn help(line: &str) -> Result<String> {
-    let output = Command::new(TANDEM)
+fn help_text(line: &str) -> Result<String> {
+    let output = Command::new(TANDEM_BINARY)
         .args(line.split(' ').skip(1))
         .arg("-h")
         .output()?;
@@ -50,16 +53,16 @@ fn help(line: &str) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn commands(line: &str, items: &mut Items) -> Result<()> {
+fn collect_cli_items(line: &str, items: &mut InterfaceItems) -> Result<()> {
     items.insert(format!("command {line}"));
-    for section in help(line)?.split("\n\n") {
+    for section in help_text(line)?.split("\n\n") {
         let rows = section
             .lines()
             .skip(1)
             .filter(|row| !row.starts_with("       "));
         for term in rows.filter_map(|row| row.trim().split("  ").next()) {
             if section.starts_with("Commands:") && term != "help" {
-                commands(&format!("{line} {term}"), items)?;
+                collect_cli_items(&format!("{line} {term}"), items)?;
             } else if section.starts_with("Options:")
                 && !term.starts_with("-h,")
                 && !term.starts_with("-V,")
@@ -73,9 +76,10 @@ fn commands(line: &str, items: &mut Items) -> Result<()> {
     Ok(())
 }
 
-/// gRPC methods, REST routes, and message fields, whose names are the JSON keys.
-fn api(items: &mut Items) -> Result<()> {
-    let pool = DescriptorPool::decode(proto::DESCRIPTORS)?;
+/// Adds the gRPC methods, message fields, REST routes and WebSocket channels to `items`. The field names are also the
+/// JSON keys.
+fn collect_api_items(items: &mut InterfaceItems) -> Result<()> {
+    let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET)?;
     for service in pool.services() {
         items.extend(service.methods().map(|it| {
             format!(
@@ -97,7 +101,9 @@ fn api(items: &mut Items) -> Result<()> {
             ));
         }
     }
-    let paths = ops::web::openapi().get("paths").and_then(Value::as_object);
+    let paths = ops::web::openapi_document()
+        .get("paths")
+        .and_then(Value::as_object);
     for (path, methods) in paths.context("no paths")? {
         let methods = methods.as_object().into_iter().flatten();
         items.extend(methods.map(|(method, _)| format!("route {method} {path}")));
@@ -107,7 +113,7 @@ fn api(items: &mut Items) -> Result<()> {
     Ok(())
 }
 
-fn names(root: &Path, items: &mut Items) -> Result<()> {
+fn collect_stable_names(root: &Path, items: &mut InterfaceItems) -> Result<()> {
     for place in schema::walk() {
         items.insert(format!("setting {}", place.path));
         if let Item::Leaf(leaf) = place.item {
@@ -136,7 +142,7 @@ fn names(root: &Path, items: &mut Items) -> Result<()> {
         .filter_map(|it| it.split_whitespace().next());
     items.extend(exported.map(|name| format!("otlp {name}")));
     for directory in ["forwarding", "node", "ops/src", "raft/src", "vrrp"] {
-        for bytes in contents(&root.join(directory))?.values() {
+        for bytes in read_files_recursively(&root.join(directory))?.values() {
             let text = String::from_utf8_lossy(bytes);
             let events = text
                 .split("event = \"")

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use input::Input;
+use input::FuzzInput;
 use integration::consensus::ClusterStatus;
 use integration::{Pair, sockets};
 use lab::cluster::Member;
@@ -31,7 +31,7 @@ mod generate;
 mod input;
 mod raw;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] =
     &[case!(invalid_api_requests_are_refused_and_change_nothing).slow()];
@@ -39,7 +39,7 @@ pub(crate) const CASES: &[Case] =
 /// One week: the maximum maintenance time and the maximum token lifetime.
 const WEEK_MS: u64 = 7 * 86_400_000;
 /// The result label of a mutating request that succeeded because it changed nothing.
-const ACCEPTED: &str = "obeyed";
+const ACCEPTED_LABEL: &str = "obeyed";
 /// The number of calls sent to each node.
 const CALLS_PER_NODE: usize = 3_000;
 /// Random bytes from which each call is generated.
@@ -52,20 +52,20 @@ const MAX_MESSAGE_BYTES: usize = types::MAX_CONFIGURATION_BYTES + 64 * 1024;
 const MAX_ERROR_BYTES: usize = 5_000;
 
 fn invalid_api_requests_are_refused_and_change_nothing(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::bootstrapped(sandbox, TANDEM)?;
+    let mut pair = Pair::bootstrapped(sandbox, TANDEM_BINARY)?;
     pair.join_second_node()?;
-    let methods = methods()?;
+    let methods = operator_api_methods()?;
     let (before, written) = (ClusterSnapshot::capture(&pair)?, last_log_index(&pair)?);
     let mut accepted = 0;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     for (seed, side) in [(1, Side::A), (2, Side::B)] {
-        let noise = sockets::bytes(seed, CALLS_PER_NODE * RANDOM_BYTES_PER_CALL);
-        let channel = runtime.block_on(raw::connect(&pair.socket(side)))?;
+        let noise = sockets::seeded_bytes(seed, CALLS_PER_NODE * RANDOM_BYTES_PER_CALL);
+        let channel = runtime.block_on(raw::connect(&pair.api_socket(side)))?;
         let mut answers = BTreeMap::new();
         for (call, noise) in (1..).zip(noise.chunks(RANDOM_BYTES_PER_CALL)) {
-            let asked = call_random_method(&channel, &methods, Input(noise));
+            let asked = call_random_method(&channel, &methods, FuzzInput(noise));
             let answer = runtime.block_on(asked)?;
             *answers.entry(answer).or_insert(0) += 1;
             if call % CALLS_PER_CHECK == 0 {
@@ -74,7 +74,7 @@ fn invalid_api_requests_are_refused_and_change_nothing(sandbox: &Sandbox) -> Res
             }
         }
         eprintln!("node {}: {answers:?}", side.name());
-        accepted += answers.get(ACCEPTED).copied().unwrap_or(0);
+        accepted += answers.get(ACCEPTED_LABEL).copied().unwrap_or(0);
     }
     // Refused requests must not be written to the Raft log.
     let written = self::last_log_index(&pair)? - written;
@@ -91,8 +91,8 @@ fn invalid_api_requests_are_refused_and_change_nothing(sandbox: &Sandbox) -> Res
 }
 
 /// All methods of the operator services, from the protobuf descriptors, so that new ones are tested too.
-fn methods() -> Result<Vec<MethodDescriptor>> {
-    let pool = DescriptorPool::decode(proto::DESCRIPTORS)?;
+fn operator_api_methods() -> Result<Vec<MethodDescriptor>> {
+    let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET)?;
     let services = pool
         .services()
         .filter(|service| service.parent_file().package_name() == "tandem.ops");
@@ -103,15 +103,15 @@ fn methods() -> Result<Vec<MethodDescriptor>> {
     Ok(methods)
 }
 
-/// Makes one generated call, checks its error, and returns a label for the result.
+/// Calls a random API method with a generated request, validates any error reply, and returns a label for the result.
 async fn call_random_method(
     channel: &Channel,
     methods: &[MethodDescriptor],
-    mut input: Input<'_>,
+    mut input: FuzzInput<'_>,
 ) -> Result<String> {
-    let which = usize::from(input.byte()) % methods.len();
+    let which = usize::from(input.read_u8()) % methods.len();
     let method = methods.get(which).context("there are methods")?;
-    let message = generate::message(&method.input(), &mut input)?;
+    let message = generate::random_message(&method.input(), &mut input)?;
     if would_take_effect(method.name(), &message) {
         return Ok("not sent".to_owned());
     }
@@ -120,10 +120,15 @@ async fn call_random_method(
         let start = message.get(..500).unwrap_or(&message);
         format!("{path} {}", start.escape_ascii())
     };
-    let answer = raw::call(channel, &path, Bytes::from(message.clone())).await;
+    let answer = raw::call_with_raw_bytes(channel, &path, Bytes::from(message.clone())).await;
     let Err(refusal) = answer.with_context(sent)? else {
         let is_question = method.name().starts_with("Show");
-        return Ok(if is_question { "answered" } else { ACCEPTED }.to_owned());
+        return Ok(if is_question {
+            "answered"
+        } else {
+            ACCEPTED_LABEL
+        }
+        .to_owned());
     };
     let error_text = refusal.message();
     // Undecodable messages are rejected by the gRPC library.
@@ -164,12 +169,12 @@ fn would_take_effect(method: &str, message: &[u8]) -> bool {
         "Rotate" | "FinalizeUpgrade" => <()>::decode(message).is_ok(),
         // Mutation can produce any address.
         "Ping" => {
-            proto::ops::PingRequest::decode(message).is_ok_and(|it| is_address(&it.destination))
+            proto::ops::PingRequest::decode(message).is_ok_and(|it| is_ip_address(&it.destination))
         }
         "ServicePing" => proto::ops::ServicePingRequest::decode(message)
-            .is_ok_and(|it| is_address(&it.destination)),
+            .is_ok_and(|it| is_ip_address(&it.destination)),
         "Traceroute" => proto::ops::TracerouteRequest::decode(message)
-            .is_ok_and(|it| is_address(&it.destination)),
+            .is_ok_and(|it| is_ip_address(&it.destination)),
         "Drill" => DrillRequest::decode(message).is_ok(),
         "Switchover" => SwitchoverRequest::decode(message).is_ok_and(|request| !request.dry_run),
         "Maintain" => MaintenanceRequest::decode(message)
@@ -178,17 +183,19 @@ fn would_take_effect(method: &str, message: &[u8]) -> bool {
             ["node", "witness"].contains(&&*request.kind)
                 && (1..=WEEK_MS / 1_000).contains(&request.life_s)
         }),
-        "Remove" => RemoveRequest::decode(message).is_ok_and(|request| is_member(&request.name)),
-        "Replace" => ReplaceRequest::decode(message).is_ok_and(|request| is_member(&request.name)),
+        "Remove" => RemoveRequest::decode(message).is_ok_and(|request| is_node_name(&request.name)),
+        "Replace" => {
+            ReplaceRequest::decode(message).is_ok_and(|request| is_node_name(&request.name))
+        }
         _ => false,
     }
 }
 
-fn is_address(text: &str) -> bool {
+fn is_ip_address(text: &str) -> bool {
     text.parse::<std::net::IpAddr>().is_ok()
 }
 
-fn is_member(name: &str) -> bool {
+fn is_node_name(name: &str) -> bool {
     Side::BOTH.iter().any(|side| side.name() == name)
 }
 
@@ -199,7 +206,7 @@ fn last_log_index(pair: &Pair) -> Result<u64> {
     last.and_then(Value::as_u64).context("a log")
 }
 
-/// The cluster state that a request could change.
+/// A snapshot of the cluster state that an API request could change.
 #[derive(Debug, Eq, PartialEq)]
 struct ClusterSnapshot {
     roles: [(String, String); 2],
@@ -211,14 +218,15 @@ struct ClusterSnapshot {
 
 impl ClusterSnapshot {
     fn capture(pair: &Pair) -> Result<Self> {
-        let [a, b] = Side::BOTH.map(|side| pair.ha(side).map(|seen| (seen.role, seen.epoch)));
+        let [a, b] =
+            Side::BOTH.map(|side| pair.ha_status(side).map(|seen| (seen.role, seen.epoch)));
         let status = pair.run_cli(Side::A, &["cluster", "status", "--json"])?;
         let status: Value = serde_json::from_str(&status.text)?;
         Ok(Self {
             roles: [a?, b?],
             cluster_status: pair.wait_until_settled()?,
             configuration: pair.wait_for_same_config()?,
-            members: pair.members(Side::A)?,
+            members: pair.member_names(Side::A)?,
             tokens: status.get("tokens").cloned().unwrap_or_default(),
         })
     }

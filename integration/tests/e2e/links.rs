@@ -10,8 +10,8 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Change;
-use lab::link::{Cut, Wire};
+use lab::host::NetChange;
+use lab::link::{LinkFault, Wire};
 use lab::operator::{CommitOutcome, Operator};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -19,8 +19,8 @@ use lab::topology::pair_witness::net;
 use runtime::Clock;
 use serde_json::Value;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(loss_of_either_ha_link_is_reported_and_does_not_affect_traffic),
@@ -42,12 +42,12 @@ const MAX_COMMIT_TIME: Duration = Duration::from_secs(1);
 
 fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sandbox) -> Result<()> {
     let files = PairOptions {
-        edit: &listening_on_both_links,
+        edit_file: &with_raft_on_both_links,
         ..PairOptions::default()
     };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
-    let mut load = Load::start(&pair, 20)?;
-    let epoch = pair.ha(active)?.epoch;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let mut load = TrafficLoad::start(&pair, 20)?;
+    let epoch = pair.ha_status(active)?.epoch;
     let standby = active.other();
     wait_for_link_states(&pair, ["up", "up"])?;
     wait_for_verdict(&pair, active, "protected")?;
@@ -63,7 +63,7 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
 
     // Cut the standby from the switched HA network: Raft must use the other link.
     let node = pair.network.node(standby);
-    pair.network.cut(standby, &node.ha, Cut::Silent)?;
+    pair.network.cut(standby, &node.ha, LinkFault::SilentDrop)?;
     wait_for_link_states(&pair, ["down", "up"])?;
     wait_for_verdict(&pair, active, "degraded")?;
     let explained = pair.show(active, "ha explain")?;
@@ -71,8 +71,8 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
         explained.to_string().contains("\"name\":\"ha-links\""),
         "{explained}"
     );
-    load.open(&pair, 10)?;
-    pair.wait_for_replication(load.sessions())?;
+    load.open_connections(&pair, 10)?;
+    pair.wait_for_replication(load.session_count())?;
     pair.expect_no_failover(active, Duration::from_secs(1))?;
     let node = pair.network.node(standby);
     pair.network.restore(standby, &node.ha)?;
@@ -81,18 +81,21 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
 
     // Cut the direct link.
     let host = &pair.network.node(standby).host;
-    host.apply(&[Change::Down("ha1")])?;
+    host.apply(&[NetChange::Down("ha1")])?;
     wait_for_link_states(&pair, ["up", "down"])?;
-    load.open(&pair, 10)?;
-    pair.wait_for_replication(load.sessions())?;
+    load.open_connections(&pair, 10)?;
+    pair.wait_for_replication(load.session_count())?;
     pair.expect_no_failover(active, Duration::from_secs(1))?;
     pair.network
         .node(standby)
         .host
-        .apply(&[Change::Up("ha1")])?;
+        .apply(&[NetChange::Up("ha1")])?;
     wait_for_link_states(&pair, ["up", "up"])?;
 
-    ensure!(pair.ha(active)?.epoch == epoch, "the epoch has moved");
+    ensure!(
+        pair.ha_status(active)?.epoch == epoch,
+        "the epoch has moved"
+    );
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
@@ -101,16 +104,16 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let files = PairOptions {
-        edit: &with_four_links,
+        edit_file: &with_four_links,
         ..PairOptions::default()
     };
-    let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
     for link in EXTRA_LINKS {
         let device = format!("ha{link}");
         Wire::between(a, b, &device)?;
         for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
-            host.apply(&[Change::Address(
+            host.apply(&[NetChange::Address(
                 &device,
                 net(extra_link_address(link, side), 30),
             )])?;
@@ -125,18 +128,18 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
     }
     let active = pair.wait_until_ready()?;
     wait_for_link_states(&pair, ["up"; 4])?;
-    let mut load = Load::start(&pair, 20)?;
+    let mut load = TrafficLoad::start(&pair, 20)?;
     let commits = CommitLoad::start(&pair)?;
     let standby = active.other();
 
     // The last remaining link is one that no connection used at the start.
     let ha0 = &pair.network.node(standby).ha;
-    pair.network.cut(standby, ha0, Cut::Silent)?;
+    pair.network.cut(standby, ha0, LinkFault::SilentDrop)?;
     let mut states = ["down", "up", "up", "up"];
     for next in ["ha1", "ha2", ""] {
         commits.wait_for_progress()?;
-        load.open(&pair, 10)?;
-        pair.wait_for_replication(load.sessions())?;
+        load.open_connections(&pair, 10)?;
+        pair.wait_for_replication(load.session_count())?;
         wait_for_link_states(&pair, states)?;
         if let Some(state) = states
             .iter_mut()
@@ -145,7 +148,7 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
         {
             *state = "down";
             let host = &pair.network.node(standby).host;
-            host.apply(&[Change::Down(next)])?;
+            host.apply(&[NetChange::Down(next)])?;
         }
     }
     pair.expect_no_failover(active, Duration::from_secs(1))?;
@@ -163,18 +166,18 @@ const EXTRA_LINKS: [u8; 2] = [2, 3];
 
 /// A node's address on the extra HA link `link`.
 const fn extra_link_address(link: u8, side: Side) -> Ipv4Addr {
-    let [.., host] = side.ha1().octets();
+    let [.., host] = side.ha1_address().octets();
     Ipv4Addr::new(198, 18, link, host)
 }
 
 /// Edits `node.toml` so that Raft and heartbeats use all four HA links.
 fn with_four_links(name: &str, text: &str) -> String {
-    let mut text = listening_on_both_links(name, text);
+    let mut text = with_raft_on_both_links(name, text);
     for side in Side::BOTH {
-        let listening = format!("\"{}:7400\"", side.ha1());
+        let listening = format!("\"{}:7400\"", side.ha1_address());
         let more = EXTRA_LINKS.map(|link| format!(", \"{}:7400\"", extra_link_address(link, side)));
         text = text.replacen(&listening, &(listening.clone() + &more.concat()), 1);
-        if !text.contains(&format!("local = \"{}:", side.ha1())) {
+        if !text.contains(&format!("local = \"{}:", side.ha1_address())) {
             continue;
         }
         let more = EXTRA_LINKS.map(|link| {
@@ -189,16 +192,17 @@ fn with_four_links(name: &str, text: &str) -> String {
     text
 }
 
-/// A recreated device has a new index, so the link's socket must be bound again.
+/// Checks that an HA link recovers after its device is recreated with a new interface index, which requires binding its
+/// socket again.
 fn ha_link_recovers_after_its_device_is_recreated(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     wait_for_link_states(&pair, ["up", "up"])?;
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
-    b.apply(&[Change::Delete("ha1")])?;
+    b.apply(&[NetChange::Delete("ha1")])?;
     wait_for_link_states(&pair, ["up", "down"])?;
     Wire::between(a, b, "ha1")?;
     for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
-        host.apply(&[Change::Address("ha1", net(side.ha1(), 30))])?;
+        host.apply(&[NetChange::Address("ha1", net(side.ha1_address(), 30))])?;
     }
     wait_for_link_states(&pair, ["up", "up"])?;
     ensure!(pair.wait_until_ready()? == active);
@@ -206,38 +210,39 @@ fn ha_link_recovers_after_its_device_is_recreated(sandbox: &Sandbox) -> Result<(
 }
 
 fn commits_on_both_nodes_are_not_delayed_by_ha_link_loss(sandbox: &Sandbox) -> Result<()> {
-    committing_while_links_fail(sandbox, PairOptions::default().advertisement_ms)
+    check_commits_during_link_loss(sandbox, PairOptions::default().advertisement_ms)
 }
 
-/// With slow advertisements, a link is declared down only long after connections must have left it.
+/// Checks that Raft connections leave a failed HA link quickly, although slow advertisements declare the link down only
+/// much later.
 fn commits_are_not_delayed_by_ha_link_loss_with_slow_advertisements(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    committing_while_links_fail(sandbox, 1000)
+    check_commits_during_link_loss(sandbox, 1000)
 }
 
-fn committing_while_links_fail(sandbox: &Sandbox, advertisement_ms: u16) -> Result<()> {
+fn check_commits_during_link_loss(sandbox: &Sandbox, advertisement_ms: u16) -> Result<()> {
     let files = PairOptions {
-        edit: &listening_on_both_links,
+        edit_file: &with_raft_on_both_links,
         advertisement_ms,
         ..PairOptions::default()
     };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     let standby = active.other();
     wait_for_link_states(&pair, ["up", "up"])?;
     let commits = CommitLoad::start(&pair)?;
     commits.wait_for_progress()?;
     for _ in 0..2 {
         let ha0 = &pair.network.node(standby).ha;
-        pair.network.cut(standby, ha0, Cut::Silent)?;
+        pair.network.cut(standby, ha0, LinkFault::SilentDrop)?;
         commits.wait_for_progress()?;
         pair.network.restore(standby, ha0)?;
         wait_for_link_states(&pair, ["up", "up"])?;
 
         let wire = &pair.network.node(standby).host;
-        wire.apply(&[Change::Down("ha1")])?;
+        wire.apply(&[NetChange::Down("ha1")])?;
         commits.wait_for_progress()?;
-        wire.apply(&[Change::Up("ha1")])?;
+        wire.apply(&[NetChange::Up("ha1")])?;
         wait_for_link_states(&pair, ["up", "up"])?;
     }
     let (done, slowest) = commits.stop()?;
@@ -259,25 +264,25 @@ fn committing_while_links_fail(sandbox: &Sandbox, advertisement_ms: u16) -> Resu
 /// A thread per node that commits configurations continuously, and fails on an unknown or failed outcome.
 struct CommitLoad {
     stop: Arc<AtomicBool>,
-    done: [Arc<AtomicU64>; 2],
-    operators: Vec<JoinHandle<Result<Duration>>>,
+    commit_counts: [Arc<AtomicU64>; 2],
+    threads: Vec<JoinHandle<Result<Duration>>>,
 }
 
 impl CommitLoad {
     fn start(pair: &Pair) -> Result<Self> {
         let mut commits = Self {
             stop: Arc::default(),
-            done: Default::default(),
-            operators: Vec::new(),
+            commit_counts: Default::default(),
+            threads: Vec::new(),
         };
         let clock = Clock::start();
-        for (side, done) in Side::BOTH.into_iter().zip(&commits.done) {
-            let operator = Operator::new(TANDEM.as_ref(), &pair.socket(side));
-            let text = operator.config()?.text;
+        for (side, done) in Side::BOTH.into_iter().zip(&commits.commit_counts) {
+            let operator = Operator::new(TANDEM_BINARY.as_ref(), &pair.api_socket(side));
+            let text = operator.running_config()?.text;
             let file = pair.directory().join(format!("operator-{}", side.name()));
             let (stop, done) = (Arc::clone(&commits.stop), Arc::clone(done));
-            commits.operators.push(std::thread::spawn(move || {
-                let (mut base, mut slowest) = (operator.config()?.revision, Duration::ZERO);
+            commits.threads.push(std::thread::spawn(move || {
+                let (mut base, mut slowest) = (operator.running_config()?.revision, Duration::ZERO);
                 while !stop.load(Ordering::Relaxed) {
                     std::fs::write(&file, format!("{text}# {} after {base}\n", side.name()))?;
                     let started = clock.now();
@@ -304,13 +309,13 @@ impl CommitLoad {
     /// Waits until each node has made ten more commits.
     fn wait_for_progress(&self) -> Result<()> {
         let count = || {
-            self.done
+            self.commit_counts
                 .each_ref()
                 .map(|done| done.load(Ordering::Relaxed))
         };
         let before = count();
         wait::until_true("commits at both nodes", || {
-            let is_over = self.operators.iter().any(JoinHandle::is_finished);
+            let is_over = self.threads.iter().any(JoinHandle::is_finished);
             Ok(is_over
                 || count()
                     .iter()
@@ -323,26 +328,29 @@ impl CommitLoad {
     fn stop(self) -> Result<(u64, Duration)> {
         self.stop.store(true, Ordering::Relaxed);
         let mut slowest = Duration::ZERO;
-        for operator in self.operators {
+        for operator in self.threads {
             let took = operator
                 .join()
                 .map_err(|_| anyhow!("an operator's thread broke"))??;
             slowest = slowest.max(took);
         }
-        let done = self.done.iter().map(|done| done.load(Ordering::Relaxed));
+        let done = self
+            .commit_counts
+            .iter()
+            .map(|done| done.load(Ordering::Relaxed));
         Ok((done.sum(), slowest))
     }
 }
 
 /// Edits `node.toml` so that both nodes listen for Raft on both HA links.
-fn listening_on_both_links(name: &str, text: &str) -> String {
+fn with_raft_on_both_links(name: &str, text: &str) -> String {
     if name != "node.toml" {
         return text.to_owned();
     }
     let mut text = text.to_owned();
     for side in Side::BOTH {
-        let first = format!("\"{}:7400\"", side.ha0());
-        let both = format!("{first}, \"{}:7400\"", side.ha1());
+        let first = format!("\"{}:7400\"", side.ha0_address());
+        let both = format!("{first}, \"{}:7400\"", side.ha1_address());
         text = text.replacen(&first, &both, 1);
     }
     text

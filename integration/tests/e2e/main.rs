@@ -54,7 +54,7 @@ use std::process::ExitCode;
 
 use lab::harness::{self, Suite};
 
-const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
+const TANDEM_BINARY: &str = env!("CARGO_BIN_EXE_tandem");
 
 const SUITES: &[Suite] = &[
     ("actors", actors::CASES),

@@ -12,7 +12,7 @@ use lab::harness::{Case, case};
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(monitoring::example_monitoring_commands_print_the_expected_format).slow(),
@@ -20,24 +20,24 @@ pub(crate) const CASES: &[Case] = &[
     case!(load::session_bandwidth_is_reported_per_session_and_in_every_aggregate),
     case!(load::nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tenant).slow(),
     case!(monitoring::metric_history_and_events_survive_node_failure_and_resync_on_return),
-    case!(reports::each_commit_names_both_nodes_and_has_one_event),
-    case!(reports::a_switchover_is_no_outage_and_both_nodes_show_it),
-    case!(reports::pasted_lines_are_accepted_and_their_impact_is_counted),
+    case!(reports::commit_reports_both_nodes_as_applied_and_logs_one_event),
+    case!(reports::switchover_is_reported_with_zero_outage_on_both_nodes),
+    case!(reports::shell_accepts_pasted_prompts_and_validate_counts_affected_sessions),
     case!(reports::a_configuration_near_the_size_limit_can_be_edited).slow(),
     case!(reports::control_characters_of_comments_are_escaped),
     case!(commits::concurrent_commits_have_one_winner_and_the_loser_can_rebase),
     case!(commits::unconfirmed_commit_is_rolled_back_by_the_surviving_node),
-    case!(commits::commits_stay_atomic_when_a_node_is_killed_among_200).slow(),
+    case!(commits::commits_stay_atomic_when_a_node_is_killed_during_200_commits).slow(),
     case!(commits::roles_restrict_users_and_api_keys_and_no_secret_is_exposed),
 ];
 
 /// Runs `lines` in one shell on the API socket of `side`.
-fn shell(pair: &Pair, side: Side, lines: &[&str]) -> Result<CliOutput> {
+fn run_shell(pair: &Pair, side: Side, lines: &[&str]) -> Result<CliOutput> {
     pair.run_cli(side, &[&["shell"], lines].concat())
 }
 
 /// The array `name` in the JSON reply to `show VIEW`.
-fn rows(pair: &Pair, side: Side, view: &str, name: &str) -> Result<Vec<Value>> {
+fn show_rows(pair: &Pair, side: Side, view: &str, name: &str) -> Result<Vec<Value>> {
     let reply = pair.show(side, view)?;
     let rows = reply.get(name).and_then(Value::as_array);
     rows.cloned()
@@ -45,7 +45,7 @@ fn rows(pair: &Pair, side: Side, view: &str, name: &str) -> Result<Vec<Value>> {
 }
 
 /// The value at the JSON `pointer` as text, or an empty string if it is missing.
-fn field(object: &Value, pointer: &str) -> String {
+fn text_at_pointer(object: &Value, pointer: &str) -> String {
     match object.pointer(pointer) {
         Some(Value::String(text)) => text.clone(),
         other => other.map(ToString::to_string).unwrap_or_default(),

@@ -13,7 +13,7 @@ use lab::topology::pair_witness::SERVER;
 use raft_state::port_block;
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(failed_node_can_be_removed_only_after_the_survivor_is_unfrozen).slow(),
@@ -39,23 +39,23 @@ fn failed_node_can_be_removed_only_after_the_survivor_is_unfrozen(sandbox: &Sand
     pair.kill(Member::Node(lost))?;
     pair.wait_until_active(left)?;
     pair.wait_for_cluster_status(left, "the freeze and its end", |seen| {
-        seen.state == "frozen" && seen.has_reason("tandem request cluster unfreeze")
+        seen.quorum_state == "frozen" && seen.has_reason("tandem request cluster unfreeze")
     })?;
     let expected_hint = ["nothing was changed", "tandem request cluster unfreeze"];
     pair.run_cli(left, &remove)?
         .expect_exit(EXIT_REFUSED, &expected_hint)?;
     pair.run_cli(left, &["cluster", "replace", lost.name()])?
         .expect_exit(EXIT_REFUSED, &expected_hint)?;
-    ensure!(pair.members(left)? == ["a", "b"], "it is still there");
+    ensure!(pair.member_names(left)? == ["a", "b"], "it is still there");
 
     pair.run_cli(left, &["request", "cluster", "thaw"])?
         .expect_success("Generation 2")?;
     pair.run_cli(left, &remove)?.expect_success(lost.name())?;
-    ensure!(pair.members(left)? == ["a"], "it has gone");
+    ensure!(pair.member_names(left)? == ["a"], "it has gone");
     wait_until_peer_is_gone(&pair, left)?;
     pair.run_cli(left, &remove)?
         .expect_exit(EXIT_REFUSED, &["there is no member b"])?;
-    let text = pair.with_tenant("alone")?;
+    let text = pair.config_with_tenant("alone")?;
     pair.commit(left, &text)?
         .expect_success("Configuration 2 is committed")?;
 
@@ -67,7 +67,7 @@ fn failed_node_can_be_removed_only_after_the_survivor_is_unfrozen(sandbox: &Sand
     ensure!(log.contains("tandem cluster join"), "{log}");
     let seen = pair.cluster_status(left)?;
     ensure!(seen.generation.0 == 2, "{seen:?}");
-    ensure!(pair.members(left)? == ["a"], "it is back");
+    ensure!(pair.member_names(left)? == ["a"], "it is back");
     wait_until_peer_is_gone(&pair, left)?;
     ensure!(pair.running_config(left)? == text);
     pair.check_running()
@@ -91,7 +91,7 @@ fn node_is_removed_and_replaced_without_restarting_its_peer(sandbox: &Sandbox) -
     })?;
 
     // Join a new machine with the old name and addresses.
-    let home = pair.home(Member::Node(goes));
+    let home = pair.member_dir(Member::Node(goes));
     std::fs::remove_dir_all(home.join("identity"))?;
     std::fs::remove_dir_all(home.join("data"))?;
     pair.join_second_node()?;
@@ -106,13 +106,14 @@ fn node_is_removed_and_replaced_without_restarting_its_peer(sandbox: &Sandbox) -
     // The new member counts for the quorum, and is named when it is missing.
     pair.kill(Member::Node(goes))?;
     pair.wait_for_cluster_status(stays, "the freeze", |seen| {
-        seen.state == "frozen" && seen.has_reason("start node b")
+        seen.quorum_state == "frozen" && seen.has_reason("start node b")
     })?;
     ensure!(pair.process_id(Member::Node(stays))? == process);
     pair.check_running()
 }
 
-/// If the new node exited instead, a configuration mistake would cost the quorum, and could then not be corrected.
+/// Checks that a joined node whose configured device is missing keeps voting and reports the device. If it exited, the
+/// lost quorum would prevent a correction.
 fn joined_node_with_a_missing_device_still_votes_and_reports_it(sandbox: &Sandbox) -> Result<()> {
     let of_b = |text: &str, from: &str, to: &str| {
         let place = text.find("node  b\n").unwrap_or(text.len());
@@ -120,7 +121,7 @@ fn joined_node_with_a_missing_device_still_votes_and_reports_it(sandbox: &Sandbo
         format!("{a}{}", b.replacen(from, to, 1))
     };
     let mistaken = |_: &str, text: &str| of_b(text, "lan0", MISSING_DEVICE);
-    let mut pair = Pair::bootstrapped_with(sandbox, TANDEM, &mistaken)?;
+    let mut pair = Pair::bootstrapped_with(sandbox, TANDEM_BINARY, &mistaken)?;
     pair.start_second_node()?;
     let lacks = format!("there is no network device '{MISSING_DEVICE}'");
     wait::until_true("b to say what it lacks", || {
@@ -140,8 +141,8 @@ fn joined_node_with_a_missing_device_still_votes_and_reports_it(sandbox: &Sandbo
     pair.check_running()
 }
 
-/// Both nodes are unfrozen during a partition. The active node's cluster generation is superseded, and with it the
-/// record of its role, which must be written again.
+/// Checks that the active role is recorded again after both nodes are unfrozen during a partition and the active node's
+/// cluster generation is superseded.
 fn active_role_is_recorded_after_its_cluster_generation_is_superseded(
     sandbox: &Sandbox,
 ) -> Result<()> {
@@ -150,14 +151,14 @@ fn active_role_is_recorded_after_its_cluster_generation_is_superseded(
     let active = winner.other();
     pair.partition(winner, &[Lan, Wan])?;
     for side in [active, winner] {
-        pair.wait_for_cluster_status(side, "the freeze", |seen| seen.state == "frozen")?;
+        pair.wait_for_cluster_status(side, "the freeze", |seen| seen.quorum_state == "frozen")?;
         pair.run_cli(side, &["request", "cluster", "thaw"])?
             .expect_success("Generation 2")?;
     }
     pair.wait_until_active(active)?;
     // The longer log wins, and the active node also appends its role, takeover and port claims to its own.
     for number in 0..8 {
-        let text = pair.with_tenant(&format!("t{number}"))?;
+        let text = pair.config_with_tenant(&format!("t{number}"))?;
         pair.commit(winner, &text)?.expect_success("is committed")?;
     }
 
@@ -199,20 +200,22 @@ fn wait_until_peer_is_gone(pair: &Pair, left: Side) -> Result<()> {
     })
 }
 
-/// Opens sessions, and returns whether they used even and odd preassigned port blocks.
+/// Opens UDP sessions, and returns whether their NAT ports came from even and from odd preassigned port blocks.
 ///
-/// Port allocation starts at random, so this many sessions hit both kinds if both are available. `senders` keeps the
-/// sockets open, since a reused port would keep its mapping.
+/// `senders` keeps the sockets open, since a reused client port would keep its mapping.
 fn used_block_parities(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Result<[bool; 2]> {
-    const SESSIONS: usize = 48;
-    let server = sockets::udp(&pair.network.server, SERVER.into())?;
+    const SAMPLE_SESSIONS: usize = 48;
+    let server = sockets::bind_udp(&pair.network.server, SERVER.into())?;
     let mut seen = [false; 2];
-    for _ in 0..SESSIONS {
-        let client = sockets::udp_to(&pair.network.client, server.local_addr()?)?;
+    for _ in 0..SAMPLE_SESSIONS {
+        let client = sockets::connect_udp(&pair.network.client, server.local_addr()?)?;
         client.send(b"hello")?;
-        let (_, source) = sockets::receive(&server)?;
-        let block = port_block::of_port(source.port()).context("a port of a block")?;
-        ensure!(block < port_block::PREASSIGNED, "{source} needs a grant");
+        let (_, source) = sockets::receive_datagram(&server)?;
+        let block = port_block::block_of_port(source.port()).context("a port of a block")?;
+        ensure!(
+            block < port_block::PREASSIGNED_BLOCKS,
+            "{source} needs a grant"
+        );
         let half = seen.get_mut(usize::from(block % 2));
         *half.context("even or odd")? = true;
         senders.push(client);
@@ -222,7 +225,7 @@ fn used_block_parities(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Result<[boo
 
 /// A ready pair, created with `cluster init` and `cluster join`.
 fn bootstrap_and_join(sandbox: &Sandbox) -> Result<Pair> {
-    let mut pair = Pair::bootstrapped(sandbox, TANDEM)?;
+    let mut pair = Pair::bootstrapped(sandbox, TANDEM_BINARY)?;
     wait_until_peer_is_gone(&pair, Side::A)?;
     pair.join_second_node()?;
     Ok(pair)

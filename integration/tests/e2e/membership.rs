@@ -14,81 +14,81 @@ use lab::topology::Side;
 use nix::mount::{MsFlags, mount, umount};
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[case!(
     documented_init_join_replace_and_remove_procedures_work
 )];
 
-const A: Member = Member::Node(Side::A);
-const B: Member = Member::Node(Side::B);
-const W: Member = Member::Witness;
+const NODE_A: Member = Member::Node(Side::A);
+const NODE_B: Member = Member::Node(Side::B);
+const WITNESS_MEMBER: Member = Member::Witness;
 
-/// Exit codes of the commands, and of a member that was removed.
+/// The exit code of a refused `cluster` command.
 const EXIT_REFUSED: i32 = 1;
 const EXIT_NEEDS_FORCE: i32 = 5;
 const EXIT_REMOVED: i32 = 8;
 
 fn documented_init_join_replace_and_remove_procedures_work(sandbox: &Sandbox) -> Result<()> {
-    let mut site = Site::prepare(sandbox)?;
-    site.init()?;
-    site.pair.start(A)?;
-    site.wait_for_voters(A, &["a"])?;
+    let mut site = TestCluster::prepare(sandbox)?;
+    site.init_cluster()?;
+    site.pair.start(NODE_A)?;
+    site.wait_for_voters(NODE_A, &["a"])?;
     site.join_second_node()?;
     // Neither node needs a restart to become protected.
-    site.wait_until_protected(A)?;
-    site.wait_until_protected(B)?;
+    site.wait_until_protected(NODE_A)?;
+    site.wait_until_protected(NODE_B)?;
     site.wait_for_quorum_policy("freeze")?;
-    site.join_witness(A)?;
+    site.join_witness(NODE_A)?;
     site.wait_for_quorum_policy("witness")?;
-    site.make_leader(B)?;
+    site.make_leader(NODE_B)?;
 
-    let removed = site.cluster_command(B, &["remove", "w"])?;
+    let removed = site.cluster_command(NODE_B, &["remove", "w"])?;
     ensure!(removed.status.success(), "{removed:?}");
-    site.expect_removed(W, "by uid 0 on b")?;
-    site.wait_for_voters(B, &["a", "b"])?;
+    site.expect_removed(WITNESS_MEMBER, "by uid 0 on b")?;
+    site.wait_for_voters(NODE_B, &["a", "b"])?;
     site.wait_for_quorum_policy("freeze")?;
     // Join again under a leader that did not bootstrap the cluster.
-    site.wipe(W)?;
-    site.join_witness(A)?;
+    site.wipe_member(WITNESS_MEMBER)?;
+    site.join_witness(NODE_A)?;
 
     site.replace_first_node()?;
     site.remove_active_node()
 }
 
 /// Two nodes and a witness whose files are created by `cluster init` and `cluster join`.
-struct Site {
+struct TestCluster {
     pair: Pair,
 }
 
-impl Site {
+impl TestCluster {
     fn prepare(sandbox: &Sandbox) -> Result<Self> {
         let site = Self {
-            pair: Pair::prepare(sandbox, TANDEM, PairOptions::default())?,
+            pair: Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?,
         };
         for member in Member::ALL {
-            fs::remove_file(site.pair.home(member).join("node.toml"))?;
+            fs::remove_file(site.pair.member_dir(member).join("node.toml"))?;
         }
         Ok(site)
     }
 
-    fn init(&self) -> Result<()> {
-        let configuration = self.pair.home(A).join("site.conf");
+    fn init_cluster(&self) -> Result<()> {
+        let configuration = self.pair.member_dir(NODE_A).join("site.conf");
         let configuration = configuration.to_string_lossy();
         let run_init = |node: &str| {
             let mut arguments = vec!["init", "--cluster", "west", "--router", "pair"];
             arguments.extend(["--node", node, "--address", "198.18.0.1:7400"]);
             arguments.extend([
                 "--ha-link",
-                link(Side::A),
+                ha_link_argument(Side::A),
                 "--configuration",
                 &configuration,
             ]);
-            self.run_setup(A, &arguments)
+            self.run_setup(NODE_A, &arguments)
         };
         let refused = run_init("c")?;
         ensure!(refused.status.code() == Some(EXIT_REFUSED), "{refused:?}");
-        ensure!(error_of(&refused)?.contains("node c"), "{refused:?}");
+        ensure!(error_message(&refused)?.contains("node c"), "{refused:?}");
         let founded = run_init("a")?;
         ensure!(founded.status.success(), "{founded:?}");
         Ok(())
@@ -96,11 +96,11 @@ impl Site {
 
     /// Joins node b, after checking that refused attempts do not consume the token.
     fn join_second_node(&mut self) -> Result<()> {
-        let token = self.token(A, &["token"])?;
+        let token = self.create_join_token(NODE_A, &["token"])?;
         let join = |site: &Self, name: &str, address: &str| {
             let mut arguments = vec!["join", "--token", &token, "--node", name];
-            arguments.extend(["--address", address, "--ha-link", link(Side::B)]);
-            site.run_setup(B, &arguments)
+            arguments.extend(["--address", address, "--ha-link", ha_link_argument(Side::B)]);
+            site.run_setup(NODE_B, &arguments)
         };
         for (name, address, why) in [
             ("bb", "198.18.0.2:7400", "has no node bb, it has a, b"),
@@ -109,83 +109,91 @@ impl Site {
         ] {
             let refused = join(self, name, address)?;
             ensure!(refused.status.code() == Some(EXIT_REFUSED), "{refused:?}");
-            ensure!(error_of(&refused)?.contains(why), "{refused:?}");
+            ensure!(error_message(&refused)?.contains(why), "{refused:?}");
         }
         let full = self.join_on_a_full_disk(&token)?;
-        ensure!(error_of(&full)?.contains("64 kB are needed"), "{full:?}");
-        self.wait_for_voters(A, &["a"])?;
+        ensure!(
+            error_message(&full)?.contains("64 kB are needed"),
+            "{full:?}"
+        );
+        self.wait_for_voters(NODE_A, &["a"])?;
         let joined = join(self, "b", "198.18.0.2:7400")?;
         ensure!(joined.status.success(), "{joined:?}");
-        self.pair.start(B)?;
-        self.wait_for_voters(A, &["a", "b"])?;
-        self.wait_for_voters(B, &["a", "b"])
+        self.pair.start(NODE_B)?;
+        self.wait_for_voters(NODE_A, &["a", "b"])?;
+        self.wait_for_voters(NODE_B, &["a", "b"])
     }
 
     /// Runs `cluster join` on a disk with space for the private key but not for the files in the reply.
     fn join_on_a_full_disk(&self, token: &str) -> Result<Output> {
-        let path = self.pair.home(B).join("small");
+        let path = self.pair.member_dir(NODE_B).join("small");
         fs::create_dir(&path)?;
         let kind = Some("tmpfs");
         mount(kind, &path, kind, MsFlags::empty(), Some("size=32k"))?;
         let mut arguments = vec!["join", "--token", token, "--node", "b"];
-        arguments.extend(["--address", "198.18.0.2:7400", "--ha-link", link(Side::B)]);
-        let output = self.run_setup_in(B, &path, &arguments);
+        arguments.extend([
+            "--address",
+            "198.18.0.2:7400",
+            "--ha-link",
+            ha_link_argument(Side::B),
+        ]);
+        let output = self.run_setup_in(NODE_B, &path, &arguments);
         umount(&path)?;
         output
     }
 
     fn join_witness(&mut self, inviter: Member) -> Result<()> {
-        let token = self.token(inviter, &["token", "--kind", "witness"])?;
+        let token = self.create_join_token(inviter, &["token", "--kind", "witness"])?;
         let mut arguments = vec!["join", "--token", &token, "--node", "w"];
         arguments.extend(["--address", "198.18.0.3:7400"]);
-        let joined = self.run_setup(W, &arguments)?;
+        let joined = self.run_setup(WITNESS_MEMBER, &arguments)?;
         ensure!(joined.status.success(), "{joined:?}");
-        self.pair.start(W)?;
+        self.pair.start(WITNESS_MEMBER)?;
         self.wait_until_all_vote()
     }
 
     /// Makes `leader` the Raft leader by killing the other node, which is restarted after the election.
     fn make_leader(&mut self, leader: Member) -> Result<()> {
-        let other = if leader == A { B } else { A };
+        let other = if leader == NODE_A { NODE_B } else { NODE_A };
         self.pair.kill(other)?;
         wait::until_true(&format!("{} to lead", leader.name()), || {
-            Ok(self.leader(leader)?.as_deref() == Some(leader.name()))
+            Ok(self.control_leader(leader)?.as_deref() == Some(leader.name()))
         })?;
         self.pair.start(other)?;
         self.wait_until_all_vote()?;
-        ensure!(self.leader(leader)?.as_deref() == Some(leader.name()));
+        ensure!(self.control_leader(leader)?.as_deref() == Some(leader.name()));
         Ok(())
     }
 
     fn replace_first_node(&mut self) -> Result<()> {
-        let lost = self.heartbeat_key(A)?;
-        self.pair.kill(A)?;
-        self.wipe(A)?;
-        let token = self.token(B, &["replace", "a"])?;
+        let lost = self.heartbeat_key(NODE_A)?;
+        self.pair.kill(NODE_A)?;
+        self.wipe_member(NODE_A)?;
+        let token = self.create_join_token(NODE_B, &["replace", "a"])?;
         let mut arguments = vec!["join", "--token", &token, "--address", "198.18.0.1:7400"];
-        arguments.extend(["--ha-link", link(Side::A)]);
-        let joined = self.run_setup(A, &arguments)?;
+        arguments.extend(["--ha-link", ha_link_argument(Side::A)]);
+        let joined = self.run_setup(NODE_A, &arguments)?;
         ensure!(joined.status.success(), "{joined:?}");
-        self.pair.start(A)?;
+        self.pair.start(NODE_A)?;
         self.wait_until_all_vote()?;
         // The heartbeat key is rotated, so the lost machine's key is useless and both current nodes share the new one.
-        let [a, b] = [self.heartbeat_key(A)?, self.heartbeat_key(B)?];
+        let [a, b] = [self.heartbeat_key(NODE_A)?, self.heartbeat_key(NODE_B)?];
         ensure!(a == b && a != lost);
-        self.wait_until_protected(A)?;
-        self.wait_until_protected(B)
+        self.wait_until_protected(NODE_A)?;
+        self.wait_until_protected(NODE_B)
     }
 
     fn heartbeat_key(&self, member: Member) -> Result<String> {
-        let file = self.pair.home(member).join("identity/heartbeat.key");
+        let file = self.pair.member_dir(member).join("identity/heartbeat.key");
         Ok(fs::read_to_string(file)?)
     }
 
     /// Removes the active node, and checks that its peer takes over and no longer lists it.
     fn remove_active_node(&mut self) -> Result<()> {
-        let (active, other) = if self.ha(A)?.is_active() {
-            (A, B)
+        let (active, other) = if self.ha_status(NODE_A)?.is_active() {
+            (NODE_A, NODE_B)
         } else {
-            (B, A)
+            (NODE_B, NODE_A)
         };
         let refused = self.cluster_command(other, &["remove", active.name()])?;
         ensure!(
@@ -196,7 +204,7 @@ impl Site {
         ensure!(removed.status.success(), "{removed:?}");
         self.expect_removed(active, &format!("by uid 0 on {}", other.name()))?;
         wait::until_true("the other node to be active", || {
-            Ok(self.ha(other)?.is_active())
+            Ok(self.ha_status(other)?.is_active())
         })?;
         self.wait_for_voters(other, &[other.name(), "w"])?;
         let shown = self.show(other, "ha")?.to_string();
@@ -224,15 +232,15 @@ impl Site {
     }
 
     fn wait_until_all_vote(&self) -> Result<()> {
-        self.wait_for_voters(A, &["a", "b", "w"])?;
-        self.wait_for_voters(B, &["a", "b", "w"])
+        self.wait_for_voters(NODE_A, &["a", "b", "w"])?;
+        self.wait_for_voters(NODE_B, &["a", "b", "w"])
     }
 
     /// Waits until `member` lists exactly `names` as voters of both groups, and has a leader.
     fn wait_for_voters(&self, member: Member, names: &[&str]) -> Result<()> {
         let what = format!("{names:?} to vote, as {} sees it", member.name());
         let waited = wait::until_true(&what, || {
-            let status = self.status(member)?;
+            let status = self.cluster_status(member)?;
             let members = status.get("members").and_then(Value::as_array);
             let members: Vec<_> = members.into_iter().flatten().collect();
             let word =
@@ -245,7 +253,7 @@ impl Site {
             };
             ensure!(known == names, "{status}");
             ensure!(members.iter().all(vote), "{status}");
-            Ok(self.leader(member)?.is_some())
+            Ok(self.control_leader(member)?.is_some())
         });
         waited.with_context(|| {
             let words = Member::ALL.map(|member| self.pair.log_tail(member, 15));
@@ -264,7 +272,7 @@ impl Site {
 
     /// Waits until both nodes report `expected` as their policy for a lost quorum.
     fn wait_for_quorum_policy(&self, expected: &str) -> Result<()> {
-        for node in [A, B] {
+        for node in [NODE_A, NODE_B] {
             wait::until_true(&format!("{expected} to decide on {}", node.name()), || {
                 let cluster = self.show(node, "cluster")?;
                 let decides = cluster.pointer("/quorum/without_quorum");
@@ -278,13 +286,13 @@ impl Site {
         Ok(())
     }
 
-    fn leader(&self, member: Member) -> Result<Option<String>> {
+    fn control_leader(&self, member: Member) -> Result<Option<String>> {
         let ha = self.show(member, "ha")?;
         let leader = ha.pointer("/leaders/control").and_then(Value::as_str);
         Ok(leader.map(str::to_owned))
     }
 
-    fn token(&self, member: Member, args: &[&str]) -> Result<String> {
+    fn create_join_token(&self, member: Member, args: &[&str]) -> Result<String> {
         let output = self.cluster_command(member, args)?;
         ensure!(output.status.success(), "{output:?}");
         let reply: Value = serde_json::from_slice(&output.stdout)?;
@@ -292,14 +300,14 @@ impl Site {
         Ok(token.context("there is a token")?.to_owned())
     }
 
-    fn status(&self, member: Member) -> Result<Value> {
+    fn cluster_status(&self, member: Member) -> Result<Value> {
         let output = self.cluster_command(member, &["status"])?;
         Ok(serde_json::from_slice(&output.stdout)?)
     }
 
     /// Runs a `cluster` subcommand against a running node's API socket.
     fn cluster_command(&self, member: Member, args: &[&str]) -> Result<Output> {
-        let mut command = self.pair.client(&["cluster"]);
+        let mut command = self.pair.cli_command(&["cluster"]);
         command.args(args).arg("--json");
         command.arg("--socket").arg(self.socket(member));
         Ok(command.output()?)
@@ -307,11 +315,11 @@ impl Site {
 
     /// Runs `cluster init` or `cluster join` on the member's host.
     fn run_setup(&self, member: Member, arguments: &[&str]) -> Result<Output> {
-        self.run_setup_in(member, &self.pair.home(member), arguments)
+        self.run_setup_in(member, &self.pair.member_dir(member), arguments)
     }
 
     fn run_setup_in(&self, member: Member, home: &Path, arguments: &[&str]) -> Result<Output> {
-        let mut command = Command::new(TANDEM);
+        let mut command = Command::new(TANDEM_BINARY);
         command.arg("cluster").args(arguments).arg("--json");
         command.arg("--directory").arg(home);
         command.arg("--data-directory").arg(home.join("data"));
@@ -322,23 +330,23 @@ impl Site {
     }
 
     /// Deletes a member's `node.toml`, identity and data, as on a new machine.
-    fn wipe(&self, member: Member) -> Result<()> {
-        let home = self.pair.home(member);
+    fn wipe_member(&self, member: Member) -> Result<()> {
+        let home = self.pair.member_dir(member);
         fs::remove_file(home.join("node.toml"))?;
         fs::remove_dir_all(home.join("identity"))?;
         Ok(fs::remove_dir_all(home.join("data"))?)
     }
 
     fn socket(&self, member: Member) -> PathBuf {
-        self.pair.home(member).join("data/tandem.sock")
+        self.pair.member_dir(member).join("data/tandem.sock")
     }
 
     fn observer(&self, member: Member) -> Observer {
-        Observer::new(TANDEM.as_ref(), &self.socket(member))
+        Observer::new(TANDEM_BINARY.as_ref(), &self.socket(member))
     }
 
-    fn ha(&self, member: Member) -> Result<HaView> {
-        Ok(self.observer(member).ha()?)
+    fn ha_status(&self, member: Member) -> Result<HaView> {
+        Ok(self.observer(member).ha_status()?)
     }
 
     fn show(&self, member: Member, view: &str) -> Result<Value> {
@@ -347,7 +355,7 @@ impl Site {
 }
 
 /// The `--ha-link` argument of a node: its own address and its peer's.
-const fn link(side: Side) -> &'static str {
+const fn ha_link_argument(side: Side) -> &'static str {
     match side {
         Side::A => "ha0=198.18.0.1:7401,198.18.0.2:7401",
         Side::B => "ha0=198.18.0.2:7401,198.18.0.1:7401",
@@ -355,7 +363,7 @@ const fn link(side: Side) -> &'static str {
 }
 
 /// The error message in the JSON output of a refused command.
-fn error_of(output: &Output) -> Result<String> {
+fn error_message(output: &Output) -> Result<String> {
     let reply: Value = serde_json::from_slice(&output.stdout)?;
     let what = reply.pointer("/error/what").and_then(Value::as_str);
     Ok(what.context("an error has words")?.to_owned())

@@ -10,10 +10,10 @@ use lab::sandbox::Sandbox;
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 /// Every command that reads a file, with placeholders for the paths.
-const COMMANDS: &[&str] = &[
+const FILE_READING_COMMANDS: &[&str] = &[
     "node --config FILE",
     "witness --config FILE",
     "node --config KEYED",
@@ -31,9 +31,9 @@ fn commands_reject_a_pipe_or_device_given_as_a_file(sandbox: &Sandbox) -> Result
     let pipe = directory.0.join("pipe");
     mkfifo(&pipe, Mode::S_IRWXU)?;
     for (file, what) in [(&*pipe, "a pipe"), (Path::new("/dev/zero"), "a device")] {
-        directory.write_keyed(file)?;
-        for command in COMMANDS {
-            let stderr = directory.run(command, file)?;
+        directory.write_node_toml_with_key(file)?;
+        for command in FILE_READING_COMMANDS {
+            let stderr = directory.run_expecting_failure(command, file)?;
             ensure!(
                 stderr.contains(&format!("it is {what}, not a file")),
                 "{command}: {stderr}"
@@ -51,7 +51,7 @@ struct TestDirectory(PathBuf);
 
 impl TestDirectory {
     /// Writes a valid `node.toml` whose heartbeat key file is `key`.
-    fn write_keyed(&self, key: &Path) -> Result<()> {
+    fn write_node_toml_with_key(&self, key: &Path) -> Result<()> {
         let example = include_str!("../../../proto/config/examples/node.toml");
         let data = self.0.join("data").display().to_string();
         let text = example.replace("/var/lib/tandem", &data).replace(
@@ -64,7 +64,7 @@ impl TestDirectory {
     }
 
     /// Runs `command`, checks that it fails within the time limit, and returns its standard error.
-    fn run(&self, command: &str, file: &Path) -> Result<String> {
+    fn run_expecting_failure(&self, command: &str, file: &Path) -> Result<String> {
         let path = |name: &str| self.0.join(name).display().to_string();
         let words = command.split_whitespace().map(|word| match word {
             "FILE" => file.display().to_string(),
@@ -74,7 +74,7 @@ impl TestDirectory {
             "DATA" => path("data"),
             word => word.to_owned(),
         });
-        let mut running = Command::new(TANDEM)
+        let mut running = Command::new(TANDEM_BINARY)
             .args(words)
             .stdin(Stdio::null())
             .stdout(Stdio::null())

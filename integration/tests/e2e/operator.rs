@@ -12,7 +12,7 @@ use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(every_show_view_has_json_and_text_output),
@@ -23,7 +23,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// Each `show` view, with text that its output must contain while one connection runs through the pair.
-const VIEWS: [(&str, &str); 11] = [
+const VIEWS_AND_EXPECTED_TEXT: [(&str, &str); 11] = [
     ("ha", "Ready"),
     ("vrrp", "192.0.2."),
     ("interfaces", "lan0"),
@@ -38,13 +38,13 @@ const VIEWS: [(&str, &str); 11] = [
 ];
 
 fn every_show_view_has_json_and_text_output(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
     transfer_bulk(&mut client, &mut server)?;
     pair.wait_for_replication(1)?;
-    for (view, word) in VIEWS {
+    for (view, word) in VIEWS_AND_EXPECTED_TEXT {
         for side in Side::BOTH {
-            let output = show(&pair, side, &[view, "--json"])?;
+            let output = run_show(&pair, side, &[view, "--json"])?;
             ensure!(output.status.success(), "{view}: {output:?}");
             let text = String::from_utf8(output.stdout)?;
             ensure!(
@@ -64,7 +64,7 @@ fn every_show_view_has_json_and_text_output(sandbox: &Sandbox) -> Result<()> {
         } else {
             "--rows=all"
         };
-        let output = show(&pair, active, &[view, every])?;
+        let output = run_show(&pair, active, &[view, every])?;
         ensure!(output.status.success(), "{view}: {output:?}");
         let page = String::from_utf8(output.stdout)?;
         ensure!(
@@ -79,12 +79,12 @@ fn every_show_view_has_json_and_text_output(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn both_nodes_report_the_same_sessions_leaders_and_configuration(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let (client, _server, seen) = tcp_pair(&pair.network, SERVER.into())?;
     pair.wait_for_replication(1)?;
     let port = client.local_addr()?.port().to_string();
     let [original, copy] = [active, active.other()].map(|side| {
-        let output = show(&pair, side, &["sessions", "--port", &port, "--json"])?;
+        let output = run_show(&pair, side, &["sessions", "--port", &port, "--json"])?;
         let reply: Value = serde_json::from_slice(&output.stdout)?;
         let session = reply
             .pointer("/sessions/0")
@@ -129,33 +129,36 @@ fn both_nodes_report_the_same_sessions_leaders_and_configuration(sandbox: &Sandb
 }
 
 fn the_shown_configuration_can_be_loaded_again(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let shown = show(&pair, active, &["config"])?.stdout;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let shown = run_show(&pair, active, &["config"])?.stdout;
     let file = pair.directory().join("shown.conf");
     std::fs::write(&file, &shown)?;
-    let output = Command::new(TANDEM).arg("validate").arg(&file).output()?;
+    let output = Command::new(TANDEM_BINARY)
+        .arg("validate")
+        .arg(&file)
+        .output()?;
     ensure!(output.status.success(), "{output:?}");
 
     // A new cluster starts with it and shows the same again.
     for member in Member::ALL {
         pair.kill(member)?;
-        std::fs::remove_dir_all(pair.home(member).join("data"))?;
+        std::fs::remove_dir_all(pair.member_dir(member).join("data"))?;
         if let Member::Node(_) = member {
-            std::fs::copy(&file, pair.home(member).join("site.conf"))?;
+            std::fs::copy(&file, pair.member_dir(member).join("site.conf"))?;
         }
     }
     for member in Member::ALL {
         pair.start(member)?;
     }
     let active = pair.wait_until_ready()?;
-    let again = show(&pair, active, &["config"])?.stdout;
+    let again = run_show(&pair, active, &["config"])?.stdout;
     ensure!(again == shown, "{}", String::from_utf8_lossy(&again));
     Ok(())
 }
 
 fn validate_reports_every_problem_with_its_line(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
-    let file = pair.home(Member::Node(Side::A)).join("site.conf");
+    let pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let file = pair.member_dir(Member::Node(Side::A)).join("site.conf");
     let text = std::fs::read_to_string(&file)?;
     let wrong = text.replacen("vrid  10", "vrid  256", 1).replacen(
         "prefix-length  24",
@@ -163,7 +166,7 @@ fn validate_reports_every_problem_with_its_line(sandbox: &Sandbox) -> Result<()>
         1,
     );
     std::fs::write(&file, wrong)?;
-    let output = Command::new(TANDEM)
+    let output = Command::new(TANDEM_BINARY)
         .args(["validate", "--json"])
         .arg(&file)
         .output()?;
@@ -187,9 +190,9 @@ fn validate_reports_every_problem_with_its_line(sandbox: &Sandbox) -> Result<()>
 }
 
 fn unreachable_node_gives_exit_code_three(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let nowhere = sandbox.directory().join("nobody.sock");
-    let output = Command::new(TANDEM)
+    let output = Command::new(TANDEM_BINARY)
         .args(["show", "ha", "--socket"])
         .arg(&nowhere)
         .output()?;
@@ -200,21 +203,23 @@ fn unreachable_node_gives_exit_code_three(sandbox: &Sandbox) -> Result<()> {
     // The killed node's socket file still exists.
     pair.kill(Member::Node(active))?;
     for view in ["ha", "sessions"] {
-        let output = show(&pair, active, &[view, "--json"])?;
+        let output = run_show(&pair, active, &[view, "--json"])?;
         ensure!(output.status.code() == Some(3), "{output:?}");
         // The error appears as JSON on standard output and as text on standard error.
         let object: Value = serde_json::from_slice(&output.stdout)?;
         let exit = object.pointer("/error/exit").and_then(Value::as_u64);
         ensure!(exit == Some(3) && !output.stderr.is_empty(), "{output:?}");
     }
-    let usage = Command::new(TANDEM).args(["show", "everything"]).output()?;
+    let usage = Command::new(TANDEM_BINARY)
+        .args(["show", "everything"])
+        .output()?;
     ensure!(usage.status.code() == Some(2), "{usage:?}");
     Ok(())
 }
 
-fn show(pair: &Pair, side: Side, args: &[&str]) -> Result<Output> {
-    let mut command = Command::new(TANDEM);
+fn run_show(pair: &Pair, side: Side, args: &[&str]) -> Result<Output> {
+    let mut command = Command::new(TANDEM_BINARY);
     command.arg("show").args(args);
-    command.arg("--socket").arg(pair.socket(side));
+    command.arg("--socket").arg(pair.api_socket(side));
     Ok(command.output()?)
 }

@@ -8,8 +8,8 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(sessions_on_three_processors_survive_failover_and_failback).slow(),
@@ -17,71 +17,72 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// The number of TCP connections opened at a time.
-const CONNECTIONS: u32 = 50;
+const LOAD_CONNECTIONS: u32 = 50;
 
-/// `session-processor-mode manual` on both nodes: flows are spread by hash, and a takeover must find each
-/// session on the shard that its packets reach.
+/// Checks that sessions spread by hash over three session processors survive a failover and a failback. Each must be on
+/// the shard that its packets reach.
 fn sessions_on_three_processors_survive_failover_and_failback(sandbox: &Sandbox) -> Result<()> {
     let edit = |file: &str, text: &str| match file {
-        "site.conf" => with_processors(text, 3),
+        "site.conf" => with_processor_count(text, 3),
         _ => text.to_owned(),
     };
     let files = PairOptions {
-        edit: &edit,
+        edit_file: &edit,
         ..PairOptions::default()
     };
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files)?;
-    let mut load = Load::start(&pair, CONNECTIONS)?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let mut load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let second = first.other();
-    wait_for_session_spread(&pair, 3, load.sessions())?;
+    wait_for_session_spread(&pair, 3, load.session_count())?;
 
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_until_active(second)?;
     load.wait_until_flowing()?;
-    load.open(&pair, CONNECTIONS)?;
+    load.open_connections(&pair, LOAD_CONNECTIONS)?;
     pair.network.plug_in(first)?;
     pair.start(Member::Node(first))?;
     pair.wait_until_ready()?;
-    pair.wait_for_replication(load.sessions())?;
+    pair.wait_for_replication(load.session_count())?;
 
-    pair.fail(second)?;
+    pair.power_off(second)?;
     pair.wait_until_active(first)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
-/// Commits raise and lower the number of session processors under traffic. A later takeover must find every session.
+/// Checks that commits can raise and lower the number of session processors under traffic, and that all sessions
+/// survive a later takeover.
 fn processor_count_changes_without_breaking_connections(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let mut load = Load::start(&pair, CONNECTIONS)?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let mut load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let text = pair.running_config(first)?;
     let at_first = receive_modes(&pair, first)?;
     for count in [4, 2, 1, 3] {
-        let committed = pair.commit(first, &with_processors(&text, count))?;
+        let committed = pair.commit(first, &with_processor_count(&text, count))?;
         committed.expect_success("is committed")?;
         ensure!(
             !committed.text.contains("Takes effect when node"),
             "{}",
             committed.text
         );
-        wait_for_session_spread(&pair, count, load.sessions())?;
+        wait_for_session_spread(&pair, count, load.session_count())?;
         load.wait_until_flowing()?;
-        load.open(&pair, CONNECTIONS)?;
-        wait_for_session_spread(&pair, count, load.sessions())?;
+        load.open_connections(&pair, LOAD_CONNECTIONS)?;
+        wait_for_session_spread(&pair, count, load.session_count())?;
         if count == 1 {
             let now = receive_modes(&pair, first)?;
             ensure!(now == at_first, "{now:?} instead of {at_first:?}");
         }
     }
 
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_until_active(first.other())?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
-/// The site configuration with `count` session processors on each node.
-fn with_processors(text: &str, count: usize) -> String {
+/// Returns the configuration `text` with `count` session processors on each node.
+fn with_processor_count(text: &str, count: usize) -> String {
     let mut text = text.to_owned();
     for side in Side::BOTH {
         let line = format!("                name  {}\n", side.name());
@@ -99,7 +100,7 @@ fn wait_for_session_spread(pair: &Pair, count: usize, sessions: u64) -> Result<(
     for side in Side::BOTH {
         let what = format!("node {}'s processors to share the sessions", side.name());
         wait::until(&what, || {
-            let parts = sessions_of_processors(pair, side)?;
+            let parts = sessions_per_processor(pair, side)?;
             let is_shared = parts.len() == count && parts.iter().all(|part| *part > 0);
             ensure!(
                 is_shared && parts.iter().sum::<u64>() == sessions,
@@ -120,7 +121,7 @@ fn receive_modes(pair: &Pair, side: Side) -> Result<Vec<String>> {
     Ok(interfaces.iter().filter_map(port).collect())
 }
 
-fn sessions_of_processors(pair: &Pair, side: Side) -> Result<Vec<u64>> {
+fn sessions_per_processor(pair: &Pair, side: Side) -> Result<Vec<u64>> {
     let reply = pair.show(side, "processors")?;
     let processors = reply.get("processors").and_then(Value::as_array);
     let processors = processors.context("processors")?;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::bytes;
-use integration::{Disk, Pair, PairOptions, wait};
+use integration::sockets::seeded_bytes;
+use integration::{Pair, PairOptions, TestFileSystem, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -14,8 +14,8 @@ use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use serde_json::Value;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(kills_while_the_cluster_forms_leave_one_configuration).slow(),
@@ -26,7 +26,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 fn kills_while_the_cluster_forms_leave_one_configuration(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
     for member in Member::ALL {
         pair.start(member)?;
     }
@@ -34,14 +34,14 @@ fn kills_while_the_cluster_forms_leave_one_configuration(sandbox: &Sandbox) -> R
         kill.execute(&mut pair)?;
     }
     pair.wait_until_ready()?;
-    let (revision, text) = configuration(&pair, Side::A)?;
+    let (revision, text) = running_revision_and_text(&pair, Side::A)?;
     ensure!(
         revision == 1,
         "the first configuration is number {revision}"
     );
-    ensure!(configuration(&pair, Side::B)? == (revision, text.clone()));
+    ensure!(running_revision_and_text(&pair, Side::B)? == (revision, text.clone()));
     // The committed text must be the complete text of the file.
-    let file = pair.home(Member::Node(Side::A)).join("site.conf");
+    let file = pair.member_dir(Member::Node(Side::A)).join("site.conf");
     let words = |text: &str| {
         text.split_whitespace()
             .map(str::to_owned)
@@ -53,15 +53,15 @@ fn kills_while_the_cluster_forms_leave_one_configuration(sandbox: &Sandbox) -> R
 }
 
 fn kills_at_any_moment_under_traffic_lose_no_configuration(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let before = configuration(&pair, active)?;
-    let load = Load::start(&pair, 20)?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let before = running_revision_and_text(&pair, active)?;
+    let load = TrafficLoad::start(&pair, 20)?;
     for kill in random_kills(23, 10) {
         kill.execute(&mut pair)?;
     }
     pair.wait_until_ready()?;
     for side in Side::BOTH {
-        let after = configuration(&pair, side)?;
+        let after = running_revision_and_text(&pair, side)?;
         ensure!(
             after == before,
             "{} has {after:?}, not {before:?}",
@@ -72,14 +72,14 @@ fn kills_at_any_moment_under_traffic_lose_no_configuration(sandbox: &Sandbox) ->
 }
 
 /// A kill and immediate restart of one member, at a delay after the previous kill.
-struct Kill {
-    after: Duration,
+struct ScheduledKill {
+    delay: Duration,
     victim: Member,
 }
 
-impl Kill {
+impl ScheduledKill {
     fn execute(&self, pair: &mut Pair) -> Result<()> {
-        let held = wait::throughout(self.after, || pair.check_running());
+        let held = wait::throughout(self.delay, || pair.check_running());
         held.with_context(|| format!("before the kill of {}", self.victim.name()))?;
         pair.kill(self.victim)?;
         pair.start(self.victim)
@@ -87,13 +87,13 @@ impl Kill {
 }
 
 /// Generates `kills` kills of random members, each up to half a second after the previous one.
-fn random_kills(seed: u8, kills: usize) -> Vec<Kill> {
-    let dice = bytes(seed, 2 * kills);
+fn random_kills(seed: u8, kills: usize) -> Vec<ScheduledKill> {
+    let dice = seeded_bytes(seed, 2 * kills);
     let (moments, victims) = dice.split_at(kills);
     let pairs = moments.iter().zip(victims);
     pairs
-        .map(|(moment, victim)| Kill {
-            after: Duration::from_millis(2 * u64::from(*moment)),
+        .map(|(moment, victim)| ScheduledKill {
+            delay: Duration::from_millis(2 * u64::from(*moment)),
             victim: match victim % 5 {
                 0 | 1 => Member::Node(Side::A),
                 2 | 3 => Member::Node(Side::B),
@@ -104,7 +104,7 @@ fn random_kills(seed: u8, kills: usize) -> Vec<Kill> {
 }
 
 /// The revision and text of a node's running configuration.
-fn configuration(pair: &Pair, side: Side) -> Result<(u64, String)> {
+fn running_revision_and_text(pair: &Pair, side: Side) -> Result<(u64, String)> {
     let reply = pair.show(side, "config")?;
     let revision = reply.get("revision").and_then(Value::as_u64);
     let text = reply.get("text").and_then(Value::as_str);
@@ -118,25 +118,27 @@ fn damaged_store_is_reported_quarantined_and_rebuilt_from_peers(sandbox: &Sandbo
     /// The name of sled's data file.
     const SLED_DATA_FILE: &str = "db";
     /// The kinds of damage, each as description, file name suffix and function.
-    const DAMAGES: [(&str, &str, Damage); 4] = [
-        ("flipped data", SLED_DATA_FILE, |bytes| flip(bytes)),
+    const DAMAGE_CASES: [(&str, &str, Damage); 4] = [
+        ("flipped data", SLED_DATA_FILE, |bytes| {
+            flip_some_bytes(bytes)
+        }),
         ("data without its tail", SLED_DATA_FILE, |bytes| {
             bytes.truncate(3_000);
         }),
         ("all cut in half", "", |bytes| {
             bytes.truncate(bytes.len() / 2);
         }),
-        ("all flipped", "", |bytes| flip(bytes)),
+        ("all flipped", "", |bytes| flip_some_bytes(bytes)),
     ];
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let before = configuration(&pair, active)?;
-    let load = Load::start(&pair, 10)?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let before = running_revision_and_text(&pair, active)?;
+    let load = TrafficLoad::start(&pair, 10)?;
     let torn = active.other();
-    let data = pair.home(Member::Node(torn)).join("data");
-    for (times, (how, name, tear)) in (1..).zip(DAMAGES) {
-        pair.wait_for_replication(load.sessions())?;
+    let data = pair.member_dir(Member::Node(torn)).join("data");
+    for (times, (how, name, tear)) in (1..).zip(DAMAGE_CASES) {
+        pair.wait_for_replication(load.session_count())?;
         pair.kill(Member::Node(torn))?;
-        for file in files(&data.join("control"))? {
+        for file in list_files_recursively(&data.join("control"))? {
             if file.to_string_lossy().ends_with(name) {
                 let mut bytes = std::fs::read(&file)?;
                 tear(&mut bytes);
@@ -148,7 +150,7 @@ fn damaged_store_is_reported_quarantined_and_rebuilt_from_peers(sandbox: &Sandbo
             .wait_until_ready()
             .with_context(|| format!("store: {how}"))?;
         ensure!(still == active, "{how}: the role moved");
-        ensure!(configuration(&pair, torn)? == before, "{how}");
+        ensure!(running_revision_and_text(&pair, torn)? == before, "{how}");
         let log = pair.log_tail(Member::Node(torn), 1_000);
         let named = log.matches("is damaged: ").count();
         ensure!(named == times, "{how}: {log}");
@@ -165,17 +167,17 @@ fn damaged_store_is_reported_quarantined_and_rebuilt_from_peers(sandbox: &Sandbo
     load.stop_and_verify()
 }
 
-fn flip(bytes: &mut [u8]) {
+fn flip_some_bytes(bytes: &mut [u8]) {
     bytes.iter_mut().step_by(61).for_each(|byte| *byte = !*byte);
 }
 
 /// All files below a directory, recursively.
-fn files(directory: &Path) -> Result<Vec<PathBuf>> {
+fn list_files_recursively(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
-            found.extend(files(&path)?);
+            found.extend(list_files_recursively(&path)?);
         } else {
             found.push(path);
         }
@@ -190,8 +192,8 @@ fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
     let active = pair.wait_until_ready()?;
     let full = Member::Node(active.other());
     let disk = disk_of(&disks, active.other())?;
-    let mut load = Load::start(&pair, 10)?;
-    pair.wait_for_replication(load.sessions())?;
+    let mut load = TrafficLoad::start(&pair, 10)?;
+    pair.wait_for_replication(load.session_count())?;
 
     // Enough new clients force a port block claim, the next write. Keep sending, since a busy machine loses some.
     disk.fill()?;
@@ -199,7 +201,7 @@ fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
         "the node that cannot write the claim names its full disk",
         || {
             open_many_sessions(&pair)?;
-            is_not_ready_for(&pair, active.other(), &disk_full_reason(disk))
+            has_not_ready_reason(&pair, active.other(), &disk_full_reason(disk))
         },
     )?;
     let log = pair.log_tail(full, 1_000);
@@ -212,11 +214,11 @@ fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
     })?;
     // The other members commit without this node, including commits submitted on it.
     pair.wait_for_verdict(active.other(), "degraded")?;
-    let next = pair.with_tenant("late")?;
+    let next = pair.config_with_tenant("late")?;
     pair.commit(active.other(), &next)?.expect_exit(0, &[])?;
     // The node keeps running, and recovers without a restart once there is free space.
     wait::throughout(Duration::from_secs(3), || pair.check_running())?;
-    disk.empty()?;
+    disk.free_space()?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
     expect_disk_events_logged_once(&pair, full)?;
 
@@ -225,7 +227,7 @@ fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
         disk.fill()?;
         pair.kill(full)?;
         pair.start(full)?;
-        pair.wait_for_replication(load.sessions())?;
+        pair.wait_for_replication(load.session_count())?;
         // No write may be pending by now, so the reason need not contain the path.
         wait_for_full_disk_report(&pair, active.other(), "no room for the store")?;
         let log = pair.log_tail(full, 1_000);
@@ -238,10 +240,10 @@ fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
     }
 
     load.wait_until_flowing()?;
-    load.open(&pair, 5)?;
-    disk.empty()?;
+    load.open_connections(&pair, 5)?;
+    disk.free_space()?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
-    pair.wait_for_replication(load.sessions())?;
+    pair.wait_for_replication(load.session_count())?;
     load.stop_and_verify()
 }
 
@@ -255,8 +257,8 @@ fn expect_disk_events_logged_once(pair: &Pair, member: Member) -> Result<()> {
     Ok(())
 }
 
-/// Packets never wait for a quorum: a node that cannot write its vote still forwards, and rejoins consensus once it
-/// can. Tested with both sled and redb.
+/// Checks, with sled and redb, that a node that cannot write its Raft vote still forwards, and rejoins consensus once
+/// its disk has free space.
 fn active_node_keeps_forwarding_with_a_full_disk(sandbox: &Sandbox) -> Result<()> {
     for store in ["sled", "redb"] {
         let edit = move |name: &str, text: &str| match name {
@@ -264,7 +266,7 @@ fn active_node_keeps_forwarding_with_a_full_disk(sandbox: &Sandbox) -> Result<()
             _ => text.to_owned(),
         };
         let files = PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         };
         check_forwarding_with_full_disk(sandbox, files).with_context(|| format!("on {store}"))?;
@@ -277,30 +279,33 @@ fn check_forwarding_with_full_disk(sandbox: &Sandbox, files: PairOptions<'_>) ->
     let gone = pair.wait_until_ready()?;
     let survivor = gone.other();
     let disk = disk_of(&disks, survivor)?;
-    let mut load = Load::start(&pair, 10)?;
-    pair.wait_for_replication(load.sessions())?;
+    let mut load = TrafficLoad::start(&pair, 10)?;
+    pair.wait_for_replication(load.session_count())?;
 
     disk.fill()?;
-    pair.fail(gone)?;
+    pair.power_off(gone)?;
     pair.wait_until_active(survivor)?;
     // The control group needs the survivor's vote, which cannot be written.
     wait_for_full_disk_report(&pair, survivor, &disk_full_reason(disk))?;
-    ensure!(pair.ha(survivor)?.is_active());
+    ensure!(pair.ha_status(survivor)?.is_active());
     load.wait_until_flowing()?;
-    load.open(&pair, 5)?;
+    load.open_connections(&pair, 5)?;
     ensure!(free_bytes(&pair, survivor)? == 0, "the disk is full");
 
     // With free space, the node votes for itself, becomes leader and commits its role, without a restart.
     let before = pair.process_id(Member::Node(survivor))?;
-    disk.empty()?;
+    disk.free_space()?;
     wait::until_true("the survivor leads the control group", || {
         let leads = pair.show(survivor, "ha")?;
         let leader = leads.pointer("/leaders/control").and_then(Value::as_str);
         Ok(leader == Some(survivor.name()))
     })?;
     wait::until_true("it has written its role down", || {
-        let ha = pair.ha(survivor)?;
-        let lacks_room = ha.reasons.iter().any(|reason| reason.contains("no room"));
+        let ha = pair.ha_status(survivor)?;
+        let lacks_room = ha
+            .not_ready_reasons
+            .iter()
+            .any(|reason| reason.contains("no room"));
         Ok(!lacks_room && free_bytes(&pair, survivor)? > 0)
     })?;
     ensure!(pair.process_id(Member::Node(survivor))? == before);
@@ -310,10 +315,13 @@ fn check_forwarding_with_full_disk(sandbox: &Sandbox, files: PairOptions<'_>) ->
 }
 
 /// Starts a pair whose nodes each have their data on a small file system.
-fn pair_on_small_disks(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<(Pair, Vec<Disk>)> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
-    let homes = Side::BOTH.map(|side| pair.home(Member::Node(side)).join("data"));
-    let disks = homes.iter().map(|path| Disk::mount(path));
+fn pair_on_small_disks(
+    sandbox: &Sandbox,
+    files: PairOptions<'_>,
+) -> Result<(Pair, Vec<TestFileSystem>)> {
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let homes = Side::BOTH.map(|side| pair.member_dir(Member::Node(side)).join("data"));
+    let disks = homes.iter().map(|path| TestFileSystem::mount(path));
     let disks: Vec<_> = disks.collect::<Result<_>>()?;
     for member in Member::ALL {
         pair.start(member)?;
@@ -321,8 +329,8 @@ fn pair_on_small_disks(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<(Pai
     Ok((pair, disks))
 }
 
-fn disk_of(disks: &[Disk], side: Side) -> Result<&Disk> {
-    let disk = disks.get(usize::from(side.number()) - 1);
+fn disk_of(disks: &[TestFileSystem], side: Side) -> Result<&TestFileSystem> {
+    let disk = disks.get(usize::from(side.member_id()) - 1);
     disk.context("each node has a disk")
 }
 
@@ -335,19 +343,23 @@ fn free_bytes(pair: &Pair, side: Side) -> Result<u64> {
 
 fn wait_for_full_disk_report(pair: &Pair, side: Side, expected: &str) -> Result<()> {
     wait::until("the node names its full disk", || {
-        let named = is_not_ready_for(pair, side, expected)?;
-        ensure!(named, "{:?}", pair.ha(side)?.reasons);
+        let named = has_not_ready_reason(pair, side, expected)?;
+        ensure!(named, "{:?}", pair.ha_status(side)?.not_ready_reasons);
         Ok(Some(()))
     })
 }
 
-fn is_not_ready_for(pair: &Pair, side: Side, expected: &str) -> Result<bool> {
-    let ha = pair.ha(side)?;
-    Ok(!ha.ready && ha.reasons.iter().any(|reason| reason.contains(expected)))
+fn has_not_ready_reason(pair: &Pair, side: Side, expected: &str) -> Result<bool> {
+    let ha = pair.ha_status(side)?;
+    Ok(!ha.ready
+        && ha
+            .not_ready_reasons
+            .iter()
+            .any(|reason| reason.contains(expected)))
 }
 
 /// The reason that a node reports while a write waits for free space.
-fn disk_full_reason(disk: &Disk) -> String {
+fn disk_full_reason(disk: &TestFileSystem) -> String {
     let store = disk.path.join("control");
     format!("no room for the store {}", store.display())
 }

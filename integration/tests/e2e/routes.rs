@@ -4,63 +4,67 @@ use std::io::{Read as _, Write as _};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::reply::{list, number, string_field};
-use integration::routes::{Probe, REMOTE_HOST};
+use integration::reply::{array_field, string_field, u64_field};
+use integration::routes::{REMOTE_HOST, RouteProbe};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Change;
+use lab::host::NetChange;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{SERVER, net};
 use lab::topology::{QuorumMode, Side};
-use lab::zebra::{Zebra, frames, route, without_frr};
+use lab::zebra::{MockZebra, bgp_route_message, config_without_frr, encode_fpm_frames};
 use wire::fpm::Message;
 
-use crate::TANDEM;
-const ROUTER: &str = "config authority router pair";
+use crate::TANDEM_BINARY;
+const ROUTER_CONFIG_PATH: &str = "config authority router pair";
 
 pub(crate) const CASES: &[Case] = &[
     case!(replicated_route_is_used_after_failover_until_the_hold_time_expires),
     case!(malformed_fpm_frame_closes_the_connection_but_keeps_routes),
     case!(surviving_node_republishes_its_routes_in_the_next_state_generation).slow(),
-    case!(static_routes_follow_their_gateways),
+    case!(tracked_and_recursive_static_routes_follow_gateway_reachability),
 ];
 
 /// Starts a pair whose active node has learned a route to `REMOTE_HOST` from the mock zebra. Also returns the active
 /// side and the zebra connection.
-fn with_learned_route(
+fn start_with_learned_route(
     sandbox: &Sandbox,
     quorum_mode: QuorumMode,
     more: &str,
-) -> Result<(Pair, Side, Zebra)> {
+) -> Result<(Pair, Side, MockZebra)> {
     let edit = |name: &str, text: &str| {
-        without_frr(name, text) + if name == "site.conf" { more } else { "" }
+        config_without_frr(name, text) + if name == "site.conf" { more } else { "" }
     };
     let files = PairOptions {
-        edit: &edit,
+        edit_file: &edit,
         quorum_mode,
         ..PairOptions::default()
     };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
-    let mut zebra = connect(&pair, active)?;
-    zebra.send([route(net(REMOTE_HOST, 24), zebra.wan, SERVER.into())])?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let mut zebra = connect_zebra(&pair, active)?;
+    zebra.send([bgp_route_message(
+        net(REMOTE_HOST, 24),
+        zebra.wan_ifindex,
+        SERVER.into(),
+    )])?;
     pair.wait_for_route(active, "198.51.100.7", "bgp 203.0.113.10 fresh")?;
     pair.wait_for_route(active.other(), "198.51.100.7", "bgp 203.0.113.10 copy")?;
     Ok((pair, active, zebra))
 }
 
-fn connect(pair: &Pair, side: Side) -> Result<Zebra> {
+fn connect_zebra(pair: &Pair, side: Side) -> Result<MockZebra> {
     let node = pair.process_id(Member::Node(side))?;
     wait::until("the node to listen for zebra", || {
-        Zebra::connect(node).map(Some)
+        MockZebra::connect(node).map(Some)
     })
 }
 
 fn replicated_route_is_used_after_failover_until_the_hold_time_expires(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let hold = format!("{ROUTER} ha routing hold-fib-time 6\n");
-    let (mut pair, first, _zebra) = with_learned_route(sandbox, QuorumMode::Witness, &hold)?;
+    let hold = format!("{ROUTER_CONFIG_PATH} ha routing hold-fib-time 6\n");
+    let (mut pair, first, _zebra) = start_with_learned_route(sandbox, QuorumMode::Witness, &hold)?;
     let second = first.other();
     for (metric, expected) in [
         ("routing route-updates received add", 1.0..=1.0),
@@ -77,31 +81,35 @@ fn replicated_route_is_used_after_failover_until_the_hold_time_expires(
         status.contains("FRR is not installed") && status.contains("apt-get install frr"),
         "{status}"
     );
-    let probe = Probe::start(&pair, REMOTE_HOST.into())?;
+    let probe = RouteProbe::start(&pair, REMOTE_HOST.into())?;
     probe.wait_for_reply()?;
     pair.wait_for_replication(1)?;
 
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_for_route(second, "198.51.100.7", "bgp 203.0.113.10 stale")?;
     probe.wait_for_reply()?;
     let reply = pair.wait_for_convergence(second, 1)?;
     let is_it = |sweep| {
-        (string_field(sweep, "cause"), number(sweep, "swept")) == ("hold time".to_owned(), 1)
+        (string_field(sweep, "cause"), u64_field(sweep, "swept")) == ("hold time".to_owned(), 1)
     };
     ensure!(
-        list(&reply, "sweeps")
+        array_field(&reply, "sweeps")
             .iter()
-            .any(|sweep| is_it(sweep) && number(sweep, "held_ms") >= 6_000),
+            .any(|sweep| is_it(sweep) && u64_field(sweep, "held_ms") >= 6_000),
         "{reply}"
     );
     wait::until_true("packets to end", || {
-        Ok(pair.dropped(second, "no-route")? > 0)
+        Ok(pair.drop_count(second, "no-route")? > 0)
     })?;
 
     // The session survives without a route.
-    ensure!(pair.ha(second)?.sessions == 1);
-    let mut zebra = connect(&pair, second)?;
-    zebra.send([route(net(REMOTE_HOST, 25), zebra.wan, SERVER.into())])?;
+    ensure!(pair.ha_status(second)?.sessions == 1);
+    let mut zebra = connect_zebra(&pair, second)?;
+    zebra.send([bgp_route_message(
+        net(REMOTE_HOST, 25),
+        zebra.wan_ifindex,
+        SERVER.into(),
+    )])?;
     probe.wait_for_reply()?;
     pair.network.plug_in(first)?;
     pair.start(Member::Node(first))?;
@@ -109,11 +117,15 @@ fn replicated_route_is_used_after_failover_until_the_hold_time_expires(
 }
 
 fn malformed_fpm_frame_closes_the_connection_but_keeps_routes(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active, _first) = with_learned_route(sandbox, QuorumMode::Witness, "")?;
-    let withdrawal = frames([Message::Withdrawal(net(REMOTE_HOST, 24))]);
+    let (pair, active, _first) = start_with_learned_route(sandbox, QuorumMode::Witness, "")?;
+    let withdrawal = encode_fpm_frames([Message::Withdrawal(net(REMOTE_HOST, 24))]);
     for (offset, byte) in [(0, 2), (1, 2), (3, 3), (4, 200), (21, 33), (32, 1)] {
-        let mut zebra = connect(&pair, active)?;
-        zebra.send([route(net(REMOTE_HOST, 24), zebra.wan, SERVER.into())])?;
+        let mut zebra = connect_zebra(&pair, active)?;
+        zebra.send([bgp_route_message(
+            net(REMOTE_HOST, 24),
+            zebra.wan_ifindex,
+            SERVER.into(),
+        )])?;
         let mut frame = withdrawal.clone();
         frame.splice(offset..=offset, [byte]);
         zebra.stream.write_all(&frame)?;
@@ -129,13 +141,14 @@ fn malformed_fpm_frame_closes_the_connection_but_keeps_routes(sandbox: &Sandbox)
     pair.wait_for_same_routes()
 }
 
-/// Without a witness, the state group and its committed routes are lost with the failed node.
+/// Checks that the surviving node republishes its routes after the state group is lost with its peer, as happens
+/// without a witness.
 fn surviving_node_republishes_its_routes_in_the_next_state_generation(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, first, _zebra) = with_learned_route(sandbox, QuorumMode::ForceQuorum, "")?;
+    let (mut pair, first, _zebra) = start_with_learned_route(sandbox, QuorumMode::ForceQuorum, "")?;
     let second = first.other();
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_for_route(second, "198.51.100.7", "bgp 203.0.113.10 stale")?;
     pair.wait_for_verdict(second, "no-quorum")?;
     pair.wait_for_verdict(second, "unprotected")?;
@@ -143,19 +156,21 @@ fn surviving_node_republishes_its_routes_in_the_next_state_generation(
     pair.start(Member::Node(first))?;
     pair.wait_for_route(first, "198.51.100.7", "bgp 203.0.113.10 copy")?;
     wait::throughout(Duration::from_millis(500), || {
-        ensure!(pair.route(second, "198.51.100.7")? == "bgp 203.0.113.10 stale");
+        ensure!(pair.fib_route(second, "198.51.100.7")? == "bgp 203.0.113.10 stale");
         Ok(())
     })
 }
 
-fn static_routes_follow_their_gateways(sandbox: &Sandbox) -> Result<()> {
-    let routes = format!("{ROUTER} routing default-instance static-route");
+fn tracked_and_recursive_static_routes_follow_gateway_reachability(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let routes = format!("{ROUTER_CONFIG_PATH} routing default-instance static-route");
     let more = format!(
-        "{ROUTER} redundancy-group pair track 203.0.113.20 weight 1\n\
+        "{ROUTER_CONFIG_PATH} redundancy-group pair track 203.0.113.20 weight 1\n\
          {routes} 198.51.100.0/24 5 next-hop 203.0.113.20\n{routes} 198.51.100.0/24 5 tracked true\n\
          {routes} 198.19.0.0/16 1 next-hop {REMOTE_HOST}\n{routes} 198.19.0.0/16 1 recursive true\n"
     );
-    let (pair, active, mut zebra) = with_learned_route(sandbox, QuorumMode::Witness, &more)?;
+    let (pair, active, mut zebra) = start_with_learned_route(sandbox, QuorumMode::Witness, &more)?;
     let rib = pair.show(active, "rib static")?.to_string();
     ensure!(
         rib.contains("gateway 203.0.113.20 does not answer"),
@@ -169,7 +184,7 @@ fn static_routes_follow_their_gateways(sandbox: &Sandbox) -> Result<()> {
     let gateway = net([203, 0, 113, 20], 24);
     pair.network
         .server
-        .apply(&[Change::Address("wan0", gateway)])?;
+        .apply(&[NetChange::Address("wan0", gateway)])?;
     for side in Side::BOTH {
         pair.wait_for_route(side, "198.19.0.1", "static 203.0.113.20 fresh")?;
     }

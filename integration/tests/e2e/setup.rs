@@ -8,20 +8,20 @@ use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use types::ClusterVersion;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(the_output_of_setup_runs),
-    case!(an_imported_keepalived_pair_runs),
+    case!(config_generated_by_setup_forwards_and_fails_over),
+    case!(config_imported_from_keepalived_forwards_and_fails_over),
 ];
 
-const VLAN: &str = "\
+const GUEST_VLAN_CONFIG: &str = "\
 config authority router pair node a device-interface lan network-interface guest vlan 30
 config authority router pair node a device-interface lan network-interface guest address 198.19.30.1 prefix-length 24
 ";
 
-const KEEPALIVED: &str = "\
+const KEEPALIVED_CONFIG: &str = "\
 vrrp_instance gateway {
     interface lan0
     virtual_router_id 7
@@ -36,17 +36,17 @@ vrrp_instance gateway {
 }
 ";
 
-fn the_output_of_setup_runs(sandbox: &Sandbox) -> Result<()> {
+fn config_generated_by_setup_forwards_and_fails_over(sandbox: &Sandbox) -> Result<()> {
     let words = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10";
-    let text = output(Command::new(TANDEM).args(words.split(' ')))?;
-    commit_and_fail_over(sandbox, &text, VLAN)
+    let text = stdout_of(Command::new(TANDEM_BINARY).args(words.split(' ')))?;
+    commit_and_fail_over(sandbox, &text, GUEST_VLAN_CONFIG)
 }
 
-fn an_imported_keepalived_pair_runs(sandbox: &Sandbox) -> Result<()> {
+fn config_imported_from_keepalived_forwards_and_fails_over(sandbox: &Sandbox) -> Result<()> {
     let file = sandbox.directory().join("keepalived.conf");
-    std::fs::write(&file, KEEPALIVED)?;
-    let text = output(
-        Command::new(TANDEM)
+    std::fs::write(&file, KEEPALIVED_CONFIG)?;
+    let text = stdout_of(
+        Command::new(TANDEM_BINARY)
             .args(["import", "keepalived"])
             .arg(&file),
     )?;
@@ -64,26 +64,27 @@ fn an_imported_keepalived_pair_runs(sandbox: &Sandbox) -> Result<()> {
     )
 }
 
-fn output(command: &mut Command) -> Result<String> {
+fn stdout_of(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     ensure!(output.status.success(), "{output:?}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Starts with `text`, and commits `addition` under load. The addition goes first, to reorder the entries.
+/// Starts a pair with the configuration `text`, commits it with `addition` prepended under load, and checks that
+/// connections survive a failover.
 fn commit_and_fail_over(sandbox: &Sandbox, text: &str, addition: &str) -> Result<()> {
     let edit = |name: &str, old: &str| if name == "site.conf" { text } else { old }.to_owned();
     let (mut pair, first) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;
-    pair.has_cluster_version(ClusterVersion::NEWEST)?;
-    let load = Load::start(&pair, 10)?;
-    pair.wait_for_replication(load.sessions())?;
+    pair.wait_for_version(ClusterVersion::NEWEST)?;
+    let load = TrafficLoad::start(&pair, 10)?;
+    pair.wait_for_replication(load.session_count())?;
     let changed = [addition, text].concat();
     pair.commit(first, &changed)?.expect_success("")?;
     ensure!(
@@ -92,7 +93,7 @@ fn commit_and_fail_over(sandbox: &Sandbox, text: &str, addition: &str) -> Result
     );
     load.wait_until_flowing()?;
     pair.wait_until_ready()?;
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_until_active(first.other())?;
     load.wait_until_flowing()?;
     load.stop_and_verify()

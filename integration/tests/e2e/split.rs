@@ -6,16 +6,16 @@ use anyhow::{Result, ensure};
 use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Change;
-use lab::link::Cut;
+use lab::host::NetChange;
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, SPLIT_LAN_HOST};
 use nix::sys::signal::Signal;
 use runtime::Clock;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(connections_opened_during_dual_active_survive_its_resolution).slow(),
@@ -28,90 +28,105 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// The number of TCP connections opened at a time.
-const CONNECTIONS: u32 = 50;
-/// Long enough for an isolated member to lose its Raft leader, and to need some time to find one again.
+const LOAD_CONNECTIONS: u32 = 50;
+/// How long a test keeps a node isolated: long enough for it to lose its Raft leader.
 const ISOLATION_TIME: Duration = Duration::from_secs(4);
 
-/// The standby is isolated with all carriers up. It takes over with a higher epoch and wins when the partition heals,
-/// but only then receives the sessions that its peer opened in the meantime.
+/// Checks that sessions opened during a dual-active period survive. The isolated standby takes over with a higher
+/// epoch, wins when the partition heals, and only then receives them.
 fn connections_opened_during_dual_active_survive_its_resolution(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, mut load) = under_load(sandbox, slow_advertisements())?;
+    let (mut pair, first, mut load) = start_under_load(sandbox, slow_advertisements())?;
     let second = first.other();
     let node = pair.network.node(second);
     let ports = [node.lan.clone(), node.wan.clone(), node.ha.clone()];
     for port in &ports {
-        pair.network.cut(second, port, Cut::Silent)?;
+        pair.network.cut(second, port, LinkFault::SilentDrop)?;
     }
     pair.network
         .node(second)
         .host
-        .apply(&[Change::Down("ha1")])?;
+        .apply(&[NetChange::Down("ha1")])?;
     pair.wait_until_active(second)?;
-    ensure!(pair.ha(first)?.is_active(), "the node in touch has let go");
-    load.open(&pair, 2 * CONNECTIONS)?;
+    ensure!(
+        pair.ha_status(first)?.is_active(),
+        "the node in touch has let go"
+    );
+    load.open_connections(&pair, 2 * LOAD_CONNECTIONS)?;
     wait::throughout(ISOLATION_TIME, || {
-        ensure!(pair.ha(first)?.is_active(), "the node in touch has let go");
+        ensure!(
+            pair.ha_status(first)?.is_active(),
+            "the node in touch has let go"
+        );
         Ok(())
     })?;
 
     for port in &ports {
         pair.network.restore(second, port)?;
     }
-    pair.network.node(second).host.apply(&[Change::Up("ha1")])?;
+    pair.network
+        .node(second)
+        .host
+        .apply(&[NetChange::Up("ha1")])?;
 
     wait::until_true("one of the two to give way", || {
-        Ok(pair.ha(first)?.is_active() != pair.ha(second)?.is_active())
+        Ok(pair.ha_status(first)?.is_active() != pair.ha_status(second)?.is_active())
     })?;
     load.wait_until_flowing()?;
     let winner = pair.wait_until_ready()?;
-    let reset = pair.dropped(winner, "mid-flow-tcp")?;
+    let reset = pair.drop_count(winner, "mid-flow-tcp")?;
     ensure!(reset == 0, "{reset} packets were answered with a reset");
-    pair.wait_for_replication(load.sessions())?;
+    pair.wait_for_replication(load.session_count())?;
     expect_one_dual_active_report(&pair)?;
     load.stop_and_verify()
 }
 
-/// The standby is isolated, then only the HA links are restored. The isolated node has the higher epoch, but its peer
-/// must stay active.
+/// Checks that a node isolated from LAN and WAN gives up the active role when the HA links return, although it has the
+/// higher epoch.
 fn isolated_node_does_not_keep_the_active_role(sandbox: &Sandbox) -> Result<()> {
-    let (pair, first, load) = under_load(sandbox, slow_advertisements())?;
+    let (pair, first, load) = start_under_load(sandbox, slow_advertisements())?;
     let second = first.other();
     let node = pair.network.node(second);
     for port in [&node.lan, &node.wan] {
-        pair.network.cut(second, port, Cut::Silent)?;
+        pair.network.cut(second, port, LinkFault::SilentDrop)?;
     }
     pair.network.cut_ha(second)?;
     pair.wait_until_active(second)?;
     // Wait until the node has received nothing for long enough to consider itself isolated.
     wait::throughout(ISOLATION_TIME, || {
-        ensure!(pair.ha(first)?.is_active(), "the node in touch has let go");
+        ensure!(
+            pair.ha_status(first)?.is_active(),
+            "the node in touch has let go"
+        );
         Ok(())
     })?;
 
     pair.network.restore_ha(second)?;
 
     wait::until_true("the node in touch to be the only active one", || {
-        Ok(pair.ha(first)?.is_active() && !pair.ha(second)?.is_active())
+        Ok(pair.ha_status(first)?.is_active() && !pair.ha_status(second)?.is_active())
     })?;
     load.wait_until_flowing()?;
     wait::throughout(ISOLATION_TIME, || {
-        ensure!(pair.ha(first)?.is_active(), "the role has moved again");
+        ensure!(
+            pair.ha_status(first)?.is_active(),
+            "the role has moved again"
+        );
         Ok(())
     })?;
     load.stop_and_verify()
 }
 
-/// The port keeps its carrier, no neighbour is tracked, and the HA links work. The WAN has only one host, which sends
-/// only replies.
+/// Checks that a switch port that drops frames but keeps its carrier causes a failover, without tracked neighbours and
+/// with only one, passive host on the WAN.
 fn silent_switch_port_failure_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, slow_advertisements())?;
+    let (mut pair, first, load) = start_under_load(sandbox, slow_advertisements())?;
     let second = first.other();
     let (lan, wan) = (
         pair.network.node(first).lan.clone(),
         pair.network.node(second).wan.clone(),
     );
     for (cut_off, port) in [(first, lan), (second, wan)] {
-        pair.network.cut(cut_off, &port, Cut::Silent)?;
+        pair.network.cut(cut_off, &port, LinkFault::SilentDrop)?;
         pair.wait_until_active(cut_off.other())?;
         load.wait_until_flowing()?;
         pair.expect_no_failover(cut_off.other(), ISOLATION_TIME)?;
@@ -122,13 +137,15 @@ fn silent_switch_port_failure_causes_a_failover(sandbox: &Sandbox) -> Result<()>
     load.stop_and_verify()
 }
 
-/// The standby's switch ports drop multicast. The active node still reaches the hosts, and the standby by unicast.
+/// Checks that a standby whose switch ports drop multicast does not take over, since the active node still reaches it
+/// and the hosts by unicast.
 fn standby_that_misses_advertisements_does_not_take_over(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, slow_advertisements())?;
+    let (mut pair, first, load) = start_under_load(sandbox, slow_advertisements())?;
     let second = first.other();
     let node = pair.network.node(second);
     for port in [&node.lan, &node.wan] {
-        pair.network.cut(second, port, Cut::MulticastBlocked)?;
+        pair.network
+            .cut(second, port, LinkFault::MulticastBlocked)?;
     }
     wait::until_true("the standby to miss the advertisements", || {
         let verdict = pair.show(second, "ha")?.to_string();
@@ -138,9 +155,9 @@ fn standby_that_misses_advertisements_does_not_take_over(sandbox: &Sandbox) -> R
     load.stop_and_verify()
 }
 
-/// Hosts reply on both halves, so only a tracked address can select one.
+/// Checks that on a split LAN, with hosts on both halves, the node that reaches the tracked address becomes active.
 fn node_on_the_tracked_half_of_a_split_lan_becomes_active(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, _load) = under_load(sandbox, slow_advertisements())?;
+    let (mut pair, first, _load) = start_under_load(sandbox, slow_advertisements())?;
     pair.network.split_lan(first.other()).map(drop)?;
     pair.wait_for_verdict(first, "unprotected")?;
     pair.expect_no_failover(first, ISOLATION_TIME)?;
@@ -150,8 +167,8 @@ fn node_on_the_tracked_half_of_a_split_lan_becomes_active(sandbox: &Sandbox) -> 
     pair.commit(first, &(pair.running_config(first)? + &track))?
         .expect_success("is committed")?;
     pair.wait_until_active(first.other())?;
-    let listener = sockets::listener(&pair.network.server, SERVER.into())?;
-    sockets::connect(
+    let listener = sockets::listen_tcp(&pair.network.server, SERVER.into())?;
+    sockets::connect_tcp(
         pair.network.split_lan(first.other())?,
         listener.local_addr()?,
     )?;
@@ -160,40 +177,40 @@ fn node_on_the_tracked_half_of_a_split_lan_becomes_active(sandbox: &Sandbox) -> 
 
 /// Checks that each node has exactly one dual-active alarm and one report in its history.
 fn expect_one_dual_active_report(pair: &Pair) -> Result<()> {
-    const REPORT: &str = "both nodes were active for at most";
+    const DUAL_ACTIVE_MESSAGE: &str = "both nodes were active for at most";
     for side in Side::BOTH {
         let alarms = pair.wait_for_alarm(side, "dual-active")?;
         ensure!(
-            matches!(&alarms[..], [one] if one.contains(REPORT)),
+            matches!(&alarms[..], [one] if one.contains(DUAL_ACTIVE_MESSAGE)),
             "{alarms:?}"
         );
         wait::until_true("one report", || {
             let history = pair.show(side, "ha history")?.to_string();
-            Ok(history.matches(REPORT).count() == 1)
+            Ok(history.matches(DUAL_ACTIVE_MESSAGE).count() == 1)
         })?;
     }
     Ok(())
 }
 
-/// Multicast is blocked to both nodes and the HA links are cut, so they can detect each other only by ARP and Neighbor
-/// Discovery.
+/// Checks that ARP and Neighbor Discovery probes resolve a dual-active state when multicast is blocked and the HA links
+/// are cut.
 fn conflict_probes_resolve_dual_active_without_advertisements(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, slow_advertisements())?;
+    let (mut pair, first, load) = start_under_load(sandbox, slow_advertisements())?;
     let second = first.other();
     let ports = Side::BOTH.map(|side| pair.network.node(side));
     let ports = ports.map(|node| [node.lan.clone(), node.wan.clone()]);
     for (side, ports) in Side::BOTH.into_iter().zip(&ports) {
         for port in ports {
-            pair.network.cut(side, port, Cut::MulticastBlocked)?;
+            pair.network.cut(side, port, LinkFault::MulticastBlocked)?;
         }
     }
-    let epoch = pair.ha(second)?.epoch;
+    let epoch = pair.ha_status(second)?.epoch;
     pair.network.cut_ha(second)?;
     wait::until_true("the standby to have claimed the role", || {
-        Ok(pair.ha(second)?.epoch != epoch)
+        Ok(pair.ha_status(second)?.epoch != epoch)
     })?;
     wait::until_true("the lower epoch to give way", || {
-        Ok(!pair.ha(first)?.is_active())
+        Ok(!pair.ha_status(first)?.is_active())
     })?;
     // Observe for longer than a single probe suppresses a takeover.
     pair.expect_no_failover(second, ISOLATION_TIME)?;
@@ -213,7 +230,8 @@ fn conflict_probes_resolve_dual_active_without_advertisements(sandbox: &Sandbox)
     load.stop_and_verify()
 }
 
-/// Without BFD, detection would take five seconds by advertisements, or three by heartbeats.
+/// Checks that BFD between the nodes detects a hung node faster than advertisements or heartbeats, and that a split LAN
+/// causes no failover.
 fn bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan(
     sandbox: &Sandbox,
 ) -> Result<()> {
@@ -221,7 +239,7 @@ fn bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan(
         advertisement_ms: 2_000,
         ..PairOptions::default()
     };
-    let (mut pair, first, load) = under_load(sandbox, files)?;
+    let (mut pair, first, load) = start_under_load(sandbox, files)?;
     let second = first.other();
     let bfd = "config authority router pair redundancy-group pair bfd multiplier 4\n";
     pair.commit(first, &(pair.running_config(first)? + bfd))?
@@ -238,7 +256,7 @@ fn bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan(
     let node = pair.network.node(second);
     let ports = [node.lan.clone(), node.wan.clone()];
     for port in &ports {
-        pair.network.cut(second, port, Cut::Silent)?;
+        pair.network.cut(second, port, LinkFault::SilentDrop)?;
     }
     sessions_up(&pair, 0)?;
     pair.expect_no_failover(first, Duration::from_secs(1))?;
@@ -262,7 +280,7 @@ fn bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan(
     pair.signal(Member::Node(first), Signal::SIGCONT)?;
     pair.wait_for_verdict(second, "protected")?;
     sessions_up(&pair, 2)?;
-    expect_fast_takeover(&mut pair, first, |pair| pair.fail(second).map(drop))?;
+    expect_fast_takeover(&mut pair, first, |pair| pair.power_off(second).map(drop))?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
@@ -274,8 +292,8 @@ fn expect_fast_takeover(
     next: Side,
     failure: impl FnOnce(&mut Pair) -> Result<()>,
 ) -> Result<()> {
-    let listener = sockets::listener(&pair.network.server, SERVER_V6.into())?;
-    let mut client = sockets::connect(&pair.network.client, listener.local_addr()?)?;
+    let listener = sockets::listen_tcp(&pair.network.server, SERVER_V6.into())?;
+    let mut client = sockets::connect_tcp(&pair.network.client, listener.local_addr()?)?;
     let mut server = listener.accept()?.0;
     sockets::transfer_bulk(&mut client, &mut server)?;
     pair.wait_for_replication(1)?;
@@ -288,7 +306,7 @@ fn expect_fast_takeover(
     sockets::transfer_bulk(&mut client, &mut server)
 }
 
-/// Options with slow advertisements, since in most tests here only one path shows that the active node is alive.
+/// Pair options with slow VRRP advertisements, for tests in which only one path shows that the active node is alive.
 fn slow_advertisements() -> PairOptions<'static> {
     PairOptions {
         advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
@@ -297,9 +315,12 @@ fn slow_advertisements() -> PairOptions<'static> {
 }
 
 /// Starts a pair with traffic whose sessions are replicated to both nodes. Also returns the active side.
-fn under_load(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<(Pair, Side, Load)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
-    let load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+fn start_under_load(
+    sandbox: &Sandbox,
+    files: PairOptions<'_>,
+) -> Result<(Pair, Side, TrafficLoad)> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
     Ok((pair, active, load))
 }

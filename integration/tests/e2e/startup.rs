@@ -8,92 +8,96 @@ use anyhow::{Result, ensure};
 use integration::{Pair, PairOptions, api, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Change;
+use lab::host::NetChange;
 use lab::link::{PortConfig, Wire};
 use lab::sandbox::Sandbox;
-use lab::topology::pair_witness::{WITNESS, net};
+use lab::topology::pair_witness::{WITNESS_ADDRESS, net};
 use lab::topology::{QuorumMode, Side};
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(members_start_without_their_ha_devices),
-    case!(a_restart_waits_for_the_killed_process),
+    case!(restarted_node_waits_for_the_old_process_to_release_lock_and_port),
 ];
 
 const RAFT_PORT: u16 = 7400;
-const A: Member = Member::Node(Side::A);
-const B: Member = Member::Node(Side::B);
+const NODE_A: Member = Member::Node(Side::A);
+const NODE_B: Member = Member::Node(Side::B);
 
 /// Creates the HA devices of node a and the witness, without addresses.
 fn add_ha_devices(pair: &Pair) -> Result<()> {
-    for member in [A, Member::Witness] {
+    for member in [NODE_A, Member::Witness] {
         pair.network
             .switch
             .connect(pair.host(member), PortConfig::new("ha", "ha0"))?;
     }
-    Wire::between(pair.host(A), pair.host(B), "ha1")?;
+    Wire::between(pair.host(NODE_A), pair.host(NODE_B), "ha1")?;
     Ok(())
 }
 
 fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = api::start(sandbox, TANDEM, &[])?;
+    let mut pair = api::start_api_pair(sandbox, TANDEM_BINARY, &[])?;
     for member in Member::ALL {
         pair.kill(member)?;
     }
-    pair.host(A).apply(&["ha0", "ha1"].map(Change::Delete))?;
-    pair.host(Member::Witness).apply(&[Change::Delete("ha0")])?;
+    pair.host(NODE_A)
+        .apply(&["ha0", "ha1"].map(NetChange::Delete))?;
+    pair.host(Member::Witness)
+        .apply(&[NetChange::Delete("ha0")])?;
 
-    pair.start(A)?;
+    pair.start(NODE_A)?;
     pair.start(Member::Witness)?;
     let active = pair.wait_until_active(Side::A);
     pair.check_running()?;
     active?;
-    let load = Load::start(&pair, 5)?;
+    let load = TrafficLoad::start(&pair, 5)?;
     pair.wait_for_alarm(Side::A, "api-unavailable")?;
 
     add_ha_devices(&pair)?;
     for (member, device, address) in [
-        (A, "ha0", net(Side::A.ha0(), 24)),
-        (A, "ha1", net(Side::A.ha1(), 30)),
-        (B, "ha1", net(Side::B.ha1(), 30)),
-        (Member::Witness, "ha0", net(WITNESS, 24)),
+        (NODE_A, "ha0", net(Side::A.ha0_address(), 24)),
+        (NODE_A, "ha1", net(Side::A.ha1_address(), 30)),
+        (NODE_B, "ha1", net(Side::B.ha1_address(), 30)),
+        (Member::Witness, "ha0", net(WITNESS_ADDRESS, 24)),
     ] {
         pair.host(member)
-            .apply(&[Change::Address(device, address)])?;
+            .apply(&[NetChange::Address(device, address)])?;
     }
-    pair.start(B)?;
+    pair.start(NODE_B)?;
     ensure!(pair.wait_until_ready()? == Side::A, "the role has moved");
     pair.wait_for_verdict(Side::A, "protected")?;
-    pair.wait_for_replication(load.sessions())?;
+    pair.wait_for_replication(load.session_count())?;
     wait::until("the API to listen", || {
-        let connect = || TcpStream::connect((Side::A.ha0(), api::PORT));
+        let connect = || TcpStream::connect((Side::A.ha0_address(), api::API_PORT));
         Ok(Some(pair.host(Member::Witness).run(connect)??))
     })?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
-fn a_restart_waits_for_the_killed_process(sandbox: &Sandbox) -> Result<()> {
-    const HELD: Duration = Duration::from_millis(1_500);
+fn restarted_node_waits_for_the_old_process_to_release_lock_and_port(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    const RESOURCE_HOLD_TIME: Duration = Duration::from_millis(1_500);
     let files = PairOptions {
         quorum_mode: QuorumMode::SingleNode,
         ..PairOptions::default()
     };
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, files)?;
-    pair.kill(A)?;
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    pair.kill(NODE_A)?;
     // The test holds the lock and the port, as a process does that the kernel is slow to end.
-    let lock = File::open(pair.home(A).join("data/process.lock"))?;
+    let lock = File::open(pair.member_dir(NODE_A).join("data/process.lock"))?;
     lock.lock()?;
     let port = pair
-        .host(A)
-        .run(|| TcpListener::bind((Side::A.ha0(), RAFT_PORT)))??;
+        .host(NODE_A)
+        .run(|| TcpListener::bind((Side::A.ha0_address(), RAFT_PORT)))??;
 
-    pair.start(A)?;
-    wait::throughout(HELD, || pair.check_running())?;
+    pair.start(NODE_A)?;
+    wait::throughout(RESOURCE_HOLD_TIME, || pair.check_running())?;
     drop(lock);
-    wait::throughout(HELD, || pair.check_running())?;
+    wait::throughout(RESOURCE_HOLD_TIME, || pair.check_running())?;
     drop(port);
     pair.wait_until_ready().map(drop)
 }

@@ -17,14 +17,14 @@ pub(crate) const ECHO_PORT: u16 = 7;
 const ECHO_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The test traffic through a pair: TCP connections, a UDP probe and their echo server. Stops on drop.
-pub(crate) struct Load {
+pub(crate) struct TrafficLoad {
     tcp: Vec<TcpTraffic>,
     pub(crate) udp: UdpProbe,
     server: EchoServer,
 }
 
-impl Load {
-    /// Opens `connections` through the pair, and a probe of 200 datagrams a second.
+impl TrafficLoad {
+    /// Opens `connections` TCP connections through the pair, and starts a UDP probe of 200 datagrams per second.
     pub(crate) fn start(pair: &Pair, connections: u32) -> Result<Self> {
         let server = EchoServer::start(&pair.network.server, ECHO_PORT)?;
         let target = SocketAddr::from((SERVER, ECHO_PORT));
@@ -34,13 +34,13 @@ impl Load {
             udp,
             server,
         };
-        load.open(pair, connections)?;
+        load.open_connections(pair, connections)?;
         load.wait_for_udp_reply()?;
         Ok(load)
     }
 
-    /// Opens more connections, all of which must succeed.
-    pub(crate) fn open(&mut self, pair: &Pair, connections: u32) -> Result<()> {
+    /// Opens `connections` more TCP connections through the pair. Fails unless all succeed.
+    pub(crate) fn open_connections(&mut self, pair: &Pair, connections: u32) -> Result<()> {
         let mut options = TcpOptions::new((SERVER, ECHO_PORT).into(), connections);
         options.timeout = ECHO_TIMEOUT;
         let tcp = TcpTraffic::start(&pair.network.client, options, Clock::start())?;
@@ -52,8 +52,8 @@ impl Load {
     }
 
     /// The number of sessions that this traffic needs: one per connection and one for the probe.
-    pub(crate) fn sessions(&self) -> u64 {
-        self.opened() + 1
+    pub(crate) fn session_count(&self) -> u64 {
+        self.opened_connections() + 1
     }
 
     /// Waits until every connection and the probe have completed an exchange that started after this call.
@@ -63,7 +63,7 @@ impl Load {
         }
         wait::until("every connection to go on", || {
             let proven: u64 = self.tcp.iter().map(TcpTraffic::confirmed_alive).sum();
-            let opened = self.opened();
+            let opened = self.opened_connections();
             ensure!(proven >= opened, "{proven} of {opened} have gone on");
             Ok(Some(()))
         })?;
@@ -74,14 +74,14 @@ impl Load {
     pub(crate) fn wait_for_udp_reply(&self) -> Result<()> {
         let since = unix_nanos();
         wait::until_true("an answer to the probe", || {
-            Ok(self.udp.timeline().first_answer_after(since).is_some())
+            Ok(self.udp.timeline().first_reply_after(since).is_some())
         })
     }
 
     /// Stops the traffic. Checks that all connections are alive, no data was corrupted and the server has no other
     /// connections.
     pub(crate) fn stop_and_verify(self) -> Result<()> {
-        let (opened, seen) = (self.opened(), self.server.connections());
+        let (opened, seen) = (self.opened_connections(), self.server.connections());
         ensure!(
             u64::try_from(seen)? == opened,
             "the server has {seen} connections, the client {opened}"
@@ -103,13 +103,13 @@ impl Load {
         Ok(())
     }
 
-    fn opened(&self) -> u64 {
+    fn opened_connections(&self) -> u64 {
         self.tcp.iter().map(|tcp| tcp.report().opened).sum()
     }
 }
 
 /// Settings for [`Pair::configure`] that add a user with a secret.
-pub(crate) const USER: &[&str] = &[
+pub(crate) const API_USER_SETTINGS: &[&str] = &[
     "access-management role reading capability config-read",
     "access-management user reader role reading",
     "access-management api-key reader user reader",

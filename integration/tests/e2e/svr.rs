@@ -9,34 +9,34 @@ use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6};
-use lab::topology::svr_peers::{FILE_SERVER, FILE_SERVER_V6, PeerOptions};
+use lab::topology::svr_peers::{FILE_SERVER, FILE_SERVER_V6, SvrOptions};
 
-use crate::TANDEM;
-const DOWNLOADS: u8 = 100;
-const RECOVERY: &str = "session-recovery";
+use crate::TANDEM_BINARY;
+const DOWNLOAD_COUNT: u8 = 100;
+const RECOVERY_METRIC_FAMILY: &str = "session-recovery";
 
 pub(crate) const CASES: &[Case] = &[
     case!(svr_traffic_passes_and_survives_a_takeover_without_session_recovery),
     case!(session_recovery_keeps_downloads_alive_when_the_hub_loses_its_state).slow(),
     case!(without_session_recovery_downloads_stall_when_the_hub_loses_its_state).slow(),
     case!(second_router_recovers_sessions_from_the_hub_after_failover).slow(),
-    case!(downloads_move_to_another_path_when_theirs_fails),
+    case!(downloads_move_to_the_second_svr_path_when_the_first_fails),
     case!(packet_duplication_loses_no_datagram_when_a_path_fails).exclusive(),
     case!(peer_that_loses_sessions_or_lacks_health_check_support_is_reported).slow(),
 ];
 
-fn start(sandbox: &Sandbox, recovery: &'static str) -> Result<SvrSites> {
-    let options = PeerOptions {
-        recovery,
-        ..PeerOptions::default()
+fn start_with_recovery_mode(sandbox: &Sandbox, recovery_mode: &'static str) -> Result<SvrSites> {
+    let options = SvrOptions {
+        recovery_mode,
+        ..SvrOptions::default()
     };
-    SvrSites::start(sandbox, TANDEM, options, |_| Ok(()))
+    SvrSites::start(sandbox, TANDEM_BINARY, options, |_| Ok(()))
 }
 
 fn svr_traffic_passes_and_survives_a_takeover_without_session_recovery(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let mut peers = start(sandbox, "packet-based")?;
+    let mut peers = start_with_recovery_mode(sandbox, "packet-based")?;
     let mut connections = Vec::new();
     for (client, server) in [
         (CLIENT.into(), FILE_SERVER.into()),
@@ -46,8 +46,8 @@ fn svr_traffic_passes_and_survives_a_takeover_without_session_recovery(
         sockets::transfer_bulk(&mut client_end, &mut server_end)?;
         connections.push((client_end, server_end));
         for length in [0, 1_000, 1_452, 5_000] {
-            let client_end = sockets::udp(&peers.branch.network.client, client)?;
-            let server_end = sockets::udp(&peers.hub.server, server)?;
+            let client_end = sockets::bind_udp(&peers.branch.network.client, client)?;
+            let server_end = sockets::bind_udp(&peers.hub.server, server)?;
             sockets::udp_round_trip(&client_end, &server_end, length, client)?;
         }
     }
@@ -64,7 +64,7 @@ fn svr_traffic_passes_and_survives_a_takeover_without_session_recovery(
     }
     peers.wait_for_paths(["up"; 3])?;
     let since = peers.hub_metric("metadata", "removed")? - before
-        + peers.hub_metric(RECOVERY, "peer-restarts")?;
+        + peers.hub_metric(RECOVERY_METRIC_FAMILY, "peer-restarts")?;
     ensure!(
         since < 1.0,
         "the hub has heard {since} words about sessions"
@@ -81,14 +81,14 @@ fn session_recovery_keeps_downloads_alive_when_the_hub_loses_its_state(
     sandbox: &Sandbox,
 ) -> Result<()> {
     for mode in ["packet-based", "inactivity-based"] {
-        let mut peers = start(sandbox, mode)?;
-        let mut downloads = peers.start_downloads(DOWNLOADS.into())?;
+        let mut peers = start_with_recovery_mode(sandbox, mode)?;
+        let mut downloads = peers.start_downloads(DOWNLOAD_COUNT.into())?;
         peers.hub.wipe()?;
-        downloads.send()?;
+        downloads.send_blocks()?;
         peers.hub.start()?;
-        downloads.receive()?;
-        let rebuilt = peers.hub_metric(RECOVERY, "rebuilt")?;
-        ensure!(rebuilt >= f64::from(DOWNLOADS), "{mode}: {rebuilt}");
+        downloads.verify_blocks()?;
+        let rebuilt = peers.hub_metric(RECOVERY_METRIC_FAMILY, "rebuilt")?;
+        ensure!(rebuilt >= f64::from(DOWNLOAD_COUNT), "{mode}: {rebuilt}");
     }
     Ok(())
 }
@@ -96,58 +96,61 @@ fn session_recovery_keeps_downloads_alive_when_the_hub_loses_its_state(
 fn without_session_recovery_downloads_stall_when_the_hub_loses_its_state(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let mut peers = start(sandbox, "disabled")?;
-    let mut downloads = peers.start_downloads(DOWNLOADS.into())?;
+    let mut peers = start_with_recovery_mode(sandbox, "disabled")?;
+    let mut downloads = peers.start_downloads(DOWNLOAD_COUNT.into())?;
     peers.hub.wipe()?;
     peers.hub.start()?;
     wait::until("a new connection", || {
         Ok(Some(peers.connect(FILE_SERVER.into())?))
     })?;
     // Some connections may have been reset already.
-    let _reset = downloads.send();
+    let _reset = downloads.send_blocks();
     wait::throughout(Duration::from_secs(2), || {
-        ensure!(!downloads.has_any_arrived()?, "a download goes on");
+        ensure!(!downloads.has_unread_data()?, "a download goes on");
         Ok(())
     })
 }
 
 fn second_router_recovers_sessions_from_the_hub_after_failover(sandbox: &Sandbox) -> Result<()> {
-    let mut peers = SvrSites::start_dual_router(sandbox, TANDEM, PeerOptions::default())?;
-    let mut downloads = peers.start_downloads(DOWNLOADS.into())?;
+    let mut peers = SvrSites::start_dual_router(sandbox, TANDEM_BINARY, SvrOptions::default())?;
+    let mut downloads = peers.start_downloads(DOWNLOAD_COUNT.into())?;
     let (mut client_end, mut server_end) = peers.connect(FILE_SERVER_V6.into())?;
     peers.fail_over()?;
-    downloads.send()?;
+    downloads.send_blocks()?;
     sockets::transfer_bulk(&mut client_end, &mut server_end)?;
-    downloads.receive()?;
-    let rebuilt = peers.branch_metric(RECOVERY, "rebuilt")?;
-    ensure!(rebuilt >= f64::from(DOWNLOADS), "{rebuilt}");
+    downloads.verify_blocks()?;
+    let rebuilt = peers.branch_metric(RECOVERY_METRIC_FAMILY, "rebuilt")?;
+    ensure!(rebuilt >= f64::from(DOWNLOAD_COUNT), "{rebuilt}");
     Ok(())
 }
 
-fn downloads_move_to_another_path_when_theirs_fails(sandbox: &Sandbox) -> Result<()> {
-    let options = PeerOptions {
+fn downloads_move_to_the_second_svr_path_when_the_first_fails(sandbox: &Sandbox) -> Result<()> {
+    let options = SvrOptions {
         bfd_ms: 400,
-        ..PeerOptions::default()
+        ..SvrOptions::default()
     };
-    let peers = SvrSites::start(sandbox, TANDEM, options, |_| Ok(()))?;
-    let mut downloads = peers.start_downloads(DOWNLOADS.into())?;
-    peers.hub.first_path.cut(&peers.branch.network.server)?;
-    downloads.send()?;
-    downloads.receive()?;
+    let peers = SvrSites::start(sandbox, TANDEM_BINARY, options, |_| Ok(()))?;
+    let mut downloads = peers.start_downloads(DOWNLOAD_COUNT.into())?;
+    peers
+        .hub
+        .first_path_link
+        .cut(&peers.branch.network.server)?;
+    downloads.send_blocks()?;
+    downloads.verify_blocks()?;
     peers.wait_for_paths(["down", "down", "up"])?;
     let moved = peers.hub_metric("metadata", "moved")?;
-    ensure!(moved >= f64::from(DOWNLOADS), "{moved}");
+    ensure!(moved >= f64::from(DOWNLOAD_COUNT), "{moved}");
     Ok(())
 }
 
 fn packet_duplication_loses_no_datagram_when_a_path_fails(sandbox: &Sandbox) -> Result<()> {
-    let options = PeerOptions {
+    let options = SvrOptions {
         resiliency: "packet-duplication",
-        ..PeerOptions::default()
+        ..SvrOptions::default()
     };
-    let peers = SvrSites::start(sandbox, TANDEM, options, |_| Ok(()))?;
-    let client_end = sockets::udp(&peers.branch.network.client, CLIENT.into())?;
-    let server_end = sockets::udp(&peers.hub.server, FILE_SERVER.into())?;
+    let peers = SvrSites::start(sandbox, TANDEM_BINARY, options, |_| Ok(()))?;
+    let client_end = sockets::bind_udp(&peers.branch.network.client, CLIENT.into())?;
+    let server_end = sockets::bind_udp(&peers.hub.server, FILE_SERVER.into())?;
     // Each datagram is shorter than the last, so that a duplicate is detected. None is retransmitted.
     let mut lengths = (0..=1_000).rev();
     let mut talk = |times| {
@@ -157,7 +160,10 @@ fn packet_duplication_loses_no_datagram_when_a_path_fails(sandbox: &Sandbox) -> 
     };
     talk(100)?;
     ensure!(peers.hub_metric("metadata", "duplication eliminated")? > 0.0);
-    peers.hub.first_path.cut(&peers.branch.network.server)?;
+    peers
+        .hub
+        .first_path_link
+        .cut(&peers.branch.network.server)?;
     talk(100)?;
     peers.wait_for_paths(["down", "down", "up"])?;
     talk(100)
@@ -166,7 +172,7 @@ fn packet_duplication_loses_no_datagram_when_a_path_fails(sandbox: &Sandbox) -> 
 fn peer_that_loses_sessions_or_lacks_health_check_support_is_reported(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let mut peers = start(sandbox, "packet-based")?;
+    let mut peers = start_with_recovery_mode(sandbox, "packet-based")?;
     let _downloads = peers.start_downloads(3)?;
     for times in 1..=3 {
         peers.hub.wipe()?;
@@ -188,7 +194,7 @@ fn peer_that_loses_sessions_or_lacks_health_check_support_is_reported(
 
     let file = peers
         .branch
-        .home(Member::Node(peers.active))
+        .member_dir(Member::Node(peers.active))
         .join("site.conf");
     let silent = ["a", "b"].map(|node| {
         format!("config authority router pair node {node} device-interface wan network-interface wan adjacency 203.0.113.77 silent\n")

@@ -8,15 +8,15 @@ use anyhow::{Result, anyhow, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::link::Cut;
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use lab::traffic::{UdpProbe, unix_nanos};
 use serde_json::Value;
 
-use crate::TANDEM;
-use crate::support::{ECHO_PORT, Load, without_link_checks};
+use crate::TANDEM_BINARY;
+use crate::support::{ECHO_PORT, TrafficLoad, without_link_checks};
 
 pub(crate) const CASES: &[Case] = &[
     case!(requested_switchover_loses_no_packets).exclusive(),
@@ -34,37 +34,37 @@ pub(crate) const CASES: &[Case] = &[
         .slow(),
     case!(drill_with_packet_loss_is_aborted_and_reported),
     case!(drill_without_traffic_fails_if_the_peers_advertisements_do_not_arrive).slow(),
-    case!(a_drill_fails_if_a_link_check_returns_the_role).slow(),
+    case!(failover_drill_fails_if_a_link_check_moves_the_active_role_back).slow(),
     case!(node_in_maintenance_becomes_active_only_when_its_peer_is_down).exclusive(),
     case!(forced_switchover_activates_a_node_with_a_link_down).slow(),
 ];
 
 /// The drill command, with a high loss limit because test traffic is uneven on a busy machine.
-const DRILL: [&str; 5] = ["request", "ha", "drill", "--loss-limit", "85"];
-const SWITCHOVER: [&str; 3] = ["request", "ha", "switchover"];
+const DRILL_ARGS: [&str; 5] = ["request", "ha", "drill", "--loss-limit", "85"];
+const SWITCHOVER_ARGS: [&str; 3] = ["request", "ha", "switchover"];
 /// Probe losses tolerated on a busy machine. A real outage would lose dozens.
 const MAX_STRAY_LOSSES: u64 = 5;
 /// The number of switchovers, in alternating directions.
-const ROUNDS: usize = 6;
-const CONNECTIONS: u32 = 50;
+const SWITCHOVER_COUNT: usize = 6;
+const LOAD_CONNECTIONS: u32 = 50;
 
 /// Starts a pair with TCP connections and a 1 kHz probe. Also returns the active side.
-fn under_load(sandbox: &Sandbox) -> Result<(Pair, Side, Load, UdpProbe)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let load = Load::start(&pair, CONNECTIONS)?;
+fn start_under_load(sandbox: &Sandbox) -> Result<(Pair, Side, TrafficLoad, UdpProbe)> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let target = SocketAddr::from((SERVER, ECHO_PORT));
     let probe = UdpProbe::start(&pair.network.client, target, Duration::from_millis(1))?;
-    pair.wait_for_replication(load.sessions() + 1)?;
+    pair.wait_for_replication(load.session_count() + 1)?;
     Ok((pair, active, load, probe))
 }
 
 fn expect_no_probe_loss(probe: UdpProbe) -> Result<()> {
     let end = unix_nanos();
     wait::until_true("what is under way to arrive", || {
-        let later = probe.timeline().window(end, unix_nanos());
+        let later = probe.timeline().report_between(end, unix_nanos());
         Ok(later.sent > later.lost)
     })?;
-    let report = probe.stop().window(0, end);
+    let report = probe.stop().report_between(0, end);
     ensure!(
         report.sent > 0 && report.lost <= MAX_STRAY_LOSSES,
         "{report:?}"
@@ -73,14 +73,14 @@ fn expect_no_probe_loss(probe: UdpProbe) -> Result<()> {
 }
 
 fn requested_switchover_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, mut active, load, probe) = under_load(sandbox)?;
-    let refusal = pair.run_cli(active.other(), &SWITCHOVER)?;
+    let (mut pair, mut active, load, probe) = start_under_load(sandbox)?;
+    let refusal = pair.run_cli(active.other(), &SWITCHOVER_ARGS)?;
     let advice = format!(
         "this node is not the active one: run the command on node {}",
         active.name()
     );
     refusal.expect_exit(1, &[&advice])?;
-    let dry_run = pair.run_cli(active, &[&SWITCHOVER[..], &["dry-run"]].concat())?;
+    let dry_run = pair.run_cli(active, &[&SWITCHOVER_ARGS[..], &["dry-run"]].concat())?;
     dry_run.expect_success("could take over now")?;
     wait::until_true("the standby's own words in the active node's table", || {
         let peer = pair
@@ -96,12 +96,15 @@ fn requested_switchover_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
         "a dry run has done something"
     );
 
-    for _ in 0..ROUNDS {
+    for _ in 0..SWITCHOVER_COUNT {
         let next = active.other();
         let output = std::thread::scope(|scope| {
-            let request = scope.spawn(|| pair.run_cli(active, &SWITCHOVER));
+            let request = scope.spawn(|| pair.run_cli(active, &SWITCHOVER_ARGS));
             pair.wait_until_active(next)?;
-            ensure!(!pair.ha(active)?.is_active(), "both say they are active");
+            ensure!(
+                !pair.ha_status(active)?.is_active(),
+                "both say they are active"
+            );
             request.join().map_err(|_| anyhow!("the order panicked"))?
         })?;
         output.expect_success(&format!("Node {} is active", next.name()))?;
@@ -117,16 +120,20 @@ fn requested_switchover_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
 
     let standby = Member::Node(active.other());
     pair.kill(standby)?;
-    let output = pair.run_cli(active, &SWITCHOVER)?;
-    ensure!(output.exit != Some(0), "nobody was there: {}", output.text);
+    let output = pair.run_cli(active, &SWITCHOVER_ARGS)?;
+    ensure!(
+        output.exit_code != Some(0),
+        "nobody was there: {}",
+        output.text
+    );
     pair.wait_until_active(active)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
 fn drill_returns_the_active_role_without_loss(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load, probe) = under_load(sandbox)?;
-    let output = pair.run_cli(active, &DRILL)?;
+    let (mut pair, active, load, probe) = start_under_load(sandbox)?;
+    let output = pair.run_cli(active, &DRILL_ARGS)?;
     output.expect_success(&format!("node {} is active again", active.name()))?;
     ensure!(pair.wait_until_ready()? == active);
     load.wait_until_flowing()?;
@@ -135,8 +142,8 @@ fn drill_returns_the_active_role_without_loss(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn node_failure_drill_fails_over_without_loss(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load, probe) = under_load(sandbox)?;
-    let request = [&DRILL[..], &["--kind", "node"]].concat();
+    let (mut pair, active, load, probe) = start_under_load(sandbox)?;
+    let request = [&DRILL_ARGS[..], &["--kind", "node"]].concat();
     let output = pair.run_cli(active, &request)?;
     output.expect_success("this is the expected outage")?;
     ensure!(pair.wait_until_ready()? == active);
@@ -151,22 +158,22 @@ fn node_failure_drill_fails_over_without_loss(sandbox: &Sandbox) -> Result<()> {
 }
 
 /// Waits until `side` has a drill report, and returns the newest.
-fn report(pair: &Pair, side: Side) -> Result<Value> {
+fn wait_for_drill_report(pair: &Pair, side: Side) -> Result<Value> {
     wait::until("the report of the drill", || {
         Ok(pair.show(side, "ha history")?.pointer("/drills/0").cloned())
     })
 }
 
 fn link_failure_drill_fails_over_and_stores_its_report(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load, probe) = under_load(sandbox)?;
+    let (mut pair, active, load, probe) = start_under_load(sandbox)?;
     let request = |interface| {
         let link = ["--kind", "link", "--interface", interface];
-        pair.run_cli(active, &[&DRILL[..], &link].concat())
+        pair.run_cli(active, &[&DRILL_ARGS[..], &link].concat())
     };
     request("dmz")?.expect_exit(1, &["it has lan, wan"])?;
     request("wan")?.expect_success("simulated a link failure on wan")?;
     ensure!(pair.wait_until_ready()? == active);
-    let report = report(&pair, active.other())?;
+    let report = wait_for_drill_report(&pair, active.other())?;
     let fields = ["/kind", "/outcome"].map(|at| report.pointer(at).and_then(Value::as_str));
     ensure!(fields == [Some("link wan"), Some("passed")], "{report}");
     ensure!(
@@ -181,14 +188,14 @@ fn link_failure_drill_fails_over_and_stores_its_report(sandbox: &Sandbox) -> Res
 /// Starts a drill, and cuts the standby off from the WAN as soon as it becomes active. Returns the drill's finding.
 fn run_failing_drill(pair: &Pair, active: Side) -> Result<String> {
     let standby = active.other();
-    let dry_run = [&SWITCHOVER[..], &["--dry-run"]].concat();
+    let dry_run = [&SWITCHOVER_ARGS[..], &["--dry-run"]].concat();
     wait::until("nothing to speak against a drill", || {
         pair.run_cli(active, &dry_run)?
             .expect_success("could take over")
             .map(Some)
     })?;
-    let socket = pair.socket(active).display().to_string();
-    let mut request = pair.client(&[&DRILL[..], &["--socket", &socket]].concat());
+    let socket = pair.api_socket(active).display().to_string();
+    let mut request = pair.cli_command(&[&DRILL_ARGS[..], &["--socket", &socket]].concat());
     let mut operator = request
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -199,8 +206,8 @@ fn run_failing_drill(pair: &Pair, active: Side) -> Result<String> {
     operator.wait()?;
     took_over?;
     let port = pair.network.node(standby).wan.clone();
-    pair.network.cut(standby, &port, Cut::Silent)?;
-    let report = report(pair, active)?;
+    pair.network.cut(standby, &port, LinkFault::SilentDrop)?;
+    let report = wait_for_drill_report(pair, active)?;
     pair.network.restore(standby, &port)?;
     ensure!(report.get("outcome") == Some(&"failed".into()), "{report}");
     Ok(report
@@ -212,13 +219,13 @@ fn run_failing_drill(pair: &Pair, active: Side) -> Result<String> {
 fn drill_with_packet_loss_is_aborted_and_reported(sandbox: &Sandbox) -> Result<()> {
     // With slow advertisements, packet loss is detected before five advertisements are missed.
     let files = PairOptions {
-        edit: &without_link_checks,
+        edit_file: &without_link_checks,
         advertisement_ms: 1_000,
         ..PairOptions::default()
     };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
-    let load = Load::start(&pair, CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
     let finding = run_failing_drill(&pair, active)?;
     ensure!(finding.contains("fewer packets on"), "{finding}");
     load.wait_until_flowing()?;
@@ -232,9 +239,9 @@ fn drill_without_traffic_fails_if_the_peers_advertisements_do_not_arrive(
 ) -> Result<()> {
     let (pair, active) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &without_link_checks,
+            edit_file: &without_link_checks,
             ..PairOptions::default()
         },
     )?;
@@ -243,17 +250,22 @@ fn drill_without_traffic_fails_if_the_peers_advertisements_do_not_arrive(
     pair.wait_until_active(active).map(drop)
 }
 
-fn a_drill_fails_if_a_link_check_returns_the_role(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+fn failover_drill_fails_if_a_link_check_moves_the_active_role_back(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     println!("{}", run_failing_drill(&pair, active)?);
     pair.wait_until_active(active).map(drop)
 }
 
 fn node_in_maintenance_becomes_active_only_when_its_peer_is_down(sandbox: &Sandbox) -> Result<()> {
-    const MAINTENANCE: [&str; 3] = ["request", "ha", "maintenance"];
-    let (mut pair, first, load, probe) = under_load(sandbox)?;
+    const MAINTENANCE_ARGS: [&str; 3] = ["request", "ha", "maintenance"];
+    let (mut pair, first, load, probe) = start_under_load(sandbox)?;
     let second = first.other();
-    let output = pair.run_cli(first, &[&MAINTENANCE[..], &["--why", "new fan"]].concat())?;
+    let output = pair.run_cli(
+        first,
+        &[&MAINTENANCE_ARGS[..], &["--why", "new fan"]].concat(),
+    )?;
     output.expect_success(&format!("Node {} took over after", second.name()))?;
     expect_no_probe_loss(probe)?;
     wait::until_true("both nodes to say who works where", || {
@@ -264,9 +276,9 @@ fn node_in_maintenance_becomes_active_only_when_its_peer_is_down(sandbox: &Sandb
         };
         Ok(found(a?) && found(b?))
     })?;
-    let refusal = pair.run_cli(second, &MAINTENANCE)?;
+    let refusal = pair.run_cli(second, &MAINTENANCE_ARGS)?;
     refusal.expect_exit(5, &[&format!("node {} is in maintenance", first.name())])?;
-    let refusal = pair.run_cli(second, &SWITCHOVER)?;
+    let refusal = pair.run_cli(second, &SWITCHOVER_ARGS)?;
     refusal.expect_exit(5, &[&format!("node {} is in maintenance", first.name())])?;
 
     // With its peer gone, the node in maintenance must take over.
@@ -278,7 +290,7 @@ fn node_in_maintenance_becomes_active_only_when_its_peer_is_down(sandbox: &Sandb
     pair.start(Member::Node(second))?;
     pair.wait_until_active(second)?;
     load.wait_until_flowing()?;
-    pair.run_cli(first, &[&MAINTENANCE[..], &["--end"]].concat())?
+    pair.run_cli(first, &[&MAINTENANCE_ARGS[..], &["--end"]].concat())?
         .expect_success("has left maintenance")?;
     ensure!(
         pair.wait_until_ready()? == second,
@@ -288,15 +300,15 @@ fn node_in_maintenance_becomes_active_only_when_its_peer_is_down(sandbox: &Sandb
 }
 
 fn forced_switchover_activates_a_node_with_a_link_down(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load, probe) = under_load(sandbox)?;
+    let (mut pair, active, load, probe) = start_under_load(sandbox)?;
     drop(probe);
     let standby = active.other();
     let port = pair.network.node(standby).wan.clone();
-    pair.network.cut(standby, &port, Cut::Carrier)?;
+    pair.network.cut(standby, &port, LinkFault::CarrierLoss)?;
     wait::until_true("the standby to say what it lacks", || {
-        Ok(pair.ha(standby)?.role == "failed")
+        Ok(pair.ha_status(standby)?.role == "failed")
     })?;
-    let forced = [&SWITCHOVER[..], &["--force"]].concat();
+    let forced = [&SWITCHOVER_ARGS[..], &["--force"]].concat();
     pair.run_cli(active, &forced)?
         .expect_success(&format!("Node {} is active", standby.name()))?;
     pair.wait_until_active(standby)?;
@@ -308,7 +320,7 @@ fn forced_switchover_activates_a_node_with_a_link_down(sandbox: &Sandbox) -> Res
 }
 
 fn stopping_the_active_node_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load, probe) = under_load(sandbox)?;
+    let (mut pair, active, load, probe) = start_under_load(sandbox)?;
     let status = pair.terminate(Member::Node(active))?;
     ensure!(status.success(), "{status}");
     pair.wait_until_active(active.other())?;

@@ -7,8 +7,8 @@ use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use serde_json::Value;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(unreplicated_connections_are_counted_as_lost_in_the_takeover_record).slow(),
@@ -25,12 +25,12 @@ fn unreplicated_connections_are_counted_as_lost_in_the_takeover_record(
         advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
         ..PairOptions::default()
     };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
-    let mut load = Load::start(&pair, REPLICATED_CONNECTIONS)?;
-    pair.wait_for_replication(load.sessions())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
+    let mut load = TrafficLoad::start(&pair, REPLICATED_CONNECTIONS)?;
+    pair.wait_for_replication(load.session_count())?;
     load.wait_until_flowing()?;
     pair.network.cut_ha(active)?;
-    load.open(&pair, UNREPLICATED_CONNECTIONS)?;
+    load.open_connections(&pair, UNREPLICATED_CONNECTIONS)?;
     pair.kill(Member::Node(active))?;
 
     let timeline =
@@ -60,7 +60,7 @@ fn unreplicated_connections_are_counted_as_lost_in_the_takeover_record(
 }
 
 fn switchover_timeline_has_timestamps_from_both_nodes(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     expect_memory_locked_or_warning(&pair, Member::Node(active))?;
     pair.run_cli(active, &["request", "ha", "switchover"])?
         .expect_success("is active")?;

@@ -10,8 +10,8 @@ use anyhow::{Result, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Change;
-use lab::link::Cut;
+use lab::host::NetChange;
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
@@ -20,8 +20,8 @@ use runtime::Clock;
 use serde_json::Value;
 use web_server::WebServer;
 
-use crate::TANDEM;
-use crate::support::{Load, without_link_checks};
+use crate::TANDEM_BINARY;
+use crate::support::{TrafficLoad, without_link_checks};
 
 pub(crate) const CASES: &[Case] = &[
     case!(loss_of_tracked_neighbours_causes_a_failover),
@@ -35,7 +35,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(failing_http_check_on_the_active_node_causes_a_failover),
 ];
 
-/// The addresses of a remote host behind the server.
+/// The IPv4 address of a remote host behind the server.
 const REMOTE_HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
 const REMOTE_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 9, 0, 0, 0, 0, 7);
 /// A WAN address that no host has.
@@ -46,12 +46,12 @@ const BFD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Starts a pair, then commits tracking of the server's IPv4 and IPv6 addresses. Link checks are off, so only tracking
 /// detects dead ports.
-fn tracking_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
+fn start_tracking_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     let files = PairOptions {
-        edit: &without_link_checks,
+        edit_file: &without_link_checks,
         ..PairOptions::default()
     };
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     let group = "config authority router pair redundancy-group pair";
     let text = format!(
         "{}{group} track {SERVER} weight 60\n{group} track {SERVER_V6} weight 60\n",
@@ -65,12 +65,13 @@ fn tracking_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     Ok((pair, active))
 }
 
-/// The server keeps answering ARP after the service stops.
+/// Checks that a tracked TCP service counts as lost once it stops accepting connections, although its host still
+/// answers ARP.
 fn tracked_tcp_service_is_reached_only_while_it_accepts_connections(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let load = Load::start(&pair, 5)?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let load = TrafficLoad::start(&pair, 5)?;
     let track = format!("config authority router pair redundancy-group pair track {SERVER}");
     let text = format!(
         "{}{track} tcp-port {}\n",
@@ -100,9 +101,10 @@ fn tracked_tcp_service_is_reached_only_while_it_accepts_connections(
     pair.check_running()
 }
 
-/// The server keeps accepting connections; only the HTTP status changes.
+/// Checks that an HTTP 503 response to the active node's health check causes a failover, although the server still
+/// accepts connections.
 fn failing_http_check_on_the_active_node_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let server = WebServer::start(&pair.network.server)?;
     let lines = [SERVER.to_string(), SERVER_V6.to_string()].map(|address| {
         let track = format!("config authority router pair redundancy-group pair track {address}");
@@ -116,7 +118,7 @@ fn failing_http_check_on_the_active_node_causes_a_failover(sandbox: &Sandbox) ->
     for side in Side::BOTH {
         wait_for_tracked_state(&pair, side, "reached")?;
     }
-    server.fail_for(active);
+    server.fail_requests_from(active);
     pair.wait_until_active(active.other())?;
     wait_for_tracked_state(&pair, active, "lost")?;
     pair.run_cli(active, &["show", "redundancy-groups"])?
@@ -142,12 +144,12 @@ fn wait_for_tracked_state(pair: &Pair, side: Side, expected: &str) -> Result<Val
 }
 
 fn loss_of_tracked_neighbours_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = tracking_pair(sandbox)?;
-    let load = Load::start(&pair, 20)?;
-    pair.wait_for_replication(load.sessions())?;
+    let (mut pair, active) = start_tracking_pair(sandbox)?;
+    let load = TrafficLoad::start(&pair, 20)?;
+    pair.wait_for_replication(load.session_count())?;
     let wan = pair.network.node(active).wan.clone();
 
-    pair.network.cut(active, &wan, Cut::Silent)?;
+    pair.network.cut(active, &wan, LinkFault::SilentDrop)?;
     pair.wait_until_active(active.other())?;
     load.wait_until_flowing()?;
     let group = wait_for_tracked_state(&pair, active, "lost")?;
@@ -166,13 +168,14 @@ fn loss_of_tracked_neighbours_causes_a_failover(sandbox: &Sandbox) -> Result<()>
     load.stop_and_verify()
 }
 
-/// The gateway keeps answering both nodes, but replies from behind it no longer reach the active node.
+/// Checks that the active node fails over when it loses a tracked host behind the gateway, although the gateway still
+/// answers both nodes.
 fn loss_of_a_tracked_host_behind_the_gateway_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     pair.network.server.apply(&[
-        Change::Up("lo"),
-        Change::Address("lo", net(REMOTE_HOST, 32)),
-        Change::Address("lo", net(REMOTE_HOST_V6, 128)),
+        NetChange::Up("lo"),
+        NetChange::Address("lo", net(REMOTE_HOST, 32)),
+        NetChange::Address("lo", net(REMOTE_HOST_V6, 128)),
     ])?;
     let track = "config authority router pair redundancy-group pair track";
     let text = format!(
@@ -186,8 +189,8 @@ fn loss_of_a_tracked_host_behind_the_gateway_causes_a_failover(sandbox: &Sandbox
     }
     pair.expect_no_failover(active, Duration::from_secs(3))?;
 
-    pair.network.server.apply(&[Change::Route {
-        to: net(active.wan(), 32),
+    pair.network.server.apply(&[NetChange::Route {
+        to: net(active.wan_address(), 32),
         via: UNUSED_ADDRESS.into(),
     }])?;
     pair.wait_until_active(active.other())?;
@@ -202,9 +205,9 @@ fn loss_of_a_tracked_host_behind_the_gateway_causes_a_failover(sandbox: &Sandbox
     Ok(())
 }
 
-/// The neighbour's kernel keeps answering ARP, so only BFD can detect its failure.
+/// Checks that a tracked neighbour counts as lost while its BFD session is down, although it still answers ARP.
 fn tracked_neighbour_state_follows_its_bfd_session(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let gateway = BfdSpeaker::start(&pair.network.server, BFD_INTERVAL, Clock::start())?;
     let track = format!("config authority router pair redundancy-group pair track {SERVER}");
     let text = pair.running_config(active)?;
@@ -244,20 +247,20 @@ fn wait_for_bfd_state(pair: &Pair, side: Side, state: &str, neighbor_state: &str
     })
 }
 
-/// The active node has lost its WAN but still serves the LAN, which the standby cannot reach.
+/// Checks that an active node that lost its tracked WAN neighbours stays active while the standby cannot reach the LAN.
 fn tracking_does_not_fail_over_to_a_standby_isolated_from_another_network(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = tracking_pair(sandbox)?;
+    let (mut pair, active) = start_tracking_pair(sandbox)?;
     let standby = active.other();
     let (wan, lan) = (
         pair.network.node(active).wan.clone(),
         pair.network.node(standby).lan.clone(),
     );
-    pair.network.cut(standby, &lan, Cut::Silent)?;
+    pair.network.cut(standby, &lan, LinkFault::SilentDrop)?;
     pair.wait_for_verdict(active, "unprotected")?;
 
-    pair.network.cut(active, &wan, Cut::Silent)?;
+    pair.network.cut(active, &wan, LinkFault::SilentDrop)?;
     wait_for_tracked_state(&pair, active, "lost")?;
     pair.expect_no_failover(active, Duration::from_secs(1))?;
     let reply = pair.show(active, "redundancy-groups")?;
@@ -270,9 +273,10 @@ fn tracking_does_not_fail_over_to_a_standby_isolated_from_another_network(
     Ok(())
 }
 
-/// A neighbour that neither node reaches does not reduce the difference between their priorities.
+/// Checks that a forced switchover to a node that lost its tracked neighbours is not reverted. A further neighbour is
+/// unreachable from both nodes.
 fn forced_switchover_persists_despite_lost_tracked_neighbours(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = tracking_pair(sandbox)?;
+    let (mut pair, active) = start_tracking_pair(sandbox)?;
     let standby = active.other();
     let nobody =
         "config authority router pair redundancy-group pair track 203.0.113.77 weight 200\n";
@@ -281,7 +285,7 @@ fn forced_switchover_persists_despite_lost_tracked_neighbours(sandbox: &Sandbox)
         .expect_exit(0, &["is committed"])?;
     pair.wait_for_verdict(active, "degraded")?;
     let wan = pair.network.node(standby).wan.clone();
-    pair.network.cut(standby, &wan, Cut::Silent)?;
+    pair.network.cut(standby, &wan, LinkFault::SilentDrop)?;
     wait::until_true("the standby to have lost all three", || {
         let reply = pair.show(standby, "redundancy-groups")?;
         let tracked = reply.pointer("/groups/0/tracked").and_then(Value::as_array);
@@ -300,7 +304,7 @@ fn forced_switchover_persists_despite_lost_tracked_neighbours(sandbox: &Sandbox)
 }
 
 fn role_reverts_to_the_higher_priority_node_once_it_is_ready(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let revert = "config authority router pair redundancy-group pair revert";
     let text = format!(
         "{}{revert} policy when-ready\n{revert} hold-time 2\n",
@@ -310,10 +314,10 @@ fn role_reverts_to_the_higher_priority_node_once_it_is_ready(sandbox: &Sandbox) 
         .expect_exit(0, &["is committed"])?;
     // Node a has the higher priority.
     pair.wait_until_active(Side::A)?;
-    let load = Load::start(&pair, 20)?;
-    pair.wait_for_replication(load.sessions())?;
+    let load = TrafficLoad::start(&pair, 20)?;
+    pair.wait_for_replication(load.session_count())?;
 
-    pair.fail(Side::A)?;
+    pair.power_off(Side::A)?;
     pair.wait_until_active(Side::B)?;
     load.wait_until_flowing()?;
     pair.network.plug_in(Side::A)?;
@@ -332,24 +336,24 @@ fn role_reverts_to_the_higher_priority_node_once_it_is_ready(sandbox: &Sandbox) 
 }
 
 fn neighbour_lost_by_both_nodes_causes_no_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = tracking_pair(sandbox)?;
-    pair.network.server.apply(&[Change::Down("wan0")])?;
+    let (mut pair, active) = start_tracking_pair(sandbox)?;
+    pair.network.server.apply(&[NetChange::Down("wan0")])?;
     for side in Side::BOTH {
         wait_for_tracked_state(&pair, side, "lost")?;
     }
     pair.expect_no_failover(active, Duration::from_secs(1))?;
-    pair.network.server.apply(&[Change::Up("wan0")])?;
-    let epoch = pair.ha(active)?.epoch;
+    pair.network.server.apply(&[NetChange::Up("wan0")])?;
+    let epoch = pair.ha_status(active)?.epoch;
     for round in 0..12 {
         // Vary the timing relative to the nodes' probes in each round.
         sleep(Duration::from_millis(900 + 17 * round));
-        pair.network.server.apply(&[Change::Down("wan0")])?;
+        pair.network.server.apply(&[NetChange::Down("wan0")])?;
         sleep(Duration::from_millis(700 + 13 * round));
-        pair.network.server.apply(&[Change::Up("wan0")])?;
+        pair.network.server.apply(&[NetChange::Up("wan0")])?;
     }
     pair.expect_no_failover(active, Duration::from_secs(1))?;
     ensure!(
-        pair.ha(active)?.epoch == epoch,
+        pair.ha_status(active)?.epoch == epoch,
         "the role has moved there and back"
     );
     Ok(())

@@ -11,37 +11,37 @@ use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{QuorumMode, Side};
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_lone_node_reverts_at_the_deadline_and_after_a_restart),
-    case!(a_missed_confirmation_applies_when_the_quorum_returns),
+    case!(node_without_quorum_rolls_back_an_unconfirmed_commit_also_after_restart),
+    case!(isolated_node_reapplies_a_commit_confirmed_in_its_absence),
     case!(a_confirmed_commit_stays_on_a_node_that_restarts_alone),
 ];
 
-const TIMEOUT: Duration = Duration::from_secs(8);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Starts a pair and commits revision 2, which needs confirmation. Returns the active node.
-fn commit(sandbox: &Sandbox, quorum_mode: QuorumMode) -> Result<(Pair, Side)> {
+fn start_with_pending_commit(sandbox: &Sandbox, quorum_mode: QuorumMode) -> Result<(Pair, Side)> {
     let (pair, active) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
             quorum_mode,
             ..PairOptions::default()
         },
     )?;
-    let commit = format!("commit confirmed {}s", TIMEOUT.as_secs());
+    let commit = format!("commit confirmed {}s", CONFIRM_TIMEOUT.as_secs());
     pair.run_cli(
         active,
         &["shell", "config authority tenant tentative", &commit],
     )?
     .expect_success("is committed")?;
-    runs_commit(&pair, active.other(), true)?;
+    wait_for_commit_running(&pair, active.other(), true)?;
     Ok((pair, active))
 }
 
-fn runs_commit(pair: &Pair, side: Side, expected: bool) -> Result<()> {
+fn wait_for_commit_running(pair: &Pair, side: Side, expected: bool) -> Result<()> {
     let what = if expected {
         "the commit"
     } else {
@@ -52,10 +52,12 @@ fn runs_commit(pair: &Pair, side: Side, expected: bool) -> Result<()> {
     })
 }
 
-fn a_lone_node_reverts_at_the_deadline_and_after_a_restart(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, side) = commit(sandbox, QuorumMode::Freeze)?;
+fn node_without_quorum_rolls_back_an_unconfirmed_commit_also_after_restart(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, side) = start_with_pending_commit(sandbox, QuorumMode::Freeze)?;
     pair.kill(Member::Node(side.other()))?;
-    runs_commit(&pair, side, false)?;
+    wait_for_commit_running(&pair, side, false)?;
     pair.run_cli(side, &["show", "config", "history"])?
         .expect_success("lapsed")?;
 
@@ -80,13 +82,13 @@ fn a_lone_node_reverts_at_the_deadline_and_after_a_restart(sandbox: &Sandbox) ->
         pair.wait_for_verdict(side, "protected")?;
         pair.run_cli(side, &["show", "config", "history"])?
             .expect_success("rollback of unconfirmed revision 2")?;
-        runs_commit(&pair, side, false)?;
+        wait_for_commit_running(&pair, side, false)?;
     }
     Ok(())
 }
 
-fn a_missed_confirmation_applies_when_the_quorum_returns(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = commit(sandbox, QuorumMode::Witness)?;
+fn isolated_node_reapplies_a_commit_confirmed_in_its_absence(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = start_with_pending_commit(sandbox, QuorumMode::Witness)?;
     let isolated = active.other();
     pair.network.unplug(isolated)?;
     wait::until_true("the confirmation", || {
@@ -94,7 +96,7 @@ fn a_missed_confirmation_applies_when_the_quorum_returns(sandbox: &Sandbox) -> R
             .expect_success("is confirmed")
             .map(|()| true)
     })?;
-    runs_commit(&pair, isolated, false)?;
+    wait_for_commit_running(&pair, isolated, false)?;
     pair.network.plug_in(isolated)?;
     pair.wait_until_ready()?;
     ensure!(pair.wait_for_same_config()?.contains("tentative"));
@@ -102,10 +104,10 @@ fn a_missed_confirmation_applies_when_the_quorum_returns(sandbox: &Sandbox) -> R
 }
 
 fn a_confirmed_commit_stays_on_a_node_that_restarts_alone(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = commit(sandbox, QuorumMode::Freeze)?;
+    let (mut pair, active) = start_with_pending_commit(sandbox, QuorumMode::Freeze)?;
     pair.run_cli(active, &["configure", "confirm"])?
         .expect_success("is confirmed")?;
-    wait::throughout(TIMEOUT, || pair.check_running())?;
+    wait::throughout(CONFIRM_TIMEOUT, || pair.check_running())?;
     for side in Side::BOTH {
         pair.kill(Member::Node(side))?;
     }

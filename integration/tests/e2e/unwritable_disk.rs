@@ -5,111 +5,113 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Disk, Pair, PairOptions, api, show, wait};
+use integration::{Pair, PairOptions, TestFileSystem, api, show, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::{QuorumMode, Side};
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_node_starts_read_only_on_sled),
-    case!(a_node_starts_read_only_on_redb).slow(),
-    case!(a_node_starts_full_without_its_reserve_on_sled).slow(),
-    case!(a_node_starts_full_without_its_reserve_on_redb),
+    case!(node_with_sled_starts_and_forwards_on_a_read_only_disk),
+    case!(node_with_redb_starts_and_forwards_on_a_read_only_disk).slow(),
+    case!(node_with_sled_starts_on_a_full_disk_without_its_reserve_file).slow(),
+    case!(node_with_redb_starts_on_a_full_disk_without_its_reserve_file),
     case!(sessions_replicate_after_a_disk_turns_read_only_on_sled),
     case!(sessions_replicate_after_a_disk_turns_read_only_on_redb).slow(),
-    case!(a_read_only_node_serves_its_apis_and_keeps_its_store),
+    case!(node_on_a_read_only_disk_serves_its_apis_and_keeps_its_store),
 ];
 
-const A: Member = Member::Node(Side::A);
-const B: Member = Member::Node(Side::B);
-const READ_ONLY: &str = "Read-only file system";
+const NODE_A: Member = Member::Node(Side::A);
+const NODE_B: Member = Member::Node(Side::B);
+const READ_ONLY_MESSAGE: &str = "Read-only file system";
 
-fn a_node_starts_read_only_on_sled(sandbox: &Sandbox) -> Result<()> {
-    starts_read_only(sandbox, "sled")
+fn node_with_sled_starts_and_forwards_on_a_read_only_disk(sandbox: &Sandbox) -> Result<()> {
+    check_read_only_start(sandbox, "sled")
 }
 
-fn a_node_starts_read_only_on_redb(sandbox: &Sandbox) -> Result<()> {
-    starts_read_only(sandbox, "redb")
+fn node_with_redb_starts_and_forwards_on_a_read_only_disk(sandbox: &Sandbox) -> Result<()> {
+    check_read_only_start(sandbox, "redb")
 }
 
-fn a_node_starts_full_without_its_reserve_on_sled(sandbox: &Sandbox) -> Result<()> {
-    starts_full(sandbox, "sled")
+fn node_with_sled_starts_on_a_full_disk_without_its_reserve_file(sandbox: &Sandbox) -> Result<()> {
+    check_full_disk_start(sandbox, "sled")
 }
 
-fn a_node_starts_full_without_its_reserve_on_redb(sandbox: &Sandbox) -> Result<()> {
-    starts_full(sandbox, "redb")
+fn node_with_redb_starts_on_a_full_disk_without_its_reserve_file(sandbox: &Sandbox) -> Result<()> {
+    check_full_disk_start(sandbox, "redb")
 }
 
 fn sessions_replicate_after_a_disk_turns_read_only_on_sled(sandbox: &Sandbox) -> Result<()> {
-    turns_read_only(sandbox, "sled")
+    check_disk_turning_read_only(sandbox, "sled")
 }
 
 fn sessions_replicate_after_a_disk_turns_read_only_on_redb(sandbox: &Sandbox) -> Result<()> {
-    turns_read_only(sandbox, "redb")
+    check_disk_turning_read_only(sandbox, "redb")
 }
 
-fn data(pair: &Pair, side: Side) -> PathBuf {
-    pair.home(Member::Node(side)).join("data")
+fn data_dir(pair: &Pair, side: Side) -> PathBuf {
+    pair.member_dir(Member::Node(side)).join("data")
 }
 
-/// Starts a pair without a witness, and returns node a's disk too.
-fn pair_on(sandbox: &Sandbox, store: &str) -> Result<(Pair, Disk)> {
+/// Starts a pair without a witness on the storage engine `store`. Also returns the small file system that holds node
+/// a's data.
+fn start_pair_with_store(sandbox: &Sandbox, store: &str) -> Result<(Pair, TestFileSystem)> {
     let edit = |name: &str, text: &str| match name {
         "node.toml" => format!("store = \"{store}\"\n{text}"),
         _ => text.to_owned(),
     };
     let files = PairOptions {
         quorum_mode: QuorumMode::Freeze,
-        edit: &edit,
+        edit_file: &edit,
         ..PairOptions::default()
     };
-    let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
-    let disk = Disk::mount(&data(&pair, Side::A))?;
-    pair.start(A)?;
-    pair.start(B)?;
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let disk = TestFileSystem::mount(&data_dir(&pair, Side::A))?;
+    pair.start(NODE_A)?;
+    pair.start(NODE_B)?;
     pair.wait_until_ready()?;
     Ok((pair, disk))
 }
 
-fn starts_read_only(sandbox: &Sandbox, store: &str) -> Result<()> {
-    let (mut pair, disk) = pair_on(sandbox, store)?;
-    pair.kill(A)?;
-    pair.kill(B)?;
-    let read_only = Disk::read_only(&disk.path)?;
-    let load = serves_without_voting(&mut pair, READ_ONLY)?;
+fn check_read_only_start(sandbox: &Sandbox, store: &str) -> Result<()> {
+    let (mut pair, disk) = start_pair_with_store(sandbox, store)?;
+    pair.kill(NODE_A)?;
+    pair.kill(NODE_B)?;
+    let read_only = TestFileSystem::read_only(&disk.path)?;
+    let load = check_forwards_without_vote(&mut pair, READ_ONLY_MESSAGE)?;
     drop(read_only);
-    recovers(&mut pair, &load, "repaired")?;
+    check_recovery(&mut pair, &load, "repaired")?;
     load.stop_and_verify()
 }
 
-fn starts_full(sandbox: &Sandbox, store: &str) -> Result<()> {
-    let (mut pair, disk) = pair_on(sandbox, store)?;
-    pair.kill(A)?;
-    pair.kill(B)?;
+fn check_full_disk_start(sandbox: &Sandbox, store: &str) -> Result<()> {
+    let (mut pair, disk) = start_pair_with_store(sandbox, store)?;
+    pair.kill(NODE_A)?;
+    pair.kill(NODE_B)?;
     std::fs::remove_file(disk.path.join("reserve"))?;
     disk.fill()?;
-    let load = serves_without_voting(&mut pair, "no room for the store")?;
-    disk.empty()?;
-    recovers(&mut pair, &load, "repaired")?;
+    let load = check_forwards_without_vote(&mut pair, "no room for the store")?;
+    disk.free_space()?;
+    check_recovery(&mut pair, &load, "repaired")?;
     load.stop_and_verify()
 }
 
-/// Starts node a alone on its faulty disk, and then node b.
-fn serves_without_voting(pair: &mut Pair, fault: &str) -> Result<Load> {
-    pair.start(A)?;
+/// Starts node a on its faulty disk and then node b. Checks that node a forwards and reports `fault`, but that no Raft
+/// leader is elected.
+fn check_forwards_without_vote(pair: &mut Pair, fault: &str) -> Result<TrafficLoad> {
+    pair.start(NODE_A)?;
     let active = pair.wait_until_active(Side::A);
     pair.check_running()?;
     active?;
-    let load = Load::start(pair, 5)?;
-    reports(pair, Side::A, fault)?;
+    let load = TrafficLoad::start(pair, 5)?;
+    wait_for_storage_alarm(pair, Side::A, fault)?;
     let forced = pair.run_cli(Side::A, &["request", "cluster", "force-quorum", "--force"])?;
     ensure!(format!("{forced:?}").contains(fault), "{forced:?}");
 
-    pair.start(B)?;
+    pair.start(NODE_B)?;
     pair.wait_for_verdict(Side::B, "no-quorum")?;
     wait::throughout(Duration::from_secs(2), || {
         let ha = pair.show(Side::B, "ha")?;
@@ -125,7 +127,7 @@ fn serves_without_voting(pair: &mut Pair, fault: &str) -> Result<Load> {
     Ok(load)
 }
 
-fn reports(pair: &Pair, side: Side, fault: &str) -> Result<()> {
+fn wait_for_storage_alarm(pair: &Pair, side: Side, fault: &str) -> Result<()> {
     wait::until("the storage alarm to name the fault", || {
         let alarms = pair.wait_for_alarm(side, "storage")?;
         ensure!(alarms.iter().any(|it| it.contains(fault)), "{alarms:?}");
@@ -133,77 +135,79 @@ fn reports(pair: &Pair, side: Side, fault: &str) -> Result<()> {
     })
 }
 
-/// Checks that the pair is protected, and commits a new `tenant`.
-fn recovers(pair: &mut Pair, load: &Load, tenant: &str) -> Result<()> {
+/// Checks that the pair has recovered from a disk fault: it is protected, commits a new `tenant`, and has quarantined
+/// no store.
+fn check_recovery(pair: &mut Pair, load: &TrafficLoad, tenant: &str) -> Result<()> {
     let active = pair.wait_until_ready()?;
     pair.wait_for_verdict(active, "protected")?;
-    pair.commit(active, &pair.with_tenant(tenant)?)?
+    pair.commit(active, &pair.config_with_tenant(tenant)?)?
         .expect_exit(0, &[])?;
-    pair.wait_for_replication(load.sessions())?;
-    pair.kept_its_stores()?;
+    pair.wait_for_replication(load.session_count())?;
+    pair.expect_no_quarantine()?;
     load.wait_until_flowing()
 }
 
-fn turns_read_only(sandbox: &Sandbox, store: &str) -> Result<()> {
-    let (mut pair, _disk) = pair_on(sandbox, store)?;
-    let mut load = Load::start(&pair, 5)?;
+fn check_disk_turning_read_only(sandbox: &Sandbox, store: &str) -> Result<()> {
+    let (mut pair, _disk) = start_pair_with_store(sandbox, store)?;
+    let mut load = TrafficLoad::start(&pair, 5)?;
     for side in Side::BOTH {
-        let read_only = Disk::read_only(&data(&pair, side))?;
-        reports(&pair, side, READ_ONLY)?;
+        let read_only = TestFileSystem::read_only(&data_dir(&pair, side))?;
+        wait_for_storage_alarm(&pair, side, READ_ONLY_MESSAGE)?;
         pair.wait_for_verdict(side.other(), "no-quorum")?;
-        load.open(&pair, 5)?;
-        pair.wait_for_replication(load.sessions())?;
+        load.open_connections(&pair, 5)?;
+        pair.wait_for_replication(load.session_count())?;
         drop(read_only);
-        recovers(&mut pair, &load, &format!("repaired-{}", side.name()))?;
+        check_recovery(&mut pair, &load, &format!("repaired-{}", side.name()))?;
     }
     load.stop_and_verify()?;
 
     // The rebuilt store holds the last commit.
-    pair.kill(B)?;
-    pair.terminate(A)?;
-    pair.start(A)?;
+    pair.kill(NODE_B)?;
+    pair.terminate(NODE_A)?;
+    pair.start(NODE_A)?;
     pair.wait_until_active(Side::A)?;
     ensure!(pair.running_config(Side::A)?.contains("repaired-b"));
     Ok(())
 }
 
-fn a_read_only_node_serves_its_apis_and_keeps_its_store(sandbox: &Sandbox) -> Result<()> {
-    let _run = Disk::mount(Path::new("/run"))?;
-    let mut pair = api::start(sandbox, TANDEM, &[])?;
+fn node_on_a_read_only_disk_serves_its_apis_and_keeps_its_store(sandbox: &Sandbox) -> Result<()> {
+    let _run = TestFileSystem::mount(Path::new("/run"))?;
+    let mut pair = api::start_api_pair(sandbox, TANDEM_BINARY, &[])?;
     // Use the default socket, which is in the data directory.
     let (file, socket) = (
-        pair.home(B).join("node.toml"),
-        data(&pair, Side::B).join("tandem.sock"),
+        pair.member_dir(NODE_B).join("node.toml"),
+        data_dir(&pair, Side::B).join("tandem.sock"),
     );
     let text = std::fs::read_to_string(&file)?;
     std::fs::write(&file, text.replace("api-socket", "# api-socket"))?;
-    pair.kill(B)?;
-    std::fs::remove_file(pair.socket(Side::B))?;
-    std::os::unix::fs::symlink(&socket, pair.socket(Side::B))?;
-    std::fs::remove_file(api::certificate(&pair, Side::B).with_extension("pem"))?;
-    let read_only = Disk::read_only(&data(&pair, Side::B))?;
+    pair.kill(NODE_B)?;
+    std::fs::remove_file(pair.api_socket(Side::B))?;
+    std::os::unix::fs::symlink(&socket, pair.api_socket(Side::B))?;
+    std::fs::remove_file(api::certificate_path(&pair, Side::B).with_extension("pem"))?;
+    let read_only = TestFileSystem::read_only(&data_dir(&pair, Side::B))?;
 
-    // The first start leaves no record on the disk. That must not make the store look restored to the second.
+    // The first start writes nothing to the disk. The second start must not therefore treat the store as restored from
+    // a backup.
     for is_first in [true, false] {
-        pair.start(B)?;
+        pair.start(NODE_B)?;
         wait::until("the node to name the fault", || {
-            let ha = show::show(&socket, "ha")?;
-            ensure!(ha.to_string().contains(READ_ONLY), "{ha}");
+            let ha = show::show_json(&socket, "ha")?;
+            ensure!(ha.to_string().contains(READ_ONLY_MESSAGE), "{ha}");
             Ok(Some(()))
         })?;
         let listens = if is_first { 2 } else { 3 };
         wait::until_true("the HTTPS API to listen", || {
             Ok(pair
-                .log_tail(B, 10_000)
+                .log_tail(NODE_B, 10_000)
                 .matches("HTTPS API listening")
                 .count()
                 == listens)
         })?;
         if is_first {
-            ensure!(pair.terminate(B)?.success());
+            ensure!(pair.terminate(NODE_B)?.success());
         }
     }
-    pair.commit(Side::A, &pair.with_tenant("meanwhile")?)?
+    pair.commit(Side::A, &pair.config_with_tenant("meanwhile")?)?
         .expect_exit(0, &[])?;
 
     drop(read_only);
@@ -212,5 +216,5 @@ fn a_read_only_node_serves_its_apis_and_keeps_its_store(sandbox: &Sandbox) -> Re
     })?;
     pair.wait_until_ready()?;
     ensure!(pair.wait_for_same_config()?.contains("meanwhile"));
-    pair.kept_its_stores()
+    pair.expect_no_quarantine()
 }

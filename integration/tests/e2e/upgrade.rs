@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::release::{FIRST, Release, SECOND};
+use integration::release::{FIRST_RELEASE, Release, SECOND_RELEASE};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -15,62 +15,70 @@ use lab::traffic::{UdpProbe, unix_nanos};
 use serde_json::Value;
 use types::ClusterVersion;
 
-use crate::TANDEM;
-use crate::support::{ECHO_PORT, Load, USER};
+use crate::TANDEM_BINARY;
+use crate::support::{API_USER_SETTINGS, ECHO_PORT, TrafficLoad};
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected).slow(),
-    Case::new("from_3e872bf7_with_a_witness", |it| {
-        rolling_upgrade(it, FIRST, QuorumMode::Witness)
-    })
+    Case::new(
+        "upgrade_from_3e872bf7_with_a_witness_keeps_connections",
+        |it| check_rolling_upgrade(it, FIRST_RELEASE, QuorumMode::Witness),
+    )
     .slow()
     .exclusive(),
-    Case::new("from_3e872bf7_without_a_witness", |it| {
-        rolling_upgrade(it, FIRST, QuorumMode::Freeze)
-    })
+    Case::new(
+        "upgrade_from_3e872bf7_without_a_witness_keeps_connections",
+        |it| check_rolling_upgrade(it, FIRST_RELEASE, QuorumMode::Freeze),
+    )
     .slow()
     .exclusive(),
-    Case::new("from_dae33d6f_with_a_witness", |it| {
-        rolling_upgrade(it, SECOND, QuorumMode::Witness)
-    })
+    Case::new(
+        "upgrade_from_dae33d6f_with_a_witness_keeps_connections",
+        |it| check_rolling_upgrade(it, SECOND_RELEASE, QuorumMode::Witness),
+    )
     .slow()
     .exclusive(),
-    Case::new("from_dae33d6f_without_a_witness", |it| {
-        rolling_upgrade(it, SECOND, QuorumMode::Freeze)
-    })
+    Case::new(
+        "upgrade_from_dae33d6f_without_a_witness_keeps_connections",
+        |it| check_rolling_upgrade(it, SECOND_RELEASE, QuorumMode::Freeze),
+    )
     .slow()
     .exclusive(),
-    Case::new("from_3e872bf7_with_certificates", |it| {
-        with_certificates(it, FIRST)
+    Case::new("certificates_rotate_during_upgrade_from_3e872bf7", |it| {
+        check_certificate_rotation(it, FIRST_RELEASE)
     })
     .slow(),
-    Case::new("from_dae33d6f_with_certificates", |it| {
-        with_certificates(it, SECOND)
+    Case::new("certificates_rotate_during_upgrade_from_dae33d6f", |it| {
+        check_certificate_rotation(it, SECOND_RELEASE)
     })
     .slow(),
-    Case::new("node_a_is_killed_during_finalization", |it| {
-        killed(it, Member::Node(Side::A))
-    })
+    Case::new(
+        "upgrade_completes_if_node_a_is_killed_during_finalization",
+        |it| check_kill_during_finalize(it, Member::Node(Side::A)),
+    )
     .slow(),
-    Case::new("node_b_is_killed_during_finalization", |it| {
-        killed(it, Member::Node(Side::B))
-    })
+    Case::new(
+        "upgrade_completes_if_node_b_is_killed_during_finalization",
+        |it| check_kill_during_finalize(it, Member::Node(Side::B)),
+    )
     .slow(),
-    Case::new("the_witness_is_killed_during_finalization", |it| {
-        killed(it, Member::Witness)
-    })
+    Case::new(
+        "upgrade_completes_if_the_witness_is_killed_during_finalization",
+        |it| check_kill_during_finalize(it, Member::Witness),
+    )
     .slow(),
 ];
 
-pub(crate) const FINALIZE: &[&str] = &["cluster", "upgrade", "finalize"];
+pub(crate) const FINALIZE_ARGS: &[&str] = &["cluster", "upgrade", "finalize"];
 
-/// At the default advertisement interval, the hold time after startup outlasts the session sync.
+/// Checks that a restarted standby accepts a switchover as soon as the pair is protected, although its startup hold
+/// time outlasts the session sync.
 fn a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, active) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
             advertisement_ms: 1_000,
             ..PairOptions::default()
@@ -85,8 +93,12 @@ fn a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected(
         .expect_success("is active")
 }
 
-fn rolling_upgrade(sandbox: &Sandbox, release: Release, arbiter: QuorumMode) -> Result<()> {
-    let (mut pair, first, mut load) = released_pair(sandbox, release, arbiter)?;
+fn check_rolling_upgrade(
+    sandbox: &Sandbox,
+    release: Release,
+    quorum_mode: QuorumMode,
+) -> Result<()> {
+    let (mut pair, first, mut load) = start_pair_on_release(sandbox, release, quorum_mode)?;
     let second = first.other();
     let probe = UdpProbe::start(
         &pair.network.client,
@@ -95,46 +107,46 @@ fn rolling_upgrade(sandbox: &Sandbox, release: Release, arbiter: QuorumMode) -> 
     )?;
     let samples = wait::until("metric samples", || Ok(Some(metric_samples(&pair, first)?)))?;
 
-    if release == FIRST {
-        pair.run_cli(first, FINALIZE)?
+    if release == FIRST_RELEASE {
+        pair.run_cli(first, FINALIZE_ARGS)?
             .expect_exit(1, &["older build"])?;
     }
-    install(&mut pair, Member::Node(second), TANDEM, &mut load)?;
-    finalization_awaits(&pair, second, release, Member::Node(first))?;
+    restart_with_binary(&mut pair, Member::Node(second), TANDEM_BINARY, &mut load)?;
+    expect_finalize_blocked_by(&pair, second, release, Member::Node(first))?;
     switch_over(&mut pair, first, &mut load)?;
     pair.configure(second, &["tenant mixed-builds"])?;
     commit_version_15_setting(&pair, second, release)?;
 
     // Roll back, onto the store that the new build has written.
     switch_over(&mut pair, second, &mut load)?;
-    install(
+    restart_with_binary(
         &mut pair,
         Member::Node(second),
-        &release.program()?,
+        &release.binary_path()?,
         &mut load,
     )?;
     switch_over(&mut pair, first, &mut load)?;
     let records = pair.stored_records(second)?;
 
-    install(&mut pair, Member::Node(first), TANDEM, &mut load)?;
+    restart_with_binary(&mut pair, Member::Node(first), TANDEM_BINARY, &mut load)?;
     switch_over(&mut pair, second, &mut load)?;
-    install(&mut pair, Member::Node(second), TANDEM, &mut load)?;
-    if arbiter == QuorumMode::Witness {
-        finalization_awaits(&pair, first, release, Member::Witness)?;
-        install(&mut pair, Member::Witness, TANDEM, &mut load)?;
+    restart_with_binary(&mut pair, Member::Node(second), TANDEM_BINARY, &mut load)?;
+    if quorum_mode == QuorumMode::Witness {
+        expect_finalize_blocked_by(&pair, first, release, Member::Witness)?;
+        restart_with_binary(&mut pair, Member::Witness, TANDEM_BINARY, &mut load)?;
     }
-    pair.has_cluster_version(release.version)?;
-    pair.run_cli(first, FINALIZE)?
+    pair.wait_for_version(release.cluster_version)?;
+    pair.run_cli(first, FINALIZE_ARGS)?
         .expect_success("No upgrade is in progress")?;
     switch_over(&mut pair, first, &mut load)?;
 
     let end = unix_nanos();
     load.wait_until_flowing()?;
-    let report = probe.stop().window(0, end);
+    let report = probe.stop().report_between(0, end);
     println!("{} of {} probe packets lost", report.lost, report.sent);
     load.stop_and_verify()?;
 
-    cold_start(&mut pair, arbiter, &records)?;
+    check_cold_start(&mut pair, quorum_mode, &records)?;
     let after = metric_samples(&pair, first)?;
     ensure!(
         samples.iter().all(|it| after.contains(it)),
@@ -143,44 +155,49 @@ fn rolling_upgrade(sandbox: &Sandbox, release: Release, arbiter: QuorumMode) -> 
     Ok(())
 }
 
-/// Each node renews its certificate in a mixed pair, which then survives an upgrade and a rollback.
-fn with_certificates(sandbox: &Sandbox, release: Release) -> Result<()> {
-    let old = release.program()?;
+/// Checks that both nodes can rotate their certificates at each step of an upgrade from `release` and of a rollback.
+fn check_certificate_rotation(sandbox: &Sandbox, release: Release) -> Result<()> {
+    let old = release.binary_path()?;
     let mut pair = Pair::bootstrapped(sandbox, &old)?;
     pair.join_second_node()?;
-    let mut load = Load::start(&pair, 5)?;
+    let mut load = TrafficLoad::start(&pair, 5)?;
     for (side, program) in [
-        (Side::B, TANDEM),
-        (Side::A, TANDEM),
+        (Side::B, TANDEM_BINARY),
+        (Side::A, TANDEM_BINARY),
         (Side::B, old.as_str()),
     ] {
-        install(&mut pair, Member::Node(side), program, &mut load)?;
+        restart_with_binary(&mut pair, Member::Node(side), program, &mut load)?;
         for side in Side::BOTH {
             pair.run_cli(side, &["cluster", "rotate"])?
                 .expect_exit(0, &[])?;
         }
     }
-    settle(&mut pair, &mut load)?;
+    wait_until_healthy(&mut pair, &mut load)?;
     load.stop_and_verify()
 }
 
-/// Kills `victim` when the first member begins to store the new version.
-fn killed(sandbox: &Sandbox, victim: Member) -> Result<()> {
-    let (mut pair, active, mut load) = released_pair(sandbox, FIRST, QuorumMode::Witness)?;
+/// Kills `victim` as soon as any member stores the new cluster version, and checks that the upgrade can still be
+/// finalized.
+fn check_kill_during_finalize(sandbox: &Sandbox, victim: Member) -> Result<()> {
+    let (mut pair, active, mut load) =
+        start_pair_on_release(sandbox, FIRST_RELEASE, QuorumMode::Witness)?;
     let records = pair.stored_records(active)?;
     for member in Member::ALL {
-        install(&mut pair, member, TANDEM, &mut load)?;
+        restart_with_binary(&mut pair, member, TANDEM_BINARY, &mut load)?;
     }
-    let mut command = pair.client(FINALIZE);
+    let mut command = pair.cli_command(FINALIZE_ARGS);
     let mut client = command
         .arg("--socket")
-        .arg(pair.socket(Side::A))
+        .arg(pair.api_socket(Side::A))
         .stdout(Stdio::null())
         .spawn()?;
-    let markers = Member::ALL.map(|it| pair.home(it).join("data/control/cluster-version"));
-    let deadline = wait::now() + wait::WAIT_TIMEOUT;
+    let markers = Member::ALL.map(|it| pair.member_dir(it).join("data/control/cluster-version"));
+    let deadline = wait::monotonic_now() + wait::WAIT_TIMEOUT;
     while !markers.iter().any(|it| it.exists()) {
-        ensure!(wait::now() < deadline, "finalization did not begin");
+        ensure!(
+            wait::monotonic_now() < deadline,
+            "finalization did not begin"
+        );
         std::thread::sleep(Duration::from_micros(50));
     }
     pair.kill(victim)?;
@@ -188,73 +205,85 @@ fn killed(sandbox: &Sandbox, victim: Member) -> Result<()> {
     load.wait_until_flowing()?;
     pair.start(victim)?;
     let active = pair.wait_until_ready()?;
-    pair.run_cli(active, FINALIZE)?
+    pair.run_cli(active, FINALIZE_ARGS)?
         .expect_success("No upgrade is in progress")?;
     load.wait_until_flowing()?;
     load.stop_and_verify()?;
-    cold_start(&mut pair, QuorumMode::Witness, &records)
+    check_cold_start(&mut pair, QuorumMode::Witness, &records)
 }
 
-/// Finalization names the member that still runs `release`, unless that release has the newest version.
-fn finalization_awaits(pair: &Pair, side: Side, release: Release, old: Member) -> Result<()> {
-    let printed = pair.run_cli(side, FINALIZE)?;
-    if release.version == ClusterVersion::NEWEST {
+/// Checks that `cluster upgrade finalize` is refused and names the member `old`, which still runs `release`, unless
+/// that release has the newest cluster version.
+fn expect_finalize_blocked_by(
+    pair: &Pair,
+    side: Side,
+    release: Release,
+    old: Member,
+) -> Result<()> {
+    let printed = pair.run_cli(side, FINALIZE_ARGS)?;
+    if release.cluster_version == ClusterVersion::NEWEST {
         return printed.expect_success("No upgrade is in progress");
     }
     printed.expect_exit(1, &[&format!("upgrade member {}", old.name())])
 }
 
-/// A mixed cluster accepts a setting only if `release` supports it.
+/// Commits a setting of cluster version 15 in a mixed-version cluster, and checks that it is accepted only if `release`
+/// supports it.
 fn commit_version_15_setting(pair: &Pair, side: Side, release: Release) -> Result<()> {
     let setting = "config authority router pair sessions max-sessions 5000";
     let printed = pair.run_cli(side, &["shell", setting, "commit"])?;
-    if release.version < ClusterVersion::V15 {
+    if release.cluster_version < ClusterVersion::V15 {
         return printed.expect_exit(1, &["needs cluster version 15"]);
     }
     printed.expect_success("is committed")
 }
 
-fn released_pair(
+fn start_pair_on_release(
     sandbox: &Sandbox,
     release: Release,
     quorum_mode: QuorumMode,
-) -> Result<(Pair, Side, Load)> {
+) -> Result<(Pair, Side, TrafficLoad)> {
     let (mut pair, active) = Pair::start_all(
         sandbox,
-        &release.program()?,
+        &release.binary_path()?,
         PairOptions {
             quorum_mode,
             ..PairOptions::default()
         },
     )?;
-    pair.configure(active, USER)?;
-    pair.use_program(TANDEM);
-    let load = Load::start(&pair, 20)?;
-    pair.wait_for_replication(load.sessions())?;
+    pair.configure(active, API_USER_SETTINGS)?;
+    pair.use_program(TANDEM_BINARY);
+    let load = TrafficLoad::start(&pair, 20)?;
+    pair.wait_for_replication(load.session_count())?;
     Ok((pair, active, load))
 }
 
 /// Restarts `member` with another binary.
-fn install(pair: &mut Pair, member: Member, program: &str, load: &mut Load) -> Result<()> {
+fn restart_with_binary(
+    pair: &mut Pair,
+    member: Member,
+    program: &str,
+    load: &mut TrafficLoad,
+) -> Result<()> {
     pair.terminate(member)?;
     pair.start_with_command(member, Command::new(program))?;
     wait::until_true("the member to listen", || {
         Ok(member != Member::Witness || pair.log_tail(member, 1).contains("witness votes"))
     })?;
-    settle(pair, load)
+    wait_until_healthy(pair, load)
 }
 
-fn switch_over(pair: &mut Pair, active: Side, load: &mut Load) -> Result<()> {
+fn switch_over(pair: &mut Pair, active: Side, load: &mut TrafficLoad) -> Result<()> {
     pair.run_cli(active, &["request", "ha", "switchover"])?
         .expect_exit(0, &[])?;
-    settle(pair, load)
+    wait_until_healthy(pair, load)
 }
 
 /// Waits for a protected pair, and checks that old connections work and new ones replicate.
-fn settle(pair: &mut Pair, load: &mut Load) -> Result<()> {
+fn wait_until_healthy(pair: &mut Pair, load: &mut TrafficLoad) -> Result<()> {
     pair.wait_until_ready()?;
-    load.open(pair, 2)?;
-    pair.wait_for_replication(load.sessions())?;
+    load.open_connections(pair, 2)?;
+    pair.wait_for_replication(load.session_count())?;
     for side in Side::BOTH {
         pair.wait_for_verdict(side, "protected")?;
     }
@@ -262,17 +291,21 @@ fn settle(pair: &mut Pair, load: &mut Load) -> Result<()> {
 }
 
 /// Kills all members of a finalized cluster, starts them, and checks what they have stored.
-pub(crate) fn cold_start(pair: &mut Pair, arbiter: QuorumMode, records: &[Value]) -> Result<()> {
-    for member in arbiter.members() {
+pub(crate) fn check_cold_start(
+    pair: &mut Pair,
+    quorum_mode: QuorumMode,
+    records: &[Value],
+) -> Result<()> {
+    for member in quorum_mode.members() {
         pair.kill(*member)?;
     }
-    for member in arbiter.members() {
+    for member in quorum_mode.members() {
         pair.start(*member)?;
     }
     pair.wait_until_ready()?;
-    pair.kept_its_stores()?;
-    pair.has_cluster_version(ClusterVersion::NEWEST)?;
-    pair.has_records(records)
+    pair.expect_no_quarantine()?;
+    pair.wait_for_version(ClusterVersion::NEWEST)?;
+    pair.wait_for_records(records)
 }
 
 fn metric_samples(pair: &Pair, side: Side) -> Result<Vec<Value>> {
@@ -280,7 +313,7 @@ fn metric_samples(pair: &Pair, side: Side) -> Result<Vec<Value>> {
         "stats ha node active --since 10m --points 2000 --node {}",
         side.name()
     );
-    let series = pair.list(side, &view, "series")?;
+    let series = pair.show_list(side, &view, "series")?;
     let points = series.first().and_then(|it| it.get("points")?.as_array());
     points
         .filter(|it| !it.is_empty())

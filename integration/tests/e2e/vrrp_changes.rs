@@ -4,42 +4,42 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::reply::{list, number, string_field};
-use integration::sockets::{connect, listener, transfer_bulk};
+use integration::reply::{array_field, string_field, u64_field};
+use integration::sockets::{connect_tcp, listen_tcp, transfer_bulk};
 use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
 use lab::Trunk;
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::{Change, UnknownUnicast};
-use lab::link::{Cut, PortConfig};
+use lab::host::{NetChange, UnknownUnicast};
+use lab::link::{LinkFault, PortConfig};
 use lab::sandbox::Sandbox;
 use lab::topology::GroupLayout;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, default_prefix, net};
 use serde_json::Value;
 
-use crate::TANDEM;
-use crate::support::Load;
+use crate::TANDEM_BINARY;
+use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(settings_and_members_change_without_a_failover),
-    case!(an_uplink_without_own_addresses_follows_its_group),
-    case!(one_tagged_election_moves_200_vlans),
-    case!(an_interface_moves_to_a_group_on_the_other_node),
+    case!(vrrp_settings_and_group_members_change_without_a_failover),
+    case!(uplink_without_per_node_addresses_fails_over_with_its_group),
+    case!(vrrp_on_one_tagged_vlan_fails_over_all_200_vlans),
+    case!(interface_moves_between_redundancy_groups_without_a_failover),
 ];
 
-/// A third shared device.
-const DMZ: &str = "D dmz interface-name dmz0
+/// The configuration of a third VRRP interface, `dmz`, on both nodes, in the shorthand of `commit_on_both_nodes`.
+const DMZ_CONFIG: &str = "D dmz interface-name dmz0
     D dmz vrrp enabled true
     D dmz vrrp vrid 20
     D dmz network-interface dmz address 198.51.100.1 prefix-length 24
     D dmz network-interface dmz address 198.51.100.1 utility-ip-address 198.51.100.1#
     D dmz network-interface dmz address 2001:db8:3::1 prefix-length 64";
 
-fn start(sandbox: &Sandbox) -> Result<(Pair, Side)> {
+fn start_pair_with_dmz(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     let (pair, active) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
             advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
             ..PairOptions::default()
@@ -50,8 +50,8 @@ fn start(sandbox: &Sandbox) -> Result<(Pair, Side)> {
 }
 
 fn add_dmz_devices(pair: &Pair) -> Result<()> {
-    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
-    pair.network.switch.bridge("dmz")?;
+    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.network.switch.add_bridge("dmz")?;
     for side in Side::BOTH {
         pair.network.switch.connect(
             &pair.network.node(side).host,
@@ -64,8 +64,9 @@ fn add_dmz_devices(pair: &Pair) -> Result<()> {
     Ok(())
 }
 
-/// Commits `lines` for both nodes. `D` is a device-interface, `G` a redundancy-group, `@` the node's name and `#` its number.
-fn commit(pair: &Pair, lines: &str) -> Result<()> {
+/// Commits the configuration `lines` once per node. `D` stands for a device-interface path, `G` for a redundancy-group
+/// path, `@` for the node's name and `#` for its number.
+fn commit_on_both_nodes(pair: &Pair, lines: &str) -> Result<()> {
     let text = lines
         .replace(
             "D ",
@@ -74,7 +75,7 @@ fn commit(pair: &Pair, lines: &str) -> Result<()> {
         .replace("G ", "config authority router pair redundancy-group ");
     let both = Side::BOTH.map(|side| {
         text.replace('@', side.name())
-            .replace('#', &side.number().to_string())
+            .replace('#', &side.member_id().to_string())
     });
     let words: Vec<_> = ["shell"]
         .into_iter()
@@ -88,15 +89,15 @@ fn commit(pair: &Pair, lines: &str) -> Result<()> {
     Ok(())
 }
 
-/// Waits until `side` has `count` virtual routers that match.
-fn has_routers(
+/// Waits until exactly `count` virtual routers in `show vrrp` on `side` satisfy `matches`.
+fn wait_for_routers(
     pair: &Pair,
     side: Side,
     count: usize,
     matches: impl Fn(&Value) -> bool,
 ) -> Result<()> {
     wait::until("the virtual routers", || {
-        let routers = pair.list(side, "vrrp", "virtual_routers")?;
+        let routers = pair.show_list(side, "vrrp", "virtual_routers")?;
         ensure!(
             routers.iter().filter(|it| matches(it)).count() == count,
             "{routers:?}"
@@ -105,18 +106,22 @@ fn has_routers(
     })
 }
 
-fn hears(router: &Value) -> bool {
-    string_field(router, "state") == "backup" && number(router, "adverts_received") > 0
+fn is_backup_with_adverts(router: &Value) -> bool {
+    string_field(router, "state") == "backup" && u64_field(router, "adverts_received") > 0
 }
 
-fn takeovers(pair: &Pair) -> Result<usize> {
-    Ok(pair.ha(Side::A)?.failovers.len() + pair.ha(Side::B)?.failovers.len())
+fn takeover_count(pair: &Pair) -> Result<usize> {
+    Ok(pair.ha_status(Side::A)?.failovers.len() + pair.ha_status(Side::B)?.failovers.len())
 }
 
-fn settings_and_members_change_without_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start(sandbox)?;
-    let (standby, before, load) = (active.other(), takeovers(&pair)?, Load::start(&pair, 10)?);
-    commit(
+fn vrrp_settings_and_group_members_change_without_a_failover(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = start_pair_with_dmz(sandbox)?;
+    let (standby, before, load) = (
+        active.other(),
+        takeover_count(&pair)?,
+        TrafficLoad::start(&pair, 10)?,
+    );
+    commit_on_both_nodes(
         &pair,
         "D lan vrrp vrid 20
         D lan vrrp priority 100
@@ -124,61 +129,66 @@ fn settings_and_members_change_without_a_failover(sandbox: &Sandbox) -> Result<(
         D lan vrrp advertisement-interval 1000
         D wan vrrp advertisement-interval 1000",
     )?;
-    has_routers(&pair, standby, 4, |it| {
-        hears(it) && number(it, "vrid") == 20 && number(it, "interval_ms") == 1_000
+    wait_for_routers(&pair, standby, 4, |it| {
+        is_backup_with_adverts(it)
+            && u64_field(it, "vrid") == 20
+            && u64_field(it, "interval_ms") == 1_000
     })?;
-    has_routers(&pair, Side::A, 4, |it| {
-        number(it, "priority_effective") == 100
+    wait_for_routers(&pair, Side::A, 4, |it| {
+        u64_field(it, "priority_effective") == 100
     })?;
     load.wait_until_flowing()?;
-    commit(&pair, &format!("{DMZ}\nG pair member @ dmz"))?;
-    has_routers(&pair, standby, 6, hears)?;
-    commit(&pair, "delete D dmz\ndelete G pair member @ dmz")?;
+    commit_on_both_nodes(&pair, &format!("{DMZ_CONFIG}\nG pair member @ dmz"))?;
+    wait_for_routers(&pair, standby, 6, is_backup_with_adverts)?;
+    commit_on_both_nodes(&pair, "delete D dmz\ndelete G pair member @ dmz")?;
     for side in Side::BOTH {
-        has_routers(&pair, side, 4, |_| true)?;
+        wait_for_routers(&pair, side, 4, |_| true)?;
     }
     ensure!(
-        pair.wait_until_ready()? == active && takeovers(&pair)? == before,
+        pair.wait_until_ready()? == active && takeover_count(&pair)? == before,
         "the role has moved"
     );
-    pair.wait_for_replication(load.sessions())?;
-    pair.fail(active)?;
+    pair.wait_for_replication(load.session_count())?;
+    pair.power_off(active)?;
     pair.wait_until_active(standby)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
-fn an_uplink_without_own_addresses_follows_its_group(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start(sandbox)?;
-    commit(
+fn uplink_without_per_node_addresses_fails_over_with_its_group(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = start_pair_with_dmz(sandbox)?;
+    commit_on_both_nodes(
         &pair,
         "delete D wan network-interface wan address 2001:db8:2::1
         delete D wan network-interface wan address 203.0.113.1 utility-ip-address",
     )?;
-    let load = Load::start(&pair, 10)?;
+    let load = TrafficLoad::start(&pair, 10)?;
     // Long enough for missing advertisements to fail a check.
     pair.expect_no_failover(active, Duration::from_secs(3))?;
-    has_routers(&pair, active, 1, |it| {
-        string_field(it, "device") == "wan0" && number(it, "adverts_sent") == 0
+    wait_for_routers(&pair, active, 1, |it| {
+        string_field(it, "device") == "wan0" && u64_field(it, "adverts_sent") == 0
     })?;
     wait::until_true("the verdict", || {
         Ok(string_field(&pair.show(active.other(), "ha")?, "verdict") == "protected")
     })?;
-    pair.wait_for_replication(load.sessions())?;
-    pair.network
-        .cut(active, &pair.network.node(active).wan, Cut::Carrier)?;
+    pair.wait_for_replication(load.session_count())?;
+    pair.network.cut(
+        active,
+        &pair.network.node(active).wan,
+        LinkFault::CarrierLoss,
+    )?;
     pair.wait_until_active(active.other())?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
-fn one_tagged_election_moves_200_vlans(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start(sandbox)?;
+fn vrrp_on_one_tagged_vlan_fails_over_all_200_vlans(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = start_pair_with_dmz(sandbox)?;
     let trunk = Trunk::new(&pair.network.switch, "lan", &[200])?;
     let host = trunk.host(&pair.network.switch, "tagged", 200)?;
     host.apply(&[
-        Change::Address("lan0", net(Ipv4Addr::new(198, 19, 200, 100), 24)),
-        Change::Route {
+        NetChange::Address("lan0", net(Ipv4Addr::new(198, 19, 200, 100), 24)),
+        NetChange::Route {
             to: default_prefix(),
             via: [198, 19, 200, 1].into(),
         },
@@ -195,14 +205,14 @@ fn one_tagged_election_moves_200_vlans(sandbox: &Sandbox) -> Result<()> {
         G pair bfd desired-tx-interval 300"
             .to_owned(),
     );
-    commit(&pair, &lines.join("\n"))?;
-    has_routers(&pair, active.other(), 1, |it| {
-        hears(it) && string_field(it, "interface") == "v7"
+    commit_on_both_nodes(&pair, &lines.join("\n"))?;
+    wait_for_routers(&pair, active.other(), 1, |it| {
+        is_backup_with_adverts(it) && string_field(it, "interface") == "v7"
     })?;
     wait::until("the tracked host and BFD", || {
-        let groups = pair.list(active.other(), "redundancy-groups", "groups")?;
-        let tracked = groups.iter().flat_map(|it| list(it, "tracked"));
-        let answering: Vec<_> = tracked.filter(|it| number(it, "answered") > 0).collect();
+        let groups = pair.show_list(active.other(), "redundancy-groups", "groups")?;
+        let tracked = groups.iter().flat_map(|it| array_field(it, "tracked"));
+        let answering: Vec<_> = tracked.filter(|it| u64_field(it, "answered") > 0).collect();
         let with_bfd = answering.iter().filter(|it| {
             it.get("bfd")
                 .is_some_and(|bfd| string_field(bfd, "state") == "up")
@@ -210,21 +220,21 @@ fn one_tagged_election_moves_200_vlans(sandbox: &Sandbox) -> Result<()> {
         ensure!((answering.len(), with_bfd.count()) == (3, 2), "{groups:?}");
         Ok(Some(()))
     })?;
-    let listener = listener(&pair.network.server, SERVER.into())?;
-    let mut client = connect(&host, listener.local_addr()?)?;
+    let listener = listen_tcp(&pair.network.server, SERVER.into())?;
+    let mut client = connect_tcp(&host, listener.local_addr()?)?;
     let (mut server, _) = listener.accept()?;
     server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
     pair.wait_for_replication(1)?;
-    pair.fail(active)?;
+    pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
     transfer_bulk(&mut client, &mut server)
 }
 
-fn an_interface_moves_to_a_group_on_the_other_node(sandbox: &Sandbox) -> Result<()> {
+fn interface_moves_between_redundancy_groups_without_a_failover(sandbox: &Sandbox) -> Result<()> {
     let mut pair = Pair::prepare(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
             groups: GroupLayout::PerInterface,
             ..PairOptions::default()
@@ -234,21 +244,23 @@ fn an_interface_moves_to_a_group_on_the_other_node(sandbox: &Sandbox) -> Result<
         pair.start(member)?;
     }
     for (side, device) in [(Side::B, "lan0"), (Side::A, "wan0")] {
-        has_routers(&pair, side, 2, |it| {
-            hears(it) && string_field(it, "device") == device
+        wait_for_routers(&pair, side, 2, |it| {
+            is_backup_with_adverts(it) && string_field(it, "device") == device
         })?;
     }
     add_dmz_devices(&pair)?;
-    let (before, load) = (takeovers(&pair)?, Load::start(&pair, 10)?);
-    let on_dmz = |it: &Value| hears(it) && string_field(it, "device") == "dmz0";
-    commit(
+    let (before, load) = (takeover_count(&pair)?, TrafficLoad::start(&pair, 10)?);
+    let on_dmz = |it: &Value| is_backup_with_adverts(it) && string_field(it, "device") == "dmz0";
+    commit_on_both_nodes(
         &pair,
-        &format!("{DMZ}\nG lan member @ dmz\nD lan vrrp priority 100\nD wan vrrp priority 100"),
+        &format!(
+            "{DMZ_CONFIG}\nG lan member @ dmz\nD lan vrrp priority 100\nD wan vrrp priority 100"
+        ),
     )?;
-    has_routers(&pair, Side::B, 2, on_dmz)?;
-    commit(&pair, "delete G lan member @ dmz\nG wan member @ dmz")?;
-    has_routers(&pair, Side::A, 2, on_dmz)?;
+    wait_for_routers(&pair, Side::B, 2, on_dmz)?;
+    commit_on_both_nodes(&pair, "delete G lan member @ dmz\nG wan member @ dmz")?;
+    wait_for_routers(&pair, Side::A, 2, on_dmz)?;
     load.wait_until_flowing()?;
-    ensure!(takeovers(&pair)? == before, "a role has moved");
+    ensure!(takeover_count(&pair)? == before, "a role has moved");
     load.stop_and_verify()
 }

@@ -11,7 +11,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde_json::json;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[case!(
     websocket_client_recovers_after_one_node_fails_and_restarts_after_both
@@ -28,22 +28,22 @@ fn websocket_client_recovers_after_one_node_fails_and_restarts_after_both(
         "api-key k scope config-read",
         &format!("api-key k key-hash {hash}"),
     ];
-    let mut pair = api::start(
+    let mut pair = api::start_api_pair(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         &lines.map(|it| format!("access-management {it}")),
     )?;
     // Either may have won the first election.
     let first = pair.wait_until_ready()?;
     let tls = tls_config_trusting_nodes(&pair)?;
     let (url, wanted) = (
-        format!("wss://{}:{}/api/v1/ws", first.ha0(), api::PORT),
+        format!("wss://{}:{}/api/v1/ws", first.ha0_address(), api::API_PORT),
         json!([{ "channel": "config" }]),
     );
     let mut unauthenticated =
-        Follower::new(Client::new(&url, "guessed", wanted.clone(), tls.clone()))?;
+        TestClient::new(Client::new(&url, "guessed", wanted.clone(), tls.clone()))?;
     let refusal = unauthenticated
-        .next(&pair)
+        .next_event(&pair)
         .err()
         .and_then(|error| error.downcast::<Ended>().ok());
     ensure!(
@@ -52,19 +52,19 @@ fn websocket_client_recovers_after_one_node_fails_and_restarts_after_both(
     );
 
     let client = || Client::new(&url, &key, wanted.clone(), tls.clone());
-    let mut follower = Follower::new(client())?;
+    let mut follower = TestClient::new(client())?;
     ensure!(follower.expect_new_session(&pair)? == first.name());
     check_recovery_after_switchovers(&pair, &mut follower, first)?;
     for (revision, side) in [(2, first), (3, first.other())] {
         wait::until_true("the other node to have the session", || {
             is_session_replicated(&pair, side)
         })?;
-        pair.fail(side)?;
+        pair.power_off(side)?;
         let tenant = format!("config authority tenant t{revision}");
         wait::until_true("a commit", || {
             Ok(pair
                 .run_cli(side.other(), &["shell", &tenant, "commit"])?
-                .exit
+                .exit_code
                 == Some(0))
         })?;
         follower.expect_recovery(&pair, side.other(), revision)?;
@@ -73,13 +73,13 @@ fn websocket_client_recovers_after_one_node_fails_and_restarts_after_both(
         pair.wait_until_ready()?;
     }
     check_new_session_after_full_restart(&mut pair, &mut follower)?;
-    check_failover_without_recovery(&mut pair, Follower::new(client())?, first)
+    check_failover_without_recovery(&mut pair, TestClient::new(client())?, first)
 }
 
 /// Switches over from the `active` node and back, and checks that the client recovers its session each time.
 fn check_recovery_after_switchovers(
     pair: &Pair,
-    follower: &mut Follower,
+    follower: &mut TestClient,
     active: Side,
 ) -> Result<()> {
     for side in [active, active.other()] {
@@ -89,12 +89,13 @@ fn check_recovery_after_switchovers(
         // On a busy machine, the switchover may complete after the command has timed out.
         wait::until_true("a switchover", || {
             let output = pair.run_cli(side, &["request", "ha", "switchover", "--force"])?;
-            let has_moved = output.exit == Some(0) || pair.ha(side.other())?.is_active();
+            let has_moved =
+                output.exit_code == Some(0) || pair.ha_status(side.other())?.is_active();
             ensure!(has_moved, "node {} says: {}", side.name(), output.text);
             Ok(true)
         })?;
         loop {
-            match follower.next(pair)? {
+            match follower.next_event(pair)? {
                 News::Recovered { node, .. } if node == side.other().name() => break,
                 News::Event(_) => {}
                 news @ (News::Recovered { .. } | News::Begun { .. }) => {
@@ -116,7 +117,7 @@ fn is_session_replicated(pair: &Pair, side: Side) -> Result<bool> {
 }
 
 /// Restarts both nodes, which loses the in-memory session, and checks that the client starts a new one.
-fn check_new_session_after_full_restart(pair: &mut Pair, follower: &mut Follower) -> Result<()> {
+fn check_new_session_after_full_restart(pair: &mut Pair, follower: &mut TestClient) -> Result<()> {
     let nodes = Side::BOTH.map(Member::Node);
     nodes.into_iter().try_for_each(|node| pair.kill(node))?;
     nodes.into_iter().try_for_each(|node| pair.start(node))?;
@@ -126,12 +127,12 @@ fn check_new_session_after_full_restart(pair: &mut Pair, follower: &mut Follower
 
 fn check_failover_without_recovery(
     pair: &mut Pair,
-    mut follower: Follower,
+    mut follower: TestClient,
     first: Side,
 ) -> Result<()> {
     let off = "config authority router pair system api session-recovery false";
     wait::until_true("a commit", || {
-        Ok(pair.run_cli(first, &["shell", off, "commit"])?.exit == Some(0))
+        Ok(pair.run_cli(first, &["shell", off, "commit"])?.exit_code == Some(0))
     })?;
     // Restart the node, so that the setting applies from its first client on.
     pair.kill(Member::Node(first))?;
@@ -147,7 +148,9 @@ fn check_failover_without_recovery(
 fn tls_config_trusting_nodes(pair: &Pair) -> Result<rustls::ClientConfig> {
     let mut roots = rustls::RootCertStore::empty();
     for side in Side::BOTH {
-        roots.add(CertificateDer::from_pem_file(api::certificate(pair, side))?)?;
+        roots.add(CertificateDer::from_pem_file(api::certificate_path(
+            pair, side,
+        ))?)?;
     }
     Ok(rustls::ClientConfig::builder()
         .with_root_certificates(roots)
@@ -155,9 +158,9 @@ fn tls_config_trusting_nodes(pair: &Pair) -> Result<rustls::ClientConfig> {
 }
 
 /// The WebSocket client under test, running on the witness's host.
-struct Follower(tokio::runtime::Runtime, Client);
+struct TestClient(tokio::runtime::Runtime, Client);
 
-impl Follower {
+impl TestClient {
     fn new(client: Client) -> Result<Self> {
         Ok(Self(
             tokio::runtime::Builder::new_current_thread()
@@ -167,7 +170,7 @@ impl Follower {
         ))
     }
 
-    fn next(&mut self, pair: &Pair) -> Result<News> {
+    fn next_event(&mut self, pair: &Pair) -> Result<News> {
         let Self(runtime, client) = self;
         Ok(pair.network.witness.run(|| {
             runtime
@@ -178,13 +181,15 @@ impl Follower {
     /// Reads until a new session has delivered its snapshot, and returns the name of the serving node.
     fn expect_new_session(&mut self, pair: &Pair) -> Result<String> {
         let node = loop {
-            match self.next(pair)? {
+            match self.next_event(pair)? {
                 News::Begun { node } => break node,
                 News::Recovered { .. } => bail!("nobody can have had the session"),
                 News::Event(_) => {}
             }
         };
-        while !matches!(self.next(pair)?, News::Event(event) if event.get("snapshot").is_some()) {}
+        while !matches!(self.next_event(pair)?, News::Event(event) if event.get("snapshot").is_some())
+        {
+        }
         Ok(node)
     }
 
@@ -192,7 +197,7 @@ impl Follower {
     fn expect_recovery(&mut self, pair: &Pair, side: Side, revision: u64) -> Result<()> {
         let (mut is_back, mut received) = (false, 0);
         while !is_back || received == 0 {
-            match self.next(pair)? {
+            match self.next_event(pair)? {
                 News::Begun { .. } => bail!("the session was lost"),
                 News::Recovered { node, .. } => is_back = node == side.name(),
                 News::Event(event) => {

@@ -23,49 +23,52 @@ use self::client::{
     the_wan_lease_survives_a_failover_and_a_cold_start,
 };
 use self::clocks::{
-    an_expired_copy_of_the_wan_lease_keeps_its_sessions, clock_steps_change_no_lease,
+    sessions_survive_takeover_with_an_expired_copy_of_the_wan_lease,
+    wall_clock_steps_do_not_change_remaining_lease_times,
 };
 use self::daemons::{
-    a_crash_loop_is_a_steady_fault, a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported,
-    dns_outlasts_the_lease_that_named_the_resolver,
+    a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported,
+    dns_keeps_using_the_learned_resolver_after_the_wan_lease_expires,
+    dnsmasq_crash_loop_is_reported_as_one_continuous_fault,
 };
-use self::options::a_server_without_dnsmasq_sends_every_kind_of_option;
+use self::options::dhcp_server_sends_every_option_type_without_dnsmasq;
 use self::programs::Dhclient;
 use self::server::{
     a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts,
-    a_node_with_an_old_or_damaged_file_leases_no_address_twice, leases_and_dns_survive_a_failover,
-    the_relay_works_on_both_nodes, two_active_nodes_lease_no_address_twice,
+    dhcp_relay_works_before_and_after_a_failover, dual_active_nodes_never_lease_the_same_address,
+    leases_and_dns_survive_a_failover, outdated_or_damaged_lease_file_causes_no_duplicate_lease,
 };
 use self::storage::{
-    a_rebuilt_pair_renews_old_leases_and_offers_other_addresses, full_disks_stop_no_lease,
+    dhcp_keeps_leasing_addresses_when_both_disks_are_full,
+    pair_with_lost_lease_files_renews_old_leases_without_duplicates,
 };
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(leases_and_dns_survive_a_failover),
-    case!(a_server_without_dnsmasq_sends_every_kind_of_option),
-    case!(two_active_nodes_lease_no_address_twice),
-    case!(a_node_with_an_old_or_damaged_file_leases_no_address_twice),
+    case!(dhcp_server_sends_every_option_type_without_dnsmasq),
+    case!(dual_active_nodes_never_lease_the_same_address),
+    case!(outdated_or_damaged_lease_file_causes_no_duplicate_lease),
     case!(a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts),
-    case!(the_relay_works_on_both_nodes),
+    case!(dhcp_relay_works_before_and_after_a_failover),
     case!(the_wan_lease_survives_a_failover_and_a_cold_start),
     case!(a_colliding_lease_is_refused_and_a_new_address_is_applied),
-    case!(clock_steps_change_no_lease),
-    case!(an_expired_copy_of_the_wan_lease_keeps_its_sessions).slow(),
+    case!(wall_clock_steps_do_not_change_remaining_lease_times),
+    case!(sessions_survive_takeover_with_an_expired_copy_of_the_wan_lease).slow(),
     case!(a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported),
-    case!(a_crash_loop_is_a_steady_fault).slow(),
-    case!(dns_outlasts_the_lease_that_named_the_resolver).slow(),
-    case!(full_disks_stop_no_lease),
-    case!(a_rebuilt_pair_renews_old_leases_and_offers_other_addresses),
+    case!(dnsmasq_crash_loop_is_reported_as_one_continuous_fault).slow(),
+    case!(dns_keeps_using_the_learned_resolver_after_the_wan_lease_expires).slow(),
+    case!(dhcp_keeps_leasing_addresses_when_both_disks_are_full),
+    case!(pair_with_lost_lease_files_renews_old_leases_without_duplicates),
 ];
 
-const MEMBERS: [Member; 3] = [
+const ALL_MEMBERS: [Member; 3] = [
     Member::Node(Side::A),
     Member::Node(Side::B),
     Member::Witness,
 ];
 
-const BASE: &str = "\
+const BASE_CONFIG: &str = "\
 name lab
 tenant lan name lan
 service internet address 0.0.0.0/0
@@ -88,9 +91,10 @@ router pair node b mirror a
 router pair node b device-interface lan network-interface lan address 192.0.2.1 utility-ip-address 192.0.2.3
 ";
 
-/// The base configuration and `lines`, with the words in capitals expanded.
-fn configuration(lines: &str) -> String {
-    let text: String = BASE
+/// The base configuration followed by `lines`, with `SERVER`, `LAN`, `WAN` and `DEVICE` expanded to configuration
+/// paths.
+fn expand_config(lines: &str) -> String {
+    let text: String = BASE_CONFIG
         .lines()
         .chain(lines.lines())
         .flat_map(|line| ["config authority ", line, "\n"])
@@ -101,42 +105,42 @@ fn configuration(lines: &str) -> String {
         .replace("DEVICE", "router pair node a device-interface")
 }
 
-fn start(sandbox: &Sandbox, lines: &str) -> Result<(Pair, Side)> {
-    let mut pair = prepare(sandbox, lines, "")?;
-    launch(&mut pair)?;
+fn start_pair(sandbox: &Sandbox, lines: &str) -> Result<(Pair, Side)> {
+    let mut pair = prepare_pair(sandbox, lines, "")?;
+    start_members(&mut pair)?;
     let active = pair.wait_until_ready()?;
     Ok((pair, active))
 }
 
 /// Starts all members, without waiting for them.
-fn launch(pair: &mut Pair) -> Result<()> {
-    MEMBERS.into_iter().try_for_each(|it| pair.start(it))
+fn start_members(pair: &mut Pair) -> Result<()> {
+    ALL_MEMBERS.into_iter().try_for_each(|it| pair.start(it))
 }
 
 /// The binary under test.
-fn program() -> String {
-    std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM.to_owned())
+fn binary_under_test() -> String {
+    std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM_BINARY.to_owned())
 }
 
-/// Prepares a pair whose nodes have the additional `keys` in `node.toml`.
-fn prepare(sandbox: &Sandbox, lines: &str, keys: &str) -> Result<Pair> {
+/// Prepares a pair with the additional configuration `lines`, and the additional `keys` in each node's `node.toml`.
+fn prepare_pair(sandbox: &Sandbox, lines: &str, keys: &str) -> Result<Pair> {
     let edit = |name: &str, text: &str| match name {
-        "site.conf" => configuration(lines),
+        "site.conf" => expand_config(lines),
         "node.toml" if text.contains("configuration =") => [keys, text].concat(),
         _ => text.to_owned(),
     };
     Pair::prepare(
         sandbox,
-        &program(),
+        &binary_under_test(),
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )
 }
 
-/// A new host on `bridge` that runs dhclient.
-fn join(pair: &Pair, bridge: &str, name: &str) -> Result<(Dhclient, Host)> {
+/// Creates the host `name` on `bridge`, and starts dhclient on it.
+fn add_dhcp_client(pair: &Pair, bridge: &str, name: &str) -> Result<(Dhclient, Host)> {
     let host = Host::new(name)?;
     pair.network
         .switch
@@ -145,7 +149,7 @@ fn join(pair: &Pair, bridge: &str, name: &str) -> Result<(Dhclient, Host)> {
 }
 
 /// Waits until the JSON of a node's `view` contains `text`.
-fn shows(pair: &Pair, side: Side, view: &str, text: &str) -> Result<()> {
+fn wait_for_show_text(pair: &Pair, side: Side, view: &str, text: &str) -> Result<()> {
     wait::until_true(text, || {
         let reply = pair.show(side, view)?.to_string();
         ensure!(reply.contains(text), "{reply}");
@@ -154,9 +158,9 @@ fn shows(pair: &Pair, side: Side, view: &str, text: &str) -> Result<()> {
 }
 
 /// The addresses in a node's list of leases.
-fn leased(pair: &Pair, side: Side) -> Result<Vec<String>> {
+fn leased_addresses(pair: &Pair, side: Side) -> Result<Vec<String>> {
     Ok(pair
-        .list(side, "dhcp", "leases")?
+        .show_list(side, "dhcp", "leases")?
         .iter()
         .map(|it| string_field(it, "address"))
         .collect())

@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
-use integration::reply::{list, string_field};
+use integration::reply::{array_field, string_field};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -11,17 +11,18 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(the_printed_commands_repair_device_faults),
-    case!(ports_are_open_until_the_sysctl_file_applies),
+    case!(commands_suggested_by_doctor_repair_device_faults),
+    case!(doctor_warns_of_open_interfaces_until_the_sysctl_file_is_applied),
     case!(each_host_fault_is_reported_with_a_fix),
     case!(a_running_pair_reports_a_blocked_virtual_mac),
 ];
 
-/// Hides the machine's own services and network configuration, in a new mount namespace.
-const PRELUDE: &str = r#"
+/// Shell code run before each fault script in a new mount namespace. It hides the machine's own services and network
+/// configuration.
+const SCRIPT_PRELUDE: &str = r#"
 for directory in /run /etc/network /boot; do
     if [ -d $directory ]; then mount -n -t tmpfs none $directory; fi
 done
@@ -33,7 +34,7 @@ mock timedatectl 'echo yes'
 mock nmcli 'exit 8'
 "#;
 
-/// The script that plants a fault, and the start of the expected finding.
+/// Host faults, each as the script that injects it and the start of the expected `tandem doctor` finding.
 const HOST_FAULTS: &[(&str, &str)] = &[
     ("echo 5.15.0-9 | cover /proc/sys/kernel/osrelease", "error kernel Linux 5.15"),
     ("wrapper='setpriv --bounding-set -net_raw --inh-caps -net_raw'", "error privileges this user lacks CAP_NET_RAW"),
@@ -69,34 +70,36 @@ const HOST_FAULTS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Runs `script` and then the doctor on node a. Returns the exit status and the output.
-fn run(pair: &Pair, script: &str, options: &str) -> Result<(Option<i32>, String)> {
+/// Runs `script` and then `tandem doctor` on node a. Returns the exit status and the output.
+fn run_doctor(pair: &Pair, script: &str, options: &str) -> Result<(Option<i32>, String)> {
     let member = Member::Node(Side::A);
-    let script =
-        format!("{PRELUDE}{script}\n$wrapper \"$0\" doctor --config node.toml $options {options}");
+    let script = format!(
+        "{SCRIPT_PRELUDE}{script}\n$wrapper \"$0\" doctor --config node.toml $options {options}"
+    );
     let mut command = Command::new("unshare");
     command
-        .args(["--mount", "bash", "-ec", &script, TANDEM])
-        .current_dir(pair.home(member))
+        .args(["--mount", "bash", "-ec", &script, TANDEM_BINARY])
+        .current_dir(pair.member_dir(member))
         .stdout(Stdio::piped());
     let output = pair.host(member).spawn(command)?.wait_with_output()?;
     Ok((output.status.code(), String::from_utf8(output.stdout)?))
 }
 
-/// Like [`run`], but returns the JSON report after checking the exit status against it.
-fn report(pair: &Pair, script: &str) -> Result<Value> {
-    let (status, output) = run(pair, script, "--json")?;
+/// Runs `script` and then `tandem doctor --json` on node a. Returns the report after checking the exit status against
+/// it.
+fn doctor_report(pair: &Pair, script: &str) -> Result<Value> {
+    let (status, output) = run_doctor(pair, script, "--json")?;
     let report = serde_json::from_str(&output)?;
     ensure!(
-        status == Some(fix(&report, "error").is_ok().into()),
+        status == Some(suggested_fix(&report, "error").is_ok().into()),
         "{status:?}: {output}"
     );
     Ok(report)
 }
 
-/// The fix of the finding whose status, check and text begin with `start`.
-fn fix(report: &Value, start: &str) -> Result<String> {
-    let mut findings = list(report, "findings").iter();
+/// The suggested fix of the finding in a `tandem doctor` report whose status, check and text begin with `start`.
+fn suggested_fix(report: &Value, start: &str) -> Result<String> {
+    let mut findings = array_field(report, "findings").iter();
     let finding = findings.find(|it| {
         ["status", "check", "found"]
             .map(|key| string_field(it, key))
@@ -108,8 +111,8 @@ fn fix(report: &Value, start: &str) -> Result<String> {
         .ok_or_else(|| anyhow::anyhow!("no '{start}' in {report}"))
 }
 
-fn the_printed_commands_repair_device_faults(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
+fn commands_suggested_by_doctor_repair_device_faults(sandbox: &Sandbox) -> Result<()> {
+    let pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
     for (fault, finding) in [
         ("ip link set lan0 down", "error devices lan0 is down"),
         (
@@ -125,47 +128,50 @@ fn the_printed_commands_repair_device_faults(sandbox: &Sandbox) -> Result<()> {
             "warning offloads lan0 has checksum offload off",
         ),
     ] {
-        let command = fix(&report(&pair, &format!("{fault} >&2"))?, finding)?;
-        let (status, text) = run(&pair, "", "--strict")?;
+        let command = suggested_fix(&doctor_report(&pair, &format!("{fault} >&2"))?, finding)?;
+        let (status, text) = run_doctor(&pair, "", "--strict")?;
         ensure!(
             status == Some(1) && text.contains(&format!("fix: {command}\n")),
             "{text}"
         );
-        let repaired = report(&pair, &format!("{command} >&2"))?;
-        ensure!(fix(&repaired, finding).is_err(), "{repaired}");
+        let repaired = doctor_report(&pair, &format!("{command} >&2"))?;
+        ensure!(suggested_fix(&repaired, finding).is_err(), "{repaired}");
     }
     Ok(())
 }
 
-fn ports_are_open_until_the_sysctl_file_applies(sandbox: &Sandbox) -> Result<()> {
-    const OPEN_NOW: &str = "warning closed-ports lan0 is open";
-    const OPEN_AT_BOOT: &str = "warning closed-ports open from boot";
-    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
-    let before = report(&pair, "")?;
-    fix(&before, OPEN_NOW)?;
-    ensure!(fix(&before, OPEN_AT_BOOT)?.starts_with("start the node"));
+fn doctor_warns_of_open_interfaces_until_the_sysctl_file_is_applied(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    const OPEN_NOW_FINDING: &str = "warning closed-ports lan0 is open";
+    const OPEN_AT_BOOT_FINDING: &str = "warning closed-ports open from boot";
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let before = doctor_report(&pair, "")?;
+    suggested_fix(&before, OPEN_NOW_FINDING)?;
+    ensure!(suggested_fix(&before, OPEN_AT_BOOT_FINDING)?.starts_with("start the node"));
 
     for member in Member::ALL {
         pair.start(member)?;
     }
     pair.wait_until_ready()?;
     pair.terminate(Member::Node(Side::A))?;
-    let rebooted = report(&pair, "sysctl -qw net.ipv6.conf.lan0.disable_ipv6=0")?;
-    fix(&rebooted, OPEN_NOW)?;
-    let link = fix(&rebooted, OPEN_AT_BOOT)?.replace("/etc/sysctl.d", "/run/sysctl.d");
+    let rebooted = doctor_report(&pair, "sysctl -qw net.ipv6.conf.lan0.disable_ipv6=0")?;
+    suggested_fix(&rebooted, OPEN_NOW_FINDING)?;
+    let link =
+        suggested_fix(&rebooted, OPEN_AT_BOOT_FINDING)?.replace("/etc/sysctl.d", "/run/sysctl.d");
     let boot = format!("mkdir /run/sysctl.d; {link}; sysctl -qp /run/sysctl.d/99-tandem.conf");
-    fix(&report(&pair, &boot)?, "ok closed-ports").map(drop)
+    suggested_fix(&doctor_report(&pair, &boot)?, "ok closed-ports").map(drop)
 }
 
 fn each_host_fault_is_reported_with_a_fix(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
-    let healthy = report(&pair, "")?;
-    ensure!(fix(&healthy, "error").is_err(), "{healthy}");
-    fix(&healthy, "skipped virtual-mac")?;
+    let pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let healthy = doctor_report(&pair, "")?;
+    ensure!(suggested_fix(&healthy, "error").is_err(), "{healthy}");
+    suggested_fix(&healthy, "skipped virtual-mac")?;
     for (fault, finding) in HOST_FAULTS {
-        ensure!(fix(&healthy, finding).is_err(), "{healthy}");
+        ensure!(suggested_fix(&healthy, finding).is_err(), "{healthy}");
         ensure!(
-            !fix(&report(&pair, fault)?, finding)?.is_empty(),
+            !suggested_fix(&doctor_report(&pair, fault)?, finding)?.is_empty(),
             "{finding}"
         );
     }
@@ -173,14 +179,18 @@ fn each_host_fault_is_reported_with_a_fix(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn a_running_pair_reports_a_blocked_virtual_mac(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let expect = |finding| wait::until(finding, || fix(&report(&pair, "")?, finding).map(Some));
+    let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let expect = |finding| {
+        wait::until(finding, || {
+            suggested_fix(&doctor_report(&pair, "")?, finding).map(Some)
+        })
+    };
     expect("ok virtual-mac")?;
     expect("ok node")?;
-    println!("{}", run(&pair, "", "")?.1);
+    println!("{}", run_doctor(&pair, "", "")?.1);
 
     // A static entry makes the LAN switch keep the frames for the virtual MAC address.
-    let mut block = Command::new(integration::packages::program("bridge")?);
+    let mut block = Command::new(integration::packages::find_program("bridge")?);
     block.args([
         "fdb",
         "replace",

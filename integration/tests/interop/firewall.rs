@@ -1,6 +1,6 @@
 //! Gives the same seeded rule lists to Tandem and to nftables, and compares what happens to the same packets.
 //!
-//! Each router has a network of its own. A list costs one commit, and its probes aim at the boundaries of its rules.
+//! Each router has its own network. Each list takes one commit, and its probes target the boundaries of its rules.
 
 mod addresses;
 mod hosts;
@@ -19,112 +19,125 @@ use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::Case;
 use lab::sandbox::Sandbox;
-use lab::topology::{PairWitness, QuorumMode, Side};
+use lab::topology::{PairNetwork, QuorumMode, Side};
 
-use self::hosts::{Hosts, Outcome};
-use self::probe::{Probe, Probes};
+use self::hosts::{ProbeHosts, ProbeOutcome};
+use self::probe::{Probe, ProbeGenerator};
 use self::random::Random;
-use self::rules::{Leaf, RuleList};
-use crate::TANDEM;
+use self::rules::{MatchField, RuleList};
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    Case::new("ten_rule_lists_match_nftables", |it| compare(it, 0..10)),
+    Case::new("ten_rule_lists_match_nftables", |it| {
+        compare_with_nftables(it, 0..10)
+    }),
     Case::new("a_hundred_rule_lists_match_nftables", |it| {
-        compare(it, 10..110)
+        compare_with_nftables(it, 10..110)
     })
     .slow()
     .timeout(Duration::from_mins(20)),
 ];
 
-const BASE: &str = include_str!("firewall/base.conf");
-/// Tandem sends at most 100 errors at once, and needs [`REFILL`] before the next 100.
-const BURST: usize = 80;
-const REFILL: Duration = Duration::from_millis(100);
+const BASE_CONFIG: &str = include_str!("firewall/base.conf");
+/// The number of probes sent at once. It stays below the burst of 100 ICMP errors that Tandem's rate limiter allows.
+const PROBES_PER_BURST: usize = 80;
+const RATE_LIMIT_REFILL_TIME: Duration = Duration::from_millis(100);
 const BURSTS_PER_LIST: usize = 4;
 
-fn compare(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
+fn compare_with_nftables(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
     let files = PairOptions {
         quorum_mode: QuorumMode::SingleNode,
-        edit: &|name, text| if name == "site.conf" { BASE } else { text }.to_owned(),
+        edit_file: &|name, text| {
+            if name == "site.conf" {
+                BASE_CONFIG
+            } else {
+                text
+            }
+            .to_owned()
+        },
         ..PairOptions::default()
     };
-    let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
-    let network = PairWitness::build()?;
-    let mut both = Comparison {
-        linux: Hosts::attach(&network)?,
-        tandem: Hosts::attach(&pair.network)?,
-        probes: Probes::default(),
-        sent: Vec::new(),
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let network = PairNetwork::build()?;
+    let mut both = FirewallComparison {
+        linux: ProbeHosts::attach(&network)?,
+        tandem: ProbeHosts::attach(&pair.network)?,
+        probes: ProbeGenerator::default(),
+        sent_probes: Vec::new(),
     };
-    let linux = nftables::Router::new(&network.node(Side::A).host, sandbox.directory())?;
+    let linux = nftables::NftablesRouter::new(&network.node(Side::A).host, sandbox.directory())?;
     pair.start(Member::Node(Side::A))?;
-    wait::until_true("the node to be ready", || Ok(pair.ha(Side::A)?.ready))?;
+    wait::until_true("the node to be ready", || {
+        Ok(pair.ha_status(Side::A)?.ready)
+    })?;
     both.warm_up()
         .with_context(|| pair.log_tail(Member::Node(Side::A), 20))?;
     let (mut rules, mut deciding, mut conditions) = (0, 0, BTreeSet::new());
     for seed in seeds {
         let mut random = Random::new(seed);
-        let list = RuleList::draw(&mut random);
+        let list = RuleList::generate(&mut random);
         let context = || format!("seed {seed}, with these rules:\n{list}");
-        linux.load(&list).with_context(context)?;
-        commit(&pair, &list).with_context(context)?;
+        linux.load_rules(&list).with_context(context)?;
+        commit_rule_list(&pair, &list).with_context(context)?;
         for _ in 0..BURSTS_PER_LIST {
-            let probes = both.probes.aim(&mut random, &list, BURST);
-            if let Err(error) = both.exchange(probes) {
+            let probes = both
+                .probes
+                .boundary_probes(&mut random, &list, PROBES_PER_BURST);
+            if let Err(error) = both.send_and_compare(probes) {
                 println!("{}", pair.run_cli(Side::A, &["show", "drops"])?.text);
                 return Err(error.context(context()));
             }
         }
         rules += list.rules.len();
-        let hit = linux.deciding_rules()?;
+        let hit = linux.matched_rule_numbers()?;
         for rule in list.rules.iter().filter(|it| hit.contains(&it.number)) {
             deciding += 1;
             for it in &rule.conditions {
-                conditions.extend(it.terms.iter().map(|term| (it.leaf, term.is_negated)));
+                conditions.extend(it.terms.iter().map(|term| (it.field, term.is_negated)));
             }
         }
     }
     // Catches packets that arrived late.
-    both.exchange(Vec::new())?;
+    both.send_and_compare(Vec::new())?;
     println!("{deciding} of {rules} rules decided a probe");
     ensure!(2 * deciding > rules, "too few rules decided a probe");
     ensure!(
-        conditions.len() == 2 * Leaf::ALL.len(),
+        conditions.len() == 2 * MatchField::ALL.len(),
         "each condition must decide a probe, also when negated: {conditions:?}"
     );
-    both.check_variety()
+    both.check_outcome_coverage()
 }
 
-/// On a busy machine the command may stop waiting for the outcome. Repeating a commit is harmless.
-fn commit(pair: &Pair, list: &RuleList) -> Result<()> {
+/// Commits the firewall rule `list`. Retries, because on a busy machine the command may stop waiting for the outcome.
+fn commit_rule_list(pair: &Pair, list: &RuleList) -> Result<()> {
     let attempt = || {
-        pair.commit(Side::A, &format!("{BASE}{list}"))?
+        pair.commit(Side::A, &format!("{BASE_CONFIG}{list}"))?
             .expect_exit(0, &[])
     };
     (0..5).fold(attempt(), |outcome, _| outcome.or_else(|_| attempt()))
 }
 
-/// The hosts around both routers.
-struct Comparison {
-    linux: Hosts,
-    tandem: Hosts,
-    probes: Probes,
-    /// The probes of all lists so far.
-    sent: Vec<Probe>,
+/// The state of a comparison between Linux and Tandem: the hosts around each router and the probes sent through both.
+struct FirewallComparison {
+    linux: ProbeHosts,
+    tandem: ProbeHosts,
+    probes: ProbeGenerator,
+    /// All probes sent so far, for every rule list.
+    sent_probes: Vec<Probe>,
 }
 
-impl Comparison {
+impl FirewallComparison {
     /// Waits until both routers have resolved all their neighbours, and their host service answers.
     fn warm_up(&mut self) -> Result<()> {
         for (name, hosts) in [("Linux", &mut self.linux), ("Tandem", &mut self.tandem)] {
             let mut rounds: Vec<Vec<Probe>> = Vec::new();
             wait::until_true(&format!("{name} to reach every host"), || {
-                let round = self.probes.warm_up();
+                let round = self.probes.warm_up_probes();
                 hosts.send(&round)?;
                 rounds.push(round);
-                std::thread::sleep(REFILL);
-                hosts.receive();
-                Ok(rounds.iter().any(|it| hosts.has_seen(it)))
+                std::thread::sleep(RATE_LIMIT_REFILL_TIME);
+                hosts.collect_outcomes();
+                Ok(rounds.iter().any(|it| hosts.have_all_passed(it)))
             })?;
         }
         Ok(())
@@ -132,25 +145,26 @@ impl Comparison {
 
     /// Sends `probes` through both routers, and waits until all outcomes so far are equal.
     ///
-    /// A dropped probe causes no timeout: the markers that follow it show that the router has processed it.
-    fn exchange(&mut self, probes: Vec<Probe>) -> Result<()> {
-        let markers = self.probes.markers();
+    /// A dropped probe causes no timeout: always-allowed marker probes follow it and show that the router has processed
+    /// it.
+    fn send_and_compare(&mut self, probes: Vec<Probe>) -> Result<()> {
+        let markers = self.probes.marker_probes();
         for hosts in [&self.linux, &self.tandem] {
             hosts.send(&probes)?;
             hosts.send(&markers)?;
         }
-        self.sent.extend(probes);
+        self.sent_probes.extend(probes);
         wait::until_true("the markers", || {
-            self.linux.receive();
-            self.tandem.receive();
-            Ok(self.linux.has_seen(&markers) && self.tandem.has_seen(&markers))
+            self.linux.collect_outcomes();
+            self.tandem.collect_outcomes();
+            Ok(self.linux.have_all_passed(&markers) && self.tandem.have_all_passed(&markers))
         })?;
-        std::thread::sleep(REFILL);
+        std::thread::sleep(RATE_LIMIT_REFILL_TIME);
         wait::until_true("equal outcomes", || {
-            self.linux.receive();
-            self.tandem.receive();
+            self.linux.collect_outcomes();
+            self.tandem.collect_outcomes();
             let mut differences = String::new();
-            for probe in &self.sent {
+            for probe in &self.sent_probes {
                 let (linux, tandem) = (self.linux.outcomes(probe), self.tandem.outcomes(probe));
                 if linux != tandem {
                     write!(differences, "\n{probe}: Linux {linux:?}, Tandem {tandem:?}")?;
@@ -161,18 +175,19 @@ impl Comparison {
         })
     }
 
-    /// Requires that each kind of outcome is common in both families, for transit and for the router.
-    fn check_variety(&self) -> Result<()> {
+    /// Checks that the probes produced each kind of outcome at least five times, per address family, for transit and
+    /// for local traffic.
+    fn check_outcome_coverage(&self) -> Result<()> {
         for (is_v6, is_local) in [(false, false), (false, true), (true, false), (true, true)] {
             let (mut allowed, mut silent, mut resets, mut errors) = (0, 0, 0, 0);
             let fits = |it: &&Probe| it.src.ip().is_ipv6() == is_v6 && it.is_local() == is_local;
-            for probe in self.sent.iter().filter(fits) {
+            for probe in self.sent_probes.iter().filter(fits) {
                 match self.tandem.outcomes(probe).first() {
                     None => silent += 1,
-                    Some(Outcome::Delivered { .. } | Outcome::Answered) => allowed += 1,
-                    Some(Outcome::Reset { .. }) => resets += 1,
-                    Some(Outcome::Prohibited) => errors += 1,
-                    Some(Outcome::OtherError { .. }) => {}
+                    Some(ProbeOutcome::Delivered { .. } | ProbeOutcome::Answered) => allowed += 1,
+                    Some(ProbeOutcome::Reset { .. }) => resets += 1,
+                    Some(ProbeOutcome::Prohibited) => errors += 1,
+                    Some(ProbeOutcome::OtherError { .. }) => {}
                 }
             }
             let summary = format!(

@@ -6,13 +6,13 @@ use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use crate::TANDEM;
-use crate::gateway::run;
+use crate::TANDEM_BINARY;
+use crate::gateway::run_on_host;
 
-pub(crate) const CASES: &[Case] = &[case!(each_route_needs_its_capability)];
+pub(crate) const CASES: &[Case] = &[case!(each_rest_endpoint_requires_its_capability)];
 
 /// Each capability, with the SHA-256 of its API key `lab-CAPABILITY`.
-const KEYS: [(&str, &str); 3] = [
+const API_KEY_HASHES: [(&str, &str); 3] = [
     (
         "config-read",
         "5612f71f495043515720924b37a29f89cc00ae9735e83c5639166dd232f7cdd6",
@@ -27,28 +27,44 @@ const KEYS: [(&str, &str); 3] = [
     ),
 ];
 
-const FLOW: &str = r#"trace --json {"source":"192.0.2.9","destination":"203.0.113.10"}"#;
-const CANDIDATE: &str = r#"trace --json {"source":"192.0.2.9","destination":"203.0.113.10","edits":["authority\u0020service\u0020x\u0020address\u0020203.0.113.10"]}"#;
-const DELETE: &str = r#"sessions/delete --json {"all":true}"#;
+const TRACE_REQUEST: &str = r#"trace --json {"source":"192.0.2.9","destination":"203.0.113.10"}"#;
+const CANDIDATE_TRACE_REQUEST: &str = r#"trace --json {"source":"192.0.2.9","destination":"203.0.113.10","edits":["authority\u0020service\u0020x\u0020address\u0020203.0.113.10"]}"#;
+const DELETE_SESSIONS_REQUEST: &str = r#"sessions/delete --json {"all":true}"#;
 
-/// The capability, the request, the status and a part of the reply.
-const CALLS: &[[&str; 4]] = &[
-    ["config-read", FLOW, "200", "allow lan"],
-    ["provisioning", FLOW, "403", "config-read"],
-    ["config-write", CANDIDATE, "200", "access-denied"],
-    ["config-read", CANDIDATE, "403", "config-write"],
+/// REST test calls, each as the API key's capability, the request, the expected HTTP status and expected text in the
+/// reply.
+const REST_CALLS: &[[&str; 4]] = &[
+    ["config-read", TRACE_REQUEST, "200", "allow lan"],
+    ["provisioning", TRACE_REQUEST, "403", "config-read"],
+    [
+        "config-write",
+        CANDIDATE_TRACE_REQUEST,
+        "200",
+        "access-denied",
+    ],
+    [
+        "config-read",
+        CANDIDATE_TRACE_REQUEST,
+        "403",
+        "config-write",
+    ],
     ["config-read", "trace --json {}", "400", "address"],
     ["config-read", "services?name=internet", "200", "allow lan"],
     ["provisioning", "services", "403", "config-read"],
     ["config-read", "tenants", "200", "lan"],
     ["provisioning", "system/drops/recent", "200", "drops"],
     ["provisioning", "sessions/records", "200", "collectors"],
-    ["provisioning", DELETE, "200", "deleted"],
-    ["config-write", DELETE, "403", "provisioning"],
+    ["provisioning", DELETE_SESSIONS_REQUEST, "200", "deleted"],
+    [
+        "config-write",
+        DELETE_SESSIONS_REQUEST,
+        "403",
+        "provisioning",
+    ],
 ];
 
-fn each_route_needs_its_capability(sandbox: &Sandbox) -> Result<()> {
-    let lines = KEYS.iter().flat_map(|(name, hash)| {
+fn each_rest_endpoint_requires_its_capability(sandbox: &Sandbox) -> Result<()> {
+    let lines = API_KEY_HASHES.iter().flat_map(|(name, hash)| {
         [
             format!("role {name} capability {name}"),
             format!("user {name} role {name}"),
@@ -58,18 +74,20 @@ fn each_route_needs_its_capability(sandbox: &Sandbox) -> Result<()> {
         ]
     });
     let lines: Vec<_> = lines.map(|it| format!("access-management {it}")).collect();
-    let pair = api::start(sandbox, TANDEM, &lines)?;
+    let pair = api::start_api_pair(sandbox, TANDEM_BINARY, &lines)?;
     let curl = format!(
         "curl -s --noproxy * -w %{{http_code}} --cacert {}",
-        api::certificate(&pair, Side::A).display()
+        api::certificate_path(&pair, Side::A).display()
     );
-    for [capability, request, status, part] in CALLS {
+    for [capability, request, status, part] in REST_CALLS {
         let line = format!(
             "{curl} --oauth2-bearer lab-{capability} https://{}:{}/api/v1/{request}",
-            Side::A.ha0(),
-            api::PORT
+            Side::A.ha0_address(),
+            api::API_PORT
         );
-        let reply = wait::until("a reply", || run(&pair.network.witness, &line).map(Some))?;
+        let reply = wait::until("a reply", || {
+            run_on_host(&pair.network.witness, &line).map(Some)
+        })?;
         ensure!(
             reply.ends_with(status) && reply.contains(part),
             "{capability} {request}: {reply}"

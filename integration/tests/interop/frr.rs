@@ -8,18 +8,16 @@ use integration::frr::Frr;
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Change;
-use lab::link::Cut;
+use lab::host::NetChange;
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
-pub(crate) const CASES: &[Case] = &[case!(
-    bfdd_and_both_nodes_agree_on_a_session_in_both_families
-)];
+pub(crate) const CASES: &[Case] = &[case!(bfd_sessions_with_frr_come_up_over_ipv4_and_ipv6)];
 
 /// A remote host behind the gateway, simulated by the gateway's host.
 const REMOTE_HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
@@ -30,29 +28,29 @@ const BFD_SESSIONS: usize = 8;
 /// The endpoints of each BFD session: a node's own WAN address and the tracked address.
 fn session_endpoints() -> Result<[(IpAddr, IpAddr); BFD_SESSIONS]> {
     Ok([
-        (Side::A.wan().into(), SERVER.into()),
-        (Side::B.wan().into(), SERVER.into()),
+        (Side::A.wan_address().into(), SERVER.into()),
+        (Side::B.wan_address().into(), SERVER.into()),
         ("2001:db8:2::2".parse()?, SERVER_V6.into()),
         ("2001:db8:2::3".parse()?, SERVER_V6.into()),
-        (Side::A.wan().into(), REMOTE_HOST.into()),
-        (Side::B.wan().into(), REMOTE_HOST.into()),
+        (Side::A.wan_address().into(), REMOTE_HOST.into()),
+        (Side::B.wan_address().into(), REMOTE_HOST.into()),
         ("2001:db8:2::2".parse()?, REMOTE_HOST_V6.into()),
         ("2001:db8:2::3".parse()?, REMOTE_HOST_V6.into()),
     ])
 }
 
-fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+fn bfd_sessions_with_frr_come_up_over_ipv4_and_ipv6(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let server = &pair.network.server;
     server.apply(&[
-        Change::Up("lo"),
-        Change::Address("lo", net(REMOTE_HOST, 32)),
+        NetChange::Up("lo"),
+        NetChange::Address("lo", net(REMOTE_HOST, 32)),
     ])?;
-    server.apply(&[Change::Address("lo", net(REMOTE_HOST_V6, 128))])?;
+    server.apply(&[NetChange::Address("lo", net(REMOTE_HOST_V6, 128))])?;
     // With BFD configured, tracking must not depend on ping.
     server.set_sysctl("ipv4.icmp_echo_ignore_all", "1")?;
-    let gateway = Frr::start(server, pair.directory(), "bfdd", &configuration()?)?;
-    let text = pair.running_config(active)? + &tracking();
+    let gateway = Frr::start(server, pair.directory(), "bfdd", &bfdd_config()?)?;
+    let text = pair.running_config(active)? + &bfd_tracking_config();
     pair.commit(active, &text)?
         .expect_exit(0, &["is committed"])?;
 
@@ -83,14 +81,14 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
     let active = wait::until("the role to be free to move", || {
         let is_free = |side: &Side| {
             pair.run_cli(*side, &order)
-                .is_ok_and(|output| output.exit == Some(0))
+                .is_ok_and(|output| output.exit_code == Some(0))
         };
         Ok(Side::BOTH.into_iter().find(is_free))
     })?;
 
     // A link silently drops frames: both ends detect it, and the role moves.
     let wan = pair.network.node(active).wan.clone();
-    pair.network.cut(active, &wan, Cut::Silent)?;
+    pair.network.cut(active, &wan, LinkFault::SilentDrop)?;
     pair.wait_until_active(active.other())?;
     pair.network.restore(active, &wan)?;
     wait_for_all_sessions(&gateway, "all sessions to be up again", |peer| {
@@ -109,7 +107,7 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
 }
 
 /// The configuration that tracks the gateway and the remote host by BFD.
-fn tracking() -> String {
+fn bfd_tracking_config() -> String {
     let mut text = String::new();
     let track = "config authority router pair redundancy-group pair track";
     let _infallible = writeln!(text, "{track} {REMOTE_HOST} gateway-ip {SERVER}");
@@ -155,7 +153,7 @@ fn wait_for_all_sessions(
     })
 }
 
-fn configuration() -> Result<String> {
+fn bfdd_config() -> Result<String> {
     let mut text = "bfd\n".to_owned();
     for (node, own) in session_endpoints()? {
         let (before, behind) = if own == REMOTE_HOST || own == REMOTE_HOST_V6 {

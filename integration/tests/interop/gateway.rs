@@ -22,9 +22,11 @@ use lab::host::Host;
 use lab::topology::Side;
 
 /// Runs a command line in `host`, without a shell, and returns its output.
-pub(crate) fn run(host: &Host, line: &str) -> Result<String> {
+pub(crate) fn run_on_host(host: &Host, line: &str) -> Result<String> {
     let mut words = line.split_whitespace();
-    let mut command = Command::new(packages::program(words.next().context("empty command")?)?);
+    let mut command = Command::new(packages::find_program(
+        words.next().context("empty command")?,
+    )?);
     command.args(words).stdout(Stdio::piped());
     let output = host.spawn(command)?.wait_with_output()?;
     ensure!(output.status.success(), "'{line}' failed");
@@ -32,10 +34,10 @@ pub(crate) fn run(host: &Host, line: &str) -> Result<String> {
 }
 
 /// Waits until both nodes list `check` first in `show ha` and have its alarm.
-fn reports(pair: &Pair, check: &str) -> Result<()> {
+fn wait_for_failed_check(pair: &Pair, check: &str) -> Result<()> {
     for side in Side::BOTH {
         wait::until_true(check, || {
-            let checks = pair.list(side, "ha", "checks")?;
+            let checks = pair.show_list(side, "ha", "checks")?;
             ensure!(
                 checks
                     .first()
@@ -49,7 +51,7 @@ fn reports(pair: &Pair, check: &str) -> Result<()> {
     Ok(())
 }
 
-/// A member's file, with `fast-path` set if it is the `node.toml` of a node.
+/// Returns the `text` of the member file `name`, with `fast-path` set to `mode` if the file is a node's `node.toml`.
 fn with_fast_path(mode: &str, name: &str, text: &str) -> String {
     if name == "node.toml" && text.contains("configuration =") {
         return format!("fast-path = \"{mode}\"\n{text}");

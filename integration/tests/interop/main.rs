@@ -24,10 +24,10 @@ use std::process::ExitCode;
 use integration::packages;
 use lab::harness::{self, Suite};
 
-const TANDEM: &str = env!("CARGO_BIN_EXE_tandem");
+const TANDEM_BINARY: &str = env!("CARGO_BIN_EXE_tandem");
 
-/// One program of each Debian package that the tests need.
-const PROGRAMS: &[(&str, &str)] = &[
+/// The required Debian packages, each as one of its programs and the package name.
+const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
     ("bird", "bird2"),
     ("conntrack", "conntrack"),
     ("dhclient", "isc-dhcp-client"),
@@ -47,7 +47,7 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("zebra", "frr"),
 ];
 
-/// The longest suites start first.
+/// All interop test suites by name, ordered so that the longest start first.
 const SUITES: &[Suite] = &[
     ("onlookers", onlookers::CASES),
     ("site", site::CASES),
@@ -81,7 +81,7 @@ const SUITES: &[Suite] = &[
 fn main() -> ExitCode {
     // The chroot of `.ci/frr10` has only the packages that its cases need.
     if std::env::var_os("TANDEM_SKIP_PACKAGE_CHECK").is_none()
-        && let Err(missing) = packages::check_installed(PROGRAMS)
+        && let Err(missing) = packages::check_installed(REQUIRED_PROGRAMS)
     {
         eprintln!("error: {missing:#}");
         return ExitCode::FAILURE;

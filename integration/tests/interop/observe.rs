@@ -5,12 +5,12 @@ use lab::harness::{Case, case};
 use lab::sandbox::{self, Sandbox};
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[case!(prometheus_records_the_node_outage_and_the_takeover)];
 
 fn prometheus_records_the_node_outage_and_the_takeover(_: &Sandbox) -> Result<()> {
-    let mut command = sandbox::nested(TANDEM);
+    let mut command = sandbox::nested_command(TANDEM_BINARY);
     let output = command.args(["lab", "observe", "--json"]).output()?;
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(

@@ -18,84 +18,90 @@ use lab::sandbox::Sandbox;
 use lab::topology::{QuorumMode, Side};
 use nix::sys::signal::Signal;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    Case::new("a_collector_gets_one_trace_of_both_nodes", |it| {
-        run(it, "collector")
-    }),
+    Case::new(
+        "otlp_collector_receives_one_trace_with_spans_of_both_nodes",
+        |it| run_script(it, "collector"),
+    ),
     Case::new("otlp_authenticates_retries_and_traces_commits", |it| {
-        run(it, "otlp")
+        run_script(it, "otlp")
     }),
     Case::new(
         "alert_rules_and_dashboard_work_with_scraped_metrics",
-        |it| run(it, "prometheus_scrape"),
+        |it| run_script(it, "prometheus_scrape"),
     ),
     Case::new("victoria_metrics_receives_otlp", |it| {
-        run(it, "victoria_metrics")
+        run_script(it, "victoria_metrics")
     })
     .slow(),
     Case::new(
         "rest_api_matches_its_description_and_enforces_roles",
-        |it| run(it, "rest"),
+        |it| run_script(it, "rest"),
     ),
-    Case::new("websocket_conforms_on_one_node", |it| {
-        run_with(it, "conformance", QuorumMode::SingleNode)
-    })
+    Case::new(
+        "websocket_protocol_conformance_passes_on_a_single_node",
+        |it| run_script_with(it, "conformance", QuorumMode::SingleNode),
+    )
     .slow(),
-    Case::new("websocket_conforms_on_a_node_of_a_pair", |it| {
-        run(it, "conformance")
-    })
+    Case::new(
+        "websocket_protocol_conformance_passes_on_a_node_of_a_pair",
+        |it| run_script(it, "conformance"),
+    )
     .slow(),
-    Case::new("websocket_conforms_across_nodes", |it| run(it, "cluster")),
+    Case::new("websocket_protocol_conformance_passes_across_nodes", |it| {
+        run_script(it, "cluster")
+    }),
     Case::new(
         "websocket_loses_nothing_when_nodes_are_killed_under_load",
-        |it| run(it, "rounds"),
+        |it| run_script(it, "rounds"),
     )
     .exclusive(),
     Case::new("websocket_streams_survive_failure_of_their_node", |it| {
-        run(it, "streams")
+        run_script(it, "streams")
     })
     .slow(),
     Case::new("websocket_sessions_do_not_depend_on_the_wall_clock", |it| {
-        run(it, "clocks")
+        run_script(it, "clocks")
     })
     .slow(),
     Case::new("websocket_server_tolerates_misbehaving_clients", |it| {
-        run(it, "abuse")
+        run_script(it, "abuse")
     })
     .slow(),
     Case::new("web_page_shows_each_view_and_survives_node_failure", |it| {
-        run(it, "page")
+        run_script(it, "page")
     })
     .exclusive(),
     Case::new("changes_in_web_page_forms_affect_traffic", |it| {
-        run(it, "forms")
+        run_script(it, "forms")
     })
     .exclusive(),
     Case::new(
         "web_page_supports_editing_merging_and_troubleshooting",
-        |it| run(it, "page_tools"),
+        |it| run_script(it, "page_tools"),
     )
     .slow(),
-    Case::new("one_command_enables_the_first_login", |it| {
-        run(it, "first_login")
+    Case::new("one_cli_command_enables_the_first_web_login", |it| {
+        run_script(it, "first_login")
     }),
-    Case::new("websocket_sessions_pass_between_versions", |it| {
-        run(it, "skew")
-    })
+    Case::new(
+        "websocket_sessions_recover_between_nodes_of_different_versions",
+        |it| run_script(it, "skew"),
+    )
     .slow(),
 ];
 
-fn program() -> String {
-    std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM.to_owned())
+fn binary_under_test() -> String {
+    std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM_BINARY.to_owned())
 }
 
-fn run(sandbox: &Sandbox, script: &str) -> Result<()> {
-    run_with(sandbox, script, QuorumMode::Witness)
+fn run_script(sandbox: &Sandbox, script: &str) -> Result<()> {
+    run_script_with(sandbox, script, QuorumMode::Witness)
 }
 
-fn run_with(sandbox: &Sandbox, script: &str, arbiter: QuorumMode) -> Result<()> {
+fn run_script_with(sandbox: &Sandbox, script: &str, quorum_mode: QuorumMode) -> Result<()> {
     packages::check_installed(&[("chromium", "chromium")])?;
     let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let python = target.join("python/bin/python");
@@ -110,9 +116,12 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: QuorumMode) -> Result<()> 
         .filter(|line| !line.starts_with('#'))
         .map(str::to_owned)
         .collect();
-    let (mut pair, mut fast_clock) = (start(sandbox, script, arbiter, &lines)?, None);
+    let (mut pair, mut fast_clock) = (
+        start_pair_for_script(sandbox, script, quorum_mode, &lines)?,
+        None,
+    );
     let vlan = matches!(script, "forms" | "page_tools")
-        .then(|| vlan_host(&pair))
+        .then(|| add_vlan_host(&pair))
         .transpose()?;
     let listener = UnixListener::bind(pair.directory().join("orders"))?;
     listener.set_nonblocking(true)?;
@@ -122,7 +131,7 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: QuorumMode) -> Result<()> 
         .arg(scripts.join(script).with_extension("py"))
         .current_dir(pair.directory());
     command
-        .env("TANDEM_PROGRAM", program())
+        .env("TANDEM_PROGRAM", binary_under_test())
         .env("TANDEM_SCREENSHOTS", target.join("screenshots"));
     command.envs(
         vlan.iter()
@@ -146,20 +155,30 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: QuorumMode) -> Result<()> 
 }
 
 /// Makes the LAN a trunk, and adds an unconfigured host in VLAN 30.
-fn vlan_host(pair: &Pair) -> Result<(lab::Trunk, lab::host::Host)> {
-    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+fn add_vlan_host(pair: &Pair) -> Result<(lab::Trunk, lab::host::Host)> {
+    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
     let trunk = lab::Trunk::new(&pair.network.switch, "lan", &[30])?;
     let host = trunk.host(&pair.network.switch, "guest", 30)?;
     Ok((trunk, host))
 }
 
-fn start(sandbox: &Sandbox, script: &str, arbiter: QuorumMode, lines: &[String]) -> Result<Pair> {
+fn start_pair_for_script(
+    sandbox: &Sandbox,
+    script: &str,
+    quorum_mode: QuorumMode,
+    lines: &[String],
+) -> Result<Pair> {
     if script != "skew" {
-        return api::start_with(sandbox, &program(), arbiter, lines);
+        return api::start_api_pair_with(sandbox, &binary_under_test(), quorum_mode, lines);
     }
     // The earlier release can join only a cluster that still runs at its cluster version.
-    let mut pair = api::start_with(sandbox, &release::FIRST.program()?, arbiter, lines)?;
-    pair.use_program(&program());
+    let mut pair = api::start_api_pair_with(
+        sandbox,
+        &release::FIRST_RELEASE.binary_path()?,
+        quorum_mode,
+        lines,
+    )?;
+    pair.use_program(&binary_under_test());
     pair.terminate(Member::Node(Side::A))?;
     pair.start(Member::Node(Side::A))?;
     pair.wait_until_ready()?;
@@ -184,13 +203,13 @@ fn execute_request(
         ("start", _) => pair.start(member)?,
         ("start-adrift", _) => pair.start_with_fake_clock(member)?,
         ("start-with-environment", _) => {
-            let variables = std::fs::read_to_string(pair.home(member).join("environment"))?;
-            let mut command = Command::new(program());
+            let variables = std::fs::read_to_string(pair.member_dir(member).join("environment"))?;
+            let mut command = Command::new(binary_under_test());
             command.envs(variables.lines().filter_map(|line| line.split_once('=')));
             pair.start_with_command(member, command)?;
         }
         ("start-previous", _) => {
-            pair.start_with_command(member, Command::new(release::FIRST.program()?))?;
+            pair.start_with_command(member, Command::new(release::FIRST_RELEASE.binary_path()?))?;
         }
         ("hasten", Member::Witness) => {
             *fast_clock = Some(FastClockServer::start(pair.host(member), pair.directory())?);
@@ -198,7 +217,7 @@ fn execute_request(
         ("leap", Member::Witness) => fast_clock
             .as_ref()
             .context("no fast-clock server runs")?
-            .leap(),
+            .advance_clock(),
         ("kill", _) => pair.kill(member)?,
         ("stop", _) => ensure!(
             pair.terminate(member)?.success(),
@@ -206,7 +225,7 @@ fn execute_request(
         ),
         ("pause", _) => pair.signal(member, Signal::SIGSTOP)?,
         ("resume", _) => pair.signal(member, Signal::SIGCONT)?,
-        ("power-off", Member::Node(side)) => pair.fail(side)?,
+        ("power-off", Member::Node(side)) => pair.power_off(side)?,
         ("plug-in", Member::Node(side)) => pair.network.plug_in(side)?,
         // These return the path of a network namespace, for `nsenter`.
         ("host", _) => return Ok(pair.host(member).netns().path().display().to_string()),

@@ -7,8 +7,10 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::capture::Capture;
-use integration::packages::program;
-use integration::sockets::{receive, tcp_pair, transfer_bulk, udp, udp_round_trip, udp_to};
+use integration::packages::find_program;
+use integration::sockets::{
+    bind_udp, connect_udp, receive_datagram, tcp_pair, transfer_bulk, udp_round_trip,
+};
 use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -18,25 +20,25 @@ use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6, WAN_ADDR
 use other_router::{Keepalived, Vrrpd};
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings),
     Case::new(
         "keepalived_accepts_tandem_as_the_active_router",
-        other_router::stays_backup_to_tandem::<Keepalived>,
+        other_router::router_stays_backup_to_tandem::<Keepalived>,
     ),
     Case::new(
         "vrrpd_accepts_tandem_as_the_active_router",
-        other_router::stays_backup_to_tandem::<Vrrpd>,
+        other_router::router_stays_backup_to_tandem::<Vrrpd>,
     ),
     Case::new(
         "tandem_is_backup_to_keepalived_and_takes_over_when_it_resigns",
-        other_router::hands_over_to_tandem::<Keepalived>,
+        other_router::router_hands_over_to_tandem::<Keepalived>,
     ),
     Case::new(
         "tandem_is_backup_to_vrrpd_and_takes_over_when_it_resigns",
-        other_router::hands_over_to_tandem::<Vrrpd>,
+        other_router::router_hands_over_to_tandem::<Vrrpd>,
     ),
     Case::new(
         "unicast_vrrp_works_with_keepalived",
@@ -86,7 +88,7 @@ const ERROR_FILTER: &str = "_ws.malformed || _ws.expert.severity >= 0x600000 || 
     vrrp.checksum.status == 0 || ip.checksum.status == 0 || icmpv6.checksum.status == 0";
 
 fn tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let capture = Capture::start(
         &pair.network.client,
         "lan0",
@@ -98,10 +100,10 @@ fn tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings(sandbox: &Sandbox)
     }
     let active = pair.wait_until_ready()?;
     for address in [SERVER.into(), SERVER_V6.into()] {
-        let server = udp(&pair.network.server, address)?;
-        let client = udp_to(&pair.network.client, server.local_addr()?)?;
+        let server = bind_udp(&pair.network.server, address)?;
+        let client = connect_udp(&pair.network.client, server.local_addr()?)?;
         client.send(b"who has the gateway?")?;
-        receive(&server)?;
+        receive_datagram(&server)?;
     }
     pair.terminate(Member::Node(active))?;
     pair.wait_until_active(active.other())?;
@@ -109,13 +111,13 @@ fn tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings(sandbox: &Sandbox)
     capture.wait_for(&REQUIRED_FRAMES)?;
     let capture = capture.stop()?;
 
-    let complaints = capture.read(ERROR_FILTER)?;
+    let complaints = capture.matching_summaries(ERROR_FILTER)?;
     ensure!(complaints.is_empty(), "tshark complains:\n{complaints}");
     Ok(())
 }
 
 fn interfaces_with_native_xdp_receive_through_af_xdp(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = with_xdp_links(sandbox)?;
+    let (pair, active) = start_with_xdp_links(sandbox)?;
     let reply = pair.show(active, "interfaces")?;
     let interfaces = reply.get("interfaces").and_then(Value::as_array);
     let interfaces = interfaces.context("there are interfaces")?;
@@ -133,21 +135,22 @@ fn interfaces_with_native_xdp_receive_through_af_xdp(sandbox: &Sandbox) -> Resul
 
     // Packets must pass intact, both those that bypass the kernel and those that go through it.
     for address in [SERVER.into(), SERVER_V6.into()] {
-        let server = udp(&pair.network.server, address)?;
-        let client = udp_to(&pair.network.client, server.local_addr()?)?;
+        let server = bind_udp(&pair.network.server, address)?;
+        let client = connect_udp(&pair.network.client, server.local_addr()?)?;
         client.send(b"the first one")?;
-        ensure!(receive(&server)?.0 == b"the first one");
+        ensure!(receive_datagram(&server)?.0 == b"the first one");
     }
     let (mut client, mut server, _seen) = tcp_pair(&pair.network, SERVER.into())?;
     transfer_bulk(&mut client, &mut server)
 }
 
-/// The LAN's driver refuses native XDP. It accepts no native redirects either, so TC forwards the replies.
+/// Checks that the fast path uses generic XDP if the LAN's driver refuses native XDP. That driver accepts no native
+/// redirects either, so TC forwards the replies.
 fn fast_path_falls_back_to_generic_xdp_when_the_driver_refuses_native(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    const EXCHANGES: u64 = 100;
-    let (pair, active) = with_jumbo_lan(sandbox, "untagged")?;
+    const UDP_ROUND_TRIPS: u64 = 100;
+    let (pair, active) = start_with_jumbo_lan(sandbox, "untagged")?;
     let shown = pair.show(active, "interfaces")?.to_string();
     // An unprivileged lab cannot load XDP programs.
     let has_program = shown.contains("af-xdp");
@@ -156,9 +159,9 @@ fn fast_path_falls_back_to_generic_xdp_when_the_driver_refuses_native(
     let ipv4 = [CLIENT, SERVER, WAN_ADDRESS].map(IpAddr::from);
     let ipv6 = [CLIENT_V6, SERVER_V6, CLIENT_V6].map(IpAddr::from);
     for [from, to, seen] in [ipv4, ipv6] {
-        let client = udp(&pair.network.client, from)?;
-        let server = udp(&pair.network.server, to)?;
-        for _ in 0..EXCHANGES {
+        let client = bind_udp(&pair.network.client, from)?;
+        let server = bind_udp(&pair.network.server, to)?;
+        for _ in 0..UDP_ROUND_TRIPS {
             udp_round_trip(&client, &server, 500, seen)?;
         }
     }
@@ -168,17 +171,17 @@ fn fast_path_falls_back_to_generic_xdp_when_the_driver_refuses_native(
     let slow: u64 = processors
         .into_iter()
         .flatten()
-        .map(|it| count(it, "forwarded"))
+        .map(|it| counter_field(it, "forwarded"))
         .sum();
 
-    ensure!((slow < EXCHANGES) == has_program, "{reply}");
+    ensure!((slow < UDP_ROUND_TRIPS) == has_program, "{reply}");
 
     let (mut client, mut server, _seen) = tcp_pair(&pair.network, SERVER.into())?;
     transfer_bulk(&mut client, &mut server)
 }
 
 fn generic_xdp_is_not_used_on_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = with_jumbo_lan(sandbox, "xdp")?;
+    let (pair, active) = start_with_jumbo_lan(sandbox, "xdp")?;
     let shown = pair.show(active, "interfaces")?.to_string();
     ensure!(!shown.contains("xdp-generic"), "{shown}");
     ensure!(
@@ -189,7 +192,7 @@ fn generic_xdp_is_not_used_on_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -
 }
 
 fn vlan_tag_stripping_is_disabled_on_xdp_devices(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = with_xdp_links(sandbox)?;
+    let (pair, active) = start_with_xdp_links(sandbox)?;
     // Only XDP needs the change, and it needs root.
     let has_xdp = pair
         .show(active, "interfaces")?
@@ -198,7 +201,7 @@ fn vlan_tag_stripping_is_disabled_on_xdp_devices(sandbox: &Sandbox) -> Result<()
     let state = if has_xdp { "off" } else { "on" };
     // The HA link is not a data plane device, and keeps the kernel's default.
     for (device, state) in [("lan0", state), ("wan0", state), ("ha0", "on")] {
-        let mut ethtool = Command::new(program("ethtool")?);
+        let mut ethtool = Command::new(find_program("ethtool")?);
         ethtool.args(["--show-features", device]);
         let output = pair.network.node(active).host.run(|| ethtool.output())??;
         let output = String::from_utf8(output.stdout)?;
@@ -211,8 +214,8 @@ fn vlan_tag_stripping_is_disabled_on_xdp_devices(sandbox: &Sandbox) -> Result<()
 }
 
 /// Starts a pair on links for which `auto` chooses XDP. Also returns the active side.
-fn with_xdp_links(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
+fn start_with_xdp_links(sandbox: &Sandbox) -> Result<(Pair, Side)> {
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
     pair.network.enable_xdp_redirect()?;
     for member in Member::ALL {
         pair.start(member)?;
@@ -222,7 +225,7 @@ fn with_xdp_links(sandbox: &Sandbox) -> Result<(Pair, Side)> {
 }
 
 /// Starts a pair whose LAN devices refuse native XDP because of a jumbo MTU. Also returns the active side.
-fn with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
+fn start_with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
     let edit = |name: &str, text: &str| {
         if name == "node.toml" && !text.contains("node = \"witness\"") {
             format!("fast-path = \"{fast_path}\"\n{text}")
@@ -231,10 +234,10 @@ fn with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
         }
     };
     let files = PairOptions {
-        edit: &edit,
+        edit_file: &edit,
         ..PairOptions::default()
     };
-    let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
     for side in Side::BOTH {
         let lan = &pair.network.node(side).lan;
         pair.network.switch.allow_jumbo_frames(lan)?;
@@ -246,6 +249,6 @@ fn with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
     Ok((pair, active))
 }
 
-fn count(object: &Value, name: &str) -> u64 {
+fn counter_field(object: &Value, name: &str) -> u64 {
     object.get(name).and_then(Value::as_u64).unwrap_or(0)
 }

@@ -11,8 +11,8 @@ mod versions;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::reply::{list, number, string_field};
-use integration::routes::{Probe, REMOTE_HOST, REMOTE_HOST_V6};
+use integration::reply::{array_field, string_field, u64_field};
+use integration::routes::{REMOTE_HOST, REMOTE_HOST_V6, RouteProbe};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -24,44 +24,46 @@ use nix::unistd::Pid;
 use provider::{Provider, ProviderProtocols, RoutingSoftware};
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     Case::new("frr_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
-        takeover(sandbox, RoutingSoftware::Frr)
+        check_bgp_takeover(sandbox, RoutingSoftware::Frr)
     })
     .exclusive(),
     Case::new("bird_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
-        takeover(sandbox, RoutingSoftware::Bird)
+        check_bgp_takeover(sandbox, RoutingSoftware::Bird)
     })
     .exclusive()
     .slow(),
-    Case::new("ospf_with_frr_is_held_through_a_takeover", |sandbox| {
-        ospf(sandbox, RoutingSoftware::Frr)
-    })
+    Case::new(
+        "ospf_routes_from_frr_are_kept_through_a_takeover",
+        |sandbox| check_ospf_takeover(sandbox, RoutingSoftware::Frr),
+    )
     .exclusive()
     .slow(),
-    Case::new("ospf_with_bird_is_held_through_a_takeover", |sandbox| {
-        ospf(sandbox, RoutingSoftware::Bird)
-    })
+    Case::new(
+        "ospf_routes_from_bird_are_kept_through_a_takeover",
+        |sandbox| check_ospf_takeover(sandbox, RoutingSoftware::Bird),
+    )
     .exclusive(),
     case!(options::bgp_between_loopbacks_follows_policy_and_can_be_cleared),
     case!(options::ospf_keys_and_filters_apply_at_commit).slow(),
-    case!(restarts::an_frr_neighbour_keeps_the_routes_of_its_designated_router).slow(),
-    case!(restarts::a_bird_neighbour_keeps_our_ospf_routes),
-    case!(restarts::an_ospf_neighbour_keeps_our_routes_at_default_timers)
+    case!(restarts::frr_neighbour_keeps_ospf_routes_when_its_designated_router_fails_over).slow(),
+    case!(restarts::bird_neighbour_keeps_ospf_routes_through_a_node_failure),
+    case!(restarts::ospf_neighbour_keeps_routes_through_takeovers_at_default_timers)
         .slow()
         .timeout(Duration::from_mins(9)),
-    case!(restarts::an_ospfv3_neighbour_keeps_our_routes_from_frr_9).slow(),
+    case!(restarts::ospfv3_neighbour_keeps_routes_through_takeovers_with_frr_9_or_later).slow(),
     Case::new(
         "twenty_bgp_takeovers_with_frr_withdraw_nothing",
-        |sandbox| restarts::twenty_bgp_takeovers(sandbox, RoutingSoftware::Frr),
+        |sandbox| restarts::check_twenty_bgp_takeovers(sandbox, RoutingSoftware::Frr),
     )
     .slow()
     .timeout(Duration::from_mins(9)),
     Case::new(
         "twenty_bgp_takeovers_with_bird_withdraw_nothing",
-        |sandbox| restarts::twenty_bgp_takeovers(sandbox, RoutingSoftware::Bird),
+        |sandbox| restarts::check_twenty_bgp_takeovers(sandbox, RoutingSoftware::Bird),
     )
     .slow()
     .timeout(Duration::from_mins(9)),
@@ -80,35 +82,35 @@ pub(crate) const CASES: &[Case] = &[
     case!(commits::removing_a_protocol_withdraws_its_routes_immediately)
         .exclusive()
         .slow(),
-    case!(both::with_prefer_both_each_node_has_its_own_bgp_session).slow(),
+    case!(both::each_node_has_its_own_bgp_session_if_routing_runs_on_both).slow(),
     case!(both::provider_route_follows_the_active_role_between_two_routers)
         .exclusive()
         .slow(),
 ];
 
-const BGP: &str = "
+const BGP_CONFIG: &str = "
 B local-as 64500
 B graceful-restart mode enabled
 B network 192.0.2.0/24 prefix 192.0.2.0/24
 B neighbor 203.0.113.10 neighbor-as 64510
 ";
-const BGP_V6: &str = "
+const BGP_V6_CONFIG: &str = "
 B network 2001:db8:9::/48 prefix 2001:db8:9::/48
 B neighbor 2001:db8:2::10 neighbor-as 64510
 ";
-const STATIC: &str = "
+const STATIC_ROUTE_CONFIG: &str = "
 I static-route 198.18.7.0/24 1 blackhole true
 B redistribute static protocol static
 ";
-const OSPF: &str = "
+const OSPF_CONFIG: &str = "
 I ospf ospfv2 area 0.0.0.0 interface a wan hello-interval 1
 I ospf ospfv2 area 0.0.0.0 interface a wan dead-interval 4
 ";
-/// Adds the LAN to OSPF as a passive interface, so that the provider learns its prefix.
-const OSPF_LAN: &str = "
+/// Configuration that adds the LAN to OSPF as a passive interface, so that the provider learns its prefix.
+const OSPF_LAN_CONFIG: &str = "
 I ospf ospfv2 area 0.0.0.0 interface a lan passive true
 ";
-const OWN_PREFIX: &str = "192.0.2.0/24";
+const LAN_PREFIX: &str = "192.0.2.0/24";
 const FRESH_BGP_ROUTE: &str = "bgp 203.0.113.10 fresh";
 
 /// Expands the one-letter prefixes of configuration lines: O for OSPF on the WAN, B for BGP, I for the routing instance
@@ -133,9 +135,9 @@ fn start_with_provider(
         |name: &str, text: &str| text.to_owned() + if name == "site.conf" { &more } else { "" };
     let mut pair = Pair::prepare(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;
@@ -147,12 +149,14 @@ fn start_with_provider(
     Ok((pair, active, provider))
 }
 
-fn last_sweep(reply: &Value) -> Result<&Value> {
-    list(reply, "sweeps").last().context("nothing was swept")
+fn last_stale_route_sweep(reply: &Value) -> Result<&Value> {
+    array_field(reply, "sweeps")
+        .last()
+        .context("nothing was swept")
 }
 
-fn takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
-    let parts = [BGP, BGP_V6, STATIC];
+fn check_bgp_takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
+    let parts = [BGP_CONFIG, BGP_V6_CONFIG, STATIC_ROUTE_CONFIG];
     let (mut pair, first, provider) =
         start_with_provider(sandbox, &parts, software, ProviderProtocols::Bgp)?;
     let second = first.other();
@@ -162,7 +166,7 @@ fn takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
     provider.wait_for_route("198.18.7.0/24 ")?;
     pair.wait_for_same_routes()?;
     let [near, far, far_v6] = [SERVER.into(), REMOTE_HOST.into(), REMOTE_HOST_V6.into()]
-        .map(|address| Probe::start(&pair, address));
+        .map(|address| RouteProbe::start(&pair, address));
     let (near, far) = (near?, [far?, far_v6?]);
     let since = near
         .wait_for_reply()?
@@ -170,22 +174,22 @@ fn takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
         .max(far[1].wait_for_reply()?);
     pair.wait_for_replication(3)?;
 
-    pair.fail(first)?;
+    pair.power_off(first)?;
     provider.change_announcements()?;
     // Pause the provider, which delays its End-of-RIB for longer than the routes take to settle.
     provider.signal(Signal::SIGSTOP)?;
     pair.wait_for_route(second, "198.19.1.1", "bgp 203.0.113.10 stale")?;
     wait::throughout(Duration::from_secs(7), || {
-        ensure!(pair.route(second, "198.19.1.1")? == "bgp 203.0.113.10 stale");
+        ensure!(pair.fib_route(second, "198.19.1.1")? == "bgp 203.0.113.10 stale");
         Ok(())
     })?;
     provider.signal(Signal::SIGCONT)?;
     let reply = pair.wait_for_convergence(second, 1)?;
-    let sweep = last_sweep(&reply)?;
+    let sweep = last_stale_route_sweep(&reply)?;
     let found = (
         string_field(sweep, "cause"),
-        number(sweep, "swept"),
-        number(sweep, "kept"),
+        u64_field(sweep, "swept"),
+        u64_field(sweep, "kept"),
     );
     ensure!(found == ("converged".to_owned(), 1, 3), "{reply}");
     for (address, route) in [
@@ -193,14 +197,11 @@ fn takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
         ("198.19.2.1", "bgp 203.0.113.11 fresh"),
         ("198.51.100.7", FRESH_BGP_ROUTE),
     ] {
-        ensure!(pair.route(second, address)? == route, "{address}");
+        ensure!(pair.fib_route(second, address)? == route, "{address}");
     }
-    ensure!(!provider.has_withdrawn(OWN_PREFIX), "{}", provider.log());
-    ensure!(
-        !provider.has_withdrawn("198.18.7.0/24"),
-        "{}",
-        provider.log()
-    );
+    for prefix in [LAN_PREFIX, "198.18.7.0/24"] {
+        ensure!(!provider.has_withdrawn(prefix), "{}", provider.log_tail());
+    }
     let beside = near.lost_since(since)?;
     for probe in far {
         // The probes do not leave at the same moments, and IPv6 is announced after IPv4.
@@ -215,8 +216,8 @@ fn takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
     pair.wait_for_same_routes()
 }
 
-fn ospf(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
-    let v3 = (OSPF.to_owned() + OSPF_LAN).replace("ospfv2", "ospfv3");
+fn check_ospf_takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
+    let v3 = (OSPF_CONFIG.to_owned() + OSPF_LAN_CONFIG).replace("ospfv2", "ospfv3");
     let v3 = if matches!(software, RoutingSoftware::Bird) {
         &v3
     } else {
@@ -224,28 +225,28 @@ fn ospf(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
     };
     let (mut pair, first, provider) = start_with_provider(
         sandbox,
-        &[OSPF, OSPF_LAN, v3],
+        &[OSPF_CONFIG, OSPF_LAN_CONFIG, v3],
         software,
         ProviderProtocols::Ospf,
     )?;
-    let (second, probe) = (first.other(), Probe::start(&pair, REMOTE_HOST.into())?);
+    let (second, probe) = (first.other(), RouteProbe::start(&pair, REMOTE_HOST.into())?);
     pair.wait_for_route(second, "198.51.100.7", "ospf 203.0.113.10 copy")?;
     provider.wait_for_route("192.0.2.0/24 ")?;
     if !v3.is_empty() {
         pair.wait_for_route(second, "2001:db8:7::7", "ospf fe80 copy")?;
         provider.wait_for_route("2001:db8:1::/64 via fe80:")?;
-        Probe::start(&pair, REMOTE_HOST_V6.into())?.wait_for_reply()?;
+        RouteProbe::start(&pair, REMOTE_HOST_V6.into())?.wait_for_reply()?;
     }
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_for_route(second, "198.51.100.7", "ospf 203.0.113.10 stale")?;
     let since = probe.wait_for_reply()?;
     let reply = pair.wait_for_convergence(second, 1)?;
-    let sweep = last_sweep(&reply)?;
+    let sweep = last_stale_route_sweep(&reply)?;
     ensure!(
-        string_field(sweep, "cause") == "converged" && number(sweep, "swept") == 0,
+        string_field(sweep, "cause") == "converged" && u64_field(sweep, "swept") == 0,
         "{reply}"
     );
-    let neighbors = list(&reply, "ospf_neighbors");
+    let neighbors = array_field(&reply, "ospf_neighbors");
     let is_full = |it| {
         ["router_id", "interface", "state"].map(|name| string_field(it, name))
             == ["203.0.113.10", "wan", "Full"]
@@ -261,13 +262,13 @@ fn ospf(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
 fn killing_any_frr_daemon_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
     let (pair, active, provider) = start_with_provider(
         sandbox,
-        &[BGP, OSPF],
+        &[BGP_CONFIG, OSPF_CONFIG],
         RoutingSoftware::Bird,
         ProviderProtocols::BgpAndOspf,
     )?;
     let mut reply = pair.wait_for_convergence(active, 2)?;
-    let [by_bgp, by_ospf] =
-        [REMOTE_HOST.into(), [198, 19, 3, 1].into()].map(|address| Probe::start(&pair, address));
+    let [by_bgp, by_ospf] = [REMOTE_HOST.into(), [198, 19, 3, 1].into()]
+        .map(|address| RouteProbe::start(&pair, address));
     let probes = [by_bgp?, by_ospf?];
     let since = probes[0].wait_for_reply()?.max(probes[1].wait_for_reply()?);
     let before = string_field(&pair.show(active, "fib")?, "learnt_checksum");
@@ -278,47 +279,52 @@ fn killing_any_frr_daemon_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
         (&["staticd"], 2),
         (
             &["mgmtd"],
-            if integration::packages::program("mgmtd").is_ok() {
+            if integration::packages::find_program("mgmtd").is_ok() {
                 2
             } else {
                 0
             },
         ),
     ] {
-        for daemon in list(&reply, "daemons")
+        for daemon in array_field(&reply, "daemons")
             .iter()
             .filter(|it| names.contains(&&*string_field(it, "name")))
         {
             kill(
-                Pid::from_raw(number(daemon, "process_id").try_into()?),
+                Pid::from_raw(u64_field(daemon, "process_id").try_into()?),
                 Signal::SIGKILL,
             )?;
         }
-        reply = pair.wait_for_convergence(active, list(&reply, "sweeps").len() + holds)?;
-        let is_harmless = |it| string_field(it, "cause") == "converged" && number(it, "swept") == 0;
+        reply = pair.wait_for_convergence(active, array_field(&reply, "sweeps").len() + holds)?;
+        let is_harmless =
+            |it| string_field(it, "cause") == "converged" && u64_field(it, "swept") == 0;
         ensure!(
-            list(&reply, "sweeps").iter().all(is_harmless),
+            array_field(&reply, "sweeps").iter().all(is_harmless),
             "{names:?}: {reply}"
         );
     }
     ensure!(
-        list(&reply, "daemons")
+        array_field(&reply, "daemons")
             .iter()
-            .all(|it| number(it, "failures") == 1),
+            .all(|it| u64_field(it, "failures") == 1),
         "{reply}"
     );
     ensure!(string_field(&pair.show(active, "fib")?, "learnt_checksum") == before);
     ensure!(probes[0].lost_since(since)? + probes[1].lost_since(since)? == 0);
-    ensure!(!provider.has_withdrawn(OWN_PREFIX), "{}", provider.log());
+    ensure!(
+        !provider.has_withdrawn(LAN_PREFIX),
+        "{}",
+        provider.log_tail()
+    );
     pair.wait_for_same_routes()
 }
 
 fn bgp_neighbour_without_graceful_restart_is_reported(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, provider) = start_with_provider(
         sandbox,
-        &[BGP],
+        &[BGP_CONFIG],
         RoutingSoftware::Bird,
-        ProviderProtocols::UngracefulBgp,
+        ProviderProtocols::BgpNoGracefulRestart,
     )?;
     pair.wait_for_convergence(active, 1)?;
     provider.wait_for_route("192.0.2.0/24 ")?;
@@ -334,14 +340,18 @@ fn bgp_neighbour_without_graceful_restart_is_reported(sandbox: &Sandbox) -> Resu
         output.expect_exit(5, &["bgp has not converged"]).map(Some)
     })?;
     pair.wait_for_convergence(active, 2)?;
-    ensure!(provider.has_withdrawn(OWN_PREFIX), "{}", provider.log());
+    ensure!(
+        provider.has_withdrawn(LAN_PREFIX),
+        "{}",
+        provider.log_tail()
+    );
     let page = pair.run_cli(active, &["show", "routing", "convergence"])?;
     page.expect_exit(0, &["203.0.113.10 lacked our routes for"])?;
 
-    pair.fail(active)?;
+    pair.power_off(active)?;
     let absence = wait::until("the takeover timeline to list the neighbour", || {
         let history = pair.show(active.other(), "ha history")?;
-        let newest = list(&history, "changes")
+        let newest = array_field(&history, "changes")
             .first()
             .filter(|it| string_field(it, "name") == active.other().name());
         Ok(newest.and_then(|it| {
@@ -350,7 +360,7 @@ fn bgp_neighbour_without_graceful_restart_is_reported(sandbox: &Sandbox) -> Resu
         }))
     })?;
     ensure!(
-        string_field(&absence, "neighbor") == "203.0.113.10" && number(&absence, "away_ms") > 0,
+        string_field(&absence, "neighbor") == "203.0.113.10" && u64_field(&absence, "away_ms") > 0,
         "{absence}"
     );
     Ok(())
@@ -362,7 +372,7 @@ fn expect_frr_undisturbed(pair: &Pair, side: Side) -> Result<()> {
         pair.wait_for_convergence(side, 1)?,
         pair.log_tail(Member::Node(side), 200),
     );
-    let is_calm = list(&reply, "sweeps").len() == 1 && !log.contains("config line");
+    let is_calm = array_field(&reply, "sweeps").len() == 1 && !log.contains("config line");
     ensure!(is_calm, "{log}");
     Ok(())
 }

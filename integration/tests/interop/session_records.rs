@@ -7,24 +7,24 @@ use std::thread;
 
 use anyhow::{Context, Result, ensure};
 use integration::capture::Capture;
-use integration::reply::{list, number, string_field};
-use integration::sockets::{receive, tcp_pair, transfer_bulk, udp};
+use integration::reply::{array_field, string_field, u64_field};
+use integration::sockets::{bind_udp, receive_datagram, tcp_pair, transfer_bulk};
 use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::{CLIENT, SERVER, SERVER_V6, WITNESS};
+use lab::topology::pair_witness::{CLIENT, SERVER, SERVER_V6, WITNESS_ADDRESS};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(records_name_the_user_of_a_port_across_a_failover),
-    case!(dead_collectors_delay_nothing_and_losses_are_counted).slow(),
+    case!(session_records_map_nat_ports_to_clients_across_a_failover),
+    case!(dead_collectors_do_not_delay_traffic_and_lost_records_are_counted).slow(),
 ];
 
-const COLLECTORS: &str = "\
+const COLLECTORS_CONFIG: &str = "\
 ipfix-collector stream ip-address 198.18.0.3
 ipfix-collector datagrams ip-address 198.18.0.3
 ipfix-collector datagrams protocol udp
@@ -35,17 +35,18 @@ session-records opentelemetry true
 router pair system opentelemetry endpoint http://198.18.0.3:4318
 router pair system opentelemetry metrics-interval 3600";
 
-/// The lines or request bodies that a server has received.
-type Received = Arc<Mutex<Vec<String>>>;
-type Reader = fn(&mut BufReader<TcpStream>) -> io::Result<Vec<u8>>;
+/// The lines or request bodies that a mock collector has received.
+type ReceivedRecords = Arc<Mutex<Vec<String>>>;
+type RecordReader = fn(&mut BufReader<TcpStream>) -> io::Result<Vec<u8>>;
 
-/// Serves `port` until the test's process ends.
-fn serve(pair: &Pair, port: u16, read: Reader) -> Result<Received> {
+/// Starts a mock collector on TCP `port` of the witness's host, which collects records with `read` until the test
+/// process exits.
+fn start_collector(pair: &Pair, port: u16, read: RecordReader) -> Result<ReceivedRecords> {
     let listener = pair
         .network
         .witness
-        .run(|| TcpListener::bind((WITNESS, port)))??;
-    let received = Received::default();
+        .run(|| TcpListener::bind((WITNESS_ADDRESS, port)))??;
+    let received = ReceivedRecords::default();
     let shared = Arc::clone(&received);
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
@@ -62,13 +63,13 @@ fn serve(pair: &Pair, port: u16, read: Reader) -> Result<Received> {
     Ok(received)
 }
 
-fn line(stream: &mut BufReader<TcpStream>) -> io::Result<Vec<u8>> {
+fn read_syslog_line(stream: &mut BufReader<TcpStream>) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     stream.read_until(b'\n', &mut line)?;
     Ok(line)
 }
 
-fn http_body(stream: &mut BufReader<TcpStream>) -> io::Result<Vec<u8>> {
+fn read_http_body(stream: &mut BufReader<TcpStream>) -> io::Result<Vec<u8>> {
     let headers: Vec<_> = stream
         .lines()
         .map_while(io::Result::ok)
@@ -85,7 +86,7 @@ fn http_body(stream: &mut BufReader<TcpStream>) -> io::Result<Vec<u8>> {
     Ok(body)
 }
 
-fn find(received: &Received, words: &[&str]) -> Result<String> {
+fn wait_for_record(received: &ReceivedRecords, words: &[&str]) -> Result<String> {
     wait::until(&format!("a record with {words:?}"), || {
         let all = received.lock();
         let found = all
@@ -98,7 +99,7 @@ fn find(received: &Received, words: &[&str]) -> Result<String> {
     })
 }
 
-fn value(record: &str, key: &str) -> Result<String> {
+fn syslog_field(record: &str, key: &str) -> Result<String> {
     record
         .split(' ')
         .find_map(|it| it.strip_prefix(key))
@@ -106,61 +107,55 @@ fn value(record: &str, key: &str) -> Result<String> {
         .context("a missing field")
 }
 
-fn enable(pair: &Pair, active: Side, lines: &str) -> Result<()> {
-    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+fn enable_collectors(pair: &Pair, active: Side, lines: &str) -> Result<()> {
+    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
     pair.configure(active, &lines.lines().collect::<Vec<_>>())?;
     for side in Side::BOTH {
         wait::until("the collectors", || {
-            pair.list(side, "sessions records", "collectors").map(Some)
+            pair.show_list(side, "sessions records", "collectors")
+                .map(Some)
         })?;
     }
     Ok(())
 }
 
-fn records_name_the_user_of_a_port_across_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) =
-        Pair::with_settings(sandbox, TANDEM, "service secret address 203.0.113.20")?;
-    let (syslog, otlp) = (serve(&pair, 514, line)?, serve(&pair, 4318, http_body)?);
-    serve(&pair, 4739, line)?;
+fn session_records_map_nat_ports_to_clients_across_a_failover(sandbox: &Sandbox) -> Result<()> {
+    let settings = "service secret address 203.0.113.20";
+    let (mut pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, settings)?;
+    let syslog = start_collector(&pair, 514, read_syslog_line)?;
+    let otlp = start_collector(&pair, 4318, read_http_body)?;
+    start_collector(&pair, 4739, read_syslog_line)?;
     let _bound = pair
         .network
         .witness
-        .run(|| [514, 4739].map(|port: u16| UdpSocket::bind((WITNESS, port))))?;
-    let capture = Capture::start(
-        &pair.network.witness,
-        "ha0",
-        "port 4739 or udp port 514",
-        pair.directory(),
-    )?;
-    enable(&pair, active, COLLECTORS)?;
+        .run(|| [514, 4739].map(|port: u16| UdpSocket::bind((WITNESS_ADDRESS, port))))?;
+    let filter = "port 4739 or udp port 514";
+    let capture = Capture::start(&pair.network.witness, "ha0", filter, pair.directory())?;
+    enable_collectors(&pair, active, COLLECTORS_CONFIG)?;
 
     let (mut client, mut server, outside) = tcp_pair(&pair.network, SERVER.into())?;
     let _ipv6 = tcp_pair(&pair.network, SERVER_V6.into())?;
-    udp(&pair.network.client, CLIENT.into())?.send_to(b"x", "203.0.113.20:99")?;
+    bind_udp(&pair.network.client, CLIENT.into())?.send_to(b"x", "203.0.113.20:99")?;
     let inside = client.local_addr()?;
     let user = format!(" src={CLIENT} sport={} ", inside.port());
     let port = format!(" nat_src={} nat_sport={} ", outside.ip(), outside.port());
-    let start = find(
-        &syslog,
-        &[
-            "event=start",
-            &user,
-            &port,
-            "tenant=\"lan\" service=\"internet\"",
-        ],
-    )?;
+    let policy = "tenant=\"lan\" service=\"internet\"";
+    let start = wait_for_record(&syslog, &["event=start", &user, &port, policy])?;
 
-    let (id, opened) = (value(&start, "id=")?, value(&start, "start=")?);
-    find_start_and_denial(&syslog, &otlp, &id)?;
+    let (id, opened) = (
+        syslog_field(&start, "id=")?,
+        syslog_field(&start, "start=")?,
+    );
+    check_start_and_denial(&syslog, &otlp, &id)?;
 
     pair.wait_for_replication(2)?;
-    pair.fail(active)?;
+    pair.power_off(active)?;
     let host = format!(" {}.pair ", active.other().name());
-    find(&syslog, &["event=takeover", &host, &id, &user, &port])?;
+    wait_for_record(&syslog, &["event=takeover", &host, &id, &user, &port])?;
     transfer_bulk(&mut client, &mut server)?;
     shorten_timeouts(&pair, active.other())?;
     drop((client, server));
-    let end = find(
+    let end = wait_for_record(
         &syslog,
         &[
             "event=end",
@@ -172,17 +167,24 @@ fn records_name_the_user_of_a_port_across_a_failover(sandbox: &Sandbox) -> Resul
             "reason=finished",
         ],
     )?;
-    ensure!(value(&end, "bytes=")?.parse::<u64>()? > 512 * 1024, "{end}");
+    ensure!(
+        syslog_field(&end, "bytes=")?.parse::<u64>()? > 512 * 1024,
+        "{end}"
+    );
     pair.run_cli(active.other(), &["delete", "sessions", "--force"])?
         .expect_exit(6, &["deleted: 1"])?;
-    find(&syslog, &["event=end", "reason=deleted"])?;
-    find(&otlp, &["tandem.session.end", &id, &opened])?;
+    wait_for_record(&syslog, &["event=end", "reason=deleted"])?;
+    wait_for_record(&otlp, &["tandem.session.end", &id, &opened])?;
     let lines = syslog.lock().concat();
     ensure!(lines.matches(&id).count() == 3, "{lines}");
-    decode(&capture, inside, outside)
+    check_captured_records(&capture, inside, outside)
 }
 
-fn decode(capture: &Capture, inside: SocketAddr, outside: SocketAddr) -> Result<()> {
+fn check_captured_records(
+    capture: &Capture,
+    inside: SocketAddr,
+    outside: SocketAddr,
+) -> Result<()> {
     let mapping = format!(
         "cflow.srcaddr == {CLIENT} && cflow.srcport == {} && cflow.post_natsource_ipv4_address == {} \
          && cflow.post_naptsource_transport_port == {} && cflow.appl_name == \"internet\" && cflow.user_name == \"lan\"",
@@ -218,34 +220,41 @@ fn decode(capture: &Capture, inside: SocketAddr, outside: SocketAddr) -> Result<
             "syslog.facility == 16 && syslog.level == 5 && frame contains \"event=denial\"",
         ),
     ])?;
-    let bad = capture.read("_ws.malformed || cflow.no_template_found")?;
+    let bad = capture.matching_summaries("_ws.malformed || cflow.no_template_found")?;
     ensure!(bad.is_empty(), "{bad}");
     Ok(())
 }
 
-/// Sessions whose start and end records overfill a syslog queue.
-const SESSIONS: u16 = 16_000;
+/// The number of sessions whose start and end records overfill a syslog queue.
+const SESSION_COUNT: u16 = 16_000;
 
-fn dead_collectors_delay_nothing_and_losses_are_counted(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM, "")?;
+fn dead_collectors_do_not_delay_traffic_and_lost_records_are_counted(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, "")?;
     // Two collectors accept connections and never read, three have closed ports, and one works.
     let _stalled = pair
         .network
         .witness
-        .run(|| [4318, 4739].map(|port: u16| TcpListener::bind((WITNESS, port))))?;
-    let live = serve(&pair, 601, line)?;
+        .run(|| [4318, 4739].map(|port: u16| TcpListener::bind((WITNESS_ADDRESS, port))))?;
+    let live = start_collector(&pair, 601, read_syslog_line)?;
     let more = ["ip-address 198.18.0.3", "port 601", "protocol tcp"]
         .map(|it| format!("\nsyslog-collector live {it}"));
-    enable(&pair, active, &format!("{COLLECTORS}{}", more.concat()))?;
+    enable_collectors(
+        &pair,
+        active,
+        &format!("{COLLECTORS_CONFIG}{}", more.concat()),
+    )?;
     open_sessions(&pair)?;
     pair.run_cli(active, &["delete", "sessions", "--force"])?
         .expect_success("deleted")?;
 
-    let total = 2 * u64::from(SESSIONS);
+    let total = 2 * u64::from(SESSION_COUNT);
     let reply = wait::until("every record to be accounted for", || {
         let reply = pair.show(active, "sessions records")?;
-        for collector in list(&reply, "collectors") {
-            let [sent, queued, lost] = ["sent", "queued", "lost"].map(|it| number(collector, it));
+        for collector in array_field(&reply, "collectors") {
+            let [sent, queued, lost] =
+                ["sent", "queued", "lost"].map(|it| u64_field(collector, it));
             let is_expected = match string_field(collector, "name").as_str() {
                 "live" => sent == total && live.lock().len() as u64 == total,
                 "lines" | "messages" | "opentelemetry" => lost > 0,
@@ -263,24 +272,24 @@ fn dead_collectors_delay_nothing_and_losses_are_counted(sandbox: &Sandbox) -> Re
         pair.run_cli(active, &["show", "sessions", "records"])?.text
     );
     let is_lines = |it: &&Value| string_field(it, "name") == "lines";
-    let lost = number(
-        list(&reply, "collectors")
+    let lost = u64_field(
+        array_field(&reply, "collectors")
             .iter()
             .find(is_lines)
             .context("a missing collector")?,
         "lost",
     );
-    let returned = serve(&pair, 514, line)?;
+    let returned = start_collector(&pair, 514, read_syslog_line)?;
     wait::until_true("the backlog", || {
         Ok(returned.lock().len() as u64 == total - lost)
     })
 }
 
-/// Every first packet must arrive, without a retransmission.
+/// Opens `SESSION_COUNT` UDP sessions, and checks that the first packet of each arrives without a retransmission.
 fn open_sessions(pair: &Pair) -> Result<()> {
-    let bind = || udp(&pair.network.server, SERVER.into());
+    let bind = || bind_udp(&pair.network.server, SERVER.into());
     let servers: Vec<_> = (0..40).map(|_| bind()).collect::<Result<_>>()?;
-    for port in 0..SESSIONS / 40 {
+    for port in 0..SESSION_COUNT / 40 {
         let client = pair
             .network
             .client
@@ -289,14 +298,18 @@ fn open_sessions(pair: &Pair) -> Result<()> {
             client.send_to(b"x", server.local_addr()?)?;
         }
         for server in &servers {
-            receive(server).context("a first packet was lost")?;
+            receive_datagram(server).context("a first packet was lost")?;
         }
     }
     Ok(())
 }
 
-fn find_start_and_denial(syslog: &Received, otlp: &Received, id: &str) -> Result<()> {
-    find(
+fn check_start_and_denial(
+    syslog: &ReceivedRecords,
+    otlp: &ReceivedRecords,
+    id: &str,
+) -> Result<()> {
+    wait_for_record(
         syslog,
         &[
             "event=denial",
@@ -304,11 +317,11 @@ fn find_start_and_denial(syslog: &Received, otlp: &Received, id: &str) -> Result
             "rule=\"deny by default\"",
         ],
     )?;
-    find(
+    wait_for_record(
         otlp,
         &["tandem.session.start", id, "tandem.nat.source.port"],
     )?;
-    find(otlp, &["tandem.session.denial", "deny by default"])?;
+    wait_for_record(otlp, &["tandem.session.denial", "deny by default"])?;
     Ok(())
 }
 

@@ -25,63 +25,81 @@ use anyhow::{Context as _, Result};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 
-use run::Run;
+use run::SiteRun;
 use schedule::Schedule;
 use scripted::{
     a_dead_wan_port_on_the_standby_prevents_a_switchover,
-    a_node_that_cannot_receive_gives_up_the_role, a_node_with_damaged_data_can_take_over_again,
-    dead_provider_causes_no_failover, dead_resolver_causes_no_failover,
-    dead_vlan_causes_a_failover, dead_wan_port_causes_a_failover,
+    a_node_with_damaged_data_can_take_over_again, dead_provider_causes_no_failover,
+    dead_resolver_causes_no_failover, dead_vlan_causes_a_failover, dead_wan_port_causes_a_failover,
     expired_wan_lease_moves_traffic_to_the_second_uplink, firewall_rules_hold_without_a_quorum,
-    missing_dnsmasq_causes_a_failover, saturated_cpus_cause_no_failover,
+    link_that_cannot_receive_causes_a_failover, missing_dnsmasq_causes_a_failover,
+    saturated_cpus_cause_no_failover,
     services_recover_when_the_provider_renumbers_during_a_failover,
-    services_survive_a_short_fixed_fault_schedule, services_work_over_the_link_of_the_peer,
+    services_survive_a_short_fixed_fault_schedule,
+    services_work_through_the_peer_when_each_node_loses_a_different_link,
     site_recovers_when_the_resolver_fails_during_a_switch_outage,
     wan_dhcp_lease_survives_a_clock_step, wan_dhcp_lease_survives_an_ha_link_cut,
 };
 
 /// The time limit of cases whose length an environment variable sets.
-const LONG: Duration = Duration::from_hours(1);
+const LONG_CASE_TIMEOUT: Duration = Duration::from_hours(1);
 
 pub(crate) const CASES: &[Case] = &[
-    case!(dead_provider_causes_no_failover).slow().timeout(LONG),
-    case!(dead_resolver_causes_no_failover).slow().timeout(LONG),
+    case!(dead_provider_causes_no_failover)
+        .slow()
+        .timeout(LONG_CASE_TIMEOUT),
+    case!(dead_resolver_causes_no_failover)
+        .slow()
+        .timeout(LONG_CASE_TIMEOUT),
     case!(saturated_cpus_cause_no_failover)
         .slow()
         .exclusive()
-        .timeout(LONG),
-    Case::new("seeded_0", seeded::<0>).slow().timeout(LONG),
-    Case::new("seeded_1", seeded::<1>).slow().timeout(LONG),
-    Case::new("seeded_2", seeded::<2>).slow().timeout(LONG),
-    Case::new("seeded_3", seeded::<3>).slow().timeout(LONG),
-    Case::new("seeded_4", seeded::<4>).slow().timeout(LONG),
-    Case::new("seeded_5", seeded::<5>).slow().timeout(LONG),
+        .timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_0", run_seeded_schedule::<0>)
+        .slow()
+        .timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_1", run_seeded_schedule::<1>)
+        .slow()
+        .timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_2", run_seeded_schedule::<2>)
+        .slow()
+        .timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_3", run_seeded_schedule::<3>)
+        .slow()
+        .timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_4", run_seeded_schedule::<4>)
+        .slow()
+        .timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_5", run_seeded_schedule::<5>)
+        .slow()
+        .timeout(LONG_CASE_TIMEOUT),
     case!(wan_dhcp_lease_survives_a_clock_step).slow(),
     case!(wan_dhcp_lease_survives_an_ha_link_cut).slow(),
     case!(expired_wan_lease_moves_traffic_to_the_second_uplink).slow(),
     case!(a_node_with_damaged_data_can_take_over_again).slow(),
     case!(services_recover_when_the_provider_renumbers_during_a_failover).slow(),
-    case!(services_work_over_the_link_of_the_peer).slow(),
+    case!(services_work_through_the_peer_when_each_node_loses_a_different_link).slow(),
     case!(site_recovers_when_the_resolver_fails_during_a_switch_outage).slow(),
     case!(services_survive_a_short_fixed_fault_schedule),
     case!(firewall_rules_hold_without_a_quorum),
     case!(dead_wan_port_causes_a_failover),
     case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),
-    case!(a_node_that_cannot_receive_gives_up_the_role),
+    case!(link_that_cannot_receive_causes_a_failover),
     case!(dead_vlan_causes_a_failover),
     case!(missing_dnsmasq_causes_a_failover),
 ];
 
-/// Runs the seed `TANDEM_SEED + OFFSET`. Six consecutive seeds cover each layout with and without a witness.
-fn seeded<const OFFSET: u64>(sandbox: &Sandbox) -> Result<()> {
-    let seed = variable("TANDEM_SEED", 0)?.wrapping_add(OFFSET);
-    let faults = variable("TANDEM_SITE_FAULTS", 5)?;
-    let schedule = Schedule::draw(seed, faults.try_into()?)?;
+/// Runs the random fault schedule of seed `TANDEM_SEED + OFFSET`. Six consecutive seeds cover each site layout with and
+/// without a witness.
+fn run_seeded_schedule<const OFFSET: u64>(sandbox: &Sandbox) -> Result<()> {
+    let seed = env_u64_or("TANDEM_SEED", 0)?.wrapping_add(OFFSET);
+    let faults = env_u64_or("TANDEM_SITE_FAULTS", 5)?;
+    let schedule = Schedule::generate(seed, faults.try_into()?)?;
     println!("seed {seed}");
-    Run::perform(sandbox, schedule.site, |run| schedule.rounds.iter().try_for_each(|it| run.round(it)))
+    SiteRun::perform(sandbox, schedule.site, |run| schedule.rounds.iter().try_for_each(|it| run.run_round(it)))
         .with_context(|| format!("seed {seed} failed (repeat it with TANDEM_SEED={seed} TANDEM_SITE_FAULTS={faults} and site::seeded_0)"))
 }
 
-fn variable(name: &'static str, default: u64) -> Result<u64> {
+fn env_u64_or(name: &'static str, default: u64) -> Result<u64> {
     std::env::var(name).map_or(Ok(default), |text| text.parse().context(name))
 }

@@ -7,44 +7,50 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::capture::Capture;
-use integration::reply::{list, string_field};
+use integration::reply::{array_field, string_field};
 use integration::svr::SvrSites;
 use integration::{sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Change;
+use lab::host::NetChange;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6};
-use lab::topology::svr_peers::{FILE_SERVER, FILE_SERVER_V6, NAT_RULES, PROVIDER, PeerOptions};
+use lab::topology::svr_peers::{
+    FILE_SERVER, FILE_SERVER_V6, NAT_RULES, PROVIDER_ADDRESS, SvrOptions,
+};
 
-use crate::TANDEM;
-use crate::svr_peers::run;
+use crate::TANDEM_BINARY;
+use crate::svr_peers::run_with_argument;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(traffic_is_private_and_tampering_is_counted),
-    case!(sessions_survive_a_failover_and_packet_based_recovery),
-    case!(sessions_survive_a_failover_and_inactivity_based_recovery).slow(),
-    case!(a_commit_stops_cleartext_to_a_peer_that_does_not_encrypt).slow(),
+    case!(encrypted_svr_traffic_has_no_cleartext_and_tampering_is_counted),
+    case!(encrypted_sessions_survive_failover_and_packet_based_recovery),
+    case!(encrypted_sessions_survive_failover_and_inactivity_based_recovery).slow(),
+    case!(enabling_encryption_stops_cleartext_even_if_the_peer_does_not_encrypt).slow(),
     case!(tcp_survives_a_small_path_mtu_and_a_short_nat_timeout).slow(),
 ];
 
-/// The offset of the UDP payload in an IPv4 frame, and the first byte of an encrypted one.
-const PAYLOAD: usize = 42;
-const ENCRYPTED: u8 = 0xe1;
+/// The offset of the UDP payload in an Ethernet frame with IPv4.
+const UDP_PAYLOAD_OFFSET: usize = 42;
+const ENCRYPTED_FIRST_BYTE: u8 = 0xe1;
 
-fn start(sandbox: &Sandbox, recovery: &'static str, encrypted: bool) -> Result<SvrSites> {
-    let options = PeerOptions {
-        branch: PROVIDER,
-        recovery,
+fn start_sites_behind_nat(
+    sandbox: &Sandbox,
+    recovery_mode: &'static str,
+    encrypted: bool,
+) -> Result<SvrSites> {
+    let options = SvrOptions {
+        branch_address: PROVIDER_ADDRESS,
+        recovery_mode,
         encrypted,
-        ..PeerOptions::default()
+        ..SvrOptions::default()
     };
-    SvrSites::start(sandbox, TANDEM, options, |provider| {
-        run(provider, "nft", NAT_RULES)
+    SvrSites::start(sandbox, TANDEM_BINARY, options, |provider| {
+        run_with_argument(provider, "nft", NAT_RULES)
     })
 }
 
-/// Returns once the capture holds a hello.
+/// Starts a packet capture on the provider's link to the hub, and waits until it holds a first frame.
 fn capture_wan(peers: &SvrSites) -> Result<Capture> {
     let capture = Capture::start(
         &peers.branch.network.server,
@@ -56,17 +62,21 @@ fn capture_wan(peers: &SvrSites) -> Result<Capture> {
     Ok(capture)
 }
 
-fn udp_ends(peers: &SvrSites, client: IpAddr, server: IpAddr) -> Result<(UdpSocket, UdpSocket)> {
+fn bind_udp_endpoints(
+    peers: &SvrSites,
+    client: IpAddr,
+    server: IpAddr,
+) -> Result<(UdpSocket, UdpSocket)> {
     Ok((
-        sockets::udp(&peers.branch.network.client, client)?,
-        sockets::udp(&peers.hub.server, server)?,
+        sockets::bind_udp(&peers.branch.network.client, client)?,
+        sockets::bind_udp(&peers.hub.server, server)?,
     ))
 }
 
-/// Counts the frames that contain any part of what `sockets` and `Downloads` send.
+/// Counts the captured `frames` that contain any unencrypted part of the test payloads.
 fn count_cleartext(frames: &[Vec<u8>]) -> usize {
     let sent = [(1, 5_000), (2, 5_000), (7, 1 << 19), (8, 1 << 19)]
-        .map(|(seed, length)| sockets::bytes(seed, length));
+        .map(|(seed, length)| sockets::seeded_bytes(seed, length));
     let parts: BTreeSet<_> = sent.iter().flat_map(|it| it.chunks_exact(16)).collect();
     frames
         .iter()
@@ -79,20 +89,24 @@ fn count_cleartext(frames: &[Vec<u8>]) -> usize {
         .count()
 }
 
-/// Exchanges a last datagram, and returns its frame when the capture has it.
-fn last_frame(capture: &Capture, (near, far): &(UdpSocket, UdpSocket)) -> Result<Vec<u8>> {
+/// Exchanges a final UDP datagram, waits until the capture has it, and returns its frame.
+fn capture_final_datagram(
+    capture: &Capture,
+    (near, far): &(UdpSocket, UdpSocket),
+) -> Result<Vec<u8>> {
     sockets::udp_round_trip(near, far, 777, CLIENT.into())?;
     wait::until("the last datagram in the capture", || {
         Ok(capture.frames()?.into_iter().rfind(|it| {
-            it.len() == PAYLOAD + 68 + 777 && it.get(26..30) == Some(&PROVIDER.octets()[..])
+            it.len() == UDP_PAYLOAD_OFFSET + 68 + 777
+                && it.get(26..30) == Some(&PROVIDER_ADDRESS.octets()[..])
         }))
     })
 }
 
-fn wait_for_drop(peers: &SvrSites, reason: &str) -> Result<()> {
+fn wait_for_hub_drop(peers: &SvrSites, reason: &str) -> Result<()> {
     wait::until_true(reason, || {
         let drops = peers.hub.observer().show("drops")?;
-        let row = list(&drops, "drops")
+        let row = array_field(&drops, "drops")
             .iter()
             .find(|it| string_field(it, "reason") == reason);
         ensure!(
@@ -103,10 +117,10 @@ fn wait_for_drop(peers: &SvrSites, reason: &str) -> Result<()> {
     })
 }
 
-fn commit(peers: &SvrSites, lines: &str) -> Result<()> {
+fn commit_on_branch(peers: &SvrSites, lines: &str) -> Result<()> {
     let file = peers
         .branch
-        .home(Member::Node(peers.active))
+        .member_dir(Member::Node(peers.active))
         .join("site.conf");
     std::fs::write(&file, std::fs::read_to_string(&file)? + lines)?;
     peers
@@ -118,11 +132,13 @@ fn commit(peers: &SvrSites, lines: &str) -> Result<()> {
         .expect_exit(0, &[])
 }
 
-fn traffic_is_private_and_tampering_is_counted(sandbox: &Sandbox) -> Result<()> {
-    let peers = start(sandbox, "packet-based", true)?;
+fn encrypted_svr_traffic_has_no_cleartext_and_tampering_is_counted(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let peers = start_sites_behind_nat(sandbox, "packet-based", true)?;
     let capture = capture_wan(&peers)?;
     // The client sends GSO frames, and the server single packets.
-    let mut offloads = std::process::Command::new(integration::packages::program("ethtool")?);
+    let mut offloads = std::process::Command::new(integration::packages::find_program("ethtool")?);
     offloads.args(["-K", "lan0", "tx", "on", "tso", "on"]);
     ensure!(
         peers
@@ -137,14 +153,14 @@ fn traffic_is_private_and_tampering_is_counted(sandbox: &Sandbox) -> Result<()> 
         (CLIENT.into(), FILE_SERVER.into()),
         (CLIENT_V6.into(), FILE_SERVER_V6.into()),
     ] {
-        let too_big = peers.branch.dropped(peers.active, "too-big")?;
+        let too_big = peers.branch.drop_count(peers.active, "too-big")?;
         let (mut near, mut far) = peers.connect(server)?;
         sockets::transfer_bulk(&mut near, &mut far)?;
         ensure!(
-            peers.branch.dropped(peers.active, "too-big")? == too_big,
+            peers.branch.drop_count(peers.active, "too-big")? == too_big,
             "the MSS was not clamped"
         );
-        let (near, far) = udp_ends(&peers, client, server)?;
+        let (near, far) = bind_udp_endpoints(&peers, client, server)?;
         for length in [1_364, 0, 100] {
             sockets::udp_round_trip(&near, &far, length, client)?;
         }
@@ -155,8 +171,8 @@ fn traffic_is_private_and_tampering_is_counted(sandbox: &Sandbox) -> Result<()> 
             sockets::udp_round_trip(&near, &far, length, client)?;
         }
     }
-    let ends = udp_ends(&peers, CLIENT.into(), FILE_SERVER.into())?;
-    let mut frame = last_frame(&capture, &ends)?;
+    let ends = bind_udp_endpoints(&peers, CLIENT.into(), FILE_SERVER.into())?;
+    let mut frame = capture_final_datagram(&capture, &ends)?;
     let frames = capture.frames()?;
     ensure!(
         frames.len() > 1_000 && count_cleartext(&frames) == 0,
@@ -171,21 +187,23 @@ fn traffic_is_private_and_tampering_is_counted(sandbox: &Sandbox) -> Result<()> 
     let mut wan = sockets::frame_sender(&peers.branch.network.server, "net0")?;
     for reason in ["payload-replayed", "payload-forged"] {
         wan.send_to(&frame, None).context("no send buffer")??;
-        wait_for_drop(&peers, reason)?;
+        wait_for_hub_drop(&peers, reason)?;
         *frame.get_mut(200).context("a short frame")? ^= 1;
     }
     sockets::expect_no_datagram(&ends.1, Duration::from_millis(100))
 }
 
-fn sessions_survive_a_failover_and_packet_based_recovery(sandbox: &Sandbox) -> Result<()> {
-    survive_failures(start(sandbox, "packet-based", true)?)
+fn encrypted_sessions_survive_failover_and_packet_based_recovery(sandbox: &Sandbox) -> Result<()> {
+    check_failover_and_hub_restart(start_sites_behind_nat(sandbox, "packet-based", true)?)
 }
 
-fn sessions_survive_a_failover_and_inactivity_based_recovery(sandbox: &Sandbox) -> Result<()> {
-    survive_failures(start(sandbox, "inactivity-based", true)?)
+fn encrypted_sessions_survive_failover_and_inactivity_based_recovery(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    check_failover_and_hub_restart(start_sites_behind_nat(sandbox, "inactivity-based", true)?)
 }
 
-fn survive_failures(mut peers: SvrSites) -> Result<()> {
+fn check_failover_and_hub_restart(mut peers: SvrSites) -> Result<()> {
     let capture = capture_wan(&peers)?;
     let ping = format!("service-ping {FILE_SERVER} tenant lan interval 50ms timeout 10");
     peers
@@ -201,21 +219,21 @@ fn survive_failures(mut peers: SvrSites) -> Result<()> {
     let (mut near, mut far) = peers.connect(FILE_SERVER.into())?;
     peers.branch.wait_for_replication(21)?;
     peers.fail_over()?;
-    downloads.send()?;
-    downloads.receive()?;
+    downloads.send_blocks()?;
+    downloads.verify_blocks()?;
     sockets::transfer_bulk(&mut near, &mut far)?;
     peers.wait_for_paths(["up"; 3])?;
 
     peers.hub.wipe()?;
-    downloads.send()?;
+    downloads.send_blocks()?;
     peers.hub.start()?;
-    downloads.receive()?;
+    downloads.verify_blocks()?;
     sockets::transfer_bulk(&mut near, &mut far)?;
     peers.wait_for_paths(["up"; 3])?;
 
-    last_frame(
+    capture_final_datagram(
         &capture,
-        &udp_ends(&peers, CLIENT.into(), FILE_SERVER.into())?,
+        &bind_udp_endpoints(&peers, CLIENT.into(), FILE_SERVER.into())?,
     )?;
     let frames = capture.frames()?;
     ensure!(
@@ -226,9 +244,9 @@ fn survive_failures(mut peers: SvrSites) -> Result<()> {
     let payloads = frames
         .iter()
         .filter(is_udp_v4)
-        .filter_map(|it| it.get(PAYLOAD..));
+        .filter_map(|it| it.get(UDP_PAYLOAD_OFFSET..));
     let mut used = BTreeSet::new();
-    for sealed in payloads.filter(|it| it.first() == Some(&ENCRYPTED)) {
+    for sealed in payloads.filter(|it| it.first() == Some(&ENCRYPTED_FIRST_BYTE)) {
         ensure!(
             used.insert((sealed.get(12..24), sealed.get(1..4))),
             "a salt and counter repeat: {sealed:02x?}"
@@ -238,26 +256,28 @@ fn survive_failures(mut peers: SvrSites) -> Result<()> {
     Ok(())
 }
 
-fn a_commit_stops_cleartext_to_a_peer_that_does_not_encrypt(sandbox: &Sandbox) -> Result<()> {
-    let peers = start(sandbox, "packet-based", false)?;
+fn enabling_encryption_stops_cleartext_even_if_the_peer_does_not_encrypt(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let peers = start_sites_behind_nat(sandbox, "packet-based", false)?;
     let capture = capture_wan(&peers)?;
-    let (near, far) = udp_ends(&peers, CLIENT.into(), FILE_SERVER.into())?;
-    // Enough to enter the fast path.
+    let (near, far) = bind_udp_endpoints(&peers, CLIENT.into(), FILE_SERVER.into())?;
+    // Send enough datagrams for the flow to be offloaded to the fast path.
     for _ in 0..20 {
         sockets::udp_round_trip(&near, &far, 500, CLIENT.into())?;
     }
     wait::until_true("cleartext in the capture", || {
         Ok(count_cleartext(&capture.frames()?) == 40)
     })?;
-    commit(&peers, "config authority service files security lab\n")?;
+    commit_on_branch(&peers, "config authority service files security lab\n")?;
     wait::until_true("an encrypted datagram", || {
-        near.send_to(&sockets::bytes(1, 500), far.local_addr()?)?;
+        near.send_to(&sockets::seeded_bytes(1, 500), far.local_addr()?)?;
         Ok(capture
             .frames()?
             .iter()
-            .any(|it| it.len() == PAYLOAD + 68 + 500))
+            .any(|it| it.len() == UDP_PAYLOAD_OFFSET + 68 + 500))
     })?;
-    wait_for_drop(&peers, "encryption-mismatch")?;
+    wait_for_hub_drop(&peers, "encryption-mismatch")?;
     ensure!(
         count_cleartext(&capture.frames()?) == 40,
         "cleartext after the commit"
@@ -266,7 +286,7 @@ fn a_commit_stops_cleartext_to_a_peer_that_does_not_encrypt(sandbox: &Sandbox) -
 }
 
 fn tcp_survives_a_small_path_mtu_and_a_short_nat_timeout(sandbox: &Sandbox) -> Result<()> {
-    let peers = start(sandbox, "disabled", true)?;
+    let peers = start_sites_behind_nat(sandbox, "disabled", true)?;
     let provider = &peers.branch.network.server;
     for timeout in ["timeout", "timeout_stream"] {
         provider.set_sysctl(&format!("netfilter.nf_conntrack_udp_{timeout}"), "4")?;
@@ -274,17 +294,17 @@ fn tcp_survives_a_small_path_mtu_and_a_short_nat_timeout(sandbox: &Sandbox) -> R
     let lines = ["a", "b"].map(|node| {
         format!("config authority router pair node {node} device-interface wan network-interface wan adjacency 198.51.100.2 hub nat-keepalive-interval 1\n")
     });
-    commit(&peers, &lines.concat())?;
-    provider.apply(&[Change::Mtu("net0", 1_400)])?;
+    commit_on_branch(&peers, &lines.concat())?;
+    provider.apply(&[NetChange::Mtu("net0", 1_400)])?;
     let (mut near, mut far) = peers.connect(FILE_SERVER.into())?;
-    let (sent, mut arrived) = (sockets::bytes(1, 10_000), vec![0; 10_000]);
+    let (sent, mut arrived) = (sockets::seeded_bytes(1, 10_000), vec![0; 10_000]);
     near.write_all(&sent)?;
     far.read_exact(&mut arrived)?;
     ensure!(arrived == sent, "the upload has changed");
 
-    // Its MSS follows the learned MTU; the link drops longer frames from the hub silently.
+    // A new connection's MSS follows the learned MTU; the link silently drops longer frames from the hub.
     let mut downloads = peers.start_downloads(1)?;
     std::thread::sleep(Duration::from_secs(7));
-    downloads.send()?;
-    downloads.receive()
+    downloads.send_blocks()?;
+    downloads.verify_blocks()
 }

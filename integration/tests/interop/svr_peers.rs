@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::capture::Capture;
-use integration::packages::program;
+use integration::packages::find_program;
 use integration::svr::SvrSites;
 use integration::{sockets, wait};
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::CLIENT;
-use lab::topology::svr_peers::{FILE_SERVER, NAT_RULES, PROVIDER, PeerOptions};
+use lab::topology::svr_peers::{FILE_SERVER, NAT_RULES, PROVIDER_ADDRESS, SvrOptions};
 use lab::traffic::Ping;
 use runtime::Clock;
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 const SVR_METADATA_FILTER: &str = "frame contains 4c:48:db:c6:dd:f6:67:0c";
 
 pub(crate) const CASES: &[Case] = &[
@@ -26,23 +26,27 @@ pub(crate) const CASES: &[Case] = &[
     case!(health_checks_detect_lost_mappings_of_a_port_preserving_nat).slow(),
 ];
 
-fn start(sandbox: &Sandbox) -> Result<SvrSites> {
-    start_behind(sandbox, NAT_RULES, "packet-based")
+fn start_behind_default_nat(sandbox: &Sandbox) -> Result<SvrSites> {
+    start_behind_nat(sandbox, NAT_RULES, "packet-based")
 }
 
-fn start_behind(sandbox: &Sandbox, rules: &str, recovery: &'static str) -> Result<SvrSites> {
-    let options = PeerOptions {
-        branch: PROVIDER,
-        recovery,
-        ..PeerOptions::default()
+fn start_behind_nat(
+    sandbox: &Sandbox,
+    rules: &str,
+    recovery_mode: &'static str,
+) -> Result<SvrSites> {
+    let options = SvrOptions {
+        branch_address: PROVIDER_ADDRESS,
+        recovery_mode,
+        ..SvrOptions::default()
     };
-    SvrSites::start(sandbox, TANDEM, options, |provider| {
-        run(provider, "nft", rules)
+    SvrSites::start(sandbox, TANDEM_BINARY, options, |provider| {
+        run_with_argument(provider, "nft", rules)
     })
 }
 
-pub(crate) fn run(host: &Host, name: &str, argument: &str) -> Result<()> {
-    let mut command = Command::new(program(name)?);
+pub(crate) fn run_with_argument(host: &Host, name: &str, argument: &str) -> Result<()> {
+    let mut command = Command::new(find_program(name)?);
     command.arg(argument);
     ensure!(
         host.spawn(command)?.wait()?.success(),
@@ -52,15 +56,15 @@ pub(crate) fn run(host: &Host, name: &str, argument: &str) -> Result<()> {
 }
 
 fn only_first_packets_carry_svr_metadata(sandbox: &Sandbox) -> Result<()> {
-    let peers = start(sandbox)?;
+    let peers = start_behind_default_nat(sandbox)?;
     let network = &peers.branch.network;
     let filter = "ip and not udp port 1280";
     let capture = Capture::start(&network.server, "net0", filter, peers.branch.directory())?;
 
     let (mut client_end, mut server_end) = peers.connect(FILE_SERVER.into())?;
     sockets::transfer_bulk(&mut client_end, &mut server_end)?;
-    let client_end = sockets::udp(&network.client, CLIENT.into())?;
-    let server_end = sockets::udp(&peers.hub.server, FILE_SERVER.into())?;
+    let client_end = sockets::bind_udp(&network.client, CLIENT.into())?;
+    let server_end = sockets::bind_udp(&peers.hub.server, FILE_SERVER.into())?;
     for length in [100, 100, 1_472] {
         sockets::udp_round_trip(&client_end, &server_end, length, CLIENT.into())?;
     }
@@ -71,7 +75,7 @@ fn only_first_packets_carry_svr_metadata(sandbox: &Sandbox) -> Result<()> {
         Clock::start(),
     )?;
     wait::until_true("echoes", || {
-        let all = ping.timeline().overall();
+        let all = ping.timeline().overall_report();
         Ok(all.sent >= all.lost + 3)
     })?;
     capture.wait_for(&[
@@ -80,8 +84,12 @@ fn only_first_packets_carry_svr_metadata(sandbox: &Sandbox) -> Result<()> {
     ])?;
     let capture = capture.stop()?;
 
-    let count = |filter: &str| capture.read(filter).map(|lines| lines.lines().count());
-    let signed = capture.read(SVR_METADATA_FILTER)?;
+    let count = |filter: &str| {
+        capture
+            .matching_summaries(filter)
+            .map(|lines| lines.lines().count())
+    };
+    let signed = capture.matching_summaries(SVR_METADATA_FILTER)?;
     // One in each direction for each of three sessions. A slow machine retransmits some before the first reply.
     ensure!((6..=12).contains(&signed.lines().count()), "{signed}");
     ensure!(
@@ -91,56 +99,57 @@ fn only_first_packets_carry_svr_metadata(sandbox: &Sandbox) -> Result<()> {
         "{signed}"
     );
     ensure!(count("tcp")? > 20, "the connection has taken another way");
-    let inside = capture.read(&format!(
-        "icmp || !(ip.addr == {PROVIDER} && ip.addr == 198.51.100.2) || frame contains \"files\""
+    let inside = capture.matching_summaries(&format!(
+        "icmp || !(ip.addr == {PROVIDER_ADDRESS} && ip.addr == 198.51.100.2) || frame contains \"files\""
     ))?;
     ensure!(
         inside.is_empty(),
         "something of the sites is on the wire:\n{inside}"
     );
     let shown = peers.branch.run_cli(peers.active, &["show", "peers"])?;
-    shown.expect_exit(0, &[&format!("{PROVIDER}:")])
+    shown.expect_exit(0, &[&format!("{PROVIDER_ADDRESS}:")])
 }
 
 fn downloads_behind_nat_survive_a_takeover_and_hub_state_loss(sandbox: &Sandbox) -> Result<()> {
-    let mut peers = start(sandbox)?;
+    let mut peers = start_behind_default_nat(sandbox)?;
     let mut downloads = peers.start_downloads(100)?;
     peers.branch.wait_for_replication(100)?;
     peers.fail_over()?;
-    downloads.send()?;
-    downloads.receive()?;
+    downloads.send_blocks()?;
+    downloads.verify_blocks()?;
     peers.wait_for_paths(["up"; 3])?;
 
     peers.hub.wipe()?;
-    downloads.send()?;
+    downloads.send_blocks()?;
     peers.hub.start()?;
-    downloads.receive()?;
+    downloads.verify_blocks()?;
     let (mut client_end, mut server_end) = peers.connect(FILE_SERVER.into())?;
     sockets::transfer_bulk(&mut client_end, &mut server_end)
 }
 
 fn bfd_hellos_detect_lost_nat_mappings_and_downloads_recover(sandbox: &Sandbox) -> Result<()> {
-    check_recovery_after_nat_flush(&start(sandbox)?)
+    check_recovery_after_nat_flush(&start_behind_default_nat(sandbox)?)
 }
 
 fn health_checks_detect_lost_mappings_of_a_port_preserving_nat(sandbox: &Sandbox) -> Result<()> {
     let rules = NAT_RULES.replace(" fully-random", "");
-    check_recovery_after_nat_flush(&start_behind(sandbox, &rules, "inactivity-based")?)
+    check_recovery_after_nat_flush(&start_behind_nat(sandbox, &rules, "inactivity-based")?)
 }
 
 fn check_recovery_after_nat_flush(peers: &SvrSites) -> Result<()> {
-    /// Drops input on the provider, whose TCP stack would otherwise reset connections that have no NAT mapping.
+    /// Rules for nftables that drop input on the provider, whose TCP stack would otherwise reset connections without a
+    /// NAT mapping.
     const DROP_INPUT_RULES: &str = "table ip own {\n chain to {\n  type filter hook input priority 0\n  iifname net0 drop\n }\n}\n";
     let provider = &peers.branch.network.server;
-    run(provider, "nft", DROP_INPUT_RULES)?;
+    run_with_argument(provider, "nft", DROP_INPUT_RULES)?;
     let mut downloads = peers.start_downloads(20)?;
     // A late acknowledgement would recreate its mapping, with the same port if the NAT preserves ports.
     wait::until_true("the last acknowledgements", || {
         sockets::is_all_acknowledged(&peers.hub.server)
     })?;
-    run(provider, "conntrack", "--flush")?;
-    downloads.send()?;
-    downloads.receive()?;
+    run_with_argument(provider, "conntrack", "--flush")?;
+    downloads.send_blocks()?;
+    downloads.verify_blocks()?;
     let recovered = peers.branch_metric("session-recovery", "recovered")?;
     ensure!(recovered > 0.0, "the NAT has forgotten nothing");
     Ok(())

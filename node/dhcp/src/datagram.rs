@@ -3,19 +3,19 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 use types::MacAddr;
-use wire::dhcp::{CLIENT_PORT, Kind, Message, SERVER_PORT};
+use wire::dhcp::{CLIENT_PORT, Message, MessageType, SERVER_PORT};
 use wire::{Frame, Payload};
 
 pub(crate) const BROADCAST: (MacAddr, Ipv4Addr) = (MacAddr::BROADCAST, Ipv4Addr::BROADCAST);
 
-pub(crate) struct Incoming {
+pub(crate) struct IncomingMessage {
     pub(crate) src_mac: MacAddr,
     pub(crate) src: Ipv4Addr,
     pub(crate) dst_port: u16,
     pub(crate) message: Message,
 }
 
-impl Incoming {
+impl IncomingMessage {
     pub(crate) fn parse(frame: &[u8]) -> Option<Self> {
         let Ok(Frame::Ip(ip)) = wire::packet::parse(frame) else {
             return None;
@@ -44,16 +44,16 @@ impl Incoming {
 }
 
 #[derive(Debug)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingMessage {
     pub(crate) src: SocketAddrV4,
     pub(crate) dst: (MacAddr, Ipv4Addr),
     pub(crate) message: Message,
 }
 
-impl Outgoing {
-    /// Addresses a reply as RFC 2131 §4.1 requires.
+impl OutgoingMessage {
+    /// Chooses the destination MAC and IP addresses of a server's reply to a client, as RFC 2131 §4.1 requires.
     pub(crate) fn to_client(src: Ipv4Addr, message: Message) -> Self {
-        let dst = if message.kind() == Some(Kind::NAK) {
+        let dst = if message.kind() == Some(MessageType::NAK) {
             BROADCAST
         } else if !message.ciaddr.is_unspecified() {
             (message.chaddr, message.ciaddr)
@@ -69,7 +69,7 @@ impl Outgoing {
         }
     }
 
-    pub(crate) fn frame(&self, src_mac: MacAddr) -> Option<Vec<u8>> {
+    pub(crate) fn to_frame(&self, src_mac: MacAddr) -> Option<Vec<u8>> {
         let port = if self.message.is_reply {
             CLIENT_PORT
         } else {

@@ -5,14 +5,14 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 
 use nix::unistd::{AccessFlags, access};
-use runtime::files::{self, Readers};
+use runtime::files::{self, ReadAccess};
 use serde::{Deserialize, Serialize};
 
-use crate::table::Durable;
-use crate::time::{MAX_PLAUSIBLE_MS, Now, Remaining};
+use crate::table::PersistentLeases;
+use crate::time::{MAX_PLAUSIBLE_SPAN_MS, Now, RemainingTimes};
 
 const MAGIC: &[u8] = b"tandem-leases";
-const VERSION: u8 = 1;
+const FORMAT_VERSION: u8 = 1;
 
 /// The time since the machine's boot, which measures how long a restarted process was stopped.
 #[derive(Deserialize, Serialize)]
@@ -32,58 +32,68 @@ impl Uptime {
     }
 }
 
-/// The clocks and timers at the time of writing.
+/// The wall clock, the uptime and the remaining time of each lease when the lease file was written.
 #[derive(Default, Deserialize, Serialize)]
-struct Timers {
+struct SavedTimers {
     unix_ms: u64,
     uptime: Option<Uptime>,
-    server: Remaining,
-    client: Remaining,
+    server_leases: RemainingTimes,
+    client_leases: RemainingTimes,
 }
 
-impl Timers {
-    /// A granted lease must not end early, so its timer loses only time that has certainly passed.
-    /// The client's lease must not end late, so its timer also follows a plausible wall clock.
-    fn start(self, durable: &mut Durable, now: Now, uptime: Option<Uptime>) {
+impl SavedTimers {
+    /// Restarts the lease timers in `durable`, less the time since the file was written. A granted lease must not end
+    /// early, so it loses only time that has certainly passed. A client's lease must not end late, so it also follows a
+    /// plausible wall clock.
+    fn restore(self, durable: &mut PersistentLeases, now: Now, uptime: Option<Uptime>) {
         let uptimes = self.uptime.zip(uptime);
         let same_boot = uptimes.filter(|(old, new)| old.boot_id == new.boot_id);
         let certain_ms = same_boot.map_or(0, |(old, new)| new.ms.saturating_sub(old.ms));
         let wall_ms = now.unix_ms.checked_sub(self.unix_ms);
-        let wall_ms = wall_ms.filter(|it| *it < MAX_PLAUSIBLE_MS).unwrap_or(0);
+        let wall_ms = wall_ms
+            .filter(|it| *it < MAX_PLAUSIBLE_SPAN_MS)
+            .unwrap_or(0);
         let before = |ms| Now {
             ms: now.ms.saturating_sub(ms),
             ..now
         };
-        self.server
-            .start(durable.server_timers(), before(certain_ms));
+        self.server_leases
+            .restore_timers(durable.server_timers(), before(certain_ms));
         let likely = before(certain_ms.max(wall_ms));
-        self.client.start(durable.client_timers(), likely);
+        self.client_leases
+            .restore_timers(durable.client_timers(), likely);
     }
 }
 
 pub(crate) fn encode(
-    durable: &mut Durable,
+    durable: &mut PersistentLeases,
     now: Now,
     uptime: Option<Uptime>,
 ) -> io::Result<Vec<u8>> {
-    let timers = Timers {
+    let timers = SavedTimers {
         unix_ms: now.unix_ms,
         uptime,
-        server: Remaining::of(durable.server_timers(), now.ms),
-        client: Remaining::of(durable.client_timers(), now.ms),
+        server_leases: RemainingTimes::from_timers(durable.server_timers(), now.ms),
+        client_leases: RemainingTimes::from_timers(durable.client_timers(), now.ms),
     };
-    let mut bytes = postcard::to_extend(&(durable, timers), [MAGIC, &[VERSION]].concat())
+    let mut bytes = postcard::to_extend(&(durable, timers), [MAGIC, &[FORMAT_VERSION]].concat())
         .map_err(io::Error::other)?;
     bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
     Ok(bytes)
 }
 
-pub(crate) fn decode(bytes: &[u8], now: Now, uptime: Option<Uptime>) -> io::Result<Durable> {
+pub(crate) fn decode(
+    bytes: &[u8],
+    now: Now,
+    uptime: Option<Uptime>,
+) -> io::Result<PersistentLeases> {
     let intact = bytes
         .split_last_chunk()
         .filter(|(body, sum)| crc32fast::hash(body).to_be_bytes() == **sum);
     let (mut durable, rest) = match intact.and_then(|(body, _)| body.strip_prefix(MAGIC)) {
-        Some([VERSION, table @ ..]) => postcard::take_from_bytes(table).map_err(io::Error::other),
+        Some([FORMAT_VERSION, table @ ..]) => {
+            postcard::take_from_bytes(table).map_err(io::Error::other)
+        }
         Some([version, ..]) => Err(io::Error::other(format!(
             "format version {version} is not supported"
         ))),
@@ -93,72 +103,75 @@ pub(crate) fn decode(bytes: &[u8], now: Now, uptime: Option<Uptime>) -> io::Resu
         )),
     }?;
     let timers = match rest {
-        [] => Timers {
+        [] => SavedTimers {
             unix_ms: now.unix_ms,
-            ..Timers::default()
+            ..SavedTimers::default()
         },
         _ => postcard::from_bytes(rest).map_err(io::Error::other)?,
     };
-    timers.start(&mut durable, now, uptime);
+    timers.restore(&mut durable, now, uptime);
     Ok(durable)
 }
 
-pub(crate) fn read(path: &Path, now: Now) -> io::Result<Durable> {
+pub(crate) fn read(path: &Path, now: Now) -> io::Result<PersistentLeases> {
     decode(&std::fs::read(path)?, now, Uptime::read())
 }
 
-/// Whether an error of [`read`] means that the file holds nothing worth keeping.
-pub(crate) fn is_lost(error: &io::Error) -> bool {
+/// Whether an error of [`read`] means that the lease file is missing or corrupt, so that it may be overwritten.
+pub(crate) fn is_missing_or_corrupt(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
 }
 
-/// Whether the last write may have failed: it left its temporary file, or the disk is read-only.
+/// Whether the last write of the lease file may have failed: its temporary file remains, or the disk is read-only.
 pub(crate) fn may_be_outdated(path: &Path) -> bool {
     path.with_extension("new").exists()
         || access(&path.with_file_name("."), AccessFlags::W_OK).is_err()
 }
 
-/// Replaces the file atomically and syncs it.
+/// Replaces the lease file at `path` atomically and syncs it.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
     // `may_be_outdated` relies on the temporary file that a failed write leaves.
-    files::write_new(&temporary, Readers::Owner, |file| file.write_all(bytes))?;
+    files::write_new(&temporary, ReadAccess::Owner, |file| file.write_all(bytes))?;
     Ok(files::rename(&temporary, path)?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table::{Host, Table};
+    use crate::table::{Host, LeaseTable};
 
-    const ADDRESS: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 2, 9);
-    const RELEASED: &[u8] = b"tandem-leases\x01\0\x01\xc0\0\x02\x09\x05\x01\x07\x02\x02\x02\x02\x02\x02\x01a\x06\0\0\0\0\0\x01\xc0\0\x02\x09\0\0";
+    const LEASED_ADDRESS: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 2, 9);
+    const FILE_WITHOUT_TIMERS: &[u8] = b"tandem-leases\x01\0\x01\xc0\0\x02\x09\x05\x01\x07\x02\x02\x02\x02\x02\x02\x01a\x06\0\0\0\0\0\x01\xc0\0\x02\x09\0\0";
 
-    fn one_lease(now: Now, lease_ms: u64) -> Durable {
-        let mut table = Table::new(Durable::default(), 0);
+    fn table_with_one_lease(now: Now, lease_ms: u64) -> PersistentLeases {
+        let mut table = LeaseTable::new(PersistentLeases::default(), 0);
         let host = Host {
             id: vec![7],
             mac: types::MacAddr([2; 6]),
             name: "a".into(),
         };
-        table.grant(ADDRESS, &host, now, lease_ms);
+        table.grant(LEASED_ADDRESS, &host, now, lease_ms);
         table.unsaved().unwrap().clone()
     }
 
-    fn ends_ms(bytes: &[u8], now: Now, uptime: Option<Uptime>) -> u64 {
-        Table::new(decode(bytes, now, uptime).unwrap(), 0)
-            .get(ADDRESS)
+    fn decoded_expiry_ms(bytes: &[u8], now: Now, uptime: Option<Uptime>) -> u64 {
+        LeaseTable::new(decode(bytes, now, uptime).unwrap(), 0)
+            .get(LEASED_ADDRESS)
             .unwrap()
             .ends_ms()
     }
 
     #[test]
-    fn the_format_is_fixed_and_all_damage_is_detected() {
+    fn lease_file_encoding_is_stable_and_bit_flips_and_truncation_are_detected() {
         let now = Now::at(5);
-        let mut durable = one_lease(now, 1);
+        let mut durable = table_with_one_lease(now, 1);
         let bytes = encode(&mut durable, now, None).unwrap();
         let body = &bytes[..bytes.len() - 4];
-        assert_eq!(body, [RELEASED, b"\x05\0\x03\x02\x09\x09\0"].concat());
+        assert_eq!(
+            body,
+            [FILE_WITHOUT_TIMERS, b"\x05\0\x03\x02\x09\x09\0"].concat()
+        );
         assert_eq!(decode(&bytes, now, None).unwrap(), durable);
         // A build without timers reads the file this way.
         assert_eq!(postcard::from_bytes(&body[MAGIC.len() + 1..]), Ok(durable));
@@ -166,16 +179,22 @@ mod tests {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             for bytes in [&damaged, &bytes[..bit / 8]] {
-                assert!(is_lost(&decode(bytes, now, None).unwrap_err()));
+                assert!(is_missing_or_corrupt(
+                    &decode(bytes, now, None).unwrap_err()
+                ));
             }
         }
     }
 
     #[test]
-    fn a_file_without_timers_follows_the_wall_clock() {
-        let bytes = [RELEASED, &crc32fast::hash(RELEASED).to_be_bytes()].concat();
+    fn leases_in_a_file_without_timers_expire_by_the_wall_clock() {
+        let bytes = [
+            FILE_WITHOUT_TIMERS,
+            &crc32fast::hash(FILE_WITHOUT_TIMERS).to_be_bytes(),
+        ]
+        .concat();
         assert_eq!(
-            ends_ms(
+            decoded_expiry_ms(
                 &bytes,
                 Now {
                     ms: 100,
@@ -188,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_granted_lease_loses_only_the_time_that_has_certainly_passed() {
+    fn reloaded_lease_ages_by_uptime_of_the_same_boot_and_not_by_wall_clock() {
         let uptime = |id: &str, ms| {
             Some(Uptime {
                 boot_id: id.to_owned(),
@@ -196,11 +215,11 @@ mod tests {
             })
         };
         let then = Now::at(1 << 40);
-        let bytes = encode(&mut one_lease(then, 900), then, uptime("a", 100)).unwrap();
+        let bytes = encode(&mut table_with_one_lease(then, 900), then, uptime("a", 100)).unwrap();
         for unix_ms in [0, then.unix_ms + 3_600_000, 1 << 41] {
             let now = Now { ms: 5_000, unix_ms };
-            assert_eq!(ends_ms(&bytes, now, uptime("a", 300)), 5_700);
-            assert_eq!(ends_ms(&bytes, now, uptime("b", 300)), 5_900);
+            assert_eq!(decoded_expiry_ms(&bytes, now, uptime("a", 300)), 5_700);
+            assert_eq!(decoded_expiry_ms(&bytes, now, uptime("b", 300)), 5_900);
         }
     }
 }

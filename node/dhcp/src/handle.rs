@@ -1,4 +1,4 @@
-//! Starts the two actors, and gives the rest of the node access to them.
+//! Starts the DHCP and DNS actors, and gives the rest of the node access to them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,26 +14,26 @@ use types::Giid;
 use crate::forwarder::Forwarder;
 use crate::network::{DnsNetwork, Network};
 use crate::plan::Plan;
-use crate::service::{Call, Outputs, Service};
-use crate::status::{self, DnsStatus, Fault, Granted, Status};
-use crate::store::Store;
-use crate::table::{Acknowledgement, Update};
+use crate::service::{Call, DhcpActor, Outputs};
+use crate::status::{self, DnsStatus, Fault, GrantedLease, Status};
+use crate::store::LeaseStore;
+use crate::table::{Acknowledgement, LeaseUpdate};
 use crate::time::Now;
 
-/// Calls that may wait for the DHCP actor. Further callers wait.
-const QUEUE_LEN: usize = 16;
+/// The capacity of the DHCP actor's call queue. Callers wait when it is full.
+const CALL_QUEUE_CAPACITY: usize = 16;
 
 /// The current leases of the DHCP clients.
 pub type Leases = BTreeMap<Giid, LeasedAddress>;
 
-/// Settings that do not change while the node runs.
+/// The DHCP and DNS settings that do not change while the node runs.
 pub struct Settings {
     /// The dnsmasq executable, for the DNS forwarder.
-    pub program: PathBuf,
+    pub dnsmasq_program: PathBuf,
     /// The lease file.
-    pub file: PathBuf,
-    /// Whether the router is new or restored, so that a missing file is no fault.
-    pub is_new: bool,
+    pub lease_file: PathBuf,
+    /// Whether the router is new or restored, so that a missing lease file is no fault.
+    pub is_new_router: bool,
 }
 
 /// Access to the DHCP and DNS actors.
@@ -41,8 +41,8 @@ pub struct Settings {
 pub struct Handle {
     calls: MailboxSender<Call>,
     outputs: Outputs,
-    replication: watch::Receiver<bool>,
-    dns: watch::Receiver<DnsStatus>,
+    is_replicating: watch::Receiver<bool>,
+    dns_status: watch::Receiver<DnsStatus>,
 }
 
 /// Loads the lease file and starts the actors.
@@ -53,69 +53,76 @@ pub fn start(
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> Handle {
-    let (plan, outputs) = (network.replan(&[]), Outputs::default());
-    let store = Store::open(settings.file, settings.is_new, &plan, Now::read(clock));
+    let (plan, outputs) = (network.rebuild_plan(&[]), Outputs::default());
+    let store = LeaseStore::open(
+        settings.lease_file,
+        settings.is_new_router,
+        &plan,
+        Now::read(clock),
+    );
     outputs.plan.send_shared(plan);
-    let (calls, queue) = mailbox(QUEUE_LEN);
-    let replication = store.replication.subscribe();
-    let service = Service::new(network, store, queue, outputs.clone(), clock);
-    let forwarder = Forwarder::new(settings.program, dns_network, &outputs, clock);
-    let dns = forwarder.status.subscribe();
+    let (calls, queue) = mailbox(CALL_QUEUE_CAPACITY);
+    let is_replicating = store.replication.subscribe();
+    let service = DhcpActor::new(network, store, queue, outputs.clone(), clock);
+    let forwarder = Forwarder::new(settings.dnsmasq_program, dns_network, &outputs, clock);
+    let dns_status = forwarder.status.subscribe();
     subsystem.spawn_actor("dhcp", clock, service);
     subsystem.spawn_actor("dns forwarder", clock, forwarder);
     Handle {
         calls,
         outputs,
-        replication,
-        dns,
+        is_replicating,
+        dns_status,
     }
 }
 
 impl Handle {
-    /// Returns `None` if the actor has ended or refuses the call.
+    /// Sends a call to the DHCP actor and waits for the reply; `None` if the actor has ended or refuses the call.
     async fn call<T>(&self, call: impl FnOnce(oneshot::Sender<T>) -> Call) -> Option<T> {
         let (reply, result) = oneshot::channel();
         self.calls.send(call(reply)).await.ok()?;
         result.await.ok()
     }
 
-    /// Whether this node replicates its leases. The value is sent again whenever a reply waits for an exchange.
-    pub fn replication(&self) -> watch::Receiver<bool> {
-        self.replication.clone()
+    /// Watches whether this node replicates its leases. The receiver also wakes whenever a DHCP reply waits for an
+    /// exchange with the peer.
+    pub fn watch_replication(&self) -> watch::Receiver<bool> {
+        self.is_replicating.clone()
     }
 
-    /// Saves the lease table, and returns the next message for the peer. [`Handle::exchanged`] must follow.
-    pub async fn next_update(&self) -> Option<Update> {
+    /// Saves the lease table, and returns the next message for the peer. [`Handle::finish_exchange`] must follow.
+    pub async fn next_update(&self) -> Option<LeaseUpdate> {
         self.call(Call::NextUpdate).await
     }
 
-    /// Reports the peer's answer to the last update, or `None` for a failed or unreachable peer. Returns whether the
-    /// peer is up to date.
-    pub async fn exchanged(&self, answer: Option<Acknowledgement>) -> bool {
-        self.call(|reply| Call::Exchanged(answer, reply)).await == Some(true)
+    /// Reports the peer's acknowledgement of the last lease update, or `None` for a failed or unreachable peer. Returns
+    /// whether the peer is up to date.
+    pub async fn finish_exchange(&self, answer: Option<Acknowledgement>) -> bool {
+        self.call(|reply| Call::FinishExchange(answer, reply)).await == Some(true)
     }
 
-    /// Merges and saves an update from the peer.
-    pub async fn receive(&self, update: &Update) -> Option<Acknowledgement> {
-        self.call(|reply| Call::Merge(update.clone(), reply)).await
+    /// Merges and saves a lease update from the peer, and returns the acknowledgement for it.
+    pub async fn receive_update(&self, update: &LeaseUpdate) -> Option<Acknowledgement> {
+        self.call(|reply| Call::MergeUpdate(update.clone(), reply))
+            .await
     }
 
-    /// The unexpired leases of the servers.
-    pub async fn granted(&self) -> Vec<Granted> {
-        self.call(Call::Granted).await.unwrap_or_default()
+    /// The unexpired leases that the DHCP servers have granted.
+    pub async fn granted_leases(&self) -> Vec<GrantedLease> {
+        self.call(Call::ListGranted).await.unwrap_or_default()
     }
 
-    /// The addresses that belong in the running configuration.
-    pub fn leases(&self) -> watch::Receiver<Leases> {
+    /// Watches the addresses leased by this router's DHCP clients, which enter the running configuration.
+    pub fn client_leases(&self) -> watch::Receiver<Leases> {
         self.outputs.leases.subscribe()
     }
 
-    /// The resolvers of each client's last lease, even if that has ended.
+    /// Watches the DNS resolvers of each DHCP client's last lease, even if the lease has ended.
     pub fn last_resolvers(&self) -> watch::Receiver<Vec<IpAddr>> {
         self.outputs.last_resolvers.subscribe()
     }
 
-    /// The current plan.
+    /// The DHCP and DNS settings that are currently applied.
     pub fn plan(&self) -> Arc<Plan> {
         self.outputs.plan.get()
     }
@@ -127,16 +134,16 @@ impl Handle {
 
     /// Whether a resolver has answered since this node's DNS forwarder began to serve; `None` while it does not.
     pub fn has_resolver_answered(&self) -> Option<bool> {
-        self.dns.get().has_resolver_answered
+        self.dns_status.get().has_resolver_answered
     }
 
-    /// Wakes when the state of the DNS forwarder changes.
+    /// Returns a receiver that wakes when the state of the DNS forwarder changes.
     pub fn dns_changes(&self) -> watch::Receiver<impl Send + Sync + use<>> {
-        self.dns.clone()
+        self.dns_status.clone()
     }
 
-    /// The current alarm conditions.
+    /// The current DHCP and DNS faults, each of which raises an alarm.
     pub fn faults(&self) -> Vec<Fault> {
-        status::faults(&self.plan(), &self.status(), &self.dns.get())
+        status::faults(&self.plan(), &self.status(), &self.dns_status.get())
     }
 }

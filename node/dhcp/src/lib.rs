@@ -37,5 +37,5 @@ pub use handle::{Handle, Leases, Settings, start};
 pub use network::{DnsNetwork, DnsPort, Input, Network};
 pub use plan::Plan;
 pub use resolvers::DnsTraffic;
-pub use status::{ClientStatus, Counters, Fault, Granted, Status};
-pub use table::{Acknowledgement, Update};
+pub use status::{ClientStatus, Counters, Fault, GrantedLease, Status};
+pub use table::{Acknowledgement, LeaseUpdate};

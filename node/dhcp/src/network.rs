@@ -6,46 +6,47 @@ use std::sync::Arc;
 
 use runtime::watch;
 use types::{DropReason, Giid, MacAddr};
-use wire::arp::Station;
+use wire::arp::HostAddresses;
 
 use crate::plan::Plan;
 use crate::resolvers::DnsTraffic;
 
-/// An event from the rest of the node.
+/// An event that the DHCP actor receives from the rest of the node.
 pub enum Input {
     /// A frame for UDP port 67 or 68 has arrived on an interface.
     Frame(Giid, Vec<u8>),
     /// The running configuration has changed.
-    Configuration,
-    /// A role or a link may have changed.
-    Interfaces,
+    ConfigChanged,
+    /// The VRRP role or the link state of an interface may have changed.
+    InterfacesChanged,
 }
 
-/// The node, as the DHCP actor uses it.
+/// The DHCP actor's interface to the data plane and the running configuration.
 pub trait Network: Send + 'static {
     /// Waits for the next event. Cancel safe.
-    fn next(&mut self) -> impl Future<Output = Input> + Send;
-    /// Compiles the running configuration with [`Plan::new`], and subscribes to the frames of that plan.
-    fn replan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan>;
+    fn next_input(&mut self) -> impl Future<Output = Input> + Send;
+    /// Compiles the running configuration with [`Plan::new`], and subscribes to DHCP frames on the interfaces that need
+    /// them.
+    fn rebuild_plan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan>;
     /// The source MAC address on `interface`, while this node is active on it.
     fn active_mac(&self, interface: Giid) -> Option<MacAddr>;
     /// Whether `interface` has a carrier.
     fn has_link(&self, interface: Giid) -> bool;
-    /// Sends a frame as it is.
+    /// Sends the Ethernet frame `frame` unmodified on `interface`.
     fn send(&self, interface: Giid, frame: &[u8]);
-    /// Routes the IP packet in a frame.
+    /// Passes the IP packet in `frame` to the data plane, which routes it.
     fn route(&self, frame: &[u8]);
     /// Sends an ARP probe for `address`.
-    fn probe(&mut self, interface: Giid, address: Ipv4Addr);
+    fn send_arp_probe(&mut self, interface: Giid, address: Ipv4Addr);
     /// The senders of the ARP replies in the subnets of `plan` since the last call. Does not block.
-    fn probe_replies(&self, plan: &Plan) -> Vec<Station>;
+    fn probe_replies(&self, plan: &Plan) -> Vec<HostAddresses>;
     /// Counts a dropped packet.
     fn count_drop(&self, reason: DropReason);
 }
 
-/// The data plane, as the DNS forwarder uses it.
+/// The DNS forwarder's interface to the data plane.
 pub trait DnsNetwork: Clone + Send + 'static {
-    /// The result of [`DnsNetwork::open`].
+    /// The connection that carries DNS packets between the data plane and dnsmasq.
     type Port: DnsPort;
 
     /// Whether this node is active on `interface`.
@@ -56,6 +57,6 @@ pub trait DnsNetwork: Clone + Send + 'static {
 
 /// The connection between the data plane and dnsmasq's namespace.
 pub trait DnsPort: Send + 'static {
-    /// Carries packets in both directions until an error, and shows them to `traffic`. Cancel safe.
-    fn carry(&mut self, traffic: &mut DnsTraffic) -> impl Future<Output = io::Error> + Send;
+    /// Forwards DNS packets in both directions until an error occurs, and records each in `traffic`. Cancel safe.
+    fn forward(&mut self, traffic: &mut DnsTraffic) -> impl Future<Output = io::Error> + Send;
 }

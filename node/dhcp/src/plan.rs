@@ -8,7 +8,7 @@ use ipnet::{IpNet, Ipv4Net};
 use types::{Giid, Name};
 use wire::dhcp::option;
 
-use crate::table::Share;
+use crate::table::PoolShare;
 
 /// One node's DHCP and DNS settings.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -23,20 +23,20 @@ pub struct Plan {
     pub forwarders: BTreeMap<Giid, Vec<IpAddr>>,
     /// Upstream resolvers.
     pub resolvers: Vec<IpAddr>,
-    pub(crate) share: Share,
-    /// Whether either node has a server or a client.
-    pub(crate) has_leases: bool,
-    /// The subnets that either node serves.
-    pub(crate) served: Vec<Ipv4Net>,
+    pub(crate) pool_share: PoolShare,
+    /// Whether either node has a DHCP server or client, and therefore needs the lease table.
+    pub(crate) uses_leases: bool,
+    /// The subnets in which either node runs a DHCP server.
+    pub(crate) served_subnets: Vec<Ipv4Net>,
     /// The configured IPv4 subnets.
     pub(crate) subnets: Vec<Ipv4Net>,
     /// The interfaces with a DNS forwarder that follow the active role.
     pub(crate) shared_forwarders: Vec<Giid>,
-    names: BTreeMap<Giid, Name>,
+    interface_names: BTreeMap<Giid, Name>,
 }
 
 impl Plan {
-    /// The plan of `node`. It uses `last_resolvers` if the router has none.
+    /// Extracts the DHCP and DNS settings of `node`. Uses `last_resolvers` if `router` has no resolver.
     pub fn new(router: &Router, node: &Node, last_resolvers: &[IpAddr]) -> Self {
         let mut plan = Self {
             resolvers: if router.resolvers.is_empty() {
@@ -44,15 +44,15 @@ impl Plan {
             } else {
                 router.resolvers.clone()
             },
-            share: match router.nodes.iter().find(|other| other.name != node.name) {
-                None => Share::All,
-                Some(other) if node.name < other.name => Share::Even,
-                Some(_) => Share::Odd,
+            pool_share: match router.nodes.iter().find(|other| other.name != node.name) {
+                None => PoolShare::All,
+                Some(other) if node.name < other.name => PoolShare::Even,
+                Some(_) => PoolShare::Odd,
             },
-            has_leases: router
+            uses_leases: router
                 .all_interfaces()
                 .any(|it| matches!(it.dhcp, Dhcp::Client | Dhcp::Server(_))),
-            served: router
+            served_subnets: router
                 .all_interfaces()
                 .filter_map(|it| Some(it.dhcp.server()?.address))
                 .collect(),
@@ -60,7 +60,7 @@ impl Plan {
         };
         for device in &node.device_interfaces {
             for interface in &device.network_interfaces {
-                plan.add(interface);
+                plan.add_interface(interface);
                 if interface.dns_forwarder && device.is_shared() {
                     plan.shared_forwarders.push(interface.giid);
                 }
@@ -77,10 +77,10 @@ impl Plan {
         plan
     }
 
-    fn add(&mut self, interface: &NetworkInterface) {
+    fn add_interface(&mut self, interface: &NetworkInterface) {
         let giid = interface.giid;
         let addresses = interface.addresses.iter().map(|it| it.interface);
-        self.names.insert(giid, interface.name.clone());
+        self.interface_names.insert(giid, interface.name.clone());
         if interface.dns_forwarder {
             let is_global =
                 |ip: &IpAddr| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
@@ -119,8 +119,8 @@ impl Plan {
     }
 
     /// The name of one of this node's interfaces.
-    pub fn name(&self, interface: Giid) -> String {
-        let name = self.names.get(&interface);
+    pub fn interface_name(&self, interface: Giid) -> String {
+        let name = self.interface_names.get(&interface);
         name.map(Name::to_string).unwrap_or_default()
     }
 

@@ -5,52 +5,53 @@ use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 use types::{Giid, MacAddr};
-use wire::arp::Station;
+use wire::arp::HostAddresses;
 
-const ATTEMPTS: u8 = 3;
-const INTERVAL_MS: u64 = 150;
-/// How long a result holds. It covers the request that follows an offer.
-const VALID_MS: u64 = 10_000;
-/// How long an address that was found in use stays the server's last choice.
-const AVOID_MS: u64 = 86_400_000;
-/// A host with several ports on the link may answer from each.
-const MAX_USERS: usize = 4;
+const PROBE_ATTEMPTS: u8 = 3;
+const PROBE_INTERVAL_MS: u64 = 150;
+/// How long the result of an ARP probe stays valid: long enough for the REQUEST that follows an OFFER.
+const RESULT_VALID_MS: u64 = 10_000;
+/// How long the server avoids offering an address that an ARP probe found in use.
+const CONFLICT_AVOID_MS: u64 = 86_400_000;
+/// The maximum number of MAC addresses stored per probed address. A host with several ports on the link may reply from
+/// each.
+const MAX_RESPONDERS: usize = 4;
 
-/// Who answered the probe of an address that a client is to get.
+/// The host that replied to the ARP probe of an address that is about to be leased to a client.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum User {
-    Nobody,
+pub(crate) enum ProbeResponder {
+    NoReply,
     Client,
-    Other,
+    OtherHost,
 }
 
-struct Running {
+struct RunningProbe {
     interface: Giid,
     attempts: u8,
     due_ms: u64,
 }
 
-struct Finished {
-    users: Vec<MacAddr>,
+struct FinishedProbe {
+    responders: Vec<MacAddr>,
     at_ms: u64,
 }
 
-impl Finished {
-    const fn new(users: Vec<MacAddr>, at_ms: u64) -> Self {
-        Self { users, at_ms }
+impl FinishedProbe {
+    const fn new(responders: Vec<MacAddr>, at_ms: u64) -> Self {
+        Self { responders, at_ms }
     }
 }
 
-/// Running and finished probes: at most one of each per pool address.
+/// The running and finished ARP probes: at most one of each per pool address.
 #[derive(Default)]
 pub(crate) struct Probes {
-    running: BTreeMap<Ipv4Addr, Running>,
-    finished: BTreeMap<Ipv4Addr, Finished>,
+    running: BTreeMap<Ipv4Addr, RunningProbe>,
+    finished: BTreeMap<Ipv4Addr, FinishedProbe>,
 }
 
 impl Probes {
     pub(crate) fn start(&mut self, interface: Giid, address: Ipv4Addr) {
-        self.running.entry(address).or_insert(Running {
+        self.running.entry(address).or_insert(RunningProbe {
             interface,
             attempts: 0,
             due_ms: 0,
@@ -67,65 +68,76 @@ impl Probes {
             if now_ms < probe.due_ms {
                 return true;
             }
-            if probe.attempts == ATTEMPTS {
+            if probe.attempts == PROBE_ATTEMPTS {
                 self.finished
-                    .insert(*address, Finished::new(Vec::new(), now_ms));
+                    .insert(*address, FinishedProbe::new(Vec::new(), now_ms));
                 return false;
             }
             probe.attempts += 1;
-            probe.due_ms = now_ms + INTERVAL_MS;
+            probe.due_ms = now_ms + PROBE_INTERVAL_MS;
             send(probe.interface, *address)
         });
     }
 
-    /// Records an ARP reply. A late one still prevents the ACK.
-    pub(crate) fn record_reply(&mut self, sender: Station, now_ms: u64) {
+    /// Records an ARP reply to a probe. A reply after the probe has finished still prevents the DHCP ACK.
+    pub(crate) fn record_reply(&mut self, sender: HostAddresses, now_ms: u64) {
         if self.running.remove(&sender.ip).is_some() {
-            let probe = Finished::new(vec![sender.mac], now_ms);
+            let probe = FinishedProbe::new(vec![sender.mac], now_ms);
             self.finished.insert(sender.ip, probe);
-        } else if let Some(Finished { users, .. }) = self.finished.get_mut(&sender.ip)
-            && users.len() < MAX_USERS
-            && !users.contains(&sender.mac)
+        } else if let Some(FinishedProbe { responders, .. }) = self.finished.get_mut(&sender.ip)
+            && responders.len() < MAX_RESPONDERS
+            && !responders.contains(&sender.mac)
         {
-            users.push(sender.mac);
+            responders.push(sender.mac);
         }
     }
 
-    /// The result of a recent probe, for the client with the MAC address `client`.
-    pub(crate) fn user(&self, address: Ipv4Addr, client: MacAddr, now_ms: u64) -> Option<User> {
+    /// Whether `client`, another host or none replied to the ARP probe of `address`; `None` without a recent probe.
+    pub(crate) fn responder(
+        &self,
+        address: Ipv4Addr,
+        client: MacAddr,
+        now_ms: u64,
+    ) -> Option<ProbeResponder> {
         let probe = self
             .finished
             .get(&address)
-            .filter(|it| now_ms < it.at_ms + VALID_MS)?;
-        Some(match probe.users.as_slice() {
-            [] => User::Nobody,
-            users if users.contains(&client) => User::Client,
-            _ => User::Other,
+            .filter(|it| now_ms < it.at_ms + RESULT_VALID_MS)?;
+        Some(match probe.responders.as_slice() {
+            [] => ProbeResponder::NoReply,
+            responders if responders.contains(&client) => ProbeResponder::Client,
+            _ => ProbeResponder::OtherHost,
         })
     }
 
-    /// Whether only hosts other than `client` answered the last probe, however long ago.
+    /// Whether only hosts other than `client` replied to the last ARP probe of `address`, however long ago.
     pub(crate) fn had_conflict(&self, address: Ipv4Addr, client: MacAddr) -> bool {
         self.finished
             .get(&address)
-            .is_some_and(|it| !it.users.is_empty() && !it.users.contains(&client))
+            .is_some_and(|it| !it.responders.is_empty() && !it.responders.contains(&client))
     }
 
-    /// Whether a probe has found a host in `subnet` that has got no lease since.
+    /// Whether an ARP probe has found an address in `subnet` in use, and that address has not been leased since.
     pub(crate) fn has_unknown_host(&self, subnet: Ipv4Net) -> bool {
         let mut probes = self.finished.range(subnet.network()..=subnet.broadcast());
-        probes.any(|(_, it)| !it.users.is_empty())
+        probes.any(|(_, it)| !it.responders.is_empty())
     }
 
-    /// Discards the result for an address that is now leased.
-    pub(crate) fn forget(&mut self, address: Ipv4Addr) {
+    /// Discards the probe result for `address` once it is leased.
+    pub(crate) fn discard_result(&mut self, address: Ipv4Addr) {
         self.finished.remove(&address);
     }
 
     pub(crate) fn prune(&mut self, now_ms: u64) {
         self.finished.retain(|_, it| {
-            let is_free = it.users.is_empty();
-            now_ms < it.at_ms + if is_free { VALID_MS } else { AVOID_MS }
+            let is_free = it.responders.is_empty();
+            now_ms
+                < it.at_ms
+                    + if is_free {
+                        RESULT_VALID_MS
+                    } else {
+                        CONFLICT_AVOID_MS
+                    }
         });
     }
 }

@@ -6,17 +6,17 @@ use config::valid::DhcpRelay;
 use types::MacAddr;
 use wire::dhcp::{Message, SERVER_PORT};
 
-use crate::datagram::Outgoing;
+use crate::datagram::OutgoingMessage;
 
 const MAX_HOPS: u8 = 16;
 
 /// A copy of `request` for each server, to be routed. Requests of other agents are not relayed,
 /// because a host could name any subnet in `giaddr`.
-pub(crate) fn to_servers(relay: &DhcpRelay, request: &Message) -> Vec<Outgoing> {
+pub(crate) fn to_servers(relay: &DhcpRelay, request: &Message) -> Vec<OutgoingMessage> {
     if request.hops > MAX_HOPS || !request.giaddr.is_unspecified() {
         return Vec::new();
     }
-    let copy = |server: &Ipv4Addr| Outgoing {
+    let copy = |server: &Ipv4Addr| OutgoingMessage {
         src: SocketAddrV4::new(relay.address, SERVER_PORT),
         dst: (MacAddr::ZERO, *server),
         message: Message {
@@ -28,26 +28,31 @@ pub(crate) fn to_servers(relay: &DhcpRelay, request: &Message) -> Vec<Outgoing> 
     relay.servers.iter().map(copy).collect()
 }
 
-/// Passes a reply on, if one of the relay's servers sent it to this agent.
-pub(crate) fn to_client(relay: &DhcpRelay, src: Ipv4Addr, reply: &Message) -> Option<Outgoing> {
+/// Builds the reply for the client from a server's `reply`; `None` unless one of the configured servers sent it to this
+/// relay agent.
+pub(crate) fn to_client(
+    relay: &DhcpRelay,
+    src: Ipv4Addr,
+    reply: &Message,
+) -> Option<OutgoingMessage> {
     (reply.giaddr == relay.address && relay.servers.contains(&src))
-        .then(|| Outgoing::to_client(relay.address, reply.clone()))
+        .then(|| OutgoingMessage::to_client(relay.address, reply.clone()))
 }
 
 #[cfg(test)]
 mod tests {
-    use wire::dhcp::Kind;
+    use wire::dhcp::MessageType;
 
     use super::*;
 
     #[test]
-    fn only_direct_requests_and_replies_of_known_servers_pass() {
+    fn relay_forwards_only_unrelayed_requests_and_replies_from_configured_servers() {
         let [address, one, two, other] = [1, 2, 3, 4].map(|last| Ipv4Addr::new(192, 0, 2, last));
         let relay = DhcpRelay {
             address,
             servers: vec![one, two],
         };
-        let request = Message::new(Kind::DISCOVER, 1, MacAddr([2; 6]));
+        let request = Message::new(MessageType::DISCOVER, 1, MacAddr([2; 6]));
         let sent = to_servers(&relay, &request);
         assert_eq!(
             sent.iter()
@@ -68,7 +73,7 @@ mod tests {
         );
         let reply = Message {
             giaddr: address,
-            ..Message::new(Kind::OFFER, 1, MacAddr([2; 6]))
+            ..Message::new(MessageType::OFFER, 1, MacAddr([2; 6]))
         };
         assert!(to_client(&relay, two, &reply).is_some());
         assert!(to_client(&relay, other, &reply).is_none());

@@ -7,21 +7,21 @@ use std::net::Ipv4Addr;
 
 use config::valid::{DhcpOptions, DhcpServer};
 use ipnet::Ipv4Net;
-use wire::dhcp::{Kind, Message, option};
+use wire::dhcp::{Message, MessageType, option};
 
 use crate::server::Decision;
 
-/// The reply to `request`, if `decision` has one.
-pub(crate) fn compose(
+/// Builds the DHCP reply to `request` for `decision`; `None` if the decision needs no reply.
+pub(crate) fn compose_reply(
     server: &DhcpServer,
     request: &Message,
     decision: Decision,
 ) -> Option<Message> {
     let (kind, address) = match decision {
-        Decision::Offer(address) => (Kind::OFFER, Some(address)),
-        Decision::Ack(address) | Decision::Inform(address) => (Kind::ACK, Some(address)),
-        Decision::Nak => (Kind::NAK, None),
-        Decision::Probe(_) | Decision::Recorded | Decision::Exhausted | Decision::Ignore => {
+        Decision::Offer(address) => (MessageType::OFFER, Some(address)),
+        Decision::Ack(address) | Decision::Inform(address) => (MessageType::ACK, Some(address)),
+        Decision::Nak => (MessageType::NAK, None),
+        Decision::Probe(_) | Decision::Recorded | Decision::PoolExhausted | Decision::Ignore => {
             return None;
         }
     };
@@ -31,7 +31,7 @@ pub(crate) fn compose(
         reply.ciaddr = address;
     } else if let Some(address) = address {
         reply.yiaddr = address;
-        if kind == Kind::ACK {
+        if kind == MessageType::ACK {
             reply.ciaddr = request.ciaddr;
         }
         let seconds = server.lease_seconds;
@@ -65,7 +65,7 @@ fn add_parameters(
     reply.set(option::SUBNET_MASK, subnet.netmask().octets());
     reply.set(option::BROADCAST_ADDRESS, subnet.broadcast().octets());
     let mut offer = |code, value: Vec<u8>| {
-        let requested = request.get(option::PARAMETERS);
+        let requested = request.get(option::PARAMETER_LIST);
         if !value.is_empty() && requested.is_none_or(|codes| codes.contains(&code)) {
             reply.set(code, value);
         }

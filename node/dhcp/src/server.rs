@@ -8,72 +8,75 @@ use std::net::Ipv4Addr;
 
 use config::valid::{DhcpHost, DhcpServer};
 use types::MacAddr;
-use wire::dhcp::{Kind, Message, option};
+use wire::dhcp::{Message, MessageType, option};
 
-use crate::probe::{Probes, User};
-use crate::table::{Availability, Binding, Host, Table};
+use crate::probe::{ProbeResponder, Probes};
+use crate::table::{Availability, Binding, Host, LeaseTable};
 use crate::time::Now;
 
-/// How long an offered address is kept from other clients, while there are others to offer.
-const OFFER_MS: u64 = 10_000;
+/// How long an offered address is reserved for its client, as long as other addresses are free.
+const OFFER_HOLD_MS: u64 = 10_000;
 
-/// The result of a client's message.
+/// How the DHCP server responds to a client's message.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Decision {
     Offer(Ipv4Addr),
-    /// The table has the lease, and must be committed before the reply is sent.
+    /// Acknowledge this address. The lease is in the table, which must be committed before the reply is sent.
     Ack(Ipv4Addr),
     Inform(Ipv4Addr),
-    /// The message must be decided again after a probe of this address.
+    /// Send an ARP probe for this address first, and then process the message again.
     Probe(Ipv4Addr),
     Nak,
-    /// The table has a release or decline, which needs no reply.
+    /// A RELEASE or DECLINE was recorded in the lease table, and needs no reply.
     Recorded,
-    Exhausted,
+    PoolExhausted,
     Ignore,
 }
 
-/// Recent offers, each with its client and time. They only avoid needless refusals.
+/// Recently offered addresses, each with the client's ID and the time. They are advisory, and only avoid needless NAKs.
 pub(crate) type Offers = BTreeMap<Ipv4Addr, (Vec<u8>, u64)>;
 
-/// A client's message to one server.
-pub(crate) struct Request<'a> {
+/// A DHCP client's message, with the server settings and probe results needed to process it.
+pub(crate) struct ClientRequest<'a> {
     server: &'a DhcpServer,
     message: &'a Message,
     host: Host,
     /// The client's static address, unless another host still has a lease on it.
-    fixed: Option<Ipv4Addr>,
+    static_address: Option<Ipv4Addr>,
     probes: &'a Probes,
     now: Now,
 }
 
-impl<'a> Request<'a> {
-    /// Returns `None` for a relayed message, one for another server, or an overlong identifier.
+impl<'a> ClientRequest<'a> {
+    /// Identifies the client of `message` and its static address. Returns `None` for a relayed message, one for another
+    /// server, or an overlong client identifier.
     pub(crate) fn new(
         server: &'a DhcpServer,
         message: &'a Message,
-        table: &Table,
+        table: &LeaseTable,
         probes: &'a Probes,
         now: Now,
     ) -> Option<Self> {
         let id = message.get(option::CLIENT_ID).filter(|id| !id.is_empty());
-        let name = message.get(option::HOST_NAME).and_then(label);
+        let name = message.get(option::HOST_NAME).and_then(host_name_label);
         let mut host = Host {
             id: id.map_or_else(|| [&[1][..], &message.chaddr.0].concat(), Vec::from),
             mac: message.chaddr,
             name: name.unwrap_or_default(),
         };
-        let server_id = message.address(option::SERVER_ID);
+        let server_id = message.option_address(option::SERVER_ID);
         let is_for_another = server_id.is_some_and(|id| id != server.address.addr());
         if is_for_another || !message.giaddr.is_unspecified() || host.id.len() > u8::MAX.into() {
             return None;
         }
-        let mut fixed = None;
+        let mut static_address = None;
         let mut assignments = server.assignments.iter();
-        if let Some((address, assignment)) = assignments.find(|(_, it)| matches(&it.host, &host)) {
+        if let Some((address, assignment)) =
+            assignments.find(|(_, it)| matches_host(&it.host, &host))
+        {
             let holder = table.get(*address).filter(|it| it.is_live(now.ms));
-            if holder.is_none_or(|it| matches(&assignment.host, &it.host)) {
-                fixed = Some(*address);
+            if holder.is_none_or(|it| matches_host(&assignment.host, &it.host)) {
+                static_address = Some(*address);
                 // A boot loader and its operating system share a MAC address but not an identifier.
                 host.id = holder.map_or(host.id, |it| it.host.id.clone());
             }
@@ -82,16 +85,17 @@ impl<'a> Request<'a> {
             server,
             message,
             host,
-            fixed,
+            static_address,
             probes,
             now,
         })
     }
 
-    /// The assignment that the peer must make before [`Request::decide`] can grant this request.
-    pub(crate) fn claim(&self, table: &Table) -> Option<(Ipv4Addr, Host)> {
-        let is_request = self.message.kind() == Some(Kind::REQUEST);
-        let address = self.address();
+    /// The address and client that the peer must assign before [`ClientRequest::decide`] can grant this request; `None`
+    /// if the peer is not needed.
+    pub(crate) fn required_claim(&self, table: &LeaseTable) -> Option<(Ipv4Addr, Host)> {
+        let is_request = self.message.kind() == Some(MessageType::REQUEST);
+        let address = self.requested_address();
         (is_request
             && table.is_synchronized
             && !self.needs_probe(table, address)
@@ -99,36 +103,39 @@ impl<'a> Request<'a> {
             .then(|| (address, self.host.clone()))
     }
 
-    pub(crate) fn decide(&self, table: &mut Table, offers: &mut Offers) -> Decision {
-        let address = self.address();
+    pub(crate) fn decide(&self, table: &mut LeaseTable, offers: &mut Offers) -> Decision {
+        let address = self.requested_address();
         let is_on_link = self.server.address.contains(&address);
         let binding = table.get(address);
         let is_holder = is_on_link && binding.is_some_and(|it| it.host.id == self.host.id);
         match self.message.kind() {
-            Some(Kind::DISCOVER) => self.offer(table, offers),
-            Some(Kind::REQUEST) => self.acknowledge(table, address),
-            Some(Kind::RELEASE) if is_holder => {
+            Some(MessageType::DISCOVER) => self.offer(table, offers),
+            Some(MessageType::REQUEST) => self.acknowledge(table, address),
+            Some(MessageType::RELEASE) if is_holder => {
                 table.release(address);
                 Decision::Recorded
             }
-            Some(Kind::DECLINE) if is_holder => {
+            Some(MessageType::DECLINE) if is_holder => {
                 table.decline(address);
                 Decision::Recorded
             }
-            Some(Kind::INFORM) if is_on_link => Decision::Inform(address),
+            Some(MessageType::INFORM) if is_on_link => Decision::Inform(address),
             Some(_) | None => Decision::Ignore,
         }
     }
 
-    fn offer(&self, table: &Table, offers: &mut Offers) -> Decision {
-        offers.retain(|_, (_, at_ms)| self.now.ms < *at_ms + OFFER_MS);
+    fn offer(&self, table: &LeaseTable, offers: &mut Offers) -> Decision {
+        offers.retain(|_, (_, at_ms)| self.now.ms < *at_ms + OFFER_HOLD_MS);
         let own = offers.extract_if(.., |_, (id, _)| *id == self.host.id);
         let offered = own.last().map(|(address, _)| address);
-        let Some(address) = self.fixed.or_else(|| self.choose(table, offers, offered)) else {
+        let Some(address) = self
+            .static_address
+            .or_else(|| self.choose_address(table, offers, offered))
+        else {
             return if table.awaits_peer(self.now.ms) {
                 Decision::Ignore
             } else {
-                Decision::Exhausted
+                Decision::PoolExhausted
             };
         };
         offers.insert(address, (self.host.id.clone(), self.now.ms));
@@ -139,9 +146,10 @@ impl<'a> Request<'a> {
         }
     }
 
-    fn acknowledge(&self, table: &mut Table, address: Ipv4Addr) -> Decision {
+    fn acknowledge(&self, table: &mut LeaseTable, address: Ipv4Addr) -> Decision {
         let is_renewal = !self.message.ciaddr.is_unspecified();
-        let is_adopted = table.may_adopt(self.now.ms) && self.user(address) == Some(User::Client);
+        let is_adopted = table.may_adopt_addresses(self.now.ms)
+            && self.probe_responder(address) == Some(ProbeResponder::Client);
         match self.availability(table, address) {
             Availability::Taken => Decision::Nak,
             Availability::Assigned | Availability::Free | Availability::Unknown
@@ -165,29 +173,32 @@ impl<'a> Request<'a> {
         }
     }
 
-    fn user(&self, address: Ipv4Addr) -> Option<User> {
-        self.probes.user(address, self.host.mac, self.now.ms)
+    fn probe_responder(&self, address: Ipv4Addr) -> Option<ProbeResponder> {
+        self.probes.responder(address, self.host.mac, self.now.ms)
     }
 
     /// Whether the client is entitled to `address`, even if another host uses it.
-    fn holds(&self, table: &Table, address: Ipv4Addr) -> bool {
-        self.fixed == Some(address) || table.is_held_by(address, &self.host.id, self.now.ms)
+    fn is_entitled_to(&self, table: &LeaseTable, address: Ipv4Addr) -> bool {
+        self.static_address == Some(address)
+            || table.is_held_by(address, &self.host.id, self.now.ms)
     }
 
-    fn needs_probe(&self, table: &Table, address: Ipv4Addr) -> bool {
-        !self.holds(table, address) && self.user(address).is_none()
+    fn needs_probe(&self, table: &LeaseTable, address: Ipv4Addr) -> bool {
+        !self.is_entitled_to(table, address) && self.probe_responder(address).is_none()
     }
 
-    fn address(&self) -> Ipv4Addr {
+    fn requested_address(&self) -> Ipv4Addr {
         self.message
-            .address(option::REQUESTED_ADDRESS)
+            .option_address(option::REQUESTED_ADDRESS)
             .unwrap_or(self.message.ciaddr)
     }
 
-    fn availability(&self, table: &Table, address: Ipv4Addr) -> Availability {
-        match self.fixed {
+    fn availability(&self, table: &LeaseTable, address: Ipv4Addr) -> Availability {
+        match self.static_address {
             Some(fixed) if fixed == address => Availability::Assigned,
-            None if self.user(address) == Some(User::Other) && !self.holds(table, address) => {
+            None if self.probe_responder(address) == Some(ProbeResponder::OtherHost)
+                && !self.is_entitled_to(table, address) =>
+            {
                 Availability::Taken
             }
             None if self.server.is_dynamic(address) => {
@@ -197,11 +208,11 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Prefers the client's last address, the one `offered` to it, the requested one, an unused one,
-    /// and then the one that expired first. Addresses that a probe has found in use come last.
-    fn choose(
+    /// Chooses the address to offer. Prefers the client's last address, the one `offered` to it, the requested one, an
+    /// unused one, and then the one that expired first. Addresses that a probe has found in use come last.
+    fn choose_address(
         &self,
-        table: &Table,
+        table: &LeaseTable,
         offers: &Offers,
         offered: Option<Ipv4Addr>,
     ) -> Option<Ipv4Addr> {
@@ -229,7 +240,7 @@ impl<'a> Request<'a> {
         };
         offered
             .filter(is_usable)
-            .or_else(|| Some(self.address()).filter(is_preferred))
+            .or_else(|| Some(self.requested_address()).filter(is_preferred))
             .or_else(|| {
                 if from_end {
                     unused.next_back()
@@ -244,7 +255,7 @@ impl<'a> Request<'a> {
 /// Whether `server` has an address for a new client.
 pub(crate) fn has_free_address(
     server: &DhcpServer,
-    table: &Table,
+    table: &LeaseTable,
     probes: &Probes,
     now_ms: u64,
 ) -> bool {
@@ -256,7 +267,7 @@ pub(crate) fn has_free_address(
     })
 }
 
-fn can_offer(table: &Table, availability: Availability, now_ms: u64) -> bool {
+fn can_offer(table: &LeaseTable, availability: Availability, now_ms: u64) -> bool {
     match availability {
         Availability::Assigned | Availability::Free => true,
         Availability::Unknown => table.is_synchronized && !table.awaits_peer(now_ms),
@@ -264,7 +275,7 @@ fn can_offer(table: &Table, availability: Availability, now_ms: u64) -> bool {
     }
 }
 
-fn matches(configured: &DhcpHost, host: &Host) -> bool {
+fn matches_host(configured: &DhcpHost, host: &Host) -> bool {
     match configured {
         DhcpHost::Mac(mac) => *mac == host.mac,
         // Some clients put type 0 before a textual identifier.
@@ -272,8 +283,8 @@ fn matches(configured: &DhcpHost, host: &Host) -> bool {
     }
 }
 
-/// The first label of a client's name, if it is safe to print and to publish in DNS.
-fn label(name: &[u8]) -> Option<String> {
+/// The first DNS label of a client's host name, in lower case, if it is safe to print and to publish in DNS.
+fn host_name_label(name: &[u8]) -> Option<String> {
     let label = name.split(|byte| matches!(byte, b'.' | 0)).next()?;
     let is_allowed = |it: &u8| it.is_ascii_alphanumeric() || *it == b'-';
     let is_valid =

@@ -1,6 +1,6 @@
 //! The DHCP actor. It owns the lease table, and runs the servers, relay agents and clients.
 //!
-//! It never waits for the disk or the peer. A reply that needs either is parked in the [`Store`].
+//! It never waits for the disk or the peer. A reply that needs either is parked in the [`LeaseStore`].
 
 mod clients;
 mod context;
@@ -19,48 +19,48 @@ use wire::dhcp::{CLIENT_PORT, SERVER_PORT};
 
 use self::clients::Clients;
 use self::context::Context;
-use self::servers::{HeldAck, Received, Servers};
-use crate::datagram::Incoming;
+use self::servers::{HeldAck, ReceivedRequest, Servers};
+use crate::datagram::IncomingMessage;
 use crate::handle::Leases;
 use crate::network::{Input, Network};
 use crate::plan::Plan;
-use crate::status::{self, Granted, Status};
-use crate::store::{DiskResult, Store};
-use crate::table::{Acknowledgement, Update};
+use crate::status::{self, GrantedLease, Status};
+use crate::store::{DiskResult, LeaseStore};
+use crate::table::{Acknowledgement, LeaseUpdate};
 use crate::time::Now;
 use crate::{forwarder, relay};
 
-/// How often a node with leases checks their timers, the carriers and the wall clock.
-const TICK: Duration = Duration::from_secs(1);
+/// How often a node with a DHCP server or client checks the lease timers, the link states and the wall clock.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the timers in an unchanged lease file are updated. A reboot resumes from them.
-const REFRESH_MS: u64 = 600_000;
-/// Replies that may wait for the disk or the peer. Further requests are dropped as `queue-full`.
-const MAX_PARKED: usize = 2_048;
+const TIMER_SAVE_INTERVAL_MS: u64 = 600_000;
+/// The maximum number of replies that wait for a disk write or the peer. Further requests are dropped as `queue-full`.
+const MAX_DEFERRED_REPLIES: usize = 2_048;
 
-/// A call of a [`Handle`](crate::Handle) method.
+/// A request from a [`Handle`](crate::Handle) to the DHCP actor, with the channel for the reply.
 pub(crate) enum Call {
-    NextUpdate(oneshot::Sender<Update>),
-    Exchanged(Option<Acknowledgement>, oneshot::Sender<bool>),
-    Merge(Update, oneshot::Sender<Acknowledgement>),
-    Granted(oneshot::Sender<Vec<Granted>>),
+    NextUpdate(oneshot::Sender<LeaseUpdate>),
+    FinishExchange(Option<Acknowledgement>, oneshot::Sender<bool>),
+    MergeUpdate(LeaseUpdate, oneshot::Sender<Acknowledgement>),
+    ListGranted(oneshot::Sender<Vec<GrantedLease>>),
 }
 
-pub(crate) enum Message {
+pub(crate) enum ServiceMessage {
     Input(Input),
     Call(Call),
     Disk(DiskResult),
 }
 
-/// Work that waits for the disk or the peer.
-pub(crate) enum Parked {
+/// A DHCP request or reply that is deferred until a disk write or an exchange with the peer completes.
+pub(crate) enum Deferred {
     /// A request for an address that the peer must assign.
-    Claim(Box<Received>),
+    Claim(Box<ReceivedRequest>),
     Ack(Box<HeldAck>),
-    Update(Update, oneshot::Sender<Update>),
-    Answer(Acknowledgement, oneshot::Sender<Acknowledgement>),
+    Update(LeaseUpdate, oneshot::Sender<LeaseUpdate>),
+    PeerAck(Acknowledgement, oneshot::Sender<Acknowledgement>),
 }
 
-/// The actor's snapshots.
+/// The watch channels on which the DHCP actor publishes its state.
 #[derive(Clone, Default)]
 pub(crate) struct Outputs {
     pub(crate) plan: watch::Sender<Plan>,
@@ -68,10 +68,10 @@ pub(crate) struct Outputs {
     pub(crate) leases: watch::Sender<Leases>,
     pub(crate) last_resolvers: watch::Sender<Vec<IpAddr>>,
     /// The hosts file for the DNS forwarder.
-    pub(crate) hosts: watch::Sender<String>,
+    pub(crate) hosts_file: watch::Sender<String>,
 }
 
-pub(crate) struct Service<N> {
+pub(crate) struct DhcpActor<N> {
     context: Context<N>,
     servers: Servers,
     clients: Clients,
@@ -79,32 +79,32 @@ pub(crate) struct Service<N> {
     outputs: Outputs,
     tick_at: Instant,
     /// When the timers in the lease file were last updated.
-    refreshed: Now,
+    timers_saved_at: Now,
 }
 
-impl<N: Network> Actor for Service<N> {
-    type Message = Message;
+impl<N: Network> Actor for DhcpActor<N> {
+    type Message = ServiceMessage;
 
-    async fn receive(&mut self) -> Option<Message> {
+    async fn receive(&mut self) -> Option<ServiceMessage> {
         // Cancel safe: all three branches are.
         tokio::select! {
-            input = self.context.network.next() => Some(Message::Input(input)),
-            Some(call) = self.calls.next() => Some(Message::Call(call)),
-            Some(result) = self.context.store.disk_result() => Some(Message::Disk(result)),
+            input = self.context.network.next_input() => Some(ServiceMessage::Input(input)),
+            Some(call) = self.calls.next() => Some(ServiceMessage::Call(call)),
+            Some(result) = self.context.store.disk_result() => Some(ServiceMessage::Disk(result)),
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let has_timers = self.context.plan.has_leases || self.context.store.write_error.is_some();
+        let has_timers = self.context.plan.uses_leases || self.context.store.write_error.is_some();
         let tick_at = has_timers.then_some(self.tick_at);
         tick_at.into_iter().chain(self.servers.deadline()).min()
     }
 
-    async fn handle(&mut self, event: Event<Message>, now: Instant) {
+    async fn handle(&mut self, event: Event<ServiceMessage>, now: Instant) {
         let mut disk_result = None;
         match event {
-            Event::Started | Event::Message(Message::Input(Input::Configuration)) => {
-                self.replan();
+            Event::Started | Event::Message(ServiceMessage::Input(Input::ConfigChanged)) => {
+                self.rebuild_plan();
                 self.tick();
             }
             Event::Deadline => {
@@ -113,12 +113,12 @@ impl<N: Network> Actor for Service<N> {
                     self.tick();
                 }
             }
-            Event::Message(Message::Input(Input::Interfaces)) => self.poll_clients(),
-            Event::Message(Message::Input(Input::Frame(interface, frame))) => {
-                self.dispatch(interface, &frame);
+            Event::Message(ServiceMessage::Input(Input::InterfacesChanged)) => self.poll_clients(),
+            Event::Message(ServiceMessage::Input(Input::Frame(interface, frame))) => {
+                self.dispatch_frame(interface, &frame);
             }
-            Event::Message(Message::Call(call)) => self.answer(call),
-            Event::Message(Message::Disk(result)) => disk_result = Some(result),
+            Event::Message(ServiceMessage::Call(call)) => self.handle_call(call),
+            Event::Message(ServiceMessage::Disk(result)) => disk_result = Some(result),
         }
         let now = self.context.now();
         for parked in self.context.store.poll_disk(disk_result, now) {
@@ -127,16 +127,16 @@ impl<N: Network> Actor for Service<N> {
         let Context { status, store, .. } = &mut self.context;
         let replicates = *store.replication.get();
         status.is_synchronized = replicates.then_some(store.table.is_synchronized);
-        status.is_incomplete = store.table.is_incomplete(now.ms);
+        status.is_table_incomplete = store.table.is_incomplete(now.ms);
         status.write_error.clone_from(&store.write_error);
         self.outputs.status.send_if_changed(status.clone());
     }
 }
 
-impl<N: Network> Service<N> {
+impl<N: Network> DhcpActor<N> {
     pub(crate) fn new(
         network: N,
-        store: Store<Parked>,
+        store: LeaseStore<Deferred>,
         calls: Mailbox<Call>,
         outputs: Outputs,
         clock: Clock,
@@ -154,38 +154,42 @@ impl<N: Network> Service<N> {
             calls,
             outputs,
             tick_at: Instant::START,
-            refreshed: Now::read(clock),
+            timers_saved_at: Now::read(clock),
         }
     }
 
-    fn replan(&mut self) {
+    fn rebuild_plan(&mut self) {
         let context = &mut self.context;
-        context.plan = context.network.replan(&self.outputs.last_resolvers.get());
+        context.plan = context
+            .network
+            .rebuild_plan(&self.outputs.last_resolvers.get());
         if context.plan != self.outputs.plan.get() {
             self.outputs.plan.send_shared(context.plan.clone());
         }
-        let released = context.store.apply(&context.plan);
-        self.after_peer(released);
+        let released = context.store.apply_plan(&context.plan);
+        self.resume_after_exchange(released);
     }
 
     fn tick(&mut self) {
-        self.tick_at = self.context.clock.next_tick(TICK);
+        self.tick_at = self.context.clock.next_tick(TICK_INTERVAL);
         self.poll_clients();
         self.servers.clear_exhausted(&mut self.context);
         let now = self.context.now();
         let Context { plan, store, .. } = &mut self.context;
-        let is_served = |ip| plan.served.iter().any(|it| it.contains(&ip));
+        let is_served = |ip| plan.served_subnets.iter().any(|it| it.contains(&ip));
         store.table.prune(is_served, now.ms);
-        if plan.has_leases
-            && (now.ms >= self.refreshed.ms + REFRESH_MS || now.has_stepped_since(self.refreshed))
+        if plan.uses_leases
+            && (now.ms >= self.timers_saved_at.ms + TIMER_SAVE_INTERVAL_MS
+                || now.has_stepped_since(self.timers_saved_at))
         {
             store.table.set_saved(false);
-            self.refreshed = now;
+            self.timers_saved_at = now;
         }
         store.save(None);
         if !plan.forwarders.is_empty() {
-            let hosts = forwarder::hosts(plan, status::granted(plan, &store.table, now));
-            self.outputs.hosts.send_if_changed(hosts);
+            let hosts =
+                forwarder::hosts_file(plan, status::granted_leases(plan, &store.table, now));
+            self.outputs.hosts_file.send_if_changed(hosts);
         }
     }
 
@@ -196,13 +200,13 @@ impl<N: Network> Service<N> {
             self.outputs.leases.send(leases);
         }
         if self.outputs.last_resolvers.send_if_changed(resolvers) {
-            self.replan();
+            self.rebuild_plan();
         }
     }
 
-    fn dispatch(&mut self, interface: Giid, frame: &[u8]) {
+    fn dispatch_frame(&mut self, interface: Giid, frame: &[u8]) {
         let context = &mut self.context;
-        let Some(incoming) = Incoming::parse(frame) else {
+        let Some(incoming) = IncomingMessage::parse(frame) else {
             return context.network.count_drop(DropReason::Malformed);
         };
         context.counters(interface).received += 1;
@@ -213,47 +217,50 @@ impl<N: Network> Service<N> {
                 self.poll_clients();
             }
             (SERVER_PORT, false) if context.plan.servers.contains_key(&interface) => {
-                if context.store.waiting() < MAX_PARKED {
+                if context.store.waiter_count() < MAX_DEFERRED_REPLIES {
                     self.servers.receive(context, interface, incoming.message);
                 } else {
                     context.network.count_drop(DropReason::QueueFull);
                 }
             }
-            (SERVER_PORT, _) if relay(context, interface, &incoming) => {}
+            (SERVER_PORT, _) if relay_message(context, interface, &incoming) => {}
             _ => context.counters(interface).ignored += 1,
         }
     }
 
     /// Handles a call. A reply to a caller that has given up is dropped.
-    fn answer(&mut self, call: Call) {
+    fn handle_call(&mut self, call: Call) {
         let now = self.context.now();
         let Context { plan, store, .. } = &mut self.context;
         match call {
             Call::NextUpdate(reply) => {
-                let update = store.update(now);
-                store.save(Some(Parked::Update(update, reply)));
+                let update = store.start_exchange(now);
+                store.save(Some(Deferred::Update(update, reply)));
             }
-            Call::Exchanged(answer, reply) => {
-                let (is_up_to_date, released) = store.exchanged(answer, now);
+            Call::FinishExchange(answer, reply) => {
+                let (is_up_to_date, released) = store.finish_exchange(answer, now);
                 let _may_be_gone = reply.send(is_up_to_date);
-                self.after_peer(released);
+                self.resume_after_exchange(released);
             }
-            Call::Merge(update, reply) => {
-                if store.waiting() < 2 * MAX_PARKED
-                    && let Some(answer) = store.table.receive(&update, now)
+            Call::MergeUpdate(update, reply) => {
+                if store.waiter_count() < 2 * MAX_DEFERRED_REPLIES
+                    && let Some(answer) = store.table.receive_update(&update, now)
                 {
-                    store.save(Some(Parked::Answer(answer, reply)));
+                    store.save(Some(Deferred::PeerAck(answer, reply)));
                     self.poll_clients();
                 }
             }
-            Call::Granted(reply) => drop(reply.send(status::granted(plan, &store.table, now))),
+            Call::ListGranted(reply) => {
+                drop(reply.send(status::granted_leases(plan, &store.table, now)));
+            }
         }
     }
 
-    /// Continues the work that has waited for the peer. An ACK also needs this node's disk.
-    fn after_peer(&mut self, released: Vec<Parked>) {
+    /// Resumes the work that has waited for an exchange with the peer. An ACK then still waits for the local disk
+    /// write.
+    fn resume_after_exchange(&mut self, released: Vec<Deferred>) {
         for parked in released {
-            if matches!(parked, Parked::Claim(_)) {
+            if matches!(parked, Deferred::Claim(_)) {
                 self.resume(parked);
             } else {
                 self.context.store.save(Some(parked));
@@ -261,18 +268,25 @@ impl<N: Network> Service<N> {
         }
     }
 
-    fn resume(&mut self, parked: Parked) {
+    fn resume(&mut self, parked: Deferred) {
         match parked {
-            Parked::Claim(request) => self.servers.decide(&mut self.context, *request, false),
-            Parked::Ack(ack) => ack.send(&mut self.context),
-            Parked::Update(update, reply) => drop(reply.send(update)),
-            Parked::Answer(answer, reply) => drop(reply.send(answer)),
+            Deferred::Claim(request) => {
+                self.servers
+                    .process_request(&mut self.context, *request, false);
+            }
+            Deferred::Ack(ack) => ack.send(&mut self.context),
+            Deferred::Update(update, reply) => drop(reply.send(update)),
+            Deferred::PeerAck(answer, reply) => drop(reply.send(answer)),
         }
     }
 }
 
-/// Returns whether the message was passed on.
-fn relay(context: &mut Context<impl Network>, interface: Giid, incoming: &Incoming) -> bool {
+/// Relays a DHCP request to the servers, or a reply to the client. Returns whether the message was forwarded.
+fn relay_message(
+    context: &mut Context<impl Network>,
+    interface: Giid,
+    incoming: &IncomingMessage,
+) -> bool {
     let (relays, message) = (&context.plan.relays, &incoming.message);
     if message.is_reply {
         let found = relays
@@ -285,7 +299,7 @@ fn relay(context: &mut Context<impl Network>, interface: Giid, incoming: &Incomi
     let agent = relays.get(&interface);
     let requests = agent.map_or_else(Vec::new, |it| relay::to_servers(it, message));
     let mac = MacAddr::PUNT_INTERFACE;
-    for frame in requests.iter().filter_map(|it| it.frame(mac)) {
+    for frame in requests.iter().filter_map(|it| it.to_frame(mac)) {
         context.network.route(&frame);
     }
     !requests.is_empty()

@@ -7,7 +7,7 @@ use types::{Giid, MacAddr};
 
 use crate::client::Lease;
 use crate::plan::Plan;
-use crate::table::Table;
+use crate::table::LeaseTable;
 use crate::time::Now;
 
 /// A snapshot of the DHCP services.
@@ -20,15 +20,15 @@ pub struct Status {
     /// The state of the DHCP client on each interface.
     pub clients: BTreeMap<Giid, ClientStatus>,
     pub(crate) write_error: Option<String>,
-    pub(crate) is_incomplete: bool,
-    /// When a client last found no free address, if that was recent.
-    pub(crate) exhausted_ms: BTreeMap<Giid, u64>,
+    pub(crate) is_table_incomplete: bool,
+    /// For each interface whose pool was recently exhausted, when a client last found no free address.
+    pub(crate) pool_exhausted_at_ms: BTreeMap<Giid, u64>,
 }
 
 /// A snapshot of the DNS forwarder.
 #[derive(Default, Eq, PartialEq)]
 pub(crate) struct DnsStatus {
-    /// Why dnsmasq cannot provide the service.
+    /// Why dnsmasq cannot forward DNS queries; `None` while it can.
     pub(crate) error: Option<String>,
     pub(crate) resolver_error: Option<String>,
     pub(crate) has_resolver_answered: Option<bool>,
@@ -48,16 +48,16 @@ pub struct Counters {
 /// The state of a DHCP client.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ClientStatus {
-    /// A state of RFC 2131; `None` on the standby or without a link.
+    /// The client's state as named in RFC 2131; `None` on the standby or while the link is down.
     pub state: Option<&'static str>,
-    /// The lease in use, in Unix time. The standby's copy may have expired.
+    /// The current lease, with its timers in Unix time. The standby's copy may have expired.
     pub lease: Option<Lease>,
     pub(crate) refusal: Option<String>,
 }
 
 /// A lease that the server has granted.
 #[derive(Clone, Debug)]
-pub struct Granted {
+pub struct GrantedLease {
     /// The server's interface.
     pub interface: Giid,
     /// The leased address.
@@ -65,9 +65,9 @@ pub struct Granted {
     /// The client's MAC address.
     pub mac: MacAddr,
     /// The client's identifier.
-    pub id: Vec<u8>,
-    /// The client's name, or empty.
-    pub name: String,
+    pub client_id: Vec<u8>,
+    /// The client's host name; empty if it sent none.
+    pub host_name: String,
     /// Whether the client found the address in use.
     pub is_declined: bool,
     /// The end of the lease, in Unix time.
@@ -85,7 +85,7 @@ pub struct Fault {
     pub message: String,
 }
 
-/// The current alarm conditions.
+/// Derives the current DHCP and DNS faults, each of which raises an alarm, from the status of both services.
 pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> {
     let mut faults = Vec::new();
     let mut add = |kind, subject: &str, message| {
@@ -101,20 +101,24 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
     if let Some(error) = &dns.resolver_error {
         add("dns-no-resolver", "DNS", error.clone());
     }
-    if let Some(error) = dhcp.write_error.as_ref().filter(|_| plan.has_leases) {
+    if let Some(error) = dhcp.write_error.as_ref().filter(|_| plan.uses_leases) {
         let message = format!("{error}; this node keeps new leases in memory");
         add("dhcp-lease-file", "", message);
-    } else if dhcp.is_incomplete && !plan.servers.is_empty() {
+    } else if dhcp.is_table_incomplete && !plan.servers.is_empty() {
         let message = "the lease file was lost; only ARP probes protect its leases until the other node answers";
         add("dhcp-lease-file", "", message.to_owned());
     }
-    for name in dhcp.exhausted_ms.keys().map(|it| plan.name(*it)) {
+    for name in dhcp
+        .pool_exhausted_at_ms
+        .keys()
+        .map(|it| plan.interface_name(*it))
+    {
         let message = format!("a client on {name} found no free address");
         add("dhcp-pool-exhausted", &name, message);
     }
     for (interface, client) in &dhcp.clients {
         if client.state.is_some() && client.lease.is_none() {
-            let (name, refusal) = (plan.name(*interface), client.refusal.as_deref());
+            let (name, refusal) = (plan.interface_name(*interface), client.refusal.as_deref());
             let reason = refusal.unwrap_or("no server has granted one");
             let message = format!("{name} has no DHCP lease: {reason}");
             add("dhcp-no-lease", &name, message);
@@ -123,19 +127,19 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
     faults
 }
 
-/// The unexpired leases of the servers in `plan`.
-pub(crate) fn granted(plan: &Plan, table: &Table, now: Now) -> Vec<Granted> {
+/// The unexpired leases that the DHCP servers in `plan` have granted.
+pub(crate) fn granted_leases(plan: &Plan, table: &LeaseTable, now: Now) -> Vec<GrantedLease> {
     let mut leases = Vec::new();
     for (interface, server) in &plan.servers {
         let current = table
             .in_subnet(server.address)
             .filter(|(_, it)| it.ends_ms() > now.ms);
-        leases.extend(current.map(|(address, it)| Granted {
+        leases.extend(current.map(|(address, it)| GrantedLease {
             interface: *interface,
             address,
             mac: it.host.mac,
-            id: it.host.id.clone(),
-            name: it.host.name.clone(),
+            client_id: it.host.id.clone(),
+            host_name: it.host.name.clone(),
             is_declined: it.is_declined,
             expires_ms: it.ends_unix_ms(now),
         }));

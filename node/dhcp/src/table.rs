@@ -2,7 +2,7 @@
 //!
 //! Each address has one owner among the two nodes. Only the owner assigns it to a host; either
 //! node renews the assignment. The owner reassigns the address only after the other node has
-//! retired its copy. The caller tries to save [`Table::unsaved`] before it sends any message.
+//! retired its copy. The caller tries to save [`LeaseTable::unsaved`] before it sends any message.
 
 mod binding;
 mod exchange;
@@ -18,26 +18,26 @@ use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use types::Giid;
 
-pub(crate) use self::binding::{Binding, GRACE_MS, Host};
-pub use self::exchange::{Acknowledgement, Update};
-use self::recovery::Recovery;
-use self::uplink::Uplink;
-use crate::time::{Now, Timed, Timer};
+pub(crate) use self::binding::{Binding, Host, LEASE_GRACE_MS};
+pub use self::exchange::{Acknowledgement, LeaseUpdate};
+use self::recovery::RecoveryState;
+use self::uplink::ClientLeaseRecord;
+use crate::time::{ExpiryAndTimer, Now, Timer};
 
 /// How long an expired binding is kept once its address has left the configuration.
-const RETENTION_MS: u64 = 7 * 86_400_000;
+const BINDING_RETENTION_MS: u64 = 7 * 86_400_000;
 
-/// The addresses that a node owns.
+/// The part of the address pools that a node owns, and may therefore assign: the even addresses, the odd ones, or all.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
-pub(crate) enum Share {
-    /// The router has one node.
+pub(crate) enum PoolShare {
+    /// The node owns every address, because the router has only one node.
     #[default]
     All,
     Even,
     Odd,
 }
 
-impl Share {
+impl PoolShare {
     fn owns(self, address: Ipv4Addr) -> bool {
         self == Self::All || address.to_bits().is_multiple_of(2) == (self == Self::Even)
     }
@@ -46,71 +46,73 @@ impl Share {
 /// Whether this node may lease an address to a host.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Availability {
-    /// The address is assigned to this host.
+    /// The address is already assigned to the requesting host.
     Assigned,
-    /// This node may assign it.
+    /// This node owns the address, and may assign it to the requesting host.
     Free,
-    /// This node cannot decide without the peer.
+    /// This node cannot determine without its peer whether the address is free.
     Unknown,
-    /// Another host has it, or may have it.
+    /// Another host holds the address, or may hold it.
     Taken,
 }
 
 /// The contents of the lease file.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
-pub(crate) struct Durable {
-    share: Share,
+pub(crate) struct PersistentLeases {
+    share: PoolShare,
     bindings: BTreeMap<Ipv4Addr, Binding>,
-    /// Bindings that were never sent to the peer, which therefore cannot renew them.
-    private: BTreeSet<Ipv4Addr>,
-    uplinks: BTreeMap<Giid, Uplink>,
-    /// Leases from a lost file may be valid until this Unix time.
+    /// The addresses whose bindings were never sent to the peer, which therefore cannot renew them.
+    unreplicated: BTreeSet<Ipv4Addr>,
+    client_leases: BTreeMap<Giid, ClientLeaseRecord>,
+    /// The Unix time until which leases from a lost lease file may still be valid.
     incomplete_until_ms: u64,
     #[serde(skip)]
-    incomplete: Timer,
+    incomplete_timer: Timer,
 }
 
-impl Durable {
-    pub(crate) fn server_timers(&mut self) -> impl Iterator<Item = Timed<'_>> {
+impl PersistentLeases {
+    pub(crate) fn server_timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
         let bindings = self.bindings.values_mut().flat_map(Binding::timers);
-        bindings.chain([(self.incomplete_until_ms, &mut self.incomplete)])
+        bindings.chain([(self.incomplete_until_ms, &mut self.incomplete_timer)])
     }
 
-    pub(crate) fn client_timers(&mut self) -> impl Iterator<Item = Timed<'_>> {
-        self.uplinks.values_mut().map(Uplink::timed)
+    pub(crate) fn client_timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
+        self.client_leases
+            .values_mut()
+            .map(ClientLeaseRecord::expiry_and_timer)
     }
 }
 
-/// The leases and the progress of their replication.
+/// One node's DHCP leases, and the progress of their replication to the peer.
 #[derive(Debug)]
-pub(crate) struct Table {
-    durable: Durable,
+pub(crate) struct LeaseTable {
+    durable: PersistentLeases,
     is_saved: bool,
-    recovery: Recovery,
-    /// Differs between starts of the node.
+    recovery: RecoveryState,
+    /// A random ID of this process run, by which the peer detects a restart.
     incarnation: u64,
     peer_incarnation: Option<u64>,
-    /// Bindings whose current state the peer has not acknowledged.
-    pending: BTreeSet<Ipv4Addr>,
+    /// The addresses whose current binding the peer has not acknowledged.
+    unacknowledged: BTreeSet<Ipv4Addr>,
     /// Whether the last exchange succeeded and left the peer up to date.
     pub(crate) is_synchronized: bool,
 }
 
-impl Table {
-    pub(crate) fn new(durable: Durable, incarnation: u64) -> Self {
+impl LeaseTable {
+    pub(crate) fn new(durable: PersistentLeases, incarnation: u64) -> Self {
         Self {
             durable,
             is_saved: false,
-            recovery: Recovery::default(),
+            recovery: RecoveryState::default(),
             incarnation,
             peer_incarnation: None,
-            pending: BTreeSet::new(),
+            unacknowledged: BTreeSet::new(),
             is_synchronized: false,
         }
     }
 
-    /// The state to write, if it has changed.
-    pub(crate) fn unsaved(&mut self) -> Option<&mut Durable> {
+    /// The contents for the lease file; `None` if they have not changed since the last save.
+    pub(crate) fn unsaved(&mut self) -> Option<&mut PersistentLeases> {
         (!self.is_saved).then_some(&mut self.durable)
     }
 
@@ -118,11 +120,12 @@ impl Table {
         self.is_saved = is_saved;
     }
 
-    /// Applies a change of the router's nodes. Promises made under the old ownership are void.
-    pub(crate) fn set_share(&mut self, share: Share) {
+    /// Sets the addresses that this node owns. A change revokes the retirement of all bindings, and forces a full
+    /// exchange with the peer.
+    pub(crate) fn set_share(&mut self, share: PoolShare) {
         if share != self.durable.share {
             self.durable.share = share;
-            self.durable.private.clear();
+            self.durable.unreplicated.clear();
             for binding in self.durable.bindings.values_mut() {
                 binding.generation += u64::from(std::mem::take(&mut binding.is_retired));
             }
@@ -144,9 +147,9 @@ impl Table {
         let share = self.durable.share;
         let is_owner = share.owns(address) && !self.awaits_peer(now_ms);
         if let Some(binding) = self.get(address) {
-            let peer_cannot_renew = share == Share::All
+            let peer_cannot_renew = share == PoolShare::All
                 || binding.is_retired
-                || self.durable.private.contains(&address);
+                || self.durable.unreplicated.contains(&address);
             if binding.host.id == id && !binding.is_declined {
                 if !binding.is_retired {
                     return Availability::Assigned;
@@ -162,7 +165,8 @@ impl Table {
         }
     }
 
-    /// Records a lease. The address must be assigned to `host`, free, adopted or static.
+    /// Records a lease of `address` to `host` for `lease_ms`. The address must be already assigned to `host`, free, in
+    /// use by it, or its static address.
     pub(crate) fn grant(&mut self, address: Ipv4Addr, host: &Host, now: Now, lease_ms: u64) {
         let share = self.durable.share;
         if self.availability(address, &host.id, now.ms) != Availability::Assigned {
@@ -179,14 +183,18 @@ impl Table {
                 binding.release();
             }
             self.durable.bindings.insert(address, binding);
-            self.durable.private.insert(address);
+            self.durable.unreplicated.insert(address);
         }
         self.recovery.unconfirmed.remove(&address);
         // The step differs between starts, so that an outdated file does not repeat a version.
         let step = 1 + self.incarnation % 1_000;
-        self.change(address, |binding| {
+        self.modify_binding(address, |binding| {
             let [first, second] = &mut binding.grants;
-            let grant = if share == Share::Odd { second } else { first };
+            let grant = if share == PoolShare::Odd {
+                second
+            } else {
+                first
+            };
             grant.extend(now, lease_ms, step);
             if share.owns(address) && !host.name.is_empty() && binding.host != *host {
                 binding.generation += 1;
@@ -196,30 +204,30 @@ impl Table {
     }
 
     pub(crate) fn release(&mut self, address: Ipv4Addr) {
-        self.change(address, Binding::release);
+        self.modify_binding(address, Binding::release);
     }
 
     /// Withholds `address` from all hosts for the rest of its lease.
     pub(crate) fn decline(&mut self, address: Ipv4Addr) {
-        self.change(address, |binding| binding.is_declined = true);
+        self.modify_binding(address, |binding| binding.is_declined = true);
     }
 
     /// Removes long-expired bindings of addresses that are no longer served.
     pub(crate) fn prune(&mut self, is_served: impl Fn(Ipv4Addr) -> bool, now_ms: u64) {
         let is_obsolete = |address: &Ipv4Addr, binding: &mut Binding| {
-            !binding.is_live(now_ms.saturating_sub(RETENTION_MS)) && !is_served(*address)
+            !binding.is_live(now_ms.saturating_sub(BINDING_RETENTION_MS)) && !is_served(*address)
         };
         for (address, _) in self.durable.bindings.extract_if(.., is_obsolete) {
-            self.durable.private.remove(&address);
-            self.pending.remove(&address);
+            self.durable.unreplicated.remove(&address);
+            self.unacknowledged.remove(&address);
             self.is_saved = false;
         }
     }
 
-    fn change(&mut self, address: Ipv4Addr, edit: impl FnOnce(&mut Binding)) {
+    fn modify_binding(&mut self, address: Ipv4Addr, edit: impl FnOnce(&mut Binding)) {
         if let Some(binding) = self.durable.bindings.get_mut(&address) {
             edit(binding);
-            self.pending.insert(address);
+            self.unacknowledged.insert(address);
             self.is_saved = false;
         }
     }

@@ -6,18 +6,20 @@
 use runtime::Clock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The monotonic time at the start of the process. It leaves room for timers that ended earlier.
-const ORIGIN_MS: u64 = 1 << 40;
+/// The value of the monotonic clock at process start. It is large, so that timers that ended earlier can be
+/// represented.
+const MONOTONIC_ORIGIN_MS: u64 = 1 << 40;
 const DAY_MS: u64 = 86_400_000;
-/// Exceeds the largest `max-lease-time`. A longer span of Unix time is taken for a wrong clock.
-pub(crate) const MAX_PLAUSIBLE_MS: u64 = 367 * DAY_MS;
-/// A smaller difference between the two clocks is not a step.
-const TOLERANCE_MS: u64 = 2_000;
+/// The longest plausible span of Unix time; a longer one indicates a wrong clock. It exceeds the largest
+/// `max-lease-time`.
+pub(crate) const MAX_PLAUSIBLE_SPAN_MS: u64 = 367 * DAY_MS;
+/// The smallest shift of the wall clock against the monotonic clock that counts as a clock step.
+const CLOCK_TOLERANCE_MS: u64 = 2_000;
 
-/// One reading of both clocks.
+/// The current time on both the monotonic clock and the wall clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Now {
-    /// Monotonic time.
+    /// The monotonic time in milliseconds.
     pub(crate) ms: u64,
     pub(crate) unix_ms: u64,
 }
@@ -25,7 +27,7 @@ pub(crate) struct Now {
 impl Now {
     pub(crate) fn read(clock: Clock) -> Self {
         Self {
-            ms: ORIGIN_MS + clock.now().as_nanos() / 1_000_000,
+            ms: MONOTONIC_ORIGIN_MS + clock.now().as_nanos() / 1_000_000,
             unix_ms: clock.unix_millis(),
         }
     }
@@ -41,11 +43,11 @@ impl Now {
         self.unix_ms.saturating_add(at_ms).saturating_sub(self.ms)
     }
 
-    /// Like [`Now::to_unix_ms`], but prefers a `recorded_ms` that is still right, so that both
-    /// nodes show one constant value.
+    /// Converts the monotonic time `at_ms` to Unix time for display. Returns `recorded_ms` if it is within the clock
+    /// tolerance, so that both nodes show one constant value.
     pub(crate) fn display_ms(self, at_ms: u64, recorded_ms: u64) -> u64 {
         let unix_ms = self.to_unix_ms(at_ms);
-        if unix_ms.abs_diff(recorded_ms) < TOLERANCE_MS {
+        if unix_ms.abs_diff(recorded_ms) < CLOCK_TOLERANCE_MS {
             recorded_ms
         } else {
             unix_ms
@@ -54,7 +56,7 @@ impl Now {
 
     /// Whether the wall clock was set after `earlier`.
     pub(crate) fn has_stepped_since(self, earlier: Self) -> bool {
-        earlier.to_unix_ms(self.ms).abs_diff(self.unix_ms) >= TOLERANCE_MS
+        earlier.to_unix_ms(self.ms).abs_diff(self.unix_ms) >= CLOCK_TOLERANCE_MS
     }
 }
 
@@ -72,32 +74,41 @@ impl PartialEq for Timer {
     }
 }
 
-/// A record's end in Unix time, and its timer.
-pub(crate) type Timed<'a> = (u64, &'a mut Timer);
+/// A lease record's end in Unix milliseconds, paired with its monotonic timer.
+pub(crate) type ExpiryAndTimer<'a> = (u64, &'a mut Timer);
 
-/// The milliseconds left on each timer of a message or file, in the order of its records.
+/// The milliseconds left on each lease timer of a peer message or the lease file, in the order of its records.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-pub(crate) struct Remaining(Vec<i64>);
+pub(crate) struct RemainingTimes(Vec<i64>);
 
-impl Remaining {
-    pub(crate) fn of<'a>(timers: impl Iterator<Item = Timed<'a>>, now_ms: u64) -> Self {
-        let left = |(_, timer): Timed<'_>| timer.ends_ms.wrapping_sub(now_ms).cast_signed();
+impl RemainingTimes {
+    pub(crate) fn from_timers<'a>(
+        timers: impl Iterator<Item = ExpiryAndTimer<'a>>,
+        now_ms: u64,
+    ) -> Self {
+        let left =
+            |(_, timer): ExpiryAndTimer<'_>| timer.ends_ms.wrapping_sub(now_ms).cast_signed();
         Self(timers.map(left).collect())
     }
 
-    /// Starts `timers`. One that has no entry is estimated from the wall clock.
-    pub(crate) fn start<'a>(&self, timers: impl Iterator<Item = Timed<'a>>, now: Now) {
+    /// Sets each of `timers` to end after its remaining time from `now`. A timer without an entry is estimated from the
+    /// wall clock.
+    pub(crate) fn restore_timers<'a>(
+        &self,
+        timers: impl Iterator<Item = ExpiryAndTimer<'a>>,
+        now: Now,
+    ) {
         for (index, (unix_ms, timer)) in timers.enumerate() {
             timer.ends_ms = match self.0.get(index) {
                 Some(left_ms) => now.ms.saturating_add_signed(*left_ms),
                 None if unix_ms == 0 => 0,
-                None if unix_ms > now.unix_ms + MAX_PLAUSIBLE_MS => now.ms + DAY_MS,
+                None if unix_ms > now.unix_ms + MAX_PLAUSIBLE_SPAN_MS => now.ms + DAY_MS,
                 None => (now.ms + unix_ms).saturating_sub(now.unix_ms),
             };
         }
     }
 
-    /// Whether the writer had timers.
+    /// Whether the message or file contained remaining times. Older releases write none.
     pub(crate) fn is_measured(&self) -> bool {
         !self.0.is_empty()
     }
@@ -109,7 +120,8 @@ impl Remaining {
         (1_u8, value).serialize(out)
     }
 
-    /// Reads that extension. The message of an older build ends before it.
+    /// Reads the remaining times from extension 1 of a peer message. They are empty if an older release sent the
+    /// message.
     pub(crate) fn read_extension<'de, D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
         match <(u8, Vec<u8>)>::deserialize(input) {
             Ok((1, value)) => postcard::from_bytes(&value).map_err(serde::de::Error::custom),

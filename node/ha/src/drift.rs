@@ -18,15 +18,15 @@ use types::{DIGEST_SHARDS, Digest, Epoch, Instant, SessionId, ShardDigest};
 /// Number of consecutive samples in which a shard must differ before its sessions are listed, if changes may be in
 /// flight.
 const MISMATCH_SAMPLES: u8 = 3;
-/// Maximum number of shards listed in one audit: a quarter of the table.
+/// Maximum number of shards whose sessions are listed and compared in one audit: a quarter of the table.
 const MAX_SHARDS_PER_LISTING: usize = 256;
 
 /// The (epoch, version) of a session record. Of two records, the one with the higher rank wins.
 pub type Rank = (Epoch, u32);
 
-/// Whether two digests describe the same instant.
+/// Whether the digests of two session tables describe the same instant.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Precision {
+pub enum DigestPrecision {
     /// Both digests were taken at the same log position, with no changes in flight.
     Exact,
     /// Changes may be in flight from one table to the other.
@@ -54,8 +54,8 @@ pub struct DriftMonitor {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct ShardState {
-    here: ShardDigest,
-    there: ShardDigest,
+    local: ShardDigest,
+    other: ShardDigest,
     /// The number of consecutive samples in which the shard differed.
     mismatches: u8,
     /// How many of the latest mismatches occurred with both digests unchanged.
@@ -77,15 +77,15 @@ impl DriftMonitor {
         &mut self,
         here: &Digest,
         there: &Digest,
-        precision: Precision,
+        precision: DigestPrecision,
         now: Instant,
     ) -> TableEquality {
         let mut equality = TableEquality::default();
         let mut verified_at = Some(now);
         let pairs = here.shards().zip(there.shards());
         for (shard, (here, there)) in self.shards.iter_mut().zip(pairs) {
-            let still = (shard.here, shard.there) == (here, there);
-            (shard.here, shard.there) = (here, there);
+            let still = (shard.local, shard.other) == (here, there);
+            (shard.local, shard.other) = (here, there);
             if here == there {
                 (shard.mismatches, shard.unchanged_mismatches) = (0, 0);
                 shard.verified_at = Some(now);
@@ -98,10 +98,10 @@ impl DriftMonitor {
                     0
                 };
                 match precision {
-                    Precision::InFlight if shard.unchanged_mismatches < MISMATCH_SAMPLES => {
+                    DigestPrecision::InFlight if shard.unchanged_mismatches < MISMATCH_SAMPLES => {
                         equality.moving += 1;
                     }
-                    Precision::InFlight | Precision::Exact => equality.different += 1,
+                    DigestPrecision::InFlight | DigestPrecision::Exact => equality.different += 1,
                 }
             }
             verified_at = verified_at.min(shard.verified_at);
@@ -111,10 +111,10 @@ impl DriftMonitor {
     }
 
     /// The shards whose sessions should be listed and compared, least recently verified first.
-    pub fn shards_to_list(&self, precision: Precision) -> Vec<usize> {
+    pub fn shards_to_list(&self, precision: DigestPrecision) -> Vec<usize> {
         let least = match precision {
-            Precision::Exact => 1,
-            Precision::InFlight => MISMATCH_SAMPLES,
+            DigestPrecision::Exact => 1,
+            DigestPrecision::InFlight => MISMATCH_SAMPLES,
         };
         let shards = self.shards.iter().enumerate();
         let mut shards: Vec<_> = shards
@@ -126,7 +126,7 @@ impl DriftMonitor {
         shards.into_iter().map(|(_, number)| number).collect()
     }
 
-    /// Marks `shard` as equal at `at`, after its listing showed only changes in flight.
+    /// Marks `shard` as equal at `at`, after a comparison of its sessions showed only changes in flight.
     pub fn mark_verified(&mut self, shard: usize, at: Instant) {
         if let Some(shard) = self.shards.get_mut(shard) {
             shard.verified_at = shard.verified_at.max(Some(at));
@@ -137,12 +137,12 @@ impl DriftMonitor {
 
 /// A session whose installed record differs from the committed one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Suspect {
+pub struct SuspectSession {
     /// The ID of the session.
     pub id: SessionId,
-    /// The rank of the record in the session processors; `None` if they have none.
+    /// The (epoch, version) of the record in the session processors; `None` if they have none.
     pub installed: Option<Rank>,
-    /// The rank of the committed record; `None` if there is none.
+    /// The (epoch, version) of the committed record; `None` if there is none.
     pub committed: Option<Rank>,
 }
 
@@ -156,15 +156,16 @@ pub enum Difference {
     /// The installed record is newer than the committed one.
     Newer,
     /// The session is installed but not committed.
-    Unknown,
+    Uncommitted,
 }
 
-impl Suspect {
-    /// Classifies the difference; `None` if both ranks are equal.
+impl SuspectSession {
+    /// Classifies how the installed record differs from the committed one; `None` if both have the same epoch and
+    /// version.
     pub fn difference(&self) -> Option<Difference> {
         match (self.installed, self.committed) {
             (None, Some(_)) => Some(Difference::Missing),
-            (Some(_), None) => Some(Difference::Unknown),
+            (Some(_), None) => Some(Difference::Uncommitted),
             (Some(held), Some(committed)) if held < committed => Some(Difference::Older),
             (Some(held), Some(committed)) if held > committed => Some(Difference::Newer),
             (None, None) | (Some(_), Some(_)) => None,
@@ -187,21 +188,21 @@ pub struct DifferenceCounts {
 
 impl DifferenceCounts {
     /// Increments the counter for `difference`.
-    pub const fn count(&mut self, difference: Difference) {
+    pub const fn increment(&mut self, difference: Difference) {
         match difference {
             Difference::Missing => self.missing += 1,
             Difference::Older => self.older += 1,
             Difference::Newer => self.newer += 1,
-            Difference::Unknown => self.unknown += 1,
+            Difference::Uncommitted => self.unknown += 1,
         }
     }
 }
 
-/// Returns the sessions whose installed rank (`installed`) differs from the committed one (`committed`), ordered by ID.
-pub fn compare(
+/// Returns the sessions whose epoch or version differs between `installed` and `committed`, ordered by ID.
+pub fn find_suspects(
     installed: impl IntoIterator<Item = (SessionId, Rank)>,
     committed: impl IntoIterator<Item = (SessionId, Rank)>,
-) -> Vec<Suspect> {
+) -> Vec<SuspectSession> {
     let mut sessions: BTreeMap<SessionId, (Option<Rank>, Option<Rank>)> = BTreeMap::new();
     for (id, rank) in installed {
         sessions.entry(id).or_default().0 = Some(rank);
@@ -211,7 +212,7 @@ pub fn compare(
     }
     sessions
         .into_iter()
-        .map(|(id, (installed, committed))| Suspect {
+        .map(|(id, (installed, committed))| SuspectSession {
             id,
             installed,
             committed,
@@ -220,14 +221,19 @@ pub fn compare(
         .collect()
 }
 
-/// Whether suspects listed at `since` can be rechecked at `now`, because all changes then in flight have arrived.
-/// `oldest` is the age of the oldest change still in flight.
-pub fn is_settled(since: Instant, now: Instant, oldest: Duration, precision: Precision) -> bool {
+/// Whether sessions that differed at `since` can be rechecked at `now`, because all changes then in flight have
+/// arrived. `oldest` is the age of the oldest change still in flight.
+pub fn is_ready_for_recheck(
+    since: Instant,
+    now: Instant,
+    oldest: Duration,
+    precision: DigestPrecision,
+) -> bool {
     /// Upper bound on the time that a change takes from a session processor to the Raft proposer.
     const MAX_PUBLISH_DELAY: Duration = Duration::from_secs(2);
     match precision {
-        Precision::Exact => true,
-        Precision::InFlight => {
+        DigestPrecision::Exact => true,
+        DigestPrecision::InFlight => {
             let waited = now.saturating_since(since);
             waited >= MAX_PUBLISH_DELAY && oldest < waited
         }

@@ -12,7 +12,7 @@ use types::{Giid, Instant};
 
 /// Minimum duration over which packet rates are measured.
 pub const RATE_WINDOW: Duration = Duration::from_millis(500);
-/// Interfaces with fewer packets per second before the drill are not evaluated.
+/// The minimum packet rate before a drill for which an interface's loss is evaluated.
 const MIN_PACKETS_PER_SECOND: u64 = 50;
 
 /// A sample of the packets received and not dropped on each interface of a node since it started.
@@ -38,16 +38,16 @@ pub struct Loss {
 pub struct LossGauge {
     /// The baseline rate in packets per second of each interface with enough traffic.
     baseline: Vec<(Giid, u64)>,
-    /// The sample at which the current window starts.
+    /// The sample at which the current measurement window starts.
     window_start: Option<PacketCounts>,
 }
 
 impl LossGauge {
-    /// Takes the baseline rates of `interfaces` from two samples.
+    /// Creates a gauge whose baseline is the packet rate of each of `interfaces` between two samples.
     pub fn new(interfaces: &[Giid], [first, last]: [&PacketCounts; 2]) -> Self {
         let rates = interfaces
             .iter()
-            .filter_map(|id| Some((*id, rate(*id, first, last)?)));
+            .filter_map(|id| Some((*id, packet_rate(*id, first, last)?)));
         Self {
             baseline: rates
                 .filter(|(_, rate)| *rate >= MIN_PACKETS_PER_SECOND)
@@ -58,12 +58,13 @@ impl LossGauge {
 
     /// Restricts the measurement to one interface.
     #[must_use]
-    pub fn only(mut self, interface: Giid) -> Self {
+    pub fn restricted_to(mut self, interface: Giid) -> Self {
         self.baseline.retain(|(id, _)| *id == interface);
         self
     }
 
-    /// Adds a sample. If it completes a window, returns the worst loss in that window.
+    /// Adds a sample of packet counts. Once `RATE_WINDOW` has passed, returns the highest loss of any interface in that
+    /// time.
     pub fn add_sample(&mut self, sample: &PacketCounts) -> Option<Loss> {
         // The clock and counters of a restarted node begin at zero.
         self.window_start.take_if(|since| since.at > sample.at);
@@ -78,7 +79,7 @@ impl LossGauge {
     /// The worst loss between two samples of either node; `None` if no interface has a baseline.
     pub fn worst_loss(&self, [first, last]: [&PacketCounts; 2]) -> Option<Loss> {
         let losses = self.baseline.iter().filter_map(|(interface, usual)| {
-            let missing = usual.saturating_sub(rate(*interface, first, last)?);
+            let missing = usual.saturating_sub(packet_rate(*interface, first, last)?);
             Some(Loss {
                 interface: *interface,
                 percent: u8::try_from(missing.saturating_mul(100) / usual).unwrap_or(100),
@@ -89,7 +90,7 @@ impl LossGauge {
 }
 
 /// The packet rate of `interface` between two samples, in packets per second.
-fn rate(interface: Giid, first: &PacketCounts, last: &PacketCounts) -> Option<u64> {
+fn packet_rate(interface: Giid, first: &PacketCounts, last: &PacketCounts) -> Option<u64> {
     let count = |sample: &PacketCounts| {
         let found = sample.packets.iter().find(|(id, _)| *id == interface);
         found.map(|(_, packets)| *packets)
@@ -106,52 +107,61 @@ mod tests {
     const LAN: Giid = Giid(1);
     const WAN: Giid = Giid(2);
 
-    fn sample(millis: u64, lan: u64, wan: u64) -> PacketCounts {
+    fn packet_counts(millis: u64, lan: u64, wan: u64) -> PacketCounts {
         PacketCounts {
             at: Instant::START + Duration::from_millis(millis),
             packets: vec![(LAN, lan), (WAN, wan)],
         }
     }
 
-    fn gauge(lan: u64, wan: u64) -> LossGauge {
-        LossGauge::new(&[LAN, WAN], [&sample(0, 0, 0), &sample(1_000, lan, wan)])
+    fn gauge_with_baseline(lan: u64, wan: u64) -> LossGauge {
+        LossGauge::new(
+            &[LAN, WAN],
+            [&packet_counts(0, 0, 0), &packet_counts(1_000, lan, wan)],
+        )
     }
 
     #[test]
     fn rate_drop_on_one_interface_is_reported_as_loss() {
-        let mut gauge = gauge(1_000, 1_000);
-        assert_eq!(gauge.add_sample(&sample(7_000, 40, 40)), None);
+        let mut gauge = gauge_with_baseline(1_000, 1_000);
+        assert_eq!(gauge.add_sample(&packet_counts(7_000, 40, 40)), None);
         assert_eq!(
-            gauge.add_sample(&sample(7_400, 440, 440)),
+            gauge.add_sample(&packet_counts(7_400, 440, 440)),
             None,
             "too short a time"
         );
         let percent = gauge
-            .add_sample(&sample(7_500, 560, 540))
+            .add_sample(&packet_counts(7_500, 560, 540))
             .map(|loss| loss.percent);
         assert_eq!(percent, Some(0));
         let loss = Loss {
             interface: WAN,
             percent: 80,
         };
-        assert_eq!(gauge.add_sample(&sample(8_000, 1_060, 640)), Some(loss));
+        assert_eq!(
+            gauge.add_sample(&packet_counts(8_000, 1_060, 640)),
+            Some(loss)
+        );
     }
 
     #[test]
     fn quiet_interfaces_and_those_of_other_groups_are_ignored() {
-        let silence = [&sample(0, 0, 0), &sample(500, 0, 0)];
-        assert_eq!(gauge(49, 49).worst_loss(silence), None);
-        let of_lan = LossGauge::new(&[LAN], [&sample(0, 0, 0), &sample(1_000, 0, 1_000)]);
+        let silence = [&packet_counts(0, 0, 0), &packet_counts(500, 0, 0)];
+        assert_eq!(gauge_with_baseline(49, 49).worst_loss(silence), None);
+        let of_lan = LossGauge::new(
+            &[LAN],
+            [&packet_counts(0, 0, 0), &packet_counts(1_000, 0, 1_000)],
+        );
         assert_eq!(of_lan.worst_loss(silence), None);
     }
 
     #[test]
     fn measurement_window_restarts_when_the_node_restarts() {
-        let mut gauge = gauge(1_000, 1_000);
-        gauge.add_sample(&sample(9_000, 9_000, 9_000));
-        assert_eq!(gauge.add_sample(&sample(100, 0, 0)), None);
+        let mut gauge = gauge_with_baseline(1_000, 1_000);
+        gauge.add_sample(&packet_counts(9_000, 9_000, 9_000));
+        assert_eq!(gauge.add_sample(&packet_counts(100, 0, 0)), None);
         let percent = gauge
-            .add_sample(&sample(600, 500, 500))
+            .add_sample(&packet_counts(600, 500, 500))
             .map(|loss| loss.percent);
         assert_eq!(percent, Some(0));
     }

@@ -11,31 +11,32 @@ use crate::readiness::NodeRole;
 use crate::verdict::PairFacts;
 use failover_target::FailoverTarget;
 
-/// Failure detection times under the running timers.
+/// The running timer settings that determine how fast a node failure is detected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Timers {
+pub struct DetectionTimers {
     /// The heartbeat interval on the HA links.
-    pub heartbeat: Duration,
+    pub heartbeat_interval: Duration,
     /// The VRRP advertisement interval.
-    pub advertisement: Duration,
+    pub advert_interval: Duration,
     /// The detection time of liveness probes or BFD between the nodes, while either works on every interface.
-    pub detection: Option<Duration>,
+    pub detection_time: Option<Duration>,
     /// The standby's `Skew_Time`, which depends on its priority (RFC 9568 §6.1).
     pub skew: Duration,
-    /// How long a conflict probe delays the standby's takeover if it may be receiving only probes; otherwise zero.
+    /// How long the standby delays its takeover while it may be receiving only the active node's dual-active probes;
+    /// otherwise zero.
     pub probe_hold: Duration,
 }
 
-impl Timers {
+impl DetectionTimers {
     /// The time from a failed node's last message to its successor's first forwarded packet.
-    fn takeover(self, receives_heartbeats: bool) -> Duration {
+    fn takeover_time(self, receives_heartbeats: bool) -> Duration {
         let silence = if receives_heartbeats {
-            (self.heartbeat * 3).max(self.advertisement * 3 / 2)
+            (self.heartbeat_interval * 3).max(self.advert_interval * 3 / 2)
         } else {
-            self.advertisement * 3
+            self.advert_interval * 3
         };
         let by_timers = silence + self.skew;
-        self.detection
+        self.detection_time
             .map_or(by_timers, |time| time.min(by_timers))
             .max(self.probe_hold)
     }
@@ -51,7 +52,7 @@ pub struct ExplainInputs<'a> {
     /// The names of the shared interfaces.
     pub interfaces: &'a [Name],
     /// The timers that determine how fast a failed node is detected.
-    pub timers: Timers,
+    pub timers: DetectionTimers,
     /// A shared interface on which the peer replies to probes although its heartbeats are missing on all HA links.
     pub peer_replies_on: Option<&'a Name>,
 }
@@ -75,7 +76,7 @@ pub enum Component {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Consequence {
     /// The component that fails.
-    pub part: Component,
+    pub component: Component,
     /// A sentence that describes the effect.
     pub effect: String,
     /// The expected traffic outage; `None` if it lasts until a repair.
@@ -85,20 +86,20 @@ pub struct Consequence {
 }
 
 impl Consequence {
-    /// A failure that interrupts no traffic.
-    fn harmless(part: Component, effect: String) -> Self {
+    /// Builds the prediction for a failure that interrupts no traffic.
+    fn harmless(component: Component, effect: String) -> Self {
         Self {
-            part,
+            component,
             effect,
             gap: Some(Duration::ZERO),
             sessions_lost: Some(0),
         }
     }
 
-    /// A failure after which traffic stays down until a repair.
-    fn outage(part: Component, effect: String, sessions_lost: Option<u64>) -> Self {
+    /// Builds the prediction for a failure after which traffic stays down until a repair.
+    fn outage(component: Component, effect: String, sessions_lost: Option<u64>) -> Self {
         Self {
-            part,
+            component,
             effect,
             gap: None,
             sessions_lost,
@@ -107,9 +108,9 @@ impl Consequence {
 }
 
 /// Predicts the effect of each component's failure, most severe first. Total and pure.
-pub fn explain(site: &ExplainInputs<'_>) -> Vec<Consequence> {
+pub fn predict_failures(site: &ExplainInputs<'_>) -> Vec<Consequence> {
     let facts = site.facts;
-    let here = &facts.here;
+    let here = &facts.local;
     let there = facts.peer.as_ref();
     let there_name = there.map_or("the other node", |peer| &*peer.name);
     let report = there.and_then(|peer| peer.report.as_ref());
@@ -122,7 +123,7 @@ pub fn explain(site: &ExplainInputs<'_>) -> Vec<Consequence> {
     } else {
         ((there_name, report), (&*here.name, Some(here)))
     };
-    let target = FailoverTarget::of(standby, site, active);
+    let target = FailoverTarget::new(standby, site, active);
     let mut all = vec![site.active_fails(active.0, &target)];
     if there.is_some() {
         all.push(site.standby_fails(standby.0, active.0, &target));
@@ -139,7 +140,7 @@ impl ExplainInputs<'_> {
     fn without_active_node(&self) -> Vec<Consequence> {
         let facts = self.facts;
         let there = facts.peer.iter().map(|peer| &peer.name);
-        let nodes = core::iter::once(&facts.here.name).chain(there);
+        let nodes = core::iter::once(&facts.local.name).chain(there);
         let effect = "no change: no node is forwarding; see 'tandem show ha'";
         let unchanged = |name: &String| {
             Consequence::outage(Component::Standby(name.clone()), effect.to_owned(), Some(0))
@@ -148,7 +149,7 @@ impl ExplainInputs<'_> {
     }
 
     fn active_fails(&self, name: &str, target: &FailoverTarget) -> Consequence {
-        let part = Component::Active(name.to_owned());
+        let component = Component::Active(name.to_owned());
         if !target.can_forward {
             let effect = match self.facts.peer {
                 Some(_) => "forwarding stops until it recovers",
@@ -156,18 +157,18 @@ impl ExplainInputs<'_> {
                     "forwarding stops until it recovers, unless another router has the same virtual addresses"
                 }
             };
-            return Consequence::outage(part, effect.to_owned(), self.sessions);
+            return Consequence::outage(component, effect.to_owned(), self.sessions);
         }
         let has_ha_link = self.facts.links.iter().any(|link| link.up);
         // A node with a link down delays its takeover, so that other routers can go first.
         let fault_delay = match target.unready_role {
-            Some(NodeRole::Failed) => self.timers.advertisement * 5,
+            Some(NodeRole::Failed) => self.timers.advert_interval * 5,
             Some(_) | None => Duration::ZERO,
         };
         Consequence {
-            part,
+            component,
             effect: format!("{}{}", target.takeover_effect(), self.quorum_loss_suffix()),
-            gap: target.gap(self.timers.takeover(has_ha_link) + fault_delay),
+            gap: target.outage_duration(self.timers.takeover_time(has_ha_link) + fault_delay),
             sessions_lost: target.sessions_lost,
         }
     }
@@ -190,7 +191,7 @@ impl ExplainInputs<'_> {
     /// A message suffix saying that a node failure also loses the quorum; empty if a healthy witness votes.
     fn quorum_loss_suffix(&self) -> &'static str {
         let witness = self.facts.witness.as_ref();
-        if witness.is_some_and(|witness| witness.votes && witness.fault.is_none()) {
+        if witness.is_some_and(|witness| witness.is_voter && witness.fault.is_none()) {
             ""
         } else {
             "; the configuration is read-only until both nodes are up or the without-quorum policy in node.toml applies"

@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 /// Number of recent samples from which the 99th percentile is computed.
 const MAX_SAMPLES: usize = 1_000;
 
-/// Statistics of a [`LagMeter`].
+/// The current, 99th-percentile and maximum replication lag, as measured by a [`LagMeter`].
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Lag {
-    /// How long the oldest change has been waiting; zero when nothing waits.
+    /// How long the oldest session change has waited for replication; zero if none waits.
     pub now: Duration,
     /// The 99th percentile of the latency of recent changes.
     pub p99: Duration,
-    /// The longest that any change took since the node's start.
+    /// The longest replication latency of a session change since the node started.
     pub worst: Duration,
 }
 
@@ -28,7 +28,7 @@ pub struct LagMeter {
 
 impl LagMeter {
     /// Records the latency `took` of one replicated change.
-    pub fn sample(&mut self, took: Duration) {
+    pub fn record_latency(&mut self, took: Duration) {
         if self.samples.len() == MAX_SAMPLES {
             self.samples.pop_front();
         }
@@ -62,7 +62,7 @@ mod tests {
         let mut meter = LagMeter::default();
         assert_eq!(meter.stats(Duration::ZERO), Lag::default());
         for took in 1..=100 {
-            meter.sample(ms(took));
+            meter.record_latency(ms(took));
         }
         let lag = meter.stats(ms(3));
         assert_eq!((lag.now, lag.p99, lag.worst), (ms(3), ms(99), ms(100)));
@@ -71,9 +71,9 @@ mod tests {
     #[test]
     fn worst_lag_outlasts_the_sample_window_and_includes_the_current_wait() {
         let mut meter = LagMeter::default();
-        meter.sample(ms(500));
+        meter.record_latency(ms(500));
         for _ in 0..MAX_SAMPLES {
-            meter.sample(ms(1));
+            meter.record_latency(ms(1));
         }
         assert_eq!(meter.stats(ms(0)).p99, ms(1));
         assert_eq!(meter.stats(ms(0)).worst, ms(500));

@@ -22,9 +22,9 @@ use types::{Instant, SwitchoverReason};
 
 use self::budget::{MAX_SWITCHOVERS, SwitchoverBudget};
 pub use self::effective_priority::EffectivePriority;
-pub use self::next_action::NextAction;
+pub use self::next_action::PlacementAction;
 pub use self::policy::{FailbackPolicy, HourWindow};
-use crate::measured::Impact;
+use crate::measured::FaultImpact;
 
 /// After a takeover, the time until the peer's next heartbeat has delivered the switchover reason.
 const SWITCHOVER_REASON_DELAY: Duration = Duration::from_millis(100);
@@ -34,25 +34,27 @@ const MANUAL_SWITCHOVER_GRACE: Duration = Duration::from_secs(10);
 pub const DRILL_DURATION: Duration = Duration::from_secs(10);
 /// After a drill, the time allowed for the peer to check this node's readiness and return the role.
 pub const DRILL_RETURN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait for the peer's heartbeats or the lost neighbours to return before offering the role.
+/// How long to wait for the peer's heartbeats or the lost neighbours to return, before releasing the active role to a
+/// silent peer.
 const OFFER_DELAY: Duration = Duration::from_millis(500);
 /// How long to wait for a peer with more working links to sync its sessions before switching over anyway.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
-/// Replaces `SYNC_TIMEOUT` if the peer has a VLAN or an essential service that this node lacks. It is shorter, because
-/// detecting those faults takes longer.
+/// How long to wait for the peer to sync its sessions before switching over, if it has a VLAN or an essential service
+/// that this node lacks. It is shorter than `SYNC_TIMEOUT`, because detecting those faults takes longer.
 const OUTAGE_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time allowed for both nodes to see the same carrier change, as when a restarting switch restores both links.
 const CARRIER_SETTLE_TIME: Duration = Duration::from_millis(100);
 
 /// How long the fabric may be down, with heartbeats lost too, before groups on different nodes move to one node.
 pub const FABRIC_TIMEOUT: Duration = Duration::from_millis(300);
-/// Interval between attempts to move a group to the first group's node, which may refuse because it lacks a link.
+/// Interval between attempts to move a redundancy group to the node that is active for the first group, which may
+/// refuse because it lacks a link.
 const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A neighbour counts as recovered after this long, which lets probes at one per second detect its loss again.
 const RECOVERY_CONFIRM_TIME: Duration = Duration::from_secs(5);
 
-/// An operator's placement request, learned from the peer or the cluster.
+/// An operator's request about which node holds the active role, learned from the peer or the control group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum PlacementRequest {
     /// No operator request applies.
@@ -62,10 +64,10 @@ pub enum PlacementRequest {
     Stay,
     /// The role stays on this node while the peer is in maintenance or a drill runs.
     StayTemporarily,
-    /// The drill is over, and the peer expects the role back.
-    Return,
+    /// The failover drill is over, and the peer expects the active role back.
+    ReturnAfterDrill,
     /// The peer has aborted the drill because of a fault, and requests the role back at once.
-    Recalled,
+    DrillAborted,
 }
 
 impl PlacementRequest {
@@ -77,12 +79,12 @@ impl PlacementRequest {
             Some(SwitchoverReason::Drill) if active_for < DRILL_DURATION => Self::StayTemporarily,
             // The request expires: a node that has not returned the role by then has a reason that may last for hours.
             Some(SwitchoverReason::Drill) if active_for < DRILL_DURATION + DRILL_RETURN_TIMEOUT => {
-                Self::Return
+                Self::ReturnAfterDrill
             }
             Some(SwitchoverReason::Recall)
                 if active_for < DRILL_DURATION + DRILL_RETURN_TIMEOUT =>
             {
-                Self::Recalled
+                Self::DrillAborted
             }
             Some(
                 SwitchoverReason::Stop
@@ -111,16 +113,16 @@ pub enum PeerReadiness {
     FullyReady,
 }
 
-/// Whether a redundancy group can still exchange packets with the router's first group.
+/// Whether a redundancy group can still exchange packets with the router's first redundancy group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum GroupAffinity {
-    /// The first group is on this node, is reachable over the fabric, or is this group itself.
+    /// The first redundancy group is active on this node, is reachable over the fabric, or is this group itself.
     #[default]
     Connected,
-    /// The peer is active for the first group, and the fabric is down.
+    /// The peer is active for the first redundancy group, and the fabric between the nodes is down.
     Split,
-    /// The groups are split, but the peer last reported being isolated from a network of this group, so moving it would
-    /// not help.
+    /// As `Split`, but the peer last reported being isolated from a network of this redundancy group, so moving the
+    /// group would not help.
     SplitPeerIsolated,
 }
 
@@ -134,115 +136,115 @@ pub struct PlacementFacts {
     /// The peer's effective priority; `None` while its heartbeats are missing.
     pub peer: Option<EffectivePriority>,
     /// The peer's configured priority, without penalties.
-    pub peer_at_best: EffectivePriority,
+    pub peer_unpenalized: EffectivePriority,
     /// How ready the peer is to take over.
     pub peer_readiness: PeerReadiness,
     /// How long the peer may take to detect a reachability loss that affects both nodes.
     pub detection_skew: Duration,
     /// The most severe fault of a service on this node. An isolated VLAN counts as essential.
-    pub fault: Option<Impact>,
-    /// The operator's placement request.
+    pub fault: Option<FaultImpact>,
+    /// The operator's request about which node holds the active role.
     pub request: PlacementRequest,
     /// Whether the peer reaches all tracked neighbours and receives this node's advertisements on all shared networks.
     pub peer_reaches_all: bool,
     /// Whether the router is in maintenance.
     pub in_maintenance: bool,
-    /// Whether this node is in maintenance. That alone is no reason to offer the role to an unreachable peer.
+    /// Whether this node is in maintenance. A node in maintenance does not release the role to an unreachable peer.
     pub is_node_in_maintenance: bool,
-    /// Whether the group can exchange packets with the router's first group.
+    /// Whether this redundancy group can exchange packets with the router's first one.
     pub affinity: GroupAffinity,
     /// The hour of the day in UTC, 0 to 23.
-    pub hour: u8,
+    pub utc_hour: u8,
 }
 
 /// The conditions at the time this node became active, against which later losses are compared.
 #[derive(Clone, Copy, Debug)]
 struct TakeoverBaseline {
-    at: Instant,
+    active_since: Instant,
     /// The tracking penalty that has applied ever since the takeover.
-    lost: u16,
+    penalty: u16,
     /// The severity of [`PlacementFacts::fault`] that has lasted ever since the takeover.
-    fault: Option<Impact>,
-    /// Since when the penalty has been lower than `lost`.
-    healed_since: Option<Instant>,
+    fault: Option<FaultImpact>,
+    /// Since when the current tracking penalty has been lower than this baseline's.
+    recovered_since: Option<Instant>,
     /// The number of links that were down on the peer at the takeover.
     peer_links_down: u16,
     /// Whether an operator requested the switchover. It stays set even if the peer restarts and stops reporting that.
     was_requested: bool,
 }
 
-/// The placement state machine.
+/// The state machine that decides when the active node switches over to its peer.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
     baseline: Option<TakeoverBaseline>,
     /// Since when the peer has had better reachability.
-    outweighed_since: Option<Instant>,
-    /// Since when the peer, whose heartbeats are missing, might have had better reachability.
-    surpassed_since: Option<Instant>,
+    peer_better_since: Option<Instant>,
+    /// Since when the peer, whose heartbeats are missing, might have had better reachability than this node.
+    offer_due_since: Option<Instant>,
     /// Since when the peer has been able to serve a link or service that this node lacks.
-    able_since: Option<Instant>,
+    peer_can_serve_since: Option<Instant>,
     /// Since when the peer has been fully ready for a revert.
-    ready_since: Option<Instant>,
-    /// When the role was last offered to join the first group.
-    joined_at: Option<Instant>,
+    peer_ready_since: Option<Instant>,
+    /// When this redundancy group last tried to move to the node that is active for the first group.
+    join_attempted_at: Option<Instant>,
     /// Rate limit of reverts to the higher-priority peer.
     revert_budget: SwitchoverBudget,
-    /// Rate limit of offers to an unreachable peer. It is separate, so that reverts cannot block an isolated node's
-    /// offer.
+    /// Rate limit for releasing the role to an unreachable peer. It is separate, so that reverts cannot keep the role
+    /// on an isolated node.
     offer_budget: SwitchoverBudget,
 }
 
 impl Placement {
-    /// Decides the next action. On [`NextAction::SwitchOver`] or [`NextAction::Revert`], the caller hands the role
+    /// Decides the next action. On [`PlacementAction::SwitchOver`] or [`PlacementAction::Revert`], the caller hands the role
     /// over.
     pub fn evaluate(
         &mut self,
         (policy, hold_time): (FailbackPolicy, Duration),
         facts: &PlacementFacts,
         now: Instant,
-    ) -> NextAction {
+    ) -> PlacementAction {
         let Some(since) = facts.active_since else {
-            self.outweighed_since = None;
-            self.surpassed_since = None;
-            self.able_since = None;
-            self.ready_since = None;
-            return NextAction::NoAction;
+            self.peer_better_since = None;
+            self.offer_due_since = None;
+            self.peer_can_serve_since = None;
+            self.peer_ready_since = None;
+            return PlacementAction::NoAction;
         };
         let baseline = self.update_baseline(since, facts, now);
         if facts.affinity != GroupAffinity::Connected {
-            return self.when_split(facts, now);
+            return self.when_groups_split(facts, now);
         }
         let Some(peer) = facts.peer else {
-            self.outweighed_since = None;
-            self.able_since = None;
-            self.ready_since = None;
+            self.peer_better_since = None;
+            self.peer_can_serve_since = None;
+            self.peer_ready_since = None;
             return self.when_peer_unreachable(baseline, facts, now);
         };
-        self.surpassed_since = None;
+        self.offer_due_since = None;
         let is_due = match facts.request {
-            PlacementRequest::Return => facts.peer_readiness >= PeerReadiness::InSync,
+            PlacementRequest::ReturnAfterDrill => facts.peer_readiness >= PeerReadiness::InSync,
             // Require less of the peer: its missing advertisements may be the very fault that the drill found.
-            PlacementRequest::Recalled => facts.peer_readiness >= PeerReadiness::CanForward,
+            PlacementRequest::DrillAborted => facts.peer_readiness >= PeerReadiness::CanForward,
             PlacementRequest::NoRequest
             | PlacementRequest::Stay
             | PlacementRequest::StayTemporarily => false,
         };
         if is_due && !facts.local.reaches_more_than(peer) {
-            return NextAction::Revert;
+            return PlacementAction::Revert;
         }
         if peer.reaches_more_than(facts.local) {
-            self.ready_since = None;
+            self.peer_ready_since = None;
             let has_more_links = peer.links_down < facts.local.links_down;
             return self.when_peer_reaches_more(baseline, has_more_links, facts, now);
         }
-        self.outweighed_since = None;
-        self.able_since = None;
+        self.peer_better_since = None;
+        self.peer_can_serve_since = None;
         if peer.score() <= facts.local.score() {
-            self.ready_since = None;
-            return NextAction::NoAction;
+            self.peer_ready_since = None;
+            return PlacementAction::NoAction;
         }
         if policy != FailbackPolicy::Never && now - since < SWITCHOVER_REASON_DELAY {
-            return NextAction::AwaitConfirmation;
+            return PlacementAction::AwaitConfirmation;
         }
         self.when_peer_has_priority((policy, hold_time), baseline, facts, now)
     }
@@ -253,79 +255,83 @@ impl Placement {
         facts: &PlacementFacts,
         now: Instant,
     ) -> TakeoverBaseline {
-        let before = self.baseline.filter(|it| it.at == since);
+        let before = self.baseline.filter(|it| it.active_since == since);
         let mut baseline = before.unwrap_or(TakeoverBaseline {
-            at: since,
-            lost: facts.local.penalty,
+            active_since: since,
+            penalty: facts.local.penalty,
             fault: facts.fault,
-            healed_since: None,
+            recovered_since: None,
             peer_links_down: facts.peer.map_or(0, |peer| peer.links_down),
             was_requested: false,
         });
         baseline.fault = baseline.fault.min(facts.fault);
         baseline.was_requested |= facts.request == PlacementRequest::Stay;
         if baseline.was_requested && now - since < MANUAL_SWITCHOVER_GRACE {
-            baseline.lost = baseline.lost.max(facts.local.penalty);
+            baseline.penalty = baseline.penalty.max(facts.local.penalty);
         }
         // Lower the baseline after a lasting recovery, so that another loss counts as new. A brief one may be spurious:
         // a neighbour whose probe method changes counts as reachable at first.
-        let is_less = facts.local.penalty < baseline.lost;
-        baseline.healed_since = is_less.then(|| baseline.healed_since.unwrap_or(now));
+        let is_less = facts.local.penalty < baseline.penalty;
+        baseline.recovered_since = is_less.then(|| baseline.recovered_since.unwrap_or(now));
         let has_lasted = |at: Instant| now - at >= RECOVERY_CONFIRM_TIME;
-        if baseline.healed_since.is_some_and(has_lasted) {
-            baseline.lost = facts.local.penalty;
+        if baseline.recovered_since.is_some_and(has_lasted) {
+            baseline.penalty = facts.local.penalty;
         }
         self.baseline = Some(baseline);
         baseline
     }
 
-    /// Decides for a group that is split from the first group, so that packets for the peer's sessions are dropped
-    /// here.
-    fn when_split(&mut self, facts: &PlacementFacts, now: Instant) -> NextAction {
+    /// Chooses the action while the peer is active for the first redundancy group and the fabric is down, so that
+    /// packets for the peer's sessions are dropped here.
+    fn when_groups_split(&mut self, facts: &PlacementFacts, now: Instant) -> PlacementAction {
         let is_able = facts.peer.is_none() || facts.peer_readiness >= PeerReadiness::CanForward;
         let is_able = is_able && facts.affinity == GroupAffinity::Split;
         let is_recent = |at: Instant| now - at < JOIN_RETRY_INTERVAL;
-        if !is_able || self.joined_at.is_some_and(is_recent) {
-            return NextAction::Stranded;
+        if !is_able || self.join_attempted_at.is_some_and(is_recent) {
+            return PlacementAction::CannotJoinFirstGroup;
         }
-        self.joined_at = Some(now);
-        NextAction::JoinFirstGroup
+        self.join_attempted_at = Some(now);
+        PlacementAction::JoinFirstGroup
     }
 
-    /// Decides while the peer's heartbeats are missing, so that its reachability is unknown. The role is offered once
-    /// per loss: a node that becomes active with the loss does not offer it again.
+    /// Chooses the action while the peer's heartbeats are missing, so that its reachability is unknown. The role is
+    /// offered once per loss: a node that becomes active with the loss does not offer it again.
     fn when_peer_unreachable(
         &mut self,
         baseline: TakeoverBaseline,
         facts: &PlacementFacts,
         now: Instant,
-    ) -> NextAction {
+    ) -> PlacementAction {
         let local = facts.local;
         if facts.is_node_in_maintenance
-            || local.penalty <= baseline.lost
-            || !facts.peer_at_best.reaches_more_than(local)
+            || local.penalty <= baseline.penalty
+            || !facts.peer_unpenalized.reaches_more_than(local)
         {
-            self.surpassed_since = None;
-            return NextAction::NoAction;
+            self.offer_due_since = None;
+            return PlacementAction::NoAction;
         }
-        let since = *self.surpassed_since.get_or_insert(now);
+        let since = *self.offer_due_since.get_or_insert(now);
         if now - since < OFFER_DELAY {
-            return NextAction::AwaitConfirmation;
+            return PlacementAction::AwaitConfirmation;
         }
-        let held = self.offer_budget.spend(now);
-        held.map_or(NextAction::Offer, NextAction::RateLimited)
+        let held = self.offer_budget.try_spend(now);
+        held.map_or(
+            PlacementAction::OfferToSilentPeer,
+            PlacementAction::RateLimited,
+        )
     }
 
-    /// Decides while the peer has better reachability than this node.
+    /// Chooses whether to switch over while the peer has better reachability than this node.
     fn when_peer_reaches_more(
         &mut self,
         baseline: TakeoverBaseline,
         has_more_links: bool,
         facts: &PlacementFacts,
         now: Instant,
-    ) -> NextAction {
-        let outweighed_since = *self.outweighed_since.get_or_insert(now);
-        let has_outage = facts.fault == Some(Impact::Essential) && !facts.is_node_in_maintenance;
+    ) -> PlacementAction {
+        let outweighed_since = *self.peer_better_since.get_or_insert(now);
+        let has_outage =
+            facts.fault == Some(FaultImpact::Essential) && !facts.is_node_in_maintenance;
         let sync_timeout = if has_outage {
             OUTAGE_SYNC_TIMEOUT
         } else {
@@ -333,9 +339,9 @@ impl Placement {
         };
         let is_able =
             (has_more_links || has_outage) && facts.peer_readiness >= PeerReadiness::CanForward;
-        self.able_since = is_able.then(|| self.able_since.unwrap_or(now));
-        let able_since = self.able_since;
-        let is_old_loss = facts.local.penalty <= baseline.lost && facts.fault <= baseline.fault;
+        self.peer_can_serve_since = is_able.then(|| self.peer_can_serve_since.unwrap_or(now));
+        let able_since = self.peer_can_serve_since;
+        let is_old_loss = facts.local.penalty <= baseline.penalty && facts.fault <= baseline.fault;
         // A node in maintenance still takes the role if only it has a certain link.
         let is_temporary = facts.request == PlacementRequest::StayTemporarily && !has_more_links;
         // The operator's request did not account for links that have since returned on the peer.
@@ -348,18 +354,18 @@ impl Placement {
             facts.detection_skew
         };
         if is_old_loss && is_wanted_here {
-            NextAction::StayByRequest
-        } else if (is_old_loss && now - baseline.at < SWITCHOVER_REASON_DELAY)
+            PlacementAction::StayByRequest
+        } else if (is_old_loss && now - baseline.active_since < SWITCHOVER_REASON_DELAY)
             || now - outweighed_since < confirm_time
         {
-            NextAction::AwaitConfirmation
+            PlacementAction::AwaitConfirmation
         } else if facts.peer_readiness >= PeerReadiness::InSync {
-            NextAction::SwitchOver
+            PlacementAction::SwitchOver
         } else if able_since.is_some_and(|since| now - since >= sync_timeout) {
             // Losing the sessions that the peer lacks is better than continuing to drop packets here.
-            NextAction::SwitchOver
+            PlacementAction::SwitchOver
         } else {
-            NextAction::StayIsolated
+            PlacementAction::StayIsolated
         }
     }
 
@@ -370,44 +376,46 @@ impl Placement {
         baseline: TakeoverBaseline,
         facts: &PlacementFacts,
         now: Instant,
-    ) -> NextAction {
+    ) -> PlacementAction {
         let is_ready = facts.peer_readiness == PeerReadiness::FullyReady && facts.peer_reaches_all;
-        self.ready_since = is_ready.then(|| self.ready_since.unwrap_or(now));
+        self.peer_ready_since = is_ready.then(|| self.peer_ready_since.unwrap_or(now));
         let action = match policy {
-            FailbackPolicy::Never => NextAction::StayByPolicy,
-            FailbackPolicy::Manual if is_ready => NextAction::AwaitOperator,
-            FailbackPolicy::Manual => NextAction::AwaitReadiness,
-            _ if baseline.was_requested || facts.in_maintenance => NextAction::StayByRequest,
-            _ if facts.request == PlacementRequest::StayTemporarily => NextAction::StayByRequest,
+            FailbackPolicy::Never => PlacementAction::StayByPolicy,
+            FailbackPolicy::Manual if is_ready => PlacementAction::AwaitOperator,
+            FailbackPolicy::Manual => PlacementAction::AwaitReadiness,
+            _ if baseline.was_requested || facts.in_maintenance => PlacementAction::StayByRequest,
+            _ if facts.request == PlacementRequest::StayTemporarily => {
+                PlacementAction::StayByRequest
+            }
             FailbackPolicy::Immediate
                 if facts.peer_readiness >= PeerReadiness::CanForward && facts.peer_reaches_all =>
             {
-                NextAction::Revert
+                PlacementAction::Revert
             }
-            FailbackPolicy::Immediate => NextAction::AwaitReadiness,
+            FailbackPolicy::Immediate => PlacementAction::AwaitReadiness,
             FailbackPolicy::WhenReady => self.after_hold_time(hold_time, now),
-            FailbackPolicy::AtWindow(hours) if hours.contains(facts.hour) => {
+            FailbackPolicy::AtWindow(hours) if hours.contains(facts.utc_hour) => {
                 self.after_hold_time(hold_time, now)
             }
-            FailbackPolicy::AtWindow(_) => NextAction::AwaitWindow,
+            FailbackPolicy::AtWindow(_) => PlacementAction::AwaitWindow,
         };
-        if action != NextAction::Revert {
+        if action != PlacementAction::Revert {
             return action;
         }
-        if let Some(rest) = self.revert_budget.spend(now) {
-            return NextAction::RateLimited(rest);
+        if let Some(rest) = self.revert_budget.try_spend(now) {
+            return PlacementAction::RateLimited(rest);
         }
-        self.ready_since = None;
+        self.peer_ready_since = None;
         action
     }
 
-    fn after_hold_time(&self, hold_time: Duration, now: Instant) -> NextAction {
-        let Some(since) = self.ready_since else {
-            return NextAction::AwaitReadiness;
+    fn after_hold_time(&self, hold_time: Duration, now: Instant) -> PlacementAction {
+        let Some(since) = self.peer_ready_since else {
+            return PlacementAction::AwaitReadiness;
         };
         match hold_time.checked_sub(now - since) {
-            Some(rest) if !rest.is_zero() => NextAction::AwaitHoldTime(rest),
-            Some(_) | None => NextAction::Revert,
+            Some(rest) if !rest.is_zero() => PlacementAction::AwaitHoldTime(rest),
+            Some(_) | None => PlacementAction::Revert,
         }
     }
 }

@@ -36,16 +36,16 @@ const STALL_THRESHOLD: Duration = Duration::from_millis(500);
 /// Minimum wait after a stall, so that packets queued in the kernel are received first.
 const POST_STALL_DELAY: Duration = Duration::from_secs(1);
 /// Delay before forcing a quorum again if the previous attempt had no effect.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+const FORCE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What a node does when the control group has no quorum.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum QuorumLossPolicy {
-    /// The witness's vote decides, and the node without it waits.
+    /// Only the node that reaches the witness has a quorum; the other node waits.
     Witness,
     /// The configuration is read-only until the peer is back or an operator confirms that it is off.
     Freeze,
-    /// The node forces a quorum once all checks show that the peer is down.
+    /// The node forces a quorum on its own once all checks show that the peer is down.
     Survive {
         /// How long the peer must have been silent on all paths.
         hold: Duration,
@@ -66,14 +66,14 @@ pub struct QuorumFacts {
     pub tie_breakers: Vec<(IpAddr, bool)>,
 }
 
-/// An input to the state machine.
+/// An input to the force-quorum state machine.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// A new sample of the quorum and the peer's reachability.
     Sample(QuorumFacts),
 }
 
-/// An action for the caller to perform.
+/// An action that the force-quorum state machine requests from its caller.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Action {
     /// The decision has changed, and should be reported to operators.
@@ -89,13 +89,13 @@ pub enum Action {
 #[derive(Clone, Debug)]
 pub struct ForceQuorumMachine {
     policy: QuorumLossPolicy,
-    verdict: QuorumDecision,
+    decision: QuorumDecision,
     last_sample_at: Option<Instant>,
     no_quorum_since: Option<Instant>,
     /// Since when nothing has been received from the peer.
     silent_since: Option<Instant>,
     /// When a quorum was last forced.
-    tried_at: Option<Instant>,
+    last_forced_at: Option<Instant>,
 }
 
 impl ForceQuorumMachine {
@@ -103,40 +103,40 @@ impl ForceQuorumMachine {
     pub const fn new(policy: QuorumLossPolicy) -> Self {
         Self {
             policy,
-            verdict: QuorumDecision::HasQuorum,
+            decision: QuorumDecision::HasQuorum,
             last_sample_at: None,
             no_quorum_since: None,
             silent_since: None,
-            tried_at: None,
+            last_forced_at: None,
         }
     }
 
-    /// The latest decision.
-    pub const fn verdict(&self) -> &QuorumDecision {
-        &self.verdict
+    /// The latest decision on whether to force a quorum.
+    pub const fn decision(&self) -> &QuorumDecision {
+        &self.decision
     }
 
-    /// Processes a sample, and returns the actions to perform.
+    /// Processes a sample of the quorum and the peer's reachability, and returns the actions to perform.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
         let Event::Sample(facts) = event;
         self.update_timers(&facts, now);
         self.last_sample_at = Some(now);
-        let verdict = self.decide(&facts, now);
+        let decision = self.decide(&facts, now);
         let mut actions = Vec::new();
-        if !verdict.is_equivalent(&self.verdict) {
-            actions.push(Action::Report(verdict.clone()));
+        if !decision.is_equivalent(&self.decision) {
+            actions.push(Action::Report(decision.clone()));
         }
-        self.verdict = verdict;
-        if self.verdict == QuorumDecision::Forcing {
-            let tried_at = self.tried_at;
-            let due = tried_at.is_none_or(|tried| now - tried >= RETRY_INTERVAL);
+        self.decision = decision;
+        if self.decision == QuorumDecision::Forcing {
+            let tried_at = self.last_forced_at;
+            let due = tried_at.is_none_or(|tried| now - tried >= FORCE_RETRY_INTERVAL);
             if let Some(since) = self.silent_since.filter(|_| due) {
-                self.tried_at = Some(now);
+                self.last_forced_at = Some(now);
                 let silent_for = now - since;
                 actions.push(Action::ForceQuorum { silent_for });
             }
         } else {
-            self.tried_at = None;
+            self.last_forced_at = None;
         }
         actions
     }
@@ -167,7 +167,7 @@ impl ForceQuorumMachine {
         let counted = now
             .saturating_since(moved)
             .min(hold.saturating_sub(POST_STALL_DELAY));
-        Instant::from_nanos(now.as_nanos().saturating_sub(nanos(counted)))
+        Instant::from_nanos(now.as_nanos().saturating_sub(saturating_nanos(counted)))
     }
 
     fn decide(&self, facts: &QuorumFacts, now: Instant) -> QuorumDecision {
@@ -206,6 +206,6 @@ impl ForceQuorumMachine {
     }
 }
 
-fn nanos(duration: Duration) -> u64 {
+fn saturating_nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

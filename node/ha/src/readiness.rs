@@ -34,7 +34,7 @@ pub enum NodeRole {
     Active,
     /// Neither the peer nor a Raft leader is reachable.
     Isolated,
-    /// An interface of the redundancy group is down. The node would take over with the remaining ones.
+    /// An interface of the redundancy group is down. The node would take over with the interfaces that are up.
     Failed,
 }
 
@@ -81,15 +81,15 @@ pub struct GroupFacts {
     pub lag: Duration,
 }
 
-/// Everything that readiness depends on.
+/// The inputs from which a node's HA state and readiness are computed.
 #[derive(Clone, Debug)]
 pub struct ReadinessFacts {
-    /// The committed configuration's revision; zero before the first commit.
-    pub revision: Revision,
-    /// The revision that the data plane runs.
-    pub running: Revision,
+    /// The revision of the committed configuration; zero before the first commit.
+    pub committed_revision: Revision,
+    /// The revision of the configuration that the data plane runs.
+    pub running_revision: Revision,
     /// The epoch under which this node forwards; `None` on standby.
-    pub active: Option<Epoch>,
+    pub active_epoch: Option<Epoch>,
     /// The number of redundancy groups for which this node is standby; 0 unless there are several groups.
     pub standby_groups: usize,
     /// Whether the peer's heartbeats have recently arrived on any HA link.
@@ -107,13 +107,13 @@ pub struct ReadinessFacts {
     /// Interfaces of the redundancy group that are down.
     pub interfaces_down: Vec<Name>,
     /// A description of each service or VLAN that does not work on this node.
-    pub unavailable: Vec<String>,
+    pub local_faults: Vec<String>,
     /// Why the Raft store cannot write, if it cannot.
     pub storage_error: Option<String>,
     /// The committed session table, as applied on this node.
-    pub committed: TableSummary,
+    pub committed_table: TableSummary,
     /// The sessions installed in this node's session processors.
-    pub installed: TableSummary,
+    pub installed_table: TableSummary,
 }
 
 /// Why a node is not ready.
@@ -123,23 +123,23 @@ pub enum NotReadyReason {
     NoConfiguration,
     /// The data plane runs a different revision from the committed one.
     ConfigurationBehind {
-        /// The committed revision.
+        /// The revision of the committed configuration.
         committed: Revision,
-        /// The running revision.
+        /// The revision of the configuration that the data plane runs.
         running: Revision,
     },
     /// The peer's heartbeats arrive on no HA link.
     PeerSilent,
     /// A Raft group has stopped on this node. Forwarding continues, but consensus does not.
     GroupStopped {
-        /// `control` or `state`.
+        /// The name of the Raft group: `control` or `state`.
         group: &'static str,
         /// Why the group stopped, with the path if the cause is a disk.
         why: String,
     },
     /// A Raft group has no leader.
     NoLeader {
-        /// `control` or `state`.
+        /// The name of the Raft group: `control` or `state`.
         group: &'static str,
     },
     /// The state group has not made this node a voter yet.
@@ -220,7 +220,7 @@ impl fmt::Display for NotReadyReason {
     }
 }
 
-/// A node's HA state with its reasons.
+/// A node's HA state, its readiness, and the reasons why it is not ready.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Assessment {
     /// The node's HA state.
@@ -245,26 +245,26 @@ impl Assessment {
 }
 
 /// Computes the node's HA state and readiness from `facts`. Total and pure.
-pub fn assess(facts: &ReadinessFacts) -> Assessment {
-    let reasons = reasons(facts);
+pub fn assess_readiness(facts: &ReadinessFacts) -> Assessment {
+    let reasons = not_ready_reasons(facts);
     Assessment {
-        role: role(facts, &reasons),
+        role: node_role(facts, &reasons),
         ready: reasons.is_empty(),
         reasons,
     }
 }
 
-fn reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
+fn not_ready_reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
     let mut reasons = Vec::new();
-    if facts.revision == Revision::default() {
+    if facts.committed_revision == Revision::default() {
         reasons.push(NotReadyReason::NoConfiguration);
-    } else if facts.revision != facts.running {
-        let (committed, running) = (facts.revision, facts.running);
+    } else if facts.committed_revision != facts.running_revision {
+        let (committed, running) = (facts.committed_revision, facts.running_revision);
         reasons.push(NotReadyReason::ConfigurationBehind { committed, running });
     }
     let down = facts.interfaces_down.iter().cloned();
     reasons.extend(down.map(|interface| NotReadyReason::InterfaceDown { interface }));
-    let unavailable = facts.unavailable.iter().cloned();
+    let unavailable = facts.local_faults.iter().cloned();
     reasons.extend(unavailable.map(|what| NotReadyReason::Unavailable { what }));
     if !facts.is_peer_reachable {
         reasons.push(NotReadyReason::PeerSilent);
@@ -288,8 +288,8 @@ fn reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
         let lag_ms = u64::try_from(facts.state.lag.as_millis()).unwrap_or(u64::MAX);
         reasons.push(NotReadyReason::StateBehind { lag_ms });
     }
-    let stands_by = facts.active.is_none() || facts.standby_groups > 0;
-    if facts.active.is_none() && !facts.start_hold.is_zero() {
+    let stands_by = facts.active_epoch.is_none() || facts.standby_groups > 0;
+    if facts.active_epoch.is_none() && !facts.start_hold.is_zero() {
         reasons.push(NotReadyReason::StartHold);
     }
     if stands_by && facts.is_peer_republishing {
@@ -299,16 +299,16 @@ fn reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
         reasons.push(NotReadyReason::SessionsNotArriving);
     }
     // The active node's table is ahead of the log by its newest sessions, so only a standby's is compared.
-    if facts.active.is_none() && facts.committed != facts.installed {
+    if facts.active_epoch.is_none() && facts.committed_table != facts.installed_table {
         reasons.push(NotReadyReason::TablesDiffer {
-            committed: facts.committed.sessions,
-            programmed: facts.installed.sessions,
+            committed: facts.committed_table.sessions,
+            programmed: facts.installed_table.sessions,
         });
     }
     reasons
 }
 
-fn role(facts: &ReadinessFacts, reasons: &[NotReadyReason]) -> NodeRole {
+fn node_role(facts: &ReadinessFacts, reasons: &[NotReadyReason]) -> NodeRole {
     let syncing = |reason: &NotReadyReason| match reason {
         NotReadyReason::NotYetVoter
         | NotReadyReason::StateBehind { .. }
@@ -325,9 +325,9 @@ fn role(facts: &ReadinessFacts, reasons: &[NotReadyReason]) -> NodeRole {
         | NotReadyReason::InterfaceDown { .. }
         | NotReadyReason::TablesDiffer { .. } => false,
     };
-    if facts.active.is_some() {
+    if facts.active_epoch.is_some() {
         NodeRole::Active
-    } else if facts.revision == Revision::default() {
+    } else if facts.committed_revision == Revision::default() {
         NodeRole::Joining
     } else if !facts.interfaces_down.is_empty() {
         NodeRole::Failed

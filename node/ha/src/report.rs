@@ -42,15 +42,15 @@ pub struct CommittedTable {
     pub generation: u64,
     /// The index of the last applied log entry.
     pub applied: u64,
-    /// The session count and digest of the whole table.
+    /// The session count and digest of the whole committed session table.
     pub total: ShardDigest,
     /// The checksum of the entire state, including session contents and neighbours.
     pub content: u64,
 }
 
 impl CommittedTable {
-    /// Whether `other` matches this table at the other's log index, where this node's checksum was `content_then`.
-    /// `None` if they cannot be compared.
+    /// Whether the peer's table summary `other` matches this node's table. `content_then` is this node's checksum at
+    /// the log index of `other`. `None` if they cannot be compared.
     pub fn matches(&self, other: &Self, content_then: Option<u64>) -> Option<bool> {
         if self.applied == 0 || self.generation != other.generation {
             None
@@ -67,12 +67,12 @@ impl CommittedTable {
 pub struct DriftStats {
     /// The shard-by-shard result of the last comparison.
     pub comparison: TableEquality,
-    /// The number of sessions that differed in the last listing and have not been repaired since.
+    /// The number of sessions that differed in the last session-by-session comparison and have not been repaired since.
     pub sessions_differing: u64,
     /// The differences found since the node started, by kind.
     pub found: DifferenceCounts,
     /// The repairs made since the node started.
-    pub repaired: Repairs,
+    pub repaired: RepairCounts,
     /// Whether the committed table failed to match its own checksums, which indicates memory corruption. Checked when
     /// the peer's table differs.
     pub is_corrupt: bool,
@@ -80,7 +80,7 @@ pub struct DriftStats {
 
 /// Counts of session repairs since the node started.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Repairs {
+pub struct RepairCounts {
     /// Committed sessions that were installed in the session processors' tables.
     pub installed: u64,
     /// Uncommitted sessions that were removed from a standby.
@@ -89,7 +89,7 @@ pub struct Repairs {
     pub republished: u64,
     /// Session removals that the active node published again.
     pub removals_republished: u64,
-    /// Committed sessions that did not fit into the table.
+    /// Committed sessions that could not be installed because the session table was full.
     pub full: u64,
 }
 

@@ -16,29 +16,29 @@ pub const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Whether this node has a peer, and whether its heartbeats arrive.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum PeerReachability {
-    /// The cluster has one node.
-    None,
+    /// The cluster has one node, so there is no peer.
+    NoPeer,
     /// The peer's heartbeats arrive on no HA link.
     Unreachable,
     /// The peer's heartbeats arrive on at least one HA link.
     Reachable,
 }
 
-/// Inputs to the sync state.
+/// The inputs that decide whether the local session table is complete.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SyncFacts {
     /// The reachability of the peer, which may have sessions that this node lacks.
     pub peer: PeerReachability,
-    /// Whether this node forwards.
-    pub active: bool,
+    /// Whether this node holds the active role and forwards traffic.
+    pub is_active: bool,
     /// Whether the state group has a leader and everything committed is applied here.
-    pub state_current: bool,
+    pub is_state_up_to_date: bool,
 }
 
 /// Tracks how long the node has been active and in sync.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SyncStateTracker {
-    /// Whether this node has a peer, or had one and its table has not been complete since.
+    /// Whether this node has a peer, or had one and its session table has not been complete since.
     had_peer: bool,
     in_sync_since: Option<Instant>,
 }
@@ -47,7 +47,7 @@ impl SyncStateTracker {
     /// Updates the tracker with `facts`, and returns the sync state at `now`.
     pub fn update(&mut self, facts: SyncFacts, now: Instant) -> SessionSyncState {
         let sync_state = self.state_with_peer(facts, now);
-        if facts.peer != PeerReachability::None {
+        if facts.peer != PeerReachability::NoPeer {
             self.had_peer = true;
             return sync_state;
         }
@@ -60,12 +60,12 @@ impl SyncStateTracker {
         }
     }
 
-    /// The sync state, assuming that there is a peer. The timer also runs on a single node, because a peer that joins
-    /// later has no sessions that this node lacks.
+    /// Computes whether the session table is complete, assuming that there is a peer. The timer also runs on a single
+    /// node, because a peer that joins later has no sessions that this node lacks.
     fn state_with_peer(&mut self, facts: SyncFacts, now: Instant) -> SessionSyncState {
-        if !facts.active || !facts.state_current {
+        if !facts.is_active || !facts.is_state_up_to_date {
             self.in_sync_since = None;
-            return if facts.peer == PeerReachability::Reachable || facts.state_current {
+            return if facts.peer == PeerReachability::Reachable || facts.is_state_up_to_date {
                 SessionSyncState::CatchingUp
             } else {
                 SessionSyncState::Severed
@@ -86,23 +86,23 @@ mod tests {
 
     const IN_SYNC: SyncFacts = SyncFacts {
         peer: PeerReachability::Reachable,
-        active: true,
-        state_current: true,
+        is_active: true,
+        is_state_up_to_date: true,
     };
 
-    fn at(seconds: u64) -> Instant {
+    fn at_second(seconds: u64) -> Instant {
         Instant::START + Duration::from_secs(seconds)
     }
 
     #[test]
     fn single_node_table_is_complete_immediately() {
         let alone = SyncFacts {
-            peer: PeerReachability::None,
-            state_current: false,
+            peer: PeerReachability::NoPeer,
+            is_state_up_to_date: false,
             ..IN_SYNC
         };
         assert_eq!(
-            SyncStateTracker::default().update(alone, at(0)),
+            SyncStateTracker::default().update(alone, at_second(0)),
             SessionSyncState::Complete
         );
     }
@@ -111,35 +111,47 @@ mod tests {
     fn table_stays_complete_when_a_peer_joins() {
         let mut tracker = SyncStateTracker::default();
         let alone = SyncFacts {
-            peer: PeerReachability::None,
+            peer: PeerReachability::NoPeer,
             ..IN_SYNC
         };
-        tracker.update(alone, at(0));
-        assert_eq!(tracker.update(alone, at(5)), SessionSyncState::Complete);
-        assert_eq!(tracker.update(IN_SYNC, at(6)), SessionSyncState::Complete);
+        tracker.update(alone, at_second(0));
+        assert_eq!(
+            tracker.update(alone, at_second(5)),
+            SessionSyncState::Complete
+        );
+        assert_eq!(
+            tracker.update(IN_SYNC, at_second(6)),
+            SessionSyncState::Complete
+        );
     }
 
     #[test]
-    fn table_settles_once_after_the_peer_is_removed() {
+    fn table_is_complete_for_good_after_the_settle_time_once_the_peer_is_removed() {
         let mut tracker = SyncStateTracker::default();
         let standby = SyncFacts {
-            active: false,
+            is_active: false,
             ..IN_SYNC
         };
-        tracker.update(standby, at(0));
+        tracker.update(standby, at_second(0));
         // The active node was removed, and this one takes over.
         let alone = SyncFacts {
-            peer: PeerReachability::None,
+            peer: PeerReachability::NoPeer,
             ..IN_SYNC
         };
-        assert_eq!(tracker.update(alone, at(1)), SessionSyncState::CatchingUp);
-        assert_eq!(tracker.update(alone, at(3)), SessionSyncState::Complete);
+        assert_eq!(
+            tracker.update(alone, at_second(1)),
+            SessionSyncState::CatchingUp
+        );
+        assert_eq!(
+            tracker.update(alone, at_second(3)),
+            SessionSyncState::Complete
+        );
         let without_state = SyncFacts {
-            state_current: false,
+            is_state_up_to_date: false,
             ..alone
         };
         assert_eq!(
-            tracker.update(without_state, at(4)),
+            tracker.update(without_state, at_second(4)),
             SessionSyncState::Complete
         );
     }
@@ -148,45 +160,60 @@ mod tests {
     fn table_is_complete_only_two_seconds_after_a_takeover() {
         let mut tracker = SyncStateTracker::default();
         let standby = SyncFacts {
-            active: false,
+            is_active: false,
             ..IN_SYNC
         };
-        assert_eq!(tracker.update(standby, at(0)), SessionSyncState::CatchingUp);
         assert_eq!(
-            tracker.update(IN_SYNC, at(10)),
+            tracker.update(standby, at_second(0)),
             SessionSyncState::CatchingUp
         );
         assert_eq!(
-            tracker.update(IN_SYNC, at(11)),
+            tracker.update(IN_SYNC, at_second(10)),
             SessionSyncState::CatchingUp
         );
-        assert_eq!(tracker.update(IN_SYNC, at(12)), SessionSyncState::Complete);
+        assert_eq!(
+            tracker.update(IN_SYNC, at_second(11)),
+            SessionSyncState::CatchingUp
+        );
+        assert_eq!(
+            tracker.update(IN_SYNC, at_second(12)),
+            SessionSyncState::Complete
+        );
     }
 
     #[test]
     fn healed_partition_restarts_the_settle_time() {
         let mut tracker = SyncStateTracker::default();
-        tracker.update(IN_SYNC, at(0));
-        assert_eq!(tracker.update(IN_SYNC, at(2)), SessionSyncState::Complete);
+        tracker.update(IN_SYNC, at_second(0));
+        assert_eq!(
+            tracker.update(IN_SYNC, at_second(2)),
+            SessionSyncState::Complete
+        );
         let cut_off = SyncFacts {
             peer: PeerReachability::Unreachable,
-            state_current: false,
+            is_state_up_to_date: false,
             ..IN_SYNC
         };
-        assert_eq!(tracker.update(cut_off, at(3)), SessionSyncState::Severed);
+        assert_eq!(
+            tracker.update(cut_off, at_second(3)),
+            SessionSyncState::Severed
+        );
         let received = SyncFacts {
-            state_current: false,
+            is_state_up_to_date: false,
             ..IN_SYNC
         };
         assert_eq!(
-            tracker.update(received, at(9)),
+            tracker.update(received, at_second(9)),
             SessionSyncState::CatchingUp
         );
         assert_eq!(
-            tracker.update(IN_SYNC, at(10)),
+            tracker.update(IN_SYNC, at_second(10)),
             SessionSyncState::CatchingUp
         );
-        assert_eq!(tracker.update(IN_SYNC, at(12)), SessionSyncState::Complete);
+        assert_eq!(
+            tracker.update(IN_SYNC, at_second(12)),
+            SessionSyncState::Complete
+        );
     }
 
     #[test]
@@ -197,9 +224,9 @@ mod tests {
             peer: PeerReachability::Unreachable,
             ..IN_SYNC
         };
-        tracker.update(with_witness, at(0));
+        tracker.update(with_witness, at_second(0));
         assert_eq!(
-            tracker.update(with_witness, at(2)),
+            tracker.update(with_witness, at_second(2)),
             SessionSyncState::Complete
         );
     }

@@ -12,15 +12,16 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Instant};
 
-/// Maximum number of takeovers, and of departures, that a timeline keeps.
+/// Maximum number of takeovers, and of exits from the active role, that a failover timeline keeps.
 const MAX_RECORDS: usize = 32;
-/// A first packet later than this after the takeover is not recorded, because it shows only that the network was idle.
+/// How long after a takeover the first forwarded packet is still recorded. A later one shows only that the network was
+/// idle.
 pub const FIRST_PACKET_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why the active role moved to the other node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum FailoverReason {
-    /// A switchover, maintenance or a drill.
+    /// An operator moved the role, by a switchover, maintenance or a drill.
     Admin,
     /// The active node's process was stopped gracefully.
     Upgrade,
@@ -88,7 +89,7 @@ pub struct Failover {
     pub programmed: Instant,
     /// When the first gratuitous ARP or neighbour advertisement was sent.
     pub announced: Option<Instant>,
-    /// When the first packet was forwarded under the epoch.
+    /// When the first packet was forwarded in the new epoch.
     pub first_packet: Option<Instant>,
     /// The number of sessions already installed at the takeover.
     pub sessions: u64,
@@ -118,17 +119,17 @@ pub struct Departure {
     /// The category of the cause; `None` if the role did not move between nodes.
     pub reason: Option<FailoverReason>,
     /// When this node decided to leave the role.
-    pub decided: Instant,
+    pub decided_at: Instant,
 }
 
-/// The latest failovers, oldest first.
+/// The recent takeovers and exits from the active role of one redundancy group on this node, oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
     failovers: VecDeque<Failover>,
     departures: VecDeque<Departure>,
-    /// A first packet that was reported before the takeover of its epoch.
+    /// The epoch and time of a first forwarded packet that was reported before its takeover was recorded.
     early_first_packet: Option<(Epoch, Instant)>,
-    takeovers: u64,
+    takeover_count: u64,
 }
 
 impl Timeline {
@@ -143,16 +144,16 @@ impl Timeline {
             self.failovers.pop_front();
         }
         self.failovers.push_back(takeover);
-        self.takeovers += 1;
+        self.takeover_count += 1;
     }
 
     /// The total number of takeovers, including those dropped from the timeline.
-    pub const fn takeovers(&self) -> u64 {
-        self.takeovers
+    pub const fn takeover_count(&self) -> u64 {
+        self.takeover_count
     }
 
     /// Records that the first packet of `epoch` was forwarded at `at`.
-    pub fn first_packet(&mut self, epoch: Epoch, at: Instant) {
+    pub fn record_first_packet(&mut self, epoch: Epoch, at: Instant) {
         match self.failovers.iter_mut().find(|it| it.epoch == epoch) {
             Some(takeover) if at.saturating_since(takeover.decided) > FIRST_PACKET_TIMEOUT => {}
             // Each session processor reports its own first packet; keep the earliest.
@@ -187,7 +188,7 @@ impl Timeline {
 mod tests {
     use super::*;
 
-    fn takeover(epoch: u64) -> Failover {
+    fn sample_takeover(epoch: u64) -> Failover {
         Failover {
             epoch: Epoch(epoch),
             cause: "peer silent".to_owned(),
@@ -205,9 +206,9 @@ mod tests {
     #[test]
     fn earliest_first_packet_is_kept_regardless_of_report_order() {
         let mut timeline = Timeline::default();
-        timeline.first_packet(Epoch(1), Instant::from_nanos(20));
-        timeline.record_takeover(takeover(1));
-        timeline.first_packet(Epoch(1), Instant::from_nanos(15));
+        timeline.record_first_packet(Epoch(1), Instant::from_nanos(20));
+        timeline.record_takeover(sample_takeover(1));
+        timeline.record_first_packet(Epoch(1), Instant::from_nanos(15));
         let packets: Vec<_> = timeline
             .failovers()
             .map(|takeover| takeover.first_packet)
@@ -219,7 +220,7 @@ mod tests {
     fn timeline_keeps_only_the_latest_32_takeovers() {
         let mut timeline = Timeline::default();
         for epoch in 0..40 {
-            timeline.record_takeover(takeover(epoch));
+            timeline.record_takeover(sample_takeover(epoch));
         }
         let epochs: Vec<_> = timeline
             .failovers()

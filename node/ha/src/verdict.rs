@@ -67,7 +67,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// A health check.
+/// A health check of the HA pair. Each variant describes the condition under which it passes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Check {
     /// The router is not in maintenance mode.
@@ -183,12 +183,12 @@ pub struct CheckFailure {
     pub next_step: String,
     /// Whether a switchover is safe despite this failure.
     pub allows_switchover: bool,
-    /// The alarm that reports this failure, if it is not named after the check.
+    /// The name of the alarm that reports this failure; `None` if the alarm is named after the check.
     pub alarm: Option<String>,
 }
 
 impl CheckFailure {
-    /// A failure that blocks a switchover, and raises the alarm that is named after the check.
+    /// Builds a check failure that blocks a switchover, and raises the alarm named after `check`.
     fn new(check: Check, verdict: Verdict, found: &str, next_step: &str) -> Self {
         Self {
             check,
@@ -212,11 +212,11 @@ impl CheckFailure {
 /// A configuration change that takes effect only after a restart.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum RestartReason {
-    /// The only redundancy group was renamed or removed. An older release also reports changed VRRP settings.
+    /// The only redundancy group was renamed or removed. An older release also uses this for changed VRRP settings.
     Settings,
-    /// The first redundancy group was added. An older release also reports added shared interfaces.
+    /// The first redundancy group was added. An older release also uses this for added shared interfaces.
     Addresses,
-    /// The list of several redundancy groups has changed.
+    /// The router has several redundancy groups, and their list has changed.
     Groups,
 }
 
@@ -237,8 +237,8 @@ impl VerdictReport {
 }
 
 /// Runs all health checks on `facts` and derives the HA verdict. Total and pure.
-pub fn evaluate(facts: &PairFacts) -> VerdictReport {
-    let mut failed = checks::run_all(facts);
+pub fn evaluate_verdict(facts: &PairFacts) -> VerdictReport {
+    let mut failed = checks::run_all_checks(facts);
     // The sort is stable, so failures of equal severity stay in the order in which a takeover depends on them.
     failed.sort_by_key(|check| core::cmp::Reverse(check.verdict));
     let verdict = failed.first().map_or(Verdict::Protected, |it| it.verdict);

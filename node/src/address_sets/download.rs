@@ -1,11 +1,11 @@
-//! Downloads and parses a list over HTTP or HTTPS.
+//! Downloads and parses an address list over HTTP or HTTPS.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use bytes::Bytes;
-use config::fetched::list::{ListError, ListParser, MAX_BYTES};
+use config::fetched::list::{ListError, ListParser, MAX_LIST_BYTES};
 use futures::FutureExt as _;
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::{Body as _, Incoming};
@@ -20,42 +20,47 @@ use tokio::time::timeout;
 
 use super::resolver::Resolver;
 
-/// The time for a whole download, with its redirects.
-const TOTAL_TIMEOUT: Duration = Duration::from_mins(5);
+/// The time limit for a whole download, including redirects.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time for the TLS handshake, the response header and each piece of the body.
+/// The time limit for the TLS handshake, for the response header and for each chunk of the body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The head start of each address over the next one (RFC 8305 §5).
-const STAGGER: Duration = Duration::from_millis(250);
-/// The addresses of each family that are tried.
-const MAX_ADDRESSES: usize = 4;
+/// The delay between connection attempts to successive server addresses (RFC 8305 §5).
+const CONNECT_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// The maximum number of server addresses to try per IP family.
+const MAX_ADDRESSES_PER_FAMILY: usize = 4;
 const MAX_REDIRECTS: usize = 5;
-const CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
+const SYSTEM_CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-enum Reply {
-    List(Vec<Range>),
+enum DownloadResponse {
+    AddressList(Vec<Range>),
     Redirect(String),
 }
 
-/// Returns the entries of the list at `url`. Errors name only the server, because a URL may hold a key.
-pub(super) async fn download(resolver: &Resolver, url: &str) -> Result<Vec<Range>> {
+/// Downloads the address list at `url`, following redirects. Errors name only the server, because a URL may contain a
+/// secret.
+pub(super) async fn download_list(resolver: &Resolver, url: &str) -> Result<Vec<Range>> {
     let mut uri: Uri = url.parse().context("invalid URL")?;
     let follow = async {
         for _ in 0..=MAX_REDIRECTS {
             let host = uri.host().unwrap_or_default().to_owned();
-            match Box::pin(get(resolver, &uri)).await.context(host)? {
-                Reply::List(ranges) => return Ok(ranges),
-                Reply::Redirect(location) => uri = redirected(&uri, &location)?,
+            match Box::pin(connect_and_get(resolver, &uri))
+                .await
+                .context(host)?
+            {
+                DownloadResponse::AddressList(ranges) => return Ok(ranges),
+                DownloadResponse::Redirect(location) => uri = resolve_redirect(&uri, &location)?,
             }
         }
         bail!("more than {MAX_REDIRECTS} redirects")
     };
-    let result = timeout(TOTAL_TIMEOUT, follow).await;
-    result.map_err(|_| anyhow!("not finished within {TOTAL_TIMEOUT:?}"))?
+    let result = timeout(DOWNLOAD_TIMEOUT, follow).await;
+    result.map_err(|_| anyhow!("not finished within {DOWNLOAD_TIMEOUT:?}"))?
 }
 
-/// Resolves `location` against `base` (RFC 3986 §5.2). The server removes any dot segments.
-fn redirected(base: &Uri, location: &str) -> Result<Uri> {
+/// Resolves a redirect's `location` against `base` (RFC 3986 §5.2), and refuses a downgrade to HTTP. Dot segments are
+/// left to the server.
+fn resolve_redirect(base: &Uri, location: &str) -> Result<Uri> {
     let scheme = base.scheme_str().unwrap_or_default();
     let authority = base.authority().context("the URL has no host")?;
     let first_segment = location.split(['/', '?', '#']).next().unwrap_or_default();
@@ -80,7 +85,7 @@ fn redirected(base: &Uri, location: &str) -> Result<Uri> {
     }
 }
 
-async fn get(resolver: &Resolver, uri: &Uri) -> Result<Reply> {
+async fn connect_and_get(resolver: &Resolver, uri: &Uri) -> Result<DownloadResponse> {
     let is_tls = uri.scheme_str() == Some("https");
     let host = uri.host().context("the URL has no host")?;
     let host = host.trim_matches(['[', ']']);
@@ -92,11 +97,14 @@ async fn get(resolver: &Resolver, uri: &Uri) -> Result<Reply> {
     let mut attempts = Vec::new();
     for is_ipv4 in [true, false] {
         let family = addresses.iter().filter(|it| it.is_ipv4() == is_ipv4);
-        for &address in family.take(MAX_ADDRESSES) {
-            let delay = STAGGER * u32::try_from(attempts.len())?;
+        for &address in family.take(MAX_ADDRESSES_PER_FAMILY) {
+            let delay = CONNECT_ATTEMPT_DELAY * u32::try_from(attempts.len())?;
             let attempt = async move {
                 tokio::time::sleep(delay).await;
-                resolver.link.tcp(SocketAddr::new(address, port)).await
+                resolver
+                    .link
+                    .connect_tcp(SocketAddr::new(address, port))
+                    .await
             };
             attempts.push(attempt.boxed());
         }
@@ -106,19 +114,19 @@ async fn get(resolver: &Resolver, uri: &Uri) -> Result<Reply> {
     let ((stream, _admission), others) = connected?;
     drop(others);
     if !is_tls {
-        return exchange(stream, uri).await;
+        return send_get_request(stream, uri).await;
     }
-    let ca_file = std::env::var("SSL_CERT_FILE").unwrap_or_else(|_| CA_FILE.to_owned());
+    let ca_file = std::env::var("SSL_CERT_FILE").unwrap_or_else(|_| SYSTEM_CA_FILE.to_owned());
     let connector = telemetry::tls_connector(&ca_file, None, "http/1.1").await;
     let name = ServerName::try_from(host.to_owned())?;
     let handshake = connector.map_err(anyhow::Error::msg)?.connect(name, stream);
-    exchange(with_idle_timeout(handshake).await??, uri).await
+    send_get_request(with_idle_timeout(handshake).await??, uri).await
 }
 
-async fn exchange(
+async fn send_get_request(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     uri: &Uri,
-) -> Result<Reply> {
+) -> Result<DownloadResponse> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let mut tasks = JoinSet::new();
     tasks.spawn(connection);
@@ -137,19 +145,24 @@ async fn exchange(
     if let Some(location) = response.headers().get(header::LOCATION)
         && status.is_redirection()
     {
-        return Ok(Reply::Redirect(location.to_str()?.to_owned()));
+        return Ok(DownloadResponse::Redirect(location.to_str()?.to_owned()));
     }
     ensure!(status == StatusCode::OK, "HTTP status {status}");
-    read_list(response, host).await.map(Reply::List)
+    read_address_list(response, host)
+        .await
+        .map(DownloadResponse::AddressList)
 }
 
-async fn read_list(response: Response<Incoming>, host: &str) -> Result<Vec<Range>> {
+async fn read_address_list(response: Response<Incoming>, host: &str) -> Result<Vec<Range>> {
     // hyper reports a body that ends before its length or its last chunk.
     let is_framed = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING]
         .iter()
         .any(|it| response.headers().contains_key(it));
     let mut body = response.into_body();
-    ensure!(body.size_hint().lower() <= MAX_BYTES, ListError::TooLarge);
+    ensure!(
+        body.size_hint().lower() <= MAX_LIST_BYTES,
+        ListError::TooLarge
+    );
     let mut ranges = Vec::new();
     let mut parser = ListParser::new(|first, last| ranges.extend(address_ranges(first, last)));
     while let Some(frame) = with_idle_timeout(body.frame()).await? {
@@ -185,13 +198,15 @@ mod tests {
             ("http://a.example/y", None),
             ("ftp://a.example/y", None),
         ] {
-            let found = redirected(&base, location).ok().map(|it| it.to_string());
+            let found = resolve_redirect(&base, location)
+                .ok()
+                .map(|it| it.to_string());
             assert_eq!(found.as_deref(), expected, "{location}");
         }
     }
 
     #[tokio::test]
-    async fn only_a_whole_successful_response_is_a_list() {
+    async fn list_download_accepts_only_a_complete_200_response() {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
         for (response, error) in [
@@ -216,9 +231,10 @@ mod tests {
                 server.write_all(text.as_bytes()).await.unwrap();
             };
             let uri = "http://a.example?v=4".parse().unwrap();
-            match tokio::join!(exchange(client, &uri), serve).0 {
+            match tokio::join!(send_get_request(client, &uri), serve).0 {
                 Ok(reply) => assert!(
-                    error.is_empty() && matches!(reply, Reply::List(it) if it.len() == 1),
+                    error.is_empty()
+                        && matches!(reply, DownloadResponse::AddressList(it) if it.len() == 1),
                     "{response}"
                 ),
                 Err(found) => assert!(

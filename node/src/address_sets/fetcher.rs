@@ -1,4 +1,4 @@
-//! Refreshes each list and host name on a thread that exists only while the node is active.
+//! Downloads address lists and resolves host names periodically, on a thread that exists only while the node is active.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,24 +14,25 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinSet;
 use types::Instant;
 
-use super::download::download;
+use super::download::download_list;
 use super::resolver::Resolver;
-use super::state::{Key, SetCopy, Source, State};
-use super::{Context, Message};
+use super::state::{AddressSetState, FetchedCopy, SourceKey, SourceSettings};
+use super::{AddressSetContext, AddressSetMessage};
 use crate::local_services::ClientLink;
 
-/// The bounds of the pause after a failure, which doubles each time.
-const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
-/// The bounds of the time between two lookups of a name. Between them, its TTL applies.
-const LOOKUP_INTERVAL: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(5));
-/// How long an address stays after the end of its TTL, for clients that have cached it.
-const GRACE: Duration = Duration::from_mins(15);
-const MAX_TTL: Duration = Duration::from_hours(24);
+/// The minimum and maximum delay before a failed fetch is retried. The delay doubles after each failure.
+const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
+/// The minimum and maximum interval between DNS lookups of a host name. Within this range, the TTL is used.
+const LOOKUP_INTERVAL_RANGE: (Duration, Duration) =
+    (Duration::from_secs(5), Duration::from_mins(5));
+/// How long a resolved address stays in its set after its DNS TTL ends, for clients that have cached it.
+const TTL_GRACE_PERIOD: Duration = Duration::from_mins(15);
+const MAX_DNS_TTL: Duration = Duration::from_hours(24);
 const MAX_ADDRESSES_PER_NAME: usize = 256;
 const PARALLEL_DOWNLOADS: usize = 2;
 const PARALLEL_LOOKUPS: usize = 32;
 
-/// The handle of the thread. Dropping it stops the thread.
+/// A handle to the thread that fetches address lists and host names. Dropping it stops the thread.
 pub(super) struct FetcherThread {
     stop: Option<oneshot::Sender<()>>,
     ended: oneshot::Receiver<Result<()>>,
@@ -39,13 +40,13 @@ pub(super) struct FetcherThread {
 
 impl FetcherThread {
     pub(super) fn start(
-        ctx: &Context,
-        state: watch::Receiver<State>,
-        owner: MailboxSender<Message>,
+        ctx: &AddressSetContext,
+        state: watch::Receiver<AddressSetState>,
+        owner: MailboxSender<AddressSetMessage>,
     ) -> Self {
         let ((stop, stopped), (done, ended)) = (oneshot::channel(), oneshot::channel());
         let (punt, clock) = (ctx.punt.clone(), ctx.clock);
-        let body = move || drop(done.send(run(punt, state, owner, clock, stopped)));
+        let body = move || drop(done.send(run_fetcher_thread(punt, state, owner, clock, stopped)));
         let thread = std::thread::Builder::new().name("address-sets".to_owned());
         if let Err(error) = thread.spawn(body) {
             tracing::warn!(%error, "cannot start the thread that fetches address-sets");
@@ -58,16 +59,16 @@ impl FetcherThread {
         self.stop = None;
     }
 
-    /// Waits until the thread has ended. Cancel safe.
-    pub(super) async fn ended(&mut self) -> Result<()> {
+    /// Waits until the fetcher thread has ended, and returns its result. Cancel safe.
+    pub(super) async fn wait_for_exit(&mut self) -> Result<()> {
         (&mut self.ended).await.context("the thread has failed")?
     }
 }
 
-fn run(
+fn run_fetcher_thread(
     punt: PuntHandle,
-    state: watch::Receiver<State>,
-    owner: MailboxSender<Message>,
+    state: watch::Receiver<AddressSetState>,
+    actor_mailbox: MailboxSender<AddressSetMessage>,
     clock: Clock,
     stopped: oneshot::Receiver<()>,
 ) -> Result<()> {
@@ -75,19 +76,19 @@ fn run(
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let (link, carry) = ClientLink::enter(punt).await?;
+        let (link, carry) = ClientLink::enter_namespace(punt).await?;
         let servers = Vec::new();
         let fetcher = Fetcher {
             resolver: Resolver { link, servers },
             state,
-            owner,
+            actor_mailbox,
             clock,
-            downloads: Arc::new(Semaphore::new(PARALLEL_DOWNLOADS)),
-            lookups: Arc::new(Semaphore::new(PARALLEL_LOOKUPS)),
+            download_permits: Arc::new(Semaphore::new(PARALLEL_DOWNLOADS)),
+            lookup_permits: Arc::new(Semaphore::new(PARALLEL_LOOKUPS)),
         };
         tokio::select! {
             error = carry => Err(error.into()),
-            () = fetcher.follow_sources() => Ok(()),
+            () = fetcher.run_refresh_tasks() => Ok(()),
             _ = stopped => Ok(()),
         }
     })
@@ -96,17 +97,18 @@ fn run(
 #[derive(Clone)]
 struct Fetcher {
     resolver: Resolver,
-    state: watch::Receiver<State>,
-    owner: MailboxSender<Message>,
+    state: watch::Receiver<AddressSetState>,
+    actor_mailbox: MailboxSender<AddressSetMessage>,
     clock: Clock,
-    downloads: Arc<Semaphore>,
-    lookups: Arc<Semaphore>,
+    download_permits: Arc<Semaphore>,
+    lookup_permits: Arc<Semaphore>,
 }
 
 impl Fetcher {
-    /// Runs one task for each source, and restarts it when its settings or the resolvers change.
-    async fn follow_sources(mut self) {
-        let mut tasks = BTreeMap::<Key, (Source, JoinSet<()>)>::new();
+    /// Runs one refresh task for each list and host name, and restarts a task when its settings or the DNS servers
+    /// change.
+    async fn run_refresh_tasks(mut self) {
+        let mut tasks = BTreeMap::<SourceKey, (SourceSettings, JoinSet<()>)>::new();
         self.state.mark_changed();
         while self.state.changed().await.is_ok() {
             let state = self.state.get();
@@ -114,68 +116,77 @@ impl Fetcher {
                 self.resolver.servers.clone_from(&state.resolvers);
                 tasks.clear();
             }
-            tasks.retain(|key, (source, _)| state.sources.get(key) == Some(source));
-            for (key, source) in &state.sources {
+            tasks.retain(|key, (source, _)| state.source_settings.get(key) == Some(source));
+            for (key, source) in &state.source_settings {
                 if !tasks.contains_key(key) {
                     let mut task = JoinSet::new();
-                    task.spawn(self.clone().refresh(key.clone(), source.clone()));
+                    task.spawn(self.clone().refresh_loop(key.clone(), source.clone()));
                     tasks.insert(key.clone(), (source.clone(), task));
                 }
             }
         }
     }
 
-    async fn refresh(self, key: Key, source: Source) {
-        let (mut retry, mut expiries) = (RETRY.0, Expiries::default());
+    async fn refresh_loop(self, key: SourceKey, source: SourceSettings) {
+        let (mut retry, mut expiries) = (RETRY_DELAY_RANGE.0, AddressExpiries::default());
         loop {
             let result = match &key {
-                Key::List(_) => {
+                SourceKey::List(_) => {
                     let result = self.fetch_list(&key, &source).await;
                     result.context("cannot download the list")
                 }
-                Key::Host(name) => {
+                SourceKey::Host(name) => {
                     let result = self.fetch_host(&key, name, &mut expiries).await;
                     result.with_context(|| format!("cannot resolve {name}"))
                 }
             };
             let error = result.as_ref().err().map(|it| format!("{it:#}"));
-            let attempted = Message::Attempted(key.clone(), error);
-            let _stopping = self.owner.send(attempted).await;
+            let attempted = AddressSetMessage::FetchFinished(key.clone(), error);
+            let _stopping = self.actor_mailbox.send(attempted).await;
             let pause = match (&result, &key) {
                 (Ok(pause), _) => *pause,
-                (Err(_), Key::List(_)) => retry.min(source.interval),
-                (Err(_), Key::Host(_)) => retry.min(LOOKUP_INTERVAL.1 / 10),
+                (Err(_), SourceKey::List(_)) => retry.min(source.refresh_interval),
+                (Err(_), SourceKey::Host(_)) => retry.min(LOOKUP_INTERVAL_RANGE.1 / 10),
             };
-            retry = result.map_or((retry * 2).min(RETRY.1), |_| RETRY.0);
+            retry = result.map_or((retry * 2).min(RETRY_DELAY_RANGE.1), |_| {
+                RETRY_DELAY_RANGE.0
+            });
             tokio::time::sleep(pause).await;
         }
     }
 
-    /// Returns the time until the next download.
-    async fn fetch_list(&self, key: &Key, source: &Source) -> Result<Duration> {
-        let _turn = self.downloads.acquire().await?;
-        let ranges = download(&self.resolver, &source.url).await?;
-        let origin = self.origin(&source.url);
-        let build = move || SetCopy::new(origin, ranges.into_iter().collect());
-        self.record(key, tokio::task::spawn_blocking(build).await?)
+    /// Downloads an address list and submits it to the actor. Returns the time until the next download.
+    async fn fetch_list(&self, key: &SourceKey, source: &SourceSettings) -> Result<Duration> {
+        let _turn = self.download_permits.acquire().await?;
+        let ranges = download_list(&self.resolver, &source.url).await?;
+        let origin = self.new_origin(&source.url);
+        let build = move || FetchedCopy::new(origin, ranges.into_iter().collect());
+        self.submit_copy(key, tokio::task::spawn_blocking(build).await?)
             .await?;
-        Ok(source.interval)
+        Ok(source.refresh_interval)
     }
 
-    /// Returns the time until the next lookup.
-    async fn fetch_host(&self, key: &Key, name: &str, expiries: &mut Expiries) -> Result<Duration> {
-        let _turn = self.lookups.acquire().await?;
+    /// Resolves a host name and submits its addresses to the actor if they changed. Returns the time until the next
+    /// lookup.
+    async fn fetch_host(
+        &self,
+        key: &SourceKey,
+        name: &str,
+        expiries: &mut AddressExpiries,
+    ) -> Result<Duration> {
+        let _turn = self.lookup_permits.acquire().await?;
         let (addresses, ttl) = self.resolver.resolve(name).await?;
         let old = self.state.get().copies.get(key).cloned();
         let old = old.map(|it| it.ranges).unwrap_or_default();
         let new = expiries.update(&old, &addresses, ttl, self.clock.now());
         if new != *old {
-            self.record(key, SetCopy::new(self.origin(""), new)).await?;
+            self.submit_copy(key, FetchedCopy::new(self.new_origin(""), new))
+                .await?;
         }
-        Ok(ttl.clamp(LOOKUP_INTERVAL.0, LOOKUP_INTERVAL.1))
+        Ok(ttl.clamp(LOOKUP_INTERVAL_RANGE.0, LOOKUP_INTERVAL_RANGE.1))
     }
 
-    fn origin(&self, url: &str) -> Origin {
+    fn new_origin(&self, url: &str) -> Origin {
         Origin {
             version: 0,
             fetched_unix_ms: self.clock.unix_millis(),
@@ -183,22 +194,22 @@ impl Fetcher {
         }
     }
 
-    async fn record(&self, key: &Key, copy: SetCopy) -> Result<()> {
+    async fn submit_copy(&self, key: &SourceKey, copy: FetchedCopy) -> Result<()> {
         let (reply, result) = oneshot::channel();
-        let fetched = Message::Fetched(key.clone(), copy, reply);
-        let _stopping = self.owner.send(fetched).await;
+        let fetched = AddressSetMessage::Fetched(key.clone(), copy, reply);
+        let _stopping = self.actor_mailbox.send(fetched).await;
         result.await?.map_err(anyhow::Error::msg)
     }
 }
 
-/// When each address of a name leaves its copy.
+/// The expiry time of each address that one host name has resolved to.
 #[derive(Default)]
-struct Expiries(BTreeMap<u128, Instant>);
+struct AddressExpiries(BTreeMap<u128, Instant>);
 
-impl Expiries {
-    /// Returns the addresses of `answer`, and those of `old` that are within their grace period.
+impl AddressExpiries {
+    /// Updates the expiry times from a DNS `answer`. Returns its addresses, plus those of `old` that have not expired.
     ///
-    /// The period of an address from the peer or the disk starts when this node first sees it.
+    /// The lifetime of an address from the peer or the disk starts when this node first sees it.
     fn update(
         &mut self,
         old: &RangeSet,
@@ -206,7 +217,7 @@ impl Expiries {
         ttl: Duration,
         now: Instant,
     ) -> RangeSet {
-        let end = now + ttl.min(MAX_TTL) + GRACE;
+        let end = now + ttl.min(MAX_DNS_TTL) + TTL_GRACE_PERIOD;
         // If both nodes fetch, neither may restore what the other has expired.
         self.0.retain(|key, _| old.contains(*key));
         let inherited = old.ranges().iter().flat_map(|it| it.0..=it.1);
@@ -234,18 +245,21 @@ mod tests {
     fn an_address_stays_for_its_ttl_and_the_grace_period_also_after_a_takeover() {
         let [one, two] = [1, 2].map(|it| IpAddr::from([192, 0, 2, it]));
         let (ttl, start) = (Duration::from_mins(1), Instant::START);
-        let inherited = Expiries::default().update(&RangeSet::default(), &[one], ttl, start);
-        let mut expiries = Expiries::default();
+        let inherited = AddressExpiries::default().update(&RangeSet::default(), &[one], ttl, start);
+        let mut expiries = AddressExpiries::default();
         let both = expiries.update(&inherited, &[two], ttl, start);
         assert_eq!(both.ranges(), [(address_key(one), address_key(two))]);
-        assert_eq!(expiries.update(&both, &[two], ttl, start + GRACE), both);
-        let last = expiries.update(&both, &[two], ttl, start + GRACE + ttl);
+        assert_eq!(
+            expiries.update(&both, &[two], ttl, start + TTL_GRACE_PERIOD),
+            both
+        );
+        let last = expiries.update(&both, &[two], ttl, start + TTL_GRACE_PERIOD + ttl);
         assert_eq!(last.ranges(), [(address_key(two), address_key(two))]);
     }
 
     #[test]
-    fn a_rotating_name_keeps_its_newest_addresses() {
-        let (mut expiries, mut set) = (Expiries::default(), RangeSet::default());
+    fn host_name_with_rotating_addresses_keeps_the_newest_up_to_the_limit() {
+        let (mut expiries, mut set) = (AddressExpiries::default(), RangeSet::default());
         for step in 0..300_u16 {
             let address = IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, step, 1]);
             let now = Instant::START + Duration::from_secs(step.into());

@@ -1,4 +1,4 @@
-//! Keeps each copy in a file, so that a node starts with it.
+//! Stores the addresses of each list and host name in a file, so that they are available when the node starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,38 +8,41 @@ use std::time::Duration;
 
 use config::fetched::copy;
 use runtime::actor::{Actor, Event};
-use runtime::files::{self, Readers};
+use runtime::files::{self, ReadAccess};
 use runtime::{MailboxSender, watch};
 use types::Instant;
 
-use super::state::{Copies, Key, SetCopy, State};
-use super::{AddressSets, Message};
+use super::state::{AddressSetState, CopiesBySource, FetchedCopy, SourceKey};
+use super::{AddressSetMessage, AddressSets};
 
-/// The name in the data directory.
-pub(super) const DIRECTORY: &str = "address-sets";
-const LISTS: &str = "lists";
-const HOSTS: &str = "hosts";
-const TEMPORARY: &str = "new";
-/// More than the largest list takes.
+/// The subdirectory of the data directory that holds the fetched addresses.
+pub(super) const ADDRESS_SETS_DIRECTORY: &str = "address-sets";
+const LISTS_DIRECTORY: &str = "lists";
+const HOSTS_DIRECTORY: &str = "hosts";
+const TEMPORARY_FILE_NAME: &str = "new";
+/// The maximum size of a stored address list file; the largest valid list is smaller.
 const MAX_FILE_BYTES: u64 = 80 << 20;
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The version and checksum of each file.
-type Stored = BTreeMap<Key, (u64, u64)>;
+/// The version and checksum of the file stored for each list and host name.
+type StoredVersions = BTreeMap<SourceKey, (u64, u64)>;
 
-fn path(directory: &Path, key: &Key) -> PathBuf {
+fn copy_file_path(directory: &Path, key: &SourceKey) -> PathBuf {
     match key {
-        Key::List(set) => directory.join(LISTS).join(set),
-        Key::Host(name) => directory.join(HOSTS).join(name),
+        SourceKey::List(set) => directory.join(LISTS_DIRECTORY).join(set),
+        SourceKey::Host(name) => directory.join(HOSTS_DIRECTORY).join(name),
     }
 }
 
-/// Reads the copies of `keys`, and skips those that are missing or damaged.
-pub(super) fn read<'a>(directory: &Path, keys: impl Iterator<Item = &'a Key>) -> Copies {
-    let mut copies = Copies::new();
+/// Reads the stored addresses of each list and host name in `keys`, skipping missing or damaged files.
+pub(super) fn read_copy_files<'a>(
+    directory: &Path,
+    keys: impl Iterator<Item = &'a SourceKey>,
+) -> CopiesBySource {
+    let mut copies = CopiesBySource::new();
     for key in keys {
-        let path = path(directory, key);
-        match read_one(&path) {
+        let path = copy_file_path(directory, key);
+        match read_copy_file(&path) {
             Ok(copy) => drop(copies.insert(key.clone(), copy)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
@@ -50,38 +53,40 @@ pub(super) fn read<'a>(directory: &Path, keys: impl Iterator<Item = &'a Key>) ->
     copies
 }
 
-fn read_one(path: &Path) -> io::Result<SetCopy> {
+fn read_copy_file(path: &Path) -> io::Result<FetchedCopy> {
     let metadata = fs::metadata(path)?;
     if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
         return Err(io::Error::other("it is too large or not a regular file"));
     }
-    let (origin, ranges) = copy::read(&fs::read(path)?).map_err(io::Error::other)?;
-    Ok(SetCopy::new(origin, ranges.into_iter().collect()))
+    let (origin, ranges) = copy::read_copy(&fs::read(path)?).map_err(io::Error::other)?;
+    Ok(FetchedCopy::new(origin, ranges.into_iter().collect()))
 }
 
-/// Writes changed copies, and deletes the files of dropped ones. A slow disk delays no other actor.
-pub(super) struct Writer {
+/// An actor that writes changed address lists to disk and deletes unused files, so that a slow disk delays no other
+/// actor.
+pub(super) struct CopyFileWriter {
     directory: PathBuf,
-    state: watch::Receiver<State>,
-    owner: MailboxSender<Message>,
-    /// Unknown at first, because a copy may have changed since it was read.
-    stored: Option<Stored>,
+    state: watch::Receiver<AddressSetState>,
+    actor_mailbox: MailboxSender<AddressSetMessage>,
+    /// The version and checksum of each file on disk. `None` until the first write, because the addresses may have
+    /// changed since they were loaded.
+    stored_versions: Option<StoredVersions>,
     retry_at: Option<Instant>,
 }
 
-impl Writer {
-    pub(super) fn new(sets: &AddressSets, owner: MailboxSender<Message>) -> Self {
+impl CopyFileWriter {
+    pub(super) fn new(sets: &AddressSets, actor_mailbox: MailboxSender<AddressSetMessage>) -> Self {
         Self {
             directory: sets.directory.clone(),
             state: sets.state.subscribe(),
-            owner,
-            stored: None,
+            actor_mailbox,
+            stored_versions: None,
             retry_at: None,
         }
     }
 }
 
-impl Actor for Writer {
+impl Actor for CopyFileWriter {
     type Message = ();
 
     async fn receive(&mut self) -> Option<()> {
@@ -94,27 +99,42 @@ impl Actor for Writer {
 
     async fn handle(&mut self, _: Event<()>, now: Instant) {
         let state = self.state.get_and_update();
-        let version = |(key, it): (&Key, &SetCopy)| (key.clone(), (it.origin.version, it.checksum));
-        let is_stored = self.stored == Some(state.copies.iter().map(version).collect());
+        let version =
+            |(key, it): (&SourceKey, &FetchedCopy)| (key.clone(), (it.origin.version, it.checksum));
+        let is_stored = self.stored_versions == Some(state.copies.iter().map(version).collect());
         if self.retry_at.map_or(is_stored, |at| now < at) {
             return;
         }
         let directory = self.directory.clone();
-        let mut done = self.stored.take().unwrap_or_default();
-        let write = move || (update(&directory, &state.copies, &mut done), done);
+        let mut done = self.stored_versions.take().unwrap_or_default();
+        let write = move || (sync_copy_files(&directory, &state.copies, &mut done), done);
         let written = tokio::task::spawn_blocking(write).await;
-        let (result, done) = written.unwrap_or_else(|error| (Err(error.into()), Stored::new()));
-        (self.stored, self.retry_at) = (Some(done), result.is_err().then(|| now + RETRY_INTERVAL));
+        let (result, done) =
+            written.unwrap_or_else(|error| (Err(error.into()), StoredVersions::new()));
+        (self.stored_versions, self.retry_at) = (
+            Some(done),
+            result.is_err().then(|| now + WRITE_RETRY_INTERVAL),
+        );
         let describe = |error| format!("cannot write to {}: {error}", self.directory.display());
         let error = result.err().map(describe);
-        let _stopping = self.owner.send(Message::Written(error)).await;
+        let _stopping = self
+            .actor_mailbox
+            .send(AddressSetMessage::FilesWritten(error))
+            .await;
     }
 }
 
-fn update(directory: &Path, copies: &Copies, stored: &mut Stored) -> io::Result<()> {
+fn sync_copy_files(
+    directory: &Path,
+    copies: &CopiesBySource,
+    stored: &mut StoredVersions,
+) -> io::Result<()> {
     stored.retain(|key, _| copies.contains_key(key));
-    let used: BTreeSet<_> = copies.keys().map(|it| path(directory, it)).collect();
-    let folders = [LISTS, HOSTS].map(|it| fs::read_dir(directory.join(it)));
+    let used: BTreeSet<_> = copies
+        .keys()
+        .map(|it| copy_file_path(directory, it))
+        .collect();
+    let folders = [LISTS_DIRECTORY, HOSTS_DIRECTORY].map(|it| fs::read_dir(directory.join(it)));
     for file in folders.into_iter().flatten().flatten().flatten() {
         if !used.contains(&file.path()) {
             let _never_read_again = fs::remove_file(file.path());
@@ -122,13 +142,18 @@ fn update(directory: &Path, copies: &Copies, stored: &mut Stored) -> io::Result<
     }
     let mut result = Ok(());
     for (key, copy) in copies {
-        let (path, version) = (path(directory, key), (copy.origin.version, copy.checksum));
+        let (path, version) = (
+            copy_file_path(directory, key),
+            (copy.origin.version, copy.checksum),
+        );
         let is_stored = match stored.get(key) {
             Some(known) => *known == version,
-            None => read_one(&path).is_ok_and(|it| it.header() == copy.header()),
+            None => read_copy_file(&path).is_ok_and(|it| it.header() == copy.header()),
         };
-        if !is_stored && let Err(error) = write(&directory.join(TEMPORARY), &path, copy) {
-            let _may_not_exist = fs::remove_file(directory.join(TEMPORARY));
+        if !is_stored
+            && let Err(error) = write_copy_file(&directory.join(TEMPORARY_FILE_NAME), &path, copy)
+        {
+            let _may_not_exist = fs::remove_file(directory.join(TEMPORARY_FILE_NAME));
             // The file is not read again, since it is known to be outdated.
             stored.insert(key.clone(), (0, 0));
             result = Err(error);
@@ -139,41 +164,45 @@ fn update(directory: &Path, copies: &Copies, stored: &mut Stored) -> io::Result<
     result
 }
 
-fn write(temporary: &Path, path: &Path, copy: &SetCopy) -> io::Result<()> {
+fn write_copy_file(temporary: &Path, path: &Path, copy: &FetchedCopy) -> io::Result<()> {
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     fs::create_dir_all(directory)?;
-    // The URL may hold a key.
-    files::write_new(temporary, Readers::Owner, |file| {
-        copy::write(file, &copy.origin, copy.ranges.ranges())
+    // Only the owner may read the file, because the URL may contain a secret.
+    files::write_new(temporary, ReadAccess::Owner, |file| {
+        copy::write_copy(file, &copy.origin, copy.ranges.ranges())
     })?;
     Ok(files::rename(temporary, path)?)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::state::tests::{URL, copy, list};
+    use super::super::state::tests::{LIST_URL, list_key, single_address_copy};
     use super::*;
 
     #[test]
-    fn files_follow_the_copies_and_a_failed_write_keeps_the_old_one() {
+    fn address_list_file_is_updated_and_a_failed_write_keeps_the_old_file() {
         let home = tempfile::tempdir().unwrap();
-        let (directory, mut stored) = (home.path().join(DIRECTORY), Stored::new());
-        let on_disk = || read(&directory, [list()].iter()).remove(&list());
+        let (directory, mut stored) = (
+            home.path().join(ADDRESS_SETS_DIRECTORY),
+            StoredVersions::new(),
+        );
+        let on_disk = || read_copy_files(&directory, [list_key()].iter()).remove(&list_key());
         let holds = |key| on_disk().is_some_and(|it| it.ranges.contains(key));
-        let copies = |key| Copies::from([(list(), copy(URL, 1, key))]);
-        update(&directory, &copies(1), &mut stored).unwrap();
+        let copies =
+            |key| CopiesBySource::from([(list_key(), single_address_copy(LIST_URL, 1, key))]);
+        sync_copy_files(&directory, &copies(1), &mut stored).unwrap();
         assert!(holds(1));
 
-        fs::create_dir(directory.join(TEMPORARY)).unwrap();
-        update(&directory, &copies(2), &mut stored).unwrap_err();
+        fs::create_dir(directory.join(TEMPORARY_FILE_NAME)).unwrap();
+        sync_copy_files(&directory, &copies(2), &mut stored).unwrap_err();
         assert!(holds(1));
-        fs::remove_dir(directory.join(TEMPORARY)).unwrap();
-        update(&directory, &copies(2), &mut stored).unwrap();
+        fs::remove_dir(directory.join(TEMPORARY_FILE_NAME)).unwrap();
+        sync_copy_files(&directory, &copies(2), &mut stored).unwrap();
         assert!(holds(2));
 
-        fs::write(path(&directory, &list()), "TSET").unwrap();
+        fs::write(copy_file_path(&directory, &list_key()), "TSET").unwrap();
         assert!(on_disk().is_none());
-        update(&directory, &Copies::new(), &mut stored).unwrap();
-        assert!(!path(&directory, &list()).exists());
+        sync_copy_files(&directory, &CopiesBySource::new(), &mut stored).unwrap();
+        assert!(!copy_file_path(&directory, &list_key()).exists());
     }
 }

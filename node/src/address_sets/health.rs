@@ -1,50 +1,50 @@
-//! The status and the faults of fetched sets.
+//! Reports the status and faults of address-sets that have a URL or host names.
 
 use std::time::Duration;
 
-use ha::measured::Impact;
+use ha::measured::FaultImpact;
 use types::{Instant, Name};
 
-use super::state::{Key, State};
-use super::{AddressSets, SetStatus};
+use super::state::{AddressSetState, SourceKey};
+use super::{AddressSetStatus, AddressSets};
 
-/// The time that a copy may take to reach the peer.
-const TRANSFER_TIME: Duration = Duration::from_secs(5);
+/// How long the nodes may have different addresses for a set before that is a fault.
+const MAX_REPLICATION_DELAY: Duration = Duration::from_secs(5);
 
-/// A fault for the service report. None of them moves the role.
+/// A fault of an address-set, for the service report. It never causes a failover.
 #[derive(Debug)]
-pub(crate) struct Fault {
-    pub(crate) impact: Impact,
+pub(crate) struct AddressSetFault {
+    pub(crate) impact: FaultImpact,
     pub(crate) kind: &'static str,
     pub(crate) subject: String,
     pub(crate) message: String,
 }
 
 impl AddressSets {
-    /// `None` for a set without a host name or URL.
-    pub(crate) fn status(&self, name: &Name) -> Option<SetStatus> {
+    /// The fetch status of the address-set `name`, or `None` if it has no host name or URL.
+    pub(crate) fn status(&self, name: &Name) -> Option<AddressSetStatus> {
         let merged = self.merged.get().0.get(name).cloned();
         let state = self.state.get();
-        let keys = state.sets.get(name)?;
-        let has_list = matches!(keys.first(), Some(Key::List(_)));
+        let keys = state.sources_by_set.get(name)?;
+        let has_list = matches!(keys.first(), Some(SourceKey::List(_)));
         let timed = keys.iter().take(if has_list { 1 } else { keys.len() });
         let copies = timed.filter_map(|it| state.copies.get(it));
-        Some(SetStatus {
-            ranges: merged.as_ref().map_or(0, |it| it.ranges.ranges().len()) as u64,
+        Some(AddressSetStatus {
+            range_count: merged.as_ref().map_or(0, |it| it.ranges.ranges().len()) as u64,
             fetched_unix_ms: copies.map(|it| it.origin.fetched_unix_ms).max(),
-            error: error(&state, keys),
+            error: fetch_error_summary(&state, keys),
             checksum: merged.map_or(0, |it| it.checksum),
         })
     }
 
-    pub(crate) fn faults(&self, now: Instant) -> Vec<Fault> {
-        faults(&self.state.get(), now)
+    pub(crate) fn faults(&self, now: Instant) -> Vec<AddressSetFault> {
+        collect_faults(&self.state.get(), now)
     }
 }
 
-/// The first error of a set, with the number of the others.
-fn error(state: &State, keys: &[Key]) -> Option<String> {
-    let mut errors = keys.iter().filter_map(|it| state.error(it));
+/// The first fetch error among an address-set's sources `keys`, with the number of further errors.
+fn fetch_error_summary(state: &AddressSetState, keys: &[SourceKey]) -> Option<String> {
+    let mut errors = keys.iter().filter_map(|it| state.fetch_error(it));
     let first = errors.next()?;
     Some(match errors.count() {
         0 => first.to_owned(),
@@ -52,40 +52,40 @@ fn error(state: &State, keys: &[Key]) -> Option<String> {
     })
 }
 
-fn faults(state: &State, now: Instant) -> Vec<Fault> {
+fn collect_faults(state: &AddressSetState, now: Instant) -> Vec<AddressSetFault> {
     let mut faults = Vec::new();
-    for (name, keys) in &state.sets {
+    for (name, keys) in &state.sources_by_set {
         let mut add = |impact, kind, what: &str| {
-            faults.push(Fault {
+            faults.push(AddressSetFault {
                 impact,
                 kind,
                 subject: name.to_string(),
                 message: format!("address-set {name}: {what}"),
             });
         };
-        if let Some(error) = error(state, keys) {
-            add(Impact::Warning, "address-set-fetch-failed", &error);
+        if let Some(error) = fetch_error_summary(state, keys) {
+            add(FaultImpact::Warning, "address-set-fetch-failed", &error);
         }
-        let lacks = |part: &[&Key]| {
+        let lacks = |part: &[&SourceKey]| {
             !part.is_empty() && !part.iter().any(|it| state.copies.contains_key(*it))
         };
         let (list, hosts): (Vec<_>, Vec<_>) =
-            keys.iter().partition(|it| matches!(it, Key::List(_)));
+            keys.iter().partition(|it| matches!(it, SourceKey::List(_)));
         if lacks(&list) {
             let what = "its list has not been downloaded";
-            add(Impact::Shared, "address-set-missing", what);
+            add(FaultImpact::Shared, "address-set-missing", what);
         } else if lacks(&hosts) {
             let what = "none of its host names has resolved";
-            add(Impact::Shared, "address-set-missing", what);
+            add(FaultImpact::Shared, "address-set-missing", what);
         }
-        let mut differences = keys.iter().filter_map(|it| state.differences.get(it));
-        if differences.any(|since| now.saturating_since(*since) >= TRANSFER_TIME) {
+        let mut differences = keys.iter().filter_map(|it| state.differs_since.get(it));
+        if differences.any(|since| now.saturating_since(*since) >= MAX_REPLICATION_DELAY) {
             let what = "the nodes have different copies";
-            add(Impact::Shared, "address-set-differs", what);
+            add(FaultImpact::Shared, "address-set-differs", what);
         }
     }
-    faults.extend(state.file_error.clone().map(|message| Fault {
-        impact: Impact::Warning,
+    faults.extend(state.file_error.clone().map(|message| AddressSetFault {
+        impact: FaultImpact::Warning,
         kind: "address-set-file",
         subject: String::new(),
         message,
@@ -95,31 +95,35 @@ fn faults(state: &State, now: Instant) -> Vec<Fault> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::state::Index;
-    use super::super::state::tests::{URL, copy, list, state};
+    use super::super::state::CopyIndex;
+    use super::super::state::tests::{LIST_URL, list_key, single_address_copy, state_with_set};
     use super::*;
 
     #[test]
-    fn a_missing_copy_and_a_lasting_difference_fail_the_verdict() {
-        let kinds = |state: &State, after: Duration| -> Vec<_> {
-            let faults = faults(state, Instant::START + after).into_iter();
+    fn unfetched_set_and_lasting_difference_from_the_peer_are_faults() {
+        let kinds = |state: &AddressSetState, after: Duration| -> Vec<_> {
+            let faults = collect_faults(state, Instant::START + after).into_iter();
             faults.map(|it| (it.kind, it.impact)).collect()
         };
-        let mut state = state(&["url http://lists.example/a", "host-name a.example"]);
-        let missing = [("address-set-missing", Impact::Shared)];
+        let mut state = state_with_set(&["url http://lists.example/a", "host-name a.example"]);
+        let missing = [("address-set-missing", FaultImpact::Shared)];
         assert_eq!(kinds(&state, Duration::ZERO), missing);
-        state.record(&list(), copy(URL, 1, 1)).unwrap();
+        state
+            .store_fetched(&list_key(), single_address_copy(LIST_URL, 1, 1))
+            .unwrap();
         assert_eq!(kinds(&state, Duration::ZERO), missing);
-        let host = Key::Host("a.example".to_owned());
-        state.record(&host, copy("", 1, 2)).unwrap();
+        let host = SourceKey::Host("a.example".to_owned());
+        state
+            .store_fetched(&host, single_address_copy("", 1, 2))
+            .unwrap();
 
-        state.peer = Some(Index::default());
+        state.peer_index = Some(CopyIndex::default());
         state.update_differences(Instant::START);
-        assert_eq!(kinds(&state, TRANSFER_TIME / 2), []);
-        let differs = [("address-set-differs", Impact::Shared)];
-        assert_eq!(kinds(&state, TRANSFER_TIME), differs);
-        state.peer = Some(state.index());
-        state.update_differences(Instant::START + TRANSFER_TIME);
-        assert_eq!(kinds(&state, TRANSFER_TIME), []);
+        assert_eq!(kinds(&state, MAX_REPLICATION_DELAY / 2), []);
+        let differs = [("address-set-differs", FaultImpact::Shared)];
+        assert_eq!(kinds(&state, MAX_REPLICATION_DELAY), differs);
+        state.peer_index = Some(state.index());
+        state.update_differences(Instant::START + MAX_REPLICATION_DELAY);
+        assert_eq!(kinds(&state, MAX_REPLICATION_DELAY), []);
     }
 }

@@ -1,4 +1,4 @@
-//! Combines the copies of each set.
+//! Merges the downloaded list and the resolved host names of each address-set.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,29 +7,33 @@ use config::fetched::copy::checksum;
 use session::policy::RangeSet;
 use types::Name;
 
-use super::state::{Copies, SetCopy, Sets};
-use crate::plan::firewall::Fetched;
+use super::state::{CopiesBySource, FetchedCopy, SourcesBySet};
+use crate::plan::firewall::FetchedAddresses;
 
 #[derive(Clone)]
 pub(super) struct MergedSet {
-    /// The checksums of the copies.
-    parts: Vec<u64>,
+    /// The checksum of each list or host name that was merged into this set.
+    source_checksums: Vec<u64>,
     pub(super) checksum: u64,
     pub(super) ranges: Arc<RangeSet>,
 }
 
-/// The sets that have a copy.
+/// The merged addresses of each address-set for which anything has been fetched.
 #[derive(Clone, Default)]
-pub(super) struct Merged(pub(super) BTreeMap<Name, MergedSet>);
+pub(super) struct MergedSets(pub(super) BTreeMap<Name, MergedSet>);
 
-impl Merged {
-    /// Merges only the sets whose copies have changed.
-    pub(super) fn updated(&self, sets: &Sets, copies: &Copies) -> Self {
+impl MergedSets {
+    /// Returns the merged addresses of all `sets`, recomputing only those whose `copies` have changed.
+    pub(super) fn remerge_changed(&self, sets: &SourcesBySet, copies: &CopiesBySource) -> Self {
         let merged = sets.iter().filter_map(|(name, keys)| {
             let own: Vec<_> = keys.iter().filter_map(|it| copies.get(it)).collect();
             let parts: Vec<_> = own.iter().map(|it| it.checksum).collect();
-            let known = self.0.get(name).filter(|it| it.parts == parts).cloned();
-            Some((name.clone(), known.or_else(|| merge(&own, parts))?))
+            let known = self
+                .0
+                .get(name)
+                .filter(|it| it.source_checksums == parts)
+                .cloned();
+            Some((name.clone(), known.or_else(|| merge_copies(&own, parts))?))
         });
         Self(merged.collect())
     }
@@ -40,14 +44,14 @@ impl Merged {
         own.eq(other)
     }
 
-    pub(super) fn fetched(&self) -> Fetched {
+    pub(super) fn ranges_by_set(&self) -> FetchedAddresses {
         let sets = self.0.iter();
         sets.map(|(name, it)| (name.clone(), Arc::clone(&it.ranges)))
             .collect()
     }
 }
 
-fn merge(copies: &[&SetCopy], parts: Vec<u64>) -> Option<MergedSet> {
+fn merge_copies(copies: &[&FetchedCopy], source_checksums: Vec<u64>) -> Option<MergedSet> {
     let (checksum, ranges) = match copies {
         [] => return None,
         [only] => (only.checksum, Arc::clone(&only.ranges)),
@@ -58,7 +62,7 @@ fn merge(copies: &[&SetCopy], parts: Vec<u64>) -> Option<MergedSet> {
         }
     };
     Some(MergedSet {
-        parts,
+        source_checksums,
         checksum,
         ranges,
     })

@@ -1,116 +1,132 @@
-//! Exchanges copies with the peer.
+//! Replicates fetched address lists and resolved host names between the nodes.
 //!
-//! Each node fetches the peer's index, and then the copies that are newer than its own. The request carries a digest of
-//! the sender's index, so it also announces a change.
+//! Each node requests the peer's index, and then the copies that are newer than its own. The request carries a digest
+//! of the sender's index, so it also announces a change.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use config::fetched::copy::{self, CHUNK_RANGES, Origin};
+use config::fetched::copy::{self, Origin, RANGES_PER_CHUNK};
 use runtime::{MailboxSender, watch};
 
-use super::state::{Header, Index, MAX_TOTAL_RANGES, SetCopy, State};
-use super::{AddressSets, Message};
-use crate::peer::replicator::{Outcome, Stream};
+use super::state::{AddressSetState, CopyHeader, CopyIndex, FetchedCopy, MAX_TOTAL_RANGES};
+use super::{AddressSetMessage, AddressSets};
+use crate::peer::replicator::{ExchangeOutcome, ReplicationStream};
 use crate::peer::rpc::{PeerClient, Request};
 
-const TIMEOUT: Duration = Duration::from_secs(3);
+const PEER_RPC_TIMEOUT: Duration = Duration::from_secs(3);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 impl AddressSets {
-    /// Answers [`Request::AddressSetIndex`].
-    pub(crate) fn index(&self, peer_digest: u64) -> Index {
-        self.peer_digest.send_if_changed(peer_digest);
+    /// Handles [`Request::AddressSetIndex`]: records the peer's digest, and returns this node's index of fetched
+    /// addresses.
+    pub(crate) fn serve_index(&self, peer_digest: u64) -> CopyIndex {
+        self.peer_index_digest.send_if_changed(peer_digest);
         self.state.get().index()
     }
 
-    /// Answers [`Request::AddressSetRanges`].
-    pub(crate) fn chunk(&self, checksum: u64, first: usize) -> Option<Bytes> {
-        let copy = self.state.get().find(checksum)?;
+    /// Handles [`Request::AddressSetRanges`]: returns one chunk of the address list with `checksum`, starting at range
+    /// `first`.
+    pub(crate) fn serve_range_chunk(&self, checksum: u64, first: usize) -> Option<Bytes> {
+        let copy = self.state.get().find_by_checksum(checksum)?;
         let rest = copy.ranges.ranges().get(first..)?;
-        Some(copy::encode_ranges(rest.chunks(CHUNK_RANGES).next()?).into())
+        Some(copy::encode_ranges(rest.chunks(RANGES_PER_CHUNK).next()?).into())
     }
 }
 
-pub(super) struct CopyStream {
-    pub(super) state: watch::Receiver<State>,
-    pub(super) peer_digest: watch::Receiver<u64>,
-    pub(super) owner: MailboxSender<Message>,
+pub(super) struct AddressSetReplication {
+    pub(super) state: watch::Receiver<AddressSetState>,
+    pub(super) peer_index_digest: watch::Receiver<u64>,
+    pub(super) actor_mailbox: MailboxSender<AddressSetMessage>,
     pub(super) peer: PeerClient,
 }
 
-impl Stream for CopyStream {
-    const ACTOR: &'static str = "address-set replication";
-    const LABEL: &'static str = "address-sets";
-    const PAUSE: Duration = Duration::from_millis(200);
+impl ReplicationStream for AddressSetReplication {
+    const ACTOR_NAME: &'static str = "address-set replication";
+    const METRIC_LABEL: &'static str = "address-sets";
+    const MIN_INTERVAL: Duration = Duration::from_millis(200);
 
-    /// Sources need cluster version 17, so no older peer gets a request.
+    /// The interval for polling the peer, or `None` if no set has a URL or host name. Those need cluster version 17, so
+    /// an older peer gets no request.
     fn refresh_interval(&self) -> Option<Duration> {
-        (!self.state.get().sources.is_empty()).then_some(REFRESH_INTERVAL)
+        (!self.state.get().source_settings.is_empty()).then_some(REFRESH_INTERVAL)
     }
 
     async fn changed(&mut self) -> Result<(), watch::Closed> {
         // Cancel safe: both branches only wait.
         tokio::select! {
             result = self.state.changed() => result,
-            result = self.peer_digest.changed() => result,
+            result = self.peer_index_digest.changed() => result,
         }
     }
 
-    async fn exchange(&mut self) -> Outcome {
+    async fn exchange(&mut self) -> ExchangeOutcome {
         let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(self.state.get().index());
         let request = Request::AddressSetIndex(digest);
-        let Ok(index) = self.peer.call::<Index>(request, TIMEOUT).await else {
+        let Ok(index) = self.peer.call::<CopyIndex>(request, PEER_RPC_TIMEOUT).await else {
             // A peer that runs but does not answer counts as one without copies.
-            let index = self.peer.reachable_peer().map(|_| Index::default());
-            let _stopping = self.owner.send(Message::PeerIndex(index)).await;
-            return Outcome::Failed;
+            let index = self.peer.reachable_peer().map(|_| CopyIndex::default());
+            let _stopping = self
+                .actor_mailbox
+                .send(AddressSetMessage::PeerIndex(index))
+                .await;
+            return ExchangeOutcome::Failed;
         };
         let offered = index.copies.clone();
-        let _stopping = self.owner.send(Message::PeerIndex(Some(index))).await;
+        let _stopping = self
+            .actor_mailbox
+            .send(AddressSetMessage::PeerIndex(Some(index)))
+            .await;
         for (key, header) in offered {
-            if !self.state.get().wants(&key, &header) {
+            if !self.state.get().should_replace(&key, &header) {
                 continue;
             }
-            match self.read(&header).await {
-                Ok(copy) => drop(self.owner.send(Message::PeerCopy(key, copy)).await),
+            match self.fetch_from_peer(&header).await {
+                Ok(copy) => drop(
+                    self.actor_mailbox
+                        .send(AddressSetMessage::PeerCopy(key, copy))
+                        .await,
+                ),
                 Err(error) => {
                     tracing::debug!(%error, %key, "cannot read the peer's copy");
-                    return Outcome::Failed;
+                    return ExchangeOutcome::Failed;
                 }
             }
         }
-        Outcome::Complete
+        ExchangeOutcome::Complete
     }
 
     async fn peer_lost(&mut self) {
-        let _stopping = self.owner.send(Message::PeerIndex(None)).await;
+        let _stopping = self
+            .actor_mailbox
+            .send(AddressSetMessage::PeerIndex(None))
+            .await;
     }
 }
 
-impl CopyStream {
-    /// Transfers the peer's copy, unless this node has one with the same addresses.
-    async fn read(&self, header: &Header) -> Result<SetCopy> {
+impl AddressSetReplication {
+    /// Downloads the peer's address list that `header` describes, unless this node has one with the same checksum.
+    async fn fetch_from_peer(&self, header: &CopyHeader) -> Result<FetchedCopy> {
         let origin = Origin {
             version: header.version,
             fetched_unix_ms: header.fetched_unix_ms,
             url: header.url.clone(),
         };
-        if let Some(same) = self.state.get().find(header.checksum) {
-            return Ok(SetCopy { origin, ..same });
+        if let Some(same) = self.state.get().find_by_checksum(header.checksum) {
+            return Ok(FetchedCopy { origin, ..same });
         }
-        ensure!(header.ranges <= MAX_TOTAL_RANGES, "it is too large");
-        let (checksum, mut ranges) = (header.checksum, Vec::with_capacity(header.ranges));
-        while ranges.len() < header.ranges {
+        ensure!(header.range_count <= MAX_TOTAL_RANGES, "it is too large");
+        let (checksum, mut ranges) = (header.checksum, Vec::with_capacity(header.range_count));
+        while ranges.len() < header.range_count {
             let first = ranges.len();
             let request = Request::AddressSetRanges { checksum, first };
-            let chunk: Option<Bytes> = self.peer.call(request, TIMEOUT).await?;
+            let chunk: Option<Bytes> = self.peer.call(request, PEER_RPC_TIMEOUT).await?;
             let chunk = chunk.filter(|it| !it.is_empty());
             copy::decode_ranges(&chunk.context("it has been replaced")?, &mut ranges)?;
         }
-        let build = move || SetCopy::new(origin, ranges.into_iter().collect());
+        let build = move || FetchedCopy::new(origin, ranges.into_iter().collect());
         let copy = tokio::task::spawn_blocking(build).await?;
         ensure!(copy.checksum == checksum, "its checksum is wrong");
         Ok(copy)

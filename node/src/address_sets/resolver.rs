@@ -4,21 +4,21 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use config::fetched::dns::{A, AAAA, Query, Response};
+use config::fetched::dns::{Query, Response, TYPE_A, TYPE_AAAA};
 use futures::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::local_services::ClientLink;
 
-const PORT: u16 = 53;
-/// The time for one query to one resolver.
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// The times that each resolver is asked.
-const ATTEMPTS: u32 = 2;
-/// The head start of each resolver over the next one.
-const STAGGER: Duration = Duration::from_millis(500);
-/// A query without EDNS gets at most 512 bytes.
-const MAX_DATAGRAM: usize = 2_048;
+const DNS_PORT: u16 = 53;
+/// The time limit for one DNS query to one server.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many times a query is sent to each DNS server.
+const ATTEMPTS_PER_SERVER: u32 = 2;
+/// The delay before a query is also sent to the next DNS server.
+const NEXT_SERVER_DELAY: Duration = Duration::from_millis(500);
+/// The receive buffer size for DNS over UDP. A response to a query without EDNS has at most 512 bytes.
+const MAX_DATAGRAM_BYTES: usize = 2_048;
 
 #[derive(Clone)]
 pub(super) struct Resolver {
@@ -27,12 +27,15 @@ pub(super) struct Resolver {
 }
 
 impl Resolver {
-    /// Returns at least one address, with IPv4 first, and the smallest TTL.
+    /// Resolves the host `name`. Returns at least one address, IPv4 first, and the smallest TTL.
     pub(super) async fn resolve(&self, name: &str) -> Result<(Vec<IpAddr>, Duration)> {
         if self.servers.is_empty() {
             bail!("the router has no resolver; set its dns server, or wait for a DHCP lease");
         }
-        let (v4, v6) = tokio::join!(self.ask_all(name, A), self.ask_all(name, AAAA));
+        let (v4, v6) = tokio::join!(
+            self.query_all_servers(name, TYPE_A),
+            self.query_all_servers(name, TYPE_AAAA)
+        );
         let (mut addresses, mut ttl_s) = (Vec::new(), u32::MAX);
         for (found, found_ttl_s) in v4.iter().chain(&v6).filter(|it| !it.0.is_empty()) {
             addresses.extend_from_slice(found);
@@ -45,17 +48,17 @@ impl Resolver {
         Ok((addresses, Duration::from_secs(ttl_s.into())))
     }
 
-    /// The first answer of any resolver.
-    async fn ask_all(&self, name: &str, kind: u16) -> Result<(Vec<IpAddr>, u32)> {
+    /// Queries all DNS servers for records of type `kind`, and returns the first answer's addresses and TTL in seconds.
+    async fn query_all_servers(&self, name: &str, kind: u16) -> Result<(Vec<IpAddr>, u32)> {
         let mut attempts = Vec::new();
         for (position, &server) in (0..).zip(&self.servers) {
-            let attempt = self.ask_repeatedly(server, name, kind, STAGGER * position);
+            let attempt = self.query_with_retries(server, name, kind, NEXT_SERVER_DELAY * position);
             attempts.push(attempt.boxed());
         }
         Ok(futures::future::select_ok(attempts).await?.0)
     }
 
-    async fn ask_repeatedly(
+    async fn query_with_retries(
         &self,
         server: IpAddr,
         name: &str,
@@ -63,8 +66,11 @@ impl Resolver {
         delay: Duration,
     ) -> Result<(Vec<IpAddr>, u32)> {
         tokio::time::sleep(delay).await;
-        for _ in 0..ATTEMPTS {
-            let asked = tokio::time::timeout(TIMEOUT, self.ask((server, PORT).into(), name, kind));
+        for _ in 0..ATTEMPTS_PER_SERVER {
+            let asked = tokio::time::timeout(
+                QUERY_TIMEOUT,
+                self.query_server((server, DNS_PORT).into(), name, kind),
+            );
             if let Ok(result) = asked.await {
                 return result.with_context(|| format!("resolver {server}"));
             }
@@ -72,11 +78,16 @@ impl Resolver {
         bail!("resolver {server} does not answer")
     }
 
-    async fn ask(&self, server: SocketAddr, name: &str, kind: u16) -> Result<(Vec<IpAddr>, u32)> {
+    async fn query_server(
+        &self,
+        server: SocketAddr,
+        name: &str,
+        kind: u16,
+    ) -> Result<(Vec<IpAddr>, u32)> {
         let query = Query::new(rand::random(), name, kind).context("not a DNS name")?;
-        let mut response = self.over_udp(server, &query).await?;
+        let mut response = self.query_over_udp(server, &query).await?;
         if response == Response::Truncated {
-            response = self.over_tcp(server, &query).await?;
+            response = self.query_over_tcp(server, &query).await?;
         }
         match response {
             Response::Addresses { addresses, ttl_s } => Ok((addresses, ttl_s)),
@@ -87,26 +98,26 @@ impl Resolver {
         }
     }
 
-    async fn over_udp(&self, server: SocketAddr, query: &Query) -> Result<Response> {
-        let (socket, _admission) = self.link.udp(server).await?;
+    async fn query_over_udp(&self, server: SocketAddr, query: &Query) -> Result<Response> {
+        let (socket, _admission) = self.link.connect_udp(server).await?;
         socket.send(query.message()).await?;
-        let mut message = Vec::with_capacity(MAX_DATAGRAM);
+        let mut message = Vec::with_capacity(MAX_DATAGRAM_BYTES);
         loop {
             message.clear();
             socket.recv_buf(&mut message).await?;
-            if let Some(response) = query.response(&message) {
+            if let Some(response) = query.parse_response(&message) {
                 return Ok(response);
             }
         }
     }
 
-    async fn over_tcp(&self, server: SocketAddr, query: &Query) -> Result<Response> {
-        let (mut stream, _admission) = self.link.tcp(server).await?;
+    async fn query_over_tcp(&self, server: SocketAddr, query: &Query) -> Result<Response> {
+        let (mut stream, _admission) = self.link.connect_tcp(server).await?;
         let len = u16::try_from(query.message().len())?.to_be_bytes();
         let framed = [len.as_slice(), query.message()].concat();
         stream.write_all(&framed).await?;
         let mut message = vec![0; stream.read_u16().await?.into()];
         stream.read_exact(&mut message).await?;
-        query.response(&message).context("malformed response")
+        query.parse_response(&message).context("malformed response")
     }
 }

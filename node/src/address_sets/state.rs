@@ -1,4 +1,4 @@
-//! The copies of lists and host names, and the rules for replacing them.
+//! The versioned copies of downloaded lists and resolved host names, and the rules for replacing them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,18 +12,19 @@ use serde::{Deserialize, Serialize};
 use session::policy::RangeSet;
 use types::{Instant, Name};
 
-/// The limit for the ranges of all copies together. A range takes 32 bytes.
+/// The maximum number of address ranges in all fetched lists and host names together. A range takes 32 bytes.
 pub(super) const MAX_TOTAL_RANGES: usize = 4_000_000;
 
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
-pub(super) enum Key {
-    /// The list of this set. It is not keyed by its URL, so that it outlasts a change of the URL.
+pub(super) enum SourceKey {
+    /// The downloaded list of the address-set with this name. The URL is not part of the key, so the list survives a
+    /// change of URL.
     List(String),
-    /// A host name, which several sets may share.
+    /// A host name to resolve, which several address-sets may share.
     Host(String),
 }
 
-impl fmt::Display for Key {
+impl fmt::Display for SourceKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::List(set) => write!(f, "the list of address-set {set}"),
@@ -32,22 +33,22 @@ impl fmt::Display for Key {
     }
 }
 
-/// The settings of a list. A host name has the default.
+/// The URL and refresh interval of a downloaded address list. A host name uses the default value.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(super) struct Source {
+pub(super) struct SourceSettings {
     pub(super) url: String,
-    pub(super) interval: Duration,
+    pub(super) refresh_interval: Duration,
 }
 
-/// The result of one successful fetch.
+/// The addresses from one successful list download or host name lookup, with their version and checksum.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct SetCopy {
+pub(super) struct FetchedCopy {
     pub(super) origin: Origin,
     pub(super) checksum: u64,
     pub(super) ranges: Arc<RangeSet>,
 }
 
-impl SetCopy {
+impl FetchedCopy {
     pub(super) fn new(origin: Origin, ranges: RangeSet) -> Self {
         Self {
             origin,
@@ -56,96 +57,107 @@ impl SetCopy {
         }
     }
 
-    pub(super) fn header(&self) -> Header {
-        Header {
+    pub(super) fn header(&self) -> CopyHeader {
+        CopyHeader {
             version: self.origin.version,
             fetched_unix_ms: self.origin.fetched_unix_ms,
             url: self.origin.url.clone(),
             checksum: self.checksum,
-            ranges: self.ranges.ranges().len(),
+            range_count: self.ranges.ranges().len(),
         }
     }
 }
 
-/// A copy without its addresses.
+/// The metadata of a fetched address list or host name, without its addresses.
 #[derive(Clone, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub(super) struct Header {
+pub(super) struct CopyHeader {
     pub(super) version: u64,
     pub(super) fetched_unix_ms: u64,
     pub(super) url: String,
     pub(super) checksum: u64,
-    pub(super) ranges: usize,
+    pub(super) range_count: usize,
 }
 
-/// What a node tells its peer.
+/// A node's summary for its peer: the version and last fetch result of each address list and host name.
 #[derive(Clone, Debug, Default, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Index {
-    pub(super) copies: BTreeMap<Key, Header>,
-    pub(super) outcomes: Outcomes,
+pub(crate) struct CopyIndex {
+    pub(super) copies: BTreeMap<SourceKey, CopyHeader>,
+    pub(super) fetch_results: FetchResults,
 }
 
-/// The error of each last attempt, or `None` for a success. Only a node that fetches has any.
-pub(super) type Outcomes = BTreeMap<Key, Option<String>>;
-pub(super) type Copies = BTreeMap<Key, SetCopy>;
-/// The copies that each set consists of, with its list first.
-pub(super) type Sets = BTreeMap<Name, Vec<Key>>;
+/// The result of the last fetch of each list and host name: its error, or `None` on success. Empty on a node that does
+/// not fetch.
+pub(super) type FetchResults = BTreeMap<SourceKey, Option<String>>;
+pub(super) type CopiesBySource = BTreeMap<SourceKey, FetchedCopy>;
+/// The sources of each address-set: its list first, if it has one, and then its host names.
+pub(super) type SourcesBySet = BTreeMap<Name, Vec<SourceKey>>;
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(super) struct State {
-    pub(super) sets: Sets,
-    pub(super) sources: BTreeMap<Key, Source>,
+pub(super) struct AddressSetState {
+    pub(super) sources_by_set: SourcesBySet,
+    pub(super) source_settings: BTreeMap<SourceKey, SourceSettings>,
     pub(super) resolvers: Vec<IpAddr>,
-    pub(super) copies: Copies,
-    pub(super) outcomes: Outcomes,
-    /// `None` while the peer is silent.
-    pub(super) peer: Option<Index>,
-    /// Since when the peer has had other addresses.
-    pub(super) differences: BTreeMap<Key, Instant>,
+    pub(super) copies: CopiesBySource,
+    pub(super) fetch_results: FetchResults,
+    /// The peer's index of fetched addresses, or `None` while the peer is unreachable.
+    pub(super) peer_index: Option<CopyIndex>,
+    /// For each list or host name whose addresses differ between the nodes, the time at which the difference was first
+    /// seen.
+    pub(super) differs_since: BTreeMap<SourceKey, Instant>,
     pub(super) file_error: Option<String>,
 }
 
-impl State {
-    /// Takes the sets of `valid`, and drops the copies that none of them uses.
+impl AddressSetState {
+    /// Applies the address-sets of the configuration `valid`, and drops fetched addresses that no set uses.
     pub(super) fn configure(&mut self, valid: &Valid) {
-        let (mut sets, mut sources) = (Sets::new(), BTreeMap::new());
+        let (mut sets, mut sources) = (SourcesBySet::new(), BTreeMap::new());
         for set in &valid.authority().firewall.address_sets {
             let list = set.url.clone().map(|url| {
-                let interval = set.refresh_interval;
-                (Key::List(set.name.to_string()), Source { url, interval })
+                let refresh_interval = set.refresh_interval;
+                (
+                    SourceKey::List(set.name.to_string()),
+                    SourceSettings {
+                        url,
+                        refresh_interval,
+                    },
+                )
             });
             let hosts = set.host_names.iter().cloned();
-            let hosts = hosts.map(|it| (Key::Host(it), Source::default()));
+            let hosts = hosts.map(|it| (SourceKey::Host(it), SourceSettings::default()));
             for (key, source) in list.into_iter().chain(hosts) {
                 sets.entry(set.name.clone()).or_default().push(key.clone());
                 sources.insert(key, source);
             }
         }
         self.copies.retain(|key, _| sources.contains_key(key));
-        self.outcomes.retain(|key, _| sources.contains_key(key));
-        self.differences.retain(|key, _| sources.contains_key(key));
-        self.peer.take_if(|_| sources.is_empty());
-        (self.sets, self.sources) = (sets, sources);
+        self.fetch_results
+            .retain(|key, _| sources.contains_key(key));
+        self.differs_since
+            .retain(|key, _| sources.contains_key(key));
+        self.peer_index.take_if(|_| sources.is_empty());
+        (self.sources_by_set, self.source_settings) = (sets, sources);
     }
 
-    /// Any copy with these addresses.
-    pub(super) fn find(&self, checksum: u64) -> Option<SetCopy> {
+    /// Finds a fetched list or host name whose addresses have this `checksum`.
+    pub(super) fn find_by_checksum(&self, checksum: u64) -> Option<FetchedCopy> {
         let mut copies = self.copies.values();
         copies.find(|it| it.checksum == checksum).cloned()
     }
 
-    /// Whether the copy of `header` should replace this node's. A copy from the configured URL beats any other.
-    pub(super) fn wants(&self, key: &Key, header: &Header) -> bool {
-        let Some(source) = self.sources.get(key) else {
+    /// Whether the copy that `header` describes should replace the local one for `key`. A copy from the configured URL
+    /// is preferred, then the higher version.
+    pub(super) fn should_replace(&self, key: &SourceKey, header: &CopyHeader) -> bool {
+        let Some(source) = self.source_settings.get(key) else {
             return false;
         };
-        let rank = |it: &Header| (it.url == source.url, it.version, it.checksum);
+        let rank = |it: &CopyHeader| (it.url == source.url, it.version, it.checksum);
         let own = self.copies.get(key);
         own.is_none_or(|own| rank(header) > rank(&own.header()))
     }
 
-    /// Takes `copy` if it is newer.
-    pub(super) fn offer(&mut self, key: &Key, mut copy: SetCopy) {
-        if self.wants(key, &copy.header()) {
+    /// Stores `copy` for `key` if it should replace the local one.
+    pub(super) fn store_if_newer(&mut self, key: &SourceKey, mut copy: FetchedCopy) {
+        if self.should_replace(key, &copy.header()) {
             if let Some(old) = self.copies.get(key)
                 && old.checksum == copy.checksum
             {
@@ -155,10 +167,16 @@ impl State {
         }
     }
 
-    /// Takes what this node has just fetched, under a new version.
+    /// Stores addresses that this node has just fetched, under a new version. Fails if they exceed the total range
+    /// limit.
     ///
-    /// The version is at least the time, so that a node which has lost its disk does not prefer the peer's old copy.
-    pub(super) fn record(&mut self, key: &Key, mut copy: SetCopy) -> Result<(), String> {
+    /// The version is at least the Unix time in milliseconds, so that a node which has lost its disk does not prefer
+    /// the peer's old copy.
+    pub(super) fn store_fetched(
+        &mut self,
+        key: &SourceKey,
+        mut copy: FetchedCopy,
+    ) -> Result<(), String> {
         let others = self.copies.iter().filter(|(it, _)| *it != key);
         let total: usize = others.map(|(_, it)| it.ranges.ranges().len()).sum();
         if total + copy.ranges.ranges().len() > MAX_TOTAL_RANGES {
@@ -167,37 +185,41 @@ impl State {
             ));
         }
         let own = self.copies.get(key).map(|it| it.origin.version);
-        let peer = self.peer.as_ref().and_then(|it| it.copies.get(key));
+        let peer = self.peer_index.as_ref().and_then(|it| it.copies.get(key));
         let last = own.max(peer.map(|it| it.version)).unwrap_or(0);
         copy.origin.version = last.saturating_add(1).max(copy.origin.fetched_unix_ms);
-        self.offer(key, copy);
+        self.store_if_newer(key, copy);
         Ok(())
     }
 
-    /// The error of the last attempt, unless either node has succeeded. With several redundancy groups, both nodes fetch.
-    pub(super) fn error(&self, key: &Key) -> Option<&str> {
-        let peer = self.peer.as_ref().and_then(|it| it.outcomes.get(key));
-        let mut both = self.outcomes.get(key).into_iter().chain(peer);
+    /// The error of the last fetch of `key`, or `None` if it succeeded on either node. With several redundancy groups,
+    /// both nodes fetch.
+    pub(super) fn fetch_error(&self, key: &SourceKey) -> Option<&str> {
+        let peer = self
+            .peer_index
+            .as_ref()
+            .and_then(|it| it.fetch_results.get(key));
+        let mut both = self.fetch_results.get(key).into_iter().chain(peer);
         let first = both.next()?.as_deref();
         first.filter(|_| both.all(Option::is_some))
     }
 
-    pub(super) fn index(&self) -> Index {
+    pub(super) fn index(&self) -> CopyIndex {
         let copies = self.copies.iter();
-        Index {
+        CopyIndex {
             copies: copies.map(|(key, it)| (key.clone(), it.header())).collect(),
-            outcomes: self.outcomes.clone(),
+            fetch_results: self.fetch_results.clone(),
         }
     }
 
     pub(super) fn update_differences(&mut self, now: Instant) {
-        for key in self.sources.keys() {
+        for key in self.source_settings.keys() {
             let own = self.copies.get(key).map(|it| it.checksum);
-            let differs = |peer: &Index| peer.copies.get(key).map(|it| it.checksum) != own;
-            if self.peer.as_ref().is_some_and(differs) {
-                self.differences.entry(key.clone()).or_insert(now);
+            let differs = |peer: &CopyIndex| peer.copies.get(key).map(|it| it.checksum) != own;
+            if self.peer_index.as_ref().is_some_and(differs) {
+                self.differs_since.entry(key.clone()).or_insert(now);
             } else {
-                self.differences.remove(key);
+                self.differs_since.remove(key);
             }
         }
     }
@@ -207,9 +229,9 @@ impl State {
 pub(super) mod tests {
     use super::*;
 
-    pub(in crate::address_sets) const URL: &str = "http://lists.example/a";
+    pub(in crate::address_sets) const LIST_URL: &str = "http://lists.example/a";
 
-    pub(in crate::address_sets) fn valid(settings: &[&str]) -> Valid {
+    pub(in crate::address_sets) fn config_with_set(settings: &[&str]) -> Valid {
         let lines = settings
             .iter()
             .map(|it| ["config authority address-set bad ", it, "\n"].concat());
@@ -217,70 +239,83 @@ pub(super) mod tests {
         config::check(&lines.fold(pair, |text, line| text + &line)).unwrap()
     }
 
-    pub(in crate::address_sets) fn state(settings: &[&str]) -> State {
-        let mut state = State::default();
-        state.configure(&valid(settings));
+    pub(in crate::address_sets) fn state_with_set(settings: &[&str]) -> AddressSetState {
+        let mut state = AddressSetState::default();
+        state.configure(&config_with_set(settings));
         state
     }
 
-    pub(in crate::address_sets) fn list() -> Key {
-        Key::List("bad".to_owned())
+    pub(in crate::address_sets) fn list_key() -> SourceKey {
+        SourceKey::List("bad".to_owned())
     }
 
-    pub(in crate::address_sets) fn copy(url: &str, fetched_unix_ms: u64, key: u128) -> SetCopy {
+    pub(in crate::address_sets) fn single_address_copy(
+        url: &str,
+        fetched_unix_ms: u64,
+        key: u128,
+    ) -> FetchedCopy {
         let origin = Origin {
             version: 0,
             fetched_unix_ms,
             url: url.to_owned(),
         };
-        SetCopy::new(origin, (key, key).into())
+        FetchedCopy::new(origin, (key, key).into())
     }
 
-    fn has(state: &State, key: u128) -> bool {
-        let copy = state.copies.get(&list());
+    fn list_contains(state: &AddressSetState, key: u128) -> bool {
+        let copy = state.copies.get(&list_key());
         copy.is_some_and(|it| it.ranges.contains(key))
     }
 
     #[test]
-    fn a_list_outlasts_its_url_until_the_new_one_is_fetched() {
-        let mut state = state(&["url http://lists.example/old"]);
-        let old = copy("http://lists.example/old", 9, 1);
-        state.record(&list(), old.clone()).unwrap();
-        state.configure(&valid(&["url http://lists.example/a"]));
-        assert_eq!(state.sources[&list()].url, URL);
-        assert!(has(&state, 1));
-        state.record(&list(), copy(URL, 9, 2)).unwrap();
-        state.record(&list(), old).unwrap();
-        assert!(has(&state, 2), "a late download from the old URL won");
-        state.configure(&valid(&["address 192.0.2.9"]));
+    fn old_list_stays_in_use_after_a_url_change_until_the_new_one_is_fetched() {
+        let mut state = state_with_set(&["url http://lists.example/old"]);
+        let old = single_address_copy("http://lists.example/old", 9, 1);
+        state.store_fetched(&list_key(), old.clone()).unwrap();
+        state.configure(&config_with_set(&["url http://lists.example/a"]));
+        assert_eq!(state.source_settings[&list_key()].url, LIST_URL);
+        assert!(list_contains(&state, 1));
+        state
+            .store_fetched(&list_key(), single_address_copy(LIST_URL, 9, 2))
+            .unwrap();
+        state.store_fetched(&list_key(), old).unwrap();
+        assert!(
+            list_contains(&state, 2),
+            "a late download from the old URL won"
+        );
+        state.configure(&config_with_set(&["address 192.0.2.9"]));
         assert!(state.copies.is_empty());
     }
 
     #[test]
-    fn nodes_that_fetched_apart_agree_and_a_slow_clock_loses_no_later_fetch() {
-        let [mut a, mut b] = [(); 2].map(|()| state(&["url http://lists.example/a"]));
-        let send = |from: &State, to: &mut State| {
-            to.offer(&list(), from.copies.get(&list()).unwrap().clone());
+    fn independent_fetches_converge_and_a_later_one_wins_despite_a_slow_clock() {
+        let [mut a, mut b] = [(); 2].map(|()| state_with_set(&["url http://lists.example/a"]));
+        let send = |from: &AddressSetState, to: &mut AddressSetState| {
+            to.store_if_newer(&list_key(), from.copies.get(&list_key()).unwrap().clone());
         };
-        a.record(&list(), copy(URL, 1_000, 1)).unwrap();
-        b.record(&list(), copy(URL, 5, 2)).unwrap();
+        a.store_fetched(&list_key(), single_address_copy(LIST_URL, 1_000, 1))
+            .unwrap();
+        b.store_fetched(&list_key(), single_address_copy(LIST_URL, 5, 2))
+            .unwrap();
         send(&b, &mut a);
         send(&a, &mut b);
-        assert!(has(&a, 1) && has(&b, 1));
-        b.record(&list(), copy(URL, 6, 3)).unwrap();
+        assert!(list_contains(&a, 1) && list_contains(&b, 1));
+        b.store_fetched(&list_key(), single_address_copy(LIST_URL, 6, 3))
+            .unwrap();
         send(&b, &mut a);
-        assert!(has(&a, 3));
+        assert!(list_contains(&a, 3));
     }
 
     #[test]
-    fn an_error_counts_unless_the_other_node_succeeds() {
-        let mut state = state(&["url http://lists.example/a"]);
-        let outcome = |error: Option<&str>| Outcomes::from([(list(), error.map(str::to_owned))]);
-        state.peer.get_or_insert_default().outcomes = outcome(Some("theirs"));
-        assert_eq!(state.error(&list()), Some("theirs"));
-        state.outcomes = outcome(Some("ours"));
-        assert_eq!(state.error(&list()), Some("ours"));
-        state.peer.get_or_insert_default().outcomes = outcome(None);
-        assert_eq!(state.error(&list()), None);
+    fn fetch_error_is_reported_unless_the_peers_fetch_succeeded() {
+        let mut state = state_with_set(&["url http://lists.example/a"]);
+        let outcome =
+            |error: Option<&str>| FetchResults::from([(list_key(), error.map(str::to_owned))]);
+        state.peer_index.get_or_insert_default().fetch_results = outcome(Some("theirs"));
+        assert_eq!(state.fetch_error(&list_key()), Some("theirs"));
+        state.fetch_results = outcome(Some("ours"));
+        assert_eq!(state.fetch_error(&list_key()), Some("ours"));
+        state.peer_index.get_or_insert_default().fetch_results = outcome(None);
+        assert_eq!(state.fetch_error(&list_key()), None);
     }
 }

@@ -1,6 +1,6 @@
 //! The handlers of the configuration calls, which [`super::configure`] implements.
 
-use ops::{ApiError, CallContext, Commit, Handler};
+use ops::{ApiError, CallContext, CommitParams, Handler};
 use proto::ops::{
     CommitConfigReply, CommitConfigRequest, CompareConfigReply, CompareConfigRequest,
     ConfigHistoryReply, ConfigReply, ConfigSchemaReply, ConfirmConfigReply, ConfirmConfigRequest,
@@ -11,8 +11,10 @@ use tracing::Instrument as _;
 use types::Revision;
 
 use super::Api;
-use super::configure::commit::{answer_committed, answer_config, commit_config, run_blocking};
-use super::configure::history::{answer_compare, answer_config_history, confirm_config};
+use super::configure::commit::{
+    commit_config, committed_config_reply, run_blocking, show_config_reply,
+};
+use super::configure::history::{compare_revisions, config_history_reply, confirm_config};
 use super::configure::preview::preview_config;
 use super::configure::schema::config_schema;
 use crate::status::{NodeView, Query};
@@ -25,11 +27,14 @@ impl Handler<CommitConfigRequest> for Api {
         request: CommitConfigRequest,
         call: &CallContext,
     ) -> Result<CommitConfigReply, ApiError> {
-        let (commit, by) = (Commit::new(request, &call.caller), call.caller.to_string());
+        let (commit, by) = (
+            CommitParams::new(request, &call.caller),
+            call.caller.to_string(),
+        );
         // The request may contain secrets, so the audit log gets only its outcome.
         let is_audited = !commit.dry_run;
         if is_audited {
-            call.audit(String::new());
+            call.set_audit_details(String::new());
         }
         let (started, span) = (self.view.clock.now(), commit_span(&commit, &by));
         let reply = commit_config(self, commit, by)
@@ -40,7 +45,7 @@ impl Handler<CommitConfigRequest> for Api {
         let took = self.view.clock.now() - started;
         count_commit(&self.telemetry, &reply.outcome, took);
         if is_audited {
-            call.audit(format!("({}, revision {})", reply.outcome, reply.revision));
+            call.set_audit_details(format!("({}, revision {})", reply.outcome, reply.revision));
         }
         Ok(reply)
     }
@@ -58,19 +63,19 @@ impl Handler<ConfirmConfigRequest> for Api {
 
 impl Query for ShowConfigRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ConfigReply, ApiError> {
-        answer_config(ctx, self.candidate.as_deref())
+        show_config_reply(ctx, self.candidate.as_deref())
     }
 }
 
 impl Query for ShowConfigCommittedRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ConfigReply, ApiError> {
-        answer_committed(ctx)
+        committed_config_reply(ctx)
     }
 }
 
 impl Query for ShowConfigHistoryRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ConfigHistoryReply, ApiError> {
-        Ok(answer_config_history(ctx))
+        Ok(config_history_reply(ctx))
     }
 }
 
@@ -83,7 +88,7 @@ impl Query for ShowConfigSchemaRequest {
 impl Query for CompareConfigRequest {
     async fn answer(self, ctx: &NodeView) -> Result<CompareConfigReply, ApiError> {
         let (view, old, new) = (ctx.clone(), self.old.map(Revision), self.new.map(Revision));
-        run_blocking(move || answer_compare(&view, old, new)).await
+        run_blocking(move || compare_revisions(&view, old, new)).await
     }
 }
 

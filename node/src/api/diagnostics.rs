@@ -39,7 +39,7 @@ impl Handler<ReadCaptureRequest> for Api {
 
 impl Handler<PingRequest> for Api {
     async fn handle(&self, request: PingRequest, _: &CallContext) -> Result<PingReply, ApiError> {
-        ping::from_router(&self.view, request).await
+        ping::ping_from_router(&self.view, request).await
     }
 }
 
@@ -51,7 +51,7 @@ impl Handler<ServicePingRequest> for Api {
     ) -> Result<PingReply, ApiError> {
         // The reply shows access rules.
         call.require(Requirement::ConfigRead)?;
-        ping::from_host(&self.view, request).await
+        ping::service_ping(&self.view, request).await
     }
 }
 
@@ -61,7 +61,7 @@ impl Handler<TracerouteRequest> for Api {
         request: TracerouteRequest,
         _: &CallContext,
     ) -> Result<TracerouteReply, ApiError> {
-        traceroute::run(&self.view, request).await
+        traceroute::run_traceroute(&self.view, request).await
     }
 }
 
@@ -72,12 +72,16 @@ impl Handler<ClearNeighborsRequest> for Api {
         _: &CallContext,
     ) -> Result<ClearNeighborsReply, ApiError> {
         let view = &self.view;
-        let interface = request.interface.map(|it| arguments::interface(view, &it));
+        let interface = request
+            .interface
+            .map(|it| arguments::find_interface(view, &it));
         let interface = interface.transpose()?;
-        let address = request.address.as_deref().map(arguments::unicast);
+        let address = request.address.as_deref().map(arguments::parse_unicast);
         let address = address.transpose()?;
         let cleared = view.data_plane.neighbors().clear(interface, address).await;
-        let cleared = cleared.map_err(|_| ApiError::NotRunning { part: "data plane" })?;
+        let cleared = cleared.map_err(|_| ApiError::NotRunning {
+            subsystem: "data plane",
+        })?;
         Ok(ClearNeighborsReply {
             cleared: cleared as u64,
             ..ClearNeighborsReply::default()

@@ -19,10 +19,10 @@ use crate::plan::forwarding::ProcessParams;
 use crate::plan::redundancy::GroupAssignment;
 use crate::plan::routes::RoutingIntent;
 use crate::review::problem_lines;
-use crate::routing::next_hops::with_routes_of;
+use crate::routing::next_hops::with_static_routes_of;
 use crate::status::NodeView;
 use crate::status::firewall::answer_firewall;
-use crate::status::trace::trace;
+use crate::status::trace::trace_flow;
 
 impl Handler<TraceRequest> for Api {
     async fn handle(
@@ -39,17 +39,17 @@ impl Handler<TraceRequest> for Api {
         let what = format!("Trace {}", flow.key);
         self.audit_rate_limited(&call.caller.to_string(), &what, None);
         if !has_candidate {
-            return trace(&self.view, flow, None).await;
+            return trace_flow(&self.view, flow, None).await;
         }
         let view = self.view.clone();
         let compiled = tokio::task::spawn_blocking(move || {
-            let valid = validate(&view, request.candidate.as_deref(), &request.edits)?;
-            compile(&view, &valid)
+            let valid = validate_candidate(&view, request.candidate.as_deref(), &request.edits)?;
+            compile_forwarding_state(&view, &valid)
         });
-        let compiled = compiled
-            .await
-            .map_err(|_| ApiError::NotRunning { part: "validation" })??;
-        trace(&self.view, flow, Some(compiled)).await
+        let compiled = compiled.await.map_err(|_| ApiError::NotRunning {
+            subsystem: "validation",
+        })??;
+        trace_flow(&self.view, flow, Some(compiled)).await
     }
 }
 
@@ -65,9 +65,14 @@ impl Handler<ShowFirewallRequest> for Api {
     }
 }
 
-/// The configuration that this node would run after the commit.
-fn validate(ctx: &NodeView, candidate: Option<&str>, edits: &[String]) -> Result<Valid, ApiError> {
-    let running = ctx.running.cloned();
+/// Validates the configuration that results from `candidate` or the running one plus `edits`, and fills in the current
+/// DHCP leases.
+fn validate_candidate(
+    ctx: &NodeView,
+    candidate: Option<&str>,
+    edits: &[String],
+) -> Result<Valid, ApiError> {
+    let running = ctx.running_config.cloned();
     let base = &running.record.text;
     let mut text = candidate.map_or_else(|| base.clone(), |it| config::secrets::restore(it, base));
     let invalid = |problems: Vec<config::Problem>| {
@@ -79,19 +84,20 @@ fn validate(ctx: &NodeView, candidate: Option<&str>, edits: &[String]) -> Result
     }
     Ok(config::check(&text)
         .map_err(invalid)?
-        .with_leases(&ctx.site.router, &running.leases))
+        .with_leases(&ctx.identity.router, &running.leases))
 }
 
-/// Combines `valid` with the learned routes and the state of next hops.
-pub(crate) fn compile(
+/// Compiles the configuration `valid` into a topology and routing table, using the current learned routes and next-hop
+/// state.
+pub(crate) fn compile_forwarding_state(
     ctx: &NodeView,
     valid: &Valid,
 ) -> Result<(Arc<Topology>, Arc<Routing>), ApiError> {
-    let located = plan::locate(valid, &ctx.site.router, &ctx.site.node);
+    let located = plan::locate(valid, &ctx.identity.router, &ctx.identity.node);
     let (router, node) = located.map_err(ApiError::refused)?;
-    let fetched = Arc::clone(&ctx.running.get().fetched);
+    let fetched = Arc::clone(&ctx.running_config.get().fetched_addresses);
     let process = ProcessParams {
-        node: ctx.site.id,
+        node: ctx.identity.id,
         ..ProcessParams::OFFLINE
     };
     let (plan, _) = plan::forwarding::compile(
@@ -103,17 +109,18 @@ pub(crate) fn compile(
     let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
     let (now, intent) = (ctx.routing.cloned(), RoutingIntent::of(router, node));
     let is_lost = |route: &DependentRoute| {
-        let mut running = now.dependent.iter();
-        running.any(|it| it.is_lost && it.gateway == route.gateway)
+        let mut running = now.dependent_routes.iter();
+        running.any(|it| it.is_gateway_down && it.gateway == route.gateway)
     };
-    let dependent = intent.dependent.iter();
+    let dependent = intent.dependent_routes.iter();
     let dependent = dependent.map(|&(route, is_tracked)| DependentRoute {
-        is_lost: is_tracked && is_lost(&route),
+        is_gateway_down: is_tracked && is_lost(&route),
         ..route
     });
     let routing = Routing {
-        fib: routing::overlay(&plan.fib, &now.learnt, &dependent.collect::<Vec<_>>()).fib,
-        next_hops: Arc::new(with_routes_of(&intent, &now.routing.next_hops)),
+        fib: routing::add_dependent_routes(&plan.fib, &now.learnt, &dependent.collect::<Vec<_>>())
+            .fib,
+        next_hops: Arc::new(with_static_routes_of(&intent, &now.routing.next_hops)),
         ..now.routing
     };
     Ok((Arc::new(Topology::new(plan, &macs)), Arc::new(routing)))

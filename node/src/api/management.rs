@@ -3,17 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::{Authenticator, Denied, Source};
+use access::{AuthError, Authenticator, LoginSource};
 use alarms::{EventNote, Topic};
 use ops::{
-    ApiError, CallContext, Handler, Handlers, Header, Node, Relayed, RelayedReply, ReplyFuture,
+    ApiError, CallContext, Handler, Handlers, Node, RelayedCall, RelayedReply, ReplyFuture,
+    ReplyMetadata,
 };
 use proto::ops::{EventsReply, Report, ShowEventsRequest, Stat};
 use raft::test_support::RpcFailure;
 use tokio::sync::Mutex;
 use types::access::{Caller, Capability, Credentials};
 use types::alarm::Severity;
-use types::stat::Family;
+use types::stat::MetricFamily;
 
 use super::Api;
 use super::configure::commit::run_blocking;
@@ -31,20 +32,21 @@ impl Node for Api {
         Handlers::all(node)
     }
 
-    fn header(&self) -> Header {
-        Header {
-            node: self.view.site.node.clone(),
-            router: self.view.site.router.clone(),
+    fn reply_metadata(&self) -> ReplyMetadata {
+        ReplyMetadata {
+            node: self.view.identity.node.clone(),
+            router: self.view.identity.router.clone(),
             unix_ms: self.view.clock.unix_millis(),
         }
     }
 
     fn authenticate(&self, uid: u32, credentials: Credentials) -> ReplyFuture<'_, Caller> {
         Box::pin(async move {
-            let (valid, own_uid) = (self.view.valid(), nix::unistd::geteuid().as_raw());
+            let (valid, own_uid) = (self.view.valid_config(), nix::unistd::geteuid().as_raw());
             let access = &valid.authority().access;
             let by_key = |key| {
-                access::authenticate_local(access, [uid, own_uid], key).map_err(|why| denied(&why))
+                access::authenticate_local(access, [uid, own_uid], key)
+                    .map_err(|why| access_denied_error(&why))
             };
             let (what, admitted) = match credentials {
                 Credentials::None => ("Login".to_owned(), by_key(None)),
@@ -54,7 +56,8 @@ impl Node for Api {
                     let is_known = access.users.iter().any(|it| it.name.as_str() == user);
                     let shown = if is_known { &user } else { "an unknown user" };
                     let what = format!("Login as {shown}");
-                    let ([authenticator, _], source) = (&self.authenticators, Source::Account(uid));
+                    let ([authenticator, _], source) =
+                        (&self.authenticators, LoginSource::Account(uid));
                     let checked = check_password(self, authenticator, source, (user, password));
                     (what, checked.await)
                 }
@@ -79,9 +82,9 @@ impl Node for Api {
         });
     }
 
-    fn relay(&self, node: String, call: Relayed) -> ReplyFuture<'_, RelayedReply> {
+    fn relay(&self, node: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
         Box::pin(async move {
-            let site = &self.view.site;
+            let site = &self.view.identity;
             if site.peer().is_none_or(|peer| peer.name.as_str() != node) {
                 let reason = format!("router {} has no node '{node}'", site.router);
                 return Err(ApiError::Refused { reason });
@@ -102,10 +105,10 @@ impl Node for Api {
     }
 
     fn reports(&self) -> Vec<Report> {
-        crate::plan::management::reports(self.view.valid().authority())
+        crate::plan::management::saved_reports(self.view.valid_config().authority())
     }
 
-    fn stats(&self, family: Family) -> Vec<Stat> {
+    fn stats(&self, family: MetricFamily) -> Vec<Stat> {
         answer_stats(&self.view, family)
     }
 }
@@ -116,7 +119,7 @@ impl Handler<ShowEventsRequest> for Api {
         request: ShowEventsRequest,
         call: &CallContext,
     ) -> Result<EventsReply, ApiError> {
-        let with_audit = call.caller.may(Capability::ConfigRead);
+        let with_audit = call.caller.has_capability(Capability::ConfigRead);
         answer_events(&self.view, &request, with_audit)
     }
 }
@@ -141,28 +144,28 @@ pub(super) fn audit_rate_limited(
 pub(super) async fn check_password(
     ctx: &Api,
     authenticator: &Arc<Mutex<Authenticator>>,
-    source: Source,
+    source: LoginSource,
     (user, password): (String, String),
 ) -> Result<Caller, ApiError> {
     let (owned, mut authenticator) = (ctx.clone(), Arc::clone(authenticator).lock_owned().await);
     run_blocking(move || {
-        let valid = owned.view.valid();
+        let valid = owned.view.valid_config();
         let access = &valid.authority().access;
         let now = owned.view.clock.now();
-        let admitted = authenticator.admit(access, source, (&user, &password), now);
-        if admitted == Err(Denied::Password)
+        let admitted = authenticator.check_password(access, source, (&user, &password), now);
+        if admitted == Err(AuthError::WrongPassword)
             && authenticator.is_locked_out(access, &user, source, now)
         {
             let seconds = access.password_policy.unlock_time.as_secs();
             let what = format!("is locked out for {seconds} s from {source}");
             owned.audit_rate_limited(&user, &what, None);
         }
-        admitted.map_err(|why| denied(&why))
+        admitted.map_err(|why| access_denied_error(&why))
     })
     .await
 }
 
-fn denied(why: &Denied) -> ApiError {
+fn access_denied_error(why: &AuthError) -> ApiError {
     ApiError::Denied {
         reason: why.to_string(),
     }

@@ -7,7 +7,7 @@ use proto::ops::{
     InvitationReply, InviteRequest, RemoveRequest, RemovedReply, ReplaceRequest, RevokeRequest,
     RevokedReply, RotateRequest, RotatedReply,
 };
-use raft::{Invitation, MemberKind, MemberRole, MemberStatus, MembersError, Membership};
+use raft::{IssuedJoinToken, MemberKind, MemberRole, MemberStatus, MembersError, Membership};
 use types::{MAX_TOKEN_TTL, PeerState};
 
 use super::Api;
@@ -31,8 +31,12 @@ impl Handler<InviteRequest> for Api {
                     "{kind:?} is not a member kind: use node or witness"
                 ))
             })?;
-        let invited = membership_with_quorum(self)?.invite(kind, ttl).await;
-        invited.map(invitation_reply).map_err(|it| api_error(&it))
+        let invited = membership_with_quorum(self)?
+            .create_join_token(kind, ttl)
+            .await;
+        invited
+            .map(invitation_reply)
+            .map_err(|it| members_api_error(&it))
     }
 }
 
@@ -45,16 +49,22 @@ impl Handler<ReplaceRequest> for Api {
         let ttl = token_ttl(request.life_s)?;
         let membership = membership_with_quorum(self)?;
         let ReplaceRequest { name, force, .. } = request;
-        let is_another = name != self.view.site.node;
-        if !force && is_another && is_active(&self.view, &name) && self.view.is_reachable(&name) {
+        let is_another = name != self.view.identity.node;
+        if !force
+            && is_another
+            && has_active_role(&self.view, &name)
+            && self.view.is_reachable(&name)
+        {
             let reason = format!(
                 "{name} is the active router, and its machine stops as soon as the token is used: 'tandem request ha \
                      switchover' gives the role to the other node first"
             );
             return Err(ApiError::NeedsForce { reason });
         }
-        let invited = membership.replace(&name, ttl).await;
-        invited.map(invitation_reply).map_err(|it| api_error(&it))
+        let invited = membership.create_replacement_token(&name, ttl).await;
+        invited
+            .map(invitation_reply)
+            .map_err(|it| members_api_error(&it))
     }
 }
 
@@ -64,8 +74,10 @@ impl Handler<RevokeRequest> for Api {
         request: RevokeRequest,
         _: &CallContext,
     ) -> Result<RevokedReply, ApiError> {
-        let revoked = membership_with_quorum(self)?.revoke(&request.ids).await;
-        let revoked = revoked.map_err(|it| api_error(&it))?;
+        let revoked = membership_with_quorum(self)?
+            .revoke_tokens(&request.ids)
+            .await;
+        let revoked = revoked.map_err(|it| members_api_error(&it))?;
         Ok(RevokedReply {
             tokens: token_rows(&self.view, revoked),
             ..RevokedReply::default()
@@ -81,8 +93,8 @@ impl Handler<RemoveRequest> for Api {
     ) -> Result<RemovedReply, ApiError> {
         let membership = membership_with_quorum(self)?;
         let RemoveRequest { name, force } = request;
-        let is_another = name != self.view.site.node;
-        if !force && is_another && is_active(&self.view, &name) {
+        let is_another = name != self.view.identity.node;
+        if !force && is_another && has_active_role(&self.view, &name) {
             let reason = format!(
                 "{name} is the active router: 'tandem request ha switchover' gives the role to the other \
                      node first"
@@ -93,7 +105,7 @@ impl Handler<RemoveRequest> for Api {
             return Err(ApiError::NeedsForce { reason });
         }
         let removed = membership.remove(&name, &call.caller.to_string()).await;
-        let id = removed.map_err(|it| api_error(&it))?;
+        let id = removed.map_err(|it| members_api_error(&it))?;
         Ok(RemovedReply {
             name,
             id: u32::from(id.0),
@@ -104,9 +116,9 @@ impl Handler<RemoveRequest> for Api {
 
 impl Handler<RotateRequest> for Api {
     async fn handle(&self, _: RotateRequest, _: &CallContext) -> Result<RotatedReply, ApiError> {
-        let membership = membership_admin(self)?;
-        let renewed = membership.renew().await;
-        let validity = renewed.map_err(|it| api_error(&it))?;
+        let membership = membership_handle(self)?;
+        let renewed = membership.renew_certificate().await;
+        let validity = renewed.map_err(|it| members_api_error(&it))?;
         Ok(RotatedReply {
             fingerprint: membership.certificate().fingerprint().to_string(),
             valid_until_unix_ms: validity.until * 1_000,
@@ -126,7 +138,7 @@ fn token_ttl(seconds: u64) -> Result<Duration, ApiError> {
     Ok(Duration::from_secs(seconds))
 }
 
-fn membership_admin(ctx: &Api) -> Result<&Membership, ApiError> {
+fn membership_handle(ctx: &Api) -> Result<&Membership, ApiError> {
     ctx.view.cluster.membership.as_ref().ok_or_else(|| {
         refused(
             "this cluster has no certificates (insecure-lab): its members are listed in node.toml",
@@ -134,19 +146,19 @@ fn membership_admin(ctx: &Api) -> Result<&Membership, ApiError> {
     })
 }
 
-/// Like `membership_admin`, but refused without a quorum: the change would stay in the log and take effect unexpectedly
-/// later.
+/// Returns the handle for membership changes. Fails without a quorum, because a change would stay in the log and take
+/// effect unexpectedly later.
 fn membership_with_quorum(ctx: &Api) -> Result<&Membership, ApiError> {
-    let membership = membership_admin(ctx)?;
+    let membership = membership_handle(ctx)?;
     match quorum_error(&ctx.view) {
         Some(reason) => Err(ApiError::Refused { reason }),
         None => Ok(membership),
     }
 }
 
-/// Whether member `name` is active, according to the control state or its heartbeats. The record can lag: a node takes
-/// the role first, and records it again after its cluster generation has stepped down.
-fn is_active(ctx: &NodeView, name: &str) -> bool {
+/// Whether member `name` has the active role, according to the control state or its heartbeats. The control state can
+/// lag, because a node takes the role before it records that.
+fn has_active_role(ctx: &NodeView, name: &str) -> bool {
     let state = ctx.cluster.control.state();
     let Some(record) = state.members().by_name(name) else {
         return false;
@@ -174,7 +186,7 @@ fn stranded_witness_warning(ctx: &NodeView, name: &str) -> Option<String> {
     ))
 }
 
-fn invitation_reply(from: Invitation) -> InvitationReply {
+fn invitation_reply(from: IssuedJoinToken) -> InvitationReply {
     InvitationReply {
         id: from.id,
         token: from.token,
@@ -186,7 +198,7 @@ fn invitation_reply(from: Invitation) -> InvitationReply {
 }
 
 /// Converts a membership error to an API error, with its cause on the same line.
-fn api_error(error: &MembersError) -> ApiError {
+fn members_api_error(error: &MembersError) -> ApiError {
     let reason = match std::error::Error::source(error) {
         Some(cause) => format!("{error}: {cause}"),
         None => error.to_string(),

@@ -12,46 +12,46 @@ use tracing::Instrument as _;
 use types::Instant;
 
 use super::Api;
-use super::configure::applied::await_running;
+use super::configure::applied::await_applied_locally;
 use super::configure::commit::check_config;
-use crate::peer::rpc::{Envelope, Request, encode};
+use crate::peer::rpc::{Envelope, Request, encode_peer_message};
 use crate::records::writer::Archive;
 
 /// Maximum number of peer requests handled concurrently; a relayed request may take 30 s.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
 
-const MAX_BATCH_BYTES: usize = 256 << 10;
+const MAX_METRIC_BATCH_BYTES: usize = 256 << 10;
 
-pub(crate) fn start(api: &Api, node_slot: &NodeSlot, subsystem: &mut Subsystem) {
+pub(crate) fn start_peer_server(api: &Api, node_slot: &NodeSlot, subsystem: &mut Subsystem) {
     if let Some(rpc) = &api.view.cluster.peer_rpc {
-        let server = PeerServer {
+        let server = PeerRpcServer {
             api: api.clone(),
             node_slot: node_slot.clone(),
             requests: rpc.listen(),
-            running: FuturesUnordered::new(),
+            in_progress: FuturesUnordered::new(),
         };
         subsystem.spawn_actor("peer server", api.view.clock, server);
     }
 }
 
-struct PeerServer {
+struct PeerRpcServer {
     api: Api,
     node_slot: NodeSlot,
     requests: Mailbox<PeerRequest>,
-    /// The requests in progress, which advance while the actor waits for the next one.
-    running: FuturesUnordered<BoxFuture<'static, ()>>,
+    /// The peer requests being handled, which are polled while the actor waits for the next one.
+    in_progress: FuturesUnordered<BoxFuture<'static, ()>>,
 }
 
-impl Actor for PeerServer {
+impl Actor for PeerRpcServer {
     type Message = PeerRequest;
 
     async fn receive(&mut self) -> Option<PeerRequest> {
         loop {
-            let has_room = self.running.len() < MAX_CONCURRENT_REQUESTS;
+            let has_room = self.in_progress.len() < MAX_CONCURRENT_REQUESTS;
             // Cancel safe: the requests in progress stay in `self`.
             tokio::select! {
                 request = self.requests.next(), if has_room => return request,
-                Some(()) = self.running.next() => {}
+                Some(()) = self.in_progress.next() => {}
             }
         }
     }
@@ -60,51 +60,62 @@ impl Actor for PeerServer {
         if let Event::Message(call) = event
             && let Ok(Envelope(request)) = Envelope::<Request>::decode(&call.payload)
         {
-            let span = call.trace.child(|| request.span("server"));
+            let span = call.trace.create_child_span(|| request.span("server"));
             let (api, node_slot) = (self.api.clone(), self.node_slot.clone());
             let answer = async move {
                 if let Some(bytes) = handle_request(&api, request, &node_slot).await {
                     let _peer_is_gone = call.reply.send(bytes.into());
                 }
             };
-            self.running.push(answer.instrument(span).boxed());
+            self.in_progress.push(answer.instrument(span).boxed());
         }
     }
 }
 
 async fn handle_request(ctx: &Api, request: Request, node_slot: &NodeSlot) -> Option<Vec<u8>> {
     match request {
-        Request::Relay(call) => encode(call.execute(node_slot).await),
-        Request::Sessions(about) => encode(bytes::Bytes::from(
-            ctx.view.web.deliver(about.into()).await?,
+        Request::Relay(call) => encode_peer_message(call.execute(node_slot).await),
+        Request::Sessions(about) => encode_peer_message(bytes::Bytes::from(
+            ctx.view.web.handle_peer_message(about.into()).await?,
         )),
         Request::ValidateConfig(text) => {
             let owned = ctx.clone();
             let checked =
                 tokio::task::spawn_blocking(move || check_config(&owned.view, &text).err()).await;
-            encode(checked.ok()?.map(|objection| objection.to_string()))
+            encode_peer_message(checked.ok()?.map(|objection| objection.to_string()))
         }
-        Request::Leases(update) => encode(ctx.view.dhcp.receive(&update).await),
-        Request::AddressSetIndex(digest) => encode(ctx.view.address_sets.index(digest)),
+        Request::Leases(update) => encode_peer_message(ctx.view.dhcp.receive_update(&update).await),
+        Request::AddressSetIndex(digest) => {
+            encode_peer_message(ctx.view.address_sets.serve_index(digest))
+        }
         Request::AddressSetRanges { checksum, first } => {
-            encode(ctx.view.address_sets.chunk(checksum, first))
+            encode_peer_message(ctx.view.address_sets.serve_range_chunk(checksum, first))
         }
-        Request::Applied(revision) => encode(await_running(&ctx.view, revision).await),
+        Request::Applied(revision) => {
+            encode_peer_message(await_applied_locally(&ctx.view, revision).await)
+        }
         Request::Multicast(snapshot) => {
-            ctx.view.multicast.install(snapshot);
-            encode(())
+            ctx.view.multicast.install_peer_snapshot(snapshot);
+            encode_peer_message(())
         }
         Request::DeleteSessions(ids) => {
-            let result = ctx.view.data_plane.flows().delete(&ids).await.ok()?;
-            encode((result.deleted, result.replicas))
+            let result = ctx
+                .view
+                .data_plane
+                .flows()
+                .delete_sessions(&ids)
+                .await
+                .ok()?;
+            encode_peer_message((result.deleted, result.replicas))
         }
-        Request::Journal(known) => encode(ctx.records.answer_peer(known)),
+        Request::Journal(known) => encode_peer_message(ctx.records.entries_for_peer(known)),
         Request::Reserved => None,
         Request::Metrics(wanted) => {
-            let node = ctx.view.site.node.clone();
-            let export =
-                move |it: &mut Archive| it.store(&node).export_batch(wanted, MAX_BATCH_BYTES);
-            encode(ctx.records.archive(export).await.ok()?)
+            let node = ctx.view.identity.node.clone();
+            let export = move |it: &mut Archive| {
+                it.store(&node).export_batch(wanted, MAX_METRIC_BATCH_BYTES)
+            };
+            encode_peer_message(ctx.records.with_archive(export).await.ok()?)
         }
     }
 }

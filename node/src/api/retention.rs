@@ -4,14 +4,14 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use metrics::{Function, History, Point};
+use metrics::{AggregateFunction, History, Point};
 use ops::{ApiError, CallContext, Handler, HistoryQuery};
 use proto::ops::{
     Gap, KeptMetric, QueryStatsRequest, RetentionReply, RetentionTier, SeriesHistory,
     ShowRetentionRequest, StatPoint, StatsHistoryReply,
 };
 use types::retention::{MAX_SERIES, Tier};
-use types::stat::{Kind, Metric};
+use types::stat::{Metric, MetricKind};
 
 use super::Api;
 use crate::process::format::{millis, refused};
@@ -23,8 +23,8 @@ const MAX_POINTS_PER_QUERY: usize = 1_000_000;
 /// A metric history query, with its time range and retention tier resolved from the configuration.
 struct HistorySearch {
     query: HistoryQuery,
-    function: Option<Function>,
-    time: Range<u64>,
+    function: Option<AggregateFunction>,
+    time_range_unix_s: Range<u64>,
     tier: Tier,
     /// The sampling interval, in seconds.
     sample_interval_s: u64,
@@ -37,10 +37,14 @@ impl Handler<QueryStatsRequest> for Api {
         _: &CallContext,
     ) -> Result<StatsHistoryReply, ApiError> {
         let query = HistoryQuery::try_from(request).map_err(ApiError::invalid)?;
-        let function = query.function.as_deref().map(str::parse).transpose();
+        let function = query
+            .aggregate_function
+            .as_deref()
+            .map(str::parse)
+            .transpose();
         let function = function.map_err(ApiError::refused)?;
-        let tiers = self.view.tiers();
-        let covering = tiers.iter().find(|tier| tier.duration >= query.since);
+        let tiers = self.view.retention_tiers();
+        let covering = tiers.iter().find(|tier| tier.duration >= query.span);
         let covering = covering.or(tiers.last());
         let (Some(finest), Some(covering)) = (tiers.first(), covering) else {
             return Err(refused(
@@ -48,24 +52,27 @@ impl Handler<QueryStatsRequest> for Api {
             ));
         };
         let now = self.view.clock.unix_millis() / 1_000;
-        let time = now.saturating_sub(query.since.as_secs())..now;
-        let table = query.selection.family.table();
+        let time_range_unix_s = now.saturating_sub(query.span.as_secs())..now;
+        let table = query.selection.family.info();
         let reply = StatsHistoryReply {
             title: table.title.to_owned(),
             labels: table.labels.iter().map(ToString::to_string).collect(),
             tier: covering.tier.as_str().to_owned(),
-            from_unix_ms: time.start * 1_000,
-            function: query.function.clone(),
+            from_unix_ms: time_range_unix_s.start * 1_000,
+            function: query.aggregate_function.clone(),
             ..StatsHistoryReply::default()
         };
         let search = HistorySearch {
             query,
             function,
-            time,
+            time_range_unix_s,
             tier: covering.tier,
             sample_interval_s: finest.interval.as_secs(),
         };
-        let series = self.records.archive(move |it| search.run(it)).await??;
+        let series = self
+            .records
+            .with_archive(move |it| search.run(it))
+            .await??;
         Ok(StatsHistoryReply { series, ..reply })
     }
 }
@@ -76,7 +83,7 @@ impl Handler<ShowRetentionRequest> for Api {
         _: ShowRetentionRequest,
         _: &CallContext,
     ) -> Result<RetentionReply, ApiError> {
-        let enabled = self.view.tiers();
+        let enabled = self.view.retention_tiers();
         let usage = move |archive: &mut Archive| {
             let each = Tier::ALL
                 .into_iter()
@@ -90,13 +97,13 @@ impl Handler<ShowRetentionRequest> for Api {
                     duration_ms: kept.map(|it| millis(it.duration)),
                     series: usage.series.try_into().unwrap_or(u64::MAX),
                     disk_bytes: usage.bytes,
-                    since_unix_ms: usage.since.map(unix_ms),
+                    since_unix_ms: usage.oldest_unix_s.map(seconds_to_millis),
                 }
             });
             rows.collect()
         };
-        let valid = self.view.valid();
-        let router = valid.router(&self.view.site.router);
+        let valid = self.view.valid_config();
+        let router = valid.router(&self.view.identity.router);
         let profiles = router.into_iter().flat_map(|it| &it.monitoring.profiles);
         let kept = profiles.flat_map(|profile| {
             let metrics = profile.metrics.iter();
@@ -104,12 +111,15 @@ impl Handler<ShowRetentionRequest> for Api {
                 profile: profile.name.to_string(),
                 retention: profile.retention.as_str().to_owned(),
                 metric: metric.id(),
-                description: description.as_deref().unwrap_or(metric.row.help).to_owned(),
+                description: description
+                    .as_deref()
+                    .unwrap_or(metric.info.help)
+                    .to_owned(),
             })
         });
         Ok(RetentionReply {
             kept: kept.collect(),
-            tiers: self.records.archive(usage).await?,
+            tiers: self.records.with_archive(usage).await?,
             series_budget: MAX_SERIES.try_into().unwrap_or(u64::MAX),
             ..RetentionReply::default()
         })
@@ -133,7 +143,7 @@ impl HistorySearch {
                 else {
                     continue;
                 };
-                let history = store.history(series, self.time.clone(), self.tier);
+                let history = store.history(series, self.time_range_unix_s.clone(), self.tier);
                 read += history.0.len();
                 if read > MAX_POINTS_PER_QUERY {
                     return Err(refused(
@@ -157,25 +167,25 @@ impl HistorySearch {
             time: history.0.first()?.time.start..history.0.last()?.time.end,
             bucket: history.merged()?,
         };
-        let is_counter = metric.row.kind == Kind::Counter;
-        let points = (self.query.points > 0)
-            .then(|| history.downsampled(self.time.clone(), self.query.points));
+        let is_counter = metric.info.kind == MetricKind::Counter;
+        let points = (self.query.max_points > 0)
+            .then(|| history.downsampled(self.time_range_unix_s.clone(), self.query.max_points));
         let gap = |gap: Range<u64>| Gap {
-            from_unix_ms: unix_ms(gap.start),
-            to_unix_ms: unix_ms(gap.end),
+            from_unix_ms: seconds_to_millis(gap.start),
+            to_unix_ms: seconds_to_millis(gap.end),
         };
         // A gauge has no rate.
         let function = self
             .function
-            .filter(|it| is_counter || *it != Function::Rate);
+            .filter(|it| is_counter || *it != AggregateFunction::Rate);
         let points = points.unwrap_or_default().0;
         // Allow 3 s extra, because the peer's newest sample may still be in transit.
-        let gaps = history.gaps(self.time.clone(), self.sample_interval_s + 3);
+        let gaps = history.gaps(self.time_range_unix_s.clone(), self.sample_interval_s + 3);
         Some(SeriesHistory {
             metric: metric.display_name(),
-            unit: format!("{}{}", metric.row.unit, if is_counter { "/s" } else { "" }),
+            unit: format!("{}{}", metric.info.unit, if is_counter { "/s" } else { "" }),
             whole: Some(self.to_stat_point(&whole)),
-            value: function.and_then(|it| history.apply(it)),
+            value: function.and_then(|it| history.aggregate(it)),
             points: points.iter().map(|it| self.to_stat_point(it)).collect(),
             gaps: gaps.into_iter().map(gap).collect(),
             ..SeriesHistory::default()
@@ -184,8 +194,8 @@ impl HistorySearch {
 
     fn to_stat_point(&self, Point { time, bucket }: &Point) -> StatPoint {
         StatPoint {
-            from_unix_ms: unix_ms(time.start),
-            to_unix_ms: unix_ms(time.end),
+            from_unix_ms: seconds_to_millis(time.start),
+            to_unix_ms: seconds_to_millis(time.end),
             min: bucket.min,
             max: bucket.max,
             sum: bucket.sum,
@@ -196,6 +206,6 @@ impl HistorySearch {
     }
 }
 
-fn unix_ms(seconds: u64) -> u64 {
+fn seconds_to_millis(seconds: u64) -> u64 {
     millis(Duration::from_secs(seconds))
 }

@@ -6,7 +6,7 @@ use crate::process::site::NodeIdentity;
 
 /// Returns a closure that explains why the node has no configuration yet and what the operator can do. Each call reads
 /// the current state.
-pub(crate) fn startup_message_fn(
+pub(crate) fn startup_status_provider(
     site: NodeIdentity,
     control: Control,
 ) -> impl Fn() -> String + Send + Sync + 'static {
@@ -14,7 +14,7 @@ pub(crate) fn startup_message_fn(
         if control.state().config().is_some() {
             return format!("node {} is starting: try again in a moment", site.node);
         }
-        let why = match (control.wait_reason(), control.status().health) {
+        let why = match (control.join_wait_reason(), control.status().health) {
             (_, Health::Stopped(reason)) => reason,
             (Some(awaits), _) => awaits,
             (None, Health::Ok) => "none has been committed. Set 'configuration' in node.toml to a configuration file, and restart the \

@@ -4,18 +4,18 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use access::Realm;
+use access::BearerAuth;
 use alarms::JournalView;
 use config::Valid;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use ops::web::{CompletedCall, Settings, WebPort};
+use ops::web::{CompletedCall, WebPort, WebSettings};
 use ops::{ApiError, Node as _, ReplyFuture};
 use raft::{GroupStatus, Health, MemberRole, MemberStatus};
 use recovery::{Cursor, Entry, PeerLiveness, RecoveryAttempt};
 use types::access::AuthenticatedClient;
 use types::{Instant, NodeId, SwitchoverReason};
-use vrrp::Cause;
+use vrrp::TransitionCause;
 
 use super::Api;
 use super::event_stream::stream_entries;
@@ -24,7 +24,7 @@ use crate::peer::rpc::Request;
 use crate::process::format::refused;
 use crate::records::{AUDIT_LOGIN, AUDIT_RECOVER_SESSION, RateClass};
 use crate::telemetry::collect::all_measures;
-use crate::telemetry::spans::{time_call, trace_recovery};
+use crate::telemetry::spans::{record_call_duration, trace_recovery};
 use crate::telemetry::{metric_values, otel_resource};
 
 /// How long a login token is valid.
@@ -35,40 +35,42 @@ const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
 const MAX_HEARTBEAT_SKEW: Duration = Duration::from_millis(150);
 /// Timeout for the peer's reply to a WebSocket session replication message. Sessions stop waiting for the peer much
 /// sooner; this only determines when the next message is tried.
-const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+const SESSION_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl WebPort for Api {
-    fn settings(&self) -> Option<Settings> {
+    fn settings(&self) -> Option<WebSettings> {
         self.view.api_settings()
     }
 
     fn settings_changes(&self) -> BoxStream<'static, ()> {
-        let inputs = crate::process::inputs::Inputs::default()
-            .with(self.view.running.clone())
+        let inputs = crate::process::inputs::WatchedInputs::default()
+            .with(self.view.running_config.clone())
             .with(self.view.local_services.clone())
-            .with(self.view.cluster.control.members());
-        let next = async |mut inputs: crate::process::inputs::Inputs| {
+            .with(self.view.cluster.control.watch_members());
+        let next = async |mut inputs: crate::process::inputs::WatchedInputs| {
             inputs.changed().await;
             Some(((), inputs))
         };
         futures::stream::unfold(inputs, next).boxed()
     }
 
-    fn bearer(&self, secret: &str) -> Option<AuthenticatedClient> {
-        realm(self, &self.view.valid()).bearer(secret, self.view.clock.unix_millis() / 1_000)
+    fn authenticate_bearer(&self, secret: &str) -> Option<AuthenticatedClient> {
+        authentication_realm(self, &self.view.valid_config())
+            .authenticate(secret, self.view.clock.unix_millis() / 1_000)
     }
 
-    fn holder(&self, id: &str) -> Option<AuthenticatedClient> {
-        realm(self, &self.view.valid()).client_by_id(id, self.view.clock.unix_millis() / 1_000)
+    fn client_by_id(&self, id: &str) -> Option<AuthenticatedClient> {
+        authentication_realm(self, &self.view.valid_config())
+            .client_by_id(id, self.view.clock.unix_millis() / 1_000)
     }
 
     fn login(&self, user: String, password: String, from: IpAddr) -> ReplyFuture<'_, String> {
         Box::pin(async move {
             // Use one configuration snapshot, so that the token is signed with the verified password even if a commit
             // changes it meanwhile.
-            let (valid, started_at) = (self.view.valid(), self.view.clock.now());
+            let (valid, started_at) = (self.view.valid_config(), self.view.clock.now());
             let [_, authenticator] = &self.authenticators;
-            let source = access::Source::Address(from);
+            let source = access::LoginSource::Address(from);
             if let Err(denied) =
                 check_password(self, authenticator, source, (user.clone(), password)).await
             {
@@ -86,19 +88,22 @@ impl WebPort for Api {
             }
             let until = self.view.clock.unix_millis() / 1_000 + LOGIN_TTL.as_secs();
             self.audit_rate_limited(&format!("{user} from {from}"), AUDIT_LOGIN, None);
-            let token = identity::random()
-                .and_then(|nonce| realm(self, &valid).login(&user, until, &nonce));
+            let token = identity::random_bytes().and_then(|nonce| {
+                authentication_realm(self, &valid).issue_login_token(&user, until, &nonce)
+            });
             token.ok_or_else(|| refused("cannot generate a token: try again"))
         })
     }
 
-    /// The peer counts as dead only if no HA link receives its heartbeats and this node leads a Raft quorum without it.
-    fn peer(&self) -> PeerLiveness {
-        let Some(peer) = self.view.site.peer() else {
+    /// The peer's liveness. It counts as dead only if no HA link receives its heartbeats and this node leads a Raft
+    /// quorum without it.
+    fn peer_liveness(&self) -> PeerLiveness {
+        let Some(peer) = self.view.identity.peer() else {
             return PeerLiveness::Unreachable;
         };
         let is_silent = !self.view.roles.is_peer_reachable();
-        let does_without = |group: GroupStatus| leads_without(&group, self.view.site.id, peer.id);
+        let does_without =
+            |group: GroupStatus| leads_without_peer(&group, self.view.identity.id, peer.id);
         if is_silent
             && (does_without(self.view.cluster.state.status())
                 || does_without(self.view.cluster.control.status()))
@@ -117,28 +122,33 @@ impl WebPort for Api {
         let statuses = self.view.roles.statuses();
         let ordered = statuses.iter().filter(|it| {
             matches!(
-                it.last_departure,
-                Some(Cause::Release(
+                it.last_step_down_cause,
+                Some(TransitionCause::Release(
                     SwitchoverReason::Order | SwitchoverReason::Maintenance
                 ))
             )
         });
-        let last = ordered.filter_map(|it| Some(it.last_handover?.at)).max();
+        let last = ordered
+            .filter_map(|it| Some(it.last_handover?.completed_at))
+            .max();
         last.filter(|_| !self.view.roles.is_active())
     }
 
     fn send_to_peer(&self, message: Vec<u8>) -> ReplyFuture<'_, Vec<u8>> {
         Box::pin(async move {
             let request = Request::Sessions(message.into());
-            let answer = self.peer.call::<bytes::Bytes>(request, PEER_TIMEOUT).await;
-            let part = "other node's API";
+            let answer = self
+                .peer
+                .call::<bytes::Bytes>(request, SESSION_SYNC_TIMEOUT)
+                .await;
+            let subsystem = "other node's API";
             answer
                 .map(Vec::from)
-                .map_err(|_| ApiError::NotRunning { part })
+                .map_err(|_| ApiError::NotRunning { subsystem })
         })
     }
 
-    fn log(&self) -> BoxStream<'static, Vec<Entry>> {
+    fn event_log(&self) -> BoxStream<'static, Vec<Entry>> {
         let start = (self.clone(), Cursor::default(), Arc::default());
         let next = async |(mut owned, mut cursor, seen): (Self, Cursor, Arc<JournalView>)| {
             let snapshot = &mut owned.view.records.snapshot;
@@ -151,7 +161,7 @@ impl WebPort for Api {
         futures::stream::unfold(start, next).boxed()
     }
 
-    fn exposition(&self) -> String {
+    fn prometheus_text(&self) -> String {
         telemetry::exposition(
             &otel_resource(&self.view),
             &metric_values(&self.view),
@@ -160,7 +170,7 @@ impl WebPort for Api {
     }
 
     fn record_call(&self, call: CompletedCall<'_>) {
-        time_call(&self.telemetry, call);
+        record_call_duration(&self.telemetry, call);
     }
 
     fn record_recovery(&self, attempt: &RecoveryAttempt) {
@@ -180,9 +190,9 @@ impl WebPort for Api {
     }
 }
 
-/// Whether `own` leads `group` with a quorum that does not include `peer`. A leader notices a lost quorum late, so a
-/// third voter must have replied after the last reply from `peer`.
-fn leads_without(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
+/// Whether node `own` leads the Raft `group` with a quorum that excludes `peer`. A leader notices a lost quorum late,
+/// so a third voter must have replied more recently than `peer`.
+fn leads_without_peer(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
     let silence = |it: &MemberStatus| {
         let ages = [it.last_seen_ago, it.acknowledged_ago];
         ages.into_iter().flatten().min()
@@ -196,9 +206,9 @@ fn leads_without(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
     group.health == Health::Ok && group.leader == Some(own) && is_backed
 }
 
-fn realm<'a>(ctx: &Api, valid: &'a Valid) -> Realm<'a> {
-    Realm {
+fn authentication_realm<'a>(ctx: &Api, valid: &'a Valid) -> BearerAuth<'a> {
+    BearerAuth {
         access: &valid.authority().access,
-        secret: ctx.pair_key.derive("logins"),
+        signing_secret: ctx.pair_key.derive_secret("logins"),
     }
 }

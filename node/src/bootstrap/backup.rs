@@ -8,29 +8,29 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, FromArgMatches as _, Subcommand as _};
 use config::bootstrap::{Bootstrap, Security};
 use identity::backup;
-use identity::backup::Files;
+use identity::backup::BackupFiles;
 use runtime::files;
-use runtime::files::Readers;
+use runtime::files::ReadAccess;
 use serde_json::{Value, json};
 
 use super::node_toml::read_bootstrap;
-use super::{CommandOutput, report};
+use super::{CommandOutput, print_command_result};
 use crate::configuration::running::copy;
-use crate::process::client::client_runtime;
+use crate::process::client::block_on_client;
 
-// Names inside a backup.
-pub(super) const NODE_TOML: &str = "node.toml";
-pub(super) const CONFIGURATION: &str = "restored.conf";
-pub(super) const CA: &str = "ca.pem";
-pub(super) const CA_KEY: &str = "ca-key.pem";
-pub(super) const CERTIFICATE: &str = "member.pem";
+// The names of the files inside a backup.
+pub(super) const NODE_TOML_FILE: &str = "node.toml";
+pub(super) const CONFIGURATION_FILE: &str = "restored.conf";
+pub(super) const CA_CERTIFICATE_FILE: &str = "ca.pem";
+pub(super) const CA_KEY_FILE: &str = "ca-key.pem";
+pub(super) const MEMBER_CERTIFICATE_FILE: &str = "member.pem";
 /// Name of the member's private key file. A backup has it only if the key is not in the certificate's file.
-pub(super) const KEY: &str = "member-key.pem";
-pub(super) const HEARTBEAT_KEY: &str = "heartbeat.key";
+pub(super) const MEMBER_KEY_FILE: &str = "member-key.pem";
+pub(super) const HEARTBEAT_KEY_FILE: &str = "heartbeat.key";
 
-/// How often to read the node's on-disk copy of the configuration, which lags a commit briefly.
-const COPY_ATTEMPTS: u32 = 10;
-const COPY_RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// How many times a backup reads the node's configuration file, which briefly lags behind a commit.
+const CONFIG_READ_ATTEMPTS: u32 = 10;
+const CONFIG_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The arguments of `tandem backup`.
 #[derive(Debug, Args)]
@@ -46,10 +46,10 @@ pub(crate) struct BackupArgs {
 }
 
 pub(crate) fn run(args: &BackupArgs) -> ExitCode {
-    report(client_runtime(save(args)), args.json)
+    print_command_result(block_on_client(save_backup(args)), args.json)
 }
 
-async fn save(args: &BackupArgs) -> Result<CommandOutput> {
+async fn save_backup(args: &BackupArgs) -> Result<CommandOutput> {
     let bootstrap = read_bootstrap(&args.config)?;
     ensure!(
         !bootstrap.is_witness(),
@@ -59,15 +59,15 @@ async fn save(args: &BackupArgs) -> Result<CommandOutput> {
     let metadata = args.file.metadata().ok();
     let is_empty = metadata.is_none_or(|it| it.is_file() && it.len() == 0);
     ensure!(
-        is_empty || read(&args.file).is_ok(),
+        is_empty || read_backup(&args.file).is_ok(),
         "{file} exists and is not a valid backup; choose another name"
     );
 
     let (configuration, revision) = running_configuration(&bootstrap).await?;
     let mut content = read_key_files(&bootstrap)?;
-    content.insert(NODE_TOML.to_owned(), files::read(&args.config)?);
-    content.insert(CONFIGURATION.to_owned(), configuration);
-    files::replace(&args.file, &backup::encode(&content), Readers::Owner)
+    content.insert(NODE_TOML_FILE.to_owned(), files::read(&args.config)?);
+    content.insert(CONFIGURATION_FILE.to_owned(), configuration);
+    files::replace(&args.file, &backup::encode(&content), ReadAccess::Owner)
         .map_err(|error| error.source)
         .with_context(|| format!("cannot write {file}"))?;
 
@@ -80,14 +80,14 @@ async fn save(args: &BackupArgs) -> Result<CommandOutput> {
             "Saved cluster {} with {which} in {file}.\nThe file holds private keys. Keep it off this machine, and protect it like a password.\n",
             bootstrap.cluster
         ),
-        object: json!({ "cluster": bootstrap.cluster.as_str(), "file": file.to_string(), "revision": revision }),
+        json: json!({ "cluster": bootstrap.cluster.as_str(), "file": file.to_string(), "revision": revision }),
     })
 }
 
 /// Reads and verifies a backup.
-pub(super) fn read(file: &Path) -> Result<Files> {
+pub(super) fn read_backup(file: &Path) -> Result<BackupFiles> {
     let context = || format!("cannot use {}", file.display());
-    backup::decode(&cli::read_regular_file(file, backup::MAX_BYTES).with_context(context)?)
+    backup::decode(&cli::read_regular_file(file, backup::MAX_BACKUP_BYTES).with_context(context)?)
         .with_context(context)
 }
 
@@ -98,8 +98,8 @@ pub(super) fn is_api_certificate(name: &str) -> bool {
     })
 }
 
-fn read_key_files(bootstrap: &Bootstrap) -> Result<Files> {
-    let mut content = Files::new();
+fn read_key_files(bootstrap: &Bootstrap) -> Result<BackupFiles> {
+    let mut content = BackupFiles::new();
     if let Security::Tls {
         ca,
         certificate,
@@ -109,11 +109,11 @@ fn read_key_files(bootstrap: &Bootstrap) -> Result<Files> {
     } = &bootstrap.security
     {
         for (name, path) in [
-            (CA, Some(ca)),
-            (CA_KEY, authority_key.as_ref()),
-            (CERTIFICATE, Some(certificate)),
-            (KEY, (key != certificate).then_some(key)),
-            (HEARTBEAT_KEY, heartbeat_key_file.as_ref()),
+            (CA_CERTIFICATE_FILE, Some(ca)),
+            (CA_KEY_FILE, authority_key.as_ref()),
+            (MEMBER_CERTIFICATE_FILE, Some(certificate)),
+            (MEMBER_KEY_FILE, (key != certificate).then_some(key)),
+            (HEARTBEAT_KEY_FILE, heartbeat_key_file.as_ref()),
         ] {
             if let Some(path) = path {
                 content.insert(name.to_owned(), files::read(path)?);
@@ -130,11 +130,12 @@ fn read_key_files(bootstrap: &Bootstrap) -> Result<Files> {
     Ok(content)
 }
 
-/// The node's copy of its configuration, and its revision if the node confirms that the copy is current.
+/// Reads the configuration that the node has saved on disk. Also returns its revision, if the node confirms that it is
+/// the running one.
 async fn running_configuration(bootstrap: &Bootstrap) -> Result<(String, Option<u64>)> {
-    let path = bootstrap.data_directory.join(copy::FILE_NAME);
+    let path = bootstrap.data_directory.join(copy::RUNNING_CONFIG_FILE);
     let file = path.display();
-    for _ in 0..COPY_ATTEMPTS {
+    for _ in 0..CONFIG_READ_ATTEMPTS {
         let shown = show_config(&bootstrap.api_socket).await;
         let text = cli::read_regular_file(&path, types::MAX_CONFIGURATION_BYTES)
             .with_context(|| format!("cannot read {file}, which the node writes when it runs"))?;
@@ -143,7 +144,7 @@ async fn running_configuration(bootstrap: &Bootstrap) -> Result<(String, Option<
             Some((shown, revision)) if shown == config::secrets::hide(&text) => {
                 return Ok((text, Some(revision)));
             }
-            Some(_) => tokio::time::sleep(COPY_RETRY_INTERVAL).await,
+            Some(_) => tokio::time::sleep(CONFIG_RETRY_INTERVAL).await,
         }
     }
     bail!(

@@ -13,13 +13,13 @@ use types::Instant;
 use wire::PairKey;
 
 /// Delay before rereading a key file that could not be read.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const RELOAD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Size limit of the key file: 64 hexadecimal digits plus generous space for whitespace.
 const MAX_KEY_FILE_BYTES: usize = 4 << 10;
 
 /// Loads the heartbeat key from the file named in node.toml, if there is one.
 pub(crate) fn load(bootstrap: &Bootstrap) -> anyhow::Result<Option<[u8; 32]>> {
-    key_path(bootstrap).map(read).transpose()
+    key_path(bootstrap).map(read_key_file).transpose()
 }
 
 /// Reloads the heartbeat key whenever this node generates a new one for a joining node.
@@ -59,9 +59,9 @@ impl Actor for KeyReloader {
             return;
         }
         self.retry_at = None;
-        match read(&self.path) {
+        match read_key_file(&self.path) {
             Ok(next) => {
-                self.key.renew(next);
+                self.key.rotate(next);
                 tracing::info!("heartbeat key replaced for a joining node");
             }
             Err(error) => {
@@ -70,7 +70,7 @@ impl Actor for KeyReloader {
                     error,
                     "cannot load the new heartbeat key; the joining node's heartbeats are rejected"
                 );
-                self.retry_at = Some(now + RETRY_INTERVAL);
+                self.retry_at = Some(now + RELOAD_RETRY_INTERVAL);
             }
         }
     }
@@ -85,10 +85,10 @@ fn key_path(bootstrap: &Bootstrap) -> Option<&Path> {
     }
 }
 
-fn read(path: &Path) -> anyhow::Result<[u8; 32]> {
+fn read_key_file(path: &Path) -> anyhow::Result<[u8; 32]> {
     let text = read_regular_file(path, MAX_KEY_FILE_BYTES)
         .with_context(|| format!("cannot read the heartbeat key {}", path.display()))?;
-    parse(&text).with_context(|| {
+    parse_hex_key(&text).with_context(|| {
         format!(
             "{} is not 64 hexadecimal digits; make one with 'openssl rand -hex 32' and copy it to \
              both nodes",
@@ -98,7 +98,7 @@ fn read(path: &Path) -> anyhow::Result<[u8; 32]> {
 }
 
 /// Parses a key of 64 hexadecimal digits, ignoring surrounding whitespace.
-pub(crate) fn parse(text: &str) -> Option<[u8; 32]> {
+pub(crate) fn parse_hex_key(text: &str) -> Option<[u8; 32]> {
     let text = text.trim();
     if text.len() != 64 || !text.is_ascii() {
         return None;
@@ -116,9 +116,12 @@ mod tests {
 
     #[test]
     fn a_heartbeat_key_is_exactly_64_hexadecimal_digits() {
-        assert_eq!(parse(&format!("{}\n", "0f".repeat(32))), Some([15; 32]));
-        assert_eq!(parse(&"0f".repeat(31)), None);
-        assert_eq!(parse(&"zz".repeat(32)), None);
-        assert_eq!(parse(""), None);
+        assert_eq!(
+            parse_hex_key(&format!("{}\n", "0f".repeat(32))),
+            Some([15; 32])
+        );
+        assert_eq!(parse_hex_key(&"0f".repeat(31)), None);
+        assert_eq!(parse_hex_key(&"zz".repeat(32)), None);
+        assert_eq!(parse_hex_key(""), None);
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use cli::{InitArgs, configuration_text};
-use identity::{Authority, Label, MemberKey, Subject};
+use identity::{Authority, DnsLabel, MemberKey, Subject};
 use raft::{Member, TimerSettings};
 use runtime::Clock;
 use runtime::files;
@@ -14,24 +14,24 @@ use types::{MemberKind, MembershipVersion, NodeId};
 use super::node_toml::NodeToml;
 use super::{CommandOutput, MemberPaths, check_addresses, setup_warnings};
 use crate::plan;
-use crate::review::{problem_lines, review};
+use crate::review::{problem_lines, review_config};
 
 const FIRST_MEMBER_ID: NodeId = NodeId(1);
 
 pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
     let machine = &args.machine;
     let now = Clock::start().unix_millis() / 1_000;
-    let subject = subject(args)?;
+    let subject = certificate_subject(args)?;
     check_addresses(machine)?;
     let (configuration, warnings) = checked_configuration(args)?;
     let paths = MemberPaths::for_init(machine)?;
     let text = NodeToml {
         cluster: subject.cluster.as_str(),
         router: &args.router,
-        member: &args.node,
+        member_name: &args.node,
         kind: MemberKind::Node,
         data_directory: &paths.data_directory,
-        configuration: Some(&configuration),
+        initial_configuration: Some(&configuration),
         ha_links: &machine.ha_links,
         members: &[Member {
             id: FIRST_MEMBER_ID,
@@ -45,7 +45,7 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
     .render_checked()?;
     let authority = Authority::generate(subject.cluster.clone(), now)?;
     let valid_until = write_keys(&paths, &authority, &subject, now)?;
-    files::create(&paths.node_toml, &text, files::Readers::Everybody)?;
+    files::create(&paths.node_toml, &text, files::ReadAccess::Everybody)?;
     let fingerprint = authority.certificate().fingerprint().to_string();
     let file = paths.node_toml.display().to_string();
     let warning_lines: String = warnings.iter().flat_map(|it| [it, "\n"]).collect();
@@ -59,7 +59,7 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
             paths.identity_dir.display(),
             setup_warnings(machine),
         ),
-        object: json!({
+        json: json!({
             "cluster": subject.cluster.as_str(),
             "node": subject.member.as_str(),
             "id": FIRST_MEMBER_ID.0,
@@ -81,14 +81,14 @@ fn write_keys(
     let key = MemberKey::generate()?;
     let certificate = authority.sign(
         (&subject.member, MemberKind::Node),
-        &key.request(subject)?,
+        &key.certificate_request(subject)?,
         now,
-        Authority::MEMBER_LIFETIME,
+        Authority::MEMBER_LIFETIME_SECS,
     )?;
     paths.write_public("ca.pem", &authority.certificate().to_pem())?;
     paths.write_secret("ca-key.pem", &authority.key_pem())?;
     paths.write_secret("member.pem", &(certificate.to_pem() + &key.to_pem()))?;
-    paths.write_secret("heartbeat.key", &heartbeat_key()?)?;
+    paths.write_secret("heartbeat.key", &new_heartbeat_key()?)?;
     Ok(certificate.validity().until)
 }
 
@@ -109,7 +109,7 @@ fn checked_configuration(args: &InitArgs) -> anyhow::Result<(PathBuf, Vec<String
             path.display()
         )
     })?;
-    let problems = review(None, &valid, Some(&args.router)).problems;
+    let problems = review_config(None, &valid, Some(&args.router)).problems;
     if problems.iter().any(config::Problem::is_error) {
         return Err(invalid(problems));
     }
@@ -118,15 +118,15 @@ fn checked_configuration(args: &InitArgs) -> anyhow::Result<(PathBuf, Vec<String
 
 /// Builds the certificate subject. Six random hexadecimal digits are appended to the cluster name, to distinguish
 /// clusters of the same name.
-fn subject(args: &InitArgs) -> anyhow::Result<Subject> {
+fn certificate_subject(args: &InitArgs) -> anyhow::Result<Subject> {
     let [a, b, c] =
-        identity::random().context("cannot read the system's random number generator")?;
+        identity::random_bytes().context("cannot read the system's random number generator")?;
     Ok(Subject {
-        cluster: Label::new(&format!("{}-{a:02x}{b:02x}{c:02x}", args.cluster))?,
-        member: Label::new(&args.node)?,
+        cluster: DnsLabel::new(&format!("{}-{a:02x}{b:02x}{c:02x}", args.cluster))?,
+        member: DnsLabel::new(&args.node)?,
     })
 }
 
-fn heartbeat_key() -> anyhow::Result<String> {
+fn new_heartbeat_key() -> anyhow::Result<String> {
     identity::generate_heartbeat_key().context("cannot read the system's random number generator")
 }

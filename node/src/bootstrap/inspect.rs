@@ -14,21 +14,21 @@ const HEARTBEAT_KEY_SETTING: &str = "heartbeat-key-file";
 
 /// Returns the certificate and key problems that would prevent a member from starting. An unreadable file is only a
 /// warning: the caller may be on another machine or lack permission to read keys.
-pub(crate) fn inspect(bootstrap: &Bootstrap) -> Vec<Problem> {
+pub(crate) fn find_identity_problems(bootstrap: &Bootstrap) -> Vec<Problem> {
     let files = configured_files(&bootstrap.security).into_iter();
     let unread = files.filter_map(|(key, path)| {
-        let error = runtime::files::bytes(path).err()?;
+        let error = runtime::files::read_bytes(path).err()?;
         Some((key, unreadable_file_problem(key, path, &error)))
     });
     let (unread, mut problems): (Vec<_>, Vec<_>) = unread.unzip();
     let mut plan = plan::cluster::compile(bootstrap);
     let of_authority = unread.contains(&"tls.authority-key");
     if let Some(files) = plan.tls.as_mut().filter(|_| of_authority) {
-        files.issuing = None;
+        files.issuer_config = None;
     }
     let of_member = ["tls.ca", "tls.certificate", "tls.key"];
     if !of_member.iter().any(|key| unread.contains(key))
-        && let Err(error) = raft::check_identity(&plan)
+        && let Err(error) = raft::check_tls_identity(&plan)
     {
         problems.push(invalid_identity_problem(error));
     }
@@ -37,7 +37,7 @@ pub(crate) fn inspect(bootstrap: &Bootstrap) -> Vec<Problem> {
     {
         let next = "copy it from the other node";
         let reason = format!("{error:#}");
-        let invalid = problem(Severity::Error, HEARTBEAT_KEY_SETTING, reason, next);
+        let invalid = new_problem(Severity::Error, HEARTBEAT_KEY_SETTING, reason, next);
         problems.push(invalid);
     }
     problems.extend(world_readable_keys(bootstrap));
@@ -59,12 +59,12 @@ pub(crate) fn world_readable_keys(bootstrap: &Bootstrap) -> impl Iterator<Item =
         let next = format!("chmod o= {}", path.display());
         is_open.then(|| Problem {
             value: Some(path.display().to_string()),
-            ..problem(Severity::Warning, key, reason, &next)
+            ..new_problem(Severity::Warning, key, reason, &next)
         })
     })
 }
 
-fn problem(severity: Severity, path: &str, reason: String, next_step: &str) -> Problem {
+fn new_problem(severity: Severity, path: &str, reason: String, next_step: &str) -> Problem {
     Problem {
         severity,
         at: None,
@@ -80,19 +80,19 @@ fn unreadable_file_problem(key: &str, path: &Path, error: &std::io::Error) -> Pr
     let reason = format!("it cannot be read: {error}");
     Problem {
         value: Some(path.display().to_string()),
-        ..problem(Severity::Warning, key, reason, next)
+        ..new_problem(Severity::Warning, key, reason, next)
     }
 }
 
 fn invalid_identity_problem(error: StartError) -> Problem {
     if let StartError::TlsFileDamaged { path, reason, next } = error {
-        let fault = problem(Severity::Error, "tls", reason, &next);
+        let fault = new_problem(Severity::Error, "tls", reason, &next);
         let value = Some(path.display().to_string());
         return Problem { value, ..fault };
     }
     let reason = format!("{:#}", anyhow::Error::from(error));
     let next = "restore the file from a backup";
-    problem(Severity::Error, "tls", reason, next)
+    new_problem(Severity::Error, "tls", reason, next)
 }
 
 /// The certificate and key files, each with the name of its setting in node.toml.
@@ -149,8 +149,10 @@ mod tests {
         .unwrap();
         spoil(&directory.join("identity"));
         let text = std::fs::read_to_string(directory.join("node.toml")).unwrap();
-        let bootstrap = config::bootstrap::read(&text).unwrap().rooted_in(directory);
-        let problems = inspect(&bootstrap).into_iter();
+        let bootstrap = config::bootstrap::read(&text)
+            .unwrap()
+            .resolve_paths(directory);
+        let problems = find_identity_problems(&bootstrap).into_iter();
         problems
             .map(|problem| (problem.severity, problem.to_string()))
             .collect()

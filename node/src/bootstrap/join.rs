@@ -7,8 +7,8 @@ use std::net::{SocketAddr, TcpListener};
 use anyhow::{Context, bail};
 use cli::{JoinArgs, MachineArgs};
 use config::text_file::{ReadError, read_text};
-use identity::{Label, Token};
-use raft::Joined;
+use identity::{DnsLabel, Token};
+use raft::JoinResult;
 use runtime::files;
 use serde_json::json;
 use types::MemberKind;
@@ -23,7 +23,7 @@ pub(super) async fn run(args: &JoinArgs) -> anyhow::Result<CommandOutput> {
     let machine = &args.machine;
     let token = Token::parse(&read_token(args)?)?;
     let name = match (&args.node, &token.name) {
-        (Some(name), _) => Label::new(name)?,
+        (Some(name), _) => DnsLabel::new(name)?,
         (None, Some(name)) => name.clone(),
         (None, None) => bail!("name this member with --node"),
     };
@@ -33,14 +33,14 @@ pub(super) async fn run(args: &JoinArgs) -> anyhow::Result<CommandOutput> {
     let key = paths.load_or_create_join_key()?;
     paths.check_free_space()?;
     let joined = raft::join(&token, &name, &machine.addresses, &key).await?;
-    let secrets = Secrets::from_reply(&joined)?;
+    let secrets = MemberSecrets::from_reply(&joined)?;
     write_member_files(machine, &paths, &name, (&joined, &secrets))?;
     let mut made = join_output(&paths, &name, &joined);
     made.text += &setup_warnings(machine);
     Ok(made)
 }
 
-/// Validates the arguments locally, before any member is contacted.
+/// Validates the arguments of `cluster join` locally, before any member is contacted.
 fn check_arguments(machine: &MachineArgs, kind: MemberKind) -> anyhow::Result<()> {
     match (kind, machine.ha_links.is_empty()) {
         (MemberKind::Node, true) => bail!(
@@ -57,7 +57,8 @@ fn check_arguments(machine: &MachineArgs, kind: MemberKind) -> anyhow::Result<()
     addresses.try_for_each(|own| check_can_listen(*own))
 }
 
-/// Checks that this machine can listen on `own`. Otherwise the cluster would wait for a member that cannot start.
+/// Checks that this machine can listen on the address `own`, so that the cluster does not wait for a member that cannot
+/// start.
 fn check_can_listen(own: SocketAddr) -> anyhow::Result<()> {
     match TcpListener::bind(own) {
         Ok(_) => Ok(()),
@@ -69,23 +70,23 @@ fn check_can_listen(own: SocketAddr) -> anyhow::Result<()> {
 }
 
 /// The secrets that a member stores in addition to its certificate.
-enum Secrets<'a> {
-    /// The CA key and the heartbeat key. A node needs both to start.
+enum MemberSecrets<'a> {
+    /// A node's secrets: the CA key and the heartbeat key.
     Node(&'a str, &'a str),
     /// A witness needs no secrets: it neither signs certificates nor sends heartbeats.
     Witness,
 }
 
-impl<'a> Secrets<'a> {
+impl<'a> MemberSecrets<'a> {
     /// Extracts the secrets from the join reply, and fails if a required one is missing. A manually configured single
     /// node may have no heartbeat key, or a corrupt key file.
-    fn from_reply(joined: &'a Joined) -> anyhow::Result<Self> {
+    fn from_reply(joined: &'a JoinResult) -> anyhow::Result<Self> {
         if joined.kind == MemberKind::Witness {
             return Ok(Self::Witness);
         }
-        let authority = joined.authority_key.as_deref();
+        let authority = joined.ca_key_pem.as_deref();
         let heartbeats = joined.heartbeat_key.as_deref();
-        let heartbeats = heartbeats.filter(|text| heartbeat_key::parse(text).is_some());
+        let heartbeats = heartbeats.filter(|text| heartbeat_key::parse_hex_key(text).is_some());
         match (authority, heartbeats) {
             (Some(authority), Some(heartbeats)) => Ok(Self::Node(authority, heartbeats)),
             (_, None) => bail!(
@@ -105,33 +106,33 @@ impl<'a> Secrets<'a> {
 fn write_member_files(
     machine: &MachineArgs,
     paths: &MemberPaths,
-    name: &Label,
-    (joined, secrets): (&Joined, &Secrets<'_>),
+    name: &DnsLabel,
+    (joined, secrets): (&JoinResult, &MemberSecrets<'_>),
 ) -> anyhow::Result<()> {
-    paths.write_public("ca.pem", &joined.authority)?;
-    paths.write_secret("member.pem", &joined.identity)?;
-    if let Secrets::Node(authority, heartbeats) = secrets {
+    paths.write_public("ca.pem", &joined.ca_certificate_pem)?;
+    paths.write_secret("member.pem", &joined.identity_pem)?;
+    if let MemberSecrets::Node(authority, heartbeats) = secrets {
         paths.write_secret("ca-key.pem", authority)?;
         paths.write_secret("heartbeat.key", heartbeats)?;
     }
     let text = NodeToml {
-        cluster: &joined.cluster,
+        cluster: &joined.cluster_id,
         router: joined.router.as_str(),
-        member: name.as_str(),
+        member_name: name.as_str(),
         kind: joined.kind,
         data_directory: &paths.data_directory,
-        configuration: None,
+        initial_configuration: None,
         ha_links: &machine.ha_links,
         members: &joined.members,
         membership_version: joined.membership_version,
         timers: joined.timers,
     }
     .render_checked()?;
-    files::create(&paths.node_toml, &text, files::Readers::Everybody)?;
+    files::create(&paths.node_toml, &text, files::ReadAccess::Everybody)?;
     paths.remove_join_key()
 }
 
-fn join_output(paths: &MemberPaths, name: &Label, joined: &Joined) -> CommandOutput {
+fn join_output(paths: &MemberPaths, name: &DnsLabel, joined: &JoinResult) -> CommandOutput {
     let file = paths.node_toml.display().to_string();
     let command = joined.kind.as_str();
     CommandOutput {
@@ -140,12 +141,12 @@ fn join_output(paths: &MemberPaths, name: &Label, joined: &Joined) -> CommandOut
              Written: {file} and {}\n\
              Next: tandem {command} --config {file}\n",
             joined.id,
-            joined.cluster,
+            joined.cluster_id,
             joined.kind,
             paths.identity_dir.display(),
         ),
-        object: json!({
-            "cluster": joined.cluster,
+        json: json!({
+            "cluster": joined.cluster_id,
             "node": name.as_str(),
             "id": joined.id.0,
             "kind": joined.kind.as_str(),
@@ -174,18 +175,18 @@ mod tests {
 
     use super::*;
 
-    fn joined(kind: MemberKind, heartbeat_key: Option<&str>) -> Joined {
-        Joined {
-            cluster: "west-000000".to_owned(),
+    fn join_reply(kind: MemberKind, heartbeat_key: Option<&str>) -> JoinResult {
+        JoinResult {
+            cluster_id: "west-000000".to_owned(),
             id: NodeId(2),
             kind,
             router: Name::from("branch"),
             members: Vec::new(),
             membership_version: MembershipVersion::default(),
             timers: raft::TimerSettings::default(),
-            identity: "certificate and key".to_owned(),
-            authority: "certificate".to_owned(),
-            authority_key: Some("key".to_owned()),
+            identity_pem: "certificate and key".to_owned(),
+            ca_certificate_pem: "certificate".to_owned(),
+            ca_key_pem: Some("key".to_owned()),
             heartbeat_key: heartbeat_key.map(str::to_owned),
         }
     }
@@ -193,22 +194,25 @@ mod tests {
     #[test]
     fn node_rejects_a_join_reply_without_heartbeat_key_or_ca_key() {
         let key = "0f".repeat(32) + "\n";
-        let whole = joined(MemberKind::Node, Some(&key));
+        let whole = join_reply(MemberKind::Node, Some(&key));
         assert!(
-            matches!(Secrets::from_reply(&whole), Ok(Secrets::Node("key", given)) if given == key)
+            matches!(MemberSecrets::from_reply(&whole), Ok(MemberSecrets::Node("key", given)) if given == key)
         );
 
         for heartbeat_key in [None, Some("\n"), Some("0f0f")] {
-            let lacking = joined(MemberKind::Node, heartbeat_key);
-            let text = Secrets::from_reply(&lacking).err().unwrap().to_string();
+            let lacking = join_reply(MemberKind::Node, heartbeat_key);
+            let text = MemberSecrets::from_reply(&lacking)
+                .err()
+                .unwrap()
+                .to_string();
             assert!(text.contains("sent no heartbeat key"), "{text}");
             assert!(text.contains("with the same token"), "{text}");
         }
-        let without_ca_key = Joined {
-            authority_key: None,
-            ..joined(MemberKind::Node, Some(&key))
+        let without_ca_key = JoinResult {
+            ca_key_pem: None,
+            ..join_reply(MemberKind::Node, Some(&key))
         };
-        let text = Secrets::from_reply(&without_ca_key)
+        let text = MemberSecrets::from_reply(&without_ca_key)
             .err()
             .unwrap()
             .to_string();
@@ -218,10 +222,10 @@ mod tests {
     #[test]
     fn witness_neither_requires_nor_stores_the_heartbeat_key() {
         for heartbeat_key in [None, Some("0f")] {
-            let witness = joined(MemberKind::Witness, heartbeat_key);
+            let witness = join_reply(MemberKind::Witness, heartbeat_key);
             assert!(matches!(
-                Secrets::from_reply(&witness),
-                Ok(Secrets::Witness)
+                MemberSecrets::from_reply(&witness),
+                Ok(MemberSecrets::Witness)
             ));
         }
     }

@@ -14,18 +14,18 @@ use types::{MemberKind, MembershipVersion};
 use crate::review::problem_lines;
 
 /// Marks the start of the member list in node.toml, which the running member keeps up to date.
-pub(super) const MEMBERS_BEGIN: &str =
+pub(super) const MEMBERS_BEGIN_MARKER: &str =
     "# members begin: kept as the cluster has agreed, do not edit\n";
-pub(super) const MEMBERS_END: &str = "# members end\n";
+pub(super) const MEMBERS_END_MARKER: &str = "# members end\n";
 
 /// The contents of a generated node.toml.
 pub(super) struct NodeToml<'a> {
     pub(super) cluster: &'a str,
     pub(super) router: &'a str,
-    pub(super) member: &'a str,
+    pub(super) member_name: &'a str,
     pub(super) kind: MemberKind,
     pub(super) data_directory: &'a Path,
-    pub(super) configuration: Option<&'a Path>,
+    pub(super) initial_configuration: Option<&'a Path>,
     pub(super) ha_links: &'a [HaLinkArg],
     pub(super) members: &'a [Member],
     pub(super) membership_version: MembershipVersion,
@@ -33,7 +33,7 @@ pub(super) struct NodeToml<'a> {
 }
 
 impl NodeToml<'_> {
-    /// Renders the file, and fails if the result is not a valid node.toml.
+    /// Renders node.toml, and fails if the result is not valid.
     pub(super) fn render_checked(&self) -> anyhow::Result<String> {
         let text = self.render();
         check(&text)?;
@@ -45,11 +45,14 @@ impl NodeToml<'_> {
         let mut root = Table::from_iter([
             ("cluster", self.cluster),
             ("router", self.router),
-            ("node", self.member),
+            ("node", self.member_name),
         ]);
         let text = |path: &Path| path.display().to_string();
         root.insert("data-directory", value(text(self.data_directory)));
-        root.extend(self.configuration.map(|path| ("configuration", text(path))));
+        root.extend(
+            self.initial_configuration
+                .map(|path| ("configuration", text(path))),
+        );
         for (key, ms) in [
             ("rtt-ms", self.timers.rtt_ms),
             ("election-timeout-ms", self.timers.election_timeout_ms),
@@ -69,7 +72,7 @@ impl NodeToml<'_> {
         }
         root.insert("tls", tls.into());
         if is_node {
-            let links: ArrayOfTables = self.ha_links.iter().map(link_table).collect();
+            let links: ArrayOfTables = self.ha_links.iter().map(ha_link_table).collect();
             root.insert("ha-link", links.into());
         }
         let settings = DocumentMut::from(root);
@@ -78,7 +81,7 @@ impl NodeToml<'_> {
     }
 }
 
-fn link_table(link: &HaLinkArg) -> Table {
+fn ha_link_table(link: &HaLinkArg) -> Table {
     let mut table = Table::from_iter([
         ("name", link.name.clone()),
         ("local", link.local.to_string()),
@@ -98,7 +101,7 @@ fn member_table(member: &Member) -> Table {
     ])
 }
 
-/// Renders the member list with its marker comments. Released builds search for the same markers.
+/// Renders the member list of node.toml between its marker comments, which released builds also search for.
 pub(super) fn render_members(members: &[Member], membership_version: MembershipVersion) -> String {
     let mut document = DocumentMut::new();
     if membership_version.is_committed() {
@@ -107,7 +110,7 @@ pub(super) fn render_members(members: &[Member], membership_version: MembershipV
     }
     let tables: ArrayOfTables = members.iter().map(member_table).collect();
     document.insert("member", tables.into());
-    format!("{MEMBERS_BEGIN}{document}\n{MEMBERS_END}")
+    format!("{MEMBERS_BEGIN_MARKER}{document}\n{MEMBERS_END_MARKER}")
 }
 
 /// Checks that `text` is a valid node.toml.
@@ -127,7 +130,7 @@ pub(crate) fn read_bootstrap(file: &Path) -> anyhow::Result<Bootstrap> {
         anyhow::anyhow!("{} is not valid:\n{list}", file.display())
     })?;
     let directory = file.parent().unwrap_or(Path::new("."));
-    Ok(bootstrap.rooted_in(directory))
+    Ok(bootstrap.resolve_paths(directory))
 }
 
 #[cfg(test)]
@@ -136,12 +139,12 @@ pub(super) mod tests {
 
     use super::*;
 
-    pub(in crate::bootstrap) const EDITION: MembershipVersion = MembershipVersion {
+    pub(in crate::bootstrap) const MEMBERSHIP_VERSION: MembershipVersion = MembershipVersion {
         generation: 1,
         index: 40,
     };
 
-    pub(in crate::bootstrap) fn member(id: u8, name: &str, kind: MemberKind) -> Member {
+    pub(in crate::bootstrap) fn sample_member(id: u8, name: &str, kind: MemberKind) -> Member {
         Member {
             id: NodeId(id),
             name: Name::from(name),
@@ -157,13 +160,13 @@ pub(super) mod tests {
         NodeToml {
             cluster: "west-000000",
             router: "branch",
-            member: members[0].name.as_str(),
+            member_name: members[0].name.as_str(),
             kind,
             data_directory: Path::new("/var/lib/tandem"),
-            configuration: (kind == MemberKind::Node).then_some(Path::new("a \"b\".conf")),
+            initial_configuration: (kind == MemberKind::Node).then_some(Path::new("a \"b\".conf")),
             ha_links: &links,
             members,
-            membership_version: EDITION,
+            membership_version: MEMBERSHIP_VERSION,
             timers: TimerSettings {
                 rtt_ms: 40,
                 election_timeout_ms: 600,
@@ -176,13 +179,13 @@ pub(super) mod tests {
     #[test]
     fn generated_node_toml_parses_to_the_same_values() {
         let [a, w] = [(1, "a", MemberKind::Node), (3, "w", MemberKind::Witness)]
-            .map(|(id, name, kind)| member(id, name, kind));
+            .map(|(id, name, kind)| sample_member(id, name, kind));
         for members in [vec![a.clone()], vec![w.clone(), a.clone()]] {
             let kind = members[0].kind;
             let read = bootstrap::read(&sample_node_toml(kind, &members)).unwrap();
             assert_eq!(read.cluster.as_str(), "west-000000");
             assert_eq!(read.members.len(), members.len());
-            assert_eq!(read.membership_version, EDITION);
+            assert_eq!(read.membership_version, MEMBERSHIP_VERSION);
             assert_eq!(read.rtt_ms, 40);
             let timeout = read.election_timeout.map(|timeout| timeout.as_millis());
             assert_eq!(timeout, Some(600));
@@ -196,12 +199,12 @@ pub(super) mod tests {
         let refused = NodeToml {
             cluster: "west",
             router: "two words",
-            member: "a",
+            member_name: "a",
             kind: MemberKind::Node,
             data_directory: Path::new("/var/lib/tandem"),
-            configuration: None,
+            initial_configuration: None,
             ha_links: &[],
-            members: &[member(1, "a", MemberKind::Node)],
+            members: &[sample_member(1, "a", MemberKind::Node)],
             membership_version: types::MembershipVersion::default(),
             timers: TimerSettings::default(),
         }

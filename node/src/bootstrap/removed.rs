@@ -26,7 +26,7 @@ const REMOVAL_MARKER: &str = "removed";
      and use 'tandem cluster join' with a new token",
     data_directory.display()
 )]
-pub(crate) struct Removed {
+pub(crate) struct MemberRemovedError {
     reason: String,
     data_directory: PathBuf,
 }
@@ -53,7 +53,7 @@ impl RemovalWatch {
     }
 
     /// Waits until this member is removed, then saves its configurations and writes the removal marker. Cancel safe.
-    pub(crate) async fn wait_for_removal(&mut self) -> Removed {
+    pub(crate) async fn wait_for_removal(&mut self) -> MemberRemovedError {
         let received = self.removal.wait_for(Option::is_some).await;
         let how = match received.as_deref() {
             Ok(Some(how)) => how.clone(),
@@ -85,7 +85,7 @@ impl RemovalWatch {
         if let Err(error) = write_removal_marker(&self.data_directory, &reason) {
             tracing::warn!(%error, "cannot write the removal marker; the next start will query the cluster again");
         }
-        Removed {
+        MemberRemovedError {
             reason,
             data_directory: self.data_directory.clone(),
         }
@@ -105,15 +105,15 @@ fn save_configurations(directory: &Path, known: &ControlState) -> Result<usize, 
     }
     for (name, record) in &all {
         let path = directory.join(format!("{name}.conf"));
-        files::replace(&path, &record.text, files::Readers::Owner)?;
+        files::replace(&path, &record.text, files::ReadAccess::Owner)?;
     }
     Ok(all.len())
 }
 
 /// Fails if the data directory contains the removal marker.
-pub(crate) fn check_not_removed(data_directory: &Path) -> Result<(), Removed> {
+pub(crate) fn check_not_removed(data_directory: &Path) -> Result<(), MemberRemovedError> {
     match files::read(&data_directory.join(REMOVAL_MARKER)) {
-        Ok(reason) => Err(Removed {
+        Ok(reason) => Err(MemberRemovedError {
             reason: reason.trim().to_owned(),
             data_directory: data_directory.to_owned(),
         }),
@@ -125,11 +125,11 @@ pub(crate) fn check_not_removed(data_directory: &Path) -> Result<(), Removed> {
 fn write_removal_marker(data_directory: &Path, reason: &str) -> Result<(), files::FileError> {
     let text = format!("{reason}\n");
     let path = data_directory.join(REMOVAL_MARKER);
-    files::replace(&path, &text, files::Readers::Everybody)
+    files::replace(&path, &text, files::ReadAccess::Everybody)
 }
 
 fn removal_message(name: &str, cluster: &str, how: &RemovalNotice) -> String {
-    let when = cli::date_line(how.at_unix_s * 1_000);
+    let when = cli::format_date(how.at_unix_s * 1_000);
     match &how.by {
         Some(by) => format!("member {name} was removed from cluster {cluster} by {by}, {when}"),
         None => {

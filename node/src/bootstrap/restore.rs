@@ -9,18 +9,21 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use config::bootstrap;
 use config::bootstrap::Bootstrap;
-use identity::backup::Files;
-use identity::{Authority, Certificate, Label, MemberKey, Subject};
+use identity::backup::BackupFiles;
+use identity::{Authority, Certificate, DnsLabel, MemberKey, Subject};
 use raft::{Member, MemberKind};
 use runtime::Clock;
 use runtime::files;
-use runtime::files::Readers;
+use runtime::files::ReadAccess;
 use serde_json::json;
 use toml::{Table, Value};
 use types::MembershipVersion;
 
-use super::backup::{CA, CA_KEY, CERTIFICATE, CONFIGURATION, HEARTBEAT_KEY, KEY, NODE_TOML};
-use super::{CommandOutput, IDENTITY_DIR, backup, node_toml, report};
+use super::backup::{
+    CA_CERTIFICATE_FILE, CA_KEY_FILE, CONFIGURATION_FILE, HEARTBEAT_KEY_FILE,
+    MEMBER_CERTIFICATE_FILE, MEMBER_KEY_FILE, NODE_TOML_FILE,
+};
+use super::{CommandOutput, IDENTITY_DIR, backup, node_toml, print_command_result};
 use crate::review::problem_lines;
 
 /// The arguments of `tandem restore`.
@@ -43,15 +46,15 @@ pub(crate) struct RestoreArgs {
 }
 
 pub(crate) fn run(args: &RestoreArgs) -> ExitCode {
-    report(restore(args), args.json)
+    print_command_result(restore(args), args.json)
 }
 
 fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
-    let mut content = backup::read(&args.file)?;
-    let saved = bootstrap::read(get(&content, NODE_TOML)?)
-        .map_err(|problems| invalid(NODE_TOML, &problems))?;
-    config::load(get(&content, CONFIGURATION)?)
-        .map_err(|problems| invalid("configuration", &problems))?;
+    let mut content = backup::read_backup(&args.file)?;
+    let saved = bootstrap::read(required_file(&content, NODE_TOML_FILE)?)
+        .map_err(|problems| invalid_backup_error(NODE_TOML_FILE, &problems))?;
+    config::load(required_file(&content, CONFIGURATION_FILE)?)
+        .map_err(|problems| invalid_backup_error("configuration", &problems))?;
     let members = crate::plan::cluster::compile(&saved).members;
     let member = members.iter().find(|it| it.name.as_str() == args.node);
     let member = member.with_context(|| {
@@ -59,14 +62,14 @@ fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
         let (node, names) = (&args.node, names.join(", "));
         format!("the backup has no member {node:?}; its members are {names}")
     })?;
-    adapt_files(&mut content, &saved, member)?;
+    adapt_files_for_member(&mut content, &saved, member)?;
     let data_directory = std::path::absolute(&args.data_directory)?;
-    let settings = settings(&content, &saved, member, &data_directory)?;
+    let settings = node_toml_settings(&content, &saved, member, &data_directory)?;
     // A member list without a membership version allows the first node to bootstrap.
     let list = node_toml::render_members(&members, MembershipVersion::default());
     let text = format!("# Made by `tandem restore`.\n{settings}\n{list}");
     node_toml::check(&text)?;
-    let file = write(&content, &text, &args.directory, &data_directory)?;
+    let file = write_restored_files(&content, &text, &args.directory, &data_directory)?;
 
     let (cluster, kind, file) = (&saved.cluster, member.kind.as_str(), file.display());
     Ok(CommandOutput {
@@ -74,70 +77,82 @@ fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
             "Restored {kind} {} of cluster {cluster}.\nCheck the addresses and device names in {file}, and restore the other members.\nNext: tandem {kind} --config {file}\n",
             member.name
         ),
-        object: json!({ "cluster": cluster.as_str(), "node": args.node, "kind": kind, "node_toml": file.to_string() }),
+        json: json!({ "cluster": cluster.as_str(), "node": args.node, "kind": kind, "node_toml": file.to_string() }),
     })
 }
 
-fn get<'a>(content: &'a Files, name: &str) -> Result<&'a str> {
+fn required_file<'a>(content: &'a BackupFiles, name: &str) -> Result<&'a str> {
     content
         .get(name)
         .map(String::as_str)
         .with_context(|| format!("the backup has no {name}"))
 }
 
-fn invalid(what: &str, problems: &[config::Problem]) -> anyhow::Error {
+fn invalid_backup_error(what: &str, problems: &[config::Problem]) -> anyhow::Error {
     let list = problem_lines(problems);
     anyhow!("this build cannot use the backup's {what}:\n{list}")
 }
 
-/// Gives `member` its certificate, and drops the files that it must not have.
-fn adapt_files(content: &mut Files, saved: &Bootstrap, member: &Member) -> Result<()> {
+/// Adapts a backup's files to `member`: issues it a new certificate, and drops the files that it must not have.
+fn adapt_files_for_member(
+    content: &mut BackupFiles,
+    saved: &Bootstrap,
+    member: &Member,
+) -> Result<()> {
     let is_source = member.id == saved.local;
-    if content.contains_key(CA_KEY) {
+    if content.contains_key(CA_KEY_FILE) {
         // The saved certificate may have expired, so its owner gets a new one too.
         let issued = issue_certificate(content, saved, member)?;
-        content.insert(CERTIFICATE.to_owned(), issued);
-        content.remove(KEY);
+        content.insert(MEMBER_CERTIFICATE_FILE.to_owned(), issued);
+        content.remove(MEMBER_KEY_FILE);
     } else {
         ensure!(
-            is_source || !content.contains_key(CA),
+            is_source || !content.contains_key(CA_CERTIFICATE_FILE),
             "the backup has no CA key, so it restores only the node that wrote it"
         );
     }
     content.retain(|name, _| is_source || !backup::is_api_certificate(name));
     if member.kind == MemberKind::Witness {
-        content.retain(|name, _| [NODE_TOML, CA, CERTIFICATE].contains(&name.as_str()));
+        content.retain(|name, _| {
+            [NODE_TOML_FILE, CA_CERTIFICATE_FILE, MEMBER_CERTIFICATE_FILE].contains(&name.as_str())
+        });
     }
     Ok(())
 }
 
-fn issue_certificate(content: &Files, saved: &Bootstrap, member: &Member) -> Result<String> {
+fn issue_certificate(content: &BackupFiles, saved: &Bootstrap, member: &Member) -> Result<String> {
     let subject = Subject {
-        cluster: Label::new(saved.cluster.as_str())?,
-        member: Label::new(member.name.as_str())?,
+        cluster: DnsLabel::new(saved.cluster.as_str())?,
+        member: DnsLabel::new(member.name.as_str())?,
     };
-    let mut chain = Certificate::all_from_pem(get(content, CA)?.as_bytes())?.into_iter();
+    let mut chain =
+        Certificate::all_from_pem(required_file(content, CA_CERTIFICATE_FILE)?.as_bytes())?
+            .into_iter();
     let ca = chain.next().context("the backup has no CA certificate")?;
-    let authority = Authority::from_pem(subject.cluster.clone(), ca, get(content, CA_KEY)?)?;
+    let authority = Authority::from_pem(
+        subject.cluster.clone(),
+        ca,
+        required_file(content, CA_KEY_FILE)?,
+    )?;
     let (key, now) = (MemberKey::generate()?, Clock::start().unix_millis() / 1_000);
-    let request = key.request(&subject)?;
+    let request = key.certificate_request(&subject)?;
     let certificate = authority.sign(
         (&subject.member, member.kind),
         &request,
         now,
-        Authority::MEMBER_LIFETIME,
+        Authority::MEMBER_LIFETIME_SECS,
     )?;
     Ok(certificate.to_pem() + &key.to_pem())
 }
 
 /// The saved node.toml, rewritten for `member` and without the member list.
-fn settings(
-    content: &Files,
+fn node_toml_settings(
+    content: &BackupFiles,
     saved: &Bootstrap,
     member: &Member,
     data_directory: &Path,
 ) -> Result<Table> {
-    let mut table: Table = get(content, NODE_TOML)?.parse()?;
+    let mut table: Table = required_file(content, NODE_TOML_FILE)?.parse()?;
     for key in [
         "member",
         "membership",
@@ -155,15 +170,15 @@ fn settings(
         let path = Value::from(format!("{IDENTITY_DIR}/{name}"));
         content.contains_key(name).then(|| (key.to_owned(), path))
     };
-    table.extend(path(("heartbeat-key-file", HEARTBEAT_KEY)));
-    if content.contains_key(CA) {
+    table.extend(path(("heartbeat-key-file", HEARTBEAT_KEY_FILE)));
+    if content.contains_key(CA_CERTIFICATE_FILE) {
         // A separate key file, if there is one, overrides the entry before it.
         let tls = [
-            ("ca", CA),
-            ("certificate", CERTIFICATE),
-            ("key", CERTIFICATE),
-            ("key", KEY),
-            ("authority-key", CA_KEY),
+            ("ca", CA_CERTIFICATE_FILE),
+            ("certificate", MEMBER_CERTIFICATE_FILE),
+            ("key", MEMBER_CERTIFICATE_FILE),
+            ("key", MEMBER_KEY_FILE),
+            ("authority-key", CA_KEY_FILE),
         ];
         let tls = tls.into_iter().filter_map(path).collect();
         table.insert("tls".into(), Value::Table(tls));
@@ -173,7 +188,7 @@ fn settings(
         table.remove("ha");
         return Ok(table);
     }
-    table.insert("configuration".into(), CONFIGURATION.into());
+    table.insert("configuration".into(), CONFIGURATION_FILE.into());
     if member.id != saved.local {
         let links = table.get_mut("ha-link").and_then(Value::as_array_mut);
         for link in links.into_iter().flatten().filter_map(Value::as_table_mut) {
@@ -185,20 +200,21 @@ fn settings(
     Ok(table)
 }
 
-/// Writes node.toml last and returns its path, so an interrupted restore can be repeated.
-fn write(
-    content: &Files,
+/// Writes the restored member's files, and returns the path of node.toml. That file is written last, so an interrupted
+/// restore can be repeated.
+fn write_restored_files(
+    content: &BackupFiles,
     node_toml: &str,
     directory: &Path,
     data_directory: &Path,
 ) -> Result<PathBuf> {
     let identity = directory.join(IDENTITY_DIR);
     let folder_of = |name: &str| match name {
-        CONFIGURATION => directory,
+        CONFIGURATION_FILE => directory,
         _ if backup::is_api_certificate(name) => data_directory,
         _ => &identity,
     };
-    let others = content.iter().filter(|(name, _)| *name != NODE_TOML);
+    let others = content.iter().filter(|(name, _)| *name != NODE_TOML_FILE);
     let others: Vec<_> = others
         .map(|(name, text)| (folder_of(name).join(name), text))
         .collect();
@@ -206,9 +222,10 @@ fn write(
     // An interrupted restore leaves equal files, except for the certificate that it issued.
     let is_ours = |path: &Path, text: &str| {
         files::read(path).is_ok_and(|found| found == text)
-            || (path.ends_with(CERTIFICATE) && identity.join(CA).exists())
+            || (path.ends_with(MEMBER_CERTIFICATE_FILE)
+                && identity.join(CA_CERTIFICATE_FILE).exists())
     };
-    let file = directory.join(NODE_TOML);
+    let file = directory.join(NODE_TOML_FILE);
     let state = [
         file.clone(),
         data_directory.join("control"),
@@ -226,8 +243,8 @@ fn write(
     files::create_private_directory(data_directory)?;
     files::create_private_directory(&identity)?;
     for (path, text) in &others {
-        files::replace(path, text, Readers::Owner)?;
+        files::replace(path, text, ReadAccess::Owner)?;
     }
-    files::create(&file, node_toml, Readers::Everybody)?;
+    files::create(&file, node_toml, ReadAccess::Everybody)?;
     Ok(file)
 }

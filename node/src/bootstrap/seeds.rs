@@ -17,10 +17,10 @@ use runtime::{Actor, files, watch};
 use types::{Instant, MembershipVersion, NodeId};
 
 use super::node_toml;
-use super::node_toml::{MEMBERS_BEGIN, MEMBERS_END};
+use super::node_toml::{MEMBERS_BEGIN_MARKER, MEMBERS_END_MARKER};
 
 /// Delay before retrying a failed write of node.toml.
-const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Writes the member list to node.toml whenever it changes.
 pub(crate) struct MemberListWriter {
@@ -28,7 +28,7 @@ pub(crate) struct MemberListWriter {
     local_id: NodeId,
     control: Control,
     committed: watch::Receiver<ControlState>,
-    file_state: FileState,
+    last_write: LastMemberListWrite,
     retry_at: Option<Instant>,
 }
 
@@ -39,16 +39,17 @@ impl MemberListWriter {
             local_id,
             control: control.clone(),
             committed: control.watch(),
-            file_state: FileState::default(),
+            last_write: LastMemberListWrite::default(),
             retry_at: None,
         }
     }
 
-    fn write(&mut self) {
+    fn write_current_members(&mut self) {
         // Do not use the applied state: while a member catches up, it holds lists from before the member joined.
-        let (members, version) = self.control.roster();
+        let (members, version) = self.control.member_list();
         if members.iter().any(|member| member.id == self.local_id) {
-            self.file_state.update(&self.file, members, version);
+            self.last_write
+                .write_if_needed(&self.file, members, version);
         }
     }
 }
@@ -65,28 +66,31 @@ impl Actor for MemberListWriter {
     }
 
     async fn handle(&mut self, _: Event<()>, now: Instant) {
-        self.write();
-        self.retry_at = self.file_state.has_failed.then(|| now + RETRY_INTERVAL);
+        self.write_current_members();
+        self.retry_at = self
+            .last_write
+            .has_failed
+            .then(|| now + WRITE_RETRY_INTERVAL);
     }
 
     async fn stop(mut self) {
-        self.write();
+        self.write_current_members();
     }
 }
 
-/// The member list of the last write attempt.
+/// The member list that was last written to node.toml, and whether that write failed.
 #[derive(Default)]
-struct FileState {
+struct LastMemberListWrite {
     members: Vec<Member>,
     version: MembershipVersion,
     has_failed: bool,
 }
 
-impl FileState {
-    /// Writes the member list if it changed or the last write failed. Also writes it if a newer cluster generation has
-    /// started, which must survive a loss of the store, or if the file's membership version is ahead of the current one
-    /// and would hide committed changes.
-    fn update(&mut self, file: &Path, members: Vec<Member>, version: MembershipVersion) {
+impl LastMemberListWrite {
+    /// Writes `members` to node.toml if they changed or the last write failed. Also writes them after a new cluster
+    /// generation, which must survive a loss of the store, or if the file's membership version is ahead and would hide
+    /// committed changes.
+    fn write_if_needed(&mut self, file: &Path, members: Vec<Member>, version: MembershipVersion) {
         let is_later = version.generation > self.version.generation;
         let is_known = members == self.members && version >= self.version && !is_later;
         if is_known && !self.has_failed {
@@ -103,7 +107,7 @@ impl FileState {
             Err(error) if !self.has_failed => tracing::warn!(
                 error = %format!("{error:#}"),
                 file = %file.display(),
-                every_s = RETRY_INTERVAL.as_secs(),
+                every_s = WRITE_RETRY_INTERVAL.as_secs(),
                 "cannot update the member list in node.toml; retrying"
             ),
             Ok(WriteOutcome::Unchanged) | Err(_) => {}
@@ -119,7 +123,7 @@ impl FileState {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum WriteOutcome {
     Written,
-    /// The file was already up to date, or has no markers and is maintained by the operator.
+    /// node.toml was not written: it is up to date, or has no marker comments and is maintained by the operator.
     Unchanged,
 }
 
@@ -129,18 +133,22 @@ fn write_member_list(
     version: MembershipVersion,
 ) -> anyhow::Result<WriteOutcome> {
     let old = files::read(file)?;
-    let Some(new) = with_members(&old, members, version).filter(|new| *new != old) else {
+    let Some(new) = replace_member_list(&old, members, version).filter(|new| *new != old) else {
         return Ok(WriteOutcome::Unchanged);
     };
     node_toml::check(&new).context("correct the file manually")?;
-    files::replace(file, &new, files::Readers::Everybody)?;
+    files::replace(file, &new, files::ReadAccess::Everybody)?;
     Ok(WriteOutcome::Written)
 }
 
-/// Returns `text` with the section between the markers replaced by `members`, or `None` if it has no markers.
-fn with_members(text: &str, members: &[Member], version: MembershipVersion) -> Option<String> {
-    let (before, rest) = text.split_once(MEMBERS_BEGIN)?;
-    let (_, after) = rest.split_once(MEMBERS_END)?;
+/// Returns the node.toml `text` with its member list replaced by `members`, or `None` if it has no marker comments.
+fn replace_member_list(
+    text: &str,
+    members: &[Member],
+    version: MembershipVersion,
+) -> Option<String> {
+    let (before, rest) = text.split_once(MEMBERS_BEGIN_MARKER)?;
+    let (_, after) = rest.split_once(MEMBERS_END_MARKER)?;
     let between = node_toml::render_members(members, version);
     Some(format!("{before}{between}{after}"))
 }
@@ -150,19 +158,20 @@ mod tests {
     use types::MemberKind;
 
     use super::*;
-    use crate::bootstrap::node_toml::tests::{EDITION, member, sample_node_toml};
+    use crate::bootstrap::node_toml::tests::{MEMBERSHIP_VERSION, sample_member, sample_node_toml};
 
     #[test]
     fn member_list_is_updated_only_in_a_file_with_markers() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("node.toml");
-        let [a, b] = [(1, "a"), (2, "b")].map(|(id, name)| member(id, name, MemberKind::Node));
+        let [a, b] =
+            [(1, "a"), (2, "b")].map(|(id, name)| sample_member(id, name, MemberKind::Node));
         let text = sample_node_toml(MemberKind::Node, std::slice::from_ref(&a)) + "# mine\n";
-        files::replace(&file, &text, files::Readers::Everybody).unwrap();
+        files::replace(&file, &text, files::ReadAccess::Everybody).unwrap();
         let both = [a, b];
         let later = MembershipVersion {
-            index: EDITION.index + 1,
-            ..EDITION
+            index: MEMBERSHIP_VERSION.index + 1,
+            ..MEMBERSHIP_VERSION
         };
         assert_eq!(
             write_member_list(&file, &both, later).unwrap(),
@@ -178,7 +187,7 @@ mod tests {
             WriteOutcome::Unchanged
         );
 
-        files::replace(&file, "cluster = \"x\"\n", files::Readers::Everybody).unwrap();
+        files::replace(&file, "cluster = \"x\"\n", files::ReadAccess::Everybody).unwrap();
         assert_eq!(
             write_member_list(&file, &both, later).unwrap(),
             WriteOutcome::Unchanged
@@ -189,31 +198,35 @@ mod tests {
     fn member_list_is_rewritten_after_a_failure_a_lower_version_or_a_new_generation() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("node.toml");
-        let mut file_state = FileState::default();
-        let [a, b] = [(1, "a"), (2, "b")].map(|(id, name)| member(id, name, MemberKind::Node));
+        let mut file_state = LastMemberListWrite::default();
+        let [a, b] =
+            [(1, "a"), (2, "b")].map(|(id, name)| sample_member(id, name, MemberKind::Node));
         let both = vec![a.clone(), b];
-        file_state.update(&file, both.clone(), EDITION);
+        file_state.write_if_needed(&file, both.clone(), MEMBERSHIP_VERSION);
         assert!(file_state.has_failed, "there is no file");
 
         let text = sample_node_toml(MemberKind::Node, std::slice::from_ref(&a));
-        files::replace(&file, &text, files::Readers::Everybody).unwrap();
-        file_state.update(&file, both.clone(), EDITION);
+        files::replace(&file, &text, files::ReadAccess::Everybody).unwrap();
+        file_state.write_if_needed(&file, both.clone(), MEMBERSHIP_VERSION);
         assert!(!file_state.has_failed);
         assert!(files::read(&file).unwrap().contains("name = \"b\""));
 
         let before = files::read(&file).unwrap();
-        let [later, other] = [41, 9].map(|index| MembershipVersion { index, ..EDITION });
-        file_state.update(&file, both.clone(), later);
+        let [later, other] = [41, 9].map(|index| MembershipVersion {
+            index,
+            ..MEMBERSHIP_VERSION
+        });
+        file_state.write_if_needed(&file, both.clone(), later);
         assert_eq!(files::read(&file).unwrap(), before, "the same members");
-        file_state.update(&file, both.clone(), other);
+        file_state.write_if_needed(&file, both.clone(), other);
         let after = files::read(&file).unwrap();
         assert!(after.contains(&other.to_string()), "{after}");
 
         let alone = MembershipVersion {
-            generation: EDITION.generation + 1,
+            generation: MEMBERSHIP_VERSION.generation + 1,
             index: 10,
         };
-        file_state.update(&file, both, alone);
+        file_state.write_if_needed(&file, both, alone);
         let after = files::read(&file).unwrap();
         assert!(after.contains(&alone.to_string()), "{after}");
     }

@@ -6,40 +6,41 @@ use std::sync::Arc;
 use config::{Candidate, Problem, Valid};
 use parking_lot::Mutex;
 
-/// The base of the next commit, and the candidate that was validated before it.
-const CAPACITY: usize = 2;
-/// The size from which freeing a configuration takes milliseconds.
+/// The number of cached configurations: the base of the next commit, and one candidate.
+const MAX_CACHED_CONFIGS: usize = 2;
+/// The text size from which a configuration is freed on a separate thread, because that takes milliseconds.
 const LARGE_TEXT_BYTES: usize = 256 << 10;
 
-/// A text that passed validation.
+/// A configuration text that passed validation, with its parsed and validated forms.
 #[derive(Debug)]
-pub(crate) struct Validated {
+pub(crate) struct ValidatedConfig {
     text: String,
     pub(crate) tree: Candidate,
     pub(crate) valid: Arc<Valid>,
 }
 
-/// A least-recently-used cache, shared by the API and the reconciler.
+/// A least-recently-used cache of validated configurations, shared by the API and the reconciler.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ConfigCache(Arc<Mutex<VecDeque<Arc<Validated>>>>);
+pub(crate) struct ConfigCache(Arc<Mutex<VecDeque<Arc<ValidatedConfig>>>>);
 
 impl ConfigCache {
-    pub(crate) fn get(&self, text: &str) -> Option<Arc<Validated>> {
+    pub(crate) fn get(&self, text: &str) -> Option<Arc<ValidatedConfig>> {
         let mut entries = self.0.lock();
         let index = entries.iter().position(|it| it.text == text)?;
         entries.swap(0, index);
         entries.front().cloned()
     }
 
-    /// Like [`config::check`]. A miss takes too long for an async task.
-    pub(crate) fn check(&self, text: &str) -> Result<Arc<Validated>, Vec<Problem>> {
+    /// Parses and validates the configuration `text`, or returns the cached result. A cache miss is too slow for an
+    /// async task.
+    pub(crate) fn validate(&self, text: &str) -> Result<Arc<ValidatedConfig>, Vec<Problem>> {
         if let Some(known) = self.get(text) {
             return Ok(known);
         }
         // `check` also reports the invalid values of a text with syntax errors.
         let tree =
             config::parse(text).map_err(|syntax| config::check(text).err().unwrap_or(syntax))?;
-        let entry = Arc::new(Validated {
+        let entry = Arc::new(ValidatedConfig {
             text: text.to_owned(),
             valid: Arc::new(tree.validate()?),
             tree,
@@ -47,7 +48,7 @@ impl ConfigCache {
         let evicted = {
             let mut entries = self.0.lock();
             entries.push_front(Arc::clone(&entry));
-            entries.remove(CAPACITY)
+            entries.remove(MAX_CACHED_CONFIGS)
         };
         // The commit need not wait while a large tree is freed. If no thread can be started, it is freed here.
         if let Some(evicted) = evicted.filter(|it| it.text.len() >= LARGE_TEXT_BYTES) {
@@ -62,15 +63,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_validated_once_while_it_is_in_use() {
+    fn recently_used_configuration_stays_cached_and_the_oldest_is_evicted() {
         let site = include_str!("../../../proto/config/examples/site.conf");
         let [base, first, second] =
             ["a", "b", "c"].map(|it| format!("{site}config authority tenant {it}\n"));
         let cache = ConfigCache::default();
-        let kept = cache.check(&base).unwrap();
+        let kept = cache.validate(&base).unwrap();
         for text in [&first, &second] {
-            cache.check(text).unwrap();
-            assert!(Arc::ptr_eq(&kept, &cache.check(&base).unwrap()));
+            cache.validate(text).unwrap();
+            assert!(Arc::ptr_eq(&kept, &cache.validate(&base).unwrap()));
         }
         assert!(cache.get(&first).is_none());
     }

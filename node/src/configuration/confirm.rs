@@ -11,27 +11,31 @@ use runtime::actor::Event;
 use runtime::{Actor, Clock};
 use types::Instant;
 
-use super::deadline::{Deadline, previous};
+use super::deadline::{ConfirmationDeadline, previous_config};
 use super::running::RunningConfig;
-use crate::process::inputs::{InputChanged, Inputs};
+use crate::process::inputs::{InputChanged, WatchedInputs};
 
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const ROLLBACK_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Proposes a rollback when a commit's confirmation deadline passes.
 pub(crate) struct ConfirmationTimer {
     control: Control,
     clock: Clock,
-    inputs: Inputs,
-    deadline: Deadline,
-    propose_at: Option<Instant>,
+    inputs: WatchedInputs,
+    deadline: ConfirmationDeadline,
+    rollback_at: Option<Instant>,
 }
 
 impl ConfirmationTimer {
     pub(crate) fn new(control: Control, clock: Clock) -> Self {
         Self {
-            inputs: Inputs::default().with(control.watch()),
-            deadline: Deadline::resume(&control.state(), clock.unix_millis(), clock.now()),
-            propose_at: None,
+            inputs: WatchedInputs::default().with(control.watch()),
+            deadline: ConfirmationDeadline::resume(
+                &control.state(),
+                clock.unix_millis(),
+                clock.now(),
+            ),
+            rollback_at: None,
             control,
             clock,
         }
@@ -46,13 +50,13 @@ impl Actor for ConfirmationTimer {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.propose_at
+        self.rollback_at
     }
 
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
         let state = self.control.state();
-        self.propose_at = self.deadline.follow(&state, now);
-        if self.propose_at.is_none_or(|at| now < at) {
+        self.rollback_at = self.deadline.update(&state, now);
+        if self.rollback_at.is_none_or(|at| now < at) {
             return;
         }
         if let Some(command) = next_rollback_command(&state, self.clock.unix_millis())
@@ -60,13 +64,13 @@ impl Actor for ConfirmationTimer {
         {
             tracing::debug!(%error, "cannot roll back the unconfirmed commit; retrying");
         }
-        self.propose_at = Some(self.clock.now() + RETRY_INTERVAL);
+        self.rollback_at = Some(self.clock.now() + ROLLBACK_RETRY_INTERVAL);
     }
 }
 
 /// The message of the `unconfirmed-commit` alarm for `revision`, whose deadline is `until`.
 pub(crate) fn alarm_message(running: &RunningConfig, revision: &str, until: &str) -> String {
-    if running.reverted.is_none() {
+    if running.reverted_revision.is_none() {
         return format!("revision {revision} is rolled back {until} unless it is confirmed");
     }
     format!(
@@ -84,7 +88,7 @@ fn next_rollback_command(state: &ControlState, now_unix_ms: u64) -> Option<Contr
         }),
         ConfirmationState::Expired => Some(ControlCommand::SetConfig {
             base: revision,
-            text: previous(state)?.text.clone(),
+            text: previous_config(state)?.text.clone(),
             author: format!("rollback of unconfirmed revision {}", revision.0),
             at_unix_ms: now_unix_ms,
         }),

@@ -7,37 +7,40 @@ use std::time::Duration;
 use raft_state::{ConfigRecord, ConfirmationState, ControlState};
 use types::{Instant, Revision};
 
-/// How far this node's clock may be behind that of the commit. Beyond that the age of the commit is unknown, and the
+/// The maximum time by which a commit's timestamp may be ahead of this node's clock. Beyond that, its confirmation
 /// deadline counts as passed.
-const MAX_SKEW_MS: u64 = 60_000;
+const MAX_CLOCK_SKEW_MS: u64 = 60_000;
 
-/// The deadline of the newest commit, which its revision and date identify.
-pub(super) struct Deadline(Option<((Revision, u64), Instant)>);
+/// The confirmation deadline of the newest commit, with the revision and timestamp that identify that commit.
+pub(super) struct ConfirmationDeadline(Option<((Revision, u64), Instant)>);
 
-impl Deadline {
-    /// Resumes the timeout of a commit that is already in `state`.
+impl ConfirmationDeadline {
+    /// Computes, at startup, the remaining confirmation time of a pending commit in `state` from its timestamp.
     pub(super) fn resume(state: &ControlState, unix_ms: u64, now: Instant) -> Self {
-        Self(open(state).map(|(commit @ (_, at_ms), timeout)| {
-            let is_plausible = at_ms <= unix_ms.saturating_add(MAX_SKEW_MS);
-            let age = Duration::from_millis(unix_ms.saturating_sub(at_ms));
-            let left = timeout.checked_sub(age).filter(|_| is_plausible);
-            (commit, left.map_or(Instant::START, |left| now + left))
-        }))
+        Self(
+            pending_confirmation(state).map(|(commit @ (_, at_ms), timeout)| {
+                let is_plausible = at_ms <= unix_ms.saturating_add(MAX_CLOCK_SKEW_MS);
+                let age = Duration::from_millis(unix_ms.saturating_sub(at_ms));
+                let left = timeout.checked_sub(age).filter(|_| is_plausible);
+                (commit, left.map_or(Instant::START, |left| now + left))
+            }),
+        )
     }
 
-    /// When the newest commit stops applying; `None` if it is permanent.
-    pub(super) fn follow(&mut self, state: &ControlState, now: Instant) -> Option<Instant> {
+    /// Updates the deadline from `state`. Returns when the newest commit is rolled back, or `None` if it needs no
+    /// confirmation.
+    pub(super) fn update(&mut self, state: &ControlState, now: Instant) -> Option<Instant> {
         if state.confirmation_state() == Some(ConfirmationState::Expired) {
             return Some(Instant::START);
         }
-        let (commit, timeout) = open(state)?;
+        let (commit, timeout) = pending_confirmation(state)?;
         self.0.take_if(|(known, _)| *known != commit);
         Some(self.0.get_or_insert((commit, now + timeout)).1)
     }
 }
 
-/// The commit that awaits confirmation, and its timeout.
-fn open(state: &ControlState) -> Option<((Revision, u64), Duration)> {
+/// The revision and timestamp of the commit that awaits confirmation, if any, and its timeout.
+fn pending_confirmation(state: &ControlState) -> Option<((Revision, u64), Duration)> {
     let (record, ConfirmationState::Pending { until_unix_ms }) =
         state.config().zip(state.confirmation_state())?
     else {
@@ -48,7 +51,7 @@ fn open(state: &ControlState) -> Option<((Revision, u64), Duration)> {
 }
 
 /// The configuration that a rollback of the newest commit returns to.
-pub(super) fn previous(state: &ControlState) -> Option<&ConfigRecord> {
+pub(super) fn previous_config(state: &ControlState) -> Option<&ConfigRecord> {
     let revision = Revision(state.revision().0.checked_sub(1)?);
     state.history().get(revision)
 }

@@ -13,19 +13,20 @@ use types::Instant;
 use super::running::RunningConfig;
 use crate::plan;
 use crate::plan::redundancy::GroupAssignment;
-use crate::process::inputs::{InputChanged, Inputs};
+use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::NodeIdentity;
-use crate::roles::Roles;
+use crate::roles::GroupRoles;
 
-/// The interval at which the devices are checked after a link event or a commit. Each check reads the sysctls of only
-/// one device, so checks continue for `SETTLE_TIME`.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const SETTLE_TIME: Duration = Duration::from_secs(2);
-/// The interval otherwise, for settings whose change the kernel does not report.
-const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between device checks shortly after a link event or a commit. Each check reads the sysctls of only one
+/// device, so checks continue for `FAST_POLL_PERIOD`.
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const FAST_POLL_PERIOD: Duration = Duration::from_secs(2);
+/// The interval between device checks without recent events. They detect changes of settings that the kernel does not
+/// report.
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum delay between attempts to open a device that failed to open. Also the interval at which the VRRP settings
 /// are refreshed.
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns one error for each interface of this node that would be out of service under `configuration`.
 pub(crate) fn device_errors(configuration: &Valid, site: &NodeIdentity) -> Vec<DeviceError> {
@@ -33,7 +34,7 @@ pub(crate) fn device_errors(configuration: &Valid, site: &NodeIdentity) -> Vec<D
         return Vec::new();
     };
     let grouping = GroupAssignment::default();
-    let interfaces = plan::forwarding::interfaces(node, &grouping);
+    let interfaces = plan::forwarding::interface_plans(node, &grouping);
     interfaces
         .filter_map(|interface| interface_device_error(node, interface))
         .collect()
@@ -53,12 +54,12 @@ fn interface_device_error(node: &Node, interface: InterfacePlan) -> Option<Devic
     }) {
         Err(DeviceError::Missing { .. }) => None,
         Ok(found) if found.mac == types::MacAddr::PUNT_INTERFACE => None,
-        Ok(_) | Err(_) => Some(DeviceError::Exists { device }),
+        Ok(_) | Err(_) => Some(DeviceError::AlreadyExists { device }),
     }
 }
 
 /// Joins the device errors into one sentence.
-pub(crate) fn join_errors(errors: &[DeviceError]) -> String {
+pub(crate) fn join_device_errors(errors: &[DeviceError]) -> String {
     let mut messages: Vec<_> = errors.iter().map(ToString::to_string).collect();
     // Several interfaces may be on one device.
     messages.dedup();
@@ -71,26 +72,26 @@ pub(crate) struct DeviceWatcher {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     pub(crate) grouping: GroupAssignment,
     pub(crate) running: watch::Receiver<RunningConfig>,
     /// Publishes the virtual addresses that are also configured in the kernel.
     pub(crate) kernel_addresses: watch::Sender<Vec<String>>,
-    /// Link events and commits.
-    pub(crate) inputs: Inputs,
-    pub(crate) schedule: CheckSchedule,
+    /// The change notifications that trigger a device check: link events and commits.
+    pub(crate) inputs: WatchedInputs,
+    pub(crate) schedule: DeviceCheckSchedule,
 }
 
 #[derive(Default)]
-pub(crate) struct CheckSchedule {
-    check_at: Instant,
-    /// No check runs before this time, however many events arrive.
-    earliest: Instant,
-    /// The delay after the last check. It doubles with each failure.
-    pause: Duration,
-    settles_at: Instant,
+pub(crate) struct DeviceCheckSchedule {
+    next_check_at: Instant,
+    /// The earliest time of the next device check, however many events arrive.
+    earliest_check_at: Instant,
+    /// The minimum delay between device checks, which doubles with each failure.
+    backoff: Duration,
+    fast_polling_until: Instant,
     /// When the VRRP settings are next refreshed.
-    update_at: Instant,
+    vrrp_refresh_at: Instant,
 }
 
 impl Actor for DeviceWatcher {
@@ -101,14 +102,14 @@ impl Actor for DeviceWatcher {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        Some(self.schedule.check_at)
+        Some(self.schedule.next_check_at)
     }
 
     async fn handle(&mut self, event: Event<InputChanged>, now: Instant) {
         if event != Event::Deadline {
-            self.schedule.check_at = self.schedule.earliest;
-            self.schedule.settles_at = now + SETTLE_TIME;
-            self.schedule.update_at = now;
+            self.schedule.next_check_at = self.schedule.earliest_check_at;
+            self.schedule.fast_polling_until = now + FAST_POLL_PERIOD;
+            self.schedule.vrrp_refresh_at = now;
             if self.running.has_changed() == Ok(true) {
                 self.update_redundancy_groups().await;
             }
@@ -119,20 +120,21 @@ impl Actor for DeviceWatcher {
         let schedule = &mut self.schedule;
         // A device may disappear while it is being opened.
         let factor = if has_changed.is_err() { 2 } else { 0 };
-        schedule.pause = (schedule.pause * factor).clamp(POLL_INTERVAL, RETRY_INTERVAL);
-        schedule.earliest = self.clock.now() + schedule.pause;
-        schedule.check_at = if has_changed.is_err() || now < schedule.settles_at {
-            schedule.earliest
+        schedule.backoff =
+            (schedule.backoff * factor).clamp(FAST_POLL_INTERVAL, MAX_RETRY_INTERVAL);
+        schedule.earliest_check_at = self.clock.now() + schedule.backoff;
+        schedule.next_check_at = if has_changed.is_err() || now < schedule.fast_polling_until {
+            schedule.earliest_check_at
         } else {
-            self.clock.next_tick(IDLE_INTERVAL)
+            self.clock.next_tick(IDLE_POLL_INTERVAL)
         };
         let has_changed = has_changed.unwrap_or_else(|error| {
             let error = format!("{:#}", anyhow::Error::from(error));
             tracing::warn!(%error, "cannot apply a change of network devices; retrying");
             true
         });
-        if has_changed || now >= schedule.update_at {
-            schedule.update_at = now + RETRY_INTERVAL;
+        if has_changed || now >= schedule.vrrp_refresh_at {
+            schedule.vrrp_refresh_at = now + MAX_RETRY_INTERVAL;
             self.update_redundancy_groups().await;
         }
     }
@@ -147,16 +149,22 @@ impl DeviceWatcher {
         let update = tokio::task::spawn_blocking(move || {
             if let Ok((router, node)) = site.locate(&running.valid) {
                 let found = data_plane.interfaces().devices();
-                for (role, group) in roles.iter().zip(grouping.updated(router, node).groups()) {
-                    match plan::redundancy::settings((router, node), group, &found) {
+                for (role, group) in roles
+                    .iter()
+                    .zip(grouping.reconfigured(router, node).groups())
+                {
+                    match plan::redundancy::group_settings((router, node), group, &found) {
                         Some(settings) => role.redundancy.reconfigure(settings),
                         None => role.redundancy.retire(),
                     }
-                    role.redundancy
-                        .track(plan::neighbors::compile((router, node), group, &found));
+                    role.redundancy.track_neighbors(plan::neighbors::compile(
+                        (router, node),
+                        group,
+                        &found,
+                    ));
                 }
             }
-            data_plane.interfaces().kernel_conflicts()
+            data_plane.interfaces().kernel_address_conflicts()
         });
         match update.await {
             Ok(found) => {

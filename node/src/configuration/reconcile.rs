@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use forwarding::ReconfigureError;
 use raft::Control;
-use raft_state::port_block::{PREASSIGNED, not_granted, preassigned};
+use raft_state::port_block::{PREASSIGNED_BLOCKS, preassigned_blocks, ungranted_blocks};
 use raft_state::{ClusterGeneration, ControlState};
 use runtime::actor::{Actor, Event};
 use runtime::{Clock, Shutdown, watch};
 use types::{Instant, NodeId, Revision};
 
 use super::cache::ConfigCache;
-use super::deadline::{Deadline, previous};
+use super::deadline::{ConfirmationDeadline, previous_config};
 use super::running::{self, RunningConfig};
 use crate::plan;
-use crate::plan::firewall::Fetched;
+use crate::plan::firewall::FetchedAddresses;
 use crate::plan::forwarding::ProcessParams;
 use crate::plan::redundancy::GroupAssignment;
 use crate::process::site::{NodeIdentity, network_interfaces};
-use crate::roles::Roles;
+use crate::roles::GroupRoles;
 
 /// Polling interval while this node catches up with the control group. Catching up may finish without a state change,
 /// so there is no event to wait for.
@@ -47,30 +47,30 @@ pub(crate) struct Reconciler {
     pub(crate) clock: Clock,
     pub(crate) control: Control,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     pub(crate) running: watch::Sender<RunningConfig>,
     pub(crate) leases: watch::Receiver<dhcp::Leases>,
-    pub(crate) fetched: watch::Receiver<Fetched>,
+    pub(crate) fetched_addresses: watch::Receiver<FetchedAddresses>,
     pub(crate) cache: ConfigCache,
     pub(crate) shutdown: Shutdown,
-    pub(crate) progress: Progress,
+    pub(crate) progress: ReconcilerState,
 }
 
-/// What the reconciler has applied so far, and its timers.
+/// The state that the reconciler has applied so far, and its timers.
 #[derive(Default)]
-pub(crate) struct Progress {
+pub(crate) struct ReconcilerState {
     /// The nodes that share the preassigned NAT port blocks.
-    nodes: Vec<NodeId>,
-    /// The cluster generation in which the other NAT port blocks were granted.
+    nat_block_nodes: Vec<NodeId>,
+    /// The cluster generation in which this node's dynamically granted NAT port blocks were last checked.
     grants_generation: Option<ClusterGeneration>,
     apply_failure: Option<ApplyFailure>,
-    confirmation: Option<Deadline>,
+    confirmation_deadline: Option<ConfirmationDeadline>,
     has_caught_up: bool,
     has_group_stopped: bool,
     wake_at: Option<Instant>,
 }
 
-pub(crate) enum Input {
+pub(crate) enum ReconcilerEvent {
     /// The committed state, a DHCP client's lease or a fetched address-set has changed.
     Changed,
     /// The control group has stopped on this node.
@@ -78,16 +78,16 @@ pub(crate) enum Input {
 }
 
 impl Actor for Reconciler {
-    type Message = Input;
+    type Message = ReconcilerEvent;
 
-    async fn receive(&mut self) -> Option<Input> {
+    async fn receive(&mut self) -> Option<ReconcilerEvent> {
         // Cancel safe: all branches only wait.
         tokio::select! {
             changed = self.committed.changed(), if !self.progress.has_group_stopped => {
-                Some(changed.map_or(Input::GroupStopped, |()| Input::Changed))
+                Some(changed.map_or(ReconcilerEvent::GroupStopped, |()| ReconcilerEvent::Changed))
             }
-            Ok(()) = self.leases.changed() => Some(Input::Changed),
-            Ok(()) = self.fetched.changed() => Some(Input::Changed),
+            Ok(()) = self.leases.changed() => Some(ReconcilerEvent::Changed),
+            Ok(()) = self.fetched_addresses.changed() => Some(ReconcilerEvent::Changed),
             else => std::future::pending().await,
         }
     }
@@ -96,8 +96,8 @@ impl Actor for Reconciler {
         self.progress.wake_at
     }
 
-    async fn handle(&mut self, event: Event<Input>, now: Instant) {
-        if matches!(event, Event::Message(Input::GroupStopped)) {
+    async fn handle(&mut self, event: Event<ReconcilerEvent>, now: Instant) {
+        if matches!(event, Event::Message(ReconcilerEvent::GroupStopped)) {
             // Forwarding needs no quorum, so the last committed state and its confirmation deadline still apply.
             self.progress.has_group_stopped = true;
             if !self.shutdown.is_requested() {
@@ -114,10 +114,13 @@ impl Actor for Reconciler {
             self.progress.has_caught_up = self.control.has_caught_up();
         }
         let (state, has_caught_up) = (self.committed.get_and_update(), self.progress.has_caught_up);
-        let resume = || Deadline::resume(&state, self.clock.unix_millis(), now);
-        let confirmation = self.progress.confirmation.get_or_insert_with(resume);
-        let ends_at = confirmation.follow(&state, now);
-        let ends_at = ends_at.filter(|_| previous(&state).is_some());
+        let resume = || ConfirmationDeadline::resume(&state, self.clock.unix_millis(), now);
+        let confirmation = self
+            .progress
+            .confirmation_deadline
+            .get_or_insert_with(resume);
+        let ends_at = confirmation.update(&state, now);
+        let ends_at = ends_at.filter(|_| previous_config(&state).is_some());
         let is_overdue = ends_at.is_some_and(|at| at <= now);
         self.reconcile(&state, cluster_generation, has_caught_up, is_overdue)
             .await;
@@ -125,7 +128,8 @@ impl Actor for Reconciler {
         let deadlines = [
             (!has_caught_up && !progress.has_group_stopped).then_some(now + CATCH_UP_POLL_INTERVAL),
             progress.apply_failure.as_ref().map(|it| it.retry_at),
-            self.has_new_inputs().then_some(now + RETRY_INTERVAL),
+            self.leases_or_sets_changed()
+                .then_some(now + RETRY_INTERVAL),
             ends_at.filter(|_| !is_overdue),
         ];
         self.progress.wake_at = deadlines.into_iter().flatten().min();
@@ -146,21 +150,21 @@ impl Reconciler {
         }
         self.roles.apply_recorded_epochs(state);
         self.apply_committed(state, has_caught_up, is_overdue).await;
-        self.apply_inputs().await;
+        self.apply_leases_and_sets().await;
         let running = self.running.cloned();
-        let nodes = self.site.nodes();
-        if nodes != self.progress.nodes {
+        let nodes = self.site.node_ids();
+        if nodes != self.progress.nat_block_nodes {
             assign_preassigned_blocks(&self.data_plane, &nodes, &self.site, &running);
-            self.progress.nodes = nodes;
+            self.progress.nat_block_nodes = nodes;
         }
         let is_new = has_caught_up && cluster_generation != self.progress.grants_generation;
-        for address in translated_addresses(&running, &self.site) {
-            let granted = state.granted(self.process.node, address);
+        for address in source_nat_addresses(&running, &self.site) {
+            let granted = state.granted_port_blocks(self.process.node, address);
             self.data_plane.nat_ports().grant(address, &granted);
             if is_new {
                 // Blocks granted in a discarded cluster generation may belong to the peer. Existing sessions that use
                 // them continue.
-                let revoked = not_granted(&granted);
+                let revoked = ungranted_blocks(&granted);
                 self.data_plane.nat_ports().revoke(address, &revoked);
             }
         }
@@ -194,9 +198,9 @@ impl Reconciler {
         }
         let (state, cache) = (Arc::clone(state), self.cache.clone());
         let loading =
-            tokio::task::spawn_blocking(move || running::load(&state, is_overdue, &cache));
+            tokio::task::spawn_blocking(move || running::load_config(&state, is_overdue, &cache));
         let outcome = match loading.await {
-            Ok(Some(Ok(next))) => self.apply(next).await,
+            Ok(Some(Ok(next))) => self.apply_config(next).await,
             Ok(Some(Err(error))) => Err(error.into()),
             Ok(None) => return,
             Err(error) => Err(error.into()),
@@ -217,25 +221,25 @@ impl Reconciler {
         }
     }
 
-    fn has_new_inputs(&self) -> bool {
-        let fetched = self.fetched.get();
+    fn leases_or_sets_changed(&self) -> bool {
+        let fetched = self.fetched_addresses.get();
         let running = self.running.get();
-        *self.leases.get() != running.leases || !Arc::ptr_eq(&fetched, &running.fetched)
+        *self.leases.get() != running.leases || !Arc::ptr_eq(&fetched, &running.fetched_addresses)
     }
 
     /// Applies the running revision again if a DHCP client's lease or a fetched address-set has changed.
-    async fn apply_inputs(&self) {
+    async fn apply_leases_and_sets(&self) {
         let running = self.running.cloned();
-        if self.has_new_inputs()
-            && let Err(error) = self.apply(running).await
+        if self.leases_or_sets_changed()
+            && let Err(error) = self.apply_config(running).await
         {
             tracing::error!(error = %format!("{error:#}"), "cannot apply a DHCP lease or an address-set; retrying");
         }
     }
 
-    async fn apply(&self, mut next: RunningConfig) -> anyhow::Result<()> {
+    async fn apply_config(&self, mut next: RunningConfig) -> anyhow::Result<()> {
         next.leases.clone_from(&self.leases.get());
-        next.fetched = self.fetched.get();
+        next.fetched_addresses = self.fetched_addresses.get();
         next.valid = if next.leases.is_empty() {
             Arc::clone(&next.committed)
         } else {
@@ -244,8 +248,8 @@ impl Reconciler {
         let revision = next.revision;
         let (router, node) = self.site.locate(&next.valid)?;
         let (plan, unresolved) = plan::forwarding::compile(
-            (self.process, &self.grouping.updated(router, node)),
-            (next.valid.authority(), &next.fetched),
+            (self.process, &self.grouping.reconfigured(router, node)),
+            (next.valid.authority(), &next.fetched_addresses),
             router,
             node,
         );
@@ -265,15 +269,20 @@ impl Reconciler {
                 | ReconfigureError::Stopped(_)),
             ) => return Err(error.into()),
         }
-        assign_preassigned_blocks(&self.data_plane, &self.progress.nodes, &self.site, &next);
-        tracing::info!(%revision, unconfirmed = next.reverted.map(|it| it.0), "configuration applied");
+        assign_preassigned_blocks(
+            &self.data_plane,
+            &self.progress.nat_block_nodes,
+            &self.site,
+            &next,
+        );
+        tracing::info!(%revision, unconfirmed = next.reverted_revision.map(|it| it.0), "configuration applied");
         self.running.send(next);
         Ok(())
     }
 }
 
-/// Every address that this node translates sessions to.
-pub(crate) fn translated_addresses(
+/// All source NAT addresses of this node.
+pub(crate) fn source_nat_addresses(
     running: &RunningConfig,
     site: &NodeIdentity,
 ) -> BTreeSet<IpAddr> {
@@ -296,11 +305,11 @@ pub(crate) fn assign_preassigned_blocks(
     site: &NodeIdentity,
     running: &RunningConfig,
 ) {
-    let ours = preassigned(site.id, nodes);
-    let theirs: Vec<u16> = (0..PREASSIGNED)
+    let ours = preassigned_blocks(site.id, nodes);
+    let theirs: Vec<u16> = (0..PREASSIGNED_BLOCKS)
         .filter(|block| !ours.contains(block))
         .collect();
-    for address in translated_addresses(running, site) {
+    for address in source_nat_addresses(running, site) {
         // Grant before revoking: an address without blocks would request more from the cluster.
         data_plane.nat_ports().grant(address, &ours);
         data_plane.nat_ports().revoke(address, &theirs);

@@ -5,12 +5,13 @@ use ha::verdict::RestartReason;
 
 use crate::process::site::NodeIdentity;
 
-/// The reason that a commit reports.
-pub(crate) const WHAT: &str =
+/// The reason that a commit reply gives when the change needs a restart.
+pub(crate) const RESTART_REASON_TEXT: &str =
     "redundancy groups were added, removed, renamed or reordered since this node started";
 
-/// The part of `next` that a node cannot apply if it started with the other configuration.
-pub(crate) fn needed(
+/// Why a node that started with the configuration `startup_config` must restart to apply `next`, or `None` if it need
+/// not.
+pub(crate) fn restart_reason(
     started_with: &Valid,
     next: &Valid,
     site: &NodeIdentity,

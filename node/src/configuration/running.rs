@@ -15,19 +15,20 @@ use runtime::{Clock, watch};
 use types::Revision;
 
 use super::cache::ConfigCache;
-use super::deadline::{Deadline, previous};
+use super::deadline::{ConfirmationDeadline, previous_config};
 use super::devices;
-use crate::plan::firewall::Fetched;
+use crate::plan::firewall::FetchedAddresses;
 use crate::process::site::NodeIdentity;
 
 /// Delay between attempts to propose the initial configuration while the cluster forms.
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const PROPOSE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Time limit at startup for replaying the log after the last snapshot. Without a leader the last entries may never be
 /// committed, so the node then starts with the state it has.
 const REPLAY_TIMEOUT: Duration = Duration::from_millis(500);
-/// How often the Raft status is polled at startup. The applied index and the group's health offer no event to wait for.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The interval at which the Raft status is polled at startup, since the applied index and the group's health have no
+/// change notification.
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long startup waits for a first message from any other member. VRRP's settings are fixed when it starts, so
 /// commits that this node missed must be applied first.
@@ -40,20 +41,21 @@ const LOG_STABLE_PERIOD: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug)]
 pub(crate) struct RunningConfig {
     pub(crate) revision: Revision,
-    /// The committed text, with its author and time.
+    /// The committed configuration text, with its author and time.
     pub(crate) record: Arc<ConfigRecord>,
     /// The cluster generation of the last forced quorum before this commit; `None` if there was none. Revisions are
     /// comparable only within one such generation, because two nodes that both force a quorum continue from the same
     /// number.
     pub(crate) forced_generation: Option<ClusterGeneration>,
-    /// The unconfirmed revision that this node has stopped applying, until the cluster commits its rollback.
-    pub(crate) reverted: Option<Revision>,
-    /// The validated form of `record`.
+    /// The revision that this node has rolled back locally for lack of confirmation, until the cluster commits the
+    /// rollback.
+    pub(crate) reverted_revision: Option<Revision>,
+    /// The validated configuration as committed, without DHCP leases.
     pub(crate) committed: Arc<Valid>,
     pub(crate) leases: dhcp::Leases,
     /// The addresses from the host names and URLs of address-sets.
-    pub(crate) fetched: Arc<Fetched>,
-    /// `committed` with `leases` added; the tasks read this.
+    pub(crate) fetched_addresses: Arc<FetchedAddresses>,
+    /// The validated configuration with the DHCP clients' leases added, which the node's tasks use.
     pub(crate) valid: Arc<Valid>,
 }
 
@@ -74,7 +76,7 @@ pub(crate) enum ConfigurationError {
         list: String,
     },
     #[error("{} cannot be applied on this machine: {device_errors}", path.display())]
-    Devices {
+    UnusableDevices {
         path: PathBuf,
         device_errors: String,
     },
@@ -91,31 +93,32 @@ pub(crate) fn load_committed(
     state: &ControlState,
     cache: &ConfigCache,
 ) -> Option<Result<RunningConfig, ConfigurationError>> {
-    load(state, false, cache)
+    load_config(state, false, cache)
 }
 
-/// Like [`load_committed`], but loads the previous configuration if the confirmation of the newest one `is_overdue`.
-pub(super) fn load(
+/// Loads the newest committed configuration, or the previous one if its confirmation `is_overdue`. Returns `None` if
+/// there is none.
+pub(super) fn load_config(
     state: &ControlState,
     is_overdue: bool,
     cache: &ConfigCache,
 ) -> Option<Result<RunningConfig, ConfigurationError>> {
-    let fallback = previous(state).filter(|_| is_overdue);
+    let fallback = previous_config(state).filter(|_| is_overdue);
     let record = fallback.or(state.config())?;
     let origin = format!("committed configuration {}", record.revision);
     let loaded = match cache.get(&record.text) {
         Some(known) => Ok(Arc::clone(&known.valid)),
         None => config::load(&record.text).map(Arc::new),
     };
-    let loaded = loaded.map_err(|problems| invalid(origin, &problems));
+    let loaded = loaded.map_err(|problems| invalid_config_error(origin, &problems));
     Some(loaded.map(|valid| RunningConfig {
         revision: record.revision,
         record: Arc::new(record.clone()),
         forced_generation: last_forced_generation(state),
-        reverted: fallback.map(|_| state.revision()),
+        reverted_revision: fallback.map(|_| state.revision()),
         committed: Arc::clone(&valid),
         leases: dhcp::Leases::new(),
-        fetched: Arc::default(),
+        fetched_addresses: Arc::default(),
         valid,
     }))
 }
@@ -141,9 +144,10 @@ impl RunningConfig {
         }
     }
 
-    /// Like [`Self::is_replaced_by`], for a `state` whose newest commit was not confirmed in time.
+    /// Whether the running configuration must change because the newest commit in `state` was not confirmed in time.
     pub(super) fn must_revert(&self, state: &ControlState, has_caught_up: bool) -> bool {
-        let is_done = self.reverted.is_some() && previous(state) == Some(&*self.record);
+        let is_done =
+            self.reverted_revision.is_some() && previous_config(state) == Some(&*self.record);
         !is_done
             && (state.config() == Some(&*self.record) || self.is_replaced_by(state, has_caught_up))
     }
@@ -161,7 +165,7 @@ impl RunningConfig {
 
 /// Returns the committed configuration, proposing the file `first` if the cluster has none. Waits for a quorum only if
 /// this node's disk holds no committed configuration.
-pub(crate) async fn obtain(
+pub(crate) async fn obtain_startup_config(
     control: &Control,
     first: Option<&Path>,
     site: &NodeIdentity,
@@ -178,7 +182,7 @@ pub(crate) async fn obtain(
     // is no configuration.
     let running = tokio::select! {
         found = wait_for_committed(control, &mut control_state, clock) => found?,
-        failed = propose(control, proposal, clock) => return Err(failed),
+        failed = propose_initial_config(control, proposal, clock) => return Err(failed),
     };
     if let Some(path) = first {
         warn_if_initial_file_differs(path, &running);
@@ -193,7 +197,7 @@ fn warn_if_initial_file_differs(path: &Path, running: &RunningConfig) {
     let Ok(text) = configuration_text(path) else {
         return;
     };
-    if is_equivalent(&text, &running.record.text) {
+    if configs_are_equivalent(&text, &running.record.text) {
         return;
     }
     tracing::warn!(
@@ -206,7 +210,7 @@ fn warn_if_initial_file_differs(path: &Path, running: &RunningConfig) {
 }
 
 /// Compares two configurations, ignoring layout and comments. If either fails to parse, compares the raw text.
-fn is_equivalent(text: &str, committed: &str) -> bool {
+fn configs_are_equivalent(text: &str, committed: &str) -> bool {
     match (config::parse(text), config::parse(committed)) {
         (Ok(text), Ok(committed)) => text == committed,
         (Err(_), _) | (_, Err(_)) => text == committed,
@@ -226,9 +230,10 @@ async fn wait_for_committed(
     wait_for_catch_up(control, clock).await;
     let state = control_state.get();
     let now = clock.now();
-    let ends_at = Deadline::resume(&state, clock.unix_millis(), now).follow(&state, now);
+    let ends_at =
+        ConfirmationDeadline::resume(&state, clock.unix_millis(), now).update(&state, now);
     let is_overdue = ends_at.is_some_and(|at| at <= now);
-    let loaded = load(&state, is_overdue, &ConfigCache::default());
+    let loaded = load_config(&state, is_overdue, &ConfigCache::default());
     loaded.unwrap_or(Err(ConfigurationError::ControlGroupStopped))
 }
 
@@ -240,13 +245,15 @@ async fn wait_for_log_replay(control: &Control, clock: Clock) {
         let status = control.status();
         let is_replayed = match status.health {
             Health::Starting => false,
-            Health::Ok | Health::NoQuorum => status.applied >= status.last_log,
+            Health::Ok | Health::NoQuorum => status.applied >= status.last_log_index,
             Health::Stopped(_) => true,
         };
         if is_replayed {
             return;
         }
-        clock.wait_until(Some(clock.now() + POLL_INTERVAL)).await;
+        clock
+            .wait_until(Some(clock.now() + STATUS_POLL_INTERVAL))
+            .await;
     }
 }
 
@@ -265,13 +272,13 @@ async fn wait_for_catch_up(control: &Control, clock: Clock) {
         if status.members.len() <= 1 || now - started_at >= timeout {
             return;
         }
-        let is_applied = status.health == Health::Ok && status.applied >= status.last_log;
-        if !is_applied || status.last_log != last_change.1 {
-            last_change = (now, status.last_log);
+        let is_applied = status.health == Health::Ok && status.applied >= status.last_log_index;
+        if !is_applied || status.last_log_index != last_change.1 {
+            last_change = (now, status.last_log_index);
         } else if now - last_change.0 >= LOG_STABLE_PERIOD {
             return;
         }
-        clock.wait_until(Some(now + POLL_INTERVAL)).await;
+        clock.wait_until(Some(now + STATUS_POLL_INTERVAL)).await;
     }
 }
 
@@ -281,9 +288,9 @@ fn checked_initial_config(path: &Path, site: &NodeIdentity) -> Result<String, Co
     let (text, valid) = read_initial_config(path)?;
     match devices::device_errors(&valid, site).as_slice() {
         [] => Ok(text),
-        errors => Err(ConfigurationError::Devices {
+        errors => Err(ConfigurationError::UnusableDevices {
             path: path.to_owned(),
-            device_errors: devices::join_errors(errors),
+            device_errors: devices::join_device_errors(errors),
         }),
     }
 }
@@ -294,14 +301,15 @@ fn read_initial_config(path: &Path) -> Result<(String, Valid), ConfigurationErro
         path: path.to_owned(),
         source,
     })?;
-    let valid = config::check(&text).map_err(|it| invalid(path.display().to_string(), &it))?;
+    let valid =
+        config::check(&text).map_err(|it| invalid_config_error(path.display().to_string(), &it))?;
     for warning in valid.warnings() {
         tracing::warn!(%warning, file = %path.display(), "configuration");
     }
     Ok((text, valid))
 }
 
-fn invalid(origin: String, problems: &[Problem]) -> ConfigurationError {
+fn invalid_config_error(origin: String, problems: &[Problem]) -> ConfigurationError {
     let lines: Vec<_> = problems.iter().map(ToString::to_string).collect();
     let list = lines.join("\n");
     ConfigurationError::Invalid { origin, list }
@@ -309,7 +317,11 @@ fn invalid(origin: String, problems: &[Problem]) -> ConfigurationError {
 
 /// Proposes the initial configuration, with retries. Returns only on a permanent failure; success appears in the
 /// committed state.
-async fn propose(control: &Control, text: Option<String>, clock: Clock) -> ConfigurationError {
+async fn propose_initial_config(
+    control: &Control,
+    text: Option<String>,
+    clock: Clock,
+) -> ConfigurationError {
     let Some(text) = text else {
         return std::future::pending().await;
     };
@@ -328,7 +340,9 @@ async fn propose(control: &Control, text: Option<String>, clock: Clock) -> Confi
             Ok(refused) => return ConfigurationError::Refused(refused),
             Err(error) if error.is_retryable() => {
                 tracing::info!(%error, "the first configuration waits for a quorum");
-                clock.wait_until(Some(clock.now() + RETRY_INTERVAL)).await;
+                clock
+                    .wait_until(Some(clock.now() + PROPOSE_RETRY_INTERVAL))
+                    .await;
             }
             Err(error) => return ConfigurationError::Propose(error),
         }

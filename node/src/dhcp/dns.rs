@@ -1,4 +1,4 @@
-//! Carries DNS packets between the punt path and the forwarder's namespace.
+//! Carries DNS packets between the punt path and the DNS forwarder's network namespace.
 
 use std::io;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use runtime::watch;
 use types::{DropReason, Endpoint, Giid, MacAddr};
 use wire::{Frame, Payload, rewrite};
 
-const PORT: u16 = 53;
-/// Answers have their own rate limit, which queries cannot use up.
-const ANSWERS: PuntVerdict = PuntVerdict::AcceptClass(1);
+const DNS_PORT: u16 = 53;
+/// The punt verdict for answers from upstream DNS servers. They have their own rate limit, which queries cannot use up.
+const ACCEPT_DNS_ANSWER: PuntVerdict = PuntVerdict::AcceptClass(1);
 
 #[derive(Clone)]
 pub(super) struct DnsDataPlane(pub(super) PuntHandle);
 
-pub(super) struct Port {
+pub(super) struct PuntDnsPort {
     socket: PuntSocket,
     punt: PuntHandle,
     packets: Subscription,
@@ -24,15 +24,15 @@ pub(super) struct Port {
 }
 
 impl DnsNetwork for DnsDataPlane {
-    type Port = Port;
+    type Port = PuntDnsPort;
 
     fn is_active(&self, interface: Giid) -> bool {
         self.0.is_active(interface)
     }
 
-    fn open(&self, ifindex: u32, mut plan: watch::Receiver<Plan>) -> io::Result<Port> {
+    fn open(&self, ifindex: u32, mut plan: watch::Receiver<Plan>) -> io::Result<PuntDnsPort> {
         plan.mark_changed();
-        Ok(Port {
+        Ok(PuntDnsPort {
             socket: PuntSocket::open(ifindex)?,
             punt: self.0.clone(),
             packets: self.0.subscribe(PuntService::Dns),
@@ -41,19 +41,19 @@ impl DnsNetwork for DnsDataPlane {
     }
 }
 
-impl DnsPort for Port {
-    async fn carry(&mut self, traffic: &mut DnsTraffic) -> io::Error {
+impl DnsPort for PuntDnsPort {
+    async fn forward(&mut self, traffic: &mut DnsTraffic) -> io::Error {
         loop {
             let send = |frame: &mut [u8], offload| {
-                traffic.outbound(frame);
+                traffic.observe_outbound(frame);
                 self.punt.send_routed(frame, offload);
             };
             // Cancel safe: a frame is taken only when its branch wins.
             tokio::select! {
-                Ok(()) = self.plan.changed() => set_filter(&self.packets, self.plan.get()),
-                mut punted = self.packets.next() => match address_to_forwarder(&mut punted.frame) {
+                Ok(()) = self.plan.changed() => set_dns_punt_filter(&self.packets, self.plan.get()),
+                mut punted = self.packets.next() => match rewrite_for_forwarder(&mut punted.frame) {
                     Some(()) => {
-                        traffic.inbound(&punted.frame);
+                        traffic.observe_inbound(&punted.frame);
                         self.socket.send(&punted.frame, punted.offload);
                     }
                     None => self.punt.count_drop(DropReason::Malformed),
@@ -68,29 +68,30 @@ impl DnsPort for Port {
     }
 }
 
-fn set_filter(packets: &Subscription, plan: Arc<Plan>) {
+fn set_dns_punt_filter(packets: &Subscription, plan: Arc<Plan>) {
     let addresses = plan.dns_addresses();
     packets.set_filter(move |packet| {
         let ip = packet.ip;
         let is_whole = ip.fragment.is_none()
             && matches!(ip.payload, Payload::Tcp { .. } | Payload::Udp { .. });
         match packet.ports.filter(|_| packet.is_local && is_whole) {
-            Some((_, PORT)) => (plan.forwarders.contains_key(&packet.interface.giid)
+            Some((_, DNS_PORT)) => (plan.forwarders.contains_key(&packet.interface.giid)
                 && addresses.contains(&ip.dst))
             .into(),
-            Some((PORT, 1024..)) if plan.resolvers.contains(&ip.src) => ANSWERS,
+            Some((DNS_PORT, 1024..)) if plan.resolvers.contains(&ip.src) => ACCEPT_DNS_ANSWER,
             Some(_) | None => PuntVerdict::Ignore,
         }
     });
 }
 
-/// Sets the MAC address and, for a resolver's answer, undoes the translation of the query.
-fn address_to_forwarder(frame: &mut [u8]) -> Option<()> {
+/// Rewrites a punted frame for the DNS forwarder: sets the destination MAC address and, for an upstream answer,
+/// reverses the query's address translation.
+fn rewrite_for_forwarder(frame: &mut [u8]) -> Option<()> {
     let Ok(Frame::Ip(ip)) = wire::packet::parse(frame) else {
         return None;
     };
     let flow = flow_of(&ip);
-    if flow.dst.port != PORT {
+    if flow.dst.port != DNS_PORT {
         let dst = Endpoint::new(query_source(ip.src), flow.dst.port);
         rewrite::translate(frame, &ip, flow.src, dst).ok()?;
     }

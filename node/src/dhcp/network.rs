@@ -9,42 +9,42 @@ use forwarding::io::port::Offload;
 use nix::net::if_::if_nametoindex;
 use runtime::watch;
 use types::{DropReason, Giid, MacAddr};
-use wire::arp::Station;
+use wire::arp::HostAddresses;
 
 use super::arp::ArpSocket;
 use crate::configuration::running::RunningConfig;
 use crate::process::site::NodeIdentity;
 
-pub(super) struct DataPlane {
+pub(super) struct DhcpDataPlane {
     pub(super) handle: forwarding::Handle,
     pub(super) site: NodeIdentity,
     pub(super) running: watch::Receiver<RunningConfig>,
     pub(super) role_changes: watch::Receiver<()>,
-    /// The frames for servers and relay agents.
-    pub(super) server: Subscription,
-    /// The frames for clients. They have their own queue, so that a flood of requests cannot displace them.
-    pub(super) client: Subscription,
-    /// Opened for the first probe.
-    pub(super) arp: Option<ArpSocket>,
+    /// The punted frames for DHCP servers and relay agents.
+    pub(super) server_frames: Subscription,
+    /// The punted frames for DHCP clients. They have their own queue, so that a flood of requests cannot displace them.
+    pub(super) client_frames: Subscription,
+    /// The socket for replies to ARP probes, which is opened at the first probe.
+    pub(super) arp_socket: Option<ArpSocket>,
 }
 
-impl Network for DataPlane {
-    async fn next(&mut self) -> Input {
+impl Network for DhcpDataPlane {
+    async fn next_input(&mut self) -> Input {
         // Cancel safe: a frame is taken only when its branch wins.
         tokio::select! {
-            punted = self.server.next() => Input::Frame(punted.interface, punted.frame),
-            punted = self.client.next() => Input::Frame(punted.interface, punted.frame),
-            Ok(()) = self.running.changed() => Input::Configuration,
-            Ok(()) = self.role_changes.changed() => Input::Interfaces,
+            punted = self.server_frames.next() => Input::Frame(punted.interface, punted.frame),
+            punted = self.client_frames.next() => Input::Frame(punted.interface, punted.frame),
+            Ok(()) = self.running.changed() => Input::ConfigChanged,
+            Ok(()) = self.role_changes.changed() => Input::InterfacesChanged,
         }
     }
 
-    fn replan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan> {
+    fn rebuild_plan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan> {
         let running = self.running.get();
         let located = self.site.locate(&running.valid);
         let plan = located.map(|(router, node)| Plan::new(router, node, last_resolvers));
         let plan = Arc::new(plan.unwrap_or_default());
-        set_filters(&self.server, &self.client, &plan);
+        set_dhcp_punt_filters(&self.server_frames, &self.client_frames, &plan);
         plan
     }
 
@@ -57,7 +57,7 @@ impl Network for DataPlane {
     }
 
     fn has_link(&self, interface: Giid) -> bool {
-        let link = self.handle.interfaces().link(interface);
+        let link = self.handle.interfaces().link_state(interface);
         let uses_peer_link = || {
             let mut all = self.handle.interfaces().list().into_iter();
             all.any(|it| it.giid == interface && it.role == forwarding::InterfaceRole::ViaPeer)
@@ -73,16 +73,16 @@ impl Network for DataPlane {
         self.handle.punt().send_routed(frame, Offload::None);
     }
 
-    fn probe(&mut self, interface: Giid, address: Ipv4Addr) {
-        if self.arp.is_none() {
+    fn send_arp_probe(&mut self, interface: Giid, address: Ipv4Addr) {
+        if self.arp_socket.is_none() {
             match ArpSocket::open() {
-                Ok(socket) => self.arp = Some(socket),
+                Ok(socket) => self.arp_socket = Some(socket),
                 Err(error) => return tracing::warn!(%error, %address, "cannot probe the address"),
             }
         }
         if let Some(found) = self.handle.punt().topology().by_giid(interface) {
             // A probe has no sender address, so it changes no ARP cache (RFC 5227 §2.1.1).
-            let sender = Station {
+            let sender = HostAddresses {
                 mac: found.mac,
                 ip: Ipv4Addr::UNSPECIFIED,
             };
@@ -92,15 +92,15 @@ impl Network for DataPlane {
         }
     }
 
-    fn probe_replies(&self, plan: &Plan) -> Vec<Station> {
+    fn probe_replies(&self, plan: &Plan) -> Vec<HostAddresses> {
         let topology = self.handle.punt().topology();
-        let on_served_device = |(ifindex, sender): (u32, Station)| {
+        let on_served_device = |(ifindex, sender): (u32, HostAddresses)| {
             let mut servers = plan.servers.iter();
             let (giid, _) = servers.find(|(_, it)| it.address.contains(&sender.ip))?;
             let device = topology.by_giid(*giid)?.plan.device.as_str();
             (if_nametoindex(device) == Ok(ifindex)).then_some(sender)
         };
-        let replies = self.arp.iter().flat_map(ArpSocket::replies);
+        let replies = self.arp_socket.iter().flat_map(ArpSocket::read_replies);
         replies.filter_map(on_served_device).collect()
     }
 
@@ -109,7 +109,7 @@ impl Network for DataPlane {
     }
 }
 
-fn set_filters(server: &Subscription, client: &Subscription, current: &Arc<Plan>) {
+fn set_dhcp_punt_filters(server: &Subscription, client: &Subscription, current: &Arc<Plan>) {
     let plan = Arc::clone(current);
     server.set_filter(move |packet| {
         let (giid, ip) = (packet.interface.giid, packet.ip);

@@ -1,10 +1,10 @@
 //! Checks time synchronization and the kernel's clock source.
 
-use super::host::{output, read};
+use super::host::{command_output, read_or_empty};
 use super::report::Check;
 
-pub(super) async fn check(check: &mut Check<'_>) {
-    let source = read("/sys/devices/system/clocksource/clocksource0/current_clocksource");
+pub(super) async fn check_clocks(check: &mut Check<'_>) {
+    let source = read_or_empty("/sys/devices/system/clocksource/clocksource0/current_clocksource");
     if matches!(source.as_str(), "hpet" | "acpi_pm" | "jiffies") {
         check.warn(
             format!("the clock source {source} is slow or coarse, and forwarding reads it often"),
@@ -12,8 +12,8 @@ pub(super) async fn check(check: &mut Check<'_>) {
         );
     }
     // timedatectl reports the kernel's flag, whichever daemon sets it.
-    match output("timedatectl", &["show", "--property=NTPSynchronized", "--value"]).await.as_deref() {
-        Some("yes") => check.otherwise_ok("the system clock is synchronized"),
+    match command_output("timedatectl", &["show", "--property=NTPSynchronized", "--value"]).await.as_deref() {
+        Some("yes") => check.ok_if_no_finding("the system clock is synchronized"),
         Some(_) => check.warn(
             "the system clock is not synchronized; certificates and event times depend on it",
             "run 'timedatectl set-ntp true' or install chrony, and check that a time server is reachable",

@@ -1,22 +1,23 @@
-//! Checks that the node's Linux cannot be reached through the ports, now and from the next boot.
+//! Checks that the kernel's IP stack is disabled on the data-plane devices, now and from the next boot.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::report::Check;
-use super::site::Site;
+use super::site::MachineConfig;
 use crate::configuration::boot_sysctls;
 
-/// The directories whose files apply at boot. An earlier one hides files of the same name in a later one.
-const DIRECTORIES: [&str; 4] = [
+/// The directories of the sysctl files that apply at boot. A file in an earlier one hides a file of the same name in a
+/// later one.
+const SYSCTL_DIRECTORIES: [&str; 4] = [
     "/etc/sysctl.d",
     "/run/sysctl.d",
     "/usr/local/lib/sysctl.d",
     "/usr/lib/sysctl.d",
 ];
 
-pub(super) fn check(site: &Site, check: &mut Check<'_>) {
-    let (Some(node), Some(node_toml)) = (&site.node, &site.file) else {
+pub(super) fn check_closed_ports(site: &MachineConfig, check: &mut Check<'_>) {
+    let (Some(node), Some(node_toml)) = (&site.node, &site.node_toml_path) else {
         return check.skip("no port is configured");
     };
     for device in &node.disabled_devices {
@@ -27,23 +28,23 @@ pub(super) fn check(site: &Site, check: &mut Check<'_>) {
             );
         }
     }
-    let ports: Vec<_> = boot_sysctls::ports(node).collect();
+    let ports: Vec<_> = boot_sysctls::data_plane_devices(node).collect();
     for device in &ports {
-        check_now(device, check);
+        check_current_sysctls(device, check);
     }
-    check_boot(&ports, &boot_sysctls::path(node_toml), check);
-    check.otherwise_ok(format!(
+    check_boot_sysctls(&ports, &boot_sysctls::sysctl_file_path(node_toml), check);
+    check.ok_if_no_finding(format!(
         "closed to this machine's Linux, also at boot: {}",
         ports.join(", ")
     ));
 }
 
-fn check_now(device: &str, check: &mut Check<'_>) {
+fn check_current_sysctls(device: &str, check: &mut Check<'_>) {
     let is_wrong = |(key, wanted): &(String, &str)| {
         let value = std::fs::read_to_string(Path::new("/proc/sys").join(key));
         value.is_ok_and(|value| value.trim() != *wanted)
     };
-    let wrong = forwarding::closing_sysctls(device).into_iter();
+    let wrong = forwarding::ip_disabling_sysctls(device).into_iter();
     let wrong: Vec<_> = wrong
         .filter(is_wrong)
         .map(|(key, value)| format!("{key}={value}"))
@@ -56,14 +57,14 @@ fn check_now(device: &str, check: &mut Check<'_>) {
     }
 }
 
-fn check_boot(ports: &[&str], file: &Path, check: &mut Check<'_>) {
-    let open = not_closed_by(&boot_settings(), ports);
+fn check_boot_sysctls(ports: &[&str], file: &Path, check: &mut Check<'_>) {
+    let open = ports_left_open(&boot_sysctl_text(), ports);
     if open.is_empty() {
         return;
     }
     let generated = std::fs::read_to_string(file).unwrap_or_default();
     let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-    let fix = if not_closed_by(&generated, ports).is_empty() {
+    let fix = if ports_left_open(&generated, ports).is_empty() {
         format!("ln -sf {} /etc/sysctl.d/99-tandem.conf", file.display())
     } else {
         format!("start the node, and let it write {}", file.display())
@@ -74,16 +75,17 @@ fn check_boot(ports: &[&str], file: &Path, check: &mut Check<'_>) {
     );
 }
 
-fn not_closed_by<'a>(settings: &str, ports: &[&'a str]) -> Vec<&'a str> {
+fn ports_left_open<'a>(settings: &str, ports: &[&'a str]) -> Vec<&'a str> {
     let present: BTreeSet<_> = settings.lines().collect();
-    let is_open = |port: &&str| !boot_sysctls::lines(port).all(|it| present.contains(it.as_str()));
+    let is_open =
+        |port: &&str| !boot_sysctls::sysctl_lines(port).all(|it| present.contains(it.as_str()));
     ports.iter().copied().filter(is_open).collect()
 }
 
-/// The text of all files that apply at boot.
-fn boot_settings() -> String {
+/// The concatenated text of all sysctl files that apply at boot.
+fn boot_sysctl_text() -> String {
     let mut names = BTreeSet::new();
-    let entries = DIRECTORIES.into_iter().flat_map(std::fs::read_dir);
+    let entries = SYSCTL_DIRECTORIES.into_iter().flat_map(std::fs::read_dir);
     let texts: Vec<_> = entries
         .flatten()
         .flatten()

@@ -3,22 +3,22 @@
 use frr::{Daemon, Installation, Version};
 use runtime::Clock;
 
-use super::host::output;
+use super::host::command_output;
 use super::report::Check;
-use super::site::Site;
+use super::site::MachineConfig;
 
-pub(super) fn check_frr(site: &Site, check: &mut Check<'_>) {
+pub(super) fn check_frr(site: &MachineConfig, check: &mut Check<'_>) {
     let bootstrap = site.bootstrap.as_ref();
     let directory = bootstrap.map_or_else(|| "/usr/lib/frr".into(), |it| it.frr_directory.clone());
     let protocols = site.router.as_ref().and_then(|it| it.protocols.as_ref());
     let daemons = protocols.into_iter().flat_map(Daemon::needed_for);
     match Installation::new(directory).check(daemons, Clock::start().now()) {
-        Ok(version) => check.otherwise_ok(format!("FRR {version}")),
+        Ok(version) => check.ok_if_no_finding(format!("FRR {version}")),
         Err(missing) if protocols.is_some() => check.error(
             format!("BGP or OSPF is configured, but there is no {missing}"),
             format!(
                 "install the package frr, version {} to {}, or correct frr-directory in node.toml",
-                Version::OLDEST,
+                Version::OLDEST_SUPPORTED,
                 Version::NEWEST_MAJOR
             ),
         ),
@@ -27,18 +27,22 @@ pub(super) fn check_frr(site: &Site, check: &mut Check<'_>) {
 }
 
 pub(super) async fn check_dnsmasq(check: &mut Check<'_>) {
-    let banner = output("dnsmasq", &["--version"]).await.unwrap_or_default();
+    let banner = command_output("dnsmasq", &["--version"])
+        .await
+        .unwrap_or_default();
     let rest = banner.strip_prefix("Dnsmasq version ");
     match rest.and_then(|it| it.split_whitespace().next()) {
-        Some(version) => check.otherwise_ok(format!("dnsmasq {version}")),
+        Some(version) => check.ok_if_no_finding(format!("dnsmasq {version}")),
         None => check.skip("not installed; only the DNS forwarder needs it"),
     }
 }
 
 pub(super) async fn check_tcpdump(check: &mut Check<'_>) {
-    let banner = output("tcpdump", &["--version"]).await.unwrap_or_default();
+    let banner = command_output("tcpdump", &["--version"])
+        .await
+        .unwrap_or_default();
     match banner.lines().next() {
-        Some(version) => check.otherwise_ok(version.replace(" version", "")),
+        Some(version) => check.ok_if_no_finding(version.replace(" version", "")),
         None => check.skip("not installed; only capture filters need it"),
     }
 }

@@ -4,14 +4,14 @@ use std::net::IpAddr;
 
 use serde::Deserialize;
 
-use super::host::output;
+use super::host::command_output;
 use super::report::Check;
-use super::site::Site;
+use super::site::MachineConfig;
 
 /// A device in the output of `ip -json address`.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Link {
+pub(super) struct IpLink {
     pub(super) ifname: String,
     pub(super) ifindex: u32,
     flags: Vec<String>,
@@ -23,11 +23,11 @@ pub(super) struct Link {
     /// The parent of a VLAN device.
     #[serde(rename = "link")]
     parent: Option<String>,
-    addr_info: Vec<Address>,
+    addr_info: Vec<IpLinkAddress>,
 }
 
 #[derive(Clone, Deserialize)]
-struct Address {
+struct IpLinkAddress {
     local: IpAddr,
     prefixlen: u8,
     scope: String,
@@ -35,15 +35,15 @@ struct Address {
 
 #[derive(Default)]
 pub(super) struct Devices {
-    /// The forwarding devices that exist.
-    pub(super) forwarding: Vec<Link>,
-    /// The VLAN parents and bond members below them, whose settings the node does not change.
-    pub(super) lower: Vec<Link>,
+    /// The configured data-plane devices that exist on this machine.
+    pub(super) forwarding: Vec<IpLink>,
+    /// The VLAN parents and bond members of the data-plane devices. The node does not change their settings.
+    pub(super) lower: Vec<IpLink>,
 }
 
-pub(super) async fn check(site: &Site, check: &mut Check<'_>) -> Devices {
-    let listing = output("ip", &["-json", "address", "show"]).await;
-    let Some(links) = listing.and_then(|it| serde_json::from_str::<Vec<Link>>(&it).ok()) else {
+pub(super) async fn check_devices(site: &MachineConfig, check: &mut Check<'_>) -> Devices {
+    let listing = command_output("ip", &["-json", "address", "show"]).await;
+    let Some(links) = listing.and_then(|it| serde_json::from_str::<Vec<IpLink>>(&it).ok()) else {
         check.warn(
             "cannot list the devices with 'ip -json address'",
             "install the package iproute2",
@@ -83,14 +83,14 @@ pub(super) async fn check(site: &Site, check: &mut Check<'_>) -> Devices {
     }
     let names: Vec<_> = site.devices.iter().map(String::as_str).collect();
     let names = names.join(", ");
-    check.otherwise_ok(format!("up, without kernel addresses: {names}"));
+    check.ok_if_no_finding(format!("up, without kernel addresses: {names}"));
     Devices {
         lower: lower_devices(&forwarding, links),
         forwarding,
     }
 }
 
-fn check_link(link: &Link, check: &mut Check<'_>) {
+fn check_link(link: &IpLink, check: &mut Check<'_>) {
     let name = &link.ifname;
     let has = |flag| link.flags.iter().any(|it| it == flag);
     if link.kind != "ether" {
@@ -114,10 +114,10 @@ fn check_link(link: &Link, check: &mut Check<'_>) {
     }
 }
 
-fn check_against_configuration(site: &Site, link: &Link, check: &mut Check<'_>) {
+fn check_against_configuration(site: &MachineConfig, link: &IpLink, check: &mut Check<'_>) {
     let name = &link.ifname;
     let devices = || site.node.iter().flat_map(|it| &it.device_interfaces);
-    for Address {
+    for IpLinkAddress {
         local,
         prefixlen,
         scope,
@@ -151,7 +151,7 @@ fn check_against_configuration(site: &Site, link: &Link, check: &mut Check<'_>) 
     }
 }
 
-fn lower_devices(upper: &[Link], mut others: Vec<Link>) -> Vec<Link> {
+fn lower_devices(upper: &[IpLink], mut others: Vec<IpLink>) -> Vec<IpLink> {
     others.retain(|it| upper.iter().all(|upper| upper.ifindex != it.ifindex));
     let mut lower = Vec::new();
     while let Some(position) = others.iter().position(|it| {

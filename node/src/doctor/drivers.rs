@@ -1,53 +1,57 @@
 //! Checks drivers and offloads with ethtool.
 
 use super::devices::Devices;
-use super::host::{field, output};
+use super::host::{command_output, find_field_value};
 use super::report::{Check, Report};
 
-pub(super) async fn check(devices: &Devices, report: &mut Report) {
+pub(super) async fn check_drivers(devices: &Devices, report: &mut Report) {
     if devices.forwarding.is_empty() {
-        report.check("drivers").skip("no device to check");
-        return report.check("offloads").skip("no device to check");
+        report.start_check("drivers").skip("no device to check");
+        return report.start_check("offloads").skip("no device to check");
     }
-    if output("ethtool", &["--version"]).await.is_none() {
+    if command_output("ethtool", &["--version"]).await.is_none() {
         report
-            .check("drivers")
+            .start_check("drivers")
             .warn("cannot run ethtool", "install the package ethtool");
-        return report.check("offloads").skip("cannot run ethtool");
+        return report.start_check("offloads").skip("cannot run ethtool");
     }
     let mut drivers = Vec::new();
     for (links, is_lower) in [(&devices.forwarding, false), (&devices.lower, true)] {
         for name in links.iter().map(|it| &it.ifname) {
-            let information = ethtool("--driver", name).await;
-            let driver = field(&information, "driver").unwrap_or("unknown");
-            check_driver(name, driver, is_lower, &mut report.check("drivers")).await;
-            check_offloads(name, is_lower, &mut report.check("offloads")).await;
+            let information = ethtool_output("--driver", name).await;
+            let driver = find_field_value(&information, "driver").unwrap_or("unknown");
+            check_driver(name, driver, is_lower, &mut report.start_check("drivers")).await;
+            check_offloads(name, is_lower, &mut report.start_check("offloads")).await;
             drivers.push(format!("{name}: {driver}"));
         }
     }
-    report.check("drivers").otherwise_ok(drivers.join(", "));
     report
-        .check("offloads")
-        .otherwise_ok("no setting needs a change");
+        .start_check("drivers")
+        .ok_if_no_finding(drivers.join(", "));
+    report
+        .start_check("offloads")
+        .ok_if_no_finding("no setting needs a change");
 }
 
-async fn ethtool(query: &str, device: &str) -> String {
-    output("ethtool", &[query, device])
+async fn ethtool_output(query: &str, device: &str) -> String {
+    command_output("ethtool", &[query, device])
         .await
         .unwrap_or_default()
 }
 
 async fn check_driver(name: &str, driver: &str, is_lower: bool, check: &mut Check<'_>) {
-    let has_pruning = |flags: String| field(&flags, "disable-source-pruning") == Some("off");
-    if is_lower && has_pruning(ethtool("--show-priv-flags", name).await) {
+    let has_pruning =
+        |flags: String| find_field_value(&flags, "disable-source-pruning") == Some("off");
+    if is_lower && has_pruning(ethtool_output("--show-priv-flags", name).await) {
         check.error(
             format!("{name} ({driver}) drops the peer's VRRP advertisements by source pruning"),
             format!("run 'ethtool --set-priv-flags {name} disable-source-pruning on', which resets the port"),
         );
     }
     if !is_lower && matches!(driver, "i40e" | "mlx5_core") {
-        let channels = ethtool("--show-channels", name).await;
-        let queues = field(&channels, "Combined").and_then(|it| it.parse::<usize>().ok());
+        let channels = ethtool_output("--show-channels", name).await;
+        let queues =
+            find_field_value(&channels, "Combined").and_then(|it| it.parse::<usize>().ok());
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         if let Some(queues) = queues.filter(|it| *it < cpus) {
             check.warn(
@@ -59,11 +63,11 @@ async fn check_driver(name: &str, driver: &str, is_lower: bool, check: &mut Chec
 }
 
 async fn check_offloads(name: &str, is_lower: bool, check: &mut Check<'_>) {
-    let Some(features) = output("ethtool", &["--show-features", name]).await else {
+    let Some(features) = command_output("ethtool", &["--show-features", name]).await else {
         return check.skip(format!("cannot read the offloads of {name}"));
     };
     // ethtool appends "[fixed]" to a state that cannot be changed.
-    match field(&features, "large-receive-offload") {
+    match find_field_value(&features, "large-receive-offload") {
         Some("on [fixed]") => check.warn(
             format!("{name} always uses LRO, whose merged packets cannot be forwarded"),
             "disable LRO in the driver's options or in the hypervisor",
@@ -74,7 +78,7 @@ async fn check_offloads(name: &str, is_lower: bool, check: &mut Check<'_>) {
         ),
         _ => {}
     }
-    let is_off = |feature: &&str| field(&features, feature) == Some("off");
+    let is_off = |feature: &&str| find_field_value(&features, feature) == Some("off");
     let variants = ["tx-checksum-ipv4", "tx-checksum-ip-generic"];
     if is_off(&"tx-checksumming") && variants.iter().any(is_off) {
         check.warn(
@@ -84,9 +88,9 @@ async fn check_offloads(name: &str, is_lower: bool, check: &mut Check<'_>) {
     }
 }
 
-/// The hypervisor setting that lets a device with this driver use a virtual MAC address.
-pub(super) async fn hypervisor_setting(device: &str) -> Option<&'static str> {
-    match field(&ethtool("--driver", device).await, "driver")? {
+/// Advice on the hypervisor setting that `device` needs to use a virtual MAC address, based on its driver.
+pub(super) async fn hypervisor_advice(device: &str) -> Option<&'static str> {
+    match find_field_value(&ethtool_output("--driver", device).await, "driver")? {
         "vmxnet3" => Some(
             "allow forged transmits, and MAC learning or promiscuous mode, on the VMware port group",
         ),

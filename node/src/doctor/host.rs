@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The trimmed contents of a file, or nothing if it is unreadable.
-pub(super) fn read(path: impl AsRef<Path>) -> String {
+/// The trimmed contents of a file, or an empty string if it is unreadable.
+pub(super) fn read_or_empty(path: impl AsRef<Path>) -> String {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     text.trim().to_owned()
 }
 
 /// The entries of a directory, or none if it is unreadable.
-pub(super) fn entries(directory: &str) -> impl Iterator<Item = PathBuf> + use<> {
+pub(super) fn directory_entries(directory: &str) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = std::fs::read_dir(PathBuf::from(directory))
         .into_iter()
         .flatten();
@@ -24,7 +24,10 @@ pub(super) fn entries(directory: &str) -> impl Iterator<Item = PathBuf> + use<> 
 }
 
 /// The standard output of a program, if it succeeds in time.
-pub(super) async fn output(program: impl AsRef<OsStr>, arguments: &[&str]) -> Option<String> {
+pub(super) async fn command_output(
+    program: impl AsRef<OsStr>,
+    arguments: &[&str],
+) -> Option<String> {
     let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin".into());
     path.push(":/usr/sbin:/sbin");
     let mut command = Command::new(program);
@@ -34,13 +37,13 @@ pub(super) async fn output(program: impl AsRef<OsStr>, arguments: &[&str]) -> Op
         .env("LC_ALL", "C")
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output = tokio::time::timeout(TIMEOUT, command.output()).await;
+    let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
     let output = output.ok()?.ok().filter(|it| it.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// The value of the last line of the form `name: value` or `name=value`.
-pub(super) fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+/// The value in the last line of `text` that has the form `name: value` or `name=value`.
+pub(super) fn find_field_value<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let mut fields = text.lines().filter_map(|line| line.split_once([':', '=']));
     fields
         .rfind(|(key, _)| key.trim() == name)

@@ -1,43 +1,46 @@
 //! Checks the kernel's version and its BPF support.
 
-use super::host::{field, read};
+use super::host::{find_field_value, read_or_empty};
 use super::report::Check;
 
-const OLDEST: (u32, u32) = (6, 1);
-const FAST_PATH_OPTIONS: [&str; 4] = [
+const MIN_KERNEL_VERSION: (u32, u32) = (6, 1);
+const FAST_PATH_KERNEL_OPTIONS: [&str; 4] = [
     "CONFIG_BPF_SYSCALL",
     "CONFIG_NET_CLS_BPF",
     "CONFIG_NET_SCH_INGRESS",
     "CONFIG_XDP_SOCKETS",
 ];
 
-pub(super) fn check(check: &mut Check<'_>) {
-    let release = read("/proc/sys/kernel/osrelease");
+pub(super) fn check_kernel(check: &mut Check<'_>) {
+    let release = read_or_empty("/proc/sys/kernel/osrelease");
     let mut numbers = release
         .split(|c: char| !c.is_ascii_digit())
         .map_while(|it| it.parse().ok());
     match numbers.next().zip(numbers.next()) {
-        Some(version) if version < OLDEST => check.error(
+        Some(version) if version < MIN_KERNEL_VERSION => check.error(
             format!("Linux {release} is not supported"),
-            format!("install Linux {}.{} or later", OLDEST.0, OLDEST.1),
+            format!(
+                "install Linux {}.{} or later",
+                MIN_KERNEL_VERSION.0, MIN_KERNEL_VERSION.1
+            ),
         ),
         Some(_) => {}
         None => check.skip("cannot read the kernel version from /proc"),
     }
-    let options = read(format!("/boot/config-{release}"));
-    for option in FAST_PATH_OPTIONS {
-        if !options.is_empty() && field(&options, option).is_none() {
+    let options = read_or_empty(format!("/boot/config-{release}"));
+    for option in FAST_PATH_KERNEL_OPTIONS {
+        if !options.is_empty() && find_field_value(&options, option).is_none() {
             check.warn(
                 format!("the kernel lacks {option}, which the fast path uses"),
                 "install a kernel with this option",
             );
         }
     }
-    if read("/proc/sys/net/core/bpf_jit_enable") == "0" {
+    if read_or_empty("/proc/sys/net/core/bpf_jit_enable") == "0" {
         check.warn(
             "the BPF JIT compiler is off, which slows the fast path",
             "sysctl net.core.bpf_jit_enable=1",
         );
     }
-    check.otherwise_ok(format!("Linux {release} on {}", std::env::consts::ARCH));
+    check.ok_if_no_finding(format!("Linux {release} on {}", std::env::consts::ARCH));
 }

@@ -1,35 +1,36 @@
 //! Finds other software that assigns addresses to the forwarding devices.
 
-use super::devices::{Devices, Link};
-use super::host::{entries, field, output, read};
+use super::devices::{Devices, IpLink};
+use super::host::{command_output, directory_entries, find_field_value, read_or_empty};
 use super::report::Check;
 
-pub(super) async fn check(devices: &Devices, check: &mut Check<'_>) {
+pub(super) async fn check_network_managers(devices: &Devices, check: &mut Check<'_>) {
     if devices.forwarding.is_empty() {
         return check.skip("no device to check");
     }
     for link in &devices.forwarding {
-        network_manager(&link.ifname, check).await;
-        networkd(link, check);
-        ifupdown(&link.ifname, check);
+        check_network_manager(&link.ifname, check).await;
+        check_networkd(link, check);
+        check_ifupdown(&link.ifname, check);
     }
-    processes(&devices.forwarding, check);
-    check.otherwise_ok("none assigns addresses to the forwarding devices");
+    check_conflicting_daemons(&devices.forwarding, check);
+    check.ok_if_no_finding("none assigns addresses to the forwarding devices");
 }
 
-async fn network_manager(name: &str, check: &mut Check<'_>) {
-    let Some(device) = output("nmcli", &["-t", "-f", "GENERAL", "device", "show", name]).await
+async fn check_network_manager(name: &str, check: &mut Check<'_>) {
+    let Some(device) =
+        command_output("nmcli", &["-t", "-f", "GENERAL", "device", "show", name]).await
     else {
         return;
     };
-    if field(&device, "GENERAL.STATE").is_none_or(|it| it.contains("unmanaged")) {
+    if find_field_value(&device, "GENERAL.STATE").is_none_or(|it| it.contains("unmanaged")) {
         return;
     }
     // A profile without IP configuration only brings the device up.
-    let profile = field(&device, "GENERAL.CONNECTION").unwrap_or_default();
+    let profile = find_field_value(&device, "GENERAL.CONNECTION").unwrap_or_default();
     let fields = "ipv4.method,ipv6.method";
     let arguments = ["-g", fields, "connection", "show", "id", profile];
-    let methods = output("nmcli", &arguments).await;
+    let methods = command_output("nmcli", &arguments).await;
     let assigns = |method: &str| !matches!(method, "disabled" | "ignore");
     if methods.is_none_or(|it| it.lines().any(assigns)) {
         check.warn(
@@ -39,17 +40,22 @@ async fn network_manager(name: &str, check: &mut Check<'_>) {
     }
 }
 
-fn networkd(link: &Link, check: &mut Check<'_>) {
-    let state = read(format!("/run/systemd/netif/links/{}", link.ifindex));
-    let Some(file) = field(&state, "NETWORK_FILE") else {
+fn check_networkd(link: &IpLink, check: &mut Check<'_>) {
+    let state = read_or_empty(format!("/run/systemd/netif/links/{}", link.ifindex));
+    let Some(file) = find_field_value(&state, "NETWORK_FILE") else {
         return;
     };
-    let drop_ins = field(&state, "NETWORK_FILE_DROP_INS").unwrap_or_default();
+    let drop_ins = find_field_value(&state, "NETWORK_FILE_DROP_INS").unwrap_or_default();
     let drop_ins = drop_ins.trim_matches('"').split(':');
-    let texts: Vec<_> = [file].into_iter().chain(drop_ins).map(read).collect();
+    let texts: Vec<_> = [file]
+        .into_iter()
+        .chain(drop_ins)
+        .map(read_or_empty)
+        .collect();
     let settings = texts.join("\n");
     let is_set = |name| {
-        field(&settings, name).is_some_and(|it| !matches!(it, "" | "no" | "false" | "off" | "0"))
+        find_field_value(&settings, name)
+            .is_some_and(|it| !matches!(it, "" | "no" | "false" | "off" | "0"))
     };
     if is_set("DHCP") || is_set("Address") {
         check.warn(
@@ -59,9 +65,11 @@ fn networkd(link: &Link, check: &mut Check<'_>) {
     }
 }
 
-fn ifupdown(name: &str, check: &mut Check<'_>) {
-    for file in entries("/etc/network/interfaces.d").chain(["/etc/network/interfaces".into()]) {
-        for line in read(&file).lines() {
+fn check_ifupdown(name: &str, check: &mut Check<'_>) {
+    for file in
+        directory_entries("/etc/network/interfaces.d").chain(["/etc/network/interfaces".into()])
+    {
+        for line in read_or_empty(&file).lines() {
             if let ["iface", device, family, method, ..] =
                 line.split_whitespace().collect::<Vec<_>>()[..]
                 && device == name
@@ -76,17 +84,19 @@ fn ifupdown(name: &str, check: &mut Check<'_>) {
     }
 }
 
-/// Finds DHCP clients and VRRP daemons in this network namespace.
-fn processes(links: &[Link], check: &mut Check<'_>) {
+/// Warns about DHCP clients on `links` and about VRRP daemons that run in this network namespace.
+fn check_conflicting_daemons(links: &[IpLink], check: &mut Check<'_>) {
     let namespace = std::fs::read_link("/proc/self/ns/net").ok();
-    for process in entries("/proc").filter(|it| it.join("ns/net").read_link().ok() == namespace) {
-        match read(process.join("comm")).as_str() {
+    for process in
+        directory_entries("/proc").filter(|it| it.join("ns/net").read_link().ok() == namespace)
+    {
+        match read_or_empty(process.join("comm")).as_str() {
             program @ ("keepalived" | "vrrpd" | "ucarp") => check.warn(
                 format!("{program} is running and may claim the same addresses"),
                 format!("stop and disable {program}, unless it serves only other devices"),
             ),
             program @ ("dhclient" | "dhcpcd" | "udhcpc") => {
-                let arguments = read(process.join("cmdline"));
+                let arguments = read_or_empty(process.join("cmdline"));
                 let words = arguments.split(['\0', ' ']);
                 for name in words.filter(|word| links.iter().any(|it| it.ifname == *word)) {
                     check.warn(

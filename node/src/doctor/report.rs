@@ -1,4 +1,4 @@
-//! Collects the findings and formats them as text or JSON.
+//! Collects the findings of `tandem doctor` and formats them as text or JSON.
 
 use std::fmt;
 
@@ -28,9 +28,9 @@ impl Status {
 
 #[derive(PartialEq)]
 struct Finding {
-    check: &'static str,
+    check_name: &'static str,
     status: Status,
-    found: String,
+    description: String,
     fix: Option<String>,
 }
 
@@ -38,25 +38,26 @@ struct Finding {
 pub(super) struct Report(Vec<Finding>);
 
 impl Report {
-    pub(super) const fn check(&mut self, name: &'static str) -> Check<'_> {
+    pub(super) const fn start_check(&mut self, name: &'static str) -> Check<'_> {
         Check { report: self, name }
     }
 
     pub(super) fn passes(&self, strict: bool) -> bool {
-        self.count(Status::Error) == 0 && (!strict || self.count(Status::Warning) == 0)
+        self.count_findings(Status::Error) == 0
+            && (!strict || self.count_findings(Status::Warning) == 0)
     }
 
-    pub(super) fn json(&self, strict: bool) -> Value {
-        let finding = |it: &Finding| json!({ "check": it.check, "status": it.status.name(), "found": it.found, "fix": it.fix });
+    pub(super) fn to_json(&self, strict: bool) -> Value {
+        let finding = |it: &Finding| json!({ "check": it.check_name, "status": it.status.name(), "found": it.description, "fix": it.fix });
         json!({
             "pass": self.passes(strict),
-            "errors": self.count(Status::Error),
-            "warnings": self.count(Status::Warning),
+            "errors": self.count_findings(Status::Error),
+            "warnings": self.count_findings(Status::Warning),
             "findings": self.0.iter().map(finding).collect::<Value>(),
         })
     }
 
-    fn count(&self, status: Status) -> usize {
+    fn count_findings(&self, status: Status) -> usize {
         self.0.iter().filter(|it| it.status == status).count()
     }
 }
@@ -65,58 +66,63 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let new_line = format!("\n{:27}", "");
         for finding in &self.0 {
-            let found = finding.found.replace('\n', &new_line);
-            write!(f, "{:9}{:18}{found}", finding.status.name(), finding.check)?;
+            let found = finding.description.replace('\n', &new_line);
+            write!(
+                f,
+                "{:9}{:18}{found}",
+                finding.status.name(),
+                finding.check_name
+            )?;
             if let Some(fix) = &finding.fix {
                 write!(f, "{new_line}fix: {fix}")?;
             }
             writeln!(f)?;
         }
-        let [errors, warnings] = [Status::Error, Status::Warning].map(|it| self.count(it));
+        let [errors, warnings] = [Status::Error, Status::Warning].map(|it| self.count_findings(it));
         write!(f, "\nErrors: {errors}. Warnings: {warnings}.")
     }
 }
 
-/// Adds the findings of one check to a report.
+/// Adds the findings of one named `tandem doctor` check to the report.
 pub(super) struct Check<'a> {
     report: &'a mut Report,
     name: &'static str,
 }
 
 impl Check<'_> {
-    pub(super) fn problem(
+    pub(super) fn add_problem(
         &mut self,
         status: Status,
         found: impl Into<String>,
         fix: impl Into<String>,
     ) {
-        self.add(status, found.into(), Some(fix.into()));
+        self.add_finding(status, found.into(), Some(fix.into()));
     }
 
     pub(super) fn error(&mut self, found: impl Into<String>, fix: impl Into<String>) {
-        self.problem(Status::Error, found, fix);
+        self.add_problem(Status::Error, found, fix);
     }
 
     pub(super) fn warn(&mut self, found: impl Into<String>, fix: impl Into<String>) {
-        self.problem(Status::Warning, found, fix);
+        self.add_problem(Status::Warning, found, fix);
     }
 
     pub(super) fn skip(&mut self, reason: impl Into<String>) {
-        self.add(Status::Skipped, reason.into(), None);
+        self.add_finding(Status::Skipped, reason.into(), None);
     }
 
     /// Records success, unless the check already has a finding.
-    pub(super) fn otherwise_ok(&mut self, found: impl Into<String>) {
-        if self.report.0.iter().all(|it| it.check != self.name) {
-            self.add(Status::Ok, found.into(), None);
+    pub(super) fn ok_if_no_finding(&mut self, found: impl Into<String>) {
+        if self.report.0.iter().all(|it| it.check_name != self.name) {
+            self.add_finding(Status::Ok, found.into(), None);
         }
     }
 
-    fn add(&mut self, status: Status, found: String, fix: Option<String>) {
+    fn add_finding(&mut self, status: Status, description: String, fix: Option<String>) {
         let finding = Finding {
-            check: self.name,
+            check_name: self.name,
             status,
-            found,
+            description,
             fix,
         };
         if !self.report.0.contains(&finding) {

@@ -1,4 +1,4 @@
-//! Asks a running node about its fast path, its HA checks and the probes of the virtual MAC addresses.
+//! Queries a running node for its fast path state, its HA checks and its probes of the virtual MAC addresses.
 
 use std::ffi::OsStr;
 use std::io::ErrorKind;
@@ -8,19 +8,22 @@ use clap::Parser;
 use config::bootstrap::FastPathChoice;
 use serde_json::Value;
 
-use super::drivers::hypervisor_setting;
+use super::drivers::hypervisor_advice;
 use super::report::{Check, Report};
-use super::site::Site;
+use super::site::MachineConfig;
 
 /// The ID of a running node's process, or 0 if it is outside this PID namespace.
 #[derive(Clone, Copy)]
-pub(super) struct Process(pub(super) i32);
+pub(super) struct NodePid(pub(super) i32);
 
-pub(super) async fn find(site: &Site, check: &mut Check<'_>) -> Option<Process> {
+pub(super) async fn find_running_node(
+    site: &MachineConfig,
+    check: &mut Check<'_>,
+) -> Option<NodePid> {
     let socket = &site.bootstrap.as_ref()?.api_socket;
     let connection = proto::socket_path::connect(socket).await;
     match connection.and_then(|it| it.peer_cred()) {
-        Ok(peer) => return Some(Process(peer.pid().unwrap_or(0))),
+        Ok(peer) => return Some(NodePid(peer.pid().unwrap_or(0))),
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => check.warn(
             "the node has stopped without removing its socket",
             "read 'journalctl -u tandem', then run 'systemctl start tandem'",
@@ -36,52 +39,70 @@ pub(super) async fn find(site: &Site, check: &mut Check<'_>) -> Option<Process> 
     None
 }
 
-pub(super) async fn check(site: &Site, node: Option<Process>, report: &mut Report) {
+pub(super) async fn check_running_node(
+    site: &MachineConfig,
+    node: Option<NodePid>,
+    report: &mut Report,
+) {
     let Some(bootstrap) = node.and(site.bootstrap.as_ref()) else {
-        return untested_virtual_mac(site, &mut report.check("virtual-mac")).await;
+        return skip_virtual_mac_probe(site, &mut report.start_check("virtual-mac")).await;
     };
     let socket = &bootstrap.api_socket;
-    let (ha, interfaces) = match tokio::try_join!(show(socket, "ha"), show(socket, "interfaces")) {
+    let (ha, interfaces) = match tokio::try_join!(
+        run_show_as_json(socket, "ha"),
+        run_show_as_json(socket, "interfaces")
+    ) {
         Ok(replies) => replies,
         Err(error) => {
             let fix = "see the node's log: 'journalctl -u tandem'";
-            return report.check("node").error(error.to_string(), fix);
+            return report.start_check("node").error(error.to_string(), fix);
         }
     };
     if bootstrap.fast_path == FastPathChoice::Off {
-        report.check("fast-path").skip("node.toml turns it off");
+        report
+            .start_check("fast-path")
+            .skip("node.toml turns it off");
     } else {
-        fast_path(&interfaces, &mut report.check("fast-path"));
+        check_fast_path(&interfaces, &mut report.start_check("fast-path"));
     }
-    for failed in list(&ha, "checks") {
-        let (found, fix) = (text(failed, "found"), text(failed, "next_step"));
-        match text(failed, "name") {
-            "virtual-mac" => report.check("virtual-mac").error(found, fix),
-            "clocks" => report.check("clocks").warn(found, fix),
-            "roles" | "devices" | "addresses" => report.check("node").error(found, fix),
-            _ => report.check("node").warn(found, fix),
+    for failed in json_array_field(&ha, "checks") {
+        let (found, fix) = (
+            json_string_field(failed, "found"),
+            json_string_field(failed, "next_step"),
+        );
+        match json_string_field(failed, "name") {
+            "virtual-mac" => report.start_check("virtual-mac").error(found, fix),
+            "clocks" => report.start_check("clocks").warn(found, fix),
+            "roles" | "devices" | "addresses" => report.start_check("node").error(found, fix),
+            _ => report.start_check("node").warn(found, fix),
         }
     }
-    report
-        .check("node")
-        .otherwise_ok(format!("{}, {}", text(&ha, "role"), text(&ha, "verdict")));
-    let failed = |name| list(&ha, "checks").any(|it| text(it, "name") == name);
+    report.start_check("node").ok_if_no_finding(format!(
+        "{}, {}",
+        json_string_field(&ha, "role"),
+        json_string_field(&ha, "verdict")
+    ));
+    let failed =
+        |name| json_array_field(&ha, "checks").any(|it| json_string_field(it, "name") == name);
     let has_standby =
         bootstrap.peer().is_some() && !["peer", "roles", "standby"].into_iter().any(failed);
-    let mut check = report.check("virtual-mac");
+    let mut check = report.start_check("virtual-mac");
     if has_standby || failed("virtual-mac") {
-        check.otherwise_ok("the standby reports no unreachable virtual MAC address");
+        check.ok_if_no_finding("the standby reports no unreachable virtual MAC address");
     } else {
-        untested_virtual_mac(site, &mut check).await;
+        skip_virtual_mac_probe(site, &mut check).await;
     }
 }
 
-fn fast_path(interfaces: &Value, check: &mut Check<'_>) {
+fn check_fast_path(interfaces: &Value, check: &mut Check<'_>) {
     let mut levels = Vec::new();
-    for interface in list(interfaces, "interfaces") {
-        let device = text(interface, "device");
-        match text(interface, "fast_path_missing") {
-            "" => levels.push(format!("{device}: {}", text(interface, "fast_path"))),
+    for interface in json_array_field(interfaces, "interfaces") {
+        let device = json_string_field(interface, "device");
+        match json_string_field(interface, "fast_path_missing") {
+            "" => levels.push(format!(
+                "{device}: {}",
+                json_string_field(interface, "fast_path")
+            )),
             reason => check.warn(
                 format!("{device}: {reason}"),
                 "remove this cause and restart the node, or set fast-path = \"off\" in node.toml",
@@ -90,17 +111,18 @@ fn fast_path(interfaces: &Value, check: &mut Check<'_>) {
     }
     levels.sort();
     levels.dedup();
-    check.otherwise_ok(levels.join(", "));
+    check.ok_if_no_finding(levels.join(", "));
 }
 
-/// Without a standby's probes, only the driver indicates a hypervisor that filters MAC addresses.
-async fn untested_virtual_mac(site: &Site, check: &mut Check<'_>) {
+/// Reports the virtual MAC probe as skipped, and warns if a device's driver indicates a hypervisor that filters MAC
+/// addresses.
+async fn skip_virtual_mac_probe(site: &MachineConfig, check: &mut Check<'_>) {
     check.skip("the probe needs an active node and a standby");
     for device in &site.devices {
         let mut configured = site.node.iter().flat_map(|it| &it.device_interfaces);
         let configured = configured.find(|it| it.interface_name == *device);
         if configured.is_none_or(|it| it.virtual_mac_v4().is_some())
-            && let Some(setting) = hypervisor_setting(device).await
+            && let Some(setting) = hypervisor_advice(device).await
         {
             check.warn(
                 format!("the hypervisor of {device} blocks virtual MAC addresses by default"),
@@ -110,23 +132,23 @@ async fn untested_virtual_mac(site: &Site, check: &mut Check<'_>) {
     }
 }
 
-async fn show(socket: &Path, view: &str) -> anyhow::Result<Value> {
+async fn run_show_as_json(socket: &Path, view: &str) -> anyhow::Result<Value> {
     #[derive(Parser)]
-    struct Show {
+    struct ShowArguments {
         #[command(subcommand)]
         command: cli::ShowCommand,
     }
     let words = ["show", view, "--json", "--socket"].map(OsStr::new);
-    let show = Show::try_parse_from(words.into_iter().chain([socket.as_os_str()]))?;
+    let show = ShowArguments::try_parse_from(words.into_iter().chain([socket.as_os_str()]))?;
     let page = Box::pin(cli::show(&show.command)).await?;
     Ok(serde_json::from_str(&page.out)?)
 }
 
-fn list<'a>(object: &'a Value, key: &str) -> std::slice::Iter<'a, Value> {
+fn json_array_field<'a>(object: &'a Value, key: &str) -> std::slice::Iter<'a, Value> {
     let list = object.get(key).and_then(Value::as_array);
     list.map(|it| it.iter()).unwrap_or_default()
 }
 
-fn text<'a>(object: &'a Value, key: &str) -> &'a str {
+fn json_string_field<'a>(object: &'a Value, key: &str) -> &'a str {
     object.get(key).and_then(Value::as_str).unwrap_or_default()
 }

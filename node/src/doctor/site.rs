@@ -10,12 +10,12 @@ use super::report::Check;
 use crate::bootstrap::node_toml::read_bootstrap;
 use crate::configuration::running::copy;
 
-const DEFAULT_FILE: &str = "/etc/tandem/node.toml";
+const DEFAULT_NODE_TOML: &str = "/etc/tandem/node.toml";
 
 #[derive(Default)]
-pub(super) struct Site {
+pub(super) struct MachineConfig {
     /// The path of `node.toml`, if it could be read.
-    pub(super) file: Option<PathBuf>,
+    pub(super) node_toml_path: Option<PathBuf>,
     pub(super) bootstrap: Option<Bootstrap>,
     pub(super) router: Option<Router>,
     pub(super) node: Option<Node>,
@@ -23,16 +23,16 @@ pub(super) struct Site {
     pub(super) devices: BTreeSet<String>,
 }
 
-impl Site {
+impl MachineConfig {
     pub(super) fn load(file: Option<PathBuf>, devices: Vec<String>, check: &mut Check<'_>) -> Self {
         let mut site = Self {
             devices: devices.into_iter().collect(),
             ..Self::default()
         };
         let Some(file) = file.or_else(|| {
-            Some(DEFAULT_FILE.into()).filter(|it: &PathBuf| it.try_exists().unwrap_or(true))
+            Some(DEFAULT_NODE_TOML.into()).filter(|it: &PathBuf| it.try_exists().unwrap_or(true))
         }) else {
-            check.skip(format!("{DEFAULT_FILE} does not exist yet"));
+            check.skip(format!("{DEFAULT_NODE_TOML} does not exist yet"));
             return site;
         };
         let bootstrap = match read_bootstrap(&file) {
@@ -43,7 +43,7 @@ impl Site {
                 return site;
             }
         };
-        for problem in crate::bootstrap::inspect(&bootstrap) {
+        for problem in crate::bootstrap::find_identity_problems(&bootstrap) {
             let found = format!("{}: {}", problem.path, problem.reason);
             if problem.severity == Severity::Error {
                 check.error(found, problem.next_step);
@@ -54,8 +54,8 @@ impl Site {
         if !bootstrap.is_witness() {
             site.load_router(&bootstrap, check);
         }
-        check.otherwise_ok(format!("{} is valid", file.display()));
-        (site.file, site.bootstrap) = (Some(file), Some(bootstrap));
+        check.ok_if_no_finding(format!("{} is valid", file.display()));
+        (site.node_toml_path, site.bootstrap) = (Some(file), Some(bootstrap));
         site
     }
 
@@ -65,7 +65,7 @@ impl Site {
 
     /// Reads the configuration that the node ran last, or else the initial one.
     fn load_router(&mut self, bootstrap: &Bootstrap, check: &mut Check<'_>) {
-        let running = Some(bootstrap.data_directory.join(copy::FILE_NAME))
+        let running = Some(bootstrap.data_directory.join(copy::RUNNING_CONFIG_FILE))
             .filter(|it| it.try_exists().unwrap_or(true));
         let Some(file) = running.or_else(|| bootstrap.configuration.clone()) else {
             return check.skip("this node has not received a router configuration yet");
@@ -93,7 +93,7 @@ impl Site {
                 let names = devices.map(|it| it.interface_name.clone());
                 self.devices.extend(names);
                 (self.router, self.node) = (Some(router.clone()), Some(node.clone()));
-                check.otherwise_ok(format!("node {name} of {path}"));
+                check.ok_if_no_finding(format!("node {name} of {path}"));
             }
             Err(error) => check.error(
                 format!("{path}: {error}"),

@@ -19,13 +19,14 @@ const IN_FLIGHT_GRACE: Duration = Duration::from_secs(1);
 /// Minimum interval between defending announcements, so that two conflicting hosts do not flood the network. RFC 5227
 /// §2.4 specifies ten seconds for hosts; a gateway address needs a faster defence.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(1);
-/// Announcements continue for this long after a conflicting packet. Linux ignores ARP updates for one second after
-/// accepting one, so the last announcement must come later.
+/// How long the virtual addresses are still announced after a conflicting packet. Linux ignores ARP updates for one
+/// second after accepting one, so the last announcement must come later.
 const ARP_LOCKTIME_MARGIN: Duration = Duration::from_millis(1_500);
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
+const CONFLICT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 impl HealthMonitor {
-    /// Returns the conflicts with other hosts and routers, and the virtual addresses that the local kernel also has.
+    /// Returns descriptions of address conflicts with other hosts and routers, and the virtual addresses that the local
+    /// kernel also has.
     pub(super) fn address_conflicts(
         &self,
         statuses: &[Arc<GroupStatus>],
@@ -80,7 +81,7 @@ impl HealthMonitor {
             newest.last_seen_at + ARP_LOCKTIME_MARGIN > at
                 && now.saturating_since(at) >= DEFEND_INTERVAL
         });
-        let is_recent = |at: Instant| now.saturating_since(at) < LOG_INTERVAL;
+        let is_recent = |at: Instant| now.saturating_since(at) < CONFLICT_LOG_INTERVAL;
         if is_due && !history.conflict_logged_at.is_some_and(is_recent) {
             history.conflict_logged_at = Some(now);
             tracing::warn!(
@@ -94,7 +95,7 @@ impl HealthMonitor {
             self.roles
                 .iter()
                 .for_each(|role| role.redundancy.announce());
-            self.data_plane.fabric().announce();
+            self.data_plane.fabric().reannounce_addresses();
         }
         found
     }
@@ -126,7 +127,7 @@ fn vrrpv2_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
     found.collect()
 }
 
-/// Routers that use one of our VRIDs for other addresses.
+/// Describes the routers that use one of this node's VRIDs for other addresses.
 fn foreign_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
     let members = statuses.iter().flat_map(|status| &status.members);
     let found = members.filter_map(|member| {

@@ -6,7 +6,7 @@ use vrrp::NeighborPenaltyInput;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct ConditionStatus {
     pub(crate) group: Name,
-    /// The condition's name, as shown to operators.
+    /// The tracked condition's name, as shown to operators.
     pub(crate) name: String,
-    pub(crate) tracked: NeighborPenaltyInput,
+    pub(crate) penalty_input: NeighborPenaltyInput,
 }

@@ -5,10 +5,10 @@ use ha::verdict::OverdueStandby;
 use raft_state::{ControlState, DrillOutcome, DrillReport, RoleChange};
 use types::{Name, NodeId};
 
-const DAY_MS: u64 = 86_400_000;
+const MILLIS_PER_DAY: u64 = 86_400_000;
 
-/// Reports `standby` if it has not been active (for `group`, if there are several) within the configured drill
-/// interval. Returns `None` if no role change is recorded. `now_ms` is Unix time.
+/// Returns a finding if node `standby` has not been active (for `group`, if there are several) within the configured
+/// drill interval. `None` also if no role change is recorded. `now_ms` is Unix time.
 pub(super) fn overdue_standby(
     state: &ControlState,
     group: Option<&str>,
@@ -22,8 +22,9 @@ pub(super) fn overdue_standby(
     let taken = taken.filter(|change| group.is_none_or(|group| change.group.as_str() == group));
     let proves_nothing = |change: &RoleChange| {
         let mut drills = state.drills().iter();
-        drills
-            .any(|it| it.outcome != DrillOutcome::Passed && it.covers(&change.group, change.epoch))
+        drills.any(|it| {
+            it.outcome != DrillOutcome::Passed && it.covers_epoch(&change.group, change.epoch)
+        })
     };
     let last = taken
         .filter(|change| !proves_nothing(change))
@@ -31,11 +32,11 @@ pub(super) fn overdue_standby(
         .map(|change| change.at_unix_ms)
         .max();
     let oldest = changes.iter().map(|change| change.at_unix_ms).min();
-    let days = now_ms.saturating_sub(last.or(oldest)?) / DAY_MS;
-    (days >= u64::from(interval)).then(|| OverdueStandby {
+    let days_inactive = now_ms.saturating_sub(last.or(oldest)?) / MILLIS_PER_DAY;
+    (days_inactive >= u64::from(interval)).then(|| OverdueStandby {
         name: name.to_owned(),
-        days,
-        never: last.is_none(),
+        days_inactive,
+        was_never_active: last.is_none(),
     })
 }
 
@@ -66,8 +67,8 @@ mod tests {
 
     use super::*;
 
-    const A: NodeId = NodeId(1);
-    const B: NodeId = NodeId(2);
+    const NODE_A: NodeId = NodeId(1);
+    const NODE_B: NodeId = NodeId(2);
 
     fn group_with_monthly_drills() -> RedundancyGroup {
         let site = include_str!("../../../proto/config/examples/site.conf");
@@ -85,7 +86,7 @@ mod tests {
                 group: "pair".into(),
                 epoch,
                 node: *node,
-                at_unix_ms: day * DAY_MS,
+                at_unix_ms: day * MILLIS_PER_DAY,
                 cause: "drill".to_owned(),
                 takeover: Some(TakeoverPhases::default()),
             }));
@@ -100,16 +101,16 @@ mod tests {
             let found = overdue_standby(
                 &state,
                 None,
-                (B, "b"),
+                (NODE_B, "b"),
                 &group_with_monthly_drills(),
-                now * DAY_MS,
+                now * MILLIS_PER_DAY,
             );
-            found.map(|untried| (untried.days, untried.never))
+            found.map(|untried| (untried.days_inactive, untried.was_never_active))
         };
         assert_eq!(days(&[], 1_000), None);
-        assert_eq!(days(&[(A, 100)], 129), None);
-        assert_eq!(days(&[(A, 100)], 130), Some((30, true)));
-        let drilled = [(A, 100), (B, 130), (A, 130)];
+        assert_eq!(days(&[(NODE_A, 100)], 129), None);
+        assert_eq!(days(&[(NODE_A, 100)], 130), Some((30, true)));
+        let drilled = [(NODE_A, 100), (NODE_B, 130), (NODE_A, 130)];
         assert_eq!(days(&drilled, 159), None);
         assert_eq!(days(&drilled, 171), Some((41, false)));
         assert_eq!(days(&drilled, 90), None, "a clock was set back");
@@ -117,30 +118,30 @@ mod tests {
 
     #[test]
     fn failed_drill_does_not_count_and_is_reported_until_one_passes() {
-        let mut state = state_with_takeovers(&[(A, 100), (B, 130), (A, 130)]);
+        let mut state = state_with_takeovers(&[(NODE_A, 100), (NODE_B, 130), (NODE_A, 130)]);
         let mut drill = |outcome, epochs, loss_percent| {
             state.apply(&ControlCommand::RecordDrill(DrillReport {
                 group: "pair".into(),
-                tested_node: B,
+                tested_node: NODE_B,
                 epochs,
-                at_unix_ms: 130 * DAY_MS,
-                by: String::new(),
-                kind: String::new(),
+                at_unix_ms: 130 * MILLIS_PER_DAY,
+                requested_by: String::new(),
+                failure_kind: String::new(),
                 outcome,
-                finding: String::new(),
-                taken_after_us: None,
+                failure_reason: String::new(),
+                takeover_us: None,
                 loss_percent,
             }));
             let untried = overdue_standby(
                 &state,
                 None,
-                (B, "b"),
+                (NODE_B, "b"),
                 &group_with_monthly_drills(),
-                131 * DAY_MS,
+                131 * MILLIS_PER_DAY,
             );
             (
                 untried.is_some(),
-                last_failed_drill(&state, &"pair".into(), B).is_some(),
+                last_failed_drill(&state, &"pair".into(), NODE_B).is_some(),
             )
         };
         let (first, later) = ((Epoch(0x101), Epoch(0x301)), (Epoch(0x301), Epoch(0x301)));

@@ -11,9 +11,9 @@ use vrrp::{GroupStatus, MemberStatus, NeighborReachability, NeighborStatus, Stat
 use super::pair::peer_active_epoch;
 use super::{HealthMonitor, drill};
 use crate::process::site::Peer;
-use crate::roles::switchover::Role;
+use crate::roles::switchover::GroupRole;
 
-/// An interface counts as not receiving after this many missed advertisements, but never before
+/// An interface counts as not receiving VRRP after this many missed advertisements, but never before
 /// `MIN_ADVERTISEMENT_TIMEOUT`, which allows for a takeover.
 const MAX_MISSED_ADVERTISEMENTS: u32 = 5;
 const MIN_ADVERTISEMENT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,14 +30,20 @@ impl HealthMonitor {
         let missing = members.flat_map(|member| member.interfaces.iter().copied());
         let fabric = self.data_plane.fabric();
         fabric.set_missing_advertisements(missing.collect());
-        fabric.set_isolated(statuses.iter().flat_map(|it| isolated(it)).collect());
+        fabric.set_isolated(
+            statuses
+                .iter()
+                .flat_map(|it| isolated_interfaces(it))
+                .collect(),
+        );
         let answered = statuses.iter().flat_map(|status| verified_by_peer(status));
         // A neighbour on one VLAN of a trunk proves nothing about the others.
         let answered = answered.filter(|member| member.interfaces.len() == 1);
         fabric.set_peer_verified(answered.map(|member| member.giid).collect());
     }
 
-    /// The devices on which probes of the virtual MAC address are lost, as a list for a message.
+    /// A comma-separated list of the devices on which probes to the virtual MAC address are lost, or `None` if there
+    /// are none.
     pub(super) fn virtual_mac_blocked(&self) -> Option<String> {
         let statuses = self.roles.statuses();
         let members = statuses.iter().flat_map(|status| &status.members);
@@ -49,20 +55,20 @@ impl HealthMonitor {
         (!devices.is_empty()).then(|| devices.join(", "))
     }
 
-    /// The shared interfaces without a link.
+    /// The names of the VRRP interfaces whose link is down.
     pub(super) fn interfaces_down(&self, statuses: &[Arc<GroupStatus>]) -> Vec<Name> {
         let members = statuses.iter().flat_map(|status| &status.members);
         self.interface_names(members.filter(|member| !member.link_up))
     }
 
     /// The state of each redundancy group on both nodes; empty unless there are several groups.
-    pub(super) fn groups(&self, statuses: &[Arc<GroupStatus>]) -> Vec<GroupFacts> {
+    pub(super) fn redundancy_group_facts(&self, statuses: &[Arc<GroupStatus>]) -> Vec<GroupFacts> {
         let groups = self.roles.groups_if_several().iter().zip(statuses);
         let facts = groups.map(|(role, status)| GroupFacts {
             name: role.name.clone(),
             interfaces: self.interface_names(status.members.iter()),
-            here: role.gate.role(),
-            there: peer_active_epoch(status),
+            local_epoch: role.gate.active_epoch(),
+            peer_epoch: peer_active_epoch(status),
             blocked_port: blocked_heartbeat_port(status),
         });
         facts.collect()
@@ -80,11 +86,11 @@ impl HealthMonitor {
 
     fn overdue_standby_in(
         &self,
-        role: &Role,
+        role: &GroupRole,
         status: &GroupStatus,
         peer: Option<&Peer>,
     ) -> Option<OverdueStandby> {
-        let standby = match (role.gate.role(), peer_active_epoch(status)) {
+        let standby = match (role.gate.active_epoch(), peer_active_epoch(status)) {
             (Some(_), None) => peer.map(|peer| (peer.id, peer.name.as_str()))?,
             (None, Some(_)) => (self.site.id, self.site.node.as_str()),
             (Some(_), Some(_)) | (None, None) => return None,
@@ -93,20 +99,25 @@ impl HealthMonitor {
         let (router, _) = self.site.locate(&running.valid).ok()?;
         let configured = role.group_config(router)?;
         let state = self.cluster.control.state();
-        let group = self.roles.label(role);
+        let group = self.roles.display_label(role);
         let now = self.clock.unix_millis();
         drill::overdue_standby(&state, group.as_deref(), standby, configured, now)
     }
 
     /// The name of each node whose last drill for a group failed, with the drill's finding.
     pub(super) fn failed_drills(&self) -> Vec<(String, String)> {
-        let (state, nodes) = (self.cluster.control.state(), self.site.nodes());
+        let (state, nodes) = (self.cluster.control.state(), self.site.node_ids());
         let roles = self.roles.iter();
         let pairs = roles.flat_map(|role| nodes.iter().map(move |node| (role, *node)));
         let failed =
             pairs.filter_map(|(role, node)| drill::last_failed_drill(&state, &role.name, node));
         failed
-            .map(|report| (self.site.name(report.tested_node), report.finding.clone()))
+            .map(|report| {
+                (
+                    self.site.name(report.tested_node),
+                    report.failure_reason.clone(),
+                )
+            })
             .collect()
     }
 
@@ -116,7 +127,7 @@ impl HealthMonitor {
         roles.any(|role| role.is_active() && role.is_temporarily_active())
     }
 
-    /// The configured interface names of these virtual routers, which are the same on both nodes.
+    /// The configured interface names of the virtual routers `members`; the names are the same on both nodes.
     fn interface_names<'a>(&self, members: impl Iterator<Item = &'a MemberStatus>) -> Vec<Name> {
         // The list queries the kernel, and is usually not needed.
         let interfaces = LazyCell::new(|| self.data_plane.interfaces().list());
@@ -160,7 +171,8 @@ fn with_lost_neighbor(status: &GroupStatus) -> impl Iterator<Item = &MemberStatu
     })
 }
 
-/// The virtual routers with a tracked neighbour on their device, if the peer is standby and reaches all its neighbours.
+/// The virtual routers whose link is known to work on the peer: their device has a tracked neighbour, and the standby
+/// peer reaches all its neighbours.
 fn verified_by_peer(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
     let peer = status.peer.filter(|peer| peer.state == PeerState::Backup);
     with_tracked_neighbor(status, move |_| peer.is_some_and(|peer| peer.penalty == 0))
@@ -205,7 +217,7 @@ pub(super) fn devices_with_filtered_advertisements(
 }
 
 /// The interfaces that fail their link check, or whose whole device does.
-fn isolated(status: &GroupStatus) -> impl Iterator<Item = Giid> {
+fn isolated_interfaces(status: &GroupStatus) -> impl Iterator<Item = Giid> {
     status.members.iter().flat_map(move |member| {
         let interfaces = member.interfaces.iter().copied();
         let is_isolated = move |it| status.link_checks.is_isolated(it);
@@ -214,7 +226,7 @@ fn isolated(status: &GroupStatus) -> impl Iterator<Item = Giid> {
     })
 }
 
-/// The UDP port of a group's heartbeats, if they pass both ways on no HA link.
+/// The UDP port of a redundancy group's heartbeats, if no HA link carries them in both directions.
 fn blocked_heartbeat_port(status: &GroupStatus) -> Option<u16> {
     let passes = status.links.iter().any(|it| it.up && it.is_bidirectional);
     let link = status.links.first().filter(|_| !passes)?;

@@ -2,49 +2,52 @@
 
 use std::collections::BTreeSet;
 
-use ha::measured::{Impact, LinkFault, LinkFaultKind, Measurements, ServiceFault};
+use ha::measured::{FaultImpact, HealthMeasurements, LinkFault, LinkFaultKind, ServiceFault};
 use types::{Giid, Name};
 use vrrp::{Connectivity, GroupStatus};
 
 use super::HealthMonitor;
 
-/// Limits that keep the status message small. Alarms list every fault.
-const MAX_FAULTS: usize = 8;
-const MAX_MESSAGE_BYTES: usize = 300;
-const MAX_NAMED: usize = 5;
+/// The maximum number of service faults in the status message to the peer. Alarms list every fault.
+const MAX_REPORTED_FAULTS: usize = 8;
+const MAX_FAULT_MESSAGE_BYTES: usize = 300;
+const MAX_LISTED_INTERFACES: usize = 5;
 
 /// The state of all services of this node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ServiceReport {
-    /// Most severe first.
+    /// The current service faults, most severe first.
     pub(crate) faults: Vec<ServiceFault>,
     /// The host services that have a listening socket.
-    pub(crate) listening: BTreeSet<String>,
+    pub(crate) listening_services: BTreeSet<String>,
 }
 
 impl HealthMonitor {
-    pub(super) fn measurements(&self) -> Measurements {
+    pub(super) fn measurements(&self) -> HealthMeasurements {
         let (report, statuses) = (self.services.get(), self.roles.statuses());
         let faults = report.faults.iter();
-        let faults = faults.filter(|it| it.impact > Impact::Warning);
-        let mut services: Vec<_> = faults.take(MAX_FAULTS).cloned().collect();
+        let faults = faults.filter(|it| it.impact > FaultImpact::Warning);
+        let mut services: Vec<_> = faults.take(MAX_REPORTED_FAULTS).cloned().collect();
         for ServiceFault { message, .. } in &mut services {
-            message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
+            message.truncate(message.floor_char_boundary(MAX_FAULT_MESSAGE_BYTES));
         }
         let links = statuses.iter().flat_map(|it| self.link_faults(it));
         let checks = || statuses.iter().map(|it| &it.link_checks);
-        Measurements {
+        HealthMeasurements {
             services,
-            listening: report.listening.clone(),
+            listening: report.listening_services.clone(),
             links: links.collect(),
-            unanswered: checks().flat_map(|it| it.unanswered.clone()).collect(),
-            reached: checks().flat_map(|it| it.reached.clone()).collect(),
+            unanswered: checks()
+                .flat_map(|it| it.unanswered_hosts.clone())
+                .collect(),
+            reached: checks().flat_map(|it| it.reachable_hosts.clone()).collect(),
         }
     }
 
-    /// What this node could not serve in the active role, beside the links that are down.
-    pub(super) fn unavailable(&self, interfaces_down: &[Name]) -> Vec<String> {
-        let Measurements {
+    /// Describes the services and interfaces that would not work if this node were active, except those in
+    /// `interfaces_down`.
+    pub(super) fn unavailable_services(&self, interfaces_down: &[Name]) -> Vec<String> {
+        let HealthMeasurements {
             services, links, ..
         } = self.measurements();
         let services = services.into_iter().filter(|it| it.impact.is_local());
@@ -55,9 +58,10 @@ impl HealthMonitor {
         services.map(|it| it.message).chain(links).collect()
     }
 
-    /// The most severe finding of each device.
+    /// The most severe link check failure of each device in the redundancy group.
     fn link_faults(&self, status: &GroupStatus) -> Vec<LinkFault> {
-        let name = |id: &Giid| crate::process::format::interface(&self.data_plane, *id);
+        let name =
+            |id: &Giid| crate::process::format::interface_display_name(&self.data_plane, *id);
         let devices = status.members.chunk_by(|a, b| a.giid == b.giid);
         let kinds = [
             (Connectivity::Isolated, LinkFaultKind::Isolated),
@@ -69,7 +73,11 @@ impl HealthMonitor {
             kinds.into_iter().find_map(|(state, kind)| {
                 let has_state = |it: &&Giid| status.link_checks.networks.get(*it) == Some(&state);
                 let mut failing = member.interfaces.iter().filter(has_state);
-                let mut names: Vec<_> = failing.by_ref().take(MAX_NAMED).map(name).collect();
+                let mut names: Vec<_> = failing
+                    .by_ref()
+                    .take(MAX_LISTED_INTERFACES)
+                    .map(name)
+                    .collect();
                 if let more @ 1.. = failing.count() {
                     names.push(format!("and {more} more"));
                 }

@@ -23,7 +23,7 @@ use crate::replication::drift::DriftStatus;
 /// second.
 const PEER_RAFT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time allowed for the peer to apply a commit and report it. Also how long an invalid datagram on an HA link is
+/// The time allowed for the peer to apply a commit and report it. Also how long an invalid datagram on an HA link is
 /// reported.
 const PEER_GRACE_PERIOD: Duration = Duration::from_secs(4);
 
@@ -37,10 +37,10 @@ impl HealthMonitor {
         history: &mut HealthState,
         now: Instant,
     ) -> NodeFacts {
-        let [control, state] = groups.map(quorum);
+        let [control, state] = groups.map(quorum_state);
         let (address_conflicts, kernel_addresses) =
             self.address_conflicts(redundancy, history, now);
-        let since_check = drift.at.map(|at| now.saturating_since(at));
+        let since_check = drift.audited_at.map(|at| now.saturating_since(at));
         let verified_ago = drift.stats.comparison.verified_ago;
         let valid = Arc::clone(&self.running.get().valid);
         let statuses = || redundancy.iter().map(Arc::as_ref);
@@ -49,11 +49,11 @@ impl HealthMonitor {
         NodeFacts {
             name: self.site.node.clone(),
             role: assessment.role,
-            active: facts.active,
+            active: facts.active_epoch,
             control,
             state,
-            revision: facts.revision,
-            running: facts.running,
+            revision: facts.committed_revision,
+            running: facts.running_revision,
             interfaces_down: facts.interfaces_down.clone(),
             missing_adverts_on: missing.collect(),
             filtered_adverts_on: filtered.collect(),
@@ -62,32 +62,32 @@ impl HealthMonitor {
                 .conditions
                 .get()
                 .iter()
-                .filter(|it| it.tracked.reachability != NeighborReachability::Reached)
+                .filter(|it| it.penalty_input.reachability != NeighborReachability::Reached)
                 .map(|it| it.name.clone())
                 .collect(),
             address_conflicts,
             kernel_addresses,
             out_of_service: self.data_plane.interfaces().out_of_service(),
-            needs_restart: restart::needed(&self.started_with, &valid, &self.site),
+            needs_restart: restart::restart_reason(&self.startup_config, &valid, &self.site),
             has_all_state: assessment.has_all_state(),
             lag: facts.state.lag.max(drift.outbound.lag.now),
             pending: drift.outbound.pending,
-            capacity: self.cluster.state.capacity() as u64,
+            capacity: self.cluster.state.queue_capacity() as u64,
             generation: groups[1].generation,
-            republish_backlog: self.cluster.state.backlog() as u64,
+            republish_backlog: self.cluster.state.republish_backlog() as u64,
             recently_refused: drift.recently_refused,
             shards_different: drift.stats.comparison.different,
             verified_ago: since_check.zip(verified_ago).map(|(a, b)| a + b),
             storage,
             has_waiting_candidates: self.cluster.control.cluster_generation().candidates_full,
-            traffic: self.traffic_faults(&mut history.drops, now),
+            traffic: self.traffic_faults(&mut history.recent_drops, now),
             routing: self.routing.get().faults.clone(),
         }
     }
 
     pub(super) fn pair_facts(
         &self,
-        here: NodeFacts,
+        local: NodeFacts,
         (peer, history): (Option<Peer>, &mut HealthState),
         groups: [&GroupStatus; 2],
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
@@ -102,31 +102,31 @@ impl HealthMonitor {
                 name: link.name.clone(),
                 up: link.up,
                 peer_receives: link.is_bidirectional,
-                loss_percent: link.scattered_percent,
+                loss_percent: link.scattered_loss_percent,
             })
             .collect();
         let peer_status = drift.status_of(peer.as_ref());
-        let report =
-            peer_status.filter(|peer| peer.is_fresh(now) && Some(peer.at) > history.peer_down_at);
+        let report = peer_status
+            .filter(|peer| peer.is_fresh(now) && Some(peer.received_at) > history.peer_down_at);
         let running = report.map(|peer| peer.report.facts.running);
         let differing_revision =
-            history.persistent_peer_revision(running.filter(|there| *there != here.running), now);
+            history.persistent_peer_revision(running.filter(|there| *there != local.running), now);
         let has_invalid_datagrams =
             history.has_invalid_datagrams(redundancy.first().map(Arc::as_ref), now);
         let state_matches = peer_status.and_then(|peer| peer.state_matches);
         let statuses = || redundancy.iter().map(Arc::as_ref);
         let active_there = statuses().filter_map(peer_active_epoch).max();
-        let fabric_worked_at = self.data_plane.fabric().worked_at();
+        let fabric_worked_at = self.data_plane.fabric().last_working_at();
         let committed = self.cluster.control.state();
         let candidates = committed.candidates().iter();
         PairFacts {
-            maintenance: self.maintenance(),
+            maintenance: self.active_maintenance(),
             overdue_standby: self.find_overdue_standby(redundancy, peer.as_ref()),
             failed_drills: self.failed_drills(),
-            groups: self.groups(redundancy),
+            groups: self.redundancy_group_facts(redundancy),
             is_fabric_down: self.roles.is_fabric_down(fabric_worked_at, now),
             sees_other_router: statuses().any(|it| receives_advertisements(it, now)),
-            here,
+            local,
             peer: peer.map(|peer| PeerFacts {
                 name: peer.name.to_string(),
                 has_heartbeats: links.iter().any(|link| link.up),
@@ -140,7 +140,7 @@ impl HealthMonitor {
                 active: active_there,
                 report: report.map(|peer| peer.report.facts.clone()),
             }),
-            witness: witness(groups),
+            witness: witness_facts(groups),
             links,
             state_matches,
             candidates: candidates.map(|(name, _)| name.clone()).collect(),
@@ -148,21 +148,21 @@ impl HealthMonitor {
     }
 
     /// The maintenance currently declared for the router or for either node.
-    fn maintenance(&self) -> Vec<Maintenance> {
+    fn active_maintenance(&self) -> Vec<Maintenance> {
         let running = self.running.get();
         let mut routers = running.valid.routers().iter();
         let mine = routers.find(|router| router.node(&self.site.node).is_some());
         let mode = mine.filter(|router| router.maintenance_mode);
         let state = self.cluster.control.state();
         let now = self.site.maintenance_clock.now(&state, self.clock);
-        let members = self.site.nodes();
+        let members = self.site.node_ids();
         let windows = state.maintenance_windows().active_at(now);
         let windows = windows.filter(|(node, _)| members.contains(node));
         let nodes = windows.map(|(node, work)| Maintenance::Node {
             name: self.site.name(node),
-            left: Duration::from_millis(work.until_unix_ms.saturating_sub(now)),
-            by: work.by.clone(),
-            why: work.why.clone(),
+            remaining: Duration::from_millis(work.until_unix_ms.saturating_sub(now)),
+            started_by: work.started_by.clone(),
+            reason: work.reason.clone(),
         });
         let mode = mode.map(|_| Maintenance::Router);
         mode.into_iter().chain(nodes).collect()
@@ -171,7 +171,11 @@ impl HealthMonitor {
 
 impl HealthState {
     /// Summarizes the free disk space and the damaged stores for the HA verdict.
-    pub(super) fn storage(&self, health: &StorageHealth, facts: &ReadinessFacts) -> StorageFacts {
+    pub(super) fn storage_facts(
+        &self,
+        health: &StorageHealth,
+        facts: &ReadinessFacts,
+    ) -> StorageFacts {
         let damaged = self.damaged_stores.iter();
         StorageFacts {
             free_percent: health.headroom.map(|room| room.free_percent()),
@@ -180,7 +184,8 @@ impl HealthState {
         }
     }
 
-    /// Returns the peer's differing revision `other`, once it has differed for longer than a commit takes to apply.
+    /// Returns `other`, the peer's running revision if it differs from this node's, once the difference has lasted
+    /// longer than a commit takes to apply.
     fn persistent_peer_revision(
         &mut self,
         other: Option<Revision>,
@@ -197,7 +202,7 @@ impl HealthState {
     /// Whether invalid datagrams have recently arrived on the HA links.
     fn has_invalid_datagrams(&mut self, redundancy: Option<&Redundancy>, now: Instant) -> bool {
         let links = redundancy.iter().flat_map(|status| &status.links);
-        let refused = links.map(|link| link.refused).sum();
+        let refused = links.map(|link| link.rejected_datagrams).sum();
         let (before, at) = &mut self.invalid_datagrams;
         if refused > *before {
             *at = Some(now);
@@ -207,7 +212,7 @@ impl HealthState {
     }
 }
 
-pub(super) fn report(
+pub(super) fn status_report(
     facts: NodeFacts,
     drift: &DriftStatus,
     packet_counts: PacketCounts,
@@ -216,7 +221,7 @@ pub(super) fn report(
         packet_counts,
         facts,
         committed: drift.committed,
-        installed: drift.installed.clone(),
+        installed: drift.installed_digest.clone(),
         drift: drift.stats,
         outbound: drift.outbound,
         inbound: drift.inbound,
@@ -224,7 +229,7 @@ pub(super) fn report(
 }
 
 /// The witness's status in both Raft groups, if the router has a witness.
-fn witness(groups: [&GroupStatus; 2]) -> Option<WitnessFacts> {
+fn witness_facts(groups: [&GroupStatus; 2]) -> Option<WitnessFacts> {
     let of = |group: &GroupStatus| {
         let mut members = group.members.iter();
         members.find(|it| it.kind == MemberKind::Witness).cloned()
@@ -232,7 +237,7 @@ fn witness(groups: [&GroupStatus; 2]) -> Option<WitnessFacts> {
     let [control, state] = groups.map(of);
     let votes = |member: &MemberStatus| member.role == MemberRole::Voter;
     control.map(|witness| WitnessFacts {
-        votes: votes(&witness) && state.as_ref().is_some_and(votes),
+        is_voter: votes(&witness) && state.as_ref().is_some_and(votes),
         name: witness.name.to_string(),
         last_seen_ago: witness.last_seen_ago,
         fault: witness.fault,
@@ -291,7 +296,7 @@ pub(super) fn peer_active_epoch(redundancy: &Redundancy) -> Option<Epoch> {
     (peer.state == PeerState::Active).then_some(peer.epoch)
 }
 
-fn quorum(status: &GroupStatus) -> Quorum {
+fn quorum_state(status: &GroupStatus) -> Quorum {
     match &status.health {
         Health::Ok => Quorum::Ok,
         Health::Starting | Health::NoQuorum => Quorum::NoLeader,
@@ -299,8 +304,8 @@ fn quorum(status: &GroupStatus) -> Quorum {
     }
 }
 
-/// The time of the last drift check, if that check verified all session tables as equal.
+/// The time of the last session table audit, if it found all tables equal.
 pub(super) fn tables_verified_at(drift: &DriftStatus) -> Option<Instant> {
     let whole = drift.stats.comparison.verified_ago? == Duration::ZERO;
-    drift.at.filter(|_| whole)
+    drift.audited_at.filter(|_| whole)
 }

@@ -5,7 +5,7 @@ use raft::StorageHealth;
 
 use super::HealthState;
 
-/// The alarm clears when free space is this many percentage points above the limit.
+/// The low-disk-space alarm clears when free space is this many percentage points above its threshold.
 const HYSTERESIS_PERCENT: u8 = 2;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -39,8 +39,8 @@ impl HealthState {
     /// disk.
     pub(super) fn check_disk_space(&mut self, storage: &StorageHealth) {
         let Some(room) = storage.headroom else { return };
-        let (percent, free_bytes) = (room.free_percent(), room.free);
-        match self.disk.update(percent) {
+        let (percent, free_bytes) = (room.free_percent(), room.free_bytes);
+        match self.disk_alarm.update(percent) {
             Some(DiskAlarmChange::Raised) => tracing::warn!(
                 event = "storage-low",
                 free_percent = percent,

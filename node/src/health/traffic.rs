@@ -15,7 +15,7 @@ const FAULT_HOLD_TIME: Duration = Duration::from_secs(10);
 /// Maximum number of unreachable services and routes listed in one message.
 const MAX_LISTED_NAMES: usize = 5;
 
-/// Each drop counter, and when it last rose.
+/// The count of each drop reason, and when it last increased.
 #[derive(Debug, Default)]
 pub(super) struct RecentDrops(BTreeMap<DropReason, (u64, Option<Instant>)>);
 
@@ -31,7 +31,7 @@ impl HealthMonitor {
             }
             last.1.is_some_and(|at| now - at < FAULT_HOLD_TIME)
         };
-        let (measured, running) = (Some(self.measurements()), self.running.get());
+        let (measurements, running) = (Some(self.measurements()), self.running.get());
         let routing = self.routing.get();
         let forwards = self.roles.is_active() || self.roles.first().is_none();
         let mut unreachable = routing.unreachable.iter().cloned();
@@ -41,7 +41,7 @@ impl HealthMonitor {
         }
         names.extend(crate::dhcp::missing_default_route(&running, &self.site));
         TrafficFaults {
-            measured,
+            measurements,
             nat_exhausted: is_rising(DropReason::NatExhausted),
             table_full: is_rising(DropReason::SessionTableFull),
             virtual_mac_blocked: self.virtual_mac_blocked(),

@@ -1,4 +1,4 @@
-//! Maps router addresses one-to-one to the internal addresses that Linux has.
+//! Maps router addresses one-to-one to the internal addresses that the host's Linux has.
 //!
 //! If Linux had the router addresses, the standby would answer ARP for them on its management device, and neither node
 //! could use the router as its own gateway.
@@ -16,7 +16,8 @@ pub(super) struct AddressMap {
 }
 
 impl AddressMap {
-    /// Maps exactly `addresses`. Existing entries stay, so a commit ends no connection.
+    /// Makes the map contain exactly the router `addresses`. Existing entries keep their internal address, so a commit
+    /// ends no connection.
     pub(super) fn update(&mut self, addresses: &BTreeSet<IpAddr>) -> anyhow::Result<()> {
         self.to_internal
             .retain(|address, _| addresses.contains(address));

@@ -3,42 +3,42 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use forwarding::{Advertiser, PuntService, Punted, Subscription};
+use forwarding::{Advertiser, PuntService, PuntedFrame, Subscription};
 use runtime::actor::{Actor, Event};
 use runtime::watch;
 use types::{Giid, Instant};
 use wire::Frame;
-use wire::ndp::Station;
+use wire::ndp::HostAddresses;
 use wire::packet::parse;
 
-use super::context::Context;
+use super::context::LocalServicesContext;
 use crate::plan;
-use crate::process::inputs::Inputs;
+use crate::process::inputs::WatchedInputs;
 
-pub(super) enum Message {
-    Plan,
-    Role,
-    Solicitation(Punted),
+pub(super) enum AdvertiserMessage {
+    PlanChanged,
+    RoleChanged,
+    Solicitation(PuntedFrame),
 }
 
-pub(super) struct Advertisers {
-    context: Context,
-    plan_changes: Inputs,
+pub(super) struct RouterAdvertActor {
+    context: LocalServicesContext,
+    plan_changes: WatchedInputs,
     role_changes: watch::Receiver<()>,
     solicitations: Subscription,
     by_interface: BTreeMap<Giid, Advertiser>,
     deadline: Option<Instant>,
 }
 
-impl Actor for Advertisers {
-    type Message = Message;
+impl Actor for RouterAdvertActor {
+    type Message = AdvertiserMessage;
 
-    async fn receive(&mut self) -> Option<Message> {
+    async fn receive(&mut self) -> Option<AdvertiserMessage> {
         // Cancel safe: no branch consumes input until it completes.
         Some(tokio::select! {
-            _ = self.plan_changes.changed() => Message::Plan,
-            Ok(()) = self.role_changes.changed(), if !self.by_interface.is_empty() => Message::Role,
-            punted = self.solicitations.next() => Message::Solicitation(punted),
+            _ = self.plan_changes.changed() => AdvertiserMessage::PlanChanged,
+            Ok(()) = self.role_changes.changed(), if !self.by_interface.is_empty() => AdvertiserMessage::RoleChanged,
+            punted = self.solicitations.next() => AdvertiserMessage::Solicitation(punted),
         })
     }
 
@@ -46,19 +46,19 @@ impl Actor for Advertisers {
         self.deadline
     }
 
-    async fn handle(&mut self, event: Event<Message>, now: Instant) {
+    async fn handle(&mut self, event: Event<AdvertiserMessage>, now: Instant) {
         match event {
-            Event::Started | Event::Message(Message::Plan) => self.configure(now),
-            Event::Message(Message::Solicitation(first)) => {
-                self.solicited(&first, now);
+            Event::Started | Event::Message(AdvertiserMessage::PlanChanged) => self.configure(now),
+            Event::Message(AdvertiserMessage::Solicitation(first)) => {
+                self.handle_solicitation(&first, now);
                 while let Some(punted) = self.solicitations.try_next() {
-                    self.solicited(&punted, now);
+                    self.handle_solicitation(&punted, now);
                 }
             }
-            Event::Message(Message::Role) | Event::Deadline => {}
+            Event::Message(AdvertiserMessage::RoleChanged) | Event::Deadline => {}
         }
         self.by_interface.retain(|_, it| !it.has_stopped(now));
-        let Context { punt, roles, .. } = &self.context;
+        let LocalServicesContext { punt, roles, .. } = &self.context;
         let advertisers = self.by_interface.iter_mut();
         let deadlines = advertisers.filter_map(|(&giid, advertiser)| {
             // The standby does not forward on its unshared interfaces either.
@@ -70,8 +70,8 @@ impl Actor for Advertisers {
     }
 }
 
-impl Advertisers {
-    pub(super) fn new(context: Context) -> Self {
+impl RouterAdvertActor {
+    pub(super) fn new(context: LocalServicesContext) -> Self {
         Self {
             plan_changes: context.plan_changes(),
             role_changes: context.roles.changes(),
@@ -102,12 +102,12 @@ impl Advertisers {
         }
     }
 
-    fn solicited(&mut self, punted: &Punted, now: Instant) {
+    fn handle_solicitation(&mut self, punted: &PuntedFrame, now: Instant) {
         if let Some(advertiser) = self.by_interface.get_mut(&punted.interface)
             && let Ok(Frame::Ip(packet)) = parse(&punted.frame)
             && let (mac, IpAddr::V6(ip)) = (packet.src_mac, packet.src)
         {
-            advertiser.solicited(Station { mac, ip }, now);
+            advertiser.on_solicitation(HostAddresses { mac, ip }, now);
         }
     }
 }

@@ -17,55 +17,63 @@ use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use types::{Endpoint, Protocol};
 
 use super::netlink::{Netlink, Veth};
-use super::service_link::deliver;
+use super::service_link::deliver_to_linux;
 
-/// Every path carries this size, so the sockets need no path MTU discovery.
-const MTU: u16 = 1_280;
-/// The namespace's addresses. They are in the internal prefixes of host services, which no interface may overlap.
-const SOURCES: [IpAddr; 2] = [
+/// The MTU of the node's own connections: the IPv6 minimum, so that they need no path MTU discovery.
+const CLIENT_LINK_MTU: u16 = 1_280;
+/// The IPv4 and IPv6 source addresses in the client namespace. They are in the internal prefixes of host services,
+/// which no interface may overlap.
+const SOURCE_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(198, 19, 240, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 1)),
 ];
 
 /// The protocol, remote endpoint and local port of a socket.
-type Flow = (Protocol, Endpoint, u16);
+type SocketFlow = (Protocol, Endpoint, u16);
 
-/// Opens sockets. It works only on the thread that called [`Self::enter`].
+/// Opens TCP and UDP sockets that connect through the data plane. It works only on the thread that called
+/// [`Self::enter_namespace`].
 #[derive(Clone)]
 pub(crate) struct ClientLink {
-    flows: watch::Sender<BTreeSet<Flow>>,
+    open_flows: watch::Sender<BTreeSet<SocketFlow>>,
 }
 
-/// Admits the replies to one socket until it is dropped.
-pub(crate) struct Admission {
+/// A guard that lets the punt path deliver replies to one socket until it is dropped.
+pub(crate) struct ReplyFilterGuard {
     link: ClientLink,
-    flow: Flow,
+    flow: SocketFlow,
 }
 
-impl Drop for Admission {
+impl Drop for ReplyFilterGuard {
     fn drop(&mut self) {
-        self.link.flows.send_modify(|all| {
+        self.link.open_flows.send_modify(|all| {
             all.remove(&self.flow);
         });
     }
 }
 
 impl ClientLink {
-    /// Moves this thread, which must have its own runtime, to a new namespace. The future carries the packets until it fails.
-    pub(crate) async fn enter(punt: PuntHandle) -> Result<(Self, impl Future<Output = io::Error>)> {
+    /// Moves this thread, which must have its own runtime, to a new network namespace. Returns the link, and a future
+    /// that relays its packets until it fails.
+    pub(crate) async fn enter_namespace(
+        punt: PuntHandle,
+    ) -> Result<(Self, impl Future<Output = io::Error>)> {
         unshare(CloneFlags::CLONE_NEWNET)
             .context("cannot create a network namespace (requires root)")?;
-        let ifindex = match create_link(&SOURCES).await {
+        let ifindex = match create_link(&SOURCE_ADDRESSES).await {
             Ok(ifindex) => ifindex,
             // The kernel may lack IPv6.
-            Err(_) => create_link(&[SOURCES[0]]).await?,
+            Err(_) => create_link(&[SOURCE_ADDRESSES[0]]).await?,
         };
         let socket = PuntSocket::open(ifindex).context("cannot open a packet socket")?;
-        let (flows, open) = watch::channel(BTreeSet::new());
-        Ok((Self { flows }, carry(socket, punt, open)))
+        let (open_flows, open) = watch::channel(BTreeSet::new());
+        Ok((Self { open_flows }, relay_packets(socket, punt, open)))
     }
 
-    pub(crate) async fn tcp(&self, to: SocketAddr) -> io::Result<(TcpStream, Admission)> {
+    pub(crate) async fn connect_tcp(
+        &self,
+        to: SocketAddr,
+    ) -> io::Result<(TcpStream, ReplyFilterGuard)> {
         let socket = if to.is_ipv4() {
             TcpSocket::new_v4()?
         } else {
@@ -73,61 +81,71 @@ impl ClientLink {
         };
         // A reset needs no reply, which the punt path would no longer admit.
         socket2::SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
-        socket.bind((source(to.ip()), 0).into())?;
-        let admission = self.admit(Protocol::TCP, to, socket.local_addr()?);
+        socket.bind((source_address_for(to.ip()), 0).into())?;
+        let admission = self.allow_replies(Protocol::TCP, to, socket.local_addr()?);
         Ok((socket.connect(to).await?, admission))
     }
 
-    pub(crate) async fn udp(&self, to: SocketAddr) -> io::Result<(UdpSocket, Admission)> {
-        let socket = UdpSocket::bind((source(to.ip()), 0)).await?;
+    pub(crate) async fn connect_udp(
+        &self,
+        to: SocketAddr,
+    ) -> io::Result<(UdpSocket, ReplyFilterGuard)> {
+        let socket = UdpSocket::bind((source_address_for(to.ip()), 0)).await?;
         socket.connect(to).await?;
-        let admission = self.admit(Protocol::UDP, to, socket.local_addr()?);
+        let admission = self.allow_replies(Protocol::UDP, to, socket.local_addr()?);
         Ok((socket, admission))
     }
 
-    fn admit(&self, protocol: Protocol, to: SocketAddr, from: SocketAddr) -> Admission {
+    fn allow_replies(
+        &self,
+        protocol: Protocol,
+        to: SocketAddr,
+        from: SocketAddr,
+    ) -> ReplyFilterGuard {
         let flow = (protocol, Endpoint::new(to.ip(), to.port()), from.port());
-        self.flows.send_modify(|all| {
+        self.open_flows.send_modify(|all| {
             all.insert(flow);
         });
-        Admission {
+        ReplyFilterGuard {
             link: self.clone(),
             flow,
         }
     }
 }
 
-const fn source(remote: IpAddr) -> IpAddr {
+const fn source_address_for(remote: IpAddr) -> IpAddr {
     if remote.is_ipv4() {
-        SOURCES[0]
+        SOURCE_ADDRESSES[0]
     } else {
-        SOURCES[1]
+        SOURCE_ADDRESSES[1]
     }
 }
 
-/// Returns the index of the data plane's end.
+/// Creates the client namespace's veth pair with `addresses`, and returns the device index of the data plane's end.
 async fn create_link(addresses: &[IpAddr]) -> Result<u32> {
     let veth = Veth {
-        inner: "client",
-        outer: "punt",
-        mtu: MTU,
+        linux_device: "client",
+        data_plane_device: "punt",
+        mtu: CLIENT_LINK_MTU,
         addresses: addresses.iter().copied().map(IpNet::from).collect(),
         is_internal: true,
     };
     let netlink = Netlink::open()?;
     let [inner, outer] = netlink.ensure_veth(&veth).await?;
     for address in veth.addresses {
-        netlink.route_source(address, inner, MTU, false).await?;
+        netlink
+            .add_source_route(address, inner, CLIENT_LINK_MTU, false)
+            .await?;
     }
     Ok(outer)
 }
 
-async fn carry(
+async fn relay_packets(
     mut socket: PuntSocket,
     punt: PuntHandle,
-    mut open: watch::Receiver<BTreeSet<Flow>>,
+    mut open: watch::Receiver<BTreeSet<SocketFlow>>,
 ) -> io::Error {
-    let mut replies = punt.subscribe(PuntService::Client);
+    let mut replies = punt.subscribe(PuntService::OutboundClient);
     loop {
         // Cancel safe: a frame is taken only when its branch wins. Biased, so that the filter precedes a socket's first packet.
         tokio::select! {
@@ -145,7 +163,7 @@ async fn carry(
                 }
             }
             punted = replies.next() => {
-                let delivered = deliver(&mut socket, punted, |ip| Some(source(ip)));
+                let delivered = deliver_to_linux(&mut socket, punted, |ip| Some(source_address_for(ip)));
                 delivered.unwrap_or_else(|reason| punt.count_drop(reason));
             }
         }

@@ -7,49 +7,50 @@ use forwarding::PuntHandle;
 use runtime::{Clock, watch};
 
 use crate::configuration::running::RunningConfig;
-use crate::process::inputs::Inputs;
+use crate::process::inputs::WatchedInputs;
 use crate::process::site::NodeIdentity;
-use crate::roles::Roles;
+use crate::roles::GroupRoles;
 
 #[derive(Clone)]
-pub(crate) struct Context {
+pub(crate) struct LocalServicesContext {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) punt: PuntHandle,
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     pub(crate) running: watch::Receiver<RunningConfig>,
 }
 
-impl Context {
-    /// Wakes for a new configuration, and for a new plan of the data plane, which also follows devices and leases.
-    pub(super) fn plan_changes(&self) -> Inputs {
-        Inputs::default()
+impl LocalServicesContext {
+    /// Returns a notifier for each new configuration and each new data plane topology, which also changes with devices
+    /// and DHCP leases.
+    pub(super) fn plan_changes(&self) -> WatchedInputs {
+        WatchedInputs::default()
             .with(self.running.clone())
             .with(self.punt.topology_changes())
     }
 }
 
-/// The program behind one port of a host service.
+/// Whether a program listens on one port of a host service.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Listener {
-    pub(crate) is_open: bool,
-    /// A hook may run the program only while this node is active.
+pub(crate) struct ListenerStatus {
+    pub(crate) is_listening: bool,
+    /// Whether a hook may stop the listening program while this node is standby.
     pub(crate) may_follow_role: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Status {
-    /// By the name and port of the host service.
-    pub(crate) listeners: BTreeMap<String, Listener>,
-    /// Why a device cannot be configured, by its name.
+pub(crate) struct LocalServicesStatus {
+    /// The listener status of each host service, by its name and port.
+    pub(crate) listeners: BTreeMap<String, ListenerStatus>,
+    /// The error of each device that cannot be configured, by device name.
     pub(crate) device_errors: BTreeMap<String, String>,
-    /// The failures of the last role change, by redundancy group.
+    /// The hook failures at the last role change, by redundancy group.
     pub(crate) hook_errors: BTreeMap<String, String>,
     /// The internal addresses of `host-service web`.
     pub(super) web_addresses: Vec<IpAddr>,
 }
 
-impl Status {
+impl LocalServicesStatus {
     /// The endpoints of `host-service web` that a listener on `main` does not cover.
     pub(crate) fn web_endpoints(&self, main: SocketAddr) -> Vec<SocketAddr> {
         let is_covered =

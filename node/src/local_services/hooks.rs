@@ -16,34 +16,34 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use types::Instant;
 
-use super::context::{Context, Status};
-use crate::roles::switchover::Role;
+use super::context::{LocalServicesContext, LocalServicesStatus};
+use crate::roles::switchover::GroupRole;
 
-/// For all remaining hooks of a stopping node; less than the time that its tasks get.
-const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Changes the user of a hook. Doing that in this process would need `fork`, which copies the node's page tables
-/// and delays its threads during a takeover.
-const SETPRIV: &str = "/usr/bin/setpriv";
-/// The search path of a hook that has its own user.
+/// The time limit for all remaining hooks when the node stops, which is shorter than the limit for its tasks.
+const HOOKS_STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The program that runs a hook as another user. Doing that in this process would need `fork`, which copies the node's
+/// page tables and delays its threads during a takeover.
+const SETPRIV_PATH: &str = "/usr/bin/setpriv";
+/// The `PATH` of a hook that runs as its own user.
 const MINIMAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 pub(super) struct HookRunner {
     hooks: Vec<Hook>,
     node: String,
-    status: watch::Sender<Status>,
+    status: watch::Sender<LocalServicesStatus>,
     role_changes: watch::Receiver<()>,
     /// Each redundancy group, with the role for which its hooks last ran. A node without groups has one entry, `None`.
-    groups: Vec<(Option<Role>, Option<HookRole>)>,
-    /// Runs the hooks of one role change. Dropping it kills the current hook.
-    running: JoinSet<()>,
+    groups: Vec<(Option<GroupRole>, Option<HookRole>)>,
+    /// The task that runs the hooks of one role change. Dropping it kills the current hook.
+    current_task: JoinSet<()>,
 }
 
 impl Actor for HookRunner {
-    /// A role may have changed, or the hooks of one change have finished.
+    /// A wake-up: a role may have changed, or the hooks of one role change have finished.
     type Message = ();
 
     async fn receive(&mut self) -> Option<()> {
-        let is_finished = self.running.join_next().await.is_some();
+        let is_finished = self.current_task.join_next().await.is_some();
         if !is_finished && (self.hooks.is_empty() || self.role_changes.changed().await.is_err()) {
             return std::future::pending().await;
         }
@@ -51,28 +51,33 @@ impl Actor for HookRunner {
     }
 
     async fn handle(&mut self, _: Event<()>, _: Instant) {
-        self.start_next(false);
+        self.start_next_hooks(false);
     }
 
     async fn stop(mut self) {
-        let standby_hooks =
-            async { while self.running.join_next().await.is_some() || self.start_next(true) {} };
-        let finished = tokio::time::timeout(STOP_TIMEOUT, standby_hooks).await;
+        let standby_hooks = async {
+            while self.current_task.join_next().await.is_some() || self.start_next_hooks(true) {}
+        };
+        let finished = tokio::time::timeout(HOOKS_STOP_TIMEOUT, standby_hooks).await;
         if finished.is_err() {
             tracing::warn!("hooks did not finish before the node stopped");
-            self.running.shutdown().await;
+            self.current_task.shutdown().await;
         }
     }
 }
 
 impl HookRunner {
-    pub(super) fn new(context: &Context, hooks: Vec<Hook>, status: watch::Sender<Status>) -> Self {
+    pub(super) fn new(
+        context: &LocalServicesContext,
+        hooks: Vec<Hook>,
+        status: watch::Sender<LocalServicesStatus>,
+    ) -> Self {
         let roles = &context.roles;
         for name in hooks.iter().filter_map(|it| it.group.as_ref()) {
             if roles.iter().all(|it| it.name.as_str() != name.as_str()) {
                 let error =
                     format!("a hook in node.toml names the unknown redundancy group {name}");
-                report(&status, name.as_str(), &[error]);
+                publish_hook_errors(&status, name.as_str(), &[error]);
             }
         }
         let mut groups: Vec<_> = roles.iter().map(|it| (Some(it.clone()), None)).collect();
@@ -85,12 +90,12 @@ impl HookRunner {
             status,
             role_changes: roles.changes(),
             groups,
-            running: JoinSet::new(),
+            current_task: JoinSet::new(),
         }
     }
 
-    /// Starts the hooks of the first group whose role has changed. Returns whether there was one.
-    fn start_next(&mut self, is_stopping: bool) -> bool {
+    /// Starts the hooks of the first redundancy group whose role has changed. Returns whether there was one.
+    fn start_next_hooks(&mut self, is_stopping: bool) -> bool {
         for (state, last_role) in &mut self.groups {
             let role = if is_stopping || state.as_ref().is_some_and(|it| !it.is_active()) {
                 HookRole::Standby
@@ -102,8 +107,12 @@ impl HookRunner {
                 let group = group.unwrap_or_default();
                 let (hooks, node, status) =
                     (self.hooks.clone(), self.node.clone(), self.status.clone());
-                self.running.spawn(async move {
-                    report(&status, &group, &run(&hooks, role, &group, &node).await);
+                self.current_task.spawn(async move {
+                    publish_hook_errors(
+                        &status,
+                        &group,
+                        &run_hooks(&hooks, role, &group, &node).await,
+                    );
                 });
                 return true;
             }
@@ -113,7 +122,7 @@ impl HookRunner {
 }
 
 /// Runs the hooks that apply to `role` and `group`, and returns their failures.
-async fn run(hooks: &[Hook], role: HookRole, group: &str, node: &str) -> Vec<String> {
+async fn run_hooks(hooks: &[Hook], role: HookRole, group: &str, node: &str) -> Vec<String> {
     let applies = |hook: &&Hook| {
         hook.role.is_none_or(|it| it == role)
             && hook.group.as_ref().is_none_or(|it| it.as_str() == group)
@@ -127,14 +136,18 @@ async fn run(hooks: &[Hook], role: HookRole, group: &str, node: &str) -> Vec<Str
     for hook in hooks.iter().filter(applies) {
         let program = hook.program.display();
         tracing::info!(%program, role, group, "running hook");
-        if let Err(error) = execute(hook, environment).await {
+        if let Err(error) = execute_hook(hook, environment).await {
             errors.push(format!("{role} hook {program} failed: {error:#}"));
         }
     }
     errors
 }
 
-fn report(status: &watch::Sender<Status>, group: &str, errors: &[String]) {
+fn publish_hook_errors(
+    status: &watch::Sender<LocalServicesStatus>,
+    group: &str,
+    errors: &[String],
+) {
     for error in errors {
         tracing::error!(group, "{error}");
     }
@@ -148,9 +161,9 @@ fn report(status: &watch::Sender<Status>, group: &str, errors: &[String]) {
     });
 }
 
-async fn execute(hook: &Hook, environment: [(&str, &str); 3]) -> anyhow::Result<()> {
+async fn execute_hook(hook: &Hook, environment: [(&str, &str); 3]) -> anyhow::Result<()> {
     let mut command = match &hook.user {
-        Some(name) => command_as(&find_user(name).await?, &hook.program),
+        Some(name) => command_as_user(&find_user(name).await?, &hook.program),
         None => Command::new(&hook.program),
     };
     command
@@ -175,9 +188,10 @@ async fn find_user(name: &str) -> anyhow::Result<User> {
         .with_context(|| format!("there is no user {name}"))
 }
 
-/// Runs `program` with the IDs and groups of `user`, and without the node's capabilities and environment.
-fn command_as(user: &User, program: &Path) -> Command {
-    let mut command = Command::new(SETPRIV);
+/// Builds a command that runs `program` with the IDs and groups of `user`, and without the node's capabilities and
+/// environment.
+fn command_as_user(user: &User, program: &Path) -> Command {
+    let mut command = Command::new(SETPRIV_PATH);
     command
         .arg(format!("--reuid={}", user.uid))
         .arg(format!("--regid={}", user.gid))
@@ -192,7 +206,8 @@ fn command_as(user: &User, program: &Path) -> Command {
     command
 }
 
-/// Kills an unfinished hook and its children. The children of a finished hook keep running.
+/// A hook's process group, which is killed on drop if the hook has not finished. The children of a finished hook keep
+/// running.
 struct ProcessGroup(Child);
 
 impl Drop for ProcessGroup {

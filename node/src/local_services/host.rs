@@ -1,4 +1,4 @@
-//! Keeps the links to the node's Linux as the configuration describes them, and serves that of the host services.
+//! Maintains the veth links between the data plane and the host's Linux, and carries the packets of host services.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,28 +11,30 @@ use runtime::actor::{Actor, Event};
 use runtime::watch;
 use types::Instant;
 
-use super::context::{Context, Status};
+use super::context::{LocalServicesContext, LocalServicesStatus};
 use super::service_link::{self, ServiceLink};
 use super::{host_interfaces, listeners};
 use crate::plan::host_services::HostServices;
-use crate::process::inputs::Inputs;
+use crate::process::inputs::WatchedInputs;
 use crate::process::site::NodeIdentity;
 
-/// Other programs can undo the setup: systemd-networkd, for one, deletes foreign routing rules.
+/// The interval at which the host links are checked and repaired. Other programs can change them: systemd-networkd
+/// deletes foreign routing rules.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Removes what a crash left, and creates the host interfaces before the data plane and the hooks need them.
-pub(crate) async fn prepare(valid: &Valid, site: &NodeIdentity) {
-    clean_up().await;
+/// Deletes the host links left by a crash, and creates the host interfaces before the data plane and the hooks need
+/// them.
+pub(crate) async fn prepare_host_links(valid: &Valid, site: &NodeIdentity) {
+    delete_host_links().await;
     if let Ok((_, node)) = site.locate(valid) {
         let _reported_by_the_actor = ensure_interfaces(node).await;
     }
 }
 
-async fn clean_up() {
+async fn delete_host_links() {
     let results = [
-        service_link::delete().await,
-        host_interfaces::delete_others(&[]).await,
+        service_link::delete_service_link().await,
+        host_interfaces::delete_unconfigured(&[]).await,
     ];
     for error in results.into_iter().filter_map(Result::err) {
         tracing::warn!("{error:#}");
@@ -40,21 +42,21 @@ async fn clean_up() {
 }
 
 pub(super) struct HostLinks {
-    context: Context,
+    context: LocalServicesContext,
     has_hooks: bool,
-    status: watch::Sender<Status>,
-    plan_changes: Inputs,
+    status: watch::Sender<LocalServicesStatus>,
+    plan_changes: WatchedInputs,
     packets: Subscription,
     link: ServiceLink,
-    /// `None` without host services and host interfaces.
+    /// When the host links are next checked; `None` without host services and host interfaces.
     repair_at: Option<Instant>,
 }
 
 impl Actor for HostLinks {
-    /// The plan has changed.
+    /// A wake-up: the configuration or the data plane's topology has changed.
     type Message = ();
 
-    /// Carries the packets of host services while it waits.
+    /// Waits for a change of configuration or topology, and carries the packets of host services meanwhile.
     async fn receive(&mut self) -> Option<()> {
         let punt = &self.context.punt;
         let mut plan_changed = std::pin::pin!(self.plan_changes.changed());
@@ -85,8 +87,9 @@ impl Actor for HostLinks {
             let services = Arc::new(HostServices::compile(router, node, &topology));
             self.link.services = Arc::clone(&services);
             self.packets
-                .set_filter(move |candidate| services.verdict(candidate));
-            if let Err(error) = host_interfaces::delete_others(&node.device_interfaces).await {
+                .set_filter(move |candidate| services.punt_verdict(candidate));
+            if let Err(error) = host_interfaces::delete_unconfigured(&node.device_interfaces).await
+            {
                 tracing::warn!("{error:#}");
             }
         }
@@ -95,12 +98,16 @@ impl Actor for HostLinks {
 
     async fn stop(self) {
         drop(self);
-        clean_up().await;
+        delete_host_links().await;
     }
 }
 
 impl HostLinks {
-    pub(super) fn new(context: Context, has_hooks: bool, status: watch::Sender<Status>) -> Self {
+    pub(super) fn new(
+        context: LocalServicesContext,
+        has_hooks: bool,
+        status: watch::Sender<LocalServicesStatus>,
+    ) -> Self {
         Self {
             has_hooks,
             status,
@@ -114,14 +121,14 @@ impl HostLinks {
 
     async fn repair(&mut self, node: &Node) {
         let mut errors = ensure_interfaces(node).await;
-        if let Err(error) = self.link.ensure().await {
-            errors.insert(service_link::DEVICE.to_owned(), format!("{error:#}"));
+        if let Err(error) = self.link.ensure_veth_pair().await {
+            errors.insert(service_link::LINUX_DEVICE.to_owned(), format!("{error:#}"));
         }
         let before = self.status.get();
         if !errors.is_empty() && errors != before.device_errors {
             tracing::error!(?errors, "cannot configure a link to Linux; retrying");
         }
-        let listeners = listeners::check(&self.link.services, self.has_hooks);
+        let listeners = listeners::check_listeners(&self.link.services, self.has_hooks);
         let mut devices = node.device_interfaces.iter();
         let is_used = !errors.is_empty()
             || !listeners.is_empty()
@@ -129,7 +136,7 @@ impl HostLinks {
             || devices.any(|it| it.host_device.is_some());
         self.repair_at = is_used.then(|| self.context.clock.next_tick(REPAIR_INTERVAL));
         // The hooks run on this thread too, so their errors cannot change in between.
-        self.status.send_if_changed(Status {
+        self.status.send_if_changed(LocalServicesStatus {
             listeners,
             device_errors: errors,
             hook_errors: before.hook_errors.clone(),
@@ -138,12 +145,12 @@ impl HostLinks {
     }
 }
 
-/// Returns the errors by device name.
+/// Creates or repairs the host interfaces of `node`. Returns the errors by device name.
 async fn ensure_interfaces(node: &Node) -> BTreeMap<String, String> {
     let mut errors = BTreeMap::new();
     for device in &node.device_interfaces {
         if let Some(name) = &device.host_device
-            && let Err(error) = host_interfaces::ensure(device).await
+            && let Err(error) = host_interfaces::ensure_host_interface(device).await
         {
             errors.insert(name.clone(), format!("{error:#}"));
         }

@@ -6,10 +6,10 @@ use ipnet::IpNet;
 
 use super::netlink::{Netlink, Veth};
 
-/// Creates or repairs the pair of `device`, if it is a host interface.
-pub(super) async fn ensure(device: &DeviceInterface) -> Result<()> {
+/// Creates or repairs the veth pair of `device`, if it is a host interface.
+pub(super) async fn ensure_host_interface(device: &DeviceInterface) -> Result<()> {
     let network = device.network_interfaces.first();
-    let Some((inner, network)) = device.host_device.as_deref().zip(network) else {
+    let Some((linux_device, network)) = device.host_device.as_deref().zip(network) else {
         return Ok(());
     };
     let addresses = network
@@ -17,8 +17,8 @@ pub(super) async fn ensure(device: &DeviceInterface) -> Result<()> {
         .iter()
         .filter_map(|it| IpNet::new(it.gateway?, it.interface.prefix_len).ok());
     let veth = Veth {
-        inner,
-        outer: &device.interface_name,
+        linux_device,
+        data_plane_device: &device.interface_name,
         mtu: network.mtu,
         addresses: addresses.collect(),
         is_internal: false,
@@ -26,8 +26,8 @@ pub(super) async fn ensure(device: &DeviceInterface) -> Result<()> {
     Netlink::open()?.ensure_veth(&veth).await.map(drop)
 }
 
-/// Deletes the pairs that `devices` does not contain, including those that a crash left.
-pub(super) async fn delete_others(devices: &[DeviceInterface]) -> Result<()> {
+/// Deletes the veth pairs of host interfaces that are not in `devices`, including those left by a crash.
+pub(super) async fn delete_unconfigured(devices: &[DeviceInterface]) -> Result<()> {
     let names: Vec<_> = nix::net::if_::if_nameindex()?
         .iter()
         .map(|it| it.name().to_string_lossy().into_owned())
@@ -37,7 +37,7 @@ pub(super) async fn delete_others(devices: &[DeviceInterface]) -> Result<()> {
             .strip_prefix(DeviceInterface::HOST_PREFIX)
             .is_some_and(|giid| giid.parse::<u16>().is_ok());
         if is_ours && devices.iter().all(|it| it.interface_name != name) {
-            Netlink::open()?.delete(&name).await?;
+            Netlink::open()?.delete_device(&name).await?;
         }
     }
     Ok(())

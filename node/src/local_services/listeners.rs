@@ -10,18 +10,22 @@ use std::net::IpAddr;
 use config::valid::HostServiceType;
 use types::Protocol;
 
-use super::context::Listener;
+use super::context::ListenerStatus;
 use crate::plan::host_services::HostServices;
 
-/// The most sockets that are read from one table, and the most services that are checked.
+/// The maximum number of sockets read from one `/proc/net` table.
 const MAX_SOCKETS: usize = 65_536;
-const MAX_SERVICES: usize = 64;
-/// The socket states `TCP_LISTEN`, and `TCP_CLOSE` for unconnected UDP.
-const LISTEN: &str = "0A";
-const UNCONNECTED: &str = "07";
+const MAX_CHECKED_SERVICES: usize = 64;
+/// The state code of a listening TCP socket in `/proc/net/tcp` (`TCP_LISTEN`).
+const TCP_LISTEN_STATE: &str = "0A";
+const UDP_UNCONNECTED_STATE: &str = "07";
 
-/// Checks each service that has a single TCP or UDP port. The node checks its own web server elsewhere.
-pub(super) fn check(services: &HostServices, has_hooks: bool) -> BTreeMap<String, Listener> {
+/// Finds out whether a program listens for each host service that has a single TCP or UDP port. The node's own web
+/// server is checked elsewhere.
+pub(super) fn check_listeners(
+    services: &HostServices,
+    has_hooks: bool,
+) -> BTreeMap<String, ListenerStatus> {
     let (mut tables, mut found) = (BTreeMap::new(), BTreeMap::new());
     for (kind, protocol, port) in services.single_ports() {
         let table = match protocol {
@@ -36,27 +40,35 @@ pub(super) fn check(services: &HostServices, has_hooks: bool) -> BTreeMap<String
             HostServiceType::Ntp => "ntp",
             HostServiceType::Custom => "custom",
         };
-        let ports = tables.entry(table).or_insert_with(|| open_ports(table));
-        let listener = Listener {
-            is_open: ports.contains(&port),
+        let ports = tables
+            .entry(table)
+            .or_insert_with(|| listening_ports(table));
+        let listener = ListenerStatus {
+            is_listening: ports.contains(&port),
             may_follow_role: has_hooks && kind != HostServiceType::Ssh,
         };
         found.insert(format!("{name} ({table} {port})"), listener);
     }
-    found.into_iter().take(MAX_SERVICES).collect()
+    found.into_iter().take(MAX_CHECKED_SERVICES).collect()
 }
 
-fn open_ports(table: &str) -> BTreeSet<u16> {
-    let state = if table == "tcp" { LISTEN } else { UNCONNECTED };
+fn listening_ports(table: &str) -> BTreeSet<u16> {
+    let state = if table == "tcp" {
+        TCP_LISTEN_STATE
+    } else {
+        UDP_UNCONNECTED_STATE
+    };
     let files =
         ["", "6"].map(|family| File::open(format!("/proc/thread-self/net/{table}{family}")));
     let readers = files.into_iter().flatten().map(BufReader::new);
     let lines = readers.flat_map(|it| it.lines().map_while(Result::ok).take(MAX_SOCKETS));
-    lines.filter_map(|line| open_port(&line, state)).collect()
+    lines
+        .filter_map(|line| parse_listening_port(&line, state))
+        .collect()
 }
 
 /// The port in a line of `proc_net(5)`, if the socket has `state` and is not bound to a loopback address.
-fn open_port(line: &str, state: &str) -> Option<u16> {
+fn parse_listening_port(line: &str, state: &str) -> Option<u16> {
     let mut fields = line.split_whitespace();
     let (address, port) = fields.nth(1)?.split_once(':')?;
     // The kernel prints each 32-bit word of the address in host byte order.
@@ -78,19 +90,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_listening_sockets_that_other_hosts_can_reach_count() {
+    fn proc_net_parser_accepts_only_listening_non_loopback_sockets() {
         let word = |octets| format!("{:08X}", u32::from_ne_bytes(octets));
         for (address, state, expected) in [
-            ("0".repeat(8), LISTEN, Some(22)),
-            ("0".repeat(32), LISTEN, Some(22)),
-            (word([192, 0, 2, 127]), LISTEN, Some(22)),
+            ("0".repeat(8), TCP_LISTEN_STATE, Some(22)),
+            ("0".repeat(32), TCP_LISTEN_STATE, Some(22)),
+            (word([192, 0, 2, 127]), TCP_LISTEN_STATE, Some(22)),
             (word([192, 0, 2, 1]), "01", None),
-            (word([127, 0, 0, 53]), LISTEN, None),
-            ("0".repeat(24) + &word([0, 0, 0, 1]), LISTEN, None),
+            (word([127, 0, 0, 53]), TCP_LISTEN_STATE, None),
+            ("0".repeat(24) + &word([0, 0, 0, 1]), TCP_LISTEN_STATE, None),
         ] {
             let line = format!("  0: {address}:0016 00000000:0000 {state}");
-            assert_eq!(open_port(&line, LISTEN), expected, "{line}");
-            assert!((0..line.len()).all(|end| open_port(&line[..end], LISTEN).is_none()));
+            assert_eq!(
+                parse_listening_port(&line, TCP_LISTEN_STATE),
+                expected,
+                "{line}"
+            );
+            assert!(
+                (0..line.len())
+                    .all(|end| parse_listening_port(&line[..end], TCP_LISTEN_STATE).is_none())
+            );
         }
     }
 }

@@ -19,20 +19,20 @@ use tokio::task::JoinSet;
 use types::MacAddr;
 
 /// The routing table for the replies of host services.
-const TABLE: u32 = 7_400;
-/// Ahead of the rules of VPNs and VRFs.
+const ROUTING_TABLE_ID: u32 = 7_400;
+/// The priority of Tandem's routing rules, which puts them ahead of those of VPNs and VRFs.
 const RULE_PRIORITY: u32 = 74;
 
 /// A veth pair between Linux and the data plane.
 pub(super) struct Veth<'a> {
-    /// Linux's end. Its MAC address is the same on both nodes.
-    pub(super) inner: &'a str,
-    /// The data plane's end.
-    pub(super) outer: &'a str,
+    /// The name of the veth end that Linux uses. Its MAC address is the same on both nodes.
+    pub(super) linux_device: &'a str,
+    /// The name of the veth end that the data plane uses.
+    pub(super) data_plane_device: &'a str,
     pub(super) mtu: u16,
-    /// The addresses of Linux's end.
+    /// The addresses of the veth end that Linux uses.
     pub(super) addresses: BTreeSet<IpNet>,
-    /// Linux uses no ARP on the link, and does not select its addresses as a source on other links.
+    /// Whether Linux uses no ARP on this link, and does not select its addresses as a source on other links.
     pub(super) is_internal: bool,
 }
 
@@ -53,20 +53,25 @@ impl Netlink {
         })
     }
 
-    /// Creates or repairs `veth`, and returns the indexes of its inner and outer end.
+    /// Creates or repairs `veth`, and returns the device indexes of its Linux end and its data plane end.
     pub(super) async fn ensure_veth(&self, veth: &Veth<'_>) -> Result<[u32; 2]> {
-        if if_nametoindex(veth.inner).is_err() || if_nametoindex(veth.outer).is_err() {
-            self.delete(veth.outer).await?;
-            let pair = LinkVeth::new(veth.inner, veth.outer)
+        if if_nametoindex(veth.linux_device).is_err()
+            || if_nametoindex(veth.data_plane_device).is_err()
+        {
+            self.delete_device(veth.data_plane_device).await?;
+            let pair = LinkVeth::new(veth.linux_device, veth.data_plane_device)
                 .address(MacAddr::PUNT_INTERFACE.0.to_vec())
                 .arp(!veth.is_internal);
             let request = self.handle.link().add(pair.build()).execute();
             request.await.context("cannot create the veth pair")?;
-            set_ipv6(veth.outer, "disable_ipv6", "1")?;
-            set_ipv6(veth.inner, "accept_ra", "0")?;
-            set_ipv6(veth.inner, "disable_ipv6", "0")?;
+            set_ipv6_sysctl(veth.data_plane_device, "disable_ipv6", "1")?;
+            set_ipv6_sysctl(veth.linux_device, "accept_ra", "0")?;
+            set_ipv6_sysctl(veth.linux_device, "disable_ipv6", "0")?;
         }
-        let ends = [if_nametoindex(veth.inner)?, if_nametoindex(veth.outer)?];
+        let ends = [
+            if_nametoindex(veth.linux_device)?,
+            if_nametoindex(veth.data_plane_device)?,
+        ];
         for index in ends {
             let link = LinkUnspec::new_with_index(index).mtu(veth.mtu.into()).up();
             let request = self.handle.link().set(link.build()).execute();
@@ -77,7 +82,7 @@ impl Netlink {
     }
 
     /// Deletes a device, if it exists, and with it its peer, addresses and routes.
-    pub(super) async fn delete(&self, name: &str) -> Result<()> {
+    pub(super) async fn delete_device(&self, name: &str) -> Result<()> {
         let Ok(index) = if_nametoindex(name) else {
             return Ok(());
         };
@@ -117,7 +122,7 @@ impl Netlink {
     }
 
     /// Routes packets from `source` to the device `index`. An existing route is changed only if `replace` is set.
-    pub(super) async fn route_source(
+    pub(super) async fn add_source_route(
         &self,
         source: IpNet,
         index: u32,
@@ -127,10 +132,10 @@ impl Netlink {
         let mut route = match source {
             IpNet::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new()
                 .scope(RouteScope::Link)
-                .table_id(TABLE)
+                .table_id(ROUTING_TABLE_ID)
                 .build(),
             IpNet::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new()
-                .table_id(TABLE)
+                .table_id(ROUTING_TABLE_ID)
                 .build(),
         };
         route.attributes.extend([
@@ -139,21 +144,21 @@ impl Netlink {
         ]);
         let request = self.handle.route().add(route);
         let request = if replace { request.replace() } else { request };
-        or_exists(request.execute().await)
-            .with_context(|| format!("cannot add a route to table {TABLE}"))?;
+        ignore_already_exists(request.execute().await)
+            .with_context(|| format!("cannot add a route to table {ROUTING_TABLE_ID}"))?;
         let mut request = self.handle.rule().add();
-        *request.message_mut() = rule(source);
-        or_exists(request.execute().await)
+        *request.message_mut() = source_rule(source);
+        ignore_already_exists(request.execute().await)
             .with_context(|| format!("cannot add a routing rule for {source}"))
     }
 
-    /// Deletes the rule of [`Self::route_source`].
+    /// Deletes the routing rule for packets from `source`, if it exists.
     pub(super) async fn delete_rule(&self, source: IpNet) {
-        let _may_not_exist = self.handle.rule().del(rule(source)).execute().await;
+        let _may_not_exist = self.handle.rule().del(source_rule(source)).execute().await;
     }
 }
 
-fn rule(source: IpNet) -> RuleMessage {
+fn source_rule(source: IpNet) -> RuleMessage {
     let mut rule = RuleMessage::default();
     rule.header.family = if source.addr().is_ipv4() {
         AddressFamily::Inet
@@ -164,13 +169,13 @@ fn rule(source: IpNet) -> RuleMessage {
     rule.header.action = RuleAction::ToTable;
     rule.attributes = vec![
         RuleAttribute::Source(source.addr()),
-        RuleAttribute::Table(TABLE),
+        RuleAttribute::Table(ROUTING_TABLE_ID),
         RuleAttribute::Priority(RULE_PRIORITY),
     ];
     rule
 }
 
-/// The address in `message`, unless it is the kernel's link-local one.
+/// The address and prefix in a netlink `message`, unless it is an IPv6 link-local address.
 fn configured_address(message: &AddressMessage) -> Option<IpNet> {
     message.attributes.iter().find_map(|attribute| {
         let AddressAttribute::Address(ip) = *attribute else {
@@ -182,7 +187,7 @@ fn configured_address(message: &AddressMessage) -> Option<IpNet> {
     })
 }
 
-fn or_exists(result: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Error> {
+fn ignore_already_exists(result: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Error> {
     match result {
         Err(rtnetlink::Error::NetlinkError(error))
             if error.to_io().kind() == io::ErrorKind::AlreadyExists =>
@@ -193,8 +198,8 @@ fn or_exists(result: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Erro
     }
 }
 
-/// Does nothing on a kernel without IPv6.
-fn set_ipv6(device: &str, setting: &str, value: &str) -> Result<()> {
+/// Writes an IPv6 sysctl `setting` of `device`. Does nothing on a kernel without IPv6.
+fn set_ipv6_sysctl(device: &str, setting: &str, value: &str) -> Result<()> {
     let path = format!("/proc/sys/net/ipv6/conf/{device}/{setting}");
     match std::fs::write(&path, value) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use config::valid::HostService;
-use forwarding::{PuntHandle, PuntSocket, Punted, flow_of};
+use forwarding::{PuntHandle, PuntSocket, PuntedFrame, flow_of};
 use ipnet::IpNet;
 use nix::net::if_::if_nametoindex;
 use types::{DropReason, FlowKey, MacAddr};
@@ -16,34 +16,35 @@ use super::address_map::AddressMap;
 use super::netlink::{Netlink, Veth};
 use crate::plan::host_services::HostServices;
 
-/// Linux's end.
-pub(super) const DEVICE: &str = "tandem-local";
-const PEER: &str = "tandem-punt";
-/// The largest MTU of an interface. The route limits what Linux sends.
-const MTU: u16 = 9_216;
+/// The name of Linux's end of the veth pair for host services.
+pub(super) const LINUX_DEVICE: &str = "tandem-local";
+const PUNT_DEVICE: &str = "tandem-punt";
+/// The MTU of the host services' veth pair: the largest of any interface. The route's MTU limits what Linux sends.
+const SERVICE_LINK_MTU: u16 = 9_216;
 
 #[derive(Default)]
 pub(super) struct ServiceLink {
     pub(super) services: Arc<HostServices>,
-    map: AddressMap,
-    /// With the index of its device.
+    address_map: AddressMap,
+    /// The packet socket on the data plane's end of the veth pair, with that device's index.
     socket: Option<(u32, PuntSocket)>,
     route_mtu: u16,
 }
 
 impl ServiceLink {
-    /// Creates, repairs or deletes the link, as `services` requires.
-    pub(super) async fn ensure(&mut self) -> Result<()> {
-        self.map.update(&self.services.addresses().collect())?;
-        if self.map.to_router.is_empty() {
+    /// Creates, repairs or deletes the veth pair, as the configured host services require.
+    pub(super) async fn ensure_veth_pair(&mut self) -> Result<()> {
+        self.address_map
+            .update(&self.services.addresses().collect())?;
+        if self.address_map.to_router.is_empty() {
             self.socket = None;
-            return delete().await;
+            return delete_service_link().await;
         }
-        let internal = self.map.to_router.keys().copied();
+        let internal = self.address_map.to_router.keys().copied();
         let veth = Veth {
-            inner: DEVICE,
-            outer: PEER,
-            mtu: MTU,
+            linux_device: LINUX_DEVICE,
+            data_plane_device: PUNT_DEVICE,
+            mtu: SERVICE_LINK_MTU,
             addresses: internal.map(IpNet::from).collect(),
             is_internal: true,
         };
@@ -56,7 +57,9 @@ impl ServiceLink {
         for prefix in HostService::INTERNAL_PREFIXES {
             if veth.addresses.iter().any(|it| prefix.contains(it)) {
                 let replace = mtu != self.route_mtu;
-                netlink.route_source(prefix, inner, mtu, replace).await?;
+                netlink
+                    .add_source_route(prefix, inner, mtu, replace)
+                    .await?;
             }
         }
         self.route_mtu = mtu;
@@ -66,14 +69,16 @@ impl ServiceLink {
     pub(super) fn web_addresses(&self) -> Vec<IpAddr> {
         self.services
             .web_addresses()
-            .filter_map(|it| self.map.to_internal.get(&it).copied())
+            .filter_map(|it| self.address_map.to_internal.get(&it).copied())
             .collect()
     }
 
-    /// Passes an admitted packet to Linux.
-    pub(super) fn deliver(&mut self, punted: Punted) -> Result<(), DropReason> {
+    /// Passes a punted packet for a host service to Linux.
+    pub(super) fn deliver(&mut self, punted: PuntedFrame) -> Result<(), DropReason> {
         let (_, socket) = self.socket.as_mut().ok_or(DropReason::EgressDown)?;
-        deliver(socket, punted, |ip| self.map.to_internal.get(&ip).copied())
+        deliver_to_linux(socket, punted, |ip| {
+            self.address_map.to_internal.get(&ip).copied()
+        })
     }
 
     /// Waits for packets from Linux, and routes those from the port of a service. Cancel safe.
@@ -86,44 +91,44 @@ impl ServiceLink {
                 return;
             };
             // Daemons such as Avahi send to multicast groups on every device.
-            let source = self.map.to_router.get(&ip.src);
+            let source = self.address_map.to_router.get(&ip.src);
             let Some(&source) = source.filter(|_| !ip.dst.is_multicast()) else {
                 return;
             };
             let mut flow = flow_of(&ip);
             flow.src.ip = source;
             let port = (!ip.is_later_fragment()).then_some(flow.src.port);
-            if !self.services.offers(source, flow.protocol, port) {
+            if !self.services.has_service_on(source, flow.protocol, port) {
                 return punt.count_drop(DropReason::HostServiceDenied);
             }
-            match translate(frame, &ip, (source, ip.dst), flow) {
+            match translate_packet(frame, &ip, (source, ip.dst), flow) {
                 Ok(()) => punt.send_routed(frame, offload),
                 Err(reason) => punt.count_drop(reason),
             }
         });
         if let Err(error) = received.await {
-            tracing::warn!(%error, "cannot receive from {PEER}; reopening it");
+            tracing::warn!(%error, "cannot receive from {PUNT_DEVICE}; reopening it");
             self.socket = None;
         }
     }
 }
 
-/// Deletes the link and its routing rules, if it exists.
-pub(super) async fn delete() -> Result<()> {
-    if if_nametoindex(PEER).is_err() {
+/// Deletes the host services' veth pair and its routing rules, if they exist.
+pub(super) async fn delete_service_link() -> Result<()> {
+    if if_nametoindex(PUNT_DEVICE).is_err() {
         return Ok(());
     }
     let netlink = Netlink::open()?;
     for prefix in HostService::INTERNAL_PREFIXES {
         netlink.delete_rule(prefix).await;
     }
-    netlink.delete(PEER).await
+    netlink.delete_device(PUNT_DEVICE).await
 }
 
 /// Sends a packet to Linux, with its destination replaced by the `internal` address.
-pub(super) fn deliver(
+pub(super) fn deliver_to_linux(
     socket: &mut PuntSocket,
-    mut punted: Punted,
+    mut punted: PuntedFrame,
     internal: impl Fn(IpAddr) -> Option<IpAddr>,
 ) -> Result<(), DropReason> {
     let Frame::Ip(ip) = parse(&punted.frame)? else {
@@ -131,14 +136,15 @@ pub(super) fn deliver(
     };
     let mut flow = flow_of(&ip);
     flow.dst.ip = internal(ip.dst).ok_or(DropReason::NoService)?;
-    translate(&mut punted.frame, &ip, (ip.src, flow.dst.ip), flow)?;
+    translate_packet(&mut punted.frame, &ip, (ip.src, flow.dst.ip), flow)?;
     rewrite::set_macs(&mut punted.frame, MacAddr::PUNT_INTERFACE, ip.src_mac);
     socket.send(&punted.frame, punted.offload);
     Ok(())
 }
 
-/// Rewrites a packet to `flow`. An ICMP error quotes the reverse of `flow`, and gets the addresses `outer`.
-fn translate(
+/// Rewrites a packet's addresses and ports to `flow`. In an ICMP error, the quoted packet gets the reverse of `flow`,
+/// and the IP header gets `outer`.
+fn translate_packet(
     frame: &mut [u8],
     ip: &IpPacket,
     outer: (IpAddr, IpAddr),

@@ -10,40 +10,46 @@ use types::Instant;
 
 use crate::status::NodeView;
 
-/// How long the second node waits for the event of a reachable peer. Journals are exchanged every second.
-const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a node waits for its reachable peer to record a commit's event before it does so itself. Journals are
+/// exchanged every second.
+const PEER_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-struct Pending {
+struct UnrecordedCommit {
     revision: u64,
     unix_ms: u64,
     author: String,
-    seen: Instant,
+    first_seen_at: Instant,
 }
 
 #[derive(Default)]
-pub(super) struct Commits {
-    /// Revision and time of each commit in the history at the last call.
-    known: BTreeSet<(u64, u64)>,
-    pending: Vec<Pending>,
+pub(super) struct CommitTracker {
+    /// The revision and Unix time of each commit that was in the configuration history at the last poll.
+    known_commits: BTreeSet<(u64, u64)>,
+    pending: Vec<UnrecordedCommit>,
 }
 
-impl Commits {
-    /// The events to record now, each with the time of its commit.
-    pub(super) fn due(&mut self, ctx: &NodeView, journal: &Journal) -> Vec<(u64, EventNote)> {
+impl CommitTracker {
+    /// Returns the commit events that this node must now write to the journal, each with its commit's Unix time in
+    /// milliseconds.
+    pub(super) fn take_due_events(
+        &mut self,
+        ctx: &NodeView,
+        journal: &Journal,
+    ) -> Vec<(u64, EventNote)> {
         let (state, now) = (ctx.cluster.control.state(), ctx.clock.now());
-        let before = std::mem::take(&mut self.known);
+        let before = std::mem::take(&mut self.known_commits);
         // A full journal has dropped the events of earlier commits.
         let oldest = journal.entries().nth_back(Journal::CAPACITY - 1);
         let oldest_ms = oldest.map_or(0, |it| it.unix_ms);
         for record in state.history().iter() {
             let id @ (revision, unix_ms) = (record.revision.0, record.at_unix_ms);
-            self.known.insert(id);
+            self.known_commits.insert(id);
             if !before.contains(&id) && unix_ms >= oldest_ms {
-                self.pending.push(Pending {
+                self.pending.push(UnrecordedCommit {
                     revision,
                     unix_ms,
                     author: record.author.clone(),
-                    seen: now,
+                    first_seen_at: now,
                 });
             }
         }
@@ -51,11 +57,13 @@ impl Commits {
             let mut entries = journal.entries().rev();
             !entries.any(|entry| entry.is_commit(it.revision, it.unix_ms))
         });
-        let defers = ctx.site.peer().is_some_and(|peer| {
-            peer.name.as_str() < ctx.site.node.as_str() && ctx.is_reachable(peer.name.as_str())
+        let defers = ctx.identity.peer().is_some_and(|peer| {
+            peer.name.as_str() < ctx.identity.node.as_str() && ctx.is_reachable(peer.name.as_str())
         });
         self.pending
-            .extract_if(.., |it| !defers || now - it.seen >= PEER_TIMEOUT)
+            .extract_if(.., |it| {
+                !defers || now - it.first_seen_at >= PEER_EVENT_TIMEOUT
+            })
             .map(|it| (it.unix_ms, EventNote::commit(it.revision, &it.author)))
             .collect()
     }

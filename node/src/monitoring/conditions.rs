@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use alarms::{AlarmKey, Condition, Reading};
-use ha::placement::NextAction;
+use alarms::{AlarmKey, FaultCondition, ThresholdLevel};
+use ha::placement::PlacementAction;
 use ha::verdict::Check;
 use proto::ops::{BgpNeighbor, ClusterMember};
 use raft_state::ConfirmationState;
@@ -15,21 +15,21 @@ use crate::status::members::answer_members;
 use crate::status::routing::answer_routing;
 use crate::status::tables::table_usage;
 
-/// Usage thresholds in percent at which an alarm is (raised, cleared).
+/// The memory usage, in percent, at which its alarm is (raised, cleared).
 const MEMORY_THRESHOLDS: (u8, u8) = (90, 80);
 const CPU_THRESHOLDS: (u8, u8) = (85, 70);
 const TABLE_THRESHOLDS: (u8, u8) = (90, 80);
 
 /// An alarm is raised when a certificate expires within this time. Automatic renewal normally happens months earlier.
-const EXPIRY_WARNING: Duration = Duration::from_hours(14 * 24);
+const CERT_EXPIRY_WARNING: Duration = Duration::from_hours(14 * 24);
 
 /// How long the alarm for a brief dual-active incident stays raised, so that operators can notice it.
 const DUAL_ACTIVE_ALARM_HOLD: Duration = Duration::from_mins(10);
 
-pub(super) fn current_conditions(ctx: &NodeView) -> Vec<Condition> {
+pub(super) fn current_conditions(ctx: &NodeView) -> Vec<FaultCondition> {
     let mut found = ConditionList {
         ctx,
-        all: Vec::new(),
+        conditions: Vec::new(),
     };
     found.check_verdict();
     found.check_roles();
@@ -42,17 +42,20 @@ pub(super) fn current_conditions(ctx: &NodeView) -> Vec<Condition> {
     found.check_api_sessions();
     if ctx.records.store_stats.get().is_dropping {
         let message = "metric samples are being dropped".to_owned();
-        found.add_node("metrics-dropped", "", message);
+        found.add_node_condition("metrics-dropped", "", message);
     }
     let committed = ctx.cluster.control.state();
     if let Some(ConfirmationState::Pending { until_unix_ms }) = committed.confirmation_state() {
         let revision = committed.revision().0.to_string();
-        let until = cli::date_line(until_unix_ms);
-        let message =
-            crate::configuration::confirm::alarm_message(&ctx.running.get(), &revision, &until);
-        found.add_router("unconfirmed-commit", &revision, message);
+        let until = cli::format_date(until_unix_ms);
+        let message = crate::configuration::confirm::alarm_message(
+            &ctx.running_config.get(),
+            &revision,
+            &until,
+        );
+        found.add_router_condition("unconfirmed-commit", &revision, message);
     }
-    found.all
+    found.conditions
 }
 
 pub(super) fn is_established(neighbor: &BgpNeighbor) -> bool {
@@ -75,8 +78,8 @@ fn member_conditions(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static s
     }
     for member in members {
         let expiry = member.valid_until_unix_ms;
-        if let Some(until) = expiry.filter(|it| *it < unix_ms + millis(EXPIRY_WARNING)) {
-            let (name, until) = (&member.name, cli::date_line(until));
+        if let Some(until) = expiry.filter(|it| *it < unix_ms + millis(CERT_EXPIRY_WARNING)) {
+            let (name, until) = (&member.name, cli::format_date(until));
             let message = format!("the certificate of {name} is valid until {until}");
             found.push(("certificate", name, message));
         }
@@ -86,40 +89,50 @@ fn member_conditions(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static s
 
 struct ConditionList<'a> {
     ctx: &'a NodeView,
-    all: Vec<Condition>,
+    conditions: Vec<FaultCondition>,
 }
 
 impl ConditionList<'_> {
-    fn add_router(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
+    fn add_router_condition(
+        &mut self,
+        kind: &str,
+        subject: &str,
+        message: String,
+    ) -> &mut FaultCondition {
         let key = AlarmKey {
             kind: kind.to_owned(),
             node: None,
             subject: subject.to_owned(),
         };
-        self.all.push_mut(Condition {
+        self.conditions.push_mut(FaultCondition {
             key,
             message,
             next_step: None,
-            reading: Reading::High,
+            reading: ThresholdLevel::High,
         })
     }
 
     fn check_api_sessions(&mut self) {
         let ctx = self.ctx;
         let alone = ctx.web.hub_stats().unreplicated;
-        let valid = ctx.valid();
+        let valid = ctx.valid_config();
         let is_wanted = valid
-            .router(&ctx.site.router)
+            .router(&ctx.identity.router)
             .is_some_and(|it| it.api.replication != config::valid::Replication::Off);
-        if alone > 0 && is_wanted && ctx.site.peer().is_some() {
+        if alone > 0 && is_wanted && ctx.identity.peer().is_some() {
             let message = "recoverable WebSocket sessions are on this node only".to_owned();
-            self.add_node("api-sessions-unreplicated", "", message);
+            self.add_node_condition("api-sessions-unreplicated", "", message);
         }
     }
 
-    fn add_node(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
-        let node = self.ctx.site.node.clone();
-        let condition = self.add_router(kind, subject, message);
+    fn add_node_condition(
+        &mut self,
+        kind: &str,
+        subject: &str,
+        message: String,
+    ) -> &mut FaultCondition {
+        let node = self.ctx.identity.node.clone();
+        let condition = self.add_router_condition(kind, subject, message);
         condition.key.node = Some(node);
         condition
     }
@@ -127,7 +140,7 @@ impl ConditionList<'_> {
     /// Adds a condition for each failed check of the HA verdict. Both nodes evaluate the whole pair, so the alarm key
     /// names no node.
     fn check_verdict(&mut self) {
-        let mut failed = self.ctx.verdict.get().judgement.failed.clone();
+        let mut failed = self.ctx.health.get().verdict_report.failed.clone();
         failed.retain(|it| it.alarm.is_none());
         // No node is active while a starting node listens for other routers.
         let now = self.ctx.clock.now();
@@ -137,15 +150,16 @@ impl ConditionList<'_> {
             failed.retain(|it| it.check != Check::Roles);
         }
         // A missing peer is not an alarm on a single-node router.
-        let is_alone = self.ctx.site.peer().is_none();
+        let is_alone = self.ctx.identity.peer().is_none();
         failed
             .retain(|it| it.check != Check::Maintenance && !(is_alone && it.check == Check::Peer));
         for failed in failed {
             let kind = failed.check.as_str();
-            match self.all.iter_mut().find(|it| it.key.kind == kind) {
+            match self.conditions.iter_mut().find(|it| it.key.kind == kind) {
                 Some(first) => first.message.extend(["; ", &failed.found]),
                 None => {
-                    self.add_router(kind, "", failed.found).next_step = Some(failed.next_step);
+                    self.add_router_condition(kind, "", failed.found).next_step =
+                        Some(failed.next_step);
                 }
             }
         }
@@ -154,48 +168,48 @@ impl ConditionList<'_> {
     fn check_roles(&mut self) {
         let ctx = self.ctx;
         for (status, placement) in ctx.roles.statuses().iter().zip(&ctx.placements) {
-            let (group, node) = (status.group.as_str(), &ctx.site.node);
+            let (group, node) = (status.group.as_str(), &ctx.identity.node);
             let report = status.last_dual_active;
             if let Some(report) =
                 report.filter(|it| ctx.clock.now() - it.ended_at < DUAL_ACTIVE_ALARM_HOLD)
             {
-                let at = cli::date_line(ctx.clock.unix_nanos(report.ended_at) / 1_000_000);
+                let at = cli::format_date(ctx.clock.unix_nanos(report.ended_at) / 1_000_000);
                 let message = format!("{report}; node {node} released {group} {at}");
                 // Each incident has its own alarm, so that one alarm ID never has different messages on the two nodes.
                 let time = format!("{group} on {node} at {}", report.ended_at);
-                self.add_router("dual-active", &time, message);
+                self.add_router_condition("dual-active", &time, message);
             }
             // Skip this if the peer is down, which has its own alarm.
-            let is_there = status.peer.is_some() || ctx.site.peer().is_none();
+            let is_there = status.peer.is_some() || ctx.identity.peer().is_none();
             let routers = status.neighbors.iter().filter(|it| it.is_other_router);
             for other in routers.filter(|_| is_there) {
                 if other.bfd.is_none_or(|it| it.state != types::bfd::State::Up) {
                     let message =
                         format!("BFD with {} on {} is not up", other.address, other.device);
-                    self.add_node("other-router-bfd", &other.device, message);
+                    self.add_node_condition("other-router-bfd", &other.device, message);
                 }
             }
             let outlook = placement.get().next_action;
-            if matches!(outlook, NextAction::RateLimited(_)) {
+            if matches!(outlook, PlacementAction::RateLimited(_)) {
                 let message = format!("{group} has moved too often, and stays on node {node}");
-                self.add_router("role-held", group, message);
+                self.add_router_condition("role-held", group, message);
             }
             if matches!(
                 outlook,
-                NextAction::AwaitReadiness
-                    | NextAction::AwaitHoldTime(_)
-                    | NextAction::AwaitOperator
-                    | NextAction::AwaitWindow
+                PlacementAction::AwaitReadiness
+                    | PlacementAction::AwaitHoldTime(_)
+                    | PlacementAction::AwaitOperator
+                    | PlacementAction::AwaitWindow
             ) {
                 let message = format!("{group} is on node {node}: {outlook}");
-                self.add_router("revert-pending", group, message);
+                self.add_router_condition("revert-pending", group, message);
             }
         }
     }
 
     fn check_load(&mut self) {
         let stats = self.ctx.thread_stats.get();
-        let queues = stats.threads.values().filter_map(|it| it.tasks);
+        let queues = stats.threads.values().filter_map(|it| it.queue_stats);
         let waiting = queues.map(|it| it.delay_us).fold(0.0, f64::max);
         let (load, host) = (stats.load, stats.host);
         if load.average_alarm.raised_for().is_some() {
@@ -203,20 +217,27 @@ impl ConditionList<'_> {
                 "session processing threshold exceeded: {:.0} % on average, busiest {:.0} %, queue delay {waiting:.0} us",
                 load.average, load.busiest
             );
-            self.add_node("session-processing", "", message);
+            self.add_node_condition("session-processing", "", message);
         }
         if load.busiest_alarm.raised_for().is_some() {
             let message = format!("one session processor is {:.0} % busy", load.busiest);
-            self.add_node("session-processing-thread", "", message);
+            self.add_node_condition("session-processing-thread", "", message);
         }
         for (kind, what, percent, (trigger, clear)) in [
-            ("memory", "memory", host.memory, MEMORY_THRESHOLDS),
-            ("host-cpu", "cores", host.cpu, CPU_THRESHOLDS),
+            ("memory", "memory", host.memory_percent, MEMORY_THRESHOLDS),
+            ("host-cpu", "cores", host.cpu_percent, CPU_THRESHOLDS),
         ] {
-            let read = percent.map(|percent| (percent, Reading::of(percent, trigger, clear)));
-            if let Some((percent, reading)) = read.filter(|(_, reading)| *reading != Reading::Low) {
+            let read = percent.map(|percent| {
+                (
+                    percent,
+                    ThresholdLevel::from_percent(percent, trigger, clear),
+                )
+            });
+            if let Some((percent, reading)) =
+                read.filter(|(_, reading)| *reading != ThresholdLevel::Low)
+            {
                 let message = format!("{percent:.0} % of the machine's {what} in use");
-                self.add_node(kind, "", message).reading = reading;
+                self.add_node_condition(kind, "", message).reading = reading;
             }
         }
     }
@@ -225,11 +246,13 @@ impl ConditionList<'_> {
     fn check_tables(&mut self) {
         for table in table_usage(self.ctx) {
             let percent = table.percent();
-            let reading = Reading::of(percent, TABLE_THRESHOLDS.0, TABLE_THRESHOLDS.1);
-            if reading != Reading::Low {
+            let reading =
+                ThresholdLevel::from_percent(percent, TABLE_THRESHOLDS.0, TABLE_THRESHOLDS.1);
+            if reading != ThresholdLevel::Low {
                 let (name, used, limit) = (&table.name, table.used, table.limit);
                 let message = format!("table {name} is {percent:.0} % full: {used} of {limit}");
-                self.add_router("table-full", name, message).reading = reading;
+                self.add_router_condition("table-full", name, message)
+                    .reading = reading;
             }
         }
     }
@@ -237,18 +260,18 @@ impl ConditionList<'_> {
     fn check_members(&mut self) {
         let members = answer_members(self.ctx).members;
         for (kind, subject, message) in member_conditions(&members, self.ctx.clock.unix_millis()) {
-            self.add_router(kind, subject, message);
+            self.add_router_condition(kind, subject, message);
         }
     }
 
     fn check_services(&mut self) {
-        let report = self.ctx.services.get();
+        let report = self.ctx.service_report.get();
         for fault in &report.faults {
             let (kind, message) = (fault.kind.as_str(), fault.message.clone());
-            if super::services::OF_ROUTER.contains(&kind) {
-                self.add_router(kind, &fault.subject, message);
+            if super::services::ROUTER_WIDE_ALARMS.contains(&kind) {
+                self.add_router_condition(kind, &fault.subject, message);
             } else {
-                self.add_node(kind, &fault.subject, message);
+                self.add_node_condition(kind, &fault.subject, message);
             }
         }
     }
@@ -257,10 +280,10 @@ impl ConditionList<'_> {
         for it in answer_interfaces(self.ctx).interfaces {
             if it.admin != "up" {
                 let message = format!("interface {} is administratively down", it.name);
-                self.add_node("interface-disabled", &it.name, message);
+                self.add_node_condition("interface-disabled", &it.name, message);
             } else if it.oper != "up" {
                 let message = format!("interface {} is operationally down", it.name);
-                self.add_node("interface-down", &it.name, message);
+                self.add_node_condition("interface-down", &it.name, message);
             }
         }
     }
@@ -270,12 +293,12 @@ impl ConditionList<'_> {
         let neighbors = routing.bgp_neighbors.iter();
         for it in neighbors.filter(|it| !is_established(it)) {
             let message = format!("BGP neighbour {} is not established", it.address);
-            self.add_router("bgp-neighbor-down", &it.address, message);
+            self.add_router_condition("bgp-neighbor-down", &it.address, message);
         }
         let daemons = routing.daemons.iter();
         for it in daemons.filter(|it| it.process_id.is_none() && it.failures > 0) {
             let message = format!("{} has exited unexpectedly", it.name);
-            self.add_node("process-exited", &it.name, message);
+            self.add_node_condition("process-exited", &it.name, message);
         }
     }
 }
@@ -286,13 +309,13 @@ mod tests {
 
     #[test]
     fn node_version_mismatch_and_expiring_member_certificate_raise_alarms() {
-        const DAY: u64 = 86_400_000;
+        const MILLIS_PER_DAY: u64 = 86_400_000;
         let member = |name: &str, kind: &str, software: &str, days: u64| ClusterMember {
             name: name.to_owned(),
             kind: kind.to_owned(),
             standing: "member".to_owned(),
             software: Some(software.to_owned()),
-            valid_until_unix_ms: Some(days * DAY),
+            valid_until_unix_ms: Some(days * MILLIS_PER_DAY),
             ..ClusterMember::default()
         };
         let found = |b: &str, days| {
@@ -301,7 +324,7 @@ mod tests {
                 member("b", "node", b, 99),
                 member("w", "witness", "0", days),
             ];
-            let found = member_conditions(&members, DAY).into_iter();
+            let found = member_conditions(&members, MILLIS_PER_DAY).into_iter();
             found
                 .map(|(kind, subject, _)| format!("{kind} {subject}"))
                 .collect::<Vec<_>>()

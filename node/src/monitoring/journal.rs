@@ -12,26 +12,27 @@ use runtime::{Mailbox, Subsystem, watch};
 use tokio::sync::oneshot;
 use types::Instant;
 
-use super::Monitor;
-use super::commits::Commits;
+use super::MonitoringContext;
+use super::commits::CommitTracker;
 use super::peer_losses::PeerLosses;
 use super::state_changes::StateTracker;
-use crate::peer::replicator::{Outcome, Stream};
+use crate::peer::replicator::{ExchangeOutcome, ReplicationStream};
 use crate::peer::rpc::{MAX_JOURNAL_BATCH, PeerClient, Request, UNREACHABLE_AFTER};
 use crate::records::{JournalInput, JournalSnapshot, Records};
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for fetching the peer's journal before a local entry is written.
 const PRE_WRITE_FETCH_TIMEOUT: Duration = Duration::from_millis(200);
-/// Each node announces its changes, so this only bounds the time to notice a peer that stops answering.
+/// The interval at which the peer's journal is polled. Each node announces its changes, so this only bounds the time to
+/// detect an unresponsive peer.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// After the peer has been silent for this long, the alarm conditions that it reported are considered stale.
 const PEER_STALE_AFTER: Duration = Duration::from_secs(10);
 
-/// Starts the journal actor and its replication. `stored` delivers the contents of the file.
+/// Starts the journal actor and its replication. `stored` delivers the journal that was read from disk.
 pub(super) fn start(
-    ctx: &Monitor,
-    stored: oneshot::Receiver<Journal>,
+    ctx: &MonitoringContext,
+    stored_journal: oneshot::Receiver<Journal>,
     inputs: Mailbox<JournalInput>,
     snapshot: watch::Sender<JournalSnapshot>,
     subsystem: &mut Subsystem,
@@ -40,41 +41,41 @@ pub(super) fn start(
     let stream = JournalStream {
         records: ctx.records.clone(),
         peer: ctx.peer.clone(),
-        seen: Arc::default(),
+        last_seen_journal: Arc::default(),
         peer_vector: ctx.records.peer_vector.subscribe(),
     };
-    view.replicator.spawn(stream, subsystem);
+    view.replicator.spawn_stream(stream, subsystem);
     let actor = JournalActor {
         ctx: ctx.clone(),
-        stored,
+        stored_journal,
         inputs,
         snapshot,
         author: Author {
-            node: view.site.node.clone(),
+            node: view.identity.node.clone(),
             life: view.clock.unix_nanos(now),
         },
-        evaluator: AlarmEvaluator::new(&view.site.node, &JournalView::default(), now),
+        evaluator: AlarmEvaluator::new(&view.identity.node, &JournalView::default(), now),
         journal: Journal::default(),
         is_changed: false,
-        states: StateTracker::default(),
-        commits: Commits::default(),
+        state_tracker: StateTracker::default(),
+        commits: CommitTracker::default(),
         losses: PeerLosses::default(),
         reported_drops: 0,
-        audited: 0,
+        audit_entry_count: 0,
     };
     subsystem.spawn_actor("journal", view.clock, actor);
 }
 
-enum Message {
+enum JournalMessage {
     Input(Box<JournalInput>),
-    Commit,
+    ConfigChanged,
     /// The thread statistics have been sampled, which happens once a second.
-    Sample,
+    StatsSampled,
 }
 
 struct JournalActor {
-    ctx: Monitor,
-    stored: oneshot::Receiver<Journal>,
+    ctx: MonitoringContext,
+    stored_journal: oneshot::Receiver<Journal>,
     inputs: Mailbox<JournalInput>,
     snapshot: watch::Sender<JournalSnapshot>,
     author: Author,
@@ -82,57 +83,61 @@ struct JournalActor {
     /// Whether the journal has changed since the last published snapshot.
     is_changed: bool,
     evaluator: AlarmEvaluator,
-    states: StateTracker,
-    commits: Commits,
+    state_tracker: StateTracker,
+    commits: CommitTracker,
     losses: PeerLosses,
     /// The number of entries dropped from the full input queue that the journal has already reported.
     reported_drops: u64,
-    audited: u64,
+    audit_entry_count: u64,
 }
 
 impl Actor for JournalActor {
-    type Message = Message;
+    type Message = JournalMessage;
 
-    async fn receive(&mut self) -> Option<Message> {
+    async fn receive(&mut self) -> Option<JournalMessage> {
         // Cancel safe: no branch consumes input until it completes.
         tokio::select! {
-            input = self.inputs.next() => input.map(Box::new).map(Message::Input),
-            Ok(()) = self.ctx.view.running.changed() => Some(Message::Commit),
-            Ok(()) = self.ctx.view.thread_stats.changed() => Some(Message::Sample),
+            input = self.inputs.next() => input.map(Box::new).map(JournalMessage::Input),
+            Ok(()) = self.ctx.view.running_config.changed() => Some(JournalMessage::ConfigChanged),
+            Ok(()) = self.ctx.view.thread_stats.changed() => Some(JournalMessage::StatsSampled),
         }
     }
 
-    async fn handle(&mut self, event: Event<Message>, now: Instant) {
+    async fn handle(&mut self, event: Event<JournalMessage>, now: Instant) {
         match event {
             Event::Started => self.load().await,
-            Event::Message(Message::Input(first)) => self.handle_inputs(*first).await,
-            Event::Message(Message::Commit) => self.record_commits(),
-            Event::Message(Message::Sample) | Event::Deadline => {
+            Event::Message(JournalMessage::Input(first)) => self.handle_inputs(*first).await,
+            Event::Message(JournalMessage::ConfigChanged) => self.record_commits(),
+            Event::Message(JournalMessage::StatsSampled) | Event::Deadline => {
                 self.record_changes(now);
                 self.evaluate_alarms(now);
             }
         }
-        self.publish();
+        self.publish_snapshot();
     }
 }
 
 impl JournalActor {
-    /// Merges the file and the peer's entries, so that a new or returning node continues the sequence numbers.
+    /// Loads the stored journal and merges the peer's entries, so that a new or returning node continues the sequence
+    /// numbers.
     async fn load(&mut self) {
-        self.journal = (&mut self.stored).await.unwrap_or_default();
+        self.journal = (&mut self.stored_journal).await.unwrap_or_default();
         for _ in 0..=Journal::CAPACITY / MAX_JOURNAL_BATCH {
-            if self.fetch(FETCH_TIMEOUT).await < MAX_JOURNAL_BATCH {
+            if self.fetch_from_peer(FETCH_TIMEOUT).await < MAX_JOURNAL_BATCH {
                 break;
             }
         }
-        let (view, now) = (JournalView::of(&self.journal), self.ctx.view.clock.now());
+        let (view, now) = (
+            JournalView::replay(&self.journal),
+            self.ctx.view.clock.now(),
+        );
         self.evaluator = AlarmEvaluator::new(&self.author.node, &view, now);
         let message = concat!("the node has started, version ", env!("CARGO_PKG_VERSION"));
         self.write(EventNote::new(Topic::System, message).into());
     }
 
-    /// Merges one batch of the peer's entries, and returns their number.
-    async fn fetch(&mut self, timeout: Duration) -> usize {
+    /// Fetches and merges one batch of the peer's journal entries, and returns their number.
+    async fn fetch_from_peer(&mut self, timeout: Duration) -> usize {
         let request = Request::Journal(self.journal.version_vector());
         let reply = self.ctx.peer.call(request, timeout).await;
         let entries: Vec<Entry> = reply.unwrap_or_default();
@@ -150,7 +155,7 @@ impl JournalActor {
         if batch.iter().any(|it| matches!(it, JournalInput::Local(..)))
             && (roles.first().is_none() || roles.is_peer_reachable())
         {
-            self.fetch(PRE_WRITE_FETCH_TIMEOUT).await;
+            self.fetch_from_peer(PRE_WRITE_FETCH_TIMEOUT).await;
         }
         let mut waiting = Vec::new();
         for input in batch {
@@ -162,14 +167,14 @@ impl JournalActor {
                 JournalInput::FromPeer(entries) => self.is_changed |= self.journal.merge(entries),
             }
         }
-        self.publish();
+        self.publish_snapshot();
         for done in waiting {
             let _caller_is_gone = done.send(());
         }
     }
 
     fn record_commits(&mut self) {
-        for (unix_ms, note) in self.commits.due(&self.ctx.view, &self.journal) {
+        for (unix_ms, note) in self.commits.take_due_events(&self.ctx.view, &self.journal) {
             self.write_at(unix_ms, note.into());
         }
     }
@@ -179,7 +184,7 @@ impl JournalActor {
         let view = &self.ctx.view;
         let peers = view.data_plane.status().peers();
         let losses = self.losses.poll_events(&peers.paths, now);
-        let changes = self.states.poll_changes(view).into_iter();
+        let changes = self.state_tracker.poll_changes(view).into_iter();
         for payload in changes.chain(losses.into_iter().map(EntryPayload::from)) {
             self.write(payload);
         }
@@ -195,10 +200,12 @@ impl JournalActor {
         let view = &self.ctx.view;
         let mut conditions = super::conditions::current_conditions(view);
         conditions.extend(self.losses.conditions());
-        let streams = view.replicator.streams();
-        let lag = streams.get(JournalStream::LABEL).map(|it| it.lag(now));
+        let streams = view.replicator.stream_statuses();
+        let lag = streams
+            .get(JournalStream::METRIC_LABEL)
+            .map(|it| it.lag(now));
         let is_current = lag.unwrap_or_default() + UNREACHABLE_AFTER < PEER_STALE_AFTER;
-        let peer = view.site.peer().filter(|_| is_current);
+        let peer = view.identity.peer().filter(|_| is_current);
         let peer = peer.as_ref().map(|it| it.name.as_str());
         let old = self.snapshot.get();
         for payload in self.evaluator.evaluate(&conditions, &old.view, peer, now) {
@@ -222,59 +229,62 @@ impl JournalActor {
     }
 
     fn write_at(&mut self, unix_ms: u64, payload: EntryPayload) {
-        self.audited +=
+        self.audit_entry_count +=
             u64::from(matches!(&payload, EntryPayload::Noted(note) if note.topic == Topic::Audit));
-        let peer = self.ctx.view.site.peer();
+        let peer = self.ctx.view.identity.peer();
         let peer = peer.as_ref().map(|it| it.name.as_str());
-        let parity = SequenceParity::of(&self.author.node, peer);
+        let parity = SequenceParity::for_node(&self.author.node, peer);
         self.journal.write(&self.author, parity, unix_ms, payload);
         self.is_changed = true;
     }
 
-    fn publish(&mut self) {
+    fn publish_snapshot(&mut self) {
         if std::mem::take(&mut self.is_changed) {
             self.snapshot.send_modify(|snapshot| {
                 snapshot.journal = Arc::new(self.journal.clone());
-                snapshot.view = Arc::new(JournalView::of(&self.journal));
-                snapshot.audited = self.audited;
+                snapshot.view = Arc::new(JournalView::replay(&self.journal));
+                snapshot.audit_entry_count = self.audit_entry_count;
             });
         }
     }
 }
 
-/// Fetches the entries that this node lacks. A request carries the sender's version vector, so it also announces new
-/// entries: a node sends one when its own journal or the peer's vector has changed.
+/// Fetches the journal entries that this node lacks from the peer. A request carries the sender's version vector, so it
+/// also announces new entries: a node sends one when its own journal or the peer's vector has changed.
 struct JournalStream {
     records: Records,
     peer: PeerClient,
-    seen: Arc<Journal>,
+    last_seen_journal: Arc<Journal>,
     peer_vector: watch::Receiver<VersionVector>,
 }
 
-impl Stream for JournalStream {
-    const ACTOR: &'static str = "journal replication";
-    const LABEL: &'static str = "events";
+impl ReplicationStream for JournalStream {
+    const ACTOR_NAME: &'static str = "journal replication";
+    const METRIC_LABEL: &'static str = "events";
 
     fn refresh_interval(&self) -> Option<Duration> {
         // The journal is empty until it has been loaded.
-        self.seen.entries().next().map(|_| REFRESH_INTERVAL)
+        self.last_seen_journal
+            .entries()
+            .next()
+            .map(|_| REFRESH_INTERVAL)
     }
 
     async fn changed(&mut self) -> Result<(), watch::Closed> {
-        let is_new = |it: &JournalSnapshot| !Arc::ptr_eq(&it.journal, &self.seen);
+        let is_new = |it: &JournalSnapshot| !Arc::ptr_eq(&it.journal, &self.last_seen_journal);
         // Cancel safe: both branches only wait.
         tokio::select! {
-            snapshot = self.records.snapshot.wait_for(is_new) => self.seen = Arc::clone(&snapshot?.journal),
+            snapshot = self.records.snapshot.wait_for(is_new) => self.last_seen_journal = Arc::clone(&snapshot?.journal),
             result = self.peer_vector.changed() => result?,
         }
         Ok(())
     }
 
-    async fn exchange(&mut self) -> Outcome {
+    async fn exchange(&mut self) -> ExchangeOutcome {
         let known = self.records.snapshot.get().journal.version_vector();
         let reply = self.peer.call(Request::Journal(known), FETCH_TIMEOUT);
         let Ok::<Vec<Entry>, _>(entries) = reply.await else {
-            return Outcome::Failed;
+            return ExchangeOutcome::Failed;
         };
         let count = entries.len();
         if count > 0 {
@@ -282,9 +292,9 @@ impl Stream for JournalStream {
             let _stopping = self.records.journal_inputs.send(input).await;
         }
         if count < MAX_JOURNAL_BATCH {
-            Outcome::Complete
+            ExchangeOutcome::Complete
         } else {
-            Outcome::Partial
+            ExchangeOutcome::Partial
         }
     }
 }

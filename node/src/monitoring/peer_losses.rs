@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alarms::{AlarmKey, Condition, EventNote, Reading, Topic};
+use alarms::{AlarmKey, EventNote, FaultCondition, ThresholdLevel, Topic};
 use forwarding::{PathCounter, PathSnapshot};
 use types::{Instant, Name};
 
-/// A loss incident ends when its counters have not risen for the first duration, or when it has lasted the second.
+/// When an incident of session loss at an SVR peer ends: after the first duration without new losses, or after the
+/// second duration in total.
 const INCIDENT_END_AFTER: (Duration, Duration) = (Duration::from_secs(3), Duration::from_mins(1));
-/// The alarm is raised at this many loss incidents within this time window.
+/// The alarm for an SVR peer that loses sessions is raised at this many incidents within this time window.
 const ALARM_THRESHOLD: (usize, Duration) = (3, Duration::from_mins(10));
 
 /// Tracks session losses for each SVR peer router, by name.
@@ -21,19 +22,19 @@ type LossCounts = [u64; 2];
 
 #[derive(Debug, Default)]
 struct PeerLossState {
-    /// The counts already reported in events.
-    reported: LossCounts,
-    /// The counts at the last poll.
-    seen: LossCounts,
-    /// When the counts first and last rose during the current incident.
+    /// The peer's session loss counts that events have already reported.
+    reported_counts: LossCounts,
+    /// The peer's session loss counts at the last poll.
+    last_counts: LossCounts,
+    /// When the session loss counts first and last increased during the current incident.
     incident_span: Option<(Instant, Instant)>,
     /// End times of recent incidents in which sessions were recovered. Missing replies alone may be a path failure,
     /// which has its own alarm.
-    losses: Vec<Instant>,
+    incident_end_times: Vec<Instant>,
 }
 
 impl PeerLosses {
-    /// Returns an event for each loss incident that has ended since the last poll.
+    /// Returns an event for each incident of session loss at an SVR peer that has ended since the last poll.
     pub(super) fn poll_events(&mut self, paths: &[PathSnapshot], now: Instant) -> Vec<EventNote> {
         let mut counts = BTreeMap::<_, LossCounts>::new();
         for path in paths {
@@ -53,11 +54,11 @@ impl PeerLosses {
         counts.into_iter().filter_map(note).collect()
     }
 
-    pub(super) fn conditions(&self) -> impl Iterator<Item = Condition> {
+    pub(super) fn conditions(&self) -> impl Iterator<Item = FaultCondition> {
         let (often, minutes) = (ALARM_THRESHOLD.0, ALARM_THRESHOLD.1.as_secs() / 60);
         let peers = self.0.iter();
-        let peers = peers.filter(move |(_, it)| it.losses.len() >= often);
-        peers.map(move |(name, _)| Condition {
+        let peers = peers.filter(move |(_, it)| it.incident_end_times.len() >= often);
+        peers.map(move |(name, _)| FaultCondition {
             key: AlarmKey {
                 kind: "peer-loses-sessions".to_owned(),
                 node: None,
@@ -67,26 +68,31 @@ impl PeerLosses {
                 "peer {name} has lost sessions {often} times or more in {minutes} minutes"
             ),
             next_step: None,
-            reading: Reading::High,
+            reading: ThresholdLevel::High,
         })
     }
 }
 
 impl PeerLossState {
-    /// Records the current counts, and returns an incident's totals once it has ended.
+    /// Records the peer's current session loss counts, and returns an incident's totals once it has ended.
     fn update(&mut self, counts @ [back, lost]: LossCounts, now: Instant) -> Option<LossCounts> {
-        self.losses.retain(|at| now < *at + ALARM_THRESHOLD.1);
+        self.incident_end_times
+            .retain(|at| now < *at + ALARM_THRESHOLD.1);
         // The counts decrease when a commit removes a path.
-        self.reported = [self.reported[0].min(back), self.reported[1].min(lost)];
-        if std::mem::replace(&mut self.seen, counts) != counts {
+        self.reported_counts = [
+            self.reported_counts[0].min(back),
+            self.reported_counts[1].min(lost),
+        ];
+        if std::mem::replace(&mut self.last_counts, counts) != counts {
             let first = self.incident_span.map_or(now, |(first, _)| first);
-            self.incident_span = (counts != self.reported).then_some((first, now));
+            self.incident_span = (counts != self.reported_counts).then_some((first, now));
         }
         self.incident_span.take_if(|(first, last)| {
             now >= (*last + INCIDENT_END_AFTER.0).min(*first + INCIDENT_END_AFTER.1)
         })?;
-        let before = std::mem::replace(&mut self.reported, counts);
-        self.losses.extend((back > before[0]).then_some(now));
+        let before = std::mem::replace(&mut self.reported_counts, counts);
+        self.incident_end_times
+            .extend((back > before[0]).then_some(now));
         Some([back - before[0], lost - before[1]])
     }
 }
@@ -96,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn three_losses_in_ten_minutes_raise_an_alarm_until_the_first_expires() {
+    fn three_peer_session_losses_in_ten_minutes_raise_an_alarm_until_one_expires() {
         let mut losses = PeerLosses::default();
         for (second, counts, reported, alarms) in [
             (0, [0, 0], None, 0),

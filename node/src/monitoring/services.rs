@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alarms::AlarmDefinition;
-use ha::measured::{Impact, ServiceFault};
+use ha::measured::{FaultImpact, ServiceFault};
 use ha::verdict::NodeFacts;
 use proto::ops::PeerPath;
 use runtime::actor::{Actor, ActorHealth, Event};
@@ -16,16 +16,16 @@ use runtime::watch;
 use types::Instant;
 
 use crate::health::measured::ServiceReport;
-use crate::process::inputs::Inputs;
+use crate::process::inputs::WatchedInputs;
 use crate::routing::RoutingSnapshot;
 use crate::status::NodeView;
 use crate::status::peers::answer_peers;
-use crate::status::service_paths::failed_paths;
+use crate::status::service_paths::failed_path_alarms;
 
-/// How often the faults that have no event are sampled.
+/// The interval for polling the service faults that have no change notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The alarms that belong to the router. All others belong to the reporting node.
-pub(super) const OF_ROUTER: [&str; 6] = [
+/// The alarm kinds that apply to the whole router. All others apply to the reporting node.
+pub(super) const ROUTER_WIDE_ALARMS: [&str; 6] = [
     "address-set-fetch-failed",
     "address-set-missing",
     "service-path-down",
@@ -34,35 +34,37 @@ pub(super) const OF_ROUTER: [&str; 6] = [
     "dns-no-resolver",
 ];
 
-/// The fault that only an active node detects, within [`INHERITED_FOR`].
-const INHERITED: &str = "dns-no-resolver";
-const INHERITED_FOR: Duration = Duration::from_secs(12);
-/// The last report of the active peer can be read this long after the takeover.
-const LAST_REPORT: Duration = Duration::from_secs(2);
+/// The kind of the fault "no DNS resolver answers". Only an active node can detect it, so the standby copies it from
+/// its peer.
+const NO_RESOLVER_FAULT: &str = "dns-no-resolver";
+const PEER_FAULT_HOLD_TIME: Duration = Duration::from_secs(12);
+/// How long after a takeover faults are still copied from the formerly active peer's last status report.
+const LAST_PEER_REPORT_WINDOW: Duration = Duration::from_secs(2);
 
-/// After this long without an active node, the time to detect dead resolvers would leave too long a gap in the verdict.
-const LONG_OUTAGE: Duration = Duration::from_secs(4);
+/// After this long without a node serving DNS, the resolvers count as down until one answers, instead of as up until
+/// detected dead.
+const LONG_DNS_OUTAGE: Duration = Duration::from_secs(4);
 
 pub(super) struct ServiceMonitor {
     view: NodeView,
-    inputs: Inputs,
+    inputs: WatchedInputs,
     routing: watch::Receiver<RoutingSnapshot>,
-    /// The state of the next hops in the last report.
+    /// The state of the next hops when the service report was last built.
     next_hops: Arc<forwarding::NextHops>,
     poll_at: Instant,
-    /// The report being collected.
+    /// The service report that is being built.
     report: ServiceReport,
-    /// The host services that either node has had a listener for. Any other service only opens a port.
+    /// The host services that have had a listening program on either node. Only these cause a fault when none listens.
     expected_listeners: BTreeSet<String>,
-    /// The faults taken from the active peer, and until when they are reported.
-    inherited: (Vec<ServiceFault>, Instant),
+    /// The faults copied from the active peer, and until when they are reported.
+    peer_faults: (Vec<ServiceFault>, Instant),
     was_standby: bool,
     /// When a node last served DNS.
     dns_served_at: Option<Instant>,
 }
 
 impl Actor for ServiceMonitor {
-    /// A role, the DNS forwarder, a local service or a next hop has changed.
+    /// A wake-up: a role, the DNS forwarder, a local service or a next hop has changed.
     type Message = ();
 
     async fn receive(&mut self) -> Option<()> {
@@ -84,28 +86,33 @@ impl Actor for ServiceMonitor {
         if now >= self.poll_at {
             self.poll_at = self.view.clock.next_tick(POLL_INTERVAL);
         }
-        let health = self.view.verdict.get();
+        let health = self.view.health.get();
         let pair = health.pair.as_ref();
         let peer = pair.and_then(|it| it.peer.as_ref()?.report.as_ref());
-        self.dhcp_and_dns();
-        self.inherit(peer, now);
-        self.resolvers_after_outage(peer, now);
-        self.host(peer);
-        self.address_sets(now);
-        self.uplinks();
-        self.peers();
-        self.management();
+        self.add_dhcp_and_dns_faults();
+        self.copy_peer_faults(peer, now);
+        self.add_resolver_fault(peer, now);
+        self.add_host_faults(peer);
+        self.add_address_set_faults(now);
+        self.add_uplink_faults();
+        self.add_svr_peer_faults();
+        self.add_management_faults();
         let stalls = stall_faults(&self.view.actors.health(now));
         self.report.faults.extend(stalls);
         let mut report = std::mem::take(&mut self.report);
         report.faults.sort_by_key(|it| std::cmp::Reverse(it.impact));
-        self.view.services.send_if_changed(report);
+        self.view.service_report.send_if_changed(report);
     }
 }
 
-fn fault(impact: Impact, kind: &str, subject: &str, message: String) -> ServiceFault {
+fn new_service_fault(
+    impact: FaultImpact,
+    kind: &str,
+    subject: &str,
+    message: String,
+) -> ServiceFault {
     // The next step of a check continues a line, whereas that of an alarm is a sentence.
-    let sentence = &AlarmDefinition::of(kind).next_step;
+    let sentence = &AlarmDefinition::for_kind(kind).next_step;
     let mut next_step = sentence.trim_end_matches('.').to_owned();
     if let Some(first) = next_step.get_mut(..1) {
         first.make_ascii_lowercase();
@@ -119,13 +126,14 @@ fn fault(impact: Impact, kind: &str, subject: &str, message: String) -> ServiceF
     }
 }
 
-/// One fault for each name of a stalled actor. The message has no duration, so that the report does not change.
+/// Returns one fault for each stalled actor name. The message has no duration, so that the service report does not keep
+/// changing.
 fn stall_faults(actors: &[ActorHealth]) -> Vec<ServiceFault> {
     let stalled = actors.iter().filter(|it| it.stalled_for.is_some());
     let names: BTreeSet<_> = stalled.map(|it| it.name).collect();
     let describe = |name| {
         let message = format!("the task '{name}' is stalled");
-        fault(Impact::Auxiliary, "task-stalled", name, message)
+        new_service_fault(FaultImpact::Auxiliary, "task-stalled", name, message)
     };
     names.into_iter().map(describe).collect()
 }
@@ -133,7 +141,7 @@ fn stall_faults(actors: &[ActorHealth]) -> Vec<ServiceFault> {
 impl ServiceMonitor {
     pub(super) fn new(view: NodeView) -> Self {
         Self {
-            inputs: Inputs::default()
+            inputs: WatchedInputs::default()
                 .with(view.roles.changes())
                 .with(view.dhcp.dns_changes())
                 .with(view.local_services.clone()),
@@ -142,41 +150,44 @@ impl ServiceMonitor {
             poll_at: Instant::START,
             report: ServiceReport::default(),
             expected_listeners: BTreeSet::new(),
-            inherited: (Vec::new(), Instant::START),
+            peer_faults: (Vec::new(), Instant::START),
             was_standby: false,
             dns_served_at: None,
             view,
         }
     }
 
-    fn add(&mut self, impact: Impact, kind: &str, subject: &str, message: String) {
-        let fault = fault(impact, kind, subject, message);
+    fn add_fault(&mut self, impact: FaultImpact, kind: &str, subject: &str, message: String) {
+        let fault = new_service_fault(impact, kind, subject, message);
         self.report.faults.push(fault);
     }
 
-    fn dhcp_and_dns(&mut self) {
+    fn add_dhcp_and_dns_faults(&mut self) {
         for fault in self.view.dhcp.faults() {
             let impact = match fault.kind {
-                "dnsmasq-down" => Impact::Essential,
-                "dhcp-lease-file" => Impact::Warning,
-                _ => Impact::Shared,
+                "dnsmasq-down" => FaultImpact::Essential,
+                "dhcp-lease-file" => FaultImpact::Warning,
+                _ => FaultImpact::Shared,
             };
-            self.add(impact, fault.kind, &fault.subject, fault.message);
+            self.add_fault(impact, fault.kind, &fault.subject, fault.message);
         }
     }
 
-    /// Repeats the active node's faults on the standby, and after a takeover until this node could have found them.
-    fn inherit(&mut self, peer: Option<&NodeFacts>, now: Instant) {
-        let (faults, until) = &mut self.inherited;
+    /// Copies the active peer's DNS resolver fault on the standby, and keeps it after a takeover until this node could
+    /// have detected it.
+    fn copy_peer_faults(&mut self, peer: Option<&NodeFacts>, now: Instant) {
+        let (faults, until) = &mut self.peer_faults;
         // A takeover causes a report, so the period starts with it.
         let is_standby = !self.view.roles.is_active();
         let was_standby = std::mem::replace(&mut self.was_standby, is_standby);
         if let Some(peer) = peer.filter(|it| it.active.is_some()) {
             if is_standby || was_standby {
-                *until = now + INHERITED_FOR;
+                *until = now + PEER_FAULT_HOLD_TIME;
             }
-            if now + INHERITED_FOR < *until + LAST_REPORT {
-                let reported = peer.service_faults().filter(|it| it.kind == INHERITED);
+            if now + PEER_FAULT_HOLD_TIME < *until + LAST_PEER_REPORT_WINDOW {
+                let reported = peer
+                    .service_faults()
+                    .filter(|it| it.kind == NO_RESOLVER_FAULT);
                 *faults = reported.cloned().collect();
             }
         }
@@ -186,82 +197,94 @@ impl ServiceMonitor {
         }
     }
 
-    /// After an outage, the resolvers count as down until one answers.
-    fn resolvers_after_outage(&mut self, peer: Option<&NodeFacts>, now: Instant) {
+    /// Adds a fault if no DNS resolver has answered since this node became active after a long outage.
+    fn add_resolver_fault(&mut self, peer: Option<&NodeFacts>, now: Instant) {
         let answered = self.view.dhcp.has_resolver_answered();
         if answered.unwrap_or(peer.is_some_and(|it| it.active.is_some())) {
             self.dns_served_at = Some(now);
         }
         let is_long = self
             .dns_served_at
-            .is_some_and(|it| now.saturating_since(it) >= LONG_OUTAGE);
+            .is_some_and(|it| now.saturating_since(it) >= LONG_DNS_OUTAGE);
         if answered == Some(false)
             && is_long
-            && self.report.faults.iter().all(|it| it.kind != INHERITED)
+            && self
+                .report
+                .faults
+                .iter()
+                .all(|it| it.kind != NO_RESOLVER_FAULT)
         {
             let message = "no DNS resolver has answered since this node became active";
-            self.add(Impact::Shared, INHERITED, "DNS", message.to_owned());
+            self.add_fault(
+                FaultImpact::Shared,
+                NO_RESOLVER_FAULT,
+                "DNS",
+                message.to_owned(),
+            );
         }
     }
 
-    fn host(&mut self, peer: Option<&NodeFacts>) {
+    fn add_host_faults(&mut self, peer: Option<&NodeFacts>) {
         let status = self.view.local_services.cloned();
         for (device, error) in &status.device_errors {
             let message = format!("device {device}: {error}");
-            self.add(Impact::Auxiliary, "host-link-failed", device, message);
+            self.add_fault(FaultImpact::Auxiliary, "host-link-failed", device, message);
         }
         for (group, error) in status.hook_errors {
-            self.add(Impact::Warning, "hook-failed", &group, error);
+            self.add_fault(FaultImpact::Warning, "hook-failed", &group, error);
         }
-        let peer = peer.and_then(|it| it.traffic.measured.as_ref());
+        let peer = peer.and_then(|it| it.traffic.measurements.as_ref());
         let expected = &mut self.expected_listeners;
         expected.extend(peer.into_iter().flat_map(|it| it.listening.clone()));
         expected.retain(|name| status.listeners.contains_key(name));
         for (name, listener) in status.listeners {
-            if listener.is_open {
+            if listener.is_listening {
                 self.expected_listeners.insert(name.clone());
-                self.report.listening.insert(name);
+                self.report.listening_services.insert(name);
             } else if self.expected_listeners.contains(&name)
                 && (!listener.may_follow_role || self.view.roles.is_active())
             {
                 let impact = if listener.may_follow_role {
-                    Impact::Shared
+                    FaultImpact::Shared
                 } else {
-                    Impact::Auxiliary
+                    FaultImpact::Auxiliary
                 };
                 let message = format!("no program listens for host-service {name}");
-                self.add(impact, "host-service-down", &name, message);
+                self.add_fault(impact, "host-service-down", &name, message);
             }
         }
     }
 
-    fn address_sets(&mut self, now: Instant) {
+    fn add_address_set_faults(&mut self, now: Instant) {
         for fault in self.view.address_sets.faults(now) {
-            self.add(fault.impact, fault.kind, &fault.subject, fault.message);
+            self.add_fault(fault.impact, fault.kind, &fault.subject, fault.message);
         }
     }
 
-    fn uplinks(&mut self) {
+    fn add_uplink_faults(&mut self) {
         let next_hops = Arc::clone(&self.view.routing.get().routing.next_hops);
         self.next_hops = Arc::clone(&next_hops);
         // A standby's findings are adopted from its peer, or follow from its own links.
         let impact = if self.view.roles.is_active() {
-            Impact::Shared
+            FaultImpact::Shared
         } else {
-            Impact::Warning
+            FaultImpact::Warning
         };
-        for hop in next_hops.dead.intersection(&next_hops.probed) {
+        for hop in next_hops
+            .dead_gateways
+            .intersection(&next_hops.probed_gateways)
+        {
             let (gateway, interface) = (hop.neighbor, self.view.interface_name(hop.interface));
             let subject = format!("{gateway} on {}", hop.interface);
             let message = format!("gateway {gateway} fails its probes on {interface}");
-            self.add(impact, "gateway-down", &subject, message);
+            self.add_fault(impact, "gateway-down", &subject, message);
         }
-        for (subject, message) in failed_paths(&self.view) {
-            self.add(impact, "service-path-down", &subject, message);
+        for (subject, message) in failed_path_alarms(&self.view) {
+            self.add_fault(impact, "service-path-down", &subject, message);
         }
     }
 
-    fn peers(&mut self) {
+    fn add_svr_peer_faults(&mut self) {
         let paths = answer_peers(&self.view).paths;
         let mut by_peer = BTreeMap::<_, Vec<&PeerPath>>::new();
         for path in paths.iter().filter(|it| it.status != "standby") {
@@ -270,26 +293,26 @@ impl ServiceMonitor {
         for (peer, paths) in by_peer {
             if paths.iter().all(|it| it.status != "up") {
                 let message = format!("peer {peer} is not reachable");
-                self.add(Impact::Shared, "peer-unreachable", peer, message);
+                self.add_fault(FaultImpact::Shared, "peer-unreachable", peer, message);
                 continue;
             }
             for it in paths.iter().filter(|it| it.status != "up") {
                 let path = format!("{} by {}", it.destination, it.interface);
                 let message = format!("the path to peer {peer} at {path} is {}", it.status);
-                self.add(Impact::Warning, "peer-path-down", &path, message);
+                self.add_fault(FaultImpact::Warning, "peer-path-down", &path, message);
             }
         }
     }
 
-    fn management(&mut self) {
-        if let Some(why) = self.view.web.error() {
-            let node = &self.view.site.node;
+    fn add_management_faults(&mut self) {
+        if let Some(why) = self.view.web.listen_error() {
+            let node = &self.view.identity.node;
             let message = format!("the API is not served on node {node}: {why}");
-            self.add(Impact::Shared, "api-unavailable", "", message);
+            self.add_fault(FaultImpact::Shared, "api-unavailable", "", message);
         }
-        if let Some(why) = self.view.exporter.error() {
+        if let Some(why) = self.view.exporter.export_error() {
             let message = format!("cannot export telemetry to the collector: {why}");
-            self.add(Impact::Warning, "collector-unreachable", "", message);
+            self.add_fault(FaultImpact::Warning, "collector-unreachable", "", message);
         }
     }
 }
@@ -300,10 +323,10 @@ mod tests {
 
     use super::*;
 
-    /// Takes a minute to start.
-    struct Slow;
+    /// A test actor that takes a minute to handle each event.
+    struct SlowActor;
 
-    impl Actor for Slow {
+    impl Actor for SlowActor {
         type Message = ();
 
         async fn receive(&mut self) -> Option<()> {
@@ -319,8 +342,8 @@ mod tests {
     async fn a_stalled_actor_is_a_local_fault_with_an_alarm_until_it_resumes() {
         let (clock, mut subsystem) = (Clock::start(), Subsystem::default());
         // Each redundancy group has an actor of this name.
-        subsystem.spawn_actor("placement", clock, Slow);
-        subsystem.spawn_actor("placement", clock, Slow);
+        subsystem.spawn_actor("placement", clock, SlowActor);
+        subsystem.spawn_actor("placement", clock, SlowActor);
         let faults_after = async |seconds| {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             stall_faults(&subsystem.actors().health(clock.now()))
@@ -331,8 +354,8 @@ mod tests {
             panic!("{faults:?}");
         };
         assert_eq!(fault.message, "the task 'placement' is stalled");
-        assert_eq!(AlarmDefinition::of(&fault.kind).kind, fault.kind);
-        assert!(fault.impact.is_local() && ha::measured::penalty(&faults) > 0);
+        assert_eq!(AlarmDefinition::for_kind(&fault.kind).kind, fault.kind);
+        assert!(fault.impact.is_local() && ha::measured::fault_penalty(&faults) > 0);
         assert_eq!(faults_after(20).await, faults);
         assert_eq!(faults_after(10).await, []);
     }

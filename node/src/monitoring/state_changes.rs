@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use alarms::{Change, EntryPayload, EventNote, Topic};
+use alarms::{EntryPayload, EventNote, StateChange, Topic};
 
 use crate::records::PEER_PATH_PREFIX;
 use crate::status::NodeView;
@@ -17,7 +17,8 @@ use crate::status::routing::answer_routing;
 #[derive(Debug, Default)]
 pub(super) struct StateTracker(BTreeMap<String, String>);
 
-/// An event topic, an object and its state. The two strings form the event's message.
+/// The polled state of one monitored object: its event topic, its name and its state. Name and state form the event's
+/// message.
 type ObservedState = (Topic, String, String);
 
 impl StateTracker {
@@ -41,20 +42,20 @@ impl StateTracker {
     }
 }
 
-/// The states that also have a WebSocket channel: links, peer, Raft leaders and the HA verdict.
-fn ha_states(ctx: &NodeView) -> Vec<(ObservedState, Change)> {
+/// Polls the states whose changes also have a WebSocket channel: links, the peer, the Raft leaders and the HA verdict.
+fn ha_states(ctx: &NodeView) -> Vec<(ObservedState, StateChange)> {
     let mut all = Vec::new();
     for it in answer_interfaces(ctx).interfaces {
         let object = format!("interface {}", it.name);
         let seen = (Topic::System, object, format!("is {}", it.oper));
-        let change = Change::Link {
+        let change = StateChange::Link {
             name: it.name,
             oper: it.oper,
             down_for_ms: None,
         };
         all.push((seen, change));
     }
-    if let Some(peer) = ctx.site.peer().map(|it| it.name.to_string()) {
+    if let Some(peer) = ctx.identity.peer().map(|it| it.name.to_string()) {
         let answers = ctx.is_reachable(&peer);
         let state = if answers {
             "answers"
@@ -62,18 +63,18 @@ fn ha_states(ctx: &NodeView) -> Vec<(ObservedState, Change)> {
             "does not answer"
         };
         let seen = (Topic::Ha, format!("node {peer}"), state.to_owned());
-        all.push((seen, Change::Peer { peer, answers }));
+        all.push((seen, StateChange::Peer { peer, answers }));
     }
     for status in [ctx.cluster.control.status(), ctx.cluster.state.status()] {
         let group = status.group.to_string();
-        let leader = status.leader.map(|id| ctx.site.name(id));
+        let leader = status.leader.map(|id| ctx.identity.name(id));
         let state = format!("is led by {}", leader.as_deref().unwrap_or("nobody"));
         let seen = (Topic::Ha, format!("the {group} group"), state);
-        all.push((seen, Change::Leader { group, leader }));
+        all.push((seen, StateChange::Leader { group, leader }));
     }
-    let verdict = ctx.verdict.get().judgement.verdict.to_string();
+    let verdict = ctx.health.get().verdict_report.verdict.to_string();
     let seen = (Topic::Ha, "the verdict".to_owned(), format!("is {verdict}"));
-    all.push((seen, Change::Verdict { verdict }));
+    all.push((seen, StateChange::Verdict { verdict }));
     all
 }
 

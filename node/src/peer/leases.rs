@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use runtime::watch;
 
-use super::replicator::{Outcome, Stream};
+use super::replicator::{ExchangeOutcome, ReplicationStream};
 use super::rpc::{PeerClient, Request};
 
-/// How long an ACK waits for the peer's disk.
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// The peer retires expired bindings only when it receives an update, even an empty one.
+/// The time limit for the peer to store a lease update on its disk, which delays the DHCPACK.
+const LEASE_UPDATE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval between lease updates without changes. The peer removes expired bindings only when it receives an
+/// update, even an empty one.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct LeaseStream {
@@ -21,18 +22,18 @@ pub(crate) struct LeaseStream {
 impl LeaseStream {
     pub(crate) fn new(leases: dhcp::Handle, peer: PeerClient) -> Self {
         Self {
-            is_enabled: leases.replication(),
+            is_enabled: leases.watch_replication(),
             leases,
             peer,
         }
     }
 }
 
-impl Stream for LeaseStream {
-    const ACTOR: &'static str = "lease replication";
-    const LABEL: &'static str = "dhcp-leases";
-    /// ACKs wait for the exchange.
-    const PAUSE: Duration = Duration::ZERO;
+impl ReplicationStream for LeaseStream {
+    const ACTOR_NAME: &'static str = "lease replication";
+    const METRIC_LABEL: &'static str = "dhcp-leases";
+    /// No minimum time between lease exchanges, because DHCPACKs wait for them.
+    const MIN_INTERVAL: Duration = Duration::ZERO;
 
     fn refresh_interval(&self) -> Option<Duration> {
         self.is_enabled.get().then_some(REFRESH_INTERVAL)
@@ -42,20 +43,23 @@ impl Stream for LeaseStream {
         self.is_enabled.changed().await
     }
 
-    async fn exchange(&mut self) -> Outcome {
+    async fn exchange(&mut self) -> ExchangeOutcome {
         let Some(update) = self.leases.next_update().await else {
-            return Outcome::Failed;
+            return ExchangeOutcome::Failed;
         };
-        let reply = self.peer.call(Request::Leases(update), TIMEOUT).await;
+        let reply = self
+            .peer
+            .call(Request::Leases(update), LEASE_UPDATE_TIMEOUT)
+            .await;
         let answer: Option<dhcp::Acknowledgement> = reply.ok().flatten();
-        match (answer.is_some(), self.leases.exchanged(answer).await) {
-            (false, _) => Outcome::Failed,
-            (true, false) => Outcome::Partial,
-            (true, true) => Outcome::Complete,
+        match (answer.is_some(), self.leases.finish_exchange(answer).await) {
+            (false, _) => ExchangeOutcome::Failed,
+            (true, false) => ExchangeOutcome::Partial,
+            (true, true) => ExchangeOutcome::Complete,
         }
     }
 
     async fn peer_lost(&mut self) {
-        self.leases.exchanged(None).await;
+        self.leases.finish_exchange(None).await;
     }
 }

@@ -1,7 +1,7 @@
-//! The driver of all state that replicates outside Raft.
+//! Drives the replication of all state that is replicated outside Raft.
 //!
-//! A [`Stream`] defines one exchange with the peer, and leaves merging to the owner of the state. Its driver decides
-//! when to exchange, and measures the lag.
+//! A [`ReplicationStream`] defines one exchange with the peer, and leaves merging to the owner of the state. Its driver
+//! decides when to exchange, and measures the lag.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,46 +15,47 @@ use types::Instant;
 use super::rpc::PeerClient;
 use crate::process::site::Peer;
 
-/// The bounds of the delay after a failed exchange, which doubles each time.
+/// The first delay before a failed replication exchange is retried. It doubles after each failure.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Outcome {
+pub(crate) enum ExchangeOutcome {
     Complete,
-    /// More remains to be exchanged.
+    /// The exchange succeeded, but more data remains to be replicated.
     Partial,
     Failed,
 }
 
-/// One kind of replicated state.
-pub(crate) trait Stream: Send + 'static {
-    /// The name of the driver's actor.
-    const ACTOR: &'static str;
-    /// The label of the stream's metrics.
-    const LABEL: &'static str;
-    /// The shortest time between two exchanges.
-    const PAUSE: Duration = Duration::from_millis(50);
+/// One kind of state that is replicated between the nodes outside Raft, such as DHCP leases.
+pub(crate) trait ReplicationStream: Send + 'static {
+    /// The name of the actor that replicates this stream.
+    const ACTOR_NAME: &'static str;
+    /// The label value that identifies this stream in the replication metrics.
+    const METRIC_LABEL: &'static str;
+    /// The minimum time between two exchanges with the peer.
+    const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
-    /// The time until the next exchange if nothing changes; `None` while there is nothing to replicate.
+    /// The time until the next exchange with the peer if nothing changes; `None` while there is nothing to replicate.
     fn refresh_interval(&self) -> Option<Duration>;
 
     /// Waits for a change that needs an exchange, or that enables or disables the stream. Cancel safe.
     fn changed(&mut self) -> impl Future<Output = Result<(), watch::Closed>> + Send;
 
-    /// Sends or fetches one batch. Only a shutdown cancels it.
-    fn exchange(&mut self) -> impl Future<Output = Outcome> + Send;
+    /// Sends one batch of state to the peer, or fetches one from it. Only a shutdown cancels the call.
+    fn exchange(&mut self) -> impl Future<Output = ExchangeOutcome> + Send;
 
-    /// Tells the owner of the state that the peer is unreachable or has left the cluster.
+    /// Notifies the owner of the replicated state that the peer is unreachable or has left the cluster.
     fn peer_lost(&mut self) -> impl Future<Output = ()> + Send {
         async {}
     }
 }
 
-/// The progress of one stream.
+/// The lag and counters of one replication stream.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct StreamStatus {
-    /// The first change, failure or loss of the peer since the last complete exchange.
+    /// The time of the first change, failure or loss of the peer since the last complete exchange; `None` if the stream
+    /// is up to date.
     behind_since: Option<Instant>,
     pub(crate) exchanges: u64,
     pub(crate) failures: u64,
@@ -67,28 +68,28 @@ impl StreamStatus {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum PeerState {
-    /// The router has one node.
+enum PeerReachability {
+    /// There is no peer: the router has a single node.
     Absent,
     Unreachable,
-    /// The incarnation changes when a restarted peer joins the state group.
+    /// The peer is reachable, with its incarnation in the state group, which changes when it restarts.
     Reachable(Option<Incarnation>),
 }
 
-/// Starts the drivers of streams, and reports their progress.
+/// Starts an actor for each replication stream, and reports the streams' lag and counters.
 #[derive(Clone)]
 pub(crate) struct Replicator {
     clock: Clock,
-    peer: watch::Receiver<PeerState>,
+    peer: watch::Receiver<PeerReachability>,
     streams: watch::Sender<BTreeMap<&'static str, StreamStatus>>,
 }
 
 impl Replicator {
     pub(crate) fn start(client: PeerClient, clock: Clock, subsystem: &mut Subsystem) -> Self {
-        let (state, peer) = watch::channel(peer_state(&client));
+        let (state, peer) = watch::channel(peer_reachability(&client));
         let monitor = PeerMonitor {
             changes: client.cluster.control.status_changes(),
-            known: None,
+            known_peer: None,
             client,
             state,
         };
@@ -100,43 +101,43 @@ impl Replicator {
         }
     }
 
-    pub(crate) fn spawn<S: Stream>(&self, stream: S, subsystem: &mut Subsystem) {
-        let driver = Driver {
+    pub(crate) fn spawn_stream<S: ReplicationStream>(&self, stream: S, subsystem: &mut Subsystem) {
+        let driver = StreamDriver {
             stream,
             replicator: self.clone(),
             shutdown: subsystem.shutdown(),
             status: StreamStatus::default(),
-            due: None,
+            next_exchange_at: None,
             not_before: Instant::START,
             retry_delay: MIN_RETRY_DELAY,
         };
-        subsystem.spawn_actor(S::ACTOR, self.clock, driver);
+        subsystem.spawn_actor(S::ACTOR_NAME, self.clock, driver);
     }
 
-    /// The streams that have something to replicate, by label.
-    pub(crate) fn streams(&self) -> Arc<BTreeMap<&'static str, StreamStatus>> {
+    /// The status of each stream that has something to replicate, by metric label.
+    pub(crate) fn stream_statuses(&self) -> Arc<BTreeMap<&'static str, StreamStatus>> {
         self.streams.get()
     }
 }
 
-fn peer_state(client: &PeerClient) -> PeerState {
+fn peer_reachability(client: &PeerClient) -> PeerReachability {
     let Some(peer) = client.site.peer() else {
-        return PeerState::Absent;
+        return PeerReachability::Absent;
     };
     if client.reachable_peer().is_none() {
-        return PeerState::Unreachable;
+        return PeerReachability::Unreachable;
     }
     let members = client.cluster.state.status().members;
     let member = members.iter().find(|it| it.id == peer.id);
-    PeerState::Reachable(member.and_then(|it| it.incarnation))
+    PeerReachability::Reachable(member.and_then(|it| it.incarnation))
 }
 
-/// Publishes the state of the peer for all drivers.
+/// The actor that publishes the peer's reachability to all replication streams.
 struct PeerMonitor {
     client: PeerClient,
-    known: Option<Peer>,
+    known_peer: Option<Peer>,
     changes: watch::Receiver<()>,
-    state: watch::Sender<PeerState>,
+    state: watch::Sender<PeerReachability>,
 }
 
 impl Actor for PeerMonitor {
@@ -146,79 +147,79 @@ impl Actor for PeerMonitor {
         // Cancel safe: both branches only wait.
         tokio::select! {
             Ok(()) = self.changes.changed() => Some(()),
-            () = self.client.site.wait_for_peer_change(self.known.as_ref()) => Some(()),
+            () = self.client.site.wait_for_peer_change(self.known_peer.as_ref()) => Some(()),
         }
     }
 
     async fn handle(&mut self, _: Event<()>, _: Instant) {
-        self.known = self.client.site.peer();
-        self.state.send_if_changed(peer_state(&self.client));
+        self.known_peer = self.client.site.peer();
+        self.state.send_if_changed(peer_reachability(&self.client));
     }
 }
 
-enum Change {
-    State,
-    Peer,
+enum DriverEvent {
+    StateChanged,
+    PeerChanged,
 }
 
-struct Driver<S> {
+struct StreamDriver<S> {
     stream: S,
     replicator: Replicator,
     shutdown: Shutdown,
     status: StreamStatus,
-    /// The time of the next exchange.
-    due: Option<Instant>,
-    /// The end of the pause or retry delay.
+    /// When the stream's next exchange with the peer is due.
+    next_exchange_at: Option<Instant>,
+    /// The earliest time of the next exchange, after the minimum interval or the retry delay.
     not_before: Instant,
     retry_delay: Duration,
 }
 
-impl<S: Stream> Actor for Driver<S> {
-    type Message = Change;
+impl<S: ReplicationStream> Actor for StreamDriver<S> {
+    type Message = DriverEvent;
 
-    async fn receive(&mut self) -> Option<Change> {
-        let has_peer = *self.replicator.peer.get() != PeerState::Absent;
+    async fn receive(&mut self) -> Option<DriverEvent> {
+        let has_peer = *self.replicator.peer.get() != PeerReachability::Absent;
         // Cancel safe: both branches only wait.
         tokio::select! {
-            Ok(()) = self.stream.changed(), if has_peer => Some(Change::State),
-            Ok(()) = self.replicator.peer.changed() => Some(Change::Peer),
+            Ok(()) = self.stream.changed(), if has_peer => Some(DriverEvent::StateChanged),
+            Ok(()) = self.replicator.peer.changed() => Some(DriverEvent::PeerChanged),
             else => std::future::pending().await,
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.due
+        self.next_exchange_at
     }
 
-    async fn handle(&mut self, event: Event<Change>, now: Instant) {
+    async fn handle(&mut self, event: Event<DriverEvent>, now: Instant) {
         let peer = *self.replicator.peer.get();
-        let is_reachable = matches!(peer, PeerState::Reachable(_));
-        if matches!(event, Event::Message(Change::Peer)) {
+        let is_reachable = matches!(peer, PeerReachability::Reachable(_));
+        if matches!(event, Event::Message(DriverEvent::PeerChanged)) {
             (self.not_before, self.retry_delay) = (now, MIN_RETRY_DELAY);
             if !is_reachable {
                 self.stream.peer_lost().await;
             }
         }
-        self.due = None;
-        if peer == PeerState::Absent || self.stream.refresh_interval().is_none() {
+        self.next_exchange_at = None;
+        if peer == PeerReachability::Absent || self.stream.refresh_interval().is_none() {
             self.status.behind_since = None;
             let streams = &self.replicator.streams;
-            streams.send_if_modified(|it| it.remove(S::LABEL).is_some());
+            streams.send_if_modified(|it| it.remove(S::METRIC_LABEL).is_some());
             return;
         }
         if !matches!(event, Event::Deadline) {
             self.status.behind_since.get_or_insert(now);
-            self.publish();
+            self.publish_status();
         }
         if is_reachable && now < self.not_before {
-            self.due = Some(self.not_before);
+            self.next_exchange_at = Some(self.not_before);
         } else if is_reachable {
             self.exchange(now).await;
         }
     }
 }
 
-impl<S: Stream> Driver<S> {
+impl<S: ReplicationStream> StreamDriver<S> {
     async fn exchange(&mut self, started: Instant) {
         // Cancel safe: the next process exchanges everything again.
         let outcome = tokio::select! {
@@ -227,67 +228,68 @@ impl<S: Stream> Driver<S> {
         };
         let now = self.replicator.clock.now();
         self.status.exchanges += 1;
-        if outcome == Outcome::Failed {
+        if outcome == ExchangeOutcome::Failed {
             self.status.failures += 1;
             self.not_before = now + self.retry_delay;
             self.retry_delay = (self.retry_delay * 2).min(MAX_RETRY_DELAY);
         } else {
-            (self.not_before, self.retry_delay) = (now + S::PAUSE, MIN_RETRY_DELAY);
+            (self.not_before, self.retry_delay) = (now + S::MIN_INTERVAL, MIN_RETRY_DELAY);
         }
-        if outcome == Outcome::Complete {
+        if outcome == ExchangeOutcome::Complete {
             self.status.behind_since = None;
-            self.due = self.stream.refresh_interval().map(|it| now + it);
+            self.next_exchange_at = self.stream.refresh_interval().map(|it| now + it);
         } else {
             self.status.behind_since.get_or_insert(started);
-            self.due = Some(self.not_before);
+            self.next_exchange_at = Some(self.not_before);
         }
-        self.publish();
+        self.publish_status();
     }
 
-    fn publish(&self) {
+    fn publish_status(&self) {
         self.replicator.streams.send_modify(|streams| {
-            streams.insert(S::LABEL, self.status);
+            streams.insert(S::METRIC_LABEL, self.status);
         });
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Outcome::{Complete, Failed, Partial};
+    use super::ExchangeOutcome::{Complete, Failed, Partial};
     use super::*;
 
-    const REFRESH: Duration = Duration::from_secs(5);
-    const REACHABLE: PeerState = PeerState::Reachable(None);
+    const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+    const REACHABLE_PEER: PeerReachability = PeerReachability::Reachable(None);
 
-    /// Returns the scripted outcomes and then `Complete`. A `None` never returns.
-    struct Scripted {
+    /// A test stream whose exchanges return the given outcomes and then `Complete`. An outcome of `None` blocks
+    /// forever.
+    struct ScriptedStream {
         clock: Clock,
         is_enabled: watch::Receiver<bool>,
-        outcomes: std::vec::IntoIter<Option<Outcome>>,
-        log: watch::Sender<Log>,
+        outcomes: std::vec::IntoIter<Option<ExchangeOutcome>>,
+        log: watch::Sender<ExchangeLog>,
     }
 
     #[derive(Clone, Default)]
-    struct Log {
-        exchanges_ms: Vec<u64>,
-        losses: usize,
+    struct ExchangeLog {
+        exchange_times_ms: Vec<u64>,
+        peer_losses: usize,
     }
 
-    impl Stream for Scripted {
-        const ACTOR: &'static str = "scripted";
-        const LABEL: &'static str = "scripted";
+    impl ReplicationStream for ScriptedStream {
+        const ACTOR_NAME: &'static str = "scripted";
+        const METRIC_LABEL: &'static str = "scripted";
 
         fn refresh_interval(&self) -> Option<Duration> {
-            self.is_enabled.get().then_some(REFRESH)
+            self.is_enabled.get().then_some(REFRESH_INTERVAL)
         }
 
         async fn changed(&mut self) -> Result<(), watch::Closed> {
             self.is_enabled.changed().await
         }
 
-        async fn exchange(&mut self) -> Outcome {
+        async fn exchange(&mut self) -> ExchangeOutcome {
             let now_ms = self.clock.now().as_nanos() / 1_000_000;
-            self.log.send_modify(|it| it.exchanges_ms.push(now_ms));
+            self.log.send_modify(|it| it.exchange_times_ms.push(now_ms));
             match self.outcomes.next().unwrap_or(Some(Complete)) {
                 Some(outcome) => outcome,
                 None => std::future::pending().await,
@@ -295,35 +297,35 @@ mod tests {
         }
 
         async fn peer_lost(&mut self) {
-            self.log.send_modify(|it| it.losses += 1);
+            self.log.send_modify(|it| it.peer_losses += 1);
         }
     }
 
-    struct Rig {
+    struct DriverFixture {
         subsystem: Subsystem,
         replicator: Replicator,
-        peer: watch::Sender<PeerState>,
+        peer: watch::Sender<PeerReachability>,
         is_enabled: watch::Sender<bool>,
-        log: watch::Sender<Log>,
+        log: watch::Sender<ExchangeLog>,
     }
 
-    impl Rig {
-        fn new(outcomes: impl IntoIterator<Item = Option<Outcome>>) -> Self {
+    impl DriverFixture {
+        fn new(outcomes: impl IntoIterator<Item = Option<ExchangeOutcome>>) -> Self {
             let (clock, mut subsystem) = (Clock::start(), Subsystem::default());
-            let (peer, is_enabled) = (watch::Sender::new(REACHABLE), watch::Sender::new(true));
+            let (peer, is_enabled) = (watch::Sender::new(REACHABLE_PEER), watch::Sender::new(true));
             let log = watch::Sender::default();
             let replicator = Replicator {
                 clock,
                 peer: peer.subscribe(),
                 streams: watch::Sender::default(),
             };
-            let stream = Scripted {
+            let stream = ScriptedStream {
                 clock,
                 is_enabled: is_enabled.subscribe(),
                 outcomes: Vec::from_iter(outcomes).into_iter(),
                 log: log.clone(),
             };
-            replicator.spawn(stream, &mut subsystem);
+            replicator.spawn_stream(stream, &mut subsystem);
             Self {
                 subsystem,
                 replicator,
@@ -337,55 +339,59 @@ mod tests {
         async fn run_until(&self, ms: u64) -> Option<u128> {
             let end = Instant::START + Duration::from_millis(ms);
             self.replicator.clock.wait_until(Some(end)).await;
-            let streams = self.replicator.streams();
+            let streams = self.replicator.stream_statuses();
             streams.get("scripted").map(|it| it.lag(end).as_millis())
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn changes_are_exchanged_at_once_or_together_after_the_pause() {
-        let rig = Rig::new([Some(Partial)]);
+    async fn first_change_is_replicated_at_once_and_later_ones_after_the_minimum_interval() {
+        let rig = DriverFixture::new([Some(Partial)]);
         for ms in [1_000, 1_010, 1_020] {
             rig.run_until(ms).await;
             rig.is_enabled.send(true);
         }
         assert_eq!(rig.run_until(1_040).await, Some(30));
         assert_eq!(rig.run_until(7_000).await, Some(0));
-        assert_eq!(rig.log.get().exchanges_ms, [0, 50, 1_000, 1_050, 6_050]);
+        assert_eq!(
+            rig.log.get().exchange_times_ms,
+            [0, 50, 1_000, 1_050, 6_050]
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn failures_back_off_despite_changes_and_count_as_lag() {
-        let rig = Rig::new([Some(Failed); 6]);
+    async fn failed_exchanges_back_off_despite_new_changes_and_count_as_lag() {
+        let rig = DriverFixture::new([Some(Failed); 6]);
         rig.run_until(800).await;
         rig.is_enabled.send(true);
         assert_eq!(rig.run_until(3_000).await, Some(3_000));
         assert_eq!(rig.run_until(4_000).await, Some(0));
         let expected = [0, 100, 300, 700, 1_500, 2_500, 3_500];
-        assert_eq!(rig.log.get().exchanges_ms, expected);
-        let status = rig.replicator.streams()["scripted"];
+        assert_eq!(rig.log.get().exchange_times_ms, expected);
+        let status = rig.replicator.stream_statuses()["scripted"];
         assert_eq!((status.exchanges, status.failures), (7, 6));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_returns_or_restarts_is_resynchronized_at_once() {
-        let rig = Rig::new([]);
+        let rig = DriverFixture::new([]);
         rig.run_until(1_000).await;
-        rig.peer.send(PeerState::Unreachable);
+        rig.peer.send(PeerReachability::Unreachable);
         assert_eq!(rig.run_until(60_000).await, Some(59_000));
-        rig.peer.send(REACHABLE);
+        rig.peer.send(REACHABLE_PEER);
         assert_eq!(rig.run_until(61_000).await, Some(0));
-        rig.peer.send(PeerState::Reachable(Some(Incarnation(2))));
+        rig.peer
+            .send(PeerReachability::Reachable(Some(Incarnation(2))));
         rig.run_until(62_000).await;
-        assert_eq!(rig.log.get().exchanges_ms, [0, 60_000, 61_000]);
-        assert_eq!(rig.log.get().losses, 1);
+        assert_eq!(rig.log.get().exchange_times_ms, [0, 60_000, 61_000]);
+        assert_eq!(rig.log.get().peer_losses, 1);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_disabled_stream_or_a_single_node_causes_no_wake_up() {
-        for (is_enabled, peer) in [(false, REACHABLE), (true, PeerState::Absent)] {
-            let rig = Rig::new([]);
-            let events = || rig.subsystem.actors().health(Instant::START)[0].events;
+    async fn replication_actor_sleeps_if_its_stream_is_disabled_or_there_is_no_peer() {
+        for (is_enabled, peer) in [(false, REACHABLE_PEER), (true, PeerReachability::Absent)] {
+            let rig = DriverFixture::new([]);
+            let events = || rig.subsystem.actors().health(Instant::START)[0].events_handled;
             rig.run_until(1_000).await;
             rig.is_enabled.send_if_changed(is_enabled);
             rig.peer.send_if_changed(peer);
@@ -395,9 +401,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_shutdown_does_not_wait_for_the_peer() {
-        let rig = Rig::new([None]);
+    async fn shutdown_cancels_a_pending_exchange_with_the_peer() {
+        let rig = DriverFixture::new([None]);
         rig.run_until(1_000).await;
-        assert!(rig.subsystem.stop(REFRESH).await.is_empty());
+        assert!(rig.subsystem.stop(REFRESH_INTERVAL).await.is_empty());
     }
 }

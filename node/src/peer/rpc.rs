@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use alarms::VersionVector;
 use archive::ReplicaPosition;
-use ops::Relayed;
+use ops::RelayedCall;
 use raft::Cluster;
 use raft::test_support::RpcFailure;
 use raft_state::Versioned;
-use runtime::trace::TARGET;
+use runtime::trace::SPAN_TARGET;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tracing::{Instrument as _, Span};
@@ -22,10 +22,10 @@ pub(crate) const MAX_JOURNAL_BATCH: usize = 500;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Relays an operator's API call. Reply: [`ops::RelayedReply`].
-    Relay(Relayed),
+    Relay(RelayedCall),
     /// Validates a configuration on the peer. Reply: `Option<String>`, the reason for rejecting it.
     ValidateConfig(String),
-    /// Keeps the numbers of the later variants. No release needs an answer to it.
+    /// An unused variant that preserves the wire numbers of the later ones. It gets no reply.
     Reserved,
     /// Fetches the peer's metric samples that the sender lacks. Reply: [`archive::FrameBatch`].
     Metrics(ReplicaPosition),
@@ -34,7 +34,7 @@ pub(crate) enum Request {
     /// Fetches the journal entries newer than this version vector. Reply: `Vec<`[`alarms::Entry`]`>`.
     Journal(VersionVector),
     /// Replicates DHCP lease changes. Reply: `Option<`[`dhcp::Acknowledgement`]`>`.
-    Leases(dhcp::Update),
+    Leases(dhcp::LeaseUpdate),
     /// Waits until the peer has applied this revision. Reply: `bool`, false after a timeout.
     Applied(types::Revision),
     /// Replicates the sender's multicast memberships and routes. Reply: `()`.
@@ -49,12 +49,12 @@ pub(crate) enum Request {
 }
 
 impl Request {
-    /// The span of one `side` of the call, `client` or `server`. Periodic requests have none.
+    /// The tracing span for this request on one `side` of the call, `client` or `server`. Periodic requests have none.
     pub(crate) fn span(&self, side: &str) -> Span {
         if matches!(self, Self::Relay(_)) {
-            tracing::info_span!(target: TARGET, "peer.relay", otel.kind = side)
+            tracing::info_span!(target: SPAN_TARGET, "peer.relay", otel.kind = side)
         } else if matches!(self, Self::ValidateConfig(_)) {
-            tracing::info_span!(target: TARGET, "peer.validate", otel.kind = side)
+            tracing::info_span!(target: SPAN_TARGET, "peer.validate", otel.kind = side)
         } else {
             Span::none()
         }
@@ -68,7 +68,7 @@ impl<T: Serialize + DeserializeOwned> Versioned for Envelope<T> {
     const VERSION: u8 = 1;
 }
 
-pub(crate) fn encode<T: Serialize + DeserializeOwned>(content: T) -> Option<Vec<u8>> {
+pub(crate) fn encode_peer_message<T: Serialize + DeserializeOwned>(content: T) -> Option<Vec<u8>> {
     Envelope(content).encode().ok()
 }
 
@@ -104,7 +104,8 @@ impl PeerClient {
     ) -> Result<T, RpcFailure> {
         let span = request.span("client");
         let (peer, rpc) = (self.reachable_peer(), &self.cluster.peer_rpc);
-        let (Some(peer), Some(rpc), Some(request)) = (peer, rpc, encode(request)) else {
+        let (Some(peer), Some(rpc), Some(request)) = (peer, rpc, encode_peer_message(request))
+        else {
             return Err(RpcFailure::NotSent("the peer is unreachable".to_owned()));
         };
         let call = rpc.call(peer.id, request.into(), timeout);

@@ -1,23 +1,23 @@
 //! Encodes and decodes the status message that each node sends to its peer.
 
-use ha::measured::Measurements;
+use ha::measured::HealthMeasurements;
 use ha::report::StatusReport;
 use raft_state::Versioned;
 use serde::{Deserialize, Serialize};
 use types::extensions::{self, Extensions};
 use types::{Instant, NodeId};
 
-/// Extension tags.
-const NAT_EXHAUSTED: u8 = 1;
-const TABLE_FULL: u8 = 2;
-const NO_NEXT_HOP: u8 = 3;
-const VIRTUAL_MAC_BLOCKED: u8 = 4;
-const FAILED_PATHS: u8 = 5;
-const MEASUREMENTS: u8 = 6;
+/// The tags of the status message's extension fields.
+const TAG_NAT_EXHAUSTED: u8 = 1;
+const TAG_TABLE_FULL: u8 = 2;
+const TAG_NO_NEXT_HOP: u8 = 3;
+const TAG_VIRTUAL_MAC_BLOCKED: u8 = 4;
+const TAG_FAILED_PATHS: u8 = 5;
+const TAG_MEASUREMENTS: u8 = 6;
 
-/// The value of the extension [`MEASUREMENTS`].
+/// The status message extension that carries a node's service faults and link check results.
 #[derive(Debug, Deserialize, Serialize)]
-struct MeasurementsExtension(Measurements);
+struct MeasurementsExtension(HealthMeasurements);
 
 impl Versioned for MeasurementsExtension {
     const VERSION: u8 = 1;
@@ -34,39 +34,39 @@ impl Versioned for StatusMessage {
     fn write_extensions(&self, out: &mut Vec<u8>) {
         let faults = &self.0.facts.traffic;
         if faults.nat_exhausted {
-            extensions::put(out, NAT_EXHAUSTED, &[]);
+            extensions::write_field(out, TAG_NAT_EXHAUSTED, &[]);
         }
         if faults.table_full {
-            extensions::put(out, TABLE_FULL, &[]);
+            extensions::write_field(out, TAG_TABLE_FULL, &[]);
         }
         if let Some(names) = &faults.no_next_hop {
-            extensions::put(out, NO_NEXT_HOP, names.as_bytes());
+            extensions::write_field(out, TAG_NO_NEXT_HOP, names.as_bytes());
         }
         if let Some(devices) = &faults.virtual_mac_blocked {
-            extensions::put(out, VIRTUAL_MAC_BLOCKED, devices.as_bytes());
+            extensions::write_field(out, TAG_VIRTUAL_MAC_BLOCKED, devices.as_bytes());
         }
         if !faults.failed_paths.is_empty() {
             let ids = faults.failed_paths.iter().flat_map(|it| it.to_be_bytes());
-            extensions::put(out, FAILED_PATHS, &ids.collect::<Vec<_>>());
+            extensions::write_field(out, TAG_FAILED_PATHS, &ids.collect::<Vec<_>>());
         }
-        let measured = faults.measured.clone().map(MeasurementsExtension);
+        let measured = faults.measurements.clone().map(MeasurementsExtension);
         if let Some(Ok(bytes)) = measured.map(|it| it.encode()) {
-            extensions::put(out, MEASUREMENTS, &bytes);
+            extensions::write_field(out, TAG_MEASUREMENTS, &bytes);
         }
     }
 
     fn read_extensions(&mut self, fields: Extensions<'_>) -> Result<(), raft_state::SnapshotError> {
-        let (ids, _) = fields.get(FAILED_PATHS).unwrap_or_default().as_chunks();
+        let (ids, _) = fields.get(TAG_FAILED_PATHS).unwrap_or_default().as_chunks();
         let text = |tag| Some(String::from_utf8_lossy(fields.get(tag)?).into_owned());
         self.0.facts.traffic = ha::verdict::TrafficFaults {
-            measured: fields
-                .get(MEASUREMENTS)
+            measurements: fields
+                .get(TAG_MEASUREMENTS)
                 .and_then(|it| Some(MeasurementsExtension::decode(it).ok()?.0)),
             failed_paths: ids.iter().copied().map(u64::from_be_bytes).collect(),
-            nat_exhausted: fields.get(NAT_EXHAUSTED).is_some(),
-            table_full: fields.get(TABLE_FULL).is_some(),
-            virtual_mac_blocked: text(VIRTUAL_MAC_BLOCKED),
-            no_next_hop: text(NO_NEXT_HOP),
+            nat_exhausted: fields.get(TAG_NAT_EXHAUSTED).is_some(),
+            table_full: fields.get(TAG_TABLE_FULL).is_some(),
+            virtual_mac_blocked: text(TAG_VIRTUAL_MAC_BLOCKED),
+            no_next_hop: text(TAG_NO_NEXT_HOP),
         };
         Ok(())
     }

@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use config::bootstrap::{Bootstrap, MemberKind, Security, StoreChoice};
 use raft::{
-    Applicant, ClusterPlan, GroupTiming, IssuerConfig, Limits, Listen, Member, StoreKind,
-    TimerSettings, Timing, TlsFiles,
+    ClusterPlan, GroupTiming, IssuerConfig, JoinApplicant, Limits, ListenSockets, Member,
+    StoreKind, TimerSettings, Timing, TlsFiles,
 };
 
-/// The cluster as `node.toml` describes it.
+/// Compiles the Raft cluster plan from the settings in `node.toml`.
 pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterPlan {
     let addresses = bootstrap.local_member().map(|it| it.addresses.clone());
     ClusterPlan {
         cluster_id: bootstrap.cluster.to_string(),
         local_id: bootstrap.local,
-        members: bootstrap.members.iter().map(member).collect(),
+        members: bootstrap.members.iter().map(raft_member).collect(),
         membership_version: bootstrap.membership_version,
-        listen: Listen::Addresses(addresses.unwrap_or_default()),
+        listen: ListenSockets::Addresses(addresses.unwrap_or_default()),
         data_dir: bootstrap.data_directory.clone(),
         store: match bootstrap.store {
             StoreChoice::Sled => StoreKind::Sled,
@@ -33,18 +33,18 @@ pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterPlan {
                 ca: ca.clone(),
                 cert: certificate.clone(),
                 key: key.clone(),
-                issuing: authority_key.as_ref().map(|authority_key| IssuerConfig {
-                    authority_key: authority_key.clone(),
+                issuer_config: authority_key.as_ref().map(|authority_key| IssuerConfig {
+                    ca_key_file: authority_key.clone(),
                     router: bootstrap.router.clone(),
-                    heartbeat_key: heartbeat_key_file.clone(),
+                    heartbeat_key_file: heartbeat_key_file.clone(),
                     timers: raft_timers(bootstrap),
                     check_applicant,
                 }),
             }),
             Security::InsecureLab => None,
         },
-        timing: timing(bootstrap).with_rtt(Duration::from_millis(bootstrap.rtt_ms.into())),
-        limits: limits(bootstrap),
+        timing: raft_timing(bootstrap).with_rtt(Duration::from_millis(bootstrap.rtt_ms.into())),
+        limits: raft_limits(bootstrap),
     }
 }
 
@@ -58,8 +58,8 @@ fn raft_timers(bootstrap: &Bootstrap) -> TimerSettings {
 
 /// Checks that a joining node is named in the configuration, and that a witness is not. An unconfigured node could vote
 /// but not run.
-fn check_applicant(applicant: &Applicant<'_>) -> Result<(), String> {
-    let Applicant { name, router, .. } = applicant;
+fn check_applicant(applicant: &JoinApplicant<'_>) -> Result<(), String> {
+    let JoinApplicant { name, router, .. } = applicant;
     let Some(text) = applicant.configuration else {
         return Err("the cluster has no configuration yet: see the first node's log".to_owned());
     };
@@ -82,10 +82,10 @@ fn check_applicant(applicant: &Applicant<'_>) -> Result<(), String> {
 /// Derives the Raft timers from the configured election timeout. A leader counts as lost after twice the timeout, and
 /// an election starts one to two timeouts later. At least two heartbeats fit in a timeout; they are no more frequent
 /// than needed, because the interval also limits the time to connect.
-fn timing(bootstrap: &Bootstrap) -> Timing {
+fn raft_timing(bootstrap: &Bootstrap) -> Timing {
     let own = Timing::default();
     let control = |timeout: Duration| GroupTiming {
-        heartbeat: own.control.heartbeat.min(timeout / 2),
+        heartbeat_interval: own.control.heartbeat_interval.min(timeout / 2),
         election_min: timeout,
         election_max: timeout * 2,
     };
@@ -95,18 +95,18 @@ fn timing(bootstrap: &Bootstrap) -> Timing {
     }
 }
 
-fn limits(bootstrap: &Bootstrap) -> Limits {
+fn raft_limits(bootstrap: &Bootstrap) -> Limits {
     let own = Limits::default();
     Limits {
-        pending: bootstrap
+        max_pending_changes: bootstrap
             .replication_queue
             .and_then(|queue| usize::try_from(queue).ok())
-            .unwrap_or(own.pending),
+            .unwrap_or(own.max_pending_changes),
         ..own
     }
 }
 
-fn member(from: &config::bootstrap::Member) -> Member {
+fn raft_member(from: &config::bootstrap::Member) -> Member {
     Member {
         id: from.id,
         name: from.name.clone(),
@@ -122,7 +122,7 @@ fn member(from: &config::bootstrap::Member) -> Member {
 mod tests {
     use super::*;
 
-    const WITNESS: &str = "\
+    const WITNESS_NODE_TOML: &str = "\
 cluster = \"west\"
 router = \"pair\"
 node = \"w\"
@@ -138,8 +138,8 @@ addresses = [\"198.18.0.3:7400\"]
     #[test]
     fn election_timeout_setting_changes_only_the_control_group_timers() {
         let timing = |key: &str| {
-            let text = format!("{key}\n{WITNESS}");
-            timing(&config::bootstrap::read(&text).unwrap())
+            let text = format!("{key}\n{WITNESS_NODE_TOML}");
+            raft_timing(&config::bootstrap::read(&text).unwrap())
         };
         let own = Timing::default();
         assert_eq!(timing(""), own);
@@ -149,7 +149,7 @@ addresses = [\"198.18.0.3:7400\"]
         let ms = Duration::from_millis;
         assert_eq!(
             (
-                quick.control.heartbeat,
+                quick.control.heartbeat_interval,
                 quick.control.election_min,
                 quick.control.election_max
             ),

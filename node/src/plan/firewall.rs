@@ -16,27 +16,32 @@ use types::{Name, Protocol};
 
 use super::redundancy::GroupAssignment;
 
-/// The addresses that the host names and the URL of each address-set have given.
-pub(crate) type Fetched = BTreeMap<Name, Arc<RangeSet>>;
+/// The addresses of each address-set that were resolved from its host names or downloaded from its URL.
+pub(crate) type FetchedAddresses = BTreeMap<Name, Arc<RangeSet>>;
 
-/// The ICMP and ICMPv6 types of the only messages that open a session.
-const ECHO_REQUEST: (u8, u8) = (8, 128);
+/// The ICMP and ICMPv6 type numbers of an echo request, the only ICMP message that opens a session.
+const ECHO_REQUEST_TYPES: (u8, u8) = (8, 128);
 
-/// Resolves the names in conditions.
-pub(crate) struct Compiler<'a> {
+/// Compiles firewall rules, resolving the set and interface names in their conditions.
+pub(crate) struct FirewallCompiler<'a> {
     router: &'a Router,
-    /// The addresses of both nodes.
-    own: Arc<RangeSet>,
-    /// The configured members of each set, and then each fetched part. These stay separate, so that a large list is not copied.
+    /// The router's own addresses, on both nodes.
+    router_addresses: Arc<RangeSet>,
+    /// The parts of each address-set: its configured members, and then each fetched list. They stay separate, so that a
+    /// large list is not copied.
     address_sets: BTreeMap<&'a Name, Vec<Arc<RangeSet>>>,
     port_sets: BTreeMap<&'a Name, Arc<RangeSet>>,
 }
 
-impl<'a> Compiler<'a> {
-    pub(crate) fn new(firewall: &'a Firewall, router: &'a Router, fetched: &Fetched) -> Self {
+impl<'a> FirewallCompiler<'a> {
+    pub(crate) fn new(
+        firewall: &'a Firewall,
+        router: &'a Router,
+        fetched: &FetchedAddresses,
+    ) -> Self {
         let mut compiler = Self {
             router,
-            own: Arc::new(own_addresses(router)),
+            router_addresses: Arc::new(own_addresses(router)),
             address_sets: BTreeMap::new(),
             port_sets: BTreeMap::new(),
         };
@@ -48,7 +53,7 @@ impl<'a> Compiler<'a> {
                     |it: &'a Addresses| matches!(it, Addresses::Set(name) if !is_known(name));
                 if !is_known(&set.name) && !set.addresses.iter().any(waits) {
                     let own = fetched.get(&set.name).filter(|_| set.is_fetched());
-                    let parts = compiler.flatten(&set.addresses, own);
+                    let parts = compiler.flatten_address_set(&set.addresses, own);
                     compiler.address_sets.insert(&set.name, parts);
                 }
             }
@@ -56,8 +61,8 @@ impl<'a> Compiler<'a> {
                 let is_known = |name| compiler.port_sets.contains_key(name);
                 let waits = |it: &'a Ports| matches!(it, Ports::Set(name) if !is_known(name));
                 if !is_known(&set.name) && !set.ports.iter().any(waits) {
-                    let members = set.ports.iter().flat_map(|it| compiler.ports(it));
-                    let members = Arc::new(union(members));
+                    let members = set.ports.iter().flat_map(|it| compiler.resolve_ports(it));
+                    let members = Arc::new(union_of_sets(members));
                     compiler.port_sets.insert(&set.name, members);
                 }
             }
@@ -65,11 +70,11 @@ impl<'a> Compiler<'a> {
         compiler
     }
 
-    pub(crate) fn rules(&self, rules: &[FirewallRule]) -> to::Firewall {
-        to::Firewall::new(rules.iter().map(|it| self.rule(it)).collect())
+    pub(crate) fn compile_rules(&self, rules: &[FirewallRule]) -> to::Firewall {
+        to::Firewall::new(rules.iter().map(|it| self.compile_rule(it)).collect())
     }
 
-    fn rule(&self, from: &FirewallRule) -> to::FirewallRule {
+    fn compile_rule(&self, from: &FirewallRule) -> to::FirewallRule {
         let action = match from.action {
             RuleAction::Allow => to::Action::Allow,
             RuleAction::Drop => to::Action::Drop,
@@ -96,20 +101,21 @@ impl<'a> Compiler<'a> {
         FlowMatch {
             tenants: tenants(false),
             excluded_tenants: tenants(true),
-            ingress: condition(&from.ingress, |it| self.interfaces(it)),
-            egress: condition(&from.egress, |it| self.interfaces(it)),
-            source: condition(&from.sources, |it| self.addresses(it)),
-            destination: condition(&from.destinations, |it| self.addresses(it)),
-            transport: self.transport(from),
-            source_port: condition(&from.source_ports, |it| self.ports(it)),
+            ingress: compile_condition(&from.ingress, |it| self.interface_ranges(it)),
+            egress: compile_condition(&from.egress, |it| self.interface_ranges(it)),
+            source: compile_condition(&from.sources, |it| self.resolve_addresses(it)),
+            destination: compile_condition(&from.destinations, |it| self.resolve_addresses(it)),
+            transport: self.transport_condition(from),
+            source_port: compile_condition(&from.source_ports, |it| self.resolve_ports(it)),
         }
     }
 
     /// Combines the conditions on protocol, destination port and ICMP type.
-    fn transport(&self, from: &FlowConditions) -> Condition {
-        let mut keys = condition(&from.protocols, |it| protocols(*it)).to_set();
+    fn transport_condition(&self, from: &FlowConditions) -> Condition {
+        let mut keys = compile_condition(&from.protocols, |it| protocol_ranges(*it)).to_set();
         if !from.destination_ports.is_empty() || !from.source_ports.is_empty() {
-            let ports = condition(&from.destination_ports, |it| self.ports(it)).to_set();
+            let ports =
+                compile_condition(&from.destination_ports, |it| self.resolve_ports(it)).to_set();
             let ports = ports.intersection(&(0, u16::MAX.into()).into());
             let with = |protocol| {
                 let base = transport_key(protocol, 0);
@@ -119,49 +125,51 @@ impl<'a> Compiler<'a> {
             keys = keys.intersection(&with(Protocol::TCP).chain(with(Protocol::UDP)).collect());
         }
         if !from.icmp_types.is_empty() {
-            let echoes = condition(&from.icmp_types, |it| echo_requests(*it)).to_set();
-            let icmp = union(protocols(IpProtocol::Icmp));
+            let echoes =
+                compile_condition(&from.icmp_types, |it| echo_request_ranges(*it)).to_set();
+            let icmp = union_of_sets(protocol_ranges(IpProtocol::Icmp));
             keys = keys.intersection(&echoes).intersection(&icmp);
         }
         Condition::within(keys)
     }
 
-    /// A name that this router lacks gives an empty set.
-    fn interfaces(&self, name: &Name) -> Vec<Arc<RangeSet>> {
+    /// The match keys of the interfaces called `name`; an empty set if this router has none.
+    fn interface_ranges(&self, name: &Name) -> Vec<Arc<RangeSet>> {
         let named = self.router.all_interfaces().filter(|it| it.name == *name);
         let keys = named.map(|it| interface_key(Some(it.giid)));
-        one(keys.map(|it| (it, it)))
+        single_range_set(keys.map(|it| (it, it)))
     }
 
-    fn addresses(&self, value: &Addresses) -> Vec<Arc<RangeSet>> {
+    fn resolve_addresses(&self, value: &Addresses) -> Vec<Arc<RangeSet>> {
         match value {
-            Addresses::Prefix(prefix) => one(prefix_ranges(*prefix)),
-            Addresses::Range(first, last) => one(address_ranges(*first, *last)),
+            Addresses::Prefix(prefix) => single_range_set(prefix_ranges(*prefix)),
+            Addresses::Range(first, last) => single_range_set(address_ranges(*first, *last)),
             Addresses::Set(name) => self
                 .address_sets
                 .get(name)
                 .cloned()
-                .unwrap_or_else(|| one([])),
+                .unwrap_or_else(|| single_range_set([])),
             Addresses::Subnets(name) => {
                 let named = self.router.all_interfaces().filter(|it| it.name == *name);
                 let subnets = named
                     .flat_map(|it| &it.addresses)
                     .filter_map(|it| it.interface.subnet());
-                one(subnets.flat_map(prefix_ranges))
+                single_range_set(subnets.flat_map(prefix_ranges))
             }
-            Addresses::Router => vec![Arc::clone(&self.own)],
+            Addresses::Router => vec![Arc::clone(&self.router_addresses)],
         }
     }
 
-    /// The parts of a set with `members` and a `fetched` part of its own.
-    fn flatten(
+    /// Flattens an address-set into range sets: its configured `members` merged into the first, followed by its own and
+    /// its members' fetched parts.
+    fn flatten_address_set(
         &self,
         members: &[Addresses],
         fetched: Option<&Arc<RangeSet>>,
     ) -> Vec<Arc<RangeSet>> {
         let (mut configured, mut parts) = (Vec::new(), Vec::from_iter(fetched.cloned()));
         for member in members {
-            let mut of_member = self.addresses(member).into_iter();
+            let mut of_member = self.resolve_addresses(member).into_iter();
             configured.extend(of_member.next());
             for part in of_member {
                 if !parts.iter().any(|it| Arc::ptr_eq(it, &part)) {
@@ -169,27 +177,31 @@ impl<'a> Compiler<'a> {
                 }
             }
         }
-        parts.insert(0, Arc::new(union(configured)));
+        parts.insert(0, Arc::new(union_of_sets(configured)));
         parts
     }
 
-    fn ports(&self, value: &Ports) -> Vec<Arc<RangeSet>> {
+    fn resolve_ports(&self, value: &Ports) -> Vec<Arc<RangeSet>> {
         match value {
-            Ports::Range(range) => one([(range.first.into(), range.last.into())]),
+            Ports::Range(range) => single_range_set([(range.first.into(), range.last.into())]),
             Ports::Set(name) => vec![self.port_sets.get(name).cloned().unwrap_or_default()],
         }
     }
 }
 
-/// `resolve` gives at least one set for each value, because an empty list would match everything.
-fn condition<T>(terms: &[Term<T>], resolve: impl Fn(&T) -> Vec<Arc<RangeSet>>) -> Condition {
+/// Compiles `terms` into a firewall match condition. `resolve` must return at least one set per value, because an empty
+/// list would match everything.
+fn compile_condition<T>(
+    terms: &[Term<T>],
+    resolve: impl Fn(&T) -> Vec<Arc<RangeSet>>,
+) -> Condition {
     let sets = |is_negated| {
         let terms = terms.iter().filter(|it| it.is_negated == is_negated);
         let all = terms.flat_map(|it| resolve(&it.value));
         // Named sets stay shared. Literal values are merged, so that a match needs one search.
         let (mut shared, literal): (Vec<_>, Vec<_>) = all.partition(|it| Arc::strong_count(it) > 1);
         if !literal.is_empty() {
-            shared.push(Arc::new(union(literal)));
+            shared.push(Arc::new(union_of_sets(literal)));
         }
         shared
     };
@@ -199,28 +211,28 @@ fn condition<T>(terms: &[Term<T>], resolve: impl Fn(&T) -> Vec<Arc<RangeSet>>) -
     }
 }
 
-fn one(ranges: impl IntoIterator<Item = Range>) -> Vec<Arc<RangeSet>> {
+fn single_range_set(ranges: impl IntoIterator<Item = Range>) -> Vec<Arc<RangeSet>> {
     vec![Arc::new(ranges.into_iter().collect())]
 }
 
-fn union(sets: impl IntoIterator<Item = Arc<RangeSet>>) -> RangeSet {
+fn union_of_sets(sets: impl IntoIterator<Item = Arc<RangeSet>>) -> RangeSet {
     sets.into_iter()
         .flat_map(|it| it.ranges().to_vec())
         .collect()
 }
 
-fn protocols(protocol: IpProtocol) -> Vec<Arc<RangeSet>> {
+fn protocol_ranges(protocol: IpProtocol) -> Vec<Arc<RangeSet>> {
     match protocol {
-        IpProtocol::Icmp => one([Protocol::ICMP, Protocol::ICMPV6].map(protocol_keys)),
-        IpProtocol::Number(number) => one([protocol_keys(number)]),
+        IpProtocol::Icmp => single_range_set([Protocol::ICMP, Protocol::ICMPV6].map(protocol_keys)),
+        IpProtocol::Number(number) => single_range_set([protocol_keys(number)]),
     }
 }
 
-/// The protocols in which `kind` is an echo request.
-fn echo_requests(kind: IcmpType) -> Vec<Arc<RangeSet>> {
-    let v4 = (kind.v4 == Some(ECHO_REQUEST.0)).then_some(Protocol::ICMP);
-    let v6 = (kind.v6 == Some(ECHO_REQUEST.1)).then_some(Protocol::ICMPV6);
-    one(v4.into_iter().chain(v6).map(protocol_keys))
+/// The match keys of ICMP, ICMPv6 or both: those in which the type `kind` is an echo request.
+fn echo_request_ranges(kind: IcmpType) -> Vec<Arc<RangeSet>> {
+    let v4 = (kind.v4 == Some(ECHO_REQUEST_TYPES.0)).then_some(Protocol::ICMP);
+    let v6 = (kind.v6 == Some(ECHO_REQUEST_TYPES.1)).then_some(Protocol::ICMPV6);
+    single_range_set(v4.into_iter().chain(v6).map(protocol_keys))
 }
 
 /// The addresses of all nodes of `router`, with derived link-local ones.

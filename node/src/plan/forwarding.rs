@@ -8,16 +8,16 @@ use config::valid::{
     Authority, DeviceInterface, NetworkInterface, Node, Router, SessionProcessors,
 };
 use forwarding::{FastPathPreference, InterfacePlan, Plan, PortKind};
-use routing::Unresolved;
+use routing::UnresolvedRoute;
 use types::{GroupId, InterfaceAddress, NodeId};
 
-use super::firewall::Fetched;
+use super::firewall::FetchedAddresses;
 use super::redundancy::GroupAssignment;
 use super::{peers, policy, routes};
 
-/// `automatic` never starts more session processors than this.
+/// The maximum number of session processors when their count is set to `automatic`.
 const MAX_AUTOMATIC_WORKERS: usize = 16;
-/// Cores that `automatic` reserves for the heartbeat thread, Raft and the API.
+/// The number of cores left for the heartbeat thread, Raft and the API when the session processor count is `automatic`.
 const RESERVED_CORES: usize = 2;
 
 /// Inputs of the data-plane plan that come from this process and node.toml instead of the configuration.
@@ -47,16 +47,16 @@ impl ProcessParams {
 /// Compiles the data-plane plan. Also returns the static routes that could not be resolved into its FIB.
 pub(crate) fn compile(
     (process, grouping): (ProcessParams, &GroupAssignment),
-    (authority, fetched): (&Authority, &Fetched),
+    (authority, fetched): (&Authority, &FetchedAddresses),
     router: &Router,
     node: &Node,
-) -> (Plan, Vec<Unresolved>) {
-    let computed = routes::RoutingIntent::of(router, node).configured;
+) -> (Plan, Vec<UnresolvedRoute>) {
+    let computed = routes::RoutingIntent::of(router, node).configured_routes;
     let mut plan = Plan {
         node: process.node,
         seed: process.seed,
-        workers: workers(node.session_processors, process.cores),
-        port: match process.port {
+        workers: worker_count(node.session_processors, process.cores),
+        port_kind: match process.port {
             PortChoice::Raw => PortKind::Raw,
             PortChoice::Pnet => PortKind::Pnet,
         },
@@ -74,7 +74,7 @@ pub(crate) fn compile(
         peers: Arc::new(peers::compile(authority, router, node)),
         limits: router.session_limits,
     };
-    super::nat::add_announced(&mut plan.interfaces, plan.policy.nat());
+    super::nat::set_announced_addresses(&mut plan.interfaces, plan.policy.nat());
     for interface in &mut plan.interfaces {
         if super::multicast::is_enabled(router, interface.giid) {
             interface.group_macs.push(types::MacAddr::ALL_MULTICAST);
@@ -83,7 +83,7 @@ pub(crate) fn compile(
     (plan, computed.unresolved)
 }
 
-fn workers(configured: SessionProcessors, cores: usize) -> usize {
+fn worker_count(configured: SessionProcessors, cores: usize) -> usize {
     match configured {
         SessionProcessors::Automatic => cores
             .saturating_sub(RESERVED_CORES)
@@ -104,18 +104,19 @@ pub(crate) fn worker_count_reason(configured: SessionProcessors, cores: usize) -
 }
 
 /// Cores that this process may use.
-pub(crate) fn cores() -> usize {
+pub(crate) fn available_cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// All network-interfaces of a node.
-pub(crate) fn interfaces<'a>(
+/// Compiles a data-plane plan for each network-interface of `node`.
+pub(crate) fn interface_plans<'a>(
     node: &'a Node,
     grouping: &'a GroupAssignment,
 ) -> impl Iterator<Item = InterfacePlan> + 'a {
     node.device_interfaces.iter().flat_map(move |device| {
         let networks = device.network_interfaces.iter();
-        networks.map(move |network| interface(device, network, grouping.group(network.giid)))
+        networks
+            .map(move |network| interface_plan(device, network, grouping.group_of(network.giid)))
     })
 }
 
@@ -126,8 +127,8 @@ pub(super) fn interfaces_with_link_local(
     node: &Node,
     grouping: &GroupAssignment,
 ) -> Vec<InterfacePlan> {
-    let mut all: Vec<_> = interfaces(node, grouping).collect();
-    let advertising: Vec<_> = super::networks(node)
+    let mut all: Vec<_> = interface_plans(node, grouping).collect();
+    let advertising: Vec<_> = super::all_network_interfaces(node)
         .filter(|it| it.router_advertisement.is_some())
         .map(|it| it.giid)
         .collect();
@@ -143,13 +144,13 @@ pub(super) fn interfaces_with_link_local(
         let lacks_one = !v6.clone().any(|ip| ip.is_unicast_link_local());
         if let Some(first) = v6.next().filter(|_| lacks_one) {
             let ip = Ipv6Addr::from_bits(0xfe80 << 112 | first.to_bits() & u128::from(u64::MAX));
-            interface.addresses.push(link_local(ip));
+            interface.addresses.push(link_local_address(ip));
         }
     }
     all
 }
 
-fn interface(
+fn interface_plan(
     device: &DeviceInterface,
     network: &NetworkInterface,
     group: GroupId,
@@ -165,7 +166,7 @@ fn interface(
         accept_mode: device.vrrp.is_none_or(|vrrp| vrrp.accept_mode),
         virtual_mac_v4: device.virtual_mac_v4(),
         virtual_mac_v6: device.virtual_mac_v6(),
-        addresses: addresses(device, network),
+        addresses: interface_addresses(device, network),
         mtu: network.mtu,
         tenant: network.tenant.clone(),
         source_nat: network.source_nat,
@@ -176,7 +177,10 @@ fn interface(
 
 /// The configured addresses, followed by the link-local address that the virtual router advertises (RFC 9568 §5.2.9),
 /// so that hosts can resolve it.
-fn addresses(device: &DeviceInterface, network: &NetworkInterface) -> Vec<InterfaceAddress> {
+fn interface_addresses(
+    device: &DeviceInterface,
+    network: &NetworkInterface,
+) -> Vec<InterfaceAddress> {
     let configured = network.addresses.iter().map(|address| address.interface);
     let mut addresses: Vec<_> = configured.collect();
     let (mut has_v6, mut has_link_local) = (false, false);
@@ -187,12 +191,12 @@ fn addresses(device: &DeviceInterface, network: &NetworkInterface) -> Vec<Interf
         }
     }
     if let Some(vrrp) = device.vrrp.filter(|_| has_v6 && !has_link_local) {
-        addresses.push(link_local(vrrp::virtual_link_local(vrrp.vrid)));
+        addresses.push(link_local_address(vrrp::virtual_link_local(vrrp.vrid)));
     }
     addresses
 }
 
-const fn link_local(ip: Ipv6Addr) -> InterfaceAddress {
+const fn link_local_address(ip: Ipv6Addr) -> InterfaceAddress {
     InterfaceAddress {
         ip: IpAddr::V6(ip),
         prefix_len: 64,
@@ -206,8 +210,8 @@ mod tests {
 
     #[test]
     fn automatic_worker_count_reserves_two_cores_and_stays_within_limits() {
-        let automatic = |cores| workers(SessionProcessors::Automatic, cores);
+        let automatic = |cores| worker_count(SessionProcessors::Automatic, cores);
         assert_eq!([1, 2, 3, 8, 64].map(automatic), [1, 1, 1, 6, 16]);
-        assert_eq!(workers(SessionProcessors::Manual(3), 2), 3);
+        assert_eq!(worker_count(SessionProcessors::Manual(3), 2), 3);
     }
 }

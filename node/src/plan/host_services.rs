@@ -11,43 +11,43 @@ use types::{Giid, Protocol};
 
 use super::policy;
 
-/// The services on each router address that has any.
+/// The host services on each router address, compiled as a filter for the punt path.
 #[derive(Default)]
 pub(crate) struct HostServices {
-    by_address: BTreeMap<IpAddr, Vec<Service>>,
-    /// The smallest MTU of their interfaces.
+    by_address: BTreeMap<IpAddr, Vec<CompiledHostService>>,
+    /// The smallest MTU of the interfaces that have a host service.
     pub(crate) mtu: u16,
 }
 
 #[derive(Clone)]
-pub(crate) struct Service {
+pub(crate) struct CompiledHostService {
     pub(crate) kind: HostServiceType,
     pub(crate) interface: Giid,
     pub(crate) transports: Vec<Transport>,
     pub(crate) access: Access,
-    /// A disabled entry closes its ports, also to firewall rules.
+    /// Whether the host service is enabled. A disabled one closes its ports, even if a firewall rule allows them.
     pub(crate) is_enabled: bool,
 }
 
 impl HostServices {
-    /// Addresses come from `topology`, which includes leased ones.
+    /// Compiles the host services of `node`. Their addresses come from `topology`, which includes those leased by DHCP.
     pub(crate) fn compile(router: &Router, node: &Node, topology: &Topology) -> Self {
         let mut all = Self {
             by_address: BTreeMap::new(),
             mtu: u16::MAX,
         };
-        for network in super::networks(node) {
+        for network in super::all_network_interfaces(node) {
             let Some(interface) = topology.by_giid(network.giid) else {
                 continue;
             };
             for entry in &network.host_services {
                 all.mtu = all.mtu.min(interface.plan.mtu);
-                let rules = entry.access.iter().map(policy::access);
-                let service = Service {
+                let rules = entry.access.iter().map(policy::compile_access_rule);
+                let service = CompiledHostService {
                     kind: entry.kind,
                     is_enabled: entry.is_enabled,
                     interface: network.giid,
-                    transports: transports(entry, router.api.port),
+                    transports: service_transports(entry, router.api.port),
                     access: Access::new(rules.collect(), Scope::Private),
                 };
                 let addresses = interface.plan.addresses.iter();
@@ -69,11 +69,13 @@ impl HostServices {
     }
 
     pub(crate) fn web_addresses(&self) -> impl Iterator<Item = IpAddr> {
-        self.addresses()
-            .filter(|ip| self.on(*ip).any(|it| it.kind == HostServiceType::Web))
+        self.addresses().filter(|ip| {
+            self.services_on(*ip)
+                .any(|it| it.kind == HostServiceType::Web)
+        })
     }
 
-    /// The transports that have exactly one port, once for each address.
+    /// The type, protocol and port of each host service transport that has exactly one port, once for each address.
     pub(crate) fn single_ports(&self) -> impl Iterator<Item = (HostServiceType, Protocol, u16)> {
         self.by_address.values().flatten().flat_map(|service| {
             let single = service.transports.iter().filter(|it| it.ports.len() == 1);
@@ -81,16 +83,24 @@ impl HostServices {
         })
     }
 
-    /// Whether a service has this endpoint. A later fragment has no port, and matches any.
-    pub(crate) fn offers(&self, address: IpAddr, protocol: Protocol, port: Option<u16>) -> bool {
-        self.on(address).any(|it| it.covers(protocol, port))
+    /// Whether a host service uses this address, protocol and port. `None`, for a non-first fragment, matches any port.
+    pub(crate) fn has_service_on(
+        &self,
+        address: IpAddr,
+        protocol: Protocol,
+        port: Option<u16>,
+    ) -> bool {
+        self.services_on(address)
+            .any(|it| it.matches_port(protocol, port))
     }
 
-    pub(crate) fn verdict(&self, candidate: &PuntCandidate<'_>) -> PuntVerdict {
+    pub(crate) fn punt_verdict(&self, candidate: &PuntCandidate<'_>) -> PuntVerdict {
         let (flow, port) = (flow_of(candidate.ip), candidate.ports.map(|(_, dst)| dst));
         let mut verdict = PuntVerdict::Ignore;
-        let services = self.on(flow.dst.ip);
-        for service in services.filter(|it| candidate.is_local && it.covers(flow.protocol, port)) {
+        let services = self.services_on(flow.dst.ip);
+        for service in
+            services.filter(|it| candidate.is_local && it.matches_port(flow.protocol, port))
+        {
             if service.interface != candidate.interface.giid {
                 if verdict == PuntVerdict::Ignore {
                     verdict = PuntVerdict::Deny;
@@ -98,7 +108,7 @@ impl HostServices {
             } else if service.access.admits(candidate.tenant, flow.src.ip) {
                 return PuntVerdict::AcceptClass(service.kind as u8);
             } else if service.is_enabled {
-                verdict = PuntVerdict::Restricted(service.kind as u8);
+                verdict = PuntVerdict::AcceptIfRuleAllows(service.kind as u8);
             } else if verdict == PuntVerdict::Ignore {
                 verdict = PuntVerdict::Deny;
             }
@@ -110,21 +120,24 @@ impl HostServices {
         verdict
     }
 
-    /// The services on `address`. The first one that has a port decides about it.
-    pub(crate) fn on(&self, address: IpAddr) -> impl Iterator<Item = &Service> {
+    /// The host services on `address`, in order. The first that matches a packet's port decides its verdict.
+    pub(crate) fn services_on(
+        &self,
+        address: IpAddr,
+    ) -> impl Iterator<Item = &CompiledHostService> {
         self.by_address.get(&address).into_iter().flatten()
     }
 }
 
-impl Service {
-    fn covers(&self, protocol: Protocol, port: Option<u16>) -> bool {
+impl CompiledHostService {
+    fn matches_port(&self, protocol: Protocol, port: Option<u16>) -> bool {
         self.transports
             .iter()
             .any(|it| it.protocol == protocol && port.is_none_or(|port| it.ports.contains(&port)))
     }
 }
 
-pub(crate) fn transports(service: &HostService, web_port: u16) -> Vec<Transport> {
+pub(crate) fn service_transports(service: &HostService, web_port: u16) -> Vec<Transport> {
     let one = |protocol, port| Transport {
         protocol,
         ports: port..=port,
@@ -137,7 +150,7 @@ pub(crate) fn transports(service: &HostService, web_port: u16) -> Vec<Transport>
         HostServiceType::Custom => service
             .transports
             .iter()
-            .flat_map(policy::transports)
+            .flat_map(policy::compile_transports)
             .collect(),
     }
 }

@@ -4,17 +4,21 @@ use std::net::SocketAddr;
 
 use config::valid;
 use config::valid::{Api, Authority, Graph, OtlpProtocol, Router};
-use ops::web::Settings;
+use ops::web::WebSettings;
 use proto::ops::{Report, ReportGraph};
-use recovery::{BufferLimits, HubConfig, Limits, Replication};
-use telemetry::{Endpoint, Options, Signal};
+use recovery::{BufferLimits, HubConfig, Limits, ReplicationMode};
+use telemetry::{Endpoint, ExportOptions, Signal};
 
 /// The HTTPS API settings of `node`, including the endpoint of its `peer`; `None` if `node` has no api-address.
-pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<Settings> {
+pub(crate) fn api_settings(
+    router: &Router,
+    node: &str,
+    peer_name: Option<String>,
+) -> Option<WebSettings> {
     let api = &router.api;
     let address = |node: &str| Some(SocketAddr::new(router.node(node)?.api_address?, api.port));
     let listen = address(node)?;
-    let addresses = [Some(listen), peer.as_deref().and_then(address)]
+    let addresses = [Some(listen), peer_name.as_deref().and_then(address)]
         .into_iter()
         .flatten();
     // Browsers omit the default port from the origin.
@@ -24,52 +28,52 @@ pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<S
         .collect();
     let endpoints = hosts.iter().map(|host| format!("wss://{host}/api/v1/ws"));
     let origins = hosts.iter().map(|host| format!("https://{host}"));
-    Some(Settings {
+    Some(WebSettings {
         listen,
         hub: HubConfig {
             node: node.to_owned(),
             router: router.name.to_string(),
             endpoints: endpoints.collect(),
-            limits: limits(api),
+            limits: websocket_limits(api),
         },
-        peer,
-        origins: origins.chain(api.origins.iter().cloned()).collect(),
+        peer_name,
+        allowed_origins: origins.chain(api.allowed_origins.iter().cloned()).collect(),
         also_listen: Vec::new(),
         requests_per_second: api.requests_per_second.into(),
-        prometheus: api.prometheus,
+        prometheus_enabled: api.prometheus,
     })
 }
 
-fn limits(api: &Api) -> Limits {
+fn websocket_limits(api: &Api) -> Limits {
     let bytes = |kib| usize::from(kib) << 10;
     Limits {
-        offers_recovery: api.recovery,
-        ttl: api.recovery_ttl,
+        offers_recovery: api.is_recovery_enabled,
+        session_ttl: api.recovery_ttl,
         buffers: BufferLimits {
-            messages: api.recovery_messages.into(),
-            bytes: bytes(api.recovery_kib),
-            soft: bytes(api.queue_soft_kib),
-            hard: bytes(api.queue_hard_kib),
+            max_messages: api.recovery_messages.into(),
+            max_bytes: bytes(api.recovery_kib),
+            soft_limit_bytes: bytes(api.queue_soft_kib),
+            hard_limit_bytes: bytes(api.queue_hard_kib),
         },
         replication: match api.replication {
-            valid::Replication::BeforeSend => Replication::BeforeSend,
-            valid::Replication::Async => Replication::Async,
-            valid::Replication::Off => Replication::Off,
+            valid::Replication::BeforeSend => ReplicationMode::BeforeSend,
+            valid::Replication::Async => ReplicationMode::Async,
+            valid::Replication::Off => ReplicationMode::Off,
         },
         peer_ack_timeout: api.peer_ack_timeout,
-        claim_wait: api.claim_wait,
-        recoveries: api.recoveries_per_address,
+        handover_timeout: api.claim_wait,
+        max_recoveries: api.recoveries_per_address,
         ping_interval: api.ping_interval,
-        dead_after: api.ping_interval + api.pong_timeout,
-        connections: api.connections.into(),
-        connections_per_key: api.connections_per_key.into(),
-        trusted: api.trusted.clone(),
+        idle_timeout: api.ping_interval + api.pong_timeout,
+        max_connections: api.max_connections.into(),
+        connections_per_key: api.max_connections_per_key.into(),
+        trusted_prefixes: api.trusted_prefixes.clone(),
     }
 }
 
-/// The configured options for exporting `signal`.
-pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) -> Options {
-    let mut options = Options {
+/// The configured OTLP exporter options for `signal`: traces, logs or metrics.
+pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) -> ExportOptions {
+    let mut options = ExportOptions {
         is_enabled: match signal {
             Signal::Traces => collector.traces,
             Signal::Logs => collector.logs,
@@ -84,7 +88,7 @@ pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) ->
         ca_file: collector.ca_file.clone(),
         certificate_file: collector.certificate_file.clone(),
         key_file: collector.key_file.clone(),
-        ..Options::default()
+        ..ExportOptions::default()
     };
     for (name, secret) in &collector.headers {
         // Cannot fail: configuration validation has already rejected invalid headers.
@@ -94,7 +98,7 @@ pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) ->
 }
 
 /// The web page's saved reports.
-pub(crate) fn reports(authority: &Authority) -> Vec<Report> {
+pub(crate) fn saved_reports(authority: &Authority) -> Vec<Report> {
     let graph = |it: &Graph| ReportGraph {
         name: it.name.to_string(),
         metric: it.metric.id(),

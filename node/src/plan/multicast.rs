@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use multicast::{Family, Link, LinkPlan, PimPlan, Plan, Service};
 use session::policy::{Access, Scope};
 use types::Giid;
-use wire::membership::Sender;
+use wire::membership::MessageBuilder;
 
 use super::policy;
 
@@ -17,14 +17,14 @@ pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topolog
     let memberships = router.membership_interfaces.iter();
     let mut plan = Plan {
         links: memberships
-            .filter_map(|it| Some(link(it, topology.by_giid(it.giid)?)))
+            .filter_map(|it| Some(membership_link_plan(it, topology.by_giid(it.giid)?)))
             .collect(),
-        pim: pim(router).map(|pim| PimPlan {
+        pim: pim_settings(router).map(|pim| PimPlan {
             interfaces: pim.interfaces.iter().map(|it| it.giid).collect(),
             ssm_ranges: pim.ssm_ranges.clone(),
             restart_time: pim.restart_time,
         }),
-        tenants: topology
+        interface_tenants: topology
             .interfaces
             .iter()
             .filter_map(|it| Some((it.plan.giid, it.plan.tenant.clone()?)))
@@ -34,7 +34,7 @@ pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topolog
     };
     for from in &authority.services {
         for prefix in from.addresses.iter().copied().filter(valid::is_group_range) {
-            plan.services.insert(prefix, service(from));
+            plan.services.insert(prefix, multicast_service(from));
         }
     }
     plan
@@ -44,22 +44,27 @@ pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topolog
 pub(super) fn is_enabled(router: &Router, interface: Giid) -> bool {
     let mut memberships = router.membership_interfaces.iter();
     memberships.any(|it| it.giid == interface)
-        || pim(router).is_some_and(|pim| pim.interfaces.iter().any(|it| it.giid == interface))
+        || pim_settings(router)
+            .is_some_and(|pim| pim.interfaces.iter().any(|it| it.giid == interface))
 }
 
 /// The router's PIM settings.
-pub(crate) fn pim(router: &Router) -> Option<&Pim> {
+pub(crate) fn pim_settings(router: &Router) -> Option<&Pim> {
     router.protocols.as_ref()?.pim.as_ref()
 }
 
-fn service(from: &valid::Service) -> Service {
+fn multicast_service(from: &valid::Service) -> Service {
     let scope = match from.scope {
         valid::Scope::Private => Scope::Private,
         valid::Scope::Public => Scope::Public,
     };
-    let access =
-        |rules: &[AccessPolicy]| Access::new(rules.iter().map(policy::access).collect(), scope);
-    let transports = from.transports.iter().flat_map(policy::transports);
+    let access = |rules: &[AccessPolicy]| {
+        Access::new(
+            rules.iter().map(policy::compile_access_rule).collect(),
+            scope,
+        )
+    };
+    let transports = from.transports.iter().flat_map(policy::compile_transports);
     Service {
         name: from.name.clone(),
         transports: transports.collect(),
@@ -68,7 +73,7 @@ fn service(from: &valid::Service) -> Service {
     }
 }
 
-fn link(from: &MembershipInterface, interface: &Interface) -> (Link, LinkPlan) {
+fn membership_link_plan(from: &MembershipInterface, interface: &Interface) -> (Link, LinkPlan) {
     let addresses = interface.plan.addresses.iter().filter(|it| match it.ip {
         IpAddr::V4(_) => !from.is_ipv6,
         IpAddr::V6(ip) => from.is_ipv6 && ip.is_unicast_link_local(),
@@ -92,11 +97,11 @@ fn link(from: &MembershipInterface, interface: &Interface) -> (Link, LinkPlan) {
         is_upstream: from.is_upstream,
         is_legacy: from.is_legacy,
         query_interval: from.query_interval,
-        active: Sender {
+        active_sender: MessageBuilder {
             mac: interface.forwarding_mac(ip),
             ip,
         },
-        standby: Sender {
+        standby_sender: MessageBuilder {
             mac: interface.mac,
             ip: own,
         },

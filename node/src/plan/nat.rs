@@ -9,29 +9,30 @@ use ipnet::IpNet;
 use session::policy::{InterfaceRules, NatRules, Route, ServiceInput, StaticMapping, addresses_of};
 use types::Giid;
 
-use super::service_routes::{Resolver, is_on_link};
+use super::service_routes::{ServiceResolver, is_on_link};
 
-/// NAT addresses that one interface announces. It answers for further ones too.
-const MAX_ANNOUNCED: usize = 256;
+/// The maximum number of NAT addresses that one interface announces by gratuitous ARP or neighbour advertisement. It
+/// still answers requests for the others.
+const MAX_ANNOUNCED_ADDRESSES: usize = 256;
 
 /// Gateways with their interfaces, ordered by the length of the prefix that they serve.
 type Gateways = BTreeSet<(u8, Giid, IpAddr)>;
 
 pub(super) fn compile(
-    resolver: &Resolver<'_>,
+    resolver: &ServiceResolver<'_>,
     router: &Router,
     services: &[ServiceInput],
 ) -> NatRules {
-    let mappings = mappings(resolver);
-    let mut public: BTreeSet<IpNet> = mappings.iter().map(|it| it.remote).collect();
+    let mappings = static_mappings(resolver);
+    let mut public: BTreeSet<IpNet> = mappings.iter().map(|it| it.public_prefix).collect();
     for service in services {
-        if matches!(&service.route, Route::Hops(set) if set.has_target()) {
+        if matches!(&service.route, Route::ServiceRoutes(set) if set.has_nat_target()) {
             let prefixes = service.prefixes.iter();
             public.extend(prefixes.filter(|it| it.network() == it.broadcast()));
         }
     }
     let mut gateways = static_gateways(router);
-    let mut rules = from_next_hops(services, &mut gateways);
+    let mut rules = rules_from_next_hops(services, &mut gateways);
     for interface in resolver.interfaces.values() {
         let entry = rules.entry(interface.giid).or_default();
         let pool = interface.egress_pool.as_ref();
@@ -55,21 +56,22 @@ pub(super) fn compile(
         let pooled = entry.pools.iter().flat_map(|it| &it.0).map(|it| it.prefix);
         let mapped = mappings
             .iter()
-            .filter(|it| it.outer == Some(interface.giid))
-            .map(|it| it.remote);
-        entry.proxied = on_link.chain(pooled).chain(mapped).collect();
+            .filter(|it| it.outside_interface == Some(interface.giid))
+            .map(|it| it.public_prefix);
+        entry.proxied_prefixes = on_link.chain(pooled).chain(mapped).collect();
     }
     NatRules::new(rules, &mappings)
 }
 
-/// The pools and uplinks that service-routes name. Their gateways are added to `gateways`.
-fn from_next_hops(
+/// Builds each interface's NAT rules from the pools and uplinks in service-routes, and adds those routes' gateways to
+/// `gateways`.
+fn rules_from_next_hops(
     services: &[ServiceInput],
     gateways: &mut Gateways,
 ) -> BTreeMap<Giid, InterfaceRules> {
     let mut rules = BTreeMap::<Giid, InterfaceRules>::new();
     for service in services {
-        let Route::Hops(set) = &service.route else {
+        let Route::ServiceRoutes(set) = &service.route else {
             continue;
         };
         let lengths = service.prefixes.iter().map(IpNet::prefix_len);
@@ -77,7 +79,7 @@ fn from_next_hops(
         let routes = set.routes.iter();
         for hop in routes.flat_map(|it| it.next_hops.iter().flatten()) {
             let entry = rules.entry(hop.interface).or_default();
-            entry.is_multi_wan |= length == 0 && set.routes.len() > 1 && !set.has_target();
+            entry.is_multi_wan |= length == 0 && set.routes.len() > 1 && !set.has_nat_target();
             let new_pool = hop.pool.clone().filter(|it| !entry.pools.contains(it));
             entry.pools.extend(new_pool);
             let v4 = hop.gateway_v4.map(IpAddr::V4);
@@ -99,7 +101,7 @@ fn static_gateways(router: &Router) -> Gateways {
     all
 }
 
-fn mappings(resolver: &Resolver<'_>) -> Vec<StaticMapping> {
+fn static_mappings(resolver: &ServiceResolver<'_>) -> Vec<StaticMapping> {
     let mut all = Vec::new();
     for inner in resolver.interfaces.values() {
         for mapping in &inner.bidirectional_nat {
@@ -109,32 +111,32 @@ fn mappings(resolver: &Resolver<'_>) -> Vec<StaticMapping> {
                 None => interfaces.find(|it| is_on_link(it, mapping.remote)),
             };
             all.push(StaticMapping {
-                inner: inner.giid,
-                outer: outer.map(|it| it.giid),
-                local: mapping.local,
-                remote: mapping.remote,
+                inside_interface: inner.giid,
+                outside_interface: outer.map(|it| it.giid),
+                inside_prefix: mapping.local,
+                public_prefix: mapping.remote,
             });
         }
     }
     all
 }
 
-/// Fills in [`InterfacePlan::nat_addresses`].
-pub(super) fn add_announced(interfaces: &mut [InterfacePlan], rules: &NatRules) {
+/// Sets the NAT addresses that each interface announces, from the addresses that it proxies in `rules`.
+pub(super) fn set_announced_addresses(interfaces: &mut [InterfacePlan], rules: &NatRules) {
     for interface in interfaces {
         let rules = rules.interface(interface.giid);
-        let proxied = rules.into_iter().flat_map(|it| &it.proxied);
+        let proxied = rules.into_iter().flat_map(|it| &it.proxied_prefixes);
         let is_extra = |ip: &IpAddr| interface.addresses.iter().all(|it| it.ip != *ip);
         interface.nat_addresses = proxied
             .copied()
             .flat_map(addresses_of)
             .filter(is_extra)
-            .take(MAX_ANNOUNCED)
+            .take(MAX_ANNOUNCED_ADDRESSES)
             .collect();
     }
 }
 
-/// The pool addresses that need port blocks.
+/// The addresses of the router's dynamic NAT pools, which need port blocks.
 pub(crate) fn dynamic_addresses(router: &Router) -> impl Iterator<Item = IpAddr> {
     let entries = router.nat_pools.iter().flat_map(|it| &it.entries);
     entries

@@ -6,8 +6,8 @@ use config::valid::{Bfd, DeviceInterface, Node, RedundancyGroup, Router};
 use vrrp::{BfdPlan, NeighborPlan};
 
 use super::other_node;
-use super::redundancy::{DevicesInService, device_of, devices};
-use crate::probe::{OnLink, on_link};
+use super::redundancy::{DevicesInService, member_devices, vrrp_device_of};
+use crate::probe::{OnLinkSource, find_on_link_source};
 
 /// The probe plans of `node` for `group`: its tracked neighbours and, with BFD, the peer node.
 pub(crate) fn compile(
@@ -28,16 +28,18 @@ pub(crate) fn compile(
                 tracked.weight
             },
             is_other_router: tracked.is_other_router,
-            bfd: tracked.bfd.map(timers),
+            bfd: tracked.bfd.map(bfd_plan),
             ..basic_probe(next, node, found)?
         })
     });
     let there = other_node(router, node).filter(|_| group.bfd.is_some());
-    let there = there.into_iter().flat_map(|there| devices(group, there));
+    let there = there
+        .into_iter()
+        .flat_map(|there| member_devices(group, there));
     let there = there.filter_map(|device| {
         Some(NeighborPlan {
             is_other_router: true,
-            bfd: group.bfd.map(timers),
+            bfd: group.bfd.map(bfd_plan),
             ..basic_probe(lowest_utility_address(device)?, node, found)?
         })
     });
@@ -46,11 +48,11 @@ pub(crate) fn compile(
 
 /// A plan that probes `address` only by ARP or Neighbor Discovery, with weight 0; `None` if it is not on-link.
 fn basic_probe(address: IpAddr, node: &Node, found: &DevicesInService) -> Option<NeighborPlan> {
-    let OnLink {
+    let OnLinkSource {
         device,
         vlan,
         source,
-    } = on_link(address, node)?;
+    } = find_on_link_source(address, node)?;
     Some(NeighborPlan {
         address,
         gateway: None,
@@ -72,7 +74,7 @@ fn lowest_utility_address(device: &DeviceInterface) -> Option<IpAddr> {
     addresses.filter_map(|it| it.interface.utility).min()
 }
 
-const fn timers(bfd: Bfd) -> BfdPlan {
+const fn bfd_plan(bfd: Bfd) -> BfdPlan {
     BfdPlan {
         desired_min_tx: bfd.desired_tx_interval,
         required_min_rx: bfd.required_min_rx_interval,
@@ -86,5 +88,5 @@ fn device_by_name(name: &str, node: &Node, found: &DevicesInService) -> Option<v
     devices
         .filter(|device| device.interface_name == name)
         .flat_map(|device| &device.network_interfaces)
-        .find_map(|interface| device_of(interface, found))
+        .find_map(|interface| vrrp_device_of(interface, found))
 }

@@ -6,17 +6,21 @@ use config::valid::{
     Adjacency, Authority, Node, Resiliency, Router, Security, Service, SessionRecovery,
 };
 use types::Name;
-use wire::svr::Key;
+use wire::svr::MetadataKey;
 use wire::svr::payload::Secret;
 
 /// Compiles the SVR plan of `node`: its peer paths, session recovery mode and payload secrets.
 pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> svr::Plan {
-    let securities: Vec<_> = authority.securities.iter().map(security).collect();
+    let securities: Vec<_> = authority
+        .security_policies
+        .iter()
+        .map(security_policy)
+        .collect();
     let adjacencies = router.adjacencies.iter();
     let adjacencies = adjacencies.filter(|it| it.via.node == node.name);
     let path = |from: &Adjacency| {
         let security = securities.iter().find(|it| it.name == from.security)?;
-        Some(Arc::new(path(from, Arc::clone(security))))
+        Some(Arc::new(path_plan(from, Arc::clone(security))))
     };
     let secrets = |it: &Service| {
         let secrets = payload_secrets(authority, it.security.as_ref()?);
@@ -26,17 +30,19 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> sv
         name: router.peering_name.clone(),
         router: router.name.clone(),
         recovery: match authority.session_recovery {
-            SessionRecovery::Disabled => svr::Recovery::Disabled,
-            SessionRecovery::PacketBased => svr::Recovery::PacketBased,
-            SessionRecovery::InactivityBased(timeout) => svr::Recovery::InactivityBased(timeout),
+            SessionRecovery::Disabled => svr::RecoveryDetection::Disabled,
+            SessionRecovery::PacketBased => svr::RecoveryDetection::PacketBased,
+            SessionRecovery::InactivityBased(timeout) => {
+                svr::RecoveryDetection::InactivityBased(timeout)
+            }
         },
         paths: adjacencies.filter_map(path).collect(),
-        encrypted: authority.services.iter().filter_map(secrets).collect(),
+        encrypted_services: authority.services.iter().filter_map(secrets).collect(),
     }
 }
 
-/// How `service` chooses among the paths to `peers`.
-pub(super) fn preference(
+/// Compiles the preferences by which `service` chooses among the SVR paths to `peers`.
+pub(super) fn path_preference(
     authority: &Authority,
     service: &Service,
     peers: &[Name],
@@ -46,11 +52,11 @@ pub(super) fn preference(
     let policy = policy.map(|it| &it.paths);
     svr::PathPreference {
         peers: peers.to_vec(),
-        vectors: policy.map(|it| it.vectors.clone()).unwrap_or_default(),
+        vector_costs: policy.map(|it| it.vectors.clone()).unwrap_or_default(),
         sla: policy.and_then(|it| it.limits).map(|limits| svr::Sla {
             max_latency: limits.latency,
             max_jitter: limits.jitter,
-            max_loss: limits.loss,
+            max_loss: limits.loss_basis_points,
             is_best_effort: limits.best_effort,
         }),
         resiliency: match policy.map(|it| it.resiliency) {
@@ -62,28 +68,31 @@ pub(super) fn preference(
     }
 }
 
-/// An undefined policy gives no secret, which blocks its services.
+/// The payload encryption secrets of the security `policy`. An undefined policy has none, which blocks its services.
 fn payload_secrets(authority: &Authority, policy: &Name) -> Arc<[Secret]> {
-    let named = authority.securities.iter().filter(|it| it.name == *policy);
+    let named = authority
+        .security_policies
+        .iter()
+        .filter(|it| it.name == *policy);
     named
         .flat_map(|it| &it.keys)
         .map(|(_, secret)| Secret::new(&secret.0))
         .collect()
 }
 
-fn security(from: &Security) -> Arc<svr::SecurityPolicy> {
+fn security_policy(from: &Security) -> Arc<svr::SecurityPolicy> {
     let keys = from.keys.iter();
     Arc::new(svr::SecurityPolicy {
         name: from.name.clone(),
         keys: keys
-            .map(|(id, secret)| (*id, Key::derive(&secret.0)))
+            .map(|(id, secret)| (*id, MetadataKey::derive(&secret.0)))
             .collect(),
         is_time_based: from.is_time_based,
-        encrypts: from.encrypt,
+        encrypts_attributes: from.encrypt,
     })
 }
 
-fn path(from: &Adjacency, security: Arc<svr::SecurityPolicy>) -> svr::PathPlan {
+fn path_plan(from: &Adjacency, security: Arc<svr::SecurityPolicy>) -> svr::PathPlan {
     svr::PathPlan {
         peer: from.peer.clone(),
         interface: from.via.giid,
@@ -93,16 +102,16 @@ fn path(from: &Adjacency, security: Arc<svr::SecurityPolicy>) -> svr::PathPlan {
         gateway: from.gateway,
         vector: from.vector.clone(),
         cost: from.cost,
-        ports: from.ports.clone(),
+        responder_ports: from.ports.clone(),
         max_waypoints: from.max_waypoints as usize,
-        keepalive: Some(from.nat_keepalive).filter(|it| !it.is_zero()),
-        timers: svr::Timers {
+        nat_keepalive_interval: Some(from.nat_keepalive).filter(|it| !it.is_zero()),
+        timers: svr::PathTimers {
             desired_min_tx: from.bfd.desired_tx_interval,
             required_min_rx: from.bfd.required_min_rx_interval,
             detect_mult: from.bfd.multiplier,
             hold_down: from.hold_down,
             test_interval: from.link_test_interval,
-            test_length: from.link_test_length,
+            probes_per_test: from.link_test_length,
         },
         security,
     }

@@ -9,34 +9,41 @@ use config::valid::{
 use session::policy as to;
 use types::Protocol;
 
-use super::firewall::{Compiler, Fetched};
-use super::service_routes::Resolver;
+use super::firewall::{FetchedAddresses, FirewallCompiler};
+use super::service_routes::ServiceResolver;
 
 /// Compiles the policy that `node` evaluates for the first packet of each session.
 pub(crate) fn compile(
-    (authority, fetched): (&Authority, &Fetched),
+    (authority, fetched): (&Authority, &FetchedAddresses),
     router: &Router,
     node: &Node,
 ) -> session::Policy {
-    let resolver = Resolver::new(authority, router, node);
+    let resolver = ServiceResolver::new(authority, router, node);
     let services = authority.services.iter();
-    let services: Vec<_> = services.map(|it| service(it, &resolver)).collect();
-    let tenants = authority.tenants.iter().map(|it| tenant(it, node));
+    let services: Vec<_> = services.map(|it| compile_service(it, &resolver)).collect();
+    let tenants = authority.tenants.iter().map(|it| compile_tenant(it, node));
     let nat = super::nat::compile(&resolver, router, &services);
     session::Policy::new(to::PolicyInput {
         services,
         tenants: tenants.collect(),
-        session_types: with_dns(session_types(&authority.session_types), router.dns_timeout),
+        session_types: with_dns_session_type(
+            session_types(&authority.session_types),
+            router.dns_timeout,
+        ),
         default_timeouts: default_timeouts(&authority.session_types),
     })
     .with_nat(nat)
     .with_firewall(
-        Compiler::new(&authority.firewall, router, fetched).rules(&authority.firewall.rules),
+        FirewallCompiler::new(&authority.firewall, router, fetched)
+            .compile_rules(&authority.firewall.rules),
     )
 }
 
-fn tenant(from: &Tenant, node: &Node) -> to::TenantInput {
-    let members = from.members.iter().flat_map(|it| members(it, node));
+fn compile_tenant(from: &Tenant, node: &Node) -> to::TenantInput {
+    let members = from
+        .members
+        .iter()
+        .flat_map(|it| expand_tenant_member(it, node));
     to::TenantInput {
         name: from.name.clone(),
         members: members.collect(),
@@ -44,8 +51,8 @@ fn tenant(from: &Tenant, node: &Node) -> to::TenantInput {
 }
 
 /// Expands a tenant member's neighborhood into one entry for each interface in it and each prefix.
-fn members(from: &TenantMember, node: &Node) -> Vec<to::MemberInput> {
-    super::networks(node)
+fn expand_tenant_member(from: &TenantMember, node: &Node) -> Vec<to::MemberInput> {
+    super::all_network_interfaces(node)
         .filter(|interface| interface.neighborhoods.contains(&from.neighborhood))
         .flat_map(|interface| {
             from.prefixes.iter().map(|prefix| to::MemberInput {
@@ -56,18 +63,22 @@ fn members(from: &TenantMember, node: &Node) -> Vec<to::MemberInput> {
         .collect()
 }
 
-fn service(from: &Service, resolver: &Resolver<'_>) -> to::ServiceInput {
+fn compile_service(from: &Service, resolver: &ServiceResolver<'_>) -> to::ServiceInput {
     to::ServiceInput {
         name: from.name.clone(),
         scope: match from.scope {
             Scope::Private => to::Scope::Private,
             Scope::Public => to::Scope::Public,
         },
-        prefixes: resolver.prefixes(from),
-        transports: from.transports.iter().flat_map(transports).collect(),
-        access: from.access.iter().map(access).collect(),
+        prefixes: resolver.destination_prefixes(from),
+        transports: from
+            .transports
+            .iter()
+            .flat_map(compile_transports)
+            .collect(),
+        access: from.access.iter().map(compile_access_rule).collect(),
         source_nat: matches!(from.source_nat, SourceNat::NetworkInterface),
-        route: resolver.route(from),
+        route: resolver.compile_route(from),
         enforcement: match from.transport_state_enforcement {
             TransportStateEnforcement::Reset => to::TransportEnforcement::Reset,
             TransportStateEnforcement::Block => to::TransportEnforcement::Block,
@@ -76,7 +87,7 @@ fn service(from: &Service, resolver: &Resolver<'_>) -> to::ServiceInput {
     }
 }
 
-pub(crate) fn access(from: &AccessPolicy) -> to::AccessRule {
+pub(crate) fn compile_access_rule(from: &AccessPolicy) -> to::AccessRule {
     to::AccessRule {
         tenant: from.source.tenant.clone(),
         prefix: from.source.prefix,
@@ -85,7 +96,7 @@ pub(crate) fn access(from: &AccessPolicy) -> to::AccessRule {
 }
 
 /// Splits a configured transport into one policy entry per port range.
-pub(crate) fn transports(from: &Transport) -> Vec<to::Transport> {
+pub(crate) fn compile_transports(from: &Transport) -> Vec<to::Transport> {
     let protocol = match from.protocol {
         TransportProtocol::Tcp => Protocol::TCP,
         TransportProtocol::Udp => Protocol::UDP,
@@ -109,26 +120,33 @@ fn session_types(from: &SessionTypes) -> Vec<to::SessionTypeInput> {
         .iter()
         .map(|kind| to::SessionTypeInput {
             name: kind.name.clone(),
-            transports: kind.transports.iter().flat_map(transports).collect(),
-            timeouts: timeouts(kind.timeouts),
+            transports: kind
+                .transports
+                .iter()
+                .flat_map(compile_transports)
+                .collect(),
+            timeouts: compile_timeouts(kind.timeouts),
         })
         .collect()
 }
 
-/// Adds the router's `dns-timeout`, unless a configured session-type covers DNS.
-fn with_dns(mut types: Vec<to::SessionTypeInput>, timeout: Duration) -> Vec<to::SessionTypeInput> {
-    const DNS: u16 = 53;
+/// Adds a session type for DNS with the router's `dns-timeout`, unless a configured session-type covers DNS.
+fn with_dns_session_type(
+    mut types: Vec<to::SessionTypeInput>,
+    timeout: Duration,
+) -> Vec<to::SessionTypeInput> {
+    const DNS_PORT: u16 = 53;
     let mut configured = types.iter().flat_map(|it| &it.transports);
-    if !configured.any(|it| it.covers(Protocol::UDP, DNS)) {
+    if !configured.any(|it| it.covers(Protocol::UDP, DNS_PORT)) {
         types.push(to::SessionTypeInput {
             name: "dns".into(),
             transports: vec![to::Transport {
                 protocol: Protocol::UDP,
-                ports: DNS..=DNS,
+                ports: DNS_PORT..=DNS_PORT,
             }],
             timeouts: to::Timeouts {
-                initial_ms: millis(timeout),
-                established_ms: millis(timeout),
+                initial_ms: saturating_millis(timeout),
+                established_ms: saturating_millis(timeout),
             },
         });
     }
@@ -137,20 +155,20 @@ fn with_dns(mut types: Vec<to::SessionTypeInput>, timeout: Duration) -> Vec<to::
 
 fn default_timeouts(from: &SessionTypes) -> to::DefaultTimeouts {
     to::DefaultTimeouts {
-        tcp: timeouts(from.tcp),
-        udp: timeouts(from.udp),
-        icmp: timeouts(from.icmp),
+        tcp: compile_timeouts(from.tcp),
+        udp: compile_timeouts(from.udp),
+        icmp: compile_timeouts(from.icmp),
     }
 }
 
-fn timeouts(from: Timeouts) -> to::Timeouts {
+fn compile_timeouts(from: Timeouts) -> to::Timeouts {
     to::Timeouts {
-        initial_ms: millis(from.initial),
-        established_ms: millis(from.idle),
+        initial_ms: saturating_millis(from.initial),
+        established_ms: saturating_millis(from.idle),
     }
 }
 
 /// Converts to milliseconds, saturating at `u32::MAX` (about seven weeks).
-fn millis(from: Duration) -> u32 {
+fn saturating_millis(from: Duration) -> u32 {
     u32::try_from(from.as_millis()).unwrap_or(u32::MAX)
 }

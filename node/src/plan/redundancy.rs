@@ -25,7 +25,7 @@ const MIN_START_HOLD: Duration = Duration::from_millis(200);
 /// The devices that the data plane has in service, by network-interface.
 pub(crate) type DevicesInService = BTreeMap<Giid, Device>;
 
-/// The redundancy groups that this node runs, and the interfaces that each one moves.
+/// The redundancy groups that this node runs, and the group to which each interface belongs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupAssignment {
     groups: Vec<RedundancyGroup>,
@@ -40,16 +40,16 @@ impl GroupAssignment {
     fn new(groups: Vec<RedundancyGroup>, node: &Node) -> Self {
         let mut interfaces = BTreeMap::new();
         for (id, group) in GroupId::ALL.into_iter().zip(&groups) {
-            let members = devices(group, node).flat_map(|device| &device.network_interfaces);
+            let members = member_devices(group, node).flat_map(|device| &device.network_interfaces);
             interfaces.extend(members.map(|interface| (interface.giid, id)));
         }
         Self { groups, interfaces }
     }
 
-    /// The same groups with the members that `router` gives them.
+    /// Returns the running redundancy groups with the settings and members that `router` now configures.
     ///
     /// Until a restart, a removed group keeps its members, and the first group serves those of an added one.
-    pub(crate) fn updated(&self, router: &Router, node: &Node) -> Self {
+    pub(crate) fn reconfigured(&self, router: &Router, node: &Node) -> Self {
         let position =
             |groups: &[RedundancyGroup], name: &Name| groups.iter().position(|it| it.name == *name);
         let wanted = &router.redundancy_groups;
@@ -74,19 +74,21 @@ impl GroupAssignment {
         Self::new(groups, node)
     }
 
-    /// The groups, in the order of their IDs.
+    /// The redundancy groups, in the order of their IDs.
     pub(crate) fn groups(&self) -> &[RedundancyGroup] {
         &self.groups
     }
 
     /// The redundancy group of `interface`. An interface that is not shared belongs to the first group.
-    pub(crate) fn group(&self, interface: Giid) -> GroupId {
+    pub(crate) fn group_of(&self, interface: Giid) -> GroupId {
         self.interfaces.get(&interface).copied().unwrap_or_default()
     }
 }
 
 /// The redundancy groups of a router.
-pub(crate) fn groups(router: &Router) -> impl Iterator<Item = (GroupId, &RedundancyGroup)> {
+pub(crate) fn groups_with_ids(
+    router: &Router,
+) -> impl Iterator<Item = (GroupId, &RedundancyGroup)> {
     GroupId::ALL.into_iter().zip(&router.redundancy_groups)
 }
 
@@ -95,13 +97,13 @@ pub(crate) fn find_group_config<'a>(
     router: &'a Router,
     (position, name): (GroupId, &Name),
 ) -> Option<&'a RedundancyGroup> {
-    let named = groups(router).find(|(_, group)| group.name == *name);
-    let found = named.or_else(|| groups(router).find(|(id, _)| *id == position));
+    let named = groups_with_ids(router).find(|(_, group)| group.name == *name);
+    let found = named.or_else(|| groups_with_ids(router).find(|(id, _)| *id == position));
     found.map(|(_, group)| group)
 }
 
-/// The members of `group` on `node`.
-pub(crate) fn devices<'a>(
+/// The device-interfaces of `node` that are members of the redundancy `group`.
+pub(crate) fn member_devices<'a>(
     group: &'a RedundancyGroup,
     node: &'a Node,
 ) -> impl Iterator<Item = &'a DeviceInterface> {
@@ -111,7 +113,7 @@ pub(crate) fn devices<'a>(
     })
 }
 
-/// A group's plan; `None` if it has no member on this node.
+/// Compiles the VRRP plan of one redundancy group; `None` if it has no member on this node.
 pub(crate) fn compile(
     bootstrap: &Bootstrap,
     (router, node): (&Router, &Node),
@@ -120,7 +122,7 @@ pub(crate) fn compile(
     initial_epoch: Epoch,
     (peer, heartbeat_key): (Option<NodeId>, &PairKey),
 ) -> Option<GroupPlan> {
-    let settings = settings((router, node), group, found)?;
+    let settings = group_settings((router, node), group, found)?;
     // RFC 9568 §6.4.1: the address owner becomes Active without waiting for advertisements.
     let is_owner = settings.priority == Vrrp::OWNER_PRIORITY;
     let listens = if is_owner {
@@ -136,7 +138,7 @@ pub(crate) fn compile(
         neighbors: super::neighbors::compile((router, node), group, found),
 
         peer,
-        links: links(bootstrap, group_id),
+        links: heartbeat_links(bootstrap, group_id),
         heartbeat_interval: None,
         heartbeat_key: heartbeat_key.clone(),
         cluster: bootstrap.cluster.to_string(),
@@ -148,22 +150,22 @@ pub(crate) fn compile(
 }
 
 /// The settings of `group` on `node`; `None` if it has no member there.
-pub(crate) fn settings(
+pub(crate) fn group_settings(
     (router, node): (&Router, &Node),
     group: &RedundancyGroup,
     found: &DevicesInService,
 ) -> Option<GroupSettings> {
     // Validation made these equal for all members of the group on one node.
-    let vrrp = devices(group, node).find_map(|device| device.vrrp)?;
+    let vrrp = member_devices(group, node).find_map(|device| device.vrrp)?;
     Some(GroupSettings {
         priority: vrrp.priority,
         preempt: vrrp.preempt || vrrp.priority == Vrrp::OWNER_PRIORITY,
         uptime_tiebreaker: vrrp.use_uptime_tiebreaker,
         interval: vrrp.interval,
-        members: devices(group, node)
-            .flat_map(|device| virtual_routers::of(device, found))
+        members: member_devices(group, node)
+            .flat_map(|device| virtual_routers::for_device(device, found))
             .collect(),
-        peer_sources: peer_sources(router, &node.name),
+        peer_sources: peer_source_addresses(router, &node.name),
         forward_flooded: match group.forward_flooded {
             ForwardFlooded::Never => vrrp::ForwardFlooded::Never,
             ForwardFlooded::Suspect => vrrp::ForwardFlooded::Suspect,
@@ -172,7 +174,7 @@ pub(crate) fn settings(
     })
 }
 
-pub(super) fn device_of(
+pub(super) fn vrrp_device_of(
     interface: &NetworkInterface,
     found: &DevicesInService,
 ) -> Option<vrrp::Device> {
@@ -185,7 +187,7 @@ pub(super) fn device_of(
 }
 
 /// The group's failback policy and hold time, if configured.
-pub(crate) fn revert(group: &RedundancyGroup) -> Option<(FailbackPolicy, Duration)> {
+pub(crate) fn failback_policy(group: &RedundancyGroup) -> Option<(FailbackPolicy, Duration)> {
     let revert = group.revert?;
     let policy = match revert.policy {
         RevertPolicy::Never => FailbackPolicy::Never,
@@ -193,25 +195,25 @@ pub(crate) fn revert(group: &RedundancyGroup) -> Option<(FailbackPolicy, Duratio
         RevertPolicy::Immediate => FailbackPolicy::Immediate,
         RevertPolicy::WhenReady => FailbackPolicy::WhenReady,
         RevertPolicy::AtWindow => FailbackPolicy::AtWindow(HourWindow {
-            first: revert.window_start,
-            count: revert.window_hours,
+            start_hour: revert.window_start,
+            length_hours: revert.window_hours,
         }),
     };
     Some((policy, revert.hold_time))
 }
 
-fn peer_sources(router: &Router, local: &Name) -> Vec<IpAddr> {
+fn peer_source_addresses(router: &Router, local: &Name) -> Vec<IpAddr> {
     let peers = router.nodes.iter().filter(|node| node.name != *local);
     peers
         .flat_map(|node| &node.device_interfaces)
         .filter_map(DeviceInterface::advertising_interface)
-        .filter_map(virtual_routers::source_v4)
+        .filter_map(virtual_routers::advertisement_source_v4)
         .map(IpAddr::V4)
         .collect()
 }
 
 /// Compiles the plan of the fabric, which carries packets between the two data planes over the HA links.
-pub(crate) fn fabric(
+pub(crate) fn fabric_plan(
     bootstrap: &Bootstrap,
     group: &Name,
     heartbeat_key: &PairKey,
@@ -234,7 +236,7 @@ pub(crate) fn fabric(
 
 /// The heartbeat endpoints of `group`. The first group uses the ports in `node.toml`, the fabric those ports plus one,
 /// and further groups the following ones.
-fn links(bootstrap: &Bootstrap, group: GroupId) -> Vec<LinkPlan> {
+fn heartbeat_links(bootstrap: &Bootstrap, group: GroupId) -> Vec<LinkPlan> {
     let above = match group.ordinal() {
         0 => 0,
         index => u16::from(index) + 1,

@@ -10,15 +10,15 @@ use forwarding::model::plan::{Interface, Topology};
 use ipnet::Ipv6Net;
 use types::Giid;
 use wire::build::{PrefixInformation, RouterAdvertisement};
-use wire::ndp::Station;
+use wire::ndp::HostAddresses;
 
 pub(crate) fn compile(node: &Node, topology: &Topology) -> BTreeMap<Giid, AdvertiserPlan> {
-    super::networks(node)
-        .filter_map(|it| Some((it.giid, advertiser(it, topology.by_giid(it.giid)?)?)))
+    super::all_network_interfaces(node)
+        .filter_map(|it| Some((it.giid, advertiser_plan(it, topology.by_giid(it.giid)?)?)))
         .collect()
 }
 
-fn advertiser(network: &NetworkInterface, interface: &Interface) -> Option<AdvertiserPlan> {
+fn advertiser_plan(network: &NetworkInterface, interface: &Interface) -> Option<AdvertiserPlan> {
     let settings = network.router_advertisement.as_ref()?;
     let addresses = interface.plan.addresses.iter();
     let addresses = addresses.filter_map(|it| match it.ip {
@@ -43,7 +43,7 @@ fn advertiser(network: &NetworkInterface, interface: &Interface) -> Option<Adver
     let dns_lifetime_s = u32::from(settings.router_lifetime_s.max(3 * settings.max_interval_s));
     let (servers, domains) = (settings.dns_servers.iter(), settings.search_domains.iter());
     Some(AdvertiserPlan {
-        source: Station {
+        source: HostAddresses {
             mac: interface.forwarding_mac(ip.into()),
             ip,
         },

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use config::valid::{
-    NetworkInterface, Node, NodeInterface, Placement, Protocols, Router, StaticRoute, StaticTarget,
+    NetworkInterface, Node, NodeInterface, Protocols, Router, RoutingPlacement, StaticRoute,
+    StaticTarget,
 };
 use forwarding::InterfacePlan;
 use ipnet::IpNet;
@@ -20,16 +21,16 @@ pub(crate) struct RoutingIntent {
     /// The punt interfaces that represent the data-plane interfaces in FRR.
     pub(crate) punt_interfaces: Vec<frr::PuntInterface>,
     /// The configured interface names. They are kept apart from `punt_interfaces`, because changing that restarts FRR.
-    pub(crate) names: BTreeMap<Giid, Name>,
+    pub(crate) interface_names: BTreeMap<Giid, Name>,
     pub(crate) connected: Vec<ConnectedInterface>,
     /// Interfaces that only the other node has.
     pub(crate) peer_only_interfaces: Vec<Giid>,
     /// Static routes that depend on neither gateway tracking nor recursive resolution.
-    pub(crate) fixed: Vec<routing::StaticRoute>,
+    pub(crate) fixed_routes: Vec<routing::StaticRoute>,
     /// Recursive and tracked static routes, each with whether its gateway is tracked.
-    pub(crate) dependent: Vec<(DependentRoute, bool)>,
+    pub(crate) dependent_routes: Vec<(DependentRoute, bool)>,
     /// The FIB computed from the connected routes and the `fixed` static routes.
-    pub(crate) configured: ComputedRoutes,
+    pub(crate) configured_routes: ComputedRoutes,
 }
 
 impl RoutingIntent {
@@ -38,14 +39,16 @@ impl RoutingIntent {
         let interfaces = super::forwarding::interfaces_with_link_local(router, node, &grouping);
         let placement = router.protocols.as_ref().map(|it| it.placement);
         let statics = router.static_routes.iter();
-        let fixed = statics.clone().filter(|route| dependent(route).is_none());
-        let fixed: Vec<_> = fixed
+        let fixed_routes = statics
+            .clone()
+            .filter(|route| dependent_route(route).is_none());
+        let fixed_routes: Vec<_> = fixed_routes
             .filter_map(|route| static_route(route, &node.name))
             .collect();
         let others = super::other_node(router, node)
             .into_iter()
-            .flat_map(connected);
-        let connected = connected(node);
+            .flat_map(connected_interfaces);
+        let connected = connected_interfaces(node);
         let is_foreign = |giid: &Giid| connected.iter().all(|ours| ours.interface != *giid);
         let peer_only_interfaces = others.map(|it| it.interface).filter(is_foreign).collect();
         Self {
@@ -54,22 +57,22 @@ impl RoutingIntent {
                 .iter()
                 .filter_map(|it| Some(punt_interface(it, placement?)))
                 .collect(),
-            names: interfaces
+            interface_names: interfaces
                 .iter()
                 .map(|it| (it.giid, it.name.clone()))
                 .collect(),
-            configured: routing::compute(&connected, &fixed),
+            configured_routes: routing::compute(&connected, &fixed_routes),
             connected,
             peer_only_interfaces,
-            fixed,
-            dependent: statics
-                .filter_map(|it| Some((dependent(it)?, it.is_tracked)))
+            fixed_routes,
+            dependent_routes: statics
+                .filter_map(|it| Some((dependent_route(it)?, it.is_tracked)))
                 .collect(),
         }
     }
 }
 
-fn connected(node: &Node) -> Vec<ConnectedInterface> {
+fn connected_interfaces(node: &Node) -> Vec<ConnectedInterface> {
     let connected = |network: &NetworkInterface| {
         let addresses = network.addresses.iter();
         ConnectedInterface {
@@ -77,10 +80,10 @@ fn connected(node: &Node) -> Vec<ConnectedInterface> {
             subnets: addresses.filter_map(|it| it.interface.subnet()).collect(),
         }
     };
-    super::networks(node).map(connected).collect()
+    super::all_network_interfaces(node).map(connected).collect()
 }
 
-fn punt_interface(interface: &InterfacePlan, placement: Placement) -> frr::PuntInterface {
+fn punt_interface(interface: &InterfacePlan, placement: RoutingPlacement) -> frr::PuntInterface {
     let mut punt_interface = frr::PuntInterface {
         giid: interface.giid,
         mtu: interface.mtu,
@@ -92,7 +95,7 @@ fn punt_interface(interface: &InterfacePlan, placement: Placement) -> frr::PuntI
         let net = |ip| IpNet::new(ip, address.prefix_len).ok();
         // If routing runs on both nodes, FRR uses the utility address, and the shared address is only a BGP next hop.
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        if placement == Placement::Active || !interface.shared || is_link_local {
+        if placement == RoutingPlacement::Active || !interface.shared || is_link_local {
             punt_interface.addresses.extend(net(ip));
         } else {
             punt_interface.addresses.extend(utility.and_then(net));
@@ -102,7 +105,7 @@ fn punt_interface(interface: &InterfacePlan, placement: Placement) -> frr::PuntI
     punt_interface
 }
 
-fn dependent(route: &StaticRoute) -> Option<DependentRoute> {
+fn dependent_route(route: &StaticRoute) -> Option<DependentRoute> {
     let gateway = match route.target {
         StaticTarget::Recursive(gateway) => Some(gateway),
         StaticTarget::Gateway { gateway, .. } => route.is_tracked.then_some(gateway),
@@ -112,19 +115,19 @@ fn dependent(route: &StaticRoute) -> Option<DependentRoute> {
         prefix: route.prefix,
         distance: route.distance,
         gateway: gateway?,
-        is_lost: false,
+        is_gateway_down: false,
     })
 }
 
-/// `None` for a route whose interfaces are all on the other node.
+/// Compiles a static route for `node`. `None` if it is recursive, or on-link only through interfaces of the other node.
 fn static_route(from: &StaticRoute, node: &Name) -> Option<routing::StaticRoute> {
     let target = match &from.target {
         StaticTarget::Gateway { gateway, via } => routing::StaticTarget::Gateway {
             gateway: *gateway,
-            via: local(via, node),
+            via: interface_on_node(via, node),
         },
         StaticTarget::Recursive(_) => return None,
-        StaticTarget::OnLink(via) => routing::StaticTarget::OnLink(local(via, node)?),
+        StaticTarget::OnLink(via) => routing::StaticTarget::OnLink(interface_on_node(via, node)?),
         StaticTarget::Blackhole => routing::StaticTarget::Blackhole,
     };
     Some(routing::StaticRoute {
@@ -134,6 +137,6 @@ fn static_route(from: &StaticRoute, node: &Name) -> Option<routing::StaticRoute>
     })
 }
 
-fn local(via: &[NodeInterface], node: &Name) -> Option<Giid> {
+fn interface_on_node(via: &[NodeInterface], node: &Name) -> Option<Giid> {
     via.iter().find(|it| it.node == *node).map(|it| it.giid)
 }

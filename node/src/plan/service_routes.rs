@@ -13,19 +13,19 @@ use ipnet::IpNet;
 use session::policy as to;
 use types::Name;
 
-/// The priority of a vector that the service-policy does not list: after every other.
+/// The priority of a service-route whose vector the service-policy does not list. It ranks after all listed vectors.
 const UNLISTED_VECTOR_PRIORITY: u32 = 1_000_000;
 
 /// Lookup tables for resolving services and their routes on one node.
-pub(crate) struct Resolver<'a> {
+pub(crate) struct ServiceResolver<'a> {
     authority: &'a Authority,
     pub(super) interfaces: BTreeMap<&'a Name, &'a NetworkInterface>,
     pub(super) pools: BTreeMap<&'a Name, Arc<to::NatPool>>,
     node: &'a Name,
-    routes: BTreeMap<&'a Name, Vec<&'a ServiceRoute>>,
+    routes_by_service: BTreeMap<&'a Name, Vec<&'a ServiceRoute>>,
 }
 
-impl<'a> Resolver<'a> {
+impl<'a> ServiceResolver<'a> {
     pub(crate) fn new(authority: &'a Authority, router: &'a Router, node: &'a Node) -> Self {
         let mut by_service = BTreeMap::<_, Vec<_>>::new();
         for route in &router.service_routes {
@@ -41,20 +41,25 @@ impl<'a> Resolver<'a> {
         });
         Self {
             authority,
-            interfaces: super::networks(node).map(|it| (&it.name, it)).collect(),
+            interfaces: super::all_network_interfaces(node)
+                .map(|it| (&it.name, it))
+                .collect(),
             pools: pools.collect(),
             node: &node.name,
-            routes: by_service,
+            routes_by_service: by_service,
         }
     }
 
     /// The configured routes of `service`.
     pub(crate) fn routes_of(&self, service: &Service) -> &[&'a ServiceRoute] {
-        self.routes.get(&service.name).map_or(&[], Vec::as_slice)
+        self.routes_by_service
+            .get(&service.name)
+            .map_or(&[], Vec::as_slice)
     }
 
-    /// The destinations of `service`, with those interface addresses for whose family it has a NAT target.
-    pub(crate) fn prefixes(&self, service: &Service) -> Vec<IpNet> {
+    /// The destination prefixes of `service`, plus the addresses of its interfaces in each IP family for which it has a
+    /// NAT target.
+    pub(crate) fn destination_prefixes(&self, service: &Service) -> Vec<IpNet> {
         let routes = self.routes_of(service);
         let targets = || routes.iter().filter_map(|it| it.options.nat_target);
         let names = service.interfaces.iter();
@@ -67,16 +72,17 @@ impl<'a> Resolver<'a> {
         configured.chain(own.map(IpNet::from)).collect()
     }
 
-    /// How this node delivers `service`.
-    pub(crate) fn route(&self, service: &Service) -> to::Route {
+    /// Compiles how this node forwards traffic of `service`: by learned routes, to SVR peers or to configured next
+    /// hops.
+    pub(crate) fn compile_route(&self, service: &Service) -> to::Route {
         let routes = self.routes_of(service);
         let first = routes.first();
         match first.map(|it| (&it.delivery, it.options.nat_target)) {
-            Some((Delivery::LearnedRoutes, None)) => to::Route::Learned,
-            Some((Delivery::Peers(peers), _)) => {
-                to::Route::Peers(super::peers::preference(self.authority, service, peers))
-            }
-            Some(_) | None => to::Route::Hops(to::RouteSet {
+            Some((Delivery::LearnedRoutes, None)) => to::Route::Fib,
+            Some((Delivery::Peers(peers), _)) => to::Route::SvrPeers(
+                super::peers::path_preference(self.authority, service, peers),
+            ),
+            Some(_) | None => to::Route::ServiceRoutes(to::RouteSet {
                 routes: routes
                     .iter()
                     .filter_map(|it| self.service_route(service, it))
@@ -91,7 +97,8 @@ impl<'a> Resolver<'a> {
         let options = &route.options;
         let priority = match &options.vector {
             Some(vector) => {
-                let vectors = super::peers::preference(self.authority, service, &[]).vectors;
+                let vectors =
+                    super::peers::path_preference(self.authority, service, &[]).vector_costs;
                 let listed = vectors.iter().find(|(name, _)| name == vector);
                 listed.map_or(Some(UNLISTED_VECTOR_PRIORITY), |(_, cost)| *cost)?
             }

@@ -6,17 +6,17 @@ mod peers;
 use std::time::Duration;
 
 use ha::placement::{FailbackPolicy, HourWindow};
-use session::Ingress;
+use session::PolicyIngress;
 use session::policy::{NextHop, Route, Timeouts};
 use types::{DropReason, Endpoint, Epoch, FlowKey, Giid, GroupId, Protocol};
 
 use super::*;
 
-const SITE: &str = include_str!("../../../proto/config/examples/site.conf");
+const SITE_CONFIG: &str = include_str!("../../../proto/config/examples/site.conf");
 
 /// The example configuration with `lines` added below the authority. The prefix `R` expands to its router, and `N` to
 /// each of its nodes.
-fn site(lines: &str) -> Valid {
+fn site_config_with(lines: &str) -> Valid {
     let lines = lines
         .lines()
         .map(str::trim)
@@ -25,10 +25,10 @@ fn site(lines: &str) -> Valid {
             None => vec![line.to_owned()],
         });
     let lines = lines.map(|line| line.replacen("R ", "router pair ", 1));
-    checked(SITE, &lines.collect::<Vec<_>>())
+    validated_with_lines(SITE_CONFIG, &lines.collect::<Vec<_>>())
 }
 
-fn checked(example: &str, lines: &[String]) -> Valid {
+fn validated_with_lines(example: &str, lines: &[String]) -> Valid {
     let lines = lines
         .iter()
         .flat_map(|line| ["config authority ", line, "\n"]);
@@ -41,11 +41,15 @@ fn first_node(valid: &Valid) -> (&Router, &Node) {
 
 fn policy_of(valid: &Valid) -> session::Policy {
     let (router, node) = first_node(valid);
-    policy::compile((valid.authority(), &firewall::Fetched::new()), router, node)
+    policy::compile(
+        (valid.authority(), &firewall::FetchedAddresses::new()),
+        router,
+        node,
+    )
 }
 
 /// Evaluates the policy for a UDP packet received on the WAN interface, which has no tenant.
-fn decide<'a>(
+fn evaluate_wan_udp<'a>(
     policy: &'a session::Policy,
     from: &str,
     to: &str,
@@ -54,20 +58,20 @@ fn decide<'a>(
         let end: std::net::SocketAddr = it.parse().unwrap();
         Endpoint::new(end.ip(), end.port())
     });
-    let ingress = Ingress {
+    let ingress = PolicyIngress {
         interface: Giid(2),
         tenant: None,
     };
     let protocol = Protocol::UDP;
-    classify(policy, &ingress, &FlowKey { src, dst, protocol })
+    evaluate_policy(policy, &ingress, &FlowKey { src, dst, protocol })
 }
 
-fn classify<'a>(
+fn evaluate_policy<'a>(
     policy: &'a session::Policy,
-    ingress: &Ingress<'a>,
+    ingress: &PolicyIngress<'a>,
     key: &FlowKey,
 ) -> Result<session::Verdict<'a>, DropReason> {
-    let selection = policy.select(ingress, key);
+    let selection = policy.classify_flow(ingress, key);
     let flow = session::policy::Flow {
         ingress: ingress.interface,
         egress: None,
@@ -88,21 +92,25 @@ fn service_scope_ports_gateway_and_timeouts_reach_the_policy() {
         R service-route s next-hop a wan gateway-ip 203.0.113.77
         R service-route s next-hop b wan gateway-ip 203.0.113.77";
     let of = |port| format!("198.51.100.1:{port}");
-    let private = policy_of(&site(&format!("{lines}\nservice s access-policy lan")));
+    let private = policy_of(&site_config_with(&format!(
+        "{lines}\nservice s access-policy lan"
+    )));
     assert_eq!(
-        decide(&private, "203.0.113.9:1", &of(100)).err(),
+        evaluate_wan_udp(&private, "203.0.113.9:1", &of(100)).err(),
         Some(DropReason::AccessDenied)
     );
 
-    let public = policy_of(&site(&format!("{lines}\nservice s scope public")));
-    let to = |port| decide(&public, "203.0.113.9:1", &of(port));
+    let public = policy_of(&site_config_with(&format!(
+        "{lines}\nservice s scope public"
+    )));
+    let to = |port| evaluate_wan_udp(&public, "203.0.113.9:1", &of(port));
     let hop = NextHop {
         interface: Giid(2),
         gateway_v4: "203.0.113.77".parse().ok(),
         gateway_v6: None,
         pool: None,
     };
-    let Route::Hops(set) = to(200).unwrap().route else {
+    let Route::ServiceRoutes(set) = to(200).unwrap().route else {
         panic!("the service has next hops")
     };
     assert_eq!(set.routes.len(), 1);
@@ -118,18 +126,19 @@ fn service_scope_ports_gateway_and_timeouts_reach_the_policy() {
 
 #[test]
 fn tenant_is_selected_by_neighborhood_and_source_prefix() {
-    let policy = policy_of(&site(
+    let policy = policy_of(&site_config_with(
         "N device-interface wan network-interface wan neighborhood office
         tenant lan member office address 203.0.113.128/25",
     ));
-    let tenant = |from| decide(&policy, from, "198.51.100.1:53").map(|it| it.tenant.cloned());
+    let tenant =
+        |from| evaluate_wan_udp(&policy, from, "198.51.100.1:53").map(|it| it.tenant.cloned());
     assert_eq!(tenant("203.0.113.200:1"), Ok(Some("lan".into())));
     assert_eq!(tenant("203.0.113.100:1"), Err(DropReason::AccessDenied));
 }
 
 #[test]
 fn vrrp_plan_has_the_configured_mac_garp_interval_and_tiebreaker() {
-    let valid = site(
+    let valid = site_config_with(
         "N device-interface lan shared-phys-address 02:00:00:00:00:63
         N device-interface wan vrrp use-physical-address true
         N device-interface lan vrrp max-garp-interval 77
@@ -155,11 +164,12 @@ fn vrrp_plan_has_the_configured_mac_garp_interval_and_tiebreaker() {
     )
     .unwrap();
     assert!(plan.settings.uptime_tiebreaker);
-    let members = plan
-        .settings
-        .members
-        .iter()
-        .map(|it| (it.mac.map(|mac| mac.to_string()), it.max_refresh.as_secs()));
+    let members = plan.settings.members.iter().map(|it| {
+        (
+            it.mac.map(|mac| mac.to_string()),
+            it.max_refresh_interval.as_secs(),
+        )
+    });
     let (lan, wan) = ((Some("02:00:00:00:00:63".to_owned()), 77), (None, 77));
     assert_eq!(
         members.collect::<Vec<_>>(),
@@ -169,7 +179,10 @@ fn vrrp_plan_has_the_configured_mac_garp_interval_and_tiebreaker() {
 
 #[test]
 fn each_revert_policy_compiles_with_its_hold_time_and_window() {
-    let window = FailbackPolicy::AtWindow(HourWindow { first: 5, count: 3 });
+    let window = FailbackPolicy::AtWindow(HourWindow {
+        start_hour: 5,
+        length_hours: 3,
+    });
     for (lines, policy, seconds) in [
         ("never", FailbackPolicy::Never, 60),
         ("manual", FailbackPolicy::Manual, 60),
@@ -178,18 +191,21 @@ fn each_revert_policy_compiles_with_its_hold_time_and_window() {
         ("at-window\nG window-start 5\nG window-hours 3", window, 60),
     ] {
         let lines = format!("G policy {lines}").replace("G ", "R redundancy-group pair revert ");
-        let revert = redundancy::revert(&site(&lines).routers()[0].redundancy_groups[0]);
+        let revert = redundancy::failback_policy(
+            &site_config_with(&lines).routers()[0].redundancy_groups[0],
+        );
         assert_eq!(revert, Some((policy, Duration::from_secs(seconds))));
     }
 }
 
 #[test]
 fn static_route_to_an_interface_compiles_to_an_on_link_target() {
-    let valid =
-        site("R routing default-instance static-route 198.18.7.0/24 1 next-hop-interface a wan");
+    let valid = site_config_with(
+        "R routing default-instance static-route 198.18.7.0/24 1 next-hop-interface a wan",
+    );
     let (router, node) = first_node(&valid);
     let targets = routes::RoutingIntent::of(router, node)
-        .fixed
+        .fixed_routes
         .into_iter()
         .map(|it| it.target);
     assert_eq!(
@@ -206,12 +222,12 @@ fn websocket_limits_use_defaults_unless_configured() {
         let lines = settings
             .split_terminator(',')
             .map(|it| format!("\nR system api {it}"));
-        let valid = site(
+        let valid = site_config_with(
             &lines.fold("R node a api-address 198.18.0.1".to_owned(), |all, it| {
                 all + &it
             }),
         );
-        management::api(&valid.routers()[0], "a", None)
+        management::api_settings(&valid.routers()[0], "a", None)
             .unwrap()
             .hub
             .limits
@@ -222,16 +238,16 @@ fn websocket_limits_use_defaults_unless_configured() {
     let wanted = recovery::Limits {
         offers_recovery: false,
         buffers: recovery::BufferLimits {
-            messages: 111,
-            bytes: 2_222 << 10,
-            soft: 88 << 10,
-            hard: 999 << 10,
+            max_messages: 111,
+            max_bytes: 2_222 << 10,
+            soft_limit_bytes: 88 << 10,
+            hard_limit_bytes: 999 << 10,
         },
-        replication: recovery::Replication::Async,
-        claim_wait: Duration::from_millis(444),
-        recoveries: 5,
+        replication: recovery::ReplicationMode::Async,
+        handover_timeout: Duration::from_millis(444),
+        max_recoveries: 5,
         ping_interval: Duration::from_secs(6),
-        dead_after: Duration::from_secs(13),
+        idle_timeout: Duration::from_secs(13),
         ..recovery::Limits::default()
     };
     assert_eq!(limits(settings), wanted);
@@ -248,18 +264,21 @@ fn api_telemetry_and_report_settings_reach_their_plans() {
         report r graph g metric /stats/system/cpu/usage
         report r graph g node-name b";
     for has_prometheus in [false, true] {
-        let valid = site(&format!(
+        let valid = site_config_with(&format!(
             "{lines}\nR system api prometheus {has_prometheus}"
         ));
         let router = &valid.routers()[0];
-        let api = management::api(router, "a", None).unwrap();
+        let api = management::api_settings(router, "a", None).unwrap();
         let limits = api.hub.limits;
         assert_eq!(
-            (limits.ttl.as_secs(), limits.peer_ack_timeout.as_millis()),
+            (
+                limits.session_ttl.as_secs(),
+                limits.peer_ack_timeout.as_millis()
+            ),
             (45, 333)
         );
-        assert_eq!(api.prometheus, has_prometheus);
-        assert_eq!(api.origins.last().unwrap(), "https://noc.example");
+        assert_eq!(api.prometheus_enabled, has_prometheus);
+        assert_eq!(api.allowed_origins.last().unwrap(), "https://noc.example");
         assert_eq!(
             management::collector_options(
                 router.collector.as_ref().unwrap(),
@@ -269,14 +288,14 @@ fn api_telemetry_and_report_settings_reach_their_plans() {
             .unwrap(),
             "/etc/noc.pem"
         );
-        let reports = management::reports(valid.authority());
+        let reports = management::saved_reports(valid.authority());
         assert_eq!(reports[0].graphs[0].node_name.as_deref(), Some("b"));
     }
 }
 
 #[test]
 fn an_ip_protocol_selects_a_service_and_a_session_type() {
-    let policy = policy_of(&site(
+    let policy = policy_of(&site_config_with(
         "service s address 198.51.100.0/24
          service s scope public
          service s ip-protocol 50 number 50
@@ -286,11 +305,11 @@ fn an_ip_protocol_selects_a_service_and_a_session_type() {
     let timeout = |number| {
         let [src, dst] =
             [[203, 0, 113, 9], [198, 51, 100, 1]].map(|it| Endpoint::new(it.into(), 0));
-        let ingress = Ingress {
+        let ingress = PolicyIngress {
             interface: Giid(2),
             tenant: None,
         };
-        classify(
+        evaluate_policy(
             &policy,
             &ingress,
             &FlowKey {
@@ -307,7 +326,7 @@ fn an_ip_protocol_selects_a_service_and_a_session_type() {
     );
     assert!(
         config::check(&format!(
-            "{SITE}config authority service internet ip-protocol 6 number 6\n"
+            "{SITE_CONFIG}config authority service internet ip-protocol 6 number 6\n"
         ))
         .is_err()
     );
@@ -320,8 +339,10 @@ fn dns_has_its_own_timeout_unless_a_session_type_covers_it() {
         ("R sessions dns-timeout 4000", 4_000),
         ("session-type t transport udp protocol udp", 180_000),
     ] {
-        let policy = policy_of(&site(&format!("service internet scope public\n{line}")));
-        let verdict = decide(&policy, "203.0.113.9:1", "198.51.100.1:53").unwrap();
+        let policy = policy_of(&site_config_with(&format!(
+            "service internet scope public\n{line}"
+        )));
+        let verdict = evaluate_wan_udp(&policy, "203.0.113.9:1", "198.51.100.1:53").unwrap();
         assert_eq!(verdict.timeouts.established_ms, expected);
     }
 }

@@ -4,19 +4,20 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use config::valid::{DeviceInterface, NetworkInterface, Vrrp};
 use types::VlanId;
-use vrrp::{Addresses, Family, MemberPlan};
+use vrrp::{Family, MemberPlan, VirtualAddresses};
 
-use super::redundancy::{DevicesInService, device_of};
+use super::redundancy::{DevicesInService, vrrp_device_of};
 
-/// The virtual routers of `device`. One without any address has an IPv4 router, which tracks its link.
-pub(super) fn of(device: &DeviceInterface, found: &DevicesInService) -> Vec<MemberPlan> {
-    let [v4, v6] = [Family::V4, Family::V6].map(|family| member(device, family, found));
+/// Compiles the VRRP virtual routers of `device`. A device without any address gets an IPv4 one, which tracks its link.
+pub(super) fn for_device(device: &DeviceInterface, found: &DevicesInService) -> Vec<MemberPlan> {
+    let [v4, v6] =
+        [Family::V4, Family::V6].map(|family| virtual_router_plan(device, family, found));
     let v6 = v6.filter(|it| !it.announced.is_empty());
     let v4 = v4.filter(|it| !it.announced.is_empty() || v6.is_none());
     v4.into_iter().chain(v6).collect()
 }
 
-fn member(
+fn virtual_router_plan(
     device: &DeviceInterface,
     family: Family,
     found: &DevicesInService,
@@ -34,12 +35,12 @@ fn member(
             IpAddr::V6(ip) => v6.push(ip),
         }
     }
-    let source = source_v4(interface);
+    let source = advertisement_source_v4(interface);
     let (can_advertise, mac, addresses) = match family {
         Family::V4 => (
             source.is_some(),
             device.virtual_mac_v4(),
-            Addresses::V4 {
+            VirtualAddresses::V4 {
                 source: source.unwrap_or(Ipv4Addr::UNSPECIFIED),
                 addresses: v4,
             },
@@ -47,7 +48,7 @@ fn member(
         Family::V6 => (
             !v6.is_empty(),
             device.virtual_mac_v6(),
-            Addresses::V6 { addresses: v6 },
+            VirtualAddresses::V6 { addresses: v6 },
         ),
     };
     let configured = interface.addresses.iter();
@@ -57,19 +58,20 @@ fn member(
         giid: interface.giid,
         interfaces: interfaces.map(|it| it.giid).collect(),
         device: device.interface_name.clone(),
-        resolved_device: device_of(interface, found),
+        resolved_device: vrrp_device_of(interface, found),
         vrid: vrrp.vrid,
         mac,
         advertises: can_advertise && device.advertising_interface().is_some(),
         announced: announcements(device, vrrp, is_of_family),
-        max_refresh: vrrp.max_garp_interval,
+        max_refresh_interval: vrrp.max_garp_interval,
         local_addresses: own.filter(is_of_family).collect(),
         unicast_peers: unicast_peers.filter(is_of_family).collect(),
         addresses,
     })
 }
 
-/// Puts the first address of every VLAN first, because that frame moves the virtual MAC address in the switches.
+/// The VLANs and addresses that a takeover announces on `device`. Each VLAN's first address comes first, because that
+/// frame moves the virtual MAC address in the switches.
 fn announcements(
     device: &DeviceInterface,
     vrrp: Vrrp,
@@ -77,7 +79,9 @@ fn announcements(
 ) -> Vec<(VlanId, IpAddr)> {
     let mut ranked = Vec::new();
     for interface in &device.network_interfaces {
-        let addresses = announced(interface, vrrp).into_iter().filter(&is_of_family);
+        let addresses = announced_addresses(interface, vrrp)
+            .into_iter()
+            .filter(&is_of_family);
         ranked.extend(addresses.map(|ip| (interface.vlan, ip)).enumerate());
     }
     ranked.sort_unstable();
@@ -85,7 +89,7 @@ fn announcements(
 }
 
 /// The addresses that a takeover announces on `interface`.
-fn announced(interface: &NetworkInterface, vrrp: Vrrp) -> Vec<IpAddr> {
+fn announced_addresses(interface: &NetworkInterface, vrrp: Vrrp) -> Vec<IpAddr> {
     let addresses = interface.addresses.iter();
     let mut all: Vec<_> = addresses.map(|it| it.interface.ip).collect();
     let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
@@ -95,8 +99,8 @@ fn announced(interface: &NetworkInterface, vrrp: Vrrp) -> Vec<IpAddr> {
     all
 }
 
-/// The source of IPv4 advertisements: the first utility address.
-pub(crate) fn source_v4(interface: &NetworkInterface) -> Option<Ipv4Addr> {
+/// The source address of IPv4 VRRP advertisements on `interface`: its first IPv4 utility address.
+pub(crate) fn advertisement_source_v4(interface: &NetworkInterface) -> Option<Ipv4Addr> {
     let mut addresses = interface.addresses.iter();
     addresses.find_map(|address| match address.interface.utility? {
         IpAddr::V4(ip) => Some(ip),

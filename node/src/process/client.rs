@@ -4,14 +4,14 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 
-pub(crate) fn client(work: impl Future<Output = ExitCode>) -> ExitCode {
-    client_runtime(async { Ok(work.await) }).unwrap_or_else(|error| {
+pub(crate) fn run_client_command(work: impl Future<Output = ExitCode>) -> ExitCode {
+    block_on_client(async { Ok(work.await) }).unwrap_or_else(|error| {
         eprintln!("error: {error:#}");
         ExitCode::FAILURE
     })
 }
 
-pub(crate) fn client_runtime<T>(
+pub(crate) fn block_on_client<T>(
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
     tokio::runtime::Builder::new_current_thread()

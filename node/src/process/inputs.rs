@@ -7,11 +7,11 @@ use runtime::watch;
 #[derive(Debug, Eq, PartialEq)]
 pub(crate) struct InputChanged;
 
-/// The `watch` channels that an actor follows.
+/// A set of `watch` channels, whose changes an actor can await together.
 #[derive(Default)]
-pub(crate) struct Inputs(Vec<Box<dyn Input>>);
+pub(crate) struct WatchedInputs(Vec<Box<dyn WatchedChannel>>);
 
-impl Inputs {
+impl WatchedInputs {
     pub(crate) fn with<T: Send + Sync + 'static>(mut self, input: watch::Receiver<T>) -> Self {
         self.0.push(Box::new(input));
         self
@@ -27,12 +27,12 @@ impl Inputs {
     }
 }
 
-trait Input: Send + Sync {
+trait WatchedChannel: Send + Sync {
     fn changed(&mut self) -> BoxFuture<'_, ()>;
     fn mark_seen(&mut self);
 }
 
-impl<T: Send + Sync> Input for watch::Receiver<T> {
+impl<T: Send + Sync> WatchedChannel for watch::Receiver<T> {
     fn changed(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             if watch::Receiver::changed(self).await.is_err() {
@@ -51,9 +51,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn simultaneous_changes_give_one_message_and_a_closed_input_gives_none() {
+    fn simultaneous_watch_changes_wake_once_and_a_closed_channel_never_wakes() {
         let (number, text) = (watch::Sender::new(0), watch::Sender::new(""));
-        let mut inputs = Inputs::default()
+        let mut inputs = WatchedInputs::default()
             .with(number.subscribe())
             .with(text.subscribe());
         let mut next = || inputs.changed().now_or_never();

@@ -9,7 +9,7 @@ use runtime::actor::Event;
 use runtime::{Actor, Clock, Subsystem, watch};
 use types::Instant;
 
-const GROUPS: [u32; 5] = [
+const NETLINK_GROUPS: [u32; 5] = [
     libc::RTNLGRP_LINK,
     libc::RTNLGRP_IPV4_IFADDR,
     libc::RTNLGRP_IPV6_IFADDR,
@@ -17,21 +17,22 @@ const GROUPS: [u32; 5] = [
     libc::RTNLGRP_IPV6_NETCONF,
 ];
 
-/// Reads netlink events. It discards their content, because its readers query the devices that they need.
+/// The actor that turns netlink link and address events into notifications. It discards their content; subscribers
+/// query the devices themselves.
 pub(crate) struct LinkWatcher {
     socket: TokioSocket,
     changes: watch::Sender<()>,
 }
 
 impl LinkWatcher {
-    /// Starts the actor, and returns its notifications.
+    /// Starts the netlink watcher, and returns a channel that signals each link or address change.
     pub(crate) fn start(
         clock: Clock,
         subsystem: &mut Subsystem,
     ) -> io::Result<watch::Receiver<()>> {
         let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
         socket.socket_mut().bind_auto()?;
-        for group in GROUPS {
+        for group in NETLINK_GROUPS {
             socket.socket_mut().add_membership(group)?;
         }
         let (changes, receiver) = watch::channel(());

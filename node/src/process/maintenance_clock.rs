@@ -9,30 +9,31 @@ use types::Instant;
 
 use super::format::millis;
 
-/// Follows the wall clock until a period is in progress, and then ignores its steps until the records change.
+/// The clock for maintenance windows. It follows the wall clock until a window starts, and then ignores clock steps
+/// until the stored windows change.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MaintenanceClock(Arc<Mutex<Option<Anchor>>>);
+pub(crate) struct MaintenanceClock(Arc<Mutex<Option<ClockReference>>>);
 
-/// Both clocks at the moment when `records` were first seen in progress.
+/// The wall clock and monotonic time at which a maintenance window in `records` was first seen in progress.
 #[derive(Debug)]
-struct Anchor {
-    records: MaintenanceWindows,
+struct ClockReference {
+    windows: MaintenanceWindows,
     unix_ms: u64,
     at: Instant,
 }
 
 impl MaintenanceClock {
-    /// The Unix time in milliseconds at which to evaluate the maintenance records of `state`.
+    /// The Unix time in milliseconds at which to evaluate the maintenance windows of `state`.
     pub(crate) fn now(&self, state: &ControlState, clock: Clock) -> u64 {
         let records = state.maintenance_windows();
         let (unix_ms, at) = (clock.unix_millis(), clock.now());
-        let mut anchor = self.0.lock();
-        if let Some(anchor) = anchor.as_ref().filter(|it| it.records == *records) {
-            let elapsed = millis(at.saturating_since(anchor.at));
-            return anchor.unix_ms.saturating_add(elapsed);
+        let mut tie_breaker = self.0.lock();
+        if let Some(tie_breaker) = tie_breaker.as_ref().filter(|it| it.windows == *records) {
+            let elapsed = millis(at.saturating_since(tie_breaker.at));
+            return tie_breaker.unix_ms.saturating_add(elapsed);
         }
-        *anchor = records.active_at(unix_ms).next().map(|_| Anchor {
-            records: records.clone(),
+        *tie_breaker = records.active_at(unix_ms).next().map(|_| ClockReference {
+            windows: records.clone(),
             unix_ms,
             at,
         });

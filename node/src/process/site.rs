@@ -18,7 +18,7 @@ pub(crate) struct NodeIdentity {
     pub(crate) router: String,
     pub(crate) node: String,
     pub(crate) id: NodeId,
-    /// Shared by all tasks, so that they agree on when maintenance ends.
+    /// The clock for maintenance windows, shared by all tasks so that they agree on when a window ends.
     pub(crate) maintenance_clock: MaintenanceClock,
     members: watch::Receiver<RosterView>,
 }
@@ -43,7 +43,7 @@ impl NodeIdentity {
         }
     }
 
-    /// This router and this node in `valid`.
+    /// Looks up this router and this node in the configuration `valid`.
     pub(crate) fn locate<'a>(
         &self,
         valid: &'a Valid,
@@ -51,15 +51,17 @@ impl NodeIdentity {
         locate(valid, &self.router, &self.node)
     }
 
-    /// The other node, while there is one.
+    /// The other node of the pair, if there is one.
     pub(crate) fn peer(&self) -> Option<Peer> {
-        peer(self.members.get().members(), self.id)
+        find_peer(self.members.get().members(), self.id)
     }
 
     /// The IDs of all router nodes, including this one and excluding the witness.
-    pub(crate) fn nodes(&self) -> Vec<NodeId> {
+    pub(crate) fn node_ids(&self) -> Vec<NodeId> {
         let view = self.members.get();
-        nodes(view.members()).map(|member| member.id).collect()
+        router_nodes(view.members())
+            .map(|member| member.id)
+            .collect()
     }
 
     pub(crate) fn name(&self, id: NodeId) -> String {
@@ -71,7 +73,7 @@ impl NodeIdentity {
     /// Waits until the peer differs from `known`. Cancel safe.
     pub(crate) async fn wait_for_peer_change(&self, known: Option<&Peer>) {
         let mut members = self.members.clone();
-        let has_changed = |view: &RosterView| peer(view.members(), self.id).as_ref() != known;
+        let has_changed = |view: &RosterView| find_peer(view.members(), self.id).as_ref() != known;
         if members.wait_for(has_changed).await.is_err() {
             // The Raft groups have stopped, so the membership can no longer change.
             std::future::pending::<()>().await;
@@ -89,12 +91,12 @@ pub(crate) fn is_voter(group: &GroupStatus, id: NodeId) -> bool {
     member.is_some_and(|it| it.role == MemberRole::Voter)
 }
 
-fn nodes(members: &[Member]) -> impl Iterator<Item = &Member> {
+fn router_nodes(members: &[Member]) -> impl Iterator<Item = &Member> {
     members.iter().filter(|it| it.kind == MemberKind::Node)
 }
 
-fn peer(members: &[Member], local_id: NodeId) -> Option<Peer> {
-    let peer = nodes(members).find(|member| member.id != local_id)?;
+fn find_peer(members: &[Member], local_id: NodeId) -> Option<Peer> {
+    let peer = router_nodes(members).find(|member| member.id != local_id)?;
     Some(Peer {
         id: peer.id,
         name: peer.name.clone(),
@@ -119,11 +121,11 @@ mod tests {
         let a = member(1, "a", MemberKind::Node);
         let w = member(3, "w", MemberKind::Witness);
         let local_id = NodeId(1);
-        assert_eq!(peer(&[a.clone(), w.clone()], local_id), None);
+        assert_eq!(find_peer(&[a.clone(), w.clone()], local_id), None);
 
         // A member with the same name but another ID is a different peer.
         let with = |id| [a.clone(), w.clone(), member(id, "b", MemberKind::Node)];
-        let [second, fourth] = [2, 4].map(|id| peer(&with(id), local_id).unwrap());
+        let [second, fourth] = [2, 4].map(|id| find_peer(&with(id), local_id).unwrap());
         assert_eq!((second.id, second.name.as_str()), (NodeId(2), "b"));
         assert_eq!((fourth.id, fourth.name.as_str()), (NodeId(4), "b"));
         assert_ne!(second, fourth);

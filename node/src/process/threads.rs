@@ -17,10 +17,10 @@ use runtime::{Actor, Clock, watch};
 use types::Instant;
 
 use host::HostUsage;
-use load::Load;
-use peak::Peak;
+use load::ProcessorLoad;
+use peak::DailyPeak;
 
-pub(crate) use host::numbers;
+pub(crate) use host::numbers_after;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const AVERAGING_WINDOW: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub(crate) struct ThreadStats {
     /// Statistics by thread name. Threads with the same name are summed.
     pub(crate) threads: BTreeMap<String, ThreadUsage>,
     /// The utilization of the session processors, and the state of their overload alarms.
-    pub(crate) load: Load,
+    pub(crate) load: ProcessorLoad,
     pub(crate) host: HostUsage,
     pub(crate) new_sessions_per_s: f64,
 }
@@ -42,35 +42,37 @@ pub(crate) struct ThreadStats {
 /// CPU usage and queue statistics of one thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct ThreadUsage {
-    pub(crate) cpu: Cpu,
-    /// CPU seconds used since the process started.
-    pub(crate) used: Cpu,
+    pub(crate) cpu_percent: CpuUsage,
+    /// The CPU seconds that the thread has used since the process started.
+    pub(crate) cpu_seconds: CpuUsage,
     /// The highest one-second utilization in the last 24 hours, in percent of a core.
-    pub(crate) peak: f64,
-    /// Only session processors have queues and tasks.
-    pub(crate) tasks: Option<QueueStats>,
+    pub(crate) peak_percent: f64,
+    /// The thread's queue statistics; `None` unless it is a session processor.
+    pub(crate) queue_stats: Option<QueueStats>,
 }
 
 impl ThreadUsage {
     /// Utilization in percent: the larger of CPU usage and time spent on frames. On an overloaded or virtual machine, a
     /// saturated session processor may never get a whole core.
     pub(crate) fn utilization(&self) -> f64 {
-        let occupied = self.tasks.map_or(0.0, |it| it.rate * it.execution_us / 1e4);
-        self.cpu.usage().max(occupied.min(100.0))
+        let occupied = self
+            .queue_stats
+            .map_or(0.0, |it| it.frames_per_s * it.execution_us / 1e4);
+        self.cpu_percent.usage().max(occupied.min(100.0))
     }
 }
 
 /// CPU usage split into user, system and I/O wait. The unit depends on the use: percent of a core, seconds or kernel
 /// ticks.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Cpu {
+pub(crate) struct CpuUsage {
     pub(crate) user: f64,
     pub(crate) system: f64,
     /// Time spent waiting for block I/O.
     pub(crate) iowait: f64,
 }
 
-impl Cpu {
+impl CpuUsage {
     pub(crate) fn usage(self) -> f64 {
         self.user + self.system
     }
@@ -88,32 +90,32 @@ impl Cpu {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct QueueStats {
     /// Frames queued per second.
-    pub(crate) rate: f64,
+    pub(crate) frames_per_s: f64,
     /// The mean number of frames in the queue.
     pub(crate) depth: f64,
     /// The mean queueing delay per frame, in microseconds.
     pub(crate) delay_us: f64,
     /// The mean processing time per frame, in microseconds.
     pub(crate) execution_us: f64,
-    /// Cumulative counters since the process started.
-    pub(crate) work: WorkerTotals,
+    /// The session processor's cumulative counters since the process started.
+    pub(crate) totals: WorkerTotals,
 }
 
 /// The CPU ticks of all threads and the session processors' counters at one instant.
 #[derive(Clone, Debug)]
-struct Sample {
+struct ThreadSample {
     at: Instant,
-    ticks: BTreeMap<String, Cpu>,
+    ticks: BTreeMap<String, CpuUsage>,
     processors: Vec<ProcessorStatus>,
-    opened: u64,
+    sessions_opened: u64,
 }
 
 /// Publishes the thread statistics once a second, and when an overload alarm changes.
 pub(crate) struct ThreadMonitor<F> {
     clock: Clock,
     data_plane: forwarding::Handle,
-    /// Returns the alarm thresholds of the running configuration.
-    limits: F,
+    /// A function that returns the overload alarm thresholds of the running configuration.
+    alarm_thresholds: F,
     stats: watch::Sender<ThreadStats>,
     sampler: ThreadSampler,
     sample_at: Instant,
@@ -123,13 +125,13 @@ impl<F> ThreadMonitor<F> {
     pub(crate) fn new(
         clock: Clock,
         data_plane: forwarding::Handle,
-        limits: F,
+        alarm_thresholds: F,
         stats: watch::Sender<ThreadStats>,
     ) -> Self {
         Self {
             clock,
             data_plane,
-            limits,
+            alarm_thresholds,
             stats,
             sampler: ThreadSampler::default(),
             sample_at: Instant::START,
@@ -156,33 +158,34 @@ impl<F: Fn() -> Option<Monitoring> + Send + 'static> Actor for ThreadMonitor<F> 
         if now >= self.sample_at {
             self.sample_at = self.clock.next_tick(SAMPLE_INTERVAL);
             let host = stats.host.sample();
-            stats = self.sampler.add_sample(Sample {
+            stats = self.sampler.add_sample(ThreadSample {
                 at: now,
                 ticks: read_thread_ticks(Path::new("/proc/self/task")),
                 processors: self.data_plane.status().processors(),
-                opened: self.data_plane.status().counts().opened,
+                sessions_opened: self.data_plane.status().counters().opened,
             });
             stats.host = host;
         }
-        if let Some(limits) = (self.limits)() {
+        if let Some(limits) = (self.alarm_thresholds)() {
             load.update(&stats, &limits, now);
         }
         self.stats.send(ThreadStats { load, ..stats });
     }
 }
 
-/// The samples of the last seconds.
+/// Keeps the thread samples of the last few seconds, and computes averages and peaks from them.
 #[derive(Debug, Default)]
 struct ThreadSampler {
-    samples: VecDeque<Sample>,
-    peaks: BTreeMap<String, Peak>,
+    samples: VecDeque<ThreadSample>,
+    peaks: BTreeMap<String, DailyPeak>,
     /// Cumulative CPU ticks by thread name. The total does not decrease when a thread exits.
-    used: BTreeMap<String, Cpu>,
+    total_ticks: BTreeMap<String, CpuUsage>,
 }
 
 impl ThreadSampler {
-    /// Returns the averages over the window; they are empty on the first call.
-    fn add_sample(&mut self, sample: Sample) -> ThreadStats {
+    /// Adds a sample, and returns the thread statistics averaged over `AVERAGING_WINDOW`. They are empty on the first
+    /// call.
+    fn add_sample(&mut self, sample: ThreadSample) -> ThreadStats {
         let now = sample.at;
         let last = self.samples.back().cloned();
         for (name, now) in &sample.ticks {
@@ -190,7 +193,7 @@ impl ThreadSampler {
             let more = now.combine(before.unwrap_or_default(), |now, before| {
                 (now - before).max(0.0)
             });
-            let used = self.used.entry(name.clone()).or_default();
+            let used = self.total_ticks.entry(name.clone()).or_default();
             *used = used.combine(more, |used, more| used + more);
         }
         while let Some(next) = self.samples.get(1)
@@ -198,19 +201,25 @@ impl ThreadSampler {
         {
             self.samples.pop_front();
         }
-        let stats = self.samples.front().map(|first| compare(first, &sample));
+        let stats = self
+            .samples
+            .front()
+            .map(|first| stats_between(first, &sample));
         self.samples.push_back(sample);
         let (Some(mut stats), Some(last)) = (stats, last) else {
             return ThreadStats::default();
         };
-        let second = self.samples.back().map(|sample| compare(&last, sample));
+        let second = self
+            .samples
+            .back()
+            .map(|sample| stats_between(&last, sample));
         let second = second.unwrap_or_default();
         for (name, thread) in &mut stats.threads {
             let latest = second.threads.get(name).map(ThreadUsage::utilization);
-            let used = self.used.get(name).copied().unwrap_or_default();
-            thread.used = used.combine(used, |ticks, _| ticks / TICKS_PER_SECOND);
+            let used = self.total_ticks.get(name).copied().unwrap_or_default();
+            thread.cpu_seconds = used.combine(used, |ticks, _| ticks / TICKS_PER_SECOND);
             let peak = self.peaks.entry(name.clone()).or_default();
-            thread.peak = peak.record(latest.unwrap_or(0.0), now);
+            thread.peak_percent = peak.record(latest.unwrap_or(0.0), now);
         }
         self.peaks
             .retain(|name, _| stats.threads.contains_key(name));
@@ -219,7 +228,7 @@ impl ThreadSampler {
 }
 
 /// Computes the mean usage and rates between two samples.
-fn compare(first: &Sample, last: &Sample) -> ThreadStats {
+fn stats_between(first: &ThreadSample, last: &ThreadSample) -> ThreadStats {
     let seconds = (last.at - first.at).as_secs_f64();
     if seconds <= 0.0 {
         return ThreadStats::default();
@@ -231,7 +240,7 @@ fn compare(first: &Sample, last: &Sample) -> ThreadStats {
         let percent =
             |now: f64, before: f64| (now - before).max(0.0) / TICKS_PER_SECOND / seconds * 100.0;
         let thread = ThreadUsage {
-            cpu: now.combine(before, percent),
+            cpu_percent: now.combine(before, percent),
             ..ThreadUsage::default()
         };
         threads.insert(name.clone(), thread);
@@ -239,18 +248,20 @@ fn compare(first: &Sample, last: &Sample) -> ThreadStats {
     for processor in &last.processors {
         let mut before = first.processors.iter();
         let before = before.find(|before| before.thread == processor.thread);
-        let before = before.map(|before| before.work).unwrap_or_default();
+        let before = before.map(|before| before.totals).unwrap_or_default();
         let thread: &mut ThreadUsage = threads.entry(processor.thread.to_owned()).or_default();
-        thread.tasks = Some(tasks(before, processor.work, seconds));
+        thread.queue_stats = Some(queue_stats_between(before, processor.totals, seconds));
     }
     ThreadStats {
         threads,
-        new_sessions_per_s: saturating_f64(last.opened.wrapping_sub(first.opened)) / seconds,
+        new_sessions_per_s: saturating_f64(
+            last.sessions_opened.wrapping_sub(first.sessions_opened),
+        ) / seconds,
         ..ThreadStats::default()
     }
 }
 
-fn tasks(before: WorkerTotals, now: WorkerTotals, seconds: f64) -> QueueStats {
+fn queue_stats_between(before: WorkerTotals, now: WorkerTotals, seconds: f64) -> QueueStats {
     let since = |now: u64, before: u64| saturating_f64(now.saturating_sub(before));
     let mean = |now: Duration, before: Duration, count: f64| {
         let micros = now.saturating_sub(before).as_secs_f64() * 1e6;
@@ -259,14 +270,14 @@ fn tasks(before: WorkerTotals, now: WorkerTotals, seconds: f64) -> QueueStats {
     let queued = since(now.queued, before.queued);
     let samples = since(now.wait_samples, before.wait_samples);
     let delay_us = mean(now.total_wait, before.total_wait, samples);
-    let rate = queued / seconds;
+    let frames_per_s = queued / seconds;
     QueueStats {
-        rate,
+        frames_per_s,
         // Little's law: queue depth is arrival rate times waiting time.
-        depth: rate * delay_us / 1e6,
+        depth: frames_per_s * delay_us / 1e6,
         delay_us,
         execution_us: mean(now.busy, before.busy, queued),
-        work: now,
+        totals: now,
     }
 }
 
@@ -276,8 +287,8 @@ fn saturating_f64(count: u64) -> f64 {
 }
 
 /// Reads the CPU ticks of all threads, summed by name. A thread that exits during the read is skipped.
-fn read_thread_ticks(tasks: &Path) -> BTreeMap<String, Cpu> {
-    let mut all = BTreeMap::<String, Cpu>::new();
+fn read_thread_ticks(tasks: &Path) -> BTreeMap<String, CpuUsage> {
+    let mut all = BTreeMap::<String, CpuUsage>::new();
     for entry in std::fs::read_dir(tasks).into_iter().flatten().flatten() {
         let stat = std::fs::read_to_string(entry.path().join("stat"));
         if let Some((name, cpu)) = stat.ok().as_deref().and_then(parse_stat) {
@@ -290,13 +301,13 @@ fn read_thread_ticks(tasks: &Path) -> BTreeMap<String, Cpu> {
 
 /// Parses the thread name and CPU ticks from `/proc/PID/task/TID/stat` (proc(5)). The name is in parentheses and may
 /// itself contain some.
-fn parse_stat(stat: &str) -> Option<(&str, Cpu)> {
+fn parse_stat(stat: &str) -> Option<(&str, CpuUsage)> {
     let (front, rest) = stat.rsplit_once(')')?;
     let (_, name) = front.split_once('(')?;
     let fields: Vec<_> = rest.split_whitespace().collect();
     // `fields` starts at field 3 of the line.
     let field = |number: usize| fields.get(number - 3)?.parse::<u32>().ok().map(f64::from);
-    let cpu = Cpu {
+    let cpu = CpuUsage {
         user: field(14)?,
         system: field(15)?,
         iowait: field(42).unwrap_or_default(),

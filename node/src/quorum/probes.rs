@@ -25,15 +25,15 @@ pub(super) enum ProbeTarget {
 }
 
 #[derive(Default)]
-pub(super) struct Probes {
+pub(super) struct ProbeRunner {
     replied_at: BTreeMap<ProbeTarget, Instant>,
     last_round_at: Option<Instant>,
     pending: JoinSet<Option<ProbeTarget>>,
 }
 
-impl Probes {
+impl ProbeRunner {
     /// Collects the results of finished probes, and expires old replies.
-    pub(super) fn collect(&mut self, now: Instant) {
+    pub(super) fn collect_results(&mut self, now: Instant) {
         while let Some(result) = self.pending.try_join_next() {
             if let Ok(Some(target)) = result {
                 self.replied_at.insert(target, now);

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use alarms::{Change, EntryPayload, EventNote, Group, Topic, VirtualRouter};
+use alarms::{EntryPayload, EventNote, GroupInfo, StateChange, Topic, VirtualRouter};
 use types::alarm::Severity;
 use types::{Epoch, Instant};
 use vrrp::StateName;
 
 use super::{RateClass, Records};
 use crate::process::format;
-use crate::roles::switchover::Role;
+use crate::roles::switchover::GroupRole;
 
 /// Link losses shorter than this are recorded as flaps. The once-per-second poll detects longer ones.
 const MAX_FLAP_DURATION: Duration = Duration::from_secs(2);
@@ -18,13 +18,17 @@ const MAX_FLAP_DURATION: Duration = Duration::from_secs(2);
 /// Records the events of one redundancy group.
 pub(crate) struct RoleEventLog {
     records: Records,
-    role: Role,
+    role: GroupRole,
     data_plane: forwarding::Handle,
     down_since: BTreeMap<String, Instant>,
 }
 
 impl RoleEventLog {
-    pub(crate) const fn new(records: Records, role: Role, data_plane: forwarding::Handle) -> Self {
+    pub(crate) const fn new(
+        records: Records,
+        role: GroupRole,
+        data_plane: forwarding::Handle,
+    ) -> Self {
         Self {
             records,
             role,
@@ -33,21 +37,31 @@ impl RoleEventLog {
         }
     }
 
-    pub(crate) fn transition(&self, (from, to): (StateName, StateName), epoch: Epoch, cause: &str) {
+    pub(crate) fn record_transition(
+        &self,
+        (from, to): (StateName, StateName),
+        epoch: Epoch,
+        cause: &str,
+    ) {
         let name = &self.role.name;
         let message = format!("redundancy-group {name} is {to} here, epoch {epoch}: {cause}");
-        let change = Change::Role {
-            group: self.group(),
+        let change = StateChange::Role {
+            group: self.event_group(),
             from: from.to_string(),
             to: to.to_string(),
             epoch: epoch.to_string(),
             cause: cause.to_owned(),
         };
         let severity = Severity::Info;
-        self.write(RateClass::Role, (Topic::Ha, severity), &message, change);
+        self.write_rate_limited(
+            RateClass::RoleChange,
+            (Topic::Ha, severity),
+            &message,
+            change,
+        );
     }
 
-    pub(crate) fn conflict(&self, is_over: bool) {
+    pub(crate) fn record_dual_active(&self, is_over: bool) {
         let (severity, state) = if is_over {
             (Severity::Info, "no more")
         } else {
@@ -55,12 +69,17 @@ impl RoleEventLog {
         };
         let name = &self.role.name;
         let message = format!("redundancy-group {name} is active on the other node {state}");
-        let group = self.group();
-        let change = Change::Conflict { group, is_over };
-        self.write(RateClass::Role, (Topic::Ha, severity), &message, change);
+        let group = self.event_group();
+        let change = StateChange::Conflict { group, is_over };
+        self.write_rate_limited(
+            RateClass::RoleChange,
+            (Topic::Ha, severity),
+            &message,
+            change,
+        );
     }
 
-    pub(crate) fn link(&mut self, device: String, is_up: bool) {
+    pub(crate) fn record_link_change(&mut self, device: String, is_up: bool) {
         let now = self.role.clock.now();
         if !is_up {
             self.down_since.insert(device, now);
@@ -71,35 +90,35 @@ impl RoleEventLog {
         let member = status.members.iter().find(|it| it.device == device);
         let flap = lasted.filter(|it| *it < MAX_FLAP_DURATION);
         if let (Some(ms), Some(member)) = (flap.map(format::millis), member) {
-            let change = Change::Link {
-                name: format::interface(&self.data_plane, member.giid),
+            let change = StateChange::Link {
+                name: format::interface_display_name(&self.data_plane, member.giid),
                 oper: "up".to_owned(),
                 down_for_ms: Some(ms),
             };
             let message = format!("device {device} has lost its link for {ms} ms");
             let category = (Topic::System, Severity::Minor);
-            self.write(RateClass::Flap, category, &message, change);
+            self.write_rate_limited(RateClass::LinkFlap, category, &message, change);
         }
     }
 
-    fn group(&self) -> Group {
+    fn event_group(&self) -> GroupInfo {
         let status = self.role.redundancy.status();
         let routers = status.members.iter().map(|member| VirtualRouter {
-            interface: format::interface(&self.data_plane, member.giid),
+            interface: format::interface_display_name(&self.data_plane, member.giid),
             vrid: member.vrid.get(),
         });
-        Group {
+        GroupInfo {
             name: self.role.name.to_string(),
             virtual_routers: routers.collect::<BTreeSet<_>>().into_iter().collect(),
         }
     }
 
-    fn write(
+    fn write_rate_limited(
         &self,
         kind: RateClass,
         (topic, severity): (Topic, Severity),
         message: &str,
-        change: Change,
+        change: StateChange,
     ) {
         let message = match self.records.check_rate_limit(kind, self.role.clock.now()) {
             Some(0) => message.to_owned(),

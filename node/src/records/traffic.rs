@@ -8,7 +8,7 @@ use forwarding::stats::sessions::Transport;
 use runtime::actor::{Actor, Event};
 use runtime::{Clock, watch};
 use session::SessionBreakdown;
-use types::stat::Family;
+use types::stat::MetricFamily;
 use types::{Giid, Instant, Name, Protocol};
 
 use crate::configuration::running::RunningConfig;
@@ -23,19 +23,19 @@ const GLOBAL_TENANT: &str = "<global>";
 
 /// A key by which traffic is aggregated: an `aggregate-session` metric family, and the name of a service, tenant, route
 /// or interface.
-type AggregateKey = (Family, Name);
+type AggregateKey = (MetricFamily, Name);
 
 /// Bandwidth in bits per second: in total, for TCP and for UDP.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Bandwidth {
-    pub(crate) all: f64,
+    pub(crate) total: f64,
     pub(crate) tcp: f64,
     pub(crate) udp: f64,
 }
 
 impl Bandwidth {
     fn add(&mut self, protocol: Protocol, bits: f64) {
-        self.all += bits;
+        self.total += bits;
         self.tcp += if protocol == Protocol::TCP { bits } else { 0.0 };
         self.udp += if protocol == Protocol::UDP { bits } else { 0.0 };
     }
@@ -47,15 +47,15 @@ pub(crate) struct TrafficStats {
     /// The number of sessions in the tables, including replicas of the peer's sessions.
     pub(crate) sessions: u64,
     /// Sessions opened on this node per second.
-    pub(crate) arrivals: f64,
+    pub(crate) opened_per_s: f64,
     /// Sessions ended on this node per second.
-    pub(crate) departures: f64,
+    pub(crate) ended_per_s: f64,
     /// Bandwidth received from the service, tenant, route or interface.
     pub(crate) received: Bandwidth,
     /// Bandwidth sent to the service, tenant, route or interface.
     pub(crate) transmitted: Bandwidth,
     /// Packets per second, in both directions.
-    pub(crate) packets: f64,
+    pub(crate) packets_per_s: f64,
 }
 
 /// The side of a session on which a service, tenant, route or interface lies.
@@ -63,25 +63,25 @@ pub(crate) struct TrafficStats {
 enum SessionSide {
     Initiator,
     Responder,
-    /// An interface that is both the ingress and the egress of the session.
+    /// An interface that is both the session's ingress and its egress.
     Both,
 }
 
-/// The weight of one sample in the averaged rates.
+/// The weight of one traffic sample in the averaged rates.
 #[derive(Clone, Copy, Debug)]
 struct SampleWeight {
     is_newest: bool,
-    /// The total duration of all samples, in seconds.
-    seconds: f64,
-    /// This sample's fraction of the total duration.
+    /// The total duration of all averaged samples, in seconds.
+    total_seconds: f64,
+    /// This sample's share of the total duration of all averaged samples.
     fraction: f64,
 }
 
 impl TrafficStats {
     fn add(&mut self, share: &SessionBreakdown, end: SessionSide, weight: SampleWeight) {
         self.sessions += if weight.is_newest { share.sessions } else { 0 };
-        self.arrivals += count_to_f64(share.opened) / weight.seconds;
-        self.departures += count_to_f64(share.ended) / weight.seconds;
+        self.opened_per_s += count_to_f64(share.opened) / weight.total_seconds;
+        self.ended_per_s += count_to_f64(share.ended) / weight.total_seconds;
         let (traffic, span) = share.traffic;
         let rate =
             |count| count_to_f64(count) / span.max(POLL_INTERVAL).as_secs_f64() * weight.fraction;
@@ -94,7 +94,7 @@ impl TrafficStats {
         };
         self.received.add(share.protocol, received);
         self.transmitted.add(share.protocol, transmitted);
-        self.packets += passes * rate(traffic.packets);
+        self.packets_per_s += passes * rate(traffic.packets);
     }
 }
 
@@ -102,12 +102,13 @@ impl TrafficStats {
 #[derive(Debug, Default)]
 struct ConfiguredNames {
     /// The first service-route of each service, by service name.
-    routes: BTreeMap<Name, Name>,
-    /// The first route of each service by egress interface, which takes precedence.
+    routes_by_service: BTreeMap<Name, Name>,
+    /// The first service-route for each pair of service and egress interface. It takes precedence over
+    /// `routes_by_service`.
     routes_by_egress: BTreeMap<(Name, Giid), Name>,
-    /// The device-interface and network-interface keys of each interface.
+    /// The aggregate keys of each interface: its device-interface and its network-interface.
     interfaces: BTreeMap<Giid, [AggregateKey; 2]>,
-    all: BTreeSet<AggregateKey>,
+    configured_keys: BTreeSet<AggregateKey>,
 }
 
 fn routes_by_egress(router: &Router) -> BTreeMap<(Name, Giid), Name> {
@@ -133,25 +134,25 @@ impl ConfiguredNames {
         for device in &node.device_interfaces {
             for it in &device.network_interfaces {
                 let keys = [
-                    (Family::ByDeviceInterface, device.name.clone()),
-                    (Family::ByNetworkInterface, it.name.clone()),
+                    (MetricFamily::ByDeviceInterface, device.name.clone()),
+                    (MetricFamily::ByNetworkInterface, it.name.clone()),
                 ];
                 interfaces.insert(it.giid, keys);
             }
         }
-        let mut all = BTreeSet::from([(Family::ByTenant, GLOBAL_TENANT.into())]);
+        let mut configured_keys = BTreeSet::from([(MetricFamily::ByTenant, GLOBAL_TENANT.into())]);
         let (tenants, services) = (authority.tenants.iter(), authority.services.iter());
-        all.extend(tenants.map(|it| (Family::ByTenant, it.name.clone())));
-        all.extend(services.map(|it| (Family::ByService, it.name.clone())));
-        all.extend(interfaces.values().flatten().cloned());
+        configured_keys.extend(tenants.map(|it| (MetricFamily::ByTenant, it.name.clone())));
+        configured_keys.extend(services.map(|it| (MetricFamily::ByService, it.name.clone())));
+        configured_keys.extend(interfaces.values().flatten().cloned());
         let routes_by_egress = routes_by_egress(router);
         let used = by_service.values().chain(routes_by_egress.values());
-        all.extend(used.map(|name| (Family::ByServiceRoute, name.clone())));
+        configured_keys.extend(used.map(|name| (MetricFamily::ByServiceRoute, name.clone())));
         Self {
-            routes: by_service,
+            routes_by_service: by_service,
             routes_by_egress,
             interfaces,
-            all,
+            configured_keys,
         }
     }
 
@@ -159,12 +160,15 @@ impl ConfiguredNames {
         let tenant = share.tenant.clone().unwrap_or_else(|| GLOBAL_TENANT.into());
         let service = &share.service;
         let mut keys = vec![
-            ((Family::ByTenant, tenant), SessionSide::Initiator),
-            ((Family::ByService, service.clone()), SessionSide::Responder),
+            ((MetricFamily::ByTenant, tenant), SessionSide::Initiator),
+            (
+                (MetricFamily::ByService, service.clone()),
+                SessionSide::Responder,
+            ),
         ];
         let by_egress = self.routes_by_egress.get(&(service.clone(), share.egress));
-        let route = by_egress.or_else(|| self.routes.get(service));
-        let route = route.map(|name| (Family::ByServiceRoute, name.clone()));
+        let route = by_egress.or_else(|| self.routes_by_service.get(service));
+        let route = route.map(|name| (MetricFamily::ByServiceRoute, name.clone()));
         keys.extend(route.map(|key| (key, SessionSide::Responder)));
         for (giid, end) in [
             (share.ingress, SessionSide::Initiator),
@@ -186,30 +190,36 @@ impl ConfiguredNames {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct TrafficSummary {
     /// The totals of all sessions, from the initiators' side.
-    pub(crate) all: TrafficStats,
+    pub(crate) total: TrafficStats,
     /// The number of sessions for each entry of [`Transport::ALL`].
-    pub(crate) transports: [u64; Transport::ALL.len()],
+    pub(crate) sessions_by_transport: [u64; Transport::ALL.len()],
     by_key: BTreeMap<AggregateKey, TrafficStats>,
 }
 
 impl TrafficSummary {
-    /// The statistics of one metric family, by name.
-    pub(crate) fn of(&self, family: Family) -> impl Iterator<Item = (&Name, &TrafficStats)> {
+    /// The traffic statistics of one metric `family`, such as by tenant, with the name of each entry.
+    pub(crate) fn stats_of_family(
+        &self,
+        family: MetricFamily,
+    ) -> impl Iterator<Item = (&Name, &TrafficStats)> {
         let keys = self.by_key.iter();
         keys.filter_map(move |((of, name), it)| (*of == family).then_some((name, it)))
     }
 
     /// Computes the next summary from `samples`, which are ordered oldest first and each carry the time since the
     /// previous one.
-    fn next(
+    fn updated_from_samples(
         &self,
         samples: &VecDeque<(Duration, Vec<SessionBreakdown>)>,
         names: &ConfiguredNames,
     ) -> Self {
-        let staying = self.by_key.keys().filter(|it| names.all.contains(it));
+        let staying = self
+            .by_key
+            .keys()
+            .filter(|it| names.configured_keys.contains(it));
         let mut next = Self {
-            all: TrafficStats::default(),
-            transports: Transport::ALL.map(|transport| {
+            total: TrafficStats::default(),
+            sessions_by_transport: Transport::ALL.map(|transport| {
                 let newest = samples.back().into_iter().flat_map(|(_, shares)| shares);
                 let meant = newest.filter(|it| Transport::of(it.protocol) == transport);
                 meant.map(|it| it.sessions).sum()
@@ -219,15 +229,15 @@ impl TrafficSummary {
                 .collect(),
         };
         let whole: Duration = samples.iter().map(|(time, _)| *time).sum();
-        let seconds = whole.max(POLL_INTERVAL).as_secs_f64();
+        let total_seconds = whole.max(POLL_INTERVAL).as_secs_f64();
         for (age, (time, shares)) in samples.iter().rev().enumerate() {
             let weight = SampleWeight {
                 is_newest: age == 0,
-                seconds,
-                fraction: time.as_secs_f64() / seconds,
+                total_seconds,
+                fraction: time.as_secs_f64() / total_seconds,
             };
             for share in shares {
-                next.all.add(share, SessionSide::Initiator, weight);
+                next.total.add(share, SessionSide::Initiator, weight);
                 for (key, end) in names.aggregate_keys(share) {
                     let stats = next.by_key.entry(key).or_default();
                     stats.add(share, end, weight);
@@ -272,7 +282,10 @@ impl Actor for TrafficMeter {
                 .site
                 .locate(valid)
                 .map(|(router, node)| ConfiguredNames::of(valid.authority(), router, node));
-            let next = self.summary.get().next(samples, &names.unwrap_or_default());
+            let next = self
+                .summary
+                .get()
+                .updated_from_samples(samples, &names.unwrap_or_default());
             self.summary.send(next);
         }
     }
@@ -284,7 +297,12 @@ mod tests {
 
     use super::*;
 
-    fn share(service: &str, sessions: u64, opened: u64, ended: u64) -> SessionBreakdown {
+    fn session_breakdown(
+        service: &str,
+        sessions: u64,
+        opened: u64,
+        ended: u64,
+    ) -> SessionBreakdown {
         SessionBreakdown {
             service: service.into(),
             tenant: None,
@@ -303,32 +321,38 @@ mod tests {
         let samples = VecDeque::from([
             (
                 POLL_INTERVAL,
-                vec![share("web", 6, 6, 0), share("dns", 0, 2, 2)],
+                vec![
+                    session_breakdown("web", 6, 6, 0),
+                    session_breakdown("dns", 0, 2, 2),
+                ],
             ),
             (
                 POLL_INTERVAL,
-                vec![share("web", 4, 0, 2), share("web", 2, 2, 0)],
+                vec![
+                    session_breakdown("web", 4, 0, 2),
+                    session_breakdown("web", 2, 2, 0),
+                ],
             ),
         ]);
-        let web = (Family::ByService, Name::from("web"));
+        let web = (MetricFamily::ByService, Name::from("web"));
         let names = ConfiguredNames {
-            all: [web.clone()].into(),
+            configured_keys: [web.clone()].into(),
             ..ConfiguredNames::default()
         };
-        let busy = TrafficSummary::default().next(&samples, &names);
-        let turnover = |sessions, arrivals, departures| TrafficStats {
+        let busy = TrafficSummary::default().updated_from_samples(&samples, &names);
+        let turnover = |sessions, opened_per_s, ended_per_s| TrafficStats {
             sessions,
-            arrivals,
-            departures,
+            opened_per_s,
+            ended_per_s,
             ..TrafficStats::default()
         };
         assert_eq!(busy.by_key[&web], turnover(6, 4.0, 1.0));
         assert_eq!(
-            busy.by_key[&(Family::ByTenant, GLOBAL_TENANT.into())],
+            busy.by_key[&(MetricFamily::ByTenant, GLOBAL_TENANT.into())],
             turnover(6, 5.0, 2.0)
         );
-        assert_eq!(busy.all, turnover(6, 5.0, 2.0));
-        let idle = busy.next(&VecDeque::new(), &names);
+        assert_eq!(busy.total, turnover(6, 5.0, 2.0));
+        let idle = busy.updated_from_samples(&VecDeque::new(), &names);
         assert_eq!(
             idle.by_key,
             BTreeMap::from([(web, TrafficStats::default())])
@@ -344,25 +368,25 @@ mod tests {
         };
         let download = SessionBreakdown {
             traffic: (traffic, 2 * POLL_INTERVAL),
-            ..share("web", 1, 0, 0)
+            ..session_breakdown("web", 1, 0, 0)
         };
         let vlan = |name: &str| {
             [
-                (Family::ByDeviceInterface, "trunk".into()),
-                (Family::ByNetworkInterface, name.into()),
+                (MetricFamily::ByDeviceInterface, "trunk".into()),
+                (MetricFamily::ByNetworkInterface, name.into()),
             ]
         };
         let names = ConfiguredNames {
-            routes: [("web".into(), "uplink".into())].into(),
+            routes_by_service: [("web".into(), "uplink".into())].into(),
             interfaces: [(Giid(1), vlan("lan")), (Giid(2), vlan("wan"))].into(),
             ..ConfiguredNames::default()
         };
-        let shares =
-            TrafficSummary::default().next(&[(POLL_INTERVAL, vec![download])].into(), &names);
+        let shares = TrafficSummary::default()
+            .updated_from_samples(&[(POLL_INTERVAL, vec![download])].into(), &names);
         let line = |((_, name), it): (&AggregateKey, &TrafficStats)| {
             format!(
                 "{name} {} {} {} {}",
-                it.sessions, it.received.tcp, it.transmitted.all, it.received.udp
+                it.sessions, it.received.tcp, it.transmitted.total, it.received.udp
             )
         };
         let expected = [

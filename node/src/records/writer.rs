@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alarms::Journal;
-use archive::{JournalFile, Store};
+use archive::{HistoryStore, JournalFile};
 use runtime::actor::{Actor, Event};
 use runtime::{Clock, Mailbox};
 use tokio::sync::oneshot;
@@ -16,37 +16,38 @@ use types::retention::{Retention, Tier};
 
 use super::Records;
 
-/// The pause after a journal write, so that many operator requests cannot starve the Raft log of disk I/O.
-const WRITE_PAUSE: Duration = Duration::from_millis(200);
-const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The minimum time between two writes of the journal file, so that many operator requests cannot starve the Raft log
+/// of disk I/O.
+const MIN_WRITE_INTERVAL: Duration = Duration::from_millis(200);
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// A closure that runs on the archive thread with access to its files.
-pub(crate) type Job = Box<dyn FnOnce(&mut Archive) + Send>;
+pub(crate) type ArchiveJob = Box<dyn FnOnce(&mut Archive) + Send>;
 
 #[derive(Debug)]
 pub(crate) struct Archive {
     metrics_dir: PathBuf,
     /// The metric stores, by node name. The store of a removed node stays until its data expires.
-    stores: BTreeMap<String, Store>,
+    stores: BTreeMap<String, HistoryStore>,
     pub(crate) journal: JournalFile,
 }
 
 impl Archive {
-    pub(crate) fn stores(&self) -> impl Iterator<Item = (&str, &Store)> {
+    pub(crate) fn stores(&self) -> impl Iterator<Item = (&str, &HistoryStore)> {
         self.stores
             .iter()
             .map(|(node, store)| (node.as_str(), store))
     }
 
     /// Returns the metric store of `node`, opening it if necessary.
-    pub(crate) fn store(&mut self, node: &str) -> &mut Store {
+    pub(crate) fn store(&mut self, node: &str) -> &mut HistoryStore {
         self.stores
             .entry(node.to_owned())
-            .or_insert_with(|| Store::open(&self.metrics_dir.join(node)))
+            .or_insert_with(|| HistoryStore::open(&self.metrics_dir.join(node)))
     }
 
-    /// Deletes expired samples, and returns the remaining size in bytes.
-    pub(crate) fn expire(&mut self, now: u64, tiers: &[Retention]) -> u64 {
+    /// Deletes expired metric samples from all stores, and returns their remaining size in bytes.
+    pub(crate) fn delete_expired_samples(&mut self, now: u64, tiers: &[Retention]) -> u64 {
         for (node, store) in &mut self.stores {
             if let Err(error) = store.discard_future(now, tiers) {
                 tracing::debug!(%error, node, "cannot discard metric samples from a future date");
@@ -63,8 +64,13 @@ impl Archive {
     }
 }
 
-/// Opens the files in `directory`, sends the loaded journal to `found`, and runs jobs until all senders are dropped.
-pub(crate) fn run(directory: &Path, found: oneshot::Sender<Journal>, mut jobs: Mailbox<Job>) {
+/// Runs the archive thread: opens the files in `directory`, sends the loaded journal to `found`, and runs jobs until
+/// all senders are dropped.
+pub(crate) fn run_archive_thread(
+    directory: &Path,
+    found: oneshot::Sender<Journal>,
+    mut jobs: Mailbox<ArchiveJob>,
+) {
     let (file, journal) = JournalFile::open(directory.join("journal.jsonl"));
     let _gone = found.send(journal);
     let mut archive = Archive {
@@ -85,8 +91,8 @@ pub(crate) fn run(directory: &Path, found: oneshot::Sender<Journal>, mut jobs: M
 pub(crate) struct JournalWriter {
     records: Records,
     clock: Clock,
-    written: Arc<Journal>,
-    pause_end: Instant,
+    last_written: Arc<Journal>,
+    next_write_at: Instant,
     is_failing: bool,
 }
 
@@ -95,28 +101,29 @@ impl JournalWriter {
         Self {
             records,
             clock,
-            written: Arc::default(),
-            pause_end: Instant::START,
+            last_written: Arc::default(),
+            next_write_at: Instant::START,
             is_failing: false,
         }
     }
 
-    /// An empty journal has not been loaded yet, and must not overwrite the file.
-    fn unwritten(&self) -> Option<Arc<Journal>> {
+    /// The current journal, if it has changed since the last write. An empty one has not been loaded yet, and must not
+    /// overwrite the file.
+    fn unwritten_journal(&self) -> Option<Arc<Journal>> {
         let journal = Arc::clone(&self.records.snapshot.get().journal);
         let is_loaded = journal.entries().next().is_some();
-        (is_loaded && !Arc::ptr_eq(&journal, &self.written)).then_some(journal)
+        (is_loaded && !Arc::ptr_eq(&journal, &self.last_written)).then_some(journal)
     }
 
     async fn write(&mut self) {
-        let Some(journal) = self.unwritten() else {
+        let Some(journal) = self.unwritten_journal() else {
             return;
         };
         let next = Arc::clone(&journal);
         let persist = move |it: &mut Archive| it.journal.persist(&next);
-        let result = self.records.archive(persist).await;
+        let result = self.records.with_archive(persist).await;
         match result.unwrap_or_else(|error| Err(io::Error::other(error.to_string()))) {
-            Ok(()) => (self.written, self.is_failing) = (journal, false),
+            Ok(()) => (self.last_written, self.is_failing) = (journal, false),
             Err(_) if self.is_failing => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot write the event journal; the peer keeps a copy");
@@ -124,11 +131,11 @@ impl JournalWriter {
             }
         }
         let pause = if self.is_failing {
-            RETRY_DELAY
+            WRITE_RETRY_DELAY
         } else {
-            WRITE_PAUSE
+            MIN_WRITE_INTERVAL
         };
-        self.pause_end = self.clock.now() + pause;
+        self.next_write_at = self.clock.now() + pause;
     }
 }
 
@@ -140,7 +147,7 @@ impl Actor for JournalWriter {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.unwritten().map(|_| self.pause_end)
+        self.unwritten_journal().map(|_| self.next_write_at)
     }
 
     async fn handle(&mut self, event: Event<()>, _: Instant) {
@@ -149,7 +156,7 @@ impl Actor for JournalWriter {
         }
     }
 
-    /// The last entry may be the request that stopped the node.
+    /// Writes the journal a last time, because its last entry may be the request that stopped the node.
     async fn stop(mut self) {
         self.write().await;
     }

@@ -25,31 +25,31 @@ use crate::health::traffic::accepted_packet_counts;
 use crate::peer::status_message;
 use crate::process::format::{self, micros};
 use crate::process::site::NodeIdentity;
-use crate::roles::switchover::Role;
+use crate::roles::switchover::GroupRole;
 
-pub(crate) use scenario::Scenario;
+pub(crate) use scenario::DrillScenario;
 
 /// Capacity of the drill queue. One suffices, because each request holds the role-change lock.
 pub(crate) const DRILL_QUEUE_CAPACITY: usize = 1;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Tolerance for the delay with which this node detects the peer's role changes.
 const DETECTION_TOLERANCE: Duration = Duration::from_millis(200);
-/// Extra time after the drill's duration in which the peer may return the role, before it is recalled.
-const RETURN_GRACE: Duration = Duration::from_secs(2);
-/// The role is recalled after this many consecutive missed advertisements, but never before
+/// Extra time after a drill's duration in which the peer may return the active role, before this node takes it back.
+const ROLE_RETURN_GRACE: Duration = Duration::from_secs(2);
+/// A drill takes the active role back after this many consecutive missed advertisements, but never before
 /// `MIN_ADVERTISEMENT_TIMEOUT`.
 const MAX_MISSED_ADVERTISEMENTS: u32 = 5;
 const MIN_ADVERTISEMENT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long to wait for traffic to recover after a recall. TCP's retransmission backoff can delay that by as long as
-/// the outage lasted.
+/// How long a drill waits for traffic to recover after taking the role back. TCP's retransmission backoff can delay
+/// that by as long as the outage lasted.
 const TRAFFIC_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 const REPORT_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A drill that has passed its precondition checks.
 pub(crate) struct DrillRequest {
-    pub(crate) role: Role,
-    pub(crate) to: NodeId,
-    pub(crate) scenario: Scenario,
+    pub(crate) role: GroupRole,
+    pub(crate) target_node: NodeId,
+    pub(crate) scenario: DrillScenario,
     pub(crate) loss_limit_percent: u8,
     pub(crate) by: String,
     pub(crate) _role_change_guard: OwnedMutexGuard<()>,
@@ -58,14 +58,14 @@ pub(crate) struct DrillRequest {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DrillMeasurements {
     /// The time from the start of the drill until the peer became active.
-    pub(crate) taken_after: Option<Duration>,
+    pub(crate) takeover_time: Option<Duration>,
     /// How long the peer was active.
     pub(crate) peer_active_for: Duration,
     /// The time from the peer's resignation to this node's first announcement.
-    pub(crate) returned_after: Duration,
+    pub(crate) failback_time: Duration,
     /// The highest packet loss measured while the peer was active.
     pub(crate) loss: Option<Loss>,
-    /// Why the role was recalled early, if it was.
+    /// Why the drill took the active role back from the peer early, if it did.
     recall_reason: Option<RecallReason>,
 }
 
@@ -74,8 +74,8 @@ pub(crate) struct DrillMeasurements {
 enum RecallReason {
     /// Packet loss exceeded the drill's limit.
     Loss(Loss),
-    /// The peer's advertisements do not arrive on this interface, so its other frames from the virtual MAC address may
-    /// be blocked too.
+    /// The peer's VRRP advertisements do not arrive on this interface, so its other frames from the virtual MAC address
+    /// may be blocked too.
     NoAdvertisements(Giid),
     /// The drill's time is over, but the peer has not returned the role.
     Overdue,
@@ -109,7 +109,7 @@ pub(crate) struct DrillRunner {
 impl Actor for DrillRunner {
     type Message = DrillJob;
 
-    /// A whole drill is one event.
+    /// The stall limit is long, because a whole drill is handled as one event.
     const STALL_TIMEOUT: Duration = Duration::from_mins(2);
 
     async fn receive(&mut self) -> Option<DrillJob> {
@@ -132,32 +132,34 @@ impl Actor for DrillRunner {
 
 impl DrillRunner {
     async fn run_and_record(&self, request: DrillRequest) -> Result<DrillMeasurements, DrillError> {
-        let (role, kind) = (&request.role, request.scenario.label(&self.data_plane));
-        tracing::info!(by = request.by, kind, group = %role.name, "drill started");
+        let (role, failure_kind) = (&request.role, request.scenario.label(&self.data_plane));
+        tracing::info!(by = request.by, failure_kind, group = %role.name, "drill started");
         let (at_unix_ms, before) = (self.clock.unix_millis(), role.redundancy.status().epoch);
         let mut measurements = DrillMeasurements::default();
         let ended = self.run_scenario(&request, &mut measurements).await;
-        let (outcome, finding) = match ended.clone() {
+        let (outcome, failure_reason) = match ended.clone() {
             Ok(()) => (DrillOutcome::Passed, String::new()),
-            Err(DrillError::Failed(finding)) => (DrillOutcome::Failed, finding),
-            Err(DrillError::Interrupted(finding)) => (DrillOutcome::Inconclusive, finding),
+            Err(DrillError::Failed(failure_reason)) => (DrillOutcome::Failed, failure_reason),
+            Err(DrillError::Interrupted(failure_reason)) => {
+                (DrillOutcome::Inconclusive, failure_reason)
+            }
         };
         tracing::info!(
             event = "drill",
             outcome = outcome.as_str(),
-            finding,
+            failure_reason,
             "drill finished"
         );
         let report = DrillReport {
             group: role.name.clone(),
-            tested_node: request.to,
+            tested_node: request.target_node,
             epochs: (before, role.redundancy.status().epoch),
             at_unix_ms,
-            by: request.by.clone(),
-            kind,
+            requested_by: request.by.clone(),
+            failure_kind,
             outcome,
-            finding,
-            taken_after_us: measurements.taken_after.map(micros),
+            failure_reason,
+            takeover_us: measurements.takeover_time.map(micros),
             loss_percent: measurements.loss.map(|loss| loss.percent),
         };
         let command = ControlCommand::RecordDrill(report);
@@ -176,18 +178,18 @@ impl DrillRunner {
         request: &DrillRequest,
         measurements: &mut DrillMeasurements,
     ) -> Result<(), DrillError> {
-        let (role, to) = (&request.role, self.site.name(request.to));
+        let (role, to) = (&request.role, self.site.name(request.target_node));
         let status = role.redundancy.status();
         let interfaces: Vec<Giid> = status.interfaces().collect();
         let mut gauge = LossGauge::new(&interfaces, self.sample_window().await.each_ref());
         let lent = request.scenario.trigger(role, &to).await?;
-        measurements.taken_after = Some(lent.after);
+        measurements.takeover_time = Some(lent.duration);
         let back = self
-            .wait_for_return(request, lent.at, &mut gauge, measurements)
+            .wait_for_failback(request, lent.completed_at, &mut gauge, measurements)
             .await?;
-        measurements.peer_active_for = back.decided_at - lent.at;
+        measurements.peer_active_for = back.decided_at - lent.completed_at;
         let announced = back.announced_at.unwrap_or(back.decided_at);
-        measurements.returned_after = announced.saturating_since(back.detected_at);
+        measurements.failback_time = announced.saturating_since(back.detected_at);
         if let Some(alarm) = measurements.recall_reason {
             return Err(self
                 .recall_error(alarm, (&to, measurements.peer_active_for), gauge)
@@ -211,7 +213,7 @@ impl DrillRunner {
         (to, away): (&str, Duration),
         gauge: LossGauge,
     ) -> DrillError {
-        let name = |interface| format::interface(&self.data_plane, interface);
+        let name = |interface| format::interface_display_name(&self.data_plane, interface);
         let recalled = format!("the role was recalled after {:.1} s", away.as_secs_f32());
         let loss = match alarm {
             RecallReason::Loss(loss) => loss,
@@ -245,7 +247,7 @@ impl DrillRunner {
 
     /// Whether more than half of `loss` persists after the role has returned to this node.
     async fn loss_persists(&self, loss: Loss, gauge: LossGauge) -> bool {
-        let gauge = gauge.only(loss.interface);
+        let gauge = gauge.restricted_to(loss.interface);
         let deadline = self.clock.now() + TRAFFIC_RECOVERY_TIMEOUT;
         while self.clock.now() < deadline {
             let still = gauge.worst_loss(self.sample_window().await.each_ref());
@@ -263,18 +265,21 @@ impl DrillRunner {
         [first, accepted_packet_counts(&self.data_plane, self.clock)]
     }
 
-    /// Waits for the role that the peer took at `lent_at` to return, and returns that transition. Meanwhile records the
-    /// worst loss, and recalls the role on a fault.
-    async fn wait_for_return(
+    /// Waits for the active role, which the peer took at `peer_active_at`, to return, and returns that transition.
+    /// Meanwhile records the worst loss, and takes the role back on a fault.
+    async fn wait_for_failback(
         &self,
         request: &DrillRequest,
-        lent_at: Instant,
+        peer_active_at: Instant,
         gauge: &mut LossGauge,
         measurements: &mut DrillMeasurements,
     ) -> Result<Transition, DrillError> {
-        let (to, redundancy) = (self.site.name(request.to), &request.role.redundancy);
+        let (to, redundancy) = (
+            self.site.name(request.target_node),
+            &request.role.redundancy,
+        );
         let mut received_at = None;
-        while self.clock.now() < lent_at + DRILL_DURATION + DRILL_RETURN_TIMEOUT {
+        while self.clock.now() < peer_active_at + DRILL_DURATION + DRILL_RETURN_TIMEOUT {
             let status = redundancy.status();
             if status.state == GroupState::Initialize {
                 return Err(DrillError::Interrupted(format!(
@@ -283,34 +288,34 @@ impl DrillRunner {
             }
             let last = status.last_transition;
             if let Some(back) =
-                last.filter(|last| last.to == StateName::Active && last.decided_at > lent_at)
+                last.filter(|last| last.to == StateName::Active && last.decided_at > peer_active_at)
             {
                 return Ok(back);
             }
             if let Some((report, at)) =
-                status_message::latest_if_new(&self.cluster.state, request.to, received_at)
+                status_message::latest_if_new(&self.cluster.state, request.target_node, received_at)
             {
                 received_at = Some(at);
                 // Skip early reports, whose counters may predate the peer's takeover.
-                let loss =
-                    (at > lent_at + RATE_WINDOW).then(|| gauge.add_sample(&report.packet_counts));
+                let loss = (at > peer_active_at + RATE_WINDOW)
+                    .then(|| gauge.add_sample(&report.packet_counts));
                 let losses = measurements.loss.into_iter().chain(loss.flatten());
                 measurements.loss = losses.max_by_key(|loss| loss.percent);
             }
             let too_much = measurements
                 .loss
                 .filter(|loss| loss.percent > request.loss_limit_percent);
-            let is_overdue = self.clock.now() > lent_at + DRILL_DURATION + RETURN_GRACE;
+            let is_overdue = self.clock.now() > peer_active_at + DRILL_DURATION + ROLE_RETURN_GRACE;
             measurements.recall_reason = measurements
                 .recall_reason
                 .or(too_much.map(RecallReason::Loss))
                 .or_else(|| {
-                    interface_without_advertisements(&status, lent_at)
+                    interface_without_advertisements(&status, peer_active_at)
                         .map(RecallReason::NoAdvertisements)
                 })
                 .or(is_overdue.then_some(RecallReason::Overdue));
             if measurements.recall_reason.is_some() {
-                redundancy.recall();
+                redundancy.request_role_back();
             }
             let poll_at = self.clock.now() + POLL_INTERVAL;
             self.clock.wait_until(Some(poll_at)).await;
@@ -323,15 +328,20 @@ impl DrillRunner {
     }
 }
 
-/// Finds an interface that receives no advertisements from the peer, which has been active since `lent_at`.
-fn interface_without_advertisements(status: &GroupStatus, lent_at: Instant) -> Option<Giid> {
+/// Finds an interface that receives no advertisements from the peer, which has been active since `peer_active_at`.
+fn interface_without_advertisements(status: &GroupStatus, peer_active_at: Instant) -> Option<Giid> {
     let timeout = (status.interval * MAX_MISSED_ADVERTISEMENTS).max(MIN_ADVERTISEMENT_TIMEOUT);
     let mut members = status
         .members
         .iter()
         .filter(|it| it.link_up && it.advertises);
     let found = members.find(|member| {
-        status.at > member.last_advert_at.unwrap_or_default().max(lent_at) + timeout
+        status.at
+            > member
+                .last_advert_at
+                .unwrap_or_default()
+                .max(peer_active_at)
+                + timeout
     });
     found.map(|member| member.giid)
 }

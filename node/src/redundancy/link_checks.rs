@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use config::valid::{DeviceInterface, NetworkInterface};
-use ha::measured::Measurements;
+use ha::measured::HealthMeasurements;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::{Giid, Instant};
@@ -14,47 +14,47 @@ use vrrp::{Connectivity, LinkCheckPlan, NetworkPlan};
 use crate::configuration::running::RunningConfig;
 use crate::peer::status_message;
 use crate::plan;
-use crate::process::inputs::{InputChanged, Inputs};
+use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::{NodeIdentity, network_interfaces};
-use crate::roles::Roles;
+use crate::roles::GroupRoles;
 
-/// How often the neighbour table is read while the peer's hellos arrive on every network. Otherwise `PROBING_REFRESH`
-/// applies.
-const IDLE_REFRESH: Duration = Duration::from_secs(5);
-const PROBING_REFRESH: Duration = Duration::from_millis(500);
+/// The interval for rereading the hosts to probe from the neighbour table, while the peer's hellos arrive on every
+/// network.
+const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+const PROBING_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the peer's status report stays valid. The peer sends one every second.
-const REPORT_LIFETIME: Duration = Duration::from_millis(2_500);
-/// Maximum number of neighbours probed on one network, excluding its gateways. Another sample is taken every
-/// `SAMPLE_SECONDS`.
-const MAX_HOSTS: usize = 32;
-const SAMPLE_SECONDS: u64 = 4;
+const PEER_REPORT_LIFETIME: Duration = Duration::from_millis(2_500);
+/// The maximum number of neighbours probed on one network, excluding its gateways. A different subset is chosen every
+/// `HOST_ROTATION_SECONDS`.
+const MAX_PROBED_HOSTS: usize = 32;
+const HOST_ROTATION_SECONDS: u64 = 4;
 
 type NetworksByDevice = BTreeMap<String, BTreeMap<Giid, NetworkPlan>>;
 
-pub(crate) struct LinkCheckInputs {
+pub(crate) struct LinkCheckFeeder {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
-    pub(crate) roles: Roles,
-    pub(crate) state: raft::StateGroup,
+    pub(crate) roles: GroupRoles,
+    pub(crate) state_group: raft::StateGroup,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<RunningConfig>,
-    /// `unchecked-devices` of `node.toml`.
-    pub(crate) unchecked: Vec<String>,
-    pub(crate) inputs: Inputs,
-    pub(crate) known: KnownHosts,
+    /// The devices that are exempt from link checks, from `unchecked-devices` in `node.toml`.
+    pub(crate) unchecked_devices: Vec<String>,
+    pub(crate) inputs: WatchedInputs,
+    pub(crate) known: LinkCheckCache,
 }
 
 #[derive(Default)]
-pub(crate) struct KnownHosts {
+pub(crate) struct LinkCheckCache {
     devices: NetworksByDevice,
     refreshed_at: Instant,
-    /// The peer's results from its last status report, and when that arrived.
-    measured: Option<Measurements>,
+    /// The peer's link check results from its last status report.
+    peer_results: Option<HealthMeasurements>,
     received_at: Option<Instant>,
     update_at: Option<Instant>,
 }
 
-impl Actor for LinkCheckInputs {
+impl Actor for LinkCheckFeeder {
     type Message = InputChanged;
 
     async fn receive(&mut self) -> Option<InputChanged> {
@@ -70,25 +70,25 @@ impl Actor for LinkCheckInputs {
         let mut states = statuses
             .iter()
             .flat_map(|it| it.link_checks.networks.values());
-        let period = if states.all(|it| *it == Connectivity::Peer) {
-            IDLE_REFRESH
+        let period = if states.all(|it| *it == Connectivity::PeerReachable) {
+            IDLE_REFRESH_INTERVAL
         } else {
-            PROBING_REFRESH
+            PROBING_REFRESH_INTERVAL
         };
         if self.known.devices.is_empty()
             || now >= self.known.refreshed_at + period
             || self.running.has_changed() == Ok(true)
         {
-            (self.known.devices, self.known.refreshed_at) = (self.devices(), now);
+            (self.known.devices, self.known.refreshed_at) = (self.networks_to_check(), now);
         }
         let known = &mut self.known;
         if let Some(peer) = self.site.peer()
             && let Some((report, at)) =
-                status_message::latest_if_new(&self.state, peer.id, known.received_at)
+                status_message::latest_if_new(&self.state_group, peer.id, known.received_at)
         {
-            (known.measured, known.received_at) = (report.facts.traffic.measured, Some(at));
+            (known.peer_results, known.received_at) = (report.facts.traffic.measurements, Some(at));
         }
-        let expires_at = known.received_at.map(|at| at + REPORT_LIFETIME);
+        let expires_at = known.received_at.map(|at| at + PEER_REPORT_LIFETIME);
         let expires_at = expires_at.filter(|at| now < *at);
         let refresh_at = (!known.devices.is_empty()).then(|| known.refreshed_at + period);
         known.update_at = expires_at.into_iter().chain(refresh_at).min();
@@ -96,20 +96,23 @@ impl Actor for LinkCheckInputs {
             let mut devices = known.devices.clone();
             devices.retain(|name, _| status.members.iter().any(|it| it.device == *name));
             // Heartbeats show that the peer runs even if its status messages are late.
-            let peer = known.measured.as_ref().filter(|_| status.peer.is_some());
+            let peer = known
+                .peer_results
+                .as_ref()
+                .filter(|_| status.peer.is_some());
             let fresh = |hosts: &[_]| expires_at.map_or_else(Vec::new, |_| hosts.to_vec());
-            role.redundancy.check_links(LinkCheckPlan {
+            role.redundancy.set_link_checks(LinkCheckPlan {
                 devices,
-                peer_reaches: peer.map(|it| fresh(&it.reached)),
-                peer_unanswered: peer.map(|it| fresh(&it.unanswered)).unwrap_or_default(),
+                peer_reachable_hosts: peer.map(|it| fresh(&it.reached)),
+                peer_unanswered_hosts: peer.map(|it| fresh(&it.unanswered)).unwrap_or_default(),
             });
         }
     }
 }
 
-impl LinkCheckInputs {
-    /// The shared devices to check; none on a single-node router.
-    fn devices(&mut self) -> NetworksByDevice {
+impl LinkCheckFeeder {
+    /// The networks to check on each shared device; empty on a single-node router.
+    fn networks_to_check(&mut self) -> NetworksByDevice {
         let running = self.running.get_and_update();
         let located = self.site.locate(&running.valid).ok();
         let Some((router, node)) = located.filter(|_| self.site.peer().is_some()) else {
@@ -128,33 +131,41 @@ impl LinkCheckInputs {
                 neighbors.entry(host.interface).or_default().push(host.ip);
             }
         }
-        let round = usize::try_from((self.clock.now() - Instant::START).as_secs() / SAMPLE_SECONDS)
-            .unwrap_or(0);
+        let round =
+            usize::try_from((self.clock.now() - Instant::START).as_secs() / HOST_ROTATION_SECONDS)
+                .unwrap_or(0);
         let networks = |device: &DeviceInterface| {
             let plan = |it: &NetworkInterface| {
                 let hosts = neighbors.get(&it.giid).map_or(&[][..], Vec::as_slice);
-                (it.giid, network(it, hosts, round))
+                (it.giid, network_check_plan(it, hosts, round))
             };
             let plans = device.network_interfaces.iter().map(plan);
             (device.interface_name.clone(), plans.collect())
         };
-        let is_checked =
-            |it: &&DeviceInterface| it.is_shared() && !self.unchecked.contains(&it.interface_name);
+        let is_checked = |it: &&DeviceInterface| {
+            it.is_shared() && !self.unchecked_devices.contains(&it.interface_name)
+        };
         let devices = node.device_interfaces.iter();
         devices.filter(is_checked).map(networks).collect()
     }
 }
 
-/// Builds the link check plan of one network. Each `round` samples different neighbours, because many may have left.
-fn network(interface: &NetworkInterface, neighbors: &[IpAddr], round: usize) -> NetworkPlan {
+/// Builds the link check plan of one network. Each value of `round` selects different neighbours, because many may have
+/// left.
+fn network_check_plan(
+    interface: &NetworkInterface,
+    neighbors: &[IpAddr],
+    round: usize,
+) -> NetworkPlan {
     let addresses = interface.addresses.iter();
     let gateways: Vec<_> = addresses.filter_map(|it| it.gateway).collect();
-    let step = neighbors.len().div_ceil(MAX_HOSTS).max(1);
+    let step = neighbors.len().div_ceil(MAX_PROBED_HOSTS).max(1);
     let sample = neighbors.iter().skip(round % step).step_by(step);
     let sample = sample.filter(|it| !gateways.contains(it));
     NetworkPlan {
         vlan: interface.vlan,
-        source: plan::virtual_routers::source_v4(interface).unwrap_or(Ipv4Addr::UNSPECIFIED),
+        source: plan::virtual_routers::advertisement_source_v4(interface)
+            .unwrap_or(Ipv4Addr::UNSPECIFIED),
         hosts: gateways.iter().chain(sample).copied().collect(),
     }
 }

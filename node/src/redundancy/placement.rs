@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::time::Duration;
 
-use ha::measured::Impact;
+use ha::measured::FaultImpact;
 use ha::placement::{
     DRILL_DURATION, DRILL_RETURN_TIMEOUT, EffectivePriority, FailbackPolicy, GroupAffinity,
-    NextAction, PeerReadiness, Placement, PlacementFacts, PlacementRequest,
+    PeerReadiness, Placement, PlacementAction, PlacementFacts, PlacementRequest,
 };
 use ha::verdict::NodeFacts;
 use raft::Control;
@@ -18,15 +18,17 @@ use vrrp::{GroupStatus, NeighborReachability, StateName};
 
 use crate::configuration::running::RunningConfig;
 use crate::health::HealthSnapshot;
-use crate::plan::{self, link_of, other_node};
-use crate::process::inputs::{InputChanged, Inputs};
+use crate::plan::{self, link_id_by_device_name, other_node};
+use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::NodeIdentity;
-use crate::roles::Roles;
-use crate::roles::switchover::{Role, makes_switchover_unsafe, successor};
+use crate::roles::GroupRoles;
+use crate::roles::switchover::{GroupRole, makes_switchover_unsafe, switchover_target};
 
-/// The interval of evaluations while no decision is pending. The revert window and maintenance end without an event.
+/// The interval between role placement evaluations while no decision is pending. The revert window and maintenance end
+/// without an event.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval while a decision is pending. It is short because an isolated active node drops traffic.
+/// The interval between role placement evaluations while a decision is pending. It is short because an isolated active
+/// node drops traffic.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// After the peer releases the role for lost reachability, its status report may take this long to show the loss.
 const PEER_REPORT_DELAY: Duration = Duration::from_secs(5);
@@ -35,37 +37,37 @@ const SERVICE_DETECTION_SKEW: Duration = Duration::from_secs(4);
 /// How long to wait for the peer to become active.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The placement policy and next action of a redundancy group, as shown to operators.
+/// A redundancy group's failback policy and next planned action, as shown to operators.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct PlacementStatus {
     pub(crate) policy: FailbackPolicy,
-    pub(crate) next_action: NextAction,
+    pub(crate) next_action: PlacementAction,
 }
 
-/// Starts a switchover when the placement policy calls for one.
+/// The actor that decides which node should be active for one redundancy group, and starts the switchover.
 pub(crate) struct PlacementTask {
     pub(crate) site: NodeIdentity,
     pub(crate) control: Control,
     pub(crate) clock: Clock,
-    pub(crate) role: Role,
+    pub(crate) role: GroupRole,
     /// All redundancy groups of this node, including `role`.
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) verdict: watch::Receiver<HealthSnapshot>,
-    pub(crate) view: watch::Sender<PlacementStatus>,
-    pub(crate) inputs: Inputs,
+    pub(crate) status_sender: watch::Sender<PlacementStatus>,
+    pub(crate) inputs: WatchedInputs,
     pub(crate) state: PlacementState,
 }
 
 #[derive(Default)]
 pub(crate) struct PlacementState {
     machine: Placement,
-    /// The last known result of [`PlacementTask::is_peer_not_receiving`].
+    /// Whether the peer was isolated or missed advertisements, according to its last current report.
     is_peer_isolated: bool,
     revision: Option<Revision>,
-    /// When both nodes have had time to apply `revision`.
-    settles_at: Instant,
+    /// The time by which both nodes should have applied the last commit.
+    commit_settles_at: Instant,
     evaluate_at: Instant,
 }
 
@@ -81,30 +83,30 @@ impl Actor for PlacementTask {
     }
 
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
-        let affinity = self.affinity(now);
+        let affinity = self.group_affinity(now);
         // During maintenance, or when split from the other groups, the role should move regardless of priorities.
         let should_yield = self.is_in_maintenance(self.site.id) || affinity == GroupAffinity::Split;
         self.role.redundancy.set_maintenance(should_yield);
-        let mut facts = self.facts(&self.role.redundancy.status(), affinity);
+        let mut facts = self.placement_facts(&self.role.redundancy.status(), affinity);
         // A takeover may have happened since `now` was read.
         let (now, revision) = (self.clock.now(), self.control.state().revision());
         let previous = self.state.revision.replace(revision);
         if previous.is_some_and(|it| it != revision) {
-            self.state.settles_at = now + vrrp::SETTLE_TIME;
+            self.state.commit_settles_at = now + vrrp::CONFIG_SETTLE_TIME;
         }
         // Just after a commit, the peer may lack fewer links only because it runs other interfaces.
         if let Some(theirs) = &mut facts.peer
-            && now < self.state.settles_at
+            && now < self.state.commit_settles_at
         {
             theirs.links_down = theirs.links_down.max(facts.local.links_down);
         }
-        let (policy, hold_time) = self.policy();
+        let (policy, hold_time) = self.failback_policy();
         let machine = &mut self.state.machine;
         let next_action = machine.evaluate((policy, hold_time), &facts, now);
-        if discriminant(&next_action) != discriminant(&self.view.get().next_action) {
+        if discriminant(&next_action) != discriminant(&self.status_sender.get().next_action) {
             self.log_next_action(next_action);
         }
-        self.view.send_if_changed(PlacementStatus {
+        self.status_sender.send_if_changed(PlacementStatus {
             policy,
             next_action,
         });
@@ -117,11 +119,11 @@ impl Actor for PlacementTask {
 }
 
 impl PlacementTask {
-    fn affinity(&mut self, now: Instant) -> GroupAffinity {
+    fn group_affinity(&mut self, now: Instant) -> GroupAffinity {
         if let Some(is_isolated) = self.is_peer_not_receiving() {
             self.state.is_peer_isolated = is_isolated;
         }
-        let worked_at = self.data_plane.fabric().worked_at();
+        let worked_at = self.data_plane.fabric().last_working_at();
         let roles = &self.roles;
         match roles.is_split_from_first_group(&self.role, worked_at, now) {
             false => GroupAffinity::Connected,
@@ -130,9 +132,10 @@ impl PlacementTask {
         }
     }
 
-    /// When the decision can next change without a change of an input.
-    fn next_evaluation(&self, next_action: NextAction, now: Instant) -> Instant {
-        let worked_at = self.data_plane.fabric().worked_at();
+    /// The time of the next placement evaluation if no input changes: the earliest time at which the decision can
+    /// change.
+    fn next_evaluation(&self, next_action: PlacementAction, now: Instant) -> Instant {
+        let worked_at = self.data_plane.fabric().last_working_at();
         // A drill has the longest of the timers that start at a takeover.
         let last = self.role.redundancy.status().last_transition;
         let is_recent =
@@ -147,50 +150,54 @@ impl PlacementTask {
         };
         let hold_end = next_action.remaining_time().map(|left| now + left);
         let fabric_timeout = self.roles.fabric_deadline(worked_at);
-        [hold_end, Some(self.state.settles_at), fabric_timeout]
+        [hold_end, Some(self.state.commit_settles_at), fabric_timeout]
             .into_iter()
             .flatten()
             .filter(|at| *at > now)
             .fold(self.clock.next_tick(interval), Instant::min)
     }
 
-    fn log_next_action(&self, next_action: NextAction) {
+    fn log_next_action(&self, next_action: PlacementAction) {
         match next_action {
-            NextAction::JoinFirstGroup => {
+            PlacementAction::JoinFirstGroup => {
                 tracing::warn!(event = "fabric", group = %self.role.name, "{next_action}");
             }
-            NextAction::StayIsolated | NextAction::Stranded => {
+            PlacementAction::StayIsolated | PlacementAction::CannotJoinFirstGroup => {
                 tracing::warn!(event = "cut-off", "{next_action}");
             }
-            NextAction::RateLimited(_) => tracing::warn!(event = "revert-held", "{next_action}"),
-            NextAction::NoAction
-            | NextAction::StayByPolicy
-            | NextAction::StayByRequest
-            | NextAction::AwaitConfirmation
-            | NextAction::AwaitReadiness
-            | NextAction::AwaitHoldTime(_)
-            | NextAction::AwaitOperator
-            | NextAction::AwaitWindow
-            | NextAction::SwitchOver
-            | NextAction::Offer
-            | NextAction::Revert => tracing::debug!(node = self.site.node, "{next_action}"),
+            PlacementAction::RateLimited(_) => {
+                tracing::warn!(event = "revert-held", "{next_action}");
+            }
+            PlacementAction::NoAction
+            | PlacementAction::StayByPolicy
+            | PlacementAction::StayByRequest
+            | PlacementAction::AwaitConfirmation
+            | PlacementAction::AwaitReadiness
+            | PlacementAction::AwaitHoldTime(_)
+            | PlacementAction::AwaitOperator
+            | PlacementAction::AwaitWindow
+            | PlacementAction::SwitchOver
+            | PlacementAction::OfferToSilentPeer
+            | PlacementAction::Revert => tracing::debug!(node = self.site.node, "{next_action}"),
         }
     }
 
-    /// Whether the peer is isolated or misses advertisements on a network of this group; `None` without a current
-    /// report from it.
+    /// Whether the peer is isolated or misses advertisements on a network of this redundancy group; `None` without a
+    /// current report from it.
     fn is_peer_not_receiving(&self) -> Option<bool> {
         let pair = self.verdict.get().pair.clone()?;
         let peer_facts = pair.peer.as_ref()?.report.as_ref()?;
         let group = pair.groups.iter().find(|it| it.name == self.role.name);
-        let mut isolated = peer_facts.isolated();
+        let mut isolated = peer_facts.isolation_faults();
         if isolated.any(|fault| group.is_some_and(|it| it.interfaces.contains(&fault.link))) {
             return Some(true);
         }
         let running = self.running.get();
         let (router, here) = self.site.locate(&running.valid).ok()?;
-        let mut devices =
-            plan::redundancy::devices(self.role.group_config(router)?, other_node(router, here)?);
+        let mut devices = plan::redundancy::member_devices(
+            self.role.group_config(router)?,
+            other_node(router, here)?,
+        );
         Some(devices.any(|device| {
             let mut missing = peer_facts.missing_adverts_on.iter();
             missing.any(|it| it.as_str() == device.interface_name)
@@ -204,15 +211,17 @@ impl PlacementTask {
         state.maintenance_windows().active_for(node, now).is_some()
     }
 
-    fn policy(&self) -> (FailbackPolicy, Duration) {
+    fn failback_policy(&self) -> (FailbackPolicy, Duration) {
         let running = self.running.get();
         let located = self.site.locate(&running.valid).ok();
         located
-            .and_then(|(router, _)| plan::redundancy::revert(self.role.group_config(router)?))
+            .and_then(|(router, _)| {
+                plan::redundancy::failback_policy(self.role.group_config(router)?)
+            })
             .unwrap_or_default()
     }
 
-    fn facts(&self, status: &GroupStatus, affinity: GroupAffinity) -> PlacementFacts {
+    fn placement_facts(&self, status: &GroupStatus, affinity: GroupAffinity) -> PlacementFacts {
         let verdict = self.verdict.get();
         // Use only the peer's current report: after an outage it may have restarted with empty tables.
         let peer = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
@@ -223,7 +232,7 @@ impl PlacementTask {
         let active = last.filter(|last| last.to == StateName::Active && is_ours);
         let active_since = active.map(|last| last.decided_at);
         let switchover_reason = status.peer.and_then(|peer| peer.switchover_reason);
-        let services = verdict.pair.iter().flat_map(|it| it.here.service_faults());
+        let services = verdict.pair.iter().flat_map(|it| it.local.service_faults());
         let impacts = services.map(|it| it.impact);
         let service = impacts.filter(|it| it.is_local()).max();
         let is_isolated = status
@@ -232,8 +241,8 @@ impl PlacementTask {
         let had_for = active_since.map(|since| self.clock.now() - since);
         let is_report_pending = switchover_reason == Some(SwitchoverReason::OutOfReach)
             && had_for < Some(PEER_REPORT_DELAY);
-        let judgement = &verdict.judgement;
-        let peer_readiness = match (successor(status), peer_facts) {
+        let judgement = &verdict.verdict_report;
+        let peer_readiness = match (switchover_target(status), peer_facts) {
             (Err(_), _) => PeerReadiness::Unavailable,
             (Ok(_), _) if switchover_reason == Some(SwitchoverReason::Stop) => {
                 PeerReadiness::Unavailable
@@ -241,7 +250,7 @@ impl PlacementTask {
             (Ok(_), Some(_)) if !judgement.failed.iter().any(makes_switchover_unsafe) => {
                 PeerReadiness::FullyReady
             }
-            (Ok(_), Some(peer_facts)) if self.is_peer_fit(status, peer_facts) => {
+            (Ok(_), Some(peer_facts)) if self.is_peer_in_sync(status, peer_facts) => {
                 PeerReadiness::InSync
             }
             (Ok(_), Some(_) | None) => PeerReadiness::CanForward,
@@ -250,12 +259,12 @@ impl PlacementTask {
             active_since,
             local: local_priority(status),
             peer: peer_priority(status),
-            peer_at_best: self.peer_base_priority(),
+            peer_unpenalized: self.peer_base_priority(),
             peer_readiness,
             detection_skew: service.map_or(status.detection_skew, |_| {
                 status.detection_skew.max(SERVICE_DETECTION_SKEW)
             }),
-            fault: is_isolated.then_some(Impact::Essential).or(service),
+            fault: is_isolated.then_some(FaultImpact::Essential).or(service),
             request: self.operator_request(switchover_reason, active_since),
             peer_reaches_all: !is_report_pending
                 && peer_facts.is_some_and(|peer_facts| {
@@ -266,7 +275,7 @@ impl PlacementTask {
             in_maintenance: judgement.is_maintenance() || status.is_settling,
             is_node_in_maintenance: self.is_in_maintenance(self.site.id),
             affinity,
-            hour: u8::try_from(self.clock.unix_millis() / 3_600_000 % 24).unwrap_or(0),
+            utc_hour: u8::try_from(self.clock.unix_millis() / 3_600_000 % 24).unwrap_or(0),
         }
     }
 
@@ -290,7 +299,7 @@ impl PlacementTask {
         let located = self.site.locate(&running.valid).ok();
         let priority = located.and_then(|(router, here)| {
             let (group, there) = (self.role.group_config(router)?, other_node(router, here)?);
-            plan::redundancy::devices(group, there).find_map(|device| device.vrrp)
+            plan::redundancy::member_devices(group, there).find_map(|device| device.vrrp)
         });
         EffectivePriority {
             priority: priority.map_or(0, |vrrp| vrrp.priority),
@@ -300,7 +309,7 @@ impl PlacementTask {
 
     /// Whether the peer has all sessions and working interfaces. Missing advertisements do not count against it on
     /// links where this node is the isolated one.
-    fn is_peer_fit(&self, status: &GroupStatus, peer_facts: &NodeFacts) -> bool {
+    fn is_peer_in_sync(&self, status: &GroupStatus, peer_facts: &NodeFacts) -> bool {
         let running = self.running.get();
         let Ok((router, here)) = self.site.locate(&running.valid) else {
             return false;
@@ -314,7 +323,7 @@ impl PlacementTask {
         let unusable = members.filter(|it| !it.link_up || status.link_checks.is_isolated(it.giid));
         let devices = lost.map(|lost| &lost.device);
         let devices = devices.chain(unusable.map(|member| &member.device));
-        let cut_off = devices.filter_map(|device| link_of(here, device));
+        let cut_off = devices.filter_map(|device| link_id_by_device_name(here, device));
         let cut_off: BTreeSet<_> = cut_off.collect();
         let mut missing = peer_facts.missing_adverts_on.iter();
         let is_of_group = |link| {
@@ -322,7 +331,7 @@ impl PlacementTask {
             members.any(|member| member.interfaces.contains(&link))
         };
         let is_excused = missing.all(|device| {
-            let link = link_of(there, device.as_str());
+            let link = link_id_by_device_name(there, device.as_str());
             link.is_some_and(|link| cut_off.contains(&link) || !is_of_group(link))
         });
         // Heartbeats carry a more recent link state than the status report.

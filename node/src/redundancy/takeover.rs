@@ -1,6 +1,6 @@
 //! Passes the events of a heartbeat thread on to the other actors, Raft, the failover timeline and the log.
 //!
-//! Elections wait for these events, so this actor never waits for a quorum, a queue or the disk.
+//! Raft elections depend on these events, so this actor never waits for a quorum, a queue or the disk.
 
 use ha::{Departure, Failover, Timeline};
 use raft::Control;
@@ -11,8 +11,8 @@ use vrrp::{Event, NeighborReachability, StateName, Transition};
 use crate::process::format;
 use crate::process::site::NodeIdentity;
 use crate::records::role_events::RoleEventLog;
-use crate::roles::Roles;
-use crate::roles::switchover::Role;
+use crate::roles::GroupRoles;
+use crate::roles::switchover::GroupRole;
 
 /// Capacity of the queue of role and link events. The heartbeat thread never waits for it, and it fills only if the
 /// consumer is stuck.
@@ -31,8 +31,8 @@ pub(crate) enum RoleMessage {
 /// Handles the events of one redundancy group's heartbeat thread.
 pub(crate) struct RoleEventHandler {
     pub(crate) site: NodeIdentity,
-    pub(crate) group: Role,
-    pub(crate) roles: Roles,
+    pub(crate) group: GroupRole,
+    pub(crate) roles: GroupRoles,
     pub(crate) control: Control,
     pub(crate) events: Mailbox<Event>,
     pub(crate) data_plane: forwarding::Handle,
@@ -40,7 +40,7 @@ pub(crate) struct RoleEventHandler {
     pub(crate) timeline: watch::Sender<Timeline>,
     pub(crate) event_log: RoleEventLog,
     /// The epoch in which this node is active; `None` on standby.
-    pub(crate) role: watch::Sender<Option<Epoch>>,
+    pub(crate) active_epoch: watch::Sender<Option<Epoch>>,
 }
 
 impl Actor for RoleEventHandler {
@@ -56,45 +56,48 @@ impl Actor for RoleEventHandler {
 
     async fn handle(&mut self, event: actor::Event<RoleMessage>, _: Instant) {
         match event {
-            actor::Event::Message(RoleMessage::Heartbeat(event)) => self.heartbeat_event(event),
+            actor::Event::Message(RoleMessage::Heartbeat(event)) => {
+                self.handle_heartbeat_event(event);
+            }
             actor::Event::Message(RoleMessage::FirstPacket((epoch, at))) => {
-                self.timeline.send_modify(|it| it.first_packet(epoch, at));
+                self.timeline
+                    .send_modify(|it| it.record_first_packet(epoch, at));
             }
             actor::Event::Started | actor::Event::Deadline => {}
         }
     }
 
-    /// Logs the heartbeat thread's last transition, which follows the shutdown signal.
+    /// Handles the heartbeat thread's remaining events, including its last transition after the shutdown signal.
     async fn stop(mut self) {
         while let Some(event) = self.events.next().await {
-            self.heartbeat_event(event);
+            self.handle_heartbeat_event(event);
         }
         self.control.set_peer_alive(false);
     }
 }
 
 impl RoleEventHandler {
-    fn heartbeat_event(&mut self, event: Event) {
+    fn handle_heartbeat_event(&mut self, event: Event) {
         match event {
-            Event::StatusChanged => self.status_changed(),
+            Event::StatusChanged => self.handle_status_change(),
             Event::Transition(transition) => {
                 self.data_plane.fabric().recheck_links();
-                self.transition(transition);
+                self.handle_transition(transition);
             }
-            Event::EpochRaised { from, to } => self.epoch_raised(from, to),
+            Event::EpochRaised { from, to } => self.handle_epoch_raised(from, to),
             Event::Conflict {
                 local_epoch,
                 peer_epoch,
             } => {
                 tracing::warn!(%local_epoch, %peer_epoch, "the peer is active too, under a lower epoch");
-                self.event_log.conflict(false);
+                self.event_log.record_dual_active(false);
             }
             Event::HandedOver { after } => {
                 tracing::info!(?after, "another node has taken the role");
             }
             Event::ConflictOver => {
                 tracing::info!("dual-active conflict resolved");
-                self.event_log.conflict(true);
+                self.event_log.record_dual_active(true);
             }
             Event::AdvertsMissing { peer } => {
                 tracing::warn!(%peer, "the peer is active but its adverts reach no interface");
@@ -114,7 +117,7 @@ impl RoleEventHandler {
             Event::LinkState { device, up } => {
                 self.data_plane.fabric().recheck_links();
                 tracing::info!(device, up, "link");
-                self.event_log.link(device, up);
+                self.event_log.record_link_change(device, up);
             }
             // All groups see the same HA links, so only the first group handles these events.
             Event::HaLink { .. } | Event::FailedPeerAddresses(_)
@@ -124,12 +127,14 @@ impl RoleEventHandler {
                 self.data_plane.fabric().set_dead_links(&ends);
                 self.control.set_unreachable_addresses(ends);
             }
-            Event::Lateness { by, at } => tracing::debug!(?by, %at, "heartbeat thread was late"),
+            Event::Lateness { delay, at } => {
+                tracing::debug!(?delay, %at, "heartbeat thread was late");
+            }
         }
     }
 
     /// Reports the peer's liveness to Raft, and wakes the other actors.
-    fn status_changed(&self) {
+    fn handle_status_change(&self) {
         if self.group.id == GroupId::First {
             let status = self.group.redundancy.status();
             let is_running = status
@@ -141,32 +146,33 @@ impl RoleEventHandler {
         self.roles.notify_change();
     }
 
-    fn transition(&self, transition: Transition) {
+    fn handle_transition(&self, transition: Transition) {
         let (from, to, epoch) = (transition.from, transition.to, transition.epoch);
         let status = self.group.redundancy.status();
-        let cause = format::cause(transition.cause, &self.site, (&status, &self.data_plane));
+        let cause =
+            format::describe_cause(transition.cause, &self.site, (&status, &self.data_plane));
         let cause = match transition.dual_active {
             Some(report) => format!("{report}: {cause}"),
             None => cause,
         };
         tracing::info!(%from, %to, %epoch, cause, group = %self.group.name, "redundancy group");
-        self.event_log.transition((from, to), epoch, &cause);
+        self.event_log.record_transition((from, to), epoch, &cause);
         if to != StateName::Active {
-            self.role.send(None);
+            self.active_epoch.send(None);
             if from == StateName::Active {
                 let departure = Departure {
                     epoch,
                     cause,
-                    reason: format::reason(&transition),
-                    decided: transition.decided_at,
+                    reason: format::failover_reason(&transition),
+                    decided_at: transition.decided_at,
                 };
                 self.timeline
                     .send_modify(|it| it.record_departure(departure));
             }
             return;
         }
-        self.role.send(Some(epoch));
-        let reason = format::reason(&transition);
+        self.active_epoch.send(Some(epoch));
+        let reason = format::failover_reason(&transition);
         // In a switchover, the peer's last message is its resignation.
         let resigned = reason
             .filter(|it| it.is_planned())
@@ -178,22 +184,22 @@ impl RoleEventHandler {
             last_heard: resigned.or(transition.last_seen_at),
             detected: transition.detected_at,
             decided: transition.decided_at,
-            programmed: transition.gate_at.unwrap_or(transition.decided_at),
+            programmed: transition.fence_changed_at.unwrap_or(transition.decided_at),
             announced: transition.announced_at,
             first_packet: None,
-            sessions: self.data_plane.status().counts().sessions,
+            sessions: self.data_plane.status().counters().sessions,
         };
         self.timeline.send_modify(|it| it.record_takeover(takeover));
     }
 
     /// Records that this node stays active in a newer epoch, in the event log and the failover timeline.
-    fn epoch_raised(&self, from: Epoch, epoch: Epoch) {
+    fn handle_epoch_raised(&self, from: Epoch, epoch: Epoch) {
         tracing::info!(%from, to = %epoch, "active under a newer epoch");
-        self.role.send(Some(epoch));
+        self.active_epoch.send(Some(epoch));
         let now = self.group.clock.now();
         let cause = "a newer epoch was known, and this node stays active";
         self.event_log
-            .transition((StateName::Active, StateName::Active), epoch, cause);
+            .record_transition((StateName::Active, StateName::Active), epoch, cause);
         let takeover = Failover {
             epoch,
             cause: cause.to_owned(),
@@ -204,7 +210,7 @@ impl RoleEventHandler {
             programmed: now,
             announced: None,
             first_packet: None,
-            sessions: self.data_plane.status().counts().sessions,
+            sessions: self.data_plane.status().counters().sessions,
         };
         self.timeline.send_modify(|it| it.record_takeover(takeover));
     }

@@ -6,54 +6,54 @@
 
 use std::time::Duration;
 
-use config::valid::{Condition, Node, Placement, Router, Vrrp};
+use config::valid::{Condition, Node, Router, RoutingPlacement, Vrrp};
 use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::Instant;
-use vrrp::{NeighborPenaltyInput, PriorityPenalty, Tracker};
+use vrrp::{NeighborPenaltyInput, NeighborTracker, PriorityPenalty};
 
 use crate::configuration::running::RunningConfig;
 use crate::health::HealthSnapshot;
 use crate::health::conditions::ConditionStatus;
 use crate::health::measured::ServiceReport;
-use crate::process::inputs::{InputChanged, Inputs};
+use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::NodeIdentity;
-use crate::roles::Roles;
-use crate::roles::switchover::Role;
+use crate::roles::GroupRoles;
+use crate::roles::switchover::GroupRole;
 use crate::routing;
 
-/// The polling interval for cheap conditions such as link state. `SLOW_POLL_INTERVAL` applies to the others.
+/// The polling interval for tracked conditions that are cheap to check, such as link state.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// When an upstream router returns, its routing sessions with the two nodes come up within this time of each other.
-const RECONNECT_SKEW: Duration = Duration::from_secs(5);
+/// The maximum time between the two nodes' routing sessions coming up when an upstream router returns.
+const MAX_RECONNECT_SKEW: Duration = Duration::from_secs(5);
 /// Time allowed for a crashed daemon to restart before its service lowers the active node's priority.
 const DAEMON_RESTART_GRACE: Duration = Duration::from_millis(1_400);
 /// The kernel truncates process names to this many bytes.
 const MAX_PROCESS_NAME_BYTES: usize = 15;
 
-/// Sets the priority penalty of all groups from their tracked conditions.
+/// The actor that sets each redundancy group's priority penalty from its tracked conditions and from failed services.
 pub(crate) struct ConditionTracker {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) verdict: watch::Receiver<HealthSnapshot>,
     pub(crate) routing: watch::Receiver<routing::RoutingSnapshot>,
     pub(crate) services: watch::Receiver<ServiceReport>,
     pub(crate) statuses: watch::Sender<Vec<ConditionStatus>>,
-    pub(crate) inputs: Inputs,
+    pub(crate) inputs: WatchedInputs,
     /// The tracked conditions of each redundancy group, in group order.
-    pub(crate) groups: Vec<Trackers>,
-    /// Since when a service has been failing.
+    pub(crate) trackers_by_group: Vec<ConditionTrackers>,
+    /// Since when any service has been failing; `None` if all work.
     pub(crate) failing_since: Option<Instant>,
-    /// When the grace period of that service ends.
+    /// When a failing service's restart grace period ends, and its penalty applies.
     pub(crate) recheck_at: Option<Instant>,
 }
 
 /// The tracked conditions of one redundancy group, each with its debouncing state.
-type Trackers = Vec<(Condition, Tracker)>;
+type ConditionTrackers = Vec<(Condition, NeighborTracker)>;
 
 impl Actor for ConditionTracker {
     type Message = InputChanged;
@@ -63,7 +63,7 @@ impl Actor for ConditionTracker {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let trackers = self.groups.iter().flatten();
+        let trackers = self.trackers_by_group.iter().flatten();
         let polled = trackers.filter(|(condition, tracker)| needs_polling(condition, tracker));
         let polls = polled.map(|(_, tracker)| tracker.next_probe_at());
         polls.chain(self.recheck_at).min()
@@ -74,22 +74,23 @@ impl Actor for ConditionTracker {
         let grace_end = self.failing_since.map(|it| it + DAEMON_RESTART_GRACE);
         self.recheck_at = grace_end.filter(|at| *at > now);
         let (running, mut found) = (self.running.get(), Vec::new());
-        let mut groups = std::mem::take(&mut self.groups);
+        let mut groups = std::mem::take(&mut self.trackers_by_group);
         if let Ok(here) = self.site.locate(&running.valid) {
-            groups.resize_with(self.roles.iter().count(), Trackers::new);
+            groups.resize_with(self.roles.iter().count(), ConditionTrackers::new);
             for (role, trackers) in self.roles.iter().zip(&mut groups) {
                 found.extend(self.poll_group(role, here, trackers, services).await);
             }
-            self.groups = groups;
+            self.trackers_by_group = groups;
         }
         self.statuses.send_if_changed(found);
     }
 }
 
 impl ConditionTracker {
-    /// A single-node router has no penalty, because it cannot compare its services with those of another router.
+    /// The priority penalty for failed services. It is zero on a single-node router, which cannot compare its services
+    /// with another router's.
     fn service_penalty(&mut self, now: Instant) -> PriorityPenalty {
-        let weight = ha::measured::penalty(&self.services.get().faults);
+        let weight = ha::measured::fault_penalty(&self.services.get().faults);
         let mut penalty = PriorityPenalty::default();
         let is_failing = weight > 0 && self.site.peer().is_some();
         self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(now));
@@ -103,9 +104,9 @@ impl ConditionTracker {
 
     async fn poll_group(
         &self,
-        role: &Role,
+        role: &GroupRole,
         here: (&Router, &Node),
-        trackers: &mut Trackers,
+        trackers: &mut ConditionTrackers,
         services: PriorityPenalty,
     ) -> Vec<ConditionStatus> {
         let (mut before, mut found) = (std::mem::take(trackers), Vec::new());
@@ -114,7 +115,7 @@ impl ConditionTracker {
             let known = before.iter().position(|(known, _)| known == condition);
             let mut tracker = match known {
                 Some(index) => before.swap_remove(index).1,
-                None => tracker(condition, here.0, now),
+                None => new_tracker(condition, here.0, now),
             };
             // A paused tracker is polled at once, so that it does not miss the event of a failure.
             let is_paused = !needs_polling(condition, &tracker);
@@ -133,8 +134,8 @@ impl ConditionTracker {
             }
             found.push(ConditionStatus {
                 group: role.name.clone(),
-                name: name(condition),
-                tracked: NeighborPenaltyInput {
+                name: condition_name(condition),
+                penalty_input: NeighborPenaltyInput {
                     reachability: tracker.reachability(),
                     is_doubtful: tracker.is_doubtful(),
                     weight: *weight,
@@ -145,13 +146,13 @@ impl ConditionTracker {
         for found in &found {
             self.log_change(found);
         }
-        let penalty = PriorityPenalty::of(found.iter().map(|it| it.tracked));
+        let penalty = PriorityPenalty::from_neighbors(found.iter().map(|it| it.penalty_input));
         role.redundancy
             .set_penalty(penalty.saturating_add(services));
         found
     }
 
-    async fn is_satisfied(&self, condition: &Condition, role: &Role, node: &Node) -> bool {
+    async fn is_satisfied(&self, condition: &Condition, role: &GroupRole, node: &Node) -> bool {
         match condition {
             Condition::Routing => self.routing.get().is_ready,
             Condition::Sessions => {
@@ -175,25 +176,25 @@ impl ConditionTracker {
 
     fn log_change(&self, found: &ConditionStatus) {
         let (ConditionStatus { group, name, .. }, reachability) =
-            (found, found.tracked.reachability);
+            (found, found.penalty_input.reachability);
         let before = self.statuses.get();
         let before = before
             .iter()
             .find(|it| it.group == *group && it.name == *name);
-        if before.is_some_and(|before| before.tracked.reachability != reachability) {
+        if before.is_some_and(|before| before.penalty_input.reachability != reachability) {
             tracing::warn!(event = "condition", %group, "tracked {name} is {reachability}");
         }
     }
 }
 
-fn needs_polling(condition: &Condition, tracker: &Tracker) -> bool {
+fn needs_polling(condition: &Condition, tracker: &NeighborTracker) -> bool {
     matches!(condition, Condition::Process(_)) || !tracker.is_steady()
 }
 
 /// The group's tracked conditions that apply to this node, with their weights. An address owner has none, because its
 /// priority is fixed.
 fn applicable_conditions<'a>(
-    role: &Role,
+    role: &GroupRole,
     (router, node): (&'a Router, &'a Node),
 ) -> Vec<&'a (Condition, u8)> {
     let group = role.group_config(router);
@@ -208,21 +209,21 @@ fn applicable_conditions<'a>(
     .collect()
 }
 
-fn tracker(condition: &Condition, router: &Router, now: Instant) -> Tracker {
+fn new_tracker(condition: &Condition, router: &Router, now: Instant) -> NeighborTracker {
     let placement = router.protocols.as_ref().map(|it| it.placement);
     let (interval, skew) = match condition {
-        Condition::Routing if placement == Some(Placement::Both) => {
-            (SLOW_POLL_INTERVAL, RECONNECT_SKEW)
+        Condition::Routing if placement == Some(RoutingPlacement::Both) => {
+            (SLOW_POLL_INTERVAL, MAX_RECONNECT_SKEW)
         }
         Condition::Routing | Condition::Sessions | Condition::Interface(_) => {
             (FAST_POLL_INTERVAL, Duration::ZERO)
         }
         Condition::Process(_) => (SLOW_POLL_INTERVAL, Duration::ZERO),
     };
-    Tracker::new(interval, skew, now)
+    NeighborTracker::new(interval, skew, now)
 }
 
-fn name(condition: &Condition) -> String {
+fn condition_name(condition: &Condition) -> String {
     match condition {
         Condition::Routing => "routing".to_owned(),
         Condition::Sessions => "copy of the sessions".to_owned(),

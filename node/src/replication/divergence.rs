@@ -21,13 +21,13 @@ use runtime::{Clock, watch};
 use types::{Instant, PeerState, SwitchoverReason};
 
 use super::drift::DriftStatus;
-use crate::roles::switchover::{Role, successor};
+use crate::roles::switchover::{GroupRole, switchover_target};
 
 /// The environment variable that passes the time of a resync restart, in Unix milliseconds, to the new process.
-const RESTART_TIME_VAR: &str = "TANDEM_BEGAN_ANEW";
+const RESTART_TIME_ENV_VAR: &str = "TANDEM_BEGAN_ANEW";
 /// Minimum time between two resync restarts. A divergence that recurs sooner needs an operator.
 const MIN_RESTART_INTERVAL_MS: u64 = 24 * 3_600_000;
-/// Number of mismatching comparisons, without a role change in between, that confirm a divergence.
+/// The number of state checksum mismatches with the peer, without a role change in between, that confirm a divergence.
 const REQUIRED_MISMATCHES: u32 = 3;
 /// A voter counts as unreachable after this long without a message, which makes a restart of this node unsafe.
 const VOTER_UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
@@ -44,9 +44,9 @@ pub(crate) struct Diverged {
 /// Detects that this node's replicated state has diverged.
 pub(crate) struct DivergenceMonitor {
     pub(crate) clock: Clock,
-    /// The first redundancy group, which determines the active node for this purpose. `None` on a router without shared
-    /// addresses, where no other node could forward during a restart.
-    pub(crate) role: Option<Role>,
+    /// The first redundancy group, whose role decides which node restarts on a divergence. `None` on a router without
+    /// shared addresses, where no other node could forward meanwhile.
+    pub(crate) role: Option<GroupRole>,
     pub(crate) state: StateGroup,
     pub(crate) drift: watch::Receiver<DriftStatus>,
 }
@@ -56,7 +56,7 @@ pub(crate) struct DivergenceMonitor {
 struct MismatchCounter {
     is_active: bool,
     mismatches: u32,
-    last: Option<Instant>,
+    last_mismatch_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -70,8 +70,8 @@ impl MismatchCounter {
     /// Records the time of the last mismatch with the peer, and whether the states match now. Returns true if the
     /// mismatch is new and confirms a divergence.
     fn record(&mut self, is_active: bool, contradicted_at: Option<Instant>, agrees: bool) -> bool {
-        let is_new = contradicted_at != self.last;
-        self.last = contradicted_at;
+        let is_new = contradicted_at != self.last_mismatch_at;
+        self.last_mismatch_at = contradicted_at;
         if agrees || is_active != self.is_active {
             self.is_active = is_active;
             self.mismatches = 0;
@@ -105,7 +105,7 @@ impl DivergenceMonitor {
                 return std::future::pending().await;
             }
             let at_unix_ms = self.clock.unix_millis();
-            match self.next_step(&mut evidence) {
+            match self.next_action(&mut evidence) {
                 DivergenceAction::Restart
                     if restarted_recently(at_unix_ms) || !self.can_restart_safely(&role) => {}
                 DivergenceAction::Restart => {
@@ -115,7 +115,9 @@ impl DivergenceMonitor {
                     );
                     return Diverged { at_unix_ms };
                 }
-                DivergenceAction::SwitchOver if successor(&role.redundancy.status()).is_ok() => {
+                DivergenceAction::SwitchOver
+                    if switchover_target(&role.redundancy.status()).is_ok() =>
+                {
                     tracing::error!(
                         event = "drift",
                         "local session state is corrupt and the peer's is intact; switching over"
@@ -128,12 +130,12 @@ impl DivergenceMonitor {
         }
     }
 
-    fn next_step(&mut self, evidence: &mut MismatchCounter) -> DivergenceAction {
+    fn next_action(&mut self, evidence: &mut MismatchCounter) -> DivergenceAction {
         let status = self.drift.get_and_update();
         let Some(peer) = status.peer() else {
             return DivergenceAction::Wait;
         };
-        let is_active = self.role.as_ref().is_some_and(Role::is_active);
+        let is_active = self.role.as_ref().is_some_and(GroupRole::is_active);
         let agrees = peer.state_matches == Some(true);
         if evidence.record(is_active, peer.mismatch_at, agrees) {
             let miscounted = [&status.stats, &peer.report.drift].map(|it| it.is_corrupt);
@@ -144,7 +146,7 @@ impl DivergenceMonitor {
     }
 
     /// Whether this node can restart safely: the peer is active, and all voters that it needs meanwhile are reachable.
-    fn can_restart_safely(&self, role: &Role) -> bool {
+    fn can_restart_safely(&self, role: &GroupRole) -> bool {
         let peer = role.redundancy.status().peer;
         let serves = peer.is_some_and(|peer| peer.state == PeerState::Active);
         let state = self.state.status();
@@ -157,7 +159,7 @@ impl DivergenceMonitor {
 }
 
 fn restarted_recently(now_unix_ms: u64) -> bool {
-    let mark = std::env::var(RESTART_TIME_VAR).ok();
+    let mark = std::env::var(RESTART_TIME_ENV_VAR).ok();
     let began_at = mark.and_then(|mark| mark.parse::<u64>().ok());
     began_at.is_some_and(|began_at| now_unix_ms.saturating_sub(began_at) < MIN_RESTART_INTERVAL_MS)
 }
@@ -170,7 +172,7 @@ impl Diverged {
         let program = program.unwrap_or_else(|| PathBuf::from("/proc/self/exe"));
         Command::new(program)
             .args(std::env::args_os().skip(1))
-            .env(RESTART_TIME_VAR, self.at_unix_ms.to_string())
+            .env(RESTART_TIME_ENV_VAR, self.at_unix_ms.to_string())
             .exec()
     }
 }
@@ -179,14 +181,14 @@ impl Diverged {
 mod tests {
     use super::*;
 
-    fn second(number: u64) -> Instant {
+    fn at_second(number: u64) -> Instant {
         Instant::START + Duration::from_secs(number)
     }
 
     #[test]
     fn three_mismatches_without_a_role_change_confirm_divergence() {
         let mut evidence = MismatchCounter::default();
-        let mut see = |active, at, agrees| evidence.record(active, Some(second(at)), agrees);
+        let mut see = |active, at, agrees| evidence.record(active, Some(at_second(at)), agrees);
         assert_eq!(
             [1, 2, 2, 2, 3].map(|at| see(false, at, false)),
             [false, false, false, false, true]

@@ -14,7 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use forwarding::RepairCounts;
-use ha::drift::{DifferenceCounts, Precision, Suspect, TableEquality, compare, is_settled};
+use ha::drift::{
+    DifferenceCounts, DigestPrecision, SuspectSession, TableEquality, find_suspects,
+    is_ready_for_recheck,
+};
 use ha::report::{CommittedTable, DirectionStats, DriftStats, MAX_REPORT_AGE, StatusReport};
 use raft::{Cluster, Health};
 use raft_state::StateGeneration;
@@ -26,18 +29,18 @@ use types::{DIGEST_SHARDS, Digest, Instant, ShardSet};
 use super::install::{AuditRequest, AuditResult};
 use super::publish;
 use crate::process::site::{NodeIdentity, Peer, is_voter};
-use crate::roles::Roles;
+use crate::roles::GroupRoles;
 pub(crate) use audit_state::AuditState;
 
 const AUDIT_INTERVAL: Duration = Duration::from_secs(1);
-/// Repairs are suspended for this long after a change of role or state generation, because both nodes are republishing
-/// sessions then.
+/// Session repairs are suspended for this long after a change of role or state generation, because both nodes are
+/// republishing sessions then.
 const REPAIR_HOLDOFF: Duration = Duration::from_secs(5);
 /// Timeout for one audit. The request may queue behind the installation of a million sessions on a standby, or behind a
 /// session processor that hangs in a device driver.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of sessions repaired in one audit, even if the replication queue has more capacity.
-const MAX_REPAIRS: usize = 50_000;
+const MAX_REPAIRS_PER_AUDIT: usize = 50_000;
 
 /// The results of the latest session table audit.
 #[derive(Clone, Debug, Default)]
@@ -46,7 +49,7 @@ pub(crate) struct DriftStatus {
     pub(crate) stats: DriftStats,
     /// The log position and checksums of the committed session table.
     pub(crate) committed: CommittedTable,
-    pub(crate) installed: Digest,
+    pub(crate) installed_digest: Digest,
     /// Replication statistics for changes published to the state group.
     pub(crate) outbound: DirectionStats,
     /// Replication statistics for changes received from the state group.
@@ -54,14 +57,14 @@ pub(crate) struct DriftStatus {
     /// The number of session changes refused or dropped in the last minute.
     pub(crate) recently_refused: u64,
     /// The number of sessions ended because both nodes had allocated the same NAT ports.
-    pub(crate) collisions: u64,
-    /// The time of the last audit; `None` before the first.
-    pub(crate) at: Option<Instant>,
+    pub(crate) nat_collisions: u64,
+    /// The time of the last session table audit; `None` before the first.
+    pub(crate) audited_at: Option<Instant>,
     peer: Option<PeerStatus>,
 }
 
 impl DriftStatus {
-    /// The stored status, if it belongs to `peer`.
+    /// The peer's last status report, if it came from this `peer` and not from a former one.
     pub(crate) fn status_of(&self, peer: Option<&Peer>) -> Option<&PeerStatus> {
         self.peer().filter(|status| Some(&status.peer) == peer)
     }
@@ -70,15 +73,15 @@ impl DriftStatus {
         self.peer.as_ref()
     }
 
-    fn count_collisions(&mut self, sessions: u64) {
+    fn record_nat_collisions(&mut self, sessions: u64) {
         // The counter restarts from zero when the session processors restart.
-        if sessions > self.collisions {
+        if sessions > self.nat_collisions {
             tracing::warn!(
-                sessions = sessions - self.collisions,
+                sessions = sessions - self.nat_collisions,
                 "sessions ended: both nodes allocated the same NAT ports during a partition"
             );
         }
-        self.collisions = sessions;
+        self.nat_collisions = sessions;
     }
 
     /// Whether `peer` has yet to join this state generation, or to republish the sessions of an earlier one.
@@ -99,7 +102,7 @@ impl DriftStatus {
 pub(crate) struct PeerStatus {
     pub(crate) peer: Peer,
     pub(crate) report: Arc<StatusReport>,
-    pub(crate) at: Instant,
+    pub(crate) received_at: Instant,
     /// How the peer's installed tables compare with this node's committed table.
     pub(crate) equality: TableEquality,
     /// Whether the peer's committed table matches the local one; `None` until both were compared at the same log index.
@@ -110,15 +113,15 @@ pub(crate) struct PeerStatus {
 
 impl PeerStatus {
     pub(crate) fn is_fresh(&self, now: Instant) -> bool {
-        now.saturating_since(self.at) <= MAX_REPORT_AGE
+        now.saturating_since(self.received_at) <= MAX_REPORT_AGE
     }
 }
 
 /// Periodically compares the installed and committed session tables, and repairs differences.
-pub(crate) struct Auditor {
+pub(crate) struct SessionAuditor {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) audits: MailboxSender<AuditRequest>,
@@ -127,7 +130,7 @@ pub(crate) struct Auditor {
     pub(crate) state: AuditState,
 }
 
-impl Actor for Auditor {
+impl Actor for SessionAuditor {
     type Message = Infallible;
 
     const STALL_TIMEOUT: Duration = AUDIT_TIMEOUT.saturating_mul(4);
@@ -154,18 +157,18 @@ impl Actor for Auditor {
     }
 }
 
-impl Auditor {
+impl SessionAuditor {
     async fn audit(&self, audit_state: &mut AuditState) {
         let started_at = self.clock.now();
         let generation = self.cluster.state.status().generation;
         let active = self.roles.is_active();
         let precision = if active {
-            Precision::InFlight
+            DigestPrecision::InFlight
         } else {
-            Precision::Exact
+            DigestPrecision::Exact
         };
         audit_state.update_role_and_generation(active, generation, started_at);
-        let suspects = self.suspects(audit_state, precision, started_at);
+        let suspects = self.suspects_to_recheck(audit_state, precision, started_at);
         let has_suspects = !suspects.is_empty();
         let room = self.repair_budget(active);
         let Some((audited, table)) = request_audit(&self.audits, suspects, room).await else {
@@ -173,47 +176,49 @@ impl Auditor {
         };
         let now = self.clock.now();
         for lag in &table.install_lags {
-            audit_state.inbound.sample(*lag);
+            audit_state.inbound_lag.record_latency(*lag);
         }
         let mut status = self.status.cloned();
         let committed = &audited.committed_digest;
-        status.stats.comparison = audit_state
-            .own
-            .sample(committed, &table.digest, precision, now);
+        status.stats.comparison =
+            audit_state
+                .local_monitor
+                .sample(committed, &table.digest, precision, now);
         if has_suspects {
-            audit_state.finish_listing(&audited.confirmed, now);
+            audit_state.finish_listing(&audited.confirmed_suspects, now);
             record_repairs(&mut status.stats, &audited);
         } else if status.stats.comparison.equal as usize == DIGEST_SHARDS {
             status.stats.sessions_differing = 0;
         }
-        if audit_state.listed.is_none() {
-            audit_state.listed = self.list_suspects(audit_state, precision).await;
+        if audit_state.pending_listing.is_none() {
+            audit_state.pending_listing = self.list_suspects(audit_state, precision).await;
         }
         status.committed = self.committed_summary(&audited, generation);
-        status.count_collisions(table.collisions);
-        let refused = self.cluster.state.refused() + table.lost_removals;
+        status.record_nat_collisions(table.collisions);
+        let refused = self.cluster.state.refused_change_count() + table.lost_removals;
         status.recently_refused = audit_state.count_recent_refusals(refused, now);
         status.outbound = DirectionStats {
-            lag: audited.outbound,
-            pending: self.cluster.state.pending() as u64 + table.unpublished,
+            lag: audited.outbound_lag,
+            pending: self.cluster.state.queued_change_count() as u64 + table.unpublished,
             refused,
             resyncs: self.cluster.state.republish_count(),
         };
         status.inbound = DirectionStats {
-            lag: audit_state.inbound.stats(now - started_at),
-            pending: audited.waiting,
+            lag: audit_state.inbound_lag.stats(now - started_at),
+            pending: audited.pending_changes,
             refused: status.stats.repaired.full,
             resyncs: audited.resyncs,
         };
-        status.installed = table.digest;
-        status.at = Some(now);
+        status.installed_digest = table.digest;
+        status.audited_at = Some(now);
         if self.compare_with_peer(&mut status, audit_state, committed, generation) {
             status.stats.is_corrupt = !self.verify_checksums().await;
         }
         self.status.send(status);
     }
 
-    /// Summarizes the audited committed table. `generation` is the state generation read just before the audit.
+    /// Summarizes the committed session table from the audit result `audited`. `generation` is the state generation
+    /// read just before the audit.
     fn committed_summary(&self, audited: &AuditResult, generation: u64) -> CommittedTable {
         // The table's generation is known only if it did not change during the audit.
         let same = self.cluster.state.status().generation == generation;
@@ -221,9 +226,9 @@ impl Auditor {
         let current = current.filter(|it| same && it.generation == generation);
         CommittedTable {
             generation: current.map_or(0, StateGeneration::to_wire),
-            applied: current.map_or(0, |_| audited.applied),
+            applied: current.map_or(0, |_| audited.applied_index),
             total: audited.committed_digest.total(),
-            content: audited.content.0,
+            content: audited.state_checksum.0,
         }
     }
 
@@ -235,19 +240,19 @@ impl Auditor {
         counting.await.unwrap_or(true)
     }
 
-    /// The suspect sessions of an earlier audit, once enough time has passed to check them again.
-    fn suspects(
+    /// The sessions that differed in an earlier audit, once enough time has passed to check them again; otherwise none.
+    fn suspects_to_recheck(
         &self,
         audit_state: &mut AuditState,
-        precision: Precision,
+        precision: DigestPrecision,
         now: Instant,
-    ) -> Vec<Suspect> {
+    ) -> Vec<SuspectSession> {
         let oldest = self.status.get().outbound.lag.now;
-        match &audit_state.listed {
+        match &audit_state.pending_listing {
             Some((_, suspects, at))
                 if !suspects.is_empty()
                     && self.is_stable(audit_state, now)
-                    && is_settled(*at, now, oldest, precision) =>
+                    && is_ready_for_recheck(*at, now, oldest, precision) =>
             {
                 suspects.clone()
             }
@@ -265,26 +270,27 @@ impl Auditor {
             .filter(|it| it.is_fresh(now));
         state.health == Health::Ok
             && is_voter(&state, self.site.id)
-            && now.saturating_since(audit_state.since) >= REPAIR_HOLDOFF
-            && self.cluster.state.backlog() == 0
+            && now.saturating_since(audit_state.stable_since) >= REPAIR_HOLDOFF
+            && self.cluster.state.republish_backlog() == 0
             && peer.is_none_or(|peer| peer.report.facts.republish_backlog == 0)
     }
 
     /// How many sessions may be repaired in this audit.
     fn repair_budget(&self, active: bool) -> usize {
         if !active {
-            return MAX_REPAIRS;
+            return MAX_REPAIRS_PER_AUDIT;
         }
-        let room = publish::high_water(&self.cluster).saturating_sub(self.cluster.state.pending());
-        room.min(MAX_REPAIRS)
+        let room = publish::publish_high_water_mark(&self.cluster)
+            .saturating_sub(self.cluster.state.queued_change_count());
+        room.min(MAX_REPAIRS_PER_AUDIT)
     }
 
     async fn list_suspects(
         &self,
         audit_state: &mut AuditState,
-        precision: Precision,
-    ) -> Option<(Vec<usize>, Vec<Suspect>, Instant)> {
-        let shards = audit_state.own.shards_to_list(precision);
+        precision: DigestPrecision,
+    ) -> Option<(Vec<usize>, Vec<SuspectSession>, Instant)> {
+        let shards = audit_state.local_monitor.shards_to_list(precision);
         if shards.is_empty() {
             return None;
         }
@@ -292,9 +298,9 @@ impl Auditor {
         let set: ShardSet = shards.iter().copied().collect();
         let replication = self.data_plane.replication();
         let held = replication.list_sessions(&set).await.ok()?;
-        let suspects = compare(
+        let suspects = find_suspects(
             held.into_iter().map(|held| (held.id, held.rank)),
-            self.cluster.state.ranks_in(&shards),
+            self.cluster.state.session_ranks_in(&shards),
         );
         if suspects.is_empty() {
             audit_state.mark_verified(&shards, at);
@@ -304,10 +310,11 @@ impl Auditor {
     }
 }
 
-/// Requests the digests of both tables at one position of the change stream; `None` during a full resync or on timeout.
+/// Requests the digests of the committed and the installed session table at one position of the change stream; `None`
+/// during a full resync or on timeout.
 async fn request_audit(
     audits: &MailboxSender<AuditRequest>,
-    suspects: Vec<Suspect>,
+    suspects: Vec<SuspectSession>,
     max_repairs: usize,
 ) -> Option<(AuditResult, forwarding::TableReport)> {
     let (reply, answer) = oneshot::channel();
@@ -334,15 +341,15 @@ async fn request_audit(
 }
 
 fn record_repairs(stats: &mut DriftStats, audited: &AuditResult) {
-    stats.sessions_differing = audited.confirmed.len() as u64;
+    stats.sessions_differing = audited.confirmed_suspects.len() as u64;
     // No repairs means that the session processors had already converged.
     if audited.repaired != RepairCounts::default() {
-        add_counts(stats, &audited.found, &audited.repaired);
-        log_repairs(&audited.found, &audited.repaired);
+        add_repair_counts(stats, &audited.differences, &audited.repaired);
+        log_repairs(&audited.differences, &audited.repaired);
     }
 }
 
-fn add_counts(stats: &mut DriftStats, found: &DifferenceCounts, repaired: &RepairCounts) {
+fn add_repair_counts(stats: &mut DriftStats, found: &DifferenceCounts, repaired: &RepairCounts) {
     let all = &mut stats.found;
     all.missing += found.missing;
     all.older += found.older;
@@ -353,7 +360,7 @@ fn add_counts(stats: &mut DriftStats, found: &DifferenceCounts, repaired: &Repai
     all.removed += repaired.removed;
     all.republished += repaired.republished;
     all.removals_republished += repaired.removals_republished;
-    all.full += repaired.full;
+    all.full += repaired.table_full;
 }
 
 fn log_repairs(found: &DifferenceCounts, repaired: &RepairCounts) {
@@ -367,7 +374,7 @@ fn log_repairs(found: &DifferenceCounts, repaired: &RepairCounts) {
         removed = repaired.removed,
         told_again = repaired.republished,
         ended_again = repaired.removals_republished,
-        full = repaired.full,
+        full = repaired.table_full,
         "the session tables had drifted"
     );
 }

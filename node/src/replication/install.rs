@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use forwarding::{RepairCounts, Stopped};
-use ha::drift::{DifferenceCounts, Suspect};
+use ha::drift::{DifferenceCounts, SuspectSession};
 use ha::lag::Lag;
 use raft::{ChangeStream, CommittedUpdate};
 use raft_state::{Checksum, ClusterState};
@@ -23,14 +23,15 @@ const RESYNC_BATCH_SIZE: usize = 4096;
 /// Capacity of the audit queue. The auditor has only one request outstanding.
 pub(crate) const AUDIT_QUEUE_CAPACITY: usize = 1;
 
-/// A request to compare the committed and installed session tables, and to repair the confirmed suspects.
+/// A request to compare the committed and installed session tables, and to repair the sessions that still differ since
+/// an earlier audit.
 pub(crate) struct AuditRequest {
     /// Sessions that differed in an earlier audit and are now checked again.
-    pub(crate) suspects: Vec<Suspect>,
+    pub(crate) suspects: Vec<SuspectSession>,
     /// Maximum number of sessions to repair. On the active node, repairs are published and must fit the replication
     /// queue.
     pub(crate) max_repairs: usize,
-    /// The channel for the result. It is dropped without a reply while a full resync is pending.
+    /// The channel for the audit result. It is dropped without a reply while a full resync is pending.
     pub(crate) reply: oneshot::Sender<AuditResult>,
 }
 
@@ -38,20 +39,21 @@ pub(crate) struct AuditRequest {
 pub(crate) struct AuditResult {
     pub(crate) committed_digest: Digest,
     /// The checksum of the entire committed state.
-    pub(crate) content: Checksum,
-    /// The index of the last log entry included in that state.
-    pub(crate) applied: u64,
+    pub(crate) state_checksum: Checksum,
+    /// The index of the last log entry included in the audited committed state.
+    pub(crate) applied_index: u64,
     /// The number of changes that were committed but not yet installed at the time of the audit.
-    pub(crate) waiting: u64,
-    /// The session processors' pending digest, which arrives once they reach this position. The auditor takes it once.
+    pub(crate) pending_changes: u64,
+    /// The pending digest of the installed sessions, which arrives once the session processors reach the audited
+    /// position. The auditor takes it once.
     pub(crate) installed_digest: Option<forwarding::PendingReport>,
-    /// The suspects that still differ, including those beyond the repair limit.
-    pub(crate) confirmed: Vec<Suspect>,
+    /// The sessions that differed in an earlier audit and still do, including those beyond the repair limit.
+    pub(crate) confirmed_suspects: Vec<SuspectSession>,
     /// The differences submitted for repair, counted by kind.
-    pub(crate) found: DifferenceCounts,
+    pub(crate) differences: DifferenceCounts,
     pub(crate) repaired: RepairCounts,
     /// The time from publishing this node's changes to their commit.
-    pub(crate) outbound: Lag,
+    pub(crate) outbound_lag: Lag,
     pub(crate) resyncs: u64,
 }
 
@@ -63,10 +65,10 @@ pub(crate) enum InstallMessage {
 }
 
 /// Installs committed sessions and neighbours in the data plane.
-pub(crate) struct Installer {
+pub(crate) struct SessionInstaller {
     pub(crate) changes: ChangeStream,
     pub(crate) data_plane: forwarding::Handle,
-    /// Dropped when the state group stops, so that further requests fail at once.
+    /// The queue of audit requests. It is dropped when the state group stops, so that further requests fail at once.
     pub(crate) audits: Option<Mailbox<AuditRequest>>,
     pub(crate) traces: Mailbox<TraceEvent>,
     pub(crate) clock: Clock,
@@ -75,10 +77,10 @@ pub(crate) struct Installer {
     pub(crate) resyncs: u64,
 }
 
-impl Actor for Installer {
+impl Actor for SessionInstaller {
     type Message = InstallMessage;
 
-    /// A full resync of a large table is one event.
+    /// The stall limit is long, because a full resync of a large session table is handled as one event.
     const STALL_TIMEOUT: Duration = Duration::from_mins(2);
 
     async fn receive(&mut self) -> Option<InstallMessage> {
@@ -114,7 +116,7 @@ impl Actor for Installer {
     }
 }
 
-impl Installer {
+impl SessionInstaller {
     async fn install(&mut self, committed: CommittedUpdate) -> Result<(), Stopped> {
         match committed {
             CommittedUpdate::Snapshot(state) => {
@@ -125,13 +127,13 @@ impl Installer {
             CommittedUpdate::Batch {
                 sessions,
                 neighbors,
-                own,
+                is_local,
                 applied_at,
                 ..
             } => {
-                if own {
+                if is_local {
                     let now = self.clock.now();
-                    self.take_traces();
+                    self.drain_trace_events();
                     self.tracer.on_committed(&sessions, now);
                 }
                 self.install_neighbors(neighbors).await?;
@@ -163,32 +165,36 @@ impl Installer {
         replication.install_neighbors(neighbors).await
     }
 
-    fn take_traces(&mut self) {
+    fn drain_trace_events(&mut self) {
         while let Some(trace) = self.traces.try_next() {
             self.tracer.handle(trace);
         }
     }
 
     async fn audit(&mut self, audit: AuditRequest) -> Result<(), Stopped> {
-        self.take_traces();
+        self.drain_trace_events();
         let now = self.clock.now();
-        let checkpoint = self.changes.checkpoint(|state, applied| {
+        let checkpoint = self.changes.drain_and_query(|state, applied_index| {
             self.tracer.prune(|id| state.rank(id), now);
             let sums = (state.digest(), state.checksum());
-            ((sums, applied), confirm_suspects(&audit, state))
+            ((sums, applied_index), confirm_suspects(&audit, state))
         });
-        let Some((behind, (((committed_digest, content), applied), confirmed))) = checkpoint else {
+        let Some((
+            behind,
+            (((committed_digest, state_checksum), applied_index), confirmed_suspects),
+        )) = checkpoint
+        else {
             return Ok(());
         };
-        let waiting = behind.iter().map(CommittedUpdate::len).sum::<usize>() as u64;
+        let pending_changes = behind.iter().map(CommittedUpdate::len).sum::<usize>() as u64;
         for committed in behind {
             self.install(committed).await?;
         }
-        let (confirmed, repairs) = confirmed;
-        let mut found = DifferenceCounts::default();
-        let to_repair = confirmed.iter().take(repairs.len());
-        for difference in to_repair.filter_map(Suspect::difference) {
-            found.count(difference);
+        let (confirmed_suspects, repairs) = confirmed_suspects;
+        let mut differences = DifferenceCounts::default();
+        let to_repair = confirmed_suspects.iter().take(repairs.len());
+        for difference in to_repair.filter_map(SuspectSession::difference) {
+            differences.increment(difference);
         }
         let repaired = if repairs.is_empty() {
             RepairCounts::default()
@@ -199,26 +205,29 @@ impl Installer {
         // The auditor may have timed out.
         let _receiver_dropped = audit.reply.send(AuditResult {
             committed_digest,
-            content,
-            applied,
-            waiting,
+            state_checksum,
+            applied_index,
+            pending_changes,
             installed_digest: Some(installed_digest),
-            confirmed,
-            found,
+            confirmed_suspects,
+            differences,
             repaired,
-            outbound: self.tracer.lag(now),
+            outbound_lag: self.tracer.lag(now),
             resyncs: self.resyncs,
         });
         Ok(())
     }
 }
 
-/// Returns the suspects whose committed rank is unchanged, and their repairs up to the request's limit. The session
-/// processors recheck their own side.
-fn confirm_suspects(audit: &AuditRequest, committed: &ClusterState) -> (Vec<Suspect>, Vec<Repair>) {
-    let still = |suspect: &&Suspect| committed.live_rank(suspect.id) == suspect.committed;
+/// Returns the request's suspect sessions whose committed epoch and version are unchanged, and their repairs up to its
+/// limit. The session processors recheck their own side.
+fn confirm_suspects(
+    audit: &AuditRequest,
+    committed: &ClusterState,
+) -> (Vec<SuspectSession>, Vec<Repair>) {
+    let still = |suspect: &&SuspectSession| committed.live_rank(suspect.id) == suspect.committed;
     let confirmed: Vec<_> = audit.suspects.iter().filter(still).copied().collect();
-    let repair = |suspect: &Suspect| Repair {
+    let repair = |suspect: &SuspectSession| Repair {
         id: suspect.id,
         local_rank: suspect.installed,
         committed: committed.session(suspect.id),
@@ -236,7 +245,7 @@ mod tests {
 
     #[test]
     fn suspects_beyond_the_repair_limit_stay_confirmed() {
-        let suspect = |id| Suspect {
+        let suspect = |id| SuspectSession {
             id: SessionId(id),
             installed: Some((Epoch(1), 1)),
             committed: None,

@@ -10,11 +10,12 @@ use ha::drift::Rank;
 use ha::lag::{Lag, LagMeter};
 use types::{Instant, SessionChange, SessionId};
 
-/// Maximum number of changes traced at once, and the capacity of the trace queue.
+/// The maximum number of session changes traced at once for replication latency, and the capacity of the trace queue.
 pub(crate) const MAX_TRACES: usize = 64;
-/// Minimum interval between traced changes. Under load, the statistics then cover about the last two seconds.
+/// The minimum interval between session changes sampled for replication latency. Under load, the statistics then cover
+/// about the last two seconds.
 pub(crate) const TRACE_INTERVAL: Duration = Duration::from_millis(2);
-/// A traced change that is not committed within this time is assumed lost, or merged into a lost one.
+/// A traced session change that is not committed within this time is assumed lost, or merged into a lost one.
 const TRACE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An event about a session change that is traced to measure replication latency.
@@ -59,14 +60,14 @@ impl LatencyTracer {
             if let Some((rank, at)) = self.in_flight.get(&change.id())
                 && change.rank() >= *rank
             {
-                self.meter.sample(now.saturating_since(*at));
+                self.meter.record_latency(now.saturating_since(*at));
                 self.in_flight.remove(&change.id());
             }
         }
     }
 
-    /// Stops tracing changes that timed out or were committed by another path. `committed` returns a session's committed
-    /// rank.
+    /// Stops tracing session changes that timed out or were committed by another path. `committed` returns a session's
+    /// committed epoch and version.
     pub(crate) fn prune(&mut self, committed: impl Fn(SessionId) -> Option<Rank>, now: Instant) {
         self.in_flight.retain(|id, (rank, at)| {
             let known = committed(*id).is_some_and(|known| known >= *rank);
@@ -88,11 +89,11 @@ mod tests {
 
     use super::*;
 
-    fn at(millis: u64) -> Instant {
+    fn at_millis(millis: u64) -> Instant {
         Instant::START + Duration::from_millis(millis)
     }
 
-    const fn end(id: u128, version: u32) -> SessionChange {
+    const fn session_removal(id: u128, version: u32) -> SessionChange {
         SessionChange::Remove {
             id: SessionId(id),
             epoch: Epoch(1),
@@ -100,22 +101,25 @@ mod tests {
         }
     }
 
-    fn published(id: u128, version: u32, millis: u64) -> TraceEvent {
+    fn published_event(id: u128, version: u32, millis: u64) -> TraceEvent {
         TraceEvent::Published {
             id: SessionId(id),
             rank: (Epoch(1), version),
-            at: at(millis),
+            at: at_millis(millis),
         }
     }
 
     #[test]
     fn trace_completes_on_commit_of_the_same_or_a_newer_version() {
         let mut tracer = LatencyTracer::default();
-        tracer.handle(published(1, 2, 0));
-        tracer.on_committed(&[end(1, 1), end(2, 9)], at(5));
-        assert_eq!(tracer.lag(at(7)).now, Duration::from_millis(7));
-        tracer.on_committed(&[end(1, 3)], at(8));
-        let lag = tracer.lag(at(9));
+        tracer.handle(published_event(1, 2, 0));
+        tracer.on_committed(
+            &[session_removal(1, 1), session_removal(2, 9)],
+            at_millis(5),
+        );
+        assert_eq!(tracer.lag(at_millis(7)).now, Duration::from_millis(7));
+        tracer.on_committed(&[session_removal(1, 3)], at_millis(8));
+        let lag = tracer.lag(at_millis(9));
         assert_eq!(
             (lag.now, lag.p99),
             (Duration::ZERO, Duration::from_millis(8))
@@ -125,13 +129,13 @@ mod tests {
     #[test]
     fn refused_or_already_committed_changes_are_no_longer_traced() {
         let mut tracer = LatencyTracer::default();
-        tracer.handle(published(1, 1, 0));
+        tracer.handle(published_event(1, 1, 0));
         tracer.handle(TraceEvent::Refused(SessionId(1)));
-        assert_eq!(tracer.lag(at(9)), Lag::default());
-        tracer.handle(published(2, 1, 10));
-        tracer.prune(|_| None, at(20));
-        assert_eq!(tracer.lag(at(20)).now, Duration::from_millis(10));
-        tracer.prune(|_| Some((Epoch(1), 1)), at(20));
-        assert_eq!(tracer.lag(at(20)).now, Duration::ZERO);
+        assert_eq!(tracer.lag(at_millis(9)), Lag::default());
+        tracer.handle(published_event(2, 1, 10));
+        tracer.prune(|_| None, at_millis(20));
+        assert_eq!(tracer.lag(at_millis(20)).now, Duration::from_millis(10));
+        tracer.prune(|_| Some((Epoch(1), 1)), at_millis(20));
+        assert_eq!(tracer.lag(at_millis(20)).now, Duration::ZERO);
     }
 }

@@ -1,13 +1,12 @@
-//! Claims source NAT port blocks from the control group, and takes them provisionally when it does not
-//! answer.
+//! Claims source NAT port blocks from the control group, and takes them provisionally when it does not reply.
 //!
-//! Packets never wait for a quorum, and an isolated node must keep opening sessions. It takes the blocks that
-//! the peer would be granted last, and returns them once it has granted blocks with free ports. Existing
-//! sessions keep their ports.
+//! Packets never wait for a quorum, and an isolated node must keep opening sessions. It takes the blocks that the peer
+//! would be granted last, and returns them once it has granted blocks with free ports. Existing sessions keep their
+//! ports.
 //!
-//! Grants are permanent, so one node may hold them all. When no block is free, a node also uses the peer's: a
-//! standby opens no sessions, and the ports of its earlier sessions are known to be in use. Both nodes can
-//! allocate the same port only during a role change or while both are active; the later epoch then keeps it.
+//! Grants are permanent, so one node may hold them all. When no block is free, a node also uses the peer's: a standby
+//! opens no sessions, and the ports of its earlier sessions are known to be in use. Both nodes can allocate the same
+//! port only during a role change or while both are active; the later epoch then keeps it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -23,26 +22,27 @@ use crate::process::site::NodeIdentity;
 
 /// Number of port blocks requested per claim: 4 096 ports.
 const BLOCKS_PER_CLAIM: u16 = 8;
-/// How long to wait for a claim, while new sessions use up the remaining ports. A later grant is read from the
-/// committed state.
+/// How long to wait for the control group to grant NAT port blocks, while new sessions use up the remaining ports. A
+/// later grant is read from the committed state.
 const CLAIM_TIMEOUT: Duration = Duration::from_millis(50);
-/// Interval between claims while this node holds provisional blocks. It exceeds the lifetime of a pending claim.
+/// The interval between claims of NAT port blocks while this node uses some without a grant. It exceeds the lifetime of
+/// a pending claim.
 const CLAIM_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Provides the data plane with port blocks.
-pub(crate) struct PortBlocks {
+/// The actor that obtains source NAT port blocks for the data plane.
+pub(crate) struct PortBlockClaimer {
     pub(crate) site: NodeIdentity,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
     /// NAT addresses that are running out of ports.
     pub(crate) shortages: Mailbox<IpAddr>,
-    /// Blocks that this node has taken without a grant.
-    pub(crate) provisional: BTreeMap<IpAddr, Vec<u16>>,
-    /// When to claim blocks again; `None` while there are no provisional ones.
+    /// The port blocks of each NAT address that this node has taken without a grant from the control group.
+    pub(crate) provisional_blocks: BTreeMap<IpAddr, Vec<u16>>,
+    /// When to claim NAT port blocks again; `None` while this node uses none without a grant.
     pub(crate) retry_at: Option<Instant>,
 }
 
-impl Actor for PortBlocks {
+impl Actor for PortBlockClaimer {
     type Message = IpAddr;
 
     async fn receive(&mut self) -> Option<IpAddr> {
@@ -55,45 +55,48 @@ impl Actor for PortBlocks {
 
     async fn handle(&mut self, event: Event<IpAddr>, now: Instant) {
         if let Event::Message(address) = event {
-            self.provide(address).await;
+            self.provide_ports(address).await;
         } else {
             self.retry_at = None;
-            for address in self.provisional.keys().copied().collect::<Vec<_>>() {
+            for address in self.provisional_blocks.keys().copied().collect::<Vec<_>>() {
                 self.sync_committed_grants(address);
-                if self.provisional.contains_key(&address) {
-                    self.claim(address).await;
+                if self.provisional_blocks.contains_key(&address) {
+                    self.claim_blocks(address).await;
                 }
             }
         }
         let retry_at = self.retry_at.unwrap_or(now + CLAIM_RETRY_INTERVAL);
-        self.retry_at = (!self.provisional.is_empty()).then_some(retry_at);
+        self.retry_at = (!self.provisional_blocks.is_empty()).then_some(retry_at);
     }
 }
 
-impl PortBlocks {
+impl PortBlockClaimer {
     /// Gets more ports for `address` until it has enough: from committed grants, then by a claim, then provisionally.
-    async fn provide(&mut self, address: IpAddr) {
+    async fn provide_ports(&mut self, address: IpAddr) {
         self.sync_committed_grants(address);
-        if self.data_plane.nat_ports().is_short(address) {
-            self.claim(address).await;
+        if self.data_plane.nat_ports().is_low_on_ports(address) {
+            self.claim_blocks(address).await;
         }
-        if self.data_plane.nat_ports().is_short(address) {
+        if self.data_plane.nat_ports().is_low_on_ports(address) {
             self.take_provisional(address);
         }
     }
 
-    /// Claims more blocks from the control group, unless all are already granted.
-    async fn claim(&mut self, address: IpAddr) {
+    /// Claims more port blocks for the NAT `address` from the control group, unless all are already granted.
+    async fn claim_blocks(&mut self, address: IpAddr) {
         let control = &self.cluster.control;
         let state = control.state();
-        let held = state.granted(self.site.id, address);
-        if free_blocks(&state, self.pair(), address).next().is_none() {
+        let held = state.granted_port_blocks(self.site.id, address);
+        if free_blocks(&state, self.local_and_peer_ids(), address)
+            .next()
+            .is_none()
+        {
             return;
         }
         let claim = ControlCommand::ClaimPortBlocks {
             node: self.site.id,
             address,
-            held: u16::try_from(held.len()).unwrap_or(u16::MAX),
+            known_block_count: u16::try_from(held.len()).unwrap_or(u16::MAX),
             count: BLOCKS_PER_CLAIM,
         };
         let answer = tokio::time::timeout(CLAIM_TIMEOUT, control.propose(claim));
@@ -109,14 +112,18 @@ impl PortBlocks {
         }
     }
 
-    /// Takes more blocks provisionally, without a grant.
+    /// Takes more port blocks for the NAT `address` provisionally, without a grant from the control group.
     fn take_provisional(&mut self, address: IpAddr) {
-        let taken = self.provisional.get(&address);
+        let taken = self.provisional_blocks.get(&address);
         let taken = taken.map_or(&[][..], Vec::as_slice);
         // A new cluster generation revokes all blocks that were not granted in it, so check which ones remain.
         let taken = self.data_plane.nat_ports().granted(address, taken);
-        let more =
-            next_provisional_blocks(&self.cluster.control.state(), self.pair(), address, &taken);
+        let more = next_provisional_blocks(
+            &self.cluster.control.state(),
+            self.local_and_peer_ids(),
+            address,
+            &taken,
+        );
         if more.is_empty() {
             // All blocks are in use. Sessions that get no port are counted as `nat-exhausted`.
             return;
@@ -129,17 +136,22 @@ impl PortBlocks {
             );
         }
         self.data_plane.nat_ports().grant(address, &more);
-        self.provisional.insert(address, [taken, more].concat());
+        self.provisional_blocks
+            .insert(address, [taken, more].concat());
     }
 
-    /// Applies the grants in the committed state, including those whose claim timed out.
+    /// Applies the port blocks that the committed state grants for `address`, including those whose claim timed out.
     fn sync_committed_grants(&mut self, address: IpAddr) {
-        let granted = self.cluster.control.state().granted(self.site.id, address);
+        let granted = self
+            .cluster
+            .control
+            .state()
+            .granted_port_blocks(self.site.id, address);
         self.apply_grants(address, &granted);
     }
 
-    /// Passes the `granted` blocks to the data plane, and returns the provisional ones unless they hold the only free
-    /// ports.
+    /// Passes the `granted` port blocks to the data plane, and releases the provisional ones unless they hold the only
+    /// free ports.
     fn apply_grants(&mut self, address: IpAddr, granted: &[u16]) {
         // Grant only new blocks: each grant makes the data plane report its shortage again, which would loop once no
         // blocks are left.
@@ -147,17 +159,17 @@ impl PortBlocks {
         if known.len() < granted.len() {
             self.data_plane.nat_ports().grant(address, granted);
         }
-        let Some(mut taken) = self.provisional.remove(&address) else {
+        let Some(mut taken) = self.provisional_blocks.remove(&address) else {
             return;
         };
         taken.retain(|block| !granted.contains(block));
-        if !taken.is_empty() && !self.data_plane.nat_ports().give_back(address, &taken) {
-            self.provisional.insert(address, taken);
+        if !taken.is_empty() && !self.data_plane.nat_ports().try_revoke(address, &taken) {
+            self.provisional_blocks.insert(address, taken);
         }
     }
 
     /// The IDs of this node and its peer. Without a peer, any other ID will do, since no conflict is possible.
-    fn pair(&self) -> (NodeId, NodeId) {
+    fn local_and_peer_ids(&self) -> (NodeId, NodeId) {
         let peer = self.site.peer().map(|it| it.id);
         (self.site.id, peer.unwrap_or(NodeId(self.site.id.0 ^ 1)))
     }
@@ -174,8 +186,8 @@ fn free_blocks(
         .filter(move |block| granted.is_none_or(|granted| !granted.contains_key(block)))
 }
 
-/// The next blocks to take provisionally, excluding `taken`: a few free ones or, if there are none, all blocks of other
-/// nodes.
+/// The next NAT port blocks to take without a grant, excluding `taken`: a few free ones or, if there are none, all
+/// blocks of other nodes.
 fn next_provisional_blocks(
     state: &ControlState,
     (local_id, other): (NodeId, NodeId),
@@ -199,16 +211,16 @@ fn next_provisional_blocks(
 mod tests {
     use super::*;
 
-    const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(198, 51, 100, 1));
-    const A: NodeId = NodeId(1);
-    const B: NodeId = NodeId(2);
+    const NAT_ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(198, 51, 100, 1));
+    const NODE_A: NodeId = NodeId(1);
+    const NODE_B: NodeId = NodeId(2);
 
-    fn claims(state: &mut ControlState, node: NodeId, count: u16) {
-        let held = state.granted(node, ADDRESS).len();
+    fn claim_blocks_for(state: &mut ControlState, node: NodeId, count: u16) {
+        let held = state.granted_port_blocks(node, NAT_ADDRESS).len();
         let outcome = state.apply(&ControlCommand::ClaimPortBlocks {
             node,
-            address: ADDRESS,
-            held: u16::try_from(held).unwrap(),
+            address: NAT_ADDRESS,
+            known_block_count: u16::try_from(held).unwrap(),
             count,
         });
         assert!(matches!(outcome, ControlOutcome::PortBlocks { .. }));
@@ -217,23 +229,26 @@ mod tests {
     #[test]
     fn free_blocks_are_taken_before_those_of_the_other_node_and_never_twice() {
         let mut state = ControlState::default();
-        claims(&mut state, A, 10);
-        claims(&mut state, B, 80);
-        let theirs = state.granted(B, ADDRESS);
+        claim_blocks_for(&mut state, NODE_A, 10);
+        claim_blocks_for(&mut state, NODE_B, 80);
+        let theirs = state.granted_port_blocks(NODE_B, NAT_ADDRESS);
         let mut taken = Vec::new();
         loop {
-            let more = next_provisional_blocks(&state, (A, B), ADDRESS, &taken);
+            let more = next_provisional_blocks(&state, (NODE_A, NODE_B), NAT_ADDRESS, &taken);
             if more.is_empty() {
                 break;
             }
             assert!(more.iter().all(|block| !taken.contains(block)));
             taken.extend(more);
         }
-        let all = usize::from(port_block::BLOCKS_PER_ADDRESS - port_block::PREASSIGNED);
+        let all = usize::from(port_block::BLOCKS_PER_ADDRESS - port_block::PREASSIGNED_BLOCKS);
         let (free, others) = taken.split_at(all - 10 - 80);
         assert!(free.iter().all(|block| !theirs.contains(block)));
         assert_eq!(others, theirs);
-        claims(&mut state, B, 110);
-        assert_eq!(super::free_blocks(&state, (A, B), ADDRESS).next(), None);
+        claim_blocks_for(&mut state, NODE_B, 110);
+        assert_eq!(
+            super::free_blocks(&state, (NODE_A, NODE_B), NAT_ADDRESS).next(),
+            None
+        );
     }
 }

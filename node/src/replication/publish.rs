@@ -21,30 +21,32 @@ const HIGH_WATER_PERCENT: usize = 75;
 /// How often the pending queue is polled while publishing is paused.
 const BACKPRESSURE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Publishes data-plane events to the cluster.
-pub(crate) struct Publisher {
+/// The actor that publishes the data plane's session and neighbour changes to the state group.
+pub(crate) struct SessionPublisher {
     pub(crate) events: Mailbox<Event>,
     pub(crate) cluster: Cluster,
     pub(crate) clock: Clock,
-    /// Receives the epoch and time of the first packet after a takeover, for each redundancy group in group order.
+    /// The channel of each redundancy group, in group order, for the epoch and time of the first packet forwarded after
+    /// a takeover.
     pub(crate) first_packets: Vec<MailboxSender<(Epoch, Instant)>>,
-    /// Addresses that need NAT port blocks. A separate actor claims them, because claims wait for a quorum.
-    pub(crate) claims: MailboxSender<IpAddr>,
-    /// Reports sampled changes to the latency tracer.
+    /// The channel for NAT addresses that need more port blocks. A separate actor claims them, because claims wait for
+    /// a quorum.
+    pub(crate) port_block_requests: MailboxSender<IpAddr>,
+    /// The channel that reports sampled session changes to the latency tracer.
     pub(crate) traces: MailboxSender<TraceEvent>,
-    pub(crate) next_trace: Instant,
+    pub(crate) next_trace_at: Instant,
     /// Whether the last publish was refused, so that only the first refusal is logged.
     pub(crate) was_refused: bool,
     /// When to check the pending queue again; `None` unless publishing is paused.
     pub(crate) paused_until: Option<Instant>,
 }
 
-/// The number of pending changes at which publishing pauses.
-pub(crate) fn high_water(cluster: &Cluster) -> usize {
-    cluster.state.capacity() * HIGH_WATER_PERCENT / 100
+/// The number of uncommitted session changes at which publishing pauses.
+pub(crate) fn publish_high_water_mark(cluster: &Cluster) -> usize {
+    cluster.state.queue_capacity() * HIGH_WATER_PERCENT / 100
 }
 
-impl Actor for Publisher {
+impl Actor for SessionPublisher {
     type Message = Event;
 
     async fn receive(&mut self) -> Option<Event> {
@@ -60,21 +62,23 @@ impl Actor for Publisher {
 
     async fn handle(&mut self, event: actor::Event<Event>, now: Instant) {
         if let actor::Event::Message(event) = event {
-            self.data_plane_event(event).await;
+            self.handle_data_plane_event(event).await;
         }
-        let is_full = self.cluster.state.pending() >= high_water(&self.cluster) && self.may_drain();
+        let is_full = self.cluster.state.queued_change_count()
+            >= publish_high_water_mark(&self.cluster)
+            && self.is_state_group_running();
         self.paused_until = is_full.then(|| now + BACKPRESSURE_POLL_INTERVAL);
     }
 }
 
-impl Publisher {
-    async fn data_plane_event(&mut self, event: Event) {
+impl SessionPublisher {
+    async fn handle_data_plane_event(&mut self, event: Event) {
         match event {
             Event::Sessions(changes) => self.publish(changes, Vec::new()),
             Event::Neighbors(records) => self.publish(Vec::new(), records),
             // The data plane reports each shortage once, so the queue can hold all addresses.
             Event::NatBlocksLow { address } => {
-                if self.claims.offer(address).is_err() {
+                if self.port_block_requests.offer(address).is_err() {
                     tracing::warn!(%address, "too many addresses wait for port blocks");
                 }
             }
@@ -86,9 +90,9 @@ impl Publisher {
         }
     }
 
-    /// Whether pending changes can still be committed. Once the group has stopped, further changes are refused and
-    /// counted, so that other events are still handled.
-    fn may_drain(&self) -> bool {
+    /// Whether pending session changes can still be committed, which holds unless the state group has stopped. After
+    /// that, changes are refused and counted, so that other events are still handled.
+    fn is_state_group_running(&self) -> bool {
         !matches!(self.cluster.state.status().health, Health::Stopped(_))
     }
 
@@ -105,14 +109,16 @@ impl Publisher {
         }
     }
 
-    /// Starts tracing the first of these changes, if a trace is due.
+    /// Starts measuring the replication latency of the first change in `sessions`, if a sample is due. Returns its
+    /// session ID.
     fn start_trace(&mut self, sessions: &[SessionChange]) -> Option<SessionId> {
         let now = self.clock.now();
         // Do not trace offers: one that was already accepted is never committed.
-        let is_due =
-            |change: &&SessionChange| now >= self.next_trace && change.rank().0 != Epoch::OFFER;
+        let is_due = |change: &&SessionChange| {
+            now >= self.next_trace_at && change.rank().0 != Epoch::SESSION_OFFER
+        };
         let change = sessions.first().filter(is_due)?;
-        self.next_trace = now + latency::TRACE_INTERVAL;
+        self.next_trace_at = now + latency::TRACE_INTERVAL;
         let (id, rank) = (change.id(), change.rank());
         let published = TraceEvent::Published { id, rank, at: now };
         self.traces.offer(published).is_ok().then_some(id)

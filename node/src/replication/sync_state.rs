@@ -8,23 +8,25 @@ use runtime::actor::Event;
 use runtime::{Actor, Clock};
 use types::{GroupId, Instant, PerGroup, SessionSyncState};
 
-use crate::process::inputs::{InputChanged, Inputs};
+use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::NodeIdentity;
-use crate::roles::Roles;
+use crate::roles::GroupRoles;
 
-/// A log entry must be applied within this time. It is also the polling interval while this node catches up.
+/// The node counts as behind if a state group log entry is not applied within this time. Also the polling interval
+/// while it catches up.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
-/// The polling interval otherwise. Log progress has no notification.
+/// The interval for polling the state group's log while this node is up to date. Log progress has no notification.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Follows the state group's progress for the data plane.
+/// The actor that reports to the data plane whether this node has applied the state group's log, and so holds all
+/// sessions.
 pub(crate) struct SyncMonitor {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) state: StateGroup,
-    pub(crate) roles: Roles,
+    pub(crate) roles: GroupRoles,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) inputs: Inputs,
+    pub(crate) inputs: WatchedInputs,
     pub(crate) progress: SyncProgress,
 }
 
@@ -32,8 +34,8 @@ pub(crate) struct SyncMonitor {
 pub(crate) struct SyncProgress {
     trackers: PerGroup<SyncStateTracker>,
     reported: PerGroup<Option<SessionSyncState>>,
-    /// The last log index at an earlier time. Under steady load some entry is always pending, so only the entries up
-    /// to this one must be applied.
+    /// The state group's last log index at an earlier check, with that check's time. Only entries up to it must be
+    /// applied, because under load some are always pending.
     checkpoint: Option<(u64, Instant)>,
     is_behind: bool,
     poll_at: Instant,
@@ -65,15 +67,15 @@ impl Actor for SyncMonitor {
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
         let status = self.state.status();
         self.progress
-            .check_log(status.applied, status.last_log, now);
+            .check_log(status.applied, status.last_log_index, now);
         let is_current = status.health == Health::Ok && !self.progress.is_behind;
-        let mut is_catching_up = self.progress.is_behind || status.applied < status.last_log;
+        let mut is_catching_up = self.progress.is_behind || status.applied < status.last_log_index;
         for (group, gate) in self.roles.gates().iter() {
-            let facts = self.facts(group, is_current);
+            let facts = self.sync_facts(group, is_current);
             let sync_state = self.progress.trackers[group].update(facts, now);
-            is_catching_up |= facts.active && sync_state == SessionSyncState::CatchingUp;
+            is_catching_up |= facts.is_active && sync_state == SessionSyncState::CatchingUp;
             if self.progress.reported[group].replace(sync_state) != Some(sync_state) {
-                if gate.role().is_some() {
+                if gate.active_epoch().is_some() {
                     tracing::info!(%sync_state, ?group, "session sync state changed");
                 }
                 let replication = self.data_plane.replication();
@@ -88,15 +90,15 @@ impl Actor for SyncMonitor {
 }
 
 impl SyncMonitor {
-    fn facts(&self, group: GroupId, state_current: bool) -> SyncFacts {
+    fn sync_facts(&self, group: GroupId, is_state_up_to_date: bool) -> SyncFacts {
         SyncFacts {
             peer: match self.site.peer() {
-                None => PeerReachability::None,
+                None => PeerReachability::NoPeer,
                 Some(_) if self.roles.is_peer_reachable() => PeerReachability::Reachable,
                 Some(_) => PeerReachability::Unreachable,
             },
-            active: self.roles.gates().of(group).role().is_some(),
-            state_current,
+            is_active: self.roles.gates().for_group(group).active_epoch().is_some(),
+            is_state_up_to_date,
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The texts of the review's errors and warnings.
 
-use config::valid::{Assertion, Reaches};
+use config::valid::{Assertion, AssertionExpectation};
 use config::{Problem, Severity};
-use forwarding::analysis::{Counterexample, Finding, Target, Vocabulary};
+use forwarding::analysis::{Counterexample, DeliveryTarget, FlowFormatter, PolicyFinding};
 
-/// The senders that a lockout warning names.
-const NAMED: usize = 4;
+/// The maximum number of senders named in a warning about lost management access.
+const MAX_NAMED_SENDERS: usize = 4;
 
 fn warning(path: &str, reason: impl Into<String>, next_step: impl Into<String>) -> Problem {
     Problem {
@@ -18,7 +18,7 @@ fn warning(path: &str, reason: impl Into<String>, next_step: impl Into<String>) 
     }
 }
 
-fn of_assertion(
+fn assertion_problem(
     assertion: &Assertion,
     severity: Severity,
     reason: String,
@@ -31,45 +31,47 @@ fn of_assertion(
     }
 }
 
-pub(super) fn broken(
+pub(super) fn broken_assertion(
     assertion: &Assertion,
     example: &Counterexample,
-    vocabulary: &Vocabulary,
+    vocabulary: &FlowFormatter,
 ) -> Problem {
     let cause = match (example.rule, &example.service) {
         (Some(rule), _) => format!("firewall rule {rule}"),
         (None, Some(service)) => format!("service {service}"),
-        (None, None) if example.target == Target::Router => "the router's access policy".to_owned(),
+        (None, None) if example.target == DeliveryTarget::Router => {
+            "the router's access policy".to_owned()
+        }
         (None, None) => "the default, because no service or rule matches".to_owned(),
     };
-    let flow = vocabulary.flow(example);
-    let reason = match assertion.reaches {
-        Reaches::Never => format!("it is broken: {flow} is allowed by {cause}"),
-        Reaches::Always if example.is_deliverable => {
+    let flow = vocabulary.describe_flow(example);
+    let reason = match assertion.expectation {
+        AssertionExpectation::Never => format!("it is broken: {flow} is allowed by {cause}"),
+        AssertionExpectation::Always if example.is_deliverable => {
             format!("it is broken: {flow} is refused by {cause}")
         }
-        Reaches::Always if example.target == Target::Router => {
+        AssertionExpectation::Always if example.target == DeliveryTarget::Router => {
             format!("it is broken: the router has no service for {flow}")
         }
-        Reaches::Always => format!("it is broken: {flow} has no usable route"),
+        AssertionExpectation::Always => format!("it is broken: {flow} has no usable route"),
     };
     let next_step = "correct the policy, or change the assertion";
-    of_assertion(assertion, Severity::Error, reason, next_step)
+    assertion_problem(assertion, Severity::Error, reason, next_step)
 }
 
-pub(super) fn unchecked(assertion: &Assertion) -> Problem {
+pub(super) fn unchecked_assertion(assertion: &Assertion) -> Problem {
     let reason = "the policy is too large to check it".to_owned();
     let next_step = "combine rules with sets, or delete the assertion";
-    of_assertion(assertion, Severity::Error, reason, next_step)
+    assertion_problem(assertion, Severity::Error, reason, next_step)
 }
 
-pub(super) fn vacuous(assertion: &Assertion) -> Problem {
+pub(super) fn vacuous_assertion(assertion: &Assertion) -> Problem {
     let reason = "no flow that can arrive meets its conditions".to_owned();
     let next_step = "check them; the router's own addresses count only with 'destination router'";
-    of_assertion(assertion, Severity::Warning, reason, next_step)
+    assertion_problem(assertion, Severity::Warning, reason, next_step)
 }
 
-pub(super) fn too_large() -> Problem {
+pub(super) fn policy_too_large() -> Problem {
     warning(
         "firewall",
         "the policy is too large to analyse completely, so changes of access or warnings may be missing",
@@ -77,10 +79,10 @@ pub(super) fn too_large() -> Problem {
     )
 }
 
-pub(super) fn lockout(service: &str, senders: &[String]) -> Problem {
-    let named: Vec<_> = senders.iter().take(NAMED).cloned().collect();
+pub(super) fn lockout_warning(service: &str, senders: &[String]) -> Problem {
+    let named: Vec<_> = senders.iter().take(MAX_NAMED_SENDERS).cloned().collect();
     let mut who = named.join(", ");
-    if senders.len() > NAMED {
+    if senders.len() > MAX_NAMED_SENDERS {
         who += " and others";
     }
     warning(
@@ -91,26 +93,31 @@ pub(super) fn lockout(service: &str, senders: &[String]) -> Problem {
 }
 
 #[expect(clippy::too_many_lines, reason = "one text for each finding")]
-pub(super) fn finding(finding: &Finding) -> Problem {
+pub(super) fn finding_warning(finding: &PolicyFinding) -> Problem {
     let rule = |number| format!("firewall rule {number}");
     let service = |name| format!("service {name}");
     match finding {
-        Finding::ShadowedRule { rule: number, by } => warning(
+        PolicyFinding::ShadowedRule {
+            rule: number,
+            shadowed_by,
+        } => warning(
             &rule(number),
-            format!("it can never match, because earlier rules such as {by} decide all its flows"),
+            format!(
+                "it can never match, because earlier rules such as {shadowed_by} decide all its flows"
+            ),
             "give it a lower number, or delete it",
         ),
-        Finding::UnmatchedRule(number) => warning(
+        PolicyFinding::UnmatchedRule(number) => warning(
             &rule(number),
             "it can never match, because no flow that can arrive meets all its conditions",
             "check its interfaces, address families and ICMP types, and that it names the destination after NAT",
         ),
-        Finding::UndeliverableRule(number) => warning(
+        PolicyFinding::UndeliverableRule(number) => warning(
             &rule(number),
             "it allows nothing, because the flows that reach it have no route, or the router does not offer that service there",
             "check the earlier rules, and add the route or the host-service",
         ),
-        Finding::MissesForward {
+        PolicyFinding::RuleMissesPortForward {
             rule: number,
             target,
         } => warning(
@@ -121,16 +128,18 @@ pub(super) fn finding(finding: &Finding) -> Problem {
                 target.ip, target.port
             ),
         ),
-        Finding::ShadowedEntry {
+        PolicyFinding::ShadowedEntry {
             service: name,
             entry,
-            by,
+            shadowed_by,
         } => warning(
             &service(name),
-            format!("its access-policy '{entry}' can never match, because '{by}' takes precedence"),
+            format!(
+                "its access-policy '{entry}' can never match, because '{shadowed_by}' takes precedence"
+            ),
             "any prefix outranks a tenant: write tenant@prefix, or use a firewall rule",
         ),
-        Finding::LiftedDenial {
+        PolicyFinding::OverriddenDenial {
             service: name,
             wider,
             entry,
@@ -141,17 +150,17 @@ pub(super) fn finding(finding: &Finding) -> Problem {
             ),
             "move the denial to a firewall rule, which applies to all services",
         ),
-        Finding::NoRoute(name) => warning(
+        PolicyFinding::NoRoute(name) => warning(
             &service(name),
             "none of its destinations has a usable route, so its traffic is dropped",
             "give its service-route a next-hop, or add a static-route",
         ),
-        Finding::RoutedToUplink(name) => warning(
+        PolicyFinding::RoutedToUplink(name) => warning(
             &service(name),
             "its destinations are in an inner network but its route leads to an uplink, so its traffic is dropped",
             "set use-learned-routes true on its service-route, in place of the next-hop",
         ),
-        Finding::JoinsTenants {
+        PolicyFinding::JoinsTenants {
             service: name,
             from,
             to,

@@ -1,4 +1,5 @@
-//! Compiles a configuration for the analysis, with stand-ins for the addresses that are known only at run time.
+//! Compiles a configuration for the policy analysis, with placeholders for the addresses that are known only at run
+//! time.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,7 +8,7 @@ use std::sync::Arc;
 
 use config::Valid;
 use config::valid::{AddressSet, Dhcp, LeasedAddress, NetworkInterface, Node, Router};
-use forwarding::analysis::{LocalService, Site};
+use forwarding::analysis::{AnalysisInput, LocalService};
 use forwarding::model::plan::Topology;
 use forwarding::{NextHops, Routing};
 use ipnet::{IpNet, Ipv4Net};
@@ -15,46 +16,57 @@ use session::policy::{Access, FlowMatch, RangeSet, Scope, interface_key, transpo
 use types::{Giid, MacAddr, Name, Protocol};
 
 use crate::plan;
-use crate::plan::firewall::Fetched;
+use crate::plan::firewall::FetchedAddresses;
 use crate::plan::forwarding::ProcessParams;
 use crate::plan::host_services::HostServices;
 use crate::plan::redundancy::GroupAssignment;
 use crate::plan::routes::RoutingIntent;
 
-/// Stand-ins must count as ordinary Internet hosts. These blocks are not routed, and not in the usual bogon lists either.
-const MEMBERS_V4: Ipv4Addr = Ipv4Addr::new(44, 128, 0, 0);
-const MEMBERS_V6: Ipv6Addr = Ipv6Addr::new(0x2ffe, 0, 0, 0, 0, 0, 0, 0);
-const LEASES: Ipv4Addr = Ipv4Addr::new(44, 128, 1, 0);
+/// The base of the placeholder IPv4 addresses for fetched address-sets. They must count as ordinary Internet hosts, so
+/// this block is unrouted but not in the usual bogon lists.
+const SET_PLACEHOLDER_BASE_V4: Ipv4Addr = Ipv4Addr::new(44, 128, 0, 0);
+const SET_PLACEHOLDER_BASE_V6: Ipv6Addr = Ipv6Addr::new(0x2ffe, 0, 0, 0, 0, 0, 0, 0);
+const LEASE_PLACEHOLDER_BASE: Ipv4Addr = Ipv4Addr::new(44, 128, 1, 0);
 
-const DNS: u16 = 53;
+const DNS_PORT: u16 = 53;
 
-/// A fetched set with the source of its members, so that a change of source is a change of access.
+/// Identifies a fetched address-set by its name, URL and host names, so that a change of source counts as a change of
+/// access.
 type SetIdentity = (Name, Option<String>, Vec<String>);
 
-/// One address per family for each fetched set, and a lease for each DHCP client.
-pub(super) struct StandIns {
+/// Placeholder addresses for the policy analysis: one per IP family for each fetched address-set, and a lease for each
+/// DHCP client.
+pub(super) struct AddressPlaceholders {
     router: Name,
-    members: BTreeMap<SetIdentity, Arc<RangeSet>>,
+    set_addresses: BTreeMap<SetIdentity, Arc<RangeSet>>,
     leases: BTreeMap<Name, LeasedAddress>,
 }
 
-impl StandIns {
+impl AddressPlaceholders {
     pub(super) fn new<'a>(configurations: impl Iterator<Item = &'a Valid>, router: &str) -> Self {
-        let (mut members, mut leases) = (BTreeMap::new(), BTreeMap::new());
+        let (mut set_addresses, mut leases) = (BTreeMap::new(), BTreeMap::new());
         for valid in configurations {
             let sets = &valid.authority().firewall.address_sets;
             for set in sets.iter().filter(|it| it.is_fetched()) {
-                let offset = u32::try_from(members.len() + 1).unwrap_or_default();
-                let v4 = IpAddr::from(Ipv4Addr::from_bits(MEMBERS_V4.to_bits() + offset));
+                let offset = u32::try_from(set_addresses.len() + 1).unwrap_or_default();
+                let v4 = IpAddr::from(Ipv4Addr::from_bits(
+                    SET_PLACEHOLDER_BASE_V4.to_bits() + offset,
+                ));
                 let v6 = IpAddr::from(Ipv6Addr::from_bits(
-                    MEMBERS_V6.to_bits() + u128::from(offset),
+                    SET_PLACEHOLDER_BASE_V6.to_bits() + u128::from(offset),
                 ));
                 let addresses = RangeSet::of_prefixes([v4, v6].map(IpNet::from));
-                members.entry(identity(set)).or_insert(Arc::new(addresses));
+                set_addresses
+                    .entry(set_identity(set))
+                    .or_insert(Arc::new(addresses));
             }
-            for client in valid.router(router).into_iter().flat_map(clients) {
-                let network =
-                    LEASES.to_bits() + 4 * u32::try_from(leases.len()).unwrap_or_default();
+            for client in valid
+                .router(router)
+                .into_iter()
+                .flat_map(dhcp_client_interfaces)
+            {
+                let network = LEASE_PLACEHOLDER_BASE.to_bits()
+                    + 4 * u32::try_from(leases.len()).unwrap_or_default();
                 leases.entry(client.name.clone()).or_insert(LeasedAddress {
                     address: Ipv4Net::new_assert((network + 1).into(), 30),
                     gateway: Some((network + 2).into()),
@@ -64,32 +76,32 @@ impl StandIns {
         }
         Self {
             router: router.into(),
-            members,
+            set_addresses,
             leases,
         }
     }
 
-    /// `valid` with a lease on each DHCP client.
-    pub(super) fn lease<'a>(&self, valid: &'a Valid) -> Cow<'a, Valid> {
+    /// Returns the configuration `valid` with a placeholder lease on each DHCP client interface.
+    pub(super) fn with_placeholder_leases<'a>(&self, valid: &'a Valid) -> Cow<'a, Valid> {
         if self.leases.is_empty() {
             return Cow::Borrowed(valid);
         }
         let router = valid.router(self.router.as_str());
-        let clients = router.into_iter().flat_map(clients);
+        let clients = router.into_iter().flat_map(dhcp_client_interfaces);
         let leases = clients.filter_map(|it| Some((it.giid, self.leases.get(&it.name)?.clone())));
         Cow::Owned(valid.with_leases(self.router.as_str(), &leases.collect()))
     }
 
-    pub(super) fn fetched(&self, valid: &Valid) -> Fetched {
+    pub(super) fn fetched_placeholders(&self, valid: &Valid) -> FetchedAddresses {
         let sets = valid.authority().firewall.address_sets.iter();
-        let members = |set: &AddressSet| self.members.get(&identity(set)).cloned();
+        let members = |set: &AddressSet| self.set_addresses.get(&set_identity(set)).cloned();
         sets.filter_map(|it| Some((it.name.clone(), members(it)?)))
             .collect()
     }
 
-    /// What each stand-in is called in a message.
-    pub(super) fn names(&self) -> Vec<(RangeSet, String)> {
-        let members = self.members.iter();
+    /// The addresses of each placeholder, with the description that review messages use for them.
+    pub(super) fn display_names(&self) -> Vec<(RangeSet, String)> {
+        let members = self.set_addresses.iter();
         let members = members
             .map(|((name, ..), set)| ((**set).clone(), format!("the fetched members of {name}")));
         let leases = self.leases.iter().flat_map(|(name, lease)| {
@@ -103,26 +115,35 @@ impl StandIns {
         members.chain(leases).collect()
     }
 
-    /// Whether the real addresses behind a stand-in could change what `conditions` match.
-    pub(super) fn is_named_by(&self, conditions: &FlowMatch) -> bool {
+    /// Whether `conditions` refer to a fetched address-set, whose real addresses could change what they match.
+    pub(super) fn is_referenced_by(&self, conditions: &FlowMatch) -> bool {
         let sources = conditions.source.include.iter();
         let mut sets = sources.chain(&conditions.destination.include);
-        sets.any(|set| self.members.values().any(|it| Arc::ptr_eq(it, set)))
+        sets.any(|set| self.set_addresses.values().any(|it| Arc::ptr_eq(it, set)))
     }
 
-    /// Compiles `node` of a configuration that has passed through [`StandIns::lease`].
-    pub(super) fn site(&self, valid: &Valid, router: &Router, node: &Node) -> Site {
+    /// Compiles `node` for the policy analysis. `valid` must already have the placeholder leases.
+    pub(super) fn compile_site(
+        &self,
+        valid: &Valid,
+        router: &Router,
+        node: &Node,
+    ) -> AnalysisInput {
         let (plan, _) = plan::forwarding::compile(
             (ProcessParams::OFFLINE, &GroupAssignment::of(router, node)),
-            (valid.authority(), &self.fetched(valid)),
+            (valid.authority(), &self.fetched_placeholders(valid)),
             router,
             node,
         );
         let intent = RoutingIntent::of(router, node);
-        let dependent: Vec<_> = intent.dependent.iter().map(|(route, _)| *route).collect();
+        let dependent: Vec<_> = intent
+            .dependent_routes
+            .iter()
+            .map(|(route, _)| *route)
+            .collect();
         let routing = Routing {
-            fib: routing::overlay(&plan.fib, &fib::Fib::default(), &dependent).fib,
-            speaker: None,
+            fib: routing::add_dependent_routes(&plan.fib, &fib::Fib::default(), &dependent).fib,
+            punt_filter: None,
             next_hops: Arc::new(NextHops {
                 live_routes: floating_routes(&intent),
                 ..NextHops::default()
@@ -131,26 +152,26 @@ impl StandIns {
         let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
         let topology = Topology::new(plan, &macs);
         let mut assertions = valid.authority().firewall.assertions.iter();
-        Site {
+        AnalysisInput {
             peer_addresses: plan::firewall::own_addresses(router),
             local_services: local_services(router, node, &topology),
-            learning: learning_interfaces(router, &topology),
-            asserts_egress: assertions.any(|it| !it.conditions.egress.is_empty()),
+            dynamic_route_interfaces: learning_interfaces(router, &topology),
+            has_egress_assertion: assertions.any(|it| !it.conditions.egress.is_empty()),
             topology,
             routing,
         }
     }
 }
 
-fn identity(set: &AddressSet) -> SetIdentity {
+fn set_identity(set: &AddressSet) -> SetIdentity {
     (set.name.clone(), set.url.clone(), set.host_names.clone())
 }
 
-fn clients(router: &Router) -> impl Iterator<Item = &NetworkInterface> {
+fn dhcp_client_interfaces(router: &Router) -> impl Iterator<Item = &NetworkInterface> {
     router.all_interfaces().filter(|it| it.dhcp == Dhcp::Client)
 }
 
-/// The first node, and the second one if it has an interface of its own or lacks one.
+/// The nodes of `router` that need separate analysis: all if any has an unshared interface, otherwise only the first.
 pub(super) fn distinct_nodes(router: &Router) -> impl Iterator<Item = &Node> {
     let has_own = |node: &Node| {
         let mut devices = node.device_interfaces.iter();
@@ -161,14 +182,14 @@ pub(super) fn distinct_nodes(router: &Router) -> impl Iterator<Item = &Node> {
     router.nodes.iter().take(count)
 }
 
-/// For each prefix, one route with the next hops of all its static routes.
+/// A FIB of the prefixes that have several static routes, each with the next hops of all of them.
 fn floating_routes(intent: &RoutingIntent) -> fib::Fib {
     let mut counts = BTreeMap::<_, usize>::new();
-    for route in &intent.fixed {
+    for route in &intent.fixed_routes {
         *counts.entry(route.prefix).or_default() += 1;
     }
     let mut hops = BTreeMap::<_, Vec<_>>::new();
-    let routes = intent.fixed.iter();
+    let routes = intent.fixed_routes.iter();
     for route in routes.filter(|it| counts.get(&it.prefix) > Some(&1)) {
         let alone = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
         let path = alone.get(route.prefix.trunc());
@@ -179,12 +200,12 @@ fn floating_routes(intent: &RoutingIntent) -> fib::Fib {
     let mut all = fib::Fib::default();
     for (prefix, hops) in hops.into_iter().filter(|(_, hops)| !hops.is_empty()) {
         let path = fib::Path::new(fib::Origin::Static, 1, fib::Target::Hops(hops));
-        all.offer(prefix, path);
+        all.insert_if_better(prefix, path);
     }
     all
 }
 
-/// The interfaces with an active OSPF instance or a route to a BGP neighbour.
+/// The interfaces on which routes can be learned: those with non-passive OSPF or a route to a BGP neighbour.
 fn learning_interfaces(router: &Router, topology: &Topology) -> Vec<Giid> {
     let protocols = router.protocols.iter();
     let instances = protocols.clone().flat_map(|it| &it.ospf);
@@ -201,7 +222,8 @@ fn learning_interfaces(router: &Router, topology: &Topology) -> Vec<Giid> {
     all
 }
 
-/// The DNS forwarder and then the host services, which is the order of the punt path.
+/// The services on the router's own addresses, in the order that the punt path checks them: the DNS forwarder, then the
+/// host services.
 fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<LocalService> {
     let single = |key| (key, key);
     let forwarders = ::dhcp::Plan::new(router, node, &[]);
@@ -216,29 +238,29 @@ fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<Loca
         .map(|address| LocalService {
             address,
             transports: [Protocol::TCP, Protocol::UDP]
-                .map(|it| single(transport_key(it, DNS)))
+                .map(|it| single(transport_key(it, DNS_PORT)))
                 .into_iter()
                 .collect(),
             interfaces: interfaces.clone(),
-            yields_elsewhere: true,
+            frees_ports_elsewhere: true,
             access: Access::new(Vec::new(), Scope::Public),
         });
     let host = HostServices::compile(router, node, topology);
     let host = host
         .addresses()
-        .flat_map(|address| host.on(address).map(move |it| (address, it)));
+        .flat_map(|address| host.services_on(address).map(move |it| (address, it)));
     let host = host.map(|(address, service)| LocalService {
         address,
         transports: service
             .transports
             .iter()
-            .fold(RangeSet::default(), |all, it| all.union(&it.keys())),
+            .fold(RangeSet::default(), |all, it| all.union(&it.to_range_set())),
         interfaces: service
             .is_enabled
             .then(|| single(interface_key(Some(service.interface))))
             .into_iter()
             .collect(),
-        yields_elsewhere: false,
+        frees_ports_elsewhere: false,
         access: service.access.clone(),
     });
     dns.chain(host).collect()

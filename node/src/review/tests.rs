@@ -2,11 +2,11 @@
 
 use super::*;
 
-const OFFICE: &str = include_str!("../../../proto/config/examples/office.conf");
+const OFFICE_CONFIG: &str = include_str!("../../../proto/config/examples/office.conf");
 
-/// The office without its assertions, and with more lines.
-fn office(lines: &[&str]) -> Valid {
-    let mut candidate = config::parse(OFFICE).unwrap();
+/// The example office configuration without its firewall section, and with the edits `lines` applied.
+fn office_config_with(lines: &[&str]) -> Valid {
+    let mut candidate = config::parse(OFFICE_CONFIG).unwrap();
     for line in ["delete firewall"].iter().chain(lines) {
         let line = line.strip_prefix("delete ").map_or_else(
             || format!("config authority {line}"),
@@ -19,21 +19,25 @@ fn office(lines: &[&str]) -> Valid {
     candidate.validate().unwrap()
 }
 
-fn rule(number: u32, settings: &[&str]) -> Vec<String> {
+fn firewall_rule_lines(number: u32, settings: &[&str]) -> Vec<String> {
     settings
         .iter()
         .map(|it| format!("firewall rule {number} {it}"))
         .collect()
 }
 
-fn change(lines: &[impl AsRef<str>]) -> Review {
+fn review_office_change(lines: &[impl AsRef<str>]) -> ConfigReview {
     let lines: Vec<_> = lines.iter().map(AsRef::as_ref).collect();
-    review(Some(&office(&[])), &office(&lines), None)
+    review_config(
+        Some(&office_config_with(&[])),
+        &office_config_with(&lines),
+        None,
+    )
 }
 
 /// Asserts that the review has exactly one problem, with each of `parts` in its text.
 #[track_caller]
-fn only_problem(review: &Review, parts: &[&str]) {
+fn assert_only_problem(review: &ConfigReview, parts: &[&str]) {
     let texts: Vec<_> = review.problems.iter().map(ToString::to_string).collect();
     assert!(
         matches!(&texts[..], [text] if parts.iter().all(|it| text.contains(it))),
@@ -42,9 +46,9 @@ fn only_problem(review: &Review, parts: &[&str]) {
 }
 
 #[test]
-fn the_examples_have_no_problems_and_no_change_against_themselves() {
+fn review_of_unchanged_example_configs_finds_no_problem_or_access_change() {
     for text in [
-        OFFICE,
+        OFFICE_CONFIG,
         include_str!("../../../proto/config/examples/site.conf"),
         include_str!("../../../proto/config/examples/pair.conf"),
         include_str!("../../../proto/config/examples/dual-router.conf"),
@@ -54,13 +58,16 @@ fn the_examples_have_no_problems_and_no_change_against_themselves() {
             text,
         )))
         .unwrap();
-        let Review { access, problems } = review(Some(&valid), &valid, None);
-        assert_eq!((access, problems), (Vec::new(), Vec::new()));
+        let ConfigReview {
+            access_changes,
+            problems,
+        } = review_config(Some(&valid), &valid, None);
+        assert_eq!((access_changes, problems), (Vec::new(), Vec::new()));
     }
 }
 
 #[test]
-fn gains_and_losses_name_senders_ports_and_destinations() {
+fn access_changes_name_senders_ports_and_destinations() {
     let ssh = [
         "tenant guest",
         "destination 192.0.2.0/24",
@@ -70,7 +77,7 @@ fn gains_and_losses_name_senders_ports_and_destinations() {
         "action allow",
     ];
     assert_eq!(
-        change(&rule(10, &ssh)).access,
+        review_office_change(&firewall_rule_lines(10, &ssh)).access_changes,
         ["guest gains TCP 22 to 192.0.2.0/24"]
     );
     let mail = [
@@ -81,7 +88,7 @@ fn gains_and_losses_name_senders_ports_and_destinations() {
         "action reject",
     ];
     assert_eq!(
-        change(&rule(10, &mail)).access,
+        review_office_change(&firewall_rule_lines(10, &mail)).access_changes,
         ["staff (192.0.2.11) loses TCP 25 to 198.51.100.0/24"]
     );
     let backup = [
@@ -91,21 +98,21 @@ fn gains_and_losses_name_senders_ports_and_destinations() {
         "action drop",
     ];
     assert_eq!(
-        change(&rule(10, &backup)).access,
+        review_office_change(&firewall_rule_lines(10, &backup)).access_changes,
         ["guest loses all traffic to 198.51.100.7 through cable, but another path stays open"]
     );
 }
 
 #[test]
-fn a_narrower_service_shows_who_loses_its_destination() {
-    let review = change(&[
+fn adding_a_narrower_service_reports_the_tenants_that_gain_and_lose_access() {
+    let review = review_office_change(&[
         "service lobby address 198.19.20.80",
         "service lobby access-policy guest permission allow",
         "router pair service-route lobby service-name lobby",
         "router pair service-route lobby use-learned-routes true",
     ]);
     assert_eq!(
-        review.access,
+        review.access_changes,
         [
             "guest gains all traffic to 198.19.20.80",
             "staff loses all traffic to 198.19.20.80"
@@ -114,20 +121,20 @@ fn a_narrower_service_shows_who_loses_its_destination() {
 }
 
 #[test]
-fn access_to_a_new_network_is_a_gain_although_its_addresses_led_to_the_uplink_before() {
+fn rule_allowing_a_newly_connected_subnet_is_reported_as_gained_access() {
     let vlan = ["vlan 40", "address 198.19.40.1 prefix-length 24"];
     let vlan = vlan.map(|it| {
         format!("router pair node a device-interface trunk network-interface cameras {it}")
     });
     let transit = |lines: &[String]| {
-        let mut access = change(lines).access;
+        let mut access = review_office_change(lines).access_changes;
         access.retain(|it| !it.contains("the router") && !it.starts_with("anyone on cameras"));
         access
     };
     assert_eq!(transit(&vlan), [""; 0]);
     let connected = [
         vlan.into(),
-        rule(
+        firewall_rule_lines(
             10,
             &["tenant staff", "egress-interface cameras", "action allow"],
         ),
@@ -139,8 +146,8 @@ fn access_to_a_new_network_is_a_gain_although_its_addresses_led_to_the_uplink_be
 }
 
 #[test]
-fn senders_that_are_new_on_an_uplink_are_a_gain() {
-    let open = rule(
+fn enabling_ipv6_on_an_uplink_reports_access_gained_by_outside_senders() {
+    let open = firewall_rule_lines(
         10,
         &[
             "ingress-interface fibre",
@@ -151,11 +158,12 @@ fn senders_that_are_new_on_an_uplink_are_a_gain() {
     let open: Vec<_> = open.iter().map(String::as_str).collect();
     let wan =
         "router pair node a device-interface fibre network-interface fibre address 2001:db8:2::1";
-    let without_ipv6 = office(&[
+    let without_ipv6 = office_config_with(&[
         &format!("delete {wan}"),
         "delete router pair service-route internet6",
     ]);
-    let access = review(Some(&without_ipv6), &office(&open), None).access;
+    let access =
+        review_config(Some(&without_ipv6), &office_config_with(&open), None).access_changes;
     assert!(
         access
             .iter()
@@ -165,9 +173,9 @@ fn senders_that_are_new_on_an_uplink_are_a_gain() {
 }
 
 #[test]
-fn a_widened_port_forward_is_a_gain_on_each_public_address() {
-    let access = change(&["service web transport tcp port-range 81 end-port 81"])
-        .access
+fn widened_port_forward_is_reported_as_gained_access_on_each_public_address() {
+    let access = review_office_change(&["service web transport tcp port-range 81 end-port 81"])
+        .access_changes
         .join("\n");
     for part in [
         "anyone on fibre",
@@ -183,22 +191,22 @@ fn a_widened_port_forward_is_a_gain_on_each_public_address() {
 }
 
 #[test]
-fn fetched_sets_are_named_and_long_lists_are_cut() {
-    let mut lines = rule(10, &["tenant guest", "destination listed", "action drop"]);
+fn review_names_fetched_address_sets_and_truncates_long_change_lists() {
+    let mut lines = firewall_rule_lines(10, &["tenant guest", "destination listed", "action drop"]);
     lines.push("address-set listed url https://lists.example/drop.txt".to_owned());
-    let review = change(&lines);
+    let review = review_office_change(&lines);
     assert_eq!(review.problems, []);
     assert!(
         review
-            .access
+            .access_changes
             .iter()
             .all(|it| it.contains("the fetched members of listed")),
         "{:?}",
-        review.access
+        review.access_changes
     );
-    assert!(!review.access.is_empty());
+    assert!(!review.access_changes.is_empty());
     let many = (1..200).flat_map(|it| {
-        rule(
+        firewall_rule_lines(
             it,
             &[
                 &format!("destination 198.51.100.{it}"),
@@ -207,18 +215,23 @@ fn fetched_sets_are_named_and_long_lists_are_cut() {
             ],
         )
     });
-    assert_eq!(change(&many.collect::<Vec<_>>()).access.len(), LISTED + 1);
+    assert_eq!(
+        review_office_change(&many.collect::<Vec<_>>())
+            .access_changes
+            .len(),
+        MAX_LISTED_ITEMS + 1
+    );
 }
 
 #[test]
-fn rules_that_cannot_match_are_warnings() {
+fn firewall_rules_that_cannot_match_cause_warnings() {
     let shadowed = [
-        rule(10, &["destination 198.51.100.0/25", "action drop"]),
-        rule(20, &["destination 198.51.100.128/25", "action drop"]),
-        rule(30, &["destination 198.51.100.0/24", "action allow"]),
+        firewall_rule_lines(10, &["destination 198.51.100.0/25", "action drop"]),
+        firewall_rule_lines(20, &["destination 198.51.100.128/25", "action drop"]),
+        firewall_rule_lines(30, &["destination 198.51.100.0/24", "action allow"]),
     ];
-    only_problem(
-        &change(&shadowed.concat()),
+    assert_only_problem(
+        &review_office_change(&shadowed.concat()),
         &["warning", "rule 30", "earlier rules such as 10"],
     );
     for impossible in [
@@ -227,10 +240,17 @@ fn rules_that_cannot_match_are_warnings() {
         ["source router", "destination 198.51.100.7"],
         ["protocol icmp", "icmp-type time-exceeded"],
     ] {
-        let lines = [rule(10, &impossible), rule(10, &["action drop"])].concat();
-        only_problem(&change(&lines), &["rule 10", "no flow that can arrive"]);
+        let lines = [
+            firewall_rule_lines(10, &impossible),
+            firewall_rule_lines(10, &["action drop"]),
+        ]
+        .concat();
+        assert_only_problem(
+            &review_office_change(&lines),
+            &["rule 10", "no flow that can arrive"],
+        );
     }
-    let closed = rule(
+    let closed = firewall_rule_lines(
         10,
         &[
             "destination router",
@@ -238,17 +258,20 @@ fn rules_that_cannot_match_are_warnings() {
             "action allow",
         ],
     );
-    only_problem(&change(&closed), &["rule 10", "allows nothing"]);
+    assert_only_problem(
+        &review_office_change(&closed),
+        &["rule 10", "allows nothing"],
+    );
 }
 
 #[test]
-fn surprising_services_are_warnings() {
+fn services_with_shadowed_access_policies_or_wrong_routes_cause_warnings() {
     let any = [
         "service internet access-policy guest permission deny",
         "service internet access-policy 0.0.0.0/0 permission allow",
     ];
-    only_problem(
-        &change(&any),
+    assert_only_problem(
+        &review_office_change(&any),
         &["service internet", "'deny guest' can never match"],
     );
     let partner = [
@@ -265,41 +288,54 @@ fn surprising_services_are_warnings() {
         ],
     ]
     .concat();
-    only_problem(
-        &change(&lifted),
+    assert_only_problem(
+        &review_office_change(&lifted),
         &[
             "service partner",
             "lifts 'deny 192.0.2.11/32' of service internet",
         ],
     );
-    assert_eq!(change(&[&partner[..], &[by_fibre]].concat()).problems, []);
+    assert_eq!(
+        review_office_change(&[&partner[..], &[by_fibre]].concat()).problems,
+        []
+    );
     let inner = [
         &["service partner address 198.19.20.80"],
         &partner[1..],
         &[by_fibre],
     ]
     .concat();
-    only_problem(&change(&inner), &["service partner", "leads to an uplink"]);
+    assert_only_problem(
+        &review_office_change(&inner),
+        &["service partner", "leads to an uplink"],
+    );
     let unrouted = [
         &["service partner address 2001:db8:99::/48"],
         &partner[1..],
         &["router pair service-route partner use-learned-routes true"],
     ]
     .concat();
-    only_problem(&change(&unrouted), &["service partner", "usable route"]);
+    assert_only_problem(
+        &review_office_change(&unrouted),
+        &["service partner", "usable route"],
+    );
+}
+
+#[test]
+fn service_that_reaches_a_tenant_network_causes_a_warning() {
     let joined = [
         "service inside enabled false",
         "delete router pair service-route internet6 next-hop a fibre",
         "router pair service-route internet6 use-learned-routes true",
     ];
-    only_problem(
-        &change(&joined),
+    assert_only_problem(
+        &review_office_change(&joined),
         &["service internet6", "reaches the network of tenant"],
     );
 }
 
 #[test]
-fn a_rule_for_the_public_side_of_a_port_forward_is_a_warning() {
+fn drop_rule_on_the_pre_nat_address_or_port_of_a_port_forward_causes_a_warning() {
     let closing = |address: &str, port: u16| {
         let settings = [
             "ingress-interface fibre",
@@ -307,10 +343,10 @@ fn a_rule_for_the_public_side_of_a_port_forward_is_a_warning() {
             &format!("destination-port {port}"),
             "action drop",
         ];
-        change(&rule(10, &settings))
+        review_office_change(&firewall_rule_lines(10, &settings))
     };
     for address in ["203.0.113.1", "198.19.20.80"] {
-        only_problem(
+        assert_only_problem(
             &closing(address, 80),
             &[
                 "rule 10",
@@ -322,8 +358,8 @@ fn a_rule_for_the_public_side_of_a_port_forward_is_a_warning() {
 }
 
 #[test]
-fn a_sentence_names_each_sender_once_and_the_few_ports_that_remain() {
-    let mut lines = rule(
+fn access_loss_message_merges_tenants_and_lists_the_ports_still_allowed() {
+    let mut lines = firewall_rule_lines(
         10,
         &[
             "destination listed",
@@ -335,21 +371,24 @@ fn a_sentence_names_each_sender_once_and_the_few_ports_that_remain() {
     );
     lines.push("address-set listed host-name ads.example".to_owned());
     assert_eq!(
-        change(&lines).access,
+        review_office_change(&lines).access_changes,
         ["guest, servers and staff lose TCP (not 80 and 443) to the fetched members of listed"]
     );
 }
 
 #[test]
-fn losing_ssh_is_a_warning() {
-    only_problem(
-        &change(&rule(10, &["destination router", "action drop"])),
+fn rule_that_blocks_ssh_to_the_router_causes_a_lockout_warning() {
+    assert_only_problem(
+        &review_office_change(&firewall_rule_lines(
+            10,
+            &["destination router", "action drop"],
+        )),
         &["warning", "locks staff out of ssh"],
     );
 }
 
 #[test]
-fn a_broken_assertion_is_an_error_with_an_example() {
+fn violated_firewall_assertion_is_an_error_with_an_example_flow() {
     let assertion = |reaches: &str, more: &[&str]| {
         let lines = ["tenant guest", &format!("reaches {reaches}")]
             .map(str::to_owned)
@@ -360,10 +399,10 @@ fn a_broken_assertion_is_an_error_with_an_example() {
             .collect::<Vec<_>>()
     };
     let isolated = assertion("never", &["destination subnet:staff"]);
-    assert_eq!(change(&isolated).problems, []);
+    assert_eq!(review_office_change(&isolated).problems, []);
     let opened = [
         isolated,
-        rule(
+        firewall_rule_lines(
             5,
             &[
                 "destination 192.0.2.50",
@@ -373,8 +412,8 @@ fn a_broken_assertion_is_an_error_with_an_example() {
         ),
     ]
     .concat();
-    only_problem(
-        &change(&opened),
+    assert_only_problem(
+        &review_office_change(&opened),
         &[
             "error",
             "assertion it",
@@ -382,19 +421,23 @@ fn a_broken_assertion_is_an_error_with_an_example() {
             "firewall rule 5",
         ],
     );
-    only_problem(
-        &change(&assertion("never", &["destination subnet:servers"])),
+    assert_only_problem(
+        &review_office_change(&assertion("never", &["destination subnet:servers"])),
         &["error", "forwarded to 198.19.20.80:8080", "service web"],
     );
     let online = assertion("always", &["destination 198.51.100.7", "protocol tcp"]);
-    assert_eq!(change(&online).problems, []);
-    let backup_closed = [online, rule(5, &["egress-interface cable", "action drop"])].concat();
-    only_problem(
-        &change(&backup_closed),
+    assert_eq!(review_office_change(&online).problems, []);
+    let backup_closed = [
+        online,
+        firewall_rule_lines(5, &["egress-interface cable", "action drop"]),
+    ]
+    .concat();
+    assert_only_problem(
+        &review_office_change(&backup_closed),
         &["error", "refused by firewall rule 5"],
     );
-    only_problem(
-        &change(&assertion("never", &["destination 192.0.2.1"])),
+    assert_only_problem(
+        &review_office_change(&assertion("never", &["destination 192.0.2.1"])),
         &["warning", "destination router"],
     );
 }

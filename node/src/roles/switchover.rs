@@ -21,7 +21,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A handle to one redundancy group on this node: its heartbeat thread and its epoch fence.
 #[derive(Clone, Debug)]
-pub(crate) struct Role {
+pub(crate) struct GroupRole {
     pub(crate) id: GroupId,
     pub(crate) name: Name,
     pub(crate) redundancy: vrrp::Handle,
@@ -52,7 +52,8 @@ pub(crate) enum SwitchoverOutcome {
     Pending,
 }
 
-/// The peer, if it would take over after a failure of this node. It needs at least one working link.
+/// The peer's status, if it would take over after a failure of this node; otherwise the reason why not. The peer needs
+/// at least one working link.
 pub(crate) fn failover_target(status: &GroupStatus) -> Result<PeerStatus, SwitchoverError> {
     if !matches!(status.state, GroupState::Active { .. }) {
         return Err(SwitchoverError::NotActive);
@@ -68,8 +69,9 @@ pub(crate) fn failover_target(status: &GroupStatus) -> Result<PeerStatus, Switch
     }
 }
 
-/// The peer's ID, if it would accept a switchover. It must have no more links down than this node.
-pub(crate) fn successor(status: &GroupStatus) -> Result<NodeId, SwitchoverError> {
+/// The peer's ID, if it would accept a switchover; otherwise the reason why not. It must have no more links down than
+/// this node.
+pub(crate) fn switchover_target(status: &GroupStatus) -> Result<NodeId, SwitchoverError> {
     let failover_target = failover_target(status)?;
     if failover_target.links_down() > status.links_down() {
         return Err(SwitchoverError::NotReady(failover_target.state));
@@ -115,14 +117,14 @@ pub(crate) fn makes_switchover_unsafe(failed: &CheckFailure) -> bool {
     }
 }
 
-impl Role {
+impl GroupRole {
     /// This group's configuration in `router`.
     pub(crate) fn group_config<'a>(&self, router: &'a Router) -> Option<&'a RedundancyGroup> {
         plan::redundancy::find_group_config(router, (self.id, &self.name))
     }
 
     pub(crate) fn is_active(&self) -> bool {
-        self.gate.role().is_some()
+        self.gate.active_epoch().is_some()
     }
 
     /// Whether this node holds the role only temporarily, and the peer expects it back.
@@ -135,8 +137,8 @@ impl Role {
         matches!(
             wish,
             PlacementRequest::StayTemporarily
-                | PlacementRequest::Return
-                | PlacementRequest::Recalled
+                | PlacementRequest::ReturnAfterDrill
+                | PlacementRequest::DrillAborted
         )
     }
 
@@ -150,7 +152,8 @@ impl Role {
             .await
     }
 
-    /// Like `hand_over`, but also accepts a transition that has happened since `started_at`.
+    /// Releases the active role, and waits up to `timeout` for the outcome. Any transition since `started_at` counts,
+    /// even one before this call.
     pub(crate) async fn hand_over_since(
         &self,
         started_at: Instant,
@@ -198,7 +201,7 @@ impl Role {
             let poll_at = self.clock.now() + POLL_INTERVAL;
             self.clock.wait_until(Some(poll_at)).await;
             let status = self.redundancy.status();
-            match outcome(&status, started_at) {
+            match switchover_outcome(&status, started_at) {
                 SwitchoverOutcome::Taken(_) if self.gate.epoch().is_some() => {}
                 SwitchoverOutcome::Pending if keep_waiting(&status) => {}
                 ended @ (SwitchoverOutcome::Taken(_)
@@ -212,12 +215,14 @@ impl Role {
 }
 
 /// Derives the outcome of a role release after `started_at` from the group's status.
-fn outcome(status: &GroupStatus, started_at: Instant) -> SwitchoverOutcome {
+fn switchover_outcome(status: &GroupStatus, started_at: Instant) -> SwitchoverOutcome {
     let last = status.last_transition;
     if last.is_none_or(|last| last.decided_at <= started_at) {
         return SwitchoverOutcome::Pending;
     }
-    let taken = status.last_handover.filter(|taken| taken.at > started_at);
+    let taken = status
+        .last_handover
+        .filter(|taken| taken.completed_at > started_at);
     match (&status.state, taken) {
         (GroupState::Active { .. }, _) => SwitchoverOutcome::Returned,
         (GroupState::Initialize | GroupState::Backup | GroupState::Fault { .. }, Some(taken)) => {

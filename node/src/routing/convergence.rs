@@ -3,47 +3,57 @@
 use std::time::Duration;
 
 use raft::Control;
-use raft_state::{ControlCommand, Convergence};
+use raft_state::{ControlCommand, RoutingConvergence};
 use routing::SweepCause;
 use runtime::{Clock, Mailbox};
 
 use super::SweepRecord;
 use crate::process::format::millis;
-use crate::roles::switchover::Role;
+use crate::roles::switchover::GroupRole;
 
 /// Capacity of the queue of convergence records that wait for a quorum. Further records appear only in this node's log.
 pub(super) const RECORD_QUEUE_CAPACITY: usize = 32;
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const RECORD_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Builds the convergence record of a sweep; `None` if this node is not active for `role` or the protocol was
-/// unconfigured.
+/// Builds the routing convergence record from a sweep of stale routes; `None` if this node is not active for `role` or
+/// the protocol was unconfigured.
 pub(super) fn from_sweep(
-    SweepRecord { sweep, away_ms, .. }: &SweepRecord,
-    role: &Role,
-) -> Option<Convergence> {
-    Some(Convergence {
+    SweepRecord {
+        sweep,
+        neighbor_outage_ms,
+        ..
+    }: &SweepRecord,
+    role: &GroupRole,
+) -> Option<RoutingConvergence> {
+    Some(RoutingConvergence {
         group: role.name.clone(),
-        epoch: role.gate.role()?,
+        epoch: role.gate.active_epoch()?,
         protocol: sweep.origin.as_str().to_owned(),
-        held_ms: millis(sweep.held_for),
-        awaited: match &sweep.cause {
+        stale_hold_ms: millis(sweep.held_for),
+        unmet_conditions: match &sweep.cause {
             SweepCause::Converged => Vec::new(),
-            SweepCause::HoldTime(awaited) => awaited.clone(),
+            SweepCause::HoldTimeExpired(awaited) => awaited.clone(),
             SweepCause::NotConfigured => return None,
         },
-        swept: sweep.swept as u64,
-        kept: sweep.kept as u64,
-        neighbor_outage_ms: away_ms.clone(),
+        routes_removed: sweep.routes_removed as u64,
+        routes_kept: sweep.routes_kept as u64,
+        neighbor_outage_ms: neighbor_outage_ms.clone(),
     })
 }
 
-/// Commits each queued record, with retries, until the queue closes. Cancel safe.
-pub(super) async fn record(mut records: Mailbox<Convergence>, control: Control, clock: Clock) {
+/// Commits each queued convergence record to the control group, with retries, until the queue closes. Cancel safe.
+pub(super) async fn commit_records(
+    mut records: Mailbox<RoutingConvergence>,
+    control: Control,
+    clock: Clock,
+) {
     while let Some(record) = records.next().await {
         let command = ControlCommand::RecordConvergence(record);
         while let Err(error) = control.propose(command.clone()).await {
             tracing::debug!(%error, "cannot record routing convergence; retrying");
-            clock.wait_until(Some(clock.now() + RETRY_INTERVAL)).await;
+            clock
+                .wait_until(Some(clock.now() + RECORD_RETRY_INTERVAL))
+                .await;
         }
     }
 }

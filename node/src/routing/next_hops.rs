@@ -12,43 +12,44 @@ use vrrp::{NeighborReachability, NeighborStatus};
 
 use super::RoutingContext;
 use super::peer_failures::{PeerFailures, gateway_id};
-use super::service_paths::{Observations, ServicePaths};
+use super::service_paths::{PathObservations, ServicePaths};
 use crate::plan::routes::RoutingIntent;
 
-/// How often probe results are read while a next hop is failing or has missed a probe.
-pub(super) const POLL: Duration = Duration::from_millis(250);
-/// How often they are read otherwise.
-pub(super) const IDLE_POLL: Duration = Duration::from_secs(1);
-/// FRR sees a link as down after this time. By then any failover has happened, and the peer holds the routes that FRR
-/// would withdraw.
-const FRR_LINK_HOLD: Duration = Duration::from_millis(250);
-/// A failure counts after this time. If only this node has it, the active role moves first and no session has to end.
-const HOLD: Duration = Duration::from_millis(900);
-/// Failures in one status message to the peer.
-const MAX_REPORTED: usize = 1_024;
+/// The interval for reading next-hop probe results while a next hop is failing or has missed a probe.
+pub(super) const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The interval for reading next-hop probe results while all next hops are healthy.
+pub(super) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before a link loss is reported to FRR. By then any failover has happened, and the peer holds the routes
+/// that FRR would withdraw.
+const FRR_LINK_DOWN_DELAY: Duration = Duration::from_millis(250);
+/// How long a gateway or link must be failing before it counts as dead. If only this node is affected, the active role
+/// moves first and no session has to end.
+const FAILURE_HOLD_TIME: Duration = Duration::from_millis(900);
+/// The maximum number of dead gateways and failed paths in one status message to the peer.
+const MAX_REPORTED_FAILURES: usize = 1_024;
 
-/// The next hops of one configuration, and their state.
+/// Tracks which of the configured next hops are live.
 #[derive(Default)]
-pub(super) struct Monitor {
+pub(super) struct NextHopMonitor {
     intent: Arc<RoutingIntent>,
-    pub(super) services: ServicePaths,
-    peer: PeerFailures,
+    pub(super) service_paths: ServicePaths,
+    peer_failures: PeerFailures,
     /// The interfaces on which this node was standby at the last poll.
-    standby: BTreeSet<Giid>,
-    /// The next hop of each route of [`RoutingIntent::fixed`].
-    routes: Vec<Option<Hop>>,
+    standby_interfaces: BTreeSet<Giid>,
+    /// The next hop of each static route in [`RoutingIntent::fixed_routes`], in the same order.
+    static_route_hops: Vec<Option<Hop>>,
     /// Since when each gateway has been failing.
     failing_gateways: BTreeMap<Hop, Instant>,
     /// Since when each link has been down.
     failing_links: BTreeMap<Giid, Instant>,
     /// Whether the configuration has changed since the last poll.
     is_reconfigured: bool,
-    /// `None` while there is no next hop to watch.
+    /// When the next hops are next checked; `None` while there are none to watch.
     pub(super) poll_at: Option<Instant>,
     pub(super) state: Arc<NextHops>,
 }
 
-impl Monitor {
+impl NextHopMonitor {
     pub(super) fn configure(
         &mut self,
         intent: &Arc<RoutingIntent>,
@@ -56,35 +57,39 @@ impl Monitor {
         router: &Router,
         node: &Node,
     ) {
-        self.routes = intent.fixed.iter().map(|it| next_hop(intent, it)).collect();
-        self.services.configure(authority, router, node);
+        self.static_route_hops = intent
+            .fixed_routes
+            .iter()
+            .map(|it| static_route_next_hop(intent, it))
+            .collect();
+        self.service_paths.configure(authority, router, node);
         self.intent = Arc::clone(intent);
         (self.is_reconfigured, self.poll_at) = (true, Some(Instant::START));
     }
 
     /// Whether the configuration has no next hop to watch.
     pub(super) fn is_idle(&self) -> bool {
-        self.services.is_empty()
-            && self.routes.is_empty()
-            && self.intent.dependent.is_empty()
+        self.service_paths.is_empty()
+            && self.static_route_hops.is_empty()
+            && self.intent.dependent_routes.is_empty()
             && self.intent.protocols.is_none()
     }
 
     /// Whether the peer probes some of the next hops for this node.
-    pub(super) fn is_standby(&self) -> bool {
-        !self.standby.is_empty()
+    pub(super) fn has_standby_interface(&self) -> bool {
+        !self.standby_interfaces.is_empty()
     }
 
     pub(super) fn links_down_for_frr(&self, now: Instant) -> BTreeSet<Giid> {
-        held_for(&self.failing_links, FRR_LINK_HOLD, now)
+        failing_for_at_least(&self.failing_links, FRR_LINK_DOWN_DELAY, now)
     }
 
-    /// Brings the next poll forward to `at`.
-    pub(super) fn poll_by(&mut self, at: Instant) {
+    /// Schedules the next check of the next hops for no later than `at`.
+    pub(super) fn poll_no_later_than(&mut self, at: Instant) {
         self.poll_at = self.poll_at.min(Some(at));
     }
 
-    /// Updates [`Monitor::state`] if a poll is due.
+    /// Re-evaluates the liveness of all next hops, if a poll is due.
     pub(super) fn poll(&mut self, ctx: &RoutingContext) {
         let now = ctx.clock.now();
         if self.poll_at.is_none_or(|at| now < at) {
@@ -98,20 +103,25 @@ impl Monitor {
         let down = interfaces
             .iter()
             .filter(|it| !it.link.oper_up && it.role != InterfaceRole::ViaPeer);
-        let links_down = held(&mut self.failing_links, down.map(|it| it.giid), now);
-        let configured = self.services.hops().chain(self.routes.iter().flatten());
-        let probed: BTreeSet<_> = configured
-            .filter(|hop| !hop.is_closed() && !links_down.contains(&hop.interface))
+        let links_down = confirm_failures(&mut self.failing_links, down.map(|it| it.giid), now);
+        let configured = self
+            .service_paths
+            .hops()
+            .chain(self.static_route_hops.iter().flatten());
+        let probed_gateways: BTreeSet<_> = configured
+            .filter(|hop| !hop.is_unrouted() && !links_down.contains(&hop.interface))
             .copied()
             .collect();
         let statuses = ctx.roles.statuses();
-        let mut dead = lost_gateways(statuses.iter().flat_map(|it| &it.neighbors), &interfaces);
+        let mut dead_gateways =
+            lost_gateways(statuses.iter().flat_map(|it| &it.neighbors), &interfaces);
         let unresponsive = ctx.data_plane.routes().unresponsive_gateways();
-        dead.extend(unresponsive.intersection(&probed));
-        let dead = held(&mut self.failing_gateways, dead.into_iter(), now);
+        dead_gateways.extend(unresponsive.intersection(&probed_gateways));
+        let dead_gateways =
+            confirm_failures(&mut self.failing_gateways, dead_gateways.into_iter(), now);
         let mut next = NextHops {
-            probed,
-            dead,
+            probed_gateways,
+            dead_gateways,
             links_down,
             live_routes: self.state.live_routes.clone(),
             ..NextHops::default()
@@ -120,21 +130,26 @@ impl Monitor {
         if std::mem::take(&mut self.is_reconfigured) || next != *self.state {
             self.replace_state(next);
         }
-        let period = if self.is_steady(ctx) { IDLE_POLL } else { POLL };
+        let period = if self.is_steady(ctx) {
+            IDLE_POLL_INTERVAL
+        } else {
+            FAST_POLL_INTERVAL
+        };
         self.poll_at = (!self.is_idle()).then(|| ctx.clock.next_tick(period));
     }
 
     /// Whether every link is up, and every probe that this node sends has been answered.
     fn is_steady(&self, ctx: &RoutingContext) -> bool {
         let responsive = ctx.data_plane.routes().responsive_gateways();
-        let mut silent = self.state.probed.difference(&responsive);
+        let mut silent = self.state.probed_gateways.difference(&responsive);
         self.failing_links.is_empty()
             && self.failing_gateways.is_empty()
-            && silent.all(|hop| self.standby.contains(&hop.interface))
-            && self.services.is_steady(&self.standby)
+            && silent.all(|hop| self.standby_interfaces.contains(&hop.interface))
+            && self.service_paths.is_steady(&self.standby_interfaces)
     }
 
-    /// Adds the peer's failures and the results of reachability probes to `next`.
+    /// Adds the failures that the peer reports and the results of the service paths' reachability probes to the
+    /// next-hop state `next`.
     fn update_paths(
         &mut self,
         ctx: &RoutingContext,
@@ -145,40 +160,50 @@ impl Monitor {
             .iter()
             .filter(|it| matches!(it.role, InterfaceRole::Standby | InterfaceRole::ServingPeer));
         // The first poll after a takeover still adopts the peer's last report.
-        let mut standby = std::mem::replace(&mut self.standby, current.map(|it| it.giid).collect());
-        standby.extend(&self.standby);
-        self.peer.update(ctx, &next.probed, &standby);
-        next.dead.extend(&self.peer.dead_gateways);
-        let routing = ctx.view.get().routing.clone();
-        let route = |target| lookup(&routing, &self.intent, target);
-        let seen = Observations {
+        let mut standby = std::mem::replace(
+            &mut self.standby_interfaces,
+            current.map(|it| it.giid).collect(),
+        );
+        standby.extend(&self.standby_interfaces);
+        self.peer_failures
+            .update(ctx, &next.probed_gateways, &standby);
+        next.dead_gateways.extend(&self.peer_failures.dead_gateways);
+        let routing = ctx.snapshot.get().routing.clone();
+        let route = |target| lookup_next_hop(&routing, &self.intent, target);
+        let seen = PathObservations {
             now: ctx.clock.now(),
-            results: ctx.data_plane.routes().probe_results(),
-            standby: &standby,
-            peer_failures: &self.peer.reported,
-            route: &route,
+            probe_results: ctx.data_plane.routes().probe_results(),
+            standby_interfaces: &standby,
+            peer_failures: &self.peer_failures.reported_ids,
+            lookup_route: &route,
         };
-        self.services.update(next, &seen);
+        self.service_paths.update(next, &seen);
     }
 
-    /// The IDs of dead gateways and failed paths, for the peer.
-    pub(super) fn failures(&self) -> Vec<u64> {
-        let dead = self.state.dead.intersection(&self.state.probed);
+    /// The IDs of dead gateways and failed service paths, for the status message to the peer.
+    pub(super) fn failure_ids(&self) -> Vec<u64> {
+        let dead = self
+            .state
+            .dead_gateways
+            .intersection(&self.state.probed_gateways);
         let gateways = dead.copied().map(gateway_id);
-        let ids = gateways.chain(self.services.failures());
-        ids.take(MAX_REPORTED).collect()
+        let ids = gateways.chain(self.service_paths.failed_path_ids());
+        ids.take(MAX_REPORTED_FAILURES).collect()
     }
 
     fn replace_state(&mut self, mut next: NextHops) {
-        for hop in next.dead.symmetric_difference(&self.state.dead) {
-            let state = if next.dead.contains(hop) {
+        for hop in next
+            .dead_gateways
+            .symmetric_difference(&self.state.dead_gateways)
+        {
+            let state = if next.dead_gateways.contains(hop) {
                 "dead"
             } else {
                 "live"
             };
             tracing::warn!(event = "next-hop", gateway = %hop.neighbor, state, "next hop changed state");
         }
-        let routes = self.intent.fixed.iter().zip(&self.routes);
+        let routes = self.intent.fixed_routes.iter().zip(&self.static_route_hops);
         let live: Vec<_> = routes
             .filter(|(_, hop)| hop.is_none_or(|it| next.is_live(it)))
             .map(|(route, _)| route.clone())
@@ -187,43 +212,49 @@ impl Monitor {
         self.state = Arc::new(next);
     }
 
-    /// The services and static routes without a live next hop, as operators read them.
-    pub(super) fn unreachable(
+    /// The display names of the services and static routes that have no live next hop.
+    pub(super) fn unreachable_names(
         &self,
         routing: &Routing,
         dependent: &[routing::DependentRoute],
     ) -> BTreeSet<String> {
         let is_live = |hop: &Hop| self.state.is_live(*hop);
 
-        let fixed = self.intent.fixed.iter().zip(&self.routes);
+        let fixed = self.intent.fixed_routes.iter().zip(&self.static_route_hops);
         let fixed = fixed.filter(|(_, hop)| !hop.iter().all(is_live));
-        let lost = dependent.iter().filter(|it| it.is_lost).map(|it| it.prefix);
+        let lost = dependent
+            .iter()
+            .filter(|it| it.is_gateway_down)
+            .map(|it| it.prefix);
         let prefixes = fixed.map(|(route, _)| route.prefix).chain(lost);
         let prefixes = prefixes.filter(|prefix| {
             let address = prefix.network();
             // The host route to a tracked address carries only probes.
             let is_probe = prefix.prefix_len() == prefix.max_prefix_len()
                 && dependent.iter().any(|it| it.gateway == address);
-            !is_probe && !lookup(routing, &self.intent, address).iter().any(is_live)
+            !is_probe
+                && !lookup_next_hop(routing, &self.intent, address)
+                    .iter()
+                    .any(is_live)
         });
-        let services = self.services.unreachable.iter();
+        let services = self.service_paths.unreachable_services.iter();
         let services = services.map(|name| format!("service {name}"));
         let routes = prefixes.map(|prefix| format!("route {prefix}"));
         services.chain(routes).collect()
     }
 }
 
-/// `state` with the static routes of another configuration.
-pub(crate) fn with_routes_of(intent: &RoutingIntent, state: &NextHops) -> NextHops {
-    let mut live = intent.fixed.clone();
-    live.retain(|route| next_hop(intent, route).is_none_or(|it| state.is_live(it)));
+/// Returns the next-hop `state` with its live static routes recomputed for the configuration `intent`.
+pub(crate) fn with_static_routes_of(intent: &RoutingIntent, state: &NextHops) -> NextHops {
+    let mut live = intent.fixed_routes.clone();
+    live.retain(|route| static_route_next_hop(intent, route).is_none_or(|it| state.is_live(it)));
     NextHops {
         live_routes: routing::compute(&intent.connected, &live).fib,
         ..state.clone()
     }
 }
 
-fn next_hop(intent: &RoutingIntent, route: &routing::StaticRoute) -> Option<Hop> {
+fn static_route_next_hop(intent: &RoutingIntent, route: &routing::StaticRoute) -> Option<Hop> {
     let fib = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
     let found = fib.iter().find(|it| it.prefix == route.prefix.trunc())?;
     let hop = *found.path.target().hops().first()?;
@@ -234,18 +265,19 @@ fn next_hop(intent: &RoutingIntent, route: &routing::StaticRoute) -> Option<Hop>
 }
 
 /// The next hop that the data plane uses for `address`.
-fn lookup(routing: &Routing, intent: &RoutingIntent, address: IpAddr) -> Option<Hop> {
+fn lookup_next_hop(routing: &Routing, intent: &RoutingIntent, address: IpAddr) -> Option<Hop> {
     let dst = Endpoint::new(address, 0);
     let key = FlowKey {
         src: dst,
         dst,
         protocol: Protocol::UDP,
     };
-    routing.hop(&intent.configured.fib, address, &key, |_| true)
+    routing.next_hop(&intent.configured_routes.fib, address, &key, |_| true)
 }
 
-/// Records what is `failing` now, and returns what has been for [`HOLD`].
-fn held<T: Copy + Ord>(
+/// Records in `since` when each item in `failing` began to fail, and returns those that have been failing for
+/// [`FAILURE_HOLD_TIME`].
+fn confirm_failures<T: Copy + Ord>(
     since: &mut BTreeMap<T, Instant>,
     failing: impl Iterator<Item = T>,
     now: Instant,
@@ -253,10 +285,10 @@ fn held<T: Copy + Ord>(
     *since = failing
         .map(|it| (it, since.get(&it).copied().unwrap_or(now)))
         .collect();
-    held_for(since, HOLD, now)
+    failing_for_at_least(since, FAILURE_HOLD_TIME, now)
 }
 
-fn held_for<T: Copy + Ord>(
+fn failing_for_at_least<T: Copy + Ord>(
     since: &BTreeMap<T, Instant>,
     hold: Duration,
     now: Instant,

@@ -6,23 +6,25 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use types::digest::mix;
+use types::digest::splitmix64;
 use types::{Giid, Hop, Instant};
 
 use super::RoutingContext;
 use crate::peer::status_message;
 
-/// The peer's last report, and the gateways adopted from it.
+/// The dead gateways and failed paths in the peer's last status message, and the gateways that this node treats as dead
+/// because of it.
 #[derive(Default)]
 pub(super) struct PeerFailures {
-    /// Path IDs and [`gateway_id`]s.
-    pub(super) reported: BTreeSet<u64>,
+    /// The IDs of the failed service paths and dead gateways that the peer last reported.
+    pub(super) reported_ids: BTreeSet<u64>,
     pub(super) dead_gateways: BTreeSet<Hop>,
     received_at: Option<Instant>,
 }
 
 impl PeerFailures {
-    /// `standby` are the interfaces on which the peer is active.
+    /// Reads the peer's latest failures, and updates which `probed` gateways count as dead. `standby` lists the
+    /// interfaces on which the peer is active.
     pub(super) fn update(
         &mut self,
         ctx: &RoutingContext,
@@ -30,15 +32,15 @@ impl PeerFailures {
         standby: &BTreeSet<Giid>,
     ) {
         let peer = ctx.site.peer().filter(|_| !standby.is_empty());
-        if let Some((report, at)) =
-            peer.and_then(|it| status_message::latest_if_new(&ctx.state, it.id, self.received_at))
+        if let Some((report, at)) = peer
+            .and_then(|it| status_message::latest_if_new(&ctx.state_group, it.id, self.received_at))
         {
-            self.reported = report.facts.traffic.failed_paths.into_iter().collect();
+            self.reported_ids = report.facts.traffic.failed_paths.into_iter().collect();
             self.received_at = Some(at);
         }
         let is_dead = |hop: &Hop| {
             if standby.contains(&hop.interface) {
-                self.reported.contains(&gateway_id(*hop))
+                self.reported_ids.contains(&gateway_id(*hop))
             } else {
                 self.dead_gateways.contains(hop)
             }
@@ -49,13 +51,14 @@ impl PeerFailures {
     }
 }
 
-/// Identifies a gateway in the peer status message, so the formula must not change.
+/// Computes a gateway's ID for the status message to the peer. Both nodes must use the same formula, so it must not
+/// change.
 pub(super) fn gateway_id(hop: Hop) -> u64 {
     let address = match hop.neighbor {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
         IpAddr::V6(ip) => ip,
     };
-    let seed = mix(!u64::from(hop.interface.0));
+    let seed = splitmix64(!u64::from(hop.interface.0));
     let bytes = address.octets().into_iter();
-    bytes.fold(seed, |hash, byte| mix(hash ^ u64::from(byte)))
+    bytes.fold(seed, |hash, byte| splitmix64(hash ^ u64::from(byte)))
 }

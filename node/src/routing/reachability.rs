@@ -6,19 +6,20 @@ use config::valid::{FailureTrigger, ProbeProfile, Reachability};
 use forwarding::{ProbeResult, ProbeTarget};
 use types::{Hop, Instant};
 
-/// What the probes say about a path.
+/// The state of a service path according to its reachability probes.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(super) enum Verdict {
+pub(super) enum ProbeVerdict {
     #[default]
     Passing,
     Failed,
-    /// It has failed, and has been passing since this time.
+    /// The path had failed and its probes have been passing since this time, but the hold-down has not ended.
     Recovering(Instant),
 }
 
-impl Verdict {
-    /// Without results the verdict stays, so that a node which has just taken over keeps that of its peer.
-    pub(super) fn next(
+impl ProbeVerdict {
+    /// Computes a path's next verdict from the probe `results`. Without results it is unchanged, so that a node which
+    /// has just taken over keeps its peer's verdict.
+    pub(super) fn updated(
         self,
         settings: &Reachability,
         via: Hop,
@@ -26,7 +27,7 @@ impl Verdict {
         now: Instant,
     ) -> Self {
         let probes = settings.probes.iter();
-        let outcomes: Vec<_> = probes.map(|it| passes(it, via, results)).collect();
+        let outcomes: Vec<_> = probes.map(|it| probe_passes(it, via, results)).collect();
         let since = match self {
             _ if outcomes.contains(&Some(false)) => return Self::Failed,
             _ if outcomes.contains(&None) => return self,
@@ -42,13 +43,14 @@ impl Verdict {
     }
 }
 
-/// What `probe` pings through `via`. A hop without a gateway has the unspecified address of its family.
-pub(super) fn targets(probe: &ProbeProfile, via: Hop) -> impl Iterator<Item = ProbeTarget> {
+/// The addresses that `probe` pings through the next hop `via`. A hop without a gateway has the unspecified address of
+/// its family.
+pub(super) fn probe_targets(probe: &ProbeProfile, via: Hop) -> impl Iterator<Item = ProbeTarget> {
     let addresses = probe.addresses.iter();
     let of_family = addresses.filter(move |it| it.is_ipv4() == via.neighbor.is_ipv4());
     of_family.map(move |&address| ProbeTarget {
         address,
-        hop: if via.is_closed() {
+        hop: if via.is_unrouted() {
             Hop {
                 neighbor: address,
                 ..via
@@ -59,8 +61,8 @@ pub(super) fn targets(probe: &ProbeProfile, via: Hop) -> impl Iterator<Item = Pr
     })
 }
 
-/// `None` while there are too few results.
-fn passes(
+/// Whether `probe` passes through the next hop `via`; `None` while there are too few results.
+fn probe_passes(
     probe: &ProbeProfile,
     via: Hop,
     results: &BTreeMap<ProbeTarget, ProbeResult>,
@@ -73,7 +75,7 @@ fn passes(
             result.round_trip.map(|_| true)
         }
     };
-    let hosts: Vec<_> = targets(probe, via).map(is_reached).collect();
+    let hosts: Vec<_> = probe_targets(probe, via).map(is_reached).collect();
     // One reached host decides for `all`, and one lost host for `any`.
     let decisive = probe.trigger == FailureTrigger::All;
     if hosts.contains(&Some(decisive)) {
@@ -88,8 +90,14 @@ mod tests {
 
     use super::*;
 
-    /// Applies one round in which the two hosts have these misses; `None` is no result.
-    fn step(trigger: &str, from: Verdict, misses: [Option<u8>; 2], seconds: u64) -> Verdict {
+    /// Returns a path's verdict after one probe round in which its two hosts have these counts of `misses`; `None`
+    /// means no result.
+    fn verdict_after_round(
+        trigger: &str,
+        from: ProbeVerdict,
+        misses: [Option<u8>; 2],
+        seconds: u64,
+    ) -> ProbeVerdict {
         let site = include_str!("../../../proto/config/examples/site.conf");
         let more = include_str!("../../../proto/config/tests/leaves/service_path.conf");
         let line = "config authority router pair icmp-probe-profile far probe-failure-trigger";
@@ -104,19 +112,18 @@ mod tests {
             neighbor: [203, 0, 113, 9].into(),
         };
         let round_trip = Some(Duration::ZERO);
-        let results =
-            targets(&settings.probes[0], via)
-                .zip(misses)
-                .filter_map(|(target, misses)| {
-                    Some((
-                        target,
-                        ProbeResult {
-                            misses: misses?,
-                            round_trip,
-                        },
-                    ))
-                });
-        from.next(
+        let results = probe_targets(&settings.probes[0], via)
+            .zip(misses)
+            .filter_map(|(target, misses)| {
+                Some((
+                    target,
+                    ProbeResult {
+                        misses: misses?,
+                        round_trip,
+                    },
+                ))
+            });
+        from.updated(
             settings,
             via,
             &results.collect(),
@@ -125,29 +132,38 @@ mod tests {
     }
 
     #[test]
-    fn the_trigger_sets_how_many_hosts_must_be_lost() {
+    fn path_fails_when_all_or_any_probed_hosts_are_lost_as_the_trigger_specifies() {
         for (trigger, misses, expected) in [
-            ("all", [3, 2], Verdict::Passing),
-            ("all", [3, 3], Verdict::Failed),
-            ("any", [2, 2], Verdict::Passing),
-            ("any", [0, 3], Verdict::Failed),
+            ("all", [3, 2], ProbeVerdict::Passing),
+            ("all", [3, 3], ProbeVerdict::Failed),
+            ("any", [2, 2], ProbeVerdict::Passing),
+            ("any", [0, 3], ProbeVerdict::Failed),
         ] {
             assert_eq!(
-                step(trigger, Verdict::Passing, misses.map(Some), 0),
+                verdict_after_round(trigger, ProbeVerdict::Passing, misses.map(Some), 0),
                 expected
             );
         }
     }
 
     #[test]
-    fn a_failed_path_returns_only_after_replies_for_the_hold_down() {
-        assert_eq!(step("all", Verdict::Failed, [None; 2], 60), Verdict::Failed);
-        let recovering = step("all", Verdict::Failed, [Some(0); 2], 0);
+    fn failed_path_recovers_only_after_probes_pass_for_the_hold_down_time() {
         assert_eq!(
-            step("all", recovering, [Some(0); 2], 4),
-            Verdict::Recovering(Instant::START)
+            verdict_after_round("all", ProbeVerdict::Failed, [None; 2], 60),
+            ProbeVerdict::Failed
         );
-        assert_eq!(step("all", recovering, [Some(3); 2], 5), Verdict::Failed);
-        assert_eq!(step("all", recovering, [Some(0); 2], 5), Verdict::Passing);
+        let recovering = verdict_after_round("all", ProbeVerdict::Failed, [Some(0); 2], 0);
+        assert_eq!(
+            verdict_after_round("all", recovering, [Some(0); 2], 4),
+            ProbeVerdict::Recovering(Instant::START)
+        );
+        assert_eq!(
+            verdict_after_round("all", recovering, [Some(3); 2], 5),
+            ProbeVerdict::Failed
+        );
+        assert_eq!(
+            verdict_after_round("all", recovering, [Some(0); 2], 5),
+            ProbeVerdict::Passing
+        );
     }
 }

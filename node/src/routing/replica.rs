@@ -15,36 +15,41 @@ use crate::process::site::is_voter;
 const MAX_REPLICA_LAG: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(super) struct Replica {
-    /// Whether the replicated routes have been inherited. Publishing before that would withdraw routes from the peer.
+pub(super) struct RouteReplica {
+    /// Whether this node has loaded the replicated routes into its RIB. Publishing before that would withdraw routes
+    /// from the peer.
     pub(super) has_inherited: bool,
     /// Checksums of the recent local route tables, each with the last time it was current.
-    versions: VecDeque<(u64, Instant)>,
-    /// Since when the replicated routes have matched none of `versions`.
+    recent_checksums: VecDeque<(u64, Instant)>,
+    /// Since when the replicated routes have matched none of the recent local route tables.
     differs_since: Option<Instant>,
 }
 
-impl Replica {
+impl RouteReplica {
     /// Returns the committed routes once, as soon as this node is a voter in a state group with a leader.
     pub(super) fn take_committed_routes(&mut self, ctx: &RoutingContext) -> Option<Fib> {
         if self.has_inherited {
             return None;
         }
-        let status = ctx.state.status();
+        let status = ctx.state_group.status();
         self.has_inherited = status.health == Health::Ok && is_voter(&status, ctx.site.id);
-        self.has_inherited.then(|| ctx.state.routes().fib)
+        self.has_inherited.then(|| ctx.state_group.routes().fib)
     }
 
-    /// Records the checksum of `learnt`, and returns the routes to replicate; `None` until the committed routes have
-    /// been inherited.
-    pub(super) fn offer(&mut self, learnt: &Fib, ctx: &RoutingContext) -> Option<Fib> {
+    /// Records the checksum of the learned routes, and returns the routes to replicate; `None` until the committed
+    /// routes have been loaded into the RIB.
+    pub(super) fn routes_to_replicate(
+        &mut self,
+        learnt: &Fib,
+        ctx: &RoutingContext,
+    ) -> Option<Fib> {
         let now = ctx.clock.now();
         let ours = learnt.checksum();
-        self.versions
+        self.recent_checksums
             .retain(|(version, at)| *version != ours && now - *at < MAX_REPLICA_LAG);
-        self.versions.push_back((ours, now));
-        let committed = ctx.state.routes().fib.checksum();
-        let differs = self.versions.iter().all(|it| it.0 != committed);
+        self.recent_checksums.push_back((ours, now));
+        let committed = ctx.state_group.routes().fib.checksum();
+        let differs = self.recent_checksums.iter().all(|it| it.0 != committed);
         self.differs_since = differs.then(|| self.differs_since.unwrap_or(now));
         self.has_inherited.then(|| learnt.clone())
     }

@@ -9,13 +9,13 @@ use forwarding::{NextHops, ProbeResult, ProbeTarget};
 use session::policy::{NextHop, PathId, Route, ServiceRoute};
 use types::{Giid, Hop, Instant, Name};
 
-use super::reachability::{Verdict, targets};
-use crate::plan::service_routes::Resolver;
+use super::reachability::{ProbeVerdict, probe_targets};
+use crate::plan::service_routes::ServiceResolver;
 use crate::process::site::network_interfaces;
 
-/// Why a path is not used.
+/// Why a service path is not used for new sessions.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Fault {
+pub(crate) enum PathFault {
     NoRoute,
     NoAddress,
     LinkDown,
@@ -24,7 +24,7 @@ pub(crate) enum Fault {
     HoldDown,
 }
 
-impl Fault {
+impl PathFault {
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::NoRoute => "no-route",
@@ -37,70 +37,71 @@ impl Fault {
     }
 }
 
-/// A path as it is configured.
+/// A configured service path: one next hop of a service-route, in one address family.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Path {
+pub(crate) struct ServicePath {
     pub(crate) service: Name,
     pub(crate) route: ServiceRoute,
-    /// The unspecified address of its family.
+    /// The path's IP family, given as that family's unspecified address.
     pub(crate) family: IpAddr,
-    /// `None` if the FIB provides it, or if the route has next hops only on the other node.
+    /// The path's configured next hop; `None` if the FIB provides it, or if the route has next hops only on the other
+    /// node.
     hop: Option<Hop>,
     reachability: Option<Reachability>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PathStatus {
-    pub(crate) path: Arc<Path>,
-    /// Without a gateway, the neighbour is the unspecified address.
+    pub(crate) path: Arc<ServicePath>,
+    /// The path's resolved next hop. Without a gateway, its neighbour is the unspecified address.
     pub(crate) hop: Option<Hop>,
-    pub(crate) fault: Option<Fault>,
-    /// There is no fault, or only a failed probe that is not enforced.
+    pub(crate) fault: Option<PathFault>,
+    /// Whether the path is usable: it has no fault, or only a failed probe that is not enforced.
     pub(crate) is_up: bool,
-    /// New sessions of some tenant take it.
+    /// Whether new sessions of at least one tenant use this path.
     pub(crate) is_selected: bool,
-    pub(crate) probes: Vec<(IpAddr, Option<ProbeResult>)>,
+    pub(crate) probe_results: Vec<(IpAddr, Option<ProbeResult>)>,
 }
 
-/// What one update reads.
-pub(super) struct Observations<'a> {
+/// The inputs for one evaluation of the service paths: probe results, the peer's failures and a route lookup.
+pub(super) struct PathObservations<'a> {
     pub(super) now: Instant,
-    pub(super) results: BTreeMap<ProbeTarget, ProbeResult>,
-    /// The interfaces that only the peer probes.
-    pub(super) standby: &'a BTreeSet<Giid>,
-    /// The failures in the peer's last status message.
+    pub(super) probe_results: BTreeMap<ProbeTarget, ProbeResult>,
+    /// The interfaces on which this node is standby, so that only the peer sends probes.
+    pub(super) standby_interfaces: &'a BTreeSet<Giid>,
+    /// The IDs of the failed paths and gateways in the peer's last status message.
     pub(super) peer_failures: &'a BTreeSet<u64>,
-    pub(super) route: &'a dyn Fn(IpAddr) -> Option<Hop>,
+    pub(super) lookup_route: &'a dyn Fn(IpAddr) -> Option<Hop>,
 }
 
-/// The paths of one configuration.
+/// All configured service paths of this node, with their state.
 #[derive(Default)]
 pub(super) struct ServicePaths {
-    /// Grouped by service and family, and then in configuration order.
-    paths: Vec<Arc<Path>>,
+    /// The service paths, grouped by service and IP family, and then in configuration order.
+    paths: Vec<Arc<ServicePath>>,
     /// Interfaces that have an address, each with whether it is IPv4.
-    addressed: BTreeSet<(Giid, bool)>,
-    /// The paths that do not pass their probes. A commit keeps them.
-    failed: BTreeMap<PathId, Verdict>,
+    addressed_interfaces: BTreeSet<(Giid, bool)>,
+    /// The probe verdict of each path that is not passing. These survive a commit.
+    failed_verdicts: BTreeMap<PathId, ProbeVerdict>,
     pub(super) statuses: Arc<Vec<PathStatus>>,
     /// Services for which some tenant or family has no path that is up.
-    pub(super) unreachable: BTreeSet<Name>,
+    pub(super) unreachable_services: BTreeSet<Name>,
 }
 
 impl ServicePaths {
     pub(super) fn configure(&mut self, authority: &Authority, router: &Router, node: &Node) {
-        let resolver = Resolver::new(authority, router, node);
+        let resolver = ServiceResolver::new(authority, router, node);
         let families = network_interfaces(node).flat_map(|it| {
             let addresses = it.addresses.iter();
             addresses.map(|address| (it.giid, address.interface.ip.is_ipv4()))
         });
-        self.addressed = families.collect();
+        self.addressed_interfaces = families.collect();
         self.paths.clear();
         for service in &authority.services {
-            let Route::Hops(set) = resolver.route(service) else {
+            let Route::ServiceRoutes(set) = resolver.compile_route(service) else {
                 continue;
             };
-            let prefixes = resolver.prefixes(service);
+            let prefixes = resolver.destination_prefixes(service);
             for family in [
                 IpAddr::from(Ipv4Addr::UNSPECIFIED),
                 Ipv6Addr::UNSPECIFIED.into(),
@@ -111,8 +112,8 @@ impl ServicePaths {
                 for route in set.routes.iter().filter(is_usable) {
                     let mut candidates = resolver.routes_of(service).iter();
                     let configured = candidates.find(|it| it.name == route.name);
-                    for hop in hops(route, family, node) {
-                        self.paths.push(Arc::new(Path {
+                    for hop in route_next_hops(route, family, node) {
+                        self.paths.push(Arc::new(ServicePath {
                             service: service.name.clone(),
                             route: route.clone(),
                             family,
@@ -133,38 +134,38 @@ impl ServicePaths {
         self.paths.iter().filter_map(|it| it.hop.as_ref())
     }
 
-    /// The paths that do not pass their probes, for the peer.
-    pub(super) fn failures(&self) -> impl Iterator<Item = u64> {
-        self.failed.keys().map(|it| it.0)
+    /// The IDs of the paths that do not pass their probes, for the status message to the peer.
+    pub(super) fn failed_path_ids(&self) -> impl Iterator<Item = u64> {
+        self.failed_verdicts.keys().map(|it| it.0)
     }
 
-    /// Whether no probe that this node sends can change the state of a path within two rounds.
+    /// Whether slow polling suffices: no probe that this node sends can change a path's state within two rounds.
     pub(super) fn is_steady(&self, standby: &BTreeSet<Giid>) -> bool {
         let is_own = |it: &&PathStatus| it.hop.is_some_and(|hop| !standby.contains(&hop.interface));
         self.statuses.iter().filter(is_own).all(|status| {
             let mut profiles = status.path.reachability.iter().flat_map(|it| &it.probes);
-            let mut results = status.probes.iter().map(|(_, result)| result);
-            status.fault != Some(Fault::HoldDown)
+            let mut results = status.probe_results.iter().map(|(_, result)| result);
+            status.fault != Some(PathFault::HoldDown)
                 && profiles.all(|it| it.attempts > 2)
                 && results.all(|it| it.is_some_and(|it| it.misses == 0))
         })
     }
 
     /// Evaluates all paths, and adds their probe targets and failures to `state`.
-    pub(super) fn update(&mut self, state: &mut NextHops, seen: &Observations<'_>) {
-        let before = std::mem::take(&mut self.failed);
+    pub(super) fn update(&mut self, state: &mut NextHops, seen: &PathObservations<'_>) {
+        let before = std::mem::take(&mut self.failed_verdicts);
         let unprobed = |it| self.unprobed_status(it, state, seen);
         let mut statuses: Vec<_> = self.paths.iter().map(unprobed).collect();
         for status in &mut statuses {
-            self.failed
+            self.failed_verdicts
                 .extend(apply_probes(status, &before, state, seen));
         }
-        self.unreachable.clear();
+        self.unreachable_services.clear();
         for group in statuses.chunk_by_mut(|a, b| {
             (&a.path.service, a.path.family) == (&b.path.service, b.path.family)
         }) {
-            if !select(group) {
-                self.unreachable
+            if !mark_selected_paths(group) {
+                self.unreachable_services
                     .extend(group.first().map(|it| it.path.service.clone()));
             }
         }
@@ -173,25 +174,29 @@ impl ServicePaths {
 
     fn unprobed_status(
         &self,
-        path: &Arc<Path>,
+        path: &Arc<ServicePath>,
         state: &NextHops,
-        seen: &Observations<'_>,
+        seen: &PathObservations<'_>,
     ) -> PathStatus {
         let hop = path.hop.or_else(|| {
             let route = &path.route;
             let target = route.target.filter(|_| route.next_hops.is_none())?;
-            let hop = (seen.route)(target)?;
+            let hop = (seen.lookup_route)(target)?;
             let is_on_link = hop.neighbor == target;
-            Some(if is_on_link { hop.closed() } else { hop })
+            Some(if is_on_link { hop.unrouted() } else { hop })
         });
         let is_ipv4 = path.family.is_ipv4();
         let fault = match hop {
-            None => Some(Fault::NoRoute),
-            Some(hop) if state.links_down.contains(&hop.interface) => Some(Fault::LinkDown),
-            Some(hop) if !self.addressed.contains(&(hop.interface, is_ipv4)) => {
-                Some(Fault::NoAddress)
+            None => Some(PathFault::NoRoute),
+            Some(hop) if state.links_down.contains(&hop.interface) => Some(PathFault::LinkDown),
+            Some(hop)
+                if !self
+                    .addressed_interfaces
+                    .contains(&(hop.interface, is_ipv4)) =>
+            {
+                Some(PathFault::NoAddress)
             }
-            Some(hop) => (!state.is_live(hop)).then_some(Fault::GatewayDown),
+            Some(hop) => (!state.is_live(hop)).then_some(PathFault::GatewayDown),
         };
         PathStatus {
             path: Arc::clone(path),
@@ -199,13 +204,14 @@ impl ServicePaths {
             fault,
             is_up: fault.is_none(),
             is_selected: false,
-            probes: Vec::new(),
+            probe_results: Vec::new(),
         }
     }
 }
 
-/// The next hops of `route`. An interface that is not configured for `family` is no path, and so no fault.
-fn hops(route: &ServiceRoute, family: IpAddr, node: &Node) -> Vec<Option<Hop>> {
+/// The next hops of `route` in `family`, or a single `None` if it has none. Interfaces without an address of that
+/// family are omitted, so they cause no fault.
+fn route_next_hops(route: &ServiceRoute, family: IpAddr, node: &Node) -> Vec<Option<Hop>> {
     let Some(next_hops) = route.next_hops.as_ref().filter(|it| !it.is_empty()) else {
         return vec![None];
     };
@@ -224,39 +230,40 @@ fn hops(route: &ServiceRoute, family: IpAddr, node: &Node) -> Vec<Option<Hop>> {
     hops.map(Some).collect()
 }
 
-/// Requests the probes of one path and applies their results. Returns the verdict unless the path passes.
+/// Adds one service path's probe targets to `state`, and applies their results to `status`. Returns the path's ID and
+/// verdict, unless it passes.
 fn apply_probes(
     status: &mut PathStatus,
-    before: &BTreeMap<PathId, Verdict>,
+    before: &BTreeMap<PathId, ProbeVerdict>,
     state: &mut NextHops,
-    seen: &Observations<'_>,
-) -> Option<(PathId, Verdict)> {
+    seen: &PathObservations<'_>,
+) -> Option<(PathId, ProbeVerdict)> {
     let settings = status.path.reachability.as_ref()?;
     let hop = status
         .hop
-        .filter(|_| status.fault != Some(Fault::NoAddress))?;
+        .filter(|_| status.fault != Some(PathFault::NoAddress))?;
     for probe in &settings.probes {
-        for target in targets(probe, hop) {
+        for target in probe_targets(probe, hop) {
             let entry = state.probe_targets.entry(target);
             let interval = entry.or_insert(probe.interval_s);
             *interval = probe.interval_s.min(*interval);
-            let result = seen.results.get(&target).copied();
-            status.probes.push((target.address, result));
+            let result = seen.probe_results.get(&target).copied();
+            status.probe_results.push((target.address, result));
         }
     }
     let id = status.path.route.path_id(hop);
-    let verdict = if seen.standby.contains(&hop.interface) {
+    let verdict = if seen.standby_interfaces.contains(&hop.interface) {
         seen.peer_failures
             .contains(&id.0)
-            .then_some(Verdict::Failed)?
+            .then_some(ProbeVerdict::Failed)?
     } else {
         let last = before.get(&id).copied().unwrap_or_default();
-        last.next(settings, hop, &seen.results, seen.now)
+        last.updated(settings, hop, &seen.probe_results, seen.now)
     };
     status.fault.get_or_insert(match verdict {
-        Verdict::Passing => return None,
-        Verdict::Failed => Fault::ProbeFailed,
-        Verdict::Recovering(_) => Fault::HoldDown,
+        ProbeVerdict::Passing => return None,
+        ProbeVerdict::Failed => PathFault::ProbeFailed,
+        ProbeVerdict::Recovering(_) => PathFault::HoldDown,
     });
     if settings.is_enforced {
         status.is_up = false;
@@ -265,9 +272,9 @@ fn apply_probes(
     Some((id, verdict))
 }
 
-/// Marks the paths of one service and family that new sessions take. Returns whether every tenant has one.
-fn select(paths: &mut [PathStatus]) -> bool {
-    let users = |path: &Path| {
+/// Marks which `paths` of one service and IP family new sessions use. Returns whether every tenant has a usable path.
+fn mark_selected_paths(paths: &mut [PathStatus]) -> bool {
+    let users = |path: &ServicePath| {
         let named = path.route.tenants.iter().cloned().map(Some);
         named
             .chain(path.route.tenants.is_empty().then_some(None))

@@ -5,21 +5,21 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-/// Returns `usual`, or a directory in `/run` if only that accepts new files.
+/// Chooses FRR's socket directory: `usual`, or a directory in `/run` if only that accepts new files.
 pub(super) fn choose(usual: &Path) -> PathBuf {
-    let Err(error) = probe(usual) else {
+    let Err(error) = check_writable(usual) else {
         return usual.to_owned();
     };
-    let fallback = proto::socket_path::fallback(usual);
-    if probe(&fallback).is_err() {
+    let fallback = proto::socket_path::fallback_path(usual);
+    if check_writable(&fallback).is_err() {
         return usual.to_owned();
     }
     tracing::warn!(%error, directory = %fallback.display(), "FRR's directory is unwritable; using another one");
     fallback
 }
 
-/// Creates `directory` and an empty file in it, which needs as much space as a socket.
-fn probe(directory: &Path) -> io::Result<()> {
+/// Checks that `directory` is writable, by creating it and an empty file in it, which needs as much space as a socket.
+fn check_writable(directory: &Path) -> io::Result<()> {
     DirBuilder::new()
         .recursive(true)
         .mode(0o750)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fib::{Fib, Origin};
-use routing::{Event, Sweep, SweepCause};
+use routing::{Event, StaleRouteSweep, SweepCause};
 use types::{DurationHistogram, Instant};
 use wire::fpm::Message;
 
@@ -20,19 +20,19 @@ pub(crate) struct RouteUpdateStats {
     pub(crate) added: u64,
     pub(crate) withdrawn: u64,
     /// The time from the oldest update in the last FIB version until that version was published.
-    pub(crate) latency: Option<Duration>,
-    /// The distribution of that latency over all FIB versions.
-    pub(crate) latencies: DurationHistogram,
+    pub(crate) last_fib_latency: Option<Duration>,
+    /// The distribution of the time from a route update to the publication of its FIB version.
+    pub(crate) fib_latencies: DurationHistogram,
     /// The durations of stale-route holds, each from its start to its sweep.
-    pub(crate) holds: DurationHistogram,
-    /// The durations of the holds in which stale routes were in use, that is, of graceful restarts.
-    pub(crate) restarts: DurationHistogram,
-    /// For each protocol, whether its current hold is a graceful restart.
+    pub(crate) hold_durations: DurationHistogram,
+    /// The durations of graceful restarts: the holds during which stale routes were in use.
+    pub(crate) restart_durations: DurationHistogram,
+    /// For each routing protocol, whether stale routes have been in use during its current hold.
     restarting: [bool; Origin::ALL.len()],
     /// When the oldest unpublished update arrived.
     oldest_pending_at: Option<Instant>,
     /// The number of updates not yet published to the data plane.
-    waiting: u32,
+    pending_updates: u32,
 }
 
 impl RouteUpdateStats {
@@ -42,35 +42,35 @@ impl RouteUpdateStats {
         };
         self.oldest_pending_at.get_or_insert(now);
         for message in messages {
-            self.waiting = self.waiting.saturating_add(1);
+            self.pending_updates = self.pending_updates.saturating_add(1);
             match message {
                 Message::Route { .. } => self.added += 1,
                 Message::Withdrawal(_) => self.withdrawn += 1,
-                Message::Object(..) => {}
+                Message::NextHopUpdate(..) => {}
             }
         }
     }
 
-    /// Marks the protocols with routes in `stale` as restarting. They stay so until their sweep, even if all routes are
-    /// refreshed earlier.
-    pub(super) fn hold(&mut self, stale: &Fib) {
+    /// Marks the protocols with routes in `stale` as being in a graceful restart. They stay so until their sweep, even
+    /// if all routes are refreshed earlier.
+    pub(super) fn mark_restarting(&mut self, stale: &Fib) {
         for (is_restarting, origin) in self.restarting.iter_mut().zip(Origin::ALL) {
-            *is_restarting |= stale.len_of(origin) > 0;
+            *is_restarting |= stale.count_by_origin(origin) > 0;
         }
     }
 
-    pub(super) fn swept(&mut self, sweep: &Sweep) {
+    pub(super) fn record_sweep(&mut self, sweep: &StaleRouteSweep) {
         let restarting = self.restarting.get_mut(sweep.origin as usize);
         let was_restarting = restarting.is_some_and(std::mem::take);
         if sweep.cause != SweepCause::NotConfigured {
-            self.holds.add(sweep.held_for);
+            self.hold_durations.add(sweep.held_for);
             if was_restarting {
-                self.restarts.add(sweep.held_for);
+                self.restart_durations.add(sweep.held_for);
             }
         }
     }
 
-    /// Whether stale routes have been in use during the current hold of `origin`.
+    /// Whether the protocol `origin` is in a graceful restart: stale routes have been in use during its current hold.
     pub(crate) fn is_restarting(&self, origin: Origin) -> bool {
         self.restarting.get(origin as usize) == Some(&true)
     }
@@ -78,17 +78,18 @@ impl RouteUpdateStats {
     /// The delay until the next FIB version. Each version forces a copy of the trie nodes that change afterwards, which
     /// dominates the work in a burst.
     pub(super) fn publish_delay(&self) -> Duration {
-        (PUBLISH_DELAY_PER_ROUTE * self.waiting).clamp(PUBLISH_DELAY_RANGE.0, PUBLISH_DELAY_RANGE.1)
+        (PUBLISH_DELAY_PER_ROUTE * self.pending_updates)
+            .clamp(PUBLISH_DELAY_RANGE.0, PUBLISH_DELAY_RANGE.1)
     }
 
     /// Finishes a poll that started at `began`, and records the latency if it published a FIB version at `programmed`.
     /// Without updates from FRR, latency counts from the start of the poll.
     pub(super) fn finish_poll(&mut self, began: Instant, programmed: Option<Instant>) {
-        self.waiting = 0;
+        self.pending_updates = 0;
         let since = self.oldest_pending_at.take().unwrap_or(began);
         if let Some(at) = programmed {
-            self.latency = Some(at - since);
-            self.latencies.add(at - since);
+            self.last_fib_latency = Some(at - since);
+            self.fib_latencies.add(at - since);
         }
     }
 }
@@ -112,21 +113,27 @@ mod tests {
     }
 
     #[test]
-    fn a_start_without_stale_routes_is_no_graceful_restart() {
-        let sweep = Sweep {
+    fn routing_start_without_stale_routes_is_not_counted_as_a_graceful_restart() {
+        let sweep = StaleRouteSweep {
             origin: Origin::Bgp,
             cause: SweepCause::Converged,
             held_for: Duration::from_secs(3),
-            swept: 0,
-            kept: 1,
+            routes_removed: 0,
+            routes_kept: 1,
         };
         let mut updates = RouteUpdateStats::default();
-        updates.hold(&Fib::default());
-        updates.swept(&sweep);
+        updates.mark_restarting(&Fib::default());
+        updates.record_sweep(&sweep);
         updates.restarting[Origin::Bgp as usize] = true;
-        updates.hold(&Fib::default());
-        updates.swept(&sweep);
-        assert_eq!([updates.holds.count(), updates.restarts.count()], [2, 1]);
+        updates.mark_restarting(&Fib::default());
+        updates.record_sweep(&sweep);
+        assert_eq!(
+            [
+                updates.hold_durations.count(),
+                updates.restart_durations.count()
+            ],
+            [2, 1]
+        );
         assert!(!updates.is_restarting(Origin::Bgp));
     }
 
@@ -145,7 +152,7 @@ mod tests {
         updates.finish_poll(at(20), Some(at(21)));
         updates.finish_poll(at(30), None);
         assert_eq!(
-            (updates.withdrawn, updates.latency),
+            (updates.withdrawn, updates.last_fib_latency),
             (3, Some(Duration::from_millis(9)))
         );
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use fib::{Fib, Origin};
 use forwarding::Routing;
 use ha::verdict::RoutingFault;
-use routing::{ComputedRoutes, Convergence, DependentRoute, Sweep, Unresolved};
+use routing::{ComputedRoutes, Convergence, DependentRoute, StaleRouteSweep, UnresolvedRoute};
 use types::Instant;
 
 use super::RoutingActor;
@@ -19,16 +19,16 @@ use crate::plan::routes::RoutingIntent;
 /// A crashed daemon counts as healthy again once its replacement has run for this long.
 const DAEMON_RECOVERED_AFTER: Duration = Duration::from_secs(5);
 
-/// A daemon that answers no poll for this long is reported, well before it is restarted.
+/// An FRR daemon that answers no status poll for this long is reported as a fault, well before it is restarted.
 const DAEMON_UNRESPONSIVE_AFTER: Duration = Duration::from_secs(10);
 
 /// A snapshot of this node's routing state. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RoutingSnapshot {
     pub(crate) intent: Arc<RoutingIntent>,
-    pub(crate) dependent: Vec<DependentRoute>,
-    /// The dependent static routes whose gateway cannot be resolved.
-    pub(crate) unresolved: Vec<Unresolved>,
+    pub(crate) dependent_routes: Vec<DependentRoute>,
+    /// The recursive or tracked static routes whose gateway cannot be resolved.
+    pub(crate) unresolved_routes: Vec<UnresolvedRoute>,
     /// The routes learned by routing protocols, on this node or on its peer.
     pub(crate) learnt: Fib,
     /// The routing state published to the data plane.
@@ -40,7 +40,7 @@ pub(crate) struct RoutingSnapshot {
     /// Services and routes without a live next hop.
     pub(crate) unreachable: BTreeSet<String>,
     pub(crate) service_paths: Arc<Vec<super::service_paths::PathStatus>>,
-    /// The IDs of dead gateways and failed paths, for the peer.
+    /// The IDs of dead gateways and failed service paths, for the status message to the peer.
     pub(crate) failed_paths: Vec<u64>,
     /// Whether this node runs routing sessions that no peer would continue, so that it must notify its neighbours at
     /// shutdown.
@@ -53,12 +53,12 @@ pub(crate) struct RoutingSnapshot {
 /// A snapshot of the local FRR stack and its RIB.
 #[derive(Clone, Debug)]
 pub(crate) struct StackView {
-    /// The directory of the daemons' sockets.
-    pub(crate) home: std::path::PathBuf,
+    /// The directory of the FRR daemons' sockets.
+    pub(crate) socket_directory: std::path::PathBuf,
     pub(crate) is_connected: bool,
-    pub(crate) stale: Fib,
-    /// How many routes zebra has selected.
-    pub(crate) selected: BTreeMap<Origin, usize>,
+    pub(crate) stale_routes: Fib,
+    /// The number of routes that zebra has selected, by protocol.
+    pub(crate) selected_route_counts: BTreeMap<Origin, usize>,
     pub(crate) protocols: BTreeMap<Origin, Convergence>,
     pub(crate) status: frr::Status,
 }
@@ -66,42 +66,46 @@ pub(crate) struct StackView {
 #[derive(Clone, Debug)]
 pub(crate) struct SweepRecord {
     pub(crate) unix_ms: u64,
-    pub(crate) sweep: Sweep,
+    pub(crate) sweep: StaleRouteSweep,
     /// The BGP neighbours that did not retain this node's routes during the restart, each with the milliseconds until
     /// it received them again.
-    pub(crate) away_ms: Vec<(IpAddr, u64)>,
+    pub(crate) neighbor_outage_ms: Vec<(IpAddr, u64)>,
 }
 
 impl RoutingSnapshot {
     pub(super) fn of(router: &RoutingActor, learnt: Fib) -> Self {
         let (intent, here) = (&router.intent, router.local_stack.as_ref());
-        let before = router.ctx.view.get();
+        let before = router.ctx.snapshot.get();
         let is_as_before = Arc::ptr_eq(&before.intent, intent)
             && before.learnt.checksum() == learnt.checksum()
-            && before.dependent == router.dependent;
+            && before.dependent_routes == router.dependent_routes;
         let computed = if is_as_before {
             ComputedRoutes {
                 fib: before.routing.fib.clone(),
-                unresolved: before.unresolved.clone(),
+                unresolved: before.unresolved_routes.clone(),
             }
         } else {
-            routing::overlay(&intent.configured.fib, &learnt, &router.dependent)
+            routing::add_dependent_routes(
+                &intent.configured_routes.fib,
+                &learnt,
+                &router.dependent_routes,
+            )
         };
         let stack = here.map(|here| StackView {
-            home: router.home().to_owned(),
+            socket_directory: router.socket_directory().to_owned(),
             is_connected: here.rib.is_connected(),
-            stale: here.rib.stale().clone(),
-            selected: Origin::ALL
-                .map(|origin| (origin, here.rib.len_of(origin)))
+            stale_routes: here.rib.stale().clone(),
+            selected_route_counts: Origin::ALL
+                .map(|origin| (origin, here.rib.selected_route_count(origin)))
                 .into(),
             protocols: here.rib.protocols().clone(),
             status: here.status(),
         });
         let needed = intent.protocols.as_ref().map(frr::Daemon::needed_for);
         let now = router.ctx.clock.now();
-        let missing = needed.and_then(|it| router.programs.check(it, now).err());
+        let missing = needed.and_then(|it| router.frr_installation.check(it, now).err());
         let has_routes = stack.as_ref().is_some_and(|stack| stack.has_routes(intent));
-        let is_ready = missing.is_none() && (has_routes || router.is_shared());
+        let is_ready = missing.is_none() && (has_routes || router.runs_on_active_only());
         let faults = match missing {
             Some(program) => vec![RoutingFault::MissingProgram(program.to_string())],
             None => here
@@ -111,17 +115,17 @@ impl RoutingSnapshot {
         };
         Self {
             intent: Arc::clone(intent),
-            dependent: router.dependent.clone(),
-            unresolved: computed.unresolved,
+            dependent_routes: router.dependent_routes.clone(),
+            unresolved_routes: computed.unresolved,
             learnt,
             routing: Routing {
                 fib: computed.fib,
-                speaker: here.and_then(LocalStack::speaker),
+                punt_filter: here.and_then(LocalStack::punt_filter),
                 next_hops: Arc::clone(&router.next_hops.state),
             },
             unreachable: BTreeSet::new(),
-            service_paths: Arc::clone(&router.next_hops.services.statuses),
-            failed_paths: router.next_hops.failures(),
+            service_paths: Arc::clone(&router.next_hops.service_paths.statuses),
+            failed_paths: router.next_hops.failure_ids(),
             stack,
             sweeps: router.sweeps.iter().cloned().collect(),
             faults,
@@ -131,12 +135,13 @@ impl RoutingSnapshot {
         }
     }
 
-    /// Whether readers need this snapshot after `before`. FRR's status contains ages, so it always counts as changed.
+    /// Whether this routing snapshot must be published because it may differ from `before`. FRR's status contains ages,
+    /// so it always counts as changed.
     pub(super) fn may_differ_from(&self, before: &Self) -> bool {
         self.stack.is_some()
             || before.stack.is_some()
             || !Arc::ptr_eq(&self.intent, &before.intent)
-            || self.dependent != before.dependent
+            || self.dependent_routes != before.dependent_routes
             || self.learnt.checksum() != before.learnt.checksum()
             || !Arc::ptr_eq(&self.routing.next_hops, &before.routing.next_hops)
             || self.faults != before.faults
@@ -155,7 +160,7 @@ impl StackView {
     }
 
     fn faults(&self, here: &LocalStack, now: Instant) -> Vec<RoutingFault> {
-        if let Some((why, _)) = &here.failure {
+        if let Some((why, _)) = &here.start_failure {
             return vec![RoutingFault::Namespace(why.clone())];
         }
         let daemons = self.status.daemons.iter().filter_map(|(daemon, state)| {
@@ -167,7 +172,8 @@ impl StackView {
         });
         // The daemons are polled in turn, so a hung one delays the answers of all.
         let is_hung = self.status.daemons.values().any(|it| {
-            it.running.is_some() && now.saturating_since(it.answered_at) > DAEMON_UNRESPONSIVE_AFTER
+            it.running.is_some()
+                && now.saturating_since(it.last_response_at) > DAEMON_UNRESPONSIVE_AFTER
         });
         let hung = is_hung.then(|| {
             RoutingFault::Daemon(format!(
@@ -175,15 +181,15 @@ impl StackView {
             ))
         });
         let protocols = self.protocols.iter();
-        let holding = protocols.filter(|(_, it)| it.holds_since().is_some());
+        let holding = protocols.filter(|(_, it)| it.hold_started_at().is_some());
         let protocols = holding.map(|(origin, protocol)| RoutingFault::Convergence {
             protocol: origin.as_str().to_owned(),
-            awaited: protocol.awaited().join(" and "),
+            awaited: protocol.unmet_conditions().join(" and "),
         });
-        let absent = self.status.observation.absent.iter();
+        let absent = self.status.observation.missing_neighbors.iter();
         let is_converged = |origin| {
             let protocol = self.protocols.get(origin);
-            protocol.is_some_and(|it| it.holds_since().is_none())
+            protocol.is_some_and(|it| it.hold_started_at().is_none())
         };
         let absent = absent.filter(|(origin, _)| is_converged(origin));
         let neighbors = absent.map(|(_, text)| RoutingFault::Neighbor(text.clone()));

@@ -10,39 +10,39 @@ use forwarding::stats::ipfix::{self, Header};
 use runtime::Clock;
 use types::Instant;
 
-use super::connection::Connection;
-use super::text::{self, Origin};
+use super::connection::CollectorConnection;
+use super::text::{self, RecordOrigin};
 
-/// When the queue has this size, new records are counted as lost.
-const QUEUE_BYTES: usize = 8 << 20;
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Messages in one call of [`Collector::send`], which spreads a backlog over time.
-const BURST: usize = 1_024;
-/// The size of an IPFIX message over UDP and over TCP.
-const DATAGRAM_BYTES: usize = 1_400;
-const SEGMENT_BYTES: usize = 60_000;
+/// The maximum size of a collector's send queue. Beyond it, new records are counted as lost.
+const MAX_QUEUE_BYTES: usize = 8 << 20;
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of messages sent in one call of [`Collector::send`], which spreads a backlog over time.
+const MAX_MESSAGES_PER_SEND: usize = 1_024;
+/// The maximum size of an IPFIX message over UDP.
+const MAX_IPFIX_UDP_BYTES: usize = 1_400;
+const MAX_IPFIX_TCP_BYTES: usize = 60_000;
 
-struct Message {
+struct QueuedMessage {
     bytes: Vec<u8>,
-    records: u64,
-    /// The number of records before it.
+    record_count: u64,
+    /// The IPFIX sequence number: the number of records before this message.
     sequence: u64,
 }
 
-fn header(origin: &Origin, sequence: u64, clock: Clock) -> Header {
+fn ipfix_header(origin: &RecordOrigin, sequence: u64, clock: Clock) -> Header {
     Header {
         unix_ms: clock.unix_millis(),
         sequence,
-        domain: origin.domain,
+        domain: origin.observation_domain,
     }
 }
 
 pub(super) struct Collector {
     pub(super) settings: RecordCollector,
-    connection: Option<Connection>,
+    connection: Option<CollectorConnection>,
     retry_at: Instant,
-    templates_at: Instant,
-    queue: VecDeque<Message>,
+    next_templates_at: Instant,
+    queue: VecDeque<QueuedMessage>,
     queue_bytes: usize,
     sent: u64,
     queued: u64,
@@ -56,7 +56,7 @@ impl Collector {
             settings,
             connection: None,
             retry_at: Instant::START,
-            templates_at: Instant::START,
+            next_templates_at: Instant::START,
             queue: VecDeque::new(),
             queue_bytes: 0,
             sent: 0,
@@ -66,22 +66,30 @@ impl Collector {
         }
     }
 
-    pub(super) fn enqueue(&mut self, mut records: &[FlowRecord], origin: &Origin, clock: Clock) {
-        while let Some(first) = records.first().filter(|_| self.queue_bytes < QUEUE_BYTES) {
-            let sequence = self.total();
+    pub(super) fn enqueue(
+        &mut self,
+        mut records: &[FlowRecord],
+        origin: &RecordOrigin,
+        clock: Clock,
+    ) {
+        while let Some(first) = records
+            .first()
+            .filter(|_| self.queue_bytes < MAX_QUEUE_BYTES)
+        {
+            let sequence = self.total_records();
             let (mut bytes, count) = match self.settings.format {
                 RecordFormat::Ipfix(_) => {
-                    let limit = if self.is_stream() {
-                        SEGMENT_BYTES
+                    let limit = if self.uses_tcp() {
+                        MAX_IPFIX_TCP_BYTES
                     } else {
-                        DATAGRAM_BYTES
+                        MAX_IPFIX_UDP_BYTES
                     };
-                    ipfix::data(header(origin, sequence, clock), records, limit)
+                    ipfix::encode_records(ipfix_header(origin, sequence, clock), records, limit)
                 }
                 RecordFormat::Syslog(facility) => {
-                    let mut line = text::syslog(first, origin, facility);
+                    let mut line = text::syslog_line(first, origin, facility);
                     // RFC 6587 §3.4.2. No field can contain a line feed.
-                    line.extend(self.is_stream().then_some('\n'));
+                    line.extend(self.uses_tcp().then_some('\n'));
                     (line.into_bytes(), 1)
                 }
             };
@@ -89,71 +97,80 @@ impl Collector {
             bytes.shrink_to_fit();
             self.queue_bytes += bytes.len();
             self.queued += count as u64;
-            self.queue.push_back(Message {
+            self.queue.push_back(QueuedMessage {
                 bytes,
-                records: count as u64,
+                record_count: count as u64,
                 sequence,
             });
         }
         self.lost += records.len() as u64;
     }
 
-    /// Sends what the socket takes without blocking.
-    pub(super) fn send(&mut self, origin: &Origin, clock: Clock) {
+    /// Sends as many queued messages to the collector as the socket accepts without blocking. After an error, it
+    /// reconnects later.
+    pub(super) fn send(&mut self, origin: &RecordOrigin, clock: Clock) {
         if clock.now() < self.retry_at {
             return;
         }
         if let Err(error) = self.try_send(origin, clock) {
-            let unconfirmed = self.connection.take().map_or(0, |it| it.unconfirmed());
+            let unconfirmed = self
+                .connection
+                .take()
+                .map_or(0, |it| it.unconfirmed_count());
             self.sent -= unconfirmed;
             self.lost += unconfirmed;
-            (self.retry_at, self.templates_at) = (clock.now() + RETRY_INTERVAL, Instant::START);
+            (self.retry_at, self.next_templates_at) =
+                (clock.now() + RECONNECT_INTERVAL, Instant::START);
             if self.error.replace(error.to_string()).is_none() {
                 tracing::warn!(collector = %self.settings.name, %error, "cannot export session records");
             }
         }
     }
 
-    /// From when [`Self::send`] has a backlog to send or a connection to reopen; `None` if it has neither.
+    /// The earliest time to call [`Self::send`] again if there is a backlog or a connection to reopen; otherwise
+    /// `None`.
     pub(super) fn resume_at(&self) -> Option<Instant> {
         (self.connection.is_none() || !self.queue.is_empty()).then_some(self.retry_at)
     }
 
-    fn try_send(&mut self, origin: &Origin, clock: Clock) -> io::Result<()> {
-        let (now, is_stream) = (clock.now(), self.is_stream());
-        let sequence = self.queue.front().map_or(self.total(), |it| it.sequence);
+    fn try_send(&mut self, origin: &RecordOrigin, clock: Clock) -> io::Result<()> {
+        let (now, is_stream) = (clock.now(), self.uses_tcp());
+        let sequence = self
+            .queue
+            .front()
+            .map_or(self.total_records(), |it| it.sequence);
         let connection = self.connection.take().map_or_else(
-            || Connection::open(self.settings.address, self.settings.transport),
+            || CollectorConnection::open(self.settings.address, self.settings.transport),
             Ok,
         )?;
         let connection = self.connection.insert(connection);
-        connection.check(now)?;
+        connection.check_for_errors(now)?;
         if connection.is_working {
             self.error = None;
         }
         if let RecordFormat::Ipfix(refresh) = self.settings.format
-            && now >= self.templates_at
+            && now >= self.next_templates_at
         {
-            let templates = ipfix::templates(header(origin, sequence, clock));
+            let templates = ipfix::encode_templates(ipfix_header(origin, sequence, clock));
             if !connection.send(&templates, 0, now)? {
                 return Ok(());
             }
-            self.templates_at = if is_stream {
+            self.next_templates_at = if is_stream {
                 Instant::FAR_FUTURE
             } else {
                 now + refresh
             };
         }
-        for _ in 0..BURST {
+        for _ in 0..MAX_MESSAGES_PER_SEND {
             let Some(message) = self.queue.front() else {
                 break;
             };
-            if !connection.send(&message.bytes, message.records, now)? {
+            if !connection.send(&message.bytes, message.record_count, now)? {
                 break;
             }
             self.queue_bytes -= message.bytes.len();
-            self.queued -= message.records;
-            self.sent += message.records;
+            self.queued -= message.record_count;
+            self.sent += message.record_count;
             self.queue.pop_front();
         }
         Ok(())
@@ -164,7 +181,7 @@ impl Collector {
             RecordFormat::Ipfix(_) => "ipfix",
             RecordFormat::Syslog(_) => "syslog",
         };
-        let transport = if self.is_stream() { "tcp" } else { "udp" };
+        let transport = if self.uses_tcp() { "tcp" } else { "udp" };
         proto::ops::RecordCollector {
             name: self.settings.name.to_string(),
             format: format.to_owned(),
@@ -173,17 +190,18 @@ impl Collector {
             queued: self.queued,
             lost: self.lost,
             error: self.error.clone().or_else(|| {
-                (self.queue_bytes >= QUEUE_BYTES).then(|| "the queue is full".to_owned())
+                (self.queue_bytes >= MAX_QUEUE_BYTES).then(|| "the queue is full".to_owned())
             }),
         }
     }
 
-    /// Lost records count too, so that an IPFIX collector sees the gap in the sequence numbers.
-    const fn total(&self) -> u64 {
+    /// The number of records sent, queued or lost. Lost ones are included, so that an IPFIX collector sees a gap in the
+    /// sequence numbers.
+    const fn total_records(&self) -> u64 {
         self.sent + self.queued + self.lost
     }
 
-    fn is_stream(&self) -> bool {
+    fn uses_tcp(&self) -> bool {
         self.settings.transport == RecordTransport::Tcp
     }
 }

@@ -1,4 +1,4 @@
-//! A non-blocking socket to a collector, which knows how many records a failure may have lost.
+//! A non-blocking socket to a collector, which tracks how many records a failure may have lost.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -10,30 +10,32 @@ use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{Domain, Socket, Type};
 use types::Instant;
 
-/// TCP fails when a handshake or data is unacknowledged for this long.
-const TCP_TIMEOUT: Duration = Duration::from_secs(10);
-/// An ICMP error or the failure of ARP is reported within this time.
-const UDP_TIMEOUT: Duration = Duration::from_secs(4);
+/// A TCP connection to a collector fails when its handshake or data is unacknowledged for this long.
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time within which an ICMP error or an ARP failure for a UDP datagram is reported. After it, the datagram counts
+/// as delivered.
+const UDP_ERROR_WINDOW: Duration = Duration::from_secs(4);
 
-pub(super) struct Connection {
+pub(super) struct CollectorConnection {
     socket: Socket,
     is_stream: bool,
-    /// Bytes of the current message that the kernel has taken.
-    written: usize,
-    /// Records that were sent so recently that an error may still concern them, by the time when that ends.
-    unconfirmed: VecDeque<(Instant, u64)>,
-    /// A message has been delivered, as far as the transport can tell.
+    /// The number of bytes of the current message that have been written to the socket.
+    written_bytes: usize,
+    /// The counts of recently sent records that a socket error could still affect, each with the time at which they
+    /// count as delivered.
+    unconfirmed_records: VecDeque<(Instant, u64)>,
+    /// Whether at least one message has been delivered, as far as the transport can tell.
     pub(super) is_working: bool,
 }
 
-impl Connection {
+impl CollectorConnection {
     pub(super) fn open(address: SocketAddr, transport: RecordTransport) -> io::Result<Self> {
         let is_stream = transport == RecordTransport::Tcp;
         let kind = if is_stream { Type::STREAM } else { Type::DGRAM };
         let socket = Socket::new(Domain::for_address(address), kind, None)?;
         socket.set_nonblocking(true)?;
         match address {
-            _ if is_stream => socket.set_tcp_user_timeout(Some(TCP_TIMEOUT))?,
+            _ if is_stream => socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?,
             SocketAddr::V4(_) => setsockopt(&socket, sockopt::Ipv4RecvErr, &true)?,
             SocketAddr::V6(_) => setsockopt(&socket, sockopt::Ipv6RecvErr, &true)?,
         }
@@ -42,60 +44,68 @@ impl Connection {
             Ok(()) | Err(_) => Ok(Self {
                 socket,
                 is_stream,
-                written: 0,
-                unconfirmed: VecDeque::new(),
+                written_bytes: 0,
+                unconfirmed_records: VecDeque::new(),
                 is_working: false,
             }),
         }
     }
 
-    /// Reports a failure that happened since the last call.
-    pub(super) fn check(&mut self, now: Instant) -> io::Result<()> {
+    /// Returns any socket error since the last call, and counts old enough records as delivered.
+    pub(super) fn check_for_errors(&mut self, now: Instant) -> io::Result<()> {
         match self.socket.read(&mut [0; 512]) {
             Ok(0) if self.is_stream => {
                 // A collector that closes with unread data, or gets more afterwards, sends a reset.
                 if self.socket.take_error()?.is_none() {
-                    self.unconfirmed.clear();
+                    self.unconfirmed_records.clear();
                 }
                 return Err(io::Error::other("the collector closed the connection"));
             }
             Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
             Ok(_) | Err(_) => {}
         }
-        while self.unconfirmed.front().is_some_and(|it| it.0 <= now) {
-            self.unconfirmed.pop_front();
+        while self
+            .unconfirmed_records
+            .front()
+            .is_some_and(|it| it.0 <= now)
+        {
+            self.unconfirmed_records.pop_front();
             self.is_working = true;
         }
         Ok(())
     }
 
-    /// Sends a message of so many `records`. After `false`, the next call must pass a message of the same length.
+    /// Writes a `message` that holds `records` records, and returns whether all of it was written. After `false`, the
+    /// next call must pass a message of the same length.
     pub(super) fn send(&mut self, message: &[u8], records: u64, now: Instant) -> io::Result<bool> {
-        let rest = message.get(self.written..).unwrap_or_default();
+        let rest = message.get(self.written_bytes..).unwrap_or_default();
         match self.socket.write(rest) {
-            Ok(length) => self.written += length,
+            Ok(length) => self.written_bytes += length,
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }
-        if self.written < message.len() {
+        if self.written_bytes < message.len() {
             return Ok(false);
         }
-        self.written = 0;
+        self.written_bytes = 0;
         let until = now
             + if self.is_stream {
-                2 * TCP_TIMEOUT
+                2 * TCP_USER_TIMEOUT
             } else {
-                UDP_TIMEOUT
+                UDP_ERROR_WINDOW
             };
-        match self.unconfirmed.back_mut() {
+        match self.unconfirmed_records.back_mut() {
             Some((last, count)) if *last == until => *count += records,
-            Some(_) | None => self.unconfirmed.push_back((until, records)),
+            Some(_) | None => self.unconfirmed_records.push_back((until, records)),
         }
         Ok(true)
     }
 
-    /// The records that may not have arrived, after a failure.
-    pub(super) fn unconfirmed(&self) -> u64 {
-        self.unconfirmed.iter().map(|(_, records)| records).sum()
+    /// The number of sent records that may not have arrived if the connection fails now.
+    pub(super) fn unconfirmed_count(&self) -> u64 {
+        self.unconfirmed_records
+            .iter()
+            .map(|(_, records)| records)
+            .sum()
     }
 }

@@ -8,57 +8,57 @@ use forwarding::stats::flow_records::{FlowEvent, FlowRecord};
 use types::alarm::Severity;
 use types::{Giid, Name};
 
-/// The end of the year 9999, after which RFC 3339 has no timestamps.
+/// The latest timestamp that is exported: the end of the year 9999, the limit of RFC 3339.
 const MAX_UNIX_MS: u64 = 253_402_300_799_999;
 
-/// The node that exports.
-pub(super) struct Origin {
-    /// `node.router`.
+/// The identity of the exporting node, as it appears in session records.
+pub(super) struct RecordOrigin {
+    /// The syslog host name, in the form `node.router`.
     pub(super) host: String,
     /// The IPFIX observation domain.
-    pub(super) domain: u32,
-    pub(super) interfaces: BTreeMap<Giid, Name>,
+    pub(super) observation_domain: u32,
+    pub(super) interface_names: BTreeMap<Giid, Name>,
 }
 
-enum Value<'a> {
+enum FieldValue<'a> {
     Number(u64),
     Text(&'a dyn Display),
-    /// May contain spaces or, if it came from a peer router, any character.
+    /// A configured name, which needs quoting: it may contain spaces or, if it came from a peer router, any character.
     Name(&'a Name),
 }
 
-pub(super) fn syslog(record: &FlowRecord, origin: &Origin, facility: u8) -> String {
+pub(super) fn syslog_line(record: &FlowRecord, origin: &RecordOrigin, facility: u8) -> String {
     let is_denial = matches!(record.event, FlowEvent::Denial(..));
     let severity = if is_denial { 5 } else { 6 };
     let (event, _) = event_names(&record.event);
     let mut line = format!(
         "<{}>1 {} {} tandem - session - event={event}",
         facility * 8 + severity,
-        timestamp(record.unix_ms),
+        rfc3339_timestamp(record.unix_ms),
         origin.host
     );
-    each_field(record, origin, |[key, _], value| {
+    for_each_field(record, origin, |[key, _], value| {
         let _infallible = match value {
-            Value::Number(number) => write!(line, " {key}={number}"),
-            Value::Text(text) => write!(line, " {key}={text}"),
-            Value::Name(name) => write!(line, " {key}=\"{}\"", name.as_str().escape_default()),
+            FieldValue::Number(number) => write!(line, " {key}={number}"),
+            FieldValue::Text(text) => write!(line, " {key}={text}"),
+            FieldValue::Name(name) => write!(line, " {key}=\"{}\"", name.as_str().escape_default()),
         };
     });
     line
 }
 
-pub(super) fn otlp(record: &FlowRecord, origin: &Origin) -> telemetry::Record {
+pub(super) fn otlp_record(record: &FlowRecord, origin: &RecordOrigin) -> telemetry::EventRecord {
     let mut attributes = Vec::new();
-    each_field(record, origin, |[_, key], value| {
-        let value: telemetry::Attribute = match value {
-            Value::Number(number) => number.into(),
-            Value::Text(text) => text.to_string().as_str().into(),
-            Value::Name(name) => name.as_str().into(),
+    for_each_field(record, origin, |[_, key], value| {
+        let value: telemetry::AttributeValue = match value {
+            FieldValue::Number(number) => number.into(),
+            FieldValue::Text(text) => text.to_string().as_str().into(),
+            FieldValue::Name(name) => name.as_str().into(),
         };
         attributes.push((key, value));
     });
     let (event, name) = event_names(&record.event);
-    telemetry::Record {
+    telemetry::EventRecord {
         name,
         unix_ns: record.unix_ms.saturating_mul(1_000_000),
         severity: Severity::Info,
@@ -77,25 +77,28 @@ const fn event_names(event: &FlowEvent) -> (&'static str, &'static str) {
     }
 }
 
-fn timestamp(unix_ms: u64) -> impl Display {
+fn rfc3339_timestamp(unix_ms: u64) -> impl Display {
     humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_ms.min(MAX_UNIX_MS)))
 }
 
-/// Passes each field to `field`, with its syslog key and its OTLP attribute name.
-fn each_field(
+/// Calls `field` for each field of a session `record`, with its syslog key, its OTLP attribute name and its value.
+fn for_each_field(
     record: &FlowRecord,
-    origin: &Origin,
-    mut field: impl FnMut([&'static str; 2], Value<'_>),
+    origin: &RecordOrigin,
+    mut field: impl FnMut([&'static str; 2], FieldValue<'_>),
 ) {
-    const REASON: [&str; 2] = ["reason", "tandem.session.reason"];
+    const REASON_KEYS: [&str; 2] = ["reason", "tandem.session.reason"];
     if let Some(id) = &record.session {
-        field(["id", "tandem.session.id"], Value::Text(id));
-        let start = timestamp(record.opened_unix_ms);
-        field(["start", "tandem.session.start_time"], Value::Text(&start));
+        field(["id", "tandem.session.id"], FieldValue::Text(id));
+        let start = rfc3339_timestamp(record.opened_unix_ms);
+        field(
+            ["start", "tandem.session.start_time"],
+            FieldValue::Text(&start),
+        );
     }
-    flow_fields(record, &mut field);
-    let ingress = origin.interfaces.get(&record.ingress);
-    let egress = record.egress.and_then(|it| origin.interfaces.get(&it));
+    for_each_flow_field(record, &mut field);
+    let ingress = origin.interface_names.get(&record.ingress);
+    let egress = record.egress.and_then(|it| origin.interface_names.get(&it));
     for (keys, name) in [
         (["in", "tandem.session.ingress"], ingress),
         (["out", "tandem.session.egress"], egress),
@@ -103,13 +106,13 @@ fn each_field(
         (["service", "tandem.service.name"], record.service.as_ref()),
     ] {
         if let Some(name) = name {
-            field(keys, Value::Name(name));
+            field(keys, FieldValue::Name(name));
         }
     }
     match &record.event {
         FlowEvent::Start | FlowEvent::Takeover => {}
         FlowEvent::End(why, [forward, reverse]) => {
-            field(REASON, Value::Text(&why.as_str()));
+            field(REASON_KEYS, FieldValue::Text(&why.as_str()));
             for (keys, count) in [
                 (["packets", "tandem.session.packets"], forward.packets),
                 (["bytes", "tandem.session.bytes"], forward.bytes),
@@ -119,25 +122,31 @@ fn each_field(
                 ),
                 (["reply_bytes", "tandem.session.reply_bytes"], reverse.bytes),
             ] {
-                field(keys, Value::Number(count));
+                field(keys, FieldValue::Number(count));
             }
         }
         FlowEvent::Denial(reason, rule) => {
-            field(REASON, Value::Text(reason));
+            field(REASON_KEYS, FieldValue::Text(reason));
             if let Some(rule) = rule {
-                field(["rule", "tandem.session.rule"], Value::Name(rule));
+                field(["rule", "tandem.session.rule"], FieldValue::Name(rule));
             }
         }
     }
 }
 
-fn flow_fields(record: &FlowRecord, field: &mut impl FnMut([&'static str; 2], Value<'_>)) {
+fn for_each_flow_field(
+    record: &FlowRecord,
+    field: &mut impl FnMut([&'static str; 2], FieldValue<'_>),
+) {
     let (key, nat) = (record.key, record.translated);
     let protocol = key.protocol.to_string().to_ascii_lowercase();
-    field(["protocol", "network.transport"], Value::Text(&protocol));
+    field(
+        ["protocol", "network.transport"],
+        FieldValue::Text(&protocol),
+    );
     let mut endpoint = |address, port, it: types::Endpoint| {
-        field(address, Value::Text(&it.ip));
-        field(port, Value::Number(it.port.into()));
+        field(address, FieldValue::Text(&it.ip));
+        field(port, FieldValue::Number(it.port.into()));
     };
     endpoint(["src", "source.address"], ["sport", "source.port"], key.src);
     endpoint(

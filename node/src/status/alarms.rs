@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use alarms::{AlarmDefinition, AlarmKey, Shelves, Topic};
+use alarms::{AlarmDefinition, AlarmKey, AlarmShelves, Topic};
 use config::Valid;
 use ops::ApiError;
 use proto::ops::{Alarm, AlarmsReply, Event, EventsReply, ShowAlarmsRequest, ShowEventsRequest};
@@ -22,10 +22,10 @@ pub(crate) fn answer_alarms(
     shelved: bool,
     id: Option<&str>,
 ) -> Result<AlarmsReply, ApiError> {
-    let all = all_alarms(ctx);
+    let all = active_alarms(ctx);
     let count = all.iter().filter(|(_, it)| it.shelved.is_some()).count();
     let alarms = match id {
-        Some(id) => vec![find(&all, id)?.1.clone()],
+        Some(id) => vec![find_alarm(&all, id)?.1.clone()],
         None => all
             .into_iter()
             .map(|(_, it)| it)
@@ -41,7 +41,7 @@ pub(crate) fn answer_alarms(
 
 /// The number of active alarms that are not shelved.
 pub(crate) fn alarm_count(ctx: &NodeView) -> u32 {
-    let all = all_alarms(ctx);
+    let all = active_alarms(ctx);
     let shown = all.iter().filter(|(_, it)| it.shelved.is_none());
     shown.count().try_into().unwrap_or(u32::MAX)
 }
@@ -58,8 +58,11 @@ pub(crate) fn answer_events(
             reason: "reading the audit trail requires config-read".to_owned(),
         });
     }
-    let (journal, valid) = (Arc::clone(&ctx.records.snapshot.get().view), ctx.valid());
-    let shelves = alarm_shelves(ctx, &valid);
+    let (journal, valid) = (
+        Arc::clone(&ctx.records.snapshot.get().view),
+        ctx.valid_config(),
+    );
+    let shelves = shelving_rules(ctx, &valid);
     let from = filter
         .since_ms
         .map_or(0, |ms| ctx.clock.unix_millis().saturating_sub(ms));
@@ -83,7 +86,7 @@ pub(crate) fn answer_events(
 pub(crate) fn event_row(
     ctx: &NodeView,
     it: &alarms::Event,
-    shelves: Option<&Shelves<'_>>,
+    shelves: Option<&AlarmShelves<'_>>,
 ) -> Event {
     let key = it.alarm.as_ref().map(|(_, key)| key);
     Event {
@@ -92,32 +95,42 @@ pub(crate) fn event_row(
         at_unix_ms: it.unix_ms,
         topic: it.topic.as_str().to_owned(),
         severity: it.severity.as_str().to_owned(),
-        by: it.by.clone(),
+        by: it.operator.clone(),
         revision: it.revision(),
         message: it.message.clone(),
         change: it.alarm.as_ref().map(|(change, _)| (*change).to_owned()),
         source: key.map(|key| alarm_source(ctx, key)),
-        category: key.map(|key| AlarmDefinition::of(&key.kind).category.as_str().to_owned()),
-        shelved: key.and_then(|key| shelves?.reason(key, &it.message)),
+        category: key.map(|key| {
+            AlarmDefinition::for_kind(&key.kind)
+                .category
+                .as_str()
+                .to_owned()
+        }),
+        shelved: key.and_then(|key| shelves?.shelving_reason(key, &it.message)),
     }
 }
 
 pub(crate) fn alarm_id(ctx: &NodeView, raised_by: &str, number: u64) -> String {
-    format!("{raised_by}.{}:{number}", ctx.site.router)
+    format!("{raised_by}.{}:{number}", ctx.identity.router)
 }
 
 /// All active alarms, sorted by descending severity and then oldest first.
-pub(crate) fn all_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
-    let (snapshot, valid) = (ctx.records.snapshot.cloned(), ctx.valid());
-    let shelves = alarm_shelves(ctx, &valid);
+pub(crate) fn active_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
+    let (snapshot, valid) = (ctx.records.snapshot.cloned(), ctx.valid_config());
+    let shelves = shelving_rules(ctx, &valid);
     let mut all: Vec<_> = snapshot.view.alarms.iter().collect();
-    all.sort_by_key(|(key, it)| (Reverse(AlarmDefinition::of(&key.kind).severity), it.number));
+    all.sort_by_key(|(key, it)| {
+        (
+            Reverse(AlarmDefinition::for_kind(&key.kind).severity),
+            it.number,
+        )
+    });
     let row = |(key, alarm): (&AlarmKey, &alarms::Alarm)| {
-        let definition = AlarmDefinition::of(&key.kind);
+        let definition = AlarmDefinition::for_kind(&key.kind);
         // Prefer the condition's current message to the one that raised the alarm.
         let found = snapshot.conditions.iter().find(|it| it.key == *key);
         let message = found.map_or(&alarm.message, |it| &it.message);
-        let (acknowledged_by, comment) = alarm.acknowledged.clone().unzip();
+        let (acknowledged_by, comment) = alarm.acknowledgement.clone().unzip();
         let row = Alarm {
             id: alarm_id(ctx, &alarm.raised_by, alarm.number),
             at_unix_ms: alarm.unix_ms,
@@ -132,23 +145,23 @@ pub(crate) fn all_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
                 .and_then(|it| it.next_step.as_deref())
                 .unwrap_or(definition.next_step)
                 .to_owned(),
-            seen_by: alarm.holders.iter().cloned().collect(),
+            seen_by: alarm.reporting_nodes.iter().cloned().collect(),
             acknowledged_by,
             caused_by: None,
             comment: comment.unwrap_or_default(),
             shelved: shelves
                 .as_ref()
-                .and_then(|it| it.reason(key, &alarm.message)),
+                .and_then(|it| it.shelving_reason(key, &alarm.message)),
         };
         (key.clone(), row)
     };
     let mut all: Vec<_> = all.into_iter().map(row).collect();
     let rows = all.iter_mut().map(|(_, it)| it);
-    link_causes(rows.filter(|it| it.shelved.is_none()).collect());
+    set_root_causes(rows.filter(|it| it.shelved.is_none()).collect());
     all
 }
 
-fn link_causes(shown: Vec<&mut Alarm>) {
+fn set_root_causes(shown: Vec<&mut Alarm>) {
     let kinds: Vec<_> = shown.iter().map(|it| it.kind.as_str()).collect();
     let causes = alarms::root_causes(&kinds).into_iter();
     let ids: Vec<_> = causes.map(|it| Some(shown.get(it?)?.id.clone())).collect();
@@ -157,17 +170,17 @@ fn link_causes(shown: Vec<&mut Alarm>) {
     }
 }
 
-pub(crate) fn alarm_shelves<'a>(ctx: &NodeView, valid: &'a Valid) -> Option<Shelves<'a>> {
-    let router = valid.router(&ctx.site.router)?;
-    Some(Shelves::new(&valid.authority().shelves, router))
+pub(crate) fn shelving_rules<'a>(ctx: &NodeView, valid: &'a Valid) -> Option<AlarmShelves<'a>> {
+    let router = valid.router(&ctx.identity.router)?;
+    Some(AlarmShelves::new(&valid.authority().shelves, router))
 }
 
 fn alarm_source(ctx: &NodeView, key: &AlarmKey) -> String {
-    key.node.as_ref().unwrap_or(&ctx.site.router).clone()
+    key.node.as_ref().unwrap_or(&ctx.identity.router).clone()
 }
 
-/// The alarm with this id, or the only one with this number.
-pub(crate) fn find<'a>(
+/// Finds the alarm with the full ID `id`, or the only alarm whose number is `id`.
+pub(crate) fn find_alarm<'a>(
     all: &'a [(AlarmKey, Alarm)],
     id: &str,
 ) -> Result<&'a (AlarmKey, Alarm), ApiError> {

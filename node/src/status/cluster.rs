@@ -17,31 +17,35 @@ impl Query for ShowClusterRequest {
         let state_founder = committed.state_generation().map(|it| it.bootstrap_node);
         Ok(ClusterReply {
             groups: vec![
-                raft_group(ctx, &control, control.founder),
-                raft_group(ctx, &state, state_founder.filter(|_| state.generation != 0)),
+                raft_group_row(ctx, &control, control.bootstrap_node),
+                raft_group_row(ctx, &state, state_founder.filter(|_| state.generation != 0)),
             ],
             quorum: quorum_view(ctx),
-            survivals: forced_quorums(ctx, &committed),
-            candidates: candidates(ctx, &committed),
+            survivals: forced_quorum_rows(ctx, &committed),
+            candidates: candidate_rows(ctx, &committed),
             ..ClusterReply::default()
         })
     }
 }
 
-fn raft_group(ctx: &NodeView, status: &GroupStatus, bootstrap_node: Option<NodeId>) -> RaftGroup {
+fn raft_group_row(
+    ctx: &NodeView,
+    status: &GroupStatus,
+    bootstrap_node: Option<NodeId>,
+) -> RaftGroup {
     RaftGroup {
         name: status.group.to_string(),
-        leader: status.leader.map(|leader| ctx.site.name(leader)),
+        leader: status.leader.map(|leader| ctx.identity.name(leader)),
         term: status.term,
-        last_log_index: Some(status.last_log),
+        last_log_index: Some(status.last_log_index),
         applied_index: Some(status.applied),
-        members: status.members.iter().map(member).collect(),
+        members: status.members.iter().map(raft_member_row).collect(),
         generation: (status.generation != 0).then_some(status.generation),
-        founder: bootstrap_node.map(|id| ctx.site.name(id)),
+        founder: bootstrap_node.map(|id| ctx.identity.name(id)),
     }
 }
 
-fn forced_quorums(ctx: &NodeView, committed: &ControlState) -> Vec<Survival> {
+fn forced_quorum_rows(ctx: &NodeView, committed: &ControlState) -> Vec<Survival> {
     let won = committed.forced_quorums().iter().map(|it| (it, false));
     let superseded = committed.superseded_forced_quorums().iter();
     let mut all: Vec<_> = won.chain(superseded.map(|it| (it, true))).collect();
@@ -49,9 +53,9 @@ fn forced_quorums(ctx: &NodeView, committed: &ControlState) -> Vec<Survival> {
     all.into_iter()
         .map(|(it, gave_way)| Survival {
             generation: it.cluster_generation.generation,
-            founder: ctx.site.name(it.cluster_generation.bootstrap_node),
+            founder: ctx.identity.name(it.cluster_generation.bootstrap_node),
             reason: it.reason.to_string(),
-            by: it.by.clone(),
+            by: it.requested_by.clone(),
             at_unix_ms: it.at_unix_ms,
             revision: it.revision.0,
             gave_way,
@@ -59,7 +63,7 @@ fn forced_quorums(ctx: &NodeView, committed: &ControlState) -> Vec<Survival> {
         .collect()
 }
 
-fn candidates(ctx: &NodeView, committed: &ControlState) -> Vec<Candidate> {
+fn candidate_rows(ctx: &NodeView, committed: &ControlState) -> Vec<Candidate> {
     let mut candidates: Vec<_> = committed.candidates().iter().collect();
     // Sort by revision: by name, 10 would come before 9.
     candidates.sort_by_key(|(_, candidate)| (candidate.node, candidate.record.revision));
@@ -70,20 +74,20 @@ fn candidates(ctx: &NodeView, committed: &ControlState) -> Vec<Candidate> {
             revision: candidate.record.revision.0,
             author: candidate.record.author.clone(),
             at_unix_ms: candidate.record.at_unix_ms,
-            held_by: ctx.site.name(candidate.node),
+            held_by: ctx.identity.name(candidate.node),
             lineage: candidate.cluster_generation.to_string(),
             text_bytes: candidate.record.text.len().to_string(),
         })
         .collect()
 }
 
-fn member(member: &MemberStatus) -> RaftMember {
+fn raft_member_row(member: &MemberStatus) -> RaftMember {
     RaftMember {
         id: u32::from(member.id.0),
         name: member.name.to_string(),
         kind: member.kind.as_str().to_owned(),
         vote: member.role.as_str().to_owned(),
         last_heard_ms: member.last_seen_ago.map(millis),
-        matched_index: member.matched,
+        matched_index: member.match_index,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ::dhcp::{ClientStatus, Granted, Plan};
+use ::dhcp::{ClientStatus, GrantedLease, Plan};
 use ops::ApiError;
 use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply, ShowDhcpRequest};
 use types::Giid;
@@ -12,7 +12,7 @@ use super::{NodeView, Query};
 impl Query for ShowDhcpRequest {
     async fn answer(self, ctx: &NodeView) -> Result<DhcpReply, ApiError> {
         let (plan, status) = (ctx.dhcp.plan(), ctx.dhcp.status());
-        let granted = ctx.dhcp.granted().await;
+        let granted = ctx.dhcp.granted_leases().await;
         let mut used = BTreeMap::<Giid, u64>::new();
         for lease in &granted {
             let server = plan.servers.get(&lease.interface);
@@ -24,7 +24,7 @@ impl Query for ShowDhcpRequest {
             let counters = status.counters.get(giid).copied().unwrap_or_default();
             let server = plan.servers.get(giid);
             DhcpInterface {
-                interface: plan.name(*giid),
+                interface: plan.interface_name(*giid),
                 mode: mode.to_owned(),
                 pool_size: server.map(|it| {
                     let all = it.pools.iter().flat_map(|pool| pool.range.clone());
@@ -47,15 +47,15 @@ impl Query for ShowDhcpRequest {
             clients: status
                 .clients
                 .iter()
-                .map(|(giid, it)| client(plan.name(*giid), it))
+                .map(|(giid, it)| client_row(plan.interface_name(*giid), it))
                 .collect(),
-            leases: granted.into_iter().map(|it| lease(&plan, it)).collect(),
+            leases: granted.into_iter().map(|it| lease_row(&plan, it)).collect(),
             ..DhcpReply::default()
         })
     }
 }
 
-fn client(interface: String, status: &ClientStatus) -> DhcpClient {
+fn client_row(interface: String, status: &ClientStatus) -> DhcpClient {
     let lease = status.lease.as_ref();
     DhcpClient {
         interface,
@@ -67,8 +67,12 @@ fn client(interface: String, status: &ClientStatus) -> DhcpClient {
     }
 }
 
-fn lease(plan: &Plan, lease: Granted) -> DhcpLease {
-    let octets: Vec<_> = lease.id.iter().map(|it| format!("{it:02x}")).collect();
+fn lease_row(plan: &Plan, lease: GrantedLease) -> DhcpLease {
+    let octets: Vec<_> = lease
+        .client_id
+        .iter()
+        .map(|it| format!("{it:02x}"))
+        .collect();
     let server = plan.servers.get(&lease.interface);
     let is_static = server.is_some_and(|it| it.assignments.contains_key(&lease.address));
     let kind = match (lease.is_declined, is_static) {
@@ -77,11 +81,11 @@ fn lease(plan: &Plan, lease: Granted) -> DhcpLease {
         (false, false) => "dynamic",
     };
     DhcpLease {
-        interface: plan.name(lease.interface),
+        interface: plan.interface_name(lease.interface),
         address: lease.address.to_string(),
         mac: lease.mac.to_string(),
         client_id: octets.join(":"),
-        host_name: lease.name,
+        host_name: lease.host_name,
         kind: kind.to_owned(),
         expires_unix_ms: lease.expires_ms,
     }

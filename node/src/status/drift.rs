@@ -16,29 +16,37 @@ use crate::process::format::millis;
 impl Query for ShowHaDriftRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaDriftReply, ApiError> {
         let status = ctx.drift.cloned();
-        let here = ctx.site.node.as_str();
+        let here = ctx.identity.node.as_str();
         let mut reply = HaDriftReply {
-            collisions: status.collisions,
+            collisions: status.nat_collisions,
             ..HaDriftReply::default()
         };
-        if let Some(at) = status.at {
+        if let Some(at) = status.audited_at {
             let flows = [&status.outbound, &status.inbound];
-            add_audit(ctx, &mut reply, here, &status.stats, flows, at);
+            add_audit_rows(ctx, &mut reply, here, &status.stats, flows, at);
         }
-        if let Some(peer) = status.status_of(ctx.site.peer().as_ref()) {
+        if let Some(peer) = status.status_of(ctx.identity.peer().as_ref()) {
             let name = peer.peer.name.as_str();
             let tables = format!("programmed on {name} with agreed here");
-            let row = comparison(ctx, (here, tables), &peer.equality, None, peer.at);
+            let row = comparison_row(ctx, (here, tables), &peer.equality, None, peer.received_at);
             reply.comparisons.push(row);
             let flows = [&peer.report.outbound, &peer.report.inbound];
-            add_audit(ctx, &mut reply, name, &peer.report.drift, flows, peer.at);
+            add_audit_rows(
+                ctx,
+                &mut reply,
+                name,
+                &peer.report.drift,
+                flows,
+                peer.received_at,
+            );
         }
         Ok(reply)
     }
 }
 
-/// Adds the rows of the audit that `node` made of its own table.
-fn add_audit(
+/// Adds to `reply` the results of the session table audit on `node`: its comparison, replication statistics and
+/// repairs.
+fn add_audit_rows(
     ctx: &NodeView,
     reply: &mut HaDriftReply,
     node: &str,
@@ -48,16 +56,16 @@ fn add_audit(
 ) {
     let tables = "programmed with agreed".to_owned();
     let differing = Some(drift.sessions_differing);
-    let row = comparison(ctx, (node, tables), &drift.comparison, differing, at);
+    let row = comparison_row(ctx, (node, tables), &drift.comparison, differing, at);
     reply.comparisons.push(row);
     reply.directions.extend([
-        direction(node, "to-cluster", outbound),
-        direction(node, "from-cluster", inbound),
+        direction_row(node, "to-cluster", outbound),
+        direction_row(node, "from-cluster", inbound),
     ]);
-    reply.repairs.push(repairs(node, drift));
+    reply.repairs.push(repairs_row(node, drift));
 }
 
-fn comparison(
+fn comparison_row(
     ctx: &NodeView,
     (by, tables): (&str, String),
     equality: &TableEquality,
@@ -77,7 +85,7 @@ fn comparison(
     }
 }
 
-fn direction(node: &str, name: &str, figures: &DirectionStats) -> ReplicationDirection {
+fn direction_row(node: &str, name: &str, figures: &DirectionStats) -> ReplicationDirection {
     ReplicationDirection {
         node: node.to_owned(),
         way: name.to_owned(),
@@ -90,7 +98,7 @@ fn direction(node: &str, name: &str, figures: &DirectionStats) -> ReplicationDir
     }
 }
 
-fn repairs(node: &str, figures: &DriftStats) -> DriftRepairs {
+fn repairs_row(node: &str, figures: &DriftStats) -> DriftRepairs {
     let (found, repaired) = (&figures.found, &figures.repaired);
     DriftRepairs {
         node: node.to_owned(),

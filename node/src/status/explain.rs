@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use ::ha::NotReadyReason;
-use ::ha::explain::{Component, Consequence, ExplainInputs, Timers, explain};
+use ::ha::explain::{Component, Consequence, DetectionTimers, ExplainInputs, predict_failures};
 use ::vrrp::GroupStatus;
 use ops::ApiError;
 use proto::ops::{HaConsequence, HaExplainReply, ShowHaExplainRequest};
 use types::Name;
 
 use super::ha::failed_checks;
-use super::redundancy::interfaces_of;
+use super::redundancy::group_interfaces;
 use super::{NodeView, Query};
 use crate::plan;
 use crate::probe::ProbeDestination;
@@ -18,20 +18,20 @@ use crate::probe::ProbeDestination;
 impl Query for ShowHaExplainRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaExplainReply, ApiError> {
         let peer = ctx
-            .verdict
+            .health
             .get()
             .pair
             .as_ref()
             .and_then(|facts| facts.peer.clone());
         let answers_on = if peer.is_some_and(|peer| !peer.has_heartbeats) {
-            peer_answers_on(ctx).await
+            find_device_to_peer(ctx).await
         } else {
             None
         };
-        let failed = ctx.verdict.get().judgement.failed.clone();
+        let failed = ctx.health.get().verdict_report.failed.clone();
         Ok(HaExplainReply {
             checks: failed_checks(ctx, failed),
-            consequences: consequences(ctx, answers_on.as_ref())?,
+            consequences: consequence_rows(ctx, answers_on.as_ref())?,
             ..HaExplainReply::default()
         })
     }
@@ -40,10 +40,10 @@ impl Query for ShowHaExplainRequest {
 /// The consequences of each possible failure, for metrics. Unlike `show ha explain`, it does not probe an unreachable
 /// peer. Empty if there is no failover target.
 pub(crate) fn failure_consequences(ctx: &NodeView) -> Vec<HaConsequence> {
-    consequences(ctx, None).unwrap_or_default()
+    consequence_rows(ctx, None).unwrap_or_default()
 }
 
-fn consequences(
+fn consequence_rows(
     ctx: &NodeView,
     peer_replies_on: Option<&Name>,
 ) -> Result<Vec<HaConsequence>, ApiError> {
@@ -51,7 +51,7 @@ fn consequences(
     ctx.roles
         .first()
         .ok_or(ApiError::NotYetAvailable { missing })?;
-    let verdict = ctx.verdict.cloned();
+    let verdict = ctx.health.cloned();
     let missing = "verdict";
     let pair = verdict.pair.ok_or(ApiError::NotYetAvailable { missing })?;
     let reasons = &verdict.assessment.reasons;
@@ -59,37 +59,40 @@ fn consequences(
     let (mut all, mut between) = (Vec::new(), Vec::new());
     for role in ctx.roles.iter() {
         let status = role.redundancy.status();
-        let names = interfaces_of(ctx, &status);
+        let names = group_interfaces(ctx, &status);
         let interfaces: Vec<Name> = names.iter().map(|name| name.as_str().into()).collect();
         let group = pair.groups.iter().find(|group| group.name == role.name);
         let of_group = group.map(|group| pair.for_group(group));
-        let consequences = explain(&ExplainInputs {
+        let consequences = predict_failures(&ExplainInputs {
             peer_replies_on,
             facts: of_group.as_ref().unwrap_or(&pair),
             sessions: Some(verdict.installed_table.sessions).filter(|_| !is_isolated),
             interfaces: &interfaces,
-            timers: timers(&status),
+            timers: failover_timers(&status),
         });
         let is_between = |outcome: &Consequence| {
-            matches!(outcome.part, Component::HaLink(_) | Component::Witness(_))
+            matches!(
+                outcome.component,
+                Component::HaLink(_) | Component::Witness(_)
+            )
         };
         let (shared, own): (Vec<_>, Vec<_>) = consequences.into_iter().partition(is_between);
-        let row = |it| consequence(it, ctx.roles.label(role));
+        let row = |it| consequence_row(it, ctx.roles.display_label(role));
         all.extend(own.into_iter().map(row));
         // The consequences of losing an HA link or the witness are the same for every group.
         if between.is_empty() {
             between = shared;
         }
     }
-    all.extend(between.into_iter().map(|it| consequence(it, None)));
+    all.extend(between.into_iter().map(|it| consequence_row(it, None)));
     Ok(all)
 }
 
 /// Probes the peer's utility addresses on the shared interfaces, and returns the first device on which it replies.
-async fn peer_answers_on(ctx: &NodeView) -> Option<Name> {
-    let valid = ctx.running.get().valid.clone();
-    let (router, node) = plan::locate(&valid, &ctx.site.router, &ctx.site.node).ok()?;
-    let peer = router.node(ctx.site.peer()?.name.as_str())?;
+async fn find_device_to_peer(ctx: &NodeView) -> Option<Name> {
+    let valid = ctx.running_config.get().valid.clone();
+    let (router, node) = plan::locate(&valid, &ctx.identity.router, &ctx.identity.node).ok()?;
+    let peer = router.node(ctx.identity.peer()?.name.as_str())?;
     let clock = ctx.clock;
     let ask = |(device, neighbour): (Name, ProbeDestination)| {
         tokio::task::spawn_blocking(move || neighbour.probe(clock).then_some(device))
@@ -105,14 +108,14 @@ async fn peer_answers_on(ctx: &NodeView) -> Option<Name> {
 }
 
 /// The timers that determine the failover gap. The skew time uses the standby's priority, whichever node that is.
-fn timers(status: &GroupStatus) -> Timers {
+fn failover_timers(status: &GroupStatus) -> DetectionTimers {
     let is_active = matches!(status.state, ::vrrp::GroupState::Active { .. });
     let standby = status.peer.filter(|_| is_active);
     let priority = standby.map_or(status.priority, |peer| peer.priority);
-    Timers {
-        heartbeat: status.heartbeat,
-        advertisement: status.interval,
-        detection: status.failure_detection_time(),
+    DetectionTimers {
+        heartbeat_interval: status.heartbeat_interval,
+        advert_interval: status.interval,
+        detection_time: status.failure_detection_time(),
         // An active node without heartbeats from the peer cannot know whether its advertisements arrive, so assume the
         // hold.
         probe_hold: if status.is_held_by_probes || is_active && status.peer.is_none() {
@@ -124,8 +127,8 @@ fn timers(status: &GroupStatus) -> Timers {
     }
 }
 
-fn consequence(consequence: Consequence, group: Option<String>) -> HaConsequence {
-    let (kind, name) = match consequence.part {
+fn consequence_row(consequence: Consequence, group: Option<String>) -> HaConsequence {
+    let (kind, name) = match consequence.component {
         Component::Active(name) => ("active-node", name),
         Component::Standby(name) => ("standby-node", name),
         Component::Interface(name) => ("interface", name.to_string()),

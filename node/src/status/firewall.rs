@@ -4,9 +4,10 @@ mod router;
 mod services;
 
 use config::valid::{
-    AddressSet, Assertion, FirewallRule, FlowConditions, PortSet, RateScope, Reaches, RuleAction,
+    AddressSet, Assertion, AssertionExpectation, FirewallRule, FlowConditions, PortSet, RateScope,
+    RuleAction,
 };
-use forwarding::stats::hits::Hits;
+use forwarding::stats::hits::PolicyHits;
 use ops::ApiError;
 use proto::ops::{FirewallEntry, FirewallReply, FirewallSet};
 use session::Policy;
@@ -14,31 +15,39 @@ use session::Policy;
 use super::NodeView;
 use crate::plan;
 
-/// The most entries of each list.
-const MAX_ENTRIES: usize = 5_000;
-/// The most values of one condition or set.
-const MAX_VALUES: usize = 16;
+/// The maximum number of entries in each list of a `show firewall` reply.
+const MAX_LIST_ENTRIES: usize = 5_000;
+/// The maximum number of values shown for one rule condition, address set or port set.
+const MAX_SHOWN_VALUES: usize = 16;
 
 pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallReply, ApiError> {
-    let (valid, flows) = (ctx.valid(), ctx.data_plane.flows());
+    let (valid, flows) = (ctx.valid_config(), ctx.data_plane.flows());
     let (policy, hits) = (flows.policy(), flows.hits());
-    let located = plan::locate(&valid, &ctx.site.router, &ctx.site.node);
+    let located = plan::locate(&valid, &ctx.identity.router, &ctx.identity.node);
     let (router, node) = located.map_err(ApiError::refused)?;
     let firewall = &valid.authority().firewall;
-    let mut bound = Bound {
-        limit: limit.min(MAX_ENTRIES),
+    let mut bound = ListLimiter {
+        limit: limit.min(MAX_LIST_ENTRIES),
         omitted: 0,
     };
-    let rules = firewall.rules.iter().map(|it| rule(it, &policy, &hits));
-    let address_sets = firewall.address_sets.iter().map(|it| address_set(ctx, it));
-    let groups = services::in_order(valid.authority(), router, node);
-    let services = groups.iter().flat_map(|it| it.entries(&policy, &hits));
+    let rules = firewall
+        .rules
+        .iter()
+        .map(|it| rule_entry(it, &policy, &hits));
+    let address_sets = firewall
+        .address_sets
+        .iter()
+        .map(|it| address_set_row(ctx, it));
+    let groups = services::in_match_order(valid.authority(), router, node);
+    let services = groups
+        .iter()
+        .flat_map(|it| it.firewall_entries(&policy, &hits));
     let mut reply = FirewallReply {
-        rules: bound.take(rules),
-        router_policy: bound.take(router::entries(router, node).into_iter()),
-        service_policy: bound.take(services),
-        sets: bound.take(address_sets.chain(firewall.port_sets.iter().map(port_set))),
-        assertions: bound.take(firewall.assertions.iter().map(assertion)),
+        rules: bound.truncate(rules),
+        router_policy: bound.truncate(router::policy_entries(router, node).into_iter()),
+        service_policy: bound.truncate(services),
+        sets: bound.truncate(address_sets.chain(firewall.port_sets.iter().map(port_set_row))),
+        assertions: bound.truncate(firewall.assertions.iter().map(assertion_entry)),
         omitted: bound.omitted,
         ..FirewallReply::default()
     };
@@ -46,26 +55,26 @@ pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallRe
     reply.router_policy.push(router::default_entry());
     reply
         .service_policy
-        .push(entry("default", "default", "drop"));
+        .push(match_any_entry("default", "default", "drop"));
     Ok(reply)
 }
 
-/// Cuts lists to a limit, and counts what it leaves out.
-struct Bound {
+/// Truncates the lists of a reply to `limit` entries each, and counts the omitted entries.
+struct ListLimiter {
     limit: usize,
     omitted: u64,
 }
 
-impl Bound {
-    fn take<T>(&mut self, mut all: impl Iterator<Item = T>) -> Vec<T> {
+impl ListLimiter {
+    fn truncate<T>(&mut self, mut all: impl Iterator<Item = T>) -> Vec<T> {
         let kept = all.by_ref().take(self.limit).collect();
         self.omitted += all.count() as u64;
         kept
     }
 }
 
-/// An entry that matches every flow.
-fn entry(kind: &str, name: &str, action: &str) -> FirewallEntry {
+/// Builds a `show firewall` row whose source, destination and transport are all `any`.
+fn match_any_entry(kind: &str, name: &str, action: &str) -> FirewallEntry {
     FirewallEntry {
         kind: kind.to_owned(),
         name: name.to_owned(),
@@ -77,12 +86,12 @@ fn entry(kind: &str, name: &str, action: &str) -> FirewallEntry {
     }
 }
 
-/// The action of an access-policy entry.
-const fn permission(allows: bool) -> &'static str {
+/// The action shown for an access-policy entry: `allow` or `drop`.
+const fn action_text(allows: bool) -> &'static str {
     if allows { "allow" } else { "drop" }
 }
 
-fn rule(rule: &FirewallRule, policy: &Policy, hits: &Hits) -> FirewallEntry {
+fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> FirewallEntry {
     let running = policy.firewall().rules();
     let position = running.binary_search_by_key(&rule.number, |it| it.number);
     let label = position.ok().and_then(|it| Some(&running.get(it)?.label));
@@ -96,22 +105,25 @@ fn rule(rule: &FirewallRule, policy: &Policy, hits: &Hits) -> FirewallEntry {
         RateScope::Source => format!("rate-limit {rate}/s per source"),
     });
     let log = rule.log.then(|| "log".to_owned());
-    let base = entry("rule", &rule.number.to_string(), action);
+    let base = match_any_entry("rule", &rule.number.to_string(), action);
     FirewallEntry {
         hits: label.map(|it| hits.of_rule(it)),
-        rate_limited: rule.rate_limit.and(label).map(|it| hits.limited_by(it)),
+        rate_limited: rule
+            .rate_limit
+            .and(label)
+            .map(|it| hits.rate_limit_drops(it)),
         options: log.into_iter().chain(limit).collect(),
         description: rule.description.clone(),
         ..with_conditions(base, &rule.conditions)
     }
 }
 
-fn assertion(assertion: &Assertion) -> FirewallEntry {
-    let action = match assertion.reaches {
-        Reaches::Never => "never",
-        Reaches::Always => "always",
+fn assertion_entry(assertion: &Assertion) -> FirewallEntry {
+    let action = match assertion.expectation {
+        AssertionExpectation::Never => "never",
+        AssertionExpectation::Always => "always",
     };
-    let base = entry("assertion", assertion.name.as_str(), action);
+    let base = match_any_entry("assertion", assertion.name.as_str(), action);
     FirewallEntry {
         description: assertion.description.clone(),
         ..with_conditions(base, &assertion.conditions)
@@ -120,31 +132,31 @@ fn assertion(assertion: &Assertion) -> FirewallEntry {
 
 fn with_conditions(entry: FirewallEntry, conditions: &FlowConditions) -> FirewallEntry {
     FirewallEntry {
-        source: all_of([
-            condition("tenant ", &conditions.tenants),
-            condition("interface ", &conditions.ingress),
-            condition("", &conditions.sources),
-            condition("port ", &conditions.source_ports),
+        source: join_conditions([
+            condition_text("tenant ", &conditions.tenants),
+            condition_text("interface ", &conditions.ingress),
+            condition_text("", &conditions.sources),
+            condition_text("port ", &conditions.source_ports),
         ]),
-        destination: all_of([
-            condition("interface ", &conditions.egress),
-            condition("", &conditions.destinations),
+        destination: join_conditions([
+            condition_text("interface ", &conditions.egress),
+            condition_text("", &conditions.destinations),
         ]),
-        transport: all_of([
-            condition("", &conditions.protocols),
-            condition("port ", &conditions.destination_ports),
-            condition("type ", &conditions.icmp_types),
+        transport: join_conditions([
+            condition_text("", &conditions.protocols),
+            condition_text("port ", &conditions.destination_ports),
+            condition_text("type ", &conditions.icmp_types),
         ]),
         ..entry
     }
 }
 
-/// `None` without values.
-fn condition(label: &str, values: &[impl ToString]) -> Option<String> {
-    (!values.is_empty()).then(|| format!("{label}{}", listed(values)))
+/// Formats a rule condition as `label` followed by its `values`; `None` if there are no values.
+fn condition_text(label: &str, values: &[impl ToString]) -> Option<String> {
+    (!values.is_empty()).then(|| format!("{label}{}", abbreviated_list(values)))
 }
 
-fn all_of<const N: usize>(conditions: [Option<String>; N]) -> String {
+fn join_conditions<const N: usize>(conditions: [Option<String>; N]) -> String {
     let present: Vec<_> = conditions.into_iter().flatten().collect();
     if present.is_empty() {
         "any".to_owned()
@@ -154,12 +166,12 @@ fn all_of<const N: usize>(conditions: [Option<String>; N]) -> String {
 }
 
 fn first_values(values: &[impl ToString]) -> Vec<String> {
-    let first = values.iter().take(MAX_VALUES);
+    let first = values.iter().take(MAX_SHOWN_VALUES);
     first.map(ToString::to_string).collect()
 }
 
-/// The first values, and the number of the others.
-fn listed(values: &[impl ToString]) -> String {
+/// Joins the first `MAX_SHOWN_VALUES` values with commas, followed by "and N more" if there are others.
+fn abbreviated_list(values: &[impl ToString]) -> String {
     let first = first_values(values);
     match values.len() - first.len() {
         0 => first.join(", "),
@@ -167,20 +179,20 @@ fn listed(values: &[impl ToString]) -> String {
     }
 }
 
-fn address_set(ctx: &NodeView, set: &AddressSet) -> FirewallSet {
+fn address_set_row(ctx: &NodeView, set: &AddressSet) -> FirewallSet {
     let sources = set.url.iter().chain(&set.host_names);
     let addresses = set.addresses.iter().map(ToString::to_string);
     let values = sources.clone().cloned().chain(addresses);
     let mut row = FirewallSet {
         name: set.name.to_string(),
         kind: "address-set".to_owned(),
-        values: values.take(MAX_VALUES).collect(),
+        values: values.take(MAX_SHOWN_VALUES).collect(),
         value_count: (sources.count() + set.addresses.len()) as u64,
         fetched: set.is_fetched().then_some(0),
         ..FirewallSet::default()
     };
     if let Some(status) = ctx.address_sets.status(&set.name) {
-        row.fetched = Some(status.ranges);
+        row.fetched = Some(status.range_count);
         row.fetched_unix_ms = status.fetched_unix_ms;
         row.error = status.error;
         row.checksum = Some(format!("{:016x}", status.checksum));
@@ -188,7 +200,7 @@ fn address_set(ctx: &NodeView, set: &AddressSet) -> FirewallSet {
     row
 }
 
-fn port_set(set: &PortSet) -> FirewallSet {
+fn port_set_row(set: &PortSet) -> FirewallSet {
     FirewallSet {
         name: set.name.to_string(),
         kind: "port-set".to_owned(),
@@ -198,7 +210,7 @@ fn port_set(set: &PortSet) -> FirewallSet {
     }
 }
 
-/// Such as `tcp 443`, `udp 5000-5010` or `icmp`.
+/// Formats a protocol and port range, such as `tcp 443`, `udp 5000-5010` or `icmp`.
 fn transport_text(transport: &session::policy::Transport) -> String {
     let protocol = transport.protocol.to_string().to_ascii_lowercase();
     match (*transport.ports.start(), *transport.ports.end()) {
@@ -208,9 +220,9 @@ fn transport_text(transport: &session::policy::Transport) -> String {
     }
 }
 
-/// The senders of an access-policy entry; `None` for all.
+/// Formats the source tenant and prefix of an access-policy entry; `None` if it matches every source.
 fn source_text(rule: &session::policy::AccessRule) -> Option<String> {
     let tenant = rule.tenant.as_ref().map(|it| format!("tenant {it}"));
     let prefix = rule.prefix.map(|it| it.to_string());
-    (tenant.is_some() || prefix.is_some()).then(|| all_of([tenant, prefix]))
+    (tenant.is_some() || prefix.is_some()).then(|| join_conditions([tenant, prefix]))
 }

@@ -16,7 +16,7 @@ impl Query for ShowRecentDropsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<RecentDropsReply, ApiError> {
         let filter = DropFilter::try_from(&self).map_err(ApiError::invalid)?;
         let mut all = ctx.data_plane.flows().recent_drops();
-        // Every link has a steady stream of broadcasts and membership reports.
+        // Hide multicast drops by default: every link has a steady stream of broadcasts and membership reports.
         if filter.reason.is_none() {
             all.retain(|it| it.reason != DropReason::Multicast);
         }
@@ -53,10 +53,10 @@ impl Query for ShowRecentDropsRequest {
 impl Query for ShowServicesRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ServicesReply, ApiError> {
         let filter = &NameFilter::new(self.limit, self.name);
-        let (valid, flows) = (ctx.valid(), ctx.data_plane.flows());
+        let (valid, flows) = (ctx.valid_config(), ctx.data_plane.flows());
         let (policy, hits) = (flows.policy(), flows.hits());
         let row = |(name, service): (&str, &Service)| {
-            let rules = policy.rules(&service.name);
+            let rules = policy.access_rules(&service.name);
             let sum = |allows: bool| -> u64 {
                 let matching = rules.iter().filter(|it| it.allows == allows);
                 matching.map(|it| hits.of_rule(it)).sum()
@@ -67,10 +67,14 @@ impl Query for ShowServicesRequest {
             ServiceHits {
                 name: name.to_owned(),
                 addresses: addresses.chain(interfaces).collect(),
-                transports: service.transports.iter().map(transport).collect(),
+                transports: service.transports.iter().map(transport_text).collect(),
                 allowed: sum(true),
                 denied: sum(false),
-                multicast_senders: service.multicast_senders.iter().map(sender_rule).collect(),
+                multicast_senders: service
+                    .multicast_senders
+                    .iter()
+                    .map(sender_rule_text)
+                    .collect(),
                 rules: rules
                     .iter()
                     .map(|it| RuleHits {
@@ -81,7 +85,7 @@ impl Query for ShowServicesRequest {
             }
         };
         let services = valid.authority().services.iter();
-        let all = select("service", services.map(|it| (it.name.as_str(), it)), filter)?;
+        let all = filter_by_name("service", services.map(|it| (it.name.as_str(), it)), filter)?;
         Ok(ServicesReply {
             total: all.len() as u64,
             services: all.into_iter().take(filter.limit).map(row).collect(),
@@ -90,7 +94,7 @@ impl Query for ShowServicesRequest {
     }
 }
 
-fn sender_rule(rule: &AccessPolicy) -> String {
+fn sender_rule_text(rule: &AccessPolicy) -> String {
     let permission = match rule.permission {
         Permission::Allow => "allow",
         Permission::Deny => "deny",
@@ -105,13 +109,13 @@ fn sender_rule(rule: &AccessPolicy) -> String {
 impl Query for ShowTenantsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<TenantsReply, ApiError> {
         let filter = &NameFilter::new(self.limit, self.name);
-        let (valid, hits) = (ctx.valid(), ctx.data_plane.flows().hits());
-        let located = plan::locate(&valid, &ctx.site.router, &ctx.site.node);
+        let (valid, hits) = (ctx.valid_config(), ctx.data_plane.flows().hits());
+        let located = plan::locate(&valid, &ctx.identity.router, &ctx.identity.node);
         let nodes = located.iter().map(|(_, node)| *node);
-        let interfaces: Vec<_> = nodes.flat_map(plan::networks).collect();
+        let interfaces: Vec<_> = nodes.flat_map(plan::all_network_interfaces).collect();
         let tenants = valid.authority().tenants.iter();
         let tenants = tenants.map(|it| (it.name.as_str(), Some(it)));
-        let all = select("tenant", tenants.chain([("<global>", None)]), filter)?;
+        let all = filter_by_name("tenant", tenants.chain([("<global>", None)]), filter)?;
         let rows = all.iter().take(filter.limit).map(|&(name, tenant)| {
             let key = tenant.map(|it| &it.name);
             let counts = hits.of_tenant(key);
@@ -150,8 +154,8 @@ pub(crate) fn answer_session_records(ctx: &NodeView) -> SessionRecordsReply {
     }
 }
 
-/// The matching entries, sorted by name. An unknown name is an error.
-fn select<'a, T>(
+/// Returns the items of `all` that match the name in `filter`, sorted by name. An unknown name is an error.
+fn filter_by_name<'a, T>(
     kind: &str,
     all: impl Iterator<Item = (&'a str, T)>,
     filter: &NameFilter,
@@ -169,7 +173,7 @@ fn select<'a, T>(
     }
 }
 
-fn transport(transport: &Transport) -> String {
+fn transport_text(transport: &Transport) -> String {
     let protocol = match transport.protocol {
         TransportProtocol::Tcp => "tcp".to_owned(),
         TransportProtocol::Udp => "udp".to_owned(),
@@ -189,6 +193,8 @@ fn transport(transport: &Transport) -> String {
 impl Query for ShowDropsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<DropsReply, ApiError> {
         let drops = ctx.data_plane.status().drops().into_iter();
-        Ok(ops::view::drops(drops.map(|it| (it.reason, it.count))))
+        Ok(ops::view::drops_reply(
+            drops.map(|it| (it.reason, it.count)),
+        ))
     }
 }

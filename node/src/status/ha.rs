@@ -13,46 +13,47 @@ use proto::ops::{
 use raft::GroupStatus as RaftStatus;
 use types::{Epoch, PeerState};
 
-use super::quorum::advice_without_quorum;
-use super::redundancy::interfaces_of;
+use super::quorum::quorum_loss_advice;
+use super::redundancy::group_interfaces;
 use super::{NodeView, Query, links};
 use crate::health::HealthSnapshot;
 use crate::process::format::{micros, millis};
-use crate::roles::switchover::Role;
+use crate::roles::switchover::GroupRole;
 
-/// How long `show ha` waits for the verdict to reflect a role change.
+/// How long `show ha` waits for the health snapshot to reflect a role change.
 const VERDICT_REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Waits until the verdict reflects the current roles. Just after a switchover, it could show both nodes as active.
-pub(crate) async fn await_role_status(ctx: &NodeView) {
+/// Waits until the health snapshot reflects the current VRRP roles. Just after a switchover, it could show both nodes
+/// as active.
+pub(crate) async fn await_current_health(ctx: &NodeView) {
     let is_current = |verdict: &HealthSnapshot| {
         let groups = verdict.pair.iter().flat_map(|pair| &pair.groups);
         let mut groups = groups.zip(ctx.roles.groups_if_several());
         (verdict.assessment.role == NodeRole::Active) == ctx.roles.is_active()
-            && groups.all(|(seen, role)| seen.here.is_some() == role.is_active())
+            && groups.all(|(seen, role)| seen.local_epoch.is_some() == role.is_active())
     };
-    let mut verdict = ctx.verdict.clone();
+    let mut verdict = ctx.health.clone();
     let _in_time =
         tokio::time::timeout(VERDICT_REFRESH_TIMEOUT, verdict.wait_for(is_current)).await;
 }
 
 impl Query for ShowHaRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaReply, ApiError> {
-        await_role_status(ctx).await;
+        await_current_health(ctx).await;
         Ok(answer_ha(ctx))
     }
 }
 
 pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
-    let verdict = ctx.verdict.cloned();
+    let verdict = ctx.health.cloned();
     let redundancy = ctx.roles.first_status();
     let recorded = ctx.cluster.control.state().highest_epoch();
     let statuses = ctx.roles.statuses();
     let epochs = statuses.iter().map(|status| status.epoch);
     let epoch = epochs.fold(recorded, Epoch::max);
     let reasons = verdict.assessment.reasons.iter();
-    let config_revision = ctx.running.get().revision.0;
-    let has_peer = ctx.site.peer().is_some();
+    let config_revision = ctx.running_config.get().revision.0;
+    let has_peer = ctx.identity.peer().is_some();
     let ha_links = redundancy.iter().flat_map(|status| &status.links);
     let groups = ctx.roles.groups_if_several();
     HaReply {
@@ -70,12 +71,12 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
         sessions_checksum: format!("{:016x}", verdict.installed_table.checksum),
         sessions_agreed: Some(verdict.committed_table.sessions),
         sessions_agreed_checksum: Some(format!("{:016x}", verdict.committed_table.checksum)),
-        session_lag_ms: millis(verdict.lag),
-        links: ha_links.map(|it| link(it, has_peer)).collect(),
-        failovers: failovers(ctx),
-        groups: groups.iter().map(|role| group_owner(ctx, role)).collect(),
-        verdict: verdict.judgement.verdict.to_string(),
-        checks: failed_checks(ctx, verdict.judgement.failed),
+        session_lag_ms: millis(verdict.replication_lag),
+        links: ha_links.map(|it| ha_link_row(it, has_peer)).collect(),
+        failovers: failover_rows(ctx),
+        groups: groups.iter().map(|role| ha_group_row(ctx, role)).collect(),
+        verdict: verdict.verdict_report.verdict.to_string(),
+        checks: failed_checks(ctx, verdict.verdict_report.failed),
         storage: storage_status(ctx),
         ..HaReply::default()
     }
@@ -83,7 +84,7 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
 
 /// Converts the failed checks into reply rows. A failed quorum check gets the same advice as in `show cluster`.
 pub(crate) fn failed_checks(ctx: &NodeView, failed: Vec<CheckFailure>) -> Vec<FailedCheck> {
-    let quorum_advice = advice_without_quorum(ctx);
+    let quorum_advice = quorum_loss_advice(ctx);
     let with_advice = |failed: CheckFailure| match (failed.check, &quorum_advice) {
         (Check::Quorum, Some(quorum_advice)) => CheckFailure {
             next_step: quorum_advice.clone(),
@@ -98,25 +99,27 @@ pub(crate) fn failed_checks(ctx: &NodeView, failed: Vec<CheckFailure>) -> Vec<Fa
     let causes = alarms::root_causes(&kinds);
     let row = |(failed, cause): (CheckFailure, Option<usize>)| FailedCheck {
         caused_by: cause.and_then(|it| it.try_into().ok()),
-        ..check(with_advice(failed))
+        ..failed_check_row(with_advice(failed))
     };
     failed.into_iter().zip(causes).map(row).collect()
 }
 
 fn storage_status(ctx: &NodeView) -> Option<HaStorage> {
-    let health = ctx.cluster.control.storage();
+    let health = ctx.cluster.control.storage_health();
     let room = health.headroom?;
-    let waiting = health.blocked.map(|full| ctx.clock.now() - full.since);
+    let waiting = health
+        .blocked_write
+        .map(|full| ctx.clock.now() - full.since);
     Some(HaStorage {
-        free_bytes: room.free,
-        total_bytes: room.total,
-        needed_bytes: room.needed,
+        free_bytes: room.free_bytes,
+        total_bytes: room.total_bytes,
+        needed_bytes: room.min_free_bytes,
         waiting_ms: waiting.map(millis),
     })
 }
 
 fn leader_name(ctx: &NodeView, status: &RaftStatus) -> Option<String> {
-    status.leader.map(|leader| ctx.site.name(leader))
+    status.leader.map(|leader| ctx.identity.name(leader))
 }
 
 fn peer_status(
@@ -124,7 +127,7 @@ fn peer_status(
     statuses: &[Arc<GroupStatus>],
     verdict: &HealthSnapshot,
 ) -> Option<HaPeer> {
-    let peer = ctx.site.peer()?;
+    let peer = ctx.identity.peer()?;
     let mut received = statuses.iter().filter_map(|status| status.peer);
     let epoch = received.clone().map(|peer| peer.epoch).max();
     let active = received
@@ -162,24 +165,29 @@ fn peer_status(
     })
 }
 
-fn group_owner(ctx: &NodeView, role: &Role) -> HaGroup {
+fn ha_group_row(ctx: &NodeView, role: &GroupRole) -> HaGroup {
     let status = role.redundancy.status();
-    let here = role.is_active().then(|| ctx.site.node.clone());
+    let here = role.is_active().then(|| ctx.identity.node.clone());
     let there = status.peer.filter(|peer| peer.state == PeerState::Active);
-    let there = there.map(|peer| ctx.site.name(peer.node));
+    let there = there.map(|peer| ctx.identity.name(peer.node));
     HaGroup {
         name: role.name.to_string(),
         active_on: here.into_iter().chain(there).collect(),
         epoch: status.epoch.to_string(),
-        interfaces: interfaces_of(ctx, &status),
+        interfaces: group_interfaces(ctx, &status),
     }
 }
 
-/// The takeovers of all groups by this node, oldest first.
-fn failovers(ctx: &NodeView) -> Vec<proto::ops::Failover> {
+/// The `show ha` rows of this node's takeovers in all redundancy groups, oldest first.
+fn failover_rows(ctx: &NodeView) -> Vec<proto::ops::Failover> {
     let mut all = Vec::new();
     for (role, timelines) in ctx.roles.iter().zip(&ctx.timelines) {
-        let to_row = |it: &Failover| (it.decided, failover_row(ctx, it, ctx.roles.label(role)));
+        let to_row = |it: &Failover| {
+            (
+                it.decided,
+                failover_row(ctx, it, ctx.roles.display_label(role)),
+            )
+        };
         all.extend(timelines.get().failovers().map(to_row));
     }
     all.sort_by_key(|(decided, _)| *decided);
@@ -194,19 +202,19 @@ fn failover_row(
     proto::ops::Failover {
         epoch: takeover.epoch.to_string(),
         cause: takeover.cause.clone(),
-        last_heard_unix_ns: takeover.last_heard.map(|at| ctx.unix_string(at)),
-        detected_unix_ns: ctx.unix_string(takeover.detected),
-        decided_unix_ns: ctx.unix_string(takeover.decided),
-        programmed_unix_ns: ctx.unix_string(takeover.programmed),
-        announced_unix_ns: takeover.announced.map(|at| ctx.unix_string(at)),
-        first_packet_unix_ns: takeover.first_packet.map(|at| ctx.unix_string(at)),
+        last_heard_unix_ns: takeover.last_heard.map(|at| ctx.unix_nanos_text(at)),
+        detected_unix_ns: ctx.unix_nanos_text(takeover.detected),
+        decided_unix_ns: ctx.unix_nanos_text(takeover.decided),
+        programmed_unix_ns: ctx.unix_nanos_text(takeover.programmed),
+        announced_unix_ns: takeover.announced.map(|at| ctx.unix_nanos_text(at)),
+        first_packet_unix_ns: takeover.first_packet.map(|at| ctx.unix_nanos_text(at)),
         sessions: takeover.sessions,
         outage_us: takeover.outage().map(micros),
         group,
     }
 }
 
-pub(crate) fn check(failed: CheckFailure) -> FailedCheck {
+pub(crate) fn failed_check_row(failed: CheckFailure) -> FailedCheck {
     FailedCheck {
         name: failed.check.as_str().to_owned(),
         verdict: failed.verdict.to_string(),
@@ -216,15 +224,15 @@ pub(crate) fn check(failed: CheckFailure) -> FailedCheck {
     }
 }
 
-fn link(link: &LinkStatus, has_peer: bool) -> HaLink {
+fn ha_link_row(link: &LinkStatus, has_peer: bool) -> HaLink {
     HaLink {
-        state: links::state(link, has_peer).to_owned(),
+        state: links::link_state_text(link, has_peer).to_owned(),
         name: link.name.to_string(),
         local: link.local.to_string(),
         remote: link.remote.to_string(),
         up: link.up,
         rtt_us: link.rtt.map(micros),
-        loss_percent: has_peer.then_some(link.loss * 100.0),
+        loss_percent: has_peer.then_some(link.loss_ratio * 100.0),
         sent: link.sent,
         received: link.received,
     }

@@ -8,10 +8,10 @@ use proto::ops::{DrillReport, HaHistoryReply, LostSessions, ShowHaHistoryRequest
 use raft_state::{ControlState, RoleChange, TakeoverPhases};
 use runtime::watch;
 
-use super::stats::stats;
+use super::stats::labeled_stats;
 use super::{NodeView, Query};
 use crate::process::format::count_to_f64;
-use crate::roles::switchover::Role;
+use crate::roles::switchover::GroupRole;
 
 impl Query for ShowHaHistoryRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaHistoryReply, ApiError> {
@@ -19,8 +19,8 @@ impl Query for ShowHaHistoryRequest {
         let changes = sort_by_time(state.role_changes().iter()).into_iter().rev();
         let drills = state.drills().iter().rev();
         Ok(HaHistoryReply {
-            changes: changes.map(|it| role_change(ctx, it, &state)).collect(),
-            drills: drills.map(|it| drill_report(ctx, it)).collect(),
+            changes: changes.map(|it| role_change_row(ctx, it, &state)).collect(),
+            drills: drills.map(|it| drill_row(ctx, it)).collect(),
             ..HaHistoryReply::default()
         })
     }
@@ -29,47 +29,47 @@ impl Query for ShowHaHistoryRequest {
 /// Per redundancy group: the number of takeovers since this node started, and the measurements of the last one.
 pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
     let state = ctx.cluster.control.state();
-    let of = |(role, timelines): (&Role, &watch::Receiver<Timeline>)| {
+    let of = |(role, timelines): (&GroupRole, &watch::Receiver<Timeline>)| {
         let changes = state.role_changes().iter().rev();
-        let mut ours = changes.filter(|it| it.node == ctx.site.id && it.group == role.name);
+        let mut ours = changes.filter(|it| it.node == ctx.identity.id && it.group == role.name);
         let last = ours.find_map(|it| Some(takeover_report(it, it.takeover?, &state)));
         let missing = last.as_ref().and_then(|it| it.lost);
         let missing = missing.map(|it| it.not_replicated + it.no_room + it.port_collision);
         let values = [
-            ("count", Some(timelines.get().takeovers())),
+            ("count", Some(timelines.get().takeover_count())),
             ("detect-time", last.as_ref().map(|it| it.detected_us)),
             ("duration", last.as_ref().map(|it| it.programmed_us)),
             ("sessions-adopted", last.map(|it| it.sessions)),
             ("sessions-lost", missing),
         ];
         let values = values.map(|(name, value)| (name, value.map(count_to_f64)));
-        stats(&[role.name.as_str()], values)
+        labeled_stats(&[role.name.as_str()], values)
     };
     ctx.roles.iter().zip(&ctx.timelines).flat_map(of).collect()
 }
 
-fn drill_report(ctx: &NodeView, report: &raft_state::DrillReport) -> DrillReport {
+fn drill_row(ctx: &NodeView, report: &raft_state::DrillReport) -> DrillReport {
     DrillReport {
         at_unix_ms: report.at_unix_ms,
-        name: ctx.site.name(report.tested_node),
+        name: ctx.identity.name(report.tested_node),
         group: report.group.to_string(),
-        kind: report.kind.clone(),
-        by: report.by.clone(),
+        kind: report.failure_kind.clone(),
+        by: report.requested_by.clone(),
         outcome: report.outcome.as_str().to_owned(),
-        finding: report.finding.clone(),
-        taken_after_us: report.taken_after_us,
+        finding: report.failure_reason.clone(),
+        taken_after_us: report.takeover_us,
         loss_percent: report.loss_percent.map(u32::from),
     }
 }
 
-fn role_change(
+fn role_change_row(
     ctx: &NodeView,
     change: &RoleChange,
     state: &ControlState,
 ) -> proto::ops::RoleChange {
     let takeover = change.takeover;
     proto::ops::RoleChange {
-        name: ctx.site.name(change.node),
+        name: ctx.identity.name(change.node),
         group: change.group.to_string(),
         change: if takeover.is_some() { "took" } else { "left" }.to_owned(),
         epoch: change.epoch.to_string(),
@@ -97,7 +97,7 @@ fn sort_by_time<'a>(by_epoch: impl Iterator<Item = &'a RoleChange>) -> Vec<&'a R
     timed.into_iter().map(|(_, change)| change).collect()
 }
 
-/// Combines both nodes' records of one takeover into a reply.
+/// Builds the report of one takeover from the records of the new and the previous active node.
 fn takeover_report(taken: &RoleChange, own: TakeoverPhases, state: &ControlState) -> Takeover {
     let impact = state
         .failover_impacts()
@@ -114,31 +114,33 @@ fn takeover_report(taken: &RoleChange, own: TakeoverPhases, state: &ControlState
     let back = state.convergences().for_takeover(&taken.group, taken.epoch);
     Takeover {
         lost: impact.map(|record| LostSessions {
-            not_replicated: record.lost.not_replicated,
-            no_room: record.lost.table_full,
-            port_collision: record.lost.port_collision,
+            not_replicated: record.lost_sessions.not_replicated,
+            no_room: record.lost_sessions.table_full,
+            port_collision: record.lost_sessions.port_collision,
         }),
         routing: back
-            .map(|record| super::routing::recorded_sweep(record, taken.at_unix_ms))
+            .map(|record| super::routing::takeover_sweep_row(record, taken.at_unix_ms))
             .collect(),
         clock_ahead_us,
         left_unix_ms,
         left_after_us: left_unix_ms.zip(clock_ahead_us).and_then(after),
-        ..phases(own)
+        ..phase_offsets(own)
     }
 }
 
-/// Converts the phase times into offsets from the last message of the previous active node, or else from the detection
-/// of its loss, as `show ha` prints them.
-fn phases(phases: TakeoverPhases) -> Takeover {
-    let decided = phases.last_seen_us.unwrap_or(phases.detected_us);
+/// Converts the phase times of a takeover into offsets from the previous active node's last message, or else from the
+/// detection of its loss, as `show ha` prints them.
+fn phase_offsets(phases: TakeoverPhases) -> Takeover {
+    let decided = phases
+        .since_last_seen_us
+        .unwrap_or(phases.since_detection_us);
     Takeover {
-        detected_us: decided.saturating_sub(phases.detected_us),
+        detected_us: decided.saturating_sub(phases.since_detection_us),
         decided_us: decided,
         programmed_us: decided + phases.programmed_us,
         announced_us: phases.announced_us.map(|us| decided + us),
         first_packet_us: phases.first_packet_us.map(|us| decided + us),
-        sessions: phases.sessions,
+        sessions: phases.installed_sessions,
         ..Takeover::default()
     }
 }
@@ -197,7 +199,7 @@ mod tests {
             group: "pair".into(),
             epoch: taken.epoch,
             clock_ahead_us: Some(3_000_000),
-            lost: raft_state::LostSessions::default(),
+            lost_sessions: raft_state::LostSessions::default(),
         }));
         assert_eq!(
             takeover_report(&taken, phases, &state).left_after_us,

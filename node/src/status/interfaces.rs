@@ -41,7 +41,7 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
     let answers_virtually = matches!(status.role, InterfaceRole::Active | InterfaceRole::ViaPeer);
     let virtual_mac = status.virtual_mac.filter(|_| answers_virtually);
     let mac = virtual_mac.unwrap_or(status.mac);
-    let (fast_path, fast_path_missing) = match &status.path {
+    let (fast_path, fast_path_missing) = match &status.fast_path {
         FastPathState::Fast(mode) => (mode.as_str(), String::new()),
         FastPathState::Slow(why) => ("no", why.clone()),
     };
@@ -62,9 +62,12 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         oper: up_or_down(status.link.oper_up),
         redundancy: [redundancy, if is_isolated { ", isolated" } else { "" }].concat(),
         mac: mac.to_string(),
-        addresses: addresses.iter().map(|it| text(&it.interface)).collect(),
-        port: status.port.to_owned(),
-        port_reason: status.port_reason.clone(),
+        addresses: addresses
+            .iter()
+            .map(|it| address_text(&it.interface))
+            .collect(),
+        port: status.receive_backend.to_owned(),
+        port_reason: status.backend_reason.clone(),
         rx_packets: status.traffic.rx_packets,
         rx_bytes: status.traffic.rx_bytes.to_string(),
         tx_packets: status.traffic.tx_packets,
@@ -78,8 +81,8 @@ fn configured_addresses(
     ctx: &NodeView,
     status: &InterfaceStatus,
 ) -> Option<(String, Vec<Address>)> {
-    let valid = ctx.valid();
-    let (_, node) = plan::locate(&valid, &ctx.site.router, &ctx.site.node).ok()?;
+    let valid = ctx.valid_config();
+    let (_, node) = plan::locate(&valid, &ctx.identity.router, &ctx.identity.node).ok()?;
     node.device_interfaces.iter().find_map(|device| {
         let mut networks = device.network_interfaces.iter();
         let interface = networks.find(|it| it.giid == status.giid)?;
@@ -87,7 +90,7 @@ fn configured_addresses(
     })
 }
 
-fn text(address: &InterfaceAddress) -> String {
+fn address_text(address: &InterfaceAddress) -> String {
     let (ip, prefix_len) = (address.ip, address.prefix_len);
     match address.utility {
         Some(utility) => format!("{ip}/{prefix_len} (here {utility})"),
@@ -102,6 +105,8 @@ fn up_or_down(up: bool) -> String {
 impl Query for ShowNeighborsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<NeighborsReply, ApiError> {
         let records = ctx.data_plane.status().neighbors();
-        Ok(ops::view::neighbors(records, |it| ctx.interface_name(it)))
+        Ok(ops::view::neighbors_reply(records, |it| {
+            ctx.interface_name(it)
+        }))
     }
 }

@@ -4,45 +4,45 @@ use ::vrrp::LinkStatus;
 use ops::ApiError;
 use proto::ops::{HaLinkDetail, HaLinksReply, ShowHaLinksRequest, Stat};
 
-use super::stats::{count, flag, stats};
+use super::stats::{bool_value, count_value, labeled_stats};
 use super::{NodeView, Query};
 use crate::process::format::{count_to_f64, micros};
 
 impl Query for ShowHaLinksRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaLinksReply, ApiError> {
         let redundancy = ctx.roles.first_status();
-        let has_peer = ctx.site.peer().is_some();
+        let has_peer = ctx.identity.peer().is_some();
         let links = redundancy.iter().flat_map(|status| &status.links);
         Ok(HaLinksReply {
-            links: links.map(|it| link(it, has_peer)).collect(),
+            links: links.map(|it| link_detail_row(it, has_peer)).collect(),
             ..HaLinksReply::default()
         })
     }
 }
 
 pub(crate) fn link_stats(ctx: &NodeView) -> Vec<Stat> {
-    let (redundancy, has_peer) = (ctx.roles.first_status(), ctx.site.peer().is_some());
+    let (redundancy, has_peer) = (ctx.roles.first_status(), ctx.identity.peer().is_some());
     let of = |status: &LinkStatus| {
-        let shown = link(status, has_peer);
+        let shown = link_detail_row(status, has_peer);
         let bytes = forwarding::byte_counts_by_address(status.local.ip());
         let figures = [
             ("bytes", bytes.map(|[rx, tx]| count_to_f64(rx + tx))),
-            ("heard", count(shown.heard)),
+            ("heard", count_value(shown.heard)),
             ("loss", Some(shown.loss_percent)),
-            ("lost", count(shown.lost)),
+            ("lost", count_value(shown.lost)),
             ("rtt", shown.rtt_us.map(count_to_f64)),
-            ("sent", count(shown.sent)),
-            ("up", flag(shown.state == "up")),
-            ("up-transitions", count(status.up_transitions)),
+            ("sent", count_value(shown.sent)),
+            ("up", bool_value(shown.state == "up")),
+            ("up-transitions", count_value(status.up_transitions)),
         ];
-        stats(&[&shown.name], figures)
+        labeled_stats(&[&shown.name], figures)
     };
     let links = redundancy.iter().flat_map(|status| &status.links);
     links.flat_map(of).collect()
 }
 
 /// The state of an HA link: `up`, `one-way`, `down` or `no-peer`.
-pub(crate) const fn state(link: &LinkStatus, has_peer: bool) -> &'static str {
+pub(crate) const fn link_state_text(link: &LinkStatus, has_peer: bool) -> &'static str {
     match (has_peer, link.up, link.is_bidirectional) {
         (false, _, _) => "no-peer",
         (true, true, true) => "up",
@@ -51,18 +51,22 @@ pub(crate) const fn state(link: &LinkStatus, has_peer: bool) -> &'static str {
     }
 }
 
-fn link(link: &LinkStatus, has_peer: bool) -> HaLinkDetail {
+fn link_detail_row(link: &LinkStatus, has_peer: bool) -> HaLinkDetail {
     HaLinkDetail {
         name: link.name.to_string(),
         local: link.local.to_string(),
         remote: link.remote.to_string(),
-        state: state(link, has_peer).to_owned(),
+        state: link_state_text(link, has_peer).to_owned(),
         rtt_us: link.rtt.map(micros),
-        loss_percent: if has_peer { link.loss * 100.0 } else { 0.0 },
+        loss_percent: if has_peer {
+            link.loss_ratio * 100.0
+        } else {
+            0.0
+        },
         sent: link.sent,
         send_errors: link.send_errors,
         heard: link.received,
         lost: link.lost,
-        undecoded: link.refused,
+        undecoded: link.rejected_datagrams,
     }
 }

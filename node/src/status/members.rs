@@ -2,7 +2,7 @@
 
 use ops::ApiError;
 use proto::ops::{ClusterMember, MembersReply, ShowMembersRequest};
-use raft::{GroupStatus, MemberRole, Membership, OpenToken};
+use raft::{GroupStatus, MemberRole, Membership, UnusedJoinToken};
 use raft_state::MemberRecord;
 use types::NodeId;
 
@@ -18,8 +18,10 @@ impl Query for ShowMembersRequest {
 pub(crate) fn answer_members(ctx: &NodeView) -> MembersReply {
     let (control, state) = (ctx.cluster.control.status(), ctx.cluster.state.status());
     let membership = ctx.cluster.membership.as_ref();
-    let records = membership.map(Membership::records).unwrap_or_default();
-    let tokens = membership.map(Membership::open_tokens);
+    let records = membership
+        .map(Membership::member_records)
+        .unwrap_or_default();
+    let tokens = membership.map(Membership::unused_tokens);
     let ids = control.members.iter().map(|member| member.id);
     let record_of = |id: NodeId| records.iter().find(|record| record.id == id);
     MembersReply {
@@ -27,29 +29,29 @@ pub(crate) fn answer_members(ctx: &NodeView) -> MembersReply {
         managed: !records.is_empty(),
         tokens: token_rows(ctx, tokens.unwrap_or_default()),
         members: ids
-            .filter_map(|id| member(id, (&control, &state), record_of(id)))
+            .filter_map(|id| member_row(id, (&control, &state), record_of(id)))
             .collect(),
         ..MembersReply::default()
     }
 }
 
-pub(crate) fn token_rows(ctx: &NodeView, open: Vec<OpenToken>) -> Vec<proto::ops::OpenToken> {
-    let token = |token: OpenToken| proto::ops::OpenToken {
+pub(crate) fn token_rows(ctx: &NodeView, open: Vec<UnusedJoinToken>) -> Vec<proto::ops::OpenToken> {
+    let token = |token: UnusedJoinToken| proto::ops::OpenToken {
         id: token.id,
         kind: token.kind.as_str().to_owned(),
-        replaces: token.replaces.map(|id| ctx.site.name(id)),
+        replaces: token.replaces.map(|id| ctx.identity.name(id)),
         expires_unix_ms: token.expires_unix_s * 1_000,
     };
     open.into_iter().map(token).collect()
 }
 
-pub(crate) fn member(
+pub(crate) fn member_row(
     id: NodeId,
     (control, state): (&GroupStatus, &GroupStatus),
     record: Option<&MemberRecord>,
 ) -> Option<ClusterMember> {
     let status = control.member(id)?;
-    let stays = record.is_none_or(Membership::is_staying);
+    let stays = record.is_none_or(Membership::is_regular_member);
     let newest = record.and_then(|record| record.certificates.first());
     let known = record.map_or(0, |record| record.certificates.len());
     let reported = record.map(|record| record.software.clone());
@@ -66,7 +68,7 @@ pub(crate) fn member(
         addresses: status.addresses.iter().map(ToString::to_string).collect(),
         heard_ms: status.last_seen_ago.map(millis),
         fingerprint: newest.map(|certificate| certificate.fingerprint.to_string()),
-        valid_until_unix_ms: newest.map(|certificate| certificate.until_unix_s * 1_000),
+        valid_until_unix_ms: newest.map(|certificate| certificate.expires_unix_s * 1_000),
         certificates: u32::try_from(known).unwrap_or(u32::MAX),
     })
 }

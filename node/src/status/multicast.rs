@@ -14,10 +14,10 @@ use super::{NodeView, Query};
 
 impl Query for ShowMulticastRequest {
     async fn answer(self, ctx: &NodeView) -> Result<MulticastReply, ApiError> {
-        let valid = ctx.valid();
+        let valid = ctx.valid_config();
         let pim = valid
-            .router(&ctx.site.router)
-            .and_then(crate::plan::multicast::pim);
+            .router(&ctx.identity.router)
+            .and_then(crate::plan::multicast::pim_settings);
         let router = ctx.multicast.router();
         let (fresh, stale) = router.pim_states();
         let neighbors = fresh.neighbors.union(&stale.neighbors);
@@ -28,9 +28,9 @@ impl Query for ShowMulticastRequest {
         });
         let points = pim.into_iter().flat_map(|it| &it.rendezvous_points);
         Ok(MulticastReply {
-            interfaces: interfaces(ctx, &router),
-            memberships: memberships(ctx, &router),
-            routes: routes(ctx, &router),
+            interfaces: interface_rows(ctx, &router),
+            memberships: membership_rows(ctx, &router),
+            routes: route_rows(ctx, &router),
             pim_state: router.pim_status().to_owned(),
             pim_neighbors: neighbors.collect(),
             rendezvous_points: points
@@ -44,7 +44,7 @@ impl Query for ShowMulticastRequest {
     }
 }
 
-fn interfaces(ctx: &NodeView, router: &Router) -> Vec<MulticastInterface> {
+fn interface_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastInterface> {
     let links = router.table().plan.links.iter();
     links
         .map(|(link, plan)| {
@@ -65,13 +65,14 @@ fn interfaces(ctx: &NodeView, router: &Router) -> Vec<MulticastInterface> {
                 interface: ctx.interface_name(link.0),
                 protocol: protocol.to_owned(),
                 role: role.to_owned(),
-                querier: (!plan.is_upstream).then(|| other.unwrap_or(plan.active.ip).to_string()),
+                querier: (!plan.is_upstream)
+                    .then(|| other.unwrap_or(plan.active_sender.ip).to_string()),
             }
         })
         .collect()
 }
 
-fn memberships(ctx: &NodeView, router: &Router) -> Vec<MulticastMembership> {
+fn membership_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastMembership> {
     let (now, mut all) = (ctx.clock.now(), Vec::new());
     for (link, querier) in router.queriers() {
         let members = querier.members.iter();
@@ -86,7 +87,7 @@ fn memberships(ctx: &NodeView, router: &Router) -> Vec<MulticastMembership> {
     all
 }
 
-fn routes(ctx: &NodeView, router: &Router) -> Vec<MulticastRoute> {
+fn route_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastRoute> {
     let (table, (_, stale)) = (router.table(), router.pim_states());
     let name = |giid: &Giid| ctx.interface_name(*giid);
     table

@@ -9,7 +9,7 @@ use proto::ops::{PathQuality, PeerPath, PeersReply, ShowPeersRequest, Stat};
 use super::{NodeView, Query};
 use crate::process::format::{count_to_f64, micros};
 
-const METADATA: [(&str, PathCounter); 9] = [
+const METADATA_METRICS: [(&str, PathCounter); 9] = [
     ("added", PathCounter::MetadataAdded),
     ("removed", PathCounter::MetadataRemoved),
     ("add-false-positive-correction", PathCounter::FalsePositive),
@@ -21,12 +21,15 @@ const METADATA: [(&str, PathCounter); 9] = [
     ("duplication too-big", PathCounter::TooBigToDuplicate),
 ];
 
-const RECOVERY: [(&str, PathCounter); 9] = [
-    ("peer-restarts", PathCounter::PeerLost),
+const RECOVERY_METRICS: [(&str, PathCounter); 9] = [
+    ("peer-restarts", PathCounter::PeerRestart),
     ("suspect", PathCounter::SessionSuspect),
     ("probing", PathCounter::SessionProbed),
-    ("sent-enable-metadata", PathCounter::SentEnable),
-    ("received-enable-metadata", PathCounter::ReceivedEnable),
+    ("sent-enable-metadata", PathCounter::SentEnableMetadata),
+    (
+        "received-enable-metadata",
+        PathCounter::ReceivedEnableMetadata,
+    ),
     ("recovered", PathCounter::SessionRecovered),
     ("rebuilt", PathCounter::SessionRebuilt),
     ("lost", PathCounter::SessionLost),
@@ -46,21 +49,21 @@ pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
             .active_since
             .map_or("standby", |_| state.status.as_str());
         let seen_as = state
-            .observed
+            .observed_local
             .filter(|it| (it.ip, it.port) != (plan.local, wire::svr::PORT));
         PeerPath {
             peer: plan.peer.to_string(),
             interface: plan.interface_name.to_string(),
             destination: state.remote.to_string(),
             status: status.to_owned(),
-            status_ms: micros(now.saturating_since(state.since)) / 1_000,
+            status_ms: micros(now.saturating_since(state.status_since)) / 1_000,
             seen_as: seen_as.map(|it| it.to_string()),
             vector: plan.vector.as_ref().map(ToString::to_string),
             quality: state.quality.map(|quality| PathQuality {
                 latency_us: micros(quality.latency),
                 jitter_us: micros(quality.jitter),
                 loss_percent: f64::from(quality.loss) / 100.0,
-                mos: quality.mos(),
+                mos: quality.mean_opinion_score(),
             }),
         }
     };
@@ -72,22 +75,25 @@ pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
 }
 
 pub(crate) fn metadata_stats(ctx: &NodeView) -> Vec<Stat> {
-    by_peer(ctx, |path| counts(&METADATA, path))
+    sum_by_peer(ctx, |path| read_path_counters(&METADATA_METRICS, path))
 }
 
 pub(crate) fn recovery_stats(ctx: &NodeView) -> Vec<Stat> {
-    by_peer(ctx, |path| {
+    sum_by_peer(ctx, |path| {
         let bounds = RECOVERY_BOUNDS.map(|bound| format!("{}-ms", bound.as_millis()));
         let classes = bounds.into_iter().chain(["longer".to_owned()]);
         let classes = classes.map(|class| format!("time-to-recover {class}"));
-        let mut all = counts(&RECOVERY, path);
+        let mut all = read_path_counters(&RECOVERY_METRICS, path);
         all.extend(classes.zip(path.counters.recovery_times()));
         all
     })
 }
 
-/// The `counters` of each path, summed for each peer router.
-fn by_peer(ctx: &NodeView, counters: impl Fn(&PathSnapshot) -> Vec<(String, u64)>) -> Vec<Stat> {
+/// Sums the values that `counters` returns for each SVR path into one `Stat` per metric and peer router.
+fn sum_by_peer(
+    ctx: &NodeView,
+    counters: impl Fn(&PathSnapshot) -> Vec<(String, u64)>,
+) -> Vec<Stat> {
     let mut sums = BTreeMap::<_, u64>::new();
     for path in &ctx.data_plane.status().peers().paths {
         for (metric, value) in counters(path) {
@@ -103,7 +109,7 @@ fn by_peer(ctx: &NodeView, counters: impl Fn(&PathSnapshot) -> Vec<(String, u64)
     sums.into_iter().map(stat).collect()
 }
 
-fn counts(which: &[(&str, PathCounter)], path: &PathSnapshot) -> Vec<(String, u64)> {
+fn read_path_counters(which: &[(&str, PathCounter)], path: &PathSnapshot) -> Vec<(String, u64)> {
     let count =
         |(metric, what): &(&str, PathCounter)| ((*metric).to_owned(), path.counters.get(*what));
     which.iter().map(count).collect()

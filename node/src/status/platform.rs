@@ -12,7 +12,7 @@ use proto::ops::{
 use super::alarms::alarm_count;
 use super::{NodeView, Query};
 use crate::plan;
-use crate::plan::forwarding::{cores, worker_count_reason};
+use crate::plan::forwarding::{available_cores, worker_count_reason};
 
 impl Query for ShowVersionRequest {
     async fn answer(self, ctx: &NodeView) -> Result<VersionReply, ApiError> {
@@ -37,15 +37,17 @@ impl Query for ShowPlatformRequest {
             }
             host_platform(devices.into_values().collect())
         });
-        let part = "platform query thread";
-        let machine = query.await.map_err(|_| ApiError::NotRunning { part })?;
-        let cores = cores();
+        let subsystem = "platform query thread";
+        let machine = query
+            .await
+            .map_err(|_| ApiError::NotRunning { subsystem })?;
+        let cores = available_cores();
         let processors = ctx.data_plane.status().processors().len();
         Ok(PlatformReply {
-            cores: number(cores),
-            session_processors: number(processors),
+            cores: saturating_u32(cores),
+            session_processors: saturating_u32(processors),
             session_processors_reason: processor_count_reason(ctx, cores),
-            heartbeats: heartbeats(ctx),
+            heartbeats: heartbeat_scheduling(ctx),
             ..machine
         })
     }
@@ -59,12 +61,12 @@ fn platform_devices(ctx: &NodeView) -> BTreeMap<String, PlatformDevice> {
             .entry(interface.device.clone())
             .or_insert_with(|| PlatformDevice {
                 name: interface.device,
-                fast_path: match interface.path {
+                fast_path: match interface.fast_path {
                     FastPathState::Fast(mode) => mode.as_str(),
                     FastPathState::Slow(_) => "no",
                 }
                 .to_owned(),
-                port: interface.port.to_owned(),
+                port: interface.receive_backend.to_owned(),
                 ..PlatformDevice::default()
             });
         device.interfaces.push(interface.name.to_string());
@@ -73,15 +75,15 @@ fn platform_devices(ctx: &NodeView) -> BTreeMap<String, PlatformDevice> {
 }
 
 fn processor_count_reason(ctx: &NodeView, cores: usize) -> String {
-    let running = ctx.running.get();
-    let located = plan::locate(&running.valid, &ctx.site.router, &ctx.site.node);
+    let running = ctx.running_config.get();
+    let located = plan::locate(&running.valid, &ctx.identity.router, &ctx.identity.node);
     located.map_or_else(
         |_| String::new(),
         |(_, node)| worker_count_reason(node.session_processors, cores),
     )
 }
 
-fn heartbeats(ctx: &NodeView) -> String {
+fn heartbeat_scheduling(ctx: &NodeView) -> String {
     let status = ctx.roles.first_status();
     status.map_or_else(String::new, |status| status.scheduling.to_string())
 }
@@ -91,7 +93,7 @@ fn host_platform(devices: Vec<PlatformDevice>) -> PlatformReply {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     let memory = read("/proc/meminfo");
     let bytes = |name| {
-        let amount = field(&memory, name, ':').and_then(|text| text.strip_suffix("kB"));
+        let amount = field_value(&memory, name, ':').and_then(|text| text.strip_suffix("kB"));
         amount
             .and_then(|amount| amount.trim().parse::<u64>().ok())
             .map_or(0, |amount| amount * 1024)
@@ -99,11 +101,11 @@ fn host_platform(devices: Vec<PlatformDevice>) -> PlatformReply {
     let release = read("/proc/sys/kernel/osrelease");
     let processor = read("/proc/cpuinfo");
     let system = read("/etc/os-release");
-    let system = field(&system, "PRETTY_NAME", '=').unwrap_or_default();
+    let system = field_value(&system, "PRETTY_NAME", '=').unwrap_or_default();
     PlatformReply {
         system: system.trim_matches('"').to_owned(),
         kernel: format!("{} {ARCH}", release.trim()),
-        processor: processor_name(&processor).unwrap_or_default(),
+        processor: cpu_model_name(&processor).unwrap_or_default(),
         memory_bytes: bytes("MemTotal"),
         memory_available_bytes: bytes("MemAvailable"),
         devices,
@@ -111,9 +113,9 @@ fn host_platform(devices: Vec<PlatformDevice>) -> PlatformReply {
     }
 }
 
-/// On aarch64, `/proc/cpuinfo` has ID numbers instead of a model name.
-fn processor_name(cpuinfo: &str) -> Option<String> {
-    let value = |name| field(cpuinfo, name, ':');
+/// Extracts the CPU model name from `/proc/cpuinfo`. On aarch64, which has none, returns the implementer and part IDs.
+fn cpu_model_name(cpuinfo: &str) -> Option<String> {
+    let value = |name| field_value(cpuinfo, name, ':');
     Some(match value("model name") {
         Some(name) => name.to_owned(),
         None => format!(
@@ -125,13 +127,13 @@ fn processor_name(cpuinfo: &str) -> Option<String> {
 }
 
 /// The value of the first `name` entry in `text`, whose lines have the form name, `separator`, value.
-fn field<'a>(text: &'a str, name: &str, separator: char) -> Option<&'a str> {
+fn field_value<'a>(text: &'a str, name: &str, separator: char) -> Option<&'a str> {
     let fields = text.lines().filter_map(|line| line.split_once(separator));
     let mut named = fields.filter(|(known, _)| known.trim() == name);
     named.next().map(|(_, value)| value.trim())
 }
 
-fn number(count: usize) -> u32 {
+fn saturating_u32(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
@@ -140,16 +142,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_arm_processor_is_named_by_its_ids() {
-        let name = processor_name("CPU implementer\t: 0x41\nCPU part\t: 0xd0c\n");
+    fn arm_cpu_name_shows_implementer_and_part_ids() {
+        let name = cpu_model_name("CPU implementer\t: 0x41\nCPU part\t: 0xd0c\n");
         assert_eq!(name.unwrap(), "implementer 0x41, part 0xd0c");
     }
 
     #[test]
-    fn field_returns_the_first_value_with_the_exact_name() {
+    fn field_value_returns_the_first_entry_with_the_exact_name() {
         let files = "processor\t: 0\nmodel name\t: Some CPU: fast\nmodel name\t: Another\nodd";
-        assert_eq!(field(files, "model name", ':'), Some("Some CPU: fast"));
-        assert_eq!(field(files, "model", ':'), None);
+        assert_eq!(
+            field_value(files, "model name", ':'),
+            Some("Some CPU: fast")
+        );
+        assert_eq!(field_value(files, "model", ':'), None);
     }
 
     #[test]

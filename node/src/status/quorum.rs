@@ -8,18 +8,18 @@ use raft::{Health, MemberKind, MemberStatus};
 use types::{Name, NodeId};
 
 use super::NodeView;
-use crate::quorum::{QuorumStatus, RAFT_CONNECTION};
+use crate::quorum::{QuorumStatus, RAFT_PATH_NAME};
 
 /// The witness is considered unreachable after this long without a message.
 const WITNESS_UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
-const STORAGE_ADVICE: &str =
+const STORAGE_FAULT_ADVICE: &str =
     "free space on that disk, or repair it: the group then recovers automatically";
 
 /// Whether the control group can commit proposals.
 pub(crate) fn has_quorum(ctx: &NodeView) -> bool {
     let control = &ctx.cluster.control;
-    control.status().health == Health::Ok && !control.cluster_generation().frozen
+    control.status().health == Health::Ok && !control.cluster_generation().is_frozen
 }
 
 /// The witness's name, if it is unreachable from this node. It may then still form a quorum with the peer.
@@ -37,7 +37,7 @@ pub(crate) fn unreachable_witness(ctx: &NodeView) -> Option<Name> {
 pub(crate) fn describe_missing_entries(ctx: &NodeView, ahead_member: NodeId) -> String {
     format!(
         "this node lacks entries committed while it was down, so {} refuses to vote for it",
-        ctx.site.name(ahead_member)
+        ctx.identity.name(ahead_member)
     )
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
     let view = ctx.quorum.cloned()?;
     let cluster_generation = ctx.cluster.control.cluster_generation();
     let mut reasons: Vec<_> = storage_faults(ctx).into_iter().collect();
-    reasons.extend(if cluster_generation.frozen {
+    reasons.extend(if cluster_generation.is_frozen {
         let settling = "the other node also forced a quorum and takes precedence: this node rejoins it once both have \
          confirmed that";
         vec![settling.to_owned()]
@@ -60,7 +60,7 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
                 .to_owned(),
         );
     }
-    if cluster_generation.frozen || view.is_stalled() {
+    if cluster_generation.is_frozen || view.is_stalled() {
         reasons.push(recovery_advice(ctx, &view));
     }
     if cluster_generation.candidates_full {
@@ -74,7 +74,7 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
                 .to_owned(),
         );
     }
-    let state = if cluster_generation.frozen {
+    let state = if cluster_generation.is_frozen {
         "yielding"
     } else {
         view.verdict.as_str()
@@ -93,7 +93,7 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
 
 /// The reason why Raft requests between this node and its peer are rejected, if they are.
 fn peer_rejection(ctx: &NodeView) -> Option<String> {
-    let peer = ctx.site.peer()?;
+    let peer = ctx.identity.peer()?;
     let status = ctx.cluster.control.status();
     status.member(peer.id)?.rejection_reason.clone()
 }
@@ -114,11 +114,11 @@ fn storage_faults(ctx: &NodeView) -> Option<String> {
 pub(crate) fn quorum_error(ctx: &NodeView) -> Option<String> {
     if let Some(why) = storage_faults(ctx) {
         return Some(format!(
-            "{why}; nothing was changed. Next: {STORAGE_ADVICE}"
+            "{why}; nothing was changed. Next: {STORAGE_FAULT_ADVICE}"
         ));
     }
     let view = ctx.quorum.cloned()?;
-    if !view.is_stalled() || has_quorum(ctx) || ctx.cluster.control.cluster_generation().frozen {
+    if !view.is_stalled() || has_quorum(ctx) || ctx.cluster.control.cluster_generation().is_frozen {
         return None;
     }
     let mut why = vec!["the control group has no quorum".to_owned()];
@@ -127,9 +127,9 @@ pub(crate) fn quorum_error(ctx: &NodeView) -> Option<String> {
     Some(format!("{why}; nothing was changed. Next: {advice}"))
 }
 
-/// The recovery advice once the quorum is lost for longer than an election. `show cluster`, `show ha` and refused
-/// requests all use this text.
-pub(crate) fn advice_without_quorum(ctx: &NodeView) -> Option<String> {
+/// The advice for recovering a quorum; `None` until it has been lost for longer than an election takes. `show cluster`,
+/// `show ha` and refused requests all use this text.
+pub(crate) fn quorum_loss_advice(ctx: &NodeView) -> Option<String> {
     let view = ctx.quorum.cloned()?;
     view.is_stalled().then(|| recovery_advice(ctx, &view))
 }
@@ -137,9 +137,9 @@ pub(crate) fn advice_without_quorum(ctx: &NodeView) -> Option<String> {
 /// Advises the operator how to recover from the current loss of quorum.
 fn recovery_advice(ctx: &NodeView, view: &QuorumStatus) -> String {
     if storage_faults(ctx).is_some() {
-        return STORAGE_ADVICE.to_owned();
+        return STORAGE_FAULT_ADVICE.to_owned();
     }
-    let peer = ctx.site.peer();
+    let peer = ctx.identity.peer();
     let peer = peer.map_or_else(|| Name::from("the other node"), |peer| peer.name);
     let control = &ctx.cluster.control;
     if control.cluster_generation().lost_voter.is_some() {
@@ -150,7 +150,7 @@ fn recovery_advice(ctx: &NodeView, view: &QuorumStatus) -> String {
         );
     }
     let received: Vec<_> = view.peer_seen_on.iter().map(Name::as_str).collect();
-    if received.contains(&RAFT_CONNECTION) {
+    if received.contains(&RAFT_PATH_NAME) {
         // Raft messages arrive, so the links are not the cause.
         return log_conflict_advice(&peer, control.status().has_log_conflict);
     }
@@ -191,7 +191,7 @@ fn recovery_advice(ctx: &NodeView, view: &QuorumStatus) -> String {
     )
 }
 
-/// Advice for a reachable `peer` with which nothing can be committed. Only the follower detects a log conflict
+/// The recovery advice if `peer` is reachable but Raft commits nothing. Only the follower detects a log conflict
 /// (`has_log_conflict`); the leader sees just rejected entries.
 fn log_conflict_advice(peer: &Name, has_log_conflict: bool) -> String {
     let older = "run 'tandem request cluster force-quorum --force' on the node whose data you want to keep, with the \

@@ -1,7 +1,7 @@
 //! Reads the current value of every metric in the registry.
 
 use metrics::{Reading, Series};
-use types::stat::{Family, Metric};
+use types::stat::{Metric, MetricFamily};
 
 use super::NodeView;
 use super::stats::answer_stats;
@@ -9,7 +9,7 @@ use super::stats::answer_stats;
 /// The current reading of every registered metric that has a value.
 pub(crate) fn all_readings(ctx: &NodeView) -> Vec<(Metric, Reading)> {
     let mut readings = Vec::new();
-    for family in Family::ALL {
+    for family in MetricFamily::ALL {
         let metrics: Vec<_> = family.metrics().map(|it| (it.display_name(), it)).collect();
         for stat in answer_stats(ctx, family) {
             if let Some((_, metric)) = metrics.iter().find(|(name, _)| *name == stat.metric) {
@@ -19,7 +19,7 @@ pub(crate) fn all_readings(ctx: &NodeView) -> Vec<(Metric, Reading)> {
                 };
                 let reading = Reading {
                     series,
-                    kind: metric.row.kind,
+                    kind: metric.info.kind,
                     value: stat.value,
                 };
                 readings.push((*metric, reading));

@@ -24,15 +24,15 @@ impl Query for ShowRedundancyGroupsRequest {
             groups: statuses
                 .iter()
                 .zip(&ctx.placements)
-                .map(|(status, placement)| redundancy_group(ctx, status, *placement.get()))
+                .map(|(status, placement)| redundancy_group_row(ctx, status, *placement.get()))
                 .collect(),
             ..RedundancyGroupsReply::default()
         })
     }
 }
 
-/// The interfaces of a group.
-pub(crate) fn interfaces_of(ctx: &NodeView, status: &GroupStatus) -> Vec<String> {
+/// The names of the interfaces in a redundancy group.
+pub(crate) fn group_interfaces(ctx: &NodeView, status: &GroupStatus) -> Vec<String> {
     let interfaces = ctx.data_plane.interfaces().list().into_iter();
     let names: BTreeMap<_, _> = interfaces.map(|it| (it.giid, it.name)).collect();
     status
@@ -41,7 +41,7 @@ pub(crate) fn interfaces_of(ctx: &NodeView, status: &GroupStatus) -> Vec<String>
         .collect()
 }
 
-fn redundancy_group(
+fn redundancy_group_row(
     ctx: &NodeView,
     status: &GroupStatus,
     placement: placement::PlacementStatus,
@@ -51,19 +51,19 @@ fn redundancy_group(
     RedundancyGroup {
         name: status.group.to_string(),
         preempt: status.preempt,
-        interfaces: interfaces_of(ctx, status),
+        interfaces: group_interfaces(ctx, status),
         nodes: std::iter::once(local_member(ctx, status))
             .chain(peer)
             .collect(),
         revert_policy: placement.policy.to_string(),
         placement: placement.next_action.to_string(),
-        tracked: neighbors.map(|it| tracked(ctx, it)).collect(),
+        tracked: neighbors.map(|it| tracked_neighbor_row(ctx, it)).collect(),
         conditions: ctx
-            .conditions
+            .tracked_conditions
             .get()
             .iter()
             .filter(|it| it.group == status.group)
-            .map(condition)
+            .map(condition_row)
             .collect(),
     }
 }
@@ -71,7 +71,7 @@ fn redundancy_group(
 fn local_member(ctx: &NodeView, status: &GroupStatus) -> GroupMember {
     let last = status.last_transition;
     GroupMember {
-        name: ctx.site.node.clone(),
+        name: ctx.identity.node.clone(),
         state: match &status.state {
             GroupState::Initialize => "initialize",
             GroupState::Backup => "backup",
@@ -82,17 +82,18 @@ fn local_member(ctx: &NodeView, status: &GroupStatus) -> GroupMember {
         epoch: status.epoch.to_string(),
         priority_configured: u32::from(status.priority),
         priority_effective: effective_priority(status.priority, status.penalty),
-        transitions: Some(status.transitions),
+        transitions: Some(status.transition_count),
         last_change_unix_ms: last.map(|last| ctx.unix_ms(last.decided_at)),
-        last_cause: last
-            .map(|last| format::cause(last.cause, &ctx.site, (status, &ctx.data_plane))),
+        last_cause: last.map(|last| {
+            format::describe_cause(last.cause, &ctx.identity, (status, &ctx.data_plane))
+        }),
     }
 }
 
 /// The peer's state in a redundancy group, as reported by its heartbeats.
 fn peer_member(ctx: &NodeView, peer: PeerStatus) -> GroupMember {
     GroupMember {
-        name: ctx.site.name(peer.node),
+        name: ctx.identity.name(peer.node),
         state: peer.state.to_string(),
         epoch: peer.epoch.to_string(),
         priority_configured: u32::from(peer.priority),
@@ -101,7 +102,7 @@ fn peer_member(ctx: &NodeView, peer: PeerStatus) -> GroupMember {
     }
 }
 
-fn tracked(ctx: &NodeView, neighbor: &NeighborStatus) -> TrackedNeighbor {
+fn tracked_neighbor_row(ctx: &NodeView, neighbor: &NeighborStatus) -> TrackedNeighbor {
     TrackedNeighbor {
         address: neighbor.address.to_string(),
         gateway: neighbor.gateway.map(|gateway| gateway.to_string()),
@@ -114,15 +115,15 @@ fn tracked(ctx: &NodeView, neighbor: &NeighborStatus) -> TrackedNeighbor {
         asked: neighbor.probes_sent,
         answered: neighbor.replies_received,
         last_answer_unix_ms: neighbor.last_reply_at.map(|at| ctx.unix_ms(at)),
-        bfd: neighbor.bfd.map(bfd_session),
+        bfd: neighbor.bfd.map(bfd_session_row),
     }
 }
 
-fn condition(found: &ConditionStatus) -> TrackedCondition {
+fn condition_row(found: &ConditionStatus) -> TrackedCondition {
     TrackedCondition {
         name: found.name.clone(),
-        weight: found.tracked.weight.into(),
-        state: match found.tracked.reachability {
+        weight: found.penalty_input.weight.into(),
+        state: match found.penalty_input.reachability {
             NeighborReachability::Reached => "holds",
             NeighborReachability::Lost => "fails",
             NeighborReachability::Returning => "returning",
@@ -136,7 +137,7 @@ fn effective_priority(priority: u8, penalty: u16) -> u32 {
     u32::from(priority).saturating_sub(penalty.into()).max(1)
 }
 
-fn bfd_session(status: BfdStatus) -> BfdSession {
+fn bfd_session_row(status: BfdStatus) -> BfdSession {
     BfdSession {
         state: status.state.to_string(),
         remote_state: status.remote_state.to_string(),

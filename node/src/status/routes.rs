@@ -12,17 +12,17 @@ use routing::{StaticRoute, StaticTarget};
 use types::Giid;
 
 use super::routing::answer_routing;
-use super::stats::{count, stats};
+use super::stats::{count_value, labeled_stats};
 use super::{NodeView, Query};
 use crate::process::format::count_to_f64;
 use crate::routing::RoutingSnapshot;
 
 /// A snapshot of the routing state and the FIB tables, for one query.
 pub(crate) struct RouteTables {
-    view: RoutingSnapshot,
+    snapshot: RoutingSnapshot,
     /// The data plane's two FIBs: the one compiled from the configuration, and the dynamic one.
-    tables: [Fib; 2],
-    names: BTreeMap<Giid, String>,
+    fibs: [Fib; 2],
+    interface_names: BTreeMap<Giid, String>,
 }
 
 /// A connected or static route, with the reason if it cannot be resolved.
@@ -31,22 +31,22 @@ type ConfiguredRoute = (IpNet, Path, Option<String>);
 impl Query for ShowFibRequest {
     async fn answer(self, ctx: &NodeView) -> Result<FibReply, ApiError> {
         let filter = FibFilter::try_from(self).map_err(ApiError::invalid)?;
-        read_routes(ctx, move |routes| routes.fib(filter)).await
+        read_routes(ctx, move |routes| routes.fib_reply(filter)).await
     }
 }
 
 impl Query for ShowRibRequest {
     async fn answer(self, ctx: &NodeView) -> Result<RibReply, ApiError> {
-        read_routes(ctx, |routes| routes.rib(&self.into())).await
+        read_routes(ctx, |routes| routes.rib_reply(&self.into())).await
     }
 }
 
 pub(crate) fn route_tables(ctx: &NodeView) -> RouteTables {
     let interfaces = ctx.data_plane.interfaces().list().into_iter();
     RouteTables {
-        view: ctx.routing.cloned(),
-        tables: ctx.data_plane.routes().fib(),
-        names: interfaces
+        snapshot: ctx.routing.cloned(),
+        fibs: ctx.data_plane.routes().fib(),
+        interface_names: interfaces
             .map(|it| (it.giid, it.name.to_string()))
             .collect(),
     }
@@ -55,29 +55,36 @@ pub(crate) fn route_tables(ctx: &NodeView) -> RouteTables {
 pub(crate) fn fib_stats(ctx: &NodeView) -> Vec<Stat> {
     let routes = route_tables(ctx);
     let of = |origin: Origin| {
-        let source = routes.source(origin, &[]);
+        let source = routes.origin_summary(origin, &[]);
         let values = [
-            ("entries", count(source.in_fib)),
-            ("stale-entries", count(source.stale)),
+            ("entries", count_value(source.in_fib)),
+            ("stale-entries", count_value(source.stale)),
         ];
-        stats(&[origin.as_str()], values)
+        labeled_stats(&[origin.as_str()], values)
     };
-    let latency = routes.view.updates.latency.map(|it| it.as_secs_f64() * 1e6);
+    let latency = routes
+        .snapshot
+        .updates
+        .last_fib_latency
+        .map(|it| it.as_secs_f64() * 1e6);
     Origin::ALL
         .into_iter()
         .flat_map(of)
-        .chain(stats(&["all"], [("programming-latency", latency)]))
+        .chain(labeled_stats(&["all"], [("programming-latency", latency)]))
         .collect()
 }
 
 pub(crate) fn route_update_stats(ctx: &NodeView) -> Vec<Stat> {
     let updates = ctx.routing.get().updates;
     let figures = [
-        ("received add", count(updates.added)),
-        ("received delete", count(updates.withdrawn)),
-        ("received total", count(updates.added + updates.withdrawn)),
+        ("received add", count_value(updates.added)),
+        ("received delete", count_value(updates.withdrawn)),
+        (
+            "received total",
+            count_value(updates.added + updates.withdrawn),
+        ),
     ];
-    stats(&[], figures)
+    labeled_stats(&[], figures)
 }
 
 pub(crate) fn rib_stats(ctx: &NodeView) -> Vec<Stat> {
@@ -88,7 +95,7 @@ pub(crate) fn rib_stats(ctx: &NodeView) -> Vec<Stat> {
             ("convergence-time", last.map(|it| count_to_f64(it.held_ms))),
             ("routes", Some(count_to_f64(routes))),
         ];
-        stats(&[origin.as_str()], figures)
+        labeled_stats(&[origin.as_str()], figures)
     };
     let sizes = route_tables(ctx).rib_sizes();
     sizes.into_iter().flat_map(of).collect()
@@ -101,49 +108,56 @@ async fn read_routes<T: Send + 'static>(
     let routes = route_tables(ctx);
     let reading = tokio::task::spawn_blocking(move || read(&routes));
     reading.await.map_err(|_| ApiError::NotRunning {
-        part: "routing actor",
+        subsystem: "routing actor",
     })
 }
 
 impl RouteTables {
-    pub(crate) fn fib(&self, filter: FibFilter) -> FibReply {
-        let [configured, dynamic] = &self.tables;
+    pub(crate) fn fib_reply(&self, filter: FibFilter) -> FibReply {
+        let [configured, dynamic] = &self.fibs;
         let rows = |route: fib::Route<'_>| {
             let route = fib::Route {
-                path: self.in_use(route.prefix, route.path),
+                path: self.forwarding_path(route.prefix, route.path),
                 ..route
             };
-            self.rows(route.prefix, route.path, self.age(route))
+            self.route_rows(route.prefix, route.path, self.freshness(route))
         };
         let (routes, address) = match filter {
             FibFilter::First(limit) => {
-                let first = configured.iter_with(dynamic).take(limit);
+                let first = configured.iter_union(dynamic).take(limit);
                 (first.flat_map(rows).collect(), None)
             }
             FibFilter::Lookup(address) => {
-                let found = configured.lookup_with(dynamic, address).map(rows);
+                let found = configured.lookup_in_union(dynamic, address).map(rows);
                 (found.unwrap_or_default(), Some(address.to_string()))
             }
         };
         FibReply {
             routes,
-            total: Origin::ALL.map(|origin| self.in_fib(origin)).iter().sum(),
-            learnt_checksum: format!("{:016x}", self.view.learnt.checksum()),
+            total: Origin::ALL
+                .map(|origin| self.fib_route_count(origin))
+                .iter()
+                .sum(),
+            learnt_checksum: format!("{:016x}", self.snapshot.learnt.checksum()),
             address,
             ..FibReply::default()
         }
     }
 
-    pub(crate) fn rib(&self, filter: &RibFilter) -> RibReply {
+    pub(crate) fn rib_reply(&self, filter: &RibFilter) -> RibReply {
         let only = filter.origin.as_ref();
         let is_wanted = |origin: Origin| only.is_none_or(|it| it == origin.as_str());
         let configured = self.configured_routes();
-        let sources = Origin::ALL.map(|origin| (origin, self.source(origin, &configured)));
+        let sources = Origin::ALL.map(|origin| (origin, self.origin_summary(origin, &configured)));
         let wanted = sources.iter().filter(|(origin, _)| is_wanted(*origin));
         let total = wanted.map(|(_, source)| source.routes).sum();
-        let learnt = self.view.stack.iter().flat_map(|_| self.view.learnt.iter());
-        let learnt =
-            learnt.filter(|route| is_wanted(route.path.origin()) && self.age(*route) == "fresh");
+        let learnt = self
+            .snapshot
+            .stack
+            .iter()
+            .flat_map(|_| self.snapshot.learnt.iter());
+        let learnt = learnt
+            .filter(|route| is_wanted(route.path.origin()) && self.freshness(*route) == "fresh");
         let learnt = learnt
             .take(filter.limit)
             .map(|it| (it.prefix, Path::clone(it.path), None));
@@ -158,48 +172,49 @@ impl RouteTables {
             .take(filter.limit)
             .flat_map(|(prefix, path, obstacle)| {
                 let is_selected = self
-                    .selected(*prefix)
-                    .is_some_and(|it| self.in_use(*prefix, it).eq_ignoring_age(path));
+                    .best_path(*prefix)
+                    .is_some_and(|it| self.forwarding_path(*prefix, it).eq_ignoring_age(path));
                 let state = if is_selected { "selected" } else { "beaten" };
-                self.rows(*prefix, path, obstacle.as_deref().unwrap_or(state))
+                self.route_rows(*prefix, path, obstacle.as_deref().unwrap_or(state))
             });
         let sources = sources.into_iter().map(|(_, source)| source);
         RibReply {
             routes: rows.collect(),
             total,
             sources: sources.filter(|it| it.routes + it.in_fib > 0).collect(),
-            is_elsewhere: self.view.intent.protocols.is_some() && self.view.stack.is_none(),
+            is_elsewhere: self.snapshot.intent.protocols.is_some() && self.snapshot.stack.is_none(),
             ..RibReply::default()
         }
     }
 
-    /// How many routes the RIB has of each origin.
+    /// The number of routes in the RIB for each origin, such as static or BGP.
     fn rib_sizes(&self) -> [(Origin, u64); Origin::ALL.len()] {
         let configured = self.configured_routes();
-        Origin::ALL.map(|origin| (origin, self.source(origin, &configured).routes))
+        Origin::ALL.map(|origin| (origin, self.origin_summary(origin, &configured).routes))
     }
 
-    fn age(&self, route: fib::Route<'_>) -> &'static str {
-        match (route.path.since_unix_s(), &self.view.stack) {
+    fn freshness(&self, route: fib::Route<'_>) -> &'static str {
+        match (route.path.since_unix_s(), &self.snapshot.stack) {
             (Some(_), None) => "copy",
-            (Some(_), Some(stack)) if stack.stale.get(route.prefix).is_some() => "stale",
+            (Some(_), Some(stack)) if stack.stale_routes.get(route.prefix).is_some() => "stale",
             (Some(_), Some(_)) | (None, _) => "fresh",
         }
     }
 
-    fn selected(&self, prefix: IpNet) -> Option<&Arc<Path>> {
-        let paths = self.tables.iter().filter_map(|table| table.get(prefix));
+    fn best_path(&self, prefix: IpNet) -> Option<&Arc<Path>> {
+        let paths = self.fibs.iter().filter_map(|table| table.get(prefix));
         paths.min_by_key(|path| (path.distance(), path.origin()))
     }
 
-    /// The path that packets take: a live one for the same prefix if every next hop of `selected` is dead.
-    fn in_use<'a>(&'a self, prefix: IpNet, selected: &'a Arc<Path>) -> &'a Arc<Path> {
+    /// The path that packets to `prefix` take: `selected`, or a live backup path if all next hops of `selected` are
+    /// down.
+    fn forwarding_path<'a>(&'a self, prefix: IpNet, selected: &'a Arc<Path>) -> &'a Arc<Path> {
         let has_live_hop =
             |path: &&Arc<Path>| path.target().hops().iter().any(|hop| self.is_live(hop));
         if has_live_hop(&selected) || *selected.target() == Target::Blackhole {
             return selected;
         }
-        let routing = &self.view.routing;
+        let routing = &self.snapshot.routing;
         let tables = [&routing.next_hops.live_routes, &routing.fib];
         let backup = tables
             .into_iter()
@@ -212,56 +227,72 @@ impl RouteTables {
         let neighbor = hop
             .gateway
             .unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into());
-        self.view.routing.next_hops.is_live(types::Hop {
+        self.snapshot.routing.next_hops.is_live(types::Hop {
             interface: hop.interface,
             neighbor,
         })
     }
 
-    fn in_fib(&self, origin: Origin) -> u64 {
-        let [configured, dynamic] = &self.tables;
+    fn fib_route_count(&self, origin: Origin) -> u64 {
+        let [configured, dynamic] = &self.fibs;
         // If both tables have a prefix, count only the preferred route.
         let beaten = configured.iter().filter_map(|route| {
             let both = [route.path, dynamic.get(route.prefix)?].into_iter();
             both.map(|path| (path.distance(), path.origin())).max()
         });
         let beaten = beaten.filter(|(_, its)| *its == origin).count();
-        (configured.len_of(origin) + dynamic.len_of(origin) - beaten) as u64
+        (configured.count_by_origin(origin) + dynamic.count_by_origin(origin) - beaten) as u64
     }
 
-    pub(crate) fn source(&self, origin: Origin, configured: &[ConfiguredRoute]) -> RouteSource {
-        let stack = self.view.stack.as_ref();
-        let learnt = stack.and_then(|stack| stack.selected.get(&origin).copied());
+    pub(crate) fn origin_summary(
+        &self,
+        origin: Origin,
+        configured: &[ConfiguredRoute],
+    ) -> RouteSource {
+        let stack = self.snapshot.stack.as_ref();
+        let learnt = stack.and_then(|stack| stack.selected_route_counts.get(&origin).copied());
         let configured = configured
             .iter()
             .filter(|(_, path, _)| path.origin() == origin);
         RouteSource {
             origin: origin.as_str().to_owned(),
             routes: (configured.count() + learnt.unwrap_or_default()) as u64,
-            in_fib: self.in_fib(origin),
-            stale: stack.map_or(0, |stack| stack.stale.len_of(origin) as u64),
+            in_fib: self.fib_route_count(origin),
+            stale: stack.map_or(0, |stack| stack.stale_routes.count_by_origin(origin) as u64),
         }
     }
 
     /// All connected and static routes with their resolved paths, whether selected or not.
     fn configured_routes(&self) -> Vec<ConfiguredRoute> {
-        let (view, intent) = (&self.view, &self.view.intent);
+        let (view, intent) = (&self.snapshot, &self.snapshot.intent);
         let connected = routing::compute(&intent.connected, &[]).fib;
         let mut all: Vec<_> = connected
             .iter()
             .map(|it| (it.prefix, Path::clone(it.path), None))
             .collect();
-        let dependent = view.dependent.iter().map(|route| StaticRoute::from(*route));
-        for route in intent.fixed.iter().cloned().chain(dependent) {
-            let mut unresolved = intent.configured.unresolved.iter().chain(&view.unresolved);
+        let dependent = view
+            .dependent_routes
+            .iter()
+            .map(|route| StaticRoute::from(*route));
+        for route in intent.fixed_routes.iter().cloned().chain(dependent) {
+            let mut unresolved = intent
+                .configured_routes
+                .unresolved
+                .iter()
+                .chain(&view.unresolved_routes);
             let obstacle = unresolved
                 .find(|it| it.route == route)
                 .map(|it| it.reason.to_string());
             let is_it = |path: &&Arc<Path>| {
                 (path.origin(), path.distance()) == (Origin::Static, route.distance)
             };
-            let live = self.view.routing.next_hops.live_routes.get(route.prefix);
-            let mut paths = self.selected(route.prefix).into_iter().chain(live);
+            let live = self
+                .snapshot
+                .routing
+                .next_hops
+                .live_routes
+                .get(route.prefix);
+            let mut paths = self.best_path(route.prefix).into_iter().chain(live);
             let path = match paths.find(is_it) {
                 Some(path) => Path::clone(path),
                 None => Path::new(
@@ -275,7 +306,7 @@ impl RouteTables {
         all
     }
 
-    fn rows(&self, prefix: IpNet, path: &Path, state: &str) -> Vec<Route> {
+    fn route_rows(&self, prefix: IpNet, path: &Path, state: &str) -> Vec<Route> {
         let blackhole = Route {
             prefix: prefix.to_string(),
             via: "blackhole".to_owned(),
@@ -290,7 +321,7 @@ impl RouteTables {
             via: hop
                 .gateway
                 .map_or_else(|| "connected".to_owned(), |it| it.to_string()),
-            interface: self.names.get(&hop.interface).cloned(),
+            interface: self.interface_names.get(&hop.interface).cloned(),
             weight: hop.weight.into(),
             state: if hop.gateway.is_none() || self.is_live(hop) {
                 state
@@ -307,13 +338,14 @@ impl RouteTables {
     }
 }
 
-/// Converts an unresolved static target as configured. ID 0, which no interface has, stands for an unknown interface.
+/// Converts the configured target of an unresolved static route into a FIB target. Interface ID 0, which is never
+/// assigned, means unknown.
 fn unresolved_target(target: StaticTarget) -> Target {
     match target {
         StaticTarget::Gateway { gateway, via } => {
-            Target::hop(via.unwrap_or(Giid(0)), Some(gateway))
+            Target::single_hop(via.unwrap_or(Giid(0)), Some(gateway))
         }
-        StaticTarget::OnLink(via) => Target::hop(via, None),
+        StaticTarget::OnLink(via) => Target::single_hop(via, None),
         StaticTarget::Blackhole => Target::Blackhole,
     }
 }

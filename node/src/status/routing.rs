@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use config::valid::{OspfVersion, Placement};
+use config::valid::{OspfVersion, RoutingPlacement};
 use ha::verdict::RoutingFault;
 use ops::ApiError;
 use proto::ops::{
@@ -15,9 +15,9 @@ use super::{NodeView, Query};
 use crate::process::format::millis;
 use crate::routing::{RoutingSnapshot, StackView, SweepRecord};
 
-/// The causes of a stale-route sweep, as shown to operators.
-const CONVERGED: &str = "converged";
-const HOLD_TIME: &str = "hold time";
+/// The cause shown for a sweep of stale routes after their protocol has converged.
+const CAUSE_CONVERGED: &str = "converged";
+const CAUSE_HOLD_TIME: &str = "hold time";
 
 impl Query for ShowRoutingRequest {
     async fn answer(self, ctx: &NodeView) -> Result<RoutingReply, ApiError> {
@@ -28,8 +28,8 @@ impl Query for ShowRoutingRequest {
 pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
     let view = ctx.routing.cloned();
     let placement = view.intent.protocols.as_ref().map(|it| match it.placement {
-        Placement::Active => "active".to_owned(),
-        Placement::Both => "both".to_owned(),
+        RoutingPlacement::Active => "active".to_owned(),
+        RoutingPlacement::Both => "both".to_owned(),
     });
     let faults = view.faults.iter();
     let faults = faults.filter(|it| !matches!(it, RoutingFault::Convergence { .. }));
@@ -37,7 +37,7 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
     let elsewhere = RoutingReply {
         placement,
         troubles: troubles.collect(),
-        sweeps: view.sweeps.iter().map(sweep).collect(),
+        sweeps: view.sweeps.iter().map(route_sweep_row).collect(),
         ..RoutingReply::default()
     };
     let Some(stack) = &view.stack else {
@@ -50,8 +50,8 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
         is_connected: stack.is_connected,
         protocols: protocol_rows(ctx, &view, stack),
         daemons: daemon_rows(ctx, stack),
-        bgp_neighbors: seen.sessions.iter().map(bgp_neighbor).collect(),
-        ospf_neighbors: adjacencies.map(|it| ospf_neighbor(ctx, it)).collect(),
+        bgp_neighbors: seen.sessions.iter().map(bgp_neighbor_row).collect(),
+        ospf_neighbors: adjacencies.map(|it| ospf_neighbor_row(ctx, it)).collect(),
         ..elsewhere
     }
 }
@@ -68,15 +68,18 @@ fn protocol_rows(
             Convergence::Settling { since, .. } => ("settling", since),
             Convergence::Converged { since } => ("converged", since),
         };
-        let until = protocol.holds_since().zip(hold).map(|(at, hold)| at + hold);
+        let until = protocol
+            .hold_started_at()
+            .zip(hold)
+            .map(|(at, hold)| at + hold);
         RoutingProtocol {
             name: origin.as_str().to_owned(),
             state: state.to_owned(),
             since_unix_ms: ctx.unix_ms(since),
-            routes: view.learnt.len_of(origin) as u64,
-            stale: stack.stale.len_of(origin) as u64,
-            hold_left_ms: until.map(|until| millis(ctx.clock.until(until))),
-            awaits: protocol.awaited(),
+            routes: view.learnt.count_by_origin(origin) as u64,
+            stale: stack.stale_routes.count_by_origin(origin) as u64,
+            hold_left_ms: until.map(|until| millis(ctx.clock.time_until(until))),
+            awaits: protocol.unmet_conditions(),
         }
     });
     protocols.collect()
@@ -91,13 +94,13 @@ fn daemon_rows(ctx: &NodeView, stack: &StackView) -> Vec<RoutingDaemon> {
         uptime_ms: state
             .running
             .map(|(_, since)| millis(now.saturating_since(since))),
-        failures: state.failures,
+        failures: state.failure_count,
         last_failure: state.last_failure.clone().map(|(_, why)| why),
     });
     daemons.collect()
 }
 
-fn ospf_neighbor(ctx: &NodeView, adjacency: &frr::OspfAdjacency) -> OspfNeighbor {
+fn ospf_neighbor_row(ctx: &NodeView, adjacency: &frr::OspfAdjacency) -> OspfNeighbor {
     OspfNeighbor {
         version: match adjacency.version {
             OspfVersion::V2 => 2,
@@ -109,25 +112,25 @@ fn ospf_neighbor(ctx: &NodeView, adjacency: &frr::OspfAdjacency) -> OspfNeighbor
     }
 }
 
-fn bgp_neighbor(session: &frr::BgpSession) -> BgpNeighbor {
+fn bgp_neighbor_row(session: &frr::BgpSession) -> BgpNeighbor {
     BgpNeighbor {
         address: session.neighbor.to_string(),
         remote_as: session.remote_as,
         state: session.state.clone(),
         uptime_ms: session.up_for.map(millis),
-        prefixes_accepted: session.accepted,
-        prefixes_sent: session.sent,
+        prefixes_accepted: session.prefixes_accepted,
+        prefixes_sent: session.prefixes_sent,
         graceful_restart: session.has_graceful_restart,
         end_of_rib: session.has_sent_end_of_rib,
         last_reset: session.last_reset.clone(),
     }
 }
 
-fn sweep(record: &SweepRecord) -> RouteSweep {
+fn route_sweep_row(record: &SweepRecord) -> RouteSweep {
     let sweep = &record.sweep;
     let (cause, awaited) = match &sweep.cause {
-        SweepCause::Converged => (CONVERGED, Vec::new()),
-        SweepCause::HoldTime(awaited) => (HOLD_TIME, awaited.clone()),
+        SweepCause::Converged => (CAUSE_CONVERGED, Vec::new()),
+        SweepCause::HoldTimeExpired(awaited) => (CAUSE_HOLD_TIME, awaited.clone()),
         SweepCause::NotConfigured => ("not configured", Vec::new()),
     };
     RouteSweep {
@@ -136,28 +139,37 @@ fn sweep(record: &SweepRecord) -> RouteSweep {
         cause: cause.to_owned(),
         awaited,
         held_ms: millis(sweep.held_for),
-        swept: sweep.swept as u64,
-        kept: sweep.kept as u64,
-        without_graceful_restart: absences(&record.away_ms),
+        swept: sweep.routes_removed as u64,
+        kept: sweep.routes_kept as u64,
+        without_graceful_restart: neighbor_outage_rows(&record.neighbor_outage_ms),
     }
 }
 
-/// Builds the sweep row from the control group's convergence record of a takeover at `taken_unix_ms`.
-pub(crate) fn recorded_sweep(record: &raft_state::Convergence, taken_unix_ms: u64) -> RouteSweep {
-    let is_converged = record.awaited.is_empty();
+/// Builds the row of a stale-route sweep from the control group's convergence record of the takeover at
+/// `taken_unix_ms`.
+pub(crate) fn takeover_sweep_row(
+    record: &raft_state::RoutingConvergence,
+    taken_unix_ms: u64,
+) -> RouteSweep {
+    let is_converged = record.unmet_conditions.is_empty();
     RouteSweep {
-        unix_ms: taken_unix_ms.saturating_add(record.held_ms),
+        unix_ms: taken_unix_ms.saturating_add(record.stale_hold_ms),
         protocol: record.protocol.clone(),
-        cause: if is_converged { CONVERGED } else { HOLD_TIME }.to_owned(),
-        awaited: record.awaited.clone(),
-        held_ms: record.held_ms,
-        swept: record.swept,
-        kept: record.kept,
-        without_graceful_restart: absences(&record.neighbor_outage_ms),
+        cause: if is_converged {
+            CAUSE_CONVERGED
+        } else {
+            CAUSE_HOLD_TIME
+        }
+        .to_owned(),
+        awaited: record.unmet_conditions.clone(),
+        held_ms: record.stale_hold_ms,
+        swept: record.routes_removed,
+        kept: record.routes_kept,
+        without_graceful_restart: neighbor_outage_rows(&record.neighbor_outage_ms),
     }
 }
 
-fn absences(away_ms: &[(IpAddr, u64)]) -> Vec<Absence> {
+fn neighbor_outage_rows(away_ms: &[(IpAddr, u64)]) -> Vec<Absence> {
     let absence = |&(neighbor, away_ms): &(IpAddr, u64)| Absence {
         neighbor: neighbor.to_string(),
         away_ms,

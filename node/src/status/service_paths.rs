@@ -16,9 +16,12 @@ impl Query for ShowServicePathsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ServicePathsReply, ApiError> {
         let statuses = Arc::clone(&ctx.routing.get().service_paths);
         let names = interface_names(ctx);
-        let mut paths: Vec<_> = statuses.iter().map(|it| describe(&names, it)).collect();
-        let valid = ctx.valid();
-        let router = valid.router(&ctx.site.router);
+        let mut paths: Vec<_> = statuses
+            .iter()
+            .map(|it| service_path_row(&names, it))
+            .collect();
+        let valid = ctx.valid_config();
+        let router = valid.router(&ctx.identity.router);
         for route in router.iter().flat_map(|it| &it.service_routes) {
             let delivery = match route.delivery {
                 Delivery::LearnedRoutes if route.options.nat_target.is_none() => "learned-routes",
@@ -41,34 +44,34 @@ impl Query for ShowServicePathsRequest {
     }
 }
 
-/// The subject and message of an alarm for each failed path.
-pub(crate) fn failed_paths(ctx: &NodeView) -> Vec<(String, String)> {
+/// The alarm subject and message for each failed service path.
+pub(crate) fn failed_path_alarms(ctx: &NodeView) -> Vec<(String, String)> {
     let statuses = Arc::clone(&ctx.routing.get().service_paths);
     let names = interface_names(ctx);
     let alarm = |status: &PathStatus| {
         let fault = status.fault?;
         let interface = names.get(&status.hop?.interface)?;
         let (route, service) = (&status.path.route.name, &status.path.service);
-        let subject = format!("{route} by {interface} ({})", family(status));
+        let subject = format!("{route} by {interface} ({})", address_family(status));
         let fault = fault.as_str();
         let message = format!("path {subject} of service {service} has failed: {fault}");
         Some((subject, message))
     };
-    // One link may carry a thousand port forwards.
+    // Skip port forwards without probes: one failed link may carry a thousand of them.
     let monitored = statuses
         .iter()
-        .filter(|it| it.path.route.target.is_none() || !it.probes.is_empty());
+        .filter(|it| it.path.route.target.is_none() || !it.probe_results.is_empty());
     monitored.filter_map(alarm).collect()
 }
 
 fn interface_names(ctx: &NodeView) -> BTreeMap<Giid, Name> {
-    let valid = ctx.valid();
-    let router = valid.router(&ctx.site.router).into_iter();
+    let valid = ctx.valid_config();
+    let router = valid.router(&ctx.identity.router).into_iter();
     let interfaces = router.flat_map(Router::all_interfaces);
     interfaces.map(|it| (it.giid, it.name.clone())).collect()
 }
 
-fn family(status: &PathStatus) -> &'static str {
+fn address_family(status: &PathStatus) -> &'static str {
     if status.path.family.is_ipv4() {
         "ipv4"
     } else {
@@ -76,22 +79,25 @@ fn family(status: &PathStatus) -> &'static str {
     }
 }
 
-fn describe(names: &BTreeMap<Giid, Name>, status: &PathStatus) -> ServicePath {
+fn service_path_row(names: &BTreeMap<Giid, Name>, status: &PathStatus) -> ServicePath {
     let route = &status.path.route;
-    let probes = status.probes.iter().map(|(address, result)| PathProbe {
-        address: address.to_string(),
-        misses: result.map(|it| it.misses.into()),
-        round_trip_us: result
-            .filter(|it| it.misses == 0)
-            .and_then(|it| it.round_trip?.as_micros().try_into().ok()),
-    });
+    let probes = status
+        .probe_results
+        .iter()
+        .map(|(address, result)| PathProbe {
+            address: address.to_string(),
+            misses: result.map(|it| it.misses.into()),
+            round_trip_us: result
+                .filter(|it| it.misses == 0)
+                .and_then(|it| it.round_trip?.as_micros().try_into().ok()),
+        });
     let interface = status.hop.and_then(|it| names.get(&it.interface));
-    let open_hop = status.hop.filter(|it| !it.is_closed());
+    let open_hop = status.hop.filter(|it| !it.is_unrouted());
     ServicePath {
         service: status.path.service.to_string(),
         service_route: route.name.to_string(),
         delivery: route.target.map_or("next-hop", |_| "nat-target").to_owned(),
-        family: Some(family(status).to_owned()),
+        family: Some(address_family(status).to_owned()),
         interface: interface.map(Name::to_string),
         gateway: open_hop.map(|it| it.neighbor.to_string()),
         nat_target: route.target.map(|ip| match route.target_port {

@@ -4,27 +4,29 @@
 use std::collections::HashMap;
 
 use forwarding::{SessionTraffic, Stopped};
-use ops::view::Selection;
+use ops::view::SessionCollector;
 use ops::{ApiError, SessionFilter};
 use proto::ops::{SessionsReply, ShowSessionsRequest, Stat};
-use types::stat::Family;
+use types::stat::MetricFamily;
 use types::{Direction, Giid, Name};
 
-use super::stats::{count, stats};
+use super::stats::{count_value, labeled_stats};
 use super::{NodeView, Query};
 use crate::records::traffic::TrafficStats;
 
 impl Query for ShowSessionsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<SessionsReply, ApiError> {
         let filter = SessionFilter::try_from(self).map_err(ApiError::invalid)?;
-        let stopped = |_: Stopped| ApiError::NotRunning { part: "data plane" };
-        let mut selection = Selection::new(filter);
+        let stopped = |_: Stopped| ApiError::NotRunning {
+            subsystem: "data plane",
+        };
+        let mut selection = SessionCollector::new(filter);
         let listed = ctx
             .data_plane
             .sessions()
-            .list(|it| selection.offer(it.record, it.bandwidth_bps));
+            .list(|it| selection.add_candidate(it.record, it.bandwidth_bps));
         listed.await.map_err(stopped)?;
-        let volumes = ctx.data_plane.sessions().volumes(&selection.ids()).await;
+        let volumes = ctx.data_plane.sessions().traffic(&selection.ids()).await;
         let volumes: HashMap<_, _> = volumes.map_err(stopped)?.into_iter().collect();
         let volume = |id, direction| {
             let volumes: &SessionTraffic = volumes.get(&id)?;
@@ -38,12 +40,12 @@ impl Query for ShowSessionsRequest {
             let found = interfaces.iter().find(|interface| interface.giid == giid);
             found.map_or_else(|| format!("giid {giid}"), |it| it.name.to_string())
         };
-        let nodes = ctx.site.nodes().into_iter();
+        let nodes = ctx.identity.node_ids().into_iter();
         let nodes: Vec<_> = nodes
-            .map(|id| (u32::from(id.0), ctx.site.name(id)))
+            .map(|id| (u32::from(id.0), ctx.identity.name(id)))
             .collect();
         let (ids, now) = (selection.ids(), ctx.clock.now());
-        let mut reply = selection.reply(ctx.clock.unix_millis(), name, volume);
+        let mut reply = selection.into_reply(ctx.clock.unix_millis(), name, volume);
         for (session, id) in reply.sessions.iter_mut().zip(ids) {
             let expiry = volumes.get(&id).and_then(|it| it.expiry);
             session.expires_in_ms =
@@ -61,50 +63,59 @@ impl Query for ShowSessionsRequest {
 }
 
 pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
-    let counts = ctx.data_plane.status().counts();
-    let all = ctx.records.traffic.get().all;
+    let counts = ctx.data_plane.status().counters();
+    let all = ctx.records.traffic.get().total;
     let (received, transmitted) = (all.received, all.transmitted);
     let arrivals = ctx.thread_stats.get().new_sessions_per_s;
     let utilization = ctx.thread_stats.get().load.average;
     let figures = [
-        ("bandwidth", Some(received.all + transmitted.all)),
+        ("bandwidth", Some(received.total + transmitted.total)),
         ("bandwidth-tcp", Some(received.tcp + transmitted.tcp)),
         ("bandwidth-udp", Some(received.udp + transmitted.udp)),
-        ("fabric-packets-crossed", count(counts.sent_to_peer)),
-        ("fabric-sessions-taken", count(counts.moved_in)),
-        ("modify-queue-depth", count(counts.pending_revalidation)),
-        ("packets", Some(all.packets)),
+        ("fabric-packets-crossed", count_value(counts.sent_to_peer)),
+        ("fabric-sessions-taken", count_value(counts.moved_in)),
+        (
+            "modify-queue-depth",
+            count_value(counts.pending_revalidation),
+        ),
+        ("packets", Some(all.packets_per_s)),
         ("session-arrival-rate", Some(arrivals)),
-        ("session-count", count(counts.sessions)),
-        ("session-departure-rate", Some(all.departures)),
-        ("session-modified", count(counts.modified)),
+        ("session-count", count_value(counts.sessions)),
+        ("session-departure-rate", Some(all.ended_per_s)),
+        ("session-modified", count_value(counts.modified)),
         ("session-processor-utilization", Some(utilization)),
-        ("source-nat-port-count", count(counts.nat_ports.into())),
+        (
+            "source-nat-port-count",
+            count_value(counts.nat_ports.into()),
+        ),
     ];
-    stats(&[], figures)
+    labeled_stats(&[], figures)
 }
 
-pub(crate) fn share_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
+pub(crate) fn traffic_stats_by(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
     let traffic = ctx.records.traffic.get();
-    traffic.of(family).flat_map(of_share).collect()
+    traffic
+        .stats_of_family(family)
+        .flat_map(labeled_traffic_stats)
+        .collect()
 }
 
-fn of_share((name, it): (&Name, &TrafficStats)) -> Vec<Stat> {
+fn labeled_traffic_stats((name, it): (&Name, &TrafficStats)) -> Vec<Stat> {
     let (received, transmitted) = (it.received, it.transmitted);
     let figures = [
-        ("bandwidth", Some(received.all + transmitted.all)),
-        ("bandwidth-received", Some(received.all)),
+        ("bandwidth", Some(received.total + transmitted.total)),
+        ("bandwidth-received", Some(received.total)),
         ("bandwidth-received-tcp", Some(received.tcp)),
         ("bandwidth-received-udp", Some(received.udp)),
         ("bandwidth-tcp", Some(received.tcp + transmitted.tcp)),
-        ("bandwidth-transmitted", Some(transmitted.all)),
+        ("bandwidth-transmitted", Some(transmitted.total)),
         ("bandwidth-transmitted-tcp", Some(transmitted.tcp)),
         ("bandwidth-transmitted-udp", Some(transmitted.udp)),
         ("bandwidth-udp", Some(received.udp + transmitted.udp)),
-        ("packets", Some(it.packets)),
-        ("session-arrival-rate", Some(it.arrivals)),
-        ("session-count", count(it.sessions)),
-        ("session-departure-rate", Some(it.departures)),
+        ("packets", Some(it.packets_per_s)),
+        ("session-arrival-rate", Some(it.opened_per_s)),
+        ("session-count", count_value(it.sessions)),
+        ("session-departure-rate", Some(it.ended_per_s)),
     ];
-    stats(&[name.as_str()], figures)
+    labeled_stats(&[name.as_str()], figures)
 }

@@ -9,7 +9,7 @@ use raft::{GroupStatus, RaftStats};
 use telemetry::Signal;
 use types::DropReason;
 use types::alarm::Severity;
-use types::stat::Family;
+use types::stat::MetricFamily;
 
 use super::NodeView;
 use super::explain::failure_consequences;
@@ -19,7 +19,7 @@ use super::interfaces::answer_interfaces;
 use super::links::link_stats;
 use super::peers::{answer_peers, metadata_stats, recovery_stats};
 use super::routes::{fib_stats, rib_stats, route_update_stats};
-use super::sessions::{session_stats, share_stats};
+use super::sessions::{session_stats, traffic_stats_by};
 use super::tables::{TableUsage, table_usage};
 use super::threads::{service_area_stats, thread_stats};
 use super::vrrp::answer_vrrp;
@@ -28,31 +28,33 @@ use crate::process::format::{count_to_f64, millis};
 /// A metric's name, and its value if one is available.
 pub(crate) type NamedValue = (&'static str, Option<f64>);
 
-pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
+pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
     match family {
-        Family::Threads => thread_stats(ctx),
-        Family::InternalApplication => service_area_stats(ctx),
-        Family::Sessions => session_stats(ctx),
-        Family::ByService
-        | Family::ByTenant
-        | Family::ByServiceRoute
-        | Family::ByDeviceInterface
-        | Family::ByNetworkInterface => share_stats(ctx, family),
-        Family::Failovers => failover_stats(ctx),
-        Family::Rib => rib_stats(ctx),
-        Family::Tables => each(&table_usage(ctx), table_stats),
-        Family::Alarms => alarm_stats(ctx),
-        Family::Audit => {
-            let audited = ctx.records.snapshot.get().audited;
-            stats(&[], [("events produced", count(audited))])
+        MetricFamily::Threads => thread_stats(ctx),
+        MetricFamily::InternalApplication => service_area_stats(ctx),
+        MetricFamily::Sessions => session_stats(ctx),
+        MetricFamily::ByService
+        | MetricFamily::ByTenant
+        | MetricFamily::ByServiceRoute
+        | MetricFamily::ByDeviceInterface
+        | MetricFamily::ByNetworkInterface => traffic_stats_by(ctx, family),
+        MetricFamily::Failovers => failover_stats(ctx),
+        MetricFamily::Rib => rib_stats(ctx),
+        MetricFamily::Tables => stats_per_row(&table_usage(ctx), table_stats),
+        MetricFamily::Alarms => alarm_stats(ctx),
+        MetricFamily::Audit => {
+            let audited = ctx.records.snapshot.get().audit_entry_count;
+            labeled_stats(&[], [("events produced", count_value(audited))])
         }
-        Family::Config => config_stats(ctx),
-        Family::Metadata => metadata_stats(ctx),
-        Family::SessionRecovery => recovery_stats(ctx),
-        Family::PeerPaths => each(&answer_peers(ctx).paths, peer_path_stats),
-        Family::WhatIf => each(&failure_consequences(ctx), failure_cost_stats),
-        Family::Pair => pair_stats(ctx),
-        Family::Raft => {
+        MetricFamily::Config => config_stats(ctx),
+        MetricFamily::Metadata => metadata_stats(ctx),
+        MetricFamily::SessionRecovery => recovery_stats(ctx),
+        MetricFamily::PeerPaths => stats_per_row(&answer_peers(ctx).paths, peer_path_stats),
+        MetricFamily::FailureImpact => {
+            stats_per_row(&failure_consequences(ctx), failure_cost_stats)
+        }
+        MetricFamily::HaNode => ha_pair_stats(ctx),
+        MetricFamily::Raft => {
             let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
             [
                 raft_group_stats(ctx, &control.status(), &control.stats()),
@@ -60,125 +62,140 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
             ]
             .concat()
         }
-        Family::Links => link_stats(ctx),
-        Family::Replication => stream_stats(ctx),
-        Family::SessionSync => replication_stats(ctx),
-        Family::Vrrp => each(&answer_vrrp(ctx).virtual_routers, virtual_router_stats),
-        Family::Interfaces => each(&answer_interfaces(ctx).interfaces, interface_stats),
-        Family::Drops => drop_stats(ctx),
-        Family::Fib => fib_stats(ctx),
-        Family::RouteUpdates => route_update_stats(ctx),
-        Family::Host => host_stats(ctx),
-        Family::WebSocket => websocket_stats(&ctx.web.hub_stats()),
-        Family::Telemetry => Signal::ALL
+        MetricFamily::HaLinks => link_stats(ctx),
+        MetricFamily::Replication => replicator_stats(ctx),
+        MetricFamily::SessionSync => session_sync_stats(ctx),
+        MetricFamily::Vrrp => {
+            stats_per_row(&answer_vrrp(ctx).virtual_routers, virtual_router_stats)
+        }
+        MetricFamily::Interfaces => {
+            stats_per_row(&answer_interfaces(ctx).interfaces, interface_stats)
+        }
+        MetricFamily::Drops => drop_stats(ctx),
+        MetricFamily::Fib => fib_stats(ctx),
+        MetricFamily::RouteUpdates => route_update_stats(ctx),
+        MetricFamily::Host => host_stats(ctx),
+        MetricFamily::WebSocket => websocket_stats(&ctx.web.hub_stats()),
+        MetricFamily::Telemetry => Signal::ALL
             .into_iter()
             .flat_map(|it| otlp_signal_stats(it, ctx.exporter.counts(it)))
             .collect(),
-        Family::Store => store_stats(ctx),
+        MetricFamily::MetricStore => metric_store_stats(ctx),
     }
 }
 
-fn each<T>(rows: &[T], of: fn(&T) -> Vec<Stat>) -> Vec<Stat> {
+fn stats_per_row<T>(rows: &[T], of: fn(&T) -> Vec<Stat>) -> Vec<Stat> {
     rows.iter().flat_map(of).collect()
 }
 
-fn store_stats(ctx: &NodeView) -> Vec<Stat> {
+fn metric_store_stats(ctx: &NodeView) -> Vec<Stat> {
     let store = *ctx.records.store_stats.get();
     let write_us = store.last_write_time.as_secs_f64() * 1e6;
     let values = [
-        ("bytes", count(store.bytes)),
+        ("bytes", count_value(store.bytes)),
         ("compaction-time", Some(write_us)),
-        ("dropped", count(store.dropped)),
-        ("series", count(store.series)),
+        ("dropped", count_value(store.dropped_values)),
+        ("series", count_value(store.series)),
     ];
-    stats(&[], values)
+    labeled_stats(&[], values)
 }
 
 fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {
     let journal = Arc::clone(&ctx.records.snapshot.get().view);
     let of = |(word, severity): &(&str, Severity)| {
         let keys = journal.alarms.keys();
-        let active = keys.filter(|key| AlarmDefinition::of(&key.kind).severity == *severity);
-        stats(&[word], [("active", size(active.count()))])
+        let active = keys.filter(|key| AlarmDefinition::for_kind(&key.kind).severity == *severity);
+        labeled_stats(&[word], [("active", size_value(active.count()))])
     };
-    Severity::WORDS.iter().flat_map(of).collect()
+    Severity::KEYWORDS.iter().flat_map(of).collect()
 }
 
 fn config_stats(ctx: &NodeView) -> Vec<Stat> {
     let committed = ctx.cluster.control.state().revision().0;
-    let running = ctx.running.get().record.revision.0;
+    let running = ctx.running_config.get().record.revision.0;
     let values = [
-        ("committed-revision", count(committed)),
-        ("running-revision", count(running)),
+        ("committed-revision", count_value(committed)),
+        ("running-revision", count_value(running)),
     ];
-    stats(&[], values)
+    labeled_stats(&[], values)
 }
 
-fn pair_stats(ctx: &NodeView) -> Vec<Stat> {
-    let verdict = ctx.verdict.get();
-    let is_protected = verdict.judgement.verdict == ha::verdict::Verdict::Protected;
+fn ha_pair_stats(ctx: &NodeView) -> Vec<Stat> {
+    let verdict = ctx.health.get();
+    let is_protected = verdict.verdict_report.verdict == ha::verdict::Verdict::Protected;
     let values = [
-        ("active", flag(ctx.roles.is_active())),
-        ("failed-checks", size(verdict.judgement.failed.len())),
-        ("protected", flag(is_protected)),
-        ("ready", flag(verdict.assessment.ready)),
+        ("active", bool_value(ctx.roles.is_active())),
+        (
+            "failed-checks",
+            size_value(verdict.verdict_report.failed.len()),
+        ),
+        ("protected", bool_value(is_protected)),
+        ("ready", bool_value(verdict.assessment.ready)),
     ];
-    stats(&[], values)
+    labeled_stats(&[], values)
 }
 
 fn raft_group_stats(ctx: &NodeView, group: &GroupStatus, raft_stats: &RaftStats) -> Vec<Stat> {
     let latency_us = raft_stats.proposal_latency.as_secs_f64() * 1e6;
     let values = [
-        ("append-failures", count(raft_stats.append_failures)),
-        ("applied-index", count(group.applied)),
-        ("commit-index", count(group.committed)),
-        ("last-index", count(group.last_log)),
-        ("leader", flag(group.leader == Some(ctx.site.id))),
-        ("leader-changes", count(raft_stats.leader_changes)),
+        ("append-failures", count_value(raft_stats.append_failures)),
+        ("applied-index", count_value(group.applied)),
+        ("commit-index", count_value(group.committed)),
+        ("last-index", count_value(group.last_log_index)),
+        ("leader", bool_value(group.leader == Some(ctx.identity.id))),
+        ("leader-changes", count_value(raft_stats.leader_changes)),
         ("proposal-latency", Some(latency_us)),
-        ("proposals", count(raft_stats.proposals)),
-        ("snapshot-bytes", count(raft_stats.snapshot_bytes)),
-        ("term", count(group.term)),
+        ("proposals", count_value(raft_stats.proposals)),
+        ("snapshot-bytes", count_value(raft_stats.snapshot_bytes)),
+        ("term", count_value(group.term)),
     ];
-    stats(&[&group.group.to_string()], values)
+    labeled_stats(&[&group.group.to_string()], values)
 }
 
-fn replication_stats(ctx: &NodeView) -> Vec<Stat> {
+fn session_sync_stats(ctx: &NodeView) -> Vec<Stat> {
     let state = &ctx.cluster.state;
     let percent = |(some, all): (u64, u64)| 100.0 * count_to_f64(some) / count_to_f64(all.max(1));
     let progress = state.snapshot_progress().map_or(100.0, percent);
-    let installed = ctx.data_plane.status().counts().installed;
+    let installed = ctx.data_plane.status().counters().installed;
     let values = [
         ("bulk-progress", Some(progress)),
-        ("bytes", count(state.stats().proposed_bytes)),
-        ("committed", count(installed)),
-        ("dropped", count(state.refused())),
-        ("lag", count(millis(ctx.verdict.get().lag))),
-        ("pending", state.pending().try_into().ok().map(count_to_f64)),
+        ("bytes", count_value(state.stats().proposed_bytes)),
+        ("committed", count_value(installed)),
+        ("dropped", count_value(state.refused_change_count())),
+        ("lag", count_value(millis(ctx.health.get().replication_lag))),
+        (
+            "pending",
+            state
+                .queued_change_count()
+                .try_into()
+                .ok()
+                .map(count_to_f64),
+        ),
     ];
-    stats(&[], values)
+    labeled_stats(&[], values)
 }
 
-fn stream_stats(ctx: &NodeView) -> Vec<Stat> {
+fn replicator_stats(ctx: &NodeView) -> Vec<Stat> {
     let (now, mut all) = (ctx.clock.now(), Vec::new());
-    for (name, stream) in ctx.replicator.streams().iter() {
+    for (name, stream) in ctx.replicator.stream_statuses().iter() {
         let values = [
-            ("exchanges", count(stream.exchanges)),
-            ("failures", count(stream.failures)),
-            ("lag", count(millis(stream.lag(now)))),
+            ("exchanges", count_value(stream.exchanges)),
+            ("failures", count_value(stream.failures)),
+            ("lag", count_value(millis(stream.lag(now)))),
         ];
-        all.extend(stats(&[name], values));
+        all.extend(labeled_stats(&[name], values));
     }
     all
 }
 
-/// The drop counter of every reason, including zeros: a series that started at its first drop would hide that increase.
+/// The packet drop counter of every drop reason. Zeros are included, because a series that started at its first drop
+/// would hide that increase.
 fn drop_stats(ctx: &NodeView) -> Vec<Stat> {
     let drops = ctx.data_plane.status().drops();
     let of = |reason: &DropReason| {
         let found = drops.iter().find(|it| it.reason == *reason);
         let dropped = found.map_or(0, |it| it.count);
-        stat("dropped", &[&reason.to_string()], count_to_f64(dropped))
+        new_stat("dropped", &[&reason.to_string()], count_to_f64(dropped))
     };
     DropReason::ALL.iter().map(of).collect()
 }
@@ -188,52 +205,61 @@ fn host_stats(ctx: &NodeView) -> Vec<Stat> {
     let disk = answer_ha(ctx).storage.filter(|disk| disk.total_bytes > 0);
     let free = disk.map(|it| count_to_f64(it.free_bytes) / count_to_f64(it.total_bytes));
     let values = [
-        ("cpu usage", host.cpu),
+        ("cpu usage", host.cpu_percent),
         ("disk usage", free.map(|free| 100.0 * (1.0 - free))),
-        ("memory resident", host.resident),
-        ("memory usage", host.memory),
+        ("memory resident", host.resident_bytes),
+        ("memory usage", host.memory_percent),
     ];
-    stats(&[], values)
+    labeled_stats(&[], values)
 }
 
 fn table_stats(table: &TableUsage) -> Vec<Stat> {
     let values = [
-        ("entries", count(table.used)),
-        ("limit", count(table.limit)),
+        ("entries", count_value(table.used)),
+        ("limit", count_value(table.limit)),
         ("usage", Some(table.percent())),
     ];
-    stats(&[&table.name], values)
+    labeled_stats(&[&table.name], values)
 }
 
 fn websocket_stats(now: &recovery::HubStats) -> Vec<Stat> {
-    let conflated = now.counts.channels().map(|(_, it)| it.conflated).sum();
+    let conflated = now.counters.channels().map(|(_, it)| it.conflated).sum();
     let values = [
-        ("cache-bytes", size(now.bytes)),
-        ("conflated", count(conflated)),
-        ("connections", size(now.connections)),
-        ("messages", count(now.counts.messages)),
-        ("recoveries here", count(now.counts.recovered_here)),
-        ("recoveries moved", count(now.counts.recovered_moved)),
-        ("recoveries refused", count(now.counts.refused)),
-        ("sessions attached", size(now.attached)),
-        ("sessions copies", size(now.copies)),
-        ("sessions detached", size(now.detached)),
-        ("sessions unreplicated", size(now.unreplicated)),
-        ("slow-disconnects", count(now.counts.slow)),
-        ("subscriptions", size(now.subscriptions)),
+        ("cache-bytes", size_value(now.cached_bytes)),
+        ("conflated", count_value(conflated)),
+        ("connections", size_value(now.connections)),
+        ("messages", count_value(now.counters.messages)),
+        ("recoveries here", count_value(now.counters.recovered_here)),
+        (
+            "recoveries moved",
+            count_value(now.counters.recovered_moved),
+        ),
+        (
+            "recoveries refused",
+            count_value(now.counters.failed_recoveries),
+        ),
+        ("sessions attached", size_value(now.attached_sessions)),
+        ("sessions copies", size_value(now.replicas)),
+        ("sessions detached", size_value(now.detached_sessions)),
+        ("sessions unreplicated", size_value(now.unreplicated)),
+        (
+            "slow-disconnects",
+            count_value(now.counters.slow_disconnects),
+        ),
+        ("subscriptions", size_value(now.subscriptions)),
     ];
-    stats(&[], values)
+    labeled_stats(&[], values)
 }
 
-fn otlp_signal_stats(signal: Signal, counts: telemetry::Counts) -> Vec<Stat> {
+fn otlp_signal_stats(signal: Signal, counts: telemetry::ExportCounters) -> Vec<Stat> {
     let values = [
-        ("dropped", count(counts.dropped)),
-        ("exported", count(counts.exported)),
-        ("failures", count(counts.failures)),
-        ("queue-bytes", size(counts.queue_bytes)),
-        ("rejected", count(counts.rejected)),
+        ("dropped", count_value(counts.dropped)),
+        ("exported", count_value(counts.exported)),
+        ("failures", count_value(counts.failures)),
+        ("queue-bytes", size_value(counts.queue_bytes)),
+        ("rejected", count_value(counts.rejected)),
     ];
-    stats(&[signal.as_str()], values)
+    labeled_stats(&[signal.as_str()], values)
 }
 
 fn peer_path_stats(path: &PeerPath) -> Vec<Stat> {
@@ -242,15 +268,15 @@ fn peer_path_stats(path: &PeerPath) -> Vec<Stat> {
         ("jitter", quality.map(|it| count_to_f64(it.jitter_us))),
         ("latency", quality.map(|it| count_to_f64(it.latency_us))),
         ("loss", quality.map(|it| it.loss_percent)),
-        ("up", flag(path.status == "up")),
+        ("up", bool_value(path.status == "up")),
     ];
     let name = format!("{}/{}", path.interface, path.destination);
-    stats(&[&path.peer, &name], values)
+    labeled_stats(&[&path.peer, &name], values)
 }
 
 fn failure_cost_stats(failure: &HaConsequence) -> Vec<Stat> {
     let values = [
-        ("survived", flag(failure.gap_ms.is_some())),
+        ("survived", bool_value(failure.gap_ms.is_some())),
         ("gap-ms", failure.gap_ms.map(count_to_f64)),
         ("sessions-lost", failure.sessions_lost.map(count_to_f64)),
     ];
@@ -258,42 +284,51 @@ fn failure_cost_stats(failure: &HaConsequence) -> Vec<Stat> {
         Some(group) => format!("{}/{group}", failure.name),
         None => failure.name.clone(),
     };
-    stats(&[&failure.kind, &name], values)
+    labeled_stats(&[&failure.kind, &name], values)
 }
 
 fn virtual_router_stats(router: &VirtualRouter) -> Vec<Stat> {
     let values = [
-        ("active", flag(router.state.eq_ignore_ascii_case("active"))),
-        ("advertisements-received", count(router.adverts_received)),
-        ("advertisements-sent", count(router.adverts_sent)),
-        ("garp-sent", count(router.garps_sent)),
-        ("invalid", count(router.adverts_invalid)),
-        ("priority", count(router.priority_effective.into())),
-        ("priority-zero", count(router.resignations_received)),
-        ("transitions", count(router.transitions)),
+        (
+            "active",
+            bool_value(router.state.eq_ignore_ascii_case("active")),
+        ),
+        (
+            "advertisements-received",
+            count_value(router.adverts_received),
+        ),
+        ("advertisements-sent", count_value(router.adverts_sent)),
+        ("garp-sent", count_value(router.garps_sent)),
+        ("invalid", count_value(router.adverts_invalid)),
+        ("priority", count_value(router.priority_effective.into())),
+        ("priority-zero", count_value(router.resignations_received)),
+        ("transitions", count_value(router.transitions)),
     ];
-    stats(&[&router.interface, &router.family], values)
+    labeled_stats(&[&router.interface, &router.family], values)
 }
 
 fn interface_stats(interface: &Interface) -> Vec<Stat> {
     let values = [
         ("received bytes", interface.rx_bytes.parse().ok()),
-        ("received dropped", count(interface.drops)),
-        ("received packets", count(interface.rx_packets)),
+        ("received dropped", count_value(interface.drops)),
+        ("received packets", count_value(interface.rx_packets)),
         ("sent bytes", interface.tx_bytes.parse().ok()),
-        ("sent packets", count(interface.tx_packets)),
-        ("up", flag(interface.oper == "up")),
+        ("sent packets", count_value(interface.tx_packets)),
+        ("up", bool_value(interface.oper == "up")),
     ];
-    stats(&[&interface.name], values)
+    labeled_stats(&[&interface.name], values)
 }
 
 /// Builds one `Stat` with `labels` for each metric that has a value.
-pub(crate) fn stats(labels: &[&str], values: impl IntoIterator<Item = NamedValue>) -> Vec<Stat> {
-    let known = |(metric, value): NamedValue| Some(stat(metric, labels, value?));
+pub(crate) fn labeled_stats(
+    labels: &[&str],
+    values: impl IntoIterator<Item = NamedValue>,
+) -> Vec<Stat> {
+    let known = |(metric, value): NamedValue| Some(new_stat(metric, labels, value?));
     values.into_iter().filter_map(known).collect()
 }
 
-pub(crate) fn stat(metric: &str, labels: &[&str], value: f64) -> Stat {
+pub(crate) fn new_stat(metric: &str, labels: &[&str], value: f64) -> Stat {
     Stat {
         metric: metric.to_owned(),
         labels: labels.iter().map(ToString::to_string).collect(),
@@ -305,14 +340,14 @@ pub(crate) fn stat(metric: &str, labels: &[&str], value: f64) -> Stat {
     clippy::unnecessary_wraps,
     reason = "used in arrays with values that are optional"
 )]
-pub(crate) const fn count(count: u64) -> Option<f64> {
+pub(crate) const fn count_value(count: u64) -> Option<f64> {
     Some(count_to_f64(count))
 }
 
-fn size(size: usize) -> Option<f64> {
+fn size_value(size: usize) -> Option<f64> {
     size.try_into().ok().map(count_to_f64)
 }
 
-pub(crate) fn flag(is_so: bool) -> Option<f64> {
-    count(is_so.into())
+pub(crate) fn bool_value(is_so: bool) -> Option<f64> {
+    count_value(is_so.into())
 }

@@ -27,8 +27,8 @@ pub(crate) fn table_usage(ctx: &NodeView) -> Vec<TableUsage> {
     let mut tables = vec![
         table(
             "sessions",
-            ctx.data_plane.status().counts().sessions,
-            ctx.data_plane.sessions().limit(),
+            ctx.data_plane.status().counters().sessions,
+            ctx.data_plane.sessions().max_sessions(),
         ),
         table("neighbors", neighbors, forwarding::MAX_NEIGHBORS as u64),
     ];

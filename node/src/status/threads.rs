@@ -3,7 +3,7 @@
 use ops::ApiError;
 use proto::ops::{ActorStatus, Processor, ProcessorsReply, ShowProcessorsRequest, Stat};
 
-use super::stats::stat;
+use super::stats::new_stat;
 use super::{NodeView, Query};
 use crate::process::format::{count_to_f64, millis};
 use crate::process::threads::{PROCESSOR_THREAD_PREFIX, QueueStats, ThreadUsage};
@@ -24,7 +24,7 @@ impl Query for ShowProcessorsRequest {
             Processor {
                 thread: processor.thread.to_owned(),
                 utilization_percent: thread.map(ThreadUsage::utilization),
-                peak_percent: thread.map_or(0.0, |thread| thread.peak),
+                peak_percent: thread.map_or(0.0, |thread| thread.peak_percent),
                 sessions: processor.sessions,
                 packets: processor.packets,
                 forwarded: processor.forwarded,
@@ -35,7 +35,7 @@ impl Query for ShowProcessorsRequest {
         let actors = ctx.actors.health(ctx.clock.now()).into_iter();
         let actors = actors.map(|actor| ActorStatus {
             name: actor.name.to_owned(),
-            events: actor.events,
+            events: actor.events_handled,
             stalled_for_ms: actor.stalled_for.map(millis),
         });
         let alarm = &stats.load.average_alarm;
@@ -44,7 +44,7 @@ impl Query for ShowProcessorsRequest {
             processors: processors.collect(),
             average_percent: stats.load.average,
             triggered_for_ms: alarm.raised_for().map(millis),
-            changes_in_ms: alarm.ends_at().map(time_until),
+            changes_in_ms: alarm.window_ends_at().map(time_until),
             alarm_state: alarm.state().as_str().to_owned(),
             actors: actors.collect(),
             ..ProcessorsReply::default()
@@ -55,9 +55,12 @@ impl Query for ShowProcessorsRequest {
 pub(crate) fn thread_stats(ctx: &NodeView) -> Vec<Stat> {
     let stats = ctx.thread_stats.get();
     let threads = stats.threads.iter();
-    let each = threads.flat_map(|(name, thread)| of_thread(name, thread));
-    let tasks = stats.threads.values().filter_map(|thread| thread.tasks);
-    each.chain(queues(PIPELINE_LABEL, pipeline(tasks)))
+    let each = threads.flat_map(|(name, thread)| thread_usage_stats(name, thread));
+    let tasks = stats
+        .threads
+        .values()
+        .filter_map(|thread| thread.queue_stats);
+    each.chain(queue_stats(PIPELINE_LABEL, sum_queue_stats(tasks)))
         .collect()
 }
 
@@ -65,26 +68,28 @@ pub(crate) fn service_area_stats(ctx: &NodeView) -> Vec<Stat> {
     let stats = ctx.thread_stats.get();
     let threads = stats.threads.iter();
     let processors = threads.filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
-    service_area(pipeline(processors.filter_map(|(_, thread)| thread.tasks)))
+    service_area_counters(sum_queue_stats(
+        processors.filter_map(|(_, thread)| thread.queue_stats),
+    ))
 }
 
-fn of_thread(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
-    let cpu = thread.cpu;
+fn thread_usage_stats(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
+    let cpu = thread.cpu_percent;
     let values = [
         ("cpu iowait", cpu.iowait),
         ("cpu system-usage", cpu.system),
         ("cpu usage", cpu.usage()),
         ("cpu user-usage", cpu.user),
     ];
-    let values = values.map(|(metric, value)| stat(metric, &[PROCESS_LABEL, name], value));
-    let tasks = thread.tasks.map(|tasks| {
+    let values = values.map(|(metric, value)| new_stat(metric, &[PROCESS_LABEL, name], value));
+    let tasks = thread.queue_stats.map(|tasks| {
         let values = [
-            ("task errors", count_to_f64(tasks.work.errors)),
+            ("task errors", count_to_f64(tasks.totals.errors)),
             ("task execution-time", tasks.execution_us),
-            ("task total", count_to_f64(tasks.work.queued)),
+            ("task total", count_to_f64(tasks.totals.queued)),
         ];
-        let values = values.map(|(metric, value)| stat(metric, &[PROCESS_LABEL, name], value));
-        queues(name, tasks).into_iter().chain(values)
+        let values = values.map(|(metric, value)| new_stat(metric, &[PROCESS_LABEL, name], value));
+        queue_stats(name, tasks).into_iter().chain(values)
     });
     values
         .into_iter()
@@ -92,23 +97,23 @@ fn of_thread(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
         .collect()
 }
 
-fn queues(name: &str, tasks: QueueStats) -> [Stat; 3] {
+fn queue_stats(name: &str, tasks: QueueStats) -> [Stat; 3] {
     let values = [
         ("queue delay", tasks.delay_us),
         ("queue depth", tasks.depth),
-        ("queue total", count_to_f64(tasks.work.queued)),
+        ("queue total", count_to_f64(tasks.totals.queued)),
     ];
-    values.map(|(metric, value)| stat(metric, &[PROCESS_LABEL, name], value))
+    values.map(|(metric, value)| new_stat(metric, &[PROCESS_LABEL, name], value))
 }
 
 /// Combines the queue statistics of all session processors. A frame handed from one to another counts once, with both
 /// waiting times.
-fn pipeline(all: impl Iterator<Item = QueueStats>) -> QueueStats {
+fn sum_queue_stats(all: impl Iterator<Item = QueueStats>) -> QueueStats {
     let mut sum = QueueStats::default();
     for tasks in all {
-        sum.rate += tasks.rate;
+        sum.frames_per_s += tasks.frames_per_s;
         sum.depth += tasks.depth;
-        let (work, more) = (&mut sum.work, tasks.work);
+        let (work, more) = (&mut sum.totals, tasks.totals);
         work.queued += more.queued.saturating_sub(more.handed_over);
         work.errors += more.errors;
         work.refused += more.refused;
@@ -116,15 +121,16 @@ fn pipeline(all: impl Iterator<Item = QueueStats>) -> QueueStats {
         work.resumed += more.resumed;
         work.plans_applied = work.plans_applied.max(more.plans_applied);
     }
-    if sum.rate > 0.0 {
-        sum.delay_us = sum.depth / sum.rate * 1e6;
+    if sum.frames_per_s > 0.0 {
+        sum.delay_us = sum.depth / sum.frames_per_s * 1e6;
     }
     sum
 }
 
-/// The SSR-compatible service area counters. There is only one traffic class, and no active queue management.
-fn service_area(all: QueueStats) -> Vec<Stat> {
-    let work = all.work;
+/// The first-packet processing counters, under the names of SSR's service area. Tandem has one traffic class and no
+/// active queue management.
+fn service_area_counters(all: QueueStats) -> Vec<Stat> {
+    let work = all.totals;
     let done = work.queued.saturating_sub(work.timeouts);
     let values = [
         (
@@ -147,7 +153,7 @@ fn service_area(all: QueueStats) -> Vec<Stat> {
         ("sent-timeout", work.timeouts),
     ];
     values
-        .map(|(metric, count)| stat(metric, &[SERVICE_AREA_LABEL], count_to_f64(count)))
+        .map(|(metric, count)| new_stat(metric, &[SERVICE_AREA_LABEL], count_to_f64(count)))
         .into()
 }
 
@@ -158,8 +164,8 @@ mod tests {
     use super::*;
 
     /// Queue statistics of two session processors. The busy one handed a fifth of its frames to the other.
-    fn tasks() -> [QueueStats; 2] {
-        let work = |queued, handed_over| WorkerTotals {
+    fn sample_queue_stats() -> [QueueStats; 2] {
+        let totals = |queued, handed_over| WorkerTotals {
             queued,
             handed_over,
             refused: 7,
@@ -168,37 +174,37 @@ mod tests {
             plans_applied: 4,
             ..WorkerTotals::default()
         };
-        let tasks = |rate, delay_us, work| QueueStats {
-            rate,
-            depth: rate * delay_us / 1e6,
+        let tasks = |frames_per_s, delay_us, totals| QueueStats {
+            frames_per_s,
+            depth: frames_per_s * delay_us / 1e6,
             delay_us,
             execution_us: 5.0,
-            work,
+            totals,
         };
         [
-            tasks(9_000.0, 100.0, work(1_000, 200)),
-            tasks(1_000.0, 1_000.0, work(300, 0)),
+            tasks(9_000.0, 100.0, totals(1_000, 200)),
+            tasks(1_000.0, 1_000.0, totals(300, 0)),
         ]
     }
 
-    fn rows(stats: Vec<Stat>) -> Vec<(String, f64)> {
+    fn metric_value_pairs(stats: Vec<Stat>) -> Vec<(String, f64)> {
         let rows = stats.into_iter().map(|stat| (stat.metric, stat.value));
         rows.collect()
     }
 
-    fn owned<const N: usize>(rows: [(&str, f64); N]) -> Vec<(String, f64)> {
+    fn to_owned_pairs<const N: usize>(rows: [(&str, f64); N]) -> Vec<(String, f64)> {
         rows.map(|(metric, value)| (metric.to_owned(), value))
             .into()
     }
 
     #[test]
     fn thread_metrics_use_the_ssr_names() {
-        let [tasks, _] = tasks();
+        let [tasks, _] = sample_queue_stats();
         let thread = ThreadUsage {
-            tasks: Some(tasks),
+            queue_stats: Some(tasks),
             ..ThreadUsage::default()
         };
-        let metrics: Vec<_> = of_thread("SessionProc-00", &thread)
+        let metrics: Vec<_> = thread_usage_stats("SessionProc-00", &thread)
             .into_iter()
             .map(|stat| stat.metric)
             .collect();
@@ -219,17 +225,17 @@ mod tests {
 
     #[test]
     fn pipeline_queue_delay_is_weighted_by_frame_rate() {
-        let sum = pipeline(tasks().into_iter());
+        let sum = sum_queue_stats(sample_queue_stats().into_iter());
         let near = |figure: f64, expected: f64| (figure - expected).abs() < 1e-9;
         // Queue depths of 0.9 and 1.0 at 10 000 frames per second give a delay of 190 us.
         assert!(near(sum.depth, 1.9) && near(sum.delay_us, 190.0), "{sum:?}");
-        assert_eq!(sum.work.queued, 1_100);
+        assert_eq!(sum.totals.queued, 1_100);
     }
 
     #[test]
     fn service_area_counters_count_handed_over_packets_once() {
-        let stats = service_area(pipeline(tasks().into_iter()));
-        let expected = owned([
+        let stats = service_area_counters(sum_queue_stats(sample_queue_stats().into_iter()));
+        let expected = to_owned_pairs([
             ("per-traffic-class buffer-capacity-exceeded-packets", 14.0),
             ("per-traffic-class dequeue-aqm-drop-packets", 0.0),
             ("per-traffic-class dequeue-max-latency-drop-packets", 6.0),
@@ -243,6 +249,6 @@ mod tests {
             ("sent-success", 1_094.0),
             ("sent-timeout", 6.0),
         ]);
-        assert_eq!(rows(stats), expected);
+        assert_eq!(metric_value_pairs(stats), expected);
     }
 }

@@ -1,4 +1,4 @@
-//! `tandem trace`: asks the data plane about a flow, and explains its answer.
+//! `tandem trace`: queries how the data plane would handle a flow, and explains the result.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use types::{DropReason, FlowKey, Name};
 use super::NodeView;
 
 /// Evaluates `flow` against the running configuration, or against a compiled candidate.
-pub(crate) async fn trace(
+pub(crate) async fn trace_flow(
     ctx: &NodeView,
     flow: TracedFlow,
     candidate: Option<(Arc<Topology>, Arc<Routing>)>,
@@ -26,7 +26,9 @@ pub(crate) async fn trace(
         candidate,
     };
     let trace = ctx.data_plane.flows().trace(&query).await;
-    let trace = trace.map_err(|_| ApiError::NotRunning { part: "data plane" })?;
+    let trace = trace.map_err(|_| ApiError::NotRunning {
+        subsystem: "data plane",
+    })?;
     let Some(ingress) = &trace.ingress else {
         let reason = match query.ingress {
             Some(name) => format!("this node has no network-interface '{name}'"),
@@ -37,15 +39,15 @@ pub(crate) async fn trace(
         };
         return Err(ApiError::Refused { reason });
     };
-    let verdict = match trace.drop {
+    let verdict = match trace.drop_reason {
         Some(_) => "drop",
         None if trace.is_local => "local",
         None => "forward",
     };
     Ok(TraceReply {
         verdict: verdict.to_owned(),
-        reason: trace.drop.map(|it| it.to_string()),
-        explanation: trace.drop.map_or_else(
+        reason: trace.drop_reason.map(|it| it.to_string()),
+        explanation: trace.drop_reason.map_or_else(
             || explain_delivery(&trace),
             |it| explain_drop(ctx, &trace, &key, it),
         ),
@@ -58,33 +60,38 @@ pub(crate) async fn trace(
         tenant_origin: Some(tenant_origin(&trace)),
         service: trace.service.as_ref().map(Name::to_string),
         rule: trace.rule.as_ref().map(Name::to_string),
-        route: trace.route.as_ref().and_then(route),
+        route: trace.route.as_ref().and_then(route_text),
         egress: trace.egress.as_ref().map(Name::to_string),
         next_hop: trace.next_hop.map(|(ip, _)| ip.to_string()),
-        next_hop_state: trace.next_hop.map(|(_, it)| state(it).to_owned()),
+        next_hop_state: trace
+            .next_hop
+            .map(|(_, it)| next_hop_state_text(it).to_owned()),
         nat_source: trace.nat_source.map(|it| it.to_string()),
         nat_destination: trace.nat_destination.map(|it| it.to_string()),
         session: trace.session.map(|it| it.to_string()),
-        notes: notes(ctx, &trace, is_candidate),
+        notes: trace_notes(ctx, &trace, is_candidate),
         ..TraceReply::default()
     })
 }
 
-fn text(value: Option<impl ToString>) -> String {
+fn text_or_empty(value: Option<impl ToString>) -> String {
     value.map(|it| it.to_string()).unwrap_or_default()
 }
 
 fn tenant_origin(trace: &Trace) -> String {
     match trace.tenant {
         Some(_) if trace.is_interface_tenant => {
-            format!("set by network-interface {}", text(trace.ingress.as_ref()))
+            format!(
+                "set by network-interface {}",
+                text_or_empty(trace.ingress.as_ref())
+            )
         }
         Some(_) => "set by a member prefix".to_owned(),
         None => "neither the interface nor a member prefix sets one".to_owned(),
     }
 }
 
-fn route(route: &TraceRoute) -> Option<String> {
+fn route_text(route: &TraceRoute) -> Option<String> {
     match route {
         TraceRoute::Service(name) => Some(format!("service-route {name}")),
         TraceRoute::Fib(prefix, origin) => Some(format!("{prefix} ({})", origin.as_str())),
@@ -93,11 +100,11 @@ fn route(route: &TraceRoute) -> Option<String> {
             is_encrypted: true,
         } => Some(format!("peer {name}, encrypted")),
         TraceRoute::Peer { name, .. } => Some(format!("peer {name}")),
-        TraceRoute::Undelivered => None,
+        TraceRoute::NoServiceRoute => None,
     }
 }
 
-const fn state(state: NextHopState) -> &'static str {
+const fn next_hop_state_text(state: NextHopState) -> &'static str {
     match state {
         NextHopState::Resolved => "resolved",
         NextHopState::Failing => "failing",
@@ -107,7 +114,7 @@ const fn state(state: NextHopState) -> &'static str {
 }
 
 fn explain_delivery(trace: &Trace) -> String {
-    let egress = text(trace.egress.as_ref());
+    let egress = text_or_empty(trace.egress.as_ref());
     match trace.next_hop {
         Some((ip, NextHopState::Failing)) => format!(
             "The path by next hop {ip} on {egress} fails its probes. It is used because no other path is live."
@@ -129,7 +136,8 @@ fn explain_delivery(trace: &Trace) -> String {
 )]
 fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason) -> String {
     let [service, rule, ingress, egress] =
-        [&trace.service, &trace.rule, &trace.ingress, &trace.egress].map(|it| text(it.as_ref()));
+        [&trace.service, &trace.rule, &trace.ingress, &trace.egress]
+            .map(|it| text_or_empty(it.as_ref()));
     let (tenant, FlowKey { src, dst, protocol }) =
         (trace.tenant.as_ref().map_or("<global>", Name::as_str), key);
     match reason {
@@ -160,7 +168,7 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         ),
         DropReason::NoService => format!("No service covers {protocol} {dst}."),
         DropReason::NoRoute => match &trace.route {
-            Some(TraceRoute::Undelivered) => format!(
+            Some(TraceRoute::NoServiceRoute) => format!(
                 "Service {service} has no usable service-route to {} for tenant {tenant}.",
                 dst.ip
             ),
@@ -171,12 +179,12 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         },
         DropReason::NeighborUnreachable => format!(
             "Next hop {} on {egress} does not answer ARP or neighbour solicitations.",
-            text(trace.next_hop.map(|(ip, _)| ip))
+            text_or_empty(trace.next_hop.map(|(ip, _)| ip))
         ),
         DropReason::EgressDown => format!("The link of {egress} is down."),
         DropReason::NatExhausted => format!(
             "Source NAT address {} has no free port for {protocol} {dst}.",
-            text(trace.nat_source)
+            text_or_empty(trace.nat_source)
         ),
         DropReason::MartianSource if trace.service.is_some() => format!(
             "The reverse path check fails: no route to {} leads through {ingress}.",
@@ -199,16 +207,17 @@ fn explain_inner_destination(ctx: &NodeView, trace: &Trace, destination: IpAddr)
     format!(
         "{destination} is in an inner network, and service {} would send the packet to an uplink.\nTo connect the networks, \
          add a firewall rule with 'ingress-interface {}', 'destination {}' and 'action allow'.",
-        text(trace.service.as_ref()),
-        text(trace.ingress.as_ref()),
-        network_of(ctx, destination)
+        text_or_empty(trace.service.as_ref()),
+        text_or_empty(trace.ingress.as_ref()),
+        rule_destination(ctx, destination)
     )
 }
 
-/// The `destination` of a rule for the connected network of `address`, or else for the address alone.
-fn network_of(ctx: &NodeView, address: IpAddr) -> String {
-    let valid = ctx.valid();
-    let router = valid.router(&ctx.site.router).into_iter();
+/// The `destination` value for a suggested firewall rule: the connected subnet that contains `address`, or else
+/// `address` itself.
+fn rule_destination(ctx: &NodeView, address: IpAddr) -> String {
+    let valid = ctx.valid_config();
+    let router = valid.router(&ctx.identity.router).into_iter();
     let connected = router.flat_map(Router::all_interfaces).find(|it| {
         let mut subnets = it.addresses.iter().filter_map(|it| it.interface.subnet());
         subnets.any(|it| it.contains(&address))
@@ -216,13 +225,13 @@ fn network_of(ctx: &NodeView, address: IpAddr) -> String {
     connected.map_or_else(|| address.to_string(), |it| format!("subnet:{}", it.name))
 }
 
-fn notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String> {
+fn trace_notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String> {
     let policy = ctx.data_plane.flows().policy();
     let mut rules = policy.firewall().rules().iter();
     let is_limited =
         rules.any(|it| it.limit.is_some() && Some(&it.label.text) == trace.rule.as_ref());
     let is_unserved = matches!(
-        trace.drop,
+        trace.drop_reason,
         Some(
             DropReason::HostServiceDenied | DropReason::NoService | DropReason::UnsolicitedInbound
         )
@@ -234,7 +243,7 @@ fn notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String> {
             "No service delivers the flow. The rule allows it, and it follows the FIB.",
         ),
         (
-            is_limited && !is_candidate && trace.drop.is_none(),
+            is_limited && !is_candidate && trace.drop_reason.is_none(),
             "The rule has a rate-limit, which was not tested. 'show firewall' counts its drops.",
         ),
         (
@@ -250,7 +259,7 @@ fn notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String> {
             "Local services were evaluated with the running configuration.",
         ),
         (
-            is_candidate && trace.drop == Some(DropReason::PeerDown),
+            is_candidate && trace.drop_reason == Some(DropReason::PeerDown),
             "Only the peer paths of the running configuration are known.",
         ),
         (

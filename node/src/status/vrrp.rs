@@ -22,7 +22,7 @@ pub(crate) fn answer_vrrp(ctx: &NodeView) -> VrrpReply {
     let status = ctx.roles.statuses();
     let routers = status.iter().flat_map(|status| {
         let members = status.members.iter();
-        members.map(|member| virtual_router(ctx, status.priority, member))
+        members.map(|member| virtual_router_row(ctx, status.priority, member))
     });
     VrrpReply {
         virtual_routers: routers.collect(),
@@ -30,7 +30,7 @@ pub(crate) fn answer_vrrp(ctx: &NodeView) -> VrrpReply {
     }
 }
 
-fn virtual_router(ctx: &NodeView, configured: u8, member: &MemberStatus) -> VirtualRouter {
+fn virtual_router_row(ctx: &NodeView, configured: u8, member: &MemberStatus) -> VirtualRouter {
     VirtualRouter {
         interface: ctx.interface_name(member.giid),
         vrid: u32::from(member.vrid.get()),
@@ -44,24 +44,28 @@ fn virtual_router(ctx: &NodeView, configured: u8, member: &MemberStatus) -> Virt
         last_change_unix_ms: member.last_change.map(|at| ctx.unix_ms(at)),
         adverts_sent: member.adverts_sent,
         adverts_received: member.adverts_received,
-        adverts_invalid: member.invalid.iter().map(|(_, count)| count).sum(),
+        adverts_invalid: member.invalid_frames.iter().map(|(_, count)| count).sum(),
         garps_sent: member.announcements_sent,
         device: member.device.clone(),
         link_up: member.link_up,
-        mac: mac(member).to_string(),
+        mac: virtual_mac(member).to_string(),
         addresses: member.addresses.iter().map(IpAddr::to_string).collect(),
         source: member.source.to_string(),
-        down_interval_us: micros(down_interval(member)),
+        down_interval_us: micros(active_down_interval(member)),
         heard_ms: member.last_advert_at.map(|at| millis(ctx.clock.now() - at)),
         resignations_received: member.resignations_received,
         send_errors: member.send_errors,
-        invalid: member.invalid.iter().map(invalid).collect(),
+        invalid: member
+            .invalid_frames
+            .iter()
+            .map(invalid_adverts_row)
+            .collect(),
         other_addresses: member.address_list_mismatches,
         pseudo_header_checksums: member.pseudo_header_checksums,
     }
 }
 
-const fn mac(member: &MemberStatus) -> MacAddr {
+const fn virtual_mac(member: &MemberStatus) -> MacAddr {
     match member.family {
         Family::V4 => MacAddr::virtual_v4(member.vrid),
         Family::V6 => MacAddr::virtual_v6(member.vrid),
@@ -69,12 +73,12 @@ const fn mac(member: &MemberStatus) -> MacAddr {
 }
 
 /// `Active_Down_Interval` of RFC 9568 §6.1.
-fn down_interval(member: &MemberStatus) -> Duration {
+fn active_down_interval(member: &MemberStatus) -> Duration {
     let priority = Priority::received(member.priority);
     member.interval.active_down_interval(priority)
 }
 
-fn invalid((reason, count): &(Invalid, u64)) -> InvalidAdverts {
+fn invalid_adverts_row((reason, count): &(Invalid, u64)) -> InvalidAdverts {
     InvalidAdverts {
         reason: reason.as_str().to_owned(),
         count: *count,

@@ -8,7 +8,7 @@ mod sensors;
 pub(crate) mod services;
 mod sessions;
 
-use telemetry::Measure;
+use telemetry::Measurement;
 
 use super::Telemetry;
 use super::collect::pair::ha_measures;
@@ -17,21 +17,21 @@ use super::collect::services::service_measures;
 use super::collect::sessions::{session_measures, thread_measures};
 
 pub(super) use machine::HostSampler;
-pub(super) use services::{AlarmCounter, init_rare_series, recovery_outcome};
+pub(super) use services::{AlarmCounter, recovery_outcome, register_zero_series};
 
-const ERROR: &str = "error.type";
-const INTERFACE: &str = "network.interface.name";
+const ERROR_TYPE_KEY: &str = "error.type";
+const INTERFACE_KEY: &str = "network.interface.name";
 
-pub(crate) fn all_measures(ctx: &Telemetry) -> Vec<Measure> {
+pub(crate) fn all_measures(ctx: &Telemetry) -> Vec<Measurement> {
     [
         thread_measures(&ctx.view),
         session_measures(&ctx.view),
         ha_measures(&ctx.view),
         routing_measures(&ctx.view),
         service_measures(&ctx.view),
-        ctx.machine.cloned(),
-        ctx.view.exporter.measures(),
-        ctx.tally.measures(),
+        ctx.host_metrics.cloned(),
+        ctx.view.exporter.own_metrics(),
+        ctx.accumulator.measures(),
     ]
     .into_iter()
     .flatten()

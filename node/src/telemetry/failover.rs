@@ -13,8 +13,9 @@ use super::failover_trace::FailoverTrace;
 use super::moved_sessions::ADOPTION_WINDOW;
 use crate::roles::history::session_loss::MEASUREMENT_PERIOD;
 
-/// How long the root span waits for the count of lost sessions, which is recorded after the takeover.
-const IMPACT_TIMEOUT: Duration = MEASUREMENT_PERIOD.saturating_add(Duration::from_secs(10));
+/// How long the export of a failover's root span waits for the count of lost sessions, which is recorded after the
+/// takeover.
+const LOSS_COUNT_TIMEOUT: Duration = MEASUREMENT_PERIOD.saturating_add(Duration::from_secs(10));
 
 /// The export progress of each recorded takeover, by redundancy group and epoch.
 #[derive(Debug, Default)]
@@ -22,15 +23,15 @@ pub(super) struct ExportState(BTreeMap<(Name, Epoch), TakeoverProgress>);
 
 #[derive(Debug, Default)]
 struct TakeoverProgress {
-    since: Instant,
+    first_seen: Instant,
     /// Whether this node's phase or demotion spans have been exported.
     is_exported: bool,
     /// Whether the root span has been exported. It waits for the count of lost sessions.
-    has_root: bool,
+    is_root_exported: bool,
     /// The number of routing protocols whose convergence span has been exported. They converge much later.
-    protocols: usize,
+    exported_protocols: usize,
     /// Whether the span of adopted WebSocket sessions has been exported. It waits for their clients to reconnect.
-    has_adopted: bool,
+    is_adoption_exported: bool,
 }
 
 impl ExportState {
@@ -40,51 +41,54 @@ impl ExportState {
         let all = || state.role_changes().iter();
         self.0
             .retain(|(group, epoch), _| all().any(|it| (&it.group, it.epoch) == (group, *epoch)));
-        for (taken, phases) in all().filter_map(|it| Some((it, it.takeover?))) {
-            let seen = self.0.entry((taken.group.clone(), taken.epoch));
+        for (takeover, phases) in all().filter_map(|it| Some((it, it.takeover?))) {
+            let seen = self.0.entry((takeover.group.clone(), takeover.epoch));
             let seen = seen.or_insert_with(|| TakeoverProgress {
-                since: now,
+                first_seen: now,
                 ..TakeoverProgress::default()
             });
-            let of_group = || all().filter(|it| it.group == taken.group);
-            let before = of_group()
-                .filter(|it| it.takeover.is_some() && it.epoch < taken.epoch)
+            let of_group = || all().filter(|it| it.group == takeover.group);
+            let previous_takeover = of_group()
+                .filter(|it| it.takeover.is_some() && it.epoch < takeover.epoch)
                 .max_by_key(|it| it.epoch);
             let trace = FailoverTrace {
                 ctx,
                 state: &state,
-                taken,
-                before,
+                takeover,
+                previous_takeover,
             };
-            if taken.node == ctx.view.site.id && taken.at_unix_ms >= started_ms {
+            if takeover.node == ctx.view.identity.id && takeover.at_unix_ms >= started_ms {
                 if !std::mem::replace(&mut seen.is_exported, true) {
                     trace.export_phases(phases);
                 }
-                let is_whole =
-                    is_last || trace.impact().is_some() || now - seen.since >= IMPACT_TIMEOUT;
-                if is_whole && !std::mem::replace(&mut seen.has_root, true) {
+                let is_whole = is_last
+                    || trace.impact().is_some()
+                    || now - seen.first_seen >= LOSS_COUNT_TIMEOUT;
+                if is_whole && !std::mem::replace(&mut seen.is_root_exported, true) {
                     trace.export_root(phases);
                 }
-                let protocols = state.convergences().for_takeover(&taken.group, taken.epoch);
-                for protocol in protocols.skip(seen.protocols) {
+                let protocols = state
+                    .convergences()
+                    .for_takeover(&takeover.group, takeover.epoch);
+                for protocol in protocols.skip(seen.exported_protocols) {
                     trace.export_convergence(protocol);
-                    seen.protocols += 1;
+                    seen.exported_protocols += 1;
                 }
-                if !seen.has_adopted && now - seen.since < 2 * ADOPTION_WINDOW {
-                    seen.has_adopted = trace.export_adopted_sessions(is_last).is_some();
+                if !seen.is_adoption_exported && now - seen.first_seen < 2 * ADOPTION_WINDOW {
+                    seen.is_adoption_exported = trace.export_adopted_sessions(is_last).is_some();
                 }
             } else if !seen.is_exported
-                && taken.node != ctx.view.site.id
-                && let Some(had) = before.filter(|it| it.node == ctx.view.site.id)
+                && takeover.node != ctx.view.identity.id
+                && let Some(had) = previous_takeover.filter(|it| it.node == ctx.view.identity.id)
             {
                 let left = of_group().find(|it| {
                     it.takeover.is_none()
                         && it.node == had.node
-                        && (had.epoch..=taken.epoch).contains(&it.epoch)
+                        && (had.epoch..=takeover.epoch).contains(&it.epoch)
                 });
                 let has_died = left.is_none() && had.at_unix_ms < started_ms;
                 seen.is_exported = left.is_some() || has_died;
-                if has_died && of_group().all(|it| it.epoch <= taken.epoch) {
+                if has_died && of_group().all(|it| it.epoch <= takeover.epoch) {
                     trace.export_crash(started_ms);
                 } else if let Some(left) = left.filter(|it| it.at_unix_ms >= started_ms) {
                     trace.export_step_down(left);

@@ -9,37 +9,39 @@ use std::time::Duration;
 
 use ha::timeline::FailoverReason;
 use raft_state::{RoleChange, TakeoverPhases};
-use telemetry::kinds::{FAILOVER, FAILOVER_SESSIONS, FAILOVERS, OUTAGE};
+use telemetry::kinds::{FAILOVER_DURATION, FAILOVER_SESSIONS, FAILOVERS, OUTAGE_DURATION};
 use types::{Epoch, Name};
 
 use super::Telemetry;
-use super::failover_trace::{CAUSE, PHASE, phase_spans, takeover_time_range};
+use super::failover_trace::{CAUSE_KEY, PHASE_KEY, phase_spans, takeover_time_range};
 use crate::process::format::count_to_f64;
 
 #[rustfmt::skip]
-const PHASES: [&str; 6] = ["detect", "decide", "dataplane", "vip", "forwarding", "total"];
+const FAILOVER_PHASES: [&str; 6] = ["detect", "decide", "dataplane", "vip", "forwarding", "total"];
 
-/// Which measurements of each takeover in the local timelines have been counted.
+/// Updates the failover metrics, and records which measurements of each takeover they already include.
 #[derive(Debug)]
-pub(super) struct Counted(BTreeMap<(Name, Epoch), Done>);
+pub(super) struct FailoverCounter(BTreeMap<(Name, Epoch), CountedParts>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Done {
-    phases: bool,
-    losses: bool,
+struct CountedParts {
+    phases_counted: bool,
+    losses_counted: bool,
 }
 
-impl Counted {
+impl FailoverCounter {
     pub(super) fn new(ctx: &Telemetry) -> Self {
-        for phase in PHASES {
-            ctx.tally.register(&FAILOVER, &[(PHASE, phase)]);
+        for phase in FAILOVER_PHASES {
+            ctx.accumulator
+                .register(&FAILOVER_DURATION, &[(PHASE_KEY, phase)]);
         }
         for reason in FailoverReason::ALL {
-            ctx.tally.register(&FAILOVERS, &named(reason));
-            ctx.tally.register(&OUTAGE, &[(CAUSE, reason.as_str())]);
+            ctx.accumulator.register(&FAILOVERS, &reason_labels(reason));
+            ctx.accumulator
+                .register(&OUTAGE_DURATION, &[(CAUSE_KEY, reason.as_str())]);
         }
         for outcome in ["adopted", "lost"] {
-            ctx.tally
+            ctx.accumulator
                 .register(&FAILOVER_SESSIONS, &[("outcome", outcome)]);
         }
         Self(BTreeMap::new())
@@ -50,7 +52,7 @@ impl Counted {
         let before = std::mem::take(&mut self.0);
         let sessions = |outcome, count| {
             let (labels, count) = ([("outcome", outcome)], count_to_f64(count));
-            ctx.tally.add(&FAILOVER_SESSIONS, &labels, count);
+            ctx.accumulator.add(&FAILOVER_SESSIONS, &labels, count);
         };
         for (role, timelines) in ctx.view.roles.iter().zip(&ctx.view.timelines) {
             let timelines = timelines.get();
@@ -58,25 +60,32 @@ impl Counted {
             for (takeover, reason) in failovers.filter_map(|it| Some((it, it.reason?))) {
                 let key = (role.name.clone(), takeover.epoch);
                 let mut done = before.get(&key).copied().unwrap_or_else(|| {
-                    ctx.tally.add(&FAILOVERS, &named(reason), 1.0);
+                    ctx.accumulator.add(&FAILOVERS, &reason_labels(reason), 1.0);
                     sessions("adopted", takeover.sessions);
                     let outage = takeover.outage().unwrap_or_default();
-                    ctx.tally.time(&OUTAGE, &[(CAUSE, reason.as_str())], outage);
-                    Done::default()
+                    ctx.accumulator.record_duration(
+                        &OUTAGE_DURATION,
+                        &[(CAUSE_KEY, reason.as_str())],
+                        outage,
+                    );
+                    CountedParts::default()
                 });
                 let changes = state.role_changes().iter();
                 let mut records = changes.filter(|it| (&it.group, it.epoch) == (&key.0, key.1));
-                if !done.phases
+                if !done.phases_counted
                     && let Some((taken, phases)) = records.find_map(|it| Some((it, it.takeover?)))
                 {
-                    time(ctx, taken, phases);
-                    done.phases = true;
+                    record_phase_times(ctx, taken, phases);
+                    done.phases_counted = true;
                 }
                 let impact = state.failover_impacts().for_takeover(&key.0, key.1);
-                if let Some(lost) = impact.map(|it| it.lost).filter(|_| !done.losses) {
+                if let Some(lost) = impact
+                    .map(|it| it.lost_sessions)
+                    .filter(|_| !done.losses_counted)
+                {
                     let count = lost.not_replicated + lost.table_full + lost.port_collision;
                     sessions("lost", count);
-                    done.losses = true;
+                    done.losses_counted = true;
                 }
                 self.0.insert(key, done);
             }
@@ -84,15 +93,15 @@ impl Counted {
     }
 }
 
-const fn named(reason: FailoverReason) -> [(&'static str, &'static str); 2] {
+const fn reason_labels(reason: FailoverReason) -> [(&'static str, &'static str); 2] {
     let planned = if reason.is_planned() { "true" } else { "false" };
     [
-        (CAUSE, reason.as_str()),
+        (CAUSE_KEY, reason.as_str()),
         ("tandem.failover.planned", planned),
     ]
 }
 
-fn time(ctx: &Telemetry, taken: &RoleChange, phases: TakeoverPhases) {
+fn record_phase_times(ctx: &Telemetry, taken: &RoleChange, phases: TakeoverPhases) {
     let parts = phase_spans(taken, phases).into_iter();
     let parts: Vec<_> = parts
         .filter_map(|(_, phase, time)| Some((phase, time?)))
@@ -100,6 +109,7 @@ fn time(ctx: &Telemetry, taken: &RoleChange, phases: TakeoverPhases) {
     let all = takeover_time_range(taken, phases);
     let length = |time: &Range<u64>| Duration::from_nanos(time.end.saturating_sub(time.start));
     for (phase, time) in parts.iter().chain([&("total", all)]) {
-        ctx.tally.time(&FAILOVER, &[(PHASE, phase)], length(time));
+        ctx.accumulator
+            .record_duration(&FAILOVER_DURATION, &[(PHASE_KEY, phase)], length(time));
     }
 }

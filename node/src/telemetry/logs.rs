@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
-use alarms::{Change, Topic};
-use telemetry::{Attribute, ExportPriority, Record};
+use alarms::{StateChange, Topic};
+use telemetry::{AttributeValue, EventRecord, ExportPriority};
 use types::Instant;
 use types::alarm::Severity;
 
@@ -19,7 +19,7 @@ pub(super) struct ExportState {
     journal: JournalReader,
     /// The IDs of this node's shelved alarms. Shelving follows from the configuration and has no journal entry, so it
     /// is detected by comparison.
-    shelved: BTreeSet<String>,
+    shelved_alarms: BTreeSet<String>,
 }
 
 impl ExportState {
@@ -29,23 +29,25 @@ impl ExportState {
             let priority = if is_wanted {
                 ExportPriority::Failure
             } else {
-                ExportPriority::Rare
+                ExportPriority::OneOff
             };
-            ctx.view.exporter.record(record(ctx, event), priority);
+            ctx.view
+                .exporter
+                .export_record(event_log_record(ctx, event), priority);
         });
-        let before = std::mem::take(&mut self.shelved);
+        let before = std::mem::take(&mut self.shelved_alarms);
         let reply = answer_alarms(&ctx.view, true, None).unwrap_or_default();
         let shelved = reply.alarms.into_iter();
-        for alarm in shelved.filter(|it| it.seen_by.contains(&ctx.view.site.node)) {
+        for alarm in shelved.filter(|it| it.seen_by.contains(&ctx.view.identity.node)) {
             if !before.contains(&alarm.id) {
                 let body = format!("{} is shelved by {}", alarm.message, alarm.shelved());
                 let kind = ("tandem.alarm.kind", alarm.kind.as_str().into());
                 export_record_now(ctx, "tandem.alarm.shelved", body, Some(kind));
             }
-            self.shelved.insert(alarm.id);
+            self.shelved_alarms.insert(alarm.id);
         }
         if is_last {
-            let body = format!("node {} stops", ctx.view.site.node);
+            let body = format!("node {} stops", ctx.view.identity.node);
             export_record_now(ctx, PROCESS_EXITED_EVENT, body, None);
         }
     }
@@ -55,9 +57,9 @@ fn export_record_now(
     ctx: &Telemetry,
     name: &'static str,
     body: String,
-    more: Option<(&'static str, Attribute)>,
+    more: Option<(&'static str, AttributeValue)>,
 ) {
-    let record = Record {
+    let record = EventRecord {
         name,
         unix_ns: unix_nanos(&ctx.view),
         severity: Severity::Info,
@@ -65,12 +67,14 @@ fn export_record_now(
         attributes: process_attributes(ctx).into_iter().chain(more).collect(),
         trace: None,
     };
-    ctx.view.exporter.record(record, ExportPriority::Failure);
+    ctx.view
+        .exporter
+        .export_record(record, ExportPriority::Failure);
 }
 
 /// The process attributes of a log record. They are not in the resource, where each restart would start new metric
 /// series.
-fn process_attributes(ctx: &Telemetry) -> Vec<(&'static str, Attribute)> {
+fn process_attributes(ctx: &Telemetry) -> Vec<(&'static str, AttributeValue)> {
     let started = UNIX_EPOCH + Duration::from_nanos(ctx.view.clock.unix_nanos(Instant::START));
     let started = humantime::format_rfc3339_seconds(started).to_string();
     vec![
@@ -80,7 +84,7 @@ fn process_attributes(ctx: &Telemetry) -> Vec<(&'static str, Attribute)> {
     ]
 }
 
-fn record(ctx: &Telemetry, event: &alarms::Event) -> Record {
+fn event_log_record(ctx: &Telemetry, event: &alarms::Event) -> EventRecord {
     let is_of = |beginning| event.message.starts_with(beginning);
     let (name, severity) = match (event.topic, event.alarm.as_ref().map(|(change, _)| *change)) {
         (Topic::Alarm, Some("add")) => ("tandem.alarm.raised", event.severity),
@@ -98,24 +102,26 @@ fn record(ctx: &Telemetry, event: &alarms::Event) -> Record {
         (Topic::System, _) => ("tandem.system.state", event.severity),
     };
     let name = match &event.change {
-        Some(Change::Role { .. }) => "tandem.vrrp.transition",
-        Some(Change::Conflict { .. }) => "tandem.ha.split_brain",
-        Some(Change::Link { .. }) => "tandem.interface.state",
-        Some(Change::Leader { .. }) => "tandem.raft.leader.changed",
-        Some(Change::Verdict { .. } | Change::Peer { .. }) | None => name,
+        Some(StateChange::Role { .. }) => "tandem.vrrp.transition",
+        Some(StateChange::Conflict { .. }) => "tandem.ha.split_brain",
+        Some(StateChange::Link { .. }) => "tandem.interface.state",
+        Some(StateChange::Leader { .. }) => "tandem.raft.leader.changed",
+        Some(StateChange::Verdict { .. } | StateChange::Peer { .. }) | None => name,
     };
     let mut attributes = process_attributes(ctx);
     attributes.push(("tandem.event.sequence", event.sequence.into()));
-    attributes.extend(event.by.as_deref().map(|by| ("user.name", by.into())));
+    attributes.extend(event.operator.as_deref().map(|by| ("user.name", by.into())));
     if let Some((_, key)) = &event.alarm {
-        let category = alarms::AlarmDefinition::of(&key.kind).category.as_str();
+        let category = alarms::AlarmDefinition::for_kind(&key.kind)
+            .category
+            .as_str();
         attributes.extend([
             ("tandem.alarm.kind", key.kind.as_str().into()),
             ("tandem.alarm.severity", event.severity.as_str().into()),
             ("tandem.alarm.category", category.into()),
         ]);
     }
-    Record {
+    EventRecord {
         name,
         unix_ns: event.unix_ms.saturating_mul(1_000_000),
         severity,

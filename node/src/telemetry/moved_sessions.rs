@@ -9,22 +9,22 @@ use parking_lot::Mutex;
 
 use crate::process::format::millis;
 
-/// After this long without a session move, no further moves are expected.
+/// The migration of WebSocket sessions from the peer counts as complete after this long without another one.
 const QUIET_PERIOD: Duration =
     recovery::Hub::MAX_REDIRECT_GAP.saturating_add(Duration::from_secs(1));
-/// Sessions that move within this time after a takeover are attributed to it.
+/// WebSocket sessions that move from the peer within this time after a takeover are attributed to that takeover.
 pub(super) const ADOPTION_WINDOW: Duration = Duration::from_mins(1);
-/// Maximum number of session moves that are remembered.
-const MAX_MOVES: usize = 20_000;
+/// The maximum number of stored timestamps of WebSocket sessions that moved from the peer.
+const MAX_RECORDED_MOVES: usize = 20_000;
 
-/// The Unix times, in milliseconds, of the latest session moves.
+/// The Unix times, in milliseconds, at which the latest WebSocket sessions moved here from the peer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MovedSessions(Arc<Mutex<VecDeque<u64>>>);
 
 impl MovedSessions {
-    pub(super) fn add(&self, unix_ms: u64) {
+    pub(super) fn record_move(&self, unix_ms: u64) {
         let mut all = self.0.lock();
-        if all.len() >= MAX_MOVES {
+        if all.len() >= MAX_RECORDED_MOVES {
             all.pop_front();
         }
         all.push_back(unix_ms);
@@ -32,7 +32,7 @@ impl MovedSessions {
 
     /// The number of sessions that moved after the takeover at `taken_ms`, and the time of the last. `None` until the
     /// moves have ceased or the node stops (`is_last`).
-    pub(super) fn after_takeover(
+    pub(super) fn moves_after_takeover(
         &self,
         taken_ms: u64,
         now_ms: u64,
@@ -54,13 +54,13 @@ mod tests {
     #[test]
     fn session_moves_are_reported_only_after_the_quiet_period() {
         let moves = MovedSessions::default();
-        moves.add(500);
+        moves.record_move(500);
         for at_ms in [1_000, 1_100, 16_000, 16_100] {
-            assert_eq!(moves.after_takeover(1_000, at_ms, false), None);
-            moves.add(at_ms);
+            assert_eq!(moves.moves_after_takeover(1_000, at_ms, false), None);
+            moves.record_move(at_ms);
         }
         assert_eq!(
-            moves.after_takeover(1_000, 33_000, false),
+            moves.moves_after_takeover(1_000, 33_000, false),
             Some((4, 16_100))
         );
     }
@@ -68,8 +68,11 @@ mod tests {
     #[test]
     fn session_moves_are_reported_at_once_on_shutdown() {
         let moves = MovedSessions::default();
-        assert_eq!(moves.after_takeover(1_000, 1_050, true), None);
-        moves.add(1_100);
-        assert_eq!(moves.after_takeover(1_000, 1_200, true), Some((1, 1_100)));
+        assert_eq!(moves.moves_after_takeover(1_000, 1_050, true), None);
+        moves.record_move(1_100);
+        assert_eq!(
+            moves.moves_after_takeover(1_000, 1_200, true),
+            Some((1, 1_100))
+        );
     }
 }

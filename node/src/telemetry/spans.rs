@@ -3,13 +3,15 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use forwarding::stats::sessions::{Sample, SessionStats};
+use forwarding::stats::sessions::{SessionStats, SetupSample};
 use ops::web::CompletedCall;
 use proto::ops::CommitConfigReply;
 use raft_state::ConfigRecord;
 use recovery::RecoveryAttempt;
-use runtime::trace::{TARGET, TraceContext};
-use telemetry::kinds::{RECOVERIES, RECOVERY, REPLAYED, REQUEST};
+use runtime::trace::{SPAN_TARGET, TraceContext};
+use telemetry::kinds::{
+    HTTP_REQUEST_DURATION, WS_RECOVERIES, WS_RECOVERY_DURATION, WS_REPLAYED_MESSAGES,
+};
 use telemetry::{ExportPriority, Span, TraceId};
 use tracing::field::Empty;
 
@@ -17,13 +19,13 @@ use super::{Telemetry, collect, unix_nanos};
 use crate::process::format::count_to_f64;
 use crate::status::NodeView;
 
-/// The span of a commit. A dry run has none.
-pub(crate) fn commit_span(commit: &ops::Commit, author: &str) -> tracing::Span {
+/// Creates the tracing span of a configuration commit; a disabled span for a dry run.
+pub(crate) fn commit_span(commit: &ops::CommitParams, author: &str) -> tracing::Span {
     if commit.dry_run {
         return tracing::Span::none();
     }
     tracing::info_span!(
-        target: TARGET,
+        target: SPAN_TARGET,
         "config.commit",
         user.name = author,
         tandem.config.revision = Empty,
@@ -43,36 +45,38 @@ pub(crate) fn record_commit(span: &tracing::Span, reply: Option<&CommitConfigRep
 }
 
 pub(crate) fn validate_span() -> tracing::Span {
-    tracing::info_span!(target: TARGET, "config.validate")
+    tracing::info_span!(target: SPAN_TARGET, "config.validate")
 }
 
 /// The span of the current commit's Raft proposals. Its context gives each node the parent span for [`trace_apply`].
 pub(crate) fn replicate_span() -> tracing::Span {
     let mut context = TraceContext::current().unwrap_or_default();
     context.commit.clone_from(&context.parent);
-    context.child(|| tracing::info_span!(target: TARGET, "config.replicate"))
+    context.create_child_span(|| tracing::info_span!(target: SPAN_TARGET, "config.replicate"))
 }
 
-/// Exports the time from the proposal of `record` until now, when this node runs it.
+/// Exports a `config.apply` span from the proposal of the configuration `record` until now, when this node has applied
+/// it.
 pub(super) fn trace_apply(view: &NodeView, record: &ConfigRecord) {
     // A node of an older release sends no context, and derives the same ID.
     let fallback = TraceId::derive(&["commit", view.cluster.id(), &record.revision.0.to_string()]);
     let time = record.at_unix_ms.saturating_mul(1_000_000)..unix_nanos(view);
-    let mut span = Span::child(fallback, &view.site.node, "config.apply", time);
+    let mut span = Span::child(fallback, &view.identity.node, "config.apply", time);
     if let Some(context) = view.cluster.control.commit_trace(record) {
         span.set_traceparent(&context.commit);
     }
-    view.exporter.spans(vec![span], ExportPriority::Rare);
+    view.exporter
+        .export_spans(vec![span], ExportPriority::OneOff);
 }
 
 /// Exports a span for each session setup that the session processors have sampled since the last call.
-pub(super) fn trace_setups(ctx: &Telemetry) {
+pub(super) fn trace_session_setups(ctx: &Telemetry) {
     let samples = ctx
         .view
         .data_plane
         .status()
         .session_stats(SessionStats::take_samples);
-    for Sample {
+    for SetupSample {
         transport,
         is_opened,
         time,
@@ -83,62 +87,77 @@ pub(super) fn trace_setups(ctx: &Telemetry) {
             time.start.to_string(),
             if is_opened { "success" } else { "failure" },
         );
-        let trace = TraceId::derive(&[outcome, ctx.view.cluster.id(), &ctx.view.site.node, &when]);
+        let trace = TraceId::derive(&[
+            outcome,
+            ctx.view.cluster.id(),
+            &ctx.view.identity.node,
+            &when,
+        ]);
         let mut span = Span::root(trace, "session.setup", time)
-            .with("network.transport", transport.as_str())
-            .with("outcome", outcome);
+            .with_attribute("network.transport", transport.as_str())
+            .with_attribute("outcome", outcome);
         span.is_error = !is_opened;
-        ctx.view.exporter.spans(vec![span], ExportPriority::Common);
+        ctx.view
+            .exporter
+            .export_spans(vec![span], ExportPriority::Recurring);
     }
 }
 
 /// Adds an authenticated REST call to the duration histogram.
-pub(crate) fn time_call(ctx: &Telemetry, call: CompletedCall<'_>) {
+pub(crate) fn record_call_duration(ctx: &Telemetry, call: CompletedCall<'_>) {
     let attributes = [
         ("http.request.method", call.method),
         ("http.route", call.route),
         ("http.response.status_code", &call.status.to_string()),
     ];
-    ctx.tally.time(&REQUEST, &attributes, call.took);
+    ctx.accumulator
+        .record_duration(&HTTP_REQUEST_DURATION, &attributes, call.duration);
 }
 
 /// Records the metrics of a WebSocket recovery attempt. Exports a span for every attempt that moves a session from the
 /// peer, and for one in ten others.
 pub(crate) fn trace_recovery(ctx: &Telemetry, attempt: &RecoveryAttempt) {
     let outcome = collect::recovery_outcome(attempt);
-    ctx.tally.add(&RECOVERIES, &[("outcome", &outcome)], 1.0);
-    ctx.tally
-        .time(&RECOVERY, &[("outcome", &outcome)], attempt.took);
+    ctx.accumulator
+        .add(&WS_RECOVERIES, &[("outcome", &outcome)], 1.0);
+    ctx.accumulator.record_duration(
+        &WS_RECOVERY_DURATION,
+        &[("outcome", &outcome)],
+        attempt.duration,
+    );
     if let Ok(replayed) = attempt.outcome {
-        ctx.tally.add(&REPLAYED, &[], count_to_f64(replayed));
+        ctx.accumulator
+            .add(&WS_REPLAYED_MESSAGES, &[], count_to_f64(replayed));
     }
     if attempt.has_moved && attempt.outcome.is_ok() {
-        ctx.moves.add(ctx.view.clock.unix_millis());
+        ctx.moved_sessions.record_move(ctx.view.clock.unix_millis());
     }
-    let mut span = served_span(&ctx.view, "ws.recover", attempt.took)
-        .with("tandem.ws.moved", attempt.has_moved);
+    let mut span = server_span(&ctx.view, "ws.recover", attempt.duration)
+        .with_attribute("tandem.ws.moved", attempt.has_moved);
     span.is_error = attempt.outcome.is_err();
     if attempt.has_moved || span.is_sampled() {
         let span = match attempt.outcome {
-            Ok(replayed) => span.with("tandem.ws.replayed", replayed),
-            Err(code) => span.with("error.type", code),
+            Ok(replayed) => span.with_attribute("tandem.ws.replayed", replayed),
+            Err(code) => span.with_attribute("error.type", code),
         };
-        ctx.view.exporter.spans(vec![span], ExportPriority::Common);
+        ctx.view
+            .exporter
+            .export_spans(vec![span], ExportPriority::Recurring);
     }
 }
 
-fn served_span(ctx: &NodeView, name: &str, took: Duration) -> Span {
+fn server_span(ctx: &NodeView, name: &str, took: Duration) -> Span {
     let when = ctx.clock.unix_nanos(ctx.clock.now()).to_string();
     let mut span = Span::root(
-        TraceId::derive(&["call", ctx.cluster.id(), &ctx.site.node, &when]),
+        TraceId::derive(&["call", ctx.cluster.id(), &ctx.identity.node, &when]),
         name,
-        until_now(ctx, took),
+        time_range_until_now(ctx, took),
     );
     span.is_server = true;
     span
 }
 
-fn until_now(ctx: &NodeView, took: Duration) -> Range<u64> {
+fn time_range_until_now(ctx: &NodeView, took: Duration) -> Range<u64> {
     let now = unix_nanos(ctx);
     now.saturating_sub(took.as_nanos().try_into().unwrap_or(u64::MAX))..now
 }

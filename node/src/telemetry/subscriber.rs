@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 use std::sync::LazyLock;
 
-use runtime::trace::TARGET;
+use runtime::trace::SPAN_TARGET;
 use telemetry::Exporter;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -11,16 +11,16 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
 
 /// The log filter, unless `TANDEM_LOG` sets one.
-const DEFAULT_LOG: &str =
+const DEFAULT_LOG_FILTER: &str =
     "info,openraft=off,h2=off,hyper=off,tonic=off,tower=off,sled=warn,opentelemetry=warn";
 
-/// Global, like the subscriber that feeds it.
+/// The process's OTLP exporter. It is global, like the `tracing` subscriber that passes spans to it.
 pub(crate) static EXPORTER: LazyLock<Exporter> = LazyLock::new(Exporter::default);
 
-pub(crate) fn install(exports_spans: bool) {
-    let mut filter =
-        EnvFilter::try_from_env("TANDEM_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_LOG));
-    if let Ok(directive) = format!("{TARGET}=off").parse() {
+pub(crate) fn install_subscriber(exports_spans: bool) {
+    let mut filter = EnvFilter::try_from_env("TANDEM_LOG")
+        .unwrap_or_else(|_| EnvFilter::new(DEFAULT_LOG_FILTER));
+    if let Ok(directive) = format!("{SPAN_TARGET}=off").parse() {
         filter = filter.add_directive(directive);
     }
     let log = tracing_subscriber::fmt::layer()
@@ -32,8 +32,8 @@ pub(crate) fn install(exports_spans: bool) {
     } else {
         LevelFilter::OFF
     };
-    let spans =
-        telemetry::layer(EXPORTER.clone()).with_filter(Targets::new().with_target(TARGET, level));
+    let spans = telemetry::layer(EXPORTER.clone())
+        .with_filter(Targets::new().with_target(SPAN_TARGET, level));
     telemetry::PROPAGATOR.install();
     tracing_subscriber::registry().with(log).with(spans).init();
 }

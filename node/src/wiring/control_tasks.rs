@@ -12,83 +12,91 @@ use runtime::{Mailbox, MailboxSender, Subsystem, watch};
 use super::SharedHandles;
 use crate::api::Api;
 use crate::configuration::confirm::ConfirmationTimer;
-use crate::configuration::reconcile::{Progress, Reconciler};
+use crate::configuration::reconcile::{Reconciler, ReconcilerState};
 use crate::configuration::running::RunningConfig;
 use crate::configuration::{devices, running};
 use crate::health::conditions::ConditionStatus;
 use crate::health::measured::ServiceReport;
 use crate::health::{HealthMonitor, HealthSnapshot, HealthState};
 use crate::local_services;
-use crate::process::inputs::Inputs;
+use crate::process::inputs::WatchedInputs;
 use crate::process::link_events::LinkWatcher;
 use crate::process::threads::{ThreadMonitor, ThreadStats};
 use crate::quorum::{self, QuorumMonitor};
 use crate::redundancy::drill::DrillRunner;
-use crate::redundancy::link_checks::{KnownHosts, LinkCheckInputs};
+use crate::redundancy::link_checks::{LinkCheckCache, LinkCheckFeeder};
 use crate::redundancy::placement::PlacementTask;
 use crate::redundancy::tracking::ConditionTracker;
 use crate::redundancy::{drill, placement};
-use crate::replication::drift::{AuditState, Auditor, DriftStatus};
-use crate::replication::install::{self, Installer};
+use crate::replication::drift::{AuditState, DriftStatus, SessionAuditor};
+use crate::replication::install::{self, SessionInstaller};
 use crate::replication::latency::{LatencyTracer, TraceEvent};
 use crate::replication::sync_state::{SyncMonitor, SyncProgress};
-use crate::roles::switchover::Role;
+use crate::roles::switchover::GroupRole;
 use crate::status::NodeView;
 use crate::telemetry::Telemetry;
 
 /// Starts the tasks that consume the state of both Raft groups, and returns the API backend.
 pub(super) fn start(
     parts: &SharedHandles,
-    running: RunningConfig,
+    running_config: RunningConfig,
     (timelines, traces): (Vec<watch::Receiver<Timeline>>, Mailbox<TraceEvent>),
     without_quorum: (QuorumLossPolicy, Vec<IpAddr>),
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Api> {
-    let started_with = Arc::clone(&running.valid);
-    let (running_sender, running) = watch::channel(running);
-    let (verdict_sender, verdict) = watch::channel(HealthSnapshot::default());
+    let startup_config = Arc::clone(&running_config.valid);
+    let (running_sender, running_config) = watch::channel(running_config);
+    let (verdict_sender, health) = watch::channel(HealthSnapshot::default());
     let links = LinkWatcher::start(parts.clock, subsystem).context("cannot follow link events")?;
     let drift = start_installer(parts, traces, subsystem);
     let (routing, routing_orders) =
-        super::routing::start(parts, running.clone(), links.clone(), subsystem)?;
-    let services = watch::Sender::default();
-    let conditions = start_tracking(
-        parts, &running, &verdict, &routing, &services, &links, subsystem,
+        super::routing::start(parts, running_config.clone(), links.clone(), subsystem)?;
+    let service_report = watch::Sender::default();
+    let tracked_conditions = start_tracking(
+        parts,
+        &running_config,
+        &health,
+        &routing,
+        &service_report,
+        &links,
+        subsystem,
     );
     let groups = parts.roles.iter();
-    let placers = groups.map(|role| start_placement(parts, role, &running, &verdict, subsystem));
+    let placers =
+        groups.map(|role| start_placement(parts, role, &running_config, &health, subsystem));
     let placements = placers.collect();
-    let kernel_addresses = start_devices(parts, &running, links, subsystem);
+    let kernel_addresses = start_device_watcher(parts, &running_config, links, subsystem);
     start_sync_monitor(parts, subsystem);
-    let dhcp = super::dhcp::start(parts, &running, subsystem);
-    start_reconciler(parts, running_sender, &running, dhcp.leases(), subsystem);
+    let dhcp = super::dhcp::start(parts, &running_config, subsystem);
+    let leases = dhcp.client_leases();
+    start_reconciler(parts, running_sender, &running_config, leases, subsystem);
     let view = NodeView {
-        quorum: start_quorum_monitor(parts, running.clone(), without_quorum, subsystem),
-        local_services: start_local_services(parts, running.clone(), subsystem)?,
-        site: parts.site.clone(),
+        quorum: start_quorum_monitor(parts, running_config.clone(), without_quorum, subsystem),
+        local_services: start_local_services(parts, running_config.clone(), subsystem)?,
+        identity: parts.identity.clone(),
         clock: parts.clock,
         actors: subsystem.actors(),
         config_cache: parts.config_cache.clone(),
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
-        thread_stats: start_thread_monitor(parts, running.clone(), subsystem),
-        running,
-        started_with,
-        verdict,
+        thread_stats: start_thread_monitor(parts, running_config.clone(), subsystem),
+        running_config,
+        startup_config,
+        health,
         drift,
         timelines,
         placements,
         routing,
-        conditions,
+        tracked_conditions,
         records: parts.records.reader(),
-        multicast: crate::multicast::Multicast::default(),
+        multicast: crate::multicast::MulticastHandle::default(),
         replicator: super::peer::start_replicator(parts, subsystem),
         record_collectors: watch::Sender::default(),
         address_sets: parts.address_sets.clone(),
         dhcp,
-        services,
-        web: ops::web::Web::default(),
+        service_report,
+        web: ops::web::WebServerHandle::default(),
         exporter: crate::telemetry::subscriber::EXPORTER.clone(),
     };
     start_health(parts, &view, kernel_addresses, verdict_sender, subsystem);
@@ -102,13 +110,13 @@ fn start_api(
     routing_requests: MailboxSender<crate::routing::RoutingCommand>,
     subsystem: &mut Subsystem,
 ) -> Api {
-    super::peer::start_streams(parts, &view, subsystem);
+    super::peer::start_replicated_services(parts, &view, subsystem);
     Api {
         telemetry: Telemetry::new(view.clone()),
         view,
         records: parts.records.clone(),
-        peer: super::peer::client(parts),
-        drills: start_drills(parts, subsystem),
+        peer: super::peer::peer_client(parts),
+        drill_requests: start_drills(parts, subsystem),
         routing_requests,
         role_change_lock: Arc::default(),
         authenticators: Default::default(),
@@ -127,40 +135,40 @@ fn start_health(
     let inputs = role_and_raft_inputs(parts)
         .with(parts.cluster.control.watch())
         .with(parts.data_plane.status().address_conflict_changes())
-        .with(view.running.clone())
+        .with(view.running_config.clone())
         .with(view.drift.clone())
         .with(view.routing.clone())
-        .with(view.conditions.clone())
-        .with(view.services.subscribe())
+        .with(view.tracked_conditions.clone())
+        .with(view.service_report.subscribe())
         .with(kernel_addresses.clone());
     let monitor = HealthMonitor {
-        site: parts.site.clone(),
+        site: parts.identity.clone(),
         clock: parts.clock,
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
-        running: view.running.clone(),
+        running: view.running_config.clone(),
         drift: view.drift.clone(),
         routing: view.routing.clone(),
-        conditions: view.conditions.clone(),
+        conditions: view.tracked_conditions.clone(),
         verdict,
         data_directory: parts.data_directory.clone(),
-        started_with: Arc::clone(&view.started_with),
+        startup_config: Arc::clone(&view.startup_config),
         kernel_addresses,
-        services: view.services.subscribe(),
+        services: view.service_report.subscribe(),
         inputs,
         state: HealthState::default(),
     };
     subsystem.spawn_actor("health", parts.clock, monitor);
 }
 
-/// Follows the roles, the status of the Raft groups and the member list.
-fn role_and_raft_inputs(parts: &SharedHandles) -> Inputs {
+/// The change notifications of the VRRP roles, the control group's status and the member list, which wake an actor.
+fn role_and_raft_inputs(parts: &SharedHandles) -> WatchedInputs {
     let control = &parts.cluster.control;
-    let inputs = Inputs::default().with(parts.roles.changes());
+    let inputs = WatchedInputs::default().with(parts.roles.changes());
     inputs
         .with(control.status_changes())
-        .with(control.members())
+        .with(control.watch_members())
 }
 
 fn start_thread_monitor(
@@ -169,14 +177,15 @@ fn start_thread_monitor(
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<ThreadStats> {
     let (sender, stats) = watch::channel(ThreadStats::default());
-    let router = parts.site.router.clone();
+    let router = parts.identity.router.clone();
     let limits = move || Some(running.get().valid.router(&router)?.monitoring.clone());
     let monitor = ThreadMonitor::new(parts.clock, parts.data_plane.clone(), limits, sender);
     subsystem.spawn_actor("thread-stats", parts.clock, monitor);
     stats
 }
 
-/// Starts the link checks and the tracking of conditions. Returns the conditions' status.
+/// Starts the actors for link checks and for the conditions that redundancy groups track. Returns a receiver of the
+/// conditions' status.
 fn start_tracking(
     parts: &SharedHandles,
     running: &watch::Receiver<RunningConfig>,
@@ -189,7 +198,7 @@ fn start_tracking(
     start_link_checks(parts, running.clone(), subsystem);
     let (statuses, shown) = watch::channel(Vec::new());
     let tracker = ConditionTracker {
-        site: parts.site.clone(),
+        site: parts.identity.clone(),
         clock: parts.clock,
         roles: parts.roles.clone(),
         data_plane: parts.data_plane.clone(),
@@ -198,14 +207,14 @@ fn start_tracking(
         routing: routing.clone(),
         services: services.subscribe(),
         statuses,
-        inputs: Inputs::default()
+        inputs: WatchedInputs::default()
             .with(parts.roles.changes())
             .with(running.clone())
             .with(verdict.clone())
             .with(routing.clone())
             .with(services.subscribe())
             .with(links.clone()),
-        groups: Vec::new(),
+        trackers_by_group: Vec::new(),
         failing_since: None,
         recheck_at: None,
     };
@@ -217,9 +226,9 @@ fn start_local_services(
     parts: &SharedHandles,
     running: watch::Receiver<RunningConfig>,
     subsystem: &mut Subsystem,
-) -> anyhow::Result<watch::Receiver<local_services::Status>> {
-    let context = local_services::Context {
-        site: parts.site.clone(),
+) -> anyhow::Result<watch::Receiver<local_services::LocalServicesStatus>> {
+    let context = local_services::LocalServicesContext {
+        site: parts.identity.clone(),
         clock: parts.clock,
         punt: parts.data_plane.punt(),
         roles: parts.roles.clone(),
@@ -230,7 +239,7 @@ fn start_local_services(
 
 fn start_sync_monitor(parts: &SharedHandles, subsystem: &mut Subsystem) {
     let monitor = SyncMonitor {
-        site: parts.site.clone(),
+        site: parts.identity.clone(),
         clock: parts.clock,
         state: parts.cluster.state.clone(),
         roles: parts.roles.clone(),
@@ -247,7 +256,7 @@ fn start_drills(
 ) -> MailboxSender<drill::DrillJob> {
     let (orders, jobs) = mailbox(drill::DRILL_QUEUE_CAPACITY);
     let runner = DrillRunner {
-        site: parts.site.clone(),
+        site: parts.identity.clone(),
         clock: parts.clock,
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
@@ -259,7 +268,7 @@ fn start_drills(
 }
 
 /// Starts the device watcher. Returns the virtual addresses that are also configured in the kernel.
-fn start_devices(
+fn start_device_watcher(
     parts: &SharedHandles,
     running: &watch::Receiver<RunningConfig>,
     links: watch::Receiver<()>,
@@ -267,21 +276,22 @@ fn start_devices(
 ) -> watch::Receiver<Vec<String>> {
     let (sender, kernel_addresses) = watch::channel(Vec::new());
     let devices = devices::DeviceWatcher {
-        site: parts.site.clone(),
+        site: parts.identity.clone(),
         clock: parts.clock,
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
         running: running.clone(),
-        grouping: parts.grouping.clone(),
+        grouping: parts.group_assignment.clone(),
         kernel_addresses: sender,
-        inputs: Inputs::default().with(links).with(running.clone()),
-        schedule: devices::CheckSchedule::default(),
+        inputs: WatchedInputs::default().with(links).with(running.clone()),
+        schedule: devices::DeviceCheckSchedule::default(),
     };
     subsystem.spawn_actor("devices", parts.clock, devices);
     kernel_addresses
 }
 
-/// Starts the reconciler, and the task that writes the on-disk copy of the running configuration.
+/// Starts the actor that applies committed configurations, the writer of `running.conf`, and the commit confirmation
+/// timer.
 fn start_reconciler(
     parts: &SharedHandles,
     sender: watch::Sender<RunningConfig>,
@@ -289,22 +299,22 @@ fn start_reconciler(
     leases: watch::Receiver<dhcp::Leases>,
     subsystem: &mut Subsystem,
 ) {
-    let copy = running::copy::writer(&parts.data_directory, running.clone());
+    let copy = running::copy::running_config_writer(&parts.data_directory, running.clone());
     subsystem.spawn_actor("running.conf", parts.clock, copy);
     let follow = Reconciler {
         cache: parts.config_cache.clone(),
-        process: parts.process,
-        grouping: parts.grouping.clone(),
-        site: parts.site.clone(),
+        process: parts.process_params,
+        grouping: parts.group_assignment.clone(),
+        site: parts.identity.clone(),
         committed: parts.cluster.control.watch(),
-        progress: Progress::default(),
+        progress: ReconcilerState::default(),
         clock: parts.clock,
         control: parts.cluster.control.clone(),
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
         running: sender,
         leases,
-        fetched: parts.address_sets.subscribe(),
+        fetched_addresses: parts.address_sets.subscribe(),
         shutdown: subsystem.shutdown(),
     };
     subsystem.spawn_actor("reconcile", parts.clock, follow);
@@ -317,30 +327,30 @@ fn start_link_checks(
     running: watch::Receiver<RunningConfig>,
     subsystem: &mut Subsystem,
 ) {
-    let checks = LinkCheckInputs {
+    let checks = LinkCheckFeeder {
         inputs: role_and_raft_inputs(parts).with(running.clone()),
-        known: KnownHosts::default(),
-        site: parts.site.clone(),
+        known: LinkCheckCache::default(),
+        site: parts.identity.clone(),
         clock: parts.clock,
         roles: parts.roles.clone(),
-        state: parts.cluster.state.clone(),
+        state_group: parts.cluster.state.clone(),
         data_plane: parts.data_plane.clone(),
         running,
-        unchecked: parts.unchecked_devices.clone(),
+        unchecked_devices: parts.unchecked_devices.clone(),
     };
     subsystem.spawn_actor("link-checks", parts.clock, checks);
 }
 
 fn start_placement(
     parts: &SharedHandles,
-    role: &Role,
+    role: &GroupRole,
     running: &watch::Receiver<RunningConfig>,
     verdict: &watch::Receiver<HealthSnapshot>,
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<placement::PlacementStatus> {
-    let (view, shown) = watch::channel(placement::PlacementStatus::default());
+    let (status_sender, shown) = watch::channel(placement::PlacementStatus::default());
     let placer = PlacementTask {
-        site: parts.site.clone(),
+        site: parts.identity.clone(),
         control: parts.cluster.control.clone(),
         clock: parts.clock,
         role: role.clone(),
@@ -348,8 +358,8 @@ fn start_placement(
         data_plane: parts.data_plane.clone(),
         running: running.clone(),
         verdict: verdict.clone(),
-        view,
-        inputs: Inputs::default()
+        status_sender,
+        inputs: WatchedInputs::default()
             .with(parts.roles.changes())
             .with(parts.cluster.control.watch())
             .with(running.clone())
@@ -368,8 +378,8 @@ fn start_installer(
 ) -> watch::Receiver<DriftStatus> {
     let (audits, asked) = mailbox(install::AUDIT_QUEUE_CAPACITY);
     let (status, drift) = watch::channel(DriftStatus::default());
-    let installer = Installer {
-        changes: parts.cluster.state.changes(),
+    let installer = SessionInstaller {
+        changes: parts.cluster.state.subscribe_changes(),
         data_plane: parts.data_plane.clone(),
         audits: Some(asked),
         traces,
@@ -379,8 +389,8 @@ fn start_installer(
         resyncs: 0,
     };
     subsystem.spawn_actor("session-install", parts.clock, installer);
-    let auditor = Auditor {
-        site: parts.site.clone(),
+    let auditor = SessionAuditor {
+        site: parts.identity.clone(),
         clock: parts.clock,
         roles: parts.roles.clone(),
         cluster: parts.cluster.clone(),
@@ -400,16 +410,16 @@ fn start_quorum_monitor(
     (policy, tie_breakers): (QuorumLossPolicy, Vec<IpAddr>),
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<Option<quorum::QuorumStatus>> {
-    let (view, shown) = watch::channel(None);
+    let (status_sender, shown) = watch::channel(None);
     let monitor = QuorumMonitor {
         clock: parts.clock,
         control: parts.cluster.control.clone(),
         roles: parts.roles.clone(),
         running,
-        site: parts.site.clone(),
+        site: parts.identity.clone(),
         policy,
         tie_breakers,
-        view,
+        status_sender,
         inputs: role_and_raft_inputs(parts),
         evidence: None,
     };

@@ -5,24 +5,24 @@ use types::{Instant, Revision};
 
 use super::SharedHandles;
 use crate::configuration::running::RunningConfig;
-use crate::dhcp::{Dhcp, LEASE_FILE};
+use crate::dhcp::{DhcpHandle, LEASE_FILE};
 
 pub(super) fn start(
     parts: &SharedHandles,
     running: &watch::Receiver<RunningConfig>,
     subsystem: &mut Subsystem,
-) -> Dhcp {
+) -> DhcpHandle {
     let record = running.get().record.clone();
     let started_ms = parts.clock.unix_nanos(Instant::START) / 1_000_000;
     let is_first_start = record.revision == Revision(1) && record.at_unix_ms >= started_ms;
     let settings = ::dhcp::Settings {
-        program: parts.dnsmasq_program.clone(),
-        file: parts.data_directory.join(LEASE_FILE),
-        is_new: is_first_start || parts.site.peer().is_none(),
+        dnsmasq_program: parts.dnsmasq_program.clone(),
+        lease_file: parts.data_directory.join(LEASE_FILE),
+        is_new_router: is_first_start || parts.identity.peer().is_none(),
     };
-    crate::dhcp::start(
+    crate::dhcp::start_pair(
         settings,
-        (parts.data_plane.clone(), parts.site.clone()),
+        (parts.data_plane.clone(), parts.identity.clone()),
         (running.clone(), parts.roles.changes()),
         parts.clock,
         subsystem,

@@ -4,16 +4,16 @@ use anyhow::Context;
 use config::valid::{Node, SessionProcessors};
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Mailbox, MailboxSender, Subsystem};
-use types::{Epoch, GroupGates, GroupId};
+use types::{Epoch, GroupFences, GroupId};
 use vrrp::GroupPlan;
 
 use crate::redundancy::takeover;
-use crate::roles::Roles;
-use crate::roles::switchover::Role;
+use crate::roles::GroupRoles;
+use crate::roles::switchover::GroupRole;
 
 pub(super) fn start_data_plane(
-    (plan, unresolved): (forwarding::Plan, Vec<routing::Unresolved>),
-    gates: &GroupGates,
+    (plan, unresolved): (forwarding::Plan, Vec<routing::UnresolvedRoute>),
+    gates: &GroupFences,
     clock: Clock,
     events: MailboxSender<forwarding::Event>,
     subsystem: &mut Subsystem,
@@ -42,21 +42,21 @@ pub(super) fn warn_about_cores(node: &Node, cores: usize) {
 pub(super) fn start_redundancy(
     plans: impl Iterator<Item = GroupPlan>,
     alone: Epoch,
-    gates: GroupGates,
+    gates: GroupFences,
     data_plane: &forwarding::Handle,
     clock: Clock,
     subsystem: &mut Subsystem,
-) -> anyhow::Result<(Roles, Vec<Mailbox<vrrp::Event>>)> {
+) -> anyhow::Result<(GroupRoles, Vec<Mailbox<vrrp::Event>>)> {
     let (mut roles, mut event_queues) = (Vec::new(), Vec::new());
     for plan in plans {
         let (id, name) = (plan.group_id, plan.group.clone());
-        let gate = gates.of(id).clone();
+        let gate = gates.for_group(id).clone();
         let (outlet, events) = mailbox(takeover::EVENT_QUEUE_CAPACITY);
-        let flooded = data_plane.replication().forwards_flooded(id);
+        let flooded = data_plane.replication().flood_forwarding_flag(id);
         let redundancy = vrrp::start(plan, gate.clone(), flooded, clock, outlet, subsystem)
             .with_context(|| format!("redundancy group {name} cannot be started"))?;
         event_queues.push(events);
-        roles.push(Role {
+        roles.push(GroupRole {
             id,
             name,
             redundancy,
@@ -66,7 +66,7 @@ pub(super) fn start_redundancy(
     }
     if roles.is_empty() {
         // Without shared addresses no other node can be active, so this node forwards at once.
-        gates.of(GroupId::First).open(alone);
+        gates.for_group(GroupId::First).open(alone);
     }
-    Ok((Roles::new(roles, gates), event_queues))
+    Ok((GroupRoles::new(roles, gates), event_queues))
 }

@@ -10,37 +10,41 @@ use crate::peer::replicator::Replicator;
 use crate::peer::rpc::PeerClient;
 use crate::status::NodeView;
 
-pub(super) fn client(parts: &SharedHandles) -> PeerClient {
+pub(super) fn peer_client(parts: &SharedHandles) -> PeerClient {
     PeerClient {
-        site: parts.site.clone(),
+        site: parts.identity.clone(),
         cluster: parts.cluster.clone(),
     }
 }
 
 pub(super) fn start_replicator(parts: &SharedHandles, subsystem: &mut Subsystem) -> Replicator {
-    Replicator::start(client(parts), parts.clock, subsystem)
+    Replicator::start(peer_client(parts), parts.clock, subsystem)
 }
 
 /// Starts multicast, the address sets and the replication of DHCP leases.
-pub(super) fn start_streams(parts: &SharedHandles, view: &NodeView, subsystem: &mut Subsystem) {
+pub(super) fn start_replicated_services(
+    parts: &SharedHandles,
+    view: &NodeView,
+    subsystem: &mut Subsystem,
+) {
     let replicator = &view.replicator;
-    let leases = LeaseStream::new(view.dhcp.clone(), client(parts));
-    replicator.spawn(leases, subsystem);
-    let ctx = multicast::Context {
+    let leases = LeaseStream::new(view.dhcp.clone(), peer_client(parts));
+    replicator.spawn_stream(leases, subsystem);
+    let ctx = multicast::MulticastContext {
         clock: parts.clock,
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
-        peer: client(parts),
-        running: view.running.clone(),
+        peer: peer_client(parts),
+        running: view.running_config.clone(),
         routing: view.routing.clone(),
     };
     view.multicast.start(ctx, replicator, subsystem);
-    let ctx = address_sets::Context {
+    let ctx = address_sets::AddressSetContext {
         clock: parts.clock,
         punt: parts.data_plane.punt(),
         roles: parts.roles.clone(),
-        peer: client(parts),
-        running: view.running.clone(),
+        peer: peer_client(parts),
+        running_config: view.running_config.clone(),
         last_resolvers: view.dhcp.last_resolvers(),
     };
     view.address_sets.start(ctx, replicator, subsystem);

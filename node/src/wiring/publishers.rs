@@ -6,19 +6,19 @@ use runtime::{Mailbox, MailboxSender, Subsystem, watch};
 use types::Instant;
 
 use super::SharedHandles;
-use crate::process::inputs::Inputs;
+use crate::process::inputs::WatchedInputs;
 use crate::records::role_events::RoleEventLog;
 use crate::redundancy::takeover::{FirstPacket, RoleEventHandler};
 use crate::replication::latency::TraceEvent;
-use crate::replication::nat_port_blocks::PortBlocks;
-use crate::replication::publish::Publisher;
+use crate::replication::nat_port_blocks::PortBlockClaimer;
+use crate::replication::publish::SessionPublisher;
 use crate::roles::history::recorder::RoleRecorder;
-use crate::roles::history::session_loss::{LossMonitor, LossState};
-use crate::roles::switchover::Role;
+use crate::roles::history::session_loss::{LossState, SessionLossMonitor};
+use crate::roles::switchover::GroupRole;
 
 /// Capacity of the queue of NAT port block claims. Each address that is short of ports has one or two entries.
 const CLAIM_QUEUE_CAPACITY: usize = 1_024;
-/// Capacity of the queue of first packets, of which each takeover has one. The sender waits when it is full.
+/// Capacity of the queue that reports the first forwarded packet after each takeover. The sender waits when it is full.
 const FIRST_PACKET_QUEUE_CAPACITY: usize = 64;
 
 /// Starts the tasks that consume events of the data plane and the heartbeat threads. Returns each group's failover
@@ -32,45 +32,46 @@ pub(super) fn start(
     let groups = parts.roles.iter().zip(role_events);
     let started = groups.map(|(role, events)| start_group(parts, role, events, subsystem));
     let (first_packets, timelines) = started.unzip();
-    let (claims, claimed) = mailbox(CLAIM_QUEUE_CAPACITY);
-    let publisher = Publisher {
+    let (port_block_requests, claimed) = mailbox(CLAIM_QUEUE_CAPACITY);
+    let publisher = SessionPublisher {
         events: packets,
         cluster: parts.cluster.clone(),
         clock: parts.clock,
         first_packets,
-        claims,
+        port_block_requests,
         traces,
-        next_trace: Instant::START,
+        next_trace_at: Instant::START,
         was_refused: false,
         paused_until: None,
     };
     subsystem.spawn_actor("session-publish", parts.clock, publisher);
-    let port_blocks = PortBlocks {
-        site: parts.site.clone(),
+    let port_blocks = PortBlockClaimer {
+        site: parts.identity.clone(),
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
         shortages: claimed,
-        provisional: std::collections::BTreeMap::new(),
+        provisional_blocks: std::collections::BTreeMap::new(),
         retry_at: None,
     };
     subsystem.spawn_actor("port-blocks", parts.clock, port_blocks);
     timelines
 }
 
-/// Starts the tasks of one redundancy group. Returns its queue of first packets and its failover timeline.
+/// Starts the tasks of one redundancy group. Returns the sender for reports of first forwarded packets, and the group's
+/// failover timeline.
 fn start_group(
     parts: &SharedHandles,
-    group: &Role,
+    group: &GroupRole,
     events: Mailbox<vrrp::Event>,
     subsystem: &mut Subsystem,
 ) -> (MailboxSender<FirstPacket>, watch::Receiver<Timeline>) {
     let control = &parts.cluster.control;
     let (first_packet_sender, first_packets) = mailbox(FIRST_PACKET_QUEUE_CAPACITY);
     let (timeline_sender, timeline) = watch::channel(Timeline::default());
-    let (role_sender, role) = watch::channel(None);
+    let (role_sender, active_epoch) = watch::channel(None);
     let (records, data_plane) = (parts.records.clone(), parts.data_plane.clone());
     let takeover = RoleEventHandler {
-        site: parts.site.clone(),
+        site: parts.identity.clone(),
         group: group.clone(),
         roles: parts.roles.clone(),
         control: control.clone(),
@@ -79,31 +80,31 @@ fn start_group(
         first_packets,
         timeline: timeline_sender,
         event_log: RoleEventLog::new(records, group.clone(), data_plane),
-        role: role_sender,
+        active_epoch: role_sender,
     };
     subsystem.spawn_actor("takeover", parts.clock, takeover);
     let recorder = RoleRecorder {
-        node: parts.process.node,
+        node: parts.process_params.node,
         group: group.name.clone(),
         control: control.clone(),
         clock: parts.clock,
-        role: role.clone(),
+        active_epoch: active_epoch.clone(),
         timeline: timeline.clone(),
-        inputs: Inputs::default()
-            .with(role.clone())
+        inputs: WatchedInputs::default()
+            .with(active_epoch.clone())
             .with(timeline.clone())
             .with(control.watch()),
         epoch_retry: None,
         history_retry_at: None,
     };
     subsystem.spawn_actor("role-recorder", parts.clock, recorder);
-    let loss_monitor = LossMonitor {
+    let loss_monitor = SessionLossMonitor {
         group: group.clone(),
         clock: parts.clock,
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
-        inputs: Inputs::default().with(role.clone()),
-        role,
+        inputs: WatchedInputs::default().with(active_epoch.clone()),
+        active_epoch,
         state: LossState::default(),
     };
     subsystem.spawn_actor("session-loss", parts.clock, loss_monitor);

@@ -19,17 +19,17 @@ pub(super) fn start(
     watch::Receiver<RoutingSnapshot>,
     MailboxSender<RoutingCommand>,
 )> {
-    let (view, shown) = watch::channel(RoutingSnapshot::default());
+    let (snapshot, shown) = watch::channel(RoutingSnapshot::default());
     let (order_sender, orders) = mailbox(1);
     let context = RoutingContext {
-        site: parts.site.clone(),
+        site: parts.identity.clone(),
         clock: parts.clock,
-        state: parts.cluster.state.clone(),
+        state_group: parts.cluster.state.clone(),
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
         frr_directory: parts.frr_directory.clone(),
-        home: parts.data_directory.join("frr"),
-        view,
+        default_socket_directory: parts.data_directory.join("frr"),
+        snapshot,
     };
     let actor = RoutingActor::new(context, &parts.cluster, running, links, orders);
     let run = (subsystem.actors()).run("routing", parts.clock, actor, subsystem.shutdown());

@@ -4,12 +4,12 @@ use config::valid::{Access, ApiKey, User};
 use types::access::{Caller, Capability};
 use types::{Instant, Name};
 
-use crate::lockout::{Lockouts, Source};
+use crate::lockout::{Lockouts, LoginSource};
 use crate::secret::{hash_key, verify_password};
 
 /// Why authentication failed.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum Denied {
+pub enum AuthError {
     /// The Unix account belongs to no user, and no credentials were given.
     #[error(
         "this account is not a router user: set TANDEM_USER and TANDEM_PASSWORD, or TANDEM_API_KEY"
@@ -17,7 +17,7 @@ pub enum Denied {
     UnknownAccount,
     /// The user name or the password is wrong; the error does not reveal which.
     #[error("wrong user name or password")]
-    Password,
+    WrongPassword,
     /// The user is locked out, even if the password is right.
     #[error("user {user} is locked out for another {seconds} s, after too many wrong passwords")]
     LockedOut {
@@ -28,74 +28,90 @@ pub enum Denied {
     },
     /// The API key is unknown, or has been deleted.
     #[error("unknown API key")]
-    Key,
+    UnknownKey,
 }
 
-/// Authenticates the Unix account `uid`, with its API `key` if given, on a node that runs as `own_uid`.
+/// Authenticates a local caller by its API `key` if given, otherwise by its Unix account `uid`. `own_uid` is the
+/// account that runs the node.
 pub fn authenticate_local(
     access: &Access,
     [uid, own_uid]: [u32; 2],
     key: Option<&str>,
-) -> Result<Caller, Denied> {
+) -> Result<Caller, AuthError> {
     let Some(hash) = key.map(hash_key) else {
         if uid == 0 || uid == own_uid || access.users.is_empty() {
             return Ok(Caller::administrator(format!("uid {uid}")));
         }
         let user = access.users.iter().find(|user| user.uid == Some(uid));
-        let user = user.ok_or(Denied::UnknownAccount)?;
-        return Ok(caller(user, &format!("uid {uid}")));
+        let user = user.ok_or(AuthError::UnknownAccount)?;
+        return Ok(caller_for_user(user, &format!("uid {uid}")));
     };
     let key = access.api_keys.iter().find(|known| known.hash.0 == hash);
-    let key = key.ok_or(Denied::Key)?;
-    caller_for_key(access, key, &format!("key {}, uid {uid}", key.name)).ok_or(Denied::Key)
+    let key = key.ok_or(AuthError::UnknownKey)?;
+    caller_for_key(access, key, &format!("key {}, uid {uid}", key.name))
+        .ok_or(AuthError::UnknownKey)
 }
 
 /// The caller for an API key, with the permissions that both its scopes and its user's roles allow.
-pub(crate) fn caller_for_key(access: &Access, key: &ApiKey, how: &str) -> Option<Caller> {
-    let of_user = caller(access.users.iter().find(|user| user.name == key.user)?, how);
+pub(crate) fn caller_for_key(access: &Access, key: &ApiKey, auth_method: &str) -> Option<Caller> {
+    let of_user = caller_for_user(
+        access.users.iter().find(|user| user.name == key.user)?,
+        auth_method,
+    );
     let scopes = key.scopes.iter().copied();
-    let capabilities = scopes.filter(|scope| of_user.may(*scope)).collect();
+    let capabilities = scopes
+        .filter(|scope| of_user.has_capability(*scope))
+        .collect();
     Some(Caller {
         capabilities,
         ..of_user
     })
 }
 
-/// Checks passwords for one node.
+/// Checks user passwords on one node, and tracks lockouts after wrong ones.
 #[derive(Debug, Default)]
 pub struct Authenticator {
     lockouts: Lockouts,
 }
 
 impl Authenticator {
-    /// Checks a user's name and password that came from `source`. Hashing takes some tens of milliseconds.
-    pub fn admit(
+    /// Authenticates a user by a name and password received from `source`. Hashing takes some tens of milliseconds.
+    pub fn check_password(
         &mut self,
         access: &Access,
-        source: Source,
+        source: LoginSource,
         (name, password): (&str, &str),
         now: Instant,
-    ) -> Result<Caller, Denied> {
-        let user = find_user(access, name).ok_or(Denied::Password)?;
-        if let Some(left) = self.lockouts.remaining(access, user, source, now) {
-            return Err(Denied::LockedOut {
+    ) -> Result<Caller, AuthError> {
+        let user = find_user(access, name).ok_or(AuthError::WrongPassword)?;
+        if let Some(left) = self.lockouts.remaining_lockout(access, user, source, now) {
+            return Err(AuthError::LockedOut {
                 user: user.name.clone(),
                 seconds: left.as_secs(),
             });
         }
         let hash = user.password_hash.as_ref();
         if !hash.is_some_and(|hash| verify_password(password, &hash.0)) {
-            self.lockouts.fail(access, user, source, now);
-            return Err(Denied::Password);
+            self.lockouts.record_failure(access, user, source, now);
+            return Err(AuthError::WrongPassword);
         }
-        self.lockouts.succeed(user, source);
-        Ok(caller(user, &source.to_string()))
+        self.lockouts.clear_failures(user, source);
+        Ok(caller_for_user(user, &source.to_string()))
     }
 
     /// Whether the user called `name` is locked out at `source`.
-    pub fn is_locked_out(&self, access: &Access, name: &str, source: Source, now: Instant) -> bool {
-        find_user(access, name)
-            .is_some_and(|user| self.lockouts.remaining(access, user, source, now).is_some())
+    pub fn is_locked_out(
+        &self,
+        access: &Access,
+        name: &str,
+        source: LoginSource,
+        now: Instant,
+    ) -> bool {
+        find_user(access, name).is_some_and(|user| {
+            self.lockouts
+                .remaining_lockout(access, user, source, now)
+                .is_some()
+        })
     }
 }
 
@@ -103,7 +119,7 @@ pub(crate) fn find_user<'a>(access: &'a Access, name: &str) -> Option<&'a User> 
     access.users.iter().find(|user| user.name.as_str() == name)
 }
 
-pub(crate) fn caller(user: &User, how: &str) -> Caller {
+pub(crate) fn caller_for_user(user: &User, auth_method: &str) -> Caller {
     let writing = || {
         user.roles
             .iter()
@@ -111,7 +127,7 @@ pub(crate) fn caller(user: &User, how: &str) -> Caller {
     };
     let is_confined = writing().all(|role| !role.resources.is_empty());
     Caller {
-        name: format!("{} ({how})", user.name),
+        name: format!("{} ({auth_method})", user.name),
         via: None,
         capabilities: user
             .roles
@@ -135,7 +151,7 @@ pub(crate) mod tests {
 
     const NODE_UID: u32 = 500;
 
-    pub(crate) fn access(lines: &[&str]) -> Access {
+    pub(crate) fn access_from_lines(lines: &[&str]) -> Access {
         let lines = lines
             .iter()
             .map(|line| ["config authority ", line, "\n"].concat());
@@ -144,8 +160,8 @@ pub(crate) mod tests {
         config::check(&text).unwrap().authority().access.clone()
     }
 
-    pub(crate) fn team() -> Access {
-        access(&[
+    pub(crate) fn sample_access() -> Access {
+        access_from_lines(&[
             "password-policy deny 2",
             "password-policy unlock-time 60",
             "access-management role tenants capability config-write",
@@ -169,9 +185,13 @@ pub(crate) mod tests {
     #[test]
     fn configuring_a_user_denies_unknown_accounts_but_not_root() {
         let admit = |access: &Access, uid| authenticate_local(access, [uid, NODE_UID], None);
-        assert!(admit(&access(&[]), 7).unwrap().is_administrator());
-        let team = team();
-        assert_eq!(admit(&team, 7), Err(Denied::UnknownAccount));
+        assert!(
+            admit(&access_from_lines(&[]), 7)
+                .unwrap()
+                .is_administrator()
+        );
+        let team = sample_access();
+        assert_eq!(admit(&team, 7), Err(AuthError::UnknownAccount));
         assert!(
             [0, NODE_UID]
                 .iter()
@@ -185,25 +205,28 @@ pub(crate) mod tests {
                 &Some(vec!["/authority/tenant".to_owned()])
             )
         );
-        assert!(ann.may(Capability::ConfigRead) && !ann.may(Capability::Provisioning));
+        assert!(
+            ann.has_capability(Capability::ConfigRead)
+                && !ann.has_capability(Capability::Provisioning)
+        );
     }
 
     #[test]
     fn api_key_is_limited_by_its_scopes_and_user_even_for_root() {
-        let team = team();
+        let team = sample_access();
         let admit = |byte| authenticate_local(&team, [0, NODE_UID], Some(&new_key(&[byte; 32]).0));
         assert_eq!(admit(1).unwrap().capabilities, [Capability::ConfigRead]);
-        assert_eq!(admit(2), Err(Denied::Key));
+        assert_eq!(admit(2), Err(AuthError::UnknownKey));
     }
 
     #[test]
     fn consecutive_wrong_passwords_cause_a_temporary_lockout() {
-        let (team, mut authenticator) = (team(), Authenticator::default());
+        let (team, mut authenticator) = (sample_access(), Authenticator::default());
         let mut admit = |second, password: &str| {
             authenticator
-                .admit(
+                .check_password(
                     &team,
-                    Source::Account(7),
+                    LoginSource::Account(7),
                     ("ann", password),
                     Instant::START + Duration::from_secs(second),
                 )
@@ -211,15 +234,18 @@ pub(crate) mod tests {
         };
         assert_eq!(
             [admit(0, "wrong"), admit(1, "right")],
-            [Some(Denied::Password), None]
+            [Some(AuthError::WrongPassword), None]
         );
         assert_eq!(
             [admit(2, "wrong"), admit(3, "wrong")],
-            [Some(Denied::Password), Some(Denied::Password)]
+            [
+                Some(AuthError::WrongPassword),
+                Some(AuthError::WrongPassword)
+            ]
         );
         assert_eq!(
             admit(62, "right"),
-            Some(Denied::LockedOut {
+            Some(AuthError::LockedOut {
                 user: "ann".into(),
                 seconds: 1
             })

@@ -9,34 +9,40 @@ use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ring::hmac;
 use types::access::{AuthenticatedClient, Caller};
 
-use crate::authenticator::{caller, caller_for_key, find_user};
+use crate::authenticator::{caller_for_key, caller_for_user, find_user};
 use crate::secret::hash_key;
 
-/// A login token with more time left was issued before the clock was set back, and is refused.
-const MAX_LOGIN_S: u64 = 86_400;
+/// The maximum remaining lifetime of a login token, in seconds. A token with more was issued before the clock was set
+/// back, and is refused.
+const MAX_LOGIN_TTL_S: u64 = 86_400;
 
-/// The users and API keys that may access an HA pair.
-pub struct Realm<'a> {
+/// Authenticates the bearer secrets (API keys and login tokens) of an HA pair, and issues login tokens.
+pub struct BearerAuth<'a> {
     /// The configured users and API keys.
     pub access: &'a Access,
-    /// A secret that both nodes share and that is not in the configuration.
-    pub secret: Vec<u8>,
+    /// The secret that signs login tokens. Both nodes share it, and it is not in the configuration.
+    pub signing_secret: Vec<u8>,
 }
 
-impl Realm<'_> {
-    /// Issues a login token for `user` that expires at `until_unix_s`. `nonce` must be random. `None` if the user has
+impl BearerAuth<'_> {
+    /// Issues a login token for `user` that expires at `expires_unix_s`. `nonce` must be random. `None` if the user has
     /// no password.
-    pub fn login(&self, user: &str, until_unix_s: u64, nonce: &[u8; 8]) -> Option<String> {
+    pub fn issue_login_token(
+        &self,
+        user: &str,
+        until_unix_s: u64,
+        nonce: &[u8; 8],
+    ) -> Option<String> {
         let claim = format!("login.{user}.{until_unix_s}.{}", HEXLOWER.encode(nonce));
         self.sign_claim(&claim).map(|(token, ..)| token)
     }
 
     /// Authenticates a bearer `secret`, which is an API key or a login token.
-    pub fn bearer(&self, secret: &str, unix_s: u64) -> Option<AuthenticatedClient> {
+    pub fn authenticate(&self, secret: &str, unix_s: u64) -> Option<AuthenticatedClient> {
         let hash = hash_key(secret);
         let id = match secret.rsplit_once('.') {
-            Some((claim, _)) => id(claim, &hash),
-            None => key_id(self.access.api_keys.iter().find(|key| key.hash.0 == hash)?),
+            Some((claim, _)) => credential_id(claim, &hash),
+            None => api_key_id(self.access.api_keys.iter().find(|key| key.hash.0 == hash)?),
         };
         self.client_by_id(&id, unix_s)
     }
@@ -44,7 +50,11 @@ impl Realm<'_> {
     /// Looks up the current permissions of a client that has authenticated earlier under `id`. The ID is not a secret
     /// and is not a credential by itself.
     pub fn client_by_id(&self, id: &str, unix_s: u64) -> Option<AuthenticatedClient> {
-        let (caller, until_unix_s) = match self.access.api_keys.iter().find(|key| key_id(key) == id)
+        let (caller, expires_unix_s) = match self
+            .access
+            .api_keys
+            .iter()
+            .find(|key| api_key_id(key) == id)
         {
             Some(key) => (
                 caller_for_key(self.access, key, &format!("key {}", key.name))?,
@@ -55,16 +65,16 @@ impl Realm<'_> {
         Some(AuthenticatedClient {
             id: id.to_owned(),
             caller,
-            until_unix_s,
+            expires_unix_s,
         })
     }
 
     fn caller_for_login(&self, known: &str, unix_s: u64) -> Option<(Caller, Option<u64>)> {
         let (claim, _) = known.split_once('/')?;
         let (token, user, until) = self.sign_claim(claim)?;
-        (id(claim, &hash_key(&token)) == known
-            && (1..=MAX_LOGIN_S).contains(&until.saturating_sub(unix_s)))
-        .then(|| (caller(user, "login"), Some(until)))
+        (credential_id(claim, &hash_key(&token)) == known
+            && (1..=MAX_LOGIN_TTL_S).contains(&until.saturating_sub(unix_s)))
+        .then(|| (caller_for_user(user, "login"), Some(until)))
     }
 
     /// Signs `claim`, and returns the login token, its user and its expiry.
@@ -75,76 +85,99 @@ impl Realm<'_> {
         let user = find_user(self.access, name)?;
         let key = hmac::Key::new(
             hmac::HMAC_SHA256,
-            &[&self.secret, user.password_hash.as_ref()?.0.as_bytes()].concat(),
+            &[
+                &self.signing_secret,
+                user.password_hash.as_ref()?.0.as_bytes(),
+            ]
+            .concat(),
         );
         let tag = BASE64URL_NOPAD.encode(hmac::sign(&key, claim.as_bytes()).as_ref());
         Some((format!("{claim}.{tag}"), user, until.parse().ok()?))
     }
 }
 
-fn key_id(key: &ApiKey) -> String {
-    id(&format!("key.{}", key.name), &key.hash.0)
+fn api_key_id(key: &ApiKey) -> String {
+    credential_id(&format!("key.{}", key.name), &key.hash.0)
 }
 
 /// Builds a credential's ID from a digest of its hash, so that comparing IDs leaks nothing through timing.
-fn id(name: &str, hash: &str) -> String {
+fn credential_id(name: &str, hash: &str) -> String {
     format!("{name}/{}", hash_key(hash))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::authenticator::tests::{access, team};
+    use crate::authenticator::tests::{access_from_lines, sample_access};
     use crate::{hash_password, new_key};
 
-    fn realm(access: &Access) -> Realm<'_> {
-        Realm {
+    fn bearer_auth(access: &Access) -> BearerAuth<'_> {
+        BearerAuth {
             access,
-            secret: b"pair".to_vec(),
+            signing_secret: b"pair".to_vec(),
         }
     }
 
     #[test]
     fn login_token_cannot_be_forged_from_the_configuration_alone() {
-        let forged = Realm {
-            access: &team(),
-            secret: Vec::new(),
+        let forged = BearerAuth {
+            access: &sample_access(),
+            signing_secret: Vec::new(),
         }
-        .login("ann", 100, &[3; 8])
+        .issue_login_token("ann", 100, &[3; 8])
         .unwrap();
-        assert_eq!(realm(&team()).bearer(&forged, 0), None);
+        assert_eq!(bearer_auth(&sample_access()).authenticate(&forged, 0), None);
     }
 
     #[test]
     fn login_token_is_invalid_after_expiry_or_a_password_change() {
-        let token = realm(&team()).login("ann", 100, &[3; 8]).unwrap();
-        let found = realm(&team()).bearer(&token, 99).unwrap();
+        let token = bearer_auth(&sample_access())
+            .issue_login_token("ann", 100, &[3; 8])
+            .unwrap();
+        let found = bearer_auth(&sample_access())
+            .authenticate(&token, 99)
+            .unwrap();
         assert_eq!(found.caller.name, "ann (login)");
         assert_eq!(
-            realm(&team()).client_by_id(&found.id, 99),
+            bearer_auth(&sample_access()).client_by_id(&found.id, 99),
             Some(found.clone())
         );
-        assert_eq!(realm(&team()).bearer(&token, 100), None);
+        assert_eq!(
+            bearer_auth(&sample_access()).authenticate(&token, 100),
+            None
+        );
         let other = format!(
             "access-management user ann password-hash {}",
             hash_password("other", &[7; 16]).unwrap()
         );
-        assert_eq!(realm(&access(&[&other])).client_by_id(&found.id, 99), None);
+        assert_eq!(
+            bearer_auth(&access_from_lines(&[&other])).client_by_id(&found.id, 99),
+            None
+        );
     }
 
     #[test]
-    fn a_login_from_a_future_date_is_refused() {
-        let token = realm(&team()).login("ann", 365 * 86_400, &[3; 8]).unwrap();
-        assert_eq!(realm(&team()).bearer(&token, 0), None);
+    fn login_token_that_expires_too_far_in_the_future_is_refused() {
+        let token = bearer_auth(&sample_access())
+            .issue_login_token("ann", 365 * 86_400, &[3; 8])
+            .unwrap();
+        assert_eq!(bearer_auth(&sample_access()).authenticate(&token, 0), None);
     }
 
     #[test]
     fn altered_tokens_ids_and_hashes_are_rejected_as_bearer_secrets() {
         let (token, key) = (
-            realm(&team()).login("ann", 100, &[3; 8]).unwrap(),
+            bearer_auth(&sample_access())
+                .issue_login_token("ann", 100, &[3; 8])
+                .unwrap(),
             new_key(&[1; 32]),
         );
-        let ids = [&token, &key.0].map(|secret| realm(&team()).bearer(secret, 0).unwrap().id);
+        let ids = [&token, &key.0].map(|secret| {
+            bearer_auth(&sample_access())
+                .authenticate(secret, 0)
+                .unwrap()
+                .id
+        });
         let forged = [
             token.replace(".100.", ".900."),
             format!("{token}x"),
@@ -155,7 +188,11 @@ mod tests {
             String::new(),
         ];
         for secret in forged.iter().chain(&ids) {
-            assert_eq!(realm(&team()).bearer(secret, 0), None, "{secret}");
+            assert_eq!(
+                bearer_auth(&sample_access()).authenticate(secret, 0),
+                None,
+                "{secret}"
+            );
         }
     }
 }

@@ -13,7 +13,7 @@ mod bearer;
 mod lockout;
 mod secret;
 
-pub use authenticator::{Authenticator, Denied, authenticate_local};
-pub use bearer::Realm;
-pub use lockout::Source;
+pub use authenticator::{AuthError, Authenticator, authenticate_local};
+pub use bearer::BearerAuth;
+pub use lockout::LoginSource;
 pub use secret::{hash_password, new_key};

@@ -26,11 +26,11 @@ pub(crate) fn hash_key(key: &str) -> String {
 }
 
 pub(crate) fn verify_password(password: &str, hash: &str) -> bool {
-    /// Limits on the Argon2 cost that a stored hash may specify, so that a mistake cannot exhaust memory: KiB, and
-    /// passes.
-    const MAX_COST: [(&str, u32); 2] = [("m", 256 << 10), ("t", 16)];
+    /// The maximum Argon2 memory (`m`, in KiB) and passes (`t`) of a stored hash, so that a mistake cannot exhaust
+    /// memory.
+    const MAX_ARGON2_COST: [(&str, u32); 2] = [("m", 256 << 10), ("t", 16)];
     PasswordHash::new(hash).is_ok_and(|hash| {
-        let is_within_limits = MAX_COST
+        let is_within_limits = MAX_ARGON2_COST
             .iter()
             .all(|(name, most)| hash.params.get_decimal(*name).is_some_and(|it| it <= *most));
         is_within_limits

@@ -1,4 +1,4 @@
-//! Defines every alarm. Those from `peer` on are the checks of `show ha`, under the same names.
+//! Defines every alarm. The alarms from `peer` on are the checks of `show ha`, under the same names.
 
 use core::time::Duration;
 
@@ -25,18 +25,18 @@ pub struct AlarmDefinition {
 
 impl AlarmDefinition {
     /// Finds the definition of `kind`, or a generic one for a kind that only the peer's software version defines.
-    pub fn of(kind: &str) -> &'static Self {
+    pub fn for_kind(kind: &str) -> &'static Self {
         let found = CATALOG.iter().find(|it| it.kind == kind);
-        found.unwrap_or(&UNKNOWN)
+        found.unwrap_or(&UNKNOWN_ALARM)
     }
 
-    pub(crate) const fn windows(&self) -> (Duration, Duration) {
+    pub(crate) const fn hold_times(&self) -> (Duration, Duration) {
         let (raise, clear) = self.hold_times_s;
         (Duration::from_secs(raise), Duration::from_secs(clear))
     }
 }
 
-static UNKNOWN: AlarmDefinition = AlarmDefinition {
+static UNKNOWN_ALARM: AlarmDefinition = AlarmDefinition {
     kind: "unknown",
     category: Category::System,
     severity: Severity::Major,

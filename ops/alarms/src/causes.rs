@@ -1,8 +1,8 @@
 //! Groups alarms and failed checks under the fault that explains them.
 
-/// Each kind with its possible causes, most likely first. The relation has no cycle.
+/// Each alarm kind with the kinds that can cause it, most likely first. The relation has no cycle.
 #[rustfmt::skip]
-const CAUSES: &[(&str, &[&str])] = &[
+const POSSIBLE_CAUSES: &[(&str, &[&str])] = &[
     ("quorum", &["peer", "groups", "storage"]),
     ("configuration", &["unconfirmed-commit"]),
     ("groups", &["storage"]),
@@ -29,18 +29,18 @@ const CAUSES: &[(&str, &[&str])] = &[
     ]),
 ];
 
-/// For each of the current `kinds`, the index of its root cause; `None` if it is a root cause itself.
+/// For each active alarm kind in `kinds`, the index of its root cause in `kinds`; `None` if it is a root cause itself.
 pub fn root_causes(kinds: &[&str]) -> Vec<Option<usize>> {
     let cause = |index: &usize| {
         let kind = kinds.get(*index)?;
-        let (_, causes) = CAUSES.iter().find(|(it, _)| it == kind)?;
+        let (_, causes) = POSSIBLE_CAUSES.iter().find(|(it, _)| it == kind)?;
         causes
             .iter()
             .find_map(|cause| kinds.iter().position(|it| it == cause))
     };
     let root = |index| {
         core::iter::successors(cause(&index), cause)
-            .take(CAUSES.len())
+            .take(POSSIBLE_CAUSES.len())
             .last()
     };
     (0..kinds.len()).map(root).collect()
@@ -52,22 +52,26 @@ mod tests {
     use crate::AlarmDefinition;
 
     #[test]
-    fn a_failed_peer_explains_its_consequences_but_no_other_fault() {
+    fn peer_alarm_is_the_root_cause_of_dependent_alarms_only() {
         let kinds = ["quorum", "peer", "replication", "drift", "dnsmasq-down"];
         assert_eq!(root_causes(&kinds), [Some(1), None, Some(1), Some(1), None]);
     }
 
     #[test]
-    fn all_kinds_are_in_the_catalogue_and_none_causes_itself() {
-        fn visit(kind: &str, depth: usize) {
-            assert_eq!(AlarmDefinition::of(kind).kind, kind);
-            assert!(depth < CAUSES.len(), "{kind} is on a cycle");
-            for cause in CAUSES.iter().filter(|it| it.0 == kind).flat_map(|it| it.1) {
-                visit(cause, depth + 1);
+    fn alarm_causes_are_in_the_catalogue_and_have_no_cycle() {
+        fn check_causes(kind: &str, depth: usize) {
+            assert_eq!(AlarmDefinition::for_kind(kind).kind, kind);
+            assert!(depth < POSSIBLE_CAUSES.len(), "{kind} is on a cycle");
+            for cause in POSSIBLE_CAUSES
+                .iter()
+                .filter(|it| it.0 == kind)
+                .flat_map(|it| it.1)
+            {
+                check_causes(cause, depth + 1);
             }
         }
-        for (kind, _) in CAUSES {
-            visit(kind, 0);
+        for (kind, _) in POSSIBLE_CAUSES {
+            check_causes(kind, 0);
         }
     }
 }

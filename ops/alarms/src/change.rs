@@ -1,14 +1,14 @@
-//! Structured state changes: the machine-readable form of a [`Note`](crate::Note).
+//! Structured state changes: the machine-readable form of an `EventNote`.
 
 use serde::{Deserialize, Serialize};
 
 /// A state change on the reporting node. Append new variants: the wire format encodes them by position.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum Change {
+pub enum StateChange {
     /// A redundancy group changed its state or epoch on this node.
     Role {
-        /// The redundancy group.
-        group: Group,
+        /// The redundancy group whose state or epoch changed.
+        group: GroupInfo,
         /// The previous state: `initialize`, `backup`, `active` or `fault`.
         from: String,
         /// The new state: `initialize`, `backup`, `active` or `fault`.
@@ -21,13 +21,13 @@ pub enum Change {
     /// A dual-active conflict with the peer node started or ended.
     Conflict {
         /// The redundancy group in which both nodes are or were active.
-        group: Group,
+        group: GroupInfo,
         /// Whether the conflict has ended.
         is_over: bool,
     },
     /// An interface went up or down.
     Link {
-        /// The interface.
+        /// The name of the interface that went up or down.
         name: String,
         /// The new operational status, as in `show interfaces`.
         oper: String,
@@ -39,9 +39,9 @@ pub enum Change {
         /// The new verdict, as in `show ha`.
         verdict: String,
     },
-    /// A Raft group has another leader, or none.
+    /// The leader of a Raft group changed, or the group lost its leader.
     Leader {
-        /// `control` or `state`.
+        /// The name of the Raft group: `control` or `state`.
         group: String,
         /// The new leader's name; `None` if there is no leader.
         leader: Option<String>,
@@ -57,17 +57,17 @@ pub enum Change {
 
 /// A redundancy group and the resources that fail over with it.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Group {
+pub struct GroupInfo {
     /// The redundancy group's name.
     pub name: String,
-    /// Its virtual routers, each once for both address families.
+    /// The group's VRRP virtual routers; the IPv4 and IPv6 ones of a VRID share an entry.
     pub virtual_routers: Vec<VirtualRouter>,
 }
 
-/// A VRRP virtual router of a [`Group`].
+/// A VRRP virtual router of a [`GroupInfo`].
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct VirtualRouter {
-    /// The name of its network interface.
+    /// The name of the virtual router's network interface.
     pub interface: String,
     /// The virtual router identifier (RFC 9568 §5.2.3).
     pub vrid: u8,

@@ -5,18 +5,18 @@
 use crate::journal::{Entry, EntryPayload, EventNote, Topic, single_line};
 use crate::view::Event;
 
-const PREFIX: &str = "configuration revision ";
+const MESSAGE_PREFIX: &str = "configuration revision ";
 
-fn revision_in(topic: Topic, message: &str) -> Option<u64> {
-    let rest = message.strip_prefix(PREFIX);
+fn parse_revision(topic: Topic, message: &str) -> Option<u64> {
+    let rest = message.strip_prefix(MESSAGE_PREFIX);
     let rest = rest.filter(|_| topic == Topic::Config)?;
     rest.split(' ').next()?.parse().ok()
 }
 
 impl EventNote {
-    /// The event of a commit. Its entry must have the time of the commit.
+    /// Creates the event for a configuration commit. Its journal entry must have the time of the commit.
     pub fn commit(revision: u64, author: &str) -> Self {
-        let message = format!("{PREFIX}{revision} by {author} is committed");
+        let message = format!("{MESSAGE_PREFIX}{revision} by {author} is committed");
         Self {
             by: Some(single_line(author)),
             ..Self::new(Topic::Config, &message)
@@ -25,20 +25,21 @@ impl EventNote {
 }
 
 impl Entry {
-    /// Whether this records the commit of `revision` at `unix_ms`. A forced quorum can repeat a revision number.
+    /// Whether this entry records the commit of `revision` at `unix_ms`. The time is compared because a forced quorum
+    /// can repeat a revision number.
     pub fn is_commit(&self, revision: u64, unix_ms: u64) -> bool {
         let EntryPayload::Noted(note) = &self.fact else {
             return false;
         };
         // Older builds recorded the time of a later poll, and no author.
-        revision_in(note.topic, &note.message) == Some(revision)
+        parse_revision(note.topic, &note.message) == Some(revision)
             && (self.unix_ms == unix_ms || note.by.is_none())
     }
 }
 
 impl Event {
-    /// The revision, if the event is a commit.
+    /// The committed configuration revision, if the event is a commit.
     pub fn revision(&self) -> Option<u64> {
-        revision_in(self.topic, &self.message)
+        parse_revision(self.topic, &self.message)
     }
 }

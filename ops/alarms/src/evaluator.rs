@@ -11,19 +11,20 @@ use types::Instant;
 use crate::catalog::AlarmDefinition;
 use crate::journal::{AlarmKey, EntryPayload, single_line};
 use crate::view::JournalView;
-use crate::window::{Hysteresis, Reading, State};
+use crate::window::{Hysteresis, HysteresisState, ThresholdLevel};
 
 /// A fault condition that is currently present.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Condition {
+pub struct FaultCondition {
     /// Identifies the alarm that this condition raises.
     pub key: AlarmKey,
     /// A description of the fault.
     pub message: String,
     /// A recommended action that is more specific than the catalog's.
     pub next_step: Option<String>,
-    /// The value relative to its thresholds. [`Reading::Between`] keeps an active alarm, but raises no new one.
-    pub reading: Reading,
+    /// The measured value relative to its thresholds. [`ThresholdLevel::Between`] keeps an active alarm, but raises no
+    /// new one.
+    pub reading: ThresholdLevel,
 }
 
 /// Evaluates the alarm conditions of one node.
@@ -31,47 +32,54 @@ pub struct Condition {
 pub struct AlarmEvaluator {
     node: String,
     /// The hysteresis state and latest message of each alarm.
-    windows: BTreeMap<AlarmKey, (Hysteresis, String)>,
+    alarm_states: BTreeMap<AlarmKey, (Hysteresis, String)>,
 }
 
 impl AlarmEvaluator {
-    /// Creates the evaluator of `node`, and restores the alarms that it held before a restart.
+    /// Creates the alarm evaluator of `node`, and restores the alarms that the node reported before a restart.
     pub fn new(node: &str, view: &JournalView, now: Instant) -> Self {
         let raised = Hysteresis::raised(now);
         let held = view
             .alarms
             .iter()
-            .filter(|(_, it)| it.holders.contains(node));
+            .filter(|(_, it)| it.reporting_nodes.contains(node));
         let held = held.map(|(key, alarm)| (key.clone(), (raised, alarm.message.clone())));
         Self {
             node: node.to_owned(),
-            windows: held.collect(),
+            alarm_states: held.collect(),
         }
     }
 
-    /// Returns the journal entries to write, given all current `conditions`. Alarms held by another node are released
-    /// unless it is the `reachable_peer`.
+    /// Returns the journal entries that raise and clear alarms, given all current `conditions`. Alarms reported by
+    /// another node are released unless it is the `reachable_peer`.
     pub fn evaluate(
         &mut self,
-        conditions: &[Condition],
+        conditions: &[FaultCondition],
         view: &JournalView,
         reachable_peer: Option<&str>,
         now: Instant,
     ) -> Vec<EntryPayload> {
         let present: BTreeMap<_, _> = conditions.iter().map(|it| (&it.key, it)).collect();
         for (key, condition) in &present {
-            self.windows.entry((*key).clone()).or_default().1 = single_line(&condition.message);
+            self.alarm_states.entry((*key).clone()).or_default().1 =
+                single_line(&condition.message);
         }
-        self.windows.retain(|key, (window, _)| {
-            let reading = present.get(key).map_or(Reading::Low, |it| it.reading);
-            window.update(reading, AlarmDefinition::of(&key.kind).windows(), now);
-            window.state() != State::Normal
+        self.alarm_states.retain(|key, (window, _)| {
+            let reading = present
+                .get(key)
+                .map_or(ThresholdLevel::Low, |it| it.reading);
+            window.update(
+                reading,
+                AlarmDefinition::for_kind(&key.kind).hold_times(),
+                now,
+            );
+            window.state() != HysteresisState::Normal
         });
         let is_raised = |window: &Hysteresis| window.raised_for().is_some();
         let mut facts = Vec::new();
-        for (key, (window, message)) in &self.windows {
+        for (key, (window, message)) in &self.alarm_states {
             let alarm = view.alarms.get(key);
-            let is_held = alarm.is_some_and(|it| it.holders.contains(&self.node));
+            let is_held = alarm.is_some_and(|it| it.reporting_nodes.contains(&self.node));
             if is_raised(window) && !is_held {
                 facts.push(EntryPayload::Holds {
                     key: key.clone(),
@@ -82,12 +90,15 @@ impl AlarmEvaluator {
         for (key, alarm) in &view.alarms {
             let is_over = |holder: &&String| {
                 if **holder == self.node {
-                    !self.windows.get(key).is_some_and(|it| is_raised(&it.0))
+                    !self
+                        .alarm_states
+                        .get(key)
+                        .is_some_and(|it| is_raised(&it.0))
                 } else {
                     Some(holder.as_str()) != reachable_peer
                 }
             };
-            let over = alarm.holders.iter().filter(is_over);
+            let over = alarm.reporting_nodes.iter().filter(is_over);
             facts.extend(over.map(|holder| EntryPayload::Released {
                 key: key.clone(),
                 holder: holder.clone(),

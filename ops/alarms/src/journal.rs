@@ -1,9 +1,8 @@
 //! The cluster's event journal, ordered identically on both nodes.
 //!
-//! Entries carry Lamport timestamps (Lamport, 1978): each is numbered above the highest that its author
-//! knows. One node uses odd numbers, the other even ones, and the author ID breaks any remaining tie. The
-//! order is therefore causal and independent of wall clocks, and two journals are equal once they have
-//! exchanged their entries.
+//! Entries carry Lamport timestamps (Lamport, 1978): each is numbered above the highest that its author has seen. One
+//! node uses odd numbers, the other even ones, and the author ID breaks any remaining tie. The order is therefore
+//! causal and independent of wall clocks, and two journals are equal once they have exchanged their entries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +10,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use types::alarm::Severity;
 
-use crate::Change;
+use crate::StateChange;
 
-/// The writer of journal entries: one incarnation of a node. A node that lost its disk counts from 1 again, so it needs
-/// a new identity.
+/// The writer of journal entries: one incarnation of a node. A node that lost its disk restarts its sequence numbers at
+/// 1, so it needs a new identity.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Author {
     /// The node's name.
@@ -34,7 +33,7 @@ pub enum SequenceParity {
 
 impl SequenceParity {
     /// Chooses the parity of `node` by comparing names, so that it always differs from that of its `peer`.
-    pub fn of(node: &str, peer: Option<&str>) -> Self {
+    pub fn for_node(node: &str, peer: Option<&str>) -> Self {
         if peer.is_some_and(|peer| peer < node) {
             Self::Even
         } else {
@@ -42,7 +41,7 @@ impl SequenceParity {
         }
     }
 
-    const fn after(self, last: u64) -> u64 {
+    const fn next_after(self, last: u64) -> u64 {
         match self {
             Self::Odd => last.saturating_add(1) | 1,
             Self::Even => (last | 1).saturating_add(1),
@@ -77,14 +76,14 @@ pub struct AlarmKey {
 /// The payload of a journal entry.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum EntryPayload {
-    /// The author raises this alarm, or reports it in addition to the other node.
+    /// The entry's author raises an alarm, or reports one that the other node has raised too.
     Holds {
         /// The alarm that is raised.
         key: AlarmKey,
         /// A description of the fault.
         message: String,
     },
-    /// A node no longer reports the alarm: the author itself, or a peer that is unreachable.
+    /// A node no longer reports an alarm: either the entry's author, or its unreachable peer.
     Released {
         /// The alarm that is released.
         key: AlarmKey,
@@ -103,7 +102,7 @@ pub enum EntryPayload {
     /// An event other than an alarm.
     Noted(EventNote),
     /// An event other than an alarm, with its machine-readable state change.
-    Changed(EventNote, Change),
+    Changed(EventNote, StateChange),
 }
 
 /// An event other than an alarm.
@@ -176,11 +175,12 @@ impl Topic {
     }
 }
 
-/// The latest entry that a journal holds from each author.
+/// The sequence number of the latest entry that a journal holds from each author.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct VersionVector {
     newest: BTreeMap<Author, u64>,
-    /// If the journal is full, its oldest sequence number, since earlier entries would be trimmed at once; otherwise 0.
+    /// The oldest sequence number of a full journal, which would discard earlier entries at once; 0 if the journal is
+    /// not full.
     floor: u64,
 }
 
@@ -191,7 +191,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// The maximum number of entries; the oldest are dropped first.
+    /// The maximum number of journal entries; the oldest are dropped first.
     pub const CAPACITY: usize = 10_000;
 
     /// Iterates over the entries in sequence order.
@@ -207,7 +207,7 @@ impl Journal {
         unix_ms: u64,
         fact: EntryPayload,
     ) {
-        let sequence = parity.after(self.entries.last().map_or(0, |last| last.sequence));
+        let sequence = parity.next_after(self.entries.last().map_or(0, |last| last.sequence));
         self.entries.push(Arc::new(Entry {
             sequence,
             author: author.clone(),

@@ -20,11 +20,11 @@ mod window;
 
 pub use catalog::{AlarmDefinition, CATALOG};
 pub use causes::root_causes;
-pub use change::{Change, Group, VirtualRouter};
-pub use evaluator::{AlarmEvaluator, Condition};
+pub use change::{GroupInfo, StateChange, VirtualRouter};
+pub use evaluator::{AlarmEvaluator, FaultCondition};
 pub use journal::{
     AlarmKey, Author, Entry, EntryPayload, EventNote, Journal, SequenceParity, Topic, VersionVector,
 };
-pub use shelving::Shelves;
+pub use shelving::AlarmShelves;
 pub use view::{Alarm, Event, JournalView};
-pub use window::{Hysteresis, Reading, State};
+pub use window::{Hysteresis, HysteresisState, ThresholdLevel};

@@ -6,15 +6,15 @@ use regex_lite::Regex;
 use crate::catalog::AlarmDefinition;
 use crate::journal::AlarmKey;
 
-/// The configured alarm shelves that apply to one router.
+/// The configured alarm shelves (rules that suppress matching alarms) that apply to one router.
 #[derive(Debug)]
-pub struct Shelves<'a> {
+pub struct AlarmShelves<'a> {
     router: &'a Router,
     /// Each shelf with its compiled patterns for node name, router name and message.
     shelves: Vec<(&'a Shelf, [Option<Regex>; 3])>,
 }
 
-impl<'a> Shelves<'a> {
+impl<'a> AlarmShelves<'a> {
     /// Compiles the authority's `shelves` for `router`.
     pub fn new(shelves: &'a [Shelf], router: &'a Router) -> Self {
         let patterns = |shelf: &Shelf| {
@@ -25,12 +25,12 @@ impl<'a> Shelves<'a> {
         Self { router, shelves }
     }
 
-    /// Why the alarm is shelved, if it is.
-    pub fn reason(&self, key: &AlarmKey, message: &str) -> Option<String> {
+    /// Why the alarm is shelved: maintenance mode or the name of a matching shelf; `None` if it is not shelved.
+    pub fn shelving_reason(&self, key: &AlarmKey, message: &str) -> Option<String> {
         if self.router.maintenance_mode {
             return Some("maintenance-mode".to_owned());
         }
-        let definition = AlarmDefinition::of(&key.kind);
+        let definition = AlarmDefinition::for_kind(&key.kind);
         let (node_name, router_name) = (key.node.as_deref(), self.router.name.as_str());
         let matches = |(shelf, [node, router, text]): &&(&Shelf, [Option<Regex>; 3])| {
             let criteria = [

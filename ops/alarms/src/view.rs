@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::alarm::Severity;
 
-use crate::Change;
+use crate::StateChange;
 use crate::catalog::AlarmDefinition;
 use crate::journal::{AlarmKey, Entry, EntryPayload, Journal, Topic};
 
-/// An alarm that is active.
+/// A currently active alarm, derived from the journal.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Alarm {
     /// The sequence number of the journal entry that raised the alarm.
@@ -20,9 +20,9 @@ pub struct Alarm {
     /// The description of the fault when the alarm was raised.
     pub message: String,
     /// The nodes that currently report the alarm; at least one.
-    pub holders: BTreeSet<String>,
+    pub reporting_nodes: BTreeSet<String>,
     /// The operator who acknowledged the alarm, and their comment.
-    pub acknowledged: Option<(String, String)>,
+    pub acknowledgement: Option<(String, String)>,
 }
 
 /// One event in the cluster's event log.
@@ -38,22 +38,22 @@ pub struct Event {
     pub unix_ms: u64,
     /// The event's category.
     pub topic: Topic,
-    /// For an alarm event: the action (`add`, `acknowledge` or `clear`) and the alarm's key.
+    /// The action (`add`, `acknowledge` or `clear`) and key of the alarm, if this is an alarm event.
     pub alarm: Option<(&'static str, AlarmKey)>,
-    /// For an alarm event: the node that raised the alarm, and the alarm's number.
-    pub raised: Option<(String, u64)>,
+    /// The node that raised the alarm and the alarm's number, if this is an alarm event.
+    pub alarm_origin: Option<(String, u64)>,
     /// The event's severity.
     pub severity: Severity,
     /// The operator who caused the event, if any.
-    pub by: Option<String>,
+    pub operator: Option<String>,
     /// A one-line description of the event.
     pub message: String,
-    /// The machine-readable form, if the event is a state change.
-    pub change: Option<Change>,
+    /// The event's machine-readable state change, if it has one.
+    pub change: Option<StateChange>,
 }
 
 impl Event {
-    fn of(entry: &Entry, topic: Topic, severity: Severity, message: &str) -> Self {
+    fn from_entry(entry: &Entry, topic: Topic, severity: Severity, message: &str) -> Self {
         Self {
             sequence: entry.sequence,
             node: entry.author.node.clone(),
@@ -61,16 +61,16 @@ impl Event {
             unix_ms: entry.unix_ms,
             topic,
             alarm: None,
-            raised: None,
+            alarm_origin: None,
             severity,
-            by: None,
+            operator: None,
             message: message.to_owned(),
             change: None,
         }
     }
 }
 
-/// The active alarms and the event log. Equal journals give equal views.
+/// The active alarms and the event log, derived by replaying a journal. Equal journals give equal views.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct JournalView {
     /// The currently active alarms.
@@ -81,7 +81,7 @@ pub struct JournalView {
 
 impl JournalView {
     /// Builds the view by replaying `journal`.
-    pub fn of(journal: &Journal) -> Self {
+    pub fn replay(journal: &Journal) -> Self {
         let mut view = Self::default();
         for entry in journal.entries() {
             let event = view.apply_entry(entry);
@@ -92,16 +92,17 @@ impl JournalView {
 
     fn apply_entry(&mut self, entry: &Entry) -> Option<Event> {
         let node = &entry.author.node;
-        let event = |topic, severity, message: &str| Event::of(entry, topic, severity, message);
-        let severity = |key: &AlarmKey| AlarmDefinition::of(&key.kind).severity;
+        let event =
+            |topic, severity, message: &str| Event::from_entry(entry, topic, severity, message);
+        let severity = |key: &AlarmKey| AlarmDefinition::for_kind(&key.kind).severity;
         let of_alarm = |change, key: &AlarmKey, alarm: &Alarm, message: &str| Event {
-            raised: Some((alarm.raised_by.clone(), alarm.number)),
+            alarm_origin: Some((alarm.raised_by.clone(), alarm.number)),
             alarm: Some((change, key.clone())),
             ..event(Topic::Alarm, severity(key), message)
         };
         match &entry.fact {
             EntryPayload::Noted(it) => Some(Event {
-                by: it.by.clone(),
+                operator: it.by.clone(),
                 ..event(it.topic, it.severity, &it.message)
             }),
             EntryPayload::Changed(it, change) => Some(Event {
@@ -115,14 +116,14 @@ impl JournalView {
                     raised_by: node.clone(),
                     unix_ms: entry.unix_ms,
                     message: message.clone(),
-                    holders: BTreeSet::new(),
-                    acknowledged: None,
+                    reporting_nodes: BTreeSet::new(),
+                    acknowledgement: None,
                 });
-                alarm.holders.insert(node.clone());
+                alarm.reporting_nodes.insert(node.clone());
                 is_new.then(|| of_alarm("add", key, alarm, message))
             }
             EntryPayload::Released { key, holder } => {
-                let others = &mut self.alarms.get_mut(key)?.holders;
+                let others = &mut self.alarms.get_mut(key)?.reporting_nodes;
                 others.remove(holder);
                 let alarm = others.is_empty().then(|| self.alarms.remove(key))??;
                 let why = if holder == node {
@@ -135,9 +136,9 @@ impl JournalView {
             }
             EntryPayload::Acknowledged { key, by, comment } => {
                 let alarm = self.alarms.get_mut(key)?;
-                alarm.acknowledged = Some((by.clone(), comment.clone()));
+                alarm.acknowledgement = Some((by.clone(), comment.clone()));
                 Some(Event {
-                    by: Some(by.clone()),
+                    operator: Some(by.clone()),
                     ..of_alarm("acknowledge", key, alarm, &alarm.message)
                 })
             }

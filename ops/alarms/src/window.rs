@@ -11,23 +11,23 @@ use core::time::Duration;
 use types::Instant;
 use types::alarm::Thresholds;
 
-/// A longer gap between readings does not count towards a hysteresis window.
+/// The longest gap between two readings that still counts towards a hysteresis window.
 const MAX_READING_GAP: Duration = Duration::from_secs(5);
 
-/// A value's position relative to its thresholds.
+/// A measured value's position relative to an alarm's trigger and clear thresholds.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Reading {
+pub enum ThresholdLevel {
     /// At or above the trigger threshold.
     High,
-    /// Between the thresholds, where nothing changes.
+    /// Between the clear and trigger thresholds, where the alarm is neither raised nor cleared.
     Between,
     /// At or below the clear threshold.
     Low,
 }
 
-impl Reading {
+impl ThresholdLevel {
     /// Classifies `percent` against the `trigger` and `clear` thresholds.
-    pub fn of(percent: f64, trigger: u8, clear: u8) -> Self {
+    pub fn from_percent(percent: f64, trigger: u8, clear: u8) -> Self {
         if percent >= f64::from(trigger) {
             Self::High
         } else if percent <= f64::from(clear) {
@@ -38,9 +38,9 @@ impl Reading {
     }
 }
 
-/// The hysteresis state.
+/// Whether an alarm is raised, and whether its trigger or clear window is running.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum State {
+pub enum HysteresisState {
     /// The alarm is not raised.
     #[default]
     Normal,
@@ -52,7 +52,7 @@ pub enum State {
     PendingClear,
 }
 
-impl State {
+impl HysteresisState {
     /// The state's name in the API.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -69,8 +69,8 @@ impl State {
 pub struct Hysteresis {
     raised_at: Option<Instant>,
     /// The elapsed time and the length of the trigger or clear window, while one is running.
-    running: Option<(Duration, Duration)>,
-    read_at: Instant,
+    running_window: Option<(Duration, Duration)>,
+    last_reading_at: Instant,
 }
 
 impl Hysteresis {
@@ -78,62 +78,64 @@ impl Hysteresis {
     pub const fn raised(now: Instant) -> Self {
         Self {
             raised_at: Some(now),
-            running: None,
-            read_at: now,
+            running_window: None,
+            last_reading_at: now,
         }
     }
 
     /// Updates the state with a measured percentage.
     pub fn measure(&mut self, percent: f64, limits: Thresholds, now: Instant) {
-        let reading = Reading::of(percent, limits.trigger_percent, limits.clear_percent);
+        let reading =
+            ThresholdLevel::from_percent(percent, limits.trigger_percent, limits.clear_percent);
         self.update(reading, (limits.trigger_window, limits.clear_window), now);
     }
 
     /// Updates the state with a reading, given the current lengths of the trigger and clear windows.
     pub fn update(
         &mut self,
-        reading: Reading,
+        reading: ThresholdLevel,
         (trigger, clear): (Duration, Duration),
         now: Instant,
     ) {
-        let passed = now.saturating_since(core::mem::replace(&mut self.read_at, now));
+        let passed = now.saturating_since(core::mem::replace(&mut self.last_reading_at, now));
         let counted = if passed > MAX_READING_GAP {
             Duration::ZERO
         } else {
             passed
         };
         let (turns, window) = match self.raised_at {
-            None => (reading == Reading::High, trigger),
-            Some(_) => (reading == Reading::Low, clear),
+            None => (reading == ThresholdLevel::High, trigger),
+            Some(_) => (reading == ThresholdLevel::Low, clear),
         };
         let run = self
-            .running
+            .running_window
             .map_or(Duration::ZERO, |(run, _)| run + counted);
-        self.running = (turns && run < window).then_some((run, window));
+        self.running_window = (turns && run < window).then_some((run, window));
         if turns && run >= window {
             self.raised_at = self.raised_at.xor(Some(now));
         }
     }
 
     /// The current hysteresis state.
-    pub const fn state(&self) -> State {
-        match (self.raised_at, self.running) {
-            (None, None) => State::Normal,
-            (None, Some(_)) => State::PendingTrigger,
-            (Some(_), None) => State::Triggered,
-            (Some(_), Some(_)) => State::PendingClear,
+    pub const fn state(&self) -> HysteresisState {
+        match (self.raised_at, self.running_window) {
+            (None, None) => HysteresisState::Normal,
+            (None, Some(_)) => HysteresisState::PendingTrigger,
+            (Some(_), None) => HysteresisState::Triggered,
+            (Some(_), Some(_)) => HysteresisState::PendingClear,
         }
     }
 
-    /// For how long the alarm had been raised at the last reading.
+    /// How long the alarm had been raised at the last reading; `None` if it is not raised.
     pub fn raised_for(&self) -> Option<Duration> {
-        self.raised_at.map(|at| self.read_at.saturating_since(at))
+        self.raised_at
+            .map(|at| self.last_reading_at.saturating_since(at))
     }
 
     /// When the running trigger or clear window ends, if the readings do not change.
-    pub fn ends_at(&self) -> Option<Instant> {
-        self.running
-            .map(|(run, window)| self.read_at + window.saturating_sub(run))
+    pub fn window_ends_at(&self) -> Option<Instant> {
+        self.running_window
+            .map(|(run, window)| self.last_reading_at + window.saturating_sub(run))
     }
 }
 
@@ -149,11 +151,11 @@ mod tests {
     };
 
     /// Feeds `percent` at each of the `seconds`, and returns the state and the seconds left in the window.
-    fn hold(
+    fn feed_readings(
         window: &mut Hysteresis,
         percent: f64,
         seconds: core::ops::RangeInclusive<u64>,
-    ) -> (State, Option<u64>) {
+    ) -> (HysteresisState, Option<u64>) {
         for second in seconds {
             window.measure(
                 percent,
@@ -163,7 +165,9 @@ mod tests {
         }
         (
             window.state(),
-            window.ends_at().map(|at| (at - window.read_at).as_secs()),
+            window
+                .window_ends_at()
+                .map(|at| (at - window.last_reading_at).as_secs()),
         )
     }
 
@@ -171,31 +175,43 @@ mod tests {
     fn alarm_triggers_and_clears_only_after_a_full_window() {
         let window = &mut Hysteresis::default();
         assert_eq!(
-            hold(window, 85.0, 0..=179),
-            (State::PendingTrigger, Some(1))
+            feed_readings(window, 85.0, 0..=179),
+            (HysteresisState::PendingTrigger, Some(1))
         );
-        assert_eq!(hold(window, 84.9, 180..=180), (State::Normal, None));
         assert_eq!(
-            hold(window, 99.0, 200..=379),
-            (State::PendingTrigger, Some(1))
+            feed_readings(window, 84.9, 180..=180),
+            (HysteresisState::Normal, None)
         );
-        assert_eq!(hold(window, 99.0, 380..=380), (State::Triggered, None));
-        assert_eq!(hold(window, 70.1, 381..=999), (State::Triggered, None));
         assert_eq!(
-            hold(window, 70.0, 1_000..=1_179),
-            (State::PendingClear, Some(1))
+            feed_readings(window, 99.0, 200..=379),
+            (HysteresisState::PendingTrigger, Some(1))
+        );
+        assert_eq!(
+            feed_readings(window, 99.0, 380..=380),
+            (HysteresisState::Triggered, None)
+        );
+        assert_eq!(
+            feed_readings(window, 70.1, 381..=999),
+            (HysteresisState::Triggered, None)
+        );
+        assert_eq!(
+            feed_readings(window, 70.0, 1_000..=1_179),
+            (HysteresisState::PendingClear, Some(1))
         );
         assert_eq!(window.raised_for(), Some(Duration::from_secs(799)));
-        assert_eq!(hold(window, 70.0, 1_180..=1_180), (State::Normal, None));
+        assert_eq!(
+            feed_readings(window, 70.0, 1_180..=1_180),
+            (HysteresisState::Normal, None)
+        );
     }
 
     #[test]
-    fn time_without_readings_freezes_the_window() {
+    fn time_without_readings_does_not_advance_the_trigger_window() {
         let window = &mut Hysteresis::default();
-        hold(window, 90.0, 0..=100);
+        feed_readings(window, 90.0, 0..=100);
         assert_eq!(
-            hold(window, 90.0, 900..=900),
-            (State::PendingTrigger, Some(80))
+            feed_readings(window, 90.0, 900..=900),
+            (HysteresisState::PendingTrigger, Some(80))
         );
     }
 }

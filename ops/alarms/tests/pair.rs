@@ -3,27 +3,30 @@
 use core::time::Duration;
 
 use alarms::{
-    AlarmEvaluator, AlarmKey, Author, Condition, EntryPayload, EventNote, Journal, JournalView,
-    Reading, SequenceParity, Shelves, Topic,
+    AlarmEvaluator, AlarmKey, AlarmShelves, Author, EntryPayload, EventNote, FaultCondition,
+    Journal, JournalView, SequenceParity, ThresholdLevel, Topic,
 };
 use proptest::prelude::*;
 use types::Instant;
 
 #[test]
 fn fault_on_both_nodes_is_one_alarm_that_clears_when_both_recover() {
-    let mut pair = Pair::new();
+    let mut pair = TestPair::new();
     pair.run_for(1, [true, true]);
-    assert!(pair.changes().is_empty(), "a brief fault raises no alarm");
+    assert!(
+        pair.alarm_actions().is_empty(),
+        "a brief fault raises no alarm"
+    );
     pair.run_for(3, [true, true]);
     pair.run_for(9, [false, true]);
-    assert_eq!(pair.changes(), ["add"]);
+    assert_eq!(pair.alarm_actions(), ["add"]);
     pair.run_for(3, [false, false]);
-    assert_eq!(pair.changes(), ["add", "clear"]);
+    assert_eq!(pair.alarm_actions(), ["add", "clear"]);
 }
 
 #[test]
 fn alarm_of_an_unreachable_node_clears_and_returns_on_reconnect() {
-    let mut pair = Pair::new();
+    let mut pair = TestPair::new();
     pair.run_for(4, [false, true]);
     pair.is_partitioned = true;
     pair.run_for(2, [false, true]);
@@ -35,7 +38,7 @@ fn alarm_of_an_unreachable_node_clears_and_returns_on_reconnect() {
 
 #[test]
 fn an_alarm_and_its_acknowledgement_outlive_a_restart() {
-    let mut pair = Pair::new();
+    let mut pair = TestPair::new();
     pair.run_for(4, [true, false]);
     let [a, b] = &mut pair.nodes;
     b.journal.write(
@@ -43,14 +46,14 @@ fn an_alarm_and_its_acknowledgement_outlive_a_restart() {
         SequenceParity::Even,
         0,
         EntryPayload::Acknowledged {
-            key: key(),
+            key: test_alarm_key(),
             by: "ann".into(),
             comment: String::new(),
         },
     );
-    *a = Node::new("a", 2, a.journal.clone());
+    *a = TestNode::new("a", 2, a.journal.clone());
     pair.run_for(9, [true, false]);
-    assert_eq!(pair.changes(), ["add", "acknowledge"]);
+    assert_eq!(pair.alarm_actions(), ["add", "acknowledge"]);
 }
 
 #[test]
@@ -73,14 +76,14 @@ fn concurrent_journal_entries_get_distinct_sequence_numbers() {
         for _ in 0..=round {
             a.write(
                 &author("a", 1),
-                SequenceParity::of("a", Some("b")),
+                SequenceParity::for_node("a", Some("b")),
                 0,
                 note(),
             );
         }
         b.write(
             &author("b", 1),
-            SequenceParity::of("b", Some("a")),
+            SequenceParity::for_node("b", Some("a")),
             0,
             note(),
         );
@@ -102,10 +105,10 @@ fn shelf_matches_alarms_by_all_or_any_of_its_criteria() {
         let valid = config::check(&text).unwrap();
         let key = AlarmKey {
             node: Some("b".into()),
-            ..key()
+            ..test_alarm_key()
         };
-        Shelves::new(&valid.authority().shelves, valid.routers().first().unwrap())
-            .reason(&key, "ha0 is down")
+        AlarmShelves::new(&valid.authority().shelves, valid.routers().first().unwrap())
+            .shelving_reason(&key, "ha0 is down")
     };
     let taken = Some("shelf s".to_owned());
     assert_eq!(
@@ -137,33 +140,33 @@ fn shelf_matches_alarms_by_all_or_any_of_its_criteria() {
 }
 
 proptest! {
-    /// Each step gives a duration, which nodes detect the fault, whether they are partitioned, and whether node b loses
-    /// its disk.
+    /// Checks that both nodes converge to the same alarms. Each step gives a duration, which nodes detect the fault,
+    /// whether they are partitioned, and whether node b loses its disk.
     #[test]
     fn alarms_of_both_nodes_converge_after_partitions_and_disk_loss(
         steps in proptest::collection::vec((1_u64..5, any::<[bool; 2]>(), any::<bool>(), prop::bool::weighted(0.1)), 0..20),
         last: [bool; 2],
     ) {
-        let mut pair = Pair::new();
-        for (incarnation, (seconds, sees, is_partitioned, is_wiped)) in (2..).zip(steps) {
+        let mut pair = TestPair::new();
+        for (incarnation, (seconds, detects_fault, is_partitioned, is_wiped)) in (2..).zip(steps) {
             pair.is_partitioned = is_partitioned;
             if is_wiped {
                 let [_, b] = &mut pair.nodes;
-                *b = Node::new("b", incarnation, Journal::default());
+                *b = TestNode::new("b", incarnation, Journal::default());
             }
-            pair.run_for(seconds, sees);
+            pair.run_for(seconds, detects_fault);
         }
         pair.is_partitioned = false;
         pair.run_for(5, last);
         let [a, b] = pair.views();
         prop_assert_eq!(&a, &b);
-        let holders = a.alarms.get(&key()).map(|it| it.holders.clone()).unwrap_or_default();
+        let holders = a.alarms.get(&test_alarm_key()).map(|it| it.reporting_nodes.clone()).unwrap_or_default();
         prop_assert_eq!(["a", "b"].map(|name| holders.contains(name)), last);
     }
 }
 
 /// The key of an alarm whose trigger and clear windows are two seconds each.
-fn key() -> AlarmKey {
+fn test_alarm_key() -> AlarmKey {
     AlarmKey {
         kind: "ha-links".into(),
         node: None,
@@ -178,15 +181,15 @@ fn author(node: &str, life: u64) -> Author {
     }
 }
 
-struct Node {
+struct TestNode {
     author: Author,
     journal: Journal,
     evaluator: AlarmEvaluator,
 }
 
-impl Node {
+impl TestNode {
     fn new(name: &str, incarnation: u64, journal: Journal) -> Self {
-        let evaluator = AlarmEvaluator::new(name, &JournalView::of(&journal), Instant::START);
+        let evaluator = AlarmEvaluator::new(name, &JournalView::replay(&journal), Instant::START);
         Self {
             author: author(name, incarnation),
             journal,
@@ -195,15 +198,15 @@ impl Node {
     }
 }
 
-struct Pair {
-    nodes: [Node; 2],
+struct TestPair {
+    nodes: [TestNode; 2],
     now: Instant,
     is_partitioned: bool,
 }
 
-impl Pair {
+impl TestPair {
     fn new() -> Self {
-        let nodes = ["a", "b"].map(|name| Node::new(name, 1, Journal::default()));
+        let nodes = ["a", "b"].map(|name| TestNode::new(name, 1, Journal::default()));
         Self {
             nodes,
             now: Instant::START,
@@ -211,26 +214,28 @@ impl Pair {
         }
     }
 
-    fn run_for(&mut self, seconds: u64, sees: [bool; 2]) {
+    fn run_for(&mut self, seconds: u64, detects_fault: [bool; 2]) {
         for _ in 0..seconds {
             self.now += Duration::from_secs(1);
-            for ((node, sees), other) in self.nodes.iter_mut().zip(sees).zip(["b", "a"]) {
-                let condition = Condition {
-                    key: key(),
+            for ((node, detects_fault), other) in
+                self.nodes.iter_mut().zip(detects_fault).zip(["b", "a"])
+            {
+                let condition = FaultCondition {
+                    key: test_alarm_key(),
                     message: "down".into(),
                     next_step: None,
-                    reading: Reading::High,
+                    reading: ThresholdLevel::High,
                 };
-                let conditions = Vec::from_iter(sees.then_some(condition));
+                let conditions = Vec::from_iter(detects_fault.then_some(condition));
                 let received = (!self.is_partitioned).then_some(other);
                 for fact in node.evaluator.evaluate(
                     &conditions,
-                    &JournalView::of(&node.journal),
+                    &JournalView::replay(&node.journal),
                     received,
                     self.now,
                 ) {
-                    let lane = SequenceParity::of(&node.author.node, Some("a"));
-                    node.journal.write(&node.author, lane, 0, fact);
+                    let parity = SequenceParity::for_node(&node.author.node, Some("a"));
+                    node.journal.write(&node.author, parity, 0, fact);
                 }
             }
             if !self.is_partitioned {
@@ -250,10 +255,10 @@ impl Pair {
     fn views(&self) -> [JournalView; 2] {
         self.nodes
             .each_ref()
-            .map(|node| JournalView::of(&node.journal))
+            .map(|node| JournalView::replay(&node.journal))
     }
 
-    fn changes(&self) -> Vec<&'static str> {
+    fn alarm_actions(&self) -> Vec<&'static str> {
         let [a, b] = self.views();
         assert_eq!(a, b);
         a.events

@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use alarms::{Entry, Journal};
-use runtime::files::{self, Readers};
+use runtime::files::{self, ReadAccess};
 
 /// The on-disk copy of a [`Journal`].
 #[derive(Debug)]
@@ -14,22 +14,22 @@ pub struct JournalFile {
     /// The journal as last written to the file.
     written: Journal,
     /// The number of lines in the file; `None` if it may end with a partial line and must be rewritten.
-    lines: Option<usize>,
+    line_count: Option<usize>,
 }
 
 impl JournalFile {
     /// Loads the journal from the valid lines of the file, which need not exist.
     pub fn open(path: PathBuf) -> (Self, Journal) {
         let bytes = std::fs::read(&path).unwrap_or_default();
-        let lines = || bytes.split_inclusive(|byte| *byte == b'\n');
+        let line_count = || bytes.split_inclusive(|byte| *byte == b'\n');
         let mut journal = Journal::default();
-        journal.merge(lines().filter_map(|line| serde_json::from_slice::<Entry>(line).ok()));
+        journal.merge(line_count().filter_map(|line| serde_json::from_slice::<Entry>(line).ok()));
         let is_whole = bytes.last().is_none_or(|last| *last == b'\n');
-        let lines = is_whole.then(|| lines().count());
+        let line_count = is_whole.then(|| line_count().count());
         let file = Self {
             path,
             written: journal.clone(),
-            lines,
+            line_count,
         };
         (file, journal)
     }
@@ -38,22 +38,22 @@ impl JournalFile {
     /// journal's capacity.
     pub fn persist(&mut self, journal: &Journal) -> io::Result<()> {
         let new = journal.entries_missing_from(&self.written.version_vector(), usize::MAX);
-        let lines = self.lines.take().map(|lines| lines + new.len());
+        let lines = self.line_count.take().map(|lines| lines + new.len());
         let lines = lines.filter(|lines| *lines <= 2 * Journal::CAPACITY && self.path.exists());
         if lines.is_some() {
             let mut file = File::options().append(true).open(&self.path)?;
-            file.write_all(&text(new.iter())?)?;
+            file.write_all(&to_json_lines(new.iter())?)?;
             file.sync_data()?;
         } else {
-            replace_file(&self.path, &text(journal.entries())?)?;
+            replace_file(&self.path, &to_json_lines(journal.entries())?)?;
         }
-        self.lines = lines.or_else(|| Some(journal.entries().count()));
+        self.line_count = lines.or_else(|| Some(journal.entries().count()));
         self.written = journal.clone();
         Ok(())
     }
 }
 
-fn text<'a>(entries: impl Iterator<Item = &'a Entry>) -> io::Result<Vec<u8>> {
+fn to_json_lines<'a>(entries: impl Iterator<Item = &'a Entry>) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
     for entry in entries {
         serde_json::to_writer(&mut text, entry)?;
@@ -65,7 +65,7 @@ fn text<'a>(entries: impl Iterator<Item = &'a Entry>) -> io::Result<Vec<u8>> {
 /// Atomically replaces the file at `path` with `bytes`, and creates its directory if needed.
 pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-    Ok(files::replace(path, bytes, Readers::Owner)?)
+    Ok(files::replace(path, bytes, ReadAccess::Owner)?)
 }
 
 #[cfg(test)]

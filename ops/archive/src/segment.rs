@@ -25,24 +25,24 @@ const MAGIC: [u8; 4] = *b"TMS1";
 const TILED_MAGIC: [u8; 4] = *b"TMS2";
 const FRAME_HEADER_LEN: usize = 16;
 
-/// A segment file and its cached metadata.
+/// A file of consecutive metric frames with the same series, and its cached metadata.
 #[derive(Debug)]
 pub(crate) struct Segment {
     path: PathBuf,
     tier: Tier,
     pub(crate) ids: Arc<[SeriesId]>,
-    /// The time range of each frame, ascending.
-    pub(crate) times: Vec<Range<u64>>,
+    /// The time range of each frame in seconds of Unix time, ascending.
+    pub(crate) frame_times: Vec<Range<u64>>,
     /// The layout of the file, if it is in the tiled `TMS2` format.
-    tiles: Option<TiledLayout>,
-    conversion: Conversion,
+    tiled_layout: Option<TiledLayout>,
+    conversion: ConversionState,
 }
 
-/// Progress of a conversion to the tiled format.
+/// The progress of converting a segment file to the tiled `TMS2` format.
 #[derive(Clone, Copy, Debug)]
-enum Conversion {
+enum ConversionState {
     /// The series from this index on have not been converted yet.
-    From(usize),
+    NextSeries(usize),
     /// The conversion failed, for example for lack of disk space, and is not retried until the next start.
     Failed,
 }
@@ -50,21 +50,21 @@ enum Conversion {
 impl Segment {
     /// The maximum number of series in a segment. It exceeds the limit per sample because series change during a
     /// roll-up interval.
-    pub(crate) const MAX_WIDTH: usize = 4 * MAX_SERIES;
+    pub(crate) const MAX_SERIES_COUNT: usize = 4 * MAX_SERIES;
 
     fn new(path: PathBuf, tier: Tier, ids: Arc<[SeriesId]>) -> Self {
         Self {
             path,
             tier,
             ids,
-            times: Vec::new(),
-            tiles: None,
-            conversion: Conversion::From(0),
+            frame_times: Vec::new(),
+            tiled_layout: None,
+            conversion: ConversionState::NextSeries(0),
         }
     }
 
     pub(crate) fn create(directory: &Path, first: &Frame) -> io::Result<Self> {
-        let header = header(MAGIC, &first.ids)?;
+        let header = segment_header(MAGIC, &first.ids)?;
         let path = directory.join(format!("{:012}.seg", first.start));
         std::fs::create_dir_all(directory)?;
         let mut segment = Self::new(path, first.tier, Arc::clone(&first.ids));
@@ -89,7 +89,7 @@ impl Segment {
         file.read_exact_at(&mut width, 4)?;
         let width = usize::try_from(u32::from_le_bytes(width))
             .ok()
-            .filter(|it| *it <= Self::MAX_WIDTH && [MAGIC, TILED_MAGIC].contains(&magic));
+            .filter(|it| *it <= Self::MAX_SERIES_COUNT && [MAGIC, TILED_MAGIC].contains(&magic));
         let mut ids = vec![0; 8 * width.ok_or(io::ErrorKind::InvalidData)?];
         file.read_exact_at(&mut ids, 8)?;
         let (ids, _) = ids.as_chunks();
@@ -97,23 +97,27 @@ impl Segment {
         let mut segment = Self::new(path, tier, ids.collect());
         let length = file.metadata()?.len();
         if magic == TILED_MAGIC {
-            segment.tiles = Some(TiledLayout::of_file(&segment, &file, length)?);
+            segment.tiled_layout = Some(TiledLayout::from_file(&segment, &file, length)?);
         }
-        while segment.has_frame(segment.times.len(), length) {
+        while segment.has_frame(segment.frame_times.len(), length) {
             let mut head = [0; FRAME_HEADER_LEN];
-            file.read_exact_at(&mut head, segment.head_at(segment.times.len()))?;
+            file.read_exact_at(&mut head, segment.header_offset(segment.frame_times.len()))?;
             let [start @ .., a, b, c, d, _, _, _, _] = head;
             let start = u64::from_le_bytes(start);
             let time = start..start.saturating_add(u32::from_le_bytes([a, b, c, d]).into());
-            let is_whole = || segment.read(&file, segment.times.len(), &time).is_ok();
+            let is_whole = || {
+                segment
+                    .read_frame(&file, segment.frame_times.len(), &time)
+                    .is_ok()
+            };
             if time.is_empty()
                 || time.start < earliest
-                || newest && segment.is_open() && !is_whole()
+                || newest && segment.is_appendable() && !is_whole()
             {
                 break;
             }
             earliest = time.end;
-            segment.times.push(time);
+            segment.frame_times.push(time);
         }
         Ok(segment)
     }
@@ -122,27 +126,28 @@ impl Segment {
     pub(crate) fn append(&mut self, frame: &Frame) -> io::Result<()> {
         let file = File::options().write(true).open(&self.path)?;
         let bytes = [frame_header(frame).as_slice(), &frame.cells].concat();
-        file.write_all_at(&bytes, self.bytes())?;
-        self.times.push(frame.start..frame.end());
+        file.write_all_at(&bytes, self.size_bytes())?;
+        self.frame_times.push(frame.start..frame.end());
         Ok(())
     }
 
     /// Whether frames can be appended: the file is in the `TMS1` format and its conversion has not started.
-    pub(crate) const fn is_open(&self) -> bool {
-        self.tiles.is_none() && matches!(self.conversion, Conversion::From(0))
+    pub(crate) const fn is_appendable(&self) -> bool {
+        self.tiled_layout.is_none() && matches!(self.conversion, ConversionState::NextSeries(0))
     }
 
     /// Runs one step of converting a complete file to the tiled format. Returns whether there was work to do.
-    pub(crate) fn convert_some(&mut self) -> bool {
-        let (None, Conversion::From(first)) = (self.tiles, self.conversion) else {
+    pub(crate) fn convert_step(&mut self) -> bool {
+        let (None, ConversionState::NextSeries(first)) = (self.tiled_layout, self.conversion)
+        else {
             return false;
         };
-        let tiles = TiledLayout::new(self, self.times.len());
+        let tiles = TiledLayout::new(self, self.frame_times.len());
         match tiles.convert_batch(self, first) {
-            Ok(Some(next)) => self.conversion = Conversion::From(next),
-            Ok(None) => self.tiles = Some(tiles),
+            Ok(Some(next)) => self.conversion = ConversionState::NextSeries(next),
+            Ok(None) => self.tiled_layout = Some(tiles),
             Err(_) => {
-                self.conversion = Conversion::Failed;
+                self.conversion = ConversionState::Failed;
                 let _retried_at_startup = std::fs::remove_file(self.temporary_path());
             }
         }
@@ -157,7 +162,7 @@ impl Segment {
     /// Truncates the file after its last valid frame, and syncs it to disk.
     pub(crate) fn truncate_and_sync(&self) -> io::Result<()> {
         let file = File::options().write(true).open(&self.path)?;
-        file.set_len(self.bytes())?;
+        file.set_len(self.size_bytes())?;
         file.sync_data()
     }
 
@@ -169,25 +174,27 @@ impl Segment {
         }
     }
 
-    pub(crate) fn bytes(&self) -> u64 {
-        self.tiles
-            .map_or_else(|| self.offset(self.times.len()), TiledLayout::end)
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.tiled_layout.map_or_else(
+            || self.frame_offset(self.frame_times.len()),
+            TiledLayout::file_len,
+        )
     }
 
     /// Reads the frames that start within `time`, skipping damaged or missing ones.
     pub(crate) fn frames(&self, time: Range<u64>) -> impl Iterator<Item = Frame> {
         let mut file = None;
-        let all = self.times.iter().enumerate();
+        let all = self.frame_times.iter().enumerate();
         let wanted = all.filter(move |(_, of)| time.contains(&of.start));
         wanted.filter_map(move |(index, of)| {
             let file = file.get_or_insert_with(|| File::open(&self.path));
-            self.read(file.as_ref().ok()?, index, of).ok()
+            self.read_frame(file.as_ref().ok()?, index, of).ok()
         })
     }
 
     /// The points of one series that overlap `time`.
     pub(crate) fn points(&self, id: SeriesId, time: &Range<u64>) -> Vec<Point> {
-        let all = self.times.iter().enumerate();
+        let all = self.frame_times.iter().enumerate();
         let mut wanted = all
             .filter(|(_, of)| of.end > time.start && of.start < time.end)
             .peekable();
@@ -197,27 +204,27 @@ impl Segment {
             return Vec::new();
         };
         let tiled = self
-            .tiles
-            .map(|tiles| tiles.column(&file, column).unwrap_or_default());
+            .tiled_layout
+            .map(|tiles| tiles.read_series(&file, column).unwrap_or_default());
         let size = cell_bytes(self.tier);
         let mut read = vec![0; size];
         let point = |(index, time): (usize, &Range<u64>)| {
             let cell = if let Some(cells) = &tiled {
                 cells.get(index * size..(index + 1) * size)?
             } else {
-                let at = self.offset(index) + to_u64(FRAME_HEADER_LEN + column * size);
+                let at = self.frame_offset(index) + to_u64(FRAME_HEADER_LEN + column * size);
                 file.read_exact_at(&mut read, at).ok()?;
                 &read
             };
             Some(Point {
                 time: time.clone(),
-                bucket: Frame::read(self.tier, cell)?,
+                bucket: Frame::decode_cell(self.tier, cell)?,
             })
         };
         wanted.filter_map(point).collect()
     }
 
-    fn read(&self, file: &File, index: usize, time: &Range<u64>) -> io::Result<Frame> {
+    fn read_frame(&self, file: &File, index: usize, time: &Range<u64>) -> io::Result<Frame> {
         let mut frame = Frame {
             tier: self.tier,
             start: time.start,
@@ -226,9 +233,9 @@ impl Segment {
             cells: vec![0; self.ids.len() * cell_bytes(self.tier)],
         };
         let mut written = [0; FRAME_HEADER_LEN];
-        file.read_exact_at(&mut written, self.head_at(index))?;
-        let cells_at = self.offset(index) + to_u64(FRAME_HEADER_LEN);
-        match self.tiles {
+        file.read_exact_at(&mut written, self.header_offset(index))?;
+        let cells_at = self.frame_offset(index) + to_u64(FRAME_HEADER_LEN);
+        match self.tiled_layout {
             Some(tiles) => tiles.read_frame(file, index, &mut frame.cells)?,
             None => file.read_exact_at(&mut frame.cells, cells_at)?,
         }
@@ -238,26 +245,28 @@ impl Segment {
     }
 
     fn has_frame(&self, index: usize, length: u64) -> bool {
-        self.tiles.map_or_else(
-            || self.offset(index + 1) <= length,
-            |tiles| index < tiles.frames,
+        self.tiled_layout.map_or_else(
+            || self.frame_offset(index + 1) <= length,
+            |tiles| index < tiles.frame_count,
         )
     }
 
-    fn head_at(&self, index: usize) -> u64 {
-        self.tiles
-            .map_or_else(|| self.offset(index), |tiles| tiles.head_at(index))
+    fn header_offset(&self, index: usize) -> u64 {
+        self.tiled_layout.map_or_else(
+            || self.frame_offset(index),
+            |tiles| tiles.header_offset(index),
+        )
     }
 
     /// The file offset of frame `index` in the `TMS1` format.
-    fn offset(&self, index: usize) -> u64 {
+    fn frame_offset(&self, index: usize) -> u64 {
         let width = self.ids.len();
         to_u64(8 + 8 * width)
             + to_u64(index) * to_u64(FRAME_HEADER_LEN + width * cell_bytes(self.tier))
     }
 }
 
-fn header(magic: [u8; 4], ids: &[SeriesId]) -> io::Result<Vec<u8>> {
+fn segment_header(magic: [u8; 4], ids: &[SeriesId]) -> io::Result<Vec<u8>> {
     let width = u32::try_from(ids.len()).map_err(io::Error::other)?;
     let ids = ids.iter().flat_map(|id| id.0.to_le_bytes());
     let fixed = magic.into_iter().chain(width.to_le_bytes());

@@ -19,13 +19,13 @@ use crate::tier::TierSegments;
 
 /// The on-disk metric history of one node.
 #[derive(Debug)]
-pub struct Store {
-    names_file: PathBuf,
-    names: BTreeMap<SeriesId, Series>,
+pub struct HistoryStore {
+    series_file: PathBuf,
+    series_by_id: BTreeMap<SeriesId, Series>,
     tier_segments: [TierSegments; 3],
 }
 
-/// What a replica already holds, so that only the rest is sent.
+/// The metric history that a replica already holds, so that only newer frames are sent.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct ReplicaPosition {
     /// For each tier, the end of the replica's last frame; `u64::MAX` for a tier that it does not keep.
@@ -34,7 +34,7 @@ pub struct ReplicaPosition {
     names: u64,
 }
 
-/// A batch of frames sent to a replica.
+/// A batch of metric frames sent to a replica, with the names of their series if it lacks any.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct FrameBatch {
     series: Vec<Series>,
@@ -45,26 +45,26 @@ pub struct FrameBatch {
 
 /// The size and extent of one retention tier.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Usage {
+pub struct TierUsage {
     /// The number of series in the tier's newest frame.
     pub series: usize,
     /// The tier's size on disk, in bytes.
     pub bytes: u64,
-    /// The start of the tier's oldest frame.
-    pub since: Option<u64>,
+    /// The start of the tier's oldest frame, in seconds of Unix time.
+    pub oldest_unix_s: Option<u64>,
 }
 
-impl Store {
+impl HistoryStore {
     /// Loads the readable history in `directory`, which is created on the first write.
     pub fn open(directory: &Path) -> Self {
-        let names_file = directory.join("series.json");
-        let names = std::fs::read(&names_file).ok();
+        let series_file = directory.join("series.json");
+        let names = std::fs::read(&series_file).ok();
         let names: Option<Vec<Series>> =
             names.and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let names = names.into_iter().flatten().map(|it| (it.id(), it));
         Self {
-            names_file,
-            names: names.collect(),
+            series_file,
+            series_by_id: names.collect(),
             tier_segments: Tier::ALL
                 .map(|tier| TierSegments::open(directory.join(tier.as_str()), tier)),
         }
@@ -79,14 +79,16 @@ impl Store {
         tiers: &[Retention],
         tier_of: impl Fn(&Series) -> Tier,
     ) -> io::Result<()> {
-        if sample.start < self.segments_of(Tier::Short).end() {
+        if sample.start < self.segments_of(Tier::Short).end_time() {
             return Err(io::Error::other("the clock is behind the last sample"));
         }
-        self.save_names(series.filter(|series| sample.ids.binary_search(&series.id()).is_ok()))?;
+        self.save_new_series(
+            series.filter(|series| sample.ids.binary_search(&series.id()).is_ok()),
+        )?;
         self.append(sample, tiers)?;
         for (finer, coarser) in tiers.iter().zip(tiers.iter().skip(1)) {
             while let Some(time) = self
-                .next_interval(finer.tier, *coarser)
+                .next_roll_up(finer.tier, *coarser)
                 .filter(|it| it.end <= sample.end())
             {
                 let mut roll_up = RollUp::default();
@@ -95,8 +97,8 @@ impl Store {
                     .for_each(|frame| roll_up.add(&frame));
                 let mut buckets = roll_up.finish();
                 let is_kept = |it: &Series| tier_of(it) >= coarser.tier;
-                buckets.retain(|id, _| self.names.get(id).is_some_and(is_kept));
-                while buckets.len() > Segment::MAX_WIDTH {
+                buckets.retain(|id, _| self.series_by_id.get(id).is_some_and(is_kept));
+                while buckets.len() > Segment::MAX_SERIES_COUNT {
                     buckets.pop_last();
                 }
                 let step = u32::try_from(time.end - time.start).map_err(io::Error::other)?;
@@ -119,17 +121,18 @@ impl Store {
             let segments = self.tier_segments.iter().flat_map(|it| &it.segments);
             let mut lists: Vec<_> = segments.map(|it| &it.ids).collect();
             lists.dedup();
-            self.names
+            self.series_by_id
                 .retain(|id, _| lists.iter().any(|ids| ids.binary_search(id).is_ok()));
         }
     }
 
     /// All series with stored data.
     pub fn series(&self) -> impl Iterator<Item = &Series> {
-        self.names.values()
+        self.series_by_id.values()
     }
 
-    /// The points of `series` during `time`: from `tier` as far as it reaches, and from finer tiers for the newer rest.
+    /// The points of `series` during `time`. They come from `tier`, and from finer tiers for the recent part that
+    /// `tier` does not cover yet.
     pub fn history(&self, series: &Series, mut time: Range<u64>, tier: Tier) -> History {
         let (id, mut points) = (series.id(), Vec::new());
         for tier in Tier::ALL.into_iter().rev().filter(|finer| *finer <= tier) {
@@ -142,21 +145,21 @@ impl Store {
     }
 
     /// The series count, disk usage and oldest frame of `tier`.
-    pub fn usage(&self, tier: Tier) -> Usage {
+    pub fn usage(&self, tier: Tier) -> TierUsage {
         let of = self.segments_of(tier);
-        Usage {
+        TierUsage {
             series: of.segments.last().map_or(0, |newest| newest.ids.len()),
-            bytes: of.segments.iter().map(Segment::bytes).sum(),
-            since: of.times().next().map(|time| time.start),
+            bytes: of.segments.iter().map(Segment::size_bytes).sum(),
+            oldest_unix_s: of.frame_times().next().map(|time| time.start),
         }
     }
 
     /// Describes what this replica holds, so that the source sends only newer frames.
     pub fn replica_position(&self, now: u64, tiers: &[Retention]) -> ReplicaPosition {
-        let after = |tier| expired_until(tier, tiers, now).max(self.segments_of(tier).end());
+        let after = |tier| expired_until(tier, tiers, now).max(self.segments_of(tier).end_time());
         ReplicaPosition {
             after: Tier::ALL.map(after),
-            names: self.names_sum(),
+            names: self.series_id_sum(),
         }
     }
 
@@ -173,9 +176,9 @@ impl Store {
             bytes += size_of::<Frame>() + frame.cells.len() + size_of_val(&*frame.ids);
             batch.frames.push(frame);
         }
-        if wanted.names != self.names_sum() {
+        if wanted.names != self.series_id_sum() {
             let ids: BTreeSet<_> = batch.frames.iter().flat_map(|it| it.ids.iter()).collect();
-            let series = ids.into_iter().filter_map(|id| self.names.get(id));
+            let series = ids.into_iter().filter_map(|id| self.series_by_id.get(id));
             batch.series = series.cloned().collect();
         }
         batch
@@ -183,24 +186,25 @@ impl Store {
 
     /// Stores the frames of a replicated batch that are new and well formed.
     pub fn receive(&mut self, batch: &FrameBatch, tiers: &[Retention]) -> io::Result<()> {
-        self.save_names(batch.series.iter())?;
+        self.save_new_series(batch.series.iter())?;
         for frame in &batch.frames {
-            let fits = frame.is_well_formed() && frame.ids.len() <= Segment::MAX_WIDTH;
-            if fits && frame.start >= self.segments_of(frame.tier).end() {
+            let fits = frame.is_well_formed() && frame.ids.len() <= Segment::MAX_SERIES_COUNT;
+            if fits && frame.start >= self.segments_of(frame.tier).end_time() {
                 self.append(frame, tiers)?;
             }
         }
         Ok(())
     }
 
-    /// The first interval that the `coarser` tier lacks and for which the `finer` tier has data.
-    fn next_interval(&self, finer: Tier, coarser: Retention) -> Option<Range<u64>> {
-        let done = self.segments_of(coarser.tier).end();
+    /// The earliest time interval that the `finer` tier has data for and that is not yet rolled up into the `coarser`
+    /// tier.
+    fn next_roll_up(&self, finer: Tier, coarser: Retention) -> Option<Range<u64>> {
+        let done = self.segments_of(coarser.tier).end_time();
         let step = coarser.interval.as_secs().max(1);
-        let times = self.segments_of(finer).times().rev();
+        let times = self.segments_of(finer).frame_times().rev();
         let first = times.take_while(|time| time.start >= done).last()?;
         let start = first.start - first.start % step;
-        // After a change of the interval the first one is shorter.
+        // After the configured interval changes, the first interval is shorter.
         Some(start.max(done)..start + step)
     }
 
@@ -211,22 +215,28 @@ impl Store {
     }
 
     /// Saves the names of new series. This must precede any frame that refers to them.
-    fn save_names<'a>(&mut self, series: impl Iterator<Item = &'a Series>) -> io::Result<()> {
+    fn save_new_series<'a>(&mut self, series: impl Iterator<Item = &'a Series>) -> io::Result<()> {
         let new: Vec<_> = series
-            .filter(|it| !self.names.contains_key(&it.id()))
+            .filter(|it| !self.series_by_id.contains_key(&it.id()))
             .collect();
-        if new.is_empty() && (self.names.is_empty() || self.names_file.exists()) {
+        if new.is_empty() && (self.series_by_id.is_empty() || self.series_file.exists()) {
             return Ok(());
         }
-        let all: Vec<_> = self.names.values().chain(new.iter().copied()).collect();
-        crate::journal::replace_file(&self.names_file, &serde_json::to_vec(&all)?)?;
-        self.names
+        let all: Vec<_> = self
+            .series_by_id
+            .values()
+            .chain(new.iter().copied())
+            .collect();
+        crate::journal::replace_file(&self.series_file, &serde_json::to_vec(&all)?)?;
+        self.series_by_id
             .extend(new.into_iter().map(|it| (it.id(), it.clone())));
         Ok(())
     }
 
-    fn names_sum(&self) -> u64 {
-        self.names.keys().fold(0, |sum, id| sum.wrapping_add(id.0))
+    fn series_id_sum(&self) -> u64 {
+        self.series_by_id
+            .keys()
+            .fold(0, |sum, id| sum.wrapping_add(id.0))
     }
 
     const fn segments_of(&self, tier: Tier) -> &TierSegments {

@@ -14,7 +14,7 @@ use crate::segment::Segment;
 /// segment.
 const SEGMENTS_PER_TIER: u64 = 32;
 
-/// The segments of one tier, oldest first. None is empty.
+/// The segment files of one retention tier, oldest first. None is empty.
 #[derive(Debug)]
 pub(crate) struct TierSegments {
     directory: PathBuf,
@@ -40,9 +40,14 @@ impl TierSegments {
         while let Some(path) = paths.next() {
             let is_damaged =
                 |kind| matches!(kind, ErrorKind::InvalidData | ErrorKind::UnexpectedEof);
-            match Segment::open(path.clone(), tier, stored.end(), paths.peek().is_none()) {
-                Ok(segment) if !segment.times.is_empty() => stored.push(segment),
-                // It may be readable at the next start.
+            match Segment::open(
+                path.clone(),
+                tier,
+                stored.end_time(),
+                paths.peek().is_none(),
+            ) {
+                Ok(segment) if !segment.frame_times.is_empty() => stored.push(segment),
+                // Keep the file after an I/O error, because it may be readable at the next start.
                 Err(error) if !is_damaged(error.kind()) => {}
                 Ok(_) | Err(_) => drop(std::fs::remove_file(path)),
             }
@@ -51,12 +56,14 @@ impl TierSegments {
     }
 
     /// The end time of the tier's last frame; 0 if it has none.
-    pub(crate) fn end(&self) -> u64 {
-        self.times().next_back().map_or(0, |time| time.end)
+    pub(crate) fn end_time(&self) -> u64 {
+        self.frame_times().next_back().map_or(0, |time| time.end)
     }
 
-    pub(crate) fn times(&self) -> impl DoubleEndedIterator<Item = &Range<u64>> {
-        self.segments.iter().flat_map(|segment| &segment.times)
+    pub(crate) fn frame_times(&self) -> impl DoubleEndedIterator<Item = &Range<u64>> {
+        self.segments
+            .iter()
+            .flat_map(|segment| &segment.frame_times)
     }
 
     pub(crate) fn frames(&self, time: Range<u64>) -> impl Iterator<Item = Frame> {
@@ -65,12 +72,15 @@ impl TierSegments {
             .flat_map(move |segment| segment.frames(time.clone()))
     }
 
-    /// Adds a frame that begins at [`TierSegments::end`] or later.
+    /// Adds a frame that begins at [`TierSegments::end_time`] or later.
     pub(crate) fn append(&mut self, frame: &Frame, retention: Retention) -> io::Result<()> {
         if let Some(newest) = self.segments.last_mut() {
-            let age = newest.times.first().map_or(0, |it| frame.start - it.start);
+            let age = newest
+                .frame_times
+                .first()
+                .map_or(0, |it| frame.start - it.start);
             let is_young = age < retention.duration.as_secs() / SEGMENTS_PER_TIER;
-            if is_young && newest.is_open() && newest.ids == frame.ids {
+            if is_young && newest.is_appendable() && newest.ids == frame.ids {
                 match newest.append(frame) {
                     // The file was deleted externally, so continue in a new segment.
                     Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -78,7 +88,7 @@ impl TierSegments {
                     }
                     done => return done,
                 }
-            } else if newest.is_open() {
+            } else if newest.is_appendable() {
                 let _best_effort = newest.truncate_and_sync();
             }
         }
@@ -90,7 +100,12 @@ impl TierSegments {
     /// Deletes the segments that end at or before `time`. Returns whether any was deleted.
     pub(crate) fn delete_until(&mut self, time: u64) -> bool {
         let before = self.segments.len();
-        let is_old = |segment: &Segment| segment.times.last().is_none_or(|last| last.end <= time);
+        let is_old = |segment: &Segment| {
+            segment
+                .frame_times
+                .last()
+                .is_none_or(|last| last.end <= time)
+        };
         self.segments
             .retain(|segment| !is_old(segment) || segment.delete().is_err());
         self.segments.len() < before
@@ -99,7 +114,7 @@ impl TierSegments {
     /// Runs one step of converting the complete segments to the tiled format.
     pub(crate) fn convert_step(&mut self) {
         let mut complete = self.segments.iter_mut().rev().skip(1);
-        let _had_work = complete.any(Segment::convert_some);
+        let _had_work = complete.any(Segment::convert_step);
     }
 
     fn push(&mut self, mut segment: Segment) {

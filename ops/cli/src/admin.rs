@@ -15,13 +15,13 @@ use crate::args::DEFAULT_SOCKET;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::password;
-use crate::show::{Page, finish};
+use crate::show::{CliOutput, print_result};
 
-const ROLE: &str = "administrator";
-const CAPABILITIES: [&str; 2] = ["config-write", "provisioning"];
-/// Five bits per character, without characters that look alike.
-const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
-const GENERATED_LENGTH: usize = 20;
+const ADMIN_ROLE: &str = "administrator";
+const ADMIN_CAPABILITIES: [&str; 2] = ["config-write", "provisioning"];
+/// The characters of generated passwords: five bits each, omitting characters that look alike.
+const PASSWORD_ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
+const PASSWORD_LENGTH: usize = 20;
 
 /// `tandem create-admin`.
 #[derive(clap::Args, Clone, Debug)]
@@ -41,7 +41,7 @@ pub struct AdminArgs {
     #[arg(long, value_name = "NAME")]
     interface: Option<String>,
     /// Serve the page on this management address of a node. Repeat it for the other node.
-    #[arg(long, value_name = "NODE=IP", value_parser = node_address)]
+    #[arg(long, value_name = "NODE=IP", value_parser = parse_node_address)]
     address: Vec<(String, IpAddr)>,
     /// Prompt for the password, and replace any existing one.
     #[arg(long)]
@@ -54,7 +54,7 @@ pub struct AdminArgs {
     socket: PathBuf,
 }
 
-fn node_address(text: &str) -> Result<(String, IpAddr), &'static str> {
+fn parse_node_address(text: &str) -> Result<(String, IpAddr), &'static str> {
     text.split_once('=')
         .and_then(|(node, ip)| Some((node.to_owned(), ip.parse().ok()?)))
         .ok_or("expected a node and an address, such as a=198.18.0.1")
@@ -62,10 +62,10 @@ fn node_address(text: &str) -> Result<(String, IpAddr), &'static str> {
 
 /// Runs `tandem create-admin`.
 pub async fn run_create_admin(args: AdminArgs) -> ExitCode {
-    finish(Box::pin(create(&args)).await, args.json)
+    print_result(Box::pin(create_admin(&args)).await, args.json)
 }
 
-async fn create(args: &AdminArgs) -> Result<Page, Failure> {
+async fn create_admin(args: &AdminArgs) -> Result<CliOutput, Failure> {
     let client = Client::connect(&args.socket, None).await?;
     let base = client.call(ShowConfigCommittedRequest {}).await?;
     let unreadable =
@@ -74,15 +74,15 @@ async fn create(args: &AdminArgs) -> Result<Page, Failure> {
     let valid =
         config::load(&config::secrets::fill_placeholders(&base.text)).map_err(|_| unreadable())?;
     let router = valid.router(&base.router).ok_or_else(unreadable)?;
-    let mut plan = Plan {
+    let mut plan = AdminSetup {
         candidate,
         edits: Vec::new(),
         addresses: Vec::new(),
     };
     if let Some(interface) = &args.interface {
-        plan.serve_on(router, interface)?;
+        plan.serve_on_interface(router, interface)?;
     }
-    plan.listen(router, &args.address)?;
+    plan.set_api_addresses(router, &args.address)?;
     plan.add_role()?;
     let password = plan.add_user(args)?;
     let urls = plan.urls(router.api.port);
@@ -104,7 +104,7 @@ async fn create(args: &AdminArgs) -> Result<Page, Failure> {
     }
     if args.json {
         let object = serde_json::json!({ "user": args.name, "password": password, "urls": urls, "revision": reply.revision });
-        return Ok(Page::from(format!("{object}\n")));
+        return Ok(CliOutput::from(format!("{object}\n")));
     }
     let mut lines: Vec<_> = urls.iter().map(|url| format!("URL:      {url}")).collect();
     lines.push(format!("User:     {}", args.name));
@@ -114,20 +114,20 @@ async fn create(args: &AdminArgs) -> Result<Page, Failure> {
     if plan.addresses.iter().all(IpAddr::is_loopback) {
         lines.push("Only the node itself can open this URL. For other hosts, repeat the command with --interface or --address.".to_owned());
     }
-    Ok(Page::from(lines.join("\n") + "\n"))
+    Ok(CliOutput::from(lines.join("\n") + "\n"))
 }
 
-/// The edits to commit, and the addresses that serve the page afterwards.
-struct Plan {
+/// The configuration edits that `create-admin` commits, and the addresses that serve the web page afterwards.
+struct AdminSetup {
     candidate: Candidate,
     edits: Vec<String>,
     addresses: Vec<IpAddr>,
 }
 
-impl Plan {
-    fn serve_on(&mut self, router: &Router, name: &str) -> Result<(), Failure> {
+impl AdminSetup {
+    fn serve_on_interface(&mut self, router: &Router, name: &str) -> Result<(), Failure> {
         for node in &router.nodes {
-            let at = path(&format!("router {} node {}", router.name, node.name))?;
+            let at = authority_path(&format!("router {} node {}", router.name, node.name))?;
             if !self.candidate.values(&at, &MIRROR).is_empty() {
                 continue;
             }
@@ -156,7 +156,11 @@ impl Plan {
         Ok(())
     }
 
-    fn listen(&mut self, router: &Router, given: &[(String, IpAddr)]) -> Result<(), Failure> {
+    fn set_api_addresses(
+        &mut self,
+        router: &Router,
+        given: &[(String, IpAddr)],
+    ) -> Result<(), Failure> {
         if let Some((name, _)) = given.iter().find(|(name, _)| router.node(name).is_none()) {
             let why = format!("router {} has no node {}", router.name, quote(name));
             return Err(Failure::command(why));
@@ -174,34 +178,35 @@ impl Plan {
         Ok(())
     }
 
-    /// Never widens an existing role, which other users may have.
+    /// Adds the administrator role. Fails if it exists with restricted rights, because other users may have it.
     fn add_role(&mut self) -> Result<(), Failure> {
-        let role = path(&format!("access-management role {ROLE}"))?;
+        let role = authority_path(&format!("access-management role {ADMIN_ROLE}"))?;
         let granted = self.candidate.values(&role, &CAPABILITY);
-        let is_full = CAPABILITIES
+        let is_full = ADMIN_CAPABILITIES
             .iter()
             .all(|needed| granted.iter().any(|it| it == needed))
             && self.candidate.keys(&role, &RESOURCE).is_empty();
         if self.candidate.has(&role) && !is_full {
             return Err(Failure::command(format!(
-                "role {ROLE} exists with restricted rights: rename it, or add the user in the shell"
+                "role {ADMIN_ROLE} exists with restricted rights: rename it, or add the user in the shell"
             )));
         }
         self.edits
-            .extend(CAPABILITIES.map(|it| format!("{role} capability {it}")));
+            .extend(ADMIN_CAPABILITIES.map(|it| format!("{role} capability {it}")));
         Ok(())
     }
 
-    /// Returns the password if it generated one.
+    /// Adds the administrator user, and returns the password if one was generated.
     fn add_user(&mut self, args: &AdminArgs) -> Result<Option<String>, Failure> {
-        let user = path(&format!("access-management user {}", quote(&args.name)))?;
-        self.edits.push(format!("{user} role {ROLE}"));
+        let user = authority_path(&format!("access-management user {}", quote(&args.name)))?;
+        self.edits.push(format!("{user} role {ADMIN_ROLE}"));
         let password: String = if args.ask_password {
-            password::read_new(&self.candidate, crate::shell::ask_password)?
+            password::prompt_new_password(&self.candidate, crate::shell::ask_password)?
         } else if self.candidate.values(&user, &PASSWORD_HASH).is_empty() {
-            let length = password::minimum_length(&self.candidate).max(GENERATED_LENGTH);
-            let letters = (0..length)
-                .filter_map(|_| ALPHABET.get(usize::from(rand::random::<u8>()) % ALPHABET.len()));
+            let length = password::minimum_length(&self.candidate).max(PASSWORD_LENGTH);
+            let letters = (0..length).filter_map(|_| {
+                PASSWORD_ALPHABET.get(usize::from(rand::random::<u8>()) % PASSWORD_ALPHABET.len())
+            });
             letters.copied().map(char::from).collect()
         } else {
             return Ok(None);
@@ -211,7 +216,7 @@ impl Plan {
         Ok((!args.ask_password).then_some(password))
     }
 
-    /// Omits loopback addresses if there are others.
+    /// The URLs of the web page. Loopback addresses are omitted if there are others.
     fn urls(&self, port: u16) -> Vec<String> {
         let is_local = self.addresses.iter().all(IpAddr::is_loopback);
         let mut urls = Vec::new();
@@ -226,8 +231,8 @@ impl Plan {
     }
 }
 
-/// Parses a path below `authority`.
-fn path(words: &str) -> Result<Path, Failure> {
+/// Parses a configuration path below `authority`.
+fn authority_path(words: &str) -> Result<Path, Failure> {
     let edit = Edit::read(&format!("authority {words}")).map_err(Failure::command)?;
     Ok(edit.path().clone())
 }

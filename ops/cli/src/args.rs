@@ -28,10 +28,10 @@ pub use diagnostics::{
 };
 pub(crate) use diagnostics::{EchoArgs, PathArgs};
 pub use flows::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
-pub use ha::{Event, ExplainArgs, HaArgs, HaView, WhatIf};
+pub use ha::{ExplainArgs, FailureKind, HaArgs, HaView, WhatIf};
 pub use members::{
-    ClusterCommand, HaLinkArg, InitArgs, JoinArgs, Kind, MachineArgs, MembersOptions, RemoveArgs,
-    ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
+    ClusterCommand, HaLinkArg, InitArgs, JoinArgs, MachineArgs, MemberKindArg, MembersOptions,
+    RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
 };
 pub use monitoring::{AlarmsArgs, AlarmsRequest, EventsArgs, MetricsView, StatsArgs, StatsRequest};
 pub use request::{
@@ -43,7 +43,7 @@ pub use routing::{
     BgpView, ClearBgpArgs, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest,
     RoutingView,
 };
-pub use rows::Rows;
+pub use rows::RowLimit;
 pub use since::Since;
 pub use system::{Detail, DeviceInterfaceArgs, SystemArgs};
 pub(crate) use system::{SystemView, UtilizationView};
@@ -75,8 +75,8 @@ pub struct ShowOptions {
     #[arg(long, value_name = "NAME|all")]
     pub node: Option<String>,
     /// Maximum rows per table, or `all`. Limits JSON output only for sessions and routes.
-    #[arg(long, value_name = "N|all", default_value_t = Rows::AtMost(50))]
-    pub rows: Rows,
+    #[arg(long, value_name = "N|all", default_value_t = RowLimit::AtMost(50))]
+    pub rows: RowLimit,
     /// Repeat at this interval until interrupted.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub watch: Option<u32>,
@@ -114,7 +114,8 @@ pub struct SessionsArgs {
     pub options: ShowOptions,
 }
 
-/// Checks the text and keeps it, because an older node accepts an address only without a prefix length.
+/// Validates an IP address or prefix and returns its text unchanged, because an older node accepts an address only
+/// without a prefix length.
 fn address_or_prefix(text: &str) -> Result<String, &'static str> {
     let is_valid = text.parse::<IpAddr>().is_ok() || text.parse::<ipnet::IpNet>().is_ok();
     is_valid

@@ -22,37 +22,36 @@ use crate::args::RequestOptions;
 use crate::failure::Failure;
 
 /// Timeout for connecting and for the `Operator` service's queries. The server's internal timeouts are shorter.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Timeout for the other calls, which may need several rounds of consensus.
+/// Timeout for API calls other than queries, which may need several rounds of consensus.
 const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum size of a reply. Enough for a list of 100,000 sessions, with a margin.
 const MAX_REPLY_BYTES: usize = 128 << 20;
 
 /// Credentials set by `log_in`, for the whole process. They override those in the environment.
-static LOGIN: OnceLock<Credentials> = OnceLock::new();
+static LOGIN_CREDENTIALS: OnceLock<Credentials> = OnceLock::new();
 
 /// A gRPC channel that adds the credentials and the target node to the metadata of every call.
 type Channel = InterceptedService<tonic::transport::Channel, CallMetadata>;
 
 /// Makes all later calls authenticate as `user`.
 pub(crate) fn log_in(user: String, password: String) {
-    let _first = LOGIN.set(Credentials::Password(user, password));
+    let _first = LOGIN_CREDENTIALS.set(Credentials::Password(user, password));
 }
 
-pub(crate) fn credentials() -> Credentials {
+pub(crate) fn current_credentials() -> Credentials {
     let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    LOGIN
-        .get()
-        .cloned()
-        .unwrap_or_else(|| match (set("TANDEM_API_KEY"), set("TANDEM_USER")) {
+    LOGIN_CREDENTIALS.get().cloned().unwrap_or_else(|| {
+        match (set("TANDEM_API_KEY"), set("TANDEM_USER")) {
             (Some(key), _) => Credentials::Key(key),
             (None, Some(user)) => {
                 Credentials::Password(user, set("TANDEM_PASSWORD").unwrap_or_default())
             }
             (None, None) => Credentials::None,
-        })
+        }
+    })
 }
 
 /// A connection to a node's API socket.
@@ -65,7 +64,7 @@ impl<'a> Client<'a> {
     /// Connects to the node at `socket`. If `node` names its peer, the calls are relayed to the peer.
     pub(crate) async fn connect(socket: &'a Path, node: Option<&str>) -> Result<Self, Failure> {
         let connecting = |cause| Failure::from_connect_error(socket, cause);
-        let stream = with_timeout(socket, TIMEOUT, proto::socket_path::connect(socket))
+        let stream = with_timeout(socket, QUERY_TIMEOUT, proto::socket_path::connect(socket))
             .await?
             .map_err(connecting)?;
         // Connect outside tonic to keep the OS error of a failed connection. The channel uses the stream once and
@@ -76,25 +75,33 @@ impl<'a> Client<'a> {
             async move { stream.map_err(io::Error::from) }
         });
         let endpoint = Endpoint::from_static("http://tandem");
-        let channel =
-            with_timeout(socket, TIMEOUT, endpoint.connect_with_connector(connector)).await?;
+        let channel = with_timeout(
+            socket,
+            QUERY_TIMEOUT,
+            endpoint.connect_with_connector(connector),
+        )
+        .await?;
         let channel = channel.map_err(|error| Failure::connection_lost(socket, &error))?;
         let metadata = CallMetadata {
-            credentials: credentials(),
+            credentials: current_credentials(),
             node: node.map(str::to_owned),
         };
         let channel = Channel::new(channel, metadata);
         Ok(Self { socket, channel })
     }
 
-    pub(crate) async fn open(options: &'a RequestOptions) -> Result<Self, Failure> {
+    pub(crate) async fn from_options(options: &'a RequestOptions) -> Result<Self, Failure> {
         Self::connect(&options.socket, options.node.as_deref()).await
     }
 
     pub(crate) async fn call<C: Call>(&self, request: C) -> Result<C::Reply, Failure> {
         let is_query = C::SPEC.service == "Operator" && !C::SPEC.get.is_empty();
-        let timeout = if is_query { TIMEOUT } else { CONSENSUS_TIMEOUT };
-        let pending = Box::pin(self.send(C::SPEC.path, request.encode_to_vec()));
+        let timeout = if is_query {
+            QUERY_TIMEOUT
+        } else {
+            CONSENSUS_TIMEOUT
+        };
+        let pending = Box::pin(self.send_encoded(C::SPEC.path, request.encode_to_vec()));
         let reply = with_timeout(self.socket, timeout, pending).await?;
         let decode = |it| C::Reply::decode(it).map_err(|error| Status::internal(error.to_string()));
         reply
@@ -102,7 +109,7 @@ impl<'a> Client<'a> {
             .map_err(|status| Failure::from_status(self.socket, &status))
     }
 
-    async fn send(&self, path: &'static str, request: Vec<u8>) -> Result<Bytes, Status> {
+    async fn send_encoded(&self, path: &'static str, request: Vec<u8>) -> Result<Bytes, Status> {
         let mut client = Grpc::new(self.channel.clone()).max_decoding_message_size(MAX_REPLY_BYTES);
         let ready = client.ready().await;
         ready.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
@@ -114,13 +121,13 @@ impl<'a> Client<'a> {
 
 async fn with_timeout<T>(
     socket: &Path,
-    waited: Duration,
+    timeout: Duration,
     work: impl Future<Output = T>,
 ) -> Result<T, Failure> {
-    tokio::time::timeout(waited, work)
+    tokio::time::timeout(timeout, work)
         .await
         .map_err(|_| Failure::TimedOut {
             path: socket.to_owned(),
-            waited,
+            waited: timeout,
         })
 }

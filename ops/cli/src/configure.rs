@@ -14,23 +14,23 @@ use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
 
 use crate::args::{CommitArgs, CommitOptions, ConfigureCommand, RequestOptions};
 use crate::client::Client;
-use crate::failure::{EXIT_COMMAND, EXIT_STALE, Failure};
+use crate::failure::{EXIT_FAILED, EXIT_STALE, Failure};
 use crate::regular_file::read_configuration;
-use crate::render::millis;
-use crate::show::{CommandResult, Page, finish};
+use crate::render::saturating_millis;
+use crate::show::{CliOutput, CommandResult, print_result};
 use crate::stopwatch::with_progress;
 use crate::validate;
 use crate::view::{View, ViewOptions, access_changes};
 
 /// Runs `tandem configure …`, prints the result and returns the exit status.
 pub async fn run_configure(command: ConfigureCommand) -> ExitCode {
-    finish(configure(&command).await, command.options().json)
+    print_result(configure(&command).await, command.options().json)
 }
 
 /// Executes a `configure` command and returns its output.
 pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Failure> {
     let options = command.options();
-    let client = Client::open(options);
+    let client = Client::from_options(options);
     let page = match command {
         ConfigureCommand::Commit(args) => return Box::pin(commit_file(args)).await,
         ConfigureCommand::Rollback { back, how } => {
@@ -40,7 +40,7 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
             let stale_hint = "Check `tandem show config history` for the new rollback number";
             let mut done = commit_output(&reply, "the rollback", how, stale_hint)?;
             if !options.json {
-                done.page.err += &other_warnings(&reply, &[]);
+                done.page.err += &node_only_warnings(&reply, &[]);
             }
             return Ok(done);
         }
@@ -49,7 +49,7 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
             let reply = reply.map_err(|it| {
                 it.for_mutating_call(&options.socket, "tandem show config history")
             })?;
-            Page::from_reply(&reply, options.json)?
+            CliOutput::from_reply(&reply, options.json)?
         }
         ConfigureCommand::Compare { old, new, .. } => {
             let request = CompareConfigRequest {
@@ -57,24 +57,24 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
                 new: *new,
             };
             let reply = client.await?.call(request).await?;
-            let access = Box::pin(access_between(&reply, options)).await;
-            let page = Page::from_reply(&reply, options.json)?;
-            with_access(page, access, options.json)?
+            let access = Box::pin(access_difference(&reply, options)).await;
+            let page = CliOutput::from_reply(&reply, options.json)?;
+            append_access_changes(page, access, options.json)?
         }
-        ConfigureCommand::Schema(_) => Page::from(format!("{:#}\n", config::json::schema())),
+        ConfigureCommand::Schema(_) => CliOutput::from(format!("{:#}\n", config::json::schema())),
     };
     Ok(page.into())
 }
 
-/// The access difference between the revisions of `compared`, from a preview of the new one.
-async fn access_between(
+/// The changes in network access between the two revisions of `compared`, from a preview of the newer one.
+async fn access_difference(
     compared: &CompareConfigReply,
     options: &RequestOptions,
 ) -> Result<Vec<String>, Failure> {
     if compared.old == 0 || compared.changes.is_empty() {
         return Ok(Vec::new());
     }
-    let client = Client::open(options).await?;
+    let client = Client::from_options(options).await?;
     let newest = client.call(ShowConfigCommittedRequest {}).await?;
     let mut request = PreviewConfigRequest {
         base: Some(compared.old),
@@ -96,8 +96,8 @@ pub(crate) async fn preview_access(
 ) -> Result<Vec<String>, Failure> {
     request.text = request
         .text
-        .map(|it| config::storable(it, ClusterVersion::NEWEST));
-    let client = Client::open(options).await?;
+        .map(|it| config::text_to_store(it, ClusterVersion::NEWEST));
+    let client = Client::from_options(options).await?;
     let reply = client.call(request).await?;
     let error = reply.problems.iter().find(|it| it.severity == "error");
     match error.filter(|_| reply.access.is_empty()) {
@@ -106,12 +106,13 @@ pub(crate) async fn preview_access(
     }
 }
 
-/// Adds the access difference to the output of `compare`. In text, it is a comment, so that the output can be pasted.
-pub(crate) fn with_access(
-    mut page: Page,
+/// Adds the changes in network access to the output of `configure compare`. In text they are comments, so that the
+/// output can be pasted.
+pub(crate) fn append_access_changes(
+    mut page: CliOutput,
     access: Result<Vec<String>, Failure>,
     json: bool,
-) -> Result<Page, Failure> {
+) -> Result<CliOutput, Failure> {
     match access {
         Ok(access) if json => {
             let mut object: serde_json::Map<String, Value> = serde_json::from_str(&page.out)?;
@@ -124,8 +125,8 @@ pub(crate) fn with_access(
     Ok(page)
 }
 
-/// The node's warnings that the client's own validation has not found, one on each line.
-pub(crate) fn other_warnings(reply: &CommitConfigReply, known: &[Problem]) -> String {
+/// Formats the node's commit warnings that are not among the `known` ones from local validation, one per line.
+pub(crate) fn node_only_warnings(reply: &CommitConfigReply, known: &[Problem]) -> String {
     // Compare without source positions: the node's copy of the text has different line numbers.
     let known = known.iter().cloned();
     let known: Vec<_> = known
@@ -161,10 +162,10 @@ async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<CommandRes
             );
             done.page.out += &chosen;
         }
-        if problems.warnings() > 0 {
+        if problems.warning_count() > 0 {
             done.page.err = validate::text_report(file, true, &problems);
         }
-        done.page.err += &other_warnings(&reply, problems.listed());
+        done.page.err += &node_only_warnings(&reply, problems.listed());
     }
     Ok(done)
 }
@@ -174,7 +175,7 @@ pub(crate) fn base_request(how: &CommitOptions) -> CommitConfigRequest {
     CommitConfigRequest {
         base: how.base,
         comment: how.comment.clone(),
-        confirm_within_ms: how.confirmed.map(millis),
+        confirm_within_ms: how.confirmed.map(saturating_millis),
         validate_local: how.validate_local,
         dry_run: how.dry_run,
         ..CommitConfigRequest::default()
@@ -185,7 +186,7 @@ pub(crate) async fn send_commit(
     mut request: CommitConfigRequest,
     how: &CommitOptions,
 ) -> Result<CommitConfigReply, Failure> {
-    request.text = config::storable(request.text, ClusterVersion::NEWEST);
+    request.text = config::text_to_store(request.text, ClusterVersion::NEWEST);
     if request.text.len() > MAX_CONFIGURATION_BYTES {
         return Err(Failure::command(format!(
             "the configuration has {} bytes without indentation and comments, and the limit is {MAX_CONFIGURATION_BYTES}; nothing was sent",
@@ -193,7 +194,7 @@ pub(crate) async fn send_commit(
         )));
     }
     let socket = &how.options.socket;
-    let client = Client::open(&how.options).await?;
+    let client = Client::from_options(&how.options).await?;
     let asked = client.call(request);
     let reply = with_progress(Box::pin(asked), "Validating and committing …").await;
     reply.map_err(|failure| {
@@ -213,7 +214,7 @@ pub(crate) fn commit_output(
     stale_hint: &str,
 ) -> Result<CommandResult, Failure> {
     if reply.outcome != OUTCOME_STALE {
-        return Ok(Page::from_reply(reply, how.options.json)?.into());
+        return Ok(CliOutput::from_reply(reply, how.options.json)?.into());
     }
     let what = format!(
         "{what} is not committed, and nothing was changed: its base revision is {}, but the cluster \
@@ -223,8 +224,8 @@ pub(crate) fn commit_output(
     let page = if how.options.json {
         json_error_page(&what, EXIT_STALE, serde_json::to_value(reply)?)
     } else {
-        let body = reply.body(ViewOptions::ALL_ROWS);
-        Page::stderr(format!("tandem: {what}\n{body}"))
+        let body = reply.render_body(ViewOptions::ALL_ROWS);
+        CliOutput::stderr(format!("tandem: {what}\n{body}"))
     };
     Ok(CommandResult {
         exit: EXIT_STALE,
@@ -244,25 +245,25 @@ pub(crate) fn validation_failure_output(
     );
     let page = if json {
         let report = validate::json_report(name, false, problems);
-        json_error_page(&what, EXIT_COMMAND, serde_json::to_value(report)?)
+        json_error_page(&what, EXIT_FAILED, serde_json::to_value(report)?)
     } else {
         let report = validate::text_report(name, false, problems);
-        Page::stderr(format!("{report}\ntandem: {what}\n"))
+        CliOutput::stderr(format!("{report}\ntandem: {what}\n"))
     };
     Ok(CommandResult {
-        exit: EXIT_COMMAND,
+        exit: EXIT_FAILED,
         page,
     })
 }
 
 /// Builds the JSON output of a failure: `object`, with an added `error` field that holds the message and the exit
 /// status.
-fn json_error_page(what: &str, exit: u8, mut object: Value) -> Page {
+fn json_error_page(what: &str, exit: u8, mut object: Value) -> CliOutput {
     if let Some(fields) = object.as_object_mut() {
         let error = json!({ "what": what, "exit": exit });
         fields.insert("error".to_owned(), error);
     }
-    Page {
+    CliOutput {
         out: format!("{object}\n"),
         err: format!("tandem: {what}\n"),
     }

@@ -11,10 +11,10 @@ use config::text_file::ReadError;
 use serde_json::json;
 use tonic::Code;
 
-use crate::render::printable;
+use crate::render::escape_controls;
 
 /// Exit status: the node could not execute the request, or a file is invalid.
-pub const EXIT_COMMAND: u8 = 1;
+pub const EXIT_FAILED: u8 = 1;
 /// Exit status: no node replied. (Status 2 is a usage error, reported by clap.)
 pub const EXIT_NOT_REACHABLE: u8 = 3;
 /// Exit status: the user may not open the socket or make this request.
@@ -26,7 +26,7 @@ pub const EXIT_STALE: u8 = 6;
 /// Exit status: a query of all nodes got no reply from one of them.
 pub const EXIT_PARTIAL: u8 = 6;
 /// Exit status: the request was sent, but its outcome is unknown.
-pub const EXIT_UNKNOWN: u8 = 7;
+pub const EXIT_OUTCOME_UNKNOWN: u8 = 7;
 
 /// An error that ends a CLI command.
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +56,7 @@ pub enum Failure {
         "permission denied at {}: run as the user that runs `tandem node`, or join the socket's \
          group (`ls -l {}` shows both)", path.display(), path.display()
     )]
-    Denied {
+    SocketDenied {
         /// Path of the API socket.
         path: PathBuf,
     },
@@ -120,7 +120,7 @@ pub enum Failure {
     },
     /// The request may or may not have taken effect.
     #[error(
-        "outcome unknown: {reason}. Check `{look}` on either node before retrying: the request may \
+        "outcome unknown: {reason}. Check `{check_command}` on either node before retrying: the request may \
          have completed or may still complete"
     )]
     OutcomeUnknown {
@@ -129,7 +129,7 @@ pub enum Failure {
         /// Why the outcome is unknown.
         reason: String,
         /// The CLI command that shows whether the request took effect.
-        look: &'static str,
+        check_command: &'static str,
     },
     /// A file could not be read.
     #[error("cannot read {}: {cause}", path.display())]
@@ -147,7 +147,7 @@ pub enum Failure {
         /// The list of valid names.
         known: String,
     },
-    /// The reply could not be turned into JSON.
+    /// The reply could not be encoded as JSON.
     #[error("cannot write the reply as JSON: {0}")]
     Json(#[from] serde_json::Error),
     /// Standard output could not be written.
@@ -187,7 +187,7 @@ impl Failure {
         } else if kind == io::ErrorKind::ConnectionRefused {
             Self::ConnectionRefused { path }
         } else if kind == io::ErrorKind::PermissionDenied {
-            Self::Denied { path }
+            Self::SocketDenied { path }
         } else {
             Self::Unreachable { path, cause }
         }
@@ -201,8 +201,12 @@ impl Failure {
         }
         let (path, reason, code) = (path.to_owned(), status.message().to_owned(), status.code());
         if code == Code::Unknown {
-            let look = "tandem show ha";
-            Self::OutcomeUnknown { path, reason, look }
+            let check_command = "tandem show ha";
+            Self::OutcomeUnknown {
+                path,
+                reason,
+                check_command,
+            }
         } else if code == Code::Aborted {
             Self::NeedsForce { path, reason }
         } else if code == Code::PermissionDenied {
@@ -217,13 +221,13 @@ impl Failure {
         }
     }
 
-    /// Adapts the error to a mutating call: a lost connection or a timeout becomes `OutcomeUnknown`, with `look` as the
-    /// command that shows the outcome.
-    pub(crate) fn for_mutating_call(self, socket: &Path, look: &'static str) -> Self {
+    /// Adapts the error to a mutating call: a lost connection or a timeout becomes `OutcomeUnknown`, with
+    /// `check_command` as the command that shows the outcome.
+    pub(crate) fn for_mutating_call(self, socket: &Path, check_command: &'static str) -> Self {
         let outcome_unknown = |reason: String| Self::OutcomeUnknown {
             path: socket.to_owned(),
             reason,
-            look,
+            check_command,
         };
         match self {
             Self::ConnectionLost { cause, .. } => outcome_unknown(format!(
@@ -235,7 +239,7 @@ impl Failure {
             Self::OutcomeUnknown { reason, .. } => outcome_unknown(reason),
             known @ (Self::NoSocket { .. }
             | Self::ConnectionRefused { .. }
-            | Self::Denied { .. }
+            | Self::SocketDenied { .. }
             | Self::Unreachable { .. }
             | Self::Refused { .. }
             | Self::Forbidden { .. }
@@ -257,7 +261,7 @@ impl Failure {
     }
 
     /// The process's exit status.
-    pub const fn status(&self) -> u8 {
+    pub const fn exit_status(&self) -> u8 {
         match self {
             Self::Refused { .. }
             | Self::CommandFailed(_)
@@ -265,15 +269,15 @@ impl Failure {
             | Self::Unreadable { .. }
             | Self::UnknownFailureTarget { .. }
             | Self::Json(_)
-            | Self::Output(_) => EXIT_COMMAND,
+            | Self::Output(_) => EXIT_FAILED,
             Self::NoSocket { .. }
             | Self::ConnectionRefused { .. }
             | Self::Unreachable { .. }
             | Self::ConnectionLost { .. }
             | Self::TimedOut { .. } => EXIT_NOT_REACHABLE,
-            Self::Denied { .. } | Self::Forbidden { .. } => EXIT_NOT_PERMITTED,
+            Self::SocketDenied { .. } | Self::Forbidden { .. } => EXIT_NOT_PERMITTED,
             Self::NeedsForce { .. } => EXIT_NEEDS_FORCE,
-            Self::OutcomeUnknown { .. } => EXIT_UNKNOWN,
+            Self::OutcomeUnknown { .. } => EXIT_OUTCOME_UNKNOWN,
         }
     }
 
@@ -288,21 +292,25 @@ impl Failure {
             return ExitCode::SUCCESS;
         }
         self.print(json);
-        ExitCode::from(self.status())
+        ExitCode::from(self.exit_status())
     }
 
     /// Prints the error on standard error and, if `json` is set, as JSON on standard output.
     pub(crate) fn print(&self, json: bool) {
-        eprintln!("tandem: {}", printable(&self.to_string()));
+        eprintln!("tandem: {}", escape_controls(&self.to_string()));
         if json {
             // A write error is ignored: there is nowhere left to report it.
-            let _gone = writeln!(io::stdout(), "{}", printable(&self.to_json().to_string()));
+            let _gone = writeln!(
+                io::stdout(),
+                "{}",
+                escape_controls(&self.to_json().to_string())
+            );
         }
     }
 
     /// The JSON object that `--json` prints for this error.
     pub fn to_json(&self) -> serde_json::Value {
-        json!({ "error": { "what": self.to_string(), "exit": self.status() } })
+        json!({ "error": { "what": self.to_string(), "exit": self.exit_status() } })
     }
 }
 
@@ -346,7 +354,7 @@ mod tests {
             ),
         ] {
             let failure = Failure::from_connect_error(path, kind.into());
-            assert_eq!(failure.status(), status, "{kind:?}");
+            assert_eq!(failure.exit_status(), status, "{kind:?}");
             let text = failure.to_string();
             assert!(
                 text.contains(next_step) && text.contains("/var/lib/tandem/tandem.sock"),

@@ -9,15 +9,15 @@ use crate::args::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
 use crate::client::Client;
 use crate::failure::{EXIT_PARTIAL, Failure};
 use crate::regular_file::read_configuration;
-use crate::show::{CommandResult, Page, finish};
+use crate::show::{CliOutput, CommandResult, print_result};
 
 /// Runs `tandem trace`.
 pub async fn run_trace(args: TraceArgs) -> ExitCode {
-    finish(trace(&args, None).await, args.options.json)
+    print_result(trace(&args, None).await, args.options.json)
 }
 
-/// Asks the node and returns what to print. `draft` is the shell's candidate.
-pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<Page, Failure> {
+/// Runs a flow trace on the node and returns the output. `draft` is the shell's candidate configuration.
+pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<CliOutput, Failure> {
     if args.candidate && draft.is_none() {
         return Err(Failure::command(
             "only the shell has a candidate; use --config FILE or --edit LINE",
@@ -35,15 +35,15 @@ pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<Page, Fail
         candidate: file.or(draft),
         edits: args.edit.clone(),
     };
-    let client = Client::open(&args.options).await?;
+    let client = Client::from_options(&args.options).await?;
     let reply = client.call(request).await?;
-    Page::from_reply(&reply, args.options.json)
+    CliOutput::from_reply(&reply, args.options.json)
 }
 
 /// Runs `tandem delete`.
 pub async fn run_delete(command: DeleteCommand) -> ExitCode {
     let DeleteCommand::Sessions(args) = command;
-    finish(delete_sessions(&args).await, args.options.json)
+    print_result(delete_sessions(&args).await, args.options.json)
 }
 
 pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<CommandResult, Failure> {
@@ -57,12 +57,12 @@ pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<Command
         all: args.force,
     };
     let socket = &args.options.socket;
-    let client = Client::open(&args.options).await?;
+    let client = Client::from_options(&args.options).await?;
     let reply = client.call(request).await;
     let reply =
         reply.map_err(|failure| failure.for_mutating_call(socket, "tandem show sessions"))?;
     Ok(CommandResult {
         exit: reply.warning.as_ref().map_or(0, |_| EXIT_PARTIAL),
-        page: Page::from_reply(&reply, args.options.json)?,
+        page: CliOutput::from_reply(&reply, args.options.json)?,
     })
 }

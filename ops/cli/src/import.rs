@@ -1,4 +1,4 @@
-//! `tandem import FORMAT FILE`: prints a converted configuration, and notes on standard error.
+//! `tandem import FORMAT_VERSION FILE`: prints a converted configuration, and notes on standard error.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::regular_file::read_regular_file;
-use crate::render::printable;
+use crate::render::escape_controls;
 
 /// The arguments of `tandem import`.
 #[derive(Args, Clone, Debug)]
@@ -23,7 +23,7 @@ Examples:
 pub struct ImportArgs {
     /// The format of the file.
     #[arg(value_enum)]
-    format: Format,
+    format: ImportFormat,
     /// The file to convert.
     file: PathBuf,
     /// Print one JSON object with the configuration and the notes.
@@ -32,7 +32,7 @@ pub struct ImportArgs {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Format {
+enum ImportFormat {
     /// The output of 'show config running' on a Session Smart Router.
     Ssr,
     /// The keepalived.conf of one machine of a pair.
@@ -41,15 +41,15 @@ enum Format {
 
 /// Runs `tandem import`.
 pub fn run_import(args: &ImportArgs) -> ExitCode {
-    convert(args).map_or_else(|failure| failure.report(args.json), |()| ExitCode::SUCCESS)
+    convert_and_print(args).map_or_else(|failure| failure.report(args.json), |()| ExitCode::SUCCESS)
 }
 
-fn convert(args: &ImportArgs) -> Result<(), Failure> {
+fn convert_and_print(args: &ImportArgs) -> Result<(), Failure> {
     let text = read_regular_file(&args.file, types::MAX_CONFIGURATION_BYTES)
         .map_err(|cause| Failure::unreadable(&args.file, cause))?;
     let result = match args.format {
-        Format::Ssr => import::ssr(&text),
-        Format::Keepalived => import::keepalived(&text),
+        ImportFormat::Ssr => import::ssr(&text),
+        ImportFormat::Keepalived => import::keepalived(&text),
     };
     let import = result.map_err(|error| {
         Failure::command(format!("cannot import {}: {error}", args.file.display()))
@@ -66,10 +66,10 @@ fn convert(args: &ImportArgs) -> Result<(), Failure> {
         };
         let notes: Vec<_> = import.notes.iter().map(note).collect();
         let object = json!({ "configuration": import.configuration, "valid": import.is_valid(), "notes": notes });
-        writeln!(io::stdout(), "{}", printable(&object.to_string()))?;
+        writeln!(io::stdout(), "{}", escape_controls(&object.to_string()))?;
         return Ok(());
     }
-    io::stdout().write_all(printable(&import.configuration).as_bytes())?;
+    io::stdout().write_all(escape_controls(&import.configuration).as_bytes())?;
     let mut err = io::stderr().lock();
     for note in &import.notes {
         writeln!(err, "{note}")?;

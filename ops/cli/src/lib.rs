@@ -36,28 +36,28 @@ pub use args::{
     AlarmsArgs, AlarmsRequest, BgpView, BundleArgs, CandidateArgs, CaptureArgs, ClearArpArgs,
     ClearBgpArgs, ClearCommand, ClusterCommand, ClusterRequest, CommitArgs, CommitOptions,
     ConfigArgs, ConfigureCommand, DeleteCommand, DeleteSessionsArgs, Detail, DeviceInterfaceArgs,
-    DiagnosticCommand, DropsArgs, Event, EventsArgs, ExplainArgs, FibArgs, FibView,
-    ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs, JoinArgs, Kind, MachineArgs,
-    MaintenanceArgs, MembersOptions, MetricsView, OspfView, PingArgs, RemoveArgs, ReplaceArgs,
-    RequestCommand, RequestOptions, RevokeArgs, RibArgs, RibPart, RoutingRequest, RoutingView,
-    Rows, SaveCommand, ServicePingArgs, SessionsArgs, ShowOptions, Since, StatsArgs, StatsRequest,
-    SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs, TracerouteArgs, Ttl, UpgradeCommand,
-    ValidateArgs, WhatIf,
+    DiagnosticCommand, DropsArgs, EventsArgs, ExplainArgs, FailureKind, FibArgs, FibView,
+    ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs, JoinArgs, MachineArgs,
+    MaintenanceArgs, MemberKindArg, MembersOptions, MetricsView, OspfView, PingArgs, RemoveArgs,
+    ReplaceArgs, RequestCommand, RequestOptions, RevokeArgs, RibArgs, RibPart, RoutingRequest,
+    RoutingView, RowLimit, SaveCommand, ServicePingArgs, SessionsArgs, ShowOptions, Since,
+    StatsArgs, StatsRequest, SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs, TracerouteArgs, Ttl,
+    UpgradeCommand, ValidateArgs, WhatIf,
 };
 pub use configure::{configure, run_configure};
 pub use diagnostics::run_diagnostic;
 pub use failure::{
-    EXIT_COMMAND, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_PARTIAL,
-    EXIT_STALE, EXIT_UNKNOWN, Failure,
+    EXIT_FAILED, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_OUTCOME_UNKNOWN,
+    EXIT_PARTIAL, EXIT_STALE, Failure,
 };
 pub use flows::{run_delete, run_trace, trace};
 pub use import::{ImportArgs, run_import};
-pub use members::{MembersAction, members, run_members};
+pub use members::{MembersAction, call_members_api, run_members};
 pub use regular_file::{configuration_text, read_regular_file};
-pub use render::date_line;
+pub use render::format_date;
 pub use request::{request, run_request};
 pub use setup::{SetupArgs, run_setup};
-pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, run_shell, with_dashes};
-pub use show::{CommandResult, Page, ShowCommand, run_show, show};
+pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, add_option_dashes, run_shell};
+pub use show::{CliOutput, CommandResult, ShowCommand, run_show, show};
 pub use top::{TopArgs, run_top, top_once};
 pub use validate::{BootstrapCheck, PolicyReview, ValidationResult, run_validate, validate};

@@ -11,25 +11,25 @@ use proto::ops::{
 use crate::args::{MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, UpgradeCommand};
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::show::{Page, finish};
+use crate::show::{CliOutput, print_result};
 use crate::view::View;
 
 /// A membership request to a running node.
 #[derive(Clone, Debug)]
 pub enum MembersAction {
-    /// `tandem cluster token`.
+    /// Creates a join token: `tandem cluster token`.
     Token(TokenArgs),
-    /// `tandem cluster revoke`.
+    /// Revokes join tokens: `tandem cluster revoke`.
     Revoke(RevokeArgs),
-    /// `tandem cluster remove`.
+    /// Removes a member: `tandem cluster remove`.
     Remove(RemoveArgs),
-    /// `tandem cluster replace`.
+    /// Creates a token to replace a member: `tandem cluster replace`.
     Replace(ReplaceArgs),
-    /// `tandem cluster rotate`.
+    /// Renews the node's certificate: `tandem cluster rotate`.
     Rotate(MembersOptions),
-    /// `tandem cluster status`.
+    /// Lists the members: `tandem cluster status`.
     Status(MembersOptions),
-    /// `tandem cluster upgrade …`.
+    /// Shows or finalizes a rolling upgrade: `tandem cluster upgrade …`.
     Upgrade(UpgradeCommand),
 }
 
@@ -51,23 +51,23 @@ impl MembersAction {
 
 /// Runs a `tandem cluster` command, prints the result and returns the exit status.
 pub async fn run_members(action: MembersAction) -> ExitCode {
-    finish(members(&action).await, action.options().json)
+    print_result(call_members_api(&action).await, action.options().json)
 }
 
 /// Sends the membership request to the node and returns the output.
-pub async fn members(action: &MembersAction) -> Result<Page, Failure> {
+pub async fn call_members_api(action: &MembersAction) -> Result<CliOutput, Failure> {
     match action {
         MembersAction::Token(args) => {
             let (kind, life_s) = (args.kind.as_str().to_owned(), args.life.0.as_secs());
-            send(action, InviteRequest { kind, life_s }).await
+            send_request(action, InviteRequest { kind, life_s }).await
         }
         MembersAction::Revoke(args) => {
             let ids = args.ids.clone();
-            send(action, RevokeRequest { ids }).await
+            send_request(action, RevokeRequest { ids }).await
         }
         MembersAction::Remove(args) => {
             let (name, force) = (args.name.clone(), args.force);
-            send(action, RemoveRequest { name, force }).await
+            send_request(action, RemoveRequest { name, force }).await
         }
         MembersAction::Replace(args) => {
             let request = ReplaceRequest {
@@ -75,20 +75,23 @@ pub async fn members(action: &MembersAction) -> Result<Page, Failure> {
                 life_s: args.life.0.as_secs(),
                 force: args.force,
             };
-            send(action, request).await
+            send_request(action, request).await
         }
-        MembersAction::Rotate(_) => send(action, RotateRequest {}).await,
-        MembersAction::Status(_) => send(action, ShowMembersRequest {}).await,
+        MembersAction::Rotate(_) => send_request(action, RotateRequest {}).await,
+        MembersAction::Status(_) => send_request(action, ShowMembersRequest {}).await,
         MembersAction::Upgrade(UpgradeCommand::Status(_)) => {
-            send(action, ShowUpgradeRequest {}).await
+            send_request(action, ShowUpgradeRequest {}).await
         }
         MembersAction::Upgrade(UpgradeCommand::Finalize(_)) => {
-            send(action, FinalizeUpgradeRequest {}).await
+            send_request(action, FinalizeUpgradeRequest {}).await
         }
     }
 }
 
-async fn send<C: Call<Reply: View>>(action: &MembersAction, request: C) -> Result<Page, Failure> {
+async fn send_request<C: Call<Reply: View>>(
+    action: &MembersAction,
+    request: C,
+) -> Result<CliOutput, Failure> {
     let options = action.options();
     let client = Client::connect(&options.socket, None).await?;
     let reply = client.call(request).await.map_err(|failure| {
@@ -100,5 +103,5 @@ async fn send<C: Call<Reply: View>>(action: &MembersAction, request: C) -> Resul
             failure.for_mutating_call(&options.socket, "tandem cluster status")
         }
     })?;
-    Page::from_reply(&reply, options.json)
+    CliOutput::from_reply(&reply, options.json)
 }

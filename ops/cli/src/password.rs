@@ -2,22 +2,24 @@
 
 use config::Candidate;
 use config::edit::Path;
-use config::schema::access::MINIMUM_LENGTH;
+use config::schema::access::MIN_PASSWORD_LENGTH;
 
 use crate::failure::Failure;
 
-/// The `minimum-length` of the candidate's policy.
+/// The minimum password length in the candidate configuration's password policy.
 pub(crate) fn minimum_length(candidate: &Candidate) -> usize {
     let policy = Path::default().follow(&["authority", "password-policy"].map(str::to_owned));
     let configured = policy
         .ok()
-        .and_then(|it| candidate.values(&it.path, &MINIMUM_LENGTH).pop());
-    let length = configured.as_deref().or(MINIMUM_LENGTH.default_value());
+        .and_then(|it| candidate.values(&it.path, &MIN_PASSWORD_LENGTH).pop());
+    let length = configured
+        .as_deref()
+        .or(MIN_PASSWORD_LENGTH.default_value());
     length.and_then(|it| it.parse().ok()).unwrap_or_default()
 }
 
-/// Prompts twice with `ask`.
-pub(crate) fn read_new(
+/// Prompts twice for a new password with `ask`, and checks its length against the password policy.
+pub(crate) fn prompt_new_password(
     candidate: &Candidate,
     ask: fn(&str) -> std::io::Result<String>,
 ) -> Result<String, Failure> {
@@ -28,7 +30,7 @@ pub(crate) fn read_new(
             "the password must have at least {shortest} characters"
         )));
     }
-    // Scripts repeat it too, so that a command on the next line cannot become the password.
+    // Scripts must repeat the password too, so that a command on the next line cannot become the password.
     if ask("Retype password: ")? != password {
         return Err(Failure::command(
             "passwords do not match; in a script, put the password on each of the next two lines",

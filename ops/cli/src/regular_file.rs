@@ -18,7 +18,7 @@ pub fn read_regular_file(file: &Path, limit: usize) -> Result<String, ReadError>
     read_text(File::open(file)?, limit)
 }
 
-/// The text of a configuration file, without its indentation if it exceeds the size limit otherwise.
+/// Reads a configuration file as text. Indentation is removed if the text would otherwise exceed the size limit.
 pub fn configuration_text(file: &Path) -> Result<String, ReadError> {
     let limit = types::MAX_CONFIGURATION_BYTES;
     let too_long = ReadError::TooLong { limit };
@@ -71,7 +71,7 @@ pub(crate) fn is_json(file: &Path) -> bool {
 }
 
 /// Creates or truncates a file. A new file is readable only by its owner.
-pub(crate) fn create_private(file: &Path) -> std::io::Result<File> {
+pub(crate) fn create_private_file(file: &Path) -> std::io::Result<File> {
     let mut options = File::options();
     options.write(true).create(true).truncate(true).mode(0o600);
     options.open(file)

@@ -9,18 +9,21 @@ mod time;
 
 pub(crate) use block::property_block;
 pub(crate) use fit::fit_to_width;
-pub(crate) use printable::printable;
-pub(crate) use size::size;
-pub(crate) use table::{Columns, Table, render};
-pub use time::date_line;
-pub(crate) use time::{elapsed_ns, format_duration_ms, format_timestamp, micros, millis, uptime};
+pub(crate) use printable::escape_controls;
+pub(crate) use size::format_size;
+pub(crate) use table::{Table, TableBuilder, render_table};
+pub use time::format_date;
+pub(crate) use time::{
+    format_duration_ms, format_elapsed, format_micros, format_timestamp, format_uptime,
+    saturating_millis,
+};
 
 /// Placeholder for an unknown value in a table cell.
-pub(crate) const UNKNOWN: &str = "--";
+pub(crate) const UNKNOWN_CELL: &str = "--";
 
-/// Formats `value`, or returns `UNKNOWN` for `None`.
+/// Formats `value`, or returns `UNKNOWN_CELL` for `None`.
 pub(crate) fn or_unknown(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| UNKNOWN.to_owned(), |value| value.to_string())
+    value.map_or_else(|| UNKNOWN_CELL.to_owned(), |value| value.to_string())
 }
 
 pub(crate) const fn yes_no(value: bool) -> &'static str {

@@ -18,8 +18,8 @@ use crate::args::{
 };
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::render::millis;
-use crate::show::{Page, finish};
+use crate::render::saturating_millis;
+use crate::show::{CliOutput, print_result};
 use crate::view::View;
 
 /// Delay before the progress message of a drill is printed. A node that rejects the drill replies sooner.
@@ -27,28 +27,30 @@ const DRILL_PROGRESS_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs `tandem request …`, prints the result and returns the exit status.
 pub async fn run_request(command: RequestCommand) -> ExitCode {
-    finish(request(&command).await, command.options().json)
+    print_result(request(&command).await, command.options().json)
 }
 
 /// Sends the request to the node and returns the output.
-pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
+pub async fn request(command: &RequestCommand) -> Result<CliOutput, Failure> {
     match command {
         RequestCommand::Alarms(AlarmsRequest::Acknowledge { ids, comment, .. }) => {
             let (ids, comment) = (ids.clone(), comment.clone());
-            send(command, AcknowledgeAlarmsRequest { ids, comment }).await
+            send_request(command, AcknowledgeAlarmsRequest { ids, comment }).await
         }
-        RequestCommand::Stats(_) => send(command, ClearStatsRequest {}).await,
+        RequestCommand::Stats(_) => send_request(command, ClearStatsRequest {}).await,
         RequestCommand::Ha(HaRequest::Switchover(args)) => {
             let request = SwitchoverRequest {
                 group: args.group.clone(),
                 dry_run: args.dry_run,
                 force: args.force,
             };
-            send(command, request).await
+            send_request(command, request).await
         }
-        RequestCommand::Ha(HaRequest::Maintenance(args)) => send(command, maintenance(args)).await,
+        RequestCommand::Ha(HaRequest::Maintenance(args)) => {
+            send_request(command, maintenance_request(args)).await
+        }
         RequestCommand::Ha(HaRequest::Drill(args)) => {
-            let mut page = pin!(send(command, drill(args)));
+            let mut page = pin!(send_request(command, drill_request(args)));
             // A rejection arrives before the delay ends, so it gets no progress message. Cancel safe: the call is
             // pinned, and the timer has no state to lose.
             tokio::select! {
@@ -60,54 +62,57 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
             }
         }
         RequestCommand::Cluster(ClusterRequest::ForceQuorum(args)) => {
-            send(command, SurviveClusterRequest { force: args.force }).await
+            send_request(command, SurviveClusterRequest { force: args.force }).await
         }
         RequestCommand::Routing(RoutingRequest::ClearArp(args)) => {
             let request = ClearNeighborsRequest {
                 interface: args.interface.clone(),
                 address: args.ip.clone(),
             };
-            send(command, request).await
+            send_request(command, request).await
         }
         RequestCommand::Routing(RoutingRequest::ClearBgp(args)) => {
             let request = ClearBgpRequest {
                 neighbor: args.neighbor.clone(),
                 soft: args.soft,
             };
-            send(command, request).await
+            send_request(command, request).await
         }
         RequestCommand::Routing(RoutingRequest::Restart(_)) => {
-            send(command, RestartRoutingRequest {}).await
+            send_request(command, RestartRoutingRequest {}).await
         }
         RequestCommand::Cluster(ClusterRequest::Unfreeze(_)) => {
-            send(command, ThawClusterRequest {}).await
+            send_request(command, ThawClusterRequest {}).await
         }
         RequestCommand::Cluster(ClusterRequest::DropCandidate(args)) => {
             let names = args.names.clone();
-            send(command, DropCandidatesRequest { names }).await
+            send_request(command, DropCandidatesRequest { names }).await
         }
     }
 }
 
-async fn send(command: &RequestCommand, request: impl Call<Reply: View>) -> Result<Page, Failure> {
+async fn send_request(
+    command: &RequestCommand,
+    request: impl Call<Reply: View>,
+) -> Result<CliOutput, Failure> {
     let options = command.options();
-    let client = Client::open(options).await?;
+    let client = Client::from_options(options).await?;
     let reply = client.call(request).await;
     let check = verification_command(command);
     let reply = reply.map_err(|failure| failure.for_mutating_call(&options.socket, check))?;
-    Page::from_reply(&reply, options.json)
+    CliOutput::from_reply(&reply, options.json)
 }
 
-fn maintenance(args: &MaintenanceArgs) -> MaintenanceRequest {
+fn maintenance_request(args: &MaintenanceArgs) -> MaintenanceRequest {
     MaintenanceRequest {
         end: args.end,
-        time_ms: millis(args.time.0),
+        time_ms: saturating_millis(args.time.0),
         why: args.why.clone(),
         force: args.force,
     }
 }
 
-fn drill(args: &DrillArgs) -> DrillRequest {
+fn drill_request(args: &DrillArgs) -> DrillRequest {
     DrillRequest {
         plays_dead: args.kind == DrillKind::Node,
         group: args.group.clone(),

@@ -11,8 +11,8 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::json;
 
-use self::questions::Answers;
-use self::site::Pair;
+use self::questions::SiteOptions;
+use self::site::IpPair;
 use crate::failure::Failure;
 
 /// The arguments of `tandem setup`.
@@ -26,7 +26,7 @@ Examples:
   tandem setup --lan eth1 --lan-address 192.0.2.1/24 --wan eth0 --wan-address dhcp --dhcp-range 192.0.2.100-192.0.2.199")]
 pub struct SetupArgs {
     #[command(flatten)]
-    answers: Answers,
+    answers: SiteOptions,
     /// The file to write; '-' is standard output.
     #[arg(long, short, value_name = "FILE", default_value = "site.conf")]
     output: PathBuf,
@@ -37,10 +37,10 @@ pub struct SetupArgs {
 
 /// Runs `tandem setup`.
 pub fn run_setup(args: &SetupArgs) -> ExitCode {
-    setup(args).map_or_else(|failure| failure.report(args.json), |()| ExitCode::SUCCESS)
+    write_site_config(args).map_or_else(|failure| failure.report(args.json), |()| ExitCode::SUCCESS)
 }
 
-fn setup(args: &SetupArgs) -> Result<(), Failure> {
+fn write_site_config(args: &SetupArgs) -> Result<(), Failure> {
     let file = Some(args.output.as_path()).filter(|it| *it != Path::new("-"));
     if let Some(file) = file.filter(|it| it.exists()) {
         return Err(Failure::command(format!(
@@ -49,7 +49,7 @@ fn setup(args: &SetupArgs) -> Result<(), Failure> {
         )));
     }
     let answers = args.answers.clone();
-    let site = answers.complete(&mut io::stdin().lock(), &mut io::stderr())?;
+    let site = answers.prompt_for_missing(&mut io::stdin().lock(), &mut io::stderr())?;
     let text = site.configuration()?;
     if let Some(file) = file {
         file.parent()
@@ -59,12 +59,12 @@ fn setup(args: &SetupArgs) -> Result<(), Failure> {
             .map_err(|error| Failure::unwritable(file, &error))?;
     }
     let name = file.map(Path::to_string_lossy);
-    let next = next_steps(name.as_deref().unwrap_or("site.conf"), site.ha_addresses);
+    let next = next_steps_text(name.as_deref().unwrap_or("site.conf"), site.ha_addresses);
     if args.json {
         let object = json!({ "file": name, "configuration": text, "next_steps": next });
         writeln!(io::stdout(), "{object}")?;
     } else if let Some(name) = name {
-        let Pair(a, b) = site.node_addresses;
+        let IpPair(a, b) = site.node_addresses;
         write!(
             io::stdout(),
             "Wrote {name}. The nodes use {a} and {b} on the LAN.\n\n{next}"
@@ -76,7 +76,7 @@ fn setup(args: &SetupArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn next_steps(file: &str, Pair(a, b): Pair) -> String {
+fn next_steps_text(file: &str, IpPair(a, b): IpPair) -> String {
     let file = file.replace('\'', r"'\''");
     format!("\
 Bring the LAN and WAN devices up without addresses. On the HA link, give node a {a} and node b {b}.

@@ -18,7 +18,7 @@ mod terminal;
 
 pub(crate) use secret::read_hidden_line as ask_password;
 
-pub use parse::with_dashes;
+pub use parse::add_option_dashes;
 
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
@@ -32,9 +32,9 @@ use types::access::Credentials;
 use crate::args::DEFAULT_SOCKET;
 use crate::client::{self, Client};
 use crate::failure::Failure;
-use crate::show::{CommandResult, Page, print};
+use crate::show::{CliOutput, CommandResult, print_output};
 use draft::Draft;
-use line::Line;
+use line::ShellLine;
 pub(crate) use terminal::RawModeGuard;
 
 /// Exit status for a line that is not a valid command.
@@ -69,24 +69,24 @@ pub struct ShellArgs {
 pub struct Shell {
     socket: PathBuf,
     /// The identity shown in the prompt: `user@node.router`.
-    name: String,
+    identity: String,
     /// The candidate configuration, fetched on first use.
     draft: Option<Draft>,
     /// The stack of entered configuration blocks, innermost last. Empty outside configuration mode.
-    context: Vec<Path>,
+    block_stack: Vec<Path>,
     should_exit: bool,
 }
 
 /// Why a shell line failed.
 #[derive(Debug)]
 enum LineError {
-    Word(PathError),
+    InvalidWord(PathError),
     Failure(Failure),
 }
 
 impl From<PathError> for LineError {
     fn from(error: PathError) -> Self {
-        Self::Word(error)
+        Self::InvalidWord(error)
     }
 }
 
@@ -97,15 +97,15 @@ impl From<Failure> for LineError {
 }
 
 /// The result of executing one shell line.
-type Outcome = Result<CommandResult, LineError>;
+type LineResult = Result<CommandResult, LineError>;
 
 /// A successful result that prints `text`.
 #[expect(
     clippy::unnecessary_wraps,
     reason = "the tail expression of fallible functions"
 )]
-fn success_message(text: impl Into<String>) -> Outcome {
-    Ok(Page::from(text.into()).into())
+fn success_message(text: impl Into<String>) -> LineResult {
+    Ok(CliOutput::from(text.into()).into())
 }
 
 fn command_error(why: impl std::fmt::Display) -> LineError {
@@ -139,17 +139,17 @@ impl Shell {
     pub async fn open(socket: PathBuf) -> Result<Self, Failure> {
         let client = Client::connect(&socket, None).await?;
         let node = client.call(ShowVersionRequest {}).await?;
-        let user = match client::credentials() {
+        let user = match client::current_credentials() {
             Credentials::Password(user, _) => user,
             Credentials::Key(_) => "key".to_owned(),
             Credentials::None => std::env::var("USER").unwrap_or_else(|_| "admin".to_owned()),
         };
-        let name = format!("{user}@{}.{}", node.node, node.router);
+        let identity = format!("{user}@{}.{}", node.node, node.router);
         Ok(Self {
             socket,
-            name,
+            identity,
             draft: None,
-            context: Vec::new(),
+            block_stack: Vec::new(),
             should_exit: false,
         })
     }
@@ -158,7 +158,7 @@ impl Shell {
     /// parentheses show the current block.
     pub fn prompt(&self) -> String {
         let star = if self.is_modified() { "*" } else { "" };
-        let block = self.context.last().map(|path| {
+        let block = self.block_stack.last().map(|path| {
             let step = path.steps().last().into_iter();
             let keys = step.flat_map(|step| step.branch.keys.iter().zip(&step.keys));
             let keys: String = keys
@@ -166,12 +166,12 @@ impl Shell {
                 .collect();
             format!(" ({}{keys})", path.branch().name)
         });
-        format!("{star}{}{}# ", self.name, block.unwrap_or_default())
+        format!("{star}{}{}# ", self.identity, block.unwrap_or_default())
     }
 
     /// Executes the line `text` once and returns its output. An invalid line changes nothing.
     pub async fn execute(&mut self, text: &str) -> CommandResult {
-        let line = match Line::parse(text) {
+        let line = match ShellLine::parse(text) {
             Ok(line) => line,
             Err((column, reason)) => return usage_error_at(text, column, &reason),
         };
@@ -182,15 +182,16 @@ impl Shell {
         };
         match outcome.and_then(|done| line.apply_pipes(done)) {
             Ok(done) => done,
-            Err(LineError::Word(PathError { word, reason })) => {
-                usage_error_at(text, line.column(word), &reason)
-            }
+            Err(LineError::InvalidWord(PathError {
+                token_index,
+                reason,
+            })) => usage_error_at(text, line.column(token_index), &reason),
             Err(LineError::Failure(failure)) => {
-                let mut page = Page::stderr(format!("error: {failure}\n"));
+                let mut page = CliOutput::stderr(format!("error: {failure}\n"));
                 if line.wants_json() {
                     page.out = format!("{}\n", failure.to_json());
                 }
-                let exit = failure.status();
+                let exit = failure.exit_status();
                 CommandResult { exit, page }
             }
         }
@@ -209,15 +210,18 @@ impl Shell {
                 } else {
                     line.trim()
                 };
-                print(&format!("{}{shown}\n", self.prompt()).into())?;
+                print_output(&format!("{}{shown}\n", self.prompt()).into())?;
             }
             let done = self.execute(&line).await;
-            print(&done.page)?;
+            print_output(&done.page)?;
             if done.exit != 0 || self.should_exit {
                 return Ok(done.exit);
             }
-            if let Some(pause) = Line::parse(&line).unwrap_or_default().repeat_interval() {
-                terminal::repeat(self, &line, pause).await?;
+            if let Some(pause) = ShellLine::parse(&line)
+                .unwrap_or_default()
+                .repeat_interval()
+            {
+                terminal::repeat_line(self, &line, pause).await?;
             }
         }
         if self.is_modified() {
@@ -231,7 +235,7 @@ impl Shell {
     }
 
     fn current_path(&self) -> Path {
-        self.context.last().cloned().unwrap_or_default()
+        self.block_stack.last().cloned().unwrap_or_default()
     }
 }
 
@@ -245,6 +249,6 @@ fn usage_error_at(text: &str, column: usize, reason: &str) -> CommandResult {
     };
     CommandResult {
         exit: EXIT_USAGE,
-        page: Page::stderr(format!("{marked}error: {reason}\n")),
+        page: CliOutput::stderr(format!("{marked}error: {reason}\n")),
     }
 }

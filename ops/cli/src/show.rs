@@ -12,24 +12,24 @@ use proto::ops::ShowHaRequest;
 
 use crate::client::Client;
 use crate::failure::{EXIT_PARTIAL, Failure};
-use crate::render::{fit_to_width, printable};
+use crate::render::{escape_controls, fit_to_width};
 use crate::stopwatch::Stopwatch;
-use crate::view::{PartialView, View, ViewOptions, catalog, heading};
+use crate::view::{PartialView, View, ViewOptions, metric_catalog, reply_heading};
 pub use command::ShowCommand;
 
 /// ANSI sequence that moves the cursor home and clears the screen, so that repeated output is redrawn in place.
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
-/// A command's output, by stream.
+/// The text that a command prints on standard output and standard error.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Page {
+pub struct CliOutput {
     /// The text for standard output.
     pub out: String,
     /// The text for standard error: warnings, errors, and the header and footer of output that must remain loadable.
     pub err: String,
 }
 
-impl From<String> for Page {
+impl From<String> for CliOutput {
     fn from(out: String) -> Self {
         Self {
             out,
@@ -44,16 +44,16 @@ pub struct CommandResult {
     /// The process's exit status.
     pub exit: u8,
     /// The text for standard output and standard error.
-    pub page: Page,
+    pub page: CliOutput,
 }
 
-impl From<Page> for CommandResult {
-    fn from(page: Page) -> Self {
+impl From<CliOutput> for CommandResult {
+    fn from(page: CliOutput) -> Self {
         Self { exit: 0, page }
     }
 }
 
-impl Page {
+impl CliOutput {
     pub(crate) const fn stderr(err: String) -> Self {
         let out = String::new();
         Self { out, err }
@@ -64,7 +64,7 @@ impl Page {
         Ok(Self::from(if json {
             serde_json::to_string(reply)? + "\n"
         } else {
-            heading(reply.stamp()) + "\n" + &reply.body(ViewOptions::ALL_ROWS)
+            reply_heading(reply.stamp()) + "\n" + &reply.render_body(ViewOptions::ALL_ROWS)
         }))
     }
 }
@@ -77,15 +77,18 @@ pub async fn run_show(command: ShowCommand) -> ExitCode {
     let json = command.options().json;
     if let Some(seconds) = command.options().watch {
         let pause = Duration::from_secs(u64::from(seconds));
-        return exit_status(watch(&command, pause).await, json);
+        return exit_status(watch_query(&command, pause).await, json);
     }
-    finish(show_with_status(&command).await, json)
+    print_result(show_with_status(&command).await, json)
 }
 
 /// Prints a command's output or its error, and returns the exit status.
-pub(crate) fn finish(done: Result<impl Into<CommandResult>, Failure>, json: bool) -> ExitCode {
+pub(crate) fn print_result(
+    done: Result<impl Into<CommandResult>, Failure>,
+    json: bool,
+) -> ExitCode {
     let done = done.map(Into::<CommandResult>::into);
-    let exit = done.and_then(|done| print(&done.page).map(|()| done.exit));
+    let exit = done.and_then(|done| print_output(&done.page).map(|()| done.exit));
     exit.map_or_else(|failure| failure.report(json), ExitCode::from)
 }
 
@@ -95,11 +98,12 @@ pub(crate) fn exit_status(done: Result<(), Failure>, json: bool) -> ExitCode {
 }
 
 /// Runs the `show` query once and returns its output.
-pub async fn show(command: &ShowCommand) -> Result<Page, Failure> {
+pub async fn show(command: &ShowCommand) -> Result<CliOutput, Failure> {
     show_with_status(command).await.map(|done| done.page)
 }
 
-/// Like `show`, but also returns the exit status, which is `EXIT_PARTIAL` if the peer does not reply to `--node all`.
+/// Runs the `show` query once, and returns its output and exit status, which is `EXIT_PARTIAL` if the peer does not
+/// reply to `--node all`.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "every other view is of one node"
@@ -108,7 +112,7 @@ pub(crate) async fn show_with_status(command: &ShowCommand) -> Result<CommandRes
     let options = command.options();
     let is_about_both = match command {
         ShowCommand::Stats(args) if args.words.is_empty() => {
-            return Ok(Page::from(catalog(options.json)).into());
+            return Ok(CliOutput::from(metric_catalog(options.json)).into());
         }
         // This node stores the peer's metric history too, which matters most when the peer is down.
         ShowCommand::Stats(args) => args.since.is_some(),
@@ -137,8 +141,8 @@ pub(crate) async fn show_with_status(command: &ShowCommand) -> Result<CommandRes
     Ok(CommandResult { exit, page })
 }
 
-async fn show_for_node(command: &ShowCommand, node: Option<&str>) -> Result<Page, Failure> {
-    let query = Query {
+async fn show_for_node(command: &ShowCommand, node: Option<&str>) -> Result<CliOutput, Failure> {
+    let query = ShowQuery {
         command,
         stopwatch: Stopwatch::start(),
         client: Client::connect(&command.options().socket, node).await?,
@@ -147,43 +151,43 @@ async fn show_for_node(command: &ShowCommand, node: Option<&str>) -> Result<Page
 }
 
 /// A `show` command in progress, with its connection to the node.
-struct Query<'a> {
+struct ShowQuery<'a> {
     command: &'a ShowCommand,
     stopwatch: Stopwatch,
     client: Client<'a>,
 }
 
-impl Query<'_> {
-    /// Makes the call, and formats the reply with its own view.
-    async fn show(&self, request: impl Call<Reply: View>) -> Result<Page, Failure> {
+impl ShowQuery<'_> {
+    /// Sends `request` to the node, and formats the reply with its default view.
+    async fn show(&self, request: impl Call<Reply: View>) -> Result<CliOutput, Failure> {
         self.format(&self.client.call(request).await?)
     }
 
-    /// Makes the call, and formats the reply with `view`.
+    /// Sends `request` to the node, and formats the reply with `view`.
     async fn show_as<C: Call>(
         &self,
         request: C,
         view: fn(&C::Reply, ViewOptions) -> String,
-    ) -> Result<Page, Failure> {
+    ) -> Result<CliOutput, Failure> {
         self.format(&PartialView(self.client.call(request).await?, view))
     }
 
-    fn format<V: View>(&self, reply: &V) -> Result<Page, Failure> {
+    fn format<V: View>(&self, reply: &V) -> Result<CliOutput, Failure> {
         let command = self.command;
         if command.options().json {
-            return Page::from_reply(reply, true);
+            return CliOutput::from_reply(reply, true);
         }
         let view_options = ViewOptions {
             rows: command.options().rows,
             detailed: matches!(command, ShowCommand::Drops(args) if args.all)
                 || matches!(command, ShowCommand::Vrrp(args) if args.detail.is_some()),
         };
-        let top = heading(reply.stamp());
-        let body = reply.body(view_options);
+        let top = reply_heading(reply.stamp());
+        let body = reply.render_body(view_options);
         let seconds = self.stopwatch.elapsed().as_secs_f64();
         let end = format!("Completed in {seconds:.2} seconds\n");
         Ok(if V::LOADABLE {
-            Page {
+            CliOutput {
                 out: body,
                 err: top + &reply.stderr_notes() + &end,
             }
@@ -195,7 +199,7 @@ impl Query<'_> {
 
 /// Repeats the query until interrupted. Errors are printed and the query is retried, because nodes go down and return
 /// during a watched failover.
-async fn watch(command: &ShowCommand, pause: Duration) -> Result<(), Failure> {
+async fn watch_query(command: &ShowCommand, pause: Duration) -> Result<(), Failure> {
     let clears = !command.options().json && io::stdout().is_terminal();
     loop {
         match show(command).await {
@@ -203,7 +207,7 @@ async fn watch(command: &ShowCommand, pause: Duration) -> Result<(), Failure> {
                 if clears {
                     clear_screen()?;
                 }
-                print(&page)?;
+                print_output(&page)?;
             }
             Err(failure) => failure.print(command.options().json),
         }
@@ -216,9 +220,9 @@ pub(crate) fn clear_screen() -> io::Result<()> {
     io::stdout().write_all(CLEAR_SCREEN.as_bytes())
 }
 
-/// Writes a page to its streams, with control characters escaped.
-pub(crate) fn print(page: &Page) -> Result<(), Failure> {
-    let (text, error_text) = (printable(&page.out), printable(&page.err));
+/// Writes a command's output to standard output and standard error, with control characters escaped.
+pub(crate) fn print_output(page: &CliOutput) -> Result<(), Failure> {
+    let (text, error_text) = (escape_controls(&page.out), escape_controls(&page.err));
     let mut out = io::stdout().lock();
     let screen = out.is_terminal().then(crossterm::terminal::size);
     let columns = screen.and_then(Result::ok).map(|(columns, _)| columns);

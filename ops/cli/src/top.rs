@@ -21,9 +21,9 @@ use serde::Serialize;
 use crate::args::DEFAULT_SOCKET;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::render::printable;
+use crate::render::escape_controls;
 use crate::shell::RawModeGuard;
-use crate::show::{Page, exit_status, finish};
+use crate::show::{CliOutput, exit_status, print_result};
 
 /// Timeout for sampling the peer. It is short so that the screen keeps updating while the peer fails.
 const PEER_TIMEOUT: Duration = Duration::from_millis(800);
@@ -55,9 +55,9 @@ pub struct TopArgs {
     pub json: bool,
 }
 
-/// The data for one screen.
+/// The data for one `tandem top` screen.
 #[derive(Debug, Serialize)]
-struct Sample {
+struct TopSample {
     /// The samples of the nodes that replied, sorted by node name.
     nodes: Vec<NodeSample>,
     /// The name of the peer, if it did not reply.
@@ -83,25 +83,28 @@ pub async fn run_top(args: TopArgs) -> ExitCode {
             .ok()
             .filter(|_| io::stdout().is_terminal())
             .unwrap_or((80, 24));
-        return finish(top_once(&args, size).await, args.json);
+        return print_result(top_once(&args, size).await, args.json);
     }
     exit_status(run_interactive(&args).await, false)
 }
 
 /// Renders one screen of `size` columns and rows. Takes two samples, one interval apart, to compute rates.
-pub async fn top_once(args: &TopArgs, size: (u16, u16)) -> Result<Page, Failure> {
+pub async fn top_once(args: &TopArgs, size: (u16, u16)) -> Result<CliOutput, Failure> {
     let first = take_sample(args).await?;
     if args.json {
         return Ok((serde_json::to_string(&first)? + "\n").into());
     }
     tokio::time::sleep(Duration::from_secs(args.interval)).await;
-    Ok((frame::draw(&take_sample(args).await?, Some(&first), size, "").join("\n") + "\n").into())
+    Ok(
+        (frame::render_screen(&take_sample(args).await?, Some(&first), size, "").join("\n") + "\n")
+            .into(),
+    )
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other keys are ignored")]
 async fn run_interactive(args: &TopArgs) -> Result<(), Failure> {
     let (mut now, mut before) = (take_sample(args).await?, None);
-    let _screen = Screen::enter()?;
+    let _screen = ScreenGuard::enter()?;
     let (mut interval, mut is_paused, mut is_stale) = (args.interval, false, false);
     loop {
         let state = match (is_paused, is_stale) {
@@ -111,7 +114,7 @@ async fn run_interactive(args: &TopArgs) -> Result<(), Failure> {
         };
         let footer = format!("{state}   q quit  p pause  + - interval");
         let size = terminal::size()?;
-        Screen::show(&frame::draw(&now, before.as_ref(), size, &footer))?;
+        ScreenGuard::show(&frame::render_screen(&now, before.as_ref(), size, &footer))?;
         if !event::poll(Duration::from_secs(interval))? {
             if !is_paused {
                 let next = take_sample(args).await;
@@ -132,7 +135,7 @@ async fn run_interactive(args: &TopArgs) -> Result<(), Failure> {
     }
 }
 
-async fn take_sample(args: &TopArgs) -> Result<Sample, Failure> {
+async fn take_sample(args: &TopArgs) -> Result<TopSample, Failure> {
     let client = Client::connect(&args.socket, None).await?;
     let here = Box::pin(sample_node(&client)).await?;
     let (ha, mut nodes, mut silent) = (here.ha.clone(), vec![here], None);
@@ -155,7 +158,7 @@ async fn take_sample(args: &TopArgs) -> Result<Sample, Failure> {
         client.call(ShowAlarmsRequest::default()),
         client.call(newest),
     )?;
-    Ok(Sample {
+    Ok(TopSample {
         nodes,
         silent,
         ha,
@@ -183,11 +186,11 @@ async fn sample_node(client: &Client<'_>) -> Result<NodeSample, Failure> {
 }
 
 /// Guard that keeps the terminal in raw mode and on the alternate screen until it is dropped.
-struct Screen {
+struct ScreenGuard {
     _raw: RawModeGuard,
 }
 
-impl Screen {
+impl ScreenGuard {
     fn enter() -> io::Result<Self> {
         let screen = Self {
             _raw: RawModeGuard::enable()?,
@@ -203,14 +206,14 @@ impl Screen {
                 cursor::MoveTo(0, row),
                 terminal::Clear(ClearType::CurrentLine)
             )?;
-            out.write_all(printable(line).as_bytes())?;
+            out.write_all(escape_controls(line).as_bytes())?;
         }
         queue!(out, terminal::Clear(ClearType::FromCursorDown))?;
         out.flush()
     }
 }
 
-impl Drop for Screen {
+impl Drop for ScreenGuard {
     fn drop(&mut self) {
         let _gone = execute!(io::stdout(), cursor::Show, terminal::LeaveAlternateScreen);
     }

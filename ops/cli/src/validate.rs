@@ -9,9 +9,9 @@ use config::{Bootstrap, Problem, Problems, Severity, Valid};
 use serde::Serialize;
 
 use crate::args::ValidateArgs;
-use crate::failure::{EXIT_COMMAND, Failure};
+use crate::failure::{EXIT_FAILED, Failure};
 use crate::regular_file::{configuration_text, read_configuration, read_regular_file};
-use crate::show::{CommandResult, Page, finish};
+use crate::show::{CliOutput, CommandResult, print_result};
 use crate::view::access_changes;
 
 /// Maximum number of problems listed in text output.
@@ -23,13 +23,14 @@ pub struct ValidationResult {
     /// Whether the file has no errors.
     pub valid: bool,
     /// The report to print.
-    pub page: Page,
+    pub page: CliOutput,
 }
 
 /// Callback that checks the files that a node.toml names, other than the configuration. The node binary provides it.
 pub type BootstrapCheck = fn(&Bootstrap) -> Vec<Problem>;
 
-/// Analyses the policy of a configuration. Returns the access difference from an older one, and the problems.
+/// Callback that analyses the policy of a configuration. It returns the changes in network access since an older one,
+/// and the problems.
 pub type PolicyReview = fn(Option<&Valid>, &Valid) -> (Vec<String>, Vec<Problem>);
 
 /// Runs `tandem validate FILE`, prints the report and returns the exit status.
@@ -39,10 +40,10 @@ pub fn run_validate(
     review: PolicyReview,
 ) -> ExitCode {
     let done = validate(args, inspect, review).map(|verdict| CommandResult {
-        exit: if verdict.valid { 0 } else { EXIT_COMMAND },
+        exit: if verdict.valid { 0 } else { EXIT_FAILED },
         page: verdict.page,
     });
-    finish(done, args.json)
+    print_result(done, args.json)
 }
 
 /// Validates the file and returns the report.
@@ -56,19 +57,19 @@ pub fn validate(
         .extension()
         .is_some_and(|it| it.eq_ignore_ascii_case("toml"));
     let (problems, access) = match &args.against {
-        None if is_bootstrap => (check_bootstrap(file, inspect)?, None),
+        None if is_bootstrap => (check_node_toml(file, inspect)?, None),
         Some(_) if is_bootstrap => {
             let reason = "--against compares two configurations, and a node.toml is not one";
             return Err(Failure::command(reason));
         }
         against => {
-            let old = against.as_deref().map(old_configuration).transpose()?;
+            let old = against.as_deref().map(load_old_config).transpose()?;
             check_configuration(&read_configuration(file)?, old.as_ref(), review)
         }
     };
-    let valid = problems.errors() == 0;
+    let valid = problems.error_count() == 0;
     let out = if args.json {
-        let report = Report {
+        let report = JsonReport {
             access,
             ..json_report(file, valid, &problems)
         };
@@ -81,24 +82,24 @@ pub fn validate(
         };
         text_report(file, valid, &problems) + &access
     };
-    let page = Page::from(out);
+    let page = CliOutput::from(out);
     Ok(ValidationResult { valid, page })
 }
 
-fn check_bootstrap(file: &Path, inspect: BootstrapCheck) -> Result<Problems, Failure> {
+fn check_node_toml(file: &Path, inspect: BootstrapCheck) -> Result<Problems, Failure> {
     let text = read_regular_file(file, MAX_BOOTSTRAP_BYTES)
         .map_err(|cause| Failure::unreadable(file, cause))?;
     let directory = file.parent().unwrap_or(Path::new(""));
     Ok(Problems::from(match config::bootstrap::read(&text) {
         Ok(bootstrap) => {
-            let bootstrap = bootstrap.rooted_in(directory);
+            let bootstrap = bootstrap.resolve_paths(directory);
             [check_against_configuration(&bootstrap), inspect(&bootstrap)].concat()
         }
         Err(problems) => problems,
     }))
 }
 
-fn old_configuration(file: &Path) -> Result<Valid, Failure> {
+fn load_old_config(file: &Path) -> Result<Valid, Failure> {
     let text = read_configuration(file)?;
     config::check(&config::secrets::fill_placeholders(&text)).map_err(|_| {
         let file = file.display();
@@ -108,7 +109,7 @@ fn old_configuration(file: &Path) -> Result<Valid, Failure> {
     })
 }
 
-/// The problems of `text` and, if it can be compared with `old`, the access difference.
+/// Validates the configuration `text`. Returns its problems and, if `old` is given, the changes in network access.
 fn check_configuration(
     text: &str,
     old: Option<&Valid>,
@@ -119,7 +120,7 @@ fn check_configuration(
         return (problems, None);
     };
     let (access, mut found) = review(old, &valid);
-    if text.contains(config::secrets::HIDDEN) && config::check(text).is_err() {
+    if text.contains(config::secrets::SECRET_MASK) && config::check(text).is_err() {
         found.push(Problem {
             severity: Severity::Warning,
             at: None,
@@ -151,7 +152,10 @@ fn check_against_configuration(bootstrap: &Bootstrap) -> Vec<Problem> {
         Ok((Some(valid), _)) => bootstrap.check_against(&valid),
         Ok((None, problems)) => {
             let next = format!("see them with `tandem validate {}`", file.display());
-            let reason = format!("it is not valid: {}", pluralize(problems.errors(), "error"));
+            let reason = format!(
+                "it is not valid: {}",
+                pluralize(problems.error_count(), "error")
+            );
             vec![problem(Severity::Error, reason, next)]
         }
         // A cluster that has a configuration already does not need the file.
@@ -166,8 +170,8 @@ fn check_against_configuration(bootstrap: &Bootstrap) -> Vec<Problem> {
 /// Formats the validation result of `file` as text.
 pub(crate) fn text_report(file: &Path, valid: bool, problems: &Problems) -> String {
     let counts = [
-        (problems.errors(), "error"),
-        (problems.warnings(), "warning"),
+        (problems.error_count(), "error"),
+        (problems.warning_count(), "warning"),
     ];
     let counts: Vec<_> = counts
         .into_iter()
@@ -182,7 +186,7 @@ pub(crate) fn text_report(file: &Path, valid: bool, problems: &Problems) -> Stri
     for (number, problem) in (1..).zip(shown) {
         write_problem(&mut text, number, problem);
     }
-    let all = problems.errors() + problems.warnings();
+    let all = problems.error_count() + problems.warning_count();
     if let Some(more) = all.checked_sub(MAX_SHOWN_PROBLEMS).filter(|more| *more > 0) {
         let _infallible = writeln!(
             text,
@@ -194,7 +198,7 @@ pub(crate) fn text_report(file: &Path, valid: bool, problems: &Problems) -> Stri
 
 /// Appends `problem` to `text` as a numbered paragraph.
 fn write_problem(text: &mut String, number: usize, problem: &Problem) {
-    let _infallible = write!(text, "\n{number}. {}", severity(problem.severity));
+    let _infallible = write!(text, "\n{number}. {}", severity_name(problem.severity));
     if let Some(at) = problem.at {
         let _infallible = write!(text, " in line {}, column {}", at.line, at.column);
     }
@@ -215,16 +219,16 @@ fn pluralize(count: usize, word: &str) -> String {
     format!("{count} {word}{plural}")
 }
 
-const fn severity(severity: Severity) -> &'static str {
+const fn severity_name(severity: Severity) -> &'static str {
     match severity {
         Severity::Error => "error",
         Severity::Warning => "warning",
     }
 }
 
-/// The object that `--json` prints.
+/// The JSON object that `tandem validate --json` prints.
 #[derive(Serialize)]
-pub(crate) struct Report<'a> {
+pub(crate) struct JsonReport<'a> {
     file: String,
     valid: bool,
     /// The number of errors, including those not listed in `problems`.
@@ -233,7 +237,7 @@ pub(crate) struct Report<'a> {
     /// The number of errors and warnings omitted from `problems`.
     unlisted: usize,
     problems: Vec<ProblemEntry<'a>>,
-    /// The access difference; only with `--against`.
+    /// The network access that is granted and revoked; only with `--against`.
     #[serde(skip_serializing_if = "Option::is_none")]
     access: Option<Vec<String>>,
 }
@@ -250,9 +254,9 @@ struct ProblemEntry<'a> {
 }
 
 /// Builds the `--json` report for `file`.
-pub(crate) fn json_report<'a>(file: &Path, valid: bool, problems: &'a Problems) -> Report<'a> {
+pub(crate) fn json_report<'a>(file: &Path, valid: bool, problems: &'a Problems) -> JsonReport<'a> {
     let entry = |problem: &'a Problem| ProblemEntry {
-        severity: severity(problem.severity),
+        severity: severity_name(problem.severity),
         line: problem.at.map(|at| at.line),
         column: problem.at.map(|at| at.column),
         path: &problem.path,
@@ -260,12 +264,12 @@ pub(crate) fn json_report<'a>(file: &Path, valid: bool, problems: &'a Problems) 
         reason: &problem.reason,
         next_step: &problem.next_step,
     };
-    Report {
+    JsonReport {
         file: file.display().to_string(),
         valid,
-        errors: problems.errors(),
-        warnings: problems.warnings(),
-        unlisted: problems.unlisted(),
+        errors: problems.error_count(),
+        warnings: problems.warning_count(),
+        unlisted: problems.unlisted_count(),
         problems: problems.listed().iter().map(entry).collect(),
         access: None,
     }

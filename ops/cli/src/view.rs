@@ -38,48 +38,50 @@ mod vrrp;
 use proto::{HasReplyHeader, ReplyHeader};
 use serde::{Serialize, Serializer};
 
-use crate::args::Rows;
-use crate::render::date_line;
-pub(crate) use alarms::{alarm_events, alarms, events, one_alarm};
+use crate::args::RowLimit;
+use crate::render::format_date;
+pub(crate) use alarms::{alarm_details, alarm_events_table, alarms_table, events_table};
 pub(crate) use commit::access_changes;
 pub(crate) use config::config_version;
 pub(crate) use diagnostics::{ping_heading, ping_lines, ping_summary};
 pub(crate) use fib::rib_summary;
 pub(crate) use ha_explain::filter_consequences;
-pub(crate) use interfaces::{device_summary, devices, filter_by_device, network_interfaces};
-pub(crate) use multicast::{igmp, mroute, pim};
-pub(crate) use peers::recovery;
+pub(crate) use interfaces::{device_details, device_summary, filter_by_device, network_interfaces};
+pub(crate) use multicast::{igmp_tables, mroute_table, pim_tables};
+pub(crate) use peers::recovery_table;
 pub(crate) use routing::{bgp_summary, ospf_neighbors};
-pub(crate) use sessions::{one_session, require_session, top_sessions};
-pub(crate) use stats::{catalog, format_metric_value};
-pub(crate) use system::{connectivity, internal_connectivity, processes, system};
-pub(crate) use utilization::{utilization, utilization_detail};
+pub(crate) use sessions::{require_session, session_details, top_sessions};
+pub(crate) use stats::{format_metric_value, metric_catalog};
+pub(crate) use system::{
+    connectivity_table, link_connectivity_table, processes_table, system_summary,
+};
+pub(crate) use utilization::{utilization_detail, utilization_table};
 
 /// Display options for a reply.
 #[derive(Clone, Copy)]
 pub(crate) struct ViewOptions {
     /// The row limit of each table.
-    pub(crate) rows: Rows,
+    pub(crate) rows: RowLimit,
     /// Whether to show details that are hidden by default, such as drop reasons with a zero count and VRRP timers.
     pub(crate) detailed: bool,
 }
 
 impl ViewOptions {
-    /// All rows, without the details.
+    /// Display options with no row limit and no details.
     pub(crate) const ALL_ROWS: Self = Self {
-        rows: Rows::All,
+        rows: RowLimit::All,
         detailed: false,
     };
 }
 
 /// The header of a text view: the date, and the replying node as `node.router`.
-pub(crate) fn heading(stamp: ReplyHeader<'_>) -> String {
+pub(crate) fn reply_heading(stamp: ReplyHeader<'_>) -> String {
     let ReplyHeader {
         node,
         router,
         unix_ms,
     } = stamp;
-    format!("{}\nAnswered by {node}.{router}\n", date_line(unix_ms))
+    format!("{}\nAnswered by {node}.{router}\n", format_date(unix_ms))
 }
 
 /// An API reply that can be formatted as text.
@@ -87,13 +89,13 @@ pub(crate) trait View: Serialize + HasReplyHeader {
     /// Whether standard output must hold only the body, so that it can be loaded as a configuration.
     const LOADABLE: bool = false;
 
-    /// Additional text for standard error, used if the view is `LOADABLE`.
+    /// Additional text for standard error, for a view whose standard output must be a loadable configuration.
     fn stderr_notes(&self) -> String {
         String::new()
     }
 
     /// Formats the reply as newline-terminated lines of text.
-    fn body(&self, options: ViewOptions) -> String;
+    fn render_body(&self, options: ViewOptions) -> String;
 }
 
 /// Wraps a reply with a function that formats one part of it as text. The JSON output is still the whole reply.
@@ -116,7 +118,7 @@ impl<R: HasReplyHeader> HasReplyHeader for PartialView<R> {
 }
 
 impl<R: Serialize + HasReplyHeader> View for PartialView<R> {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         self.1(&self.0, options)
     }
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use crate::sample::SampleNode;
 use clap::Parser;
 use cli::{
-    CommandResult, ConfigureCommand, EXIT_COMMAND, EXIT_NOT_REACHABLE, EXIT_STALE, EXIT_UNKNOWN,
-    Failure,
+    CommandResult, ConfigureCommand, EXIT_FAILED, EXIT_NOT_REACHABLE, EXIT_OUTCOME_UNKNOWN,
+    EXIT_STALE, Failure,
 };
 use config::text_file::ReadError;
 use runtime::Subsystem;
@@ -19,7 +19,9 @@ use tokio::net::UnixListener;
 
 #[tokio::test]
 async fn commit_reports_its_revision_and_whether_the_node_applied_it() {
-    let done = commit(&example_config(), "--base 3").await.unwrap();
+    let done = commit_to_sample_node(&example_config(), "--base 3")
+        .await
+        .unwrap();
     assert_eq!(done.exit, 0);
     assert!(
         done.page.out.ends_with(
@@ -30,7 +32,7 @@ async fn commit_reports_its_revision_and_whether_the_node_applied_it() {
         done.page.out
     );
     let other = example_config().replace("vrid  10", "vrid  11");
-    let done = commit(&other, "--base 3").await.unwrap();
+    let done = commit_to_sample_node(&other, "--base 3").await.unwrap();
     assert!(
         done.page.out.contains("Node b has not applied it yet"),
         "{}",
@@ -40,7 +42,7 @@ async fn commit_reports_its_revision_and_whether_the_node_applied_it() {
 
 #[tokio::test]
 async fn commit_without_base_uses_and_reports_the_latest_revision() {
-    let done = commit(&example_config(), "").await.unwrap();
+    let done = commit_to_sample_node(&example_config(), "").await.unwrap();
     assert!(
         done.page
             .out
@@ -48,7 +50,9 @@ async fn commit_without_base_uses_and_reports_the_latest_revision() {
         "{}",
         done.page.out
     );
-    let done = commit(&example_config(), "--json").await.unwrap();
+    let done = commit_to_sample_node(&example_config(), "--json")
+        .await
+        .unwrap();
     let reply: Value = serde_json::from_str(&done.page.out).unwrap();
     assert_eq!(
         (&reply["outcome"], &reply["revision"], &reply["base"]),
@@ -59,7 +63,9 @@ async fn commit_without_base_uses_and_reports_the_latest_revision() {
 
 #[tokio::test]
 async fn commit_with_stale_base_lists_the_later_commits() {
-    let done = commit(&example_config(), "--base 1").await.unwrap();
+    let done = commit_to_sample_node(&example_config(), "--base 1")
+        .await
+        .unwrap();
     assert_eq!((done.exit, done.page.out.as_str()), (EXIT_STALE, ""));
     for words in [
         "its base revision is 1, but the cluster is at 3",
@@ -69,7 +75,9 @@ async fn commit_with_stale_base_lists_the_later_commits() {
     ] {
         assert!(done.page.err.contains(words), "{words}: {}", done.page.err);
     }
-    let done = commit(&example_config(), "--base 1 --json").await.unwrap();
+    let done = commit_to_sample_node(&example_config(), "--base 1 --json")
+        .await
+        .unwrap();
     let object: Value = serde_json::from_str(&done.page.out).unwrap();
     assert_eq!(object["error"]["exit"], EXIT_STALE);
     assert_eq!(
@@ -78,13 +86,17 @@ async fn commit_with_stale_base_lists_the_later_commits() {
     );
     assert_eq!(object["since"][1]["revision"], 3);
 
-    let done = commit(&example_config(), "--base 0").await.unwrap();
+    let done = commit_to_sample_node(&example_config(), "--base 0")
+        .await
+        .unwrap();
     assert!(
         done.page.err.contains("1 earlier commits"),
         "{}",
         done.page.err
     );
-    let done = commit(&example_config(), "--base 7").await.unwrap();
+    let done = commit_to_sample_node(&example_config(), "--base 7")
+        .await
+        .unwrap();
     assert!(
         done.page.err.contains("There is no configuration 7 yet"),
         "{}",
@@ -94,24 +106,28 @@ async fn commit_with_stale_base_lists_the_later_commits() {
 
 #[tokio::test]
 async fn commit_with_unknown_outcome_names_the_command_to_check() {
-    let failure = commit(&example_config(), "--base 99").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_UNKNOWN);
+    let failure = commit_to_sample_node(&example_config(), "--base 99")
+        .await
+        .unwrap_err();
+    assert_eq!(failure.exit_status(), EXIT_OUTCOME_UNKNOWN);
     let text = failure.to_string();
     assert!(
         text.contains("did not answer within 5s") && text.contains("Check `tandem show config`"),
         "{text}"
     );
-    assert_eq!(failure.to_json()["error"]["exit"], EXIT_UNKNOWN);
+    assert_eq!(failure.to_json()["error"]["exit"], EXIT_OUTCOME_UNKNOWN);
 }
 
 #[tokio::test]
 async fn rejected_commit_is_a_command_error_with_the_node_message() {
-    let failure = commit(&example_config(), "--base 98").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_COMMAND);
+    let failure = commit_to_sample_node(&example_config(), "--base 98")
+        .await
+        .unwrap_err();
+    assert_eq!(failure.exit_status(), EXIT_FAILED);
     assert!(failure.to_string().ends_with("nothing was changed"));
 }
 
-/// Reading a FIFO without a writer, or an endless device, would hang.
+/// Checks that `commit` rejects a FIFO and a device file, either of which could block a read forever.
 #[test]
 fn commit_rejects_fifo_and_device_without_blocking() {
     let directory = tempfile::tempdir().unwrap();
@@ -126,7 +142,7 @@ fn commit_rejects_fifo_and_device_without_blocking() {
         });
         let answer = answer.recv_timeout(Duration::from_secs(10));
         let failure = answer.unwrap().unwrap_err();
-        assert_eq!(failure.status(), EXIT_COMMAND);
+        assert_eq!(failure.exit_status(), EXIT_FAILED);
         let text = failure.to_string();
         assert!(
             text.contains(&format!("it is {what}, not a file")),
@@ -142,13 +158,13 @@ async fn invalid_file_is_not_sent_to_the_node() {
     // No server listens here, so an attempt to send the file would give a different error.
     let nowhere = directory.path().join("none.sock");
     let done = commit_to(&nowhere, &text, "").await.unwrap();
-    assert_eq!((done.exit, done.page.out.as_str()), (EXIT_COMMAND, ""));
+    assert_eq!((done.exit, done.page.out.as_str()), (EXIT_FAILED, ""));
     for words in ["   value:  256\n", "nothing was sent"] {
         assert!(done.page.err.contains(words), "{words}: {}", done.page.err);
     }
     let done = commit_to(&nowhere, &text, "--json").await.unwrap();
     let object: Value = serde_json::from_str(&done.page.out).unwrap();
-    assert_eq!(object["error"]["exit"], EXIT_COMMAND);
+    assert_eq!(object["error"]["exit"], EXIT_FAILED);
     assert_eq!(
         (&object["valid"], &object["problems"][0]["value"]),
         (&false.into(), &"256".into())
@@ -157,7 +173,7 @@ async fn invalid_file_is_not_sent_to_the_node() {
     let failure = commit_to(&nowhere, &example_config(), "")
         .await
         .unwrap_err();
-    assert_eq!(failure.status(), EXIT_NOT_REACHABLE);
+    assert_eq!(failure.exit_status(), EXIT_NOT_REACHABLE);
 }
 
 #[tokio::test]
@@ -166,18 +182,18 @@ async fn a_file_that_cannot_be_read_or_is_too_long_is_not_sent() {
     let nowhere = directory.path().join("none.sock");
     let long = "#".repeat(types::MAX_CONFIGURATION_BYTES + 1);
     let failure = commit_to(&nowhere, &long, "").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_COMMAND);
+    assert_eq!(failure.exit_status(), EXIT_FAILED);
     assert!(
         matches!(&failure, Failure::Unreadable { cause, .. } if matches!(cause, ReadError::TooLong { .. })),
         "{failure}"
     );
     let command = commit_command(Path::new("/nonexistent/site.conf"), &nowhere, "");
     let failure = cli::configure(&command).await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_COMMAND);
+    assert_eq!(failure.exit_status(), EXIT_FAILED);
     assert!(failure.to_string().contains("/nonexistent/site.conf"));
 }
 
-/// The node closes the connection while it receives the file, so the commit may have happened.
+/// Checks that the outcome is reported as unknown if the node closes the connection while it receives the file.
 #[tokio::test]
 async fn connection_loss_during_commit_gives_unknown_outcome() {
     let directory = tempfile::tempdir().unwrap();
@@ -192,7 +208,7 @@ async fn connection_loss_during_commit_gives_unknown_outcome() {
     let text = example_config();
     let (answer, ()) = tokio::join!(commit_to(&path, &text, ""), dies);
     let failure = answer.unwrap_err();
-    assert_eq!(failure.status(), EXIT_UNKNOWN);
+    assert_eq!(failure.exit_status(), EXIT_OUTCOME_UNKNOWN);
     assert!(
         failure
             .to_string()
@@ -209,24 +225,25 @@ fn invalid_commit_arguments_are_usage_errors() {
         "commit a --base x",
         "commit a --base -1",
     ] {
-        let refused = Line::try_parse_from(format!("configure {words}").split(' ')).map(drop);
+        let refused =
+            ConfigureLine::try_parse_from(format!("configure {words}").split(' ')).map(drop);
         assert_eq!(refused.unwrap_err().exit_code(), 2, "{words}");
     }
 }
 
 #[derive(Debug, Parser)]
-struct Line {
+struct ConfigureLine {
     #[command(subcommand)]
     command: ConfigureCommand,
 }
 
-/// The text of the example configuration `example_config.conf`.
+/// The text of the example configuration `site.conf`.
 fn example_config() -> String {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/config/examples/site.conf");
     std::fs::read_to_string(file).unwrap()
 }
 
-async fn commit(text: &str, words: &str) -> Result<CommandResult, Failure> {
+async fn commit_to_sample_node(text: &str, words: &str) -> Result<CommandResult, Failure> {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("tandem.sock");
     let mut parts = Subsystem::default();
@@ -251,5 +268,5 @@ fn commit_command(file: &Path, socket: &Path, words: &str) -> ConfigureCommand {
         file.display(),
         socket.display()
     );
-    Line::parse_from(line.split_whitespace()).command
+    ConfigureLine::parse_from(line.split_whitespace()).command
 }

@@ -21,7 +21,7 @@ struct RequestLine {
 
 #[test]
 fn manual_documents_every_request_command_and_its_options() {
-    let manual = manual();
+    let manual = read_manual();
     let line = RequestLine::command();
     let requests = line.get_subcommands().flat_map(|group| {
         group
@@ -43,7 +43,7 @@ fn manual_documents_every_request_command_and_its_options() {
 
 #[test]
 fn manual_has_a_section_for_every_show_command() {
-    let manual = manual();
+    let manual = read_manual();
     for command in ShowLine::command().get_subcommands() {
         let section = format!("\n## `tandem show {}`\n", command.get_name());
         assert!(
@@ -55,11 +55,11 @@ fn manual_has_a_section_for_every_show_command() {
 
 #[test]
 fn manual_documents_every_table_column() {
-    let manual = manual();
+    let manual = read_manual();
     let mut columns = 0;
     for page in std::fs::read_dir(crate_dir().join("tests/pages")).unwrap() {
         let path = page.unwrap().path();
-        for title in titles(&std::fs::read_to_string(&path).unwrap()) {
+        for title in column_titles(&std::fs::read_to_string(&path).unwrap()) {
             let line = format!("\n| {title} | ");
             assert!(
                 manual.contains(&line),
@@ -76,7 +76,7 @@ fn manual_documents_every_table_column() {
 
 #[test]
 fn manual_documents_every_show_option() {
-    let manual = manual();
+    let manual = read_manual();
     for command in ShowLine::command().get_subcommands() {
         for option in command.get_arguments().filter_map(clap::Arg::get_long) {
             let option = format!("`--{option}");
@@ -89,7 +89,7 @@ fn manual_documents_every_show_option() {
 }
 
 /// Extracts the column headings from `page`: the text between two separator lines, split at runs of two or more spaces.
-fn titles(page: &str) -> Vec<String> {
+fn column_titles(page: &str) -> Vec<String> {
     let lines: Vec<_> = page.lines().collect();
     let between = |window: &&[&str]| matches!(window, [above, _, below] if above.contains("= =") && above == below);
     let titles = |window: &[&str]| {
@@ -106,7 +106,7 @@ fn titles(page: &str) -> Vec<String> {
     lines.windows(3).filter(between).flat_map(titles).collect()
 }
 
-fn manual() -> String {
+fn read_manual() -> String {
     std::fs::read_to_string(crate_dir().join("../../docs/operate/commands.md")).unwrap()
 }
 

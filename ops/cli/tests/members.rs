@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::sample::SampleNode;
 use clap::Parser;
-use cli::{ClusterCommand, EXIT_COMMAND, Failure, MembersAction, Page};
+use cli::{CliOutput, ClusterCommand, EXIT_FAILED, Failure, MembersAction};
 use runtime::Subsystem;
 use serde_json::Value;
 
@@ -44,7 +44,7 @@ async fn tokens_are_revoked_by_their_ids_or_all_at_once() {
     }
     let unknown = run_cluster_command("revoke 5a5a").await.unwrap_err();
     assert!(unknown.to_string().contains("no open token 5a5a"));
-    let neither = Line::try_parse_from(["cluster", "revoke"]).unwrap_err();
+    let neither = ClusterLine::try_parse_from(["cluster", "revoke"]).unwrap_err();
     assert!(neither.to_string().contains("<ID>"), "{neither}");
 }
 
@@ -57,10 +57,10 @@ async fn replacement_token_names_the_replaced_member() {
 #[tokio::test]
 async fn rejected_member_removal_reports_the_node_message_and_exit_status() {
     let failure = run_cluster_command("remove b").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_COMMAND);
+    assert_eq!(failure.exit_status(), EXIT_FAILED);
     assert!(failure.to_string().ends_with("remove it on another node"));
     let failure = run_cluster_command("remove a").await.unwrap_err();
-    assert_eq!(failure.status(), cli::EXIT_NEEDS_FORCE);
+    assert_eq!(failure.exit_status(), cli::EXIT_NEEDS_FORCE);
     assert!(failure.to_string().contains("add --force"), "{failure}");
     assert!(run_cluster_command("remove a --force").await.is_ok());
     let page = run_cluster_command("remove w").await.unwrap();
@@ -100,7 +100,7 @@ async fn certificate_rotation_reports_the_new_expiry() {
 #[test]
 fn usage_errors_of_init_join_and_token_name_the_expected_argument() {
     let missing = |words: &str| {
-        Line::try_parse_from(words.split(' '))
+        ClusterLine::try_parse_from(words.split(' '))
             .unwrap_err()
             .to_string()
     };
@@ -114,7 +114,10 @@ fn ttl_and_life_flags_are_aliases() {
     for command in ["token", "replace a"] {
         let parse = |option: &str| {
             let words = format!("cluster {command} {option} 15m");
-            format!("{:?}", Line::try_parse_from(words.split(' ')).unwrap())
+            format!(
+                "{:?}",
+                ClusterLine::try_parse_from(words.split(' ')).unwrap()
+            )
         };
         assert_eq!(parse("--ttl"), parse("--life"));
     }
@@ -139,12 +142,12 @@ async fn upgrade_status_shows_each_member_and_the_next_step() {
 }
 
 #[derive(Debug, Parser)]
-struct Line {
+struct ClusterLine {
     #[command(subcommand)]
     command: ClusterCommand,
 }
 
-async fn run_cluster_command(words: &str) -> Result<Page, Failure> {
+async fn run_cluster_command(words: &str) -> Result<CliOutput, Failure> {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("tandem.sock");
     let mut subsystem = Subsystem::default();
@@ -152,7 +155,7 @@ async fn run_cluster_command(words: &str) -> Result<Page, Failure> {
         .await
         .unwrap();
     let line = format!("cluster {words} --socket {}", socket.display());
-    let action = match Line::parse_from(line.split(' ')).command {
+    let action = match ClusterLine::parse_from(line.split(' ')).command {
         ClusterCommand::Token(args) => MembersAction::Token(args),
         ClusterCommand::Revoke(args) => MembersAction::Revoke(args),
         ClusterCommand::Remove(args) => MembersAction::Remove(args),
@@ -164,7 +167,7 @@ async fn run_cluster_command(words: &str) -> Result<Page, Failure> {
             unreachable!("init and join do not call a node")
         }
     };
-    let page = cli::members(&action).await;
+    let page = cli::call_members_api(&action).await;
     subsystem.stop(Duration::from_secs(5)).await;
     page
 }

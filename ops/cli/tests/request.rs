@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use crate::sample::SampleNode;
 use clap::{CommandFactory as _, Parser};
-use cli::{EXIT_COMMAND, EXIT_NEEDS_FORCE, Failure, Page, RequestCommand};
+use cli::{CliOutput, EXIT_FAILED, EXIT_NEEDS_FORCE, Failure, RequestCommand};
 use runtime::Subsystem;
 use serde_json::Value;
 
 #[tokio::test]
 async fn force_quorum_with_reachable_peer_needs_force_and_names_the_link() {
     let failure = run_request_command("cluster survive").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_NEEDS_FORCE);
+    assert_eq!(failure.exit_status(), EXIT_NEEDS_FORCE);
     let text = failure.to_string();
     assert!(
         text.ends_with("the peer is heard on ha0. To override, add --force"),
@@ -56,13 +56,13 @@ async fn switchover_reports_the_active_node_and_takeover_time() {
     let expected = "Node a could take over now, with 2 sessions. Nothing was done.\n";
     assert!(page.out.contains(expected), "{}", page.out);
     let failure = run_request_command("ha switchover").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_NEEDS_FORCE);
+    assert_eq!(failure.exit_status(), EXIT_NEEDS_FORCE);
 }
 
 #[tokio::test]
 async fn maintenance_reports_its_deadline_and_the_node_that_took_over() {
     let failure = run_request_command("ha maintenance").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_NEEDS_FORCE);
+    assert_eq!(failure.exit_status(), EXIT_NEEDS_FORCE);
     let page = run_request_command("ha maintenance --for 90m --why fan --force")
         .await
         .unwrap();
@@ -94,7 +94,7 @@ async fn drill_reports_takeover_and_failback_times() {
 #[tokio::test]
 async fn rejected_request_is_a_command_error_with_the_node_message() {
     let failure = run_request_command("cluster thaw").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_COMMAND);
+    assert_eq!(failure.exit_status(), EXIT_FAILED);
     assert!(failure.to_string().ends_with("this node has not frozen"));
 }
 
@@ -114,7 +114,7 @@ async fn drop_candidate_deletes_candidates_by_name() {
 #[test]
 fn old_command_names_and_their_abbreviations_still_parse() {
     let parse = |word: &str| {
-        let line = Line::try_parse_from(["request", "cluster", word]).unwrap();
+        let line = RequestLine::try_parse_from(["request", "cluster", word]).unwrap();
         format!("{:?}", line.request)
     };
     for (name, old, prefix) in [
@@ -125,7 +125,7 @@ fn old_command_names_and_their_abbreviations_still_parse() {
         for word in [name, old, prefix] {
             let words = ["cluster", word].map(str::to_owned);
             assert_eq!(
-                cli::with_dashes(&Line::command(), &words),
+                cli::add_option_dashes(&RequestLine::command(), &words),
                 ["cluster", name]
             );
         }
@@ -133,12 +133,12 @@ fn old_command_names_and_their_abbreviations_still_parse() {
 }
 
 #[derive(Parser)]
-struct Line {
+struct RequestLine {
     #[command(subcommand)]
     request: RequestCommand,
 }
 
-async fn run_request_command(words: &str) -> Result<Page, Failure> {
+async fn run_request_command(words: &str) -> Result<CliOutput, Failure> {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("tandem.sock");
     let mut parts = Subsystem::default();
@@ -150,7 +150,7 @@ async fn run_request_command(words: &str) -> Result<Page, Failure> {
         .chain(words.split(' '))
         .map(Into::into);
     let socket = ["--socket".into(), socket.as_os_str().to_owned()];
-    let line = Line::try_parse_from(words.chain(socket)).unwrap();
+    let line = RequestLine::try_parse_from(words.chain(socket)).unwrap();
     let result = cli::request(&line.request).await;
     parts.stop(Duration::from_secs(5)).await;
     result

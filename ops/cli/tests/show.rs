@@ -6,14 +6,14 @@ mod shell;
 mod tables;
 
 use crate::sample::{NOW_MS, SampleNode};
-use crate::site::{Line, TestNode, show};
+use crate::site::{ShowLine, TestNode, show};
 use clap::Parser;
-use cli::{EXIT_COMMAND, EXIT_NOT_REACHABLE};
+use cli::{EXIT_FAILED, EXIT_NOT_REACHABLE};
 use ops::ApiError;
 use serde_json::Value;
 use tokio::net::UnixListener;
 
-const VIEWS: &[&str] = &[
+const SHOW_COMMANDS: &[&str] = &[
     "ha",
     "ha drift",
     "ha explain",
@@ -87,7 +87,7 @@ async fn show_config_prints_a_named_candidate_as_loadable_text() {
 #[tokio::test]
 async fn json_output_is_one_line_that_names_the_replying_node() {
     let site = TestNode::open(SampleNode::default()).await;
-    for &view in VIEWS {
+    for &view in SHOW_COMMANDS {
         let page = site.show(&format!("{view} --json")).await.unwrap();
         assert_eq!(page.err, "");
         assert_eq!(page.out.matches('\n').count(), 1, "{view}: {}", page.out);
@@ -99,7 +99,7 @@ async fn json_output_is_one_line_that_names_the_replying_node() {
     site.close().await;
 }
 
-/// Scripts depend on these field names and value formats.
+/// Checks the field names and value formats of `show ha --json`, on which scripts depend.
 #[tokio::test]
 async fn show_ha_json_has_stable_field_names_and_unrounded_values() {
     let site = TestNode::open(SampleNode::default()).await;
@@ -121,11 +121,11 @@ async fn show_ha_json_has_stable_field_names_and_unrounded_values() {
     site.close().await;
 }
 
-/// The reply exceeds the default gRPC message limit of 4 MiB.
+/// Checks that a session list above the default gRPC message limit of 4 MiB arrives complete.
 #[tokio::test]
 async fn session_list_larger_than_the_default_grpc_limit_is_complete() {
     let site = TestNode::open(SampleNode {
-        sessions: 30_000,
+        session_count: 30_000,
         ..SampleNode::default()
     })
     .await;
@@ -139,15 +139,15 @@ async fn session_list_larger_than_the_default_grpc_limit_is_complete() {
 #[tokio::test]
 async fn query_of_a_stopped_subsystem_is_a_command_error() {
     let broken = ApiError::NotRunning {
-        part: "control group",
+        subsystem: "control group",
     };
     let site = TestNode::open(SampleNode {
-        cluster: Some(broken),
+        cluster_error: Some(broken),
         ..SampleNode::default()
     })
     .await;
     let failure = site.show("cluster").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_COMMAND);
+    assert_eq!(failure.exit_status(), EXIT_FAILED);
     let text = failure.to_string();
     assert!(
         text.ends_with("could not answer: the control group is not running"),
@@ -156,7 +156,7 @@ async fn query_of_a_stopped_subsystem_is_a_command_error() {
     site.close().await;
 }
 
-/// A rejection is reported as "refused"; only missing data and timeouts are "could not answer".
+/// Checks that a rejection is reported as "refused", and only missing data and timeouts as "could not answer".
 #[tokio::test]
 async fn error_message_distinguishes_rejection_from_unavailability() {
     let reason = || "there is nothing to survive".to_owned();
@@ -169,7 +169,7 @@ async fn error_message_distinguishes_rejection_from_unavailability() {
         ),
         (
             ApiError::TimedOut {
-                part: "control group",
+                subsystem: "control group",
                 waited,
             },
             "could not answer: the control group did not",
@@ -177,12 +177,12 @@ async fn error_message_distinguishes_rejection_from_unavailability() {
     ];
     for (error, expected) in kinds {
         let site = TestNode::open(SampleNode {
-            cluster: Some(error),
+            cluster_error: Some(error),
             ..SampleNode::default()
         })
         .await;
         let failure = site.show("cluster").await.unwrap_err();
-        assert_eq!(failure.status(), EXIT_COMMAND);
+        assert_eq!(failure.exit_status(), EXIT_FAILED);
         assert!(failure.to_string().contains(expected), "{failure}");
         site.close().await;
     }
@@ -194,7 +194,7 @@ async fn missing_socket_is_reported_as_unreachable_with_a_hint() {
     let failure = show(&directory.path().join("none.sock"), "ha")
         .await
         .unwrap_err();
-    assert_eq!(failure.status(), EXIT_NOT_REACHABLE);
+    assert_eq!(failure.exit_status(), EXIT_NOT_REACHABLE);
     let text = failure.to_string();
     assert!(
         text.contains("none.sock: is `tandem node` running?"),
@@ -211,7 +211,7 @@ async fn stale_socket_file_is_reported_as_unreachable() {
     let path = directory.path().join("left.sock");
     drop(UnixListener::bind(&path).unwrap());
     let failure = show(&path, "ha").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_NOT_REACHABLE);
+    assert_eq!(failure.exit_status(), EXIT_NOT_REACHABLE);
     assert!(
         failure.to_string().contains("the node has stopped"),
         "{failure}"
@@ -226,7 +226,7 @@ async fn connection_loss_during_query_is_reported_as_unreachable() {
     let dies = async { drop(listener.accept().await.unwrap()) };
     let (answer, ()) = tokio::join!(show(&path, "ha"), dies);
     let failure = answer.unwrap_err();
-    assert_eq!(failure.status(), EXIT_NOT_REACHABLE);
+    assert_eq!(failure.exit_status(), EXIT_NOT_REACHABLE);
     assert!(
         failure.to_string().contains("closed the connection"),
         "{failure}"
@@ -242,7 +242,7 @@ fn invalid_show_arguments_are_usage_errors() {
         "ha --watch 0",
         "ha --nodes",
     ] {
-        let refused = Line::try_parse_from(format!("show {words}").split(' ')).map(drop);
+        let refused = ShowLine::try_parse_from(format!("show {words}").split(' ')).map(drop);
         assert_eq!(refused.unwrap_err().exit_code(), 2, "{words}");
     }
 }

@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cli::{EXIT_COMMAND, ValidateArgs, ValidationResult};
+use cli::{EXIT_FAILED, ValidateArgs, ValidationResult};
 use serde_json::Value;
 
 fn validate(file: PathBuf, json: bool) -> Result<ValidationResult, cli::Failure> {
@@ -89,7 +89,8 @@ fn every_error_is_listed_with_number_position_path_and_value() {
     assert_eq!((said("   reason: "), said("   next:   ")), (3, 3));
 }
 
-/// Reading a FIFO without a writer, or an endless device, would hang.
+/// Checks that `validate` rejects pipes, sockets, directories and devices at once, because reading some of them would
+/// block.
 #[test]
 fn non_regular_file_is_rejected_immediately_with_its_type() {
     let directory = TestDir::new();
@@ -112,7 +113,7 @@ fn non_regular_file_is_rejected_immediately_with_its_type() {
         });
         let answer = answer.recv_timeout(std::time::Duration::from_secs(10));
         let failure = answer.unwrap().unwrap_err();
-        assert_eq!(failure.status(), EXIT_COMMAND);
+        assert_eq!(failure.exit_status(), EXIT_FAILED);
         let expected = format!(
             "cannot read {}: it is {what}, not a file: name the file that holds the text, or save the text \
              to one first",
@@ -156,10 +157,10 @@ fn json_report_is_one_line_and_lists_the_problems() {
 fn node_toml_is_validated_together_with_its_configuration_file() {
     let directory = TestDir::new();
     directory.validate("site.conf", &example_config(), false);
-    let verdict = directory.validate("node.toml", &bootstrap(), false);
+    let verdict = directory.validate("node.toml", &example_node_toml(), false);
     assert!(verdict.valid, "{}", verdict.page.out);
 
-    let elsewhere = bootstrap().replace("router = \"pair\"", "router = \"other\"");
+    let elsewhere = example_node_toml().replace("router = \"pair\"", "router = \"other\"");
     let verdict = directory.validate("node.toml", &elsewhere, false);
     assert!(
         !verdict.valid && verdict.page.out.contains("   value:  other\n"),
@@ -168,7 +169,7 @@ fn node_toml_is_validated_together_with_its_configuration_file() {
     );
 
     directory.validate("site.conf", &config_with_three_errors(), false);
-    let verdict = directory.validate("node.toml", &bootstrap(), false);
+    let verdict = directory.validate("node.toml", &example_node_toml(), false);
     assert!(
         !verdict.valid && verdict.page.out.contains("not valid: 3 errors"),
         "{}",
@@ -179,7 +180,7 @@ fn node_toml_is_validated_together_with_its_configuration_file() {
 #[test]
 fn missing_configuration_file_in_node_toml_is_a_warning() {
     let directory = TestDir::new();
-    let verdict = directory.validate("node.toml", &bootstrap(), false);
+    let verdict = directory.validate("node.toml", &example_node_toml(), false);
     assert!(verdict.valid);
     assert!(
         verdict
@@ -192,9 +193,9 @@ fn missing_configuration_file_in_node_toml_is_a_warning() {
 }
 
 #[test]
-fn a_bootstrap_file_with_errors_is_not_valid() {
+fn invalid_node_toml_is_reported_with_path_and_value() {
     let directory = TestDir::new();
-    let text = bootstrap().replace("id = 1", "id = 0");
+    let text = example_node_toml().replace("id = 1", "id = 0");
     let verdict = directory.validate("node.toml", &text, false);
     assert!(
         !verdict.valid
@@ -211,7 +212,7 @@ fn a_bootstrap_file_with_errors_is_not_valid() {
 fn missing_file_is_a_command_error_with_its_name() {
     let file = TestDir::new().path("none.conf");
     let failure = validate(file, true).unwrap_err();
-    assert_eq!(failure.status(), EXIT_COMMAND);
+    assert_eq!(failure.exit_status(), EXIT_FAILED);
     assert!(failure.to_string().contains("none.conf: "), "{failure}");
 }
 
@@ -221,7 +222,7 @@ fn failure_as_json_has_message_and_exit_status() {
     let failure = validate(file, true).unwrap_err();
     assert_eq!(
         failure.to_json(),
-        serde_json::json!({ "error": { "what": failure.to_string(), "exit": EXIT_COMMAND } })
+        serde_json::json!({ "error": { "what": failure.to_string(), "exit": EXIT_FAILED } })
     );
 }
 
@@ -239,7 +240,7 @@ fn file_over_the_size_limit_is_rejected() {
         assert!(!validate().unwrap().valid);
         write(limit + 1);
         let failure = validate().unwrap_err();
-        assert_eq!(failure.status(), EXIT_COMMAND);
+        assert_eq!(failure.exit_status(), EXIT_FAILED);
         let text = failure.to_string();
         assert!(
             text.contains(name) && text.contains(&format!("more than {limit} bytes")),
@@ -275,7 +276,7 @@ fn byte_order_mark_is_ignored() {
     let directory = TestDir::new();
     let site = format!("\u{feff}{}", example_config());
     assert!(directory.validate("site.conf", &site, false).valid);
-    let node = format!("\u{feff}{}", bootstrap());
+    let node = format!("\u{feff}{}", example_node_toml());
     assert!(directory.validate("node.toml", &node, false).valid);
 }
 
@@ -291,14 +292,14 @@ fn config_with_three_errors() -> String {
 }
 
 fn example_config() -> String {
-    example("site.conf")
+    read_example("site.conf")
 }
 
-fn bootstrap() -> String {
-    example("node.toml")
+fn example_node_toml() -> String {
+    read_example("node.toml")
 }
 
-fn example(name: &str) -> String {
+fn read_example(name: &str) -> String {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/config/examples");
     std::fs::read_to_string(directory.join(name)).unwrap()
 }

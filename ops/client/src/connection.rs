@@ -13,9 +13,9 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::http::Uri;
 
-/// Idle time after which the client sends a ping. `TIMEOUT` limits connecting, sending and the wait for the reply.
+/// The idle time after which the client sends a ping.
 const PING_AFTER_IDLE: Duration = Duration::from_secs(1);
-const TIMEOUT: Duration = Duration::from_secs(2);
+const IO_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct Connection(WebSocketStream<TlsStream<TcpStream>>);
@@ -40,14 +40,14 @@ impl Connection {
                 tokio_tungstenite::client_async(url, stream).await?.0,
             ))
         };
-        timeout(TIMEOUT, opening)
+        timeout(IO_TIMEOUT, opening)
             .await
             .map_err(|_| "the server does not answer".to_owned())?
             .map_err(|error| error.to_string())
     }
 
     pub(crate) async fn send(&mut self, message: &Value) -> Result<(), Disconnected> {
-        let sent = timeout(TIMEOUT, self.0.send(Message::text(message.to_string()))).await;
+        let sent = timeout(IO_TIMEOUT, self.0.send(Message::text(message.to_string()))).await;
         sent.ok().and_then(Result::ok).ok_or(Disconnected(None))
     }
 
@@ -57,7 +57,7 @@ impl Connection {
                 frame
             } else {
                 self.send(&json!({ "type": "ping" })).await?;
-                timeout(TIMEOUT, self.0.next())
+                timeout(IO_TIMEOUT, self.0.next())
                     .await
                     .map_err(|_| Disconnected(None))?
             };

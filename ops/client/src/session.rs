@@ -10,12 +10,12 @@ use tokio_rustls::TlsConnector;
 use crate::connection::{Connection, Disconnected};
 
 /// The initial and the maximum delay of the exponential reconnect backoff.
-const BACK_OFF: (Duration, Duration) = (Duration::from_millis(125), Duration::from_secs(5));
+const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(125), Duration::from_secs(5));
 
-/// An item returned by [`Client::next`].
+/// An event or a session state change, returned by [`Client::next`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum News {
-    /// A message of kind `event`. Each is delivered exactly once, in order.
+    /// A server message of kind `event`. Each is delivered exactly once, in order.
     Event(Value),
     /// A new session has started. Discard state derived from an earlier session, which may have missed events.
     Begun {
@@ -31,7 +31,7 @@ pub enum News {
     },
 }
 
-/// A permanent error: retrying will not help.
+/// A permanent client error that ends the WebSocket session: retrying will not help.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Ended {
     /// The first connection attempt failed.
@@ -51,17 +51,17 @@ pub enum Ended {
     Closed(u16, String),
 }
 
-/// A recoverable WebSocket session.
+/// A WebSocket client whose session recovers after connection loss and node failure.
 pub struct Client {
     /// The URLs of the known nodes. The first is the one in use.
     endpoints: VecDeque<String>,
-    key: String,
+    api_key: String,
     subscriptions: Value,
     tls: TlsConnector,
     connection: Option<Connection>,
     /// Requests still to be sent on the connection.
-    requests: VecDeque<Value>,
-    token: Option<String>,
+    pending_requests: VecDeque<Value>,
+    recovery_token: Option<String>,
     last_seq: u64,
     /// Number of consecutive failed connection attempts; `None` until a node has been reached.
     failures: Option<u32>,
@@ -75,31 +75,32 @@ impl Client {
     pub fn new(url: &str, key: &str, subscriptions: Value, tls: rustls::ClientConfig) -> Self {
         Self {
             endpoints: [url.to_owned()].into(),
-            key: key.to_owned(),
+            api_key: key.to_owned(),
             subscriptions,
             tls: Arc::new(tls).into(),
             connection: None,
-            requests: VecDeque::new(),
-            token: None,
+            pending_requests: VecDeque::new(),
+            recovery_token: None,
             last_seq: 0,
             failures: None,
             retry_after: Duration::ZERO,
         }
     }
 
-    /// Waits for the next item, and reconnects after any recoverable failure. Cancel safe: no event is lost.
+    /// Waits for the next event or session state change, and reconnects after any recoverable failure. Cancel safe: no
+    /// event is lost.
     pub async fn next(&mut self) -> Result<News, Ended> {
         loop {
             let Some(connection) = &mut self.connection else {
                 self.connect().await?;
                 continue;
             };
-            let received = match self.requests.front() {
+            let received = match self.pending_requests.front() {
                 Some(request) => connection.send(request).await.map(|()| None),
                 None => connection.receive().await.map(Some),
             };
             match received {
-                Ok(None) => drop(self.requests.pop_front()),
+                Ok(None) => drop(self.pending_requests.pop_front()),
                 Ok(Some(message)) => {
                     if let Some(news) = self.handle_message(message)? {
                         return Ok(news);
@@ -124,7 +125,7 @@ impl Client {
         let back_off = self
             .failures
             .and_then(|it| it.checked_sub(1))
-            .map(|it| (BACK_OFF.0 * (1 << it.min(8))).min(BACK_OFF.1));
+            .map(|it| (BACKOFF_RANGE.0 * (1 << it.min(8))).min(BACKOFF_RANGE.1));
         tokio::time::sleep(back_off.unwrap_or_default().max(self.retry_after)).await;
         let url = self.endpoints.front().cloned().unwrap_or_default();
         let opened = Connection::open(&url, &self.tls).await;
@@ -134,10 +135,10 @@ impl Client {
             (Err(_), Some(_)) => self.endpoints.rotate_left(1),
         }
         (self.failures, self.retry_after) = (Some(self.failures.unwrap_or(0) + 1), Duration::ZERO);
-        match &self.token {
+        match &self.recovery_token {
             Some(token) => {
-                let request = json!({ "type": "recover_session", "recovery_token": token, "last_seq_id": self.last_seq, "api_key": self.key });
-                self.requests = [request].into();
+                let request = json!({ "type": "recover_session", "recovery_token": token, "last_seq_id": self.last_seq, "api_key": self.api_key });
+                self.pending_requests = [request].into();
             }
             None => self.start_new_session(),
         }
@@ -145,10 +146,10 @@ impl Client {
     }
 
     fn start_new_session(&mut self) {
-        (self.token, self.last_seq) = (None, 0);
+        (self.recovery_token, self.last_seq) = (None, 0);
         let subscribe = json!({ "type": "subscribe", "subscriptions": self.subscriptions });
-        self.requests = [
-            json!({ "type": "auth", "api_key": self.key }),
+        self.pending_requests = [
+            json!({ "type": "auth", "api_key": self.api_key }),
             json!({ "type": "enable_session_recovery" }),
             subscribe,
         ]
@@ -158,7 +159,7 @@ impl Client {
     /// Stores the recovery token and the recovery endpoints of `message`, if it has any.
     fn store_recovery_info(&mut self, message: &Value) {
         if let Some(token) = message.get("recovery_token").and_then(Value::as_str) {
-            self.token = Some(token.to_owned());
+            self.recovery_token = Some(token.to_owned());
         }
         let named = message.get("recovery_endpoints").and_then(Value::as_array);
         for url in named.into_iter().flatten().filter_map(Value::as_str) {
@@ -208,7 +209,7 @@ impl Client {
                     .iter()
                     .all(|it| message.get(it) == Some(&json!([]))) =>
             {
-                self.requests
+                self.pending_requests
                     .push_back(json!({ "type": "subscribe", "subscriptions": self.subscriptions }));
                 Some(News::Begun { node })
             }

@@ -11,7 +11,8 @@ mod vrrp;
 use crate::report::{Import, ImportError, NoteKind, Report};
 use crate::statement::Statement;
 
-/// The route names the uplink. With `use-learned-routes`, the service would also lead to every inner network.
+/// A commented-out example service that is appended to the output. Its route names the uplink, because
+/// `use-learned-routes` would also lead to every inner network.
 const POLICY_TEMPLATE: &str = "
 # Tandem forwards nothing without a service. Add one for each rule of the old firewall, for example:
 # config authority service internet address 0.0.0.0/0
@@ -21,11 +22,11 @@ const POLICY_TEMPLATE: &str = "
 # config authority router pair node a device-interface DEVICE network-interface UPLINK source-nat true
 ";
 
-/// Converts a keepalived configuration.
+/// Converts the text of a `keepalived.conf` to a Tandem configuration.
 pub fn keepalived(text: &str) -> Result<Import, ImportError> {
     let mut source = parse::parse(text)?;
     let mut report = Report::default();
-    let links = links::collect(&mut source, &mut report);
+    let links = links::take_links(&mut source, &mut report);
     if links.is_empty() {
         return Err(ImportError::Missing(
             "vrrp_instance with an interface and a virtual address ('include' is not followed)",
@@ -37,15 +38,15 @@ pub fn keepalived(text: &str) -> Result<Import, ImportError> {
     };
     authority.set("name", "imported");
     for link in links.values() {
-        authority.add("tenant", &[&link.name]);
+        authority.add_block("tenant", &[&link.name]);
     }
-    let router = authority.add("router", &["pair"]);
-    links::write(&links, router.add("node", &["a"]));
-    router.add("node", &["b"]).set("mirror", "a");
-    vrrp::convert(&mut source, &links, router, &mut report);
-    routes::convert(&mut source, &links, router);
-    unconverted::report(&source, &mut report);
-    report.note(NoteKind::Security, &Statement::new("firewall", &[]), "keepalived.conf shows no firewall rules, NAT or kernel routes, and nftables does not see Tandem's traffic; nothing is forwarded until you add services");
+    let router = authority.add_block("router", &["pair"]);
+    links::write_interfaces(&links, router.add_block("node", &["a"]));
+    router.add_block("node", &["b"]).set("mirror", "a");
+    vrrp::convert_instances(&mut source, &links, router, &mut report);
+    routes::convert_routes(&mut source, &links, router);
+    unconverted::report_statements(&source, &mut report);
+    report.add_note(NoteKind::Security, &Statement::new("firewall", &[]), "keepalived.conf shows no firewall rules, NAT or kernel routes, and nftables does not see Tandem's traffic; nothing is forwarded until you add services");
     let mut import = report.finish(&authority);
     import.configuration.push_str(POLICY_TEMPLATE);
     Ok(import)

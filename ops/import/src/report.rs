@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::statement::Statement;
 
-/// A note omits what follows a word that contains one of these.
+/// Substrings that mark a keyword as secret. An import note omits the words after such a keyword.
 const SECRET_MARKERS: [&str; 8] = [
     "key",
     "secret",
@@ -19,7 +19,8 @@ const SECRET_MARKERS: [&str; 8] = [
 /// Why a file cannot be imported at all.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum ImportError {
-    /// The structure is broken. A guess could attach a rule to the wrong block.
+    /// A syntax error, with its line and description. It is fatal, because a guess could attach a rule to the wrong
+    /// block.
     #[error("line {0}: {1}")]
     Syntax(u32, String),
     /// The file has nothing to convert.
@@ -27,62 +28,62 @@ pub enum ImportError {
     Missing(&'static str),
 }
 
-/// A converted configuration.
+/// The result of an import: the converted configuration and its notes.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Import {
-    /// The text, in Tandem's grammar.
+    /// The converted configuration text, in Tandem's grammar.
     pub configuration: String,
-    /// Ordered by kind, then by line.
+    /// The notes on differences and problems, ordered by kind and then by line.
     pub notes: Vec<Note>,
 }
 
 impl Import {
     /// Whether the configuration can be committed as it is.
     pub fn is_valid(&self) -> bool {
-        self.notes.iter().all(|it| it.kind != NoteKind::Supply)
+        self.notes.iter().all(|it| it.kind != NoteKind::NeedsValue)
     }
 }
 
-/// What a note means for the user, from least to most urgent.
+/// The category of an import note, from least to most urgent.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum NoteKind {
-    /// A statement was not carried over.
+    /// A source statement was not converted.
     Dropped,
     /// The output behaves differently from the source.
     Changed,
     /// Validation of the output gave a warning.
     Warning,
-    /// A protection was not carried over.
+    /// A source statement that may restrict access or protect traffic was not converted.
     Security,
     /// The output is invalid until the user supplies or corrects a value.
-    Supply,
+    NeedsValue,
 }
 
 impl NoteKind {
-    /// The name in text and JSON output.
+    /// The note kind's name in text and JSON output.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Dropped => "dropped",
             Self::Changed => "changed",
             Self::Warning => "warning",
             Self::Security => "security",
-            Self::Supply => "supply",
+            Self::NeedsValue => "supply",
         }
     }
 }
 
-/// One difference from the source, or one problem of the output.
+/// An import note: one difference from the source configuration, or one problem of the output.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Note {
-    /// Its category.
+    /// The note's category.
     pub kind: NoteKind,
-    /// The line in the source.
+    /// The line number in the source file that the note concerns.
     pub source_line: Option<u32>,
-    /// The line in the output.
+    /// The line number in the converted configuration that the note concerns.
     pub output_line: Option<u32>,
-    /// The statement or the configuration path.
+    /// The source statement or configuration path that the note concerns.
     pub subject: String,
-    /// What happened, and what to do.
+    /// A description of the difference or problem, and what the user should do.
     pub message: String,
 }
 
@@ -106,24 +107,24 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn note(&mut self, kind: NoteKind, statement: &Statement, message: &str) {
+    pub(crate) fn add_note(&mut self, kind: NoteKind, statement: &Statement, message: &str) {
         self.notes.push(Note {
             kind,
             source_line: statement.line,
             output_line: None,
-            subject: subject(statement),
+            subject: redacted_subject(statement),
             message: message.to_owned(),
         });
     }
 
-    /// Reports statements that are left out, each with its whole body.
-    pub(crate) fn dropped(&mut self, statements: &[Statement], message: &str) {
+    /// Adds a note for each of `statements`, which are omitted from the output with their whole bodies.
+    pub(crate) fn note_dropped(&mut self, statements: &[Statement], message: &str) {
         for statement in statements {
-            self.note(NoteKind::Dropped, statement, message);
+            self.add_note(NoteKind::Dropped, statement, message);
         }
     }
 
-    /// Renders and validates `authority`.
+    /// Renders and validates `authority`, and returns the configuration with all notes.
     pub(crate) fn finish(mut self, authority: &Statement) -> Import {
         let mut configuration = "config ".to_owned();
         authority.render(&mut configuration, 0);
@@ -144,7 +145,7 @@ impl Report {
                 (None, None) => format!("{}; {}", problem.reason, problem.next_step),
             };
             let kind = if problem.is_error() {
-                NoteKind::Supply
+                NoteKind::NeedsValue
             } else {
                 NoteKind::Warning
             };
@@ -156,12 +157,12 @@ impl Report {
                 message,
             });
         }
-        if problems.unlisted() > 0 {
+        if problems.unlisted_count() > 0 {
             let message = format!(
                 "{} more problems are not listed; fix the others, then run 'tandem validate'",
-                problems.unlisted()
+                problems.unlisted_count()
             );
-            self.note(NoteKind::Warning, authority, &message);
+            self.add_note(NoteKind::Warning, authority, &message);
         }
         self.notes
             .sort_by_key(|it| (it.kind, it.source_line, it.output_line));
@@ -174,7 +175,7 @@ impl Report {
 }
 
 /// The first line of a statement, without secrets.
-fn subject(statement: &Statement) -> String {
+fn redacted_subject(statement: &Statement) -> String {
     let mut words = Vec::new();
     for word in statement.words() {
         let lower = word.to_lowercase();

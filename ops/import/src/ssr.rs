@@ -16,7 +16,7 @@ use config::schema::authority::AUTHORITY;
 
 use crate::report::{Import, ImportError, NoteKind, Report};
 
-/// Converts an SSR configuration.
+/// Converts the output of SSR's `show config running` to a Tandem configuration.
 pub fn ssr(text: &str) -> Result<Import, ImportError> {
     let mut config = parse::parse(text)?;
     let mut authority = config
@@ -30,21 +30,21 @@ pub fn ssr(text: &str) -> Result<Import, ImportError> {
     if authority.child("name").is_none() {
         authority.set("name", "imported");
         let message = "it has no name, and is now called 'imported'";
-        report.note(NoteKind::Changed, &authority, message);
+        report.add_note(NoteKind::Changed, &authority, message);
     }
     let conductors = authority.take_if("router", |it| {
         it.args_at("node role").any(|role| role == "conductor")
     });
-    report.dropped(&conductors, "Tandem needs no conductor");
-    let mut policies = route_policy::Policies::take(&mut authority);
-    for router in authority.all_mut("router") {
-        interfaces::convert(router, &mut report);
-        redundancy::convert(router, &mut report);
-        routing::convert(router, &mut policies, &mut report);
+    report.note_dropped(&conductors, "Tandem needs no conductor");
+    let mut policies = route_policy::RoutePolicies::take_from(&mut authority);
+    for router in authority.find_all_mut("router") {
+        interfaces::convert_devices(router, &mut report);
+        redundancy::convert_redundancy(router, &mut report);
+        routing::convert_routing(router, &mut policies, &mut report);
     }
-    policies.report(&mut report);
-    services::convert(&mut authority, &mut report);
-    security::convert(&mut authority, &mut report);
+    policies.add_notes(&mut report);
+    services::convert_services(&mut authority, &mut report);
+    security::convert_security(&mut authority, &mut report);
     filter::retain_known(&mut authority, &AUTHORITY, false, &mut report);
     Ok(report.finish(&authority))
 }

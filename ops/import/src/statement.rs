@@ -2,17 +2,17 @@
 
 use std::fmt::Write;
 
-/// The deepest nesting that the parsers accept. It bounds all recursion over the tree.
+/// The deepest block nesting that the import parsers accept. It bounds all recursion over the statement tree.
 pub(crate) const MAX_DEPTH: usize = 32;
 
 use config::IMPORT_PLACEHOLDER;
 
-/// A value that the user must replace with `what`.
+/// A placeholder value that fails validation until the user replaces it with the value that `what` describes.
 pub(crate) fn placeholder(what: &str) -> String {
     format!("{IMPORT_PLACEHOLDER}{what}")
 }
 
-/// A keyword with its arguments and, for a block, its body.
+/// A configuration statement: a keyword with its arguments and, for a block, its body.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Statement {
     pub(crate) name: String,
@@ -43,7 +43,7 @@ impl Statement {
     }
 
     /// The first argument, or an empty string.
-    pub(crate) fn arg(&self) -> &str {
+    pub(crate) fn first_arg(&self) -> &str {
         self.args.first().map_or("", String::as_str)
     }
 
@@ -58,28 +58,28 @@ impl Statement {
         self.body.iter().find(|it| it.name == name)
     }
 
-    pub(crate) fn value(&self, name: &str) -> Option<&str> {
-        self.child(name).map(Self::arg)
+    pub(crate) fn child_value(&self, name: &str) -> Option<&str> {
+        self.child(name).map(Self::first_arg)
     }
 
     pub(crate) fn is_disabled(&self) -> bool {
-        self.value("enabled") == Some("false")
+        self.child_value("enabled") == Some("false")
     }
 
     /// The first argument of each descendant at `path`.
     pub(crate) fn args_at(&self, path: &str) -> impl Iterator<Item = &str> {
-        self.all(path).into_iter().map(Self::arg)
+        self.find_all(path).into_iter().map(Self::first_arg)
     }
 
     /// All descendants at `path`, a list of keywords separated by spaces.
-    pub(crate) fn all(&self, path: &str) -> Vec<&Self> {
+    pub(crate) fn find_all(&self, path: &str) -> Vec<&Self> {
         path.split(' ').fold(vec![self], |level, name| {
             let children = level.into_iter().flat_map(|it| &it.body);
             children.filter(|it| it.name == name).collect()
         })
     }
 
-    pub(crate) fn all_mut(&mut self, path: &str) -> Vec<&mut Self> {
+    pub(crate) fn find_all_mut(&mut self, path: &str) -> Vec<&mut Self> {
         path.split(' ').fold(vec![self], |level, name| {
             let children = level.into_iter().flat_map(|it| &mut it.body);
             children.filter(|it| it.name == name).collect()
@@ -106,7 +106,7 @@ impl Statement {
         self.body.remove(index).args.pop()
     }
 
-    /// Replaces a leaf.
+    /// Sets the leaf `name` to `value`, replacing any existing one.
     pub(crate) fn set(&mut self, name: &str, value: &str) {
         self.take(name);
         self.body.push(Self::new(name, &[value]));
@@ -118,24 +118,24 @@ impl Statement {
         }
     }
 
-    /// Appends a block.
-    pub(crate) fn add(&mut self, name: &str, keys: &[&str]) -> &mut Self {
+    /// Appends an empty child block with this name and keys, and returns it.
+    pub(crate) fn add_block(&mut self, name: &str, keys: &[&str]) -> &mut Self {
         self.body.push_mut(Self {
             is_block: true,
             ..Self::new(name, keys)
         })
     }
 
-    /// The block with these keys, which is appended if it is missing.
+    /// The child block with this name and keys, which is appended if it is missing.
     #[expect(
         clippy::indexing_slicing,
         reason = "the index comes from the same list"
     )]
-    pub(crate) fn enter(&mut self, name: &str, keys: &[&str]) -> &mut Self {
+    pub(crate) fn ensure_block(&mut self, name: &str, keys: &[&str]) -> &mut Self {
         let is_match = |it: &Self| it.name == name && it.args == keys;
         match self.body.iter().position(is_match) {
             Some(index) => &mut self.body[index],
-            None => self.add(name, keys),
+            None => self.add_block(name, keys),
         }
     }
 

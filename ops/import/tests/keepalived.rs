@@ -1,16 +1,21 @@
-//! `import::keepalived`.
+//! Tests of the keepalived importer.
 
 use import::ImportError;
 use import::NoteKind::{Dropped, Security};
 
-use crate::{assert_contains, subjects, supply};
+use crate::{assert_contains, fill_placeholders, note_subjects};
 
-pub(crate) const GATEWAY: &str = include_str!("../fuzz/seeds/keepalived/gateway");
+pub(crate) const GATEWAY_CONF: &str = include_str!("../fuzz/seeds/keepalived/gateway");
 
 #[test]
-fn a_complete_file_is_valid_and_forwards_nothing() {
-    let import = import::keepalived(GATEWAY).unwrap();
-    assert!(supply(&import, &[]).authority().services.is_empty());
+fn complete_keepalived_file_imports_as_valid_without_services() {
+    let import = import::keepalived(GATEWAY_CONF).unwrap();
+    assert!(
+        fill_placeholders(&import, &[])
+            .authority()
+            .services
+            .is_empty()
+    );
     assert_contains(
         &import,
         &[
@@ -24,17 +29,20 @@ fn a_complete_file_is_valid_and_forwards_nothing() {
             "198.19.0.0/16 1 blackhole true",
         ],
     );
-    assert_eq!(subjects(&import, Security), ["firewall", "authentication"]);
     assert_eq!(
-        subjects(&import, Dropped),
+        note_subjects(&import, Security),
+        ["firewall", "authentication"]
+    );
+    assert_eq!(
+        note_subjects(&import, Dropped),
         ["notify_master", "198.18.9.0/24 via 192.0.2.9 table 9"]
     );
     assert!(!format!("{import:?}").contains("swordfish"));
 }
 
 #[test]
-fn the_example_service_leads_only_to_the_uplink() {
-    let text = import::keepalived(GATEWAY).unwrap().configuration;
+fn commented_example_service_routes_only_to_the_uplink() {
+    let text = import::keepalived(GATEWAY_CONF).unwrap().configuration;
     let valid = config::check(&text).unwrap();
     let devices = &valid.routers()[0].nodes[0].device_interfaces;
     let has_gateway = |it: &&config::valid::NetworkInterface| {
@@ -57,19 +65,19 @@ fn the_example_service_leads_only_to_the_uplink() {
 }
 
 #[test]
-fn missing_subnets_and_node_addresses_are_named() {
+fn missing_subnets_and_node_addresses_become_placeholders() {
     for interface in ["eth0", "sync0"] {
         let text = format!(
             "vrrp_instance one {{\ninterface {interface}\nvirtual_router_id 1\nvirtual_ipaddress {{ 192.0.2.1 dev eth0 }}\n}}"
         );
         let import = import::keepalived(&text).unwrap();
         assert!(!import.is_valid());
-        supply(&import, &["24", "192.0.2.2", "192.0.2.3"]);
+        fill_placeholders(&import, &["24", "192.0.2.2", "192.0.2.3"]);
     }
 }
 
 #[test]
-fn broken_structure_is_refused() {
+fn keepalived_file_with_syntax_errors_or_no_instance_is_rejected() {
     assert!(matches!(
         import::keepalived("include more.conf"),
         Err(ImportError::Missing(_))

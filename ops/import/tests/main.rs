@@ -1,6 +1,6 @@
 //! The integration tests of `import`, linked as one executable. The fuzz seeds are their fixtures.
 
-#![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod keepalived;
 mod properties;
@@ -9,7 +9,7 @@ mod ssr_routing;
 
 use import::{Import, NoteKind};
 
-fn subjects(import: &Import, kind: NoteKind) -> Vec<&str> {
+fn note_subjects(import: &Import, kind: NoteKind) -> Vec<&str> {
     import
         .notes
         .iter()
@@ -19,9 +19,9 @@ fn subjects(import: &Import, kind: NoteKind) -> Vec<&str> {
 }
 
 /// Replaces the placeholders with `values`, in order, and validates the result.
-fn supply(import: &Import, values: &[&str]) -> config::Valid {
+fn fill_placeholders(import: &Import, values: &[&str]) -> config::Valid {
     assert_eq!(
-        subjects(import, NoteKind::Supply).len(),
+        note_subjects(import, NoteKind::NeedsValue).len(),
         values.len(),
         "{:#?}",
         import.notes
@@ -38,7 +38,7 @@ fn supply(import: &Import, values: &[&str]) -> config::Valid {
     config::check(&lines.join("\n")).unwrap()
 }
 
-/// Asserts that the output has these runs of words.
+/// Asserts that the imported configuration contains each of the `expected` word sequences, ignoring white space.
 fn assert_contains(import: &Import, expected: &[&str]) {
     let text = import
         .configuration

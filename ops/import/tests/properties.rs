@@ -10,8 +10,8 @@ mod mutation;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::keepalived::GATEWAY;
-use crate::{ssr, subjects};
+use crate::keepalived::GATEWAY_CONF;
+use crate::{note_subjects, ssr};
 
 #[test]
 fn mutated_seeds_import_or_fail_cleanly() {
@@ -24,7 +24,7 @@ proptest! {
 
     #[test]
     fn an_unknown_keepalived_statement_is_reported(line in 8..38_u32, word in "x[a-z_]{1,12}") {
-        let mut lines: Vec<_> = GATEWAY.lines().collect();
+        let mut lines: Vec<_> = GATEWAY_CONF.lines().collect();
         lines.insert(usize::try_from(line).unwrap() - 1, &word);
         let import = import::keepalived(&lines.join("\n")).unwrap();
         // The authentication block at line 15 is reported as a whole.
@@ -33,18 +33,18 @@ proptest! {
     }
 
     #[test]
-    fn an_unknown_statement_blocks_its_service(
+    fn unknown_statement_in_a_service_makes_it_invalid_until_reviewed(
         place in "(access-policy staff |transport tcp )?",
         statement in "x[a-z-]{1,12}( [a-z0-9]{1,5}){0,3}",
     ) {
-        let import = ssr::with(&[&format!("service out {place}{statement}")]);
-        prop_assert!(subjects(&import, import::NoteKind::Supply).contains(&"authority service out enabled"));
+        let import = ssr::import_with(&[&format!("service out {place}{statement}")]);
+        prop_assert!(note_subjects(&import, import::NoteKind::NeedsValue).contains(&"authority service out enabled"));
     }
 
     #[test]
-    fn a_description_stays_text(text in "[ -~]{1,40}") {
+    fn description_with_special_characters_is_imported_unchanged(text in "[ -~]{1,40}") {
         let line = format!("description {}", config::quote(&text));
-        let import = ssr::with(&[&format!("tenant staff {line}")]);
+        let import = ssr::import_with(&[&format!("tenant staff {line}")]);
         prop_assert!(import.configuration.contains(&line));
         prop_assert!(config::parse(&import.configuration).is_ok());
     }

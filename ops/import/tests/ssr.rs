@@ -1,35 +1,35 @@
-//! `import::ssr`.
+//! Tests of the SSR importer.
 
-use import::NoteKind::{Dropped, Security, Supply};
+use import::NoteKind::{Dropped, NeedsValue, Security};
 use import::{Import, ImportError};
 
-use crate::{assert_contains, subjects, supply};
+use crate::{assert_contains, fill_placeholders, note_subjects};
 
-pub(crate) const PAIR: &str = include_str!("../fuzz/seeds/ssr/pair");
-pub(crate) const FLAT: &str = include_str!("../fuzz/seeds/ssr/flat");
-const VALUES: [&str; 5] = [
+pub(crate) const SSR_PAIR: &str = include_str!("../fuzz/seeds/ssr/pair");
+pub(crate) const SSR_FLAT_LINES: &str = include_str!("../fuzz/seeds/ssr/flat");
+const FILL_VALUES: [&str; 5] = [
     "eth0",
     "192.0.2.2",
     "eth1",
     "192.0.2.3",
     "0123456789abcdefghijklmnopqrstuv",
 ];
-const NEIGHBOR: &str =
+const NEIGHBOR_PATH: &str =
     "router edge routing default-instance routing-protocol bgp neighbor 203.0.113.2";
 
-pub(crate) fn with(lines: &[&str]) -> Import {
+pub(crate) fn import_with(lines: &[&str]) -> Import {
     let more: String = lines
         .iter()
         .flat_map(|it| ["config authority ", it, "\n"])
         .collect();
-    import::ssr(&[PAIR, FLAT, &more].concat()).unwrap()
+    import::ssr(&[SSR_PAIR, SSR_FLAT_LINES, &more].concat()).unwrap()
 }
 
 #[test]
-fn a_shared_mac_pair_is_valid_once_the_named_values_are_supplied() {
-    let import = import::ssr(PAIR).unwrap();
+fn ssr_pair_with_shared_macs_is_valid_once_placeholders_are_filled() {
+    let import = import::ssr(SSR_PAIR).unwrap();
     assert_eq!(
-        subjects(&import, Dropped),
+        note_subjects(&import, Dropped),
         [
             "location Hall 2, rack 4",
             "ntp",
@@ -44,7 +44,7 @@ fn a_shared_mac_pair_is_valid_once_the_named_values_are_supplied() {
             "policy when-ready",
         ],
     );
-    let valid = supply(&import, &VALUES);
+    let valid = fill_placeholders(&import, &FILL_VALUES);
     let priorities: Vec<_> = valid.routers()[0]
         .nodes
         .iter()
@@ -54,8 +54,8 @@ fn a_shared_mac_pair_is_valid_once_the_named_values_are_supplied() {
 }
 
 #[test]
-fn flat_statements_are_translated() {
-    let import = with(&[]);
+fn ssr_statements_in_flat_form_are_converted() {
+    let import = import_with(&[]);
     assert_contains(
         &import,
         &[
@@ -68,8 +68,8 @@ fn flat_statements_are_translated() {
             "multihop-ttl 3",
         ],
     );
-    supply(&import, &VALUES);
-    let import = with(&[
+    fill_placeholders(&import, &FILL_VALUES);
+    let import = import_with(&[
         "router edge peer far router-name hub",
         "router edge service-route far next-peer far",
     ]);
@@ -77,8 +77,8 @@ fn flat_statements_are_translated() {
 }
 
 #[test]
-fn a_service_keeps_a_policy_that_protects_payload() {
-    let import = with(&["service out security payroll"]);
+fn service_keeps_its_payload_encryption_policy() {
+    let import = import_with(&["service out security payroll"]);
     assert_contains(
         &import,
         &[
@@ -86,19 +86,22 @@ fn a_service_keeps_a_policy_that_protects_payload() {
             "security payroll key 1 secret",
         ],
     );
-    assert!(subjects(&import, Security).is_empty());
-    assert_eq!(subjects(&import, Supply).len(), VALUES.len() + 1);
+    assert!(note_subjects(&import, Security).is_empty());
+    assert_eq!(
+        note_subjects(&import, NeedsValue).len(),
+        FILL_VALUES.len() + 1
+    );
 
-    let import = with(&[
+    let import = import_with(&[
         "service out security open",
         "security open encrypt false",
         "security open hmac-mode disabled",
     ]);
-    supply(&import, &VALUES);
+    fill_placeholders(&import, &FILL_VALUES);
 }
 
 #[test]
-fn a_lost_protection_needs_a_decision() {
+fn dropped_security_setting_adds_a_review_placeholder() {
     for (line, switch) in [
         ("tenant staff security internal", "service out enabled"),
         (
@@ -118,14 +121,14 @@ fn a_lost_protection_needs_a_decision() {
             "staff passive",
         ),
         (
-            &format!("{NEIGHBOR} neighbor-policy inbound-policy few"),
+            &format!("{NEIGHBOR_PATH} neighbor-policy inbound-policy few"),
             "shutdown",
         ),
     ] {
-        let import = with(&[line]);
-        assert_eq!(subjects(&import, Security).len(), 1, "{line}");
+        let import = import_with(&[line]);
+        assert_eq!(note_subjects(&import, Security).len(), 1, "{line}");
         assert!(
-            subjects(&import, Supply)
+            note_subjects(&import, NeedsValue)
                 .iter()
                 .any(|it| it.ends_with(switch)),
             "{line}"
@@ -135,32 +138,33 @@ fn a_lost_protection_needs_a_decision() {
 
 #[test]
 fn a_disabled_service_route_is_omitted() {
-    let route = |state| with(&[&format!("router edge service-route tunnel enabled {state}")]);
+    let route =
+        |state| import_with(&[&format!("router edge service-route tunnel enabled {state}")]);
     assert!(
         !route("false")
             .configuration
             .contains("service-route tunnel")
     );
-    assert!(subjects(&route("false"), Dropped).contains(&"service-route tunnel"));
-    assert_eq!(route("true"), with(&[]));
+    assert!(note_subjects(&route("false"), Dropped).contains(&"service-route tunnel"));
+    assert_eq!(route("true"), import_with(&[]));
 }
 
 #[test]
-fn a_target_address_becomes_the_nat_target_or_needs_a_decision() {
+fn target_address_becomes_nat_target_or_a_placeholder_if_ambiguous() {
     let hop = "router edge service-route out next-hop left uplink target-address";
     let (one, other) = (format!("{hop} 203.0.113.9"), format!("{hop} 203.0.113.8"));
-    assert_contains(&with(&[&one]), &["nat-target 203.0.113.9"]);
+    assert_contains(&import_with(&[&one]), &["nat-target 203.0.113.9"]);
     for second in [
         other.as_str(),
         "router edge service-route out nat-target 203.0.113.8",
         "router edge service-route out next-hop left staff gateway-ip 192.0.2.9",
     ] {
-        assert_contains(&with(&[&one, second]), &["nat-target \"SUPPLY: "]);
+        assert_contains(&import_with(&[&one, second]), &["nat-target \"SUPPLY: "]);
     }
 }
 
 #[test]
-fn a_lost_routing_restriction_needs_a_decision() {
+fn dropped_routing_restriction_adds_a_review_placeholder() {
     let routing = "router edge routing default-instance";
     let bgp = "routing-protocol bgp address-family ipv4-unicast";
     let aggregate = format!("{bgp} aggregate-address 198.18.0.0/15 summary-only");
@@ -182,53 +186,56 @@ fn a_lost_routing_restriction_needs_a_decision() {
             "shutdown \"SUPPLY: false ",
         ),
     ] {
-        let import = with(&[&format!("{routing} {line}")]);
+        let import = import_with(&[&format!("{routing} {line}")]);
         assert_contains(&import, &[withheld]);
-        assert_eq!(subjects(&import, Security).len(), 1, "{line}");
-        assert!(subjects(&import, Supply).len() > VALUES.len(), "{line}");
+        assert_eq!(note_subjects(&import, Security).len(), 1, "{line}");
+        assert!(
+            note_subjects(&import, NeedsValue).len() > FILL_VALUES.len(),
+            "{line}"
+        );
     }
     for line in [format!("{aggregate} false"), format!("{range} true")] {
-        supply(&with(&[&format!("{routing} {line}")]), &VALUES);
+        fill_placeholders(&import_with(&[&format!("{routing} {line}")]), &FILL_VALUES);
     }
 }
 
 #[test]
-fn a_neighbor_keeps_only_the_settings_of_its_own_family() {
-    let import = with(&[
-        &format!("{NEIGHBOR} address-family ipv6-unicast prefix-limit max-prefixes 900"),
-        &format!("{NEIGHBOR} address-family ipv4-unicast prefix-limit max-prefixes 50"),
+fn bgp_neighbor_keeps_only_the_settings_of_its_address_family() {
+    let import = import_with(&[
+        &format!("{NEIGHBOR_PATH} address-family ipv6-unicast prefix-limit max-prefixes 900"),
+        &format!("{NEIGHBOR_PATH} address-family ipv4-unicast prefix-limit max-prefixes 50"),
     ]);
     assert_contains(&import, &["maximum-prefixes 50"]);
-    supply(&import, &VALUES);
+    fill_placeholders(&import, &FILL_VALUES);
 }
 
 #[test]
-fn a_relay_that_applies_to_some_routers_needs_a_decision() {
+fn dhcp_relay_limited_to_some_routers_adds_a_review_placeholder() {
     let mut lines = vec![
         "service relay application-type dhcp-relay",
         "service relay access-policy staff source staff",
         "router edge service-route relay service-name relay",
         "router edge service-route relay nat-target 198.51.100.9",
     ];
-    assert_contains(&with(&lines), &["dhcp-relay 198.51.100.9"]);
+    assert_contains(&import_with(&lines), &["dhcp-relay 198.51.100.9"]);
     lines.push("service relay applies-to router router-name other");
-    let import = with(&lines);
+    let import = import_with(&lines);
     assert_contains(&import, &["dhcp-relay \"SUPPLY: 198.51.100.9 "]);
-    assert_eq!(subjects(&import, Security).len(), 1);
-    assert!(subjects(&import, Supply).len() > VALUES.len());
+    assert_eq!(note_subjects(&import, Security).len(), 1);
+    assert!(note_subjects(&import, NeedsValue).len() > FILL_VALUES.len());
 }
 
 #[test]
-fn an_unsupported_value_never_becomes_a_default() {
+fn unsupported_value_fails_validation_instead_of_using_the_default() {
     for line in [
         "service out access-policy staff permission reject",
         "service out transport sctp",
         "service out address blocked.example",
-        &format!("{NEIGHBOR} auth-password (removed)"),
+        &format!("{NEIGHBOR_PATH} auth-password (removed)"),
     ] {
         assert_eq!(
-            subjects(&with(&[line]), Supply).len(),
-            VALUES.len() + 1,
+            note_subjects(&import_with(&[line]), NeedsValue).len(),
+            FILL_VALUES.len() + 1,
             "{line}"
         );
     }
@@ -236,16 +243,19 @@ fn an_unsupported_value_never_becomes_a_default() {
 
 #[test]
 fn dropped_secrets_are_not_printed() {
-    let import = with(&[
+    let import = import_with(&[
         "security internal hmac-key c0ffee",
         "radius-server one secret c0ffee",
     ]);
-    assert_eq!(subjects(&import, Security), ["radius-server one secret"]);
+    assert_eq!(
+        note_subjects(&import, Security),
+        ["radius-server one secret"]
+    );
     assert!(!format!("{import:?}").contains("c0ffee"));
 }
 
 #[test]
-fn broken_structure_is_refused() {
+fn ssr_file_with_syntax_errors_or_no_authority_is_rejected() {
     assert!(matches!(import::ssr(""), Err(ImportError::Missing(_))));
     for text in [
         "config\n authority\n exit",

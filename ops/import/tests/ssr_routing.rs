@@ -1,15 +1,15 @@
 //! Route policies, BGP neighbour options and OSPF authentication of `import::ssr`.
 
-use import::NoteKind::{Dropped, Security, Supply};
+use import::NoteKind::{Dropped, NeedsValue, Security};
 
-use crate::ssr::{FLAT, PAIR, with};
-use crate::{assert_contains, subjects};
+use crate::ssr::{SSR_FLAT_LINES, SSR_PAIR, import_with};
+use crate::{assert_contains, note_subjects};
 
-const POLICIES: &str = include_str!("../fuzz/seeds/ssr/policies");
+const SSR_POLICIES: &str = include_str!("../fuzz/seeds/ssr/policies");
 
 #[test]
-fn policies_and_neighbour_options_are_carried_over() {
-    let import = import::ssr(&[PAIR, POLICIES, FLAT].concat()).unwrap();
+fn route_policies_and_bgp_neighbour_options_are_imported() {
+    let import = import::ssr(&[SSR_PAIR, SSR_POLICIES, SSR_FLAT_LINES].concat()).unwrap();
     assert_contains(
         &import,
         &[
@@ -23,13 +23,16 @@ fn policies_and_neighbour_options_are_carried_over() {
             "message-digest-key 1 secret example",
         ],
     );
-    for kind in [Dropped, Security, Supply] {
-        assert_eq!(subjects(&import, kind), subjects(&with(&[]), kind));
+    for kind in [Dropped, Security, NeedsValue] {
+        assert_eq!(
+            note_subjects(&import, kind),
+            note_subjects(&import_with(&[]), kind)
+        );
     }
 }
 
 #[test]
-fn a_policy_is_never_carried_over_in_part() {
+fn route_policy_with_an_unsupported_part_is_dropped_whole() {
     for (old, new) in [
         ("le 24", "ge 24"),
         ("filter accept", "filter reject"),
@@ -38,10 +41,12 @@ fn a_policy_is_never_carried_over_in_part() {
         ("address-prefix", "next-hop-prefix"),
         ("as-path-filter far", ""),
     ] {
-        let import = import::ssr(&[PAIR, &POLICIES.replace(old, new), FLAT].concat()).unwrap();
+        let import =
+            import::ssr(&[SSR_PAIR, &SSR_POLICIES.replace(old, new), SSR_FLAT_LINES].concat())
+                .unwrap();
         assert!(!import.configuration.contains("policy few"), "{old}");
         assert!(
-            subjects(&import, Supply)
+            note_subjects(&import, NeedsValue)
                 .iter()
                 .any(|it| it.ends_with("shutdown")),
             "{old}"

@@ -1,7 +1,7 @@
 //! Aggregates the samples of one series over an interval.
 
-/// Aggregated samples. For a counter, `min`, `max` and `sum` describe the rate per second and `last` is the
-/// counter value.
+/// The aggregated samples of one series over an interval. For a counter, `min`, `max` and `sum` describe the rate per
+/// second and `last` is the counter value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bucket {
     /// The lowest sample.
@@ -19,7 +19,7 @@ pub struct Bucket {
 impl Bucket {
     /// A bucket of one sample. For a gauge, both arguments are its value; for a counter, `observed` is its rate per
     /// second and `last` its value.
-    pub const fn of(observed: f64, last: f64) -> Self {
+    pub const fn from_sample(observed: f64, last: f64) -> Self {
         Self {
             min: observed,
             max: observed,

@@ -38,7 +38,7 @@ pub const fn cell_bytes(tier: Tier) -> usize {
     }
 }
 
-/// Estimates the disk space in bytes of a full tier with `series` series.
+/// Estimates the disk space in bytes of a full retention tier with `series` series.
 pub fn estimated_disk_bytes(retention: Retention, series: usize) -> u64 {
     let frame = u64::try_from(series * cell_bytes(retention.tier)).unwrap_or(u64::MAX);
     let whole = frame.saturating_add(16).saturating_mul(retention.points());
@@ -51,7 +51,7 @@ impl Frame {
     pub fn new(tier: Tier, start: u64, step: u32, buckets: &BTreeMap<SeriesId, Bucket>) -> Self {
         let mut cells = Vec::with_capacity(buckets.len() * cell_bytes(tier));
         for bucket in buckets.values() {
-            write(&mut cells, tier, bucket);
+            encode_cell(&mut cells, tier, bucket);
         }
         Self {
             tier,
@@ -75,7 +75,7 @@ impl Frame {
     }
 
     /// Decodes the bucket in `cell`. Returns `None` if the bytes are not a valid cell.
-    pub fn read(tier: Tier, cell: &[u8]) -> Option<Bucket> {
+    pub fn decode_cell(tier: Tier, cell: &[u8]) -> Option<Bucket> {
         let (&[a, b, c, d, e, f], rest) = cell.split_first_chunk()?;
         let last = f64::from_le_bytes([0, 0, a, b, c, d, e, f]);
         let float = |at: usize| {
@@ -85,7 +85,10 @@ impl Frame {
         if tier == Tier::Short {
             // For a gauge, the sample equals `last`, which is stored with more precision.
             let is_last = rest.first_chunk() == Some(&to_f32_bytes(last));
-            return Some(Bucket::of(if is_last { last } else { float(0)? }, last));
+            return Some(Bucket::from_sample(
+                if is_last { last } else { float(0)? },
+                last,
+            ));
         }
         let count = u16::from_le_bytes(*rest.get(12..)?.first_chunk()?).into();
         (count > 0).then_some(Bucket {
@@ -100,13 +103,13 @@ impl Frame {
 
 #[expect(
     clippy::cast_possible_truncation,
-    reason = "seven digits are what is kept"
+    reason = "only seven digits are stored"
 )]
 fn to_f32_bytes(value: f64) -> [u8; 4] {
     (value as f32).to_le_bytes()
 }
 
-fn write(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
+fn encode_cell(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
     let [_, _, last @ ..] = bucket.last.to_le_bytes();
     cells.extend_from_slice(&last);
     cells.extend_from_slice(&to_f32_bytes(bucket.sum));
@@ -118,27 +121,27 @@ fn write(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
     }
 }
 
-/// Accumulates frames of one tier into one frame of the next.
+/// Aggregates the metric frames of one retention tier into one frame of the next coarser tier.
 #[derive(Debug, Default)]
 pub struct RollUp {
-    done: BTreeMap<SeriesId, Bucket>,
+    merged: BTreeMap<SeriesId, Bucket>,
     /// The series of the previous frame. Consecutive frames nearly always have the same series, so `row` accumulates
     /// them by index.
     ids: Arc<[SeriesId]>,
-    row: Vec<Option<Bucket>>,
+    current_buckets: Vec<Option<Bucket>>,
 }
 
 impl RollUp {
-    /// Adds the next frame in time.
+    /// Adds the next frame, in time order, to the roll-up.
     pub fn add(&mut self, frame: &Frame) {
         if !Arc::ptr_eq(&self.ids, &frame.ids) && self.ids != frame.ids {
-            self.flush_row();
+            self.flush_current();
             self.ids = Arc::clone(&frame.ids);
-            self.row = vec![None; frame.ids.len()];
+            self.current_buckets = vec![None; frame.ids.len()];
         }
         let cells = frame.cells.chunks_exact(cell_bytes(frame.tier));
-        for (sum, cell) in self.row.iter_mut().zip(cells) {
-            if let Some(later) = Frame::read(frame.tier, cell) {
+        for (sum, cell) in self.current_buckets.iter_mut().zip(cells) {
+            if let Some(later) = Frame::decode_cell(frame.tier, cell) {
                 *sum = Some(sum.map_or(later, |sum| sum.merge(later)));
             }
         }
@@ -146,14 +149,14 @@ impl RollUp {
 
     /// Returns the merged bucket of each series that occurred in any added frame.
     pub fn finish(mut self) -> BTreeMap<SeriesId, Bucket> {
-        self.flush_row();
-        self.done
+        self.flush_current();
+        self.merged
     }
 
-    fn flush_row(&mut self) {
-        for (id, later) in self.ids.iter().zip(self.row.drain(..)) {
+    fn flush_current(&mut self) {
+        for (id, later) in self.ids.iter().zip(self.current_buckets.drain(..)) {
             if let Some(later) = later {
-                self.done
+                self.merged
                     .entry(*id)
                     .and_modify(|sum| *sum = sum.merge(later))
                     .or_insert(later);
@@ -175,21 +178,24 @@ mod tests {
             let bucket = Bucket { min: 0.5, max: 9.0, sum: 70.0, count: count.into(), last };
             let frame = Frame::new(Tier::Long, 0, 1, &[(SeriesId(1), bucket)].into());
             prop_assert!(frame.is_well_formed());
-            prop_assert_eq!(Frame::read(Tier::Long, &frame.cells), Some(bucket));
+            prop_assert_eq!(Frame::decode_cell(Tier::Long, &frame.cells), Some(bucket));
         }
 
         #[test]
         fn arbitrary_cell_bytes_decode_to_a_valid_bucket_or_none(cell: Vec<u8>) {
             for tier in Tier::ALL {
-                prop_assert!(Frame::read(tier, &cell).is_none_or(|it| it.count > 0 && cell.len() >= cell_bytes(tier)));
+                prop_assert!(Frame::decode_cell(tier, &cell).is_none_or(|it| it.count > 0 && cell.len() >= cell_bytes(tier)));
             }
         }
     }
 
     #[test]
     fn large_gauge_keeps_full_precision_in_the_short_tier() {
-        let (term, mut cell) = (Bucket::of(1_798_351_574.0, 1_798_351_574.0), Vec::new());
-        write(&mut cell, Tier::Short, &term);
-        assert_eq!(Frame::read(Tier::Short, &cell), Some(term));
+        let (term, mut cell) = (
+            Bucket::from_sample(1_798_351_574.0, 1_798_351_574.0),
+            Vec::new(),
+        );
+        encode_cell(&mut cell, Tier::Short, &term);
+        assert_eq!(Frame::decode_cell(Tier::Short, &cell), Some(term));
     }
 }

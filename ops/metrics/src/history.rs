@@ -18,9 +18,9 @@ pub struct Point {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History(pub Vec<Point>);
 
-/// An aggregate function over a history.
+/// An aggregate function over the points of a metric history.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Function {
+pub enum AggregateFunction {
     /// The mean of all samples; for a counter, the mean rate per second.
     Avg,
     /// The same as `Avg`, under the usual name for counters.
@@ -36,7 +36,7 @@ pub enum Function {
     Percentile(u8),
 }
 
-impl FromStr for Function {
+impl FromStr for AggregateFunction {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -62,14 +62,14 @@ impl History {
     }
 
     /// Evaluates `function` over all points. Returns `None` if there are no points.
-    pub fn apply(&self, function: Function) -> Option<f64> {
+    pub fn aggregate(&self, function: AggregateFunction) -> Option<f64> {
         let whole = self.merged()?;
         match function {
-            Function::Avg | Function::Rate => Some(whole.mean()),
-            Function::Min => Some(whole.min),
-            Function::Max => Some(whole.max),
-            Function::Last => Some(whole.last),
-            Function::Percentile(rank) => {
+            AggregateFunction::Avg | AggregateFunction::Rate => Some(whole.mean()),
+            AggregateFunction::Min => Some(whole.min),
+            AggregateFunction::Max => Some(whole.max),
+            AggregateFunction::Last => Some(whole.last),
+            AggregateFunction::Percentile(rank) => {
                 let mut buckets: Vec<_> = self.0.iter().map(|point| point.bucket).collect();
                 buckets.sort_by(|one, other| one.mean().total_cmp(&other.mean()));
                 let (wanted, mut seen) =
@@ -124,34 +124,35 @@ impl History {
 mod tests {
     use super::*;
 
-    fn history(samples: impl IntoIterator<Item = (u32, u32)>) -> History {
+    fn history_from(samples: impl IntoIterator<Item = (u32, u32)>) -> History {
         let point = |(start, value): (u32, u32)| Point {
             time: start.into()..u64::from(start) + 5,
-            bucket: Bucket::of(value.into(), value.into()),
+            bucket: Bucket::from_sample(value.into(), value.into()),
         };
         History(samples.into_iter().map(point).collect())
     }
 
     #[test]
     fn aggregate_functions_return_standard_results() {
-        let history = history((0..100).map(|step| (step * 5, 100 - step)));
+        let history = history_from((0..100).map(|step| (step * 5, 100 - step)));
         let all = ["avg", "min", "max", "last", "p1", "p50", "p95"]
-            .map(|it| history.apply(it.parse().unwrap()));
+            .map(|it| history.aggregate(it.parse().unwrap()));
         assert_eq!(all, [50.5, 1.0, 100.0, 1.0, 1.0, 50.0, 95.0].map(Some));
-        assert_eq!(History::default().apply(Function::Avg), None);
-        assert!("p100".parse::<Function>().is_err());
+        assert_eq!(History::default().aggregate(AggregateFunction::Avg), None);
+        assert!("p100".parse::<AggregateFunction>().is_err());
     }
 
     #[test]
     fn missing_sample_is_a_gap_but_the_pending_newest_sample_is_not() {
-        let history = history([(100, 1), (105, 1), (115, 1)]);
+        let history = history_from([(100, 1), (105, 1), (115, 1)]);
         assert_eq!(history.gaps(50..128, 10), [50..100, 110..115]);
         assert_eq!(history.gaps(97..200, 10), [110..115, 120..200]);
     }
 
     #[test]
     fn downsampling_preserves_peak_and_mean() {
-        let history = history((0..720).map(|step| (step * 5, if step == 333 { 99 } else { 1 })));
+        let history =
+            history_from((0..720).map(|step| (step * 5, if step == 333 { 99 } else { 1 })));
         let thin = history.downsampled(0..3_600, 7);
         assert_eq!((thin.0.len(), thin.merged()), (7, history.merged()));
     }

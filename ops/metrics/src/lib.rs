@@ -15,6 +15,6 @@ mod series;
 
 pub use bucket::Bucket;
 pub use frame::{Frame, RollUp, cell_bytes, estimated_disk_bytes};
-pub use history::{Function, History, Point};
+pub use history::{AggregateFunction, History, Point};
 pub use sampler::{Reading, Sampler};
 pub use series::{Series, SeriesId};

@@ -1,9 +1,9 @@
-//! Builds frames from readings, converts counters to rates and enforces the series budget.
+//! Builds frames from readings, converts counters to rates and enforces the limit on series.
 
 use std::collections::BTreeMap;
 
 use types::retention::{MAX_SERIES, Tier};
-use types::stat::Kind;
+use types::stat::MetricKind;
 
 use crate::{Bucket, Frame, Series, SeriesId};
 
@@ -13,56 +13,58 @@ pub struct Reading {
     /// The series that was read.
     pub series: Series,
     /// Whether the series is a counter or a gauge.
-    pub kind: Kind,
+    pub kind: MetricKind,
     /// The current value.
     pub value: f64,
 }
 
-/// Builds frames, keeping the previous readings to compute rates.
+/// Builds metric frames from readings, and keeps the previous values to compute counter rates.
 #[derive(Debug, Default)]
 pub struct Sampler {
-    before: BTreeMap<SeriesId, f64>,
-    before_at: u64,
-    refused: u64,
+    previous: BTreeMap<SeriesId, f64>,
+    previous_unix_s: u64,
+    dropped_readings: u64,
 }
 
 impl Sampler {
     /// Builds the frame of the `step` seconds that end at `now`. A new counter has no rate yet, so it first appears in
     /// the next frame.
     pub fn sample(&mut self, now: u64, step: u32, readings: &[Reading]) -> Frame {
-        let seconds =
-            u32::try_from(now.saturating_sub(self.before_at)).map_or(f64::INFINITY, f64::from);
+        let seconds = u32::try_from(now.saturating_sub(self.previous_unix_s))
+            .map_or(f64::INFINITY, f64::from);
         let finite = readings.iter().filter(|it| it.value.is_finite());
         let known = finite.map(|reading| {
             let id = reading.series.id();
-            (id, reading, self.before.get(&id).copied())
+            (id, reading, self.previous.get(&id).copied())
         });
         // Existing series take precedence over new ones for the series budget.
         let (old, new): (Vec<_>, Vec<_>) = known.partition(|(_, _, before)| before.is_some());
         let (mut values, mut buckets) = (BTreeMap::new(), BTreeMap::new());
         for (id, reading, before) in old.into_iter().chain(new) {
             if values.len() >= MAX_SERIES {
-                self.refused += 1;
+                self.dropped_readings += 1;
                 continue;
             }
             let value = reading.value;
             values.insert(id, value);
             let observed = match (reading.kind, before) {
-                (Kind::Gauge, _) => value,
+                (MetricKind::Gauge, _) => value,
                 // A counter that has decreased was reset to zero.
-                (Kind::Counter, Some(before)) if seconds > 0.0 && value < before => value / seconds,
-                (Kind::Counter, Some(before)) if seconds > 0.0 => (value - before) / seconds,
-                (Kind::Counter, _) => continue,
+                (MetricKind::Counter, Some(before)) if seconds > 0.0 && value < before => {
+                    value / seconds
+                }
+                (MetricKind::Counter, Some(before)) if seconds > 0.0 => (value - before) / seconds,
+                (MetricKind::Counter, _) => continue,
             };
-            buckets.insert(id, Bucket::of(observed, value));
+            buckets.insert(id, Bucket::from_sample(observed, value));
         }
-        (self.before, self.before_at) = (values, now);
+        (self.previous, self.previous_unix_s) = (values, now);
         Frame::new(Tier::Short, now.saturating_sub(step.into()), step, &buckets)
     }
 
-    /// The total number of readings dropped because they exceeded the series budget.
-    pub const fn refused(&self) -> u64 {
-        self.refused
+    /// The total number of readings dropped because they exceeded the limit on series.
+    pub const fn dropped_readings(&self) -> u64 {
+        self.dropped_readings
     }
 }
 
@@ -70,7 +72,7 @@ impl Sampler {
 mod tests {
     use super::*;
 
-    fn reading(name: usize, kind: Kind, value: f64) -> Reading {
+    fn reading(name: usize, kind: MetricKind, value: f64) -> Reading {
         let series = Series {
             metric: name.to_string(),
             labels: Vec::new(),
@@ -86,24 +88,24 @@ mod tests {
     fn counter_rate_handles_resets_and_missed_samples() {
         let mut sampler = Sampler::default();
         let mut rate = |now, value| {
-            let frame = sampler.sample(now, 5, &[reading(0, Kind::Counter, value)]);
-            Frame::read(Tier::Short, &frame.cells)
+            let frame = sampler.sample(now, 5, &[reading(0, MetricKind::Counter, value)]);
+            Frame::decode_cell(Tier::Short, &frame.cells)
         };
         assert_eq!(rate(100, 1_000.0), None);
-        assert_eq!(rate(105, 1_050.0), Some(Bucket::of(10.0, 1_050.0)));
-        assert_eq!(rate(110, 20.0), Some(Bucket::of(4.0, 20.0)));
-        assert_eq!(rate(120, 50.0), Some(Bucket::of(3.0, 50.0)));
+        assert_eq!(rate(105, 1_050.0), Some(Bucket::from_sample(10.0, 1_050.0)));
+        assert_eq!(rate(110, 20.0), Some(Bucket::from_sample(4.0, 20.0)));
+        assert_eq!(rate(120, 50.0), Some(Bucket::from_sample(3.0, 50.0)));
     }
 
     #[test]
     fn series_over_the_budget_is_dropped_and_evicts_no_existing_series() {
         let mut sampler = Sampler::default();
         let mut all: Vec<_> = (0..MAX_SERIES)
-            .map(|name| reading(name, Kind::Gauge, 1.0))
+            .map(|name| reading(name, MetricKind::Gauge, 1.0))
             .collect();
         let first = sampler.sample(5, 5, &all);
-        all.insert(0, reading(MAX_SERIES, Kind::Gauge, 1.0));
+        all.insert(0, reading(MAX_SERIES, MetricKind::Gauge, 1.0));
         assert_eq!(sampler.sample(10, 5, &all).ids, first.ids);
-        assert_eq!(sampler.refused(), 1);
+        assert_eq!(sampler.dropped_readings(), 1);
     }
 }

@@ -21,7 +21,7 @@ impl Message {
         self.text.starts_with(&seq_prefix(seq)) && self.text.ends_with('}')
     }
 
-    /// A placeholder with the same sequence number, ID and timestamp, but without the content.
+    /// A placeholder for this message with the same sequence number, ID and timestamp, but without the content.
     pub(crate) fn redacted(&self) -> Arc<str> {
         let stamp: String = self.text.split_inclusive(',').take(3).collect();
         format!(r#"{stamp}"kind":"event","type":"redacted"}}"#).into()
@@ -32,26 +32,26 @@ impl Message {
 pub(crate) struct ResendCache {
     messages: VecDeque<Message>,
     /// The last assigned sequence number. It is kept when messages are evicted.
-    last: u64,
+    last_seq: u64,
     bytes: usize,
 }
 
 impl ResendCache {
     /// Creates an empty cache whose next sequence number is `last + 1`.
-    pub(crate) fn starting_after(last: u64) -> Self {
+    pub(crate) fn starting_after(last_seq: u64) -> Self {
         Self {
-            last,
+            last_seq,
             ..Self::default()
         }
     }
 
-    pub(crate) const fn last(&self) -> u64 {
-        self.last
+    pub(crate) const fn last_seq(&self) -> u64 {
+        self.last_seq
     }
 
     /// The highest sequence number that has been evicted.
-    pub(crate) fn floor(&self) -> u64 {
-        self.last - self.messages.len() as u64
+    pub(crate) fn last_evicted_seq(&self) -> u64 {
+        self.last_seq - self.messages.len() as u64
     }
 
     pub(crate) const fn bytes(&self) -> usize {
@@ -59,34 +59,35 @@ impl ResendCache {
     }
 
     pub(crate) fn push(&mut self, message: Message) {
-        self.last += 1;
+        self.last_seq += 1;
         self.bytes += message.text.len();
         self.messages.push_back(message);
     }
 
     /// The cached messages with a sequence number above `seq`.
-    pub(crate) fn after(&self, seq: u64) -> impl Iterator<Item = &Message> {
-        let skipped = usize::try_from(seq.saturating_sub(self.floor())).unwrap_or(usize::MAX);
+    pub(crate) fn messages_after(&self, seq: u64) -> impl Iterator<Item = &Message> {
+        let skipped =
+            usize::try_from(seq.saturating_sub(self.last_evicted_seq())).unwrap_or(usize::MAX);
         self.messages.range(skipped.min(self.messages.len())..)
     }
 
     /// Evicts all messages up to and including `seq`.
     pub(crate) fn evict_through(&mut self, seq: u64) {
-        while self.floor() < seq.min(self.last) {
-            self.pop();
+        while self.last_evicted_seq() < seq.min(self.last_seq) {
+            self.evict_oldest();
         }
     }
 
     /// Evicts the oldest messages while the cache exceeds `limits`, but none with a sequence number above `seq`.
     pub(crate) fn trim(&mut self, limits: BufferLimits, seq: u64) {
-        while (self.messages.len() > limits.messages || self.bytes > limits.bytes)
-            && self.floor() < seq
+        while (self.messages.len() > limits.max_messages || self.bytes > limits.max_bytes)
+            && self.last_evicted_seq() < seq
         {
-            self.pop();
+            self.evict_oldest();
         }
     }
 
-    fn pop(&mut self) {
+    fn evict_oldest(&mut self) {
         let oldest = self.messages.pop_front();
         self.bytes -= oldest.map_or(0, |it| it.text.len());
     }

@@ -35,7 +35,7 @@ pub enum Channel {
     /// The HA status: nodes, overall state, Raft leaders and failovers.
     #[serde(alias = "ha")]
     Cluster,
-    /// FIB and RIB.
+    /// The routes in the FIB and RIB.
     Routes,
     /// Network interfaces.
     Interfaces,
@@ -46,7 +46,7 @@ pub enum Channel {
 }
 
 #[derive(Clone, Copy)]
-enum FieldType {
+enum QueryFieldType {
     Text,
     Number,
     Flag,
@@ -56,12 +56,12 @@ enum FieldType {
     Metrics,
     Labels,
     Interval,
-    Span,
-    Rank,
+    BackfillSpan,
+    TopCount,
     Prefix,
 }
 
-const TOPICS: &[&str] = &[
+const EVENT_TOPICS: &[&str] = &[
     "admin", "alarm", "audit", "config", "ha", "routing", "system", "traffic",
 ];
 
@@ -89,7 +89,7 @@ impl Channel {
         }
     }
 
-    pub(crate) const fn role(self) -> Role {
+    pub(crate) const fn required_role(self) -> Role {
         match self {
             Self::System => Role::Anonymous,
             Self::Config => Role::Operator,
@@ -117,17 +117,17 @@ impl Channel {
     }
 
     #[rustfmt::skip]
-    const fn fields(self) -> &'static [(&'static str, FieldType)] {
-        use FieldType::{Flag, Number, OneOf, Text};
+    const fn query_fields(self) -> &'static [(&'static str, QueryFieldType)] {
+        use QueryFieldType::{Flag, Number, OneOf, Text};
         match self {
-            Self::Alarms => &[("severity_min", FieldType::Severity), ("category", Text), ("node", Text), ("shelved", Flag)],
-            Self::Events => &[("types", FieldType::Topics), ("severity_min", FieldType::Severity), ("node", Text)],
-            Self::Metrics => &[("ids", FieldType::Metrics), ("filters", FieldType::Labels), ("interval_s", FieldType::Interval),
-                ("mode", OneOf(&["sample", "on_change"])), ("node", Text), ("backfill", FieldType::Span)],
+            Self::Alarms => &[("severity_min", QueryFieldType::Severity), ("category", Text), ("node", Text), ("shelved", Flag)],
+            Self::Events => &[("types", QueryFieldType::Topics), ("severity_min", QueryFieldType::Severity), ("node", Text)],
+            Self::Metrics => &[("ids", QueryFieldType::Metrics), ("filters", QueryFieldType::Labels), ("interval_s", QueryFieldType::Interval),
+                ("mode", OneOf(&["sample", "on_change"])), ("node", Text), ("backfill", QueryFieldType::BackfillSpan)],
             Self::Sessions => &[("summary", Flag), ("stream", Flag), ("service", Text), ("tenant", Text), ("proto", Text),
-                ("top", FieldType::Rank)],
+                ("top", QueryFieldType::TopCount)],
             Self::Vrrp => &[("vrid", Number), ("interface", Text), ("node", Text)],
-            Self::Routes => &[("table", OneOf(&["fib", "rib"])), ("family", OneOf(&["ipv4", "ipv6"])), ("protocol", Text), ("prefix", FieldType::Prefix),
+            Self::Routes => &[("table", OneOf(&["fib", "rib"])), ("family", OneOf(&["ipv4", "ipv6"])), ("protocol", Text), ("prefix", QueryFieldType::Prefix),
                 ("vrf", OneOf(&["default"]))],
             Self::Interfaces => &[("name", Text), ("node", Text)],
             Self::Cluster | Self::Config | Self::System => &[],
@@ -135,7 +135,7 @@ impl Channel {
     }
 }
 
-impl FieldType {
+impl QueryFieldType {
     /// Returns a description of the expected type if `value` is invalid for it, and `None` if it is valid.
     fn type_mismatch(self, value: &Value) -> Option<String> {
         let is_among = |words: &[&str], value: &Value| {
@@ -151,12 +151,12 @@ impl FieldType {
             Self::Flag => (value.is_boolean(), "true or false".to_owned()),
             Self::OneOf(words) => (is_among(words, value), words.join(" or ")),
             Self::Severity => (
-                severity(value).is_some(),
+                parse_severity(value).is_some(),
                 "info, minor, major or critical".to_owned(),
             ),
             Self::Topics => (
-                is_list(&|it| is_among(TOPICS, it)),
-                format!("a list of {}", TOPICS.join(", ")),
+                is_list(&|it| is_among(EVENT_TOPICS, it)),
+                format!("a list of {}", EVENT_TOPICS.join(", ")),
             ),
             Self::Metrics => (
                 is_list(&|it| it.as_str().and_then(Metric::find).is_some()),
@@ -172,16 +172,16 @@ impl FieldType {
                 matches!(value.as_u64(), Some(5 | 10 | 60 | 300)),
                 "5, 10, 60 or 300".to_owned(),
             ),
-            Self::Span => (
+            Self::BackfillSpan => (
                 history::parse_backfill_span(value).is_some(),
                 "a time such as 90s or 15m, and 1h at most".to_owned(),
             ),
-            Self::Rank => (
+            Self::TopCount => (
                 matches!(value.as_u64(), Some(1..=MAX_TOP_SESSIONS)),
                 format!("1 to {MAX_TOP_SESSIONS}"),
             ),
             Self::Prefix => (
-                prefix(value).is_some(),
+                parse_prefix(value).is_some(),
                 "a prefix such as 192.0.2.0/24".to_owned(),
             ),
         };
@@ -189,16 +189,16 @@ impl FieldType {
     }
 }
 
-fn prefix(text: &Value) -> Option<IpNet> {
+fn parse_prefix(text: &Value) -> Option<IpNet> {
     text.as_str()?.parse().ok().as_ref().map(IpNet::trunc)
 }
 
-fn severity(word: &Value) -> Option<Severity> {
-    let found = Severity::WORDS.iter().find(|(known, _)| word == known);
+fn parse_severity(word: &Value) -> Option<Severity> {
+    let found = Severity::KEYWORDS.iter().find(|(known, _)| word == known);
     found.map(|(_, severity)| *severity)
 }
 
-/// A channel with a validated query.
+/// The subject of a subscription: a channel with a validated query.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Topic {
     pub(crate) channel: Channel,
@@ -206,7 +206,8 @@ pub(crate) struct Topic {
 }
 
 impl Topic {
-    /// Parses and validates `entry`. `index` is its position in the request's list, for error messages.
+    /// Parses and validates one subscription `entry`. `index` is its position in the request's list, for error
+    /// messages.
     pub(crate) fn read(index: usize, entry: &Value) -> Result<Self, RequestError> {
         let name = entry.get("channel").unwrap_or(&Value::Null);
         let channel = Channel::deserialize(name)
@@ -224,8 +225,16 @@ impl Topic {
             }
         };
         for (name, value) in &query {
-            let Some((_, takes)) = channel.fields().iter().find(|(known, _)| known == name) else {
-                let known: Vec<_> = channel.fields().iter().map(|(known, _)| *known).collect();
+            let Some((_, takes)) = channel
+                .query_fields()
+                .iter()
+                .find(|(known, _)| known == name)
+            else {
+                let known: Vec<_> = channel
+                    .query_fields()
+                    .iter()
+                    .map(|(known, _)| *known)
+                    .collect();
                 let known = known.join(", ");
                 let why = format!("unknown field {name}; valid fields: {known}");
                 return Err(wrong(why));
@@ -245,12 +254,12 @@ impl Topic {
         let is_guarded = |it: &Value| matches!(it.as_str(), Some("admin" | "audit" | "config"));
         match self.query.get("types").and_then(Value::as_array) {
             Some(types) if types.iter().all(is_guarded) => Role::Operator,
-            Some(_) | None => self.channel.role(),
+            Some(_) | None => self.channel.required_role(),
         }
     }
 
     /// The size of the topic as JSON, in bytes.
-    pub(crate) fn weight(&self) -> usize {
+    pub(crate) fn json_len(&self) -> usize {
         json!(self).to_string().len()
     }
 
@@ -279,9 +288,11 @@ fn field_matches(name: &str, wanted: &Value, data: &Value) -> bool {
     let listed = wanted.as_array().into_iter().flatten();
     let mut listed = listed.filter_map(Value::as_str);
     match name {
-        "severity_min" => severity(field("severity")) >= severity(wanted),
+        "severity_min" => parse_severity(field("severity")) >= parse_severity(wanted),
         "node" if wanted == "all" => true,
-        "prefix" => data.get(name).is_none_or(|it| prefix(it) == prefix(wanted)),
+        "prefix" => data
+            .get(name)
+            .is_none_or(|it| parse_prefix(it) == parse_prefix(wanted)),
         "shelved" => *wanted == !field("shelved").is_null(),
         "stream" => *wanted == true || data.get("stream").is_none(),
         "summary" => *wanted == true || data.get("total").is_none(),

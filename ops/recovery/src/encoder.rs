@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::request::RequestHeader;
 use crate::{BufferLimits, Channel, ClockReading};
 
-/// The hub's counters since startup.
+/// The WebSocket server's message, request and recovery counters since startup.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct HubCounters {
     /// Messages that were assigned a sequence number.
@@ -19,18 +19,18 @@ pub struct HubCounters {
     /// The counters of each channel, in the order of [`Channel::ALL`].
     channels: [ChannelCounts; Channel::ALL.len()],
     /// Connections closed as slow consumers (close code 4408).
-    pub slow: u64,
+    pub slow_disconnects: u64,
     /// Successful recoveries of sessions that this node already owned.
     pub recovered_here: u64,
     /// Successful recoveries of sessions that moved here from the peer.
     pub recovered_moved: u64,
     /// Recoveries that failed.
-    pub refused: u64,
-    /// Failed recoveries that the rate limit rejected. They also count in `refused`.
-    pub limited: u64,
+    pub failed_recoveries: u64,
+    /// Failed recoveries that the rate limit rejected. They also count in `failed_recoveries`.
+    pub rate_limited: u64,
 }
 
-/// Counters of one channel.
+/// The message counters of one subscription channel.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ChannelCounts {
     /// Messages that were assigned a sequence number.
@@ -58,7 +58,7 @@ impl HubCounters {
 pub(crate) struct TokenDigest(String);
 
 impl TokenDigest {
-    pub(crate) fn of(token: &str) -> Self {
+    pub(crate) fn from_token(token: &str) -> Self {
         Self(HEXLOWER.encode(digest(&SHA256, token.as_bytes()).as_ref()))
     }
 }
@@ -123,13 +123,13 @@ pub(crate) fn seq_prefix(seq: u64) -> String {
 }
 
 /// Builds a JSON message from the envelope prefix `stamp` and the fields of the object `body`.
-pub(crate) fn message(stamp: &str, body: &Value) -> String {
+pub(crate) fn build_message(stamp: &str, body: &Value) -> String {
     let body = body.to_string();
     [stamp, body.get(1..).unwrap_or_default()].concat()
 }
 
 /// Builds the body of the response to the request `head`. It reports success unless `fields` override that.
-pub(crate) fn response(head: &RequestHeader, fields: Value) -> Value {
+pub(crate) fn build_response(head: &RequestHeader, fields: Value) -> Value {
     let id = head.id.as_ref().map(|id| json!({ "id": id }));
     let base = json!({ "kind": "response", "type": head.kind, "success": true });
     merge_objects(merge_objects(base, id.unwrap_or_default()), fields)

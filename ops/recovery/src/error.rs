@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::Channel;
 
-/// Why a request fails.
+/// Why a WebSocket request fails.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub(crate) enum RequestError {
     /// Invalid payload of `enable_session_recovery` or `recover_session`, with the reason.
@@ -73,7 +73,7 @@ impl RequestError {
         }
     }
 
-    /// The JSON fields of the error response.
+    /// The JSON fields of the response that reports this error.
     pub(crate) fn fields(&self) -> Value {
         let (code, text) = self.code_and_message();
         let after = |time: Duration| json!({ "retryable": true, "retry_after_ms": time.as_nanos().div_ceil(1_000_000) });
@@ -114,34 +114,34 @@ impl RequestError {
     }
 }
 
-/// Why the server closes a connection.
+/// The code and reason with which the server closes a WebSocket connection.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Close {
+pub struct CloseReason {
     /// The WebSocket close code (RFC 6455 §7.4).
     pub code: u16,
     /// The human-readable close reason.
     pub reason: &'static str,
 }
 
-impl Close {
-    pub(crate) const BYE: Self = Self::new(1000, "bye");
+impl CloseReason {
+    pub(crate) const NORMAL: Self = Self::new(1000, "bye");
     pub(crate) const PING_TIMEOUT: Self = Self::new(1001, "no answer to pings");
     /// The client violated the WebSocket framing protocol.
-    pub const PROTOCOL: Self = Self::new(1002, "protocol error");
+    pub const PROTOCOL_ERROR: Self = Self::new(1002, "protocol error");
     /// The client sent a binary frame.
-    pub const BINARY: Self = Self::new(1003, "binary");
+    pub const BINARY_FRAME: Self = Self::new(1003, "binary");
     /// A text frame is not valid UTF-8.
     pub const NOT_UTF8: Self = Self::new(1007, "bad UTF-8");
-    pub(crate) const POLICY: Self = Self::new(1008, "policy");
+    pub(crate) const POLICY_VIOLATION: Self = Self::new(1008, "policy");
     /// A message is longer than [`crate::MAX_REQUEST_BYTES`].
     pub const TOO_BIG: Self = Self::new(1009, "too big");
     pub(crate) const REPLAY_FAILED: Self = Self::new(1011, "replay failed");
     pub(crate) const RESTART: Self = Self::new(1012, "service restart");
-    pub(crate) const FULL: Self = Self::new(1013, "try again later");
+    pub(crate) const SERVER_FULL: Self = Self::new(1013, "try again later");
     pub(crate) const AUTH_TIMEOUT: Self = Self::new(4401, "auth timeout");
-    pub(crate) const EXPIRED: Self = Self::new(4401, "credential expired");
-    pub(crate) const REVOKED: Self = Self::new(4403, "key revoked");
-    pub(crate) const SLOW: Self = Self::new(4408, "slow consumer");
+    pub(crate) const CREDENTIAL_EXPIRED: Self = Self::new(4401, "credential expired");
+    pub(crate) const KEY_REVOKED: Self = Self::new(4403, "key revoked");
+    pub(crate) const SLOW_CONSUMER: Self = Self::new(4408, "slow consumer");
     pub(crate) const TAKEN_OVER: Self = Self::new(4409, "taken over");
     pub(crate) const RATE_LIMITED: Self = Self::new(4429, "rate limited");
 

@@ -1,4 +1,4 @@
-//! The hub's input events and output actions.
+//! The input events and output actions of the hub, the state machine that serves all WebSocket sessions.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use types::Instant;
 
 use crate::{
-    Backfill, BackfillQuery, Channel, Close, Cursor, Entry, HubReply, Limits, PeerRequest, Request,
-    Row,
+    Backfill, BackfillQuery, Channel, CloseReason, Cursor, Entry, HubReply, Limits, PeerRequest,
+    Request, Row,
 };
 
 /// The current time: monotonic for deadlines, wall clock for display only.
@@ -25,7 +25,7 @@ pub struct ClockReading {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct ConnectionId(pub u64);
 
-/// The hub's configuration.
+/// The configuration of the WebSocket server's state machine (the hub).
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct HubConfig {
     /// This node's name.
@@ -38,7 +38,7 @@ pub struct HubConfig {
     pub limits: Limits,
 }
 
-/// The authenticated owner of a session.
+/// The authenticated owner of a WebSocket session.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Principal {
     /// Identifies an API key or a login on both nodes, without revealing the secret.
@@ -66,7 +66,7 @@ pub enum Role {
     Admin,
 }
 
-/// The status of the peer node.
+/// Whether the peer node is reachable, which determines how its WebSocket sessions can be recovered here.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum PeerLiveness {
     /// The peer is reachable, so its sessions are obtained by requesting a handover.
@@ -77,7 +77,7 @@ pub enum PeerLiveness {
     Dead,
 }
 
-/// An input to the hub.
+/// An input event of the WebSocket server's state machine (the hub).
 #[derive(Debug)]
 pub enum Event {
     /// A client has completed the WebSocket upgrade.
@@ -91,7 +91,7 @@ pub enum Event {
     /// The connection has closed, with the close code if either side sent one.
     Closed(ConnectionId, Option<u16>),
     /// These entries were appended to the cluster's event log.
-    Logged(Vec<Entry>),
+    LogAppended(Vec<Entry>),
     /// A channel's current state, which reflects all log entries up to the cursor.
     ChannelState(Channel, Vec<Row>, Cursor),
     /// The result of an [`Action::QueryBackfill`]. Each such action gets exactly one.
@@ -102,7 +102,7 @@ pub enum Event {
     Configured(HubConfig),
     /// The peer's liveness has changed to this value.
     Peer(PeerLiveness),
-    /// A request from the peer's hub. The number is returned with the reply.
+    /// A request from the peer's hub, with a number that the reply must repeat.
     PeerRequestReceived(u64, PeerRequest),
     /// The reply to the [`Action::SendPeerRequest`] with this number, or `None` if it failed. Each such action gets
     /// exactly one.
@@ -116,7 +116,7 @@ pub enum Event {
     Tick,
 }
 
-/// An action for the I/O driver to perform.
+/// An action that the WebSocket server's state machine requests from its I/O driver.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// Write this text frame. If it has a `seq_id`, report when it is [flushed](Event::Flushed).
@@ -124,7 +124,7 @@ pub enum Action {
     /// Write a ping frame with this number.
     Ping(ConnectionId, u64),
     /// Close the connection. The hub has already removed its state.
-    Close(ConnectionId, Close),
+    Close(ConnectionId, CloseReason),
     /// Send this numbered request to the peer's hub.
     SendPeerRequest(u64, PeerRequest),
     /// Reply to the peer's request with this number.
@@ -147,5 +147,5 @@ pub struct RecoveryAttempt {
     /// Whether the session moved here from the peer.
     pub has_moved: bool,
     /// The time from the request to the response.
-    pub took: Duration,
+    pub duration: Duration,
 }

@@ -8,11 +8,11 @@ use serde_json::Value;
 
 use crate::{Channel, Role};
 
-/// Number of log entries kept, the same as in the cluster's event journal.
+/// Maximum number of event log entries kept, the same as in the cluster's event journal.
 const MAX_LOG_ENTRIES: usize = 10_000;
 /// Maximum number of other log streams in a bookmark: the current and the previous incarnation of two nodes.
 const MAX_BOOKMARK_STREAMS: usize = 4;
-/// Maximum length of a log stream's name. `OFFSET_JSON_BYTES` is the approximate JSON size of its offset.
+/// Maximum length of a log stream's name.
 const MAX_STREAM_NAME_BYTES: usize = 128;
 const OFFSET_JSON_BYTES: usize = 12;
 
@@ -21,7 +21,7 @@ const OFFSET_JSON_BYTES: usize = 12;
 pub struct Position {
     /// The name of the log stream, which identifies the node incarnation that writes it.
     pub epoch: String,
-    /// The offset in the stream. It exceeds every offset, of any stream, that the writer had seen.
+    /// The entry's offset in its log stream. It exceeds every offset, of any stream, that the writer had seen.
     pub offset: u64,
 }
 
@@ -32,14 +32,14 @@ pub struct Cursor(BTreeMap<String, u64>);
 impl Cursor {
     /// Advances the cursor to `position`. Returns `false` if it was already at or past it.
     pub fn advance(&mut self, position: &Position) -> bool {
-        let is_unread = self.is_before(&position.epoch, position.offset);
+        let is_unread = self.is_unread(&position.epoch, position.offset);
         if is_unread {
             self.0.insert(position.epoch.clone(), position.offset);
         }
         is_unread
     }
 
-    pub(crate) fn bookmark(&self, position: &Position) -> Bookmark {
+    pub(crate) fn bookmark_at(&self, position: &Position) -> Bookmark {
         let others = self.0.iter().filter(|(epoch, _)| **epoch != position.epoch);
         let mut others: Vec<_> = others.collect();
         others.sort_by_key(|(_, offset)| core::cmp::Reverse(**offset));
@@ -62,26 +62,26 @@ impl Cursor {
     /// The bookmark of the last entry read, or `None` if nothing has been read.
     pub(crate) fn last_bookmark(&self) -> Option<Bookmark> {
         let (epoch, offset) = self.0.iter().max_by_key(|(_, offset)| **offset)?;
-        Some(self.bookmark(&Position {
+        Some(self.bookmark_at(&Position {
             epoch: epoch.clone(),
             offset: *offset,
         }))
     }
 
     /// The cursor's approximate size in a replication batch, in bytes.
-    pub(crate) fn weight(&self) -> usize {
+    pub(crate) fn replicated_bytes(&self) -> usize {
         let names = self.0.keys();
         names.map(|epoch| epoch.len() + OFFSET_JSON_BYTES).sum()
     }
 
     /// Whether the entry at `offset` in the log stream `epoch` is still unread.
-    pub fn is_before(&self, epoch: &str, offset: u64) -> bool {
+    pub fn is_unread(&self, epoch: &str, offset: u64) -> bool {
         self.0.get(epoch).is_none_or(|read| *read < offset)
     }
 }
 
-/// A resume position as exchanged with clients: an entry's position, and in `beside` the offsets read in the other log
-/// streams.
+/// An event log position from which a client can resume: one entry's position, and in `beside` the offsets read in the
+/// other log streams.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Bookmark {
     #[serde(flatten)]
@@ -92,7 +92,7 @@ pub(crate) struct Bookmark {
 impl Bookmark {
     /// Parses a client's bookmark. Rejects one larger than those the server issues, because it is stored and replicated
     /// with the subscription.
-    pub(crate) fn read(given: &Value) -> Option<Self> {
+    pub(crate) fn parse(given: &Value) -> Option<Self> {
         let is_small = |Cursor(streams): &Cursor| {
             streams.len() <= MAX_BOOKMARK_STREAMS
                 && streams.keys().all(|it| it.len() <= MAX_STREAM_NAME_BYTES)
@@ -109,9 +109,9 @@ pub struct Entry {
     /// The entry's position in the log.
     pub position: Position,
     /// The channels that carry the entry, each with the message type used there.
-    pub types: Vec<(Channel, String)>,
+    pub event_types: Vec<(Channel, String)>,
     /// The lowest role that may read the entry.
-    pub role: Role,
+    pub min_role: Role,
     /// The entry's payload.
     pub data: Value,
 }
@@ -122,7 +122,7 @@ pub struct Row {
     /// Identifies the row within its channel.
     pub key: String,
     /// The event types to emit when the row changes.
-    pub names: RowEventTypes,
+    pub event_types: RowEventTypes,
     /// The row's content, as a JSON object.
     pub data: Value,
 }
@@ -142,8 +142,8 @@ pub struct RowEventTypes {
 
 /// A change to a row, as sent to clients. The row's data includes its key.
 #[derive(Clone, Debug)]
-pub(crate) struct Change {
-    pub(crate) kind: &'static str,
+pub(crate) struct RowChange {
+    pub(crate) event_type: &'static str,
     pub(crate) row: Arc<Row>,
     pub(crate) is_removal: bool,
 }
@@ -153,19 +153,19 @@ pub(crate) struct Change {
 pub(crate) struct RowDiff([Option<Arc<Row>>; 2]);
 
 impl RowDiff {
-    /// The change as seen by a subscription with the filter `admits`. A modified row can enter or leave the filter, and
-    /// is then reported as added or removed.
-    pub(crate) fn filtered_change(&self, admits: impl Fn(&Row) -> bool) -> Option<Change> {
+    /// The row change as seen by a subscription with the filter `admits`. A modified row can enter or leave the filter,
+    /// and is then reported as added or removed.
+    pub(crate) fn filtered_change(&self, admits: impl Fn(&Row) -> bool) -> Option<RowChange> {
         let versions = self.0.each_ref();
         let visible = versions.map(|it| it.as_ref().filter(|row| admits(row)));
-        let (kind, row, is_removal) = match visible {
+        let (event_type, row, is_removal) = match visible {
             [None, None] => return None,
-            [None, Some(new)] => (new.names.added, new, false),
-            [Some(_), Some(new)] => (new.names.changed, new, false),
-            [Some(old), None] => (old.names.removed, old, true),
+            [None, Some(new)] => (new.event_types.added, new, false),
+            [Some(_), Some(new)] => (new.event_types.changed, new, false),
+            [Some(old), None] => (old.event_types.removed, old, true),
         };
-        (!kind.is_empty()).then(|| Change {
-            kind,
+        (!event_type.is_empty()).then(|| RowChange {
+            event_type,
             row: Arc::clone(row),
             is_removal,
         })
@@ -174,9 +174,9 @@ impl RowDiff {
 
 /// The current state of a channel, as rows by key.
 #[derive(Debug)]
-pub(crate) struct Table {
+pub(crate) struct ChannelTable {
     pub(crate) rows: BTreeMap<String, Arc<Row>>,
-    /// The table reflects at least the log entries up to this cursor.
+    /// The event log position up to which the table is known to be current.
     pub(crate) as_of: Cursor,
 }
 
@@ -185,87 +185,96 @@ pub(crate) struct Feeds {
     /// The retained log entries, in order of arrival at this node.
     log: VecDeque<Entry>,
     /// The number of entries evicted from the front of `log`.
-    evicted: usize,
+    evicted_count: usize,
     /// The cursor of a reader that has read exactly the evicted entries.
-    front: Cursor,
+    evicted_cursor: Cursor,
     /// For each log stream, the offset and arrival index of its retained entries, both in ascending order.
-    streams: BTreeMap<String, VecDeque<(u64, usize)>>,
+    stream_offsets: BTreeMap<String, VecDeque<(u64, usize)>>,
     /// The cursor of a reader that has read every entry.
-    pub(crate) end: Cursor,
-    pub(crate) tables: BTreeMap<Channel, Table>,
+    pub(crate) end_cursor: Cursor,
+    pub(crate) tables: BTreeMap<Channel, ChannelTable>,
 }
 
 impl Feeds {
-    pub(crate) fn log(&mut self, entries: Vec<Entry>) {
+    pub(crate) fn append_entries(&mut self, entries: Vec<Entry>) {
         for entry in entries {
-            if self.end.advance(&entry.position) {
+            if self.end_cursor.advance(&entry.position) {
                 let (epoch, offset) = (entry.position.epoch.clone(), entry.position.offset);
-                let offsets = self.streams.entry(epoch).or_default();
-                offsets.push_back((offset, self.evicted + self.log.len()));
+                let offsets = self.stream_offsets.entry(epoch).or_default();
+                offsets.push_back((offset, self.evicted_count + self.log.len()));
             }
             self.log.push_back(entry);
         }
         let too_many = self.log.len().saturating_sub(MAX_LOG_ENTRIES);
         for entry in self.log.drain(..too_many) {
-            self.front.advance(&entry.position);
+            self.evicted_cursor.advance(&entry.position);
         }
-        self.evicted += too_many;
-        self.streams.retain(|_, offsets| {
-            offsets.drain(..offsets.partition_point(|(_, number)| *number < self.evicted));
+        self.evicted_count += too_many;
+        self.stream_offsets.retain(|_, offsets| {
+            offsets.drain(..offsets.partition_point(|(_, number)| *number < self.evicted_count));
             !offsets.is_empty()
         });
     }
 
     /// The arrival index of the first entry that `cursor` has not read, or of the next entry to arrive. Uses binary
     /// search, because all sessions call this at once after a failover.
-    pub(crate) fn first_unread(&self, cursor: &Cursor) -> usize {
-        let unread = self.streams.iter().filter_map(|(epoch, offsets)| {
-            offsets.get(offsets.partition_point(|(offset, _)| !cursor.is_before(epoch, *offset)))
+    pub(crate) fn first_unread_index(&self, cursor: &Cursor) -> usize {
+        let unread = self.stream_offsets.iter().filter_map(|(epoch, offsets)| {
+            offsets.get(offsets.partition_point(|(offset, _)| !cursor.is_unread(epoch, *offset)))
         });
         let first = unread.map(|(_, number)| *number).min();
-        first.unwrap_or(self.evicted + self.log.len())
+        first.unwrap_or(self.evicted_count + self.log.len())
     }
 
-    /// Whether entries that `cursor` has not read were evicted. Ignores streams of which it has read nothing: they may
-    /// have ended before the log of the cursor's previous node started.
+    /// Whether log entries that `cursor` has not read were evicted. Ignores streams in which `cursor` has read nothing:
+    /// they may have ended before the log of the session's previous node started.
     pub(crate) fn has_evicted_unread(&self, cursor: &Cursor) -> bool {
         let mut started = cursor.0.iter().filter(|(_, read)| **read > 0);
-        started.any(|(epoch, read)| self.front.0.get(epoch).is_some_and(|gone| read < gone))
+        started.any(|(epoch, read)| {
+            self.evicted_cursor
+                .0
+                .get(epoch)
+                .is_some_and(|gone| read < gone)
+        })
     }
 
     /// The number of entries received so far, in units of a tenth of the log's capacity.
-    pub(crate) fn tenths(&self) -> usize {
-        (self.evicted + self.log.len()) / (MAX_LOG_ENTRIES / 10)
+    pub(crate) fn log_tenths_received(&self) -> usize {
+        (self.evicted_count + self.log.len()) / (MAX_LOG_ENTRIES / 10)
     }
 
     /// The arrival index of the oldest retained entry.
-    pub(crate) const fn first(&self) -> usize {
-        self.evicted
+    pub(crate) const fn oldest_index(&self) -> usize {
+        self.evicted_count
     }
 
     /// The entry with arrival index `number`, if it is retained.
-    pub(crate) fn entry(&self, number: usize) -> Option<&Entry> {
-        self.log.get(number.checked_sub(self.evicted)?)
+    pub(crate) fn entry_at(&self, number: usize) -> Option<&Entry> {
+        self.log.get(number.checked_sub(self.evicted_count)?)
     }
 
     /// The initial cursor of a new subscription to `channel`: the position of its snapshot if it gets one, otherwise
     /// the end of the log.
-    pub(crate) fn start(&self, channel: Channel, skips_snapshot: bool) -> Cursor {
+    pub(crate) fn initial_cursor(&self, channel: Channel, skips_snapshot: bool) -> Cursor {
         let table = self.tables.get(&channel).filter(|_| !skips_snapshot);
-        table.map_or(&self.end, |table| &table.as_of).clone()
+        table.map_or(&self.end_cursor, |table| &table.as_of).clone()
     }
 
     /// The cursor for resuming at `bookmark`, and whether it is certain to miss nothing. An unknown or evicted bookmark
     /// resumes at the end of the log.
-    pub(crate) fn resume(&self, bookmark: &Bookmark) -> (Cursor, bool) {
+    pub(crate) fn resume_cursor(&self, bookmark: &Bookmark) -> (Cursor, bool) {
         let Position { epoch, offset } = &bookmark.position;
         // A bookmark issued by the peer may be ahead of the entries received here.
-        let is_ahead = self.end.0.get(epoch).is_some_and(|newest| newest < offset);
-        let offsets = self.streams.get(epoch);
+        let is_ahead = self
+            .end_cursor
+            .0
+            .get(epoch)
+            .is_some_and(|newest| newest < offset);
+        let offsets = self.stream_offsets.get(epoch);
         let is_kept =
             offsets.is_some_and(|it| it.binary_search_by_key(offset, |kept| kept.0).is_ok());
         if !is_ahead && !is_kept {
-            return (self.end.clone(), false);
+            return (self.end_cursor.clone(), false);
         }
         let mut read = bookmark.beside.clone().unwrap_or_default();
         let beside = bookmark.beside.as_ref();
@@ -279,7 +288,7 @@ impl Feeds {
         };
         let position =
             |epoch: &String| (epoch.clone(), read.0.get(epoch).copied().unwrap_or(unnamed));
-        let cursor = self.end.0.keys().map(position).chain(read.0.clone());
+        let cursor = self.end_cursor.0.keys().map(position).chain(read.0.clone());
         (Cursor(cursor.collect()), beside.is_some())
     }
 
@@ -298,7 +307,7 @@ impl Feeds {
         };
         let new: BTreeMap<_, _> = rows.into_iter().map(keyed).collect();
         let mut differences = Vec::new();
-        if let Some(Table { rows: old, .. }) = self.tables.get(&channel) {
+        if let Some(ChannelTable { rows: old, .. }) = self.tables.get(&channel) {
             let gone = old.values().filter(|row| !new.contains_key(&row.key));
             differences.extend(gone.map(|row| RowDiff([Some(Arc::clone(row)), None])));
             differences.extend(new.values().filter_map(|row| {
@@ -307,7 +316,8 @@ impl Feeds {
                 differs.then(|| RowDiff([before.cloned(), Some(Arc::clone(row))]))
             }));
         }
-        self.tables.insert(channel, Table { rows: new, as_of });
+        self.tables
+            .insert(channel, ChannelTable { rows: new, as_of });
         differences
     }
 }
@@ -318,9 +328,9 @@ mod tests {
 
     use super::*;
 
-    fn position(strand: u8, offset: usize) -> Position {
+    fn position(stream: u8, offset: usize) -> Position {
         Position {
-            epoch: strand.to_string(),
+            epoch: stream.to_string(),
             offset: offset as u64,
         }
     }
@@ -335,20 +345,20 @@ mod tests {
             read in prop::collection::vec((0..5_u8, prop_oneof![0..80_usize, MAX_LOG_ENTRIES..MAX_LOG_ENTRIES + 80]), 0..12),
         ) {
             let (mut feeds, mut cursor) = (Feeds::default(), Cursor::default());
-            let entries = streams.into_iter().cycle().zip(0..MAX_LOG_ENTRIES + evicted).map(|(strand, offset)| Entry {
-                position: position(strand, offset),
-                types: Vec::new(),
-                role: Role::Anonymous,
+            let entries = streams.into_iter().cycle().zip(0..MAX_LOG_ENTRIES + evicted).map(|(stream, offset)| Entry {
+                position: position(stream, offset),
+                event_types: Vec::new(),
+                min_role: Role::Anonymous,
                 data: Value::Null,
             });
-            feeds.log(entries.collect());
-            for (strand, offset) in read {
-                cursor.advance(&position(strand, offset));
+            feeds.append_entries(entries.collect());
+            for (stream, offset) in read {
+                cursor.advance(&position(stream, offset));
             }
-            let has_read = |it: &&Entry| !cursor.is_before(&it.position.epoch, it.position.offset);
+            let has_read = |it: &&Entry| !cursor.is_unread(&it.position.epoch, it.position.offset);
             let walked = evicted + feeds.log.iter().take_while(has_read).count();
-            prop_assert_eq!(feeds.first_unread(&cursor), walked);
-            prop_assert_eq!(feeds.first_unread(&feeds.end), MAX_LOG_ENTRIES + evicted);
+            prop_assert_eq!(feeds.first_unread_index(&cursor), walked);
+            prop_assert_eq!(feeds.first_unread_index(&feeds.end_cursor), MAX_LOG_ENTRIES + evicted);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::channel::Topic;
-use crate::feed::Table;
+use crate::feed::ChannelTable;
 
 /// Maximum number of backfill points for one subscription, about 400 KiB. They are divided among its series.
 const MAX_BACKFILL_POINTS: u64 = 20_000;
@@ -20,16 +20,16 @@ pub type Backfill = BTreeMap<String, Vec<(u64, f64)>>;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct BackfillQuery {
     /// The paths of the metrics that have series matching the subscription, without duplicates.
-    pub ids: Vec<String>,
-    /// Only series with these labels and values.
+    pub metric_ids: Vec<String>,
+    /// Selects only the series that have these label names and values.
     pub labels: Vec<(String, String)>,
-    /// Only series of this node, if set.
+    /// If set, selects only the series of the node with this name.
     pub node: Option<String>,
-    /// How far back the history should reach.
-    pub since: Duration,
+    /// How far into the past the requested metric history reaches.
+    pub span: Duration,
     /// Maximum number of points per series.
-    pub points: u64,
-    /// Whether `points` is lower than the subscription's interval would require.
+    pub max_points: u64,
+    /// Whether `max_points` is too low for one point per subscription interval.
     pub is_downsampled: bool,
 }
 
@@ -44,30 +44,30 @@ pub(crate) fn parse_backfill_span(text: &Value) -> Option<Duration> {
 }
 
 impl Topic {
-    pub(crate) fn backfill(&self) -> Option<Duration> {
+    pub(crate) fn backfill_span(&self) -> Option<Duration> {
         parse_backfill_span(self.query.get("backfill")?)
     }
 
     /// Builds the backfill query for the series in `table` that match this topic.
-    pub(crate) fn backfill_query(&self, table: &Table) -> BackfillQuery {
+    pub(crate) fn backfill_query(&self, table: &ChannelTable) -> BackfillQuery {
         let text = |it: &Value| it.as_str().map(str::to_owned);
         let series = table.rows.values().filter(|row| self.matches(&row.data));
-        let mut ids: Vec<_> = series.filter_map(|row| text(row.data.get("id")?)).collect();
-        let most = (MAX_BACKFILL_POINTS / (ids.len() as u64).max(1)).max(1);
-        ids.dedup();
+        let mut metric_ids: Vec<_> = series.filter_map(|row| text(row.data.get("id")?)).collect();
+        let most = (MAX_BACKFILL_POINTS / (metric_ids.len() as u64).max(1)).max(1);
+        metric_ids.dedup();
         let filters = self.query.get("filters").and_then(Value::as_object);
         let labels = filters.into_iter().flatten();
         let node = self.query.get("node").and_then(text);
-        let since = self.backfill().unwrap_or_default();
-        let wanted = since.as_secs().div_ceil(self.interval_s());
+        let span = self.backfill_span().unwrap_or_default();
+        let wanted = span.as_secs().div_ceil(self.interval_s());
         BackfillQuery {
-            ids,
+            metric_ids,
             labels: labels
                 .filter_map(|(name, it)| Some((name.clone(), text(it)?)))
                 .collect(),
             node: node.filter(|it| it != "all"),
-            since,
-            points: wanted.min(most),
+            span,
+            max_points: wanted.min(most),
             is_downsampled: wanted > most,
         }
     }

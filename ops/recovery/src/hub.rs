@@ -23,20 +23,20 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use types::Instant;
 
-use crate::budget::Budget;
-use crate::encoder::{Encoder, HubCounters, message};
+use crate::budget::WorkBudget;
+use crate::encoder::{Encoder, HubCounters, build_message};
 use crate::feed::Feeds;
 use crate::limits::RecoveryLimiter;
-use crate::session::{Presence, Session, SessionId, SessionRecord};
+use crate::session::{AttachmentState, Session, SessionId, SessionRecord};
 use crate::{
-    Action, Channel, ClockReading, Close, ConnectionId, Cursor, Entry, Event, HubConfig,
-    Replication, Role, Row,
+    Action, Channel, ClockReading, CloseReason, ConnectionId, Cursor, Entry, Event, HubConfig,
+    ReplicationMode, Role, Row,
 };
-use backfill::Backfills;
-use backlog::Backlog;
+use backfill::BackfillQueue;
+use backlog::BacklogScheduler;
 use connection::Connection;
-use recover::Claim;
-use replica::Replicas;
+use recover::PendingRecovery;
+use replica::ReplicationState;
 
 /// Interval at which the coarse timers of all connections and sessions are checked.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
@@ -47,17 +47,17 @@ pub struct Hub {
     config: HubConfig,
     connections: BTreeMap<ConnectionId, Connection>,
     sessions: BTreeMap<SessionId, Session>,
-    /// Recoveries that are waiting for the peer.
-    claims: BTreeMap<ConnectionId, Claim>,
-    attempts: BTreeMap<IpAddr, RecoveryLimiter>,
+    /// The `recover_session` requests that are waiting for the peer, by connection.
+    pending_recoveries: BTreeMap<ConnectionId, PendingRecovery>,
+    recovery_limiters: BTreeMap<IpAddr, RecoveryLimiter>,
     feeds: Feeds,
-    backfills: Backfills,
-    backlog: Backlog,
-    replicas: Replicas,
+    backfills: BackfillQueue,
+    backlog: BacklogScheduler,
+    replicas: ReplicationState,
     encoder: Encoder,
     swept_at: Instant,
     is_shut_down: bool,
-    touched: BTreeSet<SessionId>,
+    touched_sessions: BTreeSet<SessionId>,
     actions: Vec<Action>,
 }
 
@@ -67,30 +67,30 @@ pub struct RequiredChannels {
     /// The subscribed channels that have a state table, each with whether the hub has that table yet.
     pub channels: BTreeMap<Channel, bool>,
     /// Whether any subscription needs the ranking of the busiest sessions.
-    pub has_top: bool,
+    pub needs_top_sessions: bool,
 }
 
 /// Current statistics of the hub.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct HubStats {
-    /// Open connections.
+    /// The number of open WebSocket connections.
     pub connections: usize,
-    /// Local sessions that have a connection.
-    pub attached: usize,
-    /// Local sessions without a connection.
-    pub detached: usize,
-    /// Connections waiting to recover a session that the peer owns.
-    pub claims: usize,
-    /// Replicas of the peer's sessions.
-    pub copies: usize,
-    /// Recoverable sessions of which the peer may lack a current replica.
+    /// The number of local sessions that have a connection.
+    pub attached_sessions: usize,
+    /// The number of local sessions without a connection.
+    pub detached_sessions: usize,
+    /// The number of connections waiting to recover a session that the peer owns.
+    pub pending_recoveries: usize,
+    /// The number of replicas of the peer's sessions.
+    pub replicas: usize,
+    /// The number of recoverable sessions of which the peer may lack a current replica.
     pub unreplicated: usize,
-    /// Subscriptions of local sessions.
+    /// The number of subscriptions of local sessions.
     pub subscriptions: usize,
     /// Total size of the cached messages of local sessions and replicas.
-    pub bytes: usize,
+    pub cached_bytes: usize,
     /// The cumulative counters since startup.
-    pub counts: HubCounters,
+    pub counters: HubCounters,
 }
 
 impl Hub {
@@ -102,16 +102,18 @@ impl Hub {
             config,
             connections: BTreeMap::new(),
             sessions: BTreeMap::new(),
-            claims: BTreeMap::new(),
-            attempts: BTreeMap::new(),
+            pending_recoveries: BTreeMap::new(),
+            recovery_limiters: BTreeMap::new(),
             feeds: Feeds::default(),
-            backfills: Backfills::default(),
-            backlog: Backlog::default(),
-            replicas: Replicas::new(u64::try_from(encoder.next_random() >> 64).unwrap_or_default()),
+            backfills: BackfillQueue::default(),
+            backlog: BacklogScheduler::default(),
+            replicas: ReplicationState::new(
+                u64::try_from(encoder.next_random() >> 64).unwrap_or_default(),
+            ),
             encoder,
             swept_at: now.at,
             is_shut_down: false,
-            touched: BTreeSet::new(),
+            touched_sessions: BTreeSet::new(),
             actions: Vec::new(),
         }
     }
@@ -120,19 +122,19 @@ impl Hub {
     pub fn handle(&mut self, event: Event, now: ClockReading) -> Vec<Action> {
         self.encoder.now = now;
         match event {
-            Event::Opened(id, address) => self.open(id, address),
+            Event::Opened(id, address) => self.open_connection(id, address),
             Event::ClientRequest(id, request, principal) => {
                 self.encoder.counts.requests += 1;
                 self.handle_request(id, request, principal);
             }
             Event::Pong(id, flushed) => self.record_activity(id, Some(flushed)),
             Event::Flushed(id, seq) => {
-                if let Some((session, encoder)) = self.session_of(id) {
-                    session.flushed(seq, encoder);
+                if let Some((session, encoder)) = self.touch_session(id) {
+                    session.record_flush(seq, encoder);
                 }
             }
             Event::Closed(id, code) => self.remove_connection(id, code),
-            Event::Logged(entries) => self.log(entries),
+            Event::LogAppended(entries) => self.append_log_entries(entries),
             Event::ChannelState(channel, rows, as_of) => {
                 self.update_channel_state(channel, rows, as_of);
             }
@@ -154,7 +156,7 @@ impl Hub {
 
     /// The time at which the driver must send the next [`Event::Tick`].
     pub fn next_deadline(&self) -> Option<Instant> {
-        let claims = self.claims.values().map(|claim| claim.until);
+        let claims = self.pending_recoveries.values().map(|claim| claim.deadline);
         claims
             .chain(self.ack_deadline())
             .chain(self.backlog.deadline(self.encoder.now.at))
@@ -165,12 +167,15 @@ impl Hub {
     /// The channels whose state the driver must supply with `Event::ChannelState`.
     pub fn required_channels(&self) -> RequiredChannels {
         let mut wanted = RequiredChannels::default();
-        for it in self.records().flat_map(|record| &record.subscriptions) {
+        for it in self
+            .session_records()
+            .flat_map(|record| &record.subscriptions)
+        {
             let channel = it.topic.channel;
             if channel.has_snapshot() {
                 let has_table = self.feeds.tables.contains_key(&channel);
                 wanted.channels.insert(channel, has_table);
-                wanted.has_top |= it.topic.query.contains_key("top");
+                wanted.needs_top_sessions |= it.topic.query.contains_key("top");
             }
         }
         wanted
@@ -178,8 +183,10 @@ impl Hub {
 
     /// The IDs of the principals that own a session or replica. The driver reports changes to them with
     /// `Event::PrincipalUpdated`.
-    pub fn principals(&self) -> BTreeSet<String> {
-        let principals = self.records().filter_map(|it| it.principal.as_ref());
+    pub fn principal_ids(&self) -> BTreeSet<String> {
+        let principals = self
+            .session_records()
+            .filter_map(|it| it.principal.as_ref());
         let ids: BTreeSet<_> = principals.map(|it| &it.id).collect();
         ids.into_iter().cloned().collect()
     }
@@ -189,27 +196,28 @@ impl Hub {
         let sessions = || self.sessions.values();
         let count = |is: fn(&&Session) -> bool| sessions().filter(is).count();
         let is_replicated =
-            self.replicas.is_in_sync && self.config.limits.replication != Replication::Off;
-        let attached = count(|it| it.attachment().is_some());
+            self.replicas.is_in_sync && self.config.limits.replication != ReplicationMode::Off;
+        let attached_sessions = count(|it| it.attachment().is_some());
         HubStats {
             connections: self.connections.len(),
-            attached,
-            detached: self.sessions.len() - attached,
-            claims: self.claims.len(),
-            copies: self.replicas.records().count(),
+            attached_sessions,
+            detached_sessions: self.sessions.len() - attached_sessions,
+            pending_recoveries: self.pending_recoveries.len(),
+            replicas: self.replicas.records().count(),
             subscriptions: sessions().map(|it| it.record.subscriptions.len()).sum(),
             unreplicated: if is_replicated {
                 0
             } else {
                 count(|it| it.is_recoverable())
             },
-            bytes: sessions().map(|it| it.cache.bytes()).sum::<usize>() + self.replicas.bytes(),
-            counts: self.encoder.counts,
+            cached_bytes: sessions().map(|it| it.cache.bytes()).sum::<usize>()
+                + self.replicas.cached_bytes(),
+            counters: self.encoder.counts,
         }
     }
 
     /// The records of all local sessions and of all replicas of the peer's sessions.
-    fn records(&self) -> impl Iterator<Item = &SessionRecord> {
+    fn session_records(&self) -> impl Iterator<Item = &SessionRecord> {
         let own = self.sessions.values().map(|it| &it.record);
         own.chain(self.replicas.records())
     }
@@ -228,70 +236,74 @@ impl Hub {
             }
         }
         self.with_durability_notice(|hub| hub.config = config);
-        self.touched.extend(self.sessions.keys().cloned());
+        self.touched_sessions.extend(self.sessions.keys().cloned());
     }
 
     fn run_pending_work(&mut self) {
-        self.serve_touched();
+        self.serve_touched_sessions();
         self.run_backlog_round();
-        self.serve_touched();
+        self.serve_touched_sessions();
         self.send_batch();
         self.start_next_backfill();
     }
 
-    fn serve_touched(&mut self) {
+    fn serve_touched_sessions(&mut self) {
         let waits_for_copy = self.replicates_before_send();
-        while let Some(id) = self.touched.pop_first() {
+        while let Some(id) = self.touched_sessions.pop_first() {
             let Some(session) = self.sessions.get_mut(&id) else {
                 continue;
             };
             if !self.is_shut_down {
-                let mut budget = match session.presence {
-                    Presence::Attached(_) => Budget::PER_EVENT,
-                    Presence::Detached { .. } => Budget::NONE,
+                let mut budget = match session.attachment_state {
+                    AttachmentState::Attached(_) => WorkBudget::PER_EVENT,
+                    AttachmentState::Detached { .. } => WorkBudget::NONE,
                 };
-                session.pump(&self.feeds, &mut self.encoder, &mut budget);
+                session.enqueue_pending(&self.feeds, &mut self.encoder, &mut budget);
                 if budget.is_exceeded() {
                     self.backlog.enqueue(session);
                 }
             }
-            if session.is_recoverable() && session.replicated != Some(session.cache.last()) {
-                self.replicas.dirty.insert(id);
+            if session.is_recoverable() && session.replicated_seq != Some(session.cache.last_seq())
+            {
+                self.replicas.dirty_sessions.insert(id);
             }
-            let written = session.write(waits_for_copy, &self.encoder, &mut self.actions);
+            let written = session.write_to_client(waits_for_copy, &self.encoder, &mut self.actions);
             if let (Err(close), Some(connection)) =
                 (written, session.attachment().map(|it| it.connection))
             {
-                self.close(connection, close);
+                self.close_connection(connection, close);
             }
         }
     }
 
     /// Returns the session of connection `id`, and marks it as touched so that its pending output is processed.
-    fn session_of(&mut self, id: ConnectionId) -> Option<(&mut Session, &mut Encoder)> {
+    fn touch_session(&mut self, id: ConnectionId) -> Option<(&mut Session, &mut Encoder)> {
         let session = self.connections.get(&id)?.session.as_ref()?;
-        self.touched.insert(session.clone());
+        self.touched_sessions.insert(session.clone());
         Some((self.sessions.get_mut(session)?, &mut self.encoder))
     }
 
-    fn close(&mut self, id: ConnectionId, close: Close) {
+    fn close_connection(&mut self, id: ConnectionId, close: CloseReason) {
         if self.connections.contains_key(&id) {
-            self.encoder.counts.slow += u64::from(close == Close::SLOW);
+            self.encoder.counts.slow_disconnects += u64::from(close == CloseReason::SLOW_CONSUMER);
             self.actions.push(Action::Close(id, close));
             self.remove_connection(id, Some(close.code));
         }
     }
 
     fn remove_connection(&mut self, id: ConnectionId, code: Option<u16>) {
-        self.claims.remove(&id);
+        self.pending_recoveries.remove(&id);
         let Some(id) = self.connections.remove(&id).and_then(|it| it.session) else {
             return;
         };
         let now = self.encoder.now.at;
         match self.sessions.get_mut(&id) {
-            Some(session) if session.is_recoverable() && !code.is_some_and(Close::ends_session) => {
-                session.presence = Presence::detached(now, self.config.limits.ttl);
-                self.touched.insert(id);
+            Some(session)
+                if session.is_recoverable() && !code.is_some_and(CloseReason::ends_session) =>
+            {
+                session.attachment_state =
+                    AttachmentState::detached(now, self.config.limits.session_ttl);
+                self.touched_sessions.insert(id);
             }
             Some(_) | None => self.end_session(&id),
         }
@@ -301,25 +313,27 @@ impl Hub {
     fn end_session(&mut self, id: &SessionId) {
         let removed = self.sessions.remove(id);
         if removed.is_some_and(|it| it.is_recoverable()) {
-            self.replicas.ended.push(id.clone());
+            self.replicas.ended_sessions.push(id.clone());
         }
     }
 
     /// Closes the connection of session `id`, if it has one.
-    fn detach(&mut self, id: &SessionId, close: Close) {
+    fn detach_session(&mut self, id: &SessionId, close: CloseReason) {
         if let Some(attachment) = self.sessions.get(id).and_then(Session::attachment) {
-            self.close(attachment.connection, close);
+            self.close_connection(attachment.connection, close);
         }
     }
 
-    fn log(&mut self, entries: Vec<Entry>) {
-        let before = self.feeds.tenths();
-        self.feeds.log(entries);
-        self.touched.extend(self.sessions.keys().cloned());
+    fn append_log_entries(&mut self, entries: Vec<Entry>) {
+        let before = self.feeds.log_tenths_received();
+        self.feeds.append_entries(entries);
+        self.touched_sessions.extend(self.sessions.keys().cloned());
         // Replicate periodically even if a session matches no entries. Otherwise its replica's cursor would fall behind
         // the retained log.
-        if self.feeds.tenths() > before {
-            self.replicas.dirty.extend(self.sessions.keys().cloned());
+        if self.feeds.log_tenths_received() > before {
+            self.replicas
+                .dirty_sessions
+                .extend(self.sessions.keys().cloned());
         }
     }
 
@@ -327,10 +341,10 @@ impl Hub {
         let differences = self.feeds.update_table(channel, rows, as_of);
         for (id, session) in self.sessions.iter_mut().filter(|_| !self.is_shut_down) {
             let (all, mut out) = session.subscriptions_and_outbox(&mut self.encoder);
-            let mut budget = Budget::PER_ROUND;
+            let mut budget = WorkBudget::PER_ROUND;
             for subscription in all.iter_mut().filter(|it| it.topic.channel == channel) {
                 subscription.handle_changes(&differences, &mut out, &mut budget);
-                self.touched.insert(id.clone());
+                self.touched_sessions.insert(id.clone());
             }
         }
     }
@@ -341,13 +355,13 @@ impl Hub {
             let body = json!({ "kind": "event", "type": kind, "data": data });
             let (_, mut out) = session.subscriptions_and_outbox(&mut self.encoder);
             out.enqueue(&body, Role::Anonymous);
-            self.touched.insert(id.clone());
+            self.touched_sessions.insert(id.clone());
         }
     }
 
     /// Sends a message that has no sequence number and is never replayed.
     fn send_unsequenced(&mut self, id: ConnectionId, body: &Value) {
-        let text = message(&self.encoder.envelope_prefix(None), body);
+        let text = build_message(&self.encoder.envelope_prefix(None), body);
         self.actions.push(Action::Send(id, None, text.into()));
     }
 }

@@ -25,7 +25,7 @@ mod subscription;
 
 pub use channel::{Channel, MAX_TOP_SESSIONS};
 pub use encoder::{ChannelCounts, HubCounters};
-pub use error::Close;
+pub use error::CloseReason;
 pub use event::{
     Action, ClockReading, ConnectionId, Event, HubConfig, PeerLiveness, Principal, RecoveryAttempt,
     Role,
@@ -33,7 +33,7 @@ pub use event::{
 pub use feed::{Cursor, Entry, Position, Row, RowEventTypes};
 pub use history::{Backfill, BackfillQuery};
 pub use hub::{Hub, HubStats, RequiredChannels};
-pub use limits::{BufferLimits, Limits, Replication, network_of};
+pub use limits::{BufferLimits, Limits, ReplicationMode, address_limit_key};
 pub use peer_message::{HubReply, PeerRequest};
 pub use request::{Credential, Request};
 

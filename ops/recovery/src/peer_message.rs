@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cache::Message;
 use crate::error::RequestError;
-use crate::request::Resumption;
+use crate::request::RecoveryParams;
 use crate::session::{SessionId, SessionRecord};
 
 /// A request to the peer's hub.
@@ -13,7 +13,7 @@ use crate::session::{SessionId, SessionRecord};
 pub struct PeerRequest {
     /// The incarnation of the sending hub. A new incarnation has none of the previous one's sessions.
     pub(crate) life: u64,
-    /// The request number, which increases within an incarnation.
+    /// The sending hub's number for this request, which increases within an incarnation.
     pub(crate) number: u64,
     pub(crate) matter: RequestKind,
 }
@@ -29,7 +29,7 @@ pub(crate) enum RequestKind {
     },
     /// Requests the handover of a session that a client wants to recover at the sender.
     Claim {
-        asked: Resumption,
+        asked: RecoveryParams,
         principal: String,
     },
     /// The sender is shutting down, so its sessions may be taken over without a handover.
@@ -45,7 +45,7 @@ pub struct HubReply {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum ReplyKind {
-    /// Acknowledges a batch, with the exceptions listed.
+    /// Acknowledges a replication batch, and lists the sessions whose updates were not applied.
     Receipt {
         /// Sessions for which the replying hub needs a full copy.
         lacking: Vec<SessionId>,

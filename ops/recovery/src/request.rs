@@ -15,14 +15,14 @@ pub(crate) const MAX_SEQ: u64 = (1 << 53) - 1;
 /// Maximum length of the request fields that a response echoes: `id` and `type`.
 const MAX_ECHOED_LEN: usize = 200;
 
-pub(crate) const ENABLE: &str = "enable_session_recovery";
-pub(crate) const RECOVER: &str = "recover_session";
+pub(crate) const ENABLE_RECOVERY_TYPE: &str = "enable_session_recovery";
+pub(crate) const RECOVER_SESSION_TYPE: &str = "recover_session";
 
 /// A parsed request from a WebSocket client.
 #[derive(Debug)]
 pub struct Request {
-    pub(crate) head: RequestHeader,
-    pub(crate) body: Result<Body, RequestError>,
+    pub(crate) header: RequestHeader,
+    pub(crate) body: Result<RequestBody, RequestError>,
     credential: Option<Credential>,
 }
 
@@ -50,15 +50,15 @@ impl fmt::Debug for Credential {
 }
 
 #[derive(Debug)]
-pub(crate) enum Body {
+pub(crate) enum RequestBody {
     Auth,
-    Enable,
-    Disable,
-    Recover(Resumption),
+    EnableRecovery,
+    DisableRecovery,
+    Recover(RecoveryParams),
     Subscribe(Vec<SubscriptionRequest>),
     /// Ends the listed subscriptions, or all if `None`.
     Unsubscribe(Option<Vec<SubscriptionRequest>>),
-    List,
+    ListSubscriptions,
     Snapshot(Topic),
     Ping,
     Ack(u64),
@@ -67,31 +67,31 @@ pub(crate) enum Body {
 
 /// The parameters of `recover_session`: the session's token and the last sequence number that the client received.
 #[derive(Clone, Debug, Eq, PartialEq, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Resumption {
+pub(crate) struct RecoveryParams {
     pub(crate) token: TokenDigest,
     pub(crate) last_seq: u64,
     /// Whether the client accepts a reported gap instead of a failed recovery.
     pub(crate) may_resync: bool,
 }
 
-/// One entry of `subscriptions`.
+/// One entry in the `subscriptions` list of a subscribe or unsubscribe request.
 #[derive(Debug)]
 pub(crate) struct SubscriptionRequest {
     pub(crate) topic: Topic,
     pub(crate) skips_snapshot: bool,
-    pub(crate) since: Option<Bookmark>,
+    pub(crate) resume_from: Option<Bookmark>,
 }
 
 impl Request {
     /// Parses a text frame.
-    pub fn read(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         let mut request = Self {
-            head: RequestHeader {
+            header: RequestHeader {
                 kind: "error".to_owned(),
                 id: None,
                 client_seq: None,
             },
-            body: Ok(Body::Ping),
+            body: Ok(RequestBody::Ping),
             credential: None,
         };
         request.body = match serde_json::from_str(text) {
@@ -107,44 +107,44 @@ impl Request {
         self.credential.as_ref()
     }
 
-    fn parse_body(&mut self, fields: &Map<String, Value>) -> Result<Body, RequestError> {
+    fn parse_body(&mut self, fields: &Map<String, Value>) -> Result<RequestBody, RequestError> {
         let text = |name| fields.get(name).and_then(Value::as_str);
         let is_short = |text: &str| text.len() <= MAX_ECHOED_LEN;
         let id = fields.get("id").filter(|id| !id.is_null());
-        self.head.id = id
+        self.header.id = id
             .filter(|id| id.is_number() || id.as_str().is_some_and(is_short))
             .cloned();
         let kind = text("type").filter(|kind| is_short(kind));
         kind.ok_or_else(|| self.payload_error("type is missing"))?
-            .clone_into(&mut self.head.kind);
-        if id.is_some() && self.head.id.is_none() {
+            .clone_into(&mut self.header.kind);
+        if id.is_some() && self.header.id.is_none() {
             return Err(self.payload_error("id must be a number or a short string"));
         }
         if fields.contains_key("client_seq") {
-            self.head.client_seq = Some(self.number(fields, "client_seq", 1)?);
+            self.header.client_seq = Some(self.parse_integer_field(fields, "client_seq", 1)?);
         }
         Ok(match kind.unwrap_or_default() {
-            "auth" => self.parse_credential(fields).map(|()| Body::Auth)?,
-            ENABLE => Body::Enable,
-            "disable_session_recovery" => Body::Disable,
-            RECOVER => {
-                let resumption = self.resumption(fields)?;
+            "auth" => self.parse_credential(fields).map(|()| RequestBody::Auth)?,
+            ENABLE_RECOVERY_TYPE => RequestBody::EnableRecovery,
+            "disable_session_recovery" => RequestBody::DisableRecovery,
+            RECOVER_SESSION_TYPE => {
+                let resumption = self.parse_recovery_params(fields)?;
                 self.parse_credential(fields)
-                    .map(|()| Body::Recover(resumption))?
+                    .map(|()| RequestBody::Recover(resumption))?
             }
-            "subscribe" => Body::Subscribe(parse_subscriptions(fields)?),
+            "subscribe" => RequestBody::Subscribe(parse_subscriptions(fields)?),
             "unsubscribe" if fields.get("all") == Some(&Value::Bool(true)) => {
-                Body::Unsubscribe(None)
+                RequestBody::Unsubscribe(None)
             }
-            "unsubscribe" => Body::Unsubscribe(Some(parse_subscriptions(fields)?)),
-            "list_subscriptions" => Body::List,
+            "unsubscribe" => RequestBody::Unsubscribe(Some(parse_subscriptions(fields)?)),
+            "list_subscriptions" => RequestBody::ListSubscriptions,
             "snapshot" => {
                 let entry = fields.get("subscription").unwrap_or(&Value::Null);
-                Body::Snapshot(Topic::read(0, entry)?)
+                RequestBody::Snapshot(Topic::read(0, entry)?)
             }
-            "ping" => Body::Ping,
-            "ack" => Body::Ack(self.number(fields, "last_seq_id", 0)?),
-            "logout" => Body::Logout,
+            "ping" => RequestBody::Ping,
+            "ack" => RequestBody::Ack(self.parse_integer_field(fields, "last_seq_id", 0)?),
+            "logout" => RequestBody::Logout,
             _ => return Err(self.payload_error("unknown message type")),
         })
     }
@@ -159,13 +159,16 @@ impl Request {
         Ok(())
     }
 
-    fn resumption(&self, fields: &Map<String, Value>) -> Result<Resumption, RequestError> {
+    fn parse_recovery_params(
+        &self,
+        fields: &Map<String, Value>,
+    ) -> Result<RecoveryParams, RequestError> {
         let token = fields.get("recovery_token").and_then(Value::as_str);
         let token = token.filter(|token| is_uuid(token));
         let token = token.ok_or_else(|| self.payload_error("recovery_token must be a UUID"))?;
-        Ok(Resumption {
-            token: TokenDigest::of(&token.to_ascii_lowercase()),
-            last_seq: self.number(fields, "last_seq_id", 0)?,
+        Ok(RecoveryParams {
+            token: TokenDigest::from_token(&token.to_ascii_lowercase()),
+            last_seq: self.parse_integer_field(fields, "last_seq_id", 0)?,
             may_resync: match fields.get("on_gap").map(Value::as_str) {
                 None | Some(Some("error")) => false,
                 Some(Some("resync")) => true,
@@ -174,7 +177,7 @@ impl Request {
         })
     }
 
-    fn number(
+    fn parse_integer_field(
         &self,
         fields: &Map<String, Value>,
         name: &str,
@@ -188,8 +191,8 @@ impl Request {
     }
 
     fn payload_error(&self, why: &str) -> RequestError {
-        match self.head.kind.as_str() {
-            ENABLE | RECOVER => RequestError::Payload(why.to_owned()),
+        match self.header.kind.as_str() {
+            ENABLE_RECOVERY_TYPE | RECOVER_SESSION_TYPE => RequestError::Payload(why.to_owned()),
             kind => RequestError::Malformed(kind.to_owned(), why.to_owned()),
         }
     }
@@ -206,7 +209,7 @@ fn parse_subscriptions(
         let topic = Topic::read(index, entry)?;
         let wrong = |why: &str| RequestError::BadSubscription(index, why.to_owned());
         let since = entry.get("since").map(|given| {
-            Bookmark::read(given).ok_or_else(|| wrong("since must be the position of an event"))
+            Bookmark::parse(given).ok_or_else(|| wrong("since must be the position of an event"))
         });
         if since.is_some() && !topic.channel.has_log() {
             return Err(wrong("this channel has no log to resume from"));
@@ -214,7 +217,7 @@ fn parse_subscriptions(
         Ok(SubscriptionRequest {
             topic,
             skips_snapshot: entry.pointer("/options/skip_snapshot") == Some(&Value::Bool(true)),
-            since: since.transpose()?,
+            resume_from: since.transpose()?,
         })
     };
     list.iter().enumerate().map(parse).collect()

@@ -13,29 +13,29 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use types::Instant;
 
-use crate::budget::Budget;
+use crate::budget::WorkBudget;
 use crate::cache::{Message, ResendCache};
-use crate::encoder::{Encoder, TokenDigest, message};
+use crate::encoder::{Encoder, TokenDigest, build_message};
 use crate::error::RequestError;
 use crate::feed::Feeds;
 use crate::limits::SlidingWindow;
-use crate::request::Resumption;
+use crate::request::RecoveryParams;
 use crate::subscription::Subscription;
-use crate::{Action, Close, ConnectionId, Principal, Role};
+use crate::{Action, CloseReason, ConnectionId, Principal, Role};
 
-/// A client counts as lagging from this many unflushed messages of any size, until its unflushed bytes fall below
+/// The number of unflushed messages at which a client counts as lagging, until its unflushed bytes fall below
 /// `CAUGHT_UP_BYTES`.
 const LAGGING_MESSAGES: u64 = 200;
 const CAUGHT_UP_BYTES: usize = 16 << 10;
 /// Backlog in bytes at which an unauthenticated client is disconnected.
-const UNAUTHENTICATED_BACKLOG: usize = 32 << 10;
+const MAX_ANONYMOUS_BACKLOG_BYTES: usize = 32 << 10;
 /// A client is disconnected if its socket accepts no pending data for this long.
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of messages passed to the I/O driver but not yet flushed to the socket.
 const MAX_IN_FLIGHT: u64 = 64;
 /// Number of flushed messages kept while recovery is not enabled, because a client may enable it before reading its
 /// first messages.
-const KEPT_WITHOUT_RECOVERY: u64 = 16;
+const MESSAGES_KEPT_WITHOUT_RECOVERY: u64 = 16;
 
 /// The number of responses stored for duplicate requests, and the maximum size in bytes of each stored field.
 const STORED_RESPONSE_LIMITS: (usize, usize) = (4, 512);
@@ -56,7 +56,8 @@ pub(crate) struct SessionRecord {
     /// token.
     pub(crate) previous: Option<TokenDigest>,
     pub(crate) subscriptions: Vec<Subscription>,
-    /// The last requests that had a `client_seq`, oldest first, each with the fields of its response.
+    /// The stored responses to the latest requests that had a `client_seq`, oldest first: that number and the
+    /// response's fields.
     pub(crate) answered: Vec<(u64, Value)>,
     /// Unknown fields written by a later release, which are preserved.
     #[serde(flatten)]
@@ -92,7 +93,7 @@ impl SessionRecord {
     }
 
     /// The record's approximate size in a replication batch, in bytes.
-    pub(crate) fn weight(&self) -> usize {
+    pub(crate) fn replicated_bytes(&self) -> usize {
         let sizes = self
             .subscriptions
             .iter()
@@ -108,10 +109,13 @@ impl SessionRecord {
 }
 
 /// Checks that the resend cache covers the position from which the client resumes.
-pub(crate) fn check_gap(cache: &ResendCache, last_seq: u64) -> Result<(), RequestError> {
-    if last_seq > cache.last() {
+pub(crate) fn check_replay_possible(
+    cache: &ResendCache,
+    last_seq: u64,
+) -> Result<(), RequestError> {
+    if last_seq > cache.last_seq() {
         Err(RequestError::SeqAhead)
-    } else if last_seq < cache.floor() {
+    } else if last_seq < cache.last_evicted_seq() {
         Err(RequestError::Gap)
     } else {
         Ok(())
@@ -119,34 +123,34 @@ pub(crate) fn check_gap(cache: &ResendCache, last_seq: u64) -> Result<(), Reques
 }
 
 #[derive(Debug)]
-pub(crate) enum Presence {
+pub(crate) enum AttachmentState {
     Attached(Attachment),
     Detached { since: Instant, until: Instant },
 }
 
-impl Presence {
+impl AttachmentState {
     pub(crate) fn detached(since: Instant, ttl: Duration) -> Self {
         let until = since + ttl;
         Self::Detached { since, until }
     }
 }
 
-/// A connection's cursor into the cache.
+/// A connection's write position in the resend cache of its session.
 #[derive(Debug)]
 pub(crate) struct Attachment {
     pub(crate) connection: ConnectionId,
-    written: u64,
-    pub(crate) flushed: u64,
-    /// The total size of the messages after `flushed`.
-    unflushed: usize,
+    written_seq: u64,
+    pub(crate) flushed_seq: u64,
+    /// The total size of the cached messages that the socket has not accepted yet.
+    unflushed_bytes: usize,
     /// Since when the socket has had pending data without accepting any.
-    waits_since: Instant,
-    is_behind: bool,
+    stalled_since: Instant,
+    is_lagging: bool,
     /// The sequence number of the response that ends the replay; 0 if there is no replay.
-    pub(crate) barrier: u64,
+    pub(crate) replay_end_seq: u64,
     /// Responses that contain a token, which only this connection receives. The cache holds a `superseded` event in
     /// their place.
-    secrets: Vec<(u64, Arc<str>)>,
+    token_responses: Vec<(u64, Arc<str>)>,
     /// Whether to close the connection once all messages are flushed.
     pub(crate) close_after_flush: bool,
 }
@@ -161,19 +165,20 @@ impl Attachment {
     ) -> Self {
         Self {
             connection,
-            written: seq,
-            flushed: seq,
-            unflushed: cache.after(seq).map(|it| it.text.len()).sum(),
-            waits_since: now,
-            is_behind: false,
-            barrier: 0,
-            secrets: Vec::new(),
+            written_seq: seq,
+            flushed_seq: seq,
+            unflushed_bytes: cache.messages_after(seq).map(|it| it.text.len()).sum(),
+            stalled_since: now,
+            is_lagging: false,
+            replay_end_seq: 0,
+            token_responses: Vec::new(),
             close_after_flush: false,
         }
     }
 
-    pub(crate) fn is_stuck(&self, now: Instant) -> bool {
-        self.written > self.flushed && now.saturating_since(self.waits_since) >= WRITE_STALL_TIMEOUT
+    pub(crate) fn is_write_stalled(&self, now: Instant) -> bool {
+        self.written_seq > self.flushed_seq
+            && now.saturating_since(self.stalled_since) >= WRITE_STALL_TIMEOUT
     }
 }
 
@@ -181,14 +186,14 @@ impl Attachment {
 pub(crate) struct Session {
     pub(crate) record: SessionRecord,
     pub(crate) cache: ResendCache,
-    pub(crate) presence: Presence,
+    pub(crate) attachment_state: AttachmentState,
     /// The plaintext recovery token, if this node generated it.
     pub(crate) token: Option<String>,
     pub(crate) enable_limiter: SlidingWindow<1, 10>,
     /// The last sequence number that the peer has acknowledged; `None` while it has no replica.
-    pub(crate) replicated: Option<u64>,
+    pub(crate) replicated_seq: Option<u64>,
     /// The last sequence number that may be written to the client.
-    pub(crate) safe: u64,
+    pub(crate) writable_seq: u64,
     pub(crate) is_backlogged: bool,
 }
 
@@ -201,12 +206,12 @@ pub(crate) struct Outbox<'a> {
 }
 
 impl Outbox<'_> {
-    pub(crate) const fn next(&self) -> u64 {
-        self.cache.last() + 1
+    pub(crate) const fn next_seq(&self) -> u64 {
+        self.cache.last_seq() + 1
     }
 
-    pub(crate) fn is_behind(&self) -> bool {
-        self.attachment.as_ref().is_some_and(|it| it.is_behind)
+    pub(crate) fn is_client_lagging(&self) -> bool {
+        self.attachment.as_ref().is_some_and(|it| it.is_lagging)
     }
 
     pub(crate) const fn has_client(&self) -> bool {
@@ -215,30 +220,35 @@ impl Outbox<'_> {
 
     /// Appends `body` to the cache as the next message, readable from `role` upwards, and returns its sequence number.
     pub(crate) fn enqueue(&mut self, body: &Value, role: Role) -> u64 {
-        let stamp = self.encoder.envelope_prefix(Some(self.next()));
-        self.push(message(&stamp, body), role)
+        let stamp = self.encoder.envelope_prefix(Some(self.next_seq()));
+        self.push(build_message(&stamp, body), role)
     }
 
     /// Appends a response that contains a token. Only the current connection receives it; the cache gets a placeholder.
     pub(crate) fn enqueue_secret(&mut self, body: &Value) {
-        let (seq, stamp) = (self.next(), self.encoder.envelope_prefix(Some(self.next())));
+        let (seq, stamp) = (
+            self.next_seq(),
+            self.encoder.envelope_prefix(Some(self.next_seq())),
+        );
         if let Some(attachment) = &mut self.attachment {
-            attachment.secrets.push((seq, message(&stamp, body).into()));
+            attachment
+                .token_responses
+                .push((seq, build_message(&stamp, body).into()));
         }
         let placeholder = json!({ "kind": "event", "type": "superseded" });
-        self.push(message(&stamp, &placeholder), Role::Anonymous);
+        self.push(build_message(&stamp, &placeholder), Role::Anonymous);
     }
 
     fn push(&mut self, text: String, role: Role) -> u64 {
-        let seq = self.next();
+        let seq = self.next_seq();
         if let Some(it) = &mut self.attachment {
-            it.unflushed += text.len();
-            it.is_behind |=
-                seq - it.flushed >= LAGGING_MESSAGES || it.unflushed >= self.encoder.limits.soft;
+            it.unflushed_bytes += text.len();
+            it.is_lagging |= seq - it.flushed_seq >= LAGGING_MESSAGES
+                || it.unflushed_bytes >= self.encoder.limits.soft_limit_bytes;
         }
         let text = text.into();
         self.cache.push(Message { text, role });
-        let flushed = self.attachment.as_ref().map_or(seq, |it| it.flushed);
+        let flushed = self.attachment.as_ref().map_or(seq, |it| it.flushed_seq);
         self.cache.trim(self.encoder.limits, flushed);
         self.encoder.counts.messages += 1;
         seq
@@ -246,15 +256,19 @@ impl Outbox<'_> {
 }
 
 impl Session {
-    pub(crate) fn new(record: SessionRecord, cache: ResendCache, presence: Presence) -> Self {
+    pub(crate) fn new(
+        record: SessionRecord,
+        cache: ResendCache,
+        attachment_state: AttachmentState,
+    ) -> Self {
         Self {
-            safe: cache.last(),
+            writable_seq: cache.last_seq(),
             record,
             cache,
-            presence,
+            attachment_state,
             token: None,
             enable_limiter: SlidingWindow::default(),
-            replicated: None,
+            replicated_seq: None,
             is_backlogged: false,
         }
     }
@@ -264,9 +278,9 @@ impl Session {
     }
 
     pub(crate) const fn attachment(&self) -> Option<&Attachment> {
-        match &self.presence {
-            Presence::Attached(attachment) => Some(attachment),
-            Presence::Detached { .. } => None,
+        match &self.attachment_state {
+            AttachmentState::Attached(attachment) => Some(attachment),
+            AttachmentState::Detached { .. } => None,
         }
     }
 
@@ -275,9 +289,9 @@ impl Session {
         &'a mut self,
         encoder: &'a mut Encoder,
     ) -> (&'a mut Vec<Subscription>, Outbox<'a>) {
-        let attachment = match &mut self.presence {
-            Presence::Attached(attachment) => Some(attachment),
-            Presence::Detached { .. } => None,
+        let attachment = match &mut self.attachment_state {
+            AttachmentState::Attached(attachment) => Some(attachment),
+            AttachmentState::Detached { .. } => None,
         };
         let outbox = Outbox {
             encoder,
@@ -288,99 +302,127 @@ impl Session {
         (&mut self.record.subscriptions, outbox)
     }
 
-    pub(crate) fn pump(&mut self, feeds: &Feeds, encoder: &mut Encoder, budget: &mut Budget) {
+    pub(crate) fn enqueue_pending(
+        &mut self,
+        feeds: &Feeds,
+        encoder: &mut Encoder,
+        budget: &mut WorkBudget,
+    ) {
         let (subscriptions, mut out) = self.subscriptions_and_outbox(encoder);
         for subscription in subscriptions {
-            subscription.pump(feeds, &mut out, budget);
+            subscription.enqueue_pending(feeds, &mut out, budget);
         }
     }
 
     /// Generates, stores and returns a new recovery token.
     pub(crate) fn new_token(&mut self, encoder: &mut Encoder) -> String {
         let token = encoder.uuid();
-        self.record.token = Some(TokenDigest::of(&token));
+        self.record.token = Some(TokenDigest::from_token(&token));
         self.token.insert(token).clone()
     }
 
     /// Removes the subscriptions that the session's role does not permit, and returns their topics.
-    pub(crate) fn drop_forbidden(&mut self) -> Vec<Value> {
+    pub(crate) fn drop_forbidden_topics(&mut self) -> Vec<Value> {
         let role = self.record.role();
         let all = &mut self.record.subscriptions;
-        let dropped = all.extract_if(.., |it| it.topic.channel.role() > role);
+        let dropped = all.extract_if(.., |it| it.topic.channel.required_role() > role);
         dropped.map(|it| json!(it.topic)).collect()
     }
 
     /// Validates a recovery request whose token belongs to this session.
-    pub(crate) fn check(&self, resumption: &Resumption, now: Instant) -> Result<(), RequestError> {
-        match &self.presence {
-            Presence::Detached { until, .. } if *until <= now => Err(RequestError::TokenUnknown),
-            Presence::Attached(it) if it.flushed < it.barrier => Err(RequestError::TokenInUse),
-            Presence::Attached(_) if self.record.token.as_ref() != Some(&resumption.token) => {
+    pub(crate) fn check_recovery(
+        &self,
+        resumption: &RecoveryParams,
+        now: Instant,
+    ) -> Result<(), RequestError> {
+        match &self.attachment_state {
+            AttachmentState::Detached { until, .. } if *until <= now => {
                 Err(RequestError::TokenUnknown)
             }
-            Presence::Attached(_) | Presence::Detached { .. } if resumption.may_resync => Ok(()),
-            Presence::Attached(_) | Presence::Detached { .. } => {
-                check_gap(&self.cache, resumption.last_seq)
+            AttachmentState::Attached(it) if it.flushed_seq < it.replay_end_seq => {
+                Err(RequestError::TokenInUse)
+            }
+            AttachmentState::Attached(_)
+                if self.record.token.as_ref() != Some(&resumption.token) =>
+            {
+                Err(RequestError::TokenUnknown)
+            }
+            AttachmentState::Attached(_) | AttachmentState::Detached { .. }
+                if resumption.may_resync =>
+            {
+                Ok(())
+            }
+            AttachmentState::Attached(_) | AttachmentState::Detached { .. } => {
+                check_replay_possible(&self.cache, resumption.last_seq)
             }
         }
     }
 
-    pub(crate) fn flushed(&mut self, seq: u64, encoder: &Encoder) {
+    pub(crate) fn record_flush(&mut self, seq: u64, encoder: &Encoder) {
         let is_recoverable = self.is_recoverable();
-        let Presence::Attached(it) = &mut self.presence else {
+        let AttachmentState::Attached(it) = &mut self.attachment_state else {
             return;
         };
-        let seq = seq.clamp(it.flushed, it.written);
-        let taken = self.cache.after(it.flushed).zip(it.flushed..seq);
-        it.unflushed -= taken.map(|(message, _)| message.text.len()).sum::<usize>();
-        (it.flushed, it.waits_since) = (seq, encoder.now.at);
-        it.is_behind &= it.unflushed >= CAUGHT_UP_BYTES;
+        let seq = seq.clamp(it.flushed_seq, it.written_seq);
+        let taken = self
+            .cache
+            .messages_after(it.flushed_seq)
+            .zip(it.flushed_seq..seq);
+        it.unflushed_bytes -= taken.map(|(message, _)| message.text.len()).sum::<usize>();
+        (it.flushed_seq, it.stalled_since) = (seq, encoder.now.at);
+        it.is_lagging &= it.unflushed_bytes >= CAUGHT_UP_BYTES;
         self.cache.trim(encoder.limits, seq);
         if !is_recoverable {
             self.cache
-                .evict_through(seq.saturating_sub(KEPT_WITHOUT_RECOVERY));
+                .evict_through(seq.saturating_sub(MESSAGES_KEPT_WITHOUT_RECOVERY));
         }
     }
 
     /// Passes the writable messages to the I/O driver, or returns the reason to close the connection. With
     /// `waits_for_copy`, only messages that the peer has acknowledged are writable.
-    pub(crate) fn write(
+    pub(crate) fn write_to_client(
         &mut self,
         waits_for_copy: bool,
         encoder: &Encoder,
         actions: &mut Vec<Action>,
-    ) -> Result<(), Close> {
+    ) -> Result<(), CloseReason> {
         if !(waits_for_copy && self.is_recoverable()) {
-            self.safe = self.cache.last();
+            self.writable_seq = self.cache.last_seq();
         }
         let role = self.record.role();
-        let Presence::Attached(it) = &mut self.presence else {
+        let AttachmentState::Attached(it) = &mut self.attachment_state else {
             return Ok(());
         };
         let limit = if role == Role::Anonymous {
-            UNAUTHENTICATED_BACKLOG
+            MAX_ANONYMOUS_BACKLOG_BYTES
         } else {
-            encoder.limits.bytes + encoder.limits.hard
+            encoder.limits.max_bytes + encoder.limits.hard_limit_bytes
         };
-        if it.unflushed > limit {
-            return Err(Close::SLOW);
+        if it.unflushed_bytes > limit {
+            return Err(CloseReason::SLOW_CONSUMER);
         }
-        if it.written == it.flushed {
-            it.waits_since = encoder.now.at;
+        if it.written_seq == it.flushed_seq {
+            it.stalled_since = encoder.now.at;
         }
-        let due = it.written + 1..=self.safe.min(it.flushed + MAX_IN_FLIGHT);
-        for (message, seq) in self.cache.after(it.written).zip(due) {
-            let text = match it.secrets.extract_if(.., |(at, _)| *at == seq).next() {
-                _ if seq < it.barrier && !message.has_seq(seq) => return Err(Close::REPLAY_FAILED),
+        let due = it.written_seq + 1..=self.writable_seq.min(it.flushed_seq + MAX_IN_FLIGHT);
+        for (message, seq) in self.cache.messages_after(it.written_seq).zip(due) {
+            let text = match it
+                .token_responses
+                .extract_if(.., |(at, _)| *at == seq)
+                .next()
+            {
+                _ if seq < it.replay_end_seq && !message.has_seq(seq) => {
+                    return Err(CloseReason::REPLAY_FAILED);
+                }
                 Some((_, text)) => text,
                 None if message.role > role => message.redacted(),
                 None => Arc::clone(&message.text),
             };
             actions.push(Action::Send(it.connection, Some(seq), text));
-            it.written = seq;
+            it.written_seq = seq;
         }
-        if it.close_after_flush && it.flushed == self.cache.last() {
-            return Err(Close::BYE);
+        if it.close_after_flush && it.flushed_seq == self.cache.last_seq() {
+            return Err(CloseReason::NORMAL);
         }
         Ok(())
     }

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use types::Instant;
 
-use crate::budget::Budget;
+use crate::budget::WorkBudget;
 use crate::channel::Topic;
 use crate::encoder::merge_objects;
-use crate::feed::{Change, Cursor, Feeds, RowDiff, Table};
+use crate::feed::{ChannelTable, Cursor, Feeds, RowChange, RowDiff};
 use crate::session::Outbox;
 use crate::{Channel, Role, Row};
 
@@ -25,12 +25,13 @@ const MAX_PENDING_ROWS: usize = 500;
 enum SnapshotTiming {
     #[default]
     WhenBudgetAllows,
-    /// Only while a client is attached. The snapshot replaces dropped changes, and one for each table update would
-    /// evict useful messages from a detached session's cache.
+    /// The snapshot is generated only while a client is attached. It replaces dropped changes, and one per table update
+    /// would evict useful messages from a detached session's cache.
     WhenAttached,
 }
 
-/// A subscription. Only the state that the peer needs to resume it is serialised; the rest is reset there.
+/// A session's subscription to one topic. Only the state that the peer needs to resume it is serialised; the rest is
+/// reset there.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Subscription {
     pub(crate) id: String,
@@ -57,7 +58,7 @@ pub(crate) struct Subscription {
     next: Option<usize>,
     /// The latest unsent change of each row, and the number of changes that it replaced.
     #[serde(skip)]
-    waiting: BTreeMap<String, (Change, u64)>,
+    waiting: BTreeMap<String, (RowChange, u64)>,
     /// For metrics: the series in snapshot order, each with the last value sent.
     #[serde(skip)]
     series: Vec<(String, Value)>,
@@ -71,8 +72,8 @@ impl Subscription {
         Self {
             id,
             is_owed: topic.channel.has_snapshot() && !skips_snapshot,
-            wants_past: topic.backfill().is_some() && !skips_snapshot,
-            weight: topic.weight(),
+            wants_past: topic.backfill_span().is_some() && !skips_snapshot,
+            weight: topic.json_len(),
             due: SnapshotTiming::WhenBudgetAllows,
             is_broken: false,
             topic,
@@ -88,14 +89,14 @@ impl Subscription {
 
     /// Resets the subscription after a move from the peer. It gets a new snapshot, because the nodes sample channel
     /// state at different times.
-    pub(crate) fn after_move(mut self, feeds: &Feeds) -> Self {
+    pub(crate) fn reset_after_move(mut self, feeds: &Feeds) -> Self {
         // Earlier releases have no log for these channels, so their subscriptions arrive with an empty cursor.
         let was_a_state = matches!(
             self.topic.channel,
             Channel::Vrrp | Channel::Cluster | Channel::Interfaces
         );
         if was_a_state && self.cursor == Cursor::default() {
-            self.cursor = feeds.start(self.topic.channel, false);
+            self.cursor = feeds.initial_cursor(self.topic.channel, false);
         }
         Self {
             is_broken: self.is_broken || feeds.has_evicted_unread(&self.cursor),
@@ -106,10 +107,10 @@ impl Subscription {
 
     /// The subscription's approximate size in a replication batch, in bytes.
     pub(crate) fn replicated_bytes(&self) -> usize {
-        self.weight + self.cursor.weight()
+        self.weight + self.cursor.replicated_bytes()
     }
 
-    /// Marks that the client missed sequenced messages, so that it gets a new snapshot and a gap event.
+    /// Records that the client missed messages, so that it gets a new snapshot and a gap event.
     pub(crate) const fn mark_gap(&mut self) {
         (self.is_owed, self.is_broken) = (self.topic.channel.has_snapshot(), true);
     }
@@ -120,7 +121,7 @@ impl Subscription {
         &mut self,
         differences: &[RowDiff],
         out: &mut Outbox<'_>,
-        budget: &mut Budget,
+        budget: &mut WorkBudget,
     ) {
         if self.is_owed {
             return;
@@ -147,8 +148,8 @@ impl Subscription {
             let before = self.waiting.remove(&change.row.key);
             let replaced = before.map_or(0, |(_, replaced)| replaced + 1);
             out.encoder.counts.add(self.topic.channel, 0, replaced > 0);
-            if change.row.names.is_conflated
-                && (out.is_behind() || !budget.try_examine(self.weight))
+            if change.row.event_types.is_conflated
+                && (out.is_client_lagging() || !budget.try_examine(self.weight))
             {
                 self.waiting
                     .insert(change.row.key.clone(), (change, replaced));
@@ -167,12 +168,18 @@ impl Subscription {
         (self.is_owed, self.due) = (true, SnapshotTiming::WhenAttached);
     }
 
-    /// Sequences pending messages until the client lags or the budget is spent. Unread log entries stay in the log.
-    pub(crate) fn pump(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, budget: &mut Budget) {
+    /// Appends the subscription's pending messages to `out` until the client lags or `budget` is spent. Unread log
+    /// entries stay in the log.
+    pub(crate) fn enqueue_pending(
+        &mut self,
+        feeds: &Feeds,
+        out: &mut Outbox<'_>,
+        budget: &mut WorkBudget,
+    ) {
         let table = feeds.tables.get(&self.topic.channel);
-        if let Some(table) = table.filter(|_| !out.is_behind()) {
+        if let Some(table) = table.filter(|_| !out.is_client_lagging()) {
             if self.tick.is_some() && budget.try_examine(self.weight) {
-                self.sample(table, out);
+                self.emit_metrics_tick(table, out);
                 budget.charge_filtering(table.rows.len(), self.weight);
                 budget.charge_rows(self.series.len(), self.weight);
             }
@@ -183,7 +190,7 @@ impl Subscription {
         if self.is_owed {
             return;
         }
-        while !out.is_behind()
+        while !out.is_client_lagging()
             && let Some(first) = self.waiting.first_entry()
             && budget.try_examine(self.weight)
         {
@@ -191,36 +198,44 @@ impl Subscription {
             self.emit_change(&change, replaced, out);
             budget.charge_message(self.weight);
         }
-        self.read_log(feeds, out, budget);
+        self.emit_log_entries(feeds, out, budget);
     }
 
-    /// Sequences the unread entries of the channel's log, if the channel has one.
-    pub(crate) fn read_log(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, budget: &mut Budget) {
+    /// Appends the unread entries of the channel's log to `out`, if the channel has a log.
+    pub(crate) fn emit_log_entries(
+        &mut self,
+        feeds: &Feeds,
+        out: &mut Outbox<'_>,
+        budget: &mut WorkBudget,
+    ) {
         if !self.topic.channel.has_log() {
             return;
         }
         let mut next = self
             .next
-            .unwrap_or_else(|| feeds.first_unread(&self.cursor));
-        if (self.is_broken || next < feeds.first()) && budget.try_examine(self.weight) {
+            .unwrap_or_else(|| feeds.first_unread_index(&self.cursor));
+        if (self.is_broken || next < feeds.oldest_index()) && budget.try_examine(self.weight) {
             self.is_broken = false;
-            self.emit("log.gap", json!({ "data": {} }), Role::Anonymous, out);
-            next = next.max(feeds.first());
+            self.emit_event("log.gap", json!({ "data": {} }), Role::Anonymous, out);
+            next = next.max(feeds.oldest_index());
         }
-        while !out.is_behind()
-            && let Some(entry) = feeds.entry(next)
+        while !out.is_client_lagging()
+            && let Some(entry) = feeds.entry_at(next)
             && budget.try_examine(self.weight)
         {
             next += 1;
-            let kind = entry.types.iter().find(|it| it.0 == self.topic.channel);
+            let kind = entry
+                .event_types
+                .iter()
+                .find(|it| it.0 == self.topic.channel);
             if self.cursor.advance(&entry.position)
                 && let Some((_, kind)) = kind
-                && entry.role <= out.role
+                && entry.min_role <= out.role
                 && self.topic.matches(&entry.data)
             {
-                let position = self.cursor.bookmark(&entry.position);
+                let position = self.cursor.bookmark_at(&entry.position);
                 let fields = json!({ "position": position, "data": entry.data });
-                self.emit(kind, fields, entry.role, out);
+                self.emit_event(kind, fields, entry.min_role, out);
                 budget.charge_message(self.weight);
             }
         }
@@ -229,13 +244,13 @@ impl Subscription {
 
     /// Sends the pending metrics tick. A new series schedules a snapshot instead; a removed series has the value
     /// `null`.
-    fn sample(&mut self, table: &Table, out: &mut Outbox<'_>) {
+    fn emit_metrics_tick(&mut self, table: &ChannelTable, out: &mut Outbox<'_>) {
         let Some((t, replaced)) = self.tick.take() else {
             return;
         };
         let keys = self.series.iter().map(|(key, _)| key);
         let known = keys.filter(|key| table.rows.contains_key(*key)).count();
-        if self.rows(table).len() > known {
+        if self.matching_rows(table).len() > known {
             self.is_owed = true;
             return;
         }
@@ -243,7 +258,10 @@ impl Subscription {
         let sends_all = mode.is_none_or(|mode| mode == "sample");
         let mut points = Vec::new();
         for (index, (key, last_sent)) in self.series.iter_mut().enumerate() {
-            let now = table.rows.get(key).map_or(Value::Null, |row| value(row));
+            let now = table
+                .rows
+                .get(key)
+                .map_or(Value::Null, |row| series_value(row));
             if sends_all || now != *last_sent {
                 points.push(json!([index, now]));
                 *last_sent = now;
@@ -251,42 +269,42 @@ impl Subscription {
         }
         if sends_all || !points.is_empty() {
             let data = json!({ "data": { "t": t, "interval_s": self.topic.interval_s(), "points": points } });
-            let fields = merge_objects(data, conflated(replaced));
-            self.emit("metrics.tick", fields, Role::Anonymous, out);
+            let fields = merge_objects(data, conflated_field(replaced));
+            self.emit_event("metrics.tick", fields, Role::Anonymous, out);
         }
     }
 
-    fn rows<'a>(&self, table: &'a Table) -> Vec<&'a Arc<Row>> {
+    fn matching_rows<'a>(&self, table: &'a ChannelTable) -> Vec<&'a Arc<Row>> {
         let rows = table.rows.values();
         rows.filter(|row| self.topic.matches(&row.data)).collect()
     }
 
-    fn emit_change(&self, change: &Change, replaced: u64, out: &mut Outbox<'_>) {
+    fn emit_change(&self, change: &RowChange, replaced: u64, out: &mut Outbox<'_>) {
         let gone = if change.is_removal {
             json!({ "removed": true })
         } else {
             Value::Null
         };
         let fields = json!({ "data": merge_objects(change.row.data.clone(), gone) });
-        let fields = merge_objects(fields, conflated(replaced));
-        self.emit(change.kind, fields, Role::Anonymous, out);
+        let fields = merge_objects(fields, conflated_field(replaced));
+        self.emit_event(change.event_type, fields, Role::Anonymous, out);
     }
 
-    /// Sequences an event of this subscription and returns its number. Reading it requires both `role` and the
-    /// channel's role.
-    fn emit(&self, kind: &str, fields: Value, role: Role, out: &mut Outbox<'_>) -> u64 {
+    /// Appends an event of this subscription to `out` and returns its sequence number. Reading it requires both `role`
+    /// and the channel's role.
+    fn emit_event(&self, kind: &str, fields: Value, role: Role, out: &mut Outbox<'_>) -> u64 {
         let head = json!({ "kind": "event", "type": kind, "subscription": self.topic });
         let body = merge_objects(head, fields);
         out.encoder.counts.add(self.topic.channel, 1, false);
-        out.enqueue(&body, role.max(self.topic.channel.role()))
+        out.enqueue(&body, role.max(self.topic.channel.required_role()))
     }
 }
 
-fn value(series: &Row) -> Value {
+fn series_value(series: &Row) -> Value {
     series.data.get("value").cloned().unwrap_or_default()
 }
 
-fn conflated(replaced: u64) -> Value {
+fn conflated_field(replaced: u64) -> Value {
     if replaced > 0 {
         json!({ "conflated": replaced })
     } else {

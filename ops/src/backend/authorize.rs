@@ -5,8 +5,8 @@ use types::access::{Caller, Capability};
 
 use super::ports::ApiError;
 
-/// The requirement of the gRPC method `name`. This node may relay a method that only a newer peer knows, so an unknown
-/// method's requirement follows from its name.
+/// The capability that the gRPC method `name` requires. For a method that only a newer peer has, which this node may
+/// relay, it is derived from the name.
 pub(crate) fn requirement_of(name: &str) -> Requirement {
     match CALLS.iter().find(|call| call.name == name) {
         Some(call) => call.requires,
@@ -16,7 +16,7 @@ pub(crate) fn requirement_of(name: &str) -> Requirement {
     }
 }
 
-pub(crate) const fn describe(requirement: Requirement) -> &'static str {
+pub(crate) const fn describe_requirement(requirement: Requirement) -> &'static str {
     match requirement {
         Requirement::Everything => "all capabilities, without resource restrictions",
         Requirement::Nothing => "no capability",
@@ -26,18 +26,18 @@ pub(crate) const fn describe(requirement: Requirement) -> &'static str {
     }
 }
 
-pub(crate) fn check(requirement: Requirement, caller: &Caller) -> Result<(), ApiError> {
+pub(crate) fn check_requirement(requirement: Requirement, caller: &Caller) -> Result<(), ApiError> {
     let is_met = match requirement {
         Requirement::Everything => caller.is_administrator(),
         Requirement::Nothing => true,
-        Requirement::ConfigRead => caller.may(Capability::ConfigRead),
-        Requirement::ConfigWrite => caller.may(Capability::ConfigWrite),
-        Requirement::Provisioning => caller.may(Capability::Provisioning),
+        Requirement::ConfigRead => caller.has_capability(Capability::ConfigRead),
+        Requirement::ConfigWrite => caller.has_capability(Capability::ConfigWrite),
+        Requirement::Provisioning => caller.has_capability(Capability::Provisioning),
     };
     is_met.then_some(()).ok_or_else(|| ApiError::Denied {
         reason: format!(
             "{caller} is not authorized: this request requires {}",
-            describe(requirement)
+            describe_requirement(requirement)
         ),
     })
 }
@@ -48,7 +48,7 @@ mod tests {
 
     use super::*;
 
-    fn needing(requirement: Requirement) -> BTreeSet<&'static str> {
+    fn methods_requiring(requirement: Requirement) -> BTreeSet<&'static str> {
         let calls = CALLS.iter().filter(|call| call.requires == requirement);
         calls.map(|call| call.name).collect()
     }
@@ -56,11 +56,11 @@ mod tests {
     #[test]
     fn caller_without_capabilities_may_only_read_operational_state() {
         assert_eq!(
-            needing(Requirement::Everything),
+            methods_requiring(Requirement::Everything),
             ["Invite", "Replace", "StartCapture", "ReadCapture"].into()
         );
-        assert!(needing(Requirement::Nothing).len() > 20);
-        for method in needing(Requirement::Nothing) {
+        assert!(methods_requiring(Requirement::Nothing).len() > 20);
+        for method in methods_requiring(Requirement::Nothing) {
             assert!(
                 (method.starts_with("Show") || method.ends_with("Stats"))
                     && !method.contains("Config"),

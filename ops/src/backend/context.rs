@@ -11,7 +11,7 @@ use super::authorize;
 use super::ports::{ApiError, Node};
 use super::slot::NodeSlot;
 
-/// What a handler knows about a call besides its request.
+/// The context of an API call in progress: its caller, the node, and its audit details.
 #[derive(Clone)]
 pub struct CallContext {
     /// The authenticated caller.
@@ -23,13 +23,13 @@ pub struct CallContext {
 }
 
 impl CallContext {
-    /// Checks a requirement in addition to the one that the call declares.
+    /// Checks that the caller meets `requirement`, in addition to the one that the call declares.
     pub fn require(&self, requirement: Requirement) -> Result<(), ApiError> {
-        authorize::check(requirement, &self.caller)
+        authorize::check_requirement(requirement, &self.caller)
     }
 
-    /// Has the call written to the audit log when it ends, with these `details` instead of any earlier ones.
-    pub fn audit(&self, details: String) {
+    /// Marks the call to be written to the audit log when it ends, with these `details` instead of any earlier ones.
+    pub fn set_audit_details(&self, details: String) {
         *self.audit_details.lock() = Some(details);
     }
 
@@ -38,6 +38,6 @@ impl CallContext {
         let fields = request.as_object().into_iter().flatten();
         let set = fields.filter(|(_, value)| !value.is_null() && **value != false && **value != "");
         let set: Vec<_> = set.map(|(name, value)| format!("{name}={value}")).collect();
-        self.audit(set.join(" "));
+        self.set_audit_details(set.join(" "));
     }
 }

@@ -12,7 +12,7 @@ use tonic::codegen::Bytes;
 use super::context::CallContext;
 use super::ports::{ApiError, ReplyFuture};
 
-/// Answers the call whose request type is `C`.
+/// Handles the API call whose request type is `C`.
 pub trait Handler<C: Call>: Send + Sync + 'static {
     /// Validates and executes an authorized `request`. The server fills in the reply's `node`, `router` and
     /// `unix_ms`. It drops the future at the call's timeout, so the future must be cancel safe.
@@ -25,16 +25,16 @@ pub trait Handler<C: Call>: Send + Sync + 'static {
 
 /// Handlers by gRPC request path.
 #[derive(Default)]
-pub struct Handlers(BTreeMap<&'static str, Arc<dyn Endpoint>>);
+pub struct Handlers(BTreeMap<&'static str, Arc<dyn ErasedHandler>>);
 
 impl Handlers {
-    /// Makes `handler` answer the call `C`.
+    /// Registers `handler` for the API call with request type `C`.
     pub fn add<C: Call>(&mut self, handler: Arc<impl Handler<C>>) {
-        let endpoint = Typed(handler, PhantomData::<C>);
+        let endpoint = HandlerAdapter(handler, PhantomData::<C>);
         self.0.insert(C::SPEC.path, Arc::new(endpoint));
     }
 
-    pub(crate) fn find(&self, path: &str) -> Option<Arc<dyn Endpoint>> {
+    pub(crate) fn find(&self, path: &str) -> Option<Arc<dyn ErasedHandler>> {
         self.0.get(path).cloned()
     }
 }
@@ -47,7 +47,7 @@ macro_rules! backend {
         impl<N: $(Handler<proto::ops::$request> +)* Sized> Backend for N {}
 
         impl Handlers {
-            /// Makes `node` answer every call.
+            /// Registers `node` as the handler of every API call.
             pub fn all<N: Backend>(node: &Arc<N>) -> Self {
                 let mut handlers = Self::default();
                 $(handlers.add::<proto::ops::$request>(Arc::clone(node));)*
@@ -59,24 +59,24 @@ macro_rules! backend {
 proto::with_calls!(backend);
 
 /// A [`Handler`] that takes and returns encoded messages.
-pub(crate) trait Endpoint: Send + Sync {
+pub(crate) trait ErasedHandler: Send + Sync {
     fn spec(&self) -> &'static CallSpec;
 
-    fn start<'a>(
+    fn start_call<'a>(
         &'a self,
         request: Bytes,
         call: &'a CallContext,
     ) -> Result<ReplyFuture<'a, Vec<u8>>, DecodeError>;
 }
 
-struct Typed<H, C>(Arc<H>, PhantomData<C>);
+struct HandlerAdapter<H, C>(Arc<H>, PhantomData<C>);
 
-impl<H: Handler<C>, C: Call> Endpoint for Typed<H, C> {
+impl<H: Handler<C>, C: Call> ErasedHandler for HandlerAdapter<H, C> {
     fn spec(&self) -> &'static CallSpec {
         C::SPEC
     }
 
-    fn start<'a>(
+    fn start_call<'a>(
         &'a self,
         request: Bytes,
         call: &'a CallContext,
@@ -87,7 +87,7 @@ impl<H: Handler<C>, C: Call> Endpoint for Typed<H, C> {
         }
         Ok(Box::pin(async move {
             let mut reply = self.0.handle(request, call).await?;
-            reply.set_stamp(call.node.header().stamp());
+            reply.set_stamp(call.node.reply_metadata().to_reply_header());
             Ok(reply.encode_to_vec())
         }))
     }

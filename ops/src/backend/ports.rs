@@ -10,7 +10,7 @@ use proto::ReplyHeader;
 use proto::ops::{Report, Stat};
 use serde::{Deserialize, Serialize};
 use types::access::{Caller, Credentials};
-use types::stat::Family;
+use types::stat::MetricFamily;
 
 use super::handler::Handlers;
 
@@ -19,7 +19,7 @@ pub type ReplyFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, ApiError>> +
 
 /// The fields common to all replies.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Header {
+pub struct ReplyMetadata {
     /// The node's name.
     pub node: String,
     /// The router's name.
@@ -28,8 +28,8 @@ pub struct Header {
     pub unix_ms: u64,
 }
 
-impl Header {
-    pub(crate) fn stamp(&self) -> ReplyHeader<'_> {
+impl ReplyMetadata {
+    pub(crate) fn to_reply_header(&self) -> ReplyHeader<'_> {
         ReplyHeader {
             node: &self.node,
             router: &self.router,
@@ -40,38 +40,38 @@ impl Header {
 
 /// The services of a running node that all calls share.
 pub trait Node: Send + Sync + 'static {
-    /// The calls that the node answers. The server reports the others as unimplemented.
+    /// The handlers of the API calls that the node implements. The server reports other calls as unimplemented.
     fn handlers(node: &Arc<Self>) -> Handlers
     where
         Self: Sized;
     /// The node name, router name and current time to put in a reply.
-    fn header(&self) -> Header;
+    fn reply_metadata(&self) -> ReplyMetadata;
     /// Authenticates the Unix account `uid` with `credentials`. A failure is written to the audit log.
     fn authenticate(&self, uid: u32, credentials: Credentials) -> ReplyFuture<'_, Caller>;
-    /// Writes to the audit log that `by` requested `what`, with the reason if it failed. Never blocks.
+    /// Writes to the audit log that the user `by` requested the action `what`, with the reason if it failed. Never
+    /// blocks.
     fn audit(&self, by: &str, what: &str, failure: Option<&str>);
-    /// Like `audit`, for events that need no privilege to cause, such as a denied request. Only some entries of a flood
-    /// are kept.
+    /// Writes a rate-limited audit log entry, for events that need no privilege to cause, such as a denied request.
     fn audit_rate_limited(&self, by: &str, what: &str, failure: Option<&str>) {
         self.audit(by, what, failure);
     }
     /// Forwards `call` to the peer `node` and returns its reply.
-    fn relay(&self, node: String, call: Relayed) -> ReplyFuture<'_, RelayedReply>;
+    fn relay(&self, node: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply>;
     /// The current values of all metrics of `family`. The server filters them.
-    fn stats(&self, family: Family) -> Vec<Stat>;
+    fn stats(&self, family: MetricFamily) -> Vec<Stat>;
     /// The custom reports that are configured.
     fn reports(&self) -> Vec<Report>;
 }
 
 /// An API call that one node forwards to its peer, with the authenticated caller.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Relayed {
+pub struct RelayedCall {
     pub(crate) caller: Caller,
     pub(crate) path: String,
     pub(crate) body: Vec<u8>,
 }
 
-/// The reply body, or a gRPC status code and message.
+/// The peer's reply to a relayed API call: the reply body, or a gRPC status code and message.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct RelayedReply(pub(crate) Result<Vec<u8>, (i32, String)>);
 
@@ -85,16 +85,16 @@ pub enum ApiError {
         reason: String,
     },
     /// The subsystem that handles the request has stopped or was never started.
-    #[error("the {part} is not running")]
+    #[error("the {subsystem} is not running")]
     NotRunning {
         /// The name of the subsystem, such as `control group`.
-        part: &'static str,
+        subsystem: &'static str,
     },
     /// The subsystem that handles the request did not reply in time.
-    #[error("the {part} did not answer within {waited:?}")]
+    #[error("the {subsystem} did not answer within {waited:?}")]
     TimedOut {
         /// The name of the subsystem.
-        part: &'static str,
+        subsystem: &'static str,
         /// The timeout that expired.
         waited: Duration,
     },
@@ -107,7 +107,7 @@ pub enum ApiError {
     /// The node rejected the request.
     #[error("{reason}")]
     Refused {
-        /// The reason, and what to do instead.
+        /// The reason for the rejection, and what the operator can do instead.
         reason: String,
     },
     /// Authentication or authorization failed.
@@ -119,13 +119,13 @@ pub enum ApiError {
     /// The request was attempted, and may have taken effect or may still do so.
     #[error("{reason}")]
     OutcomeUnknown {
-        /// What happened, and how to check the outcome.
+        /// A description of the attempt, and of how to check its outcome.
         reason: String,
     },
     /// The request may disrupt traffic or lose changes, so it requires `force`.
     #[error("{reason}")]
     NeedsForce {
-        /// The explanation of the risk.
+        /// The explanation of why the request may disrupt traffic or lose changes.
         reason: String,
     },
 }

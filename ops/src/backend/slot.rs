@@ -8,18 +8,18 @@ use tonic::Status;
 
 use super::handler::Handlers;
 use super::ports::Node;
-use crate::query::baselines::Baselines;
+use crate::query::baselines::CounterBaselines;
 
 /// The slot for the node that answers API calls. While it is empty, calls fail with the reason that startup
 /// is waiting.
 #[derive(Clone)]
 pub struct NodeSlot {
-    installed: Arc<OnceLock<Installed>>,
+    installed: Arc<OnceLock<InstalledBackend>>,
     wait_reason: Arc<dyn Fn() -> String + Send + Sync>,
-    pub(crate) cleared: Baselines,
+    pub(crate) counter_baselines: CounterBaselines,
 }
 
-pub(crate) struct Installed {
+pub(crate) struct InstalledBackend {
     pub(crate) node: Arc<dyn Node>,
     pub(crate) handlers: Handlers,
 }
@@ -38,7 +38,7 @@ impl NodeSlot {
         Self {
             installed: Arc::default(),
             wait_reason: Arc::new(wait_reason),
-            cleared: Baselines::default(),
+            counter_baselines: CounterBaselines::default(),
         }
     }
 
@@ -46,10 +46,10 @@ impl NodeSlot {
     pub fn fill<N: Node>(&self, node: N) {
         let node = Arc::new(node);
         let handlers = N::handlers(&node);
-        let _first = self.installed.set(Installed { node, handlers });
+        let _first = self.installed.set(InstalledBackend { node, handlers });
     }
 
-    pub(crate) fn get(&self) -> Result<&Installed, Status> {
+    pub(crate) fn backend(&self) -> Result<&InstalledBackend, Status> {
         let installed = self.installed.get();
         installed.ok_or_else(|| Status::unavailable((self.wait_reason)()))
     }

@@ -4,12 +4,12 @@ use proto::ops::{
     CatalogMetric, CatalogReply, ClearStatsReply, ClearStatsRequest, ShowCatalogRequest,
     ShowStatsRequest, StatsReply,
 };
-use types::stat::{Family, Metric};
+use types::stat::{Metric, MetricFamily};
 
 use super::context::CallContext;
 use super::handler::Handler;
 use super::ports::{ApiError, Node};
-use crate::query::stats::Selection;
+use crate::query::stats::StatsSelection;
 
 impl<N: Node> Handler<ShowStatsRequest> for N {
     async fn handle(
@@ -17,12 +17,12 @@ impl<N: Node> Handler<ShowStatsRequest> for N {
         request: ShowStatsRequest,
         call: &CallContext,
     ) -> Result<StatsReply, ApiError> {
-        let selection = Selection::parse(&request.words).map_err(ApiError::invalid)?;
-        let (baselines, mut stats) = (&call.slot.cleared, self.stats(selection.family));
+        let selection = StatsSelection::parse(&request.words).map_err(ApiError::invalid)?;
+        let (baselines, mut stats) = (&call.slot.counter_baselines, self.stats(selection.family));
         let cleared_unix_ms = baselines.subtract(&call.caller.name, selection.family, &mut stats);
         Ok(StatsReply {
             cleared_unix_ms,
-            ..selection.reply(stats).map_err(ApiError::refused)?
+            ..selection.build_reply(stats).map_err(ApiError::refused)?
         })
     }
 }
@@ -34,9 +34,9 @@ impl<N: Node> Handler<ClearStatsRequest> for N {
         call: &CallContext,
     ) -> Result<ClearStatsReply, ApiError> {
         let of_family = |family| self.stats(family).into_iter().map(move |it| (family, it));
-        let all = Family::ALL.into_iter().flat_map(of_family).collect();
-        let baselines = &call.slot.cleared;
-        let counters = baselines.record(&call.caller.name, self.header().unix_ms, all);
+        let all = MetricFamily::ALL.into_iter().flat_map(of_family).collect();
+        let baselines = &call.slot.counter_baselines;
+        let counters = baselines.record(&call.caller.name, self.reply_metadata().unix_ms, all);
         Ok(ClearStatsReply {
             counters: counters as u64,
             ..ClearStatsReply::default()
@@ -51,12 +51,12 @@ impl<N: Node> Handler<ShowCatalogRequest> for N {
         _: &CallContext,
     ) -> Result<CatalogReply, ApiError> {
         let row = |metric: Metric| {
-            let labels = metric.family.table().labels.iter();
+            let labels = metric.family.info().labels.iter();
             CatalogMetric {
                 id: metric.id(),
-                kind: metric.row.kind.as_str().to_owned(),
-                unit: metric.row.unit.to_owned(),
-                help: metric.row.help.to_owned(),
+                kind: metric.info.kind.as_str().to_owned(),
+                unit: metric.info.unit.to_owned(),
+                help: metric.info.help.to_owned(),
                 labels: labels.map(ToString::to_string).collect(),
             }
         };

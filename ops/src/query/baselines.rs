@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use proto::ops::Stat;
-use types::stat::{Family, Kind};
+use types::stat::{MetricFamily, MetricKind};
 
 /// Maximum number of operators with baselines. Beyond this, the oldest baseline is dropped and its operator sees the
 /// full counters again.
@@ -14,22 +14,27 @@ const MAX_OPERATORS: usize = 64;
 
 /// The baselines of all operators. Like the counters, they last until the node restarts. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Baselines(Arc<Mutex<VecDeque<OperatorBaseline>>>);
+pub(crate) struct CounterBaselines(Arc<Mutex<VecDeque<OperatorBaseline>>>);
 
 #[derive(Debug)]
 struct OperatorBaseline {
     operator: String,
     unix_ms: u64,
-    values: BTreeMap<(Family, String, Vec<String>), f64>,
+    values: BTreeMap<(MetricFamily, String, Vec<String>), f64>,
 }
 
-impl Baselines {
+impl CounterBaselines {
     /// Records the counters among `stats` as the baseline of `operator`, and returns their number.
-    pub(crate) fn record(&self, operator: &str, unix_ms: u64, stats: Vec<(Family, Stat)>) -> usize {
-        let is_counter = |(family, stat): &(Family, Stat)| {
+    pub(crate) fn record(
+        &self,
+        operator: &str,
+        unix_ms: u64,
+        stats: Vec<(MetricFamily, Stat)>,
+    ) -> usize {
+        let is_counter = |(family, stat): &(MetricFamily, Stat)| {
             family
                 .metrics()
-                .any(|it| it.row.kind == Kind::Counter && it.display_name() == stat.metric)
+                .any(|it| it.info.kind == MetricKind::Counter && it.display_name() == stat.metric)
         };
         let counters = stats.into_iter().filter(is_counter);
         let values: BTreeMap<_, _> = counters
@@ -50,7 +55,7 @@ impl Baselines {
     pub(crate) fn subtract(
         &self,
         operator: &str,
-        family: Family,
+        family: MetricFamily,
         stats: &mut [Stat],
     ) -> Option<u64> {
         let all = self.0.lock();
@@ -78,19 +83,19 @@ mod tests {
                 value,
             })
         };
-        let cleared = Baselines::default();
+        let cleared = CounterBaselines::default();
         assert_eq!(
             cleared.record(
                 "ann",
                 5,
-                stats(10.0).map(|it| (Family::Sessions, it)).into()
+                stats(10.0).map(|it| (MetricFamily::Sessions, it)).into()
             ),
             1
         );
         let seen = |operator| {
             let mut now = stats(13.0);
             (
-                cleared.subtract(operator, Family::Sessions, &mut now),
+                cleared.subtract(operator, MetricFamily::Sessions, &mut now),
                 now.map(|it| it.value.to_string()).join(" "),
             )
         };

@@ -8,13 +8,13 @@ use types::access::Caller;
 
 /// A request to commit a configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Commit {
+pub struct CommitParams {
     /// The complete configuration in the text syntax, not validated yet.
     pub text: String,
     /// The revision on which the change is based. Defaults to the latest revision known to the node.
-    pub base: Option<Revision>,
+    pub base_revision: Option<Revision>,
     /// Alternative to `text`: restore the configuration from this many commits before the base.
-    pub rollback: Option<u32>,
+    pub rollback_commits: Option<u32>,
     /// Alternative to `text`: edit lines to apply to the base revision.
     pub edits: Vec<String>,
     /// The commit comment; may be empty.
@@ -26,22 +26,22 @@ pub struct Commit {
     /// Whether to only validate the configuration and report its impact.
     pub dry_run: bool,
     /// If set, the only parts of the configuration that the author may change.
-    pub resources: Option<Vec<String>>,
+    pub allowed_resources: Option<Vec<String>>,
 }
 
-impl Commit {
-    /// The commit that `author` asks for with `request`.
+impl CommitParams {
+    /// Builds the commit parameters from `request` and the resource restrictions of its `author`.
     pub fn new(request: CommitConfigRequest, author: &Caller) -> Self {
         Self {
             text: request.text,
-            base: request.base.map(Revision),
-            rollback: request.rollback,
+            base_revision: request.base.map(Revision),
+            rollback_commits: request.rollback,
             edits: request.edits,
             comment: request.comment,
             confirm_within: request.confirm_within_ms.map(Duration::from_millis),
             validate_local: request.validate_local,
             dry_run: request.dry_run,
-            resources: author.resources.clone(),
+            allowed_resources: author.resources.clone(),
         }
     }
 }

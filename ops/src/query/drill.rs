@@ -4,7 +4,7 @@ use proto::ops::DrillRequest;
 
 /// A request for a failover drill.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Drill {
+pub struct DrillParams {
     /// The event to simulate.
     pub kind: DrillKind,
     /// The redundancy group to test; `None` for the only group for which this node is active.
@@ -13,10 +13,10 @@ pub struct Drill {
     pub loss_limit_percent: u8,
 }
 
-impl Drill {
+impl DrillParams {
     /// The default loss limit. It is above normal traffic variation, and far below the loss at a node that cannot
     /// forward.
-    const LOSS_LIMIT_PERCENT: u8 = 50;
+    const DEFAULT_LOSS_PERCENT: u8 = 50;
 }
 
 /// The event that a drill simulates.
@@ -30,7 +30,7 @@ pub enum DrillKind {
     LinkFailure(Option<String>),
 }
 
-impl TryFrom<DrillRequest> for Drill {
+impl TryFrom<DrillRequest> for DrillParams {
     type Error = &'static str;
 
     fn try_from(request: DrillRequest) -> Result<Self, Self::Error> {
@@ -45,7 +45,7 @@ impl TryFrom<DrillRequest> for Drill {
         };
         let limit = request
             .loss_limit_percent
-            .map_or(Ok(Self::LOSS_LIMIT_PERCENT), u8::try_from);
+            .map_or(Ok(Self::DEFAULT_LOSS_PERCENT), u8::try_from);
         let limit = limit.ok().filter(|limit| (1..=100).contains(limit));
         Ok(Self {
             kind,
@@ -63,7 +63,7 @@ mod tests {
     fn drill_with_conflicting_options_or_invalid_loss_limit_is_rejected() {
         let usual = DrillRequest::default;
         assert_eq!(
-            Drill::try_from(usual()).map(|it| it.loss_limit_percent),
+            DrillParams::try_from(usual()).map(|it| it.loss_limit_percent),
             Ok(50)
         );
         for request in [
@@ -85,7 +85,10 @@ mod tests {
                 ..usual()
             },
         ] {
-            assert!(Drill::try_from(request.clone()).is_err(), "{request:?}");
+            assert!(
+                DrillParams::try_from(request.clone()).is_err(),
+                "{request:?}"
+            );
         }
     }
 }

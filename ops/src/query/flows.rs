@@ -5,43 +5,43 @@ use std::net::IpAddr;
 use proto::ops::{ShowRecentDropsRequest, TraceRequest};
 use types::{DropReason, Endpoint, FlowKey, Name, Protocol};
 
-/// The first dynamic port (RFC 6335 §6).
+/// The source port of a traced flow if the request has none: the first dynamic port (RFC 6335 §6).
 const DEFAULT_SOURCE_PORT: u32 = 49_152;
 
-/// The flow of a trace.
+/// The flow that a `trace` request evaluates.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct TracedFlow {
-    /// Its first packet.
+    /// The addresses, ports and protocol of the flow's first packet.
     pub key: FlowKey,
     /// The ingress interface, if the request names one.
     pub interface: Option<Name>,
 }
 
-/// Selects recent drops.
+/// A filter for the list of recently dropped packets.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct DropFilter {
-    /// Most entries to list.
+    /// Maximum number of dropped packets to list.
     pub limit: usize,
-    /// The source or the destination.
+    /// Selects only packets with this source or destination address.
     pub address: Option<IpAddr>,
-    /// The drop reason.
+    /// Selects only packets that were dropped for this reason.
     pub reason: Option<DropReason>,
 }
 
-/// Selects services or tenants.
+/// A filter for the list of services or tenants.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct NameFilter {
-    /// Most entries to list.
+    /// Maximum number of services or tenants to list.
     pub limit: usize,
-    /// Only the entry of this name.
+    /// Selects only the service or tenant with this name.
     pub name: Option<String>,
 }
 
 impl NameFilter {
-    /// Selects at most `wanted` entries, or all for 0.
+    /// Creates a filter for at most `wanted` entries (0 means all), optionally only the one called `name`.
     pub fn new(wanted: u32, name: Option<String>) -> Self {
         Self {
-            limit: limit(wanted),
+            limit: row_limit(wanted),
             name,
         }
     }
@@ -51,7 +51,10 @@ impl TryFrom<&TraceRequest> for TracedFlow {
     type Error = String;
 
     fn try_from(request: &TraceRequest) -> Result<Self, String> {
-        let (src, dst) = (address(&request.source)?, address(&request.destination)?);
+        let (src, dst) = (
+            parse_address(&request.source)?,
+            parse_address(&request.destination)?,
+        );
         if src.is_ipv4() != dst.is_ipv4() {
             return Err(format!("{src} and {dst} are of different address families"));
         }
@@ -83,8 +86,8 @@ impl TryFrom<&TraceRequest> for TracedFlow {
         };
         Ok(Self {
             key: FlowKey {
-                src: endpoint(src, from)?,
-                dst: endpoint(dst, to)?,
+                src: checked_endpoint(src, from)?,
+                dst: checked_endpoint(dst, to)?,
                 protocol,
             },
             interface: request.interface.as_deref().map(Name::from),
@@ -105,27 +108,27 @@ impl TryFrom<&ShowRecentDropsRequest> for DropFilter {
             })
         };
         Ok(Self {
-            limit: limit(request.limit),
-            address: request.address.as_deref().map(address).transpose()?,
+            limit: row_limit(request.limit),
+            address: request.address.as_deref().map(parse_address).transpose()?,
             reason: request.reason.as_deref().map(reason).transpose()?,
         })
     }
 }
 
-/// These lists are bounded by the configuration or by the data plane, so 0 means all.
-fn limit(wanted: u32) -> usize {
+/// Converts a request's row limit, where 0 means unlimited. The configuration or the data plane bounds these lists.
+fn row_limit(wanted: u32) -> usize {
     usize::try_from(wanted)
         .ok()
         .filter(|it| *it > 0)
         .unwrap_or(usize::MAX)
 }
 
-fn address(text: &str) -> Result<IpAddr, String> {
+fn parse_address(text: &str) -> Result<IpAddr, String> {
     text.parse()
         .map_err(|_| format!("'{text}' is not an IPv4 or IPv6 address"))
 }
 
-fn endpoint(ip: IpAddr, port: u32) -> Result<Endpoint, String> {
+fn checked_endpoint(ip: IpAddr, port: u32) -> Result<Endpoint, String> {
     let port =
         u16::try_from(port).map_err(|_| format!("port {port} is not between 0 and 65535"))?;
     Ok(Endpoint::new(ip, port))
@@ -136,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trace_gets_defaults_or_a_clear_error() {
+    fn trace_request_gets_default_protocol_and_ports_or_is_rejected_with_a_reason() {
         for (destination, protocol, port, expected) in [
             (
                 "2001:db8::2",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proto::ops::QueryStatsRequest;
 
-use super::stats::{Selection, UnknownStats};
+use super::stats::{StatsSelection, StatsSelectionError};
 
 /// Maximum number of points per series in a reply; more than a screen can show.
 const MAX_POINTS: u32 = 2_000;
@@ -13,27 +13,27 @@ const MAX_POINTS: u32 = 2_000;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct HistoryQuery {
     /// The series to query.
-    pub selection: Selection,
+    pub selection: StatsSelection,
     /// The node whose series to query; `None` for all nodes.
     pub node: Option<String>,
-    /// How far back the history should reach.
-    pub since: Duration,
+    /// How far into the past the requested metric history reaches.
+    pub span: Duration,
     /// The name of the aggregate function to apply to each series. Not validated yet.
-    pub function: Option<String>,
+    pub aggregate_function: Option<String>,
     /// Maximum number of points per series.
-    pub points: u32,
+    pub max_points: u32,
 }
 
 impl TryFrom<QueryStatsRequest> for HistoryQuery {
-    type Error = UnknownStats;
+    type Error = StatsSelectionError;
 
-    fn try_from(request: QueryStatsRequest) -> Result<Self, UnknownStats> {
+    fn try_from(request: QueryStatsRequest) -> Result<Self, StatsSelectionError> {
         Ok(Self {
-            selection: Selection::parse(&request.words)?,
+            selection: StatsSelection::parse(&request.words)?,
             node: request.of_node,
-            since: Duration::from_millis(request.since_ms),
-            function: request.function,
-            points: request.points.min(MAX_POINTS),
+            span: Duration::from_millis(request.since_ms),
+            aggregate_function: request.function,
+            max_points: request.points.min(MAX_POINTS),
         })
     }
 }

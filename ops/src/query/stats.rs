@@ -9,30 +9,30 @@
 use std::collections::BTreeSet;
 
 use proto::ops::{Stat, StatsReply};
-use types::stat::Family;
+use types::stat::MetricFamily;
 
-/// Why the arguments select no metrics.
+/// Why the arguments of `show stats` select no metrics.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum UnknownStats {
+pub enum StatsSelectionError {
     /// The arguments do not start with the path of a metric family.
-    #[error("unknown statistics '{words}'; available: {}", paths(.words))]
-    Path {
-        /// The arguments as given.
+    #[error("unknown statistics '{words}'; available: {}", list_family_paths(.words))]
+    UnknownPath {
+        /// The arguments of `show stats`, as given.
         words: String,
     },
     /// The metric family has no such label.
     #[error(
         "'{label}' is neither a metric nor a label of these statistics; expected one of: {known}"
     )]
-    Label {
-        /// The unknown word.
+    UnknownLabel {
+        /// The argument that is neither a metric name nor a label.
         label: String,
         /// The list of valid metric names and labels.
         known: String,
     },
-    /// No series has this value for the label.
+    /// No series has the requested value for a label.
     #[error("unknown {label} '{value}'; available: {known}")]
-    Choice {
+    UnknownLabelValue {
         /// The label's name.
         label: &'static str,
         /// The requested value.
@@ -42,7 +42,7 @@ pub enum UnknownStats {
     },
     /// The last label has no value.
     #[error("missing value after '{label}'")]
-    Value {
+    MissingLabelValue {
         /// The label's name.
         label: String,
     },
@@ -50,44 +50,47 @@ pub enum UnknownStats {
 
 /// Finds the family whose path `words` start with, or the only one that they abbreviate. Returns it with the remaining
 /// words.
-fn family_of(words: &[String]) -> Option<(Family, &[String])> {
-    let match_family = |family: Family| {
+fn family_of(words: &[String]) -> Option<(MetricFamily, &[String])> {
+    let match_family = |family: MetricFamily| {
         let mut rest = words.iter();
-        let mut path = family.table().path.split('/');
+        let mut path = family.info().path.split('/');
         let is_match = path.all(|known| rest.next().is_some_and(|word| word == known));
         is_match.then_some((family, rest.as_slice()))
     };
-    Family::ALL.into_iter().find_map(match_family).or_else(|| {
-        let mut candidates = families_with_prefix(&words.join(" "));
-        let only = candidates.next().filter(|_| candidates.next().is_none())?;
-        Some((only, &[][..]))
-    })
+    MetricFamily::ALL
+        .into_iter()
+        .find_map(match_family)
+        .or_else(|| {
+            let mut candidates = families_with_prefix(&words.join(" "));
+            let only = candidates.next().filter(|_| candidates.next().is_none())?;
+            Some((only, &[][..]))
+        })
 }
 
 /// The families whose path has `words` as a proper prefix.
-fn families_with_prefix(words: &str) -> impl Iterator<Item = Family> + use<> {
+fn families_with_prefix(words: &str) -> impl Iterator<Item = MetricFamily> + use<> {
     let beginning = words.replace(' ', "/") + "/";
-    Family::ALL
+    MetricFamily::ALL
         .into_iter()
-        .filter(move |it| it.table().path.starts_with(&beginning))
+        .filter(move |it| it.info().path.starts_with(&beginning))
 }
 
 /// Lists the family paths that start with `words`, or all paths if none does.
-fn paths(words: &str) -> String {
+fn list_family_paths(words: &str) -> String {
     let candidates: Vec<_> = families_with_prefix(words).collect();
     let families = if candidates.is_empty() {
-        &Family::ALL[..]
+        &MetricFamily::ALL[..]
     } else {
         &candidates
     };
     let paths = families
         .iter()
-        .map(|it| format!("'{}'", it.table().path.replace('/', " ")));
+        .map(|it| format!("'{}'", it.info().path.replace('/', " ")));
     paths.collect::<Vec<_>>().join(", ")
 }
 
 /// Lists the words that may follow the metric name prefix `metric`: further name parts and labels.
-fn valid_next_words(family: Family, metric: &str) -> String {
+fn valid_next_words(family: MetricFamily, metric: &str) -> String {
     let names: Vec<_> = family
         .metrics()
         .map(types::stat::Metric::display_name)
@@ -97,84 +100,85 @@ fn valid_next_words(family: Family, metric: &str) -> String {
         .filter_map(|name| name.strip_prefix(metric)?.split(' ').next())
         .collect();
     next.dedup();
-    next.extend(family.table().labels);
+    next.extend(family.info().labels);
     next.join(", ")
 }
 
 /// A metric family, with the selected metrics and labels.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Selection {
+pub struct StatsSelection {
     /// The selected metric family.
-    pub family: Family,
+    pub family: MetricFamily,
     /// The prefix of the selected metric names, with a space after each word.
-    metric: String,
+    metric_prefix: String,
     /// The label filters: each label's index and its required value.
-    wanted: Vec<(usize, String)>,
+    label_filters: Vec<(usize, String)>,
 }
 
-impl Selection {
+impl StatsSelection {
     /// Parses the arguments of `show stats`.
-    pub fn parse(words: &[String]) -> Result<Self, UnknownStats> {
+    pub fn parse(words: &[String]) -> Result<Self, StatsSelectionError> {
         let (first, rest) = words
             .split_first()
             .map_or(("", words), |(first, rest)| (first.as_str(), rest));
         let first = first.strip_prefix("/stats/").unwrap_or(first);
         let first = first.split('/').map(str::to_owned);
         let words: Vec<_> = first.chain(rest.iter().cloned()).collect();
-        let (family, mut rest) = family_of(&words).ok_or_else(|| UnknownStats::Path {
-            words: words.join(" "),
-        })?;
-        let mut metric = String::new();
+        let (family, mut rest) =
+            family_of(&words).ok_or_else(|| StatsSelectionError::UnknownPath {
+                words: words.join(" "),
+            })?;
+        let mut metric_prefix = String::new();
         while let [word, more @ ..] = rest {
-            let longer = format!("{metric}{word} ");
+            let longer = format!("{metric_prefix}{word} ");
             if !family
                 .metrics()
                 .any(|it| (it.display_name() + " ").starts_with(&longer))
             {
                 break;
             }
-            (metric, rest) = (longer, more);
+            (metric_prefix, rest) = (longer, more);
         }
-        let mut wanted = Vec::new();
+        let mut label_filters = Vec::new();
         for pair in rest.chunks(2) {
             let [label, rest @ ..] = pair else {
                 continue;
             };
-            let index = family.table().labels.iter().position(|it| it == label);
-            let index = index.ok_or_else(|| UnknownStats::Label {
+            let index = family.info().labels.iter().position(|it| it == label);
+            let index = index.ok_or_else(|| StatsSelectionError::UnknownLabel {
                 label: label.clone(),
-                known: valid_next_words(family, &metric),
+                known: valid_next_words(family, &metric_prefix),
             })?;
             let [value] = rest else {
-                return Err(UnknownStats::Value {
+                return Err(StatsSelectionError::MissingLabelValue {
                     label: label.clone(),
                 });
             };
-            wanted.push((index, value.clone()));
+            label_filters.push((index, value.clone()));
         }
         Ok(Self {
             family,
-            metric,
-            wanted,
+            metric_prefix,
+            label_filters,
         })
     }
 
     /// Whether the series with the space-separated name `metric` and the label values `labels` is selected.
     pub fn matches(&self, metric: &str, labels: &[String]) -> bool {
-        let mut wanted = self.wanted.iter();
-        format!("{metric} ").starts_with(&self.metric)
+        let mut wanted = self.label_filters.iter();
+        format!("{metric} ").starts_with(&self.metric_prefix)
             && wanted.all(|(index, value)| labels.get(*index) == Some(value))
     }
 
     /// Builds the reply from the selected `stats`, sorted by metric and labels. A label value that no series has is an
     /// error, unless there are no series.
-    pub fn reply(&self, stats: Vec<Stat>) -> Result<StatsReply, UnknownStats> {
-        let table = self.family.table();
-        for (index, value) in &self.wanted {
+    pub fn build_reply(&self, stats: Vec<Stat>) -> Result<StatsReply, StatsSelectionError> {
+        let table = self.family.info();
+        for (index, value) in &self.label_filters {
             let values = stats.iter().filter_map(|stat| stat.labels.get(*index));
             let known: BTreeSet<_> = values.map(String::as_str).collect();
             if !known.is_empty() && !known.contains(value.as_str()) {
-                return Err(UnknownStats::Choice {
+                return Err(StatsSelectionError::UnknownLabelValue {
                     label: table.labels.get(*index).copied().unwrap_or_default(),
                     value: value.clone(),
                     known: known.into_iter().collect::<Vec<_>>().join(", "),
@@ -197,9 +201,9 @@ impl Selection {
 mod tests {
     use super::*;
 
-    fn parse(words: &str) -> Result<Selection, UnknownStats> {
+    fn parse(words: &str) -> Result<StatsSelection, StatsSelectionError> {
         let words: Vec<_> = words.split(' ').map(str::to_owned).collect();
-        Selection::parse(&words)
+        StatsSelection::parse(&words)
     }
 
     #[test]
@@ -215,7 +219,7 @@ mod tests {
             stat("cpu iowait", "b"),
         ];
         let chosen = |words: &str| {
-            let reply = parse(words).unwrap().reply(stats.clone()).unwrap();
+            let reply = parse(words).unwrap().build_reply(stats.clone()).unwrap();
             let names = reply
                 .stats
                 .into_iter()
@@ -241,7 +245,7 @@ mod tests {
         );
         let other = parse("process thread thread-name c").unwrap();
         assert_eq!(
-            other.reply(stats.clone()).unwrap_err().to_string(),
+            other.build_reply(stats.clone()).unwrap_err().to_string(),
             "unknown thread-name 'c'; available: a, b"
         );
     }
@@ -255,8 +259,8 @@ mod tests {
         );
         assert!(why("process thread thread SessionProc-00").ends_with("process-name, thread-name"));
         assert!(why("process thread thread-name").contains("missing value after 'thread-name'"));
-        assert!(Selection::parse(&[]).is_err());
-        assert_eq!(parse("process").unwrap().family, Family::Threads);
+        assert!(StatsSelection::parse(&[]).is_err());
+        assert_eq!(parse("process").unwrap().family, MetricFamily::Threads);
         assert!(why("aggregate-session").ends_with("'aggregate-session by-network-interface'"));
     }
 }

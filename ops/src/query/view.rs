@@ -7,10 +7,10 @@ use proto::ops::{Drop as DropLine, DropsReply, Neighbor, NeighborsReply};
 use types::{DropReason, Giid, NeighborRecord};
 
 pub use filter::{FibFilter, InvalidFilter, RibFilter, SessionFilter};
-pub use session::Selection;
+pub use session::SessionCollector;
 
 /// Builds the reply from drop counters, with every reason in the given order.
-pub fn drops(counts: impl IntoIterator<Item = (DropReason, u64)>) -> DropsReply {
+pub fn drops_reply(counts: impl IntoIterator<Item = (DropReason, u64)>) -> DropsReply {
     let line = |(reason, count): (DropReason, u64)| DropLine {
         reason: reason.as_str().to_owned(),
         count,
@@ -24,7 +24,7 @@ pub fn drops(counts: impl IntoIterator<Item = (DropReason, u64)>) -> DropsReply 
 
 /// Builds the reply from neighbour records, sorted by interface and address. `name` returns an interface's configured
 /// name.
-pub fn neighbors(
+pub fn neighbors_reply(
     records: impl IntoIterator<Item = NeighborRecord>,
     name: impl Fn(Giid) -> String,
 ) -> NeighborsReply {
@@ -51,7 +51,7 @@ mod tests {
     fn every_drop_reason_is_listed_with_its_help() {
         let counters = DropCounters::default();
         counters.count(DropReason::NoRoute);
-        let reply = drops(counters.iter());
+        let reply = drops_reply(counters.iter());
         assert_eq!(reply.drops.len(), DropReason::ALL.len());
         let counted: Vec<_> = reply.drops.iter().filter(|line| line.count > 0).collect();
         assert!(
@@ -67,7 +67,7 @@ mod tests {
             ip: ip.parse().unwrap(),
             mac: MacAddr([2, 0, 0, 0, 0, 1]),
         };
-        let reply = neighbors(
+        let reply = neighbors_reply(
             [
                 record(2, "192.0.2.9"),
                 record(1, "198.51.100.1"),

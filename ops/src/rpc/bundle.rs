@@ -10,19 +10,20 @@ use tonic::Status;
 use super::{json, reflect};
 use crate::backend::context::CallContext;
 
-/// Limits the calls with a longer timeout, so that the bundle is complete before its own call times out.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for each call that contributes to the support bundle, so that the bundle is complete before its own call
+/// times out.
+const BUNDLE_CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl CallContext {
-    /// Makes each call that declares a `bundle` file, as the caller. Returns the files' names, each with the JSON text
-    /// of the reply or with the error message.
+    /// Makes each API call that contributes a file to the support bundle, on behalf of the caller. Returns the file
+    /// names, each with the reply as JSON text or with the error message.
     pub async fn bundle_files(&self) -> Vec<(String, Result<String, String>)> {
         let mut files = Vec::new();
         for call in CALLS {
             for entry in call.bundle {
                 let (name, query) = entry.split_once('?').unwrap_or((entry, ""));
                 files.push(async move {
-                    let text = self.reply_text(call.name, query).await;
+                    let text = self.call_for_json_text(call.name, query).await;
                     let text = text.map_err(|it| it.message().to_owned());
                     (format!("{name}.json"), text)
                 });
@@ -31,13 +32,14 @@ impl CallContext {
         join_all(files).await
     }
 
-    async fn reply_text(&self, method: &str, query: &str) -> Result<String, Status> {
+    async fn call_for_json_text(&self, method: &str, query: &str) -> Result<String, Status> {
         let (request, mut fields) = (reflect::method_descriptor(method)?.input(), Map::new());
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
-            json::parameter(&request, (&name, &value), &mut fields).map_err(Status::internal)?;
+            json::add_query_parameter(&request, (&name, &value), &mut fields)
+                .map_err(Status::internal)?;
         }
-        let reply = reflect::call(&self.slot, (self.caller.clone(), None), method, &fields);
-        let reply = tokio::time::timeout(TIMEOUT, reply).await;
+        let reply = reflect::call_by_name(&self.slot, (self.caller.clone(), None), method, &fields);
+        let reply = tokio::time::timeout(BUNDLE_CALL_TIMEOUT, reply).await;
         let reply = reply.map_err(|error| Status::deadline_exceeded(error.to_string()))??;
         Ok(format!("{reply:#}"))
     }

@@ -1,7 +1,7 @@
 //! Authenticates, authorizes and routes each call before its body is decoded.
 
 use proto::call_metadata::CallMetadata;
-use runtime::trace::{TARGET, TraceContext};
+use runtime::trace::{SPAN_TARGET, TraceContext};
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
 use tonic::metadata::MetadataMap;
@@ -11,7 +11,7 @@ use tracing::Instrument as _;
 use tracing::field::Empty;
 use types::access::Caller;
 
-use super::execute::execute;
+use super::execute::execute_call;
 use super::{error, relay};
 use crate::backend::authorize;
 use crate::backend::slot::NodeSlot;
@@ -32,10 +32,10 @@ async fn authenticate_and_dispatch(
     let uid = account
         .ok_or_else(|| Status::permission_denied("cannot read the peer credentials of the socket"))?
         .uid();
-    let node = &slot.get()?.node;
-    let metadata = CallMetadata::of(&MetadataMap::from_headers(request.headers().clone()));
+    let node = &slot.backend()?.node;
+    let metadata = CallMetadata::from_grpc(&MetadataMap::from_headers(request.headers().clone()));
     let caller = node.authenticate(uid, metadata.credentials).await;
-    let caller = caller.map_err(|error| error::status(&error))?;
+    let caller = caller.map_err(|error| error::to_grpc_status(&error))?;
     let span = command_span(&request);
     let response = authorize_and_route(slot, caller, metadata.node, request)
         .instrument(span.clone())
@@ -51,14 +51,14 @@ async fn authenticate_and_dispatch(
 
 fn command_span(request: &Request<Body>) -> tracing::Span {
     // Truncate the method name, which the caller controls.
-    let method: String = method(request).chars().take(64).collect();
+    let method: String = grpc_method_name(request).chars().take(64).collect();
     let traceparent = request
         .headers()
         .get("traceparent")
         .and_then(|it| it.to_str().ok());
-    TraceContext::from_header(traceparent).child(|| {
+    TraceContext::from_header(traceparent).create_child_span(|| {
         tracing::info_span!(
-            target: TARGET,
+            target: SPAN_TARGET,
             "cli.command",
             otel.kind = "server",
             otel.status_code = Empty,
@@ -75,19 +75,19 @@ pub(crate) async fn authorize_and_route(
     node: Option<String>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
-    let (local, method) = (&slot.get()?.node, method(&request));
-    if let Err(denial) = authorize::check(authorize::requirement_of(method), &caller) {
+    let (local, method) = (&slot.backend()?.node, grpc_method_name(&request));
+    if let Err(denial) = authorize::check_requirement(authorize::requirement_of(method), &caller) {
         local.audit_rate_limited(&caller.name, method, Some(&denial.to_string()));
-        return Err(error::status(&denial));
+        return Err(error::to_grpc_status(&denial));
     }
-    let local_name = local.header().node;
+    let local_name = local.reply_metadata().node;
     let Some(peer) = node.filter(|node| *node != local_name) else {
-        return execute(slot, caller, request).await;
+        return execute_call(slot, caller, request).await;
     };
     let via = Some(local_name);
-    relay::forward(local.as_ref(), peer, Caller { via, ..caller }, request).await
+    relay::forward_to_peer(local.as_ref(), peer, Caller { via, ..caller }, request).await
 }
 
-fn method(request: &Request<Body>) -> &str {
+fn grpc_method_name(request: &Request<Body>) -> &str {
     request.uri().path().rsplit('/').next().unwrap_or_default()
 }

@@ -14,14 +14,14 @@ use crate::backend::ports::ApiError;
 const MAX_MESSAGE_BYTES: usize = 4 * 1024;
 
 /// The status for a malformed request.
-pub(crate) fn invalid(error: &impl Display) -> Status {
-    Status::invalid_argument(sanitize(&error.to_string()))
+pub(crate) fn invalid_argument(error: &impl Display) -> Status {
+    Status::invalid_argument(sanitize_message(&error.to_string()))
 }
 
 /// Maps `error` to a status. Each variant has its own code, so that clients can distinguish a rejection from
 /// unavailability.
-pub(crate) fn status(error: &ApiError) -> Status {
-    let text = sanitize(&error.to_string());
+pub(crate) fn to_grpc_status(error: &ApiError) -> Status {
+    let text = sanitize_message(&error.to_string());
     match error {
         ApiError::Invalid { .. } => Status::invalid_argument(text),
         ApiError::NotRunning { .. } => Status::unavailable(text),
@@ -37,23 +37,23 @@ pub(crate) fn status(error: &ApiError) -> Status {
 }
 
 /// Whether `letter` is a control character (Unicode Cc), or a format character (Cf) that reorders or hides text.
-pub fn is_nonprinting(letter: char) -> bool {
-    letter.is_control()
-        || matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+pub fn is_nonprinting(message: char) -> bool {
+    message.is_control()
+        || matches!(message, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
 /// Truncates `text` to the length limit and escapes non-printing characters, except line breaks.
-fn sanitize(text: &str) -> String {
+fn sanitize_message(text: &str) -> String {
     let mut readable = String::new();
-    for letter in text.chars() {
+    for message in text.chars() {
         if readable.len() >= MAX_MESSAGE_BYTES {
             readable.push('…');
             break;
         }
-        if is_nonprinting(letter) && letter != '\n' {
-            readable.extend(letter.escape_unicode());
+        if is_nonprinting(message) && message != '\n' {
+            readable.extend(message.escape_unicode());
         } else {
-            readable.push(letter);
+            readable.push(message);
         }
     }
     readable
@@ -65,14 +65,14 @@ mod tests {
 
     #[test]
     fn control_and_bidi_characters_in_errors_are_escaped() {
-        let sanitized = sanitize("no \u{1b}[2J\r\n‘é’\u{202e}");
+        let sanitized = sanitize_message("no \u{1b}[2J\r\n‘é’\u{202e}");
         assert_eq!(sanitized, "no \\u{1b}[2J\\u{d}\n‘é’\\u{202e}");
     }
 
     #[test]
     fn long_error_message_is_truncated_with_an_ellipsis() {
         for message in ["x", "€", "\u{0}"] {
-            let sanitized = sanitize(&message.repeat(1 << 20));
+            let sanitized = sanitize_message(&message.repeat(1 << 20));
             assert!(
                 sanitized.ends_with('…') && sanitized.len() < MAX_MESSAGE_BYTES + 16,
                 "{}",
@@ -80,6 +80,6 @@ mod tests {
             );
         }
         let fits = "x".repeat(MAX_MESSAGE_BYTES);
-        assert_eq!(sanitize(&fits), fits);
+        assert_eq!(sanitize_message(&fits), fits);
     }
 }

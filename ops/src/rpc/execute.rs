@@ -14,19 +14,20 @@ use types::access::Caller;
 
 use super::{MAX_REQUEST_BYTES, error};
 use crate::backend::context::CallContext;
-use crate::backend::handler::Endpoint;
+use crate::backend::handler::ErasedHandler;
 use crate::backend::ports::ApiError;
 use crate::backend::slot::NodeSlot;
 
-/// The default timeout is short, because a user is waiting and calls must not pile up behind a stuck subsystem.
+/// Timeout in seconds for an API call that declares none. It is short, so that calls do not pile up behind a stuck
+/// subsystem.
 const DEFAULT_TIMEOUT_S: u32 = 5;
 
-pub(super) async fn execute(
+pub(super) async fn execute_call(
     slot: &NodeSlot,
     caller: Caller,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
-    let installed = slot.get()?;
+    let installed = slot.backend()?;
     let endpoint = installed.handlers.find(request.uri().path());
     let endpoint = endpoint.ok_or_else(|| Status::unimplemented(""))?;
     let call = CallContext {
@@ -43,45 +44,47 @@ pub(super) async fn execute(
         )),
     };
     let mut server = Grpc::new(RawCodec).max_decoding_message_size(MAX_REQUEST_BYTES);
-    let response = server.unary(Unary { endpoint, call }, request).await;
+    let response = server
+        .unary(UnaryCallService { endpoint, call }, request)
+        .await;
     record.failure = Status::from_header_map(response.headers());
     Ok(response)
 }
 
-struct Unary {
-    endpoint: Arc<dyn Endpoint>,
+struct UnaryCallService {
+    endpoint: Arc<dyn ErasedHandler>,
     call: CallContext,
 }
 
-impl UnaryService<Bytes> for Unary {
+impl UnaryService<Bytes> for UnaryCallService {
     type Response = Bytes;
     type Future = BoxFuture<'static, Result<tonic::Response<Bytes>, Status>>;
 
     fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
         let (endpoint, call) = (Arc::clone(&self.endpoint), self.call.clone());
         Box::pin(async move {
-            let pending = endpoint.start(request.into_inner(), &call);
+            let pending = endpoint.start_call(request.into_inner(), &call);
             let pending = pending.map_err(|error| Status::internal(error.to_string()))?;
             let spec = endpoint.spec();
             let seconds = spec.outcome_timeout_s.or(spec.timeout_s);
             let timeout = Duration::from_secs(seconds.unwrap_or(DEFAULT_TIMEOUT_S).into());
             let reply = tokio::time::timeout(timeout, pending).await;
             let reply = reply.unwrap_or_else(|_| Err(timeout_error(spec, timeout)));
-            let reply = reply.map_err(|error| error::status(&error))?;
+            let reply = reply.map_err(|error| error::to_grpc_status(&error))?;
             Ok(tonic::Response::new(reply.into()))
         })
     }
 }
 
 fn timeout_error(spec: &CallSpec, waited: Duration) -> ApiError {
-    let (part, missing) = match spec.service {
+    let (subsystem, missing) = match spec.service {
         "Members" => ("cluster", "answer"),
         _ => ("node", "report the outcome"),
     };
     if spec.outcome_timeout_s.is_none() {
-        return ApiError::TimedOut { part, waited };
+        return ApiError::TimedOut { subsystem, waited };
     }
-    let reason = format!("the {part} did not {missing} within {waited:?}");
+    let reason = format!("the {subsystem} did not {missing} within {waited:?}");
     ApiError::OutcomeUnknown { reason }
 }
 

@@ -5,16 +5,16 @@ use prost_reflect::{
 };
 use serde_json::{Map, Value};
 
-pub(super) fn write(message: &DynamicMessage) -> Value {
+pub(super) fn message_to_json(message: &DynamicMessage) -> Value {
     let field = |field: FieldDescriptor| {
         let is_absent = field.supports_presence() && !message.has_field(&field);
-        let value = (!is_absent).then(|| plain(&message.get_field(&field)));
+        let value = (!is_absent).then(|| field_to_json(&message.get_field(&field)));
         (field.name().to_owned(), value.unwrap_or(Value::Null))
     };
     message.descriptor().fields().map(field).collect()
 }
 
-fn plain(field: &Field) -> Value {
+fn field_to_json(field: &Field) -> Value {
     match field {
         Field::Bool(it) => (*it).into(),
         Field::I32(it) | Field::EnumNumber(it) => (*it).into(),
@@ -24,8 +24,8 @@ fn plain(field: &Field) -> Value {
         Field::F32(it) => (*it).into(),
         Field::F64(it) => (*it).into(),
         Field::String(it) => it.as_str().into(),
-        Field::Message(it) => write(it),
-        Field::List(all) => all.iter().map(plain).collect(),
+        Field::Message(it) => message_to_json(it),
+        Field::List(all) => all.iter().map(field_to_json).collect(),
         // The operator API schema has no bytes or map fields.
         Field::Bytes(_) | Field::Map(_) => Value::Null,
     }
@@ -33,18 +33,18 @@ fn plain(field: &Field) -> Value {
 
 /// Converts JSON `fields` to a request message. An unknown field is an error, so that a misspelt `dry_run` does not
 /// cause a real run.
-pub(super) fn read(
+pub(super) fn message_from_json(
     descriptor: MessageDescriptor,
     fields: &Map<String, Value>,
 ) -> Result<DynamicMessage, String> {
     let mut message = DynamicMessage::new(descriptor);
     for (name, value) in fields {
-        let field = field(&message.descriptor(), name)?;
+        let field = find_field(&message.descriptor(), name)?;
         let read = match value {
             Value::Null if field.supports_presence() => continue,
             Value::Array(all) if field.is_list() => all
                 .iter()
-                .map(|it| scalar(&field, it))
+                .map(|it| scalar_from_json(&field, it))
                 .collect::<Option<_>>()
                 .map(Field::List),
             Value::Null
@@ -52,7 +52,7 @@ pub(super) fn read(
             | Value::Number(_)
             | Value::String(_)
             | Value::Array(_)
-            | Value::Object(_) => scalar(&field, value).filter(|_| !field.is_list()),
+            | Value::Object(_) => scalar_from_json(&field, value).filter(|_| !field.is_list()),
         };
         let wrong = || {
             format!(
@@ -69,12 +69,12 @@ pub(super) fn read(
 }
 
 /// Adds one URL query parameter to `fields`, converted to the JSON type of its field.
-pub(crate) fn parameter(
+pub(crate) fn add_query_parameter(
     descriptor: &MessageDescriptor,
     (name, text): (&str, &str),
     fields: &mut Map<String, Value>,
 ) -> Result<(), String> {
-    let field = field(descriptor, name)?;
+    let field = find_field(descriptor, name)?;
     let typed = serde_json::from_str(text)
         .ok()
         .filter(|it: &Value| field.kind() != Kind::String && !it.is_null());
@@ -88,7 +88,7 @@ pub(crate) fn parameter(
     Ok(())
 }
 
-fn field(descriptor: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, String> {
+fn find_field(descriptor: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, String> {
     descriptor.get_field_by_name(name).ok_or_else(|| {
         let known: Vec<_> = descriptor
             .fields()
@@ -106,7 +106,7 @@ fn field(descriptor: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, 
 }
 
 /// Converts a JSON scalar to a field value. Requests have only booleans, strings and unsigned integers.
-fn scalar(field: &FieldDescriptor, value: &Value) -> Option<Field> {
+fn scalar_from_json(field: &FieldDescriptor, value: &Value) -> Option<Field> {
     let kind = field.kind();
     match value {
         Value::Bool(it) => Some(Field::Bool(*it)),

@@ -14,7 +14,7 @@ use crate::backend::slot::NodeSlot;
 
 /// The descriptors of all gRPC methods of the operator API.
 static METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
-    let schema = DescriptorPool::decode(proto::DESCRIPTORS).unwrap_or_default();
+    let schema = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap_or_default();
     let services = schema
         .services()
         .filter(|service| service.package_name() == "tandem.ops");
@@ -30,7 +30,7 @@ pub(crate) fn method_descriptor(name: &str) -> Result<&'static MethodDescriptor,
 }
 
 /// Calls the gRPC method `name` with the JSON `fields` as `caller`, locally or at `node`.
-pub(crate) async fn call(
+pub(crate) async fn call_by_name(
     slot: &NodeSlot,
     (caller, node): (Caller, Option<String>),
     name: &str,
@@ -39,10 +39,10 @@ pub(crate) async fn call(
     /// Length of the gRPC message prefix: a compression flag and the message length.
     const GRPC_PREFIX_BYTES: usize = 5;
     let call = method_descriptor(name)?;
-    let message = json::read(call.input(), fields)
-        .map_err(|why| error::invalid(&why))?
+    let message = json::message_from_json(call.input(), fields)
+        .map_err(|why| error::invalid_argument(&why))?
         .encode_to_vec();
-    let length = u32::try_from(message.len()).map_err(|error| error::invalid(&error))?;
+    let length = u32::try_from(message.len()).map_err(|error| error::invalid_argument(&error))?;
     let body = [&[0][..], &length.to_be_bytes(), &message].concat();
     let path = format!("/{}/{name}", call.parent_service().full_name());
     let request = grpc_request(&path, body)?;
@@ -53,7 +53,7 @@ pub(crate) async fn call(
         reply.get(GRPC_PREFIX_BYTES..).unwrap_or_default(),
     );
     reply
-        .map(|reply| json::write(&reply))
+        .map(|reply| json::message_to_json(&reply))
         .map_err(|error| Status::internal(error.to_string()))
 }
 
@@ -97,7 +97,7 @@ mod tests {
         )
         .unwrap();
         assert_eq!(
-            json::write(&reflected),
+            json::message_to_json(&reflected),
             serde_json::to_value(reply).unwrap()
         );
     }

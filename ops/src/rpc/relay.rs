@@ -7,15 +7,15 @@ use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::{Code, Status};
 use types::access::Caller;
 
-use super::execute::execute;
+use super::execute::execute_call;
 use super::{MAX_REQUEST_BYTES, error};
-use crate::backend::ports::{Node, Relayed, RelayedReply};
+use crate::backend::ports::{Node, RelayedCall, RelayedReply};
 use crate::backend::slot::NodeSlot;
 
 /// Maximum size of a relayed reply, half the limit on messages between members.
 const MAX_REPLY_BYTES: usize = 32 << 20;
 
-pub(super) async fn forward(
+pub(super) async fn forward_to_peer(
     local: &dyn Node,
     peer: String,
     caller: Caller,
@@ -23,8 +23,8 @@ pub(super) async fn forward(
 ) -> Result<Response<Body>, Status> {
     let path = request.uri().path().to_owned();
     let body = collect_body(request.into_body(), MAX_REQUEST_BYTES).await?;
-    let reply = local.relay(peer, Relayed { caller, path, body }).await;
-    let RelayedReply(reply) = reply.map_err(|error| error::status(&error))?;
+    let reply = local.relay(peer, RelayedCall { caller, path, body }).await;
+    let RelayedReply(reply) = reply.map_err(|error| error::to_grpc_status(&error))?;
     let body = reply.map_err(|(code, message)| Status::new(Code::from(code), message))?;
     let mut trailers = HeaderMap::new();
     Status::ok("").add_header(&mut trailers)?;
@@ -35,12 +35,12 @@ pub(super) async fn forward(
         .map_err(|error| Status::internal(error.to_string()))
 }
 
-impl Relayed {
+impl RelayedCall {
     /// Executes the call locally. The relaying node has already authorized the caller.
     pub async fn execute(self, slot: &NodeSlot) -> RelayedReply {
         let reply = async {
             let request = grpc_request(&self.path, self.body)?;
-            reply_body(execute(slot, self.caller, request).await?).await
+            reply_body(execute_call(slot, self.caller, request).await?).await
         };
         let flatten = |status: Status| (status.code().into(), status.message().to_owned());
         RelayedReply(reply.await.map_err(flatten))
@@ -50,7 +50,7 @@ impl Relayed {
 pub(super) fn grpc_request(path: &str, body: Vec<u8>) -> Result<Request<Body>, Status> {
     let request = Request::post(path).header("content-type", "application/grpc");
     let request = request.body(Body::new(Full::from(body)));
-    request.map_err(|error| error::invalid(&error))
+    request.map_err(|error| error::invalid_argument(&error))
 }
 
 /// The body of a successful call's `response`, or the status of a failed one.

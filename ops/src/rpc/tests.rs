@@ -11,21 +11,23 @@ use proto::ops::{
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 use types::access::{Caller, Capability, Credentials};
-use types::stat::Family;
+use types::stat::MetricFamily;
 
 use super::reflect;
 use crate::backend::context::CallContext;
 use crate::backend::handler::{Handler, Handlers};
-use crate::backend::ports::{ApiError, Header, Node, Relayed, RelayedReply, ReplyFuture};
+use crate::backend::ports::{
+    ApiError, Node, RelayedCall, RelayedReply, ReplyFuture, ReplyMetadata,
+};
 use crate::backend::slot::NodeSlot;
 
 #[derive(Clone, Default)]
-struct Fake {
+struct FakeNode {
     peer: Option<NodeSlot>,
     audit_log: Arc<Mutex<Vec<String>>>,
 }
 
-impl Node for Fake {
+impl Node for FakeNode {
     fn handlers(node: &Arc<Self>) -> Handlers {
         let mut handlers = Handlers::default();
         handlers.add::<DrillRequest>(Arc::clone(node));
@@ -36,8 +38,8 @@ impl Node for Fake {
         handlers
     }
 
-    fn header(&self) -> Header {
-        Header {
+    fn reply_metadata(&self) -> ReplyMetadata {
+        ReplyMetadata {
             node: if self.peer.is_some() { "a" } else { "b" }.to_owned(),
             router: "lab".to_owned(),
             unix_ms: 1,
@@ -45,7 +47,7 @@ impl Node for Fake {
     }
 
     fn authenticate(&self, _: u32, _: Credentials) -> ReplyFuture<'_, Caller> {
-        Box::pin(async { Ok(admin()) })
+        Box::pin(async { Ok(admin_caller()) })
     }
 
     fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
@@ -59,11 +61,11 @@ impl Node for Fake {
         self.audit(by, what, Some("rate limited"));
     }
 
-    fn relay(&self, _: String, call: Relayed) -> ReplyFuture<'_, RelayedReply> {
+    fn relay(&self, _: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
         Box::pin(async { Ok(call.execute(self.peer.as_ref().unwrap()).await) })
     }
 
-    fn stats(&self, _: Family) -> Vec<Stat> {
+    fn stats(&self, _: MetricFamily) -> Vec<Stat> {
         Vec::new()
     }
 
@@ -72,26 +74,26 @@ impl Node for Fake {
     }
 }
 
-impl Handler<DrillRequest> for Fake {
+impl Handler<DrillRequest> for FakeNode {
     async fn handle(&self, _: DrillRequest, _: &CallContext) -> Result<DrillReply, ApiError> {
         std::future::pending().await
     }
 }
 
-impl Handler<ShowHaRequest> for Fake {
+impl Handler<ShowHaRequest> for FakeNode {
     async fn handle(&self, _: ShowHaRequest, _: &CallContext) -> Result<HaReply, ApiError> {
         std::future::pending().await
     }
 }
 
-impl Handler<PingRequest> for Fake {
+impl Handler<PingRequest> for FakeNode {
     async fn handle(&self, _: PingRequest, call: &CallContext) -> Result<PingReply, ApiError> {
         call.require(Requirement::ConfigRead)?;
         Ok(PingReply::default())
     }
 }
 
-impl Handler<ShowAlarmsRequest> for Fake {
+impl Handler<ShowAlarmsRequest> for FakeNode {
     async fn handle(
         &self,
         it: ShowAlarmsRequest,
@@ -104,7 +106,7 @@ impl Handler<ShowAlarmsRequest> for Fake {
     }
 }
 
-impl Handler<SupportBundleRequest> for Fake {
+impl Handler<SupportBundleRequest> for FakeNode {
     async fn handle(
         &self,
         _: SupportBundleRequest,
@@ -121,30 +123,32 @@ impl Handler<SupportBundleRequest> for Fake {
     }
 }
 
-fn admin() -> Caller {
+fn admin_caller() -> Caller {
     Caller::administrator("ann".to_owned())
 }
 
-async fn call(
-    node: &Fake,
+async fn call_method(
+    node: &FakeNode,
     route: (Caller, Option<String>),
     method: &str,
     fields: Value,
 ) -> Result<Value, Status> {
     let slot = NodeSlot::from(node.clone());
-    reflect::call(&slot, route, method, fields.as_object().unwrap()).await
+    reflect::call_by_name(&slot, route, method, fields.as_object().unwrap()).await
 }
 
 #[tokio::test]
 async fn only_audited_calls_are_logged_with_the_fields_that_are_set() {
     let (node, ping) = (
-        Fake::default(),
+        FakeNode::default(),
         json!({ "destination": "192.0.2.1", "count": 2 }),
     );
-    call(&node, (admin(), None), "ShowAlarms", json!({}))
+    call_method(&node, (admin_caller(), None), "ShowAlarms", json!({}))
         .await
         .unwrap();
-    call(&node, (admin(), None), "Ping", ping).await.unwrap();
+    call_method(&node, (admin_caller(), None), "Ping", ping)
+        .await
+        .unwrap();
     assert_eq!(
         *node.audit_log.lock(),
         [r#"ann: Ping count=2 destination="192.0.2.1": ok"#]
@@ -152,18 +156,18 @@ async fn only_audited_calls_are_logged_with_the_fields_that_are_set() {
 }
 
 #[tokio::test]
-async fn denial_by_the_declaration_or_by_the_handler_is_audited_with_a_rate_limit() {
+async fn call_denied_by_the_dispatcher_or_the_handler_is_audited_with_a_rate_limit() {
     for capabilities in [vec![], vec![Capability::Provisioning]] {
-        let (node, mut caller) = (Fake::default(), admin());
+        let (node, mut caller) = (FakeNode::default(), admin_caller());
         caller.capabilities = capabilities;
-        let denied = call(&node, (caller, None), "Ping", json!({})).await;
+        let denied = call_method(&node, (caller, None), "Ping", json!({})).await;
         assert_eq!(denied.unwrap_err().code(), Code::PermissionDenied);
         assert_eq!(*node.audit_log.lock(), ["ann: Ping: rate limited"]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn timeout_of_a_change_reports_an_unknown_outcome() {
+async fn timeout_of_a_mutating_call_reports_an_unknown_outcome() {
     for (method, code, message) in [
         (
             "ShowHa",
@@ -176,17 +180,22 @@ async fn timeout_of_a_change_reports_an_unknown_outcome() {
             "the node did not report the outcome within 29s",
         ),
     ] {
-        let late = call(&Fake::default(), (admin(), None), method, json!({}))
-            .await
-            .unwrap_err();
+        let late = call_method(
+            &FakeNode::default(),
+            (admin_caller(), None),
+            method,
+            json!({}),
+        )
+        .await
+        .unwrap_err();
         assert_eq!((late.code(), late.message()), (code, message));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn abandoned_call_is_audited() {
-    let node = Fake::default();
-    let pending = call(&node, (admin(), None), "Drill", json!({}));
+async fn call_is_audited_even_if_the_caller_disconnects() {
+    let node = FakeNode::default();
+    let pending = call_method(&node, (admin_caller(), None), "Drill", json!({}));
     tokio::time::timeout(std::time::Duration::from_secs(1), pending)
         .await
         .unwrap_err();
@@ -198,30 +207,37 @@ async fn abandoned_call_is_audited() {
 
 #[tokio::test]
 async fn relayed_call_is_answered_and_audited_by_the_peer() {
-    let peer = Fake::default();
-    let node = Fake {
+    let peer = FakeNode::default();
+    let node = FakeNode {
         peer: Some(peer.clone().into()),
-        ..Fake::default()
+        ..FakeNode::default()
     };
-    let at_peer = || (admin(), Some("b".to_owned()));
-    let reply = call(&node, at_peer(), "Ping", json!({})).await.unwrap();
+    let at_peer = || (admin_caller(), Some("b".to_owned()));
+    let reply = call_method(&node, at_peer(), "Ping", json!({}))
+        .await
+        .unwrap();
     assert_eq!(reply["node"], "b");
     let by = Caller {
         via: Some("a".to_owned()),
-        ..admin()
+        ..admin_caller()
     };
     assert_eq!(*peer.audit_log.lock(), [format!("{by}: Ping: ok")]);
     assert!(node.audit_log.lock().is_empty());
-    let missing = call(&node, at_peer(), "ShowDhcp", json!({})).await;
+    let missing = call_method(&node, at_peer(), "ShowDhcp", json!({})).await;
     assert_eq!(missing.unwrap_err().code(), Code::Unimplemented);
 }
 
 #[tokio::test(start_paused = true)]
 async fn bundle_has_a_reply_or_an_error_for_each_declared_file() {
-    let node = Fake::default();
-    let reply = call(&node, (admin(), None), "CreateSupportBundle", json!({}))
-        .await
-        .unwrap();
+    let node = FakeNode::default();
+    let reply = call_method(
+        &node,
+        (admin_caller(), None),
+        "CreateSupportBundle",
+        json!({}),
+    )
+    .await
+    .unwrap();
     let files: Value = serde_json::from_str(reply["data"].as_str().unwrap()).unwrap();
     assert!(files.as_object().unwrap().len() >= 27, "{files}");
     for (name, text) in files.as_object().unwrap() {

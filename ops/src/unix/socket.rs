@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 
 /// Maximum length of a socket path: `sockaddr_un` holds 108 bytes, including the terminating zero.
-const PATH_LIMIT: usize = 107;
+const MAX_SOCKET_PATH_BYTES: usize = 107;
 
 /// Permissions of the socket: owner and group only, because the session list reveals who communicates with whom.
 const SOCKET_MODE: u32 = 0o660;
@@ -20,7 +20,7 @@ const SOCKET_MODE: u32 = 0o660;
 /// Permissions of a directory created for the socket: owner and group only.
 const DIRECTORY_MODE: u32 = 0o750;
 
-/// How long a listener may take to accept before it counts as alive but busy.
+/// Timeout for connecting to an existing socket file. If it expires, the socket counts as in use by a busy listener.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why the API socket could not be opened.
@@ -44,7 +44,7 @@ pub enum ServeError {
         "another process is listening on {}: stop it, or give this node another socket path",
         path.display()
     )]
-    Occupied {
+    InUse {
         /// The socket path.
         path: PathBuf,
     },
@@ -107,8 +107,8 @@ impl ServeError {
 /// Listens at `path`, replacing a stale socket file if there is one.
 pub(crate) async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
     let length = path.as_os_str().as_bytes().len();
-    if length > PATH_LIMIT {
-        let (path, limit) = (path.to_owned(), PATH_LIMIT);
+    if length > MAX_SOCKET_PATH_BYTES {
+        let (path, limit) = (path.to_owned(), MAX_SOCKET_PATH_BYTES);
         return Err(ServeError::PathTooLong {
             path,
             length,
@@ -116,7 +116,7 @@ pub(crate) async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
         });
     }
     create_parent_directory(path)?;
-    remove_stale(path).await?;
+    remove_stale_socket(path).await?;
 
     let failed = |cause| ServeError::Bind {
         path: path.to_owned(),
@@ -132,9 +132,9 @@ pub(crate) async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
 ///
 /// As at startup, this is checked by connecting. Comparing inode numbers would not work, because file systems reuse
 /// them immediately.
-pub(crate) async fn unlink(path: &Path) {
-    match remove_stale(path).await {
-        Ok(()) | Err(ServeError::Occupied { .. }) => {}
+pub(crate) async fn remove_socket(path: &Path) {
+    match remove_stale_socket(path).await {
+        Ok(()) | Err(ServeError::InUse { .. }) => {}
         Err(error) => tracing::warn!(%error, "cannot remove the API socket"),
     }
 }
@@ -158,7 +158,7 @@ fn create_parent_directory(path: &Path) -> Result<(), ServeError> {
 }
 
 /// Removes the file at `path` if it is a socket without a listener.
-async fn remove_stale(path: &Path) -> Result<(), ServeError> {
+async fn remove_stale_socket(path: &Path) -> Result<(), ServeError> {
     let unknown = |cause| ServeError::ProbeFailed {
         path: path.to_owned(),
         cause,
@@ -175,7 +175,7 @@ async fn remove_stale(path: &Path) -> Result<(), ServeError> {
     }
     match tokio::time::timeout(PROBE_TIMEOUT, UnixStream::connect(path)).await {
         // A timeout means that the backlog is full: a listener exists but is slow.
-        Ok(Ok(_)) | Err(_) => Err(ServeError::Occupied {
+        Ok(Ok(_)) | Err(_) => Err(ServeError::InUse {
             path: path.to_owned(),
         }),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
@@ -216,10 +216,7 @@ mod tests {
         let path = directory.path().join("tandem.sock");
         let _living = UnixListener::bind(&path).unwrap();
         let refused = bind(&path).await.unwrap_err();
-        assert!(
-            matches!(refused, ServeError::Occupied { .. }),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, ServeError::InUse { .. }), "{refused:?}");
         UnixStream::connect(&path).await.unwrap();
     }
 
@@ -260,13 +257,13 @@ mod tests {
         drop(bind(&path).await.unwrap());
         let second = bind(&path).await.unwrap();
 
-        unlink(&path).await;
+        remove_socket(&path).await;
         assert!(
             path.exists(),
             "the first node removed the second node's socket"
         );
         drop(second);
-        unlink(&path).await;
+        remove_socket(&path).await;
         assert!(!path.exists());
     }
 }

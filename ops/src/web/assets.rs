@@ -6,7 +6,7 @@ use axum::extract::{Request, State};
 use axum::http::{Method, header};
 use axum::response::{IntoResponse as _, Response};
 
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 use super::state::HttpState;
 
 macro_rules! files {
@@ -15,7 +15,7 @@ macro_rules! files {
     };
 }
 
-static FILES: &[(&str, &str)] = files! {
+static UI_FILES: &[(&str, &str)] = files! {
     "index.html" "icon.svg" "style.css" "app.js" "api.js" "chart.js" "commit.js" "dom.js" "tandem-client.js" "words.js"
     "view/alarms.js" "view/config.js" "view/events.js" "view/failovers.js" "view/network.js" "view/overview.js"
     "view/reports.js" "view/retention.js" "view/sessions.js" "view/settings.js" "view/topology.js" "view/troubleshoot.js"
@@ -26,11 +26,12 @@ static FILES: &[(&str, &str)] = files! {
     "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
 };
 
-/// How many files count as one call against the rate limit, because loading the page takes dozens.
+/// The number of web UI file requests that count as one call against the rate limit, because loading the page takes
+/// dozens.
 pub(super) const FILES_PER_CALL: u32 = 4;
 
-pub(super) fn is_file(path: &str) -> bool {
-    FILES
+pub(super) fn is_ui_file(path: &str) -> bool {
+    UI_FILES
         .iter()
         .any(|(name, _)| path.strip_prefix('/') == Some(*name))
 }
@@ -38,14 +39,14 @@ pub(super) fn is_file(path: &str) -> bool {
 pub(super) async fn serve_asset(
     State(state): State<Arc<HttpState>>,
     request: Request,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemDetails> {
     let name = request.uri().path().strip_prefix('/');
     let name = name.filter(|name| !name.is_empty()).unwrap_or("index.html");
-    let file = FILES.iter().find(|(known, _)| {
+    let file = UI_FILES.iter().find(|(known, _)| {
         *known == name && matches!(*request.method(), Method::GET | Method::HEAD)
     });
     let (_, content) =
-        file.ok_or_else(|| Problem::unknown("unknown path: see /api/v1/openapi.json"))?;
+        file.ok_or_else(|| ProblemDetails::not_found("unknown path: see /api/v1/openapi.json"))?;
     let kind = match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",
@@ -80,7 +81,7 @@ mod tests {
     #[test]
     fn web_ui_assets_are_under_400_kib_uncompressed() {
         assert!(
-            FILES
+            UI_FILES
                 .iter()
                 .map(|(_, content)| content.len())
                 .sum::<usize>()

@@ -3,18 +3,18 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use recovery::{Close, ConnectionId, Event, HubStats};
+use recovery::{CloseReason, ConnectionId, Event, HubStats};
 use runtime::{Clock, MailboxSender, watch};
 use tokio::sync::oneshot;
 
-use super::port::{Settings, WebPort};
+use super::port::{WebPort, WebSettings};
 use crate::backend::slot::NodeSlot;
 
 /// Counts the REST calls in progress: each call holds a receiver of this channel.
 pub(super) type CallCounter = watch::Sender<()>;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Status {
+pub(super) struct ServerStatus {
     pub(super) driver: Option<MailboxSender<DriverMessage>>,
     pub(super) hub_stats: HubStats,
     pub(super) calls: CallCounter,
@@ -22,19 +22,19 @@ pub(super) struct Status {
 }
 
 /// State shared by all tasks of the HTTPS server.
-pub(super) struct Context {
+pub(super) struct ServerContext {
     pub(super) port: Arc<dyn WebPort>,
     pub(super) slot: NodeSlot,
     pub(super) clock: Clock,
-    pub(super) settings: watch::Receiver<Settings>,
+    pub(super) settings: watch::Receiver<WebSettings>,
     pub(super) driver: MailboxSender<DriverMessage>,
     /// Each open WebSocket holds a receiver of this channel, so that shutdown can wait for the last one to close.
-    pub(super) sockets: watch::Sender<()>,
+    pub(super) open_sockets: watch::Sender<()>,
     pub(super) calls: CallCounter,
 }
 
-impl Context {
-    pub(super) fn settings(&self) -> Arc<Settings> {
+impl ServerContext {
+    pub(super) fn settings(&self) -> Arc<WebSettings> {
         self.settings.get()
     }
 
@@ -59,7 +59,7 @@ pub(super) enum DriverMessage {
 pub(super) struct SocketHandle {
     pub(super) frames: MailboxSender<Frame>,
     /// Dropping this closes the socket, even if it is blocked in a write.
-    pub(super) _open: oneshot::Sender<()>,
+    pub(super) _close_on_drop: oneshot::Sender<()>,
 }
 
 /// An outgoing WebSocket frame.
@@ -67,5 +67,5 @@ pub(super) struct SocketHandle {
 pub(super) enum Frame {
     Text(Option<u64>, Arc<str>),
     Ping(u64),
-    Close(Close),
+    Close(CloseReason),
 }

@@ -15,74 +15,81 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use types::Instant;
 
-use super::problem::Problem;
+use super::problem::ProblemDetails;
 
-pub(super) const MAX_KEY_LEN: usize = 128;
+pub(super) const MAX_IDEMPOTENCY_KEY_LEN: usize = 128;
 /// How long a request and its reply are cached.
 const CACHE_TTL: Duration = Duration::from_mins(10);
-/// Maximum number of cached requests per user. `MAX_TOTAL` limits those of all users.
-const MAX_PER_CALLER: usize = 256;
-const MAX_TOTAL: usize = 2_048;
+/// Maximum number of cached requests per user.
+const MAX_CACHED_PER_CALLER: usize = 256;
+const MAX_CACHED_REQUESTS: usize = 2_048;
 /// Maximum number of requests executing at once. They outlive their connections, so the connection limit does not bound
 /// them.
 const MAX_IN_PROGRESS: usize = 16;
 /// Maximum size of a cached reply.
 const MAX_CACHED_REPLY_BYTES: usize = 16 << 10;
 
-/// The name of the user or API key, and the header's value.
-pub(super) type Key = (String, String);
+/// Identifies a cached request: the name of the user or API key, and the value of the `Idempotency-Key` header.
+pub(super) type CacheKey = (String, String);
 
 #[derive(Debug, Default)]
 pub(super) struct IdempotencyCache {
-    known: Mutex<BTreeMap<Key, CachedRequest>>,
+    requests: Mutex<BTreeMap<CacheKey, CachedRequest>>,
     in_progress: Mutex<JoinSet<()>>,
 }
 
 #[derive(Debug)]
 struct CachedRequest {
     digest: Vec<u8>,
-    until: Instant,
-    outcome: Outcome,
+    expires_at: Instant,
+    outcome: CachedOutcome,
 }
 
 #[derive(Debug)]
-enum Outcome {
+enum CachedOutcome {
     InProgress,
     Cached(StatusCode, HeaderMap, Bytes),
-    TooLong(StatusCode),
+    ReplyTooLarge(StatusCode),
 }
 
 impl IdempotencyCache {
     /// Returns the immediate response to `request`: a cached reply or an error. On `None`, the caller executes the
     /// request and then calls `end`.
-    pub(super) fn begin(&self, key: &Key, request: &[u8], now: Instant) -> Option<Response> {
-        let refuse =
-            |status, kind, detail: &str| Some(Problem::new(status, kind, detail).into_response());
-        if !(1..=MAX_KEY_LEN).contains(&key.1.len()) {
-            let detail = format!("Idempotency-Key must be 1 to {MAX_KEY_LEN} ASCII characters");
+    pub(super) fn lookup_or_reserve(
+        &self,
+        key: &CacheKey,
+        request: &[u8],
+        now: Instant,
+    ) -> Option<Response> {
+        let refuse = |status, kind, detail: &str| {
+            Some(ProblemDetails::new(status, kind, detail).into_response())
+        };
+        if !(1..=MAX_IDEMPOTENCY_KEY_LEN).contains(&key.1.len()) {
+            let detail =
+                format!("Idempotency-Key must be 1 to {MAX_IDEMPOTENCY_KEY_LEN} ASCII characters");
             return refuse(StatusCode::BAD_REQUEST, "invalid", &detail);
         }
         let digest = digest(&SHA256, request).as_ref().to_vec();
-        let mut all = self.known.lock();
-        all.retain(|_, it| now < it.until);
+        let mut all = self.requests.lock();
+        all.retain(|_, it| now < it.expires_at);
         let Some(known) = all.get(key) else {
-            if all.len() >= MAX_TOTAL
-                || all.keys().filter(|it| it.0 == key.0).count() >= MAX_PER_CALLER
+            if all.len() >= MAX_CACHED_REQUESTS
+                || all.keys().filter(|it| it.0 == key.0).count() >= MAX_CACHED_PER_CALLER
             {
                 let detail = "too many requests with an Idempotency-Key in the last ten minutes";
-                return Some(Problem::rate_limited(detail).into_response());
+                return Some(ProblemDetails::rate_limited(detail).into_response());
             }
             let open = all
                 .values()
-                .filter(|it| matches!(it.outcome, Outcome::InProgress));
+                .filter(|it| matches!(it.outcome, CachedOutcome::InProgress));
             if open.count() >= MAX_IN_PROGRESS {
                 let detail = "too many requests in progress: try again";
                 return refuse(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail);
             }
             let entry = CachedRequest {
                 digest,
-                until: now + CACHE_TTL,
-                outcome: Outcome::InProgress,
+                expires_at: now + CACHE_TTL,
+                outcome: CachedOutcome::InProgress,
             };
             all.insert(key.clone(), entry);
             return None;
@@ -93,17 +100,17 @@ impl IdempotencyCache {
                 "key-reused",
                 "this Idempotency-Key was used for a different request: use a new key for each",
             ),
-            Outcome::InProgress => refuse(
+            CachedOutcome::InProgress => refuse(
                 StatusCode::CONFLICT,
                 "under-way",
                 "this request is still in progress: retry to get its outcome",
             ),
-            Outcome::TooLong(status) => refuse(
+            CachedOutcome::ReplyTooLarge(status) => refuse(
                 StatusCode::CONFLICT,
                 "forgotten",
                 &format!("this request returned {status}; its reply was too large to cache"),
             ),
-            Outcome::Cached(status, headers, body) => {
+            CachedOutcome::Cached(status, headers, body) => {
                 Some((*status, headers.clone(), body.clone()).into_response())
             }
         }
@@ -122,19 +129,19 @@ impl IdempotencyCache {
 
     /// Caches `reply`. If its status shows that the request was not executed, removes the key so that the request can
     /// be retried.
-    pub(super) async fn end(&self, key: &Key, reply: Response) -> Response {
+    pub(super) async fn store_reply(&self, key: &CacheKey, reply: Response) -> Response {
         let (head, body) = reply.into_parts();
         let body = axum::body::to_bytes(body, usize::MAX)
             .await
             .unwrap_or_default();
-        let mut all = self.known.lock();
+        let mut all = self.requests.lock();
         if head.status.is_client_error() || head.status == StatusCode::SERVICE_UNAVAILABLE {
             all.remove(key);
         } else if let Some(cached) = all.get_mut(key) {
             cached.outcome = if body.len() > MAX_CACHED_REPLY_BYTES {
-                Outcome::TooLong(head.status)
+                CachedOutcome::ReplyTooLarge(head.status)
             } else {
-                Outcome::Cached(head.status, head.headers.clone(), body.clone())
+                CachedOutcome::Cached(head.status, head.headers.clone(), body.clone())
             };
         }
         Response::from_parts(head, body.into())
@@ -145,7 +152,7 @@ impl IdempotencyCache {
 mod tests {
     use super::*;
 
-    fn key(holder: &str, value: impl std::fmt::Display) -> Key {
+    fn cache_key(holder: &str, value: impl std::fmt::Display) -> CacheKey {
         (holder.to_owned(), value.to_string())
     }
 
@@ -153,7 +160,7 @@ mod tests {
     async fn idempotency_key_is_cached_until_the_request_is_rejected_or_expires() {
         let (cache, now) = (IdempotencyCache::default(), Instant::START);
         let ask = |holder, request: &[u8], now| {
-            let reply = cache.begin(&key(holder, 1), request, now);
+            let reply = cache.lookup_or_reserve(&cache_key(holder, 1), request, now);
             reply.map(|it| it.status().as_u16())
         };
         assert_eq!(
@@ -171,7 +178,9 @@ mod tests {
             (200, MAX_CACHED_REPLY_BYTES, Some(200)),
         ] {
             let reply = (StatusCode::from_u16(status).unwrap(), vec![0; length]);
-            cache.end(&key("ann", 1), reply.into_response()).await;
+            cache
+                .store_reply(&cache_key("ann", 1), reply.into_response())
+                .await;
             assert_eq!(ask("ann", b"go", now), next);
         }
         assert_eq!(ask("ann", b"go", now + CACHE_TTL), None);
@@ -180,13 +189,13 @@ mod tests {
     #[tokio::test]
     async fn cached_requests_per_user_and_requests_in_progress_are_limited() {
         let cache = IdempotencyCache::default();
-        let is_taken = |key: &Key| cache.begin(key, b"", Instant::START).is_none();
-        for key in (0..MAX_PER_CALLER).map(|it| key("ann", it)) {
+        let is_taken = |key: &CacheKey| cache.lookup_or_reserve(key, b"", Instant::START).is_none();
+        for key in (0..MAX_CACHED_PER_CALLER).map(|it| cache_key("ann", it)) {
             assert!(is_taken(&key));
-            cache.end(&key, Response::default()).await;
+            cache.store_reply(&key, Response::default()).await;
         }
-        assert!(!is_taken(&key("ann", "more")) && !is_taken(&key("bob", "")));
-        let open = (0..MAX_PER_CALLER).filter(|it| is_taken(&key("bob", it)));
+        assert!(!is_taken(&cache_key("ann", "more")) && !is_taken(&cache_key("bob", "")));
+        let open = (0..MAX_CACHED_PER_CALLER).filter(|it| is_taken(&cache_key("bob", it)));
         assert_eq!(open.count(), MAX_IN_PROGRESS);
     }
 }

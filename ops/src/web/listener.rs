@@ -13,34 +13,34 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use proto::AdmittedConnection;
-use recovery::{Limits, network_of};
+use recovery::{Limits, address_limit_key};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tower::Layer as _;
 
-use super::context::Context;
+use super::context::ServerContext;
 use super::router;
 use super::state::ClientAddress;
-use super::tls::Certificate;
+use super::tls::ServerCertificate;
 
 /// Number of HTTP connections allowed in addition to the configured WebSocket limit.
 const EXTRA_HTTP_CONNECTIONS: usize = 128;
-const MAX_PER_ADDRESS: usize = 100;
+const MAX_CONNECTIONS_PER_IP: usize = 100;
 /// Additional connections reserved for trusted addresses, so that unauthenticated clients cannot lock out operators.
-const TRUSTED_RESERVE: usize = 128;
+const TRUSTED_CONNECTION_RESERVE: usize = 128;
 /// File descriptors that are kept free for the data plane, the store and connections to other members.
 const RESERVED_DESCRIPTORS: usize = 512;
 /// Timeout for the TLS handshake and for reading a request's headers, which also limits idle connections.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long sent data may remain unacknowledged before the connection is dropped (`TCP_USER_TIMEOUT`).
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Size of each socket's kernel send buffer. With autotuning, megabytes of buffer would hide a slow client.
-const SEND_BUFFER: u32 = 128 << 10;
+const SEND_BUFFER_BYTES: u32 = 128 << 10;
 /// A closing connection is dropped after this time without data.
-const LINGER: Duration = Duration::from_secs(2);
-const BACKLOG: u32 = 1_024;
+const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
+const LISTEN_BACKLOG: u32 = 1_024;
 /// Delay after a failed `accept`.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Interval for checking whether the certificate must be reloaded.
@@ -49,24 +49,29 @@ const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Connection counts by address.
 type ConnectionCounts = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
 
-/// One counted connection. It lives as long as the stream, also after a WebSocket upgrade.
+/// Counts one connection against the per-address and total limits until it is dropped with its stream, also after a
+/// WebSocket upgrade.
 struct ConnectionSlot(ConnectionCounts, IpAddr);
 
 impl ConnectionSlot {
     /// Takes a slot for a connection from `address`, or returns `None` if a limit is reached. `descriptors` is the
     /// number of file descriptors available to all clients.
-    fn take(
+    fn try_acquire(
         counts: &ConnectionCounts,
         address: IpAddr,
         limits: &Limits,
         descriptors: usize,
     ) -> Option<Self> {
-        let (network, mut taken) = (network_of(address), counts.lock());
-        let all = descriptors.min(limits.connections + EXTRA_HTTP_CONNECTIONS + TRUSTED_RESERVE);
+        let (network, mut taken) = (address_limit_key(address), counts.lock());
+        let all = descriptors
+            .min(limits.max_connections + EXTRA_HTTP_CONNECTIONS + TRUSTED_CONNECTION_RESERVE);
         let (of_all, of_one) = if limits.trusts(address) {
             (all, all)
         } else {
-            (all - TRUSTED_RESERVE.min(all / 4), MAX_PER_ADDRESS)
+            (
+                all - TRUSTED_CONNECTION_RESERVE.min(all / 4),
+                MAX_CONNECTIONS_PER_IP,
+            )
         };
         let own = taken.get(&network).copied().unwrap_or_default();
         (own < of_one && taken.values().sum::<usize>() < of_all).then(|| {
@@ -86,24 +91,24 @@ impl Drop for ConnectionSlot {
 }
 
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    bind_with(address, false)
+    bind_with_freebind(address, false)
 }
 
-/// With `freebind`, succeeds even if no device has the address yet.
-pub(super) fn bind_with(address: SocketAddr, freebind: bool) -> io::Result<TcpListener> {
+/// Opens a TCP listener on `address`. With `freebind`, succeeds even if no device has the address yet.
+pub(super) fn bind_with_freebind(address: SocketAddr, freebind: bool) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()
     } else {
         TcpSocket::new_v6()
     }?;
     socket.set_reuseaddr(true)?;
-    socket.set_send_buffer_size(SEND_BUFFER)?;
+    socket.set_send_buffer_size(SEND_BUFFER_BYTES)?;
     match address {
         SocketAddr::V4(_) => socket2::SockRef::from(&socket).set_freebind_v4(freebind)?,
         SocketAddr::V6(_) => socket2::SockRef::from(&socket).set_freebind_v6(freebind)?,
     }
     socket.bind(address)?;
-    socket.listen(BACKLOG)
+    socket.listen(LISTEN_BACKLOG)
 }
 
 /// Returns an error message if no device has `address`, so that clients cannot reach it.
@@ -129,7 +134,7 @@ impl ExtraListeners {
         }
     }
 
-    fn has_failed(&self) -> bool {
+    fn has_bind_failure(&self) -> bool {
         self.0.values().any(Option::is_none)
     }
 
@@ -144,18 +149,18 @@ impl ExtraListeners {
 }
 
 /// Accepts and serves connections forever. Cancelling closes all connections except the WebSockets.
-pub(super) async fn run(
+pub(super) async fn accept_loop(
     listener: TcpListener,
-    mut certificate: Certificate,
-    context: &Arc<Context>,
+    mut certificate: ServerCertificate,
+    context: &Arc<ServerContext>,
 ) {
-    let router = router::router(context);
+    let router = router::build_router(context);
     let (counts, mut connections) = (ConnectionCounts::default(), JoinSet::new());
     let descriptors =
         runtime::resident::raise_descriptor_limit().saturating_sub(RESERVED_DESCRIPTORS);
     let (mut extra, mut configured) = (ExtraListeners::default(), context.settings.clone());
     configured.mark_changed();
-    let mut retry = tokio::time::interval(super::RETRY_INTERVAL);
+    let mut retry = tokio::time::interval(super::LISTEN_RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut refresh = tokio::time::interval(CERTIFICATE_CHECK_INTERVAL);
     loop {
@@ -167,7 +172,7 @@ pub(super) async fn run(
                 extra.sync_with(&context.settings().also_listen);
                 continue;
             }
-            _ = retry.tick(), if extra.has_failed() => {
+            _ = retry.tick(), if extra.has_bind_failure() => {
                 configured.mark_changed();
                 continue;
             }
@@ -183,16 +188,21 @@ pub(super) async fn run(
         };
         let (address, settings) = (from.ip().to_canonical(), context.settings());
         if let Some(slot) =
-            ConnectionSlot::take(&counts, address, &settings.hub.limits, descriptors)
+            ConnectionSlot::try_acquire(&counts, address, &settings.hub.limits, descriptors)
         {
             let (client, acceptor) = (ClientAddress(address), certificate.acceptor.clone());
-            connections.spawn(serve(stream, (slot, client), acceptor, router.clone()));
+            connections.spawn(serve_connection(
+                stream,
+                (slot, client),
+                acceptor,
+                router.clone(),
+            ));
         }
     }
 }
 
 /// Serves one connection: TLS handshake, then HTTP. Errors are caused by the client and are ignored.
-async fn serve(
+async fn serve_connection(
     stream: TcpStream,
     (slot, client): (ConnectionSlot, ClientAddress),
     acceptor: TlsAcceptor,
@@ -203,25 +213,30 @@ async fn serve(
         .set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))
         .ok()?;
     let handshake = acceptor.accept(AdmittedConnection::new(stream, slot));
-    let stream = tokio::time::timeout(TIMEOUT, handshake).await.ok()?.ok()?;
+    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake)
+        .await
+        .ok()?
+        .ok()?;
     let service = TowerToHyperService::new(Extension(client).layer(router));
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
-        .header_read_timeout(TIMEOUT)
+        .header_read_timeout(HANDSHAKE_TIMEOUT)
         .max_buf_size(64 << 10);
     let mut connection = http
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
     (&mut connection).await.ok()?;
     let (socket, _) = connection.into_parts()?.io.into_inner().into_inner();
-    tokio::time::timeout(TIMEOUT, drain(socket)).await.ok()
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, discard_unread_input(socket))
+        .await
+        .ok()
 }
 
 /// Discards the rest of a refused request. Closing with unread data would reset the connection before the client
 /// has read the response (RFC 9112 §9.6).
-async fn drain(mut socket: impl AsyncRead + Unpin) {
+async fn discard_unread_input(mut socket: impl AsyncRead + Unpin) {
     let mut buffer = vec![0; 64 << 10];
-    while let Ok(Ok(1..)) = tokio::time::timeout(LINGER, socket.read(&mut buffer)).await {}
+    while let Ok(Ok(1..)) = tokio::time::timeout(LINGER_TIMEOUT, socket.read(&mut buffer)).await {}
 }
 
 #[cfg(test)]
@@ -231,15 +246,20 @@ mod tests {
     #[test]
     fn untrusted_clients_cannot_use_the_connections_reserved_for_trusted_ones() {
         let limits = Limits {
-            connections: 500,
-            trusted: vec!["192.0.2.1/32".parse().unwrap()],
+            max_connections: 500,
+            trusted_prefixes: vec!["192.0.2.1/32".parse().unwrap()],
             ..Limits::default()
         };
         for (descriptors, untrusted, trusted) in [(10_000, 628, 128), (400, 300, 100)] {
             let counts = ConnectionCounts::default();
             let all_of = |host: u8| {
                 let take = || {
-                    ConnectionSlot::take(&counts, [192, 0, 2, host].into(), &limits, descriptors)
+                    ConnectionSlot::try_acquire(
+                        &counts,
+                        [192, 0, 2, host].into(),
+                        &limits,
+                        descriptors,
+                    )
                 };
                 std::iter::from_fn(take).collect::<Vec<_>>()
             };

@@ -13,25 +13,25 @@ use crate::backend::ports::ReplyFuture;
 /// The node services that only the HTTPS server needs.
 pub trait WebPort: Send + Sync + 'static {
     /// The current settings; `None` if the HTTPS API is disabled.
-    fn settings(&self) -> Option<Settings>;
+    fn settings(&self) -> Option<WebSettings>;
     /// Yields whenever [`Self::settings`] may have changed.
     fn settings_changes(&self) -> BoxStream<'static, ()>;
-    /// Looks up the holder of an API key or login token.
-    fn bearer(&self, secret: &str) -> Option<AuthenticatedClient>;
-    /// The current state of the credential holder with this `id`; `None` if the credential is no longer valid.
-    fn holder(&self, id: &str) -> Option<AuthenticatedClient>;
+    /// Looks up the client that owns the API key or login token `secret`.
+    fn authenticate_bearer(&self, secret: &str) -> Option<AuthenticatedClient>;
+    /// Looks up the client whose API key or login has this `id`; `None` if that credential is no longer valid.
+    fn client_by_id(&self, id: &str) -> Option<AuthenticatedClient>;
     /// Verifies a user's password and returns a login token.
     fn login(&self, user: String, password: String, from: IpAddr) -> ReplyFuture<'_, String>;
     /// The liveness of the peer node.
-    fn peer(&self) -> PeerLiveness;
+    fn peer_liveness(&self) -> PeerLiveness;
     /// When this node released its last active role at an operator's request, if it has not been active since.
     fn switched_over_at(&self) -> Option<Instant>;
-    /// Sends a hub `message` to the peer's [`Web::deliver`](super::Web::deliver) and returns the reply.
+    /// Sends a hub `message` to the peer's [`Web::handle_peer_message`](super::Web::handle_peer_message) and returns the reply.
     fn send_to_peer(&self, message: Vec<u8>) -> ReplyFuture<'_, Vec<u8>>;
     /// The cluster's event log: first all existing entries, then new ones as they arrive.
-    fn log(&self) -> BoxStream<'static, Vec<Entry>>;
+    fn event_log(&self) -> BoxStream<'static, Vec<Entry>>;
     /// This node's metrics in the Prometheus exposition format.
-    fn exposition(&self) -> String;
+    fn prometheus_text(&self) -> String;
     /// Reports a completed REST call. Never blocks.
     fn record_call(&self, call: CompletedCall<'_>);
     /// Reports a completed WebSocket recovery attempt. Never blocks.
@@ -40,7 +40,7 @@ pub trait WebPort: Send + Sync + 'static {
 
 /// The HTTPS server's configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Settings {
+pub struct WebSettings {
     /// The address on which this node listens.
     pub listen: SocketAddr,
     /// Additional addresses to listen on. Changing them closes no connection.
@@ -48,13 +48,13 @@ pub struct Settings {
     /// The configuration of the WebSocket hub: names, endpoints and limits.
     pub hub: HubConfig,
     /// The name of the peer node, if there is one.
-    pub peer: Option<String>,
+    pub peer_name: Option<String>,
     /// The origins allowed to call the API from a browser, including those of both nodes.
-    pub origins: Vec<String>,
+    pub allowed_origins: Vec<String>,
     /// The rate limit on REST calls per client address.
     pub requests_per_second: u32,
     /// Whether the `/metrics` endpoint is enabled.
-    pub prometheus: bool,
+    pub prometheus_enabled: bool,
 }
 
 /// A completed REST call, for telemetry.
@@ -67,5 +67,5 @@ pub struct CompletedCall<'a> {
     /// The HTTP status code of the response.
     pub status: u16,
     /// The time taken to produce the response.
-    pub took: Duration,
+    pub duration: Duration,
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 #[derive(Debug)]
-pub(super) struct Problem {
+pub(super) struct ProblemDetails {
     status: StatusCode,
     /// The stable error name at the end of the problem's `type` URN.
     kind: &'static str,
@@ -16,7 +16,7 @@ pub(super) struct Problem {
     pub(super) retry_after_s: Option<u64>,
 }
 
-impl Problem {
+impl ProblemDetails {
     pub(super) fn new(status: StatusCode, kind: &'static str, detail: impl Into<String>) -> Self {
         Self {
             status,
@@ -28,19 +28,19 @@ impl Problem {
     }
 
     pub(super) fn invalid(detail: &str) -> Self {
-        crate::rpc::error::invalid(&detail).into()
+        crate::rpc::error::invalid_argument(&detail).into()
     }
 
     pub(super) fn rate_limited(detail: &str) -> Self {
         Self::new(StatusCode::TOO_MANY_REQUESTS, "rate", detail)
     }
 
-    pub(super) fn unknown(detail: &str) -> Self {
+    pub(super) fn not_found(detail: &str) -> Self {
         Self::new(StatusCode::NOT_FOUND, "not-found", detail)
     }
 }
 
-impl From<Status> for Problem {
+impl From<Status> for ProblemDetails {
     fn from(grpc_status: Status) -> Self {
         let (status, kind) = match grpc_status.code() {
             Code::InvalidArgument => (StatusCode::BAD_REQUEST, "invalid"),
@@ -63,7 +63,7 @@ impl From<Status> for Problem {
     }
 }
 
-impl IntoResponse for Problem {
+impl IntoResponse for ProblemDetails {
     fn into_response(self) -> Response {
         let body = json!({
             "type": format!("urn:tandem:problem:{}", self.kind), "title": self.status.canonical_reason(),

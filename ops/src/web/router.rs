@@ -13,12 +13,12 @@ use data_encoding::BASE64URL_NOPAD;
 use serde_json::{Value, json};
 
 use super::assets;
-use super::context::Context;
-use super::problem::Problem;
-use super::rest::handler::{self, reply_with};
-use super::rest::openapi::openapi;
-use super::rest::routes::{BASE, ROUTES};
-use super::state::{HttpState, address, header_text};
+use super::context::ServerContext;
+use super::problem::ProblemDetails;
+use super::rest::handler::{self, json_response};
+use super::rest::openapi::openapi_document;
+use super::rest::routes::{API_BASE_PATH, ROUTES};
+use super::state::{HttpState, client_address, header_text};
 use super::ws::{driver, socket};
 
 /// How long a WebSocket ticket is valid.
@@ -27,53 +27,66 @@ const MAX_UNUSED_TICKETS: usize = 4_096;
 /// Rate limit on logins per address. Checking a password takes tens of milliseconds of CPU time.
 const LOGINS_PER_SECOND: u32 = 2;
 
-pub(super) fn router(context: &Arc<Context>) -> Router {
+pub(super) fn build_router(context: &Arc<ServerContext>) -> Router {
     let state = Arc::new(HttpState::new(context));
     let mut router = Router::new();
     for route in &*ROUTES {
         if let Ok(method) = MethodFilter::try_from(route.method.clone()) {
-            let answer = move |State(state), request| handler::handle(state, route, request);
-            router = router.route(&[BASE, route.path].concat(), on(method, answer));
+            let answer =
+                move |State(state), request| handler::handle_rest_call(state, route, request);
+            router = router.route(&[API_BASE_PATH, route.path].concat(), on(method, answer));
         }
     }
     router
-        .route("/api/v1/openapi.json", get(async || reply_with(openapi())))
-        .route("/api/v1/login", post(login))
-        .route("/api/v1/ws/ticket", post(ticket))
-        .route("/api/v1/ws", get(socket::upgrade))
-        .route("/metrics", get(metrics))
+        .route(
+            "/api/v1/openapi.json",
+            get(async || json_response(openapi_document())),
+        )
+        .route("/api/v1/login", post(handle_login))
+        .route("/api/v1/ws/ticket", post(issue_ws_ticket))
+        .route("/api/v1/ws", get(socket::upgrade_to_websocket))
+        .route("/metrics", get(serve_prometheus))
         .method_not_allowed_fallback(async || {
             let detail = "method not allowed for this path: see the Allow header";
-            Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method", detail)
+            ProblemDetails::new(StatusCode::METHOD_NOT_ALLOWED, "method", detail)
         })
         .fallback(assets::serve_asset)
-        .layer(from_fn_with_state(Arc::clone(&state), guard))
+        .layer(from_fn_with_state(
+            Arc::clone(&state),
+            check_origin_and_rate,
+        ))
         .with_state(state)
 }
 
 /// Middleware that enforces the allowed origins and the rate limit, and adds the CORS and security headers.
-async fn guard(State(state): State<Arc<HttpState>>, request: Request, next: Next) -> Response {
+async fn check_origin_and_rate(
+    State(state): State<Arc<HttpState>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let settings = state.context.settings();
     let host = header_text(request.headers(), "host").unwrap_or_default();
     let own = format!("https://{host}");
     let origin = header_text(request.headers(), "origin")
-        .map(|origin| origin == own || settings.origins.iter().any(|it| it == origin));
+        .map(|origin| origin == own || settings.allowed_origins.iter().any(|it| it == origin));
     let allowed = request.headers().get(header::ORIGIN);
     let allowed = allowed.filter(|_| origin == Some(true)).cloned();
-    let factor = if assets::is_file(request.uri().path()) {
+    let factor = if assets::is_ui_file(request.uri().path()) {
         assets::FILES_PER_CALL
     } else {
         1
     };
     let per_second = settings.requests_per_second * factor;
-    let admitted = state.check_rate_limit(address(&request), false, per_second);
+    let admitted = state.check_rate_limit(client_address(&request), false, per_second);
     let mut response = match (origin, admitted) {
         (Some(false), _) => {
             let detail = "origin not allowed: see 'system api allowed-origin'";
-            Problem::new(StatusCode::FORBIDDEN, "origin", detail).into_response()
+            ProblemDetails::new(StatusCode::FORBIDDEN, "origin", detail).into_response()
         }
         (_, Err(problem)) => problem.into_response(),
-        (Some(true), Ok(())) if request.method() == Method::OPTIONS => PREFLIGHT.into_response(),
+        (Some(true), Ok(())) if request.method() == Method::OPTIONS => {
+            CORS_PREFLIGHT_RESPONSE.into_response()
+        }
         (Some(true) | None, Ok(())) => next.run(request).await,
     };
     let headers = response.headers_mut();
@@ -91,7 +104,7 @@ async fn guard(State(state): State<Arc<HttpState>>, request: Request, next: Next
     response
 }
 
-const PREFLIGHT: (StatusCode, [(&str, &str); 3]) = (
+const CORS_PREFLIGHT_RESPONSE: (StatusCode, [(&str, &str); 3]) = (
     StatusCode::NO_CONTENT,
     [
         ("access-control-allow-methods", "GET, POST, PUT, PATCH"),
@@ -103,57 +116,63 @@ const PREFLIGHT: (StatusCode, [(&str, &str); 3]) = (
     ],
 );
 
-async fn login(State(state): State<Arc<HttpState>>, request: Request) -> Result<Response, Problem> {
-    let (address, port) = (address(&request), &state.context.port);
+async fn handle_login(
+    State(state): State<Arc<HttpState>>,
+    request: Request,
+) -> Result<Response, ProblemDetails> {
+    let (address, port) = (client_address(&request), &state.context.port);
     state.check_rate_limit(address, true, LOGINS_PER_SECOND)?;
     let fields = handler::read_json_object(request.into_body(), 4 << 10).await?;
     let [Some(user), Some(password)] = ["user", "password"]
         .map(|name| fields.get(name).and_then(Value::as_str).map(str::to_owned))
     else {
-        return Err(Problem::invalid("user and password must be strings"));
+        return Err(ProblemDetails::invalid("user and password must be strings"));
     };
     let token = port.login(user, password, address).await;
     let token = token.map_err(|why| {
-        Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", why.to_string())
+        ProblemDetails::new(StatusCode::UNAUTHORIZED, "unauthenticated", why.to_string())
     })?;
-    let holder = port.bearer(&token).ok_or_else(|| {
+    let holder = port.authenticate_bearer(&token).ok_or_else(|| {
         let detail = "the password has just been changed";
-        Problem::new(StatusCode::CONFLICT, "refused", detail)
+        ProblemDetails::new(StatusCode::CONFLICT, "refused", detail)
     })?;
-    Ok(reply_with(
-        &json!({ "token": token, "expires_unix_ms": holder.until_unix_s.map(|seconds| seconds * 1_000) }),
+    Ok(json_response(
+        &json!({ "token": token, "expires_unix_ms": holder.expires_unix_s.map(|seconds| seconds * 1_000) }),
     ))
 }
 
-async fn ticket(
+async fn issue_ws_ticket(
     State(state): State<Arc<HttpState>>,
     request: Request,
-) -> Result<Response, Problem> {
-    let (holder, now) = (state.holder(&request)?, state.context.clock.now());
+) -> Result<Response, ProblemDetails> {
+    let (holder, now) = (
+        state.authenticate_client(&request)?,
+        state.context.clock.now(),
+    );
     let mut tickets = state.tickets.lock();
     tickets.retain(|_, (_, end)| now < *end);
-    let ticket = driver::random()
+    let ticket = driver::random_secret()
         .filter(|_| tickets.len() < MAX_UNUSED_TICKETS)
         .map(|random| BASE64URL_NOPAD.encode(&random));
-    let ticket =
-        ticket.ok_or_else(|| Problem::rate_limited("too many unused tickets: try again later"))?;
+    let ticket = ticket
+        .ok_or_else(|| ProblemDetails::rate_limited("too many unused tickets: try again later"))?;
     tickets.insert(ticket.clone(), (holder.id, now + TICKET_TTL));
-    Ok(reply_with(
+    Ok(json_response(
         &json!({ "ticket": ticket, "ttl_seconds": TICKET_TTL.as_secs() }),
     ))
 }
 
-async fn metrics(
+async fn serve_prometheus(
     State(state): State<Arc<HttpState>>,
     request: Request,
-) -> Result<Response, Problem> {
-    state.holder(&request)?;
-    if !state.context.settings().prometheus {
-        return Err(Problem::unknown(
+) -> Result<Response, ProblemDetails> {
+    state.authenticate_client(&request)?;
+    if !state.context.settings().prometheus_enabled {
+        return Err(ProblemDetails::not_found(
             "the Prometheus endpoint is disabled: set 'system api prometheus true'",
         ));
     }
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     let headers = [(header::CONTENT_TYPE, content_type)];
-    Ok((headers, state.context.port.exposition()).into_response())
+    Ok((headers, state.context.port.prometheus_text()).into_response())
 }

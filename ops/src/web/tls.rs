@@ -14,58 +14,62 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsAcceptor;
 use types::Instant;
 
-use self::self_signed::SelfSigned;
-use super::port::Settings;
+use self::self_signed::SelfSignedStore;
+use super::port::WebSettings;
 
 /// File name of the operator's key and certificate chain, kept in one file so that they change together.
 const OPERATOR_PEM_FILE: &str = "api.pem";
 /// How long a running node keeps a self-signed certificate outside its validity period, in case the clock is wrong.
 const REPLACEMENT_DELAY: Duration = Duration::from_mins(10);
 
-pub(super) struct Certificate {
+pub(super) struct ServerCertificate {
     pub(super) acceptor: TlsAcceptor,
-    leaf: Vec<u8>,
+    leaf_der: Vec<u8>,
     /// The path of the operator's PEM file, and its content when last read.
     operator_pem: (PathBuf, Vec<u8>),
     /// The self-signed certificate; `None` while the operator's certificate is in use.
-    own: Option<SelfSigned>,
+    self_signed: Option<SelfSignedStore>,
     /// When the self-signed certificate was loaded or last found valid.
-    valid_at: Instant,
+    last_valid_at: Instant,
 }
 
-impl Certificate {
+impl ServerCertificate {
     pub(super) fn load(
         directory: &Path,
-        settings: &Settings,
+        settings: &WebSettings,
         clock: Clock,
     ) -> Result<Self, String> {
         let operator_pem = directory.join(OPERATOR_PEM_FILE);
         restrict_to_owner(&operator_pem);
         let name = format!("Tandem node {}.{}", settings.hub.node, settings.hub.router);
-        let own = (!operator_pem.exists())
-            .then(|| SelfSigned::new(directory, settings.listen.ip(), name));
-        let file = own.as_ref().map_or(&operator_pem, |it| &it.file).clone();
+        let self_signed = (!operator_pem.exists())
+            .then(|| SelfSignedStore::new(directory, settings.listen.ip(), name));
+        let file = self_signed
+            .as_ref()
+            .map_or(&operator_pem, |it| &it.file)
+            .clone();
         let wrong =
             |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", file.display());
-        let pem = match &own {
-            Some(own) => own.load(clock.unix_millis() / 1_000),
+        let pem = match &self_signed {
+            Some(self_signed) => self_signed.load(clock.unix_millis() / 1_000),
             None => std::fs::read(&file).map_err(Into::into),
         };
         let pem = pem.map_err(|error| wrong(&error))?;
-        let loaded = Self::of(&pem, (operator_pem, pem.clone())).map_err(|error| wrong(&error))?;
+        let loaded =
+            Self::from_pem(&pem, (operator_pem, pem.clone())).map_err(|error| wrong(&error))?;
         Ok(Self {
-            own,
-            valid_at: clock.now(),
+            self_signed,
+            last_valid_at: clock.now(),
             ..loaded
         })
     }
 
-    fn of(
+    fn from_pem(
         pem: &[u8],
         operator_pem: (PathBuf, Vec<u8>),
     ) -> Result<Self, Box<dyn std::error::Error>> {
         let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
-        let leaf = chain
+        let leaf_der = chain
             .first()
             .ok_or("the file contains no certificate")?
             .to_vec();
@@ -81,10 +85,10 @@ impl Certificate {
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(Self {
             acceptor: Arc::new(config).into(),
-            leaf,
+            leaf_der,
             operator_pem,
-            own: None,
-            valid_at: Instant::START,
+            self_signed: None,
+            last_valid_at: Instant::START,
         })
     }
 
@@ -102,25 +106,25 @@ impl Certificate {
         unix_s: u64,
         now: Instant,
     ) -> Result<(), Box<dyn std::error::Error>> {
-        let Some(own) = &self.own else {
+        let Some(own) = &self.self_signed else {
             return Ok(());
         };
-        if identity::Certificate::from_der(self.leaf.clone())?
+        if identity::Certificate::from_der(self.leaf_der.clone())?
             .validity()
             .contains(unix_s)
         {
-            self.valid_at = now;
+            self.last_valid_at = now;
             return Ok(());
         }
-        if now - self.valid_at < REPLACEMENT_DELAY {
-            own.reinstate(unix_s)?;
+        if now - self.last_valid_at < REPLACEMENT_DELAY {
+            own.restore_newest_valid(unix_s)?;
         } else {
-            own.prepare(unix_s)?;
+            own.ensure_valid(unix_s)?;
         }
-        let next = Self::of(&std::fs::read(&own.file)?, self.operator_pem.clone())?;
-        if next.leaf != self.leaf {
+        let next = Self::from_pem(&std::fs::read(&own.file)?, self.operator_pem.clone())?;
+        if next.leaf_der != self.leaf_der {
             tracing::info!(sha256 = next.fingerprint(), "API certificate replaced");
-            (self.acceptor, self.leaf) = (next.acceptor, next.leaf);
+            (self.acceptor, self.leaf_der) = (next.acceptor, next.leaf_der);
         }
         Ok(())
     }
@@ -133,7 +137,7 @@ impl Certificate {
         };
         restrict_to_owner(file);
         *read = pem;
-        match Self::of(read, (file.clone(), read.clone())) {
+        match Self::from_pem(read, (file.clone(), read.clone())) {
             Ok(next) => *self = next,
             Err(error) => {
                 tracing::warn!(%error, file = %file.display(), "cannot reload the API certificate; keeping the current one");
@@ -143,7 +147,7 @@ impl Certificate {
 
     /// The SHA-256 fingerprint of the leaf certificate, in hexadecimal.
     pub(super) fn fingerprint(&self) -> String {
-        HEXLOWER.encode(ring::digest::digest(&ring::digest::SHA256, &self.leaf).as_ref())
+        HEXLOWER.encode(ring::digest::digest(&ring::digest::SHA256, &self.leaf_der).as_ref())
     }
 }
 

@@ -6,129 +6,133 @@ use std::time::Duration;
 use hyper::Uri;
 use percent_encoding::percent_decode_str;
 
-use crate::{Collector, Endpoint, Options, Signal};
+use crate::{Collector, Endpoint, ExportOptions, Signal};
 
-/// The most headers or attributes in one variable.
+/// Maximum number of headers or attributes in one `OTEL_*` variable.
 const MAX_PAIRS: usize = 128;
 
-/// The export settings of the process's environment.
+/// The OTLP export settings from the process's `OTEL_*` environment variables.
 #[derive(Debug, Default)]
-pub struct Environment {
+pub struct OtelEnvironment {
     is_disabled: bool,
-    options: BTreeMap<Signal, Options>,
+    options: BTreeMap<Signal, ExportOptions>,
     /// The interval between metric exports.
-    pub interval: Option<Duration>,
+    pub metric_interval: Option<Duration>,
     /// Additional resource attributes.
     pub attributes: Vec<(String, String)>,
     /// One message for each ignored variable. It never quotes the value, which may be secret.
     pub warnings: Vec<String>,
 }
 
-impl Environment {
+impl OtelEnvironment {
     /// Reads the `OTEL_*` entries of `variables`. An empty value counts as unset.
     pub fn parse(variables: impl IntoIterator<Item = (String, String)>) -> Self {
         let variables = variables.into_iter();
-        let mut reader = Reader {
+        let mut reader = VariableReader {
             unread: variables
                 .filter(|(name, value)| name.starts_with("OTEL_") && !value.trim().is_empty())
                 .collect(),
             warnings: Vec::new(),
         };
-        let common = reader.options(None);
+        let common = reader.read_options(None);
         let options = Signal::ALL.map(|signal| {
-            let (own, mut common) = (reader.options(Some(signal)), common.clone());
+            let (own, mut common) = (reader.read_options(Some(signal)), common.clone());
             // A signal's list replaces the common one, whose credentials may be for another collector.
             if !own.headers.is_empty() {
                 common.headers.clear();
             }
-            (signal, own.or(common))
+            (signal, own.with_fallback(common))
         });
         let expected = "up to 128 name=value pairs, with no name that starts with 'tandem.'";
         let mut attributes = reader
-            .read("OTEL_RESOURCE_ATTRIBUTES", expected, |text| {
-                pairs(text).filter(|all| !all.iter().any(|(name, _)| name.starts_with("tandem.")))
+            .take_parsed("OTEL_RESOURCE_ATTRIBUTES", expected, |text| {
+                parse_pairs(text)
+                    .filter(|all| !all.iter().any(|(name, _)| name.starts_with("tandem.")))
             })
             .unwrap_or_default();
-        let service = reader.text("OTEL_SERVICE_NAME");
+        let service = reader.take_text("OTEL_SERVICE_NAME");
         attributes.extend(service.map(|name| ("service.name".to_owned(), name)));
-        let is_disabled = reader.choice("OTEL_SDK_DISABLED", [("true", true), ("false", false)]);
-        let interval = reader.milliseconds("OTEL_METRIC_EXPORT_INTERVAL", 1_000, 3_600_000);
+        let is_disabled =
+            reader.take_choice("OTEL_SDK_DISABLED", [("true", true), ("false", false)]);
+        let metric_interval =
+            reader.take_milliseconds("OTEL_METRIC_EXPORT_INTERVAL", 1_000, 3_600_000);
         let unread = reader.unread.keys();
         let unsupported = unread.map(|name| format!("ignoring {name}: it is not supported"));
         reader.warnings.extend(unsupported);
         Self {
             is_disabled: is_disabled.unwrap_or(false),
             options: options.into(),
-            interval,
+            metric_interval,
             attributes,
             warnings: reader.warnings,
         }
     }
 
-    /// The destination of `signal`. The environment supplies the options that are not `configured`.
-    pub fn collector(&self, signal: Signal, configured: Options) -> Option<Collector> {
+    /// The collector to which `signal` is exported, if any. The environment supplies the options that `configured`
+    /// leaves unset.
+    pub fn collector(&self, signal: Signal, configured: ExportOptions) -> Option<Collector> {
         let mut fallback = self.options.get(&signal).cloned().unwrap_or_default();
         // Credentials for one collector must not reach another.
         if configured.endpoint.is_some()
             && fallback.endpoint.is_some()
             && configured.endpoint != fallback.endpoint
         {
-            fallback = Options::default();
+            fallback = ExportOptions::default();
         }
         configured
-            .or(fallback)
-            .resolve(signal)
+            .with_fallback(fallback)
+            .into_collector(signal)
             .filter(|_| !self.is_disabled)
     }
 }
 
-struct Reader {
+struct VariableReader {
     unread: BTreeMap<String, String>,
     warnings: Vec<String>,
 }
 
-impl Reader {
-    /// The options of one signal, or those common to all.
-    fn options(&mut self, signal: Option<Signal>) -> Options {
+impl VariableReader {
+    /// Reads the `OTEL_EXPORTER_OTLP_*` options of `signal`, or those common to all signals for `None`.
+    fn read_options(&mut self, signal: Option<Signal>) -> ExportOptions {
         let infix = signal
             .map(|it| format!("{}_", it.as_str().to_uppercase()))
             .unwrap_or_default();
         let name = |option: &str| format!("OTEL_EXPORTER_OTLP_{infix}{option}");
         let expected = "an http or https URL without a user name or query";
-        let url = self.read(&name("ENDPOINT"), expected, url);
+        let url = self.take_parsed(&name("ENDPOINT"), expected, parse_endpoint_url);
         let expected = "up to 128 name=value pairs, with no header that OTLP itself sets";
-        let headers = self.read(&name("HEADERS"), expected, headers);
+        let headers = self.take_parsed(&name("HEADERS"), expected, parse_headers);
         let exporter = format!("OTEL_{infix}EXPORTER");
         let protocols = [("http/protobuf", false), ("grpc", true)];
-        Options {
+        ExportOptions {
             is_enabled: signal
-                .and_then(|_| self.choice(&exporter, [("otlp", true), ("none", false)])),
+                .and_then(|_| self.take_choice(&exporter, [("otlp", true), ("none", false)])),
             endpoint: url.map(if signal.is_some() {
                 Endpoint::Exact
             } else {
                 Endpoint::Base
             }),
-            is_grpc: self.choice(&name("PROTOCOL"), protocols),
-            gzip: self.choice(&name("COMPRESSION"), [("gzip", true), ("none", false)]),
-            timeout: self.milliseconds(&name("TIMEOUT"), 1, 60_000),
-            ca_file: self.text(&name("CERTIFICATE")),
-            certificate_file: self.text(&name("CLIENT_CERTIFICATE")),
-            key_file: self.text(&name("CLIENT_KEY")),
+            is_grpc: self.take_choice(&name("PROTOCOL"), protocols),
+            gzip: self.take_choice(&name("COMPRESSION"), [("gzip", true), ("none", false)]),
+            timeout: self.take_milliseconds(&name("TIMEOUT"), 1, 60_000),
+            ca_file: self.take_text(&name("CERTIFICATE")),
+            certificate_file: self.take_text(&name("CLIENT_CERTIFICATE")),
+            key_file: self.take_text(&name("CLIENT_KEY")),
             headers: headers.unwrap_or_default(),
         }
     }
 
-    fn text(&mut self, name: &str) -> Option<String> {
+    fn take_text(&mut self, name: &str) -> Option<String> {
         Some(self.unread.remove(name)?.trim().to_owned())
     }
 
-    fn read<T>(
+    fn take_parsed<T>(
         &mut self,
         name: &str,
         expected: &str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Option<T> {
-        let value = parse(&self.text(name)?);
+        let value = parse(&self.take_text(name)?);
         if value.is_none() {
             self.warnings
                 .push(format!("ignoring {name}: expected {expected}"));
@@ -136,16 +140,16 @@ impl Reader {
         value
     }
 
-    fn choice<T: Copy>(&mut self, name: &str, choices: [(&str, T); 2]) -> Option<T> {
-        self.read(name, &choices.map(|(word, _)| word).join(" or "), |text| {
+    fn take_choice<T: Copy>(&mut self, name: &str, choices: [(&str, T); 2]) -> Option<T> {
+        self.take_parsed(name, &choices.map(|(word, _)| word).join(" or "), |text| {
             choices
                 .into_iter()
                 .find_map(|(word, value)| word.eq_ignore_ascii_case(text).then_some(value))
         })
     }
 
-    fn milliseconds(&mut self, name: &str, min: u64, max: u64) -> Option<Duration> {
-        self.read(name, &format!("{min} to {max} milliseconds"), |text| {
+    fn take_milliseconds(&mut self, name: &str, min: u64, max: u64) -> Option<Duration> {
+        self.take_parsed(name, &format!("{min} to {max} milliseconds"), |text| {
             let millis = text.parse::<u64>().ok()?;
             (min..=max)
                 .contains(&millis)
@@ -154,7 +158,7 @@ impl Reader {
     }
 }
 
-fn url(text: &str) -> Option<String> {
+fn parse_endpoint_url(text: &str) -> Option<String> {
     let uri: Uri = text.parse().ok()?;
     let host = uri.host().filter(|it| !it.is_empty())?;
     let authority = uri
@@ -166,16 +170,16 @@ fn url(text: &str) -> Option<String> {
     is_valid.then(|| text.to_owned())
 }
 
-fn headers(text: &str) -> Option<hyper::HeaderMap> {
-    let mut options = Options::default();
-    for (name, value) in pairs(text)? {
+fn parse_headers(text: &str) -> Option<hyper::HeaderMap> {
+    let mut options = ExportOptions::default();
+    for (name, value) in parse_pairs(text)? {
         options.add_header(&name, &value)?;
     }
     Some(options.headers)
 }
 
 /// Parses `name=value,…` with percent-encoding.
-fn pairs(text: &str) -> Option<Vec<(String, String)>> {
+fn parse_pairs(text: &str) -> Option<Vec<(String, String)>> {
     let decode = |text: &str| {
         let decoded = percent_decode_str(text.trim()).decode_utf8().ok()?;
         Some(decoded.into_owned())
@@ -196,27 +200,27 @@ mod tests {
 
     use super::*;
 
-    const VARIABLES: &str = include_str!("../fuzz/seeds/environment/variables");
+    const SAMPLE_VARIABLES: &str = include_str!("../fuzz/seeds/environment/variables");
 
-    fn parse(text: &str) -> Environment {
+    fn parse(text: &str) -> OtelEnvironment {
         let variables = text.lines().filter_map(|line| line.split_once('='));
-        Environment::parse(variables.map(|(name, value)| (name.to_owned(), value.to_owned())))
+        OtelEnvironment::parse(variables.map(|(name, value)| (name.to_owned(), value.to_owned())))
     }
 
-    fn configured() -> Options {
-        Options {
+    fn configured_options() -> ExportOptions {
+        ExportOptions {
             endpoint: Some(Endpoint::Base("http://192.0.2.52".to_owned())),
             gzip: Some(false),
-            ..Options::default()
+            ..ExportOptions::default()
         }
     }
 
     #[test]
-    fn a_signal_overrides_the_common_variables() {
-        let environment = parse(VARIABLES);
+    fn per_signal_otel_variables_override_the_common_ones() {
+        let environment = parse(SAMPLE_VARIABLES);
         assert!(environment.warnings.is_empty(), "{environment:?}");
         let [traces, logs, metrics] =
-            Signal::ALL.map(|it| environment.collector(it, Options::default()));
+            Signal::ALL.map(|it| environment.collector(it, ExportOptions::default()));
         let (traces, metrics) = (traces.unwrap(), metrics.unwrap());
         assert_eq!(metrics.url, "https://192.0.2.50/otlp/v1/metrics");
         assert_eq!(metrics.headers["authorization"], "Basic c2VjcmV0==");
@@ -227,9 +231,9 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_wins_and_gets_no_credentials_of_another_collector() {
-        let collector = |text| parse(text).collector(Signal::Metrics, configured());
-        assert!(collector(VARIABLES).unwrap().headers.is_empty());
+    fn configuration_overrides_otel_variables_and_inherits_no_headers_of_another_collector() {
+        let collector = |text| parse(text).collector(Signal::Metrics, configured_options());
+        assert!(collector(SAMPLE_VARIABLES).unwrap().headers.is_empty());
         let merged =
             collector("OTEL_EXPORTER_OTLP_HEADERS=a=b\nOTEL_EXPORTER_OTLP_COMPRESSION=gzip")
                 .unwrap();
@@ -255,26 +259,28 @@ mod tests {
             assert_eq!(environment.warnings.len(), 1, "{line}");
             assert!(!environment.warnings[0].contains("secret"));
             assert_eq!(
-                environment.collector(Signal::Logs, Options::default()),
+                environment.collector(Signal::Logs, ExportOptions::default()),
                 None
             );
         }
     }
 
     #[test]
-    fn mutated_variables_give_valid_urls_and_any_value_can_be_encoded() {
+    fn fuzzed_otel_variables_yield_only_valid_urls_and_percent_encoding_round_trips() {
         let mut random = rand::rngs::StdRng::seed_from_u64(1);
         for _ in 0..1_000 {
-            let mut bytes = VARIABLES.as_bytes().to_vec();
+            let mut bytes = SAMPLE_VARIABLES.as_bytes().to_vec();
             for _ in 0..4 {
-                bytes[random.random_range(0..VARIABLES.len())] = random.random();
+                bytes[random.random_range(0..SAMPLE_VARIABLES.len())] = random.random();
             }
             let text = String::from_utf8_lossy(&bytes).into_owned();
-            if let Some(collector) = parse(&text).collector(Signal::Metrics, Options::default()) {
+            if let Some(collector) =
+                parse(&text).collector(Signal::Metrics, ExportOptions::default())
+            {
                 assert!(collector.url.parse::<Uri>().is_ok(), "{text}");
             }
             let encoded = format!("a={}", utf8_percent_encode(&text, NON_ALPHANUMERIC));
-            assert_eq!(pairs(&encoded), Some(vec![("a".to_owned(), text)]));
+            assert_eq!(parse_pairs(&encoded), Some(vec![("a".to_owned(), text)]));
         }
     }
 }

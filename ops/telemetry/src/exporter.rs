@@ -10,11 +10,11 @@ use runtime::{Clock, watch};
 use tokio::sync::Notify;
 use types::{DurationHistogram, Instant};
 
-use crate::queue::{MAX_QUEUED_ITEMS, Queue, QueuedRequest, TARGET_REQUEST_BYTES};
-use crate::response::Outcome;
+use crate::queue::{ExportQueue, MAX_QUEUED_ITEMS, QueuedRequest, TARGET_REQUEST_BYTES};
+use crate::response::ExportOutcome;
 use crate::{
-    Collector, Collectors, Counts, ExportPriority, Measure, MetricValue, Record, Resource, Signal,
-    Span, kinds, otlp,
+    Collector, Collectors, EventRecord, ExportCounters, ExportPriority, Measurement, MetricValue,
+    Resource, Signal, Span, kinds, otlp,
 };
 
 /// Maximum time to wait for more data before a request is sent.
@@ -22,33 +22,33 @@ const BATCH_DELAY: Duration = Duration::from_millis(500);
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
 /// Upper limit on the retry delay that a collector can request.
-const MAX_THROTTLE: Duration = Duration::from_mins(5);
-/// Minimum interval between two warnings about one signal.
-const LOG_INTERVAL: Duration = Duration::from_mins(1);
+const MAX_THROTTLE_DELAY: Duration = Duration::from_mins(5);
+/// Minimum interval between two logged export warnings for one OTLP signal.
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// Number of session records per queue item. They share one copy of the resource and are dropped together.
-const RECORDS_PER_PIECE: usize = 128;
+const RECORDS_PER_QUEUE_ITEM: usize = 128;
 
 /// Exports telemetry over OTLP. Discards it until a [collector is set](Exporter::configure). Clones share state.
 #[derive(Clone, Debug, Default)]
-pub struct Exporter(Arc<Shared>);
+pub struct Exporter(Arc<ExporterShared>);
 
 #[derive(Debug, Default)]
-struct Shared {
-    state: Mutex<State>,
+struct ExporterShared {
+    state: Mutex<ExporterState>,
     collectors: watch::Sender<Collectors>,
-    pushed: Notify,
+    data_queued: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ExporterState {
     resource: Arc<Resource>,
-    queue: Queue,
+    queue: ExportQueue,
     /// The last error of each signal whose export is being retried.
-    retrying: BTreeMap<Signal, String>,
-    /// Why the last answered request was rejected.
-    rejection: Option<String>,
-    logged_at: BTreeMap<Signal, Instant>,
-    requests: DurationHistogram,
+    retry_errors: BTreeMap<Signal, String>,
+    /// The collector's reason, if it rejected the last export request that it answered.
+    last_rejection: Option<String>,
+    last_warning_at: BTreeMap<Signal, Instant>,
+    request_durations: DurationHistogram,
 }
 
 impl Exporter {
@@ -64,9 +64,9 @@ impl Exporter {
                 state.queue.clear(signal);
             }
         }
-        state.retrying.clear();
-        state.logged_at.clear();
-        state.rejection = None;
+        state.retry_errors.clear();
+        state.last_warning_at.clear();
+        state.last_rejection = None;
         self.0.collectors.send(collectors);
     }
 
@@ -81,64 +81,64 @@ impl Exporter {
     }
 
     /// Queues `spans` for export.
-    pub fn spans(&self, spans: Vec<Span>, priority: ExportPriority) {
-        self.push(Signal::Traces, priority, |resource| {
-            let spans: Vec<_> = spans.into_iter().map(otlp::span).collect();
-            (spans.len(), resource.spans(spans))
+    pub fn export_spans(&self, spans: Vec<Span>, priority: ExportPriority) {
+        self.encode_and_enqueue(Signal::Traces, priority, |resource| {
+            let spans: Vec<_> = spans.into_iter().map(otlp::span_to_proto).collect();
+            (spans.len(), resource.encode_spans(spans))
         });
     }
 
-    pub(crate) fn live_span(&self, span: SpanData, priority: ExportPriority) {
-        self.push(Signal::Traces, priority, |resource| {
-            (1, resource.spans(vec![span.into()]))
+    pub(crate) fn export_live_span(&self, span: SpanData, priority: ExportPriority) {
+        self.encode_and_enqueue(Signal::Traces, priority, |resource| {
+            (1, resource.encode_spans(vec![span.into()]))
         });
     }
 
     /// Queues the log `record` for export.
-    pub fn record(&self, record: Record, priority: ExportPriority) {
-        self.push(Signal::Logs, priority, |resource| {
-            (1, resource.records(std::iter::once(record)))
+    pub fn export_record(&self, record: EventRecord, priority: ExportPriority) {
+        self.encode_and_enqueue(Signal::Logs, priority, |resource| {
+            (1, resource.encode_records(std::iter::once(record)))
         });
     }
 
     /// Queues session records, which are sent last and dropped first.
-    pub fn session_records(&self, records: Vec<Record>) {
+    pub fn export_session_records(&self, records: Vec<EventRecord>) {
         let mut records = records.into_iter();
-        for _ in 0..records.len().div_ceil(RECORDS_PER_PIECE) {
-            let piece = records.by_ref().take(RECORDS_PER_PIECE);
-            self.push(Signal::Logs, ExportPriority::Bulk, |resource| {
-                (piece.len(), resource.records(piece))
+        for _ in 0..records.len().div_ceil(RECORDS_PER_QUEUE_ITEM) {
+            let piece = records.by_ref().take(RECORDS_PER_QUEUE_ITEM);
+            self.encode_and_enqueue(Signal::Logs, ExportPriority::Bulk, |resource| {
+                (piece.len(), resource.encode_records(piece))
             });
         }
     }
 
     /// How many session records were dropped from the queue or rejected by the collector.
     pub fn lost_session_records(&self) -> u64 {
-        self.0.state.lock().queue.lost_bulk
+        self.0.state.lock().queue.lost_session_records
     }
 
     /// Queues the registry `values` and the `measures` for export, with the timestamp `unix_ns`.
-    pub fn metrics(&self, values: &[MetricValue], measures: &[Measure], unix_ns: u64) {
-        self.push(Signal::Metrics, ExportPriority::Common, |resource| {
-            let (bytes, points) = resource.metrics(values, measures, unix_ns);
+    pub fn export_metrics(&self, values: &[MetricValue], measures: &[Measurement], unix_ns: u64) {
+        self.encode_and_enqueue(Signal::Metrics, ExportPriority::Recurring, |resource| {
+            let (bytes, points) = resource.encode_metrics(values, measures, unix_ns);
             (points, bytes)
         });
     }
 
     /// The export counters of `signal`.
-    pub fn counts(&self, signal: Signal) -> Counts {
-        *self.0.state.lock().queue.counts(signal)
+    pub fn counts(&self, signal: Signal) -> ExportCounters {
+        *self.0.state.lock().queue.counts_mut(signal)
     }
 
     /// The exporter's own metrics, named as in the OpenTelemetry semantic conventions.
-    pub fn measures(&self) -> Vec<Measure> {
+    pub fn own_metrics(&self) -> Vec<Measurement> {
         let [spans, logs, points] = Signal::ALL.map(|signal| self.counts(signal));
         let mut all = vec![
-            kinds::EXPORT.of(&[], self.0.state.lock().requests),
-            kinds::SPANS_QUEUED.of(&[], spans.queued),
-            kinds::SPANS_CAPACITY.of(&[], MAX_QUEUED_ITEMS),
-            kinds::LOGS_QUEUED.of(&[], logs.queued),
-            kinds::LOGS_CAPACITY.of(&[], MAX_QUEUED_ITEMS),
+            kinds::EXPORT_DURATION.measurement(&[], self.0.state.lock().request_durations),
+            kinds::SPANS_QUEUED.measurement(&[], spans.queued),
+            kinds::SPANS_CAPACITY.measurement(&[], MAX_QUEUED_ITEMS),
+            kinds::LOGS_QUEUED.measurement(&[], logs.queued),
+            kinds::LOGS_CAPACITY.measurement(&[], MAX_QUEUED_ITEMS),
         ];
         for (counts, exported, in_flight) in [
             (spans, &kinds::SPANS_EXPORTED, &kinds::SPANS_INFLIGHT),
@@ -146,19 +146,19 @@ impl Exporter {
             (points, &kinds::POINTS_EXPORTED, &kinds::POINTS_INFLIGHT),
         ] {
             all.extend([
-                exported.of(&[], counts.exported),
-                exported.of(&[("error.type", "rejected")], counts.rejected),
-                in_flight.of(&[], counts.in_flight),
+                exported.measurement(&[], counts.exported),
+                exported.measurement(&[("error.type", "rejected")], counts.rejected),
+                in_flight.measurement(&[], counts.in_flight),
             ]);
         }
         all
     }
 
     /// Why the export is failing, if it is.
-    pub fn error(&self) -> Option<String> {
+    pub fn export_error(&self) -> Option<String> {
         let state = self.0.state.lock();
-        let retrying = state.retrying.values().next();
-        retrying.or(state.rejection.as_ref()).cloned()
+        let retrying = state.retry_errors.values().next();
+        retrying.or(state.last_rejection.as_ref()).cloned()
     }
 
     /// Sends queued data forever. Cancel safe.
@@ -180,7 +180,9 @@ impl Exporter {
     pub async fn flush(&self, clock: Clock) {
         let [traces, logs, metrics] = Signal::ALL.map(|signal| {
             Box::pin(async move {
-                while self.counts(signal).queued > 0 && self.send(signal, clock).await.is_ok() {}
+                while self.counts(signal).queued > 0
+                    && self.send_next_request(signal, clock).await.is_ok()
+                {}
             })
         });
         tokio::join!(traces, logs, metrics);
@@ -201,16 +203,17 @@ impl Exporter {
 
     async fn send_with_retries(&self, signal: Signal, clock: Clock) {
         let mut backoff = MIN_BACKOFF;
-        while let Err(throttle) = self.send(signal, clock).await {
+        while let Err(throttle) = self.send_next_request(signal, clock).await {
             let jittered = backoff.mul_f64(rand::random_range(0.5..1.0));
-            tokio::time::sleep(throttle.unwrap_or_default().min(MAX_THROTTLE) + jittered).await;
+            tokio::time::sleep(throttle.unwrap_or_default().min(MAX_THROTTLE_DELAY) + jittered)
+                .await;
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
     async fn await_queued(&self, signal: Signal, bytes: usize) {
         loop {
-            let pushed = self.0.pushed.notified();
+            let pushed = self.0.data_queued.notified();
             if self.counts(signal).queue_bytes >= bytes {
                 return;
             }
@@ -219,44 +222,48 @@ impl Exporter {
     }
 
     /// Sends one request. If it must be retried, fails with the delay that the collector requested, if any.
-    async fn send(&self, signal: Signal, clock: Clock) -> Result<(), Option<Duration>> {
-        let pieces = self.0.state.lock().queue.take(signal);
-        let mut request = InFlight {
+    async fn send_next_request(
+        &self,
+        signal: Signal,
+        clock: Clock,
+    ) -> Result<(), Option<Duration>> {
+        let pieces = self.0.state.lock().queue.take_batch(signal);
+        let mut request = InFlightExport {
             exporter: self,
             signal,
-            pieces,
+            items: pieces,
         };
         let collector = self.0.collectors.get().get(&signal).cloned();
-        let Some(collector) = collector.filter(|_| !request.pieces.is_empty()) else {
-            self.0.state.lock().retrying.remove(&signal);
+        let Some(collector) = collector.filter(|_| !request.items.is_empty()) else {
+            self.0.state.lock().retry_errors.remove(&signal);
             return Ok(());
         };
-        let parts: Vec<_> = request.pieces.iter().map(|it| &*it.bytes).collect();
+        let parts: Vec<_> = request.items.iter().map(|it| &*it.bytes).collect();
         let body = parts.concat();
         let started = clock.now();
         let sent_at = UNIX_EPOCH + Duration::from_millis(clock.unix_millis());
         let outcome = collector.send(body, sent_at).await;
-        let message = self.log(signal, &collector, &outcome, clock.now());
-        let items: u64 = request.pieces.iter().map(|it| it.items).sum();
+        let message = self.log_outcome(signal, &collector, &outcome, clock.now());
+        let items: u64 = request.items.iter().map(|it| it.item_count).sum();
         let mut state = self.0.state.lock();
-        state.requests.add(clock.now() - started);
+        state.request_durations.add(clock.now() - started);
         let (rejected, rejection) = match outcome {
-            Outcome::Accepted(rejected, _) => (rejected.min(items), None),
-            Outcome::Rejected(_) => (items, Some(message)),
-            Outcome::Retry(_, throttle) => {
-                state.queue.counts(signal).failures += 1;
-                state.retrying.insert(signal, message);
+            ExportOutcome::Accepted(rejected, _) => (rejected.min(items), None),
+            ExportOutcome::Rejected(_) => (items, Some(message)),
+            ExportOutcome::Retry(_, throttle) => {
+                state.queue.counts_mut(signal).failures += 1;
+                state.retry_errors.insert(signal, message);
                 return Err(throttle);
             }
         };
-        state.rejection = rejection;
-        state.retrying.remove(&signal);
+        state.last_rejection = rejection;
+        state.retry_errors.remove(&signal);
         let is_bulk = |it: &QueuedRequest| it.priority == ExportPriority::Bulk;
-        if request.pieces.iter().all(is_bulk) {
-            state.queue.lost_bulk += rejected;
+        if request.items.iter().all(is_bulk) {
+            state.queue.lost_session_records += rejected;
         }
-        request.pieces.clear();
-        let counts = state.queue.counts(signal);
+        request.items.clear();
+        let counts = state.queue.counts_mut(signal);
         counts.in_flight -= items;
         counts.exported += items - rejected;
         counts.rejected += rejected;
@@ -264,30 +271,30 @@ impl Exporter {
     }
 
     /// Logs the message of `outcome` at a limited rate, and returns it.
-    fn log(
+    fn log_outcome(
         &self,
         signal: Signal,
         collector: &Collector,
-        outcome: &Outcome,
+        outcome: &ExportOutcome,
         now: Instant,
     ) -> String {
         let (summary, message) = match outcome {
-            Outcome::Accepted(0, message) => ("the OTLP collector sent a warning", message),
-            Outcome::Accepted(_, message) | Outcome::Rejected(message) => {
+            ExportOutcome::Accepted(0, message) => ("the OTLP collector sent a warning", message),
+            ExportOutcome::Accepted(_, message) | ExportOutcome::Rejected(message) => {
                 ("the OTLP collector rejected data", message)
             }
-            Outcome::Retry(message, _) => ("OTLP export failed; retrying", message),
+            ExportOutcome::Retry(message, _) => ("OTLP export failed; retrying", message),
         };
-        let reason = collector.sanitize(message);
-        let last = self.0.state.lock().logged_at.get(&signal).copied();
-        if !reason.is_empty() && last.is_none_or(|at| now - at >= LOG_INTERVAL) {
-            self.0.state.lock().logged_at.insert(signal, now);
+        let reason = collector.sanitize_message(message);
+        let last = self.0.state.lock().last_warning_at.get(&signal).copied();
+        if !reason.is_empty() && last.is_none_or(|at| now - at >= WARNING_INTERVAL) {
+            self.0.state.lock().last_warning_at.insert(signal, now);
             tracing::warn!(signal = signal.as_str(), %reason, "{summary}");
         }
         reason
     }
 
-    fn push(
+    fn encode_and_enqueue(
         &self,
         signal: Signal,
         priority: ExportPriority,
@@ -301,24 +308,24 @@ impl Exporter {
         self.0.state.lock().queue.push(QueuedRequest {
             signal,
             priority,
-            items: items as u64,
+            item_count: items as u64,
             bytes,
         });
-        self.0.pushed.notify_waiters();
+        self.0.data_queued.notify_waiters();
     }
 }
 
-/// A request in flight. Its pieces return to the queue unless it is answered.
-struct InFlight<'a> {
+/// An export request in flight. On drop, its items return to the queue unless the collector has answered.
+struct InFlightExport<'a> {
     exporter: &'a Exporter,
     signal: Signal,
-    pieces: Vec<QueuedRequest>,
+    items: Vec<QueuedRequest>,
 }
 
-impl Drop for InFlight<'_> {
+impl Drop for InFlightExport<'_> {
     fn drop(&mut self) {
         let mut state = self.exporter.0.state.lock();
-        state.queue.put_back(std::mem::take(&mut self.pieces));
+        state.queue.put_back(std::mem::take(&mut self.items));
         if !self.exporter.exports(self.signal) {
             state.queue.clear(self.signal);
         }

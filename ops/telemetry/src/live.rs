@@ -18,20 +18,21 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::{ExportPriority, Exporter, TraceId};
 
-/// A call that takes longer is always exported.
-const SLOW: Duration = Duration::from_secs(1);
-/// Carries the caller's sampling decision from a span's start to its end. It is not exported.
-const CALLER_SAMPLED: &str = "tandem.caller_sampled";
-const MAX_PARENTS: usize = 256;
+/// An API call that takes longer than this is always exported, regardless of sampling.
+const SLOW_CALL_THRESHOLD: Duration = Duration::from_secs(1);
+/// Name of the span attribute that carries the caller's sampling decision from a span's start to its end. It is not
+/// exported.
+const CALLER_SAMPLED_ATTRIBUTE: &str = "tandem.caller_sampled";
+const MAX_TRACKED_PARENT_SPANS: usize = 256;
 
-/// The layer that passes spans to `exporter`.
+/// Creates the `tracing` layer that passes spans to `exporter`.
 pub fn layer<S: Subscriber + for<'a> LookupSpan<'a>>(exporter: Exporter) -> impl Layer<S> {
     let provider = SdkTracerProvider::builder()
         .with_sampler(Sampler::AlwaysOn)
         .with_span_limits(SpanLimits::default())
-        .with_span_processor(Processor {
+        .with_span_processor(SamplingSpanProcessor {
             exporter,
-            parents: Mutex::default(),
+            parent_spans: Mutex::default(),
         })
         .build();
     tracing_opentelemetry::layer()
@@ -43,49 +44,49 @@ pub fn layer<S: Subscriber + for<'a> LookupSpan<'a>>(exporter: Exporter) -> impl
 }
 
 #[derive(Debug)]
-struct Processor {
+struct SamplingSpanProcessor {
     exporter: Exporter,
     /// The parents of the latest exported spans. They are exported too, at no lower priority.
-    parents: Mutex<VecDeque<(SpanId, ExportPriority)>>,
+    parent_spans: Mutex<VecDeque<(SpanId, ExportPriority)>>,
 }
 
-impl Processor {
-    fn priority(&self, span: &SpanData) -> Option<ExportPriority> {
-        let is_call = span.name == "cli.command" || attribute(span, "http.route").is_some();
+impl SamplingSpanProcessor {
+    fn export_priority(&self, span: &SpanData) -> Option<ExportPriority> {
+        let is_call = span.name == "cli.command" || span_attribute(span, "http.route").is_some();
         let own = if is_call {
-            is_sampled(span).then_some(ExportPriority::Common)
+            is_sampled(span).then_some(ExportPriority::Recurring)
         } else if span.name == "peer.relay" || span.name == "raft.vote" {
-            Some(ExportPriority::Common)
+            Some(ExportPriority::Recurring)
         } else {
-            Some(ExportPriority::Rare)
+            Some(ExportPriority::OneOff)
         };
-        let mut parents = self.parents.lock();
+        let mut parents = self.parent_spans.lock();
         let children = parents
             .iter()
             .filter(|(id, _)| *id == span.span_context.span_id());
         let priority = children.map(|(_, priority)| *priority).chain(own).max()?;
         if !is_call {
-            parents.truncate(MAX_PARENTS - 1);
+            parents.truncate(MAX_TRACKED_PARENT_SPANS - 1);
             parents.push_front((span.parent_span_id, priority));
         }
         Some(priority)
     }
 }
 
-impl SpanProcessor for Processor {
+impl SpanProcessor for SamplingSpanProcessor {
     fn on_start(&self, span: &mut Span, parent: &Context) {
         let parent = parent.span();
         if parent.span_context().is_remote() {
             let is_sampled = parent.span_context().is_sampled();
-            span.set_attribute(KeyValue::new(CALLER_SAMPLED, is_sampled));
+            span.set_attribute(KeyValue::new(CALLER_SAMPLED_ATTRIBUTE, is_sampled));
         }
     }
 
     fn on_end(&self, mut span: SpanData) {
-        if let Some(priority) = self.priority(&span) {
+        if let Some(priority) = self.export_priority(&span) {
             span.attributes
-                .retain(|it| it.key.as_str() != CALLER_SAMPLED);
-            self.exporter.live_span(span, priority);
+                .retain(|it| it.key.as_str() != CALLER_SAMPLED_ATTRIBUTE);
+            self.exporter.export_live_span(span, priority);
         }
     }
 
@@ -99,18 +100,18 @@ impl SpanProcessor for Processor {
 }
 
 fn is_sampled(call: &SpanData) -> bool {
-    let is_chosen = match attribute(call, CALLER_SAMPLED) {
+    let is_chosen = match span_attribute(call, CALLER_SAMPLED_ATTRIBUTE) {
         Some(decision) => *decision == Value::Bool(true),
         None => TraceId(call.span_context.trace_id().to_bytes()).is_sampled(),
     };
-    let status = attribute(call, "http.response.status_code");
+    let status = span_attribute(call, "http.response.status_code");
     is_chosen
         || matches!(call.status, Status::Error { .. })
         || matches!(status, Some(Value::I64(400..)))
-        || call.end_time > call.start_time + SLOW
+        || call.end_time > call.start_time + SLOW_CALL_THRESHOLD
 }
 
-fn attribute<'a>(span: &'a SpanData, name: &str) -> Option<&'a Value> {
+fn span_attribute<'a>(span: &'a SpanData, name: &str) -> Option<&'a Value> {
     let found = span.attributes.iter().find(|it| it.key.as_str() == name)?;
     Some(&found.value)
 }

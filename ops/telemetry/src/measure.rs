@@ -9,26 +9,26 @@ use parking_lot::Mutex;
 use types::DurationHistogram;
 
 use crate::InstrumentType;
-use crate::kinds::Kind;
+use crate::kinds::InstrumentDef;
 
-/// Maximum number of series in a [`Tally`]. Clients do not control their attributes, and the node creates fewer.
+/// Maximum number of series in a [`MetricAccumulator`]. Clients do not control their attributes, and the node creates fewer.
 const MAX_SERIES: usize = 1_000;
 /// Upper bounds of the buckets of a histogram of counts.
 const COUNT_BUCKET_BOUNDS: [f64; 9] = [0.0, 1.0, 3.0, 10.0, 30.0, 100.0, 300.0, 1e3, 1e4];
 
 type Attributes = Vec<(&'static str, String)>;
 
-/// The current value of one series of a [`Kind`].
+/// The current value of one series of a [`InstrumentDef`].
 #[derive(Clone, Debug, PartialEq)]
-pub struct Measure {
-    pub(crate) kind: &'static Kind,
+pub struct Measurement {
+    pub(crate) kind: &'static InstrumentDef,
     pub(crate) attributes: Attributes,
-    pub(crate) value: Value,
+    pub(crate) value: SeriesValue,
 }
 
 /// The value of a series.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Value {
+pub enum SeriesValue {
     /// A counter or gauge value, in the instrument's unit.
     Number(f64),
     /// A histogram's buckets, cumulative since the node started.
@@ -44,19 +44,20 @@ pub struct Buckets {
     pub(crate) sum: f64,
 }
 
-impl Value {
+impl SeriesValue {
     /// The initial value of a series of `kind`: zero or an empty histogram.
-    fn initial(kind: &Kind) -> Self {
-        match (kind.shape, kind.unit) {
+    fn initial(kind: &InstrumentDef) -> Self {
+        match (kind.instrument_type, kind.unit) {
             (InstrumentType::Histogram, "s") => DurationHistogram::EMPTY.into(),
             (InstrumentType::Histogram, _) => Self::Histogram(Buckets {
                 bounds: COUNT_BUCKET_BOUNDS.into(),
                 counts: vec![0; COUNT_BUCKET_BOUNDS.len() + 1],
                 sum: 0.0,
             }),
-            (InstrumentType::Counter | InstrumentType::UpDown | InstrumentType::Gauge, _) => {
-                Self::Number(0.0)
-            }
+            (
+                InstrumentType::Counter | InstrumentType::UpDownCounter | InstrumentType::Gauge,
+                _,
+            ) => Self::Number(0.0),
         }
     }
 
@@ -74,7 +75,7 @@ impl Value {
     }
 }
 
-impl From<u64> for Value {
+impl From<u64> for SeriesValue {
     #[expect(
         clippy::cast_precision_loss,
         reason = "precision beyond 2^53 is not needed"
@@ -84,19 +85,19 @@ impl From<u64> for Value {
     }
 }
 
-impl From<usize> for Value {
+impl From<usize> for SeriesValue {
     fn from(size: usize) -> Self {
         (size as u64).into()
     }
 }
 
-impl From<f64> for Value {
+impl From<f64> for SeriesValue {
     fn from(number: f64) -> Self {
         Self::Number(number)
     }
 }
 
-impl From<DurationHistogram> for Value {
+impl From<DurationHistogram> for SeriesValue {
     fn from(durations: DurationHistogram) -> Self {
         Self::Histogram(Buckets {
             bounds: DurationHistogram::bounds()
@@ -108,37 +109,38 @@ impl From<DurationHistogram> for Value {
     }
 }
 
-impl Kind {
+impl InstrumentDef {
     /// Creates one series of this instrument, with `attributes` and `value`.
-    pub fn of(
+    pub fn measurement(
         &'static self,
         attributes: &[(&'static str, &str)],
-        value: impl Into<Value>,
-    ) -> Measure {
-        Measure {
+        value: impl Into<SeriesValue>,
+    ) -> Measurement {
+        Measurement {
             kind: self,
-            attributes: owned(attributes),
+            attributes: to_owned_attributes(attributes),
             value: value.into(),
         }
     }
 
     /// Creates one series for each of `values`, distinguished by the attribute `name`.
-    pub fn by_attribute<'a, V: Into<Value>>(
+    pub fn by_attribute<'a, V: Into<SeriesValue>>(
         &'static self,
         attributes: &[(&'static str, &str)],
         name: &'static str,
         values: impl IntoIterator<Item = (&'a str, V)>,
-    ) -> Vec<Measure> {
-        let series = |(word, value)| self.of(&[attributes, &[(name, word)]].concat(), value);
+    ) -> Vec<Measurement> {
+        let series =
+            |(word, value)| self.measurement(&[attributes, &[(name, word)]].concat(), value);
         values.into_iter().map(series).collect()
     }
 
     /// Creates two series, for the receive and the transmit direction.
-    pub fn by_direction<V: Into<Value>>(
+    pub fn by_direction<V: Into<SeriesValue>>(
         &'static self,
         attributes: &[(&'static str, &str)],
         [received, sent]: [V; 2],
-    ) -> Vec<Measure> {
+    ) -> Vec<Measurement> {
         let directions = [("receive", received), ("transmit", sent)];
         self.by_attribute(attributes, "network.io.direction", directions)
     }
@@ -150,7 +152,7 @@ impl Kind {
         attributes: &[(&'static str, &str)],
         (name, states): (&'static str, &[&str]),
         present: &str,
-    ) -> Vec<Measure> {
+    ) -> Vec<Measurement> {
         let present = present.to_ascii_lowercase().replace('-', "_");
         let unlisted = Some(present.as_str()).filter(|it| !states.contains(it));
         let states = states.iter().copied().chain(unlisted);
@@ -161,35 +163,47 @@ impl Kind {
 
 /// Accumulates the counters and histograms that no other component tracks. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub struct Tally(Arc<Mutex<BTreeMap<(&'static Kind, Attributes), Value>>>);
+pub struct MetricAccumulator(
+    Arc<Mutex<BTreeMap<(&'static InstrumentDef, Attributes), SeriesValue>>>,
+);
 
-impl Tally {
+impl MetricAccumulator {
     /// Creates a series with its initial value. Otherwise Prometheus would not see the first event as an increase.
-    pub fn register(&self, kind: &'static Kind, attributes: &[(&'static str, &str)]) {
+    pub fn register(&self, kind: &'static InstrumentDef, attributes: &[(&'static str, &str)]) {
         let mut all = self.0.lock();
-        all.entry((kind, owned(attributes)))
-            .or_insert_with(|| Value::initial(kind));
+        all.entry((kind, to_owned_attributes(attributes)))
+            .or_insert_with(|| SeriesValue::initial(kind));
     }
 
     /// Adds `amount` to a counter, or records it as one sample of a histogram.
-    pub fn add(&self, kind: &'static Kind, attributes: &[(&'static str, &str)], amount: f64) {
-        let (series, mut all) = ((kind, owned(attributes)), self.0.lock());
+    pub fn add(
+        &self,
+        kind: &'static InstrumentDef,
+        attributes: &[(&'static str, &str)],
+        amount: f64,
+    ) {
+        let (series, mut all) = ((kind, to_owned_attributes(attributes)), self.0.lock());
         if all.len() < MAX_SERIES || all.contains_key(&series) {
             all.entry(series)
-                .or_insert_with(|| Value::initial(kind))
+                .or_insert_with(|| SeriesValue::initial(kind))
                 .add(amount);
         }
     }
 
-    /// Records the duration `took`, in seconds.
-    pub fn time(&self, kind: &'static Kind, attributes: &[(&'static str, &str)], took: Duration) {
+    /// Records the duration `took` as one sample of the histogram `kind`, in seconds.
+    pub fn record_duration(
+        &self,
+        kind: &'static InstrumentDef,
+        attributes: &[(&'static str, &str)],
+        took: Duration,
+    ) {
         self.add(kind, attributes, took.as_secs_f64());
     }
 
     /// The current values of all series.
-    pub fn measures(&self) -> Vec<Measure> {
+    pub fn measures(&self) -> Vec<Measurement> {
         let all = self.0.lock();
-        let measures = all.iter().map(|((kind, attributes), value)| Measure {
+        let measures = all.iter().map(|((kind, attributes), value)| Measurement {
             kind,
             attributes: attributes.clone(),
             value: value.clone(),
@@ -198,7 +212,7 @@ impl Tally {
     }
 }
 
-fn owned(attributes: &[(&'static str, &str)]) -> Attributes {
+fn to_owned_attributes(attributes: &[(&'static str, &str)]) -> Attributes {
     let pairs = attributes.iter();
     pairs
         .map(|(name, value)| (*name, (*value).to_owned()))
@@ -208,7 +222,7 @@ fn owned(attributes: &[(&'static str, &str)]) -> Attributes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kinds::{COMMITS, REPLAYED, REQUEST, VERDICT};
+    use crate::kinds::{COMMITS, HTTP_REQUEST_DURATION, VERDICT, WS_REPLAYED_MESSAGES};
 
     #[test]
     fn o22_one_hot_series_sum_to_one_even_for_an_unlisted_state() {
@@ -217,7 +231,7 @@ mod tests {
             ("unheard-of", &[0.0, 0.0, 1.0]),
         ] {
             let series = VERDICT.one_hot(&[], ("state", &["protected", "no_quorum"]), present);
-            let expected = values.iter().copied().map(Value::Number);
+            let expected = values.iter().copied().map(SeriesValue::Number);
             assert!(
                 series.into_iter().map(|it| it.value).eq(expected),
                 "{present}"
@@ -227,26 +241,30 @@ mod tests {
 
     #[test]
     fn series_over_the_limit_are_dropped_and_existing_ones_keep_counting() {
-        let tally = Tally::default();
+        let tally = MetricAccumulator::default();
         for route in (0..=MAX_SERIES).chain([0]) {
-            tally.time(&REQUEST, &[("route", &route.to_string())], Duration::ZERO);
+            tally.record_duration(
+                &HTTP_REQUEST_DURATION,
+                &[("route", &route.to_string())],
+                Duration::ZERO,
+            );
         }
         let all = tally.measures();
         assert_eq!(all.len(), MAX_SERIES);
-        assert!(matches!(&all[0].value, Value::Histogram(it) if it.counts[0] == 2));
+        assert!(matches!(&all[0].value, SeriesValue::Histogram(it) if it.counts[0] == 2));
     }
 
     #[test]
     fn counter_sums_amounts_and_histogram_assigns_them_to_buckets() {
-        let tally = Tally::default();
+        let tally = MetricAccumulator::default();
         for amount in [0.0, 3.0, 4.0, 20_000.0] {
             tally.add(&COMMITS, &[], amount);
-            tally.add(&REPLAYED, &[], amount);
+            tally.add(&WS_REPLAYED_MESSAGES, &[], amount);
         }
         let all = tally.measures();
-        assert_eq!(all[0].value, Value::Number(20_007.0));
+        assert_eq!(all[0].value, SeriesValue::Number(20_007.0));
         assert!(
-            matches!(&all[1].value, Value::Histogram(it) if it.counts == [1, 0, 1, 1, 0, 0, 0, 0, 0, 1])
+            matches!(&all[1].value, SeriesValue::Histogram(it) if it.counts == [1, 0, 1, 1, 0, 0, 0, 0, 0, 1])
         );
     }
 }

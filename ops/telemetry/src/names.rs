@@ -3,10 +3,10 @@
 //! A table covers the instruments of `catalogue.txt`. Any other path is written with dots and converted to
 //! its base unit.
 
-use types::stat::{Kind, Metric};
+use types::stat::{Metric, MetricKind};
 
-use crate::Measure;
-use crate::measure::Value;
+use crate::Measurement;
+use crate::measure::SeriesValue;
 
 /// The current value of one registry series.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +25,7 @@ pub enum InstrumentType {
     /// A monotonic sum.
     Counter,
     /// A sum that can also decrease.
-    UpDown,
+    UpDownCounter,
     /// A value that is not additive across series.
     Gauge,
     /// A distribution of values in buckets.
@@ -40,7 +40,7 @@ pub struct Instrument {
     /// The unit, in UCUM notation.
     pub unit: String,
     /// The OpenTelemetry instrument type.
-    pub shape: InstrumentType,
+    pub instrument_type: InstrumentType,
     /// The divisor that converts registry values to `unit`.
     divisor: f64,
     /// The attribute that distinguishes this metric from others that share its instrument.
@@ -62,7 +62,7 @@ const EXPORTED_ELSEWHERE: &[&str] = &[
 
 /// Explicit mappings: registry path, instrument name, unit (empty for the default) and attribute.
 #[rustfmt::skip]
-const CATALOGUE: &[(&str, &str, &str, &str)] = &[
+const INSTRUMENT_MAPPINGS: &[(&str, &str, &str, &str)] = &[
     ("process/thread/cpu/user-usage", "tandem.thread.cpu.utilization", "", "cpu.mode=user"),
     ("process/thread/cpu/system-usage", "tandem.thread.cpu.utilization", "", "cpu.mode=system"),
     ("process/thread/cpu/iowait", "tandem.thread.cpu.utilization", "", "cpu.mode=iowait"),
@@ -139,20 +139,22 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
 
 impl Instrument {
     /// The instrument of `metric`; `None` if other instruments export its data.
-    pub fn of(metric: Metric) -> Option<Self> {
-        let path = format!("{}/{}", metric.family.table().path, metric.row.name);
+    pub fn for_metric(metric: Metric) -> Option<Self> {
+        let path = format!("{}/{}", metric.family.info().path, metric.info.name);
         if EXPORTED_ELSEWHERE.contains(&path.as_str()) {
             return None;
         }
-        let listed = CATALOGUE.iter().find(|(listed, ..)| *listed == path);
+        let listed = INSTRUMENT_MAPPINGS
+            .iter()
+            .find(|(listed, ..)| *listed == path);
         let (name, unit, attribute) = match listed {
             Some((_, name, unit, attribute)) => ((*name).to_owned(), *unit, *attribute),
             None => (dotted_name(&path), "", ""),
         };
-        let (usual, divisor) = base_unit(metric.row.unit);
+        let (usual, divisor) = base_unit(metric.info.unit);
         let is_amount = path != "ha/raft/snapshot-bytes"
             && matches!(
-                metric.row.unit,
+                metric.info.unit,
                 "bytes"
                     | "changes"
                     | "connections"
@@ -169,10 +171,10 @@ impl Instrument {
             } else {
                 unit.to_owned()
             },
-            shape: match metric.row.kind {
-                Kind::Counter => InstrumentType::Counter,
-                Kind::Gauge if is_amount => InstrumentType::UpDown,
-                Kind::Gauge => InstrumentType::Gauge,
+            instrument_type: match metric.info.kind {
+                MetricKind::Counter => InstrumentType::Counter,
+                MetricKind::Gauge if is_amount => InstrumentType::UpDownCounter,
+                MetricKind::Gauge => InstrumentType::Gauge,
             },
             divisor,
             attribute: attribute.split_once('='),
@@ -180,7 +182,8 @@ impl Instrument {
     }
 }
 
-/// The name of a metric that the catalogue does not list.
+/// Derives the instrument name of a registry path that has no explicit mapping: `tandem.` followed by the path with
+/// dots.
 fn dotted_name(path: &str) -> String {
     format!("tandem.{}", path.replace('/', ".").replace('-', "_"))
 }
@@ -203,7 +206,7 @@ fn base_unit(unit: &str) -> (String, f64) {
     (unit.to_owned(), divisor)
 }
 
-fn attribute(label: &'static str) -> &'static str {
+fn attribute_for_label(label: &'static str) -> &'static str {
     match label {
         "thread-name" => "thread.name",
         "process-name" => "tandem.process.name",
@@ -217,14 +220,14 @@ fn attribute(label: &'static str) -> &'static str {
 }
 
 /// One series of an instrument: its attributes, and its value in the instrument's unit.
-pub(crate) type Point<'a> = (Vec<(&'static str, &'a str)>, Value);
+pub(crate) type Point<'a> = (Vec<(&'static str, &'a str)>, SeriesValue);
 
 /// Groups all series by instrument, each with its description.
-pub(crate) fn instruments<'a>(
+pub(crate) fn group_by_instrument<'a>(
     values: &'a [MetricValue],
-    measures: &'a [Measure],
+    measures: &'a [Measurement],
 ) -> Vec<(Instrument, String, Vec<Point<'a>>)> {
-    let mut all = of_registry(values);
+    let mut all = group_registry_values(values);
     for measure in measures {
         let (kind, attributes) = (measure.kind, measure.attributes.iter());
         let attributes = attributes.map(|(name, it)| (*name, it.as_str()));
@@ -236,7 +239,7 @@ pub(crate) fn instruments<'a>(
         let instrument = Instrument {
             name: kind.name.to_owned(),
             unit: kind.unit.to_owned(),
-            shape: kind.shape,
+            instrument_type: kind.instrument_type,
             divisor: 1.0,
             attribute: None,
         };
@@ -245,24 +248,24 @@ pub(crate) fn instruments<'a>(
     all
 }
 
-fn of_registry(values: &[MetricValue]) -> Vec<(Instrument, String, Vec<Point<'_>>)> {
+fn group_registry_values(values: &[MetricValue]) -> Vec<(Instrument, String, Vec<Point<'_>>)> {
     let mut all: Vec<(Instrument, String, Vec<Point<'_>>)> = Vec::new();
     for (metric, instrument) in
-        Metric::all().filter_map(|metric| Some((metric, Instrument::of(metric)?)))
+        Metric::all().filter_map(|metric| Some((metric, Instrument::for_metric(metric)?)))
     {
         let points = values.iter().filter(|it| it.metric == metric).map(|it| {
-            let labels = metric.family.table().labels.iter().zip(&it.labels);
-            let labels = labels.map(|(label, value)| (attribute(label), value.as_str()));
+            let labels = metric.family.info().labels.iter().zip(&it.labels);
+            let labels = labels.map(|(label, value)| (attribute_for_label(label), value.as_str()));
             // There is only one traffic class.
             let class = ("tandem.traffic_class", "best-effort");
             let class = Some(class).filter(|(name, _)| instrument.name.starts_with(name));
             (
                 labels.chain(instrument.attribute).chain(class).collect(),
-                Value::Number(it.value / instrument.divisor),
+                SeriesValue::Number(it.value / instrument.divisor),
             )
         });
         let points: Vec<_> = points.collect();
-        let help = format!("{}: {}", metric.id(), metric.row.help);
+        let help = format!("{}: {}", metric.id(), metric.info.help);
         match all.iter_mut().find(|it| it.0.name == instrument.name) {
             Some((_, known, known_points)) => {
                 *known = format!("{known} {help}");
@@ -281,7 +284,7 @@ mod tests {
 
     #[test]
     fn every_mapped_path_names_a_registry_metric() {
-        for path in CATALOGUE
+        for path in INSTRUMENT_MAPPINGS
             .iter()
             .map(|(path, ..)| path)
             .chain(EXPORTED_ELSEWHERE)
@@ -290,13 +293,15 @@ mod tests {
         }
     }
 
-    /// The collector in `integration/onlookers` checks that a running node exports values for these instruments.
+    /// Checks that every instrument in `catalogue.txt` is defined. The collector in `integration/onlookers` checks that
+    /// a running node exports them.
     #[test]
     fn every_catalogue_instrument_exists_with_its_type_and_unit() {
-        let of_paths = Metric::all().filter_map(Instrument::of);
-        let of_paths = of_paths.map(|it| format!("{} {:?} {}", it.name, it.shape, it.unit));
+        let of_paths = Metric::all().filter_map(Instrument::for_metric);
+        let of_paths =
+            of_paths.map(|it| format!("{} {:?} {}", it.name, it.instrument_type, it.unit));
         let kinds = crate::kinds::ALL.iter();
-        let kinds = kinds.map(|it| format!("{} {:?} {}", it.name, it.shape, it.unit));
+        let kinds = kinds.map(|it| format!("{} {:?} {}", it.name, it.instrument_type, it.unit));
         let all: Vec<_> = of_paths.chain(kinds).collect();
         let lines = include_str!("../catalogue.txt").lines();
         for line in lines.filter(|it| !it.is_empty() && !it.starts_with('#')) {
@@ -311,7 +316,7 @@ mod tests {
 
     #[test]
     fn o01_metrics_sharing_an_instrument_have_equal_unit_and_type_and_distinct_attributes() {
-        let all: Vec<_> = Metric::all().filter_map(Instrument::of).collect();
+        let all: Vec<_> = Metric::all().filter_map(Instrument::for_metric).collect();
         for (index, one) in all.iter().enumerate() {
             assert!(
                 crate::kinds::ALL.iter().all(|it| it.name != one.name),
@@ -325,7 +330,7 @@ mod tests {
             );
             for other in all[..index].iter().filter(|other| other.name == one.name) {
                 assert!(
-                    (&one.unit, one.shape) == (&other.unit, other.shape)
+                    (&one.unit, one.instrument_type) == (&other.unit, other.instrument_type)
                         && one.attribute != other.attribute,
                     "{one:?} {other:?}"
                 );

@@ -11,10 +11,11 @@ use crate::Signal;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFAULT_CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-/// How to reach a collector, as one source of settings gives it. `None` defers to the next source.
+/// OTLP exporter options from one source, the configuration or the environment. A `None` field falls back to the next
+/// source.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Options {
-    /// Whether to export the signal.
+pub struct ExportOptions {
+    /// Whether the OTLP signal (traces, logs or metrics) is exported.
     pub is_enabled: Option<bool>,
     /// The collector's URL.
     pub endpoint: Option<Endpoint>,
@@ -22,7 +23,7 @@ pub struct Options {
     pub is_grpc: Option<bool>,
     /// Whether to compress requests.
     pub gzip: Option<bool>,
-    /// The time limit of a request.
+    /// The timeout of one export request.
     pub timeout: Option<Duration>,
     /// The PEM file of trusted CA certificates.
     pub ca_file: Option<String>,
@@ -30,20 +31,20 @@ pub struct Options {
     pub certificate_file: Option<String>,
     /// The PEM file of the client's key.
     pub key_file: Option<String>,
-    /// Additional request headers; see [`Options::add_header`].
+    /// Additional request headers; see [`ExportOptions::add_header`].
     pub headers: HeaderMap,
 }
 
 /// A collector's URL.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Endpoint {
-    /// OTLP/HTTP appends the signal's path.
+    /// A base URL, to which OTLP/HTTP appends the signal's path.
     Base(String),
-    /// OTLP/HTTP uses it unchanged.
+    /// A complete URL, which OTLP/HTTP uses unchanged.
     Exact(String),
 }
 
-/// The destination of one signal.
+/// The URL and connection settings of the OTLP collector for one signal.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Collector {
     pub(crate) url: String,
@@ -52,14 +53,14 @@ pub struct Collector {
     pub(crate) timeout: Duration,
     pub(crate) ca_file: String,
     /// The files of the client's certificate and key.
-    pub(crate) identity: Option<(String, String)>,
+    pub(crate) client_cert_and_key: Option<(String, String)>,
     pub(crate) headers: HeaderMap,
 }
 
 /// The destination of each exported signal.
 pub type Collectors = BTreeMap<Signal, Collector>;
 
-impl Options {
+impl ExportOptions {
     /// Adds a header, whose value `Debug` hides. Returns `None` if it is invalid or reserved.
     pub fn add_header(&mut self, name: &str, value: &str) -> Option<()> {
         if types::otlp::is_reserved_header(name) {
@@ -72,10 +73,10 @@ impl Options {
     }
 
     /// Takes each unset option from `fallback`.
-    pub(crate) fn or(self, fallback: Self) -> Self {
+    pub(crate) fn with_fallback(self, fallback: Self) -> Self {
         let mut headers = fallback.headers;
         headers.extend(self.headers);
-        // A key belongs to its certificate.
+        // Take the key from the same source as the certificate.
         let (certificate_file, key_file) = match self.certificate_file {
             Some(file) => (Some(file), self.key_file),
             None => (fallback.certificate_file, fallback.key_file),
@@ -93,8 +94,9 @@ impl Options {
         }
     }
 
-    /// Applies the defaults. There is no default endpoint.
-    pub(crate) fn resolve(self, signal: Signal) -> Option<Collector> {
+    /// Builds the collector settings for `signal`, with defaults for unset options. Returns `None` if export is
+    /// disabled or there is no endpoint.
+    pub(crate) fn into_collector(self, signal: Signal) -> Option<Collector> {
         let is_grpc = self.is_grpc.unwrap_or(false);
         let url = match self.endpoint.filter(|_| self.is_enabled != Some(false))? {
             Endpoint::Base(url) | Endpoint::Exact(url) if is_grpc => {
@@ -115,7 +117,7 @@ impl Options {
             gzip: self.gzip.unwrap_or(false),
             timeout: self.timeout.unwrap_or(DEFAULT_TIMEOUT),
             ca_file: self.ca_file.unwrap_or_else(|| DEFAULT_CA_FILE.to_owned()),
-            identity: self
+            client_cert_and_key: self
                 .certificate_file
                 .map(|file| (file.clone(), self.key_file.unwrap_or(file))),
             headers: self.headers,

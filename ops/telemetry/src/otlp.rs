@@ -12,12 +12,12 @@ use prost::Message as _;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use types::alarm::Severity;
 
-use crate::measure::Value;
-use crate::names::{Point, instruments};
-use crate::{InstrumentType, Measure, MetricValue, Span, TraceId};
+use crate::measure::SeriesValue;
+use crate::names::{Point, group_by_instrument};
+use crate::{InstrumentType, Measurement, MetricValue, Span, TraceId};
 
 /// The schema URL of the OpenTelemetry semantic conventions that the exported names follow.
-const SCHEMA: &str = "https://opentelemetry.io/schemas/1.44.0";
+const SCHEMA_URL: &str = "https://opentelemetry.io/schemas/1.44.0";
 
 /// The OpenTelemetry resource that identifies this node.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -31,8 +31,8 @@ pub struct Resource {
 /// Derives a `service.instance.id`: the version 5 UUID (RFC 9562 §5.5) of `name` in OpenTelemetry's namespace for
 /// instance IDs.
 pub fn instance_id(name: &str) -> String {
-    const NAMESPACE: u128 = 0x4d63_009a_8d0f_11ee_aad7_4c79_6ed8_e320;
-    let named = [&NAMESPACE.to_be_bytes(), name.as_bytes()].concat();
+    const UUID_NAMESPACE: u128 = 0x4d63_009a_8d0f_11ee_aad7_4c79_6ed8_e320;
+    let named = [&UUID_NAMESPACE.to_be_bytes(), name.as_bytes()].concat();
     let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, &named);
     let hash = hash.as_ref().first_chunk().copied().unwrap_or_default();
     let bits = u128::from_be_bytes(hash) & !(0xf << 76 | 3 << 62) | 5 << 76 | 2 << 62;
@@ -45,28 +45,28 @@ pub fn instance_id(name: &str) -> String {
 
 /// The value of an attribute.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Attribute(any_value::Value);
+pub struct AttributeValue(any_value::Value);
 
-impl From<&str> for Attribute {
+impl From<&str> for AttributeValue {
     fn from(text: &str) -> Self {
         Self(any_value::Value::StringValue(text.to_owned()))
     }
 }
 
-impl From<u64> for Attribute {
+impl From<u64> for AttributeValue {
     fn from(number: u64) -> Self {
         let number = number.try_into().unwrap_or(i64::MAX);
         Self(any_value::Value::IntValue(number))
     }
 }
 
-impl From<f64> for Attribute {
+impl From<f64> for AttributeValue {
     fn from(number: f64) -> Self {
         Self(any_value::Value::DoubleValue(number))
     }
 }
 
-impl From<bool> for Attribute {
+impl From<bool> for AttributeValue {
     fn from(flag: bool) -> Self {
         Self(any_value::Value::BoolValue(flag))
     }
@@ -74,7 +74,7 @@ impl From<bool> for Attribute {
 
 /// An event to export as an OTLP log record.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Record {
+pub struct EventRecord {
     /// The event name, such as `tandem.alarm.raised`.
     pub name: &'static str,
     /// The time of the event, in Unix nanoseconds.
@@ -84,12 +84,14 @@ pub struct Record {
     /// The human-readable message.
     pub body: String,
     /// The structured attributes of the event.
-    pub attributes: Vec<(&'static str, Attribute)>,
+    pub attributes: Vec<(&'static str, AttributeValue)>,
     /// The trace to which the event belongs, if any.
     pub trace: Option<TraceId>,
 }
 
-fn pairs<'a, V: Into<Attribute>>(all: impl IntoIterator<Item = (&'a str, V)>) -> Vec<KeyValue> {
+fn to_key_values<'a, V: Into<AttributeValue>>(
+    all: impl IntoIterator<Item = (&'a str, V)>,
+) -> Vec<KeyValue> {
     let pair = |(key, value): (&str, V)| KeyValue {
         key: key.to_owned(),
         value: Some(AnyValue {
@@ -102,16 +104,16 @@ fn pairs<'a, V: Into<Attribute>>(all: impl IntoIterator<Item = (&'a str, V)>) ->
 
 /// The instrumentation scope of the span, event or instrument `name`: `tandem.ha` for both `ha.failover` and
 /// `tandem.ha.verdict`.
-fn scope(name: &str) -> InstrumentationScope {
+fn scope_for_name(name: &str) -> InstrumentationScope {
     InstrumentationScope {
-        name: format!("tandem.{}", family(name)),
+        name: format!("tandem.{}", scope_suffix(name)),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         ..Default::default()
     }
 }
 
 /// The first component of `name` after `tandem.`. Gives `http` for an HTTP span, whose name is a method and a route.
-fn family(name: &str) -> &str {
+fn scope_suffix(name: &str) -> &str {
     let name = name.strip_prefix("tandem.").unwrap_or(name);
     if name.contains(' ') {
         "http"
@@ -120,24 +122,24 @@ fn family(name: &str) -> &str {
     }
 }
 
-/// Each signal's `…Data` message has the same wire format as its `Export…ServiceRequest`.
+/// Encoders of export requests. Each signal's `…Data` message has the same wire format as its `Export…ServiceRequest`.
 impl Resource {
-    fn message(&self) -> resource::Resource {
+    fn to_proto(&self) -> resource::Resource {
         let all = self.attributes.iter();
         resource::Resource {
-            attributes: pairs(all.map(|(name, value)| (name.as_str(), value.as_str()))),
+            attributes: to_key_values(all.map(|(name, value)| (name.as_str(), value.as_str()))),
             ..Default::default()
         }
     }
 
-    pub(crate) fn spans(&self, spans: Vec<traces::Span>) -> Vec<u8> {
+    pub(crate) fn encode_spans(&self, spans: Vec<traces::Span>) -> Vec<u8> {
         let scoped = spans.into_iter().map(|it| traces::ScopeSpans {
-            scope: Some(scope(&it.name)),
+            scope: Some(scope_for_name(&it.name)),
             spans: vec![it],
-            schema_url: SCHEMA.to_owned(),
+            schema_url: SCHEMA_URL.to_owned(),
         });
         let all = traces::ResourceSpans {
-            resource: Some(self.message()),
+            resource: Some(self.to_proto()),
             scope_spans: scoped.collect(),
             ..Default::default()
         };
@@ -145,21 +147,21 @@ impl Resource {
         traces::TracesData { resource_spans }.encode_to_vec()
     }
 
-    pub(crate) fn records(&self, records: impl Iterator<Item = Record>) -> Vec<u8> {
+    pub(crate) fn encode_records(&self, records: impl Iterator<Item = EventRecord>) -> Vec<u8> {
         let mut families = BTreeMap::<_, Vec<_>>::new();
         for record in records {
-            let all = families.entry(family(record.name)).or_default();
+            let all = families.entry(scope_suffix(record.name)).or_default();
             all.push(log_record(record));
         }
         let scoped = families
             .into_iter()
             .map(|(family, log_records)| logs::ScopeLogs {
-                scope: Some(scope(family)),
+                scope: Some(scope_for_name(family)),
                 log_records,
-                schema_url: SCHEMA.to_owned(),
+                schema_url: SCHEMA_URL.to_owned(),
             });
         let all = logs::ResourceLogs {
-            resource: Some(self.message()),
+            resource: Some(self.to_proto()),
             scope_logs: scoped.collect(),
             ..Default::default()
         };
@@ -168,17 +170,21 @@ impl Resource {
     }
 
     /// Encodes a metrics export request. Returns it with its number of data points.
-    pub(crate) fn metrics(
+    pub(crate) fn encode_metrics(
         &self,
         values: &[MetricValue],
-        measures: &[Measure],
+        measures: &[Measurement],
         unix_ns: u64,
     ) -> (Vec<u8>, usize) {
         let (mut families, mut count) = (BTreeMap::<_, Vec<_>>::new(), 0);
-        for (instrument, description, points) in instruments(values, measures) {
+        for (instrument, description, points) in group_by_instrument(values, measures) {
             count += points.len();
-            let data = data(instrument.shape, points, self.started_unix_ns..unix_ns);
-            let all = families.entry(family(&instrument.name).to_owned());
+            let data = to_metric_data(
+                instrument.instrument_type,
+                points,
+                self.started_unix_ns..unix_ns,
+            );
+            let all = families.entry(scope_suffix(&instrument.name).to_owned());
             all.or_default().push(metrics::Metric {
                 name: instrument.name,
                 description,
@@ -190,12 +196,12 @@ impl Resource {
         let scoped = families
             .into_iter()
             .map(|(family, metrics)| metrics::ScopeMetrics {
-                scope: Some(scope(&family)),
+                scope: Some(scope_for_name(&family)),
                 metrics,
-                schema_url: SCHEMA.to_owned(),
+                schema_url: SCHEMA_URL.to_owned(),
             });
         let all = metrics::ResourceMetrics {
-            resource: Some(self.message()),
+            resource: Some(self.to_proto()),
             scope_metrics: scoped.collect(),
             ..Default::default()
         };
@@ -206,19 +212,23 @@ impl Resource {
 }
 
 /// Converts the `points` of one instrument to OTLP data, cumulative over `time`.
-fn data(shape: InstrumentType, points: Vec<Point<'_>>, time: Range<u64>) -> metrics::metric::Data {
+fn to_metric_data(
+    shape: InstrumentType,
+    points: Vec<Point<'_>>,
+    time: Range<u64>,
+) -> metrics::metric::Data {
     let (mut numbers, mut histograms) = (Vec::new(), Vec::new());
     for (attributes, value) in points {
         match value {
-            Value::Number(number) => numbers.push(metrics::NumberDataPoint {
-                attributes: pairs(attributes),
+            SeriesValue::Number(number) => numbers.push(metrics::NumberDataPoint {
+                attributes: to_key_values(attributes),
                 start_time_unix_nano: time.start,
                 time_unix_nano: time.end,
                 value: Some(metrics::number_data_point::Value::AsDouble(number)),
                 ..Default::default()
             }),
-            Value::Histogram(buckets) => histograms.push(metrics::HistogramDataPoint {
-                attributes: pairs(attributes),
+            SeriesValue::Histogram(buckets) => histograms.push(metrics::HistogramDataPoint {
+                attributes: to_key_values(attributes),
                 start_time_unix_nano: time.start,
                 time_unix_nano: time.end,
                 count: buckets.counts.iter().sum(),
@@ -234,7 +244,7 @@ fn data(shape: InstrumentType, points: Vec<Point<'_>>, time: Range<u64>) -> metr
         InstrumentType::Gauge => metrics::metric::Data::Gauge(metrics::Gauge {
             data_points: numbers,
         }),
-        InstrumentType::Counter | InstrumentType::UpDown => {
+        InstrumentType::Counter | InstrumentType::UpDownCounter => {
             metrics::metric::Data::Sum(metrics::Sum {
                 data_points: numbers,
                 aggregation_temporality,
@@ -248,7 +258,7 @@ fn data(shape: InstrumentType, points: Vec<Point<'_>>, time: Range<u64>) -> metr
     }
 }
 
-pub(crate) fn span(span: Span) -> traces::Span {
+pub(crate) fn span_to_proto(span: Span) -> traces::Span {
     let link = |(trace, id): (TraceId, [u8; 8])| traces::span::Link {
         trace_id: trace.0.to_vec(),
         span_id: id.to_vec(),
@@ -269,16 +279,16 @@ pub(crate) fn span(span: Span) -> traces::Span {
             traces::span::SpanKind::Internal
         }
         .into(),
-        start_time_unix_nano: span.time.start,
-        end_time_unix_nano: span.time.end.max(span.time.start),
-        attributes: pairs(span.attributes),
+        start_time_unix_nano: span.time_unix_ns.start,
+        end_time_unix_nano: span.time_unix_ns.end.max(span.time_unix_ns.start),
+        attributes: to_key_values(span.attributes),
         links: span.link.map(link).into_iter().collect(),
         status: span.is_error.then_some(failed),
         ..Default::default()
     }
 }
 
-fn log_record(record: Record) -> logs::LogRecord {
+fn log_record(record: EventRecord) -> logs::LogRecord {
     let (severity_number, severity_text) = match record.severity {
         Severity::Info => (9, "INFO"),
         Severity::Minor => (13, "WARN"),
@@ -295,7 +305,7 @@ fn log_record(record: Record) -> logs::LogRecord {
         body: Some(AnyValue {
             value: Some(any_value::Value::StringValue(record.body)),
         }),
-        attributes: pairs(record.attributes),
+        attributes: to_key_values(record.attributes),
         trace_id: record.trace.map(|it| it.0.to_vec()).unwrap_or_default(),
         span_id: root.map(|it| it.id.to_vec()).unwrap_or_default(),
         ..Default::default()

@@ -3,35 +3,40 @@
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
-use crate::measure::{Buckets, Value};
-use crate::names::instruments;
-use crate::{Instrument, InstrumentType, Measure, MetricValue, Resource};
+use crate::measure::{Buckets, SeriesValue};
+use crate::names::group_by_instrument;
+use crate::{Instrument, InstrumentType, Measurement, MetricValue, Resource};
 
 /// Formats `values` and `measures` in the Prometheus text format, with `resource` as `target_info`.
-pub fn exposition(resource: &Resource, values: &[MetricValue], measures: &[Measure]) -> String {
+pub fn exposition(resource: &Resource, values: &[MetricValue], measures: &[Measurement]) -> String {
     let mut text = "# HELP target_info Target metadata.\n# TYPE target_info gauge\n".to_owned();
     let target = target_labels(resource);
     let labels = target.iter().map(|(name, it)| (name.as_str(), it.as_str()));
-    sample(&mut text, "target_info", labels, 1.0);
-    for (instrument, help, points) in instruments(values, measures) {
+    write_sample(&mut text, "target_info", labels, 1.0);
+    for (instrument, help, points) in group_by_instrument(values, measures) {
         let name = instrument.prometheus_name();
-        let kind = match instrument.shape {
+        let kind = match instrument.instrument_type {
             InstrumentType::Counter => "counter",
-            InstrumentType::UpDown | InstrumentType::Gauge => "gauge",
+            InstrumentType::UpDownCounter | InstrumentType::Gauge => "gauge",
             InstrumentType::Histogram => "histogram",
         };
         let _infallible = write!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
         for (attributes, value) in points {
             match value {
-                Value::Number(number) => sample(&mut text, &name, attributes.into_iter(), number),
-                Value::Histogram(buckets) => histogram(&mut text, &name, &attributes, &buckets),
+                SeriesValue::Number(number) => {
+                    write_sample(&mut text, &name, attributes.into_iter(), number);
+                }
+                SeriesValue::Histogram(buckets) => {
+                    write_histogram(&mut text, &name, &attributes, &buckets);
+                }
             }
         }
     }
     text
 }
 
-/// Operators choose attribute names. Values whose names map to the same label are joined by semicolons.
+/// Converts the resource attributes to valid Prometheus labels for `target_info`. Values whose names map to the same
+/// label are joined by semicolons.
 fn target_labels(resource: &Resource) -> BTreeMap<String, String> {
     let mut labels = BTreeMap::<String, String>::new();
     for (name, value) in &resource.attributes {
@@ -53,7 +58,7 @@ impl Instrument {
         let unit = match self.unit.as_str() {
             "s" => "_seconds",
             "By" => "_bytes",
-            "1" if self.shape == InstrumentType::Gauge => "_ratio",
+            "1" if self.instrument_type == InstrumentType::Gauge => "_ratio",
             "Cel" => "_celsius",
             "W" => "_watts",
             "rpm" => "_rpm",
@@ -62,29 +67,30 @@ impl Instrument {
             rate if rate.ends_with("/s") => "_per_second",
             _ => "",
         };
-        let total = if self.shape == InstrumentType::Counter && !self.name.ends_with("total") {
-            "_total"
-        } else {
-            ""
-        };
+        let total =
+            if self.instrument_type == InstrumentType::Counter && !self.name.ends_with("total") {
+                "_total"
+            } else {
+                ""
+            };
         [&self.name.replace('.', "_"), unit, total].concat()
     }
 }
 
 /// Appends a histogram's samples to `text`, with cumulative bucket counts.
-fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], buckets: &Buckets) {
+fn write_histogram(text: &mut String, name: &str, labels: &[(&str, &str)], buckets: &Buckets) {
     let (labels, bucket, mut count) = (labels.iter().copied(), format!("{name}_bucket"), 0);
     let bounds = buckets.bounds.iter().map(f64::to_string);
     for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&buckets.counts) {
         count += more;
         let labels = labels.clone().chain([("le", bound.as_str())]);
-        sample(text, &bucket, labels, count);
+        write_sample(text, &bucket, labels, count);
     }
-    sample(text, &format!("{name}_sum"), labels.clone(), buckets.sum);
-    sample(text, &format!("{name}_count"), labels, count);
+    write_sample(text, &format!("{name}_sum"), labels.clone(), buckets.sum);
+    write_sample(text, &format!("{name}_count"), labels, count);
 }
 
-fn sample<'a>(
+fn write_sample<'a>(
     text: &mut String,
     name: &str,
     labels: impl Iterator<Item = (&'a str, &'a str)>,
@@ -110,7 +116,7 @@ mod tests {
     fn every_registry_label_maps_to_a_valid_prometheus_name() {
         let figure = |metric: Metric| MetricValue {
             metric,
-            labels: vec![String::new(); metric.family.table().labels.len()],
+            labels: vec![String::new(); metric.family.info().labels.len()],
             value: 0.0,
         };
         let resource = Resource {
@@ -189,7 +195,7 @@ mod tests {
         for ms in [1, 2, 90_000] {
             durations.add(core::time::Duration::from_millis(ms));
         }
-        let measures = [crate::kinds::COMMIT.of(&[("outcome", "ok")], durations)];
+        let measures = [crate::kinds::COMMIT_DURATION.measurement(&[("outcome", "ok")], durations)];
         let text = exposition(&Resource::default(), &[], &measures);
         let text = text.replace("tandem_config_commit_duration_seconds", "");
         for line in [

@@ -8,26 +8,33 @@ use opentelemetry::propagation::TextMapPropagator as _;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use runtime::trace::{Propagator, TraceContext};
 
-const HEADER: &str = "traceparent";
+const TRACEPARENT_HEADER: &str = "traceparent";
 
-/// W3C Trace Context.
-pub const PROPAGATOR: Propagator = Propagator { current, attach };
+/// Reads and sets the current thread's trace context, in W3C Trace Context format.
+pub const PROPAGATOR: Propagator = Propagator {
+    current: current_trace_context,
+    attach: attach_trace_context,
+};
 
-/// [`TraceContext::commit`], which child contexts inherit.
-struct Commit(String);
+/// The value of [`TraceContext::commit`], stored in an OpenTelemetry context so that child contexts inherit it.
+struct CommitContextValue(String);
 
-fn current() -> Option<TraceContext> {
+fn current_trace_context() -> Option<TraceContext> {
     let (context, mut headers) = (Context::current(), HashMap::<String, String>::new());
     TraceContextPropagator::new().inject_context(&context, &mut headers);
-    let commit = context.get::<Commit>().map(|it| it.0.clone());
+    let commit = context.get::<CommitContextValue>().map(|it| it.0.clone());
     Some(TraceContext {
-        parent: headers.remove(HEADER)?,
+        parent: headers.remove(TRACEPARENT_HEADER)?,
         commit: commit.unwrap_or_default(),
     })
 }
 
-fn attach(trace: &TraceContext) -> Box<dyn Any> {
-    let headers = HashMap::from([(HEADER.to_owned(), trace.parent.clone())]);
+fn attach_trace_context(trace: &TraceContext) -> Box<dyn Any> {
+    let headers = HashMap::from([(TRACEPARENT_HEADER.to_owned(), trace.parent.clone())]);
     let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &headers);
-    Box::new(context.with_value(Commit(trace.commit.clone())).attach())
+    Box::new(
+        context
+            .with_value(CommitContextValue(trace.commit.clone()))
+            .attach(),
+    )
 }

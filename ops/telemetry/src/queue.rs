@@ -41,9 +41,9 @@ pub enum ExportPriority {
     /// Session records, whose rate depends on traffic.
     Bulk,
     /// Recurring data, such as metrics and the spans of API calls.
-    Common,
+    Recurring,
     /// One-off data, such as events.
-    Rare,
+    OneOff,
     /// Data about failures, dropped last: it is needed for diagnosis, and the failure often makes the collector
     /// unreachable.
     Failure,
@@ -55,7 +55,7 @@ impl ExportPriority {
 
 /// Export counters of one signal.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Counts {
+pub struct ExportCounters {
     /// Items accepted by the collector.
     pub exported: u64,
     /// Items dropped from the queue without being sent.
@@ -72,15 +72,15 @@ pub struct Counts {
     pub in_flight: u64,
 }
 
-impl Counts {
-    const fn enter(&mut self, piece: &QueuedRequest) {
+impl ExportCounters {
+    const fn add_queued(&mut self, piece: &QueuedRequest) {
         self.queue_bytes += piece.bytes.len();
-        self.queued += piece.items;
+        self.queued += piece.item_count;
     }
 
-    const fn leave(&mut self, piece: &QueuedRequest) {
+    const fn remove_queued(&mut self, piece: &QueuedRequest) {
         self.queue_bytes -= piece.bytes.len();
-        self.queued -= piece.items;
+        self.queued -= piece.item_count;
     }
 }
 
@@ -89,21 +89,21 @@ impl Counts {
 pub(crate) struct QueuedRequest {
     pub(crate) signal: Signal,
     pub(crate) priority: ExportPriority,
-    pub(crate) items: u64,
+    pub(crate) item_count: u64,
     pub(crate) bytes: Vec<u8>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Queue {
+pub(crate) struct ExportQueue {
     /// One FIFO per priority and signal, ordered so that the first to be dropped comes first.
-    lanes: BTreeMap<(ExportPriority, Reverse<Signal>), VecDeque<QueuedRequest>>,
-    /// Items of [`ExportPriority::Bulk`] that were dropped or rejected.
-    pub(crate) lost_bulk: u64,
-    counts: [Counts; 3],
+    fifos: BTreeMap<(ExportPriority, Reverse<Signal>), VecDeque<QueuedRequest>>,
+    /// The number of session records ([`ExportPriority::Bulk`]) that were dropped or rejected.
+    pub(crate) lost_session_records: u64,
+    counts: [ExportCounters; 3],
 }
 
-impl Queue {
-    pub(crate) fn counts(&mut self, signal: Signal) -> &mut Counts {
+impl ExportQueue {
+    pub(crate) fn counts_mut(&mut self, signal: Signal) -> &mut ExportCounters {
         let [traces, logs, metrics] = &mut self.counts;
         match signal {
             Signal::Traces => traces,
@@ -114,21 +114,21 @@ impl Queue {
 
     pub(crate) fn push(&mut self, mut piece: QueuedRequest) {
         piece.bytes.shrink_to_fit();
-        self.counts(piece.signal).enter(&piece);
-        self.lane(&piece).push_back(piece);
+        self.counts_mut(piece.signal).add_queued(&piece);
+        self.fifo_for(&piece).push_back(piece);
         self.enforce_limits();
     }
 
-    fn lane(&mut self, piece: &QueuedRequest) -> &mut VecDeque<QueuedRequest> {
-        self.lanes
+    fn fifo_for(&mut self, piece: &QueuedRequest) -> &mut VecDeque<QueuedRequest> {
+        self.fifos
             .entry((piece.priority, Reverse(piece.signal)))
             .or_default()
     }
 
     /// Removes the items for the next request of `signal`: the oldest of the highest priority.
-    pub(crate) fn take(&mut self, signal: Signal) -> Vec<QueuedRequest> {
+    pub(crate) fn take_batch(&mut self, signal: Signal) -> Vec<QueuedRequest> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
-        let mut lanes = self.lanes.iter_mut();
+        let mut lanes = self.fifos.iter_mut();
         if let Some((_, lane)) = lanes.rfind(|((_, of), lane)| of.0 == signal && !lane.is_empty()) {
             while bytes < TARGET_REQUEST_BYTES
                 && let Some(piece) = lane.pop_front()
@@ -138,8 +138,8 @@ impl Queue {
             }
         }
         for piece in &taken {
-            self.counts(signal).leave(piece);
-            self.counts(signal).in_flight += piece.items;
+            self.counts_mut(signal).remove_queued(piece);
+            self.counts_mut(signal).in_flight += piece.item_count;
         }
         taken
     }
@@ -151,9 +151,9 @@ impl Queue {
     /// Returns the items of a failed request to the front of the queue, to be retried.
     pub(crate) fn put_back(&mut self, pieces: Vec<QueuedRequest>) {
         for piece in pieces.into_iter().rev() {
-            self.counts(piece.signal).in_flight -= piece.items;
-            self.counts(piece.signal).enter(&piece);
-            self.lane(&piece).push_front(piece);
+            self.counts_mut(piece.signal).in_flight -= piece.item_count;
+            self.counts_mut(piece.signal).add_queued(&piece);
+            self.fifo_for(&piece).push_front(piece);
         }
         self.enforce_limits();
     }
@@ -161,9 +161,9 @@ impl Queue {
     /// Drops items until the queue is within [`MAX_QUEUE_BYTES`] and [`MAX_QUEUED_ITEMS`].
     fn enforce_limits(&mut self) {
         for signal in [Signal::Traces, Signal::Logs] {
-            while self.counts(signal).queued > MAX_QUEUED_ITEMS && self.drop_one(|it| it == signal)
-            {
-            }
+            while self.counts_mut(signal).queued > MAX_QUEUED_ITEMS
+                && self.drop_one(|it| it == signal)
+            {}
         }
         let bytes = |queue: &Self| queue.counts.iter().map(|it| it.queue_bytes).sum::<usize>();
         while bytes(self) > MAX_QUEUE_BYTES && self.drop_one(|_| true) {}
@@ -171,16 +171,16 @@ impl Queue {
 
     /// Drops the oldest item of the lowest priority among the selected signals. Returns whether there was one.
     fn drop_one(&mut self, is_selected: impl Fn(Signal) -> bool) -> bool {
-        let lanes = self.lanes.iter_mut();
+        let lanes = self.fifos.iter_mut();
         let mut lanes = lanes.filter(|((_, signal), _)| is_selected(signal.0));
         let Some(piece) = lanes.find_map(|(_, lane)| lane.pop_front()) else {
             return false;
         };
-        let counts = self.counts(piece.signal);
-        counts.leave(&piece);
-        counts.dropped += piece.items;
+        let counts = self.counts_mut(piece.signal);
+        counts.remove_queued(&piece);
+        counts.dropped += piece.item_count;
         if piece.priority == ExportPriority::Bulk {
-            self.lost_bulk += piece.items;
+            self.lost_session_records += piece.item_count;
         }
         true
     }
@@ -190,76 +190,95 @@ impl Queue {
 mod tests {
     use super::*;
 
-    fn piece(signal: Signal, priority: ExportPriority, mark: u8, bytes: usize) -> QueuedRequest {
+    fn queued_request(
+        signal: Signal,
+        priority: ExportPriority,
+        mark: u8,
+        bytes: usize,
+    ) -> QueuedRequest {
         QueuedRequest {
             signal,
             priority,
-            items: 10,
+            item_count: 10,
             bytes: vec![mark; bytes],
         }
     }
 
     #[test]
     fn span_count_is_limited_independently_of_size() {
-        let mut queue = Queue::default();
+        let mut queue = ExportQueue::default();
         for _ in 0..2_000 {
-            queue.push(piece(Signal::Traces, ExportPriority::Common, 0, 1));
+            queue.push(queued_request(
+                Signal::Traces,
+                ExportPriority::Recurring,
+                0,
+                1,
+            ));
         }
-        queue.take(Signal::Traces);
-        let Counts {
+        queue.take_batch(Signal::Traces);
+        let ExportCounters {
             dropped,
             in_flight,
             queued,
             ..
-        } = *queue.counts(Signal::Traces);
+        } = *queue.counts_mut(Signal::Traces);
         assert_eq!((dropped, in_flight, queued), (3_620, 16_380, 0));
     }
 
     #[test]
     fn session_records_neither_displace_nor_delay_events() {
-        let mut queue = Queue::default();
+        let mut queue = ExportQueue::default();
         for round in 0..10_000 {
-            queue.push(piece(Signal::Logs, ExportPriority::Bulk, 0, 8_000));
+            queue.push(queued_request(Signal::Logs, ExportPriority::Bulk, 0, 8_000));
             if round % 100 == 0 {
-                queue.push(piece(Signal::Logs, ExportPriority::Rare, 1, 100));
+                queue.push(queued_request(Signal::Logs, ExportPriority::OneOff, 1, 100));
             }
         }
-        let first = queue.take(Signal::Logs);
+        let first = queue.take_batch(Signal::Logs);
         assert!(first.len() == 100 && first.iter().all(|it| it.bytes[0] == 1));
-        let counts = *queue.counts(Signal::Logs);
+        let counts = *queue.counts_mut(Signal::Logs);
         assert!(counts.queue_bytes <= MAX_QUEUE_BYTES);
         assert_eq!(
-            (queue.lost_bulk, counts.queued + counts.dropped),
+            (queue.lost_session_records, counts.queued + counts.dropped),
             (counts.dropped, 100_000)
         );
     }
 
     #[test]
     fn o19_full_queue_drops_the_oldest_metrics_and_keeps_failover_spans() {
-        let mut queue = Queue::default();
-        queue.push(piece(Signal::Traces, ExportPriority::Failure, 0, 1_000));
+        let mut queue = ExportQueue::default();
+        queue.push(queued_request(
+            Signal::Traces,
+            ExportPriority::Failure,
+            0,
+            1_000,
+        ));
         for mark in 1..=100 {
-            queue.push(piece(
+            queue.push(queued_request(
                 Signal::Metrics,
-                ExportPriority::Common,
+                ExportPriority::Recurring,
                 mark,
                 1 << 20,
             ));
-            let tried = queue.take(Signal::Metrics);
+            let tried = queue.take_batch(Signal::Metrics);
             queue.put_back(tried);
         }
         assert_eq!(
-            *queue.counts(Signal::Metrics),
-            Counts {
+            *queue.counts_mut(Signal::Metrics),
+            ExportCounters {
                 dropped: 930,
                 queue_bytes: 7 << 20,
                 queued: 70,
-                ..Counts::default()
+                ..ExportCounters::default()
             }
         );
-        assert_eq!(queue.take(Signal::Traces).len(), 1);
-        let marks =
-            std::iter::from_fn(|| queue.take(Signal::Metrics).first().map(|it| it.bytes[0]));
+        assert_eq!(queue.take_batch(Signal::Traces).len(), 1);
+        let marks = std::iter::from_fn(|| {
+            queue
+                .take_batch(Signal::Metrics)
+                .first()
+                .map(|it| it.bytes[0])
+        });
         assert_eq!(marks.collect::<Vec<_>>(), [94, 95, 96, 97, 98, 99, 100]);
     }
 }

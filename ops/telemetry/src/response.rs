@@ -9,92 +9,94 @@ use prost::Message as _;
 use tonic_types::{RpcStatusExt as _, Status};
 
 /// The length of a gRPC message's compression flag and size.
-const GRPC_PREFIX: usize = 5;
+const GRPC_PREFIX_BYTES: usize = 5;
 
 /// The result of an export request.
 #[derive(Debug, Eq, PartialEq)]
-pub(crate) enum Outcome {
-    /// Accepted, except for this many items. The collector's message may be empty.
+pub(crate) enum ExportOutcome {
+    /// The collector accepted the request, except for this many items. Its message may be empty.
     Accepted(u64, String),
-    /// Must not be sent again.
+    /// The collector rejected the request for this reason, and it must not be sent again.
     Rejected(String),
-    /// May be sent again, no sooner than the collector asks.
+    /// The request failed for this reason and may be sent again, after the delay that the collector requested, if any.
     Retry(String, Option<Duration>),
 }
 
 /// Classifies an OTLP/HTTP response that arrived at `now`.
-pub(crate) fn of_http(
+pub(crate) fn classify_http(
     status: StatusCode,
     headers: &HeaderMap,
     body: &[u8],
     now: SystemTime,
-) -> Outcome {
-    let has_type =
-        |wanted: &str| text(headers, "content-type").is_some_and(|it| it.starts_with(wanted));
+) -> ExportOutcome {
+    let has_type = |wanted: &str| {
+        header_text(headers, "content-type").is_some_and(|it| it.starts_with(wanted))
+    };
     if status.is_success() {
-        return accepted(body);
+        return decode_success(body);
     }
     let message = if has_type("text/plain") || has_type("application/json") {
         String::from_utf8_lossy(body).into_owned()
     } else {
         Status::decode(body).unwrap_or_default().message
     };
-    let reason = explain(format!("received HTTP status {status}"), &message);
+    let reason = join_status_and_message(format!("received HTTP status {status}"), &message);
     match status.as_u16() {
-        429 | 502..=504 => Outcome::Retry(reason, retry_after(headers, now)),
-        _ => Outcome::Rejected(reason),
+        429 | 502..=504 => ExportOutcome::Retry(reason, retry_after(headers, now)),
+        _ => ExportOutcome::Rejected(reason),
     }
 }
 
 /// Classifies an OTLP/gRPC response. `headers` includes the trailers.
-pub(crate) fn of_grpc(
+pub(crate) fn classify_grpc(
     status: StatusCode,
     headers: &HeaderMap,
     body: &[u8],
     now: SystemTime,
-) -> Outcome {
+) -> ExportOutcome {
     // `tonic::Status::from_header_map` panics on details that are not Base64.
-    let code = match text(headers, "grpc-status").and_then(|it| it.parse::<u32>().ok()) {
-        Some(0) => return accepted(body.get(GRPC_PREFIX..).unwrap_or_default()),
+    let code = match header_text(headers, "grpc-status").and_then(|it| it.parse::<u32>().ok()) {
+        Some(0) => return decode_success(body.get(GRPC_PREFIX_BYTES..).unwrap_or_default()),
         Some(code) => code,
         None if status.is_success() => {
-            return Outcome::Retry("the response is not gRPC".to_owned(), None);
+            return ExportOutcome::Retry("the response is not gRPC".to_owned(), None);
         }
-        None => return of_http(status, headers, body, now),
+        None => return classify_http(status, headers, body, now),
     };
-    let message = percent_decode_str(text(headers, "grpc-message").unwrap_or_default());
+    let message = percent_decode_str(header_text(headers, "grpc-message").unwrap_or_default());
     let message = message.decode_utf8_lossy();
-    let reason = explain(format!("received gRPC status {code}"), &message);
-    let delay = retry_info(headers);
+    let reason = join_status_and_message(format!("received gRPC status {code}"), &message);
+    let delay = grpc_retry_delay(headers);
     match (code, delay) {
         // RESOURCE_EXHAUSTED (8) without RetryInfo usually means that the request is too large.
-        (1 | 4 | 10 | 11 | 14 | 15, _) | (8, Some(_)) => Outcome::Retry(reason, delay),
-        _ => Outcome::Rejected(reason),
+        (1 | 4 | 10 | 11 | 14 | 15, _) | (8, Some(_)) => ExportOutcome::Retry(reason, delay),
+        _ => ExportOutcome::Rejected(reason),
     }
 }
 
-/// The responses of all three signals have the same encoding.
-fn accepted(body: &[u8]) -> Outcome {
+/// Decodes the body of a successful export response, which may report rejected items. All three signals use the same
+/// encoding.
+fn decode_success(body: &[u8]) -> ExportOutcome {
     let response = ExportTraceServiceResponse::decode(body).unwrap_or_default();
     let partial = response.partial_success.unwrap_or_default();
     let rejected = partial.rejected_spans.try_into().unwrap_or(0);
-    Outcome::Accepted(rejected, partial.error_message)
+    ExportOutcome::Accepted(rejected, partial.error_message)
 }
 
-fn explain(status: String, message: &str) -> String {
+fn join_status_and_message(status: String, message: &str) -> String {
     match message.trim() {
         "" => status,
         message => format!("{status}: {message}"),
     }
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// Seconds or a date (RFC 9110 §10.2.3).
+/// Parses the `Retry-After` header, which holds seconds or a date (RFC 9110 §10.2.3).
 fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
-    let value = text(headers, "retry-after")?;
+    let value = header_text(headers, "retry-after")?;
     if let Ok(seconds) = value.parse() {
         return Some(Duration::from_secs(seconds));
     }
@@ -102,8 +104,8 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     date.duration_since(now).ok()
 }
 
-fn retry_info(headers: &HeaderMap) -> Option<Duration> {
-    let details = text(headers, "grpc-status-details-bin")?.trim_end_matches('=');
+fn grpc_retry_delay(headers: &HeaderMap) -> Option<Duration> {
+    let details = header_text(headers, "grpc-status-details-bin")?.trim_end_matches('=');
     let details = data_encoding::BASE64_NOPAD.decode(details.as_bytes());
     let status = Status::decode(details.ok()?.as_slice()).ok()?;
     let info = status.get_details_retry_info()?;
@@ -116,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    fn headers(all: &[(&str, &str)]) -> HeaderMap {
+    fn header_map(all: &[(&str, &str)]) -> HeaderMap {
         let mut map = HeaderMap::new();
         for (name, value) in all {
             map.insert(
@@ -128,12 +130,12 @@ mod tests {
     }
 
     #[test]
-    fn only_four_http_statuses_are_retried() {
+    fn only_http_statuses_429_502_503_and_504_are_retried() {
         let retried = (200..600).filter(|code| {
             let status = StatusCode::from_u16(*code).unwrap();
             matches!(
-                of_http(status, &headers(&[]), &[], UNIX_EPOCH),
-                Outcome::Retry(..)
+                classify_http(status, &header_map(&[]), &[], UNIX_EPOCH),
+                ExportOutcome::Retry(..)
             )
         });
         assert_eq!(retried.collect::<Vec<_>>(), [429, 502, 503, 504]);
@@ -146,7 +148,7 @@ mod tests {
             ("Thu, 01 Jan 1970 00:00:09 GMT", Some(9)),
             ("-1", None),
         ] {
-            let delay = retry_after(&headers(&[("retry-after", value)]), UNIX_EPOCH);
+            let delay = retry_after(&header_map(&[("retry-after", value)]), UNIX_EPOCH);
             assert_eq!(delay, seconds.map(Duration::from_secs));
         }
     }
@@ -154,13 +156,16 @@ mod tests {
     #[test]
     fn malformed_grpc_details_are_ignored() {
         for details in ["", "!", "AAAA", "////"] {
-            let all = headers(&[
+            let all = header_map(&[
                 ("grpc-status", "8"),
                 ("grpc-message", "too%20large"),
                 ("grpc-status-details-bin", details),
             ]);
-            let expected = Outcome::Rejected("received gRPC status 8: too large".to_owned());
-            assert_eq!(of_grpc(StatusCode::OK, &all, &[], UNIX_EPOCH), expected);
+            let expected = ExportOutcome::Rejected("received gRPC status 8: too large".to_owned());
+            assert_eq!(
+                classify_grpc(StatusCode::OK, &all, &[], UNIX_EPOCH),
+                expected
+            );
         }
     }
 }

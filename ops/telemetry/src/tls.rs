@@ -10,22 +10,28 @@ use tokio_rustls::TlsConnector;
 
 use crate::Collector;
 
-/// Five times Debian's CA bundle.
+/// Maximum size of a certificate or key file, five times that of Debian's CA bundle.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-pub(crate) async fn connector(collector: &Collector) -> Result<TlsConnector, String> {
+pub(crate) async fn collector_connector(collector: &Collector) -> Result<TlsConnector, String> {
     let protocol = if collector.is_grpc { "h2" } else { "http/1.1" };
-    tls_connector(&collector.ca_file, collector.identity.as_ref(), protocol).await
+    tls_connector(
+        &collector.ca_file,
+        collector.client_cert_and_key.as_ref(),
+        protocol,
+    )
+    .await
 }
 
-/// A client for the ALPN `protocol` that trusts `ca_file`. `identity` names its own certificate file and key file.
+/// Builds a TLS connector for the ALPN `protocol` that trusts `ca_file`. `identity` names the client's certificate file
+/// and key file.
 pub async fn tls_connector(
     ca_file: &str,
     identity: Option<&(String, String)>,
     protocol: &str,
 ) -> Result<TlsConnector, String> {
     let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(ca_file).await?);
+    roots.add_parsable_certificates(read_certificates(ca_file).await?);
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -34,8 +40,8 @@ pub async fn tls_connector(
     let mut config = match identity {
         None => builder.with_no_client_auth(),
         Some((certificate_file, key_file)) => {
-            let chain = certificates(certificate_file).await?;
-            let key = PrivateKeyDer::from_pem_slice(&read(key_file).await?)
+            let chain = read_certificates(certificate_file).await?;
+            let key = PrivateKeyDer::from_pem_slice(&read_pem_file(key_file).await?)
                 .map_err(|_| format!("{key_file}: no unencrypted private key in PEM format"))?;
             builder
                 .with_client_auth_cert(chain, key)
@@ -46,8 +52,8 @@ pub async fn tls_connector(
     Ok(Arc::new(config).into())
 }
 
-async fn certificates(file: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let pem = read(file).await?;
+async fn read_certificates(file: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    let pem = read_pem_file(file).await?;
     let all: Vec<_> = CertificateDer::pem_slice_iter(&pem).flatten().collect();
     if all.is_empty() {
         return Err(format!("{file}: no certificate in PEM format"));
@@ -55,8 +61,9 @@ async fn certificates(file: &str) -> Result<Vec<CertificateDer<'static>>, String
     Ok(all)
 }
 
-/// Refuses pipes and devices, which could block a thread or exhaust memory on both nodes.
-async fn read(file: &str) -> Result<Vec<u8>, String> {
+/// Reads a regular file of at most `MAX_FILE_BYTES`. Refuses pipes and devices, which could block a thread or exhaust
+/// memory on both nodes.
+async fn read_pem_file(file: &str) -> Result<Vec<u8>, String> {
     let failed = |error: io::Error| format!("{file}: {error}");
     let metadata = tokio::fs::metadata(file).await.map_err(failed)?;
     if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {

@@ -6,7 +6,7 @@ use core::ops::Range;
 
 use ring::digest::{SHA256, digest};
 
-use crate::Attribute;
+use crate::AttributeValue;
 
 /// The 16-byte ID of a trace.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -15,16 +15,16 @@ pub struct TraceId(pub(crate) [u8; 16]);
 impl TraceId {
     /// Derives an ID from `parts`. Every node derives the same ID from the same parts.
     pub fn derive(parts: &[&str]) -> Self {
-        Self(derive(parts.join("|").as_bytes()))
+        Self(truncated_sha256(parts.join("|").as_bytes()))
     }
 
-    /// Whether this trace is sampled. One in ten common traces is exported.
+    /// Whether this trace ID is among the one in ten that sampling selects for export.
     pub(crate) const fn is_sampled(self) -> bool {
         u128::from_be_bytes(self.0).is_multiple_of(10)
     }
 
-    fn span(self, name: &str) -> [u8; 8] {
-        derive(&[&self.0, name.as_bytes()].concat())
+    fn derive_span_id(self, name: &str) -> [u8; 8] {
+        truncated_sha256(&[&self.0, name.as_bytes()].concat())
     }
 }
 
@@ -34,7 +34,7 @@ impl fmt::Display for TraceId {
     }
 }
 
-fn derive<const N: usize>(bytes: &[u8]) -> [u8; N] {
+fn truncated_sha256<const N: usize>(bytes: &[u8]) -> [u8; N] {
     let hash = digest(&SHA256, bytes);
     hash.as_ref().first_chunk().copied().unwrap_or([0; N])
 }
@@ -47,8 +47,8 @@ pub struct Span {
     pub(crate) parent: Option<[u8; 8]>,
     pub(crate) name: String,
     /// The start and end time, in Unix nanoseconds.
-    pub time: Range<u64>,
-    pub(crate) attributes: Vec<(&'static str, Attribute)>,
+    pub time_unix_ns: Range<u64>,
+    pub(crate) attributes: Vec<(&'static str, AttributeValue)>,
     /// A link to the root span of the trace that caused this one.
     pub(crate) link: Option<(TraceId, [u8; 8])>,
     /// Whether the span handles a client's request.
@@ -59,14 +59,14 @@ pub struct Span {
 
 impl Span {
     /// Creates the root span of `trace`.
-    pub fn root(trace: TraceId, name: &str, time: Range<u64>) -> Self {
-        let (id, name) = (trace.span("root"), name.to_owned());
+    pub fn root(trace: TraceId, name: &str, time_unix_ns: Range<u64>) -> Self {
+        let (id, name) = (trace.derive_span_id("root"), name.to_owned());
         Self {
             trace,
             id,
             parent: None,
             name,
-            time,
+            time_unix_ns,
             attributes: Vec::new(),
             link: None,
             is_server: false,
@@ -78,8 +78,8 @@ impl Span {
     /// unique.
     pub fn child(trace: TraceId, node: &str, name: &str, time: Range<u64>) -> Self {
         Self {
-            id: trace.span(&format!("{node}|{name}")),
-            parent: Some(trace.span("root")),
+            id: trace.derive_span_id(&format!("{node}|{name}")),
+            parent: Some(trace.derive_span_id("root")),
             ..Self::root(trace, name, time)
         }
     }
@@ -95,7 +95,7 @@ impl Span {
 
     /// Adds an attribute.
     #[must_use]
-    pub fn with(mut self, name: &'static str, value: impl Into<Attribute>) -> Self {
+    pub fn with_attribute(mut self, name: &'static str, value: impl Into<AttributeValue>) -> Self {
         self.attributes.push((name, value.into()));
         self
     }
@@ -105,7 +105,7 @@ impl Span {
     pub fn with_optional(
         mut self,
         name: &'static str,
-        value: Option<impl Into<Attribute>>,
+        value: Option<impl Into<AttributeValue>>,
     ) -> Self {
         self.attributes.extend(value.map(|it| (name, it.into())));
         self
@@ -115,7 +115,7 @@ impl Span {
     #[must_use]
     pub fn linked_to(self, before: Option<TraceId>) -> Self {
         Self {
-            link: before.map(|trace| (trace, trace.span("root"))),
+            link: before.map(|trace| (trace, trace.derive_span_id("root"))),
             ..self
         }
     }
@@ -138,7 +138,7 @@ impl Span {
         Some(flags & 1 == 1)
     }
 
-    /// Whether the span's trace is sampled. One in ten common traces is exported.
+    /// Whether the span's trace is among the one in ten that sampling selects for export.
     pub fn is_sampled(&self) -> bool {
         self.trace.is_sampled()
     }

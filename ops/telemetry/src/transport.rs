@@ -1,5 +1,5 @@
-//! Sends a request over OTLP/HTTP or OTLP/gRPC. Each request has its own connection, so none meets one that a
-//! failover has broken.
+//! Sends a request over OTLP/HTTP or OTLP/gRPC. Each request opens a new connection, because a failover can break an
+//! existing one.
 
 use std::error::Error;
 use std::io::Write as _;
@@ -15,35 +15,36 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::response::{self, Outcome};
+use crate::response::{self, ExportOutcome};
 use crate::{Collector, tls};
 
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
 const MAX_MESSAGE_CHARS: usize = 300;
-/// Masking shorter words of a header would garble messages.
+/// Minimum length of a header word that is masked as a secret in error messages. Masking shorter words would garble
+/// them.
 const MIN_SECRET_BYTES: usize = 4;
 
-type Failed = Box<dyn Error + Send + Sync>;
+type TransportError = Box<dyn Error + Send + Sync>;
 
 impl Collector {
-    pub(crate) async fn send(&self, body: Vec<u8>, now: SystemTime) -> Outcome {
+    pub(crate) async fn send(&self, body: Vec<u8>, now: SystemTime) -> ExportOutcome {
         let classify = if self.is_grpc {
-            response::of_grpc
+            response::classify_grpc
         } else {
-            response::of_http
+            response::classify_http
         };
         match tokio::time::timeout(self.timeout, Box::pin(self.post(body))).await {
             Ok(Ok(reply)) => classify(reply.status(), reply.headers(), reply.body(), now),
             Ok(Err(error)) => {
                 let cause = error.source().map(|it| format!(": {it}"));
-                Outcome::Retry(format!("{error}{}", cause.unwrap_or_default()), None)
+                ExportOutcome::Retry(format!("{error}{}", cause.unwrap_or_default()), None)
             }
-            Err(_) => Outcome::Retry(format!("no answer within {:?}", self.timeout), None),
+            Err(_) => ExportOutcome::Retry(format!("no answer within {:?}", self.timeout), None),
         }
     }
 
     /// Makes the collector's `message` one short line without the credentials that it may quote.
-    pub(crate) fn sanitize(&self, message: &str) -> String {
+    pub(crate) fn sanitize_message(&self, message: &str) -> String {
         let values = self.headers.values().filter_map(|it| it.to_str().ok());
         let secrets = values
             .flat_map(str::split_whitespace)
@@ -54,7 +55,7 @@ impl Collector {
         masked.chars().take(MAX_MESSAGE_CHARS).collect()
     }
 
-    async fn post(&self, mut body: Vec<u8>) -> Result<Response<Bytes>, Failed> {
+    async fn post(&self, mut body: Vec<u8>) -> Result<Response<Bytes>, TransportError> {
         let uri: Uri = self.url.parse()?;
         let is_tls = uri.scheme_str() == Some("https");
         let host = uri.host().ok_or("the endpoint has no host")?;
@@ -65,18 +66,22 @@ impl Collector {
         if self.gzip {
             body = tokio::task::spawn_blocking(move || gzip(&body)).await??;
         }
-        let request = self.request(&uri, body)?;
+        let request = self.build_request(&uri, body)?;
         if is_tls {
             let name = ServerName::try_from(host.to_owned())?;
-            let connector = tls::connector(self).await?;
-            self.exchange(connector.connect(name, stream).await?, request)
+            let connector = tls::collector_connector(self).await?;
+            self.send_over_stream(connector.connect(name, stream).await?, request)
                 .await
         } else {
-            self.exchange(stream, request).await
+            self.send_over_stream(stream, request).await
         }
     }
 
-    fn request(&self, uri: &Uri, mut body: Vec<u8>) -> Result<Request<Full<Bytes>>, Failed> {
+    fn build_request(
+        &self,
+        uri: &Uri,
+        mut body: Vec<u8>,
+    ) -> Result<Request<Full<Bytes>>, TransportError> {
         let (mut builder, encoding) = if self.is_grpc {
             let length = u32::try_from(body.len())?.to_be_bytes();
             body = [&[u8::from(self.gzip)][..], &length, &body].concat();
@@ -99,32 +104,34 @@ impl Collector {
         Ok(request)
     }
 
-    async fn exchange(
+    async fn send_over_stream(
         &self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         request: Request<Full<Bytes>>,
-    ) -> Result<Response<Bytes>, Failed> {
+    ) -> Result<Response<Bytes>, TransportError> {
         let stream = TokioIo::new(stream);
         if self.is_grpc {
             let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
-            drive(connection, async {
-                self.read(sender.send_request(request).await?).await
+            drive_connection(connection, async {
+                self.read_response(sender.send_request(request).await?)
+                    .await
             })
             .await
         } else {
             let (mut sender, connection) = http1::handshake(stream).await?;
-            drive(connection, async {
-                self.read(sender.send_request(request).await?).await
+            drive_connection(connection, async {
+                self.read_response(sender.send_request(request).await?)
+                    .await
             })
             .await
         }
     }
 
-    /// Reads the body, and adds the trailers to the headers.
-    async fn read(
+    /// Reads the body of the collector's `response`, decompresses it if needed, and adds the trailers to the headers.
+    async fn read_response(
         &self,
         response: Response<hyper::body::Incoming>,
-    ) -> Result<Response<Bytes>, Failed> {
+    ) -> Result<Response<Bytes>, TransportError> {
         let (mut head, body) = response.into_parts();
         // The status suffices if the body is too long.
         let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
@@ -158,8 +165,8 @@ fn gunzip(compressed: &[u8]) -> std::io::Result<Vec<u8>> {
     Ok(body)
 }
 
-/// Polls `connection` until `work` completes. A connection error reaches `work`.
-async fn drive<T>(connection: impl Future, work: impl Future<Output = T>) -> T {
+/// Polls the HTTP `connection` until `work` completes. A connection error makes `work` fail.
+async fn drive_connection<T>(connection: impl Future, work: impl Future<Output = T>) -> T {
     let driven = async {
         connection.await;
         std::future::pending().await

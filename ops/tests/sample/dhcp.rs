@@ -2,7 +2,7 @@
 
 use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply};
 
-pub(super) fn reply() -> DhcpReply {
+pub(super) fn dhcp_reply() -> DhcpReply {
     DhcpReply {
         replicated: Some(true),
         resolvers: vec!["203.0.113.53".into()],

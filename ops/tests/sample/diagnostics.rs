@@ -6,11 +6,11 @@ use proto::ops::{
     SupportBundleRequest, TracerouteHop, TracerouteReply, TracerouteRequest,
 };
 
-use super::Calls;
+use super::MockHandlers;
 
 const FILE_BASE64: &str = "YWJj";
 
-fn answered(destination: String) -> PingReply {
+fn successful_ping(destination: String) -> PingReply {
     PingReply {
         source: "203.0.113.1".to_owned(),
         interface: "wan".to_owned(),
@@ -28,17 +28,17 @@ fn answered(destination: String) -> PingReply {
     }
 }
 
-pub(super) fn add(calls: &mut Calls) {
-    calls.on(|_: StartCaptureRequest, _| Ok(CaptureReply::default()));
-    calls.on(|_: ReadCaptureRequest, _| Ok(read_capture()));
-    calls.on(|it: PingRequest, _| Ok(answered(it.destination)));
-    calls.on(|it: ServicePingRequest, _| Ok(answered(it.destination)));
-    calls.on(|it: TracerouteRequest, _| Ok(traceroute(it)));
-    calls.on(|_: ClearNeighborsRequest, _| Ok(clear_neighbors()));
-    calls.on(|_: SupportBundleRequest, _| Ok(support_bundle()));
+pub(super) fn add_handlers(calls: &mut MockHandlers) {
+    calls.register(|_: StartCaptureRequest, _| Ok(CaptureReply::default()));
+    calls.register(|_: ReadCaptureRequest, _| Ok(capture_reply()));
+    calls.register(|it: PingRequest, _| Ok(successful_ping(it.destination)));
+    calls.register(|it: ServicePingRequest, _| Ok(successful_ping(it.destination)));
+    calls.register(|it: TracerouteRequest, _| Ok(traceroute_reply(it)));
+    calls.register(|_: ClearNeighborsRequest, _| Ok(clear_neighbors_reply()));
+    calls.register(|_: SupportBundleRequest, _| Ok(support_bundle_reply()));
 }
 
-fn read_capture() -> CaptureReply {
+fn capture_reply() -> CaptureReply {
     CaptureReply {
         data: FILE_BASE64.to_owned(),
         packets: 2,
@@ -48,8 +48,8 @@ fn read_capture() -> CaptureReply {
     }
 }
 
-fn traceroute(request: TracerouteRequest) -> TracerouteReply {
-    let ping = answered(request.destination);
+fn traceroute_reply(request: TracerouteRequest) -> TracerouteReply {
+    let ping = successful_ping(request.destination);
     TracerouteReply {
         source: ping.source,
         destination: ping.destination,
@@ -64,14 +64,14 @@ fn traceroute(request: TracerouteRequest) -> TracerouteReply {
     }
 }
 
-fn clear_neighbors() -> ClearNeighborsReply {
+fn clear_neighbors_reply() -> ClearNeighborsReply {
     ClearNeighborsReply {
         cleared: 2,
         ..ClearNeighborsReply::default()
     }
 }
 
-fn support_bundle() -> SupportBundleReply {
+fn support_bundle_reply() -> SupportBundleReply {
     SupportBundleReply {
         data: FILE_BASE64.to_owned(),
         ..SupportBundleReply::default()

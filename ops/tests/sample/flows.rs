@@ -8,10 +8,10 @@ use proto::ops::{
     ShowTenantsRequest, TenantHits, TenantsReply, TraceReply, TraceRequest,
 };
 
-use super::Calls;
+use super::MockHandlers;
 
-/// The kind, name, action, source, destination and transport are separated by `|`.
-fn entry(texts: &str, hits: Option<u64>) -> FirewallEntry {
+/// Builds a firewall entry from `texts`: its kind, name, action, source, destination and transport, separated by `|`.
+fn firewall_entry(texts: &str, hits: Option<u64>) -> FirewallEntry {
     let mut texts = texts.split('|').map(str::to_owned);
     let mut next = || texts.next().unwrap_or_default();
     FirewallEntry {
@@ -26,17 +26,17 @@ fn entry(texts: &str, hits: Option<u64>) -> FirewallEntry {
     }
 }
 
-pub(super) fn add(calls: &mut Calls) {
-    calls.on(|it: TraceRequest, _| trace(&it));
-    calls.on(|_: ShowRecentDropsRequest, _| Ok(RecentDropsReply::default()));
-    calls.on(|_: ShowServicesRequest, _| Ok(services()));
-    calls.on(|_: ShowFirewallRequest, _| Ok(firewall()));
-    calls.on(|_: ShowTenantsRequest, _| Ok(tenants()));
-    calls.on(|_: ShowSessionRecordsRequest, _| Ok(SessionRecordsReply::default()));
-    calls.on(|_: DeleteSessionsRequest, _| Ok(DeleteSessionsReply::default()));
+pub(super) fn add_handlers(calls: &mut MockHandlers) {
+    calls.register(|it: TraceRequest, _| trace_reply(&it));
+    calls.register(|_: ShowRecentDropsRequest, _| Ok(RecentDropsReply::default()));
+    calls.register(|_: ShowServicesRequest, _| Ok(services_reply()));
+    calls.register(|_: ShowFirewallRequest, _| Ok(firewall_reply()));
+    calls.register(|_: ShowTenantsRequest, _| Ok(tenants_reply()));
+    calls.register(|_: ShowSessionRecordsRequest, _| Ok(SessionRecordsReply::default()));
+    calls.register(|_: DeleteSessionsRequest, _| Ok(DeleteSessionsReply::default()));
 }
 
-fn trace(request: &TraceRequest) -> Result<TraceReply, ApiError> {
+fn trace_reply(request: &TraceRequest) -> Result<TraceReply, ApiError> {
     let flow = TracedFlow::try_from(request).map_err(ApiError::invalid)?;
     Ok(TraceReply {
         verdict: "drop".to_owned(),
@@ -54,7 +54,7 @@ fn trace(request: &TraceRequest) -> Result<TraceReply, ApiError> {
     })
 }
 
-fn services() -> ServicesReply {
+fn services_reply() -> ServicesReply {
     let web = ServiceHits {
         name: "web".to_owned(),
         addresses: vec!["203.0.113.10/32".to_owned()],
@@ -72,19 +72,19 @@ fn services() -> ServicesReply {
     }
 }
 
-fn firewall() -> FirewallReply {
+fn firewall_reply() -> FirewallReply {
     let limited = FirewallEntry {
         rate_limited: Some(4),
         options: vec!["log".to_owned(), "rate-limit 5/s".to_owned()],
         description: Some("mail".to_owned()),
-        ..entry(
+        ..firewall_entry(
             "rule|10|allow|tenant staff; 192.0.2.11|relays|tcp; port 25",
             Some(7),
         )
     };
     let forward = FirewallEntry {
         targets: vec!["192.0.2.80:8443".to_owned()],
-        ..entry("port-forward|web|allow|any|203.0.113.1/32|tcp 443", Some(2))
+        ..firewall_entry("port-forward|web|allow|any|203.0.113.1/32|tcp 443", Some(2))
     };
     let relays = FirewallSet {
         name: "relays".to_owned(),
@@ -97,10 +97,16 @@ fn firewall() -> FirewallReply {
     };
     FirewallReply {
         rules: vec![limited],
-        router_policy: vec![entry("default|default|reject|any|router|any", None)],
-        service_policy: vec![forward, entry("default|default|drop|any|any|any", None)],
+        router_policy: vec![firewall_entry(
+            "default|default|reject|any|router|any",
+            None,
+        )],
+        service_policy: vec![
+            forward,
+            firewall_entry("default|default|drop|any|any|any", None),
+        ],
         sets: vec![relays],
-        assertions: vec![entry(
+        assertions: vec![firewall_entry(
             "assertion|apart|never|tenant guest|subnet:lan|any",
             None,
         )],
@@ -109,7 +115,7 @@ fn firewall() -> FirewallReply {
     }
 }
 
-fn tenants() -> TenantsReply {
+fn tenants_reply() -> TenantsReply {
     let guest = TenantHits {
         name: "guest".to_owned(),
         interfaces: vec!["lan".to_owned()],

@@ -11,40 +11,40 @@ use proto::ops::{
     ShowConfigSchemaRequest, ShowEventsRequest, ShowRetentionRequest, StatPoint, StatsHistoryReply,
 };
 
-use super::{Calls, NOW_MS};
+use super::{MockHandlers, NOW_MS};
 
-const MINUTE: u64 = 60_000;
-const DOWN: &str = "interface wan is operationally down";
+const MINUTE_MS: u64 = 60_000;
+const LINK_DOWN_MESSAGE: &str = "interface wan is operationally down";
 
-pub(super) fn add(calls: &mut Calls) {
-    calls.on(|_: ShowConfigHistoryRequest, _| Ok(config_history()));
-    calls.on(|it: CompareConfigRequest, _| Ok(compare(it.old)));
-    calls.on(|_: ShowConfigCommittedRequest, _| super::config(None));
-    calls.on(|it: PreviewConfigRequest, _| Ok(preview(it)));
-    calls.on(|_: ShowConfigSchemaRequest, _| Ok(ConfigSchemaReply::default()));
-    calls.on(|_: ConfirmConfigRequest, _| Ok(confirm()));
-    calls.on(|it: ShowAlarmsRequest, _| Ok(alarms(it.shelved)));
-    calls.on(|it: AcknowledgeAlarmsRequest, _| Ok(acknowledge(it.ids)));
-    calls.on(|it: ShowEventsRequest, _| Ok(events(&it)));
-    calls.on(|it: QueryStatsRequest, _| {
+pub(super) fn add_handlers(calls: &mut MockHandlers) {
+    calls.register(|_: ShowConfigHistoryRequest, _| Ok(config_history_reply()));
+    calls.register(|it: CompareConfigRequest, _| Ok(compare_reply(it.old)));
+    calls.register(|_: ShowConfigCommittedRequest, _| super::config_reply(None));
+    calls.register(|it: PreviewConfigRequest, _| Ok(preview_reply(it)));
+    calls.register(|_: ShowConfigSchemaRequest, _| Ok(ConfigSchemaReply::default()));
+    calls.register(|_: ConfirmConfigRequest, _| Ok(confirm_reply()));
+    calls.register(|it: ShowAlarmsRequest, _| Ok(alarms_reply(it.shelved)));
+    calls.register(|it: AcknowledgeAlarmsRequest, _| Ok(acknowledge_reply(it.ids)));
+    calls.register(|it: ShowEventsRequest, _| Ok(events_reply(&it)));
+    calls.register(|it: QueryStatsRequest, _| {
         HistoryQuery::try_from(it)
-            .map(history)
+            .map(stats_history_reply)
             .map_err(ApiError::invalid)
     });
-    calls.on(|_: ShowRetentionRequest, _| Ok(retention()));
+    calls.register(|_: ShowRetentionRequest, _| Ok(retention_reply()));
 }
 
-fn config_history() -> ConfigHistoryReply {
+fn config_history_reply() -> ConfigHistoryReply {
     let commit = |revision, comment: &str| ConfigVersion {
         revision,
         author: "ann (uid 1000)".into(),
-        at_unix_ms: NOW_MS - (4 - revision) * MINUTE,
+        at_unix_ms: NOW_MS - (4 - revision) * MINUTE_MS,
         comment: comment.into(),
         ..ConfigVersion::default()
     };
     let on_trial = ConfigVersion {
         trial: Some("open".into()),
-        confirm_by_unix_ms: Some(NOW_MS + MINUTE),
+        confirm_by_unix_ms: Some(NOW_MS + MINUTE_MS),
         ..commit(3, "new provider")
     };
     ConfigHistoryReply {
@@ -53,7 +53,7 @@ fn config_history() -> ConfigHistoryReply {
     }
 }
 
-fn compare(old: Option<u64>) -> CompareConfigReply {
+fn compare_reply(old: Option<u64>) -> CompareConfigReply {
     let changes = vec![ConfigChange {
         line: "delete config authority tenant guest".into(),
         disturbs: "none".into(),
@@ -66,30 +66,30 @@ fn compare(old: Option<u64>) -> CompareConfigReply {
     }
 }
 
-fn preview(request: PreviewConfigRequest) -> PreviewConfigReply {
+fn preview_reply(request: PreviewConfigRequest) -> PreviewConfigReply {
     PreviewConfigReply {
         text: request.text.unwrap_or_default(),
         ..PreviewConfigReply::default()
     }
 }
 
-fn confirm() -> ConfirmConfigReply {
+fn confirm_reply() -> ConfirmConfigReply {
     ConfirmConfigReply {
         revision: 3,
         ..ConfirmConfigReply::default()
     }
 }
 
-fn alarms(shelved: bool) -> AlarmsReply {
+fn alarms_reply(shelved: bool) -> AlarmsReply {
     let alarm = Alarm {
 caused_by: None,
             id: "a.branch:41".into(),
-            at_unix_ms: NOW_MS - MINUTE,
+            at_unix_ms: NOW_MS - MINUTE_MS,
             severity: "critical".into(),
             source: "a".into(),
             category: "interface".into(),
             kind: "interface-down".into(),
-            message: DOWN.into(),
+            message: LINK_DOWN_MESSAGE.into(),
             cause: "An interface has no link.".into(),
             impact: "This node forwards nothing by it, except through the other node, which has a link of its own.".into(),
             next_step: "Look at the cable.".into(),
@@ -105,21 +105,21 @@ caused_by: None,
     }
 }
 
-fn acknowledge(ids: Vec<String>) -> AcknowledgeAlarmsReply {
+fn acknowledge_reply(ids: Vec<String>) -> AcknowledgeAlarmsReply {
     AcknowledgeAlarmsReply {
         ids,
         ..AcknowledgeAlarmsReply::default()
     }
 }
 
-fn events(filter: &ShowEventsRequest) -> EventsReply {
+fn events_reply(filter: &ShowEventsRequest) -> EventsReply {
     let added = Event {
         sequence: 41,
         node: "a".into(),
-        at_unix_ms: NOW_MS - MINUTE,
+        at_unix_ms: NOW_MS - MINUTE_MS,
         topic: "alarm".into(),
         severity: "critical".into(),
-        message: DOWN.into(),
+        message: LINK_DOWN_MESSAGE.into(),
         change: Some("add".into()),
         source: Some("a".into()),
         category: Some("interface".into()),
@@ -144,8 +144,8 @@ fn events(filter: &ShowEventsRequest) -> EventsReply {
     }
 }
 
-fn history(query: HistoryQuery) -> StatsHistoryReply {
-    let at = |minute: u64| NOW_MS - (5 - minute) * MINUTE;
+fn stats_history_reply(query: HistoryQuery) -> StatsHistoryReply {
+    let at = |minute: u64| NOW_MS - (5 - minute) * MINUTE_MS;
     let point = |minute, max| StatPoint {
         from_unix_ms: at(minute),
         to_unix_ms: at(minute + 1),
@@ -161,7 +161,7 @@ fn history(query: HistoryQuery) -> StatsHistoryReply {
         labels: vec!["highway".into(), "SessionProc-00".into()],
         unit: "%".into(),
         whole: Some(point(0, 80.0)),
-        value: query.function.as_ref().map(|_| 71.5),
+        value: query.aggregate_function.as_ref().map(|_| 71.5),
         points: vec![
             point(0, 5.0),
             point(1, 40.0),
@@ -177,14 +177,14 @@ fn history(query: HistoryQuery) -> StatsHistoryReply {
         title: "Process Thread Metrics".into(),
         labels: vec!["process-name".into(), "thread-name".into()],
         tier: "short".into(),
-        from_unix_ms: NOW_MS - query.since.as_secs() * 1_000,
-        function: query.function,
+        from_unix_ms: NOW_MS - query.span.as_secs() * 1_000,
+        function: query.aggregate_function,
         series: vec![series],
         ..StatsHistoryReply::default()
     }
 }
 
-fn retention() -> RetentionReply {
+fn retention_reply() -> RetentionReply {
     let off = RetentionTier {
         tier: "long".into(),
         of_node: "a".into(),
@@ -193,10 +193,10 @@ fn retention() -> RetentionReply {
     let short = RetentionTier {
         tier: "short".into(),
         interval_ms: Some(5_000),
-        duration_ms: Some(60 * MINUTE),
+        duration_ms: Some(60 * MINUTE_MS),
         series: 312,
         disk_bytes: 2_400_000,
-        since_unix_ms: Some(NOW_MS - 60 * MINUTE),
+        since_unix_ms: Some(NOW_MS - 60 * MINUTE_MS),
         ..off.clone()
     };
     let kept = KeptMetric {

@@ -7,9 +7,9 @@ use proto::ops::{
     RotatedReply, ShowMembersRequest, ShowUpgradeRequest, UpgradeMember, UpgradeReply,
 };
 
-use super::{Calls, NOW_MS};
+use super::{MockHandlers, NOW_MS};
 
-fn open_token() -> OpenToken {
+fn unused_join_token() -> OpenToken {
     OpenToken {
         id: "5a5a5a5a5a5a".to_owned(),
         kind: "node".to_owned(),
@@ -18,18 +18,20 @@ fn open_token() -> OpenToken {
     }
 }
 
-pub(super) fn add(calls: &mut Calls) {
-    calls.on(|it: InviteRequest, _| Ok(invite(it.kind, it.life_s)));
-    calls.on(|it: ReplaceRequest, _| Ok(replace(it.name)));
-    calls.on(|it: RevokeRequest, _| revoke(it.ids));
-    calls.on(|it: RemoveRequest, call| remove(it, &call.caller.to_string()));
-    calls.on(|_: ShowUpgradeRequest, _| Ok(upgrade_status()));
-    calls.on(|_: FinalizeUpgradeRequest, _| Err(ApiError::refused("member b does not answer")));
-    calls.on(|_: RotateRequest, _| Ok(rotate()));
-    calls.on(|_: ShowMembersRequest, _| Ok(members()));
+pub(super) fn add_handlers(calls: &mut MockHandlers) {
+    calls.register(|it: InviteRequest, _| Ok(invite_reply(it.kind, it.life_s)));
+    calls.register(|it: ReplaceRequest, _| Ok(replace_reply(it.name)));
+    calls.register(|it: RevokeRequest, _| revoke_reply(it.ids));
+    calls.register(|it: RemoveRequest, call| remove_reply(it, &call.caller.to_string()));
+    calls.register(|_: ShowUpgradeRequest, _| Ok(upgrade_status()));
+    calls.register(|_: FinalizeUpgradeRequest, _| {
+        Err(ApiError::refused("member b does not answer"))
+    });
+    calls.register(|_: RotateRequest, _| Ok(rotate_reply()));
+    calls.register(|_: ShowMembersRequest, _| Ok(members_reply()));
 }
 
-fn invite(kind: String, life_s: u64) -> InvitationReply {
+fn invite_reply(kind: String, life_s: u64) -> InvitationReply {
     InvitationReply {
         id: "5a5a5a5a5a5a".to_owned(),
         token: "tandem1example".to_owned(),
@@ -39,7 +41,7 @@ fn invite(kind: String, life_s: u64) -> InvitationReply {
     }
 }
 
-fn replace(name: String) -> InvitationReply {
+fn replace_reply(name: String) -> InvitationReply {
     InvitationReply {
         id: "5a5a5a5a5a5a".to_owned(),
         token: "tandem1example".to_owned(),
@@ -50,8 +52,8 @@ fn replace(name: String) -> InvitationReply {
     }
 }
 
-fn revoke(ids: Vec<String>) -> Result<RevokedReply, ApiError> {
-    let open = open_token();
+fn revoke_reply(ids: Vec<String>) -> Result<RevokedReply, ApiError> {
+    let open = unused_join_token();
     if let Some(unknown) = ids.into_iter().find(|id| *id != open.id) {
         let reason = format!("there is no open token {unknown}");
         return Err(ApiError::Refused { reason });
@@ -62,7 +64,7 @@ fn revoke(ids: Vec<String>) -> Result<RevokedReply, ApiError> {
     })
 }
 
-fn remove(request: RemoveRequest, by: &str) -> Result<RemovedReply, ApiError> {
+fn remove_reply(request: RemoveRequest, by: &str) -> Result<RemovedReply, ApiError> {
     let RemoveRequest { name, force } = request;
     if name == "a" && !force {
         let reason = "a is the active router".to_owned();
@@ -100,7 +102,7 @@ fn upgrade_status() -> UpgradeReply {
     }
 }
 
-fn rotate() -> RotatedReply {
+fn rotate_reply() -> RotatedReply {
     RotatedReply {
         fingerprint: "5a".repeat(32),
         valid_until_unix_ms: NOW_MS,
@@ -109,7 +111,7 @@ fn rotate() -> RotatedReply {
     }
 }
 
-fn members() -> MembersReply {
+fn members_reply() -> MembersReply {
     let member = |id: u32, name: &str, kind: &str, standing: &str| ClusterMember {
         id,
         name: name.to_owned(),
@@ -128,7 +130,7 @@ fn members() -> MembersReply {
     MembersReply {
         cluster: "west-4f2a9c".to_owned(),
         managed: true,
-        tokens: vec![open_token()],
+        tokens: vec![unused_join_token()],
         members: vec![
             member(1, "a", "node", "member"),
             member(2, "b", "node", "member"),

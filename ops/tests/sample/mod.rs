@@ -17,8 +17,8 @@ mod service_paths;
 use std::sync::Arc;
 
 use ops::{
-    ApiError, CallContext, Commit, Drill, FibFilter, Handler, Handlers, Header, Node, Relayed,
-    RelayedReply, ReplyFuture, SessionFilter, view,
+    ApiError, CallContext, CommitParams, DrillParams, FibFilter, Handler, Handlers, Node,
+    RelayedCall, RelayedReply, ReplyFuture, ReplyMetadata, SessionFilter, view,
 };
 use proto::call::Call;
 use proto::ops::{
@@ -36,10 +36,13 @@ use proto::ops::{
     ThawClusterRequest, VersionReply,
 };
 use types::access::{Caller, Credentials};
-use types::stat::Family;
-use types::{Direction, DropReason, Giid, MacAddr, NeighborRecord, SessionId, Volume};
+use types::stat::MetricFamily;
+use types::{Direction, DropReason, Giid, MacAddr, NeighborRecord, SessionId, TrafficCounts};
 
-use pages::{cluster, commit_of, drift, ha, interface, platform, session};
+use pages::{
+    cluster_reply, drift_reply, ha_reply, interface_name, platform_reply, sample_commit,
+    sample_session,
+};
 
 /// The mock node's fixed time: Sat 2026-11-21 10:40:12.000 UTC.
 pub(crate) const NOW_MS: u64 = 1_795_257_612_000;
@@ -47,24 +50,24 @@ pub(crate) const NOW_MS: u64 = 1_795_257_612_000;
 /// A mock node with fixed replies.
 pub(crate) struct SampleNode {
     /// If set, the error that the cluster query returns.
-    pub(crate) cluster: Option<ApiError>,
+    pub(crate) cluster_error: Option<ApiError>,
     /// The number of sessions in the table. Each has its own port.
-    pub(crate) sessions: u16,
+    pub(crate) session_count: u16,
 }
 
 impl Default for SampleNode {
     fn default() -> Self {
         Self {
-            cluster: None,
-            sessions: 2,
+            cluster_error: None,
+            session_count: 2,
         }
     }
 }
 
-/// Answers a call with a closure.
-struct FromFn<F>(F);
+/// An API handler that answers a call with a closure.
+struct ClosureHandler<F>(F);
 
-impl<C: Call, F> Handler<C> for FromFn<F>
+impl<C: Call, F> Handler<C> for ClosureHandler<F>
 where
     F: Fn(C, &CallContext) -> Result<C::Reply, ApiError> + Send + Sync + 'static,
 {
@@ -73,35 +76,35 @@ where
     }
 }
 
-/// The calls that the mock node answers. A call needs an entry only if a test makes it.
+/// The mock node's API handlers. A call needs one only if a test makes it.
 #[derive(Default)]
-struct Calls(Handlers);
+struct MockHandlers(Handlers);
 
-impl Calls {
-    fn on<C: Call>(
+impl MockHandlers {
+    fn register<C: Call>(
         &mut self,
         answer: impl Fn(C, &CallContext) -> Result<C::Reply, ApiError> + Send + Sync + 'static,
     ) {
-        self.0.add::<C>(Arc::new(FromFn(answer)));
+        self.0.add::<C>(Arc::new(ClosureHandler(answer)));
     }
 }
 
 impl Node for SampleNode {
     fn handlers(node: &Arc<Self>) -> Handlers {
-        let mut calls = Calls::default();
-        add_queries(&mut calls, node);
-        add_requests(&mut calls);
-        diagnostics::add(&mut calls);
-        flows::add(&mut calls);
-        management::add(&mut calls);
-        members::add(&mut calls);
+        let mut calls = MockHandlers::default();
+        add_query_handlers(&mut calls, node);
+        add_mutation_handlers(&mut calls);
+        diagnostics::add_handlers(&mut calls);
+        flows::add_handlers(&mut calls);
+        management::add_handlers(&mut calls);
+        members::add_handlers(&mut calls);
         calls.0.add::<ShowStatsRequest>(Arc::clone(node));
         calls.0.add::<ClearStatsRequest>(Arc::clone(node));
         calls.0
     }
 
-    fn header(&self) -> Header {
-        Header {
+    fn reply_metadata(&self) -> ReplyMetadata {
+        ReplyMetadata {
             node: "b".to_owned(),
             router: "branch".to_owned(),
             unix_ms: NOW_MS,
@@ -114,7 +117,7 @@ impl Node for SampleNode {
 
     fn audit(&self, _: &str, _: &str, _: Option<&str>) {}
 
-    fn relay(&self, node: String, _: Relayed) -> ReplyFuture<'_, RelayedReply> {
+    fn relay(&self, node: String, _: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
         Box::pin(async move { Err(ApiError::refused(format!("node {node} cannot be asked"))) })
     }
 
@@ -122,19 +125,19 @@ impl Node for SampleNode {
         clippy::wildcard_enum_match_arm,
         reason = "the mock has only these two families"
     )]
-    fn stats(&self, family: Family) -> Vec<Stat> {
+    fn stats(&self, family: MetricFamily) -> Vec<Stat> {
         let stat = |metric: &str, thread: &str, value| Stat {
             metric: metric.to_owned(),
             labels: vec!["highway".to_owned(), thread.to_owned()],
             value,
         };
         match family {
-            Family::Threads => vec![
+            MetricFamily::Threads => vec![
                 stat("queue total", "SessionProc-00", 8_355_742.0),
                 stat("cpu usage", "SessionProc-01", 55.0),
                 stat("cpu usage", "SessionProc-00", 61.84),
             ],
-            Family::InternalApplication => vec![Stat {
+            MetricFamily::InternalApplication => vec![Stat {
                 metric: "sent-timeout".to_owned(),
                 labels: vec!["Service Area".to_owned()],
                 value: 0.0,
@@ -148,59 +151,69 @@ impl Node for SampleNode {
     }
 }
 
-fn add_queries(calls: &mut Calls, node: &SampleNode) {
-    let (count, broken) = (node.sessions, node.cluster.clone());
-    calls.on(|_: ShowHaRequest, _| Ok(ha()));
-    calls.on(|_: ShowHaDriftRequest, _| Ok(drift()));
-    calls.on(|_: ShowHaLinksRequest, _| Ok(redundancy::ha_links()));
-    calls.on(|_: ShowHaExplainRequest, _| Ok(redundancy::ha_explain()));
-    calls.on(|_: ShowHaHistoryRequest, _| Ok(redundancy::ha_history()));
-    calls.on(|_: ShowVrrpRequest, _| Ok(redundancy::vrrp()));
-    calls.on(|_: ShowRedundancyGroupsRequest, _| Ok(redundancy::redundancy_groups()));
-    calls.on(|_: ShowInterfacesRequest, _| Ok(interfaces()));
-    calls.on(move |it: ShowSessionsRequest, _| {
-        Ok(sessions(count, it.try_into().map_err(ApiError::invalid)?))
+fn add_query_handlers(calls: &mut MockHandlers, node: &SampleNode) {
+    let (count, broken) = (node.session_count, node.cluster_error.clone());
+    calls.register(|_: ShowHaRequest, _| Ok(ha_reply()));
+    calls.register(|_: ShowHaDriftRequest, _| Ok(drift_reply()));
+    calls.register(|_: ShowHaLinksRequest, _| Ok(redundancy::ha_links_reply()));
+    calls.register(|_: ShowHaExplainRequest, _| Ok(redundancy::ha_explain_reply()));
+    calls.register(|_: ShowHaHistoryRequest, _| Ok(redundancy::ha_history_reply()));
+    calls.register(|_: ShowVrrpRequest, _| Ok(redundancy::vrrp_reply()));
+    calls.register(|_: ShowRedundancyGroupsRequest, _| Ok(redundancy::redundancy_groups()));
+    calls.register(|_: ShowInterfacesRequest, _| Ok(interfaces_reply()));
+    calls.register(move |it: ShowSessionsRequest, _| {
+        Ok(sessions_reply(
+            count,
+            it.try_into().map_err(ApiError::invalid)?,
+        ))
     });
-    calls.on(move |_: ShowClusterRequest, _| broken.clone().map_or_else(|| Ok(cluster()), Err));
-    calls.on(|it: ShowFibRequest, _| {
+    calls.register(move |_: ShowClusterRequest, _| {
+        broken.clone().map_or_else(|| Ok(cluster_reply()), Err)
+    });
+    calls.register(|it: ShowFibRequest, _| {
         FibFilter::try_from(it)
-            .map(routing::fib)
+            .map(routing::fib_reply)
             .map_err(ApiError::invalid)
     });
-    calls.on(|_: ShowRibRequest, _| Ok(routing::rib()));
-    calls.on(|_: ShowRoutingRequest, _| Ok(routing::stack()));
-    calls.on(|_: ShowServicePathsRequest, _| Ok(service_paths::reply()));
-    calls.on(|_: ShowPeersRequest, _| Ok(peers::reply()));
-    calls.on(|_: ShowDropsRequest, _| Ok(drops()));
-    calls.on(|it: ShowConfigRequest, _| config(it.candidate));
-    calls.on(|_: ShowMulticastRequest, _| Ok(multicast::reply()));
-    calls.on(|_: ShowDhcpRequest, _| Ok(dhcp::reply()));
-    calls.on(|_: ShowNeighborsRequest, _| Ok(neighbors()));
-    calls.on(|_: ShowProcessorsRequest, _| Ok(processors()));
-    calls.on(|_: ShowPlatformRequest, _| Ok(platform()));
-    calls.on(|_: ShowVersionRequest, _| Ok(version()));
+    calls.register(|_: ShowRibRequest, _| Ok(routing::rib_reply()));
+    calls.register(|_: ShowRoutingRequest, _| Ok(routing::routing_reply()));
+    calls.register(|_: ShowServicePathsRequest, _| Ok(service_paths::service_paths_reply()));
+    calls.register(|_: ShowPeersRequest, _| Ok(peers::peers_reply()));
+    calls.register(|_: ShowDropsRequest, _| Ok(drops_reply()));
+    calls.register(|it: ShowConfigRequest, _| config_reply(it.candidate));
+    calls.register(|_: ShowMulticastRequest, _| Ok(multicast::multicast_reply()));
+    calls.register(|_: ShowDhcpRequest, _| Ok(dhcp::dhcp_reply()));
+    calls.register(|_: ShowNeighborsRequest, _| Ok(neighbors_reply()));
+    calls.register(|_: ShowProcessorsRequest, _| Ok(processors_reply()));
+    calls.register(|_: ShowPlatformRequest, _| Ok(platform_reply()));
+    calls.register(|_: ShowVersionRequest, _| Ok(version_reply()));
 }
 
-fn add_requests(calls: &mut Calls) {
-    calls.on(|it: ClearBgpRequest, _| Ok(clear_bgp(it)));
-    calls.on(|_: RestartRoutingRequest, _| Ok(routing::restarted()));
-    calls.on(|it: CommitConfigRequest, call| {
-        commit(&Commit::new(it, &call.caller), &call.caller.to_string())
+fn add_mutation_handlers(calls: &mut MockHandlers) {
+    calls.register(|it: ClearBgpRequest, _| Ok(clear_bgp_reply(it)));
+    calls.register(|_: RestartRoutingRequest, _| Ok(routing::restart_routing_reply()));
+    calls.register(|it: CommitConfigRequest, call| {
+        commit_reply(
+            &CommitParams::new(it, &call.caller),
+            &call.caller.to_string(),
+        )
     });
-    calls.on(|it: SurviveClusterRequest, call| force_quorum(it.force, &call.caller.to_string()));
-    calls.on(|_: ThawClusterRequest, _| Err(ApiError::refused("this node has not frozen")));
-    calls.on(|it: SwitchoverRequest, call| switch_over(it, &call.caller.to_string()));
-    calls.on(|it: MaintenanceRequest, call| maintain(&it, &call.caller.to_string()));
-    calls.on(|it: DrillRequest, call| {
-        Ok(drill(
+    calls.register(|it: SurviveClusterRequest, call| {
+        force_quorum_reply(it.force, &call.caller.to_string())
+    });
+    calls.register(|_: ThawClusterRequest, _| Err(ApiError::refused("this node has not frozen")));
+    calls.register(|it: SwitchoverRequest, call| switchover_reply(it, &call.caller.to_string()));
+    calls.register(|it: MaintenanceRequest, call| maintenance_reply(&it, &call.caller.to_string()));
+    calls.register(|it: DrillRequest, call| {
+        Ok(drill_reply(
             &it.try_into().map_err(ApiError::invalid)?,
             &call.caller.to_string(),
         ))
     });
-    calls.on(|it: DropCandidatesRequest, _| Ok(drop_candidates(it.names)));
+    calls.register(|it: DropCandidatesRequest, _| Ok(drop_candidates_reply(it.names)));
 }
 
-fn interfaces() -> InterfacesReply {
+fn interfaces_reply() -> InterfacesReply {
     let interfaces = vec![Interface {
         name: "lan".to_owned(),
         device: "eth1".to_owned(),
@@ -231,28 +244,28 @@ fn interfaces() -> InterfacesReply {
     }
 }
 
-fn sessions(count: u16, filter: SessionFilter) -> SessionsReply {
-    let records = (1..=count).map(|number| session(u128::from(number), number));
-    let records = records.chain(filter.by_peer.then(peers::session));
-    let mut selection = view::Selection::new(filter);
+fn sessions_reply(count: u16, filter: SessionFilter) -> SessionsReply {
+    let records = (1..=count).map(|number| sample_session(u128::from(number), number));
+    let records = records.chain(filter.svr_only.then(peers::sample_svr_session));
+    let mut selection = view::SessionCollector::new(filter);
     records
         .zip(1..)
-        .for_each(|(it, n)| selection.offer(it, n * 640_000));
+        .for_each(|(it, n)| selection.add_candidate(it, n * 640_000));
     let volume = |SessionId(number), direction| {
         let packets = match direction {
             Direction::Forward => 12,
             Direction::Reverse => 1_000,
         };
         // Only the first session has counters, as if the others had just ended.
-        (number == 1).then_some(Volume {
+        (number == 1).then_some(TrafficCounts {
             packets,
             bytes: packets * 60,
         })
     };
-    selection.reply(NOW_MS, interface, volume)
+    selection.into_reply(NOW_MS, interface_name, volume)
 }
 
-fn clear_bgp(request: ClearBgpRequest) -> ClearBgpReply {
+fn clear_bgp_reply(request: ClearBgpRequest) -> ClearBgpReply {
     ClearBgpReply {
         neighbors: Some(request.neighbor)
             .into_iter()
@@ -263,12 +276,12 @@ fn clear_bgp(request: ClearBgpRequest) -> ClearBgpReply {
     }
 }
 
-fn drops() -> DropsReply {
+fn drops_reply() -> DropsReply {
     let counts = [(DropReason::Standby, 0), (DropReason::NoRoute, 12)];
-    view::drops(counts)
+    view::drops_reply(counts)
 }
 
-fn config(candidate: Option<String>) -> Result<ConfigReply, ApiError> {
+fn config_reply(candidate: Option<String>) -> Result<ConfigReply, ApiError> {
     let (revision, name) = match candidate.as_deref() {
         None => (3, "lab"),
         Some("a-r4") => (4, "lost"),
@@ -289,9 +302,10 @@ fn config(candidate: Option<String>) -> Result<ConfigReply, ApiError> {
     })
 }
 
-/// The outcome depends on the base revision. The latest is 3, and only a caller identified by uid can commit.
-fn commit(commit: &Commit, by: &str) -> Result<CommitConfigReply, ApiError> {
-    let base = commit.base.map_or(3, |base| base.0);
+/// Mocks a commit whose outcome depends on its base revision. The latest is 3, and only a caller identified by uid can
+/// commit.
+fn commit_reply(commit: &CommitParams, by: &str) -> Result<CommitConfigReply, ApiError> {
+    let base = commit.base_revision.map_or(3, |base| base.0);
     let reply = CommitConfigReply {
         base,
         ..CommitConfigReply::default()
@@ -325,14 +339,14 @@ fn commit(commit: &Commit, by: &str) -> Result<CommitConfigReply, ApiError> {
             revision: 3,
             since: (2..=3)
                 .filter(|revision| *revision > base)
-                .map(commit_of)
+                .map(sample_commit)
                 .collect(),
             ..reply
         }),
     }
 }
 
-fn force_quorum(force: bool, by: &str) -> Result<LineageReply, ApiError> {
+fn force_quorum_reply(force: bool, by: &str) -> Result<LineageReply, ApiError> {
     if !force || !by.starts_with("uid ") {
         let reason = "the peer is heard on ha0".to_owned();
         return Err(ApiError::NeedsForce { reason });
@@ -345,7 +359,7 @@ fn force_quorum(force: bool, by: &str) -> Result<LineageReply, ApiError> {
     })
 }
 
-fn switch_over(request: SwitchoverRequest, by: &str) -> Result<SwitchoverReply, ApiError> {
+fn switchover_reply(request: SwitchoverRequest, by: &str) -> Result<SwitchoverReply, ApiError> {
     if request.force || request.dry_run {
         Ok(SwitchoverReply {
             to: "a".to_owned(),
@@ -369,7 +383,7 @@ fn switch_over(request: SwitchoverRequest, by: &str) -> Result<SwitchoverReply, 
     }
 }
 
-fn maintain(request: &MaintenanceRequest, by: &str) -> Result<MaintenanceReply, ApiError> {
+fn maintenance_reply(request: &MaintenanceRequest, by: &str) -> Result<MaintenanceReply, ApiError> {
     match (request.end, request.force) {
         (true, _) => Ok(MaintenanceReply::default()),
         (false, false) => Err(ApiError::NeedsForce {
@@ -384,7 +398,7 @@ fn maintain(request: &MaintenanceRequest, by: &str) -> Result<MaintenanceReply, 
     }
 }
 
-fn drill(request: &Drill, by: &str) -> DrillReply {
+fn drill_reply(request: &DrillParams, by: &str) -> DrillReply {
     DrillReply {
         to: "a".to_owned(),
         taken_after_us: 312,
@@ -397,23 +411,23 @@ fn drill(request: &Drill, by: &str) -> DrillReply {
     }
 }
 
-fn drop_candidates(names: Vec<String>) -> DropCandidatesReply {
+fn drop_candidates_reply(names: Vec<String>) -> DropCandidatesReply {
     DropCandidatesReply {
         names,
         ..DropCandidatesReply::default()
     }
 }
 
-fn neighbors() -> NeighborsReply {
+fn neighbors_reply() -> NeighborsReply {
     let record = NeighborRecord {
         interface: Giid(2),
         ip: [198, 51, 100, 254].into(),
         mac: MacAddr([2, 0, 0, 0, 0, 0xfe]),
     };
-    view::neighbors([record], interface)
+    view::neighbors_reply([record], interface_name)
 }
 
-fn processors() -> ProcessorsReply {
+fn processors_reply() -> ProcessorsReply {
     let processor = |thread: &str, sessions, utilization_percent| Processor {
         thread: thread.to_owned(),
         sessions,
@@ -444,7 +458,7 @@ fn processors() -> ProcessorsReply {
     }
 }
 
-fn version() -> VersionReply {
+fn version_reply() -> VersionReply {
     VersionReply {
         version: "0.1.0".to_owned(),
         uptime_ms: 93_784_000,

@@ -2,7 +2,7 @@
 
 use proto::ops::{MulticastReply, MulticastRoute};
 
-pub(super) fn reply() -> MulticastReply {
+pub(super) fn multicast_reply() -> MulticastReply {
     MulticastReply {
         routes: vec![MulticastRoute {
             group: "233.252.0.1".into(),

@@ -11,7 +11,7 @@ use types::{
 
 use super::NOW_MS;
 
-pub(super) fn commit_of(revision: u64) -> ConfigCommit {
+pub(super) fn sample_commit(revision: u64) -> ConfigCommit {
     ConfigCommit {
         revision,
         author: "uid 1000".to_owned(),
@@ -20,7 +20,7 @@ pub(super) fn commit_of(revision: u64) -> ConfigCommit {
     }
 }
 
-pub(super) fn platform() -> PlatformReply {
+pub(super) fn platform_reply() -> PlatformReply {
     let device = |name: &str, driver: &str, interfaces: &[&str]| PlatformDevice {
         name: name.to_owned(),
         interfaces: interfaces.iter().map(ToString::to_string).collect(),
@@ -53,7 +53,7 @@ pub(super) fn platform() -> PlatformReply {
     }
 }
 
-pub(super) fn ha() -> HaReply {
+pub(super) fn ha_reply() -> HaReply {
     let at = |offset_us: u64| ((NOW_MS - 90_000) * 1_000_000 + offset_us * 1_000).to_string();
     HaReply {
         role: "active".to_owned(),
@@ -113,7 +113,7 @@ pub(super) fn ha() -> HaReply {
     }
 }
 
-pub(super) fn drift() -> HaDriftReply {
+pub(super) fn drift_reply() -> HaDriftReply {
     let comparison =
         |by: &str, tables: &str, sessions_differing, verified_unix_ms| TableComparison {
             by: by.to_owned(),
@@ -161,7 +161,7 @@ pub(super) fn drift() -> HaDriftReply {
     }
 }
 
-fn survival(
+fn forced_quorum_record(
     (bootstrap_node, reason, by): (&str, &str, &str),
     seconds_ago: u64,
     gave_way: bool,
@@ -177,7 +177,7 @@ fn survival(
     }
 }
 
-pub(super) fn cluster() -> ClusterReply {
+pub(super) fn cluster_reply() -> ClusterReply {
     let member = |id, name: &str, kind: &str, last_heard_ms, matched_index| RaftMember {
         id,
         name: name.to_owned(),
@@ -213,8 +213,8 @@ pub(super) fn cluster() -> ClusterReply {
             reasons: vec!["the peer is heard on ha0".to_owned()],
         }),
         survivals: vec![
-            survival(("b", "evidence", "policy"), 90, false),
-            survival(("a", "thaw", "uid 1000"), 80, true),
+            forced_quorum_record(("b", "evidence", "policy"), 90, false),
+            forced_quorum_record(("a", "thaw", "uid 1000"), 80, true),
         ],
         candidates: vec![Candidate {
             name: "a-r4".to_owned(),
@@ -229,11 +229,11 @@ pub(super) fn cluster() -> ClusterReply {
     }
 }
 
-pub(super) fn interface(giid: Giid) -> String {
+pub(super) fn interface_name(giid: Giid) -> String {
     if giid == Giid(1) { "lan" } else { "wan" }.to_owned()
 }
 
-pub(super) fn session(id: u128, port: u16) -> SessionRecord {
+pub(super) fn sample_session(id: u128, port: u16) -> SessionRecord {
     let client = Endpoint::new([192, 0, 2, 10].into(), port.wrapping_add(40_000));
     let server = Endpoint::new([203, 0, 113, 80].into(), 443);
     let outside = Endpoint::new([198, 51, 100, 1].into(), port.wrapping_add(20_000));

@@ -1,9 +1,9 @@
 //! Sample peer paths: a branch behind NAT with two paths to its hub.
 
 use proto::ops::{PathQuality, PeerPath, PeersReply};
-use types::{Endpoint, Peering, SessionRecord, SvrRole};
+use types::{Endpoint, SessionRecord, SvrRole, SvrSessionInfo};
 
-pub(crate) fn reply() -> PeersReply {
+pub(crate) fn peers_reply() -> PeersReply {
     let up = PeerPath {
         peer: "hub".to_owned(),
         interface: "wan".to_owned(),
@@ -35,11 +35,11 @@ pub(crate) fn reply() -> PeersReply {
 }
 
 /// A sample SVR session that has moved to another path once.
-pub(crate) fn session() -> SessionRecord {
-    let mut record = super::pages::session(77, 7);
+pub(crate) fn sample_svr_session() -> SessionRecord {
+    let mut record = super::pages::sample_session(77, 7);
     record.reverse.src = Endpoint::new([198, 51, 100, 2].into(), 31_337);
     record.reverse.dst.port = 16_400;
-    record.peering = Some(Box::new(Peering {
+    record.peering = Some(Box::new(SvrSessionInfo {
         encrypted: false,
         end: SvrRole::Initiator,
         peer: "hub".into(),

@@ -8,7 +8,7 @@ use proto::ops::{
 
 use super::NOW_MS;
 
-pub(super) fn ha_links() -> HaLinksReply {
+pub(super) fn ha_links_reply() -> HaLinksReply {
     let links = vec![HaLinkDetail {
         name: "ha0".to_owned(),
         local: "198.18.0.2:7300".to_owned(),
@@ -28,7 +28,7 @@ pub(super) fn ha_links() -> HaLinksReply {
     }
 }
 
-pub(super) fn ha_explain() -> HaExplainReply {
+pub(super) fn ha_explain_reply() -> HaExplainReply {
     let reported = |kind: &str, name: &str, effect: &str, gap_ms, sessions_lost| HaConsequence {
         group: None,
         kind: kind.to_owned(),
@@ -67,7 +67,7 @@ pub(super) fn ha_explain() -> HaExplainReply {
     }
 }
 
-pub(super) fn ha_history() -> HaHistoryReply {
+pub(super) fn ha_history_reply() -> HaHistoryReply {
     let change = |name: &str, change: &str, epoch: &str, cause: &str, ago| RoleChange {
         name: name.to_owned(),
         group: "pair".to_owned(),
@@ -113,7 +113,7 @@ pub(super) fn ha_history() -> HaHistoryReply {
     }
 }
 
-pub(super) fn vrrp() -> VrrpReply {
+pub(super) fn vrrp_reply() -> VrrpReply {
     let virtual_routers = vec![VirtualRouter {
         interface: "lan".to_owned(),
         vrid: 10,
@@ -175,7 +175,7 @@ pub(super) fn redundancy_groups() -> RedundancyGroupsReply {
         preempt: false,
         interfaces: vec!["lan".to_owned(), "wan".to_owned()],
         nodes: vec![this, peer],
-        tracked: neighbors(),
+        tracked: tracked_neighbors(),
         conditions: vec![proto::ops::TrackedCondition {
             name: "process dnsmasq".to_owned(),
             weight: 20,
@@ -190,7 +190,7 @@ pub(super) fn redundancy_groups() -> RedundancyGroupsReply {
     }
 }
 
-fn neighbors() -> Vec<TrackedNeighbor> {
+fn tracked_neighbors() -> Vec<TrackedNeighbor> {
     let tracked = TrackedNeighbor {
         address: "203.0.113.254".to_owned(),
         device: "wan0".to_owned(),

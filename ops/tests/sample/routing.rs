@@ -6,16 +6,16 @@ use proto::ops::{
     RouteSweep, RoutingDaemon, RoutingProtocol, RoutingReply,
 };
 
-const EARLIER: u64 = 1_795_257_000_000;
-const TAKEOVER: u64 = 1_795_257_598_000;
+const BGP_LEARNED_UNIX_MS: u64 = 1_795_257_000_000;
+const TAKEOVER_UNIX_MS: u64 = 1_795_257_598_000;
 
-pub(super) fn fib(filter: FibFilter) -> FibReply {
+pub(super) fn fib_reply(filter: FibFilter) -> FibReply {
     let mut routes = vec![
-        route("0.0.0.0/0", "198.51.100.254", "static", "fresh"),
-        route("192.0.2.0/24", "connected", "connected", "fresh"),
-        route("198.18.0.0/15", "198.51.100.253", "bgp", "stale"),
-        route("198.18.0.0/15", "198.51.100.254", "bgp", "stale"),
-        route("203.0.113.128/25", "blackhole", "static", "fresh"),
+        sample_route("0.0.0.0/0", "198.51.100.254", "static", "fresh"),
+        sample_route("192.0.2.0/24", "connected", "connected", "fresh"),
+        sample_route("198.18.0.0/15", "198.51.100.253", "bgp", "stale"),
+        sample_route("198.18.0.0/15", "198.51.100.254", "bgp", "stale"),
+        sample_route("203.0.113.128/25", "blackhole", "static", "fresh"),
     ];
     let mut address = None;
     match filter {
@@ -34,7 +34,7 @@ pub(super) fn fib(filter: FibFilter) -> FibReply {
     }
 }
 
-pub(super) fn rib() -> RibReply {
+pub(super) fn rib_reply() -> RibReply {
     let source = |origin: &str, routes, in_fib, stale| RouteSource {
         origin: origin.to_owned(),
         routes,
@@ -44,9 +44,9 @@ pub(super) fn rib() -> RibReply {
     let lost = "gateway 198.51.100.9 does not answer";
     RibReply {
         routes: vec![
-            route("0.0.0.0/0", "198.51.100.254", "static", "selected"),
-            route("0.0.0.0/0", "198.51.100.253", "bgp", "beaten"),
-            route("203.0.113.0/25", "198.51.100.9", "static", lost),
+            sample_route("0.0.0.0/0", "198.51.100.254", "static", "selected"),
+            sample_route("0.0.0.0/0", "198.51.100.253", "bgp", "beaten"),
+            sample_route("203.0.113.0/25", "198.51.100.9", "static", lost),
         ],
         total: 3,
         sources: vec![source("static", 2, 1, 0), source("bgp", 1, 1, 1)],
@@ -54,7 +54,7 @@ pub(super) fn rib() -> RibReply {
     }
 }
 
-pub(super) fn stack() -> RoutingReply {
+pub(super) fn routing_reply() -> RoutingReply {
     let daemon = |name: &str, process_id| RoutingDaemon {
         name: name.to_owned(),
         process_id: Some(process_id),
@@ -65,14 +65,14 @@ pub(super) fn stack() -> RoutingReply {
         placement: Some("active".to_owned()),
         is_here: true,
         is_connected: true,
-        protocols: protocols(),
+        protocols: sample_protocols(),
         daemons: vec![
             daemon("zebra", 812),
             daemon("bgpd", 815),
             daemon("ospfd", 816),
         ],
         sweeps: vec![RouteSweep {
-            unix_ms: TAKEOVER + 12_400,
+            unix_ms: TAKEOVER_UNIX_MS + 12_400,
             protocol: "ospf".to_owned(),
             cause: "converged".to_owned(),
             held_ms: 12_400,
@@ -80,7 +80,7 @@ pub(super) fn stack() -> RoutingReply {
             kept: 17,
             ..RouteSweep::default()
         }],
-        bgp_neighbors: neighbors(),
+        bgp_neighbors: sample_bgp_neighbors(),
         ospf_neighbors: vec![OspfNeighbor {
             version: 2,
             router_id: "192.0.2.9".to_owned(),
@@ -91,18 +91,18 @@ pub(super) fn stack() -> RoutingReply {
     }
 }
 
-pub(super) fn restarted() -> RestartRoutingReply {
+pub(super) fn restart_routing_reply() -> RestartRoutingReply {
     RestartRoutingReply {
         held: 18,
         ..RestartRoutingReply::default()
     }
 }
 
-fn protocols() -> Vec<RoutingProtocol> {
+fn sample_protocols() -> Vec<RoutingProtocol> {
     let bgp = RoutingProtocol {
         name: "bgp".to_owned(),
         state: "waiting".to_owned(),
-        since_unix_ms: TAKEOVER,
+        since_unix_ms: TAKEOVER_UNIX_MS,
         routes: 1,
         stale: 1,
         hold_left_ms: Some(106_000),
@@ -111,14 +111,14 @@ fn protocols() -> Vec<RoutingProtocol> {
     let ospf = RoutingProtocol {
         name: "ospf".to_owned(),
         state: "converged".to_owned(),
-        since_unix_ms: TAKEOVER + 12_400,
+        since_unix_ms: TAKEOVER_UNIX_MS + 12_400,
         routes: 17,
         ..RoutingProtocol::default()
     };
     vec![bgp, ospf]
 }
 
-fn neighbors() -> Vec<BgpNeighbor> {
+fn sample_bgp_neighbors() -> Vec<BgpNeighbor> {
     let up = BgpNeighbor {
         address: "198.51.100.253".to_owned(),
         remote_as: 64_510,
@@ -140,7 +140,7 @@ fn neighbors() -> Vec<BgpNeighbor> {
     vec![up, down]
 }
 
-fn route(prefix: &str, via: &str, origin: &str, state: &str) -> Route {
+fn sample_route(prefix: &str, via: &str, origin: &str, state: &str) -> Route {
     let (interface, distance) = match origin {
         "connected" => ("lan", 0),
         "static" => ("wan", 1),
@@ -153,7 +153,7 @@ fn route(prefix: &str, via: &str, origin: &str, state: &str) -> Route {
         origin: origin.to_owned(),
         distance,
         weight: 1,
-        since_unix_ms: (origin == "bgp").then_some(EARLIER),
+        since_unix_ms: (origin == "bgp").then_some(BGP_LEARNED_UNIX_MS),
         state: state.to_owned(),
     }
 }

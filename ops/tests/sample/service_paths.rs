@@ -1,8 +1,8 @@
-//! Two uplinks, of which the preferred one fails its probe.
+//! A sample service path reply: two uplinks, of which the preferred one fails its probe.
 
 use proto::ops::{PathProbe, ServicePath, ServicePathsReply};
 
-pub(crate) fn reply() -> ServicePathsReply {
+pub(crate) fn service_paths_reply() -> ServicePathsReply {
     let path = |name: &str, gateway: &str, priority, is_up: bool| ServicePath {
         service: "internet".into(),
         service_route: name.into(),

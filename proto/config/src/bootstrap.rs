@@ -26,9 +26,9 @@ pub use hook::{Hook, HookRole};
 pub struct Bootstrap {
     /// The cluster's name; members of another cluster are rejected.
     pub cluster: Name,
-    /// The router this process belongs to.
+    /// The name of the router that this process belongs to.
     pub router: Name,
-    /// This process's ID in `members`.
+    /// This process's own member ID in `members`.
     pub local: NodeId,
     /// All members of the cluster, including this process, ordered by ID.
     pub members: Vec<Member>,
@@ -46,7 +46,7 @@ pub struct Bootstrap {
     pub dnsmasq_program: PathBuf,
     /// The Linux devices on which the node sends no link hellos or host probes.
     pub unchecked_devices: Vec<String>,
-    /// Heartbeat paths to the other node; none on the witness and on a single node.
+    /// The HA links on which heartbeats travel to the peer; empty on the witness and on a single node.
     pub ha_links: Vec<HaLink>,
     /// Programs that run after a role change, in this order.
     pub hooks: Vec<Hook>,
@@ -56,7 +56,7 @@ pub struct Bootstrap {
     pub security: Security,
     /// The storage engine for the control group's data.
     pub store: StoreChoice,
-    /// How packets are sent and received.
+    /// Which kind of socket the data plane uses to send and receive packets.
     pub port: PortChoice,
     /// Whether established sessions may be forwarded by XDP or TC.
     pub fast_path: FastPathChoice,
@@ -64,8 +64,8 @@ pub struct Bootstrap {
     pub replication_queue: Option<u32>,
     /// The round-trip time to the most distant member, in milliseconds; 0 for members at one site.
     pub rtt_ms: u32,
-    /// The control group's election timeout; `None` for the default. A leader may be silent for twice this time, and
-    /// others campaign after one to two more. It must be equal on all members.
+    /// The control group's Raft election timeout; `None` for the default. A leader's lease lasts twice this time, and
+    /// followers start an election after one to two more. It must be equal on all members.
     pub election_timeout: Option<Duration>,
 }
 
@@ -75,9 +75,9 @@ impl Bootstrap {
         self.members.iter().find(|member| member.id == self.local)
     }
 
-    /// Resolves all relative paths against `directory`, which contains the file.
+    /// Resolves all relative paths against `directory`, which contains the `node.toml` file.
     #[must_use]
-    pub fn rooted_in(self, directory: &Path) -> Self {
+    pub fn resolve_paths(self, directory: &Path) -> Self {
         let root = |path: PathBuf| directory.join(path);
         Self {
             data_directory: root(self.data_directory),
@@ -129,7 +129,7 @@ pub struct Member {
     pub name: Name,
     /// Whether the member is a forwarding node or the witness.
     pub kind: MemberKind,
-    /// One to eight addresses on which the member listens for the others, in order of preference.
+    /// One to eight addresses on which the member accepts connections from other members, in order of preference.
     pub addresses: Vec<SocketAddr>,
 }
 
@@ -162,26 +162,26 @@ pub enum WithoutQuorum {
     /// The configuration is read-only until the peer is back, or an operator confirms that it is off.
     Freeze,
     /// A node forces quorum and continues alone once all evidence shows that its peer is down.
-    Survive {
+    ForceQuorum {
         /// How long the peer must have been unreachable on all links.
         hold_time: Duration,
-        /// Tie-breaker hosts, of which at least one must reply. The list is never empty.
-        anchors: Vec<IpAddr>,
+        /// The addresses of tie-breaker hosts, of which at least one must reply to pings. The list is never empty.
+        tie_breakers: Vec<IpAddr>,
     },
 }
 
-/// How members authenticate.
+/// How cluster members authenticate each other.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Security {
     /// Mutual TLS between members; heartbeats carry a keyed digest.
     Tls {
-        /// Certificates of the authorities that sign members.
+        /// The file with the CA certificates that sign member certificates.
         ca: PathBuf,
         /// This process's certificate file.
         certificate: PathBuf,
-        /// The private key file of that certificate.
+        /// The private key file of this process's certificate.
         key: PathBuf,
-        /// The authority's private key, on nodes of a cluster that makes its own certificates.
+        /// The CA's private key file, on nodes of a cluster that issues its own certificates.
         authority_key: Option<PathBuf>,
         /// The file with the heartbeat key; always set on a node that has HA links.
         heartbeat_key_file: Option<PathBuf>,
@@ -203,20 +203,20 @@ pub enum StoreChoice {
 /// Which kernel hook, if any, forwards established sessions.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum FastPathChoice {
-    /// XDP or TC, whichever suits the device.
+    /// The fast path uses XDP or TC, whichever suits the device.
     #[default]
     Auto,
     /// Native XDP wherever the driver has it, and TC elsewhere.
     Xdp,
-    /// TC on every device.
+    /// The fast path uses TC on every device.
     Tc,
-    /// Native or generic XDP, also where it cannot see VLAN tags.
+    /// The fast path uses native or generic XDP, even on devices where XDP cannot see VLAN tags.
     Untagged,
     /// No fast path: the session processors forward all packets.
     Off,
 }
 
-/// How packets are sent and received.
+/// The kind of socket that the data plane uses to send and receive packets.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum PortChoice {
     /// Raw packet sockets, with many frames per system call.

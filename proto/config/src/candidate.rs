@@ -39,12 +39,12 @@ impl Candidate {
 
 /// A key or leaf value with its position in the input. Comparisons ignore the position.
 #[derive(Clone, Debug)]
-pub(crate) struct Word {
+pub(crate) struct LocatedText {
     pub(crate) text: String,
     pub(crate) at: Option<Position>,
 }
 
-impl From<&str> for Word {
+impl From<&str> for LocatedText {
     fn from(text: &str) -> Self {
         Self {
             text: text.to_owned(),
@@ -53,15 +53,15 @@ impl From<&str> for Word {
     }
 }
 
-impl PartialEq for Word {
+impl PartialEq for LocatedText {
     fn eq(&self, other: &Self) -> bool {
         self.text == other.text
     }
 }
 
-impl Eq for Word {}
+impl Eq for LocatedText {}
 
-impl Hash for Word {
+impl Hash for LocatedText {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.text.hash(state);
     }
@@ -72,9 +72,9 @@ impl Hash for Word {
 pub(crate) struct Block {
     pub(crate) branch: &'static Branch,
     /// The values of the branch's keys, one for each.
-    pub(crate) keys: Vec<Word>,
+    pub(crate) keys: Vec<LocatedText>,
     /// The values of the block's leaves, in schema order.
-    values: Vec<Values>,
+    values: Vec<LeafValues>,
     /// The child blocks by branch, in schema order.
     entries: Vec<Entries>,
     /// The position at which the block was first opened.
@@ -97,24 +97,24 @@ impl Eq for Block {}
 
 /// The values of one leaf, in input order.
 #[derive(Clone, Debug)]
-struct Values {
+struct LeafValues {
     leaf: &'static Leaf,
-    words: Vec<Word>,
+    words: Vec<LocatedText>,
     /// A set of `words` for duplicate checks, so that a long list is not searched for each line; empty while the list
     /// is short.
-    index: HashSet<Word>,
+    index: HashSet<LocatedText>,
 }
 
-impl PartialEq for Values {
+impl PartialEq for LeafValues {
     fn eq(&self, other: &Self) -> bool {
         core::ptr::eq(self.leaf, other.leaf) && self.words == other.words
     }
 }
 
-impl Eq for Values {}
+impl Eq for LeafValues {}
 
-impl Values {
-    fn put(&mut self, word: Word) -> PutOutcome {
+impl LeafValues {
+    fn put(&mut self, word: LocatedText) -> PutOutcome {
         if self.leaf.is_list() {
             if self.index.is_empty() && self.words.len() >= MAX_UNINDEXED_LEN {
                 self.index.extend(self.words.iter().cloned());
@@ -140,14 +140,19 @@ impl Values {
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) enum PutOutcome {
-    /// The value was added, or was already present.
+    /// The value was added to the leaf, or was already present.
     Done,
-    /// The leaf takes one value, and already has this different one.
-    Conflict(Word),
+    /// The leaf takes a single value, and already has the different one given here.
+    Conflict(LocatedText),
 }
 
 impl Block {
-    fn new(branch: &'static Branch, keys: Vec<Word>, at: Option<Position>, path: String) -> Self {
+    fn new(
+        branch: &'static Branch,
+        keys: Vec<LocatedText>,
+        at: Option<Position>,
+        path: String,
+    ) -> Self {
         Self {
             branch,
             keys,
@@ -164,7 +169,7 @@ impl Block {
     }
 
     /// Adds a value to `leaf`. A leaf that takes one value keeps the first.
-    pub(crate) fn put(&mut self, leaf: &'static Leaf, word: Word) -> PutOutcome {
+    pub(crate) fn put(&mut self, leaf: &'static Leaf, word: LocatedText) -> PutOutcome {
         let mut all = self.values.iter_mut();
         if let Some(values) = all.find(|values| core::ptr::eq(values.leaf, leaf)) {
             return values.put(word);
@@ -173,7 +178,7 @@ impl Block {
         let index = self
             .values
             .partition_point(|values| self.schema_index(values.leaf.name) <= rank);
-        let values = Values {
+        let values = LeafValues {
             leaf,
             words: Vec::with_capacity(1),
             index: HashSet::new(),
@@ -183,14 +188,14 @@ impl Block {
     }
 
     /// Returns the child block of `branch` with these keys, and creates it if it is missing.
-    pub(crate) fn enter(
+    pub(crate) fn child_or_insert(
         &mut self,
         branch: &'static Branch,
-        keys: &[Word],
+        keys: &[LocatedText],
         at: Option<Position>,
     ) -> &mut Self {
         // A linear search is enough, because a block has only a few branches in the schema.
-        let found = self.entries.iter().position(|of| of.is_of(branch));
+        let found = self.entries.iter().position(|of| of.has_branch(branch));
         let (index, entries) = if let Some(index) = found {
             (index, self.entries.remove(index))
         } else {
@@ -203,7 +208,7 @@ impl Block {
         let parent = self.path.as_str();
         self.entries
             .insert_mut(index, entries)
-            .enter(keys, |branch, keys| {
+            .get_or_insert(keys, |branch, keys| {
                 let path = path_of(parent, branch, keys);
                 Self::new(branch, keys.to_vec(), at, path)
             })
@@ -228,34 +233,37 @@ impl Block {
         is_changed
     }
 
-    pub(crate) fn clear(&mut self, branch: &'static Branch) {
-        self.entries.retain(|of| !of.is_of(branch));
+    pub(crate) fn remove_children(&mut self, branch: &'static Branch) {
+        self.entries.retain(|of| !of.has_branch(branch));
     }
 
     /// Removes the child block of `branch` with these keys.
-    pub(crate) fn delete(&mut self, branch: &'static Branch, keys: &[Word]) {
-        if let Some(entries) = self.entries.iter_mut().find(|of| of.is_of(branch)) {
+    pub(crate) fn delete(&mut self, branch: &'static Branch, keys: &[LocatedText]) {
+        if let Some(entries) = self.entries.iter_mut().find(|of| of.has_branch(branch)) {
             entries.take(keys);
         }
         self.entries.retain(|of| of.iter().next().is_some());
     }
 
-    /// Moves the entry with `keys` within its list. `place` computes the new index from that of the entry with the keys
-    /// `beside`.
+    /// Moves the entry with `keys` within its list. `place` receives the index of the entry with the keys `beside`, and
+    /// returns the new index.
     pub(crate) fn move_entry(
         &mut self,
         branch: &'static Branch,
-        [keys, beside]: [&[Word]; 2],
+        [keys, beside]: [&[LocatedText]; 2],
         place: impl FnOnce(Option<usize>) -> usize,
     ) {
-        if let Some(entries) = self.entries.iter_mut().find(|of| of.is_of(branch)) {
+        if let Some(entries) = self.entries.iter_mut().find(|of| of.has_branch(branch)) {
             entries.move_entry(keys, beside, place);
         }
     }
 
     /// The child block of `branch` with these keys, if it exists.
-    pub(crate) fn entry(&self, branch: &'static Branch, keys: &[Word]) -> Option<&Self> {
-        self.entries.iter().find(|of| of.is_of(branch))?.get(keys)
+    pub(crate) fn entry(&self, branch: &'static Branch, keys: &[LocatedText]) -> Option<&Self> {
+        self.entries
+            .iter()
+            .find(|of| of.has_branch(branch))?
+            .get(keys)
     }
 
     /// The index of the item `name` in the schema of this block's branch.
@@ -265,7 +273,7 @@ impl Block {
     }
 
     /// The explicitly set values of `leaf`, which may also be one of the block's keys.
-    pub(crate) fn words(&self, leaf: &'static Leaf) -> impl Iterator<Item = &Word> {
+    pub(crate) fn leaf_values(&self, leaf: &'static Leaf) -> impl Iterator<Item = &LocatedText> {
         let mut keys = self.branch.keys.iter().zip(&self.keys);
         if let Some((_, key)) = keys.find(|(key, _)| core::ptr::eq(**key, leaf)) {
             return core::slice::from_ref(key).iter();
@@ -275,27 +283,30 @@ impl Block {
     }
 
     pub(crate) fn blocks(&self, branch: &'static Branch) -> impl Iterator<Item = &Self> {
-        let of_branch = self.entries.iter().find(|of| of.is_of(branch));
+        let of_branch = self.entries.iter().find(|of| of.has_branch(branch));
         of_branch.into_iter().flat_map(Entries::iter)
     }
 
-    /// The blocks of `branch`, for changes to anything but their keys.
+    /// Iterates mutably over the child blocks of `branch`. Their keys must not be changed.
     pub(crate) fn blocks_mut(
         &mut self,
         branch: &'static Branch,
     ) -> impl Iterator<Item = &mut Self> {
-        let of_branch = self.entries.iter_mut().find(|of| of.is_of(branch));
+        let of_branch = self.entries.iter_mut().find(|of| of.has_branch(branch));
         of_branch.into_iter().flat_map(Entries::iter_mut)
     }
 
     /// Whether `leaf` is set explicitly.
     pub(crate) fn has(&self, leaf: &'static Leaf) -> bool {
-        self.words(leaf).next().is_some()
+        self.leaf_values(leaf).next().is_some()
     }
 
-    /// ` (line N)` for a message that refers to `leaf` of this block; empty if the line is unknown.
-    pub(crate) fn line_of(&self, leaf: &'static Leaf) -> String {
-        let at = self.words(leaf).next().map_or(self.at, |word| word.at);
+    /// The text ` (line N)` for a message that refers to `leaf` of this block; empty if the line is unknown.
+    pub(crate) fn line_suffix(&self, leaf: &'static Leaf) -> String {
+        let at = self
+            .leaf_values(leaf)
+            .next()
+            .map_or(self.at, |word| word.at);
         at.map_or_else(String::new, |at| format!(" (line {})", at.line))
     }
 
@@ -308,14 +319,14 @@ impl Block {
         self.blocks(branch).next()
     }
 
-    /// The first key: the name of most entries.
+    /// The value of the block's first key, which is the name of most list entries; empty if it has no key.
     pub(crate) fn key(&self) -> &str {
         self.keys.first().map_or("", |word| word.text.as_str())
     }
 }
 
 /// The path of a block inside `parent`. Long keys are truncated, because every block below repeats them.
-pub(crate) fn path_of(parent: &str, branch: &Branch, keys: &[Word]) -> String {
+pub(crate) fn path_of(parent: &str, branch: &Branch, keys: &[LocatedText]) -> String {
     let key_bytes: usize = keys.iter().map(|key| 1 + key.text.len()).sum();
     let mut path = String::with_capacity(parent.len() + 1 + branch.name.len() + key_bytes);
     path.push_str(parent);

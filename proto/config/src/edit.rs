@@ -13,13 +13,13 @@ mod path;
 
 use core::fmt;
 
-use crate::candidate::{Block, Candidate, Word};
+use crate::candidate::{Block, Candidate, LocatedText};
 use crate::grammar::{quote, render_block};
 use crate::schema::{Branch, Leaf};
-use crate::secrets::{HIDDEN, mask_if_secret};
+use crate::secrets::{SECRET_MASK, mask_if_secret};
 
 pub use diff::{Change, diff};
-pub use merge::{Conflict, Merged, Side, conflicts, merge};
+pub use merge::{Conflict, MergeSide, Merged, conflicts, merge};
 pub use path::{Path, PathEnd, PathError, PathStep, ResolvedPath};
 
 /// One change to a candidate. It is displayed as the equivalent shell line, with secrets hidden.
@@ -40,13 +40,13 @@ pub enum Edit {
 /// The target position of a move within a list.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum MoveTarget {
-    /// The start of the list.
+    /// The entry moves to the start of its list.
     First,
-    /// The end of the list.
+    /// The entry moves to the end of its list.
     Last,
-    /// Before the entry with these keys.
+    /// The entry moves before the entry with these keys.
     Before(Vec<String>),
-    /// After the entry with these keys.
+    /// The entry moves after the entry with these keys.
     After(Vec<String>),
 }
 
@@ -133,11 +133,11 @@ impl Candidate {
                 if !leaf.is_list() {
                     block.unset(leaf, |_| true);
                 }
-                block.put(leaf, Word::from(&*leaf.standard(value)));
+                block.put(leaf, LocatedText::from(&*leaf.standard_spelling(value)));
             }
             Edit::Unset(path, leaf, value) => {
                 self.find(path)?;
-                let value = value.as_deref().map(|it| leaf.standard(it));
+                let value = value.as_deref().map(|it| leaf.standard_spelling(it));
                 let is_meant = |word: &str| value.as_ref().is_none_or(|value| value == word);
                 if !self.find_or_create(path.steps()).unset(leaf, is_meant) {
                     let what = format!("such value of {path} {}", leaf.name);
@@ -161,7 +161,7 @@ impl Candidate {
         }
         let mut changes = diff::changes_to_create(self.find(path)?, &target);
         // The placeholder would stand for whatever secret the cluster has at the new path.
-        changes.retain(|it| !matches!(&it.edit, Edit::Set(_, leaf, value) if leaf.kind.is_secret() && value == HIDDEN));
+        changes.retain(|it| !matches!(&it.edit, Edit::Set(_, leaf, value) if leaf.kind.is_secret() && value == SECRET_MASK));
         self.find_or_create(target.steps());
         changes
             .iter()
@@ -181,7 +181,7 @@ impl Candidate {
     /// The explicitly set values of `leaf` in the block at `path`, with secrets hidden.
     pub fn values(&self, path: &Path, leaf: &'static Leaf) -> Vec<String> {
         let block = self.find(path).into_iter();
-        let words = block.flat_map(|it| it.words(leaf));
+        let words = block.flat_map(|it| it.leaf_values(leaf));
         words
             .map(|word| mask_if_secret(leaf, &word.text).to_owned())
             .collect()
@@ -190,12 +190,14 @@ impl Candidate {
     /// The keys of each entry of `list` in the block at `path`.
     pub fn keys(&self, path: &Path, list: &'static Branch) -> Vec<Vec<String>> {
         let entries = self.find(path).into_iter().flat_map(|it| it.blocks(list));
-        entries.map(|entry| PathStep::of(entry).keys).collect()
+        entries
+            .map(|entry| PathStep::for_block(entry).keys)
+            .collect()
     }
 
     /// The names of the entries of every list called `list`, anywhere in the tree. They are the possible targets of a
     /// reference.
-    pub fn names(&self, list: &str) -> Vec<String> {
+    pub fn entry_names(&self, list: &str) -> Vec<String> {
         let mut names = Vec::new();
         let mut pending = vec![&self.config];
         while let Some(block) = pending.pop() {
@@ -230,7 +232,7 @@ impl Candidate {
     }
 
     fn move_entry(&mut self, path: &Path, target: &MoveTarget) -> Result<(), EditError> {
-        let beside: Vec<Word> = match target {
+        let beside: Vec<LocatedText> = match target {
             MoveTarget::First | MoveTarget::Last => Vec::new(),
             MoveTarget::Before(keys) | MoveTarget::After(keys) => {
                 self.find(&path.with_keys(keys.clone()))?.keys.clone()

@@ -13,41 +13,43 @@ pub(crate) struct Findings {
     errors: BoundedProblems,
     warnings: BoundedProblems,
     is_lenient: bool,
-    copies: Copies,
-    /// The first use of the newest feature that the schema's `since` cannot express.
-    requirement: Option<(String, ClusterVersion)>,
+    copies: DuplicateFilter,
+    /// The path and required cluster version of the newest feature in use, among those that the schema's `since` cannot
+    /// express.
+    required_version: Option<(String, ClusterVersion)>,
 }
 
 #[derive(Debug, Default)]
 struct BoundedProblems {
-    first: Vec<Problem>,
-    found: usize,
+    listed: Vec<Problem>,
+    total: usize,
 }
 
 impl BoundedProblems {
-    fn push(&mut self, copies: &mut Copies, problem: impl FnOnce() -> Problem) {
-        if self.first.len() < Problems::MAX_LISTED {
+    fn push(&mut self, copies: &mut DuplicateFilter, problem: impl FnOnce() -> Problem) {
+        if self.listed.len() < Problems::MAX_LISTED {
             let problem = problem();
-            if copies.repeats(&problem) {
+            if copies.is_duplicate(&problem) {
                 return;
             }
-            self.first.push(problem);
+            self.listed.push(problem);
         }
-        self.found += 1;
+        self.total += 1;
     }
 }
 
-/// Recognises a problem that was found both in a block and in a derived copy of it.
+/// Detects a problem that was found both in a configuration block and in a block derived from it, so that it is
+/// reported once.
 #[derive(Debug, Default)]
-struct Copies {
-    /// The path of the original, by the path of the copy.
+struct DuplicateFilter {
+    /// Maps the path of each derived block to the path of its original block.
     originals: HashMap<String, String>,
     /// The path at which a problem was first reported, by its path in the original, value and severity.
     reported: HashMap<(String, Option<String>, bool), String>,
 }
 
-impl Copies {
-    fn repeats(&mut self, problem: &Problem) -> bool {
+impl DuplicateFilter {
+    fn is_duplicate(&mut self, problem: &Problem) -> bool {
         let path = &problem.path;
         let mut ends = path
             .match_indices(' ')
@@ -68,25 +70,30 @@ impl Copies {
 
 impl Findings {
     /// Records that `copy` was derived from `original`, so that a problem of both is reported once.
-    pub(crate) fn copied(&mut self, original: &Block, copy: &Block) {
+    pub(crate) fn record_copy(&mut self, original: &Block, copy: &Block) {
         self.copies
             .originals
             .insert(copy.path.clone(), original.path.clone());
     }
 
     /// Records that builds older than `version` refuse `block` because of `feature`, although they know its keywords.
-    pub(crate) fn requires(&mut self, version: ClusterVersion, block: &Block, feature: &str) {
+    pub(crate) fn require_version(
+        &mut self,
+        version: ClusterVersion,
+        block: &Block,
+        feature: &str,
+    ) {
         if self
-            .requirement
+            .required_version
             .as_ref()
             .is_none_or(|(_, known)| *known < version)
         {
-            self.requirement = Some((format!("{} ({feature})", block.path), version));
+            self.required_version = Some((format!("{} ({feature})", block.path), version));
         }
     }
 
     pub(crate) fn into_requirement(self) -> Option<(String, ClusterVersion)> {
-        self.requirement
+        self.required_version
     }
 
     /// Creates a collector that records errors as warnings.
@@ -119,13 +126,13 @@ impl Findings {
     }
 
     pub(crate) const fn has_error(&self) -> bool {
-        self.errors.found > 0
+        self.errors.total > 0
     }
 
     /// The collected problems, errors first.
     pub(crate) fn finish(self) -> Problems {
-        let (errors, warnings) = (self.errors.found, self.warnings.found);
-        let first = self.errors.first.into_iter().chain(self.warnings.first);
+        let (errors, warnings) = (self.errors.total, self.warnings.total);
+        let first = self.errors.listed.into_iter().chain(self.warnings.listed);
         Problems::new(first.collect(), errors, warnings)
     }
 }
@@ -141,21 +148,25 @@ mod tests {
         for _ in 0..Problems::MAX_LISTED + 7 {
             findings.error_with(|| {
                 made += 1;
-                problem()
+                sample_problem()
             });
         }
-        findings.warning(problem());
+        findings.warning(sample_problem());
         let problems = findings.finish();
         assert_eq!(made, Problems::MAX_LISTED);
         assert_eq!(
-            (problems.errors(), problems.warnings(), problems.unlisted()),
+            (
+                problems.error_count(),
+                problems.warning_count(),
+                problems.unlisted_count()
+            ),
             (Problems::MAX_LISTED + 7, 1, 8)
         );
         // Errors take precedence over warnings when not all can be listed.
         assert!(problems.listed().iter().all(Problem::is_error));
     }
 
-    fn problem() -> Problem {
+    fn sample_problem() -> Problem {
         Problem {
             severity: Severity::Error,
             at: None,

@@ -16,8 +16,8 @@ mod lexer;
 mod parser;
 mod render;
 
-pub use lexer::split;
+pub use lexer::split_tokens;
 pub use parser::parse;
-pub(crate) use parser::{read, read_with_spelling};
+pub(crate) use parser::{parse_lenient, parse_with_spelling};
 pub(crate) use render::render_block;
 pub use render::{quote, render};

@@ -22,12 +22,12 @@ pub struct JsonShapeError {
 
 /// Converts `candidate` to a JSON object, including its secrets.
 pub fn write(candidate: &Candidate) -> Value {
-    object(&candidate.config)
+    block_to_json(&candidate.config)
 }
 
 /// Converts the block of `candidate` at `path` to a JSON object, including its secrets.
 pub fn write_at(candidate: &Candidate, path: &Path) -> Result<Value, EditError> {
-    candidate.find(path).map(object)
+    candidate.find(path).map(block_to_json)
 }
 
 /// Converts the JSON `tree` to configuration text. Checks the structure, but not the values.
@@ -41,7 +41,7 @@ pub fn read(tree: &Value) -> Result<String, JsonShapeError> {
 /// constraints between values.
 pub fn schema() -> Value {
     let mut schema = branch_schema(&CONFIG);
-    extend(
+    set_property(
         &mut schema,
         "$schema",
         json!("https://json-schema.org/draft/2020-12/schema"),
@@ -49,7 +49,7 @@ pub fn schema() -> Value {
     schema
 }
 
-fn members(branch: &'static Branch) -> impl Iterator<Item = Item> {
+fn keys_and_items(branch: &'static Branch) -> impl Iterator<Item = Item> {
     branch
         .keys
         .iter()
@@ -64,14 +64,14 @@ const fn is_array(item: Item) -> bool {
     }
 }
 
-fn object(block: &Block) -> Value {
+fn block_to_json(block: &Block) -> Value {
     let member = |item: Item| {
         let mut all: Vec<_> = match item {
             Item::Leaf(leaf) => block
-                .words(leaf)
-                .map(|word| scalar(leaf, &word.text))
+                .leaf_values(leaf)
+                .map(|word| leaf_to_json(leaf, &word.text))
                 .collect(),
-            Item::Branch(branch) => block.blocks(branch).map(object).collect(),
+            Item::Branch(branch) => block.blocks(branch).map(block_to_json).collect(),
         };
         let value = if is_array(item) && !all.is_empty() {
             all.into()
@@ -80,10 +80,10 @@ fn object(block: &Block) -> Value {
         };
         Some((item.name().to_owned(), value))
     };
-    Value::Object(members(block.branch).filter_map(member).collect())
+    Value::Object(keys_and_items(block.branch).filter_map(member).collect())
 }
 
-fn scalar(leaf: &Leaf, text: &str) -> Value {
+fn leaf_to_json(leaf: &Leaf, text: &str) -> Value {
     let typed = if let Kind::Number { .. } | Kind::NumberOr { .. } = leaf.kind {
         text.parse::<u64>().ok().map(Value::from)
     } else {
@@ -123,7 +123,7 @@ fn write_lines(
     }
     if let Some(unknown) = object
         .keys()
-        .find(|name| !branch.words().any(|word| word == *name))
+        .find(|name| !branch.keywords().any(|word| word == *name))
     {
         return Err(wrong(&path, format!("there is no {} here", quote(unknown))));
     }
@@ -174,7 +174,7 @@ fn branch_schema(branch: &'static Branch) -> Value {
     json!({
         "type": "object",
         "description": branch.help,
-        "properties": members(branch).map(property).collect::<Map<_, _>>(),
+        "properties": keys_and_items(branch).map(property).collect::<Map<_, _>>(),
         "required": keys.chain(branch.items.iter().filter(is_required).map(Item::name)).collect::<Vec<_>>(),
         "additionalProperties": false,
     })
@@ -199,18 +199,18 @@ fn leaf_schema(leaf: &Leaf) -> Value {
             json!({ "type": "string", "title": kind.describe(), "writeOnly": kind.is_secret() })
         }
     };
-    extend(&mut schema, "description", json!(leaf.help));
-    extend(&mut schema, "x-disturbs", json!(leaf.disturbs.to_string()));
+    set_property(&mut schema, "description", json!(leaf.help));
+    set_property(&mut schema, "x-disturbs", json!(leaf.disturbs.to_string()));
     if let Some(default) = leaf.default_value() {
-        extend(&mut schema, "default", scalar(leaf, default));
+        set_property(&mut schema, "default", leaf_to_json(leaf, default));
     }
     if !leaf.unit.is_empty() {
-        extend(&mut schema, "x-unit", json!(leaf.unit));
+        set_property(&mut schema, "x-unit", json!(leaf.unit));
     }
     schema
 }
 
-fn extend(object: &mut Value, name: &str, value: Value) {
+fn set_property(object: &mut Value, name: &str, value: Value) {
     if let Some(object) = object.as_object_mut() {
         object.insert(name.to_owned(), value);
     }
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn the_schema_has_range_step_default_and_unit() {
+    fn json_schema_has_a_leafs_range_step_default_and_unit() {
         let schema = schema();
         let router = &schema["properties"]["authority"]["properties"]["router"]["items"];
         let window = &router["properties"]["service-area-alarm-threshold-profile"]["properties"]["alarm-clear-waiting-window"];

@@ -2,8 +2,8 @@
 
 use crate::bootstrap::{FastPathChoice, MemberKind, PortChoice, StoreChoice};
 use crate::valid::{
-    NetworkType, OspfVersion, Permission, Placement, Resiliency, RestartMode, RevertPolicy,
-    RouteSource, Scope, SourceNat, TransportProtocol, TransportStateEnforcement,
+    NetworkType, OspfVersion, Permission, Resiliency, RestartMode, RevertPolicy, RouteSource,
+    RoutingPlacement, Scope, SourceNat, TransportProtocol, TransportStateEnforcement,
 };
 
 /// An enum whose values are written as keywords in the configuration.
@@ -13,22 +13,22 @@ pub(crate) trait Keyword: Copy + 'static {
 }
 
 /// The keywords of `K`, for the schema.
-pub(crate) fn words<K: Keyword>() -> Vec<&'static str> {
+pub(crate) fn keywords<K: Keyword>() -> Vec<&'static str> {
     K::WORDS.iter().map(|(word, _)| *word).collect()
 }
 
 /// Parses the keyword `text` as a value of `K`.
-pub(crate) fn value<K: Keyword>(text: &str) -> Option<K> {
+pub(crate) fn parse_keyword<K: Keyword>(text: &str) -> Option<K> {
     let found = K::WORDS.iter().find(|(word, _)| *word == text);
     found.map(|(_, value)| *value)
 }
 
 impl Keyword for types::alarm::Severity {
-    const WORDS: &'static [(&'static str, Self)] = Self::WORDS;
+    const WORDS: &'static [(&'static str, Self)] = Self::KEYWORDS;
 }
 
 impl Keyword for types::alarm::Category {
-    const WORDS: &'static [(&'static str, Self)] = Self::WORDS;
+    const WORDS: &'static [(&'static str, Self)] = Self::KEYWORDS;
 }
 
 impl Keyword for types::retention::Tier {
@@ -36,7 +36,7 @@ impl Keyword for types::retention::Tier {
 }
 
 impl Keyword for types::access::Capability {
-    const WORDS: &'static [(&'static str, Self)] = Self::WORDS;
+    const WORDS: &'static [(&'static str, Self)] = Self::KEYWORDS;
 }
 
 impl Keyword for crate::valid::MatchType {
@@ -46,9 +46,9 @@ impl Keyword for crate::valid::MatchType {
 /// How the number of session processors of a node is chosen.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum ProcessorMode {
-    /// The node chooses the number.
+    /// The node chooses the number of session processors.
     Automatic,
-    /// The number is configured.
+    /// The configuration sets the number of session processors.
     Manual,
 }
 
@@ -61,7 +61,7 @@ pub(crate) enum HmacMode {
     TimeBased,
 }
 
-/// `session-recovery-detection mode`.
+/// The values of `session-recovery-detection mode`, which selects what triggers the recovery of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum RecoveryMode {
     /// Any packet can trigger session recovery.
@@ -165,7 +165,7 @@ impl Keyword for RevertPolicy {
     ];
 }
 
-impl Keyword for Placement {
+impl Keyword for RoutingPlacement {
     const WORDS: &'static [(&'static str, Self)] =
         &[("active", Self::Active), ("both", Self::Both)];
 }
@@ -187,7 +187,7 @@ impl Keyword for RestartMode {
     ];
 }
 
-/// `ospf area interface authentication-type`.
+/// The values of `authentication-type` on an OSPF interface.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum OspfAuthenticationType {
     None,

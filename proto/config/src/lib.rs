@@ -28,10 +28,10 @@ mod value;
 
 pub use bootstrap::Bootstrap;
 pub use candidate::Candidate;
-pub use compatibility::storable;
-pub use grammar::{parse, quote, render, split};
+pub use compatibility::text_to_store;
+pub use grammar::{parse, quote, render, split_tokens};
 pub use problem::{Position, Problem, Problems, Severity};
-pub use text::nearest;
+pub use text::closest_match;
 pub use valid::Valid;
 pub use validate::{check, examine, load};
 pub use value::IMPORT_PLACEHOLDER;

@@ -7,9 +7,9 @@ use crate::text::excerpt;
 /// A position in the configuration text. Line and column count from 1.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Position {
-    /// Line.
+    /// The line number, counted from 1.
     pub line: u32,
-    /// Column, in characters.
+    /// The column in characters, counted from 1.
     pub column: u32,
 }
 
@@ -75,8 +75,8 @@ impl Problems {
     /// Maximum number of listed problems. If there are more, errors take precedence over warnings.
     pub const MAX_LISTED: usize = 1_000;
 
-    /// `first` must have errors before warnings. The counts `errors` and `warnings` include problems that are not in
-    /// `first`.
+    /// Creates the problem list from `first`, which must have errors before warnings. The counts `errors` and
+    /// `warnings` include problems that are not in `first`.
     pub(crate) fn new(mut first: Vec<Problem>, errors: usize, warnings: usize) -> Self {
         first.truncate(Self::MAX_LISTED);
         first.sort_by_key(|problem| problem.at);
@@ -87,7 +87,7 @@ impl Problems {
         }
     }
 
-    /// Adds the problems of a later check.
+    /// Adds `more` errors and warnings, which a later check has found.
     #[must_use]
     pub fn with(mut self, more: Vec<Problem>) -> Self {
         let errors = more.iter().filter(|problem| problem.is_error()).count();
@@ -108,17 +108,17 @@ impl Problems {
     }
 
     /// How many errors there are, listed or not.
-    pub const fn errors(&self) -> usize {
+    pub const fn error_count(&self) -> usize {
         self.errors
     }
 
     /// How many warnings there are, listed or not.
-    pub const fn warnings(&self) -> usize {
+    pub const fn warning_count(&self) -> usize {
         self.warnings
     }
 
     /// How many errors and warnings are counted but not listed.
-    pub const fn unlisted(&self) -> usize {
+    pub const fn unlisted_count(&self) -> usize {
         (self.errors + self.warnings).saturating_sub(self.listed.len())
     }
 }

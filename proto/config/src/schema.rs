@@ -46,7 +46,7 @@ pub use kind::{InvalidValue, Kind};
 pub enum Item {
     /// A container or a list.
     Branch(&'static Branch),
-    /// A value.
+    /// A leaf, which holds one value or a list of values.
     Leaf(&'static Leaf),
 }
 
@@ -117,7 +117,7 @@ impl Branch {
     }
 
     /// All keywords that are valid in this branch: keys first, then items.
-    pub fn words(&self) -> impl Iterator<Item = &'static str> + '_ {
+    pub fn keywords(&self) -> impl Iterator<Item = &'static str> + '_ {
         self.keys
             .iter()
             .map(|key| key.name)
@@ -159,17 +159,17 @@ impl Leaf {
     }
 
     /// Creates an optional leaf whose change can affect sessions.
-    const fn flow(name: &'static str, kind: Kind, help: &'static str) -> Self {
+    const fn affecting_sessions(name: &'static str, kind: Kind, help: &'static str) -> Self {
         Self::new(name, kind, help).disturbs(ChangeImpact::Flow)
     }
 
     /// Creates an optional leaf whose change can disrupt an interface.
-    const fn interface(name: &'static str, kind: Kind, help: &'static str) -> Self {
+    const fn affecting_interface(name: &'static str, kind: Kind, help: &'static str) -> Self {
         Self::new(name, kind, help).disturbs(ChangeImpact::Interface)
     }
 
     /// Creates an optional leaf whose change can cause a failover.
-    const fn failover(name: &'static str, kind: Kind, help: &'static str) -> Self {
+    const fn causing_failover(name: &'static str, kind: Kind, help: &'static str) -> Self {
         Self::new(name, kind, help).disturbs(ChangeImpact::Failover)
     }
 
@@ -210,7 +210,7 @@ impl Leaf {
         self
     }
 
-    /// The default, when there is one.
+    /// The leaf's default value, if it has one.
     pub const fn default_value(&self) -> Option<&'static str> {
         match self.presence {
             Presence::Default(value) => Some(value),
@@ -349,14 +349,14 @@ pub fn walk() -> impl Iterator<Item = SchemaEntry> {
         let place = pending.pop()?;
         if let Item::Branch(branch) = place.item {
             // Pushed backwards, so that they come out in the order of the tables.
-            pending.extend(children(&place, branch).into_iter().rev());
+            pending.extend(child_entries(&place, branch).into_iter().rev());
         }
         Some(place)
     })
     .skip(1) // `config` itself has neither a path nor anything to say
 }
 
-fn children(parent: &SchemaEntry, branch: &'static Branch) -> Vec<SchemaEntry> {
+fn child_entries(parent: &SchemaEntry, branch: &'static Branch) -> Vec<SchemaEntry> {
     let place = |item: Item, is_key: bool| {
         let mut path = parent.path.clone();
         if !path.is_empty() {
@@ -401,10 +401,10 @@ mod tests {
             let help = place.item.help();
             assert!(help.ends_with('.') && help.len() > 10, "{}", place.path);
             if let Item::Branch(branch) = place.item {
-                let mut words: Vec<_> = branch.words().collect();
+                let mut words: Vec<_> = branch.keywords().collect();
                 words.sort_unstable();
                 words.dedup();
-                assert_eq!(words.len(), branch.words().count(), "{}", place.path);
+                assert_eq!(words.len(), branch.keywords().count(), "{}", place.path);
             }
         }
     }

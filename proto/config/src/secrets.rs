@@ -4,23 +4,23 @@
 
 use std::collections::BTreeMap;
 
-use crate::candidate::{Block, Candidate, Word};
+use crate::candidate::{Block, Candidate, LocatedText};
 use crate::edit::Path;
-use crate::grammar::{quote, read, split};
+use crate::grammar::{parse_lenient, quote, split_tokens};
 use crate::schema::{Item, Kind, Leaf};
 use crate::text::strip_bom;
 
 /// The mask that is displayed instead of a secret. No leaf accepts it as a value.
-pub const HIDDEN: &str = "(hidden)";
+pub const SECRET_MASK: &str = "(hidden)";
 
 /// Whether `text`, which may be any shell input, might contain a secret.
 pub fn may_contain_secret(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
-    SECRET_WORDS.iter().any(|word| text.contains(word))
+    SECRET_KEYWORDS.iter().any(|word| text.contains(word))
 }
 
-fn is_secret(keyword: &str) -> bool {
-    SECRET_WORDS
+fn is_secret_keyword(keyword: &str) -> bool {
+    SECRET_KEYWORDS
         .iter()
         .any(|it| it.eq_ignore_ascii_case(keyword))
 }
@@ -28,24 +28,24 @@ fn is_secret(keyword: &str) -> bool {
 impl Candidate {
     /// Returns a copy with each secret replaced by the mask.
     #[must_use]
-    pub fn hidden(&self) -> Self {
-        self.with_secrets(|_| Some(HIDDEN.to_owned()))
+    pub fn with_secrets_masked(&self) -> Self {
+        self.map_secrets(|_| Some(SECRET_MASK.to_owned()))
     }
 
     /// Returns a copy with each mask replaced by a well-formed dummy value; see [`fill_placeholders`].
     #[must_use]
     pub fn with_placeholders(&self) -> Self {
-        self.with_secrets(|found| (found.word.text == HIDDEN).then(|| placeholder(found.leaf)))
+        self.map_secrets(|found| (found.word.text == SECRET_MASK).then(|| dummy_secret(found.leaf)))
     }
 
-    fn with_secrets(&self, replacement: impl Fn(&SecretValue) -> Option<String>) -> Self {
+    fn map_secrets(&self, replacement: impl Fn(&SecretValue) -> Option<String>) -> Self {
         let mut copy = self.clone();
         for found in secrets_of(self) {
             if let Some(text) = replacement(&found) {
                 let block = copy.find_or_create(found.path.steps());
                 block.unset(found.leaf, |old| old == found.word.text);
                 let at = found.word.at;
-                block.put(found.leaf, Word { text, at });
+                block.put(found.leaf, LocatedText { text, at });
             }
         }
         copy
@@ -58,18 +58,18 @@ pub fn hide(text: &str) -> String {
         return text.to_owned();
     }
     // The tree records only the first position of a value, but a line may be repeated.
-    let values: Vec<_> = secrets(text)
+    let values: Vec<_> = secrets_in_text(text)
         .into_iter()
         .map(|found| found.word.text)
         .collect();
-    let live = rewrite(text, |_, line| {
+    let live = replace_last_tokens(text, |_, line| {
         let mut tokens = line.split_whitespace();
-        if !tokens.any(|word| is_secret(word.trim_matches('"'))) {
+        if !tokens.any(|word| is_secret_keyword(word.trim_matches('"'))) {
             return None;
         }
-        let words = split(line).ok()?;
+        let words = split_tokens(line).ok()?;
         let [(leaf, _), (value, _)] = words.last_chunk::<2>()?;
-        (is_secret(leaf) && values.contains(value)).then(|| HIDDEN.to_owned())
+        (is_secret_keyword(leaf) && values.contains(value)).then(|| SECRET_MASK.to_owned())
     });
     let lines = live.split_inclusive('\n');
     lines.map(hide_in_comment).collect()
@@ -81,8 +81,8 @@ fn hide_in_comment(line: &str) -> String {
     if !line.contains('#') {
         return line.to_owned();
     }
-    let words = split(line).ok();
-    let is_start = |(at, _): &(usize, &str)| split(line.split_at(*at).0).ok() == words;
+    let words = split_tokens(line).ok();
+    let is_start = |(at, _): &(usize, &str)| split_tokens(line.split_at(*at).0).ok() == words;
     let Some((start, _)) = line.match_indices('#').find(is_start) else {
         return line.to_owned();
     };
@@ -91,8 +91,8 @@ fn hide_in_comment(line: &str) -> String {
     for word in comment.split_inclusive([' ', '\t']) {
         end += word.len();
         let (before, rest) = line.split_at(end);
-        if is_secret(word.trim_start_matches('#').trim_end()) && !rest.trim().is_empty() {
-            return format!("{before}{HIDDEN}\n");
+        if is_secret_keyword(word.trim_start_matches('#').trim_end()) && !rest.trim().is_empty() {
+            return format!("{before}{SECRET_MASK}\n");
         }
     }
     line.to_owned()
@@ -101,10 +101,10 @@ fn hide_in_comment(line: &str) -> String {
 /// Replaces each mask in `text` with the secret at the same path in `from`. A mask without such a secret stays, and
 /// fails validation.
 pub fn restore(text: &str, from: &str) -> String {
-    if !text.contains(HIDDEN) {
+    if !text.contains(SECRET_MASK) {
         return text.to_owned();
     }
-    let known: BTreeMap<_, _> = secrets(from)
+    let known: BTreeMap<_, _> = secrets_in_text(from)
         .into_iter()
         .map(|it| (it.leaf_path, it.word.text))
         .collect();
@@ -113,13 +113,13 @@ pub fn restore(text: &str, from: &str) -> String {
 
 /// Replaces each mask in `text` with a well-formed dummy value, so that the rest can be validated without the secrets.
 pub fn fill_placeholders(text: &str) -> String {
-    if !text.contains(HIDDEN) {
+    if !text.contains(SECRET_MASK) {
         return text.to_owned();
     }
-    replace_masks(text, |found| Some(placeholder(found.leaf)))
+    replace_masks(text, |found| Some(dummy_secret(found.leaf)))
 }
 
-pub(crate) fn placeholder(leaf: &Leaf) -> String {
+pub(crate) fn dummy_secret(leaf: &Leaf) -> String {
     let method = if let Kind::Hash(method) = leaf.kind {
         method
     } else {
@@ -130,35 +130,39 @@ pub(crate) fn placeholder(leaf: &Leaf) -> String {
 
 /// Returns `value`, or the mask if `leaf` is a secret.
 pub(crate) const fn mask_if_secret<'a>(leaf: &Leaf, value: &'a str) -> &'a str {
-    if leaf.kind.is_secret() { HIDDEN } else { value }
+    if leaf.kind.is_secret() {
+        SECRET_MASK
+    } else {
+        value
+    }
 }
 
 /// The names of all secret leaves. Text without any of them need not be parsed.
-const SECRET_WORDS: [&str; 4] = ["secret", "auth-password", "password-hash", "key-hash"];
+const SECRET_KEYWORDS: [&str; 4] = ["secret", "auth-password", "password-hash", "key-hash"];
 
 struct SecretValue {
     path: Path,
     leaf_path: String,
     leaf: &'static Leaf,
-    word: Word,
+    word: LocatedText,
 }
 
 fn replace_masks(text: &str, value: impl Fn(&SecretValue) -> Option<String>) -> String {
-    let marks = secrets(text)
+    let marks = secrets_in_text(text)
         .into_iter()
-        .filter(|found| found.word.text == HIDDEN);
+        .filter(|found| found.word.text == SECRET_MASK);
     let values = marks.filter_map(|found| Some((found.word.at?.line, value(&found)?)));
     let values: BTreeMap<_, _> = values.collect();
-    rewrite(text, |line, _| values.get(&line).cloned())
+    replace_last_tokens(text, |line, _| values.get(&line).cloned())
 }
 
 /// On each line for which `value` returns a replacement, substitutes it for the last word and anything after it.
-fn rewrite(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
+fn replace_last_tokens(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     for (number, line) in (1..).zip(strip_bom(text).split_inclusive('\n')) {
-        match value(number, line).and_then(|value| Some((value, split(line).ok()?.pop()?))) {
+        match value(number, line).and_then(|value| Some((value, split_tokens(line).ok()?.pop()?))) {
             Some((value, (_, column))) => {
-                out.extend((1..column).zip(line.chars()).map(|(_, letter)| letter));
+                out.extend((1..column).zip(line.chars()).map(|(_, message)| message));
                 out.push_str(&quote(&value));
                 out.push('\n');
             }
@@ -168,22 +172,22 @@ fn rewrite(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
     out
 }
 
-fn secrets(text: &str) -> Vec<SecretValue> {
-    secrets_of(&read(text).0)
+fn secrets_in_text(text: &str) -> Vec<SecretValue> {
+    secrets_of(&parse_lenient(text).0)
 }
 
 fn secrets_of(candidate: &Candidate) -> Vec<SecretValue> {
     let mut found = Vec::new();
-    collect(&candidate.config, &Path::default, &mut found);
+    collect_secrets(&candidate.config, &Path::default, &mut found);
     found
 }
 
 /// Appends all secrets in and below `block` to `found`. `path` is computed lazily because few blocks have a secret.
-fn collect(block: &Block, path: &dyn Fn() -> Path, found: &mut Vec<SecretValue>) {
+fn collect_secrets(block: &Block, path: &dyn Fn() -> Path, found: &mut Vec<SecretValue>) {
     for item in block.branch.items {
         match *item {
             Item::Leaf(leaf) if leaf.kind.is_secret() => {
-                found.extend(block.words(leaf).map(|word| SecretValue {
+                found.extend(block.leaf_values(leaf).map(|word| SecretValue {
                     path: path(),
                     leaf_path: format!("{} {}", path(), leaf.name),
                     leaf,
@@ -193,7 +197,7 @@ fn collect(block: &Block, path: &dyn Fn() -> Path, found: &mut Vec<SecretValue>)
             Item::Leaf(_) => {}
             Item::Branch(branch) => {
                 for inner in block.blocks(branch) {
-                    collect(inner, &|| path().child(inner), found);
+                    collect_secrets(inner, &|| path().child(inner), found);
                 }
             }
         }
@@ -205,16 +209,16 @@ mod tests {
     use super::*;
     use crate::schema::walk;
 
-    const TEXT: &str = "# ours\nconfig authority security s key 1 secret  \"one#1\" # of May\n\
+    const CONFIG_WITH_SECRETS: &str = "# ours\nconfig authority security s key 1 secret  \"one#1\" # of May\n\
         config authority security s key 1 secret one#1\nconfig authority tenant secret\n";
 
     #[test]
-    fn secret_words_lists_exactly_the_secret_leaves() {
+    fn secret_keyword_list_matches_the_schemas_secret_leaves() {
         for place in walk() {
             if let Item::Leaf(leaf) = place.item {
                 assert_eq!(
                     leaf.kind.is_secret(),
-                    SECRET_WORDS.contains(&leaf.name),
+                    SECRET_KEYWORDS.contains(&leaf.name),
                     "{}",
                     place.path
                 );
@@ -226,7 +230,7 @@ mod tests {
     fn every_occurrence_of_a_secret_is_masked_and_other_text_is_kept() {
         let hidden = "# ours\nconfig authority security s key 1 secret  (hidden)\n\
             config authority security s key 1 secret (hidden)\nconfig authority tenant secret\n";
-        assert_eq!(hide(TEXT), hidden);
+        assert_eq!(hide(CONFIG_WITH_SECRETS), hidden);
     }
 
     #[test]
@@ -235,16 +239,19 @@ mod tests {
         let former = "# # was: key 2 secret \"öld one\" (May)\n#auth-password\tx\n";
         let hidden = "# # was: key 2 secret (hidden)\n#auth-password\t(hidden)\n";
         assert_eq!(
-            hide(&[TEXT, kept, former].concat()),
-            hide(TEXT) + kept + hidden
+            hide(&[CONFIG_WITH_SECRETS, kept, former].concat()),
+            hide(CONFIG_WITH_SECRETS) + kept + hidden
         );
     }
 
     #[test]
     fn mask_is_restored_only_from_the_secret_at_the_same_path() {
         let text = "config authority security s key 1 secret (hidden)\nconfig authority security s key 2 secret (hidden)\n";
-        assert_eq!(restore(text, TEXT), text.replacen(HIDDEN, "one#1", 1));
-        assert!(Kind::Password.check(HIDDEN).is_err());
+        assert_eq!(
+            restore(text, CONFIG_WITH_SECRETS),
+            text.replacen(SECRET_MASK, "one#1", 1)
+        );
+        assert!(Kind::Password.check(SECRET_MASK).is_err());
     }
 
     #[test]

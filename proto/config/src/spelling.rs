@@ -8,9 +8,9 @@ use crate::schema::authority::{END_PORT, START_PORT};
 use crate::schema::interface::{IP_ADDRESS, PREFIX_LENGTH};
 use crate::schema::{Branch, InvalidValue, Item, Kind, Leaf};
 
-/// Units that convert into each other, as multiples of the smallest.
+/// The groups of convertible units, for time and for size, each unit as a multiple of its group's smallest.
 #[rustfmt::skip]
-const UNITS: [&[(&str, u64)]; 2] = [
+const UNIT_FACTORS: [&[(&str, u64)]; 2] = [
     &[("us", 1), ("ms", 1_000), ("s", 1_000_000), ("m", 60_000_000), ("min", 60_000_000), ("h", 3_600_000_000), ("d", 86_400_000_000)],
     &[("B", 1), ("bytes", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)],
 ];
@@ -53,8 +53,8 @@ impl Branch {
 
 impl Leaf {
     /// The standard spelling of `text`; unchanged if it has none.
-    pub fn standard<'a>(&self, text: &'a str) -> Cow<'a, str> {
-        if let Some(keyword) = self.keyword(text) {
+    pub fn standard_spelling<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        if let Some(keyword) = self.matching_keyword(text) {
             return keyword.into();
         }
         let unit_start = text
@@ -62,7 +62,7 @@ impl Leaf {
             .filter(|it| *it > 0);
         let converted = unit_start.and_then(|start| {
             let (number, unit) = text.split_at(start);
-            self.quantity(number, unit.trim_start())
+            self.convert_quantity(number, unit.trim_start())
         });
         converted.map_or(text.into(), Cow::Owned)
     }
@@ -71,7 +71,7 @@ impl Leaf {
         clippy::wildcard_enum_match_arm,
         reason = "other kinds have no keywords"
     )]
-    fn keyword(&self, text: &str) -> Option<&'static str> {
+    fn matching_keyword(&self, text: &str) -> Option<&'static str> {
         let is = |word: &str| word.eq_ignore_ascii_case(text);
         match self.kind {
             Kind::Flag if is("true") || is("yes") => Some("true"),
@@ -85,24 +85,25 @@ impl Leaf {
         }
     }
 
-    /// The value for `number` of `unit`, if it converts exactly into the unit of this leaf.
+    /// Converts `number`, given in `unit`, to the unit of this leaf; `None` unless it converts exactly.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other kinds have no unit")]
-    pub fn quantity(&self, number: &str, unit: &str) -> Option<String> {
+    pub fn convert_quantity(&self, number: &str, unit: &str) -> Option<String> {
         match self.kind {
             Kind::Number { .. } | Kind::NumberOr { .. } if !self.unit.is_empty() => {
-                convert(number, unit, self.unit).map(|it| it.to_string())
+                convert_unit(number, unit, self.unit).map(|it| it.to_string())
             }
             Kind::Percentage if unit == "%" => {
-                crate::text::percentage(number).map(|_| number.to_owned())
+                crate::text::parse_percentage(number).map(|_| number.to_owned())
             }
             Kind::Duration => Some(format!("{number}{unit}"))
                 .filter(|it| unit.len() == 1 && self.kind.check(it).is_ok())
-                .or_else(|| Some(format!("{}s", convert(number, unit, "s")?))),
+                .or_else(|| Some(format!("{}s", convert_unit(number, unit, "s")?))),
             _ => None,
         }
     }
 
-    /// Checks a value in its standard spelling. The error of a number names the unit.
+    /// Checks that `text`, in its standard spelling, is a valid value of this leaf. The error for a number names the
+    /// unit.
     pub fn check(&self, text: &str) -> Result<(), InvalidValue> {
         self.kind.check(text).map_err(|mut fault| {
             if !self.unit.is_empty() {
@@ -119,8 +120,8 @@ impl Leaf {
 }
 
 /// Converts a decimal `number` between units. `None` unless the result is a whole number.
-fn convert(number: &str, from: &str, to: &str) -> Option<u64> {
-    let (multiplier, divisor) = UNITS
+fn convert_unit(number: &str, from: &str, to: &str) -> Option<u64> {
+    let (multiplier, divisor) = UNIT_FACTORS
         .iter()
         .find_map(|units| {
             let size = |unit: &str| {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 /// Parses an IP prefix. A bare address is read as a host prefix.
-pub(crate) fn prefix(text: &str) -> Option<IpNet> {
+pub(crate) fn parse_prefix(text: &str) -> Option<IpNet> {
     let host = || text.parse::<IpAddr>().ok().map(IpNet::from);
     text.parse().ok().or_else(host)
 }
@@ -32,7 +32,7 @@ pub(crate) fn strip_bom(text: &str) -> &str {
 }
 
 /// Finds the word in `known` that is closest to the misspelt `typed`, if any is close enough.
-pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub fn closest_match<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     // No keyword or name is this long, and the comparison takes quadratic time.
     if typed.chars().count() > 64 {
         return None;
@@ -50,7 +50,7 @@ pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
 }
 
 /// Parses a percentage into hundredths of a percent: `0.5` gives 50.
-pub(crate) fn percentage(text: &str) -> Option<u16> {
+pub(crate) fn parse_percentage(text: &str) -> Option<u16> {
     let (whole, decimals) = text.split_once('.').unwrap_or((text, "0"));
     let is_number =
         |digits: &str| !digits.is_empty() && digits.bytes().all(|it| it.is_ascii_digit());
@@ -73,11 +73,11 @@ mod tests {
     #[test]
     fn typo_gets_a_suggestion_and_unrelated_word_does_not() {
         let known = ["vrid", "priority", "advertisement-interval"];
-        assert_eq!(nearest("prioirty", known), Some("priority"));
+        assert_eq!(closest_match("prioirty", known), Some("priority"));
         assert_eq!(
-            nearest("advertisment-intervall", known),
+            closest_match("advertisment-intervall", known),
             Some("advertisement-interval")
         );
-        assert_eq!(nearest("banana", known), None);
+        assert_eq!(closest_match("banana", known), None);
     }
 }

@@ -24,7 +24,7 @@ pub enum ReadError {
     /// The line with this number is not valid UTF-8.
     #[error("line {0} is not text in UTF-8: save the file in that encoding")]
     NotText(usize),
-    /// An I/O error.
+    /// Reading the file failed with an I/O error.
     #[error(transparent)]
     Failed(#[from] io::Error),
 }

@@ -34,8 +34,8 @@ pub use authority::{
 };
 pub use dhcp::{Dhcp, DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpRelay, DhcpServer};
 pub use firewall::{
-    AddressSet, Addresses, Assertion, Firewall, FirewallRule, FlowConditions, IcmpType, IpProtocol,
-    PortSet, Ports, RateScope, Reaches, RuleAction, Term,
+    AddressSet, Addresses, Assertion, AssertionExpectation, Firewall, FirewallRule, FlowConditions,
+    IcmpType, IpProtocol, PortSet, Ports, RateScope, RuleAction, Term,
 };
 pub use host_service::{HostService, HostServiceType};
 pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
@@ -56,7 +56,7 @@ pub use telemetry::{Collector, OtlpCompression, OtlpProtocol};
 
 pub use routing::{
     Attributes, Bgp, BgpNeighbor, NetworkType, Ospf, OspfAuthentication, OspfInterface,
-    OspfVersion, Placement, Protocols, Redistribution, RestartMode, RouteSource, Statement,
+    OspfVersion, Protocols, Redistribution, RestartMode, RouteSource, RoutingPlacement, Statement,
 };
 
 /// A complete configuration that has passed validation.

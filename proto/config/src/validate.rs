@@ -57,11 +57,11 @@ pub fn check(text: &str) -> Result<Valid, Vec<Problem>> {
 
 /// Like `check`, but returns the configuration (if there is no error) together with all problems and their counts.
 pub fn examine(text: &str) -> (Option<Valid>, Problems) {
-    let (candidate, mut findings) = crate::grammar::read(text);
+    let (candidate, mut findings) = crate::grammar::parse_lenient(text);
     if !findings.has_error() {
         return candidate.examine(Findings::default());
     }
-    wellformed::check(&candidate.config, &mut |problem| {
+    wellformed::check_well_formed(&candidate.config, &mut |problem| {
         // An item that seems to be missing may be on a line that failed to parse.
         if problem.value.is_some() && problem.at.is_some() {
             findings.error(problem);
@@ -84,18 +84,19 @@ impl Candidate {
         valid.ok_or_else(|| problems.into_listed())
     }
 
-    /// The newest cluster version that a rule requires, and the setting that causes it.
+    /// The newest cluster version that a validation rule requires for this configuration, and the setting that causes
+    /// it.
     pub(crate) fn required_by_rules(&self) -> Option<(String, ClusterVersion)> {
         let mut findings = Findings::default();
-        let config = expand::expanded(&self.config, &mut findings);
+        let config = expand::with_derived_settings(&self.config, &mut findings);
         let authority = config.block(&AUTHORITY)?;
-        check_rules(authority, &view::routers(authority), &mut findings);
+        check_rules(authority, &view::router_views(authority), &mut findings);
         findings.into_requirement()
     }
 
     fn examine(&self, mut findings: Findings) -> (Option<Valid>, Problems) {
-        let config = expand::expanded(&self.config, &mut findings);
-        wellformed::check(&config, &mut |problem| findings.error(problem));
+        let config = expand::with_derived_settings(&self.config, &mut findings);
+        wellformed::check_well_formed(&config, &mut |problem| findings.error(problem));
         let Some(authority) = config.block(&AUTHORITY) else {
             findings.error(self.config.block_problem(
                 "it holds no authority",
@@ -103,51 +104,51 @@ impl Candidate {
             ));
             return (None, findings.finish());
         };
-        let routers = view::routers(authority);
+        let routers = view::router_views(authority);
         check_rules(authority, &routers, &mut findings);
         let refused = findings.has_error();
         let problems = findings.finish();
         if refused {
             return (None, problems);
         }
-        match build::valid(authority, &routers, problems.listed().to_vec()) {
+        match build::build_valid(authority, &routers, problems.listed().to_vec()) {
             Ok(valid) => (Some(valid), problems),
             Err(problem) => (None, Problems::from(vec![problem])),
         }
     }
 }
 
-/// Checks the constraints between values.
+/// Checks the constraints between the values of the whole configuration.
 fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut Findings) {
-    tenant::check(authority, routers, findings);
-    session_records::check(authority, findings);
-    service::check(authority, findings);
-    firewall::check(authority, routers, findings);
-    multicast::check(authority, routers, findings);
-    peer::check_securities(authority, findings);
-    access::check(authority, findings);
+    tenant::check_tenants(authority, routers, findings);
+    session_records::check_collectors(authority, findings);
+    service::check_services(authority, findings);
+    firewall::check_firewall(authority, routers, findings);
+    multicast::check_multicast(authority, routers, findings);
+    peer::check_security_policies(authority, findings);
+    access::check_access(authority, findings);
     monitoring::check_authority(authority, findings);
     for router in routers {
         monitoring::check_router(authority, router.block, findings);
-        peer::check(authority, routers, router, findings);
-        telemetry::check(router.block, findings);
-        node::check(router, findings);
-        device::check(router, findings);
-        global_id::check(router, findings);
-        address::check(router, findings);
-        dhcp::check(router, findings);
-        pair::check(router, findings);
-        host_interface::check(router, findings);
-        host_service::check(authority, router, findings);
-        router_advertisement::check(router, findings);
-        vrrp::check(router, findings);
-        group::check(router, findings);
-        service_route::check(authority, router, findings);
-        service_path::check(authority, router, findings);
-        let prefixes = nat::check(authority, router, findings);
-        port_forward::check(authority, router, &prefixes, findings);
-        static_route::check(router, findings);
-        protocols::check(router, findings);
+        peer::check_peers(authority, routers, router, findings);
+        telemetry::check_telemetry(router.block, findings);
+        node::check_nodes(router, findings);
+        device::check_devices(router, findings);
+        global_id::check_global_ids(router, findings);
+        address::check_addresses(router, findings);
+        dhcp::check_dhcp_and_dns(router, findings);
+        pair::check_shared_interfaces(router, findings);
+        host_interface::check_host_interfaces(router, findings);
+        host_service::check_host_services(authority, router, findings);
+        router_advertisement::check_ra_settings(router, findings);
+        vrrp::check_vrrp(router, findings);
+        group::check_groups(router, findings);
+        service_route::check_service_routes(authority, router, findings);
+        service_path::check_service_paths(authority, router, findings);
+        let prefixes = nat::check_nat(authority, router, findings);
+        port_forward::check_port_forwards(authority, router, &prefixes, findings);
+        static_route::check_static_routes(router, findings);
+        protocols::check_protocols(router, findings);
     }
     device::check_macs(routers, findings);
 }

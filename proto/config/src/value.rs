@@ -4,14 +4,14 @@ use core::time::Duration;
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
-use types::retention::{format_span, parse_span};
+use types::retention::{format_duration, parse_duration};
 use types::stat::Metric;
 use types::{EnforcedMss, MacAddr, Name};
 
-use crate::candidate::{Block, Word};
+use crate::candidate::{Block, LocatedText};
 use crate::keyword::{self, Keyword};
 use crate::problem::{Problem, Severity};
-use crate::schema::kind::term::Parse;
+use crate::schema::kind::term::ParseCondition;
 use crate::schema::{Branch, InvalidValue, Kind, Leaf, Presence};
 use crate::secrets::mask_if_secret;
 use crate::text::{self, excerpt};
@@ -20,7 +20,8 @@ use crate::valid::{Addresses, Ports, Source, Term};
 /// The maximum number of known names searched for a spelling suggestion, to bound the time per error.
 const MAX_SUGGESTION_CANDIDATES: usize = 1_000;
 
-/// Starts a value that `tandem import` leaves to the user. The space makes it invalid as a name, device, address or password.
+/// The prefix of a placeholder value that `tandem import` writes for the user to replace. Its space makes the value
+/// invalid as a name, device, address or password.
 pub const IMPORT_PLACEHOLDER: &str = "SUPPLY: ";
 
 /// The maximum number of known names that an error message lists.
@@ -35,25 +36,28 @@ pub(crate) trait Value: Sized {
 impl Block {
     /// The configured value of `leaf`, or its default. Fails if it has neither or is invalid.
     pub(crate) fn get<T: Value>(&self, leaf: &'static Leaf) -> Result<T, Problem> {
-        self.find(leaf)?.ok_or_else(|| self.missing(leaf))
+        self.find(leaf)?
+            .ok_or_else(|| self.missing_leaf_problem(leaf))
     }
 
     /// The configured value of `leaf`, or its default; `None` if it has neither.
     pub(crate) fn find<T: Value>(&self, leaf: &'static Leaf) -> Result<Option<T>, Problem> {
-        match (self.words(leaf).next(), leaf.default_value()) {
+        match (self.leaf_values(leaf).next(), leaf.default_value()) {
             (Some(word), _) => self.parse_word(leaf, word).map(Some),
-            (None, Some(default)) => T::read(default).map(Some).ok_or_else(|| self.missing(leaf)),
+            (None, Some(default)) => T::read(default)
+                .map(Some)
+                .ok_or_else(|| self.missing_leaf_problem(leaf)),
             (None, None) => Ok(None),
         }
     }
 
-    /// Like [`Block::get`], for a number of seconds.
-    pub(crate) fn seconds(&self, leaf: &'static Leaf) -> Result<Duration, Problem> {
+    /// The configured or default value of `leaf`, which is a number of seconds, as a `Duration`.
+    pub(crate) fn get_seconds(&self, leaf: &'static Leaf) -> Result<Duration, Problem> {
         self.get(leaf).map(Duration::from_secs)
     }
 
-    /// Like [`Block::get`], for a number of milliseconds.
-    pub(crate) fn millis(&self, leaf: &'static Leaf) -> Result<Duration, Problem> {
+    /// The configured or default value of `leaf`, which is a number of milliseconds, as a `Duration`.
+    pub(crate) fn get_millis(&self, leaf: &'static Leaf) -> Result<Duration, Problem> {
         self.get(leaf).map(Duration::from_millis)
     }
 
@@ -81,8 +85,8 @@ impl Block {
         self.block(container).unwrap_or(self)
     }
 
-    pub(crate) fn all<T: Value>(&self, leaf: &'static Leaf) -> Result<Vec<T>, Problem> {
-        self.words(leaf)
+    pub(crate) fn get_all<T: Value>(&self, leaf: &'static Leaf) -> Result<Vec<T>, Problem> {
+        self.leaf_values(leaf)
             .map(|word| self.parse_word(leaf, word))
             .collect()
     }
@@ -99,10 +103,10 @@ impl Block {
 
     /// Every value of `leaf` for use in validation rules; none if any is invalid.
     pub(crate) fn peek_all<T: Value>(&self, leaf: &'static Leaf) -> Vec<T> {
-        self.all(leaf).unwrap_or_default()
+        self.get_all(leaf).unwrap_or_default()
     }
 
-    fn parse_word<T: Value>(&self, leaf: &'static Leaf, word: &Word) -> Result<T, Problem> {
+    fn parse_word<T: Value>(&self, leaf: &'static Leaf, word: &LocatedText) -> Result<T, Problem> {
         let fault = || {
             let next_step = format!("see the help of {}", leaf.name);
             InvalidValue::new("it has no meaning here", next_step)
@@ -117,7 +121,7 @@ impl Block {
     pub(crate) fn invalid_value(
         &self,
         leaf: &'static Leaf,
-        word: &Word,
+        word: &LocatedText,
         fault: InvalidValue,
     ) -> Problem {
         let fault = if word.text.starts_with(IMPORT_PLACEHOLDER) {
@@ -134,7 +138,7 @@ impl Block {
     }
 
     /// Builds the error for a required leaf that is missing.
-    pub(crate) fn missing(&self, leaf: &'static Leaf) -> Problem {
+    pub(crate) fn missing_leaf_problem(&self, leaf: &'static Leaf) -> Problem {
         let path = format!("{} {}", self.path, leaf.name);
         let next_step = format!("type {} and its value: {}", leaf.name, leaf.kind.describe());
         Problem::error(self.at, path, "it is required and missing", next_step)
@@ -147,7 +151,7 @@ impl Block {
         reason: impl Into<String>,
         next_step: impl Into<String>,
     ) -> Problem {
-        let word = self.words(leaf).next();
+        let word = self.leaf_values(leaf).next();
         let typed = word.map(|word| excerpt(mask_if_secret(leaf, &word.text)).into_owned());
         Problem {
             severity: Severity::Error,
@@ -175,9 +179,12 @@ impl Block {
         what: &str,
         known: impl Iterator<Item = &'a str>,
     ) -> Problem {
-        let typed = self.words(leaf).next().map_or("", |it| it.text.as_str());
+        let typed = self
+            .leaf_values(leaf)
+            .next()
+            .map_or("", |it| it.text.as_str());
         let mut all: Vec<_> = known.take(MAX_SUGGESTION_CANDIDATES).collect();
-        let next_step = match (text::nearest(typed, all.iter().copied()), all.len()) {
+        let next_step = match (text::closest_match(typed, all.iter().copied()), all.len()) {
             (Some(near), _) => format!("did you mean {near}?"),
             (None, 0) => "there is none yet: add it first".to_owned(),
             (None, 1..=MAX_LISTED_NAMES) => format!("known: {}", all.join(", ")),
@@ -193,41 +200,49 @@ impl Block {
 /// Whether `leaf` has the same configured or default value in both blocks, ignoring notation. An invalid or missing
 /// required value counts as equal, because it is reported elsewhere.
 pub(crate) fn has_same_value(a: &Block, b: &Block, leaf: &'static Leaf) -> bool {
-    match (values(a, leaf), values(b, leaf)) {
+    match (canonical_values(a, leaf), canonical_values(b, leaf)) {
         (Some(a), Some(b)) => a == b,
         (None, _) | (_, None) => true,
     }
 }
 
-fn values(block: &Block, leaf: &'static Leaf) -> Option<Vec<String>> {
-    let mut typed = block.words(leaf).map(|word| word.text.as_str()).peekable();
+fn canonical_values(block: &Block, leaf: &'static Leaf) -> Option<Vec<String>> {
+    let mut typed = block
+        .leaf_values(leaf)
+        .map(|word| word.text.as_str())
+        .peekable();
     let missing = typed.peek().is_none();
     if missing && leaf.presence == Presence::Required {
         return None;
     }
     let default = leaf.default_value().filter(|_| missing);
-    let one_spelling = |value| leaf.kind.check(value).ok().map(|()| canonical(leaf, value));
+    let one_spelling = |value| {
+        leaf.kind
+            .check(value)
+            .ok()
+            .map(|()| canonical_form(leaf, value))
+    };
     typed.chain(default).map(one_spelling).collect()
 }
 
 /// The keys of a list entry in canonical notation.
 pub(crate) fn canonical_keys(block: &Block) -> Vec<String> {
     let keys = block.branch.keys.iter().zip(&block.keys);
-    keys.map(|(leaf, word)| canonical(leaf, &word.text))
+    keys.map(|(leaf, word)| canonical_form(leaf, &word.text))
         .collect()
 }
 
 /// The canonical notation of a value: `2001:DB8::0:1` becomes `2001:db8::1`, and `010` becomes `10`.
-fn canonical(leaf: &Leaf, text: &str) -> String {
+fn canonical_form(leaf: &Leaf, text: &str) -> String {
     let parsed = match leaf.kind {
         Kind::Address => text.parse::<IpAddr>().ok().map(|ip| ip.to_string()),
-        Kind::Prefix => text::prefix(text).map(|prefix| prefix.to_string()),
+        Kind::Prefix => text::parse_prefix(text).map(|prefix| prefix.to_string()),
         Kind::Mac => text.parse::<MacAddr>().ok().map(|mac| mac.to_string()),
         Kind::Number { .. } | Kind::NumberOr { .. } => {
             text.parse::<u64>().ok().map(|number| number.to_string())
         }
-        Kind::Percentage => text::percentage(text).map(|it| it.to_string()),
-        Kind::Duration => parse_span(text).map(format_span),
+        Kind::Percentage => text::parse_percentage(text).map(|it| it.to_string()),
+        Kind::Duration => parse_duration(text).map(format_duration),
         Kind::Metric => Metric::find(text).map(Metric::id),
         Kind::Member(kind) | Kind::Condition(kind) => kind.normalize_negatable(text).ok(),
         Kind::HostName => Some(text.trim_end_matches('.').to_ascii_lowercase()),
@@ -254,7 +269,7 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
 
 impl<K: Keyword> Value for K {
     fn read(text: &str) -> Option<Self> {
-        keyword::value(text)
+        keyword::parse_keyword(text)
     }
 }
 
@@ -270,18 +285,18 @@ impl Value for String {
     }
 }
 
-/// Hundredths of a percent.
+/// A percentage, stored in hundredths of a percent.
 pub(crate) struct Percentage(pub(crate) u16);
 
 impl Value for Percentage {
     fn read(text: &str) -> Option<Self> {
-        text::percentage(text).map(Self)
+        text::parse_percentage(text).map(Self)
     }
 }
 
 impl Value for Duration {
     fn read(text: &str) -> Option<Self> {
-        parse_span(text)
+        parse_duration(text)
     }
 }
 
@@ -303,20 +318,20 @@ impl Value for Metric {
 
 impl Value for IpNet {
     fn read(text: &str) -> Option<Self> {
-        text::prefix(text)
+        text::parse_prefix(text)
     }
 }
 
 impl Value for Source {
     fn read(text: &str) -> Option<Self> {
-        if let Some(prefix) = text::prefix(text) {
+        if let Some(prefix) = text::parse_prefix(text) {
             return Some(Self {
                 tenant: None,
                 prefix: Some(prefix),
             });
         }
         let (tenant, prefix) = match text.split_once('@') {
-            Some((tenant, prefix)) => (tenant, Some(text::prefix(prefix)?)),
+            Some((tenant, prefix)) => (tenant, Some(text::parse_prefix(prefix)?)),
             None => (text, None),
         };
         Some(Self {
@@ -326,7 +341,7 @@ impl Value for Source {
     }
 }
 
-impl<T: Parse> Value for Term<T> {
+impl<T: ParseCondition> Value for Term<T> {
     fn read(text: &str) -> Option<Self> {
         Self::parse(text).ok()
     }

@@ -2,20 +2,20 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
 
-use config::edit::{Edit, EditError, MoveTarget, Path, PathEnd, Side, diff, merge};
+use config::edit::{Edit, EditError, MergeSide, MoveTarget, Path, PathEnd, diff, merge};
 use config::{Candidate, parse};
 use proptest::prelude::*;
 
 #[test]
 fn diff_lists_edit_commands_with_their_impact() {
-    let old = candidate(&[
+    let old = parse_candidate(&[
         "name a",
         "tenant x",
         "tenant y",
         "service s address 10.0.0.0/8",
         "service s scope public",
     ]);
-    let new = candidate(&[
+    let new = parse_candidate(&[
         "name b",
         "tenant z",
         "tenant y",
@@ -41,12 +41,13 @@ fn diff_lists_edit_commands_with_their_impact() {
 
 #[test]
 fn copy_duplicates_a_whole_entry_and_never_overwrites() {
-    let mut both = candidate(&["service s transport tcp port-range 80 end-port 90"]);
-    both.copy(&path("service s"), vec!["t".into()]).unwrap();
+    let mut both = parse_candidate(&["service s transport tcp port-range 80 end-port 90"]);
+    both.copy(&authority_path("service s"), vec!["t".into()])
+        .unwrap();
     let expected =
         ["s", "t"].map(|name| format!("service {name} transport tcp port-range 80 end-port 90"));
-    assert_eq!(both, candidate(&expected));
-    let again = both.copy(&path("service s"), vec!["t".into()]);
+    assert_eq!(both, parse_candidate(&expected));
+    let again = both.copy(&authority_path("service s"), vec!["t".into()]);
     assert_eq!(
         again,
         Err(EditError::Present("config authority service t".into()))
@@ -54,9 +55,9 @@ fn copy_duplicates_a_whole_entry_and_never_overwrites() {
 }
 
 #[test]
-fn an_entry_moves_within_its_list() {
+fn move_edit_places_an_entry_at_the_requested_list_position() {
     let key = |key: &str| vec![key.to_owned()];
-    for (whither, order) in [
+    for (target, order) in [
         (MoveTarget::First, "bac"),
         (MoveTarget::Last, "acb"),
         (MoveTarget::Before(key("a")), "bac"),
@@ -64,7 +65,7 @@ fn an_entry_moves_within_its_list() {
         (MoveTarget::After(key("b")), "abc"),
     ] {
         let tenants = |order: &str| {
-            candidate(
+            parse_candidate(
                 &order
                     .chars()
                     .map(|it| format!("tenant {it}"))
@@ -72,53 +73,54 @@ fn an_entry_moves_within_its_list() {
             )
         };
         let mut list = tenants("abc");
-        list.apply(&Edit::Move(path("tenant b"), whither)).unwrap();
+        list.apply(&Edit::Move(authority_path("tenant b"), target))
+            .unwrap();
         assert_eq!(list, tenants(order));
     }
 }
 
 #[test]
 fn edit_of_a_missing_entry_fails_and_changes_nothing() {
-    let mut one = candidate(&["tenant a"]);
+    let mut one = parse_candidate(&["tenant a"]);
     assert!(
-        one.apply(&Edit::Delete(path("service s transport tcp")))
+        one.apply(&Edit::Delete(authority_path("service s transport tcp")))
             .is_err()
     );
     assert!(
         one.apply(&Edit::Move(
-            path("tenant a"),
+            authority_path("tenant a"),
             MoveTarget::After(vec!["b".into()])
         ))
         .is_err()
     );
-    assert_eq!(one, candidate(&["tenant a"]));
+    assert_eq!(one, parse_candidate(&["tenant a"]));
 }
 
 #[test]
 fn changes_to_different_paths_merge_without_conflict() {
-    let base = candidate(&["name a", "tenant x"]);
+    let base = parse_candidate(&["name a", "tenant x"]);
     let merged = merge(
         &base,
-        &candidate(&["name b", "tenant x"]),
-        &candidate(&["name a", "tenant y"]),
-        Side::Theirs,
+        &parse_candidate(&["name b", "tenant x"]),
+        &parse_candidate(&["name a", "tenant y"]),
+        MergeSide::Theirs,
     );
     assert_eq!(
         (merged.candidate, merged.conflicts),
-        (candidate(&["name b", "tenant y"]), Vec::new())
+        (parse_candidate(&["name b", "tenant y"]), Vec::new())
     );
 }
 
 #[test]
 fn merge_conflict_lists_all_three_versions_and_keeps_the_preferred_block() {
-    let base = candidate(&["name a", "service s address 10.0.0.0/8"]);
-    let ours = candidate(&[
+    let base = parse_candidate(&["name a", "service s address 10.0.0.0/8"]);
+    let ours = parse_candidate(&[
         "name b",
         "service s address 10.0.0.0/8",
         "service s scope public",
     ]);
-    let theirs = candidate(&["name c"]);
-    let merged = merge(&base, &ours, &theirs, Side::Ours);
+    let theirs = parse_candidate(&["name c"]);
+    let merged = merge(&base, &ours, &theirs, MergeSide::Ours);
     let rows = merged
         .conflicts
         .iter()
@@ -129,13 +131,16 @@ fn merge_conflict_lists_all_three_versions_and_keeps_the_preferred_block() {
     ];
     assert_eq!(rows.collect::<Vec<_>>(), expected);
     assert_eq!(merged.candidate, ours);
-    assert_eq!(merge(&base, &ours, &theirs, Side::Theirs).candidate, theirs);
+    assert_eq!(
+        merge(&base, &ours, &theirs, MergeSide::Theirs).candidate,
+        theirs
+    );
 }
 
 #[test]
 fn different_reorderings_of_a_list_conflict_and_the_preferred_order_is_kept() {
     let with = |names: &str| {
-        candidate(
+        parse_candidate(
             &names
                 .chars()
                 .map(|it| format!("tenant {it}"))
@@ -143,7 +148,7 @@ fn different_reorderings_of_a_list_conflict_and_the_preferred_order_is_kept() {
         )
     };
     let (base, ours, theirs) = (with("abc"), with("bca"), with("cba"));
-    let merged = merge(&base, &ours, &theirs, Side::Ours);
+    let merged = merge(&base, &ours, &theirs, MergeSide::Ours);
     let rows = merged
         .conflicts
         .iter()
@@ -156,15 +161,21 @@ fn different_reorderings_of_a_list_conflict_and_the_preferred_order_is_kept() {
     ];
     assert_eq!(rows.collect::<Vec<_>>(), [expected]);
     assert_eq!(merged.candidate, ours);
-    assert_eq!(merge(&base, &ours, &theirs, Side::Theirs).candidate, theirs);
+    assert_eq!(
+        merge(&base, &ours, &theirs, MergeSide::Theirs).candidate,
+        theirs
+    );
     for theirs in ["bca", "abcd"] {
-        assert_eq!(merge(&base, &ours, &with(theirs), Side::Ours).conflicts, []);
+        assert_eq!(
+            merge(&base, &ours, &with(theirs), MergeSide::Ours).conflicts,
+            []
+        );
     }
 }
 
 #[test]
 fn block_restored_by_a_merge_keeps_the_local_value_order() {
-    let with = |lines: [&str; 3]| candidate(&lines.map(|line| format!("service s {line}")));
+    let with = |lines: [&str; 3]| parse_candidate(&lines.map(|line| format!("service s {line}")));
     let base = with(["enabled true", "address 10.1.0.0/16", "address 10.2.0.0/16"]);
     let ours = with([
         "enabled false",
@@ -172,19 +183,27 @@ fn block_restored_by_a_merge_keeps_the_local_value_order() {
         "address 10.1.0.0/16",
     ]);
     let mut theirs = base.clone();
-    theirs.apply(&Edit::Delete(path("service s"))).unwrap();
-    assert_eq!(merge(&base, &ours, &theirs, Side::Ours).candidate, ours);
+    theirs
+        .apply(&Edit::Delete(authority_path("service s")))
+        .unwrap();
+    assert_eq!(
+        merge(&base, &ours, &theirs, MergeSide::Ours).candidate,
+        ours
+    );
 }
 
 #[test]
 fn copying_an_entry_omits_masked_secrets() {
-    let mut users = candidate(&["access-management user ann password-hash (hidden)"]);
+    let mut users = parse_candidate(&["access-management user ann password-hash (hidden)"]);
     users
-        .copy(&path("access-management user ann"), vec!["bob".into()])
+        .copy(
+            &authority_path("access-management user ann"),
+            vec!["bob".into()],
+        )
         .unwrap();
     assert_eq!(
         users,
-        candidate(&[
+        parse_candidate(&[
             "access-management user ann password-hash (hidden)",
             "access-management user bob"
         ])
@@ -193,7 +212,7 @@ fn copying_an_entry_omits_masked_secrets() {
 
 #[test]
 fn resource_path_matches_whole_segments_at_or_below_it() {
-    let edit = Edit::Delete(path("tenant lan"));
+    let edit = Edit::Delete(authority_path("tenant lan"));
     assert!(edit.is_within("/authority/tenant") && edit.is_within("/authority/tenant/lan"));
     assert!(
         !edit.is_within("/authority/tenant/la") && !edit.is_within("/authority/tenant/lan/member")
@@ -202,7 +221,7 @@ fn resource_path_matches_whole_segments_at_or_below_it() {
 
 proptest! {
     #[test]
-    fn applying_a_diff_to_the_old_candidate_yields_the_new_one(old in candidates(), new in candidates()) {
+    fn applying_a_diff_to_the_old_candidate_yields_the_new_one(old in arb_candidate(), new in arb_candidate()) {
         let mut made = old.clone();
         for change in diff(&old, &new) {
             prop_assert_eq!(made.apply(&change.edit), Ok(()));
@@ -211,22 +230,22 @@ proptest! {
     }
 
     #[test]
-    fn merge_with_an_unchanged_side_yields_the_changed_side(base in candidates(), changed in candidates()) {
+    fn merge_with_an_unchanged_side_yields_the_changed_side(base in arb_candidate(), changed in arb_candidate()) {
         for (ours, theirs) in [(&changed, &base), (&base, &changed)] {
-            let merged = merge(&base, ours, theirs, Side::Theirs);
+            let merged = merge(&base, ours, theirs, MergeSide::Theirs);
             prop_assert_eq!((&merged.candidate, merged.conflicts), (&changed, Vec::new()));
         }
     }
 
     #[test]
-    fn merge_conflicts_are_symmetric(base in candidates(), one in candidates(), other in candidates()) {
-        let places = |ours, theirs| merge(&base, ours, theirs, Side::Ours).conflicts.into_iter().map(|it| it.path).collect::<Vec<_>>();
+    fn merge_conflicts_are_symmetric(base in arb_candidate(), one in arb_candidate(), other in arb_candidate()) {
+        let places = |ours, theirs| merge(&base, ours, theirs, MergeSide::Ours).conflicts.into_iter().map(|it| it.path).collect::<Vec<_>>();
         prop_assert_eq!(places(&one, &other), places(&other, &one));
     }
 }
 
 /// Generates candidates from few names and values, so that any two overlap a lot.
-fn candidates() -> impl Strategy<Value = Candidate> {
+fn arb_candidate() -> impl Strategy<Value = Candidate> {
     let line = (0..5, 0..3, 1..4).prop_map(|(form, name, value)| match form {
         0 => format!("tenant t{name}"),
         1 => format!("service s{name} address 10.{value}.0.0/16"),
@@ -237,7 +256,7 @@ fn candidates() -> impl Strategy<Value = Candidate> {
     proptest::collection::vec(line, 0..12).prop_map(|lines| {
         let mut candidate = Candidate::default();
         for line in lines {
-            let words = words(&line);
+            let words = authority_tokens(&line);
             let reach = Path::default().follow(&words).unwrap();
             let edit = match (reach.end, words.last()) {
                 (PathEnd::Leaf(leaf), Some(value)) => Edit::Set(reach.path, leaf, value.clone()),
@@ -249,18 +268,21 @@ fn candidates() -> impl Strategy<Value = Candidate> {
     })
 }
 
-fn words(line: &str) -> Vec<String> {
+fn authority_tokens(line: &str) -> Vec<String> {
     format!("authority {line}")
         .split(' ')
         .map(str::to_owned)
         .collect()
 }
 
-fn path(line: &str) -> Path {
-    Path::default().follow(&words(line)).unwrap().path
+fn authority_path(line: &str) -> Path {
+    Path::default()
+        .follow(&authority_tokens(line))
+        .unwrap()
+        .path
 }
 
-fn candidate(lines: &[impl AsRef<str>]) -> Candidate {
+fn parse_candidate(lines: &[impl AsRef<str>]) -> Candidate {
     let lines = lines
         .iter()
         .map(|line| ["config authority ", line.as_ref(), "\n"].concat());

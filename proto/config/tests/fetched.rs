@@ -4,14 +4,18 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use config::fetched::copy::{self, CopyError, Origin, Range};
-use config::fetched::dns::{A, AAAA, Query, Response};
-use config::fetched::list::{ListError, ListParser, MAX_BYTES, MAX_ENTRIES};
+use config::fetched::dns::{Query, Response, TYPE_A, TYPE_AAAA};
+use config::fetched::list::{ListError, ListParser, MAX_LIST_BYTES, MAX_LIST_ENTRIES};
 use config::schema::firewall::SET_URL;
 use ipnet::IpNet;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-fn parse(text: &str, piece_len: usize, is_complete: bool) -> Result<Vec<String>, ListError> {
+fn parse_list_in_chunks(
+    text: &str,
+    piece_len: usize,
+    is_complete: bool,
+) -> Result<Vec<String>, ListError> {
     let mut entries = Vec::new();
     let mut parser = ListParser::new(|first, last| entries.push(format!("{first}-{last}")));
     for piece in text.as_bytes().chunks(piece_len) {
@@ -22,7 +26,7 @@ fn parse(text: &str, piece_len: usize, is_complete: bool) -> Result<Vec<String>,
 }
 
 #[test]
-fn a_list_may_have_comments_ranges_host_bits_and_a_few_bad_lines() {
+fn address_list_may_have_comments_ranges_host_bits_and_a_few_bad_lines() {
     let text = "\u{feff}192.0.2.9/29 ; SBL1\r\n# note\r\n\r\n\t198.51.100.1 - 198.51.100.7\nnonsense\n\
                 ::ffff:203.0.113.1\n2001:db8::/127";
     let expected = [
@@ -31,16 +35,22 @@ fn a_list_may_have_comments_ranges_host_bits_and_a_few_bad_lines() {
         "203.0.113.1-203.0.113.1",
         "2001:db8::-2001:db8::1",
     ];
-    assert_eq!(parse(text, 1, true).unwrap(), expected);
-    assert_eq!(parse("# no entries today\n", 9, false), Ok(Vec::new()));
+    assert_eq!(parse_list_in_chunks(text, 1, true).unwrap(), expected);
+    assert_eq!(
+        parse_list_in_chunks("# no entries today\n", 9, false),
+        Ok(Vec::new())
+    );
 }
 
 #[test]
-fn what_is_no_list_is_an_error_and_not_an_empty_set() {
-    assert_eq!(parse(" \r\n", 9, true), Err(ListError::Blank));
+fn blank_html_truncated_or_invalid_address_list_is_an_error() {
+    assert_eq!(
+        parse_list_in_chunks(" \r\n", 9, true),
+        Err(ListError::Blank)
+    );
     let page = "\n<html>\n192.0.2.1\n192.0.2.2\n192.0.2.3\n</html>\n";
-    assert_eq!(parse(page, 9, true), Err(ListError::Markup));
-    let cut = parse("192.0.2.1\n198.51.100.0/2", 9, false);
+    assert_eq!(parse_list_in_chunks(page, 9, true), Err(ListError::Markup));
+    let cut = parse_list_in_chunks("192.0.2.1\n198.51.100.0/2", 9, false);
     assert_eq!(cut, Err(ListError::Truncated));
     for bad in [
         "192.0.2.9-192.0.2.1",
@@ -55,23 +65,23 @@ fn what_is_no_list_is_an_error_and_not_an_empty_set() {
             first: 2,
         };
         let text = format!("192.0.2.1\r\n{bad}\r\n");
-        assert_eq!(parse(&text, 9, true), Err(expected), "{bad}");
+        assert_eq!(parse_list_in_chunks(&text, 9, true), Err(expected), "{bad}");
     }
 }
 
 #[test]
-fn a_list_is_bounded_in_entries_and_bytes() {
+fn address_list_over_the_entry_or_size_limit_is_rejected() {
     let mut parser = ListParser::new(|_, _| {});
-    let fed = (0..MAX_ENTRIES).try_for_each(|_| parser.feed(b"::\n"));
+    let fed = (0..MAX_LIST_ENTRIES).try_for_each(|_| parser.feed(b"::\n"));
     assert_eq!(fed, Ok(()));
     assert_eq!(parser.feed(b"::\n"), Err(ListError::TooManyEntries));
-    let large = vec![0; usize::try_from(MAX_BYTES).unwrap() + 1];
+    let large = vec![0; usize::try_from(MAX_LIST_BYTES).unwrap() + 1];
     let fed = ListParser::new(|_, _| {}).feed(&large);
     assert_eq!(fed, Err(ListError::TooLarge));
 }
 
 #[test]
-fn the_url_of_a_set_may_have_a_query() {
+fn address_set_url_may_have_a_query_but_no_fragment_or_user() {
     for (url, is_valid) in [
         ("https://lists.example/drop.txt?key=a%20b&from=/x?y", true),
         ("http://192.0.2.1:8080?v=4", true),
@@ -86,24 +96,24 @@ fn the_url_of_a_set_may_have_a_query() {
 #[test]
 fn a_dns_response_must_match_its_query() {
     let response = include_bytes!("../fuzz/seeds/fetched/dns");
-    let ask = |id, name, kind| Query::new(id, name, kind).unwrap().response(response);
+    let ask = |id, name, kind| Query::new(id, name, kind).unwrap().parse_response(response);
     let expected = Response::Addresses {
         addresses: vec![IpAddr::from([192, 0, 2, 7])],
         ttl_s: 30,
     };
-    assert_eq!(ask(7, "A.example.", A), Some(expected));
-    assert_eq!(ask(8, "a.example", A), None);
-    assert_eq!(ask(7, "b.example", A), None);
-    assert_eq!(ask(7, "a.example", AAAA), None);
-    let query = Query::new(7, "a.example", A).unwrap();
+    assert_eq!(ask(7, "A.example.", TYPE_A), Some(expected));
+    assert_eq!(ask(8, "a.example", TYPE_A), None);
+    assert_eq!(ask(7, "b.example", TYPE_A), None);
+    assert_eq!(ask(7, "a.example", TYPE_AAAA), None);
+    let query = Query::new(7, "a.example", TYPE_A).unwrap();
     for len in 0..response.len() {
-        assert_eq!(query.response(response.split_at(len).0), None);
+        assert_eq!(query.parse_response(response.split_at(len).0), None);
     }
 }
 
 #[test]
-fn a_file_of_format_1_stays_readable() {
-    let (origin, ranges) = copy::read(include_bytes!("../fuzz/seeds/fetched/file")).unwrap();
+fn stored_address_set_file_of_format_1_stays_readable() {
+    let (origin, ranges) = copy::read_copy(include_bytes!("../fuzz/seeds/fetched/file")).unwrap();
     assert_eq!((origin.version, origin.fetched_unix_ms), (5, 6));
     assert_eq!(origin.url, "http://a.example/");
     assert_eq!(
@@ -112,7 +122,7 @@ fn a_file_of_format_1_stays_readable() {
     );
 }
 
-fn ranges() -> impl Strategy<Value = Vec<Range>> {
+fn arb_address_ranges() -> impl Strategy<Value = Vec<Range>> {
     let key = prop_oneof![any::<u128>(), 0xfffe_0000_0000..0x1_0001_0000_0000_u128];
     prop::collection::btree_set(key.prop_map(|it| it & !1), 0..20).prop_map(|keys| {
         let keys = Vec::from_iter(keys);
@@ -128,7 +138,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(17), ..ProptestConfig::default() })]
 
     #[test]
-    fn a_list_gives_its_prefixes_in_pieces_of_any_size(
+    fn address_list_parses_the_same_in_chunks_of_any_size(
         lines in prop::collection::vec(
             (any::<u32>(), any::<bool>(), 0..=32_u8, "([ \t]{0,3}[#;][ -~]{0,300})?\r?\n"),
             1..20,
@@ -146,23 +156,23 @@ proptest! {
             write!(text, "{prefix}{end}").unwrap();
             expected.push(format!("{}-{}", prefix.network(), prefix.broadcast()));
         }
-        prop_assert_eq!(parse(&text, piece_len, false), Ok(expected));
+        prop_assert_eq!(parse_list_in_chunks(&text, piece_len, false), Ok(expected));
     }
 
     #[test]
-    fn a_file_is_read_back_unless_it_is_damaged(
-        ranges in ranges(), version: u64, url in ".{0,20}", at: prop::sample::Index, bit in 0..8,
+    fn stored_address_set_file_round_trips_and_damage_is_detected(
+        ranges in arb_address_ranges(), version: u64, url in ".{0,20}", at: prop::sample::Index, bit in 0..8,
     ) {
         let (origin, mut file) = (Origin { version, fetched_unix_ms: !version, url }, Vec::new());
-        copy::write(&mut file, &origin, &ranges).unwrap();
-        prop_assert_eq!(copy::read(&file), Ok((origin, ranges)));
-        prop_assert_eq!(copy::read(file.split_at(at.index(file.len())).0), Err(CopyError::Damaged));
+        copy::write_copy(&mut file, &origin, &ranges).unwrap();
+        prop_assert_eq!(copy::read_copy(&file), Ok((origin, ranges)));
+        prop_assert_eq!(copy::read_copy(file.split_at(at.index(file.len())).0), Err(CopyError::Damaged));
         *at.get_mut(&mut file) ^= 1_u8 << bit;
-        prop_assert!(copy::read(&file).is_err());
+        prop_assert!(copy::read_copy(&file).is_err());
     }
 
     #[test]
-    fn chunks_decode_only_in_their_order(ranges in ranges(), at: prop::sample::Index) {
+    fn address_range_chunks_decode_only_in_ascending_order(ranges in arb_address_ranges(), at: prop::sample::Index) {
         let (head, tail) = ranges.split_at(at.index(ranges.len() + 1));
         let decode = |chunks: [&[Range]; 2]| {
             let mut all = Vec::new();

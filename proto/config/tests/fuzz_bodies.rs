@@ -12,19 +12,19 @@ mod grammar;
 #[path = "../../wire/fuzz/src/mutation.rs"]
 mod mutation;
 
-const COUNT: usize = 3_000;
+const MUTATION_COUNT: usize = 3_000;
 
 #[test]
 fn grammar_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("grammar", COUNT, grammar::run);
+    mutation::on_changed_seeds("grammar", MUTATION_COUNT, grammar::run);
 }
 
 #[test]
 fn node_toml_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("bootstrap", COUNT, bootstrap::run);
+    mutation::on_changed_seeds("bootstrap", MUTATION_COUNT, bootstrap::run);
 }
 
 #[test]
 fn fetched_set_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("fetched", COUNT, fetched::run);
+    mutation::on_changed_seeds("fetched", MUTATION_COUNT, fetched::run);
 }

@@ -4,9 +4,9 @@
 
 use config::{Candidate, Problem, parse, render};
 
-const SITE: &str = include_str!("../examples/site.conf");
+const EXAMPLE_SITE_CONF: &str = include_str!("../examples/site.conf");
 
-fn candidate(text: &str) -> Candidate {
+fn parse_candidate(text: &str) -> Candidate {
     parse(text).unwrap()
 }
 
@@ -25,11 +25,11 @@ fn parse_errors(text: &str) -> Vec<String> {
 
 #[test]
 fn block_form_and_one_line_form_mean_the_same() {
-    let block = candidate(
+    let block = parse_candidate(
         "config\n  authority\n    name example\n    router pair\n      node a\n        \
          session-setup-scaling true\n      exit\n    exit\n  exit\nexit\n",
     );
-    let lines = candidate(
+    let lines = parse_candidate(
         "config authority router pair node a session-setup-scaling true\n\
          configure authority name example\n",
     );
@@ -38,10 +38,10 @@ fn block_form_and_one_line_form_mean_the_same() {
 
 #[test]
 fn empty_entry_in_one_line_form_needs_no_exit() {
-    let lines = candidate(
+    let lines = parse_candidate(
         "config authority tenant lan\nconfig authority name example\nconfig authority tenant guest\n",
     );
-    let blocks = candidate(
+    let blocks = parse_candidate(
         "config\n  authority\n    tenant lan\n    exit\n    name example\n    tenant guest\n    exit\n  exit\nexit\n",
     );
     assert_eq!(lines, blocks);
@@ -49,24 +49,25 @@ fn empty_entry_in_one_line_form_needs_no_exit() {
 
 #[test]
 fn one_line_can_open_a_block_several_levels_down() {
-    let short = candidate(
+    let short = parse_candidate(
         "config authority router pair node a\n  device-interface lan vrrp\n    vrid 10\n  exit\nexit\n",
     );
-    let long = candidate("config authority router pair node a device-interface lan vrrp vrid 10");
+    let long =
+        parse_candidate("config authority router pair node a device-interface lan vrrp vrid 10");
     assert_eq!(short, long);
 }
 
 #[test]
 fn sample_round_trips_through_render_and_parse() {
-    let site = candidate(SITE);
+    let site = parse_candidate(EXAMPLE_SITE_CONF);
     let shown = render(&site);
-    assert_eq!(candidate(&shown), site);
-    assert_eq!(render(&candidate(&shown)), shown);
+    assert_eq!(parse_candidate(&shown), site);
+    assert_eq!(render(&parse_candidate(&shown)), shown);
 }
 
 #[test]
 fn render_repeats_list_keys_inside_their_block() {
-    let shown = render(&candidate(
+    let shown = render(&parse_candidate(
         "config authority router pair redundancy-group g member a lan node a",
     ));
     assert_eq!(
@@ -80,13 +81,13 @@ fn render_repeats_list_keys_inside_their_block() {
 
 #[test]
 fn comments_and_quoted_values_are_parsed() {
-    let plain = candidate("config authority name example");
+    let plain = parse_candidate("config authority name example");
     assert_eq!(
-        candidate("# a site\n\nconfig authority name \"example\" # its name\r\n"),
+        parse_candidate("# a site\n\nconfig authority name \"example\" # its name\r\n"),
         plain
     );
-    let odd = candidate(r#"config authority name "a \"b\" \\ # c""#);
-    assert_eq!(candidate(&render(&odd)), odd);
+    let odd = parse_candidate(r#"config authority name "a \"b\" \\ # c""#);
+    assert_eq!(parse_candidate(&render(&odd)), odd);
     assert!(render(&odd).contains(r#"name  "a \"b\" \\ # c""#));
 }
 
@@ -141,7 +142,7 @@ fn invalid_block_causes_one_error_and_parsing_continues() {
 
 #[test]
 fn truncated_file_is_rejected() {
-    let whole = SITE.trim_end();
+    let whole = EXAMPLE_SITE_CONF.trim_end();
     let cut = whole.strip_suffix("exit").unwrap();
     assert_eq!(
         parse_errors(cut),
@@ -152,7 +153,7 @@ fn truncated_file_is_rejected() {
 }
 
 #[test]
-fn values_that_contradict_each_other_are_refused() {
+fn conflicting_values_for_one_leaf_or_key_are_rejected() {
     assert_eq!(
         parse_errors("config authority name one\nconfig authority name two\n"),
         [
@@ -167,7 +168,7 @@ fn values_that_contradict_each_other_are_refused() {
           or leave the line out"
         ]
     );
-    candidate("config authority name one\nconfig authority name one\n");
+    parse_candidate("config authority name one\nconfig authority name one\n");
 }
 
 #[test]
@@ -220,7 +221,7 @@ fn malformed_lines_are_rejected_with_one_error_each() {
 }
 
 #[test]
-fn columns_count_characters_not_bytes() {
+fn error_columns_count_characters_not_bytes() {
     assert_eq!(
         parse_errors("config authority name \"äöü\" x")[0]
             .split(' ')

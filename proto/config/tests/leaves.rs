@@ -11,12 +11,16 @@ use config::secrets::{fill_placeholders, hide};
 use config::{Candidate, Valid, parse};
 use types::stat::Metric;
 
-const SITE: &str = include_str!("../examples/site.conf");
-const PEERS: &str = include_str!("../examples/peers.conf");
-const EXAMPLES: [&str; 3] = [SITE, include_str!("../examples/dual-router.conf"), PEERS];
+const EXAMPLE_SITE_CONF: &str = include_str!("../examples/site.conf");
+const EXAMPLE_PEERS_CONF: &str = include_str!("../examples/peers.conf");
+const EXAMPLE_CONFIGS: [&str; 3] = [
+    EXAMPLE_SITE_CONF,
+    include_str!("../examples/dual-router.conf"),
+    EXAMPLE_PEERS_CONF,
+];
 
-/// Path suffixes of leaves that this test skips. Only the shell reads the first; the others can change only together
-/// with other settings, and the rule tests cover them.
+/// Path suffixes of leaves that the leaf effect test skips. Only the shell reads `minimum-length`; the others can
+/// change only together with other settings, and the rule tests cover them.
 const EXEMPT_LEAVES: &[&str] = &[
     "password-policy minimum-length",
     "neighborhood <name> topology",
@@ -29,7 +33,7 @@ const EXEMPT_LEAVES: &[&str] = &[
     "use-learned-routes",
 ];
 
-fn is_comment(leaf: &Leaf) -> bool {
+fn is_description_leaf(leaf: &Leaf) -> bool {
     core::ptr::eq(leaf, &raw const config::schema::DESCRIPTION)
 }
 
@@ -43,16 +47,16 @@ fn every_list_entry_takes_a_description() {
 
 #[test]
 fn every_leaf_affects_the_validated_configuration() {
-    let more = additions();
-    let examples = EXAMPLES.map(str::to_owned).into_iter();
+    let more = extended_site_configs();
+    let examples = EXAMPLE_CONFIGS.map(str::to_owned).into_iter();
     // Skip leaves that accept only one value.
     let mut unverified: BTreeSet<_> = walk()
         .filter(|it| {
-            matches!(it.item, Item::Leaf(leaf) if !matches!(leaf.kind, Kind::Only(_)) && !is_comment(leaf)) && !it.is_key
+            matches!(it.item, Item::Leaf(leaf) if !matches!(leaf.kind, Kind::Only(_)) && !is_description_leaf(leaf)) && !it.is_key
         })
         .map(|it| it.path)
         .collect();
-    let of_peers = [PEERS, include_str!("leaves/peers.conf")].concat();
+    let of_peers = [EXAMPLE_PEERS_CONF, include_str!("leaves/peers.conf")].concat();
     for text in examples.chain(more).chain([of_peers]) {
         // The peers example has a placeholder secret that validation rejects.
         let tree = parse(&fill_placeholders(&hide(&text))).unwrap();
@@ -66,21 +70,24 @@ fn every_leaf_affects_the_validated_configuration() {
     );
 }
 
-/// `site.conf` with each paragraph of each file in `tests/leaves`.
-fn additions() -> Vec<String> {
+/// One configuration for each paragraph of the files in `tests/leaves`: `site.conf` with that paragraph appended.
+fn extended_site_configs() -> Vec<String> {
     let directory =
         std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/leaves")).unwrap();
     let files: BTreeSet<_> = directory.map(|entry| entry.unwrap().path()).collect();
     let mut texts = Vec::new();
     for file in files.iter().filter(|it| !it.ends_with("peers.conf")) {
         let text = std::fs::read_to_string(file).unwrap();
-        texts.extend(text.split("\n\n").map(|more| [SITE, more, "\n"].concat()));
+        texts.extend(
+            text.split("\n\n")
+                .map(|more| [EXAMPLE_SITE_CONF, more, "\n"].concat()),
+        );
     }
     texts
 }
 
-/// Tries each leaf below `blocks`, which are instances of the branch at the schema path `above`, and removes those with
-/// an effect from `unverified`.
+/// Changes each leaf below `blocks`, which are instances of the branch at the schema path `above`, and removes the
+/// leaves that have an effect from `unverified`.
 fn try_leaves(
     tree: &Candidate,
     before: &Valid,
@@ -127,7 +134,7 @@ fn try_leaves(
 /// changed in each block alone, in matching blocks of both nodes, and in all blocks.
 fn has_effect(tree: &Candidate, before: &Valid, blocks: &[Path], leaf: &'static Leaf) -> bool {
     let without_node = |path: &Path| path.to_string().replace("node b", "node a");
-    let punt_interfaces = blocks.iter().map(|one| {
+    let on_both_nodes = blocks.iter().map(|one| {
         blocks
             .iter()
             .filter(|it| without_node(it) == without_node(one))
@@ -136,7 +143,7 @@ fn has_effect(tree: &Candidate, before: &Valid, blocks: &[Path], leaf: &'static 
     let groups: Vec<Vec<_>> = blocks
         .iter()
         .map(|one| vec![one])
-        .chain(punt_interfaces)
+        .chain(on_both_nodes)
         .chain([blocks.iter().collect()])
         .collect();
     let changes = |group: &[&Path], value: Option<&String>| {
@@ -156,12 +163,12 @@ fn has_effect(tree: &Candidate, before: &Valid, blocks: &[Path], leaf: &'static 
             (after.authority(), after.routers()) != (before.authority(), before.routers())
         })
     };
-    let values = values(tree, blocks, leaf);
+    let values = trial_values(tree, blocks, leaf);
     let mut values = values.iter().map(Some).chain([None]);
     values.any(|value| groups.iter().any(|group| changes(group, value)))
 }
 
-fn values(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String> {
+fn trial_values(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String> {
     let owned = |words: &[&str]| words.iter().map(ToString::to_string).collect();
     match leaf.kind {
         Kind::Flag => owned(&["true", "false"]),
@@ -180,7 +187,7 @@ fn values(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String>
         Kind::NumberOr { min, words, .. } => [owned(words), vec![min.to_string()]].concat(),
         Kind::Choice(words) => owned(&words()),
         Kind::Only(word) => owned(&[word]),
-        Kind::Reference(list) => tree.names(list),
+        Kind::Reference(list) => tree.entry_names(list),
         Kind::Name
         | Kind::DottedName
         | Kind::Device

@@ -27,7 +27,7 @@ fn parsing_many_lines_does_not_take_quadratic_time() {
     assert!(parse(&text).is_ok());
 }
 
-/// Validation compares the address lists of both nodes, and each subnet with the others.
+/// Validation stays fast although it compares the address lists of both nodes, and each subnet with the others.
 #[test]
 fn validating_long_address_lists_does_not_take_quadratic_time() {
     let mut text = String::from("config authority name many\n");
@@ -42,7 +42,7 @@ fn validating_long_address_lists_does_not_take_quadratic_time() {
     }
     let (_, problems) = examine(&text);
     // Both ports lack an interface-name, and the group cannot advertise. The lists have no error.
-    assert_eq!(problems.errors(), 3, "{problems:?}");
+    assert_eq!(problems.error_count(), 3, "{problems:?}");
 }
 
 #[test]
@@ -51,7 +51,10 @@ fn first_thousand_problems_are_listed_and_all_are_counted() {
     let (valid, problems) = examine(&text);
     assert!(valid.is_none());
     assert_eq!(problems.listed().len(), Problems::MAX_LISTED);
-    assert_eq!((problems.errors(), problems.unlisted()), (5_000, 4_000));
+    assert_eq!(
+        (problems.error_count(), problems.unlisted_count()),
+        (5_000, 4_000)
+    );
     let lines = problems.listed().iter().filter_map(|problem| problem.at);
     assert!(lines.map(|at| at.line).eq(1..=1_000));
 }
@@ -118,7 +121,7 @@ fn leading_byte_order_mark_is_ignored() {
         bootstrap::read(&format!("\u{feff}{node}")),
         bootstrap::read(node)
     );
-    // Only at the beginning, and only one.
+    // Only a single byte order mark at the start is ignored.
     assert!(parse(&format!("\u{feff}\u{feff}{site}")).is_err());
 }
 

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 /// Generates leaf values: plausible ones, both valid and invalid, and arbitrary strings.
-fn value() -> impl Strategy<Value = String> {
+fn arb_leaf_value() -> impl Strategy<Value = String> {
     prop_oneof![
         select(vec![
             "lan",
@@ -54,12 +54,13 @@ fn quoted(word: &str) -> String {
     out
 }
 
-/// Builds a configuration line that descends the schema, choosing each child by `turns`, until it reaches a leaf.
-fn line(turns: &[Index], values: &[String]) -> String {
+/// Builds a configuration line that descends the schema, choosing each child by the next of `choices`, until it reaches
+/// a leaf.
+fn random_config_line(choices: &[Index], values: &[String]) -> String {
     let mut words = String::from("config");
     let mut values = values.iter().cycle().map(|value| quoted(value));
     let mut branch: &'static Branch = &CONFIG;
-    for turn in turns {
+    for turn in choices {
         if branch.items.is_empty() {
             break;
         }
@@ -83,10 +84,10 @@ fn line(turns: &[Index], values: &[String]) -> String {
 }
 
 /// Generates configuration text that parses, by dropping each line that conflicts with earlier ones.
-fn tree() -> impl Strategy<Value = String> {
-    let lines = (vec(any::<Index>(), 1..10), vec(value(), 1..6));
+fn arb_config_text() -> impl Strategy<Value = String> {
+    let lines = (vec(any::<Index>(), 1..10), vec(arb_leaf_value(), 1..6));
     vec(
-        lines.prop_map(|(turns, values)| line(&turns, &values)),
+        lines.prop_map(|(turns, values)| random_config_line(&turns, &values)),
         0..25,
     )
     .prop_map(|lines| {
@@ -101,14 +102,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_candidate_round_trips_through_render_and_parse(text in tree()) {
+    fn any_candidate_round_trips_through_render_and_parse(text in arb_config_text()) {
         let candidate = parse(&text).unwrap();
         let shown = render(&candidate);
         prop_assert_eq!(parse(&shown).unwrap(), candidate, "{}", shown);
     }
 
     #[test]
-    fn any_tree_is_validated_without_a_panic_and_is_valid_or_has_an_error(text in tree()) {
+    fn any_tree_is_validated_without_a_panic_and_is_valid_or_has_an_error(text in arb_config_text()) {
         match parse(&text).unwrap().validate() {
             Ok(valid) => prop_assert!(valid.warnings().iter().all(|problem| !problem.is_error())),
             Err(problems) => prop_assert!(problems.iter().any(config::Problem::is_error)),
@@ -143,7 +144,7 @@ proptest! {
     }
 
     #[test]
-    fn the_sample_of_node_toml_with_one_line_changed_never_panics(
+    fn node_toml_with_one_line_changed_is_parsed_without_a_panic(
         line in any::<Index>(),
         replacement in prop_oneof![Just(String::new()), "[a-z-]{1,10} = (1|true|\"\"|\"x\"|\\[\\]|\\[1\\]|\\{\\})"]
     ) {

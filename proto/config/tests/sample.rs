@@ -1,7 +1,7 @@
 //! Tests that the example configuration, which the lab runs and operators copy, loads without warnings and
 //! has the expected values.
 
-#![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
+#![expect(clippy::unwrap_used, reason = "tests may panic on failure")]
 
 use std::time::Duration;
 
@@ -10,21 +10,21 @@ use config::valid::{Delivery, SessionProcessors, SourceNat};
 use config::{Valid, parse};
 use types::{Giid, MacAddr};
 
-const SITE: &str = include_str!("../examples/site.conf");
-const NODE: &str = include_str!("../examples/node.toml");
+const SITE_CONF: &str = include_str!("../examples/site.conf");
+const NODE_TOML: &str = include_str!("../examples/node.toml");
 
-fn site() -> Valid {
-    parse(SITE).unwrap().validate().unwrap()
+fn example_site() -> Valid {
+    parse(SITE_CONF).unwrap().validate().unwrap()
 }
 
 #[test]
-fn the_sample_loads_without_a_warning() {
-    assert_eq!(site().warnings(), []);
+fn example_configuration_loads_without_warnings() {
+    assert_eq!(example_site().warnings(), []);
 }
 
 #[test]
 fn both_nodes_own_the_same_virtual_addresses_and_keep_their_utility_addresses() {
-    let site = site();
+    let site = example_site();
     let router = site.router("pair").unwrap();
     for (node, utility, priority) in [("a", "192.0.2.2", 110), ("b", "192.0.2.3", 100)] {
         let lan = &router.node(node).unwrap().device_interfaces[0];
@@ -53,8 +53,8 @@ fn both_nodes_own_the_same_virtual_addresses_and_keep_their_utility_addresses() 
 }
 
 #[test]
-fn defaults_are_those_of_the_schema() {
-    let site = site();
+fn omitted_settings_get_the_schema_defaults() {
+    let site = example_site();
     let timeouts = &site.authority().session_types;
     assert_eq!(timeouts.tcp.idle, Duration::from_secs(1900));
     assert_eq!(timeouts.tcp.initial, Duration::from_secs(10));
@@ -74,8 +74,8 @@ fn defaults_are_those_of_the_schema() {
 }
 
 #[test]
-fn the_sample_of_node_toml_is_node_a_of_the_sample_site() {
-    let bootstrap = bootstrap::read(NODE).unwrap();
+fn example_node_toml_matches_node_a_of_the_example_site() {
+    let bootstrap = bootstrap::read(NODE_TOML).unwrap();
     assert_eq!(bootstrap.local_member().unwrap().name.as_str(), "a");
     assert_eq!(bootstrap.peer().unwrap().name.as_str(), "b");
     assert_eq!(bootstrap.members[2].kind, MemberKind::Witness);
@@ -86,5 +86,5 @@ fn the_sample_of_node_toml_is_node_a_of_the_sample_site() {
         bootstrap.api_socket.to_str(),
         Some("/var/lib/tandem/tandem.sock")
     );
-    assert_eq!(bootstrap.check_against(&site()), []);
+    assert_eq!(bootstrap.check_against(&example_site()), []);
 }

@@ -1,31 +1,32 @@
-//! Alternative spellings mean the same in files and in edits, and are stored so that every member can read them.
+//! Tests that alternative spellings of a setting mean the same in files and edits, and are stored in a form that every
+//! member can read.
 
-#![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::fmt::Write as _;
 
 use config::edit::Edit;
 use config::schema::{Item, walk};
 use config::secrets::{hide, restore};
-use config::{Candidate, parse, render, storable};
+use config::{Candidate, parse, render, text_to_store};
 use proptest::prelude::*;
 use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
 
-const SITE: &str = include_str!("../examples/site.conf");
+const SITE_CONF: &str = include_str!("../examples/site.conf");
 
-fn full(line: &str) -> String {
+fn full_config_line(line: &str) -> String {
     let interface = "router r node a device-interface d network-interface n";
     format!("config authority {}\n", line.replace('$', interface))
 }
 
-fn edited(line: &str) -> Candidate {
+fn candidate_from_edit(line: &str) -> Candidate {
     let mut candidate = Candidate::default();
     candidate.apply(&Edit::read(line).unwrap()).unwrap();
     candidate
 }
 
 #[test]
-fn printed_forms_equal_the_standard_ones() {
+fn alternative_spellings_parse_like_the_standard_ones() {
     for (typed, standard) in [
         ("SERVICE Web Enabled true", "service Web enabled true"),
         ("service s enabled True", "service s enabled true"),
@@ -52,24 +53,27 @@ fn printed_forms_equal_the_standard_ones() {
             "session-type t timeout 300000",
         ),
     ] {
-        let (typed, standard) = (full(typed), full(standard));
+        let (typed, standard) = (full_config_line(typed), full_config_line(standard));
         let expected = parse(&standard).unwrap();
         assert_eq!(parse(&typed).unwrap(), expected, "{typed}");
-        assert_eq!(edited(&typed), expected, "{typed}");
-        assert_eq!(storable(typed.clone(), ClusterVersion::V16), typed);
-        assert_eq!(storable(typed, ClusterVersion::V13), render(&expected));
-        assert_eq!(storable(standard.clone(), ClusterVersion::V13), standard);
+        assert_eq!(candidate_from_edit(&typed), expected, "{typed}");
+        assert_eq!(text_to_store(typed.clone(), ClusterVersion::V16), typed);
+        assert_eq!(text_to_store(typed, ClusterVersion::V13), render(&expected));
+        assert_eq!(
+            text_to_store(standard.clone(), ClusterVersion::V13),
+            standard
+        );
     }
 }
 
 #[test]
-fn every_number_takes_its_unit_and_names_it_in_errors() {
+fn numeric_leaves_accept_a_unit_suffix_and_name_it_in_errors() {
     for place in walk() {
         if let Item::Leaf(leaf) = place.item
             && !leaf.unit.is_empty()
         {
             assert_eq!(
-                leaf.standard(&format!("85{}", leaf.unit)),
+                leaf.standard_spelling(&format!("85{}", leaf.unit)),
                 "85",
                 "{}",
                 place.path
@@ -81,33 +85,39 @@ fn every_number_takes_its_unit_and_names_it_in_errors() {
 }
 
 #[test]
-fn inexact_and_contradictory_values_are_refused() {
+fn inexact_durations_and_contradictory_port_ranges_are_rejected() {
     for value in ["1500.5ms", "2000 KiB", "99999999999999999d"] {
-        assert!(Edit::read(&full(&format!("session-type t timeout {value}"))).is_err());
+        assert!(
+            Edit::read(&full_config_line(&format!(
+                "session-type t timeout {value}"
+            )))
+            .is_err()
+        );
     }
-    let range = |ports: &str| full(&format!("service s transport tcp port-range {ports}"));
+    let range =
+        |ports: &str| full_config_line(&format!("service s transport tcp port-range {ports}"));
     assert!(parse(&[range("80-90"), range("80-95")].concat()).is_err());
     let delete = |ports: &str| Edit::read(&format!("delete {}", range(ports))).unwrap();
-    let mut candidate = edited(&range("80-90"));
+    let mut candidate = candidate_from_edit(&range("80-90"));
     assert!(candidate.apply(&delete("80-95")).is_err());
     candidate.apply(&delete("80-90")).unwrap();
 }
 
 #[test]
-fn a_secret_is_hidden_in_any_letter_case() {
-    let text = full("security s key 1 SECRET hunter2");
+fn secret_is_redacted_regardless_of_keyword_case() {
+    let text = full_config_line("security s key 1 SECRET hunter2");
     assert!(!hide(&text).contains("hunter2"));
     assert_eq!(restore(&hide(&text), &text), text);
 }
 
 #[test]
-fn carriage_returns_alone_are_named() {
-    let problems = config::check(&SITE.replace('\n', "\r")).unwrap_err();
+fn cr_only_line_endings_are_reported_as_such() {
+    let problems = config::check(&SITE_CONF.replace('\n', "\r")).unwrap_err();
     assert!(matches!(problems.as_slice(), [only] if only.reason.contains("CR")));
 }
 
 #[test]
-fn invisible_characters_in_node_toml_are_named() {
+fn node_toml_errors_identify_invisible_characters() {
     for (text, cause) in [("a = 1\rb = 2\r", "CR"), ("a\u{a0}= 1\n", "no-break space")] {
         let problems = config::bootstrap::read(text).unwrap_err();
         assert!(
@@ -118,8 +128,8 @@ fn invisible_characters_in_node_toml_are_named() {
 }
 
 #[test]
-fn text_within_the_limit_is_rendered_within_it() {
-    let mut text = format!("{SITE}config authority service large\n");
+fn configuration_within_the_size_limit_stays_within_it_when_rendered() {
+    let mut text = format!("{SITE_CONF}config authority service large\n");
     for host in 0..0xffff {
         writeln!(
             text,
@@ -145,12 +155,12 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn valid_and_standard_values_stay_unchanged(text in "[0-9.]{0,4} ?(s|ms|M|h|%|KiB|True|no|tcp|é)?") {
+    fn normalization_is_idempotent_and_keeps_valid_values(text in "[0-9.]{0,4} ?(s|ms|M|h|%|KiB|True|no|tcp|é)?") {
         for place in walk() {
             let Item::Leaf(leaf) = place.item else { continue };
-            let standard = leaf.standard(&text).into_owned();
+            let standard = leaf.standard_spelling(&text).into_owned();
             prop_assert!(standard == text || leaf.check(&text).is_err(), "{}", place.path);
-            prop_assert!(leaf.standard(&standard) == standard, "{}", place.path);
+            prop_assert!(leaf.standard_spelling(&standard) == standard, "{}", place.path);
         }
     }
 }

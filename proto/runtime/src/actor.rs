@@ -13,12 +13,12 @@ use types::Instant;
 
 use crate::{Clock, Shutdown};
 
-/// The reason for which an actor runs.
+/// An event that an actor handles: its start, a message or its deadline.
 #[derive(Debug, Eq, PartialEq)]
 pub enum Event<M> {
     /// The actor has been spawned. This is always the first event.
     Started,
-    /// [`Actor::receive`] returned this message.
+    /// A message that [`Actor::receive`] returned.
     Message(M),
     /// [`Actor::deadline`] has passed.
     Deadline,
@@ -26,7 +26,7 @@ pub enum Event<M> {
 
 /// A task that owns its state and runs only for a message or a deadline.
 pub trait Actor: Send + 'static {
-    /// The actor's inputs.
+    /// The type of the messages that the actor receives.
     type Message: Send;
 
     /// The actor is reported as stalled when one event takes longer than this.
@@ -61,30 +61,30 @@ pub trait Actor: Send + 'static {
 pub struct ActorHealth {
     /// The name under which the actor was spawned.
     pub name: &'static str,
-    /// The number of events that it has handled.
-    pub events: u64,
+    /// The number of events that the actor has handled.
+    pub events_handled: u64,
     /// How long the current event has taken, if that exceeds [`Actor::STALL_TIMEOUT`].
     pub stalled_for: Option<Duration>,
 }
 
 #[derive(Debug)]
-struct Progress {
+struct ActorProgress {
     name: &'static str,
     stall_timeout: Duration,
-    events: u64,
+    events_handled: u64,
     busy_since: Option<Instant>,
 }
 
 /// Reports the health of a subsystem's actors. Clones share the same list.
 #[derive(Clone, Debug, Default)]
-pub struct Actors(Arc<Mutex<Vec<Progress>>>);
+pub struct Actors(Arc<Mutex<Vec<ActorProgress>>>);
 
 impl Actors {
     /// Returns the health of each actor, in the order in which they were spawned.
     pub fn health(&self, now: Instant) -> Vec<ActorHealth> {
-        let health = |it: &Progress| ActorHealth {
+        let health = |it: &ActorProgress| ActorHealth {
             name: it.name,
-            events: it.events,
+            events_handled: it.events_handled,
             stalled_for: (it.busy_since)
                 .map(|since| now.saturating_since(since))
                 .filter(|busy| *busy > it.stall_timeout),
@@ -102,10 +102,10 @@ impl Actors {
     ) -> impl Future<Output = ()> + Send + use<A> {
         let index = {
             let mut list = self.0.lock();
-            list.push(Progress {
+            list.push(ActorProgress {
                 name,
                 stall_timeout: A::STALL_TIMEOUT,
-                events: 0,
+                events_handled: 0,
                 busy_since: None,
             });
             list.len() - 1
@@ -115,9 +115,9 @@ impl Actors {
             let mut next = Some(Event::Started);
             while let Some(event) = next {
                 let now = clock.now();
-                actors.record(index, Some(now));
+                actors.set_busy_since(index, Some(now));
                 actor.handle(event, now).await;
-                actors.record(index, None);
+                actors.set_busy_since(index, None);
                 let deadline = actor.deadline();
                 // All branches are cancel safe. Their order is random, so neither messages nor deadlines starve.
                 next = tokio::select! {
@@ -130,10 +130,10 @@ impl Actors {
         }
     }
 
-    fn record(&self, index: usize, busy_since: Option<Instant>) {
+    fn set_busy_since(&self, index: usize, busy_since: Option<Instant>) {
         if let Some(progress) = self.0.lock().get_mut(index) {
             progress.busy_since = busy_since;
-            progress.events += u64::from(busy_since.is_none());
+            progress.events_handled += u64::from(busy_since.is_none());
         }
     }
 }
@@ -144,16 +144,16 @@ mod tests {
     use crate::mailbox::mailbox;
     use crate::{Mailbox, MailboxSender, Subsystem, watch};
 
-    const SECOND: Duration = Duration::from_secs(1);
+    const ONE_SECOND: Duration = Duration::from_secs(1);
 
-    /// Sleeps for each message, and then sets a deadline one second later.
-    struct Sleeper {
+    /// A test actor that sleeps for the duration in each message, and then sets a deadline one second later.
+    struct SleepingActor {
         mailbox: Mailbox<Duration>,
         deadline: Option<Instant>,
         log: watch::Sender<Vec<String>>,
     }
 
-    impl Actor for Sleeper {
+    impl Actor for SleepingActor {
         type Message = Duration;
 
         async fn receive(&mut self) -> Option<Duration> {
@@ -168,7 +168,7 @@ mod tests {
             self.deadline = None;
             if let Event::Message(time) = event {
                 tokio::time::sleep(time).await;
-                self.deadline = Some(now + time + SECOND);
+                self.deadline = Some(now + time + ONE_SECOND);
             }
             self.log.send_modify(|log| log.push(format!("{event:?}")));
         }
@@ -178,45 +178,45 @@ mod tests {
         }
     }
 
-    fn spawn(
+    fn spawn_sleeper(
         clock: Clock,
     ) -> (
         Subsystem,
         MailboxSender<Duration>,
         watch::Receiver<Vec<String>>,
     ) {
-        let (outlet, mailbox) = mailbox(1);
+        let (sender, mailbox) = mailbox(1);
         let (log, logged) = watch::channel(Vec::new());
         let mut subsystem = Subsystem::default();
-        let sleeper = Sleeper {
+        let sleeper = SleepingActor {
             mailbox,
             deadline: None,
             log,
         };
         subsystem.spawn_actor("sleeper", clock, sleeper);
-        (subsystem, outlet, logged)
+        (subsystem, sender, logged)
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_actor_runs_only_for_messages_and_deadlines() {
-        let (subsystem, outlet, log) = spawn(Clock::start());
-        outlet.send(SECOND).await.unwrap();
-        tokio::time::sleep(3_600 * SECOND).await;
-        assert!(subsystem.stop(SECOND).await.is_empty());
+        let (subsystem, sender, log) = spawn_sleeper(Clock::start());
+        sender.send(ONE_SECOND).await.unwrap();
+        tokio::time::sleep(3_600 * ONE_SECOND).await;
+        assert!(subsystem.stop(ONE_SECOND).await.is_empty());
         assert_eq!(*log.get(), ["Started", "Message(1s)", "Deadline", "stop"]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_event_is_reported_as_a_stall_until_it_finishes() {
         let clock = Clock::start();
-        let (subsystem, outlet, _log) = spawn(clock);
-        outlet.send(60 * SECOND).await.unwrap();
+        let (subsystem, sender, _log) = spawn_sleeper(clock);
+        sender.send(60 * ONE_SECOND).await.unwrap();
         let mut stalls = Vec::new();
         for _ in 0..3 {
-            tokio::time::sleep(25 * SECOND).await;
+            tokio::time::sleep(25 * ONE_SECOND).await;
             stalls.push(subsystem.actors().health(clock.now())[0].stalled_for);
         }
-        assert_eq!(stalls, [None, Some(50 * SECOND), None]);
-        assert_eq!(subsystem.actors().health(clock.now())[0].events, 3);
+        assert_eq!(stalls, [None, Some(50 * ONE_SECOND), None]);
+        assert_eq!(subsystem.actors().health(clock.now())[0].events_handled, 3);
     }
 }

@@ -15,14 +15,14 @@ pub struct Clock {
     origin: tokio::time::Instant,
     origin_unix_ns: u64,
     /// Whether the current wall time is read from the system clock, rather than simulated.
-    is_real: bool,
+    uses_system_time: bool,
 }
 
 impl Clock {
     /// Starts the clock. Call it once per process and share the result.
     pub fn start() -> Self {
         Self {
-            is_real: true,
+            uses_system_time: true,
             ..Self::start_at(system_unix_nanos())
         }
     }
@@ -37,11 +37,11 @@ impl Clock {
         Self {
             origin: tokio::time::Instant::now(),
             origin_unix_ns: unix_ns,
-            is_real: false,
+            uses_system_time: false,
         }
     }
 
-    /// Now, in nanoseconds since the clock's start.
+    /// The current monotonic time, measured from the clock's start.
     pub fn now(&self) -> Instant {
         let nanos = self.origin.elapsed().as_nanos();
         Instant::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -55,7 +55,7 @@ impl Clock {
 
     /// The current Unix time in milliseconds, including steps of the system clock.
     pub fn unix_millis(&self) -> u64 {
-        let nanos = if self.is_real {
+        let nanos = if self.uses_system_time {
             system_unix_nanos()
         } else {
             self.unix_nanos(self.now())
@@ -67,11 +67,12 @@ impl Clock {
     pub async fn wait_until(&self, deadline: Option<Instant>) {
         match deadline {
             None => std::future::pending().await,
-            Some(deadline) => tokio::time::sleep(self.until(deadline)).await,
+            Some(deadline) => tokio::time::sleep(self.time_until(deadline)).await,
         }
     }
 
-    /// Waits for about one `period`, until a multiple of it. Tasks that poll this way share their wake-ups.
+    /// Waits for the next multiple of `period` that is at least half a period away, so that polling tasks share their
+    /// wake-ups.
     pub async fn tick(&self, period: Duration) {
         self.wait_until(Some(self.next_tick(period))).await;
     }
@@ -82,7 +83,7 @@ impl Clock {
     }
 
     /// Time left until `deadline`; zero when it has passed.
-    pub fn until(&self, deadline: Instant) -> Duration {
+    pub fn time_until(&self, deadline: Instant) -> Duration {
         deadline.saturating_since(self.now())
     }
 }

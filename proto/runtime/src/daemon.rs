@@ -1,7 +1,8 @@
 //! Runs external daemons, such as FRR and dnsmasq, in private namespaces.
 //!
-//! An actor owns a [`Namespace`] and one [`Supervisor`] per daemon. It waits for [`Supervisor::exited`] beside its other
-//! inputs, and calls [`Supervisor::start`] at [`Supervisor::start_at`]. Health checks and the start order are the actor's.
+//! An actor owns a [`Namespace`] and one [`Supervisor`] per daemon. It waits for [`Supervisor::exited`] beside its
+//! other inputs, and calls [`Supervisor::start`] at [`Supervisor::next_start_at`]. The actor is responsible for health
+//! checks and the start order.
 
 mod log;
 mod namespace;
@@ -17,17 +18,17 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use types::Instant;
 
-pub use self::namespace::{Namespace, NamespaceError, during, mount_tmpfs};
+pub use self::namespace::{Namespace, NamespaceError, mount_tmpfs, step_error};
 use crate::{Clock, watch};
 
 /// The initial restart delay. It doubles each time a daemon fails soon after its start.
 const MIN_RESTART_DELAY: Duration = Duration::from_millis(250);
-/// How long the last output of a daemon may follow its exit. A child of the daemon can keep the pipe open.
+/// How long to wait for a daemon's remaining output after it exits. A child of the daemon can keep the pipe open.
 const OUTPUT_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// The settings that differ between kinds of daemon.
+/// The restart and logging settings of a supervised daemon.
 #[derive(Clone, Copy, Debug)]
-pub struct Policy {
+pub struct DaemonPolicy {
     /// The longest restart delay. A process that has run for longer resets the delay.
     pub max_restart_delay: Duration,
     /// Returns the part of an output line to log, which may be empty. `None` discards all further output.
@@ -36,15 +37,15 @@ pub struct Policy {
     pub log_failure: fn(&str, Duration),
 }
 
-/// The state of a daemon.
+/// The process, health check and failure record of a supervised daemon.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct DaemonState {
     /// The process ID and start time; `None` while the daemon is not running.
     pub running: Option<(u32, Instant)>,
     /// When the daemon started, or last answered a health check.
-    pub answered_at: Instant,
+    pub last_response_at: Instant,
     /// How often the daemon has exited unexpectedly, or failed to start.
-    pub failures: u32,
+    pub failure_count: u32,
     /// The time and description of the last failure.
     pub last_failure: Option<(Instant, String)>,
 }
@@ -52,23 +53,23 @@ pub struct DaemonState {
 /// Starts one daemon, logs its output and schedules its restarts. The process is killed on drop.
 pub struct Supervisor {
     name: String,
-    policy: Policy,
+    policy: DaemonPolicy,
     clock: Clock,
     state: DaemonState,
-    process: Option<Process>,
+    process: Option<DaemonProcess>,
     restart_at: Instant,
     restart_delay: Duration,
 }
 
-struct Process {
+struct DaemonProcess {
     child: Child,
     last_output: watch::Receiver<String>,
-    log: JoinSet<()>,
+    log_task: JoinSet<()>,
 }
 
 impl Supervisor {
     /// Creates the supervisor of a daemon that is not running yet.
-    pub fn new(name: String, policy: Policy, clock: Clock) -> Self {
+    pub fn new(name: String, policy: DaemonPolicy, clock: Clock) -> Self {
         Self {
             name,
             policy,
@@ -80,19 +81,20 @@ impl Supervisor {
         }
     }
 
-    /// The state of the daemon.
+    /// The daemon's current process and its failure record.
     pub const fn state(&self) -> &DaemonState {
         &self.state
     }
 
     /// The earliest time for the next start; `None` while the daemon runs.
-    pub fn start_at(&self) -> Option<Instant> {
+    pub fn next_start_at(&self) -> Option<Instant> {
         self.process.is_none().then_some(self.restart_at)
     }
 
     /// Whether the daemon is stopped and its restart delay has passed.
-    pub fn is_due(&self) -> bool {
-        self.start_at().is_some_and(|at| self.clock.now() >= at)
+    pub fn is_start_due(&self) -> bool {
+        self.next_start_at()
+            .is_some_and(|at| self.clock.now() >= at)
     }
 
     /// Calls `prepare` in `namespace`, where it may write the daemon's files, and starts the command that it returns.
@@ -102,35 +104,37 @@ impl Supervisor {
         namespace: &Namespace,
         prepare: impl FnOnce() -> io::Result<Command> + Send + 'static,
     ) {
-        let spawned = namespace.run(|| spawn(prepare()?)).await;
-        self.adopt(spawned);
+        let spawned = namespace.run(|| spawn_with_pipe(prepare()?)).await;
+        self.track_process(spawned);
     }
 
-    fn adopt(&mut self, spawned: io::Result<(Child, pipe::Receiver)>) {
+    fn track_process(&mut self, spawned: io::Result<(Child, pipe::Receiver)>) {
         let (child, output) = match spawned {
             Ok(spawned) => spawned,
             Err(error) => return self.fail(format!("cannot be started: {error}")),
         };
         let (last, last_output) = watch::channel(String::new());
         let (name, filter) = (self.name.clone(), self.policy.log_filter);
-        let mut log = JoinSet::new();
-        log.spawn(log::forward(name, output, filter, last, self.clock));
+        let mut log_task = JoinSet::new();
+        log_task.spawn(log::log_output(name, output, filter, last, self.clock));
         let now = self.clock.now();
         self.state.running = child.id().map(|id| (id, now));
-        self.state.answered_at = now;
-        self.process = Some(Process {
+        self.state.last_response_at = now;
+        self.process = Some(DaemonProcess {
             child,
             last_output,
-            log,
+            log_task,
         });
     }
 
-    /// Waits until the process has exited; call [`Supervisor::reap`] next. Never returns without a process. Cancel safe.
+    /// Waits until the daemon's process has exited; call [`Supervisor::reap`] next. Never returns if no process is
+    /// running. Cancel safe.
     pub async fn exited(&mut self) {
         if let Some(process) = &mut self.process
             && process.child.wait().await.is_ok()
         {
-            let _may_time_out = tokio::time::timeout(OUTPUT_TIMEOUT, process.log.join_next()).await;
+            let _may_time_out =
+                tokio::time::timeout(OUTPUT_TIMEOUT, process.log_task.join_next()).await;
         } else {
             std::future::pending::<()>().await;
         }
@@ -153,11 +157,12 @@ impl Supervisor {
     }
 
     /// Records that the daemon has answered a health check.
-    pub fn answered(&mut self) {
-        self.state.answered_at = self.clock.now();
+    pub fn record_response(&mut self) {
+        self.state.last_response_at = self.clock.now();
     }
 
-    /// Kills the process without recording a failure. It may start again after the shortest delay.
+    /// Kills the daemon's process without recording a failure. The daemon may start again after the minimum restart
+    /// delay.
     pub fn stop(&mut self) {
         if self.process.take().is_some() {
             self.state.running = None;
@@ -182,13 +187,13 @@ impl Supervisor {
             (self.policy.log_failure)(&format!("{} {why}", self.name), self.restart_delay);
         }
         (self.process, self.restart_at) = (None, now + self.restart_delay);
-        self.state.failures += 1;
+        self.state.failure_count += 1;
         self.state.last_failure = Some((now, why));
     }
 }
 
-/// Returns the process, and one pipe for its standard output and standard error.
-fn spawn(mut command: Command) -> io::Result<(Child, pipe::Receiver)> {
+/// Spawns `command`, and returns the process and one pipe for its standard output and standard error.
+fn spawn_with_pipe(mut command: Command) -> io::Result<(Child, pipe::Receiver)> {
     let (output, input) = io::pipe()?;
     command
         .stdin(Stdio::null())

@@ -10,7 +10,7 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The read permission of a new file.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Readers {
+pub enum ReadAccess {
     /// Only the owner can read the file (mode 0600).
     Owner,
     /// All users can read the file (mode 0644).
@@ -19,10 +19,10 @@ pub enum Readers {
 
 /// A failed file operation, with its path and cause.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot {what} {}", path.display())]
+#[error("cannot {operation} {}", path.display())]
 pub struct FileError {
     /// The operation that failed, such as "read" or "write".
-    pub what: &'static str,
+    pub operation: &'static str,
     /// The path of the file or directory.
     pub path: PathBuf,
     /// The underlying I/O error.
@@ -50,7 +50,7 @@ pub fn create_private_directory(directory: &Path) -> Result<(), FileError> {
 pub fn replace(
     path: &Path,
     content: &(impl AsRef<[u8]> + ?Sized),
-    readers: Readers,
+    readers: ReadAccess,
 ) -> Result<(), FileError> {
     let temporary = temp_path(path);
     write_new(&temporary, readers, |file| file.write_all(content.as_ref()))
@@ -59,17 +59,17 @@ pub fn replace(
         .inspect_err(|_| drop(remove_if_exists(&temporary)))
 }
 
-/// The first step of [`replace`]: removes any file at `path`, and creates, writes and syncs a new one. A partial file
-/// stays after an error.
+/// Removes any file at `path`, and creates, writes and syncs a new one, as the first step of [`replace`]. A partial
+/// file stays after an error.
 pub fn write_new(
     path: &Path,
-    readers: Readers,
+    readers: ReadAccess,
     write: impl FnOnce(&mut File) -> io::Result<()>,
 ) -> Result<(), FileError> {
     remove_if_exists(path)?;
     let mode = match readers {
-        Readers::Owner => 0o600,
-        Readers::Everybody => 0o644,
+        ReadAccess::Owner => 0o600,
+        ReadAccess::Everybody => 0o644,
     };
     let mut options = File::options();
     let created = options.write(true).create_new(true).mode(mode).open(path);
@@ -78,7 +78,7 @@ pub fn write_new(
         .map_err(file_error("write", path))
 }
 
-/// The second step of [`replace`]: renames `temporary` to `path`, and syncs the directory of `path`.
+/// Renames `temporary` to `path` and syncs the directory of `path`, as the second step of [`replace`].
 pub fn rename(temporary: &Path, path: &Path) -> Result<(), FileError> {
     std::fs::rename(temporary, path).map_err(file_error("replace", path))?;
     let directory = path.parent().filter(|it| !it.as_os_str().is_empty());
@@ -92,7 +92,9 @@ pub fn rename(temporary: &Path, path: &Path) -> Result<(), FileError> {
 /// data that must be stored.
 pub fn check_writable(path: &Path, bytes: usize) -> Result<(), FileError> {
     let (temporary, content) = (temp_path(path), vec![b' '; bytes]);
-    let written = write_new(&temporary, Readers::Owner, |file| file.write_all(&content));
+    let written = write_new(&temporary, ReadAccess::Owner, |file| {
+        file.write_all(&content)
+    });
     written.and(remove_if_exists(&temporary))
 }
 
@@ -106,7 +108,7 @@ fn remove_if_exists(path: &Path) -> Result<(), FileError> {
 }
 
 /// Writes `content` to a new file at `path`. Fails if the file exists.
-pub fn create(path: &Path, content: &str, readers: Readers) -> Result<(), FileError> {
+pub fn create(path: &Path, content: &str, readers: ReadAccess) -> Result<(), FileError> {
     if path.exists() {
         let exists = io::ErrorKind::AlreadyExists.into();
         return Err(file_error("create", path)(exists));
@@ -117,12 +119,14 @@ pub fn create(path: &Path, content: &str, readers: Readers) -> Result<(), FileEr
 /// Reads a whole regular file as UTF-8 text.
 pub fn read(path: &Path) -> Result<String, FileError> {
     let text = |bytes| String::from_utf8(bytes).map_err(|_| io::ErrorKind::InvalidData.into());
-    bytes(path).and_then(text).map_err(file_error("read", path))
+    read_bytes(path)
+        .and_then(text)
+        .map_err(file_error("read", path))
 }
 
 /// Reads a whole regular file. Pipes and devices are refused without being opened, because reading them may never
 /// finish.
-pub fn bytes(path: &Path) -> io::Result<Vec<u8>> {
+pub fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let found = std::fs::metadata(path)?;
     if found.is_dir() {
         return Err(io::ErrorKind::IsADirectory.into());
@@ -145,9 +149,13 @@ pub fn temp_path(path: &Path) -> PathBuf {
     path.with_file_name(name)
 }
 
-fn file_error(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {
+fn file_error(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {
     let path = path.to_owned();
-    move |source| FileError { what, path, source }
+    move |source| FileError {
+        operation,
+        path,
+        source,
+    }
 }
 
 #[cfg(test)]
@@ -156,14 +164,14 @@ mod tests {
 
     use super::*;
 
-    fn mode(path: &Path) -> u32 {
+    fn file_mode(path: &Path) -> u32 {
         std::fs::metadata(path).unwrap().permissions().mode() & 0o777
     }
 
     #[test]
     fn reading_a_directory_device_or_oversized_file_is_refused() {
         let directory = tempfile::tempdir().unwrap();
-        let why = |path: &Path| bytes(path).unwrap_err();
+        let why = |path: &Path| read_bytes(path).unwrap_err();
         assert_eq!(why(directory.path()).kind(), io::ErrorKind::IsADirectory);
         let device = Path::new("/dev/zero");
         assert!(why(device).to_string().contains("not a regular file"));
@@ -174,7 +182,7 @@ mod tests {
             .unwrap();
         assert_eq!(why(&large).kind(), io::ErrorKind::FileTooLarge);
         std::fs::write(&large, [0xff]).unwrap();
-        assert_eq!(bytes(&large).unwrap(), [0xff]);
+        assert_eq!(read_bytes(&large).unwrap(), [0xff]);
         let refused = read(&large).unwrap_err();
         assert_eq!(refused.source.kind(), io::ErrorKind::InvalidData);
     }
@@ -184,16 +192,16 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let keys = directory.path().join("identity");
         create_private_directory(&keys).unwrap();
-        assert_eq!(mode(&keys), 0o700);
+        assert_eq!(file_mode(&keys), 0o700);
         let path = keys.join("member.pem");
         std::fs::write(&path, "for all to see").unwrap();
         // Simulate a crash between the write and the rename.
         std::fs::write(keys.join("member.pem.new"), "half").unwrap();
 
-        replace(&path, "secret", Readers::Owner).unwrap();
+        replace(&path, "secret", ReadAccess::Owner).unwrap();
 
         assert_eq!(read(&path).unwrap(), "secret");
-        assert_eq!(mode(&path), 0o600);
+        assert_eq!(file_mode(&path), 0o600);
         assert!(!keys.join("member.pem.new").exists());
     }
 
@@ -202,8 +210,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("occupied");
         std::fs::create_dir(&path).unwrap();
-        let refused = replace(&path, "new", Readers::Owner).unwrap_err();
-        assert_eq!(refused.what, "replace");
+        let refused = replace(&path, "new", ReadAccess::Owner).unwrap_err();
+        assert_eq!(refused.operation, "replace");
         assert!(path.is_dir() && !temp_path(&path).exists());
     }
 
@@ -211,8 +219,8 @@ mod tests {
     fn create_refuses_to_overwrite_an_existing_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node.toml");
-        create(&path, "one", Readers::Everybody).unwrap();
-        let refused = create(&path, "two", Readers::Everybody).unwrap_err();
+        create(&path, "one", ReadAccess::Everybody).unwrap();
+        let refused = create(&path, "two", ReadAccess::Everybody).unwrap_err();
         assert_eq!(refused.source.kind(), io::ErrorKind::AlreadyExists);
         assert!(refused.to_string().contains("node.toml"));
         assert_eq!(read(&path).unwrap(), "one");

@@ -14,4 +14,4 @@ pub mod watch;
 pub use actor::{Actor, Actors};
 pub use clock::Clock;
 pub use mailbox::{Mailbox, MailboxSender};
-pub use subsystem::{Shutdown, Subsystem, SubsystemEnd};
+pub use subsystem::{Shutdown, Subsystem, TaskExit};

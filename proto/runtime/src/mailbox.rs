@@ -18,14 +18,14 @@ pub struct Mailbox<T> {
 #[derive(Debug)]
 pub struct MailboxSender<T> {
     queue: mpsc::Sender<T>,
-    lost: Arc<AtomicU64>,
+    dropped: Arc<AtomicU64>,
 }
 
 impl<T> Clone for MailboxSender<T> {
     fn clone(&self) -> Self {
         Self {
             queue: self.queue.clone(),
-            lost: Arc::clone(&self.lost),
+            dropped: Arc::clone(&self.dropped),
         }
     }
 }
@@ -37,8 +37,11 @@ pub struct MailboxClosed<T>(pub T);
 
 /// Creates a queue with capacity for `bound` messages.
 pub fn mailbox<T>(bound: usize) -> (MailboxSender<T>, Mailbox<T>) {
-    let ((queue, receiver), lost) = (mpsc::channel(bound), Arc::default());
-    (MailboxSender { queue, lost }, Mailbox { queue: receiver })
+    let ((queue, receiver), dropped) = (mpsc::channel(bound), Arc::default());
+    (
+        MailboxSender { queue, dropped },
+        Mailbox { queue: receiver },
+    )
 }
 
 impl<T> MailboxSender<T> {
@@ -46,7 +49,7 @@ impl<T> MailboxSender<T> {
     /// returns the message.
     pub fn offer(&self, message: T) -> Result<(), T> {
         self.queue.try_send(message).map_err(|refused| {
-            self.lost.fetch_add(1, Ordering::Relaxed);
+            self.dropped.fetch_add(1, Ordering::Relaxed);
             refused.into_inner()
         })
     }
@@ -68,9 +71,9 @@ impl<T> MailboxSender<T> {
         self.queue.is_closed()
     }
 
-    /// How many messages [`MailboxSender::offer`] has rejected.
-    pub fn lost(&self) -> u64 {
-        self.lost.load(Ordering::Relaxed)
+    /// The number of messages that [`MailboxSender::offer`] has dropped because the queue was full or closed.
+    pub fn dropped_count(&self) -> u64 {
+        self.dropped.load(Ordering::Relaxed)
     }
 }
 
@@ -97,10 +100,10 @@ mod tests {
 
     #[tokio::test]
     async fn full_mailbox_rejects_and_counts_the_newest_message() {
-        let (outlet, mut mailbox) = mailbox(1);
-        assert_eq!(outlet.offer(1), Ok(()));
-        assert_eq!(outlet.offer(2), Err(2));
-        assert_eq!(outlet.lost(), 1);
+        let (sender, mut mailbox) = mailbox(1);
+        assert_eq!(sender.offer(1), Ok(()));
+        assert_eq!(sender.offer(2), Err(2));
+        assert_eq!(sender.dropped_count(), 1);
         assert_eq!(mailbox.next().await, Some(1));
     }
 }

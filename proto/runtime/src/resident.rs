@@ -21,18 +21,20 @@ const COLD_SECTIONS: [&str; 4] = [
     ".eh_frame_hdr",
     ".eh_frame",
 ];
-/// A multiple of every page size that Linux uses.
+/// An upper bound on the page size, in bytes: a multiple of every page size that Linux uses.
 const MAX_PAGE_BYTES: u64 = 64 << 10;
 
-/// Makes glibc give every large allocation its own mapping, which costs only the pages in use and is returned when freed.
+/// Makes glibc give every large allocation its own mapping, which costs only the pages in use and is returned when
+/// freed.
 ///
-/// By default glibc raises that threshold whenever such a block is freed. Later ones then come from its arenas, which
-/// cannot shrink while memory is locked, so each arena would keep a copy of every large buffer.
+/// By default glibc raises its mmap threshold whenever a large block is freed. Later blocks then come from its arenas,
+/// which cannot shrink while memory is locked, so each arena would keep a copy of every large buffer.
 pub fn configure_allocator() {
     #[cfg(target_env = "gnu")]
     // SAFETY: both settings only affect where later allocations are placed.
     unsafe {
-        // Above a batch of session changes, and below sled's mostly unused histograms of 512 KiB.
+        // The threshold is larger than a batch of session changes, and smaller than sled's mostly unused histograms of
+        // 512 KiB.
         libc::mallopt(libc::M_MMAP_THRESHOLD, 448 << 10);
         libc::mallopt(libc::M_TRIM_THRESHOLD, 4 << 20);
     }
@@ -46,16 +48,16 @@ pub fn configure_allocator() {
 pub fn lock_process_memory() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_MEMLOCK)?;
     if soft == RLIM_INFINITY {
-        return lock();
+        return lock_all_pages();
     }
     // With a limit of zero, locking succeeds only with `CAP_IPC_LOCK`.
     setrlimit(Resource::RLIMIT_MEMLOCK, 0, hard)?;
-    let locked = lock();
+    let locked = lock_all_pages();
     setrlimit(Resource::RLIMIT_MEMLOCK, soft, hard)?;
     locked
 }
 
-fn lock() -> io::Result<()> {
+fn lock_all_pages() -> io::Result<()> {
     mlockall(MlockAllFlags::MCL_CURRENT)?;
     // Tables and stacks are mapped at their largest, and cost nothing until they are used.
     let when_used = MlockAllFlags::from_bits_retain(libc::MCL_ONFAULT);
@@ -78,7 +80,7 @@ fn cold_pages() -> Option<Vec<Range<usize>>> {
     // SAFETY: the call only reads the process's auxiliary vector.
     let entry = unsafe { libc::getauxval(libc::AT_ENTRY) };
     let base = entry.checked_sub(elf.entry())?;
-    // If the program was started as an argument of the dynamic loader, the file is that of the loader.
+    // If the program was started as an argument of the dynamic loader, `/proc/self/exe` is the loader.
     let text = elf.section_by_name(".text")?;
     let here = cold_pages as *const () as u64;
     if here.checked_sub(base + text.address())? >= text.size() {
@@ -104,7 +106,7 @@ pub fn raise_descriptor_limit() -> usize {
     const DEFAULT_NOFILE: u64 = 1_024;
     let (soft, hard) =
         getrlimit(Resource::RLIMIT_NOFILE).unwrap_or((DEFAULT_NOFILE, DEFAULT_NOFILE));
-    // Children inherit it, and FRR's daemons size tables by it.
+    // Child processes inherit the limit, and FRR's daemons size their tables by it.
     let wanted = hard.min(16 * DEFAULT_NOFILE).max(soft);
     let most = setrlimit(Resource::RLIMIT_NOFILE, wanted, hard).map_or(soft, |()| wanted);
     usize::try_from(most).unwrap_or(usize::MAX)

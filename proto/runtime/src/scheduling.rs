@@ -17,7 +17,7 @@ use nix::libc;
 const MIN_TIME_SLICE: Duration = Duration::from_micros(100);
 
 /// Switches the calling thread to `SCHED_FIFO` with `priority`, so that it preempts all ordinary threads.
-pub fn run_in_real_time(priority: i32) -> io::Result<()> {
+pub fn set_realtime_priority(priority: i32) -> io::Result<()> {
     let parameters = libc::sched_param {
         sched_priority: priority,
     };
@@ -31,12 +31,12 @@ pub fn run_in_real_time(priority: i32) -> io::Result<()> {
 
 /// Requests the shortest time slice for the calling thread (Linux 6.12 and later). A mostly sleeping thread then runs
 /// almost as soon as it wakes, even beside CPU-bound ones. Its CPU share is unchanged.
-pub fn run_in_short_slices() -> io::Result<()> {
+pub fn set_min_time_slice() -> io::Result<()> {
     let attributes = libc::sched_attr {
         size: u32::try_from(size_of::<libc::sched_attr>()).unwrap_or(0),
         sched_policy: u32::try_from(libc::SCHED_OTHER).unwrap_or(0),
         sched_flags: 0,
-        sched_nice: niceness()?,
+        sched_nice: thread_nice_value()?,
         sched_priority: 0,
         sched_runtime: u64::try_from(MIN_TIME_SLICE.as_nanos()).unwrap_or(0),
         sched_deadline: 0,
@@ -49,7 +49,7 @@ pub fn run_in_short_slices() -> io::Result<()> {
 }
 
 /// The nice value of the calling thread.
-fn niceness() -> io::Result<i32> {
+fn thread_nice_value() -> io::Result<i32> {
     Errno::clear();
     // SAFETY: 0 is this thread, and nothing is written.
     let nice = unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) };
@@ -70,8 +70,8 @@ mod tests {
             // SAFETY: 0 is this thread.
             let result = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 7) };
             assert_eq!(result, 0);
-            run_in_short_slices().unwrap();
-            niceness().unwrap()
+            set_min_time_slice().unwrap();
+            thread_nice_value().unwrap()
         });
         assert_eq!(nicer.join().unwrap(), 7);
     }

@@ -1,6 +1,6 @@
 //! Supervises and stops tasks and threads.
 //!
-//! A [`Subsystem`] owns what it spawns. [`Subsystem::first_end`] returns at the first unexpected exit, and
+//! A [`Subsystem`] owns what it spawns. [`Subsystem::next_exit`] returns at the first unexpected exit, and
 //! its caller restarts the subsystem or ends the process. The other tasks see [`Shutdown`] and drain.
 
 use std::future::Future;
@@ -31,7 +31,7 @@ impl Shutdown {
 
 /// How a task or thread of a subsystem ended.
 #[derive(Debug)]
-pub struct SubsystemEnd {
+pub struct TaskExit {
     /// The name of the task or thread.
     pub name: &'static str,
     /// `Ok` for a normal return; otherwise the panic or error message.
@@ -42,16 +42,16 @@ pub struct SubsystemEnd {
 #[derive(Debug, Default)]
 pub struct Subsystem {
     actors: Actors,
-    stop: watch::Sender<bool>,
-    parts: JoinSet<SubsystemEnd>,
+    shutdown_sender: watch::Sender<bool>,
+    tasks: JoinSet<TaskExit>,
     /// The names of the tasks and threads that have not been joined yet.
-    names: Vec<&'static str>,
+    running_names: Vec<&'static str>,
 }
 
 impl Subsystem {
     /// Returns a shutdown signal for a task or thread that is started separately.
     pub fn shutdown(&self) -> Shutdown {
-        Shutdown(self.stop.subscribe())
+        Shutdown(self.shutdown_sender.subscribe())
     }
 
     /// Returns the handle that reports the health of this subsystem's actors.
@@ -66,10 +66,10 @@ impl Subsystem {
 
     /// Runs `task` on the current tokio runtime.
     pub fn spawn(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        self.names.push(name);
-        self.parts.spawn(async move {
+        self.running_names.push(name);
+        self.tasks.spawn(async move {
             let outcome = catch_panic(task).await;
-            SubsystemEnd { name, outcome }
+            TaskExit { name, outcome }
         });
     }
 
@@ -86,25 +86,25 @@ impl Subsystem {
             let result = catch_unwind(AssertUnwindSafe(|| body(shutdown)));
             let _subsystem_dropped = done.send(result.map_err(|it| panic_text(it.as_ref())));
         })?;
-        self.names.push(name);
-        self.parts.spawn(async move {
+        self.running_names.push(name);
+        self.tasks.spawn(async move {
             let outcome = ended
                 .await
                 .unwrap_or_else(|_| Err("the thread vanished".to_owned()));
-            SubsystemEnd { name, outcome }
+            TaskExit { name, outcome }
         });
         Ok(())
     }
 
     /// Waits for the next task or thread to end; `None` if none is left. Cancel safe.
-    pub async fn first_end(&mut self) -> Option<SubsystemEnd> {
-        let joined = self.parts.join_next().await?;
-        let end = joined.unwrap_or_else(|error| SubsystemEnd {
+    pub async fn next_exit(&mut self) -> Option<TaskExit> {
+        let joined = self.tasks.join_next().await?;
+        let end = joined.unwrap_or_else(|error| TaskExit {
             name: "task",
             outcome: Err(error.to_string()),
         });
-        if let Some(index) = self.names.iter().position(|name| *name == end.name) {
-            self.names.swap_remove(index);
+        if let Some(index) = self.running_names.iter().position(|name| *name == end.name) {
+            self.running_names.swap_remove(index);
         }
         Some(end)
     }
@@ -112,12 +112,12 @@ impl Subsystem {
     /// Signals shutdown and waits up to `timeout` for all tasks and threads, then aborts the remaining tasks. Returns
     /// the names of those that did not end in time.
     pub async fn stop(mut self, timeout: Duration) -> Vec<&'static str> {
-        self.stop.send(true);
-        let drained = async { while self.first_end().await.is_some() {} };
+        self.shutdown_sender.send(true);
+        let drained = async { while self.next_exit().await.is_some() {} };
         if tokio::time::timeout(timeout, drained).await.is_err() {
-            self.parts.abort_all();
+            self.tasks.abort_all();
         }
-        self.names
+        self.running_names
     }
 }
 
@@ -152,7 +152,7 @@ mod tests {
         subsystem.spawn("stays", async move { shutdown.requested().await });
         subsystem.spawn("breaks", async { panic!("on purpose") });
 
-        let end = subsystem.first_end().await.unwrap();
+        let end = subsystem.next_exit().await.unwrap();
 
         assert_eq!(
             (end.name, end.outcome),

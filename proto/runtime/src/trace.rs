@@ -4,20 +4,20 @@ use std::any::Any;
 use std::sync::OnceLock;
 
 /// The `tracing` target of exported spans. They do not appear in the log.
-pub const TARGET: &str = "otel";
+pub const SPAN_TARGET: &str = "otel";
 
 static PROPAGATOR: OnceLock<Propagator> = OnceLock::new();
 
 /// Identifies a span to another task or process. The fields are W3C `traceparent` values, or empty.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TraceContext {
-    /// The span itself.
+    /// The `traceparent` of the identified span, which becomes the parent of the receiver's spans.
     pub parent: String,
-    /// The `config.commit` span above it.
+    /// The `traceparent` of the enclosing `config.commit` span, or empty.
     pub commit: String,
 }
 
-/// Access to the tracer's context on the current thread.
+/// The functions that read and set the tracer's context on the current thread.
 #[derive(Clone, Copy, Debug)]
 pub struct Propagator {
     /// Returns the context of the entered span.
@@ -27,7 +27,7 @@ pub struct Propagator {
 }
 
 impl Propagator {
-    /// Makes this the process's propagator, unless it has one.
+    /// Installs this as the process's trace context propagator, unless one is installed already.
     pub fn install(self) {
         PROPAGATOR.get_or_init(|| self);
     }
@@ -48,7 +48,7 @@ impl TraceContext {
     }
 
     /// Runs `create`, whose span becomes a child of this context, or a root if the context is invalid.
-    pub fn child<T>(&self, create: impl FnOnce() -> T) -> T {
+    pub fn create_child_span<T>(&self, create: impl FnOnce() -> T) -> T {
         let _guard = PROPAGATOR.get().map(|it| (it.attach)(self));
         create()
     }

@@ -13,26 +13,26 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
-/// All senders of a channel have been dropped.
+/// The error returned once all senders of a watch channel have been dropped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("the publishing actor has ended")]
 pub struct Closed;
 
-struct Shared<T> {
+struct ChannelState<T> {
     value: ArcSwap<T>,
     /// Serialises writers, so that no update is lost.
-    writing: Mutex<()>,
+    write_lock: Mutex<()>,
 }
 
-/// The publishing end of a channel.
+/// The publishing end of a watch channel.
 pub struct Sender<T> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<ChannelState<T>>,
     wake: tokio::sync::watch::Sender<()>,
 }
 
-/// The reading end of a channel. Each clone tracks which value it has seen.
+/// The reading end of a watch channel. Each clone tracks which value it has seen.
 pub struct Receiver<T> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<ChannelState<T>>,
     wake: tokio::sync::watch::Receiver<()>,
 }
 
@@ -80,14 +80,14 @@ impl<T> Sender<T> {
         self.send_shared(Arc::new(value));
     }
 
-    /// Like [`Sender::send`], for a value that is already shared.
+    /// Publishes a value that is already in an `Arc`, and wakes the receivers.
     pub fn send_shared(&self, value: Arc<T>) {
         self.update(|_| (Some(value), true));
     }
 
-    /// Like [`Sender::send`], and returns the previous value.
+    /// Publishes `value`, wakes the receivers and returns the previous value.
     pub fn replace(&self, value: T) -> Arc<T> {
-        let _writing = self.shared.writing.lock();
+        let _writing = self.shared.write_lock.lock();
         let previous = self.shared.value.swap(Arc::new(value));
         self.wake.send_replace(());
         previous
@@ -115,7 +115,8 @@ impl<T> Sender<T> {
         });
     }
 
-    /// Like [`Sender::send_modify`], but wakes the receivers only if `modify` returns true. Returns that result.
+    /// Publishes a modified copy of the current value, but wakes the receivers only if `modify` returns true. Returns
+    /// that result.
     pub fn send_if_modified(&self, modify: impl FnOnce(&mut T) -> bool) -> bool
     where
         T: Clone,
@@ -132,9 +133,10 @@ impl<T> Sender<T> {
         self.wake.closed().await;
     }
 
-    /// `next` returns the value to store, if any, and whether to wake the receivers.
+    /// Updates the value under the write lock. `next` returns the value to store, if any, and whether to wake the
+    /// receivers.
     fn update(&self, next: impl FnOnce(&T) -> (Option<Arc<T>>, bool)) -> bool {
-        let writing = self.shared.writing.lock();
+        let writing = self.shared.write_lock.lock();
         let current = self.get();
         let (next, wake) = next(&current);
         if let Some(next) = next {
@@ -208,9 +210,9 @@ impl<T> Receiver<T> {
 impl<T> From<Arc<T>> for Sender<T> {
     fn from(initial: Arc<T>) -> Self {
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(ChannelState {
                 value: ArcSwap::new(initial),
-                writing: Mutex::new(()),
+                write_lock: Mutex::new(()),
             }),
             wake: tokio::sync::watch::Sender::new(()),
         }
@@ -258,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_held_snapshot_blocks_no_writer_and_does_not_change() {
+    fn held_snapshot_stays_unchanged_and_does_not_block_writers() {
         let (sender, receiver) = channel(vec![1]);
         let held = receiver.get();
         sender.send_modify(|list| list.push(receiver.get().len() + 1));

@@ -15,7 +15,7 @@ pub enum Capability {
 
 impl Capability {
     /// Each capability with its configuration keyword.
-    pub const WORDS: &[(&str, Self)] = &[
+    pub const KEYWORDS: &[(&str, Self)] = &[
         (Self::ConfigRead.as_str(), Self::ConfigRead),
         (Self::ConfigWrite.as_str(), Self::ConfigWrite),
         (Self::Provisioning.as_str(), Self::Provisioning),
@@ -64,7 +64,7 @@ pub struct Caller {
 impl Caller {
     /// Creates a caller with all permissions.
     pub fn administrator(name: String) -> Self {
-        let capabilities = Capability::WORDS.iter().map(|(_, it)| *it).collect();
+        let capabilities = Capability::KEYWORDS.iter().map(|(_, it)| *it).collect();
         Self {
             name,
             via: None,
@@ -74,26 +74,29 @@ impl Caller {
     }
 
     /// Whether the caller has `capability`. `ConfigWrite` implies `ConfigRead`.
-    pub fn may(&self, capability: Capability) -> bool {
+    pub fn has_capability(&self, capability: Capability) -> bool {
         self.capabilities.contains(&capability)
-            || capability == Capability::ConfigRead && self.may(Capability::ConfigWrite)
+            || capability == Capability::ConfigRead && self.has_capability(Capability::ConfigWrite)
     }
 
     /// Whether the caller has all capabilities, without a path restriction.
     pub fn is_administrator(&self) -> bool {
-        self.resources.is_none() && Capability::WORDS.iter().all(|(_, it)| self.may(*it))
+        self.resources.is_none()
+            && Capability::KEYWORDS
+                .iter()
+                .all(|(_, it)| self.has_capability(*it))
     }
 }
 
 /// A network client that has authenticated with a secret, such as an API key.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct AuthenticatedClient {
-    /// Identifies the secret on both nodes without revealing it.
+    /// An identifier of the client's secret that is the same on both nodes and does not reveal the secret.
     pub id: String,
     /// The client's name and permissions.
     pub caller: Caller,
     /// When the secret expires, in seconds of Unix time; `None` for never.
-    pub until_unix_s: Option<u64>,
+    pub expires_unix_s: Option<u64>,
 }
 
 /// Formats the caller's name, and the relaying node if there is one.

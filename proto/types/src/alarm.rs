@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub enum Severity {
     /// Informational; no action is needed.
     Info,
-    /// A warning.
+    /// A warning that needs no immediate action.
     Minor,
     /// Needs immediate action.
     Major,
@@ -19,7 +19,7 @@ pub enum Severity {
 
 impl Severity {
     /// Each severity with its keyword in the configuration and in output.
-    pub const WORDS: &[(&str, Self)] = &[
+    pub const KEYWORDS: &[(&str, Self)] = &[
         (Self::Info.as_str(), Self::Info),
         (Self::Minor.as_str(), Self::Minor),
         (Self::Major.as_str(), Self::Major),
@@ -40,29 +40,29 @@ impl Severity {
 /// The subsystem or resource that an alarm concerns.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Category {
-    /// A machine, or the node as a whole.
+    /// Alarms about a machine, or the node as a whole.
     System,
-    /// An external process that the node depends on.
+    /// Alarms about an external process that the node depends on.
     Process,
-    /// A network interface.
+    /// Alarms about a network interface.
     Interface,
-    /// A metric that exceeds its threshold.
+    /// Alarms about a metric that exceeds its threshold.
     PlatformStat,
-    /// A secure vector routing peer.
+    /// Alarms about a secure vector routing peer.
     Peer,
-    /// High availability between the two nodes.
+    /// Alarms about high availability between the two nodes.
     Redundancy,
-    /// A BGP session.
+    /// Alarms about a BGP session.
     BgpNeighbor,
-    /// The tables of the data plane.
+    /// Alarms about the tables of the data plane.
     Platform,
-    /// The software of a machine.
+    /// Alarms about the software of a machine.
     Asset,
 }
 
 impl Category {
     /// Each category with its keyword in the configuration and in output.
-    pub const WORDS: &[(&str, Self)] = &[
+    pub const KEYWORDS: &[(&str, Self)] = &[
         (Self::System.as_str(), Self::System),
         (Self::Process.as_str(), Self::Process),
         (Self::Interface.as_str(), Self::Interface),

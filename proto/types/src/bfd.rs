@@ -7,14 +7,14 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// State of a session (RFC 5880 §4.1, §6.2).
+/// The state of a BFD session (RFC 5880 §4.1, §6.2).
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum State {
     /// Administratively disabled, which does not count as a failure (RFC 5882 §4.1).
     AdminDown,
     /// The session is down or has just been created.
     Down,
-    /// Packets from the remote system arrive, but it has not yet confirmed receiving the local system's.
+    /// Packets from the remote system arrive, but it has not yet confirmed that it receives the local system's packets.
     Init,
     /// The session is established in both directions.
     Up,
@@ -99,7 +99,7 @@ impl Diagnostic {
 
 /// The fields of a BFD control packet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Control {
+pub struct ControlPacket {
     /// The sender's state.
     pub state: State,
     /// The reason for the sender's last state change.

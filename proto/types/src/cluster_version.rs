@@ -4,7 +4,8 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A set of wire and disk formats. `docs/protocol/formats.md` lists the versions.
+/// The cluster version, which selects the wire and disk formats that members use. `docs/protocol/formats.md` lists the
+/// versions.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct ClusterVersion(pub u32);
 
@@ -15,7 +16,7 @@ impl ClusterVersion {
     pub const V14: Self = Self(14);
     /// Adds the settings `sessions` and `ip-protocol`.
     pub const V15: Self = Self(15);
-    /// Adds the settings of a site gateway: VLANs, destination NAT, several uplinks and local services.
+    /// Adds the settings for VLANs, destination NAT, several uplinks and local services.
     pub const V16: Self = Self(16);
     /// Adds firewall rules, assertions, and address and port sets.
     pub const V17: Self = Self(17);
@@ -25,7 +26,7 @@ impl ClusterVersion {
     pub const NEWEST: Self = Self::V17;
 }
 
-/// The version of a cluster that has committed none.
+/// Version 13, which applies until a cluster commits a version.
 impl Default for ClusterVersion {
     fn default() -> Self {
         Self::V13

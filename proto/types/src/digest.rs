@@ -17,7 +17,7 @@ use crate::session::SessionRecord;
 pub const DIGEST_SHARDS: usize = 1024;
 
 impl SessionId {
-    /// The shard of a session. Ids may be counters, so their bits are mixed first.
+    /// The index of the session's digest shard. IDs may be counters, so their bits are mixed first.
     pub fn shard(self) -> usize {
         let folded = (self.0 ^ (self.0 >> 64)) & u128::from(u64::MAX);
         let mixed = u64::try_from(folded)
@@ -39,14 +39,14 @@ impl SessionId {
         };
         [word(high), word(low), epoch.0, u64::from(version)]
             .into_iter()
-            .fold(0, |sum, word| mix(sum ^ word))
+            .fold(0, |sum, word| splitmix64(sum ^ word))
     }
 }
 
 /// The `SplitMix64` output function, in which every input bit affects every output bit. It is unseeded, so all nodes
 /// compute the same value.
 #[inline]
-pub const fn mix(word: u64) -> u64 {
+pub const fn splitmix64(word: u64) -> u64 {
     let word = word.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -80,7 +80,7 @@ impl ShardDigest {
     }
 
     /// Adds the digest of a disjoint part of the same shard.
-    pub const fn join(&mut self, other: Self) {
+    pub const fn merge(&mut self, other: Self) {
         self.sessions = self.sessions.wrapping_add(other.sessions);
         self.sum = self.sum.wrapping_add(other.sum);
     }
@@ -104,13 +104,13 @@ impl Default for Digest {
 }
 
 impl Digest {
-    /// The digest of a table that has these shards, in order; missing ones are empty.
+    /// Creates a table digest from `shards`, in index order; missing shards are empty.
     pub fn from_shards(shards: impl IntoIterator<Item = ShardDigest>) -> Self {
         let mut shards: Vec<_> = shards.into_iter().take(DIGEST_SHARDS).collect();
         shards.resize(DIGEST_SHARDS, ShardDigest::default());
         let mut total = ShardDigest::default();
         for shard in &shards {
-            total.join(*shard);
+            total.merge(*shard);
         }
         Self { shards, total }
     }
@@ -132,14 +132,14 @@ impl Digest {
     }
 
     /// Adds the digest of a disjoint part of the same table, such as another session processor's.
-    pub fn join(&mut self, other: &Self) {
+    pub fn merge(&mut self, other: &Self) {
         for (shard, part) in self.shards.iter_mut().zip(&other.shards) {
-            shard.join(*part);
+            shard.merge(*part);
         }
-        self.total.join(other.total);
+        self.total.merge(other.total);
     }
 
-    /// Every shard, in order.
+    /// The digest of each shard, in index order.
     pub fn shards(&self) -> impl Iterator<Item = ShardDigest> + '_ {
         self.shards.iter().copied()
     }
@@ -150,7 +150,7 @@ impl Digest {
     }
 
     /// The indices of the shards whose digests differ from those of `other`.
-    pub fn differing<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = usize> + 'a {
+    pub fn differing_shards<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = usize> + 'a {
         let pairs = self.shards.iter().zip(&other.shards).enumerate();
         pairs.filter_map(|(number, (here, there))| (here != there).then_some(number))
     }
@@ -171,27 +171,27 @@ impl<R: Borrow<SessionRecord>> FromIterator<R> for Digest {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ShardSet {
     /// A bitmap with one bit per shard.
-    words: Vec<u64>,
+    bitmap: Vec<u64>,
 }
 
 impl ShardSet {
     /// Whether the set contains the shard of session `id`.
-    pub fn has(&self, id: SessionId) -> bool {
+    pub fn contains_session(&self, id: SessionId) -> bool {
         let shard = id.shard();
-        let word = self.words.get(shard / 64).copied().unwrap_or_default();
+        let word = self.bitmap.get(shard / 64).copied().unwrap_or_default();
         word >> (shard % 64) & 1 == 1
     }
 }
 
 impl FromIterator<usize> for ShardSet {
     fn from_iter<T: IntoIterator<Item = usize>>(shards: T) -> Self {
-        let mut words = vec![0_u64; DIGEST_SHARDS / 64];
+        let mut bitmap = vec![0_u64; DIGEST_SHARDS / 64];
         for shard in shards {
-            if let Some(word) = words.get_mut(shard / 64) {
+            if let Some(word) = bitmap.get_mut(shard / 64) {
                 *word |= 1 << (shard % 64);
             }
         }
-        Self { words }
+        Self { bitmap }
     }
 }
 
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_undoes_adding_and_the_order_does_not_matter() {
+    fn digest_depends_only_on_the_current_set_of_sessions() {
         let mut one = Digest::default();
         one.add(SessionId(1), 11);
         one.add(SessionId(2), 22);
@@ -218,7 +218,7 @@ mod tests {
         other.add(SessionId(2), 22);
         assert_eq!(one, other);
         other.add(SessionId(3), 33);
-        let differing: Vec<_> = one.differing(&other).collect();
+        let differing: Vec<_> = one.differing_shards(&other).collect();
         assert_eq!(differing, [SessionId(3).shard()]);
     }
 
@@ -232,10 +232,10 @@ mod tests {
     #[test]
     fn shard_set_contains_only_the_given_shards() {
         let set: ShardSet = [SessionId(5).shard()].into_iter().collect();
-        assert!(set.has(SessionId(5)));
+        assert!(set.contains_session(SessionId(5)));
         let other = (0..10_000)
             .map(SessionId)
             .find(|id| id.shard() != SessionId(5).shard());
-        assert!(!set.has(other.unwrap()));
+        assert!(!set.contains_session(other.unwrap()));
     }
 }

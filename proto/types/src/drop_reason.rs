@@ -14,10 +14,10 @@ macro_rules! drop_reasons {
         pub enum DropReason { $(#[doc = $help] $variant,)* }
 
         impl DropReason {
-            /// Every reason, in the order of the enum.
+            /// Every drop reason, in declaration order.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
-            /// The name operators read, such as `no-route`.
+            /// The drop reason's name in operator output, such as `no-route`.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text,)* }
             }
@@ -44,7 +44,7 @@ macro_rules! drop_reasons {
     };
 }
 
-// One macro, because variant, text and help must never drift apart.
+// One macro defines each reason's variant, name and help text, so that they stay consistent.
 drop_reasons! {
     Standby "standby" "This node is standby for the interface: its peer forwards.",
     NotForUs "not-for-us" "The destination MAC is neither the router's nor that of a joined multicast group.",
@@ -112,7 +112,7 @@ impl fmt::Display for DropReason {
     }
 }
 
-/// A counter for each reason; one writer, many readers. Never decreases.
+/// A packet counter for each drop reason, with one writer and many readers. The counters never decrease.
 #[derive(Debug)]
 pub struct DropCounters([AtomicU64; DropReason::ALL.len()]);
 
@@ -128,7 +128,7 @@ impl DropCounters {
         self.add(reason, 1);
     }
 
-    /// Counts several packets at once.
+    /// Counts `packets` packets dropped for `reason`.
     #[inline]
     pub fn add(&self, reason: DropReason, packets: u64) {
         if let Some(counter) = self.0.get(reason as usize) {
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reason_has_a_counter_and_a_name_of_its_own() {
+    fn every_drop_reason_has_its_own_counter_and_name() {
         let counters = DropCounters::default();
         for reason in DropReason::ALL {
             counters.count(*reason);

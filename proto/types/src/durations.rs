@@ -2,10 +2,10 @@
 
 use core::time::Duration;
 
-/// Inclusive upper bounds of the buckets; the last bucket is unbounded. They cover queue delays, failovers and
-/// session lifetimes, so that any two histograms are comparable.
+/// The inclusive upper bounds of the histogram buckets, in microseconds; the last bucket is unbounded. They cover queue
+/// delays, failovers and session lifetimes, so that any two histograms are comparable.
 #[rustfmt::skip]
-const BOUNDS_US: [u64; 23] = [
+const BUCKET_BOUNDS_US: [u64; 23] = [
     1, 5, 10, 50, 100, 500,
     1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000, 5_000_000, 10_000_000, 30_000_000, 60_000_000,
@@ -29,18 +29,18 @@ impl DurationHistogram {
     };
 
     /// The number of buckets: one more than there are [bounds](Self::bounds).
-    pub const BUCKETS: usize = BOUNDS_US.len() + 1;
+    pub const BUCKETS: usize = BUCKET_BOUNDS_US.len() + 1;
 
     /// The inclusive upper bounds of all buckets but the last, in ascending order.
     pub fn bounds() -> impl Iterator<Item = Duration> {
-        BOUNDS_US.into_iter().map(Duration::from_micros)
+        BUCKET_BOUNDS_US.into_iter().map(Duration::from_micros)
     }
 
     /// The index in [`Self::counts`] of the bucket for the duration `took`.
     #[inline]
     pub fn bucket_index(took: Duration) -> usize {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        BOUNDS_US.partition_point(|bound| bound * 1_000 < nanos)
+        BUCKET_BOUNDS_US.partition_point(|bound| bound * 1_000 < nanos)
     }
 
     /// Records one sample.

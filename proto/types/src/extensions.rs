@@ -3,39 +3,39 @@
 //! ```text
 //! tag (1 byte) | length (LEB128, at most 4 bytes) | value | tag | length | value | …
 //! ```
-//! Tags start at 1 and ascend. Each record type numbers its own, and a reader skips those it does not know.
+//! Tags start at 1 and ascend. Each record type defines its own tags, and a reader skips unknown ones.
 
-/// Bits of the length in each of its bytes; the remaining bit says that another byte follows.
-const BITS: usize = 7;
-const MORE: u8 = 1 << BITS;
+/// The number of value bits in each byte of a LEB128 length; the eighth bit is the continuation flag.
+const LEB128_BITS: usize = 7;
+const CONTINUATION_BIT: u8 = 1 << LEB128_BITS;
 const MAX_LENGTH_BYTES: usize = 4;
 
-/// Appends one field. The caller writes tags in ascending order and keeps values below 256 MiB.
-pub fn put(out: &mut Vec<u8>, tag: u8, value: &[u8]) {
+/// Appends one extension field to `out`. The caller must write tags in ascending order and keep values below 256 MiB.
+pub fn write_field(out: &mut Vec<u8>, tag: u8, value: &[u8]) {
     out.push(tag);
     let mut length = value.len();
     loop {
         let [low, ..] = length.to_le_bytes();
-        length >>= BITS;
+        length >>= LEB128_BITS;
         if length == 0 {
             out.push(low);
             break;
         }
-        out.push(low | MORE);
+        out.push(low | CONTINUATION_BIT);
     }
     out.extend_from_slice(value);
 }
 
-/// A well-formed list of fields, which may be empty.
+/// A validated list of tag-length-value extension fields, which may be empty.
 #[derive(Clone, Copy, Debug)]
 pub struct Extensions<'a>(&'a [u8]);
 
 impl<'a> Extensions<'a> {
-    /// Checks all of `bytes`. `None` if a field is truncated or out of order.
+    /// Validates `bytes` as a list of extension fields. `None` if a field is truncated or out of order.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let (mut rest, mut previous) = (bytes, 0);
         while !rest.is_empty() {
-            (previous, _) = take(&mut rest).filter(|(tag, _)| *tag > previous)?;
+            (previous, _) = take_field(&mut rest).filter(|(tag, _)| *tag > previous)?;
         }
         Some(Self(bytes))
     }
@@ -43,18 +43,18 @@ impl<'a> Extensions<'a> {
     /// The value of the field with this tag.
     pub fn get(self, tag: u8) -> Option<&'a [u8]> {
         let mut rest = self.0;
-        core::iter::from_fn(|| take(&mut rest))
+        core::iter::from_fn(|| take_field(&mut rest))
             .find_map(|(found, value)| (found == tag).then_some(value))
     }
 }
 
-fn take<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
+fn take_field<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let tag = *rest.split_off_first()?;
     let mut length = 0;
     for position in 0..MAX_LENGTH_BYTES {
         let byte = *rest.split_off_first()?;
-        length |= usize::from(byte & !MORE) << (position * BITS);
-        if byte & MORE == 0 {
+        length |= usize::from(byte & !CONTINUATION_BIT) << (position * LEB128_BITS);
+        if byte & CONTINUATION_BIT == 0 {
             return Some((tag, rest.split_off(..length)?));
         }
     }
@@ -73,10 +73,10 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
         #[test]
-        fn fields_round_trip_and_truncation_is_refused(fields in btree_map(1..=u8::MAX, vec(any::<u8>(), 0..300), 1..5)) {
+        fn extension_fields_round_trip_and_truncation_is_rejected(fields in btree_map(1..=u8::MAX, vec(any::<u8>(), 0..300), 1..5)) {
             let mut bytes = Vec::new();
             for (tag, value) in &fields {
-                put(&mut bytes, *tag, value);
+                write_field(&mut bytes, *tag, value);
             }
             let parsed = Extensions::parse(&bytes).unwrap();
             for tag in 0..=u8::MAX {

@@ -13,7 +13,7 @@ pub struct Protocol(pub u8);
 impl Protocol {
     /// ICMP for IPv4 (RFC 792).
     pub const ICMP: Self = Self(1);
-    /// IGMP.
+    /// IGMP (RFC 3376).
     pub const IGMP: Self = Self(2);
     /// TCP (RFC 9293).
     pub const TCP: Self = Self(6);
@@ -21,9 +21,9 @@ impl Protocol {
     pub const UDP: Self = Self(17);
     /// ICMP for IPv6 (RFC 4443).
     pub const ICMPV6: Self = Self(58);
-    /// OSPF of both versions.
+    /// OSPF, version 2 or 3.
     pub const OSPF: Self = Self(89);
-    /// PIM.
+    /// Protocol Independent Multicast (PIM).
     pub const PIM: Self = Self(103);
     /// VRRP (RFC 9568).
     pub const VRRP: Self = Self(112);
@@ -34,7 +34,7 @@ impl Protocol {
         !matches!(self, Self::TCP | Self::UDP | Self::ICMP | Self::ICMPV6)
     }
 
-    /// Whether it is ICMP of either version.
+    /// Whether the protocol is ICMP or ICMPv6.
     pub const fn is_icmp(self) -> bool {
         matches!(self, Self::ICMP | Self::ICMPV6)
     }
@@ -74,14 +74,14 @@ impl fmt::Display for Protocol {
 /// Address and port, or address and ICMP query identifier (RFC 5508 §3).
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// The address.
+    /// The endpoint's IP address.
     pub ip: IpAddr,
     /// TCP or UDP port, or ICMP query identifier.
     pub port: u16,
 }
 
 impl Endpoint {
-    /// Address and port.
+    /// Creates an endpoint from an IP address and a port.
     pub const fn new(ip: IpAddr, port: u16) -> Self {
         Self { ip, port }
     }
@@ -93,18 +93,18 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// The five-tuple of one direction, as the packet carries it on the wire.
+/// The five-tuple of one direction of a session, as the packet carries it on the wire.
 ///
-/// ICMP echo has one identifier instead of two ports. A request has it as source port and zero as
-/// destination port, a reply the other way round: so the reply is the request's [`reversed`] key,
-/// and a request that comes from outside never matches a session that was opened from inside.
+/// ICMP echo has one identifier instead of two ports. It is the source port of a request and the destination port of a
+/// reply; the other port is zero. The reply therefore has the request's [`reversed`] key, and an inbound request never
+/// matches an outbound session.
 ///
 /// [`reversed`]: FlowKey::reversed
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct FlowKey {
-    /// Where the packet comes from.
+    /// The packet's source address and port.
     pub src: Endpoint,
-    /// Where the packet goes.
+    /// The packet's destination address and port.
     pub dst: Endpoint,
     /// The IP protocol. Both ports are zero if it [has none](Protocol::is_portless).
     pub protocol: Protocol,
@@ -146,7 +146,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn both_directions_hash_alike(a: [u8; 4], b: [u8; 16], pa: u16, pb: u16, protocol: u8) {
+        fn symmetric_hash_is_equal_for_both_directions(a: [u8; 4], b: [u8; 16], pa: u16, pb: u16, protocol: u8) {
             let seed = ahash::RandomState::with_seeds(1, 2, 3, 4);
             let key = FlowKey {
                 src: Endpoint::new(a.into(), pa),

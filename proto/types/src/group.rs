@@ -15,14 +15,14 @@ pub const MAX_GROUPS: usize = 4;
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 #[repr(u8)]
 pub enum GroupId {
-    /// The first group, which every router has.
+    /// The first redundancy group, which every router has.
     #[default]
     First,
-    /// The second group.
+    /// The second redundancy group.
     Second,
-    /// The third group.
+    /// The third redundancy group.
     Third,
-    /// The fourth group.
+    /// The fourth redundancy group.
     Fourth,
 }
 
@@ -96,32 +96,32 @@ impl<T> IndexMut<GroupId> for PerGroup<T> {
 
 impl PerGroup<ForwardingState> {
     /// Whether this node forwards for any group.
-    pub fn forwards(&self) -> bool {
-        self.any(|state| state.forwards())
+    pub fn forwards_any(&self) -> bool {
+        self.any(|state| state.is_forwarding())
     }
 
     /// Whether this node is standby for any group.
-    pub fn stands_by(&self) -> bool {
-        self.any(|state| !state.forwards())
+    pub fn is_any_standby(&self) -> bool {
+        self.any(|state| !state.is_forwarding())
     }
 
     /// Whether this node has the active role in any group.
-    pub fn has_role(&self) -> bool {
-        self.any(|state| state.has_role())
+    pub fn is_any_active(&self) -> bool {
+        self.any(|state| state.is_active())
     }
 }
 
 /// The epoch fences of all redundancy groups of a node; clones share them.
 ///
-/// A group that is not configured maps to the first one, because sessions outlive the configuration under which they
-/// started.
+/// A group that is not configured uses the first group's fence, because sessions outlive the configuration under which
+/// they started.
 #[derive(Clone, Debug)]
-pub struct GroupGates {
+pub struct GroupFences {
     first: EpochGate,
     others: Arc<[EpochGate]>,
 }
 
-impl GroupGates {
+impl GroupFences {
     /// Creates closed fences for `groups` groups: at least one, and at most [`MAX_GROUPS`].
     pub fn closed(groups: usize) -> Self {
         let others = 1..groups.min(MAX_GROUPS);
@@ -132,7 +132,7 @@ impl GroupGates {
     }
 
     /// The epoch fence of `group`, or of the first group if `group` is not configured.
-    pub fn of(&self, group: GroupId) -> &EpochGate {
+    pub fn for_group(&self, group: GroupId) -> &EpochGate {
         let other = usize::from(group.ordinal()).checked_sub(1);
         let other = other.and_then(|index| self.others.get(index));
         other.unwrap_or(&self.first)
@@ -169,7 +169,7 @@ impl GroupGates {
 }
 
 /// Wraps the epoch fence of a node that has only one group.
-impl From<EpochGate> for GroupGates {
+impl From<EpochGate> for GroupFences {
     fn from(first: EpochGate) -> Self {
         Self {
             first,
@@ -185,8 +185,8 @@ mod tests {
 
     #[test]
     fn unconfigured_group_uses_the_fence_of_the_first_group() {
-        let gates = GroupGates::closed(2);
-        gates.of(GroupId::First).open(Epoch(7));
+        let gates = GroupFences::closed(2);
+        gates.for_group(GroupId::First).open(Epoch(7));
         let (active, standby) = (ForwardingState::Active(Epoch(7)), ForwardingState::Standby);
         assert_eq!(
             gates.forwarding_states().0,
@@ -196,12 +196,14 @@ mod tests {
             GroupId::ALL.map(|group| gates.effective_group(group).ordinal()),
             [0, 1, 0, 0]
         );
-        assert!(gates.forwarding_states().forwards() && gates.forwarding_states().stands_by());
+        assert!(
+            gates.forwarding_states().forwards_any() && gates.forwarding_states().is_any_standby()
+        );
     }
 
     #[test]
     fn number_of_epoch_fences_is_clamped_to_one_to_four() {
-        let count = |groups| GroupGates::closed(groups).iter().count();
+        let count = |groups| GroupFences::closed(groups).iter().count();
         assert_eq!([0, 1, 4, 9].map(count), [1, 1, 4, 4]);
     }
 }

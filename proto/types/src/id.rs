@@ -41,7 +41,7 @@ impl fmt::Display for VlanId {
     }
 }
 
-/// A name of the configuration tree (tenant, service, node …); cheap to clone.
+/// The name of a configuration object, such as a tenant, service or node; cheap to clone.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Name(Arc<str>);
 
@@ -93,31 +93,32 @@ pub struct SessionId(pub u128);
 
 impl SessionId {
     /// The position of the lower of the two bits that hold the session's redundancy group.
-    pub const GROUP_BIT: u32 = 38;
+    pub const GROUP_SHIFT: u32 = 38;
 
-    /// The position of the lowest of the four bits that count the session's [moves](Self::moves) between groups.
-    pub const MOVES_BIT: u32 = 34;
-    const MAX_MOVES: u128 = 15;
+    /// The position of the lowest of the four bits that count the session's [moves](Self::group_moves) between groups.
+    pub const MOVES_SHIFT: u32 = 34;
+    const MAX_GROUP_MOVES: u128 = 15;
     /// The bits that change when a session moves to another group: the group and the move count.
-    const MOVE_MASK: u128 = 0x3f << Self::MOVES_BIT;
+    const MOVE_MASK: u128 = 0x3f << Self::MOVES_SHIFT;
 
     /// How many times the session has moved between redundancy groups.
-    pub const fn moves(self) -> u128 {
-        self.0 >> Self::MOVES_BIT & Self::MAX_MOVES
+    pub const fn group_moves(self) -> u128 {
+        self.0 >> Self::MOVES_SHIFT & Self::MAX_GROUP_MOVES
     }
 
     /// The session's ID after a move to `group`; `None` if it has reached the maximum number of moves.
     pub fn moved_to(self, group: crate::GroupId) -> Option<Self> {
-        let place =
-            u128::from(group.ordinal()) << Self::GROUP_BIT | (self.moves() + 1) << Self::MOVES_BIT;
-        (self.moves() < Self::MAX_MOVES).then_some(Self(self.0 & !Self::MOVE_MASK | place))
+        let place = u128::from(group.ordinal()) << Self::GROUP_SHIFT
+            | (self.group_moves() + 1) << Self::MOVES_SHIFT;
+        (self.group_moves() < Self::MAX_GROUP_MOVES)
+            .then_some(Self(self.0 & !Self::MOVE_MASK | place))
     }
 
-    /// A 64-bit hash that is the same before and after any moves.
+    /// A 64-bit hash of the session ID that stays the same when the session moves between redundancy groups.
     pub fn flow_id(self) -> u64 {
         let bytes = (self.0 & !Self::MOVE_MASK).to_be_bytes();
         bytes.as_chunks().0.iter().fold(0, |hash, half| {
-            crate::digest::mix(hash) ^ u64::from_be_bytes(*half)
+            crate::digest::splitmix64(hash) ^ u64::from_be_bytes(*half)
         })
     }
 
@@ -128,7 +129,7 @@ impl SessionId {
 
     /// The redundancy group whose active node owns the session.
     pub const fn group(self) -> crate::GroupId {
-        crate::GroupId::from_bits(self.0 >> Self::GROUP_BIT)
+        crate::GroupId::from_bits(self.0 >> Self::GROUP_SHIFT)
     }
 }
 
@@ -143,22 +144,23 @@ impl fmt::Display for SessionId {
     }
 }
 
-/// Numbers one node's period in the active role of a redundancy group. The higher epoch always wins.
+/// The number of one node's period in the active role of a redundancy group. The higher epoch always wins.
 ///
-/// The low byte is the node that claimed it, so that two nodes never claim the same epoch.
+/// The low byte is the ID of the node that claimed the epoch, so that two nodes never claim the same one.
 #[derive(
     Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize,
 )]
 pub struct Epoch(pub u64);
 
 impl Epoch {
-    /// The value before any node has been active.
+    /// The epoch before any node has been active.
     pub const NONE: Self = Self(0);
 
-    /// Marks a session that is offered to another group. No node claims this epoch, and every claimed one is higher.
-    pub const OFFER: Self = Self(0xff);
+    /// The special epoch of a session record that is offered to another redundancy group. No node claims it, and every
+    /// claimed epoch is higher.
+    pub const SESSION_OFFER: Self = Self(0xff);
 
-    /// The `count`th claim, made by `node`.
+    /// Creates the epoch in which `node` makes the `count`th claim of the active role.
     pub const fn new(count: u64, node: NodeId) -> Self {
         Self((count << 8) | node.0 as u64)
     }
@@ -175,20 +177,20 @@ impl Epoch {
         (id != 0).then_some(NodeId(id))
     }
 
-    /// How many times ownership was claimed up to this epoch.
+    /// The number of times that the active role has been claimed, up to and including this epoch.
     pub const fn count(self) -> u64 {
         self.0 >> 8
     }
 }
 
-/// Shown as `count.node`, such as `7.2`.
+/// Formats the epoch as `count.node`, such as `7.2`.
 impl fmt::Display for Epoch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.0 >> 8, self.0 & 0xff)
     }
 }
 
-/// Number of a committed configuration; 0 is "none yet".
+/// The revision number of a committed configuration; 0 before the first commit.
 #[derive(
     Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize,
 )]
@@ -205,7 +207,7 @@ impl fmt::Display for Revision {
 pub struct Vrid(NonZeroU8);
 
 impl Vrid {
-    /// `None` for 0.
+    /// Creates a VRID from `value`; `None` if it is 0.
     pub const fn new(value: u8) -> Option<Self> {
         match NonZeroU8::new(value) {
             Some(value) => Some(Self(value)),
@@ -213,7 +215,7 @@ impl Vrid {
         }
     }
 
-    /// The number on the wire.
+    /// The VRID as a number, as sent on the wire.
     pub const fn get(self) -> u8 {
         self.0.get()
     }

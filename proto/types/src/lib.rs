@@ -36,20 +36,22 @@ pub use digest::{DIGEST_SHARDS, Digest, ShardDigest, ShardSet};
 pub use drop_reason::{DropCounters, DropReason};
 pub use durations::DurationHistogram;
 pub use flow_key::{Endpoint, FlowKey, Protocol};
-pub use group::{GroupGates, GroupId, MAX_GROUPS, PerGroup};
+pub use group::{GroupFences, GroupId, MAX_GROUPS, PerGroup};
 pub use id::{Epoch, Giid, Name, NodeId, Revision, SessionId, VlanId, Vrid};
 pub use limit::{MAX_CONFIGURATION_BYTES, MAX_MEMBER_ADDRESSES, MAX_TOKEN_TTL};
 pub use member::{Fingerprint, MemberKind};
 pub use membership_version::{InvalidMembershipVersion, MembershipVersion};
 pub use neighbor::NeighborRecord;
 pub use net::{EnforcedMss, InterfaceAddress, MacAddr};
-pub use peering::{Peering, SvrRole};
-pub use probe::Probe;
+pub use peering::{SvrRole, SvrSessionInfo};
+pub use probe::ConflictProbe;
 pub use prober::{ProbeStats, Prober};
 pub use role::{
-    EpochGate, ForwardingState, GateCopy, PeerState, SessionSyncState, SwitchoverReason,
+    EpochGate, ForwardingState, KernelFence, PeerState, SessionSyncState, SwitchoverReason,
 };
-pub use session::{Direction, Hop, IdleTimeouts, SessionChange, SessionRecord, TcpState, Volume};
+pub use session::{
+    Direction, Hop, IdleTimeouts, SessionChange, SessionRecord, TcpState, TrafficCounts,
+};
 pub use session_limits::SessionLimits;
 pub use time::Instant;
 pub use token_bucket::{Rate, TokenBucket};

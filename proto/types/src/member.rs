@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fingerprint_is_shown_as_64_digits() {
+    fn fingerprint_is_displayed_as_64_hex_digits() {
         let mut bytes = [0; 32];
         bytes[0] = 0xa5;
         let text = Fingerprint(bytes).to_string();

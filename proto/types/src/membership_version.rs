@@ -6,13 +6,13 @@ use core::str::FromStr;
 /// The position in the control group's log at which a member list was committed. An earlier list never overrides a
 /// later one, so replaying the log cannot roll the membership back.
 ///
-/// A new cluster generation continues the log index, and the higher index wins between two concurrent ones, so the
-/// bootstrap node is not part of the version.
+/// The version omits the bootstrap node: a new cluster generation continues the log index, and of two concurrent
+/// generations the higher index wins.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct MembershipVersion {
     /// The cluster generation; 0 for a member list that was never committed.
     pub generation: u64,
-    /// Index of the log entry.
+    /// The index of the log entry that committed the member list.
     pub index: u64,
 }
 

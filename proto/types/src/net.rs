@@ -15,11 +15,11 @@ use crate::id::Vrid;
 pub struct MacAddr(pub [u8; 6]);
 
 impl MacAddr {
-    /// ff:ff:ff:ff:ff:ff.
+    /// The broadcast MAC address, ff:ff:ff:ff:ff:ff.
     pub const BROADCAST: Self = Self([0xff; 6]);
-    /// Stands for every group address in a receive filter.
+    /// A placeholder that matches every multicast MAC address in a receive filter.
     pub const ALL_MULTICAST: Self = Self([1, 0, 0, 0, 0, 0]);
-    /// 00:00:00:00:00:00, "unknown" in ARP.
+    /// The all-zero MAC address, which means "unknown" in ARP.
     pub const ZERO: Self = Self([0; 6]);
     /// The MAC address of the punt interfaces, which represent the network-interfaces to the routing stack. It never
     /// appears on a physical link.
@@ -47,7 +47,7 @@ impl MacAddr {
         Self([0x33, 0x33, a, b, c, d])
     }
 
-    /// Broadcast and multicast addresses have the group bit.
+    /// Whether this is a broadcast or multicast address, that is, has the group bit set.
     pub const fn is_group(self) -> bool {
         let [first, ..] = self.0;
         first & 1 == 1
@@ -95,9 +95,9 @@ impl FromStr for MacAddr {
     }
 }
 
-/// An address of a network-interface with its subnet.
+/// An IP address of a network-interface, with its prefix length.
 ///
-/// On a shared interface `ip` is virtual (it moves with the role) and `utility` stays on its node.
+/// On a shared interface, `ip` is virtual and moves with the active role, while `utility` stays on its node.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct InterfaceAddress {
     /// The address that clients and neighbours use.
@@ -127,9 +127,9 @@ pub enum EnforcedMss {
     /// The MSS option is not changed.
     #[default]
     Disabled,
-    /// The MTU less the IP and TCP headers.
+    /// The MSS is limited to the MTU less the IP and TCP headers.
     Automatic,
-    /// This number of bytes.
+    /// The MSS is limited to this number of bytes.
     Bytes(u16),
 }
 
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn derived_addresses_follow_their_rfcs() {
+    fn link_local_and_multicast_addresses_are_derived_as_in_the_rfcs() {
         let mac: MacAddr = "02:00:00:aa:bb:cc".parse().unwrap();
         assert_eq!(
             mac.link_local(),

@@ -1,6 +1,6 @@
 //! OTLP rules that both the configuration and the exporter enforce.
 
-/// Whether the transport owns the request header `name`, so that an operator must not set it.
+/// Whether the HTTP header `name` is reserved for the OTLP transport, so that an operator must not set it.
 pub fn is_reserved_header(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     name.starts_with("content-")

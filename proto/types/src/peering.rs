@@ -16,7 +16,7 @@ pub const MIN_WAYPOINT_PORTS: u16 = 512;
 /// One of the record's two keys holds the waypoints: the reverse key at the initiator, and the forward key at the
 /// responder.
 #[derive(Clone, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub struct Peering {
+pub struct SvrSessionInfo {
     /// Whether this router is the session's initiator or responder.
     pub end: SvrRole,
     /// The peer router's name.
@@ -28,15 +28,15 @@ pub struct Peering {
     /// How many times the session has changed waypoints; the update with the higher count wins.
     pub moves: u32,
     /// The peer's view of the session, which the peer needs to recover it; `None` until it has been received.
-    pub remote: Option<RemoteEnd>,
+    pub remote: Option<PeerSessionView>,
     /// The path that the initiator chose for duplicate packets; `None` without packet duplication.
     pub duplicate_path: Option<PathId>,
     /// Whether the session's packets are encrypted between the routers.
     pub encrypted: bool,
 }
 
-impl Peering {
-    /// The protocol of its packets between the waypoints.
+impl SvrSessionInfo {
+    /// The IP protocol that carries the session's packets between the waypoints.
     pub fn transport(&self) -> Protocol {
         if self.context.protocol == Protocol::TCP && !self.encrypted {
             Protocol::TCP
@@ -61,7 +61,7 @@ pub enum SvrRole {
 
 /// The peer router's view of a session.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub struct RemoteEnd {
+pub struct PeerSessionView {
     /// The waypoints as the peer sees them, after any NAT on the path.
     pub view: WaypointPair,
     /// The endpoint to which the peer has translated the session's source, if any.
@@ -71,14 +71,14 @@ pub struct RemoteEnd {
 /// The waypoints of a session as one router sees them.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub struct WaypointPair {
-    /// That router's own waypoint.
+    /// The waypoint of the router whose view this is.
     pub own: Endpoint,
-    /// The waypoint of that router's peer.
+    /// The waypoint of the remote router.
     pub peer: Endpoint,
 }
 
 impl SvrRole {
-    /// The direction whose packets go to the peer.
+    /// The session direction whose packets a router in this role sends to its peer.
     pub const fn to_peer(self) -> Direction {
         match self {
             Self::Initiator => Direction::Forward,
@@ -86,7 +86,7 @@ impl SvrRole {
         }
     }
 
-    /// The direction whose packets come from the peer.
+    /// The session direction whose packets a router in this role receives from its peer.
     pub const fn from_peer(self) -> Direction {
         match self {
             Self::Initiator => Direction::Reverse,
@@ -105,7 +105,7 @@ impl SvrRole {
 
 impl WaypointPair {
     /// The waypoints as seen by the router that receives packets with `key`.
-    pub const fn of(key: &FlowKey) -> Self {
+    pub const fn from_inbound_key(key: &FlowKey) -> Self {
         Self {
             own: key.dst,
             peer: key.src,
@@ -123,7 +123,7 @@ impl WaypointPair {
 
     /// The flow key of packets that arrive from the peer for a session of `protocol`. Everything but TCP is carried in
     /// UDP.
-    pub fn arriving(self, protocol: Protocol) -> FlowKey {
+    pub fn inbound_key(self, protocol: Protocol) -> FlowKey {
         FlowKey {
             src: self.peer,
             dst: self.own,

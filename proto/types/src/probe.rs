@@ -6,22 +6,22 @@ use crate::{Epoch, NodeId};
 
 /// The content of a conflict probe: the heartbeat fields needed to resolve a dual-active conflict.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Probe {
-    /// The sender's active epoch, truncated by [`Probe::truncate_epoch`]. The epoch's owner is the sender.
+pub struct ConflictProbe {
+    /// The sender's active epoch, truncated by [`ConflictProbe::truncate_epoch`]. The epoch's owner is the sender.
     pub epoch: Epoch,
-    /// How many of its virtual routers have no link.
+    /// The number of the sender's virtual routers whose link is down.
     pub links_down: u8,
     /// Whether the sender has recently received a probe from the other node.
     pub hears_us: bool,
 }
 
 /// The modulus at which the epoch count in a probe wraps around.
-const COUNT_MODULUS: u64 = 1 << 24;
+const EPOCH_COUNT_MODULUS: u64 = 1 << 24;
 
-impl Probe {
+impl ConflictProbe {
     /// Truncates `epoch` to what a probe can carry: the node ID and the low 24 bits of the count.
     pub const fn truncate_epoch(epoch: Epoch) -> Epoch {
-        Epoch(epoch.0 % (COUNT_MODULUS << 8))
+        Epoch(epoch.0 % (EPOCH_COUNT_MODULUS << 8))
     }
 
     /// The node that sent the probe.
@@ -31,9 +31,9 @@ impl Probe {
 
     /// How many epochs the probe is ahead of `known`, in serial number arithmetic (RFC 1982); `None` if it is behind.
     /// Counts that are half the range apart are equal.
-    pub fn lead_over(&self, known: Epoch) -> Option<u64> {
-        let lead = self.epoch.count().wrapping_sub(known.count()) % COUNT_MODULUS;
-        (lead <= COUNT_MODULUS / 2).then_some(lead % (COUNT_MODULUS / 2))
+    pub fn epochs_ahead_of(&self, known: Epoch) -> Option<u64> {
+        let lead = self.epoch.count().wrapping_sub(known.count()) % EPOCH_COUNT_MODULUS;
+        (lead <= EPOCH_COUNT_MODULUS / 2).then_some(lead % (EPOCH_COUNT_MODULUS / 2))
     }
 }
 
@@ -44,18 +44,21 @@ mod tests {
     #[test]
     fn probe_epoch_comparison_handles_wraparound_and_is_antisymmetric() {
         let lead = |theirs: u64, ours: u64| {
-            let probe = Probe {
-                epoch: Probe::truncate_epoch(Epoch(theirs << 8)),
+            let probe = ConflictProbe {
+                epoch: ConflictProbe::truncate_epoch(Epoch(theirs << 8)),
                 links_down: 0,
                 hears_us: true,
             };
-            probe.lead_over(Epoch(ours << 8))
+            probe.epochs_ahead_of(Epoch(ours << 8))
         };
-        for (low, high) in [(3, 5), (COUNT_MODULUS - 1, COUNT_MODULUS + 1)] {
+        for (low, high) in [(3, 5), (EPOCH_COUNT_MODULUS - 1, EPOCH_COUNT_MODULUS + 1)] {
             assert_eq!((lead(high, low), lead(low, high)), (Some(2), None));
         }
         assert_eq!(
-            (lead(0, COUNT_MODULUS / 2), lead(COUNT_MODULUS / 2, 0)),
+            (
+                lead(0, EPOCH_COUNT_MODULUS / 2),
+                lead(EPOCH_COUNT_MODULUS / 2, 0)
+            ),
             (Some(0), Some(0))
         );
     }

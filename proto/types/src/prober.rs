@@ -7,14 +7,15 @@ use std::collections::VecDeque;
 
 use crate::Instant;
 
-/// The number of unanswered probes whose replies still count; the maximum of `number-of-attempts`.
-const MAX_PENDING: usize = 20;
+/// The maximum number of unanswered probes whose replies are still accepted, which is the upper limit of
+/// `number-of-attempts`.
+const MAX_PENDING_PROBES: usize = 20;
 
-/// The probe state of one target. The first probe is due at once.
+/// Schedules the reachability probes of one target and matches their replies. The first probe is due at once.
 #[derive(Clone, Debug, Default)]
 pub struct Prober {
     last_sent_at: Option<Instant>,
-    /// The sequence numbers and times of the probes after the last answered one.
+    /// The sequence numbers and send times of the probes sent since the last answered one.
     pending: VecDeque<(u16, Instant)>,
     stats: ProbeStats,
 }
@@ -26,19 +27,19 @@ pub struct ProbeStats {
     pub sent: u64,
     /// Replies that matched a probe.
     pub received: u64,
-    /// Probe intervals in a row without any reply, not counting the current one.
+    /// The number of consecutive probe intervals without a reply, not counting the current one.
     pub misses: u8,
     /// When the last matching reply arrived.
     pub last_reply_at: Option<Instant>,
-    /// The round-trip time of that reply.
+    /// The round-trip time of the last answered probe.
     pub round_trip: Option<Duration>,
     /// Whether no reply has arrived since the last probe.
-    is_silent: bool,
+    awaits_reply: bool,
 }
 
 impl Prober {
     /// The sequence number for ARP, Neighbor Discovery and other probes whose replies carry none.
-    pub const UNNUMBERED: u16 = 0;
+    pub const NO_SEQUENCE: u16 = 0;
 
     /// Whether the last probe was sent at least `interval` ago.
     pub fn is_due(&self, interval: Duration, now: Instant) -> bool {
@@ -46,21 +47,21 @@ impl Prober {
     }
 
     /// Whether the last probe is unanswered.
-    pub fn is_waiting(&self) -> bool {
+    pub fn has_pending_probe(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    /// The measurements so far.
+    /// The probe counts, misses and round-trip time measured so far.
     pub const fn stats(&self) -> ProbeStats {
         self.stats
     }
 
     /// Records a probe, and counts a miss if no reply has arrived since the previous one.
     pub fn on_sent(&mut self, sequence: u16, now: Instant) {
-        if core::mem::replace(&mut self.stats.is_silent, true) {
+        if core::mem::replace(&mut self.stats.awaits_reply, true) {
             self.stats.misses = self.stats.misses.saturating_add(1);
         }
-        if self.pending.len() == MAX_PENDING {
+        if self.pending.len() == MAX_PENDING_PROBES {
             self.pending.pop_front();
         }
         self.pending.push_back((sequence, now));
@@ -81,7 +82,7 @@ impl Prober {
             misses: 0,
             last_reply_at: Some(now),
             round_trip: Some(now - sent_at),
-            is_silent: false,
+            awaits_reply: false,
         };
         true
     }
@@ -93,36 +94,36 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn at(seconds: u16) -> Instant {
+    fn at_second(seconds: u16) -> Instant {
         Instant::START + SECOND * seconds.into()
     }
 
     #[test]
-    fn an_unnumbered_reply_answers_all_pending_probes_once() {
+    fn reply_without_a_sequence_number_clears_all_pending_probes() {
         let mut prober = Prober::default();
         for second in 0..4 {
-            assert!(prober.is_due(SECOND, at(second)));
-            prober.on_sent(Prober::UNNUMBERED, at(second));
-            assert!(!prober.is_due(SECOND, at(second)));
+            assert!(prober.is_due(SECOND, at_second(second)));
+            prober.on_sent(Prober::NO_SEQUENCE, at_second(second));
+            assert!(!prober.is_due(SECOND, at_second(second)));
             assert_eq!(u16::from(prober.stats().misses), second);
         }
-        assert!(prober.on_reply(Prober::UNNUMBERED, at(4)));
-        assert!(!prober.on_reply(Prober::UNNUMBERED, at(5)) && !prober.is_waiting());
+        assert!(prober.on_reply(Prober::NO_SEQUENCE, at_second(4)));
+        assert!(!prober.on_reply(Prober::NO_SEQUENCE, at_second(5)) && !prober.has_pending_probe());
         let stats = prober.stats();
         assert_eq!((stats.sent, stats.received, stats.misses), (4, 1, 0));
         assert_eq!(stats.round_trip, Some(SECOND));
-        assert_eq!(stats.last_reply_at, Some(at(4)));
+        assert_eq!(stats.last_reply_at, Some(at_second(4)));
     }
 
     #[test]
     fn a_late_reply_counts_only_for_the_last_twenty_probes() {
         let mut prober = Prober::default();
         for sequence in 0..=20 {
-            prober.on_sent(sequence, at(sequence));
+            prober.on_sent(sequence, at_second(sequence));
         }
-        assert!(!prober.on_reply(0, at(21)));
-        assert!(prober.on_reply(1, at(21)) && prober.is_waiting());
-        prober.on_sent(21, at(21));
+        assert!(!prober.on_reply(0, at_second(21)));
+        assert!(prober.on_reply(1, at_second(21)) && prober.has_pending_probe());
+        prober.on_sent(21, at_second(21));
         assert_eq!(prober.stats().misses, 0);
         assert_eq!(prober.stats().round_trip, Some(SECOND * 20));
     }

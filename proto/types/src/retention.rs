@@ -4,7 +4,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of series that a node stores for itself. Further ones are rejected and counted; none is evicted.
+/// The maximum number of metric series that a node stores for itself. Further series are rejected and counted; none is
+/// evicted.
 pub const MAX_SERIES: usize = 20_000;
 
 /// The maximum number of points per series in one tier.
@@ -47,7 +48,7 @@ impl Tier {
 pub struct Retention {
     /// The tier that these settings apply to.
     pub tier: Tier,
-    /// The time that one point covers; whole seconds, at least one.
+    /// The time span of one data point; a whole number of seconds, at least one.
     pub interval: Duration,
     /// How long points are kept.
     pub duration: Duration,
@@ -60,11 +61,11 @@ impl Retention {
     }
 }
 
-const UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
+const DURATION_UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
 
 /// Parses a non-zero duration such as `5s`, `10m`, `24h` or `180d`.
-pub fn parse_span(text: &str) -> Option<Duration> {
-    let mut units = UNITS.iter();
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    let mut units = DURATION_UNITS.iter();
     let (digits, unit) = units.find_map(|(mark, unit)| Some((text.strip_suffix(*mark)?, unit)))?;
     let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
     let count: u32 = digits.parse().ok().filter(|it| is_plain && *it > 0)?;
@@ -72,10 +73,10 @@ pub fn parse_span(text: &str) -> Option<Duration> {
 }
 
 /// Formats whole seconds in the largest unit (`d`, `h`, `m` or `s`) that divides them exactly.
-pub fn format_span(span: Duration) -> String {
+pub fn format_duration(span: Duration) -> String {
     let seconds = span.as_secs();
     let fits = |(_, unit): &(char, u64)| seconds >= *unit && seconds.is_multiple_of(*unit);
-    let (mark, unit) = UNITS.into_iter().find(fits).unwrap_or(('s', 1));
+    let (mark, unit) = DURATION_UNITS.into_iter().find(fits).unwrap_or(('s', 1));
     format!("{}{mark}", seconds / unit)
 }
 
@@ -92,8 +93,8 @@ mod tests {
             ("1h", 3_600),
             ("180d", 15_552_000),
         ] {
-            assert_eq!(parse_span(text), Some(Duration::from_secs(seconds)));
-            assert_eq!(format_span(Duration::from_secs(seconds)), text);
+            assert_eq!(parse_duration(text), Some(Duration::from_secs(seconds)));
+            assert_eq!(format_duration(Duration::from_secs(seconds)), text);
         }
         for text in [
             "",
@@ -106,7 +107,7 @@ mod tests {
             "5é",
             "99999999999d",
         ] {
-            assert_eq!(parse_span(text), None, "{text}");
+            assert_eq!(parse_duration(text), None, "{text}");
         }
     }
 }

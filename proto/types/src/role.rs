@@ -1,10 +1,10 @@
 //! The epoch fence that enables forwarding, and the role reported to the peer.
 //!
-//! The redundancy group's thread writes the [`EpochGate`]; packet workers read it once per batch. A takeover
-//! is one store, because sessions, neighbours and the FIB are already installed.
+//! The redundancy group's thread writes the [`EpochGate`]; packet workers read it once per batch. A takeover is one
+//! store, because sessions, neighbours and the FIB are already installed.
 //!
 //! ```text
-//!  closed ──open──► open ──linger──► open, but draining ──close──► closed
+//!  closed ──open──► open ──drain──► open, but draining ──close──► closed
 //! ```
 
 use core::fmt;
@@ -18,33 +18,33 @@ use crate::time::Instant;
 
 /// The epoch fence of a redundancy group: open with an epoch while this node forwards, and closed on standby.
 #[derive(Clone, Debug, Default)]
-pub struct EpochGate(Arc<GateState>);
+pub struct EpochGate(Arc<FenceState>);
 
 #[derive(Debug, Default)]
-struct GateState {
+struct FenceState {
     epoch: AtomicU64,
     /// Non-zero while the node is draining; see [`EpochGate::start_drain`].
     draining: AtomicU64,
     /// The lease deadline set by [`EpochGate::renew_lease`], in nanoseconds; 0 before the first call.
-    until: AtomicU64,
-    copy: OnceLock<GateCopy>,
+    lease_until: AtomicU64,
+    kernel_copy: OnceLock<KernelFence>,
 }
 
 /// A copy of the epoch fence in memory shared with the kernel's fast path, which keeps running if this process stalls.
 #[derive(Clone, Copy, Debug)]
-pub struct GateCopy {
-    /// The epoch; 0 on standby.
+pub struct KernelFence {
+    /// The epoch under which this node forwards; 0 on standby.
     pub epoch: &'static AtomicU64,
     /// Non-zero while the node is draining after it has handed the role over.
     pub draining: &'static AtomicU64,
-    /// When the copy's lease expires, in nanoseconds of the kernel's clock.
-    pub until: &'static AtomicU64,
+    /// When the lease of the kernel's epoch fence expires, in nanoseconds of the kernel's clock.
+    pub lease_until: &'static AtomicU64,
     /// The kernel's clock value at time zero of this process's clock.
-    pub origin: u64,
+    pub clock_offset_ns: u64,
 }
 
 impl EpochGate {
-    /// A closed gate.
+    /// Creates a closed epoch fence, with which the node does not forward.
     pub fn closed() -> Self {
         Self::default()
     }
@@ -52,7 +52,7 @@ impl EpochGate {
     /// Enables forwarding under `epoch`. The store pairs with the acquire load in [`EpochGate::epoch`].
     pub fn open(&self, epoch: Epoch) {
         self.set_draining(0);
-        self.store(epoch.0);
+        self.store_epoch(epoch.0);
     }
 
     /// Starts draining for a switchover. Until [`EpochGate::close`], this node forwards the packets that still arrive,
@@ -61,26 +61,26 @@ impl EpochGate {
         self.set_draining(1);
     }
 
-    /// Closes the fence: this node stops forwarding and answering.
+    /// Closes the epoch fence, so that this node stops forwarding and replying for the redundancy group.
     pub fn close(&self) {
         // The drain flag stays set for a reader that has just loaded the epoch; only `open` clears it.
-        self.store(0);
+        self.store_epoch(0);
     }
 
     /// Extends the fence's lease to `until`; the owner must renew it before then. A fence that is never renewed does
     /// not expire, which suits a node without a peer.
     pub fn renew_lease(&self, until: Instant) {
         self.0
-            .until
+            .lease_until
             .store(until.as_nanos().max(1), Ordering::SeqCst);
-        if let Some(copy) = self.0.copy.get() {
+        if let Some(copy) = self.0.kernel_copy.get() {
             copy.renew_lease(until.as_nanos());
         }
     }
 
     /// Mirrors the fence to `copy` from now on. Only the first registered copy is used.
-    pub fn copy_to(&self, copy: GateCopy) {
-        let copy = self.0.copy.get_or_init(|| copy);
+    pub fn mirror_to(&self, copy: KernelFence) {
+        let copy = self.0.kernel_copy.get_or_init(|| copy);
         loop {
             let [epoch, draining, until] = self.load_state();
             copy.renew_lease(if until == 0 { u64::MAX } else { until });
@@ -95,19 +95,20 @@ impl EpochGate {
     }
 
     fn load_state(&self) -> [u64; 3] {
-        [&self.0.epoch, &self.0.draining, &self.0.until].map(|word| word.load(Ordering::SeqCst))
+        [&self.0.epoch, &self.0.draining, &self.0.lease_until]
+            .map(|word| word.load(Ordering::SeqCst))
     }
 
     fn set_draining(&self, draining: u64) {
         self.0.draining.store(draining, Ordering::SeqCst);
-        if let Some(copy) = self.0.copy.get() {
+        if let Some(copy) = self.0.kernel_copy.get() {
             copy.draining.store(draining, Ordering::SeqCst);
         }
     }
 
-    fn store(&self, epoch: u64) {
+    fn store_epoch(&self, epoch: u64) {
         self.0.epoch.store(epoch, Ordering::SeqCst);
-        if let Some(copy) = self.0.copy.get() {
+        if let Some(copy) = self.0.kernel_copy.get() {
             copy.epoch.store(epoch, Ordering::SeqCst);
         }
     }
@@ -121,20 +122,20 @@ impl EpochGate {
     }
 
     /// Whether the node is draining; see [`EpochGate::start_drain`].
-    pub fn draining(&self) -> bool {
+    pub fn is_draining(&self) -> bool {
         self.0.draining.load(Ordering::Acquire) != 0
     }
 
     /// The epoch under which this node has the active role; `None` on standby and while draining.
-    pub fn role(&self) -> Option<Epoch> {
-        self.epoch().filter(|_| !self.draining())
+    pub fn active_epoch(&self) -> Option<Epoch> {
+        self.epoch().filter(|_| !self.is_draining())
     }
 
     /// Whether this node is active, draining or standby, with its epoch.
     pub fn forwarding_state(&self) -> ForwardingState {
         match self.epoch() {
             None => ForwardingState::Standby,
-            Some(epoch) if self.draining() => ForwardingState::Draining(epoch),
+            Some(epoch) if self.is_draining() => ForwardingState::Draining(epoch),
             Some(epoch) => ForwardingState::Active(epoch),
         }
     }
@@ -162,31 +163,31 @@ impl ForwardingState {
     }
 
     /// Whether the node forwards packets, which it does while active or draining.
-    pub const fn forwards(self) -> bool {
+    pub const fn is_forwarding(self) -> bool {
         self.epoch().is_some()
     }
 
     /// Whether the node is active, and so may use and announce the virtual addresses.
-    pub const fn has_role(self) -> bool {
+    pub const fn is_active(self) -> bool {
         matches!(self, Self::Active(_))
     }
 }
 
-impl GateCopy {
+impl KernelFence {
     fn renew_lease(&self, until: u64) {
-        let until = until.saturating_add(self.origin);
-        self.until.store(until, Ordering::SeqCst);
+        let until = until.saturating_add(self.clock_offset_ns);
+        self.lease_until.store(until, Ordering::SeqCst);
     }
 }
 
 /// A node's VRRP state as reported to its peer in heartbeats.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum PeerState {
-    /// Starting or stopping.
+    /// The node is starting or stopping.
     Initialize,
-    /// Ready to take over.
+    /// The node is standby and ready to take over.
     Backup,
-    /// Forwarding.
+    /// The node has the active role and forwards.
     Active,
     /// One of the node's links is down.
     Fault,
@@ -228,7 +229,8 @@ pub enum SwitchoverReason {
     Maintenance,
     /// A failover drill; this node reclaims the role afterwards.
     Drill,
-    /// The peer is active for the router's first group, and packets cannot cross between the nodes.
+    /// The peer is active for the router's first redundancy group and the fabric cannot carry packets between the
+    /// nodes, so this group follows.
     Apart,
     /// A failover drill that disrupted traffic is aborted; this node reclaims the role at once.
     Recall,
@@ -244,7 +246,7 @@ impl SwitchoverReason {
     }
 }
 
-/// How complete the local session tables are. Decides how a packet without a session is handled.
+/// How complete the local session tables are, which determines how a packet without a session is handled.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum SessionSyncState {
     /// The tables are complete, so a packet without a session belongs to no known flow.
@@ -277,22 +279,22 @@ impl fmt::Display for SessionSyncState {
 mod tests {
     use super::*;
 
-    fn word() -> &'static AtomicU64 {
+    fn leaked_atomic() -> &'static AtomicU64 {
         Box::leak(Box::default())
     }
 
     #[test]
     fn kernel_copy_mirrors_the_fence_epoch_and_lease() {
-        let copy = GateCopy {
-            epoch: word(),
-            draining: word(),
-            until: word(),
-            origin: 1_000,
+        let copy = KernelFence {
+            epoch: leaked_atomic(),
+            draining: leaked_atomic(),
+            lease_until: leaked_atomic(),
+            clock_offset_ns: 1_000,
         };
-        let read = || [copy.epoch, copy.until].map(|word| word.load(Ordering::SeqCst));
+        let read = || [copy.epoch, copy.lease_until].map(|word| word.load(Ordering::SeqCst));
         let gate = EpochGate::closed();
         gate.open(Epoch(7));
-        gate.copy_to(copy);
+        gate.mirror_to(copy);
         assert_eq!(
             read(),
             [7, u64::MAX],
@@ -305,34 +307,37 @@ mod tests {
 
         let gate = EpochGate::closed();
         gate.renew_lease(Instant::from_nanos(60));
-        gate.copy_to(copy);
+        gate.mirror_to(copy);
         assert_eq!(read(), [0, 1_060]);
     }
 
     #[test]
     fn draining_node_forwards_without_the_active_role() {
-        let copy = GateCopy {
-            epoch: word(),
-            draining: word(),
-            until: word(),
-            origin: 0,
+        let copy = KernelFence {
+            epoch: leaked_atomic(),
+            draining: leaked_atomic(),
+            lease_until: leaked_atomic(),
+            clock_offset_ns: 0,
         };
         let read = || [copy.epoch, copy.draining].map(|word| word.load(Ordering::SeqCst));
         let gate = EpochGate::closed();
         gate.open(Epoch(7));
         assert_eq!(
-            (gate.epoch(), gate.role()),
+            (gate.epoch(), gate.active_epoch()),
             (Some(Epoch(7)), Some(Epoch(7)))
         );
         gate.start_drain();
-        gate.copy_to(copy);
-        assert_eq!((gate.epoch(), gate.role()), (Some(Epoch(7)), None));
+        gate.mirror_to(copy);
+        assert_eq!((gate.epoch(), gate.active_epoch()), (Some(Epoch(7)), None));
         assert_eq!(read(), [7, 1]);
         gate.close();
-        assert_eq!((gate.epoch(), gate.role(), read()), (None, None, [0, 1]));
+        assert_eq!(
+            (gate.epoch(), gate.active_epoch(), read()),
+            (None, None, [0, 1])
+        );
         gate.open(Epoch(8));
         gate.start_drain();
         gate.open(Epoch(9));
-        assert_eq!((gate.role(), read()), (Some(Epoch(9)), [9, 0]));
+        assert_eq!((gate.active_epoch(), read()), (Some(Epoch(9)), [9, 0]));
     }
 }

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::flow_key::{Endpoint, FlowKey};
 use crate::id::{Epoch, Giid, Name, NodeId, SessionId};
-use crate::peering::{Peering, SvrRole};
+use crate::peering::{SvrRole, SvrSessionInfo};
 
 /// Direction of a packet within its session.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum Direction {
-    /// From the side that opened the session.
+    /// From the session's initiator to its responder.
     Forward,
-    /// Back to the side that opened it.
+    /// From the session's responder to its initiator.
     Reverse,
 }
 
@@ -23,14 +23,14 @@ pub enum Direction {
 pub struct Hop {
     /// Egress network-interface.
     pub interface: Giid,
-    /// The neighbour that gets the packet: the gateway, or the destination itself when on link.
+    /// The next hop's IP address: the gateway, or the destination itself when on link.
     pub neighbor: IpAddr,
 }
 
 impl Hop {
-    /// The same interface without a next hop, for a session that waits for a route.
+    /// Returns this hop with its neighbour cleared, for a session that waits for a route.
     #[must_use]
-    pub const fn closed(self) -> Self {
+    pub const fn unrouted(self) -> Self {
         let neighbor = match self.neighbor {
             IpAddr::V4(_) => IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED),
             IpAddr::V6(_) => IpAddr::V6(std::net::Ipv6Addr::UNSPECIFIED),
@@ -39,7 +39,7 @@ impl Hop {
     }
 
     /// Whether the hop has no neighbour, because the session waits for a route.
-    pub const fn is_closed(self) -> bool {
+    pub const fn is_unrouted(self) -> bool {
         self.neighbor.is_unspecified()
     }
 }
@@ -73,19 +73,19 @@ pub struct SessionRecord {
     pub id: SessionId,
     /// The node that wrote this record.
     pub owner: NodeId,
-    /// The epoch under which it was written.
+    /// The epoch under which this record was written.
     pub epoch: Epoch,
-    /// Counts the writes under one epoch.
+    /// The record's version, which increases with each write within an epoch.
     pub version: u32,
     /// The flow key of packets from the initiator, as they arrive.
     pub forward: FlowKey,
     /// The flow key of packets to the initiator, as they arrive.
     pub reverse: FlowKey,
-    /// Where forward packets arrive; reverse packets leave there.
+    /// The interface on which forward packets arrive and reverse packets leave.
     pub ingress: Giid,
-    /// Where forward packets leave.
+    /// The egress interface and next hop of forward packets.
     pub forward_hop: Hop,
-    /// Where reverse packets leave.
+    /// The egress interface and next hop of reverse packets.
     pub reverse_hop: Hop,
     /// The service that the session matched.
     pub service: Name,
@@ -93,7 +93,7 @@ pub struct SessionRecord {
     pub tenant: Option<Name>,
     /// State of a TCP session; `None` for other protocols.
     pub tcp: Option<TcpState>,
-    /// A reverse packet has been seen (UDP, ICMP) or the handshake is complete (TCP).
+    /// Whether a reverse packet has been seen (UDP, ICMP) or the handshake is complete (TCP).
     pub established: bool,
     /// Idle timeout until established, in milliseconds.
     pub initial_timeout_ms: u32,
@@ -102,12 +102,12 @@ pub struct SessionRecord {
     /// When the session was opened, in milliseconds of Unix time; for display only.
     pub opened_unix_ms: u64,
     /// The secure vector routing state, if the session goes through a peer router.
-    pub peering: Option<Box<Peering>>,
+    pub peering: Option<Box<SvrSessionInfo>>,
 }
 
 impl SessionRecord {
     /// The original flow key as sent by the initiating host, even if the packets arrive with waypoint addresses.
-    pub fn context(&self) -> FlowKey {
+    pub fn original_key(&self) -> FlowKey {
         self.peering.as_ref().map_or(self.forward, |it| it.context)
     }
 
@@ -115,12 +115,13 @@ impl SessionRecord {
     pub fn source_nat(&self) -> Option<Endpoint> {
         let peering = self.peering.as_ref();
         let leaves_for_peer = peering.is_some_and(|it| it.end == SvrRole::Initiator);
-        (!leaves_for_peer && self.reverse.dst != self.context().src).then_some(self.reverse.dst)
+        (!leaves_for_peer && self.reverse.dst != self.original_key().src)
+            .then_some(self.reverse.dst)
     }
 
     /// The session's idle timeout in its current state.
     pub fn idle_timeout(&self) -> Duration {
-        self.timeouts().of(self.tcp, self.established)
+        self.timeouts().for_state(self.tcp, self.established)
     }
 
     /// The session's idle timeouts before and after it is established.
@@ -139,7 +140,7 @@ impl SessionRecord {
 
     /// Whether the owner of another redundancy group wrote this record, offering the session to this group's owner.
     pub fn is_offer(&self) -> bool {
-        self.epoch == Epoch::OFFER && self.id.moves() > 0
+        self.epoch == Epoch::SESSION_OFFER && self.id.group_moves() > 0
     }
 
     /// The (epoch, version) that orders the records of a session; the higher one wins.
@@ -163,14 +164,15 @@ pub struct IdleTimeouts {
 }
 
 impl IdleTimeouts {
-    /// The idle timeout of an opening, closing or reset TCP connection: at least four minutes (RFC 5382 REQ-5). It
-    /// applies after a reset too (RFC 7857 §2.2), because its sequence number is not checked and a forged one must not
-    /// break a live connection.
+    /// The idle timeout of an opening, closing or reset TCP connection: at least four minutes (RFC 5382 REQ-5). It also
+    /// applies after a RST (RFC 7857 §2.2), because sequence numbers are not checked and a forged RST must not break a
+    /// live connection.
     pub const TRANSITORY_IDLE: Duration = Duration::from_mins(4);
 
-    /// The idle timeout in this state. A half-closed connection counts as established (RFC 7857 §2).
+    /// The idle timeout of a session in the given state. A half-closed TCP connection counts as established (RFC 7857
+    /// §2).
     #[must_use]
-    pub fn of(self, tcp: Option<TcpState>, is_established: bool) -> Duration {
+    pub fn for_state(self, tcp: Option<TcpState>, is_established: bool) -> Duration {
         let initial = Duration::from_millis(u64::from(self.initial_ms));
         if !is_established {
             return initial;
@@ -192,19 +194,19 @@ impl IdleTimeouts {
 pub enum SessionChange {
     /// Creates or replaces the session.
     Put(SessionRecord),
-    /// The session ended under this epoch and version.
+    /// Removes a session that has ended.
     Remove {
         /// The ID of the session that ended.
         id: SessionId,
         /// Epoch of the node that ended it.
         epoch: Epoch,
-        /// Version after the last record.
+        /// The version of the removal, which is higher than that of the session's last record.
         version: u32,
     },
 }
 
 impl SessionChange {
-    /// The session that changes.
+    /// The ID of the changed session.
     pub const fn id(&self) -> SessionId {
         match self {
             Self::Put(record) => record.id,
@@ -223,14 +225,14 @@ impl SessionChange {
 
 /// Traffic counters for one direction of a session.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Volume {
+pub struct TrafficCounts {
     /// The number of packets.
     pub packets: u64,
     /// The number of bytes, counted from the IP header.
     pub bytes: u64,
 }
 
-impl Volume {
+impl TrafficCounts {
     /// The counters for a single packet of length `bytes`.
     pub const fn packet(bytes: usize) -> Self {
         Self {

@@ -2,23 +2,24 @@
 
 use core::time::Duration;
 
-/// The limits of `router <name> sessions`. Each node applies them itself; session records do not carry them.
+/// The session table limits and TCP timeouts configured under `router <name> sessions`. Each node applies them itself;
+/// session records do not carry them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SessionLimits {
-    /// The most sessions in the table.
+    /// The maximum number of sessions in the table.
     pub max_sessions: usize,
-    /// The most sessions that one source address may have open.
+    /// The maximum number of open sessions per source address.
     pub max_per_host: Option<usize>,
     /// Idle timeout after a RST, or after both FINs until the last ACK.
     pub tcp_closing: Duration,
-    /// Idle timeout after the last ACK.
+    /// The idle timeout of a TCP session in TIME-WAIT, after the last ACK.
     pub tcp_time_wait: Duration,
 }
 
 impl SessionLimits {
-    /// A table of this size, with no limit per host and the longest timeouts.
+    /// Creates limits for `max_sessions` sessions, with no limit per host and the longest TCP timeouts.
     #[must_use]
-    pub const fn of_size(max_sessions: usize) -> Self {
+    pub const fn with_capacity(max_sessions: usize) -> Self {
         Self {
             max_sessions,
             max_per_host: None,

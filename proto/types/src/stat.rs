@@ -14,7 +14,7 @@ mod system;
 
 /// A group of metrics that are sampled together and have the same labels.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Family {
+pub enum MetricFamily {
     /// Thread metrics: `process/thread`.
     Threads,
     /// Metrics under `traffic-eng/internal-application`.
@@ -38,15 +38,15 @@ pub enum Family {
     /// Metrics per peer path: `bfd/by-peer-path`.
     PeerPaths,
     /// The predicted impact of a failover: `ha/what-if`.
-    WhatIf,
+    FailureImpact,
     /// High availability metrics of the node: `ha/node`.
-    Pair,
+    HaNode,
     /// Failover metrics: `ha/failover`.
     Failovers,
     /// Raft metrics: `ha/raft`.
     Raft,
     /// HA link metrics: `ha/link`.
-    Links,
+    HaLinks,
     /// Metrics of the state that replicates outside Raft: `ha/replication`.
     Replication,
     /// Session replication metrics: `session-sync`.
@@ -74,14 +74,14 @@ pub enum Family {
     /// Configuration metrics: `config`.
     Config,
     /// Metrics of the metric store itself: `metrics-store`.
-    Store,
+    MetricStore,
     /// WebSocket metrics: `websocket`.
     WebSocket,
     /// Telemetry export metrics: `telemetry`.
     Telemetry,
 }
 
-impl Family {
+impl MetricFamily {
     /// All metric families.
     pub const ALL: [Self; 32] = [
         Self::Threads,
@@ -95,11 +95,11 @@ impl Family {
         Self::Metadata,
         Self::SessionRecovery,
         Self::PeerPaths,
-        Self::WhatIf,
-        Self::Pair,
+        Self::FailureImpact,
+        Self::HaNode,
         Self::Failovers,
         Self::Raft,
-        Self::Links,
+        Self::HaLinks,
         Self::Replication,
         Self::SessionSync,
         Self::Vrrp,
@@ -113,13 +113,13 @@ impl Family {
         Self::Alarms,
         Self::Audit,
         Self::Config,
-        Self::Store,
+        Self::MetricStore,
         Self::WebSocket,
         Self::Telemetry,
     ];
 
     /// The family's path, title, labels and metrics.
-    pub const fn table(self) -> &'static FamilyInfo {
+    pub const fn info(self) -> &'static FamilyInfo {
         match self {
             Self::Threads => &forwarding::THREADS,
             Self::InternalApplication => &forwarding::INTERNAL_APPLICATION,
@@ -132,11 +132,11 @@ impl Family {
             Self::Metadata => &forwarding::METADATA,
             Self::SessionRecovery => &forwarding::SESSION_RECOVERY,
             Self::PeerPaths => &forwarding::PEER_PATHS,
-            Self::WhatIf => &redundancy::WHAT_IF,
-            Self::Pair => &redundancy::PAIR,
+            Self::FailureImpact => &redundancy::FAILURE_IMPACT,
+            Self::HaNode => &redundancy::HA_NODE,
             Self::Failovers => &redundancy::FAILOVERS,
             Self::Raft => &redundancy::RAFT,
-            Self::Links => &redundancy::LINKS,
+            Self::HaLinks => &redundancy::HA_LINKS,
             Self::Replication => &redundancy::REPLICATION,
             Self::SessionSync => &redundancy::SESSION_SYNC,
             Self::Vrrp => &redundancy::VRRP,
@@ -150,16 +150,16 @@ impl Family {
             Self::Alarms => &system::ALARMS,
             Self::Audit => &system::AUDIT,
             Self::Config => &system::CONFIG,
-            Self::Store => &system::STORE,
+            Self::MetricStore => &system::METRIC_STORE,
             Self::WebSocket => &system::WEBSOCKET,
             Self::Telemetry => &system::TELEMETRY,
         }
     }
 
-    /// Its metrics.
+    /// Iterates over the metrics of this family.
     pub fn metrics(self) -> impl Iterator<Item = Metric> {
-        let rows = self.table().rows.iter();
-        rows.map(move |row| Metric { family: self, row })
+        let rows = self.info().metrics.iter();
+        rows.map(move |info| Metric { family: self, info })
     }
 }
 
@@ -172,7 +172,7 @@ pub struct FamilyInfo {
     pub title: &'static str,
     /// The names of the labels that distinguish the series of a metric.
     pub labels: &'static [&'static str],
-    rows: &'static [MetricInfo],
+    metrics: &'static [MetricInfo],
 }
 
 /// The definition of one metric in the registry.
@@ -181,50 +181,54 @@ pub struct MetricInfo {
     /// The last part of the metric's path, after the family's.
     pub name: &'static str,
     /// Whether the metric is a gauge or a counter.
-    pub kind: Kind,
+    pub kind: MetricKind,
     /// The unit of the metric's values.
     pub unit: &'static str,
     /// One-line help text.
     pub help: &'static str,
-    /// Whether history is stored only if a profile names the metric. Set for per-service metrics, which may have
-    /// thousands of series.
-    pub is_detail: bool,
+    /// Whether history is stored only if a metrics profile names the metric. Set for per-service metrics, which may
+    /// have thousands of series.
+    pub needs_profile: bool,
 }
 
 const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> MetricInfo {
     MetricInfo {
         name,
-        kind: Kind::Gauge,
+        kind: MetricKind::Gauge,
         unit,
         help,
-        is_detail: false,
+        needs_profile: false,
     }
 }
 
 const fn counter(name: &'static str, unit: &'static str, help: &'static str) -> MetricInfo {
     MetricInfo {
-        kind: Kind::Counter,
+        kind: MetricKind::Counter,
         ..gauge(name, unit, help)
     }
 }
 
-const fn detail(name: &'static str, unit: &'static str, help: &'static str) -> MetricInfo {
+const fn profile_only_gauge(
+    name: &'static str,
+    unit: &'static str,
+    help: &'static str,
+) -> MetricInfo {
     MetricInfo {
-        is_detail: true,
+        needs_profile: true,
         ..gauge(name, unit, help)
     }
 }
 
-/// How a metric behaves over time.
+/// Whether a metric is a gauge or a counter.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Kind {
+pub enum MetricKind {
     /// A value that can rise and fall.
     Gauge,
     /// A value that only increases, from 0 at each start of the node.
     Counter,
 }
 
-impl Kind {
+impl MetricKind {
     /// The kind's name for display.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -238,34 +242,36 @@ impl Kind {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Metric {
     /// The family that the metric belongs to.
-    pub family: Family,
+    pub family: MetricFamily,
     /// The metric's name, kind, unit and help text.
-    pub row: &'static MetricInfo,
+    pub info: &'static MetricInfo,
 }
 
 impl Metric {
     /// Iterates over all registered metrics.
     pub fn all() -> impl Iterator<Item = Self> {
-        Family::ALL.into_iter().flat_map(Family::metrics)
+        MetricFamily::ALL
+            .into_iter()
+            .flat_map(MetricFamily::metrics)
     }
 
     /// Finds a metric by its path, with or without the `/stats/` prefix.
     pub fn find(id: &str) -> Option<Self> {
         let id = id.strip_prefix("/stats/").unwrap_or(id);
         Self::all().find(|metric| {
-            let name = id.strip_prefix(metric.family.table().path);
-            name.and_then(|name| name.strip_prefix('/')) == Some(metric.row.name)
+            let name = id.strip_prefix(metric.family.info().path);
+            name.and_then(|name| name.strip_prefix('/')) == Some(metric.info.name)
         })
     }
 
     /// The metric's full path, such as `/stats/process/thread/cpu/usage`.
     pub fn id(self) -> String {
-        format!("/stats/{}/{}", self.family.table().path, self.row.name)
+        format!("/stats/{}/{}", self.family.info().path, self.info.name)
     }
 
     /// The metric's name within its family for display, such as `cpu usage`.
     pub fn display_name(self) -> String {
-        self.row.name.replace('/', " ")
+        self.info.name.replace('/', " ")
     }
 }
 
@@ -281,7 +287,7 @@ mod tests {
             assert!(id.bytes().all(is_plain), "{id}");
             assert_eq!(Metric::find(&id), Some(metric), "{id}");
             assert!(
-                !metric.row.unit.is_empty() && metric.row.help.ends_with('.'),
+                !metric.info.unit.is_empty() && metric.info.help.ends_with('.'),
                 "{id}"
             );
         }

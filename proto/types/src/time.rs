@@ -17,7 +17,7 @@ pub struct Instant(u64);
 impl Instant {
     /// The moment the node started.
     pub const START: Self = Self(0);
-    /// Later than every deadline; compares as "never".
+    /// The latest representable instant, used for a deadline that never expires.
     pub const FAR_FUTURE: Self = Self(u64::MAX);
 
     /// The moment `nanos` nanoseconds after the node's start.
@@ -36,7 +36,7 @@ impl Instant {
     }
 }
 
-/// Saturates at [`Instant::FAR_FUTURE`]: a deadline beyond 584 years is never.
+/// Adds a duration to an instant, saturating at [`Instant::FAR_FUTURE`], about 584 years after the start.
 impl Add<Duration> for Instant {
     type Output = Self;
 
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn adding_saturates_and_subtracting_never_goes_below_zero() {
+    fn instant_addition_and_subtraction_saturate() {
         assert_eq!(
             Instant::FAR_FUTURE + Duration::from_secs(1),
             Instant::FAR_FUTURE

@@ -11,12 +11,12 @@ use crate::Instant;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Rate {
     interval_ns: u64,
-    /// The refill time of all tokens but one.
+    /// The burst tolerance: the time to refill all tokens but one, in nanoseconds.
     tolerance_ns: u64,
 }
 
 impl Rate {
-    /// One token per `interval`, up to `burst`. A burst of 0 counts as 1.
+    /// Creates a rate of one token per `interval`, with a capacity of `burst` tokens. A burst of 0 counts as 1.
     pub const fn new(interval: Duration, burst: u32) -> Self {
         let whole_ns = interval.as_secs().saturating_mul(1_000_000_000);
         let interval_ns = whole_ns.saturating_add(interval.subsec_nanos() as u64);
@@ -26,14 +26,14 @@ impl Rate {
         }
     }
 
-    /// `tokens` per second, up to `burst`. A rate of 0 counts as 1.
+    /// Creates a rate of `tokens` per second, with a capacity of `burst` tokens. A rate of 0 counts as 1.
     pub const fn per_second(tokens: u32, burst: u32) -> Self {
         let tokens = if tokens == 0 { 1 } else { tokens };
         Self::new(Duration::from_nanos(1_000_000_000 / tokens as u64), burst)
     }
 }
 
-/// The state of a rate limit. The default is a full bucket.
+/// A token bucket rate limiter, whose `Rate` is passed to each call. The default is a full bucket.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct TokenBucket {
     /// The time at which all tokens taken so far have been refilled.
@@ -41,7 +41,7 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// Takes a token if there is one.
+    /// Takes a token if one is available, and returns whether it did.
     #[inline]
     pub fn take(&mut self, rate: Rate, now: Instant) -> bool {
         let has_token = self.next_token_at(rate) <= now;
@@ -76,19 +76,22 @@ mod tests {
 
     use super::*;
 
-    fn at(millis: u64) -> Instant {
+    fn at_millis(millis: u64) -> Instant {
         Instant::START + Duration::from_millis(millis)
     }
 
     #[test]
     fn bucket_allows_a_burst_and_then_one_token_per_interval() {
         let (mut bucket, rate) = (TokenBucket::default(), Rate::per_second(100, 3));
-        let taken = [0, 1_000, 1_009, 1_010, 1_035, 1_040, 9_000]
-            .map(|millis| (0..9).filter(|_| bucket.take(rate, at(millis))).count());
+        let taken = [0, 1_000, 1_009, 1_010, 1_035, 1_040, 9_000].map(|millis| {
+            (0..9)
+                .filter(|_| bucket.take(rate, at_millis(millis)))
+                .count()
+        });
         assert_eq!(taken, [3, 3, 0, 1, 2, 1, 3]);
-        let refused = bucket.try_take(rate, at(9_004));
+        let refused = bucket.try_take(rate, at_millis(9_004));
         assert_eq!(refused, Err(Duration::from_millis(6)));
-        assert!(!bucket.is_full(at(9_029)) && bucket.is_full(at(9_030)));
+        assert!(!bucket.is_full(at_millis(9_029)) && bucket.is_full(at_millis(9_030)));
     }
 
     proptest! {
@@ -104,7 +107,7 @@ mod tests {
             for pause_ms in pauses_ms {
                 now_ms += pause_ms;
                 credit_ms = capacity_ms.min(credit_ms + pause_ms);
-                prop_assert_eq!(bucket.take(rate, at(now_ms)), credit_ms >= interval_ms);
+                prop_assert_eq!(bucket.take(rate, at_millis(now_ms)), credit_ms >= interval_ms);
                 credit_ms = credit_ms.checked_sub(interval_ms).unwrap_or(credit_ms);
             }
         }

@@ -4,17 +4,17 @@ use std::net::Ipv4Addr;
 
 use types::MacAddr;
 
-use crate::bytes::{array, be16};
+use crate::bytes::{array_at, be16};
 
 /// Length of an ARP packet for IPv4 over Ethernet.
 pub const PACKET_LEN: usize = 28;
 
 /// The MAC and IPv4 address of an ARP sender or target.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub struct Station {
-    /// Its MAC address.
+pub struct HostAddresses {
+    /// The host's MAC address.
     pub mac: MacAddr,
-    /// Its IPv4 address.
+    /// The host's IPv4 address.
     pub ip: Ipv4Addr,
 }
 
@@ -30,21 +30,21 @@ pub enum Operation {
 /// An ARP packet.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct Packet {
-    /// Request or reply.
+    /// Whether the packet is an ARP request or reply.
     pub operation: Operation,
     /// The sender's addresses; the IP address is unspecified in a probe (RFC 5227 §2.1.1).
-    pub sender: Station,
+    pub sender: HostAddresses,
     /// The target's addresses; the MAC address is ignored in a request.
-    pub target: Station,
+    pub target: HostAddresses,
 }
 
 impl Packet {
-    /// Reads what follows the Ethernet header; padding behind it is ignored. `None` when it is cut
-    /// off, of other address types, or neither request nor reply.
+    /// Parses the ARP packet that follows an Ethernet header, ignoring padding. `None` if it is truncated, has other
+    /// address types, or is neither request nor reply.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let packet = bytes.first_chunk::<PACKET_LEN>()?;
         // Hardware type Ethernet, protocol type IPv4, and their address lengths.
-        if array(packet, 0)? != [0, 1, 8, 0, 6, 4] {
+        if array_at(packet, 0)? != [0, 1, 8, 0, 6, 4] {
             return None;
         }
         let operation = match be16(packet, 6)? {
@@ -53,9 +53,9 @@ impl Packet {
             _ => return None,
         };
         let station = |at| {
-            Some(Station {
-                mac: MacAddr(array(packet, at)?),
-                ip: Ipv4Addr::from_octets(array(packet, at + 6)?),
+            Some(HostAddresses {
+                mac: MacAddr(array_at(packet, at)?),
+                ip: Ipv4Addr::from_octets(array_at(packet, at + 6)?),
             })
         };
         Some(Self {
@@ -65,7 +65,7 @@ impl Packet {
         })
     }
 
-    /// Appends the packet.
+    /// Appends the encoded ARP packet to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         let operation = match self.operation {
             Operation::Request => 1,
@@ -88,14 +88,14 @@ impl Packet {
 mod tests {
     use super::*;
 
-    fn packet(operation: Operation) -> Packet {
+    fn sample_packet(operation: Operation) -> Packet {
         Packet {
             operation,
-            sender: Station {
+            sender: HostAddresses {
                 mac: MacAddr([2, 0, 0, 0, 0, 1]),
                 ip: Ipv4Addr::new(192, 0, 2, 1),
             },
-            target: Station {
+            target: HostAddresses {
                 mac: MacAddr::ZERO,
                 ip: Ipv4Addr::new(192, 0, 2, 2),
             },
@@ -106,17 +106,17 @@ mod tests {
     fn arp_packet_round_trips_and_padding_is_ignored() {
         for operation in [Operation::Request, Operation::Reply] {
             let mut bytes = Vec::new();
-            packet(operation).write(&mut bytes);
+            sample_packet(operation).write(&mut bytes);
             assert_eq!(bytes.len(), PACKET_LEN);
             bytes.resize(46, 0);
-            assert_eq!(Packet::parse(&bytes), Some(packet(operation)));
+            assert_eq!(Packet::parse(&bytes), Some(sample_packet(operation)));
         }
     }
 
     #[test]
-    fn other_types_lengths_and_operations_are_refused() {
+    fn arp_packet_with_unsupported_type_length_or_opcode_is_rejected() {
         let mut good = Vec::new();
-        packet(Operation::Request).write(&mut good);
+        sample_packet(Operation::Request).write(&mut good);
         assert_eq!(Packet::parse(&good[..27]), None);
         for (at, bad) in [(1, 6), (2, 9), (4, 8), (5, 16), (6, 1), (7, 3), (7, 0)] {
             let mut bytes = good.clone();

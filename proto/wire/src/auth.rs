@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use ring::{digest, hmac};
 
-/// How many bytes of the HMAC are sent.
+/// The length of the truncated HMAC at the end of a signed message, in bytes.
 pub const TAG_LEN: usize = 16;
 
 /// Why a heartbeat or fabric message was rejected.
@@ -28,25 +28,26 @@ pub enum DecodeError {
     Field(&'static str),
 }
 
-/// The pair's signing key. Clones share state, so a rotation applies to all of them.
+/// The HMAC key that the two nodes share for heartbeats and fabric messages. Clones share state, so a rotation applies
+/// to all of them.
 #[derive(Clone, Debug, Default)]
-pub struct PairKey(Arc<ArcSwap<Keys>>);
+pub struct PairKey(Arc<ArcSwap<SigningKeys>>);
 
 #[derive(Debug, Default)]
-struct Keys {
+struct SigningKeys {
     /// The current key; `None` if messages are not signed.
     current: Option<hmac::Key>,
-    /// The key shared with the replaced peer, which may still be leaving. It stays in use until a message signed with
-    /// the current key arrives.
-    former: Option<hmac::Key>,
+    /// The previous key, shared with a replaced peer that may still be running. It stays in use until a message signed
+    /// with the current key arrives.
+    previous: Option<hmac::Key>,
 }
 
 impl From<Option<[u8; 32]>> for PairKey {
     fn from(key: Option<[u8; 32]>) -> Self {
         let current = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
-        let keys = Keys {
+        let keys = SigningKeys {
             current,
-            former: None,
+            previous: None,
         };
         Self(Arc::new(ArcSwap::from_pointee(keys)))
     }
@@ -55,7 +56,7 @@ impl From<Option<[u8; 32]>> for PairKey {
 impl PairKey {
     /// Derives a secret for `purpose` that is the same on both nodes and does not reveal the key; empty if there is no
     /// key.
-    pub fn derive(&self, purpose: &str) -> Vec<u8> {
+    pub fn derive_secret(&self, purpose: &str) -> Vec<u8> {
         let keys = self.0.load();
         // No heartbeat starts with this prefix, so the result is never a valid heartbeat HMAC.
         let label = ["derived for ", purpose].concat();
@@ -67,10 +68,10 @@ impl PairKey {
     }
 
     /// Installs `key` as the current key. The previous key stays in use until a message signed with `key` arrives.
-    pub fn renew(&self, key: [u8; 32]) {
-        self.0.rcu(|keys| Keys {
+    pub fn rotate(&self, key: [u8; 32]) {
+        self.0.rcu(|keys| SigningKeys {
             current: Some(hmac::Key::new(hmac::HMAC_SHA256, &key)),
-            former: keys.former.as_ref().or(keys.current.as_ref()).cloned(),
+            previous: keys.previous.as_ref().or(keys.current.as_ref()).cloned(),
         });
     }
 }
@@ -78,31 +79,31 @@ impl PairKey {
 /// Signs and verifies messages with the pair's cluster ID and key.
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticator {
-    cluster: u64,
+    cluster_id: u64,
     key: PairKey,
 }
 
 impl Authenticator {
-    pub(crate) fn new(cluster: &str, group: &str, key: PairKey) -> Self {
+    pub(crate) fn new(cluster_id: &str, group: &str, key: PairKey) -> Self {
         let mut context = digest::Context::new(&digest::SHA256);
-        context.update(cluster.as_bytes());
+        context.update(cluster_id.as_bytes());
         // Names have no zero byte, so that ("ab", "c") and ("a", "bc") differ.
         context.update(&[0]);
         context.update(group.as_bytes());
         let digest = context.finish();
-        let cluster = crate::bytes::array(digest.as_ref(), 0).map_or(0, u64::from_be_bytes);
-        Self { cluster, key }
+        let cluster_id = crate::bytes::array_at(digest.as_ref(), 0).map_or(0, u64::from_be_bytes);
+        Self { cluster_id, key }
     }
 
     /// The 64-bit ID derived from the cluster and group names.
-    pub(crate) const fn cluster(&self) -> u64 {
-        self.cluster
+    pub(crate) const fn cluster_id(&self) -> u64 {
+        self.cluster_id
     }
 
     /// Appends the HMAC of the contents of `out`, if there is a key.
     pub(crate) fn sign(&self, out: &mut Vec<u8>) {
         let keys = self.key.0.load();
-        if let Some(key) = keys.former.as_ref().or(keys.current.as_ref()) {
+        if let Some(key) = keys.previous.as_ref().or(keys.current.as_ref()) {
             let tag = hmac::sign(key, out);
             out.extend(tag.as_ref().iter().take(TAG_LEN));
         }
@@ -117,25 +118,25 @@ impl Authenticator {
         let (body, tag) = bytes
             .split_last_chunk::<TAG_LEN>()
             .ok_or(DecodeError::Length)?;
-        if is_signed((body, tag), current) {
-            if keys.former.is_some() {
+        if has_valid_tag((body, tag), current) {
+            if keys.previous.is_some() {
                 let current = Some(current.clone());
-                let alone = Arc::new(Keys {
+                let alone = Arc::new(SigningKeys {
                     current,
-                    former: None,
+                    previous: None,
                 });
-                // Unless the key was renewed once more meanwhile.
+                // Drop the previous key, unless there was another rotation meanwhile.
                 self.key.0.compare_and_swap(&keys, alone);
             }
             return Ok(body);
         }
-        let is_former = keys.former.as_ref();
-        let is_former = is_former.is_some_and(|former| is_signed((body, tag), former));
+        let is_former = keys.previous.as_ref();
+        let is_former = is_former.is_some_and(|former| has_valid_tag((body, tag), former));
         is_former.then_some(body).ok_or(DecodeError::Signature)
     }
 }
 
-fn is_signed((body, tag): (&[u8], &[u8; TAG_LEN]), key: &hmac::Key) -> bool {
+fn has_valid_tag((body, tag): (&[u8], &[u8; TAG_LEN]), key: &hmac::Key) -> bool {
     let signed = hmac::sign(key, body);
     let expected = signed.as_ref().first_chunk::<TAG_LEN>();
     expected.is_some_and(|expected| constant_time_eq(expected, tag))
@@ -153,7 +154,7 @@ pub(crate) fn constant_time_eq(left: &[u8; TAG_LEN], right: &[u8; TAG_LEN]) -> b
 mod tests {
     use super::*;
 
-    fn sealed(seal: &Authenticator) -> Vec<u8> {
+    fn signed_message(seal: &Authenticator) -> Vec<u8> {
         let mut bytes = b"a word".to_vec();
         seal.sign(&mut bytes);
         bytes
@@ -171,17 +172,18 @@ mod tests {
         ];
         for key in [[3; 32], [2; 32]] {
             // No peer ever uses the first of the new keys.
-            here.1.renew(key);
+            here.1.rotate(key);
         }
-        let hears = |by: &Authenticator, from: &Authenticator| by.verify(&sealed(from)).is_ok();
+        let hears =
+            |by: &Authenticator, from: &Authenticator| by.verify(&signed_message(from)).is_ok();
         let talk = |with: &Authenticator| [hears(&here.0, with), hears(with, &here.0)];
         assert_eq!(
             talk(&leaving.0),
             [true; 2],
-            "it may have to give its role away"
+            "the old peer may still hand over"
         );
         assert_eq!(talk(&joining.0), [true; 2]);
-        assert_eq!(talk(&leaving.0), [false; 2], "its place is taken");
+        assert_eq!(talk(&leaving.0), [false; 2], "the old peer was replaced");
         assert_eq!(talk(&joining.0), [true; 2]);
     }
 }

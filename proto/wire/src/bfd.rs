@@ -9,7 +9,7 @@ use core::num::NonZeroU32;
 use core::time::Duration;
 use std::net::IpAddr;
 
-use types::bfd::{Control, Diagnostic, State};
+use types::bfd::{ControlPacket, Diagnostic, State};
 
 use crate::bytes::{be16, be32};
 use crate::packet::{self, Frame, IpPacket, Payload};
@@ -24,31 +24,31 @@ pub const FIRST_SOURCE_PORT: u16 = 49_152;
 /// The TTL required of single-hop packets, which proves that they were not routed (RFC 5881 §5).
 pub const TTL: u8 = 255;
 /// The length of a control packet without authentication.
-pub const LEN: usize = 24;
+pub const PACKET_LEN: usize = 24;
 
 /// Whether a BFD session is single-hop or multihop.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Hops {
+pub enum HopMode {
     /// The remote system is on the same link.
-    One,
+    SingleHop,
     /// The remote system is behind other routers.
-    Many,
+    Multihop,
 }
 
-impl Hops {
-    /// The UDP port that such a session's packets go to.
+impl HopMode {
+    /// The UDP destination port of single-hop or multihop BFD packets.
     pub const fn port(self) -> u16 {
         match self {
-            Self::One => PORT,
-            Self::Many => MULTIHOP_PORT,
+            Self::SingleHop => PORT,
+            Self::Multihop => MULTIHOP_PORT,
         }
     }
 
     /// The session type that uses the UDP destination `port`, if any.
-    const fn of(port: u16) -> Option<Self> {
+    const fn from_port(port: u16) -> Option<Self> {
         match port {
-            PORT => Some(Self::One),
-            MULTIHOP_PORT => Some(Self::Many),
+            PORT => Some(Self::SingleHop),
+            MULTIHOP_PORT => Some(Self::Multihop),
             _ => None,
         }
     }
@@ -56,22 +56,22 @@ impl Hops {
 
 const VERSION: u8 = 1;
 
-const POLL: u8 = 0x20;
-const FINAL: u8 = 0x10;
-const AUTHENTICATED: u8 = 0x04;
-const DEMAND: u8 = 0x02;
-const MULTIPOINT: u8 = 0x01;
+const FLAG_POLL: u8 = 0x20;
+const FLAG_FINAL: u8 = 0x10;
+const FLAG_AUTH: u8 = 0x04;
+const FLAG_DEMAND: u8 = 0x02;
+const FLAG_MULTIPOINT: u8 = 0x01;
 
 /// Why a frame is not a valid BFD control packet, in the order of the checks in RFC 5880 §6.8.6.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum Invalid {
+pub enum BfdError {
     /// The frame is not an unfragmented UDP datagram to a BFD port.
     #[error("not a BFD control packet")]
     NotBfd,
     /// A single-hop packet has a TTL other than 255, so it may have been routed.
     #[error("its TTL is {0}, not {TTL}")]
     Ttl(u8),
-    /// Another version of the protocol.
+    /// The packet has a BFD version other than 1.
     #[error("its version is {0}, ours is {VERSION}")]
     Version(u8),
     /// The packet is truncated or below the minimum length.
@@ -99,20 +99,20 @@ pub struct ReceivedControl {
     /// The destination address.
     pub dst: IpAddr,
     /// Single-hop or multihop, according to the destination port.
-    pub hops: Hops,
+    pub hops: HopMode,
     /// The fields of the control packet.
-    pub control: Control,
+    pub control: ControlPacket,
 }
 
 /// Parses a frame as a BFD control packet. The caller matches its discriminator to a session.
-pub fn parse(frame: &[u8]) -> Result<ReceivedControl, Invalid> {
+pub fn parse(frame: &[u8]) -> Result<ReceivedControl, BfdError> {
     let Ok(Frame::Ip(packet)) = packet::parse(frame) else {
-        return Err(Invalid::NotBfd);
+        return Err(BfdError::NotBfd);
     };
-    let hops = hops(&packet).ok_or(Invalid::NotBfd)?;
+    let hops = hop_mode(&packet).ok_or(BfdError::NotBfd)?;
     // Multihop packets may have any TTL (RFC 5883 §6).
-    if hops == Hops::One && packet.ttl != TTL {
-        return Err(Invalid::Ttl(packet.ttl));
+    if hops == HopMode::SingleHop && packet.ttl != TTL {
+        return Err(BfdError::Ttl(packet.ttl));
     }
     let datagram = packet.l4(frame);
     let length = be16(datagram, 4).map_or(0, usize::from);
@@ -121,50 +121,54 @@ pub fn parse(frame: &[u8]) -> Result<ReceivedControl, Invalid> {
         src: packet.src,
         dst: packet.dst,
         hops,
-        control: read(message.ok_or(Invalid::Length)?)?,
+        control: decode(message.ok_or(BfdError::Length)?)?,
     })
 }
 
 /// Whether `packet` is an unfragmented UDP datagram to a BFD port.
 pub fn is_control(packet: &IpPacket) -> bool {
-    hops(packet).is_some()
+    hop_mode(packet).is_some()
 }
 
-fn hops(packet: &IpPacket) -> Option<Hops> {
+fn hop_mode(packet: &IpPacket) -> Option<HopMode> {
     let Payload::Udp { dst_port, .. } = packet.payload else {
         return None;
     };
-    packet.fragment.is_none().then(|| Hops::of(dst_port))?
+    packet
+        .fragment
+        .is_none()
+        .then(|| HopMode::from_port(dst_port))?
 }
 
 /// Parses a BFD control packet from a UDP payload.
-pub fn read(message: &[u8]) -> Result<Control, Invalid> {
-    let [first, flags, detect_mult, length] = *message.first_chunk::<4>().ok_or(Invalid::Length)?;
+pub fn decode(message: &[u8]) -> Result<ControlPacket, BfdError> {
+    let [first, flags, detect_mult, length] =
+        *message.first_chunk::<4>().ok_or(BfdError::Length)?;
     if first >> 5 != VERSION {
-        return Err(Invalid::Version(first >> 5));
+        return Err(BfdError::Version(first >> 5));
     }
     // Bytes after the control packet are ignored.
     let length = usize::from(length);
-    if length < LEN || length > message.len() {
-        return Err(Invalid::Length);
+    if length < PACKET_LEN || length > message.len() {
+        return Err(BfdError::Length);
     }
     if detect_mult == 0 {
-        return Err(Invalid::DetectMult);
+        return Err(BfdError::DetectMult);
     }
-    if flags & MULTIPOINT != 0 {
-        return Err(Invalid::Multipoint);
+    if flags & FLAG_MULTIPOINT != 0 {
+        return Err(BfdError::Multipoint);
     }
-    let number = |at| be32(message, at).ok_or(Invalid::Length);
-    let my_discriminator = NonZeroU32::new(number(4)?).ok_or(Invalid::Discriminator)?;
-    if flags & AUTHENTICATED != 0 {
-        return Err(Invalid::Authenticated);
+    let number = |at| be32(message, at).ok_or(BfdError::Length);
+    let my_discriminator = NonZeroU32::new(number(4)?).ok_or(BfdError::Discriminator)?;
+    if flags & FLAG_AUTH != 0 {
+        return Err(BfdError::Authenticated);
     }
-    Ok(Control {
-        state: state(flags >> 6),
+    Ok(ControlPacket {
+        state: decode_state(flags >> 6),
         diagnostic: Diagnostic::from_code(first),
-        poll: flags & POLL != 0,
-        answers_poll: flags & FINAL != 0,
-        demand: flags & DEMAND != 0,
+        poll: flags & FLAG_POLL != 0,
+        answers_poll: flags & FLAG_FINAL != 0,
+        demand: flags & FLAG_DEMAND != 0,
         detect_mult,
         my_discriminator,
         your_discriminator: NonZeroU32::new(number(8)?),
@@ -173,13 +177,13 @@ pub fn read(message: &[u8]) -> Result<Control, Invalid> {
     })
 }
 
-/// The bytes of a control packet. Intervals are cut to whole microseconds and to 71 minutes.
-pub fn write(control: &Control) -> [u8; LEN] {
+/// Encodes a BFD control packet. Intervals are truncated to whole microseconds and limited to 71 minutes.
+pub fn encode(control: &ControlPacket) -> [u8; PACKET_LEN] {
     let micros = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
-    let flags = bits(control.state) << 6
-        | if control.poll { POLL } else { 0 }
-        | if control.answers_poll { FINAL } else { 0 }
-        | if control.demand { DEMAND } else { 0 };
+    let flags = encode_state(control.state) << 6
+        | if control.poll { FLAG_POLL } else { 0 }
+        | if control.answers_poll { FLAG_FINAL } else { 0 }
+        | if control.demand { FLAG_DEMAND } else { 0 };
     let numbers = [
         control.my_discriminator.get(),
         control.your_discriminator.map_or(0, NonZeroU32::get),
@@ -188,7 +192,7 @@ pub fn write(control: &Control) -> [u8; LEN] {
         // No echo.
         0,
     ];
-    let mut message = [0; LEN];
+    let mut message = [0; PACKET_LEN];
     let (head, rest) = message.split_at_mut(4);
     head.copy_from_slice(&[
         VERSION << 5 | control.diagnostic.code(),
@@ -202,7 +206,7 @@ pub fn write(control: &Control) -> [u8; LEN] {
     message
 }
 
-const fn state(bits: u8) -> State {
+const fn decode_state(bits: u8) -> State {
     match bits & 3 {
         0 => State::AdminDown,
         1 => State::Down,
@@ -211,7 +215,7 @@ const fn state(bits: u8) -> State {
     }
 }
 
-const fn bits(state: State) -> u8 {
+const fn encode_state(state: State) -> u8 {
     match state {
         State::AdminDown => 0,
         State::Down => 1,
@@ -225,40 +229,43 @@ mod tests {
     use super::*;
 
     /// The first packet that FRR's bfdd sends: state Down, no remote discriminator, and a one-second interval.
-    const FIRST: [u8; LEN] = [
+    const FRR_PACKET: [u8; PACKET_LEN] = [
         0x20, 0x40, 3, 24, 0x4d, 0xa7, 0x10, 0xc1, 0, 0, 0, 0, 0, 0x0f, 0x42, 0x40, 0, 0, 0xc3,
         0x50, 0, 0, 0, 0,
     ];
 
     #[test]
     fn initial_bfd_packet_from_frr_round_trips() {
-        let control = read(&FIRST).unwrap();
+        let control = decode(&FRR_PACKET).unwrap();
         assert_eq!(control.state, State::Down);
         assert_eq!(control.your_discriminator, None);
         assert_eq!(control.desired_min_tx, Duration::from_secs(1));
         assert_eq!(control.required_min_rx, Duration::from_millis(50));
-        assert_eq!(write(&control), FIRST);
+        assert_eq!(encode(&control), FRR_PACKET);
     }
 
     #[test]
     fn bfd_packet_checks_follow_the_order_of_rfc_5880_section_6_8_6() {
         let with = |changes: &[(usize, u8)]| {
-            let mut message = FIRST;
+            let mut message = FRR_PACKET;
             for (at, value) in changes {
                 message[*at] = *value;
             }
-            read(&message).unwrap_err()
+            decode(&message).unwrap_err()
         };
-        assert_eq!(with(&[(0, 0x40), (3, 23)]), Invalid::Version(2));
-        assert_eq!(with(&[(3, 23), (2, 0)]), Invalid::Length);
-        assert_eq!(with(&[(3, 25)]), Invalid::Length);
-        assert_eq!(with(&[(2, 0), (1, 0x41)]), Invalid::DetectMult);
-        assert_eq!(with(&[(1, 0x45)]), Invalid::Multipoint);
+        assert_eq!(with(&[(0, 0x40), (3, 23)]), BfdError::Version(2));
+        assert_eq!(with(&[(3, 23), (2, 0)]), BfdError::Length);
+        assert_eq!(with(&[(3, 25)]), BfdError::Length);
+        assert_eq!(with(&[(2, 0), (1, 0x41)]), BfdError::DetectMult);
+        assert_eq!(with(&[(1, 0x45)]), BfdError::Multipoint);
         let nobody = [(4, 0), (5, 0), (6, 0), (7, 0), (1, 0x44)];
-        assert_eq!(with(&nobody), Invalid::Discriminator);
-        assert_eq!(with(&[(1, 0x44)]), Invalid::Authenticated);
-        assert_eq!(read(&FIRST[..23]), Err(Invalid::Length));
-        let longer = [&FIRST[..], &[1, 2, 3]].concat();
-        assert!(read(&longer).is_ok(), "more than the packet may follow it");
+        assert_eq!(with(&nobody), BfdError::Discriminator);
+        assert_eq!(with(&[(1, 0x44)]), BfdError::Authenticated);
+        assert_eq!(decode(&FRR_PACKET[..23]), Err(BfdError::Length));
+        let longer = [&FRR_PACKET[..], &[1, 2, 3]].concat();
+        assert!(
+            decode(&longer).is_ok(),
+            "more than the packet may follow it"
+        );
     }
 }

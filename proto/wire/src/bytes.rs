@@ -1,26 +1,26 @@
-//! Fields at an offset, without panics: `None` means that the bytes end too early.
+//! Reads and writes fields at an offset without panics: `None` means that the buffer is too short.
 //!
-//! On fixed-size arrays and constant offsets the bounds checks vanish in the optimiser, so parsers
-//! may read field by field.
+//! The optimiser removes the bounds checks for fixed-size arrays and constant offsets, so parsers may read field by
+//! field.
 
 #[inline]
-pub(crate) fn array<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
+pub(crate) fn array_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..)?.first_chunk().copied()
 }
 
 #[inline]
-pub(crate) fn byte(bytes: &[u8], at: usize) -> Option<u8> {
+pub(crate) fn byte_at(bytes: &[u8], at: usize) -> Option<u8> {
     bytes.get(at).copied()
 }
 
 #[inline]
 pub(crate) fn be16(bytes: &[u8], at: usize) -> Option<u16> {
-    array(bytes, at).map(u16::from_be_bytes)
+    array_at(bytes, at).map(u16::from_be_bytes)
 }
 
 #[inline]
 pub(crate) fn be32(bytes: &[u8], at: usize) -> Option<u32> {
-    array(bytes, at).map(u32::from_be_bytes)
+    array_at(bytes, at).map(u32::from_be_bytes)
 }
 
 /// Writes `value` at offset `at`; changes nothing if it does not fit.

@@ -1,8 +1,7 @@
-//! The Internet checksum (RFC 1071): whole sums, and the change of one (RFC 1624, equation 3).
+//! The Internet checksum (RFC 1071) and its incremental update (RFC 1624, equation 3).
 //!
-//! Sums are kept unfolded in 64 bits. 2^16 is 1 modulo 0xffff, so 32-bit words may be added as they
-//! are; a folded sum is zero only when every word was zero, which keeps 0x0000 and 0xffff apart just
-//! as a computation from scratch does.
+//! Sums are kept unfolded in 64 bits. 2^16 is 1 modulo 0xffff, so 32-bit words may be added as they are; a folded sum
+//! is zero only when every word was zero, which distinguishes 0x0000 from 0xffff as a full computation does.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -21,7 +20,7 @@ impl Sum {
 
     /// Adds bytes in network order. Only the last piece of a message may have an odd length.
     #[inline]
-    pub fn bytes(self, bytes: &[u8]) -> Self {
+    pub fn add_bytes(self, bytes: &[u8]) -> Self {
         let (words, tail) = bytes.as_chunks::<4>();
         let mut sum = self.0;
         for word in words {
@@ -36,32 +35,42 @@ impl Sum {
 
     /// Adds a 16-bit number.
     #[inline]
-    pub fn word(self, word: u16) -> Self {
+    pub fn add_u16(self, word: u16) -> Self {
         Self(self.0 + u64::from(word))
     }
 
     /// Adds IPv4's pseudo-header (RFC 9293 §3.1, RFC 768).
     #[inline]
-    pub fn pseudo_v4(self, ends: (Ipv4Addr, Ipv4Addr), protocol: Protocol, length: u32) -> Self {
+    pub fn add_pseudo_v4(
+        self,
+        ends: (Ipv4Addr, Ipv4Addr),
+        protocol: Protocol,
+        length: u32,
+    ) -> Self {
         let addresses = u64::from(ends.0.to_bits()) + u64::from(ends.1.to_bits());
         Self(self.0 + addresses + u64::from(protocol.0) + u64::from(length))
     }
 
     /// Adds IPv6's pseudo-header (RFC 8200 §8.1).
     #[inline]
-    pub fn pseudo_v6(self, ends: (Ipv6Addr, Ipv6Addr), protocol: Protocol, length: u32) -> Self {
-        self.bytes(&ends.0.octets())
-            .bytes(&ends.1.octets())
-            .word(u16::from(protocol.0))
-            .add(length)
+    pub fn add_pseudo_v6(
+        self,
+        ends: (Ipv6Addr, Ipv6Addr),
+        protocol: Protocol,
+        length: u32,
+    ) -> Self {
+        self.add_bytes(&ends.0.octets())
+            .add_bytes(&ends.1.octets())
+            .add_u16(u16::from(protocol.0))
+            .add_u32(length)
     }
 
     #[inline]
-    fn add(self, long: u32) -> Self {
+    fn add_u32(self, long: u32) -> Self {
         Self(self.0 + u64::from(long))
     }
 
-    /// The 16-bit sum.
+    /// The one's-complement sum, folded to 16 bits.
     #[inline]
     pub fn fold(self) -> u16 {
         fold(self.0)
@@ -73,7 +82,7 @@ impl Sum {
         !self.fold()
     }
 
-    /// Whether a message, its checksum field included, is intact.
+    /// Whether the summed message, including its checksum field, has a valid checksum.
     #[inline]
     pub fn is_intact(self) -> bool {
         self.fold() == 0xffff
@@ -83,9 +92,9 @@ impl Sum {
 /// An incremental checksum update (RFC 1624), accumulated from the fields that a rewrite changes.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[must_use]
-pub struct Change(u64);
+pub struct ChecksumDelta(u64);
 
-impl Change {
+impl ChecksumDelta {
     /// An update that changes nothing.
     pub const fn none() -> Self {
         Self(0)
@@ -93,42 +102,45 @@ impl Change {
 
     /// Records the change of a 16-bit word at an even offset of the message.
     #[inline]
-    pub fn word(self, old: u16, new: u16) -> Self {
+    pub fn replace_u16(self, old: u16, new: u16) -> Self {
         Self(self.0 + u64::from(!old) + u64::from(new))
     }
 
     /// Records the change of a 32-bit word at an even offset of the message.
     #[inline]
-    pub fn long(self, old: u32, new: u32) -> Self {
+    pub fn replace_u32(self, old: u32, new: u32) -> Self {
         Self(self.0 + u64::from(!old) + u64::from(new))
     }
 
     /// Records the change of an IPv4 address.
     #[inline]
-    pub fn v4(self, old: Ipv4Addr, new: Ipv4Addr) -> Self {
-        self.long(old.to_bits(), new.to_bits())
+    pub fn replace_ipv4(self, old: Ipv4Addr, new: Ipv4Addr) -> Self {
+        self.replace_u32(old.to_bits(), new.to_bits())
     }
 
     /// Records the change of an IPv6 address.
     #[inline]
-    pub fn v6(self, old: Ipv6Addr, new: Ipv6Addr) -> Self {
+    pub fn replace_ipv6(self, old: Ipv6Addr, new: Ipv6Addr) -> Self {
         let words = |address: Ipv6Addr| {
             let [a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p] = address.octets();
             [[a, b, c, d], [e, f, g, h], [i, j, k, l], [m, n, o, p]].map(u32::from_be_bytes)
         };
         let [a, b, c, d] = words(old);
         let [e, f, g, h] = words(new);
-        self.long(a, e).long(b, f).long(c, g).long(d, h)
+        self.replace_u32(a, e)
+            .replace_u32(b, f)
+            .replace_u32(c, g)
+            .replace_u32(d, h)
     }
 
-    /// The checksum after the change (RFC 1624 §3, equation 3).
+    /// Returns `checksum` updated for the recorded field changes (RFC 1624 §3, equation 3).
     #[inline]
     pub fn apply(self, checksum: u16) -> u16 {
         !fold(self.0 + u64::from(!checksum))
     }
 
-    /// A UDP checksum after the change: zero means "none" in IPv4 and stays, and a result of zero is
-    /// sent as all ones (RFC 768).
+    /// Returns the UDP `checksum` updated for the recorded field changes. Zero means "no checksum" and is kept; a
+    /// result of zero becomes all ones (RFC 768).
     #[inline]
     pub fn apply_udp(self, checksum: u16) -> u16 {
         if checksum == 0 {
@@ -155,21 +167,27 @@ fn fold(sum: u64) -> u16 {
     sum as u16
 }
 
-/// The checksum of a TCP, UDP, ICMPv6 … message whose checksum field is zero, with the pseudo-header
-/// of its addresses. `None` when the addresses are of two families.
+/// The checksum of a TCP, UDP or ICMPv6 `message` whose checksum field is zero, including the pseudo-header. `None` if
+/// the addresses are of different families.
 pub fn transport(src: IpAddr, dst: IpAddr, protocol: Protocol, message: &[u8]) -> Option<u16> {
-    pseudo(src, dst, protocol, message.len()).map(|sum| sum.bytes(message).checksum())
+    pseudo_header_sum(src, dst, protocol, message.len())
+        .map(|sum| sum.add_bytes(message).checksum())
 }
 
 /// The sum of the pseudo-header. `None` if the addresses are of different families or the length exceeds 32 bits.
-pub(crate) fn pseudo(src: IpAddr, dst: IpAddr, protocol: Protocol, length: usize) -> Option<Sum> {
+pub(crate) fn pseudo_header_sum(
+    src: IpAddr,
+    dst: IpAddr,
+    protocol: Protocol,
+    length: usize,
+) -> Option<Sum> {
     let length = u32::try_from(length).ok()?;
     match (src, dst) {
         (IpAddr::V4(src), IpAddr::V4(dst)) => {
-            Some(Sum::new().pseudo_v4((src, dst), protocol, length))
+            Some(Sum::new().add_pseudo_v4((src, dst), protocol, length))
         }
         (IpAddr::V6(src), IpAddr::V6(dst)) => {
-            Some(Sum::new().pseudo_v6((src, dst), protocol, length))
+            Some(Sum::new().add_pseudo_v6((src, dst), protocol, length))
         }
         (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => None,
     }
@@ -179,30 +197,37 @@ pub(crate) fn pseudo(src: IpAddr, dst: IpAddr, protocol: Protocol, length: usize
 mod tests {
     use super::*;
 
-    /// RFC 1071 §3's worked example.
+    /// Checks the sum against the worked example in RFC 1071 §3.
     #[test]
     fn checksum_matches_the_rfc_1071_example() {
         let bytes = [0x00, 0x01, 0xf2, 0x03, 0xf4, 0xf5, 0xf6, 0xf7];
-        assert_eq!(Sum::new().bytes(&bytes).fold(), 0xddf2);
+        assert_eq!(Sum::new().add_bytes(&bytes).fold(), 0xddf2);
     }
 
-    /// RFC 1624 §4: the case that equation 2 of RFC 1141 gets wrong.
+    /// Checks the incremental update against the example in RFC 1624 §4, which equation 2 of RFC 1141 gets wrong.
     #[test]
     fn incremental_update_matches_the_rfc_1624_example() {
-        assert_eq!(Change::none().word(0x5555, 0x3285).apply(0xdd2f), 0x0000);
+        assert_eq!(
+            ChecksumDelta::none()
+                .replace_u16(0x5555, 0x3285)
+                .apply(0xdd2f),
+            0x0000
+        );
     }
 
     #[test]
     fn an_odd_last_byte_counts_as_the_high_half_of_a_word() {
-        assert_eq!(Sum::new().bytes(&[1, 2, 3]).fold(), 0x0402);
-        assert_eq!(Sum::new().bytes(&[1]).fold(), 0x0100);
+        assert_eq!(Sum::new().add_bytes(&[1, 2, 3]).fold(), 0x0402);
+        assert_eq!(Sum::new().add_bytes(&[1]).fold(), 0x0100);
     }
 
     #[test]
     fn udp_checksum_update_keeps_zero_and_never_produces_it() {
-        assert_eq!(Change::none().word(1, 2).apply_udp(0), 0);
+        assert_eq!(ChecksumDelta::none().replace_u16(1, 2).apply_udp(0), 0);
         assert_eq!(
-            Change::none().word(0x5555, 0x3285).apply_udp(0xdd2f),
+            ChecksumDelta::none()
+                .replace_u16(0x5555, 0x3285)
+                .apply_udp(0xdd2f),
             0xffff
         );
     }

@@ -7,20 +7,20 @@ use std::collections::BTreeMap;
 
 use types::MacAddr;
 
-use crate::bytes::{array, be16, be32};
+use crate::bytes::{array_at, be16, be32};
 
 /// The UDP port of servers and relay agents.
 pub const SERVER_PORT: u16 = 67;
 /// The UDP port of clients.
 pub const CLIENT_PORT: u16 = 68;
 
-const COOKIE: [u8; 4] = [99, 130, 83, 99];
-const BROADCAST: u16 = 0x8000;
-/// RFC 1542 §2.1 lets relay agents discard shorter messages.
-const MIN_LEN: usize = 300;
-const PAD: u8 = 0;
-const OVERLOAD: u8 = 52;
-const END: u8 = 255;
+const MAGIC_COOKIE: [u8; 4] = [99, 130, 83, 99];
+const FLAG_BROADCAST: u16 = 0x8000;
+/// The length to which DHCP messages are padded, because relay agents may discard shorter ones (RFC 1542 §2.1).
+const MIN_MESSAGE_LEN: usize = 300;
+const OPTION_PAD: u8 = 0;
+const OPTION_OVERLOAD: u8 = 52;
+const OPTION_END: u8 = 255;
 
 /// Option codes (RFC 2132).
 pub mod option {
@@ -30,9 +30,9 @@ pub mod option {
     pub const ROUTER: u8 = 3;
     /// DNS resolvers.
     pub const DOMAIN_SERVER: u8 = 6;
-    /// The client's name.
+    /// The DHCP option with the client's host name.
     pub const HOST_NAME: u8 = 12;
-    /// The client's domain.
+    /// The DHCP option with the client's DNS domain name.
     pub const DOMAIN_NAME: u8 = 15;
     /// Interface MTU.
     pub const INTERFACE_MTU: u8 = 26;
@@ -42,15 +42,15 @@ pub mod option {
     pub const REQUESTED_ADDRESS: u8 = 50;
     /// Lease time in seconds.
     pub const LEASE_TIME: u8 = 51;
-    /// See [`Kind`](super::Kind).
+    /// The DHCP option with the message type, such as DHCPDISCOVER.
     pub const MESSAGE_TYPE: u8 = 53;
     /// Server identifier.
     pub const SERVER_ID: u8 = 54;
     /// Parameter request list.
-    pub const PARAMETERS: u8 = 55;
-    /// T1 in seconds.
+    pub const PARAMETER_LIST: u8 = 55;
+    /// The DHCP option with the lease renewal time (T1), in seconds.
     pub const RENEWAL_TIME: u8 = 58;
-    /// T2 in seconds.
+    /// The DHCP option with the lease rebinding time (T2), in seconds.
     pub const REBINDING_TIME: u8 = 59;
     /// Client identifier.
     pub const CLIENT_ID: u8 = 61;
@@ -62,63 +62,66 @@ pub mod option {
 
 /// The DHCP message type.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Kind(pub u8);
+pub struct MessageType(pub u8);
 
-impl Kind {
-    /// A client looks for servers.
+impl MessageType {
+    /// DHCPDISCOVER: a client searches for servers.
     pub const DISCOVER: Self = Self(1);
-    /// A server offers an address.
+    /// DHCPOFFER: a server offers an address.
     pub const OFFER: Self = Self(2);
-    /// A client takes or extends a lease.
+    /// DHCPREQUEST: a client requests or extends a lease.
     pub const REQUEST: Self = Self(3);
-    /// A client found its address in use.
+    /// DHCPDECLINE: a client reports that its address is already in use.
     pub const DECLINE: Self = Self(4);
-    /// A server grants a lease.
+    /// DHCPACK: a server grants a lease.
     pub const ACK: Self = Self(5);
-    /// A server refuses an address.
+    /// DHCPNAK: a server refuses the requested address.
     pub const NAK: Self = Self(6);
-    /// A client ends its lease.
+    /// DHCPRELEASE: a client ends its lease.
     pub const RELEASE: Self = Self(7);
-    /// A client asks for options only.
+    /// DHCPINFORM: a client requests options without a lease.
     pub const INFORM: Self = Self(8);
 }
 
-/// A message. Fields have the names of RFC 2131 §2.
+/// A DHCP message. Fields have the names of RFC 2131 §2.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Message {
     /// Whether `op` is BOOTREPLY.
     pub is_reply: bool,
-    /// The number of relay agents passed.
+    /// The number of relay agents that have forwarded the message.
     pub hops: u8,
     /// Transaction ID.
     pub xid: u32,
-    /// Seconds since the client began.
+    /// The seconds since the client started to acquire or renew its address.
     pub secs: u16,
     /// Whether the client needs broadcast replies.
     pub broadcast: bool,
-    /// The address that the client uses.
+    /// The client's current IP address, if it has one.
     pub ciaddr: Ipv4Addr,
-    /// The address offered or granted.
+    /// The IP address that the server offers or grants to the client.
     pub yiaddr: Ipv4Addr,
-    /// The boot server.
+    /// The IP address of the boot server.
     pub siaddr: Ipv4Addr,
-    /// The first relay agent.
+    /// The IP address of the first relay agent.
     pub giaddr: Ipv4Addr,
     /// The client's MAC address.
     pub chaddr: MacAddr,
-    /// The server's name.
+    /// The server's host name, zero-terminated.
     pub sname: [u8; 64],
-    /// The boot file.
+    /// The boot file name, zero-terminated.
     pub file: [u8; 128],
     /// Option values by code.
     pub options: BTreeMap<u8, Vec<u8>>,
 }
 
 impl Message {
-    /// A message with no addresses, and no option but its type.
-    pub fn new(kind: Kind, xid: u32, chaddr: MacAddr) -> Self {
+    /// Creates a DHCP message with unspecified IP addresses and only the message type option.
+    pub fn new(kind: MessageType, xid: u32, chaddr: MacAddr) -> Self {
         Self {
-            is_reply: matches!(kind, Kind::OFFER | Kind::ACK | Kind::NAK),
+            is_reply: matches!(
+                kind,
+                MessageType::OFFER | MessageType::ACK | MessageType::NAK
+            ),
             hops: 0,
             xid,
             secs: 0,
@@ -136,14 +139,15 @@ impl Message {
 
     /// Parses a UDP payload. Returns `None` if it is malformed or not for Ethernet.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
-        let [op @ (1 | 2), 1, 6, hops] = array(bytes, 0)? else {
+        let [op @ (1 | 2), 1, 6, hops] = array_at(bytes, 0)? else {
             return None;
         };
         let address = |at| be32(bytes, at).map(Ipv4Addr::from_bits);
-        let (mut sname, mut file): ([u8; 64], [u8; 128]) = (array(bytes, 44)?, array(bytes, 108)?);
+        let (mut sname, mut file): ([u8; 64], [u8; 128]) =
+            (array_at(bytes, 44)?, array_at(bytes, 108)?);
         let mut options = BTreeMap::new();
-        read_options(bytes.get(236..)?.strip_prefix(&COOKIE)?, &mut options)?;
-        if let Some(&[overload]) = options.get(&OVERLOAD).map(Vec::as_slice) {
+        read_options(bytes.get(236..)?.strip_prefix(&MAGIC_COOKIE)?, &mut options)?;
+        if let Some(&[overload]) = options.get(&OPTION_OVERLOAD).map(Vec::as_slice) {
             for (bit, field) in [(1, file.as_mut_slice()), (2, sname.as_mut_slice())] {
                 if overload & bit != 0 {
                     read_options(field, &mut options)?;
@@ -151,18 +155,18 @@ impl Message {
                 }
             }
         }
-        options.remove(&OVERLOAD);
+        options.remove(&OPTION_OVERLOAD);
         Some(Self {
             is_reply: op == 2,
             hops,
             xid: be32(bytes, 4)?,
             secs: be16(bytes, 8)?,
-            broadcast: be16(bytes, 10)? & BROADCAST != 0,
+            broadcast: be16(bytes, 10)? & FLAG_BROADCAST != 0,
             ciaddr: address(12)?,
             yiaddr: address(16)?,
             siaddr: address(20)?,
             giaddr: address(24)?,
-            chaddr: MacAddr(array(bytes, 28)?),
+            chaddr: MacAddr(array_at(bytes, 28)?),
             sname,
             file,
             options,
@@ -174,7 +178,7 @@ impl Message {
         let mut out = vec![1 + u8::from(self.is_reply), 1, 6, self.hops];
         out.extend(self.xid.to_be_bytes());
         out.extend(self.secs.to_be_bytes());
-        out.extend((u16::from(self.broadcast) * BROADCAST).to_be_bytes());
+        out.extend((u16::from(self.broadcast) * FLAG_BROADCAST).to_be_bytes());
         for address in [self.ciaddr, self.yiaddr, self.siaddr, self.giaddr] {
             out.extend(address.octets());
         }
@@ -182,7 +186,7 @@ impl Message {
         out.extend([0; 10]);
         out.extend(self.sname);
         out.extend(self.file);
-        out.extend(COOKIE);
+        out.extend(MAGIC_COOKIE);
         let mut options: Vec<_> = self.options.iter().collect();
         options.sort_by_key(|&(&it, _)| (it != option::MESSAGE_TYPE, it == option::RELAY_AGENT));
         for (code, value) in options {
@@ -194,33 +198,36 @@ impl Message {
                 out.extend(part);
             }
         }
-        out.push(END);
-        out.resize(out.len().max(MIN_LEN), PAD);
+        out.push(OPTION_END);
+        out.resize(out.len().max(MIN_MESSAGE_LEN), OPTION_PAD);
         out
     }
 
     /// The message type; `None` for BOOTP.
-    pub fn kind(&self) -> Option<Kind> {
-        self.get(option::MESSAGE_TYPE)?.first().copied().map(Kind)
+    pub fn kind(&self) -> Option<MessageType> {
+        self.get(option::MESSAGE_TYPE)?
+            .first()
+            .copied()
+            .map(MessageType)
     }
 
-    /// The value of an option.
+    /// The value of the DHCP option `code`, if present.
     pub fn get(&self, code: u8) -> Option<&[u8]> {
         self.options.get(&code).map(Vec::as_slice)
     }
 
-    /// The value of a 32-bit option.
-    pub fn number(&self, code: u8) -> Option<u32> {
+    /// The value of the DHCP option `code` as a 32-bit number.
+    pub fn option_u32(&self, code: u8) -> Option<u32> {
         be32(self.get(code)?, 0)
     }
 
-    /// The first address of an option.
-    pub fn address(&self, code: u8) -> Option<Ipv4Addr> {
-        self.addresses(code).next()
+    /// The first IPv4 address in the DHCP option `code`.
+    pub fn option_address(&self, code: u8) -> Option<Ipv4Addr> {
+        self.option_addresses(code).next()
     }
 
-    /// All addresses of an option.
-    pub fn addresses(&self, code: u8) -> impl Iterator<Item = Ipv4Addr> {
+    /// All IPv4 addresses in the DHCP option `code`.
+    pub fn option_addresses(&self, code: u8) -> impl Iterator<Item = Ipv4Addr> {
         let (addresses, _) = self.get(code).unwrap_or_default().as_chunks::<4>();
         addresses.iter().copied().map(Ipv4Addr::from)
     }
@@ -234,8 +241,8 @@ impl Message {
 fn read_options(mut bytes: &[u8], options: &mut BTreeMap<u8, Vec<u8>>) -> Option<()> {
     loop {
         bytes = match bytes {
-            [] | [END, ..] => return Some(()),
-            [PAD, rest @ ..] => rest,
+            [] | [OPTION_END, ..] => return Some(()),
+            [OPTION_PAD, rest @ ..] => rest,
             [_] => return None,
             [code, length, rest @ ..] => {
                 let (value, rest) = rest.split_at_checked(usize::from(*length))?;
@@ -251,9 +258,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_continue_in_overloaded_fields() {
-        let mut message = Message::new(Kind::ACK, 1, MacAddr::ZERO);
-        message.set(OVERLOAD, [3]);
+    fn overloaded_file_and_sname_fields_are_parsed_as_options() {
+        let mut message = Message::new(MessageType::ACK, 1, MacAddr::ZERO);
+        message.set(OPTION_OVERLOAD, [3]);
         message.set(option::HOST_NAME, "a");
         message.file[..3].copy_from_slice(b"\x0c\x01b");
         message.sname[..3].copy_from_slice(b"\x0c\x01c");
@@ -264,7 +271,7 @@ mod tests {
 
     #[test]
     fn a_long_option_is_split_and_a_truncated_one_is_refused() {
-        let mut message = Message::new(Kind::ACK, 1, MacAddr::ZERO);
+        let mut message = Message::new(MessageType::ACK, 1, MacAddr::ZERO);
         message.set(224, [7; 300]);
         let bytes = message.encode();
         assert_eq!(Message::parse(&bytes), Some(message));

@@ -1,8 +1,8 @@
-//! Ethernet II frames: two MAC addresses and what follows them. No VLAN tags, no 802.3 lengths.
+//! Ethernet II headers, without VLAN tags or 802.3 lengths.
 
 use types::MacAddr;
 
-/// Length of the header.
+/// The length of an untagged Ethernet header, in bytes.
 pub const HEADER_LEN: usize = 14;
 
 /// The protocol of an Ethernet frame's payload.
@@ -18,7 +18,7 @@ impl EtherType {
     pub const IPV6: Self = Self(0x86dd);
 }
 
-/// The header of a frame.
+/// An Ethernet II header.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Header {
     /// The destination MAC address.
@@ -30,7 +30,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// Reads the header and gives what follows; `None` when the frame is shorter than a header.
+    /// Parses the Ethernet header and returns it with the payload; `None` if the frame is too short.
     #[inline]
     pub fn parse(frame: &[u8]) -> Option<(Self, &[u8])> {
         let (header, payload) = frame.split_first_chunk::<HEADER_LEN>()?;
@@ -43,7 +43,7 @@ impl Header {
         Some((header, payload))
     }
 
-    /// Appends the header.
+    /// Appends the encoded Ethernet header to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.dst.0);
         out.extend_from_slice(&self.src.0);

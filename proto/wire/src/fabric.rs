@@ -23,20 +23,20 @@ pub use replay_window::{MessageId, ReplayWindow};
 mod replay_window;
 
 const KIND_LINK_FRAME: u8 = 0xf3;
-const KIND_TERMS: u8 = 0xf4;
+const KIND_LINK_SHARING: u8 = 0xf4;
 const KIND_SESSION_FRAME: u8 = 0xf5;
 /// The length of a relayed frame's offload header, which describes the checksum and segmentation work still to be done.
 pub const OFFLOAD_LEN: usize = 10;
 /// The maximum length of a relayed frame: the largest UDP payload less the fabric header and HMAC.
-pub const MAX_FRAME: usize = 65_507 - 2 - 8 - 4 - 8 - 2 - OFFLOAD_LEN - TAG_LEN;
+pub const MAX_FRAME_LEN: usize = 65_507 - 2 - 8 - 4 - 8 - 2 - OFFLOAD_LEN - TAG_LEN;
 
-/// Why a frame goes to the other node.
+/// Why a frame is relayed to the peer node over the fabric.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RelayReason {
     /// One node sends or receives through the other node's link.
-    Link,
+    SharedLink,
     /// The receiving node owns the frame's session.
-    Session,
+    SessionOwner,
 }
 
 /// A fabric message from the peer node.
@@ -50,13 +50,13 @@ pub enum Message<'a> {
         interface: Giid,
         /// The frame's offload header: the checksum and segmentation work still to be done.
         offload: [u8; OFFLOAD_LEN],
-        /// The frame.
+        /// The relayed Ethernet frame.
         frame: &'a [u8],
     },
     /// Announces which links the sender needs from its peer, and which it offers.
     LinkSharing {
         /// The requested and offered interfaces.
-        terms: LinkSharing,
+        links: LinkSharing,
         /// Whether the sender has recently received a message from this node on the same HA link.
         receives_peer: bool,
     },
@@ -71,7 +71,7 @@ pub struct LinkSharing {
     pub offered: Vec<Giid>,
 }
 
-/// Reads and writes the messages of one pair.
+/// Encodes and decodes the fabric messages between the two nodes of a pair.
 #[derive(Debug)]
 pub struct Codec {
     authenticator: Authenticator,
@@ -97,7 +97,8 @@ impl Codec {
         }
     }
 
-    /// Writes a frame into `out`, which is cleared first. One that is longer than [`MAX_FRAME`] fits no datagram.
+    /// Encodes a fabric message that relays `frame` into `out`, which is cleared first. A frame longer than
+    /// [`MAX_FRAME_LEN`] does not fit into a datagram.
     pub fn encode_frame(
         &self,
         (reason, interface): (RelayReason, Giid),
@@ -106,8 +107,8 @@ impl Codec {
         out: &mut Vec<u8>,
     ) {
         let kind = match reason {
-            RelayReason::Link => KIND_LINK_FRAME,
-            RelayReason::Session => KIND_SESSION_FRAME,
+            RelayReason::SharedLink => KIND_LINK_FRAME,
+            RelayReason::SessionOwner => KIND_SESSION_FRAME,
         };
         self.write_header(kind, out);
         out.extend(interface.0.to_be_bytes());
@@ -116,9 +117,9 @@ impl Codec {
         self.authenticator.sign(out);
     }
 
-    /// Writes `terms` into `out`, which is cleared first.
-    pub fn encode_terms(&self, terms: &LinkSharing, receives_peer: bool, out: &mut Vec<u8>) {
-        self.write_header(KIND_TERMS, out);
+    /// Encodes a fabric message with the requested and offered links into `out`, which is cleared first.
+    pub fn encode_link_sharing(&self, terms: &LinkSharing, receives_peer: bool, out: &mut Vec<u8>) {
+        self.write_header(KIND_LINK_SHARING, out);
         out.push(receives_peer.into());
         for interfaces in [&terms.requested, &terms.offered] {
             let interfaces = interfaces.iter().take(usize::from(u8::MAX));
@@ -131,7 +132,7 @@ impl Codec {
     fn write_header(&self, kind: u8, out: &mut Vec<u8>) {
         out.clear();
         out.extend([kind, self.node.0]);
-        out.extend(self.authenticator.cluster().to_be_bytes());
+        out.extend(self.authenticator.cluster_id().to_be_bytes());
         out.extend(self.incarnation.to_be_bytes());
         let number = self.sent_count.fetch_add(1, Ordering::Relaxed) + 1;
         out.extend(number.to_be_bytes());
@@ -139,48 +140,48 @@ impl Codec {
 
     /// Verifies the signature, then decodes a message and its sequence number.
     pub fn decode<'a>(&self, bytes: &'a [u8]) -> Result<(MessageId, Message<'a>), DecodeError> {
-        let ([kind, node], body) = take(self.authenticator.verify(bytes)?)?;
-        let (cluster, body) = take(body)?;
-        if u64::from_be_bytes(cluster) != self.authenticator.cluster() {
+        let ([kind, node], body) = split_array(self.authenticator.verify(bytes)?)?;
+        let (cluster, body) = split_array(body)?;
+        if u64::from_be_bytes(cluster) != self.authenticator.cluster_id() {
             return Err(DecodeError::Cluster);
         }
         if node == self.node.0 {
             return Err(DecodeError::Field("node"));
         }
-        let (incarnation, body) = take(body)?;
-        let (number, body) = take(body)?;
+        let (incarnation, body) = split_array(body)?;
+        let (number, body) = split_array(body)?;
         let id = MessageId {
             incarnation: u32::from_be_bytes(incarnation),
-            number: u64::from_be_bytes(number),
+            sequence: u64::from_be_bytes(number),
         };
         let message = match kind {
             KIND_LINK_FRAME | KIND_SESSION_FRAME => {
-                let (interface, body) = take(body)?;
-                let (offload, frame) = take(body)?;
+                let (interface, body) = split_array(body)?;
+                let (offload, frame) = split_array(body)?;
                 Message::Frame {
                     reason: if kind == KIND_LINK_FRAME {
-                        RelayReason::Link
+                        RelayReason::SharedLink
                     } else {
-                        RelayReason::Session
+                        RelayReason::SessionOwner
                     },
                     interface: Giid(u16::from_be_bytes(interface)),
                     offload,
                     frame,
                 }
             }
-            KIND_TERMS => {
-                let ([hears], body) = take(body)?;
+            KIND_LINK_SHARING => {
+                let ([hears], body) = split_array(body)?;
                 let receives_peer = match hears {
                     0 => false,
                     1 => true,
                     2.. => return Err(DecodeError::Field("hears")),
                 };
-                let (requested, body) = interfaces(body)?;
-                let (offered, []) = interfaces(body)? else {
+                let (requested, body) = read_interfaces(body)?;
+                let (offered, []) = read_interfaces(body)? else {
                     return Err(DecodeError::Length);
                 };
                 Message::LinkSharing {
-                    terms: LinkSharing { requested, offered },
+                    links: LinkSharing { requested, offered },
                     receives_peer,
                 }
             }
@@ -190,16 +191,16 @@ impl Codec {
     }
 }
 
-fn take<const N: usize>(bytes: &[u8]) -> Result<([u8; N], &[u8]), DecodeError> {
+fn split_array<const N: usize>(bytes: &[u8]) -> Result<([u8; N], &[u8]), DecodeError> {
     let (taken, rest) = bytes.split_first_chunk::<N>().ok_or(DecodeError::Length)?;
     Ok((*taken, rest))
 }
 
-fn interfaces(bytes: &[u8]) -> Result<(Vec<Giid>, &[u8]), DecodeError> {
-    let ([count], mut rest) = take(bytes)?;
+fn read_interfaces(bytes: &[u8]) -> Result<(Vec<Giid>, &[u8]), DecodeError> {
+    let ([count], mut rest) = split_array(bytes)?;
     let mut interfaces = Vec::with_capacity(usize::from(count));
     for _ in 0..count {
-        let (interface, after) = take(rest)?;
+        let (interface, after) = split_array(rest)?;
         interfaces.push(Giid(u16::from_be_bytes(interface)));
         rest = after;
     }
@@ -212,10 +213,10 @@ mod tests {
 
     use super::*;
 
-    const KEY: [u8; 32] = [7; 32];
+    const TEST_KEY: [u8; 32] = [7; 32];
 
     /// The codecs of both nodes of a pair.
-    fn codecs(key: Option<[u8; 32]>) -> [Codec; 2] {
+    fn codec_pair(key: Option<[u8; 32]>) -> [Codec; 2] {
         [1, 2].map(|node| Codec::new("cluster", "group", key, (NodeId(node), 7)))
     }
 
@@ -230,17 +231,17 @@ mod tests {
             offload in any::<[u8; OFFLOAD_LEN]>(),
             frame in proptest::collection::vec(any::<u8>(), 0..2_000),
             signed in any::<bool>(),
-            reason in prop_oneof![Just(RelayReason::Link), Just(RelayReason::Session)],
+            reason in prop_oneof![Just(RelayReason::SharedLink), Just(RelayReason::SessionOwner)],
         ) {
-            let [here, there] = codecs(signed.then_some(KEY));
+            let [here, there] = codec_pair(signed.then_some(TEST_KEY));
             let interface = Giid(interface);
             let mut bytes = Vec::new();
             here.encode_frame((reason, interface), offload, &frame, &mut bytes);
             let expected = Message::Frame { reason, interface, offload, frame: &frame };
-            prop_assert_eq!(there.decode(&bytes), Ok((MessageId { incarnation: 7, number: 1 }, expected)));
+            prop_assert_eq!(there.decode(&bytes), Ok((MessageId { incarnation: 7, sequence: 1 }, expected)));
             here.encode_frame((reason, interface), offload, &frame, &mut bytes);
             let (mark, _) = there.decode(&bytes).unwrap();
-            prop_assert_eq!(mark, MessageId { incarnation: 7, number: 2 });
+            prop_assert_eq!(mark, MessageId { incarnation: 7, sequence: 2 });
         }
 
         #[test]
@@ -249,14 +250,14 @@ mod tests {
             offered in any_interfaces(),
             receives_peer in any::<bool>(),
         ) {
-            let [here, there] = codecs(Some(KEY));
-            let mut terms = LinkSharing { requested, offered };
+            let [here, there] = codec_pair(Some(TEST_KEY));
+            let mut links = LinkSharing { requested, offered };
             let mut bytes = Vec::new();
-            here.encode_terms(&terms, receives_peer, &mut bytes);
-            terms.requested.truncate(255);
-            terms.offered.truncate(255);
+            here.encode_link_sharing(&links, receives_peer, &mut bytes);
+            links.requested.truncate(255);
+            links.offered.truncate(255);
             let (_, message) = there.decode(&bytes).unwrap();
-            prop_assert_eq!(message, Message::LinkSharing { terms, receives_peer });
+            prop_assert_eq!(message, Message::LinkSharing { links, receives_peer });
         }
 
         #[test]
@@ -265,9 +266,9 @@ mod tests {
             place in any::<prop::sample::Index>(),
             change in 1_u8..=255,
         ) {
-            let [here, codec] = codecs(Some(KEY));
+            let [here, codec] = codec_pair(Some(TEST_KEY));
             let mut bytes = Vec::new();
-            here.encode_terms(&LinkSharing { offered, ..LinkSharing::default() }, true, &mut bytes);
+            here.encode_link_sharing(&LinkSharing { offered, ..LinkSharing::default() }, true, &mut bytes);
             let place = place.index(bytes.len());
             prop_assert!(codec.decode(&bytes[..place]).is_err());
             bytes[place] ^= change;
@@ -277,12 +278,12 @@ mod tests {
 
     #[test]
     fn the_longest_frame_fits_a_datagram() {
-        let [codec, _] = codecs(Some(KEY));
+        let [codec, _] = codec_pair(Some(TEST_KEY));
         let mut bytes = Vec::new();
         codec.encode_frame(
-            (RelayReason::Link, Giid(1)),
+            (RelayReason::SharedLink, Giid(1)),
             [0; OFFLOAD_LEN],
-            &vec![0; MAX_FRAME],
+            &vec![0; MAX_FRAME_LEN],
             &mut bytes,
         );
         assert_eq!(bytes.len(), 65_507);
@@ -291,8 +292,8 @@ mod tests {
     #[test]
     fn foreign_reflected_and_malformed_fabric_messages_are_rejected() {
         let mut bytes = Vec::new();
-        let [here, there] = codecs(None);
-        here.encode_terms(&LinkSharing::default(), false, &mut bytes);
+        let [here, there] = codec_pair(None);
+        here.encode_link_sharing(&LinkSharing::default(), false, &mut bytes);
         let other = Codec::new("cluster", "other", None, (NodeId(2), 7));
         assert_eq!(other.decode(&bytes), Err(DecodeError::Cluster));
         let reflected = here.decode(&bytes);

@@ -3,7 +3,7 @@
 //! ```text
 //!  version 1 │ type 1 │ length, big-endian │ netlink message │ netlink message …      in the host's byte order
 //! ```
-//! Both of zebra's modules speak it: `dplane_fpm_nl` with next-hop objects or without, and the older `fpm`.
+//! Both zebra modules use it: `dplane_fpm_nl`, with or without next-hop objects, and the older `fpm`.
 
 mod netlink;
 mod read;
@@ -45,22 +45,22 @@ impl Protocol {
 pub enum Message {
     /// The route that zebra has selected for a prefix; it replaces any earlier one.
     Route {
-        /// The destinations; host bits are zero.
+        /// The route's destination prefix; host bits are zero.
         prefix: IpNet,
         /// The protocol that learned the route.
         protocol: Protocol,
         /// The route's next hops.
-        via: Via,
+        via: RouteTarget,
     },
     /// Zebra has withdrawn the route for this prefix.
     Withdrawal(IpNet),
     /// Defines the next-hop object with this ID, or deletes it if `None`. It may arrive after routes that refer to it.
-    Object(u32, Option<NextHopObject>),
+    NextHopUpdate(u32, Option<NextHopObject>),
 }
 
 /// The next hops of an FPM route.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Via {
+pub enum RouteTarget {
     /// Explicit next hops. Those that need a tunnel or a label are omitted, so the list may be empty.
     Hops(Vec<Hop>),
     /// Packets are dropped: a blackhole, unreachable or prohibit route.
@@ -72,8 +72,8 @@ pub enum Via {
 /// A next hop in a netlink route message.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Hop {
-    /// Index of the network device.
-    pub device: u32,
+    /// The interface index (ifindex) of the egress device.
+    pub ifindex: u32,
     /// The neighbour; `None` when the destination itself is on link.
     pub gateway: Option<IpAddr>,
     /// The weight for multipath load sharing; at least 1.
@@ -93,7 +93,7 @@ pub enum NextHopObject {
 
 /// An FPM decoding error, after which the rest of the connection cannot be parsed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum Malformed {
+pub enum FpmError {
     /// The frame has an unknown FPM version.
     #[error("a frame has version {0} instead of 1")]
     Version(u8),

@@ -19,15 +19,15 @@ use types::{Epoch, NodeId, PeerState, SwitchoverReason};
 use crate::auth::{Authenticator, PairKey};
 pub use crate::auth::{DecodeError, TAG_LEN};
 
-/// The format's version, the first byte.
+/// The version of the heartbeat format, sent as the first byte.
 pub const VERSION: u8 = 1;
 /// The maximum number of advertisement source addresses in a heartbeat.
-pub const MAX_SOURCES: usize = 64;
+pub const MAX_VRRP_SOURCES: usize = 64;
 
 /// The fields of a heartbeat.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Datagram {
-    /// The sender.
+pub struct HeartbeatFields {
+    /// The ID of the sending node.
     pub node: NodeId,
     /// The sender's VRRP state.
     pub state: PeerState,
@@ -42,41 +42,41 @@ pub struct Datagram {
     pub epoch: Epoch,
     /// The sender's heartbeat interval, in whole microseconds.
     pub interval: Duration,
-    /// Which run of the sender's process this is; later runs have greater numbers.
-    pub boot: u64,
-    /// Counts the sender's heartbeats of this run, the same on all links.
+    /// The sender's incarnation (process run); later incarnations have greater numbers.
+    pub incarnation: u64,
+    /// The heartbeat's sequence number within the sender's incarnation, the same on all HA links.
     pub sequence: u64,
-    /// The sender's clock, in nanoseconds.
-    pub sent_at: u64,
-    /// The receiver's own last heartbeat on this link, as the sender got it.
+    /// The send time on the sender's clock, in nanoseconds.
+    pub sent_at_ns: u64,
+    /// The echo of the last heartbeat that the sender received from its peer on this link.
     pub echo: Option<Echo>,
     /// The source addresses of the sender's VRRP advertisements.
-    pub sources: Vec<IpAddr>,
+    pub vrrp_sources: Vec<IpAddr>,
 }
 
 /// The echo of a received heartbeat, which measures the round-trip time and confirms two-way connectivity.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Echo {
-    /// The `boot` value of the echoed heartbeat.
-    pub boot: u64,
-    /// When the echoed heartbeat was sent, by its sender's clock.
-    pub sent_at: u64,
+    /// The incarnation of the echoed heartbeat's sender.
+    pub incarnation: u64,
+    /// When the echoed heartbeat was sent, in nanoseconds of its sender's clock.
+    pub sent_at_ns: u64,
     /// The time between receiving the heartbeat and echoing it, in nanoseconds.
-    pub held: u64,
+    pub held_ns: u64,
 }
 
-/// Reads and writes the heartbeats of one pair.
+/// Encodes and decodes the heartbeats between the two nodes of a pair.
 #[derive(Clone, Debug)]
 pub struct Codec(Authenticator);
 
 impl Codec {
-    /// The codec of one redundancy group in one cluster.
+    /// Creates the heartbeat codec of one redundancy group in one cluster.
     pub fn new(cluster: &str, group: &str, key: impl Into<PairKey>) -> Self {
         Self(Authenticator::new(cluster, group, key.into()))
     }
 
-    /// Writes `datagram` into `out`, which is cleared first.
-    pub fn encode(&self, datagram: &Datagram, out: &mut Vec<u8>) {
+    /// Encodes and signs the heartbeat `datagram` into `out`, which is cleared first.
+    pub fn encode(&self, datagram: &HeartbeatFields, out: &mut Vec<u8>) {
         out.clear();
         let state = match datagram.state {
             PeerState::Initialize => 0,
@@ -89,23 +89,23 @@ impl Codec {
         let interval = u32::try_from(datagram.interval.as_micros()).unwrap_or(u32::MAX);
         out.extend(interval.to_be_bytes());
         let echo = datagram.echo.unwrap_or(Echo {
-            boot: 0,
-            sent_at: 0,
-            held: 0,
+            incarnation: 0,
+            sent_at_ns: 0,
+            held_ns: 0,
         });
         for number in [
-            self.0.cluster(),
-            datagram.boot,
+            self.0.cluster_id(),
+            datagram.incarnation,
             datagram.sequence,
             datagram.epoch.0,
-            datagram.sent_at,
-            echo.boot,
-            echo.sent_at,
-            echo.held,
+            datagram.sent_at_ns,
+            echo.incarnation,
+            echo.sent_at_ns,
+            echo.held_ns,
         ] {
             out.extend(number.to_be_bytes());
         }
-        let sources = datagram.sources.iter().take(MAX_SOURCES);
+        let sources = datagram.vrrp_sources.iter().take(MAX_VRRP_SOURCES);
         out.push(u8::try_from(sources.len()).unwrap_or(0));
         for source in sources {
             match source {
@@ -127,7 +127,7 @@ impl Codec {
     }
 
     /// Decodes a heartbeat. The signature is verified before any field but the version is used.
-    pub fn decode(&self, bytes: &[u8]) -> Result<Datagram, DecodeError> {
+    pub fn decode(&self, bytes: &[u8]) -> Result<HeartbeatFields, DecodeError> {
         match bytes.first() {
             None => return Err(DecodeError::Length),
             Some(&VERSION) => {}
@@ -137,18 +137,18 @@ impl Codec {
         self.read_body(&mut Reader(body))
     }
 
-    fn read_body(&self, reader: &mut Reader<'_>) -> Result<Datagram, DecodeError> {
-        let [_version, node, state, priority] = reader.array()?;
-        let interval = u32::from_be_bytes(reader.array()?);
-        if reader.number()? != self.0.cluster() {
+    fn read_body(&self, reader: &mut Reader<'_>) -> Result<HeartbeatFields, DecodeError> {
+        let [_version, node, state, priority] = reader.read_array()?;
+        let interval = u32::from_be_bytes(reader.read_array()?);
+        if reader.read_u64()? != self.0.cluster_id() {
             return Err(DecodeError::Cluster);
         }
-        let [boot, sequence, epoch, sent_at] = reader.numbers()?;
-        let [echo_boot, echo_sent_at, held] = reader.numbers()?;
-        let [count] = reader.array()?;
-        let mut sources = Vec::with_capacity(usize::from(count).min(MAX_SOURCES));
+        let [boot, sequence, epoch, sent_at_ns] = reader.read_u64s()?;
+        let [echo_boot, echo_sent_at, held_ns] = reader.read_u64s()?;
+        let [count] = reader.read_array()?;
+        let mut sources = Vec::with_capacity(usize::from(count).min(MAX_VRRP_SOURCES));
         for _ in 0..count {
-            sources.push(reader.address()?);
+            sources.push(reader.read_address()?);
         }
         let (penalty, switchover_reason) = decode_trailer(reader.0)?;
         let state = match state {
@@ -159,24 +159,24 @@ impl Codec {
             4 => PeerState::Released,
             5.. => return Err(DecodeError::Field("state")),
         };
-        Ok(Datagram {
-            node: NodeId(non_zero(node, "node")?),
+        Ok(HeartbeatFields {
+            node: NodeId(require_non_zero(node, "node")?),
             state,
             // RFC 9568 §5.2.4 reserves 0. An address owner that has gained a peer sends 255 until it restarts.
-            priority: non_zero(priority, "priority")?,
+            priority: require_non_zero(priority, "priority")?,
             penalty,
             switchover_reason,
             epoch: Epoch(epoch),
-            interval: Duration::from_micros(non_zero(interval, "interval")?.into()),
-            boot: non_zero(boot, "boot")?,
+            interval: Duration::from_micros(require_non_zero(interval, "interval")?.into()),
+            incarnation: require_non_zero(boot, "boot")?,
             sequence,
-            sent_at,
+            sent_at_ns,
             echo: (echo_boot != 0).then_some(Echo {
-                boot: echo_boot,
-                sent_at: echo_sent_at,
-                held,
+                incarnation: echo_boot,
+                sent_at_ns: echo_sent_at,
+                held_ns,
             }),
-            sources: if sources.len() > MAX_SOURCES {
+            vrrp_sources: if sources.len() > MAX_VRRP_SOURCES {
                 return Err(DecodeError::Field("sources"));
             } else {
                 sources
@@ -190,7 +190,10 @@ fn decode_trailer(bytes: &[u8]) -> Result<(u16, Option<SwitchoverReason>), Decod
     match *bytes {
         [] => Ok((0, None)),
         [_] => Err(DecodeError::Length),
-        [high, low] => Ok((non_zero(u16::from_be_bytes([high, low]), "lost")?, None)),
+        [high, low] => Ok((
+            require_non_zero(u16::from_be_bytes([high, low]), "lost")?,
+            None,
+        )),
         [high, low, code] => Ok((u16::from_be_bytes([high, low]), Some(decode_reason(code)?))),
         [high, low, code, ref extensions @ ..] => {
             Extensions::parse(extensions).ok_or(DecodeError::Length)?;
@@ -227,7 +230,10 @@ const fn decode_reason(number: u8) -> Result<SwitchoverReason, DecodeError> {
     })
 }
 
-fn non_zero<T: PartialEq + Default>(value: T, field: &'static str) -> Result<T, DecodeError> {
+fn require_non_zero<T: PartialEq + Default>(
+    value: T,
+    field: &'static str,
+) -> Result<T, DecodeError> {
     if value == T::default() {
         Err(DecodeError::Field(field))
     } else {
@@ -239,28 +245,28 @@ fn non_zero<T: PartialEq + Default>(value: T, field: &'static str) -> Result<T, 
 struct Reader<'a>(&'a [u8]);
 
 impl Reader<'_> {
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
+    fn read_array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let (bytes, rest) = self.0.split_first_chunk::<N>().ok_or(DecodeError::Length)?;
         self.0 = rest;
         Ok(*bytes)
     }
 
-    fn number(&mut self) -> Result<u64, DecodeError> {
-        self.array().map(u64::from_be_bytes)
+    fn read_u64(&mut self) -> Result<u64, DecodeError> {
+        self.read_array().map(u64::from_be_bytes)
     }
 
-    fn numbers<const N: usize>(&mut self) -> Result<[u64; N], DecodeError> {
+    fn read_u64s<const N: usize>(&mut self) -> Result<[u64; N], DecodeError> {
         let mut numbers = [0; N];
         for number in &mut numbers {
-            *number = self.number()?;
+            *number = self.read_u64()?;
         }
         Ok(numbers)
     }
 
-    fn address(&mut self) -> Result<IpAddr, DecodeError> {
-        match self.array()? {
-            [4] => self.array::<4>().map(IpAddr::from),
-            [6] => self.array::<16>().map(IpAddr::from),
+    fn read_address(&mut self) -> Result<IpAddr, DecodeError> {
+        match self.read_array()? {
+            [4] => self.read_array::<4>().map(IpAddr::from),
+            [6] => self.read_array::<16>().map(IpAddr::from),
             [_] => Err(DecodeError::Field("source")),
         }
     }

@@ -1,4 +1,4 @@
-//! ICMP (RFC 792, RFC 1812 §4.3) and ICMPv6 (RFC 4443): what their types mean, for both families.
+//! ICMP (RFC 792, RFC 1812 §4.3) and ICMPv6 (RFC 4443) message types and codes.
 
 mod echo;
 
@@ -7,16 +7,16 @@ use std::net::IpAddr;
 use types::Protocol;
 
 use crate::bytes::{be16, put16};
-use crate::checksum::Change;
+use crate::checksum::ChecksumDelta;
 
-pub use echo::Echo;
+pub use echo::EchoCodec;
 
-/// Length of the header that echoes and errors share.
+/// The length of the header of ICMP echo and error messages, in bytes.
 pub const HEADER_LEN: usize = 8;
 /// The offset of the checksum in an ICMP message.
-pub(crate) const CHECKSUM: usize = 2;
+pub(crate) const CHECKSUM_OFFSET: usize = 2;
 /// The offset of the identifier in an ICMP echo message.
-pub(crate) const IDENTIFIER: usize = 4;
+pub(crate) const IDENTIFIER_OFFSET: usize = 4;
 
 pub(crate) mod v4 {
     pub(crate) const ECHO_REPLY: u8 = 0;
@@ -50,7 +50,7 @@ pub fn is_echo(protocol: Protocol, message: &[u8], is_request: bool) -> bool {
     message.len() >= HEADER_LEN && message.starts_with(&[kind, 0])
 }
 
-/// The kind of a received ICMP error. Codes are those of its IP version.
+/// The kind of a received ICMP error. Codes are ICMP or ICMPv6 codes, depending on the packet's IP version.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum ErrorKind {
     /// The destination was not reached.
@@ -76,8 +76,8 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
-    /// The error that `type`, `code` and the header's last four bytes mean in IPv4. `None` for
-    /// queries, and for redirects and source quenches, which no router passes on (RFC 6633).
+    /// Decodes an IPv4 ICMP error from its type `kind`, its `code` and the header's last four bytes. `None` for
+    /// queries, and for redirects and source quenches, which routers do not forward (RFC 6633).
     pub(crate) fn from_v4(kind: u8, code: u8, rest: [u8; 4]) -> Option<Self> {
         let [_, _, mtu @ ..] = rest;
         match (kind, code) {
@@ -91,7 +91,7 @@ impl ErrorKind {
         }
     }
 
-    /// The error that `type`, `code` and the header's last four bytes mean in IPv6.
+    /// Decodes an ICMPv6 error from its type `kind`, its `code` and the header's last four bytes.
     pub(crate) fn from_v6(kind: u8, code: u8, rest: [u8; 4]) -> Option<Self> {
         match kind {
             v6::UNREACHABLE => Some(Self::Unreachable { code }),
@@ -121,23 +121,23 @@ pub(crate) fn is_error(source: IpAddr, kind: u8) -> bool {
     }
 }
 
-/// Changes the checksum of an echo message after its other fields have changed.
+/// Updates the checksum of an ICMP echo message for `change`.
 ///
-/// Without a pseudo-header, in IPv4, an echo reply whose every field is zero sums up to zero. RFC
-/// 1624 leaves that case out, but receivers insist on all ones there, as a sum from scratch gives.
-pub(crate) fn change_checksum(message: &mut [u8], change: Change) -> Option<()> {
-    let checksum = change.apply(be16(message, CHECKSUM)?);
-    put16(message, CHECKSUM, checksum)?;
+/// An all-zero IPv4 echo reply sums to zero, because there is no pseudo-header. RFC 1624 omits that case, but receivers
+/// require all ones, as a full computation gives.
+pub(crate) fn update_checksum(message: &mut [u8], change: ChecksumDelta) -> Option<()> {
+    let checksum = change.apply(be16(message, CHECKSUM_OFFSET)?);
+    put16(message, CHECKSUM_OFFSET, checksum)?;
     if checksum == 0 && message.iter().all(|byte| *byte == 0) {
-        put16(message, CHECKSUM, 0xffff)?;
+        put16(message, CHECKSUM_OFFSET, 0xffff)?;
     }
     Some(())
 }
 
 /// The reason for an ICMP error that this router sends.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub enum Cause {
-    /// TTL or hop limit ran out here.
+pub enum ErrorCause {
+    /// The packet's TTL or hop limit expired at this router.
     TtlExceeded,
     /// No route to the destination.
     NoRoute,
@@ -145,16 +145,16 @@ pub enum Cause {
     AddressUnreachable,
     /// No service listens on the port.
     PortUnreachable,
-    /// A policy forbids it.
+    /// A policy prohibits forwarding the packet.
     Prohibited,
-    /// Larger than the egress MTU and not to be fragmented.
+    /// The packet exceeds the egress MTU and must not be fragmented.
     TooBig {
         /// The egress MTU.
         mtu: u16,
     },
 }
 
-impl Cause {
+impl ErrorCause {
     /// Type, code and the header's last four bytes in IPv4 (RFC 792, RFC 1812 §5.2.7.1).
     pub(crate) const fn to_v4(self) -> (u8, u8, [u8; 4]) {
         match self {

@@ -1,16 +1,16 @@
-//! IPv4's header (RFC 791): verified whole, options walked, nothing kept but what forwarding needs.
+//! Parses, validates and writes IPv4 headers (RFC 791), keeping only the fields that forwarding needs.
 
 use std::net::Ipv4Addr;
 
 use types::{DropReason, Protocol};
 
-use crate::bytes::{array, be16, byte};
+use crate::bytes::{array_at, be16, byte_at};
 use crate::checksum::Sum;
 
-/// Length of a header without options.
+/// The length of an IPv4 header without options, in bytes.
 pub const HEADER_LEN: usize = 20;
 /// Offsets of the header fields that are rewritten in place.
-pub(crate) mod at {
+pub(crate) mod offset {
     pub(crate) const TTL: usize = 8;
     pub(crate) const CHECKSUM: usize = 10;
     pub(crate) const SOURCE: usize = 12;
@@ -22,15 +22,15 @@ pub(crate) mod at {
 pub struct Header {
     /// Type of service: DSCP and ECN.
     pub tos: u8,
-    /// Header length with options, 20 to 60.
+    /// The header length including options, 20 to 60 bytes.
     pub header_len: usize,
-    /// Length of the whole packet.
+    /// The length of the whole IPv4 packet, in bytes.
     pub total_len: usize,
     /// Identification, shared by the fragments of a datagram.
     pub id: u16,
-    /// Must not be fragmented.
+    /// The Don't Fragment (DF) flag.
     pub dont_fragment: bool,
-    /// More fragments follow.
+    /// The More Fragments (MF) flag.
     pub more_fragments: bool,
     /// The offset of this fragment's data in the datagram, in bytes.
     pub fragment_offset: u16,
@@ -45,7 +45,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// Reads a header that arrived here: lengths, checksum and options must be right.
+    /// Parses the header of a received IPv4 packet, and validates its lengths, checksum and options.
     #[inline]
     pub fn parse(packet: &[u8]) -> Result<Self, DropReason> {
         let header = Self::parse_quoted(packet).ok_or(DropReason::Malformed)?;
@@ -55,8 +55,8 @@ impl Header {
             .filter(|_| !malformed)
             .ok_or(DropReason::Malformed)?;
         match bytes.split_first_chunk::<HEADER_LEN>() {
-            Some((fixed, [])) if Sum::new().bytes(fixed).is_intact() => Ok(header),
-            Some((_, options)) if Sum::new().bytes(bytes).is_intact() => {
+            Some((fixed, [])) if Sum::new().add_bytes(fixed).is_intact() => Ok(header),
+            Some((_, options)) if Sum::new().add_bytes(bytes).is_intact() => {
                 check_options(options).map(|()| header)
             }
             Some(_) => Err(DropReason::BadChecksum),
@@ -64,29 +64,29 @@ impl Header {
         }
     }
 
-    /// Reads a header that an ICMP error quotes: its checksum may be wrong (routers quote after they
-    /// have changed the TTL) and its packet is usually cut off.
+    /// Parses an IPv4 header quoted in an ICMP error. Its checksum and total length are not checked: routers quote it
+    /// after changing the TTL, and usually truncate the packet.
     #[inline]
     pub fn parse_quoted(packet: &[u8]) -> Option<Self> {
         let bytes = packet.first_chunk::<HEADER_LEN>()?;
-        let version_and_length = byte(bytes, 0)?;
+        let version_and_length = byte_at(bytes, 0)?;
         let header_len = usize::from(version_and_length & 0x0f) * 4;
         if version_and_length >> 4 != 4 || header_len < HEADER_LEN || header_len > packet.len() {
             return None;
         }
         let flags = be16(bytes, 6)?;
         Some(Self {
-            tos: byte(bytes, 1)?,
+            tos: byte_at(bytes, 1)?,
             header_len,
             total_len: usize::from(be16(bytes, 2)?),
             id: be16(bytes, 4)?,
             dont_fragment: flags & 0x4000 != 0,
             more_fragments: flags & 0x2000 != 0,
             fragment_offset: (flags & 0x1fff) << 3,
-            ttl: byte(bytes, at::TTL)?,
-            protocol: Protocol(byte(bytes, 9)?),
-            src: Ipv4Addr::from_octets(array(bytes, at::SOURCE)?),
-            dst: Ipv4Addr::from_octets(array(bytes, at::DESTINATION)?),
+            ttl: byte_at(bytes, offset::TTL)?,
+            protocol: Protocol(byte_at(bytes, 9)?),
+            src: Ipv4Addr::from_octets(array_at(bytes, offset::SOURCE)?),
+            dst: Ipv4Addr::from_octets(array_at(bytes, offset::DESTINATION)?),
         })
     }
 }
@@ -132,7 +132,7 @@ fn check_options(bytes: &[u8]) -> Result<(), DropReason> {
 
 /// The variable fields of a locally originated IPv4 header, which has no options.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingHeader {
     pub(crate) tos: u8,
     pub(crate) ttl: u8,
     pub(crate) protocol: Protocol,
@@ -140,7 +140,7 @@ pub(crate) struct Outgoing {
     pub(crate) dst: Ipv4Addr,
 }
 
-impl Outgoing {
+impl OutgoingHeader {
     /// Appends a header for `payload_len` bytes. The DF bit is set, so the identification may be zero (RFC 6864 §4.1).
     pub(crate) fn write(&self, payload_len: u16, out: &mut Vec<u8>) {
         let [length_high, length_low] = payload_len.saturating_add(20).to_be_bytes();
@@ -151,7 +151,7 @@ impl Outgoing {
             self.src.octets(),
             self.dst.octets(),
         ];
-        let checksum = Sum::new().bytes(words.as_flattened()).checksum();
+        let checksum = Sum::new().add_bytes(words.as_flattened()).checksum();
         [words[2][2], words[2][3]] = checksum.to_be_bytes();
         out.extend_from_slice(words.as_flattened());
     }
@@ -161,9 +161,9 @@ impl Outgoing {
 mod tests {
     use super::*;
 
-    fn header(options: &[u8]) -> Vec<u8> {
+    fn header_with_options(options: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let outgoing = Outgoing {
+        let outgoing = OutgoingHeader {
             tos: 0,
             ttl: 64,
             protocol: Protocol::UDP,
@@ -174,7 +174,7 @@ mod tests {
         bytes.extend_from_slice(options);
         bytes[0] = 0x40 | u8::try_from(bytes.len() / 4).unwrap();
         bytes[10..12].fill(0);
-        let checksum = Sum::new().bytes(&bytes).checksum();
+        let checksum = Sum::new().add_bytes(&bytes).checksum();
         bytes[10..12].copy_from_slice(&checksum.to_be_bytes());
         bytes
     }
@@ -183,23 +183,25 @@ mod tests {
     fn a_header_with_options_is_accepted_and_a_source_route_is_not() {
         let router_alert = [148, 4, 0, 0];
         assert_eq!(
-            Header::parse(&header(&router_alert)).unwrap().header_len,
+            Header::parse(&header_with_options(&router_alert))
+                .unwrap()
+                .header_len,
             24
         );
-        assert!(Header::parse(&header(&[1, 1, 0, 9])).is_ok());
+        assert!(Header::parse(&header_with_options(&[1, 1, 0, 9])).is_ok());
         for route in [[131, 4, 4, 0], [137, 3, 4, 0]] {
-            let reason = Header::parse(&header(&route));
+            let reason = Header::parse(&header_with_options(&route));
             assert_eq!(reason, Err(DropReason::UnsupportedExtension));
         }
         for broken in [[7, 0, 0, 0], [7, 1, 0, 0], [7, 5, 0, 0], [1, 1, 1, 7]] {
-            let reason = Header::parse(&header(&broken));
+            let reason = Header::parse(&header_with_options(&broken));
             assert_eq!(reason, Err(DropReason::Malformed), "{broken:?}");
         }
     }
 
     #[test]
-    fn version_lengths_and_checksum_are_verified() {
-        let good = header(&[]);
+    fn ipv4_header_with_wrong_version_length_or_checksum_is_rejected() {
+        let good = header_with_options(&[]);
         assert!(Header::parse(&good).is_ok());
         assert_eq!(Header::parse(&good[..19]), Err(DropReason::Malformed));
         let corrupt = |at: usize, value: u8| {

@@ -5,12 +5,12 @@ use std::net::Ipv6Addr;
 
 use types::{DropReason, Protocol};
 
-use crate::bytes::{array, be16, be32, byte};
+use crate::bytes::{array_at, be16, be32, byte_at};
 
-/// Length of the fixed header.
+/// The length of the fixed IPv6 header, in bytes.
 pub const HEADER_LEN: usize = 40;
 /// Offsets of the header fields that are rewritten in place.
-pub(crate) mod at {
+pub(crate) mod offset {
     pub(crate) const HOP_LIMIT: usize = 7;
     pub(crate) const SOURCE: usize = 8;
     pub(crate) const DESTINATION: usize = 24;
@@ -29,9 +29,9 @@ const DESTINATION_OPTIONS: u8 = 60;
 pub struct Header {
     /// Traffic class: DSCP and ECN.
     pub traffic_class: u8,
-    /// Length of everything behind the fixed header.
+    /// The length of all data after the fixed header, in bytes.
     pub payload_len: usize,
-    /// What follows: an extension header or a transport.
+    /// The Next Header field: the type of the following extension or transport header.
     pub next_header: u8,
     /// Hop limit.
     pub hop_limit: u8,
@@ -55,10 +55,10 @@ impl Header {
         Some(Self {
             traffic_class,
             payload_len: usize::from(be16(header, 4)?),
-            next_header: byte(header, 6)?,
-            hop_limit: byte(header, at::HOP_LIMIT)?,
-            src: Ipv6Addr::from_octets(array(header, at::SOURCE)?),
-            dst: Ipv6Addr::from_octets(array(header, at::DESTINATION)?),
+            next_header: byte_at(header, 6)?,
+            hop_limit: byte_at(header, offset::HOP_LIMIT)?,
+            src: Ipv6Addr::from_octets(array_at(header, offset::SOURCE)?),
+            dst: Ipv6Addr::from_octets(array_at(header, offset::DESTINATION)?),
         })
     }
 }
@@ -70,7 +70,7 @@ pub struct Fragment {
     pub id: u32,
     /// The offset of this fragment's data in the datagram, in bytes.
     pub offset: u16,
-    /// More fragments follow.
+    /// The M flag: whether more fragments follow.
     pub more: bool,
 }
 
@@ -81,7 +81,7 @@ pub struct UpperLayer {
     pub protocol: Protocol,
     /// The offset of the upper-layer header from the end of the fixed header.
     pub offset: usize,
-    /// The fragment header, when there was one.
+    /// The packet's IPv6 fragment header, if it has one.
     pub fragment: Option<Fragment>,
 }
 
@@ -91,7 +91,9 @@ pub struct UpperLayer {
 #[inline]
 pub fn find_upper_layer(next_header: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> {
     match next_header {
-        HOP_BY_HOP | ROUTING | FRAGMENT | DESTINATION_OPTIONS => walk(next_header, payload),
+        HOP_BY_HOP | ROUTING | FRAGMENT | DESTINATION_OPTIONS => {
+            skip_extensions(next_header, payload)
+        }
         _ => Ok(UpperLayer {
             protocol: Protocol(next_header),
             offset: 0,
@@ -100,7 +102,7 @@ pub fn find_upper_layer(next_header: u8, payload: &[u8]) -> Result<UpperLayer, D
     }
 }
 
-fn walk(first: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> {
+fn skip_extensions(first: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> {
     let mut next = first;
     let mut offset = 0;
     let mut fragment = None;
@@ -116,7 +118,7 @@ fn walk(first: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> {
                 let parsed = parse_fragment(extension).ok_or(DropReason::Malformed)?;
                 fragment = Some(parsed);
                 if parsed.offset > 0 {
-                    let protocol = Protocol(byte(extension, 0).ok_or(DropReason::Malformed)?);
+                    let protocol = Protocol(byte_at(extension, 0).ok_or(DropReason::Malformed)?);
                     return Ok(UpperLayer {
                         protocol,
                         offset: offset + 8,
@@ -133,8 +135,9 @@ fn walk(first: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> {
                 });
             }
         }
-        let [following, length] = array(extension, 0).ok_or(DropReason::Malformed)?;
-        // The second byte counts 8-byte units behind the first; a fragment header has none.
+        let [following, length] = array_at(extension, 0).ok_or(DropReason::Malformed)?;
+        // The second byte is the length in 8-byte units, excluding the first unit; a fragment header has a fixed
+        // length.
         let units = if next == FRAGMENT {
             0
         } else {
@@ -152,7 +155,7 @@ fn walk(first: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> {
 /// Rejects routing headers of type 0 (RFC 5095), and any with segments left: those hide the final destination, which
 /// the transport checksum covers, so it cannot be translated.
 fn check_routing(extension: &[u8]) -> Result<(), DropReason> {
-    let [_, _, kind, segments_left] = array(extension, 0).ok_or(DropReason::Malformed)?;
+    let [_, _, kind, segments_left] = array_at(extension, 0).ok_or(DropReason::Malformed)?;
     if kind == 0 || segments_left > 0 {
         return Err(DropReason::UnsupportedExtension);
     }
@@ -170,7 +173,7 @@ fn parse_fragment(extension: &[u8]) -> Option<Fragment> {
 
 /// The variable fields of a locally originated IPv6 header.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingHeader {
     pub(crate) traffic_class: u8,
     pub(crate) hop_limit: u8,
     pub(crate) protocol: Protocol,
@@ -178,7 +181,7 @@ pub(crate) struct Outgoing {
     pub(crate) dst: Ipv6Addr,
 }
 
-impl Outgoing {
+impl OutgoingHeader {
     /// Appends a header for `payload_len` bytes, flow label zero.
     pub(crate) fn write(&self, payload_len: u16, out: &mut Vec<u8>) {
         let first = 0x6000_0000 | u32::from(self.traffic_class) << 20;
@@ -210,7 +213,7 @@ mod tests {
             }),
         };
         assert_eq!(find_upper_layer(HOP_BY_HOP, &payload), Ok(expected));
-        // The same as a later fragment: nothing behind its fragment header is a header.
+        // The same bytes as a non-first fragment: parsing stops after the fragment header.
         payload[10..12].copy_from_slice(&[0x01, 0x00]);
         let expected = UpperLayer {
             protocol: Protocol(DESTINATION_OPTIONS),

@@ -5,9 +5,9 @@
 //! each list: count 1 │ count × (interface 2, address 16)
 //! ```
 //!
-//! The header's boot field identifies the cluster and the redundancy group. No virtual router has VRID 0, so a node that
-//! knows only [liveness probes](crate::liveness) discards a hello without counting a drop. Readers ignore bytes between
-//! the lists and the HMAC.
+//! The header's incarnation field identifies the cluster and the redundancy group. No virtual router has VRID 0, so a
+//! node that supports only [liveness probes](crate::liveness) discards a hello without counting a drop. Readers ignore
+//! bytes between the lists and the HMAC.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -22,38 +22,38 @@ pub const MAX_HOSTS: usize = 32;
 const HEADER_LEN: usize = 32;
 const MIN_FRAME_LEN: usize = 60;
 
-/// The content of a hello.
+/// A link hello, with which the two nodes check their connectivity on a shared network-interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Hello {
-    /// The sender.
+    /// The ID of the sending node.
     pub node: NodeId,
-    /// The network-interface on which it was sent.
+    /// The network-interface on which the hello was sent.
     pub interface: Giid,
-    /// Flag 1: the sender receives the other node's hellos on that interface.
+    /// Whether the sender receives the other node's hellos on this interface (flag 1).
     pub receives_peer: bool,
-    /// A host that answers the sender, for each interface on which hellos do not pass.
-    pub reached: Vec<(Giid, IpAddr)>,
-    /// Hosts that do not answer the sender, for the other node to try.
-    pub unanswered: Vec<(Giid, IpAddr)>,
+    /// One host that replies to the sender's probes for each interface on which link hellos are lost.
+    pub reachable_hosts: Vec<(Giid, IpAddr)>,
+    /// Hosts that do not reply to the sender's probes, which the other node should probe too.
+    pub unreachable_hosts: Vec<(Giid, IpAddr)>,
 }
 
-/// Signs and verifies the hellos of one redundancy group.
+/// Encodes, signs and verifies the link hellos of one redundancy group.
 #[derive(Clone, Debug)]
 pub struct Codec(Authenticator);
 
 impl Codec {
-    /// Uses the key of the heartbeats.
+    /// Creates the link hello codec of one redundancy group. `key` is the key that also signs heartbeats.
     pub fn new(cluster: &str, group: &str, key: PairKey) -> Self {
         Self(Authenticator::new(cluster, group, key))
     }
 
-    const fn header(&self) -> Message {
+    const fn liveness_header(&self) -> Message {
         Message {
             is_reply: false,
             was_broadcast: false,
             is_ipv6: false,
             vrid: 0,
-            boot: self.0.cluster(),
+            incarnation: self.0.cluster_id(),
         }
     }
 
@@ -61,10 +61,10 @@ impl Codec {
     pub fn write(&self, dst: MacAddr, src: MacAddr, hello: &Hello) -> Vec<u8> {
         let mut body = vec![hello.node.0, hello.receives_peer.into()];
         body.extend(hello.interface.0.to_be_bytes());
-        write_hosts(&mut body, &hello.reached);
-        write_hosts(&mut body, &hello.unanswered);
+        write_hosts(&mut body, &hello.reachable_hosts);
+        write_hosts(&mut body, &hello.unreachable_hosts);
         let mut frame = Vec::new();
-        liveness::write(&mut frame, dst, src, self.header());
+        liveness::write(&mut frame, dst, src, self.liveness_header());
         frame.truncate(HEADER_LEN);
         frame.extend(u16::try_from(body.len()).unwrap_or(0).to_be_bytes());
         frame.extend(body);
@@ -73,9 +73,10 @@ impl Codec {
         frame
     }
 
-    /// The source and content of a hello of this group; `None` for any other frame.
+    /// Parses a link hello of this redundancy group into its source MAC address and content; `None` for any other
+    /// frame.
     pub fn parse(&self, frame: &[u8]) -> Option<(MacAddr, Hello)> {
-        let (src, _) = liveness::parse(frame).filter(|(_, it)| *it == self.header())?;
+        let (src, _) = liveness::parse(frame).filter(|(_, it)| *it == self.liveness_header())?;
         let (length, rest) = frame.get(HEADER_LEN..)?.split_first_chunk()?;
         let body = rest.get(..u16::from_be_bytes(*length).into())?;
         let signed_len = HEADER_LEN + length.len() + body.len() + crate::auth::TAG_LEN;
@@ -88,8 +89,8 @@ impl Codec {
             node: NodeId(node),
             interface: Giid(u16::from_be_bytes([high, low])),
             receives_peer: flags & 1 != 0,
-            reached: read_hosts(&mut lists)?,
-            unanswered: read_hosts(&mut lists)?,
+            reachable_hosts: read_hosts(&mut lists)?,
+            unreachable_hosts: read_hosts(&mut lists)?,
         };
         Some((src, hello))
     }
@@ -125,40 +126,42 @@ mod tests {
 
     use super::*;
 
-    const SRC: MacAddr = MacAddr([2, 0, 0, 0, 0, 1]);
+    const SRC_MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 1]);
 
-    fn hellos() -> impl Strategy<Value = Hello> {
+    fn any_hello() -> impl Strategy<Value = Hello> {
         let host = any::<(u16, IpAddr)>().prop_map(|(id, ip)| (Giid(id), ip.to_canonical()));
         (
             any::<(u8, u16, bool)>(),
             prop::collection::vec(host, 0..=MAX_HOSTS),
         )
-            .prop_map(|((node, interface, receives_peer), reached)| Hello {
-                node: NodeId(node),
-                interface: Giid(interface),
-                receives_peer,
-                unanswered: reached.iter().rev().step_by(3).copied().collect(),
-                reached,
-            })
+            .prop_map(
+                |((node, interface, receives_peer), reachable_hosts)| Hello {
+                    node: NodeId(node),
+                    interface: Giid(interface),
+                    receives_peer,
+                    unreachable_hosts: reachable_hosts.iter().rev().step_by(3).copied().collect(),
+                    reachable_hosts,
+                },
+            )
     }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(0x88b5), ..ProptestConfig::default() })]
 
         #[test]
-        fn link_hello_is_accepted_only_by_the_same_redundancy_group(hello in hellos(), key: Option<[u8; 32]>) {
+        fn link_hello_is_accepted_only_by_the_same_redundancy_group(hello in any_hello(), key: Option<[u8; 32]>) {
             let codec = Codec::new("site", "pair", key.into());
-            let frame = codec.write(MacAddr::BROADCAST, SRC, &hello);
+            let frame = codec.write(MacAddr::BROADCAST, SRC_MAC, &hello);
             prop_assert!(liveness::parse(&frame).is_some());
-            prop_assert_eq!(codec.parse(&frame), Some((SRC, hello)));
+            prop_assert_eq!(codec.parse(&frame), Some((SRC_MAC, hello)));
             prop_assert_eq!(Codec::new("site", "west", key.into()).parse(&frame), None);
         }
 
         #[test]
-        fn a_changed_or_truncated_hello_is_refused(hello in hellos(), at: prop::sample::Index) {
+        fn a_changed_or_truncated_hello_is_refused(hello in any_hello(), at: prop::sample::Index) {
             let codec = Codec::new("site", "pair", Some([7; 32]).into());
-            let mut frame = codec.write(MacAddr::BROADCAST, SRC, &hello);
-            let at = at.index(56 + 18 * (hello.reached.len() + hello.unanswered.len()));
+            let mut frame = codec.write(MacAddr::BROADCAST, SRC_MAC, &hello);
+            let at = at.index(56 + 18 * (hello.reachable_hosts.len() + hello.unreachable_hosts.len()));
             prop_assert_eq!(codec.parse(&frame[..at]), None);
             frame[at] ^= 0x10;
             prop_assert_eq!(codec.parse(&frame), None);

@@ -1,16 +1,17 @@
-//! Liveness probes, with which the standby asks the active node over a shared link whether it is running.
+//! Liveness probes, with which the standby checks over a shared link whether the active node is running.
 //!
 //! ```text
-//! Ethernet header, type 0x88b5 │ "tandem" 0 2 │ flags 1 │ VRID 1 │ boot 8 │ padding
+//! Ethernet header, type 0x88b5 │ "tandem" 0 2 │ flags 1 │ VRID 1 │ incarnation 8 │ padding
 //! ```
 //!
-//! The frames have no IP address and come from the device's own MAC address, so they move nothing in hosts or switches.
+//! The frames have no IP address and come from the device's own MAC address, so they change no neighbour cache or
+//! virtual MAC entry in hosts or switches.
 
 use types::MacAddr;
 
 use crate::ethernet::{EtherType, Header};
 
-/// Local Experimental `EtherType` 1 of IEEE 802.
+/// The `EtherType` of liveness probes: Local Experimental 1 of IEEE 802.
 pub const ETHER_TYPE: EtherType = EtherType(0x88b5);
 const MAGIC: [u8; 8] = *b"tandem\0\x02";
 const MIN_FRAME_LEN: usize = 60;
@@ -18,19 +19,19 @@ const MIN_FRAME_LEN: usize = 60;
 /// A liveness probe request or reply.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Message {
-    /// Flag 1. A reply repeats the other fields of its request.
+    /// Whether the message is a reply (flag 1). A reply repeats the other fields of its request.
     pub is_reply: bool,
-    /// Flag 2: the request was broadcast.
+    /// Whether the probe request was broadcast (flag 2).
     pub was_broadcast: bool,
-    /// Flag 4: the virtual router is the IPv6 one.
+    /// Whether the probed virtual router is the IPv6 one (flag 4).
     pub is_ipv6: bool,
-    /// The virtual router.
+    /// The VRID of the probed virtual router.
     pub vrid: u8,
-    /// The incarnation of the probed process, as in the `boot` field of its heartbeats.
-    pub boot: u64,
+    /// The incarnation of the probed process, as sent in its heartbeats.
+    pub incarnation: u64,
 }
 
-/// Writes a frame into `out`, which is cleared first.
+/// Writes the frame of a liveness probe or reply into `out`, which is cleared first.
 pub fn write(out: &mut Vec<u8>, dst: MacAddr, src: MacAddr, message: Message) {
     let flags = u8::from(message.is_reply)
         | u8::from(message.was_broadcast) << 1
@@ -41,11 +42,11 @@ pub fn write(out: &mut Vec<u8>, dst: MacAddr, src: MacAddr, message: Message) {
     out.extend(ETHER_TYPE.0.to_be_bytes());
     out.extend(MAGIC);
     out.extend([flags, message.vrid]);
-    out.extend(message.boot.to_be_bytes());
+    out.extend(message.incarnation.to_be_bytes());
     out.resize(MIN_FRAME_LEN, 0);
 }
 
-/// The sender and content of a probe; `None` for any other frame.
+/// Parses a liveness probe or reply into its source MAC address and content; `None` for any other frame.
 pub fn parse(frame: &[u8]) -> Option<(MacAddr, Message)> {
     let (header, payload) =
         Header::parse(frame).filter(|(it, _)| it.ether_type == ETHER_TYPE && !it.src.is_group())?;
@@ -55,7 +56,7 @@ pub fn parse(frame: &[u8]) -> Option<(MacAddr, Message)> {
         was_broadcast: flags & 2 != 0,
         is_ipv6: flags & 4 != 0,
         vrid,
-        boot: u64::from_be_bytes(boot),
+        incarnation: u64::from_be_bytes(boot),
     };
     Some((header.src, message))
 }
@@ -73,7 +74,7 @@ mod tests {
                 was_broadcast: vrid & 1 != 0,
                 is_ipv6: vrid & 2 != 0,
                 vrid,
-                boot: u64::from(vrid).wrapping_mul(0x9e37_79b9_7f4a_7c15),
+                incarnation: u64::from(vrid).wrapping_mul(0x9e37_79b9_7f4a_7c15),
             };
             write(&mut frame, MacAddr::BROADCAST, src, message);
             for length in 0..=frame.len() {

@@ -12,7 +12,7 @@ use crate::checksum::Sum;
 use crate::ethernet::{self, EtherType};
 use crate::{IpPacket, ipv6};
 
-pub use message::{Message, ROBUSTNESS, Record, RecordKind, Sender, is_message};
+pub use message::{GroupRecord, Message, MessageBuilder, ROBUSTNESS, RecordKind, is_message};
 
 const IGMP_QUERY: u8 = 0x11;
 const IGMP_REPORT: u8 = 0x16;
@@ -44,7 +44,8 @@ pub fn mld_report(out: &mut Vec<u8>, mac: MacAddr, group: Ipv6Addr) {
     write_frame(out, mac, ends, [MLD_REPORT, 0], &body);
 }
 
-/// Writes a message with a TTL of 1 and the Router Alert option. Its checksum lies between `head` and `body`.
+/// Writes an IGMP or MLD frame with a TTL of 1 and the Router Alert option. The checksum is inserted between `head` and
+/// `body`.
 fn write_frame(
     out: &mut Vec<u8>,
     mac: MacAddr,
@@ -73,7 +74,7 @@ fn write_frame(
         }
         (IpAddr::V6(src), IpAddr::V6(dst)) => {
             link_header(MacAddr::multicast_v6(dst), EtherType::IPV6).write(out);
-            ipv6::Outgoing {
+            ipv6::OutgoingHeader {
                 traffic_class: 0,
                 hop_limit: 1,
                 protocol: HOP_BY_HOP,
@@ -82,7 +83,7 @@ fn write_frame(
             }
             .write(length.saturating_add(8), out);
             out.extend_from_slice(&ROUTER_ALERT_V6);
-            Sum::new().pseudo_v6((src, dst), Protocol::ICMPV6, length.into())
+            Sum::new().add_pseudo_v6((src, dst), Protocol::ICMPV6, length.into())
         }
         _ => return,
     };
@@ -91,7 +92,13 @@ fn write_frame(
 
 fn append_with_checksum(out: &mut Vec<u8>, start: Sum, before: &[u8], after: &[u8]) {
     out.extend_from_slice(before);
-    out.extend_from_slice(&start.bytes(before).bytes(after).checksum().to_be_bytes());
+    out.extend_from_slice(
+        &start
+            .add_bytes(before)
+            .add_bytes(after)
+            .checksum()
+            .to_be_bytes(),
+    );
     out.extend_from_slice(after);
 }
 
@@ -101,7 +108,7 @@ mod tests {
     use crate::packet::{Frame, parse};
 
     #[test]
-    fn an_igmp_report_has_valid_checksums_and_is_no_query() {
+    fn igmp_report_has_valid_checksums_and_is_not_a_query() {
         let mut frame = Vec::new();
         igmp_report(
             &mut frame,

@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 
 use types::MacAddr;
 
-use crate::bytes::{array, byte};
+use crate::bytes::{array_at, byte_at};
 
 /// The multicast group of all nodes on a link.
 pub const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
@@ -19,11 +19,11 @@ pub const NEIGHBOR_SOLICITATION: u8 = 135;
 pub const NEIGHBOR_ADVERTISEMENT: u8 = 136;
 
 /// The type of the Source Link-Layer Address option.
-pub(crate) const SOURCE_LINK_LAYER: u8 = 1;
+pub(crate) const OPTION_SOURCE_MAC: u8 = 1;
 /// The type of the Target Link-Layer Address option.
-pub(crate) const TARGET_LINK_LAYER: u8 = 2;
+pub(crate) const OPTION_TARGET_MAC: u8 = 2;
 /// The type of the Nonce option (RFC 3971 §5.3.2).
-pub(crate) const NONCE: u8 = 14;
+pub(crate) const OPTION_NONCE: u8 = 14;
 
 pub(crate) const FLAG_ROUTER: u8 = 0x80;
 pub(crate) const FLAG_SOLICITED: u8 = 0x40;
@@ -31,25 +31,25 @@ pub(crate) const FLAG_OVERRIDE: u8 = 0x20;
 
 /// The MAC and IPv6 address of a Neighbor Discovery sender or receiver.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub struct Station {
-    /// Its MAC address.
+pub struct HostAddresses {
+    /// The host's MAC address.
     pub mac: MacAddr,
-    /// Its IPv6 address.
+    /// The host's IPv6 address.
     pub ip: Ipv6Addr,
 }
 
 /// The flags of a neighbour advertisement (RFC 4861 §4.4).
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
 pub struct AdvertisementFlags {
-    /// R: the sender is a router.
+    /// The Router (R) flag: the sender is a router.
     pub router: bool,
-    /// S: it answers a solicitation, and so confirms reachability.
+    /// The Solicited (S) flag: the advertisement answers a solicitation, and so confirms reachability.
     pub solicited: bool,
-    /// O: replaces a cached link-layer address.
+    /// The Override (O) flag: the advertisement replaces a cached link-layer address.
     pub overrides: bool,
 }
 
-/// A message that passed RFC 4861's validity checks.
+/// A Neighbor Discovery message that has passed the validity checks of RFC 4861.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Message {
     /// A request for the MAC address of `target`.
@@ -82,7 +82,7 @@ pub struct IpHeaderFields {
     pub src: Ipv6Addr,
     /// Destination address.
     pub dst: Ipv6Addr,
-    /// Hop limit: 255 proves that no router passed the message on.
+    /// The IPv6 hop limit; 255 proves that the message was not routed.
     pub hop_limit: u8,
 }
 
@@ -98,46 +98,46 @@ pub enum NdpError {
 }
 
 impl Message {
-    /// Reads a whole ICMPv6 message whose checksum has been verified.
-    pub fn parse(carrier: IpHeaderFields, message: &[u8]) -> Result<Self, NdpError> {
-        let [kind, code] = array(message, 0).ok_or(NdpError::Invalid)?;
+    /// Parses a whole ICMPv6 message as Neighbor Discovery. The caller verifies the checksum.
+    pub fn parse(ip_header: IpHeaderFields, message: &[u8]) -> Result<Self, NdpError> {
+        let [kind, code] = array_at(message, 0).ok_or(NdpError::Invalid)?;
         let parsed = match kind {
-            ROUTER_SOLICITATION => router_solicitation(carrier, message),
-            NEIGHBOR_SOLICITATION => neighbor_solicitation(carrier, message),
-            NEIGHBOR_ADVERTISEMENT => neighbor_advertisement(carrier, message),
+            ROUTER_SOLICITATION => parse_router_solicit(ip_header, message),
+            NEIGHBOR_SOLICITATION => parse_solicitation(ip_header, message),
+            NEIGHBOR_ADVERTISEMENT => parse_advertisement(ip_header, message),
             other => return Err(NdpError::OtherType(other)),
         };
-        let acceptable = carrier.hop_limit == 255 && code == 0;
+        let acceptable = ip_header.hop_limit == 255 && code == 0;
         parsed.filter(|_| acceptable).ok_or(NdpError::Invalid)
     }
 }
 
-fn router_solicitation(carrier: IpHeaderFields, message: &[u8]) -> Option<Message> {
-    let source_mac = link_layer(message.get(8..)?, SOURCE_LINK_LAYER)?;
-    let anonymous = carrier.src.is_unspecified();
+fn parse_router_solicit(ip_header: IpHeaderFields, message: &[u8]) -> Option<Message> {
+    let source_mac = find_mac_option(message.get(8..)?, OPTION_SOURCE_MAC)?;
+    let anonymous = ip_header.src.is_unspecified();
     (!anonymous || source_mac.is_none()).then_some(Message::RouterSolicitation { source_mac })
 }
 
-fn neighbor_solicitation(carrier: IpHeaderFields, message: &[u8]) -> Option<Message> {
-    let target = target(message)?;
-    let source_mac = link_layer(message.get(24..)?, SOURCE_LINK_LAYER)?;
+fn parse_solicitation(ip_header: IpHeaderFields, message: &[u8]) -> Option<Message> {
+    let target = parse_target(message)?;
+    let source_mac = find_mac_option(message.get(24..)?, OPTION_SOURCE_MAC)?;
     // A duplicate address probe must go to the target's solicited-node group, without a source MAC address.
-    let probe = carrier.src.is_unspecified();
+    let probe = ip_header.src.is_unspecified();
     let valid =
-        !probe || (source_mac.is_none() && carrier.dst == types::net::solicited_node(target));
+        !probe || (source_mac.is_none() && ip_header.dst == types::net::solicited_node(target));
     valid.then_some(Message::NeighborSolicitation { target, source_mac })
 }
 
-fn neighbor_advertisement(carrier: IpHeaderFields, message: &[u8]) -> Option<Message> {
-    let target = target(message)?;
-    let target_mac = link_layer(message.get(24..)?, TARGET_LINK_LAYER)?;
-    let bits = byte(message, 4)?;
+fn parse_advertisement(ip_header: IpHeaderFields, message: &[u8]) -> Option<Message> {
+    let target = parse_target(message)?;
+    let target_mac = find_mac_option(message.get(24..)?, OPTION_TARGET_MAC)?;
+    let bits = byte_at(message, 4)?;
     let flags = AdvertisementFlags {
         router: bits & FLAG_ROUTER != 0,
         solicited: bits & FLAG_SOLICITED != 0,
         overrides: bits & FLAG_OVERRIDE != 0,
     };
-    let valid = !(carrier.dst.is_multicast() && flags.solicited);
+    let valid = !(ip_header.dst.is_multicast() && flags.solicited);
     valid.then_some(Message::NeighborAdvertisement {
         target,
         target_mac,
@@ -146,28 +146,28 @@ fn neighbor_advertisement(carrier: IpHeaderFields, message: &[u8]) -> Option<Mes
 }
 
 /// Reads the target address; `None` if it is truncated or multicast.
-fn target(message: &[u8]) -> Option<Ipv6Addr> {
-    array(message, 8)
+fn parse_target(message: &[u8]) -> Option<Ipv6Addr> {
+    array_at(message, 8)
         .map(Ipv6Addr::from_octets)
         .filter(|target| !target.is_multicast())
 }
 
-/// The MAC address in the last option of `kind`; the outer `None` when an option is cut off or has
-/// length zero.
+/// Finds the MAC address in the last link-layer address option of type `kind`. The outer `None` means that an option is
+/// truncated or has length zero.
 #[expect(
     clippy::option_option,
-    reason = "broken options and an absent option are two answers"
+    reason = "malformed options differ from an absent option"
 )]
-fn link_layer(mut options: &[u8], kind: u8) -> Option<Option<MacAddr>> {
+fn find_mac_option(mut options: &[u8], kind: u8) -> Option<Option<MacAddr>> {
     let mut found = None;
     while !options.is_empty() {
-        let [this, units] = array(options, 0)?;
+        let [this, units] = array_at(options, 0)?;
         let (option, rest) = options.split_at_checked(usize::from(units) * 8)?;
         if option.is_empty() {
             return None;
         }
         if this == kind && units == 1 {
-            found = array(option, 2).map(MacAddr);
+            found = array_at(option, 2).map(MacAddr);
         }
         options = rest;
     }

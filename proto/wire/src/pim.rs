@@ -1,25 +1,26 @@
-//! The one PIM field that policy needs. FRR handles the protocol.
+//! Extracts the multicast group from PIM Register messages, for policy. FRR handles the rest of the protocol.
 
 use std::net::IpAddr;
 
 use types::Protocol;
 
 use crate::IpPacket;
-use crate::bytes::{array, byte};
+use crate::bytes::{array_at, byte_at};
 
-/// Version 2, type 1 (RFC 7761 §4.9.3).
-const REGISTER: u8 = 0x21;
-/// The destination of the IPv4 packet that follows the 8-byte header.
+/// The first byte of a PIM Register message: version 2, type 1 (RFC 7761 §4.9.3).
+const REGISTER_TYPE_BYTE: u8 = 0x21;
+/// The offset of the multicast group in a PIM Register message: the destination of the IPv4 packet after the 8-byte
+/// header.
 const GROUP_OFFSET: usize = 8 + 16;
 
-/// The group of the encapsulated packet, if `packet` is an IPv4 Register message or its first fragment.
+/// The multicast group of the encapsulated packet, if `packet` is an IPv4 PIM Register message or its first fragment.
 pub fn registered_group(frame: &[u8], packet: &IpPacket) -> Option<IpAddr> {
     let message = packet.l4(frame);
     let is_register = packet.protocol == Protocol::PIM
         && packet.src.is_ipv4()
         && !packet.is_later_fragment()
-        && byte(message, 0) == Some(REGISTER);
-    array::<4>(message, GROUP_OFFSET)
+        && byte_at(message, 0) == Some(REGISTER_TYPE_BYTE);
+    array_at::<4>(message, GROUP_OFFSET)
         .filter(|_| is_register)
         .map(IpAddr::from)
 }

@@ -1,7 +1,7 @@
-//! Reachability probes and their replies: ARP or Neighbor Discovery on link, ICMP echo for remote hosts, a
-//! TCP handshake for services, and a request for a [`HttpProbe`] for web servers.
+//! Reachability probes and their replies: ARP or Neighbor Discovery on link, ICMP echo for remote hosts, a TCP
+//! handshake for services, and an [`HttpProbe`] for web servers.
 
-mod page;
+mod http;
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -11,9 +11,9 @@ use types::MacAddr;
 use crate::packet::{self, Frame, IpPacket, Payload};
 use crate::{arp, build, ethernet, ndp};
 
-pub use page::HttpProbe;
+pub use http::HttpProbe;
 
-/// The ICMP identifier of reachability pings. The data plane leaves replies with it to the prober.
+/// The ICMP identifier of reachability pings. The data plane passes replies with this identifier to the prober.
 pub const PING_IDENTIFIER: u16 = 0x7461;
 
 /// The source ports of TCP probes, used in rotation because a host may keep state for the previous connection. The data
@@ -22,10 +22,10 @@ pub const PROBE_SOURCE_PORTS: RangeInclusive<u16> = 0x7440..=0x747f;
 
 /// The source and target addresses of a probe are of different families.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-#[error("{asker} cannot probe {target}: their address families differ")]
+#[error("{local_ip} cannot probe {target}: their address families differ")]
 pub struct FamilyMismatch {
     /// The source address of the probe.
-    pub asker: IpAddr,
+    pub local_ip: IpAddr,
     /// The address to be probed.
     pub target: IpAddr,
 }
@@ -35,28 +35,36 @@ pub struct FamilyMismatch {
 /// 5227 §2.1.1, RFC 4861 §4.3); an IPv6 request is then always multicast (RFC 4861 §7.1.1).
 pub fn neighbor_request(
     out: &mut Vec<u8>,
-    (mac, asker): (MacAddr, IpAddr),
+    (mac, local_ip): (MacAddr, IpAddr),
     (known, target): (Option<MacAddr>, IpAddr),
 ) -> Result<(), FamilyMismatch> {
-    match (asker, target) {
+    match (local_ip, target) {
         (IpAddr::V4(ip), IpAddr::V4(target)) => {
-            let asker = arp::Station { mac, ip };
+            let local_ip = arp::HostAddresses { mac, ip };
             match known {
-                Some(mac) => build::arp_request_to(out, asker, arp::Station { mac, ip: target }),
-                None => build::arp_request(out, asker, target),
+                Some(mac) => build::unicast_arp_request(
+                    out,
+                    local_ip,
+                    arp::HostAddresses { mac, ip: target },
+                ),
+                None => build::arp_request(out, local_ip, target),
             }
         }
         (IpAddr::V6(ip), IpAddr::V6(target)) => {
-            let asker = ndp::Station { mac, ip };
+            let local_ip = ndp::HostAddresses { mac, ip };
             match known.filter(|_| !ip.is_unspecified()) {
                 Some(mac) => {
-                    build::neighbor_solicitation_to(out, asker, ndp::Station { mac, ip: target });
+                    build::neighbor_solicitation_to(
+                        out,
+                        local_ip,
+                        ndp::HostAddresses { mac, ip: target },
+                    );
                 }
-                None => build::neighbor_solicitation(out, asker, target),
+                None => build::neighbor_solicitation(out, local_ip, target),
             }
         }
         (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => {
-            return Err(FamilyMismatch { asker, target });
+            return Err(FamilyMismatch { local_ip, target });
         }
     }
     Ok(())
@@ -64,11 +72,11 @@ pub fn neighbor_request(
 
 /// The MAC address of `target`, if `frame` is its ARP reply or neighbour advertisement.
 pub fn neighbor_reply(frame: &[u8], target: IpAddr) -> Option<MacAddr> {
-    responder(frame).and_then(|(ip, mac)| (ip == target).then_some(mac))
+    parse_neighbor_reply(frame).and_then(|(ip, mac)| (ip == target).then_some(mac))
 }
 
 /// The addresses in an ARP reply or neighbour advertisement; `None` for any other frame.
-pub fn responder(frame: &[u8]) -> Option<(IpAddr, MacAddr)> {
+pub fn parse_neighbor_reply(frame: &[u8]) -> Option<(IpAddr, MacAddr)> {
     match packet::parse(frame).ok()? {
         Frame::Arp(packet) => {
             let is_answer = packet.operation == arp::Operation::Reply;
@@ -94,28 +102,33 @@ pub fn responder(frame: &[u8]) -> Option<(IpAddr, MacAddr)> {
 /// probe, are its sequence number.
 pub fn ping(
     out: &mut Vec<u8>,
-    (mac, asker): (MacAddr, IpAddr),
+    (mac, local_ip): (MacAddr, IpAddr),
     (via, host): (MacAddr, IpAddr),
     number: u64,
 ) -> Result<(), FamilyMismatch> {
     let sequence = u16::try_from(number & 0xffff).unwrap_or_default();
-    let written = build::echo_request(out, (mac, asker), (via, host), (PING_IDENTIFIER, sequence));
+    let written = build::echo_request(
+        out,
+        (mac, local_ip),
+        (via, host),
+        (PING_IDENTIFIER, sequence),
+    );
     written.ok_or(FamilyMismatch {
-        asker,
+        local_ip,
         target: host,
     })
 }
 
-/// Whether `frame` is the reply from `host` to a [`ping`] sent by `asker`.
-pub fn is_ping_reply(frame: &[u8], asker: IpAddr, host: IpAddr) -> bool {
+/// Whether `frame` is the reply from `host` to a [`ping`] sent from `local_ip`.
+pub fn is_ping_reply(frame: &[u8], local_ip: IpAddr, host: IpAddr) -> bool {
     let Ok(Frame::Ip(packet)) = packet::parse(frame) else {
         return false;
     };
     let is_echo = matches!(packet.payload, Payload::Echo { .. });
-    (packet.src, packet.dst) == (host, asker) && is_echo && is_probe_reply(&packet)
+    (packet.src, packet.dst) == (host, local_ip) && is_echo && is_probe_reply(&packet)
 }
 
-/// Whether `packet`, from any source, is a reply to a local ping or [`connect`] probe.
+/// Whether `packet`, from any source, is a reply to a local ping or [`tcp_probe`] probe.
 pub fn is_probe_reply(packet: &IpPacket) -> bool {
     let is_answer = match packet.payload {
         Payload::Echo { request, id } => !request && id == PING_IDENTIFIER,
@@ -134,16 +147,16 @@ pub fn is_probe_reply(packet: &IpPacket) -> bool {
 }
 
 /// Writes a TCP SYN to `port` of `host`, via the neighbour `via`, into `out`. `number` must differ for each probe.
-pub fn connect(
+pub fn tcp_probe(
     out: &mut Vec<u8>,
-    (mac, asker): (MacAddr, IpAddr),
+    (mac, local_ip): (MacAddr, IpAddr),
     (via, host): (MacAddr, IpAddr),
     (port, number): (u16, u64),
 ) -> Result<(), FamilyMismatch> {
     let (src_port, sequence) = port_and_sequence(number);
     let ports = (src_port, port);
-    build::tcp_syn(out, (mac, asker), (via, host), ports, sequence).ok_or(FamilyMismatch {
-        asker,
+    build::tcp_syn(out, (mac, local_ip), (via, host), ports, sequence).ok_or(FamilyMismatch {
+        local_ip,
         target: host,
     })
 }
@@ -158,14 +171,18 @@ fn port_and_sequence(number: u64) -> (u16, u32) {
     (src_port, sequence.wrapping_mul(0x0100_0193))
 }
 
-/// Whether `frame` is a SYN-ACK from `host` to `asker`. If so, writes the TCP reset that aborts the connection into
+/// Whether `frame` is a SYN-ACK from `host` to `local_ip`. If so, writes the TCP reset that aborts the connection into
 /// `reset`.
-pub fn is_accepted(frame: &[u8], (asker, host): (IpAddr, IpAddr), reset: &mut Vec<u8>) -> bool {
+pub fn reset_if_syn_ack(
+    frame: &[u8],
+    (local_ip, host): (IpAddr, IpAddr),
+    reset: &mut Vec<u8>,
+) -> bool {
     let Ok(Frame::Ip(packet)) = packet::parse(frame) else {
         return false;
     };
     let accepts = matches!(packet.payload, Payload::Tcp { flags, .. } if flags.syn());
-    let is_answer = (packet.src, packet.dst) == (host, asker) && is_probe_reply(&packet);
+    let is_answer = (packet.src, packet.dst) == (host, local_ip) && is_probe_reply(&packet);
     is_answer && accepts && build::tcp_reset(reset, &packet)
 }
 
@@ -176,20 +193,20 @@ mod tests {
     use super::*;
     use crate::tcp::TcpFlags;
 
-    const fn mac(last: u8) -> MacAddr {
+    const fn test_mac(last: u8) -> MacAddr {
         MacAddr([2, 0, 0, 0, 0, last])
     }
 
-    const fn v4(last: u8) -> arp::Station {
-        arp::Station {
-            mac: mac(last),
+    const fn host_v4(last: u8) -> arp::HostAddresses {
+        arp::HostAddresses {
+            mac: test_mac(last),
             ip: Ipv4Addr::new(192, 0, 2, last),
         }
     }
 
-    fn v6(last: u8) -> ndp::Station {
-        ndp::Station {
-            mac: mac(last),
+    fn host_v6(last: u8) -> ndp::HostAddresses {
+        ndp::HostAddresses {
+            mac: test_mac(last),
             ip: Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, last.into()),
         }
     }
@@ -197,32 +214,41 @@ mod tests {
     #[test]
     fn neighbour_reply_for_another_address_is_ignored() {
         let mut reply = Vec::new();
-        build::arp_reply(&mut reply, v4(1), v4(9));
-        assert_eq!(neighbor_reply(&reply, v4(1).ip.into()), Some(mac(1)));
-        assert_eq!(neighbor_reply(&reply, v4(2).ip.into()), None);
+        build::arp_reply(&mut reply, host_v4(1), host_v4(9));
+        assert_eq!(
+            neighbor_reply(&reply, host_v4(1).ip.into()),
+            Some(test_mac(1))
+        );
+        assert_eq!(neighbor_reply(&reply, host_v4(2).ip.into()), None);
 
-        build::neighbor_advertisement(&mut reply, v6(1), v6(9));
-        assert_eq!(neighbor_reply(&reply, v6(1).ip.into()), Some(mac(1)));
-        assert_eq!(neighbor_reply(&reply, v6(2).ip.into()), None);
+        build::neighbor_advertisement(&mut reply, host_v6(1), host_v6(9));
+        assert_eq!(
+            neighbor_reply(&reply, host_v6(1).ip.into()),
+            Some(test_mac(1))
+        );
+        assert_eq!(neighbor_reply(&reply, host_v6(2).ip.into()), None);
         // A probe from the unspecified address is answered by an unsolicited advertisement.
-        build::unsolicited_na(&mut reply, v6(1));
-        assert_eq!(neighbor_reply(&reply, v6(1).ip.into()), Some(mac(1)));
+        build::unsolicited_na(&mut reply, host_v6(1));
+        assert_eq!(
+            neighbor_reply(&reply, host_v6(1).ip.into()),
+            Some(test_mac(1))
+        );
     }
 
     #[test]
     fn neighbour_request_is_not_a_reply_and_is_unicast_if_the_mac_is_known() {
         let pairs: [(IpAddr, IpAddr); 2] = [
-            (v4(1).ip.into(), v4(9).ip.into()),
-            (v6(1).ip.into(), v6(9).ip.into()),
+            (host_v4(1).ip.into(), host_v4(9).ip.into()),
+            (host_v6(1).ip.into(), host_v6(9).ip.into()),
         ];
         let mut frame = Vec::new();
-        for (asker, target) in pairs {
-            for known in [None, Some(mac(9))] {
-                neighbor_request(&mut frame, (mac(1), asker), (known, target)).unwrap();
-                assert_eq!(neighbor_reply(&frame, asker), None);
+        for (local_ip, target) in pairs {
+            for known in [None, Some(test_mac(9))] {
+                neighbor_request(&mut frame, (test_mac(1), local_ip), (known, target)).unwrap();
+                assert_eq!(neighbor_reply(&frame, local_ip), None);
                 assert_eq!(neighbor_reply(&frame, target), None);
                 let (header, _) = ethernet::Header::parse(&frame).unwrap();
-                assert_eq!(header.dst == mac(9), known.is_some(), "{}", header.dst);
+                assert_eq!(header.dst == test_mac(9), known.is_some(), "{}", header.dst);
             }
         }
     }
@@ -230,8 +256,13 @@ mod tests {
     #[test]
     fn solicitation_from_the_unspecified_address_is_multicast() {
         let mut frame = Vec::new();
-        let nobody = (mac(1), Ipv6Addr::UNSPECIFIED.into());
-        neighbor_request(&mut frame, nobody, (Some(mac(9)), v6(9).ip.into())).unwrap();
+        let nobody = (test_mac(1), Ipv6Addr::UNSPECIFIED.into());
+        neighbor_request(
+            &mut frame,
+            nobody,
+            (Some(test_mac(9)), host_v6(9).ip.into()),
+        )
+        .unwrap();
         let (header, _) = ethernet::Header::parse(&frame).unwrap();
         assert!(header.dst.is_group(), "{}", header.dst);
     }
@@ -239,36 +270,49 @@ mod tests {
     #[test]
     fn ping_reply_must_match_both_addresses() {
         let pairs: [(IpAddr, IpAddr); 2] = [
-            (v4(1).ip.into(), "198.51.100.7".parse().unwrap()),
-            (v6(1).ip.into(), "2001:db8:9::7".parse().unwrap()),
+            (host_v4(1).ip.into(), "198.51.100.7".parse().unwrap()),
+            (host_v6(1).ip.into(), "2001:db8:9::7".parse().unwrap()),
         ];
-        for (asker, host) in pairs {
+        for (local_ip, host) in pairs {
             let mut frame = Vec::new();
-            ping(&mut frame, (mac(1), asker), (mac(9), host), 65_537).unwrap();
-            assert!(!is_ping_reply(&frame, asker, host), "a question");
+            ping(
+                &mut frame,
+                (test_mac(1), local_ip),
+                (test_mac(9), host),
+                65_537,
+            )
+            .unwrap();
+            assert!(!is_ping_reply(&frame, local_ip, host), "a request");
             let Ok(Frame::Ip(packet)) = packet::parse(&frame) else {
                 panic!("{frame:02x?}");
             };
-            assert_eq!((packet.dst_mac, packet.dst), (mac(9), host));
+            assert_eq!((packet.dst_mac, packet.dst), (test_mac(9), host));
             assert_eq!(frame[packet.layout.l4 + 6..][..2], [0, 1]);
             let message = &frame[packet.layout.l4..packet.layout.end];
             let sum = match host {
                 IpAddr::V4(_) => crate::checksum::Sum::new(),
-                IpAddr::V6(_) => {
-                    crate::checksum::pseudo(asker, host, packet.protocol, message.len()).unwrap()
-                }
+                IpAddr::V6(_) => crate::checksum::pseudo_header_sum(
+                    local_ip,
+                    host,
+                    packet.protocol,
+                    message.len(),
+                )
+                .unwrap(),
             };
-            assert!(sum.bytes(message).is_intact());
+            assert!(sum.add_bytes(message).is_intact());
 
             build::echo_reply_in_place(&mut frame, &packet).unwrap();
-            assert!(is_ping_reply(&frame, asker, host));
-            assert!(!is_ping_reply(&frame, host, host), "another's answer");
-            assert!(!is_ping_reply(&frame, asker, asker), "another answers");
+            assert!(is_ping_reply(&frame, local_ip, host));
+            assert!(!is_ping_reply(&frame, host, host), "reply to another host");
+            assert!(
+                !is_ping_reply(&frame, local_ip, local_ip),
+                "reply from another host"
+            );
         }
         let mixed = ping(
             &mut Vec::new(),
-            (mac(1), pairs[0].0),
-            (mac(9), pairs[1].1),
+            (test_mac(1), pairs[0].0),
+            (test_mac(9), pairs[1].1),
             1,
         );
         assert!(mixed.is_err());
@@ -277,14 +321,15 @@ mod tests {
     #[test]
     fn tcp_probe_answers_a_syn_ack_with_a_reset() {
         let pairs: [(IpAddr, IpAddr); 2] = [
-            (v4(1).ip.into(), "198.51.100.7".parse().unwrap()),
-            (v6(1).ip.into(), "2001:db8:9::7".parse().unwrap()),
+            (host_v4(1).ip.into(), "198.51.100.7".parse().unwrap()),
+            (host_v6(1).ip.into(), "2001:db8:9::7".parse().unwrap()),
         ];
-        for (asker, host) in pairs {
-            let ends = (asker, host);
+        for (local_ip, host) in pairs {
+            let ends = (local_ip, host);
             let (mut frame, mut reset) = (Vec::new(), Vec::new());
-            connect(&mut frame, (mac(1), asker), (mac(9), host), (443, 70)).unwrap();
-            assert!(!is_accepted(&frame, ends, &mut reset), "a question");
+            let (local, remote) = ((test_mac(1), local_ip), (test_mac(9), host));
+            tcp_probe(&mut frame, local, remote, (443, 70)).unwrap();
+            assert!(!reset_if_syn_ack(&frame, ends, &mut reset), "a request");
             let Ok(Frame::Ip(request)) = packet::parse(&frame) else {
                 panic!("{frame:02x?}");
             };
@@ -295,9 +340,9 @@ mod tests {
 
             let answer = |flags| IpPacket {
                 src: host,
-                dst: asker,
-                src_mac: mac(9),
-                dst_mac: mac(1),
+                dst: local_ip,
+                src_mac: test_mac(9),
+                dst_mac: test_mac(1),
                 payload: Payload::Tcp {
                     src_port: 443,
                     dst_port: src_port,
@@ -312,32 +357,30 @@ mod tests {
             assert!(is_probe_reply(&refused));
             let mut refusal = Vec::new();
             assert!(build::tcp_reset(&mut refusal, &request));
-            assert!(!is_accepted(&refusal, ends, &mut reset), "it is refused");
-            assert!(
-                !is_ping_reply(&refusal, asker, host),
-                "which is no answer to a ping"
-            );
+            let is_reset = reset_if_syn_ack(&refusal, ends, &mut reset);
+            assert!(!is_reset, "it is refused");
+            let answers_ping = is_ping_reply(&refusal, local_ip, host);
+            assert!(!answers_ping, "which is no answer to a ping");
             assert!(is_probe_reply(&answer(TcpFlags::SYN.with(TcpFlags::ACK))));
-            assert!(is_probe_reply(&answer(TcpFlags::ACK)), "part of a page");
-            let from = (mac(9), host);
-            build::tcp_syn(&mut frame, from, (mac(1), asker), (443, src_port), 9).unwrap();
-            assert!(
-                !is_accepted(&frame, ends, &mut reset),
-                "it asks for one itself"
-            );
+            let ack = answer(TcpFlags::ACK);
+            assert!(is_probe_reply(&ack), "part of an HTTP response");
+            build::tcp_syn(&mut frame, remote, local, (443, src_port), 9).unwrap();
+            let is_reset = reset_if_syn_ack(&frame, ends, &mut reset);
+            assert!(!is_reset, "a SYN without ACK");
             frame[request.layout.l4 + 13] |= TcpFlags::ACK.0;
-            assert!(is_accepted(&frame, ends, &mut reset));
+            assert!(reset_if_syn_ack(&frame, ends, &mut reset));
             let Ok(Frame::Ip(end)) = packet::parse(&reset) else {
                 panic!("{reset:02x?}");
             };
-            assert_eq!((end.dst_mac, end.dst, end.src), (mac(9), host, asker));
+            assert_eq!((end.dst_mac, end.dst), remote);
+            assert_eq!(end.src, local_ip);
         }
     }
 
     #[test]
     fn probe_with_mixed_address_families_is_rejected() {
-        let (asker, target) = (v4(1).ip.into(), v6(9).ip.into());
-        let outcome = neighbor_request(&mut Vec::new(), (mac(1), asker), (None, target));
-        assert_eq!(outcome, Err(FamilyMismatch { asker, target }));
+        let (local_ip, target) = (host_v4(1).ip.into(), host_v6(9).ip.into());
+        let outcome = neighbor_request(&mut Vec::new(), (test_mac(1), local_ip), (None, target));
+        assert_eq!(outcome, Err(FamilyMismatch { local_ip, target }));
     }
 }

@@ -14,28 +14,29 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use types::{Epoch, MacAddr, Probe};
+use types::{ConflictProbe, Epoch, MacAddr};
 
 use crate::packet::{self, Frame, Payload};
 use crate::{arp, build, ndp};
 
-/// The first payload byte if the sender has not, or has, received a probe from the other node. Both begin a locally
-/// administered unicast MAC address.
-const MARKS: [u8; 2] = [0x72, 0x76];
-/// The prefix of a conflict probe's nonce. Hosts use random nonces, and their probes must be answered.
+/// The first payload byte of a conflict probe: index 1 if the sender has received a probe from the other node,
+/// otherwise index 0. Both are valid first bytes of a locally administered unicast MAC address.
+const MARKER_BYTES: [u8; 2] = [0x72, 0x76];
+/// The nonce prefix that distinguishes a conflict probe from a host's duplicate address probe, which has a random nonce
+/// and must be answered.
 const NONCE_PREFIX: [u8; 8] = *b"tandem\0\x01";
 /// The offset of the nonce: the fixed part of a neighbour solicitation, plus the option's type and length.
 const NONCE_OFFSET: usize = 24 + 2;
 
-/// Writes into `out` the probe of the device `mac` for `address`.
-pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: Probe) {
-    let [unheard, received] = MARKS;
+/// Writes into `out` a conflict probe for `address`, sent from the device's own `mac`.
+pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: ConflictProbe) {
+    let [unheard, received] = MARKER_BYTES;
     let mark = if probe.hears_us { received } else { unheard };
-    let [.., high, middle, low, node] = Probe::truncate_epoch(probe.epoch).0.to_be_bytes();
+    let [.., high, middle, low, node] = ConflictProbe::truncate_epoch(probe.epoch).0.to_be_bytes();
     let payload = [mark, probe.links_down, high, middle, low, node];
     match address {
         IpAddr::V4(ip) => {
-            let target = arp::Station {
+            let target = arp::HostAddresses {
                 mac: MacAddr(payload),
                 ip,
             };
@@ -48,7 +49,7 @@ pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: Probe) {
 }
 
 /// Parses a conflict probe into the probed address and its content; `None` for any other frame.
-pub fn parse(frame: &[u8]) -> Option<(IpAddr, Probe)> {
+pub fn parse(frame: &[u8]) -> Option<(IpAddr, ConflictProbe)> {
     let (address, payload) = match packet::parse(frame).ok()? {
         Frame::Arp(packet) => {
             let asks = packet.operation == arp::Operation::Request;
@@ -62,16 +63,16 @@ pub fn parse(frame: &[u8]) -> Option<(IpAddr, Probe)> {
             };
             let message = frame.get(packet.layout.l4..packet.layout.end)?;
             let (before, nonce) = message.split_at_checked(NONCE_OFFSET)?;
-            let is_probe = packet.src.is_unspecified() && before.ends_with(&[ndp::NONCE, 2]);
+            let is_probe = packet.src.is_unspecified() && before.ends_with(&[ndp::OPTION_NONCE, 2]);
             let payload = nonce.strip_prefix(&NONCE_PREFIX).filter(|_| is_probe)?;
             (target.into(), payload.try_into().ok()?)
         }
     };
     let [mark, links_down, high, middle, low, node] = payload;
-    let probe = Probe {
+    let probe = ConflictProbe {
         epoch: Epoch(u32::from_be_bytes([high, middle, low, node]).into()),
         links_down,
-        hears_us: MARKS.iter().position(|known| *known == mark)? == 1,
+        hears_us: MARKER_BYTES.iter().position(|known| *known == mark)? == 1,
     };
     probe.sender().and(Some((address, probe)))
 }
@@ -83,9 +84,9 @@ mod tests {
     use super::*;
     use crate::presence;
 
-    const MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 1]);
+    const DEVICE_MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 1]);
 
-    fn address() -> impl Strategy<Value = IpAddr> {
+    fn any_address() -> impl Strategy<Value = IpAddr> {
         let both = ["192.0.2.1", "2001:db8::1"].map(|text| text.parse::<IpAddr>().unwrap());
         prop::sample::select(both.to_vec())
     }
@@ -93,16 +94,16 @@ mod tests {
     proptest! {
         #[test]
         fn conflict_probe_round_trips_and_truncated_frames_are_rejected(
-            address in address(),
+            address in any_address(),
             (count, node) in (0_u64..1 << 25, 1_u64..256),
             (links_down, hears_us) in any::<(u8, bool)>(),
         ) {
             let epoch = Epoch((count << 8) | node);
-            let probe = Probe { epoch, links_down, hears_us };
+            let probe = ConflictProbe { epoch, links_down, hears_us };
             let mut frame = Vec::new();
-            write(&mut frame, MAC, address, probe);
+            write(&mut frame, DEVICE_MAC, address, probe);
             prop_assert!(frame.starts_with(&MacAddr::BROADCAST.0));
-            let reported = Probe { epoch: Probe::truncate_epoch(epoch), ..probe };
+            let reported = ConflictProbe { epoch: ConflictProbe::truncate_epoch(epoch), ..probe };
             prop_assert_eq!(parse(&frame), Some((address, reported)));
             for length in 0..frame.len() {
                 prop_assert_eq!(parse(&frame[..length]), None);
@@ -110,14 +111,14 @@ mod tests {
         }
 
         #[test]
-        fn ordinary_address_probes_are_not_parsed_as_conflict_probes(address in address(), nonce in any::<[u8; 6]>()) {
+        fn ordinary_address_probes_are_not_parsed_as_conflict_probes(address in any_address(), nonce in any::<[u8; 6]>()) {
             let mut frame = Vec::new();
             match address {
                 IpAddr::V4(_) => {
                     let nobody = Ipv4Addr::UNSPECIFIED.into();
-                    presence::neighbor_request(&mut frame, (MAC, nobody), (None, address)).unwrap();
+                    presence::neighbor_request(&mut frame, (DEVICE_MAC, nobody), (None, address)).unwrap();
                 }
-                IpAddr::V6(ip) => build::duplicate_probe(&mut frame, MAC, ip, &nonce),
+                IpAddr::V6(ip) => build::duplicate_probe(&mut frame, DEVICE_MAC, ip, &nonce),
             }
             prop_assert!(packet::parse(&frame).is_ok());
             prop_assert_eq!(parse(&frame), None);

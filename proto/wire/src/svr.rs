@@ -4,7 +4,7 @@
 //! ```text
 //!  UDP or TCP header │ cookie, lengths │ Header (clear) │ Attributes (may be encrypted) │ the packet's own payload │ tag
 //! ```
-//! [`Block::read`] locates the parts without trusting them; [`Key::verify`] authenticates them.
+//! [`MetadataBlock::read`] locates the parts without trusting them; [`MetadataKey::verify`] authenticates them.
 
 mod attributes;
 mod header;
@@ -18,19 +18,21 @@ use crate::bytes::{be16, put16};
 use crate::packet::{Frame, parse};
 
 pub use attributes::{Attributes, WaypointPair};
-pub use header::{Capabilities, Control, Header, HealthCheck, Probe, SenderId, TcpNumbers};
-pub use key::{IV_LEN, Key, TAG_LEN, TimeWindow};
+pub use header::{
+    Capabilities, ControlType, Header, HealthCheck, LinkTestProbe, SenderId, TcpNumbers,
+};
+pub use key::{IV_LEN, MetadataKey, TAG_LEN, TimeWindow};
 
 /// The magic bytes at the start of all SVR metadata.
 pub const COOKIE: [u8; 8] = [0x4c, 0x48, 0xdb, 0xc6, 0xdd, 0xf6, 0x67, 0x0c];
 /// Empty metadata, which is prepended to escape a payload that starts with the cookie.
-pub const EMPTY_METADATA: [u8; BASE_LEN] = [
+pub const EMPTY_METADATA: [u8; BASE_HEADER_LEN] = [
     0x4c, 0x48, 0xdb, 0xc6, 0xdd, 0xf6, 0x67, 0x0c, 0x10, 12, 0, 0,
 ];
 /// The UDP port of path monitoring and session control messages between peer routers.
 pub const PORT: u16 = 1280;
 
-const BASE_LEN: usize = 12;
+const BASE_HEADER_LEN: usize = 12;
 const VERSION: u16 = 1;
 const HEADER_LEN_OFFSET: usize = 8;
 const PAYLOAD_LEN_OFFSET: usize = 10;
@@ -39,11 +41,11 @@ const MAX_METADATA_LEN: usize = 2048;
 
 /// Why SVR metadata cannot be decoded or encoded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum Invalid {
+pub enum MetadataError {
     /// The bytes do not start with [`COOKIE`].
     #[error("it has no cookie")]
-    Cookie,
-    /// Another version of the format.
+    MissingCookie,
+    /// The metadata has an unsupported format version.
     #[error("its version is {0}, which is unknown here")]
     Version(u16),
     /// A length exceeds its container or a limit.
@@ -54,38 +56,38 @@ pub enum Invalid {
     Attribute(u16),
     /// The attributes cannot be decrypted with this key.
     #[error("its attributes cannot be decrypted")]
-    Cipher,
+    Decryption,
 }
 
 /// Received SVR metadata, split into its parts. Only the header is parsed, and nothing is verified.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Block<'a> {
+pub struct MetadataBlock<'a> {
     /// The cleartext attributes.
     pub header: Header<'a>,
-    /// The attributes as on the wire.
+    /// The session attributes as received, which may be encrypted.
     pub attributes: &'a [u8],
-    /// All that follows: the packet's own payload, and the tag if there is one.
+    /// The bytes after the metadata: the packet's own payload, and the HMAC tag if there is one.
     pub rest: &'a [u8],
 }
 
-impl<'a> Block<'a> {
+impl<'a> MetadataBlock<'a> {
     /// Parses the metadata at the start of a TCP or UDP payload.
-    pub fn read(payload: &'a [u8]) -> Result<Self, Invalid> {
+    pub fn read(payload: &'a [u8]) -> Result<Self, MetadataError> {
         if !has_cookie(payload) {
-            return Err(Invalid::Cookie);
+            return Err(MetadataError::MissingCookie);
         }
-        let first = be16(payload, HEADER_LEN_OFFSET).ok_or(Invalid::Length)?;
+        let first = be16(payload, HEADER_LEN_OFFSET).ok_or(MetadataError::Length)?;
         if first >> 12 != VERSION {
-            return Err(Invalid::Version(first >> 12));
+            return Err(MetadataError::Version(first >> 12));
         }
         let header_len = usize::from(first & 0x0fff);
-        let end =
-            header_len + usize::from(be16(payload, PAYLOAD_LEN_OFFSET).ok_or(Invalid::Length)?);
+        let end = header_len
+            + usize::from(be16(payload, PAYLOAD_LEN_OFFSET).ok_or(MetadataError::Length)?);
         let parts = payload
-            .get(BASE_LEN..header_len)
+            .get(BASE_HEADER_LEN..header_len)
             .zip(payload.get(header_len..end));
         let Some((header, attributes)) = parts.filter(|_| end <= MAX_METADATA_LEN) else {
-            return Err(Invalid::Length);
+            return Err(MetadataError::Length);
         };
         Ok(Self {
             header: Header::read(header)?,
@@ -101,7 +103,7 @@ pub fn has_cookie(payload: &[u8]) -> bool {
     payload.starts_with(&COOKIE)
 }
 
-/// Whether a frame looks like a peer's hello: BFD to [`PORT`], with metadata behind it. Nothing is verified.
+/// Whether a frame looks like an SVR peer's hello: a BFD packet to [`PORT`], followed by metadata. Nothing is verified.
 pub fn is_hello(frame: &[u8]) -> bool {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return false;
@@ -109,7 +111,7 @@ pub fn is_hello(frame: &[u8]) -> bool {
     let is_to_peers = ip
         .flow_key()
         .is_some_and(|it| (it.protocol, it.dst.port) == (Protocol::UDP, PORT));
-    let after_bfd = || ip.split(frame).1.get(crate::bfd::LEN..);
+    let after_bfd = || ip.split_l4(frame).1.get(crate::bfd::PACKET_LEN..);
     is_to_peers && after_bfd().is_some_and(has_cookie)
 }
 
@@ -121,8 +123,8 @@ pub fn write(
     out: &mut Vec<u8>,
     header: &Header<'_>,
     attributes: &Attributes<'_>,
-    cipher: Option<(&Key, [u8; IV_LEN])>,
-) -> Result<(), Invalid> {
+    cipher: Option<(&MetadataKey, [u8; IV_LEN])>,
+) -> Result<(), MetadataError> {
     let begin = out.len();
     out.extend(EMPTY_METADATA);
     header.write(out)?;
@@ -134,8 +136,8 @@ pub fn write(
     let length = |bytes: usize| u16::try_from(bytes).ok();
     let lengths = length(middle - begin).zip(length(out.len() - middle));
     let fits = out.len() - begin <= MAX_METADATA_LEN;
-    let (header_len, payload_len) = lengths.filter(|_| fits).ok_or(Invalid::Length)?;
+    let (header_len, payload_len) = lengths.filter(|_| fits).ok_or(MetadataError::Length)?;
     put16(out, begin + HEADER_LEN_OFFSET, VERSION << 12 | header_len)
         .and_then(|()| put16(out, begin + PAYLOAD_LEN_OFFSET, payload_len))
-        .ok_or(Invalid::Length)
+        .ok_or(MetadataError::Length)
 }

@@ -2,25 +2,25 @@
 
 use core::fmt;
 
-use crate::bytes::{be16, be32, byte};
+use crate::bytes::{be16, be32, byte_at};
 
-/// Length of a header without options.
+/// The length of a TCP header without options, in bytes.
 pub const HEADER_LEN: usize = 20;
 /// The offset of the checksum in the TCP header.
-pub(crate) const CHECKSUM: usize = 16;
+pub(crate) const CHECKSUM_OFFSET: usize = 16;
 
-/// The control bits, as the header's fourteenth byte has them.
+/// The TCP control bits (flags), as in byte 13 of the header.
 #[derive(Clone, Copy, Default, Eq, Hash, PartialEq)]
 pub struct TcpFlags(pub u8);
 
 impl TcpFlags {
-    /// The sender has nothing more to send.
+    /// The FIN flag: the sender has no more data.
     pub const FIN: Self = Self(0x01);
-    /// The sequence number opens a connection.
+    /// The SYN flag, which opens a connection.
     pub const SYN: Self = Self(0x02);
-    /// The connection is reset.
+    /// The RST flag, which resets the connection.
     pub const RST: Self = Self(0x04);
-    /// Data shall be pushed to the receiver.
+    /// The PSH flag: the data is to be delivered to the application at once.
     pub const PSH: Self = Self(0x08);
     /// The acknowledgment number is valid.
     pub const ACK: Self = Self(0x10);
@@ -39,32 +39,32 @@ impl TcpFlags {
         self.0 & flags.0 == flags.0
     }
 
-    /// FIN is set.
+    /// Whether the FIN flag is set.
     #[inline]
     pub const fn fin(self) -> bool {
         self.has(Self::FIN)
     }
 
-    /// SYN is set.
+    /// Whether the SYN flag is set.
     #[inline]
     pub const fn syn(self) -> bool {
         self.has(Self::SYN)
     }
 
-    /// RST is set.
+    /// Whether the RST flag is set.
     #[inline]
     pub const fn rst(self) -> bool {
         self.has(Self::RST)
     }
 
-    /// ACK is set.
+    /// Whether the ACK flag is set.
     #[inline]
     pub const fn ack(self) -> bool {
         self.has(Self::ACK)
     }
 }
 
-/// Shown as letters, such as `SA` for SYN and ACK; `.` for none.
+/// Formats the flags as letters, such as `SA` for SYN and ACK; `.` for none.
 impl fmt::Display for TcpFlags {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = Self(self.0 & 0x3f);
@@ -79,9 +79,9 @@ impl fmt::Display for TcpFlags {
             (Self::ACK, "A"),
             (Self::URG, "U"),
         ];
-        for (flag, letter) in letters {
+        for (flag, message) in letters {
             if self.has(flag) {
-                f.write_str(letter)?;
+                f.write_str(message)?;
             }
         }
         Ok(())
@@ -94,7 +94,7 @@ impl fmt::Debug for TcpFlags {
     }
 }
 
-/// The fixed part of a header.
+/// The parsed fields of a TCP header, without its options.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Header {
     /// Source port.
@@ -107,17 +107,16 @@ pub struct Header {
     pub ack: u32,
     /// Header length with options, in bytes: 20 to 60.
     pub header_len: usize,
-    /// Control bits.
+    /// The TCP flags.
     pub flags: TcpFlags,
 }
 
 impl Header {
-    /// Reads a segment's header; `None` when header or options are cut off or the data offset is
-    /// below five words.
+    /// Parses a TCP header; `None` if the header or its options are truncated, or the data offset is below five words.
     #[inline]
     pub fn parse(segment: &[u8]) -> Option<Self> {
         let header = segment.first_chunk::<HEADER_LEN>()?;
-        let header_len = usize::from(byte(header, 12)? >> 4) * 4;
+        let header_len = usize::from(byte_at(header, 12)? >> 4) * 4;
         if header_len < HEADER_LEN || header_len > segment.len() {
             return None;
         }
@@ -127,7 +126,7 @@ impl Header {
             seq: be32(header, 4)?,
             ack: be32(header, 8)?,
             header_len,
-            flags: TcpFlags(byte(header, 13)?),
+            flags: TcpFlags(byte_at(header, 13)?),
         })
     }
 }
@@ -138,11 +137,11 @@ impl Header {
 pub fn mss_offset(header: &[u8]) -> Option<usize> {
     let mut at = HEADER_LEN;
     loop {
-        match byte(header, at)? {
+        match byte_at(header, at)? {
             0 => return None,
             1 => at += 1,
             kind => {
-                let length = usize::from(byte(header, at + 1)?);
+                let length = usize::from(byte_at(header, at + 1)?);
                 if length < 2 {
                     return None;
                 }

@@ -2,10 +2,10 @@
 
 use crate::bytes::be16;
 
-/// Length of the header.
+/// The length of the UDP header, in bytes.
 pub const HEADER_LEN: usize = 8;
 /// The offset of the checksum in the UDP header.
-pub(crate) const CHECKSUM: usize = 6;
+pub(crate) const CHECKSUM_OFFSET: usize = 6;
 
 /// The parsed fields of a UDP header.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -14,12 +14,12 @@ pub struct Header {
     pub src_port: u16,
     /// Destination port.
     pub dst_port: u16,
-    /// Length of header and data.
+    /// The length of the UDP header and data, in bytes.
     pub length: u16,
 }
 
 impl Header {
-    /// Reads a datagram's header; `None` when it is cut off or its length is below the header's.
+    /// Parses a UDP header; `None` if it is truncated or its length field is below the header length.
     #[inline]
     pub fn parse(datagram: &[u8]) -> Option<Self> {
         let header = datagram.first_chunk::<HEADER_LEN>()?;

@@ -1,33 +1,33 @@
-//! VRRPv3 advertisements (RFC 9568 §5.2) with the receive checks of §7.1 in their order; version 2 (RFC 3768)
-//! is recognised, so that it can be reported.
+//! VRRPv3 advertisements (RFC 9568 §5.2), with the receive checks of §7.1 in their order. Version 2 (RFC 3768) is
+//! recognised, so that it can be reported.
 //!
-//! Writing whole frames is [`crate::build::vrrp_advertisement_v4`] and its IPv6 counterpart.
+//! [`crate::build::vrrp_advertisement_v4`] and its IPv6 counterpart write whole frames.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use types::{Protocol, Vrid};
 
-use crate::bytes::{array, byte};
+use crate::bytes::{array_at, byte_at};
 use crate::checksum::Sum;
 
 /// The multicast group of IPv4 VRRP advertisements.
 pub const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 18);
 /// The multicast group of IPv6 VRRP advertisements.
 pub const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0x12);
-/// The TTL or hop limit that proves a sender on this link.
+/// The TTL or hop limit required of VRRP advertisements, which proves that they were not routed.
 pub const TTL: u8 = 255;
-/// Length of the fields before the addresses.
+/// The length of the VRRP fields before the address list, in bytes.
 pub const HEADER_LEN: usize = 8;
 /// The largest Max Advertise Interval, in centiseconds: twelve bits.
 pub const MAX_INTERVAL_CS: u16 = 0x0fff;
 
 const VERSION_3_ADVERTISEMENT: u8 = 0x31;
-pub(crate) const CHECKSUM: usize = 6;
+pub(crate) const CHECKSUM_OFFSET: usize = 6;
 
 /// The fixed fields of a VRRP advertisement, which are the same for both address families.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct Header {
-    /// The virtual router.
+    /// The virtual router identifier.
     pub vrid: Vrid,
     /// The priority: 255 for the address owner, 1–254 for others, and 0 when the sender resigns.
     pub priority: u8,
@@ -35,10 +35,10 @@ pub struct Header {
     pub max_advertise_interval: u16,
 }
 
-/// An advertisement; `A` is the family's address.
+/// A parsed VRRPv3 advertisement; `A` is the IPv4 or IPv6 address type.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub struct Advertisement<A> {
-    /// Virtual router, priority, interval.
+    /// The VRID, priority and advertisement interval.
     pub header: Header,
     /// The virtual addresses; in IPv6 the first is link-local.
     pub addresses: Vec<A>,
@@ -46,22 +46,22 @@ pub struct Advertisement<A> {
     pub checksum_form: ChecksumForm,
 }
 
-/// What an IPv4 advertisement's checksum covers; IPv6 always has the pseudo-header.
+/// Whether the checksum of an IPv4 VRRP advertisement includes the pseudo-header; in IPv6 it always does.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
 pub enum ChecksumForm {
-    /// The message alone (RFC 9568 §5.2.8).
+    /// The checksum covers only the VRRP message (RFC 9568 §5.2.8).
     #[default]
     Message,
-    /// The pseudo-header too, as keepalived and FRR do by default.
+    /// The checksum also covers the IP pseudo-header, as keepalived and FRR compute it by default.
     PseudoHeader,
 }
 
 /// The IP header fields that the VRRP receive checks need.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct IpHeaderFields<A> {
-    /// The sender, whose address also decides between equal priorities.
+    /// The source address, which also breaks ties between equal priorities.
     pub src: A,
-    /// Where it was sent: the group, or this node in unicast deployments.
+    /// The destination address: the VRRP multicast group, or this node in unicast deployments.
     pub dst: A,
     /// TTL or hop limit as it arrived.
     pub ttl: u8,
@@ -104,18 +104,18 @@ pub enum ReceiveError {
     NotLinkLocal(Ipv6Addr),
 }
 
-/// Reads an IPv4 VRRP message; `configured` says whether a virtual router is ours on the interface.
+/// Parses and validates an IPv4 VRRP message; `configured` returns whether a VRID is configured on the interface.
 ///
-/// Both forms of the checksum are accepted, the RFC's first.
+/// Both checksum forms are accepted; the RFC's is tried first.
 pub fn parse_v4(
-    carrier: IpHeaderFields<Ipv4Addr>,
+    ip_header: IpHeaderFields<Ipv4Addr>,
     message: &[u8],
     configured: impl Fn(Vrid) -> bool,
 ) -> Result<Advertisement<Ipv4Addr>, ReceiveError> {
-    let checked = check_fixed::<4>(carrier.ttl, message)?;
-    let plain = Sum::new().bytes(checked.message);
-    let length = u32::from(checked.count) * 4 + 8;
-    let pseudo = plain.pseudo_v4((carrier.src, carrier.dst), Protocol::VRRP, length);
+    let checked = check_fixed_fields::<4>(ip_header.ttl, message)?;
+    let plain = Sum::new().add_bytes(checked.message);
+    let length = u32::from(checked.address_count) * 4 + 8;
+    let pseudo = plain.add_pseudo_v4((ip_header.src, ip_header.dst), Protocol::VRRP, length);
     let checksum_form = if plain.is_intact() {
         ChecksumForm::Message
     } else if pseudo.is_intact() {
@@ -123,7 +123,7 @@ pub fn parse_v4(
     } else {
         return Err(ReceiveError::Checksum);
     };
-    let header = checked.header(configured)?;
+    let header = checked.validate_header(configured)?;
     let addresses = checked.addresses.iter().copied().map(Ipv4Addr::from_octets);
     Ok(Advertisement {
         header,
@@ -132,19 +132,19 @@ pub fn parse_v4(
     })
 }
 
-/// Reads an IPv6 VRRP message; `configured` says whether a virtual router is ours on the interface.
+/// Parses and validates an IPv6 VRRP message; `configured` returns whether a VRID is configured on the interface.
 pub fn parse_v6(
-    carrier: IpHeaderFields<Ipv6Addr>,
+    ip_header: IpHeaderFields<Ipv6Addr>,
     message: &[u8],
     configured: impl Fn(Vrid) -> bool,
 ) -> Result<Advertisement<Ipv6Addr>, ReceiveError> {
-    let checked = check_fixed::<16>(carrier.ttl, message)?;
-    let length = u32::from(checked.count) * 16 + 8;
-    let sum = Sum::new().pseudo_v6((carrier.src, carrier.dst), Protocol::VRRP, length);
-    if !sum.bytes(checked.message).is_intact() {
+    let checked = check_fixed_fields::<16>(ip_header.ttl, message)?;
+    let length = u32::from(checked.address_count) * 16 + 8;
+    let sum = Sum::new().add_pseudo_v6((ip_header.src, ip_header.dst), Protocol::VRRP, length);
+    if !sum.add_bytes(checked.message).is_intact() {
         return Err(ReceiveError::Checksum);
     }
-    let header = checked.header(configured)?;
+    let header = checked.validate_header(configured)?;
     let addresses = checked.addresses.iter().copied().map(Ipv6Addr::from_octets);
     let addresses: Vec<_> = addresses.collect();
     match addresses.first() {
@@ -157,43 +157,46 @@ pub fn parse_v6(
     }
 }
 
-/// A message whose TTL, version, type and length are right; `N` is the length of an address.
-struct Checked<'a, const N: usize> {
-    count: u8,
+/// A VRRP message whose TTL, version, type and length are valid; `N` is the length of an address.
+struct CheckedMessage<'a, const N: usize> {
+    address_count: u8,
     message: &'a [u8],
     addresses: &'a [[u8; N]],
 }
 
-fn check_fixed<const N: usize>(ttl: u8, bytes: &[u8]) -> Result<Checked<'_, N>, ReceiveError> {
+fn check_fixed_fields<const N: usize>(
+    ttl: u8,
+    bytes: &[u8],
+) -> Result<CheckedMessage<'_, N>, ReceiveError> {
     if ttl != TTL {
         return Err(ReceiveError::Ttl(ttl));
     }
     let found = bytes.len();
     let incomplete = |expected| ReceiveError::Incomplete { expected, found };
-    let first = byte(bytes, 0).ok_or(incomplete(HEADER_LEN))?;
+    let first = byte_at(bytes, 0).ok_or(incomplete(HEADER_LEN))?;
     match (first >> 4, first & 0x0f) {
         (3, 1) => {}
         (3, other) => return Err(ReceiveError::Type(other)),
         (version, _) => return Err(ReceiveError::Version(version)),
     }
-    let count = byte(bytes, 3).ok_or(incomplete(HEADER_LEN))?;
-    let expected = HEADER_LEN + usize::from(count) * N;
-    // Bytes behind the last address are no part of the message and outside its checksum.
+    let address_count = byte_at(bytes, 3).ok_or(incomplete(HEADER_LEN))?;
+    let expected = HEADER_LEN + usize::from(address_count) * N;
+    // Bytes after the last address are not part of the message or its checksum.
     let message = bytes.get(..expected).ok_or(incomplete(expected))?;
     let (addresses, _) = message.get(HEADER_LEN..).unwrap_or(&[]).as_chunks::<N>();
-    Ok(Checked {
-        count,
+    Ok(CheckedMessage {
+        address_count,
         message,
         addresses,
     })
 }
 
-impl<const N: usize> Checked<'_, N> {
+impl<const N: usize> CheckedMessage<'_, N> {
     /// Runs the receive checks that follow the checksum, except the one on the first IPv6 address, and returns the
     /// header.
-    fn header(&self, configured: impl Fn(Vrid) -> bool) -> Result<Header, ReceiveError> {
+    fn validate_header(&self, configured: impl Fn(Vrid) -> bool) -> Result<Header, ReceiveError> {
         let [_, vrid, priority, count, high, low] =
-            array(self.message, 0).ok_or(ReceiveError::Checksum)?;
+            array_at(self.message, 0).ok_or(ReceiveError::Checksum)?;
         let vrid = Vrid::new(vrid)
             .filter(|vrid| configured(*vrid))
             .ok_or(ReceiveError::Vrid(vrid))?;
@@ -236,22 +239,22 @@ pub(crate) fn write<const N: usize>(
 /// A VRRPv2 advertisement. It is reported but does not affect the election.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct AdvertisementV2 {
-    /// The virtual router.
+    /// The virtual router identifier.
     pub vrid: Vrid,
-    /// Its priority.
+    /// The sender's VRRP priority.
     pub priority: u8,
-    /// Its interval in seconds.
+    /// The advertisement interval, in seconds.
     pub interval_s: u8,
 }
 
-/// Reads an intact VRRPv2 advertisement (RFC 3768 §5.1); `None` for anything else.
+/// Parses a VRRPv2 advertisement with a valid checksum (RFC 3768 §5.1); `None` for anything else.
 pub fn parse_v2(message: &[u8]) -> Option<AdvertisementV2> {
-    let [0x21, vrid, priority, count, _, interval_s] = array(message, 0)? else {
+    let [0x21, vrid, priority, count, _, interval_s] = array_at(message, 0)? else {
         return None;
     };
     // Eight bytes of authentication data follow the addresses, also when there is none.
     let message = message.get(..HEADER_LEN + usize::from(count) * 4 + 8)?;
-    if !Sum::new().bytes(message).is_intact() {
+    if !Sum::new().add_bytes(message).is_intact() {
         return None;
     }
     Some(AdvertisementV2 {

@@ -4,7 +4,7 @@
     clippy::indexing_slicing,
     clippy::panic,
     clippy::unwrap_used,
-    reason = "a test may fail where it stands"
+    reason = "tests may panic on failure"
 )]
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -45,71 +45,71 @@ mod svr;
 #[path = "../fuzz/src/vrrp.rs"]
 mod vrrp;
 
-const COUNT: usize = 20_000;
+const MUTATIONS: usize = 20_000;
 
 #[test]
 fn packet_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("packet", COUNT, packet::run);
+    mutation::on_changed_seeds("packet", MUTATIONS, packet::run);
 }
 
 #[test]
 fn icmp_error_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("icmp_error", COUNT, icmp_error::run);
+    mutation::on_changed_seeds("icmp_error", MUTATIONS, icmp_error::run);
 }
 
 #[test]
 fn vrrp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("vrrp", COUNT, vrrp::run);
+    mutation::on_changed_seeds("vrrp", MUTATIONS, vrrp::run);
 }
 
 #[test]
 fn arp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("arp", COUNT, arp::run);
+    mutation::on_changed_seeds("arp", MUTATIONS, arp::run);
 }
 
 #[test]
 fn bfd_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("bfd", COUNT, bfd::run);
+    mutation::on_changed_seeds("bfd", MUTATIONS, bfd::run);
 }
 
 #[test]
 fn dhcp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("dhcp", COUNT, dhcp::run);
+    mutation::on_changed_seeds("dhcp", MUTATIONS, dhcp::run);
 }
 
 #[test]
 fn igmp_and_mld_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("membership", COUNT, membership::run);
+    mutation::on_changed_seeds("membership", MUTATIONS, membership::run);
 }
 
 #[test]
 fn ndp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("ndp", COUNT, ndp::run);
+    mutation::on_changed_seeds("ndp", MUTATIONS, ndp::run);
 }
 
 #[test]
 fn heartbeat_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("heartbeat", COUNT, heartbeat::run);
+    mutation::on_changed_seeds("heartbeat", MUTATIONS, heartbeat::run);
 }
 
 #[test]
 fn fabric_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("fabric", COUNT, fabric::run);
+    mutation::on_changed_seeds("fabric", MUTATIONS, fabric::run);
 }
 
 #[test]
 fn fpm_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("fpm", COUNT, fpm::run);
+    mutation::on_changed_seeds("fpm", MUTATIONS, fpm::run);
 }
 
 #[test]
 fn capture_filter_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("capture", COUNT, capture::run);
+    mutation::on_changed_seeds("capture", MUTATIONS, capture::run);
 }
 
 #[test]
 fn svr_metadata_fuzz_target_passes_on_mutated_seeds() {
-    mutation::on_changed_seeds("svr", COUNT, svr::run);
+    mutation::on_changed_seeds("svr", MUTATIONS, svr::run);
 }
 
 #[test]

@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::naive::{
-    DST_MAC, PacketSpec, SRC_MAC, Transport, assert_intact, error_frame, framed, ip, spec,
+    DST_MAC, PacketSpec, SRC_MAC, Transport, any_spec, assert_checksums, ethernet_frame,
+    icmp_error_frame, ip_packet,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::{Endpoint, MacAddr};
-use wire::build::{self, FragmentError, Refusal};
-use wire::icmp::Cause;
+use wire::build::{self, FragmentError, NoErrorReason};
+use wire::icmp::ErrorCause;
 use wire::packet::{IpPacket, Payload, parse};
 use wire::tcp::TcpFlags;
 use wire::{Frame, rewrite};
@@ -24,28 +25,28 @@ fn parse_ip(frame: &[u8]) -> IpPacket {
     }
 }
 
-fn v4(last: u8) -> IpAddr {
+fn ipv4_host(last: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, last])
 }
 
-fn v6(last: u16) -> IpAddr {
+fn ipv6_host(last: u16) -> IpAddr {
     IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, last])
 }
 
-fn udp(src: IpAddr, dst: IpAddr, length: usize) -> PacketSpec {
+fn udp_spec(src: IpAddr, dst: IpAddr, length: usize) -> PacketSpec {
     PacketSpec {
         src: Endpoint::new(src, 1_000),
         dst: Endpoint::new(dst, 53),
         ttl: 1,
         transport: Transport::Udp { checksum: true },
-        extra: 0,
+        extra_headers: 0,
         data: (0..length)
             .map(|at| u8::try_from(at % 251).unwrap())
             .collect(),
     }
 }
 
-fn tcp(flags: TcpFlags, data: usize) -> PacketSpec {
+fn tcp_spec(flags: TcpFlags, data: usize) -> PacketSpec {
     let transport = Transport::Tcp {
         seq: u32::MAX,
         ack: 77,
@@ -54,25 +55,41 @@ fn tcp(flags: TcpFlags, data: usize) -> PacketSpec {
     };
     PacketSpec {
         transport,
-        ..udp(v4(1), v4(2), data)
+        ..udp_spec(ipv4_host(1), ipv4_host(2), data)
     }
 }
 
-/// An ICMP error quotes as much of the packet as fits its size limit (RFC 1812 §4.3.2.3, RFC 4443 §2.4).
+/// Checks that an ICMP error quotes as much of the packet as fits its size limit (RFC 1812 §4.3.2.3, RFC 4443 §2.4).
 #[test]
 fn icmp_error_quotes_the_packet_up_to_the_size_limit() {
     for (spec, router, limit) in [
-        (udp(v4(1), v4(2), 10), v4(254), None),
-        (udp(v4(1), v4(2), 1_400), v4(254), Some(576)),
-        (udp(v6(1), v6(2), 10), v6(254), None),
-        (udp(v6(1), v6(2), 1_400), v6(254), Some(1_280)),
+        (
+            udp_spec(ipv4_host(1), ipv4_host(2), 10),
+            ipv4_host(254),
+            None,
+        ),
+        (
+            udp_spec(ipv4_host(1), ipv4_host(2), 1_400),
+            ipv4_host(254),
+            Some(576),
+        ),
+        (
+            udp_spec(ipv6_host(1), ipv6_host(2), 10),
+            ipv6_host(254),
+            None,
+        ),
+        (
+            udp_spec(ipv6_host(1), ipv6_host(2), 1_400),
+            ipv6_host(254),
+            Some(1_280),
+        ),
     ] {
         let mut frame = spec.frame();
         frame.extend([0xee; 9]);
         let mut out = vec![1, 2, 3];
         let packet = parse_ip(&frame);
-        build::icmp_error(&mut out, &frame, &packet, Cause::TtlExceeded, router).unwrap();
-        assert_intact(&out);
+        build::icmp_error(&mut out, &frame, &packet, ErrorCause::TtlExceeded, router).unwrap();
+        assert_checksums(&out);
         let error = parse_ip(&out);
         assert_eq!((error.dst_mac, error.src_mac), (SRC_MAC, DST_MAC));
         assert_eq!((error.src, error.dst, error.ttl), (router, spec.src.ip, 64));
@@ -86,24 +103,28 @@ fn icmp_error_quotes_the_packet_up_to_the_size_limit() {
         let Payload::IcmpError(read) = error.payload else {
             panic!()
         };
-        assert_eq!(read.embedded.key, spec.key());
+        assert_eq!(read.quoted.key, spec.key());
     }
 }
 
 #[test]
 fn each_cause_maps_to_the_right_icmp_and_icmpv6_type_and_code() {
-    let too_big = Cause::TooBig { mtu: 1_280 };
+    let too_big = ErrorCause::TooBig { mtu: 1_280 };
     for (cause, four, six) in [
-        (Cause::TtlExceeded, [11, 0, 0, 0], [3, 0, 0, 0]),
-        (Cause::NoRoute, [3, 0, 0, 0], [1, 0, 0, 0]),
-        (Cause::AddressUnreachable, [3, 1, 0, 0], [1, 3, 0, 0]),
-        (Cause::PortUnreachable, [3, 3, 0, 0], [1, 4, 0, 0]),
-        (Cause::Prohibited, [3, 13, 0, 0], [1, 1, 0, 0]),
+        (ErrorCause::TtlExceeded, [11, 0, 0, 0], [3, 0, 0, 0]),
+        (ErrorCause::NoRoute, [3, 0, 0, 0], [1, 0, 0, 0]),
+        (ErrorCause::AddressUnreachable, [3, 1, 0, 0], [1, 3, 0, 0]),
+        (ErrorCause::PortUnreachable, [3, 3, 0, 0], [1, 4, 0, 0]),
+        (ErrorCause::Prohibited, [3, 13, 0, 0], [1, 1, 0, 0]),
         (too_big, [3, 4, 5, 0], [2, 0, 5, 0]),
     ] {
         for (spec, router, expected) in [
-            (udp(v4(1), v4(2), 9), v4(254), four),
-            (udp(v6(1), v6(2), 9), v6(254), six),
+            (
+                udp_spec(ipv4_host(1), ipv4_host(2), 9),
+                ipv4_host(254),
+                four,
+            ),
+            (udp_spec(ipv6_host(1), ipv6_host(2), 9), ipv6_host(254), six),
         ] {
             let frame = spec.frame();
             let mut out = Vec::new();
@@ -119,47 +140,87 @@ fn each_cause_maps_to_the_right_icmp_and_icmpv6_type_and_code() {
     }
 }
 
-/// Checks each rule of RFC 1812 §4.3.2.7 and RFC 4443 §2.4 (e) that forbids an ICMP error.
-#[test]
-fn no_icmp_error_for_errors_multicast_bad_sources_or_later_fragments() {
-    let refusal = |frame: &[u8], router| {
-        let mut out = vec![1];
-        let packet = parse_ip(frame);
-        let refused = build::icmp_error(&mut out, frame, &packet, Cause::NoRoute, router);
-        assert_eq!(refused.is_err(), out.is_empty());
-        refused
-    };
-    let good = udp(v4(1), v4(2), 9);
-    assert_eq!(refusal(&good.frame(), v4(254)), Ok(()));
-    assert_eq!(refusal(&good.frame(), v6(254)), Err(Refusal::Family));
+/// Tries to build an ICMP error about `frame`, and checks that a refusal leaves no output.
+fn refusal(frame: &[u8], router: IpAddr) -> Result<(), NoErrorReason> {
+    let mut out = vec![1];
+    let packet = parse_ip(frame);
+    let refused = build::icmp_error(&mut out, frame, &packet, ErrorCause::NoRoute, router);
+    assert_eq!(refused.is_err(), out.is_empty());
+    refused
+}
 
-    let about = udp(v6(1), v6(2), 9);
-    let error = error_frame(v4(9), v4(1), &good.packet());
-    assert_eq!(refusal(&error, v4(254)), Err(Refusal::IsIcmpError));
+/// With the next test, checks each rule of RFC 1812 §4.3.2.7 and RFC 4443 §2.4 (e) that forbids an ICMP error.
+#[test]
+fn no_icmp_error_for_errors_or_mixed_address_families() {
+    let good = udp_spec(ipv4_host(1), ipv4_host(2), 9);
+    assert_eq!(refusal(&good.frame(), ipv4_host(254)), Ok(()));
     assert_eq!(
-        refusal(&error_frame(v6(9), v6(1), &about.packet()), v6(254)),
-        Err(Refusal::IsIcmpError)
+        refusal(&good.frame(), ipv6_host(254)),
+        Err(NoErrorReason::FamilyMismatch)
     );
-    let icmp = |kind| framed(&ip(v4(1), v4(2), 1, 9, 0, &[kind, 0, 0, 0, 0, 0, 0, 0]));
+
+    let about = udp_spec(ipv6_host(1), ipv6_host(2), 9);
+    let error = icmp_error_frame(ipv4_host(9), ipv4_host(1), &good.packet());
+    assert_eq!(
+        refusal(&error, ipv4_host(254)),
+        Err(NoErrorReason::IsIcmpError)
+    );
+    assert_eq!(
+        refusal(
+            &icmp_error_frame(ipv6_host(9), ipv6_host(1), &about.packet()),
+            ipv6_host(254)
+        ),
+        Err(NoErrorReason::IsIcmpError)
+    );
+    let icmp = |kind| {
+        ethernet_frame(&ip_packet(
+            ipv4_host(1),
+            ipv4_host(2),
+            1,
+            9,
+            0,
+            &[kind, 0, 0, 0, 0, 0, 0, 0],
+        ))
+    };
     for kind in [4, 5] {
-        assert_eq!(refusal(&icmp(kind), v4(254)), Err(Refusal::IsIcmpError));
+        assert_eq!(
+            refusal(&icmp(kind), ipv4_host(254)),
+            Err(NoErrorReason::IsIcmpError)
+        );
     }
     for kind in [0, 8, 13] {
-        assert_eq!(refusal(&icmp(kind), v4(254)), Ok(()));
+        assert_eq!(refusal(&icmp(kind), ipv4_host(254)), Ok(()));
     }
-    let unknown = framed(&ip(v6(1), v6(2), 58, 9, 0, &[100, 0, 0, 0, 0, 0, 0, 0]));
-    assert_eq!(refusal(&unknown, v6(254)), Err(Refusal::IsIcmpError));
+    let unknown = ethernet_frame(&ip_packet(
+        ipv6_host(1),
+        ipv6_host(2),
+        58,
+        9,
+        0,
+        &[100, 0, 0, 0, 0, 0, 0, 0],
+    ));
+    assert_eq!(
+        refusal(&unknown, ipv6_host(254)),
+        Err(NoErrorReason::IsIcmpError)
+    );
+}
 
+#[test]
+fn no_icmp_error_for_multicast_bad_sources_or_later_fragments() {
+    let good = udp_spec(ipv4_host(1), ipv4_host(2), 9);
     let groups = [IpAddr::from([224, 0, 0, 9]), IpAddr::from([255; 4])];
     for group in groups {
         assert_eq!(
-            refusal(&udp(v4(1), group, 9).frame(), v4(254)),
-            Err(Refusal::Group)
+            refusal(&udp_spec(ipv4_host(1), group, 9).frame(), ipv4_host(254)),
+            Err(NoErrorReason::GroupDestination)
         );
     }
     let mut broadcast = good.frame();
     rewrite::set_macs(&mut broadcast, MacAddr::BROADCAST, SRC_MAC);
-    assert_eq!(refusal(&broadcast, v4(254)), Err(Refusal::Group));
+    assert_eq!(
+        refusal(&broadcast, ipv4_host(254)),
+        Err(NoErrorReason::GroupDestination)
+    );
 
     let nobodies = [
         [0, 0, 0, 0],
@@ -169,21 +230,30 @@ fn no_icmp_error_for_errors_multicast_bad_sources_or_later_fragments() {
         [240, 0, 0, 1],
     ];
     for nobody in nobodies {
-        let frame = udp(nobody.into(), v4(2), 9).frame();
-        assert_eq!(refusal(&frame, v4(254)), Err(Refusal::NoSender));
+        let frame = udp_spec(nobody.into(), ipv4_host(2), 9).frame();
+        assert_eq!(
+            refusal(&frame, ipv4_host(254)),
+            Err(NoErrorReason::InvalidSource)
+        );
     }
     for nobody in [
         [0; 8],
         [0, 0, 0, 0, 0, 0, 0, 1],
         [0xff02, 0, 0, 0, 0, 0, 0, 1],
     ] {
-        let frame = udp(IpAddr::from(nobody), v6(2), 9).frame();
-        assert_eq!(refusal(&frame, v6(254)), Err(Refusal::NoSender));
+        let frame = udp_spec(IpAddr::from(nobody), ipv6_host(2), 9).frame();
+        assert_eq!(
+            refusal(&frame, ipv6_host(254)),
+            Err(NoErrorReason::InvalidSource)
+        );
     }
 
-    let pieces = fragment_frame(&udp(v4(1), v4(2), 1_000).frame(), 576).unwrap();
-    assert_eq!(refusal(&pieces[0], v4(254)), Ok(()));
-    assert_eq!(refusal(&pieces[1], v4(254)), Err(Refusal::LaterFragment));
+    let pieces = fragment_frame(&udp_spec(ipv4_host(1), ipv4_host(2), 1_000).frame(), 576).unwrap();
+    assert_eq!(refusal(&pieces[0], ipv4_host(254)), Ok(()));
+    assert_eq!(
+        refusal(&pieces[1], ipv4_host(254)),
+        Err(NoErrorReason::LaterFragment)
+    );
 }
 
 /// Checks the sequence and acknowledgment numbers of resets against RFC 9293 §3.10.7.1.
@@ -202,13 +272,13 @@ fn tcp_reset_derives_its_sequence_numbers_from_the_segment() {
         (syn_fin, 9, 0, 10, with_ack),
         (TcpFlags::default(), 9, 0, 8, with_ack),
     ] {
-        let spec = tcp(flags, data);
+        let spec = tcp_spec(flags, data);
         let mut out = Vec::new();
         assert!(
             build::tcp_reset(&mut out, &parse_ip(&spec.frame())),
             "{flags}"
         );
-        assert_intact(&out);
+        assert_checksums(&out);
         let reset = parse_ip(&out);
         assert_eq!((reset.dst_mac, reset.src_mac), (SRC_MAC, DST_MAC));
         assert_eq!(reset.flow_key(), Some(spec.key().reversed()));
@@ -229,15 +299,17 @@ fn no_tcp_reset_for_resets_fragments_or_multicast() {
     let mut out = vec![1];
     let mut refused =
         |frame: &[u8]| !build::tcp_reset(&mut out, &parse_ip(frame)) && out.is_empty();
-    assert!(refused(&tcp(TcpFlags::RST, 0).frame()));
-    assert!(refused(&tcp(TcpFlags::RST.with(TcpFlags::ACK), 0).frame()));
-    assert!(refused(&udp(v4(1), v4(2), 9).frame()));
+    assert!(refused(&tcp_spec(TcpFlags::RST, 0).frame()));
+    assert!(refused(
+        &tcp_spec(TcpFlags::RST.with(TcpFlags::ACK), 0).frame()
+    ));
+    assert!(refused(&udp_spec(ipv4_host(1), ipv4_host(2), 9).frame()));
     let to_group = PacketSpec {
         dst: Endpoint::new([224, 0, 0, 9].into(), 1),
-        ..tcp(TcpFlags::SYN, 0)
+        ..tcp_spec(TcpFlags::SYN, 0)
     };
     assert!(refused(&to_group.frame()));
-    for piece in fragment_frame(&tcp(TcpFlags::SYN, 1_000).frame(), 576).unwrap() {
+    for piece in fragment_frame(&tcp_spec(TcpFlags::SYN, 1_000).frame(), 576).unwrap() {
         assert!(refused(&piece));
     }
 }
@@ -247,7 +319,7 @@ fn fragment_frame(frame: &[u8], mtu: u16) -> Result<Vec<Vec<u8>>, FragmentError>
     let mut scratch = vec![7];
     let packet = parse_ip(frame);
     let each = |piece: &[u8]| pieces.push(piece.to_vec());
-    let count = build::fragments(&mut scratch, frame, &packet, mtu, each)?;
+    let count = build::fragment_ipv4(&mut scratch, frame, &packet, mtu, each)?;
     assert_eq!(count, pieces.len());
     Ok(pieces)
 }
@@ -274,32 +346,35 @@ fn reassembled(pieces: &[Vec<u8>]) -> Vec<u8> {
 
 #[test]
 fn fragmentation_honours_df_and_passes_packets_that_fit() {
-    let mut frame = udp(v4(1), v4(2), 1_000).frame();
+    let mut frame = udp_spec(ipv4_host(1), ipv4_host(2), 1_000).frame();
     assert_eq!(fragment_frame(&frame, 1_028), Ok(vec![frame.clone()]));
     assert_eq!(
         fragment_frame(&frame, 67),
         Err(FragmentError::MtuTooSmall(67))
     );
-    // "Don't fragment", with the header's checksum changed along.
+    // Set the DF flag and update the header checksum.
     frame[20] = 0x40;
     let sum = u16::from_be_bytes([frame[24], frame[25]]);
-    let sum = wire::checksum::Change::none()
-        .word(0, 0x4000)
+    let sum = wire::checksum::ChecksumDelta::none()
+        .replace_u16(0, 0x4000)
         .apply(sum)
         .to_be_bytes();
     frame[24..26].copy_from_slice(&sum);
-    assert_eq!(fragment_frame(&frame, 1_027), Err(FragmentError::Forbidden));
+    assert_eq!(
+        fragment_frame(&frame, 1_027),
+        Err(FragmentError::DontFragment)
+    );
     assert_eq!(fragment_frame(&frame, 1_028), Ok(vec![frame]));
     assert_eq!(
-        fragment_frame(&udp(v6(1), v6(2), 1_400).frame(), 1_280),
-        Err(FragmentError::Forbidden)
+        fragment_frame(&udp_spec(ipv6_host(1), ipv6_host(2), 1_400).frame(), 1_280),
+        Err(FragmentError::DontFragment)
     );
 }
 
-/// RFC 791 §3.1: an option with the copied bit stands in every fragment, another in the first.
+/// Checks that IPv4 options with the copied flag appear in every fragment, and others only in the first (RFC 791 §3.1).
 #[test]
 fn only_copied_ipv4_options_appear_in_later_fragments() {
-    let mut packet = udp(v4(1), v4(2), 200).packet();
+    let mut packet = udp_spec(ipv4_host(1), ipv4_host(2), 200).packet();
     let options = [7, 3, 4, 0x94, 4, 0, 0, 1, 7, 3, 4, 0];
     packet.splice(20..20, options);
     packet[0] = 0x48;
@@ -308,7 +383,7 @@ fn only_copied_ipv4_options_appear_in_later_fragments() {
     packet[10..12].fill(0);
     let sum = crate::naive::checksum(&packet[..32]).to_be_bytes();
     packet[10..12].copy_from_slice(&sum);
-    let pieces = fragment_frame(&framed(&packet), 80).unwrap();
+    let pieces = fragment_frame(&ethernet_frame(&packet), 80).unwrap();
     assert_eq!(pieces[0][34..46], options);
     for piece in &pieces[1..] {
         assert_eq!(piece[14], 0x46);
@@ -321,47 +396,47 @@ proptest! {
     #[test]
     fn fragments_fit_the_mtu_and_reassemble(
         mtu in 68_u16..600, smaller in 68_u16..200, data in vec(any::<u8>(), 600..1_500),
-        extra in 0_usize..=10,
+        extra_headers in 0_usize..=10,
     ) {
-        let spec = PacketSpec { extra, data, ..udp(v4(1), v4(2), 0) };
+        let spec = PacketSpec { extra_headers, data, ..udp_spec(ipv4_host(1), ipv4_host(2), 0) };
         let pieces = fragment_frame(&spec.frame(), mtu).unwrap();
         prop_assert!(pieces.iter().all(|piece| piece.len() <= 14 + usize::from(mtu)));
-        prop_assert_eq!(reassembled(&pieces), spec.message());
-        // And once more on a smaller link.
+        prop_assert_eq!(reassembled(&pieces), spec.l4_bytes());
+        // Fragment again for a smaller MTU.
         let pieces: Vec<_> = pieces.iter().flat_map(|piece| fragment_frame(piece, smaller).unwrap()).collect();
         prop_assert!(pieces.iter().all(|piece| piece.len() <= 14 + usize::from(mtu.min(smaller))));
-        prop_assert_eq!(reassembled(&pieces), spec.message());
+        prop_assert_eq!(reassembled(&pieces), spec.l4_bytes());
     }
 
-    /// A router translates fragments one by one; together they must be the translated datagram.
+    /// Checks that fragments translated one by one reassemble to the translated datagram.
     #[test]
     fn translated_fragments_reassemble_to_the_translated_datagram(
         mtu in 68_u16..600, data in vec(any::<u8>(), 600..1_500), port: u16, udp_kind: bool,
     ) {
         let kind = if udp_kind { Transport::Udp { checksum: true } } else { Transport::EchoRequest };
-        let spec = PacketSpec { transport: kind, data, ..udp(v4(1), v4(2), 0) };
-        let (src, dst) = (Endpoint::new(v4(100), port), Endpoint::new(v4(200), 54));
+        let spec = PacketSpec { transport: kind, data, ..udp_spec(ipv4_host(1), ipv4_host(2), 0) };
+        let (src, dst) = (Endpoint::new(ipv4_host(100), port), Endpoint::new(ipv4_host(200), 54));
         let mut pieces = fragment_frame(&spec.frame(), mtu).unwrap();
         for piece in &mut pieces {
             let packet = parse_ip(piece);
             rewrite::translate(piece, &packet, src, dst).unwrap();
             prop_assert_eq!(parse_ip(piece).src, src.ip);
         }
-        prop_assert_eq!(reassembled(&pieces), spec.between(src, dst).message());
+        prop_assert_eq!(reassembled(&pieces), spec.with_endpoints(src, dst).l4_bytes());
     }
 
     #[test]
-    fn generated_icmp_errors_have_valid_checksums(spec in spec(), mtu: u16) {
+    fn generated_icmp_errors_have_valid_checksums(spec in any_spec(), mtu: u16) {
         let frame = spec.frame();
-        let router = if spec.src.ip.is_ipv4() { v4(254) } else { v6(254) };
+        let router = if spec.src.ip.is_ipv4() { ipv4_host(254) } else { ipv6_host(254) };
         let packet = parse_ip(&frame);
         let mut out = Vec::new();
-        let cause = Cause::TooBig { mtu };
+        let cause = ErrorCause::TooBig { mtu };
         if build::icmp_error(&mut out, &frame, &packet, cause, router).is_ok() {
-            assert_intact(&out);
+            assert_checksums(&out);
             let error = parse_ip(&out);
             prop_assert!(matches!(error.payload, Payload::IcmpError(_)));
-            prop_assert_eq!(build::icmp_error_allowed(&out, &error), Err(Refusal::IsIcmpError));
+            prop_assert_eq!(build::icmp_error_allowed(&out, &error), Err(NoErrorReason::IsIcmpError));
         }
     }
 }

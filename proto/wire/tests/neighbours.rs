@@ -8,14 +8,14 @@
 
 use std::net::IpAddr;
 
-use crate::naive::{framed, ip, transport_checksum};
+use crate::naive::{ethernet_frame, ip_packet, transport_checksum};
 use types::net::solicited_node;
 use types::{DropReason, MacAddr};
 use wire::ndp::{AdvertisementFlags, Message};
 use wire::packet::{Frame, IpPacket, Payload, parse};
 use wire::{arp, build, ndp};
 
-fn v6(last: u16) -> IpAddr {
+fn ipv6_host(last: u16) -> IpAddr {
     IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, last])
 }
 
@@ -26,20 +26,22 @@ fn parse_ip(frame: &[u8]) -> Result<IpPacket, DropReason> {
     }
 }
 
-/// Neighbor Discovery from `src` to `dst` with everything else right.
+/// Builds a frame from `src` to `dst` around the Neighbor Discovery `message`, and fills in its checksum.
 fn ndp_frame(src: IpAddr, dst: IpAddr, hop_limit: u8, mut message: Vec<u8>) -> Vec<u8> {
     let sum = transport_checksum(src, dst, 58, &message).to_be_bytes();
     message[2..4].copy_from_slice(&sum);
-    framed(&ip(src, dst, 58, hop_limit, 0, &message))
+    ethernet_frame(&ip_packet(src, dst, 58, hop_limit, 0, &message))
 }
 
-fn solicitation(target: IpAddr, options: &[u8]) -> Vec<u8> {
+fn solicitation_bytes(target: IpAddr, options: &[u8]) -> Vec<u8> {
     let IpAddr::V6(target) = target else { panic!() };
     [&[135, 0, 0, 0, 0, 0, 0, 0][..], &target.octets(), options].concat()
 }
 
-fn advertisement(flags: u8, options: &[u8]) -> Vec<u8> {
-    let IpAddr::V6(target) = v6(1) else { panic!() };
+fn advertisement_bytes(flags: u8, options: &[u8]) -> Vec<u8> {
+    let IpAddr::V6(target) = ipv6_host(1) else {
+        panic!()
+    };
     [
         &[136, 0, 0, 0, flags, 0, 0, 0][..],
         &target.octets(),
@@ -48,10 +50,12 @@ fn advertisement(flags: u8, options: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-/// Exercises each validity check of RFC 4861 §7.1.1 and §7.1.2.
+/// Exercises each validity check of RFC 4861 §7.1.1.
 #[test]
-fn neighbour_discovery_is_read_only_when_valid() {
-    let IpAddr::V6(target) = v6(2) else { panic!() };
+fn invalid_neighbour_solicitations_are_rejected() {
+    let IpAddr::V6(target) = ipv6_host(2) else {
+        panic!()
+    };
     let group = IpAddr::V6(solicited_node(target));
     let option = [1, 1, 2, 0, 0, 0, 0, 7];
     let message = |frame: Vec<u8>| parse_ip(&frame).map(|packet| packet.payload);
@@ -66,36 +70,61 @@ fn neighbour_discovery_is_read_only_when_valid() {
     let malformed = Err(DropReason::Malformed);
 
     let ask = |src, dst, hop_limit, options: &[u8]| {
-        message(ndp_frame(src, dst, hop_limit, solicitation(v6(2), options)))
+        let bytes = solicitation_bytes(ipv6_host(2), options);
+        message(ndp_frame(src, dst, hop_limit, bytes))
     };
-    assert_eq!(ask(v6(1), group, 255, &option), asked(Some(mac)));
-    assert_eq!(ask(v6(1), v6(2), 255, &[]), asked(None));
+    assert_eq!(ask(ipv6_host(1), group, 255, &option), asked(Some(mac)));
+    assert_eq!(ask(ipv6_host(1), ipv6_host(2), 255, &[]), asked(None));
     let unknown_first = [&[14, 1, 0, 0, 0, 0, 0, 0], &option[..]].concat();
-    assert_eq!(ask(v6(1), group, 255, &unknown_first), asked(Some(mac)));
-    assert_eq!(ask(v6(1), group, 254, &option), malformed);
-    assert_eq!(ask(v6(1), group, 255, &[1, 0, 2, 0, 0, 0, 0, 7]), malformed);
-    assert_eq!(ask(v6(1), group, 255, &[1, 2, 2, 0, 0, 0, 0, 7]), malformed);
+    assert_eq!(
+        ask(ipv6_host(1), group, 255, &unknown_first),
+        asked(Some(mac))
+    );
+    assert_eq!(ask(ipv6_host(1), group, 254, &option), malformed);
+    assert_eq!(
+        ask(ipv6_host(1), group, 255, &[1, 0, 2, 0, 0, 0, 0, 7]),
+        malformed
+    );
+    assert_eq!(
+        ask(ipv6_host(1), group, 255, &[1, 2, 2, 0, 0, 0, 0, 7]),
+        malformed
+    );
     assert_eq!(ask(nobody, group, 255, &[]), asked(None));
     assert_eq!(ask(nobody, group, 255, &option), malformed);
-    assert_eq!(ask(nobody, v6(2), 255, &[]), malformed);
-    let to_group = solicitation(IpAddr::from([0xff02, 0, 0, 0, 0, 0, 0, 1_u16]), &[]);
-    assert_eq!(message(ndp_frame(v6(1), v6(2), 255, to_group)), malformed);
-    let mut with_code = solicitation(v6(2), &[]);
+    assert_eq!(ask(nobody, ipv6_host(2), 255, &[]), malformed);
+    let to_group = solicitation_bytes(IpAddr::from([0xff02, 0, 0, 0, 0, 0, 0, 1_u16]), &[]);
+    assert_eq!(
+        message(ndp_frame(ipv6_host(1), ipv6_host(2), 255, to_group)),
+        malformed
+    );
+    let mut with_code = solicitation_bytes(ipv6_host(2), &[]);
     with_code[1] = 1;
-    assert_eq!(message(ndp_frame(v6(1), v6(2), 255, with_code)), malformed);
-    let mut damaged = ndp_frame(v6(1), group, 255, solicitation(v6(2), &option));
+    assert_eq!(
+        message(ndp_frame(ipv6_host(1), ipv6_host(2), 255, with_code)),
+        malformed
+    );
+    let valid = solicitation_bytes(ipv6_host(2), &option);
+    let mut damaged = ndp_frame(ipv6_host(1), group, 255, valid);
     damaged[60] ^= 1;
     assert!(message(damaged).is_err());
+}
 
+/// Exercises the validity checks of RFC 4861 §7.1.2.
+#[test]
+fn invalid_neighbour_advertisements_are_rejected() {
+    let message = |frame: Vec<u8>| parse_ip(&frame).map(|packet| packet.payload);
+    let mac = MacAddr([2, 0, 0, 0, 0, 7]);
     let everybody = IpAddr::from([0xff02, 0, 0, 0, 0, 0, 0, 1_u16]);
     let option = [2, 1, 2, 0, 0, 0, 0, 7];
     let reported = message(ndp_frame(
-        v6(1),
+        ipv6_host(1),
         everybody,
         255,
-        advertisement(0xa0, &option),
+        advertisement_bytes(0xa0, &option),
     ));
-    let IpAddr::V6(target) = v6(1) else { panic!() };
+    let IpAddr::V6(target) = ipv6_host(1) else {
+        panic!()
+    };
     let flags = AdvertisementFlags {
         router: true,
         solicited: false,
@@ -107,27 +136,35 @@ fn neighbour_discovery_is_read_only_when_valid() {
         flags,
     };
     assert_eq!(reported, Ok(Payload::Ndp(expected)));
-    let solicited = ndp_frame(v6(1), everybody, 255, advertisement(0x40, &option));
-    assert_eq!(message(solicited), malformed);
+    let solicited = ndp_frame(
+        ipv6_host(1),
+        everybody,
+        255,
+        advertisement_bytes(0x40, &option),
+    );
+    assert_eq!(message(solicited), Err(DropReason::Malformed));
 }
 
-/// Generated solicitations and advertisements pass the validity checks of RFC 4861.
+/// Checks that generated solicitations and advertisements pass the validity checks of RFC 4861.
 #[test]
 fn generated_neighbour_discovery_messages_are_valid() {
     let mac = MacAddr([0, 0, 0x5e, 0, 2, 10]);
-    let (IpAddr::V6(ours), IpAddr::V6(theirs)) = (v6(1), v6(2)) else {
+    let (IpAddr::V6(ours), IpAddr::V6(theirs)) = (ipv6_host(1), ipv6_host(2)) else {
         panic!()
     };
-    let owner = ndp::Station { mac, ip: ours };
-    let asker = ndp::Station {
+    let owner = ndp::HostAddresses { mac, ip: ours };
+    let asker = ndp::HostAddresses {
         mac: MacAddr([2, 0, 0, 0, 0, 9]),
         ip: theirs,
     };
     let mut frame = Vec::new();
     let read = |frame: &[u8]| {
-        crate::naive::assert_intact(frame);
+        crate::naive::assert_checksums(frame);
         let packet = parse_ip(frame).unwrap();
-        assert_eq!((packet.src_mac, packet.src, packet.ttl), (mac, v6(1), 255));
+        assert_eq!(
+            (packet.src_mac, packet.src, packet.ttl),
+            (mac, ipv6_host(1), 255)
+        );
         let Payload::Ndp(message) = packet.payload else {
             panic!("{:?}", packet.payload)
         };
@@ -148,7 +185,7 @@ fn generated_neighbour_discovery_messages_are_valid() {
     let all_nodes_mac = MacAddr([0x33, 0x33, 0, 0, 0, 1]);
     assert_eq!(read(&frame), (all_nodes_mac, all_nodes, advertised(false)));
     build::neighbor_advertisement(&mut frame, owner, asker);
-    assert_eq!(read(&frame), (asker.mac, v6(2), advertised(true)));
+    assert_eq!(read(&frame), (asker.mac, ipv6_host(2), advertised(true)));
 
     let request = Message::NeighborSolicitation {
         target: theirs,
@@ -161,14 +198,14 @@ fn generated_neighbour_discovery_messages_are_valid() {
         (MacAddr::multicast_v6(group), IpAddr::V6(group), request)
     );
     build::neighbor_solicitation_to(&mut frame, owner, asker);
-    assert_eq!(read(&frame), (asker.mac, v6(2), request));
+    assert_eq!(read(&frame), (asker.mac, ipv6_host(2), request));
 
-    let nobody = ndp::Station {
+    let nobody = ndp::HostAddresses {
         mac,
         ip: [0_u16; 8].into(),
     };
     build::neighbor_solicitation(&mut frame, nobody, theirs);
-    crate::naive::assert_intact(&frame);
+    crate::naive::assert_checksums(&frame);
     let probe = Message::NeighborSolicitation {
         target: theirs,
         source_mac: None,
@@ -176,15 +213,15 @@ fn generated_neighbour_discovery_messages_are_valid() {
     assert_eq!(parse_ip(&frame).unwrap().payload, Payload::Ndp(probe));
 }
 
-/// RFC 9568 §8.1.2 and §6.4.1 with its errata: every field that a switch or host looks at.
+/// Checks every field of the generated ARP frames against RFC 9568 §8.1.2 and §6.4.1, with errata.
 #[test]
 fn generated_arp_frames_match_the_rfc_layout() {
     let mac = MacAddr([0, 0, 0x5e, 0, 1, 10]);
-    let owner = arp::Station {
+    let owner = arp::HostAddresses {
         mac,
         ip: [192, 0, 2, 1].into(),
     };
-    let other = arp::Station {
+    let other = arp::HostAddresses {
         mac: MacAddr([2, 0, 0, 0, 0, 9]),
         ip: [192, 0, 2, 9].into(),
     };
@@ -212,7 +249,7 @@ fn generated_arp_frames_match_the_rfc_layout() {
         frame,
         [&[0xff; 6], &mac.0[..], &fixed(1), &ours, &wanted].concat()
     );
-    build::arp_request_to(&mut frame, owner, other);
+    build::unicast_arp_request(&mut frame, owner, other);
     assert_eq!(
         frame,
         [&asker[..6], &mac.0, &fixed(1), &ours, &wanted].concat()

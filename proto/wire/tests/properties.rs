@@ -1,12 +1,14 @@
-//! Parsing and rewriting against packets that a naive model wrote from scratch.
+//! Property tests that compare parsing and rewriting with a reference model.
 //!
-//! "Translated" always means: the very bytes that the model writes for the new endpoints.
+//! A translated packet must equal, byte for byte, the packet that the model builds for the new endpoints.
 
 #![expect(clippy::panic, reason = "a test fails loudly")]
 
 use std::net::IpAddr;
 
-use crate::naive::{PacketSpec, Transport, error_frame, framed, spec, spec_and_endpoints};
+use crate::naive::{
+    PacketSpec, Transport, any_spec, ethernet_frame, icmp_error_frame, spec_and_endpoints,
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::{DropReason, Endpoint};
@@ -24,7 +26,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn parsed_fields_match_the_reference_model(spec in spec(), padding in 0_usize..20) {
+    fn parsed_fields_match_the_reference_model(spec in any_spec(), padding in 0_usize..20) {
         let mut frame = spec.frame();
         let end = frame.len();
         frame.resize(end + padding, 0xee);
@@ -32,8 +34,8 @@ proptest! {
         prop_assert_eq!(packet.flow_key(), Some(spec.key()));
         prop_assert_eq!((packet.src, packet.dst, packet.ttl), (spec.src.ip, spec.dst.ip, spec.ttl));
         prop_assert_eq!((packet.src_mac, packet.dst_mac), (crate::naive::SRC_MAC, crate::naive::DST_MAC));
-        prop_assert_eq!((packet.layout.l3, packet.layout.l4, packet.layout.end), (14, spec.l4(), end));
-        prop_assert_eq!(packet.l4(&frame), &spec.message()[..]);
+        prop_assert_eq!((packet.layout.l3, packet.layout.l4, packet.layout.end), (14, spec.l4_offset(), end));
+        prop_assert_eq!(packet.l4(&frame), &spec.l4_bytes()[..]);
         prop_assert_eq!(packet.fragment, None);
         prop_assert_eq!(packet.dont_fragment, spec.src.ip.is_ipv6());
         match (packet.payload, &spec.transport) {
@@ -55,7 +57,7 @@ proptest! {
     }
 
     #[test]
-    fn a_frame_cut_short_anywhere_is_malformed(spec in spec(), cut in any::<prop::sample::Index>()) {
+    fn a_frame_cut_short_anywhere_is_malformed(spec in any_spec(), cut in any::<prop::sample::Index>()) {
         let frame = spec.frame();
         let cut = cut.index(frame.len());
         prop_assert_eq!(parse(&frame[..cut]), Err(DropReason::Malformed));
@@ -66,7 +68,7 @@ proptest! {
         let original = spec.frame();
         let mut frame = original.clone();
         rewrite::translate(&mut frame, &parse_ip(&original), src, dst).unwrap();
-        let expected = spec.between(src, dst);
+        let expected = spec.with_endpoints(src, dst);
         prop_assert_eq!(&frame, &expected.frame());
         let translated = parse_ip(&frame);
         prop_assert_eq!(translated.flow_key(), Some(expected.key()));
@@ -87,35 +89,35 @@ proptest! {
         let ttl = if spec.ttl > 1 { spec.ttl - 1 } else { spec.ttl };
         let reached = if spec.ttl > 1 { Ok(()) } else { Err(DropReason::TtlExceeded) };
         prop_assert_eq!(counted, reached);
-        prop_assert_eq!(frame, PacketSpec { ttl, ..spec }.between(src, dst).frame());
+        prop_assert_eq!(frame, PacketSpec { ttl, ..spec }.with_endpoints(src, dst).frame());
     }
 
-    /// Includes quotations with a truncated TCP header or checksum; eight bytes of the transport header suffice.
+    /// Compares translated ICMP errors with the reference model, including quotations that end inside the TCP header.
     #[test]
     fn translated_icmp_error_matches_the_reference_model(
         (spec, src, dst) in spec_and_endpoints(),
         quoted in any::<prop::sample::Index>(),
     ) {
-        let shortest = spec.l4() - 14 + 8;
-        let (before, after) = (spec.packet(), spec.between(src, dst).packet());
+        let shortest = spec.l4_offset() - 14 + 8;
+        let (before, after) = (spec.packet(), spec.with_endpoints(src, dst).packet());
         let mut length = shortest + quoted.index(before.len() - shortest + 1);
         if matches!(spec.transport, Transport::Tcp { .. }) && length == shortest + 9 {
             // A partly quoted checksum can be neither updated nor verified.
             length += 1;
         }
-        // Any router on the way may report; here it answers for the destination.
+        // Any router on the path may send the error; here the destination does.
         let (reporter, reporter_after) = (spec.dst.ip, dst.ip);
-        let original = error_frame(reporter, spec.src.ip, &before[..length]);
+        let original = icmp_error_frame(reporter, spec.src.ip, &before[..length]);
         let mut frame = original.clone();
         let packet = parse_ip(&original);
         let Payload::IcmpError(error) = packet.payload else {
             panic!("{:?}", packet.payload);
         };
         prop_assert_eq!(error.kind, icmp::ErrorKind::TimeExceeded { code: 0 });
-        prop_assert_eq!(error.embedded.key, spec.key());
+        prop_assert_eq!(error.quoted.key, spec.key());
         let outer = (reporter_after, src.ip);
         rewrite::translate_icmp_error(&mut frame, &packet, outer, (src, dst)).unwrap();
-        prop_assert_eq!(&frame, &error_frame(reporter_after, src.ip, &after[..length]));
+        prop_assert_eq!(&frame, &icmp_error_frame(reporter_after, src.ip, &after[..length]));
         let outer = (reporter, spec.src.ip);
         let packet = parse_ip(&frame);
         rewrite::translate_icmp_error(&mut frame, &packet, outer, (spec.src, spec.dst)).unwrap();
@@ -123,12 +125,12 @@ proptest! {
     }
 
     #[test]
-    fn a_partial_checksum_is_completed(mut spec in spec(), garbage: u16) {
+    fn offloaded_l4_checksum_is_completed_correctly(mut spec in any_spec(), garbage: u16) {
         if let Transport::Udp { checksum } = &mut spec.transport {
             *checksum = true;
         }
         let expected = spec.frame();
-        let at = spec.l4() + match spec.transport {
+        let at = spec.l4_offset() + match spec.transport {
             Transport::Tcp { .. } => 16,
             Transport::Udp { .. } => 6,
             Transport::EchoRequest | Transport::EchoReply => 2,
@@ -140,10 +142,10 @@ proptest! {
         prop_assert_eq!(frame, expected);
     }
 
-    /// The option follows any number of NOP options, so both even and odd offsets are tested.
+    /// Compares MSS clamping with the reference model, with the option at both even and odd offsets.
     #[test]
     fn mss_clamping_matches_the_reference_model(
-        mut spec in spec(), padding in 0_usize..20, announced: u16, limit: u16, flags: u8,
+        mut spec in any_spec(), padding in 0_usize..20, announced: u16, limit: u16, flags: u8,
     ) {
         let options = |mss: u16| {
             let mut options = vec![1; padding];
@@ -169,13 +171,13 @@ proptest! {
     }
 
     #[test]
-    fn echo_reply_matches_the_reference_model(mut spec in spec()) {
+    fn echo_reply_matches_the_reference_model(mut spec in any_spec()) {
         spec.transport = Transport::EchoRequest;
         let mut frame = spec.frame();
         let packet = parse_ip(&frame);
         let answered = build::echo_reply_in_place(&mut frame, &packet);
         if spec.dst.ip.is_multicast() {
-            prop_assert_eq!(answered, Err(rewrite::RewriteError::Payload));
+            prop_assert_eq!(answered, Err(rewrite::RewriteError::UnsupportedPayload));
             return Ok(());
         }
         // The reply carries the identifier where a flow key has its destination port.
@@ -197,7 +199,7 @@ proptest! {
         foreign in vec(any::<u8>(), 0..128),
     ) {
         let mut frame = if quote {
-            error_frame(spec.dst.ip, spec.src.ip, &spec.packet())
+            icmp_error_frame(spec.dst.ip, spec.src.ip, &spec.packet())
         } else {
             spec.frame()
         };
@@ -207,20 +209,26 @@ proptest! {
         }
         let _verdict = parse(&foreign);
         if let Ok(Frame::Ip(packet)) = parse(&frame) {
-            exercise(&packet, &mut foreign.clone(), src, dst);
-            exercise(&packet, &mut frame, src, dst);
+            run_all_rewrites(&packet, &mut foreign.clone(), src, dst);
+            run_all_rewrites(&packet, &mut frame, src, dst);
         }
     }
 }
 
 /// Runs every rewrite and reply builder on the packet, and ignores the results.
-fn exercise(packet: &IpPacket, frame: &mut [u8], src: Endpoint, dst: Endpoint) {
+fn run_all_rewrites(packet: &IpPacket, frame: &mut [u8], src: Endpoint, dst: Endpoint) {
     let mut out = Vec::new();
     let source = packet.dst;
     let mtu = 1_000;
-    let _built = build::icmp_error(&mut out, frame, packet, icmp::Cause::TtlExceeded, source);
+    let _built = build::icmp_error(
+        &mut out,
+        frame,
+        packet,
+        icmp::ErrorCause::TtlExceeded,
+        source,
+    );
     let _reset = build::tcp_reset(&mut out, packet);
-    let _count = build::fragments(&mut out, frame, packet, mtu, |_| ());
+    let _count = build::fragment_ipv4(&mut out, frame, packet, mtu, |_| ());
     let _done = rewrite::translate(frame, packet, src, dst);
     let _done = rewrite::translate_icmp_error(frame, packet, (src.ip, dst.ip), (src, dst));
     let _done = rewrite::decrement_ttl(frame, packet);
@@ -229,8 +237,7 @@ fn exercise(packet: &IpPacket, frame: &mut [u8], src: Endpoint, dst: Endpoint) {
     let _done = build::echo_reply_in_place(frame, packet);
 }
 
-/// An IPv4 echo reply can be all zeros, and its checksum must then be 0xffff. No other message can, since each has a
-/// non-zero field.
+/// Checks that an all-zero IPv4 echo reply gets the checksum 0xffff. Every other message has a non-zero field.
 #[test]
 fn all_zero_echo_reply_keeps_checksum_0xffff() {
     let (client, server) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
@@ -239,7 +246,7 @@ fn all_zero_echo_reply_keeps_checksum_0xffff() {
         let mut message = [kind, 0, 0, 0, high, low, 0, 0, 0, 0];
         let sum = crate::naive::checksum(&message).to_be_bytes();
         message[2..4].copy_from_slice(&sum);
-        framed(&crate::naive::ip(src, dst, 1, 64, 0, &message))
+        ethernet_frame(&crate::naive::ip_packet(src, dst, 1, 64, 0, &message))
     };
     let zeros = frame_of(0, 0, server, client);
     assert_eq!(zeros[36..38], [0xff, 0xff]);
@@ -277,15 +284,15 @@ fn every_tcp_and_udp_checksum_value_survives_translation_there_and_back() {
                 dst: end(2, 2, 53),
                 ttl: 64,
                 transport: transport.clone(),
-                extra: 0,
+                extra_headers: 0,
                 data: word.to_be_bytes().to_vec(),
             };
             let (src, dst) = (end(0, 0, 0), end(255, 255, 65_535));
-            let original = framed(&spec.packet());
+            let original = ethernet_frame(&spec.packet());
             let mut frame = original.clone();
             let packet = parse_ip(&frame);
             rewrite::translate(&mut frame, &packet, src, dst).unwrap();
-            assert_eq!(frame, spec.between(src, dst).frame());
+            assert_eq!(frame, spec.with_endpoints(src, dst).frame());
             rewrite::translate(&mut frame, &packet, spec.src, spec.dst).unwrap();
             assert_eq!(frame, original);
         }

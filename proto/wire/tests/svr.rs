@@ -3,7 +3,7 @@
 #![expect(
     clippy::indexing_slicing,
     clippy::unwrap_used,
-    reason = "a test may fail where it stands"
+    reason = "tests may panic on failure"
 )]
 
 use std::net::IpAddr;
@@ -12,13 +12,13 @@ use proptest::option;
 use proptest::prelude::*;
 use types::{Endpoint, FlowKey, Protocol};
 use wire::svr::{
-    Attributes, Block, Control, EMPTY_METADATA, Header, HealthCheck, Invalid, Key, TimeWindow,
-    WaypointPair, write,
+    Attributes, ControlType, EMPTY_METADATA, Header, HealthCheck, MetadataBlock, MetadataError,
+    MetadataKey, TimeWindow, WaypointPair, write,
 };
 
 const NOW_MS: u64 = 1_760_000_000_000;
-const QUERY: &str = "beef0100000100000000000003777777076578616d706c6503636f6d0000010001";
-const FORWARD: &str = "4c48dbc6ddf6670c 1014 0054 0010 0004 00000001 0002 000d c000020a c6336435 9c40 0035 11
+const DNS_QUERY_HEX: &str = "beef0100000100000000000003777777076578616d706c6503636f6d0000010001";
+const FORWARD_METADATA: &str = "4c48dbc6ddf6670c 1014 0054 0010 0004 00000001 0002 000d c000020a c6336435 9c40 0035 11
     0006 0010 6f1c2d3e4a5b4c7d8e9fa0b1c2d3e4f5 0007 0004 626c7565 000a 0003 646e73 000e 0008 6272616e63682d31
     000f 0008 706565722d736563 0013 0004 77616e30";
 
@@ -27,20 +27,20 @@ fn cleartext_forward_metadata_matches_the_example_bytes() {
     let tag = "acade7ed12e659ea4b72fc16a8e8e840";
     assert_matches_example(
         header_with_key_id(),
-        &forward(),
+        &forward_attributes(),
         None,
-        [FORWARD, QUERY, tag],
+        [FORWARD_METADATA, DNS_QUERY_HEX, tag],
     );
-    let mut without = hex(QUERY);
-    key().sign(&mut without, Some(TimeWindow::of(NOW_MS)));
+    let mut without = hex(DNS_QUERY_HEX);
+    test_key().sign(&mut without, Some(TimeWindow::from_unix_ms(NOW_MS)));
     assert_eq!(without[33..], hex("2012ecc047ff5060a0e0087fa87e6966"));
 }
 
 #[test]
 fn reverse_metadata_matches_the_example_bytes() {
     let attributes = Attributes {
-        reverse: forward().forward.map(|key| key.reversed()),
-        uuid: forward().uuid,
+        reverse: forward_attributes().forward.map(|key| key.reversed()),
+        uuid: forward_attributes().uuid,
         source_router: Some("hub-1"),
         security_policy: Some("peer-sec"),
         ..Attributes::default()
@@ -62,13 +62,17 @@ fn control_messages_and_health_check_match_the_example_bytes() {
     let base = "4c48dbc6ddf6670c 1019 0000 0010 0004 00000001";
     for (control, number, tag) in [
         (
-            Control::EnableMetadata,
+            ControlType::EnableMetadata,
             "02",
             "251c7626c5a078b50e23592239eff7ad",
         ),
-        (Control::KeepAlive, "01", "b795ab3580d37fab63984285302cc810"),
         (
-            Control::SessionExists,
+            ControlType::KeepAlive,
+            "01",
+            "b795ab3580d37fab63984285302cc810",
+        ),
+        (
+            ControlType::SessionExists,
             "08",
             "f984ef239d454f2f762447f642c9aa4f",
         ),
@@ -92,7 +96,7 @@ fn control_messages_and_health_check_match_the_example_bytes() {
         header,
         &Attributes::default(),
         None,
-        [&metadata, QUERY, tag],
+        [&metadata, DNS_QUERY_HEX, tag],
     );
     assert_eq!(hex("4c48dbc6ddf6670c 100c 0000"), EMPTY_METADATA);
 }
@@ -105,17 +109,17 @@ fn encrypted_forward_metadata_matches_the_example_bytes() {
     let tag = "e452f0d97c4abea407702f89b0039103";
     assert_matches_example(
         header_with_key_id(),
-        &forward(),
-        Some(counting(0xa0)),
-        [metadata, QUERY, tag],
+        &forward_attributes(),
+        Some(ascending_bytes(0xa0)),
+        [metadata, DNS_QUERY_HEX, tag],
     );
 }
 
 #[test]
 fn signature_is_valid_in_adjacent_time_windows_and_fails_on_any_bit_flip() {
-    let mut payload = hex(FORWARD);
-    key().sign(&mut payload, Some(TimeWindow::of(NOW_MS)));
-    let is_good_at = |ms| key().verify(&payload, Some(TimeWindow::of(ms)));
+    let mut payload = hex(FORWARD_METADATA);
+    test_key().sign(&mut payload, Some(TimeWindow::from_unix_ms(NOW_MS)));
+    let is_good_at = |ms| test_key().verify(&payload, Some(TimeWindow::from_unix_ms(ms)));
     let times = [
         NOW_MS - 2_001,
         NOW_MS - 2_000,
@@ -123,28 +127,28 @@ fn signature_is_valid_in_adjacent_time_windows_and_fails_on_any_bit_flip() {
         NOW_MS + 4_000,
     ];
     assert_eq!(times.map(is_good_at), [false, true, true, false]);
-    assert!(!key().verify(&payload, None));
+    assert!(!test_key().verify(&payload, None));
     for bit in 0..payload.len() * 8 {
         let mut changed = payload.clone();
         changed[bit / 8] ^= 1 << (bit % 8);
         assert!(
-            !key().verify(&changed, Some(TimeWindow::of(NOW_MS))),
+            !test_key().verify(&changed, Some(TimeWindow::from_unix_ms(NOW_MS))),
             "{bit}"
         );
     }
 }
 
 #[test]
-fn unknown_attributes_are_skipped_and_wrong_ones_refused() {
+fn unknown_svr_attributes_are_skipped_and_malformed_ones_rejected() {
     let header = |rest: &str| {
         let bytes = hex(&format!("4c48dbc6ddf6670c {rest}"));
-        Block::read(&bytes).map(|block| block.header.security_id)
+        MetadataBlock::read(&bytes).map(|block| block.header.security_id)
     };
     let twice = "1021 0000 7777 0001 ff 0010 0004 00000005 0010 0004 00000006";
     assert_eq!(header(twice), Ok(Some(5)));
     // The tenant attribute is unknown in the header section, so it is skipped.
     assert_eq!(header("1010 0000 0007 0000"), Ok(None));
-    assert_eq!(header("200c 0000"), Err(Invalid::Version(2)));
+    assert_eq!(header("200c 0000"), Err(MetadataError::Version(2)));
     for cut in [
         "100b 0000",
         "100c 0001",
@@ -152,35 +156,35 @@ fn unknown_attributes_are_skipped_and_wrong_ones_refused() {
         "100e 0000 0010",
         "10",
     ] {
-        assert_eq!(header(cut), Err(Invalid::Length), "{cut}");
+        assert_eq!(header(cut), Err(MetadataError::Length), "{cut}");
     }
     assert_eq!(
         header("1013 0000 0010 0003 000001"),
-        Err(Invalid::Attribute(16))
+        Err(MetadataError::Attribute(16))
     );
     assert_eq!(
         Attributes::read(&hex("0007 0001 ff")),
-        Err(Invalid::Attribute(7))
+        Err(MetadataError::Attribute(7))
     );
     assert_eq!(
         Attributes::read(&hex("0003 000d c000020ac63364359c40003511")),
-        Err(Invalid::Attribute(3))
+        Err(MetadataError::Attribute(3))
     );
     let unknown = |count| Attributes::read(&hex("7777 0000").repeat(count)).map(drop);
-    assert_eq!([64, 65].map(unknown), [Ok(()), Err(Invalid::Length)]);
+    assert_eq!([64, 65].map(unknown), [Ok(()), Err(MetadataError::Length)]);
     let long = [hex("4c48dbc6ddf6670c 100c 07f5"), vec![0; 0x7f5]].concat();
-    assert_eq!(Block::read(&long), Err(Invalid::Length));
+    assert_eq!(MetadataBlock::read(&long), Err(MetadataError::Length));
 }
 
 proptest! {
     #[test]
     fn metadata_round_trips_and_matches_a_reference_tlv_reader(
-        (src, dst) in pair(),
+        (src, dst) in any_endpoint_pair(),
         protocol in prop::sample::select(vec![1, 6, 17, 58]),
         (is_forward, restarted_ms) in any::<(bool, Option<u32>)>(),
         tenant in option::of("\\PC{1,60}"),
-        (uuid, moves, sent_us) in any::<(Option<u128>, Option<u32>, Option<u64>)>(),
-        view in option::of(pair()),
+        (uuid, waypoint_moves, sent_us) in any::<(Option<u128>, Option<u32>, Option<u64>)>(),
+        view in option::of(any_endpoint_pair()),
         (sequence, second) in any::<(Option<u64>, Option<core::num::NonZeroU32>)>(),
         iv: Option<[u8; 16]>,
         data: Vec<u8>,
@@ -193,17 +197,17 @@ proptest! {
             reverse: (!is_forward).then_some(context.reversed()),
             tenant: tenant.as_deref(),
             uuid,
-            moves,
+            waypoint_moves,
             duplicate_path: second.map(types::peering::PathId),
-            my_view: view.map(|(own, peer)| WaypointPair { own, peer }),
+            sender_view: view.map(|(own, peer)| WaypointPair { own, peer }),
             ..Attributes::default()
         };
         let header = Header { sequence, sent_us, restarted_ms, ..header_with_key_id() };
-        let (key, mut bytes, mut buffer) = (key(), Vec::new(), Vec::new());
+        let (key, mut bytes, mut buffer) = (test_key(), Vec::new(), Vec::new());
         write(&mut bytes, &header, &attributes, iv.map(|iv| (&key, iv)))?;
         bytes.extend(&data);
 
-        let block = Block::read(&bytes)?;
+        let block = MetadataBlock::read(&bytes)?;
         let clear = if iv.is_some() { key.decrypt(block.attributes, &mut buffer)? } else { block.attributes };
         prop_assert_eq!((block.header, Attributes::read(clear)?, block.rest), (header, attributes, &data[..]));
 
@@ -215,7 +219,7 @@ proptest! {
         let far_port = if protocol.is_icmp() { src.port } else { dst.port };
         let mut ends = [(src.ip, src.port), (dst.ip, far_port)];
         ends.rotate_left(usize::from(!is_forward));
-        let mut expected: Vec<_> = ends.iter().flat_map(|(ip, _)| octets(*ip)).collect();
+        let mut expected: Vec<_> = ends.iter().flat_map(|(ip, _)| ip_octets(*ip)).collect();
         expected.extend(ends.iter().flat_map(|(_, port)| port.to_be_bytes()).chain([protocol.0]));
         let kind = if is_forward { 2 } else { 4 } + u16::from(src.ip.is_ipv6());
         prop_assert_eq!(value(kind), Some(expected));
@@ -229,7 +233,7 @@ fn assert_matches_example(
     iv: Option<[u8; 16]>,
     [metadata, data, tag]: [&str; 3],
 ) {
-    let (key, period) = (key(), Some(TimeWindow::of(NOW_MS)));
+    let (key, period) = (test_key(), Some(TimeWindow::from_unix_ms(NOW_MS)));
     let example = [hex(metadata), hex(data), hex(tag)].concat();
     let mut written = Vec::new();
     write(&mut written, &header, attributes, iv.map(|iv| (&key, iv))).unwrap();
@@ -238,7 +242,7 @@ fn assert_matches_example(
     assert_eq!(written, example);
 
     assert!(key.verify(&example, period));
-    let block = Block::read(&example).unwrap();
+    let block = MetadataBlock::read(&example).unwrap();
     let mut buffer = Vec::new();
     let clear = iv.map_or(Ok(block.attributes), |_| {
         key.decrypt(block.attributes, &mut buffer)
@@ -250,7 +254,7 @@ fn assert_matches_example(
     );
 }
 
-fn forward() -> Attributes<'static> {
+fn forward_attributes() -> Attributes<'static> {
     Attributes {
         forward: Some(FlowKey {
             src: Endpoint::new([192, 0, 2, 10].into(), 40_000),
@@ -262,7 +266,7 @@ fn forward() -> Attributes<'static> {
         service: Some("dns"),
         source_router: Some("branch-1"),
         security_policy: Some("peer-sec"),
-        pathway: Some("wan0"),
+        path_name: Some("wan0"),
         ..Attributes::default()
     }
 }
@@ -274,11 +278,11 @@ fn header_with_key_id() -> Header<'static> {
     }
 }
 
-fn key() -> Key {
-    Key::new(&counting(0), counting(0x20))
+fn test_key() -> MetadataKey {
+    MetadataKey::new(&ascending_bytes(0), ascending_bytes(0x20))
 }
 
-fn counting<const N: usize>(first: u8) -> [u8; N] {
+fn ascending_bytes<const N: usize>(first: u8) -> [u8; N] {
     core::array::from_fn(|place| first + u8::try_from(place).unwrap())
 }
 
@@ -304,15 +308,15 @@ fn parse_tlvs_naively(mut section: &[u8]) -> Vec<(u16, &[u8])> {
     all
 }
 
-fn octets(ip: IpAddr) -> Vec<u8> {
+fn ip_octets(ip: IpAddr) -> Vec<u8> {
     match ip {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
     }
 }
 
-/// Two endpoints of one family.
-fn pair() -> impl Strategy<Value = (Endpoint, Endpoint)> {
+/// Generates two endpoints of the same address family.
+fn any_endpoint_pair() -> impl Strategy<Value = (Endpoint, Endpoint)> {
     let v4 = any::<[[u8; 4]; 2]>().prop_map(|both| both.map(IpAddr::from));
     let v6 = any::<[[u8; 16]; 2]>().prop_map(|both| both.map(IpAddr::from));
     (prop_oneof![v4, v6], any::<[u16; 2]>()).prop_map(|(ips, ports)| {

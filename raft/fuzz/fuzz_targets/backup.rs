@@ -1,4 +1,4 @@
-//! See `src/backup.rs`.
+//! The libFuzzer entry point for backup files; the body is in `src/backup.rs`.
 
 #![no_main]
 

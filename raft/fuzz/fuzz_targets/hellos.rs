@@ -1,4 +1,4 @@
-//! See `src/hellos.rs`.
+//! The libFuzzer entry point for hello requests; the body is in `src/hellos.rs`.
 
 #![no_main]
 

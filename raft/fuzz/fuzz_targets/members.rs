@@ -1,4 +1,4 @@
-//! See `src/members.rs`.
+//! The libFuzzer entry point for join and renewal requests; the body is in `src/members.rs`.
 
 #![no_main]
 

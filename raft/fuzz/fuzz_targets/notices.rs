@@ -1,4 +1,4 @@
-//! See `src/notices.rs`.
+//! The libFuzzer entry point for peer status messages; the body is in `src/notices.rs`.
 
 #![no_main]
 

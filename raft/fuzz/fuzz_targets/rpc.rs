@@ -1,4 +1,4 @@
-//! See `src/rpc.rs`.
+//! The libFuzzer entry point for Raft RPCs; the body is in `src/rpc.rs`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! See `src/snapshot.rs`.
+//! The libFuzzer entry point for snapshot transfers; the body is in `src/snapshot.rs`.
 
 #![no_main]
 

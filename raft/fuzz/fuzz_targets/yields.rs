@@ -1,4 +1,4 @@
-//! See `src/yields.rs`.
+//! The libFuzzer entry point for step-down offers; the body is in `src/yields.rs`.
 
 #![no_main]
 

@@ -1,13 +1,13 @@
 //! Backup files: any text round-trips as content, and an accepted file has no path in a name.
 
-use identity::backup::{Files, decode, encode};
+use identity::backup::{BackupFiles, decode, encode};
 
-/// Runs the fuzz target on one input.
+/// Fuzzes the encoding and decoding of backup files with one input.
 pub fn run(data: &[u8]) {
     let text = String::from_utf8_lossy(data).into_owned();
     if let Ok(files) = decode(&text) {
         assert!(files.keys().all(|name| !name.contains('/')));
     }
-    let files = Files::from([("file".to_owned(), text)]);
+    let files = BackupFiles::from([("file".to_owned(), text)]);
     assert_eq!(decode(&encode(&files)), Ok(files));
 }

@@ -7,53 +7,54 @@ use prost::Message;
 use proto::raft::{JoinRequest, RenewRequest};
 use types::NodeId;
 
-use super::input::Input;
+use super::input::FuzzInput;
 use crate::bad::join_fixture::{JoinFixture, WITNESS_NAME};
 
 thread_local! {
-    /// Created once and reused: a member that has joined may repeat its request.
+    /// The cluster under test, reused across fuzz inputs because a member that has joined may repeat its request.
     static FIXTURE: RefCell<Option<JoinFixture>> = const { RefCell::new(None) };
 }
 
-/// Runs the fuzz target on one input.
+/// Sends a join or certificate renewal request derived from one fuzz input, and checks the result.
 pub fn run(data: &[u8]) {
     FIXTURE.with_borrow_mut(|slot| {
         let fixture = slot.get_or_insert_with(JoinFixture::new);
-        let mut input = Input(data);
-        let flags = input.byte();
+        let mut input = FuzzInput(data);
+        let flags = input.read_u8();
         let changed = if flags & 1 == 0 {
             fuzz_join(fixture, flags, &mut input)
         } else {
             fuzz_renewal(fixture, flags, &mut input)
         };
         if changed {
-            fixture.settle();
+            fixture.record_baseline();
         }
     });
 }
 
 /// Sends a mutated join request and checks the result. Returns whether it was accepted.
-fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut Input<'_>) -> bool {
+fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> bool {
     let base = if flags & 2 == 0 {
         &fixture.valid_request
     } else {
         &fixture.redeemed_request
     };
     let mut request = base.clone();
-    let text = |input: &mut Input<'_>| String::from_utf8_lossy(&input.bytes()).into_owned();
-    match input.byte() % 16 {
+    let text =
+        |input: &mut FuzzInput<'_>| String::from_utf8_lossy(&input.read_bytes()).into_owned();
+    match input.read_u8() % 16 {
         0 => request.cluster_id = text(input),
-        1 => request.protocol = u32::from(input.byte()),
+        1 => request.protocol = u32::from(input.read_u8()),
         2 => request.software = text(input),
-        3 => request.secret = input.bytes().into(),
+        3 => request.secret = input.read_bytes().into(),
         4 => request.name = text(input),
         5 => request.addresses.push(text(input)),
         6 => request.addresses = vec![text(input)],
         7 => request.public_key = fixture.renewal.public_key.clone(),
         8 => request.secret = fixture.secrets.expired.to_bytes().into(),
         9 => request.secret = fixture.secrets.used.to_bytes().into(),
-        10 => request.name = text(input).repeat(usize::from(input.byte())),
-        11 => request.addresses = vec![text(input); usize::from(input.byte())],
+        10 => request.name = text(input).repeat(usize::from(input.read_u8())),
+        11 => request.addresses = vec![text(input); usize::from(input.read_u8())],
         12 => {
             let mut key = request.public_key.to_vec();
             input.mutate(&mut key);
@@ -76,7 +77,7 @@ fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut Input<'_>) -> bool {
     match fixture.join(request.clone()) {
         Err(failure) => {
             let after = fixture.protected_state();
-            assert_eq!(after, fixture.before, "{failure}: {request:?}");
+            assert_eq!(after, fixture.baseline, "{failure}: {request:?}");
             assert!(failure.to_string().len() < 400, "{failure}");
             assert!(!failure.to_string().contains(char::is_control), "{failure}");
             false
@@ -96,10 +97,10 @@ fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut Input<'_>) -> bool {
 }
 
 /// Sends a mutated certificate renewal request and checks the result. Returns whether a certificate was issued.
-fn fuzz_renewal(fixture: &JoinFixture, flags: u8, input: &mut Input<'_>) -> bool {
+fn fuzz_renewal(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> bool {
     let mut request = fixture.renewal.clone();
-    match input.byte() % 4 {
-        0 => request.cluster_id = String::from_utf8_lossy(&input.bytes()).into_owned(),
+    match input.read_u8() % 4 {
+        0 => request.cluster_id = String::from_utf8_lossy(&input.read_bytes()).into_owned(),
         1 => request.public_key = fixture.valid_request.public_key.clone(),
         2 => request.signature = fixture.valid_request.signature.clone(),
         _ => {}
@@ -111,11 +112,11 @@ fn fuzz_renewal(fixture: &JoinFixture, flags: u8, input: &mut Input<'_>) -> bool
     let Ok(request) = RenewRequest::decode(&*bytes) else {
         return false;
     };
-    let id = NodeId(if flags & 8 == 0 { 2 } else { input.byte() });
-    if let Err(failure) = fixture.renew(id, request.clone()) {
+    let id = NodeId(if flags & 8 == 0 { 2 } else { input.read_u8() });
+    if let Err(failure) = fixture.renew_certificate(id, request.clone()) {
         assert_eq!(
             fixture.protected_state(),
-            fixture.before,
+            fixture.baseline,
             "{failure}: {request:?}"
         );
         return false;

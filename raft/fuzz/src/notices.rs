@@ -5,21 +5,23 @@ use std::time::Duration;
 
 use ha::NodeRole;
 use ha::report::{CommittedTable, DirectionStats, DriftStats, StatusReport};
-use ha::verdict::{NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, evaluate};
+use ha::verdict::{NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, evaluate_verdict};
 use raft_state::Versioned;
 use types::{Digest, Epoch, Name, Revision};
 
-use super::input::Input;
+use super::input::FuzzInput;
 use super::notice::StatusMessage;
 
-/// Runs the fuzz target on one input.
+/// Decodes and evaluates a peer status message derived from one fuzz input.
 pub fn run(data: &[u8]) {
-    let mut input = Input(data);
-    let flags = input.byte();
+    let mut input = FuzzInput(data);
+    let flags = input.read_u8();
     let mut bytes = if flags & 1 == 0 {
-        StatusMessage(report(flags, &mut input)).encode().unwrap()
+        StatusMessage(fuzzed_status_report(flags, &mut input))
+            .encode()
+            .unwrap()
     } else {
-        input.bytes()
+        input.read_bytes()
     };
     if flags & 2 != 0 {
         input.mutate(&mut bytes);
@@ -34,13 +36,13 @@ pub fn run(data: &[u8]) {
         "the re-encoded message is longer than the input"
     );
     assert_eq!(StatusMessage::decode(&again).unwrap().0, notice.0);
-    let judgement = evaluate(&PairFacts {
+    let judgement = evaluate_verdict(&PairFacts {
         groups: Vec::new(),
         failed_drills: Vec::new(),
         is_fabric_down: false,
         sees_other_router: false,
         maintenance: Vec::new(),
-        here: facts("a", NodeRole::Active),
+        local: healthy_node_facts("a", NodeRole::Active),
         peer: Some(PeerFacts {
             name: "b".to_owned(),
             has_heartbeats: true,
@@ -64,29 +66,29 @@ pub fn run(data: &[u8]) {
 }
 
 /// Builds a well-formed status report whose numeric values come from the fuzz input.
-fn report(flags: u8, input: &mut Input<'_>) -> StatusReport {
+fn fuzzed_status_report(flags: u8, input: &mut FuzzInput<'_>) -> StatusReport {
     let role = if flags & 8 == 0 {
         NodeRole::StandbyReady
     } else {
         NodeRole::Active
     };
-    let mut facts = facts("b", role);
-    facts.pending = input.number();
-    facts.recently_refused = input.number();
-    facts.republish_backlog = input.number();
-    facts.lag = Duration::from_millis(input.number());
-    facts.verified_ago = Some(Duration::from_millis(input.number()));
-    facts.storage.free_percent = Some(input.byte());
+    let mut facts = healthy_node_facts("b", role);
+    facts.pending = input.read_biased_number();
+    facts.recently_refused = input.read_biased_number();
+    facts.republish_backlog = input.read_biased_number();
+    facts.lag = Duration::from_millis(input.read_biased_number());
+    facts.verified_ago = Some(Duration::from_millis(input.read_biased_number()));
+    facts.storage.free_percent = Some(input.read_u8());
     if flags & 16 != 0 {
         facts.interfaces_down = vec![Name::from("lan")];
-        facts.storage.write_error = Some(String::from_utf8_lossy(&input.bytes()).into_owned());
+        facts.storage.write_error = Some(String::from_utf8_lossy(&input.read_bytes()).into_owned());
     }
     StatusReport {
         packet_counts: ha::drill::PacketCounts::default(),
         facts,
         committed: CommittedTable {
-            generation: input.number(),
-            applied: input.number(),
+            generation: input.read_biased_number(),
+            applied: input.read_biased_number(),
             ..CommittedTable::default()
         },
         installed: Digest::default(),
@@ -96,7 +98,7 @@ fn report(flags: u8, input: &mut Input<'_>) -> StatusReport {
     }
 }
 
-fn facts(name: &str, role: NodeRole) -> NodeFacts {
+fn healthy_node_facts(name: &str, role: NodeRole) -> NodeFacts {
     NodeFacts {
         traffic: ha::verdict::TrafficFaults::default(),
         name: name.to_owned(),

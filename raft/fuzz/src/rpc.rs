@@ -10,8 +10,8 @@ use raft::Health;
 use raft::test_support::RpcFailure;
 use types::NodeId;
 
-use super::input::Input;
-use crate::bad::{Observed, ObservedGroup, RpcFixture};
+use super::input::FuzzInput;
+use crate::bad::{ObservedGroup, ObservedMember, RpcFixture};
 use crate::memory::{A, B, W, mirror};
 
 /// Maximum number of requests made from one fuzz input.
@@ -20,7 +20,8 @@ const MAX_REQUESTS: usize = 6;
 const MAX_TERM_INCREASE: u64 = 1 << 32;
 
 thread_local! {
-    /// Reused across inputs, and recreated after an accepted request has changed its state.
+    /// The fuzzer and its cluster, reused across inputs and recreated after an accepted request has changed the
+    /// cluster's state.
     static FUZZER: RefCell<Option<RpcFuzzer>> = const { RefCell::new(None) };
 }
 
@@ -40,11 +41,11 @@ impl RpcFuzzer {
     }
 }
 
-/// Runs the fuzz target on one input.
+/// Sends Raft RPCs derived from one fuzz input, and checks their effects.
 pub fn run(data: &[u8]) {
     FUZZER.with_borrow_mut(|slot| {
         let fuzzer = slot.get_or_insert_with(RpcFuzzer::new);
-        let mut input = Input(data);
+        let mut input = FuzzInput(data);
         for _ in 0..MAX_REQUESTS {
             if input.is_empty() {
                 break;
@@ -59,10 +60,10 @@ pub fn run(data: &[u8]) {
 }
 
 impl RpcFuzzer {
-    fn next_request(&self, input: &mut Input<'_>) -> (NodeId, Request, bool) {
-        let flags = input.byte();
+    fn next_request(&self, input: &mut FuzzInput<'_>) -> (NodeId, Request, bool) {
+        let flags = input.read_u8();
         let (to, mut request) = self.recorded_requests
-            [usize::from(input.byte()) % self.recorded_requests.len()]
+            [usize::from(input.read_u8()) % self.recorded_requests.len()]
         .clone();
         // Usually keep the original recipient.
         let to = match flags & 7 {
@@ -73,18 +74,18 @@ impl RpcFuzzer {
         };
         let mut header = request.header.clone().unwrap();
         let (mut kind, mut form) = (request.kind, request.form);
-        match input.byte() % 24 {
-            0 => header.cluster_id = String::from_utf8_lossy(&input.bytes()).into_owned(),
-            1 => header.group = u32::from(input.byte()),
-            2 => header.target = input.number(),
-            3 => header.source = input.number(),
-            4 => header.generation = input.number(),
-            5 => header.protocol = u32::from(input.byte()),
-            6 | 7 => kind = i32::from(input.byte() % 9),
-            8 => form = u32::from(input.byte() % 3),
+        match input.read_u8() % 24 {
+            0 => header.cluster_id = String::from_utf8_lossy(&input.read_bytes()).into_owned(),
+            1 => header.group = u32::from(input.read_u8()),
+            2 => header.target = input.read_biased_number(),
+            3 => header.source = input.read_biased_number(),
+            4 => header.generation = input.read_biased_number(),
+            5 => header.protocol = u32::from(input.read_u8()),
+            6 | 7 => kind = i32::from(input.read_u8() % 9),
+            8 => form = u32::from(input.read_u8() % 3),
             // Use a valid header from an arbitrary member to the recipient.
             9..=12 => {
-                let from = [A, B, W][usize::from(input.byte()) % 3];
+                let from = [A, B, W][usize::from(input.read_u8()) % 3];
                 if from != to {
                     header = self
                         .fixture
@@ -95,12 +96,12 @@ impl RpcFuzzer {
         }
         let mut payload = request.payload.to_vec();
         if flags & 0x20 != 0 {
-            payload = [&[1], &*input.bytes()].concat();
+            payload = [&[1], &*input.read_bytes()].concat();
         }
         input.mutate(&mut payload);
         if flags & 0x40 == 0 {
             let kind = Kind::try_from(kind).unwrap_or_default();
-            request = mirror::checksummed_request_in_form(&header, kind, form, payload);
+            request = mirror::request_with_encoding(&header, kind, form, payload);
         } else {
             request.header = Some(header);
             request.payload = payload.into();
@@ -117,12 +118,16 @@ impl RpcFuzzer {
         } else {
             fixture.send_request(to, request).map(drop)
         };
-        let before = &fixture.before[&to];
+        let before = &fixture.baseline[&to];
         match &answer {
             Err(
                 RpcFailure::Refused(_) | RpcFailure::Invalid(_) | RpcFailure::Unauthenticated(_),
             ) => {
-                assert_eq!(fixture.observe(to), *before, "{request:?}: {answer:?}");
+                assert_eq!(
+                    fixture.observe_member(to),
+                    *before,
+                    "{request:?}: {answer:?}"
+                );
                 return false;
             }
             Ok(()) => {
@@ -148,9 +153,9 @@ impl RpcFuzzer {
             fixture.run_for(Duration::from_millis(400));
         }
         everybody.into_iter().any(|id| {
-            let after = fixture.observe(id);
-            assert_valid_transition(request, &fixture.before[&id], &after);
-            after != fixture.before[&id]
+            let after = fixture.observe_member(id);
+            assert_valid_transition(request, &fixture.baseline[&id], &after);
+            after != fixture.baseline[&id]
         })
     }
 }
@@ -160,7 +165,7 @@ fn is_from_witness(header: &Header) -> bool {
 }
 
 /// Asserts that the accepted `request` is allowed to change a member's state from `before` to `after`.
-fn assert_valid_transition(request: &Request, before: &Observed, after: &Observed) {
+fn assert_valid_transition(request: &Request, before: &ObservedMember, after: &ObservedMember) {
     let group = request.header.as_ref().unwrap().group;
     let (touched, other) = if group == 1 {
         (

@@ -8,27 +8,27 @@ use raft::Health;
 use raft::test_support::RpcFailure;
 use types::NodeId;
 
-use super::input::Input;
+use super::input::FuzzInput;
 use crate::bad::{FOLLOWER, RpcFixture};
 use crate::memory::W;
-use crate::memory::mirror::{checksummed_first_chunk, chunk};
+use crate::memory::mirror::{checksummed_first_chunk, snapshot_chunk};
 
 thread_local! {
-    /// Reused across inputs, and recreated after an accepted snapshot has changed its state.
+    /// The cluster under test, reused across inputs and recreated after an accepted snapshot has changed its state.
     static FIXTURE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
 }
 
-/// Runs the fuzz target on one input.
+/// Sends a snapshot transfer derived from one fuzz input, and checks its effects.
 pub fn run(data: &[u8]) {
     FIXTURE.with_borrow_mut(|slot| {
         let fixture = slot.get_or_insert_with(RpcFixture::new);
-        let mut input = Input(data);
-        let flags = input.byte();
+        let mut input = FuzzInput(data);
+        let flags = input.read_u8();
         let victim = if flags & 1 == 0 { FOLLOWER } else { W };
         let group = if flags & 2 == 0 { 1 } else { 2 };
         let (first, chunks) = mutated_transfer(fixture, (victim, group), flags, &mut input);
         let answer = fixture.send_snapshot(victim, &first, &chunks);
-        let (before, after) = (&fixture.before[&victim], fixture.observe(victim));
+        let (before, after) = (&fixture.baseline[&victim], fixture.observe_member(victim));
         match &answer {
             // A member replies `Broken` to chunks that are out of sequence.
             Err(
@@ -75,7 +75,7 @@ fn mutated_transfer(
     fixture: &RpcFixture,
     (victim, group): (NodeId, u32),
     flags: u8,
-    input: &mut Input<'_>,
+    input: &mut FuzzInput<'_>,
 ) -> (SnapshotChunk, Vec<SnapshotChunk>) {
     let (mut first, data) = fixture.old_snapshot(victim, group);
     let mut description = first.description.to_vec();
@@ -83,17 +83,17 @@ fn mutated_transfer(
         input.mutate(&mut description);
         first.description = description.into();
     }
-    match input.byte() % 16 {
+    match input.read_u8() % 16 {
         0 => first.total_bytes = None,
-        1 => first.total_bytes = Some(input.number()),
-        2 => first.position = input.number(),
+        1 => first.total_bytes = Some(input.read_biased_number()),
+        2 => first.position = input.read_biased_number(),
         3 => first.content = None,
-        4 => first.content = Some(input.number()),
+        4 => first.content = Some(input.read_biased_number()),
         5 => first.stripped = !first.stripped,
         6 => first.asks = true,
-        7 => first.header.as_mut().unwrap().generation = input.number(),
-        8 => first.header.as_mut().unwrap().source = input.number(),
-        9 => first.header.as_mut().unwrap().protocol = u32::from(input.byte()),
+        7 => first.header.as_mut().unwrap().generation = input.read_biased_number(),
+        8 => first.header.as_mut().unwrap().source = input.read_biased_number(),
+        9 => first.header.as_mut().unwrap().protocol = u32::from(input.read_u8()),
         10 => first.header = None,
         _ => {}
     }
@@ -101,30 +101,33 @@ fn mutated_transfer(
         first = checksummed_first_chunk(first);
     }
     let mut chunks: Vec<_> = data
-        .chunks(usize::from(input.byte()).max(1))
+        .chunks(usize::from(input.read_u8()).max(1))
         .scan(0, |position, data| {
-            let chunk = chunk(*position, data);
+            let chunk = snapshot_chunk(*position, data);
             *position += u64::try_from(data.len()).unwrap();
             Some(chunk)
         })
         .take(64)
         .collect();
-    for _ in 0..input.byte() % 4 {
+    for _ in 0..input.read_u8() % 4 {
         let count = chunks.len();
-        let Some(place) = usize::from(input.byte()).checked_rem(count) else {
+        let Some(place) = usize::from(input.read_u8()).checked_rem(count) else {
             break;
         };
-        match input.byte() % 6 {
+        match input.read_u8() % 6 {
             0 => drop(chunks.remove(place)),
             1 => chunks.push(chunks[place].clone()),
             2 => chunks.swap(place, 0),
             3 => {
                 let mut data = chunks[place].data.to_vec();
                 input.mutate(&mut data);
-                chunks[place] = chunk(chunks[place].position, &data);
+                chunks[place] = snapshot_chunk(chunks[place].position, &data);
             }
-            4 => chunks[place].position = input.number(),
-            _ => chunks[place].digest = Some(input.number()).filter(|digest| *digest != 0),
+            4 => chunks[place].position = input.read_biased_number(),
+            _ => {
+                chunks[place].digest =
+                    Some(input.read_biased_number()).filter(|digest| *digest != 0);
+            }
         }
     }
     (first, chunks)

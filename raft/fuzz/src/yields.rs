@@ -1,7 +1,7 @@
-//! Fuzzes yield requests to a leader, including forged senders.
+//! Fuzzes step-down offers to a leader, including forged senders.
 //!
-//! The leader is unaffected unless it replies that the sender ranks higher, which requires a
-//! genuine sender in another lineage.
+//! The leader is unaffected unless it replies that the sender ranks higher, which requires a genuine sender in another
+//! cluster generation.
 
 use std::cell::RefCell;
 
@@ -11,42 +11,46 @@ use raft_state::step_down::{StepDownReply, StepDownRequest};
 use raft_state::{ClusterGeneration, GenerationRank};
 use types::Name;
 
-use super::input::Input;
+use super::input::FuzzInput;
 use crate::bad::{FOLLOWER, LEADER, RpcFixture};
 use crate::memory::mirror;
 
 thread_local! {
-    /// Reused across inputs, and recreated after a sender has outranked the leader.
+    /// The cluster under test, reused across inputs and recreated after a sender has outranked the leader.
     static FIXTURE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
 }
 
-/// Runs the fuzz target on one input.
+/// Sends a step-down offer derived from one fuzz input, and checks its effects.
 pub fn run(data: &[u8]) {
     FIXTURE.with_borrow_mut(|slot| {
-        if send_and_check(slot.get_or_insert_with(RpcFixture::new), &mut Input(data)) {
+        if send_and_check(
+            slot.get_or_insert_with(RpcFixture::new),
+            &mut FuzzInput(data),
+        ) {
             *slot = None;
         }
     });
 }
 
-/// Sends a mutated yield request and checks its effects. Returns whether the leader was outranked and may step down.
-fn send_and_check(fixture: &RpcFixture, input: &mut Input<'_>) -> bool {
-    let flags = input.byte();
+/// Sends a mutated step-down offer to the leader and checks its effects. Returns whether the leader was outranked and
+/// may step down.
+fn send_and_check(fixture: &RpcFixture, input: &mut FuzzInput<'_>) -> bool {
+    let flags = input.read_u8();
     let mut header = fixture.header_between(FOLLOWER, LEADER, 1);
     let mut yield_request = StepDownRequest {
-        request_id: input.number(),
+        request_id: input.read_biased_number(),
         rank: GenerationRank {
             cluster_generation: ClusterGeneration::from_wire(header.generation).unwrap(),
-            committed: input.number(),
+            commit_index: input.read_biased_number(),
             name: Name::from(format!("node-{FOLLOWER}").as_str()),
         },
     };
-    match input.byte() % 8 {
+    match input.read_u8() % 8 {
         0 => yield_request.rank.name = Name::from("node-1"),
-        1 => yield_request.rank.name = String::from_utf8_lossy(&input.bytes()).as_ref().into(),
+        1 => yield_request.rank.name = String::from_utf8_lossy(&input.read_bytes()).as_ref().into(),
         // Use another cluster generation, with or without a matching header.
         2 | 3 => {
-            let wire = input.number();
+            let wire = input.read_biased_number();
             if let Some(cluster_generation) = ClusterGeneration::from_wire(wire) {
                 yield_request.rank.cluster_generation = cluster_generation;
                 header.generation = if flags & 1 == 0 {
@@ -56,8 +60,8 @@ fn send_and_check(fixture: &RpcFixture, input: &mut Input<'_>) -> bool {
                 };
             }
         }
-        4 => header.target = input.number(),
-        5 => header.source = input.number(),
+        4 => header.target = input.read_biased_number(),
+        5 => header.source = input.read_biased_number(),
         _ => {}
     }
     let mut payload = mirror::encode_payload(&yield_request);
@@ -71,8 +75,8 @@ fn send_and_check(fixture: &RpcFixture, input: &mut Input<'_>) -> bool {
     match fixture.send_request(LEADER, &request) {
         Ok(reply) if mirror::decode_payload::<StepDownReply>(&reply) == StepDownReply::Refused => {
             assert_ne!(generation, own, "{yield_request:?}");
-            let reach =
-                ClusterGeneration::from_wire(own).unwrap().generation + ClusterGeneration::MAX_JUMP;
+            let reach = ClusterGeneration::from_wire(own).unwrap().generation
+                + ClusterGeneration::MAX_GENERATION_JUMP;
             let named = ClusterGeneration::from_wire(generation).unwrap().generation;
             assert!(named <= reach, "{yield_request:?}");
             assert!(!true_payload || yield_request.rank.name.as_str() == "node-1");
@@ -84,8 +88,8 @@ fn send_and_check(fixture: &RpcFixture, input: &mut Input<'_>) -> bool {
         Err(other) => panic!("{yield_request:?}: {other:?}"),
     }
     assert_eq!(
-        fixture.observe(LEADER),
-        fixture.before[&LEADER],
+        fixture.observe_member(LEADER),
+        fixture.baseline[&LEADER],
         "{yield_request:?}"
     );
     false

@@ -15,18 +15,18 @@ use types::{Fingerprint, MemberKind};
 
 use crate::certificate::{Certificate, NotACertificate};
 use crate::key::{CertificateRequest, RequestError};
-use crate::subject::{Label, Subject};
+use crate::subject::{DnsLabel, Subject};
 use crate::validity::Validity;
 
 /// Certificates are backdated by this many seconds to allow for clock skew between members.
 const BACKDATE_SECS: u64 = 3_600;
 const SECS_PER_DAY: u64 = 86_400;
 /// The latest expiry date allowed in a certificate, in Unix seconds.
-pub(crate) const YEAR_9000: u64 = 221_845_392_000;
+pub(crate) const MAX_EXPIRY_UNIX_S: u64 = 221_845_392_000;
 
 /// The cluster's certificate authority (CA), which signs member certificates.
 pub struct Authority {
-    cluster: Label,
+    cluster: DnsLabel,
     certificate: Certificate,
     issuer: Issuer<'static, KeyPair>,
 }
@@ -36,19 +36,19 @@ pub struct Authority {
 pub enum AuthorityError {
     /// `rcgen` or the system's random number generator failed.
     #[error("cannot create the certificate")]
-    Generate(#[from] rcgen::Error),
+    GenerationFailed(#[from] rcgen::Error),
     /// The generated or loaded data is not a valid certificate.
     #[error("cannot read the CA certificate")]
-    Certificate(#[from] NotACertificate),
+    InvalidCertificate(#[from] NotACertificate),
     /// The CA's private key cannot be parsed.
     #[error("cannot read the CA key")]
-    Key(#[source] rcgen::Error),
+    InvalidKey(#[source] rcgen::Error),
     /// The private key does not belong to the CA certificate with this fingerprint.
     #[error("the CA key does not belong to the CA certificate {0}")]
-    Mismatch(Fingerprint),
+    KeyMismatch(Fingerprint),
     /// The certificate request is invalid.
     #[error("invalid certificate request")]
-    Request(#[from] RequestError),
+    InvalidRequest(#[from] RequestError),
     /// This Unix time is too late to encode in a certificate.
     #[error("Unix time {0} is out of range for a certificate")]
     DateOutOfRange(u64),
@@ -56,16 +56,16 @@ pub enum AuthorityError {
 
 impl Authority {
     /// Validity period of the CA certificate in seconds: 20 years, to outlast the hardware.
-    pub const LIFETIME: u64 = 20 * 365 * SECS_PER_DAY;
+    pub const CA_LIFETIME_SECS: u64 = 20 * 365 * SECS_PER_DAY;
     /// Validity period of a member certificate in seconds. It is renewed after two thirds, so a member can be off for
     /// four months and still rejoin.
-    pub const MEMBER_LIFETIME: u64 = 365 * SECS_PER_DAY;
+    pub const MEMBER_LIFETIME_SECS: u64 = 365 * SECS_PER_DAY;
 
     /// Generates a new CA for `cluster`. `now` is in Unix seconds.
-    pub fn generate(cluster: Label, now: u64) -> Result<Self, AuthorityError> {
+    pub fn generate(cluster: DnsLabel, now: u64) -> Result<Self, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = issuer_params(&cluster);
-        let until = now.saturating_add(Self::LIFETIME);
+        let until = now.saturating_add(Self::CA_LIFETIME_SECS);
         set_dates(&mut params, now.saturating_sub(BACKDATE_SECS), until)?;
         let certificate = Certificate::from_der(params.self_signed(&key)?.der().clone())?;
         Ok(Self {
@@ -77,16 +77,16 @@ impl Authority {
 
     /// Loads a CA from the values of [`Authority::certificate`] and [`Authority::key_pem`].
     pub fn from_pem(
-        cluster: Label,
+        cluster: DnsLabel,
         certificate: Certificate,
         key: &str,
     ) -> Result<Self, AuthorityError> {
         let key = KeyPair::from_pkcs8_pem_and_sign_algo(key, &PKCS_ECDSA_P256_SHA256)
-            .map_err(AuthorityError::Key)?;
+            .map_err(AuthorityError::InvalidKey)?;
         let private = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let chain = vec![certificate.der().clone()];
         CertifiedKey::from_der(chain, private, &default_provider())
-            .map_err(|_| AuthorityError::Mismatch(certificate.fingerprint()))?;
+            .map_err(|_| AuthorityError::KeyMismatch(certificate.fingerprint()))?;
         Ok(Self {
             issuer: Issuer::new(issuer_params(&cluster), key),
             cluster,
@@ -96,7 +96,7 @@ impl Authority {
 
     /// The ID of the cluster that this CA belongs to.
     #[cfg(test)]
-    pub(crate) const fn cluster(&self) -> &Label {
+    pub(crate) const fn cluster(&self) -> &DnsLabel {
         &self.cluster
     }
 
@@ -114,7 +114,7 @@ impl Authority {
     /// in Unix seconds and `lifetime` in seconds.
     pub fn sign(
         &self,
-        member: (&Label, MemberKind),
+        member: (&DnsLabel, MemberKind),
         request: &CertificateRequest,
         now: u64,
         lifetime: u64,
@@ -128,7 +128,7 @@ impl Authority {
 
     pub(crate) fn issue(
         &self,
-        (member, kind): (&Label, MemberKind),
+        (member, kind): (&DnsLabel, MemberKind),
         request: &CertificateRequest,
         validity: Validity,
     ) -> Result<Certificate, AuthorityError> {
@@ -151,7 +151,7 @@ impl Authority {
     }
 }
 
-/// Omits the private key.
+/// Formats the CA for debugging, without its private key.
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authority")
@@ -163,7 +163,7 @@ impl fmt::Debug for Authority {
 
 /// The issuer parameters of the CA. They depend only on the cluster ID, so signing does not need to parse the CA
 /// certificate.
-fn issuer_params(cluster: &Label) -> CertificateParams {
+fn issuer_params(cluster: &DnsLabel) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = distinguished_name("Tandem cluster authority", cluster);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -171,7 +171,7 @@ fn issuer_params(cluster: &Label) -> CertificateParams {
     params
 }
 
-fn distinguished_name(common: &str, cluster: &Label) -> DistinguishedName {
+fn distinguished_name(common: &str, cluster: &DnsLabel) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::OrganizationalUnitName, cluster.as_str());
     name.push(DnType::CommonName, common);
@@ -180,7 +180,7 @@ fn distinguished_name(common: &str, cluster: &Label) -> DistinguishedName {
 
 /// Sets the validity period, in Unix seconds. RFC 5280 allows dates up to the year 9999.
 fn set_dates(params: &mut CertificateParams, from: u64, until: u64) -> Result<(), AuthorityError> {
-    if until > YEAR_9000 {
+    if until > MAX_EXPIRY_UNIX_S {
         return Err(AuthorityError::DateOutOfRange(until));
     }
     let start = rcgen::date_time_ymd(1970, 1, 1);
@@ -194,10 +194,10 @@ mod tests {
     use super::*;
     use crate::key::MemberKey;
 
-    const NOW: u64 = 1_795_267_800;
+    const NOW_UNIX_S: u64 = 1_795_267_800;
 
-    fn label(text: &str) -> Label {
-        Label::new(text).unwrap()
+    fn label(text: &str) -> DnsLabel {
+        DnsLabel::new(text).unwrap()
     }
 
     fn subject(cluster: &str, member: &str) -> Subject {
@@ -209,52 +209,55 @@ mod tests {
 
     #[test]
     fn member_certificate_is_valid_only_for_its_member_and_cluster() {
-        let authority = Authority::generate(label("west"), NOW).unwrap();
+        let authority = Authority::generate(label("west"), NOW_UNIX_S).unwrap();
         let request = MemberKey::generate()
             .unwrap()
-            .request(&subject("west", "a"))
+            .certificate_request(&subject("west", "a"))
             .unwrap();
         let certificate = authority
-            .sign((&label("a"), MemberKind::Node), &request, NOW, 3_000)
+            .sign((&label("a"), MemberKind::Node), &request, NOW_UNIX_S, 3_000)
             .unwrap();
         assert!(certificate.is_issued_to(&subject("west", "a")));
         assert!(!certificate.is_issued_to(&subject("west", "b")));
         assert!(!certificate.is_issued_to(&subject("east", "a")));
-        assert_eq!(certificate.validity().from, NOW - 3_000);
-        assert_eq!(certificate.validity().until, NOW + 3_000);
-        let refused = authority.sign((&label("b"), MemberKind::Node), &request, NOW, 3_000);
+        assert_eq!(certificate.validity().from, NOW_UNIX_S - 3_000);
+        assert_eq!(certificate.validity().until, NOW_UNIX_S + 3_000);
+        let refused = authority.sign((&label("b"), MemberKind::Node), &request, NOW_UNIX_S, 3_000);
         assert!(matches!(
             refused,
-            Err(AuthorityError::Request(RequestError::InvalidSignature))
+            Err(AuthorityError::InvalidRequest(
+                RequestError::InvalidSignature
+            ))
         ));
     }
 
     #[test]
     fn ca_round_trips_through_pem_and_rejects_a_mismatched_key() {
-        let authority = Authority::generate(label("west"), NOW).unwrap();
+        let authority = Authority::generate(label("west"), NOW_UNIX_S).unwrap();
         let pem = authority.certificate().to_pem();
         let certificate = Certificate::all_from_pem(pem.as_bytes()).unwrap().remove(0);
         assert_eq!(&certificate, authority.certificate());
         let again =
             Authority::from_pem(label("west"), certificate.clone(), &authority.key_pem()).unwrap();
         let key = MemberKey::generate().unwrap();
-        let request = key.request(&subject("west", "a")).unwrap();
+        let request = key.certificate_request(&subject("west", "a")).unwrap();
         assert!(
             again
-                .sign((&label("a"), MemberKind::Node), &request, NOW, 60)
+                .sign((&label("a"), MemberKind::Node), &request, NOW_UNIX_S, 60)
                 .is_ok()
         );
 
-        let other = Authority::generate(label("west"), NOW).unwrap();
+        let other = Authority::generate(label("west"), NOW_UNIX_S).unwrap();
         assert!(matches!(
             Authority::from_pem(label("west"), certificate, &other.key_pem()),
-            Err(AuthorityError::Mismatch(_))
+            Err(AuthorityError::KeyMismatch(_))
         ));
     }
 
     #[test]
     fn two_cas_with_the_same_cluster_id_have_different_fingerprints() {
-        let [first, second] = [(), ()].map(|()| Authority::generate(label("west"), NOW).unwrap());
+        let [first, second] =
+            [(), ()].map(|()| Authority::generate(label("west"), NOW_UNIX_S).unwrap());
         assert_ne!(
             first.certificate().fingerprint(),
             second.certificate().fingerprint()

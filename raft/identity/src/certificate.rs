@@ -25,7 +25,7 @@ impl Certificate {
     /// Parses a DER-encoded certificate.
     pub fn from_der(der: impl Into<CertificateDer<'static>>) -> Result<Self, NotACertificate> {
         let der = der.into();
-        let validity = Validity::read(&der).ok_or(NotACertificate)?;
+        let validity = Validity::from_der(&der).ok_or(NotACertificate)?;
         ParsedCertificate::try_from(&der).map_err(|_| NotACertificate)?;
         Ok(Self { der, validity })
     }

@@ -18,7 +18,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::certificate::Certificate;
 use crate::postdated::AllowPostdated;
-use crate::proof::{self, Chains, Proof};
+use crate::proof::{self, CaKeyProof, ChainResolver};
 
 /// The ALPN protocol ID of HTTP/2, which gRPC uses.
 const ALPN_HTTP_2: &[u8] = b"h2";
@@ -29,9 +29,9 @@ pub struct Credentials {
     certificate: Certificate,
     authorities: Vec<Certificate>,
     chain: Arc<CertifiedKey>,
-    proof: Option<Proof>,
-    server: Arc<ServerConfig>,
-    client: Arc<ClientConfig>,
+    ca_key_proof: Option<CaKeyProof>,
+    server_config: Arc<ServerConfig>,
+    client_config: Arc<ClientConfig>,
 }
 
 /// An error in loading a member's TLS credentials.
@@ -45,10 +45,10 @@ pub enum CredentialsError {
     NoKey,
     /// The key does not match the certificate, or rustls cannot use them.
     #[error("the certificate cannot be used with its key")]
-    Unusable(#[source] rustls::Error),
+    UnusableKeyPair(#[source] rustls::Error),
     /// The CA certificate cannot be used as a trust anchor.
     #[error("the CA certificate cannot be used: {0}")]
-    Authority(String),
+    InvalidCa(String),
 }
 
 impl Credentials {
@@ -73,7 +73,7 @@ impl Credentials {
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| CredentialsError::NoKey)?;
         let ders = chain.iter().map(|it| it.der().clone()).collect();
         let certified = CertifiedKey::from_der(ders, key, &default_provider())
-            .map_err(CredentialsError::Unusable)?;
+            .map_err(CredentialsError::UnusableKeyPair)?;
         let certificate = chain
             .into_iter()
             .next()
@@ -82,41 +82,42 @@ impl Credentials {
     }
 
     /// Adds this node's proof that it holds the CA key. Such a node also accepts postdated certificates.
-    pub fn with_proof(self, proof: Option<Proof>) -> Result<Self, CredentialsError> {
+    pub fn with_ca_key_proof(self, proof: Option<CaKeyProof>) -> Result<Self, CredentialsError> {
         Self::new(self.certificate, self.chain, self.authorities, proof)
     }
 
-    /// The same credentials with the certificate and key in `pem`.
-    pub fn renewed(&self, pem: &str) -> Result<Self, CredentialsError> {
+    /// Returns new credentials with the certificate and key in `pem`, keeping the trusted CAs and the proof of the CA
+    /// key.
+    pub fn with_new_certificate(&self, pem: &str) -> Result<Self, CredentialsError> {
         let authorities: String = self.authorities.iter().map(Certificate::to_pem).collect();
         Self::from_pem(authorities.as_bytes(), pem.as_bytes(), pem.as_bytes())?
-            .with_proof(self.proof.clone())
+            .with_ca_key_proof(self.ca_key_proof.clone())
     }
 
     fn new(
         certificate: Certificate,
         chain: Arc<CertifiedKey>,
         authorities: Vec<Certificate>,
-        proof: Option<Proof>,
+        ca_key_proof: Option<CaKeyProof>,
     ) -> Result<Self, CredentialsError> {
-        let unusable = CredentialsError::Unusable;
+        let unusable = CredentialsError::UnusableKeyPair;
         let refused =
-            |error: &dyn std::fmt::Display| CredentialsError::Authority(error.to_string());
+            |error: &dyn std::fmt::Display| CredentialsError::InvalidCa(error.to_string());
         let provider = Arc::new(default_provider());
-        let shown = Arc::new(Chains::new(Arc::clone(&chain), proof.clone()));
+        let shown = Arc::new(ChainResolver::new(Arc::clone(&chain), ca_key_proof.clone()));
         let roots = Arc::new(root_store(&authorities).map_err(|error| refused(&error))?);
         let mut clients =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 // A joining node has no certificate yet. The RPC service limits what it may request.
                 .allow_unauthenticated()
-                .add_root_hint_subjects([proof::CA_NAME.to_vec().into()])
+                .add_root_hint_subjects([proof::PROOF_REQUEST_CA_NAME.to_vec().into()])
                 .build()
                 .map_err(|error| refused(&error))?;
         let mut servers: Arc<dyn ServerCertVerifier> =
             WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
                 .build()
                 .map_err(|error| refused(&error))?;
-        if proof.is_some() {
+        if ca_key_proof.is_some() {
             clients = Arc::new(AllowPostdated(clients));
             servers = Arc::new(AllowPostdated(servers));
         }
@@ -124,21 +125,21 @@ impl Credentials {
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?
             .with_client_cert_verifier(clients)
-            .with_cert_resolver(Arc::<Chains>::clone(&shown));
+            .with_cert_resolver(Arc::<ChainResolver>::clone(&shown));
         server.alpn_protocols.push(ALPN_HTTP_2.to_vec());
         let mut client = client_builder(&provider)
             .map_err(unusable)?
             .dangerous()
             .with_custom_certificate_verifier(servers)
             .with_client_cert_resolver(shown);
-        client.alpn_protocols = vec![ALPN_HTTP_2.to_vec(), proof::ALPN.to_vec()];
+        client.alpn_protocols = vec![ALPN_HTTP_2.to_vec(), proof::PROOF_REQUEST_ALPN.to_vec()];
         Ok(Self {
             certificate,
             authorities,
             chain,
-            proof,
-            server: Arc::new(server),
-            client: Arc::new(client),
+            ca_key_proof,
+            server_config: Arc::new(server),
+            client_config: Arc::new(client),
         })
     }
 
@@ -153,13 +154,13 @@ impl Credentials {
     }
 
     /// The TLS configuration for incoming connections. A client certificate is optional, and verified if presented.
-    pub fn server(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.server)
+    pub fn server_config(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.server_config)
     }
 
     /// The TLS configuration for outgoing connections to other members.
-    pub fn client(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.client)
+    pub fn client_config(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.client_config)
     }
 }
 

@@ -15,7 +15,7 @@ pub fn fingerprint(bytes: &[u8]) -> Fingerprint {
 }
 
 /// Returns `N` cryptographically secure random bytes, or `None` if the system's generator fails.
-pub fn random<const N: usize>() -> Option<[u8; N]> {
+pub fn random_bytes<const N: usize>() -> Option<[u8; N]> {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).ok()?;
     Some(bytes)
@@ -24,7 +24,7 @@ pub fn random<const N: usize>() -> Option<[u8; N]> {
 /// Generates the key that authenticates a node pair's heartbeats, in its file format: 64 hexadecimal digits and a
 /// newline. Returns `None` if the system's random number generator fails.
 pub fn generate_heartbeat_key() -> Option<String> {
-    let key: [u8; 32] = random()?;
+    let key: [u8; 32] = random_bytes()?;
     Some(data_encoding::HEXLOWER.encode(&key) + "\n")
 }
 

@@ -55,7 +55,7 @@ struct PinnedAuthority {
 struct AuthorityMismatch;
 
 /// Formats a TLS handshake error for the operator.
-pub fn explain(error: &Error) -> String {
+pub fn explain_tls_error(error: &Error) -> String {
     if let Error::InvalidCertificate(CertificateError::Other(reason)) = error {
         return reason.0.to_string();
     }

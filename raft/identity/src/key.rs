@@ -24,13 +24,13 @@ pub struct MemberKey(pub(crate) KeyPair);
 pub enum KeyError {
     /// Key generation failed, because the system's random number generator did.
     #[error("cannot generate a key")]
-    Generate(#[source] rcgen::Error),
+    GenerationFailed(#[source] rcgen::Error),
     /// The text is not an ECDSA P-256 private key in PEM format.
     #[error("not an ECDSA P-256 private key in PEM format")]
     Unreadable(#[source] rcgen::Error),
     /// Signing with the key failed.
     #[error("the key cannot sign")]
-    Sign(#[source] rcgen::Error),
+    SigningFailed(#[source] rcgen::Error),
 }
 
 impl MemberKey {
@@ -38,7 +38,7 @@ impl MemberKey {
     pub fn generate() -> Result<Self, KeyError> {
         KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
             .map(Self)
-            .map_err(KeyError::Generate)
+            .map_err(KeyError::GenerationFailed)
     }
 
     /// Parses a PKCS #8 PEM key, as written by [`MemberKey::to_pem`].
@@ -54,10 +54,10 @@ impl MemberKey {
     }
 
     /// Creates a certificate request for `subject`, signed with this key.
-    pub fn request(&self, subject: &Subject) -> Result<CertificateRequest, KeyError> {
+    pub fn certificate_request(&self, subject: &Subject) -> Result<CertificateRequest, KeyError> {
         let public_key = self.0.public_key_raw().to_vec();
         let message = signed_message(subject, &public_key);
-        let signature = self.0.sign(&message).map_err(KeyError::Sign)?;
+        let signature = self.0.sign(&message).map_err(KeyError::SigningFailed)?;
         Ok(CertificateRequest {
             public_key,
             signature,
@@ -122,19 +122,19 @@ fn signed_message(subject: &Subject, public_key: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::subject::Label;
+    use crate::subject::DnsLabel;
 
     fn subject(cluster: &str, member: &str) -> Subject {
         Subject {
-            cluster: Label::new(cluster).unwrap(),
-            member: Label::new(member).unwrap(),
+            cluster: DnsLabel::new(cluster).unwrap(),
+            member: DnsLabel::new(member).unwrap(),
         }
     }
 
     #[test]
     fn certificate_request_verifies_only_for_its_subject_and_key() {
         let key = MemberKey::generate().unwrap();
-        let request = key.request(&subject("west", "a")).unwrap();
+        let request = key.certificate_request(&subject("west", "a")).unwrap();
         assert!(request.verify(&subject("west", "a")).is_ok());
         for other in [
             subject("west", "b"),

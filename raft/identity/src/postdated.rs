@@ -13,12 +13,13 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::validity::Validity;
 
-/// Runs a verifier at the later of the current time and the certificate's start date.
+/// Wraps a TLS certificate verifier so that it accepts certificates that are not yet valid: it verifies at the later of
+/// the current time and their start date.
 #[derive(Debug)]
 pub(crate) struct AllowPostdated<V: ?Sized>(pub(crate) Arc<V>);
 
 fn verification_time(certificate: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
-    let from = Validity::read(certificate).map_or(0, |it| it.from);
+    let from = Validity::from_der(certificate).map_or(0, |it| it.from);
     UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs().max(from)))
 }
 

@@ -17,35 +17,36 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use types::MemberKind;
 
-use crate::authority::{Authority, YEAR_9000};
+use crate::authority::{Authority, MAX_EXPIRY_UNIX_S};
 use crate::certificate::Certificate;
 use crate::key::MemberKey;
 use crate::subject::Subject;
 use crate::validity::Validity;
 
-/// Offered by clients and never selected.
-pub(crate) const ALPN: &[u8] = b"tandem-proof";
-/// `CN=tandem-proof` in DER.
-pub(crate) const CA_NAME: &[u8] =
+/// The ALPN name by which a TLS client requests the server's proof of the CA key. It is offered but never selected.
+pub(crate) const PROOF_REQUEST_ALPN: &[u8] = b"tandem-proof";
+/// The CA name, `CN=tandem-proof` in DER, by which a TLS server requests the client's proof of the CA key.
+pub(crate) const PROOF_REQUEST_CA_NAME: &[u8] =
     b"\x30\x17\x31\x15\x30\x13\x06\x03\x55\x04\x03\x0c\x0ctandem-proof";
 
-/// These dates distinguish a proof from a member certificate.
-const UNLIMITED: Validity = Validity {
+/// The unlimited validity period that distinguishes a proof of the CA key from a member certificate.
+const PROOF_VALIDITY: Validity = Validity {
     from: 0,
-    until: YEAR_9000,
+    until: MAX_EXPIRY_UNIX_S,
 };
 
-/// A node's certificate without date limits, and its key.
+/// A proof that a node holds the CA key: a certificate without date limits that it signed itself with the CA, and that
+/// certificate's private key.
 #[derive(Clone, Debug)]
-pub struct Proof(CertifiedKey);
+pub struct CaKeyProof(CertifiedKey);
 
-impl Proof {
-    /// Signs a proof for `node`; `None` if the system cannot generate a key.
+impl CaKeyProof {
+    /// Signs a proof of the CA key for `node`; `None` if the system cannot generate a key.
     pub fn new(authority: &Authority, node: &Subject) -> Option<Self> {
         let key = MemberKey::generate().ok()?;
-        let request = key.request(node).ok()?;
+        let request = key.certificate_request(node).ok()?;
         let certificate = authority
-            .issue((&node.member, MemberKind::Node), &request, UNLIMITED)
+            .issue((&node.member, MemberKind::Node), &request, PROOF_VALIDITY)
             .ok()?;
         let key = PrivatePkcs8KeyDer::from(key.0.serialize_der());
         let chain = vec![certificate.der().clone()];
@@ -56,20 +57,20 @@ impl Proof {
 
 /// The identity in a certificate chain that the TLS handshake has verified.
 #[derive(Clone, Debug)]
-pub struct Presented {
-    /// The member certificate.
+pub struct PresentedIdentity {
+    /// The member certificate that the TLS peer presented.
     pub certificate: Certificate,
-    /// Whether a proof precedes it.
+    /// Whether the chain starts with a proof that the TLS peer holds the CA key.
     pub has_proof: bool,
 }
 
-impl Presented {
-    /// `None` if `chain` has no readable member certificate.
-    pub fn of(chain: &[CertificateDer<'_>]) -> Option<Self> {
+impl PresentedIdentity {
+    /// Reads the peer's identity from a verified certificate `chain`; `None` if it has no readable member certificate.
+    pub fn from_chain(chain: &[CertificateDer<'_>]) -> Option<Self> {
         let read =
             |index: usize| Certificate::from_der(chain.get(index)?.clone().into_owned()).ok();
         let first = read(0)?;
-        let has_proof = first.validity() == UNLIMITED;
+        let has_proof = first.validity() == PROOF_VALIDITY;
         let certificate = if has_proof { read(1)? } else { first };
         Some(Self {
             certificate,
@@ -78,40 +79,41 @@ impl Presented {
     }
 }
 
-/// Chooses the chain for a handshake.
+/// Selects the certificate chain for a TLS handshake: with the proof of the CA key if the peer requests it, otherwise
+/// without.
 #[derive(Debug)]
-pub(crate) struct Chains {
+pub(crate) struct ChainResolver {
     plain: Arc<CertifiedKey>,
     with_proof: Option<Arc<CertifiedKey>>,
 }
 
-impl Chains {
-    pub(crate) fn new(plain: Arc<CertifiedKey>, proof: Option<Proof>) -> Self {
-        let with_proof = proof.map(|Proof(mut chain)| {
+impl ChainResolver {
+    pub(crate) fn new(plain: Arc<CertifiedKey>, proof: Option<CaKeyProof>) -> Self {
+        let with_proof = proof.map(|CaKeyProof(mut chain)| {
             chain.cert.extend_from_slice(&plain.cert);
             Arc::new(chain)
         });
         Self { plain, with_proof }
     }
 
-    fn choose(&self, wants_proof: bool) -> Arc<CertifiedKey> {
+    fn select_chain(&self, wants_proof: bool) -> Arc<CertifiedKey> {
         let with_proof = self.with_proof.as_ref().filter(|_| wants_proof);
         Arc::clone(with_proof.unwrap_or(&self.plain))
     }
 }
 
-impl ResolvesServerCert for Chains {
+impl ResolvesServerCert for ChainResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let wants_proof = hello
             .alpn()
-            .is_some_and(|mut names| names.any(|it| it == ALPN));
-        Some(self.choose(wants_proof))
+            .is_some_and(|mut names| names.any(|it| it == PROOF_REQUEST_ALPN));
+        Some(self.select_chain(wants_proof))
     }
 }
 
-impl ResolvesClientCert for Chains {
+impl ResolvesClientCert for ChainResolver {
     fn resolve(&self, names: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(self.choose(names.contains(&CA_NAME)))
+        Some(self.select_chain(names.contains(&PROOF_REQUEST_CA_NAME)))
     }
 
     fn has_certs(&self) -> bool {

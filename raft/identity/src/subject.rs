@@ -8,20 +8,20 @@ use types::{MemberKind, Name};
 
 /// The DNS suffix of every name in a certificate. It is reserved for private use, so no public CA signs such names and
 /// no public resolver answers for them.
-const ZONE: &str = "tandem.internal";
+const DNS_SUFFIX: &str = "tandem.internal";
 
 /// A cluster or member name that is valid as one DNS label. It is lower case, because TLS compares names
 /// case-insensitively.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Label(Name);
+pub struct DnsLabel(Name);
 
 /// The reason why a name cannot be used in a certificate.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum LabelError {
     /// The name is empty or longer than 63 bytes.
     #[error("the name {name:?} has {length} characters; it may have 1 to 63")]
-    Length {
+    InvalidLength {
         /// The rejected name.
         name: String,
         /// The name's length in bytes.
@@ -32,7 +32,7 @@ pub enum LabelError {
         "{character:?} in the name {name:?} is not allowed in a certificate: use lower-case \
          letters, digits, '-' and '_'"
     )]
-    Character {
+    InvalidCharacter {
         /// The rejected name.
         name: String,
         /// The first invalid character.
@@ -40,30 +40,30 @@ pub enum LabelError {
     },
     /// The name starts or ends with a hyphen.
     #[error("the name {name:?} begins or ends with a hyphen")]
-    Hyphen {
+    HyphenAtEdge {
         /// The rejected name.
         name: String,
     },
 }
 
-impl Label {
+impl DnsLabel {
     /// Validates `name` as a lower-case DNS label.
     pub fn new(name: &str) -> Result<Self, LabelError> {
         let good = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(*c);
         if name.is_empty() || name.len() > 63 {
-            return Err(LabelError::Length {
+            return Err(LabelError::InvalidLength {
                 name: name.to_owned(),
                 length: name.len(),
             });
         }
         if let Some(character) = name.chars().find(|c| !good(c)) {
-            return Err(LabelError::Character {
+            return Err(LabelError::InvalidCharacter {
                 name: name.to_owned(),
                 character,
             });
         }
         if name.starts_with('-') || name.ends_with('-') {
-            return Err(LabelError::Hyphen {
+            return Err(LabelError::HyphenAtEdge {
                 name: name.to_owned(),
             });
         }
@@ -81,7 +81,7 @@ impl Label {
     }
 }
 
-impl TryFrom<String> for Label {
+impl TryFrom<String> for DnsLabel {
     type Error = LabelError;
 
     fn try_from(name: String) -> Result<Self, LabelError> {
@@ -89,13 +89,13 @@ impl TryFrom<String> for Label {
     }
 }
 
-impl From<Label> for String {
-    fn from(label: Label) -> Self {
+impl From<DnsLabel> for String {
+    fn from(label: DnsLabel) -> Self {
         label.as_str().to_owned()
     }
 }
 
-impl fmt::Display for Label {
+impl fmt::Display for DnsLabel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
@@ -105,19 +105,19 @@ impl fmt::Display for Label {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Subject {
     /// The cluster ID, which distinguishes members of the same name in different clusters.
-    pub cluster: Label,
+    pub cluster: DnsLabel,
     /// The member's name.
-    pub member: Label,
+    pub member: DnsLabel,
 }
 
 impl Subject {
     /// The member's DNS name in its certificate: `<member>.<cluster>.tandem.internal`.
-    pub fn full_name(&self) -> String {
-        format!("{}.{}.{ZONE}", self.member, self.cluster)
+    pub fn dns_name(&self) -> String {
+        format!("{}.{}.{DNS_SUFFIX}", self.member, self.cluster)
     }
 
     pub(crate) fn server_name(&self) -> Option<ServerName<'static>> {
-        ServerName::try_from(self.full_name()).ok()
+        ServerName::try_from(self.dns_name()).ok()
     }
 
     /// The certificate's subject alternative names: the member's own and, for a node, the cluster-wide name that a
@@ -125,13 +125,13 @@ impl Subject {
     /// become a node.
     pub(crate) fn alt_names(&self, kind: MemberKind) -> Vec<String> {
         let shared = (kind == MemberKind::Node).then(|| shared_node_name(&self.cluster));
-        [self.full_name()].into_iter().chain(shared).collect()
+        [self.dns_name()].into_iter().chain(shared).collect()
     }
 }
 
 /// The DNS name that the certificates of all nodes of `cluster` share.
-pub(crate) fn shared_node_name(cluster: &Label) -> String {
-    format!("{cluster}.{ZONE}")
+pub(crate) fn shared_node_name(cluster: &DnsLabel) -> String {
+    format!("{cluster}.{DNS_SUFFIX}")
 }
 
 #[cfg(test)]
@@ -140,9 +140,9 @@ mod tests {
 
     #[test]
     fn invalid_dns_labels_are_refused_with_the_reason() {
-        assert!(Label::new("node-a_1").is_ok());
-        assert!(Label::new(&"a".repeat(63)).is_ok());
-        let refused = |name: &str| Label::new(name).unwrap_err().to_string();
+        assert!(DnsLabel::new("node-a_1").is_ok());
+        assert!(DnsLabel::new(&"a".repeat(63)).is_ok());
+        let refused = |name: &str| DnsLabel::new(name).unwrap_err().to_string();
         assert!(refused("").contains("0 characters"));
         assert!(refused(&"a".repeat(64)).contains("64 characters"));
         assert!(refused("Node").contains("'N'"));
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn valid_labels_form_valid_tls_server_names() {
         for name in ["a", "1", "_", "a_", "0-0", &"z".repeat(63)] {
-            let label = Label::new(name).unwrap();
+            let label = DnsLabel::new(name).unwrap();
             let subject = Subject {
                 cluster: label.clone(),
                 member: label,

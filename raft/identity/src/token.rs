@@ -11,15 +11,15 @@ use data_encoding::BASE32_NOPAD;
 use serde::{Deserialize, Serialize};
 use types::{Fingerprint, MemberKind};
 
-use crate::digest::{fingerprint, random};
-use crate::subject::Label;
+use crate::digest::{fingerprint, random_bytes};
+use crate::subject::DnsLabel;
 
-const PREFIX: &str = "tandem";
+const TOKEN_PREFIX: &str = "tandem";
 /// The token format version that this build writes and reads.
-const VERSION: &str = "1";
+const TOKEN_VERSION: &str = "1";
 const CHECKSUM_BYTES: usize = 4;
 /// Maximum length of a token's text. Eight addresses and two 63-character names take about 600 characters.
-const MAX_CHARACTERS: usize = 2_048;
+const MAX_TOKEN_CHARS: usize = 2_048;
 const MAX_ADDRESSES: usize = 8;
 
 /// The single-use random secret in a join token.
@@ -29,7 +29,7 @@ pub struct Secret([u8; 20]);
 impl Secret {
     /// Generates a secret. Returns `None` if the system's random number generator fails.
     pub fn random() -> Option<Self> {
-        random().map(Self)
+        random_bytes().map(Self)
     }
 
     /// The raw secret, to be sent to a member over a verified TLS connection.
@@ -48,7 +48,7 @@ impl Secret {
     }
 }
 
-/// Omits the secret's value.
+/// Formats a join secret for debugging, without its value.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret(…)")
@@ -58,8 +58,8 @@ impl fmt::Debug for Secret {
 /// A single-use token that lets one machine join the cluster.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Token {
-    /// The cluster's id.
-    pub cluster: Label,
+    /// The ID of the cluster to join.
+    pub cluster: DnsLabel,
     /// One to eight addresses of cluster members, in order of preference.
     pub addresses: Vec<SocketAddr>,
     /// The fingerprint of the cluster's CA certificate.
@@ -71,21 +71,21 @@ pub struct Token {
     /// Whether the new member joins as a node or as a witness.
     pub kind: MemberKind,
     /// The name that the new member must have, if it replaces an existing member.
-    pub name: Option<Label>,
+    pub name: Option<DnsLabel>,
 }
 
 /// An error in parsing or encoding a join token.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum TokenError {
     /// The text does not start with the token prefix and a version.
-    #[error("not a join token: a token begins with {PREFIX}{VERSION}")]
+    #[error("not a join token: a token begins with {TOKEN_PREFIX}{TOKEN_VERSION}")]
     NotAToken,
     /// The token has a format version that this build does not support.
     #[error(
-        "the token has version {found}, but this build supports version {VERSION}: install \
+        "the token has version {found}, but this build supports version {TOKEN_VERSION}: install \
          the version that the cluster runs"
     )]
-    Version {
+    UnsupportedVersion {
         /// The version found in the token.
         found: String,
     },
@@ -96,31 +96,31 @@ pub enum TokenError {
         characters: usize,
     },
     /// The text contains a character that is not in the base32 alphabet.
-    #[error("character {place} of the token, {character:?}, is invalid: copy it again")]
-    Character {
+    #[error("character {position} of the token, {character:?}, is invalid: copy it again")]
+    InvalidCharacter {
         /// The character's position, counted from 1 and ignoring white space.
-        place: usize,
+        position: usize,
         /// The invalid character.
         character: char,
     },
     /// The checksum does not match: the token is truncated or mistyped.
     #[error("the token is not complete or has a typing error: copy it again")]
-    Checksum,
+    ChecksumMismatch,
     /// The token's content is invalid, for the given reason.
     #[error("invalid token content: {0}")]
-    Content(&'static str),
+    InvalidContent(&'static str),
 }
 
 impl Token {
     /// Encodes the token as text for the operator. The text is secret until the token has been used.
     pub fn to_text(&self) -> Result<String, TokenError> {
         self.validated()?;
-        let mut bytes =
-            postcard::to_allocvec(self).map_err(|_| TokenError::Content("it cannot be encoded"))?;
+        let mut bytes = postcard::to_allocvec(self)
+            .map_err(|_| TokenError::InvalidContent("it cannot be encoded"))?;
         let checksum = fingerprint(&bytes);
         bytes.extend(checksum.0.iter().take(CHECKSUM_BYTES));
         let text = BASE32_NOPAD.encode(&bytes).to_ascii_lowercase();
-        Ok(format!("{PREFIX}{VERSION}{text}"))
+        Ok(format!("{TOKEN_PREFIX}{TOKEN_VERSION}{text}"))
     }
 
     /// Reads a token that was typed or pasted: white space, line breaks and case do not matter.
@@ -131,45 +131,50 @@ impl Token {
             .map(|character| character.to_ascii_lowercase())
             .collect();
         let characters = text.chars().count();
-        if characters > MAX_CHARACTERS {
+        if characters > MAX_TOKEN_CHARS {
             return Err(TokenError::TooLong { characters });
         }
-        let versioned = text.strip_prefix(PREFIX).ok_or(TokenError::NotAToken)?;
-        let Some(body) = versioned.strip_prefix(VERSION) else {
+        let versioned = text
+            .strip_prefix(TOKEN_PREFIX)
+            .ok_or(TokenError::NotAToken)?;
+        let Some(body) = versioned.strip_prefix(TOKEN_VERSION) else {
             let digits = versioned.chars().take_while(char::is_ascii_digit);
             let found: String = digits.collect();
             return Err(if found.is_empty() {
                 TokenError::NotAToken
             } else {
-                TokenError::Version { found }
+                TokenError::UnsupportedVersion { found }
             });
         };
-        let skipped = PREFIX.len() + VERSION.len();
-        for (place, character) in (skipped + 1..).zip(body.chars()) {
+        let skipped = TOKEN_PREFIX.len() + TOKEN_VERSION.len();
+        for (position, character) in (skipped + 1..).zip(body.chars()) {
             if !matches!(character, 'a'..='z' | '2'..='7') {
-                return Err(TokenError::Character { place, character });
+                return Err(TokenError::InvalidCharacter {
+                    position,
+                    character,
+                });
             }
         }
         let bytes = BASE32_NOPAD
             .decode(body.to_ascii_uppercase().as_bytes())
-            .map_err(|_| TokenError::Checksum)?;
+            .map_err(|_| TokenError::ChecksumMismatch)?;
         let split = bytes.split_last_chunk::<CHECKSUM_BYTES>();
-        let (content, checksum) = split.ok_or(TokenError::Checksum)?;
+        let (content, checksum) = split.ok_or(TokenError::ChecksumMismatch)?;
         if !fingerprint(content).0.starts_with(checksum) {
-            return Err(TokenError::Checksum);
+            return Err(TokenError::ChecksumMismatch);
         }
         match postcard::take_from_bytes::<Self>(content) {
             Ok((token, [])) => token.validated(),
-            Ok((_, [_, ..])) => Err(TokenError::Content("it has trailing data")),
-            Err(_) => Err(TokenError::Content("it has an unknown format")),
+            Ok((_, [_, ..])) => Err(TokenError::InvalidContent("it has trailing data")),
+            Err(_) => Err(TokenError::InvalidContent("it has an unknown format")),
         }
     }
 
     fn validated(&self) -> Result<Self, TokenError> {
         match self.addresses.len() {
             1..=MAX_ADDRESSES => Ok(self.clone()),
-            0 => Err(TokenError::Content("it names no address")),
-            _ => Err(TokenError::Content("it names too many addresses")),
+            0 => Err(TokenError::InvalidContent("it names no address")),
+            _ => Err(TokenError::InvalidContent("it names too many addresses")),
         }
     }
 }

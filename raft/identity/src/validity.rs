@@ -5,7 +5,7 @@ use x509_parser::certificate::X509CertificateParser;
 use x509_parser::nom::Parser;
 
 /// The start of 2025. A clock that shows an earlier date has not been set.
-pub const EARLIEST_UNIX_S: u64 = 1_735_689_600;
+pub const MIN_PLAUSIBLE_UNIX_S: u64 = 1_735_689_600;
 
 /// A certificate's validity period, in Unix seconds.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -30,7 +30,7 @@ impl Validity {
     }
 
     /// Reads the validity of a DER certificate; `None` if it is malformed or has a date before 1970.
-    pub(crate) fn read(der: &[u8]) -> Option<Self> {
+    pub(crate) fn from_der(der: &[u8]) -> Option<Self> {
         // Peers supply certificates, so parse no more than is needed.
         let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
         let (_, certificate) = parser.parse(der).ok()?;
@@ -71,19 +71,19 @@ mod tests {
                 from,
                 until: from + 1,
             });
-            assert_eq!(Validity::read(certificate.der()), expected, "{year}");
+            assert_eq!(Validity::from_der(certificate.der()), expected, "{year}");
         }
     }
 
     #[test]
-    fn an_invalid_month_is_rejected() {
+    fn certificate_date_with_an_invalid_month_is_rejected() {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::default();
         params.not_before = rcgen::date_time_ymd(2026, 11, 21);
         let mut der = params.self_signed(&key).unwrap().der().to_vec();
         let date = der.windows(6).position(|it| it == b"261121").unwrap();
         der[date + 3] = b'3';
-        assert_eq!(Validity::read(&der), None);
+        assert_eq!(Validity::from_der(&der), None);
     }
 
     #[test]
@@ -98,7 +98,7 @@ mod tests {
     proptest! {
         #[test]
         fn validity_parser_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _any_answer_will_do = Validity::read(&bytes);
+            let _any_answer_will_do = Validity::from_der(&bytes);
         }
     }
 }

@@ -7,17 +7,17 @@ use core::time::Duration;
 
 use types::Instant;
 
-/// Entries pending for this long count as a commit stall. Normal disk syncs and elections take less.
+/// The time after which uncommitted log entries count as a commit stall. Normal disk syncs and elections take less.
 const STALL_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// Measures how long entries have been pending without a commit.
 #[derive(Debug, Default)]
-pub(crate) struct CommitStall {
+pub(crate) struct CommitStallDetector {
     applied: Option<u64>,
-    since: Option<Instant>,
+    pending_since: Option<Instant>,
 }
 
-impl CommitStall {
+impl CommitStallDetector {
     /// Whether entries have been pending for `STALL_THRESHOLD` without progress. Call periodically with the last log
     /// index and the applied index.
     pub(crate) fn is_stalled(
@@ -30,10 +30,10 @@ impl CommitStall {
         let has_advanced = applied != self.applied;
         self.applied = applied;
         if !has_pending || has_advanced {
-            self.since = has_pending.then_some(now);
+            self.pending_since = has_pending.then_some(now);
             return false;
         }
-        let since = *self.since.get_or_insert(now);
+        let since = *self.pending_since.get_or_insert(now);
         now.saturating_since(since) >= STALL_THRESHOLD
     }
 }
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn stall_is_reported_when_pending_entries_do_not_commit_for_five_seconds() {
-        let mut stall = CommitStall::default();
+        let mut stall = CommitStallDetector::default();
         let mut lasts = |last, applied, second| {
             let now = Instant::START + Duration::from_secs(second);
             stall.is_stalled(Some(last), Some(applied), now)

@@ -9,7 +9,7 @@ use crate::peers::local::LocalState;
 
 /// Builds the openraft configuration of `group` from this member's timers and limits.
 pub(crate) fn raft_config(group: GroupName, local: &LocalState) -> Result<Config, ConfigError> {
-    let timing = local.timing.of(group);
+    let timing = local.timing.for_group(group);
     let interval = match group {
         GroupName::Control => local.limits.control_snapshot_interval,
         GroupName::State => u64::MAX,
@@ -18,9 +18,9 @@ pub(crate) fn raft_config(group: GroupName, local: &LocalState) -> Result<Config
 
     Config {
         cluster_name: local.cluster_id.clone(),
-        heartbeat_interval: millis(timing.heartbeat),
-        election_timeout_min: millis(timing.election_min),
-        election_timeout_max: millis(timing.election_max),
+        heartbeat_interval: saturating_millis(timing.heartbeat_interval),
+        election_timeout_min: saturating_millis(timing.election_min),
+        election_timeout_max: saturating_millis(timing.election_max),
         heartbeat_min_interval: Some(0),
         enable_pre_vote: Some(true),
         // A restarted leader would campaign at once, without a pre-vote.
@@ -51,6 +51,6 @@ const fn max_entries_per_message(group: GroupName) -> u64 {
     }
 }
 
-fn millis(duration: Duration) -> u64 {
+fn saturating_millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -10,11 +10,11 @@ use raft_state::Incarnation;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 use types::{Instant, NodeId};
 
-use super::commit_stall::CommitStall;
+use super::commit_stall::CommitStallDetector;
 use super::config::raft_config;
 use super::log_conflict::LogConflict;
 use crate::group::{Group, LogId, MemberId, StoredMembership, Vote, stable_voters};
-use crate::network::{ClientFactory, Leadership, Network};
+use crate::network::{ClientFactory, LeadershipWatcher, Network};
 use crate::peers::local::LocalState;
 use crate::store::{LogStore, RaftHandle, StateMachine};
 
@@ -33,16 +33,16 @@ pub(crate) struct RaftInstance<G: Group> {
     pub(crate) id: MemberId,
     /// The group's generation, encoded as in the RPC header.
     pub(crate) generation: u64,
-    pub(crate) gate: ProposalGate,
+    pub(crate) proposal_gate: ProposalGate,
     /// Whether the store held a log or snapshot at startup. openraft's metrics show that only after a delay, during
     /// which the instance must not appear empty.
     pub(crate) started_with_data: bool,
     pub(crate) local: Arc<LocalState>,
     pub(crate) log_conflict: Arc<Mutex<LogConflict<Vote<G>>>>,
-    pub(crate) commit_stall: Arc<Mutex<CommitStall>>,
+    pub(crate) commit_stall: Arc<Mutex<CommitStallDetector>>,
 }
 
-/// Admits proposals. Closing the gate blocks new proposals and waits for those in flight to complete.
+/// A lock that admits Raft proposals. Closing it blocks new proposals and waits for those in flight.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProposalGate(Arc<RwLock<()>>);
 
@@ -70,8 +70,8 @@ impl<G: Group> RaftInstance<G> {
         let (id, generation) = (clients.id, clients.generation);
         let witness_order = clients.witness_order.clone();
         let config = raft_config(G::NAME, &local).map_err(|error| error.to_string())?;
-        local.quiet.reset(G::NAME);
-        let leadership = Leadership::<G>::default();
+        local.quiet_mode.reset(G::NAME);
+        let leadership = LeadershipWatcher::<G>::default();
         let network = Network {
             clients,
             leadership: leadership.clone(),
@@ -80,15 +80,15 @@ impl<G: Group> RaftInstance<G> {
             openraft::Raft::new(id.to_u64(), Arc::new(config), network, log.clone(), machine)
                 .await
                 .map_err(|error| error.to_string())?;
-        leadership.follow(&raft);
-        witness_order.follow(&raft, id.to_u64());
+        leadership.observe(&raft);
+        witness_order.use_voters_of(&raft, id.to_u64());
         raft.runtime_config().elect(!local.is_witness());
         Ok(Self {
             raft,
             log,
             id,
             generation,
-            gate: ProposalGate::default(),
+            proposal_gate: ProposalGate::default(),
             started_with_data,
             local,
             log_conflict: Arc::default(),
@@ -144,7 +144,8 @@ impl<G: Group> RaftInstance<G> {
         self.is_voter() && applied >= since
     }
 
-    /// Whether this instance is a voter in the latest membership, so that it may have helped to commit entries.
+    /// Whether this instance is a voter in the latest membership, committed or not. If so, it may have helped to commit
+    /// entries.
     pub(crate) fn may_have_voted(&self) -> bool {
         let newest = self.newest_membership();
         let mut voters = newest.membership().voter_ids();
@@ -187,7 +188,7 @@ impl<G: Group> RaftInstance<G> {
         leader.and_then(MemberId::from_u64)
     }
 
-    pub(crate) fn applied(&self) -> Option<u64> {
+    pub(crate) fn applied_index(&self) -> Option<u64> {
         let applied = self.raft.metrics().borrow_watched().last_applied;
         applied.as_ref().map(LogId::<G>::index)
     }
@@ -215,7 +216,7 @@ impl<G: Group> RaftInstance<G> {
     pub(crate) fn update_replicated_index(&self, local: &LocalState) {
         let nodes: BTreeSet<_> = local.other_nodes().collect();
         let shared = if nodes.is_empty() {
-            self.applied()
+            self.applied_index()
         } else {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -240,7 +241,7 @@ impl<G: Group> RaftInstance<G> {
         if metrics.state != ServerState::Leader {
             // There are at most two nodes, so the other node is the leader.
             return metrics.current_leader.is_some()
-                && self.log.last().as_ref().is_some_and(is_from_leader);
+                && self.log.last_log_id().as_ref().is_some_and(is_from_leader);
         }
         let known = metrics.replication.iter().flatten();
         let following: BTreeSet<_> = known

@@ -8,22 +8,22 @@ use core::time::Duration;
 
 use types::Instant;
 
-/// A conflict that a leader repeats for this long counts as persistent.
-const PERSISTENT_AFTER: Duration = Duration::from_secs(2);
-/// A conflict expires if it is not repeated for this long. Leaders retry more often.
+/// The time for which a leader must keep sending conflicting entries before the log conflict counts as persistent.
+const CONFLICT_PERSISTENT_AFTER: Duration = Duration::from_secs(2);
+/// The time after which a log conflict is forgotten unless it recurs. Leaders retry more often.
 const CONFLICT_EXPIRY: Duration = Duration::from_secs(5);
 
-/// The last leader whose log conflicted, with its vote and the start time.
+/// Tracks the latest leader whose log conflicted with locally committed entries, and since when.
 #[derive(Debug)]
 pub(crate) struct LogConflict<V> {
-    latest: Option<Conflict<V>>,
+    latest: Option<LeaderConflict<V>>,
 }
 
 #[derive(Debug)]
-struct Conflict<V> {
+struct LeaderConflict<V> {
     vote: V,
-    first: Instant,
-    last: Instant,
+    first_seen_at: Instant,
+    last_seen_at: Instant,
 }
 
 impl<V> Default for LogConflict<V> {
@@ -40,11 +40,11 @@ impl<V: PartialEq> LogConflict<V> {
         let known = known.filter(|conflict| conflict.vote == vote);
         let is_new_leader = known.is_none();
         let ongoing =
-            known.filter(|conflict| now.saturating_since(conflict.last) < CONFLICT_EXPIRY);
-        self.latest = Some(Conflict {
+            known.filter(|conflict| now.saturating_since(conflict.last_seen_at) < CONFLICT_EXPIRY);
+        self.latest = Some(LeaderConflict {
             vote,
-            first: ongoing.map_or(now, |conflict| conflict.first),
-            last: now,
+            first_seen_at: ongoing.map_or(now, |conflict| conflict.first_seen_at),
+            last_seen_at: now,
         });
         is_new_leader
     }
@@ -53,8 +53,11 @@ impl<V: PartialEq> LogConflict<V> {
     pub(crate) fn is_persistent(&self, vote: &V, now: Instant) -> bool {
         self.latest.as_ref().is_some_and(|conflict| {
             conflict.vote == *vote
-                && conflict.last.saturating_since(conflict.first) >= PERSISTENT_AFTER
-                && now.saturating_since(conflict.last) < CONFLICT_EXPIRY
+                && conflict
+                    .last_seen_at
+                    .saturating_since(conflict.first_seen_at)
+                    >= CONFLICT_PERSISTENT_AFTER
+                && now.saturating_since(conflict.last_seen_at) < CONFLICT_EXPIRY
         })
     }
 }
@@ -63,32 +66,38 @@ impl<V: PartialEq> LogConflict<V> {
 mod tests {
     use super::*;
 
-    fn at(millis: u64) -> Instant {
+    fn instant_at_ms(millis: u64) -> Instant {
         Instant::START + Duration::from_millis(millis)
     }
 
     #[test]
     fn repeated_log_conflict_is_persistent_until_it_expires() {
         let mut conflict = LogConflict::default();
-        assert!(!conflict.is_persistent(&1, at(0)));
+        assert!(!conflict.is_persistent(&1, instant_at_ms(0)));
         for millis in (0..=2_000).step_by(200) {
-            assert!(!conflict.is_persistent(&1, at(millis)));
-            assert_eq!(conflict.record(1, at(millis)), millis == 0);
+            assert!(!conflict.is_persistent(&1, instant_at_ms(millis)));
+            assert_eq!(conflict.record(1, instant_at_ms(millis)), millis == 0);
         }
-        assert!(conflict.is_persistent(&1, at(2_000)));
-        assert!(!conflict.is_persistent(&2, at(2_000)), "a different leader");
-        assert!(conflict.is_persistent(&1, at(6_999)));
-        assert!(!conflict.is_persistent(&1, at(7_000)));
+        assert!(conflict.is_persistent(&1, instant_at_ms(2_000)));
+        assert!(
+            !conflict.is_persistent(&2, instant_at_ms(2_000)),
+            "a different leader"
+        );
+        assert!(conflict.is_persistent(&1, instant_at_ms(6_999)));
+        assert!(!conflict.is_persistent(&1, instant_at_ms(7_000)));
     }
 
     #[test]
     fn isolated_log_conflicts_are_not_persistent() {
         let mut conflict = LogConflict::default();
-        assert!(conflict.record(1, at(0)));
-        assert!(!conflict.record(1, at(5_000)), "already reported");
-        assert!(!conflict.is_persistent(&1, at(5_000)));
-        assert!(conflict.record(2, at(6_000)));
-        assert!(conflict.record(1, at(8_000)));
-        assert!(!conflict.is_persistent(&1, at(8_000)));
+        assert!(conflict.record(1, instant_at_ms(0)));
+        assert!(
+            !conflict.record(1, instant_at_ms(5_000)),
+            "already reported"
+        );
+        assert!(!conflict.is_persistent(&1, instant_at_ms(5_000)));
+        assert!(conflict.record(2, instant_at_ms(6_000)));
+        assert!(conflict.record(1, instant_at_ms(8_000)));
+        assert!(!conflict.is_persistent(&1, instant_at_ms(8_000)));
     }
 }

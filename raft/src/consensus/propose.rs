@@ -14,14 +14,14 @@ use super::propose::leader::propose_locally;
 use super::slot::InstanceSlot;
 use crate::error::ProposeError;
 use crate::group::{Group, MemberId};
-use crate::network::{ClientFactory, ProposeReply, RpcOutcome, WitnessOrder, forward_proposal};
+use crate::network::{ClientFactory, ProposeReply, RpcOutcome, WitnessSendGate, forward_proposal};
 use crate::peers::local::LocalState;
-use crate::protocol::transport::Peers;
+use crate::protocol::transport::SharedTransport;
 
 pub(crate) mod leader;
 mod retries;
 
-use retries::{Conclusion, UnansweredAttempts};
+use retries::{OutcomeCertainty, UnansweredAttempts};
 
 /// The limit on queued proposals, and on proposals in flight. When the queue is full, callers wait, which gives the API
 /// backpressure.
@@ -36,12 +36,12 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct Proposer<G: Group> {
     pub(crate) local: Arc<LocalState>,
-    pub(crate) peers: Peers,
+    pub(crate) peers: SharedTransport,
     pub(crate) slot: Arc<InstanceSlot<G>>,
 }
 
 impl<G: Group> Proposer<G> {
-    pub(crate) fn new(local: &Arc<LocalState>, peers: &Peers) -> Self {
+    pub(crate) fn new(local: &Arc<LocalState>, peers: &SharedTransport) -> Self {
         Self {
             local: Arc::clone(local),
             peers: peers.clone(),
@@ -55,9 +55,9 @@ impl<G: Group> Proposer<G> {
         let started = self.local.clock.now();
         let outcome = self.propose_with_retries(command, started).await;
         let took = self.local.clock.now() - started;
-        let mut stats = self.local.stats.of(G::NAME);
+        let mut stats = self.local.stats.for_group(G::NAME);
         match outcome {
-            Ok(_) => stats.record_proposal(G::size(command), took),
+            Ok(_) => stats.record_proposal(G::command_size(command), took),
             Err(_) => stats.failed_proposals += 1,
         }
         outcome
@@ -73,24 +73,24 @@ impl<G: Group> Proposer<G> {
         loop {
             let waited = self.local.clock.now() - started;
             let unanswered = ProposeError::Unknown { group, waited };
-            let failure = match self.slot.stopped() {
+            let failure = match self.slot.stop_reason() {
                 Some(reason) => Some(ProposeError::Stopped { group, reason }),
                 None => (waited >= timeout).then_some(ProposeError::NoLeader { group, waited }),
             };
             if let Some(failure) = failure {
-                let may_commit = unanswered_attempts.exists();
+                let may_commit = unanswered_attempts.has_any();
                 return Err(if may_commit { unanswered } else { failure });
             }
-            let Some((running, leader)) = self.leader() else {
+            let Some((running, leader)) = self.instance_and_leader() else {
                 tokio::time::sleep(RETRY_INTERVAL).await;
                 continue;
             };
             let left = timeout.saturating_sub(waited);
             let generation = running.generation;
-            match self.attempt(&running, leader, command, left).await {
+            match self.propose_once(&running, leader, command, left).await {
                 ProposeReply::Done(outcome) => {
                     let conclusion =
-                        unanswered_attempts.conclude::<G>(generation, command, &outcome);
+                        unanswered_attempts.outcome_certainty::<G>(generation, command, &outcome);
                     let is_known = self
                         .is_outcome_final(conclusion, &running, started + timeout)
                         .await;
@@ -104,27 +104,28 @@ impl<G: Group> Proposer<G> {
                     unanswered_attempts.0.insert(generation);
                 }
                 // A leader may have received an earlier attempt, so the outcome is still unknown.
-                ProposeReply::Frozen if unanswered_attempts.exists() => {}
+                ProposeReply::Frozen if unanswered_attempts.has_any() => {}
                 ProposeReply::Frozen => return Err(ProposeError::Frozen { group }),
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
-    /// Whether `conclusion` determines the outcome of all attempts. Waits for that until `deadline` at most.
+    /// Whether the last attempt's outcome, rated as `conclusion`, holds for all attempts of the proposal. May wait
+    /// until `deadline`.
     ///
     /// The group's log is conclusive only once neither node holds uncommitted entries of an earlier leader. Otherwise a
     /// node that is isolated again and forces quorum could still commit the first attempt.
     async fn is_outcome_final(
         &self,
-        conclusion: Conclusion,
+        conclusion: OutcomeCertainty,
         running: &RaftInstance<G>,
         deadline: Instant,
     ) -> bool {
         match conclusion {
-            Conclusion::Final => return true,
-            Conclusion::FinalInThisLog => {}
-            Conclusion::Inconclusive => return false,
+            OutcomeCertainty::Final => return true,
+            OutcomeCertainty::FinalInThisLog => {}
+            OutcomeCertainty::Inconclusive => return false,
         }
         #[cfg(feature = "mutants")]
         if crate::mutants::is_enabled(crate::mutants::Mutant::UncommittedTailIgnored) {
@@ -144,26 +145,26 @@ impl<G: Group> Proposer<G> {
         true
     }
 
-    fn leader(&self) -> Option<(RaftInstance<G>, MemberId)> {
-        let running = self.slot.running()?;
+    fn instance_and_leader(&self) -> Option<(RaftInstance<G>, MemberId)> {
+        let running = self.slot.running_instance()?;
         let leader = running.leader()?;
         Some((running, leader))
     }
 
-    async fn attempt(
+    async fn propose_once(
         &self,
         running: &RaftInstance<G>,
         leader: MemberId,
         command: &G::Command,
-        left: Duration,
+        time_left: Duration,
     ) -> ProposeReply<G::Outcome> {
-        let timeout = left.min(ATTEMPT_TIMEOUT);
+        let timeout = time_left.min(ATTEMPT_TIMEOUT);
         let reply = if leader == running.id {
             let proposal = propose_locally(&self.local, running, command.clone());
             let reply = tokio::time::timeout(timeout, proposal).await;
             reply.map_or(RpcOutcome::Unknown, RpcOutcome::Replied)
         } else {
-            forward_proposal::<G>(&self.clients(running), leader, command, timeout).await
+            forward_proposal::<G>(&self.client_factory(running), leader, command, timeout).await
         };
         match reply {
             RpcOutcome::Replied(reply) => reply,
@@ -174,19 +175,19 @@ impl<G: Group> Proposer<G> {
     }
 
     /// A client factory that sends RPCs with the member ID and generation of `running`.
-    pub(crate) fn clients(&self, running: &RaftInstance<G>) -> ClientFactory {
+    pub(crate) fn client_factory(&self, running: &RaftInstance<G>) -> ClientFactory {
         ClientFactory {
             local: Arc::clone(&self.local),
-            peers: self.peers.clone(),
+            transport: self.peers.clone(),
             id: running.id,
             generation: running.generation,
             // These clients send no log entries, so they need no witness ordering.
-            witness_order: WitnessOrder::new(None),
+            witness_order: WitnessSendGate::new(None),
         }
     }
 }
 
-/// A command, its proposer's span and the channel for its outcome.
+/// A queued Raft proposal: the command, the caller's tracing span and the channel for the outcome.
 type Proposal<G> = (
     <G as Group>::Command,
     Span,

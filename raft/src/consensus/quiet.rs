@@ -20,16 +20,17 @@ use crate::peers::quiet::{QUIET_INTERVAL, QuietPeriod};
 use crate::plan::MemberKind;
 
 /// The vote, role and last log index of an instance. They do not change in an idle group.
-type Activity<G> = (Vote<G>, ServerState, Option<u64>);
+type ActivityMarker<G> = (Vote<G>, ServerState, Option<u64>);
 
-/// Controls the timers of each instance in `slot`. Runs until it is dropped.
-pub(crate) async fn control_timers<G: Group>(slot: Arc<InstanceSlot<G>>, has_streams: bool) {
+/// Turns the heartbeat and election timers of each instance in `slot` off while the group is idle, and on again. Runs
+/// until dropped.
+pub(crate) async fn run_quiet_mode<G: Group>(slot: Arc<InstanceSlot<G>>, has_streams: bool) {
     let mut instances = slot.subscribe();
     loop {
         let running = Option::clone(&instances.get_and_update());
         let control = async {
             match running {
-                Some(running) => running.control_timers(has_streams).await,
+                Some(running) => running.run_quiet_mode(has_streams).await,
                 None => std::future::pending().await,
             }
         };
@@ -43,9 +44,10 @@ pub(crate) async fn control_timers<G: Group>(slot: Arc<InstanceSlot<G>>, has_str
 }
 
 impl<G: Group> RaftInstance<G> {
-    /// Never returns. Only a transport with streams marks quiet heartbeats.
-    async fn control_timers(&self, has_streams: bool) {
-        let (quiet, clock) = (&self.local.quiet, self.local.clock);
+    /// Turns this instance's heartbeat and election timers off while the group is idle, and on again. Never returns.
+    /// Quiet mode requires `has_streams`, because only streams mark quiet heartbeats.
+    async fn run_quiet_mode(&self, has_streams: bool) {
+        let (quiet, clock) = (&self.local.quiet_mode, self.local.clock);
         let mut tick = clock.next_tick(QUIET_INTERVAL);
         let mut at_last_tick = None;
         loop {
@@ -59,7 +61,7 @@ impl<G: Group> RaftInstance<G> {
                 () = clock.wait_until(deadline) => quiet.end(G::NAME),
                 () = clock.wait_until(Some(tick)) => {
                     tick = clock.next_tick(QUIET_INTERVAL);
-                    let activity = Some(self.activity());
+                    let activity = Some(self.activity_marker());
                     let is_idle = std::mem::replace(&mut at_last_tick, activity) == activity;
                     if is_idle && has_streams && self.may_be_quiet(period) {
                         quiet.extend(G::NAME);
@@ -72,10 +74,10 @@ impl<G: Group> RaftInstance<G> {
         }
     }
 
-    /// Switches openraft's timers for `period`. Returns when the next quiet heartbeat is overdue or, after the period,
-    /// when elections may resume.
+    /// Turns openraft's heartbeat and election timers off if `period` is quiet (idle), and on otherwise. Returns when
+    /// the next quiet heartbeat is overdue or, after the period, when elections may resume.
     fn set_timers(&self, period: QuietPeriod) -> Option<Instant> {
-        let timing = self.local.timing.of(G::NAME);
+        let timing = self.local.timing.for_group(G::NAME);
         let lease_end = period.contact_until.map(|at| at + timing.election_max);
         let deadline = if period.is_quiet {
             lease_end
@@ -95,20 +97,21 @@ impl<G: Group> RaftInstance<G> {
         deadline
     }
 
-    fn activity(&self) -> Activity<G> {
+    fn activity_marker(&self) -> ActivityMarker<G> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         (metrics.vote, metrics.state, metrics.last_log_index)
     }
 
-    /// Waits until the activity changes or the instance stops. Cancel safe.
+    /// Waits until the vote, role or last log index changes, or the instance stops. Cancel safe.
     async fn activity_changed(&self) {
         let mut metrics = self.raft.metrics();
-        let known = self.activity();
-        while metrics.changed().await.is_ok() && self.activity() == known {}
+        let known = self.activity_marker();
+        while metrics.changed().await.is_ok() && self.activity_marker() == known {}
     }
 
-    /// Whether this instance leads, and every member votes, has the whole log, replies and allows a quiet group.
+    /// Whether the group may enter quiet (idle) mode: this instance leads, and every member votes, has the whole log,
+    /// replies and permits the mode.
     fn may_be_quiet(&self, period: QuietPeriod) -> bool {
         let local: &LocalState = &self.local;
         let (last, matched) = {
@@ -120,7 +123,7 @@ impl<G: Group> RaftInstance<G> {
             }
             (metrics.last_applied, metrics.replication.clone())
         };
-        let timing = local.timing.of(G::NAME);
+        let timing = local.timing.for_group(G::NAME);
         let max_silence = if period.is_quiet {
             QUIET_INTERVAL + timing.election_max
         } else {
@@ -128,29 +131,31 @@ impl<G: Group> RaftInstance<G> {
         };
         let is_ready = |voter: MemberId| {
             let id = voter.to_u64();
-            let silence = local.acknowledged.ago((G::NAME, id), local.clock.now());
+            let silence = local
+                .last_ack_times
+                .time_since_ack((G::NAME, id), local.clock.now());
             matched.as_ref().and_then(|all| all.get(&id)) == Some(&last)
                 && silence.is_some_and(|silence| silence < max_silence)
-                && local.quiet.is_allowed_by(voter.node)
-                && (local.kind_of(voter.node) == MemberKind::Witness || local.allows_quiet())
+                && local.quiet_mode.is_allowed_by(voter.node)
+                && (local.kind_of(voter.node) == MemberKind::Witness || local.allows_quiet_mode())
         };
         let others: Vec<_> = self.voters().filter(|id| *id != self.id).collect();
         self.newest_membership().nodes().count() == others.len() + 1
-            && local.others().count() == others.len()
+            && local.other_members().count() == others.len()
             && others.into_iter().all(is_ready)
     }
 
-    /// On the leader, ends the quiet period and waits up to one heartbeat interval for a renewed lease. openraft
-    /// refuses writes and grants votes without one. Cancel safe.
-    pub(crate) async fn wake(&self) {
+    /// On the leader, leaves quiet (idle) mode and waits up to one heartbeat interval for a renewed leader lease.
+    /// Without one, openraft refuses writes and grants votes. Cancel safe.
+    pub(crate) async fn leave_quiet_mode(&self) {
         if !self.raft.is_leader() {
             return;
         }
-        let (quiet, clock) = (&self.local.quiet, self.local.clock);
-        let timing = self.local.timing.of(G::NAME);
+        let (quiet, clock) = (&self.local.quiet_mode, self.local.clock);
+        let timing = self.local.timing.for_group(G::NAME);
         quiet.end(G::NAME);
         let ended_at = quiet.period(G::NAME).contact_until;
-        let deadline = ended_at.map_or(Instant::START, |at| at + timing.heartbeat);
+        let deadline = ended_at.map_or(Instant::START, |at| at + timing.heartbeat_interval);
         if deadline <= clock.now() || self.has_quorum_alone() {
             return;
         }
@@ -165,6 +170,6 @@ impl<G: Group> RaftInstance<G> {
                 }
             }
         };
-        let _timed_out = tokio::time::timeout(clock.until(deadline), renewed).await;
+        let _timed_out = tokio::time::timeout(clock.time_until(deadline), renewed).await;
     }
 }

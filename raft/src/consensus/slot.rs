@@ -25,7 +25,7 @@ const WITNESS_CONFLICT_MESSAGE: &str = "it has log entries that the leader lacks
 #[derive(Default)]
 pub(crate) struct InstanceSlot<G: Group> {
     current: watch::Sender<Option<RaftInstance<G>>>,
-    stopped: watch::Sender<Option<String>>,
+    stop_reason: watch::Sender<Option<String>>,
     /// The time of the last message from a leader, in nanoseconds of the node's clock; 0 for never.
     leader_last_seen: AtomicU64,
     /// The commit index that the leader last sent; 0 for none.
@@ -35,7 +35,7 @@ pub(crate) struct InstanceSlot<G: Group> {
 }
 
 impl<G: Group> InstanceSlot<G> {
-    pub(crate) fn running(&self) -> Option<RaftInstance<G>> {
+    pub(crate) fn running_instance(&self) -> Option<RaftInstance<G>> {
         self.current.cloned()
     }
 
@@ -44,23 +44,23 @@ impl<G: Group> InstanceSlot<G> {
     }
 
     /// Replaces or clears the current instance, and resets the recorded leader contact and commit index.
-    pub(crate) fn set(&self, running: Option<RaftInstance<G>>) {
+    pub(crate) fn set_instance(&self, running: Option<RaftInstance<G>>) {
         self.leader_last_seen.store(0, Ordering::Relaxed);
         self.leader_commit.store(0, Ordering::Relaxed);
-        if let Some(previous) = self.running() {
-            previous.local.quiet.reset(G::NAME);
+        if let Some(previous) = self.running_instance() {
+            previous.local.quiet_mode.reset(G::NAME);
         }
         self.current.send(running);
     }
 
     /// Marks the group as permanently stopped on this member, with a `reason` for the operator.
     pub(crate) fn stop(&self, reason: String) {
-        self.stopped.send(Some(reason));
-        self.set(None);
+        self.stop_reason.send(Some(reason));
+        self.set_instance(None);
     }
 
-    pub(crate) fn stopped(&self) -> Option<String> {
-        self.stopped.cloned()
+    pub(crate) fn stop_reason(&self) -> Option<String> {
+        self.stop_reason.cloned()
     }
 
     pub(crate) fn record_leader_contact(&self, now: Instant) {
@@ -90,7 +90,7 @@ impl<G: Group> InstanceSlot<G> {
 
     /// On a witness, the fault message if its log persistently conflicts with the leader's.
     pub(crate) fn witness_conflict_fault(&self, local: &LocalState) -> Option<String> {
-        let running = self.running().filter(|_| local.is_witness())?;
+        let running = self.running_instance().filter(|_| local.is_witness())?;
         let vote = running.raft.metrics().borrow_watched().vote;
         let is_persistent = running.has_log_conflict(&vote, local.clock.now());
         is_persistent.then(|| WITNESS_CONFLICT_MESSAGE.to_owned())
@@ -103,20 +103,20 @@ impl<G: Group> InstanceSlot<G> {
         leader_commit.max(local_last.unwrap_or_default())
     }
 
-    /// The group's health. It is `Ok` if commits advance and, within `timeout`, a leader was seen or a quorum
-    /// acknowledged this member as the leader. A quiet period counts as both.
+    /// The group's health. It is `Ok` if commits advance and, within `timeout`, a leader was seen, a quorum
+    /// acknowledged this member as the leader, or the group was in quiet (idle) mode.
     pub(crate) fn health(&self, now: Instant, timeout: Duration) -> Health {
-        if let Some(reason) = self.stopped() {
+        if let Some(reason) = self.stop_reason() {
             return Health::Stopped(reason);
         }
-        let Some(running) = self.running() else {
+        let Some(running) = self.running_instance() else {
             return Health::Starting;
         };
         if let Some(reason) = running.fatal_error() {
             return Health::Stopped(reason);
         }
         let is_recent = |at: Instant| now.saturating_since(at) < timeout;
-        let quiet_until = running.local.quiet.period(G::NAME).contact_until;
+        let quiet_until = running.local.quiet_mode.period(G::NAME).contact_until;
         let was_quiet = quiet_until.is_some_and(is_recent);
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();

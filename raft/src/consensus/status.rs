@@ -31,9 +31,9 @@ pub struct GroupStatus {
     pub generation: u64,
     /// The node that started the current cluster generation. `None` for the state group, whose bootstrap node is
     /// recorded in the control state.
-    pub founder: Option<NodeId>,
+    pub bootstrap_node: Option<NodeId>,
     /// The highest log index known to exist. This member may not have received that entry yet.
-    pub last_log: u64,
+    pub last_log_index: u64,
     /// The highest log index known to be committed.
     pub committed: u64,
     /// The index of the last applied log entry.
@@ -92,7 +92,7 @@ pub struct MemberStatus {
     /// does not count these.
     pub acknowledged_ago: Option<Duration>,
     /// The member's Raft match index. Only the leader knows it.
-    pub matched: Option<u64>,
+    pub match_index: Option<u64>,
     /// The fault, such as a full disk, that the member reports as keeping it from participating.
     pub fault: Option<String>,
     /// The member's typical round-trip time, if that is too long for its vote to arrive within an election.
@@ -129,7 +129,7 @@ impl MemberRole {
 }
 
 /// Collects the status of the group in `slot`. A leader that was silent for `timeout` counts as lost.
-pub(crate) fn collect<G: Group>(
+pub(crate) fn collect_group_status<G: Group>(
     slot: &InstanceSlot<G>,
     local: &LocalState,
     timeout: Duration,
@@ -142,21 +142,21 @@ pub(crate) fn collect<G: Group>(
         leader: None,
         term: 0,
         generation: 0,
-        founder: None,
-        last_log: 0,
+        bootstrap_node: None,
+        last_log_index: 0,
         committed: 0,
         applied: 0,
         members: Vec::new(),
         checksum,
     };
     let mut known = MembershipView::<G>::default();
-    if let Some(running) = slot.running() {
+    if let Some(running) = slot.running_instance() {
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
-        (status.generation, status.founder) = decode_generation(G::NAME, running.generation);
+        (status.generation, status.bootstrap_node) = decode_generation(G::NAME, running.generation);
         status.has_log_conflict = running.has_log_conflict(&metrics.vote, local.clock.now());
         status.term = metrics.current_term;
-        status.last_log = slot.last_known_index(metrics.last_log_index);
+        status.last_log_index = slot.last_known_index(metrics.last_log_index);
         status.applied = metrics.last_applied.map_or(0, |id| id.index());
         let committed = metrics.cluster_committed.map_or(0, |id| id.index());
         status.committed = committed.max(status.applied);
@@ -166,12 +166,12 @@ pub(crate) fn collect<G: Group>(
             .and_then(MemberId::from_u64)
             .map(|leader| leader.node);
         if status.leader.is_some() {
-            let mut counters = local.stats.of(G::NAME);
+            let mut counters = local.stats.for_group(G::NAME);
             counters.record_leader_term(running.generation, status.term);
         }
         for (id, log_id) in metrics.replication.iter().flatten() {
             let matched = log_id.map(|log_id| (*id, log_id.index()));
-            known.matched.extend(matched);
+            known.match_indexes.extend(matched);
         }
         known.membership = metrics.committed_membership_config.as_ref().clone();
         known.local_id = Some(running.id);
@@ -186,7 +186,7 @@ pub(crate) fn collect<G: Group>(
 /// node.
 fn decode_generation(group: GroupName, number: u64) -> (u64, Option<NodeId>) {
     match group {
-        GroupName::State => (StateGeneration::generation_of(number), None),
+        GroupName::State => (StateGeneration::number_from_wire(number), None),
         GroupName::Control => ClusterGeneration::from_wire(number)
             .map_or((0, None), |id| (id.generation, Some(id.bootstrap_node))),
     }
@@ -199,7 +199,7 @@ struct MembershipView<G: Group> {
     local_id: Option<MemberId>,
     membership: StoredMembership<G>,
     /// The match index by Raft node ID.
-    matched: BTreeMap<u64, u64>,
+    match_indexes: BTreeMap<u64, u64>,
 }
 
 impl<G: Group> MembershipView<G> {
@@ -242,12 +242,15 @@ fn member_status<G: Group>(
         incarnation: id.and_then(MemberId::from_u64).map(|id| id.incarnation),
         software: local.software_of(member.id),
         last_seen_ago: local.last_seen_ago(member.id),
-        acknowledged_ago: id
-            .and_then(|id| local.acknowledged.ago((G::NAME, id), local.clock.now())),
-        matched: id.and_then(|id| known.matched.get(&id).copied()),
+        acknowledged_ago: id.and_then(|id| {
+            local
+                .last_ack_times
+                .time_since_ack((G::NAME, id), local.clock.now())
+        }),
+        match_index: id.and_then(|id| known.match_indexes.get(&id).copied()),
         fault: local.fault_of(member.id),
         excessive_rtt: local.excessive_rtt(member.id),
-        rejection_reason: local.rejection_of(member.id),
+        rejection_reason: local.rejection_reason_of(member.id),
         clock_skew: local.clock_skew_of(member.id),
     }
 }
@@ -265,7 +268,7 @@ mod tests {
 
     const WITNESS: NodeId = NodeId(3);
 
-    fn id(node: NodeId, incarnation: u32) -> MemberId {
+    fn member_id(node: NodeId, incarnation: u32) -> MemberId {
         MemberId {
             node,
             incarnation: Incarnation(incarnation),
@@ -274,7 +277,11 @@ mod tests {
 
     /// The witness's role as seen by the member `local_id`, when incarnation 2 of the witness is the committed voter.
     fn witness_role(local_id: MemberId, local: &LocalState) -> MemberRole {
-        let voters = [id(NodeId(1), 2), id(NodeId(2), 2), id(WITNESS, 2)];
+        let voters = [
+            member_id(NodeId(1), 2),
+            member_id(NodeId(2), 2),
+            member_id(WITNESS, 2),
+        ];
         let voters = BTreeSet::from(voters.map(MemberId::to_u64));
         let known = MembershipView::<ControlGroup> {
             local_id: Some(local_id),
@@ -282,7 +289,7 @@ mod tests {
                 None,
                 Membership::new_with_defaults(vec![voters], []),
             ),
-            matched: BTreeMap::new(),
+            match_indexes: BTreeMap::new(),
         };
         let view = local.roster.current();
         let mut members = view.members().iter();
@@ -302,7 +309,7 @@ mod tests {
             software: None,
             last_seen_ago: None,
             acknowledged_ago: None,
-            matched: None,
+            match_index: None,
             fault: None,
             excessive_rtt: None,
             rejection_reason: None,
@@ -321,8 +328,8 @@ mod tests {
                 leader: None,
                 term: 1,
                 generation: 1,
-                founder: None,
-                last_log: 0,
+                bootstrap_node: None,
+                last_log_index: 0,
                 committed: 0,
                 applied: 0,
                 members: members.collect(),
@@ -342,7 +349,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn voter_whose_group_has_stopped_is_shown_as_stopped() {
         let local = pair_with_witness(NodeId(1));
-        let node = id(NodeId(1), 2);
+        let node = member_id(NodeId(1), 2);
         let report = |incarnation| {
             let reply = HelloReply {
                 control_member: incarnation,
@@ -365,7 +372,7 @@ mod tests {
     #[test]
     fn voter_superseded_by_a_new_incarnation_is_shown_as_absent() {
         let local = pair_with_witness(NodeId(1));
-        let node = id(NodeId(1), 2);
+        let node = member_id(NodeId(1), 2);
         assert_eq!(
             witness_role(node, &local),
             MemberRole::Voter,
@@ -388,7 +395,13 @@ mod tests {
             );
         }
         let local = pair_with_witness(WITNESS);
-        assert_eq!(witness_role(id(WITNESS, 2), &local), MemberRole::Voter);
-        assert_eq!(witness_role(id(WITNESS, 3), &local), MemberRole::Absent);
+        assert_eq!(
+            witness_role(member_id(WITNESS, 2), &local),
+            MemberRole::Voter
+        );
+        assert_eq!(
+            witness_role(member_id(WITNESS, 3), &local),
+            MemberRole::Absent
+        );
     }
 }

@@ -19,15 +19,16 @@ use crate::group::{Group, MemberId, stable_voters};
 use crate::network::{GroupJoinReply, request_group_join};
 use crate::peers::local::LocalState;
 
-/// The time for a learner to catch up, and again for its promotion. After a timeout the joining member must retry.
+/// The timeout for a learner to catch up with the log, and separately for its promotion to voter. On expiry the joining
+/// member must retry.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a group join request: twice `CATCH_UP_TIMEOUT`, plus network delay.
 pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(6);
 /// The timeout of an RPC that the receiver can serve immediately, such as a hello request.
-pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
+pub(crate) const QUICK_RPC_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// On the leader, adds `joiner` as a learner and promotes it to voter once it has caught up.
-pub(crate) async fn admit<G: Group>(
+pub(crate) async fn admit_as_voter<G: Group>(
     local: &LocalState,
     slot: &InstanceSlot<G>,
     running: &RaftInstance<G>,
@@ -39,12 +40,13 @@ pub(crate) async fn admit<G: Group>(
     }
     if !local.roster.current().may_join(joiner.node) {
         tracing::debug!(group = %G::NAME, node = %joiner.node, "group join refused: not a member");
-        return GroupJoinReply::NotYet;
+        return GroupJoinReply::RetryLater;
     }
-    let (Ok(_membership_guard), Some(_entered)) =
-        (slot.membership_lock.try_lock(), running.gate.enter())
-    else {
-        return GroupJoinReply::NotYet;
+    let (Ok(_membership_guard), Some(_entered)) = (
+        slot.membership_lock.try_lock(),
+        running.proposal_gate.enter(),
+    ) else {
+        return GroupJoinReply::RetryLater;
     };
     if let Some(later) = running.incarnations(joiner.node).into_iter().max()
         && later > joiner.incarnation
@@ -54,9 +56,9 @@ pub(crate) async fn admit<G: Group>(
     }
     let id = joiner.to_u64();
     if stable_voters::<G>(&running.committed_membership()).contains(&id) {
-        return GroupJoinReply::Member;
+        return GroupJoinReply::IsVoter;
     }
-    running.wake().await;
+    running.leave_quiet_mode().await;
     // Use the latest membership, committed or not; an older one would undo another change. If an interrupted change
     // left a joint configuration, use its second voter set, which completes that change.
     let membership = running.newest_membership();
@@ -64,19 +66,20 @@ pub(crate) async fn admit<G: Group>(
     let voters = configs.last().cloned().unwrap_or_default();
     if !voters.contains(&running.id.to_u64()) {
         // A leader that is being removed admits no members.
-        return GroupJoinReply::NotYet;
+        return GroupJoinReply::RetryLater;
     }
-    let learned = tokio::time::timeout(CATCH_UP_TIMEOUT, catch_up(running, joiner)).await;
+    let learned =
+        tokio::time::timeout(CATCH_UP_TIMEOUT, add_learner_and_wait(running, joiner)).await;
     if !matches!(learned, Ok(true)) {
-        return GroupJoinReply::NotYet;
+        return GroupJoinReply::RetryLater;
     }
-    let voters = with_promoted(voters.into_iter(), joiner);
+    let voters = voters_after_promotion(voters.into_iter(), joiner);
     match tokio::time::timeout(CATCH_UP_TIMEOUT, raft.change_membership(voters, false)).await {
         Ok(Ok(_)) => {
             tracing::info!(group = %G::NAME, node = %joiner.node, "member promoted to voter");
-            GroupJoinReply::Member
+            GroupJoinReply::IsVoter
         }
-        Ok(Err(_)) | Err(_) => GroupJoinReply::NotYet,
+        Ok(Err(_)) | Err(_) => GroupJoinReply::RetryLater,
     }
 }
 
@@ -85,7 +88,7 @@ pub(crate) async fn admit<G: Group>(
 ///
 /// openraft's own wait is not used, because it accepts a learner that is a few thousand entries behind, even one that
 /// was never reached.
-async fn catch_up<G: Group>(running: &RaftInstance<G>, joiner: MemberId) -> bool {
+async fn add_learner_and_wait<G: Group>(running: &RaftInstance<G>, joiner: MemberId) -> bool {
     let Some(due) = add_learner(running, joiner).await else {
         return false;
     };
@@ -121,7 +124,7 @@ async fn add_learner<G: Group>(running: &RaftInstance<G>, joiner: MemberId) -> O
     let others = members.non_write_voter_ids().filter(|other| *other != id);
     let stale_learners: BTreeSet<u64> = others.filter(of_its_node).collect();
     if members.get_node(&id).is_some() && stale_learners.is_empty() {
-        return running.applied();
+        return running.applied_index();
     }
     let change = ChangeMembers::Batch(vec![
         ChangeMembers::RemoveNodes(stale_learners),
@@ -145,14 +148,14 @@ fn stale_incarnation_message(later: Incarnation, joiner: MemberId) -> String {
 /// change which the previous leader left unfinished.
 pub(crate) async fn request_admission<G: Group>(proposer: &Proposer<G>, running: &RaftInstance<G>) {
     if running.raft.is_leader() {
-        admit(&proposer.local, &proposer.slot, running, running.id).await;
+        admit_as_voter(&proposer.local, &proposer.slot, running, running.id).await;
     } else {
-        request_group_join::<G>(&proposer.clients(running), running.id, JOIN_TIMEOUT).await;
+        request_group_join::<G>(&proposer.client_factory(running), running.id, JOIN_TIMEOUT).await;
     }
 }
 
 /// Returns `voters` with `joiner` in place of its node's earlier incarnation.
-fn with_promoted(voters: impl Iterator<Item = u64>, joiner: MemberId) -> BTreeSet<u64> {
+fn voters_after_promotion(voters: impl Iterator<Item = u64>, joiner: MemberId) -> BTreeSet<u64> {
     voters
         .filter(|voter| MemberId::from_u64(*voter).is_some_and(|id| id.node != joiner.node))
         .chain([joiner.to_u64()])
@@ -178,7 +181,7 @@ mod tests {
         };
         let voters = [id(1, 5), id(2, 7), id(3, 1)].map(MemberId::to_u64);
         assert_eq!(
-            with_promoted(voters.into_iter(), id(1, 6)),
+            voters_after_promotion(voters.into_iter(), id(1, 6)),
             BTreeSet::from([id(1, 6), id(2, 7), id(3, 1)].map(MemberId::to_u64))
         );
     }

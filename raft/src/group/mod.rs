@@ -22,15 +22,15 @@ use raft_state::{
 pub(crate) use self::member_id::MemberId;
 use self::probe::StateView;
 
-/// The revision that a commit creates, and its time in milliseconds of Unix time.
+/// Identifies a configuration commit for tracing: the revision that it creates, and its Unix time in milliseconds.
 pub(crate) type CommitKey = (types::Revision, u64);
 
 /// Identifies one of the two Raft groups.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum GroupName {
-    /// Durable: configuration, roles, port blocks.
+    /// The durable control group: configuration, active roles and NAT port blocks.
     Control,
-    /// In memory: sessions, neighbours.
+    /// The in-memory state group: sessions and neighbours.
     State,
 }
 
@@ -45,7 +45,7 @@ impl fmt::Display for GroupName {
 
 impl GroupName {
     /// The group's number in the RPC header.
-    pub(crate) const fn wire(self) -> u32 {
+    pub(crate) const fn to_wire(self) -> u32 {
         match self {
             Self::Control => 1,
             Self::State => 2,
@@ -74,7 +74,7 @@ pub(crate) trait Group:
     fn apply(state: &mut Self::State, command: &Self::Command) -> Self::Outcome;
     fn checksum(state: &Self::State) -> Checksum;
     /// Borrows `state` for inspection by a `Probe`.
-    fn view(state: &Self::State) -> StateView<'_>;
+    fn state_view(state: &Self::State) -> StateView<'_>;
     /// The size in bytes of the configuration text that `command` commits, if any. Such commands must be retained even
     /// if their cluster generation is superseded.
     fn config_size(command: &Self::Command) -> Option<usize>;
@@ -83,27 +83,28 @@ pub(crate) trait Group:
         None
     }
     /// The approximate encoded size of `command` in bytes.
-    fn size(command: &Self::Command) -> usize;
-    /// The outcome that rejects a configuration commit because `count` earlier ones have not reached another node and
-    /// fill the limit.
+    fn command_size(command: &Self::Command) -> usize;
+    /// The outcome that rejects a configuration commit because `count` earlier commits have not reached another node
+    /// and exhaust the size limit for unreplicated commits.
     fn history_full_outcome(count: u64) -> Self::Outcome;
     /// Whether `command` replaces the state group's generation, which is allowed only while that group is unhealthy.
     fn ends_state_generation(command: &Self::Command) -> bool;
     /// Removes the operator and client data from `command`, before it is sent to a witness.
-    fn strip(command: &mut Self::Command);
-    /// The placeholder for a command whose whole content was stripped for a witness.
-    fn stripped() -> Self::Command;
-    /// Whether `command` is the placeholder that [`Group::strip`] produces.
-    fn is_stripped(command: &Self::Command) -> bool;
+    fn redact_for_witness(command: &mut Self::Command);
+    /// The placeholder that a witness receives instead of a command whose whole content was removed.
+    fn redacted_command() -> Self::Command;
+    /// Whether `command` is the placeholder that [`Group::redact_for_witness`] produces.
+    fn is_redacted(command: &Self::Command) -> bool;
     /// The only member incarnation that may propose `command`; `None` if any member may.
     fn required_proposer(command: &Self::Command) -> Option<MemberId>;
     /// Removes the data that a witness must not receive from `state`.
-    fn strip_state(state: &mut Self::State);
+    fn redact_state_for_witness(state: &mut Self::State);
     /// The outcome of an entry that carries no command.
     fn empty_outcome() -> Self::Outcome;
     /// Whether `outcome` is valid even if an earlier attempt of the same command was already applied.
     fn is_conclusive(outcome: &Self::Outcome) -> bool;
-    /// Like `is_conclusive`, for the case that all earlier attempts of `command` went to the same log.
+    /// Whether `outcome` is valid even if an earlier attempt of `command` was applied, given that all attempts went to
+    /// the same Raft log.
     fn is_conclusive_in_same_log(command: &Self::Command, outcome: &Self::Outcome) -> bool;
 }
 
@@ -119,7 +120,7 @@ impl Group for ControlGroup {
 
     fn apply(state: &mut ControlState, command: &ControlCommand) -> ControlOutcome {
         #[cfg(feature = "mutants")]
-        let command = &mutated(state, command);
+        let command = &apply_mutants(state, command);
         state.apply(command)
     }
 
@@ -127,7 +128,7 @@ impl Group for ControlGroup {
         state.checksum()
     }
 
-    fn view(state: &ControlState) -> StateView<'_> {
+    fn state_view(state: &ControlState) -> StateView<'_> {
         StateView::Control(state)
     }
 
@@ -155,7 +156,7 @@ impl Group for ControlGroup {
         }
     }
 
-    fn size(command: &ControlCommand) -> usize {
+    fn command_size(command: &ControlCommand) -> usize {
         command.text_len()
     }
 
@@ -164,28 +165,28 @@ impl Group for ControlGroup {
     }
 
     fn ends_state_generation(command: &ControlCommand) -> bool {
-        matches!(command, ControlCommand::FormState { .. })
+        matches!(command, ControlCommand::StartStateGeneration { .. })
     }
 
-    fn strip(command: &mut ControlCommand) {
-        command.strip();
+    fn redact_for_witness(command: &mut ControlCommand) {
+        command.redact_for_witness();
     }
 
-    fn stripped() -> ControlCommand {
+    fn redacted_command() -> ControlCommand {
         ControlCommand::Stripped
     }
 
-    fn is_stripped(command: &ControlCommand) -> bool {
+    fn is_redacted(command: &ControlCommand) -> bool {
         matches!(command, ControlCommand::Stripped)
     }
 
-    /// Any member may forward an operator's command.
+    /// Returns `None`: any member may propose a control command, because it may forward an operator's request.
     fn required_proposer(_: &ControlCommand) -> Option<MemberId> {
         None
     }
 
-    fn strip_state(state: &mut ControlState) {
-        *state = state.stripped();
+    fn redact_state_for_witness(state: &mut ControlState) {
+        *state = state.redacted_for_witness();
     }
 
     fn empty_outcome() -> ControlOutcome {
@@ -219,9 +220,9 @@ impl Group for ControlGroup {
             | ControlOutcome::RoleRefused { .. }
             | ControlOutcome::PortBlocks { .. }
             | ControlOutcome::PortBlocksReleased
-            | ControlOutcome::StateFormed
-            | ControlOutcome::StateFormRefused { .. }
-            | ControlOutcome::CandidateKept { .. }
+            | ControlOutcome::StateGenerationStarted
+            | ControlOutcome::StateGenerationRefused { .. }
+            | ControlOutcome::CandidateStored { .. }
             | ControlOutcome::CandidateInHistory { .. }
             | ControlOutcome::CandidatesFull { .. }
             | ControlOutcome::CandidateDropped
@@ -235,7 +236,7 @@ impl Group for ControlGroup {
                 MembersOutcome::TokenAdded
                 | MembersOutcome::TokensRevoked { .. }
                 | MembersOutcome::Redeemed { .. }
-                | MembersOutcome::MemberSet
+                | MembersOutcome::MemberStored
                 | MembersOutcome::NameTaken { .. }
                 | MembersOutcome::Leaving
                 | MembersOutcome::Removed
@@ -246,26 +247,27 @@ impl Group for ControlGroup {
     }
 }
 
-/// Rewrites `command` so that it bypasses the check that the selected mutant disables.
+/// For mutation testing: rewrites `command` so that it bypasses the check that the enabled mutant disables.
 #[cfg(feature = "mutants")]
-fn mutated(state: &ControlState, command: &ControlCommand) -> ControlCommand {
+fn apply_mutants(state: &ControlState, command: &ControlCommand) -> ControlCommand {
     use crate::mutants::{Mutant, is_enabled};
     let mut command = command.clone();
     if let ControlCommand::SetConfig { base, .. } | ControlCommand::SetConfigAlone { base, .. } =
         &mut command
-        && is_enabled(Mutant::BaseUnchecked)
+        && is_enabled(Mutant::BaseRevisionUnchecked)
     {
         *base = state.revision();
     }
     if let ControlCommand::ClaimPortBlocks {
         node,
         address,
-        held,
+        known_block_count,
         ..
     } = &mut command
-        && is_enabled(Mutant::ClaimIgnoresHeld)
+        && is_enabled(Mutant::PortBlockGrantedTwice)
     {
-        *held = u16::try_from(state.granted(*node, *address).len()).unwrap_or(u16::MAX);
+        *known_block_count =
+            u16::try_from(state.granted_port_blocks(*node, *address).len()).unwrap_or(u16::MAX);
     }
     if let ControlCommand::TakeRole { group, node, epoch } = &mut command
         && let Some(current) = state.role(group)
@@ -295,7 +297,7 @@ impl Group for MemoryGroup {
         state.checksum()
     }
 
-    fn view(state: &ClusterState) -> StateView<'_> {
+    fn state_view(state: &ClusterState) -> StateView<'_> {
         StateView::State(state)
     }
 
@@ -303,8 +305,8 @@ impl Group for MemoryGroup {
         None
     }
 
-    fn size(command: &StateCommand) -> usize {
-        command.written_len()
+    fn command_size(command: &StateCommand) -> usize {
+        command.encoded_len()
     }
 
     fn history_full_outcome(_: u64) -> StateOutcome {
@@ -315,19 +317,20 @@ impl Group for MemoryGroup {
         false
     }
 
-    fn strip(command: &mut StateCommand) {
+    fn redact_for_witness(command: &mut StateCommand) {
         *command = StateCommand::Stripped;
     }
 
-    fn stripped() -> StateCommand {
+    fn redacted_command() -> StateCommand {
         StateCommand::Stripped
     }
 
-    fn is_stripped(command: &StateCommand) -> bool {
+    fn is_redacted(command: &StateCommand) -> bool {
         matches!(command, StateCommand::Stripped)
     }
 
-    /// A forged batch with a high sequence number would suppress all later batches of the named member.
+    /// Restricts a session batch to the member that it names. A forged batch with a high sequence number would suppress
+    /// all later batches of that member.
     fn required_proposer(command: &StateCommand) -> Option<MemberId> {
         match command {
             StateCommand::Batch(batch) => Some(MemberId {
@@ -338,7 +341,7 @@ impl Group for MemoryGroup {
         }
     }
 
-    fn strip_state(state: &mut ClusterState) {
+    fn redact_state_for_witness(state: &mut ClusterState) {
         *state = ClusterState::default();
     }
 
@@ -357,9 +360,9 @@ impl Group for MemoryGroup {
 
 /// The openraft type configuration of group `G`.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
-pub(crate) struct Types<G>(PhantomData<G>);
+pub(crate) struct TypeConfig<G>(PhantomData<G>);
 
-impl<G: Group> RaftTypeConfig for Types<G> {
+impl<G: Group> RaftTypeConfig for TypeConfig<G> {
     type D = G::Command;
     type R = G::Outcome;
     type NodeId = u64;
@@ -388,13 +391,13 @@ impl<G: Group> RaftTypeConfig for Types<G> {
 }
 
 pub(crate) type Membership = openraft::Membership<u64, ()>;
-pub(crate) type LogId<G> = LogIdOf<Types<G>>;
-pub(crate) type Vote<G> = VoteOf<Types<G>>;
-pub(crate) type Entry<G> = openraft::alias::EntryOf<Types<G>>;
-pub(crate) type SnapshotMeta<G> = SnapshotMetaOf<Types<G>>;
+pub(crate) type LogId<G> = LogIdOf<TypeConfig<G>>;
+pub(crate) type Vote<G> = VoteOf<TypeConfig<G>>;
+pub(crate) type Entry<G> = openraft::alias::EntryOf<TypeConfig<G>>;
+pub(crate) type SnapshotMeta<G> = SnapshotMetaOf<TypeConfig<G>>;
 pub(crate) type SnapshotOf<G> =
-    Snapshot<CommittedLeaderIdOf<Types<G>>, Membership, <G as Group>::State>;
-pub(crate) type StoredMembership<G> = StoredMembershipOf<Types<G>>;
+    Snapshot<CommittedLeaderIdOf<TypeConfig<G>>, Membership, <G as Group>::State>;
+pub(crate) type StoredMembership<G> = StoredMembershipOf<TypeConfig<G>>;
 
 /// The term and index of a log entry. Positions increase along a log, and an overwritten entry never has a higher
 /// position than its replacement. They can be equal, because one term may have had two leaders.
@@ -408,7 +411,7 @@ pub(crate) fn command_of<G: Group>(entry: &Entry<G>) -> Option<&G::Command> {
     }
 }
 
-pub(crate) fn position<G: Group>(id: &LogId<G>) -> LogPosition {
+pub(crate) fn log_position<G: Group>(id: &LogId<G>) -> LogPosition {
     (id.committed_leader_id().term, id.index())
 }
 

@@ -21,14 +21,14 @@ pub struct LogLocation {
     pub term: u64,
 }
 
-/// The log entry or snapshot that a member applied, as reported to a `Probe`.
+/// The log entry or snapshot that a member applied, as reported to the simulator's observer.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum AppliedContent {
     /// An entry internal to Raft: a blank entry or a membership change.
-    Consensus,
+    RaftInternal,
     /// An encoded command.
     Command(Vec<u8>),
-    /// A snapshot of all entries up to the reported location.
+    /// A snapshot of all entries up to the `LogLocation` that is reported with it.
     Snapshot,
 }
 
@@ -42,30 +42,30 @@ pub enum StateView<'a> {
 }
 
 /// Observes every entry and snapshot that one member applies, in order, on the Raft thread.
-pub trait Probe: fmt::Debug + Send + Sync + 'static {
+pub trait ApplyObserver: fmt::Debug + Send + Sync + 'static {
     /// Called after `content` at `location` was applied, with the resulting `state`.
-    fn applied(&self, location: LogLocation, content: AppliedContent, state: StateView<'_>);
+    fn on_applied(&self, location: LogLocation, content: AppliedContent, state: StateView<'_>);
 }
 
 type Payload<G> = EntryPayload<<G as Group>::Command, super::Membership>;
 
-/// A `Probe` bound to one group and generation.
+/// An observer of applied entries, bound to one Raft group and generation.
 #[derive(Clone, Debug)]
-pub(crate) struct GroupProbe {
-    pub(crate) probe: Arc<dyn Probe>,
+pub(crate) struct GroupObserver {
+    pub(crate) probe: Arc<dyn ApplyObserver>,
     pub(crate) group: GroupName,
     pub(crate) generation: u64,
 }
 
-impl GroupProbe {
-    /// Converts `payload` for the probe. Called before the entry is applied, which consumes the payload.
+impl GroupObserver {
+    /// Encodes an entry's `payload` for the observer. Called before the entry is applied, which consumes the payload.
     #[expect(
         clippy::unused_self,
         reason = "payloads are encoded only if there is a probe"
     )]
     pub(crate) fn content_of<G: Group>(&self, payload: &Payload<G>) -> AppliedContent {
         match payload {
-            EntryPayload::Blank | EntryPayload::Membership(_) => AppliedContent::Consensus,
+            EntryPayload::Blank | EntryPayload::Membership(_) => AppliedContent::RaftInternal,
             // Encoding cannot fail for a command that was appended.
             EntryPayload::Normal(command) => {
                 AppliedContent::Command(command.encode().unwrap_or_default())
@@ -73,7 +73,7 @@ impl GroupProbe {
         }
     }
 
-    pub(crate) fn applied<G: Group>(
+    pub(crate) fn report_applied<G: Group>(
         &self,
         at: &LogId<G>,
         content: AppliedContent,
@@ -85,10 +85,11 @@ impl GroupProbe {
             index: at.index(),
             term: at.committed_leader_id().term,
         };
-        self.probe.applied(location, content, G::view(state));
+        self.probe
+            .on_applied(location, content, G::state_view(state));
     }
 
-    pub(crate) fn replaced<G: Group>(&self, at: &LogId<G>, state: &G::State) {
-        self.applied::<G>(at, AppliedContent::Snapshot, state);
+    pub(crate) fn report_snapshot<G: Group>(&self, at: &LogId<G>, state: &G::State) {
+        self.report_applied::<G>(at, AppliedContent::Snapshot, state);
     }
 }

@@ -31,7 +31,7 @@ use crate::peers::removal::RemovalNotice;
 use crate::peers::roster::RosterView;
 use crate::peers::stats::RaftStats;
 use crate::plan::Member;
-use crate::protocol::transport::Peers;
+use crate::protocol::transport::SharedTransport;
 use crate::recovery::cluster_generation::{
     ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest,
 };
@@ -43,9 +43,9 @@ use crate::store::StorageHealth;
 #[derive(Clone)]
 pub struct Control {
     pub(crate) local: Arc<LocalState>,
-    pub(crate) peers: Peers,
+    pub(crate) peers: SharedTransport,
     pub(crate) slot: Arc<InstanceSlot<ControlGroup>>,
-    pub(crate) committed: watch::Receiver<ControlState>,
+    pub(crate) committed_state: watch::Receiver<ControlState>,
     pub(crate) proposals: ProposalQueue<ControlGroup>,
     pub(crate) force_quorum_requests: mpsc::Sender<ForceQuorumRequest>,
     pub(crate) cluster_generation: watch::Receiver<ClusterGenerationStatus>,
@@ -77,28 +77,32 @@ impl Control {
     pub async fn force_quorum(
         &self,
         reason: ForcedQuorumReason,
-        by: String,
+        requested_by: String,
     ) -> Result<ClusterGeneration, ForceQuorumError> {
         // Forcing quorum rewrites all local data. On a full disk that write would wait for space, and could complete
         // long after the other node has returned.
         let mut bytes = self.state().encode().map_or(0, |state| state.len());
-        let running = self.slot.running();
+        let running = self.slot.running_instance();
         if !running.is_some_and(|running| running.may_have_voted()) {
             bytes += self.cluster_generation().quarantine_bytes;
         }
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        let storage = self.storage();
+        let storage = self.storage_health();
         if let Some(reason) = storage.fault_for_write(bytes, self.local.clock.now()) {
             return Err(ForceQuorumError::Stopped(reason));
         }
         let stopped = || ForceQuorumError::Stopped("this member is shutting down".to_owned());
         let (done, reply) = oneshot::channel();
-        let request = ForceQuorumRequest { reason, by, done };
+        let request = ForceQuorumRequest {
+            reason,
+            requested_by,
+            reply: done,
+        };
         let sent = self.force_quorum_requests.send(request).await;
         sent.map_err(|_| stopped())?;
         let cluster_generation = reply.await.unwrap_or_else(|_| Err(stopped()))?;
         // The caller may propose immediately, so wait for the election, which takes one write.
-        if let Some(running) = self.slot.running() {
+        if let Some(running) = self.slot.running_instance() {
             let timeout = self.local.timing.propose_timeout;
             let _timed_out = tokio::time::timeout(timeout, running.wait_until_leader()).await;
         }
@@ -109,16 +113,16 @@ impl Control {
     /// node only after an operator forces quorum here, which abandons those commits.
     pub fn peer_lost_later_generation(&self) -> bool {
         let current = self.cluster_generation.get().cluster_generation;
-        current.is_some_and(|current| self.local.peer_lost_data_beyond(current))
+        current.is_some_and(|current| self.local.peer_lost_later_data(current))
     }
 
     /// This member's Raft statistics for the control group.
     pub fn stats(&self) -> RaftStats {
-        *self.local.stats.of(GroupName::Control)
+        *self.local.stats.for_group(GroupName::Control)
     }
 
     /// The health of this member's durable store.
-    pub fn storage(&self) -> StorageHealth {
+    pub fn storage_health(&self) -> StorageHealth {
         self.storage.cloned()
     }
 
@@ -129,7 +133,7 @@ impl Control {
 
     /// The member list and its membership version; empty until a list is committed. While this member replays the log,
     /// the committed state may hold an older list than this one.
-    pub fn roster(&self) -> (Vec<Member>, MembershipVersion) {
+    pub fn member_list(&self) -> (Vec<Member>, MembershipVersion) {
         let view = self.local.roster.current();
         if !view.version().is_committed() {
             return (Vec::new(), MembershipVersion::default());
@@ -137,9 +141,9 @@ impl Control {
         (view.members().to_vec(), view.version())
     }
 
-    /// Subscribes to the member list: that of `node.toml` until one is committed. It is updated before the same change
-    /// appears in [`Control::watch`].
-    pub fn members(&self) -> watch::Receiver<RosterView> {
+    /// Subscribes to the member list, which comes from `node.toml` until a list is committed. It is updated before the
+    /// same change appears in [`Control::watch`].
+    pub fn watch_members(&self) -> watch::Receiver<RosterView> {
         self.local.roster.watch()
     }
 
@@ -149,23 +153,23 @@ impl Control {
         self.local.unreachable_addresses.send_if_changed(addresses);
     }
 
-    /// Reports whether the HA heartbeats of the other node arrive. Idle groups go quiet only while both nodes report
-    /// `true`, and rely on `false` within [`MAX_DETECTION_TIME`](crate::MAX_DETECTION_TIME) of a failure. A wrong
-    /// report can delay or cause an election, but cannot lose a commit.
+    /// Records whether the other node's HA heartbeats arrive. Idle Raft groups slow their timers only while both nodes
+    /// record `true`, and need `false` within [`MAX_DETECTION_TIME`](crate::MAX_DETECTION_TIME) of a failure. A wrong
+    /// value can delay or cause an election, but cannot lose a commit.
     pub fn set_peer_alive(&self, is_alive: bool) {
-        self.local.quiet.set_peer_alive(is_alive);
+        self.local.quiet_mode.set_peer_alive(is_alive);
     }
 
-    /// Wakes when the health, leader, membership or a member's reachability changes in either group, and when a status
-    /// message arrives. Log indexes and ages do not wake it.
+    /// Subscribes to changes of health, leader, membership or member reachability in either group, and to arriving
+    /// status messages. Log indexes and ages do not count as changes.
     pub fn status_changes(&self) -> watch::Receiver<()> {
         self.local.status_changes.subscribe()
     }
 
     /// A message that says why this member has not joined the control group yet, and what an operator can do; `None`
     /// once it has joined.
-    pub fn wait_reason(&self) -> Option<String> {
-        self.local.wait_reason.lock().clone()
+    pub fn join_wait_reason(&self) -> Option<String> {
+        self.local.join_wait_reason.lock().clone()
     }
 
     /// The member that recently refused its vote because its log is more up to date. This member may then lack
@@ -183,26 +187,26 @@ impl Control {
 
     /// Subscribes to the latest committed control state on this member.
     pub fn watch(&self) -> watch::Receiver<ControlState> {
-        self.committed.clone()
+        self.committed_state.clone()
     }
 
     /// The latest committed control state on this member.
     pub fn state(&self) -> Arc<ControlState> {
-        self.committed.get()
+        self.committed_state.get()
     }
 
     /// Whether [`Control::state`] is the committed state of the current cluster generation, rather than older state
     /// that this member uses until it has rejoined. Call this before reading the state.
     pub fn has_caught_up(&self) -> bool {
-        let running = self.slot.running();
+        let running = self.slot.running_instance();
         running.is_some_and(|running| running.has_caught_up())
     }
 
     /// The status of the control group.
     pub fn status(&self) -> GroupStatus {
         let timeout = leader_timeout(self.local.timing.control.election_max);
-        let checksum = self.committed.get().checksum();
-        let status = status::collect(&self.slot, &self.local, timeout, checksum);
+        let checksum = self.committed_state.get().checksum();
+        let status = status::collect_group_status(&self.slot, &self.local, timeout, checksum);
         let fault = self.storage.get().fault(self.local.clock.now());
         status.with_storage_fault(self.local.member.id, fault)
     }
@@ -214,7 +218,7 @@ pub struct StateGroup {
     pub(crate) local: Arc<LocalState>,
     pub(crate) slot: Arc<InstanceSlot<MemoryGroup>>,
     pub(crate) proposer: Proposer<MemoryGroup>,
-    pub(crate) hub: Arc<ChangeHub>,
+    pub(crate) change_hub: Arc<ChangeHub>,
     pub(crate) pending: Arc<PendingChanges>,
 }
 
@@ -230,49 +234,50 @@ impl StateGroup {
     }
 
     /// The number of queued changes that wait to be proposed.
-    pub fn pending(&self) -> usize {
+    pub fn queued_change_count(&self) -> usize {
         self.pending.len()
     }
 
     /// The number of changes rejected since startup because the queue was full.
-    pub fn refused(&self) -> u64 {
-        self.pending.refused()
+    pub fn refused_change_count(&self) -> u64 {
+        self.pending.refused_count()
     }
 
-    /// The number of state generations, since startup, to which this node republished the state of an earlier one.
+    /// How many times since startup this node has republished its state into a new generation of the state group.
     pub fn republish_count(&self) -> u64 {
         self.pending.republish_count()
     }
 
     /// The number of changes from an earlier state generation that wait to be republished.
-    pub fn backlog(&self) -> usize {
-        self.pending.backlog()
+    pub fn republish_backlog(&self) -> usize {
+        self.pending.backlog_len()
     }
 
     /// The maximum number of queued changes.
-    pub fn capacity(&self) -> usize {
-        self.local.limits.pending
+    pub fn queue_capacity(&self) -> usize {
+        self.local.limits.max_pending_changes
     }
 
     /// The digest of all committed sessions. It is maintained incrementally, so the call is cheap.
     pub fn total_digest(&self) -> ShardDigest {
-        self.hub.with_state(ClusterState::total_digest)
+        self.change_hub.with_state(ClusterState::total_digest)
     }
 
-    /// The [checksum](ClusterState::checksum) as it was after the batch at `index` of this generation's log; `None` unless that
-    /// is among the last few thousand that were applied here.
+    /// The state's [checksum](ClusterState::checksum) after the batch at log `index` of this generation; `None` unless
+    /// that batch is among the last few thousand applied on this member.
     pub fn checksum_at(&self, index: u64) -> Option<raft_state::Checksum> {
-        self.hub.checksum_at(index)
+        self.change_hub.checksum_at(index)
     }
 
     /// The ID and rank (epoch, version) of each committed session in `shards` ([`types::SessionId::shard`]). The state
     /// is locked for a few shards at a time, so the result is not an atomic snapshot.
-    pub fn ranks_in(&self, shards: &[usize]) -> Vec<(SessionId, (Epoch, u32))> {
-        /// Shards read per lock. With a million sessions that is tens of thousands, in under a millisecond.
+    pub fn session_ranks_in(&self, shards: &[usize]) -> Vec<(SessionId, (Epoch, u32))> {
+        /// The number of shards read under one lock. With a million sessions they hold tens of thousands, read in under
+        /// a millisecond.
         const SHARDS_PER_LOCK: usize = 16;
         let mut ranks = Vec::new();
         for some in shards.chunks(SHARDS_PER_LOCK) {
-            self.hub
+            self.change_hub
                 .with_state(|state| ranks.extend(state.ranks_in(some.iter().copied())));
         }
         ranks
@@ -290,24 +295,24 @@ impl StateGroup {
         Some((message.content, at))
     }
 
-    /// The same channel as [`Control::status_changes`].
+    /// Subscribes to status changes of either Raft group; the same channel as [`Control::status_changes`].
     pub fn status_changes(&self) -> watch::Receiver<()> {
         self.local.status_changes.subscribe()
     }
 
     /// Subscribes to committed changes, in order. The first item is a snapshot of the whole state.
-    pub fn changes(&self) -> ChangeStream {
-        self.hub.subscribe()
+    pub fn subscribe_changes(&self) -> ChangeStream {
+        self.change_hub.subscribe()
     }
 
     /// A cheap copy-on-write clone of the committed state on this member.
     pub fn state(&self) -> ClusterState {
-        self.hub.applied_state().state()
+        self.change_hub.applied_state().state()
     }
 
     /// This member's Raft statistics for the state group.
     pub fn stats(&self) -> RaftStats {
-        *self.local.stats.of(GroupName::State)
+        *self.local.stats.for_group(GroupName::State)
     }
 
     /// The received and total bytes of a state group snapshot that is being transferred to this member.
@@ -323,8 +328,8 @@ impl StateGroup {
     /// The status of the state group.
     pub fn status(&self) -> GroupStatus {
         let timeout = leader_timeout(self.local.timing.state.election_max);
-        let checksum = self.hub.applied_state().checksum();
-        status::collect(&self.slot, &self.local, timeout, checksum)
+        let checksum = self.change_hub.applied_state().checksum();
+        status::collect_group_status(&self.slot, &self.local, timeout, checksum)
     }
 }
 

@@ -12,22 +12,21 @@ use super::StateGroup;
 /// The maximum number of routes in one log entry: a few hundred kilobytes, which delay session changes by two
 /// milliseconds.
 const MAX_ROUTES_PER_ENTRY: usize = 8_192;
-/// The interval at which an unchanged local table is compared with the committed one, which a new state generation can
-/// reset.
-const COMPARE_INTERVAL: Duration = Duration::from_millis(200);
+/// How often an unchanged local route table is compared with the committed one, which a new state generation can reset.
+const ROUTE_COMPARE_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval of the polls that check whether a committed route change is applied locally.
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(2);
-const APPLY_POLLS: usize = 100;
+const MAX_APPLY_POLLS: usize = 100;
 
 impl StateGroup {
     /// A cheap copy-on-write clone of the committed routes on this member.
     pub fn routes(&self) -> CommittedRoutes {
-        self.hub.with_state(|state| state.routes().clone())
+        self.change_hub.with_state(|state| state.routes().clone())
     }
 
-    /// Wakes when [`Self::routes`] may have changed.
+    /// Subscribes to notifications that [`Self::routes`] may have changed.
     pub fn route_changes(&self) -> watch::Receiver<()> {
-        self.hub.route_changes.subscribe()
+        self.change_hub.route_changes.subscribe()
     }
 
     /// Keeps the committed routes equal to the latest table in `wanted`, while there is one. Returns when the sender is
@@ -50,7 +49,7 @@ impl StateGroup {
             // Cancel safe: both only wait.
             tokio::select! {
                 changed = wanted.changed() => if changed.is_err() { return },
-                () = self.local.quiet.pause(COMPARE_INTERVAL) => {}
+                () = self.local.quiet_mode.sleep_between_polls(ROUTE_COMPARE_INTERVAL) => {}
             }
         }
     }
@@ -71,12 +70,12 @@ impl StateGroup {
         let command = StateCommand::Routes(Arc::new(changes));
         if let Err(error) = self.proposer.propose(&command).await {
             tracing::debug!(%error, "retrying route replication");
-            tokio::time::sleep(COMPARE_INTERVAL).await;
+            tokio::time::sleep(ROUTE_COMPARE_INTERVAL).await;
             return false;
         }
         // Wait for the local apply, or the same changes would be proposed again.
-        for _ in 0..APPLY_POLLS {
-            if self.hub.with_state(|state| mark(state.routes())) != before {
+        for _ in 0..MAX_APPLY_POLLS {
+            if self.change_hub.with_state(|state| mark(state.routes())) != before {
                 break;
             }
             tokio::time::sleep(APPLY_POLL_INTERVAL).await;

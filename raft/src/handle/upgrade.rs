@@ -9,32 +9,32 @@ use types::{ClusterVersion, MemberKind, Name};
 
 use super::Control;
 use crate::error::ProposeError;
-use crate::network::hello;
-use crate::protocol::version::SOFTWARE;
+use crate::network::hello_all_members;
+use crate::protocol::version::SOFTWARE_VERSION;
 
-/// Time for a member to report its versions.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for a follower to apply a committed command.
+/// The timeout for a member to report its software and cluster versions.
+const VERSION_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for a follower to apply a committed command.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The build that a member runs.
+/// The software version of a member, and the cluster versions that it supports.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Build {
-    /// Its software version.
+    /// The member's software version.
     pub software: String,
-    /// The cluster versions that it supports.
+    /// The cluster versions that the member's build supports.
     pub versions: RangeInclusive<ClusterVersion>,
 }
 
 impl Build {
     fn local() -> Self {
         Self {
-            software: SOFTWARE.to_owned(),
+            software: SOFTWARE_VERSION.to_owned(),
             versions: ClusterVersion::OLDEST..=ClusterVersion::NEWEST,
         }
     }
 
-    fn of(reply: &HelloReply) -> Self {
+    fn from_hello(reply: &HelloReply) -> Self {
         let oldest = match reply.oldest_protocol {
             0 => reply.protocol,
             oldest => oldest,
@@ -46,7 +46,7 @@ impl Build {
     }
 }
 
-/// One member in an [`UpgradeStatus`].
+/// A member's name, kind and software build, as listed in an [`UpgradeStatus`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct MemberBuild {
     /// The member's name.
@@ -68,15 +68,16 @@ pub struct UpgradeStatus {
 
 impl UpgradeStatus {
     /// The newest version that any member supports.
-    pub fn target(&self) -> ClusterVersion {
+    pub fn target_version(&self) -> ClusterVersion {
         let builds = self.members.iter().filter_map(|it| it.build.as_ref());
         let newest = builds.map(|build| *build.versions.end());
         newest.fold(self.version, Ord::max)
     }
 
-    /// The operator action for each member that is not known to support the target version.
+    /// The operator actions that must precede finalizing the upgrade: one for each member that is not known to support
+    /// the target version.
     fn blockers(&self) -> Vec<String> {
-        let target = self.target();
+        let target = self.target_version();
         let blocker = |MemberBuild { name, build, .. }: &MemberBuild| match build {
             Some(build) if build.versions.contains(&target) => None,
             Some(_) => Some(format!("upgrade member {name}")),
@@ -89,14 +90,14 @@ impl UpgradeStatus {
 
     /// Whether every member supports a version above the committed one.
     pub fn can_finalize(&self) -> bool {
-        self.target() > self.version && self.blockers().is_empty()
+        self.target_version() > self.version && self.blockers().is_empty()
     }
 
     /// The next action for the operator; `None` if no upgrade is in progress.
     pub fn next_step(&self) -> Option<String> {
         let mut steps = self.blockers();
         steps.push("run 'tandem cluster upgrade finalize'".to_owned());
-        (self.target() > self.version).then(|| steps.join(", then "))
+        (self.target_version() > self.version).then(|| steps.join(", then "))
     }
 }
 
@@ -116,7 +117,8 @@ impl Control {
     /// since.
     pub async fn upgrade_status(&self) -> UpgradeStatus {
         let local = &self.local;
-        let replies = hello(local, &self.peers, QUERY_TIMEOUT + local.timing.rtt).await;
+        let replies =
+            hello_all_members(local, &self.peers, VERSION_QUERY_TIMEOUT + local.timing.rtt).await;
         let view = local.roster.current();
         let members = view.members().iter().map(|member| {
             let reply = replies.iter().find(|it| it.node == u32::from(member.id.0));
@@ -124,7 +126,7 @@ impl Control {
             MemberBuild {
                 name: member.name.clone(),
                 kind: member.kind,
-                build: own.or_else(|| reply.map(Build::of)),
+                build: own.or_else(|| reply.map(Build::from_hello)),
             }
         });
         UpgradeStatus {
@@ -136,7 +138,7 @@ impl Control {
     /// Commits the newest cluster version. This is one log entry, and repeating it is safe.
     pub async fn finalize_upgrade(&self) -> Result<UpgradeStatus, FinalizeError> {
         let status = self.upgrade_status().await;
-        let version = status.target();
+        let version = status.target_version();
         if version == status.version {
             return Ok(status);
         }
@@ -157,12 +159,12 @@ impl Control {
 mod tests {
     use super::*;
 
-    fn status(version: u32, newest: [Option<u32>; 2]) -> UpgradeStatus {
+    fn upgrade_status_with(version: u32, newest: [Option<u32>; 2]) -> UpgradeStatus {
         let member = |(name, newest): (&str, Option<u32>)| MemberBuild {
             name: name.into(),
             kind: MemberKind::Node,
             build: newest.map(|protocol| {
-                Build::of(&HelloReply {
+                Build::from_hello(&HelloReply {
                     protocol,
                     ..HelloReply::default()
                 })
@@ -180,11 +182,11 @@ mod tests {
             (Some(13), "upgrade member b"),
             (None, "start or remove member b"),
         ] {
-            let status = status(13, [Some(14), b]);
+            let status = upgrade_status_with(13, [Some(14), b]);
             assert!(!status.can_finalize());
             assert!(status.next_step().unwrap().starts_with(step));
         }
-        assert!(status(13, [Some(14); 2]).can_finalize());
-        assert_eq!(status(14, [Some(14); 2]).next_step(), None);
+        assert!(upgrade_status_with(13, [Some(14); 2]).can_finalize());
+        assert_eq!(upgrade_status_with(14, [Some(14); 2]).next_step(), None);
     }
 }

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use identity::{Certificate, Label, Secret, Token, Validity};
+use identity::{Certificate, DnsLabel, Secret, Token, Validity};
 use raft_state::{MemberRecord, MembersCommand, MembersOutcome, MembershipState};
 use tokio::sync::{mpsc, oneshot};
 use types::{Fingerprint, MemberKind, Name, NodeId};
 
 use super::join::issuer::Issuer;
 use super::maintenance::{RenewError, RenewalRequest};
-use super::update::propose;
+use super::update::propose_members_command;
 use crate::handle::Control;
-use crate::network::grpc::Tls;
+use crate::network::grpc::TlsContext;
 use crate::protocol::transport::RpcFailure;
 
 /// The time to wait for a member's removal from both Raft groups.
@@ -24,9 +24,9 @@ const MAX_TOKEN_ADDRESSES: usize = 8;
 #[derive(Clone)]
 pub struct Membership {
     pub(crate) control: Control,
-    pub(crate) tls: Tls,
+    pub(crate) tls: TlsContext,
     pub(crate) issuer: Option<Arc<Issuer>>,
-    pub(crate) renewals: mpsc::Sender<RenewalRequest>,
+    pub(crate) renewal_requests: mpsc::Sender<RenewalRequest>,
 }
 
 /// The reason why a membership request from an operator failed.
@@ -39,12 +39,12 @@ pub enum MembersError {
     #[error("cannot create a token: the system random number generator failed")]
     NoRandomness,
     /// No member has the given name.
-    #[error("there is no member {name}: the members are {known}")]
+    #[error("there is no member {name}: the members are {member_names}")]
     NoSuchMember {
         /// The name that was given.
         name: String,
         /// The names of all members, separated by commas.
-        known: String,
+        member_names: String,
     },
     /// No unused, unexpired token has the given ID.
     #[error(
@@ -97,19 +97,19 @@ impl From<RpcFailure> for MembersError {
 }
 
 /// Commits `command`. A timeout or broken connection becomes `Unknown`, because the change may still commit.
-async fn commit(
+async fn commit_members_command(
     control: &Control,
     command: MembersCommand,
 ) -> Result<MembersOutcome, MembersError> {
-    match propose(control, command).await {
+    match propose_members_command(control, command).await {
         Err(RpcFailure::TimedOut(why) | RpcFailure::Broken(why)) => Err(MembersError::Unknown(why)),
         result => Ok(result?),
     }
 }
 
-/// A newly created join token and its terms.
+/// A newly created join token, with its ID, restrictions and expiry time.
 #[derive(Clone, Debug)]
-pub struct Invitation {
+pub struct IssuedJoinToken {
     /// The token's ID, used to revoke it.
     pub id: String,
     /// The token text for the joining machine. It cannot be retrieved again.
@@ -124,7 +124,7 @@ pub struct Invitation {
 
 /// A join token that is neither used nor expired.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct OpenToken {
+pub struct UnusedJoinToken {
     /// The token's ID, used to revoke it. It does not reveal the secret.
     pub id: String,
     /// Whether the token admits a node or a witness.
@@ -145,23 +145,27 @@ fn token_id(hash: &Fingerprint) -> String {
 
 impl Membership {
     /// Creates a join token for one member of the given `kind`, valid for `ttl`.
-    pub async fn invite(
+    pub async fn create_join_token(
         &self,
         kind: MemberKind,
         ttl: Duration,
-    ) -> Result<Invitation, MembersError> {
-        self.token(kind, None, ttl).await
+    ) -> Result<IssuedJoinToken, MembersError> {
+        self.issue_token(kind, None, ttl).await
     }
 
     /// Creates a join token for a machine that replaces the member `name` and inherits its node ID. The old machine is
     /// rejected as soon as the token is used.
-    pub async fn replace(&self, name: &str, ttl: Duration) -> Result<Invitation, MembersError> {
+    pub async fn create_replacement_token(
+        &self,
+        name: &str,
+        ttl: Duration,
+    ) -> Result<IssuedJoinToken, MembersError> {
         let record = self.other_member(name)?;
-        self.token(record.kind, Some(record.name), ttl).await
+        self.issue_token(record.kind, Some(record.name), ttl).await
     }
 
-    /// Waits until this node has written a new heartbeat key, which it does when a node joins while it is the only one.
-    /// Cancel safe; supports one waiter.
+    /// Waits until this node has rotated the HA heartbeat key, which happens when a second node joins it. Cancel safe;
+    /// supports one waiter.
     pub async fn heartbeat_key_rotated(&self) {
         match &self.issuer {
             Some(issuer) => issuer.heartbeat_key_rotated().await,
@@ -169,25 +173,26 @@ impl Membership {
         }
     }
 
-    async fn token(
+    async fn issue_token(
         &self,
         kind: MemberKind,
         replaces: Option<Name>,
         ttl: Duration,
-    ) -> Result<Invitation, MembersError> {
+    ) -> Result<IssuedJoinToken, MembersError> {
         let issuer = self.issuer.as_ref().ok_or(MembersError::CannotSign)?;
-        issuer.wait_until_listed().await?;
+        issuer.wait_until_in_member_list().await?;
         let local = &self.control.local;
         local.check_clocks().map_err(MembersError::Refused)?;
-        let label =
-            |text: &str| Label::new(text).map_err(|error| MembersError::Refused(error.to_string()));
+        let label = |text: &str| {
+            DnsLabel::new(text).map_err(|error| MembersError::Refused(error.to_string()))
+        };
         let secret = Secret::random().ok_or(MembersError::NoRandomness)?;
         let now_unix_s = local.clock.unix_millis() / 1_000;
         let expires_unix_s = now_unix_s.saturating_add(ttl.as_secs());
         let token = Token {
             cluster: label(&local.cluster_id)?,
-            addresses: self.addresses(replaces.as_ref()),
-            authority: issuer.authority(),
+            addresses: self.token_addresses(replaces.as_ref()),
+            authority: issuer.ca_fingerprint(),
             secret,
             expires_unix_s,
             kind,
@@ -206,11 +211,11 @@ impl Membership {
             replaces: replaces.clone(),
             now_unix_s,
         };
-        let outcome = commit(&self.control, command).await?;
+        let outcome = commit_members_command(&self.control, command).await?;
         if outcome != MembersOutcome::TokenAdded {
             return Err(MembersError::Refused(outcome.to_string()));
         }
-        Ok(Invitation {
+        Ok(IssuedJoinToken {
             id: token_id(&secret.hash()),
             token: text,
             kind,
@@ -220,7 +225,7 @@ impl Membership {
     }
 
     /// The addresses to put in a join token: this node's first, then the other node's unless it is `except`.
-    fn addresses(&self, except: Option<&Name>) -> Vec<std::net::SocketAddr> {
+    fn token_addresses(&self, except: Option<&Name>) -> Vec<std::net::SocketAddr> {
         let local = &self.control.local;
         let view = local.roster.current();
         let others = view
@@ -238,10 +243,10 @@ impl Membership {
         let local = &self.control.local;
         let command = MembersCommand::StartRemoval {
             id: record.id,
-            by: format!("{by} on {}", local.member.name),
+            requested_by: format!("{by} on {}", local.member.name),
             now_unix_s: local.clock.unix_millis() / 1_000,
         };
-        let outcome = commit(&self.control, command).await?;
+        let outcome = commit_members_command(&self.control, command).await?;
         if outcome == MembersOutcome::LastNode {
             return Err(MembersError::Refused(outcome.to_string()));
         }
@@ -256,7 +261,7 @@ impl Membership {
         }
     }
 
-    /// The member `name`. Fails if that is the local member.
+    /// The record of the member `name`. Fails if it is unknown or is the local member.
     fn other_member(&self, name: &str) -> Result<MemberRecord, MembersError> {
         let state = self.control.state();
         let record = state.members().by_name(name).cloned();
@@ -265,7 +270,7 @@ impl Membership {
             let known: Vec<_> = known.map(|record| record.name.as_str()).collect();
             MembersError::NoSuchMember {
                 name: name.to_owned(),
-                known: known.join(", "),
+                member_names: known.join(", "),
             }
         })?;
         if record.id == self.control.local.member.id {
@@ -275,9 +280,9 @@ impl Membership {
     }
 
     /// Renews this member's certificate now. Existing connections stay open.
-    pub async fn renew(&self) -> Result<Validity, MembersError> {
+    pub async fn renew_certificate(&self) -> Result<Validity, MembersError> {
         let (reply, renewed) = oneshot::channel();
-        if self.renewals.send(reply).await.is_err() {
+        if self.renewal_requests.send(reply).await.is_err() {
             return Err(RenewError::Stopped.into());
         }
         let renewed = renewed.await.unwrap_or(Err(RenewError::Stopped))?;
@@ -290,24 +295,29 @@ impl Membership {
     }
 
     /// The records of the committed member list.
-    pub fn records(&self) -> Vec<MemberRecord> {
+    pub fn member_records(&self) -> Vec<MemberRecord> {
         self.control.state().members().iter().cloned().collect()
     }
 
     /// The unused, unexpired join tokens, ordered by expiry time.
-    pub fn open_tokens(&self) -> Vec<OpenToken> {
-        let mut open: Vec<_> = self.open().into_iter().map(|(_, token)| token).collect();
+    pub fn unused_tokens(&self) -> Vec<UnusedJoinToken> {
+        let mut open: Vec<_> = self
+            .unused_tokens_by_hash()
+            .into_iter()
+            .map(|(_, token)| token)
+            .collect();
         open.sort_by_key(|token| token.expires_unix_s);
         open
     }
 
-    fn open(&self) -> Vec<(Fingerprint, OpenToken)> {
+    fn unused_tokens_by_hash(&self) -> Vec<(Fingerprint, UnusedJoinToken)> {
         let state = self.control.state();
         let now = self.control.local.clock.unix_millis() / 1_000;
         let tokens = state.members().tokens();
-        let open = tokens.filter(|(_, token)| token.used.is_none() && token.expires_unix_s > now);
+        let open =
+            tokens.filter(|(_, token)| token.redeemed_by.is_none() && token.expires_unix_s > now);
         open.map(|(hash, token)| {
-            let open = OpenToken {
+            let open = UnusedJoinToken {
                 id: token_id(hash),
                 kind: token.kind,
                 replaces: token.replaces,
@@ -318,22 +328,26 @@ impl Membership {
         .collect()
     }
 
-    /// Revokes the open tokens with these `ids`, or all of them if `ids` is empty. Returns the revoked tokens.
-    pub async fn revoke(&self, ids: &[String]) -> Result<Vec<OpenToken>, MembersError> {
-        let open = self.open();
+    /// Revokes the unused join tokens with these `ids`, or all of them if `ids` is empty. Returns the revoked tokens.
+    pub async fn revoke_tokens(
+        &self,
+        ids: &[String],
+    ) -> Result<Vec<UnusedJoinToken>, MembersError> {
+        let open = self.unused_tokens_by_hash();
         let unknown = |id: &&String| !open.iter().any(|(_, token)| token.id == **id);
         if let Some(id) = ids.iter().find(unknown) {
             return Err(MembersError::NoSuchToken { id: id.clone() });
         }
-        let is_selected =
-            |(_, token): &&(Fingerprint, OpenToken)| ids.is_empty() || ids.contains(&token.id);
+        let is_selected = |(_, token): &&(Fingerprint, UnusedJoinToken)| {
+            ids.is_empty() || ids.contains(&token.id)
+        };
         let selected = open.iter().filter(is_selected);
         let hashes: Vec<_> = selected.map(|(hash, _)| *hash).collect();
         if hashes.is_empty() {
             return Ok(Vec::new());
         }
         let command = MembersCommand::RevokeTokens { hashes };
-        let outcome = commit(&self.control, command).await?;
+        let outcome = commit_members_command(&self.control, command).await?;
         let MembersOutcome::TokensRevoked { hashes } = outcome else {
             return Err(MembersError::Refused(outcome.to_string()));
         };
@@ -347,7 +361,7 @@ impl Membership {
     }
 
     /// Whether `record` is a regular member, rather than one that is being removed.
-    pub const fn is_staying(record: &MemberRecord) -> bool {
+    pub const fn is_regular_member(record: &MemberRecord) -> bool {
         matches!(record.membership_state, MembershipState::Member)
     }
 }

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
-use raft_state::{ControlCommand, Members, MembersCommand, MembershipState};
+use raft_state::{ClusterMembers, ControlCommand, MembersCommand, MembershipState};
 use types::{MemberKind, NodeId};
 
-use super::update::propose;
+use super::update::propose_members_command;
 use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::slot::InstanceSlot;
@@ -23,12 +23,12 @@ use crate::peers::local::LocalState;
 const MEMBERSHIP_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Removes leaving members from each group that this member leads, and from the member list once they are out of both.
-pub async fn remove_leaving(control: &Control, state: &StateGroup) {
+pub async fn remove_leaving_members(control: &Control, state: &StateGroup) {
     let local = &control.local;
     let committed = control.state();
-    let control_group = control.slot.running();
+    let control_group = control.slot.running_instance();
     if control_group.is_some_and(|running| is_up_to_date(local, &control.slot, &running)) {
-        for node in unlisted_nodes(&state.slot, committed.members()) {
+        for node in nodes_not_in_member_list(&state.slot, committed.members()) {
             remove_from_group(local, &state.slot, node).await;
         }
     }
@@ -46,7 +46,7 @@ pub async fn remove_leaving(control: &Control, state: &StateGroup) {
             continue;
         }
         let command = MembersCommand::RemoveMember { id: record.id };
-        match propose(control, command).await {
+        match propose_members_command(control, command).await {
             Ok(_) => {
                 tracing::info!(node = %record.id, name = %record.name, "a member was removed");
             }
@@ -71,14 +71,17 @@ pub async fn release_removed_port_blocks(control: &Control) {
 }
 
 fn is_leader<G: Group>(slot: &InstanceSlot<G>) -> bool {
-    let running = slot.running();
+    let running = slot.running_instance();
     running.is_some_and(|running| running.raft.is_leader())
 }
 
 /// The nodes in the state group's Raft membership that are not in the member list, because they were delisted on
 /// outdated information.
-fn unlisted_nodes(slot: &InstanceSlot<MemoryGroup>, members: &Members) -> BTreeSet<NodeId> {
-    let running = slot.running().filter(|_| !members.is_empty());
+fn nodes_not_in_member_list(
+    slot: &InstanceSlot<MemoryGroup>,
+    members: &ClusterMembers,
+) -> BTreeSet<NodeId> {
+    let running = slot.running_instance().filter(|_| !members.is_empty());
     let newest = running.map(|running| running.newest_membership());
     let ids = newest
         .iter()
@@ -99,9 +102,11 @@ fn is_up_to_date<G: Group>(
         return true;
     }
     // A joining member has no membership yet, and an isolated member has an outdated one.
-    let timeout = local.timing.of(G::NAME).election_max * 2;
+    let timeout = local.timing.for_group(G::NAME).election_max * 2;
     let has_leader = slot.health(local.clock.now(), timeout) == Health::Ok;
-    has_leader && running.has_caught_up() && running.applied() >= Some(slot.last_known_index(None))
+    has_leader
+        && running.has_caught_up()
+        && running.applied_index() >= Some(slot.last_known_index(None))
 }
 
 /// Whether the Raft node `id` is the local member, or is reachable and not superseded by a later incarnation.
@@ -124,7 +129,7 @@ async fn remove_from_group<G: Group>(
     slot: &InstanceSlot<G>,
     node: NodeId,
 ) -> bool {
-    let Some(running) = slot.running() else {
+    let Some(running) = slot.running_instance() else {
         return false;
     };
     let is_of_node = |id: &u64| MemberId::from_u64(*id).is_some_and(|id| id.node == node);
@@ -141,9 +146,10 @@ async fn remove_from_group<G: Group>(
     if !running.raft.is_leader() {
         return false;
     }
-    let (Ok(_membership_guard), Some(_entered)) =
-        (slot.membership_lock.try_lock(), running.gate.enter())
-    else {
+    let (Ok(_membership_guard), Some(_entered)) = (
+        slot.membership_lock.try_lock(),
+        running.proposal_gate.enter(),
+    ) else {
         return false;
     };
     let change = if has_vote {
@@ -168,7 +174,7 @@ async fn remove_from_group<G: Group>(
         // The member is only a learner, and replacing the voters would not remove it.
         ChangeMembers::RemoveNodes(learners)
     };
-    running.wake().await;
+    running.leave_quiet_mode().await;
     let change = running.raft.change_membership(change, false);
     match tokio::time::timeout(MEMBERSHIP_CHANGE_TIMEOUT, change).await {
         Ok(Ok(_)) => tracing::info!(group = %G::NAME, %node, "member removed from the Raft group"),

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use identity::{Certificate, CredentialsError, Label, MemberKey, Subject};
+use identity::{Certificate, CredentialsError, DnsLabel, MemberKey, Subject};
 use raft_state::{ControlState, MemberRecord, MembersCommand, MembershipState};
 use runtime::Shutdown;
 use runtime::files;
@@ -17,16 +17,16 @@ use tokio::sync::{mpsc, oneshot};
 use types::MemberKind;
 
 use super::join::issuer::Issuer;
-use super::leaving::{release_removed_port_blocks, remove_leaving};
+use super::leaving::{release_removed_port_blocks, remove_leaving_members};
 use super::renewal_schedule::RenewalSchedule;
-use super::update::propose;
+use super::update::propose_members_command;
 use crate::handle::{Control, StateGroup};
-use crate::network::grpc::tls::record_of;
-use crate::network::grpc::{GrpcTransport, Tls};
+use crate::network::grpc::tls::certificate_record;
+use crate::network::grpc::{GrpcTransport, TlsContext};
 use crate::plan::{Member, TlsFiles};
 use crate::protocol::transport::RpcFailure;
 
-/// The interval of the membership task's periodic work, unless the groups are quiet.
+/// How often the task that maintains the member list and certificate runs, except while the Raft groups are idle.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// An upper bound on the size of a file with a certificate and its key.
 const MAX_CERTIFICATE_FILE_BYTES: usize = 16 << 10;
@@ -36,7 +36,7 @@ const MAX_CERTIFICATE_FILE_BYTES: usize = 16 << 10;
 pub enum RenewError {
     /// No node signed the certificate request.
     #[error("no node signed the new certificate: {0}")]
-    Unsigned(String),
+    SigningFailed(String),
     /// The current certificate was issued externally, not by the cluster CA.
     #[error("this member's certificate was not issued by the cluster: renew it with its issuer")]
     ExternallyIssued,
@@ -45,13 +45,13 @@ pub enum RenewError {
     SeparateFiles,
     /// The new key could not be generated.
     #[error("cannot generate a key")]
-    Key(#[from] identity::KeyError),
-    /// The file could not be written; the old certificate stays in use.
+    KeyGeneration(#[from] identity::KeyError),
+    /// The new certificate could not be saved; the old one stays in use.
     #[error("cannot save the new certificate; the old one stays in use: {0}: {source}", source = .0.source)]
-    File(#[from] files::FileError),
+    SaveFailed(#[from] files::FileError),
     /// The new certificate does not form valid TLS credentials.
     #[error("the new certificate cannot be used")]
-    Unusable(#[from] CredentialsError),
+    InvalidCredentials(#[from] CredentialsError),
     /// The member is shutting down.
     #[error("this member is shutting down")]
     Stopped,
@@ -64,19 +64,19 @@ pub(crate) type RenewalRequest = oneshot::Sender<Result<Certificate, RenewError>
 pub(crate) struct MembershipTask {
     pub(crate) control: Control,
     pub(crate) state: StateGroup,
-    pub(crate) tls: Tls,
-    pub(crate) files: TlsFiles,
+    pub(crate) tls: TlsContext,
+    pub(crate) tls_files: TlsFiles,
     pub(crate) issuer: Option<Arc<Issuer>>,
-    pub(crate) peers: GrpcTransport,
-    pub(crate) renewals: mpsc::Receiver<RenewalRequest>,
+    pub(crate) transport: GrpcTransport,
+    pub(crate) renewal_requests: mpsc::Receiver<RenewalRequest>,
     /// A certificate that was signed but could not be saved yet.
-    pub(crate) unsaved: Option<SignedCertificate>,
+    pub(crate) unsaved_certificate: Option<SignedCertificate>,
 }
 
 /// A newly signed certificate, and the PEM file content with the certificate and its key.
 pub(crate) struct SignedCertificate {
     certificate: Certificate,
-    file: String,
+    file_content: String,
 }
 
 impl MembershipTask {
@@ -89,15 +89,15 @@ impl MembershipTask {
             tokio::select! {
                 biased;
                 () = shutdown.requested() => return,
-                Some(reply) = self.renewals.recv() => {
+                Some(reply) = self.renewal_requests.recv() => {
                     // The caller may have stopped waiting.
-                    let _caller_gone = reply.send(self.renew().await);
+                    let _caller_gone = reply.send(self.renew_certificate().await);
                 }
-                () = self.control.local.quiet.pause(POLL_INTERVAL) => {}
+                () = self.control.local.quiet_mode.sleep_between_polls(POLL_INTERVAL) => {}
             }
             let state = self.control.state();
             self.initialize_member_list(&state).await;
-            remove_leaving(&self.control, &self.state).await;
+            remove_leaving_members(&self.control, &self.state).await;
             release_removed_port_blocks(&self.control).await;
             if self.issuer.is_some() && !self.has_member_list(&state) {
                 // This node cannot sign its own certificate yet, and a failed attempt would delay the next one.
@@ -107,10 +107,10 @@ impl MembershipTask {
             if schedule.is_due(validity, clock.unix_millis() / 1_000, clock.now())
                 && self.subject().is_some()
             {
-                if let Err(error) = self.renew().await {
+                if let Err(error) = self.renew_certificate().await {
                     tracing::error!(%error, "this member's certificate was not renewed");
                 }
-                schedule.attempted(clock.now());
+                schedule.record_attempt(clock.now());
             }
         }
     }
@@ -119,8 +119,8 @@ impl MembershipTask {
     fn subject(&self) -> Option<Subject> {
         let local = &self.control.local;
         let subject = Subject {
-            cluster: Label::new(&local.cluster_id).ok()?,
-            member: Label::new(local.member.name.as_str()).ok()?,
+            cluster: DnsLabel::new(&local.cluster_id).ok()?,
+            member: DnsLabel::new(local.member.name.as_str()).ok()?,
         };
         let certificate = self.tls.current();
         certificate
@@ -135,41 +135,49 @@ impl MembershipTask {
     /// Each signed certificate evicts an earlier one from the member list. So the file is tested for writability first,
     /// and an unsaved certificate is reused. Otherwise a full disk would evict the certificate in use, and all members
     /// would reject this one.
-    async fn renew(&mut self) -> Result<Certificate, RenewError> {
+    async fn renew_certificate(&mut self) -> Result<Certificate, RenewError> {
         let subject = self.subject().ok_or(RenewError::ExternallyIssued)?;
-        if self.files.cert != self.files.key {
+        if self.tls_files.cert != self.tls_files.key {
             return Err(RenewError::SeparateFiles);
         }
-        files::check_writable(&self.files.cert, MAX_CERTIFICATE_FILE_BYTES)?;
-        let signed = match self.unsaved.take() {
+        files::check_writable(&self.tls_files.cert, MAX_CERTIFICATE_FILE_BYTES)?;
+        let signed = match self.unsaved_certificate.take() {
             Some(signed) => signed,
-            None => self.sign(&subject).await?,
+            None => self.obtain_certificate(&subject).await?,
         };
-        let SignedCertificate { certificate, file } = self.unsaved.insert(signed);
-        let credentials = self.tls.current().renewed(file)?;
-        files::replace(&self.files.cert, file, files::Readers::Owner)?;
-        self.tls.renew(credentials);
+        let SignedCertificate {
+            certificate,
+            file_content,
+        } = self.unsaved_certificate.insert(signed);
+        let credentials = self.tls.current().with_new_certificate(file_content)?;
+        files::replace(&self.tls_files.cert, file_content, files::ReadAccess::Owner)?;
+        self.tls.replace_credentials(credentials);
         tracing::info!(
             until = certificate.validity().until,
             "this member's certificate was renewed"
         );
         let certificate = certificate.clone();
-        self.unsaved = None;
+        self.unsaved_certificate = None;
         Ok(certificate)
     }
 
-    async fn sign(&self, subject: &Subject) -> Result<SignedCertificate, RenewError> {
+    async fn obtain_certificate(&self, subject: &Subject) -> Result<SignedCertificate, RenewError> {
         let key = MemberKey::generate()?;
-        let request = key.request(subject)?;
+        let request = key.certificate_request(subject)?;
         let local_id = self.control.local.member.id;
-        let in_use = record_of(self.tls.current().certificate());
+        let in_use = certificate_record(self.tls.current().certificate());
         let signed = match &self.issuer {
-            Some(issuer) => issuer.certify((local_id, Some(in_use)), &request).await,
+            Some(issuer) => {
+                issuer
+                    .issue_certificate((local_id, Some(in_use)), &request)
+                    .await
+            }
             None => self.request_certificate(&request).await,
         };
-        let certificate = signed.map_err(|failure| RenewError::Unsigned(failure.to_string()))?;
+        let certificate =
+            signed.map_err(|failure| RenewError::SigningFailed(failure.to_string()))?;
         Ok(SignedCertificate {
-            file: certificate.to_pem() + &key.to_pem(),
+            file_content: certificate.to_pem() + &key.to_pem(),
             certificate,
         })
     }
@@ -186,7 +194,7 @@ impl MembershipTask {
             .filter(|member| member.kind == MemberKind::Node);
         let mut last = RpcFailure::NotSent("no node is available".to_owned());
         for node in nodes {
-            match self.peers.renew(node.id, request).await {
+            match self.transport.request_renewal(node.id, request).await {
                 Ok(certificate) => return Ok(certificate),
                 Err(failure) => last = failure,
             }
@@ -199,8 +207,9 @@ impl MembershipTask {
         version.is_committed() || !state.members().is_empty()
     }
 
-    /// Commits the initial member list from the plan, if there is none yet: this member with its certificate, and any
-    /// others without one. Only the bootstrap node does this, so that there are no competing lists.
+    /// Commits the initial member list from the startup parameters, if there is none yet: this member with its
+    /// certificate, and any others without one. Only the bootstrap node does this, so that there are no competing
+    /// lists.
     async fn initialize_member_list(&self, state: &ControlState) {
         let local = &self.control.local;
         let view = local.roster.current();
@@ -208,7 +217,7 @@ impl MembershipTask {
         let committed = self
             .control
             .slot
-            .running()
+            .running_instance()
             .is_some_and(|running| running.is_voter());
         let is_initialized = self.has_member_list(state);
         if self.issuer.is_none() || is_initialized || !is_bootstrap_node || !committed {
@@ -220,17 +229,17 @@ impl MembershipTask {
             kind: member.kind,
             addresses: member.addresses.clone(),
             certificates: if member.id == local.member.id {
-                vec![record_of(self.tls.current().certificate())]
+                vec![certificate_record(self.tls.current().certificate())]
             } else {
                 Vec::new()
             },
             software: local.software_of(member.id).unwrap_or_default(),
-            since_unix_s: local.clock.unix_millis() / 1_000,
+            joined_unix_s: local.clock.unix_millis() / 1_000,
             membership_state: MembershipState::Member,
         };
         let records = view.members().iter().map(record).collect();
         if let Err(failure) =
-            propose(&self.control, MembersCommand::InitializeList { records }).await
+            propose_members_command(&self.control, MembersCommand::InitializeList { records }).await
         {
             tracing::debug!(%failure, "cannot initialize the member list yet");
             return;

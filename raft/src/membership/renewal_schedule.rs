@@ -2,33 +2,34 @@
 
 use std::time::Duration;
 
-use identity::{EARLIEST_UNIX_S, Validity};
+use identity::{MIN_PLAUSIBLE_UNIX_S, Validity};
 use types::Instant;
 
-/// The time between two attempts.
+/// The delay between two attempts to renew the certificate.
 const RETRY_INTERVAL: Duration = Duration::from_mins(1);
-/// A good certificate looks postdated while the clock is behind, and its replacement would expire early.
-const POSTDATED_DELAY: Duration = Duration::from_hours(1);
+/// How long a certificate must stay not yet valid before it is renewed. A good one looks so while the clock is behind,
+/// and its replacement would expire early.
+const POSTDATED_RENEWAL_DELAY: Duration = Duration::from_hours(1);
 
 #[derive(Default)]
 pub(super) struct RenewalSchedule {
-    not_before: Instant,
+    next_attempt_at: Instant,
     postdated_since: Option<Instant>,
 }
 
 impl RenewalSchedule {
     /// Whether to renew a certificate with this `validity`. The caller polls this.
     pub(super) fn is_due(&mut self, validity: Validity, unix_s: u64, now: Instant) -> bool {
-        let is_postdated = (EARLIEST_UNIX_S..validity.from).contains(&unix_s);
+        let is_postdated = (MIN_PLAUSIBLE_UNIX_S..validity.from).contains(&unix_s);
         self.postdated_since = is_postdated.then_some(self.postdated_since.unwrap_or(now));
         let stays_postdated = self
             .postdated_since
-            .is_some_and(|since| now - since >= POSTDATED_DELAY);
-        now >= self.not_before && (stays_postdated || validity.renew_at() <= unix_s)
+            .is_some_and(|since| now - since >= POSTDATED_RENEWAL_DELAY);
+        now >= self.next_attempt_at && (stays_postdated || validity.renew_at() <= unix_s)
     }
 
-    pub(super) fn attempted(&mut self, now: Instant) {
-        self.not_before = now + RETRY_INTERVAL;
+    pub(super) fn record_attempt(&mut self, now: Instant) {
+        self.next_attempt_at = now + RETRY_INTERVAL;
     }
 }
 
@@ -37,23 +38,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_postdated_certificate_is_replaced_after_an_hour_of_a_plausible_date() {
-        const FROM: u64 = 2_000_000_000;
+    fn not_yet_valid_certificate_is_renewed_after_an_hour_if_the_clock_is_set() {
+        const VALID_FROM_UNIX_S: u64 = 2_000_000_000;
         let validity = Validity {
-            from: FROM,
-            until: FROM + 300,
+            from: VALID_FROM_UNIX_S,
+            until: VALID_FROM_UNIX_S + 300,
         };
         let mut schedule = RenewalSchedule::default();
         for (minute, unix_s, expected) in [
             (0, 0, false),
             (100, 0, false),
-            (101, FROM - 1, false),
-            (150, FROM, false),
-            (151, FROM - 1, false),
-            (210, FROM - 1, false),
-            (211, FROM - 1, true),
-            (212, FROM + 199, false),
-            (213, FROM + 200, true),
+            (101, VALID_FROM_UNIX_S - 1, false),
+            (150, VALID_FROM_UNIX_S, false),
+            (151, VALID_FROM_UNIX_S - 1, false),
+            (210, VALID_FROM_UNIX_S - 1, false),
+            (211, VALID_FROM_UNIX_S - 1, true),
+            (212, VALID_FROM_UNIX_S + 199, false),
+            (213, VALID_FROM_UNIX_S + 200, true),
         ] {
             let now = Instant::START + Duration::from_mins(minute);
             assert_eq!(schedule.is_due(validity, unix_s, now), expected, "{minute}");

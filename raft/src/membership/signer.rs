@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use identity::{Authority, Certificate, Label};
+use identity::{Authority, Certificate, DnsLabel};
 use types::Name;
 
 use crate::error::StartError;
@@ -12,8 +12,8 @@ use crate::plan::{ApplicantCheck, TimerSettings, TlsFiles};
 #[derive(Debug)]
 pub(crate) struct Signer {
     pub(crate) authority: Authority,
-    pub(crate) router: Name,
-    pub(crate) heartbeat_key: Option<PathBuf>,
+    pub(crate) router_name: Name,
+    pub(crate) heartbeat_key_file: Option<PathBuf>,
     /// Checks that the configuration allows a joining member, before anything is committed.
     pub(crate) check_applicant: ApplicantCheck,
     pub(crate) timers: TimerSettings,
@@ -22,7 +22,7 @@ pub(crate) struct Signer {
 impl Signer {
     /// Loads the CA key; `None` if this member is not configured with one.
     pub(crate) fn load(files: &TlsFiles, cluster: &str) -> Result<Option<Self>, StartError> {
-        let Some(issuing) = &files.issuing else {
+        let Some(issuing) = &files.issuer_config else {
             return Ok(None);
         };
 
@@ -32,23 +32,23 @@ impl Signer {
                 source: error.source,
             })
         };
-        let unusable = |reason: String| StartError::Authority {
-            path: issuing.authority_key.clone(),
+        let unusable = |reason: String| StartError::InvalidCaKey {
+            path: issuing.ca_key_file.clone(),
             reason,
         };
-        let cluster = Label::new(cluster).map_err(|error| unusable(error.to_string()))?;
+        let cluster = DnsLabel::new(cluster).map_err(|error| unusable(error.to_string()))?;
         let certificates = Certificate::all_from_pem(read(&files.ca)?.as_bytes());
         let certificate = certificates
             .ok()
             .and_then(|all| all.into_iter().next())
             .ok_or_else(|| unusable("the CA certificate is missing".to_owned()))?;
-        let key = read(&issuing.authority_key)?;
+        let key = read(&issuing.ca_key_file)?;
         let authority = Authority::from_pem(cluster, certificate, &key)
             .map_err(|error| unusable(error.to_string()))?;
         Ok(Some(Self {
             authority,
-            router: issuing.router.clone(),
-            heartbeat_key: issuing.heartbeat_key.clone(),
+            router_name: issuing.router.clone(),
+            heartbeat_key_file: issuing.heartbeat_key_file.clone(),
             check_applicant: issuing.check_applicant,
             timers: issuing.timers,
         }))

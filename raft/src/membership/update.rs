@@ -14,25 +14,25 @@ const NO_QUORUM_ADVICE: &str = "Find the unreachable member with 'tandem show cl
  on the remaining node and retry";
 
 /// Commits `record` to the member list.
-pub(crate) async fn set_member(
+pub(crate) async fn commit_member_record(
     control: &Control,
     record: MemberRecord,
-    certificates: CertificateUpdate,
+    certificate_update: CertificateUpdate,
 ) -> Result<(), RpcFailure> {
     let command = MembersCommand::SetMember {
         record,
-        certificates,
+        certificate_update,
         now_unix_s: control.local.clock.unix_millis() / 1_000,
     };
-    let outcome = propose(control, command).await?;
-    if outcome != MembersOutcome::MemberSet {
+    let outcome = propose_members_command(control, command).await?;
+    if outcome != MembersOutcome::MemberStored {
         return Err(RpcFailure::Refused(outcome.to_string()));
     }
     Ok(())
 }
 
 /// Commits a change of the member list through the control group.
-pub(crate) async fn propose(
+pub(crate) async fn propose_members_command(
     control: &Control,
     command: MembersCommand,
 ) -> Result<MembersOutcome, RpcFailure> {

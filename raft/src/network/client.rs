@@ -8,49 +8,50 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use types::NodeId;
 
-use super::witness_order::WitnessOrder;
+use super::witness_order::WitnessSendGate;
 use crate::group::{Group, GroupName, MemberId};
 use crate::peers::local::LocalState;
 use crate::peers::traces::{self, ClientSpan};
 use crate::plan::{GroupTiming, MemberKind};
 use crate::protocol::codec::decode_reply;
-use crate::protocol::transport::{Peers, RpcFailure, TrafficClass};
+use crate::protocol::transport::{RpcFailure, SharedTransport, TrafficClass};
 use crate::protocol::{checksum, entry_run, version};
 use crate::store::encode;
 
 /// Creates the RPC clients of one Raft instance.
 pub(crate) struct ClientFactory {
     pub(crate) local: Arc<LocalState>,
-    pub(crate) peers: Peers,
+    pub(crate) transport: SharedTransport,
     pub(crate) id: MemberId,
     pub(crate) generation: u64,
-    /// Delays entries to the witness until a node has them.
-    pub(crate) witness_order: WitnessOrder,
+    /// Holds back log entries to the witness until a full node has them.
+    pub(crate) witness_order: WitnessSendGate,
 }
 
 impl ClientFactory {
-    pub(super) fn client<G: Group>(&self, target: u64, class: TrafficClass) -> Client {
-        let to = MemberId::from_u64(target).map(|member| member.node);
-        let strips_payload = to.is_none_or(|node| self.local.kind_of(node) == MemberKind::Witness);
+    pub(super) fn client<G: Group>(&self, target: u64, traffic_class: TrafficClass) -> Client {
+        let target_node = MemberId::from_u64(target).map(|member| member.node);
+        let is_for_witness =
+            target_node.is_none_or(|node| self.local.kind_of(node) == MemberKind::Witness);
         #[cfg(feature = "mutants")]
-        let strips_payload = strips_payload
+        let is_for_witness = is_for_witness
             && !crate::mutants::is_enabled(crate::mutants::Mutant::WitnessGetsPayload);
         Client {
             local: Arc::clone(&self.local),
             group: G::NAME,
             header: Header {
                 cluster_id: self.local.cluster_id.clone(),
-                group: G::NAME.wire(),
+                group: G::NAME.to_wire(),
                 target,
                 source: self.id.to_u64(),
                 generation: self.generation,
-                protocol: version::PROTOCOL,
+                protocol: version::PROTOCOL_VERSION,
             },
-            peers: Arc::clone(&self.peers),
-            to,
-            strips_payload,
+            transport: Arc::clone(&self.transport),
+            target_node,
+            is_for_witness,
             witness_order: self.witness_order.clone(),
-            class,
+            traffic_class,
         }
     }
 }
@@ -61,22 +62,23 @@ pub(super) struct Client {
     pub(super) local: Arc<LocalState>,
     pub(super) group: GroupName,
     pub(super) header: Header,
-    pub(super) peers: Peers,
-    pub(super) to: Option<NodeId>,
+    pub(super) transport: SharedTransport,
+    pub(super) target_node: Option<NodeId>,
     /// Whether the target is a witness, which receives entries without their payload.
-    pub(super) strips_payload: bool,
-    pub(super) witness_order: WitnessOrder,
-    pub(super) class: TrafficClass,
+    pub(super) is_for_witness: bool,
+    pub(super) witness_order: WitnessSendGate,
+    pub(super) traffic_class: TrafficClass,
 }
 
 impl Client {
-    pub(super) fn to(&self) -> Result<NodeId, RpcFailure> {
-        self.to
+    pub(super) fn target_node(&self) -> Result<NodeId, RpcFailure> {
+        self.target_node
             .ok_or_else(|| RpcFailure::NotSent("unknown member ID".to_owned()))
     }
 
     pub(super) fn is_reachable(&self) -> bool {
-        self.to.is_some_and(|node| self.local.is_reachable(node))
+        self.target_node
+            .is_some_and(|node| self.local.is_reachable(node))
     }
 
     /// The group and the Raft node ID of the target.
@@ -85,12 +87,12 @@ impl Client {
     }
 
     pub(super) fn timing(&self) -> GroupTiming {
-        self.local.timing.of(self.group)
+        self.local.timing.for_group(self.group)
     }
 
     pub(super) fn record_acknowledgement(&self) {
         let now = self.local.clock.now();
-        self.local.acknowledged.record(self.target_key(), now);
+        self.local.last_ack_times.record(self.target_key(), now);
     }
 
     pub(super) fn request(&self, kind: Kind, payload: Vec<u8>) -> Request {
@@ -110,8 +112,8 @@ impl Client {
     }
 
     /// The client span of an RPC to the member.
-    pub(super) fn span(&self, kind: Kind) -> tracing::Span {
-        let peer = self.to.map(|node| self.local.name_of(node));
+    pub(super) fn rpc_span(&self, kind: Kind) -> tracing::Span {
+        let peer = self.target_node.map(|node| self.local.name_of(node));
         let peer = peer.unwrap_or_default();
         traces::rpc_span(kind, "client", &self.group.to_string(), &peer)
     }
@@ -126,14 +128,17 @@ impl Client {
     ) -> Result<A, RpcFailure> {
         let payload = encode(message).map_err(|error| RpcFailure::NotSent(error.to_string()))?;
         let is_traced = matches!(kind, Kind::Vote | Kind::TransferLeader)
-            || (kind == Kind::Propose && traces::current().is_some());
-        let span = ClientSpan(is_traced.then(|| self.span(kind)));
+            || (kind == Kind::Propose && traces::current_trace().is_some());
+        let span = ClientSpan(is_traced.then(|| self.rpc_span(kind)));
         let request = Request {
             trace: span.context(),
             ..self.request(kind, payload)
         };
-        let reply = self.peers.call(self.to()?, class, request, timeout).await?;
-        span.answered();
+        let reply = self
+            .transport
+            .call(self.target_node()?, class, request, timeout)
+            .await?;
+        span.finish_ok();
         decode_reply(&reply)
     }
 }

@@ -6,8 +6,8 @@ use openraft::{EntryPayload, OptionalSend};
 use proto::raft::{Kind, Request};
 
 use super::client::Client;
-use crate::group::{Group, LogId, Types, position};
-use crate::peers::traces::{ClientSpan, last_commit};
+use crate::group::{Group, LogId, TypeConfig, log_position};
+use crate::peers::traces::{ClientSpan, last_commit_key};
 use crate::protocol::codec::decode_reply;
 use crate::protocol::entry_run;
 use crate::protocol::transport::RpcFailure;
@@ -17,13 +17,15 @@ use crate::store::encode;
 /// The number of heartbeat intervals for which entries to the witness wait for the other node's acknowledgement.
 const WITNESS_DELAY_HEARTBEATS: u32 = 3;
 
-type Requests<G> = futures::stream::BoxStream<'static, AppendEntriesRequest<Types<G>>>;
+type AppendRequestStream<G> =
+    futures::stream::BoxStream<'static, AppendEntriesRequest<TypeConfig<G>>>;
 
-/// Holds back each request to a witness until the other node has its entries; see `witness_order`.
+/// Holds back each append request to a witness until the other node has acknowledged the request's entries; see
+/// `witness_order`.
 pub(super) fn delay_for_witness<G: Group>(
     client: Client,
-    input: impl Stream<Item = AppendEntriesRequest<Types<G>>> + OptionalSend + Unpin + 'static,
-) -> Requests<G> {
+    input: impl Stream<Item = AppendEntriesRequest<TypeConfig<G>>> + OptionalSend + Unpin + 'static,
+) -> AppendRequestStream<G> {
     futures::stream::unfold((input, client), |(mut input, mut client)| async move {
         let request = input.next().await?;
         client.wait_for_witness_order(&request).await;
@@ -36,60 +38,64 @@ impl Client {
     /// If the target is a witness, waits until all entries of `rpc` may be sent to it.
     pub(super) async fn wait_for_witness_order<G: Group>(
         &mut self,
-        rpc: &AppendEntriesRequest<Types<G>>,
+        rpc: &AppendEntriesRequest<TypeConfig<G>>,
     ) {
         #[cfg(feature = "mutants")]
         if crate::mutants::is_enabled(crate::mutants::Mutant::WitnessReceivesFirst) {
             return;
         }
-        if let (true, Some(last)) = (self.strips_payload, rpc.entries.last()) {
+        if let (true, Some(last)) = (self.is_for_witness, rpc.entries.last()) {
             // The heartbeat interval includes the round trip to the farthest member. Count that only once.
             let timing = self.timing();
             let rtt = self.local.timing.rtt;
-            let timeout = timing.heartbeat.saturating_sub(rtt) * WITNESS_DELAY_HEARTBEATS + rtt;
+            let timeout =
+                timing.heartbeat_interval.saturating_sub(rtt) * WITNESS_DELAY_HEARTBEATS + rtt;
             self.witness_order
-                .wait_until_sendable(position::<G>(&last.log_id), timeout)
+                .wait_until_sendable(log_position::<G>(&last.log_id), timeout)
                 .await;
         }
     }
 
     /// Records that the target, if it is a node, has acknowledged all entries up to `last`.
     pub(super) fn record_matched<G: Group>(&self, last: Option<LogId<G>>) {
-        if let (false, Some(last)) = (self.strips_payload, last) {
+        if let (false, Some(last)) = (self.is_for_witness, last) {
             self.witness_order
-                .record_peer_matched(self.header.target, position::<G>(&last));
+                .record_peer_matched(self.header.target, log_position::<G>(&last));
         }
     }
 
     /// Records a failed request. If the target is a node without a connection, the witness stops waiting for it. After
     /// a timeout the node may still have the entries.
     pub(super) fn record_failure(&self, failure: &RpcFailure) {
-        if matches!(failure, RpcFailure::NotSent(_)) && !self.strips_payload {
+        if matches!(failure, RpcFailure::NotSent(_)) && !self.is_for_witness {
             self.witness_order.record_peer_unreachable();
         }
     }
 
     /// The span of `rpc`, if it replicates a traced commit.
-    pub(super) fn append_span<G: Group>(&self, rpc: &AppendEntriesRequest<Types<G>>) -> ClientSpan {
-        let context = last_commit::<G>(rpc).and_then(|key| self.local.traces.get(key));
-        ClientSpan(context.map(|it| it.child(|| self.span(Kind::Append))))
+    pub(super) fn append_span<G: Group>(
+        &self,
+        rpc: &AppendEntriesRequest<TypeConfig<G>>,
+    ) -> ClientSpan {
+        let context = last_commit_key::<G>(rpc).and_then(|key| self.local.traces.get(key));
+        ClientSpan(context.map(|it| it.create_child_span(|| self.rpc_span(Kind::Append))))
     }
 
     /// Encodes an append request for the target. Also returns the summary against which its reply is validated.
     pub(super) fn encode_append<G: Group>(
         &self,
-        mut rpc: AppendEntriesRequest<Types<G>>,
+        mut rpc: AppendEntriesRequest<TypeConfig<G>>,
     ) -> (SentAppend<G>, Request) {
-        if self.strips_payload {
-            strip::<G>(&mut rpc);
+        if self.is_for_witness {
+            redact_entries::<G>(&mut rpc);
         }
-        let sent = SentAppend::<G>::of(&rpc);
-        let run = if self.strips_payload {
-            entry_run::pack::<G>(&rpc)
+        let sent = SentAppend::<G>::from_request(&rpc);
+        let run = if self.is_for_witness {
+            entry_run::encode_run_length::<G>(&rpc)
         } else {
             None
         };
-        let form = if rpc.entries.is_empty() && self.local.quiet.period(G::NAME).is_quiet {
+        let form = if rpc.entries.is_empty() && self.local.quiet_mode.period(G::NAME).is_quiet {
             entry_run::FORM_QUIET
         } else {
             entry_run::FORM_PLAIN
@@ -103,11 +109,11 @@ impl Client {
     }
 
     /// Decodes the reply to the append request `sent`, validates it and records the acknowledgement.
-    pub(super) fn append_result<G: Group>(
+    pub(super) fn process_append_reply<G: Group>(
         &self,
         sent: &SentAppend<G>,
         reply: &proto::raft::Reply,
-    ) -> Result<AppendResult<Types<G>>, RpcFailure> {
+    ) -> Result<AppendResult<TypeConfig<G>>, RpcFailure> {
         let answer = sent.validate_stream_reply(decode_reply(reply)?)?;
         if let Ok(matching) = &answer {
             self.record_acknowledgement();
@@ -118,10 +124,10 @@ impl Client {
 }
 
 /// Removes the command payloads from a request to a witness.
-pub(super) fn strip<G: Group>(request: &mut AppendEntriesRequest<Types<G>>) {
+pub(super) fn redact_entries<G: Group>(request: &mut AppendEntriesRequest<TypeConfig<G>>) {
     for entry in &mut request.entries {
         if let EntryPayload::Normal(command) = &mut entry.payload {
-            G::strip(command);
+            G::redact_for_witness(command);
         }
     }
 }

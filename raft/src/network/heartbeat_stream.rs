@@ -7,30 +7,35 @@ use proto::raft::{Reply, Request};
 use tokio::sync::mpsc;
 
 use super::client::Client;
-use super::revocable::revocable;
-use crate::protocol::codec::broken;
-use crate::protocol::transport::{Replies, RpcFailure};
+use super::revocable::revocable_stream;
+use crate::protocol::codec::broken_failure;
+use crate::protocol::transport::{ReplyStream, RpcFailure};
 
 /// An open gRPC stream for Raft heartbeats, with no outstanding request.
 pub(super) struct HeartbeatStream {
     requests: mpsc::Sender<Request>,
-    replies: Replies,
+    replies: ReplyStream,
 }
 
 /// Opens a replication stream to the target of `client`. `requests` is dropped when the call fails or is cancelled, or
 /// when the returned stream is dropped.
-pub(super) async fn open(
+pub(super) async fn open_append_stream(
     client: &Client,
     requests: stream::BoxStream<'static, Request>,
     timeout: Duration,
-) -> Result<Replies, RpcFailure> {
+) -> Result<ReplyStream, RpcFailure> {
     let streaming = client
-        .peers
+        .transport
         .streaming()
         .ok_or_else(|| RpcFailure::NotSent("this transport has no streams".to_owned()))?;
-    let (requests, guard) = revocable(requests);
+    let (requests, guard) = revocable_stream(requests);
     let replies = streaming
-        .append(client.to()?, client.class, requests, timeout)
+        .open_append_stream(
+            client.target_node()?,
+            client.traffic_class,
+            requests,
+            timeout,
+        )
         .await?;
     let replies = replies.map(move |reply| {
         let _held_by_the_replies = &guard;
@@ -56,15 +61,15 @@ impl HeartbeatStream {
         }
         // There was no stream, or it was broken.
         let (requests, outgoing) = mpsc::channel(1);
-        let ended = |_| broken("the stream ended");
+        let ended = |_| broken_failure("the stream ended");
         requests.send(request).await.map_err(ended)?;
         let outgoing = stream::unfold(outgoing, |mut outgoing| async move {
             let request = outgoing.recv().await?;
             Some((request, outgoing))
         });
-        let mut replies = open(client, outgoing.boxed(), timeout).await?;
+        let mut replies = open_append_stream(client, outgoing.boxed(), timeout).await?;
         let reply = replies.next().await;
-        let reply = reply.ok_or_else(|| broken("no answer came"))??;
+        let reply = reply.ok_or_else(|| broken_failure("no answer came"))??;
         Ok((Self { requests, replies }, reply))
     }
 }

@@ -1,7 +1,7 @@
-//! Tells a replication stream when its leader no longer needs it.
+//! Signals to a replication stream that its leader no longer needs it.
 //!
-//! openraft reads a closed stream to its end. A follower with a full disk never replies, and an entry
-//! may be withheld from the witness indefinitely, so that task would keep the log and the store alive.
+//! openraft reads a closed stream to its end. A follower with a full disk never replies, and an entry may be withheld
+//! from the witness indefinitely, so that task would keep the log and the store alive.
 
 use std::sync::Arc;
 
@@ -11,23 +11,23 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use tokio::sync::SetOnce;
 
-use crate::group::{Group, Types};
+use crate::group::{Group, TypeConfig};
 use crate::store::RaftHandle;
 
-type Metrics<G> = WatchReceiverOf<Types<G>, RaftServerMetrics<Types<G>>>;
+type Metrics<G> = WatchReceiverOf<TypeConfig<G>, RaftServerMetrics<TypeConfig<G>>>;
 
-/// Observes the role and membership of one instance.
+/// Watches a Raft instance's role and membership, to end its replication streams when it stops leading.
 #[derive(Clone, Default)]
-pub(crate) struct Leadership<G: Group>(Arc<SetOnce<Metrics<G>>>);
+pub(crate) struct LeadershipWatcher<G: Group>(Arc<SetOnce<Metrics<G>>>);
 
-impl<G: Group> Leadership<G> {
+impl<G: Group> LeadershipWatcher<G> {
     /// Starts to observe `raft`, which is created after its network.
-    pub(crate) fn follow(&self, raft: &RaftHandle<G>) {
+    pub(crate) fn observe(&self, raft: &RaftHandle<G>) {
         let _once = self.0.set(raft.server_metrics());
     }
 
     /// Completes when the instance stops, ends its term as leader or removes the member `target`.
-    pub(super) async fn ended(self, target: u64) {
+    pub(super) async fn wait_until_ended(self, target: u64) {
         let mut metrics = self.0.wait().await.clone();
         // A stream can start before the metrics show its term and target.
         let mut seen = None;

@@ -9,19 +9,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::{Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
 
-use super::raft_network::{AppendResults, unreachable};
-use crate::group::{Group, LogId, Types};
+use super::raft_network::{AppendResults, unreachable_error};
+use crate::group::{Group, LogId, TypeConfig};
 use crate::protocol::transport::RpcFailure;
 
 /// A shared flag that is set when a replication stream has reached purged entries.
 #[derive(Clone, Default)]
 pub(super) struct LogGap(Arc<AtomicBool>);
 
-/// Passes `input` through until two consecutive requests lack entries after the same log ID. Also returns the flag that
-/// reports this gap.
+/// Passes the append requests of `input` through until two in a row have no entries after the same log ID, which means
+/// that the entries were purged. Also returns a flag that is set in that case.
 pub(super) fn detect_gap<G: Group>(
-    input: impl Stream<Item = AppendEntriesRequest<Types<G>>>,
-) -> (impl Stream<Item = AppendEntriesRequest<Types<G>>>, LogGap) {
+    input: impl Stream<Item = AppendEntriesRequest<TypeConfig<G>>>,
+) -> (
+    impl Stream<Item = AppendEntriesRequest<TypeConfig<G>>>,
+    LogGap,
+) {
     let gap = LogGap::default();
     let found = gap.clone();
     let mut last: Option<LogId<G>> = None;
@@ -37,7 +40,9 @@ pub(super) fn detect_gap<G: Group>(
 }
 
 /// The previous log ID of `request`, if the request has no entries although the commit index is higher.
-fn missing_entries_after<G: Group>(request: &AppendEntriesRequest<Types<G>>) -> Option<LogId<G>> {
+fn missing_entries_after<G: Group>(
+    request: &AppendEntriesRequest<TypeConfig<G>>,
+) -> Option<LogId<G>> {
     let is_behind = request.leader_commit > request.prev_log_id;
     request
         .prev_log_id
@@ -46,14 +51,14 @@ fn missing_entries_after<G: Group>(request: &AppendEntriesRequest<Types<G>>) -> 
 
 impl LogGap {
     /// Passes `replies` through, and appends an error if a gap was detected, so that openraft ends the stream.
-    pub(super) fn append_error<G: Group>(
+    pub(super) fn end_with_error_on_gap<G: Group>(
         self,
         replies: AppendResults<'_, G>,
     ) -> AppendResults<'_, G> {
         let end = futures::stream::once(async move {
             let gone = RpcFailure::Broken("the log entries were purged".to_owned());
             let found = self.0.load(Ordering::Relaxed);
-            found.then(|| Err(unreachable::<G>(&gone).into()))
+            found.then(|| Err(unreachable_error::<G>(&gone).into()))
         });
         replies
             .chain(end.filter_map(futures::future::ready))
@@ -70,9 +75,9 @@ mod tests {
     use super::*;
     use crate::group::{Entry, MemoryGroup};
 
-    type Request = AppendEntriesRequest<Types<MemoryGroup>>;
+    type Request = AppendEntriesRequest<TypeConfig<MemoryGroup>>;
 
-    fn at(index: u64) -> LogId<MemoryGroup> {
+    fn log_id_at(index: u64) -> LogId<MemoryGroup> {
         let leader_id = LeaderId {
             term: 3,
             node_id: 7,
@@ -81,9 +86,9 @@ mod tests {
     }
 
     /// An append request with `entries` blank entries after the index `after`, and the commit index `committed`.
-    fn request(after: u64, entries: u64, committed: u64) -> Request {
+    fn append_request(after: u64, entries: u64, committed: u64) -> Request {
         let entry = |index| Entry::<MemoryGroup> {
-            log_id: at(index),
+            log_id: log_id_at(index),
             payload: EntryPayload::Blank,
         };
         Request {
@@ -94,41 +99,45 @@ mod tests {
                 },
                 committed: true,
             },
-            prev_log_id: Some(at(after)),
+            prev_log_id: Some(log_id_at(after)),
             entries: (after + 1..=after + entries).map(entry).collect(),
-            leader_commit: Some(at(committed)),
+            leader_commit: Some(log_id_at(committed)),
         }
     }
 
-    /// Returns how many of `requests` are sent, and how many results openraft gets for five replies.
-    fn sent(requests: &[Request]) -> (usize, usize) {
+    /// Runs `requests` through gap detection. Returns the number sent, and the number of results (five replies, plus an
+    /// error after a gap).
+    fn count_sent_and_results(requests: &[Request]) -> (usize, usize) {
         let (watched, gap) = detect_gap::<MemoryGroup>(futures::stream::iter(requests.to_vec()));
         let sent = watched.count().now_or_never().unwrap();
-        let replies = futures::stream::iter((0..5).map(|index| Ok(Ok(Some(at(index))))));
-        let replies = gap.append_error::<MemoryGroup>(replies.boxed());
+        let replies = futures::stream::iter((0..5).map(|index| Ok(Ok(Some(log_id_at(index))))));
+        let replies = gap.end_with_error_on_gap::<MemoryGroup>(replies.boxed());
         (sent, replies.count().now_or_never().unwrap())
     }
 
     #[test]
     fn replication_stream_that_reaches_purged_entries_ends_with_an_error() {
-        let empty = request(4, 0, 9);
+        let empty = append_request(4, 0, 9);
         assert_eq!(
-            sent(&[request(2, 2, 9), empty.clone(), empty.clone(), empty]),
+            count_sent_and_results(&[append_request(2, 2, 9), empty.clone(), empty.clone(), empty]),
             (2, 6)
         );
     }
 
     #[test]
     fn heartbeats_and_commit_index_updates_do_not_end_a_replication_stream() {
-        let idle = request(9, 0, 9);
-        let commit_update = request(4, 0, 9);
-        assert_eq!(sent(&[idle.clone(), idle.clone(), idle]), (3, 5));
+        let idle = append_request(9, 0, 9);
+        let commit_update = append_request(4, 0, 9);
         assert_eq!(
-            sent(&[
+            count_sent_and_results(&[idle.clone(), idle.clone(), idle]),
+            (3, 5)
+        );
+        assert_eq!(
+            count_sent_and_results(&[
                 commit_update.clone(),
-                request(4, 1, 9),
+                append_request(4, 1, 9),
                 commit_update,
-                request(5, 0, 9)
+                append_request(5, 0, 9)
             ]),
             (4, 5)
         );

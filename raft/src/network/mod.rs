@@ -19,10 +19,10 @@ pub(crate) mod tls_files;
 mod witness_order;
 
 pub(crate) use client::ClientFactory;
-pub(crate) use leadership::Leadership;
+pub(crate) use leadership::LeadershipWatcher;
 pub(crate) use raft_network::Network;
 pub(crate) use requests::{
-    GroupJoinReply, ProposeReply, RpcOutcome, forward_proposal, has_control_status, hello,
-    query_incarnations, request_group_join, send_yield_request,
+    GroupJoinReply, ProposeReply, RpcOutcome, forward_proposal, has_control_status,
+    hello_all_members, query_incarnations, request_group_join, send_step_down_request,
 };
-pub(crate) use witness_order::WitnessOrder;
+pub(crate) use witness_order::WitnessSendGate;

@@ -20,15 +20,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::client::{Client, ClientFactory};
-use super::entries::{delay_for_witness, strip};
-use super::heartbeat_stream::{HeartbeatStream, open};
-use super::leadership::Leadership;
+use super::entries::{delay_for_witness, redact_entries};
+use super::heartbeat_stream::{HeartbeatStream, open_append_stream};
+use super::leadership::LeadershipWatcher;
 use super::log_gap::detect_gap;
-use super::snapshot::{SnapshotTransfer, deliver};
-use crate::group::{Group, GroupName, SnapshotOf, Types, Vote};
+use super::snapshot::{SnapshotTransfer, send_snapshot};
+use crate::group::{Group, GroupName, SnapshotOf, TypeConfig, Vote};
 use crate::protocol::messages;
 use crate::protocol::transport::{RpcFailure, TrafficClass};
-use crate::protocol::validate_response::{SentAppend, validate_response};
+use crate::protocol::validate_response::{SentAppend, validate_reply_vote};
 
 /// The delay after a replication stream fails to open. openraft backs off only between requests, so it would otherwise
 /// reconnect in a busy loop while the peer refuses connections.
@@ -37,10 +37,10 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 /// The openraft network factory of one Raft instance.
 pub(crate) struct Network<G: Group> {
     pub(crate) clients: ClientFactory,
-    pub(crate) leadership: Leadership<G>,
+    pub(crate) leadership: LeadershipWatcher<G>,
 }
 
-impl<G: Group> RaftNetworkFactory<Types<G>> for Network<G> {
+impl<G: Group> RaftNetworkFactory<TypeConfig<G>> for Network<G> {
     type Network = GroupClient<G>;
 
     async fn new_client(&mut self, target: u64, _node: &()) -> GroupClient<G> {
@@ -58,7 +58,7 @@ pub(crate) struct GroupClient<G: Group> {
     /// The stream kept from the previous heartbeat. The mutex is never locked; it only makes the client `Sync`, as
     /// openraft requires.
     heartbeat_stream: Mutex<Option<HeartbeatStream>>,
-    leadership: Leadership<G>,
+    leadership: LeadershipWatcher<G>,
 }
 
 impl<G: Group> GroupClient<G> {
@@ -70,15 +70,15 @@ impl<G: Group> GroupClient<G> {
         }
     }
 
-    async fn rpc<Q: Serialize + Sync, A: DeserializeOwned>(
+    async fn send_rpc<Q: Serialize + Sync, A: DeserializeOwned>(
         &self,
         kind: Kind,
         request: &Q,
         option: RPCOption,
-    ) -> Result<A, RPCError<Types<G>>> {
+    ) -> Result<A, RPCError<TypeConfig<G>>> {
         // Votes and leadership transfers are small and urgent, whichever client sends them.
         let class = if kind == Kind::Append {
-            self.client.class
+            self.client.traffic_class
         } else {
             TrafficClass::Urgent
         };
@@ -87,24 +87,25 @@ impl<G: Group> GroupClient<G> {
             .await
             .map_err(|failure| {
                 self.client.record_failure(&failure);
-                unreachable::<G>(&failure).into()
+                unreachable_error::<G>(&failure).into()
             })
     }
 
     async fn request_vote(
         &self,
         kind: Kind,
-        request: VoteRequest<Types<G>>,
+        request: VoteRequest<TypeConfig<G>>,
         option: RPCOption,
-    ) -> Result<VoteResponse<Types<G>>, RPCError<Types<G>>> {
-        let request = messages::VoteRequest::of(&request);
-        let mut response: VoteResponse<Types<G>> = self.rpc(kind, &request, option).await?;
-        validate_response::<G>(&mut response.vote, &request.vote)
-            .map_err(|failure| unreachable::<G>(&failure))?;
+    ) -> Result<VoteResponse<TypeConfig<G>>, RPCError<TypeConfig<G>>> {
+        let request = messages::VoteRequest::from_openraft(&request);
+        let mut response: VoteResponse<TypeConfig<G>> =
+            self.send_rpc(kind, &request, option).await?;
+        validate_reply_vote::<G>(&mut response.vote, &request.vote)
+            .map_err(|failure| unreachable_error::<G>(&failure))?;
         let is_behind = !response.vote_granted && response.last_log_id > request.last_log_id;
         if G::NAME == GroupName::Control
             && is_behind
-            && let Some(node) = self.client.to
+            && let Some(node) = self.client.target_node
         {
             self.client.local.record_vote_refusal(node);
         }
@@ -121,26 +122,29 @@ async fn with_timeout<T>(
     tokio::time::timeout(limit, call).await.unwrap_or_else(late)
 }
 
-pub(super) fn unreachable<G: Group>(failure: &RpcFailure) -> Unreachable<Types<G>> {
+pub(super) fn unreachable_error<G: Group>(failure: &RpcFailure) -> Unreachable<TypeConfig<G>> {
     Unreachable::from_string(failure)
 }
 
-fn record_append_failure<G: Group>(client: &Client, failure: &RpcFailure) -> RPCError<Types<G>> {
-    client.local.stats.of(G::NAME).append_failures += 1;
-    unreachable::<G>(failure).into()
+fn record_append_failure<G: Group>(
+    client: &Client,
+    failure: &RpcFailure,
+) -> RPCError<TypeConfig<G>> {
+    client.local.stats.for_group(G::NAME).append_failures += 1;
+    unreachable_error::<G>(failure).into()
 }
 
 /// The stream of results for a stream of append requests.
 pub(super) type AppendResults<'s, G> =
-    BoxStream<'s, Result<AppendResult<Types<G>>, RPCError<Types<G>>>>;
+    BoxStream<'s, Result<AppendResult<TypeConfig<G>>, RPCError<TypeConfig<G>>>>;
 
 impl<G: Group> GroupClient<G> {
     /// Sends one Raft heartbeat, and reuses the stream of the previous one.
     async fn send_heartbeat<'s>(
         &mut self,
-        mut input: impl Stream<Item = AppendEntriesRequest<Types<G>>> + Unpin,
+        mut input: impl Stream<Item = AppendEntriesRequest<TypeConfig<G>>> + Unpin,
         option: RPCOption,
-    ) -> Result<AppendResults<'s, G>, RPCError<Types<G>>> {
+    ) -> Result<AppendResults<'s, G>, RPCError<TypeConfig<G>>> {
         let Some(rpc) = input.next().await else {
             return Ok(futures::stream::empty().boxed());
         };
@@ -150,11 +154,14 @@ impl<G: Group> GroupClient<G> {
         let exchange = HeartbeatStream::send(heartbeat_stream, client, request, option.soft_ttl());
         let exchange = with_timeout(option.hard_ttl(), exchange).await;
         let answered = exchange.and_then(|(heartbeat_stream, reply)| {
-            Ok((heartbeat_stream, client.append_result(&sent, &reply)?))
+            Ok((
+                heartbeat_stream,
+                client.process_append_reply(&sent, &reply)?,
+            ))
         });
         if !matches!(answered, Ok((_, Ok(_)))) {
             // The member needs the next heartbeat before its election timeout.
-            client.local.quiet.end(G::NAME);
+            client.local.quiet_mode.end(G::NAME);
         }
         let (heartbeat_stream, result) =
             answered.map_err(|failure| record_append_failure::<G>(client, &failure))?;
@@ -165,9 +172,9 @@ impl<G: Group> GroupClient<G> {
     /// Streams append requests to the member, without waiting for each reply.
     async fn stream_entries<'s>(
         &mut self,
-        input: impl Stream<Item = AppendEntriesRequest<Types<G>>> + OptionalSend + Unpin + 'static,
+        input: impl Stream<Item = AppendEntriesRequest<TypeConfig<G>>> + OptionalSend + Unpin + 'static,
         timeout: Duration,
-    ) -> Result<AppendResults<'s, G>, RPCError<Types<G>>> {
+    ) -> Result<AppendResults<'s, G>, RPCError<TypeConfig<G>>> {
         let (sender, receiver) = (self.client.clone(), self.client.clone());
         // Replies arrive in request order.
         let unanswered = Arc::new(Mutex::new(VecDeque::new()));
@@ -179,7 +186,7 @@ impl<G: Group> GroupClient<G> {
             in_flight.lock().push_back((sent, span));
             request
         });
-        let replies = match open(&self.client, requests.boxed(), timeout).await {
+        let replies = match open_append_stream(&self.client, requests.boxed(), timeout).await {
             Ok(replies) => replies,
             Err(failure) => {
                 self.client.record_failure(&failure);
@@ -192,8 +199,8 @@ impl<G: Group> GroupClient<G> {
                 let sent = unanswered.lock().pop_front();
                 let unsolicited = || RpcFailure::Broken("unsolicited response".to_owned());
                 let (sent, span) = sent.ok_or_else(unsolicited)?;
-                span.answered();
-                receiver.append_result(&sent, &reply)
+                span.finish_ok();
+                receiver.process_append_reply(&sent, &reply)
             };
             reply
                 .and_then(read)
@@ -203,24 +210,24 @@ impl<G: Group> GroupClient<G> {
     }
 }
 
-impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
+impl<G: Group> RaftNetworkV2<TypeConfig<G>> for GroupClient<G> {
     type SnapshotData = G::State;
 
     async fn append_entries(
         &mut self,
-        mut rpc: AppendEntriesRequest<Types<G>>,
+        mut rpc: AppendEntriesRequest<TypeConfig<G>>,
         option: RPCOption,
-    ) -> Result<AppendResult<Types<G>>, RPCError<Types<G>>> {
-        if self.client.strips_payload {
+    ) -> Result<AppendResult<TypeConfig<G>>, RPCError<TypeConfig<G>>> {
+        if self.client.is_for_witness {
             self.client.wait_for_witness_order(&rpc).await;
-            strip::<G>(&mut rpc);
+            redact_entries::<G>(&mut rpc);
         }
-        let sent = SentAppend::<G>::of(&rpc);
+        let sent = SentAppend::<G>::from_request(&rpc);
         let last = sent.last;
-        let response = self.rpc(Kind::Append, &rpc, option).await?;
+        let response = self.send_rpc(Kind::Append, &rpc, option).await?;
         let response = sent
             .validate_unary_reply(response)
-            .map_err(|failure| unreachable::<G>(&failure))?;
+            .map_err(|failure| unreachable_error::<G>(&failure))?;
         if response.is_ok() {
             self.client.record_acknowledgement();
             self.client.record_matched::<G>(last);
@@ -233,20 +240,23 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
         &mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'_, Result<AppendResults<'_, G>, RPCError<Types<G>>>>
+    ) -> BoxFuture<'_, Result<AppendResults<'_, G>, RPCError<TypeConfig<G>>>>
     where
-        S: Stream<Item = AppendEntriesRequest<Types<G>>> + OptionalSend + Unpin + 'static,
+        S: Stream<Item = AppendEntriesRequest<TypeConfig<G>>> + OptionalSend + Unpin + 'static,
     {
-        let heartbeat = self.client.class == TrafficClass::Urgent;
-        let streams = self.client.peers.streaming().is_some();
-        let ended = self.leadership.clone().ended(self.client.header.target);
+        let heartbeat = self.client.traffic_class == TrafficClass::Urgent;
+        let streams = self.client.transport.streaming().is_some();
+        let ended = self
+            .leadership
+            .clone()
+            .wait_until_ended(self.client.header.target);
         match (streams, heartbeat) {
             (true, true) => Box::pin(self.send_heartbeat(input, option)),
             (true, false) => {
                 let (input, gap) = detect_gap::<G>(input);
                 let entries = self.stream_entries(input, option.soft_ttl());
                 Box::pin(async {
-                    let results = gap.append_error::<G>(entries.await?);
+                    let results = gap.end_with_error_on_gap::<G>(entries.await?);
                     Ok(results.take_until(ended).boxed())
                 })
             }
@@ -256,7 +266,7 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
                 let input = delay_for_witness::<G>(self.client.clone(), input);
                 let entries = openraft::network::stream_append_sequential(self, input, option);
                 Box::pin(async {
-                    let results = gap.append_error::<G>(entries.await?);
+                    let results = gap.end_with_error_on_gap::<G>(entries.await?);
                     Ok(results.take_until(ended).boxed())
                 })
             }
@@ -265,17 +275,17 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
 
     async fn vote(
         &mut self,
-        rpc: VoteRequest<Types<G>>,
+        rpc: VoteRequest<TypeConfig<G>>,
         option: RPCOption,
-    ) -> Result<VoteResponse<Types<G>>, RPCError<Types<G>>> {
+    ) -> Result<VoteResponse<TypeConfig<G>>, RPCError<TypeConfig<G>>> {
         self.request_vote(Kind::Vote, rpc, option).await
     }
 
     async fn pre_vote(
         &mut self,
-        rpc: VoteRequest<Types<G>>,
+        rpc: VoteRequest<TypeConfig<G>>,
         option: RPCOption,
-    ) -> Result<VoteResponse<Types<G>>, RPCError<Types<G>>> {
+    ) -> Result<VoteResponse<TypeConfig<G>>, RPCError<TypeConfig<G>>> {
         self.request_vote(Kind::PreVote, rpc, option).await
     }
 
@@ -285,39 +295,39 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
         mut snapshot: SnapshotOf<G>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
-    ) -> Result<SnapshotResponse<Types<G>>, StreamingError<Types<G>>> {
-        if self.client.strips_payload {
-            G::strip_state(&mut snapshot.snapshot);
+    ) -> Result<SnapshotResponse<TypeConfig<G>>, StreamingError<TypeConfig<G>>> {
+        if self.client.is_for_witness {
+            G::redact_state_for_witness(&mut snapshot.snapshot);
         } else if !self.client.is_reachable() {
             // openraft retries for as long as a node is down, and encoding the snapshot each time would take CPU from
             // the only forwarding node.
             let away = RpcFailure::NotSent("the node is unreachable".to_owned());
-            return Err(unreachable::<G>(&away).into());
+            return Err(unreachable_error::<G>(&away).into());
         }
         let client = self.client.clone();
         let send = async move {
             let header = client.header.clone();
             let transfer =
-                SnapshotTransfer::pack::<G>(header, vote, snapshot, client.strips_payload).await?;
-            let mut response: SnapshotResponse<Types<G>> =
-                deliver(&client, &transfer, option.soft_ttl()).await?;
-            if !client.strips_payload {
-                client.local.stats.of(G::NAME).snapshot_bytes = transfer.bytes();
+                SnapshotTransfer::pack::<G>(header, vote, snapshot, client.is_for_witness).await?;
+            let mut response: SnapshotResponse<TypeConfig<G>> =
+                send_snapshot(&client, &transfer, option.soft_ttl()).await?;
+            if !client.is_for_witness {
+                client.local.stats.for_group(G::NAME).snapshot_bytes = transfer.size_bytes();
             }
-            validate_response::<G>(&mut response.vote, &vote).map(|()| response)
+            validate_reply_vote::<G>(&mut response.vote, &vote).map(|()| response)
         };
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
-            outcome = send => outcome.map_err(|failure| unreachable::<G>(&failure).into()),
+            outcome = send => outcome.map_err(|failure| unreachable_error::<G>(&failure).into()),
         }
     }
 
     async fn transfer_leader(
         &mut self,
-        rpc: TransferLeaderRequest<Types<G>>,
+        rpc: TransferLeaderRequest<TypeConfig<G>>,
         option: RPCOption,
-    ) -> Result<TransferLeaderResponse<Types<G>>, RPCError<Types<G>>> {
-        self.rpc(Kind::TransferLeader, &rpc, option).await
+    ) -> Result<TransferLeaderResponse<TypeConfig<G>>, RPCError<TypeConfig<G>>> {
+        self.send_rpc(Kind::TransferLeader, &rpc, option).await
     }
 }

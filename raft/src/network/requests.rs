@@ -1,4 +1,4 @@
-//! Requests that are not part of Raft itself: forwarded proposals, join, hello and yield.
+//! Requests that are not part of Raft itself: forwarded proposals, group join, hello and step-down.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use types::NodeId;
 
 use super::client::ClientFactory;
 use crate::group::{ControlGroup, Group, MemberId};
-use crate::peers::local::{LocalState, Outdated};
+use crate::peers::local::{LocalState, OutdatedPart};
 use crate::peers::status_message::StatusMessage;
 use crate::plan::MemberKind;
-use crate::protocol::transport::{Peers, RpcFailure, TrafficClass};
+use crate::protocol::transport::{RpcFailure, SharedTransport, TrafficClass};
 use crate::protocol::version;
 
 /// The interval between hello requests, and the timeout of each.
@@ -30,19 +30,19 @@ pub(crate) enum ProposeReply<O> {
     NotLeader(Option<u64>),
     /// The command was appended, and may or may not commit.
     Unknown,
-    /// The leader accepts no proposals at present. The command was not appended.
+    /// The leader is temporarily refusing all proposals. The command was not appended.
     Frozen,
 }
 
 /// The reply to a request to become a voter of a Raft group.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) enum GroupJoinReply {
-    /// The requester is a voter.
-    Member,
+    /// The requester is now a voter of the Raft group.
+    IsVoter,
     /// The receiver is not the leader.
     NotLeader,
     /// The requester is not a voter yet, and should retry.
-    NotYet,
+    RetryLater,
     /// A later incarnation of the requester's node is already a member, so a retry cannot succeed.
     StaleIncarnation,
 }
@@ -52,7 +52,7 @@ pub(crate) enum GroupJoinReply {
 pub(crate) enum RpcOutcome<T> {
     /// The member replied.
     Replied(T),
-    /// The request certainly had no effect.
+    /// The request was not sent or was rejected, so it certainly had no effect.
     Refused,
     /// The request may or may not have taken effect.
     Unknown,
@@ -95,7 +95,7 @@ pub(crate) async fn request_group_join<G: Group>(
     for node in clients.local.other_nodes() {
         // The peer's Raft node ID is not known yet; 0 addresses its current incarnation.
         let mut client = clients.client::<G>(0, TrafficClass::Urgent);
-        client.to = Some(node);
+        client.target_node = Some(node);
         requests.push(async move {
             let request = (member.to_u64(), node.0);
             client
@@ -106,15 +106,15 @@ pub(crate) async fn request_group_join<G: Group>(
     // The leader's reply is decisive, so do not wait for the others.
     while let Some(reply) = requests.next().await {
         match reply {
-            Ok(GroupJoinReply::Member) => return true,
-            Ok(GroupJoinReply::NotYet) => return false,
+            Ok(GroupJoinReply::IsVoter) => return true,
+            Ok(GroupJoinReply::RetryLater) => return false,
             Ok(GroupJoinReply::StaleIncarnation) => {
                 // The control group's ID may come from an earlier incarnation's store; the state group's never does.
                 let is_current = member.incarnation == clients.local.incarnation;
                 let outdated = if is_current {
-                    Outdated::Incarnation
+                    OutdatedPart::Incarnation
                 } else {
-                    Outdated::Store
+                    OutdatedPart::Store
                 };
                 clients.local.mark_outdated(outdated);
             }
@@ -131,28 +131,32 @@ pub(crate) const fn has_control_status(reply: &HelloReply) -> bool {
 }
 
 /// Sends a hello request to every other member, and returns the replies that arrive within `timeout`.
-pub(crate) async fn hello(local: &LocalState, peers: &Peers, timeout: Duration) -> Vec<HelloReply> {
-    send_hellos(local.others(), None, (local, peers), timeout).await
+pub(crate) async fn hello_all_members(
+    local: &LocalState,
+    peers: &SharedTransport,
+    timeout: Duration,
+) -> Vec<HelloReply> {
+    send_hellos(local.other_members(), None, (local, peers), timeout).await
 }
 
 /// This member's earlier incarnations, as reported by other members.
 pub(crate) struct KnownIncarnations {
-    /// The newest incarnation that any member knows.
+    /// The newest incarnation of the local member that any other member has seen.
     pub(crate) newest: Option<Incarnation>,
     /// The newest incarnation that voted or published sessions, according to the other nodes.
     pub(crate) last_active: Option<Incarnation>,
-    /// Whether no node with a running control group replied.
-    pub(crate) isolated: bool,
+    /// Whether no node with a running control group replied to the query for earlier incarnations.
+    pub(crate) is_isolated: bool,
 }
 
 /// Queries the other members for this member's earlier incarnations, waiting up to `timeout`. Called before the new
 /// incarnation joins, so that it is not among the results.
 pub(crate) async fn query_incarnations(
     local: &LocalState,
-    peers: &Peers,
+    peers: &SharedTransport,
     timeout: Duration,
 ) -> KnownIncarnations {
-    let replies = hello(local, peers, timeout).await;
+    let replies = hello_all_members(local, peers, timeout).await;
     let is_node = |reply: &&HelloReply| {
         let node = u8::try_from(reply.node).map(NodeId);
         node.is_ok_and(|node| local.kind_of(node) == MemberKind::Node)
@@ -163,7 +167,7 @@ pub(crate) async fn query_incarnations(
     // A node without control group data cannot know which incarnations were voters.
     let mut knowing = by_nodes.clone().filter(|reply| has_control_status(reply));
     KnownIncarnations {
-        isolated: knowing.next().is_none(),
+        is_isolated: knowing.next().is_none(),
         last_active: newest(by_nodes.map(|reply| reply.life_in_force).max()),
         newest: newest(replies.iter().map(|reply| reply.life).max()),
     }
@@ -175,7 +179,8 @@ const WITNESS_REPORTS_REMOVAL_MESSAGE: &str = "the witness reports that this mac
 const IMPLAUSIBLE_GENERATION_MESSAGE: &str =
     "it reports a cluster generation too far ahead of any known here; ignoring it";
 
-/// Builds the hello request for `node`. Only a node gets `message`.
+/// Builds the hello request for the member `node`. The status `message` is included only between two nodes, never for a
+/// witness.
 fn hello_request(
     local: &LocalState,
     node: NodeId,
@@ -186,12 +191,12 @@ fn hello_request(
     HelloRequest {
         cluster_id: local.cluster_id.clone(),
         node: u32::from(node.0),
-        notice_seen: is_peer.then(|| local.status_messages.seen(node)),
-        notice_number: message.number,
+        notice_seen: is_peer.then(|| local.status_messages.last_sequence_from(node)),
+        notice_number: message.sequence,
         notice: message.content,
         source: u32::from(local.member.id.0),
-        protocol: version::PROTOCOL,
-        allows_quiet: local.allows_quiet(),
+        protocol: version::PROTOCOL_VERSION,
+        allows_quiet: local.allows_quiet_mode(),
     }
 }
 
@@ -199,7 +204,7 @@ fn hello_request(
 pub(crate) async fn send_hellos(
     members: impl Iterator<Item = NodeId>,
     message: Option<&StatusMessage>,
-    (local, peers): (&LocalState, &Peers),
+    (local, peers): (&LocalState, &SharedTransport),
     timeout: Duration,
 ) -> Vec<HelloReply> {
     let requests = members.map(|node| async move {
@@ -241,9 +246,9 @@ pub(crate) async fn send_hellos(
         }
         local.mark_seen(node);
         // A later message may have arrived in a request meanwhile.
-        if seen == Some(local.status_messages.seen(node)) {
+        if seen == Some(local.status_messages.last_sequence_from(node)) {
             let message = StatusMessage {
-                number: reply.notice_number,
+                sequence: reply.notice_number,
                 content: reply.notice.clone(),
             };
             local.record_status_message(node, message);
@@ -261,15 +266,15 @@ pub(crate) fn are_both_nodes(local: &LocalState, other: NodeId) -> bool {
     [local.member.kind, local.kind_of(other)] == [MemberKind::Node; 2]
 }
 
-/// Sends a yield request, by which this member offers to step down in favour of `rival`. Returns `None` if there is no
+/// Sends this member's offer to step down in favour of `rival`, which also forced quorum. Returns `None` if there is no
 /// reply.
-pub(crate) async fn send_yield_request(
+pub(crate) async fn send_step_down_request(
     clients: &ClientFactory,
     rival: NodeId,
     request: &StepDownRequest,
 ) -> Option<StepDownReply> {
     let mut client = clients.client::<ControlGroup>(0, TrafficClass::Urgent);
-    client.to = Some(rival);
+    client.target_node = Some(rival);
     client
         .call(Kind::Yield, TrafficClass::Urgent, request, HELLO_INTERVAL)
         .await

@@ -12,25 +12,25 @@ use futures::stream::{self, BoxStream};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
-struct Shared<T> {
+struct RevocableInput<T> {
     input: Mutex<Option<BoxStream<'static, T>>>,
-    reader: AtomicWaker,
+    reader_waker: AtomicWaker,
 }
 
 /// Owns the input of a revocable stream. Dropping the guard drops the input at once, and ends the stream.
-pub(super) struct Guard<T>(Arc<Shared<T>>);
+pub(super) struct RevocationGuard<T>(Arc<RevocableInput<T>>);
 
 /// Returns a stream that yields the items of `input` while the guard exists.
-pub(super) fn revocable<T: 'static>(
+pub(super) fn revocable_stream<T: 'static>(
     input: BoxStream<'static, T>,
-) -> (BoxStream<'static, T>, Guard<T>) {
-    let shared = Arc::new(Shared {
+) -> (BoxStream<'static, T>, RevocationGuard<T>) {
+    let shared = Arc::new(RevocableInput {
         input: Mutex::new(Some(input)),
-        reader: AtomicWaker::new(),
+        reader_waker: AtomicWaker::new(),
     });
-    let guard = Guard(Arc::clone(&shared));
+    let guard = RevocationGuard(Arc::clone(&shared));
     let lent = stream::poll_fn(move |context| {
-        shared.reader.register(context.waker());
+        shared.reader_waker.register(context.waker());
         let mut input = shared.input.lock();
         input
             .as_mut()
@@ -39,10 +39,10 @@ pub(super) fn revocable<T: 'static>(
     (lent.boxed(), guard)
 }
 
-impl<T> Drop for Guard<T> {
+impl<T> Drop for RevocationGuard<T> {
     fn drop(&mut self) {
         *self.0.input.lock() = None;
-        self.0.reader.wake();
+        self.0.reader_waker.wake();
     }
 }
 

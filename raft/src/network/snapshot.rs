@@ -35,12 +35,13 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// retries with a newer snapshot.
 const MAX_FAILED_STREAMS: u32 = 3;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const OFFSET_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An encoded snapshot that is being sent.
 #[derive(Clone, Debug)]
 pub(super) struct SnapshotTransfer {
-    /// The template of each stream's first message, without the offset and the query flag.
+    /// The snapshot's metadata, used as the first message of each stream once the resume offset and the query flag are
+    /// filled in.
     metadata: SnapshotChunk,
     data: Bytes,
 }
@@ -76,7 +77,7 @@ impl SnapshotTransfer {
         Ok(Self { metadata, data })
     }
 
-    fn first(&self, position: u64, is_query: bool) -> SnapshotChunk {
+    fn metadata_message(&self, position: u64, is_query: bool) -> SnapshotChunk {
         let mut first = SnapshotChunk {
             position,
             asks: is_query,
@@ -88,13 +89,13 @@ impl SnapshotTransfer {
 
     /// A one-message stream that queries how many bytes of this snapshot the receiver has.
     fn offset_query(&self) -> BoxStream<'static, SnapshotChunk> {
-        let request = self.first(0, true);
+        let request = self.metadata_message(0, true);
         stream::once(async { request }).boxed()
     }
 
     /// A stream with the metadata, and then the chunks from byte `position` on.
     fn chunks_from(&self, position: u64) -> BoxStream<'static, SnapshotChunk> {
-        let first = self.first(position, false);
+        let first = self.metadata_message(position, false);
         let start = usize::try_from(position).unwrap_or(usize::MAX);
         let data = self.data.slice(start.min(self.data.len())..);
         let chunks = (0..data.len().div_ceil(CHUNK_BYTES)).map(move |number| {
@@ -111,7 +112,7 @@ impl SnapshotTransfer {
         stream::iter(std::iter::once(first).chain(chunks)).boxed()
     }
 
-    pub(super) const fn bytes(&self) -> u64 {
+    pub(super) const fn size_bytes(&self) -> u64 {
         self.data.len() as u64
     }
 
@@ -122,22 +123,28 @@ impl SnapshotTransfer {
 
     /// Queries the number of bytes of this snapshot that the receiver already has.
     async fn query_offset(&self, client: &Client) -> Result<u64, RpcFailure> {
-        let query = client
-            .peers
-            .snapshot(client.to()?, self.offset_query(), QUERY_TIMEOUT);
+        let query = client.transport.send_snapshot(
+            client.target_node()?,
+            self.offset_query(),
+            OFFSET_QUERY_TIMEOUT,
+        );
         let position: u64 = match query.await {
             Ok(reply) => decode_reply(&reply)?,
             // An older build treats the query as an incomplete snapshot.
             Err(RpcFailure::Invalid(_)) => 0,
             Err(failure) => return Err(failure),
         };
-        Ok(if position > self.bytes() { 0 } else { position })
+        Ok(if position > self.size_bytes() {
+            0
+        } else {
+            position
+        })
     }
 }
 
 /// Sends `transfer` to a member, and resumes on a new stream if one breaks. `timeout` applies to each stream. After a
 /// cancellation the member keeps the received part for a while.
-pub(super) async fn deliver<A: serde::de::DeserializeOwned>(
+pub(super) async fn send_snapshot<A: serde::de::DeserializeOwned>(
     client: &Client,
     transfer: &SnapshotTransfer,
     timeout: Duration,
@@ -151,7 +158,10 @@ pub(super) async fn deliver<A: serde::de::DeserializeOwned>(
                 transfer.query_offset(client).await?
             };
             let chunks = transfer.chunks_from(position);
-            let sent = client.peers.snapshot(client.to()?, chunks, timeout).await;
+            let sent = client
+                .transport
+                .send_snapshot(client.target_node()?, chunks, timeout)
+                .await;
             Ok::<_, RpcFailure>((position, sent))
         };
         let failure = match sent.await {

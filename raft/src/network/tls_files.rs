@@ -22,7 +22,7 @@ use crate::plan::TlsFiles;
 
 /// Checks that the TLS files are readable, that the key matches the certificate, and that the CA signed the
 /// certificate.
-pub(crate) fn check(files: &TlsFiles, member_name: &Name) -> Result<(), StartError> {
+pub(crate) fn check_tls_files(files: &TlsFiles, member_name: &Name) -> Result<(), StartError> {
     let authority = || "copy it from another member: it is the same on each of them".to_owned();
     let own = || {
         format!(
@@ -31,16 +31,17 @@ pub(crate) fn check(files: &TlsFiles, member_name: &Name) -> Result<(), StartErr
              reissued)"
         )
     };
-    let authorities = certificates(&files.ca, authority)?;
-    let chain = certificates(&files.cert, own)?;
-    let text = read(&files.key, own)?;
+    let authorities = read_certificates(&files.ca, authority)?;
+    let chain = read_certificates(&files.cert, own)?;
+    let text = read_tls_file(&files.key, own)?;
     let key = PrivateKeyDer::from_pem_slice(&text)
-        .map_err(|_| damaged(&files.key, "there is no private key in it", own()))?;
+        .map_err(|_| damaged_file_error(&files.key, "there is no private key in it", own()))?;
     let ders: Vec<_> = chain.iter().map(|one| one.der().clone()).collect();
-    CertifiedKey::from_der(ders, key, &default_provider())
-        .map_err(|error| damaged(&files.key, &format!("its key is unusable: {error}"), own()))?;
-    let roots =
-        roots(&authorities).map_err(|error| damaged(&files.ca, &error.to_string(), authority()))?;
+    CertifiedKey::from_der(ders, key, &default_provider()).map_err(|error| {
+        damaged_file_error(&files.key, &format!("its key is unusable: {error}"), own())
+    })?;
+    let roots = root_store(&authorities)
+        .map_err(|error| damaged_file_error(&files.ca, &error.to_string(), authority()))?;
     if is_signed_by(&chain, roots) {
         return Ok(());
     }
@@ -48,31 +49,35 @@ pub(crate) fn check(files: &TlsFiles, member_name: &Name) -> Result<(), StartErr
         "its certificate is not signed by the CA in {}",
         files.ca.display()
     );
-    Err(damaged(&files.cert, &reason, own()))
+    Err(damaged_file_error(&files.cert, &reason, own()))
 }
 
-fn read(path: &Path, next: impl Fn() -> String) -> Result<Vec<u8>, StartError> {
-    runtime::files::bytes(path).map_err(|error| damaged(path, &error.to_string(), next()))
+fn read_tls_file(path: &Path, remedy: impl Fn() -> String) -> Result<Vec<u8>, StartError> {
+    runtime::files::read_bytes(path)
+        .map_err(|error| damaged_file_error(path, &error.to_string(), remedy()))
 }
 
-fn certificates(path: &Path, next: impl Fn() -> String) -> Result<Vec<Certificate>, StartError> {
-    let reason = match Certificate::all_from_pem(&read(path, &next)?) {
+fn read_certificates(
+    path: &Path,
+    remedy: impl Fn() -> String,
+) -> Result<Vec<Certificate>, StartError> {
+    let reason = match Certificate::all_from_pem(&read_tls_file(path, &remedy)?) {
         Ok(found) if !found.is_empty() => return Ok(found),
         Ok(_) => "there is no certificate in it",
         Err(_) => "its certificate cannot be read",
     };
-    Err(damaged(path, reason, next()))
+    Err(damaged_file_error(path, reason, remedy()))
 }
 
-fn damaged(path: &Path, reason: &str, next: String) -> StartError {
+fn damaged_file_error(path: &Path, reason: &str, remedy: String) -> StartError {
     StartError::TlsFileDamaged {
         path: path.to_owned(),
         reason: reason.to_owned(),
-        next,
+        next: remedy,
     }
 }
 
-fn roots(authorities: &[Certificate]) -> Result<Arc<RootCertStore>, rustls::Error> {
+fn root_store(authorities: &[Certificate]) -> Result<Arc<RootCertStore>, rustls::Error> {
     let mut roots = RootCertStore::empty();
     for authority in authorities {
         roots.add(authority.der().clone())?;
@@ -102,8 +107,8 @@ fn is_signed_by(chain: &[Certificate], roots: Arc<RootCertStore>) -> bool {
     }
 }
 
-/// A message for `error` if it concerns only the validity period. Unlike that of rustls, the text has no timestamps and
-/// is the same each time.
+/// A fixed message for `error` if the certificate is expired or not yet valid. Unlike the rustls message, it has no
+/// timestamps.
 pub(crate) fn validity_error_message(error: &CertificateError) -> Option<&'static str> {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     if matches!(error, Expired | ExpiredContext { .. }) {
@@ -119,25 +124,25 @@ pub(crate) fn validity_error_message(error: &CertificateError) -> Option<&'stati
 mod tests {
     use std::path::PathBuf;
 
-    use identity::{Authority, Label, MemberKey, Subject};
+    use identity::{Authority, DnsLabel, MemberKey, Subject};
     use types::MemberKind;
 
     use super::*;
-    use crate::network::grpc::Tls;
+    use crate::network::grpc::TlsContext;
 
     /// Writes TLS files as `cluster init` does, with the member's certificate and key in one file.
-    fn files(directory: &Path) -> TlsFiles {
-        const NOW: u64 = 1_700_000_000;
-        let (cluster, member) = (Label::new("lab").unwrap(), Label::new("a").unwrap());
-        let authority = Authority::generate(cluster.clone(), NOW).unwrap();
+    fn write_tls_files(directory: &Path) -> TlsFiles {
+        const NOW_UNIX_S: u64 = 1_700_000_000;
+        let (cluster, member) = (DnsLabel::new("lab").unwrap(), DnsLabel::new("a").unwrap());
+        let authority = Authority::generate(cluster.clone(), NOW_UNIX_S).unwrap();
         let key = MemberKey::generate().unwrap();
         let subject = Subject {
             cluster,
             member: member.clone(),
         };
-        let request = key.request(&subject).unwrap();
+        let request = key.certificate_request(&subject).unwrap();
         let own = authority
-            .sign((&member, MemberKind::Node), &request, NOW, 1_000)
+            .sign((&member, MemberKind::Node), &request, NOW_UNIX_S, 1_000)
             .unwrap();
         let write = |name: &str, text: String| {
             let path = directory.join(name);
@@ -149,19 +154,19 @@ mod tests {
             ca: write("ca.pem", authority.certificate().to_pem()),
             cert: both.clone(),
             key: both,
-            issuing: None,
+            issuer_config: None,
         }
     }
 
     fn check_files(files: &TlsFiles) -> Result<(), String> {
-        check(files, &Name::from("a")).map_err(|error| error.to_string())
+        check_tls_files(files, &Name::from("a")).map_err(|error| error.to_string())
     }
 
     #[test]
     fn certificate_of_another_cluster_or_member_is_rejected_on_load() {
         let directory = tempfile::tempdir().unwrap();
-        let files = files(directory.path());
-        let load = |cluster, name: &str| Tls::load(&files, cluster, &Name::from(name));
+        let files = write_tls_files(directory.path());
+        let load = |cluster, name: &str| TlsContext::load(&files, cluster, &Name::from(name));
         load("lab", "a").unwrap();
         for (cluster, name) in [("west", "a"), ("lab", "b")] {
             let refused = load(cluster, name).unwrap_err().to_string();
@@ -173,17 +178,17 @@ mod tests {
     #[test]
     fn truncated_empty_or_missing_tls_file_is_reported_with_its_path_and_a_remedy() {
         let directory = tempfile::tempdir().unwrap();
-        let files = files(directory.path());
+        let files = write_tls_files(directory.path());
         assert_eq!(check_files(&files), Ok(()), "an expired certificate passes");
         let both = [
             (&files.ca, "copy it from another member"),
             (&files.cert, "'tandem cluster replace a'"),
         ];
-        for (path, next) in both {
+        for (path, remedy) in both {
             let whole = std::fs::read(path).unwrap();
             let refused = |how: &str| {
                 let error = check_files(&files).unwrap_err();
-                let names = error.contains(&path.display().to_string()) && error.contains(next);
+                let names = error.contains(&path.display().to_string()) && error.contains(remedy);
                 assert!(names, "{how}: {error}");
             };
             for length in [0, 1, whole.len() / 3, whole.len() - 60] {
@@ -203,7 +208,7 @@ mod tests {
     #[test]
     fn bit_flip_that_changes_the_certificate_or_key_is_detected() {
         let directory = tempfile::tempdir().unwrap();
-        let files = files(directory.path());
+        let files = write_tls_files(directory.path());
         let content = |path: &PathBuf| {
             let text = std::fs::read(path).unwrap_or_default();
             let certificates = Certificate::all_from_pem(&text).ok();
@@ -233,8 +238,8 @@ mod tests {
     fn certificate_from_another_ca_is_reported_with_both_file_paths() {
         let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let mixed = TlsFiles {
-            ca: files(other.path()).ca,
-            ..files(one.path())
+            ca: write_tls_files(other.path()).ca,
+            ..write_tls_files(one.path())
         };
         let error = check_files(&mixed).unwrap_err();
         let names = [&mixed.ca, &mixed.cert].map(|path| path.display().to_string());

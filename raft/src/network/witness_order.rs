@@ -17,16 +17,16 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use runtime::watch;
 
-use crate::group::{Group, LogPosition, position, stable_voters};
-use crate::store::{RaftHandle, SyncPosition};
+use crate::group::{Group, LogPosition, log_position, stable_voters};
+use crate::store::{RaftHandle, SyncPositionWatcher};
 
-/// Decides when an entry may go to the witness; one per running instance.
+/// Holds back log entries to the witness until a node has stored them. Each Raft instance has one.
 #[derive(Clone, Debug)]
-pub(crate) struct WitnessOrder {
+pub(crate) struct WitnessSendGate {
     progress: Arc<watch::Sender<ReplicationProgress>>,
     voters: Arc<OnceLock<VoterQueries>>,
     /// The synced position of the local log; `None` if the log is in memory only.
-    synced: Option<SyncPosition>,
+    local_sync_position: Option<SyncPositionWatcher>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -37,12 +37,12 @@ struct ReplicationProgress {
     sent_to_witness: LogPosition,
 }
 
-/// Queries on the latest Raft membership, committed or not.
+/// Callbacks that look up voters in the latest Raft membership, committed or not.
 struct VoterQueries {
     /// Returns the position of the latest membership entry, if the given Raft node ID is a voter in it.
-    since: Box<dyn Fn(u64) -> Option<LogPosition> + Send + Sync>,
+    voter_since: Box<dyn Fn(u64) -> Option<LogPosition> + Send + Sync>,
     /// Returns whether the local member is a voter and is not being removed.
-    stays: Box<dyn Fn() -> bool + Send + Sync>,
+    local_remains_voter: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl fmt::Debug for VoterQueries {
@@ -51,39 +51,39 @@ impl fmt::Debug for VoterQueries {
     }
 }
 
-impl WitnessOrder {
-    pub(crate) fn new(synced: Option<SyncPosition>) -> Self {
+impl WitnessSendGate {
+    pub(crate) fn new(local_sync_position: Option<SyncPositionWatcher>) -> Self {
         Self {
             progress: Arc::new(watch::Sender::new(ReplicationProgress::default())),
             voters: Arc::default(),
-            synced,
+            local_sync_position,
         }
     }
 
-    /// Takes the voters from the metrics of `raft`, whose Raft node ID is `local_id`.
-    pub(crate) fn follow<G: Group>(&self, raft: &RaftHandle<G>, local_id: u64) {
+    /// Makes voter lookups use the metrics of `raft`, whose Raft node ID is `local_id`.
+    pub(crate) fn use_voters_of<G: Group>(&self, raft: &RaftHandle<G>, local_id: u64) {
         let (metrics, own) = (raft.metrics(), raft.metrics());
         let since = move |id| {
             let metrics = metrics.borrow_watched();
             let newest = &metrics.membership_config;
             let votes = newest.membership().voter_ids().any(|voter| voter == id);
-            votes.then(|| newest.log_id().as_ref().map_or((0, 0), position::<G>))
+            votes.then(|| newest.log_id().as_ref().map_or((0, 0), log_position::<G>))
         };
         let stays = move || {
             let metrics = own.borrow_watched();
             stable_voters::<G>(&metrics.membership_config).contains(&local_id)
         };
-        self.follow_voters(since, stays);
+        self.set_voter_queries(since, stays);
     }
 
-    fn follow_voters(
+    fn set_voter_queries(
         &self,
         since: impl Fn(u64) -> Option<LogPosition> + Send + Sync + 'static,
         stays: impl Fn() -> bool + Send + Sync + 'static,
     ) {
         let _once = self.voters.set(VoterQueries {
-            since: Box::new(since),
-            stays: Box::new(stays),
+            voter_since: Box::new(since),
+            local_remains_voter: Box::new(stays),
         });
     }
 
@@ -91,7 +91,7 @@ impl WitnessOrder {
     /// membership entry.
     fn could_lead(&self, id: u64, at: LogPosition) -> bool {
         let voters = self.voters.get();
-        let since = voters.and_then(|voters| (voters.since)(id));
+        let since = voters.and_then(|voters| (voters.voter_since)(id));
         since.is_some_and(|since| at >= since)
     }
 
@@ -121,9 +121,13 @@ impl WitnessOrder {
     /// failing that, without limit for the local sync. Cancel safe.
     pub(super) async fn wait_until_sendable(&mut self, at: LogPosition, timeout: Duration) {
         let (mut there, mut gone) = (self.progress.subscribe(), self.progress.subscribe());
-        let synced = &mut self.synced;
+        let synced = &mut self.local_sync_position;
         let voters = Arc::clone(&self.voters);
-        let stays = || voters.get().is_none_or(|voters| (voters.stays)());
+        let stays = || {
+            voters
+                .get()
+                .is_none_or(|voters| (voters.local_remains_voter)())
+        };
         let alone = async {
             let away = gone.wait_for(|progress| progress.peer_matched.is_none());
             // The other node is unreachable or slow, so wait for the local disk instead.
@@ -160,91 +164,97 @@ mod tests {
     use super::*;
     use crate::store::SyncReporter;
 
-    const TIMEOUT: Duration = Duration::from_millis(300);
+    const PEER_ACK_TIMEOUT: Duration = Duration::from_millis(300);
 
     /// The Raft node ID of the other node, a voter since term 1, index 2.
-    const NODE: u64 = 2;
+    const PEER_ID: u64 = 2;
 
-    fn order(synced: Option<SyncPosition>) -> WitnessOrder {
-        let turn = WitnessOrder::new(synced);
-        turn.follow_voters(|id| (id == NODE).then_some((1, 2)), || true);
-        turn
+    fn gate_with_voting_peer(synced: Option<SyncPositionWatcher>) -> WitnessSendGate {
+        let gate = WitnessSendGate::new(synced);
+        gate.set_voter_queries(|id| (id == PEER_ID).then_some((1, 2)), || true);
+        gate
     }
 
-    async fn witness_delay(turn: &mut WitnessOrder, at: LogPosition) -> Duration {
+    async fn witness_delay(gate: &mut WitnessSendGate, at: LogPosition) -> Duration {
         let clock = runtime::Clock::start_at(0);
-        turn.wait_until_sendable(at, TIMEOUT).await;
+        gate.wait_until_sendable(at, PEER_ACK_TIMEOUT).await;
         clock.now() - types::Instant::START
     }
 
     #[tokio::test(start_paused = true)]
     async fn entry_is_sent_to_the_witness_only_after_the_other_node_has_it() {
-        let mut turn = order(None);
-        turn.record_peer_matched(NODE, (1, 4));
-        let mut witness = turn.clone();
-        let mut waiting = Box::pin(witness.wait_until_sendable((1, 5), TIMEOUT));
+        let mut gate = gate_with_voting_peer(None);
+        gate.record_peer_matched(PEER_ID, (1, 4));
+        let mut witness = gate.clone();
+        let mut waiting = Box::pin(witness.wait_until_sendable((1, 5), PEER_ACK_TIMEOUT));
         assert!(waiting.as_mut().now_or_never().is_none());
-        turn.record_peer_matched(NODE, (1, 5));
+        gate.record_peer_matched(PEER_ID, (1, 5));
         assert!(waiting.as_mut().now_or_never().is_some());
-        assert_eq!(witness_delay(&mut turn, (1, 3)).await, Duration::ZERO);
+        assert_eq!(witness_delay(&mut gate, (1, 3)).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
     async fn unresponsive_node_delays_the_witness_once_and_again_only_after_catching_up() {
-        let mut turn = order(None);
+        let mut gate = gate_with_voting_peer(None);
         assert_eq!(
-            witness_delay(&mut turn, (1, 4)).await,
+            witness_delay(&mut gate, (1, 4)).await,
             Duration::ZERO,
             "no other node is reachable"
         );
-        turn.record_peer_matched(NODE, (1, 4));
-        assert_eq!(witness_delay(&mut turn, (1, 5)).await, TIMEOUT);
-        assert_eq!(witness_delay(&mut turn, (1, 9)).await, Duration::ZERO);
-        turn.record_peer_matched(NODE, (1, 8));
+        gate.record_peer_matched(PEER_ID, (1, 4));
+        assert_eq!(witness_delay(&mut gate, (1, 5)).await, PEER_ACK_TIMEOUT);
+        assert_eq!(witness_delay(&mut gate, (1, 9)).await, Duration::ZERO);
+        gate.record_peer_matched(PEER_ID, (1, 8));
         assert_eq!(
-            witness_delay(&mut turn, (1, 10)).await,
+            witness_delay(&mut gate, (1, 10)).await,
             Duration::ZERO,
             "it is still behind"
         );
-        turn.record_peer_matched(NODE, (1, 10));
-        assert_eq!(witness_delay(&mut turn, (1, 11)).await, TIMEOUT);
-        turn.record_peer_matched(NODE, (1, 11));
-        turn.record_peer_unreachable();
-        assert_eq!(witness_delay(&mut turn, (1, 12)).await, Duration::ZERO);
+        gate.record_peer_matched(PEER_ID, (1, 10));
+        assert_eq!(witness_delay(&mut gate, (1, 11)).await, PEER_ACK_TIMEOUT);
+        gate.record_peer_matched(PEER_ID, (1, 11));
+        gate.record_peer_unreachable();
+        assert_eq!(witness_delay(&mut gate, (1, 12)).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
     async fn leader_being_removed_never_sends_entries_to_the_witness_first() {
-        let mut turn = WitnessOrder::new(None);
-        turn.follow_voters(|id| (id == NODE).then_some((1, 2)), || false);
-        let sendable = turn.wait_until_sendable((1, 5), TIMEOUT);
-        assert!(tokio::time::timeout(10 * TIMEOUT, sendable).await.is_err());
-        turn.record_peer_matched(NODE, (1, 5));
-        assert_eq!(witness_delay(&mut turn, (1, 5)).await, Duration::ZERO);
+        let mut gate = WitnessSendGate::new(None);
+        gate.set_voter_queries(|id| (id == PEER_ID).then_some((1, 2)), || false);
+        let sendable = gate.wait_until_sendable((1, 5), PEER_ACK_TIMEOUT);
+        assert!(
+            tokio::time::timeout(10 * PEER_ACK_TIMEOUT, sendable)
+                .await
+                .is_err()
+        );
+        gate.record_peer_matched(PEER_ID, (1, 5));
+        assert_eq!(witness_delay(&mut gate, (1, 5)).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
     async fn acknowledgement_of_a_learner_does_not_release_an_entry_to_the_witness() {
         let reporter = SyncReporter::from((1, 0));
-        let mut turn = order(Some(reporter.watch()));
-        let waits = async |turn: &mut WitnessOrder, at| {
-            let sendable =
-                tokio::time::timeout(10 * TIMEOUT, turn.wait_until_sendable(at, TIMEOUT));
+        let mut gate = gate_with_voting_peer(Some(reporter.watch()));
+        let waits = async |gate: &mut WitnessSendGate, at| {
+            let sendable = tokio::time::timeout(
+                10 * PEER_ACK_TIMEOUT,
+                gate.wait_until_sendable(at, PEER_ACK_TIMEOUT),
+            );
             sendable.await.is_err()
         };
-        turn.record_peer_matched(NODE, (1, 1));
-        assert!(waits(&mut turn, (1, 1)).await, "a learner at that entry");
-        turn.record_peer_matched(NODE + 1, (1, 5));
-        assert!(waits(&mut turn, (1, 5)).await, "no voter at all");
-        turn.record_peer_matched(NODE, (1, 5));
-        assert!(!waits(&mut turn, (1, 5)).await);
+        gate.record_peer_matched(PEER_ID, (1, 1));
+        assert!(waits(&mut gate, (1, 1)).await, "a learner at that entry");
+        gate.record_peer_matched(PEER_ID + 1, (1, 5));
+        assert!(waits(&mut gate, (1, 5)).await, "no voter at all");
+        gate.record_peer_matched(PEER_ID, (1, 5));
+        assert!(!waits(&mut gate, (1, 5)).await);
     }
 
     #[tokio::test(start_paused = true)]
     async fn entry_is_released_to_the_witness_by_peer_acknowledgement_or_local_sync() {
         let reporter = SyncReporter::from((1, 4));
-        let mut turn = order(Some(reporter.watch()));
-        let mut waiting = Box::pin(turn.wait_until_sendable((1, 5), TIMEOUT));
+        let mut gate = gate_with_voting_peer(Some(reporter.watch()));
+        let mut waiting = Box::pin(gate.wait_until_sendable((1, 5), PEER_ACK_TIMEOUT));
         assert!(
             waiting.as_mut().now_or_never().is_none(),
             "no node has the entry yet"
@@ -252,9 +262,9 @@ mod tests {
         reporter.advance_to((1, 5));
         assert!(waiting.as_mut().now_or_never().is_some());
         drop(waiting);
-        turn.record_peer_matched(NODE, (1, 9));
+        gate.record_peer_matched(PEER_ID, (1, 9));
         assert_eq!(
-            witness_delay(&mut turn, (1, 9)).await,
+            witness_delay(&mut gate, (1, 9)).await,
             Duration::ZERO,
             "a full disk"
         );

@@ -8,16 +8,17 @@ use types::Instant;
 
 use crate::group::GroupName;
 
-/// Above this many entries, some belong to earlier incarnations of a member.
+/// The table size above which old acknowledgement times are evicted, since some must belong to earlier incarnations of
+/// a member.
 const MAX_ENTRIES: usize = 16;
-/// Age at which an entry is evicted from a full table.
+/// The age at which an acknowledgement time is evicted once the table exceeds `MAX_ENTRIES`.
 const MAX_AGE: Duration = Duration::from_secs(2);
 
-/// The last acknowledgement by group and Raft member ID.
+/// The time of each follower's last acknowledgement, keyed by Raft group and member ID.
 #[derive(Debug, Default)]
-pub(crate) struct Acknowledged(Mutex<BTreeMap<(GroupName, u64), Instant>>);
+pub(crate) struct LastAckTimes(Mutex<BTreeMap<(GroupName, u64), Instant>>);
 
-impl Acknowledged {
+impl LastAckTimes {
     /// Records that `follower` acknowledged an append request.
     pub(crate) fn record(&self, follower: (GroupName, u64), now: Instant) {
         let mut times = self.0.lock();
@@ -28,7 +29,11 @@ impl Acknowledged {
     }
 
     /// The time since the last acknowledgement of `follower`.
-    pub(crate) fn ago(&self, follower: (GroupName, u64), now: Instant) -> Option<Duration> {
+    pub(crate) fn time_since_ack(
+        &self,
+        follower: (GroupName, u64),
+        now: Instant,
+    ) -> Option<Duration> {
         let time = self.0.lock().get(&follower).copied()?;
         Some(now.saturating_since(time))
     }

@@ -7,21 +7,21 @@ use std::time::Duration;
 use proto::raft::HelloReply;
 use types::Instant;
 
-/// A join that makes no progress for this long has stalled.
-const TIMEOUT: Duration = Duration::from_secs(15);
-/// The timeout doubles with each failed recovery, up to this many times.
-const MAX_DOUBLINGS: u32 = 5;
-/// After a longer gap between hello replies, the node was unreachable and the measurement restarts.
-const MAX_GAP: Duration = Duration::from_secs(2);
+/// The time without progress after which a node's join of the state group counts as stalled.
+const JOIN_STALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// How many times the join stall timeout may double, once per failed recovery.
+const MAX_TIMEOUT_DOUBLINGS: u32 = 5;
+/// The longest gap between a node's hello replies before it counts as unreachable and its join stall timer restarts.
+const MAX_HELLO_GAP: Duration = Duration::from_secs(2);
 
-/// The time limit of a join after `attempts` recoveries.
-pub(crate) fn timeout(attempts: u32) -> Duration {
-    TIMEOUT * (1 << attempts.min(MAX_DOUBLINGS))
+/// The time without progress after which a join counts as stalled, given `attempts` earlier recoveries.
+pub(crate) fn stall_timeout(attempts: u32) -> Duration {
+    JOIN_STALL_TIMEOUT * (1 << attempts.min(MAX_TIMEOUT_DOUBLINGS))
 }
 
-/// A join in progress, as the node's hello replies show it.
+/// A node's progress in joining the state group, taken from its hello replies.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Joining {
+pub(crate) struct JoinProgress {
     generation: u64,
     /// The node's incarnation, and the bytes that it has received of a snapshot.
     progress: (u32, u64),
@@ -29,24 +29,26 @@ pub(crate) struct Joining {
     last_reply: Instant,
 }
 
-impl Joining {
-    /// `None` if the sender of `answer` is not joining.
-    pub(crate) fn update(earlier: Option<Self>, answer: &HelloReply, now: Instant) -> Option<Self> {
-        let progress = (answer.state_member, answer.state_snapshot_bytes);
+impl JoinProgress {
+    /// Updates the `earlier` join progress from a hello reply. Returns `None` if the sender is not joining the state
+    /// group.
+    pub(crate) fn update(earlier: Option<Self>, reply: &HelloReply, now: Instant) -> Option<Self> {
+        let progress = (reply.state_member, reply.state_snapshot_bytes);
         let same = earlier.filter(|it| {
-            it.progress == progress && it.stalled_for(answer.generation, now).is_some()
+            it.progress == progress && it.stalled_for(reply.generation, now).is_some()
         });
-        (answer.state_member != 0 && !answer.state_voter).then_some(Self {
-            generation: answer.generation,
+        (reply.state_member != 0 && !reply.state_voter).then_some(Self {
+            generation: reply.generation,
             progress,
             unchanged_since: same.map_or(now, |it| it.unchanged_since),
             last_reply: now,
         })
     }
 
-    /// The time without progress, if the node is reachable and joins `generation`.
+    /// How long the node's join of `generation` has made no progress; `None` if it is unreachable or joins another
+    /// generation.
     pub(crate) fn stalled_for(self, generation: u64, now: Instant) -> Option<Duration> {
-        (self.generation == generation && now - self.last_reply < MAX_GAP)
+        (self.generation == generation && now - self.last_reply < MAX_HELLO_GAP)
             .then(|| now - self.unchanged_since)
     }
 }

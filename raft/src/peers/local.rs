@@ -12,9 +12,9 @@ use raft_state::{ClusterGeneration, Incarnation};
 use runtime::{Clock, watch};
 use types::{ClusterVersion, Instant, NodeId};
 
-use super::acknowledged::Acknowledged;
+use super::acknowledged::LastAckTimes;
 use super::peer_status::{Participation, PeerStatus};
-use super::quiet::Quiet;
+use super::quiet::QuietModeTracker;
 use super::rejection::Rejections;
 use super::removal::RemovalNotice;
 use super::roster::Roster;
@@ -24,7 +24,7 @@ use super::status_message::{StatusMessage, StatusMessages};
 use super::traces::CommitTraces;
 use crate::error::StartError;
 use crate::group::GroupName;
-use crate::group::probe::{GroupProbe, Probe};
+use crate::group::probe::{ApplyObserver, GroupObserver};
 use crate::plan::{ClusterPlan, Limits, Member, MemberKind, Timing};
 use crate::protocol::snapshot_buffer::SnapshotBuffers;
 use crate::protocol::version;
@@ -33,8 +33,8 @@ use crate::store::SuspectedRollback;
 mod generations;
 mod rollback;
 
-pub(crate) use generations::ReachedGeneration;
-pub(crate) use rollback::Outdated;
+pub(crate) use generations::LatestDataGeneration;
+pub(crate) use rollback::OutdatedPart;
 
 /// A member is considered unreachable after this long without a message.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
@@ -55,7 +55,7 @@ pub(crate) struct LocalState {
     pub(crate) clock: Clock,
     started_at: Instant,
     /// The observer of applied entries; set only in simulations.
-    pub(crate) observed_by: Option<Arc<dyn Probe>>,
+    pub(crate) apply_observer: Option<Arc<dyn ApplyObserver>>,
     /// The time of the last message from each member, indexed by node ID, in nanoseconds of the node's clock; 0 for
     /// never.
     last_seen: Box<[AtomicU64; 256]>,
@@ -66,12 +66,12 @@ pub(crate) struct LocalState {
     /// For each member, the incarnation that last sent this member a request to join the control group.
     join_requests: Mutex<BTreeMap<NodeId, Incarnation>>,
     /// For each other member, the newest incarnation that has voted or published sessions while this process ran.
-    last_active: Mutex<BTreeMap<NodeId, Incarnation>>,
+    last_active_incarnations: Mutex<BTreeMap<NodeId, Incarnation>>,
     rejections: Mutex<Rejections>,
     pub(crate) status_messages: StatusMessages,
     /// Signals a change of either group's status, or a new status message.
     pub(crate) status_changes: watch::Sender<()>,
-    pub(crate) quiet: Quiet,
+    pub(crate) quiet_mode: QuietModeTracker,
     pub(crate) rpc_handler: RpcHandler,
     /// The incarnation that last used the local store; `None` for a new store.
     pub(crate) store_incarnation: Option<Incarnation>,
@@ -87,7 +87,7 @@ pub(crate) struct LocalState {
     /// store.
     pub(crate) latest_cluster_generation: Mutex<Option<ClusterGeneration>>,
     /// The number of this member's current cluster generation.
-    generation: AtomicU64,
+    cluster_generation: AtomicU64,
     /// The cluster generations that this incarnation was a member of and has left, discarding its log.
     left_generations: Mutex<BTreeSet<ClusterGeneration>>,
     /// The member that last refused a control group vote because its log is newer, and the time of the refusal.
@@ -95,7 +95,7 @@ pub(crate) struct LocalState {
     /// Whether this member has ever held committed data. If so, it never bootstraps a cluster, even with an empty
     /// store.
     pub(crate) had_data: bool,
-    outdated: watch::Sender<Option<Outdated>>,
+    outdated: watch::Sender<Option<OutdatedPart>>,
     /// Whether the check of the store against the incarnations known to the other node is complete.
     rollback_checked: watch::Sender<bool>,
     /// Set once this member has been removed from the cluster.
@@ -103,10 +103,10 @@ pub(crate) struct LocalState {
     /// The addresses of other members that the HA heartbeats report as unreachable.
     pub(crate) unreachable_addresses: watch::Sender<BTreeSet<IpAddr>>,
     /// A message for operators that says why this member has not joined the control group yet.
-    pub(crate) wait_reason: Mutex<Option<String>>,
+    pub(crate) join_wait_reason: Mutex<Option<String>>,
     /// Whether the state group has a quorum and this member is a voter, so that no new state generation is needed.
     pub(crate) state_group_healthy: AtomicBool,
-    pub(crate) acknowledged: Acknowledged,
+    pub(crate) last_ack_times: LastAckTimes,
     pub(crate) snapshot_buffers: SnapshotBuffers,
     pub(crate) stats: StatsByGroup,
     pub(crate) traces: CommitTraces,
@@ -143,11 +143,11 @@ impl LocalState {
             smoothed_rtt: Box::new(std::array::from_fn(|_| AtomicU64::new(0))),
             peer_status: Mutex::default(),
             join_requests: Mutex::default(),
-            last_active: Mutex::default(),
+            last_active_incarnations: Mutex::default(),
             rejections: Mutex::default(),
             status_messages: StatusMessages::default(),
             status_changes: watch::Sender::default(),
-            quiet: Quiet::new(clock),
+            quiet_mode: QuietModeTracker::new(clock),
             rpc_handler: RpcHandler::default(),
             state_group_healthy: AtomicBool::new(false),
             store_incarnation: None,
@@ -155,7 +155,7 @@ impl LocalState {
             store_is_behind: false,
             started_isolated: false,
             latest_cluster_generation: Mutex::default(),
-            generation: AtomicU64::new(0),
+            cluster_generation: AtomicU64::new(0),
             left_generations: Mutex::default(),
             vote_refused_by: Mutex::default(),
             had_data: false,
@@ -163,8 +163,8 @@ impl LocalState {
             rollback_checked: watch::Sender::new(false),
             removal: watch::Sender::new(None),
             unreachable_addresses: watch::Sender::default(),
-            wait_reason: Mutex::default(),
-            acknowledged: Acknowledged::default(),
+            join_wait_reason: Mutex::default(),
+            last_ack_times: LastAckTimes::default(),
             snapshot_buffers: SnapshotBuffers::default(),
             stats: StatsByGroup::default(),
             traces: CommitTraces::default(),
@@ -174,14 +174,18 @@ impl LocalState {
             limits: plan.limits,
             clock,
             started_at: clock.now(),
-            observed_by: None,
+            apply_observer: None,
         })
     }
 
-    /// The probe for the entries that `group` applies in `generation`; `None` outside simulations.
-    pub(crate) fn probe(&self, group: GroupName, generation: u64) -> Option<GroupProbe> {
-        let probe = Arc::clone(self.observed_by.as_ref()?);
-        Some(GroupProbe {
+    /// The simulator's observer of the entries that `group` applies in `generation`; `None` outside simulations.
+    pub(crate) fn group_observer(
+        &self,
+        group: GroupName,
+        generation: u64,
+    ) -> Option<GroupObserver> {
+        let probe = Arc::clone(self.apply_observer.as_ref()?);
+        Some(GroupObserver {
             probe,
             group,
             generation,
@@ -196,7 +200,7 @@ impl LocalState {
     /// Refuses a member whose build does not support the cluster version.
     pub(crate) fn check_protocol(&self, protocol: u32) -> Result<(), version::ProtocolTooOld> {
         let required = self.cluster_version.load(Ordering::Relaxed);
-        version::check(protocol, ClusterVersion(required))
+        version::check_protocol_version(protocol, ClusterVersion(required))
     }
 
     /// Whether this member is a witness, which votes but holds no data.
@@ -204,15 +208,15 @@ impl LocalState {
         self.member.kind == MemberKind::Witness
     }
 
-    /// Whether this member can do with one Raft heartbeat a second. A witness starts no elections, so it needs no
-    /// failure detector.
-    pub(crate) fn allows_quiet(&self) -> bool {
-        self.is_witness() || self.quiet.trusts_detector()
+    /// Whether this member permits quiet mode, with one Raft heartbeat a second. A node needs a working failure
+    /// detector for that; a witness starts no elections and always permits it.
+    pub(crate) fn allows_quiet_mode(&self) -> bool {
+        self.is_witness() || self.quiet_mode.is_peer_stably_alive()
     }
 
     /// Stores a status message that has just arrived from `node`, unless it is empty or already known.
     pub(crate) fn record_status_message(&self, node: NodeId, message: StatusMessage) {
-        if ![0, self.status_messages.seen(node)].contains(&message.number) {
+        if ![0, self.status_messages.last_sequence_from(node)].contains(&message.sequence) {
             self.status_messages
                 .record_received(node, message, self.clock.now());
             self.status_changes.send(());
@@ -220,7 +224,7 @@ impl LocalState {
     }
 
     /// The IDs of all other members, in ascending order.
-    pub(crate) fn others(&self) -> impl Iterator<Item = NodeId> + use<> {
+    pub(crate) fn other_members(&self) -> impl Iterator<Item = NodeId> + use<> {
         let view = self.roster.current();
         let ids = view.members().iter().map(|member| member.id);
         let others: Vec<_> = ids.filter(|id| *id != self.member.id).collect();
@@ -229,7 +233,7 @@ impl LocalState {
 
     /// The IDs of the other members that are nodes, not witnesses.
     pub(crate) fn other_nodes(&self) -> impl Iterator<Item = NodeId> {
-        let others = self.others();
+        let others = self.other_members();
         others.filter(|other| self.kind_of(*other) == MemberKind::Node)
     }
 
@@ -299,7 +303,7 @@ impl LocalState {
         let smoothed = self.smoothed_rtt.get(usize::from(node.0))?;
         let smoothed = Duration::from_nanos(smoothed.load(Ordering::Relaxed));
         let (control, state) = (self.timing.control, self.timing.state);
-        (smoothed > control.heartbeat.min(state.heartbeat)).then_some(smoothed)
+        (smoothed > control.heartbeat_interval.min(state.heartbeat_interval)).then_some(smoothed)
     }
 
     /// Records that `node` refused its vote because its log is newer than this member's.
@@ -322,7 +326,7 @@ impl LocalState {
     }
 
     /// The reason why `node` and this member currently reject each other, if they do.
-    pub(crate) fn rejection_of(&self, node: NodeId) -> Option<String> {
+    pub(crate) fn rejection_reason_of(&self, node: NodeId) -> Option<String> {
         let rejections = self.rejections.lock();
         rejections
             .current_reason(node, self.clock.now())
@@ -404,9 +408,9 @@ impl LocalState {
         status.get(&node).and_then(|status| status.fault.clone())
     }
 
-    /// How long `node` has been in `generation` of the state group without a vote and without receiving a snapshot.
+    /// How long `node` has been in `generation` of the state group without becoming a voter or receiving snapshot data.
     pub(crate) fn join_stalled_for(&self, node: NodeId, generation: u64) -> Option<Duration> {
-        let joining = self.peer_status.lock().get(&node)?.joining?;
+        let joining = self.peer_status.lock().get(&node)?.join_progress?;
         joining.stalled_for(generation, self.clock.now())
     }
 
@@ -418,7 +422,7 @@ impl LocalState {
     /// The software version that `node` reported, or that of this build if `node` is the local member.
     pub(crate) fn software_of(&self, node: NodeId) -> Option<String> {
         if node == self.member.id {
-            return Some(version::SOFTWARE.to_owned());
+            return Some(version::SOFTWARE_VERSION.to_owned());
         }
         let status = self.peer_status.lock();
         status.get(&node).map(|status| status.software.clone())

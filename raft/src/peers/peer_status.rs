@@ -6,13 +6,13 @@ use proto::raft::HelloReply;
 use raft_state::{ClusterGeneration, Incarnation};
 use types::Instant;
 
-use super::join_stall::Joining;
-use super::local::ReachedGeneration;
+use super::join_stall::JoinProgress;
+use super::local::LatestDataGeneration;
 use crate::group::GroupName;
 
-/// A group that is idle on a member for longer than this counts as stopped. The pause between two generations is
-/// shorter.
-const STOPPED_AFTER: Duration = Duration::from_secs(2);
+/// The time after which a Raft group that is not running on a member counts as stopped. The pause between two
+/// generations is shorter.
+const GROUP_STOPPED_AFTER: Duration = Duration::from_secs(2);
 
 /// The status that a member last reported.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -21,13 +21,13 @@ pub(crate) struct PeerStatus {
     /// The fault, such as a full disk, that keeps the member from participating.
     pub(crate) fault: Option<String>,
     /// The latest cluster generation of the member, if it has lost its data.
-    pub(crate) lost: ReachedGeneration,
+    pub(crate) lost_generation: LatestDataGeneration,
     /// The difference between the member's wall clock and the local one.
     pub(crate) clock_skew: Duration,
     /// The member's join progress, while it waits to become a voter of the state group.
-    pub(crate) joining: Option<Joining>,
-    control: Participation,
-    state: Participation,
+    pub(crate) join_progress: Option<JoinProgress>,
+    in_control_group: Participation,
+    in_state_group: Participation,
 }
 
 /// A member's reported state in one group.
@@ -36,23 +36,23 @@ pub(crate) enum Participation {
     /// This incarnation of the member runs the group.
     Running(Incarnation),
     /// The group has not been running on the member since this time.
-    Idle(Instant),
+    NotRunningSince(Instant),
 }
 
 impl Participation {
-    /// The state after a member reports the running `incarnation`, or 0 for none. An idle member keeps its `earlier`
-    /// start time.
+    /// The new state after a member reports its running `incarnation`, where 0 means not running. If it was not running
+    /// `earlier` either, that start time is kept.
     fn update(incarnation: u32, earlier: Option<Self>, now: Instant) -> Self {
         match (incarnation, earlier) {
-            (0, Some(idle @ Self::Idle(_))) => idle,
-            (0, Some(Self::Running(_)) | None) => Self::Idle(now),
+            (0, Some(idle @ Self::NotRunningSince(_))) => idle,
+            (0, Some(Self::Running(_)) | None) => Self::NotRunningSince(now),
             (incarnation, _) => Self::Running(Incarnation(incarnation)),
         }
     }
 
     /// Whether the group has stopped on the member, rather than paused between two generations.
     pub(crate) fn has_stopped(self, now: Instant) -> bool {
-        matches!(self, Self::Idle(since) if now - since > STOPPED_AFTER)
+        matches!(self, Self::NotRunningSince(since) if now - since > GROUP_STOPPED_AFTER)
     }
 }
 
@@ -65,26 +65,30 @@ impl PeerStatus {
         (now, unix_s): (Instant, u64),
     ) -> Self {
         let fault = Some(&reply.trouble).filter(|text| !text.is_empty());
-        let control = earlier.map(|status| status.control);
-        let state = earlier.map(|status| status.state);
+        let control = earlier.map(|status| status.in_control_group);
+        let state = earlier.map(|status| status.in_state_group);
         Self {
             clock_skew: Duration::from_secs(reply.unix_s.abs_diff(unix_s)),
             software: reply.software.clone(),
             fault: fault.cloned(),
-            lost: ReachedGeneration {
+            lost_generation: LatestDataGeneration {
                 generation: reply.lost_generation,
-                held: ClusterGeneration::from_wire(reply.lost_lineage),
+                full_id: ClusterGeneration::from_wire(reply.lost_lineage),
             },
-            joining: Joining::update(earlier.and_then(|status| status.joining), reply, now),
-            control: Participation::update(reply.control_member, control, now),
-            state: Participation::update(reply.state_member, state, now),
+            join_progress: JoinProgress::update(
+                earlier.and_then(|status| status.join_progress),
+                reply,
+                now,
+            ),
+            in_control_group: Participation::update(reply.control_member, control, now),
+            in_state_group: Participation::update(reply.state_member, state, now),
         }
     }
 
     pub(crate) const fn participation(&self, group: GroupName) -> Participation {
         match group {
-            GroupName::Control => self.control,
-            GroupName::State => self.state,
+            GroupName::Control => self.in_control_group,
+            GroupName::State => self.in_state_group,
         }
     }
 

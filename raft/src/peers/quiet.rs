@@ -14,13 +14,13 @@ use types::{Instant, NodeId};
 
 use crate::group::GroupName;
 
-/// The heartbeat interval of a quiet group.
+/// The Raft heartbeat interval of a group in quiet (idle) mode.
 pub(crate) const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest time that a failure detector may need to report a failed peer. A slower one would delay elections.
 pub const MAX_DETECTION_TIME: Duration = Duration::from_millis(250);
 
-/// The current or last quiet period of one group on this member.
+/// The current or last period in which a Raft group was in quiet mode: idle, with slow heartbeats and no elections.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct QuietPeriod {
     pub(crate) is_quiet: bool,
@@ -30,7 +30,7 @@ pub(crate) struct QuietPeriod {
 }
 
 impl QuietPeriod {
-    /// Ends the period as of `at`, unless it ended earlier.
+    /// Ends quiet (idle) mode as of `at`, unless it ended earlier.
     fn end(&mut self, at: Instant) {
         self.is_quiet = false;
         self.contact_until = self.contact_until.min(Some(at));
@@ -38,14 +38,14 @@ impl QuietPeriod {
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-struct Snapshot {
+struct QuietModeState {
     control: QuietPeriod,
     state: QuietPeriod,
     is_peer_alive: bool,
     peer_lost_at: Option<Instant>,
 }
 
-impl Snapshot {
+impl QuietModeState {
     const fn period(&mut self, group: GroupName) -> &mut QuietPeriod {
         match group {
             GroupName::Control => &mut self.control,
@@ -59,17 +59,18 @@ impl Snapshot {
     }
 }
 
-/// The quiet periods of both groups. Waiting tasks wake in FIFO order, which keeps simulations deterministic.
+/// Tracks whether each Raft group is in quiet (idle) mode. Waiting tasks wake in FIFO order, which keeps simulations
+/// deterministic.
 #[derive(Debug)]
-pub(crate) struct Quiet {
+pub(crate) struct QuietModeTracker {
     clock: Clock,
-    state: Mutex<Snapshot>,
+    state: Mutex<QuietModeState>,
     changed: Notify,
-    /// The members whose last hello request allowed quiet groups.
+    /// The members whose last hello request permitted quiet mode, in which idle Raft groups slow their heartbeats.
     allowed_by: Mutex<BTreeSet<NodeId>>,
 }
 
-impl Quiet {
+impl QuietModeTracker {
     pub(crate) fn new(clock: Clock) -> Self {
         Self {
             clock,
@@ -79,7 +80,7 @@ impl Quiet {
         }
     }
 
-    fn update(&self, change: impl FnOnce(&mut Snapshot, Instant)) {
+    fn update(&self, change: impl FnOnce(&mut QuietModeState, Instant)) {
         let mut state = self.state.lock();
         let before = *state;
         change(&mut state, self.clock.now());
@@ -88,19 +89,19 @@ impl Quiet {
         }
     }
 
-    /// Waits until `holds` returns `true`. Cancel safe.
-    async fn wait_for(&self, holds: impl Fn() -> bool) {
+    /// Waits until `condition` returns `true`, checking after each state change. Cancel safe.
+    async fn wait_for(&self, condition: impl Fn() -> bool) {
         loop {
             let changed = self.changed.notified();
-            if holds() {
+            if condition() {
                 return;
             }
             changed.await;
         }
     }
 
-    /// Records the failure detector's verdict on the other node. A failure ends the quiet periods as of the earliest
-    /// time at which it can have happened, so timeouts expire no later than with ordinary heartbeats.
+    /// Records whether the failure detector reports the other node as alive. A failure ends quiet (idle) mode as of the
+    /// earliest time at which it can have happened, so timeouts expire no later than with normal heartbeats.
     pub(crate) fn set_peer_alive(&self, is_alive: bool) {
         self.update(|state, now| {
             if std::mem::replace(&mut state.is_peer_alive, is_alive) && !is_alive {
@@ -111,9 +112,9 @@ impl Quiet {
         });
     }
 
-    /// Whether the failure detector reports the other node as alive, and has reported no failure for one interval. The
-    /// delay ensures that the leader learns of a short failure too.
-    pub(crate) fn trusts_detector(&self) -> bool {
+    /// Whether the failure detector reports the other node as alive, and has reported no failure for `QUIET_INTERVAL`.
+    /// The delay ensures that the leader learns of a short failure too.
+    pub(crate) fn is_peer_stably_alive(&self) -> bool {
         let state = *self.state.lock();
         let is_old = |at| self.clock.now() - at >= QUIET_INTERVAL;
         state.is_peer_alive && state.peer_lost_at.is_none_or(is_old)
@@ -125,12 +126,12 @@ impl Quiet {
         self.wait_for(move || self.state.lock().peer_lost_at != known)
     }
 
-    /// Records whether `member` allows quiet groups. If it no longer does, the quiet periods end.
+    /// Records whether `member` permits quiet (idle) mode. If it withdraws permission, both groups leave the mode.
     pub(crate) fn set_allowed_by(&self, member: NodeId, allows: bool) {
         if allows {
             self.allowed_by.lock().insert(member);
         } else if self.allowed_by.lock().remove(&member) {
-            self.update(Snapshot::end_both);
+            self.update(QuietModeState::end_both);
         }
     }
 
@@ -142,12 +143,12 @@ impl Quiet {
         *self.state.lock().period(group)
     }
 
-    /// Waits until the period of `group` differs from `known`. Cancel safe.
+    /// Waits until the quiet (idle) period of `group` differs from `known`. Cancel safe.
     pub(crate) async fn period_changed(&self, group: GroupName, known: QuietPeriod) {
         self.wait_for(|| self.period(group) != known).await;
     }
 
-    /// Starts or extends the quiet period of `group`, for a quiet heartbeat that is sent or received now.
+    /// Puts `group` into quiet (idle) mode, or extends the mode, when a heartbeat marked as quiet is sent or received.
     pub(crate) fn extend(&self, group: GroupName) {
         self.update(|state, now| {
             *state.period(group) = QuietPeriod {
@@ -157,33 +158,33 @@ impl Quiet {
         });
     }
 
-    /// Returns `group` to the ordinary timers.
+    /// Ends quiet (idle) mode for `group`, which returns to the normal heartbeat and election timers.
     pub(crate) fn end(&self, group: GroupName) {
         self.update(|state, now| state.period(group).end(now));
     }
 
-    /// Forgets the period of `group`, whose instance is being replaced.
+    /// Clears the quiet (idle) mode state of `group` when its Raft instance is replaced.
     pub(crate) fn reset(&self, group: GroupName) {
         self.update(|state, _| *state.period(group) = QuietPeriod::default());
     }
 
-    /// Whether both groups are quiet.
+    /// Whether both Raft groups are in quiet (idle) mode.
     pub(crate) fn is_idle(&self) -> bool {
         let state = self.state.lock();
         state.control.is_quiet && state.state.is_quiet
     }
 
-    /// Waits while both groups are quiet, for `limit` at most. Cancel safe.
+    /// Waits while both Raft groups are in quiet (idle) mode, for `limit` at most. Cancel safe.
     pub(crate) async fn wait_while_idle(&self, limit: Duration) {
         let _still_idle = tokio::time::timeout(limit, self.wait_for(|| !self.is_idle())).await;
     }
 
-    /// The pause of a periodic task: `interval`, or while both groups are quiet, until one wakes or the next full
-    /// second. Cancel safe.
-    pub(crate) async fn pause(&self, interval: Duration) {
+    /// Sleeps between two runs of a periodic task: for `interval` or, while both Raft groups are idle, until one
+    /// becomes active or the next full second. Cancel safe.
+    pub(crate) async fn sleep_between_polls(&self, interval: Duration) {
         if self.is_idle() {
             let tick = self.clock.next_tick(QUIET_INTERVAL);
-            self.wait_while_idle(self.clock.until(tick)).await;
+            self.wait_while_idle(self.clock.time_until(tick)).await;
         } else {
             tokio::time::sleep(interval).await;
         }

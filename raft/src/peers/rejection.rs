@@ -7,8 +7,8 @@ use core::time::Duration;
 
 use types::{Instant, NodeId};
 
-/// A rejection that recurs this long after its first occurrence counts as persistent.
-const PERSISTENT_AFTER: Duration = Duration::from_secs(2);
+/// How long two members must keep rejecting each other's RPCs before the rejection counts as persistent.
+const REJECTION_PERSISTENT_AFTER: Duration = Duration::from_secs(2);
 /// A rejection that has not recurred for this long is no longer reported as current.
 const STALE_AFTER: Duration = Duration::from_secs(5);
 /// A rejection that has not recurred for this long is forgotten, and is logged again if it returns.
@@ -18,14 +18,14 @@ const MAX_REASONS: usize = 32;
 
 /// Recent rejection reasons, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Rejections(Vec<Reason>);
+pub(crate) struct Rejections(Vec<RejectionRecord>);
 
 #[derive(Debug)]
-struct Reason {
+struct RejectionRecord {
     node: NodeId,
     text: String,
-    first: Instant,
-    last: Instant,
+    first_seen_at: Instant,
+    last_seen_at: Instant,
     is_logged: bool,
 }
 
@@ -34,23 +34,24 @@ impl Rejections {
     /// to log it now.
     pub(crate) fn record(&mut self, node: NodeId, text: &str, now: Instant) -> bool {
         self.0
-            .retain(|known| now.saturating_since(known.last) < FORGET_AFTER);
+            .retain(|known| now.saturating_since(known.last_seen_at) < FORGET_AFTER);
         let mut known = self.0.iter_mut();
         let Some(known) = known.find(|known| known.node == node && known.text == text) else {
             if self.0.len() == MAX_REASONS {
                 self.0.remove(0);
             }
-            self.0.push(Reason {
+            self.0.push(RejectionRecord {
                 node,
                 text: text.to_owned(),
-                first: now,
-                last: now,
+                first_seen_at: now,
+                last_seen_at: now,
                 is_logged: false,
             });
             return false;
         };
-        known.last = now;
-        let should_log = !known.is_logged && now.saturating_since(known.first) >= PERSISTENT_AFTER;
+        known.last_seen_at = now;
+        let should_log = !known.is_logged
+            && now.saturating_since(known.first_seen_at) >= REJECTION_PERSISTENT_AFTER;
         known.is_logged |= should_log;
         should_log
     }
@@ -59,10 +60,11 @@ impl Rejections {
     pub(crate) fn current_reason(&self, node: NodeId, now: Instant) -> Option<&str> {
         let reasons = self.0.iter().filter(|known| {
             known.node == node
-                && known.last.saturating_since(known.first) >= PERSISTENT_AFTER
-                && now.saturating_since(known.last) < STALE_AFTER
+                && known.last_seen_at.saturating_since(known.first_seen_at)
+                    >= REJECTION_PERSISTENT_AFTER
+                && now.saturating_since(known.last_seen_at) < STALE_AFTER
         });
-        let latest = reasons.max_by_key(|known| known.last);
+        let latest = reasons.max_by_key(|known| known.last_seen_at);
         latest.map(|known| known.text.as_str())
     }
 }
@@ -71,9 +73,9 @@ impl Rejections {
 mod tests {
     use super::*;
 
-    const A: NodeId = NodeId(1);
+    const NODE_A: NodeId = NodeId(1);
 
-    fn at(millis: u64) -> Instant {
+    fn instant_at_ms(millis: u64) -> Instant {
         Instant::START + Duration::from_millis(millis)
     }
 
@@ -82,7 +84,7 @@ mod tests {
         let mut rejections = Rejections::default();
         let logged: Vec<_> = (0..100)
             .map(|tenth| tenth * 100)
-            .filter(|&millis| rejections.record(A, "too old", at(millis)))
+            .filter(|&millis| rejections.record(NODE_A, "too old", instant_at_ms(millis)))
             .collect();
         assert_eq!(logged, [2_000]);
     }
@@ -91,35 +93,35 @@ mod tests {
     fn rejections_are_tracked_per_member_and_reason() {
         let mut rejections = Rejections::default();
         for millis in (0..2_000).step_by(500) {
-            assert!(!rejections.record(A, "no member", at(millis)));
-            assert!(!rejections.record(A, "too old", at(millis + 100)));
+            assert!(!rejections.record(NODE_A, "no member", instant_at_ms(millis)));
+            assert!(!rejections.record(NODE_A, "too old", instant_at_ms(millis + 100)));
         }
         assert!(
-            !rejections.record(NodeId(2), "too old", at(2_000)),
+            !rejections.record(NodeId(2), "too old", instant_at_ms(2_000)),
             "another member"
         );
-        assert!(rejections.record(A, "no member", at(2_000)));
-        assert!(rejections.record(A, "too old", at(2_100)));
+        assert!(rejections.record(NODE_A, "no member", instant_at_ms(2_000)));
+        assert!(rejections.record(NODE_A, "too old", instant_at_ms(2_100)));
     }
 
     #[test]
     fn expired_rejection_is_logged_again_when_it_recurs() {
         let mut rejections = Rejections::default();
-        assert!(!rejections.record(A, "no member", at(0)));
+        assert!(!rejections.record(NODE_A, "no member", instant_at_ms(0)));
         assert!(
-            !rejections.record(A, "no member", at(60_000)),
+            !rejections.record(NODE_A, "no member", instant_at_ms(60_000)),
             "it had passed"
         );
-        assert!(rejections.record(A, "no member", at(62_000)));
+        assert!(rejections.record(NODE_A, "no member", instant_at_ms(62_000)));
         assert!(
-            !rejections.record(A, "no member", at(64_000)),
+            !rejections.record(NODE_A, "no member", instant_at_ms(64_000)),
             "already logged"
         );
         assert!(
-            !rejections.record(A, "no member", at(124_000)),
+            !rejections.record(NODE_A, "no member", instant_at_ms(124_000)),
             "it had passed"
         );
-        assert!(rejections.record(A, "no member", at(126_000)));
+        assert!(rejections.record(NODE_A, "no member", instant_at_ms(126_000)));
     }
 
     #[test]
@@ -127,16 +129,16 @@ mod tests {
         let mut rejections = Rejections::default();
         let with = |rejections: &Rejections, node, millis| {
             rejections
-                .current_reason(node, at(millis))
+                .current_reason(node, instant_at_ms(millis))
                 .map(str::to_owned)
         };
-        assert!(!rejections.record(A, "too old", at(0)));
-        assert_eq!(with(&rejections, A, 0), None, "it may pass");
-        assert!(rejections.record(A, "too old", at(2_000)));
-        assert_eq!(with(&rejections, A, 2_100).as_deref(), Some("too old"));
+        assert!(!rejections.record(NODE_A, "too old", instant_at_ms(0)));
+        assert_eq!(with(&rejections, NODE_A, 0), None, "it may pass");
+        assert!(rejections.record(NODE_A, "too old", instant_at_ms(2_000)));
+        assert_eq!(with(&rejections, NODE_A, 2_100).as_deref(), Some("too old"));
         assert_eq!(with(&rejections, NodeId(2), 2_100), None);
         assert_eq!(
-            with(&rejections, A, 7_000),
+            with(&rejections, NODE_A, 7_000),
             None,
             "the rejection has stopped"
         );
@@ -146,7 +148,7 @@ mod tests {
     fn number_of_stored_rejection_reasons_is_bounded() {
         let mut rejections = Rejections::default();
         for number in 0..1_000 {
-            assert!(!rejections.record(A, &number.to_string(), at(number)));
+            assert!(!rejections.record(NODE_A, &number.to_string(), instant_at_ms(number)));
         }
         assert_eq!(rejections.0.len(), MAX_REASONS);
     }

@@ -15,7 +15,7 @@ impl From<&MemberRemoval> for RemovalNotice {
     fn from(removal: &MemberRemoval) -> Self {
         Self {
             by: match &removal.cause {
-                RemovalCause::Removed { by } => Some(by.clone()),
+                RemovalCause::Removed { requested_by } => Some(requested_by.clone()),
                 RemovalCause::Replaced => None,
             },
             at_unix_s: removal.at_unix_s,

@@ -1,11 +1,13 @@
-//! The current member list: the plan's until the control group commits one.
+//! The current member list, which comes from `node.toml` until the control group commits one.
 //!
-//! A member that replays the log sees every past list. It ignores those older than the plan's
-//! membership version, because they would make it reject a leader that joined later.
+//! A member that replays the log sees every past list. It ignores those older than the membership version in
+//! `node.toml`, because they would make it reject a leader that joined later.
 
 use std::sync::Arc;
 
-use raft_state::{CertificateRecord, CertificateStatus, MemberRecord, Members, MembershipState};
+use raft_state::{
+    CertificateRecord, CertificateStatus, ClusterMembers, MemberRecord, MembershipState,
+};
 use runtime::watch;
 use types::{Fingerprint, MembershipVersion, NodeId};
 
@@ -16,7 +18,7 @@ use crate::plan::{Member, MemberKind};
 #[derive(Debug)]
 pub(crate) struct Roster {
     /// The members listed in `node.toml`, used until a committed list is known.
-    seeds: Vec<Member>,
+    seed_members: Vec<Member>,
     seed_version: MembershipVersion,
     view: watch::Sender<RosterView>,
 }
@@ -25,41 +27,41 @@ pub(crate) struct Roster {
 #[derive(Clone, Debug)]
 pub struct RosterView {
     members: Vec<Member>,
-    list: Members,
+    committed_list: ClusterMembers,
     version: MembershipVersion,
 }
 
 impl Roster {
     /// Creates a roster from `seeds`, which are sorted by ID and were committed at the membership `version`.
-    pub(crate) fn new(seeds: Vec<Member>, version: MembershipVersion) -> Self {
+    pub(crate) fn new(seed_members: Vec<Member>, version: MembershipVersion) -> Self {
         Self {
             view: watch::Sender::new(RosterView {
-                members: seeds.clone(),
-                list: Members::default(),
+                members: seed_members.clone(),
+                committed_list: ClusterMembers::default(),
                 version,
             }),
-            seeds,
+            seed_members,
             seed_version: version,
         }
     }
 
     /// Adopts the `list` committed at `version`, unless that is older than the current one. An unchanged list counts as
     /// an update only in a later cluster generation.
-    pub(crate) fn update(&self, list: &Members, version: MembershipVersion) {
+    pub(crate) fn update(&self, list: &ClusterMembers, version: MembershipVersion) {
         self.view.send_if_modified(|now| {
             let is_later = !list.is_empty() && version.generation > now.version.generation;
-            let is_known = *list == now.list && !is_later;
+            let is_known = *list == now.committed_list && !is_later;
             if is_known || version < now.version {
                 return false;
             }
             let members = if list.is_empty() {
-                self.seeds.clone()
+                self.seed_members.clone()
             } else {
-                list.iter().map(member).collect()
+                list.iter().map(member_from_record).collect()
             };
             *now = RosterView {
                 members,
-                list: list.clone(),
+                committed_list: list.clone(),
                 version,
             };
             true
@@ -107,8 +109,8 @@ impl RosterView {
     }
 
     /// The committed list; empty while only `node.toml` names the members.
-    pub(crate) const fn list(&self) -> &Members {
-        &self.list
+    pub(crate) const fn committed_list(&self) -> &ClusterMembers {
+        &self.committed_list
     }
 
     /// The members that are nodes, not witnesses.
@@ -135,10 +137,10 @@ impl RosterView {
 
     /// Whether `node` may join the Raft groups: it is listed and is not being removed.
     pub(crate) fn may_join(&self, node: NodeId) -> bool {
-        if self.list.is_empty() {
+        if self.committed_list.is_empty() {
             return self.get(node).is_some();
         }
-        let record = self.list.get(node);
+        let record = self.committed_list.get(node);
         record.is_some_and(|record| record.membership_state == MembershipState::Member)
     }
 
@@ -146,19 +148,19 @@ impl RosterView {
     pub(crate) fn accepts_certificate(&self, certificate: CertificateRecord) -> bool {
         let may_present =
             |record: &MemberRecord| match self.certificate_status(record.id, certificate) {
-                CertificateStatus::NoList | CertificateStatus::Known => true,
-                CertificateStatus::NotAMember | CertificateStatus::OtherCertificate => false,
+                CertificateStatus::NoMemberList | CertificateStatus::Known => true,
+                CertificateStatus::NotAMember | CertificateStatus::UnlistedCertificate => false,
             };
-        self.list.is_empty() || self.list.iter().any(may_present)
+        self.committed_list.is_empty() || self.committed_list.iter().any(may_present)
     }
 
-    /// The removal of `node`, if the holder of `certificate` was removed or replaced.
+    /// How and when `node` was removed or replaced, if `certificate` belonged to that removed member.
     pub(crate) fn removal_of(
         &self,
         node: NodeId,
         certificate: Fingerprint,
     ) -> Option<RemovalNotice> {
-        self.list
+        self.committed_list
             .removal_for_certificate(node, certificate)
             .map(RemovalNotice::from)
     }
@@ -170,9 +172,13 @@ impl RosterView {
         node: NodeId,
         certificate: CertificateRecord,
     ) -> CertificateStatus {
-        let status = self.list.certificate_status(node, certificate.fingerprint);
-        let is_renewal = matches!(status, CertificateStatus::OtherCertificate)
-            && self.list.may_be_unlisted_renewal(node, certificate);
+        let status = self
+            .committed_list
+            .certificate_status(node, certificate.fingerprint);
+        let is_renewal = matches!(status, CertificateStatus::UnlistedCertificate)
+            && self
+                .committed_list
+                .may_be_unlisted_renewal(node, certificate);
         if is_renewal {
             CertificateStatus::Known
         } else {
@@ -181,7 +187,7 @@ impl RosterView {
     }
 }
 
-fn member(record: &MemberRecord) -> Member {
+fn member_from_record(record: &MemberRecord) -> Member {
     Member {
         id: record.id,
         name: record.name.clone(),
@@ -197,7 +203,7 @@ mod tests {
     use super::*;
     use crate::plan::MemberKind;
 
-    fn record(id: u8) -> MemberRecord {
+    fn member_record(id: u8) -> MemberRecord {
         MemberRecord {
             id: NodeId(id),
             name: format!("node-{id}").into(),
@@ -205,73 +211,83 @@ mod tests {
             addresses: Vec::new(),
             certificates: Vec::new(),
             software: String::new(),
-            since_unix_s: 0,
+            joined_unix_s: 0,
             membership_state: MembershipState::Member,
         }
     }
 
-    fn list(ids: &[u8]) -> Members {
+    fn member_list(ids: &[u8]) -> ClusterMembers {
         let mut state = ControlState::default();
         for id in ids {
             state.apply(&ControlCommand::Members(MembersCommand::SetMember {
-                record: record(*id),
-                certificates: CertificateUpdate::Add,
+                record: member_record(*id),
+                certificate_update: CertificateUpdate::Add,
                 now_unix_s: 0,
             }));
         }
         state.members().clone()
     }
 
-    const fn version(generation: u64, index: u64) -> MembershipVersion {
+    const fn membership_version(generation: u64, index: u64) -> MembershipVersion {
         MembershipVersion { generation, index }
     }
 
     #[test]
     fn member_list_with_an_older_version_is_ignored() {
-        let seeds = [record(1), record(2)].iter().map(member).collect();
-        let roster = Roster::new(seeds, version(1, 40));
+        let seeds = [member_record(1), member_record(2)]
+            .iter()
+            .map(member_from_record)
+            .collect();
+        let roster = Roster::new(seeds, membership_version(1, 40));
         let known = || {
             let view = roster.current();
             let ids = view.members().iter().map(|member| member.id.0);
             (ids.collect::<Vec<_>>(), view.version())
         };
-        roster.update(&list(&[1]), version(1, 39));
-        assert_eq!(known(), (vec![1, 2], version(1, 40)));
+        roster.update(&member_list(&[1]), membership_version(1, 39));
+        assert_eq!(known(), (vec![1, 2], membership_version(1, 40)));
 
-        roster.update(&list(&[1, 2]), version(1, 40));
-        roster.update(&list(&[1, 2, 3]), version(1, 50));
-        assert_eq!(known(), (vec![1, 2, 3], version(1, 50)));
+        roster.update(&member_list(&[1, 2]), membership_version(1, 40));
+        roster.update(&member_list(&[1, 2, 3]), membership_version(1, 50));
+        assert_eq!(known(), (vec![1, 2, 3], membership_version(1, 50)));
 
         // A node that forced quorum continues from its own log index, which may be lower.
-        roster.update(&list(&[1]), version(2, 45));
-        assert_eq!(known(), (vec![1], version(2, 45)));
+        roster.update(&member_list(&[1]), membership_version(2, 45));
+        assert_eq!(known(), (vec![1], membership_version(2, 45)));
     }
 
     #[test]
     fn member_list_with_a_lower_index_is_adopted_after_switching_cluster_generation() {
-        let seeds = [record(1)].iter().map(member).collect();
-        let roster = Roster::new(seeds, version(2, 40));
+        let seeds = [member_record(1)].iter().map(member_from_record).collect();
+        let roster = Roster::new(seeds, membership_version(2, 40));
         roster.reset_version(2);
-        roster.update(&list(&[1, 2]), version(2, 9));
-        assert_eq!(roster.current().version(), version(2, 9));
+        roster.update(&member_list(&[1, 2]), membership_version(2, 9));
+        assert_eq!(roster.current().version(), membership_version(2, 9));
         assert_eq!(roster.current().members().len(), 2);
-        roster.update(&list(&[1]), version(2, 8));
+        roster.update(&member_list(&[1]), membership_version(2, 8));
         assert_eq!(roster.current().members().len(), 2, "it is old there");
         roster.reset_version(3);
-        assert_eq!(roster.current().version(), version(2, 9), "it is behind");
+        assert_eq!(
+            roster.current().version(),
+            membership_version(2, 9),
+            "it is behind"
+        );
     }
 
     #[test]
     fn empty_member_list_never_counts_as_committed() {
-        let roster = Roster::new(vec![member(&record(1))], MembershipVersion::default());
-        roster.update(&Members::default(), version(2, 45));
+        let roster = Roster::new(
+            vec![member_from_record(&member_record(1))],
+            MembershipVersion::default(),
+        );
+        roster.update(&ClusterMembers::default(), membership_version(2, 45));
         assert!(!roster.current().version().is_committed());
     }
 
     #[test]
     fn watchers_are_notified_of_new_member_lists_but_not_of_older_ones() {
-        let seeds = [record(1)].iter().map(member).collect();
-        let roster = Roster::new(seeds, version(1, 40));
+        let seeds = [member_record(1)].iter().map(member_from_record).collect();
+        let roster = Roster::new(seeds, membership_version(1, 40));
         let mut watched = roster.watch();
         let mut update = || {
             let has_changed = watched.has_changed().unwrap();
@@ -280,18 +296,18 @@ mod tests {
             has_changed.then(|| ids.collect::<Vec<_>>())
         };
         assert_eq!(update(), None);
-        roster.update(&list(&[1, 2]), version(1, 41));
+        roster.update(&member_list(&[1, 2]), membership_version(1, 41));
         assert_eq!(update(), Some(vec![1, 2]));
-        roster.update(&list(&[1, 2]), version(1, 42));
-        roster.update(&list(&[1]), version(1, 39));
+        roster.update(&member_list(&[1, 2]), membership_version(1, 42));
+        roster.update(&member_list(&[1]), membership_version(1, 39));
         assert_eq!(update(), None);
         // The same list in a later generation is an update, so that a forced quorum is recorded outside the store.
-        roster.update(&list(&[1, 2]), version(2, 42));
+        roster.update(&member_list(&[1, 2]), membership_version(2, 42));
         assert_eq!(update(), Some(vec![1, 2]));
-        assert_eq!(roster.current().version(), version(2, 42));
+        assert_eq!(roster.current().version(), membership_version(2, 42));
         // A member that rejoins under its old name gets a new node ID.
-        roster.update(&list(&[1]), version(2, 43));
-        roster.update(&list(&[1, 3]), version(2, 44));
+        roster.update(&member_list(&[1]), membership_version(2, 43));
+        roster.update(&member_list(&[1, 3]), membership_version(2, 44));
         assert_eq!(update(), Some(vec![1, 3]));
     }
 }

@@ -7,17 +7,17 @@ use runtime::MailboxSender;
 use runtime::trace::TraceContext;
 use tokio::sync::oneshot;
 
-use crate::protocol::codec::{broken, refused};
+use crate::protocol::codec::{broken_failure, refused_failure};
 use crate::protocol::transport::RpcFailure;
 
 /// The error text for a peer RPC that was received but not handled. Every released version sends this exact text.
-const IGNORED_MESSAGE: &str = "it gave no answer";
+const UNHANDLED_RPC_MESSAGE: &str = "it gave no answer";
 
 impl RpcFailure {
     /// Whether the other node received the request and dropped it, as it does with a request from a later version.
     /// Never `true` for a transport failure.
     pub fn is_ignored(&self) -> bool {
-        matches!(self, Self::Broken(why) if why.ends_with(IGNORED_MESSAGE))
+        matches!(self, Self::Broken(why) if why.ends_with(UNHANDLED_RPC_MESSAGE))
     }
 }
 
@@ -32,7 +32,7 @@ pub struct PeerRequest {
     pub reply: oneshot::Sender<Bytes>,
 }
 
-/// Forwards peer RPCs to the node once it listens.
+/// Forwards incoming peer RPCs to the mailbox that `PeerRpc::listen` registers; rejects them until then.
 #[derive(Debug, Default)]
 pub(crate) struct RpcHandler(pub(crate) OnceLock<MailboxSender<PeerRequest>>);
 
@@ -42,15 +42,18 @@ impl RpcHandler {
         payload: Bytes,
         trace: TraceContext,
     ) -> Result<Bytes, RpcFailure> {
-        let outlet = self.0.get();
-        let outlet = outlet.ok_or_else(|| refused("it does not run a configuration yet"))?;
+        let handler = self.0.get();
+        let handler =
+            handler.ok_or_else(|| refused_failure("it does not run a configuration yet"))?;
         let (reply, answered) = oneshot::channel();
-        let offered = outlet.offer(PeerRequest {
+        let offered = handler.offer(PeerRequest {
             payload,
             trace,
             reply,
         });
-        offered.map_err(|_| refused("it has too many pending requests, or is stopping"))?;
-        answered.await.map_err(|_| broken(IGNORED_MESSAGE))
+        offered.map_err(|_| refused_failure("it has too many pending requests, or is stopping"))?;
+        answered
+            .await
+            .map_err(|_| broken_failure(UNHANDLED_RPC_MESSAGE))
     }
 }

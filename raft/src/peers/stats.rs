@@ -22,7 +22,7 @@ pub struct RaftStats {
     /// The moving average of the proposal latency, including retries.
     pub proposal_latency: Duration,
     /// The distribution of proposal latencies, including retries.
-    pub proposal_times: DurationHistogram,
+    pub latency_histogram: DurationHistogram,
     /// The number of append requests and heartbeats, sent as the leader, that could not be delivered or got no valid
     /// reply.
     pub append_failures: u64,
@@ -43,7 +43,7 @@ impl RaftStats {
         };
         self.proposal_latency =
             (before * (LATENCY_SMOOTHING_FACTOR - 1) + took) / LATENCY_SMOOTHING_FACTOR;
-        self.proposal_times.add(took);
+        self.latency_histogram.add(took);
         self.proposals += 1;
         self.proposed_bytes += bytes as u64;
     }
@@ -62,7 +62,7 @@ pub(crate) struct StatsByGroup {
 }
 
 impl StatsByGroup {
-    pub(crate) fn of(&self, group: GroupName) -> MutexGuard<'_, RaftStats> {
+    pub(crate) fn for_group(&self, group: GroupName) -> MutexGuard<'_, RaftStats> {
         match group {
             GroupName::Control => self.control.lock(),
             GroupName::State => self.state.lock(),

@@ -14,34 +14,34 @@ use types::{Instant, NodeId};
 /// The latest status message of each member.
 #[derive(Debug, Default)]
 pub(crate) struct StatusMessages {
-    own: Mutex<StatusMessage>,
-    /// The last own message, until the next round of hello requests.
+    local: Mutex<StatusMessage>,
+    /// The local status message, if it is new and has not yet been sent in a hello request.
     unsent: Mutex<Option<StatusMessage>>,
-    posted: Notify,
+    post_notify: Notify,
     /// The last message from each other node, and its arrival time. Node IDs limit the map to 256 entries.
-    others: Mutex<BTreeMap<NodeId, (StatusMessage, Instant)>>,
+    received: Mutex<BTreeMap<NodeId, (StatusMessage, Instant)>>,
 }
 
 /// A status message and its sequence number in the sender's incarnation; 0 means none.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StatusMessage {
-    pub(crate) number: u64,
+    pub(crate) sequence: u64,
     pub(crate) content: Bytes,
 }
 
 impl StatusMessages {
     /// Replaces this member's status message, and increments its sequence number.
     pub(crate) fn post(&self, content: Bytes) {
-        let mut own = self.own.lock();
-        own.number += 1;
+        let mut own = self.local.lock();
+        own.sequence += 1;
         own.content = content;
         *self.unsent.lock() = Some(own.clone());
-        self.posted.notify_waiters();
+        self.post_notify.notify_waiters();
     }
 
     /// Waits until there is a message for [`Self::take_unsent`]. Cancel safe.
     pub(crate) async fn wait_for_unsent(&self) {
-        let posted = self.posted.notified();
+        let posted = self.post_notify.notified();
         if self.unsent.lock().is_none() {
             posted.await;
         }
@@ -54,24 +54,24 @@ impl StatusMessages {
 
     /// This member's status message, unless its sequence number is the one that the requester has `seen`. A match with
     /// the number of an earlier incarnation only delays delivery until the next message.
-    pub(crate) fn unseen(&self, seen: u64) -> Option<StatusMessage> {
-        let own = self.own.lock();
-        (own.number != 0 && own.number != seen).then(|| own.clone())
+    pub(crate) fn local_if_unseen(&self, seen: u64) -> Option<StatusMessage> {
+        let own = self.local.lock();
+        (own.sequence != 0 && own.sequence != seen).then(|| own.clone())
     }
 
     pub(crate) fn record_received(&self, member: NodeId, message: StatusMessage, at: Instant) {
-        self.others.lock().insert(member, (message, at));
+        self.received.lock().insert(member, (message, at));
     }
 
     /// The sequence number of the last status message from `member`; 0 for none.
-    pub(crate) fn seen(&self, member: NodeId) -> u64 {
+    pub(crate) fn last_sequence_from(&self, member: NodeId) -> u64 {
         self.last_from(member)
-            .map_or(0, |(message, _)| message.number)
+            .map_or(0, |(message, _)| message.sequence)
     }
 
     /// The last status message from `member`, and its arrival time.
     pub(crate) fn last_from(&self, member: NodeId) -> Option<(StatusMessage, Instant)> {
-        self.others.lock().get(&member).cloned()
+        self.received.lock().get(&member).cloned()
     }
 }
 
@@ -82,13 +82,16 @@ mod tests {
     #[test]
     fn status_message_is_sent_until_the_peer_has_seen_it() {
         let messages = StatusMessages::default();
-        assert!(messages.unseen(0).is_none(), "nothing is posted yet");
+        assert!(
+            messages.local_if_unseen(0).is_none(),
+            "nothing is posted yet"
+        );
         messages.post(Bytes::from_static(b"first"));
-        let first = messages.unseen(0).unwrap();
-        assert!(messages.unseen(first.number).is_none());
+        let first = messages.local_if_unseen(0).unwrap();
+        assert!(messages.local_if_unseen(first.sequence).is_none());
         messages.post(Bytes::from_static(b"second"));
         assert_eq!(
-            messages.unseen(first.number).unwrap().content,
+            messages.local_if_unseen(first.sequence).unwrap().content,
             Bytes::from_static(b"second")
         );
     }
@@ -97,11 +100,17 @@ mod tests {
     fn received_status_message_is_stored_with_its_arrival_time() {
         let messages = StatusMessages::default();
         let message = StatusMessage {
-            number: 7,
+            sequence: 7,
             content: Bytes::from_static(b"word"),
         };
         messages.record_received(NodeId(2), message, Instant::from_nanos(5));
-        assert_eq!((messages.seen(NodeId(2)), messages.seen(NodeId(9))), (7, 0));
+        assert_eq!(
+            (
+                messages.last_sequence_from(NodeId(2)),
+                messages.last_sequence_from(NodeId(9))
+            ),
+            (7, 0)
+        );
         let (_, at) = messages.last_from(NodeId(2)).unwrap();
         assert_eq!(at, Instant::from_nanos(5));
     }

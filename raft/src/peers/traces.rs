@@ -8,24 +8,24 @@ use std::collections::VecDeque;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use proto::raft::{Kind, Trace};
-use runtime::trace::{TARGET, TraceContext};
+use runtime::trace::{SPAN_TARGET, TraceContext};
 use tracing::Span;
 use tracing::field::Empty;
 
-use crate::group::{CommitKey, Group, Types, command_of};
+use crate::group::{CommitKey, Group, TypeConfig, command_of};
 
-const MAX_COMMITS: usize = 64;
+const MAX_TRACED_COMMITS: usize = 64;
 /// The length of a W3C `traceparent`.
 const TRACEPARENT_BYTES: usize = 55;
 
-/// The trace contexts of the latest commits, newest first.
+/// The trace contexts of the latest configuration commits, newest first.
 #[derive(Debug, Default)]
 pub(crate) struct CommitTraces(Mutex<VecDeque<(CommitKey, TraceContext)>>);
 
 impl CommitTraces {
     pub(crate) fn insert(&self, key: CommitKey, context: TraceContext) {
         let mut all = self.0.lock();
-        all.truncate(MAX_COMMITS - 1);
+        all.truncate(MAX_TRACED_COMMITS - 1);
         all.push_front((key, context));
     }
 
@@ -37,13 +37,15 @@ impl CommitTraces {
     }
 }
 
-/// The last commit among the entries of `rpc`.
-pub(crate) fn last_commit<G: Group>(rpc: &AppendEntriesRequest<Types<G>>) -> Option<CommitKey> {
+/// The tracing key of the last configuration commit among the entries of `rpc`.
+pub(crate) fn last_commit_key<G: Group>(
+    rpc: &AppendEntriesRequest<TypeConfig<G>>,
+) -> Option<CommitKey> {
     let mut commands = rpc.entries.iter().rev().filter_map(command_of::<G>);
     commands.find_map(G::commit_key)
 }
 
-/// The span of one `side` of an RPC, `client` or `server`.
+/// Creates the tracing span of a Raft RPC. `side` is "client" or "server".
 pub(crate) fn rpc_span(kind: Kind, side: &str, group: &str, peer: &str) -> Span {
     let name = match kind {
         Kind::Append => "raft.append",
@@ -53,7 +55,7 @@ pub(crate) fn rpc_span(kind: Kind, side: &str, group: &str, peer: &str) -> Span 
         Kind::Unspecified | Kind::PreVote | Kind::Join | Kind::Yield => return Span::none(),
     };
     tracing::info_span!(
-        target: TARGET,
+        target: SPAN_TARGET,
         "raft",
         otel.name = name,
         otel.kind = side,
@@ -63,17 +65,17 @@ pub(crate) fn rpc_span(kind: Kind, side: &str, group: &str, peer: &str) -> Span 
     )
 }
 
-/// The span of an outgoing RPC. It fails if it is dropped without an answer.
+/// The tracing span of an outgoing RPC. It is marked as failed if it is dropped before a reply arrives.
 #[derive(Debug, Default)]
 pub(crate) struct ClientSpan(pub(crate) Option<Span>);
 
 impl ClientSpan {
-    /// The context to send with the request.
+    /// The trace context to send with the RPC request.
     pub(crate) fn context(&self) -> Option<Trace> {
-        self.0.as_ref()?.in_scope(current)
+        self.0.as_ref()?.in_scope(current_trace)
     }
 
-    pub(crate) fn answered(mut self) {
+    pub(crate) fn finish_ok(mut self) {
         if let Some(span) = self.0.take() {
             // An exported span ends when it is last exited.
             span.in_scope(|| ());
@@ -89,13 +91,13 @@ impl Drop for ClientSpan {
     }
 }
 
-/// The entered span's context, for a request.
-pub(crate) fn current() -> Option<Trace> {
+/// The trace context of the current span, in the form that RPC requests carry.
+pub(crate) fn current_trace() -> Option<Trace> {
     TraceContext::current().map(|TraceContext { parent, commit }| Trace { parent, commit })
 }
 
-/// The context that came with a request, unless it is oversized.
-pub(crate) fn received(trace: Option<&Trace>) -> Option<TraceContext> {
+/// Converts the trace context of an incoming request; `None` if it is absent or oversized.
+pub(crate) fn received_trace(trace: Option<&Trace>) -> Option<TraceContext> {
     let Trace { parent, commit } = trace
         .filter(|it| it.parent.len().max(it.commit.len()) <= TRACEPARENT_BYTES)?
         .clone();

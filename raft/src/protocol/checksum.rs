@@ -36,11 +36,11 @@ pub(crate) fn verify_request(request: &Request) -> Result<(), RpcFailure> {
         return Err(RpcFailure::Invalid("no header".to_owned()));
     };
     let digest = of_request(header, (request.kind, request.form), &request.payload);
-    compare(request.digest, digest)
+    verify_checksum(request.digest, digest)
 }
 
 /// Builds a reply with `payload` and its checksum.
-pub(crate) fn reply(payload: Bytes) -> Reply {
+pub(crate) fn reply_with_checksum(payload: Bytes) -> Reply {
     Reply {
         digest: Some(of_bytes(&payload)),
         payload,
@@ -55,7 +55,7 @@ pub(crate) fn verify_reply(reply: &Reply) -> Result<&[u8], RpcFailure> {
     Err(RpcFailure::Broken("the answer was damaged".to_owned()))
 }
 
-fn compare(found: Option<u64>, computed: u64) -> Result<(), RpcFailure> {
+fn verify_checksum(found: Option<u64>, computed: u64) -> Result<(), RpcFailure> {
     if found == Some(computed) {
         return Ok(());
     }
@@ -90,5 +90,5 @@ pub(crate) fn of_snapshot_metadata(first: &SnapshotChunk) -> u64 {
 
 /// Verifies the checksum of the metadata message that starts a snapshot stream.
 pub(crate) fn verify_snapshot_metadata(first: &SnapshotChunk) -> Result<(), RpcFailure> {
-    compare(first.digest, of_snapshot_metadata(first))
+    verify_checksum(first.digest, of_snapshot_metadata(first))
 }

@@ -7,44 +7,43 @@ use serde::de::DeserializeOwned;
 
 use super::transport::RpcFailure;
 use super::{checksum, entry_run};
-use crate::group::{Group, Types};
+use crate::group::{Group, TypeConfig};
 use crate::store::{decode, encode};
 
-pub(crate) fn invalid(reason: impl Into<String>) -> RpcFailure {
+pub(crate) fn invalid_failure(reason: impl Into<String>) -> RpcFailure {
     RpcFailure::Invalid(reason.into())
 }
 
-pub(crate) fn refused(reason: impl Into<String>) -> RpcFailure {
+pub(crate) fn refused_failure(reason: impl Into<String>) -> RpcFailure {
     RpcFailure::Refused(reason.into())
 }
 
-pub(crate) fn broken<E: std::fmt::Display>(error: E) -> RpcFailure {
+pub(crate) fn broken_failure<E: std::fmt::Display>(error: E) -> RpcFailure {
     RpcFailure::Broken(error.to_string())
 }
 
-pub(crate) fn reply<T: Serialize>(value: &T) -> Result<Reply, RpcFailure> {
-    let payload = encode(value).map_err(broken)?;
-    Ok(checksum::reply(payload.into()))
+pub(crate) fn encode_reply<T: Serialize>(value: &T) -> Result<Reply, RpcFailure> {
+    let payload = encode(value).map_err(broken_failure)?;
+    Ok(checksum::reply_with_checksum(payload.into()))
 }
 
 /// Verifies the checksum of `reply`, and decodes its payload.
 pub(crate) fn decode_reply<T: DeserializeOwned>(reply: &Reply) -> Result<T, RpcFailure> {
-    decode(checksum::verify_reply(reply)?).map_err(broken)
+    decode(checksum::verify_reply(reply)?).map_err(broken_failure)
 }
 
 pub(crate) fn decode_request<T: DeserializeOwned>(payload: &[u8]) -> Result<T, RpcFailure> {
-    decode(payload).map_err(|error| invalid(error.to_string()))
+    decode(payload).map_err(|error| invalid_failure(error.to_string()))
 }
 
 /// Decodes the append request in `message`, in plain or run-length encoding.
 pub(crate) fn decode_append<G: Group>(
     message: &Message,
-) -> Result<AppendEntriesRequest<Types<G>>, RpcFailure> {
+) -> Result<AppendEntriesRequest<TypeConfig<G>>, RpcFailure> {
     match message.form {
         entry_run::FORM_PLAIN | entry_run::FORM_QUIET => decode_request(&message.payload),
-        entry_run::FORM_RUN_LENGTH => {
-            entry_run::unpack::<G>(&message.payload).map_err(|error| invalid(error.to_string()))
-        }
-        _ => Err(invalid("unknown entry encoding")),
+        entry_run::FORM_RUN_LENGTH => entry_run::decode_run_length::<G>(&message.payload)
+            .map_err(|error| invalid_failure(error.to_string())),
+        _ => Err(invalid_failure("unknown entry encoding")),
     }
 }

@@ -6,7 +6,7 @@ use proto::raft::{Kind, Reply, Request};
 use super::checksum;
 use super::codec::{decode_append, decode_request};
 use super::transport::RpcFailure;
-use crate::group::{ControlGroup, Group, GroupName, MemoryGroup, Types};
+use crate::group::{ControlGroup, Group, GroupName, MemoryGroup, TypeConfig};
 
 /// Formats the entry count, previous log ID and commit index of `message`; `None` if it is not an append request.
 pub fn describe_entries(message: &Request) -> Option<String> {
@@ -34,10 +34,10 @@ fn describe_append<G: Group>(message: &Request) -> Result<String, RpcFailure> {
 }
 
 /// Formats the reply to one append request on a stream: the matched log ID, or the error.
-pub fn describe_progress(reply: &Reply) -> String {
+pub fn describe_append_reply(reply: &Reply) -> String {
     // Log IDs have the same encoding in both groups.
     let decoded = checksum::verify_reply(reply)
-        .and_then(decode_request::<StreamAppendResult<Types<ControlGroup>>>);
+        .and_then(decode_request::<StreamAppendResult<TypeConfig<ControlGroup>>>);
     match decoded {
         Ok(Ok(Some(at))) => format!("has {at}"),
         Ok(Ok(None)) => "has nothing".to_owned(),

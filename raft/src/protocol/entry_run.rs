@@ -6,33 +6,37 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
 
-use crate::group::{Entry, Group, LogId, Types, Vote, command_of};
+use crate::group::{Entry, Group, LogId, TypeConfig, Vote, command_of};
 use crate::store::{decode, encode};
 
-/// The `form` of a request in which every entry is encoded in full.
+/// The `form` (payload encoding) of an append request in which every entry is encoded in full.
 pub(crate) const FORM_PLAIN: u32 = 0;
-/// The `form` of a request that encodes only the last log ID and the number of entries.
+/// The `form` (payload encoding) of an append request that carries only the last log ID and the number of entries.
 pub(crate) const FORM_RUN_LENGTH: u32 = 1;
-/// The `form` of a plain request from the leader of a quiet group. Only members that allow quiet groups receive it.
+/// The `form` (payload encoding) of a plain append request that also announces quiet (idle) mode. Only members that
+/// permit the mode receive it.
 pub(crate) const FORM_QUIET: u32 = 2;
-/// The maximum number of entries in one run. A leader sends far fewer per message.
+/// The maximum number of entries in a run-length encoded append request. A leader sends far fewer.
 const MAX_RUN_LENGTH: u32 = 1_024;
 
 /// A run-length encoded append request: vote, previous log ID, last log ID, number of entries and leader commit.
-type Run<G> = (Vote<G>, Option<LogId<G>>, LogId<G>, u32, Option<LogId<G>>);
+type RunLengthAppend<G> = (Vote<G>, Option<LogId<G>>, LogId<G>, u32, Option<LogId<G>>);
 
-/// Run-length encodes `request`; `None` unless all its entries are stripped commands from one leader.
-pub(crate) fn pack<G: Group>(request: &AppendEntriesRequest<Types<G>>) -> Option<Vec<u8>> {
+/// Run-length encodes `request`; `None` unless all its entries come from one leader and have had their payload removed
+/// for a witness.
+pub(crate) fn encode_run_length<G: Group>(
+    request: &AppendEntriesRequest<TypeConfig<G>>,
+) -> Option<Vec<u8>> {
     let last = request.entries.last()?.log_id();
     let alike = |entry: &Entry<G>| {
-        let stripped = command_of::<G>(entry).is_some_and(G::is_stripped);
+        let stripped = command_of::<G>(entry).is_some_and(G::is_redacted);
         stripped && entry.log_id.leader_id == last.leader_id
     };
     if !request.entries.iter().all(alike) {
         return None;
     }
     let count = u32::try_from(request.entries.len()).ok()?;
-    let run: Run<G> = (
+    let run: RunLengthAppend<G> = (
         request.vote,
         request.prev_log_id,
         last,
@@ -43,9 +47,11 @@ pub(crate) fn pack<G: Group>(request: &AppendEntriesRequest<Types<G>>) -> Option
 }
 
 /// Decodes a run-length encoded append request.
-pub(crate) fn unpack<G: Group>(bytes: &[u8]) -> io::Result<AppendEntriesRequest<Types<G>>> {
+pub(crate) fn decode_run_length<G: Group>(
+    bytes: &[u8],
+) -> io::Result<AppendEntriesRequest<TypeConfig<G>>> {
     let wrong = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
-    let (vote, prev_log_id, last, count, leader_commit): Run<G> = decode(bytes)?;
+    let (vote, prev_log_id, last, count, leader_commit): RunLengthAppend<G> = decode(bytes)?;
     if count > MAX_RUN_LENGTH {
         return Err(wrong("a run of too many entries"));
     }
@@ -54,7 +60,7 @@ pub(crate) fn unpack<G: Group>(bytes: &[u8]) -> io::Result<AppendEntriesRequest<
     let first = first.ok_or_else(|| wrong("a run that begins before the first entry"))?;
     let entries = (first..first + u64::from(count)).map(|index| Entry::<G> {
         log_id: LogId::<G>::new(last.leader_id, index),
-        payload: EntryPayload::Normal(G::stripped()),
+        payload: EntryPayload::Normal(G::redacted_command()),
     });
     Ok(AppendEntriesRequest {
         vote,
@@ -71,7 +77,9 @@ mod tests {
     use super::*;
     use crate::group::{ControlGroup, MemoryGroup};
 
-    fn request<G: Group>(indexes: std::ops::Range<u64>) -> AppendEntriesRequest<Types<G>> {
+    fn redacted_append_request<G: Group>(
+        indexes: std::ops::Range<u64>,
+    ) -> AppendEntriesRequest<TypeConfig<G>> {
         let leader_id = LeaderId {
             term: 7,
             node_id: 1 << 32 | 9,
@@ -86,7 +94,7 @@ mod tests {
             entries: indexes
                 .map(|index| Entry::<G> {
                     log_id: at(index),
-                    payload: EntryPayload::Normal(G::stripped()),
+                    payload: EntryPayload::Normal(G::redacted_command()),
                 })
                 .collect(),
             leader_commit: Some(at(3)),
@@ -94,10 +102,13 @@ mod tests {
     }
 
     fn assert_round_trip<G: Group>(indexes: std::ops::Range<u64>) {
-        let request = request::<G>(indexes);
-        let bytes = pack::<G>(&request).unwrap();
+        let request = redacted_append_request::<G>(indexes);
+        let bytes = encode_run_length::<G>(&request).unwrap();
         let whole = encode(&request).unwrap();
-        assert_eq!(encode(&unpack::<G>(&bytes).unwrap()).unwrap(), whole);
+        assert_eq!(
+            encode(&decode_run_length::<G>(&bytes).unwrap()).unwrap(),
+            whole
+        );
         assert!(
             bytes.len() < 60,
             "{} instead of {}",
@@ -116,20 +127,20 @@ mod tests {
 
     #[test]
     fn mixed_or_empty_entries_are_not_run_length_encoded() {
-        let mut request = request::<MemoryGroup>(4..9);
+        let mut request = redacted_append_request::<MemoryGroup>(4..9);
         request.entries[2].payload = EntryPayload::Blank;
-        assert!(pack::<MemoryGroup>(&request).is_none());
+        assert!(encode_run_length::<MemoryGroup>(&request).is_none());
         request.entries.clear();
-        assert!(pack::<MemoryGroup>(&request).is_none());
+        assert!(encode_run_length::<MemoryGroup>(&request).is_none());
     }
 
     #[test]
     fn run_with_an_invalid_length_or_index_is_rejected() {
-        let valid = request::<MemoryGroup>(4..9);
+        let valid = redacted_append_request::<MemoryGroup>(4..9);
         let last = valid.entries[4].log_id;
         let run = |last: LogId<MemoryGroup>, count: u32| {
-            let run: Run<MemoryGroup> = (valid.vote, None, last, count, None);
-            unpack::<MemoryGroup>(&encode(&run).unwrap())
+            let run: RunLengthAppend<MemoryGroup> = (valid.vote, None, last, count, None);
+            decode_run_length::<MemoryGroup>(&encode(&run).unwrap())
         };
         let at = |index| LogId::<MemoryGroup>::new(last.leader_id, index);
         assert!(run(at(8), 5).is_ok());

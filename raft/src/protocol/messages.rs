@@ -3,7 +3,7 @@
 use openraft::raft::{StreamAppendError, StreamAppendResult};
 use serde::{Deserialize, Serialize};
 
-use crate::group::{self, ControlGroup, Group, Types};
+use crate::group::{self, ControlGroup, Group, TypeConfig};
 
 // Both groups use the same types for these.
 type LogId = group::LogId<ControlGroup>;
@@ -14,12 +14,14 @@ type Vote = group::Vote<ControlGroup>;
 pub(crate) struct VoteRequest {
     pub(crate) vote: Vote,
     pub(crate) last_log_id: Option<LogId>,
-    /// A leader asked the candidate to take over.
+    /// Whether the election is a leadership transfer, requested by the current leader.
     is_transfer: bool,
 }
 
 impl VoteRequest {
-    pub(crate) fn of<G: Group>(request: &openraft::raft::VoteRequest<Types<G>>) -> Self {
+    pub(crate) fn from_openraft<G: Group>(
+        request: &openraft::raft::VoteRequest<TypeConfig<G>>,
+    ) -> Self {
         Self {
             vote: request.vote,
             last_log_id: request.last_log_id,
@@ -27,10 +29,14 @@ impl VoteRequest {
         }
     }
 
-    /// Converts the request for a receiver with the vote `current`.
+    /// Converts the vote request to openraft's type, for a receiver whose vote is `current`.
     ///
-    /// The message does not name the transferring leader, so it overrides the lease of the receiver's current one.
-    pub(crate) fn received<G: Group>(self, current: Vote) -> openraft::raft::VoteRequest<Types<G>> {
+    /// The message does not name the transferring leader, so a transfer overrides the lease of the receiver's current
+    /// leader.
+    pub(crate) fn into_openraft<G: Group>(
+        self,
+        current: Vote,
+    ) -> openraft::raft::VoteRequest<TypeConfig<G>> {
         openraft::raft::VoteRequest {
             vote: self.vote,
             last_log_id: self.last_log_id,
@@ -43,14 +49,14 @@ impl VoteRequest {
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(crate) enum AppendReply {
     Success,
-    /// Never sent: a member accepts a whole request or none of it.
+    /// Only some entries were accepted. Never sent, because a member accepts a whole request or none of it.
     PartialSuccess(Option<LogId>),
     Conflict,
     HigherVote(Vote),
 }
 
 impl AppendReply {
-    pub(crate) fn of<G: Group>(result: &StreamAppendResult<Types<G>>) -> Self {
+    pub(crate) fn from_result<G: Group>(result: &StreamAppendResult<TypeConfig<G>>) -> Self {
         match result {
             Ok(_) => Self::Success,
             Err(StreamAppendError::Conflict(_)) => Self::Conflict,
@@ -65,34 +71,38 @@ mod tests {
     use crate::store::{decode, encode};
 
     #[test]
-    fn a_leadership_transfer_is_one_flag_byte() {
+    fn vote_request_encodes_leadership_transfer_as_one_flag_byte() {
         let leader = Vote::new_committed(4, 6);
         for flag in [0, 1] {
             let bytes = [1, 5, 7, 0, 1, 4, 6, 9, flag];
             let request = decode::<VoteRequest>(&bytes)
                 .unwrap()
-                .received::<ControlGroup>(leader);
+                .into_openraft::<ControlGroup>(leader);
             assert_eq!(request.vote, Vote::new(5, 7));
             assert_eq!(
                 request.leadership_transfer_from,
                 (flag == 1).then_some(leader)
             );
-            assert_eq!(encode(&VoteRequest::of(&request)).unwrap(), bytes);
+            assert_eq!(
+                encode(&VoteRequest::from_openraft(&request)).unwrap(),
+                bytes
+            );
         }
     }
 
     #[test]
-    fn append_replies_keep_their_bytes() {
+    fn append_reply_encoding_matches_the_released_wire_format() {
         let vote = Vote::new_committed(4, 6);
         let at = LogId::new(vote.leader_id, 9);
-        let check =
-            |result: StreamAppendResult<Types<ControlGroup>>, streamed: &[u8], single: &[u8]| {
-                assert_eq!(encode(&result).unwrap(), streamed);
-                assert_eq!(
-                    encode(&AppendReply::of::<ControlGroup>(&result)).unwrap(),
-                    single
-                );
-            };
+        let check = |result: StreamAppendResult<TypeConfig<ControlGroup>>,
+                     streamed: &[u8],
+                     single: &[u8]| {
+            assert_eq!(encode(&result).unwrap(), streamed);
+            assert_eq!(
+                encode(&AppendReply::from_result::<ControlGroup>(&result)).unwrap(),
+                single
+            );
+        };
         check(Ok(Some(at)), &[1, 0, 1, 4, 6, 9], &[1, 0]);
         check(
             Err(StreamAppendError::Conflict(at)),

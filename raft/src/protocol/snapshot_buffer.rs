@@ -10,7 +10,7 @@ use proto::raft::SnapshotChunk;
 use types::{Instant, MemberKind};
 
 use super::checksum;
-use super::codec::{broken, decode_request, invalid};
+use super::codec::{broken_failure, decode_request, invalid_failure};
 use super::transport::RpcFailure;
 use crate::group::{Group, GroupName, LogId, SnapshotMeta, Vote};
 
@@ -31,7 +31,7 @@ pub(crate) struct SnapshotHeader<G: Group> {
     pub(crate) vote: Vote<G>,
     pub(crate) meta: SnapshotMeta<G>,
     pub(crate) key: SnapshotKey,
-    pub(crate) position: u64,
+    pub(crate) start_offset: u64,
 }
 
 /// Identifies one snapshot.
@@ -40,43 +40,46 @@ pub(crate) struct SnapshotKey {
     generation: u64,
     source: u64,
     /// The last entry that the snapshot covers: term, leader and index.
-    last: Option<(u64, u64, u64)>,
-    total: u64,
+    last_log_id: Option<(u64, u64, u64)>,
+    total_bytes: u64,
     /// The checksum of the whole snapshot. Older builds do not send it.
-    content: Option<u64>,
-    stripped: bool,
+    content_checksum: Option<u64>,
+    is_for_witness: bool,
 }
 
 impl<G: Group> SnapshotHeader<G> {
     /// Decodes and validates the first message of a snapshot stream. `receiver` is the kind of the local member.
     pub(crate) fn read(first: &SnapshotChunk, receiver: MemberKind) -> Result<Self, RpcFailure> {
-        let header = first.header.as_ref().ok_or_else(|| invalid("no header"))?;
+        let header = first
+            .header
+            .as_ref()
+            .ok_or_else(|| invalid_failure("no header"))?;
         checksum::verify_snapshot_metadata(first)?;
         let (vote, meta): (Vote<G>, SnapshotMeta<G>) = decode_request(&first.description)?;
-        let total = first
+        let total_bytes = first
             .total_bytes
-            .ok_or_else(|| invalid("the snapshot has no announced size"))?;
+            .ok_or_else(|| invalid_failure("the snapshot has no announced size"))?;
         let max_bytes = max_snapshot_bytes(G::NAME, receiver);
-        if total > max_bytes {
+        if total_bytes > max_bytes {
             return Err(RpcFailure::Invalid(format!(
-                "a snapshot of {total} bytes exceeds the limit of {max_bytes}"
+                "a snapshot of {total_bytes} bytes exceeds the limit of {max_bytes}"
             )));
         }
         let is_witness = receiver == MemberKind::Witness;
         if first.content.is_some() && first.stripped != is_witness {
-            return Err(invalid("a snapshot for a member of another kind"));
+            return Err(invalid_failure("a snapshot for a member of another kind"));
         }
         let flatten = |last: &LogId<G>| (last.leader_id.term, last.leader_id.node_id, last.index);
         Ok(Self {
             key: SnapshotKey {
                 generation: header.generation,
                 source: header.source,
-                last: meta.last_log_id.as_ref().map(flatten),
-                total,
-                content: first.content,
-                stripped: first.stripped,
+                last_log_id: meta.last_log_id.as_ref().map(flatten),
+                total_bytes,
+                content_checksum: first.content,
+                is_for_witness: first.stripped,
             },
-            position: first.position,
+            start_offset: first.position,
             vote,
             meta,
         })
@@ -103,7 +106,7 @@ pub(crate) struct SnapshotBuffers {
 pub(crate) struct PartialSnapshot {
     key: SnapshotKey,
     data: Vec<u8>,
-    touched: Instant,
+    last_progress_at: Instant,
 }
 
 impl SnapshotBuffers {
@@ -115,29 +118,31 @@ impl SnapshotBuffers {
     }
 
     /// Discards partial snapshots that have made no progress for `PARTIAL_SNAPSHOT_TTL`.
-    pub(crate) fn sweep(&self, now: Instant) {
+    pub(crate) fn discard_expired(&self, now: Instant) {
         for slot in [&self.control, &self.state] {
-            slot.lock()
-                .take_if(|partial| now.saturating_since(partial.touched) > PARTIAL_SNAPSHOT_TTL);
+            slot.lock().take_if(|partial| {
+                now.saturating_since(partial.last_progress_at) > PARTIAL_SNAPSHOT_TTL
+            });
         }
     }
 
     /// The received and total bytes of the snapshot that is being transferred for `group`.
     pub(crate) fn progress(&self, group: GroupName) -> Option<(u64, u64)> {
         let slot = self.slot(group).lock();
-        slot.as_ref().map(|it| (it.position(), it.key.total))
+        slot.as_ref()
+            .map(|it| (it.received_bytes(), it.key.total_bytes))
     }
 
     /// The number of bytes received of the snapshot `key`; 0 if none is buffered.
-    pub(crate) fn position(&self, group: GroupName, key: &SnapshotKey) -> u64 {
+    pub(crate) fn received_bytes(&self, group: GroupName, key: &SnapshotKey) -> u64 {
         let slot = self.slot(group).lock();
         let partial = slot.as_ref().filter(|partial| partial.key == *key);
-        partial.map_or(0, PartialSnapshot::position)
+        partial.map_or(0, PartialSnapshot::received_bytes)
     }
 
     /// Starts a stream of the snapshot `key` at byte `position`. Position 0 resets the buffer; any other must equal the
     /// bytes received.
-    pub(crate) fn begin(
+    pub(crate) fn start_stream(
         &self,
         group: GroupName,
         key: &SnapshotKey,
@@ -149,11 +154,12 @@ impl SnapshotBuffers {
             *slot = Some(PartialSnapshot {
                 key: key.clone(),
                 data: Vec::new(),
-                touched: now,
+                last_progress_at: now,
             });
             return Ok(());
         }
-        PartialSnapshot::matching(&mut slot, key, position).map(|partial| partial.touched = now)
+        PartialSnapshot::get_if_matching(&mut slot, key, position)
+            .map(|partial| partial.last_progress_at = now)
     }
 
     /// Verifies `chunk` and appends it to the snapshot `key`.
@@ -166,20 +172,20 @@ impl SnapshotBuffers {
     ) -> Result<(), RpcFailure> {
         let mut slot = self.slot(group).lock();
         // Chunks from older builds have neither an offset nor a checksum.
-        let position = match (chunk.digest, key.content) {
-            (None, None) => slot.as_ref().map_or(0, PartialSnapshot::position),
+        let position = match (chunk.digest, key.content_checksum) {
+            (None, None) => slot.as_ref().map_or(0, PartialSnapshot::received_bytes),
             (Some(digest), _) if digest == checksum::of_chunk(chunk.position, &chunk.data) => {
                 chunk.position
             }
-            (Some(_), _) | (None, Some(_)) => return Err(invalid("a chunk was damaged")),
+            (Some(_), _) | (None, Some(_)) => return Err(invalid_failure("a chunk was damaged")),
         };
-        let partial = PartialSnapshot::matching(&mut slot, key, position)?;
+        let partial = PartialSnapshot::get_if_matching(&mut slot, key, position)?;
         let more = u64::try_from(chunk.data.len()).unwrap_or(u64::MAX);
-        if position.saturating_add(more) > key.total {
-            return Err(invalid("the snapshot exceeds its announced size"));
+        if position.saturating_add(more) > key.total_bytes {
+            return Err(invalid_failure("the snapshot exceeds its announced size"));
         }
         partial.data.extend_from_slice(&chunk.data);
-        partial.touched = now;
+        partial.last_progress_at = now;
         Ok(())
     }
 
@@ -190,34 +196,36 @@ impl SnapshotBuffers {
         key: &SnapshotKey,
     ) -> Result<Vec<u8>, RpcFailure> {
         let mut slot = self.slot(group).lock();
-        PartialSnapshot::matching(&mut slot, key, key.total)
-            .map_err(|_| invalid("the snapshot is not complete"))?;
+        PartialSnapshot::get_if_matching(&mut slot, key, key.total_bytes)
+            .map_err(|_| invalid_failure("the snapshot is not complete"))?;
         let data = slot.take().map(|partial| partial.data).unwrap_or_default();
         if key
-            .content
+            .content_checksum
             .is_some_and(|sum| sum != checksum::of_bytes(&data))
         {
-            return Err(invalid("the snapshot was damaged"));
+            return Err(invalid_failure("the snapshot was damaged"));
         }
         Ok(data)
     }
 }
 
 impl PartialSnapshot {
-    fn position(&self) -> u64 {
+    fn received_bytes(&self) -> u64 {
         u64::try_from(self.data.len()).unwrap_or(u64::MAX)
     }
 
     /// The buffered snapshot, if it matches `key` and ends at `position`. The error ends a stream that a newer one has
     /// superseded.
-    fn matching<'a>(
+    fn get_if_matching<'a>(
         slot: &'a mut Option<Self>,
         key: &SnapshotKey,
         position: u64,
     ) -> Result<&'a mut Self, RpcFailure> {
         slot.as_mut()
-            .filter(|partial| partial.key == *key && partial.position() == position)
-            .ok_or_else(|| broken("earlier snapshot chunks are missing: query the offset again"))
+            .filter(|partial| partial.key == *key && partial.received_bytes() == position)
+            .ok_or_else(|| {
+                broken_failure("earlier snapshot chunks are missing: query the offset again")
+            })
     }
 }
 
@@ -226,20 +234,20 @@ mod tests {
     use super::*;
 
     const GROUP: GroupName = GroupName::State;
-    const DATA: &[u8] = b"everything that was agreed on";
+    const SNAPSHOT_DATA: &[u8] = b"everything that was agreed on";
 
-    fn key(content: &[u8]) -> SnapshotKey {
+    fn snapshot_key(content: &[u8]) -> SnapshotKey {
         SnapshotKey {
             generation: 1,
             source: 1 << 32 | 1,
-            last: Some((3, 1 << 32 | 1, 9)),
-            total: u64::try_from(content.len()).unwrap(),
-            content: Some(checksum::of_bytes(content)),
-            stripped: false,
+            last_log_id: Some((3, 1 << 32 | 1, 9)),
+            total_bytes: u64::try_from(content.len()).unwrap(),
+            content_checksum: Some(checksum::of_bytes(content)),
+            is_for_witness: false,
         }
     }
 
-    fn chunk(position: usize, data: &'static [u8]) -> SnapshotChunk {
+    fn chunk_at(position: usize, data: &'static [u8]) -> SnapshotChunk {
         let position = u64::try_from(position).unwrap();
         SnapshotChunk {
             position,
@@ -249,125 +257,212 @@ mod tests {
         }
     }
 
-    fn at(seconds: u64) -> Instant {
+    fn instant_at_secs(seconds: u64) -> Instant {
         Instant::from_nanos(seconds * 1_000_000_000)
     }
 
     #[test]
     fn snapshot_transfer_resumes_at_the_offset_where_the_stream_broke() {
-        for cut in 0..=DATA.len() {
-            let (buffers, parcel) = (SnapshotBuffers::default(), key(DATA));
-            buffers.begin(GROUP, &parcel, 0, at(0)).unwrap();
+        for cut in 0..=SNAPSHOT_DATA.len() {
+            let (buffers, queued) = (SnapshotBuffers::default(), snapshot_key(SNAPSHOT_DATA));
             buffers
-                .append_chunk(GROUP, &parcel, &chunk(0, &DATA[..cut]), at(0))
+                .start_stream(GROUP, &queued, 0, instant_at_secs(0))
                 .unwrap();
-            let position = buffers.position(GROUP, &parcel);
+            buffers
+                .append_chunk(
+                    GROUP,
+                    &queued,
+                    &chunk_at(0, &SNAPSHOT_DATA[..cut]),
+                    instant_at_secs(0),
+                )
+                .unwrap();
+            let position = buffers.received_bytes(GROUP, &queued);
             assert_eq!(position, u64::try_from(cut).unwrap());
-            buffers.begin(GROUP, &parcel, position, at(1)).unwrap();
             buffers
-                .append_chunk(GROUP, &parcel, &chunk(cut, &DATA[cut..]), at(1))
+                .start_stream(GROUP, &queued, position, instant_at_secs(1))
                 .unwrap();
-            assert_eq!(buffers.finish(GROUP, &parcel).unwrap(), DATA);
-            assert_eq!(buffers.position(GROUP, &parcel), 0);
+            buffers
+                .append_chunk(
+                    GROUP,
+                    &queued,
+                    &chunk_at(cut, &SNAPSHOT_DATA[cut..]),
+                    instant_at_secs(1),
+                )
+                .unwrap();
+            assert_eq!(buffers.finish(GROUP, &queued).unwrap(), SNAPSHOT_DATA);
+            assert_eq!(buffers.received_bytes(GROUP, &queued), 0);
         }
     }
 
     #[test]
     fn late_chunk_from_a_superseded_stream_is_rejected() {
-        let (buffers, parcel) = (SnapshotBuffers::default(), key(DATA));
-        buffers.begin(GROUP, &parcel, 0, at(0)).unwrap();
+        let (buffers, queued) = (SnapshotBuffers::default(), snapshot_key(SNAPSHOT_DATA));
         buffers
-            .append_chunk(GROUP, &parcel, &chunk(0, &DATA[..5]), at(0))
+            .start_stream(GROUP, &queued, 0, instant_at_secs(0))
             .unwrap();
-        buffers.begin(GROUP, &parcel, 5, at(1)).unwrap();
         buffers
-            .append_chunk(GROUP, &parcel, &chunk(5, &DATA[5..]), at(1))
+            .append_chunk(
+                GROUP,
+                &queued,
+                &chunk_at(0, &SNAPSHOT_DATA[..5]),
+                instant_at_secs(0),
+            )
+            .unwrap();
+        buffers
+            .start_stream(GROUP, &queued, 5, instant_at_secs(1))
+            .unwrap();
+        buffers
+            .append_chunk(
+                GROUP,
+                &queued,
+                &chunk_at(5, &SNAPSHOT_DATA[5..]),
+                instant_at_secs(1),
+            )
             .unwrap();
         // A delayed chunk of the first stream arrives.
         assert!(
             buffers
-                .append_chunk(GROUP, &parcel, &chunk(5, &DATA[5..9]), at(1))
+                .append_chunk(
+                    GROUP,
+                    &queued,
+                    &chunk_at(5, &SNAPSHOT_DATA[5..9]),
+                    instant_at_secs(1)
+                )
                 .is_err()
         );
-        assert_eq!(buffers.finish(GROUP, &parcel).unwrap(), DATA);
+        assert_eq!(buffers.finish(GROUP, &queued).unwrap(), SNAPSHOT_DATA);
     }
 
     #[test]
     fn new_snapshot_replaces_the_partly_received_one() {
-        let (buffers, old, new) = (SnapshotBuffers::default(), key(DATA), key(b"other"));
-        buffers.begin(GROUP, &old, 0, at(0)).unwrap();
+        let (buffers, old, new) = (
+            SnapshotBuffers::default(),
+            snapshot_key(SNAPSHOT_DATA),
+            snapshot_key(b"other"),
+        );
         buffers
-            .append_chunk(GROUP, &old, &chunk(0, &DATA[..5]), at(0))
+            .start_stream(GROUP, &old, 0, instant_at_secs(0))
             .unwrap();
-        assert_eq!(buffers.position(GROUP, &new), 0);
-        assert!(buffers.begin(GROUP, &new, 5, at(0)).is_err());
-        buffers.begin(GROUP, &new, 0, at(0)).unwrap();
-        assert_eq!(buffers.position(GROUP, &old), 0);
+        buffers
+            .append_chunk(
+                GROUP,
+                &old,
+                &chunk_at(0, &SNAPSHOT_DATA[..5]),
+                instant_at_secs(0),
+            )
+            .unwrap();
+        assert_eq!(buffers.received_bytes(GROUP, &new), 0);
         assert!(
             buffers
-                .append_chunk(GROUP, &old, &chunk(5, &DATA[5..]), at(0))
+                .start_stream(GROUP, &new, 5, instant_at_secs(0))
+                .is_err()
+        );
+        buffers
+            .start_stream(GROUP, &new, 0, instant_at_secs(0))
+            .unwrap();
+        assert_eq!(buffers.received_bytes(GROUP, &old), 0);
+        assert!(
+            buffers
+                .append_chunk(
+                    GROUP,
+                    &old,
+                    &chunk_at(5, &SNAPSHOT_DATA[5..]),
+                    instant_at_secs(0)
+                )
                 .is_err()
         );
         // Each group has its own buffer.
-        buffers.begin(GroupName::Control, &old, 0, at(0)).unwrap();
         buffers
-            .append_chunk(GROUP, &new, &chunk(0, b"other"), at(0))
+            .start_stream(GroupName::Control, &old, 0, instant_at_secs(0))
+            .unwrap();
+        buffers
+            .append_chunk(GROUP, &new, &chunk_at(0, b"other"), instant_at_secs(0))
             .unwrap();
         assert_eq!(buffers.finish(GROUP, &new).unwrap(), b"other");
     }
 
     #[test]
     fn invalid_chunk_is_rejected_and_earlier_chunks_are_kept() {
-        let (buffers, parcel) = (SnapshotBuffers::default(), key(DATA));
-        buffers.begin(GROUP, &parcel, 0, at(0)).unwrap();
+        let (buffers, queued) = (SnapshotBuffers::default(), snapshot_key(SNAPSHOT_DATA));
         buffers
-            .append_chunk(GROUP, &parcel, &chunk(0, &DATA[..5]), at(0))
+            .start_stream(GROUP, &queued, 0, instant_at_secs(0))
             .unwrap();
-        let mut flipped = chunk(5, &DATA[5..]);
-        flipped.data = b"another text of equal length ..."[..DATA.len() - 5].into();
-        let mut moved = chunk(5, &DATA[5..]);
+        buffers
+            .append_chunk(
+                GROUP,
+                &queued,
+                &chunk_at(0, &SNAPSHOT_DATA[..5]),
+                instant_at_secs(0),
+            )
+            .unwrap();
+        let mut flipped = chunk_at(5, &SNAPSHOT_DATA[5..]);
+        flipped.data = b"another text of equal length ..."[..SNAPSHOT_DATA.len() - 5].into();
+        let mut moved = chunk_at(5, &SNAPSHOT_DATA[5..]);
         moved.position = 4;
-        let mut bare = chunk(5, &DATA[5..]);
+        let mut bare = chunk_at(5, &SNAPSHOT_DATA[5..]);
         bare.digest = None;
         for wrong in [
             flipped,
             moved,
             bare,
-            chunk(4, &DATA[4..]),
-            chunk(6, &DATA[6..]),
+            chunk_at(4, &SNAPSHOT_DATA[4..]),
+            chunk_at(6, &SNAPSHOT_DATA[6..]),
         ] {
             assert!(
-                buffers.append_chunk(GROUP, &parcel, &wrong, at(0)).is_err(),
+                buffers
+                    .append_chunk(GROUP, &queued, &wrong, instant_at_secs(0))
+                    .is_err(),
                 "{wrong:?}"
             );
-            assert_eq!(buffers.position(GROUP, &parcel), 5);
+            assert_eq!(buffers.received_bytes(GROUP, &queued), 5);
         }
         assert!(
             buffers
-                .append_chunk(GROUP, &parcel, &chunk(5, DATA), at(0))
+                .append_chunk(
+                    GROUP,
+                    &queued,
+                    &chunk_at(5, SNAPSHOT_DATA),
+                    instant_at_secs(0)
+                )
                 .is_err(),
             "too much"
         );
-        assert!(buffers.finish(GROUP, &parcel).is_err(), "too little");
+        assert!(buffers.finish(GROUP, &queued).is_err(), "too little");
         // The chunks are valid, but the whole does not match the announced checksum.
         let twisted = b"wrong from here to the very end";
         buffers
-            .append_chunk(GROUP, &parcel, &chunk(5, &twisted[..DATA.len() - 5]), at(0))
+            .append_chunk(
+                GROUP,
+                &queued,
+                &chunk_at(5, &twisted[..SNAPSHOT_DATA.len() - 5]),
+                instant_at_secs(0),
+            )
             .unwrap();
-        assert!(buffers.finish(GROUP, &parcel).is_err());
-        assert_eq!(buffers.position(GROUP, &parcel), 0, "nothing of it is kept");
+        assert!(buffers.finish(GROUP, &queued).is_err());
+        assert_eq!(
+            buffers.received_bytes(GROUP, &queued),
+            0,
+            "nothing of it is kept"
+        );
     }
 
     #[test]
     fn abandoned_partial_snapshot_expires() {
-        let (buffers, parcel) = (SnapshotBuffers::default(), key(DATA));
-        buffers.begin(GROUP, &parcel, 0, at(0)).unwrap();
+        let (buffers, queued) = (SnapshotBuffers::default(), snapshot_key(SNAPSHOT_DATA));
         buffers
-            .append_chunk(GROUP, &parcel, &chunk(0, &DATA[..5]), at(30))
+            .start_stream(GROUP, &queued, 0, instant_at_secs(0))
             .unwrap();
-        buffers.sweep(at(90));
-        assert_eq!(buffers.position(GROUP, &parcel), 5);
-        buffers.sweep(at(91));
-        assert_eq!(buffers.position(GROUP, &parcel), 0);
+        buffers
+            .append_chunk(
+                GROUP,
+                &queued,
+                &chunk_at(0, &SNAPSHOT_DATA[..5]),
+                instant_at_secs(30),
+            )
+            .unwrap();
+        buffers.discard_expired(instant_at_secs(90));
+        assert_eq!(buffers.received_bytes(GROUP, &queued), 5);
+        buffers.discard_expired(instant_at_secs(91));
+        assert_eq!(buffers.received_bytes(GROUP, &queued), 0);
     }
 }

@@ -56,7 +56,7 @@ pub trait Transport: Debug + Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<Reply, RpcFailure>>;
 
     /// Sends a snapshot in chunks. The first chunk carries the header.
-    fn snapshot(
+    fn send_snapshot(
         &self,
         to: NodeId,
         chunks: BoxStream<'static, SnapshotChunk>,
@@ -72,25 +72,25 @@ pub trait Transport: Debug + Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>>;
 
     /// This transport's interface for pipelined replication, if it supports streams.
-    fn streaming(&self) -> Option<&dyn Streaming> {
+    fn streaming(&self) -> Option<&dyn StreamingTransport> {
         None
     }
 }
 
 /// The replies to a stream of requests, in request order.
-pub type Replies = BoxStream<'static, Result<Reply, RpcFailure>>;
+pub type ReplyStream = BoxStream<'static, Result<Reply, RpcFailure>>;
 
 /// A transport that can send append requests without waiting for earlier replies.
-pub trait Streaming: Send + Sync {
+pub trait StreamingTransport: Send + Sync {
     /// Opens a stream of append requests. Each request gets one reply.
-    fn append(
+    fn open_append_stream(
         &self,
         to: NodeId,
         class: TrafficClass,
         requests: BoxStream<'static, Request>,
         timeout: Duration,
-    ) -> BoxFuture<'_, Result<Replies, RpcFailure>>;
+    ) -> BoxFuture<'_, Result<ReplyStream, RpcFailure>>;
 }
 
 /// A shared handle to the transport to all other members.
-pub(crate) type Peers = Arc<dyn Transport>;
+pub(crate) type SharedTransport = Arc<dyn Transport>;

@@ -12,7 +12,7 @@ use openraft::{EntryPayload, RaftState};
 
 use super::messages::VoteRequest;
 use super::transport::RpcFailure;
-use crate::group::{Group, LogId, MemberId, Membership, SnapshotMeta, Types, Vote};
+use crate::group::{Group, LogId, MemberId, Membership, SnapshotMeta, TypeConfig, Vote};
 use crate::plan::MemberKind;
 
 /// The maximum number of terms that a sender may be ahead: twenty years of elections, one every 150 ms.
@@ -26,13 +26,13 @@ const MAX_MEMBERS: usize = 64;
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum InvalidRpc {
     #[error("the vote is not the sender's")]
-    ForeignVote,
+    VoteNotFromSender,
     #[error("a witness cannot be a leader or candidate")]
     WitnessAsLeader,
     #[error("the leader's vote is not committed")]
-    NotElected,
+    LeaderVoteUncommitted,
     #[error("the candidate's vote is already committed")]
-    AlreadyElected,
+    CandidateVoteCommitted,
     #[error("term {found} is too far ahead of term {known}")]
     TermTooHigh { found: u64, known: u64 },
     #[error("log index {0} is out of range")]
@@ -40,7 +40,7 @@ pub(crate) enum InvalidRpc {
     #[error("a log ID is from a later leader than the sender")]
     LogIdFromLaterLeader,
     #[error("entries are not consecutive")]
-    OutOfOrder,
+    EntriesOutOfOrder,
     #[error("conflict with the committed entry at index {0}")]
     ConflictsWithCommitted(u64),
     #[error("membership entry has no valid quorum")]
@@ -48,7 +48,7 @@ pub(crate) enum InvalidRpc {
     #[error("membership entry contains an invalid member ID")]
     InvalidMemberId,
     #[error("a node received content that was stripped for a witness")]
-    Stripped,
+    RedactedContentForNode,
     #[error("a witness cannot propose")]
     WitnessProposes,
     #[error("a member may send this request only for itself")]
@@ -72,21 +72,21 @@ pub(crate) struct RpcValidator {
 impl RpcValidator {
     /// Validates the sender's `vote` against the local vote `known`. It must be committed if `is_leader`, and
     /// uncommitted for a candidate.
-    fn vote<G: Group>(
+    fn validate_vote<G: Group>(
         &self,
         vote: &Vote<G>,
         known: &Vote<G>,
         is_leader: bool,
     ) -> Result<(), InvalidRpc> {
         if vote.leader_id.node_id != self.sender.to_u64() {
-            return Err(InvalidRpc::ForeignVote);
+            return Err(InvalidRpc::VoteNotFromSender);
         }
         if self.sender_kind == MemberKind::Witness {
             return Err(InvalidRpc::WitnessAsLeader);
         }
         match (vote.committed, is_leader) {
-            (false, true) => return Err(InvalidRpc::NotElected),
-            (true, false) => return Err(InvalidRpc::AlreadyElected),
+            (false, true) => return Err(InvalidRpc::LeaderVoteUncommitted),
+            (true, false) => return Err(InvalidRpc::CandidateVoteCommitted),
             (true, true) | (false, false) => {}
         }
         check_term_step(vote.leader_id.term, known.leader_id.term)
@@ -96,14 +96,14 @@ impl RpcValidator {
     /// requests carry the rest.
     pub(crate) fn validate_append<G: Group>(
         &self,
-        state: &RaftState<Types<G>>,
-        request: &mut AppendEntriesRequest<Types<G>>,
+        state: &RaftState<TypeConfig<G>>,
+        request: &mut AppendEntriesRequest<TypeConfig<G>>,
     ) -> Result<(), InvalidRpc> {
-        self.vote::<G>(&request.vote, state.vote_ref(), true)?;
+        self.validate_vote::<G>(&request.vote, state.vote_ref(), true)?;
         let log = LogIdChecker::<G> {
             state,
             // A deposed leader's entries may legitimately conflict; openraft replies with the higher vote.
-            current: request.vote >= *state.vote_ref(),
+            is_current_leader: request.vote >= *state.vote_ref(),
             leader: &request.vote,
         };
         let mut before = request.prev_log_id;
@@ -115,7 +115,7 @@ impl RpcValidator {
             log.check(&at)?;
             let next = before.map_or(0, |before| before.index + 1);
             if at.index != next || before.is_some_and(|before| at.leader_id < before.leader_id) {
-                return Err(InvalidRpc::OutOfOrder);
+                return Err(InvalidRpc::EntriesOutOfOrder);
             }
             self.validate_payload::<G>(&entry.payload)?;
             before = Some(at);
@@ -141,8 +141,8 @@ impl RpcValidator {
     ) -> Result<(), InvalidRpc> {
         let is_node = self.receiver_kind == MemberKind::Node;
         match payload {
-            EntryPayload::Normal(command) if is_node && G::is_stripped(command) => {
-                Err(InvalidRpc::Stripped)
+            EntryPayload::Normal(command) if is_node && G::is_redacted(command) => {
+                Err(InvalidRpc::RedactedContentForNode)
             }
             EntryPayload::Blank | EntryPayload::Normal(_) => Ok(()),
             EntryPayload::Membership(membership) => validate_membership(membership),
@@ -152,10 +152,10 @@ impl RpcValidator {
     /// Validates a vote or pre-vote request.
     pub(crate) fn validate_vote_request<G: Group>(
         &self,
-        state: &RaftState<Types<G>>,
+        state: &RaftState<TypeConfig<G>>,
         request: &VoteRequest,
     ) -> Result<(), InvalidRpc> {
-        self.vote::<G>(&request.vote, state.vote_ref(), false)?;
+        self.validate_vote::<G>(&request.vote, state.vote_ref(), false)?;
         match request.last_log_id {
             Some(last) if last.leader_id >= request.vote.leader_id => {
                 Err(InvalidRpc::LogIdFromLaterLeader)
@@ -168,39 +168,39 @@ impl RpcValidator {
     /// Validates the vote and metadata of a snapshot from a leader.
     pub(crate) fn validate_snapshot<G: Group>(
         &self,
-        state: &RaftState<Types<G>>,
+        state: &RaftState<TypeConfig<G>>,
         vote: &Vote<G>,
         meta: &SnapshotMeta<G>,
     ) -> Result<(), InvalidRpc> {
-        self.vote::<G>(vote, state.vote_ref(), true)?;
+        self.validate_vote::<G>(vote, state.vote_ref(), true)?;
         let Some(last) = &meta.last_log_id else {
-            return Err(InvalidRpc::OutOfOrder);
+            return Err(InvalidRpc::EntriesOutOfOrder);
         };
         let log = LogIdChecker::<G> {
             state,
-            current: *vote >= *state.vote_ref(),
+            is_current_leader: *vote >= *state.vote_ref(),
             leader: vote,
         };
         log.check(last)?;
-        if let (Some(committed), true) = (state.local_committed(), log.current)
+        if let (Some(committed), true) = (state.local_committed(), log.is_current_leader)
             && last > committed
             && last.index <= committed.index
         {
             return Err(InvalidRpc::ConflictsWithCommitted(last.index));
         }
         if meta.last_membership.log_id().as_ref() > Some(last) {
-            return Err(InvalidRpc::OutOfOrder);
+            return Err(InvalidRpc::EntriesOutOfOrder);
         }
         validate_membership(meta.last_membership.membership())
     }
 
     pub(crate) fn validate_leader_transfer<G: Group>(
         &self,
-        state: &RaftState<Types<G>>,
-        request: &TransferLeaderRequest<Types<G>>,
+        state: &RaftState<TypeConfig<G>>,
+        request: &TransferLeaderRequest<TypeConfig<G>>,
     ) -> Result<(), InvalidRpc> {
         let vote = request.from_leader();
-        self.vote::<G>(vote, state.vote_ref(), true)?;
+        self.validate_vote::<G>(vote, state.vote_ref(), true)?;
         if MemberId::from_u64(*request.to_node_id()).is_none() {
             return Err(InvalidRpc::InvalidMemberId);
         }
@@ -221,8 +221,8 @@ impl RpcValidator {
         if self.sender_kind == MemberKind::Witness {
             return Err(InvalidRpc::WitnessProposes);
         }
-        if G::is_stripped(command) {
-            return Err(InvalidRpc::Stripped);
+        if G::is_redacted(command) {
+            return Err(InvalidRpc::RedactedContentForNode);
         }
         match G::required_proposer(command) {
             Some(proposer) if proposer != self.sender => Err(InvalidRpc::SenderMismatch),
@@ -233,10 +233,10 @@ impl RpcValidator {
 
 /// Checks the log IDs in a leader's message against the local log.
 struct LogIdChecker<'a, G: Group> {
-    state: &'a RaftState<Types<G>>,
+    state: &'a RaftState<TypeConfig<G>>,
     leader: &'a Vote<G>,
     /// Whether the leader's vote is at least as high as the local vote.
-    current: bool,
+    is_current_leader: bool,
 }
 
 impl<G: Group> LogIdChecker<'_, G> {
@@ -249,7 +249,7 @@ impl<G: Group> LogIdChecker<'_, G> {
         }
         let committed = self.state.local_committed();
         let Some(committed) =
-            committed.filter(|committed| self.current && at.index <= committed.index)
+            committed.filter(|committed| self.is_current_leader && at.index <= committed.index)
         else {
             return Ok(());
         };

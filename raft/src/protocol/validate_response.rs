@@ -6,7 +6,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 use super::messages::AppendReply;
 use super::transport::RpcFailure;
 use super::validate_request::check_term_step;
-use crate::group::{Group, LogId, Types, Vote};
+use crate::group::{Group, LogId, TypeConfig, Vote};
 
 /// The fields of a sent append request against which its reply is validated.
 pub(crate) struct SentAppend<G: Group> {
@@ -16,7 +16,7 @@ pub(crate) struct SentAppend<G: Group> {
 }
 
 impl<G: Group> SentAppend<G> {
-    pub(crate) fn of(request: &AppendEntriesRequest<Types<G>>) -> Self {
+    pub(crate) fn from_request(request: &AppendEntriesRequest<TypeConfig<G>>) -> Self {
         let last = request.entries.last().map(RaftEntry::log_id);
         Self {
             vote: request.vote,
@@ -28,13 +28,13 @@ impl<G: Group> SentAppend<G> {
     /// Validates a reply received on a stream: its log ID or higher vote must be consistent with this request.
     pub(crate) fn validate_stream_reply(
         &self,
-        mut reply: StreamAppendResult<Types<G>>,
-    ) -> Result<StreamAppendResult<Types<G>>, RpcFailure> {
+        mut reply: StreamAppendResult<TypeConfig<G>>,
+    ) -> Result<StreamAppendResult<TypeConfig<G>>, RpcFailure> {
         let fits = match &mut reply {
             Ok(matching) => *matching == self.last,
             Err(StreamAppendError::Conflict(at)) => Some(*at) == self.previous,
             Err(StreamAppendError::HigherVote(higher)) => {
-                validate_response::<G>(higher, &self.vote)?;
+                validate_reply_vote::<G>(higher, &self.vote)?;
                 true
             }
         };
@@ -45,7 +45,7 @@ impl<G: Group> SentAppend<G> {
     pub(crate) fn validate_unary_reply(
         &self,
         reply: AppendReply,
-    ) -> Result<StreamAppendResult<Types<G>>, RpcFailure> {
+    ) -> Result<StreamAppendResult<TypeConfig<G>>, RpcFailure> {
         self.validate_stream_reply(match reply {
             AppendReply::Success => Ok(self.last),
             AppendReply::Conflict => Err(StreamAppendError::Conflict(
@@ -63,7 +63,7 @@ impl<G: Group> SentAppend<G> {
 /// its own and continue in the earlier term, rejected by everyone. So the vote is replaced by the next lower one, which
 /// belongs to no member. The sender then steps down, grants no lower vote and campaigns in a later term. If the reply
 /// is merely late, the replacement is below the sender's current vote and is ignored.
-pub(crate) fn validate_response<G: Group>(
+pub(crate) fn validate_reply_vote<G: Group>(
     higher: &mut Vote<G>,
     sent: &Vote<G>,
 ) -> Result<(), RpcFailure> {
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
     use crate::group::MemoryGroup;
 
-    fn at(index: u64) -> LogId<MemoryGroup> {
+    fn log_id_at(index: u64) -> LogId<MemoryGroup> {
         LogId::<MemoryGroup>::new(
             LeaderId {
                 term: 3,
@@ -98,7 +98,7 @@ mod tests {
         )
     }
 
-    fn vote(term: u64) -> Vote<LeaderId<u64, u64>> {
+    fn peer_vote_in_term(term: u64) -> Vote<LeaderId<u64, u64>> {
         vote_for(9, term, false)
     }
 
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn own_vote_from_a_later_term_is_replaced_by_the_next_lower_vote() {
         let validated = |mut higher| {
-            validate_response::<MemoryGroup>(&mut higher, &vote_for(7, 3, true)).unwrap();
+            validate_reply_vote::<MemoryGroup>(&mut higher, &vote_for(7, 3, true)).unwrap();
             higher
         };
         for committed in [false, true] {
@@ -139,21 +139,21 @@ mod tests {
         let sent = |previous| SentAppend::<MemoryGroup> {
             vote: vote_for(7, 3, true),
             previous,
-            last: Some(at(8)),
+            last: Some(log_id_at(8)),
         };
-        let request = sent(Some(at(5)));
+        let request = sent(Some(log_id_at(5)));
         for valid in [
-            Ok(Some(at(8))),
-            Err(StreamAppendError::Conflict(at(5))),
-            Err(StreamAppendError::HigherVote(vote(4))),
+            Ok(Some(log_id_at(8))),
+            Err(StreamAppendError::Conflict(log_id_at(5))),
+            Err(StreamAppendError::HigherVote(peer_vote_in_term(4))),
         ] {
             assert_eq!(request.validate_stream_reply(valid.clone()), Ok(valid));
         }
         for invalid in [
-            Ok(Some(at(9))),
+            Ok(Some(log_id_at(9))),
             Ok(None),
-            Err(StreamAppendError::Conflict(at(4))),
-            Err(StreamAppendError::HigherVote(vote(u64::MAX))),
+            Err(StreamAppendError::Conflict(log_id_at(4))),
+            Err(StreamAppendError::HigherVote(peer_vote_in_term(u64::MAX))),
         ] {
             assert!(request.validate_stream_reply(invalid).is_err());
         }
@@ -163,7 +163,7 @@ mod tests {
         assert!(sent(None).validate_unary_reply(conflict).is_err());
         assert!(
             request
-                .validate_unary_reply(AppendReply::PartialSuccess(Some(at(99))))
+                .validate_unary_reply(AppendReply::PartialSuccess(Some(log_id_at(99))))
                 .is_err()
         );
     }

@@ -3,10 +3,10 @@
 use types::ClusterVersion;
 
 /// The software version of this build.
-pub(crate) const SOFTWARE: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const SOFTWARE_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The newest cluster version of this build, which every message advertises.
-pub const PROTOCOL: u32 = ClusterVersion::NEWEST.0;
+pub const PROTOCOL_VERSION: u32 = ClusterVersion::NEWEST.0;
 
 /// A member's build does not support the cluster version.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
@@ -19,7 +19,10 @@ pub(crate) struct ProtocolTooOld {
 }
 
 /// Checks that a member whose newest version is `protocol` supports `required`.
-pub(crate) const fn check(protocol: u32, required: ClusterVersion) -> Result<(), ProtocolTooOld> {
+pub(crate) const fn check_protocol_version(
+    protocol: u32,
+    required: ClusterVersion,
+) -> Result<(), ProtocolTooOld> {
     if protocol < required.0 {
         return Err(ProtocolTooOld {
             found: protocol,
@@ -36,10 +39,12 @@ mod tests {
     #[test]
     fn member_with_an_old_protocol_is_rejected_with_upgrade_advice() {
         for found in [13, 14, 21] {
-            assert_eq!(check(found, ClusterVersion::V13), Ok(()));
+            assert_eq!(check_protocol_version(found, ClusterVersion::V13), Ok(()));
         }
         for found in [0, 1, 13] {
-            let refused = check(found, ClusterVersion::V14).unwrap_err().to_string();
+            let refused = check_protocol_version(found, ClusterVersion::V14)
+                .unwrap_err()
+                .to_string();
             assert!(refused.contains(&format!("protocol {found}")), "{refused}");
             assert!(refused.contains("upgrade that member first"), "{refused}");
         }

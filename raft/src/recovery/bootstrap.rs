@@ -10,9 +10,9 @@ use types::{ClusterVersion, MembershipVersion};
 use super::data_loss::DataLossReporter;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::Proposer;
-use crate::consensus::voters::{QUERY_TIMEOUT, bootstrap_group, request_admission};
+use crate::consensus::voters::{QUICK_RPC_TIMEOUT, bootstrap_group, request_admission};
 use crate::group::ControlGroup;
-use crate::network::hello;
+use crate::network::hello_all_members;
 use crate::peers::local::LocalState;
 
 /// The delay between attempts to join or bootstrap the control group.
@@ -30,11 +30,12 @@ pub(crate) async fn join_or_bootstrap(
     let mut is_logged = false;
     let mut reporter = DataLossReporter::new(local, has_quarantine);
     while !running.is_voter() && running.fatal_error().is_none() {
-        let replies = hello(local, &control.peers, QUERY_TIMEOUT).await;
+        let replies = hello_all_members(local, &control.peers, QUICK_RPC_TIMEOUT).await;
         let data_loss = (!running.is_initialized())
             .then(|| reporter.check(local, &replies))
             .flatten();
-        *local.wait_reason.lock() = Some(data_loss.unwrap_or_else(|| wait_reason(local, &replies)));
+        *local.join_wait_reason.lock() =
+            Some(data_loss.unwrap_or_else(|| describe_join_wait(local, &replies)));
         if replies.iter().any(|reply| reply.control_formed) {
             // Cancel safe: an abandoned join request may still take effect, which is harmless.
             tokio::select! {
@@ -53,11 +54,11 @@ pub(crate) async fn join_or_bootstrap(
             }
         } else if !running.is_initialized() && !is_logged {
             is_logged = true;
-            tracing::info!("{}", wait_reason(local, &replies));
+            tracing::info!("{}", describe_join_wait(local, &replies));
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    *local.wait_reason.lock() = None;
+    *local.join_wait_reason.lock() = None;
 }
 
 /// Whether this member may bootstrap the cluster, after `replies` other members reported that none exists.
@@ -77,10 +78,11 @@ pub(crate) fn may_bootstrap(local: &LocalState, replies: usize) -> bool {
 }
 
 /// A message for operators that says why this member has not joined the control group yet.
-pub(crate) fn wait_reason(local: &LocalState, replies: &[HelloReply]) -> String {
+pub(crate) fn describe_join_wait(local: &LocalState, replies: &[HelloReply]) -> String {
     let inside = replies.iter().filter(|reply| reply.control_formed);
     let has_left = |reply: &HelloReply| {
-        ClusterGeneration::from_wire(reply.control_lineage).is_some_and(|it| local.has_left(it))
+        ClusterGeneration::from_wire(reply.control_lineage)
+            .is_some_and(|it| local.has_left_generation(it))
     };
     let (left, inside): (Vec<_>, Vec<_>) = inside.partition(|reply| has_left(reply));
     if let ([there, ..], []) = (left.as_slice(), inside.as_slice()) {
@@ -138,7 +140,7 @@ mod tests {
     use crate::peers::local::tests::pair_with_witness;
 
     #[test]
-    fn wait_reason_names_a_cluster_generation_that_the_member_has_left() {
+    fn join_wait_message_names_a_cluster_generation_that_the_member_has_left() {
         let a = pair_with_witness(NodeId(1));
         let cluster_generation = ClusterGeneration::first(NodeId(2));
         let there = HelloReply {
@@ -147,26 +149,26 @@ mod tests {
             control_lineage: cluster_generation.to_wire(),
             ..HelloReply::default()
         };
-        assert!(wait_reason(&a, std::slice::from_ref(&there)).contains("to be added by b"));
-        a.record_left(cluster_generation);
-        assert!(wait_reason(&a, &[there]).contains("left the cluster generation of b"));
+        assert!(describe_join_wait(&a, std::slice::from_ref(&there)).contains("to be added by b"));
+        a.record_left_generation(cluster_generation);
+        assert!(describe_join_wait(&a, &[there]).contains("left the cluster generation of b"));
     }
 
     #[test]
-    fn wait_reason_names_the_member_that_must_bootstrap_or_admit_this_one() {
+    fn join_wait_message_names_the_member_that_must_bootstrap_or_admit_the_joiner() {
         let [mut a, b] = [NodeId(1), NodeId(2)].map(pair_with_witness);
         let bootstrap_node = a.name_of(a.member.id);
         let for_founder =
             format!("waiting for {bootstrap_node}, the only member that can bootstrap it");
-        assert!(wait_reason(&b, &[]).contains(&for_founder));
-        assert!(wait_reason(&a, &[]).contains("this member bootstraps it"));
+        assert!(describe_join_wait(&b, &[]).contains(&for_founder));
+        assert!(describe_join_wait(&a, &[]).contains("this member bootstraps it"));
         a.had_data = true;
-        assert!(wait_reason(&a, &[]).contains("or may bootstrap one"));
+        assert!(describe_join_wait(&a, &[]).contains("or may bootstrap one"));
         let inside = HelloReply {
             control_formed: true,
             name: "b".to_owned(),
             ..HelloReply::default()
         };
-        assert!(wait_reason(&a, &[inside]).contains("added by b:"));
+        assert!(describe_join_wait(&a, &[inside]).contains("added by b:"));
     }
 }

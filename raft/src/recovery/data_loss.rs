@@ -1,5 +1,4 @@
-//! For a member with an empty store, determines which node could restore it and tells the operator
-//! if none can.
+//! For a member with an empty store, determines which node could restore it, and logs an error if none can.
 
 use std::time::Duration;
 
@@ -12,21 +11,21 @@ use crate::peers::local::LocalState;
 /// The interval between data loss errors in the log, and the grace period for members that are still starting.
 const REPORT_INTERVAL: Duration = Duration::from_mins(1);
 
-/// The members that could restore this member's empty store.
+/// Where the data for this member's empty store could come from.
 #[derive(Debug, Eq, PartialEq)]
 enum RestoreSource {
     /// No data is missing: a node with a leader can restore the store, or nothing was ever committed.
     Available,
-    /// These nodes may have the data, but do not reply.
+    /// These nodes may have the data to restore the local store, but do not reply.
     Unreachable(Vec<NodeId>),
-    /// No node has the data. A witness knows only that a cluster existed.
-    None,
+    /// No node has the data to restore the local store. A witness records only that a cluster existed.
+    NoSource,
     /// No other node has the latest data, but this node has quarantined data of a superseded cluster generation.
     LocalQuarantine,
     /// The other nodes hold only this cluster generation, which lacks commits that this node made after forcing quorum.
     EarlierGeneration(ClusterGeneration),
-    /// Other nodes have data but no leader. They may lack later commits, in which case the witness refuses to vote for
-    /// them.
+    /// Other nodes have data to restore from, but no leader. They may lack later commits, in which case the witness
+    /// refuses to vote for them.
     Leaderless,
 }
 
@@ -44,7 +43,7 @@ fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
     if !held.is_empty() {
         let generations = held.iter().map(|reply| reply.control_lineage);
         let newest = generations.filter_map(ClusterGeneration::from_wire).max();
-        if let Some(earlier) = newest.filter(|newest| local.had_data_beyond(*newest)) {
+        if let Some(earlier) = newest.filter(|newest| local.had_later_generation(*newest)) {
             return RestoreSource::EarlierGeneration(earlier);
         }
         let leads = |reply: &&HelloReply| reply.control_committed.is_some();
@@ -59,13 +58,13 @@ fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
         .filter(|node| of(*node).is_none())
         .collect();
     if silent.is_empty() {
-        RestoreSource::None
+        RestoreSource::NoSource
     } else {
         RestoreSource::Unreachable(silent)
     }
 }
 
-/// Logs once a minute which node an empty member waits for, or that the data is lost.
+/// On a member with an empty store, logs once a minute which node it waits for, or that the data is lost.
 pub(crate) struct DataLossReporter {
     has_quarantine: bool,
     next_log_at: Instant,
@@ -89,7 +88,7 @@ impl DataLossReporter {
         let now = local.clock.now();
         let mut source = restore_source(local, replies);
         if self.has_quarantine
-            && let RestoreSource::None | RestoreSource::EarlierGeneration(_) = source
+            && let RestoreSource::NoSource | RestoreSource::EarlierGeneration(_) = source
         {
             source = RestoreSource::LocalQuarantine;
         }
@@ -138,7 +137,7 @@ impl RestoreSource {
                  cluster force-quorum --force' here to continue with them"
                     .to_owned(),
             ),
-            Self::None => Some(
+            Self::NoSource => Some(
                 "no node has the cluster's committed data, and the cluster cannot start \
                  without it. This node has no quarantined data; check whether the other node \
                  reports any. Otherwise restore the data directories from a backup or \
@@ -157,11 +156,11 @@ mod tests {
     use crate::peers::local::tests::pair_with_witness;
     use crate::peers::roster::Roster;
 
-    const A: NodeId = NodeId(1);
-    const B: NodeId = NodeId(2);
-    const W: NodeId = NodeId(3);
+    const NODE_A: NodeId = NodeId(1);
+    const NODE_B: NodeId = NodeId(2);
+    const WITNESS: NodeId = NodeId(3);
 
-    fn reply((node, control_formed): (NodeId, bool)) -> HelloReply {
+    fn hello_reply((node, control_formed): (NodeId, bool)) -> HelloReply {
         HelloReply {
             node: node.0.into(),
             control_formed,
@@ -171,9 +170,9 @@ mod tests {
     }
 
     fn restore_source_for(had_data: bool, replies: &[(NodeId, bool)]) -> RestoreSource {
-        let mut local = pair_with_witness(A);
+        let mut local = pair_with_witness(NODE_A);
         local.had_data = had_data;
-        let replies: Vec<_> = replies.iter().copied().map(reply).collect();
+        let replies: Vec<_> = replies.iter().copied().map(hello_reply).collect();
         restore_source(&local, &replies)
     }
 
@@ -181,7 +180,7 @@ mod tests {
     fn first_start_reports_no_data_loss() {
         assert_eq!(restore_source_for(false, &[]), RestoreSource::Available);
         assert_eq!(
-            restore_source_for(false, &[(B, false), (W, false)]),
+            restore_source_for(false, &[(NODE_B, false), (WITNESS, false)]),
             RestoreSource::Available
         );
     }
@@ -189,22 +188,25 @@ mod tests {
     #[test]
     fn empty_store_can_be_restored_from_a_node_but_not_from_a_witness() {
         assert_eq!(
-            restore_source_for(true, &[(B, true), (W, true)]),
+            restore_source_for(true, &[(NODE_B, true), (WITNESS, true)]),
             RestoreSource::Available
         );
         assert_eq!(
-            restore_source_for(false, &[(B, false), (W, true)]),
-            RestoreSource::None
+            restore_source_for(false, &[(NODE_B, false), (WITNESS, true)]),
+            RestoreSource::NoSource
         );
-        assert_eq!(restore_source_for(true, &[(B, false)]), RestoreSource::None);
+        assert_eq!(
+            restore_source_for(true, &[(NODE_B, false)]),
+            RestoreSource::NoSource
+        );
     }
 
     #[test]
     fn leaderless_peer_is_reported_as_no_restore_source_after_the_grace_period() {
-        let local = pair_with_witness(A);
+        let local = pair_with_witness(NODE_A);
         let replies = [HelloReply {
             control_committed: None,
-            ..reply((B, true))
+            ..hello_reply((NODE_B, true))
         }];
         assert_eq!(restore_source(&local, &replies), RestoreSource::Leaderless);
         let mut reporter = DataLossReporter::new(&local, false);
@@ -220,13 +222,13 @@ mod tests {
 
     #[test]
     fn peer_in_a_generation_older_than_the_member_list_is_no_restore_source() {
-        let mut local = pair_with_witness(A);
+        let mut local = pair_with_witness(NODE_A);
         local.had_data = true;
         let members = local.roster.current().members().to_vec();
-        let cluster_generation = ClusterGeneration::first(B);
+        let cluster_generation = ClusterGeneration::first(NODE_B);
         let others = [HelloReply {
             control_lineage: cluster_generation.to_wire(),
-            ..reply((B, true))
+            ..hello_reply((NODE_B, true))
         }];
         for (generation, expected) in [
             (1, RestoreSource::Available),
@@ -247,9 +249,9 @@ mod tests {
 
     #[test]
     fn data_loss_message_recommends_quarantined_data_before_a_new_cluster() {
-        let mut local = pair_with_witness(A);
+        let mut local = pair_with_witness(NODE_A);
         local.had_data = true;
-        let others = [reply((B, false)), reply((W, false))];
+        let others = [hello_reply((NODE_B, false)), hello_reply((WITNESS, false))];
         let lacks = |has_quarantine| {
             DataLossReporter::new(&local, has_quarantine)
                 .check(&local, &others)
@@ -262,12 +264,12 @@ mod tests {
     #[test]
     fn unreachable_node_is_a_possible_restore_source() {
         assert_eq!(
-            restore_source_for(true, &[(W, true)]),
-            RestoreSource::Unreachable(vec![B])
+            restore_source_for(true, &[(WITNESS, true)]),
+            RestoreSource::Unreachable(vec![NODE_B])
         );
         assert_eq!(
-            restore_source_for(false, &[(W, true)]),
-            RestoreSource::Unreachable(vec![B])
+            restore_source_for(false, &[(WITNESS, true)]),
+            RestoreSource::Unreachable(vec![NODE_B])
         );
     }
 }

@@ -16,20 +16,20 @@ use types::{Instant, NodeId};
 use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::Proposer;
-use crate::consensus::voters::{QUERY_TIMEOUT, bootstrap_group, request_admission};
+use crate::consensus::voters::{QUICK_RPC_TIMEOUT, bootstrap_group, request_admission};
 use crate::group::{ControlGroup, Group, GroupName, MemberId, MemoryGroup};
-use crate::network::{ClientFactory, WitnessOrder, hello, query_incarnations};
+use crate::network::{ClientFactory, WitnessSendGate, hello_all_members, query_incarnations};
 use crate::peers::join_stall;
-use crate::peers::local::Outdated;
+use crate::peers::local::OutdatedPart;
 use crate::replication::changes::ChangeHub;
 use crate::replication::pending::PendingChanges;
-use crate::store::{Journal, LogStore, Observer, StateMachine};
+use crate::store::{Journal, LogStore, StateMachine, StateObserver};
 
 mod due;
 
 use due::{apply_leader_health, is_new_generation_due};
 
-/// The interval at which the state group's health is checked, unless the groups are quiet.
+/// How often the state group's health is checked, except while the Raft groups are idle.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Keeps this member in the state generation that the control group has committed, and starts a new one when needed.
@@ -37,8 +37,8 @@ pub(crate) struct StateGroupSupervisor {
     pub(crate) control: Proposer<ControlGroup>,
     pub(crate) state: Proposer<MemoryGroup>,
     pub(crate) committed: watch::Receiver<ControlState>,
-    pub(crate) hub: Arc<ChangeHub>,
-    pub(crate) pending: Arc<PendingChanges>,
+    pub(crate) change_hub: Arc<ChangeHub>,
+    pub(crate) pending_changes: Arc<PendingChanges>,
     /// The number of generations started because of a stalled join, since the other node was last a voter.
     pub(crate) stall_recoveries: u32,
 }
@@ -52,7 +52,8 @@ enum GenerationEnd {
 }
 
 impl StateGroupSupervisor {
-    /// Runs until it is dropped, or the state group stops permanently on this member.
+    /// Keeps this member in the current state generation, until dropped or until the state group stops permanently
+    /// here.
     pub(crate) async fn run(mut self) {
         // State from earlier generations that the running one may still lack.
         let mut carried = ClusterState::default();
@@ -61,13 +62,14 @@ impl StateGroupSupervisor {
             let state_generation = self.committed.get_and_update().state_generation();
             let Some(state_generation) = state_generation else {
                 let unhealthy_for = self.now() - unhealthy_since;
-                self.propose_if_due(None, false, unhealthy_for).await;
+                self.propose_generation_if_due(None, false, unhealthy_for)
+                    .await;
                 self.wait_for_control_change().await;
                 continue;
             };
             match self.run_generation(state_generation, &mut carried).await {
                 GenerationEnd::Superseded => unhealthy_since = self.now(),
-                GenerationEnd::Failed(_) if self.state.slot.stopped().is_some() => return,
+                GenerationEnd::Failed(_) if self.state.slot.stop_reason().is_some() => return,
                 GenerationEnd::Failed(reason) => {
                     tracing::error!(%reason, "the state group stopped on this member");
                     self.state.slot.stop(reason);
@@ -92,7 +94,7 @@ impl StateGroupSupervisor {
         tokio::select! {
             biased;
             Ok(()) = self.committed.changed() => {}
-            () = self.state.local.quiet.pause(POLL_INTERVAL) => {}
+            () = self.state.local.quiet_mode.sleep_between_polls(POLL_INTERVAL) => {}
         }
     }
 
@@ -101,12 +103,13 @@ impl StateGroupSupervisor {
         state_generation: StateGeneration,
         carried: &mut ClusterState,
     ) -> GenerationEnd {
-        let (running, log) = match self.start(state_generation).await {
+        let (running, log) = match self.start_instance(state_generation).await {
             Ok(started) => started,
             Err(reason) => return GenerationEnd::Failed(reason),
         };
-        self.pending.set_expected_backlog(carried.session_count());
-        self.state.slot.set(Some(running.clone()));
+        self.pending_changes
+            .set_expected_backlog(carried.session_count());
+        self.state.slot.set_instance(Some(running.clone()));
         if self.is_bootstrap_node(state_generation) {
             let founding = bootstrap_group(&running).await;
             let generation = state_generation.generation;
@@ -136,8 +139,12 @@ impl StateGroupSupervisor {
                 unhealthy_since = self.now();
             } else {
                 let unhealthy_for = self.now() - unhealthy_since;
-                self.propose_if_due(Some(state_generation), has_republished, unhealthy_for)
-                    .await;
+                self.propose_generation_if_due(
+                    Some(state_generation),
+                    has_republished,
+                    unhealthy_for,
+                )
+                .await;
             }
             // Cancel safe: both only wait.
             tokio::select! {
@@ -147,11 +154,11 @@ impl StateGroupSupervisor {
             }
         };
         self.set_healthy(false);
-        if self.state.slot.stopped().is_some() {
+        if self.state.slot.stop_reason().is_some() {
             return end;
         }
-        self.remember_voters(&running);
-        self.state.slot.set(None);
+        self.record_voters(&running);
+        self.state.slot.set_instance(None);
         self.carry_over_state(&log, carried);
         if running.raft.shutdown().await.is_err() {
             tracing::warn!("the previous state group generation did not shut down cleanly");
@@ -176,7 +183,7 @@ impl StateGroupSupervisor {
             }
             return;
         };
-        if waited < join_stall::timeout(self.stall_recoveries)
+        if waited < join_stall::stall_timeout(self.stall_recoveries)
             || !running.raft.is_leader()
             || !self.control_is_healthy()
         {
@@ -220,10 +227,10 @@ impl StateGroupSupervisor {
     async fn check_rollback_and_join(&self, running: &RaftInstance<MemoryGroup>) {
         let local = &self.state.local;
         if local.needs_rollback_check() {
-            let known = query_incarnations(local, &self.state.peers, QUERY_TIMEOUT).await;
+            let known = query_incarnations(local, &self.state.peers, QUICK_RPC_TIMEOUT).await;
             match known.last_active {
                 Some(incarnation) if local.store_missed_incarnation(incarnation) => {
-                    local.mark_outdated(Outdated::Store);
+                    local.mark_outdated(OutdatedPart::Store);
                     local.complete_rollback_check();
                 }
                 Some(_) => local.complete_rollback_check(),
@@ -235,7 +242,7 @@ impl StateGroupSupervisor {
     }
 
     /// Records the voters of the ending generation as active incarnations, because no other record of them remains.
-    fn remember_voters(&self, running: &RaftInstance<MemoryGroup>) {
+    fn record_voters(&self, running: &RaftInstance<MemoryGroup>) {
         let local = &self.state.local;
         for voter in running.voters() {
             local.record_active_incarnation(voter.node, Some(voter.incarnation));
@@ -244,12 +251,12 @@ impl StateGroupSupervisor {
 
     /// Merges the state of the ending generation into `carried`, to be republished in the next one.
     fn carry_over_state(&self, log: &LogStore<MemoryGroup>, carried: &mut ClusterState) {
-        let mut known = self.hub.applied_state().state();
+        let mut known = self.change_hub.applied_state().state();
         // The leader may have acknowledged entries whose commit has not reached this member.
         for command in log.commands() {
             known.apply(&command);
         }
-        if carried.is_blank() {
+        if carried.has_no_session_records() {
             // The usual case: everything was republished, so the state can be moved instead of merged.
             *carried = known;
         } else {
@@ -257,7 +264,7 @@ impl StateGroupSupervisor {
         }
     }
 
-    async fn start(
+    async fn start_instance(
         &self,
         state_generation: StateGeneration,
     ) -> Result<(RaftInstance<MemoryGroup>, LogStore<MemoryGroup>), String> {
@@ -268,41 +275,43 @@ impl StateGroupSupervisor {
         };
         let clients = ClientFactory {
             local: Arc::clone(local),
-            peers: self.state.peers.clone(),
+            transport: self.state.peers.clone(),
             id,
             generation: state_generation.to_wire(),
-            witness_order: WitnessOrder::new(None),
+            witness_order: WitnessSendGate::new(None),
         };
-        let observer: Arc<dyn Observer<MemoryGroup>> = self.hub.clone();
-        let probe = local.probe(MemoryGroup::NAME, state_generation.to_wire());
-        let applied = Arc::clone(self.hub.applied_state());
-        let machine = StateMachine::new(None, applied, observer, Journal::None).with_probe(probe);
+        let observer: Arc<dyn StateObserver<MemoryGroup>> = self.change_hub.clone();
+        let probe = local.group_observer(MemoryGroup::NAME, state_generation.to_wire());
+        let applied = Arc::clone(self.change_hub.applied_state());
+        let machine =
+            StateMachine::new(None, applied, observer, Journal::Discard).with_probe(probe);
         let log = LogStore::in_memory();
         let running = RaftInstance::start(clients, machine, log.clone(), false).await?;
         Ok((running, log))
     }
 
-    /// Queues the sessions and neighbours of `carried` that the running generation lacks.
+    /// Queues for replication the sessions and neighbours in `carried`, the state from earlier generations, that the
+    /// current generation lacks.
     fn republish(&self, carried: &mut ClusterState) {
         let known = std::mem::take(carried);
         let missing = self
-            .hub
+            .change_hub
             .with_state(|state| known.sessions_missing_in(state).collect::<Vec<_>>());
         #[cfg(feature = "mutants")]
-        let missing = mutated(missing, self.state.local.member.id);
+        let missing = apply_mutants(missing, self.state.local.member.id);
         let neighbors = self
-            .hub
+            .change_hub
             .with_state(|state| known.neighbors_missing_in(state).collect::<Vec<_>>());
         if !missing.is_empty() || !neighbors.is_empty() {
-            self.pending.record_republish();
+            self.pending_changes.record_republish();
             tracing::info!(
                 changes = missing.len(),
                 neighbors = neighbors.len(),
                 "republishing state to the new generation"
             );
         }
-        self.pending.requeue(missing, neighbors);
-        self.pending.set_expected_backlog(0);
+        self.pending_changes.requeue(missing, neighbors);
+        self.pending_changes.set_expected_backlog(0);
     }
 
     fn state_health(&self) -> Health {
@@ -310,13 +319,13 @@ impl StateGroupSupervisor {
         self.state.slot.health(self.now(), timeout)
     }
 
-    /// The state group's leader, if it is removed or leaving but cannot learn that through the control group. Such a
-    /// leader would never remove itself.
+    /// The state group's leader, if it is removed or being removed but no longer follows the control group. Such a
+    /// leader never learns of its removal, and would not leave by itself.
     fn removed_leader(&self) -> Option<NodeId> {
-        let leader = self.state.slot.running()?.leader()?.node;
+        let leader = self.state.slot.running_instance()?.leader()?.node;
         let local = &self.state.local;
         let stays = local.roster.current().may_join(leader);
-        let control = self.control.slot.running()?;
+        let control = self.control.slot.running_instance()?;
         // A disk failure may have stopped the leader's control group.
         let follows_control = || {
             let is_member = !control.incarnations(leader).is_empty();
@@ -335,7 +344,7 @@ impl StateGroupSupervisor {
 
     /// Proposes the next state generation if the current one has been unhealthy for long enough, and no reachable
     /// member reports it as healthy.
-    async fn propose_if_due(
+    async fn propose_generation_if_due(
         &self,
         current: Option<StateGeneration>,
         was_voter: bool,
@@ -343,12 +352,12 @@ impl StateGroupSupervisor {
     ) {
         let local = &self.state.local;
         // A short outage is an election. Before the first generation there is no reason to wait.
-        if local.is_witness() || (current.is_some() && unhealthy_for < QUERY_TIMEOUT) {
+        if local.is_witness() || (current.is_some() && unhealthy_for < QUICK_RPC_TIMEOUT) {
             return;
         }
-        let mut replies = hello(local, &self.state.peers, QUERY_TIMEOUT).await;
+        let mut replies = hello_all_members(local, &self.state.peers, QUICK_RPC_TIMEOUT).await;
         // Ignore members in another cluster generation. Keep those in none yet, which hold no data.
-        let cluster_generation = self.control.slot.running();
+        let cluster_generation = self.control.slot.running_instance();
         let cluster_generation = cluster_generation.map_or(0, |running| running.generation);
         replies.retain(|reply| [0, cluster_generation].contains(&reply.control_lineage));
         let removed = self.removed_leader();
@@ -371,7 +380,7 @@ impl StateGroupSupervisor {
 
     async fn propose_generation(&self, generation: u64) {
         let local = &self.state.local;
-        let command = ControlCommand::FormState {
+        let command = ControlCommand::StartStateGeneration {
             generation,
             bootstrap_node: local.member.id,
             incarnation: local.incarnation,
@@ -383,9 +392,9 @@ impl StateGroupSupervisor {
     }
 }
 
-/// Drops the changes that the enabled mutant fails to republish.
+/// For mutation testing: removes from `missing` the session changes that the enabled mutant must not republish.
 #[cfg(feature = "mutants")]
-fn mutated(
+fn apply_mutants(
     mut missing: Vec<types::SessionChange>,
     local_id: types::NodeId,
 ) -> Vec<types::SessionChange> {

@@ -15,20 +15,20 @@ use types::{Instant, NeighborRecord, NodeId, SessionChange};
 
 use super::checksums::ChecksumHistory;
 use crate::group::MemoryGroup;
-use crate::store::{AppliedState, Observer};
+use crate::store::{AppliedState, StateObserver};
 
 /// One committed update of the state group: a full snapshot, or a batch of changes.
 #[derive(Clone, Debug)]
 pub enum CommittedUpdate {
     /// The whole current state. A consumer gets it first, and again whenever it falls behind. The consumer may hold
-    /// newer sessions, so only an audit ([`ChangeStream::checkpoint`]) may delete those that are missing here.
+    /// newer sessions, so only an audit ([`ChangeStream::drain_and_query`]) may delete those that are missing here.
     Snapshot(Arc<ClusterState>),
     /// A batch of changes proposed by one node.
     Batch {
         /// The node that proposed the batch.
         proposer: NodeId,
-        /// Whether this node proposed it, so that its tables hold it already.
-        own: bool,
+        /// Whether the local node proposed the batch, in which case its tables already have the changes.
+        is_local: bool,
         /// The session changes, without those that were stale when applied.
         sessions: Vec<SessionChange>,
         /// The neighbour entries that the proposer has resolved.
@@ -72,7 +72,7 @@ pub struct ChangeStream {
 struct AppliedBatch {
     batch: Arc<Batch>,
     /// The indexes of the changes that were stale when applied; almost always empty.
-    stale: Vec<u32>,
+    stale_indexes: Vec<u32>,
     applied_at: Instant,
 }
 
@@ -80,14 +80,14 @@ impl AppliedBatch {
     fn unpack(self, local_id: NodeId, names: &mut NameInterner) -> CommittedUpdate {
         let Self {
             batch,
-            stale,
+            stale_indexes,
             applied_at,
         } = self;
-        let is_stale = |index: u32| stale.binary_search(&index).is_ok();
+        let is_stale = |index: u32| stale_indexes.binary_search(&index).is_ok();
         let changes = (0..).zip(batch.sessions.iter());
         CommittedUpdate::Batch {
             proposer: batch.proposer,
-            own: batch.proposer == local_id,
+            is_local: batch.proposer == local_id,
             sessions: changes
                 .filter(|(index, _)| !is_stale(*index))
                 .filter_map(|(_, change)| change.unpack(names))
@@ -100,7 +100,7 @@ impl AppliedBatch {
 
 #[derive(Debug)]
 struct ConsumerLag {
-    behind: AtomicBool,
+    is_behind: AtomicBool,
     notify: Notify,
 }
 
@@ -111,13 +111,13 @@ impl ChangeStream {
     ///
     /// Applying is blocked meanwhile, so `query` must be fast. Cloning the state is fast too, but every shard that
     /// changes while the clone lives is copied.
-    pub fn checkpoint<T>(
+    pub fn drain_and_query<T>(
         &mut self,
         query: impl FnOnce(&ClusterState, u64) -> T,
     ) -> Option<(Vec<CommittedUpdate>, T)> {
         // Updates are queued under the state lock, so none can arrive between draining and querying.
         let (waiting, result) = self.applied.with_state_and_index(|state, index| {
-            if self.lag.behind.load(Ordering::Acquire) {
+            if self.lag.is_behind.load(Ordering::Acquire) {
                 return None;
             }
             let mut waiting = Vec::new();
@@ -135,7 +135,7 @@ impl ChangeStream {
         loop {
             // The hub sets the flag after the state has changed, so a clone taken after clearing it includes all
             // dropped updates.
-            if self.lag.behind.swap(false, Ordering::AcqRel) {
+            if self.lag.is_behind.swap(false, Ordering::AcqRel) {
                 while self.queue.try_recv().is_ok() {}
                 return Some(CommittedUpdate::Snapshot(Arc::new(self.applied.state())));
             }
@@ -171,8 +171,8 @@ struct Consumer {
 }
 
 impl Consumer {
-    fn fall_behind(&self) {
-        self.lag.behind.store(true, Ordering::Release);
+    fn mark_behind(&self) {
+        self.lag.is_behind.store(true, Ordering::Release);
         self.lag.notify.notify_one();
     }
 }
@@ -200,13 +200,13 @@ impl ChangeHub {
     }
 
     pub(crate) fn checksum_at(&self, index: u64) -> Option<Checksum> {
-        self.checksums.lock().at(index)
+        self.checksums.lock().checksum_at(index)
     }
 
     pub(crate) fn subscribe(&self) -> ChangeStream {
         let (queue, receiver) = mpsc::channel(self.queue_capacity);
         let lag = Arc::new(ConsumerLag {
-            behind: AtomicBool::new(true),
+            is_behind: AtomicBool::new(true),
             notify: Notify::new(),
         });
         self.consumers.lock().push(Consumer {
@@ -223,8 +223,8 @@ impl ChangeHub {
     }
 }
 
-impl Observer<MemoryGroup> for ChangeHub {
-    fn applied(
+impl StateObserver<MemoryGroup> for ChangeHub {
+    fn on_applied(
         &self,
         index: u64,
         state: &ClusterState,
@@ -243,22 +243,22 @@ impl Observer<MemoryGroup> for ChangeHub {
         consumers.retain(|consumer| !consumer.queue.is_closed());
         for consumer in consumers.iter() {
             let Ok(permit) = consumer.queue.try_reserve() else {
-                consumer.fall_behind();
+                consumer.mark_behind();
                 continue;
             };
             permit.send(AppliedBatch {
                 batch: Arc::clone(batch),
-                stale: stale.clone(),
+                stale_indexes: stale.clone(),
                 applied_at: self.clock.now(),
             });
         }
     }
 
-    fn replaced(&self, _index: u64, _state: &ClusterState) {
+    fn on_state_replaced(&self, _index: u64, _state: &ClusterState) {
         // The new state may belong to another generation, whose log indexes restart.
         *self.checksums.lock() = ChecksumHistory::default();
         self.route_changes.send(());
-        self.consumers.lock().iter().for_each(Consumer::fall_behind);
+        self.consumers.lock().iter().for_each(Consumer::mark_behind);
     }
 }
 
@@ -268,7 +268,7 @@ mod tests {
 
     use super::*;
 
-    fn batch(sequence: u64) -> StateCommand {
+    fn empty_batch(sequence: u64) -> StateCommand {
         StateCommand::from(Batch {
             proposer: NodeId(2),
             incarnation: Incarnation(1),
@@ -278,9 +278,14 @@ mod tests {
         })
     }
 
-    fn apply(hub: &ChangeHub, sequence: u64) {
+    fn apply_empty_batch(hub: &ChangeHub, sequence: u64) {
         let outcome = StateOutcome::Applied { stale: Vec::new() };
-        hub.applied(1, &hub.applied_state().state(), &batch(sequence), &outcome);
+        hub.on_applied(
+            1,
+            &hub.applied_state().state(),
+            &empty_batch(sequence),
+            &outcome,
+        );
     }
 
     #[tokio::test]
@@ -291,10 +296,13 @@ mod tests {
             changes.next().await,
             Some(CommittedUpdate::Snapshot(_))
         ));
-        apply(&hub, 1);
+        apply_empty_batch(&hub, 1);
         assert!(matches!(
             changes.next().await,
-            Some(CommittedUpdate::Batch { own: false, .. })
+            Some(CommittedUpdate::Batch {
+                is_local: false,
+                ..
+            })
         ));
     }
 
@@ -308,7 +316,7 @@ mod tests {
             Some(CommittedUpdate::Snapshot(_))
         ));
         let then = clock.now();
-        apply(&hub, 1);
+        apply_empty_batch(&hub, 1);
         tokio::time::advance(std::time::Duration::from_millis(300)).await;
         let late = changes.next().await;
         assert!(
@@ -319,35 +327,38 @@ mod tests {
     #[test]
     fn checksum_history_is_cleared_when_the_state_is_replaced() {
         let hub = ChangeHub::new(NodeId(1), 4, Clock::start());
-        apply(&hub, 1);
+        apply_empty_batch(&hub, 1);
         assert!(hub.checksum_at(1).is_some());
-        hub.replaced(0, &ClusterState::default());
+        hub.on_state_replaced(0, &ClusterState::default());
         assert_eq!(hub.checksum_at(1), None);
     }
 
     #[tokio::test]
-    async fn checkpoint_drains_queued_batches_and_fails_while_the_consumer_is_behind() {
+    async fn drain_and_query_returns_queued_batches_and_fails_while_the_consumer_is_behind() {
         let hub = ChangeHub::new(NodeId(1), 2, Clock::start());
         let mut changes = hub.subscribe();
         let sessions = |state: &ClusterState, _| state.session_count();
         assert!(
-            changes.checkpoint(sessions).is_none(),
+            changes.drain_and_query(sessions).is_none(),
             "the initial snapshot is pending"
         );
         assert!(matches!(
             changes.next().await,
             Some(CommittedUpdate::Snapshot(_))
         ));
-        apply(&hub, 1);
-        apply(&hub, 2);
-        let (waiting, held) = changes.checkpoint(sessions).unwrap();
+        apply_empty_batch(&hub, 1);
+        apply_empty_batch(&hub, 2);
+        let (waiting, held) = changes.drain_and_query(sessions).unwrap();
         assert_eq!((waiting.len(), held), (2, 0));
-        let (waiting, _) = changes.checkpoint(sessions).unwrap();
+        let (waiting, _) = changes.drain_and_query(sessions).unwrap();
         assert_eq!(waiting.len(), 0);
         for sequence in 3..=5 {
-            apply(&hub, sequence);
+            apply_empty_batch(&hub, sequence);
         }
-        assert!(changes.checkpoint(sessions).is_none(), "it fell behind");
+        assert!(
+            changes.drain_and_query(sessions).is_none(),
+            "it fell behind"
+        );
         assert!(matches!(
             changes.next().await,
             Some(CommittedUpdate::Snapshot(_))
@@ -363,16 +374,16 @@ mod tests {
             Some(CommittedUpdate::Snapshot(_))
         ));
         for sequence in 1..=3 {
-            apply(&hub, sequence);
+            apply_empty_batch(&hub, sequence);
         }
         assert!(matches!(
             changes.next().await,
             Some(CommittedUpdate::Snapshot(_))
         ));
-        apply(&hub, 4);
+        apply_empty_batch(&hub, 4);
         assert!(matches!(
             changes.next().await,
-            Some(CommittedUpdate::Batch { own: true, .. })
+            Some(CommittedUpdate::Batch { is_local: true, .. })
         ));
         drop(hub);
         assert!(changes.next().await.is_none());

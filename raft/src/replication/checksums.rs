@@ -10,7 +10,7 @@ use raft_state::Checksum;
 /// The number of checksums kept: ten seconds of entries from two nodes that each propose every 5 ms, in 64 KiB.
 const HISTORY_LENGTH: usize = 4_096;
 
-/// The checksums of one log, by ascending index.
+/// The state checksums after the most recent entries of one Raft log, in index order.
 #[derive(Debug, Default)]
 pub(crate) struct ChecksumHistory(VecDeque<(u64, Checksum)>);
 
@@ -24,7 +24,7 @@ impl ChecksumHistory {
     }
 
     /// The checksum after the entry at `index`; `None` if it was evicted or never recorded.
-    pub(crate) fn at(&self, index: u64) -> Option<Checksum> {
+    pub(crate) fn checksum_at(&self, index: u64) -> Option<Checksum> {
         let position = self
             .0
             .binary_search_by_key(&index, |(index, _)| *index)
@@ -43,10 +43,10 @@ mod tests {
         for index in (1..=5_000).filter(|index| *index != 4_000) {
             history.push(index, Checksum(10 * index));
         }
-        assert_eq!(history.at(904), Some(Checksum(9_040)));
-        assert_eq!(history.at(5_000), Some(Checksum(50_000)));
+        assert_eq!(history.checksum_at(904), Some(Checksum(9_040)));
+        assert_eq!(history.checksum_at(5_000), Some(Checksum(50_000)));
         assert_eq!(
-            [903, 4_000, 5_001].map(|index| history.at(index)),
+            [903, 4_000, 5_001].map(|index| history.checksum_at(index)),
             [None; 3]
         );
     }

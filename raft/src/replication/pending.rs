@@ -15,49 +15,49 @@ use types::{Epoch, Giid, NeighborRecord, SessionChange, SessionId};
 
 use crate::error::PublishRefused;
 
-/// One over this number is the share of each batch reserved for the backlog, so that new changes cannot starve it.
+/// Each batch reserves 1/N of its size for changes that are being republished, so that new changes cannot starve them.
 const BACKLOG_SHARE_DIVISOR: usize = 8;
 
 /// The queue of local session and neighbour changes, shared between their producers and the task that proposes them.
 #[derive(Debug)]
 pub(crate) struct PendingChanges {
     // Held for a few map operations, never across an await.
-    queue: Mutex<Queue>,
+    queue: Mutex<ChangeQueue>,
     limit: usize,
     notify: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct ChangeQueue {
     /// The latest change of each queued session, in the order in which the sessions were first queued.
     sessions: VecDeque<SessionChange>,
-    /// The position of each queued session, counted from the first change ever queued. Nodes, not clients, generate the
-    /// partly random IDs, and the map's iteration order is never used.
+    /// The queue position of each queued session, counted from the first change ever queued. A hash map is safe here:
+    /// nodes, not clients, generate the partly random IDs, and iteration order is never used.
     positions: HashMap<SessionId, u64, RandomState>,
     /// The number of changes dequeued so far, which is the position of the queue's head.
-    taken: u64,
+    dequeued_count: u64,
     // An ordered map, so that simulations are deterministic.
     neighbors: BTreeMap<(Giid, IpAddr), NeighborRecord>,
     /// Changes from an earlier state generation that must be republished. New changes have priority in each batch. The
     /// session table bounds its size.
-    backlog: VecDeque<SessionChange>,
-    /// An estimate of the backlog, used until the real one has been computed.
+    republish_backlog: VecDeque<SessionChange>,
+    /// The estimated number of changes to republish from an earlier state generation, used until they are queued.
     expected_backlog: usize,
-    /// The number of backlog changes in the batch that is in flight.
+    /// The number of republished changes in the batch that is in flight.
     backlog_in_flight: usize,
-    /// The rank of each session removal sent since the backlog began, or in the last batch. It keeps an older backlog
-    /// record from reviving the session.
+    /// The rank (epoch, version) of each session removal sent since republishing began, or in the last batch. It keeps
+    /// an older republished record from reviving the session.
     tombstones: HashMap<SessionId, (Epoch, u32), RandomState>,
-    refused: u64,
+    refused_count: u64,
     /// The number of state generations to which earlier state was republished.
     republish_count: u64,
 }
 
-impl Queue {
+impl ChangeQueue {
     /// Queues `change`, or merges it with its session's queued change. Returns `false` if the session is not queued and
     /// the queue is `full`.
     fn add(&mut self, change: SessionChange, full: bool) -> bool {
-        let next = self.taken + self.sessions.len() as u64;
+        let next = self.dequeued_count + self.sessions.len() as u64;
         match self.positions.entry(change.id()) {
             Entry::Vacant(_) if full => return false,
             Entry::Vacant(entry) => {
@@ -65,7 +65,7 @@ impl Queue {
                 self.sessions.push_back(change);
             }
             Entry::Occupied(entry) => {
-                let ahead = usize::try_from(entry.get() - self.taken).ok();
+                let ahead = usize::try_from(entry.get() - self.dequeued_count).ok();
                 let known = ahead.and_then(|ahead| self.sessions.get_mut(ahead));
                 if let Some(known) = known
                     && change.rank() > known.rank()
@@ -118,7 +118,7 @@ impl PendingChanges {
             }
         }
         let pending = queue.len();
-        queue.refused += u64::try_from(refused).unwrap_or(u64::MAX);
+        queue.refused_count += u64::try_from(refused).unwrap_or(u64::MAX);
         drop(queue);
         self.notify.notify_one();
         if refused == 0 {
@@ -132,7 +132,7 @@ impl PendingChanges {
     /// already queued are newer, and are kept.
     pub(crate) fn requeue(&self, sessions: Vec<SessionChange>, neighbors: Vec<NeighborRecord>) {
         let mut queue = self.queue.lock();
-        queue.backlog.extend(sessions);
+        queue.republish_backlog.extend(sessions);
         for neighbor in neighbors {
             let key = (neighbor.interface, neighbor.ip);
             queue.neighbors.entry(key).or_insert(neighbor);
@@ -141,7 +141,7 @@ impl PendingChanges {
         self.notify.notify_one();
     }
 
-    /// Waits until the queue or the backlog has a change. Cancel safe.
+    /// Waits until a new or republished change is queued. Cancel safe.
     pub(crate) async fn wait_until_non_empty(&self) {
         while self.is_empty() {
             self.notify.notified().await;
@@ -150,28 +150,28 @@ impl PendingChanges {
 
     pub(crate) fn is_empty(&self) -> bool {
         let queue = self.queue.lock();
-        queue.len() == 0 && queue.backlog.is_empty()
+        queue.len() == 0 && queue.republish_backlog.is_empty()
     }
 
     /// Dequeues one batch: up to `limit` session changes, oldest first, and all neighbours.
-    pub(crate) fn take(&self, limit: usize) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
+    pub(crate) fn take_batch(&self, limit: usize) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
         let mut queue = self.queue.lock();
-        if queue.backlog.is_empty() && queue.expected_backlog == 0 {
+        if queue.republish_backlog.is_empty() && queue.expected_backlog == 0 {
             queue.tombstones.clear();
             queue.tombstones.shrink_to(limit);
         }
         let neighbors: Vec<_> = std::mem::take(&mut queue.neighbors).into_values().collect();
-        let kept_free = (limit / BACKLOG_SHARE_DIVISOR).min(queue.backlog.len());
+        let kept_free = (limit / BACKLOG_SHARE_DIVISOR).min(queue.republish_backlog.len());
         let count = (limit - kept_free).min(queue.sessions.len());
         let mut sessions: Vec<_> = queue.sessions.drain(..count).collect();
         for change in &sessions {
             queue.positions.remove(&change.id());
             queue.record_removal(change);
         }
-        queue.taken += count as u64;
+        queue.dequeued_count += count as u64;
         let new_changes = sessions.len();
         while sessions.len() < limit
-            && let Some(change) = queue.backlog.pop_front()
+            && let Some(change) = queue.republish_backlog.pop_front()
         {
             let tombstone = queue.tombstones.get(&change.id());
             // The removal itself must pass, because only an earlier generation may have received it.
@@ -184,7 +184,7 @@ impl PendingChanges {
         (sessions, neighbors)
     }
 
-    /// The number of queued changes, without the backlog.
+    /// The number of queued new changes, not counting those to be republished.
     pub(crate) fn len(&self) -> usize {
         self.queue.lock().len()
     }
@@ -194,12 +194,13 @@ impl PendingChanges {
     }
 
     /// The number of changes from an earlier state generation that are queued, in flight or expected.
-    pub(crate) fn backlog(&self) -> usize {
+    pub(crate) fn backlog_len(&self) -> usize {
         let queue = self.queue.lock();
-        queue.backlog.len() + queue.expected_backlog + queue.backlog_in_flight
+        queue.republish_backlog.len() + queue.expected_backlog + queue.backlog_in_flight
     }
 
-    /// Sets the estimated backlog of a new state generation, until the real one is queued.
+    /// Sets the estimated number of changes to republish to a new state generation, which is reported until they are
+    /// queued.
     pub(crate) fn set_expected_backlog(&self, count: usize) {
         self.queue.lock().expected_backlog = count;
     }
@@ -212,8 +213,8 @@ impl PendingChanges {
         self.queue.lock().republish_count
     }
 
-    pub(crate) fn refused(&self) -> u64 {
-        self.queue.lock().refused
+    pub(crate) fn refused_count(&self) -> u64 {
+        self.queue.lock().refused_count
     }
 }
 
@@ -221,7 +222,7 @@ impl PendingChanges {
 mod tests {
     use super::*;
 
-    fn removal(id: u128, version: u32) -> SessionChange {
+    fn session_removal(id: u128, version: u32) -> SessionChange {
         SessionChange::Remove {
             id: SessionId(id),
             epoch: Epoch(1),
@@ -234,11 +235,19 @@ mod tests {
         let pending = PendingChanges::new(10);
         pending
             .add(
-                vec![removal(1, 1), removal(2, 1), removal(1, 3), removal(1, 2)],
+                vec![
+                    session_removal(1, 1),
+                    session_removal(2, 1),
+                    session_removal(1, 3),
+                    session_removal(1, 2),
+                ],
                 vec![],
             )
             .unwrap();
-        assert_eq!(pending.take(10).0, [removal(1, 3), removal(2, 1)]);
+        assert_eq!(
+            pending.take_batch(10).0,
+            [session_removal(1, 3), session_removal(2, 1)]
+        );
         assert_eq!(pending.len(), 0);
     }
 
@@ -246,7 +255,12 @@ mod tests {
     fn full_queue_rejects_new_sessions_but_updates_queued_ones() {
         let pending = PendingChanges::new(2);
         let refused = pending.add(
-            vec![removal(1, 1), removal(2, 1), removal(3, 1), removal(2, 2)],
+            vec![
+                session_removal(1, 1),
+                session_removal(2, 1),
+                session_removal(3, 1),
+                session_removal(2, 2),
+            ],
             vec![],
         );
         assert_eq!(
@@ -256,9 +270,9 @@ mod tests {
                 pending: 2
             })
         );
-        assert_eq!(pending.refused(), 1);
-        assert_eq!(pending.take(1).0, [removal(1, 1)]);
-        assert_eq!(pending.take(1).0, [removal(2, 2)]);
+        assert_eq!(pending.refused_count(), 1);
+        assert_eq!(pending.take_batch(1).0, [session_removal(1, 1)]);
+        assert_eq!(pending.take_batch(1).0, [session_removal(2, 2)]);
     }
 
     #[test]
@@ -269,66 +283,75 @@ mod tests {
             mac: types::MacAddr([2, 0, 0, 0, 0, last]),
         };
         let pending = PendingChanges::new(4);
-        pending.add(vec![removal(1, 2)], vec![neighbor(2)]).unwrap();
-        pending.requeue(vec![removal(1, 1), removal(3, 1)], vec![neighbor(1)]);
-        let (sessions, neighbors) = pending.take(4);
-        assert_eq!(sessions, [removal(1, 2), removal(3, 1)]);
+        pending
+            .add(vec![session_removal(1, 2)], vec![neighbor(2)])
+            .unwrap();
+        pending.requeue(
+            vec![session_removal(1, 1), session_removal(3, 1)],
+            vec![neighbor(1)],
+        );
+        let (sessions, neighbors) = pending.take_batch(4);
+        assert_eq!(sessions, [session_removal(1, 2), session_removal(3, 1)]);
         assert_eq!(neighbors, [neighbor(2)]);
         assert!(pending.is_empty());
     }
 
     #[test]
-    fn backlog_is_sent_after_new_changes() {
+    fn republished_changes_are_sent_after_new_changes() {
         let pending = PendingChanges::new(2);
-        pending.requeue(vec![removal(7, 1), removal(8, 1)], vec![]);
-        pending.add(vec![removal(1, 1)], vec![]).unwrap();
-        assert_eq!(pending.take(2).0, [removal(1, 1), removal(7, 1)]);
-        assert_eq!(pending.take(2).0, [removal(8, 1)]);
+        pending.requeue(vec![session_removal(7, 1), session_removal(8, 1)], vec![]);
+        pending.add(vec![session_removal(1, 1)], vec![]).unwrap();
+        assert_eq!(
+            pending.take_batch(2).0,
+            [session_removal(1, 1), session_removal(7, 1)]
+        );
+        assert_eq!(pending.take_batch(2).0, [session_removal(8, 1)]);
     }
 
     #[test]
-    fn backlog_change_older_than_a_sent_removal_is_dropped() {
+    fn republished_change_older_than_a_sent_session_removal_is_dropped() {
         let pending = PendingChanges::new(100);
-        pending.requeue((1..20).map(|id| removal(id, 1)).collect(), vec![]);
+        pending.requeue((1..20).map(|id| session_removal(id, 1)).collect(), vec![]);
         pending
-            .add(vec![removal(15, 2), removal(16, 0)], vec![])
+            .add(vec![session_removal(15, 2), session_removal(16, 0)], vec![])
             .unwrap();
         let mut sent = Vec::new();
         while !pending.is_empty() {
-            sent.extend(pending.take(8).0);
+            sent.extend(pending.take_batch(8).0);
         }
-        assert!(sent.contains(&removal(15, 2)) && !sent.contains(&removal(15, 1)));
-        assert!(sent.contains(&removal(16, 1)), "it is newer");
+        assert!(sent.contains(&session_removal(15, 2)) && !sent.contains(&session_removal(15, 1)));
+        assert!(sent.contains(&session_removal(16, 1)), "it is newer");
         assert_eq!(sent.len(), 20);
     }
 
-    /// The removal was in the last batch of the previous generation, which may not have been committed.
+    /// Covers a session removal in the last batch of the previous state generation, which may not have been committed.
     #[test]
     fn removal_in_the_last_batch_suppresses_older_requeued_changes() {
         let pending = PendingChanges::new(100);
-        pending.add(vec![removal(15, 2)], vec![]).unwrap();
-        assert_eq!(pending.take(8).0, [removal(15, 2)]);
+        pending.add(vec![session_removal(15, 2)], vec![]).unwrap();
+        assert_eq!(pending.take_batch(8).0, [session_removal(15, 2)]);
         pending.set_expected_backlog(2);
-        pending.requeue(vec![removal(15, 1), removal(16, 1)], vec![]);
+        pending.requeue(vec![session_removal(15, 1), session_removal(16, 1)], vec![]);
         pending.set_expected_backlog(0);
-        assert_eq!(pending.take(8).0, [removal(16, 1)]);
-        assert_eq!((pending.backlog(), pending.len()), (1, 0));
+        assert_eq!(pending.take_batch(8).0, [session_removal(16, 1)]);
+        assert_eq!((pending.backlog_len(), pending.len()), (1, 0));
         pending.mark_batch_committed();
-        assert_eq!(pending.backlog(), 0);
+        assert_eq!(pending.backlog_len(), 0);
         // The removal itself is sent again, because the new generation never received it.
-        pending.requeue(vec![removal(15, 2)], vec![]);
-        assert_eq!(pending.take(8).0, [removal(15, 2)]);
+        pending.requeue(vec![session_removal(15, 2)], vec![]);
+        assert_eq!(pending.take_batch(8).0, [session_removal(15, 2)]);
     }
 
     #[test]
-    fn continuous_new_changes_do_not_starve_the_backlog() {
+    fn continuous_new_changes_do_not_starve_republished_ones() {
         let pending = PendingChanges::new(100);
-        let many = |ids: core::ops::Range<u128>| ids.map(|id| removal(id, 1)).collect::<Vec<_>>();
+        let many =
+            |ids: core::ops::Range<u128>| ids.map(|id| session_removal(id, 1)).collect::<Vec<_>>();
         pending.requeue(many(1_000..1_004), vec![]);
         pending.add(many(0..40), vec![]).unwrap();
         let mut batches = 0;
-        while pending.backlog() > 0 {
-            let (sessions, _) = pending.take(16);
+        while pending.backlog_len() > 0 {
+            let (sessions, _) = pending.take_batch(16);
             assert_eq!(sessions.len(), 16);
             pending.mark_batch_committed();
             batches += 1;

@@ -23,20 +23,21 @@ const STOPPED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum number of committed batches that are not yet applied locally. At this limit the next batch waits.
 const MAX_UNAPPLIED_BATCHES: usize = 16;
-/// Batch size factor while the peer is down: each batch then takes a round trip to the witness, which may be distant.
-const SOLO_BATCH_FACTOR: usize = 8;
-/// While the peer is down, the log is compacted each time it has grown by this many normal batches' worth of changes.
-const SOLO_COMPACTION_BATCHES: usize = 12;
+/// The factor by which batches are larger while the peer is down, when each takes a round trip to a possibly distant
+/// witness.
+const PEER_DOWN_BATCH_FACTOR: usize = 8;
+/// How many normal-sized batches of changes may be logged between two log compactions while the peer is down.
+const PEER_DOWN_COMPACT_BATCHES: usize = 12;
 
 /// The task that proposes the queued local changes to the state group, in batches.
 pub(crate) struct BatchPublisher {
     pub(crate) proposer: Proposer<MemoryGroup>,
     pub(crate) pending: Arc<PendingChanges>,
-    pub(crate) hub: Arc<ChangeHub>,
+    pub(crate) change_hub: Arc<ChangeHub>,
 }
 
 impl BatchPublisher {
-    /// Runs until it is dropped.
+    /// Proposes the queued changes one batch at a time, until dropped.
     ///
     /// A batch keeps its sequence number across retries, so that it is applied only once. The next batch waits for it,
     /// so that the numbers stay in order. Meanwhile further changes coalesce in [`PendingChanges`].
@@ -47,12 +48,13 @@ impl BatchPublisher {
         let mut logged_alone = 0;
         loop {
             self.wait_for_changes(&mut unapplied).await;
-            if self.pending.len() < local.limits.batch {
+            if self.pending.len() < local.limits.max_batch_changes {
                 tokio::time::sleep(local.timing.batch_delay).await;
             }
             let is_alone = local.is_only_reachable_node();
-            let max_changes = local.limits.batch * if is_alone { SOLO_BATCH_FACTOR } else { 1 };
-            let (sessions, neighbors) = self.pending.take(max_changes);
+            let max_changes =
+                local.limits.max_batch_changes * if is_alone { PEER_DOWN_BATCH_FACTOR } else { 1 };
+            let (sessions, neighbors) = self.pending.take_batch(max_changes);
             if sessions.is_empty() && neighbors.is_empty() {
                 continue;
             }
@@ -69,7 +71,7 @@ impl BatchPublisher {
             self.propose(&StateCommand::Batch(Arc::clone(&batch))).await;
             self.pending.mark_batch_committed();
             logged_alone += if is_alone { sessions.len() } else { 0 };
-            if logged_alone >= local.limits.batch * SOLO_COMPACTION_BATCHES {
+            if logged_alone >= local.limits.max_batch_changes * PEER_DOWN_COMPACT_BATCHES {
                 logged_alone = 0;
                 self.compact_log().await;
             }
@@ -84,7 +86,7 @@ impl BatchPublisher {
     /// Compacts the log, whose limit on the number of entries does not bound the memory of large batches. A returning
     /// peer gets a snapshot.
     async fn compact_log(&self) {
-        if let Some(running) = self.proposer.slot.running() {
+        if let Some(running) = self.proposer.slot.running_instance() {
             running.compact_log().await;
         }
     }
@@ -123,7 +125,7 @@ impl BatchPublisher {
         let Some(generation) = self.generation() else {
             return;
         };
-        for batch in unapplied.take_lost(generation) {
+        for batch in unapplied.take_from_other_generations(generation) {
             tracing::info!(
                 sequence = batch.sequence,
                 generation,
@@ -137,13 +139,15 @@ impl BatchPublisher {
         // The remaining batches belong to the current generation, as does the state. Across generations, a higher
         // sequence number would not prove that a lower one was applied.
         let local_id = self.proposer.local.member.id;
-        let applied = self.hub.with_state(|state| state.last_batch(local_id));
+        let applied = self
+            .change_hub
+            .with_state(|state| state.last_batch(local_id));
         unapplied.drop_applied(applied);
     }
 
     /// The generation of the local state group instance, if one is running.
     fn generation(&self) -> Option<u64> {
-        let running = self.proposer.slot.running()?;
+        let running = self.proposer.slot.running_instance()?;
         Some(running.generation)
     }
 }
@@ -173,7 +177,7 @@ impl UnappliedBatches {
     }
 
     /// Removes and returns the batches that were not proposed in `generation`, oldest first.
-    fn take_lost(&mut self, generation: u64) -> Vec<Arc<Batch>> {
+    fn take_from_other_generations(&mut self, generation: u64) -> Vec<Arc<Batch>> {
         let (lost, kept) = std::mem::take(&mut self.0)
             .into_iter()
             .partition::<VecDeque<_>, _>(|(of, _)| *of != Some(generation));
@@ -189,7 +193,7 @@ mod tests {
 
     use super::*;
 
-    fn batch(sequence: u64) -> Arc<Batch> {
+    fn empty_batch(sequence: u64) -> Arc<Batch> {
         Arc::new(Batch {
             proposer: NodeId(1),
             incarnation: Incarnation(3),
@@ -199,15 +203,15 @@ mod tests {
         })
     }
 
-    fn numbers(batches: &[Arc<Batch>]) -> Vec<u64> {
+    fn sequence_numbers(batches: &[Arc<Batch>]) -> Vec<u64> {
         batches.iter().map(|batch| batch.sequence).collect()
     }
 
     #[test]
     fn batch_is_dropped_once_it_is_applied_locally() {
         let mut unapplied = UnappliedBatches::default();
-        unapplied.push(Some(1), batch(1));
-        unapplied.push(Some(1), batch(2));
+        unapplied.push(Some(1), empty_batch(1));
+        unapplied.push(Some(1), empty_batch(2));
         unapplied.drop_applied(None);
         assert_eq!(unapplied.len(), 2);
         unapplied.drop_applied(Some((Incarnation(2), 9)));
@@ -223,11 +227,14 @@ mod tests {
     #[test]
     fn batches_from_another_generation_are_returned_in_order_for_republishing() {
         let mut unapplied = UnappliedBatches::default();
-        unapplied.push(Some(1), batch(1));
-        unapplied.push(None, batch(2));
-        unapplied.push(Some(2), batch(3));
-        assert_eq!(numbers(&unapplied.take_lost(2)), [1, 2]);
-        assert!(unapplied.take_lost(2).is_empty());
+        unapplied.push(Some(1), empty_batch(1));
+        unapplied.push(None, empty_batch(2));
+        unapplied.push(Some(2), empty_batch(3));
+        assert_eq!(
+            sequence_numbers(&unapplied.take_from_other_generations(2)),
+            [1, 2]
+        );
+        assert!(unapplied.take_from_other_generations(2).is_empty());
         assert_eq!(unapplied.len(), 1);
     }
 }

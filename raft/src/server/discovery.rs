@@ -1,28 +1,34 @@
-//! Tells a witness about a node that joined while the witness was down.
+//! Informs a witness of a node that joined while the witness was down.
 //!
-//! The log has the new member list, but a witness refuses the log from a leader that it does not know.
-//! So each node also sends the committed list in its hello replies.
+//! The log has the new member list, but a witness refuses the log from an unknown leader. So each node also sends the
+//! committed list in its hello replies.
 
 use proto::raft::HelloReply;
-use raft_state::{ClusterGeneration, MemberRecord, Members};
+use raft_state::{ClusterGeneration, ClusterMembers, MemberRecord};
 use types::{MemberKind, MembershipVersion};
 
 use crate::peers::local::LocalState;
 use crate::plan::Member;
 use crate::store::{decode, encode};
 
-/// The `members` field of a hello reply to `requester`.
-pub(super) fn members_for(local: &LocalState, requester: &Member) -> Vec<u8> {
+/// The encoded member list for a hello reply to `requester`; empty unless that is a witness and a list is committed.
+pub(super) fn encode_members_for(local: &LocalState, requester: &Member) -> Vec<u8> {
     let view = local.roster.current();
-    if requester.kind != MemberKind::Witness || view.list().is_empty() {
+    if requester.kind != MemberKind::Witness || view.committed_list().is_empty() {
         return Vec::new();
     }
     let MembershipVersion { generation, index } = view.version();
-    encode(&(generation, index, view.list().stripped())).unwrap_or_default()
+    encode(&(
+        generation,
+        index,
+        view.committed_list().redacted_for_witness(),
+    ))
+    .unwrap_or_default()
 }
 
-/// On a witness in `cluster_generation`, adopts the list in `reply` if it is newer and has an unknown node or address.
-pub(super) fn learn_members(
+/// On a witness in `cluster_generation`, adopts the member list in the hello `reply` if it is newer and has an unknown
+/// node or address.
+pub(super) fn adopt_member_list(
     local: &LocalState,
     cluster_generation: Option<ClusterGeneration>,
     reply: &HelloReply,
@@ -33,7 +39,7 @@ pub(super) fn learn_members(
     {
         return;
     }
-    let Ok((generation, index, list)) = decode::<(u64, u64, Members)>(&reply.members) else {
+    let Ok((generation, index, list)) = decode::<(u64, u64, ClusterMembers)>(&reply.members) else {
         return;
     };
     let membership_version = MembershipVersion { generation, index };

@@ -27,16 +27,16 @@ use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, Stream
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::consensus::instance::RaftInstance;
-use crate::group::{Group, GroupName, LogId, SnapshotOf, Types, Vote};
-use crate::protocol::codec::broken;
+use crate::group::{Group, GroupName, LogId, SnapshotOf, TypeConfig, Vote};
+use crate::protocol::codec::broken_failure;
 use crate::protocol::transport::RpcFailure;
 use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
 
 /// The future of openraft's reply to a dispatched append request.
 pub(super) type PendingAppendReply<G> =
-    BoxFuture<'static, Result<StreamAppendResult<Types<G>>, RpcFailure>>;
+    BoxFuture<'static, Result<StreamAppendResult<TypeConfig<G>>, RpcFailure>>;
 
-/// Serializes leader messages, per group.
+/// One lock per Raft group, so that a leader's messages are validated and delivered one at a time.
 #[derive(Debug, Default)]
 pub(crate) struct DispatchLocks {
     control: Mutex<()>,
@@ -57,11 +57,11 @@ impl DispatchLocks {
         &self,
         running: &RaftInstance<G>,
         validator: RpcValidator,
-        request: AppendEntriesRequest<Types<G>>,
+        request: AppendEntriesRequest<TypeConfig<G>>,
     ) -> Result<PendingAppendReply<G>, RpcFailure> {
         let _guard = self.lock(G::NAME).await;
         let vote = request.vote;
-        let check = move |state: &RaftState<Types<G>>, request: &mut _| {
+        let check = move |state: &RaftState<TypeConfig<G>>, request: &mut _| {
             validator.validate_append::<G>(state, request)
         };
         let (mut request, committed_if_new_vote) =
@@ -69,7 +69,7 @@ impl DispatchLocks {
         let mut vote_delivery = None;
         if let Some(committed) = committed_if_new_vote {
             vote_delivery = Some(deliver_vote(running, vote, committed).await);
-            request = validate(running, Some(vote), request, check).await?;
+            request = validate_against_state(running, Some(vote), request, check).await?;
         }
         let raft = running.raft.clone();
         let pending_reply = poll_once(async move { raft.append_entries(request).await }).await;
@@ -78,38 +78,41 @@ impl DispatchLocks {
                 vote_delivery.await;
             }
             // The wire format has no field for a conflict hint.
-            Ok(pending_reply.await.map_err(broken)?.map_err(Into::into))
+            Ok(pending_reply
+                .await
+                .map_err(broken_failure)?
+                .map_err(Into::into))
         }
         .boxed())
     }
 
     /// Validates a complete snapshot and installs it under the group's lock. Its metadata may have been checked long
     /// before.
-    pub(super) async fn snapshot<G: Group>(
+    pub(super) async fn dispatch_snapshot<G: Group>(
         &self,
         running: &RaftInstance<G>,
         (validator, vote): (RpcValidator, Vote<G>),
         snapshot: SnapshotOf<G>,
-    ) -> Result<SnapshotResponse<Types<G>>, RpcFailure> {
+    ) -> Result<SnapshotResponse<TypeConfig<G>>, RpcFailure> {
         let guard = self.lock(G::NAME).await;
-        let check = move |state: &RaftState<Types<G>>, snapshot: &mut SnapshotOf<G>| {
+        let check = move |state: &RaftState<TypeConfig<G>>, snapshot: &mut SnapshotOf<G>| {
             validator.validate_snapshot::<G>(state, &vote, &snapshot.meta)
         };
         let (mut snapshot, committed_if_new_vote) =
             validate_and_detect_new_vote(running, vote, snapshot, check).await?;
         if let Some(committed) = committed_if_new_vote {
             drop(deliver_vote(running, vote, committed).await);
-            snapshot = validate(running, Some(vote), snapshot, check).await?;
+            snapshot = validate_against_state(running, Some(vote), snapshot, check).await?;
         }
         let last = snapshot.meta.last_log_id;
         let raft = running.raft.clone();
         let is_in_log = running.raft.with_raft_state(move |state| {
             last.is_some_and(|last| state.log_ids.get(last.index) == Some(last))
         });
-        if is_in_log.await.map_err(broken)? {
+        if is_in_log.await.map_err(broken_failure)? {
             // The log has caught up since the snapshot was sent, so only commit the entries. openraft expects no
             // snapshot here, and would lose track of the later entries.
-            let committed = AppendEntriesRequest::<Types<G>> {
+            let committed = AppendEntriesRequest::<TypeConfig<G>> {
                 vote,
                 prev_log_id: last,
                 entries: Vec::new(),
@@ -118,11 +121,13 @@ impl DispatchLocks {
             let pending_reply =
                 poll_once(async move { raft.append_entries(committed).await }).await;
             drop(guard);
-            let reply = pending_reply.await.map_err(broken)?;
+            let reply = pending_reply.await.map_err(broken_failure)?;
             return Ok(SnapshotResponse::new(match reply {
                 Ok(_) => vote,
                 Err(AppendError::HigherVote(higher)) => higher,
-                Err(AppendError::Conflict { .. }) => return Err(broken("an entry that was there")),
+                Err(AppendError::Conflict { .. }) => {
+                    return Err(broken_failure("an entry that was there"));
+                }
             }));
         }
         let mut installing =
@@ -133,41 +138,42 @@ impl DispatchLocks {
             let taken = running.raft.with_raft_state(move |state| {
                 state.local_committed() >= last.as_ref() || *state.vote_ref() > vote
             });
-            if taken.await.map_err(broken)? {
+            if taken.await.map_err(broken_failure)? {
                 drop(guard);
-                return installing.await.map_err(broken);
+                return installing.await.map_err(broken_failure);
             }
         }
-        installing.await.map_err(broken)
+        installing.await.map_err(broken_failure)
     }
 }
 
 /// Runs `check` on `request` against the current Raft state, and returns the request if it is valid. A log conflict is
 /// recorded under the leader's `vote`.
-pub(super) async fn validate<G: Group, Q: Send + 'static>(
+pub(super) async fn validate_against_state<G: Group, Q: Send + 'static>(
     running: &RaftInstance<G>,
     vote: Option<Vote<G>>,
     mut request: Q,
-    check: impl FnOnce(&RaftState<Types<G>>, &mut Q) -> Result<(), InvalidRpc> + Send + 'static,
+    check: impl FnOnce(&RaftState<TypeConfig<G>>, &mut Q) -> Result<(), InvalidRpc> + Send + 'static,
 ) -> Result<Q, RpcFailure> {
     let checked = running
         .raft
         .with_raft_state(move |state| check(state, &mut request).map(|()| request));
-    let checked = checked.await.map_err(broken)?;
+    let checked = checked.await.map_err(broken_failure)?;
     if let (Err(InvalidRpc::ConflictsWithCommitted(index)), Some(vote)) = (&checked, vote) {
         running.record_log_conflict(vote, *index);
     }
     Ok(checked?)
 }
 
-/// Like `validate`. If `vote` is higher than the local vote, also returns the locally committed log ID.
+/// Runs `check` on `request` against the current Raft state, and returns the valid request. If `vote` is higher than
+/// the local vote, also returns the locally committed log ID.
 async fn validate_and_detect_new_vote<G: Group, Q: Send + 'static>(
     running: &RaftInstance<G>,
     vote: Vote<G>,
     request: Q,
-    check: impl FnOnce(&RaftState<Types<G>>, &mut Q) -> Result<(), InvalidRpc> + Send + 'static,
+    check: impl FnOnce(&RaftState<TypeConfig<G>>, &mut Q) -> Result<(), InvalidRpc> + Send + 'static,
 ) -> Result<(Q, Option<Option<LogId<G>>>), RpcFailure> {
-    validate(
+    validate_against_state(
         running,
         Some(vote),
         (request, None),
@@ -187,7 +193,7 @@ async fn deliver_vote<G: Group>(
     vote: Vote<G>,
     committed: Option<LogId<G>>,
 ) -> BoxFuture<'static, ()> {
-    let empty = AppendEntriesRequest::<Types<G>> {
+    let empty = AppendEntriesRequest::<TypeConfig<G>> {
         vote,
         // Every later leader has the committed entries, so this log ID matches.
         prev_log_id: committed,
@@ -202,8 +208,8 @@ async fn deliver_vote<G: Group>(
     .await
 }
 
-/// Polls `work` once and returns the rest. That fixes its position in openraft's message queue, which is FIFO even for
-/// senders that wait for capacity.
+/// Polls `work` once and returns a future for its completion. The first poll fixes its position in openraft's message
+/// queue, which is FIFO even for senders that wait for capacity.
 async fn poll_once<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> BoxFuture<'static, T> {

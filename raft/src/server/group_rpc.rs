@@ -12,57 +12,60 @@ use proto::raft::{Header, Kind, Reply, Request as Message, SnapshotChunk};
 use raft_state::Versioned;
 use tracing::{Instrument as _, Span};
 
-use super::dispatch::{PendingAppendReply, validate};
-use super::{Server, required};
+use super::dispatch::{PendingAppendReply, validate_against_state};
+use super::{Server, require_header};
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::leader::propose_locally;
 use crate::consensus::slot::InstanceSlot;
 use crate::consensus::voters;
-use crate::consensus::voters::QUERY_TIMEOUT;
+use crate::consensus::voters::QUICK_RPC_TIMEOUT;
 use crate::group::async_runtime::run_blocking;
-use crate::group::{Group, GroupName, MemberId, Types};
+use crate::group::{Group, GroupName, MemberId, TypeConfig};
 use crate::peers::traces;
 use crate::protocol::checksum;
-use crate::protocol::codec::{broken, decode_append, decode_request, invalid, refused, reply};
+use crate::protocol::codec::{
+    broken_failure, decode_append, decode_request, encode_reply, invalid_failure, refused_failure,
+};
 use crate::protocol::entry_run::FORM_QUIET;
 use crate::protocol::messages::{AppendReply, VoteRequest};
 use crate::protocol::snapshot_buffer::SnapshotHeader;
-use crate::protocol::transport::{Replies, RpcFailure};
+use crate::protocol::transport::{ReplyStream, RpcFailure};
 use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
 
 /// The maximum number of append requests from one stream that are dispatched but not yet answered.
 const MAX_PIPELINED_APPENDS: usize = 64;
 
-/// Yields `items` up to and including the first one for which `last` returns `true`.
+/// Yields `items` up to and including the first one for which `is_last` returns `true`.
 fn take_until_inclusive<T>(
     items: impl Stream<Item = T>,
-    last: impl Fn(&T) -> bool,
+    is_last: impl Fn(&T) -> bool,
 ) -> impl Stream<Item = T> {
     items.scan(false, move |over, item| {
-        let ended = std::mem::replace(over, last(&item));
+        let ended = std::mem::replace(over, is_last(&item));
         futures::future::ready((!ended).then_some(item))
     })
 }
 
 impl Server {
-    pub(super) async fn call_group<G: Group>(
+    pub(super) async fn handle_traced_call<G: Group>(
         &self,
         slot: &InstanceSlot<G>,
         message: &Message,
         source: MemberId,
     ) -> Result<Reply, RpcFailure> {
-        let span = self.span::<G>(message, source);
+        let span = self.server_span::<G>(message, source);
         self.handle_call(slot, message, source)
             .instrument(span)
             .await
     }
 
     /// The server span of `message`, if its sender traces it.
-    fn span<G: Group>(&self, message: &Message, source: MemberId) -> Span {
-        traces::received(message.trace.as_ref()).map_or_else(Span::none, |context| {
+    fn server_span<G: Group>(&self, message: &Message, source: MemberId) -> Span {
+        traces::received_trace(message.trace.as_ref()).map_or_else(Span::none, |context| {
             let peer = self.local.name_of(source.node);
-            context
-                .child(|| traces::rpc_span(message.kind(), "server", &G::NAME.to_string(), &peer))
+            context.create_child_span(|| {
+                traces::rpc_span(message.kind(), "server", &G::NAME.to_string(), &peer)
+            })
         })
     }
 
@@ -72,13 +75,13 @@ impl Server {
         message: &Message,
         source: MemberId,
     ) -> Result<Reply, RpcFailure> {
-        let header = required(message.header.as_ref())?;
+        let header = require_header(message.header.as_ref())?;
         let payload = &message.payload;
         if message.kind() == Kind::Join {
             let joiner = decode_request(payload)?;
-            return self.join(slot, header, (source, joiner)).await;
+            return self.handle_group_join(slot, header, (source, joiner)).await;
         }
-        let running = Self::target(slot, header)?;
+        let running = Self::addressed_instance(slot, header)?;
         let (raft, validator) = (&running.raft, self.validator_for(source));
         match message.kind() {
             Kind::Append => {
@@ -86,68 +89,72 @@ impl Server {
                 let pending_reply = self
                     .dispatch_append(slot, &running, validator, entries)
                     .await?;
-                let response = AppendReply::of::<G>(&pending_reply.await?);
+                let response = AppendReply::from_result::<G>(&pending_reply.await?);
                 // A message from a deposed leader does not count as leader contact.
                 if !matches!(response, AppendReply::HigherVote(_)) {
                     slot.record_leader_contact(self.local.clock.now());
                 }
-                reply(&response)
+                encode_reply(&response)
             }
-            Kind::Vote | Kind::PreVote => self.vote(&running, validator, message).await,
+            Kind::Vote | Kind::PreVote => self.handle_vote(&running, validator, message).await,
             Kind::TransferLeader if self.local.is_witness() => {
-                Err(refused("a witness cannot be the leader"))
+                Err(refused_failure("a witness cannot be the leader"))
             }
             Kind::TransferLeader => {
-                let validated = validate(
+                let validated = validate_against_state(
                     &running,
                     None,
                     decode_request(payload)?,
                     move |state, request| validator.validate_leader_transfer::<G>(state, request),
                 );
                 let response = raft.handle_transfer_leader(validated.await?).await;
-                reply(&response.map_err(broken)?)
+                encode_reply(&response.map_err(broken_failure)?)
             }
             Kind::Propose => {
                 let command: Vec<u8> = decode_request(payload)?;
-                let command =
-                    G::Command::decode(&command).map_err(|error| invalid(error.to_string()))?;
+                let command = G::Command::decode(&command)
+                    .map_err(|error| invalid_failure(error.to_string()))?;
                 validator.validate_proposal::<G>(&command)?;
-                reply(&propose_locally(&self.local, &running, command).await)
+                encode_reply(&propose_locally(&self.local, &running, command).await)
             }
-            Kind::Join | Kind::Yield | Kind::Unspecified => Err(invalid("unknown request type")),
+            Kind::Join | Kind::Yield | Kind::Unspecified => {
+                Err(invalid_failure("unknown request type"))
+            }
         }
     }
 
     /// Handles a vote or pre-vote request. The control group grants none until the store is confirmed as current: a
     /// restored store could vote twice, or for a candidate that lacks acknowledged entries.
-    async fn vote<G: Group>(
+    async fn handle_vote<G: Group>(
         &self,
         running: &RaftInstance<G>,
         validator: RpcValidator,
         message: &Message,
     ) -> Result<Reply, RpcFailure> {
-        if G::NAME == GroupName::Control && !self.local.is_confirmed_current(QUERY_TIMEOUT).await {
-            return Err(refused(
+        if G::NAME == GroupName::Control
+            && !self.local.is_confirmed_current(QUICK_RPC_TIMEOUT).await
+        {
+            return Err(refused_failure(
                 "this member has not yet verified that its store is current",
             ));
         }
-        running.wake().await;
+        running.leave_quiet_mode().await;
         let request: VoteRequest = decode_request(&message.payload)?;
         let validated = running.raft.with_raft_state(move |state| {
             validator
                 .validate_vote_request::<G>(state, &request)
-                .map(|()| request.received::<G>(*state.vote_ref()))
+                .map(|()| request.into_openraft::<G>(*state.vote_ref()))
         });
-        let request = validated.await.map_err(broken)??;
+        let request = validated.await.map_err(broken_failure)??;
         let response = if message.kind() == Kind::Vote {
             running.raft.vote(request).await
         } else {
             running.raft.pre_vote(request).await
         };
-        reply(&response.map_err(broken)?)
+        encode_reply(&response.map_err(broken_failure)?)
     }
 
-    async fn join<G: Group>(
+    async fn handle_group_join<G: Group>(
         &self,
         slot: &InstanceSlot<G>,
         header: &Header,
@@ -156,24 +163,24 @@ impl Server {
         if joiner != (source.to_u64(), self.local.member.id.0) {
             return Err(InvalidRpc::SenderMismatch.into());
         }
-        let running = slot.running();
+        let running = slot.running_instance();
         let Some(running) = running.filter(|it| it.generation == header.generation) else {
-            return Err(refused("another generation runs here"));
+            return Err(refused_failure("another generation runs here"));
         };
         if G::NAME == GroupName::Control {
             self.local
                 .record_join_request(source.node, source.incarnation);
         }
-        reply(&voters::admit(&self.local, slot, &running, source).await)
+        encode_reply(&voters::admit_as_voter(&self.local, slot, &running, source).await)
     }
 
     /// Passes a stream of append requests to the group's instance. They are pipelined, and answered in order.
-    pub(super) fn append_group<G: Group>(
+    pub(super) fn handle_append_stream<G: Group>(
         &self,
         slot: &Arc<InstanceSlot<G>>,
         first: Message,
         rest: BoxStream<'static, Result<Message, RpcFailure>>,
-    ) -> Replies {
+    ) -> ReplyStream {
         let (server, input_slot) = (self.clone(), Arc::clone(slot));
         let dispatched = futures::stream::iter([Ok(first)])
             .chain(rest)
@@ -193,7 +200,7 @@ impl Server {
                 if result.is_ok() {
                     slot.record_leader_contact(clock.now());
                 }
-                reply(&result)
+                encode_reply(&result)
             })
             .boxed()
     }
@@ -204,28 +211,28 @@ impl Server {
         slot: &InstanceSlot<G>,
         message: &Message,
     ) -> Result<PendingAppendReply<G>, RpcFailure> {
-        let (_group, source) = self.group(message.header.as_ref())?;
-        let header = required(message.header.as_ref())?;
+        let (_group, source) = self.check_header(message.header.as_ref())?;
+        let header = require_header(message.header.as_ref())?;
         checksum::verify_request(message)?;
-        let running = Self::target(slot, header)?;
+        let running = Self::addressed_instance(slot, header)?;
         self.local.mark_seen(source.node);
         let entries = decode_append::<G>(message)?;
-        if let Some(context) = traces::received(message.trace.as_ref())
-            && let Some(key) = traces::last_commit::<G>(&entries)
+        if let Some(context) = traces::received_trace(message.trace.as_ref())
+            && let Some(key) = traces::last_commit_key::<G>(&entries)
         {
             self.local.traces.insert(key, context);
         }
-        let span = self.span::<G>(message, source);
-        let is_quiet = message.form == FORM_QUIET && self.local.allows_quiet();
+        let span = self.server_span::<G>(message, source);
+        let is_quiet = message.form == FORM_QUIET && self.local.allows_quiet_mode();
         let vote = entries.vote;
         let pending_reply = self
             .dispatch_append(slot, &running, self.validator_for(source), entries)
             .await?;
         if running.is_current_leader_vote(&vote) {
             if is_quiet {
-                self.local.quiet.extend(G::NAME);
+                self.local.quiet_mode.extend(G::NAME);
             } else {
-                self.local.quiet.end(G::NAME);
+                self.local.quiet_mode.end(G::NAME);
             }
         }
         Ok(if span.is_disabled() {
@@ -235,14 +242,14 @@ impl Server {
         })
     }
 
-    /// Dispatches an append request, and records the leader's commit index. That counts as leader contact before the
-    /// reply if the leader has a quorum without this member.
+    /// Validates an append request, passes it to openraft and records the leader's commit index. If the leader has a
+    /// quorum without this member, the request counts as leader contact even before the reply.
     async fn dispatch_append<G: Group>(
         &self,
         slot: &InstanceSlot<G>,
         running: &RaftInstance<G>,
         validator: RpcValidator,
-        entries: AppendEntriesRequest<Types<G>>,
+        entries: AppendEntriesRequest<TypeConfig<G>>,
     ) -> Result<PendingAppendReply<G>, RpcFailure> {
         let (vote, committed) = (entries.vote, entries.leader_commit);
         let pending_reply = self
@@ -262,16 +269,16 @@ impl Server {
         (first, source): (SnapshotChunk, MemberId),
         mut rest: BoxStream<'_, Result<SnapshotChunk, RpcFailure>>,
     ) -> Result<Reply, RpcFailure> {
-        let header = required(first.header.as_ref())?;
-        let running = Self::target(slot, header)?;
+        let header = require_header(first.header.as_ref())?;
+        let running = Self::addressed_instance(slot, header)?;
         let SnapshotHeader {
             vote,
             meta,
             key,
-            position,
+            start_offset,
         } = SnapshotHeader::<G>::read(&first, self.local.member.kind)?;
         let validator = self.validator_for(source);
-        let validated = validate(
+        let validated = validate_against_state(
             &running,
             Some(vote),
             (meta, None),
@@ -286,30 +293,30 @@ impl Server {
         let now = || self.local.clock.now();
         let buffers = &self.local.snapshot_buffers;
         if first.asks {
-            return reply(&buffers.position(G::NAME, &key));
+            return encode_reply(&buffers.received_bytes(G::NAME, &key));
         }
         if let Some(vote) = higher {
             // The sender is no longer the leader, so none of its snapshot is stored.
-            return reply(&SnapshotResponse::<Types<G>> { vote });
+            return encode_reply(&SnapshotResponse::<TypeConfig<G>> { vote });
         }
-        buffers.begin(G::NAME, &key, position, now())?;
+        buffers.start_stream(G::NAME, &key, start_offset, now())?;
         while let Some(chunk) = rest.next().await {
             buffers.append_chunk(G::NAME, &key, &chunk?, now())?;
         }
         let data = buffers.finish(G::NAME, &key)?;
-        self.local.stats.of(G::NAME).snapshot_bytes = data.len() as u64;
+        self.local.stats.for_group(G::NAME).snapshot_bytes = data.len() as u64;
         let state = run_blocking(move || G::State::decode(&data))
             .await
-            .map_err(broken)?;
+            .map_err(broken_failure)?;
         let snapshot = Snapshot {
             meta,
-            snapshot: state.map_err(|error| invalid(error.to_string()))?,
+            snapshot: state.map_err(|error| invalid_failure(error.to_string()))?,
         };
         let response = self
             .dispatch_locks
-            .snapshot(&running, (validator, vote), snapshot)
+            .dispatch_snapshot(&running, (validator, vote), snapshot)
             .await?;
         slot.record_leader_contact(now());
-        reply(&response)
+        encode_reply(&response)
     }
 }

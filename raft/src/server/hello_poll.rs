@@ -10,10 +10,10 @@ use types::{Instant, NodeId};
 use super::{Server, discovery};
 use crate::network::requests::{HELLO_INTERVAL, are_both_nodes, has_control_status, send_hellos};
 use crate::peers::local::LocalState;
-use crate::protocol::transport::Peers;
+use crate::protocol::transport::SharedTransport;
 
-/// The hello interval while both groups are quiet, and to or from a witness while its reply is unchanged. An operator
-/// sees an unreachable witness within three seconds.
+/// The longer interval of hello requests, used while both Raft groups are idle, and to or from a witness while its
+/// reply is unchanged. An operator sees an unreachable witness within three seconds.
 const SLOW_HELLO_INTERVAL: Duration = Duration::from_millis(1_200);
 
 /// Polls all other members with hello requests, and publishes the latest replies for the control group's supervisor.
@@ -21,28 +21,33 @@ const SLOW_HELLO_INTERVAL: Duration = Duration::from_millis(1_200);
 /// partial snapshots. Runs until it is dropped.
 pub(crate) async fn poll_members(
     server: Server,
-    peers: Peers,
+    peers: SharedTransport,
     latest_replies: watch::Sender<Vec<HelloReply>>,
 ) {
     let local = &server.local;
     let mut known = BTreeMap::<NodeId, PolledMember>::new();
     loop {
         let now = local.clock.now();
-        server.local.snapshot_buffers.sweep(now);
-        let peer_lost = local.quiet.next_peer_loss();
+        server.local.snapshot_buffers.discard_expired(now);
+        let peer_lost = local.quiet_mode.next_peer_loss();
         // Quiet members are polled together, so that their `last_seen_ago` values stay comparable.
-        let is_idle = local.quiet.is_idle();
-        let due = |node: &NodeId| is_idle || known.get(node).is_none_or(|known| now >= known.due);
-        let due: BTreeSet<_> = local.others().filter(due).collect();
+        let is_idle = local.quiet_mode.is_idle();
+        let due = |node: &NodeId| {
+            is_idle
+                || known
+                    .get(node)
+                    .is_none_or(|known| now >= known.next_poll_at)
+        };
+        let due: BTreeSet<_> = local.other_members().filter(due).collect();
         let message = local.status_messages.take_unsent().filter(|_| is_idle);
         let members = due.iter().copied();
         let replies = send_hellos(members, message.as_ref(), (local, &peers), HELLO_INTERVAL).await;
         let cluster_generation = server.generation_status.get().cluster_generation;
         for reply in &replies {
-            discovery::learn_members(local, cluster_generation, reply);
+            discovery::adopt_member_list(local, cluster_generation, reply);
         }
         let before = std::mem::take(&mut known);
-        for node in local.others() {
+        for node in local.other_members() {
             let reply = replies.iter().find(|reply| reply.node == u32::from(node.0));
             match (before.get(&node), reply) {
                 (earlier, Some(reply)) => {
@@ -60,18 +65,18 @@ pub(crate) async fn poll_members(
         tokio::select! {
             biased;
             () = peer_lost => {}
-            () = pause(local) => {}
+            () = wait_for_next_poll(local) => {}
         }
     }
 }
 
 /// Waits until the next round of hello requests is due. Cancel safe.
-async fn pause(local: &LocalState) {
+async fn wait_for_next_poll(local: &LocalState) {
     tokio::time::sleep(HELLO_INTERVAL).await;
     let longer = SLOW_HELLO_INTERVAL.saturating_sub(HELLO_INTERVAL);
     tokio::select! {
         biased;
-        () = local.quiet.wait_while_idle(longer) => {}
+        () = local.quiet_mode.wait_while_idle(longer) => {}
         () = local.status_messages.wait_for_unsent() => {}
     }
 }
@@ -81,7 +86,7 @@ async fn pause(local: &LocalState) {
 struct PolledMember {
     reply: HelloReply,
     /// The time at which the next hello request is due.
-    due: Instant,
+    next_poll_at: Instant,
 }
 
 impl PolledMember {
@@ -104,7 +109,7 @@ impl PolledMember {
         };
         Self {
             reply: reply.clone(),
-            due: now + delay,
+            next_poll_at: now + delay,
         }
     }
 }

@@ -37,11 +37,11 @@ use crate::peers::local::LocalState;
 use crate::peers::removal::RemovalNotice;
 use crate::peers::status_message::StatusMessage;
 use crate::plan::{Member, MemberKind};
-use crate::protocol::codec::{invalid, refused};
-use crate::protocol::transport::{Replies, RpcFailure};
+use crate::protocol::codec::{invalid_failure, refused_failure};
+use crate::protocol::transport::{ReplyStream, RpcFailure};
 use crate::protocol::validate_request::RpcValidator;
 use crate::protocol::{checksum, codec, version};
-use crate::recovery::cluster_generation::{ClusterGenerationStatus, YieldRequest};
+use crate::recovery::cluster_generation::{ClusterGenerationStatus, StepDownOffer};
 use crate::replication::changes::ChangeHub;
 use crate::store::StorageHealth;
 
@@ -52,12 +52,12 @@ pub struct Server {
     pub(crate) control: Arc<InstanceSlot<ControlGroup>>,
     pub(crate) state: Arc<InstanceSlot<MemoryGroup>>,
     pub(crate) generation_status: watch::Receiver<ClusterGenerationStatus>,
-    /// Passes yield requests to the control group's supervisor.
-    pub(crate) yield_requests: mpsc::Sender<YieldRequest>,
+    /// Passes the other node's step-down offers to the control group's supervisor.
+    pub(crate) step_down_offers: mpsc::Sender<StepDownOffer>,
     pub(crate) dispatch_locks: Arc<DispatchLocks>,
-    pub(crate) hub: Arc<ChangeHub>,
+    pub(crate) change_hub: Arc<ChangeHub>,
     /// The health of the control group's store.
-    pub(crate) storage: watch::Receiver<StorageHealth>,
+    pub(crate) storage_health: watch::Receiver<StorageHealth>,
 }
 
 impl std::fmt::Debug for Server {
@@ -68,8 +68,8 @@ impl std::fmt::Debug for Server {
 
 impl Server {
     /// The member that `header` names as the sender. The transport must authenticate that claim.
-    pub fn sender(&self, header: Option<&Header>) -> Result<Member, RpcFailure> {
-        let (_group, source) = self.group(header)?;
+    pub fn claimed_sender(&self, header: Option<&Header>) -> Result<Member, RpcFailure> {
+        let (_group, source) = self.check_header(header)?;
         self.member(source.node)
     }
 
@@ -89,54 +89,73 @@ impl Server {
     }
 
     /// Handles one request for a Raft group, and returns the reply.
-    pub async fn call(&self, message: Message) -> Result<Reply, RpcFailure> {
-        let (group, source) = self.group(message.header.as_ref())?;
+    pub async fn handle_request(&self, message: Message) -> Result<Reply, RpcFailure> {
+        let (group, source) = self.check_header(message.header.as_ref())?;
         checksum::verify_request(&message)?;
         self.local.mark_seen(source.node);
         match group {
             GroupName::Control if message.kind() == Kind::Yield => {
-                self.handle_yield(&message, source).await
+                self.handle_step_down_offer(&message, source).await
             }
-            GroupName::Control => self.call_group(&*self.control, &message, source).await,
-            GroupName::State => self.call_group(&*self.state, &message, source).await,
+            GroupName::Control => {
+                self.handle_traced_call(&*self.control, &message, source)
+                    .await
+            }
+            GroupName::State => {
+                self.handle_traced_call(&*self.state, &message, source)
+                    .await
+            }
         }
     }
 
-    /// Validates a yield request from another node that forced quorum, and passes it to the supervisor, which decides
-    /// the reply.
-    async fn handle_yield(&self, message: &Message, source: MemberId) -> Result<Reply, RpcFailure> {
+    /// Validates a step-down offer from another node that forced quorum, and passes it to the control group's
+    /// supervisor, which decides the reply.
+    async fn handle_step_down_offer(
+        &self,
+        message: &Message,
+        source: MemberId,
+    ) -> Result<Reply, RpcFailure> {
         let request: StepDownRequest = codec::decode_request(&message.payload)?;
         let view = self.local.roster.current();
         let sender = view.get(source.node);
         // A witness has no generation of its own to give up, and its certificate may be easy to steal.
         if self.local.kind_of(source.node) == MemberKind::Witness {
-            return Err(invalid("a witness cannot send a yield request"));
+            return Err(invalid_failure("a witness cannot send a yield request"));
         }
         let (local, claimed) = (&self.local, request.rank.cluster_generation);
         if local.is_implausible_generation(claimed.generation, source.node) {
-            return Err(invalid("the cluster generation is implausibly high"));
+            return Err(invalid_failure(
+                "the cluster generation is implausibly high",
+            ));
         }
         let generation = message.header.as_ref().map(|header| header.generation);
         if sender.is_none_or(|sender| sender.name != request.rank.name)
             || generation != Some(claimed.to_wire())
         {
-            return Err(invalid("a member may send this request only for itself"));
+            return Err(invalid_failure(
+                "a member may send this request only for itself",
+            ));
         }
         let (reply, reply_receiver) = oneshot::channel();
-        let yield_request = YieldRequest { request, reply };
-        let busy = |_| refused("another yield request is in progress");
-        self.yield_requests.try_send(yield_request).map_err(busy)?;
-        codec::reply(&await_yield_reply(reply_receiver).await?)
+        let yield_request = StepDownOffer { request, reply };
+        let busy = |_| refused_failure("another yield request is in progress");
+        self.step_down_offers
+            .try_send(yield_request)
+            .map_err(busy)?;
+        codec::encode_reply(&await_step_down_reply(reply_receiver).await?)
     }
 
     /// Handles a stream of append requests, and returns a stream with one reply for each.
-    pub fn append(
+    pub fn handle_appends(
         &self,
         first: Message,
         rest: BoxStream<'static, Result<Message, RpcFailure>>,
-    ) -> Result<Replies, RpcFailure> {
-        let (group, _source) = self.group(first.header.as_ref())?;
-        let header = first.header.clone().ok_or_else(|| invalid("no header"))?;
+    ) -> Result<ReplyStream, RpcFailure> {
+        let (group, _source) = self.check_header(first.header.as_ref())?;
+        let header = first
+            .header
+            .clone()
+            .ok_or_else(|| invalid_failure("no header"))?;
         // Only the first message's sender was authenticated, so all later ones must have the same header.
         let first_header = header.clone();
         let rest = rest.map(move |message| {
@@ -144,28 +163,30 @@ impl Server {
             if message.header.as_ref() == Some(&first_header) {
                 return Ok(message);
             }
-            Err(invalid("the sender or group changed within a stream"))
+            Err(invalid_failure(
+                "the sender or group changed within a stream",
+            ))
         });
         let rest = rest.boxed();
         Ok(match group {
             GroupName::Control => {
-                Self::target(&*self.control, &header)?;
-                self.append_group(&self.control, first, rest)
+                Self::addressed_instance(&*self.control, &header)?;
+                self.handle_append_stream(&self.control, first, rest)
             }
             GroupName::State => {
-                Self::target(&*self.state, &header)?;
-                self.append_group(&self.state, first, rest)
+                Self::addressed_instance(&*self.state, &header)?;
+                self.handle_append_stream(&self.state, first, rest)
             }
         })
     }
 
     /// Receives a snapshot stream; `first` carries its metadata.
-    pub async fn snapshot(
+    pub async fn handle_snapshot(
         &self,
         first: SnapshotChunk,
         rest: BoxStream<'_, Result<SnapshotChunk, RpcFailure>>,
     ) -> Result<Reply, RpcFailure> {
-        let (group, source) = self.group(first.header.as_ref())?;
+        let (group, source) = self.check_header(first.header.as_ref())?;
         self.local.mark_seen(source.node);
         match group {
             GroupName::Control => {
@@ -180,11 +201,14 @@ impl Server {
     }
 
     /// Handles a hello request, and returns this member's status.
-    pub fn hello(&self, request: &HelloRequest) -> Result<HelloReply, RpcFailure> {
+    pub fn handle_hello(&self, request: &HelloRequest) -> Result<HelloReply, RpcFailure> {
         let requester = self.accept_hello(request)?;
         let timeout = self.local.timing.state.election_max * 2;
-        let (control, state) = (self.control.running(), self.state.running());
-        let unseen = |seen| self.local.status_messages.unseen(seen);
+        let (control, state) = (
+            self.control.running_instance(),
+            self.state.running_instance(),
+        );
+        let unseen = |seen| self.local.status_messages.local_if_unseen(seen);
         let status_message = request.notice_seen.and_then(unseen).unwrap_or_default();
         let generation_status = self.generation_status.get();
         let rank = generation_status.rank.as_ref();
@@ -193,10 +217,11 @@ impl Server {
         let leader = state.as_ref().and_then(RaftInstance::leader);
         let membership = control.as_ref().map(RaftInstance::committed_membership);
         let membership = membership.as_ref().and_then(|it| it.log_id().as_ref());
-        let runs = |id: Option<MemberId>| number(id.map(|id| id.incarnation));
-        let is_initialized = control
-            .as_ref()
-            .map_or(!generation_status.is_blank, RaftInstance::is_initialized);
+        let runs = |id: Option<MemberId>| incarnation_to_wire(id.map(|id| id.incarnation));
+        let is_initialized = control.as_ref().map_or(
+            !generation_status.has_empty_store,
+            RaftInstance::is_initialized,
+        );
         Ok(HelloReply {
             control_member: runs(control.as_ref().map(|running| running.id)),
             state_member: runs(state.as_ref().map(|running| running.id)),
@@ -206,52 +231,57 @@ impl Server {
             // No instance runs between two cluster generations or after a stop, but the store still has data.
             control_formed: is_initialized,
             generation: state.map_or(0, |running| {
-                StateGeneration::generation_of(running.generation)
+                StateGeneration::number_from_wire(running.generation)
             }),
             // A non-voter sees a leader even if that leader has no quorum, for example because it needs the vote of
             // this node's previous incarnation.
             state_healthy: state_voter && health == Health::Ok,
             state_leader: leader.map_or(0, |leader| leader.node.0.into()),
             state_voter,
-            notice_number: status_message.number,
+            notice_number: status_message.sequence,
             notice: status_message.content,
             control_lineage: generation_status
                 .cluster_generation
                 .map_or(0, ClusterGeneration::to_wire),
-            control_committed: rank.map(|rank| rank.committed),
+            control_committed: rank.map(|rank| rank.commit_index),
             control_held: rank
-                .and_then(|known| control.as_ref()?.synced_commit_index(known.committed)),
-            control_frozen: generation_status.frozen,
+                .and_then(|known| control.as_ref()?.synced_commit_index(known.commit_index)),
+            control_frozen: generation_status.is_frozen,
             name: self.local.member.name.to_string(),
-            protocol: version::PROTOCOL,
-            software: version::SOFTWARE.to_owned(),
-            life: number(self.incarnations(requester.id).max()),
-            life_in_force: number(self.last_active_incarnation(requester.id)),
-            control_life: number(control.and_then(|group| group.voting_incarnation(requester.id))),
+            protocol: version::PROTOCOL_VERSION,
+            software: version::SOFTWARE_VERSION.to_owned(),
+            life: incarnation_to_wire(self.incarnations(requester.id).max()),
+            life_in_force: incarnation_to_wire(self.last_active_incarnation(requester.id)),
+            control_life: incarnation_to_wire(
+                control.and_then(|group| group.voting_incarnation(requester.id)),
+            ),
             dismissal: None,
             trouble: self.fault(),
             unix_s: self.local.clock.unix_millis() / 1_000,
-            ..self.progress_and_members(&requester, is_initialized)
+            ..self.join_related_fields(&requester, is_initialized)
         })
     }
 
-    /// Validates a hello request, records what it says about its sender, and returns that member.
+    /// Validates a hello request, records the sender's status message and quiet-mode permission, and returns the
+    /// sender.
     fn accept_hello(&self, request: &HelloRequest) -> Result<Member, RpcFailure> {
         let local = &self.local;
         if request.cluster_id != local.cluster_id {
-            return Err(refused("the request is for another cluster"));
+            return Err(refused_failure("the request is for another cluster"));
         }
         if request.node != u32::from(local.member.id.0) {
-            return Err(refused(format!("this is node {}", local.member.id)));
+            return Err(refused_failure(format!("this is node {}", local.member.id)));
         }
         local
             .check_protocol(request.protocol)
-            .map_err(|old| refused(old.to_string()))?;
+            .map_err(|old| refused_failure(old.to_string()))?;
         let member = self.member(NodeId(u8::try_from(request.source).unwrap_or_default()))?;
-        local.quiet.set_allowed_by(member.id, request.allows_quiet);
+        local
+            .quiet_mode
+            .set_allowed_by(member.id, request.allows_quiet);
         if are_both_nodes(local, member.id) {
             let message = StatusMessage {
-                number: request.notice_number,
+                sequence: request.notice_number,
                 content: request.notice.clone(),
             };
             local.record_status_message(member.id, message);
@@ -259,28 +289,35 @@ impl Server {
         Ok(member)
     }
 
-    /// The fields of a hello reply that help a member to join.
-    fn progress_and_members(&self, requester: &Member, is_initialized: bool) -> HelloReply {
+    /// A partial hello reply with the fields that a joining member needs: snapshot progress, member list, oldest
+    /// protocol and lost data.
+    fn join_related_fields(&self, requester: &Member, is_initialized: bool) -> HelloReply {
         let snapshot = self.local.snapshot_buffers.progress(GroupName::State);
         HelloReply {
             oldest_protocol: types::ClusterVersion::OLDEST.0,
             state_snapshot_bytes: snapshot.map_or(0, |(received, _)| received),
-            members: discovery::members_for(&self.local, requester).into(),
+            members: discovery::encode_members_for(&self.local, requester).into(),
             ..self.local.lost_data_report(is_initialized)
         }
     }
 
     /// The fault that keeps this member from participating; empty if there is none.
     fn fault(&self) -> String {
-        let of_disk = self.storage.get().fault(self.local.clock.now());
+        let of_disk = self.storage_health.get().fault(self.local.clock.now());
         let or_else = || self.control.witness_conflict_fault(&self.local);
         of_disk.or_else(or_else).unwrap_or_default()
     }
 
     /// All incarnations of `node` known here: the voters and learners of both groups, and the last active one.
     fn incarnations(&self, node: NodeId) -> impl Iterator<Item = Incarnation> {
-        let control = self.control.running().map(|group| group.incarnations(node));
-        let state = self.state.running().map(|group| group.incarnations(node));
+        let control = self
+            .control
+            .running_instance()
+            .map(|group| group.incarnations(node));
+        let state = self
+            .state
+            .running_instance()
+            .map(|group| group.incarnations(node));
         let members = control.into_iter().chain(state).flatten();
         members.chain(self.last_active_incarnation(node))
     }
@@ -288,11 +325,11 @@ impl Server {
     /// The newest incarnation of `node` that has voted or published sessions. It is remembered after that incarnation
     /// has left the groups, and across state generations.
     fn last_active_incarnation(&self, node: NodeId) -> Option<Incarnation> {
-        let control = self.control.running();
+        let control = self.control.running_instance();
         let control = control.and_then(|group| group.voting_incarnation(node));
-        let state = self.state.running();
+        let state = self.state.running_instance();
         let state = state.and_then(|group| group.voting_incarnation(node));
-        let published = self.hub.with_state(|state| state.last_batch(node));
+        let published = self.change_hub.with_state(|state| state.last_batch(node));
         let published = published.map(|(incarnation, _)| incarnation);
         let newest = [control, state, published].into_iter().flatten().max();
         self.local.record_active_incarnation(node, newest)
@@ -304,8 +341,8 @@ impl Server {
             cluster_id: self.local.cluster_id.clone(),
             node: u32::from(self.local.member.id.0),
             name: self.local.member.name.to_string(),
-            protocol: version::PROTOCOL,
-            software: version::SOFTWARE.to_owned(),
+            protocol: version::PROTOCOL_VERSION,
+            software: version::SOFTWARE_VERSION.to_owned(),
             dismissal: Some(removal.into()),
             ..HelloReply::default()
         }
@@ -313,16 +350,18 @@ impl Server {
 
     /// Checks the cluster ID, protocol version and sender in `header`, and returns the addressed group and the sender's
     /// ID.
-    fn group(&self, header: Option<&Header>) -> Result<(GroupName, MemberId), RpcFailure> {
-        let header = required(header)?;
+    fn check_header(&self, header: Option<&Header>) -> Result<(GroupName, MemberId), RpcFailure> {
+        let header = require_header(header)?;
         if header.cluster_id != self.local.cluster_id {
-            return Err(refused("the request is for another cluster"));
+            return Err(refused_failure("the request is for another cluster"));
         }
         self.local
             .check_protocol(header.protocol)
-            .map_err(|old| refused(old.to_string()))?;
-        let group = GroupName::from_wire(header.group).ok_or_else(|| invalid("no such group"))?;
-        let source = MemberId::from_u64(header.source).ok_or_else(|| invalid("no such member"))?;
+            .map_err(|old| refused_failure(old.to_string()))?;
+        let group =
+            GroupName::from_wire(header.group).ok_or_else(|| invalid_failure("no such group"))?;
+        let source =
+            MemberId::from_u64(header.source).ok_or_else(|| invalid_failure("no such member"))?;
         if source.node == self.local.member.id {
             let reason = "the sender says that it is this member";
             return Err(RpcFailure::Unauthenticated(reason.to_owned()));
@@ -332,42 +371,48 @@ impl Server {
     }
 
     /// The running instance that `header` addresses. Fails if the generation or the member ID differs.
-    fn target<G: Group>(
+    fn addressed_instance<G: Group>(
         slot: &InstanceSlot<G>,
         header: &Header,
     ) -> Result<RaftInstance<G>, RpcFailure> {
         let running = slot
-            .running()
-            .ok_or_else(|| refused(format!("the {} group does not run here", G::NAME)))?;
+            .running_instance()
+            .ok_or_else(|| refused_failure(format!("the {} group does not run here", G::NAME)))?;
         if header.generation != running.generation {
             let reason = format!("generation {} runs here", running.generation);
-            return Err(refused(reason));
+            return Err(refused_failure(reason));
         }
         if header.target != running.id.to_u64() {
-            return Err(refused("the request is for another member or incarnation"));
+            return Err(refused_failure(
+                "the request is for another member or incarnation",
+            ));
         }
         Ok(running)
     }
 }
 
-fn required(header: Option<&Header>) -> Result<&Header, RpcFailure> {
-    header.ok_or_else(|| invalid("no header"))
+fn require_header(header: Option<&Header>) -> Result<&Header, RpcFailure> {
+    header.ok_or_else(|| invalid_failure("no header"))
 }
 
 /// The incarnation's number in a hello reply; 0 for none.
-fn number(incarnation: Option<Incarnation>) -> u32 {
+fn incarnation_to_wire(incarnation: Option<Incarnation>) -> u32 {
     incarnation.map_or(0, |incarnation| incarnation.0)
 }
 
-/// Waits for the supervisor's reply to a yield request, but no longer than the requester does. Between two cluster
+/// Waits for the supervisor's reply to a step-down offer, but no longer than the requester does. Between two cluster
 /// generations the supervisor waits for the disk, which may hang.
-async fn await_yield_reply(
+async fn await_step_down_reply(
     reply_receiver: oneshot::Receiver<StepDownReply>,
 ) -> Result<StepDownReply, RpcFailure> {
     match tokio::time::timeout(HELLO_INTERVAL, reply_receiver).await {
         Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(_dropped)) => Err(refused("this member cannot decide the yield request")),
-        Err(_late) => Err(refused("this member is changing cluster generation")),
+        Ok(Err(_dropped)) => Err(refused_failure(
+            "this member cannot decide the yield request",
+        )),
+        Err(_late) => Err(refused_failure(
+            "this member is changing cluster generation",
+        )),
     }
 }
 
@@ -376,15 +421,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn yield_request_is_refused_if_the_supervisor_does_not_reply() {
+    async fn step_down_offer_is_refused_if_the_control_supervisor_does_not_reply() {
         let (kept, reply_receiver) = oneshot::channel::<StepDownReply>();
-        let refused = await_yield_reply(reply_receiver).await.unwrap_err();
+        let refused = await_step_down_reply(reply_receiver).await.unwrap_err();
         assert!(matches!(refused, RpcFailure::Refused(_)), "{refused}");
         assert!(kept.is_closed());
 
         let (dropped, reply_receiver) = oneshot::channel::<StepDownReply>();
         drop(dropped);
-        let refused = await_yield_reply(reply_receiver).await.unwrap_err();
+        let refused = await_step_down_reply(reply_receiver).await.unwrap_err();
         assert!(matches!(refused, RpcFailure::Refused(_)), "{refused}");
     }
 }

@@ -18,14 +18,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::Cluster;
 use crate::consensus::propose::{ProposalQueue, Proposer, serve_proposals};
-use crate::consensus::quiet::control_timers;
+use crate::consensus::quiet::run_quiet_mode;
 use crate::error::StartError;
-use crate::group::probe::Probe;
+use crate::group::probe::ApplyObserver;
 use crate::group::{ControlGroup, MemoryGroup};
 use crate::handle::{Control, StateGroup};
 use crate::peers::local::LocalState;
 use crate::plan::{ClusterPlan, MemberKind};
-use crate::protocol::transport::{Peers, Transport};
+use crate::protocol::transport::{SharedTransport, Transport};
 use crate::recovery::cluster_generation::{
     ClusterGenerationStatus, ControlStatePublisher, ControlSupervisor, SupervisorInputs,
 };
@@ -36,24 +36,26 @@ use crate::replication::publisher;
 use crate::server::{Server, poll_members};
 use crate::store::{Journal, KvStore, StorageHealth, StoreContent};
 
-/// Delivers the store's content once a disk that was unwritable at startup has recorded this incarnation.
+/// A channel that delivers the store's content once a disk that was unwritable at startup has recorded this
+/// incarnation.
 pub(crate) type DeferredStart = oneshot::Receiver<StoreContent<ControlGroup>>;
 
 /// The transport, store and shared state from which both groups are assembled.
 pub(crate) struct GroupParts {
     pub(crate) local: Arc<LocalState>,
-    pub(crate) peers: Peers,
+    pub(crate) transport: SharedTransport,
     pub(crate) recovered: StoreContent<ControlGroup>,
-    /// If set, `recovered` is only published, and both groups wait for this.
-    pub(crate) deferred: Option<DeferredStart>,
+    /// Set if the disk was unwritable at startup. The stored state is then only published, and both Raft groups start
+    /// when this channel delivers.
+    pub(crate) deferred_start: Option<DeferredStart>,
     pub(crate) journal: Journal,
     pub(crate) storage: watch::Receiver<StorageHealth>,
 }
 
 /// The simulated environment of a member.
 #[derive(Debug)]
-pub struct Environment<S> {
-    /// The cluster plan. Its listeners and file paths are not used.
+pub struct SimulatedEnvironment<S> {
+    /// The members, timers and limits to start with. The listeners and file paths in it are not used.
     pub plan: ClusterPlan,
     /// The incarnation that is starting.
     pub incarnation: Incarnation,
@@ -73,15 +75,16 @@ pub struct Environment<S> {
     /// The transport to the other members.
     pub transport: Arc<dyn Transport>,
     /// An observer of the entries that the member applies.
-    pub probe: Option<Arc<dyn Probe>>,
+    pub apply_observer: Option<Arc<dyn ApplyObserver>>,
 }
 
-/// Starts both groups on the current runtime. Dropping `subsystem` and the runtime is a crash.
-pub async fn start_in<S: KvStore>(
-    environment: Environment<S>,
+/// Starts both Raft groups on the current runtime, in a simulated `environment`. Dropping `subsystem` and the runtime
+/// simulates a crash.
+pub async fn start_simulated<S: KvStore>(
+    environment: SimulatedEnvironment<S>,
     subsystem: &mut Subsystem,
 ) -> Result<(Cluster, Server), StartError> {
-    let Environment {
+    let SimulatedEnvironment {
         plan,
         incarnation,
         store_incarnation,
@@ -91,10 +94,10 @@ pub async fn start_in<S: KvStore>(
         clock,
         mut store,
         transport,
-        probe,
+        apply_observer,
     } = environment;
     let mut local = LocalState::new(&plan, incarnation, clock)?;
-    local.observed_by = probe;
+    local.apply_observer = apply_observer;
     local.store_incarnation = store_incarnation;
     local.store_is_behind = store_is_behind;
     local.started_isolated = started_isolated;
@@ -103,90 +106,89 @@ pub async fn start_in<S: KvStore>(
         local.store_incarnation = None;
         (local.store_is_behind, local.started_isolated) = (false, false);
     }
-    let mut recovered = StoreContent::claim(&mut store, incarnation)?;
+    let mut recovered = StoreContent::read_or_initialize(&mut store, incarnation)?;
     *local.latest_cluster_generation.get_mut() = store.latest_cluster_generation();
-    local.had_data = had_data || recovered.had_data();
+    local.had_data = had_data || recovered.was_ever_used();
     local.prepare_vote(&mut recovered, &mut store)?;
-    local.store_is_behind |= is_restorable(&plan) && store_lags_member_list(&plan, &recovered);
-    let (journal, storage) = Journal::on_task(store, clock, subsystem);
+    local.store_is_behind |=
+        can_restore_from_peer(&plan) && store_lags_member_list(&plan, &recovered);
+    let (journal, storage) = Journal::spawn_on_task(store, clock, subsystem);
     let parts = GroupParts {
         local: Arc::new(local),
-        peers: transport,
+        transport,
         recovered,
-        deferred: None,
+        deferred_start: None,
         journal,
         storage,
     };
-    Ok(assemble(parts, subsystem))
+    Ok(assemble_groups(parts, subsystem))
 }
 
 /// The capacity of the queue of force-quorum requests. Each caller waits for its reply.
 const MAX_QUEUED_FORCE_QUORUM_REQUESTS: usize = 4;
-/// The capacity of the queue of yield requests. The other node retries a rejected one.
-const MAX_QUEUED_YIELD_REQUESTS: usize = 4;
+/// The capacity of the queue of step-down offers from the other node, which retries a rejected one.
+const MAX_QUEUED_STEP_DOWNS: usize = 4;
 
 /// Starts both groups on the current runtime. The caller must pass incoming RPCs to the returned [`Server`].
-pub(crate) fn assemble(parts: GroupParts, inner: &mut Subsystem) -> (Cluster, Server) {
-    let (local, peers) = (&parts.local, &parts.peers);
+pub(crate) fn assemble_groups(parts: GroupParts, subsystem: &mut Subsystem) -> (Cluster, Server) {
+    let (local, peers) = (&parts.local, &parts.transport);
     let control = Proposer::<ControlGroup>::new(local, peers);
     let state = Proposer::<MemoryGroup>::new(local, peers);
-    let hub = Arc::new(ChangeHub::new(
-        local.member.id,
-        local.limits.unread_batches,
-        local.clock,
-    ));
-    let (view, generation_status) = watch::channel(ClusterGenerationStatus::default());
-    let (yield_requests, yield_receiver) = mpsc::channel(MAX_QUEUED_YIELD_REQUESTS);
+    let max_unread = local.limits.max_unread_batches;
+    let hub = Arc::new(ChangeHub::new(local.member.id, max_unread, local.clock));
+    let (status, generation_status) = watch::channel(ClusterGenerationStatus::default());
+    let (step_down_offers, yield_receiver) = mpsc::channel(MAX_QUEUED_STEP_DOWNS);
     let server = Server {
         local: Arc::clone(local),
         control: Arc::clone(&control.slot),
         state: Arc::clone(&state.slot),
         generation_status: generation_status.clone(),
-        yield_requests,
+        step_down_offers,
         dispatch_locks: Arc::default(),
-        hub: Arc::clone(&hub),
-        storage: parts.storage.clone(),
+        change_hub: Arc::clone(&hub),
+        storage_health: parts.storage.clone(),
     };
     let (hello_sender, hello_replies) = watch::channel(Vec::new());
     let polling = poll_members(server.clone(), Arc::clone(peers), hello_sender);
-    inner.spawn("hellos", until_shutdown(inner.shutdown(), polling));
-    let publisher = publisher_of(&parts);
-    let committed = publisher.states.subscribe();
+    subsystem.spawn("hellos", until_shutdown(subsystem.shutdown(), polling));
+    let publisher = new_state_publisher(&parts);
+    let committed_state = publisher.states.subscribe();
     let supervisor = ControlSupervisor {
         control: control.clone(),
         journal: parts.journal,
         publisher,
-        view,
+        status,
         storage: parts.storage.clone(),
     };
     let (force_quorum_requests, force_quorum_receiver) =
         mpsc::channel(MAX_QUEUED_FORCE_QUORUM_REQUESTS);
     let channels = SupervisorInputs {
         force_quorum_requests: force_quorum_receiver,
-        yield_requests: yield_receiver,
+        step_down_offers: yield_receiver,
         hello_replies,
     };
-    let recorded = start_control(supervisor, channels, parts.recovered, parts.deferred, inner);
+    let (recovered, deferred) = (parts.recovered, parts.deferred_start);
+    let recorded = start_control_group(supervisor, channels, recovered, deferred, subsystem);
     let (proposals, proposal_receiver) = ProposalQueue::new();
-    let proposing = serve_proposals(control.clone(), proposal_receiver, inner.shutdown());
-    inner.spawn("proposals", proposing);
+    let proposing = serve_proposals(control.clone(), proposal_receiver, subsystem.shutdown());
+    subsystem.spawn("proposals", proposing);
     let groups = (control.clone(), state, hub);
-    let state = start_state(groups, committed.clone(), recorded, inner);
+    let state = start_state_group(groups, committed_state.clone(), recorded, subsystem);
     let control = Control {
         local: control.local,
         peers: control.peers,
         slot: control.slot,
-        committed,
+        committed_state,
         proposals,
         force_quorum_requests,
         cluster_generation: generation_status,
         storage: parts.storage,
     };
-    (start_monitors(control, state, inner), server)
+    (start_monitors(control, state, subsystem), server)
 }
 
-/// Starts the tasks that follow the running instances, and returns the handles together.
-fn start_monitors(control: Control, state: StateGroup, inner: &mut Subsystem) -> Cluster {
+/// Starts the tasks that control each group's idle timers and report status changes, and returns the `Cluster` handle.
+fn start_monitors(control: Control, state: StateGroup, subsystem: &mut Subsystem) -> Cluster {
     let cluster = Cluster {
         control,
         state,
@@ -194,22 +196,25 @@ fn start_monitors(control: Control, state: StateGroup, inner: &mut Subsystem) ->
         peer_rpc: None,
     };
     let has_streams = cluster.control.peers.streaming().is_some();
-    let control = control_timers(Arc::clone(&cluster.control.slot), has_streams);
-    inner.spawn("control timers", until_shutdown(inner.shutdown(), control));
-    let state = control_timers(Arc::clone(&cluster.state.slot), has_streams);
-    inner.spawn("state timers", until_shutdown(inner.shutdown(), state));
+    let control = run_quiet_mode(Arc::clone(&cluster.control.slot), has_streams);
+    subsystem.spawn(
+        "control timers",
+        until_shutdown(subsystem.shutdown(), control),
+    );
+    let state = run_quiet_mode(Arc::clone(&cluster.state.slot), has_streams);
+    subsystem.spawn("state timers", until_shutdown(subsystem.shutdown(), state));
     let status = cluster.clone().report_status_changes();
-    inner.spawn("status", until_shutdown(inner.shutdown(), status));
+    subsystem.spawn("status", until_shutdown(subsystem.shutdown(), status));
     cluster
 }
 
-/// Starts the control group's supervisor. The receiver completes when this incarnation is on the disk.
-fn start_control(
+/// Starts the control group's supervisor. The returned receiver completes once this incarnation is recorded on disk.
+fn start_control_group(
     supervisor: ControlSupervisor,
     channels: SupervisorInputs,
     recovered: StoreContent<ControlGroup>,
     deferred: Option<DeferredStart>,
-    inner: &mut Subsystem,
+    subsystem: &mut Subsystem,
 ) -> oneshot::Receiver<()> {
     let (sender, recorded) = oneshot::channel();
     let task = async move {
@@ -222,12 +227,12 @@ fn start_control(
             supervisor.run(recovered, channels).await;
         }
     };
-    inner.spawn("control group", until_shutdown(inner.shutdown(), task));
+    subsystem.spawn("control group", until_shutdown(subsystem.shutdown(), task));
     recorded
 }
 
 /// Creates the control state publisher, starting from the committed state in the store.
-fn publisher_of(parts: &GroupParts) -> ControlStatePublisher {
+fn new_state_publisher(parts: &GroupParts) -> ControlStatePublisher {
     let known = parts.recovered.committed_state();
     let version = parts.recovered.membership_version();
     parts.local.set_cluster_version(known.cluster_version());
@@ -251,25 +256,25 @@ pub(crate) async fn until_shutdown(mut shutdown: Shutdown, task: impl Future<Out
 }
 
 /// Starts the state group's supervisor, and the task that publishes this node's changes.
-fn start_state(
-    (control, state, hub): (
+fn start_state_group(
+    (control, state, change_hub): (
         Proposer<ControlGroup>,
         Proposer<MemoryGroup>,
         Arc<ChangeHub>,
     ),
     committed: watch::Receiver<ControlState>,
     recorded: oneshot::Receiver<()>,
-    inner: &mut Subsystem,
+    subsystem: &mut Subsystem,
 ) -> StateGroup {
     let local = Arc::clone(&state.local);
-    let pending = Arc::new(PendingChanges::new(local.limits.pending));
+    let pending = Arc::new(PendingChanges::new(local.limits.max_pending_changes));
     let generations = StateGroupSupervisor {
         control,
         state: state.clone(),
         committed,
         stall_recoveries: 0,
-        hub: Arc::clone(&hub),
-        pending: Arc::clone(&pending),
+        change_hub: Arc::clone(&change_hub),
+        pending_changes: Arc::clone(&pending),
     };
     let supervising = async move {
         // The incarnation is this member's Raft ID. A later process could reuse an unrecorded one, and vote twice.
@@ -277,25 +282,28 @@ fn start_state(
             generations.run().await;
         }
     };
-    inner.spawn("state group", until_shutdown(inner.shutdown(), supervising));
+    subsystem.spawn(
+        "state group",
+        until_shutdown(subsystem.shutdown(), supervising),
+    );
     let publisher = publisher::BatchPublisher {
         proposer: state.clone(),
         pending: Arc::clone(&pending),
-        hub: Arc::clone(&hub),
+        change_hub: Arc::clone(&change_hub),
     };
-    let publishing = until_shutdown(inner.shutdown(), publisher.run());
-    inner.spawn("publisher", publishing);
+    let publishing = until_shutdown(subsystem.shutdown(), publisher.run());
+    subsystem.spawn("publisher", publishing);
     StateGroup {
         local,
         slot: Arc::clone(&state.slot),
         proposer: state,
-        hub,
+        change_hub,
         pending,
     }
 }
 
-/// Whether the plan has another node, from which this member's store can be restored. A witness cannot restore it.
-pub(crate) fn is_restorable(plan: &ClusterPlan) -> bool {
+/// Whether `plan` lists another node, from which this member's store can be restored. A witness cannot restore it.
+pub(crate) fn can_restore_from_peer(plan: &ClusterPlan) -> bool {
     let mut members = plan.members.iter();
     members.any(|member| member.id != plan.local_id && member.kind == MemberKind::Node)
 }

@@ -1,4 +1,4 @@
-//! Starts both groups from a plan, on dedicated threads.
+//! Starts both Raft groups on dedicated threads.
 //!
 //! ```text
 //!   thread "raft" (own tokio runtime, two workers)
@@ -17,7 +17,9 @@ use runtime::{Clock, Shutdown, Subsystem};
 use tokio::sync::{mpsc, oneshot};
 use types::Name;
 
-use super::assembly::{DeferredStart, GroupParts, assemble, is_restorable, store_lags_member_list};
+use super::assembly::{
+    DeferredStart, GroupParts, assemble_groups, can_restore_from_peer, store_lags_member_list,
+};
 use crate::cluster::Cluster;
 use crate::consensus::slot::InstanceSlot;
 use crate::error::StartError;
@@ -26,23 +28,24 @@ use crate::membership::admin::Membership;
 use crate::membership::join::issuer::Issuer;
 use crate::membership::maintenance::MembershipTask;
 use crate::membership::signer::Signer;
-use crate::network::grpc::{GrpcTransport, Tls};
+use crate::network::grpc::{GrpcTransport, TlsContext};
 use crate::network::peer_rpc::PeerRpc;
 use crate::network::tls_files;
 use crate::peers::local::LocalState;
-use crate::plan::{ClusterPlan, Listen, TlsFiles};
-use crate::protocol::transport::Peers;
-use crate::server::grpc::{GrpcService, adopt, bind, serve};
+use crate::plan::{ClusterPlan, ListenSockets, TlsFiles};
+use crate::protocol::transport::SharedTransport;
+use crate::server::grpc::{GrpcService, bind_listeners, serve_grpc, to_tokio_listeners};
 use crate::store::{
-    Journal, ReopeningStore, StoreContent, check_marker, has_quarantined_store, is_marked_outdated,
-    lock_data_dir, quarantine_if_outdated, quarantined_damaged_stores, restrict_stores,
+    Journal, ReopeningStore, StoreContent, check_version_marker, has_quarantined_store,
+    is_marked_outdated, lock_data_dir, make_stores_private, quarantine_if_outdated,
+    quarantined_damaged_stores,
 };
 
 mod incarnations;
 mod storage;
 
 use incarnations::{clear_rollback_marker, determine_incarnations, suspected_rollback};
-use storage::Storage;
+use storage::StoreOpener;
 
 /// The number of worker threads of the Raft runtime: one for openraft, and one for incoming messages.
 const WORKER_THREADS: usize = 2;
@@ -54,7 +57,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Starts both Raft groups on their own thread and runtime, which `subsystem` supervises and stops. On return this
 /// member serves other members, but the groups may not have a leader yet.
-pub async fn start(
+pub async fn start_raft_groups(
     mut plan: ClusterPlan,
     clock: Clock,
     subsystem: &mut Subsystem,
@@ -63,53 +66,53 @@ pub async fn start(
     // is never sent.
     let provisional = Arc::new(LocalState::new(&plan, Incarnation::default(), clock)?);
     let files = plan.tls.clone();
-    let secured =
+    let tls_setup =
         files.map(|files| load_tls(files, &provisional.cluster_id, &provisional.member.name));
-    let secured = secured.transpose()?;
+    let tls_setup = tls_setup.transpose()?;
     let data_dir_lock = lock_data_dir(&plan.data_dir)?;
-    restrict_stores(&control_store(&plan));
-    check_marker(&control_store(&plan))?;
-    let incarnations = determine_incarnations(&plan, &provisional, secured.as_ref()).await?;
+    make_stores_private(&control_store_path(&plan));
+    check_version_marker(&control_store_path(&plan))?;
+    let incarnations = determine_incarnations(&plan, &provisional, tls_setup.as_ref()).await?;
     // Bind before the incarnation is recorded: a member whose port is in use is restarted repeatedly.
-    let listen = std::mem::replace(&mut plan.listen, Listen::Bound(Vec::new()));
-    let listeners = bind(listen).await?;
+    let listen = std::mem::replace(&mut plan.listen, ListenSockets::Bound(Vec::new()));
+    let listeners = bind_listeners(listen).await?;
     let mut local = LocalState::new(&plan, incarnations.current, clock)?;
     // Two voters need each other's votes, so neither can vote twice, and each has what the other lacks. Whether the
     // store really has two voters is known only once it is open.
-    let trust_store = plan.members.len() <= 2 || !is_restorable(&plan);
-    let path = control_store(&plan);
+    let trust_store = plan.members.len() <= 2 || !can_restore_from_peer(&plan);
+    let store_path = control_store_path(&plan);
     local.store_incarnation = quarantine_if_outdated(
-        &path,
-        incarnations.last,
+        &store_path,
+        incarnations.newest_earlier,
         incarnations.last_active,
         trust_store,
     )?;
-    local.store_is_behind = is_restorable(&plan)
+    local.store_is_behind = can_restore_from_peer(&plan)
         && local.store_incarnation.is_some()
-        && local.store_incarnation < incarnations.last;
-    local.started_isolated = incarnations.isolated;
+        && local.store_incarnation < incarnations.newest_earlier;
+    local.started_isolated = incarnations.is_isolated;
     local.suspected_rollback =
         suspected_rollback(&plan, &local).map_err(|source| data_dir_error(&plan, source))?;
-    let storage = Storage::of(&plan);
+    let storage = StoreOpener::from_plan(&plan);
     let (opened, recovered) = storage.load(&local)?;
-    let is_marked = is_marked_outdated(&path, recovered.owner);
+    let is_marked = is_marked_outdated(&store_path, recovered.owner);
     let is_marked = is_marked.map_err(|source| data_dir_error(&plan, source))?;
     local.store_is_behind |=
-        is_restorable(&plan) && (is_marked || store_lags_member_list(&plan, &recovered));
+        can_restore_from_peer(&plan) && (is_marked || store_lags_member_list(&plan, &recovered));
     local.had_data = had_data(&plan, &recovered);
-    if local.had_data && recovered.is_blank() && incarnations.last.is_some() {
+    if local.had_data && recovered.is_blank() && incarnations.newest_earlier.is_some() {
         tracing::warn!(
-            store = %control_store(&plan).display(),
+            store = %control_store_path(&plan).display(),
             "the store has lost its data; restoring it from the other members"
         );
     }
     let local = Arc::new(local);
-    let (store, deferred) = storage.into_store(opened, Arc::clone(&local));
+    let (store, deferred) = storage.into_reopening_store(opened, Arc::clone(&local));
     let prepared = PreparedStart {
         local,
-        secured,
+        tls_setup,
         listeners,
-        path,
+        store_path,
         store,
         recovered,
         deferred,
@@ -123,18 +126,18 @@ async fn run_on_thread(
     data_dir_lock: impl Send + 'static,
     subsystem: &mut Subsystem,
 ) -> Result<Cluster, StartError> {
-    let runtime = build_runtime(prepared.local.is_witness()).map_err(StartError::Threads)?;
+    let runtime = build_runtime(prepared.local.is_witness()).map_err(StartError::ThreadSpawn)?;
     let (ready, started) = oneshot::channel();
     subsystem
         .spawn_thread("raft", move |shutdown| {
-            runtime.block_on(run(prepared, ready, shutdown));
+            runtime.block_on(run_raft_thread(prepared, ready, shutdown));
             // openraft tasks that still wait for a peer must not delay the exit.
             runtime.shutdown_background();
             drop(data_dir_lock);
         })
-        .map_err(StartError::Threads)?;
+        .map_err(StartError::ThreadSpawn)?;
     started.await.unwrap_or_else(|_| {
-        Err(StartError::Group {
+        Err(StartError::GroupStart {
             group: GroupName::Control,
             reason: "its thread ended".to_owned(),
         })
@@ -166,22 +169,22 @@ fn build_runtime(is_witness: bool) -> std::io::Result<tokio::runtime::Runtime> {
 /// The TLS files, loaded credentials and certificate signer of a member.
 struct TlsSetup {
     files: TlsFiles,
-    tls: Tls,
+    tls: TlsContext,
     /// The CA signer, if configured. A load error does not prevent the member from running.
     signer: Result<Option<Signer>, StartError>,
 }
 
 fn load_tls(files: TlsFiles, cluster: &str, member_name: &Name) -> Result<TlsSetup, StartError> {
-    tls_files::check(&files, member_name)?;
+    tls_files::check_tls_files(&files, member_name)?;
     Ok(TlsSetup {
-        tls: Tls::load(&files, cluster, member_name)?,
+        tls: TlsContext::load(&files, cluster, member_name)?,
         signer: Signer::load(&files, cluster),
         files,
     })
 }
 
 /// Checks that the certificates and keys named in `plan` are usable. An error names the faulty file.
-pub fn check_identity(plan: &ClusterPlan) -> Result<(), StartError> {
+pub fn check_tls_identity(plan: &ClusterPlan) -> Result<(), StartError> {
     let me = plan.members.iter().find(|it| it.id == plan.local_id);
     if let Some((files, me)) = plan.tls.clone().zip(me) {
         load_tls(files, &plan.cluster_id, &me.name)?.signer?;
@@ -189,7 +192,7 @@ pub fn check_identity(plan: &ClusterPlan) -> Result<(), StartError> {
     Ok(())
 }
 
-fn control_store(plan: &ClusterPlan) -> PathBuf {
+fn control_store_path(plan: &ClusterPlan) -> PathBuf {
     plan.data_dir.join(CONTROL_STORE_NAME)
 }
 
@@ -201,23 +204,23 @@ pub fn damaged_stores(data_dir: &Path) -> Vec<PathBuf> {
 /// Whether this member has ever held committed data: in its store, in quarantine or in a store that was moved away. A
 /// committed member list in `node.toml` also counts.
 fn had_data(plan: &ClusterPlan, recovered: &StoreContent<ControlGroup>) -> bool {
-    recovered.had_data()
+    recovered.was_ever_used()
         || plan.membership_version.is_committed()
-        || has_quarantined_store(&control_store(plan))
+        || has_quarantined_store(&control_store_path(plan))
 }
 
 /// The results of the startup steps that run before the Raft runtime exists.
 struct PreparedStart {
     local: Arc<LocalState>,
-    secured: Option<TlsSetup>,
+    tls_setup: Option<TlsSetup>,
     listeners: Vec<TcpListener>,
-    path: PathBuf,
+    store_path: PathBuf,
     store: ReopeningStore,
     recovered: StoreContent<ControlGroup>,
     deferred: Option<DeferredStart>,
 }
 
-async fn run(
+async fn run_raft_thread(
     prepared: PreparedStart,
     ready: oneshot::Sender<Result<Cluster, StartError>>,
     mut shutdown: Shutdown,
@@ -243,7 +246,7 @@ async fn run(
         tokio::select! {
             biased;
             () = shutdown.requested() => break,
-            end = inner.first_end() => match end {
+            end = inner.next_exit() => match end {
                 Some(end) => {
                     if let Err(panic) = end.outcome {
                         tracing::error!(part = end.name, %panic, "a consensus task failed");
@@ -261,7 +264,7 @@ async fn run(
 }
 
 async fn shut_down_group<G: Group>(slot: &InstanceSlot<G>) {
-    let running = slot.running();
+    let running = slot.running_instance();
     slot.stop("this member is shutting down".to_owned());
     if let Some(running) = running
         && tokio::time::timeout(SHUTDOWN_TIMEOUT, running.raft.shutdown())
@@ -274,29 +277,30 @@ async fn shut_down_group<G: Group>(slot: &InstanceSlot<G>) {
 
 /// Assembles both groups on the gRPC transport and the storage thread, and starts serving.
 fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster, StartError> {
-    let (local, secured) = (prepared.local, prepared.secured);
+    let (local, tls_setup) = (prepared.local, prepared.tls_setup);
     if local.suspected_rollback.is_some() {
-        let check = clear_rollback_marker(Arc::clone(&local), prepared.path);
+        let check = clear_rollback_marker(Arc::clone(&local), prepared.store_path);
         inner.spawn("rollback check", check);
     }
-    let grpc = GrpcTransport::new(&local, secured.as_ref().map(|secured| &secured.tls));
-    let peers: Peers = Arc::new(grpc.clone());
-    let listeners = adopt(prepared.listeners)?;
-    let journal = Journal::on_thread(prepared.store, local.clock, inner);
-    let (journal, storage) = journal.map_err(StartError::Threads)?;
+    let grpc = GrpcTransport::new(&local, tls_setup.as_ref().map(|tls_setup| &tls_setup.tls));
+    let transport: SharedTransport = Arc::new(grpc.clone());
+    let listeners = to_tokio_listeners(prepared.listeners)?;
+    let journal = Journal::spawn_on_thread(prepared.store, local.clock, inner);
+    let (journal, storage) = journal.map_err(StartError::ThreadSpawn)?;
     let parts = GroupParts {
         local,
-        peers,
+        transport,
         recovered: prepared.recovered,
-        deferred: prepared.deferred,
+        deferred_start: prepared.deferred,
         journal,
         storage,
     };
-    let (mut cluster, server) = assemble(parts, inner);
-    let tls = secured.as_ref().map(|secured| secured.tls.clone());
+    let (mut cluster, server) = assemble_groups(parts, inner);
+    let tls = tls_setup.as_ref().map(|tls_setup| tls_setup.tls.clone());
     // A separate transport, so that peer RPCs have their own connections.
     cluster.peer_rpc = Some(PeerRpc(GrpcTransport::new(&server.local, tls.as_ref())));
-    let membership = secured.map(|secured| start_membership_task(secured, grpc, &cluster, inner));
+    let membership =
+        tls_setup.map(|tls_setup| start_membership_task(tls_setup, grpc, &cluster, inner));
     let issuer = membership.as_ref().and_then(|kept| kept.issuer.clone());
     cluster.membership = membership;
     let service = GrpcService {
@@ -305,20 +309,20 @@ fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster
         issuer,
     };
     let shutdown = inner.shutdown();
-    inner.spawn("serve", serve(service, listeners, tls, shutdown));
+    inner.spawn("serve", serve_grpc(service, listeners, tls, shutdown));
     Ok(cluster)
 }
 
 /// Starts the membership task, and returns the handle for membership requests.
 fn start_membership_task(
-    secured: TlsSetup,
-    peers: GrpcTransport,
+    tls_setup: TlsSetup,
+    transport: GrpcTransport,
     cluster: &Cluster,
     inner: &mut Subsystem,
 ) -> Membership {
     let control = cluster.control.clone();
     // Only joins and renewals need the CA key, so a missing one must not stop the router.
-    let signer = secured.signer.unwrap_or_else(|error| {
+    let signer = tls_setup.signer.unwrap_or_else(|error| {
         let error: &(dyn std::error::Error + 'static) = &error;
         tracing::error!(
             error,
@@ -328,23 +332,23 @@ fn start_membership_task(
         None
     });
     let issuer = signer.map(|signer| Arc::new(Issuer::new(control.clone(), signer)));
-    let (renewals, requests) = mpsc::channel(MAX_QUEUED_RENEWALS);
+    let (renewal_requests, requests) = mpsc::channel(MAX_QUEUED_RENEWALS);
     let task = MembershipTask {
         control: control.clone(),
         state: cluster.state.clone(),
-        tls: secured.tls.clone(),
-        files: secured.files,
+        tls: tls_setup.tls.clone(),
+        tls_files: tls_setup.files,
         issuer: issuer.clone(),
-        peers,
-        renewals: requests,
-        unsaved: None,
+        transport,
+        renewal_requests: requests,
+        unsaved_certificate: None,
     };
     let running = task.run(inner.shutdown());
     inner.spawn("membership", running);
     Membership {
         control,
-        tls: secured.tls,
+        tls: tls_setup.tls,
         issuer,
-        renewals,
+        renewal_requests,
     }
 }

@@ -18,7 +18,7 @@ pub(super) fn call_engine<T>(
 ) -> Result<T, StoreError> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(Ok(value)) => Ok(value),
-        Ok(Err(EngineError::Damaged(reason))) => Err(damaged(path, reason)),
+        Ok(Err(EngineError::Damaged(reason))) => Err(damaged_error(path, reason)),
         Ok(Err(EngineError::InUse)) => Err(StoreError::InUse {
             path: path.to_owned(),
         }),
@@ -26,7 +26,7 @@ pub(super) fn call_engine<T>(
         Err(panic) => {
             let message = panic_message(panic.as_ref());
             let reason = format!("its files are inconsistent: {message}");
-            Err(damaged(path, reason))
+            Err(damaged_error(path, reason))
         }
     }
 }
@@ -44,7 +44,7 @@ pub(super) fn engine_closed() -> EngineError {
     EngineError::Io(io::Error::other("it was closed for a rebuild"))
 }
 
-pub(super) fn damaged(path: &Path, reason: String) -> StoreError {
+pub(super) fn damaged_error(path: &Path, reason: String) -> StoreError {
     StoreError::Damaged {
         path: path.to_owned(),
         reason,
@@ -58,7 +58,7 @@ pub(super) fn io_error(path: &Path, source: io::Error) -> StoreError {
     }
 }
 
-pub(crate) fn unwritable(path: &Path, cause: &dyn std::error::Error) -> StoreError {
+pub(crate) fn unwritable_error(path: &Path, cause: &dyn std::error::Error) -> StoreError {
     // The outer messages repeat the path, and give advice for a failed start.
     StoreError::Unwritable {
         path: path.to_owned(),

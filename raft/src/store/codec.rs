@@ -5,24 +5,24 @@ use std::io;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-const VERSION: u8 = 1;
+const FORMAT_VERSION: u8 = 1;
 
 /// Encodes `value` as the version byte followed by postcard.
 pub(crate) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    postcard::to_extend(value, vec![VERSION]).map_err(io::Error::other)
+    postcard::to_extend(value, vec![FORMAT_VERSION]).map_err(io::Error::other)
 }
 
 /// Decodes the output of [`encode`]. Fails on an unknown version.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     match bytes.split_first() {
-        Some((&VERSION, content)) => postcard::from_bytes(content)
+        Some((&FORMAT_VERSION, content)) => postcard::from_bytes(content)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),
         Some((version, _)) => Err(io::Error::new(
             io::ErrorKind::InvalidData,
             crate::error::UnsupportedFormat {
                 format: "record",
                 found: (*version).into(),
-                supported: VERSION.into(),
+                supported: FORMAT_VERSION.into(),
             },
         )),
         None => Err(io::ErrorKind::UnexpectedEof.into()),

@@ -25,12 +25,12 @@ use crate::error::StoreError;
 
 /// An exclusive file lock that keeps other processes from using the store until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Lock {
+pub(crate) struct StoreLock {
     path: PathBuf,
     _file: File,
 }
 
-impl Lock {
+impl StoreLock {
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
@@ -38,18 +38,18 @@ impl Lock {
 
 /// The number of attempts to take the store lock. An exiting process, or a child that another thread is spawning, may
 /// hold it briefly.
-const LOCK_TRIES: u32 = 50;
+const STORE_LOCK_ATTEMPTS: u32 = 50;
 /// The number of attempts to lock the data directory. A killed node holds the lock until the kernel has closed its
 /// packet sockets and devices, which can take seconds.
-const PROCESS_LOCK_TRIES: u32 = 1_000;
+const DATA_DIR_LOCK_ATTEMPTS: u32 = 1_000;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Takes the lock of the store `path`; `None` if another process still holds it after all attempts.
-pub(super) fn lock(path: &Path) -> io::Result<Option<Lock>> {
-    lock_within(path, LOCK_TRIES)
+pub(super) fn lock_store(path: &Path) -> io::Result<Option<StoreLock>> {
+    lock_with_attempts(path, STORE_LOCK_ATTEMPTS)
 }
 
-fn lock_within(path: &Path, tries: u32) -> io::Result<Option<Lock>> {
+fn lock_with_attempts(path: &Path, tries: u32) -> io::Result<Option<StoreLock>> {
     if let Some(parent) = path.parent() {
         create_directory(parent)?;
     }
@@ -63,7 +63,7 @@ fn lock_within(path: &Path, tries: u32) -> io::Result<Option<Lock>> {
     for _ in 0..tries {
         match file.try_lock() {
             Ok(()) => {
-                return Ok(Some(Lock {
+                return Ok(Some(StoreLock {
                     path: lock,
                     _file: file,
                 }));
@@ -77,9 +77,10 @@ fn lock_within(path: &Path, tries: u32) -> io::Result<Option<Lock>> {
 
 /// Locks the data directory for this process, so that no other process allocates incarnations in it or frees its
 /// reserved space.
-pub(crate) fn lock_data_dir(data_dir: &Path) -> Result<Lock, StoreError> {
+pub(crate) fn lock_data_dir(data_dir: &Path) -> Result<StoreLock, StoreError> {
     let unusable = |source| io_error(data_dir, source);
-    let lock = lock_within(&data_dir.join("process"), PROCESS_LOCK_TRIES).map_err(unusable)?;
+    let lock =
+        lock_with_attempts(&data_dir.join("process"), DATA_DIR_LOCK_ATTEMPTS).map_err(unusable)?;
     if let Err(error) = deny_other_users(data_dir) {
         tracing::warn!(%error, folder = %data_dir.display(), "other users on this machine may be able to read the configuration");
     }
@@ -92,7 +93,7 @@ pub(crate) fn lock_data_dir(data_dir: &Path) -> Result<Lock, StoreError> {
 ///
 /// A store holds the configuration's secrets, and earlier releases created it with the umask's permissions.
 /// A failure is logged, so that a member still starts on a read-only disk.
-pub(crate) fn restrict_stores(path: &Path) {
+pub(crate) fn make_stores_private(path: &Path) {
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
         return;
     };
@@ -118,8 +119,9 @@ pub(crate) fn restrict_stores(path: &Path) {
     }
 }
 
-/// Writes and syncs a file beside the store `path`. An engine would report some write errors as damage.
-pub(crate) fn probe(path: &Path) -> Result<(), StoreError> {
+/// Checks that the disk is writable, by writing and syncing a temporary file beside the store `path`. A storage engine
+/// would report some write errors as damage.
+pub(crate) fn check_disk_writable(path: &Path) -> Result<(), StoreError> {
     let probe = with_suffix(path, "probe");
     let written = File::create(&probe).and_then(|mut file| {
         file.write_all(b"probe\n")?;
@@ -131,8 +133,8 @@ pub(crate) fn probe(path: &Path) -> Result<(), StoreError> {
 }
 
 /// Whether there is a store at `path`, or one whose replacement was interrupted.
-pub(super) fn exists(path: &Path) -> bool {
-    path.is_dir() || retired_path(path).is_dir()
+pub(super) fn store_exists(path: &Path) -> bool {
+    path.is_dir() || old_store_path(path).is_dir()
 }
 
 /// The temporary directory in which a new store for `path` is built.
@@ -140,13 +142,13 @@ pub(super) fn staging_path(path: &Path) -> PathBuf {
     with_suffix(path, "new")
 }
 
-fn retired_path(path: &Path) -> PathBuf {
+fn old_store_path(path: &Path) -> PathBuf {
     with_suffix(path, "old")
 }
 
 /// Completes or discards a store replacement that a crash interrupted. Returns whether a store exists.
 pub(super) fn recover_replacement(path: &Path) -> io::Result<bool> {
-    let (new, old) = (staging_path(path), retired_path(path));
+    let (new, old) = (staging_path(path), old_store_path(path));
     if !path.try_exists()? && old.try_exists()? {
         // The old store is renamed only after the new one is complete.
         let successor = if new.try_exists()? { &new } else { &old };
@@ -164,7 +166,7 @@ pub(super) fn recover_replacement(path: &Path) -> io::Result<bool> {
 
 /// Renames the completed store from its staging directory to `path`, and replaces any store there.
 pub(super) fn install_staged(path: &Path) -> io::Result<()> {
-    let (new, old) = (staging_path(path), retired_path(path));
+    let (new, old) = (staging_path(path), old_store_path(path));
     sync_parent(path)?;
     if path.try_exists()? {
         fs::rename(path, &old)?;
@@ -226,7 +228,7 @@ mod tests {
             fs::create_dir(&path).unwrap();
             fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
         }
-        restrict_stores(&data.path().join("control"));
+        make_stores_private(&data.path().join("control"));
         for (name, mode) in expected {
             let found = fs::metadata(data.path().join(name)).unwrap();
             assert_eq!(found.permissions().mode() & 0o777, mode, "{name}");

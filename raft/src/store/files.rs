@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use runtime::files::{Readers, rename, temp_path, write_new};
+use runtime::files::{ReadAccess, rename, temp_path, write_new};
 
 /// Syncs the content of `file` to disk (`fdatasync`).
 pub(super) fn sync_data(file: &File, path: &Path) -> io::Result<()> {
@@ -51,9 +51,9 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
 }
 
 /// Replaces the file `path` atomically, and syncs it and its directory.
-pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+pub(super) fn replace_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = temp_path(path);
-    write_new(&temporary, Readers::Everybody, |file| {
+    write_new(&temporary, ReadAccess::Everybody, |file| {
         file.write_all(content)
     })?;
     observed(&temporary);
@@ -155,10 +155,10 @@ pub(super) mod observer {
     use std::cell::RefCell;
     use std::path::Path;
 
-    type Observer = Box<dyn FnMut(&Path)>;
+    type SyncObserver = Box<dyn FnMut(&Path)>;
 
     thread_local! {
-        static OBSERVER: RefCell<Option<Observer>> = const { RefCell::new(None) };
+        static OBSERVER: RefCell<Option<SyncObserver>> = const { RefCell::new(None) };
     }
 
     pub(super) fn notify(path: &Path) {
@@ -170,12 +170,12 @@ pub(super) mod observer {
     }
 
     /// Calls `observer` after each sync that this thread makes.
-    pub(in crate::store) fn watch(observer: impl FnMut(&Path) + 'static) {
+    pub(in crate::store) fn set_sync_observer(observer: impl FnMut(&Path) + 'static) {
         OBSERVER.set(Some(Box::new(observer)));
     }
 
-    /// Removes the observer that [`watch`] installed.
-    pub(in crate::store) fn unwatch() {
+    /// Removes the observer that [`set_sync_observer`] installed.
+    pub(in crate::store) fn clear_sync_observer() {
         OBSERVER.set(None);
     }
 }

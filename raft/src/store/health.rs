@@ -13,14 +13,14 @@ pub struct StorageHealth {
     /// The free and required disk space; `None` if it cannot be determined.
     pub headroom: Option<Headroom>,
     /// The write that is blocked by a full or unwritable disk, if any.
-    pub blocked: Option<BlockedWrite>,
+    pub blocked_write: Option<BlockedWrite>,
     /// The start time of the write in progress, if any.
     pub writing_since: Option<Instant>,
     /// The distribution of disk sync durations.
-    pub syncs: DurationHistogram,
+    pub sync_durations: DurationHistogram,
 }
 
-/// A write that takes longer than this counts as a hung disk.
+/// The duration after which a pending write means that the disk has hung.
 const HUNG_WRITE_AFTER: Duration = Duration::from_secs(3);
 
 impl StorageHealth {
@@ -31,7 +31,7 @@ impl StorageHealth {
 
     /// The reason why a write of `bytes` bytes would block now; `None` if it would not.
     pub(crate) fn fault_for_write(&self, bytes: u64, now: Instant) -> Option<String> {
-        if let Some(full) = &self.blocked {
+        if let Some(full) = &self.blocked_write {
             return Some(full.error.clone());
         }
         let is_hung = |since| now.saturating_since(since) > HUNG_WRITE_AFTER;
@@ -39,7 +39,7 @@ impl StorageHealth {
             return Some("the disk of the control group's store does not answer".to_owned());
         }
         let headroom = self.headroom?;
-        let (free, needed) = (headroom.free, headroom.needed_for(bytes));
+        let (free, needed) = (headroom.free_bytes, headroom.bytes_needed_for(bytes));
         if free >= needed {
             return None;
         }

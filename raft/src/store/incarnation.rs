@@ -13,7 +13,7 @@ use super::number_file::StoredNumber;
 use super::{files, number_file};
 
 const INCARNATION_FILE: &str = "incarnation";
-const OUTDATED_FILE: &str = "outdated";
+const OUTDATED_MARKER_FILE: &str = "outdated";
 
 /// The highest incarnation accepted from the clock or another member, which leaves numbers for later starts. Unix time
 /// reaches it in the year 2105.
@@ -59,28 +59,33 @@ pub(crate) fn next_incarnation(
 /// Durably records in `directory` that `incarnation` uses it.
 pub(crate) fn record_incarnation(directory: &Path, incarnation: Incarnation) -> io::Result<()> {
     files::create_directory(directory)?;
-    number_file::write(&directory.join(INCARNATION_FILE), incarnation.0.into())
+    number_file::write_number(&directory.join(INCARNATION_FILE), incarnation.0.into())
 }
 
-/// Marks the content of the store at `path`, which the incarnation `founded` initialized, as outdated.
+/// Writes a marker file that flags the content of the store at `path`, initialized by the incarnation `initialized_by`,
+/// as outdated.
 ///
-/// The mark outlives a start that ends before the content is quarantined. It needs no removal, because the emptied
+/// The marker outlives a start that ends before the content is quarantined. It needs no removal, because the emptied
 /// store belongs to a later incarnation.
-pub(crate) fn mark_outdated(path: &Path, founded: Incarnation) -> io::Result<()> {
-    number_file::write(&path.join(OUTDATED_FILE), founded.0.into())
+pub(crate) fn mark_outdated(path: &Path, initialized_by: Incarnation) -> io::Result<()> {
+    number_file::write_number(&path.join(OUTDATED_MARKER_FILE), initialized_by.0.into())
 }
 
-/// Whether [`mark_outdated`] was called for this content of the store.
-pub(crate) fn is_marked_outdated(path: &Path, founded: Option<Incarnation>) -> io::Result<bool> {
-    let marked = number_file::read(&path.join(OUTDATED_FILE))?;
-    Ok(founded.is_some_and(|it| marked == StoredNumber::Value(it.0.into())))
+/// Whether the store at `path` has an "outdated" marker for the content that the incarnation `initialized_by`
+/// initialized.
+pub(crate) fn is_marked_outdated(
+    path: &Path,
+    initialized_by: Option<Incarnation>,
+) -> io::Result<bool> {
+    let marked = number_file::read_number(&path.join(OUTDATED_MARKER_FILE))?;
+    Ok(initialized_by.is_some_and(|it| marked == StoredNumber::Value(it.0.into())))
 }
 
 /// The incarnation that last used `directory`. A damaged file is logged and gives `None`; the other members and the
 /// clock then determine the next number.
 pub(crate) fn last_incarnation(directory: &Path) -> io::Result<Option<Incarnation>> {
     let path = directory.join(INCARNATION_FILE);
-    let incarnation = match number_file::read(&path)? {
+    let incarnation = match number_file::read_number(&path)? {
         StoredNumber::Missing => return Ok(None),
         StoredNumber::Damaged => None,
         StoredNumber::Value(incarnation) => u32::try_from(incarnation).ok().map(Incarnation),
@@ -102,7 +107,11 @@ mod tests {
     use super::*;
 
     /// Simulates one start, with the clock at `seconds` and other members reporting the incarnation `known`.
-    fn start(directory: &Path, seconds: u64, known: Option<u32>) -> io::Result<Incarnation> {
+    fn simulate_start(
+        directory: &Path,
+        seconds: u64,
+        known: Option<u32>,
+    ) -> io::Result<Incarnation> {
         let last = last_incarnation(directory)?;
         let incarnation = next_incarnation(last, seconds, known.map(Incarnation), 0)?;
         record_incarnation(directory, incarnation)?;
@@ -112,7 +121,7 @@ mod tests {
     #[test]
     fn incarnation_increases_on_every_start_even_if_its_file_is_missing_or_damaged() {
         let directory = tempfile::tempdir().unwrap();
-        let next = |seconds| start(directory.path(), seconds, None).unwrap();
+        let next = |seconds| simulate_start(directory.path(), seconds, None).unwrap();
         assert_eq!((next(100), next(100)), (Incarnation(100), Incarnation(101)));
 
         fs::write(directory.path().join(INCARNATION_FILE), [0xff, 0xfe]).unwrap();
@@ -130,7 +139,7 @@ mod tests {
     #[test]
     fn new_disk_with_a_slow_clock_starts_above_the_incarnation_known_to_peers() {
         let directory = tempfile::tempdir().unwrap();
-        let next = |known| start(directory.path(), 7, known).unwrap();
+        let next = |known| simulate_start(directory.path(), 7, known).unwrap();
         assert_eq!(next(Some(5_000)), Incarnation(5_001));
         assert_eq!(next(None), Incarnation(5_002), "the file remembers");
         assert_eq!(next(Some(5_000)), Incarnation(5_003), "it is ahead of them");
@@ -139,7 +148,7 @@ mod tests {
     #[test]
     fn implausibly_high_clock_or_peer_value_does_not_exhaust_incarnations() {
         let directory = tempfile::tempdir().unwrap();
-        let next = |seconds, known| start(directory.path(), seconds, Some(known)).unwrap();
+        let next = |seconds, known| simulate_start(directory.path(), seconds, Some(known)).unwrap();
         assert_eq!(next(9, u32::MAX), Incarnation(9));
         assert_eq!(
             next(

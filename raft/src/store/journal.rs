@@ -8,8 +8,8 @@ use runtime::{Clock, Subsystem, watch};
 use tokio::sync::{mpsc, oneshot};
 
 use super::health::StorageHealth;
-use super::keyspace::{Change, KvStore};
-use writer::{Writer, tick};
+use super::keyspace::{KvStore, StoreChange};
+use writer::{StoreWriter, send_ticks};
 
 /// The capacity of the write queue. When it is full, openraft blocks, which is the intended backpressure from a slow
 /// disk.
@@ -19,40 +19,40 @@ const MAX_QUEUED_JOBS: usize = 1024;
 pub(crate) type WriteCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 struct WriteJob {
-    changes: Vec<Change>,
+    changes: Vec<StoreChange>,
     /// The completion callback; `None` if no caller waits, so that no immediate sync is needed.
-    done: Option<WriteCallback>,
+    on_done: Option<WriteCallback>,
 }
 
 /// The destination of the log's and the state machine's durable writes.
 #[derive(Clone, Debug)]
 pub(crate) enum Journal {
     /// Writes are discarded, because the group is in memory only.
-    None,
+    Discard,
     /// Writes are queued for the storage loop.
-    Queue(mpsc::Sender<Box<JobBox>>),
+    Queue(mpsc::Sender<Box<OpaqueWriteJob>>),
 }
 
 /// A boxed write job, which keeps queue elements small and the job's type private.
-pub(crate) struct JobBox(WriteJob);
+pub(crate) struct OpaqueWriteJob(WriteJob);
 
-impl std::fmt::Debug for JobBox {
+impl std::fmt::Debug for OpaqueWriteJob {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Job({} changes)", self.0.changes.len())
     }
 }
 
-/// A journal, and the receiver of its store's health.
+/// The write queue of a store, and the receiver of that store's health.
 pub(crate) type JournalWithHealth = (Journal, watch::Receiver<StorageHealth>);
 
 impl Journal {
-    /// Starts the thread that owns `store`. It ends when the last [`Journal`] is gone.
-    pub(crate) fn on_thread(
+    /// Starts the thread that writes to `store`. It ends when the last [`Journal`] is dropped.
+    pub(crate) fn spawn_on_thread(
         store: impl KvStore,
         clock: Clock,
         subsystem: &mut Subsystem,
     ) -> Result<JournalWithHealth, io::Error> {
-        let (writer, opened) = prepare(store, clock, subsystem);
+        let (writer, opened) = new_writer_and_journal(store, clock, subsystem);
         subsystem.spawn_thread("raft-store", move |_shutdown| {
             futures::executor::block_on(writer.run());
         })?;
@@ -60,81 +60,83 @@ impl Journal {
     }
 
     /// Runs the storage loop as an async task, for a store whose calls never block.
-    pub(crate) fn on_task(
+    pub(crate) fn spawn_on_task(
         store: impl KvStore,
         clock: Clock,
         subsystem: &mut Subsystem,
     ) -> JournalWithHealth {
-        let (writer, opened) = prepare(store, clock, subsystem);
+        let (writer, opened) = new_writer_and_journal(store, clock, subsystem);
         subsystem.spawn("raft-store", writer.run());
         opened
     }
 
     /// Whether writes are discarded, so that callers can skip encoding them.
-    pub(crate) const fn is_none(&self) -> bool {
-        matches!(self, Self::None)
+    pub(crate) const fn discards_writes(&self) -> bool {
+        matches!(self, Self::Discard)
     }
 
     /// Queues `changes`, and calls `done` once they are synced or have failed.
-    pub(crate) async fn submit(&self, changes: Vec<Change>, done: WriteCallback) {
+    pub(crate) async fn submit(&self, changes: Vec<StoreChange>, done: WriteCallback) {
         match self {
-            Self::None => done(Ok(())),
+            Self::Discard => done(Ok(())),
             Self::Queue(jobs) => {
                 let job = WriteJob {
                     changes,
-                    done: Some(done),
+                    on_done: Some(done),
                 };
-                if let Err(refused) = jobs.send(Box::new(JobBox(job))).await
-                    && let Some(done) = refused.0.0.done
+                if let Err(refused) = jobs.send(Box::new(OpaqueWriteJob(job))).await
+                    && let Some(done) = refused.0.0.on_done
                 {
-                    done(Err(stopped()));
+                    done(Err(writer_stopped_error()));
                 }
             }
         }
     }
 
     /// Writes `changes`, and waits until they are synced.
-    pub(crate) async fn write(&self, changes: Vec<Change>) -> io::Result<()> {
+    pub(crate) async fn write(&self, changes: Vec<StoreChange>) -> io::Result<()> {
         let (done, written) = oneshot::channel();
         let done = Box::new(move |result: io::Result<()>| {
             // The receiver is gone if the Raft instance was stopped.
             let _caller_gone = done.send(result);
         });
         self.submit(changes, done).await;
-        written.await.unwrap_or_else(|_| Err(stopped()))
+        written
+            .await
+            .unwrap_or_else(|_| Err(writer_stopped_error()))
     }
 
     /// Queues `changes` without waiting for a sync, which follows once the queue is idle. Use it only for data that a
     /// crash may lose.
-    pub(crate) async fn write_unsynced(&self, changes: Vec<Change>) -> io::Result<()> {
+    pub(crate) async fn write_unsynced(&self, changes: Vec<StoreChange>) -> io::Result<()> {
         match self {
-            Self::None => Ok(()),
+            Self::Discard => Ok(()),
             Self::Queue(jobs) => jobs
-                .send(Box::new(JobBox(WriteJob {
+                .send(Box::new(OpaqueWriteJob(WriteJob {
                     changes,
-                    done: None,
+                    on_done: None,
                 })))
                 .await
-                .map_err(|_| stopped()),
+                .map_err(|_| writer_stopped_error()),
         }
     }
 }
 
-fn stopped() -> io::Error {
+fn writer_stopped_error() -> io::Error {
     io::Error::other("the storage loop has ended")
 }
 
-fn prepare<S: KvStore>(
+fn new_writer_and_journal<S: KvStore>(
     store: S,
     clock: Clock,
     subsystem: &mut Subsystem,
-) -> (Writer<S>, JournalWithHealth) {
+) -> (StoreWriter<S>, JournalWithHealth) {
     let (jobs, queue) = mpsc::channel(MAX_QUEUED_JOBS);
     // A capacity of one: missed ticks need not accumulate.
     let (ticker, ticks) = mpsc::channel(1);
     let (health, seen) = watch::channel(StorageHealth::default());
-    subsystem.spawn("raft-store ticks", tick(ticker, subsystem.shutdown()));
-    let writer = Writer::new(store, queue, ticks, clock, health);
+    subsystem.spawn("raft-store ticks", send_ticks(ticker, subsystem.shutdown()));
+    let writer = StoreWriter::new(store, queue, ticks, clock, health);
     (writer, (Journal::Queue(jobs), seen))
 }
 
@@ -146,14 +148,14 @@ mod tests {
 
     use super::*;
     use crate::error::StoreError;
-    use crate::store::keyspace::Key;
+    use crate::store::keyspace::StoreKey;
 
     /// A fake store that counts the changes written since the last sync.
     #[derive(Clone, Default)]
     struct CountingStore(Arc<AtomicUsize>);
 
     impl KvStore for CountingStore {
-        fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
+        fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
             self.0.fetch_add(changes.len(), Ordering::Relaxed);
             Ok(())
         }
@@ -163,7 +165,7 @@ mod tests {
             Ok(())
         }
 
-        fn get(&self, _key: Key) -> Result<Option<Vec<u8>>, StoreError> {
+        fn get(&self, _key: StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
             Ok(None)
         }
 
@@ -171,7 +173,7 @@ mod tests {
             Ok(Vec::new())
         }
 
-        fn damaged(&self, reason: String) -> StoreError {
+        fn damaged_error(&self, reason: String) -> StoreError {
             StoreError::Damaged {
                 path: "(memory)".into(),
                 reason,
@@ -179,15 +181,15 @@ mod tests {
         }
     }
 
-    /// After a power loss, an isolated node applies only entries that it knows to be committed. So the commit index
-    /// must reach the disk without waiting for the next entry.
+    /// Checks that an unsynced write, such as the commit index, reaches the disk without waiting for the next entry.
+    /// After a power loss, an isolated node applies only entries recorded as committed.
     #[tokio::test(start_paused = true)]
     async fn unsynced_writes_are_synced_once_the_queue_is_idle() {
         let store = CountingStore::default();
         let mut subsystem = Subsystem::default();
         let clock = Clock::start_at(0);
-        let (journal, _health) = Journal::on_task(store.clone(), clock, &mut subsystem);
-        let hint = || vec![Change::Put(Key::Committed, vec![1])];
+        let (journal, _health) = Journal::spawn_on_task(store.clone(), clock, &mut subsystem);
+        let hint = || vec![StoreChange::Put(StoreKey::Committed, vec![1])];
         journal.write_unsynced(hint()).await.unwrap();
         journal.write_unsynced(hint()).await.unwrap();
         tokio::time::sleep(Duration::from_secs(2)).await;

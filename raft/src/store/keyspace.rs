@@ -10,7 +10,7 @@ use crate::error::StoreError;
 
 /// The key of a record in the Raft store. Indexes are encoded big-endian, so that key order is log order.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Key {
+pub enum StoreKey {
     /// The log entry with this index.
     Entry(u64),
     /// The persisted Raft vote.
@@ -22,14 +22,14 @@ pub enum Key {
     /// The snapshot and its metadata.
     Snapshot,
     /// The incarnation that initialized this store, which is part of the member's Raft node ID.
-    Owner,
+    OwnerIncarnation,
     /// The cluster generation that the store belongs to; absent in stores from releases that recorded none.
     ClusterGeneration,
-    /// The quarantined data of superseded cluster generations that has not been handed over yet.
+    /// The data retained from superseded cluster generations that has not yet been transferred to the current one.
     Quarantine,
 }
 
-impl Key {
+impl StoreKey {
     /// The first byte of every log entry's key.
     pub(crate) const ENTRY_PREFIX: u8 = b'l';
 
@@ -45,7 +45,7 @@ impl Key {
             Self::Committed => b"committed".to_vec(),
             Self::Purged => b"purged".to_vec(),
             Self::Snapshot => b"snapshot".to_vec(),
-            Self::Owner => b"founded".to_vec(),
+            Self::OwnerIncarnation => b"founded".to_vec(),
             // The key must not start with `l`, the prefix of log entries.
             Self::ClusterGeneration => b"generation".to_vec(),
             Self::Quarantine => b"aside".to_vec(),
@@ -63,16 +63,16 @@ impl Key {
 
 /// One write or deletion in the store.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Change {
+pub enum StoreChange {
     /// Stores the value under the key, replacing any previous one.
-    Put(Key, Vec<u8>),
+    Put(StoreKey, Vec<u8>),
     /// Deletes the key.
-    Delete(Key),
+    Delete(StoreKey),
 }
 
-impl Change {
+impl StoreChange {
     /// The approximate disk space that the change needs.
-    pub(crate) const fn bytes(&self) -> usize {
+    pub(crate) const fn size_on_disk(&self) -> usize {
         match self {
             Self::Put(_, value) => value.len() + 16,
             Self::Delete(_) => 16,
@@ -81,12 +81,12 @@ impl Change {
 
     /// Whether the change stores replicated data: a log entry or a snapshot.
     pub(super) const fn stores_replicated_data(&self) -> bool {
-        matches!(self, Self::Put(Key::Entry(_) | Key::Snapshot, _))
+        matches!(self, Self::Put(StoreKey::Entry(_) | StoreKey::Snapshot, _))
     }
 
     /// The cluster generation that this change records, if it sets that key.
     pub(super) fn cluster_generation(&self) -> Option<ClusterGeneration> {
-        let Self::Put(Key::ClusterGeneration, value) = self else {
+        let Self::Put(StoreKey::ClusterGeneration, value) = self else {
             return None;
         };
         decode(value).ok()
@@ -97,23 +97,23 @@ impl Change {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Headroom {
     /// The free space in bytes.
-    pub free: u64,
+    pub free_bytes: u64,
     /// The size of the file system in bytes.
-    pub total: u64,
+    pub total_bytes: u64,
     /// The free space in bytes below which even the smallest write is refused.
-    pub needed: u64,
+    pub min_free_bytes: u64,
 }
 
 impl Headroom {
     /// The free space needed for a write of `bytes` bytes, including the overhead of keys, checksums and rewritten
     /// pages.
-    pub(crate) const fn needed_for(&self, bytes: u64) -> u64 {
-        self.needed.saturating_add(bytes.saturating_mul(4))
+    pub(crate) const fn bytes_needed_for(&self, bytes: u64) -> u64 {
+        self.min_free_bytes.saturating_add(bytes.saturating_mul(4))
     }
 
     /// The free share of the file system, in whole percent.
     pub fn free_percent(&self) -> u8 {
-        let percent = u128::from(self.free) * 100 / u128::from(self.total.max(1));
+        let percent = u128::from(self.free_bytes) * 100 / u128::from(self.total_bytes.max(1));
         u8::try_from(percent.min(100)).unwrap_or(100)
     }
 }
@@ -122,13 +122,14 @@ impl Headroom {
 pub trait KvStore: Send + 'static {
     /// Applies all `changes` atomically, without syncing. After [`StoreError::NoSpace`] or [`StoreError::Unwritable`]
     /// nothing has changed, and the call may be repeated. Any other error is permanent.
-    fn write(&mut self, changes: &[Change]) -> Result<(), StoreError>;
-    /// Like `write`, for the few records that startup requires. It may use the disk space reserved for them.
-    fn write_at_start(&mut self, changes: &[Change]) -> Result<(), StoreError> {
+    fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError>;
+    /// Applies the few `changes` that startup requires, atomically and without syncing. Unlike `write`, it may use the
+    /// reserved disk space.
+    fn write_at_start(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
         self.write(changes)
     }
-    /// Lets a simulated disk add its sync latency. A real disk blocks in [`KvStore::sync`] instead, and keeps this
-    /// default.
+    /// Called before each sync, so that a simulated disk can add its latency. A real disk blocks in [`KvStore::sync`]
+    /// instead, and keeps this default.
     fn before_sync(&mut self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
@@ -144,17 +145,17 @@ pub trait KvStore: Send + 'static {
         None
     }
     /// The value stored under `key`.
-    fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError>;
+    fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError>;
     /// All log entries with their indexes, in ascending order.
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError>;
     /// Builds the error that reports this store's content as damaged.
-    fn damaged(&self, reason: String) -> StoreError;
+    fn damaged_error(&self, reason: String) -> StoreError;
     /// The free and required disk space. The default, for a store without a disk, is unlimited.
     fn headroom(&self) -> Result<Headroom, StoreError> {
         Ok(Headroom {
-            free: u64::MAX,
-            total: u64::MAX,
-            needed: 0,
+            free_bytes: u64::MAX,
+            total_bytes: u64::MAX,
+            min_free_bytes: 0,
         })
     }
     /// Compacts the store if deleted values take too much space, and returns whether it did. This blocks all writes,
@@ -170,12 +171,12 @@ mod tests {
 
     #[test]
     fn free_percent_rounds_down_and_handles_a_zero_size_disk() {
-        let percent = |free, total| {
-            let needed = 0;
+        let percent = |free_bytes, total_bytes| {
+            let min_free_bytes = 0;
             Headroom {
-                free,
-                total,
-                needed,
+                free_bytes,
+                total_bytes,
+                min_free_bytes,
             }
             .free_percent()
         };
@@ -187,16 +188,20 @@ mod tests {
     #[test]
     fn only_log_entry_keys_start_with_the_entry_prefix() {
         let others = [
-            Key::Vote,
-            Key::Committed,
-            Key::Purged,
-            Key::Snapshot,
-            Key::Owner,
-            Key::ClusterGeneration,
-            Key::Quarantine,
+            StoreKey::Vote,
+            StoreKey::Committed,
+            StoreKey::Purged,
+            StoreKey::Snapshot,
+            StoreKey::OwnerIncarnation,
+            StoreKey::ClusterGeneration,
+            StoreKey::Quarantine,
         ];
         for key in others {
-            assert_ne!(key.to_bytes().first(), Some(&Key::ENTRY_PREFIX), "{key:?}");
+            assert_ne!(
+                key.to_bytes().first(),
+                Some(&StoreKey::ENTRY_PREFIX),
+                "{key:?}"
+            );
         }
     }
 }

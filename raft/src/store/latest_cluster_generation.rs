@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use raft_state::ClusterGeneration;
 
-use super::keyspace::Change;
+use super::keyspace::StoreChange;
 use super::number_file::StoredNumber;
 use super::{files, number_file};
 
@@ -29,7 +29,7 @@ impl GenerationMarker {
         has_data: bool,
     ) -> io::Result<Self> {
         let file = files::with_suffix(store, "lineage");
-        let latest = match number_file::read(&file)? {
+        let latest = match number_file::read_number(&file)? {
             StoredNumber::Missing => None,
             StoredNumber::Value(number) => ClusterGeneration::from_wire(number),
             StoredNumber::Damaged => {
@@ -59,14 +59,14 @@ impl GenerationMarker {
 
     /// Updates the marker for `changes`, before the store writes them. Data that follows a generation change in the
     /// batch belongs to the new generation.
-    pub(super) fn record_changes(&mut self, changes: &[Change]) -> io::Result<()> {
+    pub(super) fn record_changes(&mut self, changes: &[StoreChange]) -> io::Result<()> {
         for change in changes {
             let entered = change.cluster_generation();
             self.current = entered.or(self.current);
             // A switch to a competing generation with the same number counts at once, because the old data is
             // quarantined.
             let is_competing =
-                entered.is_some_and(|entered| self.generation() == entered.generation);
+                entered.is_some_and(|entered| self.latest_number() == entered.generation);
             if is_competing || change.stores_replicated_data() {
                 self.persist()?;
             }
@@ -74,7 +74,7 @@ impl GenerationMarker {
         Ok(())
     }
 
-    fn generation(&self) -> u64 {
+    fn latest_number(&self) -> u64 {
         self.latest.map_or(0, |latest| latest.generation)
     }
 
@@ -82,8 +82,8 @@ impl GenerationMarker {
         let Some(current) = self.current else {
             return Ok(());
         };
-        if self.latest != self.current && current.generation >= self.generation() {
-            number_file::write(&self.file, current.to_wire())?;
+        if self.latest != self.current && current.generation >= self.latest_number() {
+            number_file::write_number(&self.file, current.to_wire())?;
             self.latest = self.current;
         }
         Ok(())
@@ -97,20 +97,23 @@ mod tests {
 
     use super::*;
     use crate::store::codec::encode;
-    use crate::store::keyspace::Key;
+    use crate::store::keyspace::StoreKey;
 
-    const FIRST: ClusterGeneration = ClusterGeneration::first(NodeId(1));
+    const FIRST_GENERATION: ClusterGeneration = ClusterGeneration::first(NodeId(1));
 
-    fn second(bootstrap_node: u8) -> ClusterGeneration {
-        FIRST.next(NodeId(bootstrap_node), Incarnation(7))
+    fn second_generation(bootstrap_node: u8) -> ClusterGeneration {
+        FIRST_GENERATION.next(NodeId(bootstrap_node), Incarnation(7))
     }
 
-    fn enter(cluster_generation: ClusterGeneration) -> Change {
-        Change::Put(Key::ClusterGeneration, encode(&cluster_generation).unwrap())
+    fn put_generation(cluster_generation: ClusterGeneration) -> StoreChange {
+        StoreChange::Put(
+            StoreKey::ClusterGeneration,
+            encode(&cluster_generation).unwrap(),
+        )
     }
 
-    const fn content() -> Change {
-        Change::Put(Key::Entry(7), Vec::new())
+    const fn put_entry() -> StoreChange {
+        StoreChange::Put(StoreKey::Entry(7), Vec::new())
     }
 
     #[test]
@@ -121,27 +124,30 @@ mod tests {
         let mut marker = open(None, false);
         assert_eq!(marker.latest(), None);
 
-        let third = second(2).next(NodeId(1), Incarnation(1));
-        marker.record_changes(&[enter(third)]).unwrap();
+        let third = second_generation(2).next(NodeId(1), Incarnation(1));
+        marker.record_changes(&[put_generation(third)]).unwrap();
         assert_eq!(open(Some(third), false).latest(), None);
-        let vote = Change::Put(Key::Vote, Vec::new());
+        let vote = StoreChange::Put(StoreKey::Vote, Vec::new());
         marker.record_changes(&[vote]).unwrap();
         assert_eq!(marker.latest(), None);
-        marker.record_changes(&[content()]).unwrap();
+        marker.record_changes(&[put_entry()]).unwrap();
         assert_eq!(marker.latest(), Some(third));
         assert_eq!(open(None, false).latest(), Some(third));
     }
 
-    /// The journal merges separately submitted changes into one batch.
+    /// Covers data and a generation change in one batch, which occurs because the journal merges separately submitted
+    /// changes.
     #[test]
     fn data_before_a_generation_change_in_a_batch_belongs_to_the_old_generation() {
         let directory = tempfile::tempdir().unwrap();
         let store = directory.path().join("control");
-        let mut marker = GenerationMarker::open(&store, Some(FIRST), false).unwrap();
-        let third = second(2).next(NodeId(1), Incarnation(1));
-        marker.record_changes(&[content(), enter(third)]).unwrap();
-        assert_eq!(marker.latest(), Some(FIRST));
-        marker.record_changes(&[content()]).unwrap();
+        let mut marker = GenerationMarker::open(&store, Some(FIRST_GENERATION), false).unwrap();
+        let third = second_generation(2).next(NodeId(1), Incarnation(1));
+        marker
+            .record_changes(&[put_entry(), put_generation(third)])
+            .unwrap();
+        assert_eq!(marker.latest(), Some(FIRST_GENERATION));
+        marker.record_changes(&[put_entry()]).unwrap();
         assert_eq!(marker.latest(), Some(third));
     }
 
@@ -149,12 +155,16 @@ mod tests {
     fn switch_to_a_competing_generation_of_the_same_number_is_recorded() {
         let directory = tempfile::tempdir().unwrap();
         let store = directory.path().join("control");
-        let mut marker = GenerationMarker::open(&store, Some(second(1)), true).unwrap();
-        marker.record_changes(&[enter(second(2))]).unwrap();
-        assert_eq!(marker.latest(), Some(second(2)));
+        let mut marker = GenerationMarker::open(&store, Some(second_generation(1)), true).unwrap();
+        marker
+            .record_changes(&[put_generation(second_generation(2))])
+            .unwrap();
+        assert_eq!(marker.latest(), Some(second_generation(2)));
         // An earlier generation does not replace the recorded one.
-        marker.record_changes(&[enter(FIRST), content()]).unwrap();
-        assert_eq!(marker.latest(), Some(second(2)));
+        marker
+            .record_changes(&[put_generation(FIRST_GENERATION), put_entry()])
+            .unwrap();
+        assert_eq!(marker.latest(), Some(second_generation(2)));
     }
 
     #[test]
@@ -166,9 +176,12 @@ mod tests {
                 .unwrap()
                 .latest()
         };
-        assert_eq!(open(Some(FIRST), true), Some(FIRST));
+        assert_eq!(open(Some(FIRST_GENERATION), true), Some(FIRST_GENERATION));
         std::fs::write(directory.path().join("control.lineage"), "2").unwrap();
-        assert_eq!(open(Some(second(1)), true), Some(second(1)));
-        assert_eq!(open(None, false), Some(second(1)));
+        assert_eq!(
+            open(Some(second_generation(1)), true),
+            Some(second_generation(1))
+        );
+        assert_eq!(open(None, false), Some(second_generation(1)));
     }
 }

@@ -20,13 +20,13 @@ type RaftVote = group::Vote<ControlGroup>;
 type RaftMembership = group::Membership;
 
 #[derive(Deserialize, Serialize)]
-pub(super) struct LogId {
+pub(super) struct StoredLogId {
     term: u64,
     leader: u64,
     index: u64,
 }
 
-impl From<RaftLogId> for LogId {
+impl From<RaftLogId> for StoredLogId {
     fn from(id: RaftLogId) -> Self {
         Self {
             term: id.leader_id.term,
@@ -36,22 +36,22 @@ impl From<RaftLogId> for LogId {
     }
 }
 
-impl From<LogId> for RaftLogId {
-    fn from(id: LogId) -> Self {
+impl From<StoredLogId> for RaftLogId {
+    fn from(id: StoredLogId) -> Self {
         let (term, node_id) = (id.term, id.leader);
         Self::new(LeaderId { term, node_id }, id.index)
     }
 }
 
 #[derive(Deserialize, Serialize)]
-pub(super) struct Vote {
+pub(super) struct StoredVote {
     term: u64,
     leader: u64,
     committed: bool,
 }
 
-impl From<Vote> for RaftVote {
-    fn from(vote: Vote) -> Self {
+impl From<StoredVote> for RaftVote {
+    fn from(vote: StoredVote) -> Self {
         Self {
             leader_id: LeaderId {
                 term: vote.term,
@@ -63,14 +63,14 @@ impl From<Vote> for RaftVote {
 }
 
 #[derive(Deserialize, Serialize)]
-struct Membership {
+struct MembershipRecord {
     /// One set of voters, or two during a joint consensus.
     voters: Vec<BTreeSet<u64>>,
-    /// Voters and learners.
+    /// The Raft node IDs of all voters and learners.
     members: BTreeSet<u64>,
 }
 
-impl From<&RaftMembership> for Membership {
+impl From<&RaftMembership> for MembershipRecord {
     fn from(membership: &RaftMembership) -> Self {
         Self {
             voters: membership.get_joint_config().clone(),
@@ -79,37 +79,37 @@ impl From<&RaftMembership> for Membership {
     }
 }
 
-impl From<Membership> for RaftMembership {
-    fn from(membership: Membership) -> Self {
+impl From<MembershipRecord> for RaftMembership {
+    fn from(membership: MembershipRecord) -> Self {
         Self::new_with_defaults(membership.voters, membership.members)
     }
 }
 
-/// The part of a log entry after its [`LogId`].
+/// The stored payload of a log entry: blank, a command or a membership change.
 #[derive(Deserialize, Serialize)]
-enum Payload<C> {
+enum StoredPayload<C> {
     Blank,
     Command(C),
-    Membership(Membership),
+    Membership(MembershipRecord),
 }
 
 #[derive(Deserialize, Serialize)]
-struct Snapshot {
-    last: Option<LogId>,
-    membership_at: Option<LogId>,
-    membership: Membership,
-    /// Always empty.
+struct SnapshotRecord {
+    last: Option<StoredLogId>,
+    membership_at: Option<StoredLogId>,
+    membership: MembershipRecord,
+    /// An unused field that keeps the released layout; always empty.
     reserved: String,
-    /// The state, with its own version byte.
+    /// The encoded state of the state machine, with its own version byte.
     state: Vec<u8>,
 }
 
 pub(super) fn encode_log_id(id: RaftLogId) -> io::Result<Vec<u8>> {
-    encode(&LogId::from(id))
+    encode(&StoredLogId::from(id))
 }
 
 pub(super) fn encode_vote(vote: &RaftVote) -> io::Result<Vec<u8>> {
-    encode(&Vote {
+    encode(&StoredVote {
         term: vote.leader_id.term,
         leader: vote.leader_id.node_id,
         committed: vote.committed,
@@ -118,19 +118,19 @@ pub(super) fn encode_vote(vote: &RaftVote) -> io::Result<Vec<u8>> {
 
 pub(super) fn encode_entry<G: Group>(entry: &group::Entry<G>) -> io::Result<Vec<u8>> {
     let payload = match &entry.payload {
-        EntryPayload::Blank => Payload::Blank,
-        EntryPayload::Normal(command) => Payload::Command(command),
-        EntryPayload::Membership(membership) => Payload::Membership(membership.into()),
+        EntryPayload::Blank => StoredPayload::Blank,
+        EntryPayload::Normal(command) => StoredPayload::Command(command),
+        EntryPayload::Membership(membership) => StoredPayload::Membership(membership.into()),
     };
-    encode(&(LogId::from(entry.log_id), payload))
+    encode(&(StoredLogId::from(entry.log_id), payload))
 }
 
 pub(super) fn decode_entry<G: Group>(bytes: &[u8]) -> io::Result<group::Entry<G>> {
-    let (id, payload): (LogId, Payload<G::Command>) = decode(bytes)?;
+    let (id, payload): (StoredLogId, StoredPayload<G::Command>) = decode(bytes)?;
     let payload = match payload {
-        Payload::Blank => EntryPayload::Blank,
-        Payload::Command(command) => EntryPayload::Normal(command),
-        Payload::Membership(membership) => EntryPayload::Membership(membership.into()),
+        StoredPayload::Blank => EntryPayload::Blank,
+        StoredPayload::Command(command) => EntryPayload::Normal(command),
+        StoredPayload::Membership(membership) => EntryPayload::Membership(membership.into()),
     };
     Ok(group::Entry::<G> {
         log_id: id.into(),
@@ -142,9 +142,9 @@ pub(crate) fn encode_snapshot<G: Group>(
     meta: &group::SnapshotMeta<G>,
     state: &G::State,
 ) -> io::Result<Vec<u8>> {
-    encode(&Snapshot {
-        last: meta.last_log_id.map(LogId::from),
-        membership_at: meta.last_membership.log_id().map(LogId::from),
+    encode(&SnapshotRecord {
+        last: meta.last_log_id.map(StoredLogId::from),
+        membership_at: meta.last_membership.log_id().map(StoredLogId::from),
         membership: meta.last_membership.membership().into(),
         reserved: String::new(),
         state: state.encode().map_err(io::Error::other)?,
@@ -154,7 +154,7 @@ pub(crate) fn encode_snapshot<G: Group>(
 pub(super) fn decode_snapshot<G: Group>(
     bytes: &[u8],
 ) -> io::Result<(group::SnapshotMeta<G>, G::State)> {
-    let snapshot: Snapshot = decode(bytes)?;
+    let snapshot: SnapshotRecord = decode(bytes)?;
     let meta = group::SnapshotMeta::<G> {
         last_log_id: snapshot.last.map(Into::into),
         last_membership: group::StoredMembership::<G>::new(
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn released_entries_are_read_and_written_byte_for_byte() {
+    fn log_entries_in_the_released_format_round_trip_byte_for_byte() {
         let blank: &[u8] = &[1, 7, 9, 4, 0];
         let stripped = &[1, 7, 9, 4, 1, 5];
         let joint_with_learner = &[1, 7, 9, 4, 2, 2, 1, 9, 2, 9, 10, 3, 9, 10, 11];

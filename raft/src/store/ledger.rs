@@ -8,59 +8,59 @@ use std::collections::BTreeMap;
 
 use raft_state::Checksum;
 
-use super::engine::{RawChange, Record};
-use super::keyspace::{Change, Key};
+use super::engine::{KeyValuePair, RawChange};
+use super::keyspace::{StoreChange, StoreKey};
 use crate::error::UnsupportedFormat;
 
-/// The key of the head record. No other key starts with `#`.
+/// The key of the head record, which holds the store's write count and total checksum. No other key starts with `#`.
 const HEAD_KEY: &[u8] = b"#head";
-/// The version of the ledger's record format.
+/// The format version of the store's checksummed records.
 const FORMAT_VERSION: u8 = 2;
-const SUM_BYTES: usize = 8;
+const CHECKSUM_BYTES: usize = 8;
 
-/// The head record, which summarizes the store's whole content.
+/// The store's summary record: the number of writes and the sum of all records' checksums.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(super) struct Head {
+pub(super) struct HeadRecord {
     /// The number of writes since the store was created.
-    pub(super) writes: u64,
+    pub(super) write_count: u64,
     /// The sum of all records' checksums.
-    pub(super) sum: Checksum,
+    pub(super) checksum_sum: Checksum,
 }
 
-impl Head {
-    pub(super) const BYTES: usize = 16;
+impl HeadRecord {
+    pub(super) const ENCODED_LEN: usize = 16;
 
-    pub(super) fn to_bytes(self) -> [u8; Self::BYTES] {
-        (u128::from(self.writes) << 64 | u128::from(self.sum.0)).to_be_bytes()
+    pub(super) fn to_bytes(self) -> [u8; Self::ENCODED_LEN] {
+        (u128::from(self.write_count) << 64 | u128::from(self.checksum_sum.0)).to_be_bytes()
     }
 
-    pub(super) fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
-        let [writes, sum] = [0, 8].map(|at| {
+    pub(super) fn from_bytes(bytes: [u8; Self::ENCODED_LEN]) -> Self {
+        let [write_count, sum] = [0, 8].map(|at| {
             let bytes = bytes.get(at..at + 8).and_then(|half| half.try_into().ok());
             bytes.map_or(0, u64::from_be_bytes)
         });
         Self {
-            writes,
-            sum: Checksum(sum),
+            write_count,
+            checksum_sum: Checksum(sum),
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct RecordInfo {
-    sum: Checksum,
+    checksum: Checksum,
     bytes: u64,
 }
 
-/// Every record's checksum and size, in memory.
+/// The checksum and size of every record in the store, kept in memory to detect corrupt, missing and stale records.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(super) struct Ledger {
+pub(super) struct ChecksumLedger {
     records: BTreeMap<Vec<u8>, RecordInfo>,
-    head: Head,
-    bytes: u64,
+    head: HeadRecord,
+    total_bytes: u64,
 }
 
-impl Ledger {
+impl ChecksumLedger {
     /// The initial content of a new store: only the head record.
     pub(super) fn initial_records(&self) -> Vec<RawChange> {
         vec![self.head_record()]
@@ -68,12 +68,12 @@ impl Ledger {
 
     /// Verifies all `records` against their checksums and the head record, and builds the ledger. The error describes
     /// the damage.
-    pub(super) fn read(records: &[Record]) -> Result<Self, String> {
+    pub(super) fn verify_and_load(records: &[KeyValuePair]) -> Result<Self, String> {
         let mut ledger = Self::default();
         let mut head = None;
         for (key, checksummed) in records {
             let (value, sum) = verify_record(key, checksummed)
-                .ok_or_else(|| format!("{} does not match its checksum", name(key)))?;
+                .ok_or_else(|| format!("{} does not match its checksum", describe_key(key)))?;
             if key == HEAD_KEY {
                 head = Some(read_head(value)?);
             } else {
@@ -81,7 +81,7 @@ impl Ledger {
             }
         }
         let head = head.ok_or("its head record is missing")?;
-        if head.sum != ledger.head.sum {
+        if head.checksum_sum != ledger.head.checksum_sum {
             return Err("records are missing or stale".to_owned());
         }
         ledger.head = head;
@@ -89,25 +89,28 @@ impl Ledger {
     }
 
     /// Updates the ledger with `changes`, and returns the checksummed records to write, including the new head.
-    pub(super) fn write(&mut self, changes: &[Change]) -> Vec<RawChange> {
-        let mut raw: Vec<RawChange> = changes.iter().map(|change| self.change(change)).collect();
-        self.head.writes += 1;
+    pub(super) fn apply_changes(&mut self, changes: &[StoreChange]) -> Vec<RawChange> {
+        let mut raw: Vec<RawChange> = changes
+            .iter()
+            .map(|change| self.apply_change(change))
+            .collect();
+        self.head.write_count += 1;
         raw.push(self.head_record());
         raw
     }
 
-    pub(super) const fn head(&self) -> Head {
+    pub(super) const fn head(&self) -> HeadRecord {
         self.head
     }
 
     /// The total size of all keys and values in bytes.
-    pub(super) const fn bytes(&self) -> u64 {
-        self.bytes
+    pub(super) const fn total_bytes(&self) -> u64 {
+        self.total_bytes
     }
 
-    fn change(&mut self, change: &Change) -> RawChange {
+    fn apply_change(&mut self, change: &StoreChange) -> RawChange {
         match change {
-            Change::Put(key, value) => {
+            StoreChange::Put(key, value) => {
                 let key = key.to_bytes();
                 let (checksummed, sum) = append_checksum(&key, value);
                 self.insert(key.clone(), sum, value.len());
@@ -116,7 +119,7 @@ impl Ledger {
                     value: Some(checksummed),
                 }
             }
-            Change::Delete(key) => {
+            StoreChange::Delete(key) => {
                 let key = key.to_bytes();
                 self.remove(&key);
                 RawChange { key, value: None }
@@ -124,18 +127,18 @@ impl Ledger {
         }
     }
 
-    fn insert(&mut self, key: Vec<u8>, sum: Checksum, length: usize) {
+    fn insert(&mut self, key: Vec<u8>, checksum: Checksum, length: usize) {
         self.remove(&key);
         let bytes = u64::try_from(key.len() + length).unwrap_or(u64::MAX);
-        self.head.sum += sum;
-        self.bytes = self.bytes.saturating_add(bytes);
-        self.records.insert(key, RecordInfo { sum, bytes });
+        self.head.checksum_sum += checksum;
+        self.total_bytes = self.total_bytes.saturating_add(bytes);
+        self.records.insert(key, RecordInfo { checksum, bytes });
     }
 
     fn remove(&mut self, key: &[u8]) {
         if let Some(record) = self.records.remove(key) {
-            self.head.sum -= record.sum;
-            self.bytes = self.bytes.saturating_sub(record.bytes);
+            self.head.checksum_sum -= record.checksum;
+            self.total_bytes = self.total_bytes.saturating_sub(record.bytes);
         }
     }
 
@@ -149,8 +152,8 @@ impl Ledger {
     }
 }
 
-/// The ledger's format, if its head record is intact and has an unknown one.
-pub(super) fn unsupported(records: &[Record]) -> Option<UnsupportedFormat> {
+/// The format version of the store's head record, if that record is intact and this build does not support the version.
+pub(super) fn unsupported_format(records: &[KeyValuePair]) -> Option<UnsupportedFormat> {
     let (_, checksummed) = records.iter().find(|(key, _)| key == HEAD_KEY)?;
     let found = *verify_record(HEAD_KEY, checksummed)?.0.first()?;
     (found != FORMAT_VERSION).then_some(UnsupportedFormat {
@@ -162,7 +165,7 @@ pub(super) fn unsupported(records: &[Record]) -> Option<UnsupportedFormat> {
 
 /// Verifies the record stored under `key`, and returns its value and checksum; `None` on a mismatch.
 pub(super) fn verify_record<'a>(key: &[u8], checksummed: &'a [u8]) -> Option<(&'a [u8], Checksum)> {
-    let (value, stored) = checksummed.split_last_chunk::<SUM_BYTES>()?;
+    let (value, stored) = checksummed.split_last_chunk::<CHECKSUM_BYTES>()?;
     let sum = Checksum::of(&(key, value));
     (sum.0.to_be_bytes() == *stored).then_some((value, sum))
 }
@@ -174,11 +177,11 @@ fn append_checksum(key: &[u8], value: &[u8]) -> (Vec<u8>, Checksum) {
     (checksummed, sum)
 }
 
-fn read_head(value: &[u8]) -> Result<Head, String> {
+fn read_head(value: &[u8]) -> Result<HeadRecord, String> {
     match value.split_first() {
         Some((&FORMAT_VERSION, head)) => head
             .try_into()
-            .map(Head::from_bytes)
+            .map(HeadRecord::from_bytes)
             .map_err(|_| "its head record has the wrong length".to_owned()),
         Some((format, _)) => Err(format!(
             "it has format {format}, this version knows format {FORMAT_VERSION}"
@@ -188,8 +191,8 @@ fn read_head(value: &[u8]) -> Result<Head, String> {
 }
 
 /// A readable name for the record with `key`, for error messages.
-pub(super) fn name(key: &[u8]) -> String {
-    Key::entry_index(key).map_or_else(
+pub(super) fn describe_key(key: &[u8]) -> String {
+    StoreKey::entry_index(key).map_or_else(
         || format!("the record {}", key.escape_ascii()),
         |index| format!("entry {index}"),
     )
@@ -200,8 +203,8 @@ mod tests {
     use super::*;
 
     /// The ledger, and the records that an engine would hold, after writing `batches`.
-    fn stored(batches: &[&[Change]]) -> (Ledger, Vec<Record>) {
-        let mut ledger = Ledger::default();
+    fn ledger_after_writes(batches: &[&[StoreChange]]) -> (ChecksumLedger, Vec<KeyValuePair>) {
+        let mut ledger = ChecksumLedger::default();
         let mut held: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
         let mut apply = |batch: Vec<RawChange>| {
             for RawChange { key, value } in batch {
@@ -213,32 +216,42 @@ mod tests {
         };
         apply(ledger.initial_records());
         for batch in batches {
-            apply(ledger.write(batch));
+            apply(ledger.apply_changes(batch));
         }
         (ledger, held.into_iter().collect())
     }
 
-    fn put(index: u64, value: u8) -> Change {
-        Change::Put(Key::Entry(index), vec![value; 20])
+    fn put_entry(index: u64, value: u8) -> StoreChange {
+        StoreChange::Put(StoreKey::Entry(index), vec![value; 20])
     }
 
     #[test]
-    fn ledger_read_from_the_records_equals_the_one_that_wrote_them() {
-        let (ledger, records) = stored(&[
-            &[put(1, 1), put(2, 2), put(1, 3)],
-            &[Change::Delete(Key::Entry(2)), Change::Delete(Key::Vote)],
+    fn checksum_ledger_loaded_from_records_equals_the_one_that_wrote_them() {
+        let (ledger, records) = ledger_after_writes(&[
+            &[put_entry(1, 1), put_entry(2, 2), put_entry(1, 3)],
+            &[
+                StoreChange::Delete(StoreKey::Entry(2)),
+                StoreChange::Delete(StoreKey::Vote),
+            ],
         ]);
-        assert_eq!(Ledger::read(&records), Ok(ledger.clone()));
-        assert_eq!((ledger.head().writes, ledger.bytes()), (2, 9 + 20));
+        assert_eq!(
+            ChecksumLedger::verify_and_load(&records),
+            Ok(ledger.clone())
+        );
+        assert_eq!(
+            (ledger.head().write_count, ledger.total_bytes()),
+            (2, 9 + 20)
+        );
     }
 
     #[test]
     fn corrupted_record_is_named_in_the_error() {
-        let (_, mut records) = stored(&[&[put(1, 1), Change::Put(Key::Vote, vec![2])]]);
+        let (_, mut records) =
+            ledger_after_writes(&[&[put_entry(1, 1), StoreChange::Put(StoreKey::Vote, vec![2])]]);
         for (at, name) in [(1, "entry 1"), (2, "the record vote")] {
             let sound = records.clone();
             records[at].1[0] ^= 1;
-            let reason = Ledger::read(&records).unwrap_err();
+            let reason = ChecksumLedger::verify_and_load(&records).unwrap_err();
             assert_eq!(reason, format!("{name} does not match its checksum"));
             records = sound;
         }
@@ -246,37 +259,38 @@ mod tests {
 
     #[test]
     fn missing_stale_extra_or_misplaced_record_is_detected() {
-        let (_, before) = stored(&[&[put(1, 1), put(2, 2)]]);
-        let (_, sound) = stored(&[&[put(1, 1), put(2, 2)], &[put(2, 3)]]);
-        let lost: Vec<Record> = sound.iter().take(2).cloned().collect();
+        let (_, before) = ledger_after_writes(&[&[put_entry(1, 1), put_entry(2, 2)]]);
+        let (_, sound) =
+            ledger_after_writes(&[&[put_entry(1, 1), put_entry(2, 2)], &[put_entry(2, 3)]]);
+        let lost: Vec<KeyValuePair> = sound.iter().take(2).cloned().collect();
         let mut old = sound.clone();
         old[2].clone_from(&before[2]);
         let mut more = sound.clone();
         more.push((
-            Key::Entry(3).to_bytes(),
-            append_checksum(&Key::Entry(3).to_bytes(), b"x").0,
+            StoreKey::Entry(3).to_bytes(),
+            append_checksum(&StoreKey::Entry(3).to_bytes(), b"x").0,
         ));
         for wrong in [&lost, &old, &more] {
-            let reason = Ledger::read(wrong).unwrap_err();
+            let reason = ChecksumLedger::verify_and_load(wrong).unwrap_err();
             assert_eq!(reason, "records are missing or stale");
         }
         let mut moved = sound.clone();
         moved[1].1.clone_from(&sound[2].1);
         assert_eq!(
-            Ledger::read(&moved).unwrap_err(),
+            ChecksumLedger::verify_and_load(&moved).unwrap_err(),
             "entry 1 does not match its checksum"
         );
     }
 
     #[test]
-    fn a_store_without_a_head_or_of_another_format_is_refused() {
-        let (_, mut records) = stored(&[&[put(1, 1)]]);
+    fn store_without_a_head_record_or_with_an_unknown_format_is_refused() {
+        let (_, mut records) = ledger_after_writes(&[&[put_entry(1, 1)]]);
         records[0].1 = append_checksum(HEAD_KEY, &[9; 17]).0;
-        let reason = Ledger::read(&records).unwrap_err();
+        let reason = ChecksumLedger::verify_and_load(&records).unwrap_err();
         assert_eq!(reason, "it has format 9, this version knows format 2");
-        assert_eq!(unsupported(&records).unwrap().format, "ledger");
-        let reason = Ledger::read(&records[1..]).unwrap_err();
+        assert_eq!(unsupported_format(&records).unwrap().format, "ledger");
+        let reason = ChecksumLedger::verify_and_load(&records[1..]).unwrap_err();
         assert_eq!(reason, "its head record is missing");
-        assert!(Ledger::read(&[]).is_err());
+        assert!(ChecksumLedger::verify_and_load(&[]).is_err());
     }
 }

@@ -18,24 +18,24 @@ use parking_lot::RwLock;
 
 use super::codec::encode;
 use super::journal::Journal;
-use super::keyspace::{Change, Key};
+use super::keyspace::{StoreChange, StoreKey};
 use super::layout::{encode_entry, encode_log_id, encode_vote};
-use super::sync_position::{SyncPosition, SyncReporter};
+use super::sync_position::{SyncPositionWatcher, SyncReporter};
 use crate::group::{
-    Entry, Group, LogId, LogPosition, MAX_MESSAGE_BYTES, SnapshotMeta, Types, Vote, command_of,
-    position,
+    Entry, Group, LogId, LogPosition, MAX_MESSAGE_BYTES, SnapshotMeta, TypeConfig, Vote,
+    command_of, log_position,
 };
 
 mod recovered;
 mod transition;
-mod unshared;
+mod unreplicated;
 
 pub(crate) use super::layout::encode_snapshot;
 pub(crate) use recovered::StoreContent;
-use recovered::read;
+use recovered::read_record;
 pub use transition::quarantined_configurations;
-pub(crate) use transition::{Quarantined, StoppedInstanceData, quarantine_change};
-use unshared::UnreplicatedCommits;
+pub(crate) use transition::{QuarantinedGeneration, StoppedInstanceData, quarantine_change};
+use unreplicated::UnreplicatedCommits;
 
 /// The size limit of the entries in one append request: a quarter of the transport's message limit, leaving capacity
 /// for other traffic.
@@ -63,7 +63,7 @@ struct Log<G: Group> {
 
 impl<G: Group> Log<G> {
     /// The ID of the last entry, or of the last purged one if the log is empty.
-    fn last(&self) -> Option<LogId<G>> {
+    fn last_log_id(&self) -> Option<LogId<G>> {
         let newest = self.entries.values().next_back();
         newest.map(RaftEntry::log_id).or(self.purged)
     }
@@ -73,30 +73,30 @@ impl<G: Group> Log<G> {
 pub(crate) type StoredSnapshot<G> = (SnapshotMeta<G>, <G as Group>::State);
 
 /// The last entry that `snapshot` covers.
-fn last_covered<G: Group>(snapshot: Option<&StoredSnapshot<G>>) -> Option<LogId<G>> {
+fn snapshot_last_log_id<G: Group>(snapshot: Option<&StoredSnapshot<G>>) -> Option<LogId<G>> {
     snapshot.and_then(|(meta, _)| meta.last_log_id)
 }
 
 /// The error for an attempt to truncate committed entries, the last safeguard against losing them.
 #[derive(Debug, thiserror::Error)]
-#[error("refusing to truncate the log from index {from}: entries up to {agreed} are committed")]
+#[error("refusing to truncate the log from index {from}: entries up to {committed} are committed")]
 struct TruncatesCommitted {
     from: u64,
-    agreed: u64,
+    committed: u64,
 }
 
 impl<G: Group> LogStore<G> {
     pub(crate) fn in_memory() -> Self {
         Self {
             log: Arc::default(),
-            journal: Journal::None,
+            journal: Journal::Discard,
             sync_reporter: SyncReporter::from((0, 0)),
         }
     }
 
     /// The ID of the last entry, synced or not.
-    pub(crate) fn last(&self) -> Option<LogId<G>> {
-        self.log.read().last()
+    pub(crate) fn last_log_id(&self) -> Option<LogId<G>> {
+        self.log.read().last_log_id()
     }
 
     /// The commands that the log holds, committed or not.
@@ -108,15 +108,17 @@ impl<G: Group> LogStore<G> {
     pub(crate) fn durable(recovered: StoreContent<G>, journal: Journal) -> Self {
         let log = recovered.log;
         Self {
-            sync_reporter: SyncReporter::from(log.last().as_ref().map_or((0, 0), position::<G>)),
+            sync_reporter: SyncReporter::from(
+                log.last_log_id().as_ref().map_or((0, 0), log_position::<G>),
+            ),
             log: Arc::new(RwLock::new(log)),
             journal,
         }
     }
 
     /// Subscribes to the synced position of the log; `None` for an in-memory log.
-    pub(crate) fn watch_synced(&self) -> Option<SyncPosition> {
-        (!self.journal.is_none()).then(|| self.sync_reporter.watch())
+    pub(crate) fn watch_synced(&self) -> Option<SyncPositionWatcher> {
+        (!self.journal.discards_writes()).then(|| self.sync_reporter.watch())
     }
 
     /// The term and index up to which the log is synced to disk.
@@ -126,7 +128,7 @@ impl<G: Group> LogStore<G> {
 
     /// Whether the entry `id` is synced to disk. Always `true` for an in-memory log.
     pub(crate) fn is_synced(&self, id: &LogId<G>) -> bool {
-        self.journal.is_none() || self.synced_position() >= position::<G>(id)
+        self.journal.discards_writes() || self.synced_position() >= log_position::<G>(id)
     }
 }
 
@@ -136,7 +138,7 @@ impl<G: Group> Default for LogStore<G> {
     }
 }
 
-impl<G: Group> RaftLogReader<Types<G>> for LogStore<G> {
+impl<G: Group> RaftLogReader<TypeConfig<G>> for LogStore<G> {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
@@ -157,7 +159,7 @@ impl<G: Group> RaftLogReader<Types<G>> for LogStore<G> {
         let entries = log.entries.range(start..end).map(|(_, entry)| entry);
         let fitting = entries.take_while(|entry| {
             let is_first = remaining == MAX_APPEND_BYTES;
-            let left = remaining.checked_sub(size::<G>(entry));
+            let left = remaining.checked_sub(entry_size::<G>(entry));
             remaining = left.unwrap_or_default();
             is_first || left.is_some()
         });
@@ -169,14 +171,14 @@ impl<G: Group> RaftLogReader<Types<G>> for LogStore<G> {
     }
 }
 
-impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
+impl<G: Group> RaftLogStorage<TypeConfig<G>> for LogStore<G> {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types<G>>, io::Error> {
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig<G>>, io::Error> {
         let log = self.log.read();
         Ok(LogState {
             last_purged_log_id: log.purged,
-            last_log_id: log.last(),
+            last_log_id: log.last_log_id(),
         })
     }
 
@@ -186,10 +188,10 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
 
     async fn save_vote(&mut self, vote: &Vote<G>) -> Result<(), io::Error> {
         self.log.write().vote = Some(*vote);
-        if self.journal.is_none() {
+        if self.journal.discards_writes() {
             return Ok(());
         }
-        let change = Change::Put(Key::Vote, encode_vote(vote)?);
+        let change = StoreChange::Put(StoreKey::Vote, encode_vote(vote)?);
         #[cfg(feature = "mutants")]
         if crate::mutants::is_enabled(crate::mutants::Mutant::VoteBeforeSync) {
             return self.journal.write_unsynced(vec![change]).await;
@@ -199,12 +201,12 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
 
     async fn save_committed(&mut self, committed: Option<LogId<G>>) -> Result<(), io::Error> {
         self.log.write().committed = committed;
-        if self.journal.is_none() {
+        if self.journal.discards_writes() {
             return Ok(());
         }
         let change = match committed {
-            Some(committed) => Change::Put(Key::Committed, encode_log_id(committed)?),
-            None => Change::Delete(Key::Committed),
+            Some(committed) => StoreChange::Put(StoreKey::Committed, encode_log_id(committed)?),
+            None => StoreChange::Delete(StoreKey::Committed),
         };
         self.journal.write_unsynced(vec![change]).await
     }
@@ -216,23 +218,26 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
     async fn append<I>(
         &mut self,
         entries: I,
-        callback: IOFlushed<Types<G>>,
+        callback: IOFlushed<TypeConfig<G>>,
     ) -> Result<(), io::Error>
     where
-        I: IntoIterator<Item = <Types<G> as RaftTypeConfig>::Entry> + OptionalSend,
+        I: IntoIterator<Item = <TypeConfig<G> as RaftTypeConfig>::Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let mut changes = Vec::new();
         let mut last = (0, 0);
         {
-            let durable = !self.journal.is_none();
+            let durable = !self.journal.discards_writes();
             let mut log = self.log.write();
             for entry in entries {
                 let index = entry.index();
                 if durable {
-                    changes.push(Change::Put(Key::Entry(index), encode_entry::<G>(&entry)?));
+                    changes.push(StoreChange::Put(
+                        StoreKey::Entry(index),
+                        encode_entry::<G>(&entry)?,
+                    ));
                 }
-                last = position::<G>(&entry.log_id());
+                last = log_position::<G>(&entry.log_id());
                 log.entries.insert(index, entry);
             }
         }
@@ -260,12 +265,15 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
             if let Some(agreed) = log.committed.map(|committed| committed.index())
                 && agreed >= from
             {
-                return Err(io::Error::other(TruncatesCommitted { from, agreed }));
+                return Err(io::Error::other(TruncatesCommitted {
+                    from,
+                    committed: agreed,
+                }));
             }
             log.entries.split_off(&from)
         };
         // Delete from the end, so that a crash midway leaves no gap.
-        let changes = removed.into_keys().rev().map(delete).collect();
+        let changes = removed.into_keys().rev().map(delete_entry).collect();
         self.journal.write(changes).await
     }
 
@@ -275,26 +283,26 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
             log.purged = Some(upto);
             log.purge_up_to(upto.index())
         };
-        if self.journal.is_none() {
+        if self.journal.discards_writes() {
             return Ok(());
         }
-        let mut changes = vec![Change::Put(Key::Purged, encode_log_id(upto)?)];
+        let mut changes = vec![StoreChange::Put(StoreKey::Purged, encode_log_id(upto)?)];
         changes.extend(gone);
         self.journal.write(changes).await?;
         // A synced snapshot covers this position. One installed from the leader may include entries that were never in
         // this log.
-        self.sync_reporter.advance_to(position::<G>(&upto));
+        self.sync_reporter.advance_to(log_position::<G>(&upto));
         Ok(())
     }
 }
 
-const fn delete(index: u64) -> Change {
-    Change::Delete(Key::Entry(index))
+const fn delete_entry(index: u64) -> StoreChange {
+    StoreChange::Delete(StoreKey::Entry(index))
 }
 
 /// The approximate encoded size of `entry` in bytes.
-fn size<G: Group>(entry: &Entry<G>) -> usize {
-    ENTRY_OVERHEAD_BYTES + command_of::<G>(entry).map_or(0, G::size)
+fn entry_size<G: Group>(entry: &Entry<G>) -> usize {
+    ENTRY_OVERHEAD_BYTES + command_of::<G>(entry).map_or(0, G::command_size)
 }
 
 #[cfg(test)]

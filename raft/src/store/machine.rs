@@ -12,17 +12,19 @@ use parking_lot::Mutex;
 use runtime::watch;
 
 use super::journal::Journal;
-use super::keyspace::{Change, Key};
+use super::keyspace::{StoreChange, StoreKey};
 use super::log::{StoredSnapshot, encode_snapshot};
-use crate::group::probe::GroupProbe;
-use crate::group::{Group, LogId, Membership, SnapshotMeta, SnapshotOf, StoredMembership, Types};
+use crate::group::probe::GroupObserver;
+use crate::group::{
+    Group, LogId, Membership, SnapshotMeta, SnapshotOf, StoredMembership, TypeConfig,
+};
 
-/// Receives every state change, in order, on the Raft thread. Implementations must not block.
-pub(crate) trait Observer<G: Group>: Send + Sync + 'static {
+/// Receives every change of a Raft state machine, in order, on the Raft thread. Implementations must not block.
+pub(crate) trait StateObserver<G: Group>: Send + Sync + 'static {
     /// Called after `command`, at log index `index`, was applied, with the resulting `state`.
-    fn applied(&self, index: u64, state: &G::State, command: &G::Command, outcome: &G::Outcome);
+    fn on_applied(&self, index: u64, state: &G::State, command: &G::Command, outcome: &G::Outcome);
     /// Called after a snapshot up to `index` has replaced the whole state.
-    fn replaced(&self, index: u64, state: &G::State);
+    fn on_state_replaced(&self, index: u64, state: &G::State);
 }
 
 /// A group's applied state, shared between the state machine and its readers.
@@ -63,15 +65,15 @@ impl<G: Group> AppliedState<G> {
 
 /// The openraft state machine of group `G`.
 pub(crate) struct StateMachine<G: Group> {
-    probe: Option<GroupProbe>,
+    probe: Option<GroupObserver>,
     applied: Arc<AppliedState<G>>,
-    observer: Arc<dyn Observer<G>>,
+    observer: Arc<dyn StateObserver<G>>,
     journal: Journal,
-    last: Option<LogId<G>>,
+    last_applied: Option<LogId<G>>,
     membership: StoredMembership<G>,
     snapshot: Arc<CurrentSnapshot<G>>,
-    /// Dropped with the state machine, which closes the sender returned by `drop_signal`.
-    end: Option<watch::Receiver<()>>,
+    /// A receiver that is only held: dropping it with the state machine closes the sender returned by `drop_signal`.
+    drop_guard: Option<watch::Receiver<()>>,
 }
 
 /// The current snapshot, shared so that it can be read after the state machine is dropped.
@@ -82,10 +84,10 @@ impl<G: Group> StateMachine<G> {
     pub(crate) fn new(
         snapshot: Option<StoredSnapshot<G>>,
         applied: Arc<AppliedState<G>>,
-        observer: Arc<dyn Observer<G>>,
+        observer: Arc<dyn StateObserver<G>>,
         journal: Journal,
     ) -> Self {
-        let (last, membership) = snapshot
+        let (last_applied, membership) = snapshot
             .as_ref()
             .map_or_else(Default::default, |(meta, _)| {
                 (meta.last_log_id, meta.last_membership.clone())
@@ -93,24 +95,24 @@ impl<G: Group> StateMachine<G> {
         let state = snapshot
             .as_ref()
             .map_or_else(G::State::default, |(_, state)| state.clone());
-        let index = index_of::<G>(last);
+        let index = log_index_or_zero::<G>(last_applied);
         *applied.current.lock() = IndexedState {
             state: state.clone(),
             index,
         };
-        observer.replaced(index, &state);
+        observer.on_state_replaced(index, &state);
         Self {
             probe: None,
             applied,
             observer,
             journal,
-            last,
+            last_applied,
             membership,
             snapshot: Arc::new(CurrentSnapshot {
                 stored: Arc::new(Mutex::new(snapshot)),
-                replacing: tokio::sync::Mutex::default(),
+                replace_lock: tokio::sync::Mutex::default(),
             }),
-            end: None,
+            drop_guard: None,
         }
     }
 
@@ -123,20 +125,20 @@ impl<G: Group> StateMachine<G> {
     /// after that.
     pub(crate) fn drop_signal(&mut self) -> watch::Sender<()> {
         let (sender, receiver) = watch::channel(());
-        self.end = Some(receiver);
+        self.drop_guard = Some(receiver);
         sender
     }
 
-    /// Attaches `probe`, and reports the current state to it as a snapshot.
-    pub(crate) fn with_probe(mut self, probe: Option<GroupProbe>) -> Self {
+    /// Attaches the simulator's observer `probe`, and reports the current state to it as a snapshot.
+    pub(crate) fn with_probe(mut self, probe: Option<GroupObserver>) -> Self {
         self.probe = probe;
         self.report_snapshot_to_probe();
         self
     }
 
     fn report_snapshot_to_probe(&self) {
-        if let (Some(probe), Some(last)) = (&self.probe, &self.last) {
-            probe.replaced::<G>(last, &self.applied.current.lock().state);
+        if let (Some(probe), Some(last)) = (&self.probe, &self.last_applied) {
+            probe.report_snapshot::<G>(last, &self.applied.current.lock().state);
         }
     }
 
@@ -146,7 +148,7 @@ impl<G: Group> StateMachine<G> {
         let content = probe.map(|probe| probe.content_of::<G>(&entry.payload));
         let outcome = self.apply_payload(log_id, entry.payload);
         if let (Some(probe), Some(content)) = (&self.probe, content) {
-            probe.applied::<G>(&log_id, content, &self.applied.current.lock().state);
+            probe.report_applied::<G>(&log_id, content, &self.applied.current.lock().state);
         }
         outcome
     }
@@ -156,7 +158,7 @@ impl<G: Group> StateMachine<G> {
         log_id: LogId<G>,
         payload: EntryPayload<G::Command, Membership>,
     ) -> G::Outcome {
-        self.last = Some(log_id);
+        self.last_applied = Some(log_id);
         let index = log_id.index();
         let mut current = self.applied.current.lock();
         current.index = index;
@@ -169,26 +171,26 @@ impl<G: Group> StateMachine<G> {
             EntryPayload::Normal(command) => {
                 let outcome = G::apply(&mut current.state, &command);
                 self.observer
-                    .applied(index, &current.state, &command, &outcome);
+                    .on_applied(index, &current.state, &command, &outcome);
                 outcome
             }
         }
     }
 }
 
-impl<G: Group> RaftStateMachine<Types<G>> for StateMachine<G> {
+impl<G: Group> RaftStateMachine<TypeConfig<G>> for StateMachine<G> {
     type SnapshotData = G::State;
     type SnapshotBuilder = SnapshotBuilder<G>;
 
     async fn applied_state(
         &mut self,
     ) -> Result<(Option<LogId<G>>, StoredMembership<G>), io::Error> {
-        Ok((self.last, self.membership.clone()))
+        Ok((self.last_applied, self.membership.clone()))
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
     where
-        S: Stream<Item = Result<EntryResponder<Types<G>>, io::Error>> + Unpin + OptionalSend,
+        S: Stream<Item = Result<EntryResponder<TypeConfig<G>>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
@@ -203,13 +205,13 @@ impl<G: Group> RaftStateMachine<Types<G>> for StateMachine<G> {
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<G> {
         SnapshotBuilder {
             meta: SnapshotMeta::<G> {
-                last_log_id: self.last,
+                last_log_id: self.last_applied,
                 last_membership: self.membership.clone(),
             },
             state: self.applied.state(),
             journal: self.journal.clone(),
             snapshot: Arc::clone(&self.snapshot),
-            end: self.end.clone(),
+            drop_guard: self.drop_guard.clone(),
         }
     }
 
@@ -218,26 +220,29 @@ impl<G: Group> RaftStateMachine<Types<G>> for StateMachine<G> {
         meta: &SnapshotMeta<G>,
         state: G::State,
     ) -> Result<(), io::Error> {
-        self.snapshot.advance(&self.journal, meta, &state).await?;
-        self.last = meta.last_log_id;
+        self.snapshot
+            .store_if_newer(&self.journal, meta, &state)
+            .await?;
+        self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         {
             let mut current = self.applied.current.lock();
             *current = IndexedState {
                 state,
-                index: index_of::<G>(self.last),
+                index: log_index_or_zero::<G>(self.last_applied),
             };
-            self.observer.replaced(current.index, &current.state);
+            self.observer
+                .on_state_replaced(current.index, &current.state);
         }
         self.report_snapshot_to_probe();
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<G>>, io::Error> {
-        if self.journal.is_none() {
+        if self.journal.discards_writes() {
             // For an in-memory group the live state is newer than any stored snapshot, and a stored one would duplicate
             // everything that changes later.
-            return Ok(self.last.map(|last| Snapshot {
+            return Ok(self.last_applied.map(|last| Snapshot {
                 meta: SnapshotMeta::<G> {
                     last_log_id: Some(last),
                     last_membership: self.membership.clone(),
@@ -253,7 +258,7 @@ impl<G: Group> RaftStateMachine<Types<G>> for StateMachine<G> {
     }
 }
 
-fn index_of<G: Group>(last: Option<LogId<G>>) -> u64 {
+fn log_index_or_zero<G: Group>(last: Option<LogId<G>>) -> u64 {
     last.map_or(0, |last| last.index())
 }
 
@@ -265,15 +270,15 @@ pub(crate) struct SnapshotBuilder<G: Group> {
     snapshot: Arc<CurrentSnapshot<G>>,
     /// Keeps the state machine's drop signal from firing while a snapshot is being built.
     #[expect(dead_code, reason = "held, not read")]
-    end: Option<watch::Receiver<()>>,
+    drop_guard: Option<watch::Receiver<()>>,
 }
 
-impl<G: Group> RaftSnapshotBuilder<Types<G>> for SnapshotBuilder<G> {
+impl<G: Group> RaftSnapshotBuilder<TypeConfig<G>> for SnapshotBuilder<G> {
     type SnapshotData = G::State;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<G>, io::Error> {
         self.snapshot
-            .advance(&self.journal, &self.meta, &self.state)
+            .store_if_newer(&self.journal, &self.meta, &self.state)
             .await?;
         Ok(Snapshot {
             meta: self.meta.clone(),
@@ -285,22 +290,22 @@ impl<G: Group> RaftSnapshotBuilder<Types<G>> for SnapshotBuilder<G> {
 /// The stored snapshot. openraft builds snapshots in a separate task, and may install a newer one meanwhile.
 struct CurrentSnapshot<G: Group> {
     stored: SharedSnapshot<G>,
-    /// Held from the comparison until the write is synced.
-    replacing: tokio::sync::Mutex<()>,
+    /// Serializes snapshot replacement: held from the check which snapshot is newer until the write is synced.
+    replace_lock: tokio::sync::Mutex<()>,
 }
 
 impl<G: Group> CurrentSnapshot<G> {
     /// Stores and syncs a snapshot, unless the group has no store or the stored snapshot is newer.
-    async fn advance(
+    async fn store_if_newer(
         &self,
         journal: &Journal,
         meta: &SnapshotMeta<G>,
         state: &G::State,
     ) -> io::Result<()> {
-        if journal.is_none() {
+        if journal.discards_writes() {
             return Ok(());
         }
-        let _replacing = self.replacing.lock().await;
+        let _replacing = self.replace_lock.lock().await;
         let stored = self
             .stored
             .lock()
@@ -310,7 +315,7 @@ impl<G: Group> CurrentSnapshot<G> {
             return Ok(());
         }
         let bytes = encode_snapshot::<G>(meta, state)?;
-        let change = Change::Put(Key::Snapshot, bytes);
+        let change = StoreChange::Put(StoreKey::Snapshot, bytes);
         journal.write(vec![change]).await?;
         *self.stored.lock() = Some((meta.clone(), state.clone()));
         Ok(())
@@ -318,4 +323,4 @@ impl<G: Group> CurrentSnapshot<G> {
 }
 
 /// The openraft handle of group `G`.
-pub(crate) type RaftHandle<G> = openraft::Raft<Types<G>, StateMachine<G>>;
+pub(crate) type RaftHandle<G> = openraft::Raft<TypeConfig<G>, StateMachine<G>>;

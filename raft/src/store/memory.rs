@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::keyspace::{Change, Key, KvStore};
+use super::keyspace::{KvStore, StoreChange, StoreKey};
 use crate::error::StoreError;
 
 /// A key-value store in a shared map. Clones see the same content, so that a test can reopen it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MemoryStore(Arc<Mutex<BTreeMap<Key, Vec<u8>>>>);
+pub(crate) struct MemoryStore(Arc<Mutex<BTreeMap<StoreKey, Vec<u8>>>>);
 
 impl KvStore for MemoryStore {
-    fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
+    fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
         let mut map = self.0.lock();
         for change in changes {
             match change {
-                Change::Put(key, value) => drop(map.insert(*key, value.clone())),
-                Change::Delete(key) => drop(map.remove(key)),
+                StoreChange::Put(key, value) => drop(map.insert(*key, value.clone())),
+                StoreChange::Delete(key) => drop(map.remove(key)),
             }
         }
         Ok(())
@@ -28,7 +28,7 @@ impl KvStore for MemoryStore {
         Ok(())
     }
 
-    fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.0.lock().get(&key).cloned())
     }
 
@@ -38,13 +38,15 @@ impl KvStore for MemoryStore {
             .lock()
             .iter()
             .filter_map(|(key, value)| {
-                let Key::Entry(index) = key else { return None };
+                let StoreKey::Entry(index) = key else {
+                    return None;
+                };
                 Some((*index, value.clone()))
             })
             .collect())
     }
 
-    fn damaged(&self, reason: String) -> StoreError {
+    fn damaged_error(&self, reason: String) -> StoreError {
         StoreError::Damaged {
             path: "(memory)".into(),
             reason,

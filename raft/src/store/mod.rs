@@ -38,18 +38,20 @@ mod tests;
 mod version;
 mod watermark;
 
-pub(crate) use classify_error::{is_disk_fault, unwritable};
+pub(crate) use classify_error::{is_disk_fault, unwritable_error};
 pub(crate) use codec::{decode, encode};
-pub(crate) use directory::{lock_data_dir, probe, restrict_stores};
+pub(crate) use directory::{check_disk_writable, lock_data_dir, make_stores_private};
 pub use health::{BlockedWrite, StorageHealth};
 pub(crate) use incarnation::{
     is_marked_outdated, last_incarnation, mark_outdated, next_incarnation, record_incarnation,
 };
 pub(crate) use journal::Journal;
-pub use keyspace::{Change, Headroom, Key, KvStore};
+pub use keyspace::{Headroom, KvStore, StoreChange, StoreKey};
 pub use log::quarantined_configurations;
-pub(crate) use log::{LogStore, Quarantined, StoppedInstanceData, StoreContent, quarantine_change};
-pub(crate) use machine::{AppliedState, Observer, RaftHandle, SharedSnapshot, StateMachine};
+pub(crate) use log::{
+    LogStore, QuarantinedGeneration, StoppedInstanceData, StoreContent, quarantine_change,
+};
+pub(crate) use machine::{AppliedState, RaftHandle, SharedSnapshot, StateMachine, StateObserver};
 #[cfg(test)]
 pub(crate) use memory::MemoryStore;
 pub(crate) use on_disk::DiskStore;
@@ -60,7 +62,7 @@ pub(crate) use recovery::{
 pub(crate) use reopening::ReopeningStore;
 pub(crate) use reserve::{ensure_startup_space, reserve_space};
 pub(crate) use suspected_rollback::SuspectedRollback;
-pub(crate) use sync_position::SyncPosition;
+pub(crate) use sync_position::SyncPositionWatcher;
 #[cfg(test)]
 pub(crate) use sync_position::SyncReporter;
-pub(crate) use version::check_marker;
+pub(crate) use version::check_version_marker;

@@ -15,12 +15,12 @@ pub(super) enum StoredNumber {
 }
 
 /// Atomically replaces `file` with `number`, and syncs it.
-pub(super) fn write(file: &Path, number: u64) -> io::Result<()> {
-    files::replace(file, format!("{number}\n").as_bytes())
+pub(super) fn write_number(file: &Path, number: u64) -> io::Result<()> {
+    files::replace_atomically(file, format!("{number}\n").as_bytes())
 }
 
-/// Reads the number that [`write`] has written.
-pub(super) fn read(file: &Path) -> io::Result<StoredNumber> {
+/// Reads the number in `file`, or reports that the file is missing or damaged.
+pub(super) fn read_number(file: &Path) -> io::Result<StoredNumber> {
     let text = match runtime::files::read(file) {
         Ok(text) => text,
         Err(error) if error.source.kind() == io::ErrorKind::NotFound => {
@@ -44,13 +44,17 @@ mod tests {
     fn number_file_round_trips_and_a_truncated_one_reads_as_damaged() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("number");
-        assert_eq!(read(&file).unwrap(), StoredNumber::Missing);
-        write(&file, 41).unwrap();
-        write(&file, 42).unwrap();
-        assert_eq!(read(&file).unwrap(), StoredNumber::Value(42));
+        assert_eq!(read_number(&file).unwrap(), StoredNumber::Missing);
+        write_number(&file, 41).unwrap();
+        write_number(&file, 42).unwrap();
+        assert_eq!(read_number(&file).unwrap(), StoredNumber::Value(42));
         for damaged in [&b"42"[..], b"", b"x\n", &[0xff, 0xfe, b'\n']] {
             fs::write(&file, damaged).unwrap();
-            assert_eq!(read(&file).unwrap(), StoredNumber::Damaged, "{damaged:?}");
+            assert_eq!(
+                read_number(&file).unwrap(),
+                StoredNumber::Damaged,
+                "{damaged:?}"
+            );
         }
     }
 }

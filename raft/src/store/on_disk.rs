@@ -12,22 +12,22 @@ use std::path::{Path, PathBuf};
 use raft_state::ClusterGeneration;
 use types::ClusterVersion;
 
-use super::classify_error::{call_engine, damaged, engine_closed, io_error, is_disk_fault};
+use super::classify_error::{call_engine, damaged_error, engine_closed, io_error, is_disk_fault};
 use super::codec::decode;
-use super::directory::Lock;
+use super::directory::StoreLock;
 use super::engine::{Engine, EngineError, RawChange};
 use super::incarnation::{last_incarnation, record_incarnation};
-use super::keyspace::{Change, Headroom, Key, KvStore};
+use super::keyspace::{Headroom, KvStore, StoreChange, StoreKey};
 use super::latest_cluster_generation::GenerationMarker;
-use super::ledger::{Head, Ledger};
-use super::reserve::{START_BYTES, START_WRITE_BYTES};
+use super::ledger::{ChecksumLedger, HeadRecord};
+use super::reserve::{MIN_FREE_AT_START_BYTES, MIN_FREE_TO_OPEN_BYTES};
 use super::watermark::Watermark;
 use super::{directory, files, ledger, version};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 
 /// Free disk space that must remain after a write. The storage engines need it to relocate data.
-pub(super) const RESERVE_BYTES: u64 = 16 << 20;
+pub(super) const MIN_FREE_BYTES: u64 = 16 << 20;
 /// A store up to this size on disk is never rebuilt to reclaim space.
 const MIN_REBUILD_BYTES: u64 = 16 << 20;
 /// The store is rebuilt when its size on disk exceeds its live data by this factor.
@@ -40,28 +40,28 @@ pub(crate) struct DiskStore {
     kind: StoreKind,
     /// The storage engine. `None` after a rebuild failed while it replaced the directory.
     engine: Option<Box<dyn Engine>>,
-    ledger: Ledger,
+    ledger: ChecksumLedger,
     watermark: Watermark,
     generation_marker: GenerationMarker,
     /// The cluster version in the marker file.
-    version: ClusterVersion,
-    /// A vote was written since the last [`KvStore::sync`].
-    has_voted: bool,
-    /// The first error, never cleared. After it the disk's content is unknown, so writes are refused.
-    failed: Option<String>,
+    cluster_version: ClusterVersion,
+    /// Whether a vote was written since the last [`KvStore::sync`].
+    has_unsynced_vote: bool,
+    /// The first write error, never cleared. After it the disk's content is unknown, so writes are refused.
+    failure: Option<String>,
     /// Free disk space that must remain after a write.
     pub(super) reserve_bytes: u64,
     /// Size on disk above which the store is rebuilt if most of its space is unused.
     pub(super) min_rebuild_bytes: u64,
-    _lock: Lock,
+    _lock: StoreLock,
 }
 
 /// The parts of a store directory that was opened and verified.
 struct VerifiedStore {
     engine: Box<dyn Engine>,
-    ledger: Ledger,
+    ledger: ChecksumLedger,
     watermark: Watermark,
-    /// The stored cluster generation, and whether the store has log entries or a snapshot of it.
+    /// The stored cluster generation, and whether the store has any log entry or snapshot.
     cluster_generation: (Option<ClusterGeneration>, bool),
 }
 
@@ -70,23 +70,23 @@ impl DiskStore {
     /// oversized store is rebuilt.
     pub(crate) fn open(path: &Path, kind: StoreKind) -> Result<Self, StoreError> {
         let io = |source| io_error(path, source);
-        let lock = directory::lock(path)
+        let lock = directory::lock_store(path)
             .map_err(io)?
             .ok_or_else(|| StoreError::InUse {
                 path: path.to_owned(),
             })?;
         // The store directory may not exist yet, so measure free space at the lock file next to it.
         let (free, _) = files::free_and_total_bytes(lock.path()).map_err(io)?;
-        check_free_space(path, free, START_BYTES)?;
+        check_free_space(path, free, MIN_FREE_TO_OPEN_BYTES)?;
         if !directory::recover_replacement(path).map_err(io)? {
-            let ledger = Ledger::default();
-            build(path, kind, &ledger.initial_records(), &ledger)?;
+            let ledger = ChecksumLedger::default();
+            build_staged_store(path, kind, &ledger.initial_records(), &ledger)?;
             directory::install_staged(path).map_err(io)?;
         }
-        let version = version::check_marker(path)?;
+        let cluster_version = version::check_version_marker(path)?;
         let found = call_engine(path, || StoreKind::detect(path))?;
         if found != kind {
-            return Err(StoreError::OtherKind {
+            return Err(StoreError::WrongEngine {
                 path: path.to_owned(),
                 found,
                 wanted: kind,
@@ -102,10 +102,10 @@ impl DiskStore {
             ledger: opened.ledger,
             watermark: opened.watermark,
             generation_marker: generation_marker.map_err(io)?,
-            version,
-            has_voted: false,
-            failed: None,
-            reserve_bytes: RESERVE_BYTES,
+            cluster_version,
+            has_unsynced_vote: false,
+            failure: None,
+            reserve_bytes: MIN_FREE_BYTES,
             min_rebuild_bytes: MIN_REBUILD_BYTES,
             _lock: lock,
         };
@@ -124,14 +124,14 @@ impl DiskStore {
     }
 
     /// The number of writes so far, and the checksum of the content.
-    pub(super) const fn head(&self) -> Head {
+    pub(super) const fn head(&self) -> HeadRecord {
         self.ledger.head()
     }
 
     /// Copies the live records into a new sibling directory, which then replaces the store's directory.
     pub(super) fn rebuild(&mut self) -> Result<(), StoreError> {
         // A rebuild may use the reserved space, because it frees more than it takes.
-        self.check_space(self.ledger.bytes(), START_BYTES)?;
+        self.check_space(self.ledger.total_bytes(), MIN_FREE_TO_OPEN_BYTES)?;
         self.sync()?;
         let records = self.with_engine(|engine| engine.scan())?;
         let content: Vec<RawChange> = records
@@ -141,7 +141,7 @@ impl DiskStore {
                 value: Some(value),
             })
             .collect();
-        if let Err(error) = build(&self.path, self.kind, &content, &self.ledger) {
+        if let Err(error) = build_staged_store(&self.path, self.kind, &content, &self.ledger) {
             // If this fails, the next open removes the partial directory.
             let _left = files::remove_directory(&directory::staging_path(&self.path));
             return Err(error);
@@ -162,49 +162,57 @@ impl DiskStore {
         }
     }
 
-    /// Copies the last incarnation and the cluster version to the new store's folder.
+    /// Copies the incarnation and cluster version files to the staging directory of the rebuilt store.
     fn copy_markers(&self) -> Result<(), StoreError> {
         let staging = directory::staging_path(&self.path);
         last_incarnation(&self.path)
             .and_then(|last| last.map_or(Ok(()), |last| record_incarnation(&staging, last)))
-            .and_then(|()| version::write_marker(&staging, self.version))
+            .and_then(|()| version::write_version_marker(&staging, self.cluster_version))
             .map_err(|source| io_error(&self.path, source))
     }
 
     /// Fails with `NoSpace` if writing `bytes` would leave less than `reserve` bytes free on the disk.
     fn check_space(&self, bytes: u64, reserve: u64) -> Result<(), StoreError> {
         let room = Headroom {
-            needed: reserve,
+            min_free_bytes: reserve,
             ..self.headroom()?
         };
-        check_free_space(&self.path, room.free, room.needed_for(bytes))
+        check_free_space(&self.path, room.free_bytes, room.bytes_needed_for(bytes))
     }
 
     /// Writes `changes`, unless less than `reserve` bytes would remain free on the disk.
-    fn write_with_reserve(&mut self, changes: &[Change], reserve: u64) -> Result<(), StoreError> {
+    fn write_with_reserve(
+        &mut self,
+        changes: &[StoreChange],
+        reserve: u64,
+    ) -> Result<(), StoreError> {
         self.check_usable()?;
-        let bytes: usize = changes.iter().map(Change::bytes).sum();
+        let bytes: usize = changes.iter().map(StoreChange::size_on_disk).sum();
         // Check before writing: the engines do not handle a full disk well.
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         self.check_space(bytes, reserve)?;
         let recorded = self.generation_marker.record_changes(changes);
         recorded.map_err(|source| self.record_failure(io_error(&self.path, source)))?;
-        if self.version < ClusterVersion::NEWEST
-            && let Some(raised) = changes.iter().filter_map(version::of_change).max()
-            && raised > self.version
+        if self.cluster_version < ClusterVersion::NEWEST
+            && let Some(raised) = changes
+                .iter()
+                .filter_map(version::version_set_by_change)
+                .max()
+            && raised > self.cluster_version
         {
-            let marked = version::write_marker(&self.path, raised);
+            let marked = version::write_version_marker(&self.path, raised);
             marked.map_err(|source| self.record_failure(io_error(&self.path, source)))?;
-            self.version = raised;
+            self.cluster_version = raised;
         }
-        let raw = self.ledger.write(changes);
+        let raw = self.ledger.apply_changes(changes);
         let mut changes = changes.iter();
-        self.has_voted |= changes.any(|change| matches!(change, Change::Put(Key::Vote, _)));
+        self.has_unsynced_vote |=
+            changes.any(|change| matches!(change, StoreChange::Put(StoreKey::Vote, _)));
         self.with_engine_mut(|engine| engine.apply(&raw))
     }
 
     fn check_usable(&self) -> Result<(), StoreError> {
-        self.failed.as_ref().map_or(Ok(()), |reason| {
+        self.failure.as_ref().map_or(Ok(()), |reason| {
             let source = io::Error::other(format!("it failed before: {reason}"));
             Err(io_error(&self.path, source))
         })
@@ -212,7 +220,7 @@ impl DiskStore {
 
     /// Records `error` as fatal, so that later writes are refused, and returns it.
     fn record_failure(&mut self, error: StoreError) -> StoreError {
-        self.failed.get_or_insert_with(|| error.to_string());
+        self.failure.get_or_insert_with(|| error.to_string());
         error
     }
 
@@ -235,12 +243,12 @@ impl DiskStore {
 }
 
 impl KvStore for DiskStore {
-    fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
+    fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
         self.write_with_reserve(changes, self.reserve_bytes)
     }
 
-    fn write_at_start(&mut self, changes: &[Change]) -> Result<(), StoreError> {
-        self.write_with_reserve(changes, START_WRITE_BYTES)
+    fn write_at_start(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
+        self.write_with_reserve(changes, MIN_FREE_AT_START_BYTES)
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
@@ -248,7 +256,7 @@ impl KvStore for DiskStore {
         self.with_engine_mut(|engine| engine.sync())?;
         let mut confirmed = self.watermark.confirm(self.ledger.head());
         // Sync the watermark too: a lost vote could be granted twice, and elections are rare.
-        if std::mem::take(&mut self.has_voted) && confirmed.is_ok() {
+        if std::mem::take(&mut self.has_unsynced_vote) && confirmed.is_ok() {
             confirmed = self.watermark.sync_and_switch_slot();
         }
         confirmed.map_err(|source| self.record_failure(io_error(&self.path, source)))
@@ -266,32 +274,32 @@ impl KvStore for DiskStore {
         self.generation_marker.latest()
     }
 
-    fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
         let key = key.to_bytes();
         let Some(checksummed) = self.with_engine(|engine| engine.get(&key))? else {
             return Ok(None);
         };
-        let changed = || format!("{} does not match its checksum", ledger::name(&key));
-        let (value, _) =
-            ledger::verify_record(&key, &checksummed).ok_or_else(|| self.damaged(changed()))?;
+        let changed = || format!("{} does not match its checksum", ledger::describe_key(&key));
+        let (value, _) = ledger::verify_record(&key, &checksummed)
+            .ok_or_else(|| self.damaged_error(changed()))?;
         Ok(Some(value.to_vec()))
     }
 
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let mut entries = Vec::new();
         for (key, checksummed) in self.with_engine(|engine| engine.scan())? {
-            if let Some(index) = Key::entry_index(&key) {
+            if let Some(index) = StoreKey::entry_index(&key) {
                 let changed = || format!("entry {index} does not match its checksum");
                 let (value, _) = ledger::verify_record(&key, &checksummed)
-                    .ok_or_else(|| self.damaged(changed()))?;
+                    .ok_or_else(|| self.damaged_error(changed()))?;
                 entries.push((index, value.to_vec()));
             }
         }
         Ok(entries)
     }
 
-    fn damaged(&self, reason: String) -> StoreError {
-        damaged(&self.path, reason)
+    fn damaged_error(&self, reason: String) -> StoreError {
+        damaged_error(&self.path, reason)
     }
 
     fn headroom(&self) -> Result<Headroom, StoreError> {
@@ -301,7 +309,11 @@ impl KvStore for DiskStore {
     fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
         let bytes = files::disk_usage(&self.path).map_err(|source| io_error(&self.path, source))?;
         let wasteful = bytes > self.min_rebuild_bytes
-            && bytes > self.ledger.bytes().saturating_mul(MAX_SPACE_AMPLIFICATION);
+            && bytes
+                > self
+                    .ledger
+                    .total_bytes()
+                    .saturating_mul(MAX_SPACE_AMPLIFICATION);
         if wasteful {
             self.rebuild()?;
             let left =
@@ -319,12 +331,13 @@ impl KvStore for DiskStore {
 }
 
 /// Measures the file system of `path`, on which `needed` bytes must stay free.
-pub(super) fn measure_headroom(path: &Path, needed: u64) -> Result<Headroom, StoreError> {
-    let (free, total) = files::free_and_total_bytes(path).map_err(|error| io_error(path, error))?;
+pub(super) fn measure_headroom(path: &Path, min_free_bytes: u64) -> Result<Headroom, StoreError> {
+    let (free_bytes, total_bytes) =
+        files::free_and_total_bytes(path).map_err(|error| io_error(path, error))?;
     Ok(Headroom {
-        free,
-        total,
-        needed,
+        free_bytes,
+        total_bytes,
+        min_free_bytes,
     })
 }
 
@@ -346,28 +359,28 @@ pub(super) fn check_free_space(
 
 /// Opens an existing store directory and verifies its records against their checksums and the watermark.
 fn open_and_verify(path: &Path, kind: StoreKind) -> Result<VerifiedStore, StoreError> {
-    let to_damaged = |reason| damaged(path, reason);
+    let to_damaged = |reason| damaged_error(path, reason);
     let watermark = call_engine(path, || Watermark::open(path))?;
     let (engine, records) = call_engine(path, || {
         let engine = kind.open(path)?;
         let records = engine.scan()?;
         Ok((engine, records))
     })?;
-    if let Some(unsupported) = ledger::unsupported(&records) {
-        return Err(StoreError::Unsupported(unsupported));
+    if let Some(unsupported) = ledger::unsupported_format(&records) {
+        return Err(StoreError::NewerFormat(unsupported));
     }
-    let ledger = Ledger::read(&records).map_err(to_damaged)?;
+    let ledger = ChecksumLedger::verify_and_load(&records).map_err(to_damaged)?;
     watermark.check(ledger.head()).map_err(to_damaged)?;
-    let value = |key: Key| {
+    let value = |key: StoreKey| {
         let key = key.to_bytes();
         let checksummed = records.iter().find(|(found, _)| **found == *key);
         checksummed.and_then(|(_, checksummed)| ledger::verify_record(&key, checksummed))
     };
-    let cluster_generation = value(Key::ClusterGeneration).and_then(|(it, _)| decode(it).ok());
+    let cluster_generation = value(StoreKey::ClusterGeneration).and_then(|(it, _)| decode(it).ok());
     let has_entries = records
         .iter()
-        .any(|(key, _)| Key::entry_index(key).is_some());
-    let has_data = has_entries || value(Key::Snapshot).is_some();
+        .any(|(key, _)| StoreKey::entry_index(key).is_some());
+    let has_data = has_entries || value(StoreKey::Snapshot).is_some();
     Ok(VerifiedStore {
         cluster_generation: (cluster_generation, has_data),
         engine,
@@ -377,11 +390,11 @@ fn open_and_verify(path: &Path, kind: StoreKind) -> Result<VerifiedStore, StoreE
 }
 
 /// Builds a complete store in the staging directory of `path`, and reads it back to verify it.
-fn build(
+fn build_staged_store(
     path: &Path,
     kind: StoreKind,
     content: &[RawChange],
-    ledger: &Ledger,
+    ledger: &ChecksumLedger,
 ) -> Result<(), StoreError> {
     let staging = directory::staging_path(path);
     let io = |source| io_error(&staging, source);
@@ -393,9 +406,9 @@ fn build(
         engine.sync()?;
         engine.scan()
     })?;
-    if Ledger::read(&records).as_ref() != Ok(ledger) {
+    if ChecksumLedger::verify_and_load(&records).as_ref() != Ok(ledger) {
         let reason = "the rebuilt store differs from the original";
-        return Err(damaged(&staging, reason.to_owned()));
+        return Err(damaged_error(&staging, reason.to_owned()));
     }
     Watermark::create(&staging, ledger.head()).map_err(io)?;
     files::sync_directory(&staging).map_err(io)

@@ -20,16 +20,16 @@ pub(crate) fn read_copy(
     path: &Path,
     kind: StoreKind,
 ) -> Result<StoreContent<ControlGroup>, StoreError> {
-    let mut read = read_in(Path::new("/dev/shm"), path, kind);
+    let mut read = read_via_scratch_dir(Path::new("/dev/shm"), path, kind);
     for scratch in [PathBuf::from("/run"), std::env::temp_dir()] {
         if let Err(StoreError::Io { .. } | StoreError::NoSpace { .. }) = read {
-            read = read_in(&scratch, path, kind);
+            read = read_via_scratch_dir(&scratch, path, kind);
         }
     }
     read
 }
 
-fn read_in(
+fn read_via_scratch_dir(
     scratch: &Path,
     path: &Path,
     kind: StoreKind,
@@ -41,18 +41,18 @@ fn read_in(
         .tempdir_in(scratch)
         .map_err(|source| io_error(scratch, source))?;
     let copied = private.path().join("control");
-    copy(path, &copied).map_err(|source| io_error(path, source))?;
+    copy_dir_recursively(path, &copied).map_err(|source| io_error(path, source))?;
     let store = DiskStore::open(&copied, kind)?;
     StoreContent::read(&store)
 }
 
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
+fn copy_dir_recursively(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (source, target) = (entry.path(), to.join(entry.file_name()));
         if entry.file_type()?.is_dir() {
-            copy(&source, &target)?;
+            copy_dir_recursively(&source, &target)?;
         } else if source.is_file() {
             fs::copy(source, target)?;
         }

@@ -29,7 +29,7 @@ pub(crate) fn open_or_replace(
     incarnation: Incarnation,
     alone: bool,
 ) -> Result<(DiskStore, StoreContent<ControlGroup>), StartError> {
-    match open(path, kind, incarnation) {
+    match open_and_read(path, kind, incarnation) {
         Ok(opened) => Ok(opened),
         Err(source @ StoreError::Damaged { .. }) if alone => Err(StartError::OnlyStoreDamaged {
             path: path.to_owned(),
@@ -42,19 +42,19 @@ pub(crate) fn open_or_replace(
                 kept = %kept.display(),
                 "the store was quarantined; this node joins the cluster again as a new member"
             );
-            Ok(open(path, kind, incarnation)?)
+            Ok(open_and_read(path, kind, incarnation)?)
         }
         Err(error) => Err(error.into()),
     }
 }
 
-fn open(
+fn open_and_read(
     path: &Path,
     kind: StoreKind,
     incarnation: Incarnation,
 ) -> Result<(DiskStore, StoreContent<ControlGroup>), StoreError> {
     let mut store = DiskStore::open(path, kind)?;
-    let recovered = StoreContent::claim(&mut store, incarnation)?;
+    let recovered = StoreContent::read_or_initialize(&mut store, incarnation)?;
     Ok((store, recovered))
 }
 
@@ -101,8 +101,8 @@ pub(crate) fn quarantine_if_outdated(
     Ok(None)
 }
 
-/// Returns the incarnation that last used the store. If `last_seen_by_peers` ran on another disk, returns the last one
-/// that used this disk before it.
+/// Returns the incarnation that last used the store at `path`. If the incarnation `last_seen_by_peers` ran on another
+/// disk, returns the last one that used this disk before it.
 fn last_incarnation_on_disk(
     path: &Path,
     last_seen_by_peers: Option<Incarnation>,
@@ -112,14 +112,14 @@ fn last_incarnation_on_disk(
         last_seen_by_peers.is_some_and(|incarnation| suspicion.contains(incarnation))
     });
     let used = last_incarnation(path)?;
-    Ok(used.map(|used| suspicion.map_or(used, |suspicion| suspicion.before)))
+    Ok(used.map(|used| suspicion.map_or(used, |suspicion| suspicion.last_verified)))
 }
 
 /// Whether a quarantined store exists next to `path`, from this start or an earlier one.
 pub(crate) fn has_quarantined_store(path: &Path) -> bool {
     [DAMAGED_EXTENSION, RESTORED_EXTENSION]
         .iter()
-        .any(|why| path.with_extension(why).exists())
+        .any(|extension| path.with_extension(extension).exists())
 }
 
 /// The quarantined damaged stores next to `path`, oldest first.
@@ -142,22 +142,22 @@ pub(crate) fn quarantined_damaged_stores(path: &Path) -> Vec<PathBuf> {
     all
 }
 
-/// Renames `path` to an unused name with the extension `why`, syncs the rename, and returns the new path.
-fn quarantine_store(path: &Path, why: &str) -> Result<PathBuf, StoreError> {
-    let kept = unused_path(path, why);
+/// Renames the store `path` to an unused name with the given `extension`, syncs the rename, and returns the new path.
+fn quarantine_store(path: &Path, extension: &str) -> Result<PathBuf, StoreError> {
+    let kept = unused_path(path, extension);
     std::fs::rename(path, &kept)
         .and_then(|()| files::sync_parent(path))
         .map_err(|source| io_error(path, source))?;
     Ok(kept)
 }
 
-/// Returns an unused path next to `path`, with the extension `why` and a number if necessary.
-fn unused_path(path: &Path, why: &str) -> PathBuf {
-    let mut name = path.with_extension(why);
+/// Returns an unused path next to `path`, with the given `extension` and a number if necessary.
+fn unused_path(path: &Path, extension: &str) -> PathBuf {
+    let mut name = path.with_extension(extension);
     let mut number = 1;
     while name.exists() {
         number += 1;
-        name = path.with_extension(format!("{why}-{number}"));
+        name = path.with_extension(format!("{extension}-{number}"));
     }
     name
 }
@@ -237,8 +237,8 @@ mod tests {
             let path = directory.path().join("control");
             record_incarnation(&path, Incarnation(12)).unwrap();
             let suspicion = SuspectedRollback {
-                before: Incarnation(5),
-                since: Incarnation(12),
+                last_verified: Incarnation(5),
+                first_unverified: Incarnation(12),
             };
             suspicion.save(&path).unwrap();
             let (last, last_seen_by_peers) =

@@ -15,34 +15,36 @@ use std::path::PathBuf;
 
 use raft_state::ClusterGeneration;
 
-use super::classify_error::{damaged, io_error, unwritable};
+use super::classify_error::{damaged_error, io_error, unwritable_error};
 use super::directory;
-use super::keyspace::{Change, Headroom, Key, KvStore};
-use super::ledger::Head;
-use super::on_disk::{DiskStore, RESERVE_BYTES, measure_headroom};
+use super::keyspace::{Headroom, KvStore, StoreChange, StoreKey};
+use super::ledger::HeadRecord;
+use super::on_disk::{DiskStore, MIN_FREE_BYTES, measure_headroom};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 
-type FirstOpen = Box<dyn FnMut() -> Result<DiskStore, StoreError> + Send>;
+type DeferredOpenFn = Box<dyn FnMut() -> Result<DiskStore, StoreError> + Send>;
 
-enum State {
-    /// The disk was unwritable at startup. The function completes the start.
-    Deferred(FirstOpen),
+enum OpenState {
+    /// The store is not opened yet, because the disk was unwritable at startup. Holds the function that opens it and
+    /// completes the start.
+    Deferred(DeferredOpenFn),
     Open(Box<DiskStore>),
     Closed,
-    /// The disk returned without synced data. Only a restart can quarantine the store.
-    Lost(String),
+    /// The disk is writable again but has lost synced data; holds the reason. Only a restart can quarantine the store.
+    DataLost(String),
 }
 
-/// A [`DiskStore`] whose disk errors are transient.
+/// A [`DiskStore`] that is closed on a disk error and reopened when the disk accepts writes again.
 pub(crate) struct ReopeningStore {
     path: PathBuf,
     kind: StoreKind,
-    state: State,
+    state: OpenState,
     /// The write count and checksum at the last successful sync.
-    synced: Head,
-    /// The batches accepted since the last successful sync. Each counts as one write in the head.
-    unsynced: Vec<Vec<Change>>,
+    synced_head: HeadRecord,
+    /// The batches accepted since the last successful sync, kept to be written again after a reopen. Each counts as one
+    /// write.
+    unsynced_batches: Vec<Vec<StoreChange>>,
 }
 
 impl ReopeningStore {
@@ -51,9 +53,9 @@ impl ReopeningStore {
         Self {
             path,
             kind,
-            synced: store.head(),
-            state: State::Open(Box::new(store)),
-            unsynced: Vec::new(),
+            synced_head: store.head(),
+            state: OpenState::Open(Box::new(store)),
+            unsynced_batches: Vec::new(),
         }
     }
 
@@ -66,52 +68,55 @@ impl ReopeningStore {
         Self {
             path,
             kind,
-            state: State::Deferred(Box::new(open)),
-            synced: Head::default(),
-            unsynced: Vec::new(),
+            state: OpenState::Deferred(Box::new(open)),
+            synced_head: HeadRecord::default(),
+            unsynced_batches: Vec::new(),
         }
     }
 
     /// Returns the store, and first opens it if necessary.
-    fn writable(&mut self) -> Result<&mut DiskStore, StoreError> {
+    fn open_for_writing(&mut self) -> Result<&mut DiskStore, StoreError> {
         let opened = match &mut self.state {
-            State::Open(_) | State::Lost(_) => None,
-            State::Deferred(open) => Some(open()?),
-            State::Closed => Some(self.reopen().map_err(|error| self.stay_closed(error))?),
+            OpenState::Open(_) | OpenState::DataLost(_) => None,
+            OpenState::Deferred(open) => Some(open()?),
+            OpenState::Closed => Some(
+                self.reopen()
+                    .map_err(|error| self.handle_reopen_error(error))?,
+            ),
         };
         if let Some(store) = opened {
             self.mark_synced(store.head());
-            self.state = State::Open(Box::new(store));
+            self.state = OpenState::Open(Box::new(store));
         }
         match &mut self.state {
-            State::Open(store) => Ok(store),
-            state @ (State::Deferred(_) | State::Closed | State::Lost(_)) => {
-                Err(state.error(self.path.clone()))
+            OpenState::Open(store) => Ok(store),
+            state @ (OpenState::Deferred(_) | OpenState::Closed | OpenState::DataLost(_)) => {
+                Err(state.not_open_error(self.path.clone()))
             }
         }
     }
 
-    fn readable(&self) -> Result<&DiskStore, StoreError> {
-        let State::Open(store) = &self.state else {
-            return Err(self.state.error(self.path.clone()));
+    fn store_if_open(&self) -> Result<&DiskStore, StoreError> {
+        let OpenState::Open(store) = &self.state else {
+            return Err(self.state.not_open_error(self.path.clone()));
         };
         Ok(store)
     }
 
     fn reopen(&self) -> Result<DiskStore, StoreError> {
         // The disk may be unmounted for repair. Opening would then create an empty store.
-        if !directory::exists(&self.path) {
+        if !directory::store_exists(&self.path) {
             let missing = io::Error::other("its directory is missing");
             return Err(io_error(&self.path, missing));
         }
-        directory::probe(&self.path)?;
+        directory::check_disk_writable(&self.path)?;
         let mut store = DiskStore::open(&self.path, self.kind)?;
         let head = store.head();
-        let kept = head.writes.checked_sub(self.synced.writes);
+        let kept = head.write_count.checked_sub(self.synced_head.write_count);
         let missing = kept
-            .filter(|kept| *kept > 0 || head == self.synced)
-            .and_then(|kept| self.unsynced.get(usize::try_from(kept).ok()?..))
-            .ok_or_else(|| self.damaged("it differs from the last sync".to_owned()))?;
+            .filter(|kept| *kept > 0 || head == self.synced_head)
+            .and_then(|kept| self.unsynced_batches.get(usize::try_from(kept).ok()?..))
+            .ok_or_else(|| self.damaged_error("it differs from the last sync".to_owned()))?;
         for batch in missing {
             store.write(batch)?;
         }
@@ -119,38 +124,39 @@ impl ReopeningStore {
         Ok(store)
     }
 
-    /// Converts the error of a failed reopening into a transient one.
-    fn stay_closed(&mut self, error: StoreError) -> StoreError {
+    /// Converts the `error` of a failed attempt to reopen the store into a retryable one. Marks the store as lost if it
+    /// is damaged on a working disk.
+    fn handle_reopen_error(&mut self, error: StoreError) -> StoreError {
         if let StoreError::NoSpace { .. } = error {
             return error;
         }
         // An engine also reports damage if the disk fails again while it opens.
         if let StoreError::Damaged { reason, .. } = &error
-            && directory::probe(&self.path).is_ok()
+            && directory::check_disk_writable(&self.path).is_ok()
         {
             tracing::error!(%error, "cannot reopen the store; restart this member");
-            self.state = State::Lost(reason.clone());
-            return self.state.error(self.path.clone());
+            self.state = OpenState::DataLost(reason.clone());
+            return self.state.not_open_error(self.path.clone());
         }
-        unwritable(&self.path, &error)
+        unwritable_error(&self.path, &error)
     }
 
     fn close(&mut self, cause: &StoreError) -> StoreError {
-        let error = unwritable(&self.path, cause);
+        let error = unwritable_error(&self.path, cause);
         tracing::warn!(%error, "closing the store");
-        self.state = State::Closed;
+        self.state = OpenState::Closed;
         error
     }
 
-    fn mark_synced(&mut self, head: Head) {
-        self.synced = head;
-        self.unsynced.clear();
+    fn mark_synced(&mut self, head: HeadRecord) {
+        self.synced_head = head;
+        self.unsynced_batches.clear();
     }
 }
 
-impl State {
-    fn error(&self, path: PathBuf) -> StoreError {
-        let reason = if let Self::Lost(reason) = self {
+impl OpenState {
+    fn not_open_error(&self, path: PathBuf) -> StoreError {
+        let reason = if let Self::DataLost(reason) = self {
             format!("it is damaged ({reason}); restart this member to restore it from another node")
         } else {
             "it is closed".to_owned()
@@ -160,19 +166,19 @@ impl State {
 }
 
 impl KvStore for ReopeningStore {
-    fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
-        match self.writable()?.write(changes) {
+    fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
+        match self.open_for_writing()?.write(changes) {
             Ok(()) => {}
             Err(full @ StoreError::NoSpace { .. }) => return Err(full),
             // The batch may have reached the disk, so it counts as accepted. The next sync reports the fault.
             Err(error) => drop(self.close(&error)),
         }
-        self.unsynced.push(changes.to_vec());
+        self.unsynced_batches.push(changes.to_vec());
         Ok(())
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        let store = self.writable()?;
+        let store = self.open_for_writing()?;
         let head = store.head();
         store.sync().map_err(|error| self.close(&error))?;
         self.mark_synced(head);
@@ -180,33 +186,33 @@ impl KvStore for ReopeningStore {
     }
 
     fn check_writable(&mut self) -> Result<(), StoreError> {
-        self.writable()?
+        self.open_for_writing()?
             .check_writable()
             .map_err(|error| self.close(&error))
     }
 
     fn latest_cluster_generation(&self) -> Option<ClusterGeneration> {
-        self.readable().ok()?.latest_cluster_generation()
+        self.store_if_open().ok()?.latest_cluster_generation()
     }
 
-    fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
-        self.readable()?.get(key)
+    fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
+        self.store_if_open()?.get(key)
     }
 
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        self.readable()?.entries()
+        self.store_if_open()?.entries()
     }
 
-    fn damaged(&self, reason: String) -> StoreError {
-        damaged(&self.path, reason)
+    fn damaged_error(&self, reason: String) -> StoreError {
+        damaged_error(&self.path, reason)
     }
 
     fn headroom(&self) -> Result<Headroom, StoreError> {
-        measure_headroom(&self.path, RESERVE_BYTES)
+        measure_headroom(&self.path, MIN_FREE_BYTES)
     }
 
     fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
-        let State::Open(store) = &mut self.state else {
+        let OpenState::Open(store) = &mut self.state else {
             return Ok(false);
         };
         store.rebuild_if_wasteful()

@@ -16,18 +16,18 @@ use super::files;
 use super::on_disk::check_free_space;
 use crate::error::StoreError;
 
-const FILE: &str = "reserve";
+const RESERVE_FILE: &str = "reserve";
 /// Minimum free space to open a store. On a fuller disk, engine errors would look like damage.
-pub(super) const START_BYTES: u64 = 4 << 20;
+pub(super) const MIN_FREE_TO_OPEN_BYTES: u64 = 4 << 20;
 /// Free space that must remain after the store is opened and the new incarnation is written.
-pub(super) const START_WRITE_BYTES: u64 = 1 << 20;
+pub(super) const MIN_FREE_AT_START_BYTES: u64 = 1 << 20;
 /// Size of the reserve file: twice the startup minimum, to cover what a start uses and what other programs take
 /// meanwhile.
-const RESERVE_BYTES: u64 = 2 * START_BYTES;
+const RESERVE_FILE_BYTES: u64 = 2 * MIN_FREE_TO_OPEN_BYTES;
 
 /// Ensures that `data_dir` has enough free space for a start, and deletes the reserve file if necessary.
 pub(crate) fn ensure_startup_space(data_dir: &Path) -> Result<(), StoreError> {
-    ensure_free_space(data_dir, START_BYTES)
+    ensure_free_space(data_dir, MIN_FREE_TO_OPEN_BYTES)
 }
 
 fn ensure_free_space(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreError> {
@@ -38,7 +38,7 @@ fn ensure_free_space(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreErro
     if found >= needed_bytes {
         return Ok(());
     }
-    let reserve = data_dir.join(FILE);
+    let reserve = data_dir.join(RESERVE_FILE);
     match fs::remove_file(&reserve) {
         Ok(()) => tracing::warn!(
             event = "storage-reserve",
@@ -57,7 +57,7 @@ fn ensure_free_space(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreErro
 /// Creates the reserve file, as large as the disk allows. A failure is only logged: after a start on a full disk, the
 /// member then joins no Raft group.
 pub(crate) fn reserve_space(data_dir: &Path) {
-    let path = data_dir.join(FILE);
+    let path = data_dir.join(RESERVE_FILE);
     if let Err(error) = allocate_reserve_file(data_dir, &path) {
         tracing::warn!(
             path = %path.display(),
@@ -75,7 +75,7 @@ fn allocate_reserve_file(data_dir: &Path, path: &Path) -> io::Result<()> {
         .open(path)?;
     let (free, _) = files::free_and_total_bytes(data_dir)?;
     let held = file.metadata()?.len();
-    let wanted = RESERVE_BYTES.min(held.saturating_add(free));
+    let wanted = RESERVE_FILE_BYTES.min(held.saturating_add(free));
     if wanted > held {
         let length = wanted.try_into().map_err(io::Error::other)?;
         nix::fcntl::posix_fallocate(&file, 0, length)?;
@@ -94,10 +94,10 @@ mod tests {
     #[test]
     fn reserve_file_allocates_blocks_and_is_deleted_only_on_a_full_disk() {
         let directory = tempfile::tempdir().unwrap();
-        let reserve = directory.path().join(FILE);
+        let reserve = directory.path().join(RESERVE_FILE);
         for _ in 0..2 {
             reserve_space(directory.path());
-            assert!(reserve.metadata().unwrap().blocks() * 512 >= RESERVE_BYTES);
+            assert!(reserve.metadata().unwrap().blocks() * 512 >= RESERVE_FILE_BYTES);
         }
         ensure_startup_space(directory.path()).unwrap();
         assert!(reserve.exists(), "the disk has enough free space");
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn directory_at_the_reserve_path_is_an_error_only_on_a_full_disk() {
         let directory = tempfile::tempdir().unwrap();
-        fs::create_dir(directory.path().join(FILE)).unwrap();
+        fs::create_dir(directory.path().join(RESERVE_FILE)).unwrap();
         reserve_space(directory.path());
         ensure_startup_space(directory.path()).unwrap();
         let error = ensure_free_space(directory.path(), u64::MAX).unwrap_err();

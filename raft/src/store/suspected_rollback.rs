@@ -13,33 +13,40 @@ use raft_state::Incarnation;
 use super::number_file::StoredNumber;
 use super::{files, number_file};
 
-/// A range of this node's incarnations that may have run on another disk.
+/// A range of this node's incarnations that may have run on another disk, which would mean that the store was restored
+/// from a backup.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct SuspectedRollback {
-    /// The last incarnation known to have used this disk before the range.
-    pub(crate) before: Incarnation,
-    /// The first incarnation that started without a reply from any peer.
-    pub(crate) since: Incarnation,
+    /// The exclusive lower bound: the last incarnation known to have used this disk.
+    pub(crate) last_verified: Incarnation,
+    /// The exclusive upper bound: the first incarnation that started without a reply from any peer.
+    pub(crate) first_unverified: Incarnation,
 }
 
 impl SuspectedRollback {
-    /// Reads the range stored next to `store`. A corrupt file counts as absent: peers may still detect the rollback.
+    /// Reads the range of unverified incarnations from the marker file next to `store`. A corrupt file counts as
+    /// absent: peers may still detect the rollback.
     pub(crate) fn load(store: &Path) -> io::Result<Option<Self>> {
-        let StoredNumber::Value(both) = number_file::read(&marker_path(store))? else {
+        let StoredNumber::Value(both) = number_file::read_number(&marker_path(store))? else {
             return Ok(None);
         };
-        let [before, since] = [both >> u32::BITS, both & u64::from(u32::MAX)]
+        let [last_verified, first_unverified] = [both >> u32::BITS, both & u64::from(u32::MAX)]
             .map(|incarnation| Incarnation(u32::try_from(incarnation).unwrap_or(u32::MAX)));
-        Ok(Some(Self { before, since }))
+        Ok(Some(Self {
+            last_verified,
+            first_unverified,
+        }))
     }
 
-    /// Writes the range to a file next to `store` and syncs it.
+    /// Writes this range of unverified incarnations to the marker file next to `store`, and syncs it.
     pub(crate) fn save(self, store: &Path) -> io::Result<()> {
-        let both = u64::from(self.before.0) << u32::BITS | u64::from(self.since.0);
-        number_file::write(&marker_path(store), both)
+        let both =
+            u64::from(self.last_verified.0) << u32::BITS | u64::from(self.first_unverified.0);
+        number_file::write_number(&marker_path(store), both)
     }
 
-    /// Deletes the file once the suspicion is resolved. No sync is needed: a lost deletion only repeats the check.
+    /// Deletes the suspected-rollback marker file next to `store`. No sync is needed: a lost deletion only repeats the
+    /// check.
     pub(crate) fn clear(store: &Path) -> io::Result<()> {
         match std::fs::remove_file(marker_path(store)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -47,9 +54,10 @@ impl SuspectedRollback {
         }
     }
 
-    /// Whether `incarnation` lies inside the range, and so can only have run on another disk.
+    /// Whether `incarnation` lies strictly between the last verified and the first unverified one, and so can only have
+    /// run on another disk.
     pub(crate) fn contains(self, incarnation: Incarnation) -> bool {
-        self.before < incarnation && incarnation < self.since
+        self.last_verified < incarnation && incarnation < self.first_unverified
     }
 }
 
@@ -67,8 +75,8 @@ mod tests {
         let store = directory.path().join("control");
         assert_eq!(SuspectedRollback::load(&store).unwrap(), None);
         let suspicion = SuspectedRollback {
-            before: Incarnation(5),
-            since: Incarnation(u32::MAX),
+            last_verified: Incarnation(5),
+            first_unverified: Incarnation(u32::MAX),
         };
         suspicion.save(&store).unwrap();
         assert_eq!(SuspectedRollback::load(&store).unwrap(), Some(suspicion));

@@ -28,16 +28,16 @@ impl SyncReporter {
         *self.0.get()
     }
 
-    pub(crate) fn watch(&self) -> SyncPosition {
-        SyncPosition(self.0.subscribe())
+    pub(crate) fn watch(&self) -> SyncPositionWatcher {
+        SyncPositionWatcher(self.0.subscribe())
     }
 }
 
 /// Watches how far the log is synced.
 #[derive(Clone, Debug)]
-pub(crate) struct SyncPosition(watch::Receiver<LogPosition>);
+pub(crate) struct SyncPositionWatcher(watch::Receiver<LogPosition>);
 
-impl SyncPosition {
+impl SyncPositionWatcher {
     /// Waits until the log is synced up to `position`. Cancel safe. Never completes if the store has stopped.
     pub(crate) async fn wait_until_synced(&mut self, position: LogPosition) {
         if self.0.wait_for(|kept| *kept >= position).await.is_err() {

@@ -36,38 +36,38 @@ use raft_state::Checksum;
 
 use super::engine::EngineError;
 use super::files;
-use super::ledger::Head;
+use super::ledger::HeadRecord;
 
-const FILE: &str = "watermark";
-/// Distance between the two slots, so that they lie in different disk blocks.
+const WATERMARK_FILE: &str = "watermark";
+/// The distance between the two slots of the watermark file, so that they lie in different disk blocks.
 const BLOCK_BYTES: u64 = 4096;
 const CHECKSUM_BYTES: usize = 8;
-const SLOT_BYTES: usize = Head::BYTES + CHECKSUM_BYTES;
+const SLOT_BYTES: usize = HeadRecord::ENCODED_LEN + CHECKSUM_BYTES;
 
 /// The open watermark file, which records how many writes were acknowledged as durable.
 #[derive(Debug)]
 pub(super) struct Watermark {
     file: File,
     path: PathBuf,
-    confirmed: Head,
-    /// The slot that the next update is written to: 0 or 1.
+    confirmed_head: HeadRecord,
+    /// Which of the watermark file's two slots the next update is written to: 0 or 1.
     next_slot: u64,
 }
 
 impl Watermark {
     /// Creates the watermark file, with `head` in both slots, in a store directory that is being built.
-    pub(super) fn create(directory: &Path, head: Head) -> io::Result<()> {
-        let path = directory.join(FILE);
+    pub(super) fn create(directory: &Path, head: HeadRecord) -> io::Result<()> {
+        let path = directory.join(WATERMARK_FILE);
         let file = File::create(&path)?;
         for slot in [0, 1] {
-            file.write_all_at(&encode(head), slot * BLOCK_BYTES)?;
+            file.write_all_at(&encode_slot(head), slot * BLOCK_BYTES)?;
         }
         files::sync_file(&file, &path)
     }
 
     /// Opens the watermark file. Returns `EngineError::Damaged` if it is missing, is a directory, or has no valid slot.
     pub(super) fn open(directory: &Path) -> Result<Self, EngineError> {
-        let path = directory.join(FILE);
+        let path = directory.join(WATERMARK_FILE);
         let wrong =
             |what: &str| EngineError::Damaged(format!("its watermark {} {what}", path.display()));
         let file = match File::options().read(true).write(true).open(&path) {
@@ -81,17 +81,17 @@ impl Watermark {
             Err(error) => return Err(error.into()),
         };
         let slots = (read_slot(&file, 0)?, read_slot(&file, 1)?);
-        let (confirmed, next_slot) = match slots {
+        let (confirmed_head, next_slot) = match slots {
             (None, None) => return Err(wrong("cannot be read: both slots are damaged")),
             (Some(first), None) => (first, 1),
-            (Some(first), Some(second)) if first.writes > second.writes => (first, 1),
+            (Some(first), Some(second)) if first.write_count > second.write_count => (first, 1),
             (Some(_) | None, Some(second)) => (second, 0),
         };
         if slots.0.is_none() || slots.1.is_none() {
             tracing::warn!(
                 path = %path.display(),
                 place = next_slot,
-                confirmed = confirmed.writes,
+                confirmed = confirmed_head.write_count,
                 "one of the watermark's two slots is damaged, possibly by a power loss; using \
                  the other slot and rewriting the damaged one"
             );
@@ -99,69 +99,75 @@ impl Watermark {
         Ok(Self {
             file,
             path,
-            confirmed,
+            confirmed_head,
             next_slot,
         })
     }
 
-    /// Opens the file for writing again, without writing. After an error, ext4 refuses this even if its mount flags say `rw`.
+    /// Checks that the disk is writable by opening the watermark file for writing. After an error, ext4 refuses this
+    /// even if its mount flags say `rw`.
     pub(super) fn check_writable(&self) -> io::Result<()> {
         File::options().write(true).open(&self.path).map(drop)
     }
 
     /// Records that all writes up to `head` are durable. The file itself is not synced.
-    pub(super) fn confirm(&mut self, head: Head) -> io::Result<()> {
-        if head != self.confirmed {
+    pub(super) fn confirm(&mut self, head: HeadRecord) -> io::Result<()> {
+        if head != self.confirmed_head {
             self.file
-                .write_all_at(&encode(head), self.next_slot * BLOCK_BYTES)?;
-            self.confirmed = head;
+                .write_all_at(&encode_slot(head), self.next_slot * BLOCK_BYTES)?;
+            self.confirmed_head = head;
         }
         Ok(())
     }
 
-    /// Syncs the current value to disk, and switches slots so that later updates do not overwrite it.
+    /// Syncs the watermark to disk, and switches to the file's other slot so that later updates do not overwrite the
+    /// synced value.
     pub(super) fn sync_and_switch_slot(&mut self) -> io::Result<()> {
-        self.file
-            .write_all_at(&encode(self.confirmed), self.next_slot * BLOCK_BYTES)?;
+        self.file.write_all_at(
+            &encode_slot(self.confirmed_head),
+            self.next_slot * BLOCK_BYTES,
+        )?;
         files::sync_data(&self.file, &self.path)?;
         self.next_slot = 1 - self.next_slot;
         Ok(())
     }
 
     /// Checks that a store with this `head` contains every acknowledged write. The error describes the mismatch.
-    pub(super) fn check(&self, head: Head) -> Result<(), String> {
-        if head.writes < self.confirmed.writes {
+    pub(super) fn check(&self, head: HeadRecord) -> Result<(), String> {
+        if head.write_count < self.confirmed_head.write_count {
             return Err(format!(
                 "it contains {} of {} confirmed writes",
-                head.writes, self.confirmed.writes
+                head.write_count, self.confirmed_head.write_count
             ));
         }
-        if head.writes == self.confirmed.writes && head.sum != self.confirmed.sum {
+        if head.write_count == self.confirmed_head.write_count
+            && head.checksum_sum != self.confirmed_head.checksum_sum
+        {
             return Err("its content differs from the confirmed writes".to_owned());
         }
         Ok(())
     }
 }
 
-fn encode(head: Head) -> Vec<u8> {
+fn encode_slot(head: HeadRecord) -> Vec<u8> {
     let mut bytes = head.to_bytes().to_vec();
     bytes.extend_from_slice(&slot_checksum(&head.to_bytes()).to_be_bytes());
     bytes
 }
 
 fn slot_checksum(head: &[u8]) -> u64 {
-    Checksum::of(&(FILE, head)).0
+    Checksum::of(&(WATERMARK_FILE, head)).0
 }
 
-fn read_slot(file: &File, slot: u64) -> io::Result<Option<Head>> {
+fn read_slot(file: &File, slot: u64) -> io::Result<Option<HeadRecord>> {
     let mut bytes = [0; SLOT_BYTES];
     match file.read_exact_at(&mut bytes, slot * BLOCK_BYTES) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         Err(error) => return Err(error),
     }
-    let Some((head, stored)) = bytes.split_first_chunk::<{ Head::BYTES }>() else {
+    let Some((head, stored)) = bytes.split_first_chunk::<{ HeadRecord::ENCODED_LEN }>() else {
         return Ok(None);
     };
-    Ok((slot_checksum(head).to_be_bytes() == *stored).then(|| Head::from_bytes(*head)))
+    Ok((slot_checksum(head).to_be_bytes() == *stored).then(|| HeadRecord::from_bytes(*head)))
 }

@@ -62,7 +62,7 @@ impl Checksum {
 #[derive(Default)]
 struct Hasher {
     state: u64,
-    pending: u64,
+    pending_word: u64,
     len: u64,
 }
 
@@ -71,13 +71,13 @@ impl Hasher {
 
     /// Hashes eight bytes. The length hashed so far must be a multiple of eight.
     const fn write_u64(&mut self, word: u64) {
-        self.pending = word;
+        self.pending_word = word;
         self.len += 8;
         self.mix();
     }
 
     fn write_u8(&mut self, byte: u8) {
-        self.pending |= u64::from(byte) << (8 * (self.len % 8));
+        self.pending_word |= u64::from(byte) << (8 * (self.len % 8));
         self.len += 1;
         if self.len.is_multiple_of(8) {
             self.mix();
@@ -93,10 +93,10 @@ impl Hasher {
     }
 
     const fn mix(&mut self) {
-        self.state = (self.state ^ self.pending)
+        self.state = (self.state ^ self.pending_word)
             .wrapping_mul(Self::MULTIPLIER)
             .rotate_left(29);
-        self.pending = 0;
+        self.pending_word = 0;
     }
 }
 

@@ -16,14 +16,15 @@ pub use cluster::{
     RouteChanges, StateCommand, StateOutcome,
 };
 pub use control::{
-    Candidate, Candidates, CertificateRecord, CertificateStatus, CertificateUpdate,
-    ClusterGeneration, CommitAnnotation, CommitAnnotations, ConfigRecord, ConfirmationState,
-    ControlCommand, ControlOutcome, ControlState, Convergence, Convergences, DrillOutcome,
+    ActiveRole, Candidate, Candidates, CertificateRecord, CertificateStatus, CertificateUpdate,
+    ClusterGeneration, ClusterMembers, CommitAnnotation, CommitAnnotations, ConfigHistory,
+    ConfigRecord, ConfirmationState, ControlCommand, ControlOutcome, ControlState, DrillOutcome,
     DrillReport, DrillReports, FailoverImpact, FailoverImpacts, ForcedQuorum, ForcedQuorumReason,
-    ForcedQuorums, GenerationRank, History, JoiningMember, LostSessions, Maintenance,
-    MaintenanceWindows, MemberRecord, MemberRemoval, Members, MembersCommand, MembersOutcome,
-    MembershipState, PortBlocks, RemovalCause, Role, RoleChange, RoleChanges, StateGeneration,
-    TakeoverPhases, TokenRecord, TokenRefusal, TokenUse, candidate_commands, evicted_configs,
-    forced_quorum_commands, port_claims_of, step_down,
+    ForcedQuorums, GenerationRank, JoiningMember, LostSessions, MaintenanceWindow,
+    MaintenanceWindows, MemberRecord, MemberRemoval, MembersCommand, MembersOutcome,
+    MembershipState, PortBlocks, RemovalCause, RoleChange, RoleChanges, RoutingConvergence,
+    RoutingConvergences, StateGeneration, TakeoverPhases, TokenRecord, TokenRedemption,
+    TokenRefusal, candidate_commands, evicted_configs, forced_quorum_commands,
+    port_reclaim_commands, step_down,
 };
 pub use snapshot::{SnapshotError, Versioned};

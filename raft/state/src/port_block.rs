@@ -13,11 +13,12 @@ pub const FIRST_PORT: u16 = 1024;
 pub const PORTS_PER_BLOCK: u16 = 512;
 /// Number of NAT port blocks per external address.
 pub const BLOCKS_PER_ADDRESS: u16 = 126;
-/// Number of blocks that need no grant. The node with the lower ID owns the even ones, and its peer the odd ones.
-pub const PREASSIGNED: u16 = 16;
+/// The number of NAT port blocks per address that need no grant. The node with the lower ID owns the even ones, and its
+/// peer the odd ones.
+pub const PREASSIGNED_BLOCKS: u16 = 16;
 
-/// The block that `port` is in; `None` below [`FIRST_PORT`].
-pub const fn of_port(port: u16) -> Option<u16> {
+/// The number of the NAT port block that contains `port`; `None` below [`FIRST_PORT`].
+pub const fn block_of_port(port: u16) -> Option<u16> {
     match port.checked_sub(FIRST_PORT) {
         Some(offset) => Some(offset / PORTS_PER_BLOCK),
         None => None,
@@ -25,7 +26,7 @@ pub const fn of_port(port: u16) -> Option<u16> {
 }
 
 /// First and last port of `block`; `None` for a block that does not exist.
-pub const fn ports(block: u16) -> Option<(u16, u16)> {
+pub const fn port_range(block: u16) -> Option<(u16, u16)> {
     if block >= BLOCKS_PER_ADDRESS {
         return None;
     }
@@ -33,40 +34,42 @@ pub const fn ports(block: u16) -> Option<(u16, u16)> {
     Some((first, first + (PORTS_PER_BLOCK - 1)))
 }
 
-/// The blocks that `node` owns without a grant, given all forwarding `nodes`.
+/// The NAT port blocks that `node` owns without a grant, given all forwarding `nodes`.
 ///
 /// A single node owns all sixteen. With more than two nodes, those after the second own none.
-pub fn preassigned(node: NodeId, nodes: &[NodeId]) -> Vec<u16> {
+pub fn preassigned_blocks(node: NodeId, nodes: &[NodeId]) -> Vec<u16> {
     let mut sorted = nodes.to_vec();
     sorted.sort_unstable();
     sorted.dedup();
     match sorted.iter().position(|id| *id == node) {
-        Some(0) if sorted.len() == 1 => (0..PREASSIGNED).collect(),
-        Some(parity @ 0..=1) => (0..PREASSIGNED)
+        Some(0) if sorted.len() == 1 => (0..PREASSIGNED_BLOCKS).collect(),
+        Some(parity @ 0..=1) => (0..PREASSIGNED_BLOCKS)
             .filter(|block| usize::from(block % 2) == parity)
             .collect(),
         Some(2..) | None => Vec::new(),
     }
 }
 
-/// The blocks that need a grant and are not among those `granted` to a node.
-pub fn not_granted(granted: &[u16]) -> Vec<u16> {
-    (PREASSIGNED..BLOCKS_PER_ADDRESS)
+/// The NAT port blocks that need a grant and are not in `granted`.
+pub fn ungranted_blocks(granted: &[u16]) -> Vec<u16> {
+    (PREASSIGNED_BLOCKS..BLOCKS_PER_ADDRESS)
         .filter(|block| !granted.contains(block))
         .collect()
 }
 
-/// The grantable blocks in the order in which `node` receives them: those of its own parity first. Partitioned nodes
-/// that each grant blocks to themselves collide only after one has used up its half.
+/// The grantable NAT port blocks in the order in which `node` receives them: first those whose number has the parity of
+/// its ID. Partitioned nodes that each grant blocks to themselves collide only after one has used up its half.
 pub(crate) fn grant_order(node: NodeId) -> impl Iterator<Item = u16> {
     let own = u16::from(node.0 % 2);
-    let half =
-        move |parity| (PREASSIGNED..BLOCKS_PER_ADDRESS).filter(move |block| block % 2 == parity);
+    let half = move |parity| {
+        (PREASSIGNED_BLOCKS..BLOCKS_PER_ADDRESS).filter(move |block| block % 2 == parity)
+    };
     half(own).chain(half(1 - own))
 }
 
-/// The order in which `node` takes blocks while it cannot reach the control group: first those that `other` would be
-/// granted last. The two collide only after half of the blocks are used, whichever of them can reach the group.
+/// The order in which `node` takes NAT port blocks while it cannot reach the control group: first those that its peer
+/// `other` would be granted last. The two collide only after half of the blocks are used, whichever of them can reach
+/// the group.
 pub fn fallback_order(node: NodeId, other: NodeId) -> impl Iterator<Item = u16> {
     let mut order: Vec<u16> = grant_order(other).collect();
     order.reverse();
@@ -83,40 +86,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn not_granted_excludes_preassigned_blocks() {
+    fn ungranted_port_blocks_exclude_the_preassigned_ones() {
         assert_eq!(
-            not_granted(&[]).len(),
-            usize::from(BLOCKS_PER_ADDRESS - PREASSIGNED)
+            ungranted_blocks(&[]).len(),
+            usize::from(BLOCKS_PER_ADDRESS - PREASSIGNED_BLOCKS)
         );
-        let granted: Vec<_> = (PREASSIGNED + 1..BLOCKS_PER_ADDRESS).collect();
-        assert_eq!(not_granted(&granted), [PREASSIGNED]);
+        let granted: Vec<_> = (PREASSIGNED_BLOCKS + 1..BLOCKS_PER_ADDRESS).collect();
+        assert_eq!(ungranted_blocks(&granted), [PREASSIGNED_BLOCKS]);
     }
 
     #[test]
-    fn blocks_cover_the_ports_from_1024_to_the_last_without_a_gap() {
-        assert_eq!(ports(0), Some((1024, 1535)));
-        assert_eq!(ports(BLOCKS_PER_ADDRESS - 1), Some((65024, 65535)));
-        assert_eq!(ports(BLOCKS_PER_ADDRESS), None);
-        assert_eq!(of_port(1023), None);
-        assert_eq!(of_port(1535), Some(0));
-        assert_eq!(of_port(1536), Some(1));
-        assert_eq!(of_port(u16::MAX), Some(BLOCKS_PER_ADDRESS - 1));
+    fn port_blocks_cover_ports_1024_to_65535_without_a_gap() {
+        assert_eq!(port_range(0), Some((1024, 1535)));
+        assert_eq!(port_range(BLOCKS_PER_ADDRESS - 1), Some((65024, 65535)));
+        assert_eq!(port_range(BLOCKS_PER_ADDRESS), None);
+        assert_eq!(block_of_port(1023), None);
+        assert_eq!(block_of_port(1535), Some(0));
+        assert_eq!(block_of_port(1536), Some(1));
+        assert_eq!(block_of_port(u16::MAX), Some(BLOCKS_PER_ADDRESS - 1));
     }
 
     #[test]
-    fn grant_order_starts_with_own_parity_and_has_every_block_once() {
+    fn port_block_grant_order_starts_with_the_node_id_parity_and_has_each_block_once() {
         let blocks: Vec<u16> = grant_order(NodeId(1)).collect();
         assert_eq!(blocks[..3], [17, 19, 21]);
         assert_eq!(blocks[55..58], [16, 18, 20]);
         assert_eq!(grant_order(NodeId(2)).take(2).collect::<Vec<_>>(), [16, 18]);
         let mut all = blocks;
         all.sort_unstable();
-        assert!(all.into_iter().eq(PREASSIGNED..BLOCKS_PER_ADDRESS));
+        assert!(all.into_iter().eq(PREASSIGNED_BLOCKS..BLOCKS_PER_ADDRESS));
     }
 
     #[test]
     fn node_without_quorum_takes_the_blocks_that_its_peer_is_granted_last() {
-        let half = usize::from(BLOCKS_PER_ADDRESS - PREASSIGNED) / 2;
+        let half = usize::from(BLOCKS_PER_ADDRESS - PREASSIGNED_BLOCKS) / 2;
         for (node, other) in [(1, 2), (1, 3), (2, 4), (2, 5)].map(|(a, b)| (NodeId(a), NodeId(b))) {
             let taken = |node, other| fallback_order(node, other).take(half).collect::<Vec<_>>();
             let (here, there) = (taken(node, other), taken(other, node));
@@ -132,16 +135,22 @@ mod tests {
             );
             let mut all: Vec<_> = fallback_order(node, other).collect();
             all.sort_unstable();
-            assert!(all.into_iter().eq(PREASSIGNED..BLOCKS_PER_ADDRESS));
+            assert!(all.into_iter().eq(PREASSIGNED_BLOCKS..BLOCKS_PER_ADDRESS));
         }
     }
 
     #[test]
     fn preassigned_port_blocks_are_split_between_the_pair_by_parity() {
         let pair = [NodeId(7), NodeId(2)];
-        assert_eq!(preassigned(NodeId(2), &pair), [0, 2, 4, 6, 8, 10, 12, 14]);
-        assert_eq!(preassigned(NodeId(7), &pair), [1, 3, 5, 7, 9, 11, 13, 15]);
-        assert_eq!(preassigned(NodeId(9), &pair), []);
-        assert_eq!(preassigned(NodeId(2), &[NodeId(2)]).len(), 16);
+        assert_eq!(
+            preassigned_blocks(NodeId(2), &pair),
+            [0, 2, 4, 6, 8, 10, 12, 14]
+        );
+        assert_eq!(
+            preassigned_blocks(NodeId(7), &pair),
+            [1, 3, 5, 7, 9, 11, 13, 15]
+        );
+        assert_eq!(preassigned_blocks(NodeId(9), &pair), []);
+        assert_eq!(preassigned_blocks(NodeId(2), &[NodeId(2)]).len(), 16);
     }
 }

@@ -14,12 +14,12 @@ pub enum SnapshotError {
     #[error("the input is empty")]
     Empty,
     /// The input has a format version that this build does not support.
-    #[error("version {found} is not supported; this build supports version {known}")]
-    Version {
+    #[error("version {found} is not supported; this build supports version {supported}")]
+    UnsupportedVersion {
         /// The format version in the input.
         found: u8,
         /// The newest format version of this build.
-        known: u8,
+        supported: u8,
     },
     /// The postcard content is corrupt, or could not be encoded.
     #[error("the content cannot be decoded")]
@@ -44,12 +44,13 @@ pub trait Versioned: Serialize + DeserializeOwned {
         None
     }
 
-    /// The version byte of this value: an older one while members of an older build must read it.
+    /// The format version byte to write for this value: the newest, or an older one while members with an older build
+    /// must be able to read it.
     fn format_version(&self) -> u8 {
         Self::VERSION
     }
 
-    /// Appends the fields that postcard skips, with [`types::extensions::put`].
+    /// Appends the fields that postcard skips, with [`types::extensions::write_field`].
     fn write_extensions(&self, _out: &mut Vec<u8>) {}
 
     /// Reads the fields that [`Versioned::write_extensions`] wrote.
@@ -74,9 +75,9 @@ pub trait Versioned: Serialize + DeserializeOwned {
             if let Some(converted) = Self::decode_older(*version, content) {
                 return converted?.finish_decoding();
             }
-            return Err(SnapshotError::Version {
+            return Err(SnapshotError::UnsupportedVersion {
                 found: *version,
-                known: Self::VERSION,
+                supported: Self::VERSION,
             });
         }
         let (mut value, rest) =

@@ -7,29 +7,29 @@ use proptest::option;
 use proptest::prelude::*;
 use raft_state::{NameInterner, PackedChanges};
 use types::flow_key::{Endpoint, FlowKey, Protocol};
-use types::peering::{Peering, RemoteEnd, SvrRole, WaypointPair};
+use types::peering::{PeerSessionView, SvrRole, SvrSessionInfo, WaypointPair};
 use types::{
     Direction, Epoch, Giid, Hop, Name, NodeId, SessionChange, SessionId, SessionRecord, TcpState,
 };
 
 proptest! {
     #[test]
-    fn packed_session_changes_round_trip(changes in vec(change(), 0..20)) {
+    fn packed_session_changes_round_trip(changes in vec(any_session_change(), 0..20)) {
         let packed: PackedChanges = changes.iter().collect();
         prop_assert_eq!(packed.len(), changes.len());
-        prop_assert_eq!(unpacked(&packed), Some(changes.clone()));
+        prop_assert_eq!(unpack_all(&packed), Some(changes.clone()));
         for (packed, change) in packed.iter().zip(&changes) {
             prop_assert_eq!((packed.id(), packed.rank()), (change.id(), change.rank()));
         }
         let bytes = postcard::to_stdvec(&packed).unwrap();
         let read: PackedChanges = postcard::from_bytes(&bytes).unwrap();
-        prop_assert_eq!(unpacked(&read), Some(changes));
+        prop_assert_eq!(unpack_all(&read), Some(changes));
     }
 
     /// Corrupt bytes from a peer either decode completely or are refused as a whole.
     #[test]
     fn corrupt_packed_changes_are_refused_or_decode_completely(
-        changes in vec(change(), 1..6),
+        changes in vec(any_session_change(), 1..6),
         place in any::<prop::sample::Index>(),
         value: u8,
     ) {
@@ -38,12 +38,12 @@ proptest! {
         let place = place.index(bytes.len());
         bytes[place] = value;
         if let Ok(read) = postcard::from_bytes::<PackedChanges>(&bytes) {
-            prop_assert_eq!(unpacked(&read).map(|changes| changes.len()), Some(read.len()));
+            prop_assert_eq!(unpack_all(&read).map(|changes| changes.len()), Some(read.len()));
         }
     }
 }
 
-/// Memory and bandwidth estimates rely on this size.
+/// Checks the packed size of an IPv4 session, on which memory and bandwidth estimates rely.
 #[test]
 fn packed_ipv4_session_takes_at_most_80_bytes() {
     let inside = Endpoint::new([192, 0, 2, 9].into(), 40_000);
@@ -86,13 +86,13 @@ fn packed_ipv4_session_takes_at_most_80_bytes() {
     assert!(bytes.len() <= 80, "{} bytes", bytes.len());
 }
 
-fn unpacked(packed: &PackedChanges) -> Option<Vec<SessionChange>> {
+fn unpack_all(packed: &PackedChanges) -> Option<Vec<SessionChange>> {
     let mut names = NameInterner::default();
     let changes = packed.iter().map(|change| change.unpack(&mut names));
     changes.collect()
 }
 
-fn change() -> impl Strategy<Value = SessionChange> {
+fn any_session_change() -> impl Strategy<Value = SessionChange> {
     let ended = (any::<u128>(), any::<u64>(), any::<u32>()).prop_map(|(id, epoch, version)| {
         SessionChange::Remove {
             id: SessionId(id),
@@ -100,16 +100,16 @@ fn change() -> impl Strategy<Value = SessionChange> {
             version,
         }
     });
-    let live = (record(), option::of(peering())).prop_map(|(record, peering)| {
+    let live = (any_session_record(), option::of(any_peering())).prop_map(|(record, peering)| {
         let peering = peering.map(Box::new);
         SessionChange::Put(SessionRecord { peering, ..record })
     });
     prop_oneof![1 => ended, 4 => live]
 }
 
-fn peering() -> impl Strategy<Value = Peering> {
-    let remote = (endpoint(), endpoint(), option::of(endpoint()));
-    let remote = remote.prop_map(|(own, peer, translated)| RemoteEnd {
+fn any_peering() -> impl Strategy<Value = SvrSessionInfo> {
+    let remote = (any_endpoint(), any_endpoint(), option::of(any_endpoint()));
+    let remote = remote.prop_map(|(own, peer, translated)| PeerSessionView {
         view: WaypointPair { own, peer },
         translated,
     });
@@ -118,11 +118,11 @@ fn peering() -> impl Strategy<Value = Peering> {
         end,
         "[a-z]{0,63}",
         any::<(u128, u32, Option<core::num::NonZeroU32>)>(),
-        key(),
+        any_flow_key(),
         option::of(remote),
     );
     parts.prop_map(
-        |(end, peer, (uuid, moves, second), context, remote)| Peering {
+        |(end, peer, (uuid, moves, second), context, remote)| SvrSessionInfo {
             end,
             peer: peer.into(),
             uuid,
@@ -135,13 +135,18 @@ fn peering() -> impl Strategy<Value = Peering> {
     )
 }
 
-fn record() -> impl Strategy<Value = SessionRecord> {
+fn any_session_record() -> impl Strategy<Value = SessionRecord> {
     let identity = (any::<u128>(), any::<u8>(), any::<u64>(), any::<u32>());
-    let flows = (key(), key(), any::<[bool; 4]>());
-    let hops = (any::<u16>(), hop(), hop());
+    let flows = (any_flow_key(), any_flow_key(), any::<[bool; 4]>());
+    let hops = (any::<u16>(), any_hop(), any_hop());
     let names = ("[a-z.]{0,200}", option::of("[a-z.]{0,20}"));
     let timeouts = (any::<u32>(), any::<u32>());
-    let rest = (option::of(tcp()), any::<bool>(), timeouts, any::<u64>());
+    let rest = (
+        option::of(any_tcp_state()),
+        any::<bool>(),
+        timeouts,
+        any::<u64>(),
+    );
     (identity, flows, hops, names, rest).prop_map(|(identity, flows, hops, names, rest)| {
         let (id, owner, epoch, version) = identity;
         let (forward, mut reverse, follows) = flows;
@@ -184,26 +189,26 @@ fn record() -> impl Strategy<Value = SessionRecord> {
     })
 }
 
-fn key() -> impl Strategy<Value = FlowKey> {
-    (endpoint(), endpoint(), any::<u8>()).prop_map(|(src, dst, protocol)| FlowKey {
+fn any_flow_key() -> impl Strategy<Value = FlowKey> {
+    (any_endpoint(), any_endpoint(), any::<u8>()).prop_map(|(src, dst, protocol)| FlowKey {
         src,
         dst,
         protocol: Protocol(protocol),
     })
 }
 
-fn endpoint() -> impl Strategy<Value = Endpoint> {
+fn any_endpoint() -> impl Strategy<Value = Endpoint> {
     (any::<IpAddr>(), any::<u16>()).prop_map(|(ip, port)| Endpoint { ip, port })
 }
 
-fn hop() -> impl Strategy<Value = Hop> {
+fn any_hop() -> impl Strategy<Value = Hop> {
     (any::<u16>(), any::<IpAddr>()).prop_map(|(interface, neighbor)| Hop {
         interface: Giid(interface),
         neighbor,
     })
 }
 
-fn tcp() -> impl Strategy<Value = TcpState> {
+fn any_tcp_state() -> impl Strategy<Value = TcpState> {
     prop_oneof![
         Just(TcpState::SynSent),
         Just(TcpState::SynReceived),

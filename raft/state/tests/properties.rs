@@ -1,4 +1,4 @@
-//! Compares merging with a simple model, and replicas with each other.
+//! Property tests of `ClusterState`: merging matches a simple model, and replicas stay equal.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -15,16 +15,16 @@ use types::{
 proptest! {
     /// For each session, the change with the highest (epoch, version) wins, in any order.
     #[test]
-    fn session_table_matches_a_naive_merge(batches in vec(batch(), 0..40)) {
-        let state = replay(&batches);
-        prop_assert_eq!(live_ranks(&state), naive_merge(&batches));
+    fn session_table_matches_a_naive_merge(batches in vec(any_batch(), 0..40)) {
+        let state = state_after_batches(&batches);
+        prop_assert_eq!(live_session_versions(&state), naive_merge(&batches));
         prop_assert_eq!(state.session_count(), state.sessions().count());
     }
 
     /// Retrying an unacknowledged batch is harmless at any time.
     #[test]
     fn duplicate_batches_have_no_effect(
-        batches in vec(batch(), 1..30),
+        batches in vec(any_batch(), 1..30),
         again in vec((any::<prop::sample::Index>(), any::<prop::sample::Index>()), 0..30),
     ) {
         let numbered = numbered_commands(&batches);
@@ -45,12 +45,12 @@ proptest! {
             }
         }
         prop_assert_eq!(duplicates, with_repeats.len() - numbered.len());
-        prop_assert_eq!(state.encode(), replay(&batches).encode());
+        prop_assert_eq!(state.encode(), state_after_batches(&batches).encode());
     }
 
     /// The same log gives the same bytes, even if a replica started from an intermediate snapshot.
     #[test]
-    fn replicas_are_equal_byte_for_byte(batches in vec(batch(), 0..40), cut in 0_usize..40) {
+    fn replicas_are_equal_byte_for_byte(batches in vec(any_batch(), 0..40), cut in 0_usize..40) {
         let commands = numbered_commands(&batches);
         let cut = cut.min(commands.len());
         let mut whole = ClusterState::default();
@@ -71,23 +71,23 @@ proptest! {
         prop_assert_eq!(joined, whole);
     }
 
-    /// The checksum depends only on the content, not on the order of the changes.
+    /// The state's checksum depends only on its content, not on the order of the changes.
     #[test]
-    fn equal_content_has_equal_checksums_in_any_order(batches in vec(batch(), 0..20)) {
+    fn equal_content_has_equal_checksums_in_any_order(batches in vec(any_batch(), 0..20)) {
         let mut reversed = batches.clone();
         reversed.reverse();
-        let (forth, back) = (replay(&batches), replay(&reversed));
+        let (forth, back) = (state_after_batches(&batches), state_after_batches(&reversed));
         // Neighbour entries have no version and the last write wins, so only sessions are compared.
-        prop_assert_eq!(live_ranks(&forth), live_ranks(&back));
+        prop_assert_eq!(live_session_versions(&forth), live_session_versions(&back));
         if forth.neighbors().eq(back.neighbors()) {
             prop_assert_eq!(forth.checksum(), back.checksum());
         }
     }
 
-    /// The incrementally updated digests equal recomputed ones, also in a replica restored from a snapshot.
+    /// Incrementally updated session digests equal recomputed ones, also after a restore from a snapshot.
     #[test]
-    fn incremental_digest_matches_the_recomputed_digest(batches in vec(batch(), 0..40)) {
-        let state = replay(&batches);
+    fn incremental_digest_matches_the_recomputed_digest(batches in vec(any_batch(), 0..40)) {
+        let state = state_after_batches(&batches);
         let from_scratch: Digest = state.sessions().collect();
         let copied = ClusterState::decode(&state.encode().unwrap()).unwrap();
         for state in [&state, &copied] {
@@ -103,7 +103,7 @@ proptest! {
 
     /// A clone of the state is unaffected by later changes to the original.
     #[test]
-    fn state_clone_is_unaffected_by_later_batches(before in vec(batch(), 0..10), after in vec(batch(), 0..10)) {
+    fn state_clone_is_unaffected_by_later_batches(before in vec(any_batch(), 0..10), after in vec(any_batch(), 0..10)) {
         let commands = numbered_commands(&[before, after.clone()].concat());
         let mut state = ClusterState::default();
         let split = commands.len() - after.len();
@@ -118,11 +118,11 @@ proptest! {
         prop_assert_eq!(frozen.encode(), bytes);
     }
 
-    /// After a state applies the changes that it lacks compared with another, it lacks none.
+    /// A replica that applies the changes listed by `sessions_missing_in` is no longer missing any.
     #[test]
-    fn republishing_missing_changes_brings_a_replica_up_to_date(ours in vec(batch(), 0..20), theirs in vec(batch(), 0..20)) {
-        let ours = replay(&ours);
-        let mut theirs = replay(&theirs);
+    fn republishing_missing_changes_brings_a_replica_up_to_date(ours in vec(any_batch(), 0..20), theirs in vec(any_batch(), 0..20)) {
+        let ours = state_after_batches(&ours);
+        let mut theirs = state_after_batches(&theirs);
         let missing: Vec<_> = ours.sessions_missing_in(&theirs).collect();
         let mut absorbing = theirs.clone();
         absorbing.merge_from(&ours);
@@ -134,17 +134,17 @@ proptest! {
             neighbors: Vec::new(),
         }));
         prop_assert_eq!(ours.sessions_missing_in(&theirs).count(), 0);
-        prop_assert_eq!(live_ranks(&absorbing), live_ranks(&theirs));
+        prop_assert_eq!(live_session_versions(&absorbing), live_session_versions(&theirs));
     }
 
-    /// Corrupt bytes from a disk or a peer never cause a panic.
+    /// Decoding a corrupt snapshot never panics.
     #[test]
     fn corrupt_snapshot_is_refused_or_decodes_consistently(
-        batches in vec(batch(), 0..5),
+        batches in vec(any_batch(), 0..5),
         place in any::<prop::sample::Index>(),
         value: u8,
     ) {
-        let mut bytes = replay(&batches).encode().unwrap();
+        let mut bytes = state_after_batches(&batches).encode().unwrap();
         let place = place.index(bytes.len());
         bytes[place] = value;
         if let Ok(state) = ClusterState::decode(&bytes) {
@@ -158,9 +158,9 @@ proptest! {
 fn late_record_does_not_restore_a_deleted_session() {
     let mut state = ClusterState::default();
     let commands = numbered_commands(&[
-        (1, vec![put(5, 1, 1)], vec![]),
-        (2, vec![remove(5, 2, 1)], vec![]),
-        (1, vec![put(5, 1, 9)], vec![]),
+        (1, vec![put_session(5, 1, 1)], vec![]),
+        (2, vec![remove_session(5, 2, 1)], vec![]),
+        (1, vec![put_session(5, 1, 9)], vec![]),
     ]);
     let outcomes: Vec<_> = commands
         .iter()
@@ -173,15 +173,18 @@ fn late_record_does_not_restore_a_deleted_session() {
     assert_eq!(state.session_count(), 0);
 }
 
-/// Two nodes republish their tombstones to a new state generation, while a session ends that one of them still holds as
-/// live.
+/// Old tombstones that are republished to a new state generation must not evict a recent tombstone, or a late record
+/// would restore its session.
 #[test]
 fn republished_old_tombstones_do_not_evict_a_new_one() {
     let mut same_shard = (1..).filter(|id| SessionId(*id).shard() == 0);
     let ends_now = same_shard.next().unwrap();
     let publishers = [0, 1].map(|_| {
-        let ended = same_shard.by_ref().take(64).map(|id| remove(id, 1, 2));
-        replay(&[(1, ended.collect(), Vec::new())])
+        let ended = same_shard
+            .by_ref()
+            .take(64)
+            .map(|id| remove_session(id, 1, 2));
+        state_after_batches(&[(1, ended.collect(), Vec::new())])
     });
 
     let mut state = ClusterState::default();
@@ -196,13 +199,13 @@ fn republished_old_tombstones_do_not_evict_a_new_one() {
             neighbors: Vec::new(),
         }));
     };
-    publish(&mut state, vec![remove(ends_now, 1, 2)]);
+    publish(&mut state, vec![remove_session(ends_now, 1, 2)]);
     for publisher in &publishers {
         let missing: Vec<_> = publisher.sessions_missing_in(&state).collect();
         assert!(!missing.is_empty(), "recent tombstones are republished");
         publish(&mut state, missing);
     }
-    publish(&mut state, vec![put(ends_now, 1, 1)]);
+    publish(&mut state, vec![put_session(ends_now, 1, 1)]);
     assert_eq!(state.session_count(), 0);
 }
 
@@ -214,7 +217,7 @@ fn batches_of_an_earlier_incarnation_are_duplicates() {
             proposer: NodeId(1),
             incarnation: Incarnation(incarnation),
             sequence,
-            sessions: [put(session, 1, 1)].into_iter().collect(),
+            sessions: [put_session(session, 1, 1)].into_iter().collect(),
             neighbors: Vec::new(),
         }))
     };
@@ -227,14 +230,14 @@ fn batches_of_an_earlier_incarnation_are_duplicates() {
 
 type BatchSample = (u8, Vec<SessionChange>, Vec<NeighborRecord>);
 
-fn batch() -> impl Strategy<Value = BatchSample> {
+fn any_batch() -> impl Strategy<Value = BatchSample> {
     let change =
         (0_u128..12, 1_u64..4, 0_u32..4, any::<bool>()).prop_map(|(id, epoch, version, ends)| {
             // A rank identifies one write, so the rank must determine whether the change is a deletion.
             if ends && version == 3 {
-                remove(id, epoch, version)
+                remove_session(id, epoch, version)
             } else {
-                put(id, epoch, version.min(2))
+                put_session(id, epoch, version.min(2))
             }
         });
     let neighbor =
@@ -246,7 +249,7 @@ fn batch() -> impl Strategy<Value = BatchSample> {
     (1_u8..4, vec(change, 0..8), vec(neighbor, 0..3))
 }
 
-fn put(id: u128, epoch: u64, version: u32) -> SessionChange {
+fn put_session(id: u128, epoch: u64, version: u32) -> SessionChange {
     let inside = Endpoint::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 9)), 4000);
     let outside = Endpoint::new(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 9)), 53);
     let forward = FlowKey {
@@ -281,7 +284,7 @@ fn put(id: u128, epoch: u64, version: u32) -> SessionChange {
     })
 }
 
-fn remove(id: u128, epoch: u64, version: u32) -> SessionChange {
+fn remove_session(id: u128, epoch: u64, version: u32) -> SessionChange {
     SessionChange::Remove {
         id: SessionId(id),
         epoch: Epoch(epoch),
@@ -307,7 +310,7 @@ fn numbered_commands(batches: &[BatchSample]) -> Vec<StateCommand> {
         .collect()
 }
 
-fn replay(batches: &[BatchSample]) -> ClusterState {
+fn state_after_batches(batches: &[BatchSample]) -> ClusterState {
     let mut state = ClusterState::default();
     for command in numbered_commands(batches) {
         state.apply(&command);
@@ -315,7 +318,7 @@ fn replay(batches: &[BatchSample]) -> ClusterState {
     state
 }
 
-fn live_ranks(state: &ClusterState) -> BTreeMap<SessionId, (Epoch, u32)> {
+fn live_session_versions(state: &ClusterState) -> BTreeMap<SessionId, (Epoch, u32)> {
     state
         .sessions()
         .map(|record| (record.id, (record.epoch, record.version)))

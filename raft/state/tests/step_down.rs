@@ -10,43 +10,43 @@ use raft_state::step_down::{Action, Event, StepDownMachine, StepDownRequest};
 use raft_state::{ClusterGeneration, GenerationRank, Incarnation};
 use types::{Instant, Name, NodeId};
 
-/// An event of the simulation; they occur in any order. The two sides are numbered 0 and 1.
+/// One randomly chosen event in a simulation of two conflicting cluster generations, called sides 0 and 1.
 #[derive(Clone, Copy, Debug)]
-enum Step {
-    /// The side commits an entry, and acknowledges it unless proposals are refused.
+enum SimulationStep {
+    /// The given side commits a log entry, and acknowledges it to the client unless proposals are refused.
     Commit(usize),
-    /// The side's state machine receives its group's commit index.
+    /// The given side's `StepDownMachine` receives the current Raft commit index.
     ReportCommitIndex(usize),
-    /// The side sends a hello with its rank to the peer.
+    /// The given side sends a hello with its `GenerationRank` to the other side.
     SendHello(usize),
-    /// The side's proposals in flight complete, so its commit index is final.
+    /// The given side's pending proposals complete, so its commit index is final.
     DrainProposals(usize),
-    /// A message is delivered. With `again`, it stays in the network as a duplicate.
-    Deliver { pick: usize, again: bool },
-    /// A message is lost.
-    Lose(usize),
-    /// Time passes.
+    /// Delivers the in-flight message at index `pick`. With `again`, a duplicate stays in the network.
+    Deliver { pick: usize, keep_duplicate: bool },
+    /// Drops the in-flight message at this index.
+    DropMessage(usize),
+    /// Advances the clock by 400 ms and sends a tick to the given side.
     Tick(usize),
-    /// The side's process is killed and restarts from its disk.
+    /// The given side's process is killed and restarts from its disk.
     Restart(usize),
     /// An operator forces quorum, which starts the next cluster generation.
     ForceQuorum(usize),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn any_step() -> impl Strategy<Value = SimulationStep> {
     let side = 0..2_usize;
     prop_oneof![
-        4 => side.clone().prop_map(Step::Commit),
-        4 => side.clone().prop_map(Step::ReportCommitIndex),
-        4 => side.clone().prop_map(Step::SendHello),
-        6 => side.clone().prop_map(Step::DrainProposals),
+        4 => side.clone().prop_map(SimulationStep::Commit),
+        4 => side.clone().prop_map(SimulationStep::ReportCommitIndex),
+        4 => side.clone().prop_map(SimulationStep::SendHello),
+        6 => side.clone().prop_map(SimulationStep::DrainProposals),
         12 => (any::<usize>(), any::<bool>())
-            .prop_map(|(pick, again)| Step::Deliver { pick, again }),
-        2 => any::<usize>().prop_map(Step::Lose),
-        3 => side.clone().prop_map(Step::Tick),
-        1 => side.clone().prop_map(Step::Restart),
+            .prop_map(|(pick, keep_duplicate)| SimulationStep::Deliver { pick, keep_duplicate }),
+        2 => any::<usize>().prop_map(SimulationStep::DropMessage),
+        3 => side.clone().prop_map(SimulationStep::Tick),
+        1 => side.clone().prop_map(SimulationStep::Restart),
         // Rare, because a higher generation resolves the conflict immediately.
-        1 => side.prop_map(Step::ForceQuorum),
+        1 => side.prop_map(SimulationStep::ForceQuorum),
     ]
 }
 
@@ -56,28 +56,28 @@ proptest! {
     #[test]
     fn exactly_one_of_two_cluster_generations_steps_down(
         start in (0..4_u64, 0..4_u64),
-        steps in vec(step(), 0..120),
+        steps in vec(any_step(), 0..120),
     ) {
         let mut world = Simulation::new(start);
         for step in steps {
-            world.perform(step);
-            world.check();
+            world.run_step(step);
+            world.assert_invariants();
         }
-        world.settle();
+        world.run_until_resolved();
         prop_assert_eq!(
-            world.sides.iter().filter(|side| side.quarantined.is_some()).count(),
+            world.sides.iter().filter(|side| side.quarantined_index.is_some()).count(),
             1
         );
         // Messages still in flight, and duplicates of all earlier ones, have no effect.
         world.resend_all_messages();
-        world.settle();
-        world.check();
-        let winner = world.sides.iter().position(|side| side.quarantined.is_none()).unwrap();
+        world.run_until_resolved();
+        world.assert_invariants();
+        let winner = world.sides.iter().position(|side| side.quarantined_index.is_none()).unwrap();
         prop_assert!(!world.sides[winner].machine.is_frozen());
     }
 }
 
-/// A message between the two sides of the simulation.
+/// A message between the two simulated cluster generations.
 #[derive(Clone, Debug)]
 enum Message {
     Hello(GenerationRank),
@@ -85,29 +85,29 @@ enum Message {
     Reply(Event),
 }
 
-struct Side {
+struct SimulatedNode {
     machine: StepDownMachine,
     cluster_generation: ClusterGeneration,
     /// The commit index, which survives a restart.
     committed: u64,
-    acknowledged: u64,
-    closing: bool,
+    acknowledged_index: u64,
+    is_draining: bool,
     incarnation: u64,
     /// The commit index of the data that this side quarantined when it stepped down.
-    quarantined: Option<u64>,
+    quarantined_index: Option<u64>,
 }
 
 struct Simulation {
-    sides: [Side; 2],
+    sides: [SimulatedNode; 2],
     /// Messages in flight, each with its destination side.
     network: Vec<(usize, Message)>,
-    all_sent: Vec<(usize, Message)>,
+    sent_messages: Vec<(usize, Message)>,
     now: Instant,
 }
 
-const NAMES: [&str; 2] = ["a", "b"];
+const NODE_NAMES: [&str; 2] = ["a", "b"];
 
-fn node(side: usize) -> NodeId {
+fn node_id_of_side(side: usize) -> NodeId {
     NodeId(if side == 0 { 1 } else { 2 })
 }
 
@@ -115,62 +115,66 @@ impl Simulation {
     fn new((first, second): (u64, u64)) -> Self {
         let side = |index: usize, committed| {
             let cluster_generation =
-                ClusterGeneration::first(NodeId(1)).next(node(index), Incarnation(9));
-            Side {
+                ClusterGeneration::first(NodeId(1)).next(node_id_of_side(index), Incarnation(9));
+            SimulatedNode {
                 machine: StepDownMachine::new(
-                    Name::from(NAMES[index]),
+                    Name::from(NODE_NAMES[index]),
                     cluster_generation,
                     1 << 32,
                 ),
                 cluster_generation,
                 committed,
-                acknowledged: committed,
-                closing: false,
+                acknowledged_index: committed,
+                is_draining: false,
                 incarnation: 1,
-                quarantined: None,
+                quarantined_index: None,
             }
         };
         Self {
             sides: [side(0, first), side(1, second)],
             network: Vec::new(),
-            all_sent: Vec::new(),
+            sent_messages: Vec::new(),
             now: Instant::START,
         }
     }
 
-    fn perform(&mut self, step: Step) {
+    fn run_step(&mut self, step: SimulationStep) {
         match step {
-            Step::Commit(side) => self.commit(side),
-            Step::ReportCommitIndex(side) => {
+            SimulationStep::Commit(side) => self.commit(side),
+            SimulationStep::ReportCommitIndex(side) => {
                 let committed = Some(self.sides[side].committed);
-                self.handle_event(side, Event::Committed(committed));
+                self.handle_event(side, Event::CommitIndex(committed));
             }
-            Step::SendHello(side) => {
+            SimulationStep::SendHello(side) => {
                 let rank = self.sides[side].machine.rank();
-                if let Some(rank) = rank.filter(|_| self.sides[side].quarantined.is_none()) {
+                if let Some(rank) = rank.filter(|_| self.sides[side].quarantined_index.is_none()) {
                     self.send(1 - side, Message::Hello(rank));
                 }
             }
-            Step::DrainProposals(side) if self.sides[side].closing => {
-                self.sides[side].closing = false;
+            SimulationStep::DrainProposals(side) if self.sides[side].is_draining => {
+                self.sides[side].is_draining = false;
                 let committed = self.sides[side].committed;
                 self.handle_event(side, Event::ProposalsDrained { committed });
             }
-            Step::Deliver { pick, again } => self.deliver(pick, again),
-            Step::Lose(pick) if !self.network.is_empty() => {
+            SimulationStep::Deliver {
+                pick,
+                keep_duplicate,
+            } => self.deliver_message(pick, keep_duplicate),
+            SimulationStep::DropMessage(pick) if !self.network.is_empty() => {
                 self.network.swap_remove(pick % self.network.len());
             }
-            Step::DrainProposals(_) | Step::Lose(_) => {}
-            Step::Tick(side) => {
+            SimulationStep::DrainProposals(_) | SimulationStep::DropMessage(_) => {}
+            SimulationStep::Tick(side) => {
                 self.now += Duration::from_millis(400);
                 self.handle_event(side, Event::Tick);
             }
-            Step::Restart(side) => self.restart(side),
-            Step::ForceQuorum(side) => {
+            SimulationStep::Restart(side) => self.restart(side),
+            SimulationStep::ForceQuorum(side) => {
                 let this = &mut self.sides[side];
-                if this.quarantined.is_none() && this.cluster_generation.generation < 4 {
-                    this.cluster_generation =
-                        this.cluster_generation.next(node(side), Incarnation(9));
+                if this.quarantined_index.is_none() && this.cluster_generation.generation < 4 {
+                    this.cluster_generation = this
+                        .cluster_generation
+                        .next(node_id_of_side(side), Incarnation(9));
                     // A forced quorum also appends log entries.
                     this.committed += 2;
                     let cluster_generation = this.cluster_generation;
@@ -182,26 +186,26 @@ impl Simulation {
 
     fn commit(&mut self, side: usize) {
         let this = &mut self.sides[side];
-        if this.quarantined.is_some() {
+        if this.quarantined_index.is_some() {
             return;
         }
         // Raft appends internal entries even while proposals are refused.
         this.committed += 1;
-        // While closing, proposals in flight are still acknowledged.
-        if !this.machine.is_frozen() || this.closing {
-            this.acknowledged = this.committed;
+        // While draining, proposals in flight are still acknowledged.
+        if !this.machine.is_frozen() || this.is_draining {
+            this.acknowledged_index = this.committed;
         }
     }
 
     fn restart(&mut self, side: usize) {
         let this = &mut self.sides[side];
-        if this.quarantined.is_some() {
+        if this.quarantined_index.is_some() {
             return;
         }
         this.incarnation += 1;
-        this.closing = false;
+        this.is_draining = false;
         this.machine = StepDownMachine::new(
-            Name::from(NAMES[side]),
+            Name::from(NODE_NAMES[side]),
             this.cluster_generation,
             this.incarnation << 32,
         );
@@ -209,12 +213,12 @@ impl Simulation {
         this.committed += 1;
     }
 
-    fn deliver(&mut self, pick: usize, again: bool) {
+    fn deliver_message(&mut self, pick: usize, keep_duplicate: bool) {
         if self.network.is_empty() {
             return;
         }
         let pick = pick % self.network.len();
-        let (to, message) = if again {
+        let (to, message) = if keep_duplicate {
             self.network[pick].clone()
         } else {
             self.network.swap_remove(pick)
@@ -229,13 +233,13 @@ impl Simulation {
 
     fn handle_event(&mut self, side: usize, event: Event) {
         // A side that stepped down has joined the other, and no longer replies for its old generation.
-        if self.sides[side].quarantined.is_some() {
+        if self.sides[side].quarantined_index.is_some() {
             return;
         }
         for action in self.sides[side].machine.handle(event, self.now) {
             match action {
-                Action::StopProposals => self.sides[side].closing = true,
-                Action::ResumeProposals => self.sides[side].closing = false,
+                Action::StopProposals => self.sides[side].is_draining = true,
+                Action::ResumeProposals => self.sides[side].is_draining = false,
                 Action::SendRequest(request) => self.send(1 - side, Message::Request(request)),
                 Action::SendReply { request_id, reply } => {
                     self.send(
@@ -252,8 +256,8 @@ impl Simulation {
     fn step_down(&mut self, side: usize) {
         let rank = |side: usize| GenerationRank {
             cluster_generation: self.sides[side].cluster_generation,
-            committed: self.sides[side].committed,
-            name: Name::from(NAMES[side]),
+            commit_index: self.sides[side].committed,
+            name: Name::from(NODE_NAMES[side]),
         };
         let answered_for = self.sides[side].machine.rank();
         if let Some(mine) = answered_for {
@@ -262,21 +266,24 @@ impl Simulation {
                 "{mine:?} stepped down for a lower rank"
             );
         }
-        self.sides[side].quarantined = Some(self.sides[side].committed);
+        self.sides[side].quarantined_index = Some(self.sides[side].committed);
     }
 
     fn send(&mut self, to: usize, message: Message) {
-        self.all_sent.push((to, message.clone()));
+        self.sent_messages.push((to, message.clone()));
         self.network.push((to, message));
     }
 
-    fn check(&self) {
-        let gone = self.sides.iter().filter(|side| side.quarantined.is_some());
+    fn assert_invariants(&self) {
+        let gone = self
+            .sides
+            .iter()
+            .filter(|side| side.quarantined_index.is_some());
         assert!(gone.count() < 2, "both sides stepped down");
         for side in &self.sides {
-            if let Some(quarantined) = side.quarantined {
+            if let Some(quarantined) = side.quarantined_index {
                 assert!(
-                    quarantined >= side.acknowledged,
+                    quarantined >= side.acknowledged_index,
                     "an acknowledged commit is lost"
                 );
             }
@@ -284,25 +291,25 @@ impl Simulation {
     }
 
     /// Runs the simulation without loss or reordering until the conflict is resolved.
-    fn settle(&mut self) {
+    fn run_until_resolved(&mut self) {
         for _ in 0..50 {
             for side in 0..2 {
-                self.perform(Step::ReportCommitIndex(side));
-                self.perform(Step::SendHello(side));
-                self.perform(Step::Tick(side));
-                self.perform(Step::DrainProposals(side));
-                self.check();
+                self.run_step(SimulationStep::ReportCommitIndex(side));
+                self.run_step(SimulationStep::SendHello(side));
+                self.run_step(SimulationStep::Tick(side));
+                self.run_step(SimulationStep::DrainProposals(side));
+                self.assert_invariants();
             }
             while !self.network.is_empty() {
                 let (to, message) = self.network.remove(0);
                 self.network.insert(0, (to, message));
-                self.deliver(0, false);
-                self.check();
+                self.deliver_message(0, false);
+                self.assert_invariants();
             }
         }
     }
 
     fn resend_all_messages(&mut self) {
-        self.network.extend(self.all_sent.clone());
+        self.network.extend(self.sent_messages.clone());
     }
 }

@@ -18,8 +18,8 @@ use types::NodeId;
 use super::{FOLLOWER, LEADER, RpcFixture};
 use crate::memory::W;
 use crate::memory::mirror::{
-    Append, Entry, LeaderId, LogId, Membership, Payload, Transfer, Vote, VoteRequest,
-    checksummed_request, encode_payload,
+    AppendRequest, EntryPayload, LeaderId, LogEntry, LogId, Membership, TransferLeaderRequest,
+    Vote, VoteRequest, checksummed_request, encode_payload,
 };
 
 /// The largest term increase that RPC validation accepts.
@@ -29,7 +29,7 @@ const MAX_LOG_INDEX: u64 = 1 << 48;
 /// The protocol violation in a message.
 #[derive(Clone, Debug)]
 pub(crate) enum RpcDefect {
-    /// No defect. The control case, which shows that each other message fails only for its defect.
+    /// A valid message: the control case, which shows that the other variants fail only for their defect.
     None,
     TermTooHigh(RpcKind, u64),
     VoteOfOtherMember(RpcKind, u64),
@@ -40,9 +40,9 @@ pub(crate) enum RpcDefect {
     IndexGap(u64),
     DecreasingTerm,
     ConflictsWithCommitted(LogIdField),
-    NoQuorum(u8),
+    MembershipWithoutQuorum(u8),
     InvalidMemberId(u64),
-    Stripped,
+    StrippedEntry,
     TransferToInvalidId(u64),
     ProposesStrippedCommand,
     WitnessProposes,
@@ -62,7 +62,7 @@ pub(crate) enum RpcKind {
 /// A field of a Raft RPC that holds a log ID.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LogIdField {
-    Previous,
+    PreviousLog,
     Entry,
     LeaderCommit,
     CandidateLastLog,
@@ -81,7 +81,7 @@ pub(crate) fn any_rpc_defect() -> impl Strategy<Value = RpcDefect> {
     };
     let field = || {
         prop::sample::select(vec![
-            LogIdField::Previous,
+            LogIdField::PreviousLog,
             LogIdField::Entry,
             LogIdField::LeaderCommit,
             LogIdField::CandidateLastLog,
@@ -89,7 +89,7 @@ pub(crate) fn any_rpc_defect() -> impl Strategy<Value = RpcDefect> {
         ])
     };
     let in_log = prop::sample::select(vec![
-        LogIdField::Previous,
+        LogIdField::PreviousLog,
         LogIdField::Entry,
         LogIdField::LeaderCommit,
     ]);
@@ -106,9 +106,9 @@ pub(crate) fn any_rpc_defect() -> impl Strategy<Value = RpcDefect> {
         (1..10_000_u64).prop_map(RpcDefect::IndexGap),
         Just(RpcDefect::DecreasingTerm),
         in_log.prop_map(RpcDefect::ConflictsWithCommitted),
-        (0..4_u8).prop_map(RpcDefect::NoQuorum),
+        (0..4_u8).prop_map(RpcDefect::MembershipWithoutQuorum),
         beyond(1 << 41).prop_map(RpcDefect::InvalidMemberId),
-        Just(RpcDefect::Stripped),
+        Just(RpcDefect::StrippedEntry),
         beyond(1 << 41).prop_map(RpcDefect::TransferToInvalidId),
         Just(RpcDefect::ProposesStrippedCommand),
         Just(RpcDefect::WitnessProposes),
@@ -118,7 +118,7 @@ pub(crate) fn any_rpc_defect() -> impl Strategy<Value = RpcDefect> {
     ]
 }
 
-/// A command of either group.
+/// A command of either the control group or the state group.
 #[derive(Clone, Debug)]
 enum Command {
     Control(ControlCommand),
@@ -150,36 +150,36 @@ impl Command {
     }
 }
 
-/// The valid RPCs that a leader or candidate would send now. Each defect changes one thing in them.
+/// The valid Raft RPCs that a leader or candidate would send now, into which tests inject one defect.
 struct ValidRpcs {
-    append: Append<Command>,
+    append: AppendRequest<Command>,
     vote_request: VoteRequest,
-    transfer: Transfer,
+    transfer: TransferLeaderRequest,
 }
 
 impl ValidRpcs {
-    fn vote(&mut self, rpc_kind: RpcKind) -> &mut Vote {
+    fn vote_mut(&mut self, rpc_kind: RpcKind) -> &mut Vote {
         match rpc_kind {
             RpcKind::Append => &mut self.append.vote,
-            RpcKind::TransferLeader => &mut self.transfer.from,
+            RpcKind::TransferLeader => &mut self.transfer.leader_vote,
             RpcKind::Vote | RpcKind::PreVote => &mut self.vote_request.vote,
         }
     }
 
-    fn log_id(&mut self, field: LogIdField) -> &mut LogId {
+    fn log_id_mut(&mut self, field: LogIdField) -> &mut LogId {
         match field {
-            LogIdField::Previous => self.append.previous.as_mut().unwrap(),
+            LogIdField::PreviousLog => self.append.previous_log_id.as_mut().unwrap(),
             LogIdField::LeaderCommit => self.append.leader_commit.as_mut().unwrap(),
             LogIdField::Entry => {
-                let mut at = self.append.previous.unwrap();
-                at.index += 1;
-                at.leader = self.append.vote.leader;
-                let payload = Payload::Blank;
-                self.append.entries.push(Entry { at, payload });
-                &mut self.append.entries[0].at
+                let mut log_id = self.append.previous_log_id.unwrap();
+                log_id.index += 1;
+                log_id.leader = self.append.vote.leader;
+                let payload = EntryPayload::Blank;
+                self.append.entries.push(LogEntry { log_id, payload });
+                &mut self.append.entries[0].log_id
             }
-            LogIdField::CandidateLastLog => self.vote_request.last.as_mut().unwrap(),
-            LogIdField::TransferLastLog => self.transfer.last.as_mut().unwrap(),
+            LogIdField::CandidateLastLog => self.vote_request.last_log_id.as_mut().unwrap(),
+            LogIdField::TransferLastLog => self.transfer.last_log_id.as_mut().unwrap(),
         }
     }
 
@@ -195,7 +195,7 @@ impl ValidRpcs {
 
 const fn rpc_kind_of(field: LogIdField) -> RpcKind {
     match field {
-        LogIdField::Previous | LogIdField::Entry | LogIdField::LeaderCommit => RpcKind::Append,
+        LogIdField::PreviousLog | LogIdField::Entry | LogIdField::LeaderCommit => RpcKind::Append,
         LogIdField::CandidateLastLog => RpcKind::Vote,
         LogIdField::TransferLastLog => RpcKind::TransferLeader,
     }
@@ -203,7 +203,7 @@ const fn rpc_kind_of(field: LogIdField) -> RpcKind {
 
 impl RpcFixture {
     fn valid_rpcs(&self, target: NodeId, group: u32, sender: u64) -> ValidRpcs {
-        let observed = &self.before[&target];
+        let observed = &self.baseline[&target];
         let observed = if group == 1 {
             &observed.control
         } else {
@@ -215,21 +215,21 @@ impl RpcFixture {
         candidate_vote.leader.term += 1;
         candidate_vote.committed = false;
         ValidRpcs {
-            append: Append {
+            append: AppendRequest {
                 vote,
-                previous: observed.last,
+                previous_log_id: observed.last_log_id,
                 entries: Vec::new(),
-                leader_commit: observed.last,
+                leader_commit: observed.last_log_id,
             },
             vote_request: VoteRequest {
                 vote: candidate_vote,
-                last: observed.last,
-                transfer: false,
+                last_log_id: observed.last_log_id,
+                is_leader_transfer: false,
             },
-            transfer: Transfer {
-                from: vote,
-                to: self.raft_member_id(FOLLOWER, group),
-                last: observed.last,
+            transfer: TransferLeaderRequest {
+                leader_vote: vote,
+                target_member_id: self.raft_member_id(FOLLOWER, group),
+                last_log_id: observed.last_log_id,
             },
         }
     }
@@ -293,7 +293,9 @@ impl RpcFixture {
             return None;
         }
         let (kind, payload) = honest.encode(rpc_kind);
-        if target == W && (kind == Kind::TransferLeader || matches!(defect, RpcDefect::Stripped)) {
+        if target == W
+            && (kind == Kind::TransferLeader || matches!(defect, RpcDefect::StrippedEntry))
+        {
             return None;
         }
         Some((checksummed_request(&header, kind, payload), reason))
@@ -307,16 +309,16 @@ impl ValidRpcs {
     fn inject_defect(&mut self, defect: &RpcDefect, group: u32) -> (RpcKind, &'static str) {
         match *defect {
             RpcDefect::TermTooHigh(rpc_kind, term) => {
-                self.vote(rpc_kind).leader.term = term;
+                self.vote_mut(rpc_kind).leader.term = term;
                 (rpc_kind, "too far ahead")
             }
             RpcDefect::VoteOfOtherMember(rpc_kind, node) => {
-                self.vote(rpc_kind).leader.node = node;
+                self.vote_mut(rpc_kind).leader.node = node;
                 (rpc_kind, "not the sender's")
             }
             RpcDefect::WitnessLeads(rpc_kind) => (rpc_kind, WITNESS_CANNOT_LEAD),
             RpcDefect::WrongCommittedFlag(rpc_kind) => {
-                let vote = self.vote(rpc_kind);
+                let vote = self.vote_mut(rpc_kind);
                 vote.committed = !vote.committed;
                 let text = if vote.committed {
                     "vote is already committed"
@@ -326,30 +328,30 @@ impl ValidRpcs {
                 (rpc_kind, text)
             }
             RpcDefect::IndexTooHigh(field, index) => {
-                self.log_id(field).index = index;
+                self.log_id_mut(field).index = index;
                 (rpc_kind_of(field), "is out of range")
             }
             RpcDefect::LogIdFromLaterTerm(field, more) => {
                 let term = self.append.vote.leader.term + more;
-                self.log_id(field).leader.term = term + 1;
+                self.log_id_mut(field).leader.term = term + 1;
                 (rpc_kind_of(field), "from a later leader")
             }
             RpcDefect::IndexGap(gap) => {
-                self.log_id(LogIdField::Entry).index += gap;
+                self.log_id_mut(LogIdField::Entry).index += gap;
                 (RpcKind::Append, "not consecutive")
             }
             RpcDefect::DecreasingTerm => {
-                self.log_id(LogIdField::Entry).leader = LeaderId { term: 0, node: 0 };
+                self.log_id_mut(LogIdField::Entry).leader = LeaderId { term: 0, node: 0 };
                 (RpcKind::Append, "not consecutive")
             }
             RpcDefect::ConflictsWithCommitted(field) => {
-                let committed = self.append.previous.unwrap().index;
-                let at = self.log_id(field);
+                let committed = self.append.previous_log_id.unwrap().index;
+                let at = self.log_id_mut(field);
                 at.index = committed;
                 at.leader = LeaderId { term: 0, node: 0 };
                 (RpcKind::Append, "conflict with the committed entry")
             }
-            RpcDefect::NoQuorum(which) => {
+            RpcDefect::MembershipWithoutQuorum(which) => {
                 let (voters, nobody) = (BTreeSet::from([1 << 32 | 1]), BTreeSet::new());
                 let configs = match which {
                     0 => vec![],
@@ -368,13 +370,13 @@ impl ValidRpcs {
                 self.append_membership(vec![BTreeSet::from([incarnation])], &[incarnation]);
                 (RpcKind::Append, "invalid member ID")
             }
-            RpcDefect::Stripped => {
-                self.log_id(LogIdField::Entry);
-                self.append.entries[0].payload = Payload::Normal(Command::stripped(group));
+            RpcDefect::StrippedEntry => {
+                self.log_id_mut(LogIdField::Entry);
+                self.append.entries[0].payload = EntryPayload::Normal(Command::stripped(group));
                 (RpcKind::Append, "stripped for a witness")
             }
             RpcDefect::TransferToInvalidId(to) => {
-                self.transfer.to = to;
+                self.transfer.target_member_id = to;
                 (RpcKind::TransferLeader, "invalid member ID")
             }
             RpcDefect::None
@@ -386,9 +388,9 @@ impl ValidRpcs {
     }
 
     fn append_membership(&mut self, configs: Vec<BTreeSet<u64>>, nodes: &[u64]) {
-        self.log_id(LogIdField::Entry);
+        self.log_id_mut(LogIdField::Entry);
         let nodes: BTreeMap<_, _> = nodes.iter().map(|id| (*id, ())).collect();
         let membership = Membership { configs, nodes };
-        self.append.entries[0].payload = Payload::Membership(membership);
+        self.append.entries[0].payload = EntryPayload::Membership(membership);
     }
 }

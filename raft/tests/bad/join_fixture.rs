@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use identity::{Authority, CertificateRequest, Label, MemberKey, Secret, Subject};
+use identity::{Authority, CertificateRequest, DnsLabel, MemberKey, Secret, Subject};
 use proto::raft::{JoinReply, JoinRequest, RenewReply, RenewRequest};
 use raft::MemberKind;
 use raft::test_support::{Issuer, RpcFailure};
@@ -17,58 +17,58 @@ use crate::memory::{A, B, MemoryCluster, W, eventually, virtual_time_runtime};
 
 /// The witness's name. Every join in these tests replaces the witness.
 pub(crate) const WITNESS_NAME: &str = "node-3";
-const NOW: u64 = 1_700_000_000;
+const NOW_UNIX_S: u64 = 1_700_000_000;
 const TOKEN_TTL_SECS: u64 = 10_000_000;
 
 /// The control state that a rejected request must not change.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct ProtectedState {
     term: u64,
-    last: u64,
-    applied: u64,
+    last_log_index: u64,
+    applied_index: u64,
     checksum: Checksum,
-    records: Vec<MemberRecord>,
-    unused: usize,
+    member_records: Vec<MemberRecord>,
+    unused_tokens: usize,
 }
 
 /// The secrets of an unused, a redeemed and an expired join token.
-pub(crate) struct Secrets {
-    pub(crate) open: Secret,
+pub(crate) struct TokenSecrets {
+    pub(crate) unused: Secret,
     pub(crate) used: Secret,
     pub(crate) expired: Secret,
 }
 
 pub(crate) struct JoinFixture {
     runtime: Runtime,
-    trio: MemoryCluster,
+    members: MemoryCluster,
     issuer: Issuer,
-    pub(crate) secrets: Secrets,
+    pub(crate) secrets: TokenSecrets,
     /// A valid join request. It is built once, because key generation is slow.
     pub(crate) valid_request: JoinRequest,
     /// The request of an earlier join, whose token is already redeemed.
     pub(crate) redeemed_request: JoinRequest,
     /// A valid certificate renewal request of member 2.
     pub(crate) renewal: RenewRequest,
-    /// The control state at the last `settle`, for comparison after each request.
-    pub(crate) before: ProtectedState,
+    /// The baseline control state, which must be unchanged after each rejected request.
+    pub(crate) baseline: ProtectedState,
 }
 
 impl JoinFixture {
     pub(crate) fn new() -> Self {
         let runtime = virtual_time_runtime();
-        let trio = runtime.block_on(MemoryCluster::new().formed());
-        let authority = Authority::generate(Label::new("memory").unwrap(), NOW).unwrap();
+        let members = runtime.block_on(MemoryCluster::new().formed());
+        let authority = Authority::generate(DnsLabel::new("memory").unwrap(), NOW_UNIX_S).unwrap();
         let issuer =
-            Issuer::for_simulation(&trio.cluster(A).control, authority, Name::from("router"));
+            Issuer::for_simulation(&members.cluster(A).control, authority, Name::from("router"));
         let secret = || Secret::random().unwrap();
-        let secrets = Secrets {
-            open: secret(),
+        let secrets = TokenSecrets {
+            unused: secret(),
             used: secret(),
             expired: secret(),
         };
         let renewal = certificate_request("node-2");
         let mut fixture = Self {
-            valid_request: join_request(secrets.open, 1),
+            valid_request: join_request(secrets.unused, 1),
             redeemed_request: join_request(secrets.used, 2),
             renewal: RenewRequest {
                 cluster_id: "memory".to_owned(),
@@ -76,9 +76,9 @@ impl JoinFixture {
                 public_key: renewal.public_key.into(),
                 signature: renewal.signature.into(),
             },
-            before: protected_state_of(&trio),
+            baseline: protected_state_of(&members),
             runtime,
-            trio,
+            members,
             issuer,
             secrets,
         };
@@ -88,22 +88,22 @@ impl JoinFixture {
             (W, MemberKind::Witness),
         ] {
             let outcome = fixture.commit_members_command(MembersCommand::SetMember {
-                record: record(id, kind),
-                certificates: CertificateUpdate::Add,
-                now_unix_s: NOW,
+                record: member_record(id, kind),
+                certificate_update: CertificateUpdate::Add,
+                now_unix_s: NOW_UNIX_S,
             });
-            assert_eq!(outcome, MembersOutcome::MemberSet);
+            assert_eq!(outcome, MembersOutcome::MemberStored);
         }
         // A replacement invalidates the member's older tokens, so create the other tokens afterwards.
-        fixture.add_token(fixture.secrets.used, NOW + TOKEN_TTL_SECS);
+        fixture.add_token(fixture.secrets.used, NOW_UNIX_S + TOKEN_TTL_SECS);
         fixture.join(fixture.redeemed_request.clone()).unwrap();
-        fixture.add_token(fixture.secrets.open, NOW + TOKEN_TTL_SECS);
-        fixture.add_token(fixture.secrets.expired, NOW + 1);
+        fixture.add_token(fixture.secrets.unused, NOW_UNIX_S + TOKEN_TTL_SECS);
+        fixture.add_token(fixture.secrets.expired, NOW_UNIX_S + 1);
         // Advance virtual time until the last of these tokens has expired.
         fixture.runtime.block_on(async {
             tokio::time::sleep(Duration::from_secs(2)).await;
         });
-        fixture.settle();
+        fixture.record_baseline();
         fixture
     }
 
@@ -113,13 +113,13 @@ impl JoinFixture {
             kind: MemberKind::Witness,
             expires_unix_s,
             replaces: Some(Name::from(WITNESS_NAME)),
-            now_unix_s: NOW,
+            now_unix_s: NOW_UNIX_S,
         });
         assert_eq!(outcome, MembersOutcome::TokenAdded);
     }
 
     fn commit_members_command(&self, command: MembersCommand) -> MembersOutcome {
-        let control = &self.trio.cluster(A).control;
+        let control = &self.members.cluster(A).control;
         let committed = control.propose(ControlCommand::Members(command));
         let outcome = self.runtime.block_on(committed).unwrap();
         let ControlOutcome::Members(outcome) = outcome else {
@@ -129,27 +129,27 @@ impl JoinFixture {
     }
 
     /// Waits until both nodes have the same state, and records it as the baseline.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn record_baseline(&mut self) {
         self.runtime.block_on(async {
-            let state = |id| self.trio.cluster(id).control.state();
+            let state = |id| self.members.cluster(id).control.state();
             eventually("both nodes know the same", || {
                 state(A).checksum() == state(B).checksum()
             })
             .await;
         });
-        self.before = self.protected_state();
+        self.baseline = self.protected_state();
     }
 
     pub(crate) fn protected_state(&self) -> ProtectedState {
         let _inside = self.runtime.enter();
-        protected_state_of(&self.trio)
+        protected_state_of(&self.members)
     }
 
     pub(crate) fn join(&self, request: JoinRequest) -> Result<JoinReply, RpcFailure> {
         self.runtime.block_on(self.issuer.join(request))
     }
 
-    pub(crate) fn renew(
+    pub(crate) fn renew_certificate(
         &self,
         id: NodeId,
         request: RenewRequest,
@@ -166,7 +166,7 @@ impl JoinFixture {
 
     /// Asserts that a certificate renewal is refused with a short message, and that the state is unchanged.
     pub(crate) fn assert_renewal_refused(&self, id: NodeId, request: &RenewRequest) -> RpcFailure {
-        let refusal = self.renew(id, request.clone()).err();
+        let refusal = self.renew_certificate(id, request.clone()).err();
         self.check_refusal(refusal, request)
     }
 
@@ -178,7 +178,7 @@ impl JoinFixture {
         let refusal = refusal.unwrap_or_else(|| panic!("the request was accepted: {request:?}"));
         assert_eq!(
             self.protected_state(),
-            self.before,
+            self.baseline,
             "{refusal}: {request:?}"
         );
         let message = refusal.to_string();
@@ -191,7 +191,7 @@ impl JoinFixture {
     pub(crate) fn assert_still_works(&mut self) {
         let reply = self.join(self.valid_request.clone()).unwrap();
         assert_eq!(reply.id, u32::from(W.0));
-        self.settle();
+        self.record_baseline();
         let mut thief = self.valid_request.clone();
         let other = certificate_request(WITNESS_NAME);
         thief.public_key = other.public_key.into();
@@ -200,7 +200,7 @@ impl JoinFixture {
         assert!(refusal.contains("used already"), "{refusal}");
         // A retry after a lost reply succeeds.
         assert_eq!(self.join(self.valid_request.clone()).unwrap().id, reply.id);
-        self.renew(B, self.renewal.clone()).unwrap();
+        self.renew_certificate(B, self.renewal.clone()).unwrap();
     }
 }
 
@@ -210,15 +210,17 @@ fn protected_state_of(trio: &MemoryCluster) -> ProtectedState {
     let tokens = state.members().tokens();
     ProtectedState {
         term: status.term,
-        last: status.last_log,
-        applied: status.applied,
+        last_log_index: status.last_log_index,
+        applied_index: status.applied,
         checksum: state.checksum(),
-        records: state.members().iter().cloned().collect(),
-        unused: tokens.filter(|(_, token)| token.used.is_none()).count(),
+        member_records: state.members().iter().cloned().collect(),
+        unused_tokens: tokens
+            .filter(|(_, token)| token.redeemed_by.is_none())
+            .count(),
     }
 }
 
-fn record(id: NodeId, kind: MemberKind) -> MemberRecord {
+fn member_record(id: NodeId, kind: MemberKind) -> MemberRecord {
     MemberRecord {
         id,
         name: Name::from(format!("node-{id}")),
@@ -226,7 +228,7 @@ fn record(id: NodeId, kind: MemberKind) -> MemberRecord {
         addresses: vec![test_address(u16::from(id.0)).parse().unwrap()],
         certificates: Vec::new(),
         software: "1".to_owned(),
-        since_unix_s: NOW,
+        joined_unix_s: NOW_UNIX_S,
         membership_state: MembershipState::Member,
     }
 }
@@ -239,17 +241,20 @@ pub(crate) fn test_address(number: u16) -> String {
 /// A certificate request for `name`, signed with a new key.
 pub(crate) fn certificate_request(name: &str) -> CertificateRequest {
     let subject = Subject {
-        cluster: Label::new("memory").unwrap(),
-        member: Label::new(name).unwrap(),
+        cluster: DnsLabel::new("memory").unwrap(),
+        member: DnsLabel::new(name).unwrap(),
     };
-    MemberKey::generate().unwrap().request(&subject).unwrap()
+    MemberKey::generate()
+        .unwrap()
+        .certificate_request(&subject)
+        .unwrap()
 }
 
 fn join_request(secret: Secret, number: u16) -> JoinRequest {
     let request = certificate_request(WITNESS_NAME);
     JoinRequest {
         cluster_id: "memory".to_owned(),
-        protocol: raft::test_support::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL_VERSION,
         software: "1.2.3".to_owned(),
         secret: secret.to_bytes().into(),
         name: WITNESS_NAME.to_owned(),

@@ -24,13 +24,13 @@ use tokio::runtime::Runtime;
 use types::{NeighborRecord, NodeId, Revision};
 
 pub(crate) use cases::deterministic_runner;
-pub(crate) use damage::{Damage, damage};
+pub(crate) use damage::{Corruption, any_corruption};
 pub(crate) use invalid_rpc::{RpcDefect, any_rpc_defect};
 
 use crate::memory::mirror::{self, LeaderId, LogId, Vote, VoteReply, VoteRequest};
 use crate::memory::{A, B, MemoryCluster, RecordedMessage, W, eventually, virtual_time_runtime};
 
-/// The leader of both Raft groups in an `RpcFixture`. The other node is `FOLLOWER`.
+/// The node that leads both Raft groups in an `RpcFixture`.
 pub(crate) const LEADER: NodeId = B;
 pub(crate) const FOLLOWER: NodeId = A;
 
@@ -40,7 +40,7 @@ pub(crate) struct ObservedGroup {
     pub(crate) health: Health,
     pub(crate) term: u64,
     pub(crate) vote: Vote,
-    pub(crate) last: Option<LogId>,
+    pub(crate) last_log_id: Option<LogId>,
     pub(crate) generation: u64,
     pub(crate) applied: u64,
     pub(crate) checksum: Checksum,
@@ -48,7 +48,7 @@ pub(crate) struct ObservedGroup {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Observed {
+pub(crate) struct ObservedMember {
     pub(crate) control: ObservedGroup,
     pub(crate) state: ObservedGroup,
     pub(crate) revision: Revision,
@@ -56,59 +56,60 @@ pub(crate) struct Observed {
 
 pub(crate) struct RpcFixture {
     runtime: Runtime,
-    trio: MemoryCluster,
+    members: MemoryCluster,
     /// Each member's state after setup, for comparison after each request.
-    pub(crate) before: BTreeMap<NodeId, Observed>,
+    pub(crate) baseline: BTreeMap<NodeId, ObservedMember>,
 }
 
 impl RpcFixture {
     /// Creates a cluster that has been through elections, log entries, snapshots and a member's restart.
     pub(crate) fn new() -> Self {
         let runtime = virtual_time_runtime();
-        let trio = runtime.block_on(async {
-            let mut trio = MemoryCluster::new();
-            trio.limits.snapshot_interval = 8;
-            let mut trio = trio.formed().await;
-            trio.network.record();
-            commit_configs(trio.cluster(A), 0..20).await;
-            publish_neighbors(trio.cluster(A), 1..60).await;
-            trio.kill(A).await;
+        let members = runtime.block_on(async {
+            let mut members = MemoryCluster::new();
+            members.limits.snapshot_interval = 8;
+            let mut members = members.formed().await;
+            members.network.start_recording();
+            commit_configs(members.cluster(A), 0..20).await;
+            publish_neighbors(members.cluster(A), 1..60).await;
+            members.kill(A).await;
             eventually("the other node leads", || {
-                let cluster = trio.cluster(B);
+                let cluster = members.cluster(B);
                 [cluster.control.status(), cluster.state.status()]
                     .iter()
                     .all(|status| status.leader == Some(B) && status.health == Health::Ok)
             })
             .await;
-            commit_configs(trio.cluster(B), 20..40).await;
-            trio.start(A).await;
-            trio.wait_until_all_vote().await;
-            publish_neighbors(trio.cluster(A), 60..90).await;
-            trio
+            commit_configs(members.cluster(B), 20..40).await;
+            members.start(A).await;
+            members.wait_until_all_vote().await;
+            publish_neighbors(members.cluster(A), 60..90).await;
+            members
         });
         let mut fixture = Self {
             runtime,
-            trio,
-            before: BTreeMap::new(),
+            members,
+            baseline: BTreeMap::new(),
         };
         for id in [A, B, W] {
-            let look = fixture.observe(id);
+            let look = fixture.observe_member(id);
             assert_eq!(look.control.vote.leader.node >> 32, u64::from(LEADER.0));
             assert_eq!(look.state.vote.leader.node >> 32, u64::from(LEADER.0));
-            fixture.before.insert(id, look);
+            fixture.baseline.insert(id, look);
         }
         fixture
     }
 
     pub(crate) fn server(&self, id: NodeId) -> Server {
-        self.trio.server(id)
+        self.members.server(id)
     }
 
     /// Recorded requests between members, with their recipients: the newest of each kind for each direction and group.
     pub(crate) fn recorded_requests(&self) -> Vec<(NodeId, Request)> {
         let mut letters = BTreeMap::new();
-        for (from, to, carried) in self.trio.network.recorded() {
-            if let RecordedMessage::Call(request) | RecordedMessage::Append(request) = carried {
+        for (from, to, carried) in self.members.network.recorded_messages() {
+            if let RecordedMessage::UnaryCall(request) | RecordedMessage::Append(request) = carried
+            {
                 let group = request.header.as_ref().unwrap().group;
                 let has_entries = request.payload.len() > 60;
                 letters.insert((from, to, group, request.kind, has_entries), (to, request));
@@ -120,8 +121,8 @@ impl RpcFixture {
     fn status(&self, id: NodeId, group: u32) -> GroupStatus {
         let _inside = self.runtime.enter();
         match group {
-            1 => self.trio.cluster(id).control.status(),
-            _ => self.trio.cluster(id).state.status(),
+            1 => self.members.cluster(id).control.status(),
+            _ => self.members.cluster(id).state.status(),
         }
     }
 
@@ -133,7 +134,7 @@ impl RpcFixture {
     }
 
     pub(crate) fn header_between(&self, from: NodeId, to: NodeId, group: u32) -> Header {
-        let cluster = self.trio.cluster(to);
+        let cluster = self.members.cluster(to);
         Header {
             cluster_id: "memory".to_owned(),
             group,
@@ -153,12 +154,12 @@ impl RpcFixture {
                     .unwrap()
                     .to_wire(),
             },
-            protocol: raft::test_support::PROTOCOL,
+            protocol: raft::test_support::PROTOCOL_VERSION,
         }
     }
 
     /// A valid request header addressed to `target`.
-    pub(crate) fn header(&self, target: NodeId, seed: usize) -> Header {
+    pub(crate) fn valid_header(&self, target: NodeId, seed: usize) -> Header {
         let from = if target == LEADER { FOLLOWER } else { LEADER };
         self.header_between(from, target, if seed.is_multiple_of(2) { 1 } else { 2 })
     }
@@ -169,7 +170,9 @@ impl RpcFixture {
         request: &Request,
     ) -> Result<Vec<u8>, RpcFailure> {
         let server = self.server(target);
-        let reply = self.runtime.block_on(server.call(request.clone()))?;
+        let reply = self
+            .runtime
+            .block_on(server.handle_request(request.clone()))?;
         Ok(reply.payload.to_vec())
     }
 
@@ -181,8 +184,12 @@ impl RpcFixture {
         second: &Request,
     ) -> [Result<(), RpcFailure>; 2] {
         let server = self.server(target);
-        let asked =
-            async { futures::join!(server.call(first.clone()), server.call(second.clone())) };
+        let asked = async {
+            futures::join!(
+                server.handle_request(first.clone()),
+                server.handle_request(second.clone())
+            )
+        };
         let (first, second) = self.runtime.block_on(asked);
         [first.map(drop), second.map(drop)]
     }
@@ -207,7 +214,7 @@ impl RpcFixture {
         let (first, rest) = requests.split_first().unwrap();
         let rest: Vec<_> = rest.iter().cloned().map(Ok).collect();
         self.runtime.block_on(async {
-            match server.append(first.clone(), futures::stream::iter(rest).boxed()) {
+            match server.handle_appends(first.clone(), futures::stream::iter(rest).boxed()) {
                 Ok(replies) => replies.map(|reply| reply.map(drop)).collect().await,
                 Err(refusal) => vec![Err(refusal)],
             }
@@ -222,7 +229,7 @@ impl RpcFixture {
 
     /// The member's reply to a pre-vote request, which reveals its vote and last log ID.
     fn pre_vote_reply(&self, id: NodeId, group: u32) -> VoteReply {
-        let header = self.header(id, usize::from(group != 1));
+        let header = self.valid_header(id, usize::from(group != 1));
         let pre_vote = VoteRequest {
             vote: Vote {
                 leader: LeaderId {
@@ -231,8 +238,8 @@ impl RpcFixture {
                 },
                 committed: false,
             },
-            last: None,
-            transfer: false,
+            last_log_id: None,
+            is_leader_transfer: false,
         };
         let pre_vote =
             mirror::checksummed_request(&header, Kind::PreVote, mirror::encode_payload(&pre_vote));
@@ -244,10 +251,10 @@ impl RpcFixture {
     }
 
     pub(crate) fn last_log_id(&self, id: NodeId, group: u32) -> Option<LogId> {
-        self.pre_vote_reply(id, group).last
+        self.pre_vote_reply(id, group).last_log_id
     }
 
-    pub(crate) fn observe(&self, id: NodeId) -> Observed {
+    pub(crate) fn observe_member(&self, id: NodeId) -> ObservedMember {
         let group = |group| {
             let (status, ballot) = (self.status(id, group), self.pre_vote_reply(id, group));
             let members = status.members.iter();
@@ -255,17 +262,17 @@ impl RpcFixture {
                 health: status.health,
                 term: status.term,
                 vote: ballot.vote,
-                last: ballot.last,
+                last_log_id: ballot.last_log_id,
                 generation: status.generation,
                 applied: status.applied,
                 checksum: status.checksum,
                 members: members.map(|m| (m.id, m.role, m.incarnation)).collect(),
             }
         };
-        Observed {
+        ObservedMember {
             control: group(1),
             state: group(2),
-            revision: self.trio.cluster(id).control.state().revision(),
+            revision: self.members.cluster(id).control.state().revision(),
         }
     }
 
@@ -286,27 +293,31 @@ impl RpcFixture {
     }
 
     fn assert_unchanged(&self, target: NodeId, request: &Request) {
-        assert_eq!(self.observe(target), self.before[&target], "{request:?}");
+        assert_eq!(
+            self.observe_member(target),
+            self.baseline[&target],
+            "{request:?}"
+        );
     }
 
     /// Asserts that the cluster still commits and replicates new entries, and that all members vote.
     pub(crate) fn assert_still_works(&self) {
         self.runtime.block_on(async {
             for node in [FOLLOWER, LEADER] {
-                let base = self.trio.cluster(LEADER).control.state().revision().0;
+                let base = self.members.cluster(LEADER).control.state().revision().0;
                 eventually("the nodes know the same", || {
-                    self.trio.cluster(FOLLOWER).control.state().revision().0 == base
+                    self.members.cluster(FOLLOWER).control.state().revision().0 == base
                 })
                 .await;
-                commit_configs(self.trio.cluster(node), base..base + 1).await;
+                commit_configs(self.members.cluster(node), base..base + 1).await;
             }
-            publish_neighbors(self.trio.cluster(FOLLOWER), 200..210).await;
+            publish_neighbors(self.members.cluster(FOLLOWER), 200..210).await;
             eventually("both nodes have everything", || {
-                let sums = [A, B].map(|id| self.trio.cluster(id).state.status().checksum);
+                let sums = [A, B].map(|id| self.members.cluster(id).state.status().checksum);
                 sums[0] == sums[1]
             })
             .await;
-            self.trio.wait_until_all_vote().await;
+            self.members.wait_until_all_vote().await;
         });
     }
 }
@@ -332,7 +343,10 @@ async fn publish_neighbors(cluster: &Cluster, numbers: std::ops::Range<u8>) {
             mac: types::MacAddr([2, 0, 0, 0, 0, number]),
         };
         cluster.state.publish(Vec::new(), vec![neighbor]).unwrap();
-        eventually("it is agreed on", || cluster.state.pending() == 0).await;
+        eventually("it is agreed on", || {
+            cluster.state.queued_change_count() == 0
+        })
+        .await;
         // Advance virtual time, so that the next change gets its own log entry.
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }

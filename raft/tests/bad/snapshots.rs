@@ -21,7 +21,7 @@ use crate::memory::mirror::{
 };
 
 impl RpcFixture {
-    /// Sends `first_chunk` and then `chunks`.
+    /// Sends a snapshot to `target`: the message `first`, followed by `chunks`.
     pub(crate) fn send_snapshot(
         &self,
         target: NodeId,
@@ -30,13 +30,15 @@ impl RpcFixture {
     ) -> Result<(), RpcFailure> {
         let rest = futures::stream::iter(chunks.to_vec()).map(Ok).boxed();
         let server = self.server(target);
-        let sent = self.runtime.block_on(server.snapshot(first.clone(), rest));
+        let sent = self
+            .runtime
+            .block_on(server.handle_snapshot(first.clone(), rest));
         sent.map(drop)
     }
 
-    /// Sends `first_chunk`, then the unary `request`, and then `chunks`. Returns the results of the snapshot and of the
-    /// request.
-    pub(crate) fn interrupted_snapshot(
+    /// Sends a snapshot with the unary `request` between its first message and its chunks. Returns the results of the
+    /// snapshot and of the request.
+    pub(crate) fn send_snapshot_with_rpc(
         &self,
         target: NodeId,
         (first, chunks): (&SnapshotChunk, &[SnapshotChunk]),
@@ -44,9 +46,9 @@ impl RpcFixture {
     ) -> [Result<(), RpcFailure>; 2] {
         let server = self.server(target);
         let (mut sender, receiver) = futures::channel::mpsc::channel(chunks.len());
-        let sending = server.snapshot(first.clone(), receiver.map(Ok).boxed());
+        let sending = server.handle_snapshot(first.clone(), receiver.map(Ok).boxed());
         let meanwhile = async {
-            let answer = server.call(request.clone()).await;
+            let answer = server.handle_request(request.clone()).await;
             for chunk in chunks {
                 sender.try_send(chunk.clone()).unwrap();
             }
@@ -59,7 +61,7 @@ impl RpcFixture {
         [sent.map(drop), asked.map(drop)]
     }
 
-    /// A snapshot whose metadata `modify` has changed: its first message and its content.
+    /// Builds a snapshot whose metadata `modify` has changed. Returns its first message and its content.
     pub(crate) fn modified_snapshot(
         &self,
         target: NodeId,
@@ -71,14 +73,14 @@ impl RpcFixture {
         (self.first_chunk(target, group, &description, &data), data)
     }
 
-    /// A valid snapshot that ends at the target's last log entry: its first message and its content.
+    /// Builds a valid snapshot that ends at the target's last log entry. Returns its first message and its content.
     pub(crate) fn old_snapshot(&self, target: NodeId, group: u32) -> (SnapshotChunk, Vec<u8>) {
         let (description, data) = self.snapshot_parts(target, group);
         (self.first_chunk(target, group, &description, &data), data)
     }
 
     fn snapshot_parts(&self, target: NodeId, group: u32) -> (SnapshotMetadata, Vec<u8>) {
-        let observed = &self.before[&target];
+        let observed = &self.baseline[&target];
         let (observed, data) = match group {
             1 => (&observed.control, ControlState::default().encode().unwrap()),
             _ => (&observed.state, ClusterState::default().encode().unwrap()),
@@ -86,8 +88,8 @@ impl RpcFixture {
         let leader_id = self.raft_member_id(LEADER, group);
         let description = SnapshotMetadata {
             vote: observed.vote,
-            last: observed.last,
-            membership_at: observed.last,
+            last_log_id: observed.last_log_id,
+            membership_log_id: observed.last_log_id,
             membership: Membership {
                 configs: vec![BTreeSet::from([leader_id])],
                 nodes: BTreeMap::from([(leader_id, ())]),
@@ -114,7 +116,7 @@ impl RpcFixture {
         })
     }
 
-    /// First snapshot messages with one defect each, and the expected error text.
+    /// Builds opening messages of a snapshot transfer with one defect each, paired with the expected error text.
     pub(crate) fn invalid_snapshots(
         &self,
         target: NodeId,
@@ -143,21 +145,21 @@ impl RpcFixture {
                 wrong(&|d| d.vote.committed = false),
                 "vote is not committed",
             ),
-            (wrong(&|d| d.last = None), "not consecutive"),
+            (wrong(&|d| d.last_log_id = None), "not consecutive"),
             (
-                wrong(&|d| d.last.as_mut().unwrap().index = 1 << 60),
+                wrong(&|d| d.last_log_id.as_mut().unwrap().index = 1 << 60),
                 "is out of range",
             ),
             (
-                wrong(&|d| d.last.as_mut().unwrap().leader.term += 9),
+                wrong(&|d| d.last_log_id.as_mut().unwrap().leader.term += 9),
                 "from a later leader",
             ),
             (
-                wrong(&|d| d.last.as_mut().unwrap().leader = elsewhere),
+                wrong(&|d| d.last_log_id.as_mut().unwrap().leader = elsewhere),
                 "conflict with the committed entry",
             ),
             (
-                wrong(&|d| d.membership_at.as_mut().unwrap().index += 1),
+                wrong(&|d| d.membership_log_id.as_mut().unwrap().index += 1),
                 "not consecutive",
             ),
             (wrong(&|d| d.membership.configs.clear()), "no valid quorum"),

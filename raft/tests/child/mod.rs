@@ -15,14 +15,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use raft::{
-    Cluster, ClusterPlan, GroupStatus, Health, Limits, Listen, Member, MemberKind, MemberRole,
-    StoreKind, Timing,
+    Cluster, ClusterPlan, GroupStatus, Health, Limits, ListenSockets, Member, MemberKind,
+    MemberRole, StoreKind, Timing,
 };
 use runtime::{Clock, Subsystem};
 use types::{Name, NodeId};
 
-/// The plan of a three-member cluster, in which member 3 is the witness.
-pub(crate) fn plan(
+/// Builds the `ClusterPlan` of a three-member cluster, in which member 3 is the witness.
+pub(crate) fn three_member_plan(
     local_id: NodeId,
     addresses: [SocketAddr; 3],
     listener: TcpListener,
@@ -42,7 +42,7 @@ pub(crate) fn plan(
         local_id,
         members: (1..).zip(addresses).map(member).collect(),
         membership_version: types::MembershipVersion::default(),
-        listen: Listen::Bound(vec![listener]),
+        listen: ListenSockets::Bound(vec![listener]),
         data_dir: directory.join(local_id.to_string()),
         store: StoreKind::default(),
         tls: None,
@@ -52,7 +52,7 @@ pub(crate) fn plan(
 }
 
 /// The child's entry point: runs the member that the command-line `args` describe, with the production code.
-pub(crate) fn run(args: &[String]) {
+pub(crate) fn run_child_member(args: &[String]) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -60,27 +60,27 @@ pub(crate) fn run(args: &[String]) {
     let local_id = NodeId(args[0].parse().unwrap());
     let addresses = [1, 2, 3].map(|place| args[place].parse::<SocketAddr>().unwrap());
     let listener = TcpListener::bind(addresses[usize::from(local_id.0) - 1]).unwrap();
-    let plan = plan(local_id, addresses, listener, &PathBuf::from(&args[4]));
+    let plan = three_member_plan(local_id, addresses, listener, &PathBuf::from(&args[4]));
     runtime.block_on(async {
         let mut subsystem = Subsystem::default();
-        let _cluster = raft::start(plan, Clock::start(), &mut subsystem)
+        let _cluster = raft::start_raft_groups(plan, Clock::start(), &mut subsystem)
             .await
             .unwrap();
-        let _end = subsystem.first_end().await;
+        let _end = subsystem.next_exit().await;
     });
 }
 
 /// A child process that is killed when dropped.
-pub(crate) struct Process(Child);
+pub(crate) struct MemberProcess(Child);
 
-impl Drop for Process {
+impl Drop for MemberProcess {
     fn drop(&mut self) {
         let _gone_already = self.0.kill();
         let _gone_already = self.0.wait();
     }
 }
 
-impl Process {
+impl MemberProcess {
     /// Starts this test executable again as member `local_id`. `addresses` has the listening addresses of all three
     /// members.
     pub(crate) fn start(local_id: NodeId, addresses: [SocketAddr; 3], directory: &Path) -> Self {
@@ -104,7 +104,7 @@ impl Process {
 pub(crate) fn test_main<F: Future<Output = ()>>(test: &str, run_test: impl FnOnce() -> F) {
     let args: Vec<_> = std::env::args().skip(1).collect();
     if args.first().is_some_and(|word| word == "member") {
-        return run(&args[1..]);
+        return run_child_member(&args[1..]);
     }
     // Test runners call every test executable with `--list`.
     if args.iter().any(|word| word == "--list") {

@@ -1,4 +1,4 @@
-//! Members on one thread, with disks that can be full.
+//! A test fixture that runs cluster members on one thread, with simulated disks that can be full.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,12 +11,12 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest, Reply, Request, SnapshotChunk};
 use raft::test_support::{
-    Change, Environment, Headroom, Key, KvStore, RpcFailure, Server, TrafficClass, Transport, seed,
-    start_in,
+    Headroom, KvStore, RpcFailure, Server, SimulatedEnvironment, StoreChange, StoreKey,
+    TrafficClass, Transport, set_thread_seed, start_simulated,
 };
 use raft::{
-    Cluster, ClusterPlan, Health, Limits, Listen, Member, MemberKind, MemberRole, StoreError,
-    Timing,
+    Cluster, ClusterPlan, Health, Limits, ListenSockets, Member, MemberKind, MemberRole,
+    StoreError, Timing,
 };
 use raft_state::Incarnation;
 use runtime::{Clock, Subsystem};
@@ -27,27 +27,27 @@ const DEFAULT_FREE_BYTES: u64 = 1 << 30;
 
 /// A simulated disk, backed by a map, that refuses writes while it is full. Clones share the same content.
 #[derive(Clone, Debug)]
-struct Disk(Arc<Mutex<DiskContent>>);
+struct SimulatedDisk(Arc<Mutex<DiskContent>>);
 
 #[derive(Debug)]
 struct DiskContent {
-    content: BTreeMap<Key, Vec<u8>>,
-    free: u64,
+    content: BTreeMap<StoreKey, Vec<u8>>,
+    free_bytes: u64,
 }
 
-impl Disk {
-    fn blank() -> Self {
+impl SimulatedDisk {
+    fn empty() -> Self {
         Self(Arc::new(Mutex::new(DiskContent {
             content: BTreeMap::new(),
-            free: DEFAULT_FREE_BYTES,
+            free_bytes: DEFAULT_FREE_BYTES,
         })))
     }
 }
 
-impl KvStore for Disk {
-    fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
+impl KvStore for SimulatedDisk {
+    fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
         let mut disk = self.0.lock();
-        if disk.free == 0 {
+        if disk.free_bytes == 0 {
             return Err(StoreError::NoSpace {
                 path: "(test)".into(),
                 free_bytes: 0,
@@ -56,8 +56,8 @@ impl KvStore for Disk {
         }
         for change in changes {
             match change {
-                Change::Put(key, value) => drop(disk.content.insert(*key, value.clone())),
-                Change::Delete(key) => drop(disk.content.remove(key)),
+                StoreChange::Put(key, value) => drop(disk.content.insert(*key, value.clone())),
+                StoreChange::Delete(key) => drop(disk.content.remove(key)),
             }
         }
         Ok(())
@@ -67,21 +67,21 @@ impl KvStore for Disk {
         Ok(())
     }
 
-    fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.0.lock().content.get(&key).cloned())
     }
 
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let disk = self.0.lock();
         let entries = disk.content.iter();
-        let entry = |(key, value): (&Key, &Vec<u8>)| {
-            let index = Key::entry_index(&key.to_bytes())?;
+        let entry = |(key, value): (&StoreKey, &Vec<u8>)| {
+            let index = StoreKey::entry_index(&key.to_bytes())?;
             Some((index, value.clone()))
         };
         Ok(entries.filter_map(entry).collect())
     }
 
-    fn damaged(&self, reason: String) -> StoreError {
+    fn damaged_error(&self, reason: String) -> StoreError {
         StoreError::Damaged {
             path: "(test)".into(),
             reason,
@@ -90,9 +90,9 @@ impl KvStore for Disk {
 
     fn headroom(&self) -> Result<Headroom, StoreError> {
         Ok(Headroom {
-            free: self.0.lock().free,
-            total: DEFAULT_FREE_BYTES * 2,
-            needed: 1,
+            free_bytes: self.0.lock().free_bytes,
+            total_bytes: DEFAULT_FREE_BYTES * 2,
+            min_free_bytes: 1,
         })
     }
 }
@@ -152,12 +152,12 @@ impl Transport for DirectTransport {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
-            let reply = async { self.connect(to).await.call(request).await };
+            let reply = async { self.connect(to).await.handle_request(request).await };
             with_timeout(timeout, reply).await
         })
     }
 
-    fn snapshot(
+    fn send_snapshot(
         &self,
         to: NodeId,
         mut chunks: BoxStream<'static, SnapshotChunk>,
@@ -166,7 +166,7 @@ impl Transport for DirectTransport {
         Box::pin(async move {
             let first = chunks.next().await.unwrap();
             let rest = chunks.map(Ok).boxed();
-            let reply = async { self.connect(to).await.snapshot(first, rest).await };
+            let reply = async { self.connect(to).await.handle_snapshot(first, rest).await };
             with_timeout(timeout, reply).await
         })
     }
@@ -178,24 +178,24 @@ impl Transport for DirectTransport {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>> {
         Box::pin(async move {
-            let reply = async { self.connect(to).await.hello(&request) };
+            let reply = async { self.connect(to).await.handle_hello(&request) };
             with_timeout(timeout, reply).await
         })
     }
 }
 
-/// The members of the cluster.
+/// The composition of a test cluster: two nodes, with or without a witness.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Topology {
     Pair,
-    PairWitness,
+    PairWithWitness,
 }
 
 impl Topology {
     fn members(self) -> Vec<Member> {
         let kinds: &[MemberKind] = match self {
             Self::Pair => &[MemberKind::Node, MemberKind::Node],
-            Self::PairWitness => &[MemberKind::Node, MemberKind::Node, MemberKind::Witness],
+            Self::PairWithWitness => &[MemberKind::Node, MemberKind::Node, MemberKind::Witness],
         };
         let member = |(id, kind): (u8, &MemberKind)| Member {
             id: NodeId(id),
@@ -207,64 +207,71 @@ impl Topology {
     }
 }
 
-struct Process {
+struct RunningMember {
     cluster: Cluster,
-    disk: Disk,
-    /// Dropping this stops all tasks of the incarnation.
+    disk: SimulatedDisk,
+    /// Owns the member's tasks, which stop when this is dropped.
     _subsystem: Subsystem,
 }
 
-/// All members, with their disks and network.
+/// A test cluster whose members have simulated disks and a simulated network.
 pub(crate) struct DiskFixture {
     topology: Topology,
     limits: Limits,
     servers: ServerRegistry,
     blocked_senders: BlockedSenders,
-    processes: BTreeMap<NodeId, Process>,
+    processes: BTreeMap<NodeId, RunningMember>,
     /// The disks of crashed members.
-    disks: BTreeMap<NodeId, Disk>,
-    isolated: BTreeMap<NodeId, Server>,
+    crashed_disks: BTreeMap<NodeId, SimulatedDisk>,
+    isolated_servers: BTreeMap<NodeId, Server>,
 }
 
 impl DiskFixture {
     pub(crate) const WITNESS: NodeId = NodeId(3);
 
-    /// Starts all members and waits until all are voters. The same `number` seeds the same elections.
-    pub(crate) async fn start_all(topology: Topology, number: u64) -> Self {
-        Self::start_all_with_limits(topology, Limits::default(), number).await
+    /// Starts all members and waits until all are voters. `rng_seed` makes the elections reproducible.
+    pub(crate) async fn start_all(topology: Topology, rng_seed: u64) -> Self {
+        Self::start_all_with_limits(topology, Limits::default(), rng_seed).await
     }
 
     pub(crate) async fn start_all_with_limits(
         topology: Topology,
         limits: Limits,
-        number: u64,
+        rng_seed: u64,
     ) -> Self {
-        seed(Some(number));
+        set_thread_seed(Some(rng_seed));
         let mut fixture = Self {
             topology,
             limits,
             servers: ServerRegistry::default(),
             blocked_senders: BlockedSenders::default(),
             processes: BTreeMap::new(),
-            disks: BTreeMap::new(),
-            isolated: BTreeMap::new(),
+            crashed_disks: BTreeMap::new(),
+            isolated_servers: BTreeMap::new(),
         };
         for member in topology.members() {
-            fixture.start(member.id, Disk::blank(), None).await;
+            fixture
+                .start_member(member.id, SimulatedDisk::empty(), None)
+                .await;
         }
         fixture.wait_until_all_vote().await;
         fixture
     }
 
-    /// Starts member `id` on `disk`, in the incarnation after `follows`.
-    async fn start(&mut self, id: NodeId, disk: Disk, store_incarnation: Option<Incarnation>) {
-        let environment = Environment {
+    /// Starts member `id` on `disk`, in the incarnation after `store_incarnation`, or in the first if that is `None`.
+    async fn start_member(
+        &mut self,
+        id: NodeId,
+        disk: SimulatedDisk,
+        store_incarnation: Option<Incarnation>,
+    ) {
+        let environment = SimulatedEnvironment {
             plan: ClusterPlan {
                 cluster_id: "room".to_owned(),
                 local_id: id,
                 members: self.topology.members(),
                 membership_version: types::MembershipVersion::default(),
-                listen: Listen::Addresses(Vec::new()),
+                listen: ListenSockets::Addresses(Vec::new()),
                 data_dir: "(test)".into(),
                 store: raft::StoreKind::default(),
                 tls: None,
@@ -283,12 +290,12 @@ impl DiskFixture {
                 servers: Arc::clone(&self.servers),
                 blocked_senders: Arc::clone(&self.blocked_senders),
             }),
-            probe: None,
+            apply_observer: None,
         };
         let mut subsystem = Subsystem::default();
-        let (cluster, server) = start_in(environment, &mut subsystem).await.unwrap();
+        let (cluster, server) = start_simulated(environment, &mut subsystem).await.unwrap();
         self.servers.lock().insert(id, server);
-        let process = Process {
+        let process = RunningMember {
             cluster,
             disk,
             _subsystem: subsystem,
@@ -322,8 +329,8 @@ impl DiskFixture {
         revisions.max().unwrap()
     }
 
-    /// The node that leads the control group, and the other one.
-    pub(crate) async fn leader_and_other(&self) -> (NodeId, NodeId) {
+    /// Waits for a control group leader, and returns the IDs of the leader and of the follower node.
+    pub(crate) async fn leader_and_follower(&self) -> (NodeId, NodeId) {
         let leader = || self.cluster(NodeId(1)).control.status().leader;
         self.eventually("somebody leads", || leader().is_some())
             .await;
@@ -340,21 +347,21 @@ impl DiskFixture {
         self.set_free_bytes(node, 0);
     }
 
-    pub(crate) fn free_disk(&self, node: NodeId) {
+    pub(crate) fn restore_free_space(&self, node: NodeId) {
         self.set_free_bytes(node, DEFAULT_FREE_BYTES);
     }
 
     /// Sets the free space on a member's disk, in bytes.
     pub(crate) fn set_free_bytes(&self, node: NodeId, free: u64) {
-        self.processes[&node].disk.0.lock().free = free;
+        self.processes[&node].disk.0.lock().free_bytes = free;
     }
 
-    pub(crate) fn on_disk(&self, node: NodeId, key: Key) -> Option<Vec<u8>> {
+    pub(crate) fn stored_value(&self, node: NodeId, key: StoreKey) -> Option<Vec<u8>> {
         self.processes[&node].disk.get(key).unwrap()
     }
 
-    /// Index of the last entry on a member's disk.
-    pub(crate) fn last_on_disk(&self, node: NodeId) -> u64 {
+    /// The index of the last log entry on a member's disk.
+    pub(crate) fn last_stored_index(&self, node: NodeId) -> u64 {
         let entries = self.processes[&node].disk.entries().unwrap();
         entries.last().map_or(0, |(index, _)| *index)
     }
@@ -363,20 +370,20 @@ impl DiskFixture {
     pub(crate) fn crash(&mut self, node: NodeId) {
         self.servers.lock().remove(&node);
         let incarnation = self.processes.remove(&node).unwrap();
-        self.disks.insert(node, incarnation.disk);
+        self.crashed_disks.insert(node, incarnation.disk);
     }
 
     /// Restarts a crashed member in its second incarnation, on its old disk with free space restored.
     pub(crate) async fn restart(&mut self, node: NodeId) {
-        let disk = self.disks.remove(&node).unwrap();
-        disk.0.lock().free = DEFAULT_FREE_BYTES;
-        self.start(node, disk, Some(Incarnation(1))).await;
+        let disk = self.crashed_disks.remove(&node).unwrap();
+        disk.0.lock().free_bytes = DEFAULT_FREE_BYTES;
+        self.start_member(node, disk, Some(Incarnation(1))).await;
     }
 
     /// Partitions `node` from the other members in both directions.
     pub(crate) fn isolate(&mut self, node: NodeId) {
         let server = self.servers.lock().remove(&node).unwrap();
-        self.isolated.insert(node, server);
+        self.isolated_servers.insert(node, server);
     }
 
     /// Drops the requests that `node` sends; it still receives requests.
@@ -387,7 +394,7 @@ impl DiskFixture {
     /// Restores full connectivity between the isolated `node` and the other members.
     pub(crate) fn reconnect(&mut self, node: NodeId) {
         self.blocked_senders.lock().remove(&node);
-        let server = self.isolated.remove(&node).unwrap();
+        let server = self.isolated_servers.remove(&node).unwrap();
         self.servers.lock().insert(node, server);
     }
 
@@ -399,7 +406,7 @@ impl DiskFixture {
             }
         };
         let held = tokio::time::timeout(Duration::from_mins(1), waiting).await;
-        let status = |incarnation: &Process| incarnation.cluster.control.status();
+        let status = |incarnation: &RunningMember| incarnation.cluster.control.status();
         assert!(
             held.is_ok(),
             "timed out waiting until {what}: {:#?}",

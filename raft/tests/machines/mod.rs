@@ -14,10 +14,11 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use identity::{Authority, Label, MemberKey, Subject, Token};
+use identity::{Authority, DnsLabel, MemberKey, Subject, Token};
 use raft::{
-    Applicant, Cluster, ClusterPlan, Health, IssuerConfig, JoinError, Joined, Limits, Listen,
-    Member, MemberKind, MemberRole, Membership, RemovalNotice, TimerSettings, Timing, TlsFiles,
+    Cluster, ClusterPlan, Health, IssuerConfig, JoinApplicant, JoinError, JoinResult, Limits,
+    ListenSockets, Member, MemberKind, MemberRole, Membership, RemovalNotice, TimerSettings,
+    Timing, TlsFiles,
 };
 use raft_state::ControlCommand;
 use runtime::files;
@@ -28,7 +29,7 @@ use crate::support::eventually;
 pub(crate) use crate::support::{A, B, W};
 
 /// Time limit for a member to stop.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A test machine with its own directory, keys and loopback address, which can run a cluster member.
 pub(crate) struct Machine {
@@ -40,9 +41,9 @@ pub(crate) struct Machine {
     membership_version: MembershipVersion,
     pub(crate) address: SocketAddr,
     listener: Option<TcpListener>,
-    can_sign: bool,
+    has_ca_key: bool,
     pub(crate) limits: Limits,
-    running: Option<(Subsystem, Cluster)>,
+    running_member: Option<(Subsystem, Cluster)>,
 }
 
 /// The content of the first node's `heartbeat.key`. These tests send no heartbeats.
@@ -57,21 +58,21 @@ pub(crate) fn init_cluster(cluster: &str, name: &str) -> Machine {
 pub(crate) fn init_cluster_in_the_past(cluster: &str, name: &str, ago: Duration) -> Machine {
     let now = Clock::start().unix_millis() / 1_000 - ago.as_secs();
     let subject = Subject {
-        cluster: Label::new(cluster).unwrap(),
-        member: Label::new(name).unwrap(),
+        cluster: DnsLabel::new(cluster).unwrap(),
+        member: DnsLabel::new(name).unwrap(),
     };
     let authority = Authority::generate(subject.cluster.clone(), now).unwrap();
     let key = MemberKey::generate().unwrap();
-    let request = key.request(&subject).unwrap();
+    let request = key.certificate_request(&subject).unwrap();
     let certificate = authority
         .sign(
             (&subject.member, MemberKind::Node),
             &request,
             now,
-            Authority::MEMBER_LIFETIME,
+            Authority::MEMBER_LIFETIME_SECS,
         )
         .unwrap();
-    let listener = crate::support::listen();
+    let listener = crate::support::bind_loopback_listener();
     let address = listener.local_addr().unwrap();
     let machine = Machine {
         id: NodeId(1),
@@ -86,42 +87,42 @@ pub(crate) fn init_cluster_in_the_past(cluster: &str, name: &str, ago: Duration)
         membership_version: types::MembershipVersion::default(),
         address,
         listener: Some(listener),
-        can_sign: true,
+        has_ca_key: true,
         limits: Limits::default(),
-        running: None,
+        running_member: None,
     };
-    machine.write("ca.pem", &authority.certificate().to_pem());
-    machine.write("ca-key.pem", &authority.key_pem());
-    machine.write("heartbeat.key", HEARTBEAT_KEY);
-    machine.write("member.pem", &(certificate.to_pem() + &key.to_pem()));
+    machine.write_file("ca.pem", &authority.certificate().to_pem());
+    machine.write_file("ca-key.pem", &authority.key_pem());
+    machine.write_file("heartbeat.key", HEARTBEAT_KEY);
+    machine.write_file("member.pem", &(certificate.to_pem() + &key.to_pem()));
     machine
 }
 
 /// Joins a new machine with `token`, like `tandem cluster join`.
-pub(crate) async fn join(token: &str, name: &str) -> Result<Machine, JoinError> {
-    let listener = crate::support::listen();
+pub(crate) async fn join_new_machine(token: &str, name: &str) -> Result<Machine, JoinError> {
+    let listener = crate::support::bind_loopback_listener();
     let address = listener.local_addr().unwrap();
-    let joined = join_with(&Token::parse(token).unwrap(), name, address).await?;
+    let joined = send_join_request(&Token::parse(token).unwrap(), name, address).await?;
     assert_eq!(joined.timers, CLUSTER_TIMING);
     let machine = Machine {
         id: joined.id,
-        cluster_id: joined.cluster,
+        cluster_id: joined.cluster_id,
         directory: tempfile::tempdir().unwrap(),
         members: joined.members,
         membership_version: joined.membership_version,
         address,
         listener: Some(listener),
-        can_sign: joined.authority_key.is_some(),
+        has_ca_key: joined.ca_key_pem.is_some(),
         limits: Limits::default(),
-        running: None,
+        running_member: None,
     };
-    machine.write("ca.pem", &joined.authority);
-    machine.write("member.pem", &joined.identity);
-    if let Some(key) = &joined.authority_key {
-        machine.write("ca-key.pem", key);
+    machine.write_file("ca.pem", &joined.ca_certificate_pem);
+    machine.write_file("member.pem", &joined.identity_pem);
+    if let Some(key) = &joined.ca_key_pem {
+        machine.write_file("ca-key.pem", key);
     }
     if let Some(key) = &joined.heartbeat_key {
-        machine.write("heartbeat.key", key);
+        machine.write_file("heartbeat.key", key);
     }
     Ok(machine)
 }
@@ -133,29 +134,29 @@ const CLUSTER_TIMING: TimerSettings = TimerSettings {
 };
 
 /// Accepts every joining member except one named `nobody`, as if only that name were not configured.
-fn check_configured(applicant: &Applicant<'_>) -> Result<(), String> {
+fn check_configured(applicant: &JoinApplicant<'_>) -> Result<(), String> {
     match applicant.name {
         "nobody" => Err("there is no node nobody".to_owned()),
         _ => Ok(()),
     }
 }
 
-/// Sends only the join request, without creating a machine.
-pub(crate) async fn join_with(
+/// Sends a join request with `token` for a member called `name`, without creating a `Machine`.
+pub(crate) async fn send_join_request(
     token: &Token,
     name: &str,
     address: SocketAddr,
-) -> Result<Joined, JoinError> {
+) -> Result<JoinResult, JoinError> {
     let key = MemberKey::generate().unwrap();
-    raft::join(token, &Label::new(name).unwrap(), &[address], &key).await
+    raft::join(token, &DnsLabel::new(name).unwrap(), &[address], &key).await
 }
 
 impl Machine {
-    fn write(&self, file: &str, text: &str) {
-        files::replace(&self.path(file), text, files::Readers::Owner).unwrap();
+    fn write_file(&self, file: &str, text: &str) {
+        files::replace(&self.file_path(file), text, files::ReadAccess::Owner).unwrap();
     }
 
-    pub(crate) fn path(&self, file: &str) -> PathBuf {
+    pub(crate) fn file_path(&self, file: &str) -> PathBuf {
         self.directory.path().join(file)
     }
 
@@ -169,17 +170,17 @@ impl Machine {
             local_id: self.id,
             members: self.members.clone(),
             membership_version: self.membership_version,
-            listen: Listen::Bound(vec![listener]),
-            data_dir: self.path("data"),
+            listen: ListenSockets::Bound(vec![listener]),
+            data_dir: self.file_path("data"),
             store: raft::StoreKind::default(),
             tls: Some(TlsFiles {
-                ca: self.path("ca.pem"),
-                cert: self.path("member.pem"),
-                key: self.path("member.pem"),
-                issuing: self.can_sign.then(|| IssuerConfig {
-                    authority_key: self.path("ca-key.pem"),
+                ca: self.file_path("ca.pem"),
+                cert: self.file_path("member.pem"),
+                key: self.file_path("member.pem"),
+                issuer_config: self.has_ca_key.then(|| IssuerConfig {
+                    ca_key_file: self.file_path("ca-key.pem"),
                     router: Name::from("router"),
-                    heartbeat_key: Some(self.path("heartbeat.key")),
+                    heartbeat_key_file: Some(self.file_path("heartbeat.key")),
                     timers: CLUSTER_TIMING,
                     check_applicant: check_configured,
                 }),
@@ -195,23 +196,23 @@ impl Machine {
             .with_test_writer()
             .try_init();
         let mut subsystem = Subsystem::default();
-        let cluster = raft::start(plan, Clock::start(), &mut subsystem).await;
-        self.running = Some((subsystem, cluster.unwrap()));
+        let cluster = raft::start_raft_groups(plan, Clock::start(), &mut subsystem).await;
+        self.running_member = Some((subsystem, cluster.unwrap()));
     }
 
     pub(crate) async fn stop(&mut self) {
-        let (subsystem, cluster) = self.running.take().unwrap();
+        let (subsystem, cluster) = self.running_member.take().unwrap();
         drop(cluster);
-        subsystem.stop(TIMEOUT).await;
+        subsystem.stop(STOP_TIMEOUT).await;
     }
 
     /// Saves the current member list for the next start, as a node does in its `node.toml`.
     pub(crate) fn save_member_list(&mut self) {
-        (self.members, self.membership_version) = self.cluster().control.roster();
+        (self.members, self.membership_version) = self.cluster().control.member_list();
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {
-        &self.running.as_ref().unwrap().1
+        &self.running_member.as_ref().unwrap().1
     }
 
     pub(crate) fn membership(&self) -> &Membership {
@@ -226,10 +227,10 @@ impl Machine {
     }
 
     /// Creates a join token for one more machine.
-    pub(crate) async fn invite(&self, kind: MemberKind) -> String {
+    pub(crate) async fn create_join_token(&self, kind: MemberKind) -> String {
         let invitation = self
             .membership()
-            .invite(kind, Duration::from_mins(10))
+            .create_join_token(kind, Duration::from_mins(10))
             .await;
         invitation.unwrap().token
     }
@@ -237,7 +238,7 @@ impl Machine {
     /// Waits until the member list is initialized.
     pub(crate) async fn wait_for_member_list(&self) {
         eventually("the list of members", || {
-            !self.membership().records().is_empty()
+            !self.membership().member_records().is_empty()
         })
         .await;
     }
@@ -265,11 +266,13 @@ pub(crate) async fn pair_with_witness() -> [Machine; 3] {
     a.start().await;
     a.wait_for_member_list().await;
     pad_log(&a).await;
-    let mut b = join(&a.invite(MemberKind::Node).await, "b").await.unwrap();
+    let mut b = join_new_machine(&a.create_join_token(MemberKind::Node).await, "b")
+        .await
+        .unwrap();
     b.start().await;
     a.wait_for_voters(&[A, B]).await;
     // The second node can also issue join tokens and certificates.
-    let mut w = join(&b.invite(MemberKind::Witness).await, "w")
+    let mut w = join_new_machine(&b.create_join_token(MemberKind::Witness).await, "w")
         .await
         .unwrap();
     w.start().await;

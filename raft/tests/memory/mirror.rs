@@ -12,7 +12,7 @@ use raft_state::Checksum;
 use serde::{Deserialize, Serialize};
 
 /// The format version byte of all payloads in this module.
-const VERSION: u8 = 1;
+const PAYLOAD_VERSION: u8 = 1;
 
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub(crate) struct LeaderId {
@@ -39,73 +39,73 @@ pub(crate) struct Membership {
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) enum Payload<D> {
+pub(crate) enum EntryPayload<D> {
     Blank,
     Normal(D),
     Membership(Membership),
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct Entry<D> {
-    pub(crate) at: LogId,
-    pub(crate) payload: Payload<D>,
+pub(crate) struct LogEntry<D> {
+    pub(crate) log_id: LogId,
+    pub(crate) payload: EntryPayload<D>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct Append<D> {
+pub(crate) struct AppendRequest<D> {
     pub(crate) vote: Vote,
-    pub(crate) previous: Option<LogId>,
-    pub(crate) entries: Vec<Entry<D>>,
+    pub(crate) previous_log_id: Option<LogId>,
+    pub(crate) entries: Vec<LogEntry<D>>,
     pub(crate) leader_commit: Option<LogId>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(crate) struct VoteRequest {
     pub(crate) vote: Vote,
-    pub(crate) last: Option<LogId>,
-    pub(crate) transfer: bool,
+    pub(crate) last_log_id: Option<LogId>,
+    pub(crate) is_leader_transfer: bool,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(crate) struct VoteReply {
     pub(crate) vote: Vote,
     pub(crate) granted: bool,
-    pub(crate) last: Option<LogId>,
+    pub(crate) last_log_id: Option<LogId>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-pub(crate) struct Transfer {
-    pub(crate) from: Vote,
-    pub(crate) to: u64,
-    pub(crate) last: Option<LogId>,
+pub(crate) struct TransferLeaderRequest {
+    pub(crate) leader_vote: Vote,
+    pub(crate) target_member_id: u64,
+    pub(crate) last_log_id: Option<LogId>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct SnapshotMetadata {
     pub(crate) vote: Vote,
-    pub(crate) last: Option<LogId>,
-    pub(crate) membership_at: Option<LogId>,
+    pub(crate) last_log_id: Option<LogId>,
+    pub(crate) membership_log_id: Option<LogId>,
     pub(crate) membership: Membership,
     pub(crate) reserved: String,
 }
 
 /// Encodes the version byte followed by `value` in postcard.
 pub(crate) fn encode_payload(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, vec![VERSION]).unwrap()
+    postcard::to_extend(value, vec![PAYLOAD_VERSION]).unwrap()
 }
 
 /// Decodes a payload in the format of [`encode_payload`].
 pub(crate) fn decode_payload<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> T {
-    postcard::from_bytes(bytes.strip_prefix(&[VERSION]).unwrap()).unwrap()
+    postcard::from_bytes(bytes.strip_prefix(&[PAYLOAD_VERSION]).unwrap()).unwrap()
 }
 
 /// Builds a request with a valid checksum, as a real member does.
 pub(crate) fn checksummed_request(header: &Header, kind: Kind, payload: Vec<u8>) -> Request {
-    checksummed_request_in_form(header, kind, 0, payload)
+    request_with_encoding(header, kind, 0, payload)
 }
 
-/// Builds a request with a valid checksum, whose entries are in the encoding `form`.
-pub(crate) fn checksummed_request_in_form(
+/// Builds a request with a valid checksum. `form` is the number of the encoding that the log entries in `payload` use.
+pub(crate) fn request_with_encoding(
     header: &Header,
     kind: Kind,
     form: u32,
@@ -119,12 +119,12 @@ pub(crate) fn checksummed_request_in_form(
         trace: None,
         payload: payload.into(),
     };
-    request.digest = Some(digest(&request));
+    request.digest = Some(request_checksum(&request));
     request
 }
 
 /// The checksum over a request's header and payload, as a real member computes it.
-fn digest(request: &Request) -> u64 {
+fn request_checksum(request: &Request) -> u64 {
     let header = request.header.as_ref().unwrap();
     let context = (
         &header.cluster_id,
@@ -164,7 +164,7 @@ pub(crate) fn checksummed_first_chunk(mut first: SnapshotChunk) -> SnapshotChunk
 }
 
 /// Builds a snapshot chunk with a valid checksum.
-pub(crate) fn chunk(position: u64, data: &[u8]) -> SnapshotChunk {
+pub(crate) fn snapshot_chunk(position: u64, data: &[u8]) -> SnapshotChunk {
     SnapshotChunk {
         position,
         digest: Some(Checksum::of_bytes(position.into(), data).0),

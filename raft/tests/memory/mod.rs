@@ -1,4 +1,4 @@
-//! Members in one process, with simulated time and message delivery controlled by the test.
+//! A test cluster in one process, with simulated time and an in-memory network that the test controls.
 
 #![expect(
     clippy::unwrap_used,
@@ -18,10 +18,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::test_support::{Environment, Server, start_in};
+use raft::test_support::{Server, SimulatedEnvironment, start_simulated};
 use raft::{
-    Cluster, ClusterPlan, GroupStatus, Health, Limits, Listen, Member, MemberKind, MemberRole,
-    StoreKind, Timing,
+    Cluster, ClusterPlan, GroupStatus, Health, Limits, ListenSockets, Member, MemberKind,
+    MemberRole, StoreKind, Timing,
 };
 use raft_state::Incarnation;
 use runtime::{Clock, Subsystem};
@@ -35,9 +35,9 @@ pub(crate) const B: NodeId = NodeId(2);
 pub(crate) const W: NodeId = NodeId(3);
 
 /// Time limit of `eventually`, in virtual time.
-const DEADLINE: Duration = Duration::from_mins(1);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Waits for a condition, in virtual time.
+/// Polls `holds` in virtual time until it is true. Panics with the description `what` on timeout.
 pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let waiting = async {
         while !holds() {
@@ -45,7 +45,7 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
         }
     };
     assert!(
-        tokio::time::timeout(DEADLINE, waiting).await.is_ok(),
+        tokio::time::timeout(WAIT_TIMEOUT, waiting).await.is_ok(),
         "timed out waiting for: {what}"
     );
 }
@@ -68,8 +68,8 @@ pub(crate) struct MemoryCluster {
     incarnations: BTreeMap<NodeId, u32>,
     stores: BTreeMap<NodeId, SharedStore>,
     /// For each store restored from a backup, the incarnation that last used it.
-    restored: BTreeMap<NodeId, Incarnation>,
-    running: BTreeMap<NodeId, (Subsystem, Cluster)>,
+    restored_incarnations: BTreeMap<NodeId, Incarnation>,
+    running_members: BTreeMap<NodeId, (Subsystem, Cluster)>,
 }
 
 impl MemoryCluster {
@@ -81,8 +81,8 @@ impl MemoryCluster {
             clock: Clock::start_at(1_700_000_000 * 1_000_000_000),
             incarnations: BTreeMap::new(),
             stores: BTreeMap::new(),
-            restored: BTreeMap::new(),
-            running: BTreeMap::new(),
+            restored_incarnations: BTreeMap::new(),
+            running_members: BTreeMap::new(),
         }
     }
 
@@ -109,13 +109,13 @@ impl MemoryCluster {
             (B, MemberKind::Node),
             (W, MemberKind::Witness),
         ];
-        let environment = Environment {
+        let environment = SimulatedEnvironment {
             plan: ClusterPlan {
                 cluster_id: "memory".to_owned(),
                 local_id: member_id,
                 members: members.map(member).to_vec(),
                 membership_version: types::MembershipVersion::default(),
-                listen: Listen::Addresses(Vec::new()),
+                listen: ListenSockets::Addresses(Vec::new()),
                 data_dir: "(in memory)".into(),
                 store: StoreKind::default(),
                 tls: None,
@@ -123,43 +123,44 @@ impl MemoryCluster {
                 limits: self.limits,
             },
             incarnation: Incarnation(*incarnation),
-            store_incarnation: self.restored.get(&member_id).copied(),
+            store_incarnation: self.restored_incarnations.get(&member_id).copied(),
             store_is_behind: false,
-            started_isolated: self.restored.contains_key(&member_id),
+            started_isolated: self.restored_incarnations.contains_key(&member_id),
             had_data: false,
             clock: self.clock,
             store: self.stores.entry(member_id).or_default().clone(),
             transport: self.network.transport_for(member_id),
-            probe: None,
+            apply_observer: None,
         };
         let mut subsystem = Subsystem::default();
-        let (cluster, server) = start_in(environment, &mut subsystem).await.unwrap();
+        let (cluster, server) = start_simulated(environment, &mut subsystem).await.unwrap();
         self.network.connect(member_id, server);
-        self.running.insert(member_id, (subsystem, cluster));
+        self.running_members.insert(member_id, (subsystem, cluster));
     }
 
     /// Stops a member abruptly; it sends no further messages.
     pub(crate) async fn kill(&mut self, id: NodeId) {
         self.network.disconnect(id);
-        let (subsystem, cluster) = self.running.remove(&id).unwrap();
+        let (subsystem, cluster) = self.running_members.remove(&id).unwrap();
         drop(cluster);
         subsystem.stop(Duration::ZERO).await;
     }
 
-    /// Copies a member's store, with its incarnation, for [`Self::restore`].
+    /// Returns a copy of a member's store and its current incarnation number, for [`Self::restore`].
     pub(crate) fn backup(&self, id: NodeId) -> (SharedStore, u32) {
         let copy = self.stores.get(&id).unwrap().deep_copy();
         (copy, *self.incarnations.get(&id).unwrap())
     }
 
-    /// Restores a backup of a killed member's store. The member will start as if no peer had replied.
+    /// Replaces a killed member's store with a backup. At its next start, the member acts as if no peer had replied.
     pub(crate) fn restore(&mut self, id: NodeId, (copy, incarnation): (SharedStore, u32)) {
         self.stores.insert(id, copy);
-        self.restored.insert(id, Incarnation(incarnation));
+        self.restored_incarnations
+            .insert(id, Incarnation(incarnation));
     }
 
     pub(crate) fn cluster(&self, id: NodeId) -> &Cluster {
-        &self.running.get(&id).unwrap().1
+        &self.running_members.get(&id).unwrap().1
     }
 
     pub(crate) fn server(&self, id: NodeId) -> Server {
@@ -174,7 +175,7 @@ impl MemoryCluster {
                 && status.members.iter().all(votes)
         };
         eventually("everybody votes in both groups", || {
-            self.running.values().all(|(_, cluster)| {
+            self.running_members.values().all(|(_, cluster)| {
                 complete(&cluster.control.status()) && complete(&cluster.state.status())
             })
         })

@@ -5,26 +5,26 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft::StoreError;
-use raft::test_support::{Change, Key, KvStore};
+use raft::test_support::{KvStore, StoreChange, StoreKey};
 
-/// Clones share their content, so the store outlives a member.
+/// An in-memory `KvStore` whose clones share their content, so that it survives a member's restart.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedStore(Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>);
 
 impl SharedStore {
-    /// An independent store with the same content.
+    /// Returns an independent copy of the store.
     pub(crate) fn deep_copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.0.lock().clone())))
     }
 }
 
 impl KvStore for SharedStore {
-    fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
+    fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
         let mut kept = self.0.lock();
         for change in changes {
             match change {
-                Change::Put(key, value) => drop(kept.insert(key.to_bytes(), value.clone())),
-                Change::Delete(key) => drop(kept.remove(&key.to_bytes())),
+                StoreChange::Put(key, value) => drop(kept.insert(key.to_bytes(), value.clone())),
+                StoreChange::Delete(key) => drop(kept.remove(&key.to_bytes())),
             }
         }
         Ok(())
@@ -34,18 +34,18 @@ impl KvStore for SharedStore {
         Ok(())
     }
 
-    fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.0.lock().get(&key.to_bytes()).cloned())
     }
 
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let kept = self.0.lock();
         let entry =
-            |(key, value): (&Vec<u8>, &Vec<u8>)| Some((Key::entry_index(key)?, value.clone()));
+            |(key, value): (&Vec<u8>, &Vec<u8>)| Some((StoreKey::entry_index(key)?, value.clone()));
         Ok(kept.iter().filter_map(entry).collect())
     }
 
-    fn damaged(&self, reason: String) -> StoreError {
+    fn damaged_error(&self, reason: String) -> StoreError {
         StoreError::Damaged {
             path: "(in memory)".into(),
             reason,

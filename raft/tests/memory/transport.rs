@@ -10,7 +10,9 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest, Reply, Request, SnapshotChunk};
-use raft::test_support::{Replies, RpcFailure, Server, Streaming, TrafficClass, Transport};
+use raft::test_support::{
+    ReplyStream, RpcFailure, Server, StreamingTransport, TrafficClass, Transport,
+};
 use runtime::Clock;
 use tokio::sync::mpsc;
 use types::NodeId;
@@ -21,9 +23,9 @@ const MAX_IN_FLIGHT: usize = 1_024;
 /// A Raft message that the in-memory network recorded.
 #[derive(Clone, Debug)]
 pub(crate) enum RecordedMessage {
-    Call(Request),
+    UnaryCall(Request),
     Append(Request),
-    Chunk(SnapshotChunk),
+    SnapshotChunk(SnapshotChunk),
     Hello(HelloRequest),
 }
 
@@ -31,9 +33,9 @@ pub(crate) enum RecordedMessage {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StreamBreak {
     /// The stream breaks after this many chunks.
-    After(usize),
+    AfterChunks(usize),
     /// The stream breaks in the middle of the chunk that follows this many chunks.
-    Within(usize),
+    WithinChunk(usize),
 }
 
 /// The simulated network between all members, with delays, partitions and message recording.
@@ -42,15 +44,15 @@ pub(crate) struct MemoryNetwork {
     servers: Mutex<BTreeMap<NodeId, Server>>,
     /// How often each member has been stopped. Messages from a stopped incarnation are dropped.
     stop_count: Mutex<BTreeMap<NodeId, u64>>,
-    delays: Mutex<BTreeMap<NodeId, Duration>>,
+    one_way_delays: Mutex<BTreeMap<NodeId, Duration>>,
     /// The pairs of members that cannot reach each other.
     partitioned: Mutex<Vec<[NodeId; 2]>>,
-    messages: Mutex<Vec<(NodeId, NodeId, RecordedMessage)>>,
-    recording: Mutex<bool>,
-    /// The breaks to inject into the next snapshot streams, in order.
+    recorded_messages: Mutex<Vec<(NodeId, NodeId, RecordedMessage)>>,
+    is_recording: Mutex<bool>,
+    /// The faults to inject into the next snapshot streams, one per stream.
     stream_breaks: Mutex<VecDeque<StreamBreak>>,
     /// While set, all snapshot RPCs fail without being sent.
-    no_snapshots: Mutex<bool>,
+    snapshots_forbidden: Mutex<bool>,
     snapshots_started: Mutex<usize>,
 }
 
@@ -83,7 +85,7 @@ impl MemoryNetwork {
 
     /// Delays all further messages to and from `member` by `one_way`.
     pub(crate) fn set_latency(&self, member: NodeId, one_way: Duration) {
-        self.delays.lock().insert(member, one_way);
+        self.one_way_delays.lock().insert(member, one_way);
     }
 
     /// Partitions exactly these pairs of members, and reconnects all others. Messages in flight between a pair are
@@ -98,7 +100,7 @@ impl MemoryNetwork {
         partitioned.any(|pair| pair.contains(&one) && pair.contains(&other))
     }
 
-    /// Queues breaks for the next snapshot streams, one per stream.
+    /// Makes the next snapshot streams fail at the given points, one per stream.
     pub(crate) fn break_snapshot_streams(
         &self,
         stream_breaks: impl IntoIterator<Item = StreamBreak>,
@@ -112,22 +114,22 @@ impl MemoryNetwork {
     }
 
     pub(crate) fn forbid_snapshots(&self, forbidden: bool) {
-        *self.no_snapshots.lock() = forbidden;
+        *self.snapshots_forbidden.lock() = forbidden;
     }
 
     /// Starts recording the messages that members send.
-    pub(crate) fn record(&self) {
-        *self.recording.lock() = true;
+    pub(crate) fn start_recording(&self) {
+        *self.is_recording.lock() = true;
     }
 
     /// Discards the messages recorded so far.
     pub(crate) fn clear_recording(&self) {
-        self.messages.lock().clear();
+        self.recorded_messages.lock().clear();
     }
 
     /// The recorded messages, each with its sender and recipient.
-    pub(crate) fn recorded(&self) -> Vec<(NodeId, NodeId, RecordedMessage)> {
-        self.messages.lock().clone()
+    pub(crate) fn recorded_messages(&self) -> Vec<(NodeId, NodeId, RecordedMessage)> {
+        self.recorded_messages.lock().clone()
     }
 
     /// The number of snapshot transfers attempted, whether or not the recipient was running.
@@ -135,8 +137,8 @@ impl MemoryNetwork {
         *self.snapshots_started.lock()
     }
 
-    fn delay(&self, from: NodeId, to: NodeId) -> Duration {
-        let delays = self.delays.lock();
+    fn delay_between(&self, from: NodeId, to: NodeId) -> Duration {
+        let delays = self.one_way_delays.lock();
         let of = |id| delays.get(&id).copied().unwrap_or_default();
         of(from) + of(to)
     }
@@ -168,12 +170,16 @@ impl MemoryTransport {
     /// Records `message`, unless its sender was stopped: openraft's tasks can outlive a killed member.
     fn record_message(&self, to: NodeId, message: impl FnOnce() -> RecordedMessage) {
         let network = &self.network;
-        if *network.recording.lock() && network.stop_count_of(self.local_id) == self.stop_count {
-            network.messages.lock().push((self.local_id, to, message()));
+        if *network.is_recording.lock() && network.stop_count_of(self.local_id) == self.stop_count {
+            network
+                .recorded_messages
+                .lock()
+                .push((self.local_id, to, message()));
         }
     }
 
-    /// Returns a check that the current incarnations of this member and of `to` still run and are not partitioned.
+    /// Returns a closure that checks whether this member and `to` are still connected: neither has restarted and they
+    /// are not partitioned.
     fn connection_check(&self, to: NodeId) -> impl Fn() -> bool + Clone + Send + Sync + 'static {
         let (network, local_id, local_stops) =
             (Arc::clone(&self.network), self.local_id, self.stop_count);
@@ -199,7 +205,7 @@ impl MemoryTransport {
         let (network, local_id) = (Arc::clone(&self.network), self.local_id);
         let live = self.connection_check(to);
         spawn_delivery(async move {
-            tokio::time::sleep(network.delay(local_id, to)).await;
+            tokio::time::sleep(network.delay_between(local_id, to)).await;
             if !live() {
                 return;
             }
@@ -207,7 +213,7 @@ impl MemoryTransport {
                 Ok(server) => request(server).await,
                 Err(failure) => Err(failure),
             };
-            tokio::time::sleep(network.delay(local_id, to)).await;
+            tokio::time::sleep(network.delay_between(local_id, to)).await;
             if live() {
                 let _given_up = answer.send(reply);
             }
@@ -222,7 +228,7 @@ impl MemoryTransport {
 }
 
 /// Delays each item of `stream` by `delay`, preserving order.
-fn delayed<T: Send + 'static>(
+fn delay_stream<T: Send + 'static>(
     mut stream: BoxStream<'static, T>,
     delay: Duration,
 ) -> BoxStream<'static, T> {
@@ -254,13 +260,13 @@ impl Transport for MemoryTransport {
         request: Request,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
-        self.record_message(to, || RecordedMessage::Call(request.clone()));
+        self.record_message(to, || RecordedMessage::UnaryCall(request.clone()));
         Box::pin(self.round_trip(to, timeout, move |server| async move {
-            server.call(request).await
+            server.handle_request(request).await
         }))
     }
 
-    fn snapshot(
+    fn send_snapshot(
         &self,
         to: NodeId,
         chunks: BoxStream<'static, SnapshotChunk>,
@@ -268,14 +274,14 @@ impl Transport for MemoryTransport {
     ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         let (network, transport) = (Arc::clone(&self.network), self.clone());
         *network.snapshots_started.lock() += 1;
-        if *network.no_snapshots.lock() {
+        if *network.snapshots_forbidden.lock() {
             let unsent = RpcFailure::NotSent("no snapshots now".to_owned());
             return Box::pin(std::future::ready(Err(unsent)));
         }
         Box::pin(self.round_trip(to, timeout, move |server| async move {
             let mut chunks = chunks;
             let first = chunks.next().await.unwrap();
-            transport.record_message(to, || RecordedMessage::Chunk(first.clone()));
+            transport.record_message(to, || RecordedMessage::SnapshotChunk(first.clone()));
             let cut = if first.asks {
                 None
             } else {
@@ -284,11 +290,11 @@ impl Transport for MemoryTransport {
             let broken = || Err(RpcFailure::Broken("the stream broke".to_owned()));
             let rest = match cut {
                 None => chunks.map(Ok).boxed(),
-                Some(StreamBreak::After(whole)) => {
+                Some(StreamBreak::AfterChunks(whole)) => {
                     let end = futures::stream::once(async move { broken() });
                     chunks.take(whole).map(Ok).chain(end).boxed()
                 }
-                Some(StreamBreak::Within(whole)) => {
+                Some(StreamBreak::WithinChunk(whole)) => {
                     let numbered = chunks.take(whole + 1).enumerate();
                     let torn = numbered.map(move |(number, mut chunk)| {
                         if number == whole {
@@ -302,10 +308,10 @@ impl Transport for MemoryTransport {
             };
             let rest = rest.inspect(move |chunk| {
                 if let Ok(chunk) = chunk {
-                    transport.record_message(to, || RecordedMessage::Chunk(chunk.clone()));
+                    transport.record_message(to, || RecordedMessage::SnapshotChunk(chunk.clone()));
                 }
             });
-            server.snapshot(first, rest.boxed()).await
+            server.handle_snapshot(first, rest.boxed()).await
         }))
     }
 
@@ -316,35 +322,33 @@ impl Transport for MemoryTransport {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>> {
         self.record_message(to, || RecordedMessage::Hello(request.clone()));
-        Box::pin(self.round_trip(
-            to,
-            timeout,
-            move |server| async move { server.hello(&request) },
-        ))
+        Box::pin(self.round_trip(to, timeout, move |server| async move {
+            server.handle_hello(&request)
+        }))
     }
 
-    fn streaming(&self) -> Option<&dyn Streaming> {
+    fn streaming(&self) -> Option<&dyn StreamingTransport> {
         Some(self)
     }
 }
 
-impl Streaming for MemoryTransport {
-    fn append(
+impl StreamingTransport for MemoryTransport {
+    fn open_append_stream(
         &self,
         to: NodeId,
         _lane: TrafficClass,
         requests: BoxStream<'static, Request>,
         _timeout: Duration,
-    ) -> BoxFuture<'_, Result<Replies, RpcFailure>> {
+    ) -> BoxFuture<'_, Result<ReplyStream, RpcFailure>> {
         Box::pin(async move {
-            let delay = self.network.delay(self.local_id, to);
+            let delay = self.network.delay_between(self.local_id, to);
             let live = self.connection_check(to);
             let transport = self.clone();
             let requests = requests.map(move |request| {
                 transport.record_message(to, || RecordedMessage::Append(request.clone()));
                 request
             });
-            let requests = delayed(requests.boxed(), delay);
+            let requests = delay_stream(requests.boxed(), delay);
             let up = live.clone();
             let requests = requests.take_while(move |_| futures::future::ready(up()));
             let mut requests = requests.boxed();
@@ -355,13 +359,15 @@ impl Streaming for MemoryTransport {
                 };
                 // A stopped member sends no replies on the stream.
                 let opened = network.server(to);
-                match opened.and_then(|server| server.append(first, requests.map(Ok).boxed())) {
+                match opened
+                    .and_then(|server| server.handle_appends(first, requests.map(Ok).boxed()))
+                {
                     Ok(replies) => replies,
                     Err(failure) => futures::stream::iter([Err(failure)]).boxed(),
                 }
             };
             let replies = futures::stream::once(replies).flatten();
-            let replies = delayed(replies.boxed(), delay);
+            let replies = delay_stream(replies.boxed(), delay);
             let replies = replies.take_while(move |_| futures::future::ready(live()));
             Ok(replies.boxed())
         })

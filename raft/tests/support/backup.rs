@@ -7,26 +7,29 @@ use raft_state::{ClusterGeneration, ForcedQuorumReason};
 use runtime::Subsystem;
 use types::NodeId;
 
-use super::{DEADLINE, LoopbackCluster, eventually};
+use super::{LoopbackCluster, WAIT_TIMEOUT, eventually};
 
 /// A temporary copy of a directory, with its original path.
 pub(crate) struct Backup {
     copy: tempfile::TempDir,
-    path: PathBuf,
+    original_path: PathBuf,
 }
 
 impl Backup {
-    /// Copies `path`: the data directory of a stopped member, or a part of it.
-    pub(crate) fn take(path: PathBuf) -> Self {
+    /// Backs up `path`, which is a stopped member's data directory or a subdirectory of it.
+    pub(crate) fn take(original_path: PathBuf) -> Self {
         let copy = tempfile::tempdir().unwrap();
-        copy_all(&path, copy.path());
-        Self { copy, path }
+        copy_directory(&original_path, copy.path());
+        Self {
+            copy,
+            original_path,
+        }
     }
 
     /// Replaces the original directory with the copy.
     pub(crate) fn restore(&self) {
-        std::fs::remove_dir_all(&self.path).unwrap();
-        self.copy_to(&self.path);
+        std::fs::remove_dir_all(&self.original_path).unwrap();
+        self.copy_to(&self.original_path);
     }
 
     /// Restores the copy over the original, except for the `kept` files. Files created since the backup remain.
@@ -34,12 +37,12 @@ impl Backup {
         for name in kept {
             std::fs::remove_file(self.copy.path().join(name)).unwrap();
         }
-        self.copy_to(&self.path);
+        self.copy_to(&self.original_path);
     }
 
     /// Copies the backup to another directory.
     pub(crate) fn copy_to(&self, path: &Path) {
-        copy_all(self.copy.path(), path);
+        copy_directory(self.copy.path(), path);
     }
 }
 
@@ -78,8 +81,11 @@ impl LoopbackCluster {
     pub(crate) async fn start_clone(&self, id: NodeId, copy: &Backup) -> ClonedMember {
         let data_dir = self.directory.path().join(format!("double of {id}"));
         copy.copy_to(&data_dir);
-        let listener = super::listen();
-        let (subsystem, cluster) = self.start_in(id, data_dir, listener).await.unwrap();
+        let listener = super::bind_loopback_listener();
+        let (subsystem, cluster) = self
+            .start_in_directory(id, data_dir, listener)
+            .await
+            .unwrap();
         ClonedMember { subsystem, cluster }
     }
 }
@@ -97,17 +103,17 @@ impl ClonedMember {
 
     pub(crate) async fn stop(self) {
         drop(self.cluster);
-        self.subsystem.stop(DEADLINE).await;
+        self.subsystem.stop(WAIT_TIMEOUT).await;
     }
 }
 
-fn copy_all(from: &Path, to: &Path) {
+fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let to = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
-            copy_all(&entry.path(), &to);
+            copy_directory(&entry.path(), &to);
         } else {
             std::fs::copy(entry.path(), to).unwrap();
         }

@@ -6,7 +6,7 @@ use raft_state::ControlCommand;
 use types::flow_key::{Endpoint, FlowKey, Protocol};
 use types::{Epoch, Giid, Hop, Name, NodeId, Revision, SessionChange, SessionId, SessionRecord};
 
-/// A configuration commit on `base`.
+/// Builds a command that commits the configuration `text` on top of revision `base`.
 pub(crate) fn set_config(base: u64, text: &str) -> ControlCommand {
     ControlCommand::SetConfig {
         base: Revision(base),

@@ -26,7 +26,7 @@ impl LoopbackCluster {
 
     /// Waits until every running member reports a leader, and `ids` as voters, in both Raft groups.
     pub(crate) async fn wait_for_voters(&self, ids: &[NodeId]) {
-        let running: Vec<_> = self.running.keys().copied().collect();
+        let running: Vec<_> = self.running_members.keys().copied().collect();
         self.wait_for_voters_on(&running, ids).await;
     }
 
@@ -43,7 +43,7 @@ impl LoopbackCluster {
         // The voter may still be an earlier incarnation of the node.
         let incarnations_are_current = |state: &GroupStatus| {
             ids.iter().all(|id| {
-                let running = self.running.get(id);
+                let running = self.running_members.get(id);
                 let voting = state.member(*id).and_then(|member| member.incarnation);
                 running.is_none_or(|(_, cluster)| voting == Some(cluster.state.incarnation()))
             })

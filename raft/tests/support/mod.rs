@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use raft::{
-    Cluster, ClusterPlan, Limits, Listen, Member, MemberKind, StartError, StoreKind, Timing,
+    Cluster, ClusterPlan, Limits, ListenSockets, Member, MemberKind, StartError, StoreKind, Timing,
     TlsFiles,
 };
 use raft_state::ControlOutcome;
@@ -36,12 +36,12 @@ pub(crate) const B: NodeId = NodeId(2);
 pub(crate) const W: NodeId = NodeId(3);
 
 /// Both storage engines; tests that depend on the store run with each.
-pub(crate) const STORES: [StoreKind; 2] = [StoreKind::Sled, StoreKind::Redb];
+pub(crate) const STORE_KINDS: [StoreKind; 2] = [StoreKind::Sled, StoreKind::Redb];
 
-/// Time limit for every wait; only a failing test reaches it.
-const DEADLINE: Duration = Duration::from_secs(20);
+/// The time limit for each wait in the loopback cluster tests.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Polls until `holds` returns true, and panics after `DEADLINE`.
+/// Polls until `holds` returns true, and panics after `WAIT_TIMEOUT`.
 pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let waiting = async {
         while !holds() {
@@ -49,13 +49,13 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
         }
     };
     assert!(
-        tokio::time::timeout(DEADLINE, waiting).await.is_ok(),
+        tokio::time::timeout(WAIT_TIMEOUT, waiting).await.is_ok(),
         "timed out waiting for: {what}"
     );
 }
 
 /// Waits for the next wall-clock second, so that the next incarnation gets a new number.
-pub(crate) async fn next_second() {
+pub(crate) async fn wait_for_next_second() {
     let second = || Clock::start().unix_millis() / 1_000;
     let now = second();
     eventually("the next second", || second() > now).await;
@@ -68,27 +68,27 @@ pub(crate) struct LoopbackCluster {
     members: Vec<Member>,
     /// Sockets of members that have not run yet.
     listeners: BTreeMap<NodeId, TcpListener>,
-    running: BTreeMap<NodeId, (Subsystem, Cluster)>,
+    running_members: BTreeMap<NodeId, (Subsystem, Cluster)>,
     limits: Limits,
-    tls: BTreeMap<NodeId, TlsFiles>,
+    tls_files: BTreeMap<NodeId, TlsFiles>,
     /// Names that members use for themselves, different from those in the other members' plans.
     aliases: BTreeMap<NodeId, Name>,
     /// The storage engine for members started from now on.
-    store: StoreKind,
+    store_kind: StoreKind,
     /// The proxies through which members are reached, if the test simulates partitions.
     proxies: BTreeMap<NodeId, proxy::TcpProxy>,
 }
 
 impl LoopbackCluster {
     pub(crate) fn pair_with_witness() -> Self {
-        Self::with(&[
+        Self::with_members(&[
             (1, MemberKind::Node),
             (2, MemberKind::Node),
             (3, MemberKind::Witness),
         ])
     }
 
-    /// Two nodes and a witness that all vote in both groups.
+    /// Starts two nodes and a witness, and waits until all are voters in both Raft groups.
     pub(crate) async fn formed() -> Self {
         let mut lab = Self::pair_with_witness();
         lab.start_all().await;
@@ -98,22 +98,22 @@ impl LoopbackCluster {
     }
 
     pub(crate) fn pair() -> Self {
-        Self::with(&[(1, MemberKind::Node), (2, MemberKind::Node)])
+        Self::with_members(&[(1, MemberKind::Node), (2, MemberKind::Node)])
     }
 
     pub(crate) fn node_and_witness() -> Self {
-        Self::with(&[(1, MemberKind::Node), (3, MemberKind::Witness)])
+        Self::with_members(&[(1, MemberKind::Node), (3, MemberKind::Witness)])
     }
 
     pub(crate) fn single_node() -> Self {
-        Self::with(&[(1, MemberKind::Node)])
+        Self::with_members(&[(1, MemberKind::Node)])
     }
 
-    fn with(kinds: &[(u8, MemberKind)]) -> Self {
+    fn with_members(kinds: &[(u8, MemberKind)]) -> Self {
         let mut members = Vec::new();
         let mut listeners = BTreeMap::new();
         for (id, kind) in kinds {
-            let listener = listen();
+            let listener = bind_loopback_listener();
             members.push(Member {
                 id: NodeId(*id),
                 name: Name::from(format!("node-{id}")),
@@ -127,16 +127,16 @@ impl LoopbackCluster {
             directory: tempfile::tempdir().unwrap(),
             members,
             listeners,
-            running: BTreeMap::new(),
+            running_members: BTreeMap::new(),
             limits: Limits::default(),
-            tls: BTreeMap::new(),
+            tls_files: BTreeMap::new(),
             aliases: BTreeMap::new(),
-            store: StoreKind::default(),
+            store_kind: StoreKind::default(),
             proxies: BTreeMap::new(),
         }
     }
 
-    /// Commits a configuration on `base` through `node`, and asserts that it succeeds.
+    /// Commits the configuration `text` on top of revision `base` through `node`, and asserts that it succeeds.
     pub(crate) async fn commit(&self, node: NodeId, base: u64, text: &str) {
         let outcome = self.cluster(node).control.propose(set_config(base, text));
         let revision = Revision(base + 1);
@@ -178,7 +178,7 @@ impl LoopbackCluster {
         members
     }
 
-    /// A cluster with another ID, whose plan has the addresses of the first and third member of `other`.
+    /// Builds a cluster with a different cluster ID, whose members 1 and 3 have the addresses of those in `other`.
     pub(crate) fn foreign_cluster_for(other: &Self) -> Self {
         let mut foreign = Self::pair_with_witness();
         "another".clone_into(&mut foreign.cluster_id);
@@ -189,18 +189,18 @@ impl LoopbackCluster {
     }
 
     pub(crate) fn set_store_kind(&mut self, store: StoreKind) {
-        self.store = store;
+        self.store_kind = store;
     }
 
-    pub(crate) fn limit_pending(&mut self, pending: usize) {
-        self.limits.pending = pending;
+    pub(crate) fn limit_pending_changes(&mut self, pending: usize) {
+        self.limits.max_pending_changes = pending;
     }
 
-    pub(crate) fn limit_unshared(&mut self, bytes: usize) {
+    pub(crate) fn limit_unreplicated_bytes(&mut self, bytes: usize) {
         self.limits.unreplicated_config_bytes = bytes;
     }
 
-    pub(crate) fn snapshot_often(&mut self) {
+    pub(crate) fn use_frequent_snapshots(&mut self) {
         self.limits.snapshot_interval = 8;
     }
 
@@ -209,7 +209,7 @@ impl LoopbackCluster {
         for member in &mut self.members {
             for _ in 0..count {
                 // The listener is dropped immediately, so connections to it are refused.
-                let dead = listen();
+                let dead = bind_loopback_listener();
                 member.addresses.insert(0, dead.local_addr().unwrap());
             }
         }
@@ -217,7 +217,7 @@ impl LoopbackCluster {
     }
 
     pub(crate) fn set_tls_files(&mut self, node: NodeId, files: TlsFiles) {
-        self.tls.insert(node, files);
+        self.tls_files.insert(node, files);
     }
 
     /// Makes `node` use `name` for itself; the other members keep its real name.
@@ -248,12 +248,14 @@ impl LoopbackCluster {
             Some(listener) => listener,
             None => TcpListener::bind(self.address(id)).unwrap(),
         };
-        let running = self.start_in(id, self.data_dir(id), listener).await?;
-        self.running.insert(id, running);
+        let running = self
+            .start_in_directory(id, self.data_dir(id), listener)
+            .await?;
+        self.running_members.insert(id, running);
         Ok(())
     }
 
-    async fn start_in(
+    async fn start_in_directory(
         &self,
         id: NodeId,
         data_dir: PathBuf,
@@ -269,10 +271,10 @@ impl LoopbackCluster {
             local_id: id,
             members,
             membership_version: types::MembershipVersion::default(),
-            listen: Listen::Bound(vec![listener]),
+            listen: ListenSockets::Bound(vec![listener]),
             data_dir,
-            store: self.store,
-            tls: self.tls.get(&id).cloned(),
+            store: self.store_kind,
+            tls: self.tls_files.get(&id).cloned(),
             timing: Timing {
                 propose_timeout: Duration::from_secs(3),
                 ..Timing::default()
@@ -285,25 +287,25 @@ impl LoopbackCluster {
             .with_test_writer()
             .try_init();
         let mut subsystem = Subsystem::default();
-        let cluster = raft::start(plan, Clock::start(), &mut subsystem).await?;
+        let cluster = raft::start_raft_groups(plan, Clock::start(), &mut subsystem).await?;
         Ok((subsystem, cluster))
     }
 
     pub(crate) async fn stop(&mut self, id: NodeId) {
-        let (subsystem, cluster) = self.running.remove(&id).unwrap();
+        let (subsystem, cluster) = self.running_members.remove(&id).unwrap();
         drop(cluster);
-        subsystem.stop(DEADLINE).await;
+        subsystem.stop(WAIT_TIMEOUT).await;
     }
 
     pub(crate) async fn stop_all(&mut self) {
-        let ids: Vec<_> = self.running.keys().copied().collect();
+        let ids: Vec<_> = self.running_members.keys().copied().collect();
         for id in ids {
             self.stop(id).await;
         }
     }
 
     pub(crate) fn cluster(&self, id: NodeId) -> &Cluster {
-        &self.running[&id].1
+        &self.running_members[&id].1
     }
 
     pub(crate) fn address(&self, id: NodeId) -> SocketAddr {
@@ -316,14 +318,14 @@ impl LoopbackCluster {
     }
 
     /// Deletes a member's data directory, and waits for the next second so that its next incarnation differs.
-    pub(crate) async fn wipe(&self, id: NodeId) {
+    pub(crate) async fn wipe_data_dir(&self, id: NodeId) {
         std::fs::remove_dir_all(self.data_dir(id)).unwrap();
-        next_second().await;
+        wait_for_next_second().await;
     }
 
     /// Overwrites a member's database file with garbage.
-    pub(crate) fn damage(&self, id: NodeId) {
-        let name = match self.store {
+    pub(crate) fn corrupt_store(&self, id: NodeId) {
+        let name = match self.store_kind {
             StoreKind::Sled => "db",
             StoreKind::Redb => "redb",
         };
@@ -335,26 +337,28 @@ impl LoopbackCluster {
 
     /// The concatenated content of all files in a member's data directory.
     pub(crate) fn bytes_on_disk(&self, id: NodeId) -> Vec<u8> {
-        fn collect(directory: &Path, into: &mut Vec<u8>) {
+        fn append_file_contents(directory: &Path, into: &mut Vec<u8>) {
             for entry in std::fs::read_dir(directory).unwrap() {
                 let path = entry.unwrap().path();
                 if path.is_dir() {
-                    collect(&path, into);
+                    append_file_contents(&path, into);
                 } else {
                     into.extend(std::fs::read(path).unwrap());
                 }
             }
         }
         let mut bytes = Vec::new();
-        collect(&self.data_dir(id), &mut bytes);
+        append_file_contents(&self.data_dir(id), &mut bytes);
         bytes
     }
 }
 
 /// Binds a listener on a unique loopback address, because the kernel may reuse the port of a stopped member.
-pub(crate) fn listen() -> TcpListener {
+pub(crate) fn bind_loopback_listener() -> TcpListener {
     use std::sync::atomic::{AtomicU16, Ordering};
-    static NEXT: AtomicU16 = AtomicU16::new(1);
-    let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    static NEXT_HOST_NUMBER: AtomicU16 = AtomicU16::new(1);
+    let [high, low] = NEXT_HOST_NUMBER
+        .fetch_add(1, Ordering::Relaxed)
+        .to_be_bytes();
     TcpListener::bind((Ipv4Addr::new(127, 1, high, low), 0)).unwrap()
 }

@@ -60,11 +60,11 @@ impl Priority {
         Self(value)
     }
 
-    /// The priority after subtracting the penalty `lost`. The result is at least 1, because a node with poor
-    /// reachability is still better than none.
+    /// The priority after subtracting `penalty`. The result is at least 1, because a node with poor reachability is
+    /// still better than none.
     #[must_use]
-    pub const fn with_penalty(self, lost: u16) -> Self {
-        let [high, low] = lost.to_be_bytes();
+    pub const fn with_penalty(self, penalty: u16) -> Self {
+        let [high, low] = penalty.to_be_bytes();
         match self.0.saturating_sub(low) {
             0 => Self(1),
             _ if high > 0 => Self(1),
@@ -72,7 +72,7 @@ impl Priority {
         }
     }
 
-    /// The byte on the wire.
+    /// The priority as the byte in an advertisement.
     pub const fn get(self) -> u8 {
         self.0
     }
@@ -92,10 +92,10 @@ pub struct ReservedPriority(pub u8);
 /// A received ADVERTISEMENT that passed every check of RFC 9568 §7.1.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Advert {
-    /// The sender's priority.
+    /// The priority of the router that sent the advertisement.
     pub priority: Priority,
     /// The sender's Max Advertise Interval.
     pub interval: AdvertInterval,
-    /// The sender's address, which breaks ties.
+    /// The sender's IP address, which breaks ties between equal priorities.
     pub source: IpAddr,
 }

@@ -13,36 +13,36 @@ use crate::advert::Priority;
 
 /// The result of an election between two Active routers, from the local router's point of view.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Verdict {
+pub enum ElectionResult {
     /// The local router stays Active.
     Stay,
     /// The local router steps down in favour of the other one.
     Yield,
 }
 
-const fn verdict(ours_to_theirs: Ordering) -> Verdict {
+const fn result_from_ordering(ours_to_theirs: Ordering) -> ElectionResult {
     match ours_to_theirs {
-        Ordering::Less => Verdict::Yield,
-        Ordering::Equal | Ordering::Greater => Verdict::Stay,
+        Ordering::Less => ElectionResult::Yield,
+        Ordering::Equal | Ordering::Greater => ElectionResult::Stay,
     }
 }
 
-/// RFC 9568 §6.4.3: the higher priority, then the greater address. Two addresses of one family
-/// compare as unsigned numbers in network order, which is what `IpAddr` does.
-pub fn by_vrrp(ours: (Priority, IpAddr), theirs: (Priority, IpAddr)) -> Verdict {
-    verdict(ours.cmp(&theirs))
+/// Elects by RFC 9568 §6.4.3: the higher priority wins, then the greater address. `IpAddr` compares addresses of one
+/// family as unsigned numbers in network order, as required.
+pub fn elect_by_vrrp(local: (Priority, IpAddr), peer: (Priority, IpAddr)) -> ElectionResult {
+    result_from_ordering(local.cmp(&peer))
 }
 
 /// Elects by epoch: the later claim wins, whatever the priorities are. A node with more links wins by claiming a new
 /// epoch.
-pub fn by_epoch(ours: Epoch, theirs: Epoch) -> Verdict {
-    verdict(ours.cmp(&theirs))
+pub fn elect_by_epoch(local: Epoch, peer: Epoch) -> ElectionResult {
+    result_from_ordering(local.cmp(&peer))
 }
 
 /// Elects between two nodes of a pair that receive only advertisements: the higher priority wins, then the greater node
 /// ID.
-pub fn by_node(ours: (Priority, NodeId), theirs: (Priority, NodeId)) -> Verdict {
-    verdict(ours.cmp(&theirs))
+pub fn elect_by_node_id(local: (Priority, NodeId), peer: (Priority, NodeId)) -> ElectionResult {
+    result_from_ordering(local.cmp(&peer))
 }
 
 #[cfg(test)]
@@ -54,9 +54,18 @@ mod tests {
         let priority = Priority::received(100);
         let address = |text: &str| text.parse::<IpAddr>().unwrap();
         let (low, high) = (address("192.0.2.9"), address("192.0.2.200"));
-        assert_eq!(by_vrrp((priority, low), (priority, high)), Verdict::Yield);
-        assert_eq!(by_vrrp((priority, high), (priority, low)), Verdict::Stay);
+        assert_eq!(
+            elect_by_vrrp((priority, low), (priority, high)),
+            ElectionResult::Yield
+        );
+        assert_eq!(
+            elect_by_vrrp((priority, high), (priority, low)),
+            ElectionResult::Stay
+        );
         let better = Priority::received(101);
-        assert_eq!(by_vrrp((better, low), (priority, high)), Verdict::Stay);
+        assert_eq!(
+            elect_by_vrrp((better, low), (priority, high)),
+            ElectionResult::Stay
+        );
     }
 }

@@ -35,19 +35,21 @@ use core::time::Duration;
 
 use types::{Epoch, Instant, PeerState};
 
-pub use self::action::{Action, Cause, DetectionSource, DualActive, Report, StateName, Transition};
+pub use self::action::{
+    Action, DetectionSource, DualActive, GroupReport, StateName, Transition, TransitionCause,
+};
 pub use self::effective_priority::{LINK_DOWN_PENALTY, links_down};
 pub use self::event::{Event, GroupPlan, InvalidGroup, MemberId, MemberPlan, PeerClaim};
 pub use self::probing::PROBE_HOLD_TIME;
-pub use self::reconfigure::{MemberOrigin, SETTLE_TIME};
+pub use self::reconfigure::{CONFIG_SETTLE_TIME, MemberOrigin};
 pub use self::simulated_failure::SIMULATED_FAILURE_INTERVALS;
 
-use self::backup::Backup;
-use self::dual_active::Conflict;
+use self::backup::BackupState;
+use self::dual_active::DualActiveState;
 use self::effective_priority::PriorityState;
 use self::member::Member;
-use self::peer::Peer;
-use self::probing::Probing;
+use self::peer::PeerView;
+use self::probing::ProbeSchedule;
 use self::simulated_failure::SimulatedFailure;
 use crate::advert::Advert;
 use crate::router::{RouterEvent, VirtualRouter};
@@ -55,11 +57,11 @@ use crate::router::{RouterEvent, VirtualRouter};
 /// The externally visible state of a redundancy group.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum GroupState {
-    /// Not started or stopped.
+    /// The redundancy group has not started, or has stopped.
     Initialize,
     /// On standby with all links up, ready to take over.
     Backup,
-    /// Forwarding under this epoch.
+    /// Holding the active role and forwarding under `epoch`.
     Active {
         /// The epoch that this node claimed for its active role.
         epoch: Epoch,
@@ -75,19 +77,19 @@ pub enum GroupState {
 #[derive(Clone, Copy, Debug)]
 enum Role {
     Initialize,
-    Backup(Backup),
+    Backup(BackupState),
     Active { epoch: Epoch },
 }
 
-/// A redundancy group of one node.
+/// The state machine of one redundancy group on the local node.
 #[derive(Clone, Debug)]
 pub struct Group {
     plan: GroupPlan,
     members: Vec<Member>,
     role: Role,
-    peer: Peer,
-    conflict: Conflict,
-    probing: Probing,
+    peer: PeerView,
+    conflict: DualActiveState,
+    probing: ProbeSchedule,
     priority_state: PriorityState,
     /// Set while this node simulates its own failure for a drill.
     simulated_failure: Option<SimulatedFailure>,
@@ -98,8 +100,8 @@ pub struct Group {
     /// The highest epoch known in the router's other redundancy groups.
     other_groups_epoch: Epoch,
     last_claimed_epoch: Epoch,
-    /// The end of the start hold.
-    ready_at: Instant,
+    /// The end of the hold time after startup, before which this node does not take over.
+    start_hold_ends_at: Instant,
     /// When the last advertisement or heartbeat of another Active router was received.
     active_last_seen_at: Option<Instant>,
     /// The end of the period after a configuration change in which the nodes may run different settings.
@@ -107,9 +109,9 @@ pub struct Group {
 }
 
 impl Group {
-    /// A group in Initialize, all links down.
+    /// Creates a redundancy group in the Initialize state, with all links down.
     pub fn new(plan: GroupPlan) -> Result<Self, InvalidGroup> {
-        let plan = plan.checked()?;
+        let plan = plan.validated()?;
         let members = (0..u8::MAX)
             .zip(&plan.members)
             .map(|(id, member)| Member::new(MemberId(id), member, &plan))
@@ -117,16 +119,16 @@ impl Group {
         Ok(Self {
             members,
             role: Role::Initialize,
-            peer: Peer::new(plan.peer_sources.clone()),
-            conflict: Conflict::default(),
-            probing: Probing::default(),
-            priority_state: PriorityState::of(plan.priority),
+            peer: PeerView::new(plan.peer_sources.clone()),
+            conflict: DualActiveState::default(),
+            probing: ProbeSchedule::default(),
+            priority_state: PriorityState::new(plan.priority),
             simulated_failure: None,
             is_fault_injected: false,
             highest_epoch: plan.initial_epoch,
             other_groups_epoch: Epoch::NONE,
             last_claimed_epoch: Epoch::NONE,
-            ready_at: Instant::FAR_FUTURE,
+            start_hold_ends_at: Instant::FAR_FUTURE,
             active_last_seen_at: None,
             settles_at: None,
             plan,
@@ -160,18 +162,18 @@ impl Group {
         self.highest_epoch
     }
 
-    /// The members' virtual routers, in the order of the plan.
+    /// Iterates over the members' virtual routers, in the order of `GroupPlan::members`.
     pub fn routers(&self) -> impl Iterator<Item = (MemberId, &VirtualRouter)> {
         self.members.iter().map(|it| (it.id, &it.router))
     }
 
     /// The end of the hold time after startup, before which this node does not take over.
     pub const fn start_hold_ends(&self) -> Instant {
-        self.ready_at
+        self.start_hold_ends_at
     }
 
     /// The group state to send in a heartbeat. `receives_peer` is whether the peer's heartbeats arrive on that HA link.
-    pub fn claim(&self, receives_peer: bool, now: Instant) -> PeerClaim {
+    pub fn heartbeat_claim(&self, receives_peer: bool, now: Instant) -> PeerClaim {
         let (state, epoch, parting) = match self.role {
             Role::Initialize => (PeerState::Initialize, self.highest_epoch, None),
             Role::Backup(backup) => {
@@ -215,20 +217,20 @@ impl Group {
     /// Processes `event`. The returned actions must be executed in order.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
         self.settle_if_due(now);
-        let mut actions = self.step(event, now);
+        let mut actions = self.dispatch_event(event, now);
         self.update_effective_priority(now);
         self.probe_if_due(&mut actions, now);
         self.suppress_if_simulating_failure(actions)
     }
 
-    fn step(&mut self, event: Event, now: Instant) -> Vec<Action> {
+    fn dispatch_event(&mut self, event: Event, now: Instant) -> Vec<Action> {
         match event {
             Event::Startup => self.startup(now),
             Event::Shutdown => self.shutdown(now),
-            Event::Tick => self.tick(now),
+            Event::Tick => self.on_tick(now),
             Event::Heard { member, advert } => self.on_advert(member, advert, now),
-            Event::LinkUp(member) => self.link_up(member, now),
-            Event::LinkDown(member) => self.link_down(member, now),
+            Event::LinkUp(member) => self.on_link_up(member, now),
+            Event::LinkDown(member) => self.on_link_down(member, now),
 
             Event::PeerSources(sources) => {
                 self.peer.add_sources(sources);
@@ -258,7 +260,7 @@ impl Group {
                 // A peer without heartbeats may be dead, so wait less before taking the role back.
                 let has_peer = self.peer.current_claim().is_some();
                 let hold = self.down_interval() * if has_peer { 3 } else { 1 };
-                self.hand_over(Cause::Release(reason), now + hold, now)
+                self.hand_over(TransitionCause::Release(reason), now + hold, now)
             }
             Event::Tracked(penalty) => self.update_penalties(|it| it.penalty = penalty),
             Event::Maintenance(begins) => self.update_penalties(|it| it.in_maintenance = begins),
@@ -274,7 +276,7 @@ impl Group {
     fn startup(&mut self, now: Instant) -> Vec<Action> {
         match self.role {
             Role::Initialize => {
-                self.ready_at = now + self.plan.start_hold;
+                self.start_hold_ends_at = now + self.plan.start_hold;
                 self.start_listening(now)
             }
             Role::Backup(_) | Role::Active { .. } => Vec::new(),
@@ -287,12 +289,12 @@ impl Group {
         let from = self.state_name();
         for member in self.members.iter_mut().filter(|member| member.link_up) {
             member.last_advert = None;
-            member.drive(RouterEvent::Listen, now);
+            member.handle_event(RouterEvent::Listen, now);
         }
-        self.role = Role::Backup(Backup::holding_until(self.ready_at));
+        self.role = Role::Backup(BackupState::holding_until(self.start_hold_ends_at));
         vec![
             Action::Heartbeat,
-            self.transition(from, Cause::Startup, now, now),
+            self.report_transition(from, TransitionCause::Startup, now, now),
         ]
     }
 
@@ -303,7 +305,7 @@ impl Group {
         }
     }
 
-    fn tick(&mut self, now: Instant) -> Vec<Action> {
+    fn on_tick(&mut self, now: Instant) -> Vec<Action> {
         match self.role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => {
@@ -316,7 +318,7 @@ impl Group {
                 if self.simulated_failure.is_some_and(|it| it.ends_at <= now) {
                     actions.extend(self.end_simulated_failure());
                 }
-                actions.extend(self.drive_all(RouterEvent::Tick, now));
+                actions.extend(self.drive_members(RouterEvent::Tick, now));
                 actions.extend(self.reassert_if_due(now));
                 actions
             }
@@ -344,18 +346,18 @@ impl Group {
             Role::Active { .. } => true,
         };
         let mut actions: Vec<_> = forwards.then_some(Action::CloseGate).into_iter().collect();
-        actions.extend(self.drive_all(RouterEvent::Shutdown, now));
+        actions.extend(self.drive_members(RouterEvent::Shutdown, now));
         self.role = Role::Initialize;
         self.peer.in_conflict = false;
         actions.push(Action::Heartbeat);
-        actions.push(self.transition(from, Cause::Shutdown, now, now));
+        actions.push(self.report_transition(from, TransitionCause::Shutdown, now, now));
         actions
     }
 
     /// Passes `event` to every member whose link is up. The others stay in Initialize.
-    fn drive_all(&mut self, event: RouterEvent, now: Instant) -> Vec<Action> {
+    fn drive_members(&mut self, event: RouterEvent, now: Instant) -> Vec<Action> {
         let linked = self.members.iter_mut().filter(|it| it.link_up);
-        linked.flat_map(|it| it.drive(event, now)).collect()
+        linked.flat_map(|it| it.handle_event(event, now)).collect()
     }
 
     /// The `Active_Down_Interval` at the configured priority.
@@ -368,14 +370,14 @@ impl Group {
         linked.map(|member| Action::Announce { member: member.id })
     }
 
-    fn transition(
+    fn report_transition(
         &self,
         from: StateName,
-        cause: Cause,
+        cause: TransitionCause,
         detected_at: Instant,
         decided_at: Instant,
     ) -> Action {
-        Action::Report(Report::Transition(Transition {
+        Action::Report(GroupReport::Transition(Transition {
             from,
             to: self.state_name(),
             epoch: match from {
@@ -385,7 +387,7 @@ impl Group {
             cause,
             last_heard_at: self
                 .active_last_seen_at
-                .filter(|_| cause != Cause::NobodyElse),
+                .filter(|_| cause != TransitionCause::NobodyElse),
             detected_at,
             decided_at,
         }))

@@ -21,10 +21,10 @@ pub mod tracking;
 
 pub use advert::{Advert, Family, Priority, ReservedPriority};
 pub use group::{
-    Action, Cause, DetectionSource, DualActive, Event, Group, GroupPlan, GroupState, InvalidGroup,
-    MemberId, MemberOrigin, MemberPlan, PROBE_HOLD_TIME, PeerClaim, Report, SETTLE_TIME,
-    SIMULATED_FAILURE_INTERVALS, StateName, Transition,
+    Action, CONFIG_SETTLE_TIME, DetectionSource, DualActive, Event, Group, GroupPlan, GroupReport,
+    GroupState, InvalidGroup, MemberId, MemberOrigin, MemberPlan, PROBE_HOLD_TIME, PeerClaim,
+    SIMULATED_FAILURE_INTERVALS, StateName, Transition, TransitionCause,
 };
 pub use router::{RouterAction, RouterEvent, RouterPlan, RouterState, VirtualRouter};
 pub use timers::{AdvertInterval, InvalidInterval};
-pub use tracking::{NeighborPenaltyInput, NeighborReachability, PriorityPenalty, Tracker};
+pub use tracking::{NeighborPenaltyInput, NeighborReachability, NeighborTracker, PriorityPenalty};

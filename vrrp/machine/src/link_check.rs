@@ -1,7 +1,8 @@
 //! Finds the shared networks that this node cannot use although their device has a carrier.
 //!
-//! The nodes exchange hellos on every network-interface. Where hellos stop passing both ways, each node probes hosts, and
-//! tells its peer one that answers. A node is isolated if that host does not answer it, and no other host does.
+//! The nodes exchange hellos on every network-interface. Where hellos stop passing both ways, each node probes hosts,
+//! and reports one that replies to its peer. A node is isolated if it gets no reply from its peer's host, nor from any
+//! other.
 //!
 //! All timeouts count ticks, so a stall of this node does not look like silence on a link.
 
@@ -14,78 +15,83 @@ use std::net::IpAddr;
 use types::{Giid, MacAddr};
 
 pub use self::network::Connectivity;
-use self::network::Network;
+use self::network::NetworkCheck;
 
-/// Between two calls of [`DeviceCheck::tick`].
-pub const TICK: Duration = Duration::from_millis(200);
-/// Hellos per tick. The VLANs of a larger trunk take turns, each at least once in [`MAX_PERIOD`] ticks.
+/// The interval between two calls of [`DeviceCheck::tick`].
+pub const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// The target number of hellos per tick on one device. The VLANs of a larger trunk take turns, each at least once in
+/// [`MAX_HELLO_PERIOD_TICKS`] ticks.
 const HELLOS_PER_TICK: usize = 16;
-const MAX_PERIOD: u32 = 10;
-/// Hello periods without a hello after which the peer counts as absent.
-const MISSED: u32 = 3;
-/// The networks of one device on which an answering host is kept under observation.
-const MAX_OBSERVED: usize = 4;
-/// The silent hosts of one device that are reported to the peer at a time.
-const MAX_UNANSWERED: usize = 16;
-/// Ticks before an active node lets its peer try a device that cannot be tested, and before the peer returns the role.
-const TRIAL_AFTER: u32 = 25;
-const TRIAL_LENGTH: u32 = 150;
-/// The length doubles with every second repetition, this many times at most.
-const MAX_DOUBLINGS: u32 = 5;
+const MAX_HELLO_PERIOD_TICKS: u32 = 10;
+/// The number of consecutive missed hellos after which the peer counts as absent.
+const MAX_MISSED_HELLOS: u32 = 3;
+/// The number of networks of one device with a replying host, at which the search for hosts on further networks stops.
+const MAX_MONITORED_NETWORKS: usize = 4;
+/// The maximum number of unresponsive hosts per device that are reported to the peer at a time.
+const MAX_UNANSWERED_HOSTS: usize = 16;
+/// The ticks for which an active node waits on an untestable device before it hands the active role to its peer for a
+/// trial.
+const TRIAL_DELAY_TICKS: u32 = 25;
+const TRIAL_LENGTH_TICKS: u32 = 150;
+/// How often at most the length of a role trial doubles; it doubles with every second repetition.
+const MAX_TRIAL_DOUBLINGS: u32 = 5;
 
-/// A frame to send.
+/// A hello or host probe that the link check requests to be sent.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Transmit {
-    /// A hello.
+pub enum LinkCheckFrame {
+    /// A link check hello to the peer node.
     Hello {
-        /// Its network-interface.
+        /// The network-interface on which to send the hello.
         interface: Giid,
-        /// The peer's device, or the broadcast address.
+        /// The hello's destination: the MAC address of the peer's device, or the broadcast address.
         dst: MacAddr,
-        /// Whether the peer's hellos arrive there.
-        hears_peer: bool,
+        /// Whether the peer's hellos arrive on this network-interface.
+        receives_peer: bool,
     },
-    /// An ARP request or neighbour solicitation.
+    /// An ARP request or neighbour solicitation for this host, on this network-interface.
     Probe(Giid, IpAddr),
 }
 
-/// The inputs of one tick.
+/// The device, role and peer status that a link check reads on each tick.
 #[derive(Clone, Copy, Debug)]
-pub struct Observed<'a> {
+pub struct TickInputs<'a> {
     /// Whether the device has a carrier.
     pub has_carrier: bool,
-    /// Whether this node is active.
+    /// Whether this node has the active role.
     pub is_active: bool,
     /// Whether the device has an address. A DHCP uplink has none until its first lease.
     pub has_address: bool,
-    /// The peer's [`DeviceCheck::reached`] of all devices; `None` while the peer is not known to run link checks.
-    pub peer_reaches: Option<&'a [(Giid, IpAddr)]>,
+    /// The hosts that reply to the peer's probes, by network-interface, on all devices; `None` while the peer is not
+    /// known to run link checks.
+    pub peer_reachable_hosts: Option<&'a [(Giid, IpAddr)]>,
 }
 
-/// The state of a device on which no hello passes and no host is known.
+/// The progress of a role trial, in which the peer gets the active role to test a device on which no hello passes and
+/// no host is known.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-enum Trial {
+enum RoleTrial {
     #[default]
     Idle,
-    /// Ticks in the active role until the peer should get it.
+    /// The remaining ticks in the active role before this node hands the role to its peer.
     DueIn(u32),
     Done,
 }
 
-/// Checks the networks of one shared device.
+/// Checks the connectivity of each network on one shared device, by hellos to the peer and probes of hosts.
 #[derive(Debug, Default)]
 pub struct DeviceCheck {
-    networks: BTreeMap<Giid, Network>,
+    networks: BTreeMap<Giid, NetworkCheck>,
     ticks: u32,
     /// The peer's MAC address, and the ticks since its last hello on any VLAN.
     peer: Option<(MacAddr, u32)>,
-    trial: Trial,
-    /// How often the trial has been repeated for lack of an address.
-    retrials: u32,
+    trial: RoleTrial,
+    /// How often the role trial has been repeated because the device has no address.
+    trial_repeats: u32,
 }
 
 impl DeviceCheck {
-    /// Sets the networks and their known hosts, best first. After startup, the peer gets time to add a new network too.
+    /// Sets the device's networks and their known hosts, best first. A network that is added after startup gets a grace
+    /// period for the peer to add it too.
     pub fn configure<'a>(
         &mut self,
         networks: impl Iterator<Item = (Giid, &'a [IpAddr])>,
@@ -95,113 +101,123 @@ impl DeviceCheck {
         for (interface, hosts) in networks {
             let mut network = before
                 .remove(&interface)
-                .unwrap_or_else(|| Network::new(is_startup));
+                .unwrap_or_else(|| NetworkCheck::new(is_startup));
             network.set_hosts(hosts);
             self.networks.insert(interface, network);
         }
     }
 
-    /// Handles a hello of the peer. The first one after a silence gets an immediate reply.
-    pub fn hello(&mut self, interface: Giid, src: MacAddr, hears_us: bool) -> Option<Transmit> {
-        let is_first = self.networks.get_mut(&interface)?.hello(hears_us);
+    /// Handles a hello from the peer. Returns an immediate reply if it is the first one after a silence.
+    pub fn on_hello(
+        &mut self,
+        interface: Giid,
+        src: MacAddr,
+        is_two_way: bool,
+    ) -> Option<LinkCheckFrame> {
+        let is_first = self.networks.get_mut(&interface)?.on_hello(is_two_way);
         self.peer = Some((src, 0));
-        is_first.then_some(Transmit::Hello {
+        is_first.then_some(LinkCheckFrame::Hello {
             interface,
             dst: src,
-            hears_peer: true,
+            receives_peer: true,
         })
     }
 
-    /// Handles a reply to this node's probe.
-    pub fn answered(&mut self, host: IpAddr) {
+    /// Handles the reply of `host` to this node's probe.
+    pub fn on_probe_reply(&mut self, host: IpAddr) {
         for network in self.networks.values_mut() {
-            network.answered(host);
+            network.on_probe_reply(host);
         }
     }
 
     /// Advances the timers. Returns hellos, and at most two probes to stay below the ARP inspection limits of switches.
-    pub fn tick(&mut self, seen: Observed<'_>) -> Vec<Transmit> {
+    pub fn tick(&mut self, seen: TickInputs<'_>) -> Vec<LinkCheckFrame> {
         self.ticks = self.ticks.wrapping_add(1);
         let aged = self.peer.map(|(mac, age)| (mac, age + 1));
-        self.peer = aged.filter(|(_, age)| seen.has_carrier && *age < MISSED);
+        self.peer = aged.filter(|(_, age)| seen.has_carrier && *age < MAX_MISSED_HELLOS);
         let period = self.networks.len().div_ceil(HELLOS_PER_TICK);
         let period = u32::try_from(period)
-            .unwrap_or(MAX_PERIOD)
-            .clamp(1, MAX_PERIOD);
-        let timeout = self.peer.map_or(0, |_| MISSED * period);
+            .unwrap_or(MAX_HELLO_PERIOD_TICKS)
+            .clamp(1, MAX_HELLO_PERIOD_TICKS);
+        let timeout = self.peer.map_or(0, |_| MAX_MISSED_HELLOS * period);
         let mut frames = Vec::new();
         for (turn, (&interface, network)) in (0..).zip(&mut self.networks) {
             network.tick(interface, seen, timeout);
-            let hears_peer = network.hears_peer();
+            let receives_peer = network.receives_peer();
             let dst = self.peer.map_or(MacAddr::BROADCAST, |(mac, _)| mac);
             let period = period.max(network.hello_period());
             if seen.has_carrier && self.ticks.wrapping_add(turn).is_multiple_of(period) {
-                frames.push(Transmit::Hello {
+                frames.push(LinkCheckFrame::Hello {
                     interface,
                     dst,
-                    hears_peer,
+                    receives_peer,
                 });
             }
         }
-        let may_search = self.reached().count() < MAX_OBSERVED;
+        let may_search = self.reachable_hosts().count() < MAX_MONITORED_NETWORKS;
         let networks = self.networks.iter_mut();
         let due = networks.filter_map(|it| Some((it.1.probe_priority(may_search)?, it)));
         if let Some((_, (&interface, network))) = due.max_by_key(|(priority, _)| *priority) {
-            let hosts = network.probe().into_iter();
-            frames.extend(hosts.map(|host| Transmit::Probe(interface, host)));
+            let hosts = network.next_probe_targets().into_iter();
+            frames.extend(hosts.map(|host| LinkCheckFrame::Probe(interface, host)));
         }
         self.advance_trial(seen);
         frames
     }
 
-    fn advance_trial(&mut self, seen: Observed<'_>) {
+    fn advance_trial(&mut self, seen: TickInputs<'_>) {
         let is_untestable = self.states().all(|(_, it)| it == Connectivity::Untested);
         self.trial = match self.trial {
-            _ if !is_untestable || seen.peer_reaches.is_none() => Trial::Idle,
-            Trial::Idle => {
-                self.retrials = 0;
-                Trial::DueIn(TRIAL_AFTER)
+            _ if !is_untestable || seen.peer_reachable_hosts.is_none() => RoleTrial::Idle,
+            RoleTrial::Idle => {
+                self.trial_repeats = 0;
+                RoleTrial::DueIn(TRIAL_DELAY_TICKS)
             }
-            Trial::DueIn(left) if seen.is_active => Trial::DueIn(left.saturating_sub(1)),
-            Trial::Done if seen.is_active && !seen.has_address => {
-                self.retrials = self.retrials.saturating_add(1);
-                Trial::DueIn(TRIAL_LENGTH << (self.retrials / 2).min(MAX_DOUBLINGS))
+            RoleTrial::DueIn(left) if seen.is_active => RoleTrial::DueIn(left.saturating_sub(1)),
+            RoleTrial::Done if seen.is_active && !seen.has_address => {
+                self.trial_repeats = self.trial_repeats.saturating_add(1);
+                RoleTrial::DueIn(
+                    TRIAL_LENGTH_TICKS << (self.trial_repeats / 2).min(MAX_TRIAL_DOUBLINGS),
+                )
             }
-            Trial::DueIn(0) | Trial::Done => Trial::Done,
+            RoleTrial::DueIn(0) | RoleTrial::Done => RoleTrial::Done,
             // A node that has been standby for longer than a startup takes gets the role for the peer's trial.
-            Trial::DueIn(_) if self.ticks > TRIAL_AFTER => Trial::DueIn(TRIAL_LENGTH),
-            waiting @ Trial::DueIn(_) => waiting,
+            RoleTrial::DueIn(_) if self.ticks > TRIAL_DELAY_TICKS => {
+                RoleTrial::DueIn(TRIAL_LENGTH_TICKS)
+            }
+            waiting @ RoleTrial::DueIn(_) => waiting,
         };
     }
 
-    /// The state of each network.
+    /// The connectivity of each network on the device.
     pub fn states(&self) -> impl Iterator<Item = (Giid, Connectivity)> {
         self.networks.iter().map(|(id, it)| (*id, it.state()))
     }
 
-    /// The networks on which hellos do not pass and a host answers, with that host.
-    pub fn reached(&self) -> impl Iterator<Item = (Giid, IpAddr)> {
+    /// The networks on which hellos do not pass but a host replies to probes, each with that host.
+    pub fn reachable_hosts(&self) -> impl Iterator<Item = (Giid, IpAddr)> {
         self.networks
             .iter()
             .filter_map(|(id, it)| Some((*id, it.answering_host()?)))
     }
 
-    /// Some of the hosts that this node probes in vain. A peer that has just started may know none.
-    pub fn unanswered(&self) -> impl Iterator<Item = (Giid, IpAddr)> {
+    /// Some of the hosts that do not reply to this node's probes, for the peer to probe too: a peer that has just
+    /// started may know no hosts.
+    pub fn unanswered_hosts(&self) -> impl Iterator<Item = (Giid, IpAddr)> {
         let networks = self.networks.iter();
-        let hosts = networks.flat_map(|(id, it)| it.unanswered().map(|host| (*id, host)));
-        hosts.take(MAX_UNANSWERED)
+        let hosts = networks.flat_map(|(id, it)| it.unanswered_hosts().map(|host| (*id, host)));
+        hosts.take(MAX_UNANSWERED_HOSTS)
     }
 
-    /// Adds one of the peer's [`DeviceCheck::unanswered`] hosts to those that this node probes.
-    pub fn suggest(&mut self, interface: Giid, host: IpAddr) {
+    /// Adds a host from the peer's [`DeviceCheck::unanswered_hosts`] list to the hosts that this node probes.
+    pub fn add_suggested_host(&mut self, interface: Giid, host: IpAddr) {
         if let Some(network) = self.networks.get_mut(&interface) {
-            network.suggest(host);
+            network.add_suggested_host(host);
         }
     }
 
     /// Whether the peer's hellos arrive on any VLAN.
-    pub const fn hears_peer(&self) -> bool {
+    pub const fn receives_peer(&self) -> bool {
         self.peer.is_some()
     }
 
@@ -211,9 +227,10 @@ impl DeviceCheck {
             && !self.states().any(|(_, it)| it.passes_frames())
     }
 
-    /// Whether the peer should get the role, because only an active node obtains a lease and learns hosts.
-    pub fn wants_trial(&self) -> bool {
-        self.trial == Trial::DueIn(0)
+    /// Whether the peer should get the active role to test this device, because only an active node obtains a DHCP
+    /// lease and learns hosts.
+    pub fn is_role_trial_due(&self) -> bool {
+        self.trial == RoleTrial::DueIn(0)
     }
 }
 

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use types::{Instant, Vrid};
 
 use crate::advert::{Advert, Family, Priority};
-use crate::election::{self, Verdict};
+use crate::election::{self, ElectionResult};
 use crate::timers::AdvertInterval;
 
 /// The configuration of a virtual router.
@@ -41,14 +41,14 @@ pub struct RouterPlan {
 /// The state of a virtual router, with the deadline of that state's timer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum RouterState {
-    /// Not started.
+    /// The virtual router has not started.
     Initialize,
-    /// Listening to the Active router.
+    /// The virtual router monitors the advertisements of the Active router.
     Backup {
         /// `Active_Down_Timer`: when the Active router is considered down.
         active_down_at: Instant,
     },
-    /// Answering for the virtual addresses.
+    /// The virtual router sends advertisements and serves the virtual addresses.
     Active {
         /// `Adver_Timer`: when the next advert is due.
         adver_at: Instant,
@@ -83,7 +83,7 @@ pub enum RouterEvent {
 pub enum RouterAction {
     /// Send one ADVERTISEMENT with this priority.
     Advertise(Priority),
-    /// Gratuitous ARP or unsolicited NA for every virtual address.
+    /// Send a gratuitous ARP or unsolicited NA for every virtual address.
     Announce,
 }
 
@@ -97,7 +97,7 @@ pub struct VirtualRouter {
 }
 
 impl VirtualRouter {
-    /// A virtual router in Initialize.
+    /// Creates a virtual router in the Initialize state.
     pub const fn new(plan: RouterPlan) -> Self {
         Self {
             plan,
@@ -136,7 +136,7 @@ impl VirtualRouter {
         self.plan.source = source;
     }
 
-    /// The current state.
+    /// The virtual router's current state.
     pub const fn state(&self) -> RouterState {
         self.state
     }
@@ -180,7 +180,7 @@ impl VirtualRouter {
             }
             (S::Active { adver_at }, E::Tick) if now >= adver_at => {
                 self.state = S::Active {
-                    adver_at: next_advert(adver_at, self.plan.interval, now),
+                    adver_at: next_advert_at(adver_at, self.plan.interval, now),
                 };
                 vec![RouterAction::Advertise(self.plan.priority)]
             }
@@ -236,7 +236,8 @@ impl VirtualRouter {
     fn on_advert_as_active(&mut self, advert: Advert, now: Instant) -> Vec<RouterAction> {
         let ours = (self.plan.priority, self.plan.source);
         let theirs = (advert.priority, advert.source);
-        if advert.priority == Priority::RELEASE || election::by_vrrp(ours, theirs) == Verdict::Stay
+        if advert.priority == Priority::RELEASE
+            || election::elect_by_vrrp(ours, theirs) == ElectionResult::Stay
         {
             // Advertise at once, so that the resigning or losing router and all switches learn which router stays
             // Active.
@@ -274,7 +275,7 @@ impl VirtualRouter {
 }
 
 /// The time of the next advertisement. A late one does not shift the schedule, unless a whole interval was missed.
-fn next_advert(due: Instant, interval: AdvertInterval, now: Instant) -> Instant {
+fn next_advert_at(due: Instant, interval: AdvertInterval, now: Instant) -> Instant {
     let next = due + interval.duration();
     if next > now {
         next

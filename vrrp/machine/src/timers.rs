@@ -13,7 +13,7 @@ use crate::advert::Priority;
 pub struct AdvertInterval(u16);
 
 impl AdvertInterval {
-    /// The RFC's default, one second.
+    /// The default advertisement interval of RFC 9568, one second.
     pub const DEFAULT: Self = Self(100);
 
     /// Converts the wire value; `None` for 0 and for values of more than twelve bits.
@@ -72,12 +72,12 @@ pub struct InvalidInterval(pub Duration);
 mod tests {
     use super::*;
 
-    fn priority(value: u8) -> Priority {
+    fn configured_priority(value: u8) -> Priority {
         Priority::configured(value).unwrap()
     }
 
     #[test]
-    fn skew_and_down_interval_follow_the_formulas_to_the_microsecond() {
+    fn skew_time_and_active_down_interval_match_the_rfc_formulas() {
         for (weight, centiseconds, skew_us, down_us) in [
             (200, 100, 218_750, 3_218_750),
             (100, 100, 609_375, 3_609_375),
@@ -87,8 +87,8 @@ mod tests {
             (254, 1, 78, 30_078),
         ] {
             let interval = AdvertInterval::from_centiseconds(centiseconds).unwrap();
-            let skew = interval.skew_time(priority(weight));
-            let down = interval.active_down_interval(priority(weight));
+            let skew = interval.skew_time(configured_priority(weight));
+            let down = interval.active_down_interval(configured_priority(weight));
             assert_eq!((skew.as_micros(), down.as_micros()), (skew_us, down_us));
         }
     }

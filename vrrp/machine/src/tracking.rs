@@ -70,15 +70,15 @@ impl fmt::Display for NeighborReachability {
 
 /// The probe schedule and state of one tracked neighbour.
 #[derive(Clone, Debug)]
-pub struct Tracker {
+pub struct NeighborTracker {
     interval: Duration,
     next_probe_at: Instant,
     reachability: NeighborReachability,
     awaiting_reply: bool,
     /// The number of consecutive unanswered probes.
-    misses: u32,
-    /// The number of consecutive replies.
-    replies: u32,
+    consecutive_misses: u32,
+    /// The number of consecutive probes that the neighbour has answered.
+    consecutive_replies: u32,
     /// The consecutive replies that a lost neighbour needs to count as reached again.
     required_replies: u32,
     /// How much later one node may detect the neighbour's recovery than the other.
@@ -87,7 +87,7 @@ pub struct Tracker {
     probes_since_recovery: u32,
 }
 
-impl Tracker {
+impl NeighborTracker {
     /// Starts tracking a neighbour, with the first probe due at `now`. `detection_skew` is how much later one node may
     /// detect a recovery than the other, in addition to the probe interval.
     pub fn new(interval: Duration, detection_skew: Duration, now: Instant) -> Self {
@@ -97,8 +97,8 @@ impl Tracker {
             next_probe_at: now,
             reachability: NeighborReachability::Reached,
             awaiting_reply: false,
-            misses: 0,
-            replies: 0,
+            consecutive_misses: 0,
+            consecutive_replies: 0,
             required_replies: MIN_RECOVERY_REPLIES,
             probes_since_recovery: FLAP_WINDOW_PROBES,
         }
@@ -109,7 +109,7 @@ impl Tracker {
         self.interval = interval;
     }
 
-    /// The time between two probes.
+    /// The time between two probes of the tracked neighbour.
     pub const fn interval(&self) -> Duration {
         self.interval
     }
@@ -126,7 +126,7 @@ impl Tracker {
 
     /// Whether a probe has gone unanswered, or replies resumed too recently for the peer node to have seen them.
     pub fn is_doubtful(&self) -> bool {
-        self.misses > 0 || self.replies < self.replies_until_certain()
+        self.consecutive_misses > 0 || self.consecutive_replies < self.replies_until_certain()
     }
 
     /// The number of consecutive replies after which the peer node has also seen the recovery.
@@ -142,14 +142,14 @@ impl Tracker {
     pub fn on_probe_sent(&mut self, now: Instant) {
         let has_slept = now.saturating_since(self.next_probe_at) >= self.interval;
         if self.awaiting_reply {
-            self.replies = 0;
-            self.misses += 1;
-            if self.misses >= MISSES_UNTIL_LOST {
+            self.consecutive_replies = 0;
+            self.consecutive_misses += 1;
+            if self.consecutive_misses >= MISSES_UNTIL_LOST {
                 self.mark_lost();
             }
         } else if has_slept {
-            self.replies = 0;
-            self.misses = self.misses.max(1);
+            self.consecutive_replies = 0;
+            self.consecutive_misses = self.consecutive_misses.max(1);
         }
         self.awaiting_reply = true;
         self.probes_since_recovery = self.probes_since_recovery.saturating_add(1);
@@ -163,8 +163,8 @@ impl Tracker {
             && !self.is_doubtful()
     }
 
-    /// Counts the probes that were due before `now` as answered. A caller that learns of a failure by an event need
-    /// not probe while [`Tracker::is_steady`], and calls this when it continues.
+    /// Counts the probes that were due before `now` as answered. A caller that is notified of failures by events may
+    /// pause probing while [`NeighborTracker::is_steady`], and calls this when it resumes.
     pub fn skip_probes(&mut self, now: Instant) {
         let paused = now.saturating_since(self.next_probe_at);
         let skipped = paused.as_nanos() / self.interval.as_nanos().max(1);
@@ -182,8 +182,8 @@ impl Tracker {
                 MIN_RECOVERY_REPLIES
             };
         }
-        self.replies = 0;
-        self.misses = self.misses.max(MISSES_UNTIL_LOST);
+        self.consecutive_replies = 0;
+        self.consecutive_misses = self.consecutive_misses.max(MISSES_UNTIL_LOST);
         self.reachability = NeighborReachability::Lost;
     }
 
@@ -192,12 +192,13 @@ impl Tracker {
         if !core::mem::take(&mut self.awaiting_reply) {
             return;
         }
-        self.misses = 0;
-        self.replies = self.replies.saturating_add(1);
+        self.consecutive_misses = 0;
+        self.consecutive_replies = self.consecutive_replies.saturating_add(1);
         match self.reachability {
             NeighborReachability::Lost => self.reachability = NeighborReachability::Returning,
             NeighborReachability::Returning
-                if self.replies >= self.required_replies.max(self.replies_until_certain()) =>
+                if self.consecutive_replies
+                    >= self.required_replies.max(self.replies_until_certain()) =>
             {
                 self.reachability = NeighborReachability::Reached;
                 self.probes_since_recovery = 0;
@@ -241,7 +242,7 @@ impl PriorityPenalty {
     }
 
     /// Sums the weights of `neighbours` by their reachability.
-    pub fn of(neighbours: impl IntoIterator<Item = NeighborPenaltyInput>) -> Self {
+    pub fn from_neighbors(neighbours: impl IntoIterator<Item = NeighborPenaltyInput>) -> Self {
         let mut penalty = Self::default();
         for neighbour in neighbours {
             let sum = match (neighbour.reachability, neighbour.is_doubtful) {
@@ -264,12 +265,12 @@ mod tests {
 
     use super::*;
 
-    const INTERVAL: Duration = Duration::from_millis(100);
+    const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
     #[test]
-    fn skipped_probes_raise_no_doubt_and_end_the_flap_window() {
-        let mut tracker = Tracker::new(INTERVAL, Duration::ZERO, Instant::START);
-        let replies_until_steady = |tracker: &mut Tracker| {
+    fn skipped_probes_count_as_answered_and_end_the_flap_window() {
+        let mut tracker = NeighborTracker::new(PROBE_INTERVAL, Duration::ZERO, Instant::START);
+        let replies_until_steady = |tracker: &mut NeighborTracker| {
             let mut replies = 0;
             while !tracker.is_steady() {
                 tracker.on_probe_sent(tracker.next_probe_at());
@@ -281,7 +282,7 @@ mod tests {
         tracker.mark_lost();
         assert_eq!(replies_until_steady(&mut tracker), MIN_RECOVERY_REPLIES);
 
-        let later = tracker.next_probe_at() + INTERVAL * FLAP_WINDOW_PROBES;
+        let later = tracker.next_probe_at() + PROBE_INTERVAL * FLAP_WINDOW_PROBES;
         tracker.skip_probes(later);
         tracker.on_probe_sent(later);
         assert!(!tracker.is_doubtful() && !tracker.is_steady());
@@ -291,7 +292,7 @@ mod tests {
 
     /// Sends one probe per character, where `a` is answered and `-` is not, and returns the resulting reachability.
     fn reachability_after(answers: &str) -> NeighborReachability {
-        let mut tracker = Tracker::new(INTERVAL, Duration::ZERO, Instant::START);
+        let mut tracker = NeighborTracker::new(PROBE_INTERVAL, Duration::ZERO, Instant::START);
         for answer in answers.chars() {
             tracker.on_probe_sent(tracker.next_probe_at());
             if answer == 'a' {
@@ -347,20 +348,20 @@ mod tests {
 
     #[test]
     fn stalled_thread_counts_only_one_missed_probe() {
-        let mut tracker = Tracker::new(INTERVAL, Duration::ZERO, Instant::START);
+        let mut tracker = NeighborTracker::new(PROBE_INTERVAL, Duration::ZERO, Instant::START);
         tracker.on_probe_sent(Instant::START);
         let late = Instant::START + Duration::from_mins(1);
         tracker.on_probe_sent(late);
         assert_eq!(tracker.reachability(), NeighborReachability::Reached);
-        assert_eq!(tracker.next_probe_at(), late + INTERVAL);
+        assert_eq!(tracker.next_probe_at(), late + PROBE_INTERVAL);
     }
 
     #[test]
     fn neighbor_is_doubtful_after_a_thread_stall_until_it_replies() {
-        let mut tracker = Tracker::new(INTERVAL, Duration::ZERO, Instant::START);
+        let mut tracker = NeighborTracker::new(PROBE_INTERVAL, Duration::ZERO, Instant::START);
         tracker.on_probe_sent(Instant::START);
         tracker.on_reply();
-        let late = tracker.next_probe_at() + INTERVAL;
+        let late = tracker.next_probe_at() + PROBE_INTERVAL;
         for _ in 0..MISSES_UNTIL_LOST {
             tracker.on_probe_sent(late.max(tracker.next_probe_at()));
             assert!(tracker.is_doubtful());
@@ -370,18 +371,18 @@ mod tests {
     }
 
     proptest! {
-        /// A neighbour fails and recovers for both nodes, at any time relative to their probes, and the standby's
-        /// thread may stall.
+        /// The standby has missed a probe whenever the active node has lost the neighbour, for any timing of the outage
+        /// and even if the standby's thread stalls.
         #[test]
-        fn standby_doubts_a_neighbor_whenever_the_active_node_has_lost_it(
+        fn standby_penalizes_a_neighbor_whenever_the_active_node_has_lost_it(
             phase_us in 0_u64..100_000,
             dies_us in 0_u64..1_000_000,
             dead_us in 0_u64..2_000_000,
             sleeps in proptest::option::of((0_u64..2_000_000, 100_000_u64..2_000_000)),
         ) {
             let at = |micros| Instant::START + Duration::from_micros(micros);
-            let mut active = Tracker::new(INTERVAL, Duration::ZERO, at(0));
-            let mut standby = Tracker::new(INTERVAL, Duration::ZERO, at(phase_us));
+            let mut active = NeighborTracker::new(PROBE_INTERVAL, Duration::ZERO, at(0));
+            let mut standby = NeighborTracker::new(PROBE_INTERVAL, Duration::ZERO, at(phase_us));
             let wakes_at = |due: Instant| match sleeps {
                 Some((from, long)) if due >= at(from) && due < at(from + long) => at(from + long),
                 Some(_) | None => due,
@@ -409,15 +410,13 @@ mod tests {
     #[test]
     fn penalty_sums_neighbor_weights_beyond_255() {
         let of = |neighbours: &[(NeighborReachability, bool, u8)]| {
-            PriorityPenalty::of(
-                neighbours
-                    .iter()
-                    .map(|(reachability, is_doubtful, weight)| NeighborPenaltyInput {
-                        reachability: *reachability,
-                        is_doubtful: *is_doubtful,
-                        weight: *weight,
-                    }),
-            )
+            PriorityPenalty::from_neighbors(neighbours.iter().map(
+                |(reachability, is_doubtful, weight)| NeighborPenaltyInput {
+                    reachability: *reachability,
+                    is_doubtful: *is_doubtful,
+                    weight: *weight,
+                },
+            ))
         };
         let (lost, returning) = (NeighborReachability::Lost, NeighborReachability::Returning);
         assert_eq!(

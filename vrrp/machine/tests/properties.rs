@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use types::{Epoch, Instant, NodeId, PeerState, Probe, SwitchoverReason, Vrid};
+use types::{ConflictProbe, Epoch, Instant, NodeId, PeerState, SwitchoverReason, Vrid};
 use vrrp_machine::{
     Action, Advert, AdvertInterval, Event, Family, Group, GroupPlan, GroupState, MemberId,
     MemberPlan, PeerClaim, Priority, PriorityPenalty, RouterState,
@@ -21,9 +21,9 @@ proptest! {
     #[test]
     fn members_share_one_state_and_actions_are_correctly_ordered(
         preempt in any::<bool>(),
-        events in proptest::collection::vec((0_u64..40_000, event()), 1..200),
+        events in proptest::collection::vec((0_u64..40_000, arb_event()), 1..200),
     ) {
-        let mut group = group(preempt);
+        let mut group = started_group(preempt);
         let mut now = Instant::START;
         let mut gate = None;
         let mut is_draining = false;
@@ -45,7 +45,7 @@ proptest! {
             let actions = group.handle(event, now);
             // A probe's epoch is not always accepted.
             let received_epoch = probed.filter(|epoch| *epoch == group.highest_epoch()).unwrap_or(received_epoch);
-            check_order(&actions, (gate, is_draining))?;
+            check_action_order(&actions, (gate, is_draining))?;
             for action in &actions {
                 match action {
                     Action::OpenGate(epoch) => {
@@ -68,7 +68,7 @@ proptest! {
             }
             highest = highest.max(received_epoch).max(gate.unwrap_or(Epoch::NONE));
             prop_assert_eq!(group.highest_epoch(), highest);
-            check_state(&group, gate, links)?;
+            check_group_state(&group, gate, links)?;
             let stands_by = matches!(group.state(), GroupState::Backup | GroupState::Fault { .. });
             prop_assert!(!is_draining || stands_by);
             prop_assert!((gate.is_none() && !is_draining) || links.contains(&true));
@@ -79,9 +79,9 @@ proptest! {
     #[test]
     fn draining_after_a_switchover_always_ends(
         preempt in any::<bool>(),
-        events in proptest::collection::vec((0_u64..40_000, event()), 1..100),
+        events in proptest::collection::vec((0_u64..40_000, arb_event()), 1..100),
     ) {
-        let mut group = group(preempt);
+        let mut group = started_group(preempt);
         let mut now = Instant::START;
         let mut is_draining = false;
         for (wait_us, event) in events {
@@ -103,9 +103,9 @@ proptest! {
     /// Handling a deadline always moves it into the future, so that the driver does not spin.
     #[test]
     fn tick_at_the_deadline_moves_the_deadline_into_the_future(
-        events in proptest::collection::vec((0_u64..40_000, event()), 1..100),
+        events in proptest::collection::vec((0_u64..40_000, arb_event()), 1..100),
     ) {
-        let mut group = group(false);
+        let mut group = started_group(false);
         let mut now = Instant::START;
         for (wait_us, event) in events {
             now += Duration::from_micros(wait_us);
@@ -119,7 +119,7 @@ proptest! {
     }
 
     #[test]
-    fn events_round_trip_through_json(event in event()) {
+    fn events_round_trip_through_json(event in arb_event()) {
         let text = serde_json::to_string(&event).unwrap();
         prop_assert_eq!(serde_json::from_str::<Event>(&text).unwrap(), event);
     }
@@ -136,7 +136,7 @@ fn is_draining_after(is_draining: bool, actions: &[Action]) -> bool {
         })
 }
 
-fn check_state(
+fn check_group_state(
     group: &Group,
     gate: Option<Epoch>,
     links: [bool; MEMBER_COUNT as usize],
@@ -182,7 +182,7 @@ fn check_state(
 
 /// Checks that the epoch fence is closed or draining before priority 0 is sent, and open before any other advertisement
 /// or announcement.
-fn check_order(
+fn check_action_order(
     actions: &[Action],
     (gate, mut is_draining): (Option<Epoch>, bool),
 ) -> Result<(), TestCaseError> {
@@ -208,7 +208,7 @@ fn check_order(
     Ok(())
 }
 
-fn group(preempt_mode: bool) -> Group {
+fn started_group(preempt_mode: bool) -> Group {
     let member = |n: u8| MemberPlan {
         vrid: Vrid::new(n + 1).unwrap(),
         family: Family::V4,
@@ -235,22 +235,22 @@ fn group(preempt_mode: bool) -> Group {
     group
 }
 
-fn event() -> impl Strategy<Value = Event> {
+fn arb_event() -> impl Strategy<Value = Event> {
     let member = || (0..MEMBER_COUNT).prop_map(MemberId);
     prop_oneof![
         1 => Just(Event::Startup),
         1 => Just(Event::Shutdown),
         20 => Just(Event::Tick),
-        8 => (member(), advert()).prop_map(|(member, advert)| Event::Heard { member, advert }),
-        3 => (member(), probe()).prop_map(|(member, probe)| Event::Probed { member, probe }),
+        8 => (member(), arb_advert()).prop_map(|(member, advert)| Event::Heard { member, advert }),
+        3 => (member(), arb_probe()).prop_map(|(member, probe)| Event::Probed { member, probe }),
         2 => member().prop_map(Event::LinkUp),
         1 => member().prop_map(Event::LinkDown),
 
         1 => Just(Event::PeerSources(vec![IpAddr::from([192, 0, 2, 21])])),
-        6 => claim().prop_map(Event::PeerHeartbeat),
+        6 => arb_peer_claim().prop_map(Event::PeerHeartbeat),
         3 => Just(Event::PeerSilent),
-        1 => (0_u64..6, 0_u8..4).prop_map(|(count, node)| Event::PastEpoch(epoch(count, node))),
-        1 => (0_u64..6, 0_u8..4).prop_map(|(count, node)| Event::SeenEpoch(epoch(count, node))),
+        1 => (0_u64..6, 0_u8..4).prop_map(|(count, node)| Event::PastEpoch(make_epoch(count, node))),
+        1 => (0_u64..6, 0_u8..4).prop_map(|(count, node)| Event::SeenEpoch(make_epoch(count, node))),
         1 => Just(Event::Release(SwitchoverReason::Order)),
         2 => (0_u16..600, 0_u16..600, 0_u16..600)
             .prop_map(|(lost, doubtful, returning)| Event::Tracked(PriorityPenalty {
@@ -262,7 +262,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-fn advert() -> impl Strategy<Value = Advert> {
+fn arb_advert() -> impl Strategy<Value = Advert> {
     (
         prop_oneof![Just(0), Just(100), any::<u8>()],
         1_u16..5,
@@ -275,17 +275,17 @@ fn advert() -> impl Strategy<Value = Advert> {
         })
 }
 
-fn probe() -> impl Strategy<Value = Probe> {
+fn arb_probe() -> impl Strategy<Value = ConflictProbe> {
     (0_u64..6, 0_u8..4, 0_u8..2, any::<bool>()).prop_map(|(count, node, links_down, hears_us)| {
-        Probe {
-            epoch: epoch(count, node),
+        ConflictProbe {
+            epoch: make_epoch(count, node),
             links_down,
             hears_us,
         }
     })
 }
 
-fn claim() -> impl Strategy<Value = PeerClaim> {
+fn arb_peer_claim() -> impl Strategy<Value = PeerClaim> {
     let state = prop_oneof![
         Just(PeerState::Initialize),
         Just(PeerState::Backup),
@@ -298,7 +298,7 @@ fn claim() -> impl Strategy<Value = PeerClaim> {
         |(state, count, priority, lost, hears_us)| PeerClaim {
             node: NodeId(2),
             state,
-            epoch: epoch(count, 2),
+            epoch: make_epoch(count, 2),
             priority: Priority::configured(priority).unwrap(),
             lost,
             parting: None,
@@ -308,6 +308,6 @@ fn claim() -> impl Strategy<Value = PeerClaim> {
     )
 }
 
-fn epoch(count: u64, node: u8) -> Epoch {
+fn make_epoch(count: u64, node: u8) -> Epoch {
     Epoch((count << 8) | u64::from(node))
 }

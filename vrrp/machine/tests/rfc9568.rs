@@ -15,37 +15,40 @@ use vrrp_machine::{
 const SECOND: Duration = Duration::from_secs(1);
 const LOCAL_PRIORITY: u8 = 100;
 
-/// §6.4.1: the address owner does not wait.
+/// RFC 9568 §6.4.1: the address owner becomes Active at startup without waiting.
 #[test]
-fn an_owner_that_starts_advertises_and_announces_and_is_active() {
-    let mut router = router(255, false);
-    let actions = router.handle(RouterEvent::Startup, at(0));
+fn address_owner_advertises_announces_and_is_active_at_startup() {
+    let mut router = new_router(255, false);
+    let actions = router.handle(RouterEvent::Startup, at_ms(0));
     assert_eq!(actions, [Advertise(Priority::OWNER), Announce]);
-    assert_eq!(router.state(), active_until(at(1_000)));
+    assert_eq!(router.state(), active_until(at_ms(1_000)));
 }
 
 /// §6.4.1: a router other than the owner first waits for its own down interval.
 #[test]
-fn a_router_that_starts_listens_for_its_down_interval() {
-    let mut router = router(LOCAL_PRIORITY, false);
-    assert_eq!(router.handle(RouterEvent::Startup, at(0)), []);
-    assert_eq!(router.state(), backup_until(at(0) + down_interval(SECOND)));
+fn non_owner_starts_as_backup_and_waits_for_its_down_interval() {
+    let mut router = new_router(LOCAL_PRIORITY, false);
+    assert_eq!(router.handle(RouterEvent::Startup, at_ms(0)), []);
+    assert_eq!(
+        router.state(),
+        backup_until(at_ms(0) + down_interval(SECOND))
+    );
 }
 
-/// §6.4.2: Shutdown of a Backup is silent.
+/// RFC 9568 §6.4.2: a Backup sends nothing when it shuts down.
 #[test]
 fn a_backup_shuts_down_silently() {
-    let mut router = backup(LOCAL_PRIORITY, false);
-    assert_eq!(router.handle(RouterEvent::Shutdown, at(5)), []);
+    let mut router = backup_router(LOCAL_PRIORITY, false);
+    assert_eq!(router.handle(RouterEvent::Shutdown, at_ms(5)), []);
     assert_eq!(router.state(), RouterState::Initialize);
     assert_eq!(router.next_deadline(), None);
 }
 
-/// §6.4.2: `Active_Down_Timer` fires.
+/// RFC 9568 §6.4.2: a Backup becomes Active when its `Active_Down_Timer` fires.
 #[test]
 fn a_backup_becomes_active_when_the_down_timer_fires_and_not_before() {
-    let mut router = backup(LOCAL_PRIORITY, false);
-    let due = at(0) + down_interval(SECOND);
+    let mut router = backup_router(LOCAL_PRIORITY, false);
+    let due = at_ms(0) + down_interval(SECOND);
     let just_before = Instant::from_nanos(due.as_nanos() - 1);
     assert_eq!(router.handle(RouterEvent::Tick, just_before), []);
     assert_eq!(
@@ -58,61 +61,70 @@ fn a_backup_becomes_active_when_the_down_timer_fires_and_not_before() {
 /// §6.4.2: when the Active router resigns, a Backup waits its skew time and no more.
 #[test]
 fn a_backup_takes_over_one_skew_time_after_the_active_router_resigns() {
-    let mut router = backup(LOCAL_PRIORITY, false);
-    receive_advert(&mut router, 200, HIGHER_ADDRESS, at(0));
-    assert_eq!(receive_advert(&mut router, 0, HIGHER_ADDRESS, at(500)), []);
-    let takeover = at(500) + SECOND * (256 - 100) / 256;
+    let mut router = backup_router(LOCAL_PRIORITY, false);
+    receive_advert(&mut router, 200, HIGHER_ADDRESS, at_ms(0));
+    assert_eq!(
+        receive_advert(&mut router, 0, HIGHER_ADDRESS, at_ms(500)),
+        []
+    );
+    let takeover = at_ms(500) + SECOND * (256 - 100) / 256;
     assert_eq!(router.next_deadline(), Some(takeover));
     assert_eq!(router.handle(RouterEvent::Tick, takeover).len(), 2);
 }
 
-/// §6.4.2: the Active router's interval is adopted, and both timers are computed from it.
+/// RFC 9568 §6.4.2: a Backup adopts the Active router's interval, and computes its skew time and down interval from it.
 #[test]
 fn backup_computes_its_timers_from_the_active_routers_interval() {
-    let mut router = backup(LOCAL_PRIORITY, false);
+    let mut router = backup_router(LOCAL_PRIORITY, false);
     router.handle(
-        RouterEvent::AdvertReceived(advert(200, HIGHER_ADDRESS, 10)),
-        at(100),
+        RouterEvent::AdvertReceived(make_advert(200, HIGHER_ADDRESS, 10)),
+        at_ms(100),
     );
     let fast = Duration::from_millis(100);
-    assert_eq!(router.state(), backup_until(at(100) + down_interval(fast)));
-    receive_advert_with_interval(&mut router, 0, HIGHER_ADDRESS, 10, at(200));
     assert_eq!(
         router.state(),
-        backup_until(at(200) + fast * (256 - 100) / 256)
+        backup_until(at_ms(100) + down_interval(fast))
+    );
+    receive_advert_with_interval(&mut router, 0, HIGHER_ADDRESS, 10, at_ms(200));
+    assert_eq!(
+        router.state(),
+        backup_until(at_ms(200) + fast * (256 - 100) / 256)
     );
 }
 
 /// §6.4.2: with `Preempt_Mode` false, any Active router keeps this one Backup.
 #[test]
 fn backup_without_preemption_accepts_lower_priority_adverts() {
-    let mut router = backup(LOCAL_PRIORITY, false);
-    receive_advert(&mut router, 1, LOWER_ADDRESS, at(700));
+    let mut router = backup_router(LOCAL_PRIORITY, false);
+    receive_advert(&mut router, 1, LOWER_ADDRESS, at_ms(700));
     assert_eq!(
         router.state(),
-        backup_until(at(700) + down_interval(SECOND))
+        backup_until(at_ms(700) + down_interval(SECOND))
     );
 }
 
 /// §6.4.2: with `Preempt_Mode` true, a lower priority is discarded and an equal one is accepted.
 #[test]
 fn preempting_backup_discards_only_lower_priority_adverts() {
-    let mut router = backup(LOCAL_PRIORITY, true);
-    receive_advert(&mut router, LOCAL_PRIORITY - 1, HIGHER_ADDRESS, at(700));
-    assert_eq!(router.state(), backup_until(at(0) + down_interval(SECOND)));
-    receive_advert(&mut router, LOCAL_PRIORITY, LOWER_ADDRESS, at(800));
+    let mut router = backup_router(LOCAL_PRIORITY, true);
+    receive_advert(&mut router, LOCAL_PRIORITY - 1, HIGHER_ADDRESS, at_ms(700));
     assert_eq!(
         router.state(),
-        backup_until(at(800) + down_interval(SECOND))
+        backup_until(at_ms(0) + down_interval(SECOND))
+    );
+    receive_advert(&mut router, LOCAL_PRIORITY, LOWER_ADDRESS, at_ms(800));
+    assert_eq!(
+        router.state(),
+        backup_until(at_ms(800) + down_interval(SECOND))
     );
 }
 
 /// §6.4.3: Shutdown notifies the Backups with priority 0.
 #[test]
 fn an_active_router_that_shuts_down_sends_priority_zero() {
-    let mut router = active(LOCAL_PRIORITY);
+    let mut router = active_router(LOCAL_PRIORITY);
     assert_eq!(
-        router.handle(RouterEvent::Shutdown, at(9_000)),
+        router.handle(RouterEvent::Shutdown, at_ms(9_000)),
         [Advertise(Priority::RELEASE)]
     );
     assert_eq!(router.state(), RouterState::Initialize);
@@ -121,7 +133,7 @@ fn an_active_router_that_shuts_down_sends_priority_zero() {
 /// §6.4.3: `Adver_Timer` fires; the schedule does not drift when the timer is handled late.
 #[test]
 fn active_router_advertises_on_schedule_without_drift() {
-    let mut router = active(LOCAL_PRIORITY);
+    let mut router = active_router(LOCAL_PRIORITY);
     let RouterState::Active { adver_at } = router.state() else {
         panic!("not Active");
     };
@@ -137,57 +149,57 @@ fn active_router_advertises_on_schedule_without_drift() {
     assert_eq!(router.next_deadline(), Some(awake + SECOND));
 }
 
-/// §6.4.3: another router resigns.
+/// RFC 9568 §6.4.3: an Active router advertises at once when another router sends priority 0.
 #[test]
 fn active_router_advertises_at_once_after_receiving_priority_zero() {
-    let mut router = active(LOCAL_PRIORITY);
+    let mut router = active_router(LOCAL_PRIORITY);
     assert_eq!(
-        receive_advert(&mut router, 0, HIGHER_ADDRESS, at(9_000)),
+        receive_advert(&mut router, 0, HIGHER_ADDRESS, at_ms(9_000)),
         [Advertise(Priority::received(LOCAL_PRIORITY))]
     );
-    assert_eq!(router.state(), active_until(at(10_000)));
+    assert_eq!(router.state(), active_until(at_ms(10_000)));
 }
 
-/// §6.4.3: the greater priority wins, and between equals the greater address.
+/// RFC 9568 §6.4.3: an Active router yields to a greater priority, or to a greater address at equal priority.
 #[test]
 fn active_router_yields_to_a_higher_priority_or_address() {
     for (priority, source) in [
         (LOCAL_PRIORITY + 1, LOWER_ADDRESS),
         (LOCAL_PRIORITY, HIGHER_ADDRESS),
     ] {
-        let mut router = active(LOCAL_PRIORITY);
+        let mut router = active_router(LOCAL_PRIORITY);
         assert_eq!(
-            receive_advert_with_interval(&mut router, priority, source, 20, at(9_000)),
+            receive_advert_with_interval(&mut router, priority, source, 20, at_ms(9_000)),
             []
         );
         let adopted = Duration::from_millis(200);
         assert_eq!(
             router.state(),
-            backup_until(at(9_000) + down_interval(adopted))
+            backup_until(at_ms(9_000) + down_interval(adopted))
         );
     }
 }
 
-/// §6.4.3, new in RFC 9568: the winner advertises at once to notify the loser.
+/// RFC 9568 §6.4.3: an Active router that wins against a received advertisement advertises at once to notify the loser.
 #[test]
 fn active_router_advertises_at_once_after_a_losing_advert() {
     for (priority, source) in [
         (LOCAL_PRIORITY - 1, HIGHER_ADDRESS),
         (LOCAL_PRIORITY, LOWER_ADDRESS),
     ] {
-        let mut router = active(LOCAL_PRIORITY);
+        let mut router = active_router(LOCAL_PRIORITY);
         assert_eq!(
-            receive_advert(&mut router, priority, source, at(9_000)),
+            receive_advert(&mut router, priority, source, at_ms(9_000)),
             [Advertise(Priority::received(LOCAL_PRIORITY))]
         );
-        assert_eq!(router.state(), active_until(at(10_000)));
+        assert_eq!(router.state(), active_until(at_ms(10_000)));
     }
 }
 
 /// Events that RFC 9568 §6.4 does not list for a state are ignored.
 #[test]
 fn events_that_do_not_apply_to_a_state_are_ignored() {
-    let received = RouterEvent::AdvertReceived(advert(200, HIGHER_ADDRESS, 100));
+    let received = RouterEvent::AdvertReceived(make_advert(200, HIGHER_ADDRESS, 100));
     for event in [
         RouterEvent::Shutdown,
         RouterEvent::Tick,
@@ -195,41 +207,47 @@ fn events_that_do_not_apply_to_a_state_are_ignored() {
         RouterEvent::Withdraw,
         RouterEvent::Yield,
     ] {
-        let mut fresh = router(LOCAL_PRIORITY, false);
-        assert_eq!(fresh.handle(event, at(1)), []);
+        let mut fresh = new_router(LOCAL_PRIORITY, false);
+        assert_eq!(fresh.handle(event, at_ms(1)), []);
         assert_eq!(fresh.state(), RouterState::Initialize);
     }
     for event in [RouterEvent::Startup, RouterEvent::Promote] {
-        let mut router = active(LOCAL_PRIORITY);
+        let mut router = active_router(LOCAL_PRIORITY);
         let before = router.state();
-        assert_eq!(router.handle(event, at(9_000)), []);
+        assert_eq!(router.handle(event, at_ms(9_000)), []);
         assert_eq!(router.state(), before);
     }
 }
 
-/// The redundancy group's extension events, which are not in the RFC.
+/// A virtual router handles the redundancy group's extension events, which are not in RFC 9568.
 #[test]
 fn promote_withdraw_and_yield_events_change_the_router_state() {
-    let mut router = backup(LOCAL_PRIORITY, false);
+    let mut router = backup_router(LOCAL_PRIORITY, false);
     assert_eq!(
-        router.handle(RouterEvent::Promote, at(5)),
+        router.handle(RouterEvent::Promote, at_ms(5)),
         [Advertise(Priority::received(LOCAL_PRIORITY)), Announce]
     );
     assert_eq!(
-        router.handle(RouterEvent::Withdraw, at(6)),
+        router.handle(RouterEvent::Withdraw, at_ms(6)),
         [Advertise(Priority::RELEASE)]
     );
-    assert_eq!(router.state(), backup_until(at(6) + down_interval(SECOND)));
-    router.handle(RouterEvent::Promote, at(7));
-    assert_eq!(router.handle(RouterEvent::Yield, at(8)), []);
-    assert_eq!(router.state(), backup_until(at(8) + down_interval(SECOND)));
+    assert_eq!(
+        router.state(),
+        backup_until(at_ms(6) + down_interval(SECOND))
+    );
+    router.handle(RouterEvent::Promote, at_ms(7));
+    assert_eq!(router.handle(RouterEvent::Yield, at_ms(8)), []);
+    assert_eq!(
+        router.state(),
+        backup_until(at_ms(8) + down_interval(SECOND))
+    );
 }
 
 const LOWER_ADDRESS: &str = "192.0.2.1";
 const LOCAL_ADDRESS: &str = "192.0.2.2";
 const HIGHER_ADDRESS: &str = "192.0.2.3";
 
-fn at(millis: u64) -> Instant {
+fn at_ms(millis: u64) -> Instant {
     Instant::START + Duration::from_millis(millis)
 }
 
@@ -246,38 +264,38 @@ const fn active_until(adver_at: Instant) -> RouterState {
     RouterState::Active { adver_at }
 }
 
-fn router(priority: u8, preempt_mode: bool) -> VirtualRouter {
+fn new_router(priority: u8, preempt_mode: bool) -> VirtualRouter {
     VirtualRouter::new(RouterPlan {
         vrid: Vrid::new(51).unwrap(),
         family: Family::V4,
         priority: Priority::received(priority),
         interval: AdvertInterval::DEFAULT,
         preempt_mode,
-        source: address(LOCAL_ADDRESS),
+        source: parse_ip(LOCAL_ADDRESS),
     })
 }
 
-fn backup(priority: u8, preempt_mode: bool) -> VirtualRouter {
-    let mut router = router(priority, preempt_mode);
-    router.handle(RouterEvent::Startup, at(0));
+fn backup_router(priority: u8, preempt_mode: bool) -> VirtualRouter {
+    let mut router = new_router(priority, preempt_mode);
+    router.handle(RouterEvent::Startup, at_ms(0));
     router
 }
 
-fn active(priority: u8) -> VirtualRouter {
-    let mut router = backup(priority, false);
-    router.handle(RouterEvent::Tick, at(8_000));
+fn active_router(priority: u8) -> VirtualRouter {
+    let mut router = backup_router(priority, false);
+    router.handle(RouterEvent::Tick, at_ms(8_000));
     router
 }
 
-fn address(text: &str) -> IpAddr {
+fn parse_ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-fn advert(priority: u8, source: &str, centiseconds: u16) -> Advert {
+fn make_advert(priority: u8, source: &str, centiseconds: u16) -> Advert {
     Advert {
         priority: Priority::received(priority),
         interval: AdvertInterval::from_centiseconds(centiseconds).unwrap(),
-        source: address(source),
+        source: parse_ip(source),
     }
 }
 
@@ -298,7 +316,7 @@ fn receive_advert_with_interval(
     now: Instant,
 ) -> Vec<RouterAction> {
     router.handle(
-        RouterEvent::AdvertReceived(advert(priority, source, centiseconds)),
+        RouterEvent::AdvertReceived(make_advert(priority, source, centiseconds)),
         now,
     )
 }

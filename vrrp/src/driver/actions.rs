@@ -7,7 +7,9 @@ use nix::poll::ppoll;
 use nix::sys::time::TimeSpec;
 use types::{Instant, PeerState};
 use vrrp_machine::group::links_down;
-use vrrp_machine::{Action, Cause, Event as MachineEvent, MemberId, Priority, Report, StateName};
+use vrrp_machine::{
+    Action, Event as MachineEvent, GroupReport, MemberId, Priority, StateName, TransitionCause,
+};
 
 use super::Driver;
 use crate::event::{Event, Transition};
@@ -16,13 +18,13 @@ use crate::status::Handover;
 /// The time between the three copies of a priority 0 advertisement. They are repeated so that one lost frame does not
 /// cost a down interval.
 const RESIGN_REPEAT_INTERVAL: Duration = Duration::from_millis(1);
-const RESIGN_REPEATS: u32 = 2;
+const PRIORITY_ZERO_REPEATS: u32 = 2;
 
 /// The cause and timestamps of one step's actions, for the failover timeline.
 #[derive(Debug, Default)]
 struct StepRecord {
-    cause: Option<Cause>,
-    gate_at: Option<Instant>,
+    cause: Option<TransitionCause>,
+    fence_changed_at: Option<Instant>,
     announced_at: Option<Instant>,
 }
 
@@ -30,16 +32,16 @@ impl Driver {
     /// Passes `event` to the state machine, and performs the resulting actions in order.
     pub(super) fn dispatch(&mut self, event: MachineEvent, now: Instant) {
         let actions = self.group.handle(event, now);
-        self.perform(actions, now);
+        self.perform_actions(actions, now);
     }
 
-    pub(super) fn perform(&mut self, actions: Vec<Action>, now: Instant) {
+    pub(super) fn perform_actions(&mut self, actions: Vec<Action>, now: Instant) {
         let mut done = StepRecord::default();
         let acted = !actions.is_empty();
         for action in actions {
-            self.act(action, &mut done, now);
+            self.perform_action(action, &mut done, now);
         }
-        if done.gate_at.is_some() {
+        if done.fence_changed_at.is_some() {
             self.has_unreported_change = true;
             self.next_status_at = now;
         }
@@ -50,12 +52,12 @@ impl Driver {
         }
     }
 
-    fn act(&mut self, action: Action, done: &mut StepRecord, now: Instant) {
+    fn perform_action(&mut self, action: Action, done: &mut StepRecord, now: Instant) {
         match action {
             Action::OpenGate(epoch) => {
                 self.outputs.gate.open(epoch);
-                done.gate_at = Some(self.outputs.clock.now());
-                self.resignations.clear();
+                done.fence_changed_at = Some(self.outputs.clock.now());
+                self.priority_zero_repeats.clear();
             }
             Action::Drain => {
                 self.outputs.gate.start_drain();
@@ -68,15 +70,15 @@ impl Driver {
             Action::Advertise { member, priority } => {
                 self.advertise(member, priority);
                 if priority == Priority::RELEASE {
-                    let again =
-                        (1..=RESIGN_REPEATS).map(|n| (now + RESIGN_REPEAT_INTERVAL * n, member));
-                    self.resignations.extend(again);
+                    let again = (1..=PRIORITY_ZERO_REPEATS)
+                        .map(|n| (now + RESIGN_REPEAT_INTERVAL * n, member));
+                    self.priority_zero_repeats.extend(again);
                 }
             }
             Action::Announce { member } => {
                 if let Some(member) = self.members.get_mut(usize::from(member.0)) {
                     member.announcer.start(now);
-                    if member.announce_due(now) && done.announced_at.is_none() {
+                    if member.send_due_announcements(now) && done.announced_at.is_none() {
                         done.announced_at = Some(self.outputs.clock.now());
                     }
                 }
@@ -88,17 +90,17 @@ impl Driver {
             }
             Action::Heartbeat => self.send_heartbeats(now),
             Action::Report(report) => {
-                if let Report::Transition(change) = report {
+                if let GroupReport::Transition(change) = report {
                     done.cause = Some(change.cause);
                 }
-                self.report(&report, done, now);
+                self.handle_report(&report, done, now);
             }
         }
     }
 
     /// Stops announcing the virtual addresses, and records when the epoch fence changed.
     fn stop_announcing(&mut self, done: &mut StepRecord) {
-        done.gate_at = Some(self.outputs.clock.now());
+        done.fence_changed_at = Some(self.outputs.clock.now());
         for member in &mut self.members {
             member.announcer.stop();
         }
@@ -114,9 +116,9 @@ impl Driver {
         }
     }
 
-    fn report(&mut self, report: &Report, done: &StepRecord, now: Instant) {
+    fn handle_report(&mut self, report: &GroupReport, done: &StepRecord, now: Instant) {
         let event = match *report {
-            Report::Transition(change) => {
+            GroupReport::Transition(change) => {
                 let peer_state = self.peer.map(|it| it.state);
                 let transition = Transition {
                     from: change.from,
@@ -132,45 +134,48 @@ impl Driver {
                     last_seen_at: change.last_heard_at,
                     detected_at: change.detected_at,
                     decided_at: change.decided_at,
-                    gate_at: done.gate_at,
+                    fence_changed_at: done.fence_changed_at,
                     announced_at: done.announced_at,
                 };
                 self.last_transition = Some(transition);
                 if change.from == StateName::Active {
                     self.last_departure = Some(change.cause);
                 }
-                self.transitions += 1;
+                self.transition_count += 1;
                 Event::Transition(transition)
             }
-            Report::Conflict {
+            GroupReport::Conflict {
                 ours: local_epoch,
                 theirs: peer_epoch,
             } => Event::Conflict {
                 local_epoch,
                 peer_epoch,
             },
-            Report::DualActive(report) => {
+            GroupReport::DualActive(report) => {
                 self.last_dual_active = Some(report);
                 return;
             }
-            Report::ConflictOver => {
+            GroupReport::ConflictOver => {
                 self.conflict_over_at = Some(now);
                 Event::ConflictOver
             }
-            Report::HandedOver { after } => {
+            GroupReport::HandedOver { after: duration } => {
                 // A repeated priority 0 advertisement would make the switches relearn the virtual MAC address on this
                 // node's port.
-                self.resignations.clear();
-                self.last_handover = Some(Handover { at: now, after });
-                Event::HandedOver { after }
+                self.priority_zero_repeats.clear();
+                self.last_handover = Some(Handover {
+                    completed_at: now,
+                    duration,
+                });
+                Event::HandedOver { after: duration }
             }
-            Report::EpochRaised { from, to } => Event::EpochRaised { from, to },
-            Report::AdvertsUnheard { peer } => Event::AdvertsMissing { peer },
+            GroupReport::EpochRaised { from, to } => Event::EpochRaised { from, to },
+            GroupReport::AdvertsUnheard { peer } => Event::AdvertsMissing { peer },
         };
         self.emit_event(event);
     }
 
-    /// The priority penalty of the node that is losing the role, when this node changes to state `to`.
+    /// The priority penalty of the node that is losing the active role, when this node changes to state `to`.
     fn former_active_penalty(&self, to: StateName) -> u16 {
         if to == StateName::Active {
             self.peer.map_or(0, |it| it.lost)
@@ -188,19 +193,22 @@ impl Driver {
         }
     }
 
-    pub(super) fn repeat_resignations(&mut self, now: Instant) {
-        while let Some((_, member)) = self.resignations.pop_front_if(|(at, _)| *at <= now) {
+    pub(super) fn repeat_priority_zero(&mut self, now: Instant) {
+        while let Some((_, member)) = self
+            .priority_zero_repeats
+            .pop_front_if(|(at, _)| *at <= now)
+        {
             self.advertise(member, Priority::RELEASE);
         }
     }
 
     /// Sends the remaining priority 0 repeats at shutdown, each with heartbeats.
     pub(super) fn finish_resigning(&mut self) {
-        while let Some((at, _)) = self.resignations.front() {
-            let timeout = TimeSpec::from(self.outputs.clock.until(*at));
+        while let Some((at, _)) = self.priority_zero_repeats.front() {
+            let timeout = TimeSpec::from(self.outputs.clock.time_until(*at));
             let _elapsed = ppoll(&mut [], Some(timeout), None);
             let now = self.outputs.clock.now();
-            self.repeat_resignations(now);
+            self.repeat_priority_zero(now);
             self.send_heartbeats(now);
         }
     }

@@ -31,7 +31,7 @@ impl Driver {
     pub(super) fn check_devices(&mut self, now: Instant) {
         let mut changed = Vec::new();
         for member in &mut self.members {
-            if self.requests.is_leaving(&member.plan) {
+            if self.requests.is_being_removed(&member.plan) {
                 continue;
             }
             let without_carrier = &self.requests.without_carrier;

@@ -22,7 +22,7 @@ impl Driver {
         }
     }
 
-    /// Ends the injected fault once the peer has taken the role or is gone, or the deadline has passed.
+    /// Ends the injected link fault once the peer has taken the active role or is gone, or the deadline has passed.
     pub(super) fn clear_expired_fault(&mut self, now: Instant) {
         let is_taken = self.peer.is_none_or(|peer| peer.state == PeerState::Active);
         let has_ended = |fault: &mut InjectedFault| is_taken || now >= fault.ends_at;

@@ -10,16 +10,16 @@ use super::Driver;
 use crate::plan::ForwardFlooded;
 
 impl Driver {
-    /// A message of the peer has arrived, and the next is due after `interval`.
-    pub(super) fn expect_message(&mut self, interval: Duration, now: Instant) {
-        self.suspect_at = Some(now + interval * 3 / 2);
+    /// Records that a message from the peer has arrived, and that the next one is due after `interval`.
+    pub(super) fn expect_next_message(&mut self, interval: Duration, now: Instant) {
+        self.peer_overdue_at = Some(now + interval * 3 / 2);
     }
 
-    pub(super) fn allow_flooded(&mut self, now: Instant) {
-        self.suspect_at.take_if(|at| *at <= now);
+    pub(super) fn update_flood_forwarding(&mut self, now: Instant) {
+        self.peer_overdue_at.take_if(|at| *at <= now);
         let is_wanted = match self.plan.settings.forward_flooded {
             ForwardFlooded::Never => false,
-            ForwardFlooded::Suspect => self.suspect_at.is_none(),
+            ForwardFlooded::Suspect => self.peer_overdue_at.is_none(),
             ForwardFlooded::Always => true,
         };
         // A peer that lacks a link may get the same frames over the fabric.

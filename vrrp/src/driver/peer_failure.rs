@@ -13,14 +13,17 @@ use types::{Instant, PeerState};
 use vrrp_machine::{Event as MachineEvent, StateName};
 
 use super::Driver;
-use crate::liveness::{CONFIRM_INTERVAL, CONFIRM_PROBES, PROBE_INTERVAL, Path, PathState};
+use crate::liveness::{
+    CONFIRM_PROBE_INTERVAL, PROBE_INTERVAL, PROBES_TO_CONFIRM_FAILURE, PathState, ProbeResults,
+};
 
-/// The schedule of liveness probes.
+/// The schedule of liveness probes to the active peer.
 #[derive(Debug, Default)]
 pub(super) struct PeerWatch {
-    /// The active peer's process; `None` while idle.
-    target: Option<u64>,
-    /// When its heartbeats stopped, and the probes since. Counting probes lets a late thread extend the deadline.
+    /// The start time that identifies the probed active peer's process; `None` while no peer is probed.
+    peer_boot: Option<u64>,
+    /// When the peer's heartbeats stopped, and the number of liveness probes sent since. Counting probes lets a late
+    /// thread extend the deadline.
     confirming: Option<(Instant, u32)>,
     pub(super) next_at: Instant,
 }
@@ -28,29 +31,29 @@ pub(super) struct PeerWatch {
 impl Driver {
     pub(super) fn drain_liveness(&mut self, now: Instant) {
         let is_active = self.is_advertising();
-        let own = is_active.then(|| self.group.claim(false, now).boot);
+        let own = is_active.then(|| self.group.heartbeat_claim(false, now).boot);
         let mut has_replied = false;
         for member in &mut self.members {
             let mut hellos = Vec::new();
-            let other = |frame: &[u8]| hellos.extend(self.link_checks.parse(frame));
-            let (plan, asked, buffer) = (&member.plan, self.watch.target, &mut self.buffer);
+            let other = |frame: &[u8]| hellos.extend(self.link_checks.parse_hello(frame));
+            let (plan, asked, buffer) = (&member.plan, self.watch.peer_boot, &mut self.buffer);
             has_replied |= member.liveness.receive(plan, own, asked, buffer, other);
             for hello in hellos {
-                self.link_checks.receive(member, hello);
+                self.link_checks.on_hello(member, hello);
             }
         }
         if has_replied && self.watch.confirming.is_some() {
-            self.watch_peer(None, now);
+            self.reset_peer_watch(None, now);
         }
     }
 
     pub(super) fn probe_peer(&mut self, now: Instant) {
-        let target = self.peer.map_or(self.watch.target, |peer| {
+        let target = self.peer.map_or(self.watch.peer_boot, |peer| {
             (peer.state == PeerState::Active).then_some(peer.boot)
         });
         let target = target.filter(|_| self.group.state_name() != StateName::Active);
-        if target != self.watch.target {
-            self.watch_peer(target, now);
+        if target != self.watch.peer_boot {
+            self.reset_peer_watch(target, now);
         }
         if self.peer.is_some() {
             self.watch.confirming = None;
@@ -61,44 +64,46 @@ impl Driver {
             return;
         }
         match self.watch.confirming {
-            Some((since, CONFIRM_PROBES)) => return self.declare_failed(since, now),
+            Some((since, PROBES_TO_CONFIRM_FAILURE)) => {
+                return self.declare_peer_failed(since, now);
+            }
             Some((since, sent)) => {
                 self.watch.confirming = Some((since, sent + 1));
-                self.watch.next_at = self.outputs.clock.now() + CONFIRM_INTERVAL;
+                self.watch.next_at = self.outputs.clock.now() + CONFIRM_PROBE_INTERVAL;
             }
             None => {
                 self.watch.next_at = now + PROBE_INTERVAL;
                 for member in &mut self.members {
-                    member.liveness.path.age();
+                    member.liveness.path.advance_age();
                 }
             }
         }
         if let Some(boot) = target {
             let members = self.members.iter_mut();
             for member in members.filter(|it| it.link_up && it.plan.advertises) {
-                member.liveness.ask(&member.plan, boot);
+                member.liveness.send_probe(&member.plan, boot);
             }
         }
     }
 
-    fn watch_peer(&mut self, target: Option<u64>, now: Instant) {
+    fn reset_peer_watch(&mut self, peer_boot: Option<u64>, now: Instant) {
         self.watch = PeerWatch {
-            target,
+            peer_boot,
             confirming: None,
             next_at: now,
         };
         for member in &mut self.members {
-            member.liveness.path = Path::default();
+            member.liveness.path = ProbeResults::default();
         }
     }
 
-    fn declare_failed(&mut self, since: Instant, now: Instant) {
+    fn declare_peer_failed(&mut self, since: Instant, now: Instant) {
         let members = self.members.iter();
         let verified = members.filter(|it| it.liveness.path.state() != PathState::Unknown);
         for member in verified.map(|it| it.id).collect::<Vec<_>>() {
-            // An advertisement in the second half of this time, while the probes were sent, overrules them.
+            // An advertisement in the second half of this time, while the probes were sent, cancels the timeout.
             self.dispatch(MachineEvent::RouterSilent(member, (now - since) * 2), now);
         }
-        self.watch_peer(None, now);
+        self.reset_peer_watch(None, now);
     }
 }

@@ -12,7 +12,7 @@ use crate::plan::StartError;
 use crate::socket::close_in_background;
 
 impl Driver {
-    pub(super) fn follow_settings(&mut self, now: Instant) {
+    pub(super) fn apply_changed_settings(&mut self, now: Instant) {
         let wanted = self.requests.settings();
         if Arc::ptr_eq(&wanted, &self.last_settings) {
             return;
@@ -24,9 +24,13 @@ impl Driver {
     }
 
     fn reconfigure(&mut self, wanted: &BoundSettings, now: Instant) -> Result<(), StartError> {
-        let boot = self.group.claim(false, now).boot;
-        let plan = self.plan.for_machine(&wanted.settings, boot)?;
-        let origins: Vec<_> = wanted.members.iter().map(|it| self.origin(it)).collect();
+        let boot = self.group.heartbeat_claim(false, now).boot;
+        let plan = self.plan.to_machine_plan(&wanted.settings, boot)?;
+        let origins: Vec<_> = wanted
+            .members
+            .iter()
+            .map(|it| self.member_origin(it))
+            .collect();
         let actions = self.group.reconfigure(plan, &origins, now);
         let actions = actions.map_err(StartError::Group)?;
 
@@ -47,19 +51,19 @@ impl Driver {
             }
             self.members.push(member);
         }
-        // These refer to the old member IDs.
-        self.resignations.clear();
+        // Pending priority 0 repeats refer to the old member IDs.
+        self.priority_zero_repeats.clear();
         self.plan.settings.clone_from(&wanted.settings);
         self.links.set_timers(&self.plan);
         self.neighbors.set_interval(self.group.tracking_interval());
-        self.neighbors.reconfigure(&self.tracked, now);
-        self.perform(actions, now);
+        self.neighbors.reconfigure(&self.neighbor_plans, now);
+        self.perform_actions(actions, now);
         self.check_devices(now);
         self.next_status_at = now;
         Ok(())
     }
 
-    fn origin(&self, wanted: &BoundMember) -> MemberOrigin {
+    fn member_origin(&self, wanted: &BoundMember) -> MemberOrigin {
         let mut members = self.members.iter();
         match members.find(|it| wanted.plan.is_same_router(&it.plan)) {
             Some(member) => MemberOrigin::Kept(member.id),

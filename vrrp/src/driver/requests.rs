@@ -7,15 +7,16 @@ use vrrp_machine::{Event as MachineEvent, StateName};
 
 use super::Driver;
 
-/// A second higher epoch within this time proves that the peer is active.
-const PAST_EPOCH_HOLD: Duration = Duration::from_secs(30);
+/// After this node has overridden a higher recorded epoch as stale, a second one within this time is taken as proof
+/// that the peer is active.
+const STALE_EPOCH_HOLD_TIME: Duration = Duration::from_secs(30);
 
 impl Driver {
     pub(super) fn handle_requests(&mut self, now: Instant) {
         let seen = self.requests.seen_epoch();
         if seen > self.seen_epoch {
             self.seen_epoch = seen;
-            self.follow_recorded_epoch(seen, now);
+            self.on_recorded_epoch(seen, now);
         }
         if let Some(epoch) = self.requests.take_other_groups_epoch() {
             self.dispatch(MachineEvent::OtherGroupsEpoch(epoch), now);
@@ -55,18 +56,19 @@ impl Driver {
             self.dispatch(MachineEvent::Paired(self.is_paired), now);
         }
         self.apply_neighbor_config(now);
-        self.follow_settings(now);
+        self.apply_changed_settings(now);
     }
 
-    /// A starting peer joins Raft before it opens its heartbeat sockets, and its log may hold an epoch of its previous run.
-    fn follow_recorded_epoch(&mut self, seen: Epoch, now: Instant) {
+    /// Passes an epoch from the control group to the state machine, as stale if the peer appears to be down. A starting
+    /// peer joins Raft before it opens its heartbeat sockets, and its log may hold an epoch of its previous run.
+    fn on_recorded_epoch(&mut self, seen: Epoch, now: Instant) {
         let is_past = self.is_advertising()
             && seen > self.group.highest_epoch()
             && self.peer.is_none()
             && (self.links.is_refused() || self.links.status().iter().all(|it| it.received == 0))
             && self
                 .past_epoch_at
-                .is_none_or(|at| now - at > PAST_EPOCH_HOLD);
+                .is_none_or(|at| now - at > STALE_EPOCH_HOLD_TIME);
         if is_past {
             self.past_epoch_at = Some(now);
             self.dispatch(MachineEvent::PastEpoch(seen), now);

@@ -37,14 +37,14 @@ pub(super) fn initial_status(
         detection_skew: Duration::ZERO,
         preempt: plan.settings.preempt,
         interval: plan.settings.interval,
-        heartbeat: plan.heartbeat_interval(),
+        heartbeat_interval: plan.heartbeat_interval(),
         last_transition: None,
-        last_departure: None,
+        last_step_down_cause: None,
         last_handover: None,
         last_dual_active: None,
         is_held_by_probes: false,
         conflict_over_at: None,
-        transitions: 0,
+        transition_count: 0,
         peer: None,
         is_peer_alive: false,
         members: Vec::new(),
@@ -61,7 +61,7 @@ pub(super) fn initial_status(
 impl Driver {
     /// Replaces the status snapshot, and reports a change of state. If the event queue is full, the next call repeats
     /// the report.
-    pub(super) fn publish(&mut self, now: Instant) {
+    pub(super) fn publish_status(&mut self, now: Instant) {
         self.next_status_at = now + STATUS_INTERVAL;
         let status = Arc::new(self.snapshot(now));
         self.has_unreported_change |= !self.status.load().has_same_states(&status);
@@ -94,14 +94,14 @@ impl Driver {
             },
             preempt: self.plan.settings.preempt,
             interval: self.plan.settings.interval,
-            heartbeat: self.plan.heartbeat_interval(),
+            heartbeat_interval: self.plan.heartbeat_interval(),
             last_transition: self.last_transition,
-            last_departure: self.last_departure,
+            last_step_down_cause: self.last_departure,
             last_handover: self.last_handover,
             last_dual_active: self.last_dual_active,
             is_held_by_probes: self.group.is_held_by_probes(now),
             conflict_over_at: self.conflict_over_at,
-            transitions: self.transitions,
+            transition_count: self.transition_count,
             peer: self.peer.map(|claim| PeerStatus {
                 node: claim.node,
                 state: claim.state,

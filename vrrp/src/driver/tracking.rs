@@ -10,11 +10,11 @@ impl Driver {
     /// Applies any change to the configured list of tracked neighbours.
     pub(super) fn apply_neighbor_config(&mut self, now: Instant) {
         let wanted = self.requests.neighbors();
-        if !std::sync::Arc::ptr_eq(&wanted, &self.tracked) {
+        if !std::sync::Arc::ptr_eq(&wanted, &self.neighbor_plans) {
             self.neighbors.reconfigure(&wanted, now);
             self.plan.neighbors = wanted.to_vec();
             self.links.set_timers(&self.plan);
-            self.tracked = wanted;
+            self.neighbor_plans = wanted;
         }
         self.update_tracking_penalty(now);
     }

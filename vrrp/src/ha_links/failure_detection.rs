@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use types::Instant;
 
-use crate::link::Progress;
+use crate::link::HeartbeatProgress;
 
 /// The maximum time between two heartbeats when there are several links to compare.
 pub(super) const MAX_SEND_INTERVAL: Duration = Duration::from_millis(10);
-/// How far the best link may advance before a stalled link counts as failed: two heartbeats are tolerated, three are
-/// not.
+/// How far the heartbeats of the best HA link may advance before a stalled link counts as failed: two heartbeats are
+/// tolerated, three are not.
 const STALL_TIMEOUT: Duration = Duration::from_millis(25);
-/// A link that recovers within this time was only congested. Its stall timeout is doubled, so that the traffic that
-/// congests it can get through.
+/// An HA link that recovers within this time counts as congested, not failed. Its stall timeout is doubled, so that the
+/// traffic that congests it can get through.
 const MAX_CONGESTION_STALL: Duration = Duration::from_millis(300);
 /// How often a link's stall timeout may be doubled.
 const MAX_TIMEOUT_DOUBLINGS: u8 = 4;
@@ -28,14 +28,14 @@ const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LinkSample {
     pub(super) peer_address: IpAddr,
-    pub(super) progress: Progress,
+    pub(super) progress: HeartbeatProgress,
 }
 
-/// Compares the heartbeat progress of the links.
+/// Detects failed HA links by comparing the heartbeats that each has delivered.
 #[derive(Debug, Default)]
 pub(super) struct FailureDetector {
     links: Vec<LinkProgress>,
-    dead: BTreeSet<IpAddr>,
+    failed_addresses: BTreeSet<IpAddr>,
 }
 
 impl FailureDetector {
@@ -48,7 +48,7 @@ impl FailureDetector {
     ) -> Option<BTreeSet<IpAddr>> {
         self.links.resize_with(links.len(), LinkProgress::default);
         let progress = || links.clone().map(|link| link.progress);
-        let best = Progress {
+        let best = HeartbeatProgress {
             received: progress().filter_map(|it| it.received).max(),
             echoed: progress().filter_map(|it| it.echoed).max(),
         };
@@ -61,18 +61,18 @@ impl FailureDetector {
             |end: &IpAddr| living.clone().count() > 0 && living.clone().all(|other| other != *end);
         let addresses = links.clone().map(|link| link.peer_address);
         let dead: BTreeSet<_> = addresses.filter(is_dead).collect();
-        (dead != self.dead).then(|| {
-            self.dead.clone_from(&dead);
+        (dead != self.failed_addresses).then(|| {
+            self.failed_addresses.clone_from(&dead);
             dead
         })
     }
 }
 
-/// The progress of one link in both directions.
+/// The heartbeat progress and failure state of one HA link, in both directions.
 #[derive(Debug, Default)]
 struct LinkProgress {
-    inward: DirectionProgress,
-    outward: DirectionProgress,
+    inbound: DirectionProgress,
+    outbound: DirectionProgress,
     is_dead: bool,
     died_at: Instant,
     /// When the link last stalled for longer than the initial stall timeout.
@@ -81,9 +81,9 @@ struct LinkProgress {
 }
 
 impl LinkProgress {
-    fn update(&mut self, own: Progress, best: Progress, now: Instant) {
-        let inward = self.inward.stall_time(own.received, best.received);
-        let outward = self.outward.stall_time(own.echoed, best.echoed);
+    fn update(&mut self, own: HeartbeatProgress, best: HeartbeatProgress, now: Instant) {
+        let inward = self.inbound.stall_time(own.received, best.received);
+        let outward = self.outbound.stall_time(own.echoed, best.echoed);
         let stall = inward.max(outward);
         if stall >= STALL_TIMEOUT {
             self.last_stalled_at = now;
@@ -106,15 +106,16 @@ impl LinkProgress {
 struct DirectionProgress {
     own: Option<Duration>,
     best: Option<Duration>,
-    /// The best link's progress when this link last advanced.
+    /// The newest heartbeat timestamp on any link at the time when this link last delivered one.
     best_at_last_advance: Option<Duration>,
-    /// How often the best link has advanced since this link last did.
+    /// How often another link has delivered a newer heartbeat since this link last delivered one.
     times_overtaken: u8,
 }
 
 impl DirectionProgress {
-    /// How far the best link has advanced without this one. A single advance is ignored, because either node's thread
-    /// may stall between two links.
+    /// Records the newest heartbeat timestamps of this link (`own`) and of all links (`best`), and returns for how long
+    /// this link has lagged. A single missed heartbeat is ignored, because either node's thread may stall between two
+    /// links.
     fn stall_time(&mut self, own: Option<Duration>, best: Option<Duration>) -> Duration {
         let has_moved = own.is_some() && own != self.own;
         // Nothing had arrived on any link, or the sender has restarted.
@@ -142,12 +143,15 @@ mod tests {
     fn link_fails_after_missing_three_heartbeats_that_another_link_delivers() {
         let silent = |ms| progress_at(if (100..600).contains(&ms) { 100 } else { ms });
         assert_eq!(state_changes(silent), [(130, true), (600, false)]);
-        assert_eq!(state_changes(|_| Progress::default()), [(30, true)]);
+        assert_eq!(
+            state_changes(|_| HeartbeatProgress::default()),
+            [(30, true)]
+        );
     }
 
     #[test]
     fn unidirectional_link_counts_as_failed() {
-        let one_way = |ms: u64| Progress {
+        let one_way = |ms: u64| HeartbeatProgress {
             echoed: progress_at(ms.min(100)).echoed,
             ..progress_at(ms)
         };
@@ -170,8 +174,8 @@ mod tests {
         let mut detector = FailureDetector::default();
         for (first, second) in [(0, 0), (0, 500), (0, 500), (510, 510)] {
             let links = [
-                link_to(1, progress_at(first)),
-                link_to(2, progress_at(second)),
+                link_sample(1, progress_at(first)),
+                link_sample(2, progress_at(second)),
             ];
             assert_eq!(detector.update(&links.into_iter(), Instant::START), None);
         }
@@ -182,22 +186,28 @@ mod tests {
         let (mut same_address, mut silent) =
             (FailureDetector::default(), FailureDetector::default());
         for ms in (0..100).step_by(10) {
-            let links = [link_to(1, progress_at(0)), link_to(1, progress_at(ms))];
+            let links = [
+                link_sample(1, progress_at(0)),
+                link_sample(1, progress_at(ms)),
+            ];
             assert_eq!(
                 same_address.update(&links.into_iter(), Instant::START),
                 None
             );
-            let links = [1, 2].map(|last| link_to(last, Progress::default()));
+            let links = [1, 2].map(|last| link_sample(last, HeartbeatProgress::default()));
             assert_eq!(silent.update(&links.into_iter(), Instant::START), None);
         }
     }
 
-    /// Runs a link with this progress for a minute beside a healthy one. Returns the time in milliseconds of each
-    /// change, and whether the link failed.
-    fn state_changes(progress: impl Fn(u64) -> Progress) -> Vec<(u64, bool)> {
+    /// Simulates a link with the given `progress` for a minute beside a healthy link. Returns the time in milliseconds
+    /// of each state change, and whether the link failed.
+    fn state_changes(progress: impl Fn(u64) -> HeartbeatProgress) -> Vec<(u64, bool)> {
         let mut detector = FailureDetector::default();
         let look = |ms| {
-            let [odd, sound] = [link_to(1, progress(ms)), link_to(2, progress_at(ms))];
+            let [odd, sound] = [
+                link_sample(1, progress(ms)),
+                link_sample(2, progress_at(ms)),
+            ];
             let dead = detector.update(
                 &[odd, sound].into_iter(),
                 Instant::START + Duration::from_millis(ms),
@@ -208,17 +218,17 @@ mod tests {
     }
 
     /// The progress of a link that has delivered all heartbeats up to `ms` in both directions.
-    fn progress_at(ms: u64) -> Progress {
+    fn progress_at(ms: u64) -> HeartbeatProgress {
         let at = Some(Duration::from_millis(ms));
-        Progress {
+        HeartbeatProgress {
             received: at,
             echoed: at,
         }
     }
 
-    fn link_to(last: u8, progress: Progress) -> LinkSample {
+    fn link_sample(last_octet: u8, progress: HeartbeatProgress) -> LinkSample {
         LinkSample {
-            peer_address: IpAddr::from([198, 18, 0, last]),
+            peer_address: IpAddr::from([198, 18, 0, last_octet]),
             progress,
         }
     }

@@ -13,24 +13,24 @@ pub(super) struct HeartbeatCounts {
     pub(super) scattered: u64,
 }
 
-/// Loss is computed over the last one to two periods of this length.
+/// Heartbeat loss is computed over the last one to two periods of this length.
 const LOSS_PERIOD: Duration = Duration::from_secs(10);
 
-/// Scattered loss is reported only from this many lost heartbeats on.
+/// The minimum number of heartbeats lost in short gaps for which a loss percentage is reported.
 const MIN_SCATTERED_LOSSES: u64 = 5;
 
-/// Earlier counter values, from which recent loss is computed.
+/// Earlier heartbeat counters of an HA link, from which its recent loss is computed.
 #[derive(Debug, Default)]
 pub(super) struct RecentLoss {
-    /// The counts at the start of the previous period.
+    /// The heartbeat counters at the start of the previous measurement period.
     previous_period: HeartbeatCounts,
-    /// The counts at the start of the current period.
+    /// The heartbeat counters at the start of the current measurement period.
     current_period: HeartbeatCounts,
     period_started_at: Instant,
 }
 
 impl RecentLoss {
-    /// Starts a new period if one is due. Must be called at least once per period.
+    /// Starts a new loss measurement period if one is due. Must be called at least once per period.
     pub(super) fn update(&mut self, arrivals: HeartbeatCounts, now: Instant) {
         if now.saturating_since(self.period_started_at) >= LOSS_PERIOD {
             self.previous_period = std::mem::replace(&mut self.current_period, arrivals);
@@ -40,7 +40,7 @@ impl RecentLoss {
 
     /// The share of heartbeats that did not arrive, 0 to 1.
     #[expect(clippy::cast_precision_loss, reason = "a ratio for display")]
-    pub(super) fn loss(&self, arrivals: HeartbeatCounts) -> f64 {
+    pub(super) fn loss_ratio(&self, arrivals: HeartbeatCounts) -> f64 {
         let before = self.previous_period;
         let received = arrivals.received.saturating_sub(before.received);
         let lost = arrivals.lost.saturating_sub(before.lost);
@@ -78,7 +78,7 @@ mod tests {
             }
             recent_loss.update(arrivals, Instant::START + Duration::from_secs(second));
             if second % 10 == 4 {
-                shares.push((recent_loss.loss(arrivals) * 100.0).round());
+                shares.push((recent_loss.loss_ratio(arrivals) * 100.0).round());
             }
         }
         assert_eq!(shares, [0.0, 18.0, 9.0, 0.0]);
@@ -101,6 +101,11 @@ mod tests {
 
     #[test]
     fn loss_is_zero_before_any_heartbeat() {
-        assert!(RecentLoss::default().loss(HeartbeatCounts::default()).abs() < f64::EPSILON);
+        assert!(
+            RecentLoss::default()
+                .loss_ratio(HeartbeatCounts::default())
+                .abs()
+                < f64::EPSILON
+        );
     }
 }

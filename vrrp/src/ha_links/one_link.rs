@@ -4,7 +4,7 @@ use std::io;
 use std::os::fd::BorrowedFd;
 
 use types::Instant;
-use wire::icmp::Echo;
+use wire::icmp::EchoCodec;
 
 use super::failure_detection::LinkSample;
 use super::loss::{HeartbeatCounts, RecentLoss};
@@ -18,7 +18,7 @@ use crate::status::LinkStatus;
 const MAX_ICMP_READS: usize = 16;
 
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct HaLink {
     plan: LinkPlan,
     port: PeerSocket,
     pub(super) tracker: LinkTracker,
@@ -29,7 +29,7 @@ pub(super) struct Link {
     /// Whether the last heartbeat could not be sent, which has been logged.
     send_failed: bool,
     /// The number of datagrams that failed authentication or came from a node other than the peer.
-    pub(super) undecoded: u64,
+    pub(super) rejected_datagrams: u64,
     /// Whether a port unreachable error is pending. It takes effect once all earlier heartbeats have been read.
     refusal_pending: bool,
     reported_up: bool,
@@ -46,23 +46,23 @@ pub(super) struct Link {
 #[derive(Debug)]
 struct KernelPinger {
     port: PeerSocket,
-    echo: Echo,
+    echo: EchoCodec,
     sequence: u16,
 }
 
 /// The result of reading an HA link's heartbeat socket.
-pub(super) enum Arrival {
+pub(super) enum SocketRead {
     /// A datagram of this many bytes was read.
     Datagram(usize),
     /// The peer's kernel returned port unreachable. More datagrams may be pending.
-    Refusal,
+    PortUnreachable,
     Nothing,
 }
 
-impl Link {
+impl HaLink {
     /// Opens the link's sockets. `boot` identifies this incarnation of the process.
     pub(super) fn open(plan: &LinkPlan, boot: u64) -> Result<Self, StartError> {
-        let port = PeerSocket::heartbeats(plan);
+        let port = PeerSocket::open_heartbeat(plan);
         Ok(Self {
             port: port.map_err(|cause| StartError::Link {
                 link: plan.name.clone(),
@@ -75,7 +75,7 @@ impl Link {
             sent: 0,
             send_errors: 0,
             send_failed: false,
-            undecoded: 0,
+            rejected_datagrams: 0,
             refusal_pending: false,
             reported_up: false,
             up_transitions: 0,
@@ -89,7 +89,7 @@ impl Link {
         if let Err(error) = &sent
             && error.kind() == io::ErrorKind::ConnectionRefused
         {
-            self.tracker.on_refused();
+            self.tracker.on_port_unreachable();
             sent = self.port.send(datagram);
         }
         match sent {
@@ -108,30 +108,30 @@ impl Link {
     }
 
     /// Reads pending echo replies, and then the next heartbeat.
-    pub(super) fn receive(&mut self, buffer: &mut [u8]) -> Arrival {
+    pub(super) fn receive(&mut self, buffer: &mut [u8]) -> SocketRead {
         self.read_echo_replies(buffer);
         match self.port.receive(buffer) {
-            Ok(length) => Arrival::Datagram(length),
+            Ok(length) => SocketRead::Datagram(length),
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 self.refusal_pending = true;
-                Arrival::Refusal
+                SocketRead::PortUnreachable
             }
             Err(_) => {
                 // The kernel reports the error ahead of heartbeats that arrived earlier.
                 if std::mem::take(&mut self.refusal_pending) {
-                    self.tracker.on_refused();
+                    self.tracker.on_port_unreachable();
                 }
-                Arrival::Nothing
+                SocketRead::Nothing
             }
         }
     }
 
     /// Checks the link's timeout. Returns whether the link is up, and the change if its state differs from the last
     /// report.
-    pub(super) fn check(&mut self, now: Instant) -> (bool, Option<Event>) {
+    pub(super) fn check_timeout(&mut self, now: Instant) -> (bool, Option<Event>) {
         self.ping_if_due(now);
-        self.recent_loss.update(self.arrivals(), now);
-        let up = self.tracker.check(now);
+        self.recent_loss.update(self.heartbeat_counts(), now);
+        let up = self.tracker.check_timeout(now);
         let has_changed = up != self.reported_up;
         self.reported_up = up;
         self.up_transitions += u64::from(has_changed && up);
@@ -151,7 +151,7 @@ impl Link {
         }
     }
 
-    const fn arrivals(&self) -> HeartbeatCounts {
+    const fn heartbeat_counts(&self) -> HeartbeatCounts {
         HeartbeatCounts {
             received: self.tracker.received(),
             lost: self.tracker.lost(),
@@ -193,14 +193,14 @@ impl Link {
         }
     }
 
-    pub(super) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+    pub(super) fn poll_fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let kernel = self.pinger.as_ref();
-        let echoes = kernel.and_then(|kernel| kernel.port.readable());
-        self.port.readable().into_iter().chain(echoes)
+        let echoes = kernel.and_then(|kernel| kernel.port.poll_fd());
+        self.port.poll_fd().into_iter().chain(echoes)
     }
 
     pub(super) fn status(&self) -> LinkStatus {
-        let arrivals = self.arrivals();
+        let arrivals = self.heartbeat_counts();
         let HeartbeatCounts { received, lost, .. } = arrivals;
         LinkStatus {
             name: self.plan.name.clone(),
@@ -217,23 +217,23 @@ impl Link {
             received,
             lost,
             // While the link is down, the gap's size is unknown until the next heartbeat arrives.
-            loss: if self.tracker.is_up() {
-                self.recent_loss.loss(arrivals)
+            loss_ratio: if self.tracker.is_up() {
+                self.recent_loss.loss_ratio(arrivals)
             } else {
                 1.0
             },
-            scattered_percent: self.recent_loss.scattered_percent(arrivals),
-            refused: self.undecoded + self.tracker.replayed(),
+            scattered_loss_percent: self.recent_loss.scattered_percent(arrivals),
+            rejected_datagrams: self.rejected_datagrams + self.tracker.replayed(),
         }
     }
 }
 
 impl KernelPinger {
     fn open(link: &LinkPlan, boot: u64) -> Option<Self> {
-        match PeerSocket::echoes(link) {
+        match PeerSocket::open_icmp(link) {
             Ok(port) => Some(Self {
                 port,
-                echo: Echo::new(link.remote.ip(), u16::try_from(boot & 0xffff).unwrap_or(0)),
+                echo: EchoCodec::new(link.remote.ip(), u16::try_from(boot & 0xffff).unwrap_or(0)),
                 sequence: 0,
             }),
             Err(error) => {

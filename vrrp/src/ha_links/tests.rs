@@ -12,7 +12,7 @@ use crate::plan::LinkPlan;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Opens one HA link on loopback. Returns the socket of the simulated peer, and the local end.
-fn link() -> (UdpSocket, HaLinks) {
+fn loopback_link() -> (UdpSocket, HaLinks) {
     let remote = UdpSocket::bind("127.0.0.1:0").unwrap();
     remote.set_nonblocking(true).unwrap();
     let plan = GroupPlan {
@@ -43,7 +43,7 @@ fn link() -> (UdpSocket, HaLinks) {
     (remote, links)
 }
 
-fn claim(node: u8) -> PeerClaim {
+fn backup_claim(node: u8) -> PeerClaim {
     PeerClaim {
         node: NodeId(node),
         state: PeerState::Backup,
@@ -57,7 +57,7 @@ fn claim(node: u8) -> PeerClaim {
 }
 
 /// The source address of a pending heartbeat, if one has arrived.
-fn received_from(remote: &UdpSocket) -> Option<SocketAddr> {
+fn heartbeat_source(remote: &UdpSocket) -> Option<SocketAddr> {
     let mut buffer = [0; 256];
     remote.recv_from(&mut buffer).ok().map(|(_, from)| from)
 }
@@ -66,11 +66,11 @@ fn received_from(remote: &UdpSocket) -> Option<SocketAddr> {
 fn accepts_heartbeat(
     remote: &UdpSocket,
     links: &mut HaLinks,
-    (node, boot): (u8, u64),
+    (node, incarnation): (u8, u64),
     to: SocketAddr,
 ) -> bool {
-    let claim = claim(node);
-    let datagram = Datagram {
+    let claim = backup_claim(node);
+    let datagram = HeartbeatFields {
         node: claim.node,
         state: claim.state,
         priority: claim.priority.get(),
@@ -78,44 +78,45 @@ fn accepts_heartbeat(
         switchover_reason: claim.parting,
         epoch: claim.epoch,
         interval: HEARTBEAT_INTERVAL,
-        boot,
+        incarnation,
         sequence: 1,
-        sent_at: 1,
+        sent_at_ns: 1,
         echo: None,
-        sources: Vec::new(),
+        vrrp_sources: Vec::new(),
     };
     let mut bytes = Vec::new();
     links.codec.encode(&datagram, &mut bytes);
     remote.send_to(&bytes, to).unwrap();
-    let next = links.next(0, &mut [0; 1024], Instant::from_nanos(1));
+    let next = links.read_next(0, &mut [0; 1024], Instant::from_nanos(1));
     matches!(next, LinkRead::Heartbeat(fresh) if fresh.claim.node == claim.node)
 }
 
 #[test]
 fn heartbeats_are_sent_only_while_a_peer_is_expected() {
-    let (remote, mut links) = link();
-    let send = |links: &mut HaLinks| links.send(claim(1), Vec::new(), Instant::from_nanos(1));
+    let (remote, mut links) = loopback_link();
+    let send =
+        |links: &mut HaLinks| links.send(backup_claim(1), Vec::new(), Instant::from_nanos(1));
     send(&mut links);
-    assert_eq!(received_from(&remote), None);
-    assert!(!links.send_due(Instant::from_nanos(1)));
+    assert_eq!(heartbeat_source(&remote), None);
+    assert!(!links.is_send_due(Instant::from_nanos(1)));
     assert_eq!(links.next_deadline(), None);
 
     links.expect_peer(Some(NodeId(2)));
-    assert!(links.send_due(Instant::from_nanos(1)));
+    assert!(links.is_send_due(Instant::from_nanos(1)));
     send(&mut links);
-    assert!(received_from(&remote).is_some());
+    assert!(heartbeat_source(&remote).is_some());
 
     links.expect_peer(None);
     send(&mut links);
-    assert_eq!(received_from(&remote), None);
+    assert_eq!(heartbeat_source(&remote), None);
 }
 
 #[test]
 fn heartbeats_of_a_replacement_peer_are_accepted_and_the_former_peers_rejected() {
-    let (remote, mut links) = link();
+    let (remote, mut links) = loopback_link();
     links.expect_peer(Some(NodeId(2)));
-    links.send(claim(1), Vec::new(), Instant::from_nanos(1));
-    let us = received_from(&remote).unwrap();
+    links.send(backup_claim(1), Vec::new(), Instant::from_nanos(1));
+    let us = heartbeat_source(&remote).unwrap();
     assert!(accepts_heartbeat(&remote, &mut links, (2, 100), us));
     assert!(!accepts_heartbeat(&remote, &mut links, (3, 101), us));
     // A removed node may still be forwarding, so its heartbeats are accepted while no peer is expected.
@@ -126,5 +127,8 @@ fn heartbeats_of_a_replacement_peer_are_accepted_and_the_former_peers_rejected()
     links.expect_peer(Some(NodeId(3)));
     assert!(accepts_heartbeat(&remote, &mut links, (3, 50), us));
     assert!(!accepts_heartbeat(&remote, &mut links, (2, 103), us));
-    assert_eq!(links.status().first().map(|link| link.refused), Some(2));
+    assert_eq!(
+        links.status().first().map(|link| link.rejected_datagrams),
+        Some(2)
+    );
 }

@@ -22,10 +22,10 @@ pub(super) struct ProbeSockets {
     pub(super) device: Device,
     pub(super) source: IpAddr,
     /// The socket for ARP replies or neighbour advertisements from the on-link neighbour.
-    presence: FramePort,
+    link_layer_port: FramePort,
     /// The socket for echo or TCP replies, if a remote host or a service is tracked.
     replies: Option<FramePort>,
-    page: Option<HttpProbe>,
+    http_probe: Option<HttpProbe>,
     /// The random start of the probes' sequence numbers, so that replies cannot be forged off-path.
     sequence_base: u64,
     pub(super) http_status: Option<u16>,
@@ -42,27 +42,28 @@ pub(super) struct ProbeReplies {
 impl ProbeSockets {
     pub(super) fn open(plan: &NeighborPlan) -> Option<Self> {
         let device = plan.resolved_device?;
-        let presence = FramePort::open(device, &Filter::neighbor_replies(plan.on_link())).ok()?;
+        let link_layer_port =
+            FramePort::open(device, &Filter::neighbor_replies(plan.on_link_address())).ok()?;
         // A unicast solicitation needs a source address to be answered (RFC 4861 §7.1.1).
         let source = match plan.source {
             IpAddr::V6(address) if address.is_unspecified() => device.mac.link_local().into(),
             source @ (IpAddr::V4(_) | IpAddr::V6(_)) => source,
         };
         let replies = match (plan.tcp_port, plan.gateway) {
-            (Some(port), _) => Some(Filter::service((plan.address, port), source)),
-            (None, Some(_)) => Some(Filter::echoes(plan.address)),
+            (Some(port), _) => Some(Filter::tcp_replies((plan.address, port), source)),
+            (None, Some(_)) => Some(Filter::echo_replies(plan.address)),
             (None, None) => None,
         };
         let replies = replies.map(|filter| FramePort::open(device, &filter));
         let page = plan.tcp_port.zip(plan.http_path.as_ref());
         Some(Self {
-            page: page
+            http_probe: page
                 .map(|(port, path)| HttpProbe::new(source, (plan.address, port).into(), path)),
             http_status: None,
             sequence_base: RandomState::new().hash_one(plan.address),
             device,
             source,
-            presence,
+            link_layer_port,
             replies: replies.transpose().ok()?,
         })
     }
@@ -75,8 +76,8 @@ impl ProbeSockets {
         reply: &mut Vec<u8>,
     ) -> ProbeReplies {
         let mut received = ProbeReplies::default();
-        self.presence.for_each_frame(buffer, |frame| {
-            if let Some(mac) = presence::neighbor_reply(frame, plan.on_link()) {
+        self.link_layer_port.for_each_frame(buffer, |frame| {
+            if let Some(mac) = presence::neighbor_reply(frame, plan.on_link_address()) {
                 received.mac = Some(mac);
                 received.is_answered |= self.replies.is_none();
             }
@@ -84,15 +85,15 @@ impl ProbeSockets {
         if let Some(replies) = &self.replies {
             let ends = (self.source, plan.address);
             replies.for_each_frame(buffer, |frame| {
-                if let Some(page) = &mut self.page {
+                if let Some(page) = &mut self.http_probe {
                     let status = page.receive(frame, reply);
                     received.is_answered |=
                         status.is_some_and(|status| HEALTHY_HTTP_STATUS.contains(&status));
                     self.http_status = status.or(self.http_status);
-                    send(replies, reply);
-                } else if presence::is_accepted(frame, ends, reply) {
+                    send_if_nonempty(replies, reply);
+                } else if presence::reset_if_syn_ack(frame, ends, reply) {
                     received.is_answered = true;
-                    send(replies, reply);
+                    send_if_nonempty(replies, reply);
                 }
                 received.is_answered |= presence::is_ping_reply(frame, ends.0, ends.1);
             });
@@ -109,8 +110,8 @@ impl ProbeSockets {
         frame: &mut Vec<u8>,
     ) {
         let sender = (self.device.mac, self.source);
-        if presence::neighbor_request(frame, sender, (known, plan.on_link())).is_ok() {
-            send(&self.presence, frame);
+        if presence::neighbor_request(frame, sender, (known, plan.on_link_address())).is_ok() {
+            send_if_nonempty(&self.link_layer_port, frame);
         }
     }
 
@@ -127,29 +128,29 @@ impl ProbeSockets {
             return;
         };
         let number = self.sequence_base.wrapping_add(number);
-        if let Some(page) = &mut self.page {
+        if let Some(page) = &mut self.http_probe {
             page.abort(frame);
             page.expect_connection(number);
-            send(replies, frame);
+            send_if_nonempty(replies, frame);
         }
         let (sender, host) = ((self.device.mac, self.source), (mac, plan.address));
         let written = match plan.tcp_port {
             None => presence::ping(frame, sender, host, number),
-            Some(port) => presence::connect(frame, sender, host, (port, number)),
+            Some(port) => presence::tcp_probe(frame, sender, host, (port, number)),
         };
         if written.is_ok() {
-            send(replies, frame);
+            send_if_nonempty(replies, frame);
         }
     }
 
-    pub(super) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        let ports = std::iter::once(&self.presence).chain(&self.replies);
-        ports.map(FramePort::readable)
+    pub(super) fn poll_fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        let ports = std::iter::once(&self.link_layer_port).chain(&self.replies);
+        ports.map(FramePort::poll_fd)
     }
 }
 
 /// Sends `frame` unless it is empty. Errors are ignored: the probe goes unanswered, or the host's connection times out.
-fn send(port: &FramePort, frame: &[u8]) {
+fn send_if_nonempty(port: &FramePort, frame: &[u8]) {
     if !frame.is_empty() {
         let _unsent = port.send(frame);
     }

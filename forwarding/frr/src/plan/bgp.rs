@@ -2,16 +2,19 @@
 
 use config::valid::{Bgp, BgpNeighbor, RestartMode};
 
-use super::route_map::{OWN, RouteMap};
+use super::route_map::{OWN_AS_PATH_LIST, RouteMap};
 use super::{PlanInputs, Stanza, source_name};
 
-const RESTART: &str = "bgp graceful-restart";
+const GRACEFUL_RESTART_CMD: &str = "bgp graceful-restart";
 
 pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
-    let own = format!("bgp as-path access-list {OWN} seq 5 permit ^$");
+    let own = format!("bgp as-path access-list {OWN_AS_PATH_LIST} seq 5 permit ^$");
     let (mut text, mut router) = (vec![Stanza::line(own)], global_settings(inputs, bgp));
-    let mut families = [family(bgp, false, &mut text), family(bgp, true, &mut text)];
-    for neighbor in inputs.neighbors() {
+    let mut families = [
+        address_family_lines(bgp, false, &mut text),
+        address_family_lines(bgp, true, &mut text),
+    ];
+    for neighbor in inputs.reachable_bgp_neighbors() {
         router.extend(neighbor_settings(bgp, neighbor));
         let (address, [v4, v6]) = (neighbor.address, &mut families);
         let family = if address.is_ipv4() { v4 } else { v6 };
@@ -20,7 +23,7 @@ pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
             ("in", RouteMap::inbound(bgp, neighbor)),
             ("out", RouteMap::outbound(inputs, bgp, neighbor)),
         ] {
-            let name = map.define(direction, &mut text);
+            let name = map.append_definition(direction, &mut text);
             family.push(line(&format!("route-map {name} {direction}")).replaceable());
         }
         family.extend(prefix_limit(neighbor).map(|it| line("maximum-prefix").with_value(&it)));
@@ -38,7 +41,7 @@ pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
 
 /// The bfdd configuration, with a profile for each BGP neighbour that uses BFD; `None` if none does.
 pub(super) fn bfdd_config(inputs: PlanInputs<'_>) -> Option<Vec<Stanza>> {
-    let profiles = inputs.neighbors().filter_map(|neighbor| {
+    let profiles = inputs.reachable_bgp_neighbors().filter_map(|neighbor| {
         let (interval, multiplier) = neighbor.bfd?;
         let inner = [
             format!("transmit-interval {}", interval.as_millis()),
@@ -64,8 +67,11 @@ fn global_settings(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
         // Otherwise End-of-RIB might be sent before zebra has confirmed the route.
         "no bgp network import-check".to_owned(),
         format!("timers bgp {} {hold}", hold / 3),
-        format!("{RESTART} stalepath-time {}", bgp.stale_routes_time_s),
-        format!("{RESTART} select-defer-time {defer}"),
+        format!(
+            "{GRACEFUL_RESTART_CMD} stalepath-time {}",
+            bgp.stale_routes_time_s
+        ),
+        format!("{GRACEFUL_RESTART_CMD} select-defer-time {defer}"),
     ];
     let lines = lines.into_iter().map(Stanza::line);
     // FRR 10 changed the default, and would reject the routes of a transparent route server (RFC 7947 §2.2.2).
@@ -75,16 +81,22 @@ fn global_settings(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
     lines.chain(first_as).chain(restart).collect()
 }
 
-/// The graceful restart settings. The capability is negotiated only when a session starts, so a change restarts the
-/// daemon.
+/// The BGP graceful restart settings. The capability is negotiated only when a session starts, so a change restarts
+/// bgpd.
 fn graceful_restart_settings(bgp: &Bgp) -> impl Iterator<Item = Stanza> {
     let mut lines = match bgp.restart {
-        RestartMode::Disabled => vec![format!("{RESTART}-disable")],
+        RestartMode::Disabled => vec![format!("{GRACEFUL_RESTART_CMD}-disable")],
         RestartMode::Helper => Vec::new(),
         // The FIB is always preserved, because the data plane keeps it independently of FRR.
-        RestartMode::Enabled => vec![RESTART.to_owned(), format!("{RESTART} preserve-fw-state")],
+        RestartMode::Enabled => vec![
+            GRACEFUL_RESTART_CMD.to_owned(),
+            format!("{GRACEFUL_RESTART_CMD} preserve-fw-state"),
+        ],
     };
-    lines.push(format!("{RESTART} restart-time {}", bgp.restart_time_s));
+    lines.push(format!(
+        "{GRACEFUL_RESTART_CMD} restart-time {}",
+        bgp.restart_time_s
+    ));
     lines.into_iter().map(|it| Stanza::line(it).startup_only())
 }
 
@@ -119,14 +131,15 @@ fn prefix_limit(neighbor: &BgpNeighbor) -> Option<String> {
     })
 }
 
-/// The lines of an address family. Their route-maps are appended to `maps`.
-fn family(bgp: &Bgp, is_v6: bool, maps: &mut Vec<Stanza>) -> Vec<Stanza> {
+/// Generates the bgpd configuration lines of one address family, and appends the route-maps that they use to `maps`.
+fn address_family_lines(bgp: &Bgp, is_v6: bool, maps: &mut Vec<Stanza>) -> Vec<Stanza> {
     let networks = bgp.networks.iter();
     let networks = networks.filter(|it| it.addr().is_ipv6() == is_v6);
     let sources = bgp.redistribute.iter().map(|it| {
         let source = source_name(it.source, is_v6);
         // Always name a route-map, even without a policy, because bgpd keeps the old one when a command names none.
-        let map = RouteMap::filter(it.policy.as_deref(), is_v6, bgp.local_as).define(source, maps);
+        let map = RouteMap::for_route_source(it.policy.as_deref(), is_v6, bgp.local_as)
+            .append_definition(source, maps);
         Stanza::line(format!("redistribute {source}")).with_value(&format!("route-map {map}"))
     });
     let own = networks.map(|it| Stanza::line(format!("network {it}")));

@@ -7,15 +7,15 @@ use config::valid::{
 };
 
 use super::route_map::RouteMap;
-use super::{PlanInputs, Stanza, device, source_name};
+use super::{PlanInputs, Stanza, frr_device_name, source_name};
 
-/// A link on which a graceful restart is announced.
+/// A link on which an OSPF graceful restart is announced by Grace-LSAs.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct RestartLink {
     pub(crate) router_id: Ipv4Addr,
     pub(crate) interface: OspfInterface,
     pub(crate) source: IpAddr,
-    pub(crate) period_s: u16,
+    pub(crate) grace_period_s: u16,
 }
 
 pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
@@ -44,7 +44,8 @@ pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
         let Some(policy) = &it.policy else {
             return line;
         };
-        let map = RouteMap::filter(Some(policy), is_v6, 0).define(source, &mut text);
+        let map =
+            RouteMap::for_route_source(Some(policy), is_v6, 0).append_definition(source, &mut text);
         line.with_value(&format!("route-map {map}"))
     });
     if ospf.advertises_default {
@@ -56,8 +57,8 @@ pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
         let secrets = entries.clone().map(|it| &it.authentication);
         let settings = entries.flat_map(interface_settings);
         let inner = settings.map(|it| Stanza::line(format!("{on_interface} {it}")));
-        let inner = secrets.flat_map(authentication).chain(inner);
-        Stanza::block(format!("interface {}", device(punt.giid)), inner)
+        let inner = secrets.flat_map(authentication_lines).chain(inner);
+        Stanza::block(format!("interface {}", frr_device_name(punt.giid)), inner)
     });
     let router = [id.startup_only()]
         .into_iter()
@@ -68,11 +69,12 @@ pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
     text
 }
 
-/// zebra's filter for the routes of `ospf`.
+/// Generates the zebra route-map that applies the inbound policy of `ospf` to its routes.
 pub(super) fn inbound_filter(ospf: &Ospf) -> Vec<Stanza> {
     let (mut text, is_v6) = (Vec::new(), ospf.version == OspfVersion::V3);
     if let Some(policy) = &ospf.inbound {
-        let map = RouteMap::filter(Some(policy), is_v6, 0).define("ospf-in", &mut text);
+        let map = RouteMap::for_route_source(Some(policy), is_v6, 0)
+            .append_definition("ospf-in", &mut text);
         let line = if is_v6 {
             "ipv6 protocol ospf6"
         } else {
@@ -83,7 +85,7 @@ pub(super) fn inbound_filter(ospf: &Ospf) -> Vec<Stanza> {
     text
 }
 
-/// Whether graceful restart is used. It is not for OSPFv3 on FRR 8, whose ospf6d lets its external LSAs expire
+/// Whether `ospf` uses graceful restart. OSPFv3 on FRR 8 never does, because that ospf6d lets its external LSAs expire
 /// afterwards.
 fn restarts_gracefully(inputs: PlanInputs<'_>, ospf: &Ospf) -> bool {
     ospf.restart == RestartMode::Enabled
@@ -107,7 +109,7 @@ pub(super) fn restart_links(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<RestartL
             router_id: inputs.protocols.router_id,
             interface: interface.clone(),
             source,
-            period_s: ospf.restart_time_s,
+            grace_period_s: ospf.restart_time_s,
         }));
     }
     links
@@ -115,7 +117,7 @@ pub(super) fn restart_links(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<RestartL
 
 /// The authentication commands of an interface. An old secret is removed only after the new one is set, because ospfd
 /// does not authenticate while it has none.
-fn authentication(authentication: &OspfAuthentication) -> Vec<Stanza> {
+fn authentication_lines(authentication: &OspfAuthentication) -> Vec<Stanza> {
     let line = |setting: &str| Stanza::line(format!("ip ospf {setting}")).removed_last();
     match authentication {
         OspfAuthentication::None => Vec::new(),

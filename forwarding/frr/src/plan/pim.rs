@@ -2,9 +2,9 @@
 
 use config::valid::{Pim, PimInterface};
 
-use super::{PlanInputs, Stanza, device};
+use super::{PlanInputs, Stanza, frr_device_name};
 
-pub(super) fn text(inputs: PlanInputs<'_>, pim: &Pim) -> Vec<Stanza> {
+pub(super) fn pimd_config(inputs: PlanInputs<'_>, pim: &Pim) -> Vec<Stanza> {
     // Changed ranges restart pimd, which then classifies every group again. Its routes are held meanwhile.
     let configured = pim.ssm_ranges.iter().map(ToString::to_string);
     let ranges = ["232.0.0.0/8".to_owned()].into_iter().chain(configured);
@@ -19,13 +19,13 @@ pub(super) fn text(inputs: PlanInputs<'_>, pim: &Pim) -> Vec<Stanza> {
     }
     for punt in inputs.interfaces {
         let entries = pim.interfaces.iter().filter(|it| it.giid == punt.giid);
-        let head = format!("interface {}", device(punt.giid));
-        text.push(Stanza::block(head, entries.flat_map(interface)));
+        let head = format!("interface {}", frr_device_name(punt.giid));
+        text.push(Stanza::block(head, entries.flat_map(interface_stanzas)));
     }
     text
 }
 
-fn interface(interface: &PimInterface) -> [Stanza; 4] {
+fn interface_stanzas(interface: &PimInterface) -> [Stanza; 4] {
     // The hold time is 3.5 intervals (RFC 7761 §4.11).
     let hello_s = u16::from(interface.hello_interval_s);
     [

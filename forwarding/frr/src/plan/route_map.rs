@@ -8,24 +8,30 @@ use config::valid::{Attributes, Bgp, BgpNeighbor, Permission, Statement};
 use super::{PlanInputs, Stanza, ip_keyword};
 
 /// The name of the AS path list that matches locally originated routes.
-pub(super) const OWN: &str = "own";
+pub(super) const OWN_AS_PATH_LIST: &str = "own";
 
-/// A policy applied to one neighbour or route source.
+/// An FRR route-map, generated from the policy of one BGP neighbour or route source.
 pub(super) struct RouteMap<'a> {
-    /// The neighbour's address. For a route source it is unspecified, and gives only the family.
+    /// The BGP neighbour's address. For a redistribution or OSPF filter it is the unspecified address, and gives only
+    /// the family.
     neighbor: IpAddr,
     local_as: u32,
     policy: Option<&'a [Statement]>,
     /// The match clause that applies if there is no policy.
     default_match: Option<String>,
-    /// Attributes that depend on the node's role. They override or add to those that the policy sets.
+    /// BGP attributes that depend on whether the node is active or standby. They override or add to those that the
+    /// policy sets.
     role_attributes: Attributes,
     next_hop: Option<IpAddr>,
 }
 
 impl<'a> RouteMap<'a> {
     /// A route-map for redistributed or installed routes.
-    pub(super) fn filter(policy: Option<&'a [Statement]>, is_v6: bool, local_as: u32) -> Self {
+    pub(super) fn for_route_source(
+        policy: Option<&'a [Statement]>,
+        is_v6: bool,
+        local_as: u32,
+    ) -> Self {
         Self {
             neighbor: if is_v6 {
                 Ipv6Addr::UNSPECIFIED.into()
@@ -41,16 +47,16 @@ impl<'a> RouteMap<'a> {
     }
 
     /// Appends the route-map's definition to `text`, and returns its name.
-    pub(super) fn define(&self, purpose: &str, text: &mut Vec<Stanza>) -> String {
+    pub(super) fn append_definition(&self, purpose: &str, text: &mut Vec<Stanza>) -> String {
         let name = self.name(purpose);
-        text.extend(self.text(&name).into_iter().map(Stanza::removed_last));
+        text.extend(self.stanzas(&name).into_iter().map(Stanza::removed_last));
         name
     }
 
     pub(super) fn inbound(bgp: &Bgp, neighbor: &'a BgpNeighbor) -> Self {
         Self {
             neighbor: neighbor.address,
-            ..Self::filter(neighbor.inbound.as_deref(), false, bgp.local_as)
+            ..Self::for_route_source(neighbor.inbound.as_deref(), false, bgp.local_as)
         }
     }
 
@@ -60,7 +66,7 @@ impl<'a> RouteMap<'a> {
         let next_hop = next_hops.find(|it| it.contains(&neighbor.address));
         Self {
             policy: neighbor.outbound.as_deref(),
-            default_match: Some(format!("match as-path {OWN}")),
+            default_match: Some(format!("match as-path {OWN_AS_PATH_LIST}")),
             role_attributes: if inputs.is_standby {
                 bgp.standby
             } else {
@@ -74,23 +80,25 @@ impl<'a> RouteMap<'a> {
     /// The route-map's name, which includes a hash of its content. A route-map is therefore never edited: a neighbour
     /// switches to a complete new one, and no route passes a partial one.
     fn name(&self, purpose: &str) -> String {
-        let content = BuildHasherDefault::<DefaultHasher>::default().hash_one(self.text(""));
+        let content = BuildHasherDefault::<DefaultHasher>::default().hash_one(self.stanzas(""));
         format!("{purpose}-{}-{:08x}", self.neighbor, content >> 32)
     }
 
-    fn text(&self, name: &str) -> Vec<Stanza> {
+    fn stanzas(&self, name: &str) -> Vec<Stanza> {
         let Some(policy) = self.policy else {
             let (head, clause) = (format!("{name} permit 1"), self.default_match.clone());
-            return vec![self.entry(&head, clause, Attributes::default())];
+            return vec![self.entry_block(&head, clause, Attributes::default())];
         };
-        let statements = policy.iter().flat_map(|it| self.statement(name, it));
+        let statements = policy
+            .iter()
+            .flat_map(|it| self.statement_stanzas(name, it));
         let mut text: Vec<_> = statements.collect();
         // The final deny entry makes the route-map exist even if no statement applies to this family.
         text.push(Stanza::block(format!("route-map {name} deny 65535"), []));
         text
     }
 
-    fn statement(&self, name: &str, statement: &Statement) -> Vec<Stanza> {
+    fn statement_stanzas(&self, name: &str, statement: &Statement) -> Vec<Stanza> {
         let ip = ip_keyword(self.neighbor);
         let list = format!("{name}-{}", statement.sequence);
         let prefixes = statement.prefixes.iter();
@@ -131,11 +139,11 @@ impl<'a> RouteMap<'a> {
             Permission::Allow => format!("{name} permit {}", statement.sequence),
             Permission::Deny => format!("{name} deny {}", statement.sequence),
         };
-        text.push(self.entry(&head, clauses, statement.set));
+        text.push(self.entry_block(&head, clauses, statement.set_attributes));
         text
     }
 
-    fn entry(
+    fn entry_block(
         &self,
         head: &str,
         clauses: impl IntoIterator<Item = String>,

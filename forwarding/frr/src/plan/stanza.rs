@@ -9,20 +9,21 @@ pub(crate) struct Stanza {
     line: String,
     /// The command's trailing argument. A new value replaces the old one without a removal.
     value: Option<String>,
-    inner: Option<Vec<Self>>,
-    removal: Removal,
+    children: Option<Vec<Self>>,
+    removal: RemovalOrder,
 }
 
 /// When a command that is no longer wanted is removed from a running daemon.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-enum Removal {
-    /// Before new commands are sent, because it might conflict with them.
+enum RemovalOrder {
+    /// Remove the command before new ones are sent, because it might conflict with them.
     First,
-    /// After new commands are sent, so that it applies until its replacement exists.
+    /// Remove the command after new ones are sent, so that it applies until its replacement exists.
     Last,
-    /// Never explicitly: a new command overwrites it, or it is removed with its parent.
+    /// Never remove the command explicitly: a new one overwrites it, or it is removed with its parent.
     Never,
-    /// Only by restarting the daemon, which would ignore a change or reset itself if the command were repeated.
+    /// Remove the command only by restarting the daemon, which would ignore a change or reset itself if the command
+    /// were repeated.
     OnRestart,
 }
 
@@ -31,14 +32,14 @@ impl Stanza {
         Self {
             line: line.into(),
             value: None,
-            inner: None,
-            removal: Removal::First,
+            children: None,
+            removal: RemovalOrder::First,
         }
     }
 
     pub(super) fn block(line: impl Into<String>, inner: impl IntoIterator<Item = Self>) -> Self {
         Self {
-            inner: Some(inner.into_iter().collect()),
+            children: Some(inner.into_iter().collect()),
             ..Self::line(line)
         }
     }
@@ -50,54 +51,55 @@ impl Stanza {
     }
 
     pub(super) const fn startup_only(mut self) -> Self {
-        self.removal = Removal::OnRestart;
+        self.removal = RemovalOrder::OnRestart;
         self
     }
 
     pub(super) const fn removed_last(mut self) -> Self {
-        self.removal = Removal::Last;
+        self.removal = RemovalOrder::Last;
         self
     }
 
     pub(super) const fn replaceable(mut self) -> Self {
-        self.removal = Removal::Never;
+        self.removal = RemovalOrder::Never;
         self
     }
 }
 
-/// Renders `text` as a list of commands.
-pub(crate) fn lines(text: &[Stanza]) -> Vec<String> {
-    render(text, |_| true)
+/// Renders the stanzas in `text` as a flat list of FRR commands.
+pub(crate) fn render_commands(text: &[Stanza]) -> Vec<String> {
+    render_filtered(text, |_| true)
 }
 
 /// The commands that turn `old` into `new`; `None` if that requires a daemon restart. All of `new` is sent again, which
 /// is idempotent and restores settings lost as a side effect of a removal.
-pub(crate) fn changes(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
+pub(crate) fn update_commands(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
     let [first, last] =
-        [Removal::First, Removal::Last].map(|when| removal_commands(old, new, when));
-    let again = render(new, |it| it.removal != Removal::OnRestart);
+        [RemovalOrder::First, RemovalOrder::Last].map(|when| removal_commands(old, new, when));
+    let again = render_filtered(new, |it| it.removal != RemovalOrder::OnRestart);
     (startup_only_stanzas(old) == startup_only_stanzas(new)).then(|| [first, again, last].concat())
 }
 
-/// Like [`changes`], but omits the top-level stanzas that both have.
-pub(crate) fn difference(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
+/// The FRR commands that turn `old` into `new`, omitting the top-level stanzas that both have; `None` if that requires
+/// a daemon restart.
+pub(crate) fn minimal_update_commands(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
     let only = |text: &[Stanza], other: &[Stanza]| -> Vec<Stanza> {
         let other: HashSet<_> = other.iter().collect();
         let missing = text.iter().filter(|it| !other.contains(it));
         missing.cloned().collect()
     };
-    changes(&only(old, new), &only(new, old))
+    update_commands(&only(old, new), &only(new, old))
 }
 
-fn render(text: &[Stanza], is_included: fn(&Stanza) -> bool) -> Vec<String> {
+fn render_filtered(text: &[Stanza], is_included: fn(&Stanza) -> bool) -> Vec<String> {
     let mut all = Vec::new();
     for stanza in text.iter().filter(|it| is_included(it)) {
         all.push(match &stanza.value {
             Some(value) => format!("{} {value}", stanza.line),
             None => stanza.line.clone(),
         });
-        if let Some(inner) = &stanza.inner {
-            all.extend(render(inner, is_included));
+        if let Some(inner) = &stanza.children {
+            all.extend(render_filtered(inner, is_included));
             all.push("exit".to_owned());
         }
     }
@@ -107,9 +109,9 @@ fn render(text: &[Stanza], is_included: fn(&Stanza) -> bool) -> Vec<String> {
 fn startup_only_stanzas(text: &[Stanza]) -> Vec<&Stanza> {
     let mut all = Vec::new();
     for stanza in text {
-        if stanza.removal == Removal::OnRestart {
+        if stanza.removal == RemovalOrder::OnRestart {
             all.push(stanza);
-        } else if let Some(inner) = &stanza.inner {
+        } else if let Some(inner) = &stanza.children {
             all.extend(startup_only_stanzas(inner));
         }
     }
@@ -117,12 +119,12 @@ fn startup_only_stanzas(text: &[Stanza]) -> Vec<&Stanza> {
 }
 
 /// The commands that remove the stanzas of `old` that `new` lacks and whose removal time is `when`, in reverse order.
-fn removal_commands(old: &[Stanza], new: &[Stanza], when: Removal) -> Vec<String> {
-    let new: BTreeMap<_, _> = new.iter().map(|it| (&it.line, &it.inner)).collect();
+fn removal_commands(old: &[Stanza], new: &[Stanza], when: RemovalOrder) -> Vec<String> {
+    let new: BTreeMap<_, _> = new.iter().map(|it| (&it.line, &it.children)).collect();
     let mut all = Vec::new();
     for stanza in old.iter().rev() {
         let line = &stanza.line;
-        match (&stanza.inner, new.get(line)) {
+        match (&stanza.children, new.get(line)) {
             (_, None) if stanza.removal == when => all.push(match line.strip_prefix("no ") {
                 Some(opposite) => opposite.to_owned(),
                 None => format!("no {line}"),

@@ -1,6 +1,6 @@
 use super::*;
 
-const SITE: &str = "
+const BASE_CONFIG: &str = "
 A name example
 R node a device-interface wan interface-name wan0
 R node a device-interface wan network-interface wan global-id 2
@@ -19,14 +19,14 @@ B neighbor 203.0.113.10 neighbor-as 64510
 
 #[test]
 fn default_export_has_only_local_routes_with_the_virtual_address_as_next_hop() {
-    let text = shorten_names(&lines(&bgp("", false))).join("\n");
+    let text = shorten_names(&render_commands(&bgpd_stanzas("", false))).join("\n");
     let out = "route-map out permit 1\nmatch as-path own\nset ip next-hop 203.0.113.1\nexit";
     assert!(text.contains(out), "{text}");
 }
 
 #[test]
 fn policy_statements_keep_their_order_and_skip_the_other_address_family() {
-    let mut text = shorten_names(&lines(&bgp(
+    let mut text = shorten_names(&render_commands(&bgpd_stanzas(
         "B neighbor 203.0.113.10 outbound-policy some",
         true,
     )));
@@ -48,21 +48,21 @@ fn policy_statements_keep_their_order_and_skip_the_other_address_family() {
 
 #[test]
 fn takeover_installs_the_new_route_map_before_removing_the_old_one() {
-    let (standby, active) = (bgp("", true), bgp("", false));
-    let sent = changes(&standby, &active).unwrap();
+    let (standby, active) = (bgpd_stanzas("", true), bgpd_stanzas("", false));
+    let sent = update_commands(&standby, &active).unwrap();
     let (last, rest) = sent.split_last().unwrap();
-    assert_eq!(rest, changes(&active, &active).unwrap());
+    assert_eq!(rest, update_commands(&active, &active).unwrap());
     let old = last.strip_prefix("no ").unwrap().to_owned();
     assert!(
-        old.starts_with("route-map out-") && lines(&standby).contains(&old),
+        old.starts_with("route-map out-") && render_commands(&standby).contains(&old),
         "{last}"
     );
 }
 
 #[test]
 fn neighbour_is_removed_before_its_route_maps() {
-    let old = bgp("B neighbor 203.0.113.11 neighbor-as 64511", false);
-    let mut sent = shorten_names(&changes(&old, &bgp("", false)).unwrap());
+    let old = bgpd_stanzas("B neighbor 203.0.113.11 neighbor-as 64511", false);
+    let mut sent = shorten_names(&update_commands(&old, &bgpd_stanzas("", false)).unwrap());
     sent.retain(|line| line.starts_with("no neighbor") || line.starts_with("no route-map"));
     let expected = [
         "no neighbor 203.0.113.11 activate",
@@ -77,13 +77,13 @@ fn neighbour_is_removed_before_its_route_maps() {
 #[test]
 fn graceful_restart_mode_is_not_resent_and_changing_it_needs_a_restart() {
     let (helper, enabled) = (
-        bgp("", false),
-        bgp("B graceful-restart mode enabled", false),
+        bgpd_stanzas("", false),
+        bgpd_stanzas("B graceful-restart mode enabled", false),
     );
-    assert_eq!(changes(&helper, &enabled), None);
+    assert_eq!(update_commands(&helper, &enabled), None);
     let line = "bgp graceful-restart".to_owned();
-    assert!(lines(&enabled).contains(&line));
-    assert!(!changes(&enabled, &enabled).unwrap().contains(&line));
+    assert!(render_commands(&enabled).contains(&line));
+    assert!(!update_commands(&enabled, &enabled).unwrap().contains(&line));
 }
 
 #[test]
@@ -94,22 +94,22 @@ fn static_route_uses_its_lowest_distance_and_is_updated_without_removal() {
             distance,
             target: StaticTarget::Blackhole,
         };
-        static_routes(&distances.iter().map(route).collect::<Vec<_>>())
+        static_route_stanzas(&distances.iter().map(route).collect::<Vec<_>>())
     };
-    let sent = |old, new| changes(&routes(old), &routes(new)).unwrap();
+    let sent = |old, new| update_commands(&routes(old), &routes(new)).unwrap();
     assert_eq!(sent(&[1], &[7, 9]), ["ip route 198.18.7.0/24 blackhole 7"]);
     assert_eq!(sent(&[1], &[]), ["no ip route 198.18.7.0/24 blackhole"]);
 }
 
 #[test]
 fn each_configuration_leaf_generates_its_frr_command() {
-    const BASE: &str =
+    const COMMON_SETTINGS: &str =
         "N outbound-policy some\nB graceful-restart mode enabled\nO hello-interval 10\n";
     let sent = |more: &str| {
-        let plan = plan(&format!("{BASE}{more}"), false);
+        let plan = build_plan(&format!("{COMMON_SETTINGS}{more}"), false);
         plan.configs
             .values()
-            .flat_map(|text| lines(text))
+            .flat_map(|text| render_commands(text))
             .collect::<Vec<_>>()
     };
     let without = sent("");
@@ -181,22 +181,27 @@ fn neighbour_settings_override_the_bgp_defaults() {
             "maximum-prefix 9 50 restart 3",
         ),
     ] {
-        let has =
-            |more| lines(&bgp(more, false)).contains(&format!("neighbor 203.0.113.10 {words}"));
+        let has = |more| {
+            render_commands(&bgpd_stanzas(more, false))
+                .contains(&format!("neighbor 203.0.113.10 {words}"))
+        };
         assert!(has(typed) && !has(""), "{typed}");
     }
 }
 
 #[test]
-fn awaited_adjacencies_have_the_configured_interface_name() {
-    let plan = plan("O hello-interval 10\n", false);
-    assert_eq!(plan.adjacent.into_values().collect::<Vec<_>>(), ["wan"]);
+fn expected_ospf_adjacencies_have_the_configured_interface_name() {
+    let plan = build_plan("O hello-interval 10\n", false);
+    assert_eq!(
+        plan.expected_adjacencies.into_values().collect::<Vec<_>>(),
+        ["wan"]
+    );
 }
 
 #[test]
 fn ospf_is_never_without_a_key_while_keys_change() {
     let ospf = |key: &str| {
-        plan(
+        build_plan(
             &format!("O authentication-type md5\nO message-digest-key {key}"),
             false,
         )
@@ -204,7 +209,7 @@ fn ospf_is_never_without_a_key_while_keys_change() {
             .clone()
     };
     let commands = |new: &str| {
-        let mut lines = changes(&ospf("1 secret old"), &ospf(new)).unwrap();
+        let mut lines = update_commands(&ospf("1 secret old"), &ospf(new)).unwrap();
         lines.retain(|it| it.contains("-key"));
         lines
     };
@@ -225,7 +230,7 @@ fn ospf_is_never_without_a_key_while_keys_change() {
 fn standby_route_attributes_are_set_only_on_the_standby() {
     let by_role = ["set local-preference 7", "set metric 50"];
     for is_standby in [false, true] {
-        let text = lines(&bgp("B standby local-preference 7", is_standby));
+        let text = render_commands(&bgpd_stanzas("B standby local-preference 7", is_standby));
         assert_eq!(
             by_role.map(|line| text.contains(&line.to_owned())),
             [is_standby; 2]
@@ -241,10 +246,13 @@ fn commands_go_to_the_daemon_that_owns_them_in_each_frr_version() {
         (9, [Some(Mgmt), Some(Zebra), None]),
         (10, [Some(Mgmt), Some(Mgmt), Some(Bgp)]),
     ] {
-        let plan = plan_for(Version { major, minor: 4 }, "", false);
+        let plan = build_plan_for_version(Version { major, minor: 4 }, "", false);
         let owner = |command| {
-            plan.daemons()
-                .find(|it| lines(&plan.configs[it]).concat().contains(command))
+            plan.daemons().find(|it| {
+                render_commands(&plan.configs[it])
+                    .concat()
+                    .contains(command)
+            })
         };
         assert_eq!(
             ["ip route", "ip nht", "enforce-first-as"].map(owner),
@@ -264,16 +272,16 @@ fn shorten_names(lines: &[String]) -> Vec<String> {
     lines.iter().map(line).collect()
 }
 
-fn bgp(more: &str, is_standby: bool) -> Vec<Stanza> {
-    plan(more, is_standby).configs[&Daemon::Bgp].clone()
+fn bgpd_stanzas(more: &str, is_standby: bool) -> Vec<Stanza> {
+    build_plan(more, is_standby).configs[&Daemon::Bgp].clone()
 }
 
-fn plan(more: &str, is_standby: bool) -> Plan {
-    plan_for(Version::OLDEST, more, is_standby)
+fn build_plan(more: &str, is_standby: bool) -> Plan {
+    build_plan_for_version(Version::OLDEST_SUPPORTED, more, is_standby)
 }
 
-fn plan_for(version: Version, more: &str, is_standby: bool) -> Plan {
-    let text = format!("{SITE}{more}\n")
+fn build_plan_for_version(version: Version, more: &str, is_standby: bool) -> Plan {
+    let text = format!("{BASE_CONFIG}{more}\n")
         .replace("\nN ", "\nB neighbor 203.0.113.10 ")
         .replace("\nO ", "\nI ospf ospfv2 area 0.0.0.0 interface a wan ")
         .replace("\nB ", "\nI routing-protocol bgp ")
@@ -290,8 +298,8 @@ fn plan_for(version: Version, more: &str, is_standby: bool) -> Plan {
     Plan::new(PlanInputs {
         protocols: valid.routers()[0].protocols.as_ref().unwrap(),
         interfaces: &[interface],
-        names: &[(Giid(2), "wan".into())].into(),
-        statics: &[StaticRoute {
+        interface_names: &[(Giid(2), "wan".into())].into(),
+        static_routes: &[StaticRoute {
             prefix: "198.18.7.0/24".parse().unwrap(),
             distance: 1,
             target: StaticTarget::Blackhole,

@@ -1,60 +1,67 @@
 //! The port blocks granted to this node, and which of them have free ports.
 
-use crate::bitmap::{Bitmap, Parity};
-use crate::port_block::Block;
+use crate::bitmap::{Parity, PortBitmap};
+use crate::port_block::PortBlock;
 use crate::random::Random;
 
 #[derive(Debug, Default)]
-pub(super) struct Grants {
-    granted: u128,
-    /// A bit for each granted block that has a free even port. `open_odd` is the same for odd ports.
-    open_even: u128,
-    open_odd: u128,
+pub(super) struct GrantedBlocks {
+    granted_mask: u128,
+    /// A bit for each granted block that has a free even port.
+    has_free_even: u128,
+    has_free_odd: u128,
 }
 
-impl Grants {
-    pub(super) const fn has(&self, block: Block) -> bool {
-        self.granted & block.bit() != 0
+impl GrantedBlocks {
+    pub(super) const fn has(&self, block: PortBlock) -> bool {
+        self.granted_mask & block.mask_bit() != 0
     }
 
-    pub(super) const fn add(&mut self, block: Block) {
-        self.granted |= block.bit();
+    pub(super) const fn add(&mut self, block: PortBlock) {
+        self.granted_mask |= block.mask_bit();
     }
 
-    pub(super) const fn remove(&mut self, block: Block) {
-        self.granted &= !block.bit();
+    pub(super) const fn remove(&mut self, block: PortBlock) {
+        self.granted_mask &= !block.mask_bit();
     }
 
-    /// Updates `open_even` and `open_odd` from a block's bitmap of free ports.
-    pub(super) fn refresh(&mut self, block: Block, free: &Bitmap) {
+    /// Records whether `block` has free even and odd ports, from its bitmap `free`.
+    pub(super) fn update_free_masks(&mut self, block: PortBlock, free: &PortBitmap) {
         let granted = self.has(block);
         let even = granted && free.has_free(Parity::Even);
         let odd = granted && free.has_free(Parity::Odd);
-        for (mask, open) in [(&mut self.open_even, even), (&mut self.open_odd, odd)] {
+        for (mask, open) in [
+            (&mut self.has_free_even, even),
+            (&mut self.has_free_odd, odd),
+        ] {
             if open {
-                *mask |= block.bit();
+                *mask |= block.mask_bit();
             } else {
-                *mask &= !block.bit();
+                *mask &= !block.mask_bit();
             }
         }
     }
 
     /// A uniformly random granted block.
-    pub(super) fn any(&self, random: &mut Random) -> Option<Block> {
-        let skipped = random.below(self.granted.count_ones().max(1));
-        let rest = (0..skipped).fold(self.granted, |rest, _| rest & (rest - 1));
-        Block::new(u16::try_from(rest.trailing_zeros()).ok()?)
+    pub(super) fn random_block(&self, random: &mut Random) -> Option<PortBlock> {
+        let skipped = random.next_below(self.granted_mask.count_ones().max(1));
+        let rest = (0..skipped).fold(self.granted_mask, |rest, _| rest & (rest - 1));
+        PortBlock::new(u16::try_from(rest.trailing_zeros()).ok()?)
     }
 
     /// A granted block with a free port of `parity`. The search starts at a random block.
-    pub(super) fn choose(&self, parity: Parity, random: &mut Random) -> Option<Block> {
+    pub(super) fn choose_free_block(
+        &self,
+        parity: Parity,
+        random: &mut Random,
+    ) -> Option<PortBlock> {
         let open = match parity {
-            Parity::Even => self.open_even,
-            Parity::Odd => self.open_odd,
+            Parity::Even => self.has_free_even,
+            Parity::Odd => self.has_free_odd,
         };
-        let start = random.below(u128::BITS);
+        let start = random.next_below(u128::BITS);
         let index = (open != 0)
             .then(|| (open.rotate_right(start).trailing_zeros() + start) % u128::BITS)?;
-        Block::new(u16::try_from(index).ok()?)
+        PortBlock::new(u16::try_from(index).ok()?)
     }
 }

@@ -2,45 +2,46 @@
 
 use types::{Endpoint, Instant};
 
-use crate::bitmap::Bitmap;
-use crate::port_block::Block;
+use crate::bitmap::PortBitmap;
+use crate::port_block::PortBlock;
 
-/// The inside endpoint that holds a port, and its number of sessions.
+/// The inside endpoint that holds a NAT port, and its number of sessions.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Holder {
+pub(super) struct PortHolder {
     pub(super) inside: Endpoint,
     pub(super) sessions: u32,
-    /// A Bloom filter of the destinations of its sessions.
-    pub(super) destinations: u64,
+    /// A Bloom filter of the destinations of the port's sessions.
+    pub(super) destination_filter: u64,
     /// When the last session ended. The port is freed after the linger time.
     pub(super) idle_since: Instant,
-    /// Whether the port is in the queue of lingering ports.
-    pub(super) queued: bool,
+    /// Whether the port is in the queue of idle ports that wait for their linger time to end.
+    pub(super) is_in_linger_queue: bool,
 }
 
-/// The holders of all ports, by block. A block's storage is allocated when one of its ports is first used.
+/// The inside endpoint that holds each NAT port, by block. A block's storage is allocated when one of its ports is
+/// first used.
 #[derive(Debug)]
-pub(super) struct Holders(Vec<Option<Box<BlockPorts>>>);
+pub(super) struct PortHolders(Vec<Option<Box<BlockPorts>>>);
 
 #[derive(Debug)]
 struct BlockPorts {
-    free: Bitmap,
-    holders: Vec<Option<Holder>>,
+    free: PortBitmap,
+    holders: Vec<Option<PortHolder>>,
 }
 
-impl Holders {
+impl PortHolders {
     pub(super) fn new() -> Self {
-        Self((0..Block::COUNT).map(|_| None).collect())
+        Self((0..PortBlock::COUNT).map(|_| None).collect())
     }
 
-    pub(super) fn get(&self, port: u16) -> Option<&Holder> {
-        let (block, offset) = Block::of(port)?;
+    pub(super) fn get(&self, port: u16) -> Option<&PortHolder> {
+        let (block, offset) = PortBlock::containing(port)?;
         let ports = self.0.get(usize::from(block.index()))?.as_deref()?;
         ports.holders.get(usize::from(offset))?.as_ref()
     }
 
-    pub(super) fn get_mut(&mut self, port: u16) -> Option<&mut Holder> {
-        let (block, offset) = Block::of(port)?;
+    pub(super) fn get_mut(&mut self, port: u16) -> Option<&mut PortHolder> {
+        let (block, offset) = PortBlock::containing(port)?;
         let entry = self.0.get_mut(usize::from(block.index()))?;
         let ports = entry.as_deref_mut()?;
         ports.holders.get_mut(usize::from(offset))?.as_mut()
@@ -51,16 +52,16 @@ impl Holders {
     }
 
     /// Which ports of a block are free.
-    pub(super) fn bitmap(&self, block: Block) -> &Bitmap {
+    pub(super) fn free_port_bitmap(&self, block: PortBlock) -> &PortBitmap {
         self.0
             .get(usize::from(block.index()))
             .and_then(Option::as_deref)
-            .map_or(&Bitmap::ALL_FREE, |ports| &ports.free)
+            .map_or(&PortBitmap::ALL_FREE, |ports| &ports.free)
     }
 
     /// Assigns `port` to `holder`, and returns the port's block.
-    pub(super) fn put(&mut self, port: u16, holder: Holder) -> Option<Block> {
-        let (block, offset) = Block::of(port)?;
+    pub(super) fn put(&mut self, port: u16, holder: PortHolder) -> Option<PortBlock> {
+        let (block, offset) = PortBlock::containing(port)?;
         let entry = self.0.get_mut(usize::from(block.index()))?;
         let ports = entry.get_or_insert_with(|| Box::new(BlockPorts::unused()));
         *ports.holders.get_mut(usize::from(offset))? = Some(holder);
@@ -69,8 +70,8 @@ impl Holders {
     }
 
     /// Frees `port`, and returns its block and previous holder.
-    pub(super) fn take(&mut self, port: u16) -> Option<(Block, Holder)> {
-        let (block, offset) = Block::of(port)?;
+    pub(super) fn take(&mut self, port: u16) -> Option<(PortBlock, PortHolder)> {
+        let (block, offset) = PortBlock::containing(port)?;
         let entry = self.0.get_mut(usize::from(block.index()))?;
         let ports = entry.as_deref_mut()?;
         let holder = ports.holders.get_mut(usize::from(offset))?.take()?;
@@ -82,8 +83,8 @@ impl Holders {
 impl BlockPorts {
     fn unused() -> Self {
         Self {
-            free: Bitmap::ALL_FREE,
-            holders: vec![None; usize::from(Block::PORTS)],
+            free: PortBitmap::ALL_FREE,
+            holders: vec![None; usize::from(PortBlock::PORTS)],
         }
     }
 }

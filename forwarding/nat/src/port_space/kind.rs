@@ -3,14 +3,14 @@
 use types::Protocol;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum SpaceKind {
+pub(crate) enum PortSpaceKind {
     Tcp,
     Udp,
-    /// Query identifiers of ICMP or, on IPv6 addresses, ICMPv6.
+    /// The NAT port space for the query identifiers of ICMP or, on IPv6 addresses, ICMPv6.
     Icmp,
 }
 
-impl SpaceKind {
+impl PortSpaceKind {
     pub(crate) const COUNT: usize = 3;
     pub(crate) const ALL: [Self; Self::COUNT] = [Self::Tcp, Self::Udp, Self::Icmp];
 

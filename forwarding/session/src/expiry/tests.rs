@@ -9,7 +9,11 @@ use super::*;
 const NANOS_PER_MS: u64 = 1_000_000;
 
 /// Fires due timers and rearms early ones, as the table does. Returns the slots whose deadline has passed.
-fn fire(wheel: &mut TimerWheel, deadlines: &mut BTreeMap<u32, Instant>, now: Instant) -> Vec<u32> {
+fn fire_due_timers(
+    wheel: &mut TimerWheel,
+    deadlines: &mut BTreeMap<u32, Instant>,
+    now: Instant,
+) -> Vec<u32> {
     let mut due = Vec::new();
     while let Some(slot) = wheel.next_due(now) {
         let deadline = deadlines[&slot];
@@ -25,28 +29,28 @@ fn fire(wheel: &mut TimerWheel, deadlines: &mut BTreeMap<u32, Instant>, now: Ins
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum WheelOperation {
     Arm(u32, u64),
     Disarm(u32),
     AdvanceTime(u64),
     Standby(u64),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn arbitrary_operation() -> impl Strategy<Value = WheelOperation> {
     prop_oneof![
-        (0..40_u32, 0..2_000_000_u64).prop_map(|(slot, ms)| Step::Arm(slot, ms)),
-        (0..40_u32, 0..2_000_u64).prop_map(|(slot, ms)| Step::Arm(slot, ms)),
-        (0..40_u32).prop_map(Step::Disarm),
-        (0..5_000_u64).prop_map(Step::AdvanceTime),
-        (0..900_000_u64).prop_map(Step::AdvanceTime),
-        (0..900_000_u64).prop_map(Step::Standby),
+        (0..40_u32, 0..2_000_000_u64).prop_map(|(slot, ms)| WheelOperation::Arm(slot, ms)),
+        (0..40_u32, 0..2_000_u64).prop_map(|(slot, ms)| WheelOperation::Arm(slot, ms)),
+        (0..40_u32).prop_map(WheelOperation::Disarm),
+        (0..5_000_u64).prop_map(WheelOperation::AdvanceTime),
+        (0..900_000_u64).prop_map(WheelOperation::AdvanceTime),
+        (0..900_000_u64).prop_map(WheelOperation::Standby),
     ]
 }
 
 proptest! {
     #[test]
     fn timers_expire_within_two_ticks_after_their_deadline(
-        steps in prop::collection::vec(step(), 1..60),
+        steps in prop::collection::vec(arbitrary_operation(), 1..60),
     ) {
         let mut now = Instant::from_nanos(12_345 * NANOS_PER_MS);
         let mut wheel = TimerWheel::new();
@@ -54,24 +58,24 @@ proptest! {
         let mut deadlines = BTreeMap::new();
         for step in steps {
             match step {
-                Step::Arm(slot, ms) => {
+                WheelOperation::Arm(slot, ms) => {
                     let deadline = now + Duration::from_millis(ms);
                     wheel.arm(slot, deadline, now);
                     deadlines.insert(slot, deadline);
                 }
-                Step::Disarm(slot) => {
+                WheelOperation::Disarm(slot) => {
                     wheel.disarm(slot);
                     deadlines.remove(&slot);
                 }
-                Step::AdvanceTime(ms) => {
+                WheelOperation::AdvanceTime(ms) => {
                     now += Duration::from_millis(ms);
-                    let due = fire(&mut wheel, &mut deadlines, now);
+                    let due = fire_due_timers(&mut wheel, &mut deadlines, now);
                     let _ = due;
                     // A remaining timer may be late by the current, incomplete tick.
                     let late = deadlines.iter().find(|(_, deadline)| **deadline + TICK * 2 < now);
                     prop_assert_eq!(late, None);
                 }
-                Step::Standby(ms) => {
+                WheelOperation::Standby(ms) => {
                     wheel.pause();
                     let pause = Duration::from_millis(ms);
                     now += pause;
@@ -84,7 +88,7 @@ proptest! {
             }
         }
         now += Duration::from_secs(4_000);
-        fire(&mut wheel, &mut deadlines, now);
+        fire_due_timers(&mut wheel, &mut deadlines, now);
         prop_assert!(deadlines.is_empty(), "left behind: {:?}", deadlines);
     }
 }

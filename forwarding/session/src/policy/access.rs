@@ -7,8 +7,8 @@ use types::Name;
 
 use super::input::{AccessRule, Scope};
 use super::ranges::RangeSet;
-use super::rule::Rule;
-use super::tenants::{covers, depth};
+use super::rule::RuleLabel;
+use super::tenants::{is_self_or_ancestor, tenant_depth};
 
 /// A service's access rules, most specific first, and the default for senders that match none.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ impl Access {
     pub fn new(mut rules: Vec<AccessRule>, scope: Scope) -> Self {
         rules.sort_by_key(|rule| {
             let prefix = rule.prefix.map_or(0, |net| u16::from(net.prefix_len()) + 1);
-            let tenant = rule.tenant.as_ref().map_or(0, depth);
+            let tenant = rule.tenant.as_ref().map_or(0, tenant_depth);
             (Reverse(prefix), Reverse(tenant), rule.allow)
         });
         Self {
@@ -32,16 +32,19 @@ impl Access {
         }
     }
 
-    /// The position in [`Access::named`] of the first rule that matches a sender.
-    pub(super) fn position(&self, tenant: Option<&Name>, source: IpAddr) -> usize {
+    /// The index of the first access rule that matches a sender, or the number of rules if the default applies.
+    pub(super) fn first_match_index(&self, tenant: Option<&Name>, source: IpAddr) -> usize {
         let found = self.rules.iter().position(|it| it.matches(tenant, source));
         found.unwrap_or(self.rules.len())
     }
 
-    /// The rules in order of precedence, with the default last.
-    pub(super) fn named(&self, service: &Name) -> Vec<Rule> {
-        let rules = self.rules.iter().map(|it| Rule::of_access(service, it));
-        let default = Rule::of_scope(service, self.default_allows);
+    /// The access rules of `service` with their display names, in order of precedence and with the default last.
+    pub(super) fn labelled_rules(&self, service: &Name) -> Vec<RuleLabel> {
+        let rules = self
+            .rules
+            .iter()
+            .map(|it| RuleLabel::of_access(service, it));
+        let default = RuleLabel::of_scope(service, self.default_allows);
         rules.chain([default]).collect()
     }
 
@@ -58,11 +61,11 @@ impl Access {
     }
 
     /// For each rule position, the source addresses of `tenant` for which that rule is the first match.
-    pub fn partition(&self, tenant: Option<&Name>) -> Vec<RangeSet> {
+    pub fn sources_per_rule(&self, tenant: Option<&Name>) -> Vec<RangeSet> {
         let mut rest = RangeSet::all();
         let mut parts = Vec::with_capacity(self.rules.len() + 1);
         for rule in &self.rules {
-            let sources = rule.sources(tenant);
+            let sources = rule.matching_sources(tenant);
             parts.push(rest.intersection(&sources));
             if !sources.is_empty() {
                 rest = rest.difference(&sources);
@@ -74,13 +77,13 @@ impl Access {
 
     /// Whether the sender may use the service.
     pub fn admits(&self, tenant: Option<&Name>, source: IpAddr) -> bool {
-        self.allows(self.position(tenant, source))
+        self.allows(self.first_match_index(tenant, source))
     }
 }
 
 impl AccessRule {
     /// The source addresses of `tenant` that this rule matches.
-    pub fn sources(&self, tenant: Option<&Name>) -> RangeSet {
+    pub fn matching_sources(&self, tenant: Option<&Name>) -> RangeSet {
         match self.prefix {
             _ if !self.matches_tenant(tenant) => RangeSet::default(),
             Some(prefix) => RangeSet::of_prefixes([prefix]),
@@ -90,7 +93,7 @@ impl AccessRule {
 
     fn matches_tenant(&self, tenant: Option<&Name>) -> bool {
         let wanted = self.tenant.as_ref();
-        wanted.is_none_or(|wanted| tenant.is_some_and(|it| covers(wanted, it)))
+        wanted.is_none_or(|wanted| tenant.is_some_and(|it| is_self_or_ancestor(wanted, it)))
     }
 
     fn matches(&self, tenant: Option<&Name>, source: IpAddr) -> bool {

@@ -7,38 +7,38 @@ use types::DropReason;
 use super::flow_match::{Flow, FlowMatch};
 use super::ranges::protocol_keys;
 use super::rate_limit::RateLimit;
-use super::rule::Rule;
+use super::rule::RuleLabel;
 use super::rule_index::RuleIndex;
 
-/// What a rule does with a flow.
+/// What a firewall rule does with a matching flow.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Action {
-    /// Admits it, whatever the access policy says.
+    /// Allows the flow, overriding the service's access policy.
     Allow,
-    /// Discards it silently.
+    /// Discards the flow's packet silently.
     Drop,
-    /// Discards it, and tells the sender.
+    /// Discards the flow's packet, and sends an error to the sender.
     Reject,
 }
 
-/// One compiled rule.
+/// One compiled firewall rule.
 #[derive(Clone, Debug)]
 pub struct FirewallRule {
-    /// Its number in the configuration.
+    /// The rule's number in the configuration.
     pub number: u32,
-    /// Its name in diagnostics, and the key of its hit count.
-    pub label: Rule,
-    /// The flows that it decides.
+    /// The rule's name in diagnostics, and the key of its hit count.
+    pub label: RuleLabel,
+    /// The conditions that a flow must meet for the rule to match.
     pub conditions: FlowMatch,
-    /// What happens to them.
+    /// What the rule does with a matching flow.
     pub action: Action,
-    /// Whether each decision is logged.
+    /// Whether each match of the rule is logged.
     pub log: bool,
-    /// The limit on the sessions that it opens.
+    /// The limit on the rate of new sessions that the rule allows, if any.
     pub limit: Option<Arc<RateLimit>>,
 }
 
-/// The rules in order of evaluation.
+/// The firewall rules in order of evaluation, with an index for matching flows.
 #[derive(Clone, Debug, Default)]
 pub struct Firewall {
     rules: Vec<FirewallRule>,
@@ -46,7 +46,7 @@ pub struct Firewall {
 }
 
 impl Action {
-    /// The keyword of the configuration.
+    /// The action's keyword in the configuration.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Allow => "allow",
@@ -55,8 +55,8 @@ impl Action {
         }
     }
 
-    /// The reason for which it drops a packet; `None` if it allows.
-    pub const fn refusal(self) -> Option<DropReason> {
+    /// The reason with which this action drops a packet; `None` for `Allow`.
+    pub const fn drop_reason(self) -> Option<DropReason> {
         match self {
             Self::Allow => None,
             Self::Drop => Some(DropReason::FirewallDropped),
@@ -66,12 +66,13 @@ impl Action {
 }
 
 impl FirewallRule {
-    /// A rule without logging or a limit. Its hit count outlives a commit that keeps its number, action and `definition`.
+    /// Creates a firewall rule without logging or a rate limit. Its hit count survives a commit that keeps its number,
+    /// action and `definition`.
     pub fn new(number: u32, action: Action, conditions: FlowMatch, definition: &str) -> Self {
         let text = format!("firewall rule {number} {}", action.as_str());
         Self {
             number,
-            label: Rule::new(definition, text, action == Action::Allow),
+            label: RuleLabel::new(definition, text, action == Action::Allow),
             conditions,
             action,
             log: false,
@@ -81,7 +82,7 @@ impl FirewallRule {
 }
 
 impl Firewall {
-    /// Indexes `rules`, which are in order of evaluation.
+    /// Creates a firewall from `rules`, which are in order of evaluation, and builds their index.
     pub fn new(rules: Vec<FirewallRule>) -> Self {
         let index = RuleIndex::new(rules.iter().map(|it| &it.conditions));
         Self { rules, index }
@@ -92,7 +93,7 @@ impl Firewall {
         &self.rules
     }
 
-    /// The rule that decides `flow`.
+    /// The first firewall rule that matches `flow`.
     #[inline]
     pub fn first_match(&self, flow: &Flow<'_>) -> Option<&FirewallRule> {
         let check = |position: usize| {
@@ -102,7 +103,8 @@ impl Firewall {
         self.index.find(flow, check)
     }
 
-    /// Whether a rule allows `flow` with some pair of ports. A later fragment has none.
+    /// Whether some rule allows `flow` for at least one pair of ports. This is for non-first fragments, which have no
+    /// ports.
     pub fn may_allow(&self, flow: &Flow<'_>) -> bool {
         let protocol = protocol_keys(flow.key.protocol);
         self.rules.iter().any(|rule| {
@@ -110,7 +112,7 @@ impl Firewall {
             rule.action == Action::Allow
                 && (transports.is_empty()
                     || transports.iter().any(|it| it.intersects_range(protocol)))
-                && rule.conditions.matches_hosts(flow)
+                && rule.conditions.matches_except_ports(flow)
         })
     }
 }
@@ -119,7 +121,7 @@ impl Firewall {
 mod tests {
     use std::net::Ipv4Addr;
 
-    use types::digest::mix;
+    use types::digest::splitmix64;
     use types::{Endpoint, FlowKey, Giid, Protocol};
 
     use super::*;
@@ -128,18 +130,22 @@ mod tests {
     struct Random(u64);
 
     impl Random {
-        fn below(&mut self, limit: u16) -> u16 {
-            self.0 = mix(self.0.wrapping_add(1));
+        fn next_below(&mut self, limit: u16) -> u16 {
+            self.0 = splitmix64(self.0.wrapping_add(1));
             u16::try_from(self.0 % u64::from(limit)).unwrap()
         }
 
-        /// No, few or many ranges above `base`, and sometimes an exclusion.
+        /// A random condition with no, few or many ranges above `base`, and sometimes an exclusion.
         fn condition(&mut self, base: u128) -> Condition {
             let mut sets = |counts: &[u16]| {
-                let count = counts[usize::from(self.below(u16::try_from(counts.len()).unwrap()))];
+                let count =
+                    counts[usize::from(self.next_below(u16::try_from(counts.len()).unwrap()))];
                 let ranges = (0..count).map(|_| {
-                    let first = base + u128::from(self.below(1_000));
-                    (first, first + u128::from(self.below(3) * self.below(20)))
+                    let first = base + u128::from(self.next_below(1_000));
+                    (
+                        first,
+                        first + u128::from(self.next_below(3) * self.next_below(20)),
+                    )
                 });
                 let set: RangeSet = ranges.collect();
                 Vec::from_iter((count > 0).then(|| Arc::new(set)))
@@ -152,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_index_finds_the_same_rule_as_a_scan() {
+    fn rule_index_finds_the_same_rule_as_a_linear_scan() {
         let base = Ipv4Addr::new(198, 18, 0, 0);
         for (seed, count) in [(1, 1), (2, 64), (3, 65), (4, 4_000)] {
             let mut random = Random(seed);
@@ -161,7 +167,7 @@ mod tests {
                     source: random.condition(address_key(base.into())),
                     destination: random.condition(address_key(base.into())),
                     transport: Condition::within(RangeSet::from({
-                        let key = transport_key(Protocol::TCP, number / 150 + random.below(4));
+                        let key = transport_key(Protocol::TCP, number / 150 + random.next_below(4));
                         (key, key + 1)
                     })),
                     ..FlowMatch::default()
@@ -172,8 +178,9 @@ mod tests {
             let mut last = 0;
             for _ in 0..1_000 {
                 let mut endpoint = || {
-                    let ip = Ipv4Addr::from_bits(base.to_bits() + u32::from(random.below(1_000)));
-                    Endpoint::new(ip.into(), random.below(30))
+                    let ip =
+                        Ipv4Addr::from_bits(base.to_bits() + u32::from(random.next_below(1_000)));
+                    Endpoint::new(ip.into(), random.next_below(30))
                 };
                 let flow = Flow {
                     ingress: Giid(1),

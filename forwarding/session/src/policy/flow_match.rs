@@ -5,10 +5,10 @@ use std::sync::Arc;
 use types::{FlowKey, Giid, Name};
 
 use super::ranges::{RangeSet, address_key, transport_key};
-use super::tenants::covers;
+use super::tenants::is_self_or_ancestor;
 
-/// The interface key of a flow without an egress interface.
-const NO_INTERFACE: u128 = u128::MAX;
+/// The value that interface conditions see for a flow without an egress interface.
+const NO_INTERFACE_KEY: u128 = u128::MAX;
 
 /// The fields of a flow that firewall rules match.
 #[derive(Clone, Copy, Debug)]
@@ -19,20 +19,20 @@ pub struct Flow<'a> {
     pub egress: Option<Giid>,
     /// The sender's tenant; `None` is the global one.
     pub tenant: Option<&'a Name>,
-    /// The original source, and the destination after translation.
+    /// The flow key that rules match: the original source, and the destination after translation.
     pub key: FlowKey,
 }
 
-/// A condition on one field. Sets are shared, so that a large one is stored once.
+/// A firewall rule's condition on one field of a flow. Its sets are shared, so that a large one is stored once.
 #[derive(Clone, Debug, Default)]
 pub struct Condition {
-    /// The value must be in one of these sets, unless the list is empty.
+    /// The field's value must be in one of these sets, unless the list is empty.
     pub include: Vec<Arc<RangeSet>>,
-    /// The value must be in none of these sets.
+    /// The field's value must be in none of these sets.
     pub exclude: Vec<Arc<RangeSet>>,
 }
 
-/// The conditions that select flows. The default matches every flow.
+/// The conditions by which a firewall rule or assertion selects flows. The default matches every flow.
 #[derive(Clone, Debug, Default)]
 pub struct FlowMatch {
     /// The tenant must be one of these or a descendant, unless the list is empty.
@@ -53,9 +53,9 @@ pub struct FlowMatch {
     pub source_port: Condition,
 }
 
-/// The key of an interface in a [`RangeSet`].
+/// The number that represents an interface, or its absence, in a [`RangeSet`].
 pub fn interface_key(interface: Option<Giid>) -> u128 {
-    interface.map_or(NO_INTERFACE, |it| it.0.into())
+    interface.map_or(NO_INTERFACE_KEY, |it| it.0.into())
 }
 
 impl Condition {
@@ -68,7 +68,7 @@ impl Condition {
     }
 
     /// Whether the condition is empty, and so matches every value.
-    pub const fn is_any(&self) -> bool {
+    pub const fn is_unrestricted(&self) -> bool {
         self.include.is_empty() && self.exclude.is_empty()
     }
 
@@ -98,11 +98,11 @@ impl FlowMatch {
         let FlowKey { src, dst, protocol } = flow.key;
         self.transport.matches(transport_key(protocol, dst.port))
             && self.source_port.matches(src.port.into())
-            && self.matches_hosts(flow)
+            && self.matches_except_ports(flow)
     }
 
     /// Whether `flow` meets every condition except those on protocol and ports.
-    pub(super) fn matches_hosts(&self, flow: &Flow<'_>) -> bool {
+    pub(super) fn matches_except_ports(&self, flow: &Flow<'_>) -> bool {
         self.matches_sender(flow.ingress, flow.tenant)
             && self.egress.matches(interface_key(flow.egress))
             && self.source.matches(address_key(flow.key.src.ip))
@@ -111,7 +111,9 @@ impl FlowMatch {
 
     /// Whether the ingress interface and the tenant meet their conditions.
     pub fn matches_sender(&self, ingress: Giid, tenant: Option<&Name>) -> bool {
-        let is_in = |names: &[Name]| tenant.is_some_and(|it| names.iter().any(|n| covers(n, it)));
+        let is_in = |names: &[Name]| {
+            tenant.is_some_and(|it| names.iter().any(|n| is_self_or_ancestor(n, it)))
+        };
         self.ingress.matches(interface_key(Some(ingress)))
             && (self.tenants.is_empty() || is_in(&self.tenants))
             && !is_in(&self.excluded_tenants)

@@ -28,9 +28,9 @@ pub struct ServiceInput {
     pub name: Name,
     /// The default access for senders that match no access rule.
     pub scope: Scope,
-    /// Destination prefixes.
+    /// The destination prefixes that the service covers.
     pub prefixes: Vec<IpNet>,
-    /// Protocols and ports; empty means all.
+    /// The protocols and ports that the service covers; empty means all.
     pub transports: Vec<Transport>,
     /// The access rules; the most specific match decides.
     pub access: Vec<AccessRule>,
@@ -79,8 +79,8 @@ impl Transport {
         }
     }
 
-    /// The set of transport keys that this transport matches.
-    pub fn keys(&self) -> RangeSet {
+    /// The protocol and port range of this transport, as a set of the numbers that `transport_key` produces.
+    pub fn to_range_set(&self) -> RangeSet {
         let key = |port: &u16| transport_key(self.protocol, *port);
         match self.protocol {
             Protocol::TCP | Protocol::UDP => {
@@ -94,8 +94,8 @@ impl Transport {
         }
     }
 
-    /// The size of the port range minus one. Smaller is more specific.
-    pub(crate) fn width(&self) -> u16 {
+    /// The size of the port range minus one. A smaller range is more specific.
+    pub(crate) fn port_range_width(&self) -> u16 {
         self.ports.end().saturating_sub(*self.ports.start())
     }
 }
@@ -114,12 +114,12 @@ pub struct AccessRule {
 /// How a service's sessions are routed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Route {
-    /// By service-routes, which name next hops or a NAT target.
-    Hops(RouteSet),
-    /// By the FIB.
-    Learned,
-    /// To an SVR peer, between waypoints.
-    Peers(svr::PathPreference),
+    /// Sessions are routed by service-routes, which name next hops or a NAT target.
+    ServiceRoutes(RouteSet),
+    /// Sessions are routed by the FIB.
+    Fib,
+    /// Sessions are routed to an SVR peer, over a path chosen by this preference.
+    SvrPeers(svr::PathPreference),
 }
 
 /// How a mid-flow TCP packet without a session is handled (`transport-state-enforcement`).
@@ -146,13 +146,13 @@ pub struct TenantInput {
 /// A source prefix that belongs to a tenant.
 #[derive(Clone, Debug)]
 pub struct MemberInput {
-    /// The ingress interface to which it applies; `None` means any.
+    /// The ingress interface on which the prefix belongs to the tenant; `None` means any.
     pub interface: Option<Giid>,
     /// The source prefix.
     pub prefix: IpNet,
 }
 
-/// A session-type: idle timeouts for some transports.
+/// A configured session-type, which sets the idle timeouts for some protocols and ports.
 #[derive(Clone, Debug)]
 pub struct SessionTypeInput {
     /// The session-type's name.
@@ -183,8 +183,9 @@ pub struct DefaultTimeouts {
     pub icmp: Timeouts,
 }
 
-/// Ten seconds until established; then 1900 s for TCP, 180 s for UDP and 10 s for ICMP. The TCP value is below the 2 h
-/// 4 min of RFC 5382 REQ-5, but familiar to operators of session-smart routers; a session-type can raise it.
+/// The default idle timeouts: 10 s until established; then 1900 s for TCP, 180 s for UDP and 10 s for ICMP. The TCP
+/// value is below the 2 h 4 min of RFC 5382 REQ-5, but familiar to operators of session-smart routers; a session-type
+/// can raise it.
 impl Default for DefaultTimeouts {
     fn default() -> Self {
         let established = |established_ms| Timeouts {

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use prefix_trie::joint::JointPrefixMap;
 use types::{Giid, Name};
 
-use super::tenants::specificity;
+use super::tenants::tenant_specificity;
 
 /// A pool of source NAT addresses, selected by tenant.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -19,38 +19,39 @@ pub struct NatPool(pub Vec<PoolEntry>);
 pub struct PoolEntry {
     /// The NAT addresses.
     pub prefix: IpNet,
-    /// Whether ports come from port blocks. Otherwise a session keeps its source port where it can.
+    /// Whether source ports are allocated from port blocks. Otherwise a session keeps its source port where possible.
     pub is_dynamic: bool,
     /// The tenants that use this entry. If empty, it serves the tenants that no other entry names.
     pub tenants: Vec<Name>,
 }
 
-/// A 1:1 mapping between two prefixes of equal length.
+/// A 1:1 NAT mapping between two prefixes of equal length.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct StaticMapping {
-    /// The interface behind which the hosts are.
-    pub inner: Giid,
-    /// The only egress interface on which the hosts' source is translated; `None` for all.
-    pub outer: Option<Giid>,
-    /// The hosts' own addresses.
-    pub local: IpNet,
-    /// The hosts' public addresses.
-    pub remote: IpNet,
+    /// The interface through which the mapped inside hosts are reached.
+    pub inside_interface: Giid,
+    /// The only egress interface on which the inside hosts' source address is translated; `None` for all.
+    pub outside_interface: Option<Giid>,
+    /// The inside hosts' addresses before translation.
+    pub inside_prefix: IpNet,
+    /// The public addresses to which the inside hosts are translated.
+    pub public_prefix: IpNet,
 }
 
 /// The NAT rules of one interface.
 #[derive(Clone, Debug, Default)]
 pub struct InterfaceRules {
-    /// The pool for sessions whose next hop has no pool of its own.
+    /// The source NAT pool for sessions whose next hop has no pool of its own.
     pub default_pool: Option<Arc<NatPool>>,
     /// Every pool that is used on this interface.
     pub pools: Vec<Arc<NatPool>>,
     /// NAT addresses for which the interface answers ARP and neighbour solicitations.
-    pub proxied: Vec<IpNet>,
+    pub proxied_prefixes: Vec<IpNet>,
     /// Fallback gateways for replies that the FIB does not route through this interface. The first of the packet's
     /// family is used.
     pub gateways: Vec<IpAddr>,
-    /// The interface is one of several uplinks, so untranslated sessions use `gateways` too.
+    /// Whether the interface is one of several uplinks, so that replies of untranslated sessions use the fallback
+    /// `gateways` too.
     pub is_multi_wan: bool,
 }
 
@@ -58,10 +59,10 @@ pub struct InterfaceRules {
 #[derive(Clone, Debug, Default)]
 pub struct NatRules {
     interfaces: BTreeMap<Giid, InterfaceRules>,
-    /// The interfaces with a pool, sorted. Steering reads this for each packet.
-    pooled: Vec<Giid>,
-    by_local: JointPrefixMap<IpNet, StaticMapping>,
-    by_remote: JointPrefixMap<IpNet, StaticMapping>,
+    /// The sorted IDs of the interfaces that have a source NAT pool. Steering reads this for each packet.
+    pool_interfaces: Vec<Giid>,
+    by_inside_prefix: JointPrefixMap<IpNet, StaticMapping>,
+    by_public_prefix: JointPrefixMap<IpNet, StaticMapping>,
 }
 
 impl NatPool {
@@ -70,39 +71,44 @@ impl NatPool {
         let entries = self.0.iter();
         let of_family = entries.filter(|it| it.prefix.addr().is_ipv4() == source.is_ipv4());
         let (_, prefix) = of_family
-            .filter_map(|it| Some((specificity(&it.tenants, tenant)?, it.prefix)))
+            .filter_map(|it| Some((tenant_specificity(&it.tenants, tenant)?, it.prefix)))
             .max()?;
         Some(with_host_bits(prefix, to_bits(source)))
     }
 }
 
 impl NatRules {
-    /// Indexes the rules. Neither the local nor the remote prefixes of `mappings` may overlap.
+    /// Builds the lookup indexes for the NAT rules. Neither the inside nor the public prefixes of `mappings` may
+    /// overlap.
     pub fn new(mut interfaces: BTreeMap<Giid, InterfaceRules>, mappings: &[StaticMapping]) -> Self {
         let mut rules = Self::default();
         for (giid, interface) in &mut interfaces {
-            interface.proxied = IpNet::aggregate(&interface.proxied);
-            interface.proxied.sort_unstable();
+            interface.proxied_prefixes = IpNet::aggregate(&interface.proxied_prefixes);
+            interface.proxied_prefixes.sort_unstable();
             if !interface.pools.is_empty() {
-                rules.pooled.push(*giid);
+                rules.pool_interfaces.push(*giid);
             }
         }
         for mapping in mappings {
-            rules.by_local.insert(mapping.local, *mapping);
-            rules.by_remote.insert(mapping.remote, *mapping);
+            rules
+                .by_inside_prefix
+                .insert(mapping.inside_prefix, *mapping);
+            rules
+                .by_public_prefix
+                .insert(mapping.public_prefix, *mapping);
         }
         rules.interfaces = interfaces;
         rules
     }
 
-    /// The rules of one interface.
+    /// The NAT rules of the interface `giid`.
     pub fn interface(&self, giid: Giid) -> Option<&InterfaceRules> {
         self.interfaces.get(&giid)
     }
 
     /// Whether some sessions leave `interface` with a pool address.
     pub fn has_pool(&self, interface: Giid) -> bool {
-        self.pooled.binary_search(&interface).is_ok()
+        self.pool_interfaces.binary_search(&interface).is_ok()
     }
 
     /// The entries of all pools that are used on `interface`.
@@ -114,34 +120,42 @@ impl NatRules {
     /// Whether `interface` answers ARP or neighbour solicitations for the NAT address `address`.
     pub fn is_proxied(&self, interface: Giid, address: IpAddr) -> bool {
         self.interface(interface).is_some_and(|it| {
-            let at = it.proxied.partition_point(|net| net.broadcast() < address);
-            it.proxied.get(at).is_some_and(|net| net.contains(&address))
+            let at = it
+                .proxied_prefixes
+                .partition_point(|net| net.broadcast() < address);
+            it.proxied_prefixes
+                .get(at)
+                .is_some_and(|net| net.contains(&address))
         })
     }
 
     /// All 1:1 mappings.
     pub fn mappings(&self) -> impl Iterator<Item = &StaticMapping> {
-        self.by_remote.iter().map(|(_, mapping)| mapping)
+        self.by_public_prefix.iter().map(|(_, mapping)| mapping)
     }
 
     /// The 1:1 mapping of a public address.
     pub fn mapping_of(&self, address: IpAddr) -> Option<&StaticMapping> {
-        self.by_remote.get_lpm(&address.into()).map(|(_, it)| it)
+        self.by_public_prefix
+            .get_lpm(&address.into())
+            .map(|(_, it)| it)
     }
 
-    /// The inner interface and the local address behind a 1:1 public address.
-    pub fn to_local(&self, address: IpAddr) -> Option<(Giid, IpAddr)> {
+    /// The inside interface and address to which 1:1 NAT maps the public `address`.
+    pub fn to_inside_address(&self, address: IpAddr) -> Option<(Giid, IpAddr)> {
         let mapping = self.mapping_of(address)?;
-        let local = with_host_bits(mapping.local, to_bits(address));
-        Some((mapping.inner, local))
+        let local = with_host_bits(mapping.inside_prefix, to_bits(address));
+        Some((mapping.inside_interface, local))
     }
 
     /// The 1:1 public address of `source`, for a session from `ingress` to `egress`.
-    pub fn to_remote(&self, ingress: Giid, egress: Giid, source: IpAddr) -> Option<IpAddr> {
-        let (_, mapping) = self.by_local.get_lpm(&source.into())?;
-        let is_outer = mapping.outer.map_or(egress != ingress, |it| it == egress);
-        let applies = mapping.inner == ingress && is_outer;
-        applies.then(|| with_host_bits(mapping.remote, to_bits(source)))
+    pub fn to_public_address(&self, ingress: Giid, egress: Giid, source: IpAddr) -> Option<IpAddr> {
+        let (_, mapping) = self.by_inside_prefix.get_lpm(&source.into())?;
+        let is_outer = mapping
+            .outside_interface
+            .map_or(egress != ingress, |it| it == egress);
+        let applies = mapping.inside_interface == ingress && is_outer;
+        applies.then(|| with_host_bits(mapping.public_prefix, to_bits(source)))
     }
 }
 

@@ -5,17 +5,18 @@ use std::net::{IpAddr, Ipv6Addr};
 use ipnet::IpNet;
 use types::Protocol;
 
-/// An inclusive range.
+/// An inclusive range of numbers, as its first and last value.
 pub type Range = (u128, u128);
 
-/// The keys of IPv4 addresses: the IPv4-mapped block (RFC 4291 §2.5.5.2), which no forwarded IPv6 packet uses.
-pub const IPV4: Range = (0xffff_0000_0000, 0xffff_ffff_ffff);
+/// The range that represents IPv4 addresses in a `RangeSet`: the IPv4-mapped block (RFC 4291 §2.5.5.2), which no
+/// forwarded IPv6 packet uses.
+pub const IPV4_KEY_RANGE: Range = (0xffff_0000_0000, 0xffff_ffff_ffff);
 
-/// A set of numbers. Its ranges ascend, and neither overlap nor touch.
+/// A set of numbers, stored as ascending ranges that neither overlap nor touch.
 #[derive(Clone, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct RangeSet(Vec<Range>);
 
-/// The number of an address in a [`RangeSet`].
+/// The number that represents an IP address in a [`RangeSet`].
 pub const fn address_key(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(v4) => v4.to_ipv6_mapped().to_bits(),
@@ -23,46 +24,51 @@ pub const fn address_key(address: IpAddr) -> u128 {
     }
 }
 
-/// The inverse of [`address_key`].
-pub const fn key_address(key: u128) -> IpAddr {
+/// The IP address that the number `key` represents; the inverse of [`address_key`].
+pub const fn address_from_key(key: u128) -> IpAddr {
     Ipv6Addr::from_bits(key).to_canonical()
 }
 
-/// The number of a protocol and destination port in a [`RangeSet`]. Only TCP and UDP have a port.
+/// The number that represents a protocol and destination port in a [`RangeSet`]. The port is ignored except for TCP and
+/// UDP.
 pub fn transport_key(protocol: Protocol, port: u16) -> u128 {
     let has_port = matches!(protocol, Protocol::TCP | Protocol::UDP);
     protocol_keys(protocol).0 | u128::from(if has_port { port } else { 0 })
 }
 
-/// The transport keys of a protocol, with all its ports.
+/// The range of numbers that represents a protocol with all its ports in a `RangeSet`.
 pub fn protocol_keys(Protocol(number): Protocol) -> Range {
     let first = u128::from(number) << 16;
     (first, first | 0xffff)
 }
 
-/// The address keys from `first` to `last`. An IPv6 range excludes [`IPV4`], and so may have two parts.
+/// The `RangeSet` ranges that represent the addresses from `first` to `last`. An IPv6 range excludes
+/// [`IPV4_KEY_RANGE`], and so may have two parts.
 pub fn address_ranges(first: IpAddr, last: IpAddr) -> impl Iterator<Item = Range> {
     let (low, high) = (address_key(first), address_key(last));
     let parts = if first.is_ipv4() {
         [(low, high), (1, 0)]
     } else {
-        [(low, high.min(IPV4.0 - 1)), (low.max(IPV4.1 + 1), high)]
+        [
+            (low, high.min(IPV4_KEY_RANGE.0 - 1)),
+            (low.max(IPV4_KEY_RANGE.1 + 1), high),
+        ]
     };
     parts.into_iter().filter(|(low, high)| low <= high)
 }
 
-/// The address keys of a prefix.
+/// The `RangeSet` ranges that represent the addresses of `prefix`.
 pub fn prefix_ranges(prefix: IpNet) -> impl Iterator<Item = Range> {
     address_ranges(prefix.network(), prefix.broadcast())
 }
 
 impl RangeSet {
-    /// Every number.
+    /// The set of all numbers.
     pub fn all() -> Self {
         Self(vec![(0, u128::MAX)])
     }
 
-    /// The addresses of `prefixes`.
+    /// The set of all addresses in `prefixes`.
     pub fn of_prefixes(prefixes: impl IntoIterator<Item = IpNet>) -> Self {
         prefixes.into_iter().flat_map(prefix_ranges).collect()
     }
@@ -72,7 +78,7 @@ impl RangeSet {
         &self.0
     }
 
-    /// Whether it has no member.
+    /// Whether the set has no member.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -82,7 +88,7 @@ impl RangeSet {
         self.intersects_range((key, key))
     }
 
-    /// Whether any number of the range is a member.
+    /// Whether the set contains any number from `first` to `last`.
     pub fn intersects_range(&self, (first, last): Range) -> bool {
         let at = self.0.partition_point(|(_, end)| *end < first);
         self.0.get(at).is_some_and(|(start, _)| *start <= last)
@@ -90,7 +96,7 @@ impl RangeSet {
 
     /// Whether the sets have a common member.
     pub fn intersects(&self, other: &Self) -> bool {
-        let (few, many) = self.by_length(other);
+        let (few, many) = self.shorter_and_longer(other);
         few.0.iter().any(|it| many.intersects_range(*it))
     }
 
@@ -103,7 +109,7 @@ impl RangeSet {
     /// The members of both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        let (few, many) = self.by_length(other);
+        let (few, many) = self.shorter_and_longer(other);
         let within = |&(first, last): &Range| {
             let at = many.0.partition_point(|(_, end)| *end < first);
             let rest = many.0.get(at..).unwrap_or_default().iter();
@@ -113,7 +119,7 @@ impl RangeSet {
         Self(few.0.iter().flat_map(within).collect())
     }
 
-    /// The members that `other` lacks.
+    /// The members of this set that are not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         self.intersection(&other.complement())
@@ -131,7 +137,7 @@ impl RangeSet {
         Self(gaps)
     }
 
-    const fn by_length<'a>(&'a self, other: &'a Self) -> (&'a Self, &'a Self) {
+    const fn shorter_and_longer<'a>(&'a self, other: &'a Self) -> (&'a Self, &'a Self) {
         if self.0.len() <= other.0.len() {
             (self, other)
         } else {
@@ -140,7 +146,7 @@ impl RangeSet {
     }
 }
 
-/// Ranges may overlap and come in any order. A range whose end is below its start is empty.
+/// Collects ranges into a set. They may overlap and come in any order; a range whose end is below its start is empty.
 impl FromIterator<Range> for RangeSet {
     fn from_iter<I: IntoIterator<Item = Range>>(ranges: I) -> Self {
         let ranges = ranges.into_iter();
@@ -171,19 +177,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_default_prefix_holds_only_its_family() {
+    fn default_prefix_of_each_address_family_excludes_the_other_family() {
         let set = |text: &str| RangeSet::of_prefixes([text.parse().unwrap()]);
-        assert_eq!(set("0.0.0.0/0").ranges(), [IPV4]);
+        assert_eq!(set("0.0.0.0/0").ranges(), [IPV4_KEY_RANGE]);
         assert_eq!(set("::/0"), set("0.0.0.0/0").complement());
         for text in ["192.0.2.1", "2001:db8::1"] {
             let address = text.parse().unwrap();
-            assert_eq!(key_address(address_key(address)), address);
+            assert_eq!(address_from_key(address_key(address)), address);
         }
     }
 
     proptest! {
         #[test]
-        fn operations_agree_with_membership(
+        fn range_set_operations_match_boolean_logic_on_membership(
             [one, other] in prop::array::uniform2(prop::collection::vec((0..40_u128, 0..40_u128), 0..6)),
         ) {
             let has = |ranges: &[Range], key| ranges.iter().any(|it| (it.0..=it.1).contains(&key));

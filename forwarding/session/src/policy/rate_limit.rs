@@ -3,27 +3,28 @@
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use types::digest::mix;
+use types::digest::splitmix64;
 use types::{Instant, Rate, TokenBucket};
 
-/// Sources share this many allowances, so that memory does not depend on their number.
+/// The number of token buckets into which a per-source rate limit hashes its sources, so that memory does not depend on
+/// their number.
 const SOURCE_BUCKETS: usize = 1_024;
 
-/// A limit with a burst of one second.
+/// A firewall rule's limit on new sessions per second, with a burst of one second's worth.
 #[derive(Debug)]
 pub struct RateLimit {
     rate: Rate,
-    /// The [`TokenBucket`] of each allowance.
+    /// The state of each [`TokenBucket`]: the time at which it is full again, in nanoseconds.
     full_at_ns: Box<[AtomicU64]>,
 }
 
 impl RateLimit {
-    /// One allowance for all sources.
+    /// Creates a rate limit with one token bucket for all sources.
     pub fn shared(per_second: u32) -> Self {
         Self::new(per_second, 1)
     }
 
-    /// One allowance for each IPv4 address and IPv6 /64.
+    /// Creates a rate limit that applies separately to each IPv4 address and IPv6 /64.
     pub fn per_source(per_second: u32) -> Self {
         Self::new(per_second, SOURCE_BUCKETS)
     }
@@ -35,13 +36,14 @@ impl RateLimit {
         }
     }
 
-    /// Takes one session from the allowance of `source`, if it has one left. `seed` keeps senders from predicting collisions.
-    pub fn admits(&self, source: IpAddr, seed: u64, now: Instant) -> bool {
+    /// Takes a token for a new session from the bucket of `source`, and returns whether there was one. `seed` keeps
+    /// senders from predicting hash collisions.
+    pub fn try_admit(&self, source: IpAddr, seed: u64, now: Instant) -> bool {
         let host = match source {
             IpAddr::V4(v4) => v4.to_bits().into(),
             IpAddr::V6(v6) => u64::try_from(v6.to_bits() >> 64).unwrap_or_default(),
         };
-        let index = mix(mix(seed) ^ host) % self.full_at_ns.len() as u64;
+        let index = splitmix64(splitmix64(seed) ^ host) % self.full_at_ns.len() as u64;
         let bucket = usize::try_from(index).ok();
         let take = |full_at_ns| {
             let full_at = Instant::from_nanos(full_at_ns);
@@ -59,28 +61,28 @@ impl RateLimit {
 mod tests {
     use super::*;
 
-    fn admitted(limit: &RateLimit, source: &str, at_ms: u64) -> usize {
+    fn count_admitted(limit: &RateLimit, source: &str, at_ms: u64) -> usize {
         let (source, now) = (
             source.parse().unwrap(),
             Instant::from_nanos(at_ms * 1_000_000),
         );
-        (0..100).filter(|_| limit.admits(source, 7, now)).count()
+        (0..100).filter(|_| limit.try_admit(source, 7, now)).count()
     }
 
     #[test]
-    fn the_burst_is_one_second_and_refills_at_the_rate() {
+    fn rate_limit_allows_a_one_second_burst_and_refills_at_its_rate() {
         let limit = RateLimit::shared(10);
-        assert_eq!(admitted(&limit, "192.0.2.1", 0), 10);
-        assert_eq!(admitted(&limit, "192.0.2.2", 300), 3);
-        assert_eq!(admitted(&limit, "192.0.2.1", 60_000), 10);
+        assert_eq!(count_admitted(&limit, "192.0.2.1", 0), 10);
+        assert_eq!(count_admitted(&limit, "192.0.2.2", 300), 3);
+        assert_eq!(count_admitted(&limit, "192.0.2.1", 60_000), 10);
     }
 
     #[test]
-    fn a_greedy_source_uses_only_its_own_allowance() {
+    fn per_source_limit_is_separate_for_each_ipv4_address_and_ipv6_64_prefix() {
         let limit = RateLimit::per_source(5);
-        assert_eq!(admitted(&limit, "192.0.2.1", 0), 5);
-        assert_eq!(admitted(&limit, "192.0.2.2", 0), 5);
-        assert_eq!(admitted(&limit, "2001:db8::1", 0), 5);
-        assert_eq!(admitted(&limit, "2001:db8::2", 0), 0);
+        assert_eq!(count_admitted(&limit, "192.0.2.1", 0), 5);
+        assert_eq!(count_admitted(&limit, "192.0.2.2", 0), 5);
+        assert_eq!(count_admitted(&limit, "2001:db8::1", 0), 5);
+        assert_eq!(count_admitted(&limit, "2001:db8::2", 0), 0);
     }
 }

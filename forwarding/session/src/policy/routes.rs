@@ -3,11 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use types::digest::mix;
+use types::digest::splitmix64;
 use types::{Endpoint, FlowKey, Giid, Hop, Name};
 
 use super::nat_rules::{NatPool, to_bits};
-use super::tenants::specificity;
+use super::tenants::tenant_specificity;
 
 /// The service-routes of a service that name next hops or a NAT target.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -18,7 +18,7 @@ pub struct RouteSet {
     pub source_affinity: bool,
 }
 
-/// One service-route.
+/// A configured service-route: the next hops or NAT target through which this router delivers a service.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ServiceRoute {
     /// The route's name.
@@ -50,7 +50,7 @@ pub struct NextHop {
     pub pool: Option<Arc<NatPool>>,
 }
 
-/// Identifies a service-route's path by one interface in one address family. Both nodes compute the same value.
+/// The ID of a service-route's path through one interface in one address family. Both nodes compute the same value.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct PathId(pub u64);
 
@@ -70,7 +70,7 @@ pub struct Egress<'a> {
 }
 
 impl NextHop {
-    /// The neighbour that gets packets to `destination`.
+    /// The neighbour to which packets for `destination` are sent: the gateway of its family, or the destination itself.
     pub fn neighbor(&self, destination: IpAddr) -> IpAddr {
         match destination {
             IpAddr::V4(_) => self.gateway_v4.map_or(destination, IpAddr::V4),
@@ -94,7 +94,7 @@ impl ServiceRoute {
     }
 
     /// The destination to which this route translates `original`; `None` if its target is of the other address family.
-    pub fn destination(&self, original: Endpoint) -> Option<Endpoint> {
+    pub fn translate_destination(&self, original: Endpoint) -> Option<Endpoint> {
         let ip = self.target.unwrap_or(original.ip);
         (ip.is_ipv4() == original.ip.is_ipv4())
             .then(|| Endpoint::new(ip, self.target_port.unwrap_or(original.port)))
@@ -103,15 +103,15 @@ impl ServiceRoute {
     /// The ID of this route's path through `hop`. It is part of the peer status message, so the formula must not
     /// change.
     pub fn path_id(&self, hop: Hop) -> PathId {
-        let seed = mix(u64::from(hop.interface.0) << 1 | u64::from(hop.neighbor.is_ipv6()));
+        let seed = splitmix64(u64::from(hop.interface.0) << 1 | u64::from(hop.neighbor.is_ipv6()));
         let bytes = self.name.as_str().bytes();
-        PathId(bytes.fold(seed, |hash, byte| mix(hash ^ u64::from(byte))))
+        PathId(bytes.fold(seed, |hash, byte| splitmix64(hash ^ u64::from(byte))))
     }
 }
 
 impl RouteSet {
     /// Whether any route translates the destination.
-    pub fn has_target(&self) -> bool {
+    pub fn has_nat_target(&self) -> bool {
         self.routes.iter().any(|route| route.target.is_some())
     }
 
@@ -120,23 +120,25 @@ impl RouteSet {
         &'a self,
         tenant: Option<&'a Name>,
     ) -> impl Iterator<Item = &'a ServiceRoute> + Clone {
-        let fit = move |route: &ServiceRoute| specificity(&route.tenants, tenant);
+        let fit = move |route: &ServiceRoute| tenant_specificity(&route.tenants, tenant);
         let best = self.routes.iter().filter_map(fit).max();
         self.routes
             .iter()
             .filter(move |route| best.is_some() && fit(route) == best)
     }
 
-    /// Chooses the path of a flow: live before dead, then by priority, then by weight. `resolve` gives a route's best path.
+    /// Chooses the egress path of a flow: live before dead, then by priority, then by weight. `resolve` returns a
+    /// route's best path.
     ///
-    /// An existing session, whose path `is_current`, keeps it among equals, and keeps a live NAT target at any priority.
-    pub fn choose<'a>(
+    /// The path of an existing session, for which `is_current` is true, wins among equals, and at any priority if it
+    /// has a live NAT target.
+    pub fn choose_egress<'a>(
         &'a self,
         (tenant, key): (Option<&'a Name>, &FlowKey),
         resolve: impl Fn(&'a ServiceRoute) -> Option<Egress<'a>>,
         is_current: impl Fn(&Egress<'a>) -> bool,
     ) -> Option<Egress<'a>> {
-        let (mut best, mut total, mut hash) = (None, 0, self.hash(key));
+        let (mut best, mut total, mut hash) = (None, 0, self.load_sharing_hash(key));
         for route in self.for_tenant(tenant) {
             let Some(egress) = resolve(route) else {
                 continue;
@@ -151,7 +153,7 @@ impl RouteSet {
             }
             // Weighted reservoir sampling needs one pass and no allocation.
             let weight = u64::from(route.weight.max(1));
-            (total, hash) = (total + weight, mix(hash));
+            (total, hash) = (total + weight, splitmix64(hash));
             if hash % total < weight {
                 best = Some((rank, egress));
             }
@@ -161,7 +163,7 @@ impl RouteSet {
 
     /// The load sharing hash of a flow. It omits the destination, so that a socket has one public address for all its
     /// peers (RFC 4787 REQ-1).
-    fn hash(&self, key: &FlowKey) -> u64 {
+    fn load_sharing_hash(&self, key: &FlowKey) -> u64 {
         let port = if self.source_affinity {
             0
         } else {
@@ -169,8 +171,8 @@ impl RouteSet {
         };
         let address = to_bits(key.src.ip).to_be_bytes();
         let halves = address.as_chunks().0.iter();
-        halves.fold(mix(port.into()), |hash, half| {
-            mix(hash ^ u64::from_be_bytes(*half))
+        halves.fold(splitmix64(port.into()), |hash, half| {
+            splitmix64(hash ^ u64::from_be_bytes(*half))
         })
     }
 }

@@ -1,22 +1,23 @@
 //! Names rules, for hit counts and diagnostics.
 
 use types::Name;
-use types::digest::mix;
+use types::digest::splitmix64;
 
 use super::input::AccessRule;
 
-/// A firewall rule, an access rule of one service, or the default of its scope.
+/// The identity and outcome of a firewall rule, an access rule or a service's default access, for hit counts and
+/// diagnostics.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Rule {
-    /// A hash of the service name and `text`, so that a hit count outlives a commit.
+pub struct RuleLabel {
+    /// A hash of the service name and `text`, which stays the same across commits and keys the rule's hit count.
     pub id: u64,
-    /// The permission and the source, such as `deny guest`.
+    /// The rule as shown to operators: its permission and source, such as `deny guest`.
     pub text: Name,
-    /// Whether it admits the source.
+    /// Whether the rule allows the flows that it matches.
     pub allows: bool,
 }
 
-impl Rule {
+impl RuleLabel {
     pub(super) fn of_access(service: &Name, rule: &AccessRule) -> Self {
         let source = match (&rule.tenant, rule.prefix) {
             (Some(tenant), Some(prefix)) => format!("{tenant}@{prefix}"),
@@ -36,11 +37,11 @@ impl Rule {
         Self::new(service.as_str(), text, allows)
     }
 
-    /// `context` distinguishes rules with the same text.
+    /// Creates a rule label whose ID hashes `context` and `text`. `context` distinguishes rules with the same text.
     pub(super) fn new(context: &str, text: String, allows: bool) -> Self {
         let bytes = context.bytes().chain([0]).chain(text.bytes());
         Self {
-            id: bytes.fold(1, |hash, byte| mix(hash ^ u64::from(byte))),
+            id: bytes.fold(1, |hash, byte| splitmix64(hash ^ u64::from(byte))),
             text: text.into(),
             allows,
         }

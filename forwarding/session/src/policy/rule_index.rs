@@ -6,34 +6,35 @@
 use super::flow_match::{Condition, Flow, FlowMatch, interface_key};
 use super::ranges::{RangeSet, address_key, transport_key};
 
-const FIELDS: usize = 4;
+const INDEXED_FIELD_COUNT: usize = 4;
 const WORD_BITS: usize = u64::BITS as usize;
 
-/// A condition with more ranges is treated as matching everything.
-const MAX_RANGES: usize = 64;
+/// The maximum number of ranges in an indexed firewall condition. One with more is indexed as matching everything.
+const MAX_INDEXED_RANGES: usize = 64;
 
-/// The size of one field's vectors grows with the square of the rules, so a new block starts at 8 MiB.
-const MAX_WORDS: usize = 1 << 20;
+/// The size of one field's bit vectors (8 MiB) at which the rule index starts a new block, because that size grows with
+/// the square of the rules.
+const MAX_WORDS_PER_FIELD: usize = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RuleIndex {
-    blocks: Vec<Block>,
+    blocks: Vec<IndexBlock>,
 }
 
-/// The index of consecutive rules.
+/// The bit-vector index of a run of consecutive firewall rules.
 #[derive(Clone, Debug)]
-struct Block {
+struct IndexBlock {
     first_rule: usize,
-    words: usize,
-    fields: [Field; FIELDS],
+    words_per_vector: usize,
+    fields: [FieldIndex; INDEXED_FIELD_COUNT],
 }
 
 #[derive(Clone, Debug)]
-struct Field {
-    /// The first value of each interval; it starts with 0.
-    starts: Vec<u128>,
-    /// One bit vector for each interval.
-    vectors: Vec<u64>,
+struct FieldIndex {
+    /// The first value of each interval into which the rules divide this field, in ascending order from 0.
+    interval_starts: Vec<u128>,
+    /// For each interval of field values, a bit vector of the rules that accept it.
+    rule_bit_vectors: Vec<u64>,
 }
 
 impl RuleIndex {
@@ -47,44 +48,50 @@ impl RuleIndex {
                 &rule.destination,
                 &rule.transport,
             ]
-            .map(indexed);
+            .map(indexable_superset);
             ranges += sets.iter().map(|it| it.ranges().len()).max().unwrap_or(0);
             pending.push(sets);
-            if 2 * ranges * pending.len().div_ceil(WORD_BITS) >= MAX_WORDS {
-                blocks.push(Block::new(first_rule, &pending));
+            if 2 * ranges * pending.len().div_ceil(WORD_BITS) >= MAX_WORDS_PER_FIELD {
+                blocks.push(IndexBlock::new(first_rule, &pending));
                 first_rule += pending.len();
                 (pending, ranges) = (Vec::new(), 0);
             }
         }
         if !pending.is_empty() {
-            blocks.push(Block::new(first_rule, &pending));
+            blocks.push(IndexBlock::new(first_rule, &pending));
         }
         Self { blocks }
     }
 
-    /// Calls `check` with the position of each candidate in ascending order, until it returns a value.
+    /// Calls `check` with the position of each rule that may match `flow`, in ascending order, until it returns a
+    /// value.
     pub(super) fn find<T>(&self, flow: &Flow<'_>, check: impl Fn(usize) -> Option<T>) -> Option<T> {
         self.blocks.iter().find_map(|it| it.find(flow, &check))
     }
 }
 
 /// A superset of the values that meet `condition`.
-fn indexed(condition: &Condition) -> RangeSet {
+fn indexable_superset(condition: &Condition) -> RangeSet {
     let ranges = || condition.include.iter().flat_map(|it| it.ranges());
-    if condition.include.is_empty() || ranges().nth(MAX_RANGES).is_some() {
+    if condition.include.is_empty() || ranges().nth(MAX_INDEXED_RANGES).is_some() {
         RangeSet::all()
     } else {
         ranges().copied().collect()
     }
 }
 
-impl Block {
-    fn new(first_rule: usize, rules: &[[RangeSet; FIELDS]]) -> Self {
-        let words = rules.len().div_ceil(WORD_BITS);
-        let field = |index| Field::new(rules.iter().filter_map(|it| it.get(index)), words);
+impl IndexBlock {
+    fn new(first_rule: usize, rules: &[[RangeSet; INDEXED_FIELD_COUNT]]) -> Self {
+        let words_per_vector = rules.len().div_ceil(WORD_BITS);
+        let field = |index| {
+            FieldIndex::new(
+                rules.iter().filter_map(|it| it.get(index)),
+                words_per_vector,
+            )
+        };
         Self {
             first_rule,
-            words,
+            words_per_vector,
             fields: std::array::from_fn(field),
         }
     }
@@ -92,10 +99,13 @@ impl Block {
     fn find<T>(&self, flow: &Flow<'_>, check: &impl Fn(usize) -> Option<T>) -> Option<T> {
         let ([ingress, source, destination, transport], key) = (&self.fields, &flow.key);
         let vectors = ingress
-            .vector(interface_key(Some(flow.ingress)), self.words)
-            .zip(source.vector(address_key(key.src.ip), self.words))
-            .zip(destination.vector(address_key(key.dst.ip), self.words))
-            .zip(transport.vector(transport_key(key.protocol, key.dst.port), self.words));
+            .rule_bits_for(interface_key(Some(flow.ingress)), self.words_per_vector)
+            .zip(source.rule_bits_for(address_key(key.src.ip), self.words_per_vector))
+            .zip(destination.rule_bits_for(address_key(key.dst.ip), self.words_per_vector))
+            .zip(transport.rule_bits_for(
+                transport_key(key.protocol, key.dst.port),
+                self.words_per_vector,
+            ));
         for (word, (((ingress, source), destination), transport)) in vectors.enumerate() {
             let mut bits = ingress & source & destination & transport;
             while bits != 0 {
@@ -110,7 +120,7 @@ impl Block {
     }
 }
 
-impl Field {
+impl FieldIndex {
     fn new<'a>(sets: impl Iterator<Item = &'a RangeSet>, words: usize) -> Self {
         // The values at which a rule starts or stops matching.
         let mut changes = Vec::new();
@@ -121,24 +131,30 @@ impl Field {
             }
         }
         changes.sort_unstable();
-        let (mut starts, mut vectors) = (vec![0], vec![0; words]);
+        let (mut interval_starts, mut rule_bit_vectors) = (vec![0], vec![0; words]);
         for (value, rule) in changes {
-            if starts.last() != Some(&value) {
-                starts.push(value);
-                vectors.extend_from_within(vectors.len() - words..);
+            if interval_starts.last() != Some(&value) {
+                interval_starts.push(value);
+                rule_bit_vectors.extend_from_within(rule_bit_vectors.len() - words..);
             }
-            let index = vectors.len() - words + rule / WORD_BITS;
-            if let Some(word) = vectors.get_mut(index) {
+            let index = rule_bit_vectors.len() - words + rule / WORD_BITS;
+            if let Some(word) = rule_bit_vectors.get_mut(index) {
                 *word ^= 1 << (rule % WORD_BITS);
             }
         }
-        vectors.shrink_to_fit();
-        Self { starts, vectors }
+        rule_bit_vectors.shrink_to_fit();
+        Self {
+            interval_starts,
+            rule_bit_vectors,
+        }
     }
 
-    fn vector(&self, value: u128, words: usize) -> std::slice::Iter<'_, u64> {
-        let end = self.starts.partition_point(|it| *it <= value) * words;
-        let vector = self.vectors.get(end - words..end).unwrap_or_default();
+    fn rule_bits_for(&self, value: u128, words: usize) -> std::slice::Iter<'_, u64> {
+        let end = self.interval_starts.partition_point(|it| *it <= value) * words;
+        let vector = self
+            .rule_bit_vectors
+            .get(end - words..end)
+            .unwrap_or_default();
         vector.iter()
     }
 }

@@ -13,7 +13,7 @@ use types::{Endpoint, Name, Protocol};
 
 use super::access::Access;
 use super::input::{Route, ServiceInput, Transport, TransportEnforcement};
-use super::rule::Rule;
+use super::rule::RuleLabel;
 
 /// A compiled service.
 #[derive(Clone, Debug)]
@@ -22,8 +22,8 @@ pub struct Service {
     pub name: Name,
     /// The service's access policy.
     pub access: Access,
-    /// The entries of `access` in order of precedence, with the default last.
-    pub rules: Vec<Rule>,
+    /// The labels of the service's access rules in order of precedence, with the default last.
+    pub rules: Vec<RuleLabel>,
     /// Whether the service's sessions may be source-translated.
     pub source_nat: bool,
     /// How the service's sessions are routed.
@@ -46,28 +46,28 @@ pub struct ServiceMatch<'a> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Services {
     entries: Vec<Service>,
-    prefixes: JointPrefixMap<IpNet, Candidates>,
-    has_forwards: bool,
+    prefixes: JointPrefixMap<IpNet, PrefixCandidates>,
+    has_port_forwards: bool,
 }
 
-/// The candidates of one prefix, each with its position in the order of precedence.
+/// The services that can match one destination prefix, each with its position in the order of precedence.
 #[derive(Clone, Debug, Default)]
-struct Candidates {
-    single_ports: BTreeMap<(Protocol, u16), (usize, Candidate)>,
-    others: Vec<(usize, Candidate)>,
+struct PrefixCandidates {
+    single_ports: BTreeMap<(Protocol, u16), (usize, ServiceCandidate)>,
+    port_ranges: Vec<(usize, ServiceCandidate)>,
 }
 
-impl FromIterator<Candidate> for Candidates {
-    fn from_iter<I: IntoIterator<Item = Candidate>>(ordered: I) -> Self {
+impl FromIterator<ServiceCandidate> for PrefixCandidates {
+    fn from_iter<I: IntoIterator<Item = ServiceCandidate>>(ordered: I) -> Self {
         let mut all = Self::default();
         for (position, candidate) in ordered.into_iter().enumerate() {
             match &candidate.transport {
-                Some(it) if it.width() == 0 && !it.protocol.is_icmp() => {
+                Some(it) if it.port_range_width() == 0 && !it.protocol.is_icmp() => {
                     all.single_ports
                         .entry((it.protocol, *it.ports.start()))
                         .or_insert((position, candidate));
                 }
-                Some(_) | None => all.others.push((position, candidate)),
+                Some(_) | None => all.port_ranges.push((position, candidate)),
             }
         }
         all
@@ -76,21 +76,22 @@ impl FromIterator<Candidate> for Candidates {
 
 impl Service {
     /// The first entry of the access policy that matches a sender.
-    pub fn rule(&self, tenant: Option<&Name>, source: IpAddr) -> Option<&Rule> {
-        self.rules.get(self.access.position(tenant, source))
+    pub fn matching_rule(&self, tenant: Option<&Name>, source: IpAddr) -> Option<&RuleLabel> {
+        self.rules
+            .get(self.access.first_match_index(tenant, source))
     }
 
     /// Whether the service is a port forward, which translates the destination.
     pub fn is_port_forward(&self) -> bool {
-        matches!(&self.route, Route::Hops(routes) if routes.has_target())
+        matches!(&self.route, Route::ServiceRoutes(routes) if routes.has_nat_target())
     }
 }
 
 /// One prefix and transport by which a service can match. A `transport` of `None` matches all.
 #[derive(Clone, Debug)]
-struct Candidate {
+struct ServiceCandidate {
     transport: Option<Transport>,
-    service: usize,
+    service_index: usize,
     prefix_len: u8,
 }
 
@@ -98,7 +99,7 @@ impl Services {
     pub(crate) fn new(mut inputs: Vec<ServiceInput>) -> Self {
         // Sorting by name breaks ties independently of the configuration order.
         inputs.sort_by(|a, b| a.name.cmp(&b.name));
-        let own = own_candidates(&inputs);
+        let own = candidates_by_prefix(&inputs);
         let mut prefixes = JointPrefixMap::new();
         for (prefix, _) in &own {
             // `cover` goes from wide to narrow; the narrow ones are tried first.
@@ -106,9 +107,9 @@ impl Services {
             lists.reverse();
             prefixes.insert(prefix, lists.into_iter().flatten().cloned().collect());
         }
-        let services: Vec<_> = inputs.into_iter().map(compile).collect();
+        let services: Vec<_> = inputs.into_iter().map(compile_service).collect();
         Self {
-            has_forwards: services.iter().any(Service::is_port_forward),
+            has_port_forwards: services.iter().any(Service::is_port_forward),
             entries: services,
             prefixes,
         }
@@ -118,7 +119,7 @@ impl Services {
         self.entries.iter()
     }
 
-    pub(crate) fn named(&self, name: &Name) -> Option<&Service> {
+    pub(crate) fn by_name(&self, name: &Name) -> Option<&Service> {
         self.entries
             .get(self.entries.binary_search_by(|it| it.name.cmp(name)).ok()?)
     }
@@ -129,7 +130,7 @@ impl Services {
         protocol: Protocol,
         port: u16,
     ) -> Option<ServiceMatch<'_>> {
-        self.resolve(self.candidate(destination, protocol, port)?)
+        self.to_service_match(self.best_candidate(destination, protocol, port)?)
     }
 
     pub(crate) fn prefixes(&self) -> impl Iterator<Item = IpNet> {
@@ -141,33 +142,44 @@ impl Services {
         let found = self.prefixes.get_lpm(&IpNet::from(destination));
         let mut all: Vec<_> = found
             .into_iter()
-            .flat_map(|(_, it)| it.others.iter().chain(it.single_ports.values()))
+            .flat_map(|(_, it)| it.port_ranges.iter().chain(it.single_ports.values()))
             .collect();
         all.sort_unstable_by_key(|(position, _)| *position);
-        all.iter().filter_map(|(_, it)| self.resolve(it)).collect()
+        all.iter()
+            .filter_map(|(_, it)| self.to_service_match(it))
+            .collect()
     }
 
-    fn resolve<'a>(&'a self, candidate: &'a Candidate) -> Option<ServiceMatch<'a>> {
+    fn to_service_match<'a>(&'a self, candidate: &'a ServiceCandidate) -> Option<ServiceMatch<'a>> {
         Some(ServiceMatch {
-            service: self.entries.get(candidate.service)?,
+            service: self.entries.get(candidate.service_index)?,
             prefix_len: candidate.prefix_len,
             transport: candidate.transport.as_ref(),
         })
     }
 
-    /// The width of the port range, if the matching service is a port forward.
-    pub(crate) fn forwarded_width(&self, protocol: Protocol, to: Endpoint) -> Option<u16> {
+    /// The size minus one of the port range of the port forward that matches `protocol` and `to`; `None` if no port
+    /// forward matches.
+    pub(crate) fn port_forward_width(&self, protocol: Protocol, to: Endpoint) -> Option<u16> {
         let found = self
-            .has_forwards
-            .then(|| self.candidate(to.ip, protocol, to.port))??;
-        let width = found.transport.as_ref().map_or(u16::MAX, Transport::width);
-        let service = self.entries.get(found.service)?;
+            .has_port_forwards
+            .then(|| self.best_candidate(to.ip, protocol, to.port))??;
+        let width = found
+            .transport
+            .as_ref()
+            .map_or(u16::MAX, Transport::port_range_width);
+        let service = self.entries.get(found.service_index)?;
         service.is_port_forward().then_some(width)
     }
 
-    fn candidate(&self, destination: IpAddr, protocol: Protocol, port: u16) -> Option<&Candidate> {
+    fn best_candidate(
+        &self,
+        destination: IpAddr,
+        protocol: Protocol,
+        port: u16,
+    ) -> Option<&ServiceCandidate> {
         let (_, candidates) = self.prefixes.get_lpm(&IpNet::from(destination))?;
-        let other = candidates.others.iter().find(|(_, candidate)| {
+        let other = candidates.port_ranges.iter().find(|(_, candidate)| {
             let transport = candidate.transport.as_ref();
             transport.is_none_or(|transport| transport.covers(protocol, port))
         });
@@ -177,15 +189,16 @@ impl Services {
     }
 }
 
-/// The candidates of each prefix itself: narrow port ranges first, services for all transports last.
-fn own_candidates(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<Candidate>> {
-    let mut own: JointPrefixMap<IpNet, Vec<Candidate>> = JointPrefixMap::new();
-    for (service, input) in inputs.iter().enumerate() {
+/// For each prefix, the services configured with exactly that prefix: narrow port ranges first, services for all
+/// transports last.
+fn candidates_by_prefix(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<ServiceCandidate>> {
+    let mut own: JointPrefixMap<IpNet, Vec<ServiceCandidate>> = JointPrefixMap::new();
+    for (service_index, input) in inputs.iter().enumerate() {
         for prefix in &input.prefixes {
             let list = own.entry(prefix.trunc()).or_default();
-            let candidate = |transport| Candidate {
+            let candidate = |transport| ServiceCandidate {
                 transport,
-                service,
+                service_index,
                 prefix_len: prefix.prefix_len(),
             };
             list.extend(input.transports.is_empty().then(|| candidate(None)));
@@ -195,16 +208,19 @@ fn own_candidates(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<Candidat
     for list in own.iter_mut().map(|(_, list)| list) {
         list.sort_by_key(|candidate| {
             let transport = candidate.transport.as_ref();
-            (transport.is_none(), transport.map_or(0, Transport::width))
+            (
+                transport.is_none(),
+                transport.map_or(0, Transport::port_range_width),
+            )
         });
     }
     own
 }
 
-fn compile(input: ServiceInput) -> Service {
+fn compile_service(input: ServiceInput) -> Service {
     let access = Access::new(input.access, input.scope);
     Service {
-        rules: access.named(&input.name),
+        rules: access.labelled_rules(&input.name),
         name: input.name,
         access,
         source_nat: input.source_nat,

@@ -8,7 +8,7 @@ use types::{Giid, Name};
 
 use super::input::TenantInput;
 
-/// Member prefixes of all tenants.
+/// The source prefixes of all tenants, for finding a sender's tenant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tenants {
     members: JointPrefixMap<IpNet, Vec<Member>>,
@@ -55,23 +55,23 @@ impl Tenants {
 
 /// Whether `ancestor` is `tenant` itself or one of its ancestors. `corp` covers `staff.corp` and `lab.staff.corp`, but
 /// not `xcorp`.
-pub(crate) fn covers(ancestor: &Name, tenant: &Name) -> bool {
+pub(crate) fn is_self_or_ancestor(ancestor: &Name, tenant: &Name) -> bool {
     let rest = tenant.as_str().strip_suffix(ancestor.as_str());
     rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
 /// The number of levels in a tenant's name. Deeper is more specific.
-pub(crate) fn depth(tenant: &Name) -> usize {
+pub(crate) fn tenant_depth(tenant: &Name) -> usize {
     tenant.as_str().split('.').count()
 }
 
 /// How specifically a rule for the tenants `named` matches `tenant`; higher is closer. An empty list matches every
 /// tenant at 0, and `None` means no match.
-pub(crate) fn specificity(named: &[Name], tenant: Option<&Name>) -> Option<usize> {
+pub(crate) fn tenant_specificity(named: &[Name], tenant: Option<&Name>) -> Option<usize> {
     if named.is_empty() {
         return Some(0);
     }
     let tenant = tenant?;
-    let covering = named.iter().filter(|it| covers(it, tenant));
-    covering.map(depth).max()
+    let covering = named.iter().filter(|it| is_self_or_ancestor(it, tenant));
+    covering.map(tenant_depth).max()
 }

@@ -8,11 +8,11 @@ const LAN: Giid = Giid(1);
 
 #[test]
 fn service_with_the_longest_prefix_is_selected() {
-    let policy = policy(vec![
-        service("internet", &["0.0.0.0/0", "::/0"]),
-        service("site", &["198.51.100.0/24"]),
-        service("server", &["198.51.100.7/32"]),
-        service("lab", &["2001:db8:7::/48"]),
+    let policy = policy_with_services(vec![
+        public_service("internet", &["0.0.0.0/0", "::/0"]),
+        public_service("site", &["198.51.100.0/24"]),
+        public_service("server", &["198.51.100.7/32"]),
+        public_service("lab", &["2001:db8:7::/48"]),
     ]);
     for (destination, expected) in [
         ("203.0.113.1", "internet"),
@@ -31,14 +31,14 @@ fn service_with_the_longest_prefix_is_selected() {
 
 #[test]
 fn transport_mismatch_falls_back_to_a_service_with_a_shorter_prefix() {
-    let policy = policy(vec![
-        service("internet", &["0.0.0.0/0"]),
-        with_transports(
+    let policy = policy_with_services(vec![
+        public_service("internet", &["0.0.0.0/0"]),
+        service_with_transports(
             "web",
             &["198.51.100.0/24"],
             &[(Protocol::TCP, 80..=80), (Protocol::TCP, 443..=443)],
         ),
-        with_transports("names", &["198.51.100.53/32"], &[(Protocol::UDP, 53..=53)]),
+        service_with_transports("names", &["198.51.100.53/32"], &[(Protocol::UDP, 53..=53)]),
     ]);
     for (destination, protocol, port, expected) in [
         ("198.51.100.53", Protocol::UDP, 53, "names"),
@@ -58,12 +58,12 @@ fn transport_mismatch_falls_back_to_a_service_with_a_shorter_prefix() {
 #[test]
 fn equal_prefixes_are_ordered_by_port_range_then_by_service_name() {
     let net: &[&str] = &["198.51.100.0/24"];
-    let policy = policy(vec![
-        service("z-everything", net),
-        service("everything", net),
-        with_transports("high-ports", net, &[(Protocol::TCP, 1024..=65_535)]),
-        with_transports("tcp", net, &[(Protocol::TCP, 0..=65_535)]),
-        with_transports("proxy", net, &[(Protocol::TCP, 8080..=8080)]),
+    let policy = policy_with_services(vec![
+        public_service("z-everything", net),
+        public_service("everything", net),
+        service_with_transports("high-ports", net, &[(Protocol::TCP, 1024..=65_535)]),
+        service_with_transports("tcp", net, &[(Protocol::TCP, 0..=65_535)]),
+        service_with_transports("proxy", net, &[(Protocol::TCP, 8080..=8080)]),
     ]);
     for (port, expected) in [(8080, "proxy"), (8081, "high-ports"), (22, "tcp")] {
         assert_eq!(
@@ -80,7 +80,7 @@ fn equal_prefixes_are_ordered_by_port_range_then_by_service_name() {
 #[test]
 fn icmp_transport_matches_icmpv6_too_and_ignores_the_identifier() {
     let nets: &[&str] = &["0.0.0.0/0", "::/0"];
-    let policy = policy(vec![with_transports(
+    let policy = policy_with_services(vec![service_with_transports(
         "ping",
         nets,
         &[(Protocol::ICMP, 0..=0)],
@@ -114,9 +114,9 @@ fn service_scope_applies_when_no_access_rule_matches() {
         (Scope::Public, Ok("s")),
         (Scope::Private, Err(DropReason::AccessDenied)),
     ] {
-        let policy = policy(vec![ServiceInput {
+        let policy = policy_with_services(vec![ServiceInput {
             scope,
-            ..service("s", &["0.0.0.0/0"])
+            ..public_service("s", &["0.0.0.0/0"])
         }]);
         assert_eq!(
             service_name(&policy, "203.0.113.1", Protocol::TCP, 80),
@@ -128,11 +128,11 @@ fn service_scope_applies_when_no_access_rule_matches() {
 #[test]
 fn most_specific_access_rule_decides() {
     let rules = vec![
-        rule(None, Some("192.0.2.0/24"), false),
-        rule(None, Some("192.0.2.7/32"), true),
-        rule(Some("corp"), None, true),
-        rule(Some("guests.corp"), None, false),
-        rule(Some("guests.corp"), Some("192.0.2.128/25"), true),
+        access_rule(None, Some("192.0.2.0/24"), false),
+        access_rule(None, Some("192.0.2.7/32"), true),
+        access_rule(Some("corp"), None, true),
+        access_rule(Some("guests.corp"), None, false),
+        access_rule(Some("guests.corp"), Some("192.0.2.128/25"), true),
     ];
     let access = access::Access::new(rules, Scope::Private);
     for (tenant, source, expected) in [
@@ -156,25 +156,28 @@ fn most_specific_access_rule_decides() {
 #[test]
 fn deny_wins_between_equal_rules_and_a_wildcard_rule_comes_last() {
     let both = vec![
-        rule(Some("corp"), None, true),
-        rule(Some("corp"), None, false),
+        access_rule(Some("corp"), None, true),
+        access_rule(Some("corp"), None, false),
     ];
     let corp = Name::from("corp");
     let source = "192.0.2.1".parse().unwrap();
     assert!(!access::Access::new(both, Scope::Public).admits(Some(&corp), source));
-    let all = vec![rule(None, None, false), rule(Some("corp"), None, true)];
+    let all = vec![
+        access_rule(None, None, false),
+        access_rule(Some("corp"), None, true),
+    ];
     let access = access::Access::new(all, Scope::Public);
     assert!(access.admits(Some(&corp), source) && !access.admits(None, source));
 }
 
-/// Otherwise a denial could be bypassed through a wider service.
+/// Checks that a service's denial is final, so that it cannot be bypassed through a wider service.
 #[test]
 fn a_refusal_does_not_fall_back_to_a_wider_service() {
-    let policy = policy(vec![
-        service("internet", &["0.0.0.0/0"]),
+    let policy = policy_with_services(vec![
+        public_service("internet", &["0.0.0.0/0"]),
         ServiceInput {
             scope: Scope::Private,
-            ..service("vault", &["198.51.100.7/32"])
+            ..public_service("vault", &["198.51.100.7/32"])
         },
     ]);
     assert_eq!(
@@ -220,7 +223,7 @@ fn tenant_comes_from_the_interface_or_else_the_longest_member_prefix() {
         (Giid(9), None, "192.0.2.17", Some("other")),
         (LAN, None, "198.51.100.1", None),
     ] {
-        let ingress = Ingress {
+        let ingress = PolicyIngress {
             interface,
             tenant: named,
         };
@@ -247,7 +250,7 @@ fn timeouts_come_from_the_narrowest_session_type_else_from_the_protocol() {
         },
     };
     let policy = Policy::new(PolicyInput {
-        services: vec![service("all", &["0.0.0.0/0"])],
+        services: vec![public_service("all", &["0.0.0.0/0"])],
         session_types: vec![kind("low", 0..=1023, 20), kind("ssh", 22..=22, 10)],
         ..PolicyInput::default()
     });
@@ -275,18 +278,18 @@ fn verdict_has_the_nat_route_and_enforcement_of_its_service() {
         gateway_v6: None,
         pool: None,
     };
-    let route = Route::Hops(RouteSet {
+    let route = Route::ServiceRoutes(RouteSet {
         routes: vec![ServiceRoute {
             next_hops: Some(vec![hop.clone()]),
             ..ServiceRoute::new("s".into())
         }],
         source_affinity: false,
     });
-    let policy = policy(vec![ServiceInput {
+    let policy = policy_with_services(vec![ServiceInput {
         source_nat: false,
         route: route.clone(),
         enforcement: TransportEnforcement::Allow,
-        ..service("s", &["0.0.0.0/0"])
+        ..public_service("s", &["0.0.0.0/0"])
     }]);
     let verdict = classify(&policy, "203.0.113.1", Protocol::TCP, 80).unwrap();
     assert_eq!((verdict.source_nat, verdict.tenant), (false, None));
@@ -300,14 +303,14 @@ fn verdict_has_the_nat_route_and_enforcement_of_its_service() {
     assert_eq!(hop.neighbor(on_link), on_link);
 }
 
-fn policy(services: Vec<ServiceInput>) -> Policy {
+fn policy_with_services(services: Vec<ServiceInput>) -> Policy {
     Policy::new(PolicyInput {
         services,
         ..PolicyInput::default()
     })
 }
 
-fn service(name: &str, prefixes: &[&str]) -> ServiceInput {
+fn public_service(name: &str, prefixes: &[&str]) -> ServiceInput {
     ServiceInput {
         name: name.into(),
         scope: Scope::Public,
@@ -318,12 +321,12 @@ fn service(name: &str, prefixes: &[&str]) -> ServiceInput {
         transports: Vec::new(),
         access: Vec::new(),
         source_nat: true,
-        route: Route::Learned,
+        route: Route::Fib,
         enforcement: TransportEnforcement::Reset,
     }
 }
 
-fn with_transports(
+fn service_with_transports(
     name: &str,
     prefixes: &[&str],
     transports: &[(Protocol, std::ops::RangeInclusive<u16>)],
@@ -337,11 +340,11 @@ fn with_transports(
         .collect();
     ServiceInput {
         transports,
-        ..service(name, prefixes)
+        ..public_service(name, prefixes)
     }
 }
 
-fn rule(tenant: Option<&str>, prefix: Option<&str>, allow: bool) -> AccessRule {
+fn access_rule(tenant: Option<&str>, prefix: Option<&str>, allow: bool) -> AccessRule {
     AccessRule {
         tenant: tenant.map(Name::from),
         prefix: prefix.map(|prefix| prefix.parse().unwrap()),
@@ -374,19 +377,19 @@ fn classify<'a>(
         dst: Endpoint::new(destination, port),
         protocol,
     };
-    let ingress = Ingress {
+    let ingress = PolicyIngress {
         interface: LAN,
         tenant: None,
     };
-    decide(policy, &ingress, &key)
+    classify_and_authorize(policy, &ingress, &key)
 }
 
-fn decide<'a>(
+fn classify_and_authorize<'a>(
     policy: &'a Policy,
-    ingress: &Ingress<'a>,
+    ingress: &PolicyIngress<'a>,
     key: &FlowKey,
 ) -> Result<Verdict<'a>, DropReason> {
-    let selection = policy.select(ingress, key);
+    let selection = policy.classify_flow(ingress, key);
     let flow = Flow {
         ingress: ingress.interface,
         egress: None,

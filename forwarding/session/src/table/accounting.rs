@@ -25,47 +25,48 @@ pub struct SessionBreakdown {
     pub egress: Giid,
     /// The number of sessions in the table, including replicated ones.
     pub sessions: u64,
-    /// Sessions opened by packets on this node since the counts were last taken.
+    /// The number of sessions opened on this node since the last `take_breakdown`.
     pub opened: u64,
-    /// Sessions ended by this node since the counts were last taken.
+    /// The number of sessions ended by this node since the last `take_breakdown`.
     pub ended: u64,
-    /// The traffic measured by the last complete round of [`SessionTable::scan_traffic`], and its duration.
+    /// The traffic measured by the last complete pass of [`SessionTable::scan_traffic`] over the table, and that pass's
+    /// duration.
     pub traffic: (Traffic, Duration),
 }
 
-/// One breakdown entry, with the traffic that the current scan round has measured so far.
+/// One session breakdown entry, with the traffic that the current pass over the table has measured so far.
 #[derive(Debug)]
-pub(super) struct Account {
+pub(super) struct BreakdownEntry {
     pub(super) breakdown: SessionBreakdown,
-    round_traffic: Traffic,
+    current_scan_traffic: Traffic,
 }
 
 #[derive(Debug)]
 pub(super) struct Accounting {
-    /// The entries, keyed by the hash of their distinguishing fields, which saves two clones per session. The hash has
-    /// 64 bits and secret seeds.
-    accounts: HashMap<u64, Account, ahash::RandomState>,
+    /// The breakdown entries, keyed by the hash of their service, tenant, protocol and interfaces, which saves two
+    /// clones per session. The hash has 64 bits and secret seeds.
+    accounts: HashMap<u64, BreakdownEntry, ahash::RandomState>,
     /// The number of SVR sessions that this router initiated, by local and remote waypoint address.
-    initiated: BTreeMap<(IpAddr, IpAddr), usize>,
+    initiated_per_path: BTreeMap<(IpAddr, IpAddr), usize>,
 }
 
 impl Accounting {
     pub(super) const fn new(hasher: ahash::RandomState) -> Self {
         Self {
             accounts: HashMap::with_hasher(hasher),
-            initiated: BTreeMap::new(),
+            initiated_per_path: BTreeMap::new(),
         }
     }
 
-    /// The entry in which `session` is counted, created if necessary.
-    pub(super) fn account_for(&mut self, session: &Session) -> &mut Account {
+    /// The breakdown entry in which `session` is counted, created if necessary.
+    pub(super) fn account_for(&mut self, session: &Session) -> &mut BreakdownEntry {
         let (service, tenant) = (session.service(), session.tenant());
-        let protocol = session.context().protocol;
+        let protocol = session.original_key().protocol;
         let [ingress, egress] =
             [Direction::Forward, Direction::Reverse].map(|it| session.ingress_interface(it));
         let key = (service, tenant, protocol, ingress, egress);
         let hash = self.accounts.hasher().hash_one(key);
-        self.accounts.entry(hash).or_insert_with(|| Account {
+        self.accounts.entry(hash).or_insert_with(|| BreakdownEntry {
             breakdown: SessionBreakdown {
                 service: service.clone(),
                 tenant: tenant.cloned(),
@@ -77,32 +78,34 @@ impl Accounting {
                 ended: 0,
                 traffic: Default::default(),
             },
-            round_traffic: Traffic::default(),
+            current_scan_traffic: Traffic::default(),
         })
     }
 
     pub(super) fn add(&mut self, session: &Session) {
         self.account_for(session).breakdown.sessions += 1;
-        if let Some(path) = initiated_on(session) {
-            *self.initiated.entry(path).or_default() += 1;
+        if let Some(path) = initiator_waypoints(session) {
+            *self.initiated_per_path.entry(path).or_default() += 1;
         }
     }
 
     pub(super) fn remove(&mut self, session: &Session) {
         let breakdown = &mut self.account_for(session).breakdown;
         breakdown.sessions = breakdown.sessions.saturating_sub(1);
-        if let Some(count) = initiated_on(session).and_then(|it| self.initiated.get_mut(&it)) {
+        if let Some(count) =
+            initiator_waypoints(session).and_then(|it| self.initiated_per_path.get_mut(&it))
+        {
             *count = count.saturating_sub(1);
         }
     }
 
-    pub(super) fn count(&mut self, session: &Session, traffic: Traffic) {
+    pub(super) fn add_traffic(&mut self, session: &Session, traffic: Traffic) {
         if traffic != Traffic::default() {
-            self.account_for(session).round_traffic.add(traffic);
+            self.account_for(session).current_scan_traffic.add(traffic);
         }
     }
 
-    /// Applies `change` to `session`, and moves it to another entry if necessary.
+    /// Applies `change` to `session`, and moves its count to another breakdown entry if necessary.
     pub(super) fn update_session(
         &mut self,
         session: &mut Session,
@@ -113,25 +116,25 @@ impl Accounting {
         self.add(session);
     }
 
-    /// Ends a scan round: the measured traffic becomes the result for the last `span`.
-    pub(super) fn end_round(&mut self, span: Duration) {
+    /// Ends a traffic scan of the table: each entry's accumulated traffic becomes its result for the period `span`.
+    pub(super) fn finish_traffic_scan(&mut self, span: Duration) {
         for account in self.accounts.values_mut() {
-            account.breakdown.traffic = (core::mem::take(&mut account.round_traffic), span);
+            account.breakdown.traffic = (core::mem::take(&mut account.current_scan_traffic), span);
         }
     }
 }
 
-fn initiated_on(session: &Session) -> Option<(IpAddr, IpAddr)> {
-    let peered = session.peered();
+fn initiator_waypoints(session: &Session) -> Option<(IpAddr, IpAddr)> {
+    let peered = session.svr_state();
     peered.filter(|it| it.peering.end == SvrRole::Initiator)?;
-    let view = session.view(SvrRole::Initiator);
+    let view = session.waypoints(SvrRole::Initiator);
     Some((view.own.ip, view.peer.ip))
 }
 
 impl SessionTable {
     /// The number of SVR sessions that this router has initiated from the waypoint address `own` to `peer`.
     pub fn initiated_count(&self, (own, peer): (IpAddr, IpAddr)) -> usize {
-        let count = self.accounting.initiated.get(&(own, peer));
+        let count = self.accounting.initiated_per_path.get(&(own, peer));
         count.copied().unwrap_or(0)
     }
 
@@ -142,10 +145,12 @@ impl SessionTable {
         let all = accounts.values().map(|it| it.breakdown.clone()).collect();
         accounts.retain(|_, it| {
             (it.breakdown.opened, it.breakdown.ended) = (0, 0);
-            let traffic = [it.round_traffic, it.breakdown.traffic.0];
+            let traffic = [it.current_scan_traffic, it.breakdown.traffic.0];
             it.breakdown.sessions > 0 || traffic != [Traffic::default(); 2]
         });
-        self.accounting.initiated.retain(|_, count| *count > 0);
+        self.accounting
+            .initiated_per_path
+            .retain(|_, count| *count > 0);
         all
     }
 }

@@ -21,14 +21,14 @@ pub struct AuditEntry {
     pub rank: (Epoch, u32),
 }
 
-/// A difference between the table and the committed state.
+/// A difference in one session between the local table and the state committed in Raft, which is to be repaired.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Repair {
     /// The session's ID.
     pub id: SessionId,
     /// The epoch and version in this table at the time of the comparison; `None` if the session was absent.
     pub local_rank: Option<(Epoch, u32)>,
-    /// The committed record; `None` if the cluster has none.
+    /// The session's record as committed in Raft; `None` if there is none.
     pub committed: Option<SessionRecord>,
 }
 
@@ -43,12 +43,12 @@ pub enum RepairOutcome {
     Replaced(Slot),
     /// The session was removed, because the cluster has no record of it.
     Removed,
-    /// The local session will be published again.
+    /// The table's version of the session is kept, and will be published to the cluster again.
     Republished,
     /// The session's removal will be published again.
     RemovalRepublished,
-    /// The table has reached its limit.
-    Full,
+    /// The committed session was not installed, because the table is full.
+    TableFull,
 }
 
 impl SessionTable {
@@ -67,16 +67,17 @@ impl SessionTable {
             let Some(session) = self.sessions.get(index) else {
                 continue;
             };
-            let (id, rank) = (session.id(), session.rank());
-            let is_published = rank.0 != Epoch::NONE && !self.changes.is_marked(index);
-            if is_published && shards.has(id) {
+            let (id, rank) = (session.id(), session.epoch_and_version());
+            let is_published = rank.0 != Epoch::NONE && !self.changes.has_unpublished_change(index);
+            if is_published && shards.contains_session(id) {
                 out.push(AuditEntry { id, rank });
             }
         }
         (until < slot_count).then_some(until)
     }
 
-    /// Repairs one difference. Records that it removes from the table are appended to `gone`.
+    /// Repairs one difference between the table and the committed state. Records that it removes from the table are
+    /// appended to `gone`.
     pub fn repair(
         &mut self,
         repair: &Repair,
@@ -85,20 +86,20 @@ impl SessionTable {
     ) -> RepairOutcome {
         let index = self.find(repair.id);
         let session = index.and_then(|slot| self.get(slot));
-        let held = session.map(Session::rank);
-        let waits = index.is_some_and(|Slot(index)| self.changes.is_marked(index));
+        let held = session.map(Session::epoch_and_version);
+        let waits = index.is_some_and(|Slot(index)| self.changes.has_unpublished_change(index));
         let committed = repair.committed.as_ref();
         if held != repair.local_rank || waits || held == committed.map(SessionRecord::rank) {
             return RepairOutcome::Outdated;
         }
         if self.owns(repair.id) {
-            self.repair_active(index, committed, now, gone)
+            self.repair_as_active(index, committed, now, gone)
         } else {
-            self.repair_standby(index, committed, now, gone)
+            self.repair_as_standby(index, committed, now, gone)
         }
     }
 
-    fn repair_standby(
+    fn repair_as_standby(
         &mut self,
         index: Option<Slot>,
         committed: Option<&SessionRecord>,
@@ -115,7 +116,7 @@ impl SessionTable {
         // Install it as new even if it existed, because its NAT mapping is released with the record above.
         match self.install_new(record, now, gone) {
             InstallOutcome::Added(slot) => RepairOutcome::Added(slot),
-            InstallOutcome::Full => RepairOutcome::Full,
+            InstallOutcome::TableFull => RepairOutcome::TableFull,
             // The keys belong to a session of a higher epoch. The active node will end one of the two.
             InstallOutcome::Stale | InstallOutcome::Updated(_) | InstallOutcome::Removed => {
                 if was_held {
@@ -127,7 +128,7 @@ impl SessionTable {
         }
     }
 
-    fn repair_active(
+    fn repair_as_active(
         &mut self,
         index: Option<Slot>,
         committed: Option<&SessionRecord>,
@@ -137,12 +138,14 @@ impl SessionTable {
         match (index, committed) {
             (None, None) => RepairOutcome::Outdated,
             (Some(slot), Some(record))
-                if self.get(slot).is_some_and(|it| it.rank() < record.rank()) =>
+                if self
+                    .get(slot)
+                    .is_some_and(|it| it.epoch_and_version() < record.rank()) =>
             {
-                repair_outcome(self.install_known(slot, record, now, gone))
+                repair_outcome(self.update_existing(slot, record, now, gone))
             }
             (Some(Slot(index)), Some(_) | None) => {
-                self.changes.mark(index);
+                self.changes.mark_changed(index);
                 RepairOutcome::Republished
             }
             // The record has this node's current epoch, so the session was here and has ended.
@@ -159,7 +162,7 @@ const fn repair_outcome(installed: InstallOutcome) -> RepairOutcome {
     match installed {
         InstallOutcome::Added(slot) => RepairOutcome::Added(slot),
         InstallOutcome::Updated(slot) => RepairOutcome::Replaced(slot),
-        InstallOutcome::Full => RepairOutcome::Full,
+        InstallOutcome::TableFull => RepairOutcome::TableFull,
         // The session has just ended here, or its keys belong to another session. Its removal will be published.
         InstallOutcome::Removed | InstallOutcome::Stale => RepairOutcome::RemovalRepublished,
     }

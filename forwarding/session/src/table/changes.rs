@@ -5,36 +5,37 @@ use std::collections::VecDeque;
 
 use types::{Epoch, GroupId, PerGroup, SessionChange, SessionId, SessionRecord};
 
-use super::{SessionTable, Stamp};
+use super::{OwnerStamp, SessionTable};
 use crate::slab::ChunkedVec;
 
-/// The maximum number of queued group transfer offers. A dropped offer is made again later.
-const MAX_OFFERS: usize = 64;
+/// The maximum number of queued offers to transfer a session to another redundancy group. A dropped offer is made again
+/// later.
+const MAX_TRANSFER_OFFERS: usize = 64;
 
 /// The unpublished changes of a table: changed slots, removals and transfer offers. The first two are bounded by the
 /// table's limit.
 #[derive(Debug)]
 pub(super) struct ChangeQueue {
-    queue: VecDeque<u32>,
+    changed_slots: VecDeque<u32>,
     /// Whether each slot is queued and changed. The mark belongs to the slot rather than the session, so that a reused
     /// slot is not queued twice.
-    marks: ChunkedVec<Mark>,
-    removals: VecDeque<Removal>,
-    offers: Vec<SessionRecord>,
+    marks: ChunkedVec<SlotChangeFlags>,
+    removals: VecDeque<PendingRemoval>,
+    transfer_offers: Vec<SessionRecord>,
     limit: usize,
     /// The number of removals discarded because they were not published in time.
-    lost: u64,
-    pending: usize,
+    lost_removals: u64,
+    changed_count: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Mark {
+struct SlotChangeFlags {
     queued: bool,
     changed: bool,
 }
 
 #[derive(Debug)]
-struct Removal {
+struct PendingRemoval {
     id: SessionId,
     epoch: Epoch,
     version: u32,
@@ -43,40 +44,40 @@ struct Removal {
 impl ChangeQueue {
     pub(super) const fn new(limit: usize) -> Self {
         Self {
-            queue: VecDeque::new(),
+            changed_slots: VecDeque::new(),
             marks: ChunkedVec::new(),
             removals: VecDeque::new(),
-            offers: Vec::new(),
+            transfer_offers: Vec::new(),
             limit,
-            lost: 0,
-            pending: 0,
+            lost_removals: 0,
+            changed_count: 0,
         }
     }
 
-    pub(super) fn reserve(&mut self, limit: usize) {
+    pub(super) fn raise_limit(&mut self, limit: usize) {
         self.limit = self.limit.max(limit);
     }
 
     #[inline]
-    pub(super) fn mark(&mut self, index: u32) {
+    pub(super) fn mark_changed(&mut self, index: u32) {
         while self.marks.len() <= index {
-            self.marks.push(Mark::default());
+            self.marks.push(SlotChangeFlags::default());
         }
         let Some(mark) = self.marks.get_mut(index) else {
             return;
         };
-        self.pending += usize::from(!mark.changed);
+        self.changed_count += usize::from(!mark.changed);
         mark.changed = true;
         if !mark.queued {
             mark.queued = true;
-            self.queue.push_back(index);
+            self.changed_slots.push_back(index);
         }
     }
 
     /// Discards the unpublished change of the session in the slot.
-    pub(super) fn forget(&mut self, index: u32) {
+    pub(super) fn discard_change(&mut self, index: u32) {
         if let Some(mark) = self.marks.get_mut(index) {
-            self.pending -= usize::from(mark.changed);
+            self.changed_count -= usize::from(mark.changed);
             mark.changed = false;
         }
     }
@@ -89,9 +90,9 @@ impl ChangeQueue {
         // The queue fills if replication is down for long. Forwarding continues: the oldest removals are discarded, and
         // their sessions expire on the other node after a takeover.
         if self.removals.len() >= self.limit && self.removals.pop_front().is_some() {
-            self.lost += 1;
+            self.lost_removals += 1;
         }
-        self.removals.push_back(Removal {
+        self.removals.push_back(PendingRemoval {
             id: record.id,
             epoch: record.epoch,
             version: record.version,
@@ -99,31 +100,33 @@ impl ChangeQueue {
     }
 
     /// Queues an offer to transfer a session to another redundancy group.
-    pub(super) fn offer(&mut self, record: SessionRecord) {
-        if self.offers.len() < MAX_OFFERS && self.offers.iter().all(|it| it.id != record.id) {
-            self.offers.push(record);
+    pub(super) fn queue_transfer_offer(&mut self, record: SessionRecord) {
+        if self.transfer_offers.len() < MAX_TRANSFER_OFFERS
+            && self.transfer_offers.iter().all(|it| it.id != record.id)
+        {
+            self.transfer_offers.push(record);
         }
     }
 
-    /// Takes over the unpublished removals of `former`.
-    pub(super) fn inherit(&mut self, former: &mut Self) {
+    /// Moves the unpublished session removals of the queue `former` into this one.
+    pub(super) fn take_removals_from(&mut self, former: &mut Self) {
         self.removals = core::mem::take(&mut former.removals);
-        self.lost = former.lost;
+        self.lost_removals = former.lost_removals;
     }
 
     /// Whether the session in the slot has an unpublished change.
-    pub(super) fn is_marked(&self, index: u32) -> bool {
+    pub(super) fn has_unpublished_change(&self, index: u32) -> bool {
         self.marks.get(index).is_some_and(|mark| mark.changed)
     }
 
-    fn next(&mut self) -> Option<u32> {
-        while let Some(index) = self.queue.pop_front() {
+    fn pop_changed_slot(&mut self) -> Option<u32> {
+        while let Some(index) = self.changed_slots.pop_front() {
             let Some(mark) = self.marks.get_mut(index) else {
                 continue;
             };
-            let Mark { changed, .. } = core::mem::take(mark);
+            let SlotChangeFlags { changed, .. } = core::mem::take(mark);
             if changed {
-                self.pending -= 1;
+                self.changed_count -= 1;
                 return Some(index);
             }
         }
@@ -132,13 +135,14 @@ impl ChangeQueue {
 }
 
 impl SessionTable {
-    /// Appends up to `max` unpublished changes, each with the stamp of its group, and returns their number. A stamp has
-    /// the epoch of this node's open fence, or the last one if the fence has just closed.
+    /// Appends up to `max` unpublished session changes to `out`, and returns their number. Each is stamped with its
+    /// group's entry in `stamps`, whose epoch is this node's current one, or its last one if it has just left the
+    /// active role.
     ///
     /// Removals come first, because a new session may have the keys and port of one that has just ended.
     pub fn take_changes(
         &mut self,
-        stamps: &PerGroup<Stamp>,
+        stamps: &PerGroup<OwnerStamp>,
         max: usize,
         out: &mut Vec<SessionChange>,
     ) -> usize {
@@ -153,15 +157,15 @@ impl SessionTable {
             // Skip the removal if the session exists again: the other node was active in between and kept it alive.
             if self.find(removal.id).is_none() {
                 let stamp = stamps[removal.id.group()];
-                out.extend(removal.change(stamp));
+                out.extend(removal.into_session_change(stamp));
             }
         }
         while out.len() - before < max
-            && let Some(index) = self.changes.next()
+            && let Some(index) = self.changes.pop_changed_slot()
         {
             if let Some(session) = self.sessions.get_mut(index) {
                 let old = session.fingerprint();
-                if session.stamp(stamps[session.id().group()]) {
+                if session.apply_stamp(stamps[session.id().group()]) {
                     self.digest.remove(session.id(), old);
                     self.digest.add(session.id(), session.fingerprint());
                     out.push(SessionChange::Put(session.record()));
@@ -169,27 +173,29 @@ impl SessionTable {
             }
         }
         while out.len() - before < max
-            && let Some(offer) = self.changes.offers.pop()
+            && let Some(offer) = self.changes.transfer_offers.pop()
         {
             out.push(SessionChange::Put(offer));
         }
         out.len() - before
     }
 
-    /// The number of unpublished changes.
+    /// The number of session changes that are not yet published for replication.
     pub fn pending_changes(&self) -> usize {
-        self.changes.pending + self.changes.removals.len() + self.changes.offers.len()
+        self.changes.changed_count
+            + self.changes.removals.len()
+            + self.changes.transfer_offers.len()
     }
 
-    /// The number of removals discarded because they were not published in time.
+    /// The number of session removals discarded because they were not published in time.
     pub const fn lost_removals(&self) -> u64 {
-        self.changes.lost
+        self.changes.lost_removals
     }
 }
 
-impl Removal {
+impl PendingRemoval {
     /// The change that publishes this removal; `None` if the session belongs to a higher epoch.
-    fn change(self, stamp: Stamp) -> Option<SessionChange> {
+    fn into_session_change(self, stamp: OwnerStamp) -> Option<SessionChange> {
         let version = match self.epoch.cmp(&stamp.epoch) {
             core::cmp::Ordering::Greater => return None,
             core::cmp::Ordering::Equal => self.version.saturating_add(1),

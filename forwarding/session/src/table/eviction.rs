@@ -1,8 +1,8 @@
-//! Chooses a session to evict when a new one finds no room or no port.
+//! Chooses a session to evict when a new one finds no free slot or port.
 //!
-//! Any host may replace a closed TCP connection (RFC 7857 §3). A host with few sessions may also replace an unanswered session.
-//! If there is none and the host is internal, it may replace an established session of a host with many. A cursor circles over
-//! the table, which finds old sessions first and needs no state after a takeover.
+//! Any host may replace a closed TCP connection (RFC 7857 §3). A host with few sessions may also replace an unanswered
+//! session. If there is none and the host is internal, it may replace an established session of a host with many. A
+//! cursor circles over the table, which finds old sessions first and needs no state after a takeover.
 
 use core::time::Duration;
 use std::net::IpAddr;
@@ -11,173 +11,188 @@ use types::{Direction, FlowKey, Instant};
 
 use super::{Session, SessionTable, Slot};
 
-/// A host with this many sessions in one table is heavy; in a small table, with an eighth of it.
-const HEAVY: usize = 2_048;
-/// Slots in one search, and the pause after one that failed.
-const SCAN: u32 = 32_768;
-const BACKOFF: Duration = Duration::from_millis(10);
-/// Slots that are still searched for a better victim after an open TCP connection.
-const LOOKAHEAD: u32 = 256;
+/// The number of sessions in one table from which a host counts as heavy, so that its sessions may be evicted. In a
+/// small table, an eighth of the table suffices.
+const HEAVY_HOST_SESSIONS: usize = 2_048;
+/// The maximum number of table slots examined in one search for a session to evict.
+const MAX_SEARCH_SLOTS: u32 = 32_768;
+const FAILED_SEARCH_PAUSE: Duration = Duration::from_millis(10);
+/// After an eviction search has found an established TCP connection, the number of further slots that it examines for a
+/// better victim.
+const LOOKAHEAD_SLOTS: u32 = 256;
 
-/// What a new session lacks.
+/// The resource that is exhausted, so that a new session can open only if another is evicted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Shortage {
-    /// A slot in the table.
-    Table,
-    /// A slot within the limit of its source address.
-    Host,
-    /// A port of this address that is unused for its destination.
-    Ports(IpAddr),
+    /// The session table is full.
+    TableFull,
+    /// The source address has reached its session limit.
+    HostLimit,
+    /// This NAT address has no port left for the session's destination.
+    NatPorts(IpAddr),
 }
 
 /// Where the first packet of a new session comes from.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Opener {
-    /// A network behind the router.
+pub enum InitiatorSide {
+    /// The initiator is in a network behind the router.
     Internal,
-    /// An uplink, where source addresses are unlimited and may be forged. Its packets never end an established session.
+    /// The initiator is beyond an uplink, where source addresses are unlimited and may be forged. It never evicts an
+    /// established session.
     External,
 }
 
-/// The sessions that a search accepts, besides closed TCP connections.
+/// The sessions that an eviction search may choose, besides closed TCP connections.
 #[derive(Clone, Copy, Debug)]
-enum Search {
-    /// No others.
+enum VictimClass {
+    /// Only closed TCP connections may be evicted.
     Closed,
-    /// Those without a reply, of any age.
+    /// Sessions that have seen no reply may be evicted, whatever their age.
     Unanswered,
-    /// Those of heavy hosts.
-    Heavy,
+    /// Sessions of hosts with many sessions may be evicted.
+    HeavyHost,
 }
 
-/// Searches for different victims keep separate cursors, so that a flood neither moves nor pauses those of other hosts.
+/// The cursors of eviction searches, kept per kind of victim and hashed host or destination, so that a flood neither
+/// moves nor pauses the searches of other hosts.
 #[derive(Debug, Default)]
-pub(super) struct Scans(Box<[[Scan; 3]; 16]>);
+pub(super) struct EvictionCursors(Box<[[EvictionCursor; 3]; 16]>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Scan {
-    next: u32,
+struct EvictionCursor {
+    next_slot: u32,
     paused_until: Instant,
 }
 
 impl SessionTable {
-    /// Whether `host` has so many sessions that others go first under pressure.
+    /// Whether `host` has so many sessions that other hosts get priority over it under overload or when the table is
+    /// full.
     #[must_use]
-    pub fn is_heavy(&self, host: IpAddr) -> bool {
-        self.hosts.get(host) >= HEAVY.min(self.limit() / 8)
+    pub fn is_heavy_host(&self, host: IpAddr) -> bool {
+        self.hosts.estimate(host) >= HEAVY_HOST_SESSIONS.min(self.max_sessions() / 8)
     }
 
-    /// The limit that a new session of `host` would exceed.
+    /// The limit, per host or of the table, that a new session of `host` would exceed; `None` if there is space.
     #[must_use]
-    pub fn shortage(&self, host: IpAddr) -> Option<Shortage> {
+    pub fn exceeded_limit(&self, host: IpAddr) -> Option<Shortage> {
         let max_per_host = self.limits.max_per_host;
-        if max_per_host.is_some_and(|limit| self.hosts.get(host) >= limit) {
-            return Some(Shortage::Host);
+        if max_per_host.is_some_and(|limit| self.hosts.estimate(host) >= limit) {
+            return Some(Shortage::HostLimit);
         }
-        (self.len() >= self.limit()).then_some(Shortage::Table)
+        (self.len() >= self.max_sessions()).then_some(Shortage::TableFull)
     }
 
-    /// The session to end so that one with `key` can open.
-    pub fn victim(
+    /// Finds a session to evict, so that a new one with `key` can open despite `shortage`.
+    pub fn find_victim(
         &mut self,
         key: &FlowKey,
-        opener: Opener,
+        opener: InitiatorSide,
         shortage: Shortage,
         now: Instant,
     ) -> Option<Slot> {
-        // After the size was lowered, one eviction makes no room.
-        let may_preempt =
-            shortage != Shortage::Host && !self.is_heavy(key.src.ip) && self.len() <= self.limit();
-        let searches: &[Search] = match (may_preempt, opener) {
-            (false, _) => &[Search::Closed],
-            (true, Opener::External) => &[Search::Unanswered],
-            (true, Opener::Internal) => &[Search::Unanswered, Search::Heavy],
+        // If the table is over a lowered limit, one eviction does not free a slot.
+        let may_preempt = shortage != Shortage::HostLimit
+            && !self.is_heavy_host(key.src.ip)
+            && self.len() <= self.max_sessions();
+        let searches: &[VictimClass] = match (may_preempt, opener) {
+            (false, _) => &[VictimClass::Closed],
+            (true, InitiatorSide::External) => &[VictimClass::Unanswered],
+            (true, InitiatorSide::Internal) => &[VictimClass::Unanswered, VictimClass::HeavyHost],
         };
         searches
             .iter()
-            .find_map(|search| self.search(*search, key, shortage, now))
+            .find_map(|search| self.search_for_victim(*search, key, shortage, now))
     }
 
-    /// Whether [`SessionTable::victim`] would find a session. The next search starts where this one did.
+    /// Whether a session could be evicted so that a new one with `key` can open. The search cursors are left unchanged.
     pub fn has_victim(
         &mut self,
         key: &FlowKey,
-        opener: Opener,
+        opener: InitiatorSide,
         shortage: Shortage,
         now: Instant,
     ) -> bool {
-        let cursors = *self.scans.0;
-        let found = self.victim(key, opener, shortage, now).is_some();
-        *self.scans.0 = cursors;
+        let cursors = *self.eviction_scans.0;
+        let found = self.find_victim(key, opener, shortage, now).is_some();
+        *self.eviction_scans.0 = cursors;
         found
     }
 
-    fn search(
+    fn search_for_victim(
         &mut self,
-        search: Search,
+        search: VictimClass,
         key: &FlowKey,
         shortage: Shortage,
         now: Instant,
     ) -> Option<Slot> {
-        let mut scan = *self.scan(key, shortage, search)?;
+        let mut scan = *self.eviction_cursor(key, shortage, search)?;
         if now < scan.paused_until {
             return None;
         }
-        let (mut left, mut found) = (SCAN.min(self.slot_count()), None);
+        let (mut left, mut found) = (MAX_SEARCH_SLOTS.min(self.slot_count()), None);
         while left > 0 {
-            let slot = Slot(scan.next % self.slot_count());
-            (scan.next, left) = (slot.0 + 1, left - 1);
+            let slot = Slot(scan.next_slot % self.slot_count());
+            (scan.next_slot, left) = (slot.0 + 1, left - 1);
             let Some(session) = self.get(slot) else {
                 continue;
             };
             let is_closed = session.is_closed();
             let is_accepted = is_closed
                 || match search {
-                    Search::Closed => false,
-                    Search::Unanswered => is_unanswered(session),
-                    Search::Heavy => self.is_heavy(session.context().src.ip),
+                    VictimClass::Closed => false,
+                    VictimClass::Unanswered => is_unanswered(session),
+                    VictimClass::HeavyHost => self.is_heavy_host(session.original_key().src.ip),
                 };
-            if is_accepted && self.owns(session.id()) && relieves(session, key, shortage) {
+            if is_accepted && self.owns(session.id()) && relieves_shortage(session, key, shortage) {
                 found = Some(slot);
                 if is_closed || !matches!(session.connection_state(), (Some(_), true)) {
                     break;
                 }
-                left = left.min(LOOKAHEAD);
+                left = left.min(LOOKAHEAD_SLOTS);
             }
         }
         if found.is_none() {
-            scan.paused_until = now + BACKOFF;
+            scan.paused_until = now + FAILED_SEARCH_PAUSE;
         }
-        *self.scan(key, shortage, search)? = scan;
+        *self.eviction_cursor(key, shortage, search)? = scan;
         found
     }
 
-    fn scan(&mut self, key: &FlowKey, shortage: Shortage, search: Search) -> Option<&mut Scan> {
+    fn eviction_cursor(
+        &mut self,
+        key: &FlowKey,
+        shortage: Shortage,
+        search: VictimClass,
+    ) -> Option<&mut EvictionCursor> {
         let [hash, ..] = match shortage {
-            Shortage::Table => 0,
-            Shortage::Host => self.hasher.hash_one(key.src.ip),
-            Shortage::Ports(_) => self.hasher.hash_one((key.dst, key.protocol)),
+            Shortage::TableFull => 0,
+            Shortage::HostLimit => self.hasher.hash_one(key.src.ip),
+            Shortage::NatPorts(_) => self.hasher.hash_one((key.dst, key.protocol)),
         }
         .to_be_bytes();
-        let index = usize::from(hash) % self.scans.0.len();
-        self.scans.0.get_mut(index)?.get_mut(search as usize)
+        let index = usize::from(hash) % self.eviction_scans.0.len();
+        self.eviction_scans
+            .0
+            .get_mut(index)?
+            .get_mut(search as usize)
     }
 }
 
-/// Whether the end of `session` frees what a new one with `key` lacks.
-fn relieves(session: &Session, key: &FlowKey, shortage: Shortage) -> bool {
+/// Whether evicting `session` would end the `shortage` for a new session with `key`.
+fn relieves_shortage(session: &Session, key: &FlowKey, shortage: Shortage) -> bool {
     match shortage {
-        Shortage::Table => true,
-        Shortage::Host => session.context().src.ip == key.src.ip,
-        Shortage::Ports(external) => {
+        Shortage::TableFull => true,
+        Shortage::HostLimit => session.original_key().src.ip == key.src.ip,
+        Shortage::NatPorts(external) => {
             let reply = session.key(Direction::Reverse);
             (reply.src, reply.dst.ip, reply.protocol) == (key.dst, external, key.protocol)
-                && session.mapping().is_some()
+                && session.source_nat_mapping().is_some()
         }
     }
 }
 
-/// Whether no reply has been seen. The table does not see the replies that the fast path forwards.
+/// Whether the session has seen no reply. One whose reverse direction is offloaded counts as answered, because the
+/// table does not see those replies.
 const fn is_unanswered(session: &Session) -> bool {
     !session.established && !session.is_offloaded(Direction::Reverse)
 }

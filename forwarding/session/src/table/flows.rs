@@ -9,15 +9,15 @@ use types::{Direction, Endpoint, FlowKey, Protocol};
 
 /// The ingress flow keys and next-hop addresses of both directions of a session.
 #[derive(Debug)]
-pub(super) enum Flows {
+pub(super) enum SessionFlows {
     /// The inline form, if all addresses are IPv4 and both directions have the same protocol.
-    V4(V4),
+    V4(PackedV4Flows),
     /// The boxed general form, for all other sessions.
     General(Box<GeneralFlows>),
 }
 
 #[derive(Debug)]
-pub(super) struct V4 {
+pub(super) struct PackedV4Flows {
     forward: PackedKey,
     reverse: PackedKey,
     forward_neighbor: u32,
@@ -55,29 +55,29 @@ impl PackedKey {
         })
     }
 
-    const fn key(self, protocol: Protocol) -> FlowKey {
+    const fn to_flow_key(self, protocol: Protocol) -> FlowKey {
         FlowKey {
-            src: Endpoint::new(address(self.src), self.src_port),
-            dst: Endpoint::new(address(self.dst), self.dst_port),
+            src: Endpoint::new(ipv4_from_bits(self.src), self.src_port),
+            dst: Endpoint::new(ipv4_from_bits(self.dst), self.dst_port),
             protocol,
         }
     }
 }
 
-const fn address(bits: u32) -> IpAddr {
+const fn ipv4_from_bits(bits: u32) -> IpAddr {
     IpAddr::V4(Ipv4Addr::from_bits(bits))
 }
 
-impl From<GeneralFlows> for Flows {
+impl From<GeneralFlows> for SessionFlows {
     fn from(wide: GeneralFlows) -> Self {
-        match V4::of(&wide) {
+        match PackedV4Flows::of(&wide) {
             Some(v4) => Self::V4(v4),
             None => Self::General(Box::new(wide)),
         }
     }
 }
 
-impl V4 {
+impl PackedV4Flows {
     fn of(wide: &GeneralFlows) -> Option<Self> {
         let (IpAddr::V4(forward_neighbor), IpAddr::V4(reverse_neighbor)) =
             (wide.forward_neighbor, wide.reverse_neighbor)
@@ -97,7 +97,7 @@ impl V4 {
         })
     }
 
-    const fn pair(&self, direction: Direction) -> PackedKey {
+    const fn packed_key(&self, direction: Direction) -> PackedKey {
         match direction {
             Direction::Forward => self.forward,
             Direction::Reverse => self.reverse,
@@ -114,12 +114,12 @@ impl GeneralFlows {
     }
 }
 
-impl Flows {
+impl SessionFlows {
     /// The key with which packets of a direction arrive.
     #[inline]
     pub(super) fn key(&self, direction: Direction) -> FlowKey {
         match self {
-            Self::V4(flows) => flows.pair(direction).key(flows.protocol),
+            Self::V4(flows) => flows.packed_key(direction).to_flow_key(flows.protocol),
             Self::General(flows) => *flows.key(direction),
         }
     }
@@ -129,7 +129,8 @@ impl Flows {
     pub(super) fn matches(&self, direction: Direction, key: &FlowKey) -> bool {
         match self {
             Self::V4(flows) => {
-                flows.protocol == key.protocol && PackedKey::of(key) == Some(flows.pair(direction))
+                flows.protocol == key.protocol
+                    && PackedKey::of(key) == Some(flows.packed_key(direction))
             }
             Self::General(flows) => flows.key(direction) == key,
         }
@@ -139,14 +140,14 @@ impl Flows {
     #[inline]
     pub(super) const fn neighbor(&self, direction: Direction) -> IpAddr {
         match (self, direction) {
-            (Self::V4(flows), Direction::Forward) => address(flows.forward_neighbor),
-            (Self::V4(flows), Direction::Reverse) => address(flows.reverse_neighbor),
+            (Self::V4(flows), Direction::Forward) => ipv4_from_bits(flows.forward_neighbor),
+            (Self::V4(flows), Direction::Reverse) => ipv4_from_bits(flows.reverse_neighbor),
             (Self::General(flows), Direction::Forward) => flows.forward_neighbor,
             (Self::General(flows), Direction::Reverse) => flows.reverse_neighbor,
         }
     }
 
-    /// A copy with other next-hop addresses.
+    /// A copy of the flows with the next-hop addresses `forward` and `reverse`.
     pub(super) fn with_neighbors(&self, forward: IpAddr, reverse: IpAddr) -> Self {
         Self::from(GeneralFlows {
             forward: self.key(Direction::Forward),
@@ -165,7 +166,7 @@ mod tests {
         Endpoint::new(ip.parse().unwrap(), port)
     }
 
-    fn wide(
+    fn general_flows(
         inside: &str,
         outside: &str,
         peer: &str,
@@ -198,8 +199,8 @@ mod tests {
             (v4, "198.51.100.1", "2001:db8::9", Protocol::UDP),
             (v6, "2001:db8::2", "2001:db8::9", Protocol::UDP),
         ] {
-            let wide = wide(inside, inside, peer, neighbor, back);
-            let flows = Flows::from(wide);
+            let wide = general_flows(inside, inside, peer, neighbor, back);
+            let flows = SessionFlows::from(wide);
             for (direction, other) in [
                 (Direction::Forward, Direction::Reverse),
                 (Direction::Reverse, Direction::Forward),
@@ -218,14 +219,14 @@ mod tests {
 
     #[test]
     fn ipv4_flows_are_stored_inline_in_at_most_40_bytes() {
-        let flows = Flows::from(wide(
+        let flows = SessionFlows::from(general_flows(
             "192.0.2.1",
             "203.0.113.1",
             "198.51.100.1",
             "198.51.100.1",
             Protocol::UDP,
         ));
-        assert!(matches!(flows, Flows::V4(_)));
-        assert!(size_of::<Flows>() <= 40);
+        assert!(matches!(flows, SessionFlows::V4(_)));
+        assert!(size_of::<SessionFlows>() <= 40);
     }
 }

@@ -7,16 +7,17 @@
 //!
 //! Meanwhile each node forwards the packets that reach it. No ID ever has two owners.
 
-use types::{Direction, Epoch, Giid, GroupId, SessionId, SessionRecord, TcpState, Volume};
+use types::{Direction, Epoch, Giid, GroupId, SessionId, SessionRecord, TcpState, TrafficCounts};
 
 use super::{SessionMatch, SessionTable};
 
-/// A session is considered for transfer once per this many packets that cross the fabric. Short sessions are not worth
-/// moving.
+/// A session is considered for transfer to the other node once per this many of its packets that cross the fabric.
+/// Short sessions are not worth moving.
 const CHECK_INTERVAL_PACKETS: u64 = 1024;
 /// The fixed cost of a packet on the fabric, in bytes, added to its length.
 const PACKET_COST_BYTES: u64 = 256;
-/// The factor by which the relayed direction must cost more than the other, so that a symmetric session is not moved.
+/// The factor by which a session's direction that crosses the fabric must cost more than its other direction for a
+/// transfer, so that a symmetric session is not moved.
 const MIN_COST_RATIO: u64 = 2;
 
 impl SessionTable {
@@ -28,18 +29,18 @@ impl SessionTable {
         hit: SessionMatch,
         group: GroupId,
         peer_can_send: impl FnOnce(Giid) -> bool,
-        offloaded: impl FnOnce(&super::Session, Direction) -> Volume,
+        offloaded: impl FnOnce(&super::Session, Direction) -> TrafficCounts,
     ) {
         let Some(session) = self.get(hit.slot) else {
             return;
         };
         let crossed = session.volume(hit.direction);
-        let is_known = session.rank().0 != Epoch::NONE && session.is_offloadable();
+        let is_known = session.epoch_and_version().0 != Epoch::NONE && session.is_offloadable();
         if !(crossed.packets.is_multiple_of(CHECK_INTERVAL_PACKETS) && is_known) {
             return;
         }
         // A session that moves back returns to a node that has forwarded it before.
-        let goes_back = !session.id().moves().is_multiple_of(2);
+        let goes_back = !session.id().group_moves().is_multiple_of(2);
         if !(goes_back || peer_can_send(session.hop(hit.direction).interface)) {
             return;
         }
@@ -50,14 +51,17 @@ impl SessionTable {
         let mut direct = session.volume(other);
         direct.add(offloaded(session, other));
         let successor = session.id().moved_to(group);
-        if let Some(id) = successor.filter(|_| cost(crossed) / MIN_COST_RATIO > cost(direct)) {
-            self.changes.offer(offer(id, session.record()));
+        if let Some(id) = successor
+            .filter(|_| fabric_cost_bytes(crossed) / MIN_COST_RATIO > fabric_cost_bytes(direct))
+        {
+            self.changes
+                .queue_transfer_offer(transfer_offer_record(id, session.record()));
         }
     }
 }
 
-/// A new offer for the session `former`, which continues as `successor`, if its connection has started to close since
-/// the last offer. The successor's owner has not seen the close.
+/// Builds a further transfer offer for the session `former`, which continues as `successor`, if its TCP connection has
+/// started to close since the first offer. The successor's owner has not seen the close.
 pub(super) fn close_state_offer(
     former: &SessionRecord,
     successor: &SessionRecord,
@@ -71,19 +75,19 @@ pub(super) fn close_state_offer(
         && former.id.is_same_flow(successor.id);
     let id = successor.id.moved_to(successor.id.group());
     let id = id.filter(|_| is_missed)?;
-    Some(offer(id, former.clone()))
+    Some(transfer_offer_record(id, former.clone()))
 }
 
-fn offer(id: SessionId, record: SessionRecord) -> SessionRecord {
+fn transfer_offer_record(id: SessionId, record: SessionRecord) -> SessionRecord {
     SessionRecord {
         id,
-        epoch: Epoch::OFFER,
+        epoch: Epoch::SESSION_OFFER,
         version: 1,
         ..record
     }
 }
 
-const fn cost(volume: Volume) -> u64 {
+const fn fabric_cost_bytes(volume: TrafficCounts) -> u64 {
     let fixed = volume.packets.saturating_mul(PACKET_COST_BYTES);
     fixed.saturating_add(volume.bytes)
 }

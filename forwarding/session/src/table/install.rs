@@ -7,12 +7,13 @@ use types::{Direction, Epoch, Instant, SessionChange, SessionId, SessionRecord};
 use super::session::{Hops, Session};
 use super::{SessionTable, Slot, group_transfer, offload};
 
-/// The outcome of installing a replicated change.
+/// The outcome of installing a replicated session change.
 ///
-/// Sessions that it removed from the table are in `gone`. Release their NAT mappings before reserving that of `Added`.
+/// Release the NAT mappings of the sessions that the installation removed before reserving the mapping of an `Added`
+/// one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum InstallOutcome {
-    /// A new session, or an existing one with new keys. The caller must reserve its NAT mapping.
+    /// A new session was added, or an existing one got new keys. The caller must reserve its NAT mapping.
     Added(Slot),
     /// An existing session was updated, and keeps its keys.
     Updated(Slot),
@@ -21,7 +22,7 @@ pub enum InstallOutcome {
     /// The change is not newer than the local state, and was ignored.
     Stale,
     /// The table has reached its limit: this session will not survive a takeover.
-    Full,
+    TableFull,
 }
 
 impl SessionTable {
@@ -39,13 +40,17 @@ impl SessionTable {
             return InstallOutcome::Stale;
         }
         let known = self.find(change.id());
-        let known_rank = known.and_then(|slot| self.get(slot)).map(Session::rank);
+        let known_rank = known
+            .and_then(|slot| self.get(slot))
+            .map(Session::epoch_and_version);
         if known_rank.is_some_and(|rank| rank >= change.rank()) {
             return InstallOutcome::Stale;
         }
         match (change, known) {
             (SessionChange::Put(record), None) => self.install_new(record, now, gone),
-            (SessionChange::Put(record), Some(slot)) => self.install_known(slot, record, now, gone),
+            (SessionChange::Put(record), Some(slot)) => {
+                self.update_existing(slot, record, now, gone)
+            }
             (SessionChange::Remove { .. }, Some(slot)) => {
                 gone.extend(self.remove_unpublished(slot.0));
                 InstallOutcome::Removed
@@ -72,7 +77,7 @@ impl SessionTable {
         let held = || holders.iter().flatten().filter_map(|it| self.get(it.slot));
         // Two sessions claim the same keys: both nodes were active, or this node opened one before the older one was
         // replicated. The higher epoch wins, and within an epoch the later change.
-        let outranked = held().any(|holder| self.outranks(holder, record));
+        let outranked = held().any(|holder| self.wins_key_conflict(holder, record));
         let owns = self.owns(record.id);
         // An offer applies only to the owner of its group, and only while the session exists.
         let is_void =
@@ -95,44 +100,44 @@ impl SessionTable {
             if let Some(ended) = ended.as_ref().filter(must_publish_removal) {
                 self.changes.queue_removal(ended);
                 if let Some(offer) = group_transfer::close_state_offer(ended, record) {
-                    self.changes.offer(offer);
+                    self.changes.queue_transfer_offer(offer);
                 }
             }
             // It is no collision if the same flow only gets a new ID.
-            let is_another = |ended: &SessionRecord| ended.context() != record.context();
-            self.collisions += u64::from(ended.as_ref().is_some_and(is_another));
+            let is_another = |ended: &SessionRecord| ended.original_key() != record.original_key();
+            self.nat_collisions += u64::from(ended.as_ref().is_some_and(is_another));
             self.moves_in += u64::from(ended.is_some() && record.is_offer());
             gone.extend(ended);
         }
         if self.sessions.len() >= self.limits.max_sessions {
-            return InstallOutcome::Full;
+            return InstallOutcome::TableFull;
         }
         let slot = self.insert(Session::from_record(record.clone(), now), now);
         if owns {
             // The other node may have dropped this late record in favour of a local one, so the active node republishes
             // what it installs.
-            self.changes.mark(slot.0);
+            self.changes.mark_changed(slot.0);
         }
         InstallOutcome::Added(slot)
     }
 
     /// The number of sessions ended because both nodes allocated the same NAT port while they were partitioned.
-    pub const fn collisions(&self) -> u64 {
-        self.collisions
+    pub const fn nat_collisions(&self) -> u64 {
+        self.nat_collisions
     }
 
-    /// The number of sessions transferred to one of this node's groups.
+    /// The number of sessions that the other node has transferred to a redundancy group of this node.
     pub const fn transfers_in(&self) -> u64 {
         self.moves_in
     }
 
-    /// Whether `holder` keeps the keys that `record` also claims. Epochs of different groups are not comparable, and
-    /// both owners may open the same flow from opposite ends at once. The first group then wins, on both nodes and in
-    /// any order.
-    fn outranks(&self, holder: &Session, record: &SessionRecord) -> bool {
+    /// Whether the existing session `holder` wins over `record`, which claims the same flow keys. Epochs of different
+    /// groups are not comparable, and both owners may open the same flow from opposite ends at once. The first group
+    /// then wins, on both nodes and in any order.
+    fn wins_key_conflict(&self, holder: &Session, record: &SessionRecord) -> bool {
         if holder.id().is_same_flow(record.id) {
             // Both nodes may have made an offer at once.
-            let age = |id: SessionId| (id.moves(), id.group());
+            let age = |id: SessionId| (id.group_moves(), id.group());
             return age(holder.id()) > age(record.id);
         }
         match holder.id().group().cmp(&record.id.group()) {
@@ -145,7 +150,7 @@ impl SessionTable {
     /// The epoch of a session's record. An unpublished session on the active node has the current epoch, which counts
     /// as the highest possible until the first change is stamped.
     fn epoch_of(&self, session: &Session) -> Epoch {
-        let (epoch, _) = session.rank();
+        let (epoch, _) = session.epoch_and_version();
         let ownership = self.ownership(session.id());
         match epoch {
             Epoch::NONE if ownership.is_active => ownership.epoch.unwrap_or(Epoch(u64::MAX)),
@@ -153,7 +158,7 @@ impl SessionTable {
         }
     }
 
-    pub(super) fn install_known(
+    pub(super) fn update_existing(
         &mut self,
         slot: Slot,
         record: &SessionRecord,
@@ -178,19 +183,19 @@ impl SessionTable {
             offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         self.accounting
-            .update_session(session, |it| it.update(record.clone(), now));
+            .update_session(session, |it| it.update_from_record(record.clone(), now));
         if !session.is_offloadable() {
             offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         self.digest.remove(record.id, old);
         self.digest.add(record.id, session.fingerprint());
         let deadline = now + session.effective_idle_timeout(&self.limits);
-        self.wheel.arm(slot.0, deadline, now);
+        self.timer_wheel.arm(slot.0, deadline, now);
         if self.owns(record.id) {
-            self.changes.mark(slot.0);
+            self.changes.mark_changed(slot.0);
         } else {
             // The newer record supersedes any unpublished local change.
-            self.changes.forget(slot.0);
+            self.changes.discard_change(slot.0);
         }
         InstallOutcome::Updated(slot)
     }

@@ -16,19 +16,19 @@ pub struct MigratingSession {
     session: Session,
     /// Whether the session has an unpublished change.
     is_changed: bool,
-    mark: CounterSnapshot,
+    traffic_snapshot: CounterSnapshot,
 }
 
 impl MigratingSession {
     /// The flow key that selects the session's shard.
-    pub fn key(&self) -> FlowKey {
+    pub fn steering_key(&self) -> FlowKey {
         self.session.translation().inside
     }
 }
 
 impl SessionTable {
-    /// Replaces this table with an empty one for `max_sessions`, and returns the old one to be drained. The role and
-    /// the unpublished removals stay here. `epochs` are those of this node's open fences, in which other workers may
+    /// Replaces this table with an empty one for `max_sessions`, and returns the old one to be drained. The roles and
+    /// unpublished removals pass to the new table. `epochs` are this node's current epochs, in which other workers may
     /// have published sessions that now move here.
     #[must_use]
     pub fn replace_with_empty(
@@ -42,10 +42,10 @@ impl SessionTable {
         for group in GroupId::ALL {
             next.ownerships[group].epoch = epochs[group];
         }
-        if self.owns_any() {
-            next.wheel.resume(now);
+        if self.owns_any_group() {
+            next.timer_wheel.resume(now);
         }
-        next.changes.inherit(&mut self.changes);
+        next.changes.take_removals_from(&mut self.changes);
         core::mem::swap(&mut next.tombstones, &mut self.tombstones);
         core::mem::swap(&mut next.evicted_flows, &mut self.evicted_flows);
         core::mem::replace(self, next)
@@ -59,16 +59,16 @@ impl SessionTable {
 
     /// Removes the session in the slot with `index` for migration, if there is one.
     pub fn extract_at(&mut self, index: u32) -> Option<MigratingSession> {
-        let is_changed = self.changes.is_marked(index);
-        let session = self.detach(index)?;
+        let is_changed = self.changes.has_unpublished_change(index);
+        let session = self.detach_session(index)?;
         Some(MigratingSession {
             session,
             is_changed,
-            mark: self.traffic_scan.take(index),
+            traffic_snapshot: self.traffic_scan.take_snapshot(index),
         })
     }
 
-    /// The number of slots, used and free: the upper bound for [`SessionTable::extract_at`].
+    /// The number of slots in the table, used and free, which bounds the slot indexes.
     pub fn slot_count(&self) -> u32 {
         self.sessions.slot_count()
     }
@@ -84,7 +84,7 @@ impl SessionTable {
         let MigratingSession {
             mut session,
             is_changed,
-            mark,
+            traffic_snapshot,
         } = moving;
         // Flows never spread evenly, and existing sessions should survive, so allow an eighth over the limit; the index
         // has capacity for that.
@@ -106,14 +106,14 @@ impl SessionTable {
                 gone.extend(record);
             }
         }
-        let since = self.ownership(session.id()).since;
+        let since = self.ownership(session.id()).active_since;
         let deadline =
             session.last_seen().max(since) + session.effective_idle_timeout(&self.limits);
         let slot = self.insert(session, now);
-        self.traffic_scan.put(slot.0, mark);
-        self.wheel.arm(slot.0, deadline, now);
+        self.traffic_scan.put_snapshot(slot.0, traffic_snapshot);
+        self.timer_wheel.arm(slot.0, deadline, now);
         if is_changed {
-            self.changes.mark(slot.0);
+            self.changes.mark_changed(slot.0);
         }
         Some(slot.0)
     }

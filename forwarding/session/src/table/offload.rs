@@ -6,38 +6,40 @@
 
 use core::num::NonZeroU8;
 
-use types::{Direction, FlowKey, Giid, Instant, SessionId, Volume};
+use types::{Direction, FlowKey, Giid, Instant, SessionId, TrafficCounts};
 
 use super::{Session, SessionMatch, SessionTable, Slot};
 
-/// A direction is offloaded once it has had this many packets.
+/// The number of packets after which a session's direction is offloaded to the fast path.
 const MIN_PACKETS_TO_OFFLOAD: u64 = 2;
-/// An offloaded flow is checked again after at most this many packets in user space.
+/// The maximum number of packets of an offloaded flow that user space handles before it checks the flow's fast path
+/// entry again.
 const RECHECK_INTERVAL_PACKETS: u64 = 1_024;
 
-/// The configuration generation in which each direction was offloaded, as one of 255 marks, or `None`.
+/// For each direction of a session, the configuration generation in which it was offloaded, reduced to one of 255
+/// values; `None` if it is not offloaded.
 ///
-/// Two generations may share a mark. The flow is then offloaded again a few packets later.
+/// Two generations may share a value. The flow is then offloaded again a few packets later.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct OffloadMarks {
-    forward: Option<Mark>,
-    reverse: Option<Mark>,
+    forward: Option<GenerationTag>,
+    reverse: Option<GenerationTag>,
 }
 
-type Mark = NonZeroU8;
+type GenerationTag = NonZeroU8;
 
-fn mark(generation: u16) -> Option<Mark> {
+fn generation_tag(generation: u16) -> Option<GenerationTag> {
     let number = generation % u16::from(u8::MAX);
-    Mark::MIN.checked_add(u8::try_from(number).ok()?)
+    GenerationTag::MIN.checked_add(u8::try_from(number).ok()?)
 }
 
 impl OffloadMarks {
     /// Whether either direction may be in the fast path.
-    pub(super) const fn is_any(self) -> bool {
+    pub(super) const fn is_any_offloaded(self) -> bool {
         self.forward.is_some() || self.reverse.is_some()
     }
 
-    pub(super) const fn of(self, direction: Direction) -> Option<Mark> {
+    pub(super) const fn for_direction(self, direction: Direction) -> Option<GenerationTag> {
         match direction {
             Direction::Forward => self.forward,
             Direction::Reverse => self.reverse,
@@ -46,8 +48,8 @@ impl OffloadMarks {
 
     fn set(&mut self, direction: Direction, generation: u16) {
         match direction {
-            Direction::Forward => self.forward = mark(generation),
-            Direction::Reverse => self.reverse = mark(generation),
+            Direction::Forward => self.forward = generation_tag(generation),
+            Direction::Reverse => self.reverse = generation_tag(generation),
         }
     }
 }
@@ -67,18 +69,18 @@ pub struct EvictedFlow {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct OffloadUsage {
     /// The packets and bytes forwarded.
-    pub volume: Volume,
+    pub volume: TrafficCounts,
     /// When the last packet was forwarded; `None` before the first.
     pub last_packet_at: Option<Instant>,
 }
 
 impl SessionTable {
-    /// Whether to offload this direction now, after one of its packets has been counted. The caller evicts the previous
-    /// entry first.
+    /// Decides whether to offload the direction of `hit` to the fast path now, and if so marks it as offloaded. Call
+    /// this after counting a packet; the caller evicts the previous entry first.
     ///
     /// While packets of an offloaded flow still arrive, `is_installed` occasionally checks whether its entry is present
     /// and correct. Replacing a correct entry would send more packets here, which would cause the next replacement.
-    pub fn offload_flow(
+    pub fn try_mark_offloaded(
         &mut self,
         hit: SessionMatch,
         generation: u16,
@@ -88,7 +90,7 @@ impl SessionTable {
             return false;
         };
         let packets = session.volume(hit.direction).packets;
-        let known = session.offloaded.of(hit.direction) == mark(generation);
+        let known = session.offloaded.for_direction(hit.direction) == generation_tag(generation);
         let again = packets.is_power_of_two() || packets.is_multiple_of(RECHECK_INTERVAL_PACKETS);
         let due = packets >= MIN_PACKETS_TO_OFFLOAD && (!known || again);
         // Most half-closed connections end at once. One that continues returns to the fast path.
@@ -121,7 +123,7 @@ impl SessionTable {
         let answers = established || matches!(direction, Direction::Forward);
         let offloads = answers
             && session.is_offloadable()
-            && session.offloaded.of(direction) != mark(generation);
+            && session.offloaded.for_direction(direction) != generation_tag(generation);
         if offloads {
             mark_offloaded(session, direction, generation, &mut self.evicted_flows);
         }
@@ -143,9 +145,9 @@ impl SessionTable {
     }
 
     /// Adds an evicted flow's fast path traffic to its session.
-    pub fn credit(&mut self, hit: SessionMatch, usage: OffloadUsage) {
+    pub fn add_offloaded_traffic(&mut self, hit: SessionMatch, usage: OffloadUsage) {
         if let Some((session, last)) = self.sessions.get_mut(hit.slot.0).zip(usage.last_packet_at) {
-            session.count(hit.direction, usage.volume, last);
+            session.add_traffic(hit.direction, usage.volume, last);
         }
     }
 }
@@ -158,12 +160,12 @@ fn mark_offloaded(
     evicted_flows: &mut Vec<EvictedFlow>,
 ) {
     if session.is_offloaded(direction) {
-        evicted_flows.push(flow(session, direction));
+        evicted_flows.push(evicted_flow(session, direction));
     }
     session.offloaded.set(direction, generation);
 }
 
-fn flow(session: &Session, direction: Direction) -> EvictedFlow {
+fn evicted_flow(session: &Session, direction: Direction) -> EvictedFlow {
     EvictedFlow {
         ingress: session.ingress_interface(direction),
         key: session.key(direction),
@@ -176,7 +178,7 @@ fn flow(session: &Session, direction: Direction) -> EvictedFlow {
 pub(super) fn evict_offloaded(session: &mut Session, evicted_flows: &mut Vec<EvictedFlow>) {
     for direction in [Direction::Forward, Direction::Reverse] {
         if session.is_offloaded(direction) {
-            evicted_flows.push(flow(session, direction));
+            evicted_flows.push(evicted_flow(session, direction));
         }
     }
     session.offloaded = OffloadMarks::default();

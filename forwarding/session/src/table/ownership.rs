@@ -9,8 +9,9 @@ use super::SessionTable;
 pub(super) struct Ownership {
     pub(super) is_active: bool,
     /// When this node became active. No session of the group counts as idle before this time.
-    pub(super) since: Instant,
-    /// The epoch with which changes have been stamped since then; `None` until the first.
+    pub(super) active_since: Instant,
+    /// The epoch with which session changes have been stamped since this node became active; `None` until the first
+    /// change.
     pub(super) epoch: Option<Epoch>,
 }
 
@@ -18,12 +19,12 @@ impl SessionTable {
     /// Makes this node the owner of the sessions of `group`: their timers run, and none counts as idle before `now`.
     /// Takes constant time.
     pub fn activate(&mut self, group: GroupId, now: Instant) {
-        if !self.owns_any() {
-            self.wheel.resume(now);
+        if !self.owns_any_group() {
+            self.timer_wheel.resume(now);
         }
         self.ownerships[group] = Ownership {
             is_active: true,
-            since: now,
+            active_since: now,
             epoch: None,
         };
     }
@@ -33,8 +34,8 @@ impl SessionTable {
     pub fn deactivate(&mut self, group: GroupId) {
         self.ownerships[group].is_active = false;
         self.ownerships[group].epoch = None;
-        if !self.owns_any() {
-            self.wheel.pause();
+        if !self.owns_any_group() {
+            self.timer_wheel.pause();
         }
     }
 
@@ -48,7 +49,7 @@ impl SessionTable {
         self.ownership(id).is_active
     }
 
-    pub(super) fn owns_any(&self) -> bool {
+    pub(super) fn owns_any_group(&self) -> bool {
         self.ownerships.any(|ownership| ownership.is_active)
     }
 }

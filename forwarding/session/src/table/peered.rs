@@ -6,29 +6,29 @@
 use svr::session_handshake::{Event, HandshakeOutput, State};
 use svr::{Cipher, DuplicationSequence, MetadataHandshake};
 use types::peering::WaypointPair;
-use types::{Direction, FlowKey, Instant, Peering, SvrRole};
+use types::{Direction, FlowKey, Instant, SvrRole, SvrSessionInfo};
 
-use super::{Hops, Session, SessionTable, Slot, offload, pack};
+use super::{Hops, Session, SessionTable, Slot, offload, pack_slot_direction};
 
 /// The additional state of a session that is routed through an SVR peer.
 #[derive(Debug)]
 pub struct SvrSession {
     /// The SVR state that is replicated to the other node.
-    pub peering: Peering,
+    pub peering: SvrSessionInfo,
     /// The metadata handshake, which is local to this node.
-    pub dialogue: MetadataHandshake,
+    pub handshake: MetadataHandshake,
     /// The sequence numbers for packet duplication, allocated on first use.
-    sequence: Option<Box<DuplicationSequence>>,
+    duplication_sequence: Option<Box<DuplicationSequence>>,
     /// The payload encryption state, allocated on first use.
     pub(super) cipher: Option<Box<Cipher>>,
 }
 
 impl SvrSession {
-    pub(super) const fn new(peering: Peering, now: Instant) -> Self {
+    pub(super) const fn new(peering: SvrSessionInfo, now: Instant) -> Self {
         Self {
-            dialogue: MetadataHandshake::new(peering.end, peering.remote.is_some(), now),
+            handshake: MetadataHandshake::new(peering.end, peering.remote.is_some(), now),
             peering,
-            sequence: None,
+            duplication_sequence: None,
             cipher: None,
         }
     }
@@ -37,46 +37,46 @@ impl SvrSession {
 impl Session {
     /// The session's SVR state, if it is routed through a peer.
     #[inline]
-    pub fn peered(&self) -> Option<&SvrSession> {
-        self.peered.as_deref()
+    pub fn svr_state(&self) -> Option<&SvrSession> {
+        self.svr_state.as_deref()
     }
 
     /// The flow key as the initiator sends it, before any translation.
-    pub fn context(&self) -> FlowKey {
-        let peered = self.peered();
+    pub fn original_key(&self) -> FlowKey {
+        let peered = self.svr_state();
         peered.map_or_else(|| self.key(Direction::Forward), |it| it.peering.context)
     }
 
     /// Whether packets of this direction are sent to the SVR peer.
     pub fn goes_to_peer(&self, direction: Direction) -> bool {
-        let peered = self.peered();
+        let peered = self.svr_state();
         peered.is_some_and(|it| it.peering.end.to_peer() == direction)
     }
 
-    /// The session's waypoints as this router sees them; `end` is this router's end.
-    pub fn view(&self, end: SvrRole) -> WaypointPair {
-        WaypointPair::of(&self.key(end.from_peer()))
+    /// The session's waypoints as this router sees them; `end` is this router's role in the session.
+    pub fn waypoints(&self, end: SvrRole) -> WaypointPair {
+        WaypointPair::from_inbound_key(&self.key(end.from_peer()))
     }
 
-    /// Whether both routers have established the session, so that a context sent now is not part of the initial
-    /// handshake.
+    /// Whether both SVR routers have established the session, so that a session context sent now is not part of the
+    /// initial handshake.
     pub fn is_confirmed_by_peer(&self) -> bool {
-        let is_beyond = |it: &SvrSession| it.dialogue.state() != State::Answering;
-        self.peered()
+        let is_beyond = |it: &SvrSession| it.handshake.state() != State::Answering;
+        self.svr_state()
             .is_some_and(|it| it.peering.remote.is_some() && is_beyond(it))
     }
 
     /// Whether the session's packets are encrypted between the routers.
     pub fn is_encrypted(&self) -> bool {
-        self.peered().is_some_and(|it| it.peering.encrypted)
+        self.svr_state().is_some_and(|it| it.peering.encrypted)
     }
 
     /// Whether the session's packets need only header rewriting: no metadata, encryption, duplication or echo
     /// encapsulation.
     pub(super) fn needs_only_rewrite(&self) -> bool {
-        let peered = self.peered();
+        let peered = self.svr_state();
         peered.is_none_or(|it| {
-            it.dialogue.is_active()
+            it.handshake.is_active()
                 && !it.peering.encrypted
                 && it.peering.duplicate_path.is_none()
                 && !it.peering.context.protocol.is_icmp()
@@ -88,7 +88,7 @@ impl SessionTable {
     /// Feeds `event` to a session's metadata handshake. Evicts its flows from the fast path if they now need more than
     /// header rewriting.
     pub fn step_handshake(&mut self, slot: Slot, event: Event, now: Instant) -> HandshakeOutput {
-        let handshake = self.dialogue(slot);
+        let handshake = self.handshake_mut(slot);
         let step = handshake.map(|handshake| handshake.handle(event, now));
         let session = self.sessions.get_mut(slot.0);
         if let Some(session) = session.filter(|it| !it.needs_only_rewrite()) {
@@ -103,25 +103,26 @@ impl SessionTable {
         if let Some(session) = self.sessions.get_mut(slot.0) {
             session.established = true;
             let deadline = now + session.effective_idle_timeout(&self.limits);
-            self.wheel.arm(slot.0, deadline, now);
+            self.timer_wheel.arm(slot.0, deadline, now);
         }
     }
 
-    /// A session's handshake, for operations that do not change its state.
-    pub fn dialogue(&mut self, slot: Slot) -> Option<&mut MetadataHandshake> {
-        let peered = self.sessions.get_mut(slot.0)?.peered.as_mut()?;
-        Some(&mut peered.dialogue)
+    /// A session's SVR metadata handshake, for operations that cause no state transition; use `step_handshake` for
+    /// those that do.
+    pub fn handshake_mut(&mut self, slot: Slot) -> Option<&mut MetadataHandshake> {
+        let peered = self.sessions.get_mut(slot.0)?.svr_state.as_mut()?;
+        Some(&mut peered.handshake)
     }
 
     /// A session's sequence numbers for packet duplication, created on first use.
-    pub fn sequence(&mut self, slot: Slot) -> Option<&mut DuplicationSequence> {
-        let peered = self.sessions.get_mut(slot.0)?.peered.as_mut()?;
-        Some(peered.sequence.get_or_insert_default())
+    pub fn duplication_sequence(&mut self, slot: Slot) -> Option<&mut DuplicationSequence> {
+        let peered = self.sessions.get_mut(slot.0)?.svr_state.as_mut()?;
+        Some(peered.duplication_sequence.get_or_insert_default())
     }
 
     /// A session's encryption state, created on first use; `None` if it is not encrypted.
     pub fn cipher(&mut self, slot: Slot) -> Option<&mut Cipher> {
-        let peered = self.sessions.get_mut(slot.0)?.peered.as_mut();
+        let peered = self.sessions.get_mut(slot.0)?.svr_state.as_mut();
         let peered = peered.filter(|it| it.peering.encrypted)?;
         let (uuid, end) = (peered.peering.uuid, peered.peering.end);
         let new = || Box::new(Cipher::new(uuid, end));
@@ -129,13 +130,13 @@ impl SessionTable {
     }
 
     /// Applies `change` to a session's replicated SVR state, and publishes any difference.
-    pub fn update_peering(&mut self, slot: Slot, change: impl FnOnce(&mut Peering)) {
+    pub fn update_peering(&mut self, slot: Slot, change: impl FnOnce(&mut SvrSessionInfo)) {
         let session = self.sessions.get_mut(slot.0);
-        if let Some(peered) = session.and_then(|session| session.peered.as_mut()) {
+        if let Some(peered) = session.and_then(|session| session.svr_state.as_mut()) {
             let before = peered.peering.clone();
             change(&mut peered.peering);
             if peered.peering != before {
-                self.changes.mark(slot.0);
+                self.changes.mark_changed(slot.0);
             }
         }
     }
@@ -150,12 +151,15 @@ impl SessionTable {
     ) -> bool {
         let found = self
             .get(slot)
-            .and_then(|it| Some((it, &it.peered()?.peering)));
+            .and_then(|it| Some((it, &it.svr_state()?.peering)));
         let Some((session, peering)) = found else {
             return false;
         };
         let direction = peering.end.from_peer();
-        let (old, new) = (session.key(direction), view.arriving(peering.transport()));
+        let (old, new) = (
+            session.key(direction),
+            view.inbound_key(peering.transport()),
+        );
         if old == new && session.hops() == hops {
             return true;
         }
@@ -166,9 +170,9 @@ impl SessionTable {
             Direction::Forward => (new, session.key(Direction::Reverse)),
             Direction::Reverse => (session.key(Direction::Forward), new),
         };
-        let entry = pack(slot.0, direction);
-        self.keys.remove(self.hash_key(&old), entry);
-        self.keys.insert(self.hash_key(&new), entry);
+        let entry = pack_slot_direction(slot.0, direction);
+        self.key_index.remove(self.hash_key(&old), entry);
+        self.key_index.insert(self.hash_key(&new), entry);
         if let Some(session) = self.sessions.get_mut(slot.0) {
             offload::evict_offloaded(session, &mut self.evicted_flows);
             self.accounting.update_session(session, |it| {
@@ -176,7 +180,7 @@ impl SessionTable {
                 it.set_hops(hops, now);
             });
         }
-        self.changes.mark(slot.0);
+        self.changes.mark_changed(slot.0);
         true
     }
 }

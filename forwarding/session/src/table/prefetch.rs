@@ -6,22 +6,22 @@
 use types::{FlowKey, SessionChange};
 
 use super::SessionTable;
-use crate::index::Index;
+use crate::index::HashIndex;
 
-/// The number of prefetches per batch: about as many memory reads as a CPU keeps in flight.
+/// The number of index entries prefetched together: about as many memory reads as a CPU keeps in flight.
 const PREFETCH_BATCH: usize = 32;
 
 impl SessionTable {
     /// Prefetches the index entries of keys that are about to be [looked up](Self::lookup). It affects only timing.
     pub fn prefetch_keys(&self, keys: impl Iterator<Item = FlowKey>) {
-        prefetch(&self.keys, keys.map(|key| self.hash_key(&key)));
+        prefetch_entries(&self.key_index, keys.map(|key| self.hash_key(&key)));
     }
 
     /// Prefetches the index entries of changes that are about to be [installed](Self::install). It affects only timing.
     pub fn prefetch_changes(&self, changes: &[SessionChange]) {
         let remote_changes = changes.iter().filter(|change| !self.is_own_change(change));
         let ids = remote_changes.clone().map(|it| self.hash_id(it.id()));
-        prefetch(&self.ids, ids);
+        prefetch_entries(&self.id_index, ids);
         let keys = remote_changes.filter_map(|change| match change {
             SessionChange::Put(record) => Some([record.forward, record.reverse]),
             SessionChange::Remove { .. } => None,
@@ -30,8 +30,9 @@ impl SessionTable {
     }
 }
 
-/// Computes a batch of hashes before reading any entry. With hashing in between, the CPU could not overlap the reads.
-fn prefetch(index: &Index, mut hashes: impl Iterator<Item = u64>) {
+/// Loads the entries of `index` for `hashes` into the CPU cache. Each batch of hashes is computed before any entry is
+/// read, so that the reads overlap.
+fn prefetch_entries(index: &HashIndex, mut hashes: impl Iterator<Item = u64>) {
     let mut batch = [0; PREFETCH_BATCH];
     let mut count = PREFETCH_BATCH;
     while count == PREFETCH_BATCH {

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use types::{Direction, Instant, SessionRecord};
 
-use super::{Session, SessionTable, Slot, offload, pack};
+use super::{Session, SessionTable, Slot, offload, pack_slot_direction};
 
 impl SessionTable {
     /// Ends a session at once, and publishes its removal. Returns its record, so that the caller can release its NAT
@@ -32,7 +32,7 @@ impl SessionTable {
         self.expire_with(now, limit, gone, seen, |_| ())
     }
 
-    /// [`SessionTable::expire`], which passes each session to `ending` before it is removed.
+    /// Ends idle sessions like [`SessionTable::expire`], and passes each to `ending` before it is removed.
     pub fn expire_with(
         &mut self,
         now: Instant,
@@ -42,7 +42,7 @@ impl SessionTable {
         mut ending: impl FnMut(&Session),
     ) -> bool {
         for _ in 0..limit {
-            let Some(index) = self.wheel.next_due(now) else {
+            let Some(index) = self.timer_wheel.next_due(now) else {
                 return false;
             };
             let Some(session) = self.sessions.get(index) else {
@@ -50,19 +50,19 @@ impl SessionTable {
             };
             let ownership = self.ownership(session.id());
             let since = if ownership.is_active {
-                ownership.since
+                ownership.active_since
             } else {
                 now
             };
             let last = session.last_seen().max(since);
             let timeout = session.effective_idle_timeout(&self.limits);
-            let deadline = if last + timeout <= now && session.offloaded.is_any() {
+            let deadline = if last + timeout <= now && session.offloaded.is_any_offloaded() {
                 seen(session).unwrap_or_default().max(last) + timeout
             } else {
                 last + timeout
             };
             if deadline > now || !ownership.is_active {
-                self.wheel.arm(index, deadline, now);
+                self.timer_wheel.arm(index, deadline, now);
             } else {
                 ending(session);
                 gone.extend(self.remove(Slot(index)));
@@ -71,43 +71,49 @@ impl SessionTable {
         true
     }
 
-    /// When [`SessionTable::expire`] next has a timer to check, if that is within `horizon` of its last call.
+    /// When the next idle timer is due; `None` if none is within `horizon` of the last call of
+    /// [`SessionTable::expire`].
     pub fn next_timer(&self, horizon: Duration) -> Option<Instant> {
-        self.wheel.next_timer(horizon)
+        self.timer_wheel.next_timer(horizon)
     }
 
-    /// When `session` expires unless a packet arrives; `None` on a standby. `offloaded` is its last fast path packet.
-    pub fn expiry(&self, session: &Session, offloaded: Option<Instant>) -> Option<Instant> {
+    /// When `session` expires unless a packet arrives; `None` on a standby. `offloaded` is the time of its last packet
+    /// in the fast path.
+    pub fn expiry_time(&self, session: &Session, offloaded: Option<Instant>) -> Option<Instant> {
         let ownership = self.ownership(session.id());
         let last = session.last_seen().max(offloaded.unwrap_or_default());
         let timeout = session.effective_idle_timeout(&self.limits);
         ownership
             .is_active
-            .then(|| last.max(ownership.since) + timeout)
+            .then(|| last.max(ownership.active_since) + timeout)
     }
 
     /// Removes a session and evicts its offloaded flows, without publishing the removal.
     pub(super) fn remove_unpublished(&mut self, index: u32) -> Option<SessionRecord> {
-        let mut session = self.detach(index)?;
-        let rest = self.traffic_scan.take(index).final_traffic(&session);
-        self.accounting.count(&session, rest);
+        let mut session = self.detach_session(index)?;
+        let rest = self
+            .traffic_scan
+            .take_snapshot(index)
+            .final_traffic(&session);
+        self.accounting.add_traffic(&session, rest);
         offload::evict_offloaded(&mut session, &mut self.evicted_flows);
         Some(session.record())
     }
 
     /// Removes a session from the slab, indexes and timers, but leaves its flows offloaded so that it can migrate.
-    pub(super) fn detach(&mut self, index: u32) -> Option<Session> {
+    pub(super) fn detach_session(&mut self, index: u32) -> Option<Session> {
         let session = self.sessions.remove(index)?;
         self.digest.remove(session.id(), session.fingerprint());
         self.accounting.remove(&session);
-        self.hosts.add(session.context().src.ip, -1);
+        self.hosts.add(session.original_key().src.ip, -1);
         for direction in [Direction::Forward, Direction::Reverse] {
             let key = self.hash_key(&session.key(direction));
-            self.keys.remove(key, pack(index, direction));
+            self.key_index
+                .remove(key, pack_slot_direction(index, direction));
         }
-        self.ids.remove(self.hash_id(session.id()), index);
-        self.wheel.disarm(index);
-        self.changes.forget(index);
+        self.id_index.remove(self.hash_id(session.id()), index);
+        self.timer_wheel.disarm(index);
+        self.changes.discard_change(index);
         Some(session)
     }
 }

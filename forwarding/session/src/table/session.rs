@@ -3,16 +3,16 @@
 use core::time::Duration;
 
 use types::{
-    Direction, Endpoint, Epoch, FlowKey, Giid, Hop, IdleTimeouts, Instant, Name, NodeId, Peering,
-    SessionId, SessionLimits, SessionRecord, TcpState, Volume,
+    Direction, Endpoint, Epoch, FlowKey, Giid, Hop, IdleTimeouts, Instant, Name, NodeId, SessionId,
+    SessionLimits, SessionRecord, SvrSessionInfo, TcpState, TrafficCounts,
 };
 
-use super::Stamp;
-use super::flows::{Flows, GeneralFlows};
+use super::OwnerStamp;
+use super::flows::{GeneralFlows, SessionFlows};
 use super::offload::OffloadMarks;
 use super::peered::SvrSession;
 use crate::policy::Timeouts;
-use crate::tcp_state::{self, Segment};
+use crate::tcp_state::{self, SegmentKind};
 
 /// The parameters for opening a session.
 #[derive(Clone, Debug)]
@@ -34,13 +34,13 @@ pub struct NewSession {
     /// The initiator's tenant; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// The first segment of a TCP session; `None` for other protocols.
-    pub segment: Option<Segment>,
+    pub segment: Option<SegmentKind>,
     /// The initial and established idle timeouts.
     pub timeouts: Timeouts,
     /// The creation time in Unix milliseconds, for display only.
     pub opened_unix_ms: u64,
     /// The SVR state, if the session runs through an SVR peer.
-    pub peering: Option<Box<Peering>>,
+    pub peering: Option<Box<SvrSessionInfo>>,
 }
 
 /// The egress interface and next hop of each direction of a session.
@@ -56,7 +56,7 @@ pub struct Hops {
 /// counters.
 #[derive(Debug)]
 pub struct Session {
-    flows: Flows,
+    flows: SessionFlows,
     /// The session ID as high and low halves, because the alignment of a `u128` would add padding.
     id: (u64, u64),
     epoch: Epoch,
@@ -64,8 +64,8 @@ pub struct Session {
     service: Name,
     tenant: Option<Name>,
     last_seen: Instant,
-    forward: Volume,
-    reverse: Volume,
+    forward_volume: TrafficCounts,
+    reverse_volume: TrafficCounts,
     version: u32,
     timeouts: IdleTimeouts,
     ingress: Giid,
@@ -77,7 +77,7 @@ pub struct Session {
     /// Which directions are offloaded to the fast path; see [`super::offload`].
     pub(super) offloaded: OffloadMarks,
     /// The SVR state, if the session runs through an SVR peer; see [`super::peered`].
-    pub(super) peered: Option<Box<SvrSession>>,
+    pub(super) svr_state: Option<Box<SvrSession>>,
 }
 
 impl Session {
@@ -107,7 +107,7 @@ impl Session {
 
     pub(super) fn from_record(record: SessionRecord, now: Instant) -> Self {
         Self {
-            flows: Flows::from(GeneralFlows {
+            flows: SessionFlows::from(GeneralFlows {
                 forward: record.forward,
                 reverse: record.reverse,
                 forward_neighbor: record.forward_hop.neighbor,
@@ -120,8 +120,8 @@ impl Session {
             service: record.service,
             tenant: record.tenant,
             last_seen: now,
-            forward: Volume::default(),
-            reverse: Volume::default(),
+            forward_volume: TrafficCounts::default(),
+            reverse_volume: TrafficCounts::default(),
             version: record.version,
             ingress: record.ingress,
             forward_interface: record.forward_hop.interface,
@@ -130,7 +130,7 @@ impl Session {
             tcp: record.tcp,
             established: record.established,
             offloaded: OffloadMarks::default(),
-            peered: record.peering.map(|it| Box::new(SvrSession::new(*it, now))),
+            svr_state: record.peering.map(|it| Box::new(SvrSession::new(*it, now))),
         }
     }
 
@@ -153,7 +153,7 @@ impl Session {
             initial_timeout_ms: self.timeouts.initial_ms,
             timeout_ms: self.timeouts.established_ms,
             opened_unix_ms: self.opened_unix_ms,
-            peering: self.peered().map(|it| Box::new(it.peering.clone())),
+            peering: self.svr_state().map(|it| Box::new(it.peering.clone())),
         }
     }
 
@@ -175,7 +175,7 @@ impl Session {
     }
 
     /// The (epoch, version) of the last replicated record. Of two records, the higher pair wins.
-    pub const fn rank(&self) -> (Epoch, u32) {
+    pub const fn epoch_and_version(&self) -> (Epoch, u32) {
         (self.epoch, self.version)
     }
 
@@ -262,17 +262,17 @@ impl Session {
     }
 
     /// Packet and byte counters of `direction`. Fast path traffic is included only up to the flow's last eviction.
-    pub const fn volume(&self, direction: Direction) -> Volume {
+    pub const fn volume(&self, direction: Direction) -> TrafficCounts {
         match direction {
-            Direction::Forward => self.forward,
-            Direction::Reverse => self.reverse,
+            Direction::Forward => self.forward_volume,
+            Direction::Reverse => self.reverse_volume,
         }
     }
 
     /// Whether `direction` is offloaded, so that the fast path may have forwarded packets that are not yet counted
     /// here.
     pub const fn is_offloaded(&self, direction: Direction) -> bool {
-        self.offloaded.of(direction).is_some()
+        self.offloaded.for_direction(direction).is_some()
     }
 
     /// The time of the last packet on this node, or the time at which the replicated record was installed.
@@ -282,22 +282,27 @@ impl Session {
 
     /// The idle timeout for the session's current state.
     pub fn idle_timeout(&self) -> Duration {
-        self.timeouts.of(self.tcp, self.established)
+        self.timeouts.for_state(self.tcp, self.established)
     }
 
-    /// The inside endpoint and its translation, when the session has source NAT.
-    pub fn mapping(&self) -> Option<(Endpoint, Endpoint)> {
-        let inside = self.context().src;
+    /// The inside source endpoint and the outside endpoint that it is translated to; `None` without source NAT.
+    pub fn source_nat_mapping(&self) -> Option<(Endpoint, Endpoint)> {
+        let inside = self.original_key().src;
         let outside = self.key(Direction::Reverse).dst;
         (inside != outside && !self.goes_to_peer(Direction::Forward)).then_some((inside, outside))
     }
 
     #[inline]
-    pub(super) fn count(&mut self, direction: Direction, volume: Volume, last: Instant) {
+    pub(super) fn add_traffic(
+        &mut self,
+        direction: Direction,
+        volume: TrafficCounts,
+        last: Instant,
+    ) {
         self.last_seen = self.last_seen.max(last);
         match direction {
-            Direction::Forward => self.forward.add(volume),
-            Direction::Reverse => self.reverse.add(volume),
+            Direction::Forward => self.forward_volume.add(volume),
+            Direction::Reverse => self.reverse_volume.add(volume),
         }
     }
 
@@ -305,15 +310,15 @@ impl Session {
     /// first reverse packet. A session whose egress is its ingress interface needs no reverse packet, because replies
     /// may bypass the router.
     #[inline]
-    pub(super) fn track_state(&mut self, direction: Direction, segment: Option<Segment>) {
+    pub(super) fn track_state(&mut self, direction: Direction, segment: Option<SegmentKind>) {
         let is_answered = matches!(direction, Direction::Reverse) || self.is_one_armed();
         match (self.tcp, segment) {
             // The connection is still alive, so the RST and the SYN that led to `SynSent` were stray segments.
-            (Some(TcpState::SynSent), Some(Segment::Ack)) if self.established => {
+            (Some(TcpState::SynSent), Some(SegmentKind::Ack)) if self.established => {
                 self.tcp = Some(TcpState::Established);
             }
             (Some(state), Some(segment)) => {
-                let next = tcp_state::next(state, direction, segment);
+                let next = tcp_state::next_state(state, direction, segment);
                 self.tcp = Some(next);
                 self.established = match next {
                     TcpState::SynSent => {
@@ -338,7 +343,9 @@ impl Session {
     /// Whether the session's egress is its ingress interface, without NAT or SVR, so that replies can bypass the
     /// router.
     fn is_one_armed(&self) -> bool {
-        self.ingress == self.forward_interface && self.peered.is_none() && self.mapping().is_none()
+        self.ingress == self.forward_interface
+            && self.svr_state.is_none()
+            && self.source_nat_mapping().is_none()
     }
 
     /// The TCP connection state; `None` for other protocols.
@@ -350,7 +357,7 @@ impl Session {
     /// Whether the session's TCP connection has been closed or reset, judging by the observed flags.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.tcp.is_some_and(tcp_state::is_over)
+        self.tcp.is_some_and(tcp_state::is_terminated)
     }
 
     /// [`Session::idle_timeout`], shortened by the router's timeouts for closing connections.
@@ -383,7 +390,7 @@ impl Session {
 
     pub(super) fn set_keys(&mut self, forward: FlowKey, reverse: FlowKey, hops: Hops) {
         self.ingress = hops.reverse.interface;
-        self.flows = Flows::from(GeneralFlows {
+        self.flows = SessionFlows::from(GeneralFlows {
             forward,
             reverse,
             forward_neighbor: hops.forward.neighbor,
@@ -393,7 +400,7 @@ impl Session {
 
     /// Sets the owner and epoch from `stamp`, and advances the version. Returns `false` and changes nothing if the
     /// record already has a higher epoch.
-    pub(super) fn stamp(&mut self, stamp: Stamp) -> bool {
+    pub(super) fn apply_stamp(&mut self, stamp: OwnerStamp) -> bool {
         if self.epoch > stamp.epoch {
             return false;
         }
@@ -408,24 +415,25 @@ impl Session {
     }
 
     /// Replaces the record with a newer one that has the same flow keys, keeping the counters and offload state.
-    pub(super) fn update(&mut self, record: SessionRecord, now: Instant) {
-        let (forward, reverse, offloaded) = (self.forward, self.reverse, self.offloaded);
+    pub(super) fn update_from_record(&mut self, record: SessionRecord, now: Instant) {
+        let (forward_volume, reverse_volume, offloaded) =
+            (self.forward_volume, self.reverse_volume, self.offloaded);
         // The replay windows must outlive an update from the other node.
-        let cipher = self.peered.as_mut().and_then(|it| it.cipher.take());
+        let cipher = self.svr_state.as_mut().and_then(|it| it.cipher.take());
         *self = Self {
-            forward,
-            reverse,
+            forward_volume,
+            reverse_volume,
             offloaded,
             ..Self::from_record(record, now)
         };
-        if let Some(peered) = &mut self.peered {
+        if let Some(peered) = &mut self.svr_state {
             peered.cipher = cipher;
         }
     }
 
     /// The session's contribution to the table digest; zero until the session has been replicated.
     pub(super) fn fingerprint(&self) -> u64 {
-        self.id().fingerprint(self.rank())
+        self.id().fingerprint(self.epoch_and_version())
     }
 }
 

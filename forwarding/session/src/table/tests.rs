@@ -17,32 +17,32 @@ use types::{
 
 use super::*;
 use crate::policy::Timeouts;
-use crate::tcp_state::Segment::{Ack, Fin, Rst, Syn, SynAck};
+use crate::tcp_state::SegmentKind::{Ack, Fin, Rst, Syn, SynAck};
 
-const STAMP_A: Stamp = Stamp {
+const STAMP_A: OwnerStamp = OwnerStamp {
     owner: NodeId(1),
     epoch: Epoch(0x101),
 };
-const STAMP_B: Stamp = Stamp {
+const STAMP_B: OwnerStamp = OwnerStamp {
     owner: NodeId(2),
     epoch: Epoch(0x202),
 };
 
 fn active_table() -> SessionTable {
-    let mut table = SessionTable::new(1000, hasher());
-    table.activate(GroupId::First, at(0));
+    let mut table = SessionTable::new(1000, seeded_hasher());
+    table.activate(GroupId::First, at_second(0));
     table
 }
 
-fn hasher() -> ahash::RandomState {
+fn seeded_hasher() -> ahash::RandomState {
     ahash::RandomState::with_seeds(1, 2, 3, 4)
 }
 
-fn at(seconds: u64) -> Instant {
+fn at_second(seconds: u64) -> Instant {
     Instant::START + Duration::from_secs(seconds)
 }
 
-const fn hit(slot: Slot, direction: Direction) -> SessionMatch {
+const fn session_match(slot: Slot, direction: Direction) -> SessionMatch {
     SessionMatch { slot, direction }
 }
 
@@ -52,7 +52,7 @@ fn endpoint(net: u8, number: u32) -> Endpoint {
     Endpoint::new([198, net, host, high].into(), 1024 + u16::from(low))
 }
 
-fn udp(number: u32) -> NewSession {
+fn new_udp_session(number: u32) -> NewSession {
     let protocol = Protocol::UDP;
     let server = Endpoint::new([198, 51, 100, 1].into(), 53);
     let source = endpoint(18, number);
@@ -90,8 +90,8 @@ fn udp(number: u32) -> NewSession {
     }
 }
 
-fn tcp(number: u32, segment: Segment) -> NewSession {
-    let mut new = udp(number);
+fn new_tcp_session(number: u32, segment: SegmentKind) -> NewSession {
+    let mut new = new_udp_session(number);
     new.forward.protocol = Protocol::TCP;
     new.reverse.protocol = Protocol::TCP;
     let timeouts = Timeouts {
@@ -106,9 +106,9 @@ fn tcp(number: u32, segment: Segment) -> NewSession {
 }
 
 /// A replicated `Put` of an established UDP session, as received from the peer node.
-fn put(number: u32, stamp: Stamp, version: u32) -> SessionChange {
-    let record = Session::open(udp(number), at(0)).record();
-    let Stamp { owner, epoch } = stamp;
+fn put_change(number: u32, stamp: OwnerStamp, version: u32) -> SessionChange {
+    let record = Session::open(new_udp_session(number), at_second(0)).record();
+    let OwnerStamp { owner, epoch } = stamp;
     SessionChange::Put(SessionRecord {
         owner,
         epoch,
@@ -118,7 +118,7 @@ fn put(number: u32, stamp: Stamp, version: u32) -> SessionChange {
     })
 }
 
-const fn remove(number: u128, stamp: Stamp, version: u32) -> SessionChange {
+const fn remove_change(number: u128, stamp: OwnerStamp, version: u32) -> SessionChange {
     SessionChange::Remove {
         id: SessionId(number),
         epoch: stamp.epoch,
@@ -126,18 +126,18 @@ const fn remove(number: u128, stamp: Stamp, version: u32) -> SessionChange {
     }
 }
 
-fn take_changes(table: &mut SessionTable, stamp: Stamp) -> Vec<SessionChange> {
+fn take_changes(table: &mut SessionTable, stamp: OwnerStamp) -> Vec<SessionChange> {
     let mut changes = Vec::new();
     let count = table.take_changes(&PerGroup::all(stamp), usize::MAX, &mut changes);
     assert_eq!(count, changes.len());
     changes
 }
 
-fn ranks(changes: &[SessionChange]) -> Vec<(Epoch, u32)> {
+fn epochs_and_versions(changes: &[SessionChange]) -> Vec<(Epoch, u32)> {
     changes.iter().map(SessionChange::rank).collect()
 }
 
-fn expire(table: &mut SessionTable, now: Instant) -> Vec<SessionRecord> {
+fn expire_all_due(table: &mut SessionTable, now: Instant) -> Vec<SessionRecord> {
     let mut gone = Vec::new();
     while table.expire(now, 10, &mut gone, |_| None) {}
     gone

@@ -13,14 +13,14 @@ const MAX_TOMBSTONES: usize = 16_384;
 #[derive(Debug)]
 pub(super) struct Tombstones {
     epochs: HashMap<SessionId, Epoch, ahash::RandomState>,
-    order: VecDeque<SessionId>,
+    insertion_order: VecDeque<SessionId>,
 }
 
 impl Tombstones {
     pub(super) fn new(hasher: ahash::RandomState) -> Self {
         Self {
             epochs: HashMap::with_hasher(hasher),
-            order: VecDeque::new(),
+            insertion_order: VecDeque::new(),
         }
     }
 
@@ -29,10 +29,10 @@ impl Tombstones {
             return;
         }
         if self.epochs.insert(record.id, record.epoch).is_none() {
-            self.order.push_back(record.id);
+            self.insertion_order.push_back(record.id);
         }
-        if self.order.len() > MAX_TOMBSTONES
-            && let Some(oldest) = self.order.pop_front()
+        if self.insertion_order.len() > MAX_TOMBSTONES
+            && let Some(oldest) = self.insertion_order.pop_front()
         {
             self.epochs.remove(&oldest);
         }

@@ -8,17 +8,17 @@
 
 use core::time::Duration;
 
-use types::{Direction, Instant, Volume};
+use types::{Direction, Instant, TrafficCounts};
 
 use super::{Session, SessionTable, Slot};
 use crate::slab::ChunkedVec;
 
-/// The minimum time between the starts of two scan rounds.
-const MIN_ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// The delay between two batches of a scan round.
+/// The minimum time between the starts of two traffic scans of the session table.
+const MIN_SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay between two batches of a traffic scan of the session table.
 const BATCH_INTERVAL: Duration = Duration::from_millis(8);
-/// A batch ends after this many slots or `MAX_COUNTER_READS_PER_BATCH` reads of fast path counters. Either takes about
-/// 0.1 ms.
+/// The maximum number of table slots in one batch of a traffic scan, which takes about 0.1 ms.
+/// `MAX_COUNTER_READS_PER_BATCH` may end the batch sooner.
 const MAX_SLOTS_PER_BATCH: u32 = 1_024;
 const MAX_COUNTER_READS_PER_BATCH: usize = 128;
 
@@ -43,7 +43,8 @@ impl Traffic {
     }
 }
 
-/// A session's counters at its last scan. Stored outside `Session`, so that a standby needs no memory for them.
+/// A session's traffic counters at its last scan. They are stored outside `Session`, so that a standby needs no memory
+/// for them.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct CounterSnapshot {
     bytes: [u64; 2],
@@ -55,7 +56,7 @@ pub(super) struct CounterSnapshot {
 impl CounterSnapshot {
     /// Stores the given counters and returns the traffic since the previous ones. Counters that have decreased, because
     /// the fast path lost the flow, become the new baseline.
-    fn advance(&mut self, [forward, reverse]: [Volume; 2]) -> Traffic {
+    fn update_and_diff(&mut self, [forward, reverse]: [TrafficCounts; 2]) -> Traffic {
         let packets = (forward.packets + reverse.packets) & u64::from(u32::MAX);
         let packets = u32::try_from(packets).unwrap_or_default();
         let [forward_before, reverse_before] = self.bytes;
@@ -75,17 +76,17 @@ impl CounterSnapshot {
 
     /// The traffic that the table counted for the ending `session` since its last scan.
     pub(super) fn final_traffic(mut self, session: &Session) -> Traffic {
-        self.advance(BOTH_DIRECTIONS.map(|direction| session.volume(direction)))
+        self.update_and_diff(BOTH_DIRECTIONS.map(|direction| session.volume(direction)))
     }
 }
 
 #[derive(Debug)]
 pub(super) struct TrafficScan {
     snapshots: ChunkedVec<CounterSnapshot>,
-    /// The next slot to scan; 0 between two rounds.
+    /// The next session table slot to scan; 0 between two passes.
     next_slot: u32,
     round_started: Instant,
-    /// The time between the starts of the previous round and the current one.
+    /// The time between the starts of the previous pass over the table and the current one.
     round_interval: Duration,
     last_round_ended: Instant,
 }
@@ -96,19 +97,19 @@ impl TrafficScan {
             snapshots: ChunkedVec::new(),
             next_slot: 0,
             round_started: Instant::START,
-            round_interval: MIN_ROUND_INTERVAL,
+            round_interval: MIN_SCAN_INTERVAL,
             last_round_ended: Instant::START,
         }
     }
 
     /// Removes and returns the counter snapshot of the session in slot `index`.
-    pub(super) fn take(&mut self, index: u32) -> CounterSnapshot {
+    pub(super) fn take_snapshot(&mut self, index: u32) -> CounterSnapshot {
         let snapshot = self.snapshots.get_mut(index);
         snapshot.map(core::mem::take).unwrap_or_default()
     }
 
     /// Stores `snapshot` for slot `index`, which must not have a snapshot yet.
-    pub(super) fn put(&mut self, index: u32, snapshot: CounterSnapshot) {
+    pub(super) fn put_snapshot(&mut self, index: u32, snapshot: CounterSnapshot) {
         while snapshot != CounterSnapshot::default() && self.snapshots.len() <= index {
             self.snapshots.push(CounterSnapshot::default());
         }
@@ -117,8 +118,8 @@ impl TrafficScan {
         }
     }
 
-    /// Estimates the time since the current slot was last scanned. While the round length changes, the estimate errs on
-    /// the long side, so that rates are never overstated.
+    /// Estimates the time since the current slot was last scanned. While the duration of a pass changes, the estimate
+    /// errs on the long side, so that rates are never overstated.
     fn time_since_last_scan(&self, now: Instant) -> Duration {
         self.round_interval
             .max(now.saturating_since(self.last_round_ended))
@@ -126,21 +127,21 @@ impl TrafficScan {
 }
 
 impl SessionTable {
-    /// Scans the next batch of sessions, and returns when to call again. `offload_volume` reads the fast path's
-    /// counters for one direction of a session.
+    /// Measures the traffic of the next batch of sessions, and returns when to call again. `offload_volume` reads the
+    /// fast path's counters for one direction of a session.
     pub fn scan_traffic(
         &mut self,
         now: Instant,
-        mut offload_volume: impl FnMut(&Session, Direction) -> Volume,
+        mut offload_volume: impl FnMut(&Session, Direction) -> TrafficCounts,
     ) -> Instant {
         let state = &mut self.traffic_scan;
         let first = state.next_slot;
         if first == 0 {
             let elapsed = now.saturating_since(state.round_started);
-            state.round_interval = elapsed.max(MIN_ROUND_INTERVAL);
+            state.round_interval = elapsed.max(MIN_SCAN_INTERVAL);
             state.round_started = now;
         }
-        let slots = if self.owns_any() {
+        let slots = if self.owns_any_group() {
             self.slot_count()
         } else {
             0
@@ -157,10 +158,10 @@ impl SessionTable {
         if self.traffic_scan.next_slot < slots {
             return now + BATCH_INTERVAL;
         }
-        self.accounting.end_round(span);
+        self.accounting.finish_traffic_scan(span);
         self.traffic_scan.next_slot = 0;
         self.traffic_scan.last_round_ended = now;
-        (self.traffic_scan.round_started + MIN_ROUND_INTERVAL).max(now + BATCH_INTERVAL)
+        (self.traffic_scan.round_started + MIN_SCAN_INTERVAL).max(now + BATCH_INTERVAL)
     }
 
     /// Samples the counters of the session in slot `index`, if this node owns it.
@@ -168,13 +169,13 @@ impl SessionTable {
         &mut self,
         index: u32,
         span: Duration,
-        mut offload_volume: impl FnMut(&Session, Direction) -> Volume,
+        mut offload_volume: impl FnMut(&Session, Direction) -> TrafficCounts,
     ) {
         let Some(session) = self.sessions.get(index).filter(|it| self.owns(it.id())) else {
             return;
         };
-        let mut snapshot = self.traffic_scan.take(index);
-        let traffic = snapshot.advance(BOTH_DIRECTIONS.map(|direction| {
+        let mut snapshot = self.traffic_scan.take_snapshot(index);
+        let traffic = snapshot.update_and_diff(BOTH_DIRECTIONS.map(|direction| {
             let mut volume = session.volume(direction);
             if session.is_offloaded(direction) {
                 volume.add(offload_volume(session, direction));
@@ -184,12 +185,12 @@ impl SessionTable {
         let bytes = u128::from(traffic.forward_bytes + traffic.reverse_bytes);
         snapshot.bytes_per_second =
             u32::try_from(bytes * 1_000 / span.as_millis()).unwrap_or(u32::MAX);
-        self.traffic_scan.put(index, snapshot);
-        self.accounting.count(session, traffic);
+        self.traffic_scan.put_snapshot(index, snapshot);
+        self.accounting.add_traffic(session, traffic);
     }
 
     /// The session's rate between its last two scans, in bits per second; 0 if the peer node owns the session.
-    pub fn bandwidth(&self, slot: Slot) -> u64 {
+    pub fn bandwidth_bps(&self, slot: Slot) -> u64 {
         let is_owned = self.get(slot).is_some_and(|it| self.owns(it.id()));
         let snapshot = self.traffic_scan.snapshots.get(slot.0).filter(|_| is_owned);
         snapshot.map_or(0, |it| u64::from(it.bytes_per_second) * 8)

@@ -4,20 +4,20 @@ use types::{Direction, Endpoint, FlowKey, SessionRecord};
 
 use super::Session;
 
-/// How a session is translated.
+/// A session's untranslated endpoints, and the source and destination NAT that apply to it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Translation {
     /// The real endpoints of initiator and responder. This key selects the session processor and the source NAT mapping.
     pub inside: FlowKey,
-    /// The source that the responder sees, if that differs.
+    /// The translated source that the responder sees; `None` without source NAT.
     pub source: Option<Endpoint>,
-    /// The destination that the initiator addressed, if that differs.
+    /// The public destination that the initiator addressed; `None` without destination NAT.
     pub destination: Option<Endpoint>,
 }
 
 impl Translation {
-    /// Of a session without a peer, from the keys with which its two directions arrive.
-    pub fn between(forward: FlowKey, reverse: FlowKey) -> Self {
+    /// Derives the translation of a session without an SVR peer from the ingress keys of its two directions.
+    pub fn from_keys(forward: FlowKey, reverse: FlowKey) -> Self {
         Self {
             inside: FlowKey {
                 dst: reverse.src,
@@ -28,19 +28,19 @@ impl Translation {
         }
     }
 
-    /// Of a replicated or ended session.
+    /// Derives the translation of a session from its replicated record.
     pub fn of(record: &SessionRecord) -> Self {
         match record.peering {
-            None => Self::between(record.forward, record.reverse),
+            None => Self::from_keys(record.forward, record.reverse),
             Some(_) => Self {
-                inside: record.context(),
+                inside: record.original_key(),
                 source: record.source_nat(),
                 destination: None,
             },
         }
     }
 
-    /// The key of the initiator's packets, if destination NAT makes it differ from `inside`.
+    /// The ingress key of the initiator's packets; `None` unless destination NAT makes it differ from the inside key.
     pub fn request_key(&self) -> Option<FlowKey> {
         Some(FlowKey {
             dst: self.destination?,
@@ -48,7 +48,8 @@ impl Translation {
         })
     }
 
-    /// The key of the responder's packets, if source NAT makes it differ from `inside` reversed.
+    /// The ingress key of the responder's packets; `None` unless source NAT makes it differ from the reversed inside
+    /// key.
     pub fn reply_key(&self) -> Option<FlowKey> {
         Some(FlowKey {
             dst: self.source?,
@@ -58,15 +59,15 @@ impl Translation {
 }
 
 impl Session {
-    /// How it is translated.
+    /// The session's untranslated endpoints, and the NAT that applies to it.
     pub fn translation(&self) -> Translation {
-        match self.peered {
+        match self.svr_state {
             None => {
-                Translation::between(self.key(Direction::Forward), self.key(Direction::Reverse))
+                Translation::from_keys(self.key(Direction::Forward), self.key(Direction::Reverse))
             }
             Some(_) => Translation {
-                inside: self.context(),
-                source: self.mapping().map(|(_, outside)| outside),
+                inside: self.original_key(),
+                source: self.source_nat_mapping().map(|(_, outside)| outside),
                 destination: None,
             },
         }

@@ -12,18 +12,18 @@ const ETHTOOL_GDRVINFO: u32 = 3;
 const ETHTOOL_GCHANNELS: u32 = 0x3c;
 
 /// The argument structure of an ethtool command: the command number, followed by 32-bit words.
-pub(super) trait Command {}
+pub(super) trait EthtoolArgument {}
 
-/// `struct ethtool_value`.
+/// The kernel's `struct ethtool_value`: a command with one 32-bit value.
 #[repr(C)]
-struct Value {
+struct EthtoolValue {
     command: u32,
     data: u32,
 }
 
-impl Command for Value {}
+impl EthtoolArgument for EthtoolValue {}
 
-/// `struct ethtool_channels`.
+/// The kernel's `struct ethtool_channels`: a device's maximum and current queue counts.
 #[repr(C)]
 #[derive(Default)]
 struct Channels {
@@ -33,12 +33,12 @@ struct Channels {
     counts: [u32; 4],
 }
 
-impl Command for Channels {}
+impl EthtoolArgument for Channels {}
 
-/// `struct ethtool_cmd`.
+/// The kernel's `struct ethtool_cmd`: a device's link settings, of which only the speed is read.
 #[repr(C)]
 #[derive(Default)]
-struct Settings {
+struct LinkSettings {
     command: u32,
     modes: [u32; 2],
     speed_low: u16,
@@ -47,9 +47,9 @@ struct Settings {
     rest: [u16; 7],
 }
 
-impl Command for Settings {}
+impl EthtoolArgument for LinkSettings {}
 
-/// `struct ethtool_drvinfo`.
+/// The kernel's `struct ethtool_drvinfo`: a device's driver name and bus address.
 #[repr(C)]
 struct DriverInfo {
     command: u32,
@@ -62,7 +62,7 @@ struct DriverInfo {
     rest: [u32; 4],
 }
 
-impl Command for DriverInfo {}
+impl EthtoolArgument for DriverInfo {}
 
 /// A device's driver information, as shown by `ethtool -i`.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -98,16 +98,16 @@ fn driver_info(device: &str) -> Option<DriverInfo> {
         private_flags: 0,
         rest: [0; 4],
     };
-    call(device, &mut info).ok().map(|()| info)
+    ethtool_ioctl(device, &mut info).ok().map(|()| info)
 }
 
 /// The link speed in Mbit/s, if the driver reports one. The call can block.
-pub fn speed(device: &str) -> Option<u32> {
-    let mut settings = Settings {
+pub fn link_speed_mbps(device: &str) -> Option<u32> {
+    let mut settings = LinkSettings {
         command: ETHTOOL_GSET,
-        ..Settings::default()
+        ..LinkSettings::default()
     };
-    call(device, &mut settings).ok()?;
+    ethtool_ioctl(device, &mut settings).ok()?;
     let speed = u32::from(settings.speed_high) << 16 | u32::from(settings.speed_low);
     Some(speed).filter(|it| ![0, u32::from(u16::MAX), u32::MAX].contains(it))
 }
@@ -119,10 +119,10 @@ pub(super) fn c_string(field: &[u8]) -> String {
     String::from_utf8_lossy(written).into_owned()
 }
 
-/// Runs a command that takes an `ethtool_value`, and returns the resulting value.
-pub(super) fn value(device: &str, command: u32, data: u32) -> io::Result<u32> {
-    let mut value = Value { command, data };
-    call(device, &mut value).map(|()| value.data)
+/// Runs the ethtool `command` on `device` with the 32-bit argument `data`, and returns the resulting value.
+pub(super) fn ethtool_value_ioctl(device: &str, command: u32, data: u32) -> io::Result<u32> {
+    let mut value = EthtoolValue { command, data };
+    ethtool_ioctl(device, &mut value).map(|()| value.data)
 }
 
 /// The number of receive queues of a device; 1 if the driver does not report it.
@@ -131,7 +131,7 @@ pub(crate) fn receive_queues(device: &str) -> u32 {
         command: ETHTOOL_GCHANNELS,
         ..Channels::default()
     };
-    let [receive, _, _, both] = match call(device, &mut channels) {
+    let [receive, _, _, both] = match ethtool_ioctl(device, &mut channels) {
         Ok(()) => channels.counts,
         Err(_) => [1, 0, 0, 0],
     };
@@ -148,7 +148,7 @@ pub(super) fn ifr_name(device: &str) -> [libc::c_char; libc::IFNAMSIZ] {
     name
 }
 
-pub(super) fn call<T: Command>(device: &str, value: &mut T) -> io::Result<()> {
+pub(super) fn ethtool_ioctl<T: EthtoolArgument>(device: &str, value: &mut T) -> io::Result<()> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
     let mut request = libc::ifreq {
         ifr_name: ifr_name(device),
@@ -174,8 +174,8 @@ mod tests {
     #[test]
     fn driver_info_matches_the_kernel_layout_and_is_empty_for_a_missing_device() {
         assert_eq!(size_of::<DriverInfo>(), 196, "as the kernel has it");
-        assert_eq!(size_of::<Settings>(), 44);
-        assert_eq!(speed("lo"), None);
+        assert_eq!(size_of::<LinkSettings>(), 44);
+        assert_eq!(link_speed_mbps("lo"), None);
         assert_eq!(driver("absent0"), Driver::default());
         // Every network namespace has a loopback device, which has no real driver.
         assert!(driver("lo").receive_queues <= 1);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_without_channels_has_one_queue() {
+    fn device_without_ethtool_channels_reports_one_receive_queue() {
         assert_eq!(receive_queues("lo"), 1);
         assert_eq!(receive_queues("absent0"), 1);
     }

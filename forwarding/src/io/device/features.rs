@@ -4,7 +4,9 @@
 
 use std::io;
 
-use super::ethtool::{Command, c_string, call, private_flag_count, value};
+use super::ethtool::{
+    EthtoolArgument, c_string, ethtool_ioctl, ethtool_value_ioctl, private_flag_count,
+};
 
 const ETHTOOL_GSTRINGS: u32 = 0x1b;
 const ETHTOOL_GFEATURES: u32 = 0x3a;
@@ -17,17 +19,18 @@ const ETH_SS_FEATURES: u32 = 4;
 const MAX_FEATURE_WORDS: usize = 8;
 
 /// Whether a feature of `device` is active. A feature that the kernel does not know is off.
-pub(super) fn is_on(device: &str, name: &str) -> io::Result<bool> {
-    let states = GetFeatures::of(device)?;
+pub(super) fn is_feature_on(device: &str, name: &str) -> io::Result<bool> {
+    let states = GetFeatures::query(device)?;
     let active = |bit: usize| states.words.get(bit / 32).map_or(0, |word| word.active);
-    Ok(position(device, ETH_SS_FEATURES, name)?
+    Ok(string_set_index(device, ETH_SS_FEATURES, name)?
         .is_some_and(|bit| active(bit) >> (bit % 32) & 1 != 0))
 }
 
-/// Requests a state for a feature. A fixed feature keeps its state without an error.
-pub(super) fn set(device: &str, name: &str, on: bool) -> io::Result<()> {
-    let states = GetFeatures::of(device)?;
-    let bit = position(device, ETH_SS_FEATURES, name)?.ok_or(io::ErrorKind::NotFound)?;
+/// Requests that the feature `name` of `device` be switched on or off. A fixed feature keeps its state without an
+/// error.
+pub(super) fn set_feature(device: &str, name: &str, on: bool) -> io::Result<()> {
+    let states = GetFeatures::query(device)?;
+    let bit = string_set_index(device, ETH_SS_FEATURES, name)?.ok_or(io::ErrorKind::NotFound)?;
     let mut request = SetFeatures {
         command: ETHTOOL_SFEATURES,
         size: states.size,
@@ -39,41 +42,42 @@ pub(super) fn set(device: &str, name: &str, on: bool) -> io::Result<()> {
             }
         }),
     };
-    call(device, &mut request)
+    ethtool_ioctl(device, &mut request)
 }
 
 /// Reads a driver's private flag; `NotFound` if it has none of that name.
 pub(super) fn private_flag(device: &str, name: &str) -> io::Result<bool> {
-    Ok(private_mask(device, name)? & value(device, ETHTOOL_GPFLAGS, 0)? != 0)
+    Ok(private_flag_mask(device, name)? & ethtool_value_ioctl(device, ETHTOOL_GPFLAGS, 0)? != 0)
 }
 
 pub(super) fn set_private_flag(device: &str, name: &str, on: bool) -> io::Result<()> {
-    let mask = private_mask(device, name)?;
-    let others = value(device, ETHTOOL_GPFLAGS, 0)? & !mask;
+    let mask = private_flag_mask(device, name)?;
+    let others = ethtool_value_ioctl(device, ETHTOOL_GPFLAGS, 0)? & !mask;
     let flags = if on { others | mask } else { others };
-    value(device, ETHTOOL_SPFLAGS, flags).map(drop)
+    ethtool_value_ioctl(device, ETHTOOL_SPFLAGS, flags).map(drop)
 }
 
-fn private_mask(device: &str, name: &str) -> io::Result<u32> {
+fn private_flag_mask(device: &str, name: &str) -> io::Result<u32> {
     if !(1..=u32::BITS).contains(&private_flag_count(device)) {
         return Err(io::ErrorKind::NotFound.into());
     }
-    Ok(1 << position(device, ETH_SS_PRIV_FLAGS, name)?.ok_or(io::ErrorKind::NotFound)?)
+    Ok(1 << string_set_index(device, ETH_SS_PRIV_FLAGS, name)?.ok_or(io::ErrorKind::NotFound)?)
 }
 
-/// The index of `name` in a string set. The caller has checked that the set fits into [`Names`].
-fn position(device: &str, set: u32, name: &str) -> io::Result<Option<usize>> {
-    let mut names = Names {
+/// The index of `name` in the ethtool string set `set` of `device`. The caller has checked that the set fits into
+/// [`StringSet`].
+fn string_set_index(device: &str, set: u32, name: &str) -> io::Result<Option<usize>> {
+    let mut names = StringSet {
         command: ETHTOOL_GSTRINGS,
         set,
         count: 0,
-        all: [[0; 32]; MAX_FEATURE_WORDS * 32],
+        names: [[0; 32]; MAX_FEATURE_WORDS * 32],
     };
-    call(device, &mut names)?;
-    Ok(names.all.iter().position(|known| c_string(known) == name))
+    ethtool_ioctl(device, &mut names)?;
+    Ok(names.names.iter().position(|known| c_string(known) == name))
 }
 
-/// `struct ethtool_gfeatures`.
+/// The kernel's `struct ethtool_gfeatures`, which reads the state of a device's features.
 #[repr(C)]
 struct GetFeatures {
     command: u32,
@@ -81,9 +85,9 @@ struct GetFeatures {
     words: [GetFeaturesBlock; MAX_FEATURE_WORDS],
 }
 
-impl Command for GetFeatures {}
+impl EthtoolArgument for GetFeatures {}
 
-/// `struct ethtool_get_features_block`.
+/// The kernel's `struct ethtool_get_features_block`: the state of 32 features.
 #[derive(Clone, Copy, Default)]
 #[repr(C)]
 struct GetFeaturesBlock {
@@ -94,14 +98,14 @@ struct GetFeaturesBlock {
 }
 
 impl GetFeatures {
-    fn of(device: &str) -> io::Result<Self> {
+    fn query(device: &str) -> io::Result<Self> {
         let capacity = u32::try_from(MAX_FEATURE_WORDS).map_err(io::Error::other)?;
         let mut states = Self {
             command: ETHTOOL_GFEATURES,
             size: capacity,
             words: [GetFeaturesBlock::default(); MAX_FEATURE_WORDS],
         };
-        call(device, &mut states)?;
+        ethtool_ioctl(device, &mut states)?;
         // `ETHTOOL_GSTRINGS` writes all feature names regardless of the buffer size, so they must fit.
         if states.size > capacity {
             return Err(io::Error::other("this kernel has too many features"));
@@ -110,18 +114,18 @@ impl GetFeatures {
     }
 }
 
-/// `struct ethtool_gstrings`.
+/// The kernel's `struct ethtool_gstrings`: the names of a device's features or private flags.
 #[repr(C)]
-struct Names {
+struct StringSet {
     command: u32,
     set: u32,
     count: u32,
-    all: [[u8; 32]; MAX_FEATURE_WORDS * 32],
+    names: [[u8; 32]; MAX_FEATURE_WORDS * 32],
 }
 
-impl Command for Names {}
+impl EthtoolArgument for StringSet {}
 
-/// `struct ethtool_sfeatures`.
+/// The kernel's `struct ethtool_sfeatures`, which changes a device's features.
 #[repr(C)]
 struct SetFeatures {
     command: u32,
@@ -129,9 +133,9 @@ struct SetFeatures {
     words: [SetFeaturesBlock; MAX_FEATURE_WORDS],
 }
 
-impl Command for SetFeatures {}
+impl EthtoolArgument for SetFeatures {}
 
-/// `struct ethtool_set_features_block`.
+/// The kernel's `struct ethtool_set_features_block`: the requested state of 32 features.
 #[repr(C)]
 struct SetFeaturesBlock {
     valid: u32,
@@ -150,8 +154,8 @@ mod tests {
             ("rx-vlan-stag-hw-parse", false),
             ("no-such-feature", false),
         ] {
-            assert_eq!(is_on("lo", name).unwrap(), expected, "{name}");
+            assert_eq!(is_feature_on("lo", name).unwrap(), expected, "{name}");
         }
-        assert!(is_on("absent0", "loopback").is_err());
+        assert!(is_feature_on("absent0", "loopback").is_err());
     }
 }

@@ -21,7 +21,7 @@ fn socket_for(name: &str) -> io::Result<Socket> {
     Socket::new(Domain::IPV4, Type::DGRAM, None)
 }
 
-fn query(
+fn ifreq_ioctl(
     socket: &Socket,
     name: &str,
     code: libc::Ioctl,
@@ -38,8 +38,8 @@ fn query(
 }
 
 /// The lower 16 bits of a device's flags.
-pub(super) fn flags(name: &str) -> io::Result<InterfaceFlags> {
-    let reply = query(&socket_for(name)?, name, libc::SIOCGIFFLAGS)?;
+pub(super) fn interface_flags(name: &str) -> io::Result<InterfaceFlags> {
+    let reply = ifreq_ioctl(&socket_for(name)?, name, libc::SIOCGIFFLAGS)?;
     // SAFETY: the kernel has filled in the flags.
     let bits = unsafe { reply.ifru_flags };
     Ok(InterfaceFlags::from_bits_truncate(
@@ -48,10 +48,10 @@ pub(super) fn flags(name: &str) -> io::Result<InterfaceFlags> {
 }
 
 /// Looks up a device's index, MAC address and MTU. The MAC address is zero if the device is not Ethernet.
-pub(super) fn device(name: &str) -> io::Result<Device> {
+pub(super) fn query_device(name: &str) -> io::Result<Device> {
     let socket = socket_for(name)?;
     let ifindex = if_nametoindex(name)?;
-    let ioctl = |code| query(&socket, name, code);
+    let ioctl = |code| ifreq_ioctl(&socket, name, code);
     // SAFETY: the kernel has filled in the address.
     let address = unsafe { ioctl(libc::SIOCGIFHWADDR)?.ifru_hwaddr };
     // SAFETY: the kernel has filled in the MTU.

@@ -21,13 +21,13 @@ use types::MacAddr;
 
 use crate::model::plan::InterfacePlan;
 
-pub use closed::{closing_sysctls, is_used_by_host};
+pub use closed::{ip_disabling_sysctls, is_used_by_host};
 pub(crate) use ethtool::receive_queues;
-pub use ethtool::{Driver, driver, speed};
-pub(crate) use reconcile::Upkeep;
+pub use ethtool::{Driver, driver, link_speed_mbps};
+pub(crate) use reconcile::SettingsReconciler;
 pub(crate) use saved::restore;
 pub use saved::save_device_settings_in;
-pub(crate) use setting::{FOR_XDP, NO_GRO, Setting, strips_tags};
+pub(crate) use setting::{NO_GRO, Setting, XDP_SETTINGS, strips_tags};
 
 /// A network device that the data plane uses.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -64,25 +64,25 @@ pub enum DeviceError {
     /// The configuration names a device that this host does not have.
     #[error("there is no network device '{device}'")]
     Missing {
-        /// The device name.
+        /// The name of the missing device.
         device: String,
     },
     /// A host interface names a device that Tandem did not create.
     #[error("network device '{device}' already exists: a host interface needs an unused name")]
-    Exists {
-        /// The device name.
+    AlreadyExists {
+        /// The name of the existing device.
         device: String,
     },
     /// The device is not Ethernet.
     #[error("network device '{device}' has no MAC address")]
     NoMac {
-        /// The device name.
+        /// The name of the device without a MAC address.
         device: String,
     },
     /// The device is administratively down.
     #[error("network device '{device}' is down: run 'ip link set {device} up'")]
     Down {
-        /// The device name.
+        /// The name of the device that is down.
         device: String,
     },
     /// A router address is also configured in the kernel, which would reply for it too.
@@ -100,7 +100,7 @@ pub enum DeviceError {
     Sysctl {
         /// The sysctl's path.
         path: PathBuf,
-        /// The required value.
+        /// The value that could not be written to the sysctl.
         value: &'static str,
         /// The write error.
         #[source]
@@ -108,27 +108,31 @@ pub enum DeviceError {
     },
     /// Listing the host's devices and addresses failed.
     #[error("the network devices could not be listed")]
-    List(#[source] io::Error),
+    ListFailed(#[source] io::Error),
 }
 
-/// Whether an interface could be taken into service now. Changes nothing.
-pub fn check(plan: &InterfacePlan) -> Result<Device, DeviceError> {
-    let device = find(&plan.device)?;
+/// Checks, without changing anything, that the interface's device exists and that the kernel has none of its addresses.
+pub fn check_device(plan: &InterfacePlan) -> Result<Device, DeviceError> {
+    let device = find_ethernet_device(&plan.device)?;
     check_kernel_addresses(plan)?;
     Ok(device)
 }
 
 /// Checks the interface's device, and disables the kernel's IP stack on it.
 pub(crate) fn prepare(plan: &InterfacePlan) -> Result<Device, DeviceError> {
-    let device = check(plan)?;
+    let device = check_device(plan)?;
     // A packet socket cannot join a fanout group while its device is down.
     if !link_state(&plan.device).admin_up {
         return Err(DeviceError::Down {
             device: plan.device.clone(),
         });
     }
-    let settings = [setting::INHERITED.as_slice(), &setting::ALWAYS].concat();
-    for (setting, cause) in saved::apply(&plan.device, &settings) {
+    let settings = [
+        setting::INHERITED_SYSCTLS.as_slice(),
+        &setting::BASE_SETTINGS,
+    ]
+    .concat();
+    for (setting, cause) in saved::save_and_apply(&plan.device, &settings) {
         if let Setting::Sysctl(family, name, value) = setting {
             let path = setting::sysctl_path(&plan.device, family, name);
             return Err(DeviceError::Sysctl { path, value, cause });
@@ -138,9 +142,9 @@ pub(crate) fn prepare(plan: &InterfacePlan) -> Result<Device, DeviceError> {
     Ok(device)
 }
 
-/// Applies optional settings, and logs those that the device refuses.
-pub(crate) fn apply(device: &str, settings: &[Setting]) {
-    for (setting, error) in saved::apply(device, settings) {
+/// Applies optional kernel `settings` to `device`, and logs those that it refuses.
+pub(crate) fn apply_settings(device: &str, settings: &[Setting]) {
+    for (setting, error) in saved::save_and_apply(device, settings) {
         log_failure(device, setting, &error);
     }
 }
@@ -151,7 +155,7 @@ fn log_failure(device: &str, setting: Setting, error: &io::Error) {
 
 /// Looks up the interface's device by name, without changing it.
 pub(crate) fn current_device(plan: &InterfacePlan) -> Option<Device> {
-    lookup::device(&plan.device).ok()
+    lookup::query_device(&plan.device).ok()
 }
 
 /// Whether the kernel has VLAN devices on top of `device`. If so, tagged frames must reach the kernel.
@@ -165,7 +169,7 @@ pub(crate) fn has_vlans(device: &str) -> bool {
 
 /// The current link state of `device`; down if it does not exist.
 pub fn link_state(device: &str) -> LinkState {
-    let flags = lookup::flags(device).unwrap_or(InterfaceFlags::empty());
+    let flags = lookup::interface_flags(device).unwrap_or(InterfaceFlags::empty());
     LinkState {
         admin_up: flags.contains(InterfaceFlags::IFF_UP),
         oper_up: flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING),
@@ -177,7 +181,7 @@ pub fn byte_counts_by_address(address: IpAddr) -> Option<[u64; 2]> {
     let has_it = |entry: &nix::ifaddrs::InterfaceAddress| {
         entry.address.as_ref().and_then(ip_of) == Some(address)
     };
-    let device = entries().ok()?.find(has_it)?.interface_name;
+    let device = kernel_addresses().ok()?.find(has_it)?.interface_name;
     // A line is "name:", eight receive counters and eight transmit counters, each group starting with bytes.
     let table = std::fs::read_to_string("/proc/thread-self/net/dev").ok()?;
     let mut lines = table.lines().filter_map(|line| line.split_once(':'));
@@ -186,9 +190,10 @@ pub fn byte_counts_by_address(address: IpAddr) -> Option<[u64; 2]> {
     Some([bytes.next()?.parse().ok()?, bytes.next()?.parse().ok()?])
 }
 
-fn find(name: &str) -> Result<Device, DeviceError> {
+fn find_ethernet_device(name: &str) -> Result<Device, DeviceError> {
     let device = || name.to_owned();
-    let found = lookup::device(name).map_err(|_| DeviceError::Missing { device: device() })?;
+    let found =
+        lookup::query_device(name).map_err(|_| DeviceError::Missing { device: device() })?;
     if found.mac == MacAddr::ZERO {
         return Err(DeviceError::NoMac { device: device() });
     }
@@ -198,7 +203,7 @@ fn find(name: &str) -> Result<Device, DeviceError> {
 /// Fails if an address of the interface is configured on any device of the host, because the kernel would reply for it
 /// too.
 pub(crate) fn check_kernel_addresses(plan: &InterfacePlan) -> Result<(), DeviceError> {
-    for entry in entries()? {
+    for entry in kernel_addresses()? {
         let Some(address) = entry.address.as_ref().and_then(ip_of) else {
             continue;
         };
@@ -213,8 +218,8 @@ pub(crate) fn check_kernel_addresses(plan: &InterfacePlan) -> Result<(), DeviceE
     Ok(())
 }
 
-fn entries() -> Result<nix::ifaddrs::InterfaceAddressIterator, DeviceError> {
-    nix::ifaddrs::getifaddrs().map_err(|error| DeviceError::List(error.into()))
+fn kernel_addresses() -> Result<nix::ifaddrs::InterfaceAddressIterator, DeviceError> {
+    nix::ifaddrs::getifaddrs().map_err(|error| DeviceError::ListFailed(error.into()))
 }
 
 fn ip_of(address: &nix::sys::socket::SockaddrStorage) -> Option<IpAddr> {
@@ -228,7 +233,7 @@ mod tests {
 
     use super::*;
 
-    fn plan(device: &str, ip: &str) -> InterfacePlan {
+    fn interface_plan(device: &str, ip: &str) -> InterfacePlan {
         InterfacePlan {
             device: device.to_owned(),
             addresses: vec![InterfaceAddress {
@@ -242,14 +247,14 @@ mod tests {
 
     #[test]
     fn missing_device_is_named_in_the_error() {
-        let error = prepare(&plan("absent0", "192.0.2.1")).unwrap_err();
+        let error = prepare(&interface_plan("absent0", "192.0.2.1")).unwrap_err();
         assert_eq!(error.to_string(), "there is no network device 'absent0'");
     }
 
     #[test]
     fn address_configured_in_the_kernel_is_refused() {
-        let error = check_kernel_addresses(&plan("lo", "127.0.0.1")).unwrap_err();
+        let error = check_kernel_addresses(&interface_plan("lo", "127.0.0.1")).unwrap_err();
         assert!(matches!(error, DeviceError::KernelHasAddress { .. }));
-        assert!(check_kernel_addresses(&plan("lo", "203.0.113.77")).is_ok());
+        assert!(check_kernel_addresses(&interface_plan("lo", "203.0.113.77")).is_ok());
     }
 }

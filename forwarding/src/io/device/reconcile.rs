@@ -2,27 +2,31 @@
 
 use std::collections::BTreeSet;
 
-use super::setting::{INHERITED, NO_GRO, Setting};
-use super::{apply, closed, lookup, saved};
+use super::setting::{INHERITED_SYSCTLS, NO_GRO, Setting};
+use super::{apply_settings, closed, lookup, saved};
 use crate::model::plan::Plan;
 
-/// The state of the periodic check.
+/// The state of the periodic check that corrects the kernel settings of network devices.
 #[derive(Debug, Default)]
-pub(crate) struct Upkeep {
-    /// Selects the device whose sysctls the next run checks.
-    turn: usize,
-    /// The disabled devices of the last run's plan.
-    disabled: Vec<String>,
-    /// The indexes of the devices that carry SVR paths.
-    peering: BTreeSet<u32>,
+pub(crate) struct SettingsReconciler {
+    /// The index of the device whose sysctls are sampled, advanced in each run.
+    sample_index: usize,
+    /// The names of the devices that were configured as disabled at the last run.
+    disabled_devices: Vec<String>,
+    /// The interface indexes of the devices that carry SVR paths, on which GRO has been disabled.
+    svr_devices: BTreeSet<u32>,
 }
 
-impl Upkeep {
-    /// Restores the devices that `plan` does not name, and corrects the others.
+impl SettingsReconciler {
+    /// Restores the original settings of devices that `plan` no longer uses, and corrects the settings of the devices
+    /// that it does use.
     pub(crate) fn run(&mut self, plan: &Plan) {
         let mut planned: BTreeSet<_> = plan.interfaces.iter().map(|it| &it.device).collect();
         planned.extend(&plan.disabled_devices);
-        for device in saved::devices().iter().filter(|it| !planned.contains(it)) {
+        for device in saved::changed_devices()
+            .iter()
+            .filter(|it| !planned.contains(it))
+        {
             tracing::info!(
                 device,
                 "restoring the settings of a device that left the configuration"
@@ -30,10 +34,10 @@ impl Upkeep {
             saved::restore(device, Setting::all());
         }
 
-        let is_new_plan = self.disabled != plan.disabled_devices;
+        let is_new_plan = self.disabled_devices != plan.disabled_devices;
         if is_new_plan {
-            self.disabled.clone_from(&plan.disabled_devices);
-            let disabled = self.disabled.iter();
+            self.disabled_devices.clone_from(&plan.disabled_devices);
+            let disabled = self.disabled_devices.iter();
             for device in disabled.filter(|it| closed::is_used_by_host(it)) {
                 tracing::warn!(
                     device,
@@ -43,12 +47,14 @@ impl Upkeep {
         }
 
         // A host-wide write changes all devices, so one is enough as a sample.
-        self.turn = (self.turn + 1) % planned.len().max(1);
-        let sample = planned.iter().nth(self.turn);
-        if is_new_plan || sample.is_some_and(|it| self.must_close(it)) {
-            for device in planned.iter().filter(|it| self.must_close(it)) {
-                let was_closed = closed::was_closed(device);
-                if saved::apply(device, &closed::settings()).is_empty() && was_closed {
+        self.sample_index = (self.sample_index + 1) % planned.len().max(1);
+        let sample = planned.iter().nth(self.sample_index);
+        if is_new_plan || sample.is_some_and(|it| self.must_disable_ip_stack(it)) {
+            for device in planned.iter().filter(|it| self.must_disable_ip_stack(it)) {
+                let was_closed = closed::is_ip_stack_disabled(device);
+                if saved::save_and_apply(device, &closed::ip_stack_settings()).is_empty()
+                    && was_closed
+                {
                     tracing::warn!(
                         device,
                         "kernel forwarding or IPv6 was enabled on the device; disabled it again"
@@ -58,28 +64,29 @@ impl Upkeep {
         }
 
         // GRO would merge consecutive packets that each start with signed metadata.
-        let known = std::mem::take(&mut self.peering);
+        let known = std::mem::take(&mut self.svr_devices);
         for interface in &plan.interfaces {
             let mut paths = plan.peers.paths.iter();
             if paths.any(|path| path.interface == interface.giid)
-                && let Ok(device) = lookup::device(&interface.device)
-                && self.peering.insert(device.ifindex)
+                && let Ok(device) = lookup::query_device(&interface.device)
+                && self.svr_devices.insert(device.ifindex)
                 && !known.contains(&device.ifindex)
             {
-                apply(&interface.device, &NO_GRO);
+                apply_settings(&interface.device, &NO_GRO);
             }
         }
     }
 
-    /// Whether a device of the plan is open to the host and must not be. An enabled device is first closed when it is
-    /// taken into service.
-    fn must_close(&self, device: &str) -> bool {
-        if closed::was_closed(device) {
-            let is_overwritten = |it: &Setting| it.read(device).is_ok_and(|now| now != it.wanted());
-            return INHERITED.iter().any(is_overwritten);
+    /// Whether the host's IP stack is wrongly enabled on the configured `device`, and must be disabled. For an enabled
+    /// interface, it is first disabled when that enters service.
+    fn must_disable_ip_stack(&self, device: &str) -> bool {
+        if closed::is_ip_stack_disabled(device) {
+            let is_overwritten =
+                |it: &Setting| it.read(device).is_ok_and(|now| now != it.required_value());
+            return INHERITED_SYSCTLS.iter().any(is_overwritten);
         }
-        self.disabled.iter().any(|it| it == device)
-            && lookup::device(device).is_ok()
+        self.disabled_devices.iter().any(|it| it == device)
+            && lookup::query_device(device).is_ok()
             && !closed::is_used_by_host(device)
     }
 }

@@ -1,7 +1,7 @@
 //! Changes device settings, and saves their former values for restoration.
 //!
 //! The values are also kept in a file, because a device can leave the configuration after a
-//! restart. The file's first line is the boot ID; each other line is `DEVICE NETDEV_A_DEV_IFINDEX SETTING VALUE`.
+//! restart. The file's first line is the boot ID; each other line is `DEVICE NETDEV_A_DEV_IFINDEX SETTING CUSTOM_OPTION_VALUE`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,16 +13,16 @@ use runtime::files;
 use super::lookup;
 use super::setting::Setting;
 
-/// By device name and setting: the device's index and the former value.
-type Values = BTreeMap<(String, Setting), (u32, String)>;
+/// The original values of changed settings, each with the device's interface index, by device name and setting.
+type OriginalValues = BTreeMap<(String, Setting), (u32, String)>;
 
-struct Saved {
+struct SavedSettings {
     file: Option<PathBuf>,
-    values: Values,
+    values: OriginalValues,
 }
 
-/// Like the settings themselves, their record is shared by the whole process.
-static SAVED: Mutex<Saved> = Mutex::new(Saved {
+/// The original values of all device settings that the node has changed. It is global, like the settings themselves.
+static SAVED_SETTINGS: Mutex<SavedSettings> = Mutex::new(SavedSettings {
     file: None,
     values: BTreeMap::new(),
 });
@@ -32,21 +32,25 @@ static SAVED: Mutex<Saved> = Mutex::new(Saved {
 pub fn save_device_settings_in(directory: &Path) {
     let file = directory.join("device-settings");
     let text = std::fs::read_to_string(&file).unwrap_or_default();
-    *SAVED.lock() = Saved {
+    *SAVED_SETTINGS.lock() = SavedSettings {
         file: Some(file),
         values: decode(&text, &boot_id()),
     };
-    for device in devices().iter().filter(|it| lookup::device(it).is_ok()) {
+    for device in changed_devices()
+        .iter()
+        .filter(|it| lookup::query_device(it).is_ok())
+    {
         xdp::remove_stale_filter(device);
     }
 }
 
-/// Gives `settings` their wanted values, and returns those that could not be written.
-pub(super) fn apply(device: &str, settings: &[Setting]) -> Vec<(Setting, io::Error)> {
+/// Sets `settings` on `device` to their required values, after saving the original ones. Returns those that could not
+/// be written.
+pub(super) fn save_and_apply(device: &str, settings: &[Setting]) -> Vec<(Setting, io::Error)> {
     let (mut changes, mut failures) = (Vec::new(), Vec::new());
     for &setting in settings {
         match setting.read(device) {
-            Ok(value) if value != setting.wanted() => changes.push((setting, value)),
+            Ok(value) if value != setting.required_value() => changes.push((setting, value)),
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 failures.push((setting, error));
             }
@@ -54,9 +58,9 @@ pub(super) fn apply(device: &str, settings: &[Setting]) -> Vec<(Setting, io::Err
         }
     }
     if !changes.is_empty()
-        && let Ok(found) = lookup::device(device)
+        && let Ok(found) = lookup::query_device(device)
     {
-        let mut saved = SAVED.lock();
+        let mut saved = SAVED_SETTINGS.lock();
         let mut is_new = false;
         for (setting, value) in &changes {
             let entry = (found.ifindex, value.clone());
@@ -64,23 +68,26 @@ pub(super) fn apply(device: &str, settings: &[Setting]) -> Vec<(Setting, io::Err
             is_new |= saved.values.insert(key, entry.clone()) != Some(entry);
         }
         if is_new {
-            saved.store();
+            saved.write_file();
         }
     }
     for (setting, _) in changes {
-        if let Err(error) = setting.write(device, setting.wanted()) {
+        if let Err(error) = setting.write(device, setting.required_value()) {
             failures.push((setting, error));
         }
     }
     failures
 }
 
-/// Gives `settings` their former values, unless the device has been replaced.
+/// Restores the original values of `settings` on `device`, unless the device has been recreated.
 pub(crate) fn restore(device: &str, settings: impl IntoIterator<Item = Setting>) {
-    let current = lookup::device(device).ok().map(|it| it.ifindex);
+    let current = lookup::query_device(device).ok().map(|it| it.ifindex);
     let mut is_changed = false;
     for setting in settings {
-        let entry = SAVED.lock().values.remove(&(device.to_owned(), setting));
+        let entry = SAVED_SETTINGS
+            .lock()
+            .values
+            .remove(&(device.to_owned(), setting));
         is_changed |= entry.is_some();
         if let Some((ifindex, value)) = entry
             && current == Some(ifindex)
@@ -90,23 +97,23 @@ pub(crate) fn restore(device: &str, settings: impl IntoIterator<Item = Setting>)
         }
     }
     if is_changed {
-        SAVED.lock().store();
+        SAVED_SETTINGS.lock().write_file();
     }
 }
 
-/// The devices that have a changed setting.
-pub(super) fn devices() -> BTreeSet<String> {
-    let saved = SAVED.lock();
+/// The names of the devices on which the node has changed a setting.
+pub(super) fn changed_devices() -> BTreeSet<String> {
+    let saved = SAVED_SETTINGS.lock();
     saved.values.keys().map(|(it, _)| it.clone()).collect()
 }
 
-impl Saved {
-    fn store(&self) {
+impl SavedSettings {
+    fn write_file(&self) {
         let Some(file) = &self.file else {
             return;
         };
         let content = encode(&self.values, &boot_id());
-        if let Err(error) = files::replace(file, &content, files::Readers::Everybody) {
+        if let Err(error) = files::replace(file, &content, files::ReadAccess::Everybody) {
             tracing::warn!(file = %file.display(), %error, "cannot save the former device settings");
         }
     }
@@ -117,18 +124,18 @@ fn boot_id() -> String {
     id.unwrap_or_default().trim().to_owned()
 }
 
-fn encode(values: &Values, boot: &str) -> String {
+fn encode(values: &OriginalValues, boot: &str) -> String {
     let lines = values.iter().map(|((device, setting), (ifindex, value))| {
         format!("{device} {ifindex} {} {value}\n", setting.name())
     });
     std::iter::once(format!("{boot}\n")).chain(lines).collect()
 }
 
-/// Skips invalid lines, and the whole text if it is from another boot.
-fn decode(text: &str, boot: &str) -> Values {
+/// Parses the file of saved device settings. Skips invalid lines, and the whole `text` if its boot ID is not `boot`.
+fn decode(text: &str, boot: &str) -> OriginalValues {
     let mut lines = text.lines();
     if lines.next() != Some(boot) {
-        return Values::new();
+        return OriginalValues::new();
     }
     let entry = |line: &str| {
         let [device, ifindex, name, value] = *line.split(' ').collect::<Vec<_>>() else {
@@ -146,17 +153,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn saved_values_survive_a_restart_but_not_a_reboot() {
+    fn saved_device_settings_are_decoded_only_with_the_same_boot_id() {
         let entry = |setting| (("eth0.10".to_owned(), setting), (7, "1".to_owned()));
-        let values: Values = Setting::all().map(entry).collect();
+        let values: OriginalValues = Setting::all().map(entry).collect();
         let text = encode(&values, "boot");
         assert_eq!(decode(&text, "boot"), values);
-        assert_eq!(decode(&text, "other"), Values::new());
+        assert_eq!(decode(&text, "other"), OriginalValues::new());
         for length in 0..text.len() {
             let partial = decode(&text[..length], "boot");
             assert!(partial.iter().all(|(key, value)| values[key] == *value));
         }
         let invalid = "boot\neth0 x rx-gro 1\neth0 1 unknown 1\neth0 1 rx-gro on\n\n";
-        assert_eq!(decode(invalid, "boot"), Values::new());
+        assert_eq!(decode(invalid, "boot"), OriginalValues::new());
     }
 }

@@ -8,7 +8,7 @@ use super::features;
 /// A device setting, with the value that the node needs.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Setting {
-    /// A file below `/proc/sys/net`: address family, name and value.
+    /// A per-device sysctl below `/proc/sys/net`: address family, name and required value.
     Sysctl(&'static str, &'static str, &'static str),
     /// An offload that must be off.
     Feature(&'static str),
@@ -16,16 +16,16 @@ pub(crate) enum Setting {
     PrivateFlag(&'static str),
 }
 
-/// Writing `net.ipv4.ip_forward` or the `all` variant of these overwrites them on every device.
-pub(super) const INHERITED: [Setting; 3] = [
+/// The required per-device sysctls that a write to `net.ipv4.ip_forward` or to their `all` variant overwrites.
+pub(super) const INHERITED_SYSCTLS: [Setting; 3] = [
     Setting::Sysctl("ipv4", "forwarding", "0"),
     Setting::Sysctl("ipv6", "disable_ipv6", "1"),
     Setting::Sysctl("ipv6", "forwarding", "0"),
 ];
-/// The kernel answers ARP for no address.
+/// The sysctl that stops the kernel from answering any ARP request on a device.
 pub(super) const NO_ARP: Setting = Setting::Sysctl("ipv4", "arp_ignore", "8");
-/// The other settings of every data-plane device.
-pub(super) const ALWAYS: [Setting; 7] = [
+/// The settings that every data-plane device needs in addition to `INHERITED_SYSCTLS`.
+pub(super) const BASE_SETTINGS: [Setting; 7] = [
     NO_ARP,
     // The kernel sees received frames too, and would deliver those for its own addresses without any access policy.
     Setting::Sysctl("ipv4", "rp_filter", "1"),
@@ -40,23 +40,28 @@ pub(super) const ALWAYS: [Setting; 7] = [
 const HARDWARE_GRO: Setting = Setting::Feature("rx-gro-hw");
 const TAG_STRIPPING: Setting = Setting::Feature("rx-vlan-hw-parse");
 const SERVICE_TAG_STRIPPING: Setting = Setting::Feature("rx-vlan-stag-hw-parse");
-/// Stops the merging of received frames.
+/// The settings that disable GRO, the merging of received frames, in software and hardware.
 pub(crate) const NO_GRO: [Setting; 2] = [Setting::Feature("rx-gro"), HARDWARE_GRO];
-/// Lets XDP see frames as they were on the wire.
-pub(crate) const FOR_XDP: [Setting; 3] = [HARDWARE_GRO, TAG_STRIPPING, SERVICE_TAG_STRIPPING];
+/// The settings that let XDP see frames as they were on the wire: no hardware GRO and no VLAN tag stripping.
+pub(crate) const XDP_SETTINGS: [Setting; 3] = [HARDWARE_GRO, TAG_STRIPPING, SERVICE_TAG_STRIPPING];
 
 /// Whether `device` removes VLAN tags before XDP runs.
 pub(crate) fn strips_tags(device: &str) -> bool {
-    [TAG_STRIPPING, SERVICE_TAG_STRIPPING]
-        .iter()
-        .any(|it| it.read(device).is_ok_and(|value| value != it.wanted()))
+    [TAG_STRIPPING, SERVICE_TAG_STRIPPING].iter().any(|it| {
+        it.read(device)
+            .is_ok_and(|value| value != it.required_value())
+    })
 }
 
 impl Setting {
-    /// All settings, in the order of restoration: IPv6 comes back after `accept_ra`.
+    /// All device settings, in the order in which they are restored: IPv6 is enabled again only after `accept_ra` is
+    /// restored.
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        let optional = NO_GRO.into_iter().chain(FOR_XDP);
-        ALWAYS.into_iter().chain(optional).chain(INHERITED)
+        let optional = NO_GRO.into_iter().chain(XDP_SETTINGS);
+        BASE_SETTINGS
+            .into_iter()
+            .chain(optional)
+            .chain(INHERITED_SYSCTLS)
     }
 
     pub(super) fn name(self) -> String {
@@ -66,7 +71,7 @@ impl Setting {
         }
     }
 
-    pub(super) const fn wanted(self) -> &'static str {
+    pub(super) const fn required_value(self) -> &'static str {
         match self {
             Self::Sysctl(_, _, value) => value,
             Self::Feature(_) => "0",
@@ -83,7 +88,7 @@ impl Setting {
                     .trim()
                     .to_owned())
             }
-            Self::Feature(name) => features::is_on(device, name).map(digit),
+            Self::Feature(name) => features::is_feature_on(device, name).map(digit),
             Self::PrivateFlag(name) => features::private_flag(device, name).map(digit),
         }
     }
@@ -93,7 +98,7 @@ impl Setting {
             Self::Sysctl(family, name, _) => {
                 std::fs::write(sysctl_path(device, family, name), value)
             }
-            Self::Feature(name) => features::set(device, name, value != "0"),
+            Self::Feature(name) => features::set_feature(device, name, value != "0"),
             Self::PrivateFlag(name) => features::set_private_flag(device, name, value != "0"),
         }
     }

@@ -16,7 +16,7 @@ use super::{Fanout, FlushReport, Offload, Port, RxBatch};
 pub(crate) struct AfXdpPort {
     inner: Box<dyn Port>,
     receivers: Vec<Receiver>,
-    /// The index of the source to read next. The last index is the wrapped port.
+    /// The index of the `AF_XDP` socket to read next. The index after the last one stands for the wrapped port.
     next_source: usize,
 }
 
@@ -31,7 +31,7 @@ impl AfXdpPort {
 }
 
 impl Port for AfXdpPort {
-    /// Reads the sources round-robin, so that no queue starves another.
+    /// Reads the `AF_XDP` sockets and the wrapped port round-robin, so that no queue starves another.
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
         let sources = self.receivers.len() + 1;
         for _ in 0..sources {
@@ -65,8 +65,8 @@ impl Port for AfXdpPort {
         self.inner.poll_fds(all);
     }
 
-    fn accept(&mut self, mac: MacAddr) -> io::Result<()> {
-        self.inner.accept(mac)
+    fn accept_mac(&mut self, mac: MacAddr) -> io::Result<()> {
+        self.inner.accept_mac(mac)
     }
 
     fn accept_tagged(&mut self) -> io::Result<()> {
@@ -78,8 +78,8 @@ impl Port for AfXdpPort {
         receivers.map(Receiver::take_missed).sum::<u64>() + self.inner.take_kernel_drops()
     }
 
-    fn join(&mut self, fanout: Fanout) -> io::Result<()> {
-        self.inner.join(fanout)
+    fn join_fanout(&mut self, fanout: Fanout) -> io::Result<()> {
+        self.inner.join_fanout(fanout)
     }
 
     fn replace_af_xdp_receivers(&mut self, receivers: Vec<Receiver>) -> Vec<Receiver> {

@@ -9,18 +9,18 @@ use super::{BATCH_SIZE, FlushReport, Offload, VnetHeader};
 
 /// The maximum frame length: the largest IP packet plus an Ethernet header. Only unsegmented GSO or GRO frames are this
 /// large.
-pub(super) const MAX_FRAME: usize = 65_535 + 14;
+pub(super) const MAX_FRAME_LEN: usize = 65_535 + 14;
 
-/// The distance between slots in bytes. It is not a multiple of the page size, because the slots' first cache lines
-/// would then share the same few L1 cache sets.
-const STRIDE: usize = 65_536 + 5 * 64;
+/// The distance between the frame slots of a receive batch, in bytes. It is not a multiple of the page size, because
+/// the slots' first cache lines would then share the same few L1 cache sets.
+const SLOT_STRIDE: usize = 65_536 + 5 * 64;
 
-/// A transmit queue flushes early rather than exceed this many bytes.
+/// The size of a transmit queue's buffer. The queue is flushed before it would exceed this size.
 const TX_ARENA_BYTES: usize = 256 * 1024;
 
-/// The frame in one slot, without its VLAN tag.
+/// The position and metadata of one received frame in a batch's buffer, without its VLAN tag.
 #[derive(Clone, Copy)]
-struct Slot {
+struct FrameSlot {
     start: usize,
     len: usize,
     offload: Offload,
@@ -29,16 +29,16 @@ struct Slot {
 
 /// Up to [`BATCH_SIZE`] received frames, each preceded by its [`VnetHeader`].
 pub struct RxBatch {
-    /// Allocated zeroed, so the kernel backs only the pages that frames reach.
+    /// The buffer of all frame slots. It is allocated zeroed, so the kernel backs only the pages that frames reach.
     storage: Box<[u8]>,
-    frames: Vec<Slot>,
+    frames: Vec<FrameSlot>,
     queue_delay: Option<Duration>,
 }
 
 impl Default for RxBatch {
     fn default() -> Self {
         Self {
-            storage: vec![0; STRIDE * BATCH_SIZE].into_boxed_slice(),
+            storage: vec![0; SLOT_STRIDE * BATCH_SIZE].into_boxed_slice(),
             frames: Vec::with_capacity(BATCH_SIZE),
             queue_delay: None,
         }
@@ -92,21 +92,22 @@ impl RxBatch {
             .filter_map(|slot| self.storage.get(slot.start..slot.start + slot.len))
     }
 
-    /// All slots, header included, for the system call that fills them.
+    /// Iterates over the buffers of all frame slots, including space for the offload header, for the receive system
+    /// call.
     pub(super) fn slots(&mut self) -> impl Iterator<Item = &mut [u8]> {
-        self.storage.chunks_mut(STRIDE)
+        self.storage.chunks_mut(SLOT_STRIDE)
     }
 
     /// Records that slot `self.len()` holds `received` bytes, header included. Data shorter than the header becomes an
     /// empty frame, which the parser rejects.
     pub(super) fn commit_slot(&mut self, received: usize, vlan: VlanId) {
-        let start = self.frames.len() * STRIDE;
+        let start = self.frames.len() * SLOT_STRIDE;
         let slot = self
             .storage
             .get_mut(start..start + received.max(VnetHeader::LEN));
         if let Some((header, frame)) = slot.and_then(|slot| slot.split_first_chunk_mut()) {
             let offload = VnetHeader::from_bytes(*header).finish_inner_checksum(frame);
-            self.frames.push(Slot {
+            self.frames.push(FrameSlot {
                 start: start + VnetHeader::LEN,
                 len: frame.len(),
                 offload,
@@ -117,7 +118,7 @@ impl RxBatch {
 
     /// Appends a frame as read from a socket, including its offload header.
     pub(super) fn push_raw(&mut self, received: &[u8]) {
-        let start = self.frames.len() * STRIDE;
+        let start = self.frames.len() * SLOT_STRIDE;
         if let Some(slot) = self.storage.get_mut(start..start + received.len()) {
             slot.copy_from_slice(received);
             self.commit_slot(received.len(), VlanId::UNTAGGED);
@@ -126,15 +127,15 @@ impl RxBatch {
 
     /// Appends a frame that may still contain its VLAN tag; `false` when the batch is full.
     pub fn push(&mut self, frame: &[u8], offload: Offload) -> bool {
-        let start = self.frames.len() * STRIDE + VnetHeader::LEN;
+        let start = self.frames.len() * SLOT_STRIDE + VnetHeader::LEN;
         let slot = self.storage.get_mut(start..start + frame.len());
-        let Some(slot) = slot.filter(|_| frame.len() <= MAX_FRAME) else {
+        let Some(slot) = slot.filter(|_| frame.len() <= MAX_FRAME_LEN) else {
             return false;
         };
         slot.copy_from_slice(frame);
         let vlan = vlan::pop(slot);
         let tag = vlan.map_or(0, |_| vlan::TAG_LEN);
-        self.frames.push(Slot {
+        self.frames.push(FrameSlot {
             start: start + tag,
             len: frame.len() - tag,
             offload,
@@ -147,7 +148,7 @@ impl RxBatch {
 /// Frames queued for transmission, stored contiguously, each preceded by its [`VnetHeader`].
 pub struct TxQueue {
     arena: Vec<u8>,
-    ends: Vec<usize>,
+    frame_ends: Vec<usize>,
     /// The transmit results since the last `take_report`.
     pub(super) report: FlushReport,
 }
@@ -156,7 +157,7 @@ impl Default for TxQueue {
     fn default() -> Self {
         Self {
             arena: Vec::with_capacity(TX_ARENA_BYTES),
-            ends: Vec::with_capacity(BATCH_SIZE),
+            frame_ends: Vec::with_capacity(BATCH_SIZE),
             report: FlushReport::default(),
         }
     }
@@ -165,7 +166,7 @@ impl Default for TxQueue {
 impl TxQueue {
     /// Whether the queue must be flushed before `frame` fits.
     pub(super) const fn is_full_for(&self, frame: &[u8]) -> bool {
-        self.ends.len() >= BATCH_SIZE
+        self.frame_ends.len() >= BATCH_SIZE
             || self.arena.len() + VnetHeader::LEN + frame.len() > TX_ARENA_BYTES
     }
 
@@ -174,18 +175,18 @@ impl TxQueue {
         let header = VnetHeader::for_transmit(offload).to_bytes();
         self.arena.extend_from_slice(&header);
         self.arena.extend_from_slice(frame);
-        self.ends.push(self.arena.len());
+        self.frame_ends.push(self.arena.len());
     }
 
     pub(super) const fn len(&self) -> usize {
-        self.ends.len()
+        self.frame_ends.len()
     }
 
     /// Iterates over the frames from index `from`, headers included.
     pub(super) fn frames(&self, from: usize) -> impl Iterator<Item = &[u8]> {
-        let starts = std::iter::once(0).chain(self.ends.iter().copied());
+        let starts = std::iter::once(0).chain(self.frame_ends.iter().copied());
         starts
-            .zip(self.ends.iter().copied())
+            .zip(self.frame_ends.iter().copied())
             .skip(from)
             .filter_map(|(start, end)| self.arena.get(start..end))
     }
@@ -201,7 +202,7 @@ impl TxQueue {
     /// Removes the frames, but keeps the allocation and the report.
     pub(super) fn clear(&mut self) {
         self.arena.clear();
-        self.ends.clear();
+        self.frame_ends.clear();
     }
 
     pub(super) fn take_report(&mut self) -> FlushReport {
@@ -227,8 +228,8 @@ mod tests {
     #[test]
     fn a_frame_larger_than_any_ip_packet_is_refused() {
         let mut batch = RxBatch::default();
-        assert!(batch.push(&vec![0; MAX_FRAME], Offload::None));
-        assert!(!batch.push(&vec![0; MAX_FRAME + 1], Offload::None));
+        assert!(batch.push(&vec![0; MAX_FRAME_LEN], Offload::None));
+        assert!(!batch.push(&vec![0; MAX_FRAME_LEN + 1], Offload::None));
     }
 
     #[test]

@@ -17,7 +17,7 @@ const QUEUE_CAPACITY: usize = 4096;
 /// The test's end of a fake port. Its lock is acceptable because only tests use it.
 #[derive(Clone)]
 pub struct FakeWire {
-    ends: Arc<Mutex<WireState>>,
+    state: Arc<Mutex<WireState>>,
     /// Readable while frames are queued for the port, like a socket.
     readable: Arc<EventFd>,
 }
@@ -26,7 +26,7 @@ pub struct FakeWire {
 struct WireState {
     towards_port: VecDeque<Vec<u8>>,
     from_port: VecDeque<Vec<u8>>,
-    accepted: Vec<MacAddr>,
+    accepted_macs: Vec<MacAddr>,
 }
 
 impl FakeWire {
@@ -34,14 +34,14 @@ impl FakeWire {
     pub fn new() -> io::Result<Self> {
         let readable = EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?;
         Ok(Self {
-            ends: Arc::default(),
+            state: Arc::default(),
             readable: Arc::new(readable),
         })
     }
 
     /// Queues `frame` for the port to receive; `false` if the queue is full.
     pub fn send(&self, frame: Vec<u8>) -> bool {
-        let mut ends = self.ends.lock();
+        let mut ends = self.state.lock();
         let has_space = ends.towards_port.len() < QUEUE_CAPACITY;
         if has_space {
             ends.towards_port.push_back(frame);
@@ -52,13 +52,13 @@ impl FakeWire {
     }
 
     /// Returns the frames that the port has sent since the last call.
-    pub fn take(&self) -> Vec<Vec<u8>> {
-        self.ends.lock().from_port.drain(..).collect()
+    pub fn take_sent(&self) -> Vec<Vec<u8>> {
+        self.state.lock().from_port.drain(..).collect()
     }
 
     /// The MAC addresses added to the port's receive filter.
-    pub fn accepted(&self) -> Vec<MacAddr> {
-        self.ends.lock().accepted.clone()
+    pub fn accepted_macs(&self) -> Vec<MacAddr> {
+        self.state.lock().accepted_macs.clone()
     }
 
     /// Creates a port connected to this wire.
@@ -79,7 +79,7 @@ pub struct FakePort {
 impl Port for FakePort {
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
         batch.clear();
-        let mut ends = self.wire.ends.lock();
+        let mut ends = self.wire.state.lock();
         while let Some(frame) = ends.towards_port.pop_front() {
             if !batch.push(&frame, Offload::None) {
                 ends.towards_port.push_front(frame);
@@ -107,8 +107,8 @@ impl Port for FakePort {
         all.push(self.wire.readable.as_fd());
     }
 
-    fn accept(&mut self, mac: MacAddr) -> io::Result<()> {
-        self.wire.ends.lock().accepted.push(mac);
+    fn accept_mac(&mut self, mac: MacAddr) -> io::Result<()> {
+        self.wire.state.lock().accepted_macs.push(mac);
         Ok(())
     }
 
@@ -119,7 +119,7 @@ impl Port for FakePort {
 
 impl FakePort {
     fn transmit(&mut self) {
-        let mut ends = self.wire.ends.lock();
+        let mut ends = self.wire.state.lock();
         let free = QUEUE_CAPACITY.saturating_sub(ends.from_port.len());
         let taken = self.queue.len().min(free);
         for frame in self.queue.frames(0).take(taken) {

@@ -30,7 +30,7 @@ pub(crate) use no_port::NoPort;
 pub use packet_socket::Fanout;
 pub use pnet_port::PnetPort;
 pub use raw_socket::RawSocket;
-pub(crate) use tagger::Tagger;
+pub(crate) use tagger::VlanTagger;
 pub use vnet::{Segments, VnetHeader};
 
 /// The maximum number of frames processed between checks of commands, timers and the epoch fence.
@@ -76,7 +76,7 @@ pub trait Port: Send {
     fn poll_fds<'a>(&'a self, all: &mut Vec<BorrowedFd<'a>>);
 
     /// Makes the device accept frames for `mac`, a virtual router's or a group's address.
-    fn accept(&mut self, mac: MacAddr) -> io::Result<()>;
+    fn accept_mac(&mut self, mac: MacAddr) -> io::Result<()>;
 
     /// Makes the port receive tagged frames too.
     fn accept_tagged(&mut self) -> io::Result<()> {
@@ -88,7 +88,7 @@ pub trait Port: Send {
 
     /// Joins the `fanout` group, over whose members the kernel spreads the device's frames. Does nothing for a port
     /// without a socket.
-    fn join(&mut self, _fanout: Fanout) -> io::Result<()> {
+    fn join_fanout(&mut self, _fanout: Fanout) -> io::Result<()> {
         Ok(())
     }
 

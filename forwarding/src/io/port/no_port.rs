@@ -33,7 +33,7 @@ impl Port for NoPort {
 
     fn poll_fds<'a>(&'a self, _all: &mut Vec<BorrowedFd<'a>>) {}
 
-    fn accept(&mut self, _mac: MacAddr) -> io::Result<()> {
+    fn accept_mac(&mut self, _mac: MacAddr) -> io::Result<()> {
         Ok(())
     }
 

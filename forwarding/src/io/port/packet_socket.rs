@@ -23,9 +23,9 @@ use super::{BATCH_SIZE, RxBatch, TxQueue};
 
 /// The socket's receive buffer size in bytes. With kernel overhead it holds about 10,000 frames of 64 bytes, or 60 ms
 /// at 150 kpps.
-const RECEIVE_BUFFER: c_int = 8 << 20;
+const RECEIVE_BUFFER_BYTES: c_int = 8 << 20;
 /// The socket's send buffer size in bytes.
-const SEND_BUFFER: c_int = 4 << 20;
+const SEND_BUFFER_BYTES: c_int = 4 << 20;
 
 /// A `PACKET_FANOUT` group for a socket to join.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -52,23 +52,23 @@ impl PacketSocket {
             ifindex: c_int::try_from(ifindex).map_err(io::Error::other)?,
             bypasses_qdisc: !xdp::has_shaper(ifindex).unwrap_or(false),
         };
-        socket.set(libc::SOL_PACKET, libc::PACKET_VNET_HDR, &1_i32)?;
-        socket.set(libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1_i32)?;
-        socket.set(libc::SOL_PACKET, libc::PACKET_AUXDATA, &1_i32)?;
-        socket.filter(&UNTAGGED_ONLY)?;
+        socket.set_option(libc::SOL_PACKET, libc::PACKET_VNET_HDR, &1_i32)?;
+        socket.set_option(libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, &1_i32)?;
+        socket.set_option(libc::SOL_PACKET, libc::PACKET_AUXDATA, &1_i32)?;
+        socket.attach_filter(&UNTAGGED_ONLY)?;
         let bypass = i32::from(socket.bypasses_qdisc);
-        socket.set(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &bypass)?;
-        socket.set_buffer(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER)?;
-        socket.set_buffer(libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER)?;
+        socket.set_option(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &bypass)?;
+        socket.set_buffer(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER_BYTES)?;
+        socket.set_buffer(libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER_BYTES)?;
         Ok(socket)
     }
 
-    fn filter(&self, instructions: &[libc::sock_filter]) -> io::Result<()> {
+    fn attach_filter(&self, instructions: &[libc::sock_filter]) -> io::Result<()> {
         let program = libc::sock_fprog {
             len: c_ushort::try_from(instructions.len()).map_err(io::Error::other)?,
             filter: instructions.as_ptr().cast_mut(),
         };
-        self.set(libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)
+        self.set_option(libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)
     }
 
     /// Receives tagged frames too. Promiscuous mode opens the VLAN filter of the card.
@@ -86,19 +86,19 @@ impl PacketSocket {
         } == 0;
         // The fast path's eBPF filter, which cannot be read back, selects VLANs itself.
         if is_classic {
-            self.filter(&ALL_VLANS)?;
+            self.attach_filter(&ALL_VLANS)?;
         }
-        self.membership(libc::PACKET_MR_PROMISC, MacAddr::ZERO)
+        self.add_membership(libc::PACKET_MR_PROMISC, MacAddr::ZERO)
     }
 
     /// Prepares to send a frame with this `offload`.
     ///
     /// With `PACKET_QDISC_BYPASS` the kernel drops a frame that the device cannot segment. The first large frame turns the
     /// bypass off for good, so that small frames do not overtake large ones.
-    pub(super) fn prepare_for(&mut self, offload: super::Offload) {
+    pub(super) fn prepare_for_offload(&mut self, offload: super::Offload) {
         if self.bypasses_qdisc && matches!(offload, super::Offload::Segments(_)) {
             self.bypasses_qdisc = self
-                .set(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &0_i32)
+                .set_option(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &0_i32)
                 .is_err();
         }
     }
@@ -107,7 +107,7 @@ impl PacketSocket {
     pub(super) fn bind(&self, protocol: c_int) -> io::Result<()> {
         // SAFETY: `sockaddr_ll` is plain old data, for which all-zero bytes are a value.
         let mut address: libc::sockaddr_ll = unsafe { mem::zeroed() };
-        address.sll_family = family();
+        address.sll_family = packet_family();
         address.sll_protocol = u16::try_from(protocol).unwrap_or_default().to_be();
         address.sll_ifindex = self.ifindex;
         // SAFETY: the pointer and the length describe `address`, which outlives the call.
@@ -115,23 +115,23 @@ impl PacketSocket {
             libc::bind(
                 self.fd.as_raw_fd(),
                 (&raw const address).cast(),
-                length_of::<libc::sockaddr_ll>(),
+                socklen_of::<libc::sockaddr_ll>(),
             )
         };
         check_result(result)
     }
 
     /// Joins `fanout`, unless the socket is already a member. A socket cannot leave the group.
-    pub(super) fn join(&self, fanout: Fanout) -> io::Result<()> {
+    pub(super) fn join_fanout(&self, fanout: Fanout) -> io::Result<()> {
         let argument = u32::from(fanout.group) | (libc::PACKET_FANOUT_HASH << 16);
-        match self.set(libc::SOL_PACKET, libc::PACKET_FANOUT, &argument) {
+        match self.set_option(libc::SOL_PACKET, libc::PACKET_FANOUT, &argument) {
             Err(error) if error.raw_os_error() == Some(libc::EALREADY) => Ok(()),
             joined => joined,
         }
     }
 
     /// Adds `mac` to the device's receive filter, or enables promiscuous mode if that fails.
-    pub(super) fn accept(&self, mac: MacAddr) -> io::Result<()> {
+    pub(super) fn accept_mac(&self, mac: MacAddr) -> io::Result<()> {
         let kind = if mac == MacAddr::ALL_MULTICAST {
             libc::PACKET_MR_ALLMULTI
         } else if mac.is_group() {
@@ -139,11 +139,11 @@ impl PacketSocket {
         } else {
             libc::PACKET_MR_UNICAST
         };
-        self.membership(kind, mac)
-            .or_else(|_| self.membership(libc::PACKET_MR_PROMISC, mac))
+        self.add_membership(kind, mac)
+            .or_else(|_| self.add_membership(libc::PACKET_MR_PROMISC, mac))
     }
 
-    fn membership(&self, kind: c_int, mac: MacAddr) -> io::Result<()> {
+    fn add_membership(&self, kind: c_int, mac: MacAddr) -> io::Result<()> {
         let [a, b, c, d, e, f] = mac.0;
         let request = libc::packet_mreq {
             mr_ifindex: self.ifindex,
@@ -151,17 +151,17 @@ impl PacketSocket {
             mr_alen: 6,
             mr_address: [a, b, c, d, e, f, 0, 0],
         };
-        self.set(libc::SOL_PACKET, libc::PACKET_ADD_MEMBERSHIP, &request)
+        self.set_option(libc::SOL_PACKET, libc::PACKET_ADD_MEMBERSHIP, &request)
     }
 
     /// Sets a buffer size. Tries the `forced` option, which ignores the system limit but needs host-wide privileges,
     /// then the `limited` one.
     fn set_buffer(&self, forced: c_int, limited: c_int, bytes: c_int) -> io::Result<()> {
-        self.set(libc::SOL_SOCKET, forced, &bytes)
-            .or_else(|_| self.set(libc::SOL_SOCKET, limited, &bytes))
+        self.set_option(libc::SOL_SOCKET, forced, &bytes)
+            .or_else(|_| self.set_option(libc::SOL_SOCKET, limited, &bytes))
     }
 
-    pub(super) fn set<T>(&self, level: c_int, name: c_int, value: &T) -> io::Result<()> {
+    pub(super) fn set_option<T>(&self, level: c_int, name: c_int, value: &T) -> io::Result<()> {
         // SAFETY: the pointer and the length describe `value`, which outlives the call.
         let result = unsafe {
             libc::setsockopt(
@@ -169,7 +169,7 @@ impl PacketSocket {
                 level,
                 name,
                 (&raw const *value).cast::<c_void>(),
-                length_of::<T>(),
+                socklen_of::<T>(),
             )
         };
         check_result(result)
@@ -181,7 +181,7 @@ impl PacketSocket {
             tp_packets: 0,
             tp_drops: 0,
         };
-        let mut length = length_of::<libc::tpacket_stats>();
+        let mut length = socklen_of::<libc::tpacket_stats>();
         // SAFETY: the pointers describe `stats` and its length, which outlive the call.
         let result = unsafe {
             libc::getsockopt(
@@ -294,7 +294,7 @@ struct Ancillary([u64; 12]);
 
 /// The VLAN of a received frame. An 802.1ad tag or missing data gives the reserved ID, which no interface has.
 fn vlan_of(message: &libc::msghdr) -> VlanId {
-    const RESERVED: VlanId = VlanId(0xfff);
+    const RESERVED_VLAN: VlanId = VlanId(0xfff);
     // SAFETY: the kernel has filled the ancillary data, or left its length at zero, which gives null.
     let mut next = unsafe { libc::CMSG_FIRSTHDR(message) };
     // SAFETY: the pointer is null or points to a header within the ancillary data.
@@ -308,13 +308,13 @@ fn vlan_of(message: &libc::msghdr) -> VlanId {
             };
             return match data.tp_vlan_tpid {
                 0 | wire::vlan::TPID => VlanId::from_tci(data.tp_vlan_tci),
-                _ => RESERVED,
+                _ => RESERVED_VLAN,
             };
         }
         // SAFETY: `next` is a header of this message.
         next = unsafe { libc::CMSG_NXTHDR(message, next) };
     }
-    RESERVED
+    RESERVED_VLAN
 }
 
 /// The time since the kernel received the message's frame; `None` if it has no timestamp.
@@ -343,7 +343,8 @@ impl AsFd for PacketSocket {
 
 /// The outcome of a receive call, apart from the frames.
 pub(super) struct ReceiveOutcome {
-    /// Frames the kernel could not describe, such as an unknown kind of segmentation.
+    /// The number of frames that were lost because the kernel could not describe their offload, such as an unknown kind
+    /// of segmentation.
     pub(super) unreadable: u64,
 }
 
@@ -359,7 +360,7 @@ impl ReceiveOutcome {
 }
 
 /// Whether a send error means that the device is down or gone, rather than that its queue is full.
-pub(super) fn is_down(error: &io::Error) -> bool {
+pub(super) fn is_device_down(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),
         Some(libc::ENETDOWN | libc::ENXIO | libc::ENODEV)
@@ -374,10 +375,10 @@ fn check_result(result: c_int) -> io::Result<()> {
     }
 }
 
-fn family() -> c_ushort {
+fn packet_family() -> c_ushort {
     c_ushort::try_from(libc::AF_PACKET).unwrap_or_default()
 }
 
-fn length_of<T>() -> socklen_t {
+fn socklen_of<T>() -> socklen_t {
     socklen_t::try_from(mem::size_of::<T>()).unwrap_or_default()
 }

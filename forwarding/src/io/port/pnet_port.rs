@@ -14,8 +14,8 @@ use pnet_datalink::{
 };
 use types::MacAddr;
 
-use super::batch::MAX_FRAME;
-use super::packet_socket::{Fanout, PacketSocket, is_down};
+use super::batch::MAX_FRAME_LEN;
+use super::packet_socket::{Fanout, PacketSocket, is_device_down};
 use super::{BATCH_SIZE, FlushReport, Offload, Port, RxBatch, TxQueue, VnetHeader};
 
 /// A port over pnet's channel.
@@ -41,8 +41,8 @@ impl PnetPort {
             flags: 0,
         };
         let config = Config {
-            write_buffer_size: VnetHeader::LEN + MAX_FRAME,
-            read_buffer_size: VnetHeader::LEN + MAX_FRAME,
+            write_buffer_size: VnetHeader::LEN + MAX_FRAME_LEN,
+            read_buffer_size: VnetHeader::LEN + MAX_FRAME_LEN,
             // A zero timeout makes calls non-blocking; the worker polls by itself.
             read_timeout: Some(Duration::ZERO),
             write_timeout: Some(Duration::ZERO),
@@ -74,7 +74,7 @@ impl PnetPort {
             };
             match self.sender.send_to(frame, None) {
                 Some(Ok(())) => self.queue.record_sent(number, 1),
-                Some(Err(error)) if is_down(&error) => self.queue.report.down += 1,
+                Some(Err(error)) if is_device_down(&error) => self.queue.report.down += 1,
                 Some(Err(_)) | None => self.queue.report.refused += 1,
             }
         }
@@ -99,7 +99,7 @@ impl Port for PnetPort {
         if self.queue.is_full_for(frame) {
             self.transmit();
         }
-        self.socket.prepare_for(offload);
+        self.socket.prepare_for_offload(offload);
         self.queue.push(frame, offload);
     }
 
@@ -112,16 +112,16 @@ impl Port for PnetPort {
         all.push(self.socket.as_fd());
     }
 
-    fn accept(&mut self, mac: MacAddr) -> io::Result<()> {
-        self.socket.accept(mac)
+    fn accept_mac(&mut self, mac: MacAddr) -> io::Result<()> {
+        self.socket.accept_mac(mac)
     }
 
     fn take_kernel_drops(&mut self) -> u64 {
         self.socket.take_kernel_drops()
     }
 
-    fn join(&mut self, fanout: Fanout) -> io::Result<()> {
-        self.socket.join(fanout)
+    fn join_fanout(&mut self, fanout: Fanout) -> io::Result<()> {
+        self.socket.join_fanout(fanout)
     }
 }
 
@@ -131,6 +131,6 @@ fn is_no_frame_pending(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-    ) || is_down(error)
+    ) || is_device_down(error)
         || error.raw_os_error().is_none()
 }

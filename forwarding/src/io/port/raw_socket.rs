@@ -6,7 +6,7 @@ use std::os::fd::{AsFd as _, BorrowedFd};
 
 use types::MacAddr;
 
-use super::packet_socket::{Fanout, PacketSocket, is_down};
+use super::packet_socket::{Fanout, PacketSocket, is_device_down};
 use super::{FlushReport, Offload, Port, RxBatch, TxQueue};
 
 /// A port that sends and receives batches of frames through a packet socket.
@@ -20,10 +20,10 @@ impl RawSocket {
     /// Opens a port that receives the device's frames, sharing them with the other members of `fanout`.
     pub fn open(ifindex: u32, fanout: Option<Fanout>) -> io::Result<Self> {
         let socket = PacketSocket::unbound(ifindex)?;
-        socket.set(libc::SOL_SOCKET, libc::SO_TIMESTAMPNS, &1_i32)?;
+        socket.set_option(libc::SOL_SOCKET, libc::SO_TIMESTAMPNS, &1_i32)?;
         socket.bind(libc::ETH_P_ALL)?;
         if let Some(fanout) = fanout {
-            socket.join(fanout)?;
+            socket.join_fanout(fanout)?;
         }
         Ok(Self::from_socket(socket))
     }
@@ -55,7 +55,7 @@ impl RawSocket {
                     }
                 }
                 Err(error) if error.raw_os_error() == Some(libc::EINTR) => {}
-                Err(error) if is_down(&error) => {
+                Err(error) if is_device_down(&error) => {
                     self.queue.report.down += (self.queue.len() - done) as u64;
                     break;
                 }
@@ -80,7 +80,7 @@ impl Port for RawSocket {
         if self.queue.is_full_for(frame) {
             self.transmit();
         }
-        self.socket.prepare_for(offload);
+        self.socket.prepare_for_offload(offload);
         self.queue.push(frame, offload);
     }
 
@@ -95,8 +95,8 @@ impl Port for RawSocket {
         all.push(self.socket.as_fd());
     }
 
-    fn accept(&mut self, mac: MacAddr) -> io::Result<()> {
-        self.socket.accept(mac)
+    fn accept_mac(&mut self, mac: MacAddr) -> io::Result<()> {
+        self.socket.accept_mac(mac)
     }
 
     fn accept_tagged(&mut self) -> io::Result<()> {
@@ -107,7 +107,7 @@ impl Port for RawSocket {
         mem::take(&mut self.unreadable_frames) + self.socket.take_kernel_drops()
     }
 
-    fn join(&mut self, fanout: Fanout) -> io::Result<()> {
-        self.socket.join(fanout)
+    fn join_fanout(&mut self, fanout: Fanout) -> io::Result<()> {
+        self.socket.join_fanout(fanout)
     }
 }

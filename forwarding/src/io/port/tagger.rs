@@ -4,12 +4,12 @@ use types::VlanId;
 
 use super::{Offload, Port};
 
-/// Holds the buffer in which a frame is tagged.
+/// Inserts VLAN tags into outgoing frames, using a reusable buffer.
 #[derive(Default)]
-pub(crate) struct Tagger(Vec<u8>);
+pub(crate) struct VlanTagger(Vec<u8>);
 
-impl Tagger {
-    /// Queues an untagged `frame` for `vlan` of `port`.
+impl VlanTagger {
+    /// Queues the untagged `frame` on `port`, after inserting the tag of `vlan` if it has one.
     pub(crate) fn queue(
         &mut self,
         port: &mut dyn Port,
@@ -23,7 +23,7 @@ impl Tagger {
         self.0.clear();
         wire::vlan::push(&mut self.0, frame, vlan);
         let offload = match offload {
-            Offload::Segments(segments) => Offload::Segments(segments.tagged()),
+            Offload::Segments(segments) => Offload::Segments(segments.with_vlan_tag()),
             Offload::None | Offload::ChecksumMissing => offload,
         };
         port.queue(&self.0, offload);

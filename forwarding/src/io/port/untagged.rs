@@ -4,25 +4,25 @@
 /// before delivery, so frames of other VLANs would otherwise look untagged.
 pub(super) const UNTAGGED_ONLY: [libc::sock_filter; 7] = [
     // Loads SKF_AD_OFF + SKF_AD_VLAN_TAG_PRESENT, which is nonzero if the frame had a tag.
-    instruction(LOAD_WORD, 0, 0xffff_f000 + 48),
-    instruction(IF_EQUAL, 4, 0),
+    instruction(BPF_LOAD_WORD, 0, 0xffff_f000 + 48),
+    instruction(BPF_JUMP_IF_EQUAL, 4, 0),
     // SKF_AD_VLAN_TAG, without the priority bits.
-    instruction(LOAD_WORD, 0, 0xffff_f000 + 44),
-    instruction(AND, 0, 0xfff),
-    instruction(IF_EQUAL, 1, 0),
-    instruction(RETURN, 0, 0),
-    instruction(RETURN, 0, u32::MAX),
+    instruction(BPF_LOAD_WORD, 0, 0xffff_f000 + 44),
+    instruction(BPF_AND_CONSTANT, 0, 0xfff),
+    instruction(BPF_JUMP_IF_EQUAL, 1, 0),
+    instruction(BPF_RETURN, 0, 0),
+    instruction(BPF_RETURN, 0, u32::MAX),
 ];
 
-/// The filter of a trunk, which admits every frame.
-pub(super) const ALL_VLANS: [libc::sock_filter; 1] = [instruction(RETURN, 0, u32::MAX)];
+/// A classic BPF socket filter for a VLAN trunk, which admits every frame.
+pub(super) const ALL_VLANS: [libc::sock_filter; 1] = [instruction(BPF_RETURN, 0, u32::MAX)];
 
-/// `BPF_LD | BPF_W | BPF_ABS`, `BPF_JMP | BPF_JEQ | BPF_K` and `BPF_RET | BPF_K`.
-const LOAD_WORD: u16 = 0x20;
-const IF_EQUAL: u16 = 0x15;
-const RETURN: u16 = 0x06;
-/// `BPF_ALU | BPF_AND | BPF_K`.
-const AND: u16 = 0x54;
+/// The classic BPF opcode `BPF_LD | BPF_W | BPF_ABS`, which loads a 32-bit word.
+const BPF_LOAD_WORD: u16 = 0x20;
+const BPF_JUMP_IF_EQUAL: u16 = 0x15;
+const BPF_RETURN: u16 = 0x06;
+/// The classic BPF opcode `BPF_ALU | BPF_AND | BPF_K`, a bitwise AND with a constant.
+const BPF_AND_CONSTANT: u16 = 0x54;
 
 /// Builds a classic BPF instruction. `skip` is the number of instructions to jump over if a comparison is true.
 const fn instruction(code: u16, skip: u8, k: u32) -> libc::sock_filter {

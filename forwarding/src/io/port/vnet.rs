@@ -9,7 +9,7 @@ use super::Offload;
 
 /// Flag: the checksum field covers the pseudo-header only.
 const NEEDS_CSUM: u8 = 1;
-/// No segmentation.
+/// The `gso_type` of a frame that needs no segmentation.
 const GSO_NONE: u8 = 0;
 
 /// The kernel's `virtio_net_hdr`, which precedes each frame and describes its pending offloads.
@@ -33,16 +33,16 @@ impl Segments {
         self.0.segment_size
     }
 
-    /// The same segments after a VLAN tag has been inserted.
-    pub(super) const fn tagged(mut self) -> Self {
-        const TAG: u16 = 4;
-        self.0.checksum_start = self.0.checksum_start.saturating_add(TAG);
-        self.0.header_len = self.0.header_len.saturating_add(TAG);
+    /// These GSO parameters, with their offsets adjusted for an inserted VLAN tag.
+    pub(super) const fn with_vlan_tag(mut self) -> Self {
+        const VLAN_TAG_LEN: u16 = 4;
+        self.0.checksum_start = self.0.checksum_start.saturating_add(VLAN_TAG_LEN);
+        self.0.header_len = self.0.header_len.saturating_add(VLAN_TAG_LEN);
         self
     }
 
     /// The offset of the transport header in the frame, and of the checksum field in that header.
-    pub const fn checksum_at(self) -> (usize, usize) {
+    pub const fn checksum_offsets(self) -> (usize, usize) {
         (
             self.0.checksum_start as usize,
             self.0.checksum_offset as usize,
@@ -99,16 +99,16 @@ impl VnetHeader {
             },
             Offload::Segments(Segments(header)) => header,
         };
-        header.swapped().to_bytes()
+        header.byte_swapped().to_bytes()
     }
 
     /// Decodes a header that the peer encoded with [`VnetHeader::for_peer`].
     pub(crate) const fn from_peer(bytes: [u8; Self::LEN]) -> Self {
-        Self::from_bytes(bytes).swapped()
+        Self::from_bytes(bytes).byte_swapped()
     }
 
     /// Converts the fields between host and network byte order.
-    const fn swapped(self) -> Self {
+    const fn byte_swapped(self) -> Self {
         Self {
             flags: self.flags,
             gso_type: self.gso_type,
@@ -143,7 +143,7 @@ impl VnetHeader {
             return offload;
         }
         let message = frame.get_mut(start..).unwrap_or_default();
-        let checksum = wire::checksum::Sum::new().bytes(message).checksum();
+        let checksum = wire::checksum::Sum::new().add_bytes(message).checksum();
         let Some(field) = message
             .get_mut(usize::from(self.checksum_offset)..)
             .and_then(|it| it.first_chunk_mut())
@@ -216,7 +216,7 @@ mod tests {
             Offload::ChecksumMissing
         );
         assert_eq!(header(54).finish_inner_checksum(&mut frame), Offload::None);
-        let pseudo_header = wire::checksum::Sum::new().word(0x0707);
-        assert!(pseudo_header.bytes(&frame[54..]).is_intact());
+        let pseudo_header = wire::checksum::Sum::new().add_u16(0x0707);
+        assert!(pseudo_header.add_bytes(&frame[54..]).is_intact());
     }
 }

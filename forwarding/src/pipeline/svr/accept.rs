@@ -2,12 +2,14 @@
 //!
 //! The local policy must also permit the tenant to use the service.
 
-use session::policy::{Ingress, Route, TransportEnforcement, Verdict};
+use session::policy::{PolicyIngress, Route, TransportEnforcement, Verdict};
 use session::table::{Hops, Session, Slot};
 use svr::session_handshake::MetadataMessage;
 use svr::waypoint::{HashBucket, WaypointPort};
 use types::peering::WaypointPair;
-use types::{Direction, DropReason, Endpoint, FlowKey, Hop, Name, Peering, Protocol, SvrRole};
+use types::{
+    Direction, DropReason, Endpoint, FlowKey, Hop, Name, Protocol, SvrRole, SvrSessionInfo,
+};
 
 use super::GLOBAL_TENANT;
 use super::message::VerifiedMetadata;
@@ -15,24 +17,24 @@ use super::send::tcp_numbers;
 use crate::model::plan::Interface;
 use crate::peers::PathCounter;
 use crate::pipeline::classify::{SessionSetup, reply_key};
-use crate::pipeline::decision::{Delivery, ingress};
+use crate::pipeline::decision::{Delivery, ingress_of};
 use crate::pipeline::ingress::check_addresses;
-use crate::pipeline::session_lookup::segment;
+use crate::pipeline::session_lookup::tcp_segment;
 use crate::pipeline::{Packet, Pipeline};
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
-/// A session as a peer's metadata describes it, in local terms.
+/// A session that an SVR peer's metadata describes, with its waypoints and next hop as this router sees them.
 struct PeerSession {
-    peering: Peering,
-    view: WaypointPair,
+    peering: SvrSessionInfo,
+    waypoints: WaypointPair,
     /// The next hop towards the peer.
     hop: Hop,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Finds, moves or opens the session that a peer's context describes. Returns `None` if the packet was queued under
-    /// overload.
+    /// Finds, moves or opens the session that the context in a peer's `metadata` describes. Returns `None` if the
+    /// packet was queued under overload.
     pub(super) fn accept_context(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
@@ -40,7 +42,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         on: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
         let described = self.parse_peer_session(metadata)?;
-        let identity = |it: &Peering| (it.uuid, it.end, it.context, it.encrypted);
+        let identity = |it: &SvrSessionInfo| (it.uuid, it.end, it.context, it.encrypted);
         let wanted = identity(&described.peering);
         let is_same = |slot: &Slot| self.peering(*slot).map(identity) == Some(wanted);
         if let Some(slot) = on
@@ -69,7 +71,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             cipher.refuse_until(metadata.stamp());
         }
         if let Some(slot) = slot.filter(|_| metadata.claims_established()) {
-            metadata.path.counters.count(PathCounter::SessionRebuilt);
+            metadata
+                .path
+                .counters
+                .increment(PathCounter::SessionRebuilt);
             let session = self.state.table.get(slot);
             let idle = session.map(|it| it.idle_timeout().as_secs());
             if metadata.attributes.remaining_s.map(u64::from) > idle {
@@ -79,14 +84,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(slot)
     }
 
-    /// Finds the session that has the same flow key, on the side away from the peer, as the session in `metadata`.
+    /// Finds the local session whose host-side flow key equals that of the session in the peer's `metadata`.
     pub(super) fn find_by_context(&self, metadata: &VerifiedMetadata<'_>) -> Option<Slot> {
-        let (end, context) = metadata.context()?;
+        let (end, context) = metadata.role_and_flow()?;
         let find = |key: FlowKey| self.state.table.lookup(&key).map(|hit| hit.slot);
         match end {
             SvrRole::Initiator => find(context),
             SvrRole::Responder => {
-                let translated = metadata.attributes.translated;
+                let translated = metadata.attributes.translated_source;
                 let translated = translated.and_then(|source| find(reply_key(&context, source)));
                 translated.or_else(|| find(context.reversed()))
             }
@@ -102,19 +107,19 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::UnknownPeer);
         }
         let parts = || {
-            let (end, context) = metadata.context()?;
-            let view = metadata.view()?;
-            let peering = Peering {
+            let (end, context) = metadata.role_and_flow()?;
+            let waypoints = metadata.waypoints()?;
+            let peering = SvrSessionInfo {
                 end,
                 peer: metadata.path.plan.peer.clone(),
                 uuid: metadata.attributes.uuid?,
                 context,
-                moves: metadata.attributes.moves.unwrap_or_default(),
+                moves: metadata.attributes.waypoint_moves.unwrap_or_default(),
                 remote: Some(metadata.remote_state(end)?),
                 duplicate_path: metadata.duplicate_path(),
                 encrypted: metadata.attributes.encrypted,
             };
-            let arriving = view.arriving(peering.transport());
+            let arriving = waypoints.inbound_key(peering.transport());
             let is_echo = |protocol| context.protocol == protocol;
             let is_carried = matches!(context.protocol, Protocol::TCP | Protocol::UDP)
                 || is_echo(if context.src.ip.is_ipv4() {
@@ -124,25 +129,25 @@ impl<O: Outbox> Pipeline<'_, O> {
                 });
             let fits = is_carried
                 && (metadata.is_out_of_band() || arriving == metadata.key)
-                && view.own.ip == metadata.path.plan.local
-                && view.own.ip.is_ipv4() == context.src.ip.is_ipv4()
-                && WaypointPort::new(view.responder_port(end)).map(WaypointPort::hash_bucket)
+                && waypoints.own.ip == metadata.path.plan.local
+                && waypoints.own.ip.is_ipv4() == context.src.ip.is_ipv4()
+                && WaypointPort::new(waypoints.responder_port(end)).map(WaypointPort::hash_bucket)
                     == Some(HashBucket::of(&context))
                 && WaypointPort::of_arriving(&arriving).map(WaypointPort::get)
                     == metadata.header.responder_port;
 
-            fits.then_some((peering, view, arriving))
+            fits.then_some((peering, waypoints, arriving))
         };
-        let (peering, view, arriving) = parts().ok_or(DropReason::MetadataMalformed)?;
+        let (peering, waypoints, arriving) = parts().ok_or(DropReason::MetadataMalformed)?;
         let hop = self.hop_on(metadata.path, &arriving.reversed());
         Ok(PeerSession {
             peering,
-            view,
+            waypoints,
             hop: hop.ok_or(DropReason::NoRoute)?,
         })
     }
 
-    /// Resends the context to a responder that still uses the session's previous waypoints.
+    /// Resends the session's context metadata to a responder that still uses the previous waypoints.
     fn resend_context_if_outdated(
         &mut self,
         slot: Slot,
@@ -151,7 +156,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         described: &PeerSession,
     ) {
         let is_behind = self.peer_session(slot).is_some_and(|(session, it)| {
-            it.end == SvrRole::Initiator && session.view(it.end) != described.view
+            it.end == SvrRole::Initiator && session.waypoints(it.end) != described.waypoints
         });
         if let Some(numbers) =
             tcp_numbers(&packet.ip).filter(|_| is_behind && !metadata.is_out_of_band())
@@ -176,7 +181,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if described.peering.moves < peering.moves || peering.peer != described.peering.peer {
             return Err(DropReason::MetadataStale);
         }
-        let is_there = session.view(peering.end) == described.view;
+        let is_there = session.waypoints(peering.end) == described.waypoints;
         if is_there || metadata.is_out_of_band() {
             return Ok(slot);
         }
@@ -187,19 +192,19 @@ impl<O: Outbox> Pipeline<'_, O> {
 
         let is_newer = |session: &Session| {
             session
-                .peered()
-                .is_some_and(|it| it.dialogue.is_newest(metadata.stamp()))
+                .svr_state()
+                .is_some_and(|it| it.handshake.is_newest(metadata.stamp()))
         };
         if peering.end == SvrRole::Initiator || !is_newer(session) {
             return Err(DropReason::MetadataStale);
         }
         self.free_waypoints(described, metadata, Some(slot))?;
         let table = &mut self.state.table;
-        if !table.set_waypoints(slot, described.view, hops, self.env.now) {
+        if !table.set_waypoints(slot, described.waypoints, hops, self.env.now) {
             return Err(DropReason::WaypointConflict);
         }
         table.update_peering(slot, |it| it.moves = described.peering.moves);
-        metadata.path.counters.count(PathCounter::SessionMoved);
+        metadata.path.counters.increment(PathCounter::SessionMoved);
         Ok(slot)
     }
 
@@ -213,7 +218,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let tenant = metadata.attributes.tenant;
         let tenant = tenant.ok_or(DropReason::MetadataMalformed)?;
         let tenant = (tenant != GLOBAL_TENANT).then(|| Name::from(tenant));
-        let from = Ingress {
+        let from = PolicyIngress {
             interface: interface.plan.giid,
             tenant: tenant.as_ref(),
         };
@@ -227,7 +232,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(None);
         }
         if !metadata.claims_established() {
-            env.check_rate(from.interface, &context, &verdict)?;
+            env.check_rate_limit(from.interface, &context, &verdict)?;
         }
         self.check_limits(&context)?;
         let source = self.responder_source(metadata, &context, external)?;
@@ -239,17 +244,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         let permitted = if has_same_context || metadata.claims_established() {
             Ok(())
         } else {
-            self.check_opening((interface, packet), metadata, first, (&verdict, forward))
+            self.check_new_session((interface, packet), metadata, first, (&verdict, forward))
         };
         if let Err(reason) = permitted
             .and_then(|()| self.replace_conflicting_sessions(&reverse, metadata, &described))
         {
-            self.unmap_source(&context, source);
+            self.release_nat_port(&context, source);
             return Err(reason);
         }
         let setup = SessionSetup {
             ingress: described.hop.interface,
-            forward: described.view.arriving(described.peering.transport()),
+            forward: described
+                .waypoints
+                .inbound_key(described.peering.transport()),
             reverse,
             hops: Hops {
                 forward,
@@ -257,15 +264,15 @@ impl<O: Outbox> Pipeline<'_, O> {
             },
             peering: Some(Box::new(described.peering)),
         };
-        self.establish(setup, &verdict, first).map(Some)
+        self.insert_session(setup, &verdict, first).map(Some)
     }
 
-    /// Applies `transport-state-enforcement` to a session that is new to both routers.
-    fn check_opening(
+    /// Applies `transport-state-enforcement` to the first packet of an SVR session that is new to both routers.
+    fn check_new_session(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
         metadata: &VerifiedMetadata<'_>,
-        first: Option<session::Segment>,
+        first: Option<session::SegmentKind>,
         (verdict, forward): (&Verdict<'_>, Hop),
     ) -> Result<(), DropReason> {
         let group = Some(self.env.decider().group_of(forward));
@@ -290,16 +297,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         let reverse = env.route(context.src.ip, &context, is_ours);
         let home = reverse.and_then(|hop| env.topology.by_giid(hop.interface));
         let (reverse, home) = reverse.zip(home).ok_or(DropReason::NoRoute)?;
-        let (verdict, _) = self.authorize_peer_session(metadata, &ingress(home), &context)?;
+        let (verdict, _) = self.authorize_peer_session(metadata, &ingress_of(home), &context)?;
         // Otherwise a peer could open connections into the site by claiming that this router initiated them.
-        if !matches!(verdict.route, Route::Peers(it) if it.allows(&metadata.path.plan)) {
+        if !matches!(verdict.route, Route::SvrPeers(it) if it.allows(&metadata.path.plan)) {
             return Err(DropReason::AccessDenied);
         }
         self.replace_conflicting_sessions(&context, metadata, &described)?;
         let setup = SessionSetup {
             ingress: reverse.interface,
             forward: context,
-            reverse: described.view.arriving(described.peering.transport()),
+            reverse: described
+                .waypoints
+                .inbound_key(described.peering.transport()),
             hops: Hops {
                 forward: described.hop,
                 reverse,
@@ -307,13 +316,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             peering: Some(Box::new(described.peering)),
         };
         let is_tcp = context.protocol == Protocol::TCP;
-        self.establish(setup, &verdict, is_tcp.then_some(session::Segment::Ack))
+        self.insert_session(setup, &verdict, is_tcp.then_some(session::SegmentKind::Ack))
     }
 
     fn authorize_peer_session<'v>(
         &self,
         metadata: &VerifiedMetadata<'_>,
-        from: &Ingress<'v>,
+        from: &PolicyIngress<'v>,
         context: &FlowKey,
     ) -> Result<(Verdict<'v>, Delivery<'v>), DropReason>
     where
@@ -328,7 +337,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (verdict, delivery) = env
             .decider()
             .decide_peered(from, context, None)
-            .map_err(|it| env.refuse(from, context, it))
+            .map_err(|it| env.record_refusal(from, context, it))
             .inspect_err(|reason| env.log_drop(from, context, *reason))
             // The packet's own addresses are waypoints, which must get no reply.
             .map_err(|it| {
@@ -339,7 +348,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                 }
             })?;
         let is_same_service = metadata.attributes.service == Some(verdict.service.as_str());
-        if is_same_service && self.encrypts(verdict.service) != metadata.attributes.encrypted {
+        if is_same_service
+            && self.is_encrypted_service(verdict.service) != metadata.attributes.encrypted
+        {
             return Err(DropReason::EncryptionMismatch);
         }
         let is_transit = !topology.is_own(context.dst.ip);
@@ -348,8 +359,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             .ok_or(DropReason::NoService)
     }
 
-    /// The source endpoint that the server sees. With source NAT, reuses the session's previous mapping if that is
-    /// still free.
+    /// Chooses the source endpoint with which the responder sends a peer's session to the server. With source NAT,
+    /// reuses the session's previous mapping if that is still free.
     fn responder_source(
         &mut self,
         metadata: &VerifiedMetadata<'_>,
@@ -360,17 +371,17 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(context.src);
         };
         let (nat, now) = (&self.env.shared.nat, self.env.now);
-        if let Some(former) = metadata.attributes.translated
+        if let Some(former) = metadata.attributes.translated_source
             && former.ip == external
             && nat.lock().map_flow_to(context, former, now)
         {
             return Ok(former);
         }
-        self.map_source(context, external)
+        self.allocate_nat_port(context, external)
     }
 
-    /// Ends the sessions that occupy `key` (on the side away from the peer) or the waypoints, if the peer's session
-    /// takes precedence.
+    /// Ends the sessions that occupy the host-side flow `key` or the waypoints of the peer's session `described`, if
+    /// that takes precedence.
     fn replace_conflicting_sessions(
         &mut self,
         key: &FlowKey,
@@ -403,16 +414,20 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(holder) = self.state.table.get(slot) else {
             return true;
         };
-        let Some(peered) = holder.peered() else {
+        let Some(peered) = holder.svr_state() else {
             // Replies of a lost session were mistaken for the start of a new one.
             return metadata.claims_established();
         };
         let (local, remote) = (&peered.peering, &described.peering);
         if local.peer != remote.peer {
-            return self.peers().usable(local.peer.as_str()).next().is_none()
+            return self
+                .peers()
+                .usable_paths(local.peer.as_str())
+                .next()
+                .is_none()
                 || local.remote.is_none() && metadata.claims_established();
         }
-        let is_newer = peered.dialogue.is_newest(metadata.stamp());
+        let is_newer = peered.handshake.is_newest(metadata.stamp());
         match (local.end, remote.end) {
             (SvrRole::Responder, _) => is_newer,
             // The initiator's own state wins; the responder will receive it.
@@ -424,22 +439,24 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// Ends an older session on the same waypoints, which the peer no longer has.
+    /// Ends an older session that occupies the waypoints of `described`, since the peer no longer has it.
     fn free_waypoints(
         &mut self,
         described: &PeerSession,
         metadata: &VerifiedMetadata<'_>,
         except: Option<Slot>,
     ) -> Result<(), DropReason> {
-        let arriving = described.view.arriving(described.peering.transport());
+        let arriving = described
+            .waypoints
+            .inbound_key(described.peering.transport());
         let holder = self.state.table.lookup(&arriving);
         let Some(hit) = holder.filter(|hit| Some(hit.slot) != except) else {
             return Ok(());
         };
-        let peered = self.state.table.get(hit.slot).and_then(Session::peered);
+        let peered = self.state.table.get(hit.slot).and_then(Session::svr_state);
 
         let is_older = peered.is_some_and(|it| {
-            it.peering.peer == described.peering.peer && it.dialogue.is_newest(metadata.stamp())
+            it.peering.peer == described.peering.peer && it.handshake.is_newest(metadata.stamp())
         });
         if !(is_older && hit.direction == Direction::Forward) {
             return Err(DropReason::WaypointConflict);
@@ -454,11 +471,11 @@ fn first_segment(
     metadata: &VerifiedMetadata<'_>,
     packet: &Packet<'_>,
     context: &FlowKey,
-) -> Result<Option<session::Segment>, DropReason> {
+) -> Result<Option<session::SegmentKind>, DropReason> {
     if metadata.is_out_of_band() || metadata.attributes.encrypted {
         let syn = metadata.attributes.syn;
-        let first = syn.map_or(session::Segment::Ack, |()| session::Segment::Syn);
+        let first = syn.map_or(session::SegmentKind::Ack, |()| session::SegmentKind::Syn);
         return Ok((context.protocol == Protocol::TCP).then_some(first));
     }
-    segment(&packet.ip)
+    tcp_segment(&packet.ip)
 }

@@ -8,20 +8,20 @@ use std::net::IpAddr;
 
 use session::table::SessionMatch;
 use svr::session_handshake::{Event, MessageStamp};
-use types::{Direction, DropReason, FlowKey, Hop, Peering};
-use wire::icmp::Cause;
+use types::{Direction, DropReason, FlowKey, Hop, SvrSessionInfo};
+use wire::icmp::ErrorCause;
 use wire::packet::parse;
 use wire::svr::PORT;
 use wire::{Frame, Payload, build, ethernet, rewrite};
 
-use super::encapsulate::piece_size;
+use super::encapsulate::segment_size;
 use super::encrypt::clamp_mss;
 use crate::io::port::Offload;
 use crate::neighbors::table::NeighborKey;
 use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::egress::{EgressMode, MtuFit, identification_offset, mtu_fit};
 use crate::pipeline::ping::is_ping_reply;
-use crate::pipeline::session_lookup::segment;
+use crate::pipeline::session_lookup::tcp_segment;
 use crate::pipeline::{Outcome, Packet, Pipeline, mss};
 use crate::state::outbox::Outbox;
 
@@ -30,7 +30,7 @@ struct DecryptTarget<'p> {
     hit: SessionMatch,
     path: &'p PathSnapshot,
     hop: Hop,
-    leaving: FlowKey,
+    egress_key: FlowKey,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -43,35 +43,35 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let hop = session.hop(hit.direction);
-        let leaving = session.outgoing_key(hit.direction);
+        let egress_key = session.outgoing_key(hit.direction);
         let path = self.path_of(hit.slot).ok_or(DropReason::PeerDown)?;
-        if hop.is_closed() {
+        if hop.is_unrouted() {
             return Err(DropReason::NoRoute);
         }
         let neighbor = NeighborKey::from(hop);
         // The source address of a service-ping need not exist.
-        if self.env.neighbors.get(&neighbor).is_none() && !is_ping_reply(&leaving) {
+        if self.env.neighbors.get(&neighbor).is_none() && !is_ping_reply(&egress_key) {
             return self.queue_for_neighbor(neighbor, packet);
         }
         let delivery = DecryptTarget {
             hit,
             path,
             hop,
-            leaving,
+            egress_key,
         };
-        let (_, payload) = packet.ip.split(packet.frame);
+        let (_, payload) = packet.ip.split_l4(packet.frame);
         let payload = payload.get(data).ok_or(DropReason::Malformed)?;
-        let mut buffer = std::mem::take(&mut self.state.svr.inner);
+        let mut buffer = std::mem::take(&mut self.state.svr.plain_frame_buffer);
         let mut last = None;
         // Receive offload may have merged several datagrams. The caller counts the last one's drop.
-        for sealed in payload.chunks(piece_size(packet, payload)) {
+        for sealed in payload.chunks(segment_size(packet, payload)) {
             if let Some(Err(reason)) =
                 last.replace(self.decrypt(packet, &delivery, sealed, &mut buffer))
             {
                 self.env.counters.drops.count(reason);
             }
         }
-        self.state.svr.inner = buffer;
+        self.state.svr.plain_frame_buffer = buffer;
         last.unwrap_or(Err(DropReason::PayloadForged))
     }
 
@@ -83,20 +83,20 @@ impl<O: Outbox> Pipeline<'_, O> {
         frame: &mut Vec<u8>,
     ) -> Result<Outcome, DropReason> {
         let slot = to.hit.slot;
-        let secrets = self.secrets(slot)?;
+        let secrets = self.service_secrets(slot)?;
         let horizon = MessageStamp {
-            met_at: to.path.state.met_at,
-            sent_us: self.horizon_us(to.path),
+            peer_process_seen_at: to.path.state.peer_process_seen_at,
+            sent_us: self.replay_horizon_us(to.path),
         };
         frame.clear();
         frame.extend_from_slice(outer.frame.get(..ethernet::HEADER_LEN).unwrap_or_default());
         let cipher = self.state.table.cipher(slot).ok_or(DropReason::NoRoute)?;
-        let opened = cipher.open(secrets, horizon, sealed, frame);
-        let is_duplicated = |it: &Peering| it.duplicate_path.is_some();
+        let opened = cipher.decrypt(secrets, horizon, sealed, frame);
+        let is_duplicated = |it: &SvrSessionInfo| it.duplicate_path.is_some();
         if opened == Err(DropReason::PayloadReplayed)
             && self.peering(slot).is_some_and(is_duplicated)
         {
-            to.path.counters.count(PathCounter::DuplicateEliminated);
+            to.path.counters.increment(PathCounter::DuplicateEliminated);
             return Ok(Outcome::Consumed);
         }
         opened?;
@@ -123,30 +123,33 @@ impl<O: Outbox> Pipeline<'_, O> {
         to: &DecryptTarget<'_>,
     ) -> Result<Outcome, DropReason> {
         let env = self.env;
-        if env.take_ping_response(packet, &to.leaving, 0) {
+        if env.take_ping_response(packet, &to.egress_key, 0) {
             return Ok(Outcome::Consumed);
         }
         let by = self
-            .resolve_route(to.hop, to.leaving)
+            .resolve_route(to.hop, to.egress_key)
             .ok_or(DropReason::NeighborPending)?;
         let egress = env.topology.interface(by.egress);
         let egress = egress.ok_or(DropReason::NoRoute)?;
-        let (mtu, segment) = (egress.plan.mtu, segment(&packet.ip)?);
+        let (mtu, segment) = (egress.plan.mtu, tcp_segment(&packet.ip)?);
         let size = mtu_fit(packet, mtu);
         if packet.ip.ttl <= 1 {
-            self.return_error(packet, to, Cause::TtlExceeded);
+            self.send_encrypted_error(packet, to, ErrorCause::TtlExceeded);
             return Err(DropReason::TtlExceeded);
         }
         if size == MtuFit::TooBig {
-            self.return_error(packet, to, Cause::TooBig { mtu });
+            self.send_encrypted_error(packet, to, ErrorCause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
-        mss::enforce(&env.topology, packet, egress.plan.giid);
+        mss::enforce_mss(&env.topology, packet, egress.plan.giid);
         clamp_mss(packet, self.inner_mtu(to.path));
         rewrite_to_session(packet, &by.key, to.hit.direction, size)?;
         if !matches!(packet.ip.payload, Payload::IcmpError(_)) {
             let bytes = packet.ip.ip_len();
-            let _progress = self.state.table.touch(to.hit, segment, bytes, env.now);
+            let _progress = self
+                .state
+                .table
+                .record_packet(to.hit, segment, bytes, env.now);
         }
         let mode = EgressMode::Transmit {
             egress: by.egress,
@@ -157,22 +160,22 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.send(packet, mode)
     }
 
-    fn return_error(
+    fn send_encrypted_error(
         &mut self,
         packet: &Packet<'_>,
         to: &DecryptTarget<'_>,
-        cause: Cause,
+        cause: ErrorCause,
     ) -> Option<()> {
         build::icmp_error_allowed(packet.frame, &packet.ip).ok()?;
         let egress = self.env.topology.by_giid(to.hop.interface)?;
-        let source = egress.source_for(to.leaving.dst.ip)?.ip;
+        let source = egress.source_for(to.egress_key.dst.ip)?.ip;
         if !self.state.may_send_error(self.env.now) {
             self.env.counters.drops.count(DropReason::IcmpRateLimited);
             return None;
         }
         let mut error = Vec::new();
         build::icmp_error(&mut error, packet.frame, &packet.ip, cause, source).ok()?;
-        self.seal_own(to.hit.slot, &error).ok()
+        self.encrypt_local_frame(to.hit.slot, &error).ok()
     }
 }
 
@@ -186,8 +189,8 @@ fn rewrite_to_session(
 ) -> Result<(), DropReason> {
     let (ip, FlowKey { src, dst, protocol }) = (packet.ip, *key);
     let belongs = match ip.payload {
-        Payload::IcmpError(error) if error.embedded.key.protocol == protocol => {
-            let sender = if error.embedded.key.dst.ip == src.ip {
+        Payload::IcmpError(error) if error.quoted.key.protocol == protocol => {
+            let sender = if error.quoted.key.dst.ip == src.ip {
                 ip.src
             } else {
                 src.ip
@@ -217,7 +220,7 @@ fn rewrite_to_session(
         && src.ip != inside
         && (ip.fragment.is_some() || size == MtuFit::NeedsFragmentation)
     {
-        rewrite::offset_identification(packet.frame, &ip, identification_offset(inside))?;
+        rewrite::add_to_ipv4_id(packet.frame, &ip, identification_offset(inside))?;
     }
     Ok(())
 }

@@ -32,7 +32,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         }
         let is_candidate = |it: &PathSnapshot| {
             it.plan.peer == first.plan.peer
-                && !it.plan.is_same(&first.plan)
+                && !it.plan.is_same_path(&first.plan)
                 && it.state.capabilities.has(Capabilities::DUPLICATION)
         };
         self.best_path(preference, context, is_candidate)
@@ -45,13 +45,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let (_, peering) = self.peer_session(slot)?;
         let id = peering.remote.and(peering.duplicate_path)?;
         self.peers()
-            .usable(peering.peer.as_str())
+            .usable_paths(peering.peer.as_str())
             .find(|it| it.id() == id)
     }
 
-    /// Sends a packet on the session's channel and a duplicate on the `second` path. Returns `false`, having sent
+    /// Sends a packet on the session's own path and a duplicate on the `second` path. Returns `false`, having sent
     /// nothing, if a sequence number does not fit.
-    pub(super) fn send_twice(
+    pub(super) fn send_with_duplicate(
         &mut self,
         packet: &Packet<'_>,
         slot: Slot,
@@ -59,11 +59,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     ) -> Result<bool, DropReason> {
         let first = self.path_of(slot).ok_or(DropReason::PeerDown)?;
         let signal = self.next_sequence_number(slot)?;
-        let (_, data) = packet.ip.split(packet.frame);
+        let (_, data) = packet.ip.split_l4(packet.frame);
         if !(is_single_packet(packet)
             && self.send_with_metadata(packet, (slot, first), signal, channel, data)?)
         {
-            second.counters.count(PathCounter::TooBigToDuplicate);
+            second.counters.increment(PathCounter::TooBigToDuplicate);
             return Ok(false);
         }
         self.send_duplicate(packet, (slot, second), signal)?;
@@ -85,7 +85,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let may_go =
             session.goes_to_peer(hit.direction) && packet.ip.ttl > 1 && is_single_packet(packet);
         let numbers = TcpNumbers::default();
-        if !may_go || !hop.is_closed() && self.in_band_route(hit.slot, numbers).is_some() {
+        if !may_go || !hop.is_unrouted() && self.in_band_route(hit.slot, numbers).is_some() {
             return Ok(false);
         }
         let signal = self.next_sequence_number(hit.slot)?;
@@ -93,7 +93,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     fn next_sequence_number(&mut self, slot: Slot) -> Result<MetadataMessage, DropReason> {
-        let sequence = self.state.table.sequence(slot).ok_or(DropReason::NoRoute)?;
+        let sequence = self
+            .state
+            .table
+            .duplication_sequence(slot)
+            .ok_or(DropReason::NoRoute)?;
         let number = sequence.next_number(self.env.unix_ms);
         Ok(MetadataMessage::SequenceNumber(number))
     }
@@ -107,11 +111,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let Some(out_of_band) = self.out_of_band_route(second) else {
             return Ok(false);
         };
-        let ((_, data), tos) = (packet.ip.split(packet.frame), packet.ip.tos);
+        let ((_, data), tos) = (packet.ip.split_l4(packet.frame), packet.ip.tos);
         let route = PacketRoute { tos, ..out_of_band };
         let is_sent = self.send_with_metadata(packet, (slot, second), signal, &route, data)?;
         if is_sent {
-            second.counters.count(PathCounter::Duplicated);
+            second.counters.increment(PathCounter::Duplicated);
         }
         Ok(is_sent)
     }
@@ -124,17 +128,17 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         (number, stamp): (u64, MessageStamp),
         data: Range<usize>,
     ) -> Result<Outcome, DropReason> {
-        let sequence = self.state.table.sequence(hit.slot);
+        let sequence = self.state.table.duplication_sequence(hit.slot);
         if !sequence.is_some_and(|it| it.is_new(number, stamp)) {
             if let Some(path) = self.path_of(hit.slot) {
-                path.counters.count(PathCounter::DuplicateEliminated);
+                path.counters.increment(PathCounter::DuplicateEliminated);
             }
             return Ok(Outcome::Consumed);
         }
         let outcome = self.forward_payload(packet, hit, data)?;
         // A packet that is queued for its neighbour passes here again, so it is recorded only once sent.
         if outcome == Outcome::Sent
-            && let Some(sequence) = self.state.table.sequence(hit.slot)
+            && let Some(sequence) = self.state.table.duplication_sequence(hit.slot)
         {
             sequence.mark_delivered(number, stamp);
         }

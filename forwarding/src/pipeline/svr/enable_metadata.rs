@@ -4,8 +4,8 @@
 use session::table::{Session, Slot};
 use svr::session_handshake::{Event, MetadataMessage};
 use svr::waypoint::WaypointPort;
-use types::{FlowKey, Peering, Protocol};
-use wire::svr::{Attributes, Control, Header, WaypointPair};
+use types::{FlowKey, Protocol, SvrSessionInfo};
+use wire::svr::{Attributes, ControlType, Header, WaypointPair};
 
 use super::message::VerifiedMetadata;
 use super::send::PacketRoute;
@@ -23,23 +23,24 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) {
         let (now, svr) = (self.env.now, &mut self.state.svr);
         let channel = PacketRoute::reply_to(packet.ingress, &packet.ip);
-        let Some(channel) = channel.filter(|_| svr.may_request(&path.plan.peer, key, now)) else {
+        let Some(channel) = channel.filter(|_| svr.may_request_metadata(&path.plan.peer, key, now))
+        else {
             return;
         };
         let header = Header {
-            control: Some(Control::EnableMetadata),
+            control: Some(ControlType::EnableMetadata),
             responder_port: WaypointPort::of_arriving(key).map(WaypointPort::get),
-            numbers: (key.protocol == Protocol::TCP).then_some(channel.numbers),
+            tcp_numbers: (key.protocol == Protocol::TCP).then_some(channel.tcp_numbers),
             ..Header::default()
         };
         let attributes = Attributes {
-            my_view: Some(WaypointPair::of(key)),
+            sender_view: Some(WaypointPair::from_inbound_key(key)),
             ..Attributes::default()
         };
-        svr.payload.clear();
+        svr.payload_buffer.clear();
         let sealed = svr.append_signed((self.env, path), (header, &attributes), &[]);
         if sealed.is_ok() && self.send_signed(&channel) {
-            path.counters.count(PathCounter::SentEnable);
+            path.counters.increment(PathCounter::SentEnableMetadata);
         }
     }
 
@@ -51,29 +52,30 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
         event: Event,
     ) -> bool {
-        let matches_session = |(_, it): (&Session, &Peering)| {
+        let matches_session = |(_, it): (&Session, &SvrSessionInfo)| {
             let is_tcp = it.transport() == Protocol::TCP;
             it.remote
-                .is_none_or(|far| Some(far.view) == metadata.attributes.my_view)
-                && metadata.header.numbers.is_some() == is_tcp
+                .is_none_or(|far| Some(far.view) == metadata.attributes.sender_view)
+                && metadata.header.tcp_numbers.is_some() == is_tcp
         };
         (event, metadata.attributes.uuid) == (Event::EnableMetadata, None)
             && !self.peer_session(slot).is_some_and(matches_session)
     }
 
-    /// Replies to a mismatched request with the session's context, without changing any state. The flow may still be
-    /// this session's: a NAT may have changed its port, or the other node may have moved it without the peer knowing.
+    /// Replies with the session's context to an enable-metadata request that names another flow, without changing any
+    /// state. The flow may still be this session's: a NAT may have changed its port, or the other node may have moved
+    /// it without the peer knowing.
     pub(super) fn reply_with_context(
         &mut self,
         packet: &Packet<'_>,
         metadata: &VerifiedMetadata<'_>,
         slot: Slot,
     ) {
-        let may_match = |(session, it): (&Session, &Peering)| {
+        let may_match = |(session, it): (&Session, &SvrSessionInfo)| {
             it.peer == metadata.path.plan.peer
                 && session
-                    .peered()
-                    .is_some_and(|it| it.dialogue.is_newest(metadata.stamp()))
+                    .svr_state()
+                    .is_some_and(|it| it.handshake.is_newest(metadata.stamp()))
         };
         if self.peers().is_recovery_enabled()
             && self.peer_session(slot).is_some_and(may_match)

@@ -4,12 +4,12 @@
 use session::table::{SessionMatch, Slot};
 use svr::session_handshake::{Event, MetadataMessage};
 use types::{Direction, DropReason, FlowKey, Protocol};
-use wire::build::{Segment, remake};
-use wire::icmp::{self, Cause};
+use wire::build::{TcpHeaderSource, rebuild_frame};
+use wire::icmp::{self, ErrorCause};
 use wire::svr::{EMPTY_METADATA, Header, TcpNumbers, has_cookie};
 use wire::{Payload, ipv6, udp};
 
-use super::send::{PacketRoute, SIGNED_TTL, tcp_numbers};
+use super::send::{PacketRoute, SIGNED_METADATA_TTL, tcp_numbers};
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::peers::{PathCounter, PathSnapshot};
@@ -31,9 +31,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         mode: EgressMode,
     ) -> Result<bool, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
-        let is_echo = session.context().protocol.is_icmp();
-        let via = egress_channel(packet, mode, session.outgoing_key(hit.direction))?;
-        let (_, data) = packet.ip.split(packet.frame);
+        let is_echo = session.original_key().protocol.is_icmp();
+        let via = egress_route(packet, mode, session.outgoing_key(hit.direction))?;
+        let (_, data) = packet.ip.split_l4(packet.frame);
         if is_echo && packet.ip.fragment.is_some() {
             return Err(DropReason::TooBig);
         }
@@ -49,7 +49,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 if let Some(signal) = signal {
                     self.send_metadata_separately(packet, hit.slot, signal, &via);
                 }
-                self.send_twice(packet, hit.slot, (&via, second))?
+                self.send_with_duplicate(packet, hit.slot, (&via, second))?
             }
             (Some(signal), None) => self.attach_metadata(packet, hit.slot, signal, &via)?,
             (None, None) => false,
@@ -57,13 +57,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         if is_sent {
             return Ok(true);
         }
-        let size = piece_size(packet, data);
+        let size = segment_size(packet, data);
         let looks_signed = packet.ip.fragment.is_none() && data.chunks(size).any(has_cookie);
         if is_echo || looks_signed {
             self.send_escaped(packet, &via, size)?;
         }
         if let Some(path) = self.path_of(hit.slot).filter(|_| looks_signed) {
-            path.counters.count(PathCounter::FalsePositive);
+            path.counters.increment(PathCounter::FalsePositive);
         }
         Ok(is_echo || looks_signed)
     }
@@ -85,9 +85,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.step_handshake(hit.slot, Event::Moved);
         }
         let signal = self.step_handshake(hit.slot, Event::Sending);
-        if let Some(separate) =
-            signal.and_then(|it| self.state.table.dialogue(hit.slot)?.out_of_band_message(it))
-        {
+        if let Some(separate) = signal.and_then(|it| {
+            self.state
+                .table
+                .handshake_mut(hit.slot)?
+                .out_of_band_message(it)
+        }) {
             self.send_metadata_separately(packet, hit.slot, separate, via);
         }
         signal
@@ -99,11 +102,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         packet: &Packet<'_>,
         hit: SessionMatch,
-        segment: Option<session::Segment>,
+        segment: Option<session::SegmentKind>,
         egress: Option<PortIndex>,
     ) -> Outcome {
         let bytes = packet.ip.ip_len();
-        let _progress = self.state.table.touch(hit, segment, bytes, self.env.now);
+        let _progress = self
+            .state
+            .table
+            .record_packet(hit, segment, bytes, self.env.now);
         self.env.counters.forwarded.add(1);
         self.report_first_packet(packet.ingress);
         if let Some(egress) = egress {
@@ -119,7 +125,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         hit: SessionMatch,
         data: core::ops::Range<usize>,
     ) -> Result<Outcome, DropReason> {
-        let segment = crate::pipeline::session_lookup::segment(&packet.ip)?;
+        let segment = crate::pipeline::session_lookup::tcp_segment(&packet.ip)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let leaving = session.outgoing_key(hit.direction);
         if self.env.take_ping_response(packet, &leaving, data.start) {
@@ -129,8 +135,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if matches!(mode, EgressMode::AwaitingNeighbor) {
             return Ok(Outcome::Waiting);
         }
-        let via = egress_channel(packet, mode, leaving)?;
-        let (_, payload) = packet.ip.split(packet.frame);
+        let via = egress_route(packet, mode, leaving)?;
+        let (_, payload) = packet.ip.split_l4(packet.frame);
         let data = payload.get(data).ok_or(DropReason::Malformed)?;
         self.deliver_payload(packet, hit.direction, &via, data)?;
         Ok(self.finish_rebuilt_send(packet, hit, segment, Some(via.egress)))
@@ -149,7 +155,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if protocol.is_icmp() && !icmp::is_echo(protocol, data, is_request) {
             return Err(DropReason::UnsolicitedIcmp);
         }
-        self.send_piece(via, packet.ip.ttl - 1, as_single_segment(packet), data)
+        self.send_payload(via, packet.ip.ttl - 1, as_single_segment(packet), data)
     }
 
     /// Sends metadata inside a packet if it fits, and otherwise in a separate packet before it. Returns whether the
@@ -163,7 +169,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<bool, DropReason> {
         if signal != MetadataMessage::EnableMetadata {
             let of = (slot, self.path_of(slot).ok_or(DropReason::PeerDown)?);
-            let (_, data) = packet.ip.split(packet.frame);
+            let (_, data) = packet.ip.split_l4(packet.frame);
             if is_single_packet(packet) && self.send_with_metadata(packet, of, signal, via, data)? {
                 return Ok(true);
             }
@@ -188,13 +194,20 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) {
         let mode = if signal == MetadataMessage::EnableMetadata {
             let peering = self.peer_session(slot).map(|(_, it)| it);
-            let other = peering.and_then(|it| self.peers().usable(it.peer.as_str()).next());
+            let other = peering.and_then(|it| self.peers().usable_paths(it.peer.as_str()).next());
             other.and_then(|other| Some((other, self.out_of_band_route(other)?)))
         } else {
             self.path_of(slot).map(|path| (path, *via))
         };
         if let Some(((path, via), numbers)) = mode.zip(tcp_numbers(&packet.ip)) {
-            self.send_metadata((slot, path), signal, &PacketRoute { numbers, ..via });
+            self.send_metadata(
+                (slot, path),
+                signal,
+                &PacketRoute {
+                    tcp_numbers: numbers,
+                    ..via
+                },
+            );
         }
     }
 
@@ -207,7 +220,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         via: &PacketRoute,
         data: &[u8],
     ) -> Result<bool, DropReason> {
-        let (transport, _) = packet.ip.split(packet.frame);
+        let (transport, _) = packet.ip.split_l4(packet.frame);
         let max_payload = MAX_LEN_WITH_METADATA
             .saturating_sub(ipv6::HEADER_LEN + transport.len().max(udp::HEADER_LEN));
         if data.len() >= max_payload {
@@ -219,13 +232,19 @@ impl<O: Outbox> Pipeline<'_, O> {
             ..Header::default()
         };
         self.build_payload((slot, path), signal, header, data)?;
-        let payload = std::mem::take(&mut self.state.svr.payload);
+        let payload = std::mem::take(&mut self.state.svr.payload_buffer);
         let fits = payload.len() <= max_payload;
-        let sent =
-            fits.then(|| self.send_piece(via, SIGNED_TTL, as_single_segment(packet), &payload));
-        self.state.svr.payload = payload;
+        let sent = fits.then(|| {
+            self.send_payload(
+                via,
+                SIGNED_METADATA_TTL,
+                as_single_segment(packet),
+                &payload,
+            )
+        });
+        self.state.svr.payload_buffer = payload;
         if fits {
-            path.counters.count(PathCounter::MetadataAdded);
+            path.counters.increment(PathCounter::MetadataAdded);
         }
         sent.transpose().map(|sent| sent.is_some())
     }
@@ -239,7 +258,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         size: usize,
     ) -> Result<(), DropReason> {
         verify_checksum(packet)?;
-        let (header, data) = packet.ip.split(packet.frame);
+        let (header, data) = packet.ip.split_l4(packet.frame);
         let ttl = packet.ip.ttl - 1;
         if via.key.protocol != Protocol::TCP {
             for piece in data.chunks(size) {
@@ -252,24 +271,24 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let length = packet.ip.ip_len() - data.len() + piece.len();
                 self.check_added_length(packet, via, length, added)?;
                 let escaped = [marker, piece].concat();
-                self.send_piece(via, ttl, as_single_segment(packet), &escaped)?;
+                self.send_payload(via, ttl, as_single_segment(packet), &escaped)?;
             }
             return Ok(());
         }
-        let mut skipped = 0;
-        while let Some(rest) = data.get(skipped..).filter(|rest| !rest.is_empty()) {
+        let mut data_offset = 0;
+        while let Some(rest) = data.get(data_offset..).filter(|rest| !rest.is_empty()) {
             let length = if has_cookie(rest) {
                 1
             } else {
                 size.min(rest.len())
             };
-            let segment = Segment::Piece {
+            let segment = TcpHeaderSource::Original {
                 header,
-                skipped,
+                data_offset,
                 is_last: length == rest.len(),
             };
-            self.send_piece(via, ttl, segment, rest.get(..length).unwrap_or_default())?;
-            skipped += length;
+            self.send_payload(via, ttl, segment, rest.get(..length).unwrap_or_default())?;
+            data_offset += length;
         }
         Ok(())
     }
@@ -287,25 +306,25 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(());
         }
         let mtu = u16::try_from(mtu).unwrap_or(u16::MAX);
-        self.send_icmp_error(packet, Cause::TooBig { mtu });
+        self.send_icmp_error(packet, ErrorCause::TooBig { mtu });
         Err(DropReason::TooBig)
     }
 
-    pub(super) fn send_piece(
+    pub(super) fn send_payload(
         &mut self,
         via: &PacketRoute,
         ttl: u8,
-        segment: Segment<'_>,
+        segment: TcpHeaderSource<'_>,
         data: &[u8],
     ) -> Result<(), DropReason> {
-        let frame = &mut self.state.scratch;
-        remake(frame, &via.frame(ttl, segment, data)).ok_or(DropReason::Malformed)?;
+        let frame = &mut self.state.frame_buffer;
+        rebuild_frame(frame, &via.frame_parts(ttl, segment, data)).ok_or(DropReason::Malformed)?;
         self.out.transmit(via.egress, frame, Offload::None);
         Ok(())
     }
 }
 
-pub(super) fn egress_channel(
+pub(super) fn egress_route(
     packet: &Packet<'_>,
     mode: EgressMode,
     key: FlowKey,
@@ -318,29 +337,30 @@ pub(super) fn egress_channel(
             dst_mac: dst,
             src_mac: src,
             key,
-            numbers: TcpNumbers::default(),
+            tcp_numbers: TcpNumbers::default(),
             tos: packet.ip.tos,
         }),
         EgressMode::Hairpin { .. } | EgressMode::AwaitingNeighbor => Err(DropReason::NoRoute),
     }
 }
 
-fn as_single_segment<'p>(packet: &'p Packet<'_>) -> Segment<'p> {
-    Segment::Piece {
-        header: packet.ip.split(packet.frame).0,
-        skipped: 0,
+fn as_single_segment<'p>(packet: &'p Packet<'_>) -> TcpHeaderSource<'p> {
+    TcpHeaderSource::Original {
+        header: packet.ip.split_l4(packet.frame).0,
+        data_offset: 0,
         is_last: true,
     }
 }
 
 /// Whether the packet is neither a fragment nor a GSO frame with several segments.
 pub(super) fn is_single_packet(packet: &Packet<'_>) -> bool {
-    let (_, data) = packet.ip.split(packet.frame);
-    packet.ip.fragment.is_none() && piece_size(packet, data) >= data.len()
+    let (_, data) = packet.ip.split_l4(packet.frame);
+    packet.ip.fragment.is_none() && segment_size(packet, data) >= data.len()
 }
 
-/// The number of bytes of `data` in each packet on the wire; at least 1.
-pub(super) fn piece_size(packet: &Packet<'_>, data: &[u8]) -> usize {
+/// The number of bytes of `data` in each packet on the wire: the segment size of a GSO frame, or else all of it. At
+/// least 1.
+pub(super) fn segment_size(packet: &Packet<'_>, data: &[u8]) -> usize {
     match packet.offload {
         Offload::Segments(segments) => usize::from(segments.size()),
         Offload::None | Offload::ChecksumMissing => data.len(),
@@ -351,6 +371,6 @@ pub(super) fn piece_size(packet: &Packet<'_>, data: &[u8]) -> usize {
 /// Verifies the transport checksum before a packet is rebuilt, because the new checksum would hide corruption.
 fn verify_checksum(packet: &Packet<'_>) -> Result<(), DropReason> {
     let is_offloaded = packet.offload != Offload::None;
-    let is_intact = is_offloaded || packet.ip.is_intact(packet.frame);
+    let is_intact = is_offloaded || packet.ip.has_valid_checksum(packet.frame);
     is_intact.then_some(()).ok_or(DropReason::BadChecksum)
 }

@@ -6,13 +6,13 @@ use session::table::{SessionMatch, Slot};
 use svr::Cipher;
 use svr::session_handshake::MetadataMessage;
 use types::{DropReason, Name, SvrRole};
-use wire::build::{self, FrameParts, Segment, remake};
-use wire::icmp::{Cause, ErrorKind};
-use wire::svr::payload::{OVERHEAD, Secret};
-use wire::svr::{Control, Header, TcpNumbers};
+use wire::build::{self, FrameParts, TcpHeaderSource, rebuild_frame};
+use wire::icmp::{ErrorCause, ErrorKind};
+use wire::svr::payload::{ENCRYPTION_OVERHEAD, Secret};
+use wire::svr::{ControlType, Header, TcpNumbers};
 use wire::{Payload, ethernet, ipv4, ipv6, rewrite, udp};
 
-use super::encapsulate::{egress_channel, piece_size};
+use super::encapsulate::{egress_route, segment_size};
 use super::message::VerifiedMetadata;
 use super::send::{PacketRoute, tcp_numbers};
 use crate::io::port::Offload;
@@ -22,29 +22,36 @@ use crate::pipeline::{Outcome, Packet, Pipeline, mss};
 use crate::state::outbox::Outbox;
 
 const OUTER_TTL: u8 = 64;
-/// The outer header is not ECN-capable, because the receiver discards its marks (RFC 6040 §4.1).
-const DSCP: u8 = 0xfc;
-/// The longest encrypted packet that leaves room for the metadata of a copy.
-const MAX_DUPLICATED: usize = 1_000;
+/// The mask that copies only the DSCP bits to the outer header. That header is not ECN-capable, because the receiver
+/// discards its marks (RFC 6040 §4.1).
+const DSCP_MASK: u8 = 0xfc;
+/// The maximum length of an encrypted packet that is duplicated; it leaves space for the duplicate's metadata.
+const MAX_DUPLICATED_LEN: usize = 1_000;
 
-/// Where the encrypted packets of a session go.
-struct Route {
+/// The session and the route on which encrypted packets are sent to the peer.
+struct EncryptedRoute {
     slot: Slot,
-    /// `None` if only the copy can be sent.
-    by: Option<PacketRoute>,
+    /// The route on the session's own path; `None` if only the duplicate on a second path can be sent.
+    primary: Option<PacketRoute>,
     tos: u8,
 }
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
     /// Whether the configuration requires encryption for `service`.
-    pub(in crate::pipeline) fn encrypts(&self, service: &Name) -> bool {
-        self.env.topology.plan.peers.encrypted.contains_key(service)
+    pub(in crate::pipeline) fn is_encrypted_service(&self, service: &Name) -> bool {
+        self.env
+            .topology
+            .plan
+            .peers
+            .encrypted_services
+            .contains_key(service)
     }
 
-    /// The secrets of a session's service; the first one encrypts.
-    pub(super) fn secrets(&self, slot: Slot) -> Result<&'a [Secret], DropReason> {
+    /// The encryption secrets of the service of the session in `slot`. The first one is used for sending.
+    pub(super) fn service_secrets(&self, slot: Slot) -> Result<&'a [Secret], DropReason> {
         let (env, session) = (self.env, self.state.table.get(slot));
-        let secrets = session.and_then(|it| env.topology.plan.peers.encrypted.get(it.service()));
+        let secrets =
+            session.and_then(|it| env.topology.plan.peers.encrypted_services.get(it.service()));
         secrets
             .map(|it| &**it)
             .ok_or(DropReason::EncryptionMismatch)
@@ -55,7 +62,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
-        segment: Option<session::Segment>,
+        segment: Option<session::SegmentKind>,
     ) -> Result<Outcome, DropReason> {
         let slot = hit.slot;
         let session = self.state.table.get(slot);
@@ -66,18 +73,18 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let path = self.path_of(slot).ok_or(DropReason::PeerDown)?;
         let mtu = self.inner_mtu(path);
         if mtu_fit(packet, mtu) == MtuFit::TooBig {
-            self.send_icmp_error(packet, Cause::TooBig { mtu });
+            self.send_icmp_error(packet, ErrorCause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
-        let mut route = Route {
+        let mut route = EncryptedRoute {
             slot,
-            by: None,
-            tos: packet.ip.tos & DSCP,
+            primary: None,
+            tos: packet.ip.tos & DSCP_MASK,
         };
         let only_copy = self.duplicate_path_of(slot).is_some()
             && packet.ip.ttl > 1
-            && packet.ip.ip_len() + OVERHEAD <= MAX_DUPLICATED
-            && (hop.is_closed() || self.in_band_route(slot, TcpNumbers::default()).is_none());
+            && packet.ip.ip_len() + ENCRYPTION_OVERHEAD <= MAX_DUPLICATED_LEN
+            && (hop.is_unrouted() || self.in_band_route(slot, TcpNumbers::default()).is_none());
         if !only_copy {
             let mode = self.resolve_egress(packet, hop, leaving.dst.ip)?;
             if matches!(mode, EgressMode::AwaitingNeighbor) {
@@ -85,21 +92,21 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             }
             let by = PacketRoute {
                 tos: route.tos,
-                ..egress_channel(packet, mode, leaving)?
+                ..egress_route(packet, mode, leaving)?
             };
             self.send_metadata_ahead(packet, hit, path, &by)?;
-            route.by = Some(by);
+            route.primary = Some(by);
         }
-        mss::enforce(&self.env.topology, packet, hop.interface);
+        mss::enforce_mss(&self.env.topology, packet, hop.interface);
         clamp_mss(packet, mtu);
-        let mut inner = std::mem::take(&mut self.state.svr.inner);
-        let sent = self.seal_pieces(packet, &route, mtu, &mut inner);
-        self.state.svr.inner = inner;
+        let mut inner = std::mem::take(&mut self.state.svr.plain_frame_buffer);
+        let sent = self.encrypt_segments(packet, &route, mtu, &mut inner);
+        self.state.svr.plain_frame_buffer = inner;
         sent?;
         if matches!(packet.ip.payload, Payload::IcmpError(_)) {
             return Ok(Outcome::Sent);
         }
-        Ok(self.finish_rebuilt_send(packet, hit, segment, route.by.map(|it| it.egress)))
+        Ok(self.finish_rebuilt_send(packet, hit, segment, route.primary.map(|it| it.egress)))
     }
 
     fn send_metadata_ahead(
@@ -111,13 +118,14 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     ) -> Result<(), DropReason> {
         match self.next_metadata(packet, hit, by) {
             Some(MetadataMessage::Context) => {
-                // With these the responder can reset a connection that neither router knows.
+                // With the TCP sequence numbers, the responder can reset a connection for which neither router has a
+                // session.
                 let is_new = self.peer_session(hit.slot).is_some_and(|(session, it)| {
                     session.tcp_state().is_some() && it.remote.is_none()
                 });
                 let header = Header {
-                    control: Some(Control::KeepAlive),
-                    numbers: tcp_numbers(&packet.ip).filter(|_| is_new),
+                    control: Some(ControlType::KeepAlive),
+                    tcp_numbers: tcp_numbers(&packet.ip).filter(|_| is_new),
                     ..Header::default()
                 };
                 self.build_payload((hit.slot, path), MetadataMessage::Context, header, &[])?;
@@ -130,11 +138,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         Ok(())
     }
 
-    /// Cuts a packet into the segments or fragments that fit into `mtu`, and sends each.
-    fn seal_pieces(
+    /// Splits a packet into the segments or fragments that fit into `mtu`, and encrypts and sends each.
+    fn encrypt_segments(
         &mut self,
         packet: &mut Packet<'_>,
-        route: &Route,
+        route: &EncryptedRoute,
         mtu: u16,
         buffer: &mut Vec<u8>,
     ) -> Result<(), DropReason> {
@@ -145,19 +153,19 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             }
             rewrite::decrement_ttl(packet.frame, &ip)?;
             let mut sent = Ok(());
-            let cut = build::fragments(buffer, packet.frame, &ip, mtu, |piece| {
-                sent = sent.and_then(|()| self.seal_frame(route, piece));
+            let cut = build::fragment_ipv4(buffer, packet.frame, &ip, mtu, |piece| {
+                sent = sent.and_then(|()| self.encrypt_and_send(route, piece));
             });
             return cut.map_or(Err(DropReason::TooBig), |_| sent);
         }
         let key = ip.flow_key().ok_or(DropReason::Malformed)?;
-        let (header, all) = ip.split(packet.frame);
-        let mut skipped = 0;
-        for data in all.chunks(piece_size(packet, all)) {
-            let segment = Segment::Piece {
+        let (header, all) = ip.split_l4(packet.frame);
+        let mut data_offset = 0;
+        for data in all.chunks(segment_size(packet, all)) {
+            let segment = TcpHeaderSource::Original {
                 header,
-                skipped,
-                is_last: skipped + data.len() == all.len(),
+                data_offset,
+                is_last: data_offset + data.len() == all.len(),
             };
             let piece = FrameParts {
                 dst_mac: ip.dst_mac,
@@ -168,50 +176,67 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 segment,
                 data,
             };
-            remake(buffer, &piece).ok_or(DropReason::Malformed)?;
-            self.seal_frame(route, buffer)?;
-            skipped += data.len();
+            rebuild_frame(buffer, &piece).ok_or(DropReason::Malformed)?;
+            self.encrypt_and_send(route, buffer)?;
+            data_offset += data.len();
         }
         Ok(())
     }
 
-    /// Sends a frame that this router has built through an encrypted session.
-    pub(super) fn seal_own(&mut self, slot: Slot, frame: &[u8]) -> Result<(), DropReason> {
-        let by = self.in_band_route(slot, TcpNumbers::default());
-        self.seal_frame(&Route { slot, by, tos: 0 }, frame)
+    /// Encrypts a frame that this router has built, such as an ICMP error, and sends it through the session in `slot`.
+    pub(super) fn encrypt_local_frame(
+        &mut self,
+        slot: Slot,
+        frame: &[u8],
+    ) -> Result<(), DropReason> {
+        let primary = self.in_band_route(slot, TcpNumbers::default());
+        self.encrypt_and_send(
+            &EncryptedRoute {
+                slot,
+                primary,
+                tos: 0,
+            },
+            frame,
+        )
     }
 
-    fn seal_frame(&mut self, route: &Route, frame: &[u8]) -> Result<(), DropReason> {
-        let secrets = self.secrets(route.slot)?;
+    fn encrypt_and_send(&mut self, route: &EncryptedRoute, frame: &[u8]) -> Result<(), DropReason> {
+        let secrets = self.service_secrets(route.slot)?;
         let secret = secrets.first().ok_or(DropReason::EncryptionMismatch)?;
         let inner = frame.get(ethernet::HEADER_LEN..);
         let inner = inner.ok_or(DropReason::Malformed)?;
         let sent_us = self.state.svr.next_timestamp(self.env);
-        let mut sealed = std::mem::take(&mut self.state.svr.sealed);
+        let mut sealed = std::mem::take(&mut self.state.svr.ciphertext_buffer);
         let cipher = self.state.table.cipher(route.slot);
         cipher
             .ok_or(DropReason::NoRoute)?
-            .seal(secret, sent_us, rand::random, inner, &mut sealed)
+            .encrypt(secret, sent_us, rand::random, inner, &mut sealed)
             .ok_or(DropReason::Malformed)?;
-        if let Some(by) = &route.by {
-            self.send_piece(by, OUTER_TTL, Segment::Own(by.numbers), &sealed)?;
+        if let Some(by) = &route.primary {
+            self.send_payload(
+                by,
+                OUTER_TTL,
+                TcpHeaderSource::Generated(by.tcp_numbers),
+                &sealed,
+            )?;
         }
         if let Some(second) = self.duplicate_path_of(route.slot) {
-            self.send_sealed_copy(route, second, &sealed)?;
+            self.send_encrypted_copy(route, second, &sealed)?;
         }
-        self.state.svr.sealed = sealed;
+        self.state.svr.ciphertext_buffer = sealed;
         Ok(())
     }
 
-    /// The receiver's replay window eliminates the later of the two, so the metadata needs no real number.
-    fn send_sealed_copy(
+    /// Sends a duplicate of the encrypted packet `sealed` on the `second` path. Its metadata needs no real sequence
+    /// number, because the receiver's replay window discards the later copy.
+    fn send_encrypted_copy(
         &mut self,
-        route: &Route,
+        route: &EncryptedRoute,
         second: &PathSnapshot,
         sealed: &[u8],
     ) -> Result<(), DropReason> {
-        if sealed.len() > MAX_DUPLICATED {
-            second.counters.count(PathCounter::TooBigToDuplicate);
+        if sealed.len() > MAX_DUPLICATED_LEN {
+            second.counters.increment(PathCounter::TooBigToDuplicate);
         } else if let Some(beside) = self.out_of_band_route(second) {
             let header = Header {
                 ttl: Some(OUTER_TTL),
@@ -225,45 +250,70 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         Ok(())
     }
 
-    /// Answers the context of an unknown encrypted TCP connection with an encrypted RST.
+    /// Sends an encrypted TCP RST in reply to a peer's metadata about an encrypted connection that has no session here.
     pub(super) fn reset_encrypted(
         &mut self,
         packet: &Packet<'_>,
         metadata: &VerifiedMetadata<'_>,
         service: &Name,
     ) -> Option<()> {
-        const RST: u8 = 0x04;
-        /// The data offset of a header without options.
-        const LEN: u8 = 5 << 4;
+        const TCP_RST_FLAG: u8 = 0x04;
+        /// The data offset byte of a TCP header without options.
+        const TCP_DATA_OFFSET: u8 = 5 << 4;
         let env = self.env;
-        let secret = env.topology.plan.peers.encrypted.get(service)?.first()?;
+        let services = &env.topology.plan.peers.encrypted_services;
+        let secret = services.get(service)?.first()?;
         let by = PacketRoute::reply_to(packet.ingress, &packet.ip)?;
-        let [a, b, c, d] = metadata.header.numbers?.ack.to_be_bytes();
+        let [a, b, c, d] = metadata.header.tcp_numbers?.ack.to_be_bytes();
         let header = &[
-            0, 0, 0, 0, a, b, c, d, 0, 0, 0, 0, LEN, RST, 0, 0, 0, 0, 0, 0,
+            0,
+            0,
+            0,
+            0,
+            a,
+            b,
+            c,
+            d,
+            0,
+            0,
+            0,
+            0,
+            TCP_DATA_OFFSET,
+            TCP_RST_FLAG,
+            0,
+            0,
+            0,
+            0,
+            0,
+            0,
         ];
         let inside = PacketRoute {
             key: metadata.attributes.forward?.reversed(),
             ..by
         };
         let (mut frame, mut sealed) = (Vec::new(), Vec::new());
-        let segment = Segment::Piece {
+        let segment = TcpHeaderSource::Original {
             header,
-            skipped: 0,
+            data_offset: 0,
             is_last: true,
         };
-        remake(&mut frame, &inside.frame(OUTER_TTL, segment, &[]))?;
+        rebuild_frame(&mut frame, &inside.frame_parts(OUTER_TTL, segment, &[]))?;
         let inner = frame.get(ethernet::HEADER_LEN..)?;
         let sent_us = self.state.svr.next_timestamp(env);
-        Cipher::new(metadata.attributes.uuid?, SvrRole::Responder).seal(
+        Cipher::new(metadata.attributes.uuid?, SvrRole::Responder).encrypt(
             secret,
             sent_us,
             rand::random,
             inner,
             &mut sealed,
         )?;
-        self.send_piece(&by, OUTER_TTL, Segment::Own(by.numbers), &sealed)
-            .ok()
+        self.send_payload(
+            &by,
+            OUTER_TTL,
+            TcpHeaderSource::Generated(by.tcp_numbers),
+            &sealed,
+        )
+        .ok()
     }
 
     /// Handles an ICMP error about an encrypted session. One from the WAN is not authenticated, and can only lower the MTU.
@@ -288,7 +338,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         };
         let mtu = u16::try_from(mtu).unwrap_or(u16::MAX);
         path.mtu
-            .lower(mtu.max(least + overhead(path)), self.env.now);
+            .lower_to(mtu.max(least + encryption_overhead(path)), self.env.now);
         Ok(Outcome::Consumed)
     }
 
@@ -297,17 +347,17 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let interface = self.env.topology.by_giid(path.plan.interface);
         let link = interface.map_or(0, |it| it.plan.mtu);
         link.min(path.mtu.get(self.env.now))
-            .saturating_sub(overhead(path))
+            .saturating_sub(encryption_overhead(path))
     }
 }
 
-fn overhead(path: &PathSnapshot) -> u16 {
+fn encryption_overhead(path: &PathSnapshot) -> u16 {
     let ip = if path.plan.local.is_ipv4() {
         ipv4::HEADER_LEN
     } else {
         ipv6::HEADER_LEN
     };
-    u16::try_from(ip + udp::HEADER_LEN + OVERHEAD).unwrap_or_default()
+    u16::try_from(ip + udp::HEADER_LEN + ENCRYPTION_OVERHEAD).unwrap_or_default()
 }
 
 /// Lowers the MSS option of a SYN so that segments fit into `mtu`.

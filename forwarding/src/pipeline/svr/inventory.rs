@@ -3,55 +3,55 @@
 use session::table::Slot;
 use types::Name;
 use types::peering::MIN_WAYPOINT_PORTS;
-use wire::svr::{Attributes, Capabilities, Control, Header};
+use wire::svr::{Attributes, Capabilities, ControlType, Header};
 
-use crate::peers::inventory::short_id;
+use crate::peers::inventory::short_session_id;
 use crate::pipeline::Pipeline;
 use crate::state::outbox::Outbox;
 
-/// Bytes of IDs in one packet.
-const LIST_LEN: usize = 960;
-/// A list names its bucket by a responder port from here on.
-const FIRST_PORT: u16 = 16_384;
+/// The number of bytes of session IDs at which a list is sent to the peer in one packet.
+const MAX_LIST_BYTES: usize = 960;
+/// The lowest responder port in the header of a session list. The port encodes the hash bucket of the listed sessions.
+const FIRST_LIST_PORT: u16 = 16_384;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Adds a session to the inventory of its peer, if one is being taken.
-    pub(super) fn list_session(&mut self, slot: Slot) -> Option<()> {
+    /// Adds the session in `slot` to the list of sessions for its peer, if one is being collected after a takeover.
+    pub(super) fn add_to_inventory(&mut self, slot: Slot) -> Option<()> {
         let session = self.state.table.get(slot)?;
-        let peering = &session.peered()?.peering;
+        let peering = &session.svr_state()?.peering;
         let lists = self.state.svr.inventory.outgoing.get_mut(&peering.peer)?;
-        let port =
-            FIRST_PORT + session.view(peering.end).responder_port(peering.end) % MIN_WAYPOINT_PORTS;
+        let port = FIRST_LIST_PORT
+            + session.waypoints(peering.end).responder_port(peering.end) % MIN_WAYPOINT_PORTS;
         let list = lists.entry(port).or_default();
-        list.extend(short_id(peering.uuid).to_be_bytes());
-        if list.len() >= LIST_LEN {
+        list.extend(short_session_id(peering.uuid).to_be_bytes());
+        if list.len() >= MAX_LIST_BYTES {
             let (peer, list) = (peering.peer.clone(), lists.remove(&port)?);
-            self.send_list(&peer, port, &list)?;
+            self.send_session_list(&peer, port, &list)?;
         }
         Some(())
     }
 
-    /// Sends the remaining lists at the end of a pass over the table.
+    /// Sends the unsent session lists to their peers at the end of a scan of the session table.
     pub(crate) fn finish_inventory(&mut self) {
         for (peer, lists) in std::mem::take(&mut self.state.svr.inventory.outgoing) {
             for (port, list) in lists {
-                self.send_list(&peer, port, &list);
+                self.send_session_list(&peer, port, &list);
             }
         }
         self.state.svr.inventory.expire(self.env.now);
     }
 
-    fn send_list(&mut self, peer: &Name, port: u16, list: &[u8]) -> Option<()> {
-        let mut paths = self.peers().usable(peer.as_str());
+    fn send_session_list(&mut self, peer: &Name, port: u16, list: &[u8]) -> Option<()> {
+        let mut paths = self.peers().usable_paths(peer.as_str());
         let path = paths.find(|it| it.state.capabilities.has(Capabilities::INVENTORY))?;
         let by = self.out_of_band_route(path)?;
         let header = Header {
-            control: Some(Control::INVENTORY),
+            control: Some(ControlType::INVENTORY),
             responder_port: Some(port),
             ..Header::default()
         };
         let svr = &mut self.state.svr;
-        svr.payload.clear();
+        svr.payload_buffer.clear();
         svr.append_signed((self.env, path), (header, &Attributes::default()), list)
             .ok()?;
         self.send_signed(&by).then_some(())

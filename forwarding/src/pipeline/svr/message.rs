@@ -1,15 +1,15 @@
 //! Authenticated metadata from a peer.
 
 use svr::session_handshake::{Event, MessageStamp};
-use types::peering::{PathId, RemoteEnd, WaypointPair};
+use types::peering::{PathId, PeerSessionView, WaypointPair};
 use types::{Endpoint, FlowKey, Protocol, SvrRole};
-use wire::svr::{Attributes, Control, Header, PORT};
+use wire::svr::{Attributes, ControlType, Header, PORT};
 
 use crate::peers::PathSnapshot;
-use crate::peers::inventory::short_id;
+use crate::peers::inventory::short_session_id;
 use crate::peers::replay::ContextId;
 
-/// Metadata with a valid signature of a peer.
+/// SVR metadata from a peer, whose signature has been verified.
 pub(super) struct VerifiedMetadata<'w> {
     pub(super) header: Header<'w>,
     pub(super) attributes: Attributes<'w>,
@@ -27,7 +27,7 @@ impl VerifiedMetadata<'_> {
     /// Whether the packet is a datagram with a sequence number for packet duplication.
     pub(super) fn has_sequence_number(&self) -> bool {
         let is_datagram = |(_, it): (SvrRole, FlowKey)| it.protocol != Protocol::TCP;
-        self.header.sequence.is_some() && self.context().is_some_and(is_datagram)
+        self.header.sequence.is_some() && self.role_and_flow().is_some_and(is_datagram)
     }
 
     /// Whether the metadata is a full session context, which is enough to open the session.
@@ -40,8 +40,8 @@ impl VerifiedMetadata<'_> {
         self.attributes.remaining_s.is_some()
     }
 
-    /// This router's end of the session, and the initiator's original flow key.
-    pub(super) fn context(&self) -> Option<(SvrRole, FlowKey)> {
+    /// This router's role in the session, initiator or responder, and the initiator's original flow key.
+    pub(super) fn role_and_flow(&self) -> Option<(SvrRole, FlowKey)> {
         match (self.attributes.forward, self.attributes.reverse) {
             (Some(forward), None) => Some((SvrRole::Responder, forward)),
             (None, Some(reverse)) => Some((SvrRole::Initiator, reverse.reversed())),
@@ -50,11 +50,11 @@ impl VerifiedMetadata<'_> {
     }
 
     /// The session's waypoints as this router sees them.
-    pub(super) fn view(&self) -> Option<WaypointPair> {
+    pub(super) fn waypoints(&self) -> Option<WaypointPair> {
         if !self.is_out_of_band() {
-            return Some(WaypointPair::of(&self.key));
+            return Some(WaypointPair::from_inbound_key(&self.key));
         }
-        let peer_view = self.attributes.my_view?;
+        let peer_view = self.attributes.sender_view?;
         let mirrored = WaypointPair {
             own: Endpoint::new(self.path.plan.local, peer_view.peer.port),
             peer: Endpoint::new(self.key.src.ip, peer_view.own.port),
@@ -62,8 +62,8 @@ impl VerifiedMetadata<'_> {
         Some(self.echoed_view().unwrap_or(mirrored))
     }
 
-    /// Whether [`VerifiedMetadata::view`] is inferred from the peer's view, which is wrong if there is a NAT on the
-    /// path.
+    /// Whether [`VerifiedMetadata::waypoints`] is inferred from the waypoints that the peer sees, which is wrong if
+    /// there is a NAT on the path.
     pub(super) fn is_view_inferred(&self) -> bool {
         self.is_out_of_band() && self.echoed_view().is_none()
     }
@@ -73,63 +73,63 @@ impl VerifiedMetadata<'_> {
     fn echoed_view(&self) -> Option<WaypointPair> {
         let is_here =
             |it: &WaypointPair| it.own.ip == self.path.plan.local && self.path.leads_to(it.peer.ip);
-        self.attributes.your_view.filter(is_here)
+        self.attributes.receiver_view.filter(is_here)
     }
 
     /// The ID for replay protection, if the metadata is a session context.
     pub(super) fn context_id(&self) -> Option<ContextId> {
         let uuid = self.attributes.uuid.filter(|_| self.is_context())?;
-        Some((self.stamp().sent_us, short_id(uuid)))
+        Some((self.stamp().sent_us, short_session_id(uuid)))
     }
 
     pub(super) fn stamp(&self) -> MessageStamp {
         MessageStamp {
-            met_at: self.path.state.met_at,
+            peer_process_seen_at: self.path.state.peer_process_seen_at,
             sent_us: self.header.sent_us.unwrap_or_default(),
         }
     }
 
-    /// The sender's state of the session, as stored by this router at `end`.
-    pub(super) fn remote_state(&self, end: SvrRole) -> Option<RemoteEnd> {
-        let translated = self.attributes.translated;
-        Some(RemoteEnd {
-            view: self.attributes.my_view?,
+    /// The peer's waypoints and NAT state of the session, as this router stores them in its role `end`.
+    pub(super) fn remote_state(&self, end: SvrRole) -> Option<PeerSessionView> {
+        let translated = self.attributes.translated_source;
+        Some(PeerSessionView {
+            view: self.attributes.sender_view?,
             translated: translated.filter(|_| end == SvrRole::Initiator),
         })
     }
 
-    /// The path for duplicates that the context names. It is ignored for TCP.
+    /// The second path for packet duplication that the metadata names; `None` for a TCP session.
     pub(super) fn duplicate_path(&self) -> Option<PathId> {
-        let (_, context) = self.context()?;
+        let (_, context) = self.role_and_flow()?;
         self.attributes
             .duplicate_path
             .filter(|_| context.protocol != Protocol::TCP)
     }
 
     /// The event that this metadata causes in the session's handshake state machine.
-    pub(super) fn event(&self) -> Option<Event> {
+    pub(super) fn handshake_event(&self) -> Option<Event> {
         let says_stop = self
             .header
             .disable_forward
             .or(self.attributes.disable_forward);
         match (self.header.control, self.header.health_check) {
             // Out of band, an initiator uses this request to report that it has left the waypoints.
-            (Some(Control::EnableMetadata), _)
+            (Some(ControlType::EnableMetadata), _)
                 if self.is_out_of_band() && self.attributes.forward.is_some() =>
             {
                 Some(Event::WaypointsAbandoned)
             }
-            (Some(Control::EnableMetadata), _) => Some(Event::EnableMetadata),
-            (Some(Control::DisableMetadata), _) => Some(Event::Acknowledged),
-            (Some(Control::SessionExists), _) => Some(Event::SessionExists),
-            (Some(Control::Other(_)), _) => None,
-            (Some(Control::KeepAlive) | None, Some(_)) => Some(Event::Check),
+            (Some(ControlType::EnableMetadata), _) => Some(Event::EnableMetadata),
+            (Some(ControlType::DisableMetadata), _) => Some(Event::Acknowledged),
+            (Some(ControlType::SessionExists), _) => Some(Event::SessionExists),
+            (Some(ControlType::Other(_)), _) => None,
+            (Some(ControlType::KeepAlive) | None, Some(_)) => Some(Event::HealthCheckReceived),
             (control, None)
                 if self.is_context() && (control.is_some() || self.claims_established()) =>
             {
                 Some(Event::ContextNeedsAck)
             }
-            (_, None) if self.is_context() => Some(Event::Context),
+            (_, None) if self.is_context() => Some(Event::ContextReceived),
             (None, None) if self.has_sequence_number() => Some(Event::PlainPacket),
             (_, None) => says_stop.map(|()| Event::Acknowledged),
         }

@@ -31,7 +31,7 @@ use core::time::Duration;
 use session::table::{Session, Slot};
 use svr::session_handshake::{Event, MetadataMessage, State};
 use svr::waypoint::{HashBucket, WaypointPort};
-use types::{FlowKey, Hop, Name, Peering};
+use types::{FlowKey, Hop, Name, SvrSessionInfo};
 use wire::svr::Header;
 
 use super::Pipeline;
@@ -57,7 +57,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         paths.peek()?;
         let bucket = WaypointPort::of_arriving(key)?.hash_bucket();
         // Source NAT uses the same address and port range as waypoints.
-        let is_free = || self.env.shared.steering.inside_of(key).is_none();
+        let is_free = || self.env.shared.steering.inside_endpoint_of(key).is_none();
         (paths.any(|path| path.leads_to(key.src.ip)) || is_free()).then_some(bucket)
     }
 
@@ -74,39 +74,43 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         &self.env.peers
     }
 
-    /// Messages that the peer of `path` sent before this time on its clock may be replays.
-    fn horizon_us(&self, path: &PathSnapshot) -> u64 {
+    /// The oldest accepted timestamp, by its clock, of messages from the peer of `path`. Older ones may be replays.
+    fn replay_horizon_us(&self, path: &PathSnapshot) -> u64 {
         // Just after a takeover, the first shard has not replaced the guard yet.
-        if self.peers().active_since.is_none() && self.env.parts[types::GroupId::First].has_role() {
-            return path.plan.security.first_horizon_us(self.env.unix_ms);
+        if self.peers().active_since.is_none() && self.env.roles[types::GroupId::First].is_active()
+        {
+            return path
+                .plan
+                .security
+                .initial_replay_cutoff_us(self.env.unix_ms);
         }
         path.replay.horizon_us()
     }
 
     /// The sending router's name in `header`, if the metadata is addressed to this router.
-    fn sender<'h>(&self, header: &Header<'h>) -> Option<&'h str> {
+    fn sender_name<'h>(&self, header: &Header<'h>) -> Option<&'h str> {
         let name = self.env.topology.plan.peers.name.as_str();
         header.router.filter(|_| header.receiver == Some(name))
     }
 
-    fn peer_session(&self, slot: Slot) -> Option<(&Session, &Peering)> {
+    fn peer_session(&self, slot: Slot) -> Option<(&Session, &SvrSessionInfo)> {
         let session = self.state.table.get(slot)?;
-        Some((session, &session.peered()?.peering))
+        Some((session, &session.svr_state()?.peering))
     }
 
-    fn peering(&self, slot: Slot) -> Option<&Peering> {
+    fn peering(&self, slot: Slot) -> Option<&SvrSessionInfo> {
         self.peer_session(slot).map(|(_, peering)| peering)
     }
 
-    /// Whether the rate limits allow a request about `key` to `peer` now.
+    /// Whether the rate limits allow sending a metadata request about the flow `key` to `peer` now.
     fn may_request(&mut self, peer: &Name, key: &FlowKey) -> bool {
-        self.state.svr.may_request(peer, key, self.env.now)
+        self.state.svr.may_request_metadata(peer, key, self.env.now)
     }
 
     /// The path that a session is on, if the configuration still has it.
     fn path_of(&self, slot: Slot) -> Option<&'a PathSnapshot> {
         let (session, peering) = self.peer_session(slot)?;
-        let view = session.view(peering.end);
+        let view = session.waypoints(peering.end);
         let interface = session.ingress_interface(peering.end.from_peer());
         let remote = (peering.peer.as_str(), view.peer.ip);
         self.peers().path_between((interface, view.own.ip), remote)
@@ -129,14 +133,14 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     /// Feeds `event` to a session's handshake state machine, and updates the counters. Returns the metadata to send to
     /// the peer, if any.
     fn step_handshake(&mut self, slot: Slot, event: Event) -> Option<MetadataMessage> {
-        let before = self.state.table.dialogue(slot).map(|it| it.state());
+        let before = self.state.table.handshake_mut(slot).map(|it| it.state());
         let step = self.state.table.step_handshake(slot, event, self.env.now);
         if let Some(note) = step.health_event
             && let Some(path) = self.path_of(slot)
         {
             path.counters.count_recovery_event(note);
         }
-        let state = self.state.table.dialogue(slot).map(|it| it.state());
+        let state = self.state.table.handshake_mut(slot).map(|it| it.state());
         if matches!(
             (event, state),
             (Event::EnableMetadata, Some(State::Resync(_))) | (Event::DatagramSessionMoved, _)
@@ -144,8 +148,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             self.state.svr.keep_monitoring(self.env.now);
         }
         match [before, state].map(|it| matches!(it, Some(State::Moving(_)))) {
-            [false, true] => self.state.svr.moves.on_sent(self.env.now),
-            [true, false] => self.state.svr.moves.on_ack(),
+            [false, true] => self.state.svr.move_window.on_sent(self.env.now),
+            [true, false] => self.state.svr.move_window.on_ack(),
             [false, false] | [true, true] => {}
         }
         step.message

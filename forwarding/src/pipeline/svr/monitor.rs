@@ -7,7 +7,7 @@ use wire::svr::{HealthCheck, TcpNumbers};
 
 use crate::peers::PathSnapshot;
 use crate::pipeline::Pipeline;
-use crate::state::offload::usage_of;
+use crate::state::offload::fast_path_usage;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -19,11 +19,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some((slot, path)) = slot.and_then(|slot| Some((slot, self.path_of(slot)?))) else {
             return false;
         };
-        self.list_session(slot);
-        if self.is_silent(slot, path) {
+        self.add_to_inventory(slot);
+        if self.is_session_inactive(slot, path) {
             self.step_handshake(slot, Event::InactivityTimeout);
         }
-        if let Some(at) = path.state.remapped_at
+        if let Some(at) = path.state.nat_remapped_at
             && path.state.supports_health_checks()
             && peers.is_recovery_enabled()
         {
@@ -31,7 +31,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         // A session that the peer has never acknowledged still sends its context with its packets.
         let was_known = self.peering(slot).is_some_and(|it| it.remote.is_some());
-        let lost_at = path.state.lost_at.max(self.missed_takeover(slot, path));
+        let lost_at = path
+            .state
+            .sessions_lost_at
+            .max(self.missed_takeover(slot, path));
         let lost = lost_at
             .filter(|_| was_known && peers.is_recovery_enabled())
             .map(Event::PeerRestarted);
@@ -41,7 +44,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return self.keep_alive(slot, path).is_some();
         };
         self.state.svr.keep_monitoring(self.env.now);
-        let state = self.state.table.dialogue(slot).map(|it| it.state());
+        let state = self.state.table.handshake_mut(slot).map(|it| it.state());
         let channel = if matches!(state, Some(State::Moving(_))) {
             self.in_band_route(slot, TcpNumbers::default())
         } else {
@@ -54,8 +57,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn missed_takeover(&self, slot: Slot, path: &PathSnapshot) -> Option<Instant> {
         let (at, (session, peering)) = (path.state.taken_over_at?, self.peer_session(slot)?);
         let inventory = &self.state.svr.inventory;
-        (!session.is_closed() && inventory.lacks(&peering.peer, peering.uuid, at, self.env.now))
-            .then_some(at)
+        (!session.is_closed()
+            && inventory.is_missing_on_peer(&peering.peer, peering.uuid, at, self.env.now))
+        .then_some(at)
     }
 
     /// Refreshes the NAT binding of a session with a health check, if that is due. The session's idle timer keeps running.
@@ -65,8 +69,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             && peering.transport() == Protocol::UDP
             && peering.remote.is_some()
             && !session.is_closed();
-        let interval = path.keepalive(peering.encrypted).filter(|_| is_needed)?;
-        let (handshake, now) = (self.state.table.dialogue(slot)?, self.env.now);
+        let interval = path
+            .keepalive_interval(peering.encrypted)
+            .filter(|_| is_needed)?;
+        let (handshake, now) = (self.state.table.handshake_mut(slot)?, self.env.now);
         handshake.take_keepalive(interval, now).then_some(())?;
         let channel = self.in_band_route(slot, TcpNumbers::default())?;
         let check = MetadataMessage::Check(HealthCheck::Request);
@@ -76,28 +82,28 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Whether nothing has arrived from the peer for the inactivity timeout. The fast path is queried only if the
     /// session looks idle here, so at most once per timeout.
-    fn is_silent(&mut self, slot: Slot, path: &PathSnapshot) -> bool {
+    fn is_session_inactive(&mut self, slot: Slot, path: &PathSnapshot) -> bool {
         let (peers, now) = (self.peers(), self.env.now);
-        let timeout = peers.plan.recovery.timeout();
+        let timeout = peers.plan.recovery.inactivity_timeout();
         let timeout = timeout.filter(|_| path.state.supports_health_checks());
         let Some((timeout, session)) = timeout.zip(self.state.table.get(slot)) else {
             return false;
         };
-        let Some(peered) = session.peered().filter(|it| it.dialogue.is_active()) else {
+        let Some(peered) = session.svr_state().filter(|it| it.handshake.is_active()) else {
             return false;
         };
         let active_since = peers.active_since.unwrap_or(now);
-        let last_received_at = peered.dialogue.last_received_at().max(active_since);
+        let last_received_at = peered.handshake.last_received_at().max(active_since);
         if now < last_received_at + timeout {
             return false;
         }
         let direction = peered.peering.end.from_peer();
         let is_offloaded = session.is_offloaded(direction);
-        let offloaded = is_offloaded.then(|| usage_of(&*self.out, session, direction));
+        let offloaded = is_offloaded.then(|| fast_path_usage(&*self.out, session, direction));
         let last_received_at = offloaded
             .and_then(|it| it.last_packet_at)
             .unwrap_or(last_received_at);
-        if let Some(handshake) = self.state.table.dialogue(slot) {
+        if let Some(handshake) = self.state.table.handshake_mut(slot) {
             handshake.record_received(last_received_at);
         }
         last_received_at + timeout <= now

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use svr::path::{Action, Event, Hello};
 use svr::{PathState, PeerPath, Status};
-use types::bfd::Control;
-use types::digest::mix;
+use types::bfd::ControlPacket;
+use types::digest::splitmix64;
 use types::{DropReason, Endpoint, FlowKey, GroupId, Name};
-use wire::svr::{Attributes, Block, Capabilities, Header, SenderId, has_cookie};
+use wire::svr::{Attributes, Capabilities, Header, MetadataBlock, SenderId, has_cookie};
 
 use crate::model::plan::Interface;
 use crate::peers::replay::ReplayGuard;
 use crate::peers::{PathCounter, PathCounters, PathSnapshot, Peers};
 use crate::pipeline::{Outcome, Packet, Pipeline};
-use crate::state::outbox::{Outbox, Stage};
+use crate::state::outbox::{Outbox, PipelineStage};
 use crate::state::steering::ShardIndex;
 
 /// How long the flows of a failed path are diverted from the fast path. That suffices to move 100,000 sessions; those
@@ -27,10 +27,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// that waited for neighbour resolution.
     pub(crate) fn maintain_paths(&mut self) {
         let (env, plan) = (self.env, &self.env.topology.plan.peers);
-        let has_role = env.parts[GroupId::First].has_role();
+        let has_role = env.roles[GroupId::First].is_active();
         let published = env.shared.peers.load();
         if !Arc::ptr_eq(&published.plan, plan) || published.active_since.is_some() != has_role {
-            let mut former = std::mem::take(&mut self.state.svr.machines);
+            let mut former = std::mem::take(&mut self.state.svr.path_machines);
             if !has_role {
                 // A node that steps down keeps its sessions, and receives their changes by replication.
                 let peers = former.iter().map(|(it, _)| &it.plan().peer);
@@ -43,12 +43,12 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let fresh = || PeerPath::new(Arc::clone(path), rand::random(), env.now);
                 let machine =
                     kept.map_or_else(|| (fresh(), None), |index| former.swap_remove(index));
-                self.state.svr.machines.push(machine);
+                self.state.svr.path_machines.push(machine);
             }
             self.publish_peers();
         }
-        for index in 0..self.state.svr.machines.len() {
-            if let Some((_, Some(control))) = self.state.svr.machines.get(index) {
+        for index in 0..self.state.svr.path_machines.len() {
+            if let Some((_, Some(control))) = self.state.svr.path_machines.get(index) {
                 self.send_hello(index, *control);
             }
         }
@@ -57,8 +57,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Runs the expired timers of the path state machines.
     pub(crate) fn tick_paths(&mut self) {
         let now = self.env.now;
-        for index in 0..self.state.svr.machines.len() {
-            let machine = self.state.svr.machines.get(index);
+        for index in 0..self.state.svr.path_machines.len() {
+            let machine = self.state.svr.path_machines.get(index);
             let deadline = machine.and_then(|(it, _)| it.next_deadline());
             if deadline.is_some_and(|due| due <= now) {
                 self.step_path(index, Event::Tick);
@@ -71,15 +71,15 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// sessions first.
     fn divert_failed_paths(&mut self) {
         let svr = &mut self.state.svr;
-        let failed = svr.machines.iter().filter_map(|(machine, _)| {
+        let failed = svr.path_machines.iter().filter_map(|(machine, _)| {
             let state = machine.state();
             let has_failed =
-                state.status == Status::Down && self.env.now < state.since + DIVERT_DURATION;
+                state.status == Status::Down && self.env.now < state.status_since + DIVERT_DURATION;
             has_failed.then(|| (machine.plan().interface, state.remote.ip))
         });
-        if failed.clone().ne(svr.diverted.iter().copied()) {
-            svr.diverted = failed.collect();
-            self.out.divert(&svr.diverted);
+        if failed.clone().ne(svr.diverted_paths.iter().copied()) {
+            svr.diverted_paths = failed.collect();
+            self.out.set_diverted_paths(&svr.diverted_paths);
         }
     }
 
@@ -91,14 +91,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Option<Result<Outcome, DropReason>> {
-        let (_, payload) = packet.ip.split(packet.frame);
-        let mut offsets = [0, wire::bfd::LEN].into_iter();
+        let (_, payload) = packet.ip.split_l4(packet.frame);
+        let mut offsets = [0, wire::bfd::PACKET_LEN].into_iter();
         let offset = offsets.find(|at| payload.get(*at..).is_some_and(has_cookie))?;
         let elsewhere = self
-            .hand_to_shard(ShardIndex(0), packet, Stage::AtOwner(*key))
+            .hand_to_shard(ShardIndex(0), packet, PipelineStage::AtOwner(*key))
             .transpose();
         Some(elsewhere.unwrap_or_else(|| {
-            let (_, payload) = packet.ip.split(packet.frame);
+            let (_, payload) = packet.ip.split_l4(packet.frame);
             self.receive_path_message(interface, key, payload, offset)
                 .map(|()| Outcome::Consumed)
         }))
@@ -113,41 +113,41 @@ impl<O: Outbox> Pipeline<'_, O> {
         payload: &[u8],
         offset: usize,
     ) -> Result<(), DropReason> {
-        const MALFORMED: DropReason = DropReason::MetadataMalformed;
-        let (bfd, metadata) = payload.split_at_checked(offset).ok_or(MALFORMED)?;
-        let block = Block::read(metadata).map_err(|_| MALFORMED)?;
-        let control = (offset > 0).then(|| wire::bfd::read(bfd)).transpose();
-        let (control, header) = (control.map_err(|_| MALFORMED)?, block.header);
+        const MALFORMED_METADATA: DropReason = DropReason::MetadataMalformed;
+        let (bfd, metadata) = payload.split_at_checked(offset).ok_or(MALFORMED_METADATA)?;
+        let block = MetadataBlock::read(metadata).map_err(|_| MALFORMED_METADATA)?;
+        let control = (offset > 0).then(|| wire::bfd::decode(bfd)).transpose();
+        let (control, header) = (control.map_err(|_| MALFORMED_METADATA)?, block.header);
         let index = self.find_path_index(interface, key, &header, control);
         let peers = self.env.shared.peers.load_full();
         let found = index.and_then(|index| Some((index, peers.paths.get(index)?)));
         let (index, path) = found.ok_or(DropReason::UnknownPeer)?;
         let clear = &mut self.state.svr.plaintext;
         let security = &path.plan.security;
-        let opened = security.open(payload, &block, self.env.unix_ms, clear);
-        opened.inspect_err(|_| path.counters.count(PathCounter::Forged))?;
+        let opened = security.verify_and_read(payload, &block, self.env.unix_ms, clear);
+        opened.inspect_err(|_| path.counters.increment(PathCounter::Forged))?;
         match (control, header.probe, header.probe_reply) {
             (Some(control), ..) => {
-                let hello = parse_hello(control, key.src, &header).ok_or(MALFORMED)?;
+                let hello = parse_hello(control, key.src, &header).ok_or(MALFORMED_METADATA)?;
                 if !self.is_fresh_hello(index, &hello) {
-                    path.counters.count(PathCounter::Stale);
+                    path.counters.increment(PathCounter::Stale);
                     return Err(DropReason::MetadataStale);
                 }
-                path.counters.count(PathCounter::ReceivedHello);
-                let machine = self.state.svr.machines.get(index);
+                path.counters.increment(PathCounter::ReceivedHello);
+                let machine = self.state.svr.path_machines.get(index);
                 if machine
                     .is_some_and(|(it, _)| control.your_discriminator == Some(it.discriminator()))
                 {
                     path.replay
-                        .advance(hello.speaker, hello.sent_us, self.env.now);
+                        .advance_horizon(hello.sender, hello.sent_us, self.env.now);
                 }
                 self.step_path(index, Event::Hello(hello));
             }
             (None, Some(probe), _) => {
-                let sent_us = header.sent_us.ok_or(MALFORMED)?;
-                let machine = self.state.svr.machines.get_mut(index);
+                let sent_us = header.sent_us.ok_or(MALFORMED_METADATA)?;
+                let machine = self.state.svr.path_machines.get_mut(index);
                 if !machine.is_some_and(|(it, _)| it.accept_probe(sent_us)) {
-                    path.counters.count(PathCounter::Stale);
+                    path.counters.increment(PathCounter::Stale);
                     return Err(DropReason::MetadataStale);
                 }
                 let header = Header {
@@ -156,16 +156,16 @@ impl<O: Outbox> Pipeline<'_, O> {
                 };
                 self.send_on_path(index, &[], header);
             }
-            (None, None, Some(probe)) => self.step_path(index, Event::Reply(probe)),
-            (None, None, None) => return Err(MALFORMED),
+            (None, None, Some(probe)) => self.step_path(index, Event::ProbeReply(probe)),
+            (None, None, None) => return Err(MALFORMED_METADATA),
         }
         Ok(())
     }
 
-    /// Whether `hello` is new for the path at `index`. A hello already received on another path must not change
-    /// this path's remote address.
+    /// Whether the BFD packet `hello` is new, rather than a replay, for the path at `index`. One already received on
+    /// another path must not change this path's remote address.
     fn is_fresh_hello(&self, index: usize, hello: &Hello) -> bool {
-        let machines = &self.state.svr.machines;
+        let machines = &self.state.svr.path_machines;
         let is_already_received = machines.iter().any(|(it, _)| it.is_replay(hello));
         machines.get(index).is_some_and(|(it, _)| {
             it.accepts_hello(hello) && (hello.from == it.state().remote || !is_already_received)
@@ -178,13 +178,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         key: &FlowKey,
         header: &Header<'_>,
-        control: Option<Control>,
+        control: Option<ControlPacket>,
     ) -> Option<usize> {
-        let machines = self.state.svr.machines.iter().map(|(it, _)| it).enumerate();
+        let machines = self
+            .state
+            .svr
+            .path_machines
+            .iter()
+            .map(|(it, _)| it)
+            .enumerate();
         let candidates = machines.filter(|(_, it)| {
             let plan = it.plan();
             (plan.interface, plan.local, Some(plan.peer.as_str()))
-                == (interface.plan.giid, key.dst.ip, self.sender(header))
+                == (interface.plan.giid, key.dst.ip, self.sender_name(header))
         });
         let named = control.and_then(|it| it.your_discriminator);
         let find = |is: &dyn Fn(&PeerPath) -> bool| candidates.clone().find(|(_, it)| is(it));
@@ -196,7 +202,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     fn step_path(&mut self, index: usize, event: Event) {
-        let Some((machine, _)) = self.state.svr.machines.get_mut(index) else {
+        let Some((machine, _)) = self.state.svr.path_machines.get_mut(index) else {
             return;
         };
         let before = machine.state();
@@ -210,8 +216,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         for action in actions {
             match action {
-                Action::Hello(control) => self.send_hello(index, control),
-                Action::Probe(probe) => {
+                Action::SendHello(control) => self.send_hello(index, control),
+                Action::SendProbe(probe) => {
                     let header = Header {
                         probe: Some(probe),
                         ..Header::default()
@@ -236,29 +242,29 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    fn send_hello(&mut self, index: usize, control: Control) {
+    fn send_hello(&mut self, index: usize, control: ControlPacket) {
         let plan = &self.env.topology.plan;
         let name = plan.peers.router.as_str().bytes();
         let [a, b, c, d, ..] = name
-            .fold(0, |sum, byte| mix(sum ^ u64::from(byte)))
+            .fold(0, |sum, byte| splitmix64(sum ^ u64::from(byte)))
             .to_be_bytes();
-        let machine = self.state.svr.machines.get(index);
+        let machine = self.state.svr.path_machines.get(index);
         let header = Header {
             capabilities: Some(Capabilities::SUPPORTED),
-            observed: machine.map(|(it, _)| it.state().remote),
-            speaker: Some(SenderId {
+            observed_source: machine.map(|(it, _)| it.state().remote),
+            sender_id: Some(SenderId {
                 cluster: u32::from_be_bytes([a, b, c, d]),
                 node: plan.node.0,
-                boot: self.env.shared.boot_id,
+                incarnation: self.env.shared.boot_id,
             }),
             restarted_ms: machine.and_then(|(it, _)| self.restart_age_ms(&it.plan().peer)),
             ..Header::default()
         };
-        let is_sent = self.send_on_path(index, &wire::bfd::write(&control), header);
+        let is_sent = self.send_on_path(index, &wire::bfd::encode(&control), header);
         self.update_path_counters(index, |it| {
             it.count_many(PathCounter::SentHello, is_sent.into());
         });
-        if let Some((_, waiting)) = self.state.svr.machines.get_mut(index) {
+        if let Some((_, waiting)) = self.state.svr.path_machines.get_mut(index) {
             *waiting = (!is_sent).then_some(control);
         }
     }
@@ -271,7 +277,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         Some(u32::try_from(age.as_millis()).unwrap_or(u32::MAX))
     }
 
-    /// Sends signed metadata, preceded by `front`, on the path at `index`. Returns whether it was sent.
+    /// Sends signed metadata, preceded by the bytes `front`, on the peer path at `index`. Returns whether it was sent.
     fn send_on_path(&mut self, index: usize, front: &[u8], header: Header<'_>) -> bool {
         let peers = self.env.shared.peers.load_full();
         let path = peers.paths.get(index);
@@ -281,8 +287,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             return false;
         };
         let svr = &mut self.state.svr;
-        svr.payload.clear();
-        svr.payload.extend(front);
+        svr.payload_buffer.clear();
+        svr.payload_buffer.extend(front);
         let sealed = svr.append_signed((self.env, path), (header, &Attributes::default()), &[]);
         sealed.is_ok() && self.send_signed(&channel)
     }
@@ -294,25 +300,25 @@ impl<O: Outbox> Pipeline<'_, O> {
         // paths, so use the latest time. Removed paths count too: with an earlier time, all of the peer's messages
         // would look stale.
         let mut met = BTreeMap::new();
-        let machines = self.state.svr.machines.iter();
-        let now = machines.map(|(it, _)| (&it.plan().peer, it.state().met_at));
+        let machines = self.state.svr.path_machines.iter();
+        let now = machines.map(|(it, _)| (&it.plan().peer, it.state().peer_process_seen_at));
         let paths = former.paths.iter();
-        let before = paths.map(|it| (&it.plan.peer, it.state.met_at));
+        let before = paths.map(|it| (&it.plan.peer, it.state.peer_process_seen_at));
         for (peer, at) in now.chain(before) {
             let latest = met.entry(peer).or_default();
             *latest = at.max(*latest);
         }
-        let has_role = env.parts[GroupId::First].has_role();
+        let has_role = env.roles[GroupId::First].is_active();
         let keeps_guards = !has_role || former.active_since.is_some();
         let kept = former.paths.iter().filter(|_| keeps_guards);
         let mut guards: BTreeMap<_, _> = kept
             .map(|it| (it.plan.peer.clone(), Arc::clone(&it.replay)))
             .collect();
         let path = |(index, plan): (usize, &Arc<svr::PathPlan>)| {
-            let machine = self.state.svr.machines.get(index);
-            let known = former.paths.iter().find(|it| it.plan.is_same(plan));
+            let machine = self.state.svr.path_machines.get(index);
+            let known = former.paths.iter().find(|it| it.plan.is_same_path(plan));
             let state = machine.map_or(PathState::unknown(plan, env.now), |(it, _)| it.state());
-            let horizon_us = plan.security.first_horizon_us(env.unix_ms);
+            let horizon_us = plan.security.initial_replay_cutoff_us(env.unix_ms);
             let guard = guards
                 .entry(plan.peer.clone())
                 .or_insert_with(|| Arc::new(ReplayGuard::new(horizon_us, env.now)));
@@ -321,7 +327,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                 replay: Arc::clone(guard),
                 mtu: known.map(|it| Arc::clone(&it.mtu)).unwrap_or_default(),
                 state: PathState {
-                    met_at: met.get(&plan.peer).map_or(state.met_at, |it| *it),
+                    peer_process_seen_at: met
+                        .get(&plan.peer)
+                        .map_or(state.peer_process_seen_at, |it| *it),
                     ..state
                 },
                 counters: known.map(|it| Arc::clone(&it.counters)).unwrap_or_default(),
@@ -333,20 +341,20 @@ impl<O: Outbox> Pipeline<'_, O> {
             active_since: has_role.then(|| former.active_since.unwrap_or(env.now)),
         }));
         self.divert_failed_paths();
-        self.out.wake_all();
+        self.out.wake_all_workers();
     }
 }
 
-fn parse_hello(control: Control, from: Endpoint, header: &Header<'_>) -> Option<Hello> {
+fn parse_hello(control: ControlPacket, from: Endpoint, header: &Header<'_>) -> Option<Hello> {
     Some(Hello {
         control,
         from,
-        speaker: header.speaker?,
+        sender: header.sender_id?,
         fresh_start_age: header
             .restarted_ms
             .map(|it| Duration::from_millis(it.into())),
         sent_us: header.sent_us?,
-        observed: header.observed,
+        observed_local: header.observed_source,
         capabilities: header.capabilities.unwrap_or_default(),
     })
 }
@@ -354,16 +362,16 @@ fn parse_hello(control: Control, from: Endpoint, header: &Header<'_>) -> Option<
 fn report_path_change(path: &PathSnapshot, before: &PathState) {
     let (peer, interface, now) = (&path.plan.peer, &path.plan.interface_name, &path.state);
     // On first contact every new router looks restarted, which is not reported.
-    if now.lost_at != before.lost_at && before.observed.is_some() {
-        path.counters.count(PathCounter::PeerLost);
+    if now.sessions_lost_at != before.sessions_lost_at && before.observed_local.is_some() {
+        path.counters.increment(PathCounter::PeerRestart);
         tracing::warn!(%peer, %interface, "peer restarted and may have lost its sessions");
     }
-    if now.remapped_at != before.remapped_at {
+    if now.nat_remapped_at != before.nat_remapped_at {
         let address = now.remote;
         tracing::info!(%peer, %interface, %address, "peer's NAT port changed");
     }
     if now.status == Status::Down && matches!(before.status, Status::Up | Status::HoldDown) {
-        path.counters.count(PathCounter::Flap);
+        path.counters.increment(PathCounter::Flap);
     }
     if now.status != before.status {
         let (address, status) = (now.remote, now.status.as_str());

@@ -1,11 +1,11 @@
 //! Authenticates packets from peers, rejects replays and finds their session.
 
 use session::table::{SessionMatch, Slot};
-use svr::Recovery;
+use svr::RecoveryDetection;
 use svr::session_handshake::{Event, MessageStamp, MetadataMessage};
 use svr::waypoint::WaypointPort;
 use types::{DropReason, FlowKey, Protocol, SvrRole};
-use wire::svr::{Block, Control, EMPTY_METADATA, Header, PORT, has_cookie};
+use wire::svr::{ControlType, EMPTY_METADATA, Header, MetadataBlock, PORT, has_cookie};
 
 use super::message::VerifiedMetadata;
 use super::send::PacketRoute;
@@ -13,8 +13,8 @@ use crate::model::plan::Interface;
 use crate::peers::replay::{ContextId, ReplayGuard};
 use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::{Outcome, Packet, Pipeline};
-use crate::state::outbox::{Outbox, Stage};
-use crate::state::steering::Arrival;
+use crate::state::outbox::{Outbox, PipelineStage};
+use crate::state::steering::SteeringMode;
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
     /// Handles a packet that has metadata, is encrypted, or arrives on waypoints without a session. Returns `None` for
@@ -33,7 +33,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .paths_at(interface.plan.giid, key.dst.ip)
             .next()?;
         let is_whole = packet.ip.fragment.is_none();
-        // This applies even if source NAT has allocated the same port.
+        // The SVR control port takes precedence, even if source NAT has allocated the same port.
         if (key.protocol, key.dst.port) == (Protocol::UDP, PORT) && is_whole {
             return self.handle_out_of_band(interface, packet, key);
         }
@@ -44,7 +44,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if let Some(elsewhere) = self.steer_if_nat_mapped(packet, key).transpose() {
             return Some(elsewhere);
         }
-        let (_, payload) = packet.ip.split(packet.frame);
+        let (_, payload) = packet.ip.split_l4(packet.frame);
         if is_whole && has_cookie(payload) && !payload.starts_with(&EMPTY_METADATA) {
             return Some(self.receive_session_metadata(interface, packet, key, None));
         }
@@ -66,7 +66,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if self.state.table.get(hit.slot)?.goes_to_peer(hit.direction) {
             return None;
         }
-        let (_, payload) = packet.ip.split(packet.frame);
+        let (_, payload) = packet.ip.split_l4(packet.frame);
         let is_marked = packet.ip.fragment.is_none() && has_cookie(payload);
         if is_marked && !payload.starts_with(&EMPTY_METADATA) {
             return Some(self.receive_session_metadata(interface, packet, key, Some(hit.slot)));
@@ -87,7 +87,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         path: &PathSnapshot,
     ) -> Result<Outcome, DropReason> {
-        if self.peers().plan.recovery == Recovery::PacketBased {
+        if self.peers().plan.recovery == RecoveryDetection::PacketBased {
             self.request_metadata(packet, key, path);
         }
         if key.protocol == Protocol::TCP || !self.state.svr.reorder_queue.has_capacity() {
@@ -106,12 +106,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
     ) -> Result<Option<Outcome>, DropReason> {
         let steering = &self.env.shared.steering;
-        let (_, payload) = packet.ip.split(packet.frame);
-        if has_cookie(payload) || steering.inside_of(key).is_none() {
+        let (_, payload) = packet.ip.split_l4(packet.frame);
+        if has_cookie(payload) || steering.inside_endpoint_of(key).is_none() {
             return Ok(None);
         }
-        let owner = steering.shard(key, Arrival::Outside);
-        self.hand_to_shard(owner, packet, Stage::AtOwner(*key))
+        let owner = steering.owner_shard(key, SteeringMode::Outside);
+        self.hand_to_shard(owner, packet, PipelineStage::AtOwner(*key))
     }
 
     /// Steers an out-of-band packet: to the first shard if it concerns a path, otherwise to the shard of its waypoint
@@ -122,8 +122,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Option<Result<Outcome, DropReason>> {
-        let (_, payload) = packet.ip.split(packet.frame);
-        let block = Block::read(payload).ok();
+        let (_, payload) = packet.ip.split_l4(packet.frame);
+        let block = MetadataBlock::read(payload).ok();
         let Some(port) = block.and_then(|it| WaypointPort::new(it.header.responder_port?)) else {
             return self.handle_path_packet(interface, packet, key);
         };
@@ -132,8 +132,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if steering.is_migrating() {
             return Some(Err(DropReason::SessionAwaited));
         }
-        let owner = steering.shard(key, Arrival::Waypoint(port.hash_bucket()));
-        match self.hand_to_shard(owner, packet, Stage::AtOwner(*key)) {
+        let owner = steering.owner_shard(key, SteeringMode::Waypoint(port.hash_bucket()));
+        match self.hand_to_shard(owner, packet, PipelineStage::AtOwner(*key)) {
             Ok(None) => Some(self.receive_session_metadata(interface, packet, key, None)),
             elsewhere => elsewhere.transpose(),
         }
@@ -152,33 +152,34 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         self.state.svr.plaintext = clear;
         let (step, context) = processed?;
         let outcome = match step {
-            NextStep::Data { hit, data, .. }
+            MetadataOutcome::Data { hit, data, .. }
                 if self.peering(hit.slot).is_some_and(|it| it.encrypted) =>
             {
                 self.receive_encrypted(packet, hit, data)
             }
-            NextStep::Data {
+            MetadataOutcome::Data {
                 hit,
                 ttl,
-                number,
+                sequence,
                 data,
             } => {
                 packet.ip.ttl = ttl;
-                match number {
-                    Some(number) => self.forward_deduplicated(packet, hit, number, data),
+                match sequence {
+                    Some(sequence) => self.forward_deduplicated(packet, hit, sequence, data),
                     None => self.forward_payload(packet, hit, data),
                 }
             }
-            NextStep::Done(outcome) => Ok(outcome),
+            MetadataOutcome::Done(outcome) => Ok(outcome),
         };
-        // A queued packet passes here again, so its context is not recorded yet.
+        // A queued packet is processed again later, so its context must not enter the replay guard yet.
         if let Some((guard, id)) = context.filter(|_| outcome != Ok(Outcome::Waiting)) {
             guard.record(id);
         }
         outcome
     }
 
-    /// Finds the path of unverified metadata, and applies the checks that need no signature verification.
+    /// Finds the peer path on which unverified metadata arrived, and applies the checks that need no signature
+    /// verification.
     fn path_of_sender(
         &self,
         interface: &Interface,
@@ -186,21 +187,21 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         matched: Option<Slot>,
     ) -> Result<&'a PathSnapshot, DropReason> {
-        let sender = self.sender(header).ok_or(DropReason::UnknownPeer)?;
+        let sender = self.sender_name(header).ok_or(DropReason::UnknownPeer)?;
         let local = (interface.plan.giid, key.dst.ip);
         let path = self.peers().path_between(local, (sender, key.src.ip));
         let path = path.ok_or(DropReason::UnknownPeer)?;
         // The cheapest check comes first, because it stops a flood of forged requests.
-        if header.control == Some(Control::EnableMetadata)
+        if header.control == Some(ControlType::EnableMetadata)
             && matched.is_none()
             && key.dst.port != PORT
         {
-            path.counters.count(PathCounter::Stale);
+            path.counters.increment(PathCounter::Stale);
             return Err(DropReason::MetadataStale);
         }
         // Otherwise an eavesdropper could deliver a copy first, or open the session from another address.
         if matched.is_none() && !path.leads_to(key.src.ip) {
-            path.counters.count(PathCounter::Stale);
+            path.counters.increment(PathCounter::Stale);
             return Err(DropReason::UnknownPeer);
         }
         Ok(path)
@@ -212,15 +213,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         matched: Option<Slot>,
         clear: &mut Vec<u8>,
-    ) -> Result<(NextStep, Option<NewContext<'a>>), DropReason> {
-        let (_, payload) = packet.ip.split(packet.frame);
-        let block = Block::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
+    ) -> Result<(MetadataOutcome, Option<PendingReplayEntry<'a>>), DropReason> {
+        let (_, payload) = packet.ip.split_l4(packet.frame);
+        let block = MetadataBlock::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
         let header = block.header;
         let path = self.path_of_sender(interface, &header, key, matched)?;
         let security = &path.plan.security;
-        let opened = security.open(payload, &block, self.env.unix_ms, clear);
+        let opened = security.verify_and_read(payload, &block, self.env.unix_ms, clear);
         let (attributes, data) =
-            opened.inspect_err(|_| path.counters.count(PathCounter::Forged))?;
+            opened.inspect_err(|_| path.counters.increment(PathCounter::Forged))?;
         let metadata = VerifiedMetadata {
             header,
             attributes,
@@ -228,26 +229,26 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             key: *key,
         };
         let context = metadata.context_id();
-        let is_inventory = header.control == Some(Control::INVENTORY);
-        let is_old = metadata.stamp().sent_us < self.horizon_us(path);
+        let is_inventory = header.control == Some(ControlType::INVENTORY);
+        let is_old = metadata.stamp().sent_us < self.replay_horizon_us(path);
         if is_inventory && is_old || context.is_some_and(|it| is_old || path.replay.has_seen(it)) {
-            path.counters.count(PathCounter::Stale);
+            path.counters.increment(PathCounter::Stale);
             return Err(DropReason::MetadataStale);
         }
         if is_inventory {
             let svr = &mut self.state.svr;
             svr.inventory.receive(&path.plan.peer, data, self.env.now);
             svr.keep_monitoring(self.env.now);
-            return Ok((NextStep::Done(Outcome::Consumed), None));
+            return Ok((MetadataOutcome::Done(Outcome::Consumed), None));
         }
         let slot = self.apply_metadata((interface, packet), &metadata, matched);
         if slot == Err(DropReason::MetadataStale) {
-            path.counters.count(PathCounter::Stale);
+            path.counters.increment(PathCounter::Stale);
         }
         let Some(slot) = slot? else {
-            return Ok((NextStep::Done(Outcome::Waiting), None));
+            return Ok((MetadataOutcome::Done(Outcome::Waiting), None));
         };
-        path.counters.count(PathCounter::MetadataRemoved);
+        path.counters.increment(PathCounter::MetadataRemoved);
         let end = self.peer_session(slot).map(|(_, peering)| peering.end);
         let carries = header.control.is_none()
             && (!metadata.is_out_of_band() || metadata.has_sequence_number());
@@ -255,14 +256,14 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let step = match end.zip(header.ttl).filter(|_| carries) {
             Some((end, ttl)) => {
                 let direction = end.from_peer();
-                NextStep::Data {
+                MetadataOutcome::Data {
                     hit: SessionMatch { slot, direction },
                     ttl,
-                    number: header.sequence.map(|it| (it, metadata.stamp())),
+                    sequence: header.sequence.map(|it| (it, metadata.stamp())),
                     data: begin..begin + data.len(),
                 }
             }
-            None => NextStep::Done(Outcome::Consumed),
+            None => MetadataOutcome::Done(Outcome::Consumed),
         };
         Ok((step, context.map(|it| (&*path.replay, it))))
     }
@@ -275,7 +276,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         metadata: &VerifiedMetadata<'_>,
         matched: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
-        let event = metadata.event().ok_or(DropReason::MetadataMalformed)?;
+        let event = metadata
+            .handshake_event()
+            .ok_or(DropReason::MetadataMalformed)?;
         let named = metadata.header.responder_port.and_then(WaypointPort::new);
         if !metadata.is_out_of_band() && named != WaypointPort::of_arriving(&metadata.key) {
             return Err(DropReason::MetadataStale);
@@ -296,8 +299,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         } else if let Some(slot) = self.find_referenced_session(metadata, matched, event) {
             slot
         } else {
-            let is_packet_based = self.peers().plan.recovery == Recovery::PacketBased;
-            if event == Event::Check && self.peers().is_recovery_enabled()
+            let is_packet_based = self.peers().plan.recovery == RecoveryDetection::PacketBased;
+            if event == Event::HealthCheckReceived && self.peers().is_recovery_enabled()
                 || event == Event::PlainPacket && is_packet_based && !metadata.is_out_of_band()
             {
                 self.request_metadata(packet, &metadata.key, metadata.path);
@@ -312,7 +315,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             }
             return Ok(Some(slot));
         }
-        let handshake = self.state.table.dialogue(slot);
+        let handshake = self.state.table.handshake_mut(slot);
         if !handshake.is_some_and(|it| it.accept_if_newest(metadata.stamp())) {
             // Packets can be reordered or delayed. The data of an outdated one is forwarded, but its metadata is
             // ignored.
@@ -329,7 +332,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         Ok(Some(slot))
     }
 
-    /// Finds the existing session that metadata without a full context refers to.
+    /// Finds the existing SVR session that metadata refers to when it does not carry a full session context.
     fn find_referenced_session(
         &self,
         metadata: &VerifiedMetadata<'_>,
@@ -348,13 +351,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             (Event::EnableMetadata, Some(uuid)) => uuid == peering.uuid,
             (Event::PlainPacket, uuid) => {
                 uuid == Some(peering.uuid)
-                    && metadata.context() == Some((peering.end, peering.context))
+                    && metadata.role_and_flow() == Some((peering.end, peering.context))
             }
             (Event::WaypointsAbandoned, uuid) => {
-                uuid == Some(peering.uuid) && metadata.attributes.moves > Some(peering.moves)
+                uuid == Some(peering.uuid)
+                    && metadata.attributes.waypoint_moves > Some(peering.moves)
             }
             (_, uuid) => {
-                (uuid, metadata.attributes.moves) == (Some(peering.uuid), Some(peering.moves))
+                (uuid, metadata.attributes.waypoint_moves)
+                    == (Some(peering.uuid), Some(peering.moves))
             }
         };
         (is_match && peering.peer == metadata.path.plan.peer).then_some(slot)
@@ -372,7 +377,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             if !self.peers().is_recovery_enabled() && !metadata.is_out_of_band() {
                 return Err(DropReason::MetadataStale);
             }
-            metadata.path.counters.count(PathCounter::ReceivedEnable);
+            metadata
+                .path
+                .counters
+                .increment(PathCounter::ReceivedEnableMetadata);
         } else if event != Event::WaypointsAbandoned {
             self.state.table.update_peering(slot, |it| {
                 it.remote = metadata.remote_state(it.end).or(it.remote);
@@ -384,7 +392,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let Some(signal) = self.step_handshake(slot, event) else {
             return Ok(());
         };
-        let numbers = metadata.header.numbers;
+        let numbers = metadata.header.tcp_numbers;
         let reply_route = match numbers.filter(|_| signal == MetadataMessage::Context) {
             Some(numbers) => self
                 .path_of(slot)
@@ -398,17 +406,17 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 }
 
-/// A context to be recorded once its packet has been handled.
-type NewContext<'a> = (&'a ReplayGuard, ContextId);
+/// The ID of a received SVR session context, and the replay guard that records it once its packet has been handled.
+type PendingReplayEntry<'a> = (&'a ReplayGuard, ContextId);
 
-/// The work that remains after metadata has been processed.
-enum NextStep {
-    /// Forward the range `data` of the payload in the session, with this TTL.
+/// What to do with a packet after its SVR metadata has been processed.
+enum MetadataOutcome {
+    /// Forward the byte range `data` of the payload on session `hit`, with the TTL `ttl`.
     Data {
         hit: SessionMatch,
         ttl: u8,
-        /// The sequence number of a duplicated packet.
-        number: Option<(u64, MessageStamp)>,
+        /// The sequence number and send stamp that deduplicate a packet sent over two paths.
+        sequence: Option<(u64, MessageStamp)>,
         data: core::ops::Range<usize>,
     },
     Done(Outcome),

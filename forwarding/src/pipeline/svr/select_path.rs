@@ -1,20 +1,20 @@
 //! Selects the path and waypoints of a session, at setup and after a plan or path change.
 
-use session::policy::{Ingress, Route, Verdict};
+use session::policy::{PolicyIngress, Route, Verdict};
 use session::table::{Hops, Session, Slot};
 use svr::session_handshake::{Event, MetadataMessage};
 use svr::waypoint::WaypointPort;
 use svr::{PathPreference, Status};
 use types::peering::WaypointPair;
-use types::{Direction, DropReason, Endpoint, FlowKey, Hop, Peering, Protocol, SvrRole};
+use types::{Direction, DropReason, Endpoint, FlowKey, Hop, Protocol, SvrRole, SvrSessionInfo};
 use wire::svr::TcpNumbers;
 
 use crate::model::plan::Interface;
 use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::classify::SessionSetup;
-use crate::pipeline::decision::{CurrentPath, Delivery, ingress};
+use crate::pipeline::decision::{CurrentPath, Delivery, ingress_of};
 use crate::pipeline::revalidate::source_nat_address_of;
-use crate::pipeline::{Pipeline, Revalidated};
+use crate::pipeline::{Pipeline, RevalidationResult};
 use crate::state::local::shard_limit;
 use crate::state::outbox::Outbox;
 
@@ -39,7 +39,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 DropReason::WaypointConflict
             }));
         };
-        let peering = Peering {
+        let peering = SvrSessionInfo {
             end: SvrRole::Initiator,
             peer: path.plan.peer.clone(),
             uuid: random_uuid(),
@@ -53,57 +53,61 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         Ok(SessionSetup {
             ingress: interface.plan.giid,
             forward: *key,
-            reverse: view.arriving(peering.transport()),
+            reverse: view.inbound_key(peering.transport()),
             hops: Hops { forward, reverse },
             peering: Some(Box::new(peering)),
         })
     }
 
     /// Revalidates an SVR session against the plan and the path states, and moves it to other waypoints if necessary.
-    pub(in crate::pipeline) fn revalidate_peer_session(&mut self, slot: Slot) -> Revalidated {
+    pub(in crate::pipeline) fn revalidate_peer_session(
+        &mut self,
+        slot: Slot,
+    ) -> RevalidationResult {
         // The first shard or this one has not applied the new plan yet. The session is revalidated again once both
         // have.
         if !std::sync::Arc::ptr_eq(&self.peers().plan, &self.env.topology.plan.peers) {
-            return Revalidated::Unchanged;
+            return RevalidationResult::Unchanged;
         }
         let result = match self.peer_session(slot).map(|(_, peering)| peering.end) {
             Some(SvrRole::Initiator) => self.revalidate_as_initiator(slot),
             Some(SvrRole::Responder) => self.revalidate_as_responder(slot),
             None => None,
         };
-        result.unwrap_or(Revalidated::Ended)
+        result.unwrap_or(RevalidationResult::Ended)
     }
 
-    /// Classifies a session again. Returns `None` if it is denied, or if its encryption would change.
-    fn verdict_of<'v>(
+    /// Evaluates the policy for an existing SVR session again. Returns `None` if the session is denied, or if its
+    /// encryption would change.
+    fn reclassify_session<'v>(
         &self,
         session: &Session,
-        from: &Ingress<'v>,
+        from: &PolicyIngress<'v>,
         current: Option<CurrentPath>,
     ) -> Option<(Verdict<'v>, Delivery<'v>)>
     where
         'a: 'v,
     {
-        let (env, context) = (self.env, session.context());
+        let (env, context) = (self.env, session.original_key());
         let (verdict, delivery) = env.decider().decide_peered(from, &context, current).ok()?;
-        let encrypts = self.encrypts(verdict.service);
+        let encrypts = self.is_encrypted_service(verdict.service);
         (encrypts == session.is_encrypted() && (!encrypts || verdict.service == session.service()))
             .then_some((verdict, delivery))
     }
 
-    fn revalidate_as_initiator(&mut self, slot: Slot) -> Option<Revalidated> {
+    fn revalidate_as_initiator(&mut self, slot: Slot) -> Option<RevalidationResult> {
         let env = self.env;
         let (session, peering) = self.peer_session(slot)?;
         let (context, current_hops) = (peering.context, session.hops());
         let home = env
             .topology
             .by_giid(session.ingress_interface(Direction::Forward))?;
-        let (verdict, _) = self.verdict_of(session, &ingress(home), None)?;
-        let Route::Peers(preference) = verdict.route else {
+        let (verdict, _) = self.reclassify_session(session, &ingress_of(home), None)?;
+        let Route::SvrPeers(preference) = verdict.route else {
             return None;
         };
         let reverse = env.decider().reverse_hop(home, &context);
-        let reverse = reverse.unwrap_or(current_hops.reverse.closed());
+        let reverse = reverse.unwrap_or(current_hops.reverse.unrouted());
         let present = self.path_of(slot);
         // A session leaves a failed path even if the other paths are at their waypoint limit.
         let is_gone = present
@@ -119,21 +123,23 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 preference.should_move((&from.plan, &from.state), (&to.plan, &to.state))
             })
         };
-        let remote = session.view(SvrRole::Initiator).peer.ip;
+        let remote = session.waypoints(SvrRole::Initiator).peer.ip;
         let has_roamed =
             |it: &&PathSnapshot| it.state.status == Status::Up && it.state.remote.ip != remote;
         if let Some(to) = best.filter(leaves).or(present.filter(has_roamed)) {
             let moved = self.move_to_path(slot, (to, preference), reverse);
-            return Some(moved.map_or(Revalidated::Unchanged, |()| Revalidated::WaypointsChanged));
+            return Some(moved.map_or(RevalidationResult::Unchanged, |()| {
+                RevalidationResult::WaypointsChanged
+            }));
         }
         let present = present.filter(|it| preference.allows(&it.plan))?;
         let forward = self.hop_on(present, &session.outgoing_key(Direction::Forward));
-        let forward = forward.unwrap_or(current_hops.forward.closed());
+        let forward = forward.unwrap_or(current_hops.forward.unrouted());
         let second = self.choose_duplicate_path(preference, &context, present);
         // A node that has just taken over has not yet learned the IDs of its paths.
         let are_paths_known = || {
             self.peers()
-                .usable(peering.peer.as_str())
+                .usable_paths(peering.peer.as_str())
                 .all(|it| it.state.status != Status::Unknown)
         };
         if second != peering.duplicate_path && !is_gone && are_paths_known() {
@@ -142,20 +148,21 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 .update_peering(slot, |it| it.duplicate_path = second);
             self.announce_context(slot, present);
         }
-        Some(compare_hops(current_hops, Hops { forward, reverse }))
+        Some(reroute_if_changed(current_hops, Hops { forward, reverse }))
     }
 
-    fn revalidate_as_responder(&mut self, slot: Slot) -> Option<Revalidated> {
+    fn revalidate_as_responder(&mut self, slot: Slot) -> Option<RevalidationResult> {
         let (session, peering) = self.peer_session(slot)?;
         let (context, current_hops) = (peering.context, session.hops());
-        let from = Ingress {
+        let from = PolicyIngress {
             interface: session.ingress_interface(Direction::Forward),
             tenant: session.tenant(),
         };
-        let (_, delivery) = self.verdict_of(session, &from, Some(CurrentPath::of(session)))?;
+        let (_, delivery) =
+            self.reclassify_session(session, &from, Some(CurrentPath::of_session(session)))?;
         let forward = match self.env.peer_egress(&delivery, &context) {
             Ok((hop, external)) if external == source_nat_address_of(session) => hop,
-            Err(DropReason::NoRoute) => current_hops.forward.closed(),
+            Err(DropReason::NoRoute) => current_hops.forward.unrouted(),
             Ok(_) | Err(_) => return None,
         };
         let path = self.path_of(slot);
@@ -175,7 +182,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             Event::PathDown
         };
         self.step_handshake(slot, event);
-        Some(compare_hops(current_hops, Hops { forward, reverse }))
+        Some(reroute_if_changed(current_hops, Hops { forward, reverse }))
     }
 
     fn move_to_path(
@@ -205,7 +212,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 far.view = view.mirrored();
             }
         });
-        to.counters.count(PathCounter::SessionMoved);
+        to.counters.increment(PathCounter::SessionMoved);
         if transport != Protocol::TCP {
             self.announce_context(slot, to);
             return Some(());
@@ -219,7 +226,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         Some(())
     }
 
-    /// Sends the session's context on its waypoints. The monitor retransmits it until it is acknowledged.
+    /// Sends an SVR session's context to the peer in band. The session monitor retransmits it until it is acknowledged.
     fn announce_context(&mut self, slot: Slot, path: &PathSnapshot) {
         self.step_handshake(slot, Event::DatagramSessionMoved);
         if let Some(channel) = self.in_band_route(slot, TcpNumbers::default()) {
@@ -238,46 +245,46 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let paths = self.peers().paths.iter();
         let paths = paths.filter(|path| path.plan.local.is_ipv4() == is_v4 && is_candidate(path));
         let paths = paths.map(|path| (path, &*path.plan, &path.state));
-        preference.choose(paths, WaypointPort::of(context).get() / 2)
+        preference.choose_path(paths, WaypointPort::of(context).get() / 2)
     }
 
-    /// Whether this shard has less than its share of a path's `max-way-points`.
+    /// Whether this shard has initiated fewer sessions on `path` than its share of the `max-way-points` limit.
     fn has_free_waypoints(&self, path: &PathSnapshot) -> bool {
         let ends = (path.plan.local, path.state.remote.ip);
         let taken = self.state.table.initiated_count(ends);
-        taken < shard_limit(path.plan.max_waypoints, self.state.shards)
+        taken < shard_limit(path.plan.max_waypoints, self.state.shard_count)
     }
 
-    /// Allocates free waypoints on `path`, and finds the next hop. Checking this shard's table suffices, because it
-    /// holds all sessions of the hash bucket.
+    /// Allocates a free pair of waypoint ports on `path`, and finds the next hop. Checking this shard's table suffices,
+    /// because it holds all sessions of the hash bucket.
     fn allocate_waypoints(
         &mut self,
         path: &PathSnapshot,
         context: &FlowKey,
         transport: Protocol,
     ) -> Result<(WaypointPair, Hop), DropReason> {
-        let waypoint_port = WaypointPort::of(context).within(&path.plan.ports);
+        let waypoint_port = WaypointPort::of(context).fit_into_range(&path.plan.responder_ports);
         let waypoint_port = waypoint_port.ok_or(DropReason::WaypointConflict)?;
         let view = |port| WaypointPair {
             own: Endpoint::new(path.plan.local, port),
             peer: Endpoint::new(path.state.remote.ip, waypoint_port.get()),
         };
         let (table, steering) = (&self.state.table, &self.env.shared.steering);
-        let port = self.state.svr.ports.take(|port| {
-            let key = view(port).arriving(transport);
-            table.lookup(&key).is_none() && steering.inside_of(&key).is_none()
+        let port = self.state.svr.initiator_ports.allocate(|port| {
+            let key = view(port).inbound_key(transport);
+            table.lookup(&key).is_none() && steering.inside_endpoint_of(&key).is_none()
         });
         let view = view(port.ok_or(DropReason::WaypointConflict)?);
-        let hop = self.hop_on(path, &view.arriving(transport).reversed());
+        let hop = self.hop_on(path, &view.inbound_key(transport).reversed());
         Ok((view, hop.ok_or(DropReason::NoRoute)?))
     }
 }
 
-fn compare_hops(current_hops: Hops, wanted: Hops) -> Revalidated {
+fn reroute_if_changed(current_hops: Hops, wanted: Hops) -> RevalidationResult {
     if wanted == current_hops {
-        Revalidated::Unchanged
+        RevalidationResult::Unchanged
     } else {
-        Revalidated::Rerouted(wanted)
+        RevalidationResult::Rerouted(wanted)
     }
 }
 

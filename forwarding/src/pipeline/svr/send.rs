@@ -7,8 +7,8 @@
 use session::table::Slot;
 use svr::session_handshake::MetadataMessage;
 use types::{DropReason, Endpoint, FlowKey, Hop, MacAddr, Protocol, SvrRole};
-use wire::build::{FrameParts, Segment, remake};
-use wire::svr::{Attributes, Control, Header, PORT, TcpNumbers};
+use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame};
+use wire::svr::{Attributes, ControlType, Header, PORT, TcpNumbers};
 use wire::{IpPacket, Payload};
 
 use super::GLOBAL_TENANT;
@@ -20,9 +20,9 @@ use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::state::svr::SvrState;
 
-/// The TTL of packets with signed metadata. No forwarded packet has it, so a receiver's GRO never merges the two kinds,
-/// which would put metadata in the middle of a stream.
-pub(super) const SIGNED_TTL: u8 = 255;
+/// The TTL of packets with signed SVR metadata. It differs from that of every forwarded packet, so that a receiver's
+/// GRO never merges the two kinds and puts metadata in the middle of a stream.
+pub(super) const SIGNED_METADATA_TTL: u8 = 255;
 /// The TOS byte of out-of-band packets: internetwork control (CS6).
 const TOS_CONTROL: u8 = 0xc0;
 
@@ -33,29 +33,29 @@ pub(super) struct PacketRoute {
     pub(super) dst_mac: MacAddr,
     pub(super) src_mac: MacAddr,
     pub(super) key: FlowKey,
-    pub(super) numbers: TcpNumbers,
+    pub(super) tcp_numbers: TcpNumbers,
     pub(super) tos: u8,
 }
 
 impl PacketRoute {
-    /// The route of a reply to `ip`. `None` for a TCP SYN or RST, which has no usable sequence numbers, and for a
-    /// non-first fragment.
+    /// The headers and egress of a reply to the packet `ip`. `None` for a TCP SYN or RST, which has no usable sequence
+    /// numbers, and for a non-first fragment.
     pub(super) fn reply_to(ingress: PortIndex, ip: &IpPacket) -> Option<Self> {
         Some(Self {
             egress: ingress,
             dst_mac: ip.src_mac,
             src_mac: ip.dst_mac,
             key: ip.flow_key()?.reversed(),
-            numbers: tcp_numbers(ip)?.reversed(),
+            tcp_numbers: tcp_numbers(ip)?.reversed(),
             tos: ip.tos,
         })
     }
 
     /// Describes a frame with this route's addresses and the given content.
-    pub(super) const fn frame<'d>(
+    pub(super) const fn frame_parts<'d>(
         &self,
         ttl: u8,
-        segment: Segment<'d>,
+        segment: TcpHeaderSource<'d>,
         data: &'d [u8],
     ) -> FrameParts<'d> {
         FrameParts {
@@ -83,7 +83,7 @@ pub(super) fn tcp_numbers(ip: &IpPacket) -> Option<TcpNumbers> {
 }
 
 impl SvrState {
-    /// Appends signed metadata and `data` to the payload.
+    /// Appends signed SVR metadata, followed by `data`, to the outgoing payload buffer.
     pub(super) fn append_signed(
         &mut self,
         (env, path): (&BatchEnv, &PathSnapshot),
@@ -97,14 +97,20 @@ impl SvrState {
             ..header
         };
         let (security, parts) = (&path.plan.security, (&header, attributes));
-        let sealed = security.seal(&mut self.payload, parts, data, env.unix_ms, rand::random());
+        let sealed = security.write_signed(
+            &mut self.payload_buffer,
+            parts,
+            data,
+            env.unix_ms,
+            rand::random(),
+        );
         sealed.map_err(|_| DropReason::MetadataMalformed)
     }
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Builds the signed payload that carries `signal` about a session, followed by `data`. `header` has the per-packet
-    /// fields.
+    /// Fills the payload buffer with signed SVR metadata of the kind `signal` about a session, followed by `data`.
+    /// `header` has the per-packet fields.
     pub(super) fn build_payload(
         &mut self,
         (slot, path): (Slot, &PathSnapshot),
@@ -113,13 +119,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         data: &[u8],
     ) -> Result<(), DropReason> {
         let session = self.state.table.get(slot).ok_or(DropReason::NoRoute)?;
-        let peering = &session.peered().ok_or(DropReason::NoRoute)?.peering;
-        let view = session.view(peering.end);
+        let peering = &session.svr_state().ok_or(DropReason::NoRoute)?.peering;
+        let view = session.waypoints(peering.end);
         header.responder_port = Some(view.responder_port(peering.end));
         let mut attributes = Attributes {
             uuid: Some(peering.uuid),
             encrypted: peering.encrypted,
-            moves: Some(peering.moves),
+            waypoint_moves: Some(peering.moves),
             ..Attributes::default()
         };
         // Out of band, only this flow key identifies the session.
@@ -127,11 +133,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             SvrRole::Initiator => attributes.forward = Some(peering.context),
             SvrRole::Responder => attributes.reverse = Some(peering.context.reversed()),
         }
-        attributes.your_view = peering.remote.map(|far| far.view);
-        attributes.my_view = Some(view);
-        attributes.translated = match peering.end {
+        attributes.receiver_view = peering.remote.map(|far| far.view);
+        attributes.sender_view = Some(view);
+        attributes.translated_source = match peering.end {
             SvrRole::Initiator => peering.remote.and_then(|far| far.translated),
-            SvrRole::Responder => session.mapping().map(|(_, outside)| outside),
+            SvrRole::Responder => session.source_nat_mapping().map(|(_, outside)| outside),
         };
         match signal {
             MetadataMessage::Context => {
@@ -140,24 +146,28 @@ impl<O: Outbox> Pipeline<'_, O> {
                 attributes.service = Some(session.service().as_str());
                 attributes.source_router = Some(self.env.topology.plan.peers.name.as_str());
                 attributes.security_policy = Some(path.plan.security.name.as_str());
-                attributes.pathway = Some(path.plan.interface_name.as_str());
+                attributes.path_name = Some(path.plan.interface_name.as_str());
                 let idle = u32::try_from(session.idle_timeout().as_secs()).ok();
                 attributes.remaining_s = idle.filter(|_| session.is_confirmed_by_peer());
                 attributes.duplicate_path = peering.duplicate_path;
                 let is_opening = session.tcp_state() == Some(types::TcpState::SynSent);
                 attributes.syn = (peering.encrypted && is_opening).then_some(());
             }
-            MetadataMessage::Acknowledgement => header.control = Some(Control::DisableMetadata),
+            MetadataMessage::Acknowledgement => header.control = Some(ControlType::DisableMetadata),
             MetadataMessage::Check(check) => header.health_check = Some(check),
-            MetadataMessage::SessionExists => header.control = Some(Control::SessionExists),
-            MetadataMessage::EnableMetadata => header.control = Some(Control::EnableMetadata),
+            MetadataMessage::SessionExists => header.control = Some(ControlType::SessionExists),
+            MetadataMessage::EnableMetadata => header.control = Some(ControlType::EnableMetadata),
             MetadataMessage::SequenceNumber(number) => {
                 header.sequence = Some(number);
-                (attributes.moves, attributes.my_view, attributes.your_view) = (None, None, None);
+                (
+                    attributes.waypoint_moves,
+                    attributes.sender_view,
+                    attributes.receiver_view,
+                ) = (None, None, None);
             }
         }
         let svr = &mut self.state.svr;
-        svr.payload.clear();
+        svr.payload_buffer.clear();
         svr.append_signed((self.env, path), (header, &attributes), data)
     }
 
@@ -169,26 +179,31 @@ impl<O: Outbox> Pipeline<'_, O> {
         route: &PacketRoute,
     ) -> bool {
         let header = Header {
-            control: Some(Control::KeepAlive),
-            numbers: (message == MetadataMessage::EnableMetadata).then_some(route.numbers),
+            control: Some(ControlType::KeepAlive),
+            tcp_numbers: (message == MetadataMessage::EnableMetadata).then_some(route.tcp_numbers),
             ..Header::default()
         };
         let built = self.build_payload((slot, path), message, header, &[]);
         let is_sent = built.is_ok() && self.send_signed(route);
         if is_sent {
-            path.counters.count(PathCounter::MetadataAdded);
+            path.counters.increment(PathCounter::MetadataAdded);
         }
         is_sent
     }
 
-    /// Sends the signed payload in the payload buffer. Returns whether a frame could be built.
+    /// Sends the payload buffer, which holds signed SVR metadata, in a new frame. Returns whether the frame could be
+    /// built.
     pub(super) fn send_signed(&mut self, route: &PacketRoute) -> bool {
         let state = &mut *self.state;
-        let frame = route.frame(SIGNED_TTL, Segment::Own(route.numbers), &state.svr.payload);
-        let is_made = remake(&mut state.scratch, &frame).is_some();
+        let frame = route.frame_parts(
+            SIGNED_METADATA_TTL,
+            TcpHeaderSource::Generated(route.tcp_numbers),
+            &state.svr.payload_buffer,
+        );
+        let is_made = rebuild_frame(&mut state.frame_buffer, &frame).is_some();
         if is_made {
             self.out
-                .transmit(route.egress, &state.scratch, Offload::None);
+                .transmit(route.egress, &state.frame_buffer, Offload::None);
         }
         is_made
     }
@@ -208,12 +223,19 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The in-band route of a session, between its waypoints.
-    pub(super) fn in_band_route(&mut self, slot: Slot, numbers: TcpNumbers) -> Option<PacketRoute> {
+    pub(super) fn in_band_route(
+        &mut self,
+        slot: Slot,
+        tcp_numbers: TcpNumbers,
+    ) -> Option<PacketRoute> {
         let (session, peering) = self.peer_session(slot)?;
         let direction = peering.end.to_peer();
         let channel =
             self.resolve_route(session.hop(direction), session.outgoing_key(direction))?;
-        Some(PacketRoute { numbers, ..channel })
+        Some(PacketRoute {
+            tcp_numbers,
+            ..channel
+        })
     }
 
     /// The route for packets with `key` through `hop`. If the neighbour is unresolved, requests its resolution and
@@ -230,7 +252,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             dst_mac: known.use_mac(),
             src_mac: self.env.source_mac(egress, mac),
             key,
-            numbers: TcpNumbers::default(),
+            tcp_numbers: TcpNumbers::default(),
             tos: 0,
         })
     }

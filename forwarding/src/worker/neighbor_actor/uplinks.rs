@@ -5,10 +5,11 @@ use types::Instant;
 use super::{EventOrigin, NeighborActor};
 use crate::io::port::Offload;
 use crate::model::routing::ProbeTarget;
-use crate::neighbors::path_probes::ECHO_ID;
+use crate::neighbors::path_probes::PROBE_ECHO_ID;
 
 impl NeighborActor {
-    /// Pings the targets that are due. The source is the shared address, so only the active node probes a shared interface.
+    /// Sends the ICMP reachability probes of service paths that are due. On a shared interface only the active node
+    /// probes, because the source is the virtual address.
     pub(super) fn probe_paths(&mut self, now: Instant) {
         let routing = self.shared.routing.load_full();
         let parts = self.gates.forwarding_states();
@@ -17,7 +18,7 @@ impl NeighborActor {
         let targets: Vec<_> = all
             .filter(|(target, _)| {
                 let interface = self.topology.by_giid(target.hop.interface);
-                interface.is_some_and(|it| !it.plan.shared || parts[it.plan.group].has_role())
+                interface.is_some_and(|it| !it.plan.shared || parts[it.plan.group].is_active())
             })
             .collect();
         for (target, _) in &targets {
@@ -26,9 +27,13 @@ impl NeighborActor {
                 Some(_) => neighbor::Event::Used { interface, ip },
                 None => neighbor::Event::Needed { interface, ip },
             };
-            self.feed(event, EventOrigin::Local, now);
+            self.handle_neighbor_event(event, EventOrigin::Local, now);
         }
-        let due = self.shared.path_probes.lock().round(&targets, now);
+        let due = self
+            .shared
+            .path_probes
+            .lock()
+            .take_due_probes(&targets, now);
         for (target, sequence) in due {
             // A probe that cannot be sent counts as lost.
             self.send_probe(target, sequence);
@@ -49,9 +54,9 @@ impl NeighborActor {
             .ip;
         let from = (interface.forwarding_mac(address), source);
         let to = (self.machine.lookup(hop.interface, hop.neighbor)?, address);
-        wire::build::echo_request(&mut self.state.scratch, from, to, (ECHO_ID, sequence))?;
-        self.senders
-            .queue(interface.port, &self.state.scratch, Offload::None);
+        wire::build::echo_request(&mut self.state.scratch, from, to, (PROBE_ECHO_ID, sequence))?;
+        self.tx_ports
+            .queue_frame(interface.port, &self.state.scratch, Offload::None);
         Some(())
     }
 
@@ -59,10 +64,13 @@ impl NeighborActor {
         let parts = self.gates.forwarding_states();
         for interface in &self.topology.interfaces {
             let part = parts[interface.plan.group];
-            let epoch = part.epoch().filter(|_| part.has_role());
-            self.state.announcements.round(interface, epoch, |frame| {
-                self.senders.queue(interface.port, frame, Offload::None);
-            });
+            let epoch = part.epoch().filter(|_| part.is_active());
+            self.state
+                .nat_announcements
+                .send_due(interface, epoch, |frame| {
+                    self.tx_ports
+                        .queue_frame(interface.port, frame, Offload::None);
+                });
         }
     }
 }

@@ -15,20 +15,21 @@ const LOST_AFTER_ATTEMPTS: u8 = 3;
 pub enum State {
     /// The initiator's packets carry the context, because the session is new or has new waypoints.
     Opening,
-    /// Like `Opening`, but the context is also sent in packets of its own, because only the responder may have traffic.
-    Moving(Retries),
-    /// The responder's packets carry the context.
+    /// The session has new waypoints. The initiator sends its context in data packets and also in packets of its own,
+    /// because only the responder may have traffic.
+    Moving(RetryState),
+    /// The responder has accepted the session, and its packets carry its context until the handshake completes.
     Answering,
     /// The handshake is complete, and packets carry no metadata.
     Active,
     /// Nothing was received from the peer within the inactivity timeout.
     Suspect,
     /// Health checks are being sent to test whether the peer still has the session.
-    Probing(Retries),
+    Probing(RetryState),
     /// The peer has lost the session, and the context is being sent again.
-    Resync(Retries),
+    Resync(RetryState),
     /// The responder's path is down, and only the initiator can choose another.
-    Stranded,
+    ResponderPathDown,
     /// The initiator has chosen another path, and needs the sequence numbers of a TCP segment to move the session
     /// there.
     AwaitingMove,
@@ -36,10 +37,10 @@ pub enum State {
 
 /// The retry state of a request that has had no reply.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Retries {
-    pub(super) since: Instant,
-    pub(super) next: Instant,
-    pub(super) count: u8,
+pub struct RetryState {
+    pub(super) started_at: Instant,
+    pub(super) next_retry_at: Instant,
+    pub(super) attempts: u8,
 }
 
 impl State {
@@ -58,27 +59,27 @@ impl State {
             Self::Moving(_) => "moving",
             Self::Probing(_) => "probing",
             Self::Resync(_) => "resync",
-            Self::Stranded | Self::AwaitingMove => "stranded",
+            Self::ResponderPathDown | Self::AwaitingMove => "stranded",
         }
     }
 }
 
-impl Retries {
+impl RetryState {
     pub(super) fn first(now: Instant, wait: Duration) -> Self {
         Self {
-            since: now,
-            next: now + wait,
-            count: 1,
+            started_at: now,
+            next_retry_at: now + wait,
+            attempts: 1,
         }
     }
 
     pub(super) fn record_retry(&mut self, next: Instant) -> Option<HealthEvent> {
-        self.next = next;
-        self.count = self.count.saturating_add(1);
-        (self.count == LOST_AFTER_ATTEMPTS + 1).then_some(HealthEvent::Lost)
+        self.next_retry_at = next;
+        self.attempts = self.attempts.saturating_add(1);
+        (self.attempts == LOST_AFTER_ATTEMPTS + 1).then_some(HealthEvent::Lost)
     }
 
     const fn is_exhausted(self) -> bool {
-        self.count > LOST_AFTER_ATTEMPTS
+        self.attempts > LOST_AFTER_ATTEMPTS
     }
 }

@@ -54,11 +54,11 @@ impl FrameBuilder {
     }
 
     pub(crate) fn udp(&self, src_port: u16, dst_port: u16, data: &[u8]) -> Vec<u8> {
-        self.ip(UDP, &self.datagram(src_port, dst_port, data))
+        self.ip_frame(UDP, &self.udp_datagram(src_port, dst_port, data))
     }
 
     /// A UDP datagram without its IP header, to be cut into fragments.
-    pub(crate) fn datagram(&self, src_port: u16, dst_port: u16, data: &[u8]) -> Vec<u8> {
+    pub(crate) fn udp_datagram(&self, src_port: u16, dst_port: u16, data: &[u8]) -> Vec<u8> {
         let mut message = Vec::new();
         message.extend(src_port.to_be_bytes());
         message.extend(dst_port.to_be_bytes());
@@ -87,7 +87,7 @@ impl FrameBuilder {
         message.extend(data);
         let sum = self.transport_checksum(TCP, &message);
         message[16..18].copy_from_slice(&sum);
-        self.ip(TCP, &message)
+        self.ip_frame(TCP, &message)
     }
 
     /// Builds an ICMP or `ICMPv6` echo request or reply.
@@ -113,15 +113,15 @@ impl FrameBuilder {
             IpAddr::V6(_) => 58,
         };
         let sum = match self.src {
-            IpAddr::V4(_) => checksum(&[&message]),
+            IpAddr::V4(_) => internet_checksum(&[&message]),
             IpAddr::V6(_) => self.transport_checksum(protocol, &message),
         };
         message[2..4].copy_from_slice(&sum);
-        self.ip(protocol, &message)
+        self.ip_frame(protocol, &message)
     }
 
     /// Builds the Ethernet frame around a transport message or a fragment of one.
-    pub(crate) fn ip(&self, protocol: u8, message: &[u8]) -> Vec<u8> {
+    pub(crate) fn ip_frame(&self, protocol: u8, message: &[u8]) -> Vec<u8> {
         let mut frame = Vec::new();
         frame.extend(self.dst_mac.0);
         frame.extend(self.src_mac.0);
@@ -137,7 +137,7 @@ impl FrameBuilder {
                 header.extend([self.ttl, protocol, 0, 0]);
                 header.extend(src.octets());
                 header.extend(dst.octets());
-                let sum = checksum(&[&header]);
+                let sum = internet_checksum(&[&header]);
                 header[10..12].copy_from_slice(&sum);
                 frame.extend(header);
             }
@@ -164,12 +164,12 @@ impl FrameBuilder {
         }
         pseudo.extend(u32::try_from(message.len()).unwrap().to_be_bytes());
         pseudo.extend([0, 0, 0, protocol]);
-        checksum(&[&pseudo, message])
+        internet_checksum(&[&pseudo, message])
     }
 }
 
 /// The Internet checksum as specified in RFC 1071: a sum of 16-bit words, with the carries folded at the end.
-fn checksum(parts: &[&[u8]]) -> [u8; 2] {
+fn internet_checksum(parts: &[&[u8]]) -> [u8; 2] {
     let mut sum = 0_u32;
     for part in parts {
         for pair in part.chunks(2) {
@@ -183,15 +183,15 @@ fn checksum(parts: &[&[u8]]) -> [u8; 2] {
     (!u16::try_from(sum).unwrap()).to_be_bytes()
 }
 
-/// The IP packet of a frame, as an ICMP error quotes it.
-pub(crate) fn quoted(frame: &[u8]) -> Vec<u8> {
+/// Builds the body of an ICMP error that quotes the IP packet in `frame`: four zero bytes, then the packet.
+pub(crate) fn icmp_error_body(frame: &[u8]) -> Vec<u8> {
     let mut body = vec![0; 4];
     body.extend(&frame[14..]);
     body
 }
 
-/// An ARP packet in its frame.
-pub(crate) fn arp(
+/// Builds an Ethernet frame with an ARP packet.
+pub(crate) fn arp_frame(
     operation: u8,
     dst: MacAddr,
     sender: (MacAddr, &str),
@@ -210,7 +210,7 @@ pub(crate) fn arp(
 }
 
 /// Builds a neighbour solicitation for `target`, sent to its solicited-node multicast group.
-pub(crate) fn solicitation(src_mac: MacAddr, src: &str, target: &str) -> Vec<u8> {
+pub(crate) fn neighbor_solicitation(src_mac: MacAddr, src: &str, target: &str) -> Vec<u8> {
     let target_ip: std::net::Ipv6Addr = target.parse().unwrap();
     let group = types::net::solicited_node(target_ip);
     let mut build = FrameBuilder::new(

@@ -14,13 +14,13 @@ use std::time::Duration;
 use forwarding::io::port::Offload;
 use forwarding::model::plan::{PortIndex, Topology};
 use forwarding::shard::{BatchContext, Shard};
-use forwarding::state::outbox::{InputFrame, Stage};
-use forwarding::state::shared::Shared;
+use forwarding::state::outbox::{InputFrame, PipelineStage};
+use forwarding::state::shared::SharedState;
 use forwarding::state::steering::ShardIndex;
 use forwarding::stats::counters::WorkerCounters;
 use forwarding::{FlowEntry, NeighborMap, Outcome, Plan};
 use frames::FrameBuilder;
-use nat::{Block, Nat};
+use nat::{Nat, PortBlock};
 use types::{
     DropReason, Epoch, ForwardingState, Giid, Instant, MacAddr, NeighborRecord, NodeId, PerGroup,
     SessionChange,
@@ -59,14 +59,14 @@ pub(crate) const EPOCH: Epoch = Epoch(0x101);
 /// A test node: its shards, with a simulated clock and recorded output.
 pub(crate) struct TestBench {
     pub shards: Vec<Shard>,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<SharedState>,
     pub topology: Arc<Topology>,
     pub counters: Vec<Arc<WorkerCounters>>,
     pub out: FakeOutbox,
     pub now: Instant,
     /// The Unix time in milliseconds at `Instant::START`.
-    pub origin_ms: u64,
-    pub parts: PerGroup<ForwardingState>,
+    pub start_unix_ms: u64,
+    pub roles: PerGroup<ForwardingState>,
     /// The generation number of the fast path's configuration.
     pub generation: u16,
 }
@@ -90,14 +90,14 @@ impl TestBench {
             &[LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC],
         ));
         let plan = &topology.plan;
-        let addresses: Vec<_> = topology.translated_addresses().collect();
+        let addresses: Vec<_> = topology.source_nat_addresses().collect();
         let mut nat = Nat::new(nat::Settings::with_seed(plan.seed), &addresses);
         // Each node gets a different NAT port block, so that two test nodes can form a pair.
-        nat.grant(
+        nat.grant_block(
             EXTERNAL_IP.parse().unwrap(),
-            Block::new(u16::from(plan.node.0)).unwrap(),
+            PortBlock::new(u16::from(plan.node.0)).unwrap(),
         );
-        let shared = Arc::new(Shared::new(nat, plan.seed, plan.workers));
+        let shared = Arc::new(SharedState::new(nat, plan.seed, plan.workers));
         let counters: Vec<Arc<WorkerCounters>> =
             (0..plan.workers).map(|_| Arc::default()).collect();
         let shards = counters.iter().enumerate().map(|(index, counters)| {
@@ -115,8 +115,8 @@ impl TestBench {
             counters,
             out: FakeOutbox::default(),
             now: Instant::START + Duration::from_secs(1),
-            origin_ms: 1_699_999_999_000,
-            parts: PerGroup::default(),
+            start_unix_ms: 1_699_999_999_000,
+            roles: PerGroup::default(),
             generation: 1,
         };
         bench.set_neighbors(&[
@@ -142,19 +142,19 @@ impl TestBench {
     }
 
     pub(crate) fn become_active(&mut self, epoch: Epoch) {
-        self.parts = PerGroup::all(ForwardingState::Active(epoch));
+        self.roles = PerGroup::all(ForwardingState::Active(epoch));
         self.start_batch();
     }
 
     /// Starts draining, as when the peer node takes over in a planned switchover.
     pub(crate) fn start_draining(&mut self) {
         let leaving = |part: ForwardingState| part.epoch().map_or(part, ForwardingState::Draining);
-        self.parts = PerGroup(self.parts.0.map(leaving));
+        self.roles = PerGroup(self.roles.0.map(leaving));
         self.start_batch();
     }
 
     pub(crate) fn become_standby(&mut self) {
-        self.parts = PerGroup::default();
+        self.roles = PerGroup::default();
         self.start_batch();
     }
 
@@ -166,8 +166,8 @@ impl TestBench {
     pub(crate) fn start_batch(&mut self) {
         let moment = BatchContext {
             now: self.now,
-            unix_ms: self.origin_ms + self.now.as_nanos() / 1_000_000,
-            parts: self.parts,
+            unix_ms: self.start_unix_ms + self.now.as_nanos() / 1_000_000,
+            roles: self.roles,
             generation: Some(self.generation),
         };
         self.out.now = self.now;
@@ -182,11 +182,11 @@ impl TestBench {
         port: PortIndex,
         frame: Vec<u8>,
     ) -> Result<Outcome, DropReason> {
-        self.receive_at(0, port, frame, Offload::None)
+        self.receive_on_shard(0, port, frame, Offload::None)
     }
 
     /// Delivers a frame to shard `at`, then delivers hand-overs until none is left.
-    pub(crate) fn receive_at(
+    pub(crate) fn receive_on_shard(
         &mut self,
         at: usize,
         port: PortIndex,
@@ -197,14 +197,14 @@ impl TestBench {
             ingress: port,
             frame: &mut frame,
             offload,
-            stage: Stage::Arrived,
+            stage: PipelineStage::Arrived,
         };
         let result = self.shards[at].process(input, &mut self.out);
-        self.deliver().unwrap_or(result)
+        self.deliver_hand_overs().unwrap_or(result)
     }
 
     /// Delivers all frames and sessions handed over between shards, and returns the outcome of the last frame.
-    pub(crate) fn deliver(&mut self) -> Option<Result<Outcome, DropReason>> {
+    pub(crate) fn deliver_hand_overs(&mut self) -> Option<Result<Outcome, DropReason>> {
         let mut last = None;
         while let Some((ShardIndex(to), handed)) = self.out.hand_overs.pop_front() {
             let shard = &mut self.shards[to];
@@ -231,16 +231,16 @@ impl TestBench {
         self.start_batch();
     }
 
-    /// Applies another plan with the same devices.
+    /// Applies a new configuration `plan` to all shards, keeping the same devices.
     pub(crate) fn reconfigure(&mut self, plan: Plan) {
         let node = u16::from(plan.node.0);
         let macs = [LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC];
         self.topology = Arc::new(Topology::new(plan, &macs));
-        let addresses: Vec<_> = self.topology.translated_addresses().collect();
+        let addresses: Vec<_> = self.topology.source_nat_addresses().collect();
         let mut nat = self.shared.nat.lock();
         nat.set_addresses(&addresses);
         for address in addresses {
-            nat.grant(address, Block::new(node).unwrap());
+            nat.grant_block(address, PortBlock::new(node).unwrap());
         }
         self.shared.steering.set_directory(nat.directory());
         drop(nat);
@@ -250,28 +250,28 @@ impl TestBench {
     }
 
     /// Takes the frames sent since the last call.
-    pub(crate) fn sent(&mut self) -> Vec<(PortIndex, Vec<u8>)> {
+    pub(crate) fn take_sent(&mut self) -> Vec<(PortIndex, Vec<u8>)> {
         std::mem::take(&mut self.out.sent)
     }
 
     /// Takes the frame sent since the last call, and asserts that there is exactly one.
     pub(crate) fn only_sent(&mut self) -> (PortIndex, Vec<u8>) {
-        let mut sent = self.sent();
+        let mut sent = self.take_sent();
         assert_eq!(sent.len(), 1, "{sent:02x?}");
         sent.remove(0)
     }
 
-    pub(crate) fn drops(&self, reason: DropReason) -> u64 {
+    pub(crate) fn drop_count(&self, reason: DropReason) -> u64 {
         let counters = self.counters.iter();
         counters.map(|counters| counters.drops.get(reason)).sum()
     }
 
-    pub(crate) fn sessions(&self) -> usize {
+    pub(crate) fn session_count(&self) -> usize {
         self.shards.iter().map(|shard| shard.table().len()).sum()
     }
 
     /// Takes all session changes that the shards have not published yet.
-    pub(crate) fn changes(&mut self) -> Vec<SessionChange> {
+    pub(crate) fn take_changes(&mut self) -> Vec<SessionChange> {
         let mut all = Vec::new();
         for shard in &mut self.shards {
             while shard.is_dirty() {
@@ -308,19 +308,19 @@ pub(crate) fn source_port(frame: &[u8]) -> u16 {
 }
 
 impl TestBench {
-    /// An active node with the usual plan, changed by `edit`.
-    pub(crate) fn edited(workers: usize, edit: impl FnOnce(&mut Plan)) -> Self {
+    /// Creates an active node with `workers` shards and the default test plan, as modified by `edit`.
+    pub(crate) fn with_edited_plan(workers: usize, edit: impl FnOnce(&mut Plan)) -> Self {
         let mut plan = plan(NodeId(1), workers);
         edit(&mut plan);
         let mut bench = Self::with_plan(plan);
         bench.become_active(EPOCH);
         bench
             .shared
-            .set_coverage(types::GroupId::First, types::SessionSyncState::Complete);
+            .set_sync_state(types::GroupId::First, types::SessionSyncState::Complete);
         bench
     }
 
-    /// Returns the peer node after a takeover, with this node's sessions and neighbours. Call it only once.
+    /// Creates the peer node as after a takeover, with this node's sessions and neighbours. Call it only once per node.
     pub(crate) fn fail_over(&mut self) -> Self {
         let mut next = Self::with_plan(Plan {
             node: NodeId(2),
@@ -329,11 +329,11 @@ impl TestBench {
         next.shared
             .neighbors
             .store(self.shared.neighbors.load_full());
-        for change in self.changes() {
+        for change in self.take_changes() {
             if let SessionChange::Put(record) = &change {
-                let owner = next.shared.steering.shard(
+                let owner = next.shared.steering.owner_shard(
                     &session::Translation::of(record).inside,
-                    forwarding::state::steering::Arrival::Inside,
+                    forwarding::state::steering::SteeringMode::Inside,
                 );
                 next.shards[owner.0].install(&[change], &mut next.out);
             }
@@ -350,7 +350,7 @@ impl TestBench {
     }
 
     /// Opens a TCP connection from the client to port 443 of the server; returns the translated port.
-    pub(crate) fn handshake(&mut self, port: u16) -> u16 {
+    pub(crate) fn open_tcp_connection(&mut self, port: u16) -> u16 {
         let outside = source_port(
             &self.assert_forwarded(LAN, from_client(SERVER).tcp((port, 443), 0x02, 1, 0, b"")),
         );
@@ -359,17 +359,17 @@ impl TestBench {
         outside
     }
 
-    /// Lets `seconds` pass, and returns the number of sessions that are left.
-    pub(crate) fn sessions_after(&mut self, seconds: u64) -> usize {
+    /// Advances the clock by `seconds`, expires idle sessions, and returns how many are left.
+    pub(crate) fn sessions_after_seconds(&mut self, seconds: u64) -> usize {
         self.advance(Duration::from_secs(seconds));
         for shard in &mut self.shards {
             while shard.expire(&mut self.out) {}
         }
-        self.sessions()
+        self.session_count()
     }
 }
 
-/// A packet of a second LAN host to the server.
+/// A builder for packets from a second LAN host to the server.
 pub(crate) fn from_other_client() -> FrameBuilder {
     FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, "192.0.2.10", SERVER)
 }

@@ -30,12 +30,12 @@ pub(crate) struct FakeOutbox {
     pub punted: Vec<(Giid, Vec<u8>)>,
     pub first_packet_epochs: Vec<Epoch>,
     pub offloads: Vec<Offload>,
-    pub full: bool,
+    pub queues_are_full: bool,
     pub now: Instant,
     /// The flow entries offloaded to the fake fast path.
     pub offloaded: Vec<FlowEntry>,
     pub evicted_flows: Vec<FlowKey>,
-    pub diverted: Vec<(Giid, std::net::IpAddr)>,
+    pub diverted_paths: Vec<(Giid, std::net::IpAddr)>,
     /// The counters that the fake fast path reports for every flow.
     pub fast_path_usage: OffloadUsage,
 }
@@ -47,7 +47,7 @@ impl Outbox for FakeOutbox {
     }
 
     fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), QueueFull> {
-        if self.full {
+        if self.queues_are_full {
             return Err(QueueFull);
         }
         let owned = QueuedFrame {
@@ -62,26 +62,26 @@ impl Outbox for FakeOutbox {
     }
 
     fn relay_to_peer(&mut self, ingress: Giid, frame: &[u8], _offload: Offload) -> bool {
-        if !self.full {
+        if !self.queues_are_full {
             self.fabric_frames.push((ingress, frame.to_vec()));
         }
-        !self.full
+        !self.queues_are_full
     }
 
     fn punt(&mut self, ingress: Giid, frame: &[u8], _offload: Offload) -> Result<(), QueueFull> {
-        if self.full {
+        if self.queues_are_full {
             return Err(QueueFull);
         }
         self.punted.push((ingress, frame.to_vec()));
         Ok(())
     }
 
-    fn hand_sessions(
+    fn hand_over_sessions(
         &mut self,
         to: ShardIndex,
         sessions: Vec<MigratingSession>,
     ) -> Result<(), Vec<MigratingSession>> {
-        if self.full {
+        if self.queues_are_full {
             return Err(sessions);
         }
         self.hand_overs
@@ -93,15 +93,15 @@ impl Outbox for FakeOutbox {
         self.neighbor_events.push(event);
     }
 
-    fn membership_queried(&mut self, _interface: Giid) {}
+    fn report_multicast_query(&mut self, _interface: Giid) {}
 
-    fn wake_all(&mut self) {}
+    fn wake_all_workers(&mut self) {}
 
     fn report_address_conflict(&mut self, claim: AddressConflict) {
         self.address_conflicts.push(claim);
     }
 
-    fn first_packet(&mut self, _group: GroupId, epoch: Epoch) {
+    fn report_first_packet(&mut self, _group: GroupId, epoch: Epoch) {
         self.first_packet_epochs.push(epoch);
     }
 
@@ -117,8 +117,8 @@ impl Outbox for FakeOutbox {
         self.evicted_flows.push(*key);
     }
 
-    fn divert(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
-        self.diverted = paths.into();
+    fn set_diverted_paths(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
+        self.diverted_paths = paths.into();
     }
 
     fn evict_flows(

@@ -16,26 +16,30 @@ use super::{
 
 /// The default test plan for `node`, with `workers` shards.
 pub(crate) fn plan(node: NodeId, workers: usize) -> Plan {
-    plan_with(node, workers, TransportEnforcement::Reset)
+    plan_with_enforcement(node, workers, TransportEnforcement::Reset)
 }
 
-pub(crate) fn plan_with(node: NodeId, workers: usize, enforcement: TransportEnforcement) -> Plan {
+pub(crate) fn plan_with_enforcement(
+    node: NodeId,
+    workers: usize,
+    enforcement: TransportEnforcement,
+) -> Plan {
     Plan {
         node,
         seed: 7,
         workers,
-        port: PortKind::Raw,
+        port_kind: PortKind::Raw,
         fast_path: None,
-        interfaces: interfaces(),
+        interfaces: test_interfaces(),
         disabled_devices: Vec::new(),
-        policy: Arc::new(policy(enforcement)),
-        fib: Arc::new(routes(&[])),
+        policy: Arc::new(default_policy(enforcement)),
+        fib: Arc::new(fib_with_routes(&[])),
         peers: Arc::default(),
-        limits: types::SessionLimits::of_size(1000),
+        limits: types::SessionLimits::with_capacity(1000),
     }
 }
 
-fn interfaces() -> Vec<InterfacePlan> {
+fn test_interfaces() -> Vec<InterfacePlan> {
     let address = |ip: &str, prefix_len, utility: Option<&str>| InterfaceAddress {
         ip: ip.parse().unwrap(),
         prefix_len,
@@ -80,7 +84,7 @@ fn interfaces() -> Vec<InterfacePlan> {
     ]
 }
 
-fn policy(enforcement: TransportEnforcement) -> session::Policy {
+fn default_policy(enforcement: TransportEnforcement) -> session::Policy {
     let service = |name: &str, prefix: &str, scope| ServiceInput {
         name: Name::from(name),
         scope,
@@ -88,7 +92,7 @@ fn policy(enforcement: TransportEnforcement) -> session::Policy {
         transports: Vec::new(),
         access: Vec::new(),
         source_nat: true,
-        route: ServiceRoute::Learned,
+        route: ServiceRoute::Fib,
         enforcement,
     };
     session::Policy::new(PolicyInput {
@@ -105,12 +109,13 @@ fn policy(enforcement: TransportEnforcement) -> session::Policy {
     })
 }
 
-/// The connected test routes, and the static routes in `more`, each given as prefix, interface and gateway.
-pub(crate) fn routes(more: &[(&str, u16, &str)]) -> fib::Fib {
+/// Builds a FIB with the test gateway's connected routes and the static routes in `more`, each given as prefix,
+/// interface and gateway.
+pub(crate) fn fib_with_routes(more: &[(&str, u16, &str)]) -> fib::Fib {
     let mut fib = fib::Fib::default();
     for (prefix, giid, gateway) in more {
-        let target = Target::hop(Giid(*giid), Some(gateway.parse().unwrap()));
-        fib.offer(
+        let target = Target::single_hop(Giid(*giid), Some(gateway.parse().unwrap()));
+        fib.insert_if_better(
             prefix.parse().unwrap(),
             Path::new(Origin::Static, 5, target),
         );
@@ -122,8 +127,8 @@ pub(crate) fn routes(more: &[(&str, u16, &str)]) -> fib::Fib {
         ("2001:db8:1::/64", 1),
         ("2001:db8:3::/64", 3),
     ] {
-        let target = Target::hop(Giid(giid), None);
-        fib.offer(
+        let target = Target::single_hop(Giid(giid), None);
+        fib.insert_if_better(
             prefix.parse().unwrap(),
             Path::new(Origin::Connected, 0, target),
         );

@@ -11,11 +11,11 @@ use types::{Giid, Protocol};
 
 use super::{DMZ_HOST, SERVER, TestBench};
 
-/// A host that no route leads to.
-pub(crate) const REMOTE: &str = "198.19.0.7";
+/// The address of a host outside all connected subnets, for which the default test plan has no route.
+pub(crate) const UNROUTED_HOST: &str = "198.19.0.7";
 
-/// A public service. Without `routes` it follows the FIB.
-pub(crate) fn service(prefix: &str, routes: Vec<ServiceRoute>) -> ServiceInput {
+/// Builds a public service for `prefix`. Without `routes` it is routed by the FIB.
+pub(crate) fn public_service(prefix: &str, routes: Vec<ServiceRoute>) -> ServiceInput {
     ServiceInput {
         name: prefix.into(),
         scope: Scope::Public,
@@ -24,9 +24,9 @@ pub(crate) fn service(prefix: &str, routes: Vec<ServiceRoute>) -> ServiceInput {
         access: Vec::new(),
         source_nat: true,
         route: if routes.is_empty() {
-            Route::Learned
+            Route::Fib
         } else {
-            Route::Hops(RouteSet {
+            Route::ServiceRoutes(RouteSet {
                 routes,
                 source_affinity: false,
             })
@@ -35,8 +35,8 @@ pub(crate) fn service(prefix: &str, routes: Vec<ServiceRoute>) -> ServiceInput {
     }
 }
 
-/// Forwards a TCP and UDP port to port 80 of `targets`.
-pub(crate) fn forward(public: &str, port: u16, targets: &[&str]) -> ServiceInput {
+/// Builds a service that forwards TCP and UDP `port` of the address `public` to port 80 of `targets`.
+pub(crate) fn port_forward_service(public: &str, port: u16, targets: &[&str]) -> ServiceInput {
     let route = |target: &&str| ServiceRoute {
         target: target.parse().ok(),
         target_port: Some(80),
@@ -50,12 +50,12 @@ pub(crate) fn forward(public: &str, port: u16, targets: &[&str]) -> ServiceInput
                 ports: port..=port,
             })
             .into(),
-        ..service(&prefix.to_string(), targets.iter().map(route).collect())
+        ..public_service(&prefix.to_string(), targets.iter().map(route).collect())
     }
 }
 
 /// A route through `gateway`, which is [`SERVER`] on the WAN or [`DMZ_HOST`] on the second uplink.
-pub(crate) fn uplink(gateway: &str, priority: u32, weight: u16) -> ServiceRoute {
+pub(crate) fn uplink_route(gateway: &str, priority: u32, weight: u16) -> ServiceRoute {
     let hop = NextHop {
         interface: Giid(if gateway == SERVER { 2 } else { 3 }),
         gateway_v4: gateway.parse().ok(),
@@ -70,8 +70,8 @@ pub(crate) fn uplink(gateway: &str, priority: u32, weight: u16) -> ServiceRoute 
     }
 }
 
-/// Makes the WAN and the DMZ uplinks.
-pub(crate) fn two_uplinks() -> NatRules {
+/// Interface rules that make both the WAN and the DMZ uplinks of a multi-WAN router.
+pub(crate) fn multi_wan_rules() -> NatRules {
     let rules = [(2, SERVER), (3, DMZ_HOST)].map(|(giid, gateway)| {
         (
             Giid(giid),
@@ -86,15 +86,15 @@ pub(crate) fn two_uplinks() -> NatRules {
 }
 
 impl TestBench {
-    /// An active node with four shards and these rules.
+    /// Creates an active node with four shards, whose policy has `services` and the NAT rules `nat`.
     pub(crate) fn with_rules(services: Vec<ServiceInput>, nat: NatRules) -> Self {
-        let mut bench = Self::edited(4, |_| {});
-        bench.commit(services, nat);
+        let mut bench = Self::with_edited_plan(4, |_| {});
+        bench.commit_policy(services, nat);
         bench
     }
 
-    /// Replaces the policy.
-    pub(crate) fn commit(&mut self, services: Vec<ServiceInput>, nat: NatRules) {
+    /// Replaces the node's policy with one that has `services` and the NAT rules `nat`.
+    pub(crate) fn commit_policy(&mut self, services: Vec<ServiceInput>, nat: NatRules) {
         let policy = Policy::new(PolicyInput {
             services,
             ..PolicyInput::default()
@@ -119,7 +119,7 @@ impl TestBench {
     /// Revalidates every session of a small table.
     pub(crate) fn revalidate(&mut self) {
         for shard in &mut self.shards {
-            while shard.revalidate_some(&mut self.out) {}
+            while shard.revalidate_next_batch(&mut self.out) {}
         }
     }
 }

@@ -4,8 +4,10 @@ use forwarding::PathCounter;
 use svr::Resiliency;
 use types::Endpoint;
 
-use super::sites::{HUB_SPARE, Sites};
-use super::world::{TestNetwork, client, key, path_counter, payload_of, server, single_frame};
+use super::sites::{HUB_SPARE, SiteSettings};
+use super::world::{
+    TestNetwork, client_to_server, flow_key_of, path_counter, payload_of, server_to, single_frame,
+};
 use crate::support::{CLIENT, CLIENT_MAC, DMZ_HOST, DMZ_MAC, LAN_VIRTUAL_MAC};
 
 #[test]
@@ -13,7 +15,7 @@ fn duplicated_datagrams_arrive_once_while_either_path_fails_and_recovers() {
     for hub_source_nat in [false, true] {
         let (mut world, seen) = open_duplicated_session(hub_source_nat);
         for spare_fails in [false, true, true, false] {
-            world.drop_filter = Box::new(move |it| it.is_spare == spare_fails);
+            world.drop_filter = Box::new(move |it| it.is_on_spare_path == spare_fails);
             exchange_datagrams(&mut world, seen, 60);
             world.drop_filter = Box::new(|_| false);
             exchange_datagrams(&mut world, seen, 400);
@@ -26,8 +28,8 @@ fn duplicated_session_is_offloaded_only_while_a_single_path_is_up() {
     let (mut world, seen) = open_duplicated_session(false);
     exchange_datagrams(&mut world, seen, 10);
     assert!(world.branch.take_offloaded().is_empty() && world.hub.take_offloaded().is_empty());
-    world.drop_filter = Box::new(|it| it.is_spare);
-    world.run(400);
+    world.drop_filter = Box::new(|it| it.is_on_spare_path);
+    world.run_for_ms(400);
     world.take_metadata_flags();
     exchange_datagrams(&mut world, seen, 2);
     assert_eq!(world.take_metadata_flags(), [false; 4]);
@@ -39,7 +41,7 @@ fn duplicated_session_is_offloaded_only_while_a_single_path_is_up() {
         [2; 2]
     );
     world.drop_filter = Box::new(|_| false);
-    world.run(2_000);
+    world.run_for_ms(2_000);
     assert_eq!(
         [&world.branch, &world.hub].map(|it| it.out.evicted_flows.len()),
         [2; 2]
@@ -57,8 +59,8 @@ fn duplication_continues_after_a_takeover_or_hub_restart() {
         let (mut world, seen) = open_duplicated_session(true);
         exchange_datagrams(&mut world, seen, 10);
         fault(&mut world);
-        world.run(300);
-        world.drop_filter = Box::new(|it| !it.is_spare);
+        world.run_for_ms(300);
+        world.drop_filter = Box::new(|it| !it.is_on_spare_path);
         exchange_datagrams(&mut world, seen, 10);
     }
 }
@@ -71,8 +73,8 @@ fn commit_enables_and_disables_duplication_for_existing_sessions() {
         (Resiliency::PacketDuplication, 5),
     ] {
         world.sites.resiliency = resiliency;
-        world.branch.reconfigure(world.sites.branch(1));
-        world.run(100);
+        world.branch.reconfigure(world.sites.branch_plan(1));
+        world.run_for_ms(100);
         let before = path_counter(&world.branch, PathCounter::DuplicateEliminated);
         exchange_datagrams(&mut world, seen, 5);
         assert_eq!(
@@ -91,7 +93,7 @@ fn pings_are_duplicated_but_tcp_and_large_datagrams_are_not() {
         let text = vec![7; length];
         assert_eq!(
             payload_of(&single_frame(
-                world.send_from_client(client().udp(5_000, 5_060, &text))
+                world.send_from_client(client_to_server().udp(5_000, 5_060, &text))
             )),
             text
         );
@@ -99,9 +101,9 @@ fn pings_are_duplicated_but_tcp_and_large_datagrams_are_not() {
     let counts = [PathCounter::Duplicated, PathCounter::TooBigToDuplicate];
     assert_eq!(counts.map(|it| path_counter(&world.branch, it)), [1, 1]);
     for _ in 0..2 {
-        single_frame(world.send_from_client(client().echo(true, 9, b"ping")));
-        single_frame(world.send_from_server(server(CLIENT).echo(false, 9, b"ping")));
-        world.drop_filter = Box::new(|it| !it.is_spare);
+        single_frame(world.send_from_client(client_to_server().echo(true, 9, b"ping")));
+        single_frame(world.send_from_server(server_to(CLIENT).echo(false, 9, b"ping")));
+        world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     }
 }
 
@@ -112,12 +114,12 @@ fn duplicates_queued_for_neighbor_resolution_are_delivered_once() {
     world.hub.start_batch();
     assert!(
         world
-            .send_from_client(client().udp(5_000, 5_060, b"hello?"))
+            .send_from_client(client_to_server().udp(5_000, 5_060, b"hello?"))
             .is_empty()
     );
     world.hub.set_neighbors(&[(3, DMZ_HOST, DMZ_MAC)]);
-    world.run(10);
-    assert_eq!(world.at_server.len(), 1);
+    world.run_for_ms(10);
+    assert_eq!(world.received_by_server.len(), 1);
 }
 
 #[test]
@@ -143,8 +145,8 @@ fn datagram_replayed_after_an_idle_period_is_not_delivered_again() {
         world.waypoint_frames.pop().unwrap(),
         path_counter(&world.hub, PathCounter::DuplicateEliminated),
     );
-    world.run(2_500);
-    world.inject(captured).unwrap();
+    world.run_for_ms(2_500);
+    world.inject_frame(captured).unwrap();
     assert_eq!(
         path_counter(&world.hub, PathCounter::DuplicateEliminated),
         before + 1
@@ -154,17 +156,17 @@ fn datagram_replayed_after_an_idle_period_is_not_delivered_again() {
 /// Opens a duplicated UDP session with one packet in each direction. Also returns the client's endpoint as the server
 /// sees it.
 fn open_duplicated_session(hub_source_nat: bool) -> (TestNetwork, Endpoint) {
-    let mut world = TestNetwork::new(Sites {
+    let mut world = TestNetwork::new(SiteSettings {
         resiliency: Resiliency::PacketDuplication,
         hub_source_nat,
-        ..Sites::default()
+        ..SiteSettings::default()
     });
-    let seen = key(&single_frame(
-        world.send_from_client(client().udp(5_000, 5_060, b"ring")),
+    let seen = flow_key_of(&single_frame(
+        world.send_from_client(client_to_server().udp(5_000, 5_060, b"ring")),
     ))
     .src;
     single_frame(
-        world.send_from_server(server(&seen.ip.to_string()).udp(5_060, seen.port, b"yes?")),
+        world.send_from_server(server_to(&seen.ip.to_string()).udp(5_060, seen.port, b"yes?")),
     );
     (world, seen)
 }
@@ -173,17 +175,17 @@ fn open_duplicated_session(hub_source_nat: bool) -> (TestNetwork, Endpoint) {
 #[track_caller]
 fn exchange_datagrams(world: &mut TestNetwork, seen: Endpoint, times: usize) {
     for _ in 0..times {
-        let down = server(&seen.ip.to_string()).udp(5_060, seen.port, b"down");
+        let down = server_to(&seen.ip.to_string()).udp(5_060, seen.port, b"down");
         assert_eq!(
             payload_of(&single_frame(world.send_from_server(down))),
             b"down"
         );
         assert_eq!(
             payload_of(&single_frame(
-                world.send_from_client(client().udp(5_000, 5_060, b"up"))
+                world.send_from_client(client_to_server().udp(5_000, 5_060, b"up"))
             )),
             b"up"
         );
-        world.run(10);
+        world.run_for_ms(10);
     }
 }

@@ -1,78 +1,84 @@
-//! Encrypted sessions. `TestNetwork` checks that no frame between the routers contains `PRIVATE`.
+//! Encrypted sessions. `TestNetwork` checks that no frame between the routers contains `PRIVATE_PAYLOAD`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use forwarding::{Outcome, PathCounter};
-use svr::{Recovery, Resiliency};
+use svr::{RecoveryDetection, Resiliency};
 use types::{DropReason, Endpoint};
 use wire::Payload;
 use wire::icmp::ErrorKind;
 use wire::svr::payload::Header;
-use wire::svr::{Attributes, Block, Capabilities, has_cookie};
+use wire::svr::{Attributes, Capabilities, MetadataBlock, has_cookie};
 
-use super::sites::{BRANCH, NAT, Sites};
+use super::sites::{BRANCH_IP, NAT_PUBLIC_IP, SiteSettings};
 use super::world::{
-    ACK, LinkFrame, PRIVATE, SYN, TestNetwork, client, download, key, packet, path_counter,
-    payload_of, server, single_frame, upload,
+    ACK, LinkFrame, PRIVATE_PAYLOAD, SYN, TestNetwork, client_segment, client_to_server,
+    flow_key_of, parse_ip_packet, path_counter, payload_of, server_segment, server_to,
+    single_frame,
 };
-use crate::support::frames::{FrameBuilder, quoted};
+use crate::support::frames::{FrameBuilder, icmp_error_body};
 use crate::support::{LAN, SERVER_MAC, WAN, WAN_VIRTUAL_MAC};
 
-const PORT: u16 = 40_000;
+const CLIENT_PORT: u16 = 40_000;
 
-fn encrypted() -> Sites {
-    Sites {
+fn encrypted_sites() -> SiteSettings {
+    SiteSettings {
         payload_secrets: vec!["one"],
         hub_source_nat: true,
-        ..Sites::default()
+        ..SiteSettings::default()
     }
 }
 
-fn connected(sites: Sites) -> (TestNetwork, Endpoint) {
+fn network_with_connection(sites: SiteSettings) -> (TestNetwork, Endpoint) {
     let mut world = TestNetwork::new(sites);
-    let seen = world.connect(PORT);
+    let seen = world.connect(CLIENT_PORT);
     (world, seen)
 }
 
-/// Delivers a segment, and returns it as it has crossed the WAN.
-fn capture(world: &mut TestNetwork) -> LinkFrame {
+/// Sends a TCP segment from the client, and returns the frame that crossed the WAN.
+fn capture_wan_frame(world: &mut TestNetwork) -> LinkFrame {
     assert_eq!(
-        payload_of(&single_frame(
-            world.send_from_client(upload(PORT, ACK, PRIVATE))
-        )),
-        PRIVATE
+        payload_of(&single_frame(world.send_from_client(client_segment(
+            CLIENT_PORT,
+            ACK,
+            PRIVATE_PAYLOAD
+        )))),
+        PRIVATE_PAYLOAD
     );
     world.waypoint_frames.last().unwrap().clone()
 }
 
-fn commit(world: &mut TestNetwork, at_hub: bool, secrets: &[&'static str]) {
+fn commit_secrets(world: &mut TestNetwork, at_hub: bool, secrets: &[&'static str]) {
     world.sites.payload_secrets = secrets.to_vec();
     if at_hub {
-        world.hub.reconfigure(world.sites.hub());
+        world.hub.reconfigure(world.sites.hub_plan());
     } else {
-        world.branch.reconfigure(world.sites.branch(1));
+        world.branch.reconfigure(world.sites.branch_plan(1));
     }
 }
 
-fn error_in(frame: &[u8]) -> ErrorKind {
-    let Payload::IcmpError(error) = packet(frame).payload else {
+fn icmp_error_kind(frame: &[u8]) -> ErrorKind {
+    let Payload::IcmpError(error) = parse_ip_packet(frame).payload else {
         panic!("{frame:02x?}")
     };
-    assert_eq!(error.embedded.key, key(&upload(PORT, ACK, b"")));
+    assert_eq!(
+        error.quoted.key,
+        flow_key_of(&client_segment(CLIENT_PORT, ACK, b""))
+    );
     error.kind
 }
 
 #[test]
 fn no_node_offloads_an_encrypted_session() {
-    for sites in [Sites::default(), encrypted()] {
-        let (mut world, seen) = connected(sites);
-        assert!((0..10).all(|_| world.connection_works(PORT, seen)));
+    for sites in [SiteSettings::default(), encrypted_sites()] {
+        let (mut world, seen) = network_with_connection(sites);
+        assert!((0..10).all(|_| world.connection_works(CLIENT_PORT, seen)));
         let active = [world.branch.take_offloaded(), world.hub.take_offloaded()];
         world.replace_branch("branch", 2);
         // The new node's clock is ahead, so it needs a hello to set its replay horizon.
-        world.run(60);
-        assert!((0..10).all(|_| world.connection_works(PORT, seen)));
+        world.run_for_ms(60);
+        assert!((0..10).all(|_| world.connection_works(CLIENT_PORT, seen)));
         for flows in active.into_iter().chain([world.branch.take_offloaded()]) {
             assert_eq!(flows.is_empty(), !world.sites.payload_secrets.is_empty());
         }
@@ -81,90 +87,90 @@ fn no_node_offloads_an_encrypted_session() {
 
 #[test]
 fn altered_repeated_and_unencrypted_packets_are_dropped() {
-    let (mut world, seen) = connected(encrypted());
-    let sent = capture(&mut world);
+    let (mut world, seen) = network_with_connection(encrypted_sites());
+    let sent = capture_wan_frame(&mut world);
     let (ip, flow, length) = (
-        packet(&sent.frame),
-        key(&sent.frame),
+        parse_ip_packet(&sent.frame),
+        flow_key_of(&sent.frame),
         payload_of(&sent.frame).len(),
     );
     for at in sent.frame.len() - length..sent.frame.len() {
         let mut altered = sent.clone();
         altered.frame[at] ^= 1;
-        assert_eq!(world.inject(altered), Err(DropReason::PayloadForged));
+        assert_eq!(world.inject_frame(altered), Err(DropReason::PayloadForged));
     }
     for clear in [
         &[][..],
-        PRIVATE,
-        &[&wire::svr::EMPTY_METADATA[..], PRIVATE].concat(),
+        PRIVATE_PAYLOAD,
+        &[&wire::svr::EMPTY_METADATA[..], PRIVATE_PAYLOAD].concat(),
     ] {
-        let frame = FrameBuilder::new(ip.src_mac, ip.dst_mac, NAT, &ip.dst.to_string()).udp(
-            flow.src.port,
-            flow.dst.port,
-            clear,
-        );
+        let frame = FrameBuilder::new(ip.src_mac, ip.dst_mac, NAT_PUBLIC_IP, &ip.dst.to_string())
+            .udp(flow.src.port, flow.dst.port, clear);
         assert_eq!(
             world.hub.receive(WAN, frame),
             Err(DropReason::PayloadForged)
         );
     }
-    assert_eq!(world.inject(sent), Err(DropReason::PayloadReplayed));
+    assert_eq!(world.inject_frame(sent), Err(DropReason::PayloadReplayed));
     assert_eq!(
-        world.hub.drops(DropReason::PayloadForged),
+        world.hub.drop_count(DropReason::PayloadForged),
         length as u64 + 3
     );
-    assert!(world.hub.sent().is_empty() && world.connection_works(PORT, seen));
+    assert!(world.hub.take_sent().is_empty() && world.connection_works(CLIENT_PORT, seen));
 }
 
 #[test]
 fn a_receiver_without_its_replay_window_refuses_earlier_packets() {
     for is_time_based in [true, false] {
         for lose in [TestNetwork::clear_hub_sessions, TestNetwork::restart_hub] {
-            let (mut world, seen) = connected(Sites {
+            let (mut world, seen) = network_with_connection(SiteSettings {
                 is_time_based,
-                ..encrypted()
+                ..encrypted_sites()
             });
-            let sent = capture(&mut world);
+            let sent = capture_wan_frame(&mut world);
             lose(&mut world);
-            world.send_from_client(upload(PORT, ACK, PRIVATE));
-            world.run(1_500);
-            assert_eq!(world.inject(sent), Err(DropReason::PayloadReplayed));
+            world.send_from_client(client_segment(CLIENT_PORT, ACK, PRIVATE_PAYLOAD));
+            world.run_for_ms(1_500);
+            assert_eq!(world.inject_frame(sent), Err(DropReason::PayloadReplayed));
 
-            single_frame(world.send_from_server(download(seen, ACK, PRIVATE)));
+            single_frame(world.send_from_server(server_segment(seen, ACK, PRIVATE_PAYLOAD)));
             let sent = world.waypoint_frames.last().unwrap().clone();
-            world.run(50);
+            world.run_for_ms(50);
             world.replace_branch("branch", 2);
             for _ in 0..3 {
-                assert_eq!(world.inject(sent.clone()), Err(DropReason::PayloadReplayed));
-                world.run(20);
+                assert_eq!(
+                    world.inject_frame(sent.clone()),
+                    Err(DropReason::PayloadReplayed)
+                );
+                world.run_for_ms(20);
             }
-            assert!(world.connection_works(PORT, seen));
+            assert!(world.connection_works(CLIENT_PORT, seen));
         }
     }
 }
 
 #[test]
 fn no_key_and_counter_repeat_across_takeover_dual_active_and_restart() {
-    let (mut world, seen) = connected(encrypted());
+    let (mut world, seen) = network_with_connection(encrypted_sites());
     let mut other = world.replace_branch("branch", 2);
     // Both nodes send the same packets in the same session, at the same time of day.
     other.now = world.branch.now;
     other.start_batch();
     for _ in 0..20 {
-        capture(&mut world);
+        capture_wan_frame(&mut world);
         std::mem::swap(&mut world.branch, &mut other);
     }
-    world.run(100);
+    world.run_for_ms(100);
     for restart in [TestNetwork::restart_hub, |it: &mut TestNetwork| {
         it.replace_branch("branch", 1);
         // A node asks for lost sessions only once its own table is complete.
         it.branch
             .shared
-            .set_coverage(types::GroupId::First, types::SessionSyncState::Complete);
+            .set_sync_state(types::GroupId::First, types::SessionSyncState::Complete);
     }] {
         restart(&mut world);
-        world.run(1_500);
-        assert!((0..10).all(|_| world.connection_works(PORT, seen)));
+        world.run_for_ms(1_500);
+        assert!((0..10).all(|_| world.connection_works(CLIENT_PORT, seen)));
     }
     let headers: Vec<_> = world
         .waypoint_frames
@@ -179,75 +185,80 @@ fn no_key_and_counter_repeat_across_takeover_dual_active_and_restart() {
 #[test]
 fn both_recovery_modes_rebuild_a_lost_session() {
     for recovery in [
-        Recovery::PacketBased,
-        Recovery::InactivityBased(Duration::from_secs(1)),
+        RecoveryDetection::PacketBased,
+        RecoveryDetection::InactivityBased(Duration::from_secs(1)),
     ] {
-        let (mut world, seen) = connected(Sites {
+        let (mut world, seen) = network_with_connection(SiteSettings {
             recovery,
-            ..encrypted()
+            ..encrypted_sites()
         });
         world.clear_hub_sessions();
-        world.run(1_500);
-        world.send_from_client(upload(PORT, ACK, PRIVATE));
+        world.run_for_ms(1_500);
+        world.send_from_client(client_segment(CLIENT_PORT, ACK, PRIVATE_PAYLOAD));
         assert_eq!(path_counter(&world.hub, PathCounter::SessionRebuilt), 1);
-        assert!(world.connection_works(PORT, seen));
-        capture(&mut world);
+        assert!(world.connection_works(CLIENT_PORT, seen));
+        capture_wan_frame(&mut world);
     }
 }
 
 #[test]
 fn secrets_rotate_without_loss_and_a_deleted_one_stops_working() {
-    let (mut world, seen) = connected(encrypted());
+    let (mut world, seen) = network_with_connection(encrypted_sites());
     for secrets in [&["one", "two"][..], &["two", "one"], &["two"]] {
         for at_hub in [true, false] {
-            commit(&mut world, at_hub, secrets);
-            assert!(world.connection_works(PORT, seen));
+            commit_secrets(&mut world, at_hub, secrets);
+            assert!(world.connection_works(CLIENT_PORT, seen));
         }
     }
-    commit(&mut world, true, &["three"]);
+    commit_secrets(&mut world, true, &["three"]);
     assert!(
         world
-            .send_from_client(upload(PORT, ACK, PRIVATE))
+            .send_from_client(client_segment(CLIENT_PORT, ACK, PRIVATE_PAYLOAD))
             .is_empty()
     );
-    assert_eq!(world.hub.drops(DropReason::PayloadForged), 1);
+    assert_eq!(world.hub.drop_count(DropReason::PayloadForged), 1);
 }
 
 #[test]
 fn a_service_that_only_one_router_encrypts_is_refused() {
-    for (at_hub, text) in [(true, &b"clear"[..]), (false, PRIVATE)] {
-        let (mut world, _) = connected(Sites::default());
-        commit(&mut world, at_hub, &["one"]);
-        assert!(world.send_from_client(upload(PORT, ACK, text)).is_empty());
-        world.run(100);
+    for (at_hub, text) in [(true, &b"clear"[..]), (false, PRIVATE_PAYLOAD)] {
+        let (mut world, _) = network_with_connection(SiteSettings::default());
+        commit_secrets(&mut world, at_hub, &["one"]);
         assert!(
             world
-                .send_from_client(upload(PORT + 1, SYN, text))
+                .send_from_client(client_segment(CLIENT_PORT, ACK, text))
                 .is_empty()
         );
-        assert!(world.hub.drops(DropReason::EncryptionMismatch) > 0);
+        world.run_for_ms(100);
+        assert!(
+            world
+                .send_from_client(client_segment(CLIENT_PORT + 1, SYN, text))
+                .is_empty()
+        );
+        assert!(world.hub.drop_count(DropReason::EncryptionMismatch) > 0);
 
-        commit(&mut world, !at_hub, &["one"]);
-        world.run(100);
-        world.at_client.clear();
+        commit_secrets(&mut world, !at_hub, &["one"]);
+        world.run_for_ms(100);
+        world.received_by_client.clear();
         assert!(
             world
-                .send_from_client(upload(PORT, ACK, PRIVATE))
+                .send_from_client(client_segment(CLIENT_PORT, ACK, PRIVATE_PAYLOAD))
                 .is_empty()
         );
-        let reset = packet(&single_frame(std::mem::take(&mut world.at_client))).payload;
+        let reset =
+            parse_ip_packet(&single_frame(std::mem::take(&mut world.received_by_client))).payload;
         assert!(
             matches!(reset, Payload::Tcp { flags, seq: 900, .. } if flags.rst()),
             "{reset:?}"
         );
-        world.connect(PORT + 2);
+        world.connect(CLIENT_PORT + 2);
     }
 }
 
 #[test]
-fn a_peer_without_the_capability_gets_nothing() {
-    let mut world = TestNetwork::new(encrypted());
-    let security = world.sites.hub().peers.paths[0].security.clone();
+fn encrypted_service_is_not_sent_to_a_peer_without_encryption_support() {
+    let mut world = TestNetwork::new(encrypted_sites());
+    let security = world.sites.hub_plan().peers.paths[0].security.clone();
     let hellos = world
         .control_frames
         .iter()
@@ -260,12 +271,13 @@ fn a_peer_without_the_capability_gets_nothing() {
         .into_iter()
         .rev()
     {
-        let (bfd, metadata) = payload_of(&hello.frame).split_at(wire::bfd::LEN);
-        let (mut payload, mut header) = (bfd.to_vec(), Block::read(metadata).unwrap().header);
+        let (bfd, metadata) = payload_of(&hello.frame).split_at(wire::bfd::PACKET_LEN);
+        let (mut payload, mut header) =
+            (bfd.to_vec(), MetadataBlock::read(metadata).unwrap().header);
         header.capabilities = Some(Capabilities::CBC_HMAC);
         header.sent_us = header.sent_us.map(|it| it + 1_000_000);
         security
-            .seal(
+            .write_signed(
                 &mut payload,
                 (&header, &Attributes::default()),
                 &[],
@@ -276,55 +288,65 @@ fn a_peer_without_the_capability_gets_nothing() {
         hello
             .frame
             .splice(hello.frame.len() - payload.len().., payload);
-        world.inject(hello).unwrap();
+        world.inject_frame(hello).unwrap();
     }
-    world.branch.sent();
+    world.branch.take_sent();
     assert_eq!(
-        world.branch.receive(LAN, upload(PORT, SYN, PRIVATE)),
+        world
+            .branch
+            .receive(LAN, client_segment(CLIENT_PORT, SYN, PRIVATE_PAYLOAD)),
         Err(DropReason::EncryptionMismatch)
     );
-    assert!(world.branch.sent().is_empty());
+    assert!(world.branch.take_sent().is_empty());
 }
 
 #[test]
-fn icmp_errors_from_the_far_site_return_encrypted() {
-    let (mut world, seen) = connected(encrypted());
-    let delivered = single_frame(world.send_from_client(upload(PORT, ACK, PRIVATE)));
-    let body = quoted(&delivered);
+fn icmp_errors_from_the_remote_site_return_encrypted_to_the_client() {
+    let (mut world, seen) = network_with_connection(encrypted_sites());
+    let delivered =
+        single_frame(world.send_from_client(client_segment(CLIENT_PORT, ACK, PRIVATE_PAYLOAD)));
+    let body = icmp_error_body(&delivered);
     let error =
-        single_frame(world.send_from_server(server(&seen.ip.to_string()).icmp(3, 3, &body)));
-    assert_eq!(error_in(&error), ErrorKind::Unreachable { code: 3 });
+        single_frame(world.send_from_server(server_to(&seen.ip.to_string()).icmp(3, 3, &body)));
+    assert_eq!(icmp_error_kind(&error), ErrorKind::Unreachable { code: 3 });
     assert!(
         world
-            .send_from_client(client().ttl(2).tcp((PORT, 443), ACK, 100, 900, PRIVATE))
+            .send_from_client(client_to_server().ttl(2).tcp(
+                (CLIENT_PORT, 443),
+                ACK,
+                100,
+                900,
+                PRIVATE_PAYLOAD
+            ))
             .is_empty()
     );
     assert_eq!(
-        error_in(&single_frame(world.at_client)),
+        icmp_error_kind(&single_frame(world.received_by_client)),
         ErrorKind::TimeExceeded { code: 0 }
     );
 }
 
 #[test]
 fn the_path_mtu_follows_icmp_errors_down_to_a_minimum() {
-    let (mut world, _) = connected(Sites {
+    let (mut world, _) = network_with_connection(SiteSettings {
         has_nat: false,
-        ..encrypted()
+        ..encrypted_sites()
     });
-    let sent = capture(&mut world).frame;
+    let sent = capture_wan_frame(&mut world).frame;
     for (reported, mtu) in [
         (9_000_u16, 1_432_u16),
         (1_400, 1_332),
         (1_450, 1_332),
         (0, 576),
     ] {
-        let mut body = quoted(&sent);
+        let mut body = icmp_error_body(&sent);
         body[2..4].copy_from_slice(&reported.to_be_bytes());
-        let error = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, NAT, BRANCH).icmp(3, 4, &body);
+        let error = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, NAT_PUBLIC_IP, BRANCH_IP)
+            .icmp(3, 4, &body);
         assert_eq!(world.branch.receive(WAN, error), Ok(Outcome::Consumed));
         let sized = |length: u16| {
-            client().dont_fragment().tcp(
-                (PORT, 443),
+            client_to_server().dont_fragment().tcp(
+                (CLIENT_PORT, 443),
                 ACK,
                 100,
                 900,
@@ -334,29 +356,29 @@ fn the_path_mtu_follows_icmp_errors_down_to_a_minimum() {
         single_frame(world.send_from_client(sized(mtu)));
         assert!(world.send_from_client(sized(mtu + 1)).is_empty());
         assert_eq!(
-            error_in(&world.at_client.remove(0)),
+            icmp_error_kind(&world.received_by_client.remove(0)),
             ErrorKind::TooBig { mtu: mtu.into() }
         );
     }
 }
 
 #[test]
-fn pings_are_duplicated_and_sessions_leave_a_failed_path() {
-    let (mut world, seen) = connected(Sites {
+fn encrypted_pings_are_duplicated_and_encrypted_sessions_leave_a_failed_path() {
+    let (mut world, seen) = network_with_connection(SiteSettings {
         resiliency: Resiliency::PacketDuplication,
-        ..encrypted()
+        ..encrypted_sites()
     });
     for round in 0..6 {
-        world.drop_filter = Box::new(move |it| round > 2 && !it.is_spare);
+        world.drop_filter = Box::new(move |it| round > 2 && !it.is_on_spare_path);
         assert!(
-            single_frame(world.send_from_client(client().echo(true, 7, PRIVATE)))
-                .ends_with(PRIVATE)
+            single_frame(world.send_from_client(client_to_server().echo(true, 7, PRIVATE_PAYLOAD)))
+                .ends_with(PRIVATE_PAYLOAD)
         );
     }
     assert_eq!(
         path_counter(&world.hub, PathCounter::DuplicateEliminated),
         2
     );
-    world.run(1_000);
-    assert!(world.connection_works(PORT, seen));
+    world.run_for_ms(1_000);
+    assert!(world.connection_works(CLIENT_PORT, seen));
 }

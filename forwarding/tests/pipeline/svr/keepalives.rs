@@ -1,13 +1,15 @@
-//! Replayed first packets, NAT keepalives and the inventory after a takeover.
+//! Tests of replayed first packets, NAT keepalives, and the session inventory that a node sends after a takeover.
 
 use std::time::Duration;
 
 use forwarding::PathCounter;
-use svr::Recovery;
+use svr::RecoveryDetection;
 use types::DropReason;
 
-use super::sites::Sites;
-use super::world::{TestNetwork, client, key, path_counter, server, single_frame};
+use super::sites::SiteSettings;
+use super::world::{
+    TestNetwork, client_to_server, flow_key_of, path_counter, server_to, single_frame,
+};
 
 #[test]
 fn a_replayed_first_packet_is_refused_in_every_hmac_mode() {
@@ -17,19 +19,19 @@ fn a_replayed_first_packet_is_refused_in_every_hmac_mode() {
         TestNetwork::restart_hub,
     ];
     for (is_time_based, change) in changes.into_iter().flat_map(|it| [(true, it), (false, it)]) {
-        let mut world = TestNetwork::new(Sites {
+        let mut world = TestNetwork::new(SiteSettings {
             is_time_based,
-            recovery: Recovery::Disabled,
-            ..Sites::default()
+            recovery: RecoveryDetection::Disabled,
+            ..SiteSettings::default()
         });
         for _ in 0..2 {
-            single_frame(world.send_from_client(client().udp(40_000, 53, b"once")));
+            single_frame(world.send_from_client(client_to_server().udp(40_000, 53, b"once")));
         }
         let first = std::mem::take(&mut world.waypoint_frames);
-        world.run(50);
+        world.run_for_ms(50);
         change(&mut world);
         for wait_ms in [0, 500, 12_000] {
-            world.run(wait_ms);
+            world.run_for_ms(wait_ms);
             let is_expired = is_time_based && wait_ms > 6_000;
             let reason = if is_expired {
                 DropReason::MetadataForged
@@ -37,7 +39,7 @@ fn a_replayed_first_packet_is_refused_in_every_hmac_mode() {
                 DropReason::MetadataStale
             };
             for packet in &first {
-                assert_eq!(world.inject(packet.clone()), Err(reason));
+                assert_eq!(world.inject_frame(packet.clone()), Err(reason));
             }
         }
         world.connect(40_001);
@@ -45,22 +47,22 @@ fn a_replayed_first_packet_is_refused_in_every_hmac_mode() {
 }
 
 #[test]
-fn regular_mode_works_with_any_clock() {
-    let mut world = TestNetwork::new(Sites {
+fn sessions_work_despite_clock_skew_when_signatures_are_not_time_based() {
+    let mut world = TestNetwork::new(SiteSettings {
         is_time_based: false,
         payload_secrets: vec!["one"],
-        ..Sites::default()
+        ..SiteSettings::default()
     });
-    let (seen, origin_ms) = (world.connect(40_000), world.branch.origin_ms);
+    let (seen, origin_ms) = (world.connect(40_000), world.branch.start_unix_ms);
     for (ports, hours) in [(41_000..41_009, 5), (42_000..42_009, 2)] {
-        world.branch.origin_ms = origin_ms + hours * 3_600_000;
-        world.run(7_000);
+        world.branch.start_unix_ms = origin_ms + hours * 3_600_000;
+        world.run_for_ms(7_000);
         for port in ports {
             world.connect(port);
         }
     }
     world.replace_branch("branch", 2);
-    world.run(50);
+    world.run_for_ms(50);
     assert!(world.connection_works(40_000, seen));
 }
 
@@ -72,57 +74,60 @@ fn keepalives_refresh_a_nat_binding_but_not_the_session() {
         (false, vec![], 0),
     ] {
         let keepalive = Some(Duration::from_secs(2));
-        let mut world = TestNetwork::new(Sites {
+        let mut world = TestNetwork::new(SiteSettings {
             has_nat,
             keepalive,
             payload_secrets,
-            ..Sites::default()
+            ..SiteSettings::default()
         });
-        let seen = key(&single_frame(
-            world.send_from_client(client().udp(40_000, 5_060, b"?")),
+        let seen = flow_key_of(&single_frame(
+            world.send_from_client(client_to_server().udp(40_000, 5_060, b"?")),
         ))
         .src;
         single_frame(
-            world.send_from_server(server(&seen.ip.to_string()).udp(5_060, seen.port, b"!")),
+            world.send_from_server(server_to(&seen.ip.to_string()).udp(5_060, seen.port, b"!")),
         );
-        let binding = key(&std::mem::take(&mut world.waypoint_frames)[0].frame);
-        world.run(7_500);
+        let binding = flow_key_of(&std::mem::take(&mut world.waypoint_frames)[0].frame);
+        world.run_for_ms(7_500);
         assert_eq!(
             world
                 .waypoint_frames
                 .iter()
-                .filter(|it| key(&it.frame) == binding)
+                .filter(|it| flow_key_of(&it.frame) == binding)
                 .count(),
             expected
         );
-        assert!(world.at_server.is_empty() && world.at_client.is_empty());
+        assert!(world.received_by_server.is_empty() && world.received_by_client.is_empty());
         if has_nat {
-            world.run(310_000);
-            assert_eq!((world.branch.sessions(), world.hub.sessions()), (0, 0));
+            world.run_for_ms(310_000);
+            assert_eq!(
+                (world.branch.session_count(), world.hub.session_count()),
+                (0, 0)
+            );
         }
     }
 }
 
 #[test]
-fn a_standby_with_some_sessions_gets_exactly_the_others() {
+fn takeover_recovers_only_the_unreplicated_sessions_from_the_svr_peer() {
     for payload_secrets in [vec![], vec!["one"]] {
-        let mut world = TestNetwork::new(Sites {
+        let mut world = TestNetwork::new(SiteSettings {
             payload_secrets,
-            ..Sites::default()
+            ..SiteSettings::default()
         });
         let mut all: Vec<_> = (40_000..40_030)
             .map(|port| (port, world.connect(port)))
             .collect();
-        let _never_replicated = world.branch.changes();
+        let _never_replicated = world.branch.take_changes();
         all.extend((41_000..41_200).map(|port| (port, world.connect(port))));
-        world.run(50);
+        world.run_for_ms(50);
         world.replace_branch("branch", 2);
-        assert_eq!(world.branch.sessions(), 200);
+        assert_eq!(world.branch.session_count(), 200);
         for wait_ms in [2_000, 12_000] {
-            world.run(wait_ms);
+            world.run_for_ms(wait_ms);
             assert_eq!(
                 (
-                    world.branch.sessions(),
+                    world.branch.session_count(),
                     path_counter(&world.hub, PathCounter::SessionRecovered)
                 ),
                 (230, 30)

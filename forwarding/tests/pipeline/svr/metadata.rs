@@ -5,24 +5,27 @@ use types::{DropReason, Protocol};
 use wire::Payload;
 use wire::svr::COOKIE;
 
-use super::sites::{HUB, NAT, Sites};
+use super::sites::{HUB_IP, NAT_PUBLIC_IP, SiteSettings};
 use super::world::{
-    ACK, SYN, TestNetwork, client, client_v6, download, key, packet, path_counter, payload_of,
-    server, single_frame, upload,
+    ACK, SYN, TestNetwork, client_segment, client_to_server, client_to_server_v6, flow_key_of,
+    parse_ip_packet, path_counter, payload_of, server_segment, server_to, single_frame,
 };
 use crate::support::{CLIENT, CLIENT_V6, from_client};
 
 #[test]
 fn tcp_carries_metadata_only_in_syn_and_syn_ack() {
-    let mut world = TestNetwork::new(Sites::default());
-    let syn = upload(40_000, SYN, b"");
+    let mut world = TestNetwork::new(SiteSettings::default());
+    let syn = client_segment(40_000, SYN, b"");
     let arrived = single_frame(world.send_from_client(syn.clone()));
     assert_eq!(arrived[34..], syn[34..]);
-    assert_eq!((key(&arrived), packet(&arrived).ttl), (key(&syn), 62));
-    let between = key(&world.waypoint_frames[0].frame);
+    assert_eq!(
+        (flow_key_of(&arrived), parse_ip_packet(&arrived).ttl),
+        (flow_key_of(&syn), 62)
+    );
+    let between = flow_key_of(&world.waypoint_frames[0].frame);
     assert_eq!(
         [between.src.ip, between.dst.ip].map(|it| it.to_string()),
-        [NAT, HUB]
+        [NAT_PUBLIC_IP, HUB_IP]
     );
     assert!(
         !world.waypoint_frames[0]
@@ -30,19 +33,19 @@ fn tcp_carries_metadata_only_in_syn_and_syn_ack() {
             .windows(5)
             .any(|it| it == b"staff")
     );
-    single_frame(world.send_from_server(download(key(&syn).src, SYN | ACK, b"")));
-    single_frame(world.send_from_client(upload(40_000, ACK, b"")));
+    single_frame(world.send_from_server(server_segment(flow_key_of(&syn).src, SYN | ACK, b"")));
+    single_frame(world.send_from_client(client_segment(40_000, ACK, b"")));
     assert_eq!(world.take_metadata_flags(), [true, true, false]);
 
-    let full = upload(40_000, ACK, &[7; 1_460]);
+    let full = client_segment(40_000, ACK, &[7; 1_460]);
     assert_eq!(
         single_frame(world.send_from_client(full.clone()))[34..],
         full[34..]
     );
     assert_eq!(world.waypoint_frames[0].frame.len(), full.len());
     assert!(
-        world.connection_works(40_000, key(&syn).src)
-            && world.connection_works(40_000, key(&syn).src)
+        world.connection_works(40_000, flow_key_of(&syn).src)
+            && world.connection_works(40_000, flow_key_of(&syn).src)
     );
     assert_eq!(world.take_metadata_flags(), [false; 5]);
     for bench in [&mut world.branch, &mut world.hub] {
@@ -52,7 +55,7 @@ fn tcp_carries_metadata_only_in_syn_and_syn_ack() {
                 .iter()
                 .any(|it| it.ingress_key == key || it.egress_key == key)
         };
-        assert!(is_offloaded(key(&syn)) && is_offloaded(key(&syn).reversed()));
+        assert!(is_offloaded(flow_key_of(&syn)) && is_offloaded(flow_key_of(&syn).reversed()));
         let sessions = bench.shards.iter().flat_map(|it| it.table().iter());
         let tenants: Vec<_> = sessions
             .map(|(_, it)| it.tenant().unwrap().as_str())
@@ -63,10 +66,10 @@ fn tcp_carries_metadata_only_in_syn_and_syn_ack() {
 
 #[test]
 fn udp_and_echo_of_any_size_and_address_family_arrive_unchanged() {
-    let mut world = TestNetwork::new(Sites::default());
+    let mut world = TestNetwork::new(SiteSettings::default());
     for (client, server, at) in [
-        (client(), server(CLIENT), 34),
-        (client_v6(), server(CLIENT_V6), 54),
+        (client_to_server(), server_to(CLIENT), 34),
+        (client_to_server_v6(), server_to(CLIENT_V6), 54),
     ] {
         for (port, length) in (5_000..).zip([0, 1, 900, 1_000, 1_100, 1_444]) {
             let bytes = vec![0xd7; length];
@@ -94,7 +97,7 @@ fn udp_and_echo_of_any_size_and_address_family_arrive_unchanged() {
                     world
                         .waypoint_frames
                         .iter()
-                        .all(|it| key(&it.frame).protocol == Protocol::UDP)
+                        .all(|it| flow_key_of(&it.frame).protocol == Protocol::UDP)
                 );
                 assert_eq!(world.take_metadata_flags(), [false; 2], "{length}");
             }
@@ -111,14 +114,16 @@ fn udp_and_echo_of_any_size_and_address_family_arrive_unchanged() {
 
 #[test]
 fn fragments_are_delivered_with_metadata_in_a_separate_packet() {
-    let mut world = TestNetwork::new(Sites {
+    let mut world = TestNetwork::new(SiteSettings {
         has_nat: false,
-        ..Sites::default()
+        ..SiteSettings::default()
     });
-    let datagram = client().datagram(5_000, 53, &[3; 2_000]);
+    let datagram = client_to_server().udp_datagram(5_000, 53, &[3; 2_000]);
     let (first, last) = datagram.split_at(1_480);
     for (offset, more, piece) in [(0, true, first), (1_480, false, last)] {
-        let fragment = client().fragment(offset, more).ip(17, piece);
+        let fragment = client_to_server()
+            .fragment(offset, more)
+            .ip_frame(17, piece);
         assert_eq!(
             single_frame(world.send_from_client(fragment.clone()))[26..],
             fragment[26..]
@@ -128,14 +133,14 @@ fn fragments_are_delivered_with_metadata_in_a_separate_packet() {
 
 #[test]
 fn datagram_that_overtakes_its_metadata_is_queued_until_a_timeout() {
-    let mut world = TestNetwork::new(Sites {
-        recovery: svr::Recovery::Disabled,
-        ..Sites::default()
+    let mut world = TestNetwork::new(SiteSettings {
+        recovery: svr::RecoveryDetection::Disabled,
+        ..SiteSettings::default()
     });
     let late = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
     let kept = std::rc::Rc::clone(&late);
     world.drop_filter = Box::new(move |it| {
-        let is_metadata = key(&it.frame).dst.port > 16_384
+        let is_metadata = flow_key_of(&it.frame).dst.port > 16_384
             && payload_of(&it.frame).starts_with(&COOKIE)
             && it.to_hub;
         kept.borrow_mut().extend(is_metadata.then(|| it.clone()));
@@ -144,30 +149,34 @@ fn datagram_that_overtakes_its_metadata_is_queued_until_a_timeout() {
     for port in [5_000, 5_001] {
         assert!(
             world
-                .send_from_client(client().udp(port, 443, &[9; 1_350]))
+                .send_from_client(client_to_server().udp(port, 443, &[9; 1_350]))
                 .is_empty()
         );
     }
-    world.inject(late.borrow()[0].clone()).unwrap();
-    world.run(1_500);
+    world.inject_frame(late.borrow()[0].clone()).unwrap();
+    world.run_for_ms(1_500);
     assert_eq!(
-        key(&single_frame(std::mem::take(&mut world.at_server)))
+        flow_key_of(&single_frame(std::mem::take(&mut world.received_by_server)))
             .src
             .port,
         5_000
     );
-    assert_eq!(world.hub.drops(DropReason::UnknownWaypoint), 1);
+    assert_eq!(world.hub.drop_count(DropReason::UnknownWaypoint), 1);
 }
 
 #[test]
 fn echo_too_big_for_udp_encapsulation_returns_fragmentation_needed() {
-    let mut world = TestNetwork::new(Sites::default());
+    let mut world = TestNetwork::new(SiteSettings::default());
     assert!(
         world
-            .send_from_client(client().dont_fragment().echo(true, 1, &[0; 1_472]))
+            .send_from_client(
+                client_to_server()
+                    .dont_fragment()
+                    .echo(true, 1, &[0; 1_472])
+            )
             .is_empty()
     );
-    let error = single_frame(std::mem::take(&mut world.at_client));
+    let error = single_frame(std::mem::take(&mut world.received_by_client));
     assert_eq!(
         (&error[34..36], &error[40..42]),
         (&[3, 4][..], &1_492_u16.to_be_bytes()[..])
@@ -176,9 +185,9 @@ fn echo_too_big_for_udp_encapsulation_returns_fragmentation_needed() {
 
 #[test]
 fn metadata_handshake_completes_for_one_way_traffic() {
-    let mut world = TestNetwork::new(Sites::default());
+    let mut world = TestNetwork::new(SiteSettings::default());
     for _ in 0..12 {
-        single_frame(world.send_from_client(client().udp(5_000, 514, b"log")));
+        single_frame(world.send_from_client(client_to_server().udp(5_000, 514, b"log")));
     }
     let up = world.take_metadata_flags();
     assert_eq!(
@@ -187,9 +196,9 @@ fn metadata_handshake_completes_for_one_way_traffic() {
         "{up:?}"
     );
 
-    single_frame(world.send_from_client(client().udp(5_001, 554, b"play")));
+    single_frame(world.send_from_client(client_to_server().udp(5_001, 554, b"play")));
     for _ in 0..12 {
-        single_frame(world.send_from_server(server(CLIENT).udp(554, 5_001, b"video")));
+        single_frame(world.send_from_server(server_to(CLIENT).udp(554, 5_001, b"video")));
     }
     assert!(
         world
@@ -200,13 +209,13 @@ fn metadata_handshake_completes_for_one_way_traffic() {
 
 #[test]
 fn payload_starting_with_the_cookie_is_not_parsed_as_metadata() {
-    let mut world = TestNetwork::new(Sites::default());
+    let mut world = TestNetwork::new(SiteSettings::default());
     world.connect(40_000);
     let captured = payload_of(&world.waypoint_frames[0].frame).to_vec();
     for payload in [&COOKIE[..], &captured, &[COOKIE; 182].concat()] {
         let mut stream = Vec::<u8>::new();
-        for segment in world.send_from_client(upload(40_000, ACK, payload)) {
-            let Payload::Tcp { seq, .. } = packet(&segment).payload else {
+        for segment in world.send_from_client(client_segment(40_000, ACK, payload)) {
+            let Payload::Tcp { seq, .. } = parse_ip_packet(&segment).payload else {
                 panic!()
             };
             assert_eq!(seq as usize, 100 + stream.len());
@@ -216,13 +225,13 @@ fn payload_starting_with_the_cookie_is_not_parsed_as_metadata() {
         for _ in 0..2 {
             assert_eq!(
                 payload_of(&single_frame(
-                    world.send_from_client(client().udp(5_000, 53, payload))
+                    world.send_from_client(client_to_server().udp(5_000, 53, payload))
                 )),
                 payload
             );
             assert_eq!(
                 payload_of(&single_frame(
-                    world.send_from_server(server(CLIENT).udp(53, 5_000, payload))
+                    world.send_from_server(server_to(CLIENT).udp(53, 5_000, payload))
                 )),
                 payload
             );
@@ -233,24 +242,28 @@ fn payload_starting_with_the_cookie_is_not_parsed_as_metadata() {
 
 #[test]
 fn packet_with_a_bad_checksum_is_dropped_before_metadata_is_added() {
-    let mut world = TestNetwork::new(Sites::default());
-    let mut frame = client().udp(5_000, 53, b"query");
+    let mut world = TestNetwork::new(SiteSettings::default());
+    let mut frame = client_to_server().udp(5_000, 53, b"query");
     *frame.last_mut().unwrap() ^= 1;
     assert!(world.send_from_client(frame).is_empty());
-    assert_eq!(world.branch.drops(DropReason::BadChecksum), 1);
+    assert_eq!(world.branch.drop_count(DropReason::BadChecksum), 1);
 }
 
 #[test]
 fn hub_enforces_its_own_access_policy() {
-    let mut world = TestNetwork::new(Sites {
+    let mut world = TestNetwork::new(SiteSettings {
         allowed_tenant: "board",
-        ..Sites::default()
+        ..SiteSettings::default()
     });
-    assert!(world.send_from_client(upload(40_000, SYN, b"")).is_empty());
+    assert!(
+        world
+            .send_from_client(client_segment(40_000, SYN, b""))
+            .is_empty()
+    );
     assert_eq!(
         (
-            world.hub.drops(DropReason::AccessDenied),
-            world.hub.sessions()
+            world.hub.drop_count(DropReason::AccessDenied),
+            world.hub.session_count()
         ),
         (1, 0)
     );
@@ -258,68 +271,69 @@ fn hub_enforces_its_own_access_policy() {
 
 #[test]
 fn icmp_errors_from_the_hub_and_the_server_reach_the_client() {
-    let mut world = TestNetwork::new(Sites {
+    let mut world = TestNetwork::new(SiteSettings {
         has_nat: false,
-        ..Sites::default()
+        ..SiteSettings::default()
     });
-    let probe = client().ttl(2).udp(5_000, 53, b"far?");
+    let probe = client_to_server().ttl(2).udp(5_000, 53, b"far?");
     assert!(world.send_from_client(probe.clone()).is_empty());
-    let expired = single_frame(std::mem::take(&mut world.at_client));
-    let arrived = single_frame(world.send_from_client(client().udp(5_000, 53, b"there?")));
-    let refused = single_frame(world.send_from_server(server(CLIENT).icmp(
+    let expired = single_frame(std::mem::take(&mut world.received_by_client));
+    let arrived =
+        single_frame(world.send_from_client(client_to_server().udp(5_000, 53, b"there?")));
+    let refused = single_frame(world.send_from_server(server_to(CLIENT).icmp(
         3,
         3,
         &[&[0; 4], &arrived[14..]].concat(),
     )));
     for (error, kind) in [(expired, 11), (refused, 3)] {
-        let Payload::IcmpError(about) = packet(&error).payload else {
+        let Payload::IcmpError(about) = parse_ip_packet(&error).payload else {
             panic!()
         };
-        assert_eq!((error[34], about.embedded.key), (kind, key(&probe)));
+        assert_eq!((error[34], about.quoted.key), (kind, flow_key_of(&probe)));
     }
 }
 
 #[test]
 fn nat_sessions_to_the_peers_address_are_not_mistaken_for_svr_sessions() {
-    let mut world = TestNetwork::new(Sites {
+    let mut world = TestNetwork::new(SiteSettings {
         has_nat: false,
-        ..Sites::default()
+        ..SiteSettings::default()
     });
-    let mut plan = world.sites.branch(1);
+    let mut plan = world.sites.branch_plan(1);
     plan.peers = std::sync::Arc::clone(&world.branch.topology.plan.peers);
     world.branch.reconfigure(plan);
-    let (high, _) = nat::Block::of(20_000).unwrap();
+    let (high, _) = nat::PortBlock::containing(20_000).unwrap();
     let mut ports = world.branch.shared.nat.lock();
-    ports.revoke(
-        super::sites::BRANCH.parse().unwrap(),
-        nat::Block::new(1).unwrap(),
+    ports.revoke_block(
+        super::sites::BRANCH_IP.parse().unwrap(),
+        nat::PortBlock::new(1).unwrap(),
     );
-    ports.grant(super::sites::BRANCH.parse().unwrap(), high);
+    ports.grant_block(super::sites::BRANCH_IP.parse().unwrap(), high);
     drop(ports);
     for port in 5_000..5_040 {
         world
             .branch
             .receive(
                 crate::support::LAN,
-                from_client(HUB).udp(port, 30_001, b"?"),
+                from_client(HUB_IP).udp(port, 30_001, b"?"),
             )
             .unwrap();
-        let outside = key(&world.branch.only_sent().1).src;
+        let outside = flow_key_of(&world.branch.only_sent().1).src;
         let mut back = crate::support::from_server();
-        back.src = HUB.parse().unwrap();
+        back.src = HUB_IP.parse().unwrap();
         world
             .branch
             .receive(crate::support::WAN, back.udp(30_001, outside.port, b"!"))
             .unwrap();
-        assert_eq!(key(&world.branch.only_sent().1).dst.port, port);
+        assert_eq!(flow_key_of(&world.branch.only_sent().1).dst.port, port);
     }
 }
 
 #[test]
 fn svr_sessions_keep_working_during_resharding() {
-    let mut world = TestNetwork::new(Sites {
+    let mut world = TestNetwork::new(SiteSettings {
         hub_source_nat: true,
-        ..Sites::default()
+        ..SiteSettings::default()
     });
     let all: Vec<_> = (40_000..40_050)
         .map(|port| (port, world.connect(port)))
@@ -337,21 +351,21 @@ fn svr_sessions_keep_working_during_resharding() {
 #[test]
 fn unresolvable_server_behind_the_hub_returns_host_unreachable() {
     // The simulated NAT does not translate ICMP errors.
-    let mut world = TestNetwork::new(Sites {
+    let mut world = TestNetwork::new(SiteSettings {
         has_nat: false,
-        ..Sites::default()
+        ..SiteSettings::default()
     });
-    let mut absent = client();
+    let mut absent = client_to_server();
     absent.dst = "198.51.100.77".parse().unwrap();
     assert!(
         world
             .send_from_client(absent.udp(5_000, 53, b"anybody?"))
             .is_empty()
     );
-    world.run(10_000);
-    assert_eq!(world.hub.drops(DropReason::NeighborUnreachable), 1);
+    world.run_for_ms(10_000);
+    assert_eq!(world.hub.drop_count(DropReason::NeighborUnreachable), 1);
     assert_eq!(
-        single_frame(std::mem::take(&mut world.at_client))[34..36],
+        single_frame(std::mem::take(&mut world.received_by_client))[34..36],
         [3, 1]
     );
 }

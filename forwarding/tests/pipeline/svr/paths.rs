@@ -5,21 +5,21 @@ use std::time::Duration;
 use forwarding::PathCounter;
 use forwarding::stats::sessions::Modification;
 use session::table::OffloadUsage;
-use svr::{Recovery, Resiliency, Sla, Status};
-use types::{Direction, DropReason, Volume};
+use svr::{RecoveryDetection, Resiliency, Sla, Status};
+use types::{Direction, DropReason, TrafficCounts};
 use wire::svr::{PORT, is_hello};
 
-use super::sites::Sites;
+use super::sites::SiteSettings;
 use super::world::{
-    ACK, SYN, TestNetwork, client, download, key, path_counter, payload_of, server, single_frame,
-    statuses, upload, uses_spare_path,
+    ACK, SYN, TestNetwork, client_segment, client_to_server, flow_key_of, path_counter,
+    path_statuses, payload_of, server_segment, server_to, single_frame, uses_spare_path,
 };
 use crate::support::CLIENT;
 
 fn network_with_resiliency(resiliency: Resiliency) -> TestNetwork {
-    TestNetwork::new(Sites {
+    TestNetwork::new(SiteSettings {
         resiliency,
-        ..Sites::default()
+        ..SiteSettings::default()
     })
 }
 
@@ -27,12 +27,12 @@ fn network_with_resiliency(resiliency: Resiliency) -> TestNetwork {
 fn sessions_fail_over_from_a_dead_path_and_do_not_revert() {
     let mut world = network_with_resiliency(Resiliency::Failover);
     let seen = [world.connect(40_000), world.connect(40_001)];
-    single_frame(world.send_from_client(client().udp(5_000, 554, b"play")));
-    single_frame(world.send_from_server(server(CLIENT).udp(554, 5_000, b"video")));
-    world.drop_filter = Box::new(|it| !it.is_spare);
-    world.run(400);
+    single_frame(world.send_from_client(client_to_server().udp(5_000, 554, b"play")));
+    single_frame(world.send_from_server(server_to(CLIENT).udp(554, 5_000, b"video")));
+    world.drop_filter = Box::new(|it| !it.is_on_spare_path);
+    world.run_for_ms(400);
     assert_eq!(
-        statuses(&world.branch),
+        path_statuses(&world.branch),
         [Status::Down, Status::Down, Status::Up]
     );
     assert_eq!(path_counter(&world.branch, PathCounter::SessionMoved), 3);
@@ -40,7 +40,7 @@ fn sessions_fail_over_from_a_dead_path_and_do_not_revert() {
         .branch
         .counters
         .iter()
-        .map(|it| it.session_stats.modified(Modification::PathMove));
+        .map(|it| it.session_stats.modified_count(Modification::PathMove));
     assert_eq!(moves.sum::<u64>(), 3);
     let [sent, received, missed, flaps] = [
         PathCounter::SentHello,
@@ -60,25 +60,25 @@ fn sessions_fail_over_from_a_dead_path_and_do_not_revert() {
             .all(|it| it.counters.latencies.get().count() > 0)
     );
 
-    single_frame(world.send_from_server(server(CLIENT).udp(554, 5_000, b"video")));
+    single_frame(world.send_from_server(server_to(CLIENT).udp(554, 5_000, b"video")));
     assert!(uses_spare_path(&mut world, 40_000));
     // The server's segment is lost, but triggers the move, so that the next one arrives.
     assert!(
         world
-            .send_from_server(download(seen[1], ACK, b"lost"))
+            .send_from_server(server_segment(seen[1], ACK, b"lost"))
             .is_empty()
     );
     assert!(world.connection_works(40_001, seen[1]) && world.connection_works(40_000, seen[0]));
     assert_eq!(
         (
             path_counter(&world.hub, PathCounter::SessionMoved),
-            world.hub.sessions()
+            world.hub.session_count()
         ),
         (3, 3)
     );
 
     world.drop_filter = Box::new(|_| false);
-    world.run(5_000);
+    world.run_for_ms(5_000);
     assert!(uses_spare_path(&mut world, 40_000));
     world.connect(40_002);
     assert!(!uses_spare_path(&mut world, 40_002));
@@ -90,11 +90,11 @@ fn fast_path_counters_are_kept_when_a_session_changes_path() {
     let seen = world.connect(40_000);
     assert!(world.connection_works(40_000, seen) && world.connection_works(40_000, seen));
     world.branch.out.fast_path_usage = OffloadUsage {
-        volume: Volume::packet(1_000_000),
+        volume: TrafficCounts::packet(1_000_000),
         last_packet_at: Some(world.branch.now),
     };
-    world.drop_filter = Box::new(|it| !it.is_spare);
-    world.run(400);
+    world.drop_filter = Box::new(|it| !it.is_on_spare_path);
+    world.run_for_ms(400);
     let mut sessions = world.branch.shards.iter().flat_map(|it| it.table().iter());
     let (_, session) = sessions.next().unwrap();
     let megabytes = |direction| session.volume(direction).bytes / 1_000_000;
@@ -108,36 +108,39 @@ fn fast_path_counters_are_kept_when_a_session_changes_path() {
 fn revertible_failover_moves_sessions_back_after_the_hold_down() {
     let mut world = network_with_resiliency(Resiliency::RevertibleFailover);
     let seen = world.connect(40_000);
-    world.drop_filter = Box::new(|it| !it.is_spare);
-    world.run(400);
+    world.drop_filter = Box::new(|it| !it.is_on_spare_path);
+    world.run_for_ms(400);
     world.drop_filter = Box::new(|_| false);
-    world.run(1_500);
-    assert_eq!(statuses(&world.branch)[0], Status::HoldDown);
+    world.run_for_ms(1_500);
+    assert_eq!(path_statuses(&world.branch)[0], Status::HoldDown);
     assert!(uses_spare_path(&mut world, 40_000));
-    world.run(2_000);
+    world.run_for_ms(2_000);
     assert!(!uses_spare_path(&mut world, 40_000) && world.connection_works(40_000, seen));
 }
 
 #[test]
-fn download_follows_a_session_that_moves_off_a_working_path() {
+fn server_traffic_follows_a_session_that_moves_off_a_working_path() {
     // The branch notifies the hub of the move. If that message is lost, session recovery detects the move.
-    for (recovery, is_notified) in [(Recovery::Disabled, true), (Recovery::PacketBased, false)] {
+    for (recovery, is_notified) in [
+        (RecoveryDetection::Disabled, true),
+        (RecoveryDetection::PacketBased, false),
+    ] {
         let resiliency = Resiliency::RevertibleFailover;
-        let mut world = TestNetwork::new(Sites {
+        let mut world = TestNetwork::new(SiteSettings {
             recovery,
             resiliency,
-            ..Sites::default()
+            ..SiteSettings::default()
         });
         let seen = world.connect(40_000);
-        world.drop_filter = Box::new(|it| !it.is_spare);
-        world.run(400);
+        world.drop_filter = Box::new(|it| !it.is_on_spare_path);
+        world.run_for_ms(400);
         assert!(uses_spare_path(&mut world, 40_000));
         world.drop_filter = Box::new(move |it| !is_notified && payload_of(&it.frame).len() > 150);
-        world.run(4_000);
+        world.run_for_ms(4_000);
         world.drop_filter = Box::new(|_| false);
-        world.send_from_server(download(seen, ACK, b"on the former waypoints"));
-        single_frame(world.send_from_server(download(seen, ACK, b"on the new ones")));
-        assert!(!world.waypoint_frames.last().unwrap().is_spare);
+        world.send_from_server(server_segment(seen, ACK, b"on the former waypoints"));
+        single_frame(world.send_from_server(server_segment(seen, ACK, b"on the new ones")));
+        assert!(!world.waypoint_frames.last().unwrap().is_on_spare_path);
     }
 }
 
@@ -145,15 +148,15 @@ fn download_follows_a_session_that_moves_off_a_working_path() {
 fn without_resiliency_sessions_stay_on_a_failed_path_until_it_recovers() {
     let mut world = network_with_resiliency(Resiliency::None);
     let seen = world.connect(40_000);
-    world.drop_filter = Box::new(|it| !it.is_spare);
-    world.run(400);
+    world.drop_filter = Box::new(|it| !it.is_on_spare_path);
+    world.run_for_ms(400);
     assert!(!world.connection_works(40_000, seen));
     world.drop_filter = Box::new(|_| true);
-    world.run(400);
-    world.send_from_client(upload(40_001, SYN, b""));
-    assert_eq!(world.branch.drops(DropReason::PeerDown), 1);
+    world.run_for_ms(400);
+    world.send_from_client(client_segment(40_001, SYN, b""));
+    assert_eq!(world.branch.drop_count(DropReason::PeerDown), 1);
     world.drop_filter = Box::new(|_| false);
-    world.run(1_500);
+    world.run_for_ms(1_500);
     assert!(world.connection_works(40_000, seen) && !uses_spare_path(&mut world, 40_000));
 }
 
@@ -165,21 +168,21 @@ fn session_leaves_a_path_whose_loss_exceeds_the_sla() {
         max_loss: 500,
         is_best_effort: true,
     });
-    let mut world = TestNetwork::new(Sites {
+    let mut world = TestNetwork::new(SiteSettings {
         sla,
-        ..Sites::default()
+        ..SiteSettings::default()
     });
     world.connect(40_000);
     let mut count = 0;
     world.drop_filter = Box::new(move |it| {
-        let is_probe = key(&it.frame).src.ip.is_ipv4()
-            && key(&it.frame).dst.port == 1_280
+        let is_probe = flow_key_of(&it.frame).src.ip.is_ipv4()
+            && flow_key_of(&it.frame).dst.port == 1_280
             && payload_of(&it.frame)[0] == 0x4c;
-        count += u32::from(is_probe && it.to_hub && !it.is_spare);
-        is_probe && it.to_hub && !it.is_spare && count % 3 == 0
+        count += u32::from(is_probe && it.to_hub && !it.is_on_spare_path);
+        is_probe && it.to_hub && !it.is_on_spare_path && count % 3 == 0
     });
     assert!(!uses_spare_path(&mut world, 40_000));
-    world.run(6_000);
+    world.run_for_ms(6_000);
     let state = world.branch.shared.peers.load().paths[0].state;
     assert!(
         state.status == Status::Up && state.quality.unwrap().loss > 500,
@@ -193,20 +196,23 @@ fn key_rotation_causes_no_outage() {
     let mut world = network_with_resiliency(Resiliency::Failover);
     let mut port = 40_000;
     for keys in [vec![1, 2], vec![2, 1], vec![2]] {
-        world.sites.keys = keys;
+        world.sites.key_ids = keys;
         for is_hub in [true, false] {
             if is_hub {
-                world.hub.reconfigure(world.sites.hub());
+                world.hub.reconfigure(world.sites.hub_plan());
             } else {
-                world.branch.reconfigure(world.sites.branch(1));
+                world.branch.reconfigure(world.sites.branch_plan(1));
             }
-            world.run(500);
-            assert_eq!(statuses(&world.branch), [Status::Up; 3]);
+            world.run_for_ms(500);
+            assert_eq!(path_statuses(&world.branch), [Status::Up; 3]);
             port += 1;
             world.connect(port);
         }
     }
-    assert_eq!((world.branch.sessions(), world.hub.sessions()), (6, 6));
+    assert_eq!(
+        (world.branch.session_count(), world.hub.session_count()),
+        (6, 6)
+    );
     assert_eq!(
         [&world.branch, &world.hub].map(|it| path_counter(it, PathCounter::Forged)),
         [0; 2]
@@ -217,25 +223,25 @@ fn key_rotation_causes_no_outage() {
 fn removing_a_hub_adjacency_moves_sessions_without_leaking_metadata() {
     let mut world = network_with_resiliency(Resiliency::Failover);
     let seen = world.connect(40_000);
-    let mut plan = world.sites.hub();
+    let mut plan = world.sites.hub_plan();
     std::sync::Arc::make_mut(&mut plan.peers).paths.drain(..2);
     world.hub.reconfigure(plan);
-    world.run(500);
-    world.send_from_server(download(seen, ACK, b"lost"));
-    assert!(world.at_server.is_empty() && world.connection_works(40_000, seen));
+    world.run_for_ms(500);
+    world.send_from_server(server_segment(seen, ACK, b"lost"));
+    assert!(world.received_by_server.is_empty() && world.connection_works(40_000, seen));
 }
 
 #[test]
 fn sessions_survive_removal_of_an_adjacency_added_at_runtime() {
     let mut world = network_with_resiliency(Resiliency::Failover);
     let keep = |world: &mut TestNetwork, paths: core::ops::Range<usize>| {
-        let plans = [world.sites.branch(1), world.sites.hub()];
+        let plans = [world.sites.branch_plan(1), world.sites.hub_plan()];
         for (bench, mut plan) in [&mut world.branch, &mut world.hub].into_iter().zip(plans) {
             let peers = std::sync::Arc::make_mut(&mut plan.peers);
             peers.paths = peers.paths[paths.clone()].to_vec();
             bench.reconfigure(plan);
         }
-        world.run(2_000);
+        world.run_for_ms(2_000);
     };
     keep(&mut world, 2..3);
     keep(&mut world, 0..3);
@@ -249,14 +255,15 @@ fn sessions_survive_removal_of_an_adjacency_added_at_runtime() {
 }
 
 #[test]
-fn a_download_follows_the_branch_to_another_public_address() {
+fn session_survives_a_change_of_the_branchs_public_address() {
     let mut world = network_with_resiliency(Resiliency::None);
     let seen = world.connect(40_000);
     // Removing the NAT also changes the branch's public address.
     world.sites.has_nat = false;
-    world.drop_filter = Box::new(|it| key(&it.frame).dst.ip.to_string() == super::sites::NAT);
-    world.run(500);
-    world.send_from_server(download(seen, ACK, b"lost"));
+    world.drop_filter =
+        Box::new(|it| flow_key_of(&it.frame).dst.ip.to_string() == super::sites::NAT_PUBLIC_IP);
+    world.run_for_ms(500);
+    world.send_from_server(server_segment(seen, ACK, b"lost"));
     assert!(world.connection_works(40_000, seen));
 }
 
@@ -264,14 +271,14 @@ fn a_download_follows_the_branch_to_another_public_address() {
 fn session_can_move_to_a_path_that_detected_the_peers_takeover_first() {
     let mut world = network_with_resiliency(Resiliency::Failover);
     world.replace_branch("branch", 2);
-    world.drop_filter = Box::new(|it| !it.is_spare);
-    world.run(50);
+    world.drop_filter = Box::new(|it| !it.is_on_spare_path);
+    world.run_for_ms(50);
     world.drop_filter = Box::new(|_| false);
-    world.run(6_000);
+    world.run_for_ms(6_000);
     let seen = world.connect(40_000);
     assert!(!uses_spare_path(&mut world, 40_000));
-    world.drop_filter = Box::new(|it| !it.is_spare);
-    world.run(400);
+    world.drop_filter = Box::new(|it| !it.is_on_spare_path);
+    world.run_for_ms(400);
     assert!(uses_spare_path(&mut world, 40_000) && world.connection_works(40_000, seen));
 }
 
@@ -279,13 +286,13 @@ fn session_can_move_to_a_path_that_detected_the_peers_takeover_first() {
 fn connection_idle_since_a_path_move_survives_a_takeover() {
     let mut world = network_with_resiliency(Resiliency::Failover);
     let seen = world.connect(40_000);
-    world.drop_filter = Box::new(|it| !it.is_spare);
-    world.run(400);
+    world.drop_filter = Box::new(|it| !it.is_on_spare_path);
+    world.run_for_ms(400);
     world.replace_branch("branch", 2);
-    world.run(200);
+    world.run_for_ms(200);
     assert!(
         world
-            .send_from_client(upload(40_000, ACK, b"lost"))
+            .send_from_client(client_segment(40_000, ACK, b"lost"))
             .is_empty()
     );
     assert!(world.connection_works(40_000, seen));
@@ -293,54 +300,54 @@ fn connection_idle_since_a_path_move_survives_a_takeover() {
 
 #[test]
 fn unacknowledged_path_moves_are_throttled_and_retransmitted() {
-    let mut world = TestNetwork::new(Sites {
-        recovery: Recovery::Disabled,
-        ..Sites::default()
+    let mut world = TestNetwork::new(SiteSettings {
+        recovery: RecoveryDetection::Disabled,
+        ..SiteSettings::default()
     });
     for port in 1..=6_000 {
-        single_frame(world.send_from_client(client().udp(port, 554, b"play")));
+        single_frame(world.send_from_client(client_to_server().udp(port, 554, b"play")));
     }
-    world.drop_filter = Box::new(|it| !it.is_spare || key(&it.frame).dst.port != 1_280);
-    while statuses(&world.branch)[0] != Status::Down {
-        world.run(10);
+    world.drop_filter =
+        Box::new(|it| !it.is_on_spare_path || flow_key_of(&it.frame).dst.port != 1_280);
+    while path_statuses(&world.branch)[0] != Status::Down {
+        world.run_for_ms(10);
     }
-    world.run(150);
+    world.run_for_ms(150);
     let moved = path_counter(&world.branch, PathCounter::SessionMoved);
     assert!((4_096..5_000).contains(&moved), "{moved}");
-    world.drop_filter = Box::new(|it| !it.is_spare);
+    world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     // A packet moves the last session at once, ahead of the throttled ones.
-    single_frame(world.send_from_client(client().udp(6_000, 554, b"play")));
-    world.run(1_000);
+    single_frame(world.send_from_client(client_to_server().udp(6_000, 554, b"play")));
+    world.run_for_ms(1_000);
     assert_eq!(path_counter(&world.hub, PathCounter::SessionMoved), 6_000);
 }
 
 #[test]
 fn move_to_a_path_without_nat_replicates_a_single_change() {
-    let mut world = TestNetwork::new(Sites::default());
-    let seen = key(&single_frame(world.send_from_client(client().udp(
-        40_000,
-        53,
-        b"question",
-    ))))
+    let mut world = TestNetwork::new(SiteSettings::default());
+    let seen = flow_key_of(&single_frame(
+        world.send_from_client(client_to_server().udp(40_000, 53, b"question")),
+    ))
     .src;
     single_frame(
-        world.send_from_server(server(&seen.ip.to_string()).udp(53, seen.port, b"answer")),
+        world.send_from_server(server_to(&seen.ip.to_string()).udp(53, seen.port, b"answer")),
     );
-    world.drop_filter =
-        Box::new(|it| !it.is_spare || !it.to_hub && key(&it.frame).dst.port != PORT);
-    world.branch.changes();
+    world.drop_filter = Box::new(|it| {
+        !it.is_on_spare_path || !it.to_hub && flow_key_of(&it.frame).dst.port != PORT
+    });
+    world.branch.take_changes();
     while path_counter(&world.hub, PathCounter::SessionMoved) == 0 {
-        world.run(10);
+        world.run_for_ms(10);
     }
-    assert_eq!(world.branch.changes().len(), 1);
-    world.drop_filter = Box::new(|it| !it.is_spare);
+    assert_eq!(world.branch.take_changes().len(), 1);
+    world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     world.waypoint_frames.clear();
-    world.run(1_000);
+    world.run_for_ms(1_000);
     assert!(
         world.waypoint_frames.iter().any(|it| !it.to_hub),
         "the hub has not acknowledged it"
     );
-    assert_eq!(world.branch.changes(), []);
+    assert_eq!(world.branch.take_changes(), []);
 }
 
 #[test]
@@ -357,16 +364,20 @@ fn flows_on_a_failed_path_are_temporarily_diverted_from_the_fast_path() {
     assert!(waypoints.iter().all(|it| !it.is_empty()));
     let are_diverted = |world: &TestNetwork| {
         let both = [&world.branch, &world.hub].into_iter().zip(&waypoints);
-        both.map(|(bench, waypoints)| waypoints.iter().all(|it| bench.out.diverted.contains(it)))
-            .collect::<Vec<_>>()
+        both.map(|(bench, waypoints)| {
+            waypoints
+                .iter()
+                .all(|it| bench.out.diverted_paths.contains(it))
+        })
+        .collect::<Vec<_>>()
     };
-    world.drop_filter = Box::new(|it| it.is_spare);
-    world.run(400);
+    world.drop_filter = Box::new(|it| it.is_on_spare_path);
+    world.run_for_ms(400);
     assert_eq!(are_diverted(&world), [false; 2]);
     world.drop_filter = Box::new(|_| true);
-    world.run(400);
+    world.run_for_ms(400);
     assert_eq!(are_diverted(&world), [true; 2]);
-    world.run(5_000);
+    world.run_for_ms(5_000);
     assert_eq!(are_diverted(&world), [false; 2]);
 }
 
@@ -378,7 +389,7 @@ fn is_hello_distinguishes_hellos_from_other_peer_messages() {
     let sent = |world: &TestNetwork| path_counter(&world.branch, PathCounter::SentHello);
     let before = sent(&world);
     world.restart_hub();
-    world.run(2_000);
+    world.run_for_ms(2_000);
     let hellos = sent(&world) - before;
     let all = world
         .control_frames
@@ -387,5 +398,9 @@ fn is_hello_distinguishes_hellos_from_other_peer_messages() {
         .filter(|it| it.to_hub);
     let (found, others): (Vec<_>, Vec<_>) = all.partition(|it| is_hello(&it.frame));
     assert_eq!(found.len() as u64, hellos);
-    assert!(others.iter().any(|it| key(&it.frame).dst.port == PORT));
+    assert!(
+        others
+            .iter()
+            .any(|it| flow_key_of(&it.frame).dst.port == PORT)
+    );
 }

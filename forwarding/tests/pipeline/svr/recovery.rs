@@ -3,23 +3,27 @@
 use std::time::Duration;
 
 use forwarding::PathCounter;
-use svr::{Recovery, Status};
+use svr::{RecoveryDetection, Status};
 use types::{DropReason, Endpoint};
 use wire::Payload;
 
-use super::sites::Sites;
+use super::sites::SiteSettings;
 use super::world::{
-    ACK, TestNetwork, download, key, packet, path_counter, payload_of, single_frame, statuses,
-    upload,
+    ACK, TestNetwork, client_segment, flow_key_of, parse_ip_packet, path_counter, path_statuses,
+    payload_of, server_segment, single_frame,
 };
 
-const INACTIVITY: Recovery = Recovery::InactivityBased(Duration::from_secs(1));
+const INACTIVITY_RECOVERY: RecoveryDetection =
+    RecoveryDetection::InactivityBased(Duration::from_secs(1));
 
-fn network_with_connections(recovery: Recovery, count: u16) -> (TestNetwork, Vec<(u16, Endpoint)>) {
-    let mut world = TestNetwork::new(Sites {
+fn network_with_connections(
+    recovery: RecoveryDetection,
+    count: u16,
+) -> (TestNetwork, Vec<(u16, Endpoint)>) {
+    let mut world = TestNetwork::new(SiteSettings {
         recovery,
         hub_source_nat: true,
-        ..Sites::default()
+        ..SiteSettings::default()
     });
     let all = (40_000..40_000 + count)
         .map(|port| (port, world.connect(port)))
@@ -30,14 +34,14 @@ fn network_with_connections(recovery: Recovery, count: u16) -> (TestNetwork, Vec
 
 #[test]
 fn restarted_hub_recovers_all_sessions_without_data_traffic() {
-    for recovery in [Recovery::PacketBased, INACTIVITY] {
+    for recovery in [RecoveryDetection::PacketBased, INACTIVITY_RECOVERY] {
         let (mut world, all) = network_with_connections(recovery, 300);
         world.restart_hub();
         // The hub cannot reach a branch behind NAT until the branch sends a hello.
-        world.run(150);
+        world.run_for_ms(150);
         assert_eq!(
             (
-                world.hub.sessions(),
+                world.hub.session_count(),
                 path_counter(&world.branch, PathCounter::SessionRecovered)
             ),
             (300, 300)
@@ -51,25 +55,25 @@ fn restarted_hub_recovers_all_sessions_without_data_traffic() {
 
 #[test]
 fn sessions_stay_lost_when_recovery_is_disabled() {
-    let (mut world, all) = network_with_connections(Recovery::Disabled, 3);
+    let (mut world, all) = network_with_connections(RecoveryDetection::Disabled, 3);
     world.restart_hub();
-    world.run(3_000);
+    world.run_for_ms(3_000);
     assert!(
         all.iter()
             .all(|(port, seen)| !world.connection_works(*port, *seen))
     );
     assert_eq!(
         (
-            world.hub.sessions(),
-            world.hub.drops(DropReason::UnknownWaypoint)
+            world.hub.session_count(),
+            world.hub.drop_count(DropReason::UnknownWaypoint)
         ),
         (0, 3)
     );
 }
 
 #[test]
-fn lost_recovery_contexts_are_retransmitted() {
-    let (mut world, _) = network_with_connections(Recovery::PacketBased, 20);
+fn lost_session_recovery_metadata_is_retransmitted() {
+    let (mut world, _) = network_with_connections(RecoveryDetection::PacketBased, 20);
     let mut left = 30;
     world.drop_filter = Box::new(move |it| {
         let is_context = it.to_hub && payload_of(&it.frame).len() > 200;
@@ -77,10 +81,10 @@ fn lost_recovery_contexts_are_retransmitted() {
         is_context && left >= 0
     });
     world.restart_hub();
-    world.run(1_500);
+    world.run_for_ms(1_500);
     assert_eq!(
         (
-            world.hub.sessions(),
+            world.hub.session_count(),
             path_counter(&world.branch, PathCounter::SessionLost)
         ),
         (20, 0)
@@ -89,18 +93,18 @@ fn lost_recovery_contexts_are_retransmitted() {
 
 #[test]
 fn packet_based_recovery_loses_one_packet_and_takes_one_round_trip() {
-    let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
+    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
     world.clear_hub_sessions();
     assert!(
         world
-            .send_from_client(upload(40_000, ACK, b"lost"))
+            .send_from_client(client_segment(40_000, ACK, b"lost"))
             .is_empty()
     );
     // Segments that the routers generate carry the sequence numbers that a firewall on the path expects.
     let numbers = world
         .waypoint_frames
         .iter()
-        .map(|it| match packet(&it.frame).payload {
+        .map(|it| match parse_ip_packet(&it.frame).payload {
             Payload::Tcp { seq, ack, .. } => (it.to_hub, seq, ack),
             _ => panic!(),
         });
@@ -112,12 +116,15 @@ fn packet_based_recovery_loses_one_packet_and_takes_one_round_trip() {
         [false, true, true, true, false, false]
     );
     assert_eq!(
-        [PathCounter::ReceivedEnable, PathCounter::SessionRecovered]
-            .map(|it| path_counter(&world.branch, it)),
+        [
+            PathCounter::ReceivedEnableMetadata,
+            PathCounter::SessionRecovered
+        ]
+        .map(|it| path_counter(&world.branch, it)),
         [1, 1]
     );
     assert_eq!(
-        [PathCounter::SentEnable, PathCounter::SessionRebuilt]
+        [PathCounter::SentEnableMetadata, PathCounter::SessionRebuilt]
             .map(|it| path_counter(&world.hub, it)),
         [1, 1]
     );
@@ -125,11 +132,11 @@ fn packet_based_recovery_loses_one_packet_and_takes_one_round_trip() {
 
 #[test]
 fn inactivity_based_recovery_starts_only_with_a_health_check() {
-    let (mut world, all) = network_with_connections(INACTIVITY, 1);
+    let (mut world, all) = network_with_connections(INACTIVITY_RECOVERY, 1);
     world.clear_hub_sessions();
     let mut lost = 0;
     while world
-        .send_from_client(upload(40_000, ACK, &[1; 1_460]))
+        .send_from_client(client_segment(40_000, ACK, &[1; 1_460]))
         .is_empty()
     {
         assert!(
@@ -137,7 +144,7 @@ fn inactivity_based_recovery_starts_only_with_a_health_check() {
             "{lost}"
         );
         lost += 1;
-        world.run(100);
+        world.run_for_ms(100);
     }
     assert!(
         lost >= 10 && world.connection_works(all[0].0, all[0].1),
@@ -153,15 +160,15 @@ fn inactivity_based_recovery_starts_only_with_a_health_check() {
 
 #[test]
 fn health_checks_come_from_the_sending_side_and_do_not_disrupt_a_live_session() {
-    let (mut world, all) = network_with_connections(INACTIVITY, 1);
+    let (mut world, all) = network_with_connections(INACTIVITY_RECOVERY, 1);
     for _ in 0..30 {
         assert_eq!(
             payload_of(&single_frame(
-                world.send_from_server(download(all[0].1, ACK, b"down"))
+                world.send_from_server(server_segment(all[0].1, ACK, b"down"))
             )),
             b"down"
         );
-        world.run(100);
+        world.run_for_ms(100);
     }
     assert_eq!(
         [&world.hub, &world.branch].map(|it| path_counter(it, PathCounter::SessionProbed)),
@@ -171,16 +178,19 @@ fn health_checks_come_from_the_sending_side_and_do_not_disrupt_a_live_session() 
         world.take_metadata_flags().iter().filter(|it| **it).count(),
         4
     );
-    assert_eq!(path_counter(&world.hub, PathCounter::ReceivedEnable), 0);
+    assert_eq!(
+        path_counter(&world.hub, PathCounter::ReceivedEnableMetadata),
+        0
+    );
 }
 
 #[test]
 fn fast_path_traffic_resets_the_inactivity_timer() {
-    let (mut world, all) = network_with_connections(INACTIVITY, 1);
+    let (mut world, all) = network_with_connections(INACTIVITY_RECOVERY, 1);
     assert!(world.connection_works(all[0].0, all[0].1));
     for _ in 0..30 {
         world.branch.out.fast_path_usage.last_packet_at = Some(world.branch.now);
-        world.run(100);
+        world.run_for_ms(100);
     }
     assert_eq!(
         [&world.branch, &world.hub].map(|it| path_counter(it, PathCounter::SessionSuspect)),
@@ -190,11 +200,11 @@ fn fast_path_traffic_resets_the_inactivity_timer() {
 
 #[test]
 fn session_counts_as_lost_until_the_peer_acknowledges_its_context() {
-    let (mut world, _) = network_with_connections(Recovery::PacketBased, 1);
+    let (mut world, _) = network_with_connections(RecoveryDetection::PacketBased, 1);
     world.clear_hub_sessions();
     world.drop_filter = Box::new(|it| it.to_hub && payload_of(&it.frame).len() > 200);
-    world.send_from_client(upload(40_000, ACK, b"lost"));
-    world.run(3_000);
+    world.send_from_client(client_segment(40_000, ACK, b"lost"));
+    world.run_for_ms(3_000);
     assert_eq!(
         [PathCounter::SessionRecovered, PathCounter::SessionLost]
             .map(|it| path_counter(&world.branch, it)),
@@ -203,7 +213,7 @@ fn session_counts_as_lost_until_the_peer_acknowledges_its_context() {
     world.drop_filter = Box::new(|_| false);
     assert_eq!(
         payload_of(&single_frame(
-            world.send_from_client(upload(40_000, ACK, b"again"))
+            world.send_from_client(client_segment(40_000, ACK, b"again"))
         )),
         b"again"
     );
@@ -215,7 +225,7 @@ fn session_counts_as_lost_until_the_peer_acknowledges_its_context() {
 
 #[test]
 fn takeover_within_a_cluster_needs_no_session_metadata() {
-    let (mut world, all) = network_with_connections(Recovery::PacketBased, 50);
+    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 50);
     world.replace_branch("branch", 2);
     assert!(
         world.branch.take_offloaded().len() >= 100,
@@ -226,12 +236,12 @@ fn takeover_within_a_cluster_needs_no_session_metadata() {
             all.iter()
                 .all(|(port, seen)| world.connection_works(*port, *seen))
         );
-        world.run(200);
-        assert_eq!(statuses(&world.hub), [Status::Up; 3]);
+        world.run_for_ms(200);
+        assert_eq!(path_statuses(&world.hub), [Status::Up; 3]);
     }
-    assert!(world.waypoint_frames.iter().all(|it| !it.is_spare));
+    assert!(world.waypoint_frames.iter().all(|it| !it.is_on_spare_path));
     assert_eq!(world.take_metadata_flags(), [false; 500]);
-    assert_eq!(path_counter(&world.hub, PathCounter::PeerLost), 0);
+    assert_eq!(path_counter(&world.hub, PathCounter::PeerRestart), 0);
     assert_eq!(
         path_counter(&world.branch, PathCounter::SessionRecovered),
         0
@@ -239,7 +249,7 @@ fn takeover_within_a_cluster_needs_no_session_metadata() {
     // The new node's waypoint ports do not collide with those of inherited sessions.
     let seen = world.connect(41_000);
     assert_eq!(
-        key(&world.waypoint_frames[0].frame).src.port % 4,
+        flow_key_of(&world.waypoint_frames[0].frame).src.port % 4,
         1,
         "translated from a multiple of 4"
     );
@@ -248,10 +258,10 @@ fn takeover_within_a_cluster_needs_no_session_metadata() {
 
 #[test]
 fn node_that_takes_over_without_sessions_recovers_them_from_the_hub() {
-    let (mut world, all) = network_with_connections(Recovery::PacketBased, 50);
-    let _never_replicated = world.branch.changes();
+    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 50);
+    let _never_replicated = world.branch.take_changes();
     world.replace_branch("branch", 2);
-    world.run(100);
+    world.run_for_ms(100);
     assert_eq!(path_counter(&world.branch, PathCounter::SessionRebuilt), 50);
     assert!(
         all.iter()
@@ -261,19 +271,19 @@ fn node_that_takes_over_without_sessions_recovers_them_from_the_hub() {
 
 #[test]
 fn hub_restart_during_a_branch_takeover_recovers_each_session_once() {
-    let (mut world, all) = network_with_connections(Recovery::PacketBased, 50);
+    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 50);
     world.drop_filter = Box::new(|_| true);
     world.replace_branch("branch", 2);
-    world.run(100);
+    world.run_for_ms(100);
     world.restart_hub();
     world.drop_filter = Box::new(|_| false);
-    world.run(1_100);
+    world.run_for_ms(1_100);
     assert_eq!(path_counter(&world.hub, PathCounter::SessionRebuilt), 50);
     assert!(
         all.iter()
             .all(|(port, seen)| world.connection_works(*port, *seen))
     );
-    world.run(5_000);
+    world.run_for_ms(5_000);
     assert_eq!(
         path_counter(&world.branch, PathCounter::SessionRecovered),
         50
@@ -284,15 +294,15 @@ fn hub_restart_during_a_branch_takeover_recovers_each_session_once() {
 fn hole_punching_lets_a_restarted_hub_reach_a_branch_behind_nat_at_once() {
     // The longer outages take BFD down, after which it sends only one packet per second.
     for away in [120, 170, 450, 2_200, 50_000] {
-        let (mut world, _) = network_with_connections(Recovery::PacketBased, 1);
-        world.drop_filter = Box::new(|it| !it.is_spare);
+        let (mut world, _) = network_with_connections(RecoveryDetection::PacketBased, 1);
+        world.drop_filter = Box::new(|it| !it.is_on_spare_path);
         world.sites.resiliency = svr::Resiliency::None;
-        world.branch.reconfigure(world.sites.branch(1));
-        world.run(away);
+        world.branch.reconfigure(world.sites.branch_plan(1));
+        world.run_for_ms(away);
         world.restart_hub();
         world.drop_filter = Box::new(|_| false);
-        world.run(50);
-        assert_eq!(world.hub.sessions(), 1, "{away}");
+        world.run_for_ms(50);
+        assert_eq!(world.hub.session_count(), 1, "{away}");
     }
 }
 
@@ -300,29 +310,29 @@ fn hole_punching_lets_a_restarted_hub_reach_a_branch_behind_nat_at_once() {
 fn only_a_router_behind_nat_hole_punches_and_for_a_limited_time() {
     let hellos = |world: &mut TestNetwork, ms| {
         let before = path_counter(&world.branch, PathCounter::SentHello);
-        world.run(ms);
+        world.run_for_ms(ms);
         path_counter(&world.branch, PathCounter::SentHello) - before
     };
     for has_nat in [true, false] {
-        let mut world = TestNetwork::new(Sites {
+        let mut world = TestNetwork::new(SiteSettings {
             has_nat,
-            ..Sites::default()
+            ..SiteSettings::default()
         });
         assert!(hellos(&mut world, 1_000) <= 3 * 14);
         world.drop_filter = Box::new(|_| true);
-        world.run(1_000);
+        world.run_for_ms(1_000);
         assert_eq!(hellos(&mut world, 1_000) >= 50, has_nat);
-        world.run(60_000);
+        world.run_for_ms(60_000);
         assert!(hellos(&mut world, 1_000) <= 3 * 2);
     }
 }
 
 #[test]
 fn replacement_branch_router_recovers_sessions_from_the_hub() {
-    for recovery in [Recovery::PacketBased, INACTIVITY] {
+    for recovery in [RecoveryDetection::PacketBased, INACTIVITY_RECOVERY] {
         let (mut world, all) = network_with_connections(recovery, 50);
         world.replace_branch("second", 1);
-        world.run(100);
+        world.run_for_ms(100);
         assert_eq!(path_counter(&world.branch, PathCounter::SessionRebuilt), 50);
         assert!(
             all.iter()
@@ -333,26 +343,30 @@ fn replacement_branch_router_recovers_sessions_from_the_hub() {
 
 #[test]
 fn midstream_packet_recovers_a_connection_known_to_the_hub_and_resets_others() {
-    let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
+    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
     world.replace_branch("second", 1);
-    world.branch.sent();
+    world.branch.take_sent();
     assert_eq!(
-        key(&single_frame(
-            world.send_from_client(upload(40_000, ACK, b"first"))
+        flow_key_of(&single_frame(
+            world.send_from_client(client_segment(40_000, ACK, b"first"))
         ))
         .src,
         all[0].1
     );
-    world.run(1_500);
+    world.run_for_ms(1_500);
     assert!(world.connection_works(all[0].0, all[0].1));
-    assert_eq!((world.branch.sessions(), world.hub.sessions()), (1, 1));
+    assert_eq!(
+        (world.branch.session_count(), world.hub.session_count()),
+        (1, 1)
+    );
 
     assert!(
         world
-            .send_from_client(upload(41_000, ACK, b"never begun"))
+            .send_from_client(client_segment(41_000, ACK, b"never begun"))
             .is_empty()
     );
-    let reset = packet(&single_frame(std::mem::take(&mut world.at_client))).payload;
+    let reset =
+        parse_ip_packet(&single_frame(std::mem::take(&mut world.received_by_client))).payload;
     assert!(
         matches!(reset, Payload::Tcp { flags, seq: 900, .. } if flags.rst()),
         "{reset:?}"
@@ -361,36 +375,36 @@ fn midstream_packet_recovers_a_connection_known_to_the_hub_and_resets_others() {
 
 #[test]
 fn nat_rebinding_loses_only_one_packet() {
-    let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
+    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
     world.nat_port_mask = 0x8003;
     assert!(
         world
-            .send_from_client(upload(40_000, ACK, b"lost"))
+            .send_from_client(client_segment(40_000, ACK, b"lost"))
             .is_empty()
     );
     assert!(world.connection_works(all[0].0, all[0].1));
     assert_eq!(path_counter(&world.hub, PathCounter::SessionMoved), 1);
-    world.run(1_000);
+    world.run_for_ms(1_000);
     assert_eq!(
-        (statuses(&world.hub)[0], world.hub.sessions()),
+        (path_statuses(&world.hub)[0], world.hub.session_count()),
         (Status::Up, 1)
     );
 }
 
 #[test]
 fn download_continues_after_a_nat_changes_the_branchs_ports() {
-    for recovery in [Recovery::PacketBased, INACTIVITY] {
+    for recovery in [RecoveryDetection::PacketBased, INACTIVITY_RECOVERY] {
         let (mut world, all) = network_with_connections(recovery, 1);
         let (port, seen) = all[0];
         world.nat_port_mask = 0x8003;
-        world.run(300);
+        world.run_for_ms(300);
         assert!(
             world
-                .send_from_server(download(seen, ACK, b"lost"))
+                .send_from_server(server_segment(seen, ACK, b"lost"))
                 .is_empty()
         );
         assert!(world.connection_works(port, seen), "{recovery:?}");
-        world.run(300);
+        world.run_for_ms(300);
         world.take_metadata_flags();
         assert!(world.connection_works(port, seen));
         assert_eq!(world.take_metadata_flags(), [false; 2]);
@@ -399,19 +413,19 @@ fn download_continues_after_a_nat_changes_the_branchs_ports() {
 
 #[test]
 fn unanswered_health_checks_make_the_initiator_reopen_firewall_state() {
-    let (mut world, all) = network_with_connections(INACTIVITY, 1);
+    let (mut world, all) = network_with_connections(INACTIVITY_RECOVERY, 1);
     let (port, seen) = all[0];
     let mut is_open = false;
     world.drop_filter = Box::new(move |it| {
-        let is_session = key(&it.frame).protocol == types::Protocol::TCP;
+        let is_session = flow_key_of(&it.frame).protocol == types::Protocol::TCP;
         is_open |= is_session && it.to_hub;
         is_session && !is_open
     });
     for _ in 0..2 {
-        world.run(1_300);
+        world.run_for_ms(1_300);
         assert!(
             world
-                .send_from_server(download(seen, ACK, b"lost"))
+                .send_from_server(server_segment(seen, ACK, b"lost"))
                 .is_empty()
         );
     }
@@ -420,11 +434,11 @@ fn unanswered_health_checks_make_the_initiator_reopen_firewall_state() {
 
 #[test]
 fn recovered_session_keeps_its_established_idle_timeout() {
-    let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
+    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
     world.restart_hub();
-    world.run(15_000);
+    world.run_for_ms(15_000);
     world.replace_branch("second", 1);
-    world.run(15_000);
+    world.run_for_ms(15_000);
     world.take_metadata_flags();
     assert!(world.connection_works(all[0].0, all[0].1));
     assert_eq!(world.take_metadata_flags(), [false; 2]);
@@ -433,50 +447,50 @@ fn recovered_session_keeps_its_established_idle_timeout() {
 #[test]
 fn download_recovers_when_the_hub_restarts_during_a_path_move() {
     for is_spare in [false, true] {
-        let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
+        let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
         if !is_spare {
-            world.drop_filter = Box::new(|it| !it.is_spare);
-            world.run(400);
+            world.drop_filter = Box::new(|it| !it.is_on_spare_path);
+            world.run_for_ms(400);
             assert!(
                 world
-                    .send_from_client(upload(40_000, ACK, b"by the spare"))
+                    .send_from_client(client_segment(40_000, ACK, b"by the spare"))
                     .len()
                     == 1
             );
             world.drop_filter = Box::new(|_| false);
-            world.run(4_000);
+            world.run_for_ms(4_000);
         }
-        world.drop_filter = Box::new(move |it| it.is_spare != is_spare);
-        world.run(400);
+        world.drop_filter = Box::new(move |it| it.is_on_spare_path != is_spare);
+        world.run_for_ms(400);
         world.drop_filter = Box::new(|_| true);
-        world.run(400);
+        world.run_for_ms(400);
         world.restart_hub();
-        world.drop_filter = Box::new(move |it| it.is_spare != is_spare);
-        world.run(1_500);
-        world.send_from_server(download(all[0].1, ACK, b"perhaps lost in the NAT"));
+        world.drop_filter = Box::new(move |it| it.is_on_spare_path != is_spare);
+        world.run_for_ms(1_500);
+        world.send_from_server(server_segment(all[0].1, ACK, b"perhaps lost in the NAT"));
         assert!(world.connection_works(all[0].0, all[0].1), "{is_spare}");
     }
 }
 
 #[test]
-fn contexts_are_retransmitted_until_the_restarted_hub_has_a_route() {
-    let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
+fn session_metadata_is_retransmitted_until_the_restarted_hub_has_a_route() {
+    let (mut world, all) = network_with_connections(RecoveryDetection::PacketBased, 1);
     world.restart_hub();
     world.hub.reconfigure(forwarding::Plan {
         fib: std::sync::Arc::default(),
-        ..world.sites.hub()
+        ..world.sites.hub_plan()
     });
-    world.run(20_000);
-    assert_eq!(world.hub.sessions(), 0);
-    world.hub.reconfigure(world.sites.hub());
-    world.run(7_000);
+    world.run_for_ms(20_000);
+    assert_eq!(world.hub.session_count(), 0);
+    world.hub.reconfigure(world.sites.hub_plan());
+    world.run_for_ms(7_000);
     assert!(world.connection_works(all[0].0, all[0].1));
 }
 
 #[test]
 fn reopened_tcp_connection_sends_its_context_again() {
-    let (mut world, _) = network_with_connections(Recovery::Disabled, 1);
-    single_frame(world.send_from_client(upload(40_000, 0x04, b"")));
+    let (mut world, _) = network_with_connections(RecoveryDetection::Disabled, 1);
+    single_frame(world.send_from_client(client_segment(40_000, 0x04, b"")));
     world.clear_hub_sessions();
     let seen = world.connect(40_000);
     assert!(world.connection_works(40_000, seen));

@@ -11,16 +11,18 @@ use std::time::Duration;
 use fib::{Fib, Origin, Path, Target};
 use forwarding::Plan;
 use session::policy::{AccessRule, PolicyInput, Route, Scope, ServiceInput, TransportEnforcement};
-use svr::{PathPlan, PathPreference, Recovery, Resiliency, SecurityPolicy, Sla, Timers};
+use svr::{
+    PathPlan, PathPreference, PathTimers, RecoveryDetection, Resiliency, SecurityPolicy, Sla,
+};
 use types::{Giid, InterfaceAddress, Name, NodeId};
-use wire::svr::Key;
+use wire::svr::MetadataKey;
 use wire::svr::payload::Secret;
 
 use crate::support;
 
-pub(super) const BRANCH: &str = "203.0.113.1";
-pub(super) const HUB: &str = "203.0.113.2";
-pub(super) const NAT: &str = "203.0.113.7";
+pub(super) const BRANCH_IP: &str = "203.0.113.1";
+pub(super) const HUB_IP: &str = "203.0.113.2";
+pub(super) const NAT_PUBLIC_IP: &str = "203.0.113.7";
 pub(super) const BRANCH_V6: &str = "2001:db8:2::1";
 pub(super) const HUB_V6: &str = "2001:db8:2::2";
 pub(super) const BRANCH_SPARE: &str = "198.19.0.1";
@@ -28,9 +30,9 @@ pub(super) const HUB_SPARE: &str = "198.19.0.2";
 
 /// The settings of the branch and the hub that vary between tests.
 #[derive(Clone, Debug)]
-pub(super) struct Sites {
+pub(super) struct SiteSettings {
     pub workers: usize,
-    pub recovery: Recovery,
+    pub recovery: RecoveryDetection,
     pub resiliency: Resiliency,
     pub sla: Option<Sla>,
     /// Whether the first path's IPv4 traffic passes through a NAT.
@@ -39,12 +41,12 @@ pub(super) struct Sites {
     pub hub_source_nat: bool,
     /// The tenant that the hub's access policy allows. The client belongs to `staff`.
     pub allowed_tenant: &'static str,
-    /// The branch's router name, as opposed to its peering name.
-    pub router: &'static str,
+    /// The branch's configured router name, which may differ from the peering name by which the hub identifies it.
+    pub branch_router_name: &'static str,
     /// The IDs of the metadata keys; the first key signs.
-    pub keys: Vec<u32>,
+    pub key_ids: Vec<u32>,
     /// The waypoint port range of each path.
-    pub ports: core::ops::RangeInclusive<u16>,
+    pub waypoint_ports: core::ops::RangeInclusive<u16>,
     pub max_waypoints: usize,
     pub is_time_based: bool,
     pub keepalive: Option<Duration>,
@@ -52,19 +54,19 @@ pub(super) struct Sites {
     pub payload_secrets: Vec<&'static str>,
 }
 
-impl Default for Sites {
+impl Default for SiteSettings {
     fn default() -> Self {
         Self {
             workers: 3,
-            recovery: Recovery::PacketBased,
+            recovery: RecoveryDetection::PacketBased,
             resiliency: Resiliency::Failover,
             sla: None,
             has_nat: true,
             hub_source_nat: false,
             allowed_tenant: "staff",
-            router: "branch",
-            keys: vec![1],
-            ports: 16_384..=65_535,
+            branch_router_name: "branch",
+            key_ids: vec![1],
+            waypoint_ports: 16_384..=65_535,
             max_waypoints: 50_000,
             is_time_based: true,
             keepalive: None,
@@ -73,74 +75,72 @@ impl Default for Sites {
     }
 }
 
-impl Sites {
-    pub(super) fn branch(&self, node: u8) -> Plan {
+impl SiteSettings {
+    pub(super) fn branch_plan(&self, node: u8) -> Plan {
         let preference = PathPreference {
             peers: vec!["hub".into()],
-            vectors: vec![("v2".into(), Some(1))],
+            vector_costs: vec![("v2".into(), Some(1))],
             sla: self.sla,
             resiliency: self.resiliency,
         };
         let addresses = [
             &["192.0.2.1", "2001:db8:1::1"][..],
-            &[BRANCH, BRANCH_V6],
+            &[BRANCH_IP, BRANCH_V6],
             &[BRANCH_SPARE],
         ];
-        let mut plan = plan(
+        let mut plan = router_plan(
             node,
             self.workers,
             addresses,
-            &Route::Peers(preference),
+            &Route::SvrPeers(preference),
             "staff",
         );
         plan.interfaces[0].tenant = Some("staff".into());
         let paths = [
-            (2, BRANCH, HUB),
+            (2, BRANCH_IP, HUB_IP),
             (2, BRANCH_V6, HUB_V6),
             (3, BRANCH_SPARE, HUB_SPARE),
         ];
-        plan.peers = self.peers(["branch", self.router, "hub"], paths);
+        plan.peers = self.svr_plan(["branch", self.branch_router_name, "hub"], paths);
         plan
     }
 
-    pub(super) fn hub(&self) -> Plan {
+    pub(super) fn hub_plan(&self) -> Plan {
         let addresses = [
             &[HUB_SPARE][..],
-            &[HUB, HUB_V6],
+            &[HUB_IP, HUB_V6],
             &["198.51.100.1", "2001:db8:3::1"],
         ];
-        let mut plan = plan(
-            1,
-            self.workers,
-            addresses,
-            &Route::Learned,
-            self.allowed_tenant,
-        );
+        let mut plan = router_plan(1, self.workers, addresses, &Route::Fib, self.allowed_tenant);
         plan.seed = 8;
         plan.interfaces[2].source_nat = self.hub_source_nat;
-        let branch = if self.has_nat { NAT } else { BRANCH };
+        let branch = if self.has_nat {
+            NAT_PUBLIC_IP
+        } else {
+            BRANCH_IP
+        };
         let paths = [
-            (2, HUB, branch),
+            (2, HUB_IP, branch),
             (2, HUB_V6, BRANCH_V6),
             (1, HUB_SPARE, BRANCH_SPARE),
         ];
-        plan.peers = self.peers(["hub", "hub", "branch"], paths);
+        plan.peers = self.svr_plan(["hub", "hub", "branch"], paths);
         plan
     }
 
-    fn peers(
+    fn svr_plan(
         &self,
         [name, router, peer]: [&str; 3],
         paths: [(u16, &str, &str); 3],
     ) -> Arc<svr::Plan> {
-        let keys = self.keys.iter();
+        let keys = self.key_ids.iter();
         let security = Arc::new(SecurityPolicy {
             name: "lab".into(),
             keys: keys
-                .map(|id| (*id, Key::derive(&format!("secret {id}"))))
+                .map(|id| (*id, MetadataKey::derive(&format!("secret {id}"))))
                 .collect(),
             is_time_based: self.is_time_based,
-            encrypts: true,
+            encrypts_attributes: true,
         });
         let path = |(giid, local, remote): (u16, &str, &str)| PathPlan {
             peer: peer.into(),
@@ -151,16 +151,16 @@ impl Sites {
             gateway: None,
             vector: Some(format!("v{giid}").into()),
             cost: 0,
-            ports: self.ports.clone(),
+            responder_ports: self.waypoint_ports.clone(),
             max_waypoints: self.max_waypoints,
-            keepalive: self.keepalive,
-            timers: Timers {
+            nat_keepalive_interval: self.keepalive,
+            timers: PathTimers {
                 desired_min_tx: Duration::from_millis(100),
                 required_min_rx: Duration::from_millis(100),
                 detect_mult: 3,
                 hold_down: Duration::from_secs(2),
                 test_interval: Duration::from_secs(1),
-                test_length: 4,
+                probes_per_test: 4,
             },
             security: Arc::clone(&security),
         };
@@ -174,7 +174,7 @@ impl Sites {
             .into_iter()
             .filter(|_| !secrets.is_empty());
         Arc::new(svr::Plan {
-            encrypted: services
+            encrypted_services: services
                 .map(|it| (it.into(), Arc::clone(&secrets)))
                 .collect(),
             name: name.into(),
@@ -185,7 +185,7 @@ impl Sites {
     }
 }
 
-fn plan(
+fn router_plan(
     node: u8,
     workers: usize,
     addresses: [&[&str]; 3],
@@ -203,8 +203,12 @@ fn plan(
         interface.addresses = addresses.iter().map(address).collect();
         interface.mtu = 1_500;
         for address in &interface.addresses {
-            let path = Path::new(Origin::Connected, 0, Target::hop(interface.giid, None));
-            fib.offer(address.subnet().unwrap(), path);
+            let path = Path::new(
+                Origin::Connected,
+                0,
+                Target::single_hop(interface.giid, None),
+            );
+            fib.insert_if_better(address.subnet().unwrap(), path);
         }
     }
     let service = |name: &str, prefix: &str, route: &Route| ServiceInput {
@@ -224,7 +228,7 @@ fn plan(
     let services = vec![
         service("files", "198.51.100.0/24", route),
         service("files6", "2001:db8:3::/64", route),
-        service("outside", "203.0.113.0/24", &Route::Learned),
+        service("outside", "203.0.113.0/24", &Route::Fib),
     ];
     Plan {
         policy: Arc::new(session::Policy::new(PolicyInput {
@@ -232,7 +236,7 @@ fn plan(
             ..PolicyInput::default()
         })),
         fib: Arc::new(fib),
-        limits: types::SessionLimits::of_size(20_000),
+        limits: types::SessionLimits::with_capacity(20_000),
         ..plan
     }
 }

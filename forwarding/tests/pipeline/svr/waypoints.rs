@@ -2,20 +2,21 @@
 
 use types::DropReason;
 
-use super::sites::Sites;
-use super::world::{SYN, TestNetwork, key, upload, uses_spare_path};
+use super::sites::SiteSettings;
+use super::world::{SYN, TestNetwork, client_segment, flow_key_of, uses_spare_path};
 
 #[test]
 fn sessions_and_their_recovery_stay_within_the_configured_port_range() {
-    let mut world = TestNetwork::new(Sites {
-        ports: 2_000..=2_511,
-        ..Sites::default()
+    let mut world = TestNetwork::new(SiteSettings {
+        waypoint_ports: 2_000..=2_511,
+        ..SiteSettings::default()
     });
-    world.drop_filter =
-        Box::new(|it| it.to_hub && !matches!(key(&it.frame).dst.port, 1_280 | 2_000..=2_511));
+    world.drop_filter = Box::new(|it| {
+        it.to_hub && !matches!(flow_key_of(&it.frame).dst.port, 1_280 | 2_000..=2_511)
+    });
     let all: Vec<_> = (40_000..40_050).map(|it| (it, world.connect(it))).collect();
     world.restart_hub();
-    world.run(500);
+    world.run_for_ms(500);
     assert!(
         all.into_iter()
             .all(|(port, seen)| world.connection_works(port, seen))
@@ -24,35 +25,39 @@ fn sessions_and_their_recovery_stay_within_the_configured_port_range() {
 
 #[test]
 fn new_sessions_use_the_next_path_while_one_is_at_its_session_limit() {
-    let mut world = TestNetwork::new(Sites {
+    let mut world = TestNetwork::new(SiteSettings {
         workers: 1,
         max_waypoints: 2,
-        ..Sites::default()
+        ..SiteSettings::default()
     });
     for _ in 0..2 {
         let paths_taken = [1, 2, 3, 4, 5].map(|port| {
-            world.send_from_client(upload(port, SYN, b""));
-            world.waypoint_frames.drain(..).next().map(|it| it.is_spare)
+            world.send_from_client(client_segment(port, SYN, b""));
+            world
+                .waypoint_frames
+                .drain(..)
+                .next()
+                .map(|it| it.is_on_spare_path)
         });
         assert_eq!(
             paths_taken,
             [Some(false), Some(false), Some(true), Some(true), None]
         );
-        world.run(15_000);
+        world.run_for_ms(15_000);
     }
-    assert_eq!(world.branch.drops(DropReason::WaypointConflict), 2);
+    assert_eq!(world.branch.drop_count(DropReason::WaypointConflict), 2);
 }
 
 #[test]
 fn failover_may_exceed_the_target_paths_session_limit() {
-    let mut world = TestNetwork::new(Sites {
+    let mut world = TestNetwork::new(SiteSettings {
         workers: 1,
         max_waypoints: 1,
-        ..Sites::default()
+        ..SiteSettings::default()
     });
     let all = [1, 2].map(|port| (port, world.connect(port)));
-    world.drop_filter = Box::new(|it| !it.is_spare);
-    world.run(400);
+    world.drop_filter = Box::new(|it| !it.is_on_spare_path);
+    world.run_for_ms(400);
     for (port, seen) in all {
         assert!(uses_spare_path(&mut world, port) && world.connection_works(port, seen));
     }

@@ -10,7 +10,9 @@ use wire::packet::{Frame, parse};
 use wire::svr::{PORT, has_cookie};
 use wire::{IpPacket, rewrite};
 
-use super::sites::{BRANCH, BRANCH_SPARE, BRANCH_V6, HUB, HUB_SPARE, HUB_V6, NAT, Sites};
+use super::sites::{
+    BRANCH_IP, BRANCH_SPARE, BRANCH_V6, HUB_IP, HUB_SPARE, HUB_V6, NAT_PUBLIC_IP, SiteSettings,
+};
 use crate::support::frames::FrameBuilder;
 use crate::support::{
     CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_HOST_V6, DMZ_MAC, EPOCH, LAN,
@@ -19,28 +21,28 @@ use crate::support::{
 
 pub(super) const ACK: u8 = 0x10;
 pub(super) const SYN: u8 = 0x02;
-/// Payload that must never cross between the routers in the clear.
-pub(super) const PRIVATE: &[u8] = b"private payload";
+/// A test payload that must never cross between the routers unencrypted.
+pub(super) const PRIVATE_PAYLOAD: &[u8] = b"private payload";
 const TIME_STEP: Duration = Duration::from_millis(10);
 
 /// A frame between the two routers, as it arrives at the receiver.
 #[derive(Clone, Debug)]
 pub(super) struct LinkFrame {
     pub to_hub: bool,
-    pub is_spare: bool,
+    pub is_on_spare_path: bool,
     pub frame: Vec<u8>,
 }
 
 pub(super) struct TestNetwork {
-    pub sites: Sites,
+    pub sites: SiteSettings,
     pub branch: TestBench,
     pub hub: TestBench,
     /// The frames delivered between session waypoints.
     pub waypoint_frames: Vec<LinkFrame>,
     /// The out-of-band frames delivered on the SVR control port, such as hellos and probes.
     pub control_frames: Vec<LinkFrame>,
-    pub at_client: Vec<Vec<u8>>,
-    pub at_server: Vec<Vec<u8>>,
+    pub received_by_client: Vec<Vec<u8>>,
+    pub received_by_server: Vec<Vec<u8>>,
     /// Returns `true` for each frame that the link should drop.
     pub drop_filter: Box<dyn FnMut(&LinkFrame) -> bool>,
     /// The simulated NAT translates ports by XOR with this value.
@@ -49,33 +51,33 @@ pub(super) struct TestNetwork {
 
 impl TestNetwork {
     /// Creates both routers, and runs them until all paths are up.
-    pub(super) fn new(sites: Sites) -> Self {
+    pub(super) fn new(sites: SiteSettings) -> Self {
         let mut world = Self {
-            branch: router(sites.branch(1), None),
-            hub: router(sites.hub(), None),
+            branch: active_router(sites.branch_plan(1), None),
+            hub: active_router(sites.hub_plan(), None),
             sites,
             waypoint_frames: Vec::new(),
             control_frames: Vec::new(),
-            at_client: Vec::new(),
-            at_server: Vec::new(),
+            received_by_client: Vec::new(),
+            received_by_server: Vec::new(),
             drop_filter: Box::new(|_| false),
             nat_port_mask: 0x8001,
         };
-        world.run(6_000);
-        assert_eq!(statuses(&world.branch), [Status::Up; 3]);
-        assert_eq!(statuses(&world.hub), [Status::Up; 3]);
+        world.run_for_ms(6_000);
+        assert_eq!(path_statuses(&world.branch), [Status::Up; 3]);
+        assert_eq!(path_statuses(&world.hub), [Status::Up; 3]);
         world.waypoint_frames.clear();
         world
     }
 
     /// Runs both routers for `ms` milliseconds of simulated time.
-    pub(super) fn run(&mut self, ms: u64) {
+    pub(super) fn run_for_ms(&mut self, ms: u64) {
         for _ in 0..ms / 10 {
             for bench in [&mut self.branch, &mut self.hub] {
                 bench.advance(TIME_STEP);
                 for shard in &mut bench.shards {
                     shard.expire(&mut bench.out);
-                    shard.revalidate_some(&mut bench.out);
+                    shard.revalidate_next_batch(&mut bench.out);
                 }
             }
             self.deliver_all();
@@ -83,14 +85,14 @@ impl TestNetwork {
     }
 
     pub(super) fn restart_hub(&mut self) {
-        self.hub = router(self.sites.hub(), Some(&self.hub));
+        self.hub = active_router(self.sites.hub_plan(), Some(&self.hub));
     }
 
     /// Removes the hub's sessions without a restart, so that no hello announces the loss.
     pub(super) fn clear_hub_sessions(&mut self) {
         let ends = self
             .hub
-            .changes()
+            .take_changes()
             .into_iter()
             .map(|change| types::SessionChange::Remove {
                 id: change.id(),
@@ -101,21 +103,21 @@ impl TestNetwork {
         for shard in &mut self.hub.shards {
             shard.install(&ends, &mut self.hub.out);
         }
-        assert_eq!(self.hub.sessions(), 0);
+        assert_eq!(self.hub.session_count(), 0);
     }
 
     /// Replaces the branch with another machine that has its addresses. A node of the same router also inherits its
     /// sessions. Returns the former branch.
     pub(super) fn replace_branch(&mut self, router_name: &'static str, node: u8) -> TestBench {
-        let is_same = router_name == self.sites.router && node != 1;
-        self.sites.router = router_name;
-        let changes = self.branch.changes();
-        let mut next = standby(self.sites.branch(node), Some(&self.branch));
+        let is_same = router_name == self.sites.branch_router_name && node != 1;
+        self.sites.branch_router_name = router_name;
+        let changes = self.branch.take_changes();
+        let mut next = standby_router(self.sites.branch_plan(node), Some(&self.branch));
         for change in changes.iter().filter(|_| is_same) {
             if let types::SessionChange::Put(record) = change {
-                let owner = next.shared.steering.shard(
-                    &record.context(),
-                    forwarding::state::steering::Arrival::Inside,
+                let owner = next.shared.steering.owner_shard(
+                    &record.original_key(),
+                    forwarding::state::steering::SteeringMode::Inside,
                 );
                 next.shards[owner.0].install(std::slice::from_ref(change), &mut next.out);
             }
@@ -128,31 +130,34 @@ impl TestNetwork {
     pub(super) fn send_from_client(&mut self, frame: Vec<u8>) -> Vec<Vec<u8>> {
         let _counted = self.branch.receive(LAN, frame);
         self.deliver_all();
-        std::mem::take(&mut self.at_server)
+        std::mem::take(&mut self.received_by_server)
     }
 
     /// Sends `frame` from the server, and returns the frames that reach the client.
     pub(super) fn send_from_server(&mut self, frame: Vec<u8>) -> Vec<Vec<u8>> {
         let _counted = self.hub.receive(DMZ, frame);
         self.deliver_all();
-        std::mem::take(&mut self.at_client)
+        std::mem::take(&mut self.received_by_client)
     }
 
     /// Completes a TCP handshake from client port `port`. Returns the client's endpoint as the server sees it.
     pub(super) fn connect(&mut self, port: u16) -> Endpoint {
-        let seen = key(&single_frame(self.send_from_client(upload(port, SYN, b"")))).src;
-        single_frame(self.send_from_server(download(seen, SYN | ACK, b"")));
-        single_frame(self.send_from_client(upload(port, ACK, b"")));
+        let seen = flow_key_of(&single_frame(
+            self.send_from_client(client_segment(port, SYN, b"")),
+        ))
+        .src;
+        single_frame(self.send_from_server(server_segment(seen, SYN | ACK, b"")));
+        single_frame(self.send_from_client(client_segment(port, ACK, b"")));
         seen
     }
 
     /// Whether the connection from `port` delivers data in both directions. The server sends first.
     pub(super) fn connection_works(&mut self, port: u16, seen: Endpoint) -> bool {
-        let down = self.send_from_server(download(seen, ACK, b"down"));
-        let up = self.send_from_client(upload(port, ACK, b"up"));
+        let down = self.send_from_server(server_segment(seen, ACK, b"down"));
+        let up = self.send_from_client(client_segment(port, ACK, b"up"));
         let is =
             |frames: &[Vec<u8>], text: &[u8]| matches!(frames, [one] if payload_of(one) == text);
-        is(&down, b"down") && is(&up, b"up") && key(&up[0]).src == seen
+        is(&down, b"down") && is(&up, b"up") && flow_key_of(&up[0]).src == seen
     }
 
     /// Takes the waypoint frames since the last call, and returns for each whether it carried metadata.
@@ -163,7 +168,7 @@ impl TestNetwork {
             .collect()
     }
 
-    pub(super) fn inject(
+    pub(super) fn inject_frame(
         &mut self,
         crossing: LinkFrame,
     ) -> Result<forwarding::Outcome, DropReason> {
@@ -172,14 +177,24 @@ impl TestNetwork {
         } else {
             (&mut self.branch, DMZ)
         };
-        let result = bench.receive(if crossing.is_spare { spare } else { WAN }, crossing.frame);
+        let result = bench.receive(
+            if crossing.is_on_spare_path {
+                spare
+            } else {
+                WAN
+            },
+            crossing.frame,
+        );
         bench.start_batch();
         result
     }
 
     pub(super) fn deliver_all(&mut self) {
         loop {
-            let sent = [(true, self.branch.sent()), (false, self.hub.sent())];
+            let sent = [
+                (true, self.branch.take_sent()),
+                (false, self.hub.take_sent()),
+            ];
             if sent.iter().all(|(_, frames)| frames.is_empty()) {
                 return;
             }
@@ -192,41 +207,43 @@ impl TestNetwork {
     }
 
     fn deliver_one(&mut self, to_hub: bool, port: PortIndex, mut frame: Vec<u8>) {
-        let ip = packet(&frame);
+        let ip = parse_ip_packet(&frame);
         let is_whole = ip.fragment.is_none();
         assert!(
-            ip.ip_len() <= 1_500 && (!is_whole || ip.is_intact(&frame)),
+            ip.ip_len() <= 1_500 && (!is_whole || ip.has_valid_checksum(&frame)),
             "{ip:?}"
         );
         match (to_hub, port) {
-            (true, LAN) => return self.at_client.push(frame),
-            (false, DMZ) => return self.at_server.push(frame),
+            (true, LAN) => return self.received_by_client.push(frame),
+            (false, DMZ) => return self.received_by_server.push(frame),
             _ => {}
         }
         assert!(
-            frame.windows(PRIVATE.len()).all(|it| it != PRIVATE),
+            frame
+                .windows(PRIVATE_PAYLOAD.len())
+                .all(|it| it != PRIVATE_PAYLOAD),
             "{ip:?}"
         );
-        let (is_spare, flow) = (port != WAN, ip.flow_key());
+        let (is_on_spare_path, flow) = (port != WAN, ip.flow_key());
         let is_out_of_band = flow.is_some_and(|it| it.src.port == PORT);
         if let Some(FlowKey {
             mut src, mut dst, ..
         }) = flow
             && self.sites.has_nat
-            && !is_spare
+            && !is_on_spare_path
             && src.ip.is_ipv4()
         {
             let (end, address) = if to_hub {
-                (&mut src, NAT)
+                (&mut src, NAT_PUBLIC_IP)
             } else {
-                (&mut dst, BRANCH)
+                (&mut dst, BRANCH_IP)
             };
             *end = Endpoint::new(address.parse().unwrap(), end.port ^ self.nat_port_mask);
             rewrite::translate(&mut frame, &ip, src, dst).unwrap();
         }
         let crossing = LinkFrame {
             to_hub,
-            is_spare,
+            is_on_spare_path,
             frame,
         };
         if !(self.drop_filter)(&crossing) {
@@ -236,21 +253,21 @@ impl TestNetwork {
                 &mut self.waypoint_frames
             }
             .push(crossing.clone());
-            let _counted = self.inject(crossing);
+            let _counted = self.inject_frame(crossing);
         }
     }
 }
 
-fn router(plan: Plan, former: Option<&TestBench>) -> TestBench {
-    let mut bench = standby(plan, former);
+fn active_router(plan: Plan, former: Option<&TestBench>) -> TestBench {
+    let mut bench = standby_router(plan, former);
     bench.become_active(EPOCH);
     bench
         .shared
-        .set_coverage(types::GroupId::First, types::SessionSyncState::Complete);
+        .set_sync_state(types::GroupId::First, types::SessionSyncState::Complete);
     bench
 }
 
-fn standby(plan: Plan, former: Option<&TestBench>) -> TestBench {
+fn standby_router(plan: Plan, former: Option<&TestBench>) -> TestBench {
     let mut bench = TestBench::with_plan(plan.clone());
     bench.reconfigure(plan);
     bench.now = former.map_or(bench.now, |former| former.now + TIME_STEP);
@@ -258,9 +275,9 @@ fn standby(plan: Plan, former: Option<&TestBench>) -> TestBench {
         (1, CLIENT, CLIENT_MAC),
         (1, CLIENT_V6, CLIENT_MAC),
         (1, BRANCH_SPARE, DMZ_DEVICE_MAC),
-        (2, BRANCH, WAN_VIRTUAL_MAC),
-        (2, HUB, WAN_VIRTUAL_MAC),
-        (2, NAT, WAN_VIRTUAL_MAC),
+        (2, BRANCH_IP, WAN_VIRTUAL_MAC),
+        (2, HUB_IP, WAN_VIRTUAL_MAC),
+        (2, NAT_PUBLIC_IP, WAN_VIRTUAL_MAC),
         (2, BRANCH_V6, WAN_VIRTUAL_MAC_V6),
         (2, HUB_V6, WAN_VIRTUAL_MAC_V6),
         (3, HUB_SPARE, LAN_VIRTUAL_MAC),
@@ -271,15 +288,15 @@ fn standby(plan: Plan, former: Option<&TestBench>) -> TestBench {
     bench
 }
 
-pub(super) fn client() -> FrameBuilder {
+pub(super) fn client_to_server() -> FrameBuilder {
     FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, CLIENT, DMZ_HOST)
 }
 
-pub(super) fn client_v6() -> FrameBuilder {
+pub(super) fn client_to_server_v6() -> FrameBuilder {
     FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, DMZ_HOST_V6)
 }
 
-pub(super) fn server(to: &str) -> FrameBuilder {
+pub(super) fn server_to(to: &str) -> FrameBuilder {
     let from = if to.contains(':') {
         DMZ_HOST_V6
     } else {
@@ -288,20 +305,20 @@ pub(super) fn server(to: &str) -> FrameBuilder {
     FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, from, to)
 }
 
-pub(super) fn upload(port: u16, flags: u8, data: &[u8]) -> Vec<u8> {
-    client().tcp((port, 443), flags, 100, 900, data)
+pub(super) fn client_segment(port: u16, flags: u8, data: &[u8]) -> Vec<u8> {
+    client_to_server().tcp((port, 443), flags, 100, 900, data)
 }
 
-pub(super) fn download(to: Endpoint, flags: u8, data: &[u8]) -> Vec<u8> {
-    server(&to.ip.to_string()).tcp((443, to.port), flags, 900, 100, data)
+pub(super) fn server_segment(to: Endpoint, flags: u8, data: &[u8]) -> Vec<u8> {
+    server_to(&to.ip.to_string()).tcp((443, to.port), flags, 900, 100, data)
 }
 
 pub(super) fn uses_spare_path(world: &mut TestNetwork, port: u16) -> bool {
-    single_frame(world.send_from_client(upload(port, ACK, b"where?")));
-    world.waypoint_frames.last().unwrap().is_spare
+    single_frame(world.send_from_client(client_segment(port, ACK, b"where?")));
+    world.waypoint_frames.last().unwrap().is_on_spare_path
 }
 
-pub(super) fn statuses(bench: &TestBench) -> Vec<Status> {
+pub(super) fn path_statuses(bench: &TestBench) -> Vec<Status> {
     let peers = bench.shared.peers.load();
     peers.paths.iter().map(|path| path.state.status).collect()
 }
@@ -311,19 +328,19 @@ pub(super) fn path_counter(bench: &TestBench, what: PathCounter) -> u64 {
     peers.paths.iter().map(|path| path.counters.get(what)).sum()
 }
 
-pub(super) fn packet(frame: &[u8]) -> IpPacket {
+pub(super) fn parse_ip_packet(frame: &[u8]) -> IpPacket {
     match parse(frame) {
         Ok(Frame::Ip(ip)) => ip,
         other => panic!("{other:?}"),
     }
 }
 
-pub(super) fn key(frame: &[u8]) -> FlowKey {
-    packet(frame).flow_key().unwrap()
+pub(super) fn flow_key_of(frame: &[u8]) -> FlowKey {
+    parse_ip_packet(frame).flow_key().unwrap()
 }
 
 pub(super) fn payload_of(frame: &[u8]) -> &[u8] {
-    packet(frame).split(frame).1
+    parse_ip_packet(frame).split_l4(frame).1
 }
 
 #[track_caller]

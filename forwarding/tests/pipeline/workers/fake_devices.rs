@@ -11,8 +11,8 @@ use types::MacAddr;
 
 use crate::support::{DMZ_DEVICE_MAC, LAN_DEVICE_MAC, WAN_DEVICE_MAC};
 
-/// In-memory devices whose other ends the test holds. The workers of a device share its wire like a fanout group: each
-/// frame goes to the first worker that reads it.
+/// In-memory network devices, whose other ends the test holds. The workers of a device share its frames like a fanout
+/// group: each frame goes to the first worker that reads it.
 #[derive(Clone)]
 pub(crate) struct FakeDevices(Arc<Vec<FakeDevice>>);
 
@@ -24,11 +24,11 @@ struct FakeDevice {
     ifindex: AtomicU32,
     mtu: AtomicU16,
     /// Whether one of the router's addresses is configured on the device in the kernel.
-    has_address: AtomicBool,
+    has_kernel_address: AtomicBool,
 }
 
 impl FakeDevice {
-    fn current(&self) -> Option<Device> {
+    fn device_if_present(&self) -> Option<Device> {
         let ifindex = self.ifindex.load(Ordering::Relaxed);
         let (mac, mtu) = (self.mac, self.mtu.load(Ordering::Relaxed));
         (ifindex > 0).then_some(Device { ifindex, mac, mtu })
@@ -43,7 +43,7 @@ impl FakeDevices {
             wire: FakeWire::new().unwrap(),
             ifindex: AtomicU32::new(ifindex),
             mtu: AtomicU16::new(1_500),
-            has_address: AtomicBool::new(false),
+            has_kernel_address: AtomicBool::new(false),
         };
         Self(Arc::new(vec![
             device("fake-lan", LAN_DEVICE_MAC, 1),
@@ -69,12 +69,12 @@ impl FakeDevices {
     /// Sets whether the kernel has one of the router's addresses on `device`.
     pub(crate) fn set_kernel_address(&self, device: &str, has_it: bool) {
         let device = self.find(device).unwrap();
-        device.has_address.store(has_it, Ordering::Relaxed);
+        device.has_kernel_address.store(has_it, Ordering::Relaxed);
     }
 
     fn has_kernel_address(&self, device: &str) -> bool {
         let device = self.find(device);
-        device.is_some_and(|device| device.has_address.load(Ordering::Relaxed))
+        device.is_some_and(|device| device.has_kernel_address.load(Ordering::Relaxed))
     }
 
     fn find(&self, device: &str) -> Option<&FakeDevice> {
@@ -85,7 +85,9 @@ impl FakeDevices {
 impl Devices for FakeDevices {
     fn prepare(&self, plan: &InterfacePlan) -> Result<Device, DeviceError> {
         let name = || plan.device.clone();
-        let device = self.find(&plan.device).and_then(FakeDevice::current);
+        let device = self
+            .find(&plan.device)
+            .and_then(FakeDevice::device_if_present);
         let device = device.ok_or_else(|| DeviceError::Missing { device: name() })?;
         if self.has_kernel_address(&plan.device) {
             return Err(DeviceError::KernelHasAddress {
@@ -97,7 +99,7 @@ impl Devices for FakeDevices {
     }
 
     fn lookup(&self, plan: &InterfacePlan) -> Option<Device> {
-        self.find(&plan.device)?.current()
+        self.find(&plan.device)?.device_if_present()
     }
 
     fn open(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use forwarding::{Event, Handle, start_on};
+use forwarding::{Event, Handle, start_on_devices};
 use runtime::{Clock, Mailbox, Subsystem};
 use types::{
     DropReason, EpochGate, Giid, MacAddr, NeighborRecord, NodeId, SessionChange, SessionId,
@@ -16,7 +16,7 @@ use crate::support::{
     from_client, from_server, plan, source_port,
 };
 
-/// A running data plane.
+/// A data plane that runs on fake devices, with its epoch fence and event mailbox.
 pub(crate) struct Node {
     pub(crate) devices: FakeDevices,
     pub(crate) handle: Handle,
@@ -28,15 +28,15 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn start(node: NodeId, workers: usize) -> Self {
-        Self::start_on(FakeDevices::new(), node, workers)
+        Self::start_on_devices(FakeDevices::new(), node, workers)
     }
 
-    pub(crate) fn start_on(devices: FakeDevices, node: NodeId, workers: usize) -> Self {
+    pub(crate) fn start_on_devices(devices: FakeDevices, node: NodeId, workers: usize) -> Self {
         let gate = EpochGate::closed();
         let clock = Clock::start();
         let (outlet, events) = runtime::mailbox::mailbox(1024);
         let mut subsystem = Subsystem::default();
-        let handle = start_on(
+        let handle = start_on_devices(
             Box::new(devices.clone()),
             plan(node, workers),
             gate.clone().into(),
@@ -107,10 +107,10 @@ impl Node {
 
     /// Sends `frame` into device `ingress`, and waits until it is counted as the first drop for `reason`.
     pub(crate) async fn expect_drop(&self, ingress: &str, frame: Vec<u8>, reason: DropReason) {
-        let mut again_if_late = self.send_with_retry(ingress, frame);
+        let mut resend_if_late = self.send_with_retry(ingress, frame);
         self.wait_until("the loss is counted", || {
-            again_if_late();
-            self.dropped_for(reason) == 1
+            resend_if_late();
+            self.drop_count(reason) == 1
         })
         .await;
     }
@@ -118,17 +118,17 @@ impl Node {
     /// Sends `frame`, and returns a closure that sends it again if it has timed out in a queue.
     fn send_with_retry(&self, ingress: &str, frame: Vec<u8>) -> impl FnMut() {
         let wire = self.devices.wire(ingress);
-        let mut known = self.dropped_for(DropReason::QueueTimeout);
+        let mut known = self.drop_count(DropReason::QueueTimeout);
         assert!(wire.send(frame.clone()));
         move || {
-            let late = self.dropped_for(DropReason::QueueTimeout);
+            let late = self.drop_count(DropReason::QueueTimeout);
             if late > std::mem::replace(&mut known, late) {
                 assert!(wire.send(frame.clone()));
             }
         }
     }
 
-    pub(crate) fn dropped_for(&self, reason: DropReason) -> u64 {
+    pub(crate) fn drop_count(&self, reason: DropReason) -> u64 {
         let drops = self.handle.status().drops().into_iter();
         drops
             .filter(|it| it.reason == reason)
@@ -136,13 +136,13 @@ impl Node {
             .sum()
     }
 
-    async fn next_frame_while(&self, device: &str, mut waits: impl FnMut()) -> Vec<u8> {
+    async fn next_frame_while(&self, device: &str, mut on_poll: impl FnMut()) -> Vec<u8> {
         let mut frames = Vec::new();
         let wire = self.devices.wire(device);
         self.wait_until("a frame", || {
-            waits();
-            frames = wire.take();
-            // IGMP and MLD reports.
+            on_poll();
+            frames = wire.take_sent();
+            // Ignore IGMP and MLD reports.
             frames.retain(|frame| {
                 !matches!(
                     (frame[12], frame[20], frame[23]),
@@ -180,7 +180,7 @@ impl Node {
         records.into_values().collect()
     }
 
-    pub(crate) async fn sessions(&self) -> Vec<SessionId> {
+    pub(crate) async fn session_ids(&self) -> Vec<SessionId> {
         let mut sessions = Vec::new();
         let listed = self
             .handle
@@ -197,17 +197,17 @@ impl Node {
 
 /// The neighbour's ARP reply, if `frame` is a unicast ARP poll (RFC 1122 §2.3.2.1).
 fn reply_to_arp_poll(frame: &[u8]) -> Option<Vec<u8>> {
-    let is_asked = frame[12..14] == [8, 6] && frame[20..22] == [0, 1];
-    if !is_asked || frame[..6] == MacAddr::BROADCAST.0 {
+    let is_request = frame[12..14] == [8, 6] && frame[20..22] == [0, 1];
+    if !is_request || frame[..6] == MacAddr::BROADCAST.0 {
         return None;
     }
-    let (neighbor, asker) = (&frame[..6], &frame[22..32]);
+    let (neighbor, requester) = (&frame[..6], &frame[22..32]);
     let link = [&frame[6..12], neighbor, &frame[12..20], &[0, 2]].concat();
-    Some([&link[..], neighbor, &frame[38..42], asker].concat())
+    Some([&link[..], neighbor, &frame[38..42], requester].concat())
 }
 
-/// Sends a request and its reply through the node, and returns the external port.
-pub(crate) async fn exchange(node: &Node, client_port: u16) -> u16 {
+/// Forwards a UDP request and its reply through the node, and returns the external NAT port.
+pub(crate) async fn forward_udp_exchange(node: &Node, client_port: u16) -> u16 {
     let request = from_client(SERVER).udp(client_port, 53, b"question");
     let left = node.forward("fake-lan", request, "fake-wan").await;
     let external = source_port(&left);

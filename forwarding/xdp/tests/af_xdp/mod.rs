@@ -9,33 +9,33 @@ use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, recv, sendto, socket,
 };
 use types::MacAddr;
-use wire::icmp::Echo;
+use wire::icmp::EchoCodec;
 use wire::svr::COOKIE;
 use xdp::Receiver;
 
 use crate::rig::{FastPathBench, LOOPBACK_IFINDEX, NEIGHBOR_MAC, VIRTUAL_MAC};
 
 /// Attaches the program to the loopback device, and opens an `AF_XDP` socket on it.
-fn on_loopback() -> (FastPathBench, Receiver) {
+fn open_xsk_on_loopback() -> (FastPathBench, Receiver) {
     let mut bench = FastPathBench::new();
     let up = Command::new("ip")
         .args(["link", "set", "lo", "up"])
         .status();
     assert!(up.expect("iproute2 is there").success());
-    let receiver = bench.program.receiver(LOOPBACK_IFINDEX, 0, 2_048);
+    let receiver = bench.program.open_receiver(LOOPBACK_IFINDEX, 0, 2_048);
     (bench, receiver.unwrap().unwrap())
 }
 
 #[test]
 fn replies_to_the_nodes_own_pings_bypass_af_xdp() {
-    let (mut bench, mut receiver) = on_loopback();
+    let (mut bench, mut receiver) = open_xsk_on_loopback();
     bench
         .program
         .redirect_to_xsk(bench.device, [MacAddr::ZERO; 3])
         .unwrap();
-    let sender = Sender::of(SockProtocol::Icmp);
+    let sender = LoopbackSender::for_protocol(SockProtocol::Icmp);
     for (id, is_own) in [(77, false), (wire::presence::PING_IDENTIFIER, true)] {
-        sender.send(&reply(id));
+        sender.send(&icmp_echo_reply(id));
         let mut count = 0;
         receiver.receive(|_| {
             count += 1;
@@ -47,7 +47,7 @@ fn replies_to_the_nodes_own_pings_bypass_af_xdp() {
 
 #[test]
 fn svr_hello_bypasses_a_full_af_xdp_queue() {
-    let (mut bench, mut receiver) = on_loopback();
+    let (mut bench, mut receiver) = open_xsk_on_loopback();
     bench
         .program
         .redirect_to_xsk(bench.device, [MacAddr::ZERO; 3])
@@ -56,17 +56,17 @@ fn svr_hello_bypasses_a_full_af_xdp_queue() {
     behind
         .set_read_timeout(Some(Duration::from_secs(5)))
         .unwrap();
-    let sender = Sender::of(SockProtocol::Udp);
+    let sender = LoopbackSender::for_protocol(SockProtocol::Udp);
     let datagram = |front: usize| {
         let length = u16::try_from(8 + front + COOKIE.len()).unwrap();
         let header = [wire::svr::PORT, wire::svr::PORT, length, 0].map(u16::to_be_bytes);
         [header.as_flattened(), &vec![0; front], &COOKIE].concat()
     };
     (0..3_000).for_each(|_| sender.send(&datagram(0)));
-    sender.send(&datagram(wire::bfd::LEN));
+    sender.send(&datagram(wire::bfd::PACKET_LEN));
     assert_eq!(
         behind.recv(&mut [0; 64]).unwrap(),
-        wire::bfd::LEN + COOKIE.len()
+        wire::bfd::PACKET_LEN + COOKIE.len()
     );
     assert_eq!(receiver.take_missed(), 3_000 - 2_048);
 }
@@ -75,11 +75,11 @@ fn svr_hello_bypasses_a_full_af_xdp_queue() {
 /// queue's capacity are counted as dropped, and the queue is usable again afterwards.
 #[test]
 fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
-    let (mut bench, mut receiver) = on_loopback();
+    let (mut bench, mut receiver) = open_xsk_on_loopback();
     let program = &mut bench.program;
     let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
-    let echo = Echo::new(loopback, 77);
-    let sender = Sender::of(SockProtocol::Icmp);
+    let echo = EchoCodec::new(loopback, 77);
+    let sender = LoopbackSender::for_protocol(SockProtocol::Icmp);
 
     // Loopback frames have an all-zero destination MAC address.
     program
@@ -119,7 +119,7 @@ fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
         assert_eq!(count, 2_048, "in round {round}");
         assert_eq!(receiver.take_missed(), 5_000 - count, "in round {round}");
     }
-    let on_missing_queue = program.receiver(LOOPBACK_IFINDEX, 64, 64);
+    let on_missing_queue = program.open_receiver(LOOPBACK_IFINDEX, 64, 64);
     assert!(on_missing_queue.unwrap().is_none());
 
     // Zeros at the end change no checksum. The two headers have 34 bytes.
@@ -145,20 +145,20 @@ fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
 }
 
 /// Builds an ICMP echo reply with the identifier `id`.
-fn reply(id: u16) -> Vec<u8> {
+fn icmp_echo_reply(id: u16) -> Vec<u8> {
     let message = |checksum: u16| {
         let fields = [0, checksum, id, 1];
         fields.into_iter().flat_map(u16::to_be_bytes).collect()
     };
     let blank: Vec<u8> = message(0);
-    message(wire::checksum::Sum::new().bytes(&blank).checksum())
+    message(wire::checksum::Sum::new().add_bytes(&blank).checksum())
 }
 
-/// Sends messages of one protocol over the loopback device.
-struct Sender(OwnedFd);
+/// A raw socket that sends messages of one IP protocol over the loopback device.
+struct LoopbackSender(OwnedFd);
 
-impl Sender {
-    fn of(protocol: SockProtocol) -> Self {
+impl LoopbackSender {
+    fn for_protocol(protocol: SockProtocol) -> Self {
         let flags = SockFlag::SOCK_NONBLOCK;
         let socket = socket(AddressFamily::Inet, SockType::Raw, flags, protocol);
         Self(socket.expect("root may have raw sockets"))

@@ -1,10 +1,10 @@
 //! Tests of a flow between two redundancy groups, of which this node is active for the first.
 
 use types::{Epoch, EpochGate, GroupId, Instant};
-use xdp::{Flow, Groups};
+use xdp::{Flow, FlowGroups};
 
 use crate::rig::{DEVICE_MAC, FastPathBench, VIRTUAL_MAC};
-use crate::sample;
+use crate::sample_udp_packet;
 
 crate::rig::at_both_levels!(
     flow_needs_active_ingress_and_owner_groups_and_uses_no_standby_virtual_mac
@@ -13,11 +13,11 @@ crate::rig::at_both_levels!(
 fn flow_needs_active_ingress_and_owner_groups_and_uses_no_standby_virtual_mac(
     mut bench: FastPathBench,
 ) {
-    let spec = sample();
+    let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
     let other = EpochGate::closed();
     let words = bench.control.gate(GroupId::Third, Instant::START);
-    other.copy_to(words.unwrap());
+    other.mirror_to(words.unwrap());
     let (active_group, standby_group) = (GroupId::First, GroupId::Third);
     for ([ingress, owner, egress], source) in [
         ([standby_group, active_group, active_group], None),
@@ -28,16 +28,19 @@ fn flow_needs_active_ingress_and_owner_groups_and_uses_no_standby_virtual_mac(
         ),
     ] {
         let flow = Flow {
-            groups: Groups {
+            groups: FlowGroups {
                 ingress,
                 owner,
                 egress,
             },
-            ..bench.flow(&frame, key, key)
+            ..bench.make_flow(&frame, key, key)
         };
         bench.install_flow(&flow);
-        let sent_as =
-            |bench: &mut FastPathBench| bench.run(&frame).map(|frame| frame[6..12].to_vec());
+        let sent_as = |bench: &mut FastPathBench| {
+            bench
+                .forward_frame(&frame)
+                .map(|frame| frame[6..12].to_vec())
+        };
         other.close();
         assert_eq!(sent_as(&mut bench), source.map(|mac| mac.0.to_vec()));
         other.open(Epoch(0x301));

@@ -20,8 +20,7 @@ impl Drop for ChildGuard {
     }
 }
 
-/// A killed node cannot detach its program, so the kernel must. Otherwise frames would still be forwarded by the dead
-/// process's flows.
+/// The kernel detaches the XDP program of a killed process, whose flows would otherwise keep forwarding frames.
 #[test]
 fn xdp_program_is_detached_when_its_process_dies() {
     const CHILD_ENV_VAR: &str = "TANDEM_TEST_ATTACHES";

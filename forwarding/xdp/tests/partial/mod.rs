@@ -19,8 +19,12 @@ pub(crate) fn set_partial_checksum(frame: &mut [u8]) {
     let (l3, l4) = (ip.layout.l3, ip.layout.l4);
     let length = u32::try_from(ip.ip_len() - (l4 - l3)).unwrap();
     let sum = match (ip.src, ip.dst) {
-        (IpAddr::V4(src), IpAddr::V4(dst)) => Sum::new().pseudo_v4((src, dst), ip.protocol, length),
-        (IpAddr::V6(src), IpAddr::V6(dst)) => Sum::new().pseudo_v6((src, dst), ip.protocol, length),
+        (IpAddr::V4(src), IpAddr::V4(dst)) => {
+            Sum::new().add_pseudo_v4((src, dst), ip.protocol, length)
+        }
+        (IpAddr::V6(src), IpAddr::V6(dst)) => {
+            Sum::new().add_pseudo_v6((src, dst), ip.protocol, length)
+        }
         (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return,
     };
     if let Some(field) = frame.get_mut(l4 + place..l4 + place + 2) {
@@ -28,7 +32,8 @@ pub(crate) fn set_partial_checksum(frame: &mut [u8]) {
     }
 }
 
-/// Whether the frame's checksum is partial. One complete checksum in 65,536 looks the same, but is valid.
+/// Whether the frame has a partial checksum: the pseudo-header sum, unless that is also the valid checksum (1 case in
+/// 65,536).
 pub(crate) fn has_partial_checksum(frame: &[u8]) -> bool {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return false;

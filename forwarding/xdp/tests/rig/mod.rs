@@ -9,7 +9,7 @@ use types::{Endpoint, Epoch, EpochGate, FlowKey, GroupId, Instant, MacAddr, Prot
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload, rewrite};
 use xdp::{
-    Control, DevicePlace, Flow, Flows, Groups, Mode, NextHop, NextHopSlot, NextHops, Program,
+    Control, Flow, FlowGroups, Flows, InterfaceSlot, Mode, NextHop, NextHopSlot, NextHops, Program,
 };
 
 use crate::naive::{PacketSpec, Transport};
@@ -21,8 +21,8 @@ const MIN_FRAME_LEN: usize = 60;
 
 /// The ifindex of the loopback device in a new network namespace.
 pub(crate) const LOOPBACK_IFINDEX: u32 = 1;
-pub(crate) const EPOCH: u64 = 7;
-pub(crate) const GENERATION: u16 = 3;
+pub(crate) const TEST_EPOCH: u64 = 7;
+pub(crate) const CONFIG_GENERATION: u16 = 3;
 /// The time on the epoch fence's clock when a test starts. It is small because it must not exceed the machine's uptime.
 pub(crate) const PROCESS_AGE: Duration = Duration::from_secs(2);
 pub(crate) const NEIGHBOR_MAC: MacAddr = MacAddr([2, 0, 0, 0, 9, 9]);
@@ -55,7 +55,7 @@ pub(crate) struct FastPathBench {
     pub(crate) gate: EpochGate,
     pub(crate) next_hops: NextHops,
     pub(crate) flows: Flows,
-    pub(crate) device: DevicePlace,
+    pub(crate) device: InterfaceSlot,
     pub(crate) neighbor: NextHopSlot,
     /// The TAP device that injects frames; present only when testing TC.
     pub(crate) tap: Option<Tap>,
@@ -77,16 +77,16 @@ impl FastPathBench {
             (None, program.attach(LOOPBACK_IFINDEX, level).unwrap())
         };
         let gate = EpochGate::closed();
-        gate.copy_to(
+        gate.mirror_to(
             control
                 .gate(GroupId::First, Instant::START + PROCESS_AGE)
                 .unwrap(),
         );
-        gate.open(Epoch(EPOCH));
-        control.set_generation(GENERATION);
+        gate.open(Epoch(TEST_EPOCH));
+        control.set_generation(CONFIG_GENERATION);
         let neighbor = NextHopSlot::all().nth(5).unwrap();
-        next_hops.set(neighbor, Some(next_hop(device, 1500)));
-        let flows = program.flows();
+        next_hops.set(neighbor, Some(next_hop_via(device, 1500)));
+        let flows = program.flow_writer();
         Self {
             program,
             control,
@@ -99,15 +99,20 @@ impl FastPathBench {
         }
     }
 
-    pub(crate) fn flow(&self, frame: &[u8], ingress_key: FlowKey, egress_key: FlowKey) -> Flow {
+    pub(crate) fn make_flow(
+        &self,
+        frame: &[u8],
+        ingress_key: FlowKey,
+        egress_key: FlowKey,
+    ) -> Flow {
         Flow {
             ingress: self.device,
             mac: MacAddr(*frame.first_chunk().unwrap()),
             ingress_key,
             egress_key,
             next_hop: self.neighbor,
-            generation: GENERATION,
-            groups: Groups::default(),
+            generation: CONFIG_GENERATION,
+            groups: FlowGroups::default(),
         }
     }
 
@@ -121,42 +126,43 @@ impl FastPathBench {
         self.flows.flush().unwrap();
     }
 
-    pub(crate) fn run(&self, frame: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn forward_frame(&self, frame: &[u8]) -> Option<Vec<u8>> {
         match &self.tap {
-            Some(tap) => tap.run(frame),
+            Some(tap) => tap.forward_frame(frame),
             None => self.program.test_run(LOOPBACK_IFINDEX, frame).unwrap(),
         }
     }
 }
 
-pub(crate) fn next_hop(device: DevicePlace, mtu: u16) -> NextHop {
+pub(crate) fn next_hop_via(device: InterfaceSlot, mtu: u16) -> NextHop {
     NextHop {
         egress: device,
         xdp_cpus: u16::MAX,
         to_peer: false,
         dst: NEIGHBOR_MAC,
         src: VIRTUAL_MAC,
-        own: DEVICE_MAC,
+        device_mac: DEVICE_MAC,
         mtu,
     }
 }
 
 /// The frame as a session processor would rewrite it; `None` if the fast path must not forward it.
-pub(crate) fn expected(frame: &[u8], leaves: &FlowKey) -> Option<Vec<u8>> {
+pub(crate) fn expected_output(frame: &[u8], egress_key: &FlowKey) -> Option<Vec<u8>> {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return None;
     };
-    let plain = ip.fragment.is_none() && !has_extras(frame, &ip) && is_data(&ip) && ip.ttl > 1;
+    let plain =
+        ip.fragment.is_none() && !has_ip_options(frame, &ip) && is_data_packet(&ip) && ip.ttl > 1;
     // Replies to the node's own pings must reach its kernel socket.
     let is_ours = matches!(ip.payload, Payload::Echo { .. }) && wire::presence::is_probe_reply(&ip);
-    // So must BFD control packets.
+    // BFD control packets must reach the kernel too.
     let is_ours = is_ours || wire::bfd::is_control(&ip);
     if !plain || is_ours || ip.ip_len() > 1500 || partial::has_partial_checksum(frame) {
         return None;
     }
     let mut frame = frame.to_vec();
-    if ip.flow_key() != Some(*leaves) {
-        rewrite::translate(&mut frame, &ip, leaves.src, leaves.dst).unwrap();
+    if ip.flow_key() != Some(*egress_key) {
+        rewrite::translate(&mut frame, &ip, egress_key.src, egress_key.dst).unwrap();
     }
     rewrite::decrement_ttl(&mut frame, &ip).unwrap();
     rewrite::set_macs(&mut frame, NEIGHBOR_MAC, VIRTUAL_MAC);
@@ -166,12 +172,12 @@ pub(crate) fn expected(frame: &[u8], leaves: &FlowKey) -> Option<Vec<u8>> {
 }
 
 /// Whether the packet has IPv4 options or IPv6 extension headers.
-pub(crate) fn has_extras(frame: &[u8], ip: &IpPacket) -> bool {
+pub(crate) fn has_ip_options(frame: &[u8], ip: &IpPacket) -> bool {
     let plain = if ip.src.is_ipv4() { 20 } else { 40 };
     ip.layout.l4 - ip.layout.l3 != plain || frame.is_empty()
 }
 
-pub(crate) fn is_data(ip: &IpPacket) -> bool {
+pub(crate) fn is_data_packet(ip: &IpPacket) -> bool {
     match ip.payload {
         Payload::Tcp { flags, .. } => flags.ack() && !(flags.fin() || flags.syn() || flags.rst()),
         Payload::Udp { .. } | Payload::Echo { .. } => true,
@@ -203,9 +209,9 @@ pub(crate) fn translated_key(key: &FlowKey, src: Endpoint, dst: Endpoint) -> Flo
 
 /// Strips IP options and TCP control flags from three of four packets, because the generator produces far more of them
 /// than real traffic has.
-pub(crate) fn mostly_plain(mut spec: PacketSpec, dice: u8) -> PacketSpec {
-    if !dice.is_multiple_of(4) {
-        spec.extra = 0;
+pub(crate) fn simplify_packet(mut spec: PacketSpec, random: u8) -> PacketSpec {
+    if !random.is_multiple_of(4) {
+        spec.extra_headers = 0;
         if let Transport::Tcp { flags, .. } = &mut spec.transport {
             *flags = *flags & !0x07 | 0x10;
         }
@@ -213,7 +219,7 @@ pub(crate) fn mostly_plain(mut spec: PacketSpec, dice: u8) -> PacketSpec {
     spec
 }
 
-pub(crate) fn runner(cases: u32) -> TestRunner {
+pub(crate) fn proptest_runner(cases: u32) -> TestRunner {
     TestRunner::new(Config {
         cases,
         failure_persistence: None,

@@ -1,4 +1,4 @@
-//! Runs frames through the kernel's receive path and the TC level, on a TAP device.
+//! Runs frames through the kernel's receive path and the TC program, on a TAP device.
 #![expect(unsafe_code, reason = "TUNSETIFF has no safe wrapper")]
 
 use std::fs::{File, OpenOptions};
@@ -9,22 +9,22 @@ use std::process::Command;
 
 use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, socket};
-use xdp::{DevicePlace, Mode, Program};
+use xdp::{InterfaceSlot, Mode, Program};
 
-/// `struct virtio_net_hdr`.
-pub(crate) type Offloads = [u8; 10];
+/// The bytes of a `struct virtio_net_hdr`, which describes a frame's checksum and segmentation offloads.
+pub(crate) type VirtioNetHeader = [u8; 10];
 
-/// A device without transmit offloads, and a session processor's socket.
+/// A TAP device without transmit offloads, and the packet socket that a session processor would read.
 pub(crate) struct Tap {
-    wire: File,
+    tap_file: File,
     pub(crate) socket: Option<OwnedFd>,
 }
 
 impl Tap {
-    /// Creates the device in the thread's namespace, which must have no other traffic.
-    pub(crate) fn attach(program: &mut Program) -> (Self, DevicePlace) {
+    /// Creates the TAP device and attaches the TC program. The thread's network namespace must have no other traffic.
+    pub(crate) fn attach(program: &mut Program) -> (Self, InterfaceSlot) {
         std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1").unwrap();
-        let wire = OpenOptions::new()
+        let tap_file = OpenOptions::new()
             .read(true)
             .write(true)
             .custom_flags(libc::O_NONBLOCK)
@@ -38,7 +38,8 @@ impl Tap {
             },
         };
         // SAFETY: the kernel reads and writes only `request`, which outlives the call.
-        let result = unsafe { libc::ioctl(wire.as_raw_fd(), libc::TUNSETIFF, &raw mut request) };
+        let result =
+            unsafe { libc::ioctl(tap_file.as_raw_fd(), libc::TUNSETIFF, &raw mut request) };
         assert_eq!(result, 0);
         let up = Command::new("ip")
             .args(["link", "set", "tap0", "mtu", "9000", "up"])
@@ -59,21 +60,22 @@ impl Tap {
         program.attach_socket_filter(socket.as_fd()).unwrap();
         (
             Self {
-                wire,
+                tap_file,
                 socket: Some(socket),
             },
             place,
         )
     }
 
-    /// Returns the frames that leave, and the number that reach the socket. The kernel does all this within `write`.
-    pub(crate) fn send(&self, offloads: Offloads, frame: &[u8]) -> (Vec<Vec<u8>>, usize) {
-        (&self.wire)
+    /// Injects `frame`, and returns the frames that the device transmits and the number that reach the packet socket.
+    /// The kernel does all this within `write`.
+    pub(crate) fn inject(&self, offloads: VirtioNetHeader, frame: &[u8]) -> (Vec<Vec<u8>>, usize) {
+        (&self.tap_file)
             .write_all(&[&offloads, frame].concat())
             .unwrap();
         let sent = std::iter::from_fn(|| {
             let mut buffer = vec![0; 9100];
-            let length = (&self.wire).read(&mut buffer).ok()?;
+            let length = (&self.tap_file).read(&mut buffer).ok()?;
             buffer.truncate(length);
             Some(buffer.split_off(offloads.len()))
         });
@@ -88,9 +90,10 @@ impl Tap {
         (sent.collect(), received.count())
     }
 
-    /// Returns the forwarded frame, and checks that it takes exactly one path.
-    pub(crate) fn run(&self, frame: &[u8]) -> Option<Vec<u8>> {
-        let (mut sent, received) = self.send(Offloads::default(), frame);
+    /// Injects `frame`, and returns it if the TC program forwards it. Asserts that it does not also reach the packet
+    /// socket.
+    pub(crate) fn forward_frame(&self, frame: &[u8]) -> Option<Vec<u8>> {
+        let (mut sent, received) = self.inject(VirtioNetHeader::default(), frame);
         // The filter rejects service tags, and the kernel drops a truncated tag.
         let is_rejected = matches!(frame.get(12..), Some([0x88, 0xa8, ..]))
             || (frame.len() < 20 && matches!(frame.get(12..), Some([0x81, 0, ..])));

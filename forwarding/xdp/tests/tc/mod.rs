@@ -7,21 +7,22 @@ use wire::packet::{Frame, parse};
 use xdp::{Mode, NextHop};
 
 use crate::naive::{PacketSpec, Transport};
-use crate::rig::{FastPathBench, next_hop};
-use crate::tap::Offloads;
-use crate::vlans::{add_vlan, tagged};
-use crate::{partial, sample};
+use crate::rig::{FastPathBench, next_hop_via};
+use crate::tap::VirtioNetHeader;
+use crate::vlans::{add_vlan, with_vlan_tag};
+use crate::{partial, sample_udp_packet};
 
-const V4: [&str; 3] = ["192.0.2.10", "203.0.113.10", "198.51.100.1"];
-const V6: [&str; 3] = ["2001:db8:1::10", "2001:db8:2::10", "2001:db8:3::1"];
+const IPV4_ADDRESSES: [&str; 3] = ["192.0.2.10", "203.0.113.10", "198.51.100.1"];
+const IPV6_ADDRESSES: [&str; 3] = ["2001:db8:1::10", "2001:db8:2::10", "2001:db8:3::1"];
 
-/// Offloads a translated TCP flow. Returns a frame of it with a pending checksum, and the translated key.
-fn offloaded_segment(
+/// Offloads a translated TCP flow. Returns a virtio header, a frame of the flow with a partial checksum, and the
+/// translated key.
+fn offload_tcp_flow(
     bench: &mut FastPathBench,
     addresses: [&str; 3],
     data: &[u8],
     mss: u16,
-) -> (Offloads, Vec<u8>, FlowKey) {
+) -> (VirtioNetHeader, Vec<u8>, FlowKey) {
     let [src, dst, outside] = addresses.map(|it| it.parse::<IpAddr>().unwrap());
     let spec = PacketSpec {
         src: Endpoint::new(src, 40_000),
@@ -33,45 +34,45 @@ fn offloaded_segment(
             options: Vec::new(),
         },
         data: data.to_vec(),
-        ..sample()
+        ..sample_udp_packet()
     };
     let (mut frame, key) = (spec.frame(), spec.key());
-    let leaves = FlowKey {
+    let egress_key = FlowKey {
         src: Endpoint::new(outside, 50_000),
         ..key
     };
-    bench.install_flow(&bench.flow(&frame, key, leaves));
+    bench.install_flow(&bench.make_flow(&frame, key, egress_key));
     let (gso_type, l4) = if src.is_ipv4() { (1, 34) } else { (4, 54) };
     frame.truncate(usize::from(l4) + 20 + data.len());
     partial::set_partial_checksum(&mut frame);
     let kinds = u16::from_ne_bytes([1, if mss == 0 { 0 } else { gso_type }]);
     let header = [kinds, l4 + 20, mss, l4, 16].map(u16::to_ne_bytes);
-    (header.as_flattened().try_into().unwrap(), frame, leaves)
+    (header.as_flattened().try_into().unwrap(), frame, egress_key)
 }
 
 #[test]
-fn offloaded_checksums_and_segments_are_right_after_translation() {
+fn tc_keeps_checksum_offload_and_gso_correct_after_nat() {
     let mut bench = FastPathBench::at(Mode::Tc);
     let egress = add_vlan(&mut bench, 10);
     bench
         .next_hops
-        .set(bench.neighbor, Some(next_hop(egress, 9000)));
-    for addresses in [V4, V6] {
+        .set(bench.neighbor, Some(next_hop_via(egress, 9000)));
+    for addresses in [IPV4_ADDRESSES, IPV6_ADDRESSES] {
         for (length, mss, segments) in [(1, 0, 1), (8_900, 0, 1), (60_001, 1_000, 61)] {
             let data: Vec<u8> = (0..251).cycle().take(length).collect();
-            let (offloads, frame, leaves) = offloaded_segment(&mut bench, addresses, &data, mss);
-            let (sent, received) = bench.tap.as_ref().unwrap().send(offloads, &frame);
+            let (offloads, frame, egress_key) = offload_tcp_flow(&mut bench, addresses, &data, mss);
+            let (sent, received) = bench.tap.as_ref().unwrap().inject(offloads, &frame);
             assert_eq!((sent.len(), received), (segments, 0));
             let mut arrived = Vec::new();
             for segment in sent {
                 let untagged = [&segment[..12], &segment[16..]].concat();
-                assert_eq!(segment, tagged(&untagged, 10));
+                assert_eq!(segment, with_vlan_tag(&untagged, 10));
                 let Ok(Frame::Ip(ip)) = parse(&untagged) else {
                     panic!("{untagged:02x?}");
                 };
-                assert_eq!(ip.flow_key(), Some(leaves));
-                assert!(ip.is_intact(&untagged));
-                arrived.extend_from_slice(ip.split(&untagged).1);
+                assert_eq!(ip.flow_key(), Some(egress_key));
+                assert!(ip.has_valid_checksum(&untagged));
+                arrived.extend_from_slice(ip.split_l4(&untagged).1);
             }
             assert_eq!(arrived, data);
         }
@@ -79,7 +80,7 @@ fn offloaded_checksums_and_segments_are_right_after_translation() {
 }
 
 #[test]
-fn oversized_segments_and_cookies_towards_a_peer_reach_user_space() {
+fn oversized_segments_and_svr_cookies_to_a_peer_reach_user_space() {
     let mut bench = FastPathBench::at(Mode::Tc);
     let data = [&[0; 2_000][..], &wire::svr::COOKIE].concat();
     for (mss, to_peer, outcome) in [
@@ -92,34 +93,35 @@ fn oversized_segments_and_cookies_towards_a_peer_reach_user_space() {
             bench.neighbor,
             Some(NextHop {
                 to_peer,
-                ..next_hop(bench.device, 1500)
+                ..next_hop_via(bench.device, 1500)
             }),
         );
-        let (offloads, frame, _) = offloaded_segment(&mut bench, V4, &data, mss);
-        let (sent, received) = bench.tap.as_ref().unwrap().send(offloads, &frame);
+        let (offloads, frame, _) = offload_tcp_flow(&mut bench, IPV4_ADDRESSES, &data, mss);
+        let (sent, received) = bench.tap.as_ref().unwrap().inject(offloads, &frame);
         assert_eq!((sent.len(), received), outcome, "{mss} {to_peer}");
     }
 }
 
-/// A `clsact` filter outlives a killed process, whose fence may never expire.
+/// The TC program stops forwarding when the packet socket closes, because a `clsact` filter outlives a killed process,
+/// whose epoch fence may never expire.
 #[test]
-fn the_tc_program_forwards_nothing_without_the_socket() {
+fn tc_program_forwards_nothing_without_the_packet_socket() {
     let mut bench = FastPathBench::at(Mode::Tc);
-    let (offloads, frame, _) = offloaded_segment(&mut bench, V4, b"data", 0);
+    let (offloads, frame, _) = offload_tcp_flow(&mut bench, IPV4_ADDRESSES, b"data", 0);
     let tap = bench.tap.as_mut().unwrap();
-    assert_eq!(tap.send(offloads, &frame).0.len(), 1);
+    assert_eq!(tap.inject(offloads, &frame).0.len(), 1);
     tap.socket = None;
     // A child of another test holds the socket until its `exec`.
-    assert!((0..1_000_000).any(|_| tap.send(offloads, &frame).0.is_empty()));
+    assert!((0..1_000_000).any(|_| tap.inject(offloads, &frame).0.is_empty()));
 }
 
 #[test]
 fn user_space_takes_over_when_the_tc_program_is_removed() {
     let mut bench = FastPathBench::at(Mode::Tc);
-    let (offloads, frame, _) = offloaded_segment(&mut bench, V4, b"data", 0);
+    let (offloads, frame, _) = offload_tcp_flow(&mut bench, IPV4_ADDRESSES, b"data", 0);
     let (tap, place) = (bench.tap.unwrap(), bench.device);
     bench.program.detach(place.ifindex()).unwrap();
-    let received: usize = (0..100).map(|_| tap.send(offloads, &frame).1).sum();
+    let received: usize = (0..100).map(|_| tap.inject(offloads, &frame).1).sum();
     assert!(received >= 80, "{received}");
     assert!(bench.program.interfaces.is_stalled(place));
 
@@ -127,6 +129,6 @@ fn user_space_takes_over_when_the_tc_program_is_removed() {
         .program
         .attach_hook(place.ifindex(), Mode::Tc)
         .unwrap();
-    bench.program.interfaces.enable(place, [Mode::Tc]);
-    assert!(tap.run(&frame).is_some());
+    bench.program.interfaces.enable_hooks(place, [Mode::Tc]);
+    assert!(tap.forward_frame(&frame).is_some());
 }

@@ -4,40 +4,41 @@ use std::cell::{Cell, RefCell};
 
 use proptest::prelude::*;
 use types::VlanId;
-use xdp::{DevicePlace, Flow, Mode, NextHop};
+use xdp::{Flow, InterfaceSlot, Mode, NextHop};
 
 use crate::naive::spec_and_endpoints;
 use crate::rig::{
-    FastPathBench, at_both_levels, expected, mostly_plain, next_hop, runner, translated_key,
+    FastPathBench, at_both_levels, expected_output, next_hop_via, proptest_runner, simplify_packet,
+    translated_key,
 };
-use crate::sample;
+use crate::sample_udp_packet;
 
 at_both_levels!(
     tags_are_pushed_popped_and_rewritten,
     a_flow_matches_only_in_its_vlan
 );
 
-const CUSTOMER: u16 = 0x8100;
-const SERVICE: u16 = 0x88a8;
+const CUSTOMER_TAG_TPID: u16 = 0x8100;
+const SERVICE_TAG_TPID: u16 = 0x88a8;
 
-pub(crate) fn add_vlan(bench: &mut FastPathBench, vlan: u16) -> DevicePlace {
+pub(crate) fn add_vlan(bench: &mut FastPathBench, vlan: u16) -> InterfaceSlot {
     let interfaces = &mut bench.program.interfaces;
     let place = interfaces
         .add(bench.device.ifindex(), VlanId(vlan))
         .unwrap();
-    interfaces.enable(place, [Mode::Driver, Mode::Tc]);
+    interfaces.enable_hooks(place, [Mode::Driver, Mode::Tc]);
     place
 }
 
-/// `frame` with `words` before its type field.
-fn insert(frame: &[u8], words: &[u16]) -> Vec<u8> {
+/// Returns `frame` with `words` inserted before its `EtherType` field.
+fn insert_tags(frame: &[u8], words: &[u16]) -> Vec<u8> {
     let mut frame = frame.to_vec();
     frame.splice(12..12, words.iter().flat_map(|it| it.to_be_bytes()));
     frame
 }
 
-/// `frame` as a port sends it.
-pub(crate) fn tagged(frame: &[u8], tci: u16) -> Vec<u8> {
+/// Returns `frame` with the VLAN tag `tci`, as a data-plane port would send it.
+pub(crate) fn with_vlan_tag(frame: &[u8], tci: u16) -> Vec<u8> {
     let mut out = Vec::new();
     wire::vlan::push(&mut out, frame, VlanId(tci));
     out
@@ -53,24 +54,25 @@ fn tags_are_pushed_popped_and_rewritten(mut bench: FastPathBench) {
         0..16_u16,
         0..40_usize,
     );
-    let result = runner(3_000).run(
+    let result = proptest_runner(3_000).run(
         &cases,
         |((spec, src, dst), ingress, egress, priority, trailer)| {
             let bench = &mut *bench.borrow_mut();
-            let spec = mostly_plain(spec, 1);
+            let spec = simplify_packet(spec, 1);
             let (frame, key) = ([spec.frame(), vec![0xaa; trailer]].concat(), spec.key());
-            let leaves = translated_key(&key, src, dst);
+            let egress_key = translated_key(&key, src, dst);
             bench.device = ingress;
             bench
                 .next_hops
-                .set(bench.neighbor, Some(next_hop(egress, 1500)));
-            bench.install_flow(&bench.flow(&frame, key, leaves));
-            let sent = bench.run(&tagged(&frame, priority << 12 | ingress.vlan().0));
+                .set(bench.neighbor, Some(next_hop_via(egress, 1500)));
+            bench.install_flow(&bench.make_flow(&frame, key, egress_key));
+            let sent =
+                bench.forward_frame(&with_vlan_tag(&frame, priority << 12 | ingress.vlan().0));
             bench.evict_flow(&key);
             forwarded.set(forwarded.get() + u32::from(sent.is_some()));
             prop_assert_eq!(
                 sent,
-                expected(&frame, &leaves).map(|it| tagged(&it, egress.vlan().0))
+                expected_output(&frame, &egress_key).map(|it| with_vlan_tag(&it, egress.vlan().0))
             );
             Ok(())
         },
@@ -80,30 +82,30 @@ fn tags_are_pushed_popped_and_rewritten(mut bench: FastPathBench) {
 }
 
 fn a_flow_matches_only_in_its_vlan(mut bench: FastPathBench) {
-    let spec = sample();
+    let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
     let [native, ten, twenty] = [0, 10, 20].map(|it| add_vlan(&mut bench, it));
     bench
         .next_hops
-        .set(bench.neighbor, Some(next_hop(twenty, 1500)));
+        .set(bench.neighbor, Some(next_hop_via(twenty, 1500)));
     for ingress in [native, ten] {
         bench.device = ingress;
-        bench.install_flow(&bench.flow(&frame, key, key));
+        bench.install_flow(&bench.make_flow(&frame, key, key));
         for (tags, interface) in [
             (&[][..], Some(native)),
-            (&[CUSTOMER, 0], Some(native)),
-            (&[CUSTOMER, 10], Some(ten)),
-            (&[CUSTOMER, 0xe00a], Some(ten)),
-            (&[CUSTOMER, 20], None),
-            (&[CUSTOMER, 4095], None),
-            (&[SERVICE, 0], None),
-            (&[SERVICE, 10], None),
-            (&[SERVICE, 10, CUSTOMER, 10], None),
-            (&[CUSTOMER, 0, CUSTOMER, 10], None),
-            (&[CUSTOMER, 10, CUSTOMER, 0], None),
-            (&[CUSTOMER, 10, CUSTOMER, 10], None),
+            (&[CUSTOMER_TAG_TPID, 0], Some(native)),
+            (&[CUSTOMER_TAG_TPID, 10], Some(ten)),
+            (&[CUSTOMER_TAG_TPID, 0xe00a], Some(ten)),
+            (&[CUSTOMER_TAG_TPID, 20], None),
+            (&[CUSTOMER_TAG_TPID, 4095], None),
+            (&[SERVICE_TAG_TPID, 0], None),
+            (&[SERVICE_TAG_TPID, 10], None),
+            (&[SERVICE_TAG_TPID, 10, CUSTOMER_TAG_TPID, 10], None),
+            (&[CUSTOMER_TAG_TPID, 0, CUSTOMER_TAG_TPID, 10], None),
+            (&[CUSTOMER_TAG_TPID, 10, CUSTOMER_TAG_TPID, 0], None),
+            (&[CUSTOMER_TAG_TPID, 10, CUSTOMER_TAG_TPID, 10], None),
         ] {
-            let sent = bench.run(&insert(&frame, tags));
+            let sent = bench.forward_frame(&insert_tags(&frame, tags));
             assert_eq!(sent.is_some(), interface == Some(ingress), "{tags:x?}");
         }
         bench.evict_flow(&key);
@@ -116,14 +118,14 @@ fn a_flow_matches_only_in_its_vlan(mut bench: FastPathBench) {
 }
 
 #[test]
-fn native_xdp_passes_on_what_it_may_not_redirect() {
+fn xdp_redirects_only_if_its_hook_is_enabled_and_the_cpu_is_allowed() {
     let mut bench = FastPathBench::new();
-    let spec = sample();
+    let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
     let ingress = add_vlan(&mut bench, 0);
     bench.install_flow(&Flow {
         ingress,
-        ..bench.flow(&frame, key, key)
+        ..bench.make_flow(&frame, key, key)
     });
     for (mode, xdp_cpus, is_redirected) in [
         (Mode::Driver, u16::MAX, true),
@@ -131,16 +133,16 @@ fn native_xdp_passes_on_what_it_may_not_redirect() {
         (Mode::Generic, 0, true),
         (Mode::Tc, u16::MAX, false),
     ] {
-        bench.program.interfaces.enable(ingress, [mode]);
+        bench.program.interfaces.enable_hooks(ingress, [mode]);
         bench.next_hops.set(
             bench.neighbor,
             Some(NextHop {
                 xdp_cpus,
-                ..next_hop(ingress, 1500)
+                ..next_hop_via(ingress, 1500)
             }),
         );
         assert_eq!(
-            bench.run(&frame).is_some(),
+            bench.forward_frame(&frame).is_some(),
             is_redirected,
             "{mode:?} {xdp_cpus}"
         );

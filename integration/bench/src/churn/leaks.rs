@@ -15,30 +15,30 @@ use lab::topology::Side;
 
 /// Time allowed for all state to expire. A closed connection is kept for four minutes (RFC 5382 REQ-5), and its NAT
 /// port for a few more seconds.
-const TIMEOUT: Duration = Duration::from_mins(6);
-/// Interval between two polls of the remaining state.
+const EXPIRY_TIMEOUT: Duration = Duration::from_mins(6);
+/// Interval between two counts of the sessions, NAT ports and XDP flows that have not expired yet.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The remaining sessions, NAT ports and XDP flows, summed over both nodes.
+/// The numbers of sessions, NAT ports and XDP flows that have not expired, summed over both nodes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Leaks {
+pub(super) struct LeakCounts {
     sessions: u32,
-    ports: u32,
-    flows: u32,
+    nat_ports: u32,
+    xdp_flows: u32,
 }
 
-impl Leaks {
-    /// Polls until no state remains or the timeout expires, and returns the last counts.
+impl LeakCounts {
+    /// Polls until no session, NAT port or XDP flow remains or the timeout expires, and returns the last counts.
     pub(super) fn wait_for_none(
         testbed: &mut Testbed,
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
-        let deadline = clock.now() + TIMEOUT;
+        let deadline = clock.now() + EXPIRY_TIMEOUT;
         loop {
             testbed.cluster.check_running()?;
-            let left = Self::count(testbed)?;
-            progress.detail(&left.to_string());
+            let left = Self::count_remaining(testbed)?;
+            progress.show_detail(&left.to_string());
             if left.total() == 0 || clock.now() >= deadline {
                 return Ok(left);
             }
@@ -46,38 +46,38 @@ impl Leaks {
         }
     }
 
-    fn count(testbed: &Testbed) -> anyhow::Result<Self> {
+    fn count_remaining(testbed: &Testbed) -> anyhow::Result<Self> {
         let mut left = Self {
-            flows: flows()?,
+            xdp_flows: count_xdp_flows()?,
             ..Self::default()
         };
         for side in Side::BOTH {
             let value = |metric| testbed.cluster.session_metric(side, metric);
             left.sessions += round_to_u32(value("session-count")?)?;
-            left.ports += round_to_u32(value("source-nat-port-count")?)?;
+            left.nat_ports += round_to_u32(value("source-nat-port-count")?)?;
         }
         Ok(left)
     }
 
     pub(super) const fn total(&self) -> u32 {
-        self.sessions + self.ports + self.flows
+        self.sessions + self.nat_ports + self.xdp_flows
     }
 
     pub(super) fn as_json(&self) -> Value {
-        json!({ "sessions": self.sessions, "nat_ports": self.ports, "kernel_flows": self.flows })
+        json!({ "sessions": self.sessions, "nat_ports": self.nat_ports, "kernel_flows": self.xdp_flows })
     }
 }
 
-impl fmt::Display for Leaks {
+impl fmt::Display for LeakCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             sessions,
-            ports,
-            flows,
+            nat_ports,
+            xdp_flows,
         } = self;
         write!(
             f,
-            "{sessions} sessions, {ports} NAT ports and {flows} flows in the kernel are left"
+            "{sessions} sessions, {nat_ports} NAT ports and {xdp_flows} flows in the kernel are left"
         )
     }
 }
@@ -87,13 +87,13 @@ fn round_to_u32(value: f64) -> anyhow::Result<u32> {
 }
 
 /// Counts the XDP flows of all nodes on this machine.
-fn flows() -> anyhow::Result<u32> {
+fn count_xdp_flows() -> anyhow::Result<u32> {
     let mut all = 0;
     // Ignore errors: an unprivileged user sees no maps, and other processes' maps can disappear at any time.
     for info in loaded_maps().filter_map(Result::ok) {
         let count = match info.name_as_str() {
-            Some("flows4") => entries::<[u8; 16], [u8; 48]>(info.id())?,
-            Some("flows6") => entries::<[u8; 40], [u8; 72]>(info.id())?,
+            Some("flows4") => count_map_entries::<[u8; 16], [u8; 48]>(info.id())?,
+            Some("flows6") => count_map_entries::<[u8; 40], [u8; 72]>(info.id())?,
             Some(_) | None => 0,
         };
         all += count;
@@ -101,7 +101,7 @@ fn flows() -> anyhow::Result<u32> {
     Ok(all)
 }
 
-fn entries<K: Pod, V: Pod>(id: u32) -> anyhow::Result<u32> {
+fn count_map_entries<K: Pod, V: Pod>(id: u32) -> anyhow::Result<u32> {
     let Ok(map) = MapData::from_id(id) else {
         return Ok(0);
     };

@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use lab::process::Process;
-use lab::topology::PairWitness;
+use lab::topology::PairNetwork;
 use lab::topology::pair_witness::SERVER;
 use runtime::Clock;
 use serde_json::Value;
 
-use crate::peer::{output, program};
+use crate::peer::{program_path, run_for_stdout};
 
-const START_TIMEOUT: Duration = Duration::from_secs(20);
+const SERVER_START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause before a run, in which iperf3 reopens its listening socket.
-const PAUSE: Duration = Duration::from_millis(200);
+const PAUSE_BEFORE_RUN: Duration = Duration::from_millis(200);
 
-const NGINX: &str = "daemon off; master_process off; pid nginx.pid; error_log stderr;
+const NGINX_CONFIG: &str = "daemon off; master_process off; pid nginx.pid; error_log stderr;
 events { worker_connections 8192; }
 http {
     access_log off;
@@ -27,20 +27,20 @@ http {
 }
 ";
 
-/// The servers, which are killed on drop.
+/// The iperf3 and nginx server processes, which are killed on drop.
 pub(super) struct Servers {
     iperf: Process,
     nginx: Process,
 }
 
 impl Servers {
-    /// Returns when the client can connect through the router.
-    pub(super) fn start(network: &PairWitness, directory: &Path, clock: Clock) -> Result<Self> {
-        std::fs::write(directory.join("nginx.conf"), NGINX)?;
+    /// Starts iperf3 and nginx on the server host, and waits until the client can connect through the router.
+    pub(super) fn start(network: &PairNetwork, directory: &Path, clock: Clock) -> Result<Self> {
+        std::fs::write(directory.join("nginx.conf"), NGINX_CONFIG)?;
         let start = |name: &str, arguments: &[&str]| -> Result<Process> {
             let log = directory.join(format!("{name}.log"));
             std::fs::write(&log, "")?;
-            let mut command = Command::new(program(name)?);
+            let mut command = Command::new(program_path(name)?);
             command.args(arguments).current_dir(directory);
             Ok(Process::start(&network.server, name, command, &log)?)
         };
@@ -48,8 +48,9 @@ impl Servers {
             iperf: start("iperf3", &["--server", "--forceflush"])?,
             nginx: start("nginx", &["-p", ".", "-c", "nginx.conf"])?,
         };
-        let deadline = clock.now() + START_TIMEOUT;
-        let connects = || TcpStream::connect_timeout(&(SERVER, 80).into(), PAUSE).is_ok();
+        let deadline = clock.now() + SERVER_START_TIMEOUT;
+        let connects =
+            || TcpStream::connect_timeout(&(SERVER, 80).into(), PAUSE_BEFORE_RUN).is_ok();
         while !(servers.iperf.log_tail(5).contains("listening") && network.client.run(connects)?) {
             ensure!(
                 clock.now() < deadline,
@@ -57,7 +58,7 @@ impl Servers {
                 servers.iperf.log_tail(5),
                 servers.nginx.log_tail(5)
             );
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(PAUSE_BEFORE_RUN);
         }
         Ok(servers)
     }
@@ -80,8 +81,8 @@ impl Workload {
     }
 
     /// Runs the client once, and returns its rate in the unit of [`Self::name`].
-    pub(super) fn run(self, network: &PairWitness, seconds: u8) -> Result<f64> {
-        std::thread::sleep(PAUSE);
+    pub(super) fn run(self, network: &PairNetwork, seconds: u8) -> Result<f64> {
+        std::thread::sleep(PAUSE_BEFORE_RUN);
         let [server, duration, limit] = [
             SERVER.to_string(),
             seconds.to_string(),
@@ -89,7 +90,7 @@ impl Workload {
         ];
         let header = match self {
             Self::Bulk => {
-                let text = output(
+                let text = run_for_stdout(
                     &network.client,
                     "timeout",
                     &[&limit, "iperf3", "-Jc", &server, "-t", &duration],
@@ -104,7 +105,7 @@ impl Workload {
             Self::NewConnections => "Connection: close",
         };
         let url = format!("http://{server}/");
-        let text = output(
+        let text = run_for_stdout(
             &network.client,
             "timeout",
             &[

@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail};
 use serde::Serialize;
 use types::Instant;
 
-use crate::operators::{Clients, DEADLINE, POLL_INTERVAL, Recorder};
+use crate::operators::{HistoryRecorder, LoadClients, POLL_INTERVAL, WAIT_TIMEOUT};
 use lab::cluster::Member;
 use lab::demo::testbed::Testbed;
 use lab::operator::Leadership;
@@ -25,8 +25,8 @@ pub(super) struct KillResult {
     /// Time from the kill until the other node reports that it leads in a new term. Overestimated by at most one poll,
     /// which takes as long as starting the client.
     pub(super) election_ms: f64,
-    /// Time from the kill to the first acknowledged commit that the dead leader cannot have replicated: at the other
-    /// node, or at either if the killed node was needed.
+    /// Time from the kill to the first acknowledged commit that the dead leader cannot have replicated. Measured at the
+    /// surviving node, or at either if the election needed the killed node.
     pub(super) first_commit_ms: f64,
     /// Whether no leader was elected until the killed node was restarted.
     pub(super) needed_the_dead: bool,
@@ -35,29 +35,29 @@ pub(super) struct KillResult {
 }
 
 /// The testbed, clients and recorder used in the election rounds.
-pub(super) struct ElectionRig<'a> {
+pub(super) struct ElectionHarness<'a> {
     pub(super) testbed: &'a mut Testbed,
-    pub(super) clients: &'a mut Clients,
-    pub(super) recorder: &'a Recorder,
+    pub(super) clients: &'a mut LoadClients,
+    pub(super) recorder: &'a HistoryRecorder,
     pub(super) progress: &'a Progress,
 }
 
-impl ElectionRig<'_> {
+impl ElectionHarness<'_> {
     /// Kills the leader, measures the election and restarts the killed node.
-    pub(super) fn kill(&mut self) -> anyhow::Result<KillResult> {
-        let (victim, before) = self.leader()?;
+    pub(super) fn kill_leader(&mut self) -> anyhow::Result<KillResult> {
+        let (victim, before) = self.wait_for_agreed_leader()?;
         let survivor = victim.other();
         let died = self.testbed.clock.now();
         self.testbed.cluster.kill(Member::Node(victim))?;
         let elected = self.wait_for_election(survivor, before.term, died + ELECTION_DEADLINE)?;
         let needed_the_dead = elected.is_none();
         let (elected, first_commit, started) = if let Some(elected) = elected {
-            let first_commit = self.first_commit(died, elected, &[survivor])?;
-            (elected, first_commit, self.start(victim)?)
+            let first_commit = self.wait_for_first_commit(died, elected, &[survivor])?;
+            (elected, first_commit, self.restart_node(victim)?)
         } else {
-            let started = self.start(victim)?;
+            let started = self.restart_node(victim)?;
             let elected = self.wait_for_any_leader(before.term)?;
-            let first_commit = self.first_commit(died, elected, &Side::BOTH)?;
+            let first_commit = self.wait_for_first_commit(died, elected, &Side::BOTH)?;
             (elected, first_commit, started)
         };
         let recovered_at = self.wait_until_recovered()?;
@@ -76,38 +76,39 @@ impl ElectionRig<'_> {
     pub(super) fn wait_until_recovered(&mut self) -> anyhow::Result<Instant> {
         self.testbed.wait_until_ready(self.progress)?;
         let whole = self.testbed.clock.now();
-        let before = Side::BOTH.map(|side| self.recorder.answered(side));
-        self.wait("answers to commits at both nodes", |rig| {
-            let now = Side::BOTH.map(|side| rig.recorder.answered(side));
+        let before = Side::BOTH.map(|side| self.recorder.decided_commits(side));
+        self.poll_until("answers to commits at both nodes", |rig| {
+            let now = Side::BOTH.map(|side| rig.recorder.decided_commits(side));
             let grown = before.iter().zip(&now).all(|(before, now)| now > before);
             Ok(grown.then_some(()))
         })?;
         Ok(whole)
     }
 
-    /// Waits for the first commit that one of `sides` acknowledges and the dead leader cannot have handled.
-    fn first_commit(
+    /// Waits for the first commit that one of `sides` acknowledges and the dead leader cannot have handled, and returns
+    /// its time.
+    fn wait_for_first_commit(
         &mut self,
         died: Instant,
         elected: Instant,
         sides: &[Side],
     ) -> anyhow::Result<Instant> {
-        self.wait("a commit of the new leader", |rig| {
-            let first = |side: &Side| rig.recorder.first_commit(*side, died, elected);
+        self.poll_until("a commit of the new leader", |rig| {
+            let first = |side: &Side| rig.recorder.first_commit_time(*side, died, elected);
             Ok(sides.iter().filter_map(first).min())
         })
     }
 
-    fn start(&mut self, side: Side) -> anyhow::Result<Instant> {
+    fn restart_node(&mut self, side: Side) -> anyhow::Result<Instant> {
         let at = self.testbed.clock.now();
-        self.recorder.started(side, at);
+        self.recorder.record_restart(side, at);
         self.testbed.cluster.start(Member::Node(side))?;
         Ok(at)
     }
 
     /// Waits until both nodes report the same leader, and returns it.
-    fn leader(&mut self) -> anyhow::Result<(Side, Leadership)> {
-        self.wait("both nodes to name one leader", |rig| {
+    fn wait_for_agreed_leader(&mut self) -> anyhow::Result<(Side, Leadership)> {
+        self.poll_until("both nodes to name one leader", |rig| {
             let [Ok(a), Ok(b)] =
                 Side::BOTH.map(|side| rig.testbed.cluster.operator(side).leadership())
             else {
@@ -135,13 +136,13 @@ impl ElectionRig<'_> {
             if seen.term > before && seen.leader.as_deref() == Some(survivor.name()) {
                 return Ok(Some(self.testbed.clock.now()));
             }
-            self.check()?;
+            self.check_running()?;
         }
         Ok(None)
     }
 
     fn wait_for_any_leader(&mut self, before: u64) -> anyhow::Result<Instant> {
-        self.wait("any leader", |rig| {
+        self.poll_until("any leader", |rig| {
             let seen = Side::BOTH.map(|side| rig.testbed.cluster.operator(side).leadership());
             let leads = |seen: &Leadership| seen.term > before && seen.leader.is_some();
             let led = seen.iter().flatten().any(leads);
@@ -149,27 +150,27 @@ impl ElectionRig<'_> {
         })
     }
 
-    fn wait<T>(
+    fn poll_until<T>(
         &mut self,
         what: &str,
         mut found: impl FnMut(&mut Self) -> anyhow::Result<Option<T>>,
     ) -> anyhow::Result<T> {
-        let deadline = self.testbed.clock.now() + DEADLINE;
+        let deadline = self.testbed.clock.now() + WAIT_TIMEOUT;
         loop {
             if let Some(found) = found(self)? {
                 return Ok(found);
             }
-            self.check()?;
+            self.check_running()?;
             if self.testbed.clock.now() >= deadline {
-                bail!("still waiting after {DEADLINE:?} for {what}");
+                bail!("still waiting after {WAIT_TIMEOUT:?} for {what}");
             }
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn check(&mut self) -> anyhow::Result<()> {
+    fn check_running(&mut self) -> anyhow::Result<()> {
         self.testbed.cluster.check_running()?;
-        self.clients.check()
+        self.clients.check_running()
     }
 }
 

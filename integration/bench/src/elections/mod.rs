@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::Args;
-use history::{Summary, Violation};
+use history::{HistorySummary, Violation};
 use runtime::Clock;
 
-use super::operators::{Clients, Recorder, check_history};
-use kill::{ElectionRig, KillResult};
+use super::operators::{HistoryRecorder, LoadClients, check_history};
+use kill::{ElectionHarness, KillResult};
 use lab::cluster::Member;
 use lab::demo::testbed::Testbed;
 use lab::failure::OutputFormat;
@@ -23,7 +23,7 @@ use lab::topology::SiteOptions;
 
 /// The VRRP advertisement interval. It is relaxed because VRRP is not measured here, although the killed leader may be
 /// the active node.
-const ADVERTISEMENT_MS: u16 = 50;
+const ADVERT_INTERVAL_MS: u16 = 50;
 
 /// Options of `tandem lab bench elections`.
 #[derive(Clone, Debug, Args)]
@@ -60,41 +60,41 @@ pub struct ElectionsArgs {
 }
 
 /// The results of the elections benchmark.
-struct Outcome {
+struct ElectionResults {
     kills: Vec<KillResult>,
-    history: Result<Summary, Violation>,
-    not_done: usize,
-    sessions: u64,
-    seconds: f64,
+    history: Result<HistorySummary, Violation>,
+    failed_commits: usize,
+    sessions_opened: u64,
+    duration_s: f64,
     /// The highest memory use of the witness after any kill, in bytes.
-    witness_bytes: u64,
+    witness_peak_bytes: u64,
 }
 
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &ElectionsArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        let outcome = measure(args, sandbox)?;
-        Ok(report::print(args, &outcome))
+        let outcome = measure_elections(args, sandbox)?;
+        Ok(report::print_results(args, &outcome))
     })
 }
 
-fn measure(args: &ElectionsArgs, sandbox: &Sandbox) -> anyhow::Result<Outcome> {
+fn measure_elections(args: &ElectionsArgs, sandbox: &Sandbox) -> anyhow::Result<ElectionResults> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
-        advertisement_ms: ADVERTISEMENT_MS,
+        advertisement_ms: ADVERT_INTERVAL_MS,
         election_timeout_ms: Some(args.election_timeout),
         ..SiteOptions::default()
     };
     let mut testbed = Testbed::build(sandbox, options, clock, &progress)?;
     let active = testbed.wait_until_ready(&progress)?;
-    let first = testbed.cluster.operator(active).config()?;
+    let first = testbed.cluster.operator(active).running_config()?;
     progress.step(&format!(
         "{} clients commit at both nodes; {} kills",
         args.clients, args.kills
     ));
-    let recorder = Arc::new(Recorder::default());
-    let mut clients = Clients::start(
+    let recorder = Arc::new(HistoryRecorder::default());
+    let mut clients = LoadClients::start(
         &testbed.cluster,
         args.clients,
         &first.text,
@@ -103,33 +103,34 @@ fn measure(args: &ElectionsArgs, sandbox: &Sandbox) -> anyhow::Result<Outcome> {
     )?;
     let started = clock.now();
     let mut kills = Vec::new();
-    let mut rig = ElectionRig {
+    let mut rig = ElectionHarness {
         testbed: &mut testbed,
         clients: &mut clients,
         recorder: &recorder,
         progress: &progress,
     };
     rig.wait_until_recovered()?;
-    let mut witness_bytes = 0;
+    let mut witness_peak_bytes = 0;
     for number in 1..=args.kills {
         let kill = rig
-            .kill()
+            .kill_leader()
             .with_context(|| format!("kill {number} of {}", args.kills))?;
-        progress.step(&report::line(number, args.kills, &kill));
+        progress.step(&report::progress_line(number, args.kills, &kill));
         kills.push(kill);
-        witness_bytes = witness_bytes.max(rig.testbed.cluster.memory(Member::Witness)?);
+        witness_peak_bytes =
+            witness_peak_bytes.max(rig.testbed.cluster.memory_bytes(Member::Witness)?);
     }
-    let sessions = clients.stop()?;
-    let seconds = (clock.now() - started).as_secs_f64();
+    let sessions_opened = clients.stop()?;
+    let duration_s = (clock.now() - started).as_secs_f64();
     progress.step("waiting until both nodes run the same revision, then checking the history");
     let history = check_history(&recorder, &first, &mut testbed, sandbox)?;
     progress.end();
-    Ok(Outcome {
+    Ok(ElectionResults {
         kills,
         history,
-        not_done: recorder.not_done(),
-        sessions,
-        seconds,
-        witness_bytes,
+        failed_commits: recorder.failed_commits(),
+        sessions_opened,
+        duration_s,
+        witness_peak_bytes,
     })
 }

@@ -4,14 +4,14 @@ use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::kill::KillResult;
-use super::{ElectionsArgs, Outcome};
+use super::{ElectionResults, ElectionsArgs};
 use crate::report::{BenchCase, json_report, median, print_verdicts};
 
 /// The target: every election must take less than this.
-const TARGET_MS: f64 = 1_000.0;
+const ELECTION_TARGET_MS: f64 = 1_000.0;
 
 /// Formats the result of one kill as a progress line.
-pub(super) fn line(number: u16, of: u16, kill: &KillResult) -> String {
+pub(super) fn progress_line(number: u16, of: u16, kill: &KillResult) -> String {
     let needed = if kill.needed_the_dead {
         " (no leader until it restarted)"
     } else {
@@ -25,8 +25,8 @@ pub(super) fn line(number: u16, of: u16, kill: &KillResult) -> String {
 }
 
 /// Prints the results, and returns whether all targets were met.
-pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
-    println!("\n{}", table(outcome));
+pub(super) fn print_results(args: &ElectionsArgs, outcome: &ElectionResults) -> bool {
+    println!("\n{}", results_table(outcome));
     match &outcome.history {
         Ok(summary) => println!(
             "the history is linearizable: {} commits acknowledged, {} rejected as stale, {} without an \
@@ -35,7 +35,7 @@ pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
             summary.stale,
             summary.unknown,
             summary.unknown_applied,
-            outcome.not_done,
+            outcome.failed_commits,
             summary.reads,
             summary.last_revision
         ),
@@ -43,11 +43,11 @@ pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
     }
     println!(
         "{} sessions opened; the witness had {} MiB of memory at most; {:.0} s in all",
-        outcome.sessions,
-        outcome.witness_bytes >> 20,
-        outcome.seconds
+        outcome.sessions_opened,
+        outcome.witness_peak_bytes >> 20,
+        outcome.duration_s
     );
-    let cases = cases(args, outcome);
+    let cases = bench_cases(args, outcome);
     let passed = print_verdicts(&cases);
     if args.json {
         let timeout = f64::from(args.election_timeout);
@@ -61,15 +61,18 @@ pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
     passed
 }
 
-fn table(outcome: &Outcome) -> Table {
+fn results_table(outcome: &ElectionResults) -> Table {
     let mut table = Table::new();
     table.set_header(["since the SIGKILL", "best", "median", "p90", "worst"]);
     for (name, values) in [
-        ("the other node leads", elections(&outcome.kills)),
-        ("it acknowledges a commit", first_commits(&outcome.kills)),
+        ("the other node leads", election_times_ms(&outcome.kills)),
+        (
+            "it acknowledges a commit",
+            first_commit_times_ms(&outcome.kills),
+        ),
         (
             "both nodes ready (since the restart)",
-            returns(&outcome.kills),
+            rejoin_times_ms(&outcome.kills),
         ),
     ] {
         let shown =
@@ -85,11 +88,11 @@ fn table(outcome: &Outcome) -> Table {
     table
 }
 
-fn cases(args: &ElectionsArgs, outcome: &Outcome) -> [BenchCase; 2] {
+fn bench_cases(args: &ElectionsArgs, outcome: &ElectionResults) -> [BenchCase; 2] {
     let is_linearizable = outcome.history.is_ok();
     let summary = outcome.history.unwrap_or_default();
     [
-        election(args, outcome),
+        election_time_case(args, outcome),
         BenchCase {
             name: "history of commits".to_owned(),
             ours: Some(if is_linearizable { 0.0 } else { 1.0 }),
@@ -102,17 +105,17 @@ fn cases(args: &ElectionsArgs, outcome: &Outcome) -> [BenchCase; 2] {
                 "unit": "violations",
                 "violation": outcome.history.err().map(|violation| violation.to_string()),
                 "committed": summary.committed, "stale": summary.stale, "unknown": summary.unknown,
-                "unknown_done": summary.unknown_applied, "not_done": outcome.not_done,
+                "unknown_done": summary.unknown_applied, "not_done": outcome.failed_commits,
                 "reads": summary.reads, "last_revision": summary.last_revision,
-                "sessions": outcome.sessions, "witness_bytes": outcome.witness_bytes,
+                "sessions": outcome.sessions_opened, "witness_bytes": outcome.witness_peak_bytes,
             }),
         },
     ]
 }
 
 /// The result for election time, judged by the slowest election.
-fn election(args: &ElectionsArgs, outcome: &Outcome) -> BenchCase {
-    let values = elections(&outcome.kills);
+fn election_time_case(args: &ElectionsArgs, outcome: &ElectionResults) -> BenchCase {
+    let values = election_times_ms(&outcome.kills);
     let worst = quantile(&values, 100);
     let needed_the_dead = outcome.kills.iter().filter(|kill| kill.needed_the_dead);
     BenchCase {
@@ -123,38 +126,38 @@ fn election(args: &ElectionsArgs, outcome: &Outcome) -> BenchCase {
         ours: worst,
         peer: None,
         peer_name: "none".to_owned(),
-        ratio: worst.map(|worst| worst / TARGET_MS),
-        bar: format!("ours < {TARGET_MS} ms"),
-        pass: Some(worst.is_some_and(|worst| worst < TARGET_MS)),
+        ratio: worst.map(|worst| worst / ELECTION_TARGET_MS),
+        bar: format!("ours < {ELECTION_TARGET_MS} ms"),
+        pass: Some(worst.is_some_and(|worst| worst < ELECTION_TARGET_MS)),
         details: json!({
             "statistic": "worst",
-            "election": statistics(&values),
-            "first_commit": statistics(&first_commits(&outcome.kills)),
-            "return": statistics(&returns(&outcome.kills)),
+            "election": statistics_json(&values),
+            "first_commit": statistics_json(&first_commit_times_ms(&outcome.kills)),
+            "return": statistics_json(&rejoin_times_ms(&outcome.kills)),
             "needed_the_dead": needed_the_dead.count(),
             "clients": args.clients,
-            "seconds": outcome.seconds,
+            "seconds": outcome.duration_s,
             "kills": outcome.kills,
         }),
     }
 }
 
-fn statistics(values: &[f64]) -> Value {
+fn statistics_json(values: &[f64]) -> Value {
     json!({
         "best_ms": quantile(values, 0), "median_ms": median(values),
         "p90_ms": quantile(values, 90), "worst_ms": quantile(values, 100),
     })
 }
 
-fn elections(kills: &[KillResult]) -> Vec<f64> {
+fn election_times_ms(kills: &[KillResult]) -> Vec<f64> {
     kills.iter().map(|kill| kill.election_ms).collect()
 }
 
-fn first_commits(kills: &[KillResult]) -> Vec<f64> {
+fn first_commit_times_ms(kills: &[KillResult]) -> Vec<f64> {
     kills.iter().map(|kill| kill.first_commit_ms).collect()
 }
 
-fn returns(kills: &[KillResult]) -> Vec<f64> {
+fn rejoin_times_ms(kills: &[KillResult]) -> Vec<f64> {
     kills.iter().map(|kill| kill.return_ms).collect()
 }
 
@@ -168,7 +171,7 @@ fn quantile(values: &[f64], percent: usize) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use history::Summary;
+    use history::HistorySummary;
 
     use super::*;
 
@@ -198,15 +201,15 @@ mod tests {
             json: true,
         };
         let case = |kills: &[f64]| {
-            let outcome = Outcome {
+            let outcome = ElectionResults {
                 kills: kills.iter().copied().map(kill).collect(),
-                history: Ok(Summary::default()),
-                not_done: 0,
-                sessions: 0,
-                seconds: 1.0,
-                witness_bytes: 18 << 20,
+                history: Ok(HistorySummary::default()),
+                failed_commits: 0,
+                sessions_opened: 0,
+                duration_s: 1.0,
+                witness_peak_bytes: 18 << 20,
             };
-            election(&args, &outcome)
+            election_time_case(&args, &outcome)
         };
         assert_eq!(case(&[200.0, 999.9]).pass, Some(true));
         assert_eq!(case(&[200.0, 1_000.0]).pass, Some(false));

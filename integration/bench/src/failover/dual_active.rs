@@ -19,9 +19,9 @@ use lab::host::{Host, UnknownUnicast};
 use lab::link::PortConfig;
 use lab::netns::NamespaceError;
 use lab::sys;
-use lab::topology::{PairWitness, Side};
+use lab::topology::{PairNetwork, Side};
 use lab::traffic::stamped;
-use lab::traffic::timeline::milliseconds;
+use lab::traffic::timeline::nanos_to_millis;
 
 /// Read timeout of the capture socket, after which the thread checks whether to stop.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -32,10 +32,10 @@ const BUFFER_BYTES: usize = 256;
 #[derive(Clone, Copy, Debug)]
 struct Advert {
     /// The receive time, in Unix nanoseconds.
-    at: u64,
-    by: Side,
+    received_unix_ns: u64,
+    sender: Side,
     /// Whether the priority is 0, which means that the sender stops being active.
-    resigns: bool,
+    is_priority_zero: bool,
 }
 
 /// Captures VRRP advertisements until dropped.
@@ -48,7 +48,7 @@ pub(super) struct AdvertMonitor {
 
 impl AdvertMonitor {
     /// Adds a host to the LAN and starts capturing on it.
-    pub(super) fn listen(network: &PairWitness) -> anyhow::Result<Self> {
+    pub(super) fn listen(network: &PairNetwork) -> anyhow::Result<Self> {
         let host = Host::new("listener")?;
         let plug = PortConfig {
             unknown_unicast: UnknownUnicast::Block,
@@ -56,7 +56,7 @@ impl AdvertMonitor {
         };
         network.switch.connect(&host, plug)?;
         let socket = host.run(|| -> io::Result<Socket> {
-            let socket = sys::frame_receiver("lan0")?;
+            let socket = sys::open_frame_receiver("lan0")?;
             socket.set_read_timeout(Some(STOP_CHECK_INTERVAL))?;
             stamped::enable_timestamps(&socket)?;
             Ok(socket)
@@ -66,11 +66,11 @@ impl AdvertMonitor {
             Arc::<AtomicBool>::default(),
         );
         let (captured, flag) = (Arc::clone(&received), Arc::clone(&stop));
-        let thread = host.thread("claims", move || {
+        let thread = host.spawn_thread("claims", move || {
             let mut frame = [0; BUFFER_BYTES];
             while !flag.load(Ordering::Relaxed) {
                 // The read timed out, or the network is being torn down.
-                let Ok((length, at)) = stamped::receive(&socket, &mut frame) else {
+                let Ok((length, at)) = stamped::receive_with_timestamp(&socket, &mut frame) else {
                     continue;
                 };
                 let advert = parse_advert(frame.get(..length).unwrap_or_default(), at);
@@ -86,11 +86,14 @@ impl AdvertMonitor {
     }
 
     /// The milliseconds since `from` during which both routers advertised as active. A router stops counting as active
-    /// after a gap longer than `time_limit`.
+    /// after a gap longer than `extend_timeout`.
     pub(super) fn dual_active_ms_since(&self, from: u64, time_limit: Duration) -> f64 {
         let received = self.received.lock();
-        let since: Vec<_> = received.iter().filter(|advert| advert.at >= from).collect();
-        milliseconds(overlap(&since, time_limit))
+        let since: Vec<_> = received
+            .iter()
+            .filter(|advert| advert.received_unix_ns >= from)
+            .collect();
+        nanos_to_millis(dual_active_ns(&since, time_limit))
     }
 }
 
@@ -103,7 +106,7 @@ impl Drop for AdvertMonitor {
 }
 
 /// Parses `frame` as an advertisement from one of the two routers.
-fn parse_advert(frame: &[u8], at: u64) -> Option<Advert> {
+fn parse_advert(frame: &[u8], received_unix_ns: u64) -> Option<Advert> {
     let Ok(Frame::Ip(packet)) = wire::packet::parse(frame) else {
         return None;
     };
@@ -121,13 +124,18 @@ fn parse_advert(frame: &[u8], at: u64) -> Option<Advert> {
         }
         _ => return None,
     };
-    let is_of = |side: &Side| packet.src == side.lan() || packet.src == side.mac(1).link_local();
-    let (by, resigns) = (Side::BOTH.into_iter().find(is_of)?, header.priority == 0);
-    Some(Advert { at, by, resigns })
+    let is_of =
+        |side: &Side| packet.src == side.lan_address() || packet.src == side.mac(1).link_local();
+    let (sender, is_priority_zero) = (Side::BOTH.into_iter().find(is_of)?, header.priority == 0);
+    Some(Advert {
+        received_unix_ns,
+        sender,
+        is_priority_zero,
+    })
 }
 
 /// The nanoseconds during which both routers advertised as active.
-fn overlap(adverts: &[&Advert], time_limit: Duration) -> u64 {
+fn dual_active_ns(adverts: &[&Advert], time_limit: Duration) -> u64 {
     let [ours, theirs] = Side::BOTH.map(|side| active_periods(adverts, side, time_limit));
     let pairs = ours
         .iter()
@@ -136,21 +144,23 @@ fn overlap(adverts: &[&Advert], time_limit: Duration) -> u64 {
     common.sum()
 }
 
-/// The periods in which `side` advertised without a gap longer than `time_limit`, each from its first to its last
+/// The periods in which `side` advertised without a gap longer than `extend_timeout`, each from its first to its last
 /// advertisement.
 fn active_periods(adverts: &[&Advert], side: Side, time_limit: Duration) -> Vec<(u64, u64)> {
     let time_limit = u64::try_from(time_limit.as_nanos()).unwrap_or(u64::MAX);
     let mut spans: Vec<(u64, u64)> = Vec::new();
     let mut is_active = false;
-    for advert in adverts.iter().filter(|advert| advert.by == side) {
+    for advert in adverts.iter().filter(|advert| advert.sender == side) {
         match spans.last_mut() {
-            Some((_, last)) if is_active && advert.at.saturating_sub(*last) <= time_limit => {
-                *last = advert.at;
+            Some((_, last))
+                if is_active && advert.received_unix_ns.saturating_sub(*last) <= time_limit =>
+            {
+                *last = advert.received_unix_ns;
             }
-            Some(_) | None if advert.resigns => {}
-            Some(_) | None => spans.push((advert.at, advert.at)),
+            Some(_) | None if advert.is_priority_zero => {}
+            Some(_) | None => spans.push((advert.received_unix_ns, advert.received_unix_ns)),
         }
-        is_active = !advert.resigns;
+        is_active = !advert.is_priority_zero;
     }
     spans
 }
@@ -159,20 +169,20 @@ fn active_periods(adverts: &[&Advert], side: Side, time_limit: Duration) -> Vec<
 mod tests {
     use super::*;
 
-    const MS: u64 = 1_000_000;
-    const TIMEOUT: Duration = Duration::from_millis(30);
+    const NANOS_PER_MS: u64 = 1_000_000;
+    const MAX_ADVERT_GAP: Duration = Duration::from_millis(30);
 
-    fn adverts_at(by: Side, moments: impl IntoIterator<Item = u64>) -> Vec<Advert> {
+    fn adverts_at(sender: Side, moments: impl IntoIterator<Item = u64>) -> Vec<Advert> {
         let adverts = moments.into_iter().map(|at| Advert {
-            at: at * MS,
-            by,
-            resigns: false,
+            received_unix_ns: at * NANOS_PER_MS,
+            sender,
+            is_priority_zero: false,
         });
         adverts.collect()
     }
 
     fn overlap_ms(adverts: &[Advert]) -> u64 {
-        overlap(&adverts.iter().collect::<Vec<_>>(), TIMEOUT) / MS
+        dual_active_ns(&adverts.iter().collect::<Vec<_>>(), MAX_ADVERT_GAP) / NANOS_PER_MS
     }
 
     #[test]
@@ -200,15 +210,15 @@ mod tests {
     fn priority_zero_advert_ends_the_active_period() {
         let mut adverts = adverts_at(Side::A, [0, 10, 20]);
         adverts.push(Advert {
-            at: 25 * MS,
-            by: Side::A,
-            resigns: true,
+            received_unix_ns: 25 * NANOS_PER_MS,
+            sender: Side::A,
+            is_priority_zero: true,
         });
         adverts.extend(adverts_at(Side::B, [30, 40, 50]));
         adverts.push(Advert {
-            at: 35 * MS,
-            by: Side::A,
-            resigns: true,
+            received_unix_ns: 35 * NANOS_PER_MS,
+            sender: Side::A,
+            is_priority_zero: true,
         });
         assert_eq!(overlap_ms(&adverts), 0);
     }

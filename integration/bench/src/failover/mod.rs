@@ -21,11 +21,12 @@ use lab::failure::OutputFormat;
 use lab::host::UnknownUnicast;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::{PairWitness, SiteOptions};
+use lab::topology::{PairNetwork, SiteOptions};
 
 pub use self::scenario::Scenario;
 use self::trial::{
-    RoundResult, Trial, all_survived, measure, measure_into, outages, table, v6_keeps_up, worst,
+    RoundResult, Trial, all_tcp_survived, max_value, results_table, run_trial, run_trial_into,
+    v4_outages_ms, v6_outage_in_tolerance,
 };
 use super::steal::CpuTicks;
 
@@ -111,15 +112,15 @@ impl FailoverArgs {
         }
     }
 
-    fn trial(&self, scenario: Scenario) -> Trial {
+    fn trial_for(&self, scenario: Scenario) -> Trial {
         Trial {
             scenario,
             rounds: self.rounds,
             connections: self.connections,
             background_sessions: 0,
-            at_scale: false,
+            has_large_tables: false,
             seed: self.seed,
-            interval: Duration::from_millis(self.advertisement_interval.into()),
+            advert_interval: Duration::from_millis(self.advertisement_interval.into()),
         }
     }
 }
@@ -135,18 +136,21 @@ pub enum Implementation {
 
 /// The results of one scenario, per round, for Tandem and for keepalived. A list is empty if that implementation was
 /// not measured.
-struct Outcome {
+struct ScenarioResults {
     scenario: Scenario,
-    ours: Vec<RoundResult>,
-    peer: Vec<RoundResult>,
+    tandem_rounds: Vec<RoundResult>,
+    keepalived_rounds: Vec<RoundResult>,
 }
 
-impl Outcome {
-    fn rows(&self) -> [(String, &Vec<RoundResult>); 2] {
+impl ScenarioResults {
+    fn table_rows(&self) -> [(String, &Vec<RoundResult>); 2] {
         let name = self.scenario.name();
         [
-            (format!("{name}: Tandem"), &self.ours),
-            (format!("{name}: {}", peer::NAME), &self.peer),
+            (format!("{name}: Tandem"), &self.tandem_rounds),
+            (
+                format!("{name}: {}", peer::BASELINE_NAME),
+                &self.keepalived_rounds,
+            ),
         ]
     }
 }
@@ -159,16 +163,16 @@ pub fn run(args: &FailoverArgs) -> ExitCode {
     {
         return audience.report_error(&missing.to_string(), super::EXIT_MISSING_PACKAGE);
     }
-    sandbox::run_sandboxed(audience, |sandbox| compare(args, sandbox))
+    sandbox::run_sandboxed(audience, |sandbox| run_comparison(args, sandbox))
 }
 
-fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+fn run_comparison(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
-    let (progress, before) = (Progress::new(clock), CpuTicks::now());
-    let empty = |scenario: &Scenario| Outcome {
+    let (progress, before) = (Progress::new(clock), CpuTicks::read_all_cores());
+    let empty = |scenario: &Scenario| ScenarioResults {
         scenario: *scenario,
-        ours: Vec::new(),
-        peer: Vec::new(),
+        tandem_rounds: Vec::new(),
+        keepalived_rounds: Vec::new(),
     };
     let mut outcomes: Vec<_> = args.scenarios().iter().map(empty).collect();
     if args.only != Some(Implementation::Peer) {
@@ -187,37 +191,34 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
             .as_ref()
             .map(setting)
             .unwrap_or_default();
-        let mut pair = start_tandem(
-            PairWitness::build_with(args.unknown_unicast())?,
-            sandbox,
-            options,
-            &more,
-            clock,
-        )?;
+        let network = PairNetwork::build_with(args.unknown_unicast())?;
+        let mut pair = start_tandem(network, sandbox, options, &more, clock)?;
         for outcome in &mut outcomes {
-            let trial = args.trial(outcome.scenario);
-            outcome.ours = measure(&mut pair, trial, clock, &progress).context("Tandem")?;
+            let trial = args.trial_for(outcome.scenario);
+            outcome.tandem_rounds =
+                run_trial(&mut pair, trial, clock, &progress).context("Tandem")?;
         }
     }
     if args.only != Some(Implementation::Ours) {
-        progress.step(peer::NAME);
+        progress.step(peer::BASELINE_NAME);
         let interval = args.advertisement_interval;
         let mut pair = KeepalivedPair::build(args.unknown_unicast(), sandbox, interval, 0, clock)?;
         for outcome in &mut outcomes {
-            let trial = args.trial(outcome.scenario);
-            let measured = measure_into(&mut outcome.peer, &mut pair, trial, clock, &progress);
+            let trial = args.trial_for(outcome.scenario);
+            let completed = &mut outcome.keepalived_rounds;
+            let measured = run_trial_into(completed, &mut pair, trial, clock, &progress);
             // keepalived with conntrackd does not always recover all connections. Keep its completed rounds and
             // Tandem's results.
-            if let (Err(error), rounds @ 1..) = (&measured, outcome.peer.len()) {
+            if let (Err(error), rounds @ 1..) = (&measured, outcome.keepalived_rounds.len()) {
                 let why = error.to_string();
                 let why = why.lines().next().unwrap_or_default();
                 progress.step(&format!(
                     "stopped measuring {} after {rounds} rounds: {why}",
-                    peer::NAME
+                    peer::BASELINE_NAME
                 ));
                 break;
             }
-            measured.context(peer::NAME)?;
+            measured.context(peer::BASELINE_NAME)?;
         }
     }
     progress.end();
@@ -226,14 +227,19 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
 }
 
 /// Prints the results, and returns whether all evaluated targets were met.
-fn print_report(args: &FailoverArgs, outcomes: &[Outcome]) -> bool {
+fn print_report(args: &FailoverArgs, outcomes: &[ScenarioResults]) -> bool {
     println!(
         "\n{}",
-        table(&outcomes.iter().flat_map(Outcome::rows).collect::<Vec<_>>())
+        results_table(
+            &outcomes
+                .iter()
+                .flat_map(ScenarioResults::table_rows)
+                .collect::<Vec<_>>()
+        )
     );
     let cases: Vec<_> = outcomes
         .iter()
-        .map(|outcome| verdict(args, outcome))
+        .map(|outcome| evaluate_scenario(args, outcome))
         .collect();
     for (case, outcome) in cases.iter().zip(outcomes) {
         match case.pass {
@@ -257,27 +263,27 @@ fn print_report(args: &FailoverArgs, outcomes: &[Outcome]) -> bool {
 }
 
 /// Lists the targets that Tandem missed in `outcome`.
-fn missed_targets(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
-    let rounds = &outcome.ours;
-    let Some(ours) = median(&outages(rounds)) else {
+fn missed_targets(args: &FailoverArgs, outcome: &ScenarioResults) -> Vec<&'static str> {
+    let rounds = &outcome.tandem_rounds;
+    let Some(ours) = median(&v4_outages_ms(rounds)) else {
         return Vec::new();
     };
     let interval = f64::from(args.advertisement_interval);
-    let is_short = median(&outages(&outcome.peer)).is_none_or(|peer| {
-        match args.target_ratio(outcome.scenario) {
-            Some(ratio) => ours <= ratio * peer,
-            None => ours <= peer || ours < interval,
-        }
+    let is_short = median(&v4_outages_ms(&outcome.keepalived_rounds)).is_none_or(|peer| match args
+        .target_ratio(outcome.scenario)
+    {
+        Some(ratio) => ours <= ratio * peer,
+        None => ours <= peer || ours < interval,
     });
-    let both_active = worst(rounds.iter().map(|cost| cost.both_active_ms)).unwrap_or(0.0);
+    let both_active = max_value(rounds.iter().map(|cost| cost.both_active_ms)).unwrap_or(0.0);
     let has_reason = outcome.scenario.allows_failover() || rounds.iter().all(|cost| !cost.moved);
     let conditions = [
         (is_short, "the median outage is above the target"),
         (
-            v6_keeps_up(rounds),
+            v6_outage_in_tolerance(rounds),
             "the outage is longer over IPv6 than over IPv4",
         ),
-        (all_survived(rounds), "a TCP connection has died"),
+        (all_tcp_survived(rounds), "a TCP connection has died"),
         (
             both_active <= interval,
             "both routers were active for longer than one interval",
@@ -292,13 +298,13 @@ fn missed_targets(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
     missed.map(|(_, what)| what).collect()
 }
 
-fn verdict(args: &FailoverArgs, outcome: &Outcome) -> BenchCase {
-    let Outcome {
+fn evaluate_scenario(args: &FailoverArgs, outcome: &ScenarioResults) -> BenchCase {
+    let ScenarioResults {
         scenario,
-        ours: our_rounds,
-        peer: peer_rounds,
+        tandem_rounds: our_rounds,
+        keepalived_rounds: peer_rounds,
     } = outcome;
-    let [ours, peer] = [our_rounds, peer_rounds].map(|costs| median(&outages(costs)));
+    let [ours, peer] = [our_rounds, peer_rounds].map(|costs| median(&v4_outages_ms(costs)));
     let interval = f64::from(args.advertisement_interval);
     let missed = missed_targets(args, outcome);
     let compared = ours.zip(peer);
@@ -306,7 +312,7 @@ fn verdict(args: &FailoverArgs, outcome: &Outcome) -> BenchCase {
         name: format!("{}, {interval} ms adverts", scenario.name()),
         ours,
         peer,
-        peer_name: peer::NAME.to_owned(),
+        peer_name: peer::BASELINE_NAME.to_owned(),
         ratio: compared.map(|(ours, peer)| ours / peer),
         bar: format!(
             "{} no longer over IPv6, no TCP connection dies, never two active for longer than one \
@@ -336,19 +342,19 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct TestCommandLine {
         #[command(flatten)]
         args: FailoverArgs,
     }
 
-    fn pass(ours: RoundResult, peer: RoundResult) -> Option<bool> {
-        let args = Line::parse_from(["failover"]).args;
-        let outcome = Outcome {
+    fn passes_targets(ours: RoundResult, peer: RoundResult) -> Option<bool> {
+        let args = TestCommandLine::parse_from(["failover"]).args;
+        let outcome = ScenarioResults {
             scenario: Scenario::Lan,
-            ours: vec![ours],
-            peer: vec![peer],
+            tandem_rounds: vec![ours],
+            keepalived_rounds: vec![peer],
         };
-        verdict(&args, &outcome).pass
+        evaluate_scenario(&args, &outcome).pass
     }
 
     #[test]
@@ -364,8 +370,8 @@ mod tests {
             outage_ms: 21.0,
             ..good
         };
-        assert_eq!(pass(good, slow), Some(true));
-        assert_eq!(pass(slow, good), Some(false));
+        assert_eq!(passes_targets(good, slow), Some(true));
+        assert_eq!(passes_targets(slow, good), Some(false));
         let unnoticed = RoundResult {
             outage_ms: 9.0,
             ..good
@@ -374,46 +380,46 @@ mod tests {
             outage_ms: 2.0,
             ..good
         };
-        assert_eq!(pass(unnoticed, less), Some(true));
+        assert_eq!(passes_targets(unnoticed, less), Some(true));
         let dead = RoundResult {
             tcp_after: 199,
             ..good
         };
-        assert_eq!(pass(dead, slow), Some(false));
+        assert_eq!(passes_targets(dead, slow), Some(false));
         let two = RoundResult {
             both_active_ms: 11.0,
             ..good
         };
-        assert_eq!(pass(two, slow), Some(false));
+        assert_eq!(passes_targets(two, slow), Some(false));
         let lost = RoundResult {
             is_found: false,
             ..good
         };
-        assert_eq!(pass(lost, slow), Some(false));
+        assert_eq!(passes_targets(lost, slow), Some(false));
         let v6 = |ms| RoundResult {
             outage_v6_ms: ms,
             ..good
         };
-        assert_eq!(pass(v6(22.0), slow), Some(true));
-        assert_eq!(pass(v6(24.0), slow), Some(false));
+        assert_eq!(passes_targets(v6(22.0), slow), Some(true));
+        assert_eq!(passes_targets(v6(24.0), slow), Some(false));
     }
 
     #[test]
     fn spurious_failover_fails_the_scenario() {
-        let args = Line::parse_from(["failover"]).args;
+        let args = TestCommandLine::parse_from(["failover"]).args;
         let moved = RoundResult {
             moved: true,
             is_found: true,
             ..RoundResult::default()
         };
         let of = |scenario| {
-            let (ours, peer) = (vec![moved], Vec::new());
-            verdict(
+            let (tandem_rounds, keepalived_rounds) = (vec![moved], Vec::new());
+            evaluate_scenario(
                 &args,
-                &Outcome {
+                &ScenarioResults {
                     scenario,
-                    ours,
-                    peer,
+                    tandem_rounds,
+                    keepalived_rounds,
                 },
             )
             .pass
@@ -424,7 +430,7 @@ mod tests {
 
     #[test]
     fn default_scenario_is_node_failure_and_options_override_it() {
-        let parse = |words: &[&str]| Line::parse_from(words).args;
+        let parse = |words: &[&str]| TestCommandLine::parse_from(words).args;
         assert_eq!(parse(&["failover"]).scenarios(), [Scenario::Node]);
         let two = parse(&["failover", "--scenario", "lan", "--scenario", "one-way"]);
         assert_eq!(two.scenarios(), [Scenario::Lan, Scenario::OneWay]);

@@ -7,21 +7,21 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-use super::super::pair::Pair;
+use super::super::pair::RouterPair;
 use super::script::FaultSequence;
 use lab::host::Host;
-use lab::link::Cut;
+use lab::link::LinkFault;
 use lab::topology::Side;
 use lab::traffic::unix_nanos;
 
-/// Number of times that the HA links flap. `FLAP_DURATION` is the duration of each state.
-const FLAPS: u32 = 10;
+/// Number of times that the HA links go down and up in the `ha-flapping` scenario.
+const HA_LINK_FLAPS: u32 = 10;
 const FLAP_DURATION: Duration = Duration::from_millis(100);
 /// Duration of a simulated switch restart.
 const SWITCH_RESTART_TIME: Duration = Duration::from_secs(2);
 /// How long a router's processes are suspended.
 const FREEZE_TIME: Duration = Duration::from_secs(2);
-/// Number of CPU-bound processes started on each router. They run for `CPU_LOAD_TIME`.
+/// Number of CPU-bound processes started on each router in the `busy` scenario.
 const CPU_HOGS_PER_ROUTER: usize = 4;
 const CPU_LOAD_TIME: Duration = Duration::from_mins(1);
 /// Time between the two parts of a double failure.
@@ -96,11 +96,11 @@ impl Scenario {
         }
     }
 
-    /// Injects the fault while the router `active` is active. Returns its start time in Unix nanoseconds. `seed`
-    /// selects the random sequence.
+    /// Injects the scenario's fault while the router `active` is active, and returns its start time in Unix
+    /// nanoseconds. `seed` selects the random sequence.
     pub(super) fn inject(
         self,
-        pair: &mut impl Pair,
+        pair: &mut impl RouterPair,
         active: Side,
         seed: u64,
     ) -> anyhow::Result<u64> {
@@ -109,14 +109,14 @@ impl Scenario {
         let (node, standby) = (network.node(active), network.node(active.other()));
         match self {
             Self::Node => return pair.fail(active),
-            Self::Lan => network.cut(active, &node.lan, Cut::Carrier)?,
-            Self::Wan => network.cut(active, &node.wan, Cut::Carrier)?,
-            Self::Silent => network.cut(active, &node.wan, Cut::Silent)?,
+            Self::Lan => network.cut(active, &node.lan, LinkFault::CarrierLoss)?,
+            Self::Wan => network.cut(active, &node.wan, LinkFault::CarrierLoss)?,
+            Self::Silent => network.cut(active, &node.wan, LinkFault::SilentDrop)?,
             Self::Crossed => {
-                network.cut(active.other(), &standby.lan, Cut::Carrier)?;
+                network.cut(active.other(), &standby.lan, LinkFault::CarrierLoss)?;
                 sleep(DOUBLE_FAILURE_GAP);
                 let started = unix_nanos();
-                network.cut(active, &node.wan, Cut::Carrier)?;
+                network.cut(active, &node.wan, LinkFault::CarrierLoss)?;
                 return Ok(started);
             }
             Self::Uplink => {
@@ -127,15 +127,15 @@ impl Scenario {
                 network.restore(active.other(), &standby.wan)?;
                 return Ok(started);
             }
-            Self::Split => network.cut(active.other(), &standby.lan, Cut::Silent)?,
+            Self::Split => network.cut(active.other(), &standby.lan, LinkFault::SilentDrop)?,
             Self::Halves => network.split_lan(active).map(drop)?,
             Self::OneWay => {
-                network.cut(active.other(), &standby.lan, Cut::MulticastBlocked)?;
-                network.cut(active.other(), &standby.wan, Cut::MulticastBlocked)?;
+                network.cut(active.other(), &standby.lan, LinkFault::MulticastBlocked)?;
+                network.cut(active.other(), &standby.wan, LinkFault::MulticastBlocked)?;
             }
             Self::Ha => network.cut_ha(active)?,
             Self::HaFlapping => {
-                for _ in 0..FLAPS {
+                for _ in 0..HA_LINK_FLAPS {
                     network.cut_ha(active)?;
                     sleep(FLAP_DURATION);
                     network.restore_ha(active)?;
@@ -167,7 +167,7 @@ impl Scenario {
     /// Repairs the fault. `active` is the router that was active before it.
     pub(super) fn repair(
         self,
-        pair: &mut impl Pair,
+        pair: &mut impl RouterPair,
         active: Side,
         seed: u64,
     ) -> anyhow::Result<()> {

@@ -5,10 +5,10 @@ use core::fmt;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::super::pair::Pair;
+use super::super::pair::RouterPair;
 use lab::host::HostError;
-use lab::link::Cut;
-use lab::topology::{PairWitness, Side};
+use lab::link::LinkFault;
+use lab::topology::{PairNetwork, Side};
 
 /// Maximum number of faults in a sequence.
 const MAX_FAULTS: u64 = 6;
@@ -21,15 +21,15 @@ const MAX_FREEZE_MS: u64 = 1_500;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Fault {
     /// The link to the LAN loses its carrier.
-    Lan,
+    LanLinkDown,
     /// The link to the WAN loses its carrier.
-    Wan,
+    WanLinkDown,
     /// The link to the WAN drops all frames but keeps its carrier.
     SilentWan,
     /// The links between the routers are cut.
-    HaLinks,
+    HaLinksCut,
     /// The witness is isolated.
-    Witness,
+    WitnessIsolated,
     /// The router's processes are suspended for this long.
     Frozen(Duration),
     /// All links of the router are restored.
@@ -40,7 +40,7 @@ enum Fault {
 
 /// The router into which the faults are injected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Victim {
+enum FaultTarget {
     Active,
     Standby,
 }
@@ -48,7 +48,7 @@ enum Victim {
 /// A random sequence of faults on one router.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct FaultSequence {
-    victim: Victim,
+    target: FaultTarget,
     /// The faults in order, each with the delay before it.
     faults: Vec<(Duration, Fault)>,
 }
@@ -56,43 +56,43 @@ pub(super) struct FaultSequence {
 impl FaultSequence {
     /// Generates the sequence for `seed`, deterministically.
     pub(super) fn from_seed(seed: u64) -> Self {
-        let mut random = Random(seed);
-        let victim = match random.below(3) {
-            0 => Victim::Standby,
-            _ => Victim::Active,
+        let mut random = SplitMix64(seed);
+        let target = match random.next_below(3) {
+            0 => FaultTarget::Standby,
+            _ => FaultTarget::Active,
         };
         let mut faults = Vec::new();
-        for _ in 0..=random.below(MAX_FAULTS) {
-            let pause = Duration::from_millis(random.below(MAX_PAUSE_MS));
-            let blow = random.fault();
-            faults.push((pause, blow));
-            if blow == Fault::PowerLoss {
+        for _ in 0..=random.next_below(MAX_FAULTS) {
+            let pause = Duration::from_millis(random.next_below(MAX_PAUSE_MS));
+            let fault = random.next_fault();
+            faults.push((pause, fault));
+            if fault == Fault::PowerLoss {
                 break;
             }
         }
-        Self { victim, faults }
+        Self { target, faults }
     }
 
-    fn side(&self, active: Side) -> Side {
-        match self.victim {
-            Victim::Active => active,
-            Victim::Standby => active.other(),
+    fn target_side(&self, active: Side) -> Side {
+        match self.target {
+            FaultTarget::Active => active,
+            FaultTarget::Standby => active.other(),
         }
     }
 
     /// Injects the faults in order. `active` is the router that is active at the start.
-    pub(super) fn inject(&self, pair: &mut impl Pair, active: Side) -> anyhow::Result<()> {
-        let side = self.side(active);
-        for (pause, blow) in &self.faults {
+    pub(super) fn inject(&self, pair: &mut impl RouterPair, active: Side) -> anyhow::Result<()> {
+        let side = self.target_side(active);
+        for (pause, fault) in &self.faults {
             sleep(*pause);
             let network = pair.network();
             let node = network.node(side);
-            match blow {
-                Fault::Lan => network.cut(side, &node.lan, Cut::Carrier)?,
-                Fault::Wan => network.cut(side, &node.wan, Cut::Carrier)?,
-                Fault::SilentWan => network.cut(side, &node.wan, Cut::Silent)?,
-                Fault::HaLinks => network.cut_ha(side)?,
-                Fault::Witness => network.cut_witness()?,
+            match fault {
+                Fault::LanLinkDown => network.cut(side, &node.lan, LinkFault::CarrierLoss)?,
+                Fault::WanLinkDown => network.cut(side, &node.wan, LinkFault::CarrierLoss)?,
+                Fault::SilentWan => network.cut(side, &node.wan, LinkFault::SilentDrop)?,
+                Fault::HaLinksCut => network.cut_ha(side)?,
+                Fault::WitnessIsolated => network.cut_witness()?,
                 Fault::Frozen(time) => {
                     node.host.freeze()?;
                     sleep(*time);
@@ -108,13 +108,13 @@ impl FaultSequence {
     }
 
     /// Repairs all faults of the sequence.
-    pub(super) fn repair(&self, pair: &mut impl Pair, active: Side) -> anyhow::Result<()> {
-        let side = self.side(active);
+    pub(super) fn repair(&self, pair: &mut impl RouterPair, active: Side) -> anyhow::Result<()> {
+        let side = self.target_side(active);
         pair.network().restore_witness()?;
         if self
             .faults
             .iter()
-            .any(|(_, blow)| *blow == Fault::PowerLoss)
+            .any(|(_, fault)| *fault == Fault::PowerLoss)
         {
             return pair.restart(side);
         }
@@ -122,7 +122,7 @@ impl FaultSequence {
     }
 }
 
-fn repair_links(network: &PairWitness, side: Side) -> Result<(), HostError> {
+fn repair_links(network: &PairNetwork, side: Side) -> Result<(), HostError> {
     let node = network.node(side);
     network.restore_ha(side)?;
     network.restore(side, &node.lan)?;
@@ -131,18 +131,18 @@ fn repair_links(network: &PairWitness, side: Side) -> Result<(), HostError> {
 
 impl fmt::Display for FaultSequence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.victim {
-            Victim::Active => "active router:",
-            Victim::Standby => "standby:",
+        f.write_str(match self.target {
+            FaultTarget::Active => "active router:",
+            FaultTarget::Standby => "standby:",
         })?;
-        for (pause, blow) in &self.faults {
+        for (pause, fault) in &self.faults {
             let ms = pause.as_millis();
-            let what = match blow {
-                Fault::Lan => "LAN link down",
-                Fault::Wan => "WAN link down",
+            let what = match fault {
+                Fault::LanLinkDown => "LAN link down",
+                Fault::WanLinkDown => "WAN link down",
                 Fault::SilentWan => "WAN link blackholed",
-                Fault::HaLinks => "HA links cut",
-                Fault::Witness => "witness isolated",
+                Fault::HaLinksCut => "HA links cut",
+                Fault::WitnessIsolated => "witness isolated",
                 Fault::Frozen(time) => {
                     write!(f, " {ms} ms, frozen for {} ms;", time.as_millis())?;
                     continue;
@@ -156,11 +156,11 @@ impl fmt::Display for FaultSequence {
     }
 }
 
-/// A `SplitMix64` generator.
-struct Random(u64);
+/// A pseudo-random number generator with the `SplitMix64` algorithm.
+struct SplitMix64(u64);
 
-impl Random {
-    fn below(&mut self, end: u64) -> u64 {
+impl SplitMix64 {
+    fn next_below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -168,14 +168,14 @@ impl Random {
         (mixed ^ (mixed >> 31)) % end
     }
 
-    fn fault(&mut self) -> Fault {
-        match self.below(9) {
-            0 => Fault::Lan,
-            1 => Fault::Wan,
+    fn next_fault(&mut self) -> Fault {
+        match self.next_below(9) {
+            0 => Fault::LanLinkDown,
+            1 => Fault::WanLinkDown,
             2 => Fault::SilentWan,
-            3 => Fault::HaLinks,
-            4 => Fault::Witness,
-            5 => Fault::Frozen(Duration::from_millis(1 + self.below(MAX_FREEZE_MS))),
+            3 => Fault::HaLinksCut,
+            4 => Fault::WitnessIsolated,
+            5 => Fault::Frozen(Duration::from_millis(1 + self.next_below(MAX_FREEZE_MS))),
             6 | 7 => Fault::LinksRestored,
             _ => Fault::PowerLoss,
         }
@@ -195,7 +195,7 @@ mod tests {
             let [before @ .., (_, last)] = script.faults.as_slice() else {
                 panic!("seed {seed} does nothing");
             };
-            assert!(before.iter().all(|(_, blow)| *blow != Fault::PowerLoss));
+            assert!(before.iter().all(|(_, fault)| *fault != Fault::PowerLoss));
             kinds.insert(std::mem::discriminant(last));
         }
         assert_eq!(kinds.len(), 8, "every fault type occurs");

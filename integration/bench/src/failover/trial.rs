@@ -10,9 +10,9 @@ use super::dual_active::AdvertMonitor;
 use super::scenario::Scenario;
 use super::script::FaultSequence;
 use crate::background::BackgroundSessions;
-use crate::pair::{Pair, SessionCounts};
+use crate::pair::{RouterPair, SessionCounts};
 use crate::report::median;
-use lab::load::Load;
+use lab::load::TrafficLoad;
 use lab::progress::Progress;
 use lab::topology::Side;
 
@@ -27,9 +27,9 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 /// The parameters of one failover measurement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trial {
-    /// The fault to inject.
+    /// The fault scenario to run.
     pub(crate) scenario: Scenario,
-    /// The number of rounds.
+    /// The number of times that the fault is injected and repaired.
     pub(crate) rounds: u8,
     /// The number of TCP connections that exchange data.
     pub(crate) connections: u32,
@@ -37,9 +37,9 @@ pub(crate) struct Trial {
     pub(crate) background_sessions: u32,
     /// Whether the tables are large. The router is then halted instead of killed, so that its memory is not freed
     /// during the measurement.
-    pub(crate) at_scale: bool,
+    pub(crate) has_large_tables: bool,
     /// The VRRP advertisement interval.
-    pub(crate) interval: Duration,
+    pub(crate) advert_interval: Duration,
     /// The seed of the first round's random faults. Each later round adds one.
     pub(crate) seed: u64,
 }
@@ -51,7 +51,7 @@ pub(crate) struct RoundResult {
     pub(crate) outage_ms: f64,
     /// The longest gap in IPv6 probe replies during the fault.
     pub(crate) outage_v6_ms: f64,
-    /// The longest gap in probe replies after the fault was repaired.
+    /// The longest gap in probe replies after the fault was repaired, in milliseconds.
     pub(crate) mending_ms: f64,
     /// How long both routers advertised as active.
     pub(crate) both_active_ms: f64,
@@ -59,7 +59,7 @@ pub(crate) struct RoundResult {
     pub(crate) tcp_before: u64,
     pub(crate) tcp_after: u64,
     pub(crate) tcp_stall_ms: u64,
-    /// Whether the other router was active afterwards.
+    /// Whether the active role had moved to the other router after the round.
     pub(crate) moved: bool,
     /// Whether LAN and WAN hosts reached each other afterwards over IPv4 and IPv6, which shows that neighbours and
     /// switches have learned the active router.
@@ -67,33 +67,34 @@ pub(crate) struct RoundResult {
 }
 
 /// Runs all rounds of `trial` on `pair`, each against the router that is active at the time.
-pub(crate) fn measure(
-    pair: &mut impl Pair,
+pub(crate) fn run_trial(
+    pair: &mut impl RouterPair,
     trial: Trial,
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<Vec<RoundResult>> {
     let mut results = Vec::new();
-    measure_into(&mut results, pair, trial, clock, progress)?;
+    run_trial_into(&mut results, pair, trial, clock, progress)?;
     Ok(results)
 }
 
-/// Like `measure`, but appends to `results`, so that completed rounds are kept if a later one fails.
-pub(super) fn measure_into(
+/// Runs all rounds of `trial` on `pair` and appends to `results`, so that completed rounds are kept if a later one
+/// fails.
+pub(super) fn run_trial_into(
     results: &mut Vec<RoundResult>,
-    pair: &mut impl Pair,
+    pair: &mut impl RouterPair,
     mut trial: Trial,
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<()> {
     pair.wait_until_ready(SessionCounts::default(), progress)?;
     let monitor = AdvertMonitor::listen(pair.network())?;
-    let load = Load::start(pair.network(), trial.connections, clock, progress)?;
+    let load = TrafficLoad::start(pair.network(), trial.connections, clock, progress)?;
     let mut background_sessions =
         BackgroundSessions::attach(pair.network(), trial.background_sessions)?;
     for number in 1..=trial.rounds {
         let copies = SessionCounts {
-            tcp: u32::try_from(load.tcp.report().alive).unwrap_or(u32::MAX),
+            tcp_connections: u32::try_from(load.tcp.report().alive).unwrap_or(u32::MAX),
             background: trial.background_sessions,
         };
         if let Some(background_sessions) = &mut background_sessions {
@@ -117,7 +118,7 @@ pub(super) fn measure_into(
         trial.seed += 1;
         // A recovering router may take the active role late.
         cost.moved = pair.wait_until_ready(copies, progress)? != active;
-        cost.both_active_ms = monitor.dual_active_ms_since(started, trial.interval * 3);
+        cost.both_active_ms = monitor.dual_active_ms_since(started, trial.advert_interval * 3);
         progress.step(&format!(
             "round {number}, {} at router {}: {:.1} ms outage, {:.1} ms on recovery, {} of {} TCP connections survive",
             trial.scenario.name(),
@@ -135,16 +136,16 @@ pub(super) fn measure_into(
 /// Runs one round: injects the fault, measures, repairs it and measures again. Also returns the fault's start time in
 /// Unix nanoseconds.
 fn run_round(
-    pair: &mut impl Pair,
+    pair: &mut impl RouterPair,
     active: Side,
     trial: Trial,
-    load: &Load,
+    load: &TrafficLoad,
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<(u64, RoundResult)> {
     let before = load.tcp.report();
     load.tcp.reset_longest_stall();
-    let started = if trial.at_scale {
+    let started = if trial.has_large_tables {
         pair.halt(active)?
     } else {
         trial.scenario.inject(pair, active, trial.seed)?
@@ -174,32 +175,32 @@ fn run_round(
     Ok((started, cost))
 }
 
-pub(crate) fn all_survived(results: &[RoundResult]) -> bool {
+pub(crate) fn all_tcp_survived(results: &[RoundResult]) -> bool {
     results.iter().all(|cost| cost.tcp_after >= cost.tcp_before)
 }
 
 /// Whether the IPv6 outage was no longer than the IPv4 outage, within the tolerances.
-pub(super) fn v6_keeps_up(results: &[RoundResult]) -> bool {
-    let over_v4 = median(&outages(results));
+pub(super) fn v6_outage_in_tolerance(results: &[RoundResult]) -> bool {
+    let over_v4 = median(&v4_outages_ms(results));
     let is_near = |cost: &RoundResult| cost.outage_v6_ms <= cost.outage_ms + V6_ROUND_TOLERANCE_MS;
     results.iter().all(is_near)
-        && median(&outages_v6(results)) <= over_v4.map(|ms| ms + V6_MEDIAN_TOLERANCE_MS)
+        && median(&v6_outages_ms(results)) <= over_v4.map(|ms| ms + V6_MEDIAN_TOLERANCE_MS)
 }
 
-fn outages_v6(results: &[RoundResult]) -> Vec<f64> {
+fn v6_outages_ms(results: &[RoundResult]) -> Vec<f64> {
     results.iter().map(|cost| cost.outage_v6_ms).collect()
 }
 
-pub(crate) fn outages(results: &[RoundResult]) -> Vec<f64> {
+pub(crate) fn v4_outages_ms(results: &[RoundResult]) -> Vec<f64> {
     results.iter().map(|cost| cost.outage_ms).collect()
 }
 
 /// The maximum of `values`, or `None` if there are none.
-pub(crate) fn worst(values: impl IntoIterator<Item = f64>) -> Option<f64> {
+pub(crate) fn max_value(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     values.into_iter().reduce(f64::max)
 }
 
-pub(crate) fn table(rows: &[(String, &Vec<RoundResult>)]) -> Table {
+pub(crate) fn results_table(rows: &[(String, &Vec<RoundResult>)]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "",
@@ -217,14 +218,14 @@ pub(crate) fn table(rows: &[(String, &Vec<RoundResult>)]) -> Table {
     ]);
     let ms = |figure: Option<f64>| figure.map_or_else(String::new, |ms| format!("{ms:.1} ms"));
     for (name, results) in rows.iter().filter(|(_, results)| !results.is_empty()) {
-        let of = |figure: fn(&RoundResult) -> f64| ms(worst(results.iter().map(figure)));
+        let of = |figure: fn(&RoundResult) -> f64| ms(max_value(results.iter().map(figure)));
         let most = |figure: fn(&RoundResult) -> u64| results.iter().map(figure).max().unwrap_or(0);
         let sum = |figure: fn(&RoundResult) -> u64| results.iter().map(figure).sum::<u64>();
         table.add_row([
             name.clone(),
-            ms(median(&outages(results))),
+            ms(median(&v4_outages_ms(results))),
             of(|cost| cost.outage_ms),
-            ms(median(&outages_v6(results))),
+            ms(median(&v6_outages_ms(results))),
             of(|cost| cost.outage_v6_ms),
             of(|cost| cost.mending_ms),
             of(|cost| cost.both_active_ms),

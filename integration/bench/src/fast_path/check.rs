@@ -14,21 +14,21 @@ use types::{MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 
 use super::datagram::{Datagram, Endpoints, inside_endpoint, label_offset, udp_offset};
-use crate::forwarding::receiver;
+use crate::forwarding::open_sampling_socket;
 use lab::host::Host;
 use lab::netns::NamespaceError;
 
-/// Interval at which the socket is drained.
+/// Interval at which the frame checker reads all pending frames from its socket.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The expected addresses of the frames at the sink.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Expected {
-    pub(super) ends: Endpoints,
+pub(super) struct ExpectedAddresses {
+    pub(super) endpoints: Endpoints,
     pub(super) router_mac: MacAddr,
     pub(super) server_mac: MacAddr,
     /// The source address after NAT, if the traffic is translated.
-    pub(super) external: Option<IpAddr>,
+    pub(super) nat_source: Option<IpAddr>,
 }
 
 /// A running thread that verifies the frames at the sink.
@@ -39,11 +39,12 @@ pub(super) struct FrameChecker {
 
 impl FrameChecker {
     /// Starts verifying the frames that arrive on `wan0` of `host`.
-    pub(super) fn start(host: &Host, expected: Expected) -> anyhow::Result<Self> {
-        let socket = receiver(host)?;
+    pub(super) fn start(host: &Host, expected: ExpectedAddresses) -> anyhow::Result<Self> {
+        let socket = open_sampling_socket(host)?;
         let stop = Arc::<AtomicBool>::default();
         let flag = Arc::clone(&stop);
-        let thread = host.thread("check", move || compare(&socket, &expected, &flag))?;
+        let thread =
+            host.spawn_thread("check", move || verify_frames(&socket, &expected, &flag))?;
         Ok(Self { stop, thread })
     }
 
@@ -54,7 +55,7 @@ impl FrameChecker {
     }
 }
 
-fn compare(socket: &Socket, expected: &Expected, stop: &AtomicBool) -> (u64, u64) {
+fn verify_frames(socket: &Socket, expected: &ExpectedAddresses, stop: &AtomicBool) -> (u64, u64) {
     let (mut compared, mut wrong) = (0, 0);
     let mut translated = HashMap::new();
     let mut bytes = [0; 2048];
@@ -78,7 +79,7 @@ fn compare(socket: &Socket, expected: &Expected, stop: &AtomicBool) -> (u64, u64
     (compared, wrong)
 }
 
-impl Expected {
+impl ExpectedAddresses {
     /// Whether `frame` is the correct forwarded form of a generated frame; `None` if it is not benchmark traffic. All
     /// sessions of one inside endpoint must share a translated port, which is learned from the first.
     fn verify(&self, frame: &[u8], translated: &mut HashMap<u32, u16>) -> Option<bool> {
@@ -95,35 +96,35 @@ impl Expected {
             Ok(Frame::Ip(_)) => {}
             Err(_) => return Some(false),
         }
-        let label = frame.get(label_offset(self.ends.client)..);
+        let label = frame.get(label_offset(self.endpoints.client)..);
         let label = label.and_then(<[u8]>::first_chunk);
-        let port = frame.get(udp_offset(self.ends.client)..);
+        let port = frame.get(udp_offset(self.endpoints.client)..);
         let port = port.and_then(<[u8]>::first_chunk);
         let (Some(label), Some(port)) = (label, port) else {
             return Some(false);
         };
         let (number, port) = (u32::from_be_bytes(*label), u16::from_be_bytes(*port));
         let known = *translated.entry(inside_endpoint(number)).or_insert(port);
-        Some(known == port && self.frame(number, port, frame.len()) == frame)
+        Some(known == port && self.expected_frame(number, port, frame.len()) == frame)
     }
 
     /// The expected frame of `length` bytes for `session`. With NAT, its source port is `source`.
-    fn frame(&self, session: u32, source: u16, length: usize) -> Vec<u8> {
-        let sent = self.ends.datagram(session);
+    fn expected_frame(&self, session: u32, source: u16, length: usize) -> Vec<u8> {
+        let sent = self.endpoints.datagram(session);
         let arrived = Datagram {
-            from: self.router_mac,
-            to: self.server_mac,
+            src_mac: self.router_mac,
+            dst_mac: self.server_mac,
             ttl: sent.ttl - 1,
             ..sent
         };
-        let arrived = match self.external {
+        let arrived = match self.nat_source {
             Some(external) => Datagram {
-                ends: (external, sent.ends.1),
+                addresses: (external, sent.addresses.1),
                 ports: (source, sent.ports.1),
                 ..arrived
             },
             None => arrived,
         };
-        arrived.frame(length)
+        arrived.to_frame(length)
     }
 }

@@ -4,24 +4,25 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
-use lab::host::{Change, Host};
+use lab::host::{Host, NetChange};
 use lab::link::Wire;
 use lab::process::Process;
 use lab::topology::pair_witness::net;
 
-use super::Measurement;
-use crate::forwarding::{LAB_CORE, NODE_CORE, pin};
-use crate::peer::{output, program};
+use super::BenchContext;
+use crate::forwarding::{LAB_CORE, NODE_CORE, pin_to_core};
+use crate::peer::{program_path, run_for_stdout};
 use crate::replication::conntrackd::{
-    CONNECT_DELAY, CacheMode, configuration, external_entries, ha_address,
+    CONNECT_DELAY, CacheMode, conntrackd_conf, external_entries, ha_address,
 };
 
-pub(super) const NAME: &str = "conntrack + NAT + conntrackd";
+pub(super) const CONNTRACKD_LABEL: &str = "conntrack + NAT + conntrackd";
 
-/// Holds the events of a whole run, because the kernel opens sessions faster than conntrackd reads them.
+/// Size of conntrackd's netlink buffer. It holds the events of a whole run, because the kernel opens sessions faster
+/// than conntrackd reads them.
 const NETLINK_BUFFER_BYTES: u32 = 1_000_000_000;
 
-/// Both daemons, which are killed on drop.
+/// The conntrackd processes of the Linux router and its standby, which are killed on drop.
 pub(super) struct Conntrackd {
     standby: Host,
     standby_file: PathBuf,
@@ -29,8 +30,8 @@ pub(super) struct Conntrackd {
 }
 
 impl Conntrackd {
-    /// The daemon of `router` shares the measured core. The standby has the other core.
-    pub(super) fn start(router: &Host, measurement: &Measurement<'_>) -> Result<Self> {
+    /// Starts conntrackd on `router`, where it shares the measured core, and on a new standby host on the other core.
+    pub(super) fn start(router: &Host, measurement: &BenchContext<'_>) -> Result<Self> {
         let standby = Host::new("standby")?;
         Wire::between(router, &standby, "ha0")?;
         let home = |number: u8| {
@@ -42,7 +43,7 @@ impl Conntrackd {
         let file = |number| home(number).join("conntrackd.conf");
         let mut daemons = Vec::new();
         for (number, host, core) in [(2, &standby, NODE_CORE), (1, router, LAB_CORE)] {
-            host.apply(&[Change::Address("ha0", net(ha_address(number), 24))])?;
+            host.apply(&[NetChange::Address("ha0", net(ha_address(number), 24))])?;
             let home = home(number);
             if home.exists() {
                 std::fs::remove_dir_all(&home)?;
@@ -50,11 +51,11 @@ impl Conntrackd {
             std::fs::create_dir(&home)?;
             std::fs::write(
                 file(number),
-                configuration(&home, number, CacheMode::Cache, NETLINK_BUFFER_BYTES),
+                conntrackd_conf(&home, number, CacheMode::Cache, NETLINK_BUFFER_BYTES),
             )?;
-            let mut command = Command::new(program("conntrackd")?);
+            let mut command = Command::new(program_path("conntrackd")?);
             command.arg("-C").arg(file(number));
-            pin(core)?;
+            pin_to_core(core)?;
             let daemon = Process::start(host, "conntrackd", command, &home.join("log"))?;
 
             // At its default real-time priority, conntrackd would starve the thread that stops the generator,
@@ -62,7 +63,7 @@ impl Conntrackd {
             measurement.wait_until("conntrackd to start", || {
                 Ok(daemon.log_tail(5).contains("starting in console mode"))
             })?;
-            output(
+            run_for_stdout(
                 host,
                 "chrt",
                 &["--other", "--pid", "0", &daemon.id().to_string()],
@@ -77,12 +78,16 @@ impl Conntrackd {
         })
     }
 
-    /// The sessions that the standby holds.
-    pub(super) fn replicated(&self) -> Result<u64> {
+    /// The number of sessions in the external cache of the standby's conntrackd.
+    pub(super) fn replicated_sessions(&self) -> Result<u64> {
         let file = self
             .standby_file
             .to_str()
             .context("the lab's path is not UTF-8")?;
-        external_entries(&output(&self.standby, "conntrackd", &["-C", file, "-s"])?)
+        external_entries(&run_for_stdout(
+            &self.standby,
+            "conntrackd",
+            &["-C", file, "-s"],
+        )?)
     }
 }

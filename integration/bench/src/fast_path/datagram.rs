@@ -6,7 +6,7 @@ use anyhow::ensure;
 use types::{MacAddr, Protocol};
 use wire::checksum::{Sum, transport};
 
-const CLIENTS: u32 = 16;
+const CLIENT_COUNT: u32 = 16;
 /// The first source port. Each client uses 256 source ports, and each of those has one session per destination port.
 const FIRST_SOURCE_PORT: u32 = 10_000;
 const FIRST_DESTINATION_PORT: u32 = 2_000;
@@ -18,14 +18,14 @@ const LABEL_BYTES: usize = 4 + 2;
 /// A UDP datagram in an Ethernet frame. Its payload holds its session number.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Datagram {
-    pub(super) from: MacAddr,
-    pub(super) to: MacAddr,
+    pub(super) src_mac: MacAddr,
+    pub(super) dst_mac: MacAddr,
     /// The source and destination addresses, of the same family.
-    pub(super) ends: (IpAddr, IpAddr),
+    pub(super) addresses: (IpAddr, IpAddr),
     pub(super) ports: (u16, u16),
     /// The IPv4 TTL or IPv6 hop limit.
     pub(super) ttl: u8,
-    pub(super) session: u32,
+    pub(super) session_number: u32,
 }
 
 /// The offset of the UDP header in a frame of the address family of `end`.
@@ -48,16 +48,16 @@ pub(super) const fn min_frame_len(end: IpAddr) -> usize {
 
 impl Datagram {
     /// Encodes the datagram as a frame of `length` bytes, without the FCS.
-    pub(super) fn frame(&self, length: usize) -> Vec<u8> {
-        let message = self.message(length.saturating_sub(udp_offset(self.ends.0)));
+    pub(super) fn to_frame(self, length: usize) -> Vec<u8> {
+        let message = self.encode_udp(length.saturating_sub(udp_offset(self.addresses.0)));
         let mut frame = Vec::with_capacity(length);
-        frame.extend(self.to.0);
-        frame.extend(self.from.0);
-        match self.ends {
+        frame.extend(self.dst_mac.0);
+        frame.extend(self.src_mac.0);
+        match self.addresses {
             (IpAddr::V4(source), IpAddr::V4(target)) => {
                 frame.extend([0x08, 0]);
                 let header = |checksum| self.header_v4((source, target), message.len(), checksum);
-                frame.extend(header(Sum::new().bytes(&header(0)).checksum()));
+                frame.extend(header(Sum::new().add_bytes(&header(0)).checksum()));
             }
             (source, target) => {
                 frame.extend([0x86, 0xdd]);
@@ -71,34 +71,39 @@ impl Datagram {
     /// Whether the UDP checksum equals the pseudo-header sum, as with pending checksum offload. One packet in 65,536
     /// does, and may take the slow path; a session with only such packets would never be established.
     fn looks_like_partial_checksum(&self, length: usize) -> bool {
-        let message = self.message(length.saturating_sub(udp_offset(self.ends.0)));
+        let message = self.encode_udp(length.saturating_sub(udp_offset(self.addresses.0)));
         let long = u32::from(saturating_u16(message.len()));
-        let pseudo = match self.ends {
+        let pseudo = match self.addresses {
             (IpAddr::V4(source), IpAddr::V4(target)) => {
-                Sum::new().pseudo_v4((source, target), Protocol::UDP, long)
+                Sum::new().add_pseudo_v4((source, target), Protocol::UDP, long)
             }
             (source, target) => {
-                let ends = [source, target].map(|end| Ipv6Addr::from(octets(end)));
-                Sum::new().pseudo_v6(ends.into(), Protocol::UDP, long)
+                let ends = [source, target].map(|end| Ipv6Addr::from(padded_octets(end)));
+                Sum::new().add_pseudo_v6(ends.into(), Protocol::UDP, long)
             }
         };
         message.get(6..8) == Some(&pseudo.fold().to_be_bytes())
     }
 
     /// Encodes the UDP header and payload, `length` bytes in total.
-    fn message(&self, length: usize) -> Vec<u8> {
+    fn encode_udp(&self, length: usize) -> Vec<u8> {
         let message = |checksum: u16| {
             let mut message = Vec::with_capacity(length);
             message.extend(self.ports.0.to_be_bytes());
             message.extend(self.ports.1.to_be_bytes());
             message.extend(saturating_u16(length).to_be_bytes());
             message.extend(checksum.to_be_bytes());
-            message.extend(self.session.to_be_bytes());
-            message.extend(balance(self.session).to_be_bytes());
+            message.extend(self.session_number.to_be_bytes());
+            message.extend(checksum_balance_word(self.session_number).to_be_bytes());
             message.resize(length, 0);
             message
         };
-        let checksum = transport(self.ends.0, self.ends.1, Protocol::UDP, &message(0));
+        let checksum = transport(
+            self.addresses.0,
+            self.addresses.1,
+            Protocol::UDP,
+            &message(0),
+        );
         // A computed checksum of zero is sent as all ones, because zero means no checksum (RFC 768).
         message(checksum.filter(|sum| *sum != 0).unwrap_or(0xffff))
     }
@@ -117,8 +122,8 @@ impl Datagram {
         let mut header = vec![0x60, 0, 0, 0];
         header.extend(saturating_u16(message).to_be_bytes());
         header.extend([Protocol::UDP.0, self.ttl]);
-        header.extend(octets(source));
-        header.extend(octets(target));
+        header.extend(padded_octets(source));
+        header.extend(padded_octets(target));
         header
     }
 }
@@ -128,7 +133,7 @@ fn saturating_u16(length: usize) -> u16 {
 }
 
 /// An address as sixteen bytes. An IPv4 address occupies the last four, and the rest are zero.
-pub(super) const fn octets(address: IpAddr) -> [u8; 16] {
+pub(super) const fn padded_octets(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => Ipv6Addr::from_bits(address.to_bits() as u128).octets(),
         IpAddr::V6(address) => address.octets(),
@@ -136,7 +141,7 @@ pub(super) const fn octets(address: IpAddr) -> [u8; 16] {
 }
 
 /// The source and destination ports of `session`, as sent by the generator.
-fn ports(session: u32) -> (u16, u16) {
+fn session_ports(session: u32) -> (u16, u16) {
     let port = |number| u16::try_from(number).unwrap_or_default();
     let source = port(FIRST_SOURCE_PORT + (session & 255));
     (source, port(FIRST_DESTINATION_PORT + (session >> 12)))
@@ -144,10 +149,10 @@ fn ports(session: u32) -> (u16, u16) {
 
 /// A payload word that cancels the ports and the session number in the checksum, which then depends only on length and
 /// addresses.
-fn balance(session: u32) -> u16 {
-    let (source, target) = ports(session);
-    let words = Sum::new().bytes(&session.to_be_bytes());
-    words.word(source).word(target).checksum()
+fn checksum_balance_word(session: u32) -> u16 {
+    let (source, target) = session_ports(session);
+    let words = Sum::new().add_bytes(&session.to_be_bytes());
+    words.add_u16(source).add_u16(target).checksum()
 }
 
 /// The MAC and IP addresses of the benchmark traffic.
@@ -163,34 +168,34 @@ pub(crate) struct Endpoints {
 
 impl Endpoints {
     /// The datagram of `session`, as sent by the generator.
-    pub(super) fn datagram(&self, session: u32) -> Datagram {
-        let number = (session >> 8) & (CLIENTS - 1);
+    pub(super) fn datagram(&self, session_number: u32) -> Datagram {
+        let number = (session_number >> 8) & (CLIENT_COUNT - 1);
         let client = match self.client {
             IpAddr::V4(first) => Ipv4Addr::from_bits(first.to_bits() + number).into(),
             IpAddr::V6(first) => Ipv6Addr::from_bits(first.to_bits() + u128::from(number)).into(),
         };
         Datagram {
-            from: self.client_mac,
-            to: self.router_mac,
-            ends: (client, self.server),
-            ports: ports(session),
+            src_mac: self.client_mac,
+            dst_mac: self.router_mac,
+            addresses: (client, self.server),
+            ports: session_ports(session_number),
             ttl: 64,
-            session,
+            session_number,
         }
     }
 }
 
 impl Endpoints {
     /// Fails if, at one of the frame `lengths`, all datagrams of a client look as if their checksum were partial.
-    pub(super) fn check(&self, lengths: &[usize]) -> anyhow::Result<()> {
+    pub(super) fn check_frame_lengths(&self, lengths: &[usize]) -> anyhow::Result<()> {
         for length in lengths {
-            for client in 0..CLIENTS {
+            for client in 0..CLIENT_COUNT {
                 let datagram = self.datagram(client << 8);
                 ensure!(
                     !datagram.looks_like_partial_checksum(*length),
                     "frames of {length} bytes, and their check sequence, cannot be measured: every checksum \
                      from {} would look unfinished, and take the slow path. Choose a few bytes more or less",
-                    datagram.ends.0
+                    datagram.addresses.0
                 );
             }
         }
@@ -225,14 +230,19 @@ mod tests {
     }
 
     #[test]
-    fn checksums_are_valid_and_lengths_resembling_partial_checksums_are_rejected() {
+    fn udp_checksums_are_valid_and_frame_lengths_that_mimic_checksum_offload_are_rejected() {
         for ends in both_families() {
             for length in [68, 508, 1496] {
                 // The ports and the session number do not affect the checksum.
                 for session in (0..4096).step_by(256).chain([53_983, 54_110, 185_038]) {
                     let datagram = ends.datagram(session);
-                    let message = datagram.message(length);
-                    let sum = transport(datagram.ends.0, datagram.ends.1, Protocol::UDP, &message);
+                    let message = datagram.encode_udp(length);
+                    let sum = transport(
+                        datagram.addresses.0,
+                        datagram.addresses.1,
+                        Protocol::UDP,
+                        &message,
+                    );
                     assert!(matches!(sum, Some(0 | 0xffff)), "{sum:?}");
                     let first = ends.datagram(session & 0xf00);
                     assert_eq!(
@@ -243,7 +253,7 @@ mod tests {
             }
         }
         let [v4, _] = both_families();
-        let lengths = (60..1515).filter(|length| v4.check(&[*length]).is_err());
+        let lengths = (60..1515).filter(|length| v4.check_frame_lengths(&[*length]).is_err());
         let lengths: Vec<_> = lengths.collect();
         assert!(!lengths.is_empty() && lengths.len() < 20, "{lengths:?}");
     }
@@ -251,12 +261,12 @@ mod tests {
     #[test]
     fn shortest_frames_parse_with_the_expected_addresses() {
         for ends in both_families() {
-            let frame = ends.datagram(4711).frame(min_frame_len(ends.client));
+            let frame = ends.datagram(4711).to_frame(min_frame_len(ends.client));
             assert_eq!(frame.len(), min_frame_len(ends.client));
             let Ok(Frame::Ip(ip)) = parse(&frame) else {
                 panic!("{frame:02x?}");
             };
-            assert_eq!((ip.src, ip.dst), ends.datagram(4711).ends);
+            assert_eq!((ip.src, ip.dst), ends.datagram(4711).addresses);
         }
     }
 }

@@ -15,27 +15,27 @@ use socket2::Socket;
 use types::{MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 
+use super::count_after_drain;
 use super::datagram::label_offset;
-use super::drained_total;
-use super::first_packets::{FRAME_BYTES, SetupRig};
-use super::routers::Router;
-use super::traffic::sender;
-use crate::forwarding::{LAB_CORE, pin};
-use lab::host::{Change, Host};
+use super::first_packets::{FRAME_BYTES, SessionSetupRig};
+use super::routers::RouterVariant;
+use super::traffic::open_frame_sender;
+use crate::forwarding::{LAB_CORE, pin_to_core};
+use lab::host::{Host, NetChange};
 use lab::sandbox::Sandbox;
-use lab::sys::{FrameSender, frame_receiver, set_realtime_priority};
+use lab::sys::{FrameSender, open_frame_receiver, set_realtime_priority};
 use lab::topology::pair_witness::SERVER;
 use lab::traffic::{stamped, unix_nanos};
 
 /// The offered load, as a fraction of the node's maximum session setup rate.
 const LOAD_FRACTION: f64 = 0.8;
 /// Number of sessions opened to find the maximum rate, and again at the reduced load.
-const SESSIONS: u32 = 200_000;
+const SESSIONS_PER_PHASE: u32 = 200_000;
 /// The number of the first session opened at the reduced load.
-const FIRST_PACED_SESSION: u32 = 2 * SESSIONS;
+const FIRST_PACED_SESSION: u32 = 2 * SESSIONS_PER_PHASE;
 /// One in this many packets is timed. It is prime, so that every position in a batch is sampled.
-const SAMPLE_EVERY: u16 = 13;
-/// Time for the node to finish the work of the previous phase.
+const PACKETS_PER_SAMPLE: u16 = 13;
+/// Time for the node to finish the work of measuring the maximum rate, before latency is measured.
 const SETTLE_TIME: Duration = Duration::from_millis(1_500);
 /// The fraction of the target rate that the generator must reach.
 const MIN_RATE_FRACTION: f64 = 0.97;
@@ -49,13 +49,13 @@ const DISCARD_MAC: MacAddr = MacAddr([0x02, 0, 0, 0, 0xff, 0xff]);
 
 /// The latency and loss of first packets.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Delays {
+pub(super) struct FirstPacketLatency {
     /// The node's maximum setup rate, in sessions per second.
     pub(super) max_rate: f64,
-    /// The number of first packets sent, of which `lost` did not arrive.
+    /// The number of first packets sent.
     pub(super) sent: usize,
     pub(super) lost: usize,
-    /// The median latency. It is `None`, as is `p99`, if that percentile falls on a lost packet.
+    /// The median latency; `None` if the median falls on a lost packet.
     pub(super) median: Option<Duration>,
     pub(super) p99: Option<Duration>,
     /// The highest latency among the timed packets.
@@ -63,35 +63,44 @@ pub(super) struct Delays {
 }
 
 /// Starts a node and measures its first-packet latency.
-pub(super) fn measure(clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Delays> {
-    let mut node = SetupRig::start(Router::TandemDedicatedCore, clock, sandbox)?;
+pub(super) fn measure_latency(
+    clock: Clock,
+    sandbox: &Sandbox,
+) -> anyhow::Result<FirstPacketLatency> {
+    let mut node = SessionSetupRig::start(RouterVariant::TandemDedicatedCore, clock, sandbox)?;
     node.network
         .sink
-        .apply(&[Change::Mac("wan0", DISCARD_MAC)])?;
-    node.running.isolate_processor()?;
-    let max_rate = node.rate(SESSIONS, 1, clock)?;
-    let frame = |session| node.offer.ends.datagram(session).frame(FRAME_BYTES);
-    let frames: Vec<_> = (FIRST_PACED_SESSION..FIRST_PACED_SESSION + SESSIONS)
+        .apply(&[NetChange::Mac("wan0", DISCARD_MAC)])?;
+    node.router.isolate_processor()?;
+    let max_rate = node.measure_setup_rate(SESSIONS_PER_PHASE, 1, clock)?;
+    let frame = |session| {
+        node.frame_source
+            .endpoints
+            .datagram(session)
+            .to_frame(FRAME_BYTES)
+    };
+    let frames: Vec<_> = (FIRST_PACED_SESSION..FIRST_PACED_SESSION + SESSIONS_PER_PHASE)
         .map(frame)
         .collect();
     std::thread::sleep(SETTLE_TIME);
-    node.carousel.sample(SAMPLE_EVERY.into())?;
-    let before = node.carousel.total()?;
-    let receiver = receiver(&node.network.sink)?;
-    let sender = sender(&node.network.generator, "lan0")?;
-    let sending = node.network.generator.thread("generator", move || {
-        pin(LAB_CORE)?;
+    node.recirculator
+        .start_sampling(PACKETS_PER_SAMPLE.into())?;
+    let before = node.recirculator.total_received()?;
+    let receiver = open_wan_receiver(&node.network.sink)?;
+    let sender = open_frame_sender(&node.network.generator, "lan0")?;
+    let sending = node.network.generator.spawn_thread("generator", move || {
+        pin_to_core(LAB_CORE)?;
         set_realtime_priority();
         send_at_rate(&sender, &frames, max_rate * LOAD_FRACTION, clock)
     })?;
     let sent_at = sending.join().ok().context("the generator panicked")???;
-    node.running.check()?;
-    let paced = PacedRun {
+    node.router.check_running()?;
+    let paced = FixedRateRun {
         sent: sent_at.len(),
-        arrived: usize::try_from(drained_total(&node.carousel)? - before)?,
-        delays: delays(&receiver, &sent_at),
+        arrived: usize::try_from(count_after_drain(&node.recirculator)? - before)?,
+        delays: read_latencies(&receiver, &sent_at),
     };
-    paced.report(max_rate)
+    paced.into_percentiles(max_rate)
 }
 
 /// Sends `frames` evenly spaced at `rate` per second. Returns the send time of each, in Unix nanoseconds.
@@ -121,10 +130,10 @@ fn send_at_rate(
 }
 
 /// The latencies of the datagrams queued at `receiver`, from the kernel's receive timestamps.
-fn delays(receiver: &Socket, sent_at: &[u64]) -> Vec<Duration> {
+fn read_latencies(receiver: &Socket, sent_at: &[u64]) -> Vec<Duration> {
     let mut delays = Vec::new();
     let mut bytes = [0; 2048];
-    while let Ok((length, at)) = stamped::receive(receiver, &mut bytes) {
+    while let Ok((length, at)) = stamped::receive_with_timestamp(receiver, &mut bytes) {
         let number = bytes.get(..length).and_then(paced_index);
         let left = number.and_then(|number| sent_at.get(number));
         delays.extend(left.map(|left| Duration::from_nanos(at.saturating_sub(*left))));
@@ -133,20 +142,20 @@ fn delays(receiver: &Socket, sent_at: &[u64]) -> Vec<Duration> {
 }
 
 /// The raw results of a run at a fixed rate.
-struct PacedRun {
+struct FixedRateRun {
     sent: usize,
     arrived: usize,
-    /// The latencies of one in [`SAMPLE_EVERY`] of the packets that arrived.
+    /// The latencies of one in [`PACKETS_PER_SAMPLE`] of the packets that arrived.
     delays: Vec<Duration>,
 }
 
-impl PacedRun {
+impl FixedRateRun {
     /// Computes the percentiles. Lost packets count as the slowest.
-    fn report(mut self, max_rate: f64) -> anyhow::Result<Delays> {
+    fn into_percentiles(mut self, max_rate: f64) -> anyhow::Result<FirstPacketLatency> {
         self.delays.sort_unstable();
-        let timed = self.sent / usize::from(SAMPLE_EVERY);
+        let timed = self.sent / usize::from(PACKETS_PER_SAMPLE);
         let of = |share: usize| self.delays.get(timed * share / 100).copied();
-        Ok(Delays {
+        Ok(FirstPacketLatency {
             max_rate,
             sent: self.sent,
             lost: self.sent.saturating_sub(self.arrived),
@@ -158,9 +167,9 @@ impl PacedRun {
 }
 
 /// Opens a socket that receives all frames arriving on `wan0` of `host`.
-fn receiver(host: &Host) -> anyhow::Result<Socket> {
+fn open_wan_receiver(host: &Host) -> anyhow::Result<Socket> {
     let open = || -> std::io::Result<Socket> {
-        let socket = frame_receiver("wan0")?;
+        let socket = open_frame_receiver("wan0")?;
         setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES)?;
         stamped::enable_timestamps(&socket)?;
         socket.set_nonblocking(true)?;
@@ -169,7 +178,7 @@ fn receiver(host: &Host) -> anyhow::Result<Socket> {
     host.run(open)?.context("the sink has no packet socket")
 }
 
-/// The index of `frame` among the paced datagrams, if it is one of them.
+/// The index of `frame` among the datagrams sent at the fixed rate, if it is one of them.
 fn paced_index(frame: &[u8]) -> Option<usize> {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return None;
@@ -188,18 +197,18 @@ mod tests {
     #[test]
     fn lost_packets_count_as_the_slowest_in_percentiles() {
         let millis = Duration::from_millis;
-        let paced = |lost: usize| PacedRun {
+        let paced = |lost: usize| FixedRateRun {
             sent: 200 * 13,
             arrived: (200 - lost) * 13,
             delays: (0..200 - lost).map(|it| millis(it as u64)).rev().collect(),
         };
-        let whole = paced(0).report(1.0).unwrap();
+        let whole = paced(0).into_percentiles(1.0).unwrap();
         assert_eq!(
             (whole.median, whole.p99, whole.worst),
             (Some(millis(100)), Some(millis(198)), millis(199))
         );
-        let torn = paced(3).report(1.0).unwrap();
+        let torn = paced(3).into_percentiles(1.0).unwrap();
         assert_eq!((torn.lost, torn.p99, torn.worst), (39, None, millis(196)));
-        assert!(paced(200).report(1.0).is_err());
+        assert!(paced(200).into_percentiles(1.0).is_err());
     }
 }

@@ -15,22 +15,22 @@ use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::CLIENT;
 use runtime::Clock;
 use serde_json::Value;
-use types::digest::mix;
+use types::digest::splitmix64;
 
-use super::first_packets::SetupRig;
+use super::first_packets::SessionSetupRig;
 use super::routers::RunningRouter;
 use crate::forwarding::{LAB_CORE, check_cores};
 use crate::report::{BenchCase, median, print_conclusion, ratio_case};
 
-const RULES: u32 = 5_000;
-const PREFIXES: u32 = 500_000;
-const REVIEWED_RULES: u32 = 1_000;
+const RULE_COUNT: u32 = 5_000;
+const PREFIX_COUNT: u32 = 500_000;
+const ACCESS_DIFF_RULE_COUNT: u32 = 1_000;
 
-const RATE_TARGET: f64 = 0.8;
+const MIN_SETUP_RATE_RATIO: f64 = 0.8;
 const MEMORY_TARGET_MIB: f64 = 64.0;
-const REVIEW_TARGET_S: f64 = 1.0;
+const ACCESS_DIFF_TARGET_S: f64 = 1.0;
 
-const OFFICE: &str = include_str!("../../../../proto/config/examples/office.conf");
+const OFFICE_EXAMPLE_CONFIG: &str = include_str!("../../../../proto/config/examples/office.conf");
 
 /// Options of `tandem lab bench firewall`.
 #[derive(Clone, Debug, clap::Args)]
@@ -56,11 +56,11 @@ pub struct FirewallArgs {
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &FirewallArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        compare(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
-fn compare(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
+fn run_benchmark(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
     check_cores()?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
@@ -68,28 +68,37 @@ fn compare(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
     for round in 1..=args.rounds {
         progress.step(&format!("round {round} of {}", args.rounds));
         let plain = |network: &SingleNodeNetwork| {
-            RunningRouter::tandem(network, sandbox, (&[LAB_CORE], 1), "")
+            RunningRouter::start_tandem_node(network, sandbox, (&[LAB_CORE], 1), "")
         };
-        let mut opening = SetupRig::start_with(plain, clock)?;
-        let baseline = opening.running.memory()?;
-        without.push(opening.rate(args.sessions, 1, clock)?);
+        let mut opening = SessionSetupRig::start_with(plain, clock)?;
+        let baseline = opening.router.resident_memory_bytes()?;
+        without.push(opening.measure_setup_rate(args.sessions, 1, clock)?);
         drop(opening);
-        let mut opening = SetupRig::start_with(|network| with_firewall(network, sandbox), clock)?;
-        let added = opening.running.memory()?.saturating_sub(baseline);
+        let mut opening =
+            SessionSetupRig::start_with(|network| start_firewall_node(network, sandbox), clock)?;
+        let added = opening
+            .router
+            .resident_memory_bytes()?
+            .saturating_sub(baseline);
         memory.push(f64::from(u32::try_from(added >> 10)?) / 1024.0);
-        with.push(opening.rate(args.sessions, 1, clock)?);
+        with.push(opening.measure_setup_rate(args.sessions, 1, clock)?);
         drop(opening);
-        review.push(time_review(sandbox, clock)?.as_secs_f64());
+        review.push(time_access_diff(sandbox, clock)?.as_secs_f64());
     }
     progress.end();
-    let name = format!("new sessions with {RULES} rules and {PREFIXES} prefixes");
+    let name = format!("new sessions with {RULE_COUNT} rules and {PREFIX_COUNT} prefixes");
     let cases = [
-        ratio_case(&name, &with, ("without rules", &without), RATE_TARGET),
+        ratio_case(
+            &name,
+            &with,
+            ("without rules", &without),
+            MIN_SETUP_RATE_RATIO,
+        ),
         upper_bound_case("added memory", &memory, (MEMORY_TARGET_MIB, "MiB"))?,
         upper_bound_case(
-            &format!("access difference of {REVIEWED_RULES} rules"),
+            &format!("access difference of {ACCESS_DIFF_RULE_COUNT} rules"),
             &review,
-            (REVIEW_TARGET_S, "s"),
+            (ACCESS_DIFF_TARGET_S, "s"),
         )?,
     ];
     Ok(print_conclusion(
@@ -114,21 +123,22 @@ fn upper_bound_case(name: &str, values: &[f64], (target, unit): (f64, &str)) -> 
     })
 }
 
-/// Starts a node whose rules match none of the measured flows, and waits until it has downloaded the set.
-fn with_firewall(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result<RunningRouter> {
+/// Starts a node whose firewall rules match none of the measured flows, and waits until it has downloaded its address
+/// set.
+fn start_firewall_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result<RunningRouter> {
     let listener = network.generator.run(|| TcpListener::bind((CLIENT, 0)))??;
     let url = format!("http://{}/", listener.local_addr()?);
-    std::thread::spawn(move || serve_list(&listener));
-    let mut lines = rules(RULES, Ipv4Addr::new(198, 19, 0, 0))?;
+    std::thread::spawn(move || serve_prefix_list(&listener));
+    let mut lines = generate_rules(RULE_COUNT, Ipv4Addr::new(198, 19, 0, 0))?;
     writeln!(lines, "config authority address-set listed url {url}")?;
-    for (number, side) in [(RULES + 1, "source"), (RULES + 2, "destination")] {
+    for (number, side) in [(RULE_COUNT + 1, "source"), (RULE_COUNT + 2, "destination")] {
         writeln!(
             lines,
             "config authority firewall rule {number} {side} listed"
         )?;
         writeln!(lines, "config authority firewall rule {number} action drop")?;
     }
-    let running = RunningRouter::tandem(network, sandbox, (&[LAB_CORE], 1), &lines)?;
+    let running = RunningRouter::start_tandem_node(network, sandbox, (&[LAB_CORE], 1), &lines)?;
     let observer = Observer::new(
         sandbox.program(),
         &sandbox.directory().join("a/tandem.sock"),
@@ -138,8 +148,8 @@ fn with_firewall(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result<Runni
         std::thread::sleep(Duration::from_millis(500));
         let reply = observer.show("firewall").unwrap_or_default();
         set = reply.pointer("/sets/0").cloned().unwrap_or_default();
-        if set.get("fetched").and_then(Value::as_u64) == Some(PREFIXES.into()) {
-            // The plan with the set is compiled after the download.
+        if set.get("fetched").and_then(Value::as_u64) == Some(PREFIX_COUNT.into()) {
+            // The node compiles the address set into its forwarding rules after the download.
             std::thread::sleep(Duration::from_secs(1));
             return Ok(running);
         }
@@ -148,13 +158,13 @@ fn with_firewall(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result<Runni
 }
 
 /// Serves one HTTP request with a list of prefixes, no two of which are adjacent.
-fn serve_list(listener: &TcpListener) -> Result<()> {
-    const IPV4: u32 = 1 << 15;
+fn serve_prefix_list(listener: &TcpListener) -> Result<()> {
+    const IPV4_PREFIX_COUNT: u32 = 1 << 15;
     let mut list = String::new();
-    for index in 0..IPV4 {
+    for index in 0..IPV4_PREFIX_COUNT {
         writeln!(list, "{}", Ipv4Addr::from_bits(0xc613_0000 + 2 * index))?;
     }
-    for index in IPV4..PREFIXES {
+    for index in IPV4_PREFIX_COUNT..PREFIX_COUNT {
         let network = (0x2001_0db8_8000_0000 + 2 * u128::from(index)) << 64;
         writeln!(list, "{}/64", Ipv6Addr::from_bits(network))?;
     }
@@ -168,11 +178,12 @@ fn serve_list(listener: &TcpListener) -> Result<()> {
     Ok(())
 }
 
-/// Rules with a mix of conditions. Each names a destination in 198.18.0.0/16, or a source in the /24 at `sources`.
-fn rules(count: u32, sources: Ipv4Addr) -> Result<String> {
+/// Generates the configuration of `count` firewall rules with a mix of conditions. Each names a destination in
+/// 198.18.0.0/16, or a source in the /24 at `sources`.
+fn generate_rules(count: u32, sources: Ipv4Addr) -> Result<String> {
     let mut text = String::new();
     for number in 1..=count {
-        let [kind, action, host, x, y, port, protocol, _] = mix(number.into()).to_be_bytes();
+        let [kind, action, host, x, y, port, protocol, _] = splitmix64(number.into()).to_be_bytes();
         let mut settings = vec![format!(
             "action {}",
             if action % 2 == 0 { "allow" } else { "drop" }
@@ -203,12 +214,13 @@ fn rules(count: u32, sources: Ipv4Addr) -> Result<String> {
 }
 
 /// The wall time of `tandem validate --against`, for rules added to the office example.
-fn time_review(sandbox: &Sandbox, clock: Clock) -> Result<Duration> {
+fn time_access_diff(sandbox: &Sandbox, clock: Clock) -> Result<Duration> {
     let [old, new] = ["old.conf", "new.conf"].map(|it| sandbox.directory().join(it));
-    std::fs::write(&old, OFFICE)?;
+    std::fs::write(&old, OFFICE_EXAMPLE_CONFIG)?;
     std::fs::write(
         &new,
-        OFFICE.to_owned() + &rules(REVIEWED_RULES, Ipv4Addr::new(192, 0, 2, 0))?,
+        OFFICE_EXAMPLE_CONFIG.to_owned()
+            + &generate_rules(ACCESS_DIFF_RULE_COUNT, Ipv4Addr::new(192, 0, 2, 0))?,
     )?;
     let start = clock.now();
     let mut command = Command::new(sandbox.program());

@@ -7,88 +7,102 @@ use runtime::Clock;
 
 use super::datagram::Endpoints;
 use super::rate::BATCHES_IN_FLIGHT;
-use super::routers::{Router, RunningRouter};
+use super::routers::{RouterVariant, RunningRouter};
 use super::traffic::{FrameSource, Recirculator};
 use super::{FIRST_CLIENT, wait_for_forwarding};
-use crate::forwarding::session::own_mac;
-use crate::forwarding::{LAB_CORE, NODE_CORE, pin};
+use crate::forwarding::session::device_mac;
+use crate::forwarding::{LAB_CORE, NODE_CORE, pin_to_core};
 use lab::sandbox::Sandbox;
 use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::SERVER;
 
-/// Length of each frame, without the FCS.
+/// Length of each generated frame, without the FCS.
 pub(super) const FRAME_BYTES: usize = 60;
 /// Interval for polling the number of opened sessions.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Time allowed for opening all sessions.
-const TIMEOUT: Duration = Duration::from_mins(1);
-const QUERY_INTERVAL: Duration = Duration::from_millis(20);
-/// Replication has ended when its count is constant for this long.
+const SESSION_OPEN_TIMEOUT: Duration = Duration::from_mins(1);
+const REPLICATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Replication counts as finished when the number of replicated sessions has not changed for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A router with its network and traffic generator, for measuring the session setup rate.
-pub(super) struct SetupRig {
-    pub(super) running: RunningRouter,
-    pub(super) offer: FrameSource,
-    pub(super) carousel: Recirculator,
+pub(super) struct SessionSetupRig {
+    pub(super) router: RunningRouter,
+    pub(super) frame_source: FrameSource,
+    pub(super) recirculator: Recirculator,
     pub(super) network: SingleNodeNetwork,
 }
 
-impl SetupRig {
+impl SessionSetupRig {
     /// Builds the network, starts `router` and waits until it forwards packets.
-    pub(super) fn start(router: Router, clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Self> {
+    pub(super) fn start(
+        router: RouterVariant,
+        clock: Clock,
+        sandbox: &Sandbox,
+    ) -> anyhow::Result<Self> {
         Self::start_with(
             |network| RunningRouter::start(router, network, sandbox),
             clock,
         )
     }
 
-    /// Like `start`, with a closure that starts the router.
+    /// Builds the network, starts a router with the closure `start` and waits until it forwards packets.
     pub(super) fn start_with(
         start: impl FnOnce(&SingleNodeNetwork) -> anyhow::Result<RunningRouter>,
         clock: Clock,
     ) -> anyhow::Result<Self> {
         let network = SingleNodeNetwork::build()?;
-        let carousel = Recirculator::start(&network.sink, "wan0", &network.generator)?;
-        let mut running = start(&network)?;
-        let mut offer = FrameSource::new(&network.generator, ends(&network)?, 64, &[FRAME_BYTES])?;
-        wait_for_forwarding(&mut offer, &carousel, &mut running, clock)?;
+        let recirculator = Recirculator::start(&network.sink, "wan0", &network.generator)?;
+        let mut router = start(&network)?;
+        let mut frame_source = FrameSource::new(
+            &network.generator,
+            traffic_endpoints(&network)?,
+            64,
+            &[FRAME_BYTES],
+        )?;
+        wait_for_forwarding(&mut frame_source, &recirculator, &mut router, clock)?;
         Ok(Self {
-            running,
-            offer,
-            carousel,
+            router,
+            frame_source,
+            recirculator,
             network,
         })
     }
 
     /// Opens about `sessions` sessions on `cores` cores, and returns the rate per second. Uses session numbers below
     /// `2 * sessions`.
-    pub(super) fn rate(&mut self, sessions: u32, cores: u8, clock: Clock) -> anyhow::Result<f64> {
-        pin(LAB_CORE)?;
+    pub(super) fn measure_setup_rate(
+        &mut self,
+        sessions: u32,
+        cores: u8,
+        clock: Clock,
+    ) -> anyhow::Result<f64> {
+        pin_to_core(LAB_CORE)?;
         // Every recirculated packet opens a new session, until the session numbers wrap.
-        self.carousel
-            .recirculate(&self.offer.ends, sessions * 2, cores.into())?;
-        let (started, before) = (clock.now(), self.carousel.total()?);
+        self.recirculator
+            .recirculate(&self.frame_source.endpoints, sessions * 2, cores.into())?;
+        let (started, before) = (clock.now(), self.recirculator.total_received()?);
         for _ in 0..BATCHES_IN_FLIGHT * usize::from(cores) {
-            self.offer.send()?;
+            self.frame_source.send_batch()?;
         }
         let mut opened = 0;
         while opened < u64::from(sessions) {
-            self.running.check()?;
+            self.router.check_running()?;
             ensure!(
-                clock.now() - started < TIMEOUT,
-                "only {opened} sessions were opened within {TIMEOUT:?}"
+                clock.now() - started < SESSION_OPEN_TIMEOUT,
+                "only {opened} sessions were opened within {SESSION_OPEN_TIMEOUT:?}"
             );
             std::thread::sleep(POLL_INTERVAL);
-            opened = self.carousel.total()? - before;
+            opened = self.recirculator.total_received()? - before;
         }
         let seconds = (clock.now() - started).as_secs_f64();
-        self.carousel.stop_recirculating()?;
+        self.recirculator.stop_recirculating()?;
         Ok(f64::from(u32::try_from(opened)?) / seconds)
     }
 
-    /// Returns the one-core [`Self::rate`], and the rate up to the moment when `replicated` counts all sessions.
-    /// Sessions that replication loses do not count towards the second.
+    /// Opens `sessions` sessions on one core. Returns the setup rate, and the rate up to the moment when `replicated`
+    /// counts them all. Sessions that replication loses do not count towards the second.
     pub(super) fn replicated_rate(
         &mut self,
         sessions: u32,
@@ -96,18 +110,18 @@ impl SetupRig {
         replicated: impl Fn(&Self) -> anyhow::Result<u64>,
     ) -> anyhow::Result<(f64, f64)> {
         let start = clock.now();
-        let forwarded = self.rate(sessions, 1, clock)?;
+        let forwarded = self.measure_setup_rate(sessions, 1, clock)?;
         // The queries must not take time from the measured core.
-        pin(NODE_CORE)?;
+        pin_to_core(NODE_CORE)?;
         let (mut count, mut counted_at) = (0, clock.now());
         while count < sessions.into() && clock.now() - counted_at < STALL_TIMEOUT {
             let latest = replicated(self)?;
             if latest > count {
                 (count, counted_at) = (latest, clock.now());
             }
-            std::thread::sleep(QUERY_INTERVAL);
+            std::thread::sleep(REPLICATION_POLL_INTERVAL);
         }
-        pin(LAB_CORE)?;
+        pin_to_core(LAB_CORE)?;
         ensure!(count > 0, "no session was replicated");
         if count < sessions.into() {
             eprintln!("only {count} of {sessions} sessions were replicated");
@@ -120,10 +134,10 @@ impl SetupRig {
 }
 
 /// The addresses of the first packets in `network`.
-pub(super) fn ends(network: &SingleNodeNetwork) -> anyhow::Result<Endpoints> {
+pub(super) fn traffic_endpoints(network: &SingleNodeNetwork) -> anyhow::Result<Endpoints> {
     Ok(Endpoints {
-        client_mac: own_mac(&network.generator, "lan0")?,
-        router_mac: own_mac(&network.node, "lan0")?,
+        client_mac: device_mac(&network.generator, "lan0")?,
+        router_mac: device_mac(&network.node, "lan0")?,
         client: FIRST_CLIENT.into(),
         server: SERVER.into(),
     })

@@ -8,14 +8,14 @@ use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use runtime::Clock;
 
-use super::routers::{Feature, Router};
-use super::{FEW_SESSIONS, Measurement, Traffic};
+use super::routers::{GatewayFeature, RouterVariant};
+use super::{BenchContext, SMALL_SESSION_COUNT, TrafficProfile};
 use crate::forwarding::{Family, FrameSizes, check_cores};
 use crate::report::{print_conclusion, ratio_case};
 
-const TARGET: f64 = 0.85;
+const MIN_RATE_RATIO: f64 = 0.85;
 
-/// Benchmark options.
+/// Options of `tandem lab bench gateway`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Exit status:
   0 every target was met   1 a target was missed, or the lab failed
@@ -40,31 +40,37 @@ pub struct GatewayArgs {
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &GatewayArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        compare(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
-fn compare(args: &GatewayArgs, sandbox: &Sandbox) -> Result<bool> {
+fn run_benchmark(args: &GatewayArgs, sandbox: &Sandbox) -> Result<bool> {
     check_cores()?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let measurement = Measurement {
+    let measurement = BenchContext {
         sandbox,
         clock,
         seconds: args.seconds.into(),
     };
-    let traffic = Traffic {
+    let traffic = TrafficProfile {
         family: Family::Ipv4,
         frames: FrameSizes::Fixed([64]),
     };
-    let mut series = [Feature::SourceNat, Feature::Vlan, Feature::DestinationNat]
-        .map(|it| (Router::Gateway(it), Vec::new()));
+    let mut series = [
+        GatewayFeature::SourceNat,
+        GatewayFeature::Vlan,
+        GatewayFeature::DestinationNat,
+    ]
+    .map(|it| (RouterVariant::Gateway(it), Vec::new()));
     for round in 1..=args.rounds {
         for (router, rates) in &mut series {
             progress.step(&format!("round {round}: {}", router.name()));
-            let figures = measurement.measure_router(*router, FEW_SESSIONS, traffic)?;
+            let figures = measurement.measure_router(*router, SMALL_SESSION_COUNT, traffic)?;
             ensure!(
-                figures.compared > 0 && figures.wrong == 0 && figures.miscounted == Some(0),
+                figures.frames_checked > 0
+                    && figures.frames_wrong == 0
+                    && figures.packet_counter_error == Some(0),
                 "{} gave wrong frames or counters: {figures:?}",
                 router.name()
             );
@@ -78,7 +84,7 @@ fn compare(args: &GatewayArgs, sandbox: &Sandbox) -> Result<bool> {
             &format!("{}, packets/s", router.name()),
             &rates,
             (baseline.name(), &baseline_rates),
-            TARGET,
+            MIN_RATE_RATIO,
         )
     });
     Ok(print_conclusion("gateway", "packets/s", &cases, args.json))

@@ -3,21 +3,22 @@
 //! intervals before and after.
 
 /// Whether the competing load runs during the time slice with index `slice`.
-pub(super) const fn is_disturbed(slice: usize) -> bool {
+pub(super) const fn is_slice_under_load(slice: usize) -> bool {
     matches!(slice % 4, 1 | 2)
 }
 
-/// Reduces each group of four slices to a pair of mean rates: without and with the load.
+/// Reduces the forwarding rates of each group of four time slices to a pair of means: without and with the competing
+/// load.
 pub(super) fn rate_pairs(slices: &[f64]) -> impl Iterator<Item = [f64; 2]> {
     let turns = slices.as_chunks::<4>().0.iter();
     turns.map(|[a, b, c, d]| [a.midpoint(*d), b.midpoint(*c)])
 }
 
-/// The relative cost of the load and its margin of two standard errors, both in percent. Returns `None` for fewer than
-/// two pairs.
+/// The forwarding rate lost to the competing load, and its margin of two standard errors, both in percent. Returns
+/// `None` for fewer than two pairs of rates.
 ///
 /// Uses the ratio of the sums, because the mean of the per-pair ratios is biased when the rates scatter.
-pub(super) fn cost(turns: impl Iterator<Item = [f64; 2]>) -> Option<(f64, f64)> {
+pub(super) fn load_cost_percent(turns: impl Iterator<Item = [f64; 2]>) -> Option<(f64, f64)> {
     let all: Vec<_> = turns.collect();
     let count = f64::from(u32::try_from(all.len()).ok().filter(|it| *it > 1)?);
     let [baseline, disturbed] = all.iter().fold([0.0; 2], |[a, b], [c, d]| [a + c, b + d]);
@@ -34,9 +35,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn noisy_rates_widen_the_margin_without_biasing_the_cost() {
+    fn noisy_rates_widen_the_error_margin_without_biasing_the_measured_slowdown() {
         let turns = [[90.0, 110.0], [110.0, 90.0]].into_iter().cycle().take(400);
-        let (found, margin) = cost(turns).unwrap();
+        let (found, margin) = load_cost_percent(turns).unwrap();
         assert!(
             found.abs() < 1e-9 && (margin - 2.0).abs() < 0.01,
             "{found} {margin}"
@@ -44,18 +45,18 @@ mod tests {
     }
 
     #[test]
-    fn linear_drift_does_not_affect_the_measured_cost() {
+    fn linear_drift_of_the_rate_does_not_affect_the_measured_slowdown() {
         for share in [0.0, 0.05] {
             let rate = |slice: u8| {
                 (1e3 - 5.0 * f64::from(slice))
-                    * if is_disturbed(slice.into()) {
+                    * if is_slice_under_load(slice.into()) {
                         1.0 - share
                     } else {
                         1.0
                     }
             };
             let slices: Vec<_> = (0..42).map(rate).collect();
-            let (found, margin) = cost(rate_pairs(&slices)).unwrap();
+            let (found, margin) = load_cost_percent(rate_pairs(&slices)).unwrap();
             assert!((found - 100.0 * share).abs() < 1e-9 && margin < 1e-9);
         }
     }

@@ -32,10 +32,10 @@ use runtime::Clock;
 use serde_json::json;
 use types::MacAddr;
 
-use super::forwarding::session::own_mac;
+use super::forwarding::session::device_mac;
 use super::forwarding::{Family, ForwardingArgs, FrameSizes};
 use super::report::{BenchCase, json_report, print_verdicts};
-use check::{Expected, FrameChecker};
+use check::{ExpectedAddresses, FrameChecker};
 use datagram::{Endpoints, min_frame_len};
 use lab::failure::OutputFormat;
 use lab::host::Host;
@@ -45,21 +45,21 @@ use lab::sandbox::{self, Sandbox};
 use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS};
 use routers::{
-    Feature, PUBLISHED, Router, RunningRouter, VLAN, conntrack_capacity, conntrack_limit_hint,
+    GatewayFeature, LAN_VLAN_ID, PUBLISHED_ADDRESS, RouterVariant, RunningRouter,
+    conntrack_capacity, conntrack_limit_hint,
 };
 use traffic::{FrameSource, Recirculator};
 
 /// The address of the first client on the LAN.
 const FIRST_CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 100);
 const FIRST_CLIENT_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 0x1000);
-/// First packets per second. `ESTABLISH_RATE` is the rate of later packets while XDP flows are installed. A session
-/// processor sustains both.
-const FIRST_PACKET_RATE: f64 = 60_000.0;
-const ESTABLISH_RATE: f64 = 100_000.0;
+/// The rate at which first packets are sent to open sessions, per second. One session processor sustains it.
+const FIRST_PACKET_PPS: f64 = 60_000.0;
+const ESTABLISH_PPS: f64 = 100_000.0;
 /// Number of packets sent after a session's first so that it becomes established, including one spare.
 const ESTABLISH_PACKETS: u32 = 3;
 /// A small number of sessions, used when the generator is measured without a router.
-const FEW_SESSIONS: u32 = 128;
+const SMALL_SESSION_COUNT: u32 = 128;
 /// How long received frames are verified.
 const VERIFY_TIME: Duration = Duration::from_millis(500);
 /// All packets are assumed to have arrived after this long without another.
@@ -67,11 +67,11 @@ const DRAIN_IDLE_TIME: Duration = Duration::from_millis(100);
 /// Size of the frame check sequence that a NIC appends to each frame.
 const FCS_BYTES: usize = 4;
 /// Time allowed for a router to start and resolve its neighbours.
-const DEADLINE: Duration = Duration::from_secs(20);
-/// From this number of sessions, the lower targets for large tables apply.
-const MANY_SESSIONS: u32 = 100_000;
+const ROUTER_START_TIMEOUT: Duration = Duration::from_secs(20);
+/// The session count from which the lower benchmark targets for large tables apply.
+const LARGE_SESSION_COUNT: u32 = 100_000;
 
-const COLUMNS: [&str; 8] = [
+const TABLE_COLUMNS: [&str; 8] = [
     "sessions",
     "frames",
     "router",
@@ -87,24 +87,29 @@ const COLUMNS: [&str; 8] = [
 struct RouterResult {
     sessions: u32,
     pps: f64,
-    compared: u64,
-    wrong: u64,
+    frames_checked: u64,
+    frames_wrong: u64,
     /// The difference between the sessions' packet counters and the packets received.
-    miscounted: Option<u64>,
+    packet_counter_error: Option<u64>,
 }
 
 impl RouterResult {
-    /// Formats the result as a table row. `generator_only_rate` is the generator's rate without a router.
-    fn row(self, router: Router, traffic: Traffic, alone: f64) -> [String; COLUMNS.len()] {
+    /// Formats the result as a table row. `alone` is the generator's packet rate without a router.
+    fn table_row(
+        self,
+        router: RouterVariant,
+        traffic: TrafficProfile,
+        alone: f64,
+    ) -> [String; TABLE_COLUMNS.len()] {
         [
             self.sessions.to_string(),
             traffic.to_string(),
             router.name().to_owned(),
             format!("{:.0} kpps", self.pps / 1e3),
             format!("{:.0} ns", net_cost_ns(self.pps, alone)),
-            self.compared.to_string(),
-            self.wrong.to_string(),
-            self.miscounted
+            self.frames_checked.to_string(),
+            self.frames_wrong.to_string(),
+            self.packet_counter_error
                 .map_or_else(String::new, |packets| packets.to_string()),
         ]
     }
@@ -113,11 +118,11 @@ impl RouterResult {
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub(super) fn run(args: &ForwardingArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        perform(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
-fn perform(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+fn run_benchmark(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let capacity = conntrack_capacity()?;
     if let Some(most) = args.session_counts().max().filter(|most| *most > capacity) {
         eprintln!(
@@ -129,14 +134,14 @@ fn perform(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let progress = Progress::new(clock);
     let mut cases = Vec::new();
     let mut table = Table::new();
-    table.set_header(COLUMNS);
-    let measurement = Measurement {
+    table.set_header(TABLE_COLUMNS);
+    let measurement = BenchContext {
         sandbox,
         clock,
         seconds: args.seconds.into(),
     };
     let mut ceilings = Vec::new();
-    for traffic in args.traffic() {
+    for traffic in args.traffic_profiles() {
         progress.step(&format!("{traffic}: the generator alone"));
         let alone = measurement.generator_only_rate(traffic)?;
         ceilings.push(json!({ "frames": traffic.to_string(), "pps": alone }));
@@ -146,7 +151,7 @@ fn perform(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
             let mut both = [RouterResult::default(); 2];
             let sides = [
                 (args.xdp.into(), sessions),
-                (Router::Linux, sessions.min(capacity)),
+                (RouterVariant::Linux, sessions.min(capacity)),
             ];
             for (result, (router, sessions)) in both.iter_mut().zip(sides) {
                 progress.step(&format!(
@@ -154,9 +159,9 @@ fn perform(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
                     router.name()
                 ));
                 *result = measurement.measure_router(router, sessions, traffic)?;
-                table.add_row(result.row(router, traffic, alone));
+                table.add_row(result.table_row(router, traffic, alone));
             }
-            cases.push(case(traffic, both, alone));
+            cases.push(forwarding_case(traffic, both, alone));
         }
     }
     progress.end();
@@ -177,9 +182,13 @@ fn net_cost_ns(pps: f64, alone: f64) -> f64 {
     1e9 / pps - 1e9 / alone
 }
 
-fn case(traffic: Traffic, [ours, theirs]: [RouterResult; 2], alone: f64) -> BenchCase {
+fn forwarding_case(
+    traffic: TrafficProfile,
+    [ours, theirs]: [RouterResult; 2],
+    alone: f64,
+) -> BenchCase {
     let sessions = ours.sessions;
-    let (gross, share) = if sessions < MANY_SESSIONS {
+    let (gross, share) = if sessions < LARGE_SESSION_COUNT {
         (3.0, 6.0)
     } else {
         (2.2, 3.0)
@@ -188,13 +197,15 @@ fn case(traffic: Traffic, [ours, theirs]: [RouterResult; 2], alone: f64) -> Benc
     let [own, others] = [ours, theirs].map(|result| net_cost_ns(result.pps, alone));
     let costs = others / own;
     let right = |result: RouterResult| {
-        result.wrong == 0 && result.compared > 0 && result.miscounted.unwrap_or(0) == 0
+        result.frames_wrong == 0
+            && result.frames_checked > 0
+            && result.packet_counter_error.unwrap_or(0) == 0
     };
     BenchCase {
         name: format!("{traffic}, {sessions} sessions"),
         ours: Some(ours.pps),
         peer: Some(theirs.pps),
-        peer_name: Router::Linux.name().to_owned(),
+        peer_name: RouterVariant::Linux.name().to_owned(),
         ratio: Some(ratio),
         bar: format!(
             "{ratio:.2} x as many packets (target {gross}), each for 1/{costs:.1} of the time (target 1/{share:.0})"
@@ -202,20 +213,20 @@ fn case(traffic: Traffic, [ours, theirs]: [RouterResult; 2], alone: f64) -> Benc
         pass: Some(ratio >= gross && costs >= share && right(ours) && right(theirs)),
         details: json!({
             "net_ns": own, "peer_net_ns": others, "peer_sessions": theirs.sessions,
-            "compared": ours.compared, "wrong": ours.wrong, "miscounted": ours.miscounted,
+            "compared": ours.frames_checked, "wrong": ours.frames_wrong, "miscounted": ours.packet_counter_error,
         }),
     }
 }
 
 /// The address family and frame sizes of the measured traffic.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Traffic {
+pub(super) struct TrafficProfile {
     pub(super) family: Family,
     pub(super) frames: FrameSizes,
 }
 
-impl Traffic {
-    fn ends(self, client_mac: MacAddr, router_mac: MacAddr) -> Endpoints {
+impl TrafficProfile {
+    fn endpoints(self, client_mac: MacAddr, router_mac: MacAddr) -> Endpoints {
         let (client, server): (IpAddr, IpAddr) = match self.family {
             Family::Ipv4 => (FIRST_CLIENT.into(), SERVER.into()),
             Family::Ipv6 => (FIRST_CLIENT_V6.into(), SERVER_V6.into()),
@@ -228,8 +239,9 @@ impl Traffic {
         }
     }
 
-    /// The frame lengths to cycle through, without the FCS. Each is at least long enough for the label.
-    fn lengths(self) -> Vec<usize> {
+    /// The frame lengths to cycle through, without the FCS. Each is at least long enough for the session number and
+    /// checksum word in the payload.
+    fn frame_lengths(self) -> Vec<usize> {
         let least = match self.family {
             Family::Ipv4 => min_frame_len(SERVER.into()),
             Family::Ipv6 => min_frame_len(SERVER_V6.into()),
@@ -241,34 +253,34 @@ impl Traffic {
     }
 }
 
-impl fmt::Display for Traffic {
+impl fmt::Display for TrafficProfile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let family = match self.family {
             Family::Ipv4 => "IPv4",
             Family::Ipv6 => "IPv6",
         };
-        match self.lengths()[..] {
+        match self.frame_lengths()[..] {
             [length] => write!(f, "{family}, {} bytes", length + FCS_BYTES),
             _ => write!(f, "{family}, IMIX"),
         }
     }
 }
 
-struct Measurement<'a> {
+struct BenchContext<'a> {
     sandbox: &'a Sandbox,
     clock: Clock,
     /// The measurement duration, in seconds.
     seconds: u64,
 }
 
-impl Measurement<'_> {
+impl BenchContext<'_> {
     /// Polls until `holds` returns `Ok(true)` or the deadline passes. Errors are retried.
     fn wait_until(
         &self,
         what: &str,
         mut holds: impl FnMut() -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
-        let deadline = self.clock.now() + DEADLINE;
+        let deadline = self.clock.now() + ROUTER_START_TIMEOUT;
         loop {
             let seen = holds();
             if matches!(seen, Ok(true)) {
@@ -283,82 +295,98 @@ impl Measurement<'_> {
     }
 
     /// The generator's packet rate without a router between source and sink.
-    fn generator_only_rate(&self, traffic: Traffic) -> anyhow::Result<f64> {
+    fn generator_only_rate(&self, traffic: TrafficProfile) -> anyhow::Result<f64> {
         let [generator, sink] = [Host::new("generator")?, Host::new("sink")?];
         let _wire = Wire::between(&generator, &sink, "lan0")?;
-        let mut carousel = Recirculator::start(&sink, "lan0", &generator)?;
-        let ends = traffic.ends(own_mac(&generator, "lan0")?, own_mac(&sink, "lan0")?);
-        let mut offer = FrameSource::new(&generator, ends, FEW_SESSIONS, &traffic.lengths())?;
-        self.measure(&mut offer, &mut carousel, FEW_SESSIONS)
+        let mut recirculator = Recirculator::start(&sink, "lan0", &generator)?;
+        let ends = traffic.endpoints(device_mac(&generator, "lan0")?, device_mac(&sink, "lan0")?);
+        let mut frame_source = FrameSource::new(
+            &generator,
+            ends,
+            SMALL_SESSION_COUNT,
+            &traffic.frame_lengths(),
+        )?;
+        self.measure_pps(&mut frame_source, &mut recirculator, SMALL_SESSION_COUNT)
     }
 
     fn measure_router(
         &self,
-        router: Router,
+        router: RouterVariant,
         sessions: u32,
-        traffic: Traffic,
+        traffic: TrafficProfile,
     ) -> anyhow::Result<RouterResult> {
         let network = SingleNodeNetwork::build()?;
-        let mut carousel = Recirculator::start(&network.sink, "wan0", &network.generator)?;
+        let mut recirculator = Recirculator::start(&network.sink, "wan0", &network.generator)?;
         let mut running = RunningRouter::start(router, &network, self.sandbox)?;
         let [client, gateway] = [&network.generator, &network.node];
-        let mut ends = traffic.ends(own_mac(client, "lan0")?, own_mac(gateway, "lan0")?);
-        let mut expected = Expected {
-            ends,
-            router_mac: own_mac(&network.node, "wan0")?,
-            server_mac: own_mac(&network.sink, "wan0")?,
-            external: match traffic.family {
+        let mut endpoints =
+            traffic.endpoints(device_mac(client, "lan0")?, device_mac(gateway, "lan0")?);
+        let mut expected = ExpectedAddresses {
+            endpoints,
+            router_mac: device_mac(&network.node, "wan0")?,
+            server_mac: device_mac(&network.sink, "wan0")?,
+            nat_source: match traffic.family {
                 Family::Ipv4 => Some(WAN_ADDRESS.into()),
                 Family::Ipv6 => None,
             },
         };
-        if router == Router::Gateway(Feature::DestinationNat) {
-            (ends.server, expected.external) = (PUBLISHED.into(), None);
+        if router == RouterVariant::Gateway(GatewayFeature::DestinationNat) {
+            (endpoints.server, expected.nat_source) = (PUBLISHED_ADDRESS.into(), None);
         }
-        let mut offer = FrameSource::new(&network.generator, ends, sessions, &traffic.lengths())?;
-        if router == Router::Gateway(Feature::Vlan) {
-            offer.tag(VLAN);
-            carousel.vlan = VLAN;
+        let mut frame_source = FrameSource::new(
+            &network.generator,
+            endpoints,
+            sessions,
+            &traffic.frame_lengths(),
+        )?;
+        if router == RouterVariant::Gateway(GatewayFeature::Vlan) {
+            frame_source.add_vlan_tag(LAN_VLAN_ID);
+            recirculator.vlan = LAN_VLAN_ID;
         }
-        wait_for_forwarding(&mut offer, &carousel, &mut running, self.clock)?;
-        if router == Router::TandemGeneric {
+        wait_for_forwarding(&mut frame_source, &recirculator, &mut running, self.clock)?;
+        if router == RouterVariant::TandemGenericXdp {
             // The node has disabled GRO, and without it or a native XDP program, redirected frames would be dropped.
             network.node.enable_gro("lan0")?;
         }
-        self.establish(&mut offer, sessions)?;
-        running.check()?;
-        let pps = self.measure(&mut offer, &mut carousel, sessions)?;
-        running.check()?;
+        self.establish_sessions(&mut frame_source, sessions)?;
+        running.check_running()?;
+        let pps = self.measure_pps(&mut frame_source, &mut recirculator, sessions)?;
+        running.check_running()?;
         // Verify after the measurement, because capturing costs CPU time, and more with one router than with the other.
         let check = FrameChecker::start(&network.sink, expected)?;
         let until = self.clock.now() + VERIFY_TIME;
         while self.clock.now() < until {
-            offer.send()?;
+            frame_source.send_batch()?;
         }
-        let (compared, wrong) = check.stop()?;
-        let miscounted = running.miscounted(drained_total(&carousel)?, sessions)?;
+        let (frames_checked, frames_wrong) = check.stop()?;
+        let packet_counter_error =
+            running.packet_counter_error(count_after_drain(&recirculator)?, sessions)?;
         Ok(RouterResult {
             sessions,
             pps,
-            compared,
-            wrong,
-            miscounted,
+            frames_checked,
+            frames_wrong,
+            packet_counter_error,
         })
     }
 
     /// Opens all sessions, at a rate at which no first packet is lost.
-    fn establish(&self, offer: &mut FrameSource, sessions: u32) -> anyhow::Result<()> {
+    fn establish_sessions(
+        &self,
+        frame_source: &mut FrameSource,
+        sessions: u32,
+    ) -> anyhow::Result<()> {
         let all = sessions.max(1024);
-        offer.send_paced(all, FIRST_PACKET_RATE, self.clock)?;
-        offer.send_paced(all * ESTABLISH_PACKETS, ESTABLISH_RATE, self.clock)
+        frame_source.send_paced(all, FIRST_PACKET_PPS, self.clock)?;
+        frame_source.send_paced(all * ESTABLISH_PACKETS, ESTABLISH_PPS, self.clock)
     }
 }
 
 /// Waits until no more packets arrive, and returns the total received.
-fn drained_total(carousel: &Recirculator) -> anyhow::Result<u64> {
+fn count_after_drain(recirculator: &Recirculator) -> anyhow::Result<u64> {
     let mut before = None;
     loop {
-        let taken = carousel.total()?;
+        let taken = recirculator.total_received()?;
         if before == Some(taken) {
             return Ok(taken);
         }
@@ -369,16 +397,16 @@ fn drained_total(carousel: &Recirculator) -> anyhow::Result<u64> {
 
 /// Sends packets until the router forwards them.
 fn wait_for_forwarding(
-    offer: &mut FrameSource,
-    carousel: &Recirculator,
+    frame_source: &mut FrameSource,
+    recirculator: &Recirculator,
     running: &mut RunningRouter,
     clock: Clock,
 ) -> anyhow::Result<()> {
-    let deadline = clock.now() + DEADLINE;
-    while carousel.total()? == 0 {
-        running.check()?;
+    let deadline = clock.now() + ROUTER_START_TIMEOUT;
+    while recirculator.total_received()? == 0 {
+        running.check_running()?;
         ensure!(clock.now() < deadline, "the router forwards nothing");
-        offer.send()?;
+        frame_source.send_batch()?;
         std::thread::sleep(Duration::from_millis(50));
     }
     // The router checks once a second which devices accept XDP-redirected frames.

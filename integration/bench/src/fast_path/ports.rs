@@ -14,13 +14,13 @@ use comfy_table::Table;
 use runtime::Clock;
 use serde_json::{Value, json};
 
-use super::DEADLINE;
-use super::first_packets::{FRAME_BYTES, SetupRig, ends};
+use super::ROUTER_START_TIMEOUT;
+use super::first_packets::{FRAME_BYTES, SessionSetupRig, traffic_endpoints};
 use super::rate::BATCHES_IN_FLIGHT;
-use super::routers::{Router, check_linux};
-use super::traffic::{FrameSource, Recirculator, sender};
-use crate::forwarding::{LAB_CORE, pin};
-use crate::report::{BenchCase, Layout, json_report};
+use super::routers::{RouterVariant, check_conntrack_capacity};
+use super::traffic::{FrameSource, Recirculator, open_frame_sender};
+use crate::forwarding::{LAB_CORE, pin_to_core};
+use crate::report::{BenchCase, TableFormat, json_report};
 use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
@@ -28,7 +28,7 @@ use lab::topology::SingleNodeNetwork;
 use relay::{Relay, RxMode};
 
 /// Number of frames that are timed, each of a new session.
-const FRAMES: u32 = 200_000;
+const TIMED_FRAME_COUNT: u32 = 200_000;
 /// Number of round trips timed with a single frame in flight.
 const SINGLE_FRAME_ROUNDS: u32 = 200;
 /// Time for the kernel to tear down the previous measurement's network.
@@ -47,7 +47,7 @@ Examples:
 pub struct PortsArgs {
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: Layout,
+    pub table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -56,23 +56,27 @@ pub struct PortsArgs {
 /// The time per relayed frame, under load and with a single frame in flight.
 struct FrameTimes {
     under_load: Duration,
-    alone: Duration,
+    single_frame: Duration,
 }
 
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub(crate) fn run(args: &PortsArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        perform(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
-fn perform(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
-    check_linux(FRAMES)?;
+fn run_benchmark(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+    check_conntrack_capacity(TIMED_FRAME_COUNT)?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let peer = Router::Conntrack;
+    let peer = RouterVariant::Conntrack;
     progress.step(peer.name());
-    let theirs = SetupRig::start(peer, clock, sandbox)?.rate(FRAMES, 1, clock)?;
+    let theirs = SessionSetupRig::start(peer, clock, sandbox)?.measure_setup_rate(
+        TIMED_FRAME_COUNT,
+        1,
+        clock,
+    )?;
     let mut table = Table::new();
     table.set_header([
         "receive method",
@@ -94,9 +98,9 @@ fn perform(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let mut cases = Vec::new();
     for mode in RxMode::ALL {
         progress.step(mode.name());
-        let times = measure(mode, clock)?;
+        let times = measure_frame_times(mode, clock)?;
         let ours = times.under_load.as_secs_f64().recip();
-        let alone_us = 1e6 * times.alone.as_secs_f64();
+        let alone_us = 1e6 * times.single_frame.as_secs_f64();
         table.add_row(row(mode.name(), ours, format!("{alone_us:.0} us")));
         cases.push(BenchCase {
             name: mode.name().to_owned(),
@@ -121,24 +125,27 @@ fn perform(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-fn measure(mode: RxMode, clock: Clock) -> anyhow::Result<FrameTimes> {
+fn measure_frame_times(mode: RxMode, clock: Clock) -> anyhow::Result<FrameTimes> {
     let network = SingleNodeNetwork::build()?;
-    let ends = ends(&network)?;
+    let ends = traffic_endpoints(&network)?;
     let mut carousel = Recirculator::start(&network.sink, "wan0", &network.generator)?;
-    carousel.recirculate(&ends, 2 * FRAMES, 1)?;
-    let lone = sender(&network.generator, "lan0")?;
+    carousel.recirculate(&ends, 2 * TIMED_FRAME_COUNT, 1)?;
+    let lone = open_frame_sender(&network.generator, "lan0")?;
     let mut offer = FrameSource::new(&network.generator, ends, 64, &[FRAME_BYTES])?;
     network.node.run(|| {
-        pin(LAB_CORE)?;
+        pin_to_core(LAB_CORE)?;
         let mut relay = Relay::open(mode, ends.router_mac)?;
         std::thread::sleep(SETTLE_TIME);
-        lone.send(&[ends.datagram(0).frame(FRAME_BYTES)])?;
-        let alone = time_per_frame(&mut relay, SINGLE_FRAME_ROUNDS, clock)?;
+        lone.send(&[ends.datagram(0).to_frame(FRAME_BYTES)])?;
+        let single_frame = time_per_frame(&mut relay, SINGLE_FRAME_ROUNDS, clock)?;
         for _ in 0..BATCHES_IN_FLIGHT {
-            offer.send()?;
+            offer.send_batch()?;
         }
-        let under_load = time_per_frame(&mut relay, FRAMES, clock)?;
-        Ok(FrameTimes { under_load, alone })
+        let under_load = time_per_frame(&mut relay, TIMED_FRAME_COUNT, clock)?;
+        Ok(FrameTimes {
+            under_load,
+            single_frame,
+        })
     })?
 }
 
@@ -148,8 +155,8 @@ fn time_per_frame(relay: &mut Relay, frames: u32, clock: Clock) -> anyhow::Resul
     let mut relayed = 0;
     while relayed < frames {
         ensure!(
-            clock.now() - started < DEADLINE,
-            "only {relayed} frames came within {DEADLINE:?}"
+            clock.now() - started < ROUTER_START_TIMEOUT,
+            "only {relayed} frames came within {ROUTER_START_TIMEOUT:?}"
         );
         relayed += u32::try_from(relay.relay_batch()?)?;
     }

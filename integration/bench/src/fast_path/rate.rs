@@ -5,60 +5,60 @@ use std::time::Duration;
 use anyhow::{bail, ensure};
 
 use super::traffic::{FrameSource, Recirculator};
-use super::{Measurement, drained_total};
-use crate::forwarding::{LAB_CORE, pin};
+use super::{BenchContext, count_after_drain};
+use crate::forwarding::{LAB_CORE, pin_to_core};
 
 /// At most one in this many packets may take the slow path, which runs on another core.
-const PACKETS_PER_STRAY: u64 = 100;
-/// Maximum number of attempts. The measurement restarts when packets migrate to another core.
+const PACKETS_PER_SLOW_PATH_PACKET: u64 = 100;
+/// Maximum number of attempts at one rate measurement, which restarts when packets migrate to another core.
 const MAX_ATTEMPTS: u32 = 40;
 /// Length of one time slice, after which packets are checked for migration to another core.
-const SLICE: Duration = Duration::from_millis(100);
+const SLICE_DURATION: Duration = Duration::from_millis(100);
 /// Number of frame batches in flight: fewer than a veth device can queue, and enough to fill each NAPI poll.
 pub(super) const BATCHES_IN_FLIGHT: usize = 2;
 /// Initial period that is not measured, while caches warm up.
-const WARM_UP: Duration = Duration::from_millis(300);
+const WARM_UP_TIME: Duration = Duration::from_millis(300);
 
-impl Measurement<'_> {
+impl BenchContext<'_> {
     /// Measures the forwarding rate in packets per second, with all work on the core that sends the initial packets.
-    pub(super) fn measure(
+    pub(super) fn measure_pps(
         &self,
-        offer: &mut FrameSource,
-        carousel: &mut Recirculator,
+        frame_source: &mut FrameSource,
+        recirculator: &mut Recirculator,
         sessions: u32,
     ) -> anyhow::Result<f64> {
-        let rates = self.slices((offer, carousel), sessions, |_| Ok(()))?;
+        let rates = self.measure_slices((frame_source, recirculator), sessions, |_| Ok(()))?;
         Ok(rates.iter().sum::<f64>() / f64::from(u32::try_from(rates.len())?))
     }
 
-    /// Measures the forwarding rate of each [`SLICE`]. `prepare` is called with the slice's index before it starts.
+    /// Measures the forwarding rate of each [`SLICE_DURATION`]. `prepare` is called with the slice's index before it starts.
     ///
     /// A packet that takes the slow path, or that the router originates, continues on the session processor's core and
     /// draws the others there. That slice is discarded, and the traffic restarts.
-    pub(super) fn slices(
+    pub(super) fn measure_slices(
         &self,
-        (offer, carousel): (&mut FrameSource, &mut Recirculator),
+        (frame_source, recirculator): (&mut FrameSource, &mut Recirculator),
         sessions: u32,
         mut prepare: impl FnMut(usize) -> anyhow::Result<()>,
     ) -> anyhow::Result<Vec<f64>> {
-        pin(LAB_CORE)?;
+        pin_to_core(LAB_CORE)?;
         let wanted = Duration::from_secs(self.seconds);
         let (mut rates, mut lasted) = (Vec::new(), Duration::ZERO);
         for _ in 0..MAX_ATTEMPTS {
-            carousel.recirculate(&offer.ends, sessions, 1)?;
+            recirculator.recirculate(&frame_source.endpoints, sessions, 1)?;
             for _ in 0..BATCHES_IN_FLIGHT {
-                offer.send()?;
+                frame_source.send_batch()?;
             }
-            std::thread::sleep(WARM_UP);
+            std::thread::sleep(WARM_UP_TIME);
             while lasted < wanted {
                 prepare(rates.len())?;
-                let Some((packets, time)) = self.slice(carousel)? else {
+                let Some((packets, time)) = self.count_slice(recirculator)? else {
                     break;
                 };
                 rates.push(f64::from(u32::try_from(packets)?) / time.as_secs_f64());
                 lasted += time;
             }
-            carousel.stop_recirculating()?;
+            recirculator.stop_recirculating()?;
             if lasted >= wanted {
                 ensure!(
                     rates.iter().any(|it| *it > 0.0),
@@ -68,21 +68,21 @@ impl Measurement<'_> {
             }
             eprintln!("packets moved to another core after {lasted:.1?}; restarting");
             // Drain the packets in flight, which would keep the next ones on the wrong core.
-            drained_total(carousel)?;
+            count_after_drain(recirculator)?;
         }
         bail!("packets moved to another core in each of {MAX_ATTEMPTS} tries")
     }
 
     /// Counts the packets received on `LAB_CORE` during one slice, and returns the count with the elapsed time. Returns
     /// `None` if too many arrived on other cores.
-    fn slice(&self, carousel: &Recirculator) -> anyhow::Result<Option<(u64, Duration)>> {
-        let (started, before) = (self.clock.now(), carousel.count()?);
-        std::thread::sleep(SLICE);
-        let (after, ended) = (carousel.count()?, self.clock.now());
+    fn count_slice(&self, recirculator: &Recirculator) -> anyhow::Result<Option<(u64, Duration)>> {
+        let (started, before) = (self.clock.now(), recirculator.received_per_core()?);
+        std::thread::sleep(SLICE_DURATION);
+        let (after, ended) = (recirculator.received_per_core()?, self.clock.now());
         let cores = after.into_iter().zip(before);
         let cores: Vec<_> = cores.map(|(after, before)| after - before).collect();
         let taken = cores.get(LAB_CORE).copied().unwrap_or_default();
         let strays = cores.iter().sum::<u64>() - taken;
-        Ok((strays * PACKETS_PER_STRAY <= taken).then_some((taken, ended - started)))
+        Ok((strays * PACKETS_PER_SLOW_PATH_PACKET <= taken).then_some((taken, ended - started)))
     }
 }

@@ -14,13 +14,13 @@ use lab::topology::SingleNodeNetwork;
 use runtime::Clock;
 use serde_json::Value;
 
-use super::first_packets::SetupRig;
+use super::first_packets::SessionSetupRig;
 use super::routers::RunningRouter;
-use crate::forwarding::{LAB_CORE, NODE_CORE, check_cores, pin};
+use crate::forwarding::{LAB_CORE, NODE_CORE, check_cores, pin_to_core};
 use crate::report::{print_conclusion, ratio_case};
 
-const TARGET: f64 = 0.9;
-const COLLECTOR: &str = "config authority ipfix-collector lab ip-address 127.0.0.1\n";
+const MIN_RATE_RATIO: f64 = 0.9;
+const COLLECTOR_CONFIG: &str = "config authority ipfix-collector lab ip-address 127.0.0.1\n";
 
 /// Options of `tandem lab bench session-records`.
 #[derive(Clone, Debug, clap::Args)]
@@ -46,11 +46,11 @@ pub struct SessionRecordsArgs {
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &SessionRecordsArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        compare(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
-fn compare(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
+fn run_benchmark(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
     check_cores()?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
@@ -58,12 +58,18 @@ fn compare(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
     for round in 1..=args.rounds {
         progress.step(&format!("round {round} of {}", args.rounds));
         let plain = |network: &SingleNodeNetwork| {
-            RunningRouter::tandem(network, sandbox, (&[LAB_CORE], 1), "")
+            RunningRouter::start_tandem_node(network, sandbox, (&[LAB_CORE], 1), "")
         };
-        without.push(SetupRig::start_with(plain, clock)?.rate(args.sessions, 1, clock)?);
+        without.push(
+            SessionSetupRig::start_with(plain, clock)?.measure_setup_rate(
+                args.sessions,
+                1,
+                clock,
+            )?,
+        );
         let mut exporting =
-            SetupRig::start_with(|network| with_collector(network, sandbox), clock)?;
-        with.push(exporting.rate(args.sessions, 1, clock)?);
+            SessionSetupRig::start_with(|network| start_exporting_node(network, sandbox), clock)?;
+        with.push(exporting.measure_setup_rate(args.sessions, 1, clock)?);
         check_export(sandbox, args.sessions)?;
     }
     progress.end();
@@ -71,7 +77,7 @@ fn compare(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
         "new sessions with IPFIX over TCP",
         &with,
         ("without records", &without),
-        TARGET,
+        MIN_RATE_RATIO,
     );
     Ok(print_conclusion(
         "session-records",
@@ -82,15 +88,15 @@ fn compare(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
 }
 
 /// Starts a node, and an IPFIX collector in its namespace that exits when the connection closes.
-fn with_collector(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result<RunningRouter> {
+fn start_exporting_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result<RunningRouter> {
     let listener = network
         .node
         .run(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 4739)))??;
     std::thread::spawn(move || -> Result<u64> {
-        pin(NODE_CORE)?;
+        pin_to_core(NODE_CORE)?;
         Ok(io::copy(&mut listener.accept()?.0, &mut io::sink())?)
     });
-    RunningRouter::tandem(network, sandbox, (&[LAB_CORE], 1), COLLECTOR)
+    RunningRouter::start_tandem_node(network, sandbox, (&[LAB_CORE], 1), COLLECTOR_CONFIG)
 }
 
 /// Fails unless the records of all `sessions` were sent, without which the measured rate is invalid.

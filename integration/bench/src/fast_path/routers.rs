@@ -8,10 +8,10 @@ use anyhow::{Context as _, ensure};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::forwarding::{LAB_CORE, NODE_CORE, Xdp, set_affinity, start_node};
-use crate::peer::{check_programs, program, run_to_completion};
+use crate::forwarding::{LAB_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node};
+use crate::peer::{check_programs, program_path, run_to_completion};
 use crate::replication::max_connections;
-use lab::host::{Change, Host};
+use lab::host::{Host, NetChange};
 use lab::link::JUMBO_MTU;
 use lab::observe::Observer;
 use lab::process::{Process, resident_bytes};
@@ -23,19 +23,19 @@ use lab::topology::pair_witness::{
 
 /// The router under test and its CPU placement.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Router {
+pub(super) enum RouterVariant {
     /// Tandem, forwarding on the receiving core, with another core for its own threads.
     Tandem,
-    /// Like `Tandem`, but with generic XDP on the LAN device.
-    TandemGeneric,
+    /// Tandem with generic XDP on the LAN device, and another core for its own threads.
+    TandemGenericXdp,
     /// Tandem with all work on one core.
     TandemOnOneCore,
     /// Tandem with a session processor on each of two cores, both shared with other work.
     TandemOnTwoCores,
     /// Tandem with a dedicated core for its session processor. Its other threads share the lab's core.
     TandemDedicatedCore,
-    /// Like `Tandem`, with native XDP and one gateway feature.
-    Gateway(Feature),
+    /// Tandem with native XDP and one gateway feature, and another core for its own threads.
+    Gateway(GatewayFeature),
     Linux,
     /// Linux with connection tracking, but without NAT.
     Conntrack,
@@ -43,19 +43,19 @@ pub(super) enum Router {
 
 /// The gateway feature that the node applies to each packet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Feature {
+pub(super) enum GatewayFeature {
     SourceNat,
-    /// Source NAT from [`VLAN`] to an untagged WAN.
+    /// Source NAT from a tagged LAN ([`LAN_VLAN_ID`]) to an untagged WAN.
     Vlan,
-    /// Translation from [`PUBLISHED`] to the server's address.
+    /// Destination NAT from the published address ([`PUBLISHED_ADDRESS`]) to the server's address.
     DestinationNat,
 }
 
-pub(super) const VLAN: u16 = 10;
-pub(super) const PUBLISHED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 80);
+pub(super) const LAN_VLAN_ID: u16 = 10;
+pub(super) const PUBLISHED_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 80);
 
-impl Feature {
-    fn configuration(self) -> String {
+impl GatewayFeature {
+    fn config_lines(self) -> String {
         let (service, router) = (
             "config authority service published",
             "config authority router single",
@@ -63,10 +63,12 @@ impl Feature {
         match self {
             Self::SourceNat => String::new(),
             Self::Vlan => {
-                format!("{router} node a device-interface lan network-interface lan vlan {VLAN}\n")
+                format!(
+                    "{router} node a device-interface lan network-interface lan vlan {LAN_VLAN_ID}\n"
+                )
             }
             Self::DestinationNat => format!(
-                "{service} address {PUBLISHED}/32
+                "{service} address {PUBLISHED_ADDRESS}/32
                  {service} access-policy lan permission allow
                  {service} source-nat disabled
                  {router} service-route published service-name published
@@ -76,26 +78,26 @@ impl Feature {
     }
 }
 
-impl Router {
+impl RouterVariant {
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Tandem | Self::TandemOnOneCore | Self::TandemDedicatedCore => "Tandem",
             Self::TandemOnTwoCores => "Tandem, two processors",
-            Self::Gateway(Feature::SourceNat) => "source NAT",
-            Self::Gateway(Feature::Vlan) => "VLAN with source NAT",
-            Self::Gateway(Feature::DestinationNat) => "destination NAT",
-            Self::TandemGeneric => "Tandem, generic XDP",
+            Self::Gateway(GatewayFeature::SourceNat) => "source NAT",
+            Self::Gateway(GatewayFeature::Vlan) => "VLAN with source NAT",
+            Self::Gateway(GatewayFeature::DestinationNat) => "destination NAT",
+            Self::TandemGenericXdp => "Tandem, generic XDP",
             Self::Linux => "Linux, nf_conntrack + nftables",
             Self::Conntrack => "Linux, nf_conntrack",
         }
     }
 }
 
-impl From<Xdp> for Router {
-    fn from(mode: Xdp) -> Self {
+impl From<XdpAttachMode> for RouterVariant {
+    fn from(mode: XdpAttachMode) -> Self {
         match mode {
-            Xdp::Driver => Self::Tandem,
-            Xdp::Generic => Self::TandemGeneric,
+            XdpAttachMode::Driver => Self::Tandem,
+            XdpAttachMode::Generic => Self::TandemGenericXdp,
         }
     }
 }
@@ -116,30 +118,33 @@ const MAX_LISTED_SESSIONS: u32 = 100_000;
 impl RunningRouter {
     /// Starts `router` on the middle host of `network`, to forward the traffic from its LAN.
     pub(super) fn start(
-        router: Router,
+        router: RouterVariant,
         network: &SingleNodeNetwork,
         sandbox: &Sandbox,
     ) -> anyhow::Result<Self> {
-        let node =
-            |cores: &[usize], processors| Self::tandem(network, sandbox, (cores, processors), "");
+        let node = |cores: &[usize], processors| {
+            Self::start_tandem_node(network, sandbox, (cores, processors), "")
+        };
         let linux = |rules: &str| {
             configure_linux(&network.node, sandbox.directory(), rules)?;
             Ok(Self(None))
         };
         match router {
-            Router::Tandem => node(&[NODE_CORE], 1),
-            Router::Gateway(feature) => Self::tandem(
+            RouterVariant::Tandem => node(&[NODE_CORE], 1),
+            RouterVariant::Gateway(feature) => Self::start_tandem_node(
                 network,
                 sandbox,
                 (&[NODE_CORE], 1),
-                &feature.configuration(),
+                &feature.config_lines(),
             ),
-            Router::TandemGeneric => {
-                network.generator.apply(&[Change::Mtu("lan0", JUMBO_MTU)])?;
+            RouterVariant::TandemGenericXdp => {
+                network
+                    .generator
+                    .apply(&[NetChange::Mtu("lan0", JUMBO_MTU)])?;
                 node(&[NODE_CORE], 1)
             }
-            Router::TandemOnOneCore => node(&[LAB_CORE], 1),
-            Router::TandemOnTwoCores => {
+            RouterVariant::TandemOnOneCore => node(&[LAB_CORE], 1),
+            RouterVariant::TandemOnTwoCores => {
                 // A veth with an XDP program needs as many queues as its peer transmits on, so configure the sink
                 // first.
                 for (host, device) in [
@@ -152,17 +157,17 @@ impl RunningRouter {
                 }
                 node(&[LAB_CORE, NODE_CORE], 2)
             }
-            Router::TandemDedicatedCore => node(&[LAB_CORE, NODE_CORE], 1),
-            Router::Linux => linux(&format!(
+            RouterVariant::TandemDedicatedCore => node(&[LAB_CORE, NODE_CORE], 1),
+            RouterVariant::Linux => linux(&format!(
                 "type nat hook postrouting priority srcnat
         oifname \"wan0\" snat to {WAN_ADDRESS}"
             )),
-            Router::Conntrack => linux(CONNTRACK_RULE),
+            RouterVariant::Conntrack => linux(CONNTRACK_RULE),
         }
     }
 
     /// Starts a Tandem node with the given cores and number of session processors, and `more` lines of configuration.
-    pub(super) fn tandem(
+    pub(super) fn start_tandem_node(
         network: &SingleNodeNetwork,
         sandbox: &Sandbox,
         placement: (&[usize], usize),
@@ -177,7 +182,7 @@ impl RunningRouter {
     }
 
     /// The node's memory use, in bytes.
-    pub(super) fn memory(&self) -> anyhow::Result<u64> {
+    pub(super) fn resident_memory_bytes(&self) -> anyhow::Result<u64> {
         resident_bytes(
             self.0
                 .as_ref()
@@ -196,7 +201,7 @@ impl RunningRouter {
     }
 
     /// The number of sessions that the node has committed to its state group.
-    pub(super) fn committed(&self) -> anyhow::Result<u64> {
+    pub(super) fn committed_sessions(&self) -> anyhow::Result<u64> {
         let (_, observer) = self
             .0
             .as_ref()
@@ -209,7 +214,7 @@ impl RunningRouter {
     }
 
     /// Fails if the node's process has exited.
-    pub(super) fn check(&mut self) -> anyhow::Result<()> {
+    pub(super) fn check_running(&mut self) -> anyhow::Result<()> {
         if let Some((node, _)) = &mut self.0 {
             let ended = node.try_wait()?;
             ensure!(ended.is_none(), "the node exited: {}", node.log_tail(20));
@@ -241,7 +246,11 @@ impl RunningRouter {
 
     /// The difference between the sessions' packet counters and the `taken` packets received. Returns `None` for Linux,
     /// or if there are too many sessions to list.
-    pub(super) fn miscounted(&self, taken: u64, sessions: u32) -> anyhow::Result<Option<u64>> {
+    pub(super) fn packet_counter_error(
+        &self,
+        taken: u64,
+        sessions: u32,
+    ) -> anyhow::Result<Option<u64>> {
         let Some((_, observer)) = self.0.as_ref().filter(|_| sessions <= MAX_LISTED_SESSIONS)
         else {
             return Ok(None);
@@ -257,7 +266,7 @@ impl RunningRouter {
 }
 
 /// Fails unless the kernel can track `sessions` connections.
-pub(super) fn check_linux(sessions: u32) -> anyhow::Result<()> {
+pub(super) fn check_conntrack_capacity(sessions: u32) -> anyhow::Result<()> {
     let capacity = conntrack_capacity()?;
     ensure!(
         sessions <= capacity,
@@ -289,10 +298,10 @@ fn configure_linux(host: &Host, home: &Path, rules: &str) -> anyhow::Result<()> 
         host.set_sysctl(&format!("ipv6.conf.{device}.disable_ipv6"), "0")?;
     }
     host.apply(&[
-        Change::Address("lan0", net(LAN_GATEWAY, 24)),
-        Change::Address("wan0", net(WAN_ADDRESS, 24)),
-        Change::Address("lan0", net(LAN_GATEWAY_V6, 64)),
-        Change::Address("wan0", net(WAN_ADDRESS_V6, 64)),
+        NetChange::Address("lan0", net(LAN_GATEWAY, 24)),
+        NetChange::Address("wan0", net(WAN_ADDRESS, 24)),
+        NetChange::Address("lan0", net(LAN_GATEWAY_V6, 64)),
+        NetChange::Address("wan0", net(WAN_ADDRESS_V6, 64)),
     ])?;
     host.enable_forwarding()?;
     // Otherwise, frames that XDP redirects to this device would be dropped.
@@ -303,7 +312,7 @@ fn configure_linux(host: &Host, home: &Path, rules: &str) -> anyhow::Result<()> 
          table ip6 lab {{\n    chain lab {{\n        {CONNTRACK_RULE}\n    }}\n}}\n"
     );
     std::fs::write(&file, table)?;
-    let mut command = Command::new(program("nft")?);
+    let mut command = Command::new(program_path("nft")?);
     command.arg("-f").arg(&file);
     run_to_completion(host, "nft", command, &[], home)?;
     Ok(())

@@ -11,13 +11,13 @@ use comfy_table::Table;
 use runtime::Clock;
 use serde_json::{Value, json};
 
-use super::Measurement;
+use super::BenchContext;
 use super::conntrackd::{self, Conntrackd};
-use super::delay::{self, Delays};
-use super::first_packets::SetupRig;
-use super::routers::{Router, check_linux};
+use super::delay::{self, FirstPacketLatency};
+use super::first_packets::SessionSetupRig;
+use super::routers::{RouterVariant, check_conntrack_capacity};
 use crate::forwarding::check_cores;
-use crate::report::{BenchCase, Layout, json_report, print_verdicts};
+use crate::report::{BenchCase, TableFormat, json_report, print_verdicts};
 use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
@@ -48,7 +48,7 @@ pub struct SessionSetupArgs {
     pub rounds: u8,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: Layout,
+    pub table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -57,12 +57,12 @@ pub struct SessionSetupArgs {
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub(crate) fn run(args: &SessionSetupArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        perform(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
-fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
-    check_linux(args.sessions)?;
+fn run_benchmark(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+    check_conntrack_capacity(args.sessions)?;
     check_cores()?;
     crate::peer::check_programs(&[("conntrackd", "conntrackd")])?;
     let clock = Clock::start();
@@ -70,18 +70,21 @@ fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let mut rounds = Vec::new();
     for number in 1..=args.rounds {
         progress.step(&format!("round {number} of {}", args.rounds));
-        rounds.push(Round::measure(args.sessions, clock, sandbox)?);
+        rounds.push(SetupRound::measure(args.sessions, clock, sandbox)?);
     }
     progress.end();
-    args.table.print(table(&rounds));
-    let p99 = |round: &Round| round.delays.p99.unwrap_or(Duration::MAX).as_secs_f64();
+    args.table.print(results_table(&rounds));
+    let p99 = |round: &SetupRound| round.latency.p99.unwrap_or(Duration::MAX).as_secs_f64();
     let cases = [
         one_core_case(
-            median_round(&rounds, |it| it.conntrackd / it.committed)?,
+            median_round(&rounds, |it| it.conntrackd_rate / it.committed_rate)?,
             args.sessions,
         ),
-        two_processor_case(median_round(&rounds, |it| it.one / it.two)?, args.sessions),
-        latency_case(median_round(&rounds, p99)?.delays),
+        two_processor_case(
+            median_round(&rounds, |it| it.one_core_rate / it.two_core_rate)?,
+            args.sessions,
+        ),
+        latency_case(median_round(&rounds, p99)?.latency),
     ];
     let passed = print_verdicts(&cases);
     if args.json {
@@ -94,51 +97,57 @@ fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     Ok(passed)
 }
 
-/// One measurement of every variant. Rates are in sessions per second.
+/// The results of one round of the session setup benchmark, for every router variant. Rates are in sessions per second.
 #[derive(Clone, Copy, Debug)]
-struct Round {
-    delays: Delays,
-    kernel: f64,
-    conntrackd: f64,
+struct SetupRound {
+    latency: FirstPacketLatency,
+    conntrack_rate: f64,
+    conntrackd_rate: f64,
     /// Tandem's rate on one core, including the time to commit the sessions.
-    committed: f64,
-    one: f64,
-    two: f64,
+    committed_rate: f64,
+    one_core_rate: f64,
+    two_core_rate: f64,
 }
 
-impl Round {
+impl SetupRound {
     fn measure(sessions: u32, clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Self> {
-        let rate =
-            |router, cores| SetupRig::start(router, clock, sandbox)?.rate(sessions, cores, clock);
-        let conntrackd = {
-            let mut linux = SetupRig::start(Router::Linux, clock, sandbox)?;
+        let rate = |router, cores| {
+            SessionSetupRig::start(router, clock, sandbox)?
+                .measure_setup_rate(sessions, cores, clock)
+        };
+        let conntrackd_rate = {
+            let mut linux = SessionSetupRig::start(RouterVariant::Linux, clock, sandbox)?;
             let daemons = Conntrackd::start(
                 &linux.network.node,
-                &Measurement {
+                &BenchContext {
                     sandbox,
                     clock,
                     seconds: 0,
                 },
             )?;
             linux
-                .replicated_rate(sessions, clock, |_| daemons.replicated())?
+                .replicated_rate(sessions, clock, |_| daemons.replicated_sessions())?
                 .1
         };
-        let (one, committed) = SetupRig::start(Router::TandemOnOneCore, clock, sandbox)?
-            .replicated_rate(sessions, clock, |it| it.running.committed())?;
+        let (one_core_rate, committed_rate) =
+            SessionSetupRig::start(RouterVariant::TandemOnOneCore, clock, sandbox)?
+                .replicated_rate(sessions, clock, |it| it.router.committed_sessions())?;
         Ok(Self {
-            delays: delay::measure(clock, sandbox)?,
-            kernel: rate(Router::Conntrack, 1)?,
-            conntrackd,
-            committed,
-            one,
-            two: rate(Router::TandemOnTwoCores, 2)?,
+            latency: delay::measure_latency(clock, sandbox)?,
+            conntrack_rate: rate(RouterVariant::Conntrack, 1)?,
+            conntrackd_rate,
+            committed_rate,
+            one_core_rate,
+            two_core_rate: rate(RouterVariant::TandemOnTwoCores, 2)?,
         })
     }
 }
 
 /// The round with the median `cost`. For an even number of rounds, the worse of the middle two.
-fn median_round(rounds: &[Round], cost: impl Fn(&Round) -> f64) -> anyhow::Result<Round> {
+fn median_round(
+    rounds: &[SetupRound],
+    cost: impl Fn(&SetupRound) -> f64,
+) -> anyhow::Result<SetupRound> {
     let mut rounds = rounds.to_vec();
     rounds.sort_by(|one, other| cost(one).total_cmp(&cost(other)));
     rounds
@@ -147,58 +156,65 @@ fn median_round(rounds: &[Round], cost: impl Fn(&Round) -> f64) -> anyhow::Resul
         .context("no round was measured")
 }
 
-fn table(rounds: &[Round]) -> Table {
+fn results_table(rounds: &[SetupRound]) -> Table {
     let mut table = Table::new();
     let routers = [
-        Router::Conntrack,
-        Router::TandemOnOneCore,
-        Router::TandemOnTwoCores,
+        RouterVariant::Conntrack,
+        RouterVariant::TandemOnOneCore,
+        RouterVariant::TandemOnTwoCores,
     ];
-    table.set_header(routers.map(Router::name).into_iter().chain([
-        conntrackd::NAME,
+    table.set_header(routers.map(RouterVariant::name).into_iter().chain([
+        conntrackd::CONNTRACKD_LABEL,
         "Tandem, committed",
         "p99 of a first packet",
     ]));
     for round in rounds {
         let rates = [
-            round.kernel,
-            round.one,
-            round.two,
-            round.conntrackd,
-            round.committed,
+            round.conntrack_rate,
+            round.one_core_rate,
+            round.two_core_rate,
+            round.conntrackd_rate,
+            round.committed_rate,
         ]
         .map(|rate| format!("{rate:.0}/s"));
         table.add_row(
             rates
                 .into_iter()
-                .chain([format_ms(round.delays.p99.map(millis))]),
+                .chain([format_ms(round.latency.p99.map(millis))]),
         );
     }
     table
 }
 
-fn one_core_case(round: Round, sessions: u32) -> BenchCase {
+fn one_core_case(round: SetupRound, sessions: u32) -> BenchCase {
     let mut case = crate::report::ratio_case(
         "new sessions on one core",
-        &[round.committed],
-        (conntrackd::NAME, &[round.conntrackd]),
+        &[round.committed_rate],
+        (conntrackd::CONNTRACKD_LABEL, &[round.conntrackd_rate]),
         ONE_CORE_TARGET,
     );
     case.bar = format!(
         "{}, {:.2} x bare conntrack",
         case.bar,
-        round.committed / round.kernel
+        round.committed_rate / round.conntrack_rate
     );
-    case.details = json!({ "sessions": sessions, "bare_conntrack": round.kernel });
+    case.details = json!({ "sessions": sessions, "bare_conntrack": round.conntrack_rate });
     case
 }
 
-fn two_processor_case(Round { one, two, .. }: Round, sessions: u32) -> BenchCase {
-    let ratio = two / one;
+fn two_processor_case(
+    SetupRound {
+        one_core_rate,
+        two_core_rate,
+        ..
+    }: SetupRound,
+    sessions: u32,
+) -> BenchCase {
+    let ratio = two_core_rate / one_core_rate;
     BenchCase {
         name: "two session processors on two cores".to_owned(),
-        ours: Some(two),
-        peer: Some(one),
+        ours: Some(two_core_rate),
+        peer: Some(one_core_rate),
         peer_name: "Tandem, one processor on one core".to_owned(),
         ratio: Some(ratio),
         bar: format!("{ratio:.2} x as many as one opens (target {TWO_PROCESSOR_TARGET})"),
@@ -207,8 +223,8 @@ fn two_processor_case(Round { one, two, .. }: Round, sessions: u32) -> BenchCase
     }
 }
 
-fn latency_case(delays: Delays) -> BenchCase {
-    let Delays {
+fn latency_case(delays: FirstPacketLatency) -> BenchCase {
+    let FirstPacketLatency {
         max_rate,
         sent,
         lost,

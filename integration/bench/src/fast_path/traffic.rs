@@ -1,10 +1,10 @@
-//! Generates traffic for many sessions. A packet socket injects frames and an XDP program recirculates them from the far
-//! end, since a packet socket costs several times as much as the forwarding under test.
+//! Generates traffic for many sessions. A packet socket injects frames and an XDP program recirculates them from the
+//! far end, since a packet socket costs several times as much as the forwarding under test.
 //!
 //! ```text
-//! offer ──► lan0 ═══ lan0 [ router ] wan0 ═══ wan0 ──► carousel
-//!             ▲                                          │ counts and reinjects
-//!             └──────────────────────────────────────────┘
+//! FrameSource ──► lan0 ═══ lan0 [ router ] wan0 ═══ wan0 ──► Recirculator
+//!                   ▲                                          │ counts and reinjects
+//!                   └──────────────────────────────────────────┘
 //! ```
 
 use std::time::Duration;
@@ -16,21 +16,21 @@ use aya::programs::xdp::XdpMode;
 use aya::{Ebpf, include_bytes_aligned};
 use runtime::Clock;
 
-use super::datagram::{Endpoints, inside_endpoint, octets};
+use super::datagram::{Endpoints, inside_endpoint, padded_octets};
 use lab::host::Host;
 use lab::sys::{FrameSender, MAX_SEND_BATCH};
 
-static OBJECT: &[u8] = include_bytes_aligned!("../../bpf/carousel.o");
+static RECIRCULATOR_BPF: &[u8] = include_bytes_aligned!("../../bpf/carousel.o");
 
 /// The sleep between two batches when sending at a fixed rate.
 const PACING_SLEEP: Duration = Duration::from_micros(200);
 
 /// Sends prebuilt frames of many sessions in round-robin order.
 pub(crate) struct FrameSource {
-    pub(super) ends: Endpoints,
+    pub(super) endpoints: Endpoints,
     link: FrameSender,
     frames: Vec<Vec<u8>>,
-    next: usize,
+    next_frame: usize,
 }
 
 impl FrameSource {
@@ -38,21 +38,22 @@ impl FrameSource {
     /// exclude the FCS.
     pub(crate) fn new(
         host: &Host,
-        ends: Endpoints,
+        endpoints: Endpoints,
         sessions: u32,
         lengths: &[usize],
     ) -> anyhow::Result<Self> {
-        ends.check(lengths)?;
+        endpoints.check_frame_lengths(lengths)?;
         // Round up to whole batches, however few sessions there are.
         let count = sessions.next_multiple_of(u32::try_from(MAX_SEND_BATCH)?);
         let lengths = lengths.iter().cycle();
-        let frame =
-            |(number, length): (u32, &usize)| ends.datagram(number % sessions).frame(*length);
+        let frame = |(number, length): (u32, &usize)| {
+            endpoints.datagram(number % sessions).to_frame(*length)
+        };
         Ok(Self {
-            ends,
-            link: sender(host, "lan0")?,
+            endpoints,
+            link: open_frame_sender(host, "lan0")?,
             frames: (0..count).zip(lengths).map(frame).collect(),
-            next: 0,
+            next_frame: 0,
         })
     }
 
@@ -67,7 +68,7 @@ impl FrameSource {
     }
 
     /// Inserts an 802.1Q tag into every frame.
-    pub(super) fn tag(&mut self, vlan: u16) {
+    pub(super) fn add_vlan_tag(&mut self, vlan: u16) {
         for frame in &mut self.frames {
             frame.splice(
                 12..12,
@@ -78,19 +79,21 @@ impl FrameSource {
 
     /// Sends all later frames on `device` of `host`.
     pub(crate) fn set_device(&mut self, host: &Host, device: &str) -> anyhow::Result<()> {
-        self.link = sender(host, device)?;
+        self.link = open_frame_sender(host, device)?;
         Ok(())
     }
 
     /// Sends the next batch, and returns the number of frames sent.
-    pub(crate) fn send(&mut self) -> anyhow::Result<usize> {
-        let batch = self.frames.get(self.next..self.next + MAX_SEND_BATCH);
+    pub(crate) fn send_batch(&mut self) -> anyhow::Result<usize> {
+        let batch = self
+            .frames
+            .get(self.next_frame..self.next_frame + MAX_SEND_BATCH);
         // A full queue is expected under overload; the frames are skipped.
         let sent = self.link.send(batch.context("frames come in batches")?);
         let sent = sent.unwrap_or(0);
-        self.next += MAX_SEND_BATCH;
-        if self.next >= self.frames.len() {
-            self.next = 0;
+        self.next_frame += MAX_SEND_BATCH;
+        if self.next_frame >= self.frames.len() {
+            self.next_frame = 0;
         }
         Ok(sent)
     }
@@ -109,7 +112,7 @@ impl FrameSource {
             if f64::from(sent) > passed * rate {
                 std::thread::sleep(PACING_SLEEP);
             } else {
-                sent += u32::try_from(self.send()?)?;
+                sent += u32::try_from(self.send_batch()?)?;
             }
         }
         Ok(())
@@ -117,25 +120,25 @@ impl FrameSource {
 }
 
 /// Opens a socket that sends on `device` of `host`.
-pub(super) fn sender(host: &Host, device: &str) -> anyhow::Result<FrameSender> {
+pub(super) fn open_frame_sender(host: &Host, device: &str) -> anyhow::Result<FrameSender> {
     let sender = host.run(|| FrameSender::open(device))?;
     sender.context("the generator has no packet socket")
 }
 
 /// One in this many of the datagrams that end at the XDP program is passed up to its host.
-const SAMPLE_EVERY: u32 = 4_096;
+const PACKETS_PER_SAMPLE: u32 = 4_096;
 
 /// Size of the XDP program's parameters, `struct orders`.
 const PARAMETERS_BYTES: usize = 4 + 4 + 4 + 16 + 16 + 6 + 6 + 4;
-type Parameters = [u8; PARAMETERS_BYTES];
+type XdpParameters = [u8; PARAMETERS_BYTES];
 
 /// The XDP program at the sink (`bpf/carousel.c`). It counts the arriving datagrams, and drops them or reinjects them
 /// at the generator.
 pub(crate) struct Recirculator {
     /// The VLAN of reinjected frames, or 0 for no tag.
     pub(super) vlan: u16,
-    parameters: Array<MapData, Parameters>,
-    tallies: PerCpuArray<MapData, [u64; 2]>,
+    parameters: Array<MapData, XdpParameters>,
+    counters: PerCpuArray<MapData, [u64; 2]>,
     /// Keeps the program attached until it is dropped.
     _program: Ebpf,
 }
@@ -143,11 +146,11 @@ pub(crate) struct Recirculator {
 impl Recirculator {
     /// Attaches the program to `device` of `sink`. Reinjected frames are sent on `lan0` of `generator`.
     pub(crate) fn start(sink: &Host, device: &str, generator: &Host) -> anyhow::Result<Self> {
-        let mut ebpf =
-            Ebpf::load(OBJECT).context("cannot load the sink's XDP program: run as root")?;
+        let mut ebpf = Ebpf::load(RECIRCULATOR_BPF)
+            .context("cannot load the sink's XDP program: run as root")?;
         let map = |ebpf: &mut Ebpf, name| ebpf.take_map(name).context("no such map");
         let parameters = Array::try_from(map(&mut ebpf, "orders")?)?;
-        let tallies = PerCpuArray::try_from(map(&mut ebpf, "tallies")?)?;
+        let counters = PerCpuArray::try_from(map(&mut ebpf, "tallies")?)?;
         let mut start = DevMap::try_from(map(&mut ebpf, "start")?)?;
         generator.run(|| -> anyhow::Result<()> {
             let device = nix::net::if_::if_nametoindex("lan0")?;
@@ -159,7 +162,7 @@ impl Recirculator {
         sink.run(|| program.attach(device, XdpMode::Driver))??;
         let mut carousel = Self {
             parameters,
-            tallies,
+            counters,
             vlan: 0,
             _program: ebpf,
         };
@@ -168,14 +171,14 @@ impl Recirculator {
     }
 
     /// The number of datagrams received so far, per core.
-    pub(super) fn count(&self) -> anyhow::Result<Vec<u64>> {
-        let tallies = self.tallies.get(&0, 0)?;
+    pub(super) fn received_per_core(&self) -> anyhow::Result<Vec<u64>> {
+        let tallies = self.counters.get(&0, 0)?;
         Ok(tallies.iter().map(|[taken, _round]| *taken).collect())
     }
 
     /// The total number of datagrams received so far.
-    pub(super) fn total(&self) -> anyhow::Result<u64> {
-        Ok(self.count()?.iter().sum())
+    pub(super) fn total_received(&self) -> anyhow::Result<u64> {
+        Ok(self.received_per_core()?.iter().sum())
     }
 
     /// Starts reinjecting each arriving datagram as one of the next of `sessions` sessions between `ends`. Each of
@@ -189,9 +192,9 @@ impl Recirculator {
         let parts = [
             &sessions.to_ne_bytes()[..],
             &cores.to_ne_bytes(),
-            &SAMPLE_EVERY.to_ne_bytes(),
-            &octets(ends.client),
-            &octets(ends.server),
+            &PACKETS_PER_SAMPLE.to_ne_bytes(),
+            &padded_octets(ends.client),
+            &padded_octets(ends.server),
             &ends.router_mac.0,
             &ends.client_mac.0,
             &u32::from(self.vlan).to_ne_bytes(),
@@ -201,11 +204,11 @@ impl Recirculator {
 
     /// Stops reinjecting, so that arriving datagrams are counted and dropped.
     pub(super) fn stop_recirculating(&mut self) -> anyhow::Result<()> {
-        self.sample(SAMPLE_EVERY)
+        self.start_sampling(PACKETS_PER_SAMPLE)
     }
 
     /// Stops reinjecting, and passes one in `every` datagrams up to the sink's host.
-    pub(super) fn sample(&mut self, every: u32) -> anyhow::Result<()> {
+    pub(super) fn start_sampling(&mut self, every: u32) -> anyhow::Result<()> {
         self.set_parameters([0, 0, every].map(u32::to_ne_bytes).as_flattened())
     }
 

@@ -15,7 +15,7 @@ use ipnet::IpNet;
 use runtime::Clock;
 use serde_json::json;
 
-use super::report::{self, BenchCase, Layout, case, json_report};
+use super::report::{self, BenchCase, TableFormat, absolute_target_case, json_report};
 use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
@@ -45,7 +45,7 @@ pub struct FibArgs {
     pub storm: u64,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: Layout,
+    pub table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -54,23 +54,23 @@ pub struct FibArgs {
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &FibArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        compare(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
-fn compare(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+fn run_benchmark(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     progress.step("lookups: ours and those of prefix-trie");
-    let prefixes = table::prefixes(args.ipv4 as usize, args.ipv6 as usize);
-    let lookups = standalone::lookups(&prefixes, clock)?;
+    let prefixes = table::generate_prefixes(args.ipv4 as usize, args.ipv6 as usize);
+    let lookups = standalone::measure_lookup_rates(&prefixes, clock)?;
     progress.step("starting the witness and both nodes");
-    let results = pair::measure((args, &prefixes), sandbox, clock, &progress)?;
+    let results = pair::measure_pair((args, &prefixes), sandbox, clock, &progress)?;
     // Do this last: the kernel frees the routes later, on the cores of whatever runs then.
     progress.step("loading the table into the kernel");
-    let kernel = standalone::kernel_load(&prefixes, clock)?;
+    let kernel = standalone::time_kernel_load(&prefixes, clock)?;
     progress.end();
-    let cases = cases(&results, lookups, kernel.as_secs_f64());
+    let cases = bench_cases(&results, lookups, kernel.as_secs_f64());
     let mut table = Table::new();
     table.set_header(["", "Tandem", "baseline", ""]);
     for case in &cases {
@@ -97,9 +97,9 @@ fn compare(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     Ok(passed)
 }
 
-fn cases(results: &FibResults, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<BenchCase> {
+fn bench_cases(results: &FibResults, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<BenchCase> {
     let lookups = |name, (ours, theirs): (f64, f64)| {
-        case(
+        absolute_target_case(
             name,
             ours / 1e6,
             Some(("prefix-trie", theirs / 1e6)),
@@ -118,19 +118,19 @@ fn cases(results: &FibResults, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<
     let [middle, end] = results.storm_memory_mib;
     let is_calm = storm_p99_ms <= 2.0 * calm_p99_ms && end * 100 <= middle * 105;
     vec![
-        case(
+        absolute_target_case(
             "loaded, s",
             loaded_s,
             Some(("Linux, by netlink", kernel_s)),
             ("under 15", loaded_s < 15.0),
         ),
-        case(
+        absolute_target_case(
             "on the standby, s",
             copied_s,
             None,
             ("under 20", copied_s < 20.0),
         ),
-        case(
+        absolute_target_case(
             "updates, k/s",
             updates_per_s / 1e3,
             None,
@@ -139,14 +139,14 @@ fn cases(results: &FibResults, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<
         lookups("IPv4 lookups, M/s", v4),
         lookups("IPv6 lookups, M/s", v6),
         // Allow 1 %, because a sender that keeps to the rate finishes slightly after its last flap.
-        case(
+        absolute_target_case(
             "changes in the storm, k/s",
             results.storm_per_s / 1e3,
             None,
             ("all 200 are taken", results.storm_per_s >= 198e3),
         ),
-        case("probes lost", lost.into(), None, ("none", lost == 0)),
-        case(
+        absolute_target_case("probes lost", lost.into(), None, ("none", lost == 0)),
+        absolute_target_case(
             "p99 of the probe in the storm, ms",
             storm_p99_ms,
             Some(("without flaps", calm_p99_ms)),
@@ -159,7 +159,7 @@ fn cases(results: &FibResults, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<
 }
 
 /// The address of `host` on the lab's WAN, in the family of `prefix`.
-fn gateway(prefix: IpNet, host: u8) -> IpAddr {
+fn wan_next_hop(prefix: IpNet, host: u8) -> IpAddr {
     match prefix {
         IpNet::V4(_) => [203, 0, 113, host].into(),
         IpNet::V6(_) => Ipv6Addr::new(0x2001, 0xdb8, 2, 0, 0, 0, 0, host.into()).into(),

@@ -12,23 +12,23 @@ use serde::Serialize;
 use types::{Giid, Instant};
 use wire::fpm::Message;
 
-use super::{FibArgs, gateway, per_second};
+use super::{FibArgs, per_second, wan_next_hop};
 use lab::cluster::{Cluster, Member, MemberFile};
 use lab::demo::Deployment;
 use lab::demo::testbed::Testbed;
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::{PairWitness, Side, SiteOptions, files};
+use lab::topology::{PairNetwork, Side, SiteOptions, files};
 use lab::traffic::{EchoServer, UdpProbe, unix_nanos};
-use lab::zebra::{Zebra, frames, route, without_frr};
+use lab::zebra::{MockZebra, bgp_route_message, config_without_frr, encode_fpm_frames};
 
 const ECHO_PORT: u16 = 7;
 /// Interval between two queries of a node. Each query starts a process.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time allowed for a node to install the whole table.
-const TIMEOUT: Duration = Duration::from_mins(2);
-/// Number of routes that flap. `FLAP_HALF_PERIOD` is the time between a withdrawal and the next announcement.
+const TABLE_INSTALL_TIMEOUT: Duration = Duration::from_mins(2);
+/// Number of routes that flap during the route flap storm.
 const FLAPPING_ROUTES: usize = 10_000;
 const FLAP_HALF_PERIOD: Duration = Duration::from_millis(50);
 /// How long the probe's baseline latency is measured, without route flaps.
@@ -37,7 +37,7 @@ const BASELINE_TIME: Duration = Duration::from_secs(10);
 /// The results of the FIB measurements on a pair.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct FibResults {
-    /// Time until the active node has installed all routes. `copied_s` is the same for the standby.
+    /// Seconds until the active node has installed all routes.
     pub(super) loaded_s: f64,
     pub(super) copied_s: f64,
     /// The memory growth of the active node and of the standby.
@@ -54,57 +54,57 @@ pub(super) struct FibResults {
     pub(super) storm_memory_mib: [u64; 2],
 }
 
-struct Run<'a> {
+struct FibBenchRun<'a> {
     cluster: Cluster,
     active: Side,
-    zebra: Zebra,
+    zebra: MockZebra,
     probe: UdpProbe,
     clock: Clock,
     progress: &'a Progress,
 }
 
-pub(super) fn measure(
+pub(super) fn measure_pair(
     (args, prefixes): (&FibArgs, &[IpNet]),
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
 ) -> Result<FibResults> {
-    let mut testbed = start(sandbox, clock)?;
+    let mut testbed = start_cluster(sandbox, clock)?;
     let active = testbed.wait_until_ready(progress)?;
     let network = testbed.cluster.network();
     network.enable_xdp_redirect()?;
     let _server = EchoServer::start(&network.server, ECHO_PORT)?;
-    let mut run = Run {
+    let mut run = FibBenchRun {
         probe: UdpProbe::start(
             &network.client,
             (SERVER, ECHO_PORT).into(),
             Duration::from_millis(1),
         )?,
-        zebra: Zebra::connect(testbed.cluster.process_id(Member::Node(active))?)?,
+        zebra: MockZebra::connect(testbed.cluster.process_id(Member::Node(active))?)?,
         cluster: testbed.cluster,
         active,
         clock,
         progress,
     };
     let mut results = FibResults::default();
-    let before = run.memory()?;
+    let before = run.memory_mib()?;
     progress.step("loading the table over FPM");
-    let ([loaded, copied], lost) = run.load(prefixes, 11)?;
+    let ([loaded, copied], lost) = run.announce_routes(prefixes, 11)?;
     (results.loaded_s, results.copied_s) = (loaded.as_secs_f64(), copied.as_secs_f64());
-    let ([active, standby], [was_active, was_standby]) = (run.memory()?, before);
+    let ([active, standby], [was_active, was_standby]) = (run.memory_mib()?, before);
     results.memory_mib = [
         active.saturating_sub(was_active),
         standby.saturating_sub(was_standby),
     ];
     progress.step("changing the next hop of every route");
-    let ([changed, _], lost_again) = run.load(prefixes, 12)?;
+    let ([changed, _], lost_again) = run.announce_routes(prefixes, 12)?;
     results.updates_per_s = per_second(prefixes.len(), changed);
     results.lost_in_load = lost + lost_again;
-    run.storm(prefixes, Duration::from_secs(args.storm), &mut results)?;
+    run.measure_flap_storm(prefixes, Duration::from_secs(args.storm), &mut results)?;
     Ok(results)
 }
 
-fn start(sandbox: &Sandbox, clock: Clock) -> Result<Testbed> {
+fn start_cluster(sandbox: &Sandbox, clock: Clock) -> Result<Testbed> {
     // Use a long advertisement interval: failover is not measured, and both cores will be busy.
     let options = SiteOptions {
         advertisement_ms: 200,
@@ -113,14 +113,14 @@ fn start(sandbox: &Sandbox, clock: Clock) -> Result<Testbed> {
     let files = |member: Member, home: &std::path::Path| {
         let edit = |MemberFile { name, text }| MemberFile {
             name,
-            text: without_frr(name, &text),
+            text: config_without_frr(name, &text),
         };
-        files::files(member, home, options)
+        files::member_files(member, home, options)
             .into_iter()
             .map(edit)
             .collect()
     };
-    let network = PairWitness::build()?;
+    let network = PairNetwork::build()?;
     let mut cluster = Cluster::prepare(network, sandbox.program(), sandbox.directory(), files)?;
     for member in Member::ALL {
         cluster.start(member)?;
@@ -129,17 +129,17 @@ fn start(sandbox: &Sandbox, clock: Clock) -> Result<Testbed> {
         cluster,
         clock,
         deployment: Deployment::DualNode,
-        takeovers: 0,
+        last_takeover_count: 0,
     })
 }
 
-impl Run<'_> {
+impl FibBenchRun<'_> {
     /// Announces all routes with the next hop `host`. Returns the time until each node had them, and the number of lost
     /// probes.
-    fn load(&mut self, prefixes: &[IpNet], host: u8) -> Result<([Duration; 2], u64)> {
+    fn announce_routes(&mut self, prefixes: &[IpNet], host: u8) -> Result<([Duration; 2], u64)> {
         let (frames, checksum) = (
             self.announcement_frames(prefixes, host),
-            checksum(prefixes, host),
+            expected_fib_checksum(prefixes, host),
         );
         let (started, from) = (self.clock.now(), unix_nanos());
         self.zebra.stream.write_all(&frames)?;
@@ -147,7 +147,7 @@ impl Run<'_> {
         Ok((times, self.probe_stats(from).1))
     }
 
-    fn storm(
+    fn measure_flap_storm(
         &mut self,
         prefixes: &[IpNet],
         time: Duration,
@@ -163,7 +163,7 @@ impl Run<'_> {
             .iter()
             .step_by((prefixes.len() / FLAPPING_ROUTES).max(1));
         let flapping: Vec<_> = flapping.take(FLAPPING_ROUTES).copied().collect();
-        let gone = frames(flapping.iter().copied().map(Message::Withdrawal));
+        let gone = encode_fpm_frames(flapping.iter().copied().map(Message::Withdrawal));
         let halves = [gone, self.announcement_frames(&flapping, 12)];
         let (started, from, mut count) = (self.clock.now(), unix_nanos(), 0);
         for (part, memory) in (1..).zip(&mut results.storm_memory_mib) {
@@ -171,21 +171,23 @@ impl Run<'_> {
                 for half in &halves {
                     self.zebra.stream.write_all(half)?;
                     count += 1;
-                    std::thread::sleep(self.clock.until(started + FLAP_HALF_PERIOD * count));
+                    std::thread::sleep(self.clock.time_until(started + FLAP_HALF_PERIOD * count));
                 }
             }
-            *memory = self.memory()?.iter().sum();
+            *memory = self.memory_mib()?.iter().sum();
         }
         results.storm_per_s =
             per_second(flapping.len(), (self.clock.now() - started) / count.max(1));
         (results.storm_p99_ms, results.lost_in_storm) = self.probe_stats(from);
-        self.wait_for_routes(&checksum(prefixes, 12), self.clock.now())
+        self.wait_for_routes(&expected_fib_checksum(prefixes, 12), self.clock.now())
             .map(drop)
     }
 
     fn announcement_frames(&self, prefixes: &[IpNet], host: u8) -> Vec<u8> {
         let prefixes = prefixes.iter();
-        frames(prefixes.map(|prefix| route(*prefix, self.zebra.wan, gateway(*prefix, host))))
+        encode_fpm_frames(prefixes.map(|prefix| {
+            bgp_route_message(*prefix, self.zebra.wan_ifindex, wan_next_hop(*prefix, host))
+        }))
     }
 
     /// Waits until the FIBs of the active node and the standby have `checksum`, and returns each one's time since
@@ -207,7 +209,7 @@ impl Run<'_> {
                     break;
                 }
                 ensure!(
-                    *time < TIMEOUT,
+                    *time < TABLE_INSTALL_TIMEOUT,
                     "node {} did not install the routes in time: {fib}",
                     side.name()
                 );
@@ -223,24 +225,27 @@ impl Run<'_> {
         // Wait for the last replies.
         std::thread::sleep(POLL_INTERVAL * 5);
         let timeline = self.probe.timeline();
-        let times = timeline.round_trips(from, to);
+        let times = timeline.round_trips_ms(from, to);
         let p99 = times.get(times.len() * 99 / 100).copied();
-        (p99.unwrap_or(f64::INFINITY), timeline.window(from, to).lost)
+        (
+            p99.unwrap_or(f64::INFINITY),
+            timeline.report_between(from, to).lost,
+        )
     }
 
     /// The memory use of the active node and of the standby, in MiB.
-    fn memory(&self) -> Result<[u64; 2]> {
-        let [active, standby] =
-            [self.active, self.active.other()].map(|side| self.cluster.memory(Member::Node(side)));
+    fn memory_mib(&self) -> Result<[u64; 2]> {
+        let [active, standby] = [self.active, self.active.other()]
+            .map(|side| self.cluster.memory_bytes(Member::Node(side)));
         Ok([active? >> 20, standby? >> 20])
     }
 }
 
 /// The FIB checksum of a node that has `prefixes` with the next hop `host` on its WAN.
-fn checksum(prefixes: &[IpNet], host: u8) -> String {
+fn expected_fib_checksum(prefixes: &[IpNet], host: u8) -> String {
     let mut fib = Fib::default();
     for prefix in prefixes {
-        let target = Target::hop(Giid(2), Some(gateway(*prefix, host)));
+        let target = Target::single_hop(Giid(2), Some(wan_next_hop(*prefix, host)));
         fib.set(*prefix, Some(Arc::new(Path::new(Origin::Bgp, 20, target))));
     }
     format!("{:016x}", fib.checksum())

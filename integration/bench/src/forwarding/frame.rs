@@ -13,7 +13,7 @@ const PAYLOAD_BYTES: usize = FRAME_BYTES - 14 - 20 - 8;
 
 /// The addresses and TTL of a frame on one link.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Hop {
+pub(crate) struct FrameHeaders {
     pub(crate) source_mac: MacAddr,
     pub(crate) target_mac: MacAddr,
     pub(crate) source: SocketAddrV4,
@@ -21,18 +21,18 @@ pub(crate) struct Hop {
     pub(crate) ttl: u8,
 }
 
-/// Identifies a frame, and is carried in its payload.
+/// The session index and sequence number that identify a benchmark frame, carried in its payload.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Label {
+pub(crate) struct FrameLabel {
     /// The session's index.
     pub(crate) session: u16,
     /// The frame's sequence number within the session.
     pub(crate) sequence: u64,
 }
 
-impl Label {
+impl FrameLabel {
     /// Encodes the payload: session, sequence number, and eight bytes derived from both.
-    fn payload(self) -> [u8; PAYLOAD_BYTES] {
+    fn to_payload(self) -> [u8; PAYLOAD_BYTES] {
         let mixed =
             (u64::from(self.session) << 48 ^ self.sequence).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut payload = [0; PAYLOAD_BYTES];
@@ -49,7 +49,7 @@ impl Label {
     }
 
     /// Reads the label from a received frame, without validating the rest of the frame.
-    pub(crate) fn read(frame: &[u8]) -> Option<Self> {
+    pub(crate) fn from_frame(frame: &[u8]) -> Option<Self> {
         let (_, payload) = frame.split_last_chunk::<PAYLOAD_BYTES>()?;
         let (session, rest) = payload.split_first_chunk()?;
         let sequence = rest.first_chunk()?;
@@ -61,9 +61,9 @@ impl Label {
 }
 
 /// Builds the frame for `hop` and `label`, with valid checksums.
-pub(crate) fn build(hop: &Hop, label: Label) -> [u8; FRAME_BYTES] {
+pub(crate) fn build_frame(hop: &FrameHeaders, label: FrameLabel) -> [u8; FRAME_BYTES] {
     let (source, target) = (*hop.source.ip(), *hop.target.ip());
-    let payload = label.payload();
+    let payload = label.to_payload();
     let length = u16::try_from(PAYLOAD_BYTES + 8).unwrap_or(0);
     let ports = [
         hop.source.port().to_be_bytes(),
@@ -103,7 +103,7 @@ pub(crate) fn build(hop: &Hop, label: Label) -> [u8; FRAME_BYTES] {
         &hop.target_mac.0,
         hop.source_mac.0.as_slice(),
         &[0x08, 0x00],
-        &header(Sum::new().bytes(&header(0)).checksum()),
+        &header(Sum::new().add_bytes(&header(0)).checksum()),
         &message(checksum),
     ]
     .concat();
@@ -117,34 +117,34 @@ mod tests {
 
     #[test]
     fn built_frame_parses_with_valid_checksums_and_its_label() {
-        let hop = Hop {
+        let hop = FrameHeaders {
             source_mac: MacAddr([2, 0, 0, 0, 0, 1]),
             target_mac: MacAddr([2, 0, 0, 0, 0, 2]),
             source: "192.0.2.100:10001".parse().unwrap(),
             target: "203.0.113.10:7".parse().unwrap(),
             ttl: 64,
         };
-        let label = Label {
+        let label = FrameLabel {
             session: 77,
             sequence: 0x0102_0304_0506_0708,
         };
 
-        let frame = build(&hop, label);
+        let frame = build_frame(&hop, label);
 
-        assert_eq!(Label::read(&frame), Some(label));
+        assert_eq!(FrameLabel::from_frame(&frame), Some(label));
         let parsed = wire::packet::parse(&frame);
         assert!(
             matches!(parsed, Ok(wire::packet::Frame::Ip(_))),
             "{parsed:?}"
         );
         let (header, message) = (&frame[14..34], &frame[34..]);
-        assert!(Sum::new().bytes(header).is_intact());
+        assert!(Sum::new().add_bytes(header).is_intact());
         let ends = (*hop.source.ip(), *hop.target.ip());
         let length = u32::try_from(message.len()).unwrap();
         assert!(
             Sum::new()
-                .pseudo_v4(ends, Protocol::UDP, length)
-                .bytes(message)
+                .add_pseudo_v4(ends, Protocol::UDP, length)
+                .add_bytes(message)
                 .is_intact()
         );
     }
@@ -152,20 +152,20 @@ mod tests {
     #[test]
     fn udp_checksum_field_is_never_zero() {
         let target = "203.0.113.10:7".parse().unwrap();
-        let label = Label {
+        let label = FrameLabel {
             session: 0,
             sequence: 0,
         };
         // One of the source ports gives a computed checksum of zero.
         for port in 0..=u16::MAX {
-            let hop = Hop {
+            let hop = FrameHeaders {
                 source_mac: MacAddr::ZERO,
                 target_mac: MacAddr::ZERO,
                 source: SocketAddrV4::new("203.0.113.1".parse().unwrap(), port),
                 target,
                 ttl: 63,
             };
-            assert_ne!(build(&hop, label)[40..42], [0, 0], "port {port}");
+            assert_ne!(build_frame(&hop, label)[40..42], [0, 0], "port {port}");
         }
     }
 }

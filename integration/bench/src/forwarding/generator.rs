@@ -6,14 +6,14 @@ use std::thread::JoinHandle;
 
 use anyhow::Context as _;
 
-use super::frame::{FRAME_BYTES, Label, build};
-use super::session::Sessions;
+use super::frame::{FRAME_BYTES, FrameLabel, build_frame};
+use super::session::EstablishedSessions;
 use lab::host::Host;
 use lab::netns::NamespaceError;
 use lab::sys::{FrameSender, MAX_SEND_BATCH};
 
 /// Number of distinct frames per session.
-const SEQUENCES: u64 = 64;
+const FRAMES_PER_SESSION: u64 = 64;
 
 /// A running thread that sends the benchmark frames.
 #[derive(Debug)]
@@ -24,24 +24,28 @@ pub(super) struct Generator {
 }
 
 impl Generator {
-    pub(super) fn start(host: &Host, sessions: &Sessions) -> anyhow::Result<Self> {
+    pub(super) fn start(host: &Host, sessions: &EstablishedSessions) -> anyhow::Result<Self> {
         // Neighbouring frames belong to different sessions, as they would on a real link.
-        let ring: Vec<_> = (0..SEQUENCES)
+        let ring: Vec<_> = (0..FRAMES_PER_SESSION)
             .flat_map(|sequence| {
                 (0..)
-                    .zip(&sessions.hops)
-                    .map(move |(session, (hop, _))| build(hop, Label { session, sequence }))
+                    .zip(&sessions.headers)
+                    .map(move |(session, (hop, _))| {
+                        build_frame(hop, FrameLabel { session, sequence })
+                    })
             })
             .collect();
         let sent = Arc::<AtomicU64>::default();
         let stop = Arc::<AtomicBool>::default();
         let (count, flag) = (Arc::clone(&sent), Arc::clone(&stop));
-        let thread = host.thread("generator", move || send(&ring, &count, &flag))?;
+        let thread = host.spawn_thread("generator", move || {
+            send_until_stopped(&ring, &count, &flag)
+        })?;
         Ok(Self { sent, stop, thread })
     }
 
     /// The number of frames that the link has accepted.
-    pub(super) fn sent(&self) -> u64 {
+    pub(super) fn frames_sent(&self) -> u64 {
         self.sent.load(Ordering::Relaxed)
     }
 
@@ -54,7 +58,11 @@ impl Generator {
     }
 }
 
-fn send(ring: &[[u8; FRAME_BYTES]], sent: &AtomicU64, stop: &AtomicBool) -> anyhow::Result<()> {
+fn send_until_stopped(
+    ring: &[[u8; FRAME_BYTES]],
+    sent: &AtomicU64,
+    stop: &AtomicBool,
+) -> anyhow::Result<()> {
     let link = FrameSender::open("lan0").context("the generator has no packet socket")?;
     for batch in ring.chunks(MAX_SEND_BATCH).cycle() {
         if stop.load(Ordering::Relaxed) {

@@ -24,8 +24,8 @@ use nix::unistd::Pid;
 use runtime::Clock;
 use serde_json::json;
 
-use super::fast_path::Traffic;
-use super::report::{BenchCase, Layout, json_report};
+use super::fast_path::TrafficProfile;
+use super::report::{BenchCase, TableFormat, json_report};
 use generator::Generator;
 use lab::failure::OutputFormat;
 use lab::host::Host;
@@ -34,7 +34,7 @@ use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::{SingleNodeNetwork, single};
 use sink::Sink;
-pub(super) use sink::receiver;
+pub(super) use sink::open_sampling_socket;
 
 /// The target forwarding rate of the packet-socket path on one core.
 const TARGET_PPS: f64 = 150_000.0;
@@ -43,10 +43,10 @@ const MIN_OVERLOAD_RATIO: f64 = 1.1;
 /// Maximum number of sessions with `--port`, where each session has its own socket.
 const MAX_SOCKET_SESSIONS: u32 = 4096;
 /// Initial period that is not measured, while caches warm up and queues fill.
-const WARM_UP: Duration = Duration::from_millis(500);
-/// The generator's and the sink's core.
+const WARM_UP_TIME: Duration = Duration::from_millis(500);
+/// The CPU core on which the traffic generator and the sink run.
 pub(super) const LAB_CORE: usize = 0;
-/// The node's core.
+/// The CPU core on which the node under test runs.
 pub(super) const NODE_CORE: usize = 1;
 
 /// Options of `tandem lab bench forwarding`.
@@ -65,7 +65,7 @@ Examples:
 pub struct ForwardingArgs {
     /// Disable the fast path and use this packet I/O backend.
     #[arg(long, value_enum)]
-    pub port: Option<Port>,
+    pub port: Option<IoBackend>,
     /// Session counts to measure in turn. With --port, only the first is used.
     #[arg(long, value_name = "N", value_delimiter = ',', default_values_t = [128, 100_000, 1_000_000], value_parser = clap::value_parser!(u32).range(1..=4_000_000))]
     pub sessions: Vec<u32>,
@@ -90,13 +90,13 @@ pub struct ForwardingArgs {
     pub families: Vec<Family>,
     /// XDP mode. The targets are set for native mode.
     #[arg(long, value_enum, default_value = "driver", conflicts_with = "port")]
-    pub xdp: Xdp,
+    pub xdp: XdpAttachMode,
     /// Measurement duration.
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub seconds: u8,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: Layout,
+    pub table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -104,7 +104,7 @@ pub struct ForwardingArgs {
 
 /// Packet I/O backend.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Port {
+pub enum IoBackend {
     /// Packet sockets with batched system calls.
     Raw,
     /// The pnet library's sockets.
@@ -113,7 +113,7 @@ pub enum Port {
 
 /// XDP attach mode.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Xdp {
+pub enum XdpAttachMode {
     /// Native XDP.
     Driver,
     /// Generic XDP, as used when the driver lacks XDP support.
@@ -170,11 +170,11 @@ impl ForwardingArgs {
     }
 
     /// All requested combinations of address family and frame size.
-    pub(super) fn traffic(&self) -> impl Iterator<Item = Traffic> + '_ {
+    pub(super) fn traffic_profiles(&self) -> impl Iterator<Item = TrafficProfile> + '_ {
         let families = self.families.iter().copied();
         families.flat_map(|family| {
             let frames = self.frames.iter().copied();
-            frames.map(move |frames| Traffic { family, frames })
+            frames.map(move |frames| TrafficProfile { family, frames })
         })
     }
 
@@ -193,7 +193,7 @@ impl ForwardingArgs {
     }
 }
 
-impl Port {
+impl IoBackend {
     const fn name(self) -> &'static str {
         match self {
             Self::Raw => "raw",
@@ -207,8 +207,8 @@ impl Port {
 struct SlowPathResult {
     offered_pps: f64,
     forwarded_pps: f64,
-    sampled: u64,
-    wrong: u64,
+    frames_checked: u64,
+    frames_wrong: u64,
 }
 
 /// Runs the benchmark. Must be called before the process starts any thread.
@@ -216,12 +216,16 @@ pub fn run(args: &ForwardingArgs) -> ExitCode {
     match args.port {
         None => super::fast_path::run(args),
         Some(port) => sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-            perform(args, port, sandbox)
+            run_slow_path_bench(args, port, sandbox)
         }),
     }
 }
 
-fn perform(args: &ForwardingArgs, port: Port, sandbox: &Sandbox) -> anyhow::Result<bool> {
+fn run_slow_path_bench(
+    args: &ForwardingArgs,
+    port: IoBackend,
+    sandbox: &Sandbox,
+) -> anyhow::Result<bool> {
     let session_count = args.slow_path_sessions()?;
     check_cores()?;
     let clock = Clock::start();
@@ -233,15 +237,15 @@ fn perform(args: &ForwardingArgs, port: Port, sandbox: &Sandbox) -> anyhow::Resu
     progress.step(&format!(
         "opening {session_count} UDP sessions through the NAT"
     ));
-    let sessions = session::open(&network, session_count, clock, || {
+    let sessions = session::establish_sessions(&network, session_count, clock, || {
         let ended = node.try_wait()?;
         ensure!(ended.is_none(), "the node exited: {}", node.log_tail(20));
         Ok(())
     })?;
     progress.step(&format!("offering 64-byte frames for {} s", args.seconds));
-    let result = measure(&network, &sessions, args, clock)?;
+    let result = measure_slow_path(&network, &sessions, args, clock)?;
     progress.end();
-    Ok(report(args, port, result))
+    Ok(print_report(args, port, result))
 }
 
 /// Starts a node on `cores` with `processors` session processors. `port` and `fast_path` are values for `node.toml`,
@@ -259,7 +263,7 @@ pub(super) fn start_node(
         std::fs::remove_dir_all(&home)?;
     }
     std::fs::create_dir_all(&home)?;
-    for file in single::files(&home, port, fast_path, processors) {
+    for file in single::node_files(&home, port, fast_path, processors) {
         let more = if file.name == "site.conf" { more } else { "" };
         std::fs::write(home.join(file.name), file.text + more)?;
     }
@@ -271,12 +275,12 @@ pub(super) fn start_node(
     // The process inherits the cores from this thread, and each of its threads from it.
     set_affinity(Pid::from_raw(0), cores)?;
     let node = Process::start(host, "a", command, &home.join("log"));
-    pin(LAB_CORE)?;
+    pin_to_core(LAB_CORE)?;
     Ok(node?)
 }
 
 /// Pins the calling thread, and the threads and processes that it starts later, to `core`.
-pub(super) fn pin(core: usize) -> anyhow::Result<()> {
+pub(super) fn pin_to_core(core: usize) -> anyhow::Result<()> {
     set_affinity(Pid::from_raw(0), &[core])
 }
 
@@ -299,41 +303,42 @@ pub(super) fn check_cores() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn measure(
+fn measure_slow_path(
     network: &SingleNodeNetwork,
-    sessions: &session::Sessions,
+    sessions: &session::EstablishedSessions,
     args: &ForwardingArgs,
     clock: Clock,
 ) -> anyhow::Result<SlowPathResult> {
     let sink = Sink::start(&network.sink, sessions)?;
     let generator = Generator::start(&network.generator, sessions)?;
-    std::thread::sleep(WARM_UP);
+    std::thread::sleep(WARM_UP_TIME);
     let started = clock.now();
-    let (offered_before, arrived_before) = (generator.sent(), sink.arrived()?);
+    let (offered_before, arrived_before) = (generator.frames_sent(), sink.frames_arrived()?);
     std::thread::sleep(Duration::from_secs(args.seconds.into()));
-    let (offered, arrived) = (generator.sent(), sink.arrived()?);
+    let (offered, arrived) = (generator.frames_sent(), sink.frames_arrived()?);
     let seconds = clock.now().saturating_since(started).as_secs_f64();
     generator.stop()?;
-    let (sampled, wrong) = sink.stop()?;
+    let (frames_checked, frames_wrong) = sink.stop()?;
     let rate = |packets: u64| f64::from(u32::try_from(packets).unwrap_or(u32::MAX)) / seconds;
     Ok(SlowPathResult {
         offered_pps: rate(offered - offered_before),
         forwarded_pps: rate(arrived - arrived_before),
-        sampled,
-        wrong,
+        frames_checked,
+        frames_wrong,
     })
 }
 
-fn report(args: &ForwardingArgs, port: Port, result: SlowPathResult) -> bool {
+fn print_report(args: &ForwardingArgs, port: IoBackend, result: SlowPathResult) -> bool {
     let SlowPathResult {
         offered_pps,
         forwarded_pps,
-        sampled,
-        wrong,
+        frames_checked,
+        frames_wrong,
     } = result;
     // A node that keeps up with the offered load has not shown its maximum rate.
     let is_saturated = offered_pps >= MIN_OVERLOAD_RATIO * forwarded_pps;
-    let pass = forwarded_pps >= TARGET_PPS && wrong == 0 && sampled > 0 && is_saturated;
+    let pass =
+        forwarded_pps >= TARGET_PPS && frames_wrong == 0 && frames_checked > 0 && is_saturated;
     let mut table = Table::new();
     table.set_header([
         "port",
@@ -348,8 +353,8 @@ fn report(args: &ForwardingArgs, port: Port, result: SlowPathResult) -> bool {
         format!("{:.0} kpps", offered_pps / 1e3),
         format!("{:.1} kpps", forwarded_pps / 1e3),
         format!("{:.2} us", 1e6 / forwarded_pps),
-        sampled.to_string(),
-        wrong.to_string(),
+        frames_checked.to_string(),
+        frames_wrong.to_string(),
     ]);
     args.table.print(table);
     println!(
@@ -370,7 +375,7 @@ fn report(args: &ForwardingArgs, port: Port, result: SlowPathResult) -> bool {
             ratio: Some(forwarded_pps / TARGET_PPS),
             bar: format!("ours >= {TARGET_PPS}"),
             pass: Some(pass),
-            details: json!({ "offered_pps": offered_pps, "compared": sampled, "wrong": wrong }),
+            details: json!({ "offered_pps": offered_pps, "compared": frames_checked, "wrong": frames_wrong }),
         };
         println!(
             "{}",

@@ -15,28 +15,28 @@ use lab::demo::testbed::Testbed;
 use lab::operator::{CommitOutcome, Operator};
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
-use lab::topology::{PairWitness, Side, SiteOptions, files};
+use lab::topology::{PairNetwork, Side, SiteOptions, files};
 
-const ROUNDS: u32 = 10;
-const TIMEOUT: Duration = Duration::from_secs(30);
+const COMMIT_ROUNDS: u32 = 10;
+const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) fn measure(
+pub(super) fn measure_commit_times(
     lines: u32,
     services: u32,
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
 ) -> Result<Vec<BenchCase>> {
-    let testbed = start(sandbox, clock, progress)?;
+    let testbed = start_cluster(sandbox, clock, progress)?;
     let operators = Side::BOTH.map(|side| testbed.cluster.operator(side));
     let (site, file) = (
-        testbed.cluster.operator(Side::A).config()?,
+        testbed.cluster.operator(Side::A).running_config()?,
         sandbox.directory().join("large.conf"),
     );
     progress.step("validations and commits, at each node in turn");
     let (mut validations, mut commits) = (Vec::new(), Vec::new());
     let since = |started| (clock.now() - started).as_secs_f64() * 1e3;
-    for (round, operator) in (0..ROUNDS).zip(operators.iter().cycle()) {
+    for (round, operator) in (0..COMMIT_ROUNDS).zip(operators.iter().cycle()) {
         std::fs::write(&file, large_config(&site.text, lines, round)?)?;
         let started = clock.now();
         operator.validate(&file)?;
@@ -49,9 +49,9 @@ pub(super) fn measure(
             bail!("commit {round} was rejected");
         };
         for node in &operators {
-            while node.config()?.revision < revision {
+            while node.running_config()?.revision < revision {
                 ensure!(
-                    clock.now() - started < TIMEOUT,
+                    clock.now() - started < APPLY_TIMEOUT,
                     "a node does not run revision {revision}"
                 );
             }
@@ -63,7 +63,7 @@ pub(super) fn measure(
     let edits = one_line_commits(&operators, &file, clock)?;
     Ok(vec![
         worst_case(
-            &format!("{lines} lines checked by both nodes, worst of {ROUNDS}, ms"),
+            &format!("{lines} lines checked by both nodes, worst of {COMMIT_ROUNDS}, ms"),
             &validations,
             300.0,
         ),
@@ -98,15 +98,15 @@ fn large_config(site: &str, lines: u32, round: u32) -> Result<String> {
     Ok(text)
 }
 
-fn start(sandbox: &Sandbox, clock: Clock, progress: &Progress) -> Result<Testbed> {
+fn start_cluster(sandbox: &Sandbox, clock: Clock, progress: &Progress) -> Result<Testbed> {
     progress.step("starting the witness and both nodes");
     let options = SiteOptions {
         advertisement_ms: 200,
         ..SiteOptions::default()
     };
-    let files = |member: Member, home: &Path| files::files(member, home, options);
+    let files = |member: Member, home: &Path| files::member_files(member, home, options);
     let mut cluster = Cluster::prepare(
-        PairWitness::build()?,
+        PairNetwork::build()?,
         sandbox.program(),
         sandbox.directory(),
         files,
@@ -118,7 +118,7 @@ fn start(sandbox: &Sandbox, clock: Clock, progress: &Progress) -> Result<Testbed
         cluster,
         clock,
         deployment: Deployment::DualNode,
-        takeovers: 0,
+        last_takeover_count: 0,
     };
     testbed.wait_until_ready(progress)?;
     Ok(testbed)
@@ -127,23 +127,23 @@ fn start(sandbox: &Sandbox, clock: Clock, progress: &Progress) -> Result<Testbed
 /// Commits `file`, then times shells that change one line each, from their start until both nodes have applied it.
 fn one_line_commits(operators: &[Operator; 2], file: &Path, clock: Clock) -> Result<Vec<f64>> {
     let [first, _] = operators;
-    let outcome = first.commit(file, first.config()?.revision)?;
+    let outcome = first.commit(file, first.running_config()?.revision)?;
     let CommitOutcome::Committed { mut revision, .. } = outcome else {
         bail!("the services were not committed: {outcome:?}")
     };
     let mut times_ms = Vec::new();
-    for (round, operator) in (0..ROUNDS).zip(operators.iter().cycle()) {
+    for (round, operator) in (0..COMMIT_ROUNDS).zip(operators.iter().cycle()) {
         let line = format!("config authority service s0 address 198.51.100.{round}/32");
         let started = clock.now();
-        operator.shell(&[&line, "commit"])?;
+        operator.run_shell(&[&line, "commit"])?;
         let mut applied = clock.now();
         revision += 1;
         for node in operators {
             // The shell waits for both nodes, unless they are overloaded.
-            while node.config()?.revision < revision {
+            while node.running_config()?.revision < revision {
                 applied = clock.now();
                 ensure!(
-                    applied - started < TIMEOUT,
+                    applied - started < APPLY_TIMEOUT,
                     "a node does not run revision {revision}"
                 );
             }

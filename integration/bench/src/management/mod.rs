@@ -11,7 +11,7 @@ use comfy_table::Table;
 use runtime::Clock;
 use serde_json::Value;
 
-use super::report::{self, Layout, json_report};
+use super::report::{self, TableFormat, json_report};
 use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
@@ -43,7 +43,7 @@ pub struct ManagementArgs {
     pub disk: PathBuf,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: Layout,
+    pub table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -52,19 +52,20 @@ pub struct ManagementArgs {
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &ManagementArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        measure(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
-fn measure(args: &ManagementArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+fn run_benchmark(args: &ManagementArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let mut cases = commits::measure(args.lines, args.services, sandbox, clock, &progress)?;
+    let mut cases =
+        commits::measure_commit_times(args.lines, args.services, sandbox, clock, &progress)?;
     let directory = args
         .disk
         .join(format!("tandem-history-{}", clock.unix_millis()));
     std::fs::create_dir(&directory)?;
-    let kept = retention::measure(args.series, &directory, clock, &progress);
+    let kept = retention::measure_history_cost(args.series, &directory, clock, &progress);
     std::fs::remove_dir_all(&directory)?;
     cases.extend(kept?);
     progress.end();
@@ -88,10 +89,10 @@ fn measure(args: &ManagementArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     Ok(passed)
 }
 
-/// The result for the highest of `values`, which must be below `target`.
+/// Builds a benchmark case that passes if the highest of `values` is below `target`.
 fn worst_case(name: &str, values: &[f64], target: f64) -> report::BenchCase {
     let worst = values.iter().copied().fold(0.0, f64::max);
-    report::case(
+    report::absolute_target_case(
         name,
         worst,
         None,

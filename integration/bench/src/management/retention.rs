@@ -8,23 +8,23 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use archive::Store;
+use archive::HistoryStore;
 use metrics::{Reading, Sampler, Series};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::time::{ClockId, clock_gettime};
 use runtime::Clock;
 use types::retention::{Retention, Tier};
-use types::stat::Kind;
+use types::stat::MetricKind;
 
 use super::worst_case;
 use crate::report::BenchCase;
 use lab::progress::Progress;
 
-const HOUR: u64 = 3_600;
-const DAY: u64 = 24 * HOUR;
-const END: u64 = 21_000 * DAY;
+const SECONDS_PER_HOUR: u64 = 3_600;
+const SECONDS_PER_DAY: u64 = 24 * SECONDS_PER_HOUR;
+const END_UNIX_S: u64 = 21_000 * SECONDS_PER_DAY;
 
-pub(super) fn measure(
+pub(super) fn measure_history_cost(
     count: u32,
     directory: &Path,
     clock: Clock,
@@ -36,41 +36,39 @@ pub(super) fn measure(
         duration: Duration::from_secs(duration),
     };
     let tiers = [
-        tier(Tier::Short, 5, HOUR),
-        tier(Tier::Intermediate, 300, DAY),
-        tier(Tier::Long, HOUR, 180 * DAY),
+        tier(Tier::Short, 5, SECONDS_PER_HOUR),
+        tier(Tier::Intermediate, 300, SECONDS_PER_DAY),
+        tier(Tier::Long, SECONDS_PER_HOUR, 180 * SECONDS_PER_DAY),
     ];
     let reading = |index| Reading {
-        series: series(index),
-        kind: Kind::Gauge,
+        series: series_at(index),
+        kind: MetricKind::Gauge,
         value: 0.0,
     };
     let mut readings: Vec<_> = (0..count).map(reading).collect();
-    let (mut store, mut sampler) = (Store::open(directory), Sampler::default());
+    let (mut store, mut sampler) = (HistoryStore::open(directory), Sampler::default());
     let (mut ingests, mut disk) = (Vec::new(), Vec::new());
-    for now in times() {
-        if now.is_multiple_of(10 * DAY) {
-            progress.step(&format!("history: {} days to go", (END - now) / DAY));
+    for now in sample_times() {
+        if now.is_multiple_of(10 * SECONDS_PER_DAY) {
+            let days_left = (END_UNIX_S - now) / SECONDS_PER_DAY;
+            progress.step(&format!("history: {days_left} days to go"));
         }
         for (index, reading) in (0..).zip(&mut readings) {
-            reading.value = value(index, now);
+            reading.value = sample_value(index, now);
         }
-        let started = cpu_ms()?;
+        let started = thread_cpu_ms()?;
         let sample = sampler.sample(now, 5, &readings);
-        store.record(
-            &sample,
-            readings.iter().map(|it| &it.series),
-            &tiers,
-            |_| Tier::Long,
-        )?;
+        let series = readings.iter().map(|it| &it.series);
+        store.record(&sample, series, &tiers, |_| Tier::Long)?;
         store.expire(now, &tiers);
-        ingests.push(cpu_ms()? - started);
-        if now.is_multiple_of(6 * HOUR) {
-            disk.push(f64::from(u32::try_from(bytes_in(directory)? >> 20)?));
+        ingests.push(thread_cpu_ms()? - started);
+        if now.is_multiple_of(6 * SECONDS_PER_HOUR) {
+            let size_mib = u32::try_from(total_file_bytes(directory)? >> 20)?;
+            disk.push(f64::from(size_mib));
         }
     }
     progress.step("checking queries against a reference model");
-    let queries = query(count, directory, clock)?;
+    let queries = time_cold_queries(count, directory, clock)?;
     Ok(vec![
         worst_case(
             &format!("{count} series of 180 days on the disk, at most, MiB"),
@@ -92,12 +90,16 @@ pub(super) fn measure(
 
 /// Reads some series from the disk with a cold cache, and checks each point against its samples. Returns each query's
 /// time in milliseconds.
-fn query(count: u32, directory: &Path, clock: Clock) -> Result<Vec<f64>> {
-    let (store, mut queries) = (Store::open(directory), Vec::new());
+fn time_cold_queries(count: u32, directory: &Path, clock: Clock) -> Result<Vec<f64>> {
+    let (store, mut queries) = (HistoryStore::open(directory), Vec::new());
     for index in (0..count).step_by(usize::try_from(count.div_ceil(20))?) {
         drop_page_cache(directory)?;
         let started = clock.now();
-        let history = store.history(&series(index), END - 180 * DAY..END, Tier::Long);
+        let history = store.history(
+            &series_at(index),
+            END_UNIX_S - 180 * SECONDS_PER_DAY..END_UNIX_S,
+            Tier::Long,
+        );
         queries.push((clock.now() - started).as_secs_f64() * 1e3);
         ensure!(
             history.0.len() == 4_320,
@@ -105,9 +107,9 @@ fn query(count: u32, directory: &Path, clock: Clock) -> Result<Vec<f64>> {
             history.0.len()
         );
         for point in history.0 {
-            let samples: Vec<_> = times()
+            let samples: Vec<_> = sample_times()
                 .filter(|now| point.time.contains(&(now - 5)))
-                .map(|now| value(index, now))
+                .map(|now| sample_value(index, now))
                 .collect();
             let of = |pick: fn(f64, f64) -> f64| samples.iter().copied().reduce(pick);
             let (expected, it) = (
@@ -125,16 +127,16 @@ fn query(count: u32, directory: &Path, clock: Clock) -> Result<Vec<f64>> {
 }
 
 /// The sample times. They span ten days more than the retention period, so that expiry has reached a steady state.
-fn times() -> impl Iterator<Item = u64> {
+fn sample_times() -> impl Iterator<Item = u64> {
     let every = |from: u64, to: u64, step: u64| {
-        (1..=(from - to) / step).map(move |index| END - from + index * step)
+        (1..=(from - to) / step).map(move |index| END_UNIX_S - from + index * step)
     };
-    every(190 * DAY, DAY, HOUR)
-        .chain(every(DAY, HOUR, 300))
-        .chain(every(HOUR, 0, 5))
+    every(190 * SECONDS_PER_DAY, SECONDS_PER_DAY, SECONDS_PER_HOUR)
+        .chain(every(SECONDS_PER_DAY, SECONDS_PER_HOUR, 300))
+        .chain(every(SECONDS_PER_HOUR, 0, 5))
 }
 
-fn series(index: u32) -> Series {
+fn series_at(index: u32) -> Series {
     Series {
         metric: "/stats/interface/received/packets".to_owned(),
         labels: vec![format!("interface-{index}")],
@@ -142,11 +144,11 @@ fn series(index: u32) -> Series {
 }
 
 /// A deterministic sample value. It is below 10,000, so that an hour's sum fits in seven digits.
-fn value(index: u32, now: u64) -> f64 {
+fn sample_value(index: u32, now: u64) -> f64 {
     u32::try_from((u64::from(index) * 7_919 + now * 31) % 9_973).map_or(0.0, f64::from)
 }
 
-fn cpu_ms() -> Result<f64> {
+fn thread_cpu_ms() -> Result<f64> {
     Ok(Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)?).as_secs_f64() * 1e3)
 }
 
@@ -165,11 +167,11 @@ fn drop_page_cache(path: &Path) -> Result<()> {
     )?)
 }
 
-fn bytes_in(path: &Path) -> std::io::Result<u64> {
+fn total_file_bytes(path: &Path) -> std::io::Result<u64> {
     if !path.is_dir() {
         return Ok(path.metadata()?.len());
     }
     std::fs::read_dir(path)?
-        .map(|entry| bytes_in(&entry?.path()))
+        .map(|entry| total_file_bytes(&entry?.path()))
         .sum()
 }

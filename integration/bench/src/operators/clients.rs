@@ -11,17 +11,17 @@ use std::time::Duration;
 use anyhow::Context as _;
 use runtime::Clock;
 
-use super::recorder::{Recorder, RequestTimes, digest};
+use super::recorder::{HistoryRecorder, RequestTimes, config_digest};
 use lab::cluster::{Cluster, Member};
 use lab::netns::NamespaceError;
 use lab::operator::{CommitOutcome, Operator};
 use lab::topology::pair_witness::SERVER;
-use lab::topology::{PairWitness, Side};
+use lab::topology::{PairNetwork, Side};
 
 /// Delay before retrying a node that does not reply, because it is down or restarting.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// One in this many iterations starts by reading the node's running configuration.
-const READ_EVERY: u64 = 3;
+const ITERATIONS_PER_READ: u64 = 3;
 /// Interval between two new sessions, which keeps the state group committing.
 const NEW_SESSION_INTERVAL: Duration = Duration::from_millis(20);
 /// The port of the discard service (RFC 863), which sends no replies.
@@ -31,64 +31,70 @@ const TENANT_INSERT_MARKER: &str = "        service  internet\n";
 
 /// All load generators of the cluster. They stop when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Clients {
+pub(crate) struct LoadClients {
     stop: Arc<AtomicBool>,
-    operators: Vec<JoinHandle<anyhow::Result<()>>>,
-    hosts: Option<JoinHandle<Result<u64, NamespaceError>>>,
+    commit_threads: Vec<JoinHandle<anyhow::Result<()>>>,
+    session_thread: Option<JoinHandle<Result<u64, NamespaceError>>>,
 }
 
 /// One client that reads and commits configurations at one node.
 #[derive(Debug)]
-struct Client {
+struct CommitClient {
     number: u8,
     side: Side,
     operator: Operator,
     file: PathBuf,
-    text: String,
+    base_config: String,
     clock: Clock,
-    recorder: Arc<Recorder>,
+    recorder: Arc<HistoryRecorder>,
     stop: Arc<AtomicBool>,
 }
 
-impl Clients {
+impl LoadClients {
     /// Starts `count` clients, alternating between the nodes, and the session generator.
     pub(crate) fn start(
         cluster: &Cluster,
         count: u8,
         text: &str,
         clock: Clock,
-        recorder: &Arc<Recorder>,
+        recorder: &Arc<HistoryRecorder>,
     ) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let mut clients = Self {
             stop: Arc::clone(&stop),
-            operators: Vec::new(),
-            hosts: None,
+            commit_threads: Vec::new(),
+            session_thread: None,
         };
         for (number, side) in (1..=count).zip(Side::BOTH.into_iter().cycle()) {
             let member = Member::Node(side);
-            let client = Client {
+            let client = CommitClient {
                 number,
                 side,
                 operator: cluster.operator(side),
-                file: cluster.home(member).join(format!("client-{number}.conf")),
-                text: text.to_owned(),
+                file: cluster
+                    .member_directory(member)
+                    .join(format!("client-{number}.conf")),
+                base_config: text.to_owned(),
                 clock,
                 recorder: Arc::clone(recorder),
                 stop: Arc::clone(&stop),
             };
             let thread = std::thread::Builder::new().name(format!("client-{number}"));
-            clients.operators.push(thread.spawn(move || client.run())?);
+            clients
+                .commit_threads
+                .push(thread.spawn(move || client.run())?);
         }
-        clients.hosts = Some(open_sessions(cluster.network(), stop)?);
+        clients.session_thread = Some(open_sessions(cluster.network(), stop)?);
         Ok(clients)
     }
 
     /// Fails if a client thread has exited with an error.
-    pub(crate) fn check(&mut self) -> anyhow::Result<()> {
-        let ended = self.operators.iter().position(JoinHandle::is_finished);
+    pub(crate) fn check_running(&mut self) -> anyhow::Result<()> {
+        let ended = self.commit_threads.iter().position(JoinHandle::is_finished);
         match ended {
-            Some(at) => joined(self.operators.swap_remove(at)).context("a client exited"),
+            Some(at) => {
+                join_client_thread(self.commit_threads.swap_remove(at)).context("a client exited")
+            }
             None => Ok(()),
         }
     }
@@ -96,10 +102,10 @@ impl Clients {
     /// Stops all threads and waits for them. Returns the number of sessions opened.
     pub(crate) fn stop(mut self) -> anyhow::Result<u64> {
         self.stop.store(true, Ordering::Relaxed);
-        for operator in self.operators.drain(..) {
-            joined(operator).context("a client failed")?;
+        for operator in self.commit_threads.drain(..) {
+            join_client_thread(operator).context("a client failed")?;
         }
-        let Some(hosts) = self.hosts.take() else {
+        let Some(hosts) = self.session_thread.take() else {
             return Ok(0);
         };
         Ok(hosts
@@ -108,29 +114,29 @@ impl Clients {
     }
 }
 
-impl Drop for Clients {
+impl Drop for LoadClients {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
     }
 }
 
-fn joined(thread: JoinHandle<anyhow::Result<()>>) -> anyhow::Result<()> {
+fn join_client_thread(thread: JoinHandle<anyhow::Result<()>>) -> anyhow::Result<()> {
     thread
         .join()
         .map_err(|_| anyhow::anyhow!("its thread panicked"))?
 }
 
-impl Client {
+impl CommitClient {
     fn run(self) -> anyhow::Result<()> {
         let mut iteration = 0_u64;
         let mut base = None;
         while !self.stop.load(Ordering::Relaxed) {
             iteration += 1;
             // A commit reply already gives the latest revision, but the history also needs reads from the nodes.
-            if iteration.is_multiple_of(READ_EVERY) {
+            if iteration.is_multiple_of(ITERATIONS_PER_READ) {
                 base = None;
             }
-            let Some(newest) = base.or_else(|| self.read()) else {
+            let Some(newest) = base.or_else(|| self.read_revision()) else {
                 std::thread::sleep(RETRY_DELAY);
                 continue;
             };
@@ -140,22 +146,23 @@ impl Client {
     }
 
     /// Reads and records the node's running revision. Returns `None` if the node does not reply.
-    fn read(&self) -> Option<u64> {
+    fn read_revision(&self) -> Option<u64> {
         let sent_at = self.clock.now();
-        let shown = self.operator.config().ok()?;
-        self.recorder.read(self.side, self.since(sent_at), &shown);
+        let shown = self.operator.running_config().ok()?;
+        self.recorder
+            .record_read(self.side, self.request_times(sent_at), &shown);
         Some(shown.revision)
     }
 
     /// Commits a new text based on revision `base`. Returns the latest revision, if the reply has it.
     fn commit(&self, iteration: u64, base: u64) -> anyhow::Result<Option<u64>> {
-        let text = self.next_text(iteration);
+        let text = self.unique_config_text(iteration);
         std::fs::write(&self.file, &text)?;
         let sent_at = self.clock.now();
         let outcome = self.operator.commit(&self.file, base)?;
-        let span = self.since(sent_at);
+        let span = self.request_times(sent_at);
         self.recorder
-            .commit(self.side, span, base, digest(&text), &outcome);
+            .record_commit(self.side, span, base, config_digest(&text), &outcome);
         Ok(match outcome {
             CommitOutcome::Committed { revision, .. } | CommitOutcome::Stale { revision, .. } => {
                 Some(revision)
@@ -165,29 +172,29 @@ impl Client {
     }
 
     /// Builds a configuration text that is unique within the run.
-    fn next_text(&self, iteration: u64) -> String {
+    fn unique_config_text(&self, iteration: u64) -> String {
         let name = format!("load-{}-{iteration}", self.number);
         let tenant = format!(
             "        tenant  {name}\n            name  {name}\n        exit\n{TENANT_INSERT_MARKER}"
         );
-        self.text.replacen(TENANT_INSERT_MARKER, &tenant, 1)
+        self.base_config.replacen(TENANT_INSERT_MARKER, &tenant, 1)
     }
 
-    fn since(&self, sent_at: types::Instant) -> RequestTimes {
+    fn request_times(&self, sent_at: types::Instant) -> RequestTimes {
         RequestTimes {
-            asked: sent_at,
-            answered: self.clock.now(),
+            sent_at,
+            replied_at: self.clock.now(),
         }
     }
 }
 
 /// Starts a thread that opens one session after another through the pair. Packets are lost while no node is active.
 fn open_sessions(
-    network: &PairWitness,
+    network: &PairNetwork,
     stop: Arc<AtomicBool>,
 ) -> anyhow::Result<JoinHandle<Result<u64, NamespaceError>>> {
     let target = SocketAddr::from((SERVER, DISCARD_PORT));
-    Ok(network.client.thread("hosts", move || {
+    Ok(network.client.spawn_thread("hosts", move || {
         let mut opened = 0;
         while !stop.load(Ordering::Relaxed) {
             // Each new socket has a new source port, and so opens a new session.

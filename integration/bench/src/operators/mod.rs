@@ -6,29 +6,29 @@ mod recorder;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use history::{Summary, Violation};
+use history::{HistorySummary, Violation};
 
 use lab::demo::testbed::Testbed;
 use lab::operator::RunningConfig;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-pub(super) use clients::Clients;
-pub(super) use recorder::Recorder;
+pub(super) use clients::LoadClients;
+pub(super) use recorder::HistoryRecorder;
 
-/// Timeout for any wait that needs only a leader or two healthy nodes.
-pub(super) const DEADLINE: Duration = Duration::from_secs(30);
+/// Timeout for waiting on the cluster, such as for a leader or for two healthy nodes.
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval for polling the nodes and the clients' records.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Checks the history since `first` for linearizability, after the clients have stopped. A failing history is saved
 /// with the logs of the run.
 pub(super) fn check_history(
-    recorder: &Recorder,
+    recorder: &HistoryRecorder,
     first: &RunningConfig,
     testbed: &mut Testbed,
     sandbox: &Sandbox,
-) -> anyhow::Result<Result<Summary, Violation>> {
+) -> anyhow::Result<Result<HistorySummary, Violation>> {
     let history = recorder.history(first, &wait_for_same_config(testbed)?);
     let checked = history.check();
     if checked.is_err() {
@@ -40,10 +40,10 @@ pub(super) fn check_history(
 
 /// Waits until both nodes run the same configuration, with all clients stopped, and returns it for each node.
 fn wait_for_same_config(testbed: &mut Testbed) -> anyhow::Result<Vec<(Side, RunningConfig)>> {
-    let deadline = testbed.clock.now() + DEADLINE;
+    let deadline = testbed.clock.now() + WAIT_TIMEOUT;
     loop {
         testbed.cluster.check_running()?;
-        let shown = Side::BOTH.map(|side| testbed.cluster.operator(side).config());
+        let shown = Side::BOTH.map(|side| testbed.cluster.operator(side).running_config());
         if let [Ok(a), Ok(b)] = shown
             && a == b
         {
@@ -51,7 +51,7 @@ fn wait_for_same_config(testbed: &mut Testbed) -> anyhow::Result<Vec<(Side, Runn
         }
         ensure!(
             testbed.clock.now() < deadline,
-            "the nodes still run different revisions {DEADLINE:?} after the last commit"
+            "the nodes still run different revisions {WAIT_TIMEOUT:?} after the last commit"
         );
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -11,7 +11,7 @@ use lab::topology::pair_witness::{
 };
 
 /// Writes all configuration files and scripts of the router `side` to `home`.
-pub(super) fn write(
+pub(super) fn write_config_files(
     home: &Path,
     side: Side,
     advertisement_ms: u16,
@@ -19,21 +19,21 @@ pub(super) fn write(
 ) -> io::Result<()> {
     fs::write(
         home.join("keepalived.conf"),
-        keepalived(home, side, advertisement_ms),
+        keepalived_conf(home, side, advertisement_ms),
     )?;
     fs::write(
         home.join("conntrackd.conf"),
-        conntrackd(home, side, background_sessions),
+        conntrackd_conf(home, side, background_sessions),
     )?;
-    fs::write(home.join("roles.sh"), roles(home))?;
-    fs::write(home.join("gateway.sh"), gateway(home))?;
-    fs::write(home.join("nat.nft"), nat())
+    fs::write(home.join("roles.sh"), role_change_script(home))?;
+    fs::write(home.join("gateway.sh"), gateway_track_script(home))?;
+    fs::write(home.join("nat.nft"), nftables_rules())
 }
 
 /// The keepalived configuration: VRRPv3 without preemption, with all virtual routers in one sync group. Startup is
 /// delayed by a second; with millisecond intervals, a router would otherwise become master before it has received
 /// anything.
-fn keepalived(home: &Path, side: Side, advertisement_ms: u16) -> String {
+fn keepalived_conf(home: &Path, side: Side, advertisement_ms: u16) -> String {
     let (name, home) = (side.name(), home.display());
     let priority = match side {
         Side::A => 110,
@@ -68,11 +68,11 @@ vrrp_sync_group pair {{
 }}
 "
     );
-    text + &instances(priority, interval)
+    text + &vrrp_instance_blocks(priority, interval)
 }
 
 /// The `vrrp_instance` blocks, one for each network and address family.
-fn instances(priority: u8, interval: f64) -> String {
+fn vrrp_instance_blocks(priority: u8, interval: f64) -> String {
     let mut text = String::new();
     for (network, family, vrid, address) in [
         ("lan", "", 10, format!("{LAN_GATEWAY}/32")),
@@ -112,11 +112,15 @@ fn instances(priority: u8, interval: f64) -> String {
 
 /// The conntrackd configuration: reliable replication over the HA link, directly into the standby's kernel. This suits
 /// an active-standby pair, and gives the fastest takeover.
-fn conntrackd(home: &Path, side: Side, background_sessions: u32) -> String {
+fn conntrackd_conf(home: &Path, side: Side, background_sessions: u32) -> String {
     // At least conntrackd's default, and twice the expected number of sessions.
     let limit = (2 * background_sessions).max(131_072);
     let buckets = limit / 4;
-    let (local, remote, home) = (side.ha0(), side.other().ha0(), home.display());
+    let (local, remote, home) = (
+        side.ha0_address(),
+        side.other().ha0_address(),
+        home.display(),
+    );
     format!(
         "Sync {{
     Mode FTFW {{
@@ -166,7 +170,7 @@ General {{
 ///
 /// The `-t` step is omitted. It flushes the kernel's table a minute later, and without the external cache that table
 /// holds the replicas.
-fn roles(home: &Path) -> String {
+fn role_change_script(home: &Path) -> String {
     let home = home.display();
     format!(
         "C=\"/usr/sbin/conntrackd -C {home}/conntrackd.conf\"
@@ -183,7 +187,7 @@ done <>{home}/roles
 
 /// A script that tracks the gateway like a `vrrp_script` with the shortest interval, one second, and `fall 2`. It
 /// writes to a tracked file, because keepalived cannot run scripts in the lab's user namespace.
-fn gateway(home: &Path) -> String {
+fn gateway_track_script(home: &Path) -> String {
     let home = home.display();
     format!(
         "missed=0 told=0
@@ -198,7 +202,7 @@ done
 }
 
 /// The nftables rules: source NAT for IPv4 and none for IPv6. As with Tandem, only the LAN may open sessions.
-fn nat() -> String {
+fn nftables_rules() -> String {
     format!(
         "table ip nat {{
     chain postrouting {{

@@ -12,20 +12,20 @@ use anyhow::{Context as _, bail, ensure};
 use runtime::Clock;
 use types::Instant;
 
-use super::pair::{Pair, SessionCounts};
-use lab::host::{Change, Host, UnknownUnicast};
+use super::pair::{RouterPair, SessionCounts};
+use lab::host::{Host, NetChange, UnknownUnicast};
 use lab::process::Process;
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::net;
-use lab::topology::{PairWitness, Side};
+use lab::topology::{PairNetwork, Side};
 use lab::traffic::unix_nanos;
 
-/// The name of the baseline in reports.
-pub(super) const NAME: &str = "keepalived + conntrackd";
+/// The label of the Linux baseline, keepalived with conntrackd, in benchmark reports.
+pub(super) const BASELINE_NAME: &str = "keepalived + conntrackd";
 
 /// Time allowed for the routers to elect their roles and replicate their connections.
-const READY_DEADLINE: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval for polling the routers.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -37,15 +37,15 @@ const STARTUP_DELAY: Duration = Duration::from_millis(1500);
 const MIN_REPLICATED_PERCENT: u32 = 99;
 
 /// The required programs, each with the Debian package that provides it.
-const PROGRAMS: [(&str, &str); 5] = [
-    (KEEPALIVED, "keepalived"),
+const REQUIRED_PROGRAMS: [(&str, &str); 5] = [
+    (KEEPALIVED_PROGRAM, "keepalived"),
     ("conntrackd", "conntrackd"),
     ("nft", "nftables"),
     ("conntrack", "conntrack"),
     ("ping", "iputils-ping"),
 ];
 
-const KEEPALIVED: &str = "keepalived";
+const KEEPALIVED_PROGRAM: &str = "keepalived";
 
 /// The directories searched for system programs. A user's `PATH` often lacks the first.
 const PROGRAM_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
@@ -55,16 +55,16 @@ const PROGRAM_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"
 #[error("these packages are missing: {0}\ninstall them with: sudo apt-get install {0}")]
 pub(super) struct MissingPackages(String);
 
-/// Fails unless all programs of the baseline are installed.
+/// Fails unless keepalived, conntrackd and the other programs of the Linux baseline are installed.
 pub(super) fn check_installed() -> Result<(), MissingPackages> {
-    check_programs(&PROGRAMS)
+    check_programs(&REQUIRED_PROGRAMS)
 }
 
 /// Fails unless all `programs` are installed.
 pub(super) fn check_programs(programs: &[(&str, &'static str)]) -> Result<(), MissingPackages> {
     let missing: Vec<_> = programs
         .iter()
-        .filter(|(program, _)| find(program).is_none())
+        .filter(|(program, _)| find_program(program).is_none())
         .map(|(_, package)| *package)
         .collect();
     if missing.is_empty() {
@@ -74,7 +74,7 @@ pub(super) fn check_programs(programs: &[(&str, &'static str)]) -> Result<(), Mi
     }
 }
 
-fn find(program: &str) -> Option<PathBuf> {
+fn find_program(program: &str) -> Option<PathBuf> {
     PROGRAM_DIRECTORIES
         .iter()
         .map(|directory| Path::new(directory).join(program))
@@ -84,7 +84,7 @@ fn find(program: &str) -> Option<PathBuf> {
 /// The baseline pair: two Linux routers with keepalived and conntrackd.
 #[derive(Debug)]
 pub(super) struct KeepalivedPair {
-    network: PairWitness,
+    network: PairNetwork,
     directory: PathBuf,
     advertisement_ms: u16,
     /// The number of background sessions for which the routers must have capacity.
@@ -92,7 +92,7 @@ pub(super) struct KeepalivedPair {
     clock: Clock,
     processes: Vec<(Side, Process)>,
     /// The time from which the most recently started router can take over.
-    settled_at: Instant,
+    takeover_ready_at: Instant,
 }
 
 impl KeepalivedPair {
@@ -105,7 +105,7 @@ impl KeepalivedPair {
         clock: Clock,
     ) -> anyhow::Result<Self> {
         let directory = sandbox.directory().join("peer");
-        let network = PairWitness::build_with(unknown)?;
+        let network = PairNetwork::build_with(unknown)?;
         let mut peer = Self {
             network,
             directory,
@@ -113,15 +113,15 @@ impl KeepalivedPair {
             background_sessions,
             clock,
             processes: Vec::new(),
-            settled_at: Instant::START,
+            takeover_ready_at: Instant::START,
         };
         for side in Side::BOTH {
-            peer.start(side)?;
+            peer.start_router(side)?;
         }
         Ok(peer)
     }
 
-    fn start(&mut self, side: Side) -> anyhow::Result<()> {
+    fn start_router(&mut self, side: Side) -> anyhow::Result<()> {
         let home = self.directory.join(side.name());
         // Simulate a reboot: remove the old lock, socket and PID files.
         if home.exists() {
@@ -130,8 +130,8 @@ impl KeepalivedPair {
         std::fs::create_dir_all(&home)?;
         let host = &self.network.node(side).host;
         prepare_kernel(host, side)?;
-        files::write(&home, side, self.advertisement_ms, self.background_sessions)?;
-        let rules = Command::new(program("nft")?);
+        files::write_config_files(&home, side, self.advertisement_ms, self.background_sessions)?;
+        let rules = Command::new(program_path("nft")?);
         run_to_completion(
             host,
             "nft",
@@ -145,10 +145,10 @@ impl KeepalivedPair {
         }
         nix::unistd::mkfifo(&home.join("roles"), nix::sys::stat::Mode::S_IRWXU)?;
         // Start in dependency order: the role script calls conntrackd, and keepalived writes to the role script.
-        self.launch(side, &home, "conntrackd", &["-C", "conntrackd.conf"])?;
+        self.launch_program(side, &home, "conntrackd", &["-C", "conntrackd.conf"])?;
         self.wait_for_file(&home.join("conntrackd.ctl"))?;
-        self.launch(side, &home, "sh", &["roles.sh"])?;
-        self.launch(side, &home, "bash", &["gateway.sh"])?;
+        self.launch_program(side, &home, "sh", &["roles.sh"])?;
+        self.launch_program(side, &home, "bash", &["gateway.sh"])?;
         self.launch_keepalived(side, &home)
     }
 
@@ -160,20 +160,20 @@ impl KeepalivedPair {
             ["--dont-fork", "--vrrp"],
             ["--log-console", "--no-syslog"],
         ];
-        self.launch(side, home, KEEPALIVED, arguments.as_flattened())?;
-        self.settled_at = self.clock.now() + STARTUP_DELAY;
+        self.launch_program(side, home, KEEPALIVED_PROGRAM, arguments.as_flattened())?;
+        self.takeover_ready_at = self.clock.now() + STARTUP_DELAY;
         Ok(())
     }
 
     /// Starts a long-running program of a router; arguments that name its files become paths.
-    fn launch(
+    fn launch_program(
         &mut self,
         side: Side,
         home: &Path,
         name: &str,
         arguments: &[&str],
     ) -> anyhow::Result<()> {
-        let mut command = Command::new(program(name)?);
+        let mut command = Command::new(program_path(name)?);
         for argument in arguments {
             if argument.contains('.') {
                 command.arg(home.join(argument));
@@ -188,7 +188,7 @@ impl KeepalivedPair {
     }
 
     fn wait_for_file(&self, file: &Path) -> anyhow::Result<()> {
-        let deadline = self.clock.now() + READY_DEADLINE;
+        let deadline = self.clock.now() + READY_TIMEOUT;
         while !file.exists() {
             ensure!(
                 self.clock.now() < deadline,
@@ -201,7 +201,7 @@ impl KeepalivedPair {
     }
 
     /// The active router, once keepalived has reported one as master and the other as backup.
-    fn active(&self) -> Option<Side> {
+    fn active_side(&self) -> Option<Side> {
         let role = |side: Side| {
             let file = self.directory.join(side.name()).join("sh.log");
             let text = std::fs::read_to_string(file).unwrap_or_default();
@@ -217,28 +217,28 @@ impl KeepalivedPair {
     }
 
     /// The numbers of connections in the conntrack table of the router `side`.
-    fn connections(&self, side: Side) -> anyhow::Result<SessionCounts> {
+    fn conntrack_counts(&self, side: Side) -> anyhow::Result<SessionCounts> {
         let established = ["-L", "-p", "tcp", "--state", "ESTABLISHED"];
-        let lines = self.conntrack(side, &established)?;
-        let tcp = u32::try_from(lines.lines().count())?;
+        let lines = self.run_conntrack(side, &established)?;
+        let tcp_connections = u32::try_from(lines.lines().count())?;
         let all = if self.background_sessions == 0 {
-            tcp
+            tcp_connections
         } else {
-            let count = self.conntrack(side, &["-C"])?;
+            let count = self.run_conntrack(side, &["-C"])?;
             count
                 .trim()
                 .parse()
                 .context("conntrack did not print a count")?
         };
         Ok(SessionCounts {
-            tcp,
-            background: all.saturating_sub(tcp),
+            tcp_connections,
+            background: all.saturating_sub(tcp_connections),
         })
     }
 
     /// Runs the `conntrack` tool on the router `side`, and returns its output.
-    fn conntrack(&self, side: Side, arguments: &[&str]) -> anyhow::Result<String> {
-        let mut command = Command::new(program("conntrack")?);
+    fn run_conntrack(&self, side: Side, arguments: &[&str]) -> anyhow::Result<String> {
+        let mut command = Command::new(program_path("conntrack")?);
         command.args(arguments);
         command
             .stdin(Stdio::null())
@@ -254,8 +254,8 @@ impl KeepalivedPair {
     }
 }
 
-impl Pair for KeepalivedPair {
-    fn network(&self) -> &PairWitness {
+impl RouterPair for KeepalivedPair {
+    fn network(&self) -> &PairNetwork {
         &self.network
     }
 
@@ -264,19 +264,19 @@ impl Pair for KeepalivedPair {
         wanted: SessionCounts,
         progress: &Progress,
     ) -> anyhow::Result<Side> {
-        let time_limit = wanted.time_limit(READY_DEADLINE);
+        let time_limit = wanted.extend_timeout(READY_TIMEOUT);
         let deadline = self.clock.now() + time_limit;
         loop {
             self.check_running()?;
-            let active = self.active();
+            let active = self.active_side();
             let copied = match active {
-                Some(side) => self.connections(side.other())?,
+                Some(side) => self.conntrack_counts(side.other())?,
                 None => SessionCounts::default(),
             };
             if let Some(active) = active
-                && copied.tcp >= wanted.tcp
+                && copied.tcp_connections >= wanted.tcp_connections
                 && copied.background >= wanted.background / 100 * MIN_REPLICATED_PERCENT
-                && self.clock.now() >= self.settled_at
+                && self.clock.now() >= self.takeover_ready_at
             {
                 return Ok(active);
             }
@@ -286,7 +286,7 @@ impl Pair for KeepalivedPair {
                 copied.total(),
                 wanted.total()
             );
-            progress.detail(&text);
+            progress.show_detail(&text);
             if self.clock.now() >= deadline {
                 let logs = self.processes.iter().map(|(side, process)| {
                     let last = process.log_tail(6);
@@ -307,23 +307,24 @@ impl Pair for KeepalivedPair {
         Ok(at)
     }
 
-    fn hand_over(&mut self, side: Side) -> anyhow::Result<()> {
+    fn switch_over(&mut self, side: Side) -> anyhow::Result<()> {
         let mut processes = self.processes.iter();
-        let place = processes.position(|(of, process)| *of == side && process.name() == KEEPALIVED);
+        let place =
+            processes.position(|(of, process)| *of == side && process.name() == KEEPALIVED_PROGRAM);
         let (_, mut process) = self.processes.remove(place.context("keepalived runs")?);
         process.terminate()?;
         process.wait()?;
         Ok(())
     }
 
-    fn stand_by(&mut self, side: Side) -> anyhow::Result<()> {
+    fn return_to_standby(&mut self, side: Side) -> anyhow::Result<()> {
         let home = self.directory.join(side.name());
         self.launch_keepalived(side, &home)
     }
 
     fn restart(&mut self, side: Side) -> anyhow::Result<()> {
         self.network.replace_node(side)?;
-        self.start(side)
+        self.start_router(side)
     }
 
     fn check_running(&mut self) -> anyhow::Result<()> {
@@ -345,7 +346,10 @@ impl Pair for KeepalivedPair {
 /// devices of the virtual MACs.
 fn prepare_kernel(host: &Host, side: Side) -> anyhow::Result<()> {
     host.set_sysctl("ipv6.conf.default.disable_ipv6", "0")?;
-    for (device, address, subnet) in [("lan0", side.lan(), 1), ("wan0", side.wan(), 2)] {
+    for (device, address, subnet) in [
+        ("lan0", side.lan_address(), 1),
+        ("wan0", side.wan_address(), 2),
+    ] {
         let v6 = Ipv6Addr::new(
             0x2001,
             0xdb8,
@@ -354,12 +358,12 @@ fn prepare_kernel(host: &Host, side: Side) -> anyhow::Result<()> {
             0,
             0,
             0,
-            1 + u16::from(side.number()),
+            1 + u16::from(side.member_id()),
         );
         host.set_sysctl(&format!("ipv6.conf.{device}.disable_ipv6"), "0")?;
         host.apply(&[
-            Change::Address(device, net(address, 24)),
-            Change::Address(device, net(v6, 64)),
+            NetChange::Address(device, net(address, 24)),
+            NetChange::Address(device, net(v6, 64)),
         ])?;
         host.set_sysctl(&format!("ipv4.conf.{device}.arp_ignore"), "1")?;
         host.set_sysctl(&format!("ipv4.conf.{device}.rp_filter"), "0")?;
@@ -369,8 +373,8 @@ fn prepare_kernel(host: &Host, side: Side) -> anyhow::Result<()> {
     Ok(host.enable_forwarding()?)
 }
 
-pub(super) fn program(name: &str) -> anyhow::Result<PathBuf> {
-    find(name).with_context(|| format!("{name} is not installed"))
+pub(super) fn program_path(name: &str) -> anyhow::Result<PathBuf> {
+    find_program(name).with_context(|| format!("{name} is not installed"))
 }
 
 fn path_to_string(path: &Path) -> anyhow::Result<String> {
@@ -396,8 +400,12 @@ pub(super) fn run_to_completion(
 }
 
 /// Runs a program inside `host`, and returns its standard output.
-pub(super) fn output(host: &Host, name: &str, arguments: &[&str]) -> anyhow::Result<String> {
-    let mut command = Command::new(program(name)?);
+pub(super) fn run_for_stdout(
+    host: &Host,
+    name: &str,
+    arguments: &[&str],
+) -> anyhow::Result<String> {
+    let mut command = Command::new(program_path(name)?);
     command
         .args(arguments)
         .stdin(Stdio::null())

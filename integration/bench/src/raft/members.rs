@@ -5,13 +5,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use raft::{Cluster, ClusterPlan, Health, Limits, Listen, Member, MemberKind, MemberRole, Timing};
+use raft::{
+    Cluster, ClusterPlan, Health, Limits, ListenSockets, Member, MemberKind, MemberRole, Timing,
+};
 use runtime::{Clock, Subsystem};
 use types::{Name, NodeId};
 
 use crate::credentials;
 
-const CLUSTER: &str = "bench";
+const CLUSTER_NAME: &str = "bench";
 /// Time limit for the members to form a cluster.
 const FORMATION_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -19,12 +21,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running in-process cluster: the Raft handles of both nodes, and the tasks of all three members.
-pub(super) struct Members {
+pub(super) struct InProcessCluster {
     nodes: Vec<(NodeId, Cluster)>,
     subsystems: Vec<Subsystem>,
 }
 
-impl Members {
+impl InProcessCluster {
     /// Starts both nodes and the witness, and waits until all three are voters.
     pub(super) async fn start(directory: &Path, clock: Clock) -> anyhow::Result<Self> {
         let kinds = [MemberKind::Node, MemberKind::Node, MemberKind::Witness];
@@ -43,18 +45,18 @@ impl Members {
         let names = members
             .iter()
             .map(|member| (member.name.as_str(), member.kind));
-        credentials::issue(CLUSTER, names, directory, clock)?;
+        credentials::issue_certificates(CLUSTER_NAME, names, directory, clock)?;
         let mut started = Self {
             nodes: Vec::new(),
             subsystems: Vec::new(),
         };
         for (member, listener) in members.iter().zip(listeners) {
             let plan = ClusterPlan {
-                cluster_id: CLUSTER.to_owned(),
+                cluster_id: CLUSTER_NAME.to_owned(),
                 local_id: member.id,
                 members: members.clone(),
                 membership_version: types::MembershipVersion::default(),
-                listen: Listen::Bound(vec![listener]),
+                listen: ListenSockets::Bound(vec![listener]),
                 data_dir: directory.join(member.name.as_str()),
                 store: raft::StoreKind::default(),
                 tls: Some(credentials::tls_files(member.name.as_str(), directory)),
@@ -62,7 +64,7 @@ impl Members {
                 limits: Limits::default(),
             };
             let mut subsystem = Subsystem::default();
-            let cluster = raft::start(plan, clock, &mut subsystem)
+            let cluster = raft::start_raft_groups(plan, clock, &mut subsystem)
                 .await
                 .with_context(|| format!("cannot start {}", member.name))?;
             started.subsystems.push(subsystem);

@@ -17,8 +17,8 @@ use serde_json::json;
 
 use super::report::{BenchCase, json_report, print_verdicts};
 use lab::progress::Progress;
-use members::Members;
-use rounds::{Latency, Throughput};
+use members::InProcessCluster;
+use rounds::{LatencySummary, ThroughputResult};
 
 /// Target for control group commits per second with concurrent proposers.
 const TARGET_COMMITS_PER_SECOND: f64 = 2_000.0;
@@ -29,7 +29,7 @@ const MAX_DISK_FDATASYNC_RATE: f64 = 400_000.0;
 /// Duration of the raw `fdatasync` measurement.
 const DISK_TEST_DURATION: Duration = Duration::from_secs(1);
 
-/// Benchmark options.
+/// Options of `tandem lab bench raft`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit status:
   0 at least 2,000 durable commits a second, and p99 below 20 ms at 100 a second   1 a target was missed
@@ -55,16 +55,16 @@ pub struct RaftArgs {
 /// The results of the Raft benchmark.
 struct RaftResults {
     fdatasyncs_per_second: f64,
-    throughput: Throughput,
-    at_leader: Latency,
-    at_follower: Latency,
+    throughput: ThroughputResult,
+    leader_latency: LatencySummary,
+    follower_latency: LatencySummary,
 }
 
 /// Runs the Raft benchmark and prints the results. Fails if a target is missed.
 pub fn run(args: &RaftArgs) -> ExitCode {
-    match measure(args) {
+    match measure_raft(args) {
         Ok(results) => {
-            if report(args, &results) {
+            if print_report(args, &results) {
                 ExitCode::SUCCESS
             } else {
                 ExitCode::FAILURE
@@ -77,7 +77,7 @@ pub fn run(args: &RaftArgs) -> ExitCode {
     }
 }
 
-fn measure(args: &RaftArgs) -> anyhow::Result<RaftResults> {
+fn measure_raft(args: &RaftArgs) -> anyhow::Result<RaftResults> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let directory = disk::ScratchDirectory::create(&args.directory)?;
@@ -95,22 +95,23 @@ fn measure(args: &RaftArgs) -> anyhow::Result<RaftResults> {
         .build()?;
     let results = runtime.block_on(async {
         progress.step("starting two nodes and a witness");
-        let members = Members::start(directory.path(), clock).await?;
+        let members = InProcessCluster::start(directory.path(), clock).await?;
         let length = Duration::from_secs(args.seconds.into());
         progress.step(&format!(
             "{} proposals in flight for {} s",
             args.proposers, args.seconds
         ));
-        let throughput = rounds::throughput(&members, args.proposers, length, clock).await?;
+        let throughput =
+            rounds::measure_throughput(&members, args.proposers, length, clock).await?;
         progress.step(&format!("100 proposals a second for {} s", args.seconds));
-        let at_leader = rounds::latency(members.leader()?, length, clock).await?;
-        let at_follower = rounds::latency(members.follower()?, length, clock).await?;
+        let leader_latency = rounds::measure_latency(members.leader()?, length, clock).await?;
+        let follower_latency = rounds::measure_latency(members.follower()?, length, clock).await?;
         members.stop().await;
         anyhow::Ok(RaftResults {
             fdatasyncs_per_second,
             throughput,
-            at_leader,
-            at_follower,
+            leader_latency,
+            follower_latency,
         })
     });
     runtime.shutdown_background();
@@ -118,12 +119,12 @@ fn measure(args: &RaftArgs) -> anyhow::Result<RaftResults> {
     results
 }
 
-fn report(args: &RaftArgs, results: &RaftResults) -> bool {
+fn print_report(args: &RaftArgs, results: &RaftResults) -> bool {
     let RaftResults {
         fdatasyncs_per_second,
         throughput,
-        at_leader,
-        at_follower,
+        leader_latency,
+        follower_latency,
     } = results;
     let mut table = Table::new();
     table.set_header([
@@ -143,8 +144,12 @@ fn report(args: &RaftArgs, results: &RaftResults) -> bool {
         format!("at least {TARGET_COMMITS_PER_SECOND:.0}/s"),
     ]);
     for (place, latency, bar) in [
-        ("leader", at_leader, format!("p99 below {TARGET_P99_MS} ms")),
-        ("follower", at_follower, String::new()),
+        (
+            "leader",
+            leader_latency,
+            format!("p99 below {TARGET_P99_MS} ms"),
+        ),
+        ("follower", follower_latency, String::new()),
     ] {
         table.add_row([
             format!("100 a second, at the {place}"),
@@ -159,7 +164,7 @@ fn report(args: &RaftArgs, results: &RaftResults) -> bool {
     println!(
         "the disk alone: {fdatasyncs_per_second:.0} fdatasync/s of 4 KiB each, one after the other"
     );
-    let cases = cases(args, results);
+    let cases = bench_cases(args, results);
     let passed = print_verdicts(&cases);
     if args.json {
         let ceiling = json!({ "fdatasync_per_second": fdatasyncs_per_second, "meaning": "4 KiB appended and \
@@ -169,9 +174,9 @@ fn report(args: &RaftArgs, results: &RaftResults) -> bool {
     passed
 }
 
-fn cases(args: &RaftArgs, results: &RaftResults) -> [BenchCase; 2] {
+fn bench_cases(args: &RaftArgs, results: &RaftResults) -> [BenchCase; 2] {
     let commits = results.throughput.commits_per_second;
-    let p99 = results.at_leader.p99_ms;
+    let p99 = results.leader_latency.p99_ms;
     [
         BenchCase {
             name: format!("durable commits/s, {} proposals under way", args.proposers),
@@ -193,8 +198,8 @@ fn cases(args: &RaftArgs, results: &RaftResults) -> [BenchCase; 2] {
             pass: Some(p99 < TARGET_P99_MS),
             details: json!({
                 "unit": "ms",
-                "at_leader": results.at_leader,
-                "at_follower": results.at_follower,
+                "at_leader": results.leader_latency,
+                "at_follower": results.follower_latency,
             }),
         },
     ]

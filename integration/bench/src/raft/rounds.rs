@@ -12,16 +12,16 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use types::{Epoch, Name, NodeId};
 
-use super::members::Members;
+use super::members::InProcessCluster;
 
 /// Interval between proposals in the latency phase.
 const PROPOSAL_INTERVAL: Duration = Duration::from_millis(10);
 /// Unmeasured time at the start of the throughput phase, while files grow and caches warm up.
-const WARM_UP: Duration = Duration::from_millis(500);
+const WARM_UP_TIME: Duration = Duration::from_millis(500);
 
 /// The commit rate and latency percentiles of one phase.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(super) struct Latency {
+pub(super) struct LatencySummary {
     pub(super) per_second: f64,
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
@@ -30,21 +30,21 @@ pub(super) struct Latency {
 
 /// The result of the throughput phase.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Throughput {
+pub(super) struct ThroughputResult {
     pub(super) commits_per_second: f64,
-    pub(super) latency: Latency,
+    pub(super) latency: LatencySummary,
 }
 
 /// Measures throughput with `proposers` tasks on the leader. Each task proposes its next command once the previous one
 /// is committed.
-pub(super) async fn throughput(
-    members: &Members,
+pub(super) async fn measure_throughput(
+    members: &InProcessCluster,
     proposers: u16,
     duration: Duration,
     clock: Clock,
-) -> anyhow::Result<Throughput> {
+) -> anyhow::Result<ThroughputResult> {
     let cluster = members.leader()?;
-    let begin = clock.now() + WARM_UP;
+    let begin = clock.now() + WARM_UP_TIME;
     let end = begin + duration;
     let numbers = Arc::new(AtomicU64::new(1));
     let mut tasks = JoinSet::new();
@@ -57,7 +57,7 @@ pub(super) async fn throughput(
                 if proposed_at >= end {
                     return anyhow::Ok(latencies);
                 }
-                propose(&cluster, numbers.fetch_add(1, Ordering::Relaxed)).await?;
+                propose_take_role(&cluster, numbers.fetch_add(1, Ordering::Relaxed)).await?;
                 let done = clock.now();
                 if proposed_at >= begin && done < end {
                     latencies.push(done - proposed_at);
@@ -69,19 +69,19 @@ pub(super) async fn throughput(
     while let Some(ended) = tasks.join_next().await {
         latencies.extend(ended.context("a proposer panicked")??);
     }
-    let latency = summary(latencies, duration)?;
-    Ok(Throughput {
+    let latency = summarize_latencies(latencies, duration)?;
+    Ok(ThroughputResult {
         commits_per_second: latency.per_second,
         latency,
     })
 }
 
 /// Measures commit latency at 100 proposals per second on one node, without waiting for earlier proposals to complete.
-pub(super) async fn latency(
+pub(super) async fn measure_latency(
     cluster: &Cluster,
     duration: Duration,
     clock: Clock,
-) -> anyhow::Result<Latency> {
+) -> anyhow::Result<LatencySummary> {
     let begin = clock.now() + PROPOSAL_INTERVAL;
     let mut tasks = JoinSet::new();
     let mut due = begin;
@@ -90,7 +90,7 @@ pub(super) async fn latency(
         clock.wait_until(Some(due)).await;
         let cluster = cluster.clone();
         tasks.spawn(async move {
-            propose(&cluster, number).await?;
+            propose_take_role(&cluster, number).await?;
             anyhow::Ok(clock.now() - due)
         });
         number += 1;
@@ -100,11 +100,11 @@ pub(super) async fn latency(
     while let Some(ended) = tasks.join_next().await {
         latencies.push(ended.context("a proposer panicked")??);
     }
-    summary(latencies, duration)
+    summarize_latencies(latencies, duration)
 }
 
 /// Proposes a small `TakeRole` command and waits until it is committed.
-async fn propose(cluster: &Cluster, number: u64) -> anyhow::Result<()> {
+async fn propose_take_role(cluster: &Cluster, number: u64) -> anyhow::Result<()> {
     let command = ControlCommand::TakeRole {
         group: Name::from("bench"),
         node: NodeId(1),
@@ -115,7 +115,10 @@ async fn propose(cluster: &Cluster, number: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn summary(mut latencies: Vec<Duration>, duration: Duration) -> anyhow::Result<Latency> {
+fn summarize_latencies(
+    mut latencies: Vec<Duration>,
+    duration: Duration,
+) -> anyhow::Result<LatencySummary> {
     latencies.sort_unstable();
     let count = latencies.len();
     let at = |percent: usize| {
@@ -123,7 +126,7 @@ fn summary(mut latencies: Vec<Duration>, duration: Duration) -> anyhow::Result<L
         latencies.get(index).map(|wait| wait.as_secs_f64() * 1e3)
     };
     let nothing = "no proposal was committed";
-    Ok(Latency {
+    Ok(LatencySummary {
         per_second: f64::from(u32::try_from(count)?) / duration.as_secs_f64(),
         p50_ms: at(50).context(nothing)?,
         p99_ms: at(99).context(nothing)?,
@@ -139,7 +142,7 @@ mod tests {
     #[expect(clippy::float_cmp, reason = "whole milliseconds are exact")]
     fn percentiles_are_computed_from_sorted_latencies() {
         let latencies = (1..=200).rev().map(Duration::from_millis).collect();
-        let latency = summary(latencies, Duration::from_secs(2)).unwrap();
+        let latency = summarize_latencies(latencies, Duration::from_secs(2)).unwrap();
         let figures = [
             latency.per_second,
             latency.p50_ms,
@@ -147,6 +150,6 @@ mod tests {
             latency.worst_ms,
         ];
         assert_eq!(figures, [100.0, 101.0, 199.0, 200.0]);
-        assert!(summary(Vec::new(), Duration::from_secs(1)).is_err());
+        assert!(summarize_latencies(Vec::new(), Duration::from_secs(1)).is_err());
     }
 }

@@ -11,7 +11,7 @@ use runtime::mailbox::{Mailbox, MailboxSender, mailbox};
 use runtime::{Clock, Subsystem};
 use types::{Instant, NeighborRecord, SessionChange};
 
-use super::lag::Histogram;
+use super::lag::LagHistogram;
 
 /// Publishing pauses while this many changes are pending, as in a production node.
 const MAX_PENDING_CHANGES: usize = 150_000;
@@ -23,12 +23,12 @@ const LAG_QUEUE_CAPACITY: usize = 64;
 const SNAPSHOT_CHUNK_SESSIONS: usize = 4096;
 
 /// The shared histogram of replication lag. Locked once per installed batch and once per status request.
-pub(super) type SharedLagHistogram = Arc<Mutex<Histogram>>;
+pub(super) type SharedLagHistogram = Arc<Mutex<LagHistogram>>;
 
 /// Publishes the data plane's session and neighbour changes to the state group.
-pub(super) async fn replicate(mut events: Mailbox<Event>, state: StateGroup, clock: Clock) {
+pub(super) async fn publish_changes(mut events: Mailbox<Event>, state: StateGroup, clock: Clock) {
     while let Some(event) = events.next().await {
-        while state.pending() >= MAX_PENDING_CHANGES {
+        while state.queued_change_count() >= MAX_PENDING_CHANGES {
             clock
                 .wait_until(Some(clock.now() + BACKPRESSURE_POLL_INTERVAL))
                 .await;
@@ -92,13 +92,13 @@ async fn install_changes(
                 }
             }
             CommittedUpdate::Batch {
-                own,
+                is_local,
                 sessions,
                 neighbors,
                 applied_at,
                 ..
             } => {
-                let opened = if own {
+                let opened = if is_local {
                     Vec::new()
                 } else {
                     creation_times_ms(&sessions)

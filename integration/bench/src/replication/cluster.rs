@@ -7,24 +7,24 @@ use anyhow::{Context as _, bail};
 use runtime::Clock;
 
 use super::member::issue_certificates;
-use super::network::Network;
+use super::network::MemberNetwork;
 use super::protocol::{MemberReport, OfferedLoad};
 use super::remote::MemberProcess;
 use lab::sandbox::Sandbox;
 
 /// The member ID of the active node.
-pub(super) const ACTIVE: u8 = 1;
+pub(super) const ACTIVE_MEMBER: u8 = 1;
 /// The member ID of the standby node.
-pub(super) const STANDBY: u8 = 2;
+pub(super) const STANDBY_MEMBER: u8 = 2;
 /// The member ID of the witness.
-pub(super) const WITNESS: u8 = 3;
+pub(super) const WITNESS_MEMBER: u8 = 3;
 /// Time limit for the members to form a cluster.
 const FORMATION_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The three member processes of the replication benchmark: active node, standby and witness.
 pub(super) struct BenchCluster<'a> {
-    network: &'a Network,
+    network: &'a MemberNetwork,
     program: PathBuf,
     directory: PathBuf,
     clock: Clock,
@@ -35,7 +35,7 @@ pub(super) struct BenchCluster<'a> {
 impl<'a> BenchCluster<'a> {
     /// Starts the three members in a new directory and waits until they have formed a cluster.
     pub(super) fn start(
-        network: &'a Network,
+        network: &'a MemberNetwork,
         sandbox: &Sandbox,
         name: &str,
         clock: Clock,
@@ -47,7 +47,11 @@ impl<'a> BenchCluster<'a> {
             let host = network.host(number).context("a host for each member")?;
             MemberProcess::start(number, host, &program, &directory)
         };
-        let members = [start(ACTIVE)?, start(STANDBY)?, start(WITNESS)?];
+        let members = [
+            start(ACTIVE_MEMBER)?,
+            start(STANDBY_MEMBER)?,
+            start(WITNESS_MEMBER)?,
+        ];
         let mut cluster = Self {
             network,
             program,
@@ -56,10 +60,11 @@ impl<'a> BenchCluster<'a> {
             members,
             witness_peak_bytes: 0,
         };
-        cluster.wait("the members form a cluster", FORMATION_TIMEOUT, |cluster| {
-            let active = cluster.status(ACTIVE)?;
-            let formed = active.healthy && active.voters == 3 && active.leader == Some(ACTIVE);
-            Ok(formed && cluster.status(STANDBY)?.healthy)
+        cluster.wait_until("the members form a cluster", FORMATION_TIMEOUT, |cluster| {
+            let active = cluster.status(ACTIVE_MEMBER)?;
+            let formed =
+                active.healthy && active.voters == 3 && active.leader == Some(ACTIVE_MEMBER);
+            Ok(formed && cluster.status(STANDBY_MEMBER)?.healthy)
         })?;
         Ok(cluster)
     }
@@ -67,8 +72,8 @@ impl<'a> BenchCluster<'a> {
     fn member(&mut self, number: u8) -> &mut MemberProcess {
         let [active, standby, witness] = &mut self.members;
         match number {
-            ACTIVE => active,
-            STANDBY => standby,
+            ACTIVE_MEMBER => active,
+            STANDBY_MEMBER => standby,
             _ => witness,
         }
     }
@@ -78,12 +83,12 @@ impl<'a> BenchCluster<'a> {
     }
 
     pub(super) fn set_load(&mut self, offer: OfferedLoad) -> anyhow::Result<()> {
-        self.member(ACTIVE).set_load(offer)?;
+        self.member(ACTIVE_MEMBER).set_load(offer)?;
         Ok(())
     }
 
-    pub(super) fn memory(&mut self, number: u8) -> anyhow::Result<u64> {
-        self.member(number).memory()
+    pub(super) fn memory_bytes(&mut self, number: u8) -> anyhow::Result<u64> {
+        self.member(number).memory_bytes()
     }
 
     /// The witness's peak memory use in bytes since [`BenchCluster::reset_witness_peak`]. Sampled at every poll,
@@ -114,20 +119,23 @@ impl<'a> BenchCluster<'a> {
 
     /// Kills the standby process without restarting it.
     pub(super) fn kill_standby(&mut self) -> anyhow::Result<()> {
-        self.member(STANDBY).kill()
+        self.member(STANDBY_MEMBER).kill()
     }
 
     /// Kills the standby process and restarts it with an empty session table.
     pub(super) fn restart_standby(&mut self) -> anyhow::Result<()> {
-        let host = self.network.host(STANDBY).context("the standby's host")?;
+        let host = self
+            .network
+            .host(STANDBY_MEMBER)
+            .context("the standby's host")?;
         let [_, standby, _] = &mut self.members;
         standby.kill()?;
-        *standby = MemberProcess::start(STANDBY, host, &self.program, &self.directory)?;
+        *standby = MemberProcess::start(STANDBY_MEMBER, host, &self.program, &self.directory)?;
         Ok(())
     }
 
-    /// Polls until `holds` returns true, and returns the elapsed time. Fails after `time_limit`.
-    pub(super) fn wait(
+    /// Polls until `holds` returns true, and returns the elapsed time. Fails after `extend_timeout`.
+    pub(super) fn wait_until(
         &mut self,
         what: &str,
         time_limit: Duration,
@@ -135,12 +143,15 @@ impl<'a> BenchCluster<'a> {
     ) -> anyhow::Result<Duration> {
         let started = self.clock.now();
         loop {
-            self.witness_peak_bytes = self.witness_peak_bytes.max(self.memory(WITNESS)?);
+            self.witness_peak_bytes = self
+                .witness_peak_bytes
+                .max(self.memory_bytes(WITNESS_MEMBER)?);
             if holds(self)? {
                 return Ok(self.clock.now() - started);
             }
             if self.clock.now() - started >= time_limit {
-                let [active, standby] = [ACTIVE, STANDBY].map(|node| self.status(node).ok());
+                let [active, standby] =
+                    [ACTIVE_MEMBER, STANDBY_MEMBER].map(|node| self.status(node).ok());
                 bail!(
                     "timed out after {time_limit:?} waiting until: {what}\nactive: {active:?}\nstandby: {standby:?}"
                 );

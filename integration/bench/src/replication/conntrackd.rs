@@ -16,20 +16,20 @@ use ipnet::{IpNet, Ipv4Net};
 use runtime::Clock;
 use serde::Serialize;
 
-use super::super::forwarding::session::own_mac;
-use super::super::peer::{MissingPackages, check_programs, program, run_to_completion};
+use super::super::forwarding::session::device_mac;
+use super::super::peer::{MissingPackages, check_programs, program_path, run_to_completion};
 use super::frames::{FRAME_BYTES, FrameBuilder};
 use super::tandem::{MIN_RATE_FRACTION, count_f64};
-use lab::host::{Change, Host};
+use lab::host::{Host, NetChange};
 use lab::link::Wire;
 use lab::process::Process;
 use lab::progress::Progress;
 use lab::sys::{FrameSender, MAX_SEND_BATCH};
 
-/// The name of the baseline in reports.
-pub(super) const NAME: &str = "conntrackd FT-FW";
+/// The label of the conntrackd baseline in benchmark reports.
+pub(super) const CONNTRACKD_NAME: &str = "conntrackd FT-FW";
 /// The required programs and their Debian packages.
-const PROGRAMS: [(&str, &str); 3] = [
+const REQUIRED_PROGRAMS: [(&str, &str); 3] = [
     ("conntrackd", "conntrackd"),
     ("conntrack", "conntrack"),
     ("nft", "nftables"),
@@ -79,7 +79,7 @@ pub(super) struct ConntrackdRateResult {
 
 /// Checks that conntrackd, conntrack and nft are installed.
 pub(super) fn check_installed() -> Result<(), MissingPackages> {
-    check_programs(&PROGRAMS)
+    check_programs(&REQUIRED_PROGRAMS)
 }
 
 /// The size limit of the kernel's conntrack table (`nf_conntrack_max`).
@@ -97,8 +97,8 @@ pub(super) fn measure_rate(
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<ConntrackdRateResult> {
-    let mut routers = Routers::start(home, cache_mode, clock)?;
-    let gateway = own_mac(&routers.active, "lan0")?;
+    let mut routers = ConntrackdRouters::start(home, cache_mode, clock)?;
+    let gateway = device_mac(&routers.active, "lan0")?;
     let frames = FrameBuilder::new(gateway)?;
     let seconds = routers
         .generator
@@ -120,7 +120,7 @@ pub(super) fn measure_rate(
             && held + CONNTRACKD_OWN_FLOWS >= created,
     };
     progress.step(&format!(
-        "{NAME}, {}: {rate} sessions/s: {:.0}/s created, standby holds {held} of {count} after 1 s; {}",
+        "{CONNTRACKD_NAME}, {}: {rate} sessions/s: {:.0}/s created, standby holds {held} of {count} after 1 s; {}",
         cache_mode.description(),
         step.created_per_second,
         if step.holds { "holds" } else { "does not hold" }
@@ -155,7 +155,7 @@ fn send_first_packets(
     Ok(clock.now() - started)
 }
 
-struct Routers {
+struct ConntrackdRouters {
     generator: Host,
     active: Host,
     standby: Host,
@@ -166,7 +166,7 @@ struct Routers {
     daemons: Vec<Process>,
 }
 
-impl Routers {
+impl ConntrackdRouters {
     fn start(home: PathBuf, cache_mode: CacheMode, clock: Clock) -> anyhow::Result<Self> {
         let [generator, active, standby, sink] = [
             Host::new("generator")?,
@@ -177,7 +177,7 @@ impl Routers {
         Wire::between(&generator, &active, "lan0")?;
         Wire::between(&active, &sink, "wan0")?;
         Wire::between(&standby, &active, "ha0")?;
-        prepare(&active, &standby, &sink)?;
+        configure_hosts(&active, &standby, &sink)?;
         let mut routers = Self {
             generator,
             active,
@@ -189,21 +189,21 @@ impl Routers {
             daemons: Vec::new(),
         };
         let daemons = [
-            routers.launch(&routers.active, 1)?,
-            routers.launch(&routers.standby, 2)?,
+            routers.launch_conntrackd(&routers.active, 1)?,
+            routers.launch_conntrackd(&routers.standby, 2)?,
         ];
         routers.daemons = daemons.into();
         std::thread::sleep(CONNECT_DELAY);
         Ok(routers)
     }
 
-    fn home(&self, number: u8) -> PathBuf {
+    fn router_directory(&self, number: u8) -> PathBuf {
         self.home.join(number.to_string())
     }
 
     /// Loads the NAT rules on `host`, then starts conntrackd and waits for its control socket.
-    fn launch(&self, host: &Host, number: u8) -> anyhow::Result<Process> {
-        let home = self.home(number);
+    fn launch_conntrackd(&self, host: &Host, number: u8) -> anyhow::Result<Process> {
+        let home = self.router_directory(number);
         std::fs::create_dir_all(&home)?;
         let rules = home.join("nat.nft");
         std::fs::write(&rules, nat_rules())?;
@@ -211,16 +211,16 @@ impl Routers {
         run_to_completion(
             host,
             "nft",
-            Command::new(program("nft")?),
+            Command::new(program_path("nft")?),
             &["-f", rules],
             &home,
         )?;
         let file = home.join("conntrackd.conf");
         std::fs::write(
             &file,
-            configuration(&home, number, self.cache_mode, 16 << 20),
+            conntrackd_conf(&home, number, self.cache_mode, 16 << 20),
         )?;
-        let mut command = Command::new(program("conntrackd")?);
+        let mut command = Command::new(program_path("conntrackd")?);
         command.arg("-C").arg(&file);
         let daemon = Process::start(host, "conntrackd", command, &home.join("log"))?;
         let deadline = self.clock.now() + START_TIMEOUT;
@@ -244,10 +244,10 @@ impl Routers {
         match self.cache_mode {
             CacheMode::Kernel => kernel_connections(&self.standby),
             CacheMode::Cache => {
-                let file = self.home(2).join("conntrackd.conf");
-                let mut command = Command::new(program("conntrackd")?);
+                let file = self.router_directory(2).join("conntrackd.conf");
+                let mut command = Command::new(program_path("conntrackd")?);
                 command.arg("-C").arg(file).arg("-s");
-                external_entries(&output(&self.standby, command)?)
+                external_entries(&command_stdout(&self.standby, command)?)
             }
         }
     }
@@ -269,12 +269,12 @@ pub(crate) fn external_entries(statistics: &str) -> anyhow::Result<u64> {
 
 /// The number of entries in a router's kernel conntrack table.
 fn kernel_connections(host: &Host) -> anyhow::Result<u64> {
-    let mut command = Command::new(program("conntrack")?);
+    let mut command = Command::new(program_path("conntrack")?);
     command.arg("-C");
-    Ok(output(host, command)?.trim().parse()?)
+    Ok(command_stdout(host, command)?.trim().parse()?)
 }
 
-fn output(host: &Host, mut command: Command) -> anyhow::Result<String> {
+fn command_stdout(host: &Host, mut command: Command) -> anyhow::Result<String> {
     command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -283,26 +283,26 @@ fn output(host: &Host, mut command: Command) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-fn prepare(active: &Host, standby: &Host, sink: &Host) -> anyhow::Result<()> {
+fn configure_hosts(active: &Host, standby: &Host, sink: &Host) -> anyhow::Result<()> {
     let net = |address: Ipv4Addr, length| IpNet::V4(Ipv4Net::new_assert(address, length));
     active.apply(&[
-        Change::Address("lan0", net(Ipv4Addr::new(198, 18, 0, 1), 16)),
-        Change::Address("wan0", net(WAN_ADDRESS, 24)),
-        Change::Address("ha0", net(ha_address(1), 24)),
-        Change::Route {
+        NetChange::Address("lan0", net(Ipv4Addr::new(198, 18, 0, 1), 16)),
+        NetChange::Address("wan0", net(WAN_ADDRESS, 24)),
+        NetChange::Address("ha0", net(ha_address(1), 24)),
+        NetChange::Route {
             to: net(Ipv4Addr::new(198, 51, 100, 0), 24),
             via: SINK_ADDRESS.into(),
         },
     ])?;
-    standby.apply(&[Change::Address("ha0", net(ha_address(2), 24))])?;
+    standby.apply(&[NetChange::Address("ha0", net(ha_address(2), 24))])?;
     // The sink stands in for all WAN servers and sends no replies.
-    sink.apply(&[Change::Address("wan0", net(SINK_ADDRESS, 24))])?;
+    sink.apply(&[NetChange::Address("wan0", net(SINK_ADDRESS, 24))])?;
     let servers = (26_u8..=250).step_by(16);
     let servers: Vec<_> = servers
         .map(|last| net(Ipv4Addr::new(203, 0, 113, last), 32))
         .collect();
     for server in servers {
-        sink.apply(&[Change::Address("wan0", server)])?;
+        sink.apply(&[NetChange::Address("wan0", server)])?;
     }
     for setting in ["all", "default", "lan0"] {
         active.set_sysctl(&format!("ipv4.conf.{setting}.rp_filter"), "0")?;
@@ -331,7 +331,7 @@ fn nat_rules() -> String {
 
 /// Builds `conntrackd.conf`. Tables and buffers are sized for the offered load; other settings match the failover
 /// benchmark.
-pub(crate) fn configuration(
+pub(crate) fn conntrackd_conf(
     home: &Path,
     number: u8,
     cache_mode: CacheMode,

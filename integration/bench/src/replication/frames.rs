@@ -8,7 +8,7 @@ use wire::packet::{Frame, IpPacket, parse};
 use wire::rewrite::translate;
 
 pub(super) use super::super::forwarding::frame::FRAME_BYTES;
-use super::super::forwarding::frame::{Hop, Label, build};
+use super::super::forwarding::frame::{FrameHeaders, FrameLabel, build_frame};
 use super::site;
 
 /// Builds the frame of any numbered session from a template.
@@ -21,28 +21,28 @@ pub(super) struct FrameBuilder {
 impl FrameBuilder {
     /// Creates a builder of frames addressed to the MAC address `gateway`.
     pub(super) fn new(gateway: MacAddr) -> anyhow::Result<Self> {
-        let hop = Hop {
+        let hop = FrameHeaders {
             source_mac: site::CLIENT_MAC,
             target_mac: gateway,
             source: "198.18.1.1:1".parse()?,
             target: "203.0.113.10:443".parse()?,
             ttl: 64,
         };
-        let label = Label {
+        let label = FrameLabel {
             session: 0,
             sequence: 0,
         };
-        let template = build(&hop, label);
+        let template = build_frame(&hop, label);
         let Frame::Ip(parsed) = parse(&template).ok().context("the template is whole")? else {
             bail!("the template is an IP packet");
         };
         Ok(Self { template, parsed })
     }
 
-    /// A frame of session `number`.
+    /// Builds a frame of the session with index `number`.
     pub(super) fn for_session(&self, number: u64) -> io::Result<[u8; FRAME_BYTES]> {
         let mut frame = self.template;
-        let (source, target) = site::session(number);
+        let (source, target) = site::session_endpoints(number);
         translate(&mut frame, &self.parsed, source, target).map_err(io::Error::other)?;
         Ok(frame)
     }

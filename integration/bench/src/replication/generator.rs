@@ -29,50 +29,50 @@ pub(super) struct LoadGenerator {
     /// The schedule of packets for existing sessions.
     existing_sessions: FrameSchedule,
     /// The longest delay between the due time of a first packet and its delivery, in nanoseconds.
-    max_delay: AtomicU64,
+    max_delay_ns: AtomicU64,
     /// When the most recent first packet was delivered to the session processor, in nanoseconds.
     last_first_packet_ns: AtomicU64,
     /// The number of frames that the data plane transmitted.
-    sent: AtomicU64,
+    frames_sent: AtomicU64,
 }
 
 /// A constant-rate frame schedule: frame `first + n` is due `n / rate` seconds after the start.
 #[derive(Default)]
 struct FrameSchedule {
     started_ns: AtomicU64,
-    rate: AtomicU64,
-    first: AtomicU64,
-    limit: AtomicU64,
-    next: AtomicU64,
+    frames_per_second: AtomicU64,
+    first_frame: AtomicU64,
+    end_frame: AtomicU64,
+    next_frame: AtomicU64,
 }
 
 impl FrameSchedule {
     fn start(&self, now: u64, rate: u64, count: u64) {
-        let next = self.next.load(Ordering::Relaxed);
-        self.rate.store(0, Ordering::SeqCst);
+        let next = self.next_frame.load(Ordering::Relaxed);
+        self.frames_per_second.store(0, Ordering::SeqCst);
         self.started_ns.store(now, Ordering::SeqCst);
-        self.first.store(next, Ordering::SeqCst);
-        self.limit
+        self.first_frame.store(next, Ordering::SeqCst);
+        self.end_frame
             .store(next.saturating_add(count), Ordering::SeqCst);
-        self.rate.store(rate, Ordering::SeqCst);
+        self.frames_per_second.store(rate, Ordering::SeqCst);
     }
 
     /// The number of the first frame that is not yet due at `now`.
     fn first_not_due(&self, now: u64) -> u64 {
-        let rate = self.rate.load(Ordering::SeqCst);
+        let rate = self.frames_per_second.load(Ordering::SeqCst);
         let elapsed = now.saturating_sub(self.started_ns.load(Ordering::Relaxed));
         let count = u128::from(elapsed) * u128::from(rate) / 1_000_000_000;
         let count = u64::try_from(count).unwrap_or(u64::MAX);
-        let first = self.first.load(Ordering::Relaxed);
+        let first = self.first_frame.load(Ordering::Relaxed);
         first
             .saturating_add(count)
-            .min(self.limit.load(Ordering::Relaxed))
+            .min(self.end_frame.load(Ordering::Relaxed))
     }
 
     /// The time at which frame `number` is due, in nanoseconds.
     fn due_at(&self, number: u64) -> u64 {
-        let rate = self.rate.load(Ordering::Relaxed).max(1);
-        let index = number.saturating_sub(self.first.load(Ordering::Relaxed));
+        let rate = self.frames_per_second.load(Ordering::Relaxed).max(1);
+        let index = number.saturating_sub(self.first_frame.load(Ordering::Relaxed));
         let after = u128::from(index) * 1_000_000_000 / u128::from(rate);
         self.started_ns.load(Ordering::Relaxed) + u64::try_from(after).unwrap_or(0)
     }
@@ -86,9 +86,9 @@ impl LoadGenerator {
             timer: TimerFd::new(ClockId::CLOCK_MONOTONIC, flags)?,
             new_sessions: FrameSchedule::default(),
             existing_sessions: FrameSchedule::default(),
-            max_delay: AtomicU64::new(0),
+            max_delay_ns: AtomicU64::new(0),
             last_first_packet_ns: AtomicU64::new(0),
-            sent: AtomicU64::new(0),
+            frames_sent: AtomicU64::new(0),
         })
     }
 
@@ -96,7 +96,7 @@ impl LoadGenerator {
     /// `known_rate` per second.
     pub(super) fn start(&self, new_rate: u64, count: u64, known_rate: u64) -> io::Result<()> {
         let now = self.clock.now().as_nanos();
-        self.max_delay.store(0, Ordering::Relaxed);
+        self.max_delay_ns.store(0, Ordering::Relaxed);
         self.new_sessions.start(now, new_rate, count);
         self.existing_sessions.start(now, known_rate, u64::MAX);
         let interval = if new_rate == 0 && known_rate == 0 {
@@ -108,12 +108,12 @@ impl LoadGenerator {
     }
 
     /// The number of first packets delivered to the session processor.
-    pub(super) fn offered(&self) -> u64 {
-        self.new_sessions.next.load(Ordering::Relaxed)
+    pub(super) fn first_packets_offered(&self) -> u64 {
+        self.new_sessions.next_frame.load(Ordering::Relaxed)
     }
 
     /// The time from the start of the latest load to its last first packet.
-    pub(super) fn duration(&self) -> Duration {
+    pub(super) fn load_duration(&self) -> Duration {
         let started_ns = self.new_sessions.started_ns.load(Ordering::Relaxed);
         Duration::from_nanos(
             self.last_first_packet_ns
@@ -123,11 +123,11 @@ impl LoadGenerator {
     }
 
     pub(super) fn max_delay(&self) -> Duration {
-        Duration::from_nanos(self.max_delay.load(Ordering::Relaxed))
+        Duration::from_nanos(self.max_delay_ns.load(Ordering::Relaxed))
     }
 
-    pub(super) fn sent(&self) -> u64 {
-        self.sent.load(Ordering::Relaxed)
+    pub(super) fn frames_sent(&self) -> u64 {
+        self.frames_sent.load(Ordering::Relaxed)
     }
 }
 
@@ -136,7 +136,7 @@ pub(super) struct SyntheticDevices(pub(super) Arc<LoadGenerator>);
 
 impl Devices for SyntheticDevices {
     fn prepare(&self, _plan: &InterfacePlan) -> Result<Device, DeviceError> {
-        let (_, mac) = site::LAN;
+        let (_, mac) = site::LAN_DEVICE;
         let (ifindex, mtu) = (1, u16::MAX);
         Ok(Device { ifindex, mac, mtu })
     }
@@ -152,10 +152,10 @@ impl Devices for SyntheticDevices {
         _kind: PortKind,
         _fanout: Option<Fanout>,
     ) -> io::Result<Box<dyn Port>> {
-        let (lan, _) = site::LAN;
+        let (lan, _) = site::LAN_DEVICE;
         let load = Arc::clone(&self.0);
         let source = if plan.device == lan {
-            let (_, mac) = site::LAN;
+            let (_, mac) = site::LAN_DEVICE;
             Some(FrameSource {
                 load: Arc::clone(&load),
                 frames: FrameBuilder::new(mac).map_err(io::Error::other)?,
@@ -197,7 +197,7 @@ impl Port for SyntheticPort {
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
         batch.clear();
         match &self.source {
-            Some(source) => source.fill(batch),
+            Some(source) => source.fill_batch(batch),
             None => Ok(()),
         }
     }
@@ -209,7 +209,7 @@ impl Port for SyntheticPort {
 
     fn flush(&mut self) -> FlushReport {
         self.load
-            .sent
+            .frames_sent
             .fetch_add(self.flushed.packets, Ordering::Relaxed);
         std::mem::take(&mut self.flushed)
     }
@@ -218,7 +218,7 @@ impl Port for SyntheticPort {
         all.extend(self.source.as_ref().map(|source| source.load.timer.as_fd()));
     }
 
-    fn accept(&mut self, _mac: MacAddr) -> io::Result<()> {
+    fn accept_mac(&mut self, _mac: MacAddr) -> io::Result<()> {
         Ok(())
     }
 
@@ -234,7 +234,7 @@ struct FrameSource {
 }
 
 impl FrameSource {
-    fn fill(&self, batch: &mut RxBatch) -> io::Result<()> {
+    fn fill_batch(&self, batch: &mut RxBatch) -> io::Result<()> {
         let load = &self.load;
         // Only clears the timer. The clock determines which frames are due.
         match load.timer.wait() {
@@ -242,28 +242,30 @@ impl FrameSource {
             Err(error) => return Err(error.into()),
         }
         let now = load.clock.now().as_nanos();
-        let first = load.new_sessions.next.load(Ordering::Relaxed);
+        let first = load.new_sessions.next_frame.load(Ordering::Relaxed);
         let mut next = first;
         let due = load.new_sessions.first_not_due(now);
         while next < due && batch.push(&self.frames.for_session(next)?, Offload::None) {
             next += 1;
         }
         if next > first {
-            load.new_sessions.next.store(next, Ordering::Relaxed);
+            load.new_sessions.next_frame.store(next, Ordering::Relaxed);
             load.last_first_packet_ns.store(now, Ordering::Relaxed);
             let late = now.saturating_sub(load.new_sessions.due_at(first));
-            load.max_delay.fetch_max(late, Ordering::Relaxed);
+            load.max_delay_ns.fetch_max(late, Ordering::Relaxed);
         }
-        let mut known = load.existing_sessions.next.load(Ordering::Relaxed);
+        let mut known = load.existing_sessions.next_frame.load(Ordering::Relaxed);
         let due = load.existing_sessions.first_not_due(now);
         while next > 0 && known < due {
-            let frame = self.frames.for_session(site::mix(known) % next)?;
+            let frame = self.frames.for_session(site::hash_number(known) % next)?;
             if !batch.push(&frame, Offload::None) {
                 break;
             }
             known += 1;
         }
-        load.existing_sessions.next.store(known, Ordering::Relaxed);
+        load.existing_sessions
+            .next_frame
+            .store(known, Ordering::Relaxed);
         Ok(())
     }
 }

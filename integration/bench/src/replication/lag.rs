@@ -9,12 +9,12 @@ const BUCKET_COUNT: usize = 100_000;
 
 /// A histogram of replication lag with 0.1 ms buckets.
 #[derive(Debug)]
-pub(super) struct Histogram {
+pub(super) struct LagHistogram {
     counts: Vec<u64>,
     total: u64,
 }
 
-impl Default for Histogram {
+impl Default for LagHistogram {
     fn default() -> Self {
         Self {
             counts: vec![0; BUCKET_COUNT],
@@ -32,7 +32,7 @@ pub(super) struct LagSummary {
     pub(super) worst_ms: f64,
 }
 
-impl Histogram {
+impl LagHistogram {
     pub(super) fn add(&mut self, nanos: u64) {
         let bucket = usize::try_from(nanos / BUCKET_NANOS).unwrap_or(BUCKET_COUNT);
         if let Some(count) = self.counts.get_mut(bucket.min(BUCKET_COUNT - 1)) {
@@ -44,14 +44,14 @@ impl Histogram {
     pub(super) fn summary(&self) -> LagSummary {
         LagSummary {
             sessions: self.total,
-            p50_ms: self.quantile(50),
-            p99_ms: self.quantile(99),
-            worst_ms: self.quantile(100),
+            p50_ms: self.percentile_ms(50),
+            p99_ms: self.percentile_ms(99),
+            worst_ms: self.percentile_ms(100),
         }
     }
 
     /// The upper bound, in milliseconds, of the bucket that contains the `percent` percentile.
-    fn quantile(&self, percent: u64) -> f64 {
+    fn percentile_ms(&self, percent: u64) -> f64 {
         let wanted = (self.total * percent).div_ceil(100);
         let mut seen = 0;
         let steps = self.counts.iter().zip(1_u32..).find(|(count, _)| {
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn quantiles_are_bucket_upper_bounds() {
-        let mut lags = Histogram::default();
+        let mut lags = LagHistogram::default();
         assert_eq!(lags.summary(), LagSummary::default());
         for step in 0..100 {
             lags.add(step * 1_000_000 + 1);

@@ -12,7 +12,9 @@ use anyhow::Context as _;
 use clap::Args;
 use forwarding::Event;
 use parking_lot::Mutex;
-use raft::{Cluster, ClusterPlan, Health, Limits, Listen, Member, MemberKind, MemberRole, Timing};
+use raft::{
+    Cluster, ClusterPlan, Health, Limits, ListenSockets, Member, MemberKind, MemberRole, Timing,
+};
 use runtime::mailbox::{Mailbox, mailbox};
 use runtime::{Clock, Subsystem};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -20,13 +22,13 @@ use types::{Epoch, EpochGate, Name, NodeId};
 
 use super::bridge::{self, SharedLagHistogram};
 use super::generator::{LoadGenerator, SyntheticDevices};
-use super::protocol::{MemberReport, Request};
+use super::protocol::{MemberReport, MemberRequest};
 use super::site;
 use crate::credentials;
 
-const CLUSTER: &str = "bench";
-/// The port that members listen on.
-const PORT: u16 = 7400;
+const CLUSTER_NAME: &str = "bench";
+/// The TCP port on which the benchmark members listen for Raft connections.
+const RAFT_PORT: u16 = 7400;
 /// Capacity, in batches, of the event queue from the data plane, as in a production node.
 const EVENT_QUEUE_CAPACITY: usize = 256;
 /// Interval at which the servers' neighbour entries are refreshed. Short enough that packets sent in between fit in the
@@ -53,7 +55,7 @@ pub struct MemberArgs {
 }
 
 /// The IP address of member `number`.
-pub(super) const fn address(number: u8) -> Ipv4Addr {
+pub(super) const fn member_address(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 19, 0, number)
 }
 
@@ -70,7 +72,7 @@ pub fn run(args: &MemberArgs) -> ExitCode {
 
 fn serve(args: &MemberArgs) -> anyhow::Result<()> {
     // Use the same runtime types as production nodes and witnesses.
-    let mut builder = match kind(args.number) {
+    let mut builder = match member_kind(args.number) {
         MemberKind::Node => tokio::runtime::Builder::new_multi_thread(),
         MemberKind::Witness => tokio::runtime::Builder::new_current_thread(),
     };
@@ -93,24 +95,24 @@ fn serve(args: &MemberArgs) -> anyhow::Result<()> {
 /// A running benchmark member: its Raft groups and, on a node, its data plane.
 struct RunningMember {
     cluster: Cluster,
-    node: Option<Node>,
+    node: Option<NodeParts>,
 }
 
 /// The parts of a member that only nodes have: data plane, load generator and lag histogram.
-struct Node {
+struct NodeParts {
     data_plane: forwarding::Handle,
-    load: Arc<LoadGenerator>,
-    lags: SharedLagHistogram,
+    load_generator: Arc<LoadGenerator>,
+    lag_histogram: SharedLagHistogram,
 }
 
 impl RunningMember {
     async fn start(args: &MemberArgs, subsystem: &mut Subsystem) -> anyhow::Result<Self> {
         let clock = Clock::start();
-        let cluster = raft::start(plan(args), clock, subsystem)
+        let cluster = raft::start_raft_groups(cluster_plan(args), clock, subsystem)
             .await
             .context("cannot start the Raft groups")?;
-        let node = match kind(args.number) {
-            MemberKind::Node => Some(Node::start(args, &cluster, clock, subsystem)?),
+        let node = match member_kind(args.number) {
+            MemberKind::Node => Some(NodeParts::start(args, &cluster, clock, subsystem)?),
             MemberKind::Witness => None,
         };
         Ok(Self { cluster, node })
@@ -120,10 +122,10 @@ impl RunningMember {
         let mut lines = BufReader::new(tokio::io::stdin()).lines();
         while let Some(line) = lines.next_line().await? {
             match serde_json::from_str(&line)? {
-                Request::Status => {}
-                Request::Load(offer) => {
+                MemberRequest::Status => {}
+                MemberRequest::Load(offer) => {
                     let node = self.node.as_ref().context("a witness has no load")?;
-                    node.load
+                    node.load_generator
                         .start(offer.new_rate, offer.count, offer.known_rate)?;
                 }
             }
@@ -145,14 +147,14 @@ impl RunningMember {
                 .filter(|member| member.role == MemberRole::Voter)
                 .count(),
             agreed: self.cluster.state.state().session_count() as u64,
-            pending: self.cluster.state.pending() as u64,
-            refused: self.cluster.state.refused(),
+            pending: self.cluster.state.queued_change_count() as u64,
+            refused: self.cluster.state.refused_change_count(),
             ..MemberReport::default()
         };
         let Some(node) = &self.node else {
             return raft_status;
         };
-        let counts = node.data_plane.status().counts();
+        let counts = node.data_plane.status().counters();
         MemberReport {
             sessions: counts.sessions,
             digest: counts.digest,
@@ -166,17 +168,17 @@ impl RunningMember {
                 .filter(|drop| drop.count > 0)
                 .map(|drop| (format!("{:?}", drop.reason), drop.count))
                 .collect(),
-            offered: node.load.offered(),
-            took_ms: node.load.duration().as_secs_f64() * 1e3,
-            lateness_ms: node.load.max_delay().as_secs_f64() * 1e3,
-            sent: node.load.sent(),
-            lag: node.lags.lock().summary(),
+            offered: node.load_generator.first_packets_offered(),
+            took_ms: node.load_generator.load_duration().as_secs_f64() * 1e3,
+            lateness_ms: node.load_generator.max_delay().as_secs_f64() * 1e3,
+            sent: node.load_generator.frames_sent(),
+            lag: node.lag_histogram.lock().summary(),
             ..raft_status
         }
     }
 }
 
-impl Node {
+impl NodeParts {
     fn start(
         args: &MemberArgs,
         cluster: &Cluster,
@@ -184,13 +186,13 @@ impl Node {
         subsystem: &mut Subsystem,
     ) -> anyhow::Result<Self> {
         let id = NodeId(args.number);
-        let load = Arc::new(LoadGenerator::new(clock)?);
+        let load_generator = Arc::new(LoadGenerator::new(clock)?);
         let gate = EpochGate::closed();
         let (events, event_receiver): (_, Mailbox<Event>) = mailbox(EVENT_QUEUE_CAPACITY);
         let seed = u64::from(id.0) << 32 | u64::from(cluster.state.incarnation().0);
-        let data_plane = forwarding::start_on(
-            Box::new(SyntheticDevices(Arc::clone(&load))),
-            site::plan(id, seed, args.workers),
+        let data_plane = forwarding::start_on_devices(
+            Box::new(SyntheticDevices(Arc::clone(&load_generator))),
+            site::data_plane_plan(id, seed, args.workers),
             gate.clone().into(),
             clock,
             events,
@@ -204,20 +206,20 @@ impl Node {
             site::grant_all_port_blocks(&data_plane);
             gate.open(Epoch::NONE.next_for(id));
         }
-        let lags = Arc::new(Mutex::default());
-        let replicate = bridge::replicate(event_receiver, cluster.state.clone(), clock);
+        let lag_histogram = Arc::new(Mutex::default());
+        let replicate = bridge::publish_changes(event_receiver, cluster.state.clone(), clock);
         subsystem.spawn("replicate", replicate);
         bridge::spawn_install_tasks(
-            cluster.state.changes(),
+            cluster.state.subscribe_changes(),
             &data_plane,
-            &lags,
+            &lag_histogram,
             clock,
             subsystem,
         );
         Ok(Self {
             data_plane,
-            load,
-            lags,
+            load_generator,
+            lag_histogram,
         })
     }
 }
@@ -227,7 +229,7 @@ impl Node {
 async fn refresh_server_neighbors(data_plane: forwarding::Handle, clock: Clock) {
     while data_plane
         .replication()
-        .install_neighbors(site::neighbors())
+        .install_neighbors(site::server_neighbors())
         .await
         .is_ok()
     {
@@ -237,41 +239,44 @@ async fn refresh_server_neighbors(data_plane: forwarding::Handle, clock: Clock) 
     }
 }
 
-fn plan(args: &MemberArgs) -> ClusterPlan {
-    let reached_at = |number| SocketAddr::new(address(number).into(), PORT);
+fn cluster_plan(args: &MemberArgs) -> ClusterPlan {
+    let reached_at = |number| SocketAddr::new(member_address(number).into(), RAFT_PORT);
     ClusterPlan {
-        cluster_id: CLUSTER.to_owned(),
+        cluster_id: CLUSTER_NAME.to_owned(),
         local_id: NodeId(args.number),
         members: (1..=3)
             .map(|number| Member {
                 id: NodeId(number),
-                name: Name::from(name(number)),
-                kind: kind(number),
+                name: Name::from(member_name(number)),
+                kind: member_kind(number),
                 addresses: vec![reached_at(number)],
             })
             .collect(),
         membership_version: types::MembershipVersion::default(),
-        listen: Listen::Addresses(vec![reached_at(args.number)]),
+        listen: ListenSockets::Addresses(vec![reached_at(args.number)]),
         data_dir: args.directory.clone(),
         store: raft::StoreKind::default(),
-        tls: Some(credentials::tls_files(&name(args.number), &args.identity)),
+        tls: Some(credentials::tls_files(
+            &member_name(args.number),
+            &args.identity,
+        )),
         timing: Timing::default(),
         limits: Limits::default(),
     }
 }
 
-/// Writes the certificates of all members into `folder`.
+/// Writes the certificates of all members into `directory`.
 pub(super) fn issue_certificates(directory: &Path, clock: Clock) -> anyhow::Result<()> {
-    let names = [1, 2, 3].map(|number| (name(number), kind(number)));
+    let names = [1, 2, 3].map(|number| (member_name(number), member_kind(number)));
     let names = names.iter().map(|(name, kind)| (name.as_str(), *kind));
-    credentials::issue(CLUSTER, names, directory, clock)
+    credentials::issue_certificates(CLUSTER_NAME, names, directory, clock)
 }
 
-fn name(number: u8) -> String {
+fn member_name(number: u8) -> String {
     format!("member-{number}")
 }
 
-const fn kind(number: u8) -> MemberKind {
+const fn member_kind(number: u8) -> MemberKind {
     match number {
         1 | 2 => MemberKind::Node,
         _ => MemberKind::Witness,

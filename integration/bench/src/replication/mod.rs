@@ -32,7 +32,7 @@ use runtime::Clock;
 use conntrackd::{CacheMode, ConntrackdRateResult};
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox, SandboxSide};
-use network::Network;
+use network::MemberNetwork;
 use packets::{PacketBench, PacketRateResult};
 use tandem::{FullTableResult, NoStandbyResult, RateResult, TandemBench};
 
@@ -45,7 +45,7 @@ const WITNESS_TEST_RATE: u64 = 100_000;
 /// Attempts per rate before the rate counts as not sustained, to tolerate other load on the machine.
 const MAX_ATTEMPTS: usize = 2;
 
-/// Benchmark options.
+/// Options of `tandem lab bench replication`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit status:
   0 every target is met   1 one is not, or the lab failed   2 a package is missing
@@ -97,7 +97,7 @@ pub fn run(args: &ReplicationArgs) -> ExitCode {
     }
     let outcome = match sandbox::enter() {
         Ok(SandboxSide::Outside(code)) => return code,
-        Ok(SandboxSide::Inside(sandbox)) => compare(args, &sandbox),
+        Ok(SandboxSide::Inside(sandbox)) => run_benchmark(args, &sandbox),
         Err(error) => Err(error.into()),
     };
     match outcome {
@@ -110,22 +110,22 @@ pub fn run(args: &ReplicationArgs) -> ExitCode {
     }
 }
 
-fn compare(args: &ReplicationArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
+fn run_benchmark(args: &ReplicationArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let mut results = ReplicationResults::default();
     if args.only != Some(Implementation::Ours) {
-        results.conntrackd = measure_conntrackd(args, sandbox, clock, &progress)?;
+        results.conntrackd_results = measure_conntrackd(args, sandbox, clock, &progress)?;
     }
     if args.only != Some(Implementation::Peer) {
-        let network = Network::build()?;
+        let network = MemberNetwork::build()?;
         let ours = TandemBench {
             network: &network,
             sandbox,
             clock,
             progress: &progress,
         };
-        results.steps = measure_tandem(args, &ours)?;
+        results.rate_results = measure_tandem(args, &ours)?;
         let rate = args
             .rates
             .iter()
@@ -133,7 +133,7 @@ fn compare(args: &ReplicationArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
             .map_or(WITNESS_TEST_RATE, |most| WITNESS_TEST_RATE.min(*most));
         results.without_standby = Some(ours.measure_without_standby(rate, args.seconds)?);
         results.full_table = Some(ours.measure_full_table(args.sessions)?);
-        results.packets = measure_packets(args, sandbox, clock, &progress)?;
+        results.packet_rate_results = measure_packets(args, sandbox, clock, &progress)?;
     }
     progress.end();
     Ok(report::print_results(args, &results))
@@ -142,11 +142,11 @@ fn compare(args: &ReplicationArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
 /// The results of the replication benchmark.
 #[derive(Default)]
 struct ReplicationResults {
-    steps: Vec<RateResult>,
+    rate_results: Vec<RateResult>,
     without_standby: Option<NoStandbyResult>,
     full_table: Option<FullTableResult>,
-    packets: Vec<PacketRateResult>,
-    conntrackd: Vec<ConntrackdRateResult>,
+    packet_rate_results: Vec<PacketRateResult>,
+    conntrackd_results: Vec<ConntrackdRateResult>,
 }
 
 fn measure_tandem(

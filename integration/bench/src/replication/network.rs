@@ -4,32 +4,32 @@ use std::os::fd::AsFd;
 
 use ipnet::{IpNet, Ipv4Net};
 
-use super::member::address;
-use lab::host::{Change, Host, HostError, UnknownUnicast, VethEnd};
+use super::member::member_address;
+use lab::host::{Host, HostError, NetChange, UnknownUnicast, VethEnd};
 use lab::link::Switch;
 
 /// The name of each member's only network device.
-const DEVICE: &str = "ha0";
-const BRIDGE: &str = "ha";
+const MEMBER_DEVICE: &str = "ha0";
+const BRIDGE_NAME: &str = "ha";
 
 /// The network namespaces of members 1 to 3 and the switch that connects them.
 #[derive(Debug)]
-pub(super) struct Network {
+pub(super) struct MemberNetwork {
     hosts: [Host; 3],
     _switch: Switch,
 }
 
-impl Network {
+impl MemberNetwork {
     pub(super) fn build() -> Result<Self, HostError> {
         let switch = Switch::new("switch")?;
-        switch.bridge(BRIDGE)?;
+        switch.add_bridge(BRIDGE_NAME)?;
         let hosts = [
             Host::new("member-1")?,
             Host::new("member-2")?,
             Host::new("member-3")?,
         ];
         for (host, number) in hosts.iter().zip(1_u8..) {
-            connect(&switch, host, number)?;
+            connect_to_switch(&switch, host, number)?;
         }
         Ok(Self {
             hosts,
@@ -48,36 +48,39 @@ impl Network {
             return Ok(0);
         };
         let table = host.run(|| std::fs::read_to_string("/proc/thread-self/net/dev"))??;
-        Ok(device_bytes(&table, DEVICE))
+        Ok(device_bytes(&table, MEMBER_DEVICE))
     }
 }
 
 /// Connects `host` to the switch by a veth pair with segmentation offload left on.
-fn connect(switch: &Switch, host: &Host, number: u8) -> Result<(), HostError> {
+fn connect_to_switch(switch: &Switch, host: &Host, number: u8) -> Result<(), HostError> {
     let port = format!("p{number}");
     switch.host().apply(&[
-        Change::Veth {
+        NetChange::Veth {
             local: VethEnd {
                 device: &port,
                 index: Some(1000 + u32::from(number)),
                 mac: None,
             },
             peer: VethEnd {
-                device: DEVICE,
+                device: MEMBER_DEVICE,
                 index: None,
                 mac: None,
             },
             namespace: host.netns().as_fd(),
         },
-        Change::Join {
+        NetChange::JoinBridge {
             device: &port,
-            bridge: BRIDGE,
+            bridge: BRIDGE_NAME,
             unknown_unicast: UnknownUnicast::Flood,
         },
-        Change::Up(&port),
+        NetChange::Up(&port),
     ])?;
-    let network = IpNet::V4(Ipv4Net::new_assert(address(number), 24));
-    host.apply(&[Change::Address(DEVICE, network), Change::Up(DEVICE)])
+    let network = IpNet::V4(Ipv4Net::new_assert(member_address(number), 24));
+    host.apply(&[
+        NetChange::Address(MEMBER_DEVICE, network),
+        NetChange::Up(MEMBER_DEVICE),
+    ])
 }
 
 /// The sum of received and sent bytes of `device` in the text of `/proc/net/dev`.

@@ -85,7 +85,7 @@ impl PacketBench {
         std::thread::sleep(SETTLE_TIME);
         progress.step(&format!("first packets: {rate} a second"));
         let standby = self.active.other();
-        let before = self.testbed.ha(self.active)?.sessions;
+        let before = self.testbed.ha_status(self.active)?.sessions;
         let offered = rate * seconds;
         let started = self.clock.now();
         let sessions_per_second = f64::from(u32::try_from(rate)?);
@@ -93,12 +93,12 @@ impl PacketBench {
             .send_next(u32::try_from(offered)?, sessions_per_second, self.clock)?;
         let elapsed = (self.clock.now() - started).as_secs_f64();
         std::thread::sleep(SYNC_GRACE_PERIOD);
-        let held = self.testbed.ha(standby)?.sessions;
+        let held = self.testbed.ha_status(standby)?.sessions;
         // Nodes update their statistics once per second.
         std::thread::sleep(SYNC_GRACE_PERIOD);
         let lag_p99_ms = self.lag_p99_ms(self.active, "to-cluster")?
             + self.lag_p99_ms(standby, "from-cluster")?;
-        let all = self.testbed.ha(self.active)?.sessions;
+        let all = self.testbed.ha_status(self.active)?.sessions;
         let created = all.saturating_sub(before);
         let count = |sessions: u64| u32::try_from(sessions).map(f64::from);
         let created_per_second = count(created)? / elapsed;

@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use anyhow::{Context as _, ensure};
 
-use super::protocol::{MemberReport, OfferedLoad, Request};
+use super::protocol::{MemberReport, MemberRequest, OfferedLoad};
 use lab::host::Host;
 use lab::process::resident_bytes;
 
@@ -58,14 +58,14 @@ impl MemberProcess {
     }
 
     pub(super) fn status(&mut self) -> anyhow::Result<MemberReport> {
-        self.call(Request::Status)
+        self.call(MemberRequest::Status)
     }
 
     pub(super) fn set_load(&mut self, offer: OfferedLoad) -> anyhow::Result<MemberReport> {
-        self.call(Request::Load(offer))
+        self.call(MemberRequest::Load(offer))
     }
 
-    fn call(&mut self, request: Request) -> anyhow::Result<MemberReport> {
+    fn call(&mut self, request: MemberRequest) -> anyhow::Result<MemberReport> {
         writeln!(self.requests, "{}", serde_json::to_string(&request)?)?;
         let mut line = String::new();
         self.replies.read_line(&mut line)?;
@@ -81,7 +81,7 @@ impl MemberProcess {
     }
 
     /// The current memory use of the member process, in bytes.
-    pub(super) fn memory(&self) -> anyhow::Result<u64> {
+    pub(super) fn memory_bytes(&self) -> anyhow::Result<u64> {
         resident_bytes(self.child.id())
     }
 

@@ -29,26 +29,26 @@ const TARGET_WITNESS_KBIT_PER_SECOND: f64 = 1_000.0;
 
 /// The result for the highest rate that Tandem sustained.
 fn best_tandem_result(results: &ReplicationResults) -> Option<&RateResult> {
-    let held = results.steps.iter().filter(|step| step.holds);
+    let held = results.rate_results.iter().filter(|step| step.holds);
     held.max_by_key(|step| step.offered_per_second)
 }
 
 /// The result for the highest rate that conntrackd sustained, in either cache mode.
 fn best_conntrackd_result(results: &ReplicationResults) -> Option<&ConntrackdRateResult> {
-    let held = results.conntrackd.iter().filter(|step| step.holds);
+    let held = results.conntrackd_results.iter().filter(|step| step.holds);
     held.max_by(|one, other| one.created_per_second.total_cmp(&other.created_per_second))
 }
 
 /// Prints the results, and returns whether every target is met.
 pub(super) fn print_results(args: &ReplicationArgs, results: &ReplicationResults) -> bool {
-    println!("\n{}", table(results));
-    if !results.packets.is_empty() {
+    println!("\n{}", tandem_rate_table(results));
+    if !results.packet_rate_results.is_empty() {
         println!("{}", packet_table(results));
     }
-    if !results.conntrackd.is_empty() {
+    if !results.conntrackd_results.is_empty() {
         println!("{}", conntrackd_table(results));
     }
-    let cases = cases(results);
+    let cases = bench_cases(results);
     for case in &cases {
         let word = if case.pass == Some(true) {
             "passed"
@@ -65,7 +65,7 @@ pub(super) fn print_results(args: &ReplicationArgs, results: &ReplicationResults
     }
     if args.json {
         let ceiling = json!({
-            "steps": results.steps, "packet_steps": results.packets, "peer_steps": results.conntrackd,
+            "steps": results.rate_results, "packet_steps": results.packet_rate_results, "peer_steps": results.conntrackd_results,
         });
         println!(
             "{}",
@@ -75,7 +75,7 @@ pub(super) fn print_results(args: &ReplicationArgs, results: &ReplicationResults
     cases.iter().all(|case| case.pass == Some(true))
 }
 
-fn table(results: &ReplicationResults) -> Table {
+fn tandem_rate_table(results: &ReplicationResults) -> Table {
     let mut table = Table::new();
     table.set_header([
         "offered",
@@ -88,7 +88,7 @@ fn table(results: &ReplicationResults) -> Table {
         "witness",
         "",
     ]);
-    for step in &results.steps {
+    for step in &results.rate_results {
         let [active, standby, witness] = step.processor_us;
         table.add_row([
             format!("{}/s", step.offered_per_second),
@@ -114,7 +114,7 @@ fn packet_table(results: &ReplicationResults) -> Table {
         "lag p99",
         "",
     ]);
-    for step in &results.packets {
+    for step in &results.packet_rate_results {
         table.add_row([
             format!("{}/s", step.offered_per_second),
             format!("{:.0}/s", step.created_per_second),
@@ -128,8 +128,14 @@ fn packet_table(results: &ReplicationResults) -> Table {
 
 fn conntrackd_table(results: &ReplicationResults) -> Table {
     let mut table = Table::new();
-    table.set_header([conntrackd::NAME, "offered", "created", "held after 1 s", ""]);
-    for step in &results.conntrackd {
+    table.set_header([
+        conntrackd::CONNTRACKD_NAME,
+        "offered",
+        "created",
+        "held after 1 s",
+        "",
+    ]);
+    for step in &results.conntrackd_results {
         table.add_row([
             step.keeps.description().to_owned(),
             format!("{}/s", step.offered_per_second),
@@ -141,28 +147,28 @@ fn conntrackd_table(results: &ReplicationResults) -> Table {
     table
 }
 
-fn cases(results: &ReplicationResults) -> Vec<BenchCase> {
+fn bench_cases(results: &ReplicationResults) -> Vec<BenchCase> {
     let best = best_tandem_result(results);
     let mut cases = Vec::new();
-    if !results.steps.is_empty() {
+    if !results.rate_results.is_empty() {
         cases.push(rate_case(results, best));
         let witness = best.map_or(f64::INFINITY, |step| step.witness_kbit_per_second);
-        cases.push(ours(
+        cases.push(upper_limit_case(
             "kbit/s of the witness beside the highest rate",
             (witness, TARGET_WITNESS_KBIT_PER_SECOND),
             true,
             json!({}),
         ));
     }
-    cases.extend(results.full_table.iter().flat_map(full));
-    if !results.packets.is_empty() {
+    cases.extend(results.full_table.iter().flat_map(full_table_cases));
+    if !results.packet_rate_results.is_empty() {
         cases.push(packet_rate_case(results));
     }
-    cases.extend(results.without_standby.iter().flat_map(alone));
+    cases.extend(results.without_standby.iter().flat_map(no_standby_cases));
     cases
 }
 
-fn alone(alone: &NoStandbyResult) -> [BenchCase; 2] {
+fn no_standby_cases(alone: &NoStandbyResult) -> [BenchCase; 2] {
     let rate = alone.offered_per_second;
     let suffix = if alone.keeps_up {
         ""
@@ -180,14 +186,14 @@ fn alone(alone: &NoStandbyResult) -> [BenchCase; 2] {
     .map(|(unit, figure, bar)| {
         let name =
             format!("{unit} of the witness beside {rate} sessions/s without a standby{suffix}");
-        ours(&name, (figure, bar), alone.keeps_up, json!(alone))
+        upper_limit_case(&name, (figure, bar), alone.keeps_up, json!(alone))
     })
 }
 
 /// The report case for the session rate through a full pair, where interfaces, fast path and generator share this
 /// machine's cores.
 fn packet_rate_case(results: &ReplicationResults) -> BenchCase {
-    let held = results.packets.iter().filter(|step| step.holds);
+    let held = results.packet_rate_results.iter().filter(|step| step.holds);
     let best = held.max_by_key(|step| step.offered_per_second);
     let ours = best.map_or(0.0, |step| step.created_per_second);
     let peer = best_conntrackd_result(results).map(|step| step.created_per_second);
@@ -195,7 +201,7 @@ fn packet_rate_case(results: &ReplicationResults) -> BenchCase {
         name: "sessions/s opened by packets that the standby holds 1 s later".to_owned(),
         ours: Some(ours),
         peer,
-        peer_name: conntrackd::NAME.to_owned(),
+        peer_name: conntrackd::CONNTRACKD_NAME.to_owned(),
         ratio: peer.map(|peer| ours / peer),
         bar: format!("ours >= {TARGET_SESSIONS_PER_SECOND}, lag p99 < {TARGET_LAG_P99_MS} ms"),
         pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * BATCHING_TOLERANCE),
@@ -211,8 +217,14 @@ fn rate_case(results: &ReplicationResults, best: Option<&RateResult>) -> BenchCa
         ours: Some(ours),
         peer,
         peer_name: best_conntrackd_result(results).map_or_else(
-            || conntrackd::NAME.to_owned(),
-            |step| format!("{}, {}", conntrackd::NAME, step.keeps.description()),
+            || conntrackd::CONNTRACKD_NAME.to_owned(),
+            |step| {
+                format!(
+                    "{}, {}",
+                    conntrackd::CONNTRACKD_NAME,
+                    step.keeps.description()
+                )
+            },
         ),
         ratio: peer.map(|peer| ours / peer),
         bar: format!("ours >= {TARGET_SESSIONS_PER_SECOND}, lag p99 < {TARGET_LAG_P99_MS} ms"),
@@ -221,10 +233,10 @@ fn rate_case(results: &ReplicationResults, best: Option<&RateResult>) -> BenchCa
     }
 }
 
-fn full(full: &FullTableResult) -> Vec<BenchCase> {
+fn full_table_cases(full: &FullTableResult) -> Vec<BenchCase> {
     let [active, standby] = full.bytes_a_session;
     let mut cases = vec![
-        ours(
+        upper_limit_case(
             &format!(
                 "seconds until a standby with nothing holds {} sessions",
                 full.sessions
@@ -240,13 +252,13 @@ fn full(full: &FullTableResult) -> Vec<BenchCase> {
                 "tables_equal": full.equal,
             }),
         ),
-        ours(
+        upper_limit_case(
             "percent of the active node's packets that were missing meanwhile",
             (full.missing_percent, TARGET_LOSS_PERCENT),
             true,
             json!({}),
         ),
-        ours(
+        upper_limit_case(
             "MiB of memory of the witness, at most",
             (full.witness_mib, TARGET_WITNESS_MIB),
             true,
@@ -254,7 +266,7 @@ fn full(full: &FullTableResult) -> Vec<BenchCase> {
         ),
     ];
     if full.sessions >= MIN_SESSIONS_FOR_MEMORY_TARGET {
-        cases.push(ours(
+        cases.push(upper_limit_case(
             "bytes of memory for each replicated session, on the node that needs more",
             (active.max(standby), TARGET_BYTES_PER_SESSION),
             true,
@@ -265,7 +277,7 @@ fn full(full: &FullTableResult) -> Vec<BenchCase> {
 }
 
 /// A report case without a baseline. It passes if the value is below its target and `precondition_met` is true.
-fn ours(
+fn upper_limit_case(
     name: &str,
     (ours, bar): (f64, f64),
     precondition_met: bool,

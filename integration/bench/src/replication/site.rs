@@ -25,7 +25,7 @@ pub(super) const MAX_SESSIONS: u64 = SESSIONS_PER_WAN * WAN_COUNT as u64;
 /// The number of NAT port blocks per address.
 const PORT_BLOCKS_PER_ADDRESS: u16 = 126;
 /// The name and MAC address of the LAN device.
-pub(super) const LAN: (&str, MacAddr) = ("bench-lan", MacAddr([2, 0, 0, 0, 0, 1]));
+pub(super) const LAN_DEVICE: (&str, MacAddr) = ("bench-lan", MacAddr([2, 0, 0, 0, 0, 1]));
 /// The source MAC address of all client frames.
 pub(super) const CLIENT_MAC: MacAddr = MacAddr([2, 0, 0, 0, 1, 1]);
 const SERVER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 2, 1]);
@@ -35,12 +35,12 @@ const LAN_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 const SESSION_TIMEOUT_MS: u32 = 3_600_000;
 
 /// The client and server endpoints of session `number`, before NAT.
-pub(super) fn session(number: u64) -> (Endpoint, Endpoint) {
+pub(super) fn session_endpoints(number: u64) -> (Endpoint, Endpoint) {
     let wan = u16::try_from(number / SESSIONS_PER_WAN).unwrap_or(0);
     let client = number % SESSIONS_PER_WAN;
     let octet = |value: u64| u8::try_from(value).unwrap_or(0);
     let address = Ipv4Addr::new(198, 18, octet(1 + client / 250), octet(1 + client % 250));
-    let port = u16::try_from(1_024 + mix(number) % 64_000).unwrap_or(1_024);
+    let port = u16::try_from(1_024 + hash_number(number) % 64_000).unwrap_or(1_024);
     (
         Endpoint::new(address.into(), port),
         Endpoint::new(wan_address(wan, 10).into(), 443),
@@ -48,7 +48,7 @@ pub(super) fn session(number: u64) -> (Endpoint, Endpoint) {
 }
 
 /// Hashes `number` to a deterministic pseudo-random value.
-pub(super) const fn mix(number: u64) -> u64 {
+pub(super) const fn hash_number(number: u64) -> u64 {
     let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 16
 }
@@ -62,28 +62,30 @@ fn wan_address(wan: u16, host: u16) -> Ipv4Addr {
     }
 }
 
-const fn giid(wan: u16) -> Giid {
+const fn wan_interface_id(wan: u16) -> Giid {
     Giid(2 + wan)
 }
 
 /// Builds the data plane plan of `node`.
-pub(super) fn plan(node: NodeId, seed: u64, workers: usize) -> Plan {
+pub(super) fn data_plane_plan(node: NodeId, seed: u64, workers: usize) -> Plan {
     Plan {
         node,
         seed,
         workers,
-        port: PortKind::Raw,
+        port_kind: PortKind::Raw,
         fast_path: None,
-        interfaces: interfaces(),
+        interfaces: interface_plans(),
         disabled_devices: Vec::new(),
-        policy: Arc::new(session::Policy::new(policy())),
-        fib: Arc::new(routes()),
+        policy: Arc::new(session::Policy::new(policy_input())),
+        fib: Arc::new(connected_routes()),
         peers: Arc::default(),
-        limits: types::SessionLimits::of_size(usize::try_from(MAX_SESSIONS).unwrap_or(usize::MAX)),
+        limits: types::SessionLimits::with_capacity(
+            usize::try_from(MAX_SESSIONS).unwrap_or(usize::MAX),
+        ),
     }
 }
 
-fn interfaces() -> Vec<InterfacePlan> {
+fn interface_plans() -> Vec<InterfacePlan> {
     let address = |ip: Ipv4Addr, prefix_len| InterfaceAddress {
         ip: ip.into(),
         prefix_len,
@@ -92,13 +94,13 @@ fn interfaces() -> Vec<InterfacePlan> {
     let lan = InterfacePlan {
         giid: Giid(1),
         name: Name::from("lan"),
-        device: LAN.0.to_owned(),
+        device: LAN_DEVICE.0.to_owned(),
         addresses: vec![address(LAN_ADDRESS, LAN_NET.prefix_len())],
         tenant: Some(Name::from("lan")),
         ..InterfacePlan::default()
     };
     let wans = (0..WAN_COUNT).map(|wan| InterfacePlan {
-        giid: giid(wan),
+        giid: wan_interface_id(wan),
         name: Name::from(format!("wan-{wan}")),
         device: format!("bench-wan-{wan}"),
         addresses: vec![address(wan_address(wan, 1), 28)],
@@ -108,7 +110,7 @@ fn interfaces() -> Vec<InterfacePlan> {
     std::iter::once(lan).chain(wans).collect()
 }
 
-fn policy() -> PolicyInput {
+fn policy_input() -> PolicyInput {
     let timeouts = Timeouts {
         initial_ms: SESSION_TIMEOUT_MS,
         established_ms: SESSION_TIMEOUT_MS,
@@ -131,7 +133,7 @@ fn policy() -> PolicyInput {
                 allow: true,
             }],
             source_nat: true,
-            route: Delivery::Learned,
+            route: Delivery::Fib,
             enforcement: TransportEnforcement::Reset,
         }],
         tenants: vec![TenantInput {
@@ -147,28 +149,28 @@ fn policy() -> PolicyInput {
     }
 }
 
-fn routes() -> Fib {
+fn connected_routes() -> Fib {
     let mut fib = Fib::default();
     let lan = (IpNet::V4(LAN_NET), Giid(1));
     let wans = (0..WAN_COUNT).map(|wan| {
         (
             Ipv4Net::new_assert(wan_address(wan, 0), 28).into(),
-            giid(wan),
+            wan_interface_id(wan),
         )
     });
     for (prefix, interface) in std::iter::once(lan).chain(wans) {
-        fib.offer(
+        fib.insert_if_better(
             prefix,
-            Path::new(Origin::Connected, 0, Target::hop(interface, None)),
+            Path::new(Origin::Connected, 0, Target::single_hop(interface, None)),
         );
     }
     fib
 }
 
 /// The neighbour entries of the simulated servers.
-pub(super) fn neighbors() -> Vec<NeighborRecord> {
+pub(super) fn server_neighbors() -> Vec<NeighborRecord> {
     let record = |wan| NeighborRecord {
-        interface: giid(wan),
+        interface: wan_interface_id(wan),
         ip: wan_address(wan, 10).into(),
         mac: SERVER_MAC,
     };
@@ -193,10 +195,10 @@ mod tests {
 
     #[test]
     fn generated_sessions_are_unique_and_routable() {
-        let routes = routes();
+        let routes = connected_routes();
         let mut seen = HashSet::new();
         for number in (0..MAX_SESSIONS).step_by(7) {
-            let (client, server) = session(number);
+            let (client, server) = session_endpoints(number);
             assert!(seen.insert((client, server)));
             assert!(routes.lookup(server.ip).is_some() && routes.lookup(client.ip).is_some());
         }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use runtime::Clock;
 use serde::Serialize;
 
-use super::cluster::{ACTIVE, BenchCluster, STANDBY, WITNESS};
+use super::cluster::{ACTIVE_MEMBER, BenchCluster, STANDBY_MEMBER, WITNESS_MEMBER};
 use super::lag::LagSummary;
-use super::network::Network;
+use super::network::MemberNetwork;
 use super::protocol::{MemberReport, OfferedLoad};
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
@@ -25,7 +25,7 @@ const MEMORY_SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The fraction of the offered rate that must be reached for the rate to count as sustained.
 pub(super) const MIN_RATE_FRACTION: f64 = 0.97;
 /// New sessions per second while the table is filled.
-const FILL_RATE: u64 = 100_000;
+const FILL_SESSIONS_PER_SECOND: u64 = 100_000;
 /// The load on the active node during resynchronisation.
 const RESYNC_LOAD: OfferedLoad = OfferedLoad {
     new_rate: 2_000,
@@ -84,7 +84,7 @@ pub(super) struct NoStandbyResult {
 
 /// Runs the Tandem side of the replication benchmark.
 pub(super) struct TandemBench<'a> {
-    pub(super) network: &'a Network,
+    pub(super) network: &'a MemberNetwork,
     pub(super) sandbox: &'a Sandbox,
     pub(super) clock: Clock,
     pub(super) progress: &'a Progress,
@@ -101,10 +101,10 @@ impl TandemBench<'_> {
         let mut cluster = BenchCluster::start(self.network, self.sandbox, name, self.clock)?;
         let count = rate * seconds;
         let used_before = cluster.cpu_seconds()?;
-        let witness_kbit_per_second = self.offer(&mut cluster, rate, seconds)?;
+        let witness_kbit_per_second = self.offer_sessions(&mut cluster, rate, seconds)?;
         std::thread::sleep(SYNC_GRACE_PERIOD);
-        let standby = cluster.status(STANDBY)?;
-        let active = cluster.status(ACTIVE)?;
+        let standby = cluster.status(STANDBY_MEMBER)?;
+        let active = cluster.status(ACTIVE_MEMBER)?;
         let used = cluster.cpu_seconds()?;
         let created_per_second = count_f64(count) / (active.took_ms / 1e3);
         let step = RateResult {
@@ -113,7 +113,7 @@ impl TandemBench<'_> {
             created: active.opened,
             held_after_a_second: standby.sessions,
             lag: standby.lag,
-            processor_us: per_session(used_before, used, count),
+            processor_us: cpu_us_per_session(used_before, used, count),
             witness_kbit_per_second,
             holds: active.opened == count
                 && standby.digest == active.digest
@@ -157,13 +157,14 @@ impl TandemBench<'_> {
             .step(&format!("{rate} sessions/s without a standby"));
         let mut cluster = BenchCluster::start(self.network, self.sandbox, "alone", self.clock)?;
         cluster.kill_standby()?;
-        let witness_kbit_per_second = self.offer(&mut cluster, rate, seconds)?;
-        let witness_mib = mib(cluster.witness_peak_bytes());
+        let witness_kbit_per_second = self.offer_sessions(&mut cluster, rate, seconds)?;
+        let witness_mib = bytes_to_mib(cluster.witness_peak_bytes());
         let count = rate * seconds;
         let is_agreed =
-            |cluster: &mut BenchCluster<'_>| Ok(cluster.status(ACTIVE)?.agreed >= count);
-        let committed = cluster.wait("all sessions are committed", SYNC_GRACE_PERIOD, is_agreed);
-        let took = cluster.status(ACTIVE)?.took_ms / 1e3;
+            |cluster: &mut BenchCluster<'_>| Ok(cluster.status(ACTIVE_MEMBER)?.agreed >= count);
+        let committed =
+            cluster.wait_until("all sessions are committed", SYNC_GRACE_PERIOD, is_agreed);
+        let took = cluster.status(ACTIVE_MEMBER)?.took_ms / 1e3;
         Ok(NoStandbyResult {
             offered_per_second: rate,
             witness_kbit_per_second,
@@ -174,7 +175,7 @@ impl TandemBench<'_> {
 
     /// Offers `rate` new sessions per second for `seconds`, and returns the witness's traffic during that time in
     /// kbit/s.
-    fn offer(
+    fn offer_sessions(
         &self,
         cluster: &mut BenchCluster<'_>,
         rate: u64,
@@ -182,7 +183,7 @@ impl TandemBench<'_> {
     ) -> anyhow::Result<f64> {
         warm_up(cluster);
         let count = rate * seconds;
-        let (bytes_before, started) = (cluster.link_bytes(WITNESS)?, self.clock.now());
+        let (bytes_before, started) = (cluster.link_bytes(WITNESS_MEMBER)?, self.clock.now());
         cluster.set_load(OfferedLoad {
             new_rate: rate,
             count,
@@ -190,10 +191,10 @@ impl TandemBench<'_> {
         })?;
         let time_limit = Duration::from_secs(seconds * 3 + 5);
         let all_offered =
-            |cluster: &mut BenchCluster<'_>| Ok(cluster.status(ACTIVE)?.offered >= count);
-        cluster.wait("all sessions are created", time_limit, all_offered)?;
+            |cluster: &mut BenchCluster<'_>| Ok(cluster.status(ACTIVE_MEMBER)?.offered >= count);
+        cluster.wait_until("all sessions are created", time_limit, all_offered)?;
         let elapsed = (self.clock.now() - started).as_secs_f64();
-        let witness_bytes = cluster.link_bytes(WITNESS)? - bytes_before;
+        let witness_bytes = cluster.link_bytes(WITNESS_MEMBER)? - bytes_before;
         Ok(count_f64(witness_bytes) * 8.0 / 1e3 / elapsed)
     }
 
@@ -201,34 +202,44 @@ impl TandemBench<'_> {
     pub(super) fn measure_full_table(&self, sessions: u64) -> anyhow::Result<FullTableResult> {
         let mut cluster = BenchCluster::start(self.network, self.sandbox, "full", self.clock)?;
         warm_up(&mut cluster);
-        let empty = [cluster.memory(ACTIVE)?, cluster.memory(STANDBY)?];
-        fill(&mut cluster, sessions)?;
+        let empty = [
+            cluster.memory_bytes(ACTIVE_MEMBER)?,
+            cluster.memory_bytes(STANDBY_MEMBER)?,
+        ];
+        fill_session_table(&mut cluster, sessions)?;
         std::thread::sleep(MEMORY_SETTLE_TIME);
-        let full = [cluster.memory(ACTIVE)?, cluster.memory(STANDBY)?];
+        let full = [
+            cluster.memory_bytes(ACTIVE_MEMBER)?,
+            cluster.memory_bytes(STANDBY_MEMBER)?,
+        ];
         self.progress.step(&format!(
             "{sessions} sessions on both; the standby restarts without state"
         ));
-        let before = cluster.status(ACTIVE)?;
+        let before = cluster.status(ACTIVE_MEMBER)?;
         cluster.set_load(RESYNC_LOAD)?;
         let started = self.clock.now();
         cluster.restart_standby()?;
-        let resync = cluster.wait("the standby has caught up", RESYNC_TIMEOUT, |cluster| {
-            Ok(cluster.status(STANDBY)?.sessions >= sessions)
-        })?;
+        let resync =
+            cluster.wait_until("the standby has caught up", RESYNC_TIMEOUT, |cluster| {
+                Ok(cluster.status(STANDBY_MEMBER)?.sessions >= sessions)
+            })?;
         let elapsed = (self.clock.now() - started).as_secs_f64();
-        let after_resync = cluster.status(ACTIVE)?;
+        let after_resync = cluster.status(ACTIVE_MEMBER)?;
         let packets_per_second = count_f64(after_resync.sent - before.sent) / elapsed;
         let offered_per_second = count_f64(RESYNC_LOAD.new_rate + RESYNC_LOAD.known_rate);
         cluster.set_load(OfferedLoad::default())?;
         std::thread::sleep(SYNC_GRACE_PERIOD);
-        let (active, standby) = (cluster.status(ACTIVE)?, cluster.status(STANDBY)?);
+        let (active, standby) = (
+            cluster.status(ACTIVE_MEMBER)?,
+            cluster.status(STANDBY_MEMBER)?,
+        );
         let bytes = |select: fn(&[u64; 2]) -> u64| {
             count_f64(select(&full).saturating_sub(select(&empty))) / count_f64(sessions)
         };
         Ok(FullTableResult {
             sessions,
             bytes_a_session: [bytes(|[a, _]| *a), bytes(|[_, b]| *b)],
-            witness_mib: mib(cluster.witness_peak_bytes()),
+            witness_mib: bytes_to_mib(cluster.witness_peak_bytes()),
             resync_seconds: resync.as_secs_f64(),
             new_per_second: count_f64(after_resync.opened - before.opened) / elapsed,
             packets_per_second,
@@ -243,25 +254,28 @@ impl TandemBench<'_> {
 
 /// Opens sessions until both nodes have `sessions`. First packets that an overloaded machine drops are replaced by new
 /// ones.
-fn fill(cluster: &mut BenchCluster<'_>, sessions: u64) -> anyhow::Result<()> {
-    let time_limit = Duration::from_secs(20 + 5 * sessions / FILL_RATE);
+fn fill_session_table(cluster: &mut BenchCluster<'_>, sessions: u64) -> anyhow::Result<()> {
+    let time_limit = Duration::from_secs(20 + 5 * sessions / FILL_SESSIONS_PER_SECOND);
     loop {
-        let held = cluster.status(ACTIVE)?;
+        let held = cluster.status(ACTIVE_MEMBER)?;
         let lacking = sessions.saturating_sub(held.opened);
         if lacking == 0 {
             return Ok(());
         }
         cluster.set_load(OfferedLoad {
-            new_rate: FILL_RATE,
+            new_rate: FILL_SESSIONS_PER_SECOND,
             count: lacking,
             known_rate: 0,
         })?;
         let all = held.offered + lacking;
-        cluster.wait(
+        cluster.wait_until(
             "the standby holds what the active node does",
             time_limit,
             |cluster| {
-                let (active, standby) = (cluster.status(ACTIVE)?, cluster.status(STANDBY)?);
+                let (active, standby) = (
+                    cluster.status(ACTIVE_MEMBER)?,
+                    cluster.status(STANDBY_MEMBER)?,
+                );
                 Ok(active.offered >= all && standby.sessions == active.sessions)
             },
         )?;
@@ -273,11 +287,11 @@ fn warm_up(cluster: &mut BenchCluster<'_>) {
     cluster.reset_witness_peak();
 }
 
-fn mib(bytes: u64) -> f64 {
+fn bytes_to_mib(bytes: u64) -> f64 {
     count_f64(bytes) / f64::from(1 << 20)
 }
 
-fn per_session(before: [f64; 3], after: [f64; 3], count: u64) -> [f64; 3] {
+fn cpu_us_per_session(before: [f64; 3], after: [f64; 3], count: u64) -> [f64; 3] {
     let [a0, b0, c0] = before;
     let [a1, b1, c1] = after;
     [a1 - a0, b1 - b0, c1 - c0].map(|seconds| seconds * 1e6 / count_f64(count))

@@ -35,7 +35,7 @@ pub(super) fn wait_for_ctrl_c(
     println!("  {}", sandbox.nsenter_command(&directory.join("client")));
     println!("To query the nodes:");
     for side in Side::BOTH {
-        let socket = testbed.cluster.socket(Member::Node(side));
+        let socket = testbed.cluster.api_socket(Member::Node(side));
         println!(
             "  {} show ha --socket {}",
             sandbox.program().display(),
@@ -43,7 +43,7 @@ pub(super) fn wait_for_ctrl_c(
         );
     }
     if let Some((key, more)) = page {
-        let [a, b] = Side::BOTH.map(|side| format!("https://{}", side.ha0()));
+        let [a, b] = Side::BOTH.map(|side| format!("https://{}", side.ha0_address()));
         println!(
             "The web page and the API are at {a} and {b}, for a browser or curl in this shell:"
         );
@@ -78,14 +78,14 @@ pub(super) fn enable_api(
         format!(
             "config authority router pair node {} api-address {}",
             side.name(),
-            side.ha0()
+            side.ha0_address()
         )
     };
     let mut shell = Command::new(sandbox.program());
     shell
         .arg("shell")
         .arg("--socket")
-        .arg(testbed.cluster.socket(Member::Node(Side::A)))
+        .arg(testbed.cluster.api_socket(Member::Node(Side::A)))
         .stdin(Stdio::null());
     shell
         .args(access.map(|line| format!("config authority access-management {line}")))

@@ -19,14 +19,14 @@ use clap::{Args, ValueEnum};
 use runtime::Clock;
 
 use crate::failure::OutputFormat;
-use crate::load::Load;
+use crate::load::TrafficLoad;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
 use crate::topology::SiteOptions;
 use report::DemoReport;
 use testbed::Testbed;
 
-/// Command-line options.
+/// Options of `tandem demo`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit status:
   0 every session survived   1 a session died, or the lab failed   130 interrupted
@@ -89,11 +89,11 @@ fn run_in_sandbox(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoRepo
     };
     testbed.wait_until_ready(&progress)?;
     let network = testbed.cluster.network();
-    let traffic = Load::start(network, args.connections, clock, &progress)?;
+    let traffic = TrafficLoad::start(network, args.connections, clock, &progress)?;
     let mut rounds = Vec::new();
     for number in 1..=args.rounds {
         let round = round::run_round(&mut testbed, &traffic, number, &progress)?;
-        progress.print_line(&round.timeline());
+        progress.print_line(&round.format_timeline());
         rounds.push(round);
         // With `--keep`, also restore the killed node after the last round.
         if number < args.rounds || args.keep {
@@ -102,7 +102,7 @@ fn run_in_sandbox(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoRepo
     }
     let report = DemoReport::new(args, rounds, traffic.stop()?);
     progress.end();
-    println!("{}", report.verdict());
+    println!("{}", report.summary_text());
     if let Some(file) = &args.json {
         write_json(&report, file)?;
     }

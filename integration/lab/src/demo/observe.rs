@@ -15,30 +15,30 @@ use super::testbed::{READY_TIMEOUT, Testbed};
 use super::{keep, round};
 use crate::failure::EXIT_MISSING_PACKAGE;
 use crate::failure::OutputFormat;
-use crate::load::Load;
+use crate::load::TrafficLoad;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
 use crate::topology::SiteOptions;
-use crate::topology::pair_witness::WITNESS;
+use crate::topology::pair_witness::WITNESS_ADDRESS;
 use prometheus::Prometheus;
 
-const CONNECTIONS: u32 = 50;
+const TCP_CONNECTION_COUNT: u32 = 50;
 /// Interval between Prometheus queries while waiting for a result.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The queries that show a failover, each as label, `PromQL` expression and minimum sum over both nodes.
 #[rustfmt::skip]
-const QUERIES: [(&str, &str, f64); 7] = [
+const FAILOVER_QUERIES: [(&str, &str, f64); 7] = [
     ("Answers now", "up", 2.0),
     ("Was away", "min_over_time(up[1h]) == bool 0", 1.0),
     ("Finds the pair protected", r#"tandem_ha_verdict{state="protected"}"#, 2.0),
     ("Is active", "tandem_ha_node_active", 1.0),
-    ("Sessions", "sum without (network_transport) (tandem_session_active)", 2.0 * CONNECTIONS as f64),
+    ("Sessions", "sum without (network_transport) (tandem_session_active)", 2.0 * TCP_CONNECTION_COUNT as f64),
     ("Takeovers", r#"tandem_ha_failover_duration_seconds_count{tandem_failover_phase="total"}"#, 1.0),
     ("Outage, ms", "1000 * sum without (tandem_failover_cause) (tandem_ha_outage_duration_seconds_sum)", f64::MIN_POSITIVE),
 ];
 
-/// Command-line options.
+/// Options of `tandem lab observe`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Requires Prometheus: sudo apt-get install prometheus
 
@@ -74,7 +74,7 @@ fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
     let mut testbed = Testbed::build(sandbox, SiteOptions::default(), clock, &progress)?;
     testbed.wait_until_ready(&progress)?;
     progress.step("starting Prometheus, which scrapes both nodes each second");
-    let collector = format!("http://{WITNESS}:4318");
+    let collector = format!("http://{WITNESS_ADDRESS}:4318");
     let mut settings = vec!["system api prometheus true".to_owned()];
     settings.extend(
         args.keep
@@ -82,24 +82,29 @@ fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
     );
     let key = keep::enable_api(&testbed, sandbox, &settings)?;
     let _prometheus = Prometheus::start(&testbed, &sandbox.directory().join("prometheus"), &key)?;
-    wait_for_query(&testbed, QUERIES[0])?;
+    wait_for_query(&testbed, FAILOVER_QUERIES[0])?;
 
-    let traffic = Load::start(testbed.cluster.network(), CONNECTIONS, clock, &progress)?;
+    let traffic = TrafficLoad::start(
+        testbed.cluster.network(),
+        TCP_CONNECTION_COUNT,
+        clock,
+        &progress,
+    )?;
     let mut rounds = [round::run_round(&mut testbed, &traffic, 1, &progress)?];
     progress.step("waiting for Prometheus to mark the node down");
     wait_for_query(&testbed, ("Is away", "up == bool 0", 1.0))?;
     round::restore_node(&mut testbed, &mut rounds, &progress)?;
     progress.step("querying Prometheus");
-    let answers = QUERIES.map(|request| wait_for_query(&testbed, request));
+    let answers = FAILOVER_QUERIES.map(|request| wait_for_query(&testbed, request));
     let answers = answers.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
     progress.end();
-    print(&answers, args.json);
+    print_query_results(&answers, args.json);
     if args.keep {
         let more = format!(
             "Prometheus is at http://{} there. Traces and logs go to {collector}: they are queued, \
              including the failover's, until a\n\
              collector runs in that shell, such as otel-tui.",
-            prometheus::ADDRESS
+            prometheus::LISTEN_ADDRESS
         );
         keep::wait_for_ctrl_c(&testbed, sandbox, Some((&key, &more)))?;
     }
@@ -127,8 +132,8 @@ fn wait_for_query(
     }
 }
 
-fn print(answers: &[[f64; 2]], is_json: bool) {
-    let rows = QUERIES.iter().zip(answers);
+fn print_query_results(answers: &[[f64; 2]], is_json: bool) {
+    let rows = FAILOVER_QUERIES.iter().zip(answers);
     if is_json {
         let rows = rows.map(|((label, query, _), [a, b])| json!({ "question": label, "query": query, "a": a, "b": b }));
         return println!("{}", json!({ "answers": rows.collect::<Vec<_>>() }));

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use serde_json::{Value, json};
 
 use super::DemoArgs;
-use super::round::Round;
+use super::round::DemoRound;
 use crate::load::TrafficTotals;
 use crate::traffic::ProbeReport;
 
@@ -13,16 +13,20 @@ use crate::traffic::ProbeReport;
 #[derive(Debug)]
 pub(super) struct DemoReport {
     requested_connections: u64,
-    rounds: Vec<Round>,
-    ended: TrafficTotals,
+    rounds: Vec<DemoRound>,
+    final_totals: TrafficTotals,
 }
 
 impl DemoReport {
-    pub(super) fn new(args: &DemoArgs, rounds: Vec<Round>, ended: TrafficTotals) -> Self {
+    pub(super) fn new(
+        args: &DemoArgs,
+        rounds: Vec<DemoRound>,
+        final_totals: TrafficTotals,
+    ) -> Self {
         Self {
             requested_connections: u64::from(args.connections),
             rounds,
-            ended,
+            final_totals,
         }
     }
 
@@ -31,10 +35,10 @@ impl DemoReport {
         self.failures().is_empty()
     }
 
-    /// What went wrong, one sentence each.
+    /// Describes each failed check of the demo in one sentence.
     fn failures(&self) -> Vec<String> {
         let mut failures = Vec::new();
-        let tcp = &self.ended.tcp;
+        let tcp = &self.final_totals.tcp;
         if tcp.opened < self.requested_connections {
             failures.push(format!(
                 "{} of {} TCP connections never opened",
@@ -43,8 +47,8 @@ impl DemoReport {
         }
         if tcp.alive < tcp.opened {
             let deaths: Vec<_> = self
-                .ended
-                .deaths
+                .final_totals
+                .tcp_failures
                 .iter()
                 .map(|(why, count)| format!("{count} {why}"))
                 .collect();
@@ -54,16 +58,16 @@ impl DemoReport {
                 deaths.join("; ")
             ));
         }
-        if tcp.corrupt + self.ended.udp_corrupt > 0 {
+        if tcp.corrupt + self.final_totals.udp_corrupt > 0 {
             failures.push(format!(
                 "corrupt data: {} TCP blocks, {} UDP datagrams",
-                tcp.corrupt, self.ended.udp_corrupt
+                tcp.corrupt, self.final_totals.udp_corrupt
             ));
         }
-        if self.ended.udp_duplicates > 0 {
+        if self.final_totals.udp_duplicates > 0 {
             failures.push(format!(
                 "{} UDP datagrams arrived twice: two nodes forwarded at once",
-                self.ended.udp_duplicates
+                self.final_totals.udp_duplicates
             ));
         }
         for round in &self.rounds {
@@ -88,8 +92,8 @@ impl DemoReport {
     }
 
     /// The summary printed at the end of the demo.
-    pub(super) fn verdict(&self) -> String {
-        let tcp = &self.ended.tcp;
+    pub(super) fn summary_text(&self) -> String {
+        let tcp = &self.final_totals.tcp;
         let failures = self.failures();
         let mut text = format!(
             "\nTCP   {} of {} connections alive, {} blocks exchanged, {} corrupt\n\
@@ -98,9 +102,9 @@ impl DemoReport {
             self.requested_connections,
             tcp.exchanged,
             tcp.corrupt,
-            self.ended.udp.sent,
-            self.ended.udp.lost,
-            self.ended.udp.longest_gap_ms,
+            self.final_totals.udp.sent,
+            self.final_totals.udp.lost,
+            self.final_totals.udp.longest_gap_ms,
         );
         if failures.is_empty() {
             let times = if self.rounds.len() == 1 {
@@ -122,12 +126,12 @@ impl DemoReport {
     /// The report as the JSON object that scripts rely on.
     pub(super) fn to_json(&self) -> Value {
         let first = self.rounds.first();
-        let (tcp, udp) = (&self.ended.tcp, &self.ended.udp);
+        let (tcp, udp) = (&self.final_totals.tcp, &self.final_totals.udp);
         json!({
             "tcp": { "opened": tcp.opened, "alive": tcp.alive, "corrupt": tcp.corrupt,
                      "exchanged": tcp.exchanged },
             "udp": { "sent": udp.sent, "lost": udp.lost, "longest_gap_ms": udp.longest_gap_ms,
-                     "corrupt": self.ended.udp_corrupt, "duplicates": self.ended.udp_duplicates },
+                     "corrupt": self.final_totals.udp_corrupt, "duplicates": self.final_totals.udp_duplicates },
             "sessions": { "before": first.map_or(0, |round| round.sessions.active_before),
                           "after": self.rounds.last().map_or(0, |round| round.sessions.after) },
             "phases_ms": first.map(|round| round.phases_ms),
@@ -137,9 +141,9 @@ impl DemoReport {
     }
 }
 
-impl Round {
+impl DemoRound {
     /// Formats the round as a human-readable failover timeline.
-    pub(super) fn timeline(&self) -> String {
+    pub(super) fn format_timeline(&self) -> String {
         let mut text = String::new();
         let mut line = |what: &str, value: &str| {
             // Writing to a string cannot fail.

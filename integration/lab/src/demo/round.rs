@@ -6,18 +6,18 @@ use anyhow::Context as _;
 use serde::Serialize;
 
 use super::testbed::{READY_TIMEOUT, Testbed};
-use crate::load::Load;
+use crate::load::TrafficLoad;
 use crate::observe::FailoverTimeline;
 use crate::progress::Progress;
 use crate::topology::Side;
-use crate::traffic::timeline::milliseconds;
+use crate::traffic::timeline::nanos_to_millis;
 use crate::traffic::{PingReport, ProbeReport, TcpReport};
 
 /// Pause before a failure, which shows the machine's background packet loss.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
 /// The measurements of one demo failover.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Round {
+pub(super) struct DemoRound {
     #[serde(rename = "round")]
     pub(super) number: u8,
     /// The node that was killed.
@@ -25,7 +25,7 @@ pub(super) struct Round {
     /// The node that took over.
     pub(super) survivor: &'static str,
     pub(super) tcp: TcpReport,
-    /// Connections that exchanged a block after the failure.
+    /// The number of TCP connections that exchanged a data block after the failure.
     pub(super) tcp_proven: u64,
     pub(super) udp: ProbeReport,
     pub(super) ping_v4: PingReport,
@@ -64,13 +64,17 @@ pub(super) struct TakeoverPhases {
 /// Runs one round: kills the active node and measures the effect on the traffic.
 pub(super) fn run_round(
     testbed: &mut Testbed,
-    traffic: &Load,
+    traffic: &TrafficLoad,
     number: u8,
     progress: &Progress,
-) -> anyhow::Result<Round> {
+) -> anyhow::Result<DemoRound> {
     let active = testbed.wait_until_ready(progress)?;
-    let [a, b] =
-        testbed.wait_for_replication(active, traffic.sessions(), READY_TIMEOUT, progress)?;
+    let [a, b] = testbed.wait_for_replication(
+        active,
+        traffic.required_sessions(),
+        READY_TIMEOUT,
+        progress,
+    )?;
     let (before, copies) = match active {
         Side::A => (a, b),
         Side::B => (b, a),
@@ -88,7 +92,7 @@ pub(super) fn run_round(
         traffic.wait_until_resumed(clock, progress, || Ok(testbed.cluster.check_running()?))?;
     let survivor = active.other();
     let view = testbed
-        .ha(survivor)
+        .ha_status(survivor)
         .context("the surviving node does not answer")?;
     let timeline = new_timeline(&view.failovers, &copies.failovers);
     let [
@@ -97,7 +101,7 @@ pub(super) fn run_round(
         (ping_v4, v4_answered),
         (ping_v6, v6_answered),
     ] = traffic.probe_reports_since(failed_at);
-    Ok(Round {
+    Ok(DemoRound {
         number,
         killed: active.name(),
         survivor: survivor.name(),
@@ -125,7 +129,7 @@ pub(super) fn run_round(
 /// Restarts the node that the last round killed, and waits until it is ready.
 pub(super) fn restore_node(
     testbed: &mut Testbed,
-    rounds: &mut [Round],
+    rounds: &mut [DemoRound],
     progress: &Progress,
 ) -> anyhow::Result<()> {
     let Some(round) = rounds.last_mut() else {
@@ -144,7 +148,7 @@ pub(super) fn restore_node(
     testbed.cluster.revive(dead)?;
     testbed.wait_until_ready(progress)?;
     let took = testbed.clock.now().saturating_since(started);
-    round.return_ms = Some(milliseconds(
+    round.return_ms = Some(nanos_to_millis(
         u64::try_from(took.as_nanos()).unwrap_or(u64::MAX),
     ));
     progress.step(&format!(
@@ -167,13 +171,13 @@ fn new_timeline<'a>(
 impl TakeoverPhases {
     fn since(failed_at: u64, timeline: &FailoverTimeline) -> Self {
         // A phase that precedes the failure belongs to another failover, and is shown as zero.
-        let since = |moment: Option<u64>| Some(milliseconds(moment?.saturating_sub(failed_at)));
+        let since = |moment: Option<u64>| Some(nanos_to_millis(moment?.saturating_sub(failed_at)));
         Self {
-            detect: since(timeline.detected),
-            decide: since(timeline.decided),
-            program: since(timeline.programmed),
-            announce: since(timeline.announced),
-            first_packet: since(timeline.first_packet),
+            detect: since(timeline.detected_ns),
+            decide: since(timeline.decided_ns),
+            program: since(timeline.programmed_ns),
+            announce: since(timeline.announced_ns),
+            first_packet: since(timeline.first_packet_ns),
         }
     }
 

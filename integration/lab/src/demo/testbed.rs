@@ -12,7 +12,7 @@ use crate::observe::HaView;
 use crate::progress::Progress;
 use crate::sandbox::Sandbox;
 use crate::topology::files::{self, SiteOptions};
-use crate::topology::{PairWitness, Side, dual_router};
+use crate::topology::{PairNetwork, Side, dual_router};
 
 /// Time limit for the cluster to become ready, at startup and after a node restarts.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,10 +26,10 @@ pub struct Testbed {
     pub cluster: Cluster,
     /// The clock for deadlines.
     pub clock: Clock,
-    /// Dual-node or dual-router.
+    /// Whether the testbed runs one router with two nodes, or two independent routers.
     pub deployment: Deployment,
     /// The takeover count in the last epoch that both nodes reported.
-    pub takeovers: u64,
+    pub last_takeover_count: u64,
 }
 
 impl Testbed {
@@ -43,7 +43,7 @@ impl Testbed {
         Self::build_with(UnknownUnicast::Block, sandbox, options, clock, progress)
     }
 
-    /// Like `build`, with `unknown` setting how the switches handle unknown unicast frames.
+    /// Builds the network and starts all members. `unknown` sets how the switches handle unknown unicast frames.
     pub fn build_with(
         unknown: UnknownUnicast,
         sandbox: &Sandbox,
@@ -52,8 +52,9 @@ impl Testbed {
         progress: &Progress,
     ) -> anyhow::Result<Self> {
         progress.step("building the lab: client, server, three switches, two nodes, a witness");
-        let network = PairWitness::build_with(unknown)?;
-        let files = |member: Member, home: &std::path::Path| files::files(member, home, options);
+        let network = PairNetwork::build_with(unknown)?;
+        let files =
+            |member: Member, home: &std::path::Path| files::member_files(member, home, options);
         for member in Member::ALL {
             // Remove the state of an earlier testbed, whose committed configuration would override the files.
             let data = sandbox.directory().join(member.name()).join("data");
@@ -70,7 +71,7 @@ impl Testbed {
             cluster,
             clock,
             deployment: Deployment::DualNode,
-            takeovers: 0,
+            last_takeover_count: 0,
         })
     }
 
@@ -82,10 +83,10 @@ impl Testbed {
         progress: &Progress,
     ) -> anyhow::Result<Self> {
         progress.step("building the lab: client, server, two switches, two routers");
-        let network = PairWitness::build()?;
+        let network = PairNetwork::build()?;
         dual_router::add_return_route(&network)?;
         let files = |member, home: &std::path::Path| match member {
-            Member::Node(side) => dual_router::files(side, home, options, "allow"),
+            Member::Node(side) => dual_router::router_files(side, home, options, "allow"),
             Member::Witness => Vec::new(),
         };
         let mut cluster = Cluster::prepare(network, sandbox.program(), sandbox.directory(), files)?;
@@ -97,7 +98,7 @@ impl Testbed {
             cluster,
             clock,
             deployment: Deployment::DualRouter,
-            takeovers: 0,
+            last_takeover_count: 0,
         })
     }
 
@@ -107,7 +108,8 @@ impl Testbed {
         self.wait_until_ready_for(READY_TIMEOUT, progress)
     }
 
-    /// Like `wait_until_ready`, with a custom time limit.
+    /// Waits up to `extend_timeout` until one node is active, the other is standby and the cluster tolerates the loss
+    /// of any member. Returns the active side.
     pub fn wait_until_ready_for(
         &mut self,
         time_limit: Duration,
@@ -117,12 +119,12 @@ impl Testbed {
             Deployment::DualNode => HaView::is_fully_redundant,
             Deployment::DualRouter => |view: &HaView| view.ready,
         };
-        self.wait(time_limit, progress, |views| {
+        self.poll_ha_status(time_limit, progress, |views| {
             let active = Side::BOTH
                 .into_iter()
-                .find(|side| view(views, *side).is_active())?;
-            let standby = view(views, active.other());
-            let whole = is_whole(view(views, active)) && is_whole(standby);
+                .find(|side| view_of_side(views, *side).is_active())?;
+            let standby = view_of_side(views, active.other());
+            let whole = is_whole(view_of_side(views, active)) && is_whole(standby);
             (whole && !standby.is_active()).then_some(active)
         })
     }
@@ -137,8 +139,11 @@ impl Testbed {
         progress: &Progress,
     ) -> anyhow::Result<[HaView; 2]> {
         let gets_none = self.deployment == Deployment::DualRouter;
-        self.wait(time_limit, progress, |views| {
-            let (active, standby) = (view(views, active), view(views, active.other()));
+        self.poll_ha_status(time_limit, progress, |views| {
+            let (active, standby) = (
+                view_of_side(views, active),
+                view_of_side(views, active.other()),
+            );
             let same =
                 active.sessions >= sessions && (gets_none || standby.sessions >= active.sessions);
             (same && standby.ready).then(|| views.clone())
@@ -151,9 +156,9 @@ impl Testbed {
             return Ok(());
         }
         let same = |[a, b]: &[HaView; 2]| (a.epoch == b.epoch).then(|| a.epoch.clone());
-        let epoch = self.wait(READY_TIMEOUT, progress, same)?;
+        let epoch = self.poll_ha_status(READY_TIMEOUT, progress, same)?;
         let count = epoch.split('.').next().unwrap_or_default().parse()?;
-        let before = std::mem::replace(&mut self.takeovers, count);
+        let before = std::mem::replace(&mut self.last_takeover_count, count);
         anyhow::ensure!(
             count >= before,
             "the epoch decreased from {before} to {epoch}"
@@ -162,7 +167,7 @@ impl Testbed {
     }
 
     /// Polls the HA status of both nodes until `wanted` returns a value.
-    fn wait<T>(
+    fn poll_ha_status<T>(
         &mut self,
         time_limit: Duration,
         progress: &Progress,
@@ -171,9 +176,9 @@ impl Testbed {
         let deadline = self.clock.now() + time_limit;
         loop {
             self.cluster.check_running()?;
-            let answers = Side::BOTH.map(|side| self.cluster.ha(side));
-            let summary = summarize(&answers);
-            progress.detail(&summary);
+            let answers = Side::BOTH.map(|side| self.cluster.ha_status(side));
+            let summary = summarize_ha_status(&answers);
+            progress.show_detail(&summary);
             if let [Ok(a), Ok(b)] = answers
                 && let Some(found) = wanted(&[a, b])
             {
@@ -187,14 +192,14 @@ impl Testbed {
     }
 
     /// Queries the HA status of one node; works while the other is down.
-    pub fn ha(&self, side: Side) -> anyhow::Result<HaView> {
+    pub fn ha_status(&self, side: Side) -> anyhow::Result<HaView> {
         self.cluster
-            .ha(side)
+            .ha_status(side)
             .with_context(|| format!("node {}", side.name()))
     }
 }
 
-fn view(views: &[HaView; 2], side: Side) -> &HaView {
+fn view_of_side(views: &[HaView; 2], side: Side) -> &HaView {
     let [a, b] = views;
     match side {
         Side::A => a,
@@ -203,7 +208,7 @@ fn view(views: &[HaView; 2], side: Side) -> &HaView {
 }
 
 /// Summarises the HA status of both nodes in one line.
-fn summarize(answers: &[Result<HaView, crate::observe::ObserveError>; 2]) -> String {
+fn summarize_ha_status(answers: &[Result<HaView, crate::observe::ObserveError>; 2]) -> String {
     let words = Side::BOTH.into_iter().zip(answers).map(|(side, answer)| {
         let name = side.name();
         match answer {
@@ -214,10 +219,14 @@ fn summarize(answers: &[Result<HaView, crate::observe::ObserveError>; 2]) -> Str
                     view.failed_checks.join(", ")
                 )
             }
-            Ok(view) if view.reasons.is_empty() => {
+            Ok(view) if view.not_ready_reasons.is_empty() => {
                 format!("node {name} is {}, {} sessions", view.role, view.sessions)
             }
-            Ok(view) => format!("node {name} is {}: {}", view.role, view.reasons.join("; ")),
+            Ok(view) => format!(
+                "node {name} is {}: {}",
+                view.role,
+                view.not_ready_reasons.join("; ")
+            ),
             Err(error) => format!("node {name}: {error}"),
         }
     });

@@ -1,57 +1,59 @@
-//! CPU load, which decides when the next case starts.
+//! Measures CPU load, which determines when the next test case starts.
 
 use std::time::Duration;
 
 use nix::time::ClockId;
 use runtime::Clock;
 
-/// Length of one measurement, and so the shortest time between two starts.
-const SAMPLE: Duration = Duration::from_millis(400);
-/// Above this load, the start of another cluster makes running ones miss Raft heartbeats.
+/// Duration of one CPU load measurement, which is also the minimum time between the starts of two test cases.
+const LOAD_SAMPLE_TIME: Duration = Duration::from_millis(400);
+/// Maximum CPU load at which another test case may start. Above it, a starting cluster makes running ones miss Raft
+/// heartbeats.
 const MAX_BUSY_PERCENT: u64 = 55;
-/// The CPU time that [`gets_cpu_time`] asks for, which is several time slices.
-const PROBE: Duration = Duration::from_millis(15);
+/// The CPU time that [`gets_half_a_core`] tries to consume, which is several scheduler time slices.
+const PROBE_CPU_TIME: Duration = Duration::from_millis(15);
 
-/// Measures the load for a moment. True if another case fits, or if the load is unknown.
-pub(super) fn has_headroom() -> bool {
-    let before = ticks();
-    std::thread::sleep(SAMPLE);
-    before.zip(ticks()).is_none_or(|(before, after)| {
+/// Measures the CPU load briefly, and returns whether another test case may start. An unknown load counts as low.
+pub(super) fn has_cpu_headroom() -> bool {
+    let before = read_cpu_ticks();
+    std::thread::sleep(LOAD_SAMPLE_TIME);
+    before.zip(read_cpu_ticks()).is_none_or(|(before, after)| {
         let busy = after.busy.saturating_sub(before.busy);
-        let spare = after.spare.saturating_sub(before.spare);
+        let spare = after.available.saturating_sub(before.available);
         busy * 100 <= (busy + spare) * MAX_BUSY_PERCENT
-    }) && gets_cpu_time()
+    }) && gets_half_a_core()
 }
 
-/// Whether this thread gets over half a core when it asks. Niced processes in another session or cgroup do not yield to it.
-fn gets_cpu_time() -> bool {
+/// Whether this thread gets over half a core while it spins. Niced processes in another session or cgroup do not yield
+/// to it.
+fn gets_half_a_core() -> bool {
     let used = || ClockId::CLOCK_THREAD_CPUTIME_ID.now().map(Duration::from);
     let Ok(before) = used() else {
         return true;
     };
     let clock = Clock::start();
-    let deadline = clock.now() + PROBE * 7 / 4;
+    let deadline = clock.now() + PROBE_CPU_TIME * 7 / 4;
     while clock.now() < deadline {
-        if used().is_ok_and(|it| it >= before + PROBE) {
+        if used().is_ok_and(|it| it >= before + PROBE_CPU_TIME) {
             return true;
         }
     }
     false
 }
 
-struct Ticks {
+struct CpuTicks {
     busy: u64,
-    /// Includes niced processes, which usually yield to the tests.
-    spare: u64,
+    /// CPU ticks spent idle, waiting for I/O, or in niced processes, which usually yield to the tests.
+    available: u64,
 }
 
-fn ticks() -> Option<Ticks> {
+fn read_cpu_ticks() -> Option<CpuTicks> {
     let text = std::fs::read_to_string("/proc/stat").ok()?;
     let fields = text.split_whitespace().skip(1);
     let fields: Vec<u64> = fields.map_while(|field| field.parse().ok()).collect();
     let [user, nice, system, idle, iowait, irq, softirq, steal] = *fields.first_chunk()?;
-    Some(Ticks {
+    Some(CpuTicks {
         busy: user + system + irq + softirq + steal,
-        spare: nice + idle + iowait,
+        available: nice + idle + iowait,
     })
 }

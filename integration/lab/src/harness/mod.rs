@@ -14,17 +14,17 @@ use clap::Parser as _;
 
 pub use crate::case;
 use crate::sandbox::Sandbox;
-use options::Options;
+use options::HarnessOptions;
 
 /// Environment variable that selects the test case that a child process runs.
 const CASE_VARIABLE: &str = "TANDEM_LAB_CASE";
 /// libtest's exit code for failed tests.
 const EXIT_TESTS_FAILED: u8 = 101;
 
-/// A module's name and its cases. A test is named `suite::case`.
+/// A test suite: a module's name and its test cases. A test is named `suite::case`.
 pub type Suite = (&'static str, &'static [Case]);
 
-/// One test. It fails by an error, a panic or a timeout.
+/// An end-to-end test case. It fails by an error, a panic or a timeout.
 #[derive(Debug)]
 pub struct Case {
     name: &'static str,
@@ -43,7 +43,7 @@ macro_rules! case {
 }
 
 impl Case {
-    /// A case that runs by default, in parallel with others.
+    /// Creates a test case that runs by default, in parallel with others.
     pub const fn new(name: &'static str, body: fn(&Sandbox) -> anyhow::Result<()>) -> Self {
         Self {
             name,
@@ -54,21 +54,21 @@ impl Case {
         }
     }
 
-    /// Moves the case to the full tier: it runs only with `--ignored` or `--include-ignored`.
+    /// Marks the test case as slow, so that it runs only with `--ignored` or `--include-ignored`.
     #[must_use]
     pub const fn slow(mut self) -> Self {
         self.is_slow = true;
         self
     }
 
-    /// Replaces the default time limit.
+    /// Replaces the test case's default time limit with `timeout`.
     #[must_use]
     pub const fn timeout(mut self, timeout: core::time::Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
-    /// Runs the case alone, because it saturates the CPUs or needs them idle.
+    /// Marks the test case to run alone, for tests that saturate the CPUs or need them idle.
     #[must_use]
     pub const fn exclusive(mut self) -> Self {
         self.is_exclusive = true;
@@ -88,9 +88,9 @@ pub fn main(suites: &[Suite]) -> ExitCode {
             eprintln!("error: {CASE_VARIABLE} names no test: {wanted}");
             return ExitCode::from(EXIT_TESTS_FAILED);
         };
-        return child::run(case);
+        return child::run_case(case);
     }
-    let options = Options::parse();
+    let options = HarnessOptions::parse();
     let (selected, filtered_out): (Vec<_>, Vec<_>) =
         tests.partition(|(name, case)| options.selects(name, case.is_slow));
     if options.list {
@@ -99,5 +99,5 @@ pub fn main(suites: &[Suite]) -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
-    runner::run(selected, filtered_out.len(), &options)
+    runner::run_tests(selected, filtered_out.len(), &options)
 }

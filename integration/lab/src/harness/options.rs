@@ -7,7 +7,7 @@ use clap::Parser;
 /// Runs end-to-end tests, each in its own process and namespaces.
 #[derive(Debug, Parser)]
 #[expect(clippy::struct_excessive_bools, reason = "libtest's flags")]
-pub(super) struct Options {
+pub(super) struct HarnessOptions {
     /// Run the tests whose names contain one of these strings.
     filters: Vec<String>,
     /// Skip the tests whose names contain this string.
@@ -28,7 +28,7 @@ pub(super) struct Options {
     /// Print the output of tests that pass.
     #[arg(long, aliases = ["nocapture", "no-capture"])]
     pub(super) show_output: bool,
-    /// The most tests that run at once.
+    /// Maximum number of tests that run at once.
     #[arg(long)]
     pub(super) test_threads: Option<NonZeroUsize>,
     // Cargo and other runners pass these to every test executable.
@@ -38,7 +38,7 @@ pub(super) struct Options {
     _settings: Vec<String>,
 }
 
-impl Options {
+impl HarnessOptions {
     /// Whether the filters select this test.
     pub(super) fn selects(&self, name: &str, is_slow: bool) -> bool {
         let matches = |pattern: &String| {
@@ -62,13 +62,14 @@ impl Options {
 mod tests {
     use super::*;
 
-    fn options(arguments: &str) -> Options {
-        Options::try_parse_from(["test"].into_iter().chain(arguments.split_whitespace())).unwrap()
+    fn parse_options(arguments: &str) -> HarnessOptions {
+        HarnessOptions::try_parse_from(["test"].into_iter().chain(arguments.split_whitespace()))
+            .unwrap()
     }
 
     #[test]
     fn filter_selects_by_substring_and_skip_excludes() {
-        let options = options("--test-threads 1 link --skip slow --color never -q");
+        let options = parse_options("--test-threads 1 link --skip slow --color never -q");
         assert!(options.selects("a_link_is_cut", false));
         assert!(!options.selects("a_slow_link", false));
         assert!(!options.selects("tcp", false));
@@ -76,7 +77,7 @@ mod tests {
 
     #[test]
     fn exact_flag_matches_only_the_whole_name() {
-        let options = options("--exact link");
+        let options = parse_options("--exact link");
         assert!(options.selects("link", false));
         assert!(!options.selects("a_link_is_cut", false));
     }
@@ -88,7 +89,7 @@ mod tests {
             ("--ignored", false, true),
             ("--include-ignored", true, true),
         ] {
-            let options = options(arguments);
+            let options = parse_options(arguments);
             assert_eq!(options.selects("link", false), fast);
             assert_eq!(options.selects("link", true) && options.runs_slow(), slow);
         }

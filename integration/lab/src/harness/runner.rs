@@ -11,20 +11,26 @@ use nix::sys::time::TimeValLike as _;
 use parking_lot::Mutex;
 use runtime::Clock;
 
-use super::options::Options;
+use super::options::HarnessOptions;
 use super::{CASE_VARIABLE, Case, EXIT_TESTS_FAILED, cpu};
 use crate::{sandbox, sys};
 
-/// Cases mostly wait for timers. With more per core, nodes miss heartbeats and fail over.
+/// Default number of concurrent test cases per CPU core. Cases mostly wait for timers; with more, nodes miss heartbeats
+/// and fail over.
 const CASES_PER_CORE: usize = 3;
-/// All namespaces share the kernel's neighbour table, which holds 1,024 entries by default.
-const MAX_CASES: usize = 12;
+/// Upper limit on the default number of concurrent test cases. All namespaces share the kernel's neighbour table, which
+/// holds 1,024 entries by default.
+const MAX_CONCURRENT_CASES: usize = 12;
 
-/// A case under its full name.
-pub(super) type Test = (String, &'static Case);
+/// A test case with its full name, `suite::case`.
+pub(super) type NamedCase = (String, &'static Case);
 
 /// Runs `tests`: the ordinary ones in parallel, then the exclusive ones one by one.
-pub(super) fn run(tests: Vec<Test>, filtered_out: usize, options: &Options) -> ExitCode {
+pub(super) fn run_tests(
+    tests: Vec<NamedCase>,
+    filtered_out: usize,
+    options: &HarnessOptions,
+) -> ExitCode {
     let clock = Clock::start();
     let start = clock.now();
     println!("\nrunning {} tests", tests.len());
@@ -35,7 +41,7 @@ pub(super) fn run(tests: Vec<Test>, filtered_out: usize, options: &Options) -> E
         println!("test {name} ... ignored, full tier");
     }
     let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
-    let default_jobs = (cores * CASES_PER_CORE).min(MAX_CASES);
+    let default_jobs = (cores * CASES_PER_CORE).min(MAX_CONCURRENT_CASES);
     let jobs = options.test_threads.map_or(default_jobs, NonZeroUsize::get);
     let (exclusive, parallel): (Vec<_>, Vec<_>) =
         tests.iter().partition(|(_, case)| case.is_exclusive);
@@ -59,13 +65,13 @@ pub(super) fn run(tests: Vec<Test>, filtered_out: usize, options: &Options) -> E
 }
 
 /// Runs up to `jobs` tests at a time, as the CPU load allows. Returns the names of those that failed.
-fn run_pool<'a>(tests: &[&'a Test], jobs: usize, options: &Options) -> Vec<&'a str> {
+fn run_pool<'a>(tests: &[&'a NamedCase], jobs: usize, options: &HarnessOptions) -> Vec<&'a str> {
     let failed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         let mut running: Vec<ScopedJoinHandle<'_, ()>> = Vec::new();
         for (name, _) in tests {
             while !running.is_empty() {
-                let has_headroom = cpu::has_headroom();
+                let has_headroom = cpu::has_cpu_headroom();
                 running.retain(|thread| !thread.is_finished());
                 if has_headroom && running.len() < jobs {
                     break;
@@ -81,22 +87,22 @@ fn run_pool<'a>(tests: &[&'a Test], jobs: usize, options: &Options) -> Vec<&'a s
     failed.into_inner()
 }
 
-fn run_and_report(name: &str, options: &Options) -> bool {
+fn run_and_report(name: &str, options: &HarnessOptions) -> bool {
     let clock = Clock::start();
     let start = clock.now();
-    let outcome = run_process(name).unwrap_or_else(|error| Outcome {
+    let outcome = run_case_process(name).unwrap_or_else(|error| CaseOutcome {
         passed: false,
         output: format!("cannot run the test process: {error}"),
-        cpu: Duration::ZERO,
+        cpu_time: Duration::ZERO,
     });
     let line = format!(
         "test {name} ... {} <{:.1}s, {:.1}s CPU>",
         if outcome.passed { "ok" } else { "FAILED" },
         (clock.now() - start).as_secs_f64(),
-        outcome.cpu.as_secs_f64(),
+        outcome.cpu_time.as_secs_f64(),
     );
     if outcome.passed && !options.show_output {
-        // A passing case shows only the checks that it could not make.
+        // For a passing case, print only the lines that report skipped checks.
         let skipped = outcome
             .output
             .lines()
@@ -109,19 +115,20 @@ fn run_and_report(name: &str, options: &Options) -> bool {
     outcome.passed
 }
 
-struct Outcome {
+struct CaseOutcome {
     passed: bool,
     /// Standard output and standard error, interleaved.
     output: String,
-    cpu: Duration,
+    cpu_time: Duration,
 }
 
-fn run_process(name: &str) -> io::Result<Outcome> {
-    /// The kernel adds a child's CPU time to one sum when the child is reaped.
-    static REAPING: Mutex<()> = Mutex::new(());
+fn run_case_process(name: &str) -> io::Result<CaseOutcome> {
+    /// Lock that serializes the reaping of child processes, because the kernel adds each child's CPU time to one shared
+    /// total.
+    static REAP_LOCK: Mutex<()> = Mutex::new(());
 
     let (mut reader, writer) = io::pipe()?;
-    let mut command = sandbox::nested(std::env::current_exe()?);
+    let mut command = sandbox::nested_command(std::env::current_exe()?);
     command
         .env(CASE_VARIABLE, name)
         .stdin(Stdio::null())
@@ -134,13 +141,13 @@ fn run_process(name: &str) -> io::Result<Outcome> {
     let mut output = Vec::new();
     reader.read_to_end(&mut output)?;
 
-    let _reaping = REAPING.lock();
+    let _reaping = REAP_LOCK.lock();
     let before = cpu_time_of_children()?;
     let passed = child.wait()?.success();
-    Ok(Outcome {
+    Ok(CaseOutcome {
         passed,
         output: String::from_utf8_lossy(&output).into_owned(),
-        cpu: cpu_time_of_children()?.saturating_sub(before),
+        cpu_time: cpu_time_of_children()?.saturating_sub(before),
     })
 }
 

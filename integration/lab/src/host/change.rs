@@ -18,19 +18,19 @@ use types::MacAddr;
 
 /// One change to the devices, addresses or routes of a namespace. Device names are local to that namespace.
 #[derive(Clone, Debug)]
-pub enum Change<'a> {
+pub enum NetChange<'a> {
     /// Sets a device up.
     Up(&'a str),
     /// Sets a device down; the other end of a veth pair loses its carrier.
     Down(&'a str),
-    /// Gives a device another MAC address.
+    /// Sets a device's MAC address.
     Mac(&'a str, MacAddr),
-    /// Gives a device another MTU.
+    /// Sets a device's MTU.
     Mtu(&'a str, u32),
     /// Deletes a device, and a veth's other end with it.
     Delete(&'a str),
     /// Makes a device a port of a bridge.
-    Join {
+    JoinBridge {
         /// The name of the device to add.
         device: &'a str,
         /// The name of the bridge.
@@ -39,10 +39,10 @@ pub enum Change<'a> {
         unknown_unicast: UnknownUnicast,
     },
     /// Removes a device from its bridge. The carrier stays up, but frames are dropped.
-    Leave(&'a str),
+    LeaveBridge(&'a str),
     /// Stops multicast flooding to a bridge port, until it joins a bridge again.
     BlockMulticast(&'a str),
-    /// Adds an address with its prefix.
+    /// Adds an address with its prefix length to a device.
     Address(&'a str, IpNet),
     /// Adds a route through a gateway.
     Route {
@@ -52,14 +52,14 @@ pub enum Change<'a> {
         via: IpAddr,
     },
     /// Creates a plain learning bridge without multicast snooping.
-    Bridge(&'a str),
+    AddBridge(&'a str),
     /// Creates a veth pair with one end in this namespace and one in another.
     Veth {
-        /// The end in this namespace.
+        /// The veth end that stays in the namespace where the change is applied.
         local: VethEnd<'a>,
-        /// The end in the other namespace.
+        /// The veth end that is moved to `namespace`.
         peer: VethEnd<'a>,
-        /// The other end's namespace.
+        /// The network namespace that receives the peer end of the veth pair.
         namespace: BorrowedFd<'a>,
     },
 }
@@ -93,7 +93,7 @@ pub enum ChangeError {
     /// The netlink socket closed before the reply arrived.
     #[error("the netlink socket closed before the answer came")]
     Closed,
-    /// There is no such device.
+    /// The namespace has no device with the given name.
     #[error("there is no device {device}")]
     NoDevice {
         /// The name of the missing device.
@@ -119,7 +119,7 @@ pub enum ChangeError {
 }
 
 /// Applies `changes` in the namespace of the calling thread.
-pub(super) fn apply(changes: &[Change<'_>]) -> Result<(), ChangeError> {
+pub(super) fn apply_changes(changes: &[NetChange<'_>]) -> Result<(), ChangeError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .build()
@@ -128,7 +128,7 @@ pub(super) fn apply(changes: &[Change<'_>]) -> Result<(), ChangeError> {
         let (connection, handle, _) = rtnetlink::new_connection().map_err(ChangeError::Socket)?;
         let work = async {
             for change in changes {
-                perform(&handle, change).await?;
+                apply_change(&handle, change).await?;
             }
             Ok(())
         };
@@ -140,51 +140,48 @@ pub(super) fn apply(changes: &[Change<'_>]) -> Result<(), ChangeError> {
     })
 }
 
-async fn perform(handle: &Handle, change: &Change<'_>) -> Result<(), ChangeError> {
+async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), ChangeError> {
     let set = |message: LinkMessageBuilder<LinkUnspec>| {
         execute_request(change, handle.link().set(message.build()).execute())
     };
     let add = |message| execute_request(change, handle.link().add(message).execute());
+    let link = |device: &str| device_index(device).map(LinkUnspec::new_with_index);
     match change {
-        Change::Up(device) => set(LinkUnspec::new_with_index(index(device)?).up()).await,
-        Change::Down(device) => set(LinkUnspec::new_with_index(index(device)?).down()).await,
-        Change::Mac(device, mac) => {
-            set(LinkUnspec::new_with_index(index(device)?).address(mac.0.to_vec())).await
+        NetChange::Up(device) => set(link(device)?.up()).await,
+        NetChange::Down(device) => set(link(device)?.down()).await,
+        NetChange::Mac(device, mac) => set(link(device)?.address(mac.0.to_vec())).await,
+        NetChange::Mtu(device, mtu) => set(link(device)?.mtu(*mtu)).await,
+        NetChange::Delete(device) => {
+            execute_request(change, handle.link().del(device_index(device)?).execute()).await
         }
-        Change::Mtu(device, mtu) => set(LinkUnspec::new_with_index(index(device)?).mtu(*mtu)).await,
-        Change::Delete(device) => {
-            execute_request(change, handle.link().del(index(device)?).execute()).await
-        }
-        Change::Join {
+        NetChange::JoinBridge {
             device,
             bridge,
             unknown_unicast,
         } => {
-            let port = index(device)?;
-            set(LinkUnspec::new_with_index(port).controller(index(bridge)?)).await?;
+            let port = device_index(device)?;
+            set(LinkUnspec::new_with_index(port).controller(device_index(bridge)?)).await?;
             let flood = *unknown_unicast == UnknownUnicast::Flood;
             let message = LinkBridgePort::new(port).flood(flood).mcast_flood(true);
             execute_request(change, handle.link().set_port(message.build()).execute()).await
         }
-        Change::BlockMulticast(device) => {
-            let message = LinkBridgePort::new(index(device)?).mcast_flood(false);
+        NetChange::BlockMulticast(device) => {
+            let message = LinkBridgePort::new(device_index(device)?).mcast_flood(false);
             execute_request(change, handle.link().set_port(message.build()).execute()).await
         }
-        Change::Leave(device) => {
-            set(LinkUnspec::new_with_index(index(device)?).nocontroller()).await
-        }
-        Change::Address(device, address) => {
+        NetChange::LeaveBridge(device) => set(link(device)?.nocontroller()).await,
+        NetChange::Address(device, address) => {
             let (addr, length) = (address.addr(), address.prefix_len());
-            let request = handle.address().add(index(device)?, addr, length);
+            let request = handle.address().add(device_index(device)?, addr, length);
             execute_request(change, request.execute()).await
         }
-        Change::Route { to, via } => add_route(handle, change, *to, *via).await,
-        Change::Bridge(name) => {
+        NetChange::Route { to, via } => add_route(handle, change, *to, *via).await,
+        NetChange::AddBridge(name) => {
             // Without a querier, snooping would expire multicast groups, including VRRP's.
             let quiet = InfoData::Bridge(vec![InfoBridge::MulticastSnooping(false)]);
             add(LinkBridge::new(name).set_info_data(quiet).build()).await
         }
-        Change::Veth {
+        NetChange::Veth {
             local,
             peer: there,
             namespace,
@@ -214,7 +211,7 @@ fn with_veth_end<T>(message: LinkMessageBuilder<T>, end: &VethEnd<'_>) -> LinkMe
 
 async fn add_route(
     handle: &Handle,
-    change: &Change<'_>,
+    change: &NetChange<'_>,
     to: IpNet,
     via: IpAddr,
 ) -> Result<(), ChangeError> {
@@ -235,7 +232,7 @@ async fn add_route(
 }
 
 async fn execute_request(
-    change: &Change<'_>,
+    change: &NetChange<'_>,
     request: impl Future<Output = Result<(), rtnetlink::Error>>,
 ) -> Result<(), ChangeError> {
     request.await.map_err(|source| ChangeError::Refused {
@@ -244,7 +241,7 @@ async fn execute_request(
     })
 }
 
-fn index(device: &str) -> Result<u32, ChangeError> {
+fn device_index(device: &str) -> Result<u32, ChangeError> {
     nix::net::if_::if_nametoindex(device).map_err(|_| ChangeError::NoDevice {
         device: device.to_owned(),
     })

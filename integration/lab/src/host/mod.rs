@@ -14,9 +14,9 @@ use nix::unistd::Pid;
 
 use crate::netns::{NamespaceError, NetNs};
 use crate::sys::{self, Offload, OffloadState};
-pub use change::{Change, ChangeError, UnknownUnicast, VethEnd};
+pub use change::{ChangeError, NetChange, UnknownUnicast, VethEnd};
 
-/// A network namespace with a name.
+/// A lab host: a named network namespace.
 #[derive(Debug)]
 pub struct Host {
     name: String,
@@ -46,7 +46,7 @@ pub enum HostError {
     },
     /// A kernel setting could not be written.
     #[error("host {host} cannot set {setting} to {value}")]
-    Setting {
+    Sysctl {
         /// The host's name.
         host: String,
         /// The setting below /proc/sys/net, with dots.
@@ -104,7 +104,7 @@ impl Host {
         for (setting, value) in DEFAULT_SYSCTLS {
             host.set_sysctl(setting, value)?;
         }
-        host.apply(&[Change::Up("lo")])?;
+        host.apply(&[NetChange::Up("lo")])?;
         Ok(host)
     }
 
@@ -127,13 +127,13 @@ impl Host {
     }
 
     /// Spawns a thread in the host's namespace, without waiting for it.
-    pub fn thread<T: Send + 'static>(
+    pub fn spawn_thread<T: Send + 'static>(
         &self,
         name: &str,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<JoinHandle<Result<T, NamespaceError>>, HostError> {
         self.netns
-            .thread(name, work)
+            .spawn_thread(name, work)
             .map_err(|source| self.namespace_error(source))
     }
 
@@ -169,7 +169,7 @@ impl Host {
         self.signal_all(Signal::SIGSTOP)
     }
 
-    /// Undoes [`Host::freeze`].
+    /// Sends `SIGCONT` to every process in the host's namespace, which undoes [`Host::freeze`]. Returns their number.
     pub fn thaw(&self) -> Result<usize, HostError> {
         self.signal_all(Signal::SIGCONT)
     }
@@ -196,8 +196,8 @@ impl Host {
     }
 
     /// Applies `changes` in order, up to the first that fails.
-    pub fn apply(&self, changes: &[Change<'_>]) -> Result<(), HostError> {
-        self.run(|| change::apply(changes))?
+    pub fn apply(&self, changes: &[NetChange<'_>]) -> Result<(), HostError> {
+        self.run(|| change::apply_changes(changes))?
             .map_err(|source| HostError::Change {
                 host: self.name.clone(),
                 source,
@@ -208,7 +208,7 @@ impl Host {
     pub fn set_sysctl(&self, setting: &str, value: &str) -> Result<(), HostError> {
         let file = format!("/proc/sys/net/{}", setting.replace('.', "/"));
         self.run(|| std::fs::write(&file, value))?
-            .map_err(|source| HostError::Setting {
+            .map_err(|source| HostError::Sysctl {
                 host: self.name.clone(),
                 setting: setting.to_owned(),
                 value: value.to_owned(),
@@ -235,7 +235,7 @@ impl Host {
         let switch_off = || -> io::Result<()> {
             let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
             for offload in OFFLOADS {
-                sys::switch_offload(socket.as_fd(), device, offload, OffloadState::Off)?;
+                sys::set_offload(socket.as_fd(), device, offload, OffloadState::Off)?;
             }
             Ok(())
         };
@@ -248,7 +248,7 @@ impl Host {
         let switch_on = || -> io::Result<()> {
             let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
             let batches = Offload::GenericReceive;
-            sys::switch_offload(socket.as_fd(), device, batches, OffloadState::On)
+            sys::set_offload(socket.as_fd(), device, batches, OffloadState::On)
         };
         self.run(switch_on)?
             .map_err(|source| self.offload_error(device, source))

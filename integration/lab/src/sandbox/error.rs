@@ -5,9 +5,9 @@ use std::path::Path;
 
 use nix::errno::Errno;
 
-/// Why the namespaces could not be entered.
+/// Why the sandbox's namespaces could not be entered.
 #[derive(Debug, thiserror::Error)]
-pub enum EnterError {
+pub enum SandboxError {
     /// The kernel's settings forbid user namespaces to this user.
     #[error(
         "user namespaces are refused to this user ({errno}): {hint}\nor run the same command as root"
@@ -20,36 +20,38 @@ pub enum EnterError {
     },
     /// The process already has threads, which is a bug in the caller.
     #[error("the sandbox must be entered before the program starts threads")]
-    Threads,
+    AlreadyMultithreaded,
     /// The UID and GID maps could not be written.
     #[error("cannot become root inside the user namespace")]
     IdMaps(#[source] io::Error),
     /// The mount namespace could not be prepared.
     #[error("cannot prepare the mount namespace")]
     Mount(#[source] Errno),
-    /// The run's directory could not be made.
+    /// The temporary directory of the run could not be created.
     #[error("cannot create a directory for this run in /tmp")]
-    Directory(#[source] io::Error),
-    /// The stage variable is set but the directory variable is not, as when a stage is started manually.
+    CreateDirectory(#[source] io::Error),
+    /// The environment names a sandbox stage but no run directory, as when a stage is started manually.
     #[error("the environment names a stage of the sandbox, but no directory")]
     NoDirectory,
     /// The path of the current executable could not be determined.
     #[error("cannot locate the current executable")]
-    Program(#[source] io::Error),
-    /// The next stage could not be started or waited for.
+    LocateExecutable(#[source] io::Error),
+    /// The process of the next sandbox stage could not be started or waited for.
     #[error("cannot run the program inside its namespaces")]
-    Stage(#[source] io::Error),
+    RunStage(#[source] io::Error),
 }
 
-impl EnterError {
+impl SandboxError {
     /// Builds the error for a refused user namespace, with a hint for the first sysctl that explains it.
     pub(super) fn refused(errno: Errno) -> Self {
         if errno == Errno::EINVAL {
-            return Self::Threads;
+            return Self::AlreadyMultithreaded;
         }
         let hint = USER_NS_SYSCTLS
             .iter()
-            .find(|setting| read(setting.file).is_some_and(|value| value == setting.refusing))
+            .find(|setting| {
+                read_sysctl(setting.file).is_some_and(|value| value == setting.forbidding_value)
+            })
             .map_or_else(|| NO_SYSCTL_HINT.to_owned(), UserNsSysctl::hint);
         Self::Refused { errno, hint }
     }
@@ -59,19 +61,21 @@ impl EnterError {
 struct UserNsSysctl {
     name: &'static str,
     file: &'static str,
-    refusing: &'static str,
-    allowing: &'static str,
+    forbidding_value: &'static str,
+    allowing_value: &'static str,
 }
 
 impl UserNsSysctl {
     fn hint(&self) -> String {
         let Self {
             name,
-            refusing,
-            allowing,
+            forbidding_value,
+            allowing_value,
             ..
         } = self;
-        format!("{name} is {refusing}; allow them with: sudo sysctl -w {name}={allowing}")
+        format!(
+            "{name} is {forbidding_value}; allow them with: sudo sysctl -w {name}={allowing_value}"
+        )
     }
 }
 
@@ -81,24 +85,24 @@ const USER_NS_SYSCTLS: [UserNsSysctl; 3] = [
     UserNsSysctl {
         name: "kernel.unprivileged_userns_clone",
         file: "/proc/sys/kernel/unprivileged_userns_clone",
-        refusing: "0",
-        allowing: "1",
+        forbidding_value: "0",
+        allowing_value: "1",
     },
     UserNsSysctl {
         name: "user.max_user_namespaces",
         file: "/proc/sys/user/max_user_namespaces",
-        refusing: "0",
-        allowing: "15000",
+        forbidding_value: "0",
+        allowing_value: "15000",
     },
     UserNsSysctl {
         name: "kernel.apparmor_restrict_unprivileged_userns",
         file: "/proc/sys/kernel/apparmor_restrict_unprivileged_userns",
-        refusing: "1",
-        allowing: "0",
+        forbidding_value: "1",
+        allowing_value: "0",
     },
 ];
 
-fn read(file: &str) -> Option<String> {
+fn read_sysctl(file: &str) -> Option<String> {
     let text = std::fs::read_to_string(Path::new(file)).ok()?;
     Some(text.trim().to_owned())
 }
@@ -109,7 +113,7 @@ mod tests {
 
     #[test]
     fn refused_user_namespace_error_suggests_a_fix() {
-        let text = EnterError::refused(Errno::EPERM).to_string();
+        let text = SandboxError::refused(Errno::EPERM).to_string();
         assert!(text.contains("as root"), "{text}");
         let hints: Vec<_> = USER_NS_SYSCTLS.iter().map(UserNsSysctl::hint).collect();
         assert!(

@@ -10,8 +10,8 @@ use super::Sandbox;
 const KEPT_LOGS_PREFIX: &str = "/tmp/tandem-logs-";
 /// Directory levels searched for logs: the run's directory, a member's, and that of a test's member.
 const LOG_SEARCH_DEPTH: u8 = 3;
-/// Lines of each log that a failed test prints.
-const LAST_LINES: usize = 30;
+/// Number of lines from the end of each log that a failed test prints.
+const LOG_TAIL_LINES: usize = 30;
 
 impl Sandbox {
     /// Copies every log of this run to a persistent directory and returns its path, or `None` if there are no logs.
@@ -40,7 +40,7 @@ impl Sandbox {
         let end_of = |log: &PathBuf| {
             let text = fs::read(log).ok()?;
             let text = String::from_utf8_lossy(&text);
-            let earlier = text.lines().count().saturating_sub(LAST_LINES);
+            let earlier = text.lines().count().saturating_sub(LOG_TAIL_LINES);
             let end: Vec<_> = text.lines().skip(earlier).collect();
             Some(format!("\n\n{}:\n{}", log.display(), end.join("\n")))
         };

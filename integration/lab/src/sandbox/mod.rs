@@ -25,8 +25,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use crate::failure::OutputFormat;
 use crate::sys;
-pub use error::EnterError;
-use scratch::Scratch;
+pub use error::SandboxError;
+use scratch::RunDirectory;
 use supervise::supervise;
 
 /// Exit code of a command that failed with an error.
@@ -35,7 +35,7 @@ const EXIT_FAILED: u8 = 1;
 const STAGE_VARIABLE: &str = "TANDEM_LAB_STAGE";
 const DIRECTORY_VARIABLE: &str = "TANDEM_LAB_DIRECTORY";
 const OUTER_PID_VARIABLE: &str = "TANDEM_LAB_OUTER";
-const USERS_VARIABLE: &str = "TANDEM_LAB_USERS";
+const USER_NS_VARIABLE: &str = "TANDEM_LAB_USERS";
 
 /// Subdirectory of the run's directory for namespace mounts, which are unmounted at the end.
 pub(crate) const NETNS_DIRECTORY: &str = "netns";
@@ -55,7 +55,7 @@ pub struct Sandbox {
     directory: PathBuf,
     program: PathBuf,
     outer_pid: String,
-    users: UserNamespace,
+    user_namespace: UserNamespace,
 }
 
 /// Whether the sandbox has its own user namespace.
@@ -81,7 +81,7 @@ impl Sandbox {
     /// The `nsenter` command that enters, from the host, the network namespace mounted at `file` in the sandbox.
     pub(crate) fn nsenter_command(&self, file: &Path) -> String {
         let (outer_pid, file) = (&self.outer_pid, file.display());
-        let users = match self.users {
+        let users = match self.user_namespace {
             UserNamespace::Shared => "",
             UserNamespace::Own => " -U --preserve-credentials",
         };
@@ -119,7 +119,7 @@ pub fn run_sandboxed(
 ///
 /// Must be called before the process has a second thread: the kernel refuses user namespaces to processes with threads.
 /// Returns in both the outer and the inner process; [`SandboxSide`] says which one this is.
-pub fn enter() -> Result<SandboxSide, EnterError> {
+pub fn enter() -> Result<SandboxSide, SandboxError> {
     match std::env::var(STAGE_VARIABLE).as_deref() {
         Ok("inside") => Ok(SandboxSide::Inside(sandbox_from_env()?)),
         Ok("init") => Ok(SandboxSide::Outside(run_init()?)),
@@ -132,20 +132,21 @@ pub fn is_outside() -> bool {
     std::env::var_os(STAGE_VARIABLE).is_none()
 }
 
-/// A command for a `program` that calls [`enter`]: it gets a new sandbox even if the caller is in one.
-pub fn nested(program: impl AsRef<OsStr>) -> Command {
+/// Builds a command for a `program` that calls [`enter`], so that it gets a new sandbox even if the caller is already
+/// in one.
+pub fn nested_command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.env_remove(STAGE_VARIABLE);
     command
 }
 
-fn sandbox_from_env() -> Result<Sandbox, EnterError> {
+fn sandbox_from_env() -> Result<Sandbox, SandboxError> {
     let directory = std::env::var_os(DIRECTORY_VARIABLE)
         .map(PathBuf::from)
-        .ok_or(EnterError::NoDirectory)?;
-    let program = std::env::current_exe().map_err(EnterError::Program)?;
+        .ok_or(SandboxError::NoDirectory)?;
+    let program = std::env::current_exe().map_err(SandboxError::LocateExecutable)?;
     let outer_pid = std::env::var(OUTER_PID_VARIABLE).unwrap_or_default();
-    let users = match std::env::var(USERS_VARIABLE).as_deref() {
+    let user_namespace = match std::env::var(USER_NS_VARIABLE).as_deref() {
         Ok("own") => UserNamespace::Own,
         _ => UserNamespace::Shared,
     };
@@ -153,26 +154,26 @@ fn sandbox_from_env() -> Result<Sandbox, EnterError> {
         directory,
         program,
         outer_pid,
-        users,
+        user_namespace,
     })
 }
 
-fn run_outer() -> Result<ExitCode, EnterError> {
-    let scratch = Scratch::create().map_err(EnterError::Directory)?;
+fn run_outer() -> Result<ExitCode, SandboxError> {
+    let scratch = RunDirectory::create().map_err(SandboxError::CreateDirectory)?;
     // In a chroot, /proc/self/exe gives a usable path only before the mount namespace changes.
     let mut init = stage_command("init", scratch.path())?;
     raise_limits();
-    let users = match unshare()? {
+    let users = match unshare_namespaces()? {
         UserNamespace::Own => "own",
         UserNamespace::Shared => "shared",
     };
-    init.env(USERS_VARIABLE, users);
+    init.env(USER_NS_VARIABLE, users);
     init.env(OUTER_PID_VARIABLE, std::process::id().to_string());
     sys::die_with_parent(&mut init);
     supervise(init)
 }
 
-fn run_init() -> Result<ExitCode, EnterError> {
+fn run_init() -> Result<ExitCode, SandboxError> {
     let nothing = None::<&str>;
     nix::mount::mount(
         nothing,
@@ -181,21 +182,21 @@ fn run_init() -> Result<ExitCode, EnterError> {
         MsFlags::MS_REC | MsFlags::MS_PRIVATE,
         nothing,
     )
-    .map_err(EnterError::Mount)?;
+    .map_err(SandboxError::Mount)?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     match nix::mount::mount(Some("proc"), "/proc", Some("proc"), flags, nothing) {
         // A container that masks parts of /proc may not mount a new one. The old mount still shows each reader the
         // settings of its own network namespace, which is all that the lab needs.
         Ok(()) | Err(Errno::EPERM) => {}
-        Err(errno) => return Err(EnterError::Mount(errno)),
+        Err(errno) => return Err(SandboxError::Mount(errno)),
     }
-    let directory = std::env::var_os(DIRECTORY_VARIABLE).ok_or(EnterError::NoDirectory)?;
+    let directory = std::env::var_os(DIRECTORY_VARIABLE).ok_or(SandboxError::NoDirectory)?;
     supervise(stage_command("inside", Path::new(&directory))?)
 }
 
 /// A command that re-executes this program, with its arguments, as the sandbox stage `name`.
-fn stage_command(name: &str, directory: &Path) -> Result<Command, EnterError> {
-    let program = std::env::current_exe().map_err(EnterError::Program)?;
+fn stage_command(name: &str, directory: &Path) -> Result<Command, SandboxError> {
+    let program = std::env::current_exe().map_err(SandboxError::LocateExecutable)?;
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     let mut command = Command::new(program);
     command
@@ -216,22 +217,22 @@ fn raise_limits() {
 
 /// Creates the network, mount and PID namespaces. A user namespace is added only without root's capabilities, because
 /// it blocks real-time priorities and access to other users' files.
-fn unshare() -> Result<UserNamespace, EnterError> {
+fn unshare_namespaces() -> Result<UserNamespace, SandboxError> {
     let namespaces = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
     // Read the IDs first: in the new user namespace they are unmapped until the maps are written.
     let (user, group) = (nix::unistd::geteuid(), nix::unistd::getegid());
     if user.is_root() && nix::sched::unshare(namespaces).is_ok() {
         return Ok(UserNamespace::Shared);
     }
-    nix::sched::unshare(namespaces | CloneFlags::CLONE_NEWUSER).map_err(EnterError::refused)?;
+    nix::sched::unshare(namespaces | CloneFlags::CLONE_NEWUSER).map_err(SandboxError::refused)?;
     map_identities(user.as_raw(), group.as_raw())?;
     Ok(UserNamespace::Own)
 }
 
 /// Maps root in the user namespace to the calling user and group.
-fn map_identities(user: u32, group: u32) -> Result<(), EnterError> {
+fn map_identities(user: u32, group: u32) -> Result<(), SandboxError> {
     let write = |file: &str, text: String| {
-        std::fs::write(format!("/proc/self/{file}"), text).map_err(EnterError::IdMaps)
+        std::fs::write(format!("/proc/self/{file}"), text).map_err(SandboxError::IdMaps)
     };
     // Without this the kernel lets only privileged processes map groups (user_namespaces(7)).
     write("setgroups", "deny".to_owned())?;

@@ -13,17 +13,17 @@ use nix::mount::{MntFlags, umount2};
 
 use super::NETNS_DIRECTORY;
 
-const PREFIX: &str = "tandem-lab-";
-const LOCK: &str = "lock";
+const RUN_DIRECTORY_PREFIX: &str = "tandem-lab-";
+const LOCK_FILE_NAME: &str = "lock";
 
 /// The temporary directory of this run, removed on drop.
 #[derive(Debug)]
-pub(super) struct Scratch {
+pub(super) struct RunDirectory {
     path: PathBuf,
     _lock: Flock<File>,
 }
 
-impl Scratch {
+impl RunDirectory {
     /// Creates the directory in `/tmp` rather than `$TMPDIR`, because Unix socket paths must be shorter than 108 bytes.
     pub(super) fn create() -> io::Result<Self> {
         let parent = Path::new("/tmp");
@@ -31,7 +31,10 @@ impl Scratch {
         // Processes in different PID namespaces may share an ID; then use the next free name.
         let mut taken = io::Error::from(io::ErrorKind::AlreadyExists);
         for attempt in 0..100 {
-            let path = parent.join(format!("{PREFIX}{}-{attempt}", std::process::id()));
+            let path = parent.join(format!(
+                "{RUN_DIRECTORY_PREFIX}{}-{attempt}",
+                std::process::id()
+            ));
             match fs::create_dir(&path) {
                 Ok(()) => {
                     return Ok(Self {
@@ -51,7 +54,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for RunDirectory {
     fn drop(&mut self) {
         // Unmount the named network namespaces; their processes have exited by now.
         for name in fs::read_dir(self.path.join(NETNS_DIRECTORY))
@@ -75,8 +78,11 @@ fn remove_abandoned(parent: &Path) {
         return;
     };
     for entry in entries.flatten() {
-        if entry.file_name().to_string_lossy().starts_with(PREFIX)
-            && let Some(_lock) = abandoned_lock(&entry.path())
+        if entry
+            .file_name()
+            .to_string_lossy()
+            .starts_with(RUN_DIRECTORY_PREFIX)
+            && let Some(_lock) = lock_if_abandoned(&entry.path())
             && let Err(error) = fs::remove_dir_all(entry.path())
         {
             tracing::debug!(path = %entry.path().display(), %error, "cannot remove an abandoned run directory");
@@ -89,12 +95,14 @@ fn remove_abandoned(parent: &Path) {
 fn create_lock(directory: &Path) -> io::Result<Flock<File>> {
     let pending = directory.join("lock.new");
     let lock = try_lock(File::create(&pending)?)?;
-    fs::rename(pending, directory.join(LOCK))?;
+    fs::rename(pending, directory.join(LOCK_FILE_NAME))?;
     Ok(lock)
 }
 
-fn abandoned_lock(directory: &Path) -> Option<Flock<File>> {
-    let lock = File::open(directory.join(LOCK)).and_then(try_lock).ok()?;
+fn lock_if_abandoned(directory: &Path) -> Option<Flock<File>> {
+    let lock = File::open(directory.join(LOCK_FILE_NAME))
+        .and_then(try_lock)
+        .ok()?;
     // If the owner has removed the file meanwhile, the directory's name may belong to a new run.
     (lock.metadata().ok()?.nlink() > 0).then_some(lock)
 }
@@ -113,7 +121,7 @@ mod tests {
             for _ in 0..8 {
                 scope.spawn(|| {
                     for _ in 0..200 {
-                        let scratch = Scratch::create().unwrap();
+                        let scratch = RunDirectory::create().unwrap();
                         File::create_new(scratch.path().join("data")).unwrap();
                     }
                 });

@@ -8,7 +8,7 @@ use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
-use super::EnterError;
+use super::SandboxError;
 use crate::sys;
 
 /// The termination signals that are forwarded to the child.
@@ -17,7 +17,7 @@ const FORWARDED_SIGNALS: [Signal; 3] = [Signal::SIGINT, Signal::SIGTERM, Signal:
 /// Runs `command` to completion and returns its exit code.
 ///
 /// The child gets its own process group, so that it receives a terminal's Ctrl-C only once, forwarded by this process.
-pub(super) fn supervise(mut command: Command) -> Result<ExitCode, EnterError> {
+pub(super) fn supervise(mut command: Command) -> Result<ExitCode, SandboxError> {
     let mut waited: SigSet = FORWARDED_SIGNALS.into_iter().collect();
     waited.add(Signal::SIGCHLD);
     // Block the signals before spawning the child, so that none is missed.
@@ -26,21 +26,21 @@ pub(super) fn supervise(mut command: Command) -> Result<ExitCode, EnterError> {
     let child = command
         .process_group(0)
         .spawn()
-        .map_err(EnterError::Stage)?;
+        .map_err(SandboxError::RunStage)?;
     let child = Pid::from_raw(child.id().cast_signed());
     loop {
         let signal = waited.wait().map_err(stage_error)?;
         if signal != Signal::SIGCHLD {
             // If the child has just exited, the next SIGCHLD reports it.
             let _gone = kill(child, signal);
-        } else if let Some(code) = reap(child)? {
+        } else if let Some(code) = reap_children(child)? {
             return Ok(code);
         }
     }
 }
 
 /// Reaps exited children, and returns the exit code of `watched` if it is among them.
-fn reap(watched: Pid) -> Result<Option<ExitCode>, EnterError> {
+fn reap_children(watched: Pid) -> Result<Option<ExitCode>, SandboxError> {
     loop {
         let (pid, code) = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
             Ok(WaitStatus::Exited(pid, code)) => (pid, u8::try_from(code).unwrap_or(1)),
@@ -64,6 +64,6 @@ fn reap(watched: Pid) -> Result<Option<ExitCode>, EnterError> {
     }
 }
 
-fn stage_error(errno: Errno) -> EnterError {
-    EnterError::Stage(errno.into())
+fn stage_error(errno: Errno) -> SandboxError {
+    SandboxError::RunStage(errno.into())
 }

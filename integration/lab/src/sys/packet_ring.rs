@@ -13,7 +13,7 @@ use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
 use nix::unistd::{SysconfVar, sysconf};
 use socket2::Socket;
 
-use super::{frame_receiver, set_packet_option};
+use super::{open_frame_receiver, set_packet_option};
 
 /// The size of a ring block in bytes: about fifty short frames, nearly one batch.
 const BLOCK_BYTES: u16 = 8_192;
@@ -28,7 +28,7 @@ const HEADER_OFFSET: usize = offset_of!(tpacket_block_desc, hdr);
 pub struct PacketRing {
     memory: NonNull<libc::c_void>,
     /// The index of the next block to read.
-    next: u16,
+    next_block: u16,
     block_bytes: usize,
     _socket: Socket,
 }
@@ -36,7 +36,7 @@ pub struct PacketRing {
 impl PacketRing {
     /// Opens a ring on `device` in the namespace of the calling thread.
     pub fn open(device: &str) -> io::Result<Self> {
-        let socket = frame_receiver(device)?;
+        let socket = open_frame_receiver(device)?;
         let version = libc::tpacket_versions::TPACKET_V3 as libc::c_int;
         set_packet_option(&socket, libc::PACKET_VERSION, &version)?;
         // The kernel requires whole pages, which have up to 64 KiB on aarch64.
@@ -60,7 +60,7 @@ impl PacketRing {
         let memory = unsafe { mmap(None, length, access, MapFlags::MAP_SHARED, &socket, 0) }?;
         Ok(Self {
             memory,
-            next: 0,
+            next_block: 0,
             block_bytes,
             _socket: socket,
         })
@@ -71,7 +71,7 @@ impl PacketRing {
         // SAFETY: `next` is below `BLOCK_COUNT`, so the block lies within the mapping.
         let block = unsafe {
             self.memory
-                .byte_add(usize::from(self.next) * self.block_bytes)
+                .byte_add(usize::from(self.next_block) * self.block_bytes)
         };
         // SAFETY: the header lies within the block.
         let status = unsafe { block.byte_add(HEADER_OFFSET) }.cast::<AtomicU32>();
@@ -85,7 +85,7 @@ impl PacketRing {
         let bytes = unsafe { std::slice::from_raw_parts(block.cast().as_ptr(), self.block_bytes) };
         for_each_frame(bytes, take).ok_or(io::ErrorKind::InvalidData)?;
         status.store(libc::TP_STATUS_KERNEL, Ordering::Release);
-        self.next = (self.next + 1) % BLOCK_COUNT;
+        self.next_block = (self.next_block + 1) % BLOCK_COUNT;
         Ok(())
     }
 }

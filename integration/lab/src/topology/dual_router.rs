@@ -3,27 +3,27 @@
 
 use std::path::Path;
 
-use super::files::{SiteOptions, site};
+use super::files::{SiteOptions, site_config};
 use super::pair_witness::{CLIENT, WAN_ADDRESS, net};
-use super::{GroupLayout, PairWitness, Side};
+use super::{GroupLayout, PairNetwork, Side};
 use crate::cluster::MemberFile;
-use crate::host::{Change, HostError};
+use crate::host::{HostError, NetChange};
 
 /// Adds the server's return route to the LAN.
-pub fn add_return_route(network: &PairWitness) -> Result<(), HostError> {
-    network.server.apply(&[Change::Route {
+pub fn add_return_route(network: &PairNetwork) -> Result<(), HostError> {
+    network.server.apply(&[NetChange::Route {
         to: net(CLIENT, 24).trunc(),
         via: WAN_ADDRESS.into(),
     }])
 }
 
 /// The `node.toml` of the single-node router on `side`, whose directory is `home`.
-pub fn bootstrap(side: Side, home: &Path) -> MemberFile {
-    single_node_bootstrap(&format!("edge-{}", side.name()), side.name(), home)
+pub fn node_toml(side: Side, home: &Path) -> MemberFile {
+    single_node_toml(&format!("edge-{}", side.name()), side.name(), home)
 }
 
 /// `node.toml` of a `router` whose only node has this `name`.
-pub fn single_node_bootstrap(router: &str, name: &str, home: &Path) -> MemberFile {
+pub fn single_node_toml(router: &str, name: &str, home: &Path) -> MemberFile {
     let home = home.display();
     let text = format!(
         "cluster = \"{name}\"\nrouter = \"{router}\"\nnode = \"{name}\"\ninsecure-lab = true\n\
@@ -38,7 +38,12 @@ pub fn single_node_bootstrap(router: &str, name: &str, home: &Path) -> MemberFil
 
 /// The `node.toml` and `site.conf` of the router on `side`. `enforcement` sets how mid-flow TCP without a session is
 /// handled.
-pub fn files(side: Side, home: &Path, options: SiteOptions, enforcement: &str) -> Vec<MemberFile> {
+pub fn router_files(
+    side: Side,
+    home: &Path,
+    options: SiteOptions,
+    enforcement: &str,
+) -> Vec<MemberFile> {
     let authority = "config authority";
     let policy = format!(
         "{authority} service-policy adopted transport-state-enforcement {enforcement}\n\
@@ -47,11 +52,11 @@ pub fn files(side: Side, home: &Path, options: SiteOptions, enforcement: &str) -
          {authority} service internet6 service-policy adopted\n"
     );
     let router = format!("edge-{}", side.name());
-    let text = site(
+    let text = site_config(
         &router,
         &[side],
         SiteOptions {
-            groups: GroupLayout::One,
+            group_layout: GroupLayout::SingleGroup,
             ..options
         },
     ) + &policy;
@@ -59,5 +64,5 @@ pub fn files(side: Side, home: &Path, options: SiteOptions, enforcement: &str) -
         name: "site.conf",
         text,
     };
-    vec![bootstrap(side, home), configuration]
+    vec![node_toml(side, home), configuration]
 }

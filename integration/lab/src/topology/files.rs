@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::pair_witness::{
-    CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, WITNESS,
+    CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, WITNESS_ADDRESS,
 };
 use super::{GroupLayout, Side};
 use crate::cluster::{Member, MemberFile};
@@ -31,17 +31,17 @@ pub struct SiteOptions {
     /// Whether the redundancy group tracks the client, which selects the preferred half of a split LAN.
     pub tracks_client: bool,
     /// The HA links on which the nodes listen for Raft connections.
-    pub listening: RaftListenLinks,
+    pub raft_links: RaftListenLinks,
     /// How interfaces are assigned to redundancy groups.
-    pub groups: GroupLayout,
+    pub group_layout: GroupLayout,
 }
 
 /// The HA links on which nodes listen for Raft connections. Heartbeats always use both links.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RaftListenLinks {
-    /// Only on the switched HA network, which the witness shares.
+    /// The nodes listen only on the switched HA network, which the witness shares.
     SwitchedLinkOnly,
-    /// On the switched HA network and on the direct link.
+    /// The nodes listen on the switched HA network and on the direct link.
     OnBothLinks,
 }
 
@@ -52,7 +52,7 @@ pub enum QuorumMode {
     Witness,
     /// No witness: the remaining node commits nothing until its peer returns or an operator intervenes.
     Freeze,
-    /// No witness: the remaining node forces a quorum once its peer has been silent for [`HOLD_TIME`] and the client or
+    /// No witness: the remaining node forces a quorum once its peer has been silent for [`FORCE_QUORUM_HOLD_TIME`] and the client or
     /// server is reachable.
     ForceQuorum,
     /// The router has only node a, which is its own quorum.
@@ -60,7 +60,7 @@ pub enum QuorumMode {
 }
 
 /// How long the peer must be silent before a node forces a quorum under [`QuorumMode::ForceQuorum`].
-pub const HOLD_TIME: Duration = Duration::from_secs(3);
+pub const FORCE_QUORUM_HOLD_TIME: Duration = Duration::from_secs(3);
 
 impl QuorumMode {
     /// The cluster members in this mode.
@@ -81,14 +81,14 @@ impl QuorumMode {
     }
 
     /// The `[ha]` section of every `node.toml`.
-    fn policy(self) -> String {
+    fn ha_section(self) -> String {
         match self {
             Self::Witness | Self::SingleNode => String::new(),
             Self::Freeze => "\n[ha]\nwithout-quorum = \"freeze\"\n".to_owned(),
             Self::ForceQuorum => format!(
                 "\n[ha]\nwithout-quorum = \"survive\"\nhold-time = \"{}s\"\n\
                  anchors = [\"{CLIENT}\", \"{SERVER}\"]\n",
-                HOLD_TIME.as_secs()
+                FORCE_QUORUM_HOLD_TIME.as_secs()
             ),
         }
     }
@@ -104,8 +104,8 @@ impl Default for SiteOptions {
             udp_timeout: None,
             tracks_server: false,
             tracks_client: false,
-            listening: RaftListenLinks::SwitchedLinkOnly,
-            groups: GroupLayout::One,
+            raft_links: RaftListenLinks::SwitchedLinkOnly,
+            group_layout: GroupLayout::SingleGroup,
         }
     }
 }
@@ -115,22 +115,22 @@ const RAFT_PORT: u16 = 7400;
 /// The UDP port for heartbeats between the nodes.
 const HEARTBEAT_PORT: u16 = 7401;
 
-/// The files of `member`, whose directory is `home`.
-pub fn files(member: Member, home: &Path, options: SiteOptions) -> Vec<MemberFile> {
+/// Generates the `node.toml` of `member`, whose directory is `home`, and for a node also its `site.conf`.
+pub fn member_files(member: Member, home: &Path, options: SiteOptions) -> Vec<MemberFile> {
     let mut files = vec![MemberFile {
         name: "node.toml",
-        text: bootstrap(member, home, options),
+        text: node_toml(member, home, options),
     }];
     if let Member::Node(_) = member {
         files.push(MemberFile {
             name: "site.conf",
-            text: site("pair", options.quorum_mode.sides(), options),
+            text: site_config("pair", options.quorum_mode.sides(), options),
         });
     }
     files
 }
 
-fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
+fn node_toml(member: Member, home: &Path, options: SiteOptions) -> String {
     let home = home.display();
     let mut text = format!(
         "cluster = \"lab\"\nrouter = \"pair\"\nnode = \"{}\"\ninsecure-lab = true\n\
@@ -144,17 +144,17 @@ fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
         let _infallible = writeln!(text, "configuration = \"{home}/site.conf\"");
     }
     for (id, voter, kind, address) in [
-        (1, Member::Node(Side::A), "node", Side::A.ha0()),
-        (2, Member::Node(Side::B), "node", Side::B.ha0()),
-        (3, Member::Witness, "witness", WITNESS),
+        (1, Member::Node(Side::A), "node", Side::A.ha0_address()),
+        (2, Member::Node(Side::B), "node", Side::B.ha0_address()),
+        (3, Member::Witness, "witness", WITNESS_ADDRESS),
     ] {
         if !options.quorum_mode.members().contains(&voter) {
             continue;
         }
         let name = voter.name();
-        let direct = match (voter, options.listening) {
+        let direct = match (voter, options.raft_links) {
             (Member::Node(side), RaftListenLinks::OnBothLinks) => {
-                format!(", \"{}:{RAFT_PORT}\"", side.ha1())
+                format!(", \"{}:{RAFT_PORT}\"", side.ha1_address())
             }
             (Member::Witness, _) | (_, RaftListenLinks::SwitchedLinkOnly) => String::new(),
         };
@@ -169,8 +169,8 @@ fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
     {
         let peer = side.other();
         for (name, local, remote) in [
-            ("ha0", side.ha0(), peer.ha0()),
-            ("ha1", side.ha1(), peer.ha1()),
+            ("ha0", side.ha0_address(), peer.ha0_address()),
+            ("ha1", side.ha1_address(), peer.ha1_address()),
         ] {
             let _infallible = write!(
                 text,
@@ -179,17 +179,24 @@ fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
             );
         }
     }
-    text + &options.quorum_mode.policy()
+    text + &options.quorum_mode.ha_section()
 }
 
 /// The configuration of a `router` that has the nodes on these `sides`.
-pub(super) fn site(router: &str, sides: &[Side], options: SiteOptions) -> String {
-    let nodes: String = sides.iter().map(|side| node(*side, options)).collect();
-    let timeouts = options.udp_timeout.map(session_type).unwrap_or_default();
+pub(super) fn site_config(router: &str, sides: &[Side], options: SiteOptions) -> String {
+    let nodes: String = sides
+        .iter()
+        .map(|side| node_config(*side, options))
+        .collect();
+    let timeouts = options
+        .udp_timeout
+        .map(udp_session_type_config)
+        .unwrap_or_default();
     let router = format!("        router  {router}\n            name  {router}\n");
-    let groups = options
-        .groups
-        .text(sides, options.tracks_server, options.tracks_client);
+    let groups =
+        options
+            .group_layout
+            .config_text(sides, options.tracks_server, options.tracks_client);
     format!(
         "{CONFIG_HEADER}{timeouts}{TENANTS_AND_SERVICES}{router}{groups}{SERVICE_ROUTES}{nodes}        exit\n    exit\nexit\n"
     )
@@ -201,7 +208,7 @@ config
         name  lab
 ";
 
-fn session_type(timeout: Duration) -> String {
+fn udp_session_type_config(timeout: Duration) -> String {
     let timeout = timeout.as_millis();
     format!(
         "\
@@ -255,31 +262,31 @@ const SERVICE_ROUTES: &str = "\
             exit
 ";
 
-fn node(side: Side, options: SiteOptions) -> String {
+fn node_config(side: Side, options: SiteOptions) -> String {
     let name = side.name();
     let lan = VrrpInterface {
         name: "lan",
         vrid: 10,
-        network: "tenant  lan",
+        network_setting: "tenant  lan",
         global_id: 1,
-        v4: (LAN_GATEWAY, side.lan()),
-        v6: (LAN_GATEWAY_V6, utility_address(LAN_GATEWAY_V6, side)),
+        v4_addresses: (LAN_GATEWAY, side.lan_address()),
+        v6_addresses: (LAN_GATEWAY_V6, utility_address(LAN_GATEWAY_V6, side)),
     };
     let wan = VrrpInterface {
         name: "wan",
         vrid: 20,
-        network: "source-nat  true",
+        network_setting: "source-nat  true",
         global_id: 2,
-        v4: (WAN_ADDRESS, side.wan()),
-        v6: (WAN_ADDRESS_V6, utility_address(WAN_ADDRESS_V6, side)),
+        v4_addresses: (WAN_ADDRESS, side.wan_address()),
+        v6_addresses: (WAN_ADDRESS_V6, utility_address(WAN_ADDRESS_V6, side)),
     };
-    let [lan, wan] = [lan, wan].map(|shared| shared.text(side, options));
+    let [lan, wan] = [lan, wan].map(|shared| shared.config_text(side, options));
     format!("            node  {name}\n                name  {name}\n{lan}{wan}            exit\n")
 }
 
 /// The node's own IPv6 address, in the same subnet as the virtual address `shared`.
 fn utility_address(shared: Ipv6Addr, side: Side) -> Ipv6Addr {
-    Ipv6Addr::from_bits(shared.to_bits() + u128::from(side.number()))
+    Ipv6Addr::from_bits(shared.to_bits() + u128::from(side.member_id()))
 }
 
 /// A VRRP interface that is configured on both nodes.
@@ -287,25 +294,25 @@ struct VrrpInterface {
     name: &'static str,
     vrid: u8,
     /// The configuration line that differs between LAN and WAN: the tenant or source NAT.
-    network: &'static str,
+    network_setting: &'static str,
     global_id: u8,
     /// The virtual IPv4 address and the node's own IPv4 address.
-    v4: (Ipv4Addr, Ipv4Addr),
+    v4_addresses: (Ipv4Addr, Ipv4Addr),
     /// The virtual IPv6 address and the node's own IPv6 address.
-    v6: (Ipv6Addr, Ipv6Addr),
+    v6_addresses: (Ipv6Addr, Ipv6Addr),
 }
 
 impl VrrpInterface {
-    fn text(&self, side: Side, options: SiteOptions) -> String {
+    fn config_text(&self, side: Side, options: SiteOptions) -> String {
         let Self {
             name,
             vrid,
-            network,
+            network_setting,
             global_id,
-            v4,
-            v6,
+            v4_addresses,
+            v6_addresses,
         } = self;
-        let priority = if side == options.groups.preferred_node(name) {
+        let priority = if side == options.group_layout.preferred_node(name) {
             options.priority_of_a
         } else {
             100
@@ -325,7 +332,7 @@ impl VrrpInterface {
                     network-interface  {name}
                         name  {name}
                         global-id  {global_id}
-                        {network}
+                        {network_setting}
                         address  {}
                             prefix-length  24
                             utility-ip-address  {}
@@ -337,7 +344,7 @@ impl VrrpInterface {
                     exit
                 exit
 ",
-            v4.0, v4.1, v6.0, v6.1
+            v4_addresses.0, v4_addresses.1, v6_addresses.0, v6_addresses.1
         )
     }
 }

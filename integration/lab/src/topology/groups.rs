@@ -9,7 +9,7 @@ use super::pair_witness::{CLIENT, SERVER, SERVER_V6};
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum GroupLayout {
     /// One group contains both the LAN and the WAN.
-    One,
+    SingleGroup,
     /// One group per interface. The LAN prefers node a and the WAN node b, so that every session crosses the fabric.
     PerInterface,
 }
@@ -26,12 +26,17 @@ impl GroupLayout {
     pub(super) fn preferred_node(self, interface: &str) -> Side {
         match self {
             Self::PerInterface if interface == "wan" => Side::B,
-            Self::One | Self::PerInterface => Side::A,
+            Self::SingleGroup | Self::PerInterface => Side::A,
         }
     }
 
     /// The configuration text of the redundancy groups, optionally tracking the server and the client.
-    pub(super) fn text(self, sides: &[Side], tracks_server: bool, tracks_client: bool) -> String {
+    pub(super) fn config_text(
+        self,
+        sides: &[Side],
+        tracks_server: bool,
+        tracks_client: bool,
+    ) -> String {
         let track = |server: IpAddr| {
             format!(
                 "                track  {server}\n                    weight  100\n                exit\n"
@@ -45,16 +50,16 @@ impl GroupLayout {
         let client = tracks_client.then(|| track(CLIENT.into()));
         let client = client.unwrap_or_default();
         match self {
-            Self::One => group("pair", sides, &["lan", "wan"], &(tracked + &client)),
+            Self::SingleGroup => group_config("pair", sides, &["lan", "wan"], &(tracked + &client)),
             Self::PerInterface => {
-                group("lan", sides, &["lan"], &(client + REVERT_CONFIG))
-                    + &group("wan", sides, &["wan"], &(tracked + REVERT_CONFIG))
+                group_config("lan", sides, &["lan"], &(client + REVERT_CONFIG))
+                    + &group_config("wan", sides, &["wan"], &(tracked + REVERT_CONFIG))
             }
         }
     }
 }
 
-fn group(name: &str, sides: &[Side], interfaces: &[&str], rest: &str) -> String {
+fn group_config(name: &str, sides: &[Side], interfaces: &[&str], rest: &str) -> String {
     let of_node = |side: Side| {
         let member = move |interface| {
             format!(

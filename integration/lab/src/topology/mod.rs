@@ -9,5 +9,5 @@ pub mod svr_peers;
 
 pub use files::{QuorumMode, SiteOptions};
 pub use groups::GroupLayout;
-pub use pair_witness::{PairWitness, Side};
+pub use pair_witness::{PairNetwork, Side};
 pub use single::SingleNodeNetwork;

@@ -23,8 +23,8 @@ use ipnet::IpNet;
 use types::MacAddr;
 
 pub use self::lan_partition::SPLIT_LAN_HOST;
-use crate::host::{Change, Host, HostError, UnknownUnicast};
-use crate::link::{Cut, Port, PortConfig, Switch, Wire};
+use crate::host::{Host, HostError, NetChange, UnknownUnicast};
+use crate::link::{LinkFault, PortConfig, Switch, SwitchPort, Wire};
 use crate::traffic::unix_nanos;
 
 /// The LAN's virtual IPv4 address, the client's gateway.
@@ -44,14 +44,14 @@ pub const SERVER: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 10);
 /// The server's IPv6 address.
 pub const SERVER_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 2, 0, 0, 0, 0, 0x10);
 /// The witness's address on the HA network.
-pub const WITNESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 3);
+pub const WITNESS_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 3);
 
 /// One of the two nodes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Side {
-    /// Node a.
+    /// The first node, named `a`.
     A,
-    /// Node b.
+    /// The second node, named `b`.
     B,
 }
 
@@ -77,7 +77,7 @@ impl Side {
     }
 
     /// The node's member ID, starting at 1.
-    pub const fn number(self) -> u8 {
+    pub const fn member_id(self) -> u8 {
         match self {
             Self::A => 1,
             Self::B => 2,
@@ -86,27 +86,27 @@ impl Side {
 
     /// The MAC address of the node's device on the LAN (1), the WAN (2) or the HA network (3).
     pub const fn mac(self, network: u8) -> MacAddr {
-        MacAddr([0x02, 0, 0, 0, network, self.number()])
+        MacAddr([0x02, 0, 0, 0, network, self.member_id()])
     }
 
     /// The node's own, non-virtual address on the LAN.
-    pub const fn lan(self) -> Ipv4Addr {
-        Ipv4Addr::new(192, 0, 2, 1 + self.number())
+    pub const fn lan_address(self) -> Ipv4Addr {
+        Ipv4Addr::new(192, 0, 2, 1 + self.member_id())
     }
 
     /// The node's own, non-virtual address on the WAN.
-    pub const fn wan(self) -> Ipv4Addr {
-        Ipv4Addr::new(203, 0, 113, 1 + self.number())
+    pub const fn wan_address(self) -> Ipv4Addr {
+        Ipv4Addr::new(203, 0, 113, 1 + self.member_id())
     }
 
     /// The node's address on the HA network, which the witness shares.
-    pub const fn ha0(self) -> Ipv4Addr {
-        Ipv4Addr::new(198, 18, 0, self.number())
+    pub const fn ha0_address(self) -> Ipv4Addr {
+        Ipv4Addr::new(198, 18, 0, self.member_id())
     }
 
     /// The node's address on the direct HA link.
-    pub const fn ha1(self) -> Ipv4Addr {
-        Ipv4Addr::new(198, 18, 1, self.number())
+    pub const fn ha1_address(self) -> Ipv4Addr {
+        Ipv4Addr::new(198, 18, 1, self.member_id())
     }
 }
 
@@ -116,54 +116,55 @@ pub struct NodeHost {
     /// The node's network namespace.
     pub host: Host,
     /// The switch port of the node's `lan0`.
-    pub lan: Port,
+    pub lan: SwitchPort,
     /// The switch port of the node's `wan0`.
-    pub wan: Port,
+    pub wan: SwitchPort,
     /// The switch port of the node's `ha0`.
-    pub ha: Port,
+    pub ha: SwitchPort,
 }
 
 /// The lab network of two nodes and a witness between a client and a server.
 #[derive(Debug)]
-pub struct PairWitness {
+pub struct PairNetwork {
     /// The switch, with the bridges `lan`, `wan` and `ha`.
     pub switch: Switch,
-    /// The client, with `lan0`.
+    /// The client host on the LAN, with the device `lan0`.
     pub client: Host,
-    /// The server, with `wan0`.
+    /// The server host on the WAN, with the device `wan0`.
     pub server: Host,
-    /// The witness, with `ha0`.
+    /// The witness's host on the HA network, with the device `ha0`.
     pub witness: Host,
-    witness_link: Port,
-    a: NodeHost,
-    b: NodeHost,
-    direct: Option<Wire>,
+    witness_link: SwitchPort,
+    node_a: NodeHost,
+    node_b: NodeHost,
+    direct_ha_link: Option<Wire>,
     /// The host on the client-less half of the LAN, created at the first split.
     split_lan_host: OnceLock<Host>,
     /// How the nodes' switch ports handle unknown unicast frames.
     unknown_unicast: UnknownUnicast,
 }
 
-impl PairWitness {
+impl PairNetwork {
     /// Builds the network with all links up and no process running.
     pub fn build() -> Result<Self, HostError> {
         Self::build_with(UnknownUnicast::Block)
     }
 
-    /// Like `build`, with a choice of how the nodes' switch ports handle unknown unicast frames.
+    /// Builds the network with all links up and no process running. `unknown_unicast` sets how the nodes' switch ports
+    /// handle such frames.
     pub fn build_with(unknown_unicast: UnknownUnicast) -> Result<Self, HostError> {
         let switch = Switch::new("switch")?;
         for bridge in ["lan", "wan", "ha"] {
-            switch.bridge(bridge)?;
+            switch.add_bridge(bridge)?;
         }
-        let client = end_host(
+        let client = create_end_host(
             &switch,
             "client",
             ("lan", "lan0"),
             client_addresses(),
             client_routes(),
         )?;
-        let server = end_host(
+        let server = create_end_host(
             &switch,
             "server",
             ("wan", "wan0"),
@@ -172,13 +173,13 @@ impl PairWitness {
         )?;
         let witness = Host::new("witness")?;
         let witness_link = switch.connect(&witness, PortConfig::new("ha", "ha0"))?;
-        witness.apply(&[Change::Address("ha0", net(WITNESS, 24))])?;
-        let a = node_host(&switch, Side::A, unknown_unicast)?;
-        let b = node_host(&switch, Side::B, unknown_unicast)?;
-        let direct = Wire::between(&a.host, &b.host, "ha1")?;
-        for (side, node) in [(Side::A, &a), (Side::B, &b)] {
+        witness.apply(&[NetChange::Address("ha0", net(WITNESS_ADDRESS, 24))])?;
+        let node_a = create_node_host(&switch, Side::A, unknown_unicast)?;
+        let node_b = create_node_host(&switch, Side::B, unknown_unicast)?;
+        let direct = Wire::between(&node_a.host, &node_b.host, "ha1")?;
+        for (side, node) in [(Side::A, &node_a), (Side::B, &node_b)] {
             node.host
-                .apply(&[Change::Address("ha1", net(side.ha1(), 30))])?;
+                .apply(&[NetChange::Address("ha1", net(side.ha1_address(), 30))])?;
         }
         Ok(Self {
             switch,
@@ -186,23 +187,23 @@ impl PairWitness {
             server,
             witness,
             witness_link,
-            a,
-            b,
-            direct: Some(direct),
+            node_a,
+            node_b,
+            direct_ha_link: Some(direct),
             split_lan_host: OnceLock::new(),
             unknown_unicast,
         })
     }
 
-    /// A node's host.
+    /// The host and switch ports of the node on `side`.
     pub fn node(&self, side: Side) -> &NodeHost {
         match side {
-            Side::A => &self.a,
-            Side::B => &self.b,
+            Side::A => &self.node_a,
+            Side::B => &self.node_b,
         }
     }
 
-    /// The client, the server, both nodes, the witness and the switch.
+    /// All hosts of the network: the client, the server, both nodes, the witness and the switch.
     pub fn hosts(&self) -> [&Host; 6] {
         let [a, b] = Side::BOTH.map(|side| &self.node(side).host);
         [
@@ -217,7 +218,7 @@ impl PairWitness {
 
     /// Lets the nodes' LAN and WAN links accept frames redirected by native XDP.
     pub fn enable_xdp_redirect(&self) -> Result<(), HostError> {
-        let nodes = [&self.a, &self.b];
+        let nodes = [&self.node_a, &self.node_b];
         let mut ports = nodes.iter().flat_map(|node| [&node.lan, &node.wan]);
         ports.try_for_each(|port| self.switch.enable_xdp_redirect(port))
     }
@@ -227,7 +228,7 @@ impl PairWitness {
         let NodeHost { host, lan, wan, ha } = self.node(side);
         self.switch.cut_carriers([lan, wan, ha])?;
         let at = unix_nanos();
-        if let Some(direct) = &self.direct {
+        if let Some(direct) = &self.direct_ha_link {
             direct.cut(host)?;
         }
         Ok(at)
@@ -236,7 +237,7 @@ impl PairWitness {
     /// Restores all links of a node.
     pub fn plug_in(&self, side: Side) -> Result<(), HostError> {
         let NodeHost { host, lan, wan, ha } = self.node(side);
-        if let Some(direct) = &self.direct {
+        if let Some(direct) = &self.direct_ha_link {
             direct.restore(host)?;
         }
         for port in [ha, lan, wan] {
@@ -248,37 +249,39 @@ impl PairWitness {
     /// Replaces a node's host with a new one, which loses kernel state (addresses, connections) as in a power failure.
     /// The direct HA link is removed and not recreated.
     pub fn replace_node(&mut self, side: Side) -> Result<(), HostError> {
-        let direct = self.direct.take();
+        let direct = self.direct_ha_link.take();
         let old = &self.node(side).host;
-        old.apply(&["lan0", "wan0", "ha0"].map(Change::Delete))?;
+        old.apply(&["lan0", "wan0", "ha0"].map(NetChange::Delete))?;
         if direct.is_some() {
-            old.apply(&[Change::Delete("ha1")])?;
+            old.apply(&[NetChange::Delete("ha1")])?;
         }
-        let fresh = node_host(&self.switch, side, self.unknown_unicast)?;
+        let fresh = create_node_host(&self.switch, side, self.unknown_unicast)?;
         match side {
-            Side::A => self.a = fresh,
-            Side::B => self.b = fresh,
+            Side::A => self.node_a = fresh,
+            Side::B => self.node_b = fresh,
         }
         Ok(())
     }
 
     /// Cuts one link of a node to the switch.
-    pub fn cut(&self, side: Side, port: &Port, cut: Cut) -> Result<(), HostError> {
+    pub fn cut(&self, side: Side, port: &SwitchPort, cut: LinkFault) -> Result<(), HostError> {
         self.switch.cut(&self.node(side).host, port, cut)
     }
 
     /// Cuts both HA links of a node. The switched link drops frames silently and keeps its carrier.
     pub fn cut_ha(&self, side: Side) -> Result<(), HostError> {
         let NodeHost { host, ha, .. } = self.node(side);
-        self.switch.cut(host, ha, Cut::Silent)?;
-        self.direct.iter().try_for_each(|direct| direct.cut(host))
+        self.switch.cut(host, ha, LinkFault::SilentDrop)?;
+        self.direct_ha_link
+            .iter()
+            .try_for_each(|direct| direct.cut(host))
     }
 
-    /// Undoes [`PairWitness::cut_ha`].
+    /// Restores both HA links of the node on `side`, after [`PairNetwork::cut_ha`].
     pub fn restore_ha(&self, side: Side) -> Result<(), HostError> {
         let NodeHost { host, ha, .. } = self.node(side);
         self.switch.restore(host, ha)?;
-        self.direct
+        self.direct_ha_link
             .iter()
             .try_for_each(|direct| direct.restore(host))
     }
@@ -286,21 +289,21 @@ impl PairWitness {
     /// Cuts the carrier of the witness's link.
     pub fn cut_witness(&self) -> Result<(), HostError> {
         let link = &self.witness_link;
-        self.switch.cut(&self.witness, link, Cut::Carrier)
+        self.switch.cut(&self.witness, link, LinkFault::CarrierLoss)
     }
 
-    /// Undoes [`PairWitness::cut_witness`].
+    /// Restores the witness's link, after [`PairNetwork::cut_witness`].
     pub fn restore_witness(&self) -> Result<(), HostError> {
         self.switch.restore(&self.witness, &self.witness_link)
     }
 
-    /// Undoes [`PairWitness::cut`].
-    pub fn restore(&self, side: Side, port: &Port) -> Result<(), HostError> {
+    /// Restores the link at `port` of the node on `side`, after [`PairNetwork::cut`].
+    pub fn restore(&self, side: Side, port: &SwitchPort) -> Result<(), HostError> {
         self.switch.restore(&self.node(side).host, port)
     }
 }
 
-fn node_host(
+fn create_node_host(
     switch: &Switch,
     side: Side,
     unknown_unicast: UnknownUnicast,
@@ -325,11 +328,11 @@ fn node_host(
     let lan = connect(1, "lan", "lan0", unknown_unicast)?;
     let wan = connect(2, "wan", "wan0", unknown_unicast)?;
     let ha = connect(3, "ha", "ha0", UnknownUnicast::Flood)?;
-    host.apply(&[Change::Address("ha0", net(side.ha0(), 24))])?;
+    host.apply(&[NetChange::Address("ha0", net(side.ha0_address(), 24))])?;
     Ok(NodeHost { host, lan, wan, ha })
 }
 
-fn end_host(
+fn create_end_host(
     switch: &Switch,
     name: &str,
     (bridge, device): (&str, &str),
@@ -338,10 +341,10 @@ fn end_host(
 ) -> Result<Host, HostError> {
     let host = Host::new(name)?;
     switch.connect(&host, PortConfig::new(bridge, device))?;
-    host.apply(&addresses.map(|address| Change::Address(device, address)))?;
+    host.apply(&addresses.map(|address| NetChange::Address(device, address)))?;
     let routes: Vec<_> = routes
         .into_iter()
-        .map(|(to, via)| Change::Route { to, via })
+        .map(|(to, via)| NetChange::Route { to, via })
         .collect();
     host.apply(&routes)?;
     Ok(host)

@@ -9,7 +9,7 @@
 use std::path::Path;
 
 use crate::cluster::MemberFile;
-use crate::host::{Change, Host, HostError};
+use crate::host::{Host, HostError, NetChange};
 use crate::link::Wire;
 
 use super::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, SERVER_V6, default_prefix, net};
@@ -37,15 +37,15 @@ impl SingleNodeNetwork {
         Wire::between(&generator, &node, "lan0")?;
         Wire::between(&node, &sink, "wan0")?;
         generator.apply(&[
-            Change::Address("lan0", net(CLIENT, 24)),
-            Change::Route {
+            NetChange::Address("lan0", net(CLIENT, 24)),
+            NetChange::Route {
                 to: default_prefix(),
                 via: LAN_GATEWAY.into(),
             },
         ])?;
         sink.apply(&[
-            Change::Address("wan0", net(SERVER, 24)),
-            Change::Address("wan0", net(SERVER_V6, 64)),
+            NetChange::Address("wan0", net(SERVER, 24)),
+            NetChange::Address("wan0", net(SERVER_V6, 64)),
         ])?;
         Ok(Self {
             generator,
@@ -57,7 +57,7 @@ impl SingleNodeNetwork {
 
 /// The files of the node whose directory is `home`. `port` and `fast_path` are the `node.toml` values for packet I/O,
 /// and `processors` is the number of session processors.
-pub fn files(home: &Path, port: &str, fast_path: &str, processors: usize) -> [MemberFile; 2] {
+pub fn node_files(home: &Path, port: &str, fast_path: &str, processors: usize) -> [MemberFile; 2] {
     let home = home.display();
     let bootstrap = format!(
         "cluster = \"lab\"
@@ -84,17 +84,17 @@ addresses = [\"127.0.0.1:7400\"]
         },
         MemberFile {
             name: "site.conf",
-            text: SITE.replace(
-                ONE_PROCESSOR,
+            text: SITE_CONFIG.replace(
+                ONE_PROCESSOR_SETTING,
                 &format!("session-processor-count  {processors}"),
             ),
         },
     ]
 }
 
-const ONE_PROCESSOR: &str = "session-processor-count  1";
+const ONE_PROCESSOR_SETTING: &str = "session-processor-count  1";
 
-const SITE: &str = "\
+const SITE_CONFIG: &str = "\
 config
     authority
         name  lab
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn generated_single_node_files_pass_validation() {
         for (port, fast_path) in [("raw", "auto"), ("pnet", "off")] {
-            let [bootstrap, site] = files(Path::new("/run/lab"), port, fast_path, 2);
+            let [bootstrap, site] = node_files(Path::new("/run/lab"), port, fast_path, 2);
             let read = config::bootstrap::read(&bootstrap.text);
             assert!(read.is_ok(), "{read:#?}");
             assert!(site.text.contains("session-processor-count  2"));

@@ -14,9 +14,9 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, default_prefix, net};
-use super::{PairWitness, Side, SiteOptions};
+use super::{PairNetwork, Side, SiteOptions};
 use crate::cluster::MemberFile;
-use crate::host::{Change, Host};
+use crate::host::{Host, NetChange};
 use crate::link::Wire;
 use crate::observe::Observer;
 use crate::process::Process;
@@ -25,19 +25,19 @@ use crate::process::Process;
 pub const FILE_SERVER: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 10);
 /// The IPv6 address of the file server behind the hub.
 pub const FILE_SERVER_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 4, 0, 0, 0, 0, 0x10);
-/// The provider's address on the first path.
-pub const PROVIDER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
-/// Rules for `nft -f` that make the provider masquerade the branch on the first path.
+/// The provider's IPv4 address on the first of the two SVR paths between branch and hub.
+pub const PROVIDER_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
+/// Rules for `nft -f` that make the provider masquerade the branch router's traffic on the first SVR path.
 pub const NAT_RULES: &str = "table ip provider {\n chain out {\n  type nat hook postrouting priority 100\n  \
     oifname net0 masquerade fully-random\n }\n chain through {\n  type filter hook forward priority 0\n  ct state invalid drop\n }\n}\n";
 
 /// SVR options that vary between lab setups.
 #[derive(Clone, Copy, Debug)]
-pub struct PeerOptions {
+pub struct SvrOptions {
     /// The value of `session-recovery-detection mode`. The timeout is one second.
-    pub recovery: &'static str,
-    /// The address at which the hub expects the branch on the first path.
-    pub branch: Ipv4Addr,
+    pub recovery_mode: &'static str,
+    /// The address at which the hub expects the branch router on the first SVR path.
+    pub branch_address: Ipv4Addr,
     /// The BFD transmit and receive interval.
     pub bfd_ms: u32,
     /// The value of `session-resiliency` in the service policy.
@@ -46,11 +46,11 @@ pub struct PeerOptions {
     pub encrypted: bool,
 }
 
-impl Default for PeerOptions {
+impl Default for SvrOptions {
     fn default() -> Self {
         Self {
-            recovery: "packet-based",
-            branch: WAN_ADDRESS,
+            recovery_mode: "packet-based",
+            branch_address: WAN_ADDRESS,
             bfd_ms: 1_000,
             resiliency: "failover",
             encrypted: false,
@@ -66,52 +66,53 @@ pub struct Hub {
     pub router: Host,
     /// The file server, with `lan0`, [`FILE_SERVER`] and [`FILE_SERVER_V6`].
     pub server: Host,
-    /// The first path's link to the provider.
-    pub first_path: Wire,
+    /// The link between hub and provider on the first SVR path.
+    pub first_path_link: Wire,
     program: PathBuf,
     home: PathBuf,
 }
 
 impl Hub {
-    /// Builds the hub behind the server of `network`, which becomes the provider. Starts no process.
+    /// Builds the hub's hosts and files without starting a process. The server host of `network` becomes the provider
+    /// between branch and hub.
     pub fn build(
-        network: &PairWitness,
+        network: &PairNetwork,
         program: &Path,
         home: &Path,
-        options: PeerOptions,
+        options: SvrOptions,
     ) -> Result<Self> {
         let (provider, router, server) = (&network.server, Host::new("hub")?, Host::new("files")?);
         router.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
-        let first_path = Wire::between(provider, &router, "net0")?;
+        let first_path_link = Wire::between(provider, &router, "net0")?;
         Wire::between(provider, &router, "net1")?;
         Wire::between(&router, &server, "lan0")?;
         provider.apply(&[
-            Change::Address("net0", net(PROVIDER, 24)),
-            Change::Address("net0", net([0x2001, 0xdb8, 3, 0, 0, 0, 0, 1], 64)),
-            Change::Address("net1", net([198, 19, 1, 1], 24)),
+            NetChange::Address("net0", net(PROVIDER_ADDRESS, 24)),
+            NetChange::Address("net0", net([0x2001, 0xdb8, 3, 0, 0, 0, 0, 1], 64)),
+            NetChange::Address("net1", net([198, 19, 1, 1], 24)),
         ])?;
         provider.enable_forwarding()?;
         server.apply(&[
-            Change::Address("lan0", net(FILE_SERVER, 24)),
-            Change::Address("lan0", net(FILE_SERVER_V6, 64)),
-            Change::Route {
+            NetChange::Address("lan0", net(FILE_SERVER, 24)),
+            NetChange::Address("lan0", net(FILE_SERVER_V6, 64)),
+            NetChange::Route {
                 to: default_prefix(),
                 via: [198, 19, 0, 1].into(),
             },
-            Change::Route {
+            NetChange::Route {
                 to: net(Ipv6Addr::UNSPECIFIED, 0),
                 via: [0x2001, 0xdb8, 4, 0, 0, 0, 0, 1].into(),
             },
         ])?;
         std::fs::create_dir_all(home)?;
-        let bootstrap = super::dual_router::single_node_bootstrap("hub", "hub", home);
+        let bootstrap = super::dual_router::single_node_toml("hub", "hub", home);
         std::fs::write(home.join(bootstrap.name), bootstrap.text)?;
-        std::fs::write(home.join("site.conf"), hub(options))?;
+        std::fs::write(home.join("site.conf"), hub_config(options))?;
         Ok(Self {
             process: None,
             router,
             server,
-            first_path,
+            first_path_link,
             program: program.to_owned(),
             home: home.to_owned(),
         })
@@ -147,8 +148,8 @@ impl Hub {
 }
 
 /// The additional configuration that makes `router`, with nodes on `sides`, a branch of the hub.
-pub fn branch(router: &str, sides: &[Side], options: PeerOptions) -> String {
-    let mut text = authority(options);
+pub fn branch_config(router: &str, sides: &[Side], options: SvrOptions) -> String {
+    let mut text = authority_config(options);
     let router = format!("config authority router {router}");
     let _infallible = writeln!(
         text,
@@ -172,14 +173,14 @@ pub fn branch(router: &str, sides: &[Side], options: PeerOptions) -> String {
             ("2001:db8:3::2", "first"),
             ("198.19.1.2", "second"),
         ] {
-            text += &adjacency(&format!("{wan} adjacency {hub} hub"), vector, options);
+            text += &adjacency_config(&format!("{wan} adjacency {hub} hub"), vector, options);
         }
     }
     text
 }
 
-fn hub(options: PeerOptions) -> String {
-    let mut text = authority(options);
+fn hub_config(options: SvrOptions) -> String {
+    let mut text = authority_config(options);
     let router = "config authority router hub";
     // Traffic from the server has its own service, under which a connection without a session would be reset.
     let _infallible = writeln!(
@@ -208,7 +209,11 @@ fn hub(options: PeerOptions) -> String {
         of("lan0")
     );
     for (device, (network, length), branch) in [
-        ("net0", ("198.51.100.", 24), options.branch.to_string()),
+        (
+            "net0",
+            ("198.51.100.", 24),
+            options.branch_address.to_string(),
+        ),
         ("net0", ("2001:db8:3::", 64), WAN_ADDRESS_V6.to_string()),
         ("net1", ("198.19.1.", 24), WAN_ADDRESS.to_string()),
     ] {
@@ -219,7 +224,7 @@ fn hub(options: PeerOptions) -> String {
              {interface} address {network}2 prefix-length {length}\n\
              {interface} address {network}2 gateway {network}1"
         );
-        text += &adjacency(
+        text += &adjacency_config(
             &format!("{interface} adjacency {branch} branch"),
             device,
             options,
@@ -228,36 +233,37 @@ fn hub(options: PeerOptions) -> String {
     text
 }
 
-/// The configuration text of one adjacency.
-pub fn adjacency(path: &str, vector: &str, PeerOptions { bfd_ms, .. }: PeerOptions) -> String {
+/// The configuration lines of the SVR adjacency at configuration path `path`: its vector, BFD timers and waypoint
+/// limit.
+pub fn adjacency_config(path: &str, vector: &str, SvrOptions { bfd_ms, .. }: SvrOptions) -> String {
     format!(
         "{path} vector {vector}\n{path} bfd desired-tx-interval {bfd_ms}\n{path} bfd required-min-rx-interval {bfd_ms}\n\
          {path} bfd hold-down-time 1\n{path} max-way-points 1000000\n"
     )
 }
 
-/// The files of one of two independent routers that together form the branch.
+/// The configuration files of one of two independent routers that together form the SVR branch site.
 pub fn dual_router_branch_files(
     side: Side,
     home: &Path,
     timers: SiteOptions,
-    options: PeerOptions,
+    options: SvrOptions,
 ) -> Vec<MemberFile> {
-    let mut files = super::dual_router::files(side, home, timers, "reset");
+    let mut files = super::dual_router::router_files(side, home, timers, "reset");
     if let Some(file) = files.last_mut() {
-        file.text += &branch(&format!("edge-{}", side.name()), &[side], options);
+        file.text += &branch_config(&format!("edge-{}", side.name()), &[side], options);
     }
     files
 }
 
 /// The secret of the SVR key that the branch and the hub share.
-pub const SECRET: &str = "only-for-the-laboratory-0123456789";
+pub const SVR_KEY_SECRET: &str = "only-for-the-laboratory-0123456789";
 
 /// The authority configuration that the branch and the hub share.
-pub fn authority(options: PeerOptions) -> String {
+pub fn authority_config(options: SvrOptions) -> String {
     let lines = [
-        &format!("security lab key 1 secret {SECRET}") as &str,
-        &format!("session-recovery-detection mode {}", options.recovery),
+        &format!("security lab key 1 secret {SVR_KEY_SECRET}") as &str,
+        &format!("session-recovery-detection mode {}", options.recovery_mode),
         "session-recovery-detection inactivity-timeout 1",
         &format!(
             "service-policy resilient session-resiliency {}",

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use bfd::{Action, Event, Plan, Session};
+use bfd::{Action, Event, Session, SessionConfig};
 use runtime::Clock;
 use wire::bfd::{FIRST_SOURCE_PORT, PORT, TTL};
 
@@ -43,7 +43,7 @@ impl BfdSpeaker {
         let sockets = host.run(open)?.map_err(socket_error("BFD socket"))?;
         let stop = Arc::<AtomicBool>::default();
         let ends = Arc::clone(&stop);
-        let thread = host.thread("bfd", move || {
+        let thread = host.spawn_thread("bfd", move || {
             sys::set_realtime_priority();
             run_sessions(&sockets, interval, clock, &ends);
         })?;
@@ -78,7 +78,7 @@ fn run_sessions(
             if let Action::Send(control) = action {
                 // BFD treats a failed send like a lost packet.
                 let _unsent =
-                    speaker.send_to(&wire::bfd::write(&control), SocketAddr::new(to, PORT));
+                    speaker.send_to(&wire::bfd::encode(&control), SocketAddr::new(to, PORT));
             }
         }
     };
@@ -86,16 +86,16 @@ fn run_sessions(
         let received = listener.recv_from(&mut buffer);
         let now = clock.now();
         if let Ok((length, from)) = received
-            && let Ok(control) = wire::bfd::read(buffer.get(..length).unwrap_or(&[]))
+            && let Ok(control) = wire::bfd::decode(buffer.get(..length).unwrap_or(&[]))
         {
             let session = sessions.entry(from.ip()).or_insert_with(|| {
                 number = number.checked_add(1).unwrap_or(NonZeroU32::MIN);
-                let plan = Plan {
+                let plan = SessionConfig {
                     discriminator: number,
                     desired_min_tx: interval,
                     required_min_rx: interval,
                     detect_mult: 3,
-                    is_far: false,
+                    is_multihop: false,
                     seed: number.get().into(),
                 };
                 Session::new(plan, now)

@@ -22,7 +22,7 @@ use crate::sys;
 pub(super) const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The length of the TCP listen queue.
-const BACKLOG: i32 = 2048;
+const LISTEN_BACKLOG: i32 = 2048;
 
 /// A running echo server. Dropping it closes all its connections.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl EchoServer {
             stream.set_only_v6(false)?;
             stream.set_reuse_address(true)?;
             stream.bind(&any)?;
-            stream.listen(BACKLOG)?;
+            stream.listen(LISTEN_BACKLOG)?;
             stream.set_nonblocking(true)?;
             let datagram = Socket::new(Domain::IPV6, Type::DGRAM, Some(Protocol::UDP))?;
             datagram.set_only_v6(false)?;
@@ -60,10 +60,10 @@ impl EchoServer {
         let stop_udp = Arc::<AtomicBool>::default();
         let connections = Arc::<AtomicUsize>::default();
         let (stop, count) = (Arc::clone(&stop_udp), Arc::clone(&connections));
-        let tcp = host.thread("echo-tcp", move || {
-            runtime.block_on(serve(stream, &count, stopped));
+        let tcp = host.spawn_thread("echo-tcp", move || {
+            runtime.block_on(serve_tcp(stream, &count, stopped));
         })?;
-        let udp = host.thread("echo-udp", move || echo_datagrams(&datagram, &stop))?;
+        let udp = host.spawn_thread("echo-udp", move || echo_datagrams(&datagram, &stop))?;
         Ok(Self {
             stop_tcp,
             stop_udp,
@@ -89,7 +89,7 @@ impl Drop for EchoServer {
     }
 }
 
-async fn serve(
+async fn serve_tcp(
     listener: std::net::TcpListener,
     count: &Arc<AtomicUsize>,
     mut stop: watch::Receiver<bool>,
@@ -111,7 +111,7 @@ async fn serve(
                     connections.spawn(async move {
                         count.fetch_add(1, Ordering::Relaxed);
                         // The client records how the connection ended.
-                        let _end = echo(stream).await;
+                        let _end = echo_stream(stream).await;
                         count.fetch_sub(1, Ordering::Relaxed);
                     });
                 }
@@ -123,7 +123,7 @@ async fn serve(
     }
 }
 
-async fn echo(mut stream: TcpStream) -> io::Result<()> {
+async fn echo_stream(mut stream: TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut buffer = [0; 1024];
     loop {

@@ -36,11 +36,11 @@ pub enum TrafficError {
     /// The thread could not enter the host's namespace.
     #[error("cannot enter the traffic source's namespace")]
     Namespace(#[from] NamespaceError),
-    /// A socket or a runtime could not be made.
-    #[error("traffic source cannot create its {what}")]
+    /// A socket or a Tokio runtime could not be created.
+    #[error("traffic source cannot create its {resource}")]
     Socket {
         /// The kind of resource that could not be created.
-        what: &'static str,
+        resource: &'static str,
         /// The underlying I/O error.
         #[source]
         source: io::Error,
@@ -52,16 +52,16 @@ pub enum TrafficError {
 
 /// The current Unix time in nanoseconds, from the clock that the kernel uses for packet timestamps.
 pub fn unix_nanos() -> u64 {
-    // The only error is a clock that does not exist, and every kernel has this one.
-    clock_gettime(ClockId::CLOCK_REALTIME).map_or(0, nanos)
+    // The call fails only for an unknown clock, and every kernel has `CLOCK_REALTIME`.
+    clock_gettime(ClockId::CLOCK_REALTIME).map_or(0, timespec_to_nanos)
 }
 
 /// Converts a `TimeSpec` to nanoseconds. Times before 1970 do not occur.
-fn nanos(time: nix::sys::time::TimeSpec) -> u64 {
+fn timespec_to_nanos(time: nix::sys::time::TimeSpec) -> u64 {
     let seconds = u64::try_from(time.tv_sec()).unwrap_or(0);
     seconds * 1_000_000_000 + u64::try_from(time.tv_nsec()).unwrap_or(0)
 }
 
-fn socket_error(what: &'static str) -> impl FnOnce(io::Error) -> TrafficError {
-    move |source| TrafficError::Socket { what, source }
+fn socket_error(resource: &'static str) -> impl FnOnce(io::Error) -> TrafficError {
+    move |source| TrafficError::Socket { resource, source }
 }

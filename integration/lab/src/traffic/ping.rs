@@ -26,10 +26,10 @@ const MIN_READ_TIMEOUT: Duration = Duration::from_micros(1);
 
 /// ICMP echo request header: type, code, checksum, identifier and sequence number (RFC 792, RFC 4443 §4.1). The kernel
 /// fills in the checksum and identifier; the sequence number is unused.
-const REQUEST_V4: [u8; 8] = [8, 0, 0, 0, 0, 0, 0, 0];
-const REQUEST_V6: [u8; 8] = [128, 0, 0, 0, 0, 0, 0, 0];
+const ECHO_REQUEST_V4: [u8; 8] = [8, 0, 0, 0, 0, 0, 0, 0];
+const ECHO_REQUEST_V6: [u8; 8] = [128, 0, 0, 0, 0, 0, 0, 0];
 
-/// A running ping that stops on drop.
+/// A thread that sends ICMP echo requests at a fixed interval and records the replies. Stops on drop.
 #[derive(Debug)]
 pub struct Ping {
     timeline: Arc<Timeline>,
@@ -59,15 +59,15 @@ impl Ping {
         let stop = Arc::<AtomicBool>::default();
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
         let request = if target.is_ipv4() {
-            REQUEST_V4
+            ECHO_REQUEST_V4
         } else {
-            REQUEST_V6
+            ECHO_REQUEST_V6
         };
-        let thread = host.thread("ping", move || {
+        let thread = host.spawn_thread("ping", move || {
             while !flag.load(Ordering::Relaxed) {
                 let due = clock.now() + interval;
-                send(&socket, request, &table);
-                while receive(&socket, clock.until(due), &table) {}
+                send_echo_request(&socket, request, &table);
+                while receive_echo_reply(&socket, clock.time_until(due), &table) {}
             }
         })?;
         Ok(Self {
@@ -93,15 +93,15 @@ impl Drop for Ping {
     }
 }
 
-fn send(socket: &Socket, header: [u8; 8], timeline: &Timeline) {
+fn send_echo_request(socket: &Socket, header: [u8; 8], timeline: &Timeline) {
     if let Some(sequence) = timeline.record_sent(unix_nanos()) {
         // A ping that cannot be sent counts as lost.
         let _unsent = socket.send([header, sequence.to_be_bytes()].as_flattened());
     }
 }
 
-/// Waits up to `time_limit` for a reply and records it. Returns false if no time is left.
-fn receive(socket: &Socket, time_limit: Duration, timeline: &Timeline) -> bool {
+/// Waits up to `extend_timeout` for a reply and records it. Returns false if no time is left.
+fn receive_echo_reply(socket: &Socket, time_limit: Duration, timeline: &Timeline) -> bool {
     // The kernel counts in microseconds, and a timeout of zero would block forever.
     if time_limit < MIN_READ_TIMEOUT || socket.set_read_timeout(Some(time_limit)).is_err() {
         return false;
@@ -130,7 +130,11 @@ mod tests {
     fn receive_does_not_block_on_a_sub_microsecond_timeout() {
         let silent = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
         let table = Timeline::new(1);
-        assert!(!receive(&silent, Duration::from_nanos(900), &table));
-        assert!(receive(&silent, MIN_READ_TIMEOUT, &table));
+        assert!(!receive_echo_reply(
+            &silent,
+            Duration::from_nanos(900),
+            &table
+        ));
+        assert!(receive_echo_reply(&silent, MIN_READ_TIMEOUT, &table));
     }
 }

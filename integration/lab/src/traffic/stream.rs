@@ -16,7 +16,7 @@ use crate::host::Host;
 const MAX_DATAGRAMS: u32 = 1_000_000;
 const TTL: u32 = 8;
 
-/// Sends until it is dropped.
+/// Sends a stream of numbered UDP datagrams until it is dropped.
 #[derive(Debug)]
 pub struct Sender {
     _socket: Arc<UdpSocket>,
@@ -37,7 +37,7 @@ impl Sender {
         }
         socket.send_to(&0_u32.to_be_bytes(), target)?;
         let weak = Arc::downgrade(&socket);
-        host.thread("stream-sender", move || {
+        host.spawn_thread("stream-sender", move || {
             for number in 1..MAX_DATAGRAMS {
                 std::thread::sleep(interval);
                 let Some(socket) = weak.upgrade() else { return };
@@ -48,15 +48,16 @@ impl Sender {
     }
 }
 
-/// Records a stream. Dropping it leaves the group.
+/// Receives a stream of numbered UDP datagrams and records their arrival. Dropping it leaves the multicast group.
 #[derive(Debug)]
 pub struct Receiver {
-    /// The Unix time in nanoseconds and the number of each datagram.
+    /// The arrival time in Unix nanoseconds and the sequence number of each received datagram.
     arrivals: Arc<Mutex<Vec<(u64, u32)>>>,
 }
 
 impl Receiver {
-    /// Listens on `target`. If that is a group, joins it on `device`, for one IPv4 `source` or for all.
+    /// Starts to receive datagrams sent to `target`. Joins a multicast `target` on `device`, for one IPv4 `source` or
+    /// for all sources.
     pub fn start(
         host: &Host,
         device: &str,
@@ -82,10 +83,10 @@ impl Receiver {
         stamped::enable_timestamps(&socket)?;
         let arrivals = Arc::new(Mutex::new(Vec::new()));
         let weak = Arc::downgrade(&arrivals);
-        host.thread("stream-receiver", move || {
+        host.spawn_thread("stream-receiver", move || {
             let mut number = [0; 4];
             while let Some(arrivals) = weak.upgrade() {
-                if let Ok((_, at)) = stamped::receive(&socket, &mut number) {
+                if let Ok((_, at)) = stamped::receive_with_timestamp(&socket, &mut number) {
                     arrivals.lock().push((at, u32::from_be_bytes(number)));
                 }
             }
@@ -93,7 +94,7 @@ impl Receiver {
         Ok(Self { arrivals })
     }
 
-    /// The datagrams that arrived after `unix_ns`.
+    /// The number of datagrams that arrived after `unix_ns`.
     pub fn count_since(&self, unix_ns: u64) -> usize {
         self.arrivals
             .lock()
@@ -103,7 +104,7 @@ impl Receiver {
             .count()
     }
 
-    /// The datagrams that arrived more than once.
+    /// The number of duplicate datagrams received.
     pub fn duplicates(&self) -> usize {
         let mut seen = BTreeSet::new();
         self.arrivals
@@ -113,7 +114,7 @@ impl Receiver {
             .count()
     }
 
-    /// The longest pause that ended after `unix_ns` and in which a datagram was lost.
+    /// The longest gap between two received datagrams that ended after `unix_ns` and in which a datagram was lost.
     pub fn outage_since(&self, unix_ns: u64) -> Duration {
         let arrivals = self.arrivals.lock();
         let pairs = arrivals.iter().zip(arrivals.iter().skip(1));

@@ -24,13 +24,13 @@ use wire::packet::{Frame, parse};
 use super::{TrafficError, UdpProbe, socket_error, udp_probe};
 use crate::netns::NamespaceError;
 use crate::sys;
-use crate::topology::{PairWitness, Side};
+use crate::topology::{PairNetwork, Side};
 
 /// Interval between socket reads. Waking for each frame would take CPU time from the routers under test.
 const READ_INTERVAL: Duration = Duration::from_millis(1);
 /// The size of the capture buffer, larger than any probe frame.
 const CAPTURE_BYTES: usize = 128;
-const UDP_HEADER: usize = 8;
+const UDP_HEADER_BYTES: usize = 8;
 /// A datagram counts as lost in a router once this many later ones have entered.
 const LOSS_THRESHOLD_DATAGRAMS: u64 = 2_000;
 
@@ -39,7 +39,7 @@ const LOSS_THRESHOLD_DATAGRAMS: u64 = 2_000;
 pub struct TapCounts {
     /// Datagrams seen both entering and leaving a router.
     pub passed: u64,
-    /// Datagrams that left after one that had entered either router later.
+    /// Datagrams that a router forwarded out of order, relative to the order in which they entered either router.
     pub reordered: u64,
     /// Datagrams seen entering a router but never leaving it.
     pub swallowed: u64,
@@ -57,7 +57,8 @@ impl TapCounts {
     }
 }
 
-/// A running capture that stops on drop.
+/// A packet capture at the routers' switch ports that counts forwarded, reordered and lost probe datagrams. Stops on
+/// drop.
 #[derive(Debug)]
 pub struct Tap {
     counts: Arc<Mutex<TapCounts>>,
@@ -67,8 +68,8 @@ pub struct Tap {
 
 impl Tap {
     /// Listens for the datagrams of `probe` at the LAN and WAN ports of both routers.
-    pub fn start(network: &PairWitness, probe: &UdpProbe) -> Result<Self, TrafficError> {
-        let (switch, mark) = (network.switch.host(), probe.mark());
+    pub fn start(network: &PairNetwork, probe: &UdpProbe) -> Result<Self, TrafficError> {
+        let (switch, mark) = (network.switch.host(), probe.payload_id());
         let open = || -> io::Result<_> {
             let mut ports = BTreeMap::new();
             for side in Side::BOTH {
@@ -85,7 +86,7 @@ impl Tap {
             Arc::<AtomicBool>::default(),
         );
         let (sum, flag) = (Arc::clone(&counts), Arc::clone(&stop));
-        let thread = switch.thread("tap", move || {
+        let thread = switch.spawn_thread("tap", move || {
             sys::set_realtime_priority();
             let (mut frame, mut tracker) = ([0; CAPTURE_BYTES], TransitTracker::default());
             while !flag.load(Ordering::Relaxed) {
@@ -101,9 +102,9 @@ impl Tap {
                     };
                     // Frames that the switch sends enter a router. Requests enter from the LAN and leave to the WAN.
                     if at.pkttype() == libc::PACKET_OUTGOING {
-                        tracker.enter((side.number(), is_lan), number);
+                        tracker.record_ingress((side.member_id(), is_lan), number);
                     } else {
-                        tracker.leave((side.number(), !is_lan), number);
+                        tracker.record_egress((side.member_id(), !is_lan), number);
                     }
                 }
                 *sum.lock() = tracker.counts;
@@ -134,21 +135,21 @@ impl Drop for Tap {
 /// Opens one packet socket for all devices, so that frames arrive in a single order. A BPF filter keeps IPv4 and IPv6
 /// probes that carry the last four bytes of `mark`.
 fn open_capture_socket(mark: u64) -> io::Result<Socket> {
-    const LOAD: u16 = 0x20;
-    const JUMP_IF_EQUAL: u16 = 0x15;
-    const RETURN: u16 = 0x06;
+    const BPF_LOAD_WORD: u16 = 0x20;
+    const BPF_JUMP_IF_EQUAL: u16 = 0x15;
+    const BPF_RETURN: u16 = 0x06;
     let [.., a, b, c, d] = mark.to_be_bytes();
     let mark = u32::from_be_bytes([a, b, c, d]);
     let every = u16::try_from(libc::ETH_P_ALL).map_err(io::Error::other)?;
     let every = i32::from(every.to_be()).into();
     let socket = Socket::new(Domain::PACKET, Type::RAW, Some(every))?;
     socket.attach_filter(&[
-        SockFilter::new(LOAD, 0, 0, 14 + 20 + 8 + 4),
-        SockFilter::new(JUMP_IF_EQUAL, 2, 0, mark),
-        SockFilter::new(LOAD, 0, 0, 14 + 40 + 8 + 4),
-        SockFilter::new(JUMP_IF_EQUAL, 0, 1, mark),
-        SockFilter::new(RETURN, 0, 0, u32::MAX),
-        SockFilter::new(RETURN, 0, 0, 0),
+        SockFilter::new(BPF_LOAD_WORD, 0, 0, 14 + 20 + 8 + 4),
+        SockFilter::new(BPF_JUMP_IF_EQUAL, 2, 0, mark),
+        SockFilter::new(BPF_LOAD_WORD, 0, 0, 14 + 40 + 8 + 4),
+        SockFilter::new(BPF_JUMP_IF_EQUAL, 0, 1, mark),
+        SockFilter::new(BPF_RETURN, 0, 0, u32::MAX),
+        SockFilter::new(BPF_RETURN, 0, 0, 0),
     ])?;
     socket.set_nonblocking(true)?;
     sys::enlarge_receive_buffer(&socket)?;
@@ -159,7 +160,7 @@ fn probe_sequence(frame: &[u8], mark: u64) -> Option<u64> {
     let Ok(Frame::Ip(packet)) = parse(frame) else {
         return None;
     };
-    udp_probe::parse(packet.l4(frame).get(UDP_HEADER..)?, mark)
+    udp_probe::parse_sequence(packet.l4(frame).get(UDP_HEADER_BYTES..)?, mark)
 }
 
 /// One direction through one router: the router's number, and true for requests or false for replies.
@@ -168,18 +169,20 @@ type RouterDirection = (u8, bool);
 #[derive(Debug, Default)]
 struct TransitTracker {
     /// Datagrams currently inside a router, by sequence number, each with its position in the order of entry.
-    inside: BTreeMap<(u64, RouterDirection), u64>,
-    entered: u64,
-    /// The highest entry position that has left either router, for requests and for replies.
-    latest: BTreeMap<bool, u64>,
+    in_transit: BTreeMap<(u64, RouterDirection), u64>,
+    entered_count: u64,
+    /// The highest position in entry order among the datagrams that have left either router, for requests (true) and
+    /// replies (false).
+    highest_departed: BTreeMap<bool, u64>,
     counts: TapCounts,
 }
 
 impl TransitTracker {
-    fn enter(&mut self, direction: RouterDirection, number: u64) {
-        self.entered += 1;
-        self.inside.insert((number, direction), self.entered);
-        while let Some(oldest) = self.inside.first_entry()
+    fn record_ingress(&mut self, direction: RouterDirection, number: u64) {
+        self.entered_count += 1;
+        self.in_transit
+            .insert((number, direction), self.entered_count);
+        while let Some(oldest) = self.in_transit.first_entry()
             && oldest.key().0 + LOSS_THRESHOLD_DATAGRAMS < number
         {
             oldest.remove();
@@ -187,11 +190,11 @@ impl TransitTracker {
         }
     }
 
-    fn leave(&mut self, direction: RouterDirection, number: u64) {
-        let Some(position) = self.inside.remove(&(number, direction)) else {
+    fn record_egress(&mut self, direction: RouterDirection, number: u64) {
+        let Some(position) = self.in_transit.remove(&(number, direction)) else {
             return;
         };
-        let latest = self.latest.entry(direction.1).or_default();
+        let latest = self.highest_departed.entry(direction.1).or_default();
         self.counts.passed += 1;
         self.counts.reordered += u64::from(position < *latest);
         *latest = position.max(*latest);
@@ -202,8 +205,8 @@ impl TransitTracker {
 mod tests {
     use super::*;
 
-    const OLD: RouterDirection = (1, true);
-    const NEW: RouterDirection = (2, true);
+    const VIA_OLD_ACTIVE: RouterDirection = (1, true);
+    const VIA_NEW_ACTIVE: RouterDirection = (2, true);
 
     fn counts_after(
         entered: &[(RouterDirection, u64)],
@@ -211,19 +214,22 @@ mod tests {
     ) -> [u64; 3] {
         let mut tracker = TransitTracker::default();
         for (direction, number) in entered {
-            tracker.enter(*direction, *number);
+            tracker.record_ingress(*direction, *number);
         }
         for (direction, number) in left {
-            tracker.leave(*direction, *number);
+            tracker.record_egress(*direction, *number);
         }
-        tracker.enter(NEW, 10 + LOSS_THRESHOLD_DATAGRAMS);
+        tracker.record_ingress(VIA_NEW_ACTIVE, 10 + LOSS_THRESHOLD_DATAGRAMS);
         let seen = tracker.counts;
         [seen.passed, seen.reordered, seen.swallowed]
     }
 
     #[test]
     fn reordering_is_counted_relative_to_the_order_of_entry() {
-        let (sorted, swapped) = ([(OLD, 1), (OLD, 2)], [(OLD, 2), (OLD, 1)]);
+        let (sorted, swapped) = (
+            [(VIA_OLD_ACTIVE, 1), (VIA_OLD_ACTIVE, 2)],
+            [(VIA_OLD_ACTIVE, 2), (VIA_OLD_ACTIVE, 1)],
+        );
         assert_eq!(counts_after(&sorted, &swapped), [2, 1, 0]);
         assert_eq!(counts_after(&swapped, &swapped), [2, 0, 0]);
     }
@@ -231,13 +237,22 @@ mod tests {
     #[test]
     fn reordering_across_the_two_routers_is_counted() {
         assert_eq!(
-            counts_after(&[(OLD, 1), (NEW, 2)], &[(NEW, 2), (OLD, 1)]),
+            counts_after(
+                &[(VIA_OLD_ACTIVE, 1), (VIA_NEW_ACTIVE, 2)],
+                &[(VIA_NEW_ACTIVE, 2), (VIA_OLD_ACTIVE, 1)]
+            ),
             [2, 1, 0]
         );
     }
 
     #[test]
     fn datagram_that_never_leaves_a_router_counts_as_lost() {
-        assert_eq!(counts_after(&[(OLD, 1), (OLD, 2)], &[(OLD, 2)]), [1, 0, 1]);
+        assert_eq!(
+            counts_after(
+                &[(VIA_OLD_ACTIVE, 1), (VIA_OLD_ACTIVE, 2)],
+                &[(VIA_OLD_ACTIVE, 2)]
+            ),
+            [1, 0, 1]
+        );
     }
 }

@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::pattern::{MAX_BLOCK_BYTES, block};
+use super::pattern::{MAX_BLOCK_BYTES, write_payload_block};
 use super::{TrafficError, socket_error};
 use crate::host::Host;
 use crate::netns::NamespaceError;
@@ -55,7 +55,7 @@ impl TcpOptions {
     }
 }
 
-/// Connection counters and failures.
+/// Counters of a set of TCP test connections.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize)]
 pub struct TcpReport {
     /// Connections whose handshake succeeded.
@@ -68,7 +68,7 @@ pub struct TcpReport {
     pub corrupt: u64,
     /// Blocks that were echoed.
     pub exchanged: u64,
-    /// The longest wait for an echo since the value was last reset.
+    /// The longest wait for an echo since the last call of `reset_longest_stall`.
     pub longest_stall_ms: u64,
 }
 
@@ -80,8 +80,8 @@ struct TcpCounters {
     corrupt: AtomicU64,
     exchanged: AtomicU64,
     longest_stall_ms: AtomicU64,
-    /// The number of the latest liveness check.
-    liveness_check: AtomicU64,
+    /// The sequence number of the latest liveness check.
+    liveness_check_id: AtomicU64,
     /// Connections that have exchanged a block since the latest liveness check started.
     confirmed_alive: AtomicU64,
 }
@@ -93,13 +93,13 @@ pub type FailureCounts = BTreeMap<String, u64>;
 #[derive(Debug)]
 pub struct TcpTraffic {
     counters: Arc<TcpCounters>,
-    wanted: u64,
+    target_connections: u64,
     stop: watch::Sender<bool>,
     thread: JoinHandle<Result<FailureCounts, NamespaceError>>,
 }
 
 impl TcpTraffic {
-    /// Starts to open the connections from `host`.
+    /// Starts a thread on `host` that opens the TCP connections and exchanges data on them.
     pub fn start(host: &Host, options: TcpOptions, clock: Clock) -> Result<Self, TrafficError> {
         let counters = Arc::<TcpCounters>::default();
         let (stop, stopped) = watch::channel(false);
@@ -108,12 +108,12 @@ impl TcpTraffic {
             .build()
             .map_err(socket_error("runtime"))?;
         let counted = Arc::clone(&counters);
-        let thread = host.thread("tcp-traffic", move || {
-            runtime.block_on(run_all(options, clock, &counted, stopped))
+        let thread = host.spawn_thread("tcp-traffic", move || {
+            runtime.block_on(run_connections(options, clock, &counted, stopped))
         })?;
         Ok(Self {
             counters,
-            wanted: u64::from(options.connections),
+            target_connections: u64::from(options.connections),
             stop,
             thread,
         })
@@ -122,7 +122,7 @@ impl TcpTraffic {
     /// Whether every connection is open or has been refused.
     pub fn is_settled(&self) -> bool {
         let report = self.report();
-        report.opened + report.refused >= self.wanted
+        report.opened + report.refused >= self.target_connections
     }
 
     /// The current connection counters.
@@ -130,7 +130,7 @@ impl TcpTraffic {
         self.counters.report()
     }
 
-    /// Resets the longest stall to zero.
+    /// Resets `longest_stall_ms`, the longest wait for an echo, to zero.
     pub fn reset_longest_stall(&self) {
         self.counters.longest_stall_ms.store(0, Ordering::Relaxed);
     }
@@ -139,7 +139,9 @@ impl TcpTraffic {
     /// receive its echo after this call.
     pub fn start_liveness_check(&self) {
         self.counters.confirmed_alive.store(0, Ordering::SeqCst);
-        self.counters.liveness_check.fetch_add(1, Ordering::SeqCst);
+        self.counters
+            .liveness_check_id
+            .fetch_add(1, Ordering::SeqCst);
     }
 
     /// The number of connections that have exchanged a block since the latest liveness check started.
@@ -176,7 +178,7 @@ impl TcpCounters {
     }
 }
 
-async fn run_all(
+async fn run_connections(
     options: TcpOptions,
     clock: Clock,
     counters: &Arc<TcpCounters>,
@@ -263,8 +265,8 @@ impl Connection {
                 _stop = stop.wait_for(|stop| *stop) => true,
             };
             // Read before sending: a block already in flight does not satisfy a new liveness check.
-            let demand = self.counters.liveness_check.load(Ordering::SeqCst);
-            self.exchange(&mut stream, sequence).await?;
+            let demand = self.counters.liveness_check_id.load(Ordering::SeqCst);
+            self.exchange_block(&mut stream, sequence).await?;
             if demand > proven {
                 proven = demand;
                 self.counters.confirmed_alive.fetch_add(1, Ordering::SeqCst);
@@ -276,10 +278,10 @@ impl Connection {
         Ok(())
     }
 
-    async fn exchange(&self, stream: &mut TcpStream, sequence: u32) -> io::Result<()> {
+    async fn exchange_block(&self, stream: &mut TcpStream, sequence: u32) -> io::Result<()> {
         let mut sent = [0; MAX_BLOCK_BYTES];
         let mut received = [0; MAX_BLOCK_BYTES];
-        let block = block(self.number, sequence, &mut sent);
+        let block = write_payload_block(self.number, sequence, &mut sent);
         let echo = received.get_mut(..block.len()).unwrap_or_default();
         let started = self.clock.now();
         let round_trip = async {

@@ -9,12 +9,12 @@ use serde::Serialize;
 #[derive(Debug)]
 pub struct Timeline {
     sent_at: Box<[AtomicU64]>,
-    answered_at: Box<[AtomicU64]>,
-    sent: AtomicU64,
+    replied_at: Box<[AtomicU64]>,
+    sent_count: AtomicU64,
     duplicates: AtomicU64,
     corrupt: AtomicU64,
     /// One more than the highest sequence number that received a reply.
-    newest: AtomicU64,
+    highest_reply_plus_one: AtomicU64,
     reordered: AtomicU64,
 }
 
@@ -23,9 +23,9 @@ pub struct Timeline {
 pub struct ProbeReport {
     /// Probes sent.
     pub sent: u64,
-    /// Those that were never answered.
+    /// Probes that received no reply.
     pub lost: u64,
-    /// The longest time without an answer.
+    /// The longest time without a reply to any probe.
     pub longest_gap_ms: f64,
 }
 
@@ -35,21 +35,21 @@ impl Timeline {
         let moments = || (0..probes).map(|_| AtomicU64::new(0)).collect();
         Self {
             sent_at: moments(),
-            answered_at: moments(),
-            sent: AtomicU64::new(0),
+            replied_at: moments(),
+            sent_count: AtomicU64::new(0),
             duplicates: AtomicU64::new(0),
             corrupt: AtomicU64::new(0),
-            newest: AtomicU64::new(0),
+            highest_reply_plus_one: AtomicU64::new(0),
             reordered: AtomicU64::new(0),
         }
     }
 
     /// Records the next probe as sent at `at`. Returns its sequence number, or `None` if the timeline is full.
     pub(super) fn record_sent(&self, at: u64) -> Option<u64> {
-        let sequence = self.sent.load(Ordering::Relaxed);
+        let sequence = self.sent_count.load(Ordering::Relaxed);
         let moment = self.sent_at.get(usize::try_from(sequence).ok()?)?;
         moment.store(at, Ordering::Relaxed);
-        self.sent.store(sequence + 1, Ordering::Release);
+        self.sent_count.store(sequence + 1, Ordering::Release);
         Some(sequence)
     }
 
@@ -57,16 +57,20 @@ impl Timeline {
     pub(super) fn record_reply(&self, sequence: u64, at: u64) {
         let moment = usize::try_from(sequence)
             .ok()
-            .and_then(|index| self.answered_at.get(index));
+            .and_then(|index| self.replied_at.get(index));
         match moment {
-            Some(moment) if sequence < self.sent.load(Ordering::Acquire) => {
+            Some(moment) if sequence < self.sent_count.load(Ordering::Acquire) => {
                 if moment
                     .compare_exchange(0, at, Ordering::Relaxed, Ordering::Relaxed)
                     .is_err()
                 {
                     self.duplicates.fetch_add(1, Ordering::Relaxed);
                 }
-                if self.newest.fetch_max(sequence + 1, Ordering::Relaxed) > sequence + 1 {
+                if self
+                    .highest_reply_plus_one
+                    .fetch_max(sequence + 1, Ordering::Relaxed)
+                    > sequence + 1
+                {
                     self.reordered.fetch_add(1, Ordering::Relaxed);
                 }
             }
@@ -95,25 +99,25 @@ impl Timeline {
     }
 
     /// Statistics from the first probe to the last.
-    pub fn overall(&self) -> ProbeReport {
+    pub fn overall_report(&self) -> ProbeReport {
         let first = self
             .sent_at
             .first()
             .map_or(0, |moment| moment.load(Ordering::Relaxed));
         let last = self
-            .probes()
+            .send_and_reply_times()
             .map(|(sent, answered)| sent.max(answered))
             .max()
             .unwrap_or(0);
-        self.window(first, last)
+        self.report_between(first, last)
     }
 
-    /// Statistics of the probes sent between `from` and `to`. Both ends count as replies, so that an ongoing outage
-    /// shows as a gap.
-    pub fn window(&self, from: u64, to: u64) -> ProbeReport {
+    /// Statistics of the probes sent between the Unix nanosecond times `from` and `to`. Both ends count as replies, so
+    /// that an ongoing outage shows as a gap.
+    pub fn report_between(&self, from: u64, to: u64) -> ProbeReport {
         let (mut sent, mut lost) = (0, 0);
         let mut moments = vec![from, to];
-        for (sent_at, answered_at) in self.probes() {
+        for (sent_at, answered_at) in self.send_and_reply_times() {
             if (from..=to).contains(&sent_at) {
                 sent += 1;
                 lost += u64::from(answered_at == 0);
@@ -130,32 +134,34 @@ impl Timeline {
         ProbeReport {
             sent,
             lost,
-            longest_gap_ms: milliseconds(gaps.max().unwrap_or(0)),
+            longest_gap_ms: nanos_to_millis(gaps.max().unwrap_or(0)),
         }
     }
 
     /// The round-trip times of the probes sent between `from` and `to`, in milliseconds, sorted ascending.
-    pub fn round_trips(&self, from: u64, to: u64) -> Vec<f64> {
-        let probes = self.probes().filter(|(sent, _)| (from..=to).contains(sent));
+    pub fn round_trips_ms(&self, from: u64, to: u64) -> Vec<f64> {
+        let probes = self
+            .send_and_reply_times()
+            .filter(|(sent, _)| (from..=to).contains(sent));
         let mut times: Vec<_> = probes
             .filter_map(|(sent, answered)| answered.checked_sub(sent))
             .collect();
         times.sort_unstable();
-        times.into_iter().map(milliseconds).collect()
+        times.into_iter().map(nanos_to_millis).collect()
     }
 
     /// The time of the first reply at or after `from`.
-    pub fn first_answer_after(&self, from: u64) -> Option<u64> {
-        self.probes()
+    pub fn first_reply_after(&self, from: u64) -> Option<u64> {
+        self.send_and_reply_times()
             .map(|(_, answered)| answered)
             .filter(|answered| *answered >= from)
             .min()
     }
 
-    fn probes(&self) -> impl Iterator<Item = (u64, u64)> {
-        let sent = usize::try_from(self.sent.load(Ordering::Acquire)).unwrap_or(usize::MAX);
+    fn send_and_reply_times(&self) -> impl Iterator<Item = (u64, u64)> {
+        let sent = usize::try_from(self.sent_count.load(Ordering::Acquire)).unwrap_or(usize::MAX);
         let get = |moment: &AtomicU64| moment.load(Ordering::Relaxed);
-        let pairs = self.sent_at.iter().zip(&self.answered_at);
+        let pairs = self.sent_at.iter().zip(&self.replied_at);
         pairs
             .take(sent)
             .map(move |(sent, answered)| (get(sent), get(answered)))
@@ -163,7 +169,7 @@ impl Timeline {
 }
 
 /// Converts nanoseconds to fractional milliseconds, with microsecond resolution.
-pub fn milliseconds(nanos: u64) -> f64 {
+pub fn nanos_to_millis(nanos: u64) -> f64 {
     f64::from(u32::try_from(nanos / 1_000).unwrap_or(u32::MAX)) / 1_000.0
 }
 
@@ -171,16 +177,16 @@ pub fn milliseconds(nanos: u64) -> f64 {
 mod tests {
     use super::*;
 
-    const MS: u64 = 1_000_000;
+    const NANOS_PER_MS: u64 = 1_000_000;
 
-    /// Ten probes, one each millisecond from 100 ms on; numbers 4, 5 and 6 stay without an answer.
-    fn outage() -> Timeline {
+    /// A timeline of ten probes, one per millisecond from 100 ms on, in which numbers 4, 5 and 6 have no reply.
+    fn timeline_with_outage() -> Timeline {
         let timeline = Timeline::new(10);
         for sequence in 0..10 {
-            let at = (100 + sequence) * MS;
+            let at = (100 + sequence) * NANOS_PER_MS;
             assert_eq!(timeline.record_sent(at), Some(sequence));
             if !(4..=6).contains(&sequence) {
-                timeline.record_reply(sequence, at + MS / 2);
+                timeline.record_reply(sequence, at + NANOS_PER_MS / 2);
             }
         }
         timeline
@@ -188,29 +194,29 @@ mod tests {
 
     #[test]
     fn an_outage_shows_as_losses_and_as_one_gap() {
-        let report = outage().overall();
+        let report = timeline_with_outage().overall_report();
         assert_eq!((report.sent, report.lost), (10, 3));
         assert!((report.longest_gap_ms - 4.0).abs() < 0.001, "{report:?}");
     }
 
     #[test]
     fn window_counts_only_probes_within_its_range() {
-        let report = outage().window(107 * MS, 110 * MS);
+        let report = timeline_with_outage().report_between(107 * NANOS_PER_MS, 110 * NANOS_PER_MS);
         assert_eq!((report.sent, report.lost), (3, 0));
         assert!((report.longest_gap_ms - 1.0).abs() < 0.001, "{report:?}");
     }
 
     #[test]
     fn ongoing_gap_is_measured_to_the_end_of_the_window() {
-        let report = outage().window(100 * MS, 106 * MS);
+        let report = timeline_with_outage().report_between(100 * NANOS_PER_MS, 106 * NANOS_PER_MS);
         assert!((report.longest_gap_ms - 2.5).abs() < 0.001, "{report:?}");
     }
 
     #[test]
     fn duplicate_and_unsolicited_replies_are_counted_separately() {
-        let timeline = outage();
-        timeline.record_reply(1, 200 * MS);
-        timeline.record_reply(77, 200 * MS);
+        let timeline = timeline_with_outage();
+        timeline.record_reply(1, 200 * NANOS_PER_MS);
+        timeline.record_reply(77, 200 * NANOS_PER_MS);
         assert_eq!((timeline.duplicates(), timeline.corrupt()), (1, 1));
     }
 
@@ -229,6 +235,6 @@ mod tests {
 
     #[test]
     fn full_timeline_records_no_more_probes() {
-        assert_eq!(outage().record_sent(200 * MS), None);
+        assert_eq!(timeline_with_outage().record_sent(200 * NANOS_PER_MS), None);
     }
 }

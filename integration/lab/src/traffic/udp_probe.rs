@@ -15,25 +15,25 @@ use nix::time::{ClockId, ClockNanosleepFlags, clock_gettime, clock_nanosleep};
 
 use super::echo::STOP_POLL_INTERVAL;
 use super::timeline::Timeline;
-use super::{TrafficError, nanos, socket_error, stamped, unix_nanos};
+use super::{TrafficError, socket_error, stamped, timespec_to_nanos, unix_nanos};
 use crate::host::Host;
 use crate::netns::NamespaceError;
 use crate::sys;
 
-/// Combined with a probe's local port, identifies that probe's datagrams even behind NAT. Any other reply counts as
-/// corrupt.
-const MARK_PREFIX: u64 = 0x7461_6e64_656d_0000;
+/// The high bits of the identifier in each probe datagram. With the probe's local port in the low bits, it identifies
+/// the probe even behind NAT.
+const PAYLOAD_ID_PREFIX: u64 = 0x7461_6e64_656d_0000;
 
-/// The size of a probe's payload: the mark and the sequence number.
+/// The size of a probe's payload: an 8-byte probe identifier and an 8-byte sequence number.
 const PAYLOAD_BYTES: usize = 16;
 
 /// The maximum duration of a probe, which sizes its timeline.
 const MAX_DURATION: Duration = Duration::from_mins(15);
 
-/// A running probe that stops on drop.
+/// Sends numbered UDP datagrams to an echo server at a constant rate and records the replies. Stops on drop.
 #[derive(Debug)]
 pub struct UdpProbe {
-    mark: u64,
+    payload_id: u64,
     timeline: Arc<Timeline>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<Result<(), NamespaceError>>>,
@@ -60,20 +60,20 @@ impl UdpProbe {
             Ok((socket.local_addr()?.port(), socket.try_clone()?, socket))
         };
         let (port, sending, receiving) = host.run(open)?.map_err(socket_error("UDP socket"))?;
-        let mark = MARK_PREFIX | u64::from(port);
+        let payload_id = PAYLOAD_ID_PREFIX | u64::from(port);
         let probes = MAX_DURATION.as_nanos() / interval.as_nanos().max(1);
         let timeline = Arc::new(Timeline::new(usize::try_from(probes).unwrap_or(0)));
         let stop = Arc::<AtomicBool>::default();
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
-        let receiver = host.thread("probe-receive", move || {
-            receive(&receiving, mark, &table, &flag);
+        let receiver = host.spawn_thread("probe-receive", move || {
+            receive_replies(&receiving, payload_id, &table, &flag);
         })?;
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
-        let sender = host.thread("probe-send", move || {
-            send(&sending, mark, interval, &table, &flag);
+        let sender = host.spawn_thread("probe-send", move || {
+            send_probes(&sending, payload_id, interval, &table, &flag);
         })?;
         Ok(Self {
-            mark,
+            payload_id,
             timeline,
             stop,
             threads: vec![sender, receiver],
@@ -81,8 +81,8 @@ impl UdpProbe {
     }
 
     /// The identifier in the first eight bytes of this probe's datagrams.
-    pub(super) const fn mark(&self) -> u64 {
-        self.mark
+    pub(super) const fn payload_id(&self) -> u64 {
+        self.payload_id
     }
 
     /// The send and reply times so far. Remains readable after the probe stops.
@@ -111,13 +111,19 @@ impl Drop for UdpProbe {
     }
 }
 
-fn send(socket: &UdpSocket, mark: u64, interval: Duration, timeline: &Timeline, stop: &AtomicBool) {
+fn send_probes(
+    socket: &UdpSocket,
+    mark: u64,
+    interval: Duration,
+    timeline: &Timeline,
+    stop: &AtomicBool,
+) {
     sys::set_realtime_priority();
     let clock = ClockId::CLOCK_MONOTONIC;
     let Ok(start) = clock_gettime(clock) else {
         return;
     };
-    let mut due = Duration::from_nanos(nanos(start));
+    let mut due = Duration::from_nanos(timespec_to_nanos(start));
     while !stop.load(Ordering::Relaxed) {
         let Some(sequence) = timeline.record_sent(unix_nanos()) else {
             tracing::warn!("the UDP probe reached its maximum duration; stopping");
@@ -136,11 +142,11 @@ fn send(socket: &UdpSocket, mark: u64, interval: Duration, timeline: &Timeline, 
     }
 }
 
-fn receive(socket: &UdpSocket, mark: u64, timeline: &Timeline, stop: &AtomicBool) {
+fn receive_replies(socket: &UdpSocket, mark: u64, timeline: &Timeline, stop: &AtomicBool) {
     sys::set_realtime_priority();
     // After the stop, keep reading until one receive times out.
     loop {
-        match receive_one(socket, mark) {
+        match receive_reply(socket, mark) {
             Ok(Some((sequence, at))) => timeline.record_reply(sequence, at),
             Ok(None) => timeline.record_corrupt(),
             // A timeout, or an ICMP error for a probe, which then counts as lost.
@@ -152,14 +158,17 @@ fn receive(socket: &UdpSocket, mark: u64, timeline: &Timeline, stop: &AtomicBool
 
 /// Receives one datagram, and returns its sequence number and arrival time, or `None` if it is not a reply to this
 /// probe.
-fn receive_one(socket: &UdpSocket, mark: u64) -> io::Result<Option<(u64, u64)>> {
+fn receive_reply(socket: &UdpSocket, mark: u64) -> io::Result<Option<(u64, u64)>> {
     let mut bytes = [0; PAYLOAD_BYTES + 1];
-    let (length, at) = stamped::receive(socket, &mut bytes)?;
-    Ok(parse(bytes.get(..length).unwrap_or_default(), mark).map(|sequence| (sequence, at)))
+    let (length, at) = stamped::receive_with_timestamp(socket, &mut bytes)?;
+    Ok(
+        parse_sequence(bytes.get(..length).unwrap_or_default(), mark)
+            .map(|sequence| (sequence, at)),
+    )
 }
 
-/// The sequence number of a datagram, if it starts with `mark`.
-pub(super) fn parse(bytes: &[u8], mark: u64) -> Option<u64> {
+/// The sequence number in a probe payload, or `None` if the payload does not start with the probe identifier `mark`.
+pub(super) fn parse_sequence(bytes: &[u8], mark: u64) -> Option<u64> {
     let (first, rest) = bytes.split_first_chunk()?;
     let number = u64::from_be_bytes(rest.try_into().ok()?);
     (u64::from_be_bytes(*first) == mark).then_some(number)

@@ -32,8 +32,8 @@ pub enum Fault {
         /// The member whose disk is restored.
         node: NodeId,
         /// How long the member is without power.
-        down: Millis,
-        /// Another member that loses power when this one restarts, and for how long.
+        downtime: Millis,
+        /// A second member that loses power when the restored member restarts, and its downtime.
         other_outage: Option<(NodeId, Millis)>,
     },
     /// Isolates the leader until the witness votes for the other node, crashes the witness before that vote is synced,
@@ -42,21 +42,21 @@ pub enum Fault {
         /// The maximum sync latency of the witness's disk.
         max_sync_latency: Millis,
         /// How long the witness is without power.
-        down: Millis,
+        downtime: Millis,
     },
     /// Crashes the leader while it has unsynced entries that the other node never received. Checks that no member
     /// relies on those entries.
     LoseEntries {
         /// How long the entries stay unsynced before the crash.
-        after: Millis,
+        crash_after: Millis,
         /// How long the leader is without power.
-        down: Millis,
+        downtime: Millis,
     },
     /// Drops the leader's outgoing messages, then isolates it and forces a quorum there. Checks that no client was sent
     /// a rejection for a proposal that the leader then commits.
     LoseReplies {
         /// How long the leader still receives messages while its own are dropped.
-        one_way_for: Millis,
+        drop_duration: Millis,
     },
     /// All members lose power, each for its given time.
     PowerCut(Vec<(NodeId, Millis)>),
@@ -70,7 +70,7 @@ pub enum Fault {
     FullDisk(NodeId),
     /// A member's disk returns to normal latency and has free space again.
     RepairDisk(NodeId),
-    /// A fault outside the HA links.
+    /// A fault outside the HA links: in VRRP advertisements or in the reachability of tie-breakers.
     Site(SiteFault),
     /// An operator forces a quorum on a node, possibly by mistake.
     ForceQuorum(NodeId),
@@ -93,9 +93,9 @@ pub enum NetworkFault {
     /// Every member is partitioned from every other.
     PartitionAll,
     /// Messages on all links are lost at the given rate per thousand.
-    Lose(u64),
+    PacketLoss(u64),
     /// Messages in one direction between two members are lost at a given rate.
-    LoseOneWay {
+    OneWayLoss {
         /// The sender of the affected messages.
         from: NodeId,
         /// The destination of the affected messages.
@@ -116,38 +116,40 @@ pub enum NetworkFault {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum SiteFault {
     /// The nodes lose all contact, on the HA links and on the VRRP interfaces.
-    Split,
+    SplitBrain,
     /// VRRP advertisements between the nodes are dropped.
-    CutLan,
+    DropAdvertisements,
     /// A node cannot reach any tie-breaker.
     TieBreakersUnreachable(NodeId),
-    /// Advertisements are delivered and tie-breakers reply again.
+    /// Clears all site faults: VRRP advertisements are delivered and tie-breakers reply again.
     Repair,
 }
 
 impl Fault {
-    /// Returns this fault with each member ID mapped through `holder`, to target the member that currently fills that
-    /// slot.
+    /// Returns this fault with each member ID mapped through `holder`, so that it targets the replacement of a replaced
+    /// member.
     pub(crate) fn map_members(&self, holder: impl Fn(NodeId) -> NodeId) -> Self {
         match self {
             Self::Network(fault) => Self::Network(fault.map_members(holder)),
-            Self::Crash(node, down) => Self::Crash(holder(*node), *down),
-            Self::CrashUnsynced(node, down) => Self::CrashUnsynced(holder(*node), *down),
-            Self::Stop(node, down) => Self::Stop(holder(*node), *down),
-            Self::ReplaceDisk(node, down) => Self::ReplaceDisk(holder(*node), *down),
+            Self::Crash(node, downtime) => Self::Crash(holder(*node), *downtime),
+            Self::CrashUnsynced(node, downtime) => Self::CrashUnsynced(holder(*node), *downtime),
+            Self::Stop(node, downtime) => Self::Stop(holder(*node), *downtime),
+            Self::ReplaceDisk(node, downtime) => Self::ReplaceDisk(holder(*node), *downtime),
             Self::BackUpDisk(node) => Self::BackUpDisk(holder(*node)),
             Self::RestoreDisk {
                 node,
-                down,
+                downtime,
                 other_outage,
             } => Self::RestoreDisk {
                 node: holder(*node),
-                down: *down,
+                downtime: *downtime,
                 other_outage: other_outage.map(|(other, lasts)| (holder(other), lasts)),
             },
-            Self::PowerCut(down) => {
-                let down = down.iter().map(|(node, down)| (holder(*node), *down));
-                Self::PowerCut(down.collect())
+            Self::PowerCut(downtime) => {
+                let downtime = downtime
+                    .iter()
+                    .map(|(node, downtime)| (holder(*node), *downtime));
+                Self::PowerCut(downtime.collect())
             }
             Self::Stall(node, time) => Self::Stall(holder(*node), *time),
             Self::ClockJump(node, time) => Self::ClockJump(holder(*node), *time),
@@ -175,13 +177,13 @@ impl NetworkFault {
                 from: holder(from),
                 to: holder(to),
             },
-            Self::LoseOneWay { from, to, permille } => Self::LoseOneWay {
+            Self::OneWayLoss { from, to, permille } => Self::OneWayLoss {
                 from: holder(from),
                 to: holder(to),
                 permille,
             },
             Self::PartitionAll
-            | Self::Lose(_)
+            | Self::PacketLoss(_)
             | Self::Delay(_)
             | Self::Duplicate(_)
             | Self::Repair => self,
@@ -198,8 +200,8 @@ impl fmt::Display for NetworkFault {
                 write!(f, "messages from node {from} to node {to} are dropped")
             }
             Self::PartitionAll => f.write_str("all members are partitioned"),
-            Self::Lose(permille) => write!(f, "{permille} of 1000 messages are lost"),
-            Self::LoseOneWay { from, to, permille } => {
+            Self::PacketLoss(permille) => write!(f, "{permille} of 1000 messages are lost"),
+            Self::OneWayLoss { from, to, permille } => {
                 write!(
                     f,
                     "{permille} of 1000 messages from {from} to {to} are lost"
@@ -215,8 +217,8 @@ impl fmt::Display for NetworkFault {
 impl fmt::Display for SiteFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Split => f.write_str("all links between the nodes are down"),
-            Self::CutLan => f.write_str("advertisements are dropped"),
+            Self::SplitBrain => f.write_str("all links between the nodes are down"),
+            Self::DropAdvertisements => f.write_str("advertisements are dropped"),
             Self::TieBreakersUnreachable(node) => write!(f, "node {node} reaches no tie-breaker"),
             Self::Repair => f.write_str("advertisements and tie-breakers are restored"),
         }
@@ -227,35 +229,35 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Network(fault) => fault.fmt(f),
-            Self::Crash(node, down) => write!(f, "node {node} crashes for {} ms", down.0),
-            Self::CrashUnsynced(node, down) => {
+            Self::Crash(node, downtime) => write!(f, "node {node} crashes for {} ms", downtime.0),
+            Self::CrashUnsynced(node, downtime) => {
                 write!(
                     f,
                     "node {node} will crash with unsynced writes for {} ms",
-                    down.0
+                    downtime.0
                 )
             }
-            Self::Stop(node, down) => write!(f, "node {node} is stopped for {} ms", down.0),
-            Self::ReplaceDisk(node, down) => {
-                write!(f, "node {node} gets an empty disk within {} ms", down.0)
+            Self::Stop(node, downtime) => write!(f, "node {node} is stopped for {} ms", downtime.0),
+            Self::ReplaceDisk(node, downtime) => {
+                write!(f, "node {node} gets an empty disk within {} ms", downtime.0)
             }
             Self::BackUpDisk(node) => write!(f, "the disk of node {node} is copied"),
-            Self::RestoreDisk { node, down, .. } => {
+            Self::RestoreDisk { node, downtime, .. } => {
                 write!(
                     f,
                     "node {node} is restored from backup within {} ms",
-                    down.0
+                    downtime.0
                 )
             }
             Self::LoseVote { .. } => f.write_str("the witness will lose a vote"),
-            Self::LoseEntries { after, .. } => {
-                write!(f, "the leader will lose entries of {} ms", after.0)
+            Self::LoseEntries { crash_after, .. } => {
+                write!(f, "the leader will lose entries of {} ms", crash_after.0)
             }
-            Self::LoseReplies { one_way_for } => {
+            Self::LoseReplies { drop_duration } => {
                 write!(
                     f,
                     "the leader's messages will be dropped for {} ms before it is isolated",
-                    one_way_for.0
+                    drop_duration.0
                 )
             }
             Self::PowerCut(_) => f.write_str("all members lose power"),

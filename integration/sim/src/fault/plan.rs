@@ -16,13 +16,13 @@ pub struct FaultPlan {
     pub faults_end_at: Millis,
 }
 
-/// The range of the time at which faults start. About half of the runs are disturbed during cluster formation.
+/// The earliest and latest start of fault injection. In about half of the runs, it starts during cluster formation.
 const FAULT_START_MS: (u64, u64) = (200, 4_000);
-/// The range of the length of the period in which faults are injected.
+/// The minimum and maximum length of the period in which faults are injected.
 const FAULT_PERIOD_MS: (u64, u64) = (4_000, 10_000);
-/// The range of the number of random faults per run.
-const FAULT_COUNT: (u64, u64) = (3, 12);
-/// The range of the duration of a temporary fault.
+/// The minimum and maximum number of random faults per run.
+const FAULT_COUNT_RANGE: (u64, u64) = (3, 12);
+/// The minimum and maximum duration of a temporary fault.
 const FAULT_DURATION_MS: (u64, u64) = (50, 2_500);
 
 /// Runs per thousand that include a targeted fault scenario.
@@ -30,7 +30,7 @@ const SCENARIO_PERMILLE: u64 = 300;
 /// Runs per thousand in which a leader's replies are lost before it forces a quorum.
 const LOST_REPLIES_PERMILLE: u64 = 150;
 /// Runs per thousand in which a member shuts down cleanly.
-const STOP_PERMILLE: u64 = 300;
+const CLEAN_STOP_PERMILLE: u64 = 300;
 /// Runs per thousand in which a member's disk is replaced. This happens only while the other members have all its data.
 const DISK_REPLACEMENT_PERMILLE: u64 = 150;
 
@@ -39,13 +39,13 @@ const DISK_RESTORE_PERMILLE: u64 = 200;
 /// Disk restores per thousand in which another member is down when the restored one restarts.
 const RESTORE_WITH_PEER_DOWN_PERMILLE: u64 = 600;
 
-const SPLIT: Fault = Fault::Site(SiteFault::Split);
+const SPLIT_BRAIN_FAULT: Fault = Fault::Site(SiteFault::SplitBrain);
 const NETWORK_REPAIR: Fault = Fault::Network(NetworkFault::Repair);
 
-/// In topologies that may force a quorum, the faults per thousand that last long enough to trigger it.
+/// The share of faults, per thousand, that last long enough to trigger a forced quorum in topologies that allow one.
 const LONG_FAULT_PERMILLE: u64 = 550;
-/// The range of the duration of a long fault. A missing quorum counts as an election for two seconds, and the hold time
-/// must also expire.
+/// The minimum and maximum duration of a fault that may trigger a forced quorum, which takes two seconds without a
+/// quorum plus the hold time.
 const LONG_FAULT_DURATION_MS: (u64, u64) = (2_500, 7_000);
 
 impl FaultPlan {
@@ -59,28 +59,28 @@ impl FaultPlan {
         let node = extras.pick(topology.members()).map(|(id, _)| id);
         let down = Millis(extras.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
         if let Some(node) = node {
-            if extras.happens(STOP_PERMILLE) {
+            if extras.chance_permille(CLEAN_STOP_PERMILLE) {
                 plan.faults.push((stopped, Fault::Stop(node, down)));
             }
-            if extras.happens(DISK_REPLACEMENT_PERMILLE) {
+            if extras.chance_permille(DISK_REPLACEMENT_PERMILLE) {
                 plan.faults.push((replaced, Fault::ReplaceDisk(node, down)));
             }
         }
-        if extras.happens(SCENARIO_PERMILLE)
+        if extras.chance_permille(SCENARIO_PERMILLE)
             && let Some((targeted, until)) =
                 scenario::random_scenario(topology, scenario_at, &mut extras)
         {
             plan.faults_end_at = plan.faults_end_at.max(until);
             plan.faults.push((scenario_at, targeted));
         }
-        if tails.happens(LOST_REPLIES_PERMILLE)
+        if tails.chance_permille(LOST_REPLIES_PERMILLE)
             && let Some((targeted, until)) =
                 scenario::lost_replies_scenario(topology, scenario_at, &mut tails)
         {
             plan.faults_end_at = plan.faults_end_at.max(until);
             plan.faults.push((scenario_at, targeted));
         }
-        if disks.happens(DISK_RESTORE_PERMILLE) {
+        if disks.chance_permille(DISK_RESTORE_PERMILLE) {
             let end = plan.faults_end_at;
             plan.faults
                 .extend(backup_and_restore(topology, end, &mut disks));
@@ -103,11 +103,11 @@ impl FaultPlan {
         let begin = random.between(FAULT_START_MS.0, FAULT_START_MS.1);
         let end = begin + random.between(FAULT_PERIOD_MS.0, FAULT_PERIOD_MS.1);
         let mut faults = Vec::new();
-        for _ in 0..random.between(FAULT_COUNT.0, FAULT_COUNT.1) {
+        for _ in 0..random.between(FAULT_COUNT_RANGE.0, FAULT_COUNT_RANGE.1) {
             let at = Millis(random.between(begin, end));
             let lasts = Millis(random.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
             let (fault, lasts) =
-                if topology.can_force_quorum() && random.happens(LONG_FAULT_PERMILLE) {
+                if topology.can_force_quorum() && random.chance_permille(LONG_FAULT_PERMILLE) {
                     let long =
                         Millis(random.between(LONG_FAULT_DURATION_MS.0, LONG_FAULT_DURATION_MS.1));
                     (random_long_fault(topology, &mut random, long), long)
@@ -118,7 +118,9 @@ impl FaultPlan {
                 Fault::Network(fault) if *fault != NetworkFault::Repair => Some(NETWORK_REPAIR),
                 Fault::SlowDisk(node, _) | Fault::FullDisk(node) => Some(Fault::RepairDisk(*node)),
                 Fault::Site(
-                    SiteFault::Split | SiteFault::CutLan | SiteFault::TieBreakersUnreachable(_),
+                    SiteFault::SplitBrain
+                    | SiteFault::DropAdvertisements
+                    | SiteFault::TieBreakersUnreachable(_),
                 ) => Some(Fault::Site(SiteFault::Repair)),
                 Fault::Network(_)
                 | Fault::Crash(..)
@@ -137,7 +139,7 @@ impl FaultPlan {
                 | Fault::Site(SiteFault::Repair)
                 | Fault::ForceQuorum(_) => None,
             };
-            if fault == SPLIT {
+            if fault == SPLIT_BRAIN_FAULT {
                 faults.push((at + lasts, NETWORK_REPAIR));
             }
             faults.push((at, fault));
@@ -159,7 +161,7 @@ impl FaultPlan {
 
 fn random_fault(topology: Topology, random: &mut Random, lasts: Millis) -> Fault {
     let nodes: Vec<NodeId> = topology.members().iter().map(|(id, _)| *id).collect();
-    let (node, other) = pick_two(&nodes, random);
+    let (node, other) = pick_two_members(&nodes, random);
     match random.below(20) {
         0 => Fault::Network(NetworkFault::Isolate(node)),
         1 | 2 => Fault::Network(NetworkFault::Partition(node, other)),
@@ -168,8 +170,8 @@ fn random_fault(topology: Topology, random: &mut Random, lasts: Millis) -> Fault
             to: other,
         }),
         4 => Fault::Network(NetworkFault::PartitionAll),
-        5 => Fault::Network(NetworkFault::Lose(random.between(10, 400))),
-        6 => Fault::Network(NetworkFault::LoseOneWay {
+        5 => Fault::Network(NetworkFault::PacketLoss(random.between(10, 400))),
+        6 => Fault::Network(NetworkFault::OneWayLoss {
             from: node,
             to: other,
             permille: random.between(200, 900),
@@ -198,13 +200,14 @@ fn backup_and_restore(
     random: &mut Random,
 ) -> [(Millis, Fault); 2] {
     let members: Vec<NodeId> = topology.members().iter().map(|(id, _)| *id).collect();
-    let (node, other) = pick_two(&members, random);
+    let (node, other) = pick_two_members(&members, random);
     let copied_at = random.between(FAULT_START_MS.0, end.0);
     let put_back_at = random.between(copied_at, end.0);
-    let down = Millis(random.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
+    let downtime = Millis(random.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
     let lasts = Millis(random.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
     // Only the peer node can detect a restored disk from a time when its node was the only voter.
-    let is_alone = !topology.can_commit_alone() && random.happens(RESTORE_WITH_PEER_DOWN_PERMILLE);
+    let is_alone =
+        !topology.can_commit_alone() && random.chance_permille(RESTORE_WITH_PEER_DOWN_PERMILLE);
     let other_outage = is_alone.then_some((other, lasts));
     [
         (Millis(copied_at), Fault::BackUpDisk(node)),
@@ -212,7 +215,7 @@ fn backup_and_restore(
             Millis(put_back_at),
             Fault::RestoreDisk {
                 node,
-                down,
+                downtime,
                 other_outage,
             },
         ),
@@ -222,18 +225,18 @@ fn backup_and_restore(
 /// Generates a fault that may lead a node to force a quorum.
 fn random_long_fault(topology: Topology, random: &mut Random, lasts: Millis) -> Fault {
     let nodes: Vec<NodeId> = topology.members().iter().map(|(id, _)| *id).collect();
-    let (node, other) = pick_two(&nodes, random);
+    let (node, other) = pick_two_members(&nodes, random);
     match random.below(10) {
-        0..=3 => SPLIT,
+        0..=3 => SPLIT_BRAIN_FAULT,
         4..=6 => Fault::Crash(node, lasts),
-        7 => Fault::Site(SiteFault::CutLan),
+        7 => Fault::Site(SiteFault::DropAdvertisements),
         8 => Fault::Site(SiteFault::TieBreakersUnreachable(other)),
         _ => Fault::ForceQuorum(node),
     }
 }
 
 /// Picks two different members at random.
-fn pick_two(nodes: &[NodeId], random: &mut Random) -> (NodeId, NodeId) {
+fn pick_two_members(nodes: &[NodeId], random: &mut Random) -> (NodeId, NodeId) {
     let one = random.pick(nodes).unwrap_or(NodeId(1));
     let others: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != one).collect();
     (one, random.pick(&others).unwrap_or(one))
@@ -248,10 +251,12 @@ mod tests {
         let has_split = |topology| {
             (0..50).any(|seed| {
                 let plan = FaultPlan::generate(topology, Random::new(seed));
-                plan.faults.iter().any(|(_, fault)| *fault == SPLIT)
+                plan.faults
+                    .iter()
+                    .any(|(_, fault)| *fault == SPLIT_BRAIN_FAULT)
             })
         };
-        assert!(has_split(Topology::PairSurvivor));
+        assert!(has_split(Topology::PairForcedQuorum));
         assert!(!has_split(Topology::Pair) && !has_split(Topology::PairWitness));
     }
 

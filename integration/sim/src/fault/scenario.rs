@@ -8,57 +8,64 @@ use crate::clock::Millis;
 use crate::random::Random;
 use crate::topology::Topology;
 
-/// Time allowed for the other node to be elected after the leader is cut off.
+/// Time allowed for the other node to be elected after the leader is isolated.
 pub(crate) const ELECTION_TIME: Millis = Millis(2_500);
 /// Time allowed for a leader to commit entries that another member will lack.
 pub(crate) const LEADERSHIP_TIME: Millis = Millis(3_500);
-/// How long a scenario waits for the leader to reach its trigger condition.
+/// How long a fault scenario waits for the leader to reach the state that triggers the fault.
 const TRIGGER_TIMEOUT: Millis = Millis(1_200);
 /// A range of sync latencies long enough to crash a member before the sync completes.
 const SLOW_SYNC_MS: (u64, u64) = (250, 900);
-/// The range of the time for which a leader's messages are dropped, too short for the others to elect a new leader.
+/// The minimum and maximum time for which a leader's messages are dropped, too short for the other members to elect a
+/// new leader.
 const REPLY_LOSS_MS: (u64, u64) = (60, 500);
 
-/// Generates a scenario that starts at `at`, and returns it with its latest end. Returns `None` without a witness,
-/// where no node commits without its peer.
+/// Generates a `LoseVote` or `LoseEntries` fault that starts at `at`, and returns it with its latest end time. Returns
+/// `None` if `topology` has no witness.
 pub(super) fn random_scenario(
     topology: Topology,
     at: Millis,
     random: &mut Random,
 ) -> Option<(Fault, Millis)> {
-    let down = Millis(random.between(20, 150));
+    let downtime = Millis(random.between(20, 150));
     let mut members = topology.members().iter();
     members.find(|(_, kind)| *kind == MemberKind::Witness)?;
-    Some(if random.happens(500) {
+    Some(if random.chance_permille(500) {
         let max_sync_latency = Millis(random.between(SLOW_SYNC_MS.0, SLOW_SYNC_MS.1));
         (
             Fault::LoseVote {
                 max_sync_latency,
-                down,
+                downtime,
             },
             at + ELECTION_TIME + LEADERSHIP_TIME,
         )
     } else {
-        let after = Millis(random.between(60, 200));
-        (Fault::LoseEntries { after, down }, at)
+        let crash_after = Millis(random.between(60, 200));
+        (
+            Fault::LoseEntries {
+                crash_after,
+                downtime,
+            },
+            at,
+        )
     })
 }
 
-/// Generates the scenario of a leader with unreplicated entries, and its latest end. Applies only with a witness, in
-/// topologies that may force a quorum.
+/// Generates a `LoseReplies` fault that starts at `at`, and returns it with its latest end time. Returns `None` unless
+/// `topology` has a witness and may force a quorum.
 pub(super) fn lost_replies_scenario(
     topology: Topology,
     at: Millis,
     random: &mut Random,
 ) -> Option<(Fault, Millis)> {
-    let one_way_for = Millis(random.between(REPLY_LOSS_MS.0, REPLY_LOSS_MS.1));
+    let drop_duration = Millis(random.between(REPLY_LOSS_MS.0, REPLY_LOSS_MS.1));
     let has_witness = topology.members().len() > 2;
-    let until = at + one_way_for + ELECTION_TIME + LEADERSHIP_TIME;
+    let until = at + drop_duration + ELECTION_TIME + LEADERSHIP_TIME;
     (topology.can_force_quorum() && has_witness)
-        .then_some((Fault::LoseReplies { one_way_for }, until))
+        .then_some((Fault::LoseReplies { drop_duration }, until))
 }
 
-/// The time at which a scenario armed at `now` stops waiting for its trigger.
+/// The time at which a fault scenario started at `now` stops waiting for its trigger condition.
 pub(crate) fn trigger_deadline(now: Millis) -> Millis {
     now + TRIGGER_TIMEOUT
 }
@@ -80,7 +87,7 @@ mod tests {
         assert!(drawn(Topology::Pair).is_empty());
         for topology in Topology::ALL {
             let tail = lost_replies_scenario(topology, Millis(100), &mut Random::new(1));
-            assert_eq!(tail.is_some(), topology == Topology::WitnessSurvivor);
+            assert_eq!(tail.is_some(), topology == Topology::WitnessForcedQuorum);
         }
     }
 }

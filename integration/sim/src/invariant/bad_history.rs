@@ -14,13 +14,13 @@ use types::{Epoch, Name, NodeId, Revision};
 
 use super::*;
 
-const A: NodeId = NodeId(1);
-const B: NodeId = NodeId(2);
-const W: NodeId = NodeId(3);
+const NODE_A: NodeId = NodeId(1);
+const NODE_B: NodeId = NodeId(2);
+const WITNESS: NodeId = NodeId(3);
 /// The wire form of the first cluster generation, bootstrapped by node 1.
 const FIRST_CLUSTER_GENERATION: u64 = 0x101;
 
-fn set(base: u64, text: &str) -> ControlCommand {
+fn set_config(base: u64, text: &str) -> ControlCommand {
     ControlCommand::SetConfig {
         base: Revision(base),
         text: text.to_owned(),
@@ -29,16 +29,16 @@ fn set(base: u64, text: &str) -> ControlCommand {
     }
 }
 
-fn claim(node: NodeId, held: u16) -> ControlCommand {
+fn claim_port_block(node: NodeId, known_block_count: u16) -> ControlCommand {
     ControlCommand::ClaimPortBlocks {
         node,
         address: "198.51.100.1".parse().unwrap(),
-        held,
+        known_block_count,
         count: 1,
     }
 }
 
-fn state(commands: &[ControlCommand]) -> ControlState {
+fn state_after(commands: &[ControlCommand]) -> ControlState {
     let mut state = ControlState::default();
     for command in commands {
         state.apply(command);
@@ -55,9 +55,10 @@ const fn log_position(group: GroupName, index: u64) -> LogLocation {
     }
 }
 
-/// The result of the invariant `name` for the last observation. Asserts that it accepts all earlier ones.
-fn verdict(name: &str, observations: &[Observation<'_>]) -> Result<(), String> {
-    let mut invariant = all(Topology::PairWitness)
+/// Feeds `observations` to the invariant `name` and returns its result for the last one. Asserts that it accepts all
+/// earlier ones.
+fn check_invariant(name: &str, observations: &[Observation<'_>]) -> Result<(), String> {
+    let mut invariant = all_invariants(Topology::PairWitness)
         .into_iter()
         .find(|invariant| invariant.name() == name)
         .unwrap();
@@ -68,13 +69,13 @@ fn verdict(name: &str, observations: &[Observation<'_>]) -> Result<(), String> {
     invariant.observe(last)
 }
 
-fn applied<'a>(
+fn applied_event<'a>(
     member: NodeId,
     index: u64,
     content: &'a AppliedContent,
     state: &'a ControlState,
 ) -> Observation<'a> {
-    let kind = if member == W {
+    let kind = if member == WITNESS {
         MemberKind::Witness
     } else {
         MemberKind::Node
@@ -89,7 +90,7 @@ fn applied<'a>(
     }
 }
 
-fn request(id: u64, node: NodeId, at: u64, command: ControlCommand) -> Request {
+fn new_request(id: u64, node: NodeId, at: u64, command: ControlCommand) -> Request {
     Request {
         id,
         node,
@@ -98,7 +99,7 @@ fn request(id: u64, node: NodeId, at: u64, command: ControlCommand) -> Request {
     }
 }
 
-fn replied<'a>(request: &'a Request, outcome: &'a RequestOutcome, at: u64) -> Observation<'a> {
+fn reply_event<'a>(request: &'a Request, outcome: &'a RequestOutcome, at: u64) -> Observation<'a> {
     Observation::Replied {
         request,
         outcome,
@@ -106,43 +107,43 @@ fn replied<'a>(request: &'a Request, outcome: &'a RequestOutcome, at: u64) -> Ob
     }
 }
 
-fn committed(revision: u64) -> RequestOutcome {
-    RequestOutcome::Outcome(ControlOutcome::ConfigSet {
+fn committed_outcome(revision: u64) -> RequestOutcome {
+    RequestOutcome::Committed(ControlOutcome::ConfigSet {
         revision: Revision(revision),
     })
 }
 
-fn stale(current: u64) -> RequestOutcome {
-    RequestOutcome::Outcome(ControlOutcome::ConfigStale {
+fn stale_outcome(current: u64) -> RequestOutcome {
+    RequestOutcome::Committed(ControlOutcome::ConfigStale {
         current: Revision(current),
         oldest: Revision(1),
     })
 }
 
-fn generation_view(wire: u64) -> ClusterGenerationStatus {
+fn generation_status(wire: u64) -> ClusterGenerationStatus {
     ClusterGenerationStatus {
         cluster_generation: ClusterGeneration::from_wire(wire),
         ..ClusterGenerationStatus::default()
     }
 }
 
-fn final_state(node: NodeId, control: &ControlState) -> FinalMember {
+fn final_member(node: NodeId, control: &ControlState) -> FinalMember {
     FinalMember {
         id: node,
         incarnation: 1,
         kind: MemberKind::Node,
-        cluster_generation: generation_view(FIRST_CLUSTER_GENERATION),
+        cluster_generation: generation_status(FIRST_CLUSTER_GENERATION),
         control: control.clone(),
-        quarantined: Vec::new(),
+        quarantined_configs: Vec::new(),
         state: ClusterState::default(),
-        leaders: [Some(A), Some(A)],
-        disk_has_secret: false,
+        leaders: [Some(NODE_A), Some(NODE_A)],
+        disk_has_config_text: false,
     }
 }
 
-fn applied_in(wire: u64, member: NodeId, state: &ControlState) -> Observation<'_> {
+fn applied_in_generation(wire: u64, member: NodeId, state: &ControlState) -> Observation<'_> {
     let Observation::Applied { position, .. } =
-        applied(member, 5, &AppliedContent::Snapshot, state)
+        applied_event(member, 5, &AppliedContent::Snapshot, state)
     else {
         unreachable!("made above");
     };

@@ -22,7 +22,7 @@ impl Invariant for Convergence {
     }
 
     fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
-        let Some(end) = observation.end() else {
+        let Some(end) = observation.final_cluster() else {
             return Ok(());
         };
         let mut nodes = end.nodes();

@@ -9,10 +9,10 @@ use raft_state::{ClusterGeneration, ControlState};
 
 use super::{AppliedState, FinalCluster, Invariant, Observation};
 
-/// Checks that every node finally records each forced quorum that any node has applied.
+/// Checks that, at the end of a run, every node has recorded each forced quorum that any node has applied.
 #[derive(Debug, Default)]
 pub(super) struct ForcedQuorumsRecorded {
-    seen: BTreeSet<ClusterGeneration>,
+    applied_generations: BTreeSet<ClusterGeneration>,
 }
 
 fn recorded_generations(state: &ControlState) -> impl Iterator<Item = ClusterGeneration> + '_ {
@@ -26,14 +26,14 @@ fn recorded_generations(state: &ControlState) -> impl Iterator<Item = ClusterGen
 impl ForcedQuorumsRecorded {
     fn check_final_state(&self, end: &FinalCluster) -> Result<(), String> {
         // While quarantined configurations wait for capacity, the records queued behind them wait too.
-        if end.nodes().any(|node| !node.quarantined.is_empty()) {
+        if end.nodes().any(|node| !node.quarantined_configs.is_empty()) {
             return Ok(());
         }
         // A removed member's forced quorums may be recorded only on that member.
         let is_here = |bootstrap_node| end.nodes().any(|node| node.id == bootstrap_node);
         for node in end.nodes() {
             let known: BTreeSet<_> = recorded_generations(&node.control).collect();
-            let mut unknown = self.seen.difference(&known);
+            let mut unknown = self.applied_generations.difference(&known);
             if let Some(cluster_generation) =
                 unknown.find(|cluster_generation| is_here(cluster_generation.bootstrap_node))
             {
@@ -59,7 +59,7 @@ impl Invariant for ForcedQuorumsRecorded {
                 state: AppliedState::Control(state),
                 ..
             } => {
-                self.seen.extend(recorded_generations(state));
+                self.applied_generations.extend(recorded_generations(state));
                 Ok(())
             }
             Observation::Ended(end) => self.check_final_state(end),

@@ -12,34 +12,44 @@ use super::{Invariant, Observation};
 use crate::clock::Millis;
 use crate::workload::{RequestId, RequestOutcome};
 
-/// A commit whose outcome is known, with its request and reply times.
+/// A configuration commit whose outcome is known, with its request and reply times.
 #[derive(Clone, Copy, Debug)]
-struct Operation {
+struct CompletedCommit {
     request: RequestId,
     requested_at: Millis,
     replied_at: Millis,
 }
 
-/// Checks linearizability. Holds each commit under the revision that it created or conflicted with.
+/// Checks that configuration commits are linearizable. Holds each commit under the revision that it created or
+/// conflicted with.
 #[derive(Debug, Default)]
 pub(super) struct Linearizable {
-    created: BTreeMap<u64, Operation>,
-    conflicted: BTreeMap<u64, Vec<Operation>>,
+    by_created_revision: BTreeMap<u64, CompletedCommit>,
+    by_conflict_revision: BTreeMap<u64, Vec<CompletedCommit>>,
 }
 
 impl Linearizable {
-    /// Assigns each operation a linearization point, or fails if there is none.
+    /// Assigns each commit a linearization point in revision order, or fails if none exists.
     fn check_order(&self) -> Result<(), String> {
-        let last = self.created.keys().chain(self.conflicted.keys()).max();
+        let last = self
+            .by_created_revision
+            .keys()
+            .chain(self.by_conflict_revision.keys())
+            .max();
         let mut now = Millis(0);
         for revision in 0..=last.copied().unwrap_or_default() {
             // A revision that no client was informed of may have been created at any time.
-            now = match self.created.get(&revision) {
+            now = match self.by_created_revision.get(&revision) {
                 Some(operation) => linearization_point(now, *operation)?,
                 None => now,
             };
             let mut latest = now;
-            for operation in self.conflicted.get(&revision).into_iter().flatten() {
+            for operation in self
+                .by_conflict_revision
+                .get(&revision)
+                .into_iter()
+                .flatten()
+            {
                 latest = latest.max(linearization_point(now, *operation)?);
             }
             now = latest;
@@ -48,7 +58,7 @@ impl Linearizable {
     }
 }
 
-fn linearization_point(earliest: Millis, operation: Operation) -> Result<Millis, String> {
+fn linearization_point(earliest: Millis, operation: CompletedCommit) -> Result<Millis, String> {
     let moment = earliest.max(operation.requested_at);
     if moment <= operation.replied_at {
         return Ok(moment);
@@ -65,12 +75,12 @@ impl Invariant for Linearizable {
     }
 
     fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
-        let (request, told, at) = match observation {
+        let (request, reported, at) = match observation {
             Observation::Replied {
                 request,
-                outcome: told,
+                outcome: reported,
                 at,
-            } => (request, told, at),
+            } => (request, reported, at),
             Observation::Ended(_) => return self.check_order(),
             Observation::Applied { .. }
             | Observation::Requested(_)
@@ -78,12 +88,12 @@ impl Invariant for Linearizable {
             | Observation::DiskRestored(_)
             | Observation::Stopped { .. } => return Ok(()),
         };
-        let (ControlCommand::SetConfig { base, .. }, RequestOutcome::Outcome(outcome)) =
-            (&request.command, told)
+        let (ControlCommand::SetConfig { base, .. }, RequestOutcome::Committed(outcome)) =
+            (&request.command, reported)
         else {
             return Ok(());
         };
-        let operation = Operation {
+        let operation = CompletedCommit {
             request: request.id,
             requested_at: request.at,
             replied_at: *at,
@@ -95,7 +105,7 @@ impl Invariant for Linearizable {
                     request.id
                 ));
             }
-            if let Some(other) = self.created.insert(revision.0, operation) {
+            if let Some(other) = self.by_created_revision.insert(revision.0, operation) {
                 let (one, other) = (other.request, request.id);
                 return Err(format!("requests {one} and {other} both made {revision}"));
             }
@@ -107,7 +117,7 @@ impl Invariant for Linearizable {
                     request.id
                 ));
             }
-            self.conflicted
+            self.by_conflict_revision
                 .entry(current.0)
                 .or_default()
                 .push(operation);

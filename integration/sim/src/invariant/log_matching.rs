@@ -13,7 +13,7 @@ use super::{AppliedState, Invariant, Observation};
 struct ObservedEntry {
     term: u64,
     /// A hash of the applied entry. `None` for a snapshot, and for a command on the witness, which has no payload.
-    content: Option<u64>,
+    content_hash: Option<u64>,
     /// The checksum of a node's state after the entry.
     checksum: Option<Checksum>,
 }
@@ -21,12 +21,12 @@ struct ObservedEntry {
 /// Checks that all members apply the same entry and reach the same state at each log position.
 #[derive(Debug, Default)]
 pub(super) struct LogMatching {
-    known: BTreeMap<(GroupName, u64, u64), ObservedEntry>,
+    entries: BTreeMap<(GroupName, u64, u64), ObservedEntry>,
 }
 
 fn content_hash(content: &AppliedContent, kind: MemberKind) -> Option<u64> {
     match (content, kind) {
-        (AppliedContent::Consensus, MemberKind::Node | MemberKind::Witness) => Some(0),
+        (AppliedContent::RaftInternal, MemberKind::Node | MemberKind::Witness) => Some(0),
         (AppliedContent::Command(bytes), MemberKind::Node) => {
             let fold =
                 |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
@@ -38,23 +38,30 @@ fn content_hash(content: &AppliedContent, kind: MemberKind) -> Option<u64> {
 }
 
 impl LogMatching {
-    fn compare(&mut self, position: LogLocation, new: ObservedEntry) -> Result<(), String> {
+    fn record_or_compare(
+        &mut self,
+        position: LogLocation,
+        new: ObservedEntry,
+    ) -> Result<(), String> {
         let key = (position.group, position.generation, position.index);
-        let Some(known) = self.known.get_mut(&key) else {
-            self.known.insert(key, new);
+        let Some(known) = self.entries.get_mut(&key) else {
+            self.entries.insert(key, new);
             return Ok(());
         };
         let differ = |what: &str| Err(format!("{what} differs at {position:?}"));
         if known.term != new.term {
             return differ("the term");
         }
-        if known.content.is_some() && new.content.is_some() && known.content != new.content {
+        if known.content_hash.is_some()
+            && new.content_hash.is_some()
+            && known.content_hash != new.content_hash
+        {
             return differ("the entry");
         }
         if known.checksum.is_some() && new.checksum.is_some() && known.checksum != new.checksum {
             return differ("the state");
         }
-        known.content = known.content.or(new.content);
+        known.content_hash = known.content_hash.or(new.content_hash);
         known.checksum = known.checksum.or(new.checksum);
         Ok(())
     }
@@ -83,10 +90,10 @@ impl Invariant for LogMatching {
                 };
                 let new = ObservedEntry {
                     term: position.term,
-                    content: content_hash(content, *kind),
+                    content_hash: content_hash(content, *kind),
                     checksum,
                 };
-                self.compare(*position, new)
+                self.record_or_compare(*position, new)
             }
             Observation::Requested(_)
             | Observation::Replied { .. }

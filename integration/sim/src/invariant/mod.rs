@@ -49,7 +49,7 @@ pub enum Observation<'a> {
     Requested(&'a Request),
     /// A node received the outcome of its request.
     Replied {
-        /// The original request.
+        /// The request that was replied to.
         request: &'a Request,
         /// The outcome that the node received.
         outcome: &'a RequestOutcome,
@@ -63,13 +63,13 @@ pub enum Observation<'a> {
         /// The encoded message.
         bytes: &'a [u8],
     },
-    /// A member's disk was replaced by an older one.
+    /// A member's disk was restored from a backup.
     DiskRestored(NodeId),
     /// A Raft group stopped on a member that has power.
     Stopped {
         /// The member on which the group stopped.
         member: NodeId,
-        /// The reported reason.
+        /// The error with which the Raft group stopped.
         reason: &'a str,
     },
     /// The run ended, after all faults were repaired and the cluster had time to converge.
@@ -78,7 +78,7 @@ pub enum Observation<'a> {
 
 impl<'a> Observation<'a> {
     /// The final cluster state, if this observation is the end of the run.
-    const fn end(&self) -> Option<&'a FinalCluster> {
+    const fn final_cluster(&self) -> Option<&'a FinalCluster> {
         match self {
             Self::Ended(end) => Some(end),
             Self::Applied { .. }
@@ -96,7 +96,7 @@ impl<'a> Observation<'a> {
 pub enum AppliedState<'a> {
     /// The control group's state.
     Control(&'a ControlState),
-    /// A summary of the state group's session table, which is too large to copy each time.
+    /// A summary of the state group's session table, which is too large to copy after each applied entry.
     State(SessionSummary),
 }
 
@@ -140,14 +140,15 @@ pub struct FinalMember {
     pub cluster_generation: ClusterGenerationStatus,
     /// The member's control group state.
     pub control: ControlState,
-    /// Quarantined configurations from superseded cluster generations that the member has not yet handed over.
-    pub quarantined: Vec<ConfigRecord>,
-    /// The member's state group state, with its sessions.
+    /// Quarantined configurations from superseded cluster generations that the member has not yet proposed as
+    /// candidates.
+    pub quarantined_configs: Vec<ConfigRecord>,
+    /// The member's replica of the state group's data, including the sessions.
     pub state: ClusterState,
     /// The leaders of the control group and the state group, as seen by this member.
     pub leaders: [Option<NodeId>; 2],
     /// Whether the member's disk contains any configuration text.
-    pub disk_has_secret: bool,
+    pub disk_has_config_text: bool,
 }
 
 impl FinalCluster {
@@ -167,7 +168,7 @@ pub trait Invariant: std::fmt::Debug {
 }
 
 /// The invariants that apply to runs of `topology`.
-pub fn all(topology: Topology) -> Vec<Box<dyn Invariant>> {
+pub fn all_invariants(topology: Topology) -> Vec<Box<dyn Invariant>> {
     let mut all: Vec<Box<dyn Invariant>> = vec![
         Box::<no_witness_payload::NoWitnessPayload>::default(),
         Box::<convergence::Convergence>::default(),
@@ -177,11 +178,11 @@ pub fn all(topology: Topology) -> Vec<Box<dyn Invariant>> {
         Box::<log_matching::LogMatching>::default(),
         Box::<no_lost_commit::NoLostCommit>::default(),
         Box::<no_lost_session::NoLostSession>::default(),
-        Box::<no_port_twice::NoPortTwice>::default(),
+        Box::<no_port_twice::UniquePortBlockOwner>::default(),
         Box::<no_session_rollback::NoSessionRollback>::default(),
         Box::<one_state_generation::OneStateGeneration>::default(),
         Box::<one_cluster_generation::OneClusterGeneration>::default(),
-        Box::<one_owner::OneOwner>::default(),
+        Box::<one_owner::OneOwnerPerEpoch>::default(),
     ];
     // Nodes that both force a quorum create two histories; the superseded one's commits become candidates.
     if !topology.can_force_quorum() {

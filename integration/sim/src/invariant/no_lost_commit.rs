@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use raft::MemberKind;
-use raft_state::{ClusterGeneration, ControlCommand, ControlOutcome, ControlState, History};
+use raft_state::{ClusterGeneration, ConfigHistory, ControlCommand, ControlOutcome, ControlState};
 use types::Revision;
 
 use super::{AppliedState, FinalCluster, FinalMember, Invariant, Observation};
@@ -19,9 +19,9 @@ type RevisionChain = BTreeMap<Revision, String>;
 /// Checks that every acknowledged commit survives, by tracking the revisions observed in each cluster generation.
 #[derive(Debug, Default)]
 pub(super) struct NoLostCommit {
-    /// The revision chains, keyed by the wire form of the cluster generation.
+    /// The configuration text of each revision, per cluster generation in its wire encoding.
     chains: BTreeMap<u64, RevisionChain>,
-    acknowledged: BTreeMap<String, (Revision, RequestId)>,
+    acknowledged_commits: BTreeMap<String, (Revision, RequestId)>,
 }
 
 fn record_revision(
@@ -39,15 +39,15 @@ fn record_revision(
 }
 
 impl NoLostCommit {
-    fn applied(&mut self, generation: u64, state: &ControlState) -> Result<(), String> {
+    fn record_applied(&mut self, generation: u64, state: &ControlState) -> Result<(), String> {
         let Some(config) = state.config() else {
             return Ok(());
         };
         if !self.chains.contains_key(&generation) {
-            let mut chain = self.inherited(state);
+            let mut chain = self.inherited_revisions(state);
             if self.chains.is_empty() {
                 // Include the commits that were acknowledged before any apply was observed.
-                for (text, (revision, _)) in &self.acknowledged {
+                for (text, (revision, _)) in &self.acknowledged_commits {
                     record_revision(&mut chain, *revision, text)?;
                 }
             }
@@ -59,7 +59,7 @@ impl NoLostCommit {
 
     /// The revisions that a new cluster generation starts with: the history in its first state, preceded by the evicted
     /// revisions of its parent generation.
-    fn inherited(&self, state: &ControlState) -> RevisionChain {
+    fn inherited_revisions(&self, state: &ControlState) -> RevisionChain {
         let mut chain = RevisionChain::new();
         if let Some(oldest) = state.history().iter().next() {
             let is_parent = |chain: &&RevisionChain| {
@@ -77,13 +77,13 @@ impl NoLostCommit {
         chain
     }
 
-    fn acknowledged(
+    fn record_acknowledged(
         &mut self,
         text: &str,
         revision: Revision,
         request: RequestId,
     ) -> Result<(), String> {
-        self.acknowledged
+        self.acknowledged_commits
             .insert(text.to_owned(), (revision, request));
         // If only one cluster generation was observed, the reply refers to that one.
         let mut chains = self.chains.values_mut();
@@ -93,7 +93,7 @@ impl NoLostCommit {
         }
     }
 
-    fn chain(&self, node: &FinalMember) -> Option<&RevisionChain> {
+    fn revision_chain_of(&self, node: &FinalMember) -> Option<&RevisionChain> {
         let generation = node
             .cluster_generation
             .cluster_generation
@@ -101,13 +101,14 @@ impl NoLostCommit {
         self.chains.get(&generation)
     }
 
-    /// Whether `text` is in the history of `node`, was evicted from that history, or is a candidate.
-    fn is_kept(&self, node: &FinalMember, text: &str) -> bool {
+    /// Whether the configuration `text` is in the history of `node`, was evicted from that history, or is a named
+    /// candidate.
+    fn is_commit_retained(&self, node: &FinalMember, text: &str) -> bool {
         let mut history = node.control.history().iter();
         let oldest = history.next();
         let in_history = oldest.is_some_and(|oldest| {
             oldest.text == text || {
-                let forgotten = self.chain(node).into_iter();
+                let forgotten = self.revision_chain_of(node).into_iter();
                 let mut forgotten = forgotten.flat_map(|chain| chain.range(..oldest.revision));
                 forgotten.any(|(_, known)| known == text)
             }
@@ -122,7 +123,7 @@ impl NoLostCommit {
         let history = node.control.history();
         for record in history.iter() {
             let ran = self
-                .chain(node)
+                .revision_chain_of(node)
                 .and_then(|chain| chain.get(&record.revision));
             if ran.is_some_and(|ran| *ran != record.text) {
                 let (revision, text) = (record.revision, &record.text);
@@ -134,7 +135,7 @@ impl NoLostCommit {
         }
         let kept = history.iter().len();
         let made = usize::try_from(node.control.revision().0).unwrap_or(usize::MAX);
-        let expected = made.min(History::MAX_RECORDS);
+        let expected = made.min(ConfigHistory::MAX_RECORDS);
         if self.chains.len() > 1 || kept == expected {
             return Ok(());
         }
@@ -145,9 +146,9 @@ impl NoLostCommit {
     }
 }
 
-/// Whether a node that stepped down still holds `text` in quarantine.
+/// Whether any node still holds the configuration `text` in quarantine at the end of the run.
 fn is_quarantined(end: &FinalCluster, text: &str) -> bool {
-    let mut aside = end.nodes().flat_map(|node| &node.quarantined);
+    let mut aside = end.nodes().flat_map(|node| &node.quarantined_configs);
     aside.any(|record| record.text == text)
 }
 
@@ -163,22 +164,22 @@ impl Invariant for NoLostCommit {
                 state: AppliedState::Control(state),
                 position,
                 ..
-            } => self.applied(position.generation, state),
+            } => self.record_applied(position.generation, state),
             Observation::Replied {
                 request,
-                outcome: RequestOutcome::Outcome(ControlOutcome::ConfigSet { revision }),
+                outcome: RequestOutcome::Committed(ControlOutcome::ConfigSet { revision }),
                 ..
             } => {
                 let ControlCommand::SetConfig { text, .. } = &request.command else {
                     return Err(format!("request {} was not a commit", request.id));
                 };
-                self.acknowledged(text, *revision, request.id)
+                self.record_acknowledged(text, *revision, request.id)
             }
             Observation::Ended(end) => {
                 for node in end.nodes() {
                     self.check_history(node)?;
-                    for (text, (revision, request)) in &self.acknowledged {
-                        if !self.is_kept(node, text) && !is_quarantined(end, text) {
+                    for (text, (revision, request)) in &self.acknowledged_commits {
+                        if !self.is_commit_retained(node, text) && !is_quarantined(end, text) {
                             return Err(format!(
                                 "request {request} was acknowledged as revision {revision}; \
                                  node {} has it neither in its history nor as a candidate, \

@@ -13,7 +13,7 @@ impl Invariant for NoLostSession {
     }
 
     fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
-        let Some(end) = observation.end() else {
+        let Some(end) = observation.final_cluster() else {
             return Ok(());
         };
         for node in end.nodes() {

@@ -7,27 +7,27 @@ use std::net::IpAddr;
 
 use raft::MemberKind;
 use raft::test_support::{AppliedContent, LogLocation};
-use raft_state::{ControlCommand, ControlOutcome, Members, PortBlocks, Versioned};
+use raft_state::{ClusterMembers, ControlCommand, ControlOutcome, PortBlocks, Versioned};
 use types::NodeId;
 
 use super::{AppliedState, FinalMember, Invariant, Observation};
 use crate::workload::RequestOutcome;
 
 /// The owner of each port block, and the latest log index at which that owner was observed.
-type Owners = BTreeMap<(IpAddr, u16), (NodeId, u64)>;
+type PortBlockOwners = BTreeMap<(IpAddr, u16), (NodeId, u64)>;
 
 /// Checks that each NAT port block has one owner, by tracking applied grants and the replies to claims.
 #[derive(Debug, Default)]
-pub(super) struct NoPortTwice {
-    /// The block owners, keyed by the wire form of the cluster generation.
-    owners: BTreeMap<u64, Owners>,
-    /// Removed nodes, whose blocks are released.
-    removed: BTreeSet<NodeId>,
-    before: BTreeMap<NodeId, (LogLocation, PortBlocks)>,
+pub(super) struct UniquePortBlockOwner {
+    /// The owners of the NAT port blocks, per cluster generation in its wire encoding.
+    owners: BTreeMap<u64, PortBlockOwners>,
+    /// Nodes that were removed from the cluster, and whose NAT port blocks are therefore released.
+    removed_nodes: BTreeSet<NodeId>,
+    last_applied: BTreeMap<NodeId, (LogLocation, PortBlocks)>,
     granted_to: BTreeMap<(IpAddr, u16), NodeId>,
 }
 
-impl NoPortTwice {
+impl UniquePortBlockOwner {
     /// Records that `node` owns the block `key` at a log position. Fails if the block's previous owner has not been
     /// removed from `members`.
     fn record_owner(
@@ -35,7 +35,7 @@ impl NoPortTwice {
         position: LogLocation,
         key: (IpAddr, u16),
         node: NodeId,
-        members: &Members,
+        members: &ClusterMembers,
     ) -> Result<(), String> {
         let owners = self.owners.entry(position.generation).or_default();
         let (owner, seen_at) = owners.entry(key).or_insert((node, position.index));
@@ -53,30 +53,31 @@ impl NoPortTwice {
         ))
     }
 
-    /// Records a reply that grants `blocks` to `node`. The grant must be consistent with at least one cluster
-    /// generation; with only one, it is permanent.
+    /// Records a reply that grants the NAT port `blocks` to `node`. Fails if the grant conflicts with the owners in
+    /// every cluster generation or, with only one generation, with an earlier grant.
     fn record_grant(
         &mut self,
         node: NodeId,
         address: IpAddr,
         blocks: &[u16],
     ) -> Result<(), String> {
-        if self.removed.contains(&node) {
+        if self.removed_nodes.contains(&node) {
             return Ok(());
         }
         for block in blocks {
             let before = self.granted_to.insert((address, *block), node);
-            let other = before.filter(|before| *before != node && !self.removed.contains(before));
+            let other =
+                before.filter(|before| *before != node && !self.removed_nodes.contains(before));
             if let Some(other) = other.filter(|_| self.owners.len() <= 1) {
                 return Err(format!(
                     "nodes {other} and {node} were both granted block {block} of {address}"
                 ));
             }
         }
-        let fits = |owners: &Owners| {
+        let fits = |owners: &PortBlockOwners| {
             let owner = |block: &u16| owners.get(&(address, *block));
             let mut owners = blocks.iter().filter_map(owner);
-            owners.all(|(owner, _)| *owner == node || self.removed.contains(owner))
+            owners.all(|(owner, _)| *owner == node || self.removed_nodes.contains(owner))
         };
         if self.owners.is_empty() || self.owners.values().any(fits) {
             return Ok(());
@@ -87,13 +88,13 @@ impl NoPortTwice {
         ))
     }
 
-    /// Checks that the final state of `node` contains every acknowledged grant.
+    /// Checks that the final state of `node` contains every NAT port block that a reply granted.
     fn check_final_state(&self, node: &FinalMember) -> Result<(), String> {
         let owners = node.control.port_blocks();
         let owner = |(address, block): &(IpAddr, u16)| owners.get(address)?.get(block).copied();
         let mut reported = self.granted_to.iter();
         let lost = reported.find(|(block, reported)| {
-            owner(block) != Some(**reported) && !self.removed.contains(*reported)
+            owner(block) != Some(**reported) && !self.removed_nodes.contains(*reported)
         });
         match lost.filter(|_| self.owners.len() <= 1) {
             Some(((address, block), reported)) => Err(format!(
@@ -105,8 +106,8 @@ impl NoPortTwice {
         }
     }
 
-    /// Checks that a claim in `content` added no more blocks than allowed, comparing `after` with the previous state of
-    /// `member`.
+    /// Checks that a port block claim in `content` added no more blocks than it requested, comparing `after` with the
+    /// previous state of `member`.
     fn check_claim(
         &self,
         member: NodeId,
@@ -120,13 +121,13 @@ impl NoPortTwice {
         let Ok(ControlCommand::ClaimPortBlocks {
             node,
             address,
-            held,
+            known_block_count,
             count,
         }) = ControlCommand::decode(bytes)
         else {
             return Ok(());
         };
-        let Some((_, before)) = self.before.get(&member).filter(|(known, _)| {
+        let Some((_, before)) = self.last_applied.get(&member).filter(|(known, _)| {
             (known.generation, known.index + 1) == (position.generation, position.index)
         }) else {
             return Ok(());
@@ -137,21 +138,21 @@ impl NoPortTwice {
             owners.filter(|owner| **owner == node).count()
         };
         let (had, has) = (count_of(before), count_of(after));
-        let fair = if had == usize::from(held) {
+        let fair = if had == usize::from(known_block_count) {
             had + usize::from(count)
         } else {
             had
         };
         if has > fair {
             return Err(format!(
-                "a claim of node {node} that knew of {held} blocks made {has} of {had}"
+                "a claim of node {node} that knew of {known_block_count} blocks made {has} of {had}"
             ));
         }
         Ok(())
     }
 }
 
-impl Invariant for NoPortTwice {
+impl Invariant for UniquePortBlockOwner {
     fn name(&self) -> &'static str {
         "no_port_twice"
     }
@@ -169,11 +170,11 @@ impl Invariant for NoPortTwice {
                 let after = state.port_blocks();
                 let members = state.members();
                 // Include nodes without any reply yet: a stalled node may receive its first reply after its removal.
-                let known = self.granted_to.values().chain(self.before.keys());
+                let known = self.granted_to.values().chain(self.last_applied.keys());
                 let removed = known.filter(|node| members.removal(**node).is_some());
-                self.removed.extend(removed);
+                self.removed_nodes.extend(removed);
                 self.check_claim(*member, *position, content, after)?;
-                if let Some((known, before)) = self.before.get_mut(member)
+                if let Some((known, before)) = self.last_applied.get_mut(member)
                     && known.generation == position.generation
                     && before == after
                 {
@@ -185,12 +186,13 @@ impl Invariant for NoPortTwice {
                         self.record_owner(*position, (*address, *block), *node, members)?;
                     }
                 }
-                self.before.insert(*member, (*position, after.clone()));
+                self.last_applied
+                    .insert(*member, (*position, after.clone()));
                 Ok(())
             }
             Observation::Replied {
                 request,
-                outcome: RequestOutcome::Outcome(ControlOutcome::PortBlocks { address, blocks }),
+                outcome: RequestOutcome::Committed(ControlOutcome::PortBlocks { address, blocks }),
                 ..
             } => self.record_grant(request.node, *address, blocks),
             Observation::Applied { .. }

@@ -20,7 +20,12 @@ type NewestChanges = BTreeMap<SessionId, SessionChange>;
 pub(super) struct NoSessionRollback(BTreeMap<NodeId, (u32, NewestChanges)>);
 
 impl NoSessionRollback {
-    fn applied(&mut self, node: NodeId, incarnation: u32, bytes: &[u8]) -> Result<(), String> {
+    fn record_applied(
+        &mut self,
+        node: NodeId,
+        incarnation: u32,
+        bytes: &[u8],
+    ) -> Result<(), String> {
         let command = StateCommand::decode(bytes).map_err(|error| error.to_string())?;
         let StateCommand::Batch(batch) = command else {
             return Ok(());
@@ -84,7 +89,7 @@ impl Invariant for NoSessionRollback {
                 content: AppliedContent::Command(bytes),
                 state: AppliedState::State(_),
                 ..
-            } => self.applied(*member, *incarnation, bytes),
+            } => self.record_applied(*member, *incarnation, bytes),
             Observation::Ended(end) => end
                 .nodes()
                 .try_for_each(|node| self.check_final_state(node)),

@@ -3,8 +3,8 @@
 use raft::MemberKind;
 
 use super::{AppliedState, Invariant, Observation};
-use crate::disk::contains;
-use crate::workload::SECRET;
+use crate::disk::contains_bytes;
+use crate::workload::PAYLOAD_MARKER;
 
 /// Checks that no payload is sent to the witness, applied by it or stored on its disk.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ impl Invariant for NoWitnessPayload {
             Observation::MessageSent {
                 to: MemberKind::Witness,
                 bytes,
-            } if contains(bytes, SECRET.as_bytes()) => {
+            } if contains_bytes(bytes, PAYLOAD_MARKER.as_bytes()) => {
                 Err("content was sent to the witness".to_owned())
             }
             Observation::Applied {
@@ -30,7 +30,7 @@ impl Invariant for NoWitnessPayload {
                 ..
             } => {
                 let holds = match state {
-                    AppliedState::Control(state) => **state != state.stripped(),
+                    AppliedState::Control(state) => **state != state.redacted_for_witness(),
                     AppliedState::State(sessions) => sessions.count > 0,
                 };
                 if holds {
@@ -41,7 +41,7 @@ impl Invariant for NoWitnessPayload {
             }
             Observation::Ended(end) => {
                 let has_payload = |member: &&super::FinalMember| {
-                    member.kind == MemberKind::Witness && member.disk_has_secret
+                    member.kind == MemberKind::Witness && member.disk_has_config_text
                 };
                 match end.members.iter().find(has_payload) {
                     Some(_) => Err("the disk of the witness holds content".to_owned()),

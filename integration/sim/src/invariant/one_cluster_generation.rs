@@ -14,8 +14,8 @@ use super::{Invariant, Observation};
 /// generation.
 #[derive(Debug, Default)]
 pub(super) struct OneClusterGeneration {
-    last: BTreeMap<NodeId, ClusterGeneration>,
-    highest: BTreeMap<NodeId, u64>,
+    latest_by_member: BTreeMap<NodeId, ClusterGeneration>,
+    highest_by_member: BTreeMap<NodeId, u64>,
 }
 
 impl Invariant for OneClusterGeneration {
@@ -35,9 +35,9 @@ impl Invariant for OneClusterGeneration {
                         position.generation
                     ));
                 };
-                let highest = self.highest.entry(*member).or_default();
+                let highest = self.highest_by_member.entry(*member).or_default();
                 *highest = cluster_generation.generation.max(*highest);
-                let last = self.last.insert(*member, cluster_generation);
+                let last = self.latest_by_member.insert(*member, cluster_generation);
                 match last.filter(|last| last.generation > cluster_generation.generation) {
                     Some(last) => Err(format!(
                         "member {member} went from {last} back to {cluster_generation}"
@@ -46,7 +46,7 @@ impl Invariant for OneClusterGeneration {
                 }
             }
             Observation::DiskRestored(member) => {
-                self.last.remove(member);
+                self.latest_by_member.remove(member);
                 Ok(())
             }
             Observation::Ended(end) => {
@@ -61,7 +61,7 @@ impl Invariant for OneClusterGeneration {
                     return Err("members take part in different cluster generations".to_owned());
                 }
                 let were = end.members.iter();
-                let were = were.filter_map(|member| self.highest.get(&member.id));
+                let were = were.filter_map(|member| self.highest_by_member.get(&member.id));
                 match were.max() {
                     Some(highest) if *highest > first.generation => Err(format!(
                         "cluster generation {first} is left, and there was a generation {highest}"

@@ -14,29 +14,29 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft::MemberKind;
 use raft::test_support::{AppliedContent, LogLocation};
-use raft_state::{ControlCommand, ControlOutcome, ControlState, Role, Versioned};
+use raft_state::{ActiveRole, ControlCommand, ControlOutcome, ControlState, Versioned};
 use types::{Epoch, Name, NodeId};
 
 use super::{AppliedState, FinalCluster, Invariant, Observation};
 use crate::workload::{Request, RequestOutcome};
 
 /// The active node and epoch of each redundancy group.
-type Roles = BTreeMap<Name, Role>;
+type Roles = BTreeMap<Name, ActiveRole>;
 
 /// Checks that each epoch has one owner and that epochs only increase. Holds all committed owners and each member's
 /// latest roles.
 #[derive(Debug, Default)]
-pub(super) struct OneOwner {
+pub(super) struct OneOwnerPerEpoch {
     owners: BTreeMap<(Name, Epoch), NodeId>,
     /// The highest epoch of each redundancy group that appeared in a reply.
-    highest_replied: BTreeMap<Name, Epoch>,
+    highest_replied_epoch: BTreeMap<Name, Epoch>,
     cluster_generations: BTreeSet<u64>,
-    before: BTreeMap<NodeId, (LogLocation, Roles)>,
+    last_applied: BTreeMap<NodeId, (LogLocation, Roles)>,
 }
 
-impl OneOwner {
-    fn record_owner(&mut self, group: &Name, role: Role) -> Result<(), String> {
-        let Role { node, epoch } = role;
+impl OneOwnerPerEpoch {
+    fn record_owner(&mut self, group: &Name, role: ActiveRole) -> Result<(), String> {
+        let ActiveRole { node, epoch } = role;
         let owner = *self.owners.entry((group.clone(), epoch)).or_insert(node);
         if owner == node && epoch.owner() == Some(node) {
             return Ok(());
@@ -46,8 +46,8 @@ impl OneOwner {
         ))
     }
 
-    /// Checks the roles of `member` after it applied `content`.
-    fn applied(
+    /// Checks the redundancy group owners and epochs in the state of `member` after it applied `content`.
+    fn check_applied(
         &mut self,
         member: NodeId,
         position: LogLocation,
@@ -56,7 +56,7 @@ impl OneOwner {
     ) -> Result<(), String> {
         let after = state.roles();
         self.cluster_generations.insert(position.generation);
-        if let Some((known, before)) = self.before.get(&member)
+        if let Some((known, before)) = self.last_applied.get(&member)
             && known.generation == position.generation
             && known.index < position.index
         {
@@ -70,12 +70,12 @@ impl OneOwner {
         for (group, role) in after {
             self.record_owner(group, *role)?;
         }
-        self.before.insert(member, (position, after.clone()));
+        self.last_applied.insert(member, (position, after.clone()));
         Ok(())
     }
 
-    /// Checks the reply to a role claim. Its apply may never be observed, because the member that committed it may
-    /// crash while the reply is in flight.
+    /// Checks the reply to a `TakeRole` request and records the owner that it names. The entry may never be observed as
+    /// applied, because the committing member may crash.
     fn check_reply(&mut self, request: &Request, outcome: &ControlOutcome) -> Result<(), String> {
         let ControlCommand::TakeRole { group, node, epoch } = &request.command else {
             return Ok(());
@@ -86,7 +86,7 @@ impl OneOwner {
         {
             *current
         } else if *outcome == ControlOutcome::RoleTaken {
-            Role { node, epoch }
+            ActiveRole { node, epoch }
         } else {
             return Err(format!(
                 "node {node} claimed {group} under epoch {epoch} and was told '{outcome}'"
@@ -94,7 +94,7 @@ impl OneOwner {
         };
         self.record_owner(group, role)?;
         let highest = self
-            .highest_replied
+            .highest_replied_epoch
             .entry(group.clone())
             .or_insert(role.epoch);
         *highest = (*highest).max(role.epoch);
@@ -106,7 +106,7 @@ impl OneOwner {
         if self.cluster_generations.len() > 1 {
             return Ok(());
         }
-        for (group, replied) in &self.highest_replied {
+        for (group, replied) in &self.highest_replied_epoch {
             let nodes = end.members.iter();
             for node in nodes.filter(|member| member.kind == MemberKind::Node) {
                 let has = node.control.roles().get(group).map(|role| role.epoch);
@@ -122,7 +122,7 @@ impl OneOwner {
     }
 }
 
-/// Checks that no group loses its role, and that every change of role raises the epoch.
+/// Checks that no redundancy group loses its recorded owner, and that every change of owner raises the epoch.
 fn check_epochs_increase(before: &Roles, after: &Roles) -> Result<(), String> {
     for (group, had) in before {
         let has = after.get(group);
@@ -133,7 +133,8 @@ fn check_epochs_increase(before: &Roles, after: &Roles) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that a single entry changed the roles exactly as a valid claim would, and otherwise not at all.
+/// Checks that a log entry changed the redundancy groups' owners only if it is a `TakeRole` with a higher epoch, and
+/// then exactly as requested.
 fn check_role_transition(
     before: &Roles,
     content: &AppliedContent,
@@ -141,14 +142,14 @@ fn check_role_transition(
 ) -> Result<(), String> {
     let bytes = match content {
         AppliedContent::Command(bytes) => bytes,
-        AppliedContent::Consensus => &Vec::new(),
+        AppliedContent::RaftInternal => &Vec::new(),
         AppliedContent::Snapshot => return Ok(()),
     };
     let mut expected = before.clone();
     if let Ok(ControlCommand::TakeRole { group, node, epoch }) = ControlCommand::decode(bytes)
         && before.get(&group).is_none_or(|had| had.epoch < epoch)
     {
-        expected.insert(group, Role { node, epoch });
+        expected.insert(group, ActiveRole { node, epoch });
     }
     if *after == expected {
         return Ok(());
@@ -156,7 +157,7 @@ fn check_role_transition(
     Err(format!("roles are {after:?} instead of {expected:?}"))
 }
 
-impl Invariant for OneOwner {
+impl Invariant for OneOwnerPerEpoch {
     fn name(&self) -> &'static str {
         "one_owner"
     }
@@ -170,10 +171,10 @@ impl Invariant for OneOwner {
                 content,
                 state: AppliedState::Control(state),
                 ..
-            } => self.applied(*member, *position, content, state),
+            } => self.check_applied(*member, *position, content, state),
             Observation::Replied {
                 request,
-                outcome: RequestOutcome::Outcome(outcome),
+                outcome: RequestOutcome::Committed(outcome),
                 ..
             } => self.check_reply(request, outcome),
             Observation::Applied { .. }

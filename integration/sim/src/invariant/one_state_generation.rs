@@ -12,7 +12,7 @@ use super::{AppliedState, Invariant, Observation};
 #[derive(Debug, Default)]
 pub(super) struct OneStateGeneration {
     /// The committed state generations, keyed by cluster generation and state generation number.
-    decided: BTreeMap<(u64, u64), StateGeneration>,
+    committed: BTreeMap<(u64, u64), StateGeneration>,
     /// The wire forms of all committed state generations.
     committed_wire_values: BTreeSet<u64>,
 }
@@ -35,7 +35,7 @@ impl Invariant for OneStateGeneration {
                 self.committed_wire_values
                     .insert(cluster_generation.to_wire());
                 let key = (position.generation, cluster_generation.generation);
-                let known = *self.decided.entry(key).or_insert(cluster_generation);
+                let known = *self.committed.entry(key).or_insert(cluster_generation);
                 if known == cluster_generation {
                     return Ok(());
                 }

@@ -11,8 +11,8 @@ use crate::workload::{RequestId, RequestOutcome};
 /// Checks that no rejected commit is ever applied. Holds the applied and the rejected configuration texts.
 #[derive(Debug, Default)]
 pub(super) struct RejectionsAreFinal {
-    applied: BTreeSet<String>,
-    denied: BTreeMap<String, RequestId>,
+    applied_texts: BTreeSet<String>,
+    rejected_texts: BTreeMap<String, RequestId>,
 }
 
 impl Invariant for RejectionsAreFinal {
@@ -35,11 +35,11 @@ impl Invariant for RejectionsAreFinal {
                 let Some(config) = state.config() else {
                     return Ok(());
                 };
-                if let Some(request) = self.denied.get(&config.text) {
+                if let Some(request) = self.rejected_texts.get(&config.text) {
                     return violation(request, &config.text);
                 }
-                if !self.applied.contains(&config.text) {
-                    self.applied.insert(config.text.clone());
+                if !self.applied_texts.contains(&config.text) {
+                    self.applied_texts.insert(config.text.clone());
                 }
                 Ok(())
             }
@@ -47,16 +47,16 @@ impl Invariant for RejectionsAreFinal {
                 request,
                 outcome:
                     RequestOutcome::NotProposed
-                    | RequestOutcome::Outcome(ControlOutcome::ConfigStale { .. }),
+                    | RequestOutcome::Committed(ControlOutcome::ConfigStale { .. }),
                 ..
             } => {
                 let ControlCommand::SetConfig { text, .. } = &request.command else {
                     return Ok(());
                 };
-                if self.applied.contains(text) {
+                if self.applied_texts.contains(text) {
                     return violation(&request.id, text);
                 }
-                self.denied.insert(text.clone(), request.id);
+                self.rejected_texts.insert(text.clone(), request.id);
                 Ok(())
             }
             Observation::Applied { .. }

@@ -21,10 +21,10 @@ use futures::channel::mpsc;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{Reply, Request};
-use raft::test_support::{Replies, RpcFailure, Server, describe_progress};
+use raft::test_support::{ReplyStream, RpcFailure, Server, describe_append_reply};
 use tokio::time::{Sleep, sleep};
 
-use super::message::{Body, Envelope, read, summary};
+use super::message::{Envelope, MessageBody, decode_message, describe_request};
 use super::transport::{IDLE_TIMEOUT, Outbox};
 
 /// The capacity of a stream's queue of unread requests or replies.
@@ -35,7 +35,7 @@ const STREAM_QUEUE_CAPACITY: usize = 1_024;
 pub(crate) enum StreamFrame {
     /// The client opens the stream.
     Open,
-    /// The next encoded request.
+    /// An encoded request with its sequence number.
     Request(u64, Bytes),
     /// The client will send no more requests.
     End(u64),
@@ -48,14 +48,18 @@ impl std::fmt::Display for StreamFrame {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Open => f.write_str("open"),
-            Self::Request(number, bytes) => write!(f, "question {number} {}", summary(bytes)),
+            Self::Request(number, bytes) => {
+                write!(f, "question {number} {}", describe_request(bytes))
+            }
             Self::End(number) => write!(f, "end after {number}"),
             // Reply 0 acknowledges the open.
             Self::Reply(0, Ok(_)) => f.write_str("listens"),
             Self::Reply(number, Ok(bytes)) => {
-                let text = read(bytes.clone());
-                let text =
-                    text.map_or_else(|failure| failure.to_string(), |it| describe_progress(&it));
+                let text = decode_message(bytes.clone());
+                let text = text.map_or_else(
+                    |failure| failure.to_string(),
+                    |it| describe_append_reply(&it),
+                );
                 write!(f, "reply {number} {text}")
             }
             Self::Reply(number, Err(failure)) => write!(f, "reply {number} {failure}"),
@@ -66,26 +70,26 @@ impl std::fmt::Display for StreamFrame {
 /// Restores the sequence order of messages and drops duplicates.
 #[derive(Debug)]
 struct ReorderBuffer<T> {
-    next: u64,
-    early: BTreeMap<u64, T>,
+    next_sequence: u64,
+    out_of_order: BTreeMap<u64, T>,
 }
 
 impl<T> ReorderBuffer<T> {
     const fn new() -> Self {
         Self {
-            next: 0,
-            early: BTreeMap::new(),
+            next_sequence: 0,
+            out_of_order: BTreeMap::new(),
         }
     }
 
     /// Adds message `number`, and returns the messages that are now in sequence. Drops duplicates.
-    fn take(&mut self, number: u64, message: T) -> Vec<T> {
-        if number >= self.next {
-            self.early.entry(number).or_insert(message);
+    fn insert_and_drain(&mut self, number: u64, message: T) -> Vec<T> {
+        if number >= self.next_sequence {
+            self.out_of_order.entry(number).or_insert(message);
         }
         let mut ready = Vec::new();
-        while let Some(message) = self.early.remove(&self.next) {
-            self.next += 1;
+        while let Some(message) = self.out_of_order.remove(&self.next_sequence) {
+            self.next_sequence += 1;
             ready.push(message);
         }
         ready
@@ -95,29 +99,35 @@ impl<T> ReorderBuffer<T> {
 /// Delivers a stream's replies to the client in order.
 #[derive(Debug)]
 pub(super) struct ReplyQueue {
-    order: ReorderBuffer<ReplyResult>,
-    to: mpsc::Sender<ReplyResult>,
+    reorder_buffer: ReorderBuffer<ReplyResult>,
+    sender: mpsc::Sender<ReplyResult>,
 }
 
 type ReplyResult = Result<Bytes, RpcFailure>;
 
 impl ReplyQueue {
     pub(super) fn new() -> (Self, mpsc::Receiver<ReplyResult>) {
-        let (to, from) = mpsc::channel(STREAM_QUEUE_CAPACITY);
-        let order = ReorderBuffer::new();
-        (Self { order, to }, from)
+        let (sender, from) = mpsc::channel(STREAM_QUEUE_CAPACITY);
+        let reorder_buffer = ReorderBuffer::new();
+        (
+            Self {
+                reorder_buffer,
+                sender,
+            },
+            from,
+        )
     }
 
     /// Queues a reply for the client. Returns false if the client no longer reads the stream.
-    pub(super) fn arrived(&mut self, number: u64, reply: ReplyResult) -> bool {
+    pub(super) fn push_reply(&mut self, number: u64, reply: ReplyResult) -> bool {
         // Connection failures bypass the reorder buffer.
         let ready = match reply {
             Err(RpcFailure::NotSent(_) | RpcFailure::Broken(_)) => vec![reply],
-            reply => self.order.take(number, reply),
+            reply => self.reorder_buffer.insert_and_drain(number, reply),
         };
         ready
             .into_iter()
-            .all(|reply| self.to.try_send(reply).is_ok())
+            .all(|reply| self.sender.try_send(reply).is_ok())
     }
 }
 
@@ -126,14 +136,14 @@ pub(super) struct ClientStream {
     pub(super) outbox: Arc<Mutex<Outbox>>,
     pub(super) envelope: Envelope,
     pub(super) replies: mpsc::Receiver<ReplyResult>,
-    sent: u64,
-    unanswered: u64,
+    requests_sent: u64,
+    pending_replies: u64,
 }
 
 impl Drop for ClientStream {
     fn drop(&mut self) {
-        let end = StreamFrame::End(self.sent);
-        self.outbox.lock().forget_flow(self.envelope.call_id);
+        let end = StreamFrame::End(self.requests_sent);
+        self.outbox.lock().remove_stream(self.envelope.call_id);
         self.send(end);
     }
 }
@@ -148,14 +158,14 @@ impl ClientStream {
             outbox,
             envelope,
             replies,
-            sent: 0,
-            unanswered: 0,
+            requests_sent: 0,
+            pending_replies: 0,
         }
     }
 
     fn send(&self, part: StreamFrame) {
         let envelope = Envelope {
-            body: Body::Stream(part),
+            body: MessageBody::Stream(part),
             ..self.envelope.clone()
         };
         self.outbox.lock().messages.push(envelope);
@@ -163,40 +173,40 @@ impl ClientStream {
 
     fn send_request(&mut self, request: &Request) {
         let bytes = prost::Message::encode_to_vec(request).into();
-        self.send(StreamFrame::Request(self.sent, bytes));
-        self.sent += 1;
-        self.unanswered += 1;
+        self.send(StreamFrame::Request(self.requests_sent, bytes));
+        self.requests_sent += 1;
+        self.pending_replies += 1;
     }
 
     /// Sends `requests` as they become available, and returns the stream of replies.
-    pub(super) fn run(self, requests: BoxStream<'static, Request>) -> Replies {
+    pub(super) fn run(self, requests: BoxStream<'static, Request>) -> ReplyStream {
         let begin = Some((self, Some(requests)));
         futures::stream::unfold(begin, |open| async move {
             let (mut flow, mut requests) = open?;
             // Each reply restarts the idle timeout.
             let mut silence = idle_timer(&flow);
             loop {
-                if requests.is_none() && flow.unanswered == 0 {
+                if requests.is_none() && flow.pending_replies == 0 {
                     return None;
                 }
                 // Cancel safe: both queues keep the items that were not taken.
                 tokio::select! {
                     biased;
                     reply = flow.replies.next() => {
-                        flow.unanswered = flow.unanswered.saturating_sub(1);
+                        flow.pending_replies = flow.pending_replies.saturating_sub(1);
                         return match reply? {
-                            Ok(bytes) => Some((decoded(bytes), Some((flow, requests)))),
+                            Ok(bytes) => Some((decode_stream_reply(bytes), Some((flow, requests)))),
                             Err(failure) => Some((Err(failure), None)),
                         };
                     }
-                    request = next(&mut requests) => match request {
+                    request = next_request(&mut requests) => match request {
                         Some(request) => {
                             flow.send_request(&request);
                             silence = silence.or_else(|| idle_timer(&flow));
                         }
                         None => requests = None,
                     },
-                    () = elapsed(&mut silence) => {
+                    () = wait_for_idle_timeout(&mut silence) => {
                         let failure = RpcFailure::Broken("the connection timed out".to_owned());
                         return Some((Err(failure), None));
                     }
@@ -207,12 +217,12 @@ impl ClientStream {
     }
 }
 
-/// The timer after which the connection counts as dead, if a reply is outstanding.
+/// A timer that expires when the stream counts as dead, or `None` if no reply is outstanding.
 fn idle_timer(flow: &ClientStream) -> Option<Pin<Box<Sleep>>> {
-    (flow.unanswered > 0).then(|| Box::pin(sleep(IDLE_TIMEOUT)))
+    (flow.pending_replies > 0).then(|| Box::pin(sleep(IDLE_TIMEOUT)))
 }
 
-async fn elapsed(silence: &mut Option<Pin<Box<Sleep>>>) {
+async fn wait_for_idle_timeout(silence: &mut Option<Pin<Box<Sleep>>>) {
     match silence {
         Some(silence) => silence.await,
         None => std::future::pending().await,
@@ -220,15 +230,15 @@ async fn elapsed(silence: &mut Option<Pin<Box<Sleep>>>) {
 }
 
 /// The next request, or `None` at the end of the stream.
-async fn next(requests: &mut Option<BoxStream<'static, Request>>) -> Option<Request> {
+async fn next_request(requests: &mut Option<BoxStream<'static, Request>>) -> Option<Request> {
     match requests {
         Some(requests) => requests.next().await,
         None => std::future::pending().await,
     }
 }
 
-fn decoded(bytes: Bytes) -> Result<Reply, RpcFailure> {
-    read(bytes).map_err(|error| RpcFailure::Broken(error.to_string()))
+fn decode_stream_reply(bytes: Bytes) -> Result<Reply, RpcFailure> {
+    decode_message(bytes).map_err(|error| RpcFailure::Broken(error.to_string()))
 }
 
 /// The server ends of the streams of one member process, by stream ID.
@@ -237,13 +247,13 @@ pub(crate) struct ServerStreams(BTreeMap<u64, ServerStream>);
 
 #[derive(Debug)]
 struct ServerStream {
-    order: ReorderBuffer<Option<Bytes>>,
-    to: mpsc::Sender<Bytes>,
+    reorder_buffer: ReorderBuffer<Option<Bytes>>,
+    sender: mpsc::Sender<Bytes>,
 }
 
 impl ServerStreams {
     /// Handles an incoming stream frame. For a new stream, returns the server task to spawn.
-    pub(crate) fn arrived(
+    pub(crate) fn handle_frame(
         &mut self,
         part: StreamFrame,
         envelope: Envelope,
@@ -256,9 +266,15 @@ impl ServerStreams {
                 if self.0.contains_key(&ticket) {
                     return None;
                 }
-                let (to, requests) = mpsc::channel(STREAM_QUEUE_CAPACITY);
-                let order = ReorderBuffer::new();
-                self.0.insert(ticket, ServerStream { order, to });
+                let (sender, requests) = mpsc::channel(STREAM_QUEUE_CAPACITY);
+                let reorder_buffer = ReorderBuffer::new();
+                self.0.insert(
+                    ticket,
+                    ServerStream {
+                        reorder_buffer,
+                        sender,
+                    },
+                );
                 let (server, outbox) = (server.clone(), Arc::clone(outbox));
                 return Some(serve_stream(requests, envelope, server, outbox));
             }
@@ -284,8 +300,8 @@ impl ServerStreams {
             // The stream belongs to an earlier incarnation or is closed.
             return outbox.lock().messages.push(reset_reply(envelope));
         };
-        for request in flow.order.take(number, bytes) {
-            let queued = request.is_some_and(|bytes| flow.to.try_send(bytes).is_ok());
+        for request in flow.reorder_buffer.insert_and_drain(number, bytes) {
+            let queued = request.is_some_and(|bytes| flow.sender.try_send(bytes).is_ok());
             if !queued {
                 self.0.remove(&ticket);
                 return;
@@ -298,7 +314,7 @@ impl ServerStreams {
 fn reset_reply(envelope: &Envelope) -> Envelope {
     let reset = RpcFailure::Broken("the connection was reset".to_owned());
     Envelope {
-        body: Body::Stream(StreamFrame::Reply(0, Err(reset))),
+        body: MessageBody::Stream(StreamFrame::Reply(0, Err(reset))),
         ..envelope.clone()
     }
 }
@@ -312,16 +328,16 @@ async fn serve_stream(
     let mut number = 0;
     let mut send = |reply: ReplyResult| {
         let message = Envelope {
-            body: Body::Stream(StreamFrame::Reply(number, reply)),
+            body: MessageBody::Stream(StreamFrame::Reply(number, reply)),
             ..envelope.clone()
         };
         outbox.lock().messages.push(message);
         number += 1;
     };
     send(Ok(Bytes::new()));
-    let mut requests = requests.map(read::<Request>).boxed();
+    let mut requests = requests.map(decode_message::<Request>).boxed();
     let replies = match requests.next().await {
-        Some(Ok(first)) => server.append(first, requests),
+        Some(Ok(first)) => server.handle_appends(first, requests),
         Some(Err(failure)) => Err(failure),
         None => return,
     };
@@ -342,11 +358,11 @@ mod tests {
     #[test]
     fn reorder_buffer_holds_early_messages_and_drops_duplicates() {
         let mut order = ReorderBuffer::new();
-        assert_eq!(order.take(1, 'b'), []);
-        assert_eq!(order.take(0, 'a'), ['a', 'b']);
-        assert_eq!(order.take(0, 'a'), []);
-        assert_eq!(order.take(3, 'd'), []);
-        assert_eq!(order.take(3, 'x'), []);
-        assert_eq!(order.take(2, 'c'), ['c', 'd']);
+        assert_eq!(order.insert_and_drain(1, 'b'), []);
+        assert_eq!(order.insert_and_drain(0, 'a'), ['a', 'b']);
+        assert_eq!(order.insert_and_drain(0, 'a'), []);
+        assert_eq!(order.insert_and_drain(3, 'd'), []);
+        assert_eq!(order.insert_and_drain(3, 'x'), []);
+        assert_eq!(order.insert_and_drain(2, 'c'), ['c', 'd']);
     }
 }

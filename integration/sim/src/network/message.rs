@@ -15,7 +15,7 @@ pub(crate) struct Envelope {
     pub(crate) to: NodeId,
     /// Identifies the call or stream; a request and its reply carry the same value.
     pub(crate) call_id: u64,
-    pub(crate) body: Body,
+    pub(crate) body: MessageBody,
 }
 
 impl Envelope {
@@ -23,23 +23,23 @@ impl Envelope {
     /// requests and members retry explicitly. All other messages must tolerate it.
     pub(crate) fn may_be_duplicated(&self) -> bool {
         match &self.body {
-            Body::Request(EncodedRequest::Call(bytes)) => {
+            MessageBody::Request(EncodedRequest::Call(bytes)) => {
                 Request::decode(bytes.clone()).is_ok_and(|request| request.kind() != Kind::Propose)
             }
-            Body::Request(EncodedRequest::Snapshot(_) | EncodedRequest::Hello(_))
-            | Body::Reply(_)
-            | Body::Stream(_) => true,
+            MessageBody::Request(EncodedRequest::Snapshot(_) | EncodedRequest::Hello(_))
+            | MessageBody::Reply(_)
+            | MessageBody::Stream(_) => true,
         }
     }
 
     /// Whether the message is retransmitted when lost.
     pub(crate) const fn is_retransmitted(&self) -> bool {
-        matches!(self.body, Body::Stream(_))
+        matches!(self.body, MessageBody::Stream(_))
     }
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Body {
+pub(crate) enum MessageBody {
     Request(EncodedRequest),
     Reply(EncodedReply),
     /// A frame of a stream.
@@ -72,7 +72,7 @@ impl EncodedRequest {
     }
 
     /// The encoded bytes of the request, in one or more chunks.
-    pub(crate) fn parts(&self) -> &[Bytes] {
+    pub(crate) fn chunks(&self) -> &[Bytes] {
         match self {
             Self::Call(bytes) | Self::Hello(bytes) => std::slice::from_ref(bytes),
             Self::Snapshot(chunks) => chunks,
@@ -83,22 +83,22 @@ impl EncodedRequest {
     pub(crate) async fn dispatch(self, server: &Server) -> EncodedReply {
         match self {
             Self::Call(bytes) => {
-                let reply = server.call(read(bytes)?).await?;
+                let reply = server.handle_request(decode_message(bytes)?).await?;
                 Ok(Reply::encode_to_vec(&reply).into())
             }
             Self::Snapshot(chunks) => {
                 let chunks = chunks
                     .into_iter()
-                    .map(read)
+                    .map(decode_message)
                     .collect::<Result<Vec<_>, _>>()?;
                 let mut chunks = chunks.into_iter();
-                let first: SnapshotChunk = chunks.next().ok_or_else(empty)?;
+                let first: SnapshotChunk = chunks.next().ok_or_else(empty_snapshot_error)?;
                 let rest = Box::pin(futures::stream::iter(chunks.map(Ok)));
-                let reply = server.snapshot(first, rest).await?;
+                let reply = server.handle_snapshot(first, rest).await?;
                 Ok(Reply::encode_to_vec(&reply).into())
             }
             Self::Hello(bytes) => {
-                let reply = server.hello(&read(bytes)?)?;
+                let reply = server.handle_hello(&decode_message(bytes)?)?;
                 Ok(HelloReply::encode_to_vec(&reply).into())
             }
         }
@@ -109,7 +109,7 @@ impl EncodedRequest {
 impl std::fmt::Display for EncodedRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Call(bytes) => f.write_str(&summary(bytes)),
+            Self::Call(bytes) => f.write_str(&describe_request(bytes)),
             Self::Snapshot(chunks) => write!(f, "snapshot in {} chunks", chunks.len()),
             Self::Hello(_) => f.write_str("hello"),
         }
@@ -117,7 +117,7 @@ impl std::fmt::Display for EncodedRequest {
 }
 
 /// A short description of an encoded request, for the trace.
-pub(super) fn summary(bytes: &Bytes) -> String {
+pub(super) fn describe_request(bytes: &Bytes) -> String {
     let request = match Request::decode(bytes.clone()) {
         Ok(request) => request,
         Err(error) => return format!("unreadable: {error}"),
@@ -137,21 +137,21 @@ pub(super) fn summary(bytes: &Bytes) -> String {
     let entries = describe_entries(&request).unwrap_or_default();
     format!(
         "{kind} g{group}.{generation} #{:08x} {entries}",
-        digest(bytes)
+        payload_hash(bytes)
     )
 }
 
 /// An FNV-1a hash that distinguishes payloads in a trace.
-pub(crate) fn digest(bytes: &[u8]) -> u32 {
+pub(crate) fn payload_hash(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |sum: u32, byte| {
         (sum ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
     })
 }
 
-pub(super) fn read<T: Message + Default>(bytes: Bytes) -> Result<T, RpcFailure> {
+pub(super) fn decode_message<T: Message + Default>(bytes: Bytes) -> Result<T, RpcFailure> {
     T::decode(bytes).map_err(|error| RpcFailure::Invalid(error.to_string()))
 }
 
-fn empty() -> RpcFailure {
+fn empty_snapshot_error() -> RpcFailure {
     RpcFailure::Invalid("the snapshot is empty".to_owned())
 }

@@ -13,7 +13,7 @@ use raft::MemberKind;
 use types::NodeId;
 
 pub(crate) use flow::{ServerStreams, StreamFrame};
-pub(crate) use message::{Body, EncodedRequest, Envelope, digest};
+pub(crate) use message::{EncodedRequest, Envelope, MessageBody, payload_hash};
 pub(crate) use transport::{Outbox, SimTransport};
 
 use crate::clock::Millis;
@@ -29,11 +29,11 @@ const MAX_TRANSMISSIONS: u64 = 6;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Link {
     /// Whether the link drops all messages.
-    pub cut: bool,
+    pub is_cut: bool,
     /// Lost messages per thousand.
-    pub loss: u64,
+    pub loss_permille: u64,
     /// Duplicated messages per thousand.
-    pub duplicates: u64,
+    pub duplicate_permille: u64,
     /// The minimum and maximum message delay.
     pub delay: (Millis, Millis),
 }
@@ -42,33 +42,33 @@ pub struct Link {
 #[derive(Debug)]
 pub struct Network {
     links: BTreeMap<(NodeId, NodeId), Link>,
-    healthy: BTreeMap<(NodeId, NodeId), Link>,
+    healthy_links: BTreeMap<(NodeId, NodeId), Link>,
     members: Vec<(NodeId, MemberKind)>,
-    rtt: Millis,
+    witness_rtt: Millis,
     random: Random,
 }
 
 impl Network {
     /// Creates a healthy network with low delay between the nodes, and a round-trip time of at most `rtt` to the
     /// witness.
-    pub fn new(topology: Topology, rtt: Millis, random: Random) -> Self {
+    pub fn new(topology: Topology, witness_rtt: Millis, random: Random) -> Self {
         let mut network = Self {
-            healthy: BTreeMap::new(),
+            healthy_links: BTreeMap::new(),
             links: BTreeMap::new(),
             members: Vec::new(),
-            rtt,
+            witness_rtt,
             random,
         };
         for (id, kind) in topology.members() {
-            network.add(*id, *kind);
+            network.add_member(*id, *kind);
         }
         network
     }
 
     /// Adds a member with healthy links to all others.
-    pub(crate) fn add(&mut self, id: NodeId, kind: MemberKind) {
+    pub(crate) fn add_member(&mut self, id: NodeId, kind: MemberKind) {
         use MemberKind::{Node, Witness};
-        let one_way = self.rtt.0 / 2;
+        let one_way = self.witness_rtt.0 / 2;
         self.members.push((id, kind));
         for (other, other_kind) in &self.members {
             let delay = match (kind, other_kind) {
@@ -76,20 +76,24 @@ impl Network {
                 (Witness, _) | (_, Witness) => (Millis(one_way / 2), Millis(one_way)),
             };
             let link = Link {
-                cut: false,
-                loss: 0,
-                duplicates: 0,
+                is_cut: false,
+                loss_permille: 0,
+                duplicate_permille: 0,
                 delay,
             };
             for direction in [(id, *other), (*other, id)] {
                 self.links.insert(direction, link);
-                self.healthy.insert(direction, link);
+                self.healthy_links.insert(direction, link);
             }
         }
     }
 
     /// Applies `change` to each directed link that `which` selects.
-    pub fn change(&mut self, which: impl Fn(NodeId, NodeId) -> bool, change: impl Fn(&mut Link)) {
+    pub fn modify_links(
+        &mut self,
+        which: impl Fn(NodeId, NodeId) -> bool,
+        change: impl Fn(&mut Link),
+    ) {
         for ((from, to), link) in &mut self.links {
             if which(*from, *to) {
                 change(link);
@@ -99,12 +103,12 @@ impl Network {
 
     /// Restores all links to their healthy state.
     pub fn heal(&mut self) {
-        self.links.clone_from(&self.healthy);
+        self.links.clone_from(&self.healthy_links);
     }
 
     /// Whether the link from `from` to `to` currently delivers messages.
-    pub fn is_open(&self, from: NodeId, to: NodeId) -> bool {
-        self.links.get(&(from, to)).is_some_and(|link| !link.cut)
+    pub fn is_link_up(&self, from: NodeId, to: NodeId) -> bool {
+        self.links.get(&(from, to)).is_some_and(|link| !link.is_cut)
     }
 
     /// The arrival times of a message sent at `now`: none if it is lost, two if it is duplicated.
@@ -119,14 +123,15 @@ impl Network {
             1
         };
         let mut lost = 0;
-        while lost < tries && (link.cut || self.random.happens(link.loss)) {
+        while lost < tries && (link.is_cut || self.random.chance_permille(link.loss_permille)) {
             lost += 1;
         }
         if lost == tries {
             return Vec::new();
         }
         let now = now + Millis(RETRANSMIT_DELAY.0 * lost);
-        let twice = self.random.happens(link.duplicates) && envelope.may_be_duplicated();
+        let twice =
+            self.random.chance_permille(link.duplicate_permille) && envelope.may_be_duplicated();
         let copies = if twice { 2 } else { 1 };
         let (least, most) = link.delay;
         let mut arrival = || now + Millis(self.random.between(least.0, most.0));

@@ -11,15 +11,15 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest, Reply, Request, SnapshotChunk};
-use raft::test_support::{Replies, RpcFailure, Streaming, TrafficClass, Transport};
+use raft::test_support::{ReplyStream, RpcFailure, StreamingTransport, TrafficClass, Transport};
 use tokio::sync::oneshot;
 use types::NodeId;
 
 use super::flow::{ClientStream, ReplyQueue, StreamFrame};
-use super::message::{Body, EncodedReply, EncodedRequest, Envelope, read};
+use super::message::{EncodedReply, EncodedRequest, Envelope, MessageBody, decode_message};
 
-/// A connection that is silent for this long is dead, whatever the caller's timeout; the real transport detects this
-/// with pings. Longer than any snapshot transfer in the simulation.
+/// The time without a message after which a connection is dead, whatever the caller's timeout. The real transport uses
+/// pings for this. Longer than any simulated snapshot transfer.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The messages that members have sent, and the calls that await a reply. Shared by all members, which run on one
@@ -27,9 +27,9 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     pub(crate) messages: Vec<Envelope>,
-    waiting: BTreeMap<u64, oneshot::Sender<EncodedReply>>,
+    pending_calls: BTreeMap<u64, oneshot::Sender<EncodedReply>>,
     /// The open streams whose client still reads replies.
-    flows: BTreeMap<u64, ReplyQueue>,
+    open_streams: BTreeMap<u64, ReplyQueue>,
     last_call_id: u64,
 }
 
@@ -43,47 +43,47 @@ impl Outbox {
         self.last_call_id += 1;
         let call_id = self.last_call_id;
         let (sender, receiver) = oneshot::channel();
-        self.waiting.insert(call_id, sender);
+        self.pending_calls.insert(call_id, sender);
         self.messages.push(Envelope {
             from,
             to,
             call_id,
-            body: Body::Request(request),
+            body: MessageBody::Request(request),
         });
         (call_id, receiver)
     }
 
     /// Delivers a reply to the waiting caller. Returns whether the caller was still waiting.
     pub(crate) fn deliver_reply(&mut self, call_id: u64, answer: EncodedReply) -> bool {
-        let waiting = self.waiting.remove(&call_id);
+        let waiting = self.pending_calls.remove(&call_id);
         waiting.is_some_and(|sender| sender.send(answer).is_ok())
     }
 
     /// Delivers a reply to the client end of its stream.
     pub(crate) fn deliver_stream_reply(&mut self, call_id: u64, number: u64, reply: EncodedReply) {
-        if let Some(flow) = self.flows.get_mut(&call_id)
-            && !flow.arrived(number, reply)
+        if let Some(flow) = self.open_streams.get_mut(&call_id)
+            && !flow.push_reply(number, reply)
         {
-            self.flows.remove(&call_id);
+            self.open_streams.remove(&call_id);
         }
     }
 
-    pub(super) fn forget_flow(&mut self, call_id: u64) {
-        self.flows.remove(&call_id);
+    pub(super) fn remove_stream(&mut self, call_id: u64) {
+        self.open_streams.remove(&call_id);
     }
 }
 
 /// The transport of one member process.
 pub(crate) struct SimTransport {
-    pub(crate) me: NodeId,
+    pub(crate) local_id: NodeId,
     pub(crate) outbox: Arc<Mutex<Outbox>>,
     /// Whether log entries are replicated on streams rather than in single calls.
-    pub(crate) streams: bool,
+    pub(crate) uses_streams: bool,
 }
 
 impl fmt::Debug for SimTransport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Transport of node {}", self.me)
+        write!(f, "Transport of node {}", self.local_id)
     }
 }
 
@@ -94,36 +94,36 @@ impl SimTransport {
         request: EncodedRequest,
         time_limit: Duration,
     ) -> EncodedReply {
-        let (call_id, answer) = self.outbox.lock().send_request(self.me, to, request);
+        let (call_id, answer) = self.outbox.lock().send_request(self.local_id, to, request);
         if let Ok(Ok(answer)) = tokio::time::timeout(time_limit, answer).await {
             return answer;
         }
-        self.outbox.lock().waiting.remove(&call_id);
+        self.outbox.lock().pending_calls.remove(&call_id);
         Err(RpcFailure::TimedOut(format!(
             "no answer within {time_limit:?}"
         )))
     }
 
     /// Opens a stream to the member `to`.
-    fn open(&self, to: NodeId) -> ClientStream {
+    fn open_stream(&self, to: NodeId) -> ClientStream {
         let mut outbox = self.outbox.lock();
         outbox.last_call_id += 1;
         let call_id = outbox.last_call_id;
         let (replying, replies) = ReplyQueue::new();
-        outbox.flows.insert(call_id, replying);
+        outbox.open_streams.insert(call_id, replying);
         let envelope = Envelope {
-            from: self.me,
+            from: self.local_id,
             to,
             call_id,
-            body: Body::Stream(StreamFrame::Open),
+            body: MessageBody::Stream(StreamFrame::Open),
         };
         outbox.messages.push(envelope.clone());
         ClientStream::new(Arc::clone(&self.outbox), envelope, replies)
     }
 }
 
-fn reply<T: prost::Message + Default>(answer: Bytes) -> Result<T, RpcFailure> {
-    read(answer).map_err(|error| RpcFailure::Broken(error.to_string()))
+fn decode_reply<T: prost::Message + Default>(answer: Bytes) -> Result<T, RpcFailure> {
+    decode_message(answer).map_err(|error| RpcFailure::Broken(error.to_string()))
 }
 
 impl Transport for SimTransport {
@@ -136,11 +136,11 @@ impl Transport for SimTransport {
     ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
             let request = EncodedRequest::call(&request);
-            reply(self.round_trip(to, request, time_limit).await?)
+            decode_reply(self.round_trip(to, request, time_limit).await?)
         })
     }
 
-    fn snapshot(
+    fn send_snapshot(
         &self,
         to: NodeId,
         chunks: BoxStream<'static, SnapshotChunk>,
@@ -149,7 +149,7 @@ impl Transport for SimTransport {
         Box::pin(async move {
             let chunks: Vec<_> = chunks.collect().await;
             let request = EncodedRequest::snapshot(&chunks);
-            reply(
+            decode_reply(
                 self.round_trip(to, request, time_limit.min(IDLE_TIMEOUT))
                     .await?,
             )
@@ -164,25 +164,25 @@ impl Transport for SimTransport {
     ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>> {
         Box::pin(async move {
             let request = EncodedRequest::hello(&request);
-            reply(self.round_trip(to, request, time_limit).await?)
+            decode_reply(self.round_trip(to, request, time_limit).await?)
         })
     }
 
-    fn streaming(&self) -> Option<&dyn Streaming> {
-        self.streams.then_some(self as &dyn Streaming)
+    fn streaming(&self) -> Option<&dyn StreamingTransport> {
+        self.uses_streams.then_some(self as &dyn StreamingTransport)
     }
 }
 
-impl Streaming for SimTransport {
-    fn append(
+impl StreamingTransport for SimTransport {
+    fn open_append_stream(
         &self,
         to: NodeId,
         _lane: TrafficClass,
         requests: BoxStream<'static, Request>,
         time_limit: Duration,
-    ) -> BoxFuture<'_, Result<Replies, RpcFailure>> {
+    ) -> BoxFuture<'_, Result<ReplyStream, RpcFailure>> {
         Box::pin(async move {
-            let mut flow = self.open(to);
+            let mut flow = self.open_stream(to);
             match tokio::time::timeout(time_limit, flow.replies.next()).await {
                 Ok(Some(Ok(_listens))) => Ok(flow.run(requests)),
                 Ok(Some(Err(failure))) => Err(failure),

@@ -3,45 +3,50 @@
 use raft_state::ForcedQuorumReason;
 use types::NodeId;
 
-use super::{TriggeredCrash, Violation, World};
+use super::{Simulation, TriggeredCrash, Violation};
 use crate::clock::Millis;
 use crate::disk::Disk;
 use crate::fault::{Fault, NetworkFault, SiteFault};
 use crate::member::{Member, Process};
 use crate::operator::OperatorAction;
-use crate::policy::Site;
+use crate::policy::SiteState;
 
-impl World {
-    pub(super) fn inject(&mut self, planned: &Fault) -> Result<(), Violation> {
-        let fault = &match &self.exchange {
-            Some(exchange) => planned.map_members(|seat| exchange.holder(seat)),
+impl Simulation {
+    pub(super) fn inject_fault(&mut self, planned: &Fault) -> Result<(), Violation> {
+        let fault = &match &self.replacement {
+            Some(exchange) => planned.map_members(|seat| exchange.current_id(seat)),
             None => planned.clone(),
         };
         self.trace.record(|| format!("fault: {fault}"));
         match fault {
             Fault::Network(fault) => self.inject_network_fault(*fault),
-            Fault::Crash(node, down) => self.crash(*node, *down),
-            Fault::CrashUnsynced(node, down) => {
+            Fault::Crash(node, downtime) => self.crash(*node, *downtime),
+            Fault::CrashUnsynced(node, downtime) => {
                 self.triggered_crashes
-                    .insert(*node, TriggeredCrash::anything(self.now, *down));
+                    .insert(*node, TriggeredCrash::on_any_write(self.now, *downtime));
             }
-            Fault::Stop(node, down) => self.stop(*node, *down),
-            Fault::ReplaceDisk(node, down) => self.replace_disk(*node, *down),
+            Fault::Stop(node, downtime) => self.stop(*node, *downtime),
+            Fault::ReplaceDisk(node, downtime) => self.replace_disk(*node, *downtime),
             Fault::BackUpDisk(node) => self.back_up_disk(*node),
             Fault::RestoreDisk {
                 node,
-                down,
+                downtime,
                 other_outage,
-            } => return self.restore_disk(*node, *down, *other_outage),
+            } => return self.restore_disk(*node, *downtime, *other_outage),
             Fault::LoseVote {
                 max_sync_latency,
-                down,
-            } => self.start_lost_vote_scenario(*max_sync_latency, *down),
-            Fault::LoseEntries { after, down } => self.start_lost_entries_scenario(*after, *down),
-            Fault::LoseReplies { one_way_for } => self.start_lost_replies_scenario(*one_way_for),
-            Fault::PowerCut(down) => {
-                for (node, down) in down {
-                    self.crash(*node, *down);
+                downtime,
+            } => self.start_lost_vote_scenario(*max_sync_latency, *downtime),
+            Fault::LoseEntries {
+                crash_after,
+                downtime,
+            } => self.start_lost_entries_scenario(*crash_after, *downtime),
+            Fault::LoseReplies { drop_duration } => {
+                self.start_lost_replies_scenario(*drop_duration);
+            }
+            Fault::PowerCut(downtime) => {
+                for (node, downtime) in downtime {
+                    self.crash(*node, *downtime);
                 }
             }
             Fault::Stall(node, time) => {
@@ -52,14 +57,14 @@ impl World {
             }
             Fault::ClockJump(node, time) => {
                 if let Some(process) = self.running_process(*node) {
-                    process.jump(*time);
+                    process.jump_clock(*time);
                 }
             }
-            Fault::SlowDisk(node, most) => self.slow_disk(*node, *most),
+            Fault::SlowDisk(node, most) => self.slow_down_disk(*node, *most),
             Fault::FullDisk(node) => {
-                self.on_disk(*node, |disk| disk.set_full(true));
+                self.with_disk(*node, |disk| disk.set_full(true));
             }
-            Fault::RepairDisk(node) => self.on_disk(*node, Disk::repair),
+            Fault::RepairDisk(node) => self.with_disk(*node, Disk::repair),
             Fault::Site(fault) => self.inject_site_fault(*fault),
             Fault::ForceQuorum(node) => {
                 self.execute_action(OperatorAction::ForceQuorumByOperator(*node));
@@ -70,31 +75,33 @@ impl World {
 
     pub(super) fn inject_network_fault(&mut self, fault: NetworkFault) {
         match fault {
-            NetworkFault::Isolate(node) => self.cut(|from, to| from == node || to == node),
+            NetworkFault::Isolate(node) => self.cut_links(|from, to| from == node || to == node),
             NetworkFault::Partition(a, b) => {
-                self.cut(|from, to| [(a, b), (b, a)].contains(&(from, to)));
+                self.cut_links(|from, to| [(a, b), (b, a)].contains(&(from, to)));
             }
             NetworkFault::BlockOneWay { from: a, to: b } => {
-                self.cut(|from, to| (from, to) == (a, b));
+                self.cut_links(|from, to| (from, to) == (a, b));
             }
-            NetworkFault::PartitionAll => self.cut(|_, _| true),
-            NetworkFault::Lose(permille) => {
+            NetworkFault::PartitionAll => self.cut_links(|_, _| true),
+            NetworkFault::PacketLoss(permille) => {
                 self.network
-                    .change(|_, _| true, |link| link.loss = permille);
+                    .modify_links(|_, _| true, |link| link.loss_permille = permille);
             }
-            NetworkFault::LoseOneWay {
+            NetworkFault::OneWayLoss {
                 from: a,
                 to: b,
                 permille,
-            } => self
-                .network
-                .change(|from, to| (from, to) == (a, b), |link| link.loss = permille),
+            } => self.network.modify_links(
+                |from, to| (from, to) == (a, b),
+                |link| link.loss_permille = permille,
+            ),
             NetworkFault::Delay(most) => {
-                self.network.change(|_, _| true, |link| link.delay.1 = most);
+                self.network
+                    .modify_links(|_, _| true, |link| link.delay.1 = most);
             }
             NetworkFault::Duplicate(permille) => {
                 self.network
-                    .change(|_, _| true, |link| link.duplicates = permille);
+                    .modify_links(|_, _| true, |link| link.duplicate_permille = permille);
             }
             NetworkFault::Repair => self.network.heal(),
         }
@@ -102,30 +109,30 @@ impl World {
 
     fn inject_site_fault(&mut self, fault: SiteFault) {
         match fault {
-            SiteFault::Split => {
-                self.site.lan_is_cut = true;
-                self.cut(|_, _| true);
+            SiteFault::SplitBrain => {
+                self.site.drops_advertisements = true;
+                self.cut_links(|_, _| true);
             }
-            SiteFault::CutLan => self.site.lan_is_cut = true,
+            SiteFault::DropAdvertisements => self.site.drops_advertisements = true,
             SiteFault::TieBreakersUnreachable(node) => {
                 self.site.without_tie_breaker.insert(node);
             }
-            SiteFault::Repair => self.site = Site::default(),
+            SiteFault::Repair => self.site = SiteState::default(),
         }
     }
 
-    pub(super) fn slow_disk(&mut self, node: NodeId, most: Millis) {
-        self.on_disk(node, |disk| disk.slow_down(Millis(most.0 / 4), most));
+    pub(super) fn slow_down_disk(&mut self, node: NodeId, most: Millis) {
+        self.with_disk(node, |disk| disk.set_sync_latency(Millis(most.0 / 4), most));
     }
 
-    pub(super) fn on_disk(&mut self, node: NodeId, change: impl FnOnce(&Disk)) {
+    pub(super) fn with_disk(&mut self, node: NodeId, change: impl FnOnce(&Disk)) {
         if let Some(member) = self.member(node) {
             change(&member.disk);
         }
     }
 
-    fn cut(&mut self, which: impl Fn(NodeId, NodeId) -> bool) {
-        self.network.change(which, |link| link.cut = true);
+    fn cut_links(&mut self, which: impl Fn(NodeId, NodeId) -> bool) {
+        self.network.modify_links(which, |link| link.is_cut = true);
     }
 
     pub(super) fn member(&mut self, node: NodeId) -> Option<&mut Member> {
@@ -141,7 +148,7 @@ impl World {
         match order {
             OperatorAction::Restart(node) => self.crash(node, Millis(0)),
             OperatorAction::ForceQuorumByPolicy(node) => {
-                self.force_quorum(node, ForcedQuorumReason::Evidence);
+                self.force_quorum(node, ForcedQuorumReason::Automatic);
             }
             OperatorAction::ForceQuorumByOperator(node) => {
                 self.force_quorum(node, ForcedQuorumReason::Operator);
@@ -155,7 +162,7 @@ impl World {
         };
         let control = process.inspect(|cluster| cluster.control.clone());
         process.spawn(async move {
-            // Refused while there is a quorum; the policy or a later fault may request it again.
+            // The request is refused while there is a quorum; the policy or a later fault may repeat it.
             let _refused = control.force_quorum(reason, "simulation".to_owned()).await;
         });
     }

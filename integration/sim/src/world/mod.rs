@@ -25,10 +25,10 @@ use crate::detector::{Detector, FAULT_DELAY};
 use crate::disk::Disk;
 use crate::fault::{Fault, FaultPlan};
 use crate::invariant::{self, Invariant, Observation};
-use crate::member::{MAX_LOCAL_RTT, Member, MemberList, MemberSettings, limits, timing};
+use crate::member::{MAX_LOCAL_RTT, Member, MemberList, MemberSettings, raft_limits, raft_timing};
 use crate::network::{Envelope, Network, Outbox};
 use crate::operator::Operator;
-use crate::policy::{Policies, Site};
+use crate::policy::{QuorumLossPolicies, SiteState};
 use crate::random::Random;
 use crate::topology::Topology;
 use crate::trace::Trace;
@@ -36,7 +36,7 @@ use crate::workload::{Request, RequestId, RequestOutcome, Workload};
 
 use replacement::MemberReplacement;
 pub(crate) use run::planned_faults;
-pub use run::{Run, run, run_plain, run_with};
+pub use run::{RunResult, run, run_random_faults_only, run_with_faults};
 use triggered_crash::TriggeredCrash;
 
 /// Runs per thousand with a high commit rate, in the topology where one node may force a quorum while the others keep
@@ -62,7 +62,7 @@ pub struct Violation {
 }
 
 /// The complete state of one simulation run: members, network, faults, workload and invariants.
-pub(crate) struct World {
+pub(crate) struct Simulation {
     now: Millis,
     step: Millis,
     members: Vec<Member>,
@@ -70,55 +70,56 @@ pub(crate) struct World {
     outbox: Arc<Mutex<Outbox>>,
     /// Messages in transit, ordered by arrival time and then by send order.
     in_transit: BTreeMap<(Millis, u64), Envelope>,
-    sent: u64,
+    messages_sent: u64,
     /// Whether connections to a member without power are refused, rather than timing out.
     refuses_connections: bool,
-    plan: VecDeque<(Millis, Fault)>,
+    scheduled_faults: VecDeque<(Millis, Fault)>,
     faults_end_at: Millis,
     /// When each member without power restarts.
     restart_at: BTreeMap<NodeId, Millis>,
     /// Whether all members have been voters at some point.
-    has_formed: bool,
+    cluster_has_formed: bool,
     /// Members whose disk was restored from a backup and that have not restarted yet.
     pending_restores: BTreeSet<NodeId>,
     /// Members whose disk was restored from a backup at any time.
-    restored: BTreeSet<NodeId>,
+    restored_members: BTreeSet<NodeId>,
     /// The member whose disk was most recently replaced with an empty one.
-    replaced: Option<NodeId>,
-    /// Whether another member went down before the replaced one had rejoined. An operator must then force a quorum.
+    last_disk_replaced: Option<NodeId>,
+    /// Whether an operator must force a quorum, because a second member went down before the member with a replaced
+    /// disk had rejoined.
     needs_forced_quorum: bool,
     /// Since when the preconditions for a disk replacement have held without interruption.
     replaceable_since: Option<Millis>,
     /// The pending crashes that are triggered by unsynced writes, by member.
     triggered_crashes: BTreeMap<NodeId, TriggeredCrash>,
     settings: MemberSettings,
-    /// Set in the runs in which groups can go quiet.
+    /// The simulated failure detector, present only in runs in which the Raft groups may become quiescent.
     detector: Option<Detector>,
     operator: Operator,
-    policies: Policies,
-    exchange: Option<MemberReplacement>,
-    site: Site,
+    policies: QuorumLossPolicies,
+    replacement: Option<MemberReplacement>,
+    site: SiteState,
     workload: Workload,
-    next_request: BTreeMap<NodeId, Millis>,
+    next_request_at: BTreeMap<NodeId, Millis>,
     /// Requests that have not received an outcome yet.
     pending_requests: BTreeMap<RequestId, Request>,
     last_outcome: BTreeMap<NodeId, RequestOutcome>,
-    answers: u64,
-    recovered_in: Millis,
+    reply_count: u64,
+    recovery_time: Millis,
     invariants: Vec<Box<dyn Invariant>>,
     trace: Trace,
 }
 
 /// Picks the round-trip time to the witness.
 fn witness_rtt(random_faults_only: bool, mut random: Random) -> Millis {
-    if !random_faults_only && random.happens(DISTANT_WITNESS_PERMILLE) {
+    if !random_faults_only && random.chance_permille(DISTANT_WITNESS_PERMILLE) {
         Millis(random.between(MAX_LOCAL_RTT.0, 100))
     } else {
         Millis(random.between(2, MAX_LOCAL_RTT.0))
     }
 }
 
-/// Generates the fault schedule. With `is_quiet`, it starts after the groups have gone quiet.
+/// Generates the fault schedule. If `is_quiet` is set, the faults are delayed until the Raft groups are quiescent.
 fn fault_plan(
     topology: Topology,
     random: Random,
@@ -131,13 +132,13 @@ fn fault_plan(
     FaultPlan::generate(topology, random).delayed(if is_quiet { FAULT_DELAY } else { Millis(0) })
 }
 
-impl World {
+impl Simulation {
     /// Creates the initial state of the run for `seed`.
     fn new(topology: Topology, seed: u64, trace: Trace, random_faults_only: bool) -> Self {
         let origin = Random::new(seed);
-        raft::test_support::seed(Some(origin.fork(1).next()));
+        raft::test_support::set_thread_seed(Some(origin.fork(1).next_u64()));
         let mut random = origin.fork(2);
-        let detector = Detector::of_seed(seed, origin.fork(12)).filter(|_| !random_faults_only);
+        let detector = Detector::for_seed(seed, origin.fork(12)).filter(|_| !random_faults_only);
         let is_quiet = detector.is_some();
         let plan = fault_plan(topology, origin.fork(3), random_faults_only, is_quiet);
         let members = topology.members().iter().map(|(id, kind)| {
@@ -145,17 +146,18 @@ impl World {
             Member::new(*id, *kind, disk, MemberList::initial(topology))
         });
         let rtt = witness_rtt(random_faults_only, origin.fork(9));
-        let is_busy =
-            topology == Topology::WitnessSurvivor && origin.fork(8).happens(BUSY_WORKLOAD_PERMILLE);
-        let has_small_batches =
-            !random_faults_only && !is_busy && origin.fork(11).happens(SMALL_BATCH_PERMILLE);
+        let is_busy = topology == Topology::WitnessForcedQuorum
+            && origin.fork(8).chance_permille(BUSY_WORKLOAD_PERMILLE);
+        let has_small_batches = !random_faults_only
+            && !is_busy
+            && origin.fork(11).chance_permille(SMALL_BATCH_PERMILLE);
         let batch = has_small_batches.then_some(SMALL_BATCH_SIZE);
         let settings = MemberSettings {
             topology,
-            timing: timing(Millis(random.between(1_000, 3_000)), rtt),
-            limits: limits(random.between(8, 200), batch),
+            timing: raft_timing(Millis(random.between(1_000, 3_000)), rtt),
+            limits: raft_limits(random.between(8, 200), batch),
             // Some runs replicate with single calls, since a transport need not support streams.
-            streams: is_quiet || !random_faults_only && origin.fork(7).happens(800),
+            uses_streams: is_quiet || !random_faults_only && origin.fork(7).chance_permille(800),
         };
         let start = |(id, _): &(NodeId, _)| (*id, Millis(random.between(0, 400)));
         let restart_at = topology.members().iter().map(start).collect();
@@ -166,31 +168,31 @@ impl World {
             network: Network::new(topology, rtt, origin.fork(4)),
             outbox: Arc::default(),
             in_transit: BTreeMap::new(),
-            sent: 0,
-            refuses_connections: random.happens(500),
+            messages_sent: 0,
+            refuses_connections: random.chance_permille(500),
             faults_end_at: plan.faults_end_at,
-            plan: plan.faults.into(),
+            scheduled_faults: plan.faults.into(),
             restart_at,
-            has_formed: false,
+            cluster_has_formed: false,
             pending_restores: BTreeSet::new(),
-            restored: BTreeSet::new(),
-            replaced: None,
+            restored_members: BTreeSet::new(),
+            last_disk_replaced: None,
             needs_forced_quorum: false,
             replaceable_since: None,
             triggered_crashes: BTreeMap::new(),
             settings,
             detector,
             operator: Operator::default(),
-            policies: Policies::new(topology.can_force_quorum(), origin.fork(6)),
-            exchange: MemberReplacement::new(topology, origin.fork(10)),
-            site: Site::default(),
+            policies: QuorumLossPolicies::new(topology.can_force_quorum(), origin.fork(6)),
+            replacement: MemberReplacement::new(topology, origin.fork(10)),
+            site: SiteState::default(),
             workload: Workload::new(origin.fork(5), is_busy),
-            next_request: BTreeMap::new(),
+            next_request_at: BTreeMap::new(),
             pending_requests: BTreeMap::new(),
             last_outcome: BTreeMap::new(),
-            answers: 0,
-            recovered_in: Millis(0),
-            invariants: invariant::all(topology),
+            reply_count: 0,
+            recovery_time: Millis(0),
+            invariants: invariant::all_invariants(topology),
             trace,
         }
     }
@@ -199,17 +201,21 @@ impl World {
     fn step(&mut self) -> Result<(), Violation> {
         self.now += self.step;
         self.trace.set_time(self.now);
-        self.has_formed = self.has_formed || self.all_members_vote();
-        while self.plan.front().is_some_and(|(at, _)| *at <= self.now) {
-            if let Some((_, fault)) = self.plan.pop_front() {
-                self.inject(&fault)?;
+        self.cluster_has_formed = self.cluster_has_formed || self.all_members_vote();
+        while self
+            .scheduled_faults
+            .front()
+            .is_some_and(|(at, _)| *at <= self.now)
+        {
+            if let Some((_, fault)) = self.scheduled_faults.pop_front() {
+                self.inject_fault(&fault)?;
             }
         }
         self.restore_power()?;
-        self.deliver()?;
+        self.deliver_due_messages()?;
         if let Some(detector) = &mut self.detector {
             let may_lie = self.now < self.faults_end_at;
-            detector.report(self.now, (&self.members, &self.network), may_lie);
+            detector.report_peer_liveness(self.now, (&self.members, &self.network), may_lie);
         }
         for order in self.operator.due_actions(self.now, &mut self.members) {
             self.execute_action(order);
@@ -221,7 +227,7 @@ impl World {
         self.step_replacement();
         self.make_requests()?;
         self.run_members();
-        self.collect()
+        self.collect_member_output()
     }
 
     /// Passes `observation` to every invariant, and returns the first violation.

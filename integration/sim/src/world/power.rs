@@ -2,25 +2,25 @@
 
 use proto::raft::HelloRequest;
 use raft::MemberKind;
-use raft::test_support::PROTOCOL;
+use raft::test_support::PROTOCOL_VERSION;
 use raft_state::Incarnation;
 use types::NodeId;
 
-use super::{Violation, World};
+use super::{Simulation, Violation};
 use crate::clock::Millis;
 use crate::disk::Disk;
 use crate::fault::Fault;
 use crate::invariant::Observation;
-use crate::member::{CLUSTER, Member, StartupReplies};
+use crate::member::{CLUSTER_NAME, Member, StartupReplies};
 
 /// Time allowed for the members to exchange hellos before a disk is replaced.
 const HELLO_EXCHANGE_TIME: Millis = Millis(1_000);
 /// The delay before retrying a fault whose preconditions are not met.
 const RETRY_DELAY: Millis = Millis(10);
 
-impl World {
-    /// Crashes a member and empties its disk, once another node has all its data. In a pair, the peer must also have
-    /// exchanged hellos with it, or would wait for an operator.
+impl Simulation {
+    /// Crashes a member and empties its disk, or retries later until another node has all its data. In a pair, both
+    /// must also have exchanged hellos, or the peer would wait for an operator.
     pub(super) fn replace_disk(&mut self, node: NodeId, down: Millis) {
         let is_safe = self.all_members_vote() && self.is_log_durable_elsewhere(node);
         let since = self.replaceable_since.filter(|_| is_safe);
@@ -30,29 +30,29 @@ impl World {
             !self.settings.topology.can_commit_alone() || self.now >= since + HELLO_EXCHANGE_TIME;
         if is_safe && have_met {
             self.crash(node, down);
-            self.on_disk(node, Disk::replace);
-            self.replaced = Some(node);
+            self.with_disk(node, Disk::replace);
+            self.last_disk_replaced = Some(node);
         } else {
-            self.schedule(RETRY_DELAY, Fault::ReplaceDisk(node, down));
+            self.schedule_fault(RETRY_DELAY, Fault::ReplaceDisk(node, down));
         }
     }
 
     /// Backs up a member's disk, once the cluster has formed. An earlier backup would have fewer members than
     /// `node.toml` lists, and be rejected.
     pub(super) fn back_up_disk(&mut self, node: NodeId) {
-        if self.has_formed {
-            self.on_disk(node, Disk::take_backup);
+        if self.cluster_has_formed {
+            self.with_disk(node, Disk::take_backup);
         } else {
-            self.schedule(RETRY_DELAY, Fault::BackUpDisk(node));
+            self.schedule_fault(RETRY_DELAY, Fault::BackUpDisk(node));
         }
     }
 
-    /// Crashes a member and restores its disk from the backup, once there is one and the other members have all newer
-    /// entries. `then` names another member that crashes when this one restarts.
+    /// Crashes a member and restores its disk from the backup, or retries later until a backup exists and the other
+    /// members have all newer entries. `other_outage` crashes a second member at the restart.
     pub(super) fn restore_disk(
         &mut self,
         node: NodeId,
-        down: Millis,
+        downtime: Millis,
         other_outage: Option<(NodeId, Millis)>,
     ) -> Result<(), Violation> {
         // A node restored to a time when it was the only voter could commit alone again, undetected.
@@ -60,22 +60,22 @@ impl World {
         let member = self.member(node);
         let is_copied = member.is_some_and(|member| member.disk.has_backup(earlier));
         if !is_copied || !self.all_members_vote() || !self.is_log_durable_on_all_others(node) {
-            self.schedule(
+            self.schedule_fault(
                 RETRY_DELAY,
                 Fault::RestoreDisk {
                     node,
-                    down,
+                    downtime,
                     other_outage,
                 },
             );
             return Ok(());
         }
-        self.crash(node, down);
-        self.on_disk(node, Disk::restore_backup);
+        self.crash(node, downtime);
+        self.with_disk(node, Disk::restore_backup);
         self.pending_restores.insert(node);
-        self.restored.insert(node);
+        self.restored_members.insert(node);
         if let Some((other, lasts)) = other_outage {
-            self.schedule(down, Fault::Crash(other, lasts));
+            self.schedule_fault(downtime, Fault::Crash(other, lasts));
         }
         self.observe(&Observation::DiskRestored(node))
     }
@@ -101,7 +101,9 @@ impl World {
         }
         self.triggered_crashes.remove(&node);
         self.replaceable_since = None;
-        let is_other_member = self.replaced.is_some_and(|replaced| replaced != node);
+        let is_other_member = self
+            .last_disk_replaced
+            .is_some_and(|replaced| replaced != node);
         self.needs_forced_quorum |= is_other_member && !self.all_members_vote();
         let back_at = self.now + down;
         let outbox = std::sync::Arc::clone(&self.outbox);
@@ -136,14 +138,14 @@ impl World {
                 continue;
             }
             self.pending_restores.remove(&node);
-            self.start(node)?;
+            self.start_member(node)?;
         }
         for member in &mut self.members {
             let Some(process) = &mut member.process else {
                 continue;
             };
             if process.stalled_until.is_some_and(|until| until <= now) {
-                process.wake(now);
+                process.resume_after_stall(now);
                 let id = member.id;
                 self.trace.record(|| format!("node {id} resumes"));
             }
@@ -151,7 +153,7 @@ impl World {
         Ok(())
     }
 
-    fn start(&mut self, node: NodeId) -> Result<(), Violation> {
+    fn start_member(&mut self, node: NodeId) -> Result<(), Violation> {
         let (settings, now) = (self.settings.clone(), self.now);
         let replies = self.startup_replies(node);
         let outbox = std::sync::Arc::clone(&self.outbox);
@@ -166,8 +168,8 @@ impl World {
             .record(|| format!("node {node} starts incarnation {incarnation}"));
         started.map_err(|error| self.violation("keeps_running", error.to_string()))?;
         if kind == MemberKind::Node {
-            let pause = self.workload.pause();
-            self.next_request.insert(node, now + pause);
+            let pause = self.workload.next_request_delay();
+            self.next_request_at.insert(node, now + pause);
         }
         Ok(())
     }
@@ -175,7 +177,7 @@ impl World {
     /// Collects the hello replies that the other nodes would send to a member that is about to start.
     fn startup_replies(&self, node: NodeId) -> StartupReplies {
         let is_reachable_node = |member: &&Member| {
-            let is_open = |from, to| self.network.is_open(from, to);
+            let is_open = |from, to| self.network.is_link_up(from, to);
             member.kind == MemberKind::Node && is_open(node, member.id) && is_open(member.id, node)
         };
         let others = self.members.iter().filter(|member| member.id != node);
@@ -183,13 +185,13 @@ impl World {
             let process = member.process.as_ref();
             let process = process.filter(|process| process.stalled_until.is_none())?;
             let request = HelloRequest {
-                cluster_id: CLUSTER.to_owned(),
+                cluster_id: CLUSTER_NAME.to_owned(),
                 node: u32::from(member.id.0),
                 source: u32::from(node.0),
-                protocol: PROTOCOL,
+                protocol: PROTOCOL_VERSION,
                 ..HelloRequest::default()
             };
-            process.hello(&request)
+            process.reply_to_hello(&request)
         });
         let answers: Vec<_> = answers.collect();
         let newest = answers.iter().map(|answer| answer.life_in_force).max();

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft::{MemberKind, MemberRole};
 use raft_state::{
-    CertificateUpdate, ControlCommand, ControlState, MemberRecord, Members, MembersCommand,
+    CertificateUpdate, ClusterMembers, ControlCommand, ControlState, MemberRecord, MembersCommand,
     MembershipState,
 };
 use types::{Name, NodeId};
 
-use super::World;
+use super::Simulation;
 use crate::clock::{Millis, START_UNIX_NS};
 use crate::disk::Disk;
 use crate::member::Member;
@@ -35,15 +35,15 @@ const MAX_RUN_AFTER_REMOVAL_MS: u64 = 3_000;
 /// The schedule and progress of a run's member replacements.
 #[derive(Debug)]
 pub(super) struct MemberReplacement {
-    plan: VecDeque<(Millis, NodeId)>,
-    step: ReplacementPhase,
-    next: Millis,
+    schedule: VecDeque<(Millis, NodeId)>,
+    phase: ReplacementPhase,
+    next_step_at: Millis,
     /// The highest member ID assigned so far.
     highest_id: NodeId,
-    /// The current member of each slot, keyed by the ID of the slot's original member.
-    holders: BTreeMap<NodeId, NodeId>,
+    /// Maps the ID of each initial member to the ID of its current replacement, or to itself.
+    current_ids: BTreeMap<NodeId, NodeId>,
     /// Removed members that are still running, and until when.
-    removed: BTreeMap<NodeId, Millis>,
+    removed_running_until: BTreeMap<NodeId, Millis>,
     random: Random,
 }
 
@@ -51,18 +51,18 @@ pub(super) struct MemberReplacement {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum ReplacementPhase {
     /// The initial member list is being committed.
-    Listing,
+    InitializingList,
     Idle,
-    /// A member is being removed. Holds the slot and the member's ID.
+    /// A member is being removed. Holds the ID of the initial member whose position it has, and its own ID.
     Removing(NodeId, NodeId),
-    /// A new member is joining. Holds the slot, the member's ID and its kind.
+    /// A new member is joining. Holds the ID of the initial member whose position it takes, its own ID and its kind.
     Joining(NodeId, NodeId, MemberKind),
 }
 
 impl MemberReplacement {
     /// Plans the replacements of a run, or returns `None` if the topology has none.
     pub(super) fn new(topology: Topology, mut random: Random) -> Option<Self> {
-        if topology != Topology::Exchange {
+        if topology != Topology::MemberReplacement {
             return None;
         }
         let slots: Vec<_> = topology.members().iter().map(|(id, _)| *id).collect();
@@ -75,59 +75,60 @@ impl MemberReplacement {
             .collect();
         plan.sort_unstable();
         Some(Self {
-            plan: plan.into(),
-            step: ReplacementPhase::Listing,
-            next: Millis(0),
+            schedule: plan.into(),
+            phase: ReplacementPhase::InitializingList,
+            next_step_at: Millis(0),
             highest_id: slots.last().copied()?,
-            holders: slots.iter().map(|slot| (*slot, *slot)).collect(),
-            removed: BTreeMap::new(),
+            current_ids: slots.iter().map(|slot| (*slot, *slot)).collect(),
+            removed_running_until: BTreeMap::new(),
             random,
         })
     }
 
     /// Cancels the remaining replacements, and lets removed members stop at once.
     pub(super) fn cancel_remaining(&mut self) {
-        self.plan.clear();
-        self.removed
+        self.schedule.clear();
+        self.removed_running_until
             .values_mut()
             .for_each(|until| *until = Millis(0));
     }
 
     /// Whether no member is joining, being removed, or still running after its removal.
     pub(super) fn is_done(&self) -> bool {
-        self.step == ReplacementPhase::Idle && self.removed.is_empty()
+        self.phase == ReplacementPhase::Idle && self.removed_running_until.is_empty()
     }
 
     /// Whether the member `id` is neither removed nor being removed.
-    fn stays(&self, id: NodeId) -> bool {
-        let leaves = matches!(self.step, ReplacementPhase::Removing(_, leaving) if leaving == id);
+    fn is_staying(&self, id: NodeId) -> bool {
+        let leaves = matches!(self.phase, ReplacementPhase::Removing(_, leaving) if leaving == id);
         !leaves && !self.is_removed(id)
     }
 
     /// Whether the member `id` has been removed but is still running.
     pub(super) fn is_removed(&self, id: NodeId) -> bool {
-        self.removed.contains_key(&id)
+        self.removed_running_until.contains_key(&id)
     }
 
-    /// The current member of the slot that the member `planned` originally had.
-    pub(super) fn holder(&self, planned: NodeId) -> NodeId {
-        self.holders.get(&planned).copied().unwrap_or(planned)
+    /// The ID of the member that currently replaces the initial member `planned`, or `planned` if it was never
+    /// replaced.
+    pub(super) fn current_id(&self, planned: NodeId) -> NodeId {
+        self.current_ids.get(&planned).copied().unwrap_or(planned)
     }
 }
 
-impl World {
+impl Simulation {
     /// Advances the member replacement, if its next step is due.
     pub(super) fn step_replacement(&mut self) {
-        let Some(mut exchange) = self.exchange.take() else {
+        let Some(mut exchange) = self.replacement.take() else {
             return;
         };
-        if self.now >= exchange.next {
-            exchange.next = self.now + POLL_INTERVAL;
+        if self.now >= exchange.next_step_at {
+            exchange.next_step_at = self.now + POLL_INTERVAL;
             self.members.iter_mut().for_each(Member::update_member_list);
             self.stop_removed_members(&mut exchange);
             self.advance_replacement(&mut exchange);
         }
-        self.exchange = Some(exchange);
+        self.replacement = Some(exchange);
     }
 
     /// Stops removed members that have learned of their removal or reached their time limit.
@@ -143,16 +144,16 @@ impl World {
             let mut members = self.members.iter();
             until <= now || members.any(|member| member.id == id && knows_of_removal(member))
         };
-        let removed = exchange.removed.iter();
+        let removed = exchange.removed_running_until.iter();
         let gone: Vec<_> = removed
             .filter(|(id, until)| ends(**id, **until))
             .map(|(id, _)| *id)
             .collect();
         for id in gone {
-            exchange.removed.remove(&id);
+            exchange.removed_running_until.remove(&id);
             self.crash(id, Millis(0));
             self.restart_at.remove(&id);
-            self.next_request.remove(&id);
+            self.next_request_at.remove(&id);
             self.members.retain(|member| member.id != id);
             self.trace.record(|| format!("member {id} is gone"));
         }
@@ -163,54 +164,63 @@ impl World {
             return;
         };
         let members = committed.members();
-        match exchange.step {
-            ReplacementPhase::Listing if !members.is_empty() => {
-                exchange.step = ReplacementPhase::Idle;
+        match exchange.phase {
+            ReplacementPhase::InitializingList if !members.is_empty() => {
+                exchange.phase = ReplacementPhase::Idle;
             }
-            ReplacementPhase::Listing if self.has_formed => {
+            ReplacementPhase::InitializingList if self.cluster_has_formed => {
                 let all = self.settings.topology.members().iter();
-                let records = all.map(|(id, kind)| self.record(*id, *kind)).collect();
-                self.propose_members(via, MembersCommand::InitializeList { records });
+                let records = all
+                    .map(|(id, kind)| self.member_record(*id, *kind))
+                    .collect();
+                self.propose_member_change(via, MembersCommand::InitializeList { records });
             }
-            ReplacementPhase::Listing => {}
+            ReplacementPhase::InitializingList => {}
             ReplacementPhase::Idle => {
-                let due = exchange.plan.front().filter(|(at, _)| *at <= self.now);
+                let due = exchange.schedule.front().filter(|(at, _)| *at <= self.now);
                 if let Some((_, slot)) = due.copied()
-                    && !self.is_witness_joining(via, exchange.holder(slot))
+                    && !self.is_witness_joining(via, exchange.current_id(slot))
                 {
-                    exchange.plan.pop_front();
-                    exchange.step = ReplacementPhase::Removing(slot, exchange.holder(slot));
+                    exchange.schedule.pop_front();
+                    exchange.phase = ReplacementPhase::Removing(slot, exchange.current_id(slot));
                 }
             }
             ReplacementPhase::Removing(slot, id) => {
-                self.remove_leaving(exchange, (slot, id), via, members);
+                self.advance_removal(exchange, (slot, id), via, members);
             }
             ReplacementPhase::Joining(slot, id, kind) if members.get(id).is_some() => {
                 self.start_new_member(exchange, (slot, id, kind), via);
             }
             ReplacementPhase::Joining(_, id, kind) => {
                 let command = MembersCommand::SetMember {
-                    record: self.record(id, kind),
-                    certificates: CertificateUpdate::Add,
-                    now_unix_s: self.unix_s(),
+                    record: self.member_record(id, kind),
+                    certificate_update: CertificateUpdate::Add,
+                    now_unix_s: self.now_unix_s(),
                 };
-                self.propose_members(via, command);
+                self.propose_member_change(via, command);
             }
         }
     }
 
-    fn remove_leaving(
+    fn advance_removal(
         &mut self,
         exchange: &mut MemberReplacement,
         (slot, id): (NodeId, NodeId),
         via: NodeId,
-        members: &Members,
+        members: &ClusterMembers,
     ) {
         match members.get(id) {
             Some(record) if record.membership_state == MembershipState::Member => {
-                let by = "operator".to_owned();
-                let now_unix_s = self.unix_s();
-                self.propose_members(via, MembersCommand::StartRemoval { id, by, now_unix_s });
+                let requested_by = "operator".to_owned();
+                let now_unix_s = self.now_unix_s();
+                self.propose_member_change(
+                    via,
+                    MembersCommand::StartRemoval {
+                        id,
+                        requested_by,
+                        now_unix_s,
+                    },
+                );
             }
             // A node that has just joined has an empty member list.
             None if members.removal(id).is_none() => {}
@@ -218,9 +228,11 @@ impl World {
             None => {
                 let kind = self.member(id).map(|member| member.kind);
                 let runs_on = Millis(exchange.random.below(MAX_RUN_AFTER_REMOVAL_MS));
-                exchange.removed.insert(id, self.now + runs_on);
+                exchange
+                    .removed_running_until
+                    .insert(id, self.now + runs_on);
                 exchange.highest_id = NodeId(exchange.highest_id.0 + 1);
-                exchange.step = kind.map_or(ReplacementPhase::Idle, |kind| {
+                exchange.phase = kind.map_or(ReplacementPhase::Idle, |kind| {
                     ReplacementPhase::Joining(slot, exchange.highest_id, kind)
                 });
             }
@@ -235,20 +247,20 @@ impl World {
         via: NodeId,
     ) {
         let disk = Disk::new(exchange.random.fork(u64::from(id.0)));
-        let list = self.member(via).map(|member| member.list.clone());
+        let list = self.member(via).map(|member| member.stored_list.clone());
         let Some(list) = list.filter(|list| list.contains(id)) else {
             return;
         };
         self.members.push(Member::new(id, kind, disk, list));
-        self.network.add(id, kind);
+        self.network.add_member(id, kind);
         self.restart_at.insert(id, self.now);
-        exchange.holders.insert(slot, id);
-        exchange.step = ReplacementPhase::Idle;
+        exchange.current_ids.insert(slot, id);
+        exchange.phase = ReplacementPhase::Idle;
         self.trace.record(|| format!("member {id} joins"));
     }
 
-    /// Whether a remaining witness is not yet a voter, as seen from one node. Such a witness knows only the nodes
-    /// present when it joined, so it would not accept a later node as leader.
+    /// Whether node `via` sees a witness other than `leaving` that is not yet a voter. Such a witness would reject a
+    /// node that joins later as leader.
     fn is_witness_joining(&self, via: NodeId, leaving: NodeId) -> bool {
         let mut members = self.members.iter();
         let member = members.find(|member| member.id == via);
@@ -262,12 +274,13 @@ impl World {
         })
     }
 
-    /// The node on which the operator runs commands, a running one that is not leaving, with its control state.
+    /// Picks a running node that is not being removed for the operator's commands, and returns its ID and control
+    /// state.
     fn operator_node(&self, exchange: &MemberReplacement) -> Option<(NodeId, ControlState)> {
         let mut nodes = self
             .members
             .iter()
-            .filter(|member| member.kind == MemberKind::Node && exchange.stays(member.id));
+            .filter(|member| member.kind == MemberKind::Node && exchange.is_staying(member.id));
         nodes.find_map(|member| {
             let process = member.process.as_ref();
             let process = process.filter(|process| process.stalled_until.is_none())?;
@@ -276,7 +289,7 @@ impl World {
         })
     }
 
-    fn record(&self, id: NodeId, kind: MemberKind) -> MemberRecord {
+    fn member_record(&self, id: NodeId, kind: MemberKind) -> MemberRecord {
         MemberRecord {
             id,
             name: Name::from(format!("node-{id}")),
@@ -284,12 +297,12 @@ impl World {
             addresses: Vec::new(),
             certificates: Vec::new(),
             software: String::new(),
-            since_unix_s: self.unix_s(),
+            joined_unix_s: self.now_unix_s(),
             membership_state: MembershipState::Member,
         }
     }
 
-    fn propose_members(&mut self, via: NodeId, command: MembersCommand) {
+    fn propose_member_change(&mut self, via: NodeId, command: MembersCommand) {
         self.trace
             .record(|| format!("operator at node {via}: {command}"));
         if let Some(process) = self.running_process(via) {
@@ -301,7 +314,7 @@ impl World {
         }
     }
 
-    fn unix_s(&self) -> u64 {
+    fn now_unix_s(&self) -> u64 {
         START_UNIX_NS / 1_000_000_000 + self.now.0 / 1_000
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft::MemberKind;
 use types::NodeId;
 
-use super::{Violation, World};
+use super::{Simulation, Violation};
 use crate::invariant::Observation;
 use crate::member::Member;
 use crate::workload::{OpenedSession, Request, RequestOutcome};
@@ -13,8 +13,8 @@ use crate::workload::{OpenedSession, Request, RequestOutcome};
 /// Maximum number of outstanding requests per node.
 const MAX_PENDING_REQUESTS: usize = 8;
 
-impl World {
-    /// Generates session changes and a request on each node that is due.
+impl Simulation {
+    /// Generates session changes and a control group request on each node whose next request is due.
     pub(super) fn make_requests(&mut self) -> Result<(), Violation> {
         let mut detector = self.detector.iter_mut();
         if self.now >= self.faults_end_at || detector.any(|it| !it.is_busy(self.now)) {
@@ -24,14 +24,15 @@ impl World {
         let mut requests = Vec::new();
         for member in &mut self.members {
             let due = self
-                .next_request
+                .next_request_at
                 .get(&member.id)
                 .is_some_and(|at| *at <= now);
             if member.kind != MemberKind::Node || !due {
                 continue;
             }
             let (node, incarnation) = (member.id, member.incarnation_count);
-            self.next_request.insert(node, now + self.workload.pause());
+            self.next_request_at
+                .insert(node, now + self.workload.next_request_delay());
             let Some(process) = member.running_process() else {
                 continue;
             };
@@ -59,23 +60,27 @@ impl World {
             if open.count() < MAX_PENDING_REQUESTS {
                 requests.push((
                     node,
-                    process.inspect(|cluster| workload.request(node, now, cluster)),
+                    process.inspect(|cluster| workload.random_request(node, now, cluster)),
                 ));
             }
         }
         requests
             .into_iter()
-            .try_for_each(|(node, request)| self.submit(node, request))
+            .try_for_each(|(node, request)| self.submit_request(node, request))
     }
 
     /// Proposes `request` to the control group on `node`.
-    pub(super) fn submit(&mut self, node: NodeId, request: Request) -> Result<(), Violation> {
+    pub(super) fn submit_request(
+        &mut self,
+        node: NodeId,
+        request: Request,
+    ) -> Result<(), Violation> {
         self.trace.record(|| {
             let Request { id, command, .. } = &request;
             format!("node {node} asks {id}: {command}")
         });
         self.observe(&Observation::Requested(&request))?;
-        let answered = Arc::clone(&self.workload.answered);
+        let answered = Arc::clone(&self.workload.received_outcomes);
         let (id, command) = (request.id, request.command.clone());
         if let Some(process) = self.member(node).and_then(Member::running_process) {
             let control = process.cluster.control.clone();
@@ -90,13 +95,13 @@ impl World {
 
     /// Collects the outcomes that nodes have received, and passes them to the invariants.
     pub(super) fn collect_outcomes(&mut self) -> Result<(), Violation> {
-        let answered = std::mem::take(&mut *self.workload.answered.lock());
+        let answered = std::mem::take(&mut *self.workload.received_outcomes.lock());
         for (id, outcome) in answered {
             let Some(request) = self.pending_requests.remove(&id) else {
                 continue;
             };
             self.trace.record(|| format!("request {id}: {outcome:?}"));
-            self.answers += 1;
+            self.reply_count += 1;
             let at = self.now;
             self.observe(&Observation::Replied {
                 request: &request,

@@ -4,15 +4,15 @@ use raft::{GroupStatus, Health, MemberKind, MemberRole};
 use raft_state::ControlOutcome;
 use types::NodeId;
 
-use super::{Violation, World};
+use super::{Simulation, Violation};
 use crate::clock::Millis;
 use crate::fault::Fault;
 use crate::invariant::{FinalCluster, FinalMember, Observation};
 use crate::member::Member;
-use crate::policy::Site;
+use crate::policy::SiteState;
 use crate::topology::Topology;
 use crate::trace::Trace;
-use crate::workload::{OpenedSession, RequestOutcome, SECRET};
+use crate::workload::{OpenedSession, PAYLOAD_MARKER, RequestOutcome};
 
 /// Time limit for recovery after the last fault. Allows for several elections, a returning node and a new state
 /// generation.
@@ -26,75 +26,79 @@ const FINAL_COMMIT_TIMEOUT: Millis = Millis(10_000);
 
 /// The result of one simulation run.
 #[derive(Debug)]
-pub struct Run {
+pub struct RunResult {
     /// The first invariant violation, if there was one.
     pub outcome: Result<(), Violation>,
     /// The simulated duration of the run.
-    pub simulated: Millis,
+    pub simulated_time: Millis,
     /// The time from the end of the faults to full recovery.
-    pub recovered_in: Millis,
+    pub recovery_time: Millis,
     /// The number of requests that received an outcome.
-    pub answers: u64,
+    pub reply_count: u64,
     /// The event trace; empty unless recording was requested.
     pub trace: Trace,
 }
 
 /// Runs the simulation of `topology` that `seed` determines.
-pub fn run(topology: Topology, seed: u64, trace: Trace) -> Run {
-    run_world(World::new(topology, seed, trace, false))
+pub fn run(topology: Topology, seed: u64, trace: Trace) -> RunResult {
+    run_simulation(Simulation::new(topology, seed, trace, false))
 }
 
-/// Like `run`, but with random faults only and without streams. Some regression seeds reproduce their bugs only in this
-/// mode.
-pub fn run_plain(topology: Topology, seed: u64, trace: Trace) -> Run {
-    run_world(World::new(topology, seed, trace, true))
+/// Runs the simulation of `seed` with random faults only and without replication streams. Some regression seeds
+/// reproduce their bugs only in this mode.
+pub fn run_random_faults_only(topology: Topology, seed: u64, trace: Trace) -> RunResult {
+    run_simulation(Simulation::new(topology, seed, trace, true))
 }
 
 /// The fault schedule that `seed` generates.
 pub(crate) fn planned_faults(topology: Topology, seed: u64) -> Vec<(Millis, Fault)> {
-    let world = World::new(topology, seed, Trace::default(), false);
-    raft::test_support::seed(None);
-    world.plan.into()
+    let world = Simulation::new(topology, seed, Trace::default(), false);
+    raft::test_support::set_thread_seed(None);
+    world.scheduled_faults.into()
 }
 
 /// Runs the simulation of `seed` with `faults` instead of its generated schedule.
-pub fn run_with(topology: Topology, seed: u64, faults: &[(Millis, Fault)]) -> Run {
-    let mut world = World::new(topology, seed, Trace::default(), false);
-    world.plan = faults.to_vec().into();
-    run_world(world)
+pub fn run_with_faults(topology: Topology, seed: u64, faults: &[(Millis, Fault)]) -> RunResult {
+    let mut world = Simulation::new(topology, seed, Trace::default(), false);
+    world.scheduled_faults = faults.to_vec().into();
+    run_simulation(world)
 }
 
-fn run_world(mut world: World) -> Run {
+fn run_simulation(mut world: Simulation) -> RunResult {
     let outcome = world.run_to_end();
     // Clear the thread's seed, so that it does not affect later work.
-    raft::test_support::seed(None);
-    Run {
+    raft::test_support::set_thread_seed(None);
+    RunResult {
         outcome,
-        simulated: world.now,
-        recovered_in: world.recovered_in,
-        answers: world.answers,
+        simulated_time: world.now,
+        recovery_time: world.recovery_time,
+        reply_count: world.reply_count,
         trace: std::mem::take(&mut world.trace),
     }
 }
 
-impl World {
+impl Simulation {
     fn run_to_end(&mut self) -> Result<(), Violation> {
         while self.now < self.faults_end_at {
             self.step()?;
         }
         self.end_faults();
-        self.recovered_in = self.wait(
+        self.recovery_time = self.step_until(
             "all members are healthy",
             RECOVERY_TIMEOUT,
             Self::check_healthy,
         )?;
         if self.detector.is_some() {
-            self.wait("all members are quiet", RECOVERY_TIMEOUT, Self::check_quiet)?;
+            self.step_until(
+                "all members are quiet",
+                RECOVERY_TIMEOUT,
+                Self::check_quiescent,
+            )?;
         }
-        for node in self.nodes() {
+        for node in self.node_ids() {
             self.commit_on(node)?;
         }
-        self.wait(
+        self.step_until(
             "all members are healthy at the end",
             RECOVERY_TIMEOUT,
             Self::check_healthy,
@@ -103,7 +107,7 @@ impl World {
         self.observe(&Observation::Ended(&end))
     }
 
-    fn nodes(&self) -> Vec<NodeId> {
+    fn node_ids(&self) -> Vec<NodeId> {
         let nodes = self.members.iter();
         let nodes = nodes.filter(|member| member.kind == MemberKind::Node);
         nodes.map(|member| member.id).collect()
@@ -113,11 +117,11 @@ impl World {
     fn end_faults(&mut self) {
         let now = self.now;
         self.trace.record(|| "calm".to_owned());
-        self.plan.clear();
+        self.scheduled_faults.clear();
         self.triggered_crashes.clear();
         self.network.heal();
-        self.site = Site::default();
-        if let Some(exchange) = &mut self.exchange {
+        self.site = SiteState::default();
+        if let Some(exchange) = &mut self.replacement {
             exchange.cancel_remaining();
         }
         for member in &mut self.members {
@@ -134,23 +138,23 @@ impl World {
         // A disk from a time when its node was the only voter cannot form a quorum. The operator forces one on the
         // other node, which refuses if it already has one.
         if self.settings.topology.can_commit_alone()
-            && (self.needs_forced_quorum || !self.restored.is_empty())
+            && (self.needs_forced_quorum || !self.restored_members.is_empty())
         {
-            let mut nodes = self.nodes();
+            let mut nodes = self.node_ids();
             nodes.retain(|node| !self.pending_restores.contains(node));
-            if let Some(exchange) = &self.exchange {
+            if let Some(exchange) = &self.replacement {
                 // During a member replacement, pick the node with the longest log, even if it is being removed.
                 nodes.retain(|node| !exchange.is_removed(*node));
                 nodes.sort_by_key(|node| std::cmp::Reverse(self.last_index_of(*node)));
                 nodes.truncate(1);
             }
             for node in nodes {
-                self.schedule(FORCE_QUORUM_DELAY, Fault::ForceQuorum(node));
+                self.schedule_fault(FORCE_QUORUM_DELAY, Fault::ForceQuorum(node));
             }
         }
     }
 
-    fn wait(
+    fn step_until(
         &mut self,
         what: &str,
         time_limit: Millis,
@@ -188,12 +192,12 @@ impl World {
             let request = process.inspect(|cluster| workload.final_commit(node, now, cluster));
             let id = request.id;
             self.last_outcome.remove(&node);
-            self.submit(node, request)?;
+            self.submit_request(node, request)?;
             while self.pending_requests.contains_key(&id) {
                 self.step()?;
             }
             let outcome = self.last_outcome.get(&node);
-            if let Some(RequestOutcome::Outcome(ControlOutcome::ConfigSet { .. })) = outcome {
+            if let Some(RequestOutcome::Committed(ControlOutcome::ConfigSet { .. })) = outcome {
                 return Ok(());
             }
             if self.now - started >= FINAL_COMMIT_TIMEOUT {
@@ -208,21 +212,21 @@ impl World {
         if let Some(request) = self.pending_requests.values().next() {
             return Err(format!("request {} is not answered", request.id));
         }
-        if let Some(exchange) = self.exchange.as_ref().filter(|it| !it.is_done()) {
+        if let Some(exchange) = self.replacement.as_ref().filter(|it| !it.is_done()) {
             return Err(format!("members are being replaced: {exchange:?}"));
         }
         let mut sums = Vec::new();
-        let living = self.expected();
+        let living = self.expected_sessions();
         for member in &self.members {
             let Some(process) = &member.process else {
                 return Err(format!("member {} has no power", member.id));
             };
             process.inspect(|cluster| {
-                if cluster.state.pending() + cluster.state.backlog() > 0 {
+                if cluster.state.queued_change_count() + cluster.state.republish_backlog() > 0 {
                     return Err(format!("node {} has changes to publish", member.id));
                 }
                 let generation = cluster.control.cluster_generation();
-                if generation.frozen
+                if generation.is_frozen
                     || (generation.quarantined_generations > 0 && !generation.candidates_full)
                 {
                     return Err(format!("node {} is still stepping down", member.id));
@@ -249,11 +253,11 @@ impl World {
         Ok(())
     }
 
-    /// Checks that both groups are quiet on every member.
-    fn check_quiet(&self) -> Result<(), String> {
+    /// Checks that both Raft groups are quiescent on every member.
+    fn check_quiescent(&self) -> Result<(), String> {
         let is_awake = |member: &&Member| {
             let mut process = member.process.iter();
-            process.any(|process| !process.inspect(raft::test_support::is_quiet))
+            process.any(|process| !process.inspect(raft::test_support::are_groups_idle))
         };
         let awake = self.members.iter().find(is_awake);
         awake.map_or(Ok(()), |it| Err(format!("member {} is not", it.id)))
@@ -303,16 +307,16 @@ impl World {
         let mut members = self.members.iter();
         members
             .find(|member| member.id == node)
-            .and_then(last_entry)
+            .and_then(last_control_log_index)
     }
 
     /// The highest index in the control log of any running member.
     fn highest_log_index(&self) -> Option<u64> {
-        self.members.iter().filter_map(last_entry).max()
+        self.members.iter().filter_map(last_control_log_index).max()
     }
 
     /// The sessions opened by the current incarnation of a member.
-    fn expected(&self) -> Vec<OpenedSession> {
+    fn expected_sessions(&self) -> Vec<OpenedSession> {
         let opened = self.workload.opened.iter().copied();
         let is_current = |opened: &OpenedSession| {
             let mut members = self.members.iter();
@@ -334,31 +338,33 @@ impl World {
                     cluster_generation: cluster.control.cluster_generation(),
                     control: (*cluster.control.state()).clone(),
                     // An unreadable store counts as having no quarantined configurations.
-                    quarantined: raft::test_support::quarantined_configurations(&member.disk)
-                        .unwrap_or_default(),
+                    quarantined_configs: raft::test_support::quarantined_configurations(
+                        &member.disk,
+                    )
+                    .unwrap_or_default(),
                     state: cluster.state.state(),
                     leaders: [
                         cluster.control.status().leader,
                         cluster.state.status().leader,
                     ],
-                    disk_has_secret: member.disk.contains(SECRET.as_bytes()),
+                    disk_has_config_text: member.disk.contains(PAYLOAD_MARKER.as_bytes()),
                 }),
             )
         });
         FinalCluster {
             members: finals.collect(),
-            expected_sessions: self.expected(),
+            expected_sessions: self.expected_sessions(),
         }
     }
 }
 
-fn last_entry(member: &Member) -> Option<u64> {
+fn last_control_log_index(member: &Member) -> Option<u64> {
     let process = member.process.as_ref()?;
-    Some(process.inspect(|cluster| cluster.control.status().last_log))
+    Some(process.inspect(|cluster| cluster.control.status().last_log_index))
 }
 
-/// Whether `member` has applied and synced the control log up to `highest_log_index`. An uncommitted entry with the
-/// same index does not count.
+/// Whether `member` has applied and synced the control log up to index `furthest`. An uncommitted entry with the same
+/// index does not count.
 fn has_synced_up_to(member: &Member, furthest: Option<u64>) -> bool {
     let applied = member.process.as_ref();
     let applied =

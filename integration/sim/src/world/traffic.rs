@@ -4,25 +4,25 @@ use raft::MemberKind;
 use raft::test_support::RpcFailure;
 use types::NodeId;
 
-use super::{Violation, World};
+use super::{Simulation, Violation};
 use crate::invariant::{AppliedState, Observation};
 use crate::member::{AppliedRecord, GroupState};
-use crate::network::{Body, Envelope, StreamFrame};
+use crate::network::{Envelope, MessageBody, StreamFrame};
 use crate::operator::stop_reason;
 
 /// Interval between checks for stopped Raft groups.
 const STOP_CHECK_INTERVAL_MS: u64 = 100;
 
-impl World {
+impl Simulation {
     /// Delivers all messages whose arrival time has passed.
-    pub(super) fn deliver(&mut self) -> Result<(), Violation> {
+    pub(super) fn deliver_due_messages(&mut self) -> Result<(), Violation> {
         while let Some(first) = self.in_transit.first_entry() {
             let (arrival, _) = *first.key();
             if arrival > self.now {
                 break;
             }
             let message = first.remove();
-            if self.network.is_open(message.from, message.to) {
+            if self.network.is_link_up(message.from, message.to) {
                 self.deliver_message(message)?;
             }
         }
@@ -30,26 +30,26 @@ impl World {
     }
 
     fn deliver_message(&mut self, message: Envelope) -> Result<(), Violation> {
-        self.trace.record(|| describe("arrives", &message));
+        self.trace.record(|| describe_message("arrives", &message));
         let request = match message.body {
-            Body::Reply(answer) => {
+            MessageBody::Reply(answer) => {
                 self.outbox.lock().deliver_reply(message.call_id, answer);
                 return Ok(());
             }
-            Body::Stream(StreamFrame::Reply(number, reply)) => {
+            MessageBody::Stream(StreamFrame::Reply(number, reply)) => {
                 self.outbox
                     .lock()
                     .deliver_stream_reply(message.call_id, number, reply);
                 return Ok(());
             }
-            Body::Stream(part) => {
+            MessageBody::Stream(part) => {
                 return self.deliver_stream_frame(
                     part,
                     (message.from, message.to),
                     message.call_id,
                 );
             }
-            Body::Request(request) => request,
+            MessageBody::Request(request) => request,
         };
         let Some(member) = self.members.iter().find(|member| member.id == message.to) else {
             return Ok(());
@@ -61,7 +61,7 @@ impl World {
                     from: message.to,
                     to: message.from,
                     call_id: message.call_id,
-                    body: Body::Reply(Err(refusal)),
+                    body: MessageBody::Reply(Err(refusal)),
                 });
             }
             return Ok(());
@@ -71,11 +71,11 @@ impl World {
             to: message.from,
             call_id: message.call_id,
             // A placeholder that the real reply replaces.
-            body: Body::Reply(Err(RpcFailure::Broken("no answer".to_owned()))),
+            body: MessageBody::Reply(Err(RpcFailure::Broken("no answer".to_owned()))),
         };
-        process.deliver(request.clone(), answer, &self.outbox);
+        process.deliver_request(request.clone(), answer, &self.outbox);
         let to = member.kind;
-        for bytes in request.parts() {
+        for bytes in request.chunks() {
             self.observe(&Observation::MessageSent { to, bytes })?;
         }
         Ok(())
@@ -106,7 +106,10 @@ impl World {
         };
         let Some(process) = &mut member.process else {
             if let Some(refusal) = refusal {
-                self.send(&envelope(Body::Stream(StreamFrame::Reply(0, Err(refusal)))));
+                self.send(&envelope(MessageBody::Stream(StreamFrame::Reply(
+                    0,
+                    Err(refusal),
+                ))));
             }
             return Ok(());
         };
@@ -115,7 +118,7 @@ impl World {
             StreamFrame::Request(_, bytes) => Some(bytes.clone()),
             StreamFrame::Open | StreamFrame::End(_) | StreamFrame::Reply(..) => None,
         };
-        process.deliver_stream_frame(part.clone(), envelope(Body::Stream(part)), &outbox);
+        process.deliver_stream_frame(part.clone(), envelope(MessageBody::Stream(part)), &outbox);
         match carried {
             Some(bytes) => self.observe(&Observation::MessageSent {
                 to: kind,
@@ -128,12 +131,12 @@ impl World {
     fn send(&mut self, message: &Envelope) {
         let arrivals = self.network.arrival_times(message, self.now);
         if arrivals.is_empty() {
-            self.trace.record(|| describe("is lost", message));
+            self.trace.record(|| describe_message("is lost", message));
         }
         for arrival in arrivals {
-            self.sent += 1;
+            self.messages_sent += 1;
             self.in_transit
-                .insert((arrival, self.sent), message.clone());
+                .insert((arrival, self.messages_sent), message.clone());
         }
     }
 
@@ -148,10 +151,10 @@ impl World {
     }
 
     /// Collects the members' sent messages, applied entries and request outcomes.
-    pub(super) fn collect(&mut self) -> Result<(), Violation> {
+    pub(super) fn collect_member_output(&mut self) -> Result<(), Violation> {
         let letters = std::mem::take(&mut self.outbox.lock().messages);
         for message in letters {
-            self.trace.record(|| describe("is sent", &message));
+            self.trace.record(|| describe_message("is sent", &message));
             self.send(&message);
         }
         let mut seen = Vec::new();
@@ -225,7 +228,7 @@ impl World {
     }
 }
 
-fn describe(what: &str, message: &Envelope) -> String {
+fn describe_message(what: &str, message: &Envelope) -> String {
     let Envelope {
         from,
         to,
@@ -233,12 +236,12 @@ fn describe(what: &str, message: &Envelope) -> String {
         body,
     } = message;
     match body {
-        Body::Request(request) => format!("{from}→{to} #{call_id} {request} {what}"),
-        Body::Reply(Ok(bytes)) => {
-            let digest = crate::network::digest(bytes);
+        MessageBody::Request(request) => format!("{from}→{to} #{call_id} {request} {what}"),
+        MessageBody::Reply(Ok(bytes)) => {
+            let digest = crate::network::payload_hash(bytes);
             format!("{from}→{to} #{call_id} answer {digest:08x} {what}")
         }
-        Body::Reply(Err(failure)) => format!("{from}→{to} #{call_id} {failure} {what}"),
-        Body::Stream(part) => format!("{from}→{to} ={call_id} {part} {what}"),
+        MessageBody::Reply(Err(failure)) => format!("{from}→{to} #{call_id} {failure} {what}"),
+        MessageBody::Stream(part) => format!("{from}→{to} ={call_id} {part} {what}"),
     }
 }

@@ -3,7 +3,7 @@
 use raft::MemberKind;
 use types::NodeId;
 
-use super::World;
+use super::Simulation;
 use crate::clock::Millis;
 use crate::disk::Disk;
 use crate::fault::{ELECTION_TIME, Fault, LEADERSHIP_TIME, NetworkFault, trigger_deadline};
@@ -19,67 +19,67 @@ const SLOW_SYNC_LATENCY: Millis = Millis(900);
 /// The unsynced data that triggers a crash.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum CrashTrigger {
-    Anything,
+    AnyWrite,
     /// An unsynced vote. After the crash, the given node is isolated and the others are reconnected.
     Vote(NodeId),
     /// Entries that stay unsynced for the given time. After the crash, the network is repaired.
     Entries(Millis),
 }
 
-/// A crash that waits for its trigger.
+/// A pending crash of a member, which happens once its disk has the unsynced data of a `CrashTrigger`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TriggeredCrash {
-    until: Millis,
-    down: Millis,
+    expires_at: Millis,
+    downtime: Millis,
     trigger: CrashTrigger,
     /// Since when the disk has had the unsynced data that triggers the crash.
-    since: Option<Millis>,
+    unsynced_since: Option<Millis>,
 }
 
 impl TriggeredCrash {
-    pub(super) fn anything(now: Millis, down: Millis) -> Self {
-        Self::new(now + UNSYNCED_WAIT_TIMEOUT, down, CrashTrigger::Anything)
+    pub(super) fn on_any_write(now: Millis, down: Millis) -> Self {
+        Self::new(now + UNSYNCED_WAIT_TIMEOUT, down, CrashTrigger::AnyWrite)
     }
 
-    pub(super) fn vote(now: Millis, down: Millis, winner: NodeId) -> Self {
+    pub(super) fn on_unsynced_vote(now: Millis, down: Millis, winner: NodeId) -> Self {
         Self::new(now + ELECTION_TIME, down, CrashTrigger::Vote(winner))
     }
 
-    fn entries(now: Millis, after: Millis, down: Millis) -> Self {
+    fn on_unsynced_entries(now: Millis, after: Millis, down: Millis) -> Self {
         Self::new(trigger_deadline(now), down, CrashTrigger::Entries(after))
     }
 
-    const fn new(until: Millis, down: Millis, trigger: CrashTrigger) -> Self {
+    const fn new(expires_at: Millis, downtime: Millis, trigger: CrashTrigger) -> Self {
         Self {
-            until,
-            down,
+            expires_at,
+            downtime,
             trigger,
-            since: None,
+            unsynced_since: None,
         }
     }
 
     /// Whether the trigger condition has held for long enough to crash now.
     fn is_due(&mut self, disk: &Disk, now: Millis) -> bool {
         let (there, after) = match self.trigger {
-            CrashTrigger::Anything => (disk.has_unsynced(), Millis(0)),
+            CrashTrigger::AnyWrite => (disk.has_unsynced(), Millis(0)),
             CrashTrigger::Vote(_) => (disk.has_unsynced_vote(), Millis(0)),
             CrashTrigger::Entries(after) => (disk.has_unsynced_entry(), after),
         };
         if !there {
-            self.since = None;
+            self.unsynced_since = None;
             return false;
         }
-        let since = *self.since.get_or_insert(now);
+        let since = *self.unsynced_since.get_or_insert(now);
         now - since >= after
     }
 }
 
-impl World {
+impl Simulation {
     /// Crashes each member whose pending crash has been triggered.
     pub(super) fn fire_triggered_crashes(&mut self) {
         let now = self.now;
         self.triggered_crashes
-            .retain(|_, pending| pending.until >= now);
+            .retain(|_, pending| pending.expires_at >= now);
         let mut due = Vec::new();
         for (node, pending) in &mut self.triggered_crashes {
             let mut members = self.members.iter();
@@ -89,29 +89,31 @@ impl World {
             }
         }
         for (node, pending) in due {
-            self.crash(node, pending.down);
+            self.crash(node, pending.downtime);
             match pending.trigger {
-                CrashTrigger::Anything => {}
+                CrashTrigger::AnyWrite => {}
                 CrashTrigger::Vote(winner) => {
-                    self.schedule(REPLY_DELIVERY_TIME, Fault::Network(NetworkFault::Repair));
-                    self.schedule(
+                    self.schedule_fault(REPLY_DELIVERY_TIME, Fault::Network(NetworkFault::Repair));
+                    self.schedule_fault(
                         REPLY_DELIVERY_TIME,
                         Fault::Network(NetworkFault::Isolate(winner)),
                     );
-                    self.schedule(LEADERSHIP_TIME, Fault::Network(NetworkFault::Repair));
+                    self.schedule_fault(LEADERSHIP_TIME, Fault::Network(NetworkFault::Repair));
                 }
                 CrashTrigger::Entries(_) => {
-                    self.schedule(Millis(1), Fault::Network(NetworkFault::Repair));
+                    self.schedule_fault(Millis(1), Fault::Network(NetworkFault::Repair));
                 }
             }
         }
     }
 
     /// Schedules `fault` to be injected after `pause`.
-    pub(super) fn schedule(&mut self, pause: Millis, fault: Fault) {
+    pub(super) fn schedule_fault(&mut self, pause: Millis, fault: Fault) {
         let at = self.now + pause;
-        let index = self.plan.partition_point(|(planned, _)| *planned <= at);
-        self.plan.insert(index, (at, fault));
+        let index = self
+            .scheduled_faults
+            .partition_point(|(planned, _)| *planned <= at);
+        self.scheduled_faults.insert(index, (at, fault));
     }
 
     /// Starts the lost-entries scenario: partitions the control group's leader from the other node, slows its disk, and
@@ -120,18 +122,22 @@ impl World {
         let Some(leader) = self.control_leader() else {
             return;
         };
-        if let Some(other) = self.find(|it| it.kind == MemberKind::Node && it.id != leader) {
+        if let Some(other) =
+            self.find_member_id(|it| it.kind == MemberKind::Node && it.id != leader)
+        {
             self.inject_network_fault(NetworkFault::Partition(leader, other));
         }
-        self.slow_disk(leader, SLOW_SYNC_LATENCY);
-        self.triggered_crashes
-            .insert(leader, TriggeredCrash::entries(self.now, after, down));
+        self.slow_down_disk(leader, SLOW_SYNC_LATENCY);
+        self.triggered_crashes.insert(
+            leader,
+            TriggeredCrash::on_unsynced_entries(self.now, after, down),
+        );
         // Repair the network and the disk even if the crash never triggers.
-        self.schedule(
+        self.schedule_fault(
             trigger_deadline(self.now) - self.now,
             Fault::Network(NetworkFault::Repair),
         );
-        self.schedule(
+        self.schedule_fault(
             trigger_deadline(self.now) - self.now,
             Fault::RepairDisk(leader),
         );
@@ -143,14 +149,14 @@ impl World {
         let Some(leader) = self.control_leader() else {
             return;
         };
-        let other = self.find(|it| it.kind == MemberKind::Node && it.id != leader);
-        let witness = self.find(|it| it.kind == MemberKind::Witness);
+        let other = self.find_member_id(|it| it.kind == MemberKind::Node && it.id != leader);
+        let witness = self.find_member_id(|it| it.kind == MemberKind::Witness);
         if let (Some(winner), Some(voter)) = (other, witness) {
             self.inject_network_fault(NetworkFault::Isolate(leader));
-            self.slow_disk(voter, disk);
-            let pending = TriggeredCrash::vote(self.now, down, winner);
+            self.slow_down_disk(voter, disk);
+            let pending = TriggeredCrash::on_unsynced_vote(self.now, down, winner);
             self.triggered_crashes.insert(voter, pending);
-            self.schedule(ELECTION_TIME, Fault::RepairDisk(voter));
+            self.schedule_fault(ELECTION_TIME, Fault::RepairDisk(voter));
         }
     }
 
@@ -161,24 +167,24 @@ impl World {
             return;
         };
         self.network
-            .change(|from, _| from == leader, |link| link.cut = true);
-        self.schedule(one_way_for, Fault::Network(NetworkFault::Isolate(leader)));
-        self.schedule(one_way_for + ELECTION_TIME, Fault::ForceQuorum(leader));
-        self.schedule(
+            .modify_links(|from, _| from == leader, |link| link.is_cut = true);
+        self.schedule_fault(one_way_for, Fault::Network(NetworkFault::Isolate(leader)));
+        self.schedule_fault(one_way_for + ELECTION_TIME, Fault::ForceQuorum(leader));
+        self.schedule_fault(
             one_way_for + LEADERSHIP_TIME,
             Fault::Network(NetworkFault::Repair),
         );
     }
 
     fn control_leader(&self) -> Option<NodeId> {
-        self.find(|member| {
+        self.find_member_id(|member| {
             let leader =
                 |process: &Process| process.inspect(|cluster| cluster.control.status().leader);
             member.process.as_ref().and_then(leader) == Some(member.id)
         })
     }
 
-    fn find(&self, is_wanted: impl Fn(&Member) -> bool) -> Option<NodeId> {
+    fn find_member_id(&self, is_wanted: impl Fn(&Member) -> bool) -> Option<NodeId> {
         let found = self.members.iter().find(|member| is_wanted(member));
         found.map(|member| member.id)
     }

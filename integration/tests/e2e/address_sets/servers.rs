@@ -16,20 +16,20 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
-struct Answers {
-    /// The HTTP response, from its status code on.
-    list: String,
-    /// The address of `ads.example`; without one, the resolver fails.
-    ads: Option<Ipv4Addr>,
+struct ServerResponses {
+    /// The HTTP response to a request for the block list, without the leading `HTTP/1.1`.
+    list_response: String,
+    /// The address of `ads.example`. If `None`, the resolver replies with a server failure.
+    ad_host_address: Option<Ipv4Addr>,
 }
 
 /// Serves HTTP, HTTPS and DNS until it is dropped.
 ///
 /// `lists.example` is the server itself, and `/moved` redirects to it by HTTPS. `ads.example` resolves only over TCP.
-pub(super) struct Servers(Arc<Mutex<Answers>>);
+pub(super) struct MockServers(Arc<Mutex<ServerResponses>>);
 
-impl Servers {
-    /// Writes the certificate to `ca_file`.
+impl MockServers {
+    /// Starts the HTTP, HTTPS and DNS servers on `host`, and writes their self-signed certificate to `ca_file`.
     pub(super) fn start(host: &Host, ca_file: &Path) -> Result<Self> {
         let identity = rcgen::generate_simple_self_signed(["lists.example".to_owned()])?;
         std::fs::write(ca_file, identity.cert.pem())?;
@@ -40,55 +40,55 @@ impl Servers {
             .with_no_client_auth()
             .with_single_cert(vec![identity.cert.der().clone()], key)?;
         let (tls, servers) = (Arc::new(tls), Self(Arc::default()));
-        servers.listen(host, 80, http)?;
-        servers.listen(host, 443, move |stream, answers| {
+        servers.spawn_tcp_server(host, 80, serve_http)?;
+        servers.spawn_tcp_server(host, 443, move |stream, answers| {
             let connection = ServerConnection::new(Arc::clone(&tls)).map_err(io::Error::other)?;
-            http(StreamOwned::new(connection, stream), answers)
+            serve_http(StreamOwned::new(connection, stream), answers)
         })?;
-        servers.listen(host, 53, |mut stream, answers| {
+        servers.spawn_tcp_server(host, 53, |mut stream, answers| {
             let mut len = [0; 2];
             stream.read_exact(&mut len)?;
             let mut query = vec![0; u16::from_be_bytes(len).into()];
             stream.read_exact(&mut query)?;
-            let response = dns(&query, true, answers);
+            let response = dns_response(&query, true, answers);
             let len = u16::try_from(response.len()).map_err(io::Error::other)?;
             stream.write_all(&[len.to_be_bytes().as_slice(), &response].concat())
         })?;
         let socket = host.run(|| UdpSocket::bind((SERVER, 53)))??;
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
-        servers.repeat(move |answers| {
+        servers.spawn_serve_loop(move |answers| {
             let mut query = [0; 512];
             let (len, from) = socket.recv_from(&mut query)?;
-            let response = dns(query.split_at(len).0, false, answers);
+            let response = dns_response(query.split_at(len).0, false, answers);
             socket.send_to(&response, from).map(drop)
         });
         Ok(servers)
     }
 
     pub(super) fn serve_list(&self, body: &str) {
-        self.respond(&format!(
+        self.set_list_response(&format!(
             "200 OK\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         ));
     }
 
-    pub(super) fn respond(&self, response: &str) {
-        response.clone_into(&mut self.0.lock().list);
+    pub(super) fn set_list_response(&self, response: &str) {
+        response.clone_into(&mut self.0.lock().list_response);
     }
 
-    pub(super) fn resolve_ads(&self, address: Option<Ipv4Addr>) {
-        self.0.lock().ads = address;
+    pub(super) fn set_ad_host_address(&self, address: Option<Ipv4Addr>) {
+        self.0.lock().ad_host_address = address;
     }
 
-    fn listen(
+    fn spawn_tcp_server(
         &self,
         host: &Host,
         port: u16,
-        serve: impl Fn(TcpStream, &Mutex<Answers>) -> io::Result<()> + Send + 'static,
+        serve: impl Fn(TcpStream, &Mutex<ServerResponses>) -> io::Result<()> + Send + 'static,
     ) -> Result<()> {
         let listener = host.run(|| TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)))??;
         socket2::SockRef::from(&listener).set_read_timeout(Some(POLL_INTERVAL))?;
-        self.repeat(move |answers| {
+        self.spawn_serve_loop(move |answers| {
             let (stream, _) = listener.accept()?;
             stream.set_read_timeout(Some(Duration::from_secs(2)))?;
             stream.set_write_timeout(Some(Duration::from_secs(10)))?;
@@ -97,7 +97,10 @@ impl Servers {
         Ok(())
     }
 
-    fn repeat(&self, step: impl Fn(&Mutex<Answers>) -> io::Result<()> + Send + 'static) {
+    fn spawn_serve_loop(
+        &self,
+        step: impl Fn(&Mutex<ServerResponses>) -> io::Result<()> + Send + 'static,
+    ) {
         let answers: Weak<_> = Arc::downgrade(&self.0);
         std::thread::spawn(move || {
             while let Some(answers) = answers.upgrade() {
@@ -107,22 +110,25 @@ impl Servers {
     }
 }
 
-fn http(mut stream: impl Read + Write, answers: &Mutex<Answers>) -> io::Result<()> {
+fn serve_http(mut stream: impl Read + Write, answers: &Mutex<ServerResponses>) -> io::Result<()> {
     let mut request = String::new();
     let mut reader = BufReader::new(&mut stream);
     while reader.read_line(&mut request)? > "\r\n".len() {}
     let response = match request.split(' ').nth(1) {
         Some("/moved") => "302 Found\r\nLocation: https://lists.example/list?key=1\r\n\r\n".into(),
-        Some("/list?key=1") => answers.lock().list.clone(),
+        Some("/list?key=1") => answers.lock().list_response.clone(),
         _ => "404 Not Found\r\n\r\n".into(),
     };
     stream.write_all(format!("HTTP/1.1 {response}").as_bytes())?;
     stream.flush()
 }
 
-fn dns(query: &[u8], is_tcp: bool, answers: &Mutex<Answers>) -> Vec<u8> {
+fn dns_response(query: &[u8], is_tcp: bool, answers: &Mutex<ServerResponses>) -> Vec<u8> {
     let (header, question) = query.split_at(12);
-    let (flags, address) = match (question.starts_with(b"\x03ads"), answers.lock().ads) {
+    let (flags, address) = match (
+        question.starts_with(b"\x03ads"),
+        answers.lock().ad_host_address,
+    ) {
         (false, _) => ([0x81, 0x80], Some(SERVER)),
         (true, None) => ([0x81, 0x82], None),
         (true, _) if !is_tcp => ([0x83, 0x80], None),

@@ -5,36 +5,37 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 
 use anyhow::{Context, Result, ensure};
-use integration::flows::settings;
-use integration::reply::{list, number, string_field};
+use integration::flows::authority_config;
+use integration::reply::{array_field, string_field, u64_field};
 use integration::{Pair, wait};
-use lab::host::{Change, Host};
+use lab::host::{Host, NetChange};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::net;
 use serde_json::Value;
 use socket2::{Domain, Socket, Type};
 
-use crate::TANDEM;
+use crate::TANDEM_BINARY;
 
-const LAN: [&str; 5] = [
+const LAN_ADDRESSES: [&str; 5] = [
     "192.0.2.25",
     "192.0.2.40",
     "192.0.2.70",
     "192.0.2.130",
     "2001:db8:1::40",
 ];
-const WAN: [&str; 5] = [
+const WAN_ADDRESSES: [&str; 5] = [
     "203.0.113.11",
     "203.0.113.12",
     "203.0.113.13",
     "203.0.113.70",
     "2001:db8:2::40",
 ];
-const PORTS: [u16; 4] = [80, 81, 443, 8080];
+const DESTINATION_PORTS: [u16; 4] = [80, 81, 443, 8080];
 
-/// A port forward, a 1:1 mapping, a pool, a tenant with members, and two session processors.
-const FIXED: &str = "\
+/// The configuration shared by all seeds: a port forward, a 1:1 NAT mapping, a NAT pool, a tenant with members, and two
+/// session processors.
+const BASE_CONFIG: &str = "\
 tenant partner member outside address 203.0.113.12/30
 router pair node NODE device-interface wan network-interface wan neighborhood outside
 service web interface-address wan
@@ -64,7 +65,7 @@ struct Random(u64);
 impl Random {
     fn pick<T: Copy + Default>(&mut self, choices: &[T]) -> T {
         self.0 += 1;
-        let [index, ..] = types::digest::mix(self.0).to_be_bytes();
+        let [index, ..] = types::digest::splitmix64(self.0).to_be_bytes();
         choices
             .get(usize::from(index) % choices.len())
             .copied()
@@ -72,9 +73,9 @@ impl Random {
     }
 }
 
-/// Overlapping services with random transports, scopes and rules.
-fn policy(random: &mut Random) -> Result<String> {
-    let mut text = FIXED.to_owned();
+/// Generates a configuration with overlapping services that have random transports, scopes and access rules.
+fn random_policy(random: &mut Random) -> Result<String> {
+    let mut text = BASE_CONFIG.to_owned();
     let prefixes = [
         "203.0.113.8/29",
         "203.0.113.12/31",
@@ -100,7 +101,7 @@ fn policy(random: &mut Random) -> Result<String> {
         writeln!(
             text,
             "{service} transport {protocol} port-range 80 end-port {}",
-            random.pick(&PORTS)
+            random.pick(&DESTINATION_PORTS)
         )?;
         writeln!(
             text,
@@ -119,7 +120,7 @@ fn policy(random: &mut Random) -> Result<String> {
             )?;
         }
     }
-    Ok(settings(&text))
+    Ok(authority_config(&text))
 }
 
 struct Flow<'a> {
@@ -132,7 +133,13 @@ struct Flow<'a> {
 impl<'a> Flow<'a> {
     fn new(pair: &'a Pair, random: &mut Random, port: u16) -> Result<Self> {
         let is_outbound = random.pick(&[true, true, false]);
-        let source: IpAddr = random.pick(if is_outbound { &LAN } else { &WAN }).parse()?;
+        let source: IpAddr = random
+            .pick(if is_outbound {
+                &LAN_ADDRESSES
+            } else {
+                &WAN_ADDRESSES
+            })
+            .parse()?;
         let destinations: &[&str] = match (is_outbound, source.is_ipv4()) {
             (true, true) => &[
                 "203.0.113.11",
@@ -153,12 +160,15 @@ impl<'a> Flow<'a> {
                 &pair.network.server
             },
             source: SocketAddr::new(source, port),
-            destination: SocketAddr::new(random.pick(destinations).parse()?, random.pick(&PORTS)),
+            destination: SocketAddr::new(
+                random.pick(destinations).parse()?,
+                random.pick(&DESTINATION_PORTS),
+            ),
             is_tcp: random.pick(&[true, false]),
         })
     }
 
-    fn arguments(&self) -> String {
+    fn trace_arguments(&self) -> String {
         format!(
             "{} {} --protocol {}",
             self.source,
@@ -167,7 +177,7 @@ impl<'a> Flow<'a> {
         )
     }
 
-    fn send(&self) -> Result<Socket> {
+    fn send_first_packet(&self) -> Result<Socket> {
         let kind = if self.is_tcp {
             Type::STREAM
         } else {
@@ -185,23 +195,23 @@ impl<'a> Flow<'a> {
     }
 }
 
-/// A TCP and a UDP socket on each address and port of both hosts.
+/// A TCP listener and a UDP socket on each test address and port of the client and the server.
 struct Receivers(Vec<(SocketAddr, TcpListener, UdpSocket)>);
 
 impl Receivers {
     fn bind(pair: &Pair) -> Result<Self> {
         let mut all = Vec::new();
         for (host, device, addresses) in [
-            (&pair.network.client, "lan0", LAN),
-            (&pair.network.server, "wan0", WAN),
+            (&pair.network.client, "lan0", LAN_ADDRESSES),
+            (&pair.network.server, "wan0", WAN_ADDRESSES),
         ] {
             for address in addresses {
                 let ip: IpAddr = address.parse()?;
-                host.apply(&[Change::Address(
+                host.apply(&[NetChange::Address(
                     device,
                     net(ip, if ip.is_ipv4() { 24 } else { 64 }),
                 )])?;
-                for local in PORTS.map(|port| SocketAddr::new(ip, port)) {
+                for local in DESTINATION_PORTS.map(|port| SocketAddr::new(ip, port)) {
                     let tcp = wait::until("the address", || {
                         Ok(Some(host.run(|| TcpListener::bind(local))??))
                     })?;
@@ -215,8 +225,8 @@ impl Receivers {
         Ok(Self(all))
     }
 
-    /// The source address and the destination of a flow that has arrived.
-    fn arrival(&self) -> Option<String> {
+    /// Describes a flow that has arrived at any socket as `SOURCE -> DESTINATION`, or returns `None`.
+    fn poll_arrival(&self) -> Option<String> {
         self.0.iter().find_map(|(local, tcp, udp)| {
             let from = tcp
                 .accept()
@@ -227,15 +237,15 @@ impl Receivers {
     }
 }
 
-fn refusal(entry: &Value) -> String {
+fn describe_drop(entry: &Value) -> String {
     ["reason", "tenant", "service", "rule"]
         .map(|it| string_field(entry, it))
         .join("/")
 }
 
-fn prediction(flow: &Flow<'_>, trace: &Value) -> String {
+fn predicted_outcome(flow: &Flow<'_>, trace: &Value) -> String {
     if string_field(trace, "verdict") == "drop" {
-        return refusal(trace);
+        return describe_drop(trace);
     }
     let or = |name: &str, original: String| {
         Some(string_field(trace, name))
@@ -249,17 +259,17 @@ fn prediction(flow: &Flow<'_>, trace: &Value) -> String {
     )
 }
 
-/// Waits for the arrival of the flow, or for its drop with the expected `reason`.
-fn outcome(
+/// Sends the flow's first packet and describes its arrival, or its drop with the expected `reason`.
+fn observed_outcome(
     pair: &Pair,
     active: Side,
     receivers: &Receivers,
     flow: &Flow<'_>,
     reason: &str,
 ) -> Result<String> {
-    let _open = flow.send()?;
+    let _open = flow.send_first_packet()?;
     wait::until("the packet's arrival or drop", || {
-        let arrival = receivers.arrival();
+        let arrival = receivers.poll_arrival();
         if arrival.is_some() || reason.is_empty() {
             return Ok(arrival);
         }
@@ -270,26 +280,26 @@ fn outcome(
                 flow.source.ip()
             ),
         )?;
-        let entry = list(&reply, "drops")
+        let entry = array_field(&reply, "drops")
             .iter()
             .find(|it| string_field(it, "source") == flow.source.to_string());
-        Ok(entry.map(refusal))
+        Ok(entry.map(describe_drop))
     })
 }
 
 pub(super) fn trace_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::with_settings(sandbox, TANDEM, "")?;
+    let (pair, active) = Pair::with_settings(sandbox, TANDEM_BINARY, "")?;
     let (receivers, mut random) = (Receivers::bind(&pair)?, Random(1));
-    let candidate = pair.running_config(active)? + &policy(&mut random)?;
+    let candidate = pair.running_config(active)? + &random_policy(&mut random)?;
     let flows: Vec<_> = (20_000..21_000)
         .map(|port| Flow::new(&pair, &mut random, port))
         .collect::<Result<_>>()?;
     let before_commit = flows
         .iter()
         .take(20)
-        .map(|it| pair.trace(active, &it.arguments(), Some(&candidate)));
+        .map(|it| pair.trace(active, &it.trace_arguments(), Some(&candidate)));
     let mut before_commit = before_commit.collect::<Result<Vec<_>>>()?.into_iter();
-    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
     pair.commit(active, &candidate)?
         .expect_success("is committed")?;
     wait::until_true("the commit", || {
@@ -297,13 +307,13 @@ pub(super) fn trace_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()>
     })?;
     let (mut kinds, mut hits) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
     for flow in &flows {
-        let trace = pair.trace(active, &flow.arguments(), None)?;
+        let trace = pair.trace(active, &flow.trace_arguments(), None)?;
         let reason = string_field(&trace, "reason");
-        let real =
-            outcome(&pair, active, &receivers, flow, &reason).with_context(|| trace.to_string())?;
+        let real = observed_outcome(&pair, active, &receivers, flow, &reason)
+            .with_context(|| trace.to_string())?;
         for trace in before_commit.next().iter().chain([&trace]) {
             ensure!(
-                prediction(flow, trace) == real,
+                predicted_outcome(flow, trace) == real,
                 "the packet: {real}\nthe trace: {trace}"
             );
         }
@@ -321,18 +331,23 @@ pub(super) fn trace_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()>
     }
     println!("{kinds:?}");
     ensure!(kinds.len() >= 12, "the flows cover too few outcomes");
-    check_hits(&pair, active, &hits)
+    check_rule_hits(&pair, active, &hits)
 }
 
-/// A retransmitted SYN is denied again, so only the counts of allowed flows are exact.
-fn check_hits(pair: &Pair, active: Side, expected: &BTreeMap<(String, String), u64>) -> Result<()> {
+/// Checks the hit counters of the access rules against the `expected` flow counts. Deny rules may count more, because
+/// of retransmitted SYNs.
+fn check_rule_hits(
+    pair: &Pair,
+    active: Side,
+    expected: &BTreeMap<(String, String), u64>,
+) -> Result<()> {
     pair.configure(active, &["tenant unrelated"])?;
-    let services = pair.list(active, "service", "services")?;
+    let services = pair.show_list(active, "service", "services")?;
     for service in &services {
-        for rule in list(service, "rules") {
+        for rule in array_field(service, "rules") {
             let (key, hits) = (
                 (string_field(service, "name"), string_field(rule, "rule")),
-                number(rule, "hits"),
+                u64_field(rule, "hits"),
             );
             let flows = expected.get(&key).copied().unwrap_or_default();
             let slack = if key.1.starts_with("deny") {
@@ -346,9 +361,9 @@ fn check_hits(pair: &Pair, active: Side, expected: &BTreeMap<(String, String), u
             );
         }
     }
-    let tenants = pair.list(active, "tenant", "tenants")?;
+    let tenants = pair.show_list(active, "tenant", "tenants")?;
     for name in ["allowed", "denied"] {
-        let sum = |rows: &[Value]| rows.iter().map(|it| number(it, name)).sum::<u64>();
+        let sum = |rows: &[Value]| rows.iter().map(|it| u64_field(it, name)).sum::<u64>();
         ensure!(sum(&tenants) == sum(&services), "{name}: {tenants:?}");
     }
     Ok(())

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
 
-use super::input::Input;
+use super::input::FuzzInput;
 
 /// Strings for generated fields: some that are valid in the API, and some hostile ones.
 const SAMPLE_STRINGS: &[&str] = &[
@@ -30,40 +30,43 @@ const SAMPLE_STRINGS: &[&str] = &[
 ];
 
 /// Generates and encodes a message of type `kind`, and sometimes mutates its bytes.
-pub(crate) fn message(kind: &MessageDescriptor, input: &mut Input<'_>) -> Result<Vec<u8>> {
+pub(crate) fn random_message(
+    kind: &MessageDescriptor,
+    input: &mut FuzzInput<'_>,
+) -> Result<Vec<u8>> {
     let mut message = DynamicMessage::new(kind.clone());
     for field in kind.fields() {
-        if input.byte().is_multiple_of(4) {
+        if input.read_u8().is_multiple_of(4) {
             continue;
         }
         let value = if field.is_list() {
-            let length = match input.byte() {
+            let length = match input.read_u8() {
                 many @ 250.. => usize::from(many) * 40,
                 few => usize::from(few % 4),
             };
-            let values = (0..length).map(|_| value(&field, input));
+            let values = (0..length).map(|_| random_field_value(&field, input));
             Value::List(values.collect::<Result<_>>()?)
         } else {
-            value(&field, input)?
+            random_field_value(&field, input)?
         };
         message.set_field(&field, value);
     }
     let mut bytes = message.encode_to_vec();
-    if input.byte().is_multiple_of(3) {
+    if input.read_u8().is_multiple_of(3) {
         input.mutate(&mut bytes);
     }
     Ok(bytes)
 }
 
-fn value(field: &FieldDescriptor, input: &mut Input<'_>) -> Result<Value> {
+fn random_field_value(field: &FieldDescriptor, input: &mut FuzzInput<'_>) -> Result<Value> {
     let kind = field.kind();
     if kind == Kind::Bool {
-        Ok(Value::Bool(input.byte().is_multiple_of(2)))
+        Ok(Value::Bool(input.read_u8().is_multiple_of(2)))
     } else if kind == Kind::Uint64 {
-        Ok(Value::U64(input.number()))
+        Ok(Value::U64(input.read_biased_number()))
     } else if kind == Kind::Uint32 {
         // Values too large for the field come from byte mutation.
-        let number = u32::try_from(input.number());
+        let number = u32::try_from(input.read_biased_number());
         Ok(Value::U32(number.unwrap_or(u32::MAX)))
     } else if kind == Kind::String {
         Ok(Value::String(random_string(input)))
@@ -72,12 +75,12 @@ fn value(field: &FieldDescriptor, input: &mut Input<'_>) -> Result<Value> {
     }
 }
 
-fn random_string(input: &mut Input<'_>) -> String {
-    let how = usize::from(input.byte());
+fn random_string(input: &mut FuzzInput<'_>) -> String {
+    let how = usize::from(input.read_u8());
     let known = SAMPLE_STRINGS.get(how % (2 * SAMPLE_STRINGS.len()));
     match known {
         Some(word) if how < 240 => (*word).to_owned(),
         Some(word) => word.repeat(2_000),
-        None => String::from_utf8_lossy(&input.bytes()).into_owned(),
+        None => String::from_utf8_lossy(&input.read_bytes()).into_owned(),
     }
 }

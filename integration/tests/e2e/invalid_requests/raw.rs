@@ -15,7 +15,7 @@ use tonic::{Request, Status};
 /// Time limit for one call, longer than any request may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A connection to a node's socket.
+/// Opens a gRPC channel to a node's Unix socket.
 pub(crate) async fn connect(socket: &Path) -> Result<Channel> {
     let stream = UnixStream::connect(socket).await?;
     // The channel gets only one stream, so a broken connection fails the test instead of reconnecting.
@@ -29,7 +29,7 @@ pub(crate) async fn connect(socket: &Path) -> Result<Channel> {
 }
 
 /// Sends `message` to the method at `path`, and returns the reply's bytes or the error status.
-pub(crate) async fn call(
+pub(crate) async fn call_with_raw_bytes(
     channel: &Channel,
     path: &str,
     message: Bytes,

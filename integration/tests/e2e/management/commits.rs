@@ -10,7 +10,7 @@ use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::{TANDEM, field, rows, shell};
+use super::{TANDEM_BINARY, run_shell, show_rows, text_at_pointer};
 
 const EXIT_REFUSED: i32 = 1;
 const EXIT_NOT_PERMITTED: i32 = 4;
@@ -18,9 +18,9 @@ const EXIT_STALE: i32 = 6;
 
 /// Starts a shell, sends it `lines` and leaves its input open.
 fn start_shell(pair: &Pair, side: Side, lines: &str) -> Result<Child> {
-    let mut command = pair.client(&["shell", "--socket"]);
+    let mut command = pair.cli_command(&["shell", "--socket"]);
     command
-        .arg(pair.socket(side))
+        .arg(pair.api_socket(side))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
@@ -46,7 +46,7 @@ fn finish_shell(mut child: Child, lines: &str) -> Result<CliOutput> {
 pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let edit = |side: Side, name: &str| -> Result<Child> {
         let file = pair.directory().join(name);
         let lines = format!(
@@ -70,7 +70,7 @@ pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
     let [Some(ann), Some(bob)] = outputs else {
         anyhow::bail!("a shell has failed");
     };
-    let ((winner, won), (loser, lost)) = if ann.exit == Some(0) {
+    let ((winner, won), (loser, lost)) = if ann.exit_code == Some(0) {
         (("ann", ann), ("bob", bob))
     } else {
         (("bob", bob), ("ann", ann))
@@ -93,8 +93,8 @@ pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
         text.contains(&format!("tenant  {winner}")) && text.contains("tenant  cay"),
         "{text}"
     );
-    shell(&pair, Side::A, &["show config history | grep both"])?.expect_success("uid ")?;
-    shell(
+    run_shell(&pair, Side::A, &["show config history | grep both"])?.expect_success("uid ")?;
+    run_shell(
         &pair,
         Side::A,
         &["rollback 2 dry-run", "rollback 2", "compare 1"],
@@ -106,7 +106,7 @@ pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
 
     let sides = [Side::A, Side::B].repeat(4);
     for (turn, side) in sides.iter().enumerate() {
-        shell(
+        run_shell(
             &pair,
             *side,
             &[&format!("config authority tenant turn{turn}"), "commit"],
@@ -114,9 +114,12 @@ pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
         .expect_success("is committed")?;
     }
     wait::until_true("an audit trail in the order of the commits", || {
-        let mut audit = rows(&pair, Side::A, "events audit --rows all", "events")?;
-        audit.retain(|it| field(it, "/message").contains("CommitConfig"));
-        let nodes: Vec<_> = audit.iter().map(|it| field(it, "/node")).collect();
+        let mut audit = show_rows(&pair, Side::A, "events audit --rows all", "events")?;
+        audit.retain(|it| text_at_pointer(it, "/message").contains("CommitConfig"));
+        let nodes: Vec<_> = audit
+            .iter()
+            .map(|it| text_at_pointer(it, "/node"))
+            .collect();
         ensure!(
             nodes.ends_with(
                 &sides
@@ -134,9 +137,9 @@ pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
         "config authority router pair node b device-interface lan interface-name lan7",
         "validate",
     ];
-    shell(&pair, Side::A, &odd)?
+    run_shell(&pair, Side::A, &odd)?
         .expect_exit(EXIT_REFUSED, &["node b rejects the configuration", "lan7"])?;
-    shell(&pair, Side::A, &[odd[0], "validate validate-local"])?
+    run_shell(&pair, Side::A, &[odd[0], "validate validate-local"])?
         .expect_exit(0, &["Interfaces: b:lan", "Nothing was committed"])?;
     pair.check_running()
 }
@@ -144,34 +147,34 @@ pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
 pub(crate) fn unconfirmed_commit_is_rolled_back_by_the_surviving_node(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let (dies, left) = (active.other(), active);
-    shell(
+    run_shell(
         &pair,
         dies,
         &["config authority tenant kept", "commit confirmed 10"],
     )?
     .expect_success("unless it is confirmed")?;
     let kept = pair.wait_for_same_config()?;
-    shell(
+    run_shell(
         &pair,
         left,
         &["config authority tenant more", "commit confirmed 10"],
     )?
     .expect_exit(EXIT_REFUSED, &["is itself unconfirmed"])?;
     wait::until_true("an alarm about it", || {
-        Ok(shell(&pair, left, &["show alarms"])?
+        Ok(run_shell(&pair, left, &["show alarms"])?
             .text
             .contains("is rolled back"))
     })?;
-    shell(&pair, left, &["confirm"])?.expect_success("Configuration 2 is confirmed")?;
+    run_shell(&pair, left, &["confirm"])?.expect_success("Configuration 2 is confirmed")?;
     wait::until_true("the other node to know", || {
-        Ok(shell(&pair, dies, &["show config history"])?
+        Ok(run_shell(&pair, dies, &["show config history"])?
             .text
             .contains("confirmed"))
     })?;
 
-    shell(
+    run_shell(
         &pair,
         dies,
         &["config authority tenant doomed", "commit confirmed 3s"],
@@ -179,19 +182,22 @@ pub(crate) fn unconfirmed_commit_is_rolled_back_by_the_surviving_node(
     .expect_success("Configuration 3 is committed")?;
     pair.kill(Member::Node(dies))?;
     wait::until_true("the rollback", || {
-        Ok(field(&pair.show(left, "config")?, "/revision") == "4")
+        Ok(text_at_pointer(&pair.show(left, "config")?, "/revision") == "4")
     })?;
     ensure!(pair.running_config(left)? == kept);
-    shell(&pair, left, &["show config history"])?
+    run_shell(&pair, left, &["show config history"])?
         .expect_exit(0, &["lapsed", "rollback of unconfirmed revision 3"])?;
-    shell(&pair, left, &["confirm"])?
+    run_shell(&pair, left, &["confirm"])?
         .expect_exit(EXIT_REFUSED, &["is not awaiting confirmation"])?;
     pair.check_running()
 }
 
-/// Each commit writes its number at both ends of the text, so that a partial commit would show.
-pub(crate) fn commits_stay_atomic_when_a_node_is_killed_among_200(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+/// Checks that commits stay atomic when a node is killed during 200 of them. Each writes its number at both ends of the
+/// text, so a partial commit would show.
+pub(crate) fn commits_stay_atomic_when_a_node_is_killed_during_200_commits(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let lines = |numbers: std::ops::Range<u32>| -> String {
         let one = |n| {
             format!(
@@ -201,7 +207,7 @@ pub(crate) fn commits_stay_atomic_when_a_node_is_killed_among_200(sandbox: &Sand
         numbers.map(one).collect()
     };
     let revision = |pair: &Pair| -> Result<u32> {
-        Ok(field(&pair.show(active.other(), "config")?, "/revision").parse()?)
+        Ok(text_at_pointer(&pair.show(active.other(), "config")?, "/revision").parse()?)
     };
     let typing = start_shell(&pair, active, &lines(2..202))?;
     wait::until_true("half of them", || Ok(revision(&pair)? >= 50))?;
@@ -230,13 +236,12 @@ pub(crate) fn commits_stay_atomic_when_a_node_is_killed_among_200(sandbox: &Sand
         text.matches("  n201\n").count() == 2 && revision(&pair)? == 201,
         "{text}"
     );
-    let [a, b] = Side::BOTH.map(|side| rows(&pair, side, "config history", "commits"));
+    let [a, b] = Side::BOTH.map(|side| show_rows(&pair, side, "config history", "commits"));
     let history = a?;
     ensure!(history == b?);
     ensure!(
-        history
-            .iter()
-            .all(|it| field(it, "/comment") == format!("n{}", field(it, "/revision"))),
+        history.iter().all(|it| text_at_pointer(it, "/comment")
+            == format!("n{}", text_at_pointer(it, "/revision"))),
         "{history:?}"
     );
     pair.check_running()
@@ -246,15 +251,16 @@ pub(crate) fn commits_stay_atomic_when_a_node_is_killed_among_200(sandbox: &Sand
 pub(crate) fn roles_restrict_users_and_api_keys_and_no_secret_is_exposed(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    const CANARY: &str = "canary-canary-canary-canary";
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    const CANARY_SECRET: &str = "canary-canary-canary-canary";
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let lines = format!(
-        "create api-key watch\nset password ann\n{CANARY}\n{CANARY}\nconfig authority\npassword-policy deny 2\nsecurity s key 1 secret {CANARY}\n\
+        "create api-key watch\nset password ann\n{CANARY_SECRET}\n{CANARY_SECRET}\nconfig authority\npassword-policy deny 2\nsecurity s key 1 secret {CANARY_SECRET}\n\
          access-management\nrole tenants capability config-write\nrole tenants resource /authority/tenant\nexit\nuser ann role tenants\nexit\n\
          api-key watch user ann\napi-key watch scope provisioning\ncommit\n"
     );
-    let too_short =
-        format!("config authority password-policy minimum-length 28\nset password ann\n{CANARY}\n");
+    let too_short = format!(
+        "config authority password-policy minimum-length 28\nset password ann\n{CANARY_SECRET}\n"
+    );
     finish_shell(start_shell(&pair, Side::A, &too_short)?, "")?
         .expect_exit(EXIT_REFUSED, &["at least 28 characters"])?;
     let forgotten = "set password ann\nconfig authority tenant guest\ncommit\n";
@@ -265,9 +271,9 @@ pub(crate) fn roles_restrict_users_and_api_keys_and_no_secret_is_exposed(
     let key = made.text.lines().next().context("the key")?;
     pair.wait_for_same_config()?;
     let by = |who: &[(&str, &str)], lines: &[&str]| -> Result<CliOutput> {
-        let mut command = pair.client(&[&["shell"], lines, &["--socket"]].concat());
+        let mut command = pair.cli_command(&[&["shell"], lines, &["--socket"]].concat());
         Ok(command
-            .arg(pair.socket(Side::B))
+            .arg(pair.api_socket(Side::B))
             .envs(who.iter().copied())
             .output()?
             .into())
@@ -277,17 +283,17 @@ pub(crate) fn roles_restrict_users_and_api_keys_and_no_secret_is_exposed(
     // The user's first commit must preserve the secrets hidden from her, or her second login would fail.
     for name in ["guest", "staff"] {
         by(
-            &ann(CANARY),
+            &ann(CANARY_SECRET),
             &[&format!("config authority tenant {name}"), "commit"],
         )?
         .expect_success("is committed")?;
     }
     by(
-        &ann(CANARY),
+        &ann(CANARY_SECRET),
         &["config authority name hers", "commit node a"],
     )?
     .expect_exit(EXIT_NOT_PERMITTED, &["outside of what you may change"])?;
-    by(&ann(CANARY), &["request ha switchover"])?
+    by(&ann(CANARY_SECRET), &["request ha switchover"])?
         .expect_exit(EXIT_NOT_PERMITTED, &["requires provisioning"])?;
     let watch = [("TANDEM_API_KEY", key)];
     by(&watch, &["show ha node a"])?.expect_success("Answered by a.pair")?;
@@ -302,17 +308,18 @@ pub(crate) fn roles_restrict_users_and_api_keys_and_no_secret_is_exposed(
     for (password, why) in [
         ("guess", "wrong user name or password"),
         ("guess", "wrong user name or password"),
-        (CANARY, "locked out"),
+        (CANARY_SECRET, "locked out"),
     ] {
         by(&ann(password), &["show ha"])?.expect_exit(EXIT_NOT_PERMITTED, &[why])?;
     }
 
     wait::until_true("the audit trail on the other node", || {
-        let trail = rows(&pair, Side::A, "events audit", "events")?;
+        let trail = show_rows(&pair, Side::A, "events audit", "events")?;
         let has = |by: &str, what: &str| {
-            trail
-                .iter()
-                .any(|it| field(it, "/by").contains(by) && field(it, "/message").contains(what))
+            trail.iter().any(|it| {
+                text_at_pointer(it, "/by").contains(by)
+                    && text_at_pointer(it, "/message").contains(what)
+            })
         };
         Ok(has("ann (uid", "committed, revision 4")
             && has("at node b", "outside")
@@ -320,7 +327,7 @@ pub(crate) fn roles_restrict_users_and_api_keys_and_no_secret_is_exposed(
             && has("uid", "Login as ann failed: wrong user name or password")
             && has("ann", "is locked out for 1800 s"))
     })?;
-    let everything = shell(
+    let everything = run_shell(
         &pair,
         Side::A,
         &[
@@ -335,7 +342,7 @@ pub(crate) fn roles_restrict_users_and_api_keys_and_no_secret_is_exposed(
     let logs = Side::BOTH
         .map(|side| pair.log_tail(Member::Node(side), 10_000))
         .concat();
-    for secret in [CANARY, key, "$argon2id$", "sha256:"] {
+    for secret in [CANARY_SECRET, key, "$argon2id$", "sha256:"] {
         ensure!(
             !everything.text.contains(secret) && !logs.contains(secret),
             "{secret} has come out"

@@ -1,4 +1,4 @@
-//! Alarms that real traffic raises.
+//! Tests of the alarms and metrics that real traffic produces.
 
 use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,11 +15,12 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use super::monitoring::SHOW_UTILIZATION_DETAIL;
-use super::{TANDEM, field, rows, shell};
+use super::{TANDEM_BINARY, run_shell, show_rows, text_at_pointer};
 
 /// The length of both the alarm's trigger window and its clear window.
 const ALARM_WINDOW_MS: i64 = 5_000;
-const THRESHOLDS: &str = "config authority router pair service-area-alarm-threshold-profile";
+const THRESHOLD_PROFILE_PATH: &str =
+    "config authority router pair service-area-alarm-threshold-profile";
 
 #[expect(clippy::too_many_lines, reason = "one scenario on one pair")]
 pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
@@ -30,32 +31,35 @@ pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
         advertisement_ms: 1_000,
         ..PairOptions::default()
     };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     // The thresholds are the defaults, 85 and 70 %.
     let lines = [
         "config authority router pair node a session-setup-scaling false",
         "config authority router pair node b session-setup-scaling false",
-        THRESHOLDS,
+        THRESHOLD_PROFILE_PATH,
         "alarm-trigger-waiting-window 5",
         "alarm-clear-waiting-window 5",
         "commit",
     ];
-    shell(&pair, active, &lines)?.expect_success("is committed")?;
+    run_shell(&pair, active, &lines)?.expect_success("is committed")?;
     let alarms = |side| -> Result<Vec<Value>> {
-        let mut alarms = rows(&pair, side, "alarms", "alarms")?;
-        alarms.retain(|it| field(it, "/kind") == "session-processing");
+        let mut alarms = show_rows(&pair, side, "alarms", "alarms")?;
+        alarms.retain(|it| text_at_pointer(it, "/kind") == "session-processing");
         Ok(alarms)
     };
 
     let acknowledge = || -> Result<()> {
         let id = wait::until("the alarm on both nodes", || {
-            let [here, there] = [alarms(active)?, alarms(active.other())?]
-                .map(|all| all.iter().map(|it| field(it, "/id")).collect::<Vec<_>>());
+            let [here, there] = [alarms(active)?, alarms(active.other())?].map(|all| {
+                all.iter()
+                    .map(|it| text_at_pointer(it, "/id"))
+                    .collect::<Vec<_>>()
+            });
             ensure!(here.len() == 1 && here == there, "{here:?}, {there:?}");
             Ok(here.into_iter().next())
         })?;
-        shell(&pair, active, &[SHOW_UTILIZATION_DETAIL])?.expect_success("alarmTriggered")?;
-        shell(
+        run_shell(&pair, active, &[SHOW_UTILIZATION_DETAIL])?.expect_success("alarmTriggered")?;
+        run_shell(
             &pair,
             active.other(),
             &[&format!("request alarms acknowledge {id}")],
@@ -67,9 +71,9 @@ pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
     let node = pair.process_id(Member::Node(active))?;
     // Use one session, so that the standby has no load, and heavily fragmented datagrams, which cost the router more
     // than the sender.
-    let server = sockets::udp(&pair.network.server, SERVER.into())?;
+    let server = sockets::bind_udp(&pair.network.server, SERVER.into())?;
     let (socket, is_over) = (
-        sockets::udp_to(&pair.network.client, server.local_addr()?)?,
+        sockets::connect_udp(&pair.network.client, server.local_addr()?)?,
         AtomicBool::new(false),
     );
     std::thread::scope(|scope| {
@@ -88,11 +92,11 @@ pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
     })?;
     expect_state_after_window(&pair, active, "pending-clear", "normal")?;
     wait::until_true("its history on the other node", || {
-        let events = rows(&pair, active.other(), "events alarm", "events")?;
+        let events = show_rows(&pair, active.other(), "events alarm", "events")?;
         let ours = events
             .iter()
-            .filter(|it| field(it, "/category") == "platform-stat");
-        let changes: Vec<_> = ours.map(|it| field(it, "/change")).collect();
+            .filter(|it| text_at_pointer(it, "/category") == "platform-stat");
+        let changes: Vec<_> = ours.map(|it| text_at_pointer(it, "/change")).collect();
         ensure!(changes == ["add", "acknowledge", "clear"], "{changes:?}");
         Ok(alarms(active)?.is_empty())
     })?;
@@ -131,11 +135,11 @@ fn expect_state_after_window(pair: &Pair, side: Side, pending: &str, next: &str)
         std::thread::sleep(Duration::from_millis(250));
         let seen = pair.show(side, "processors")?;
         let (state, now) = (
-            field(&seen, "/alarm_state"),
-            field(&seen, "/unix_ms").parse::<i64>()?,
+            text_at_pointer(&seen, "/alarm_state"),
+            text_at_pointer(&seen, "/unix_ms").parse::<i64>()?,
         );
         if state == pending {
-            let left: i64 = field(&seen, "/changes_in_ms").parse()?;
+            let left: i64 = text_at_pointer(&seen, "/changes_in_ms").parse()?;
             // A fluctuating load restarts the window.
             samples.retain(|(at, before)| left == 0 || (at + before - now - left).abs() < 500);
             samples.push((now, left));
@@ -145,7 +149,7 @@ fn expect_state_after_window(pair: &Pair, side: Side, pending: &str, next: &str)
         ensure!(
             state == next,
             "{state} at {} %",
-            field(&seen, "/average_percent")
+            text_at_pointer(&seen, "/average_percent")
         );
         Ok(Some(now))
     })?;
@@ -174,17 +178,18 @@ fn expect_state_after_window(pair: &Pair, side: Side, pending: &str, next: &str)
     Ok(())
 }
 
-/// Sends a stream at a known rate, which the fast path offloads if it is available.
+/// Checks the reported bandwidth of a UDP stream with a known rate, per session and in each aggregate. The fast path
+/// offloads the stream if available.
 pub(crate) fn session_bandwidth_is_reported_per_session_and_in_every_aggregate(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    /// The stream's rate: 100 packets of 1,250 bytes per second.
+    /// The rate of the test UDP stream: 100 packets of 1,250 bytes per second.
     const BITS_PER_SECOND: f64 = 1e6;
     const PACKET_INTERVAL: Duration = Duration::from_millis(10);
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let server = sockets::udp(&pair.network.server, SERVER.into())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let server = sockets::bind_udp(&pair.network.server, SERVER.into())?;
     let [stream, single] =
-        [(); 2].map(|()| sockets::udp_to(&pair.network.client, server.local_addr()?));
+        [(); 2].map(|()| sockets::connect_udp(&pair.network.client, server.local_addr()?));
     let (stream, is_over) = (stream?, AtomicBool::new(false));
     single?.send(b"")?;
     let is_near = |figure: String| {
@@ -201,38 +206,38 @@ pub(crate) fn session_bandwidth_is_reported_per_session_and_in_every_aggregate(
             "by-device-interface bandwidth-received device-interface lan",
             "by-network-interface bandwidth-transmitted network-interface wan",
         ] {
-            let stats = rows(
+            let stats = show_rows(
                 &pair,
                 active,
                 &format!("stats aggregate-session {whose}"),
                 "stats",
             )?;
             ensure!(
-                matches!(&stats[..], [it] if is_near(field(it, "/value"))),
+                matches!(&stats[..], [it] if is_near(text_at_pointer(it, "/value"))),
                 "{whose}: {stats:?}"
             );
         }
-        let top = rows(&pair, active, "sessions top bandwidth", "sessions")?;
+        let top = show_rows(&pair, active, "sessions top bandwidth", "sessions")?;
         ensure!(
-            matches!(&top[..], [it] if is_near(field(it, "/bits_per_second"))),
+            matches!(&top[..], [it] if is_near(text_at_pointer(it, "/bits_per_second"))),
             "{top:?}"
         );
         Ok(true)
     };
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            let mut due = wait::now();
+            let mut due = wait::monotonic_now();
             while !is_over.load(Ordering::Relaxed) {
                 let _or_missed = stream.send(&[0; 1_250 - 28]);
                 due += PACKET_INTERVAL;
-                std::thread::sleep(due.saturating_sub(wait::now()));
+                std::thread::sleep(due.saturating_sub(wait::monotonic_now()));
             }
         });
         let outcome = wait::until_true("a megabit a second", all_rates_match);
         is_over.store(true, Ordering::Relaxed);
         outcome
     })?;
-    ensure!(rows(&pair, active.other(), "sessions top bandwidth", "sessions")?.is_empty());
+    ensure!(show_rows(&pair, active.other(), "sessions top bandwidth", "sessions")?.is_empty());
     pair.check_running()
 }
 
@@ -241,13 +246,13 @@ pub(crate) fn nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tena
     sandbox: &Sandbox,
 ) -> Result<()> {
     /// Client ports that use more than 90 % of the 64,512 NAT ports.
-    const PORTS: std::ops::Range<u16> = 2_000..62_000;
-    const AT_ONCE: usize = 200;
+    const CLIENT_PORTS: std::ops::Range<u16> = 2_000..62_000;
+    const SESSIONS_PER_BATCH: usize = 200;
     let files = PairOptions {
         advertisement_ms: 1_000,
         ..PairOptions::default()
     };
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     let lasting = [
         "config authority session-type any",
         "transport udp",
@@ -256,12 +261,12 @@ pub(crate) fn nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tena
         "timeout 600000",
         "commit",
     ];
-    shell(&pair, active, &lasting)?.expect_success("is committed")?;
-    let server = sockets::udp(&pair.network.server, SERVER.into())?;
-    let (target, ports) = (server.local_addr()?, PORTS.collect::<Vec<_>>());
+    run_shell(&pair, active, &lasting)?.expect_success("is committed")?;
+    let server = sockets::bind_udp(&pair.network.server, SERVER.into())?;
+    let (target, ports) = (server.local_addr()?, CLIENT_PORTS.collect::<Vec<_>>());
     wait::until_true("the alarm", || {
         // Each retry resends the datagrams dropped by overload; the others already have a session.
-        for some in ports.chunks(AT_ONCE) {
+        for some in ports.chunks(SESSIONS_PER_BATCH) {
             let send = |port: &u16| {
                 UdpSocket::bind(("0.0.0.0", *port))?
                     .send_to(b"", target)
@@ -284,7 +289,7 @@ pub(crate) fn nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tena
         "by-tenant session-count tenant lan",
     ] {
         wait::until_true(whose, || {
-            let stats = rows(
+            let stats = show_rows(
                 &pair,
                 active,
                 &format!("stats aggregate-session {whose}"),
@@ -296,7 +301,7 @@ pub(crate) fn nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tena
         })?;
     }
     let preview = |service| {
-        shell(
+        run_shell(
             &pair,
             active,
             &[
@@ -311,7 +316,7 @@ pub(crate) fn nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tena
         "config authority service few access-policy lan permission deny",
         "validate",
     ];
-    shell(&pair, active, &narrower)?.expect_success("will end, because policy")?;
+    run_shell(&pair, active, &narrower)?.expect_success("will end, because policy")?;
     let busy = preview("internet")?;
     ensure!(
         ["Sessions: 5", "Sessions: 6"]

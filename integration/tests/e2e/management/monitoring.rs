@@ -9,9 +9,9 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use serde_json::Value;
-use types::stat::{Family, Metric};
+use types::stat::{Metric, MetricFamily};
 
-use super::{TANDEM, field, rows, shell};
+use super::{TANDEM_BINARY, run_shell, show_rows, text_at_pointer};
 
 pub(crate) const SHOW_UTILIZATION_DETAIL: &str =
     "show system utilization session-processors detail";
@@ -20,12 +20,12 @@ pub(crate) const SHOW_UTILIZATION_DETAIL: &str =
 pub(crate) fn example_monitoring_commands_print_the_expected_format(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let typed: Vec<_> = include_str!("seed.txt").lines().collect();
-    shell(&pair, active, &typed)?.expect_exit(0, &["Configuration 2 is committed"])?;
+    run_shell(&pair, active, &typed)?.expect_exit(0, &["Configuration 2 is committed"])?;
     pair.wait_for_same_config()?;
     let other = active.other();
-    shell(&pair, other, &["show metrics retention"])?.expect_exit(
+    run_shell(&pair, other, &["show metrics retention"])?.expect_exit(
         0,
         &[
             "180d",
@@ -37,7 +37,7 @@ pub(crate) fn example_monitoring_commands_print_the_expected_format(
     let usage =
         r#"show stats process thread process-name highway | grep SessionProc | grep "cpu usage""#;
     wait::until_true("the first mean", || {
-        let text = shell(&pair, active, &[usage])?.text;
+        let text = run_shell(&pair, active, &[usage])?.text;
         let words: Vec<_> = text
             .lines()
             .next()
@@ -50,7 +50,7 @@ pub(crate) fn example_monitoring_commands_print_the_expected_format(
     })?;
     let service_area =
         r#"show stats traffic-eng internal-application internal-application "Service Area""#;
-    shell(&pair, active, &[service_area])?.expect_exit(
+    run_shell(&pair, active, &[service_area])?.expect_exit(
         0,
         &[
             "Internal Application Traffic Engineering Stats",
@@ -58,7 +58,7 @@ pub(crate) fn example_monitoring_commands_print_the_expected_format(
             "Completed in",
         ],
     )?;
-    shell(
+    run_shell(
         &pair,
         active,
         &["show system utilization session-processors"],
@@ -70,7 +70,7 @@ pub(crate) fn example_monitoring_commands_print_the_expected_format(
         "State:                            Normal",
         "Time In State:                    --",
     ];
-    shell(
+    run_shell(
         &pair,
         active,
         &[&format!("{SHOW_UTILIZATION_DETAIL} node all")],
@@ -87,31 +87,31 @@ pub(crate) fn example_monitoring_commands_print_the_expected_format(
     check_session_lookup_by_id(&pair, active)?;
     check_metrics_match_the_registry(&pair, active)?;
     let sent = || -> Result<f64> {
-        let stats = rows(&pair, active, "stats ha link sent", "stats")?;
-        Ok(field(stats.first().context("a link")?, "/value").parse()?)
+        let stats = show_rows(&pair, active, "stats ha link sent", "stats")?;
+        Ok(text_at_pointer(stats.first().context("a link")?, "/value").parse()?)
     };
     wait::until_true("a hundred heartbeats", || Ok(sent()? > 100.0))?;
     let before = sent()?;
-    shell(&pair, active, &["clear stats"])?.expect_success("for your user only")?;
+    run_shell(&pair, active, &["clear stats"])?.expect_success("for your user only")?;
     ensure!(sent()? < before, "the counter goes on");
     pair.check_running()
 }
 
 fn check_session_lookup_by_id(pair: &Pair, side: Side) -> Result<()> {
-    let server = sockets::udp(&pair.network.server, SERVER.into())?;
+    let server = sockets::bind_udp(&pair.network.server, SERVER.into())?;
     for _ in 0..2 {
-        sockets::udp_to(&pair.network.client, server.local_addr()?)?.send(b"")?;
-        sockets::receive(&server)?;
+        sockets::connect_udp(&pair.network.client, server.local_addr()?)?.send(b"")?;
+        sockets::receive_datagram(&server)?;
     }
-    let id = field(
-        rows(pair, side, "sessions", "sessions")?
+    let id = text_at_pointer(
+        show_rows(pair, side, "sessions", "sessions")?
             .last()
             .context("a session")?,
         "/id",
     );
-    let found = rows(pair, side, &format!("sessions by-id {id}"), "sessions")?;
+    let found = show_rows(pair, side, &format!("sessions by-id {id}"), "sessions")?;
     ensure!(
-        matches!(&found[..], [one] if field(one, "/id") == id),
+        matches!(&found[..], [one] if text_at_pointer(one, "/id") == id),
         "{found:?}"
     );
     Ok(())
@@ -120,16 +120,26 @@ fn check_session_lookup_by_id(pair: &Pair, side: Side) -> Result<()> {
 /// Checks that `show stats` lists exactly the registered metrics, since one with another name is neither shown nor
 /// stored. Metrics that need an SVR peer or a routing protocol are tested elsewhere.
 fn check_metrics_match_the_registry(pair: &Pair, side: Side) -> Result<()> {
-    let of_peers = [Family::Metadata, Family::SessionRecovery, Family::PeerPaths];
-    for family in Family::ALL.into_iter().filter(|it| !of_peers.contains(it)) {
-        wait::until_true(family.table().path, || {
-            let stats = rows(
+    let of_peers = [
+        MetricFamily::Metadata,
+        MetricFamily::SessionRecovery,
+        MetricFamily::PeerPaths,
+    ];
+    for family in MetricFamily::ALL
+        .into_iter()
+        .filter(|it| !of_peers.contains(it))
+    {
+        wait::until_true(family.info().path, || {
+            let stats = show_rows(
                 pair,
                 side,
-                &format!("stats {}", family.table().path),
+                &format!("stats {}", family.info().path),
                 "stats",
             )?;
-            let mut shown: Vec<_> = stats.iter().map(|it| field(it, "/metric")).collect();
+            let mut shown: Vec<_> = stats
+                .iter()
+                .map(|it| text_at_pointer(it, "/metric"))
+                .collect();
             shown.dedup();
             let known = family.metrics().map(Metric::display_name);
             let known: Vec<_> = known
@@ -146,7 +156,7 @@ fn check_metrics_match_the_registry(pair: &Pair, side: Side) -> Result<()> {
 pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_return(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let second = first.other();
     let lines = [
         "config authority router pair system metrics retention short interval 1s",
@@ -157,10 +167,10 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
         "config authority alarm-shelving shelf works category system",
         "commit",
     ];
-    shell(&pair, first, &lines)?.expect_success("is committed")?;
+    run_shell(&pair, first, &lines)?.expect_success("is committed")?;
     // The history of the node `of`, as stored on the node `at`: its points and the number of gaps between them.
     let history = |pair: &Pair, at: Side, of: Side| -> Result<(Vec<Value>, usize)> {
-        let all = rows(
+        let all = show_rows(
             pair,
             at,
             &format!(
@@ -178,7 +188,9 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
         let breaks = points
             .iter()
             .zip(points.iter().skip(1))
-            .filter(|(one, next)| field(one, "/to_unix_ms") != field(next, "/from_unix_ms"));
+            .filter(|(one, next)| {
+                text_at_pointer(one, "/to_unix_ms") != text_at_pointer(next, "/from_unix_ms")
+            });
         let breaks = breaks.count();
         ensure!(
             list("gaps").len() > breaks,
@@ -191,13 +203,19 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
     })?;
 
     wait::until_true("the one series of the profile in its tier", || {
-        let mut tiers = rows(&pair, first, "metrics retention", "tiers")?;
-        tiers.retain(|it| field(it, "/of_node") == first.name() && field(it, "/tier") != "short");
-        Ok(tiers.iter().map(|it| field(it, "/series")).eq(["1", "0"]))
+        let mut tiers = show_rows(&pair, first, "metrics retention", "tiers")?;
+        tiers.retain(|it| {
+            text_at_pointer(it, "/of_node") == first.name()
+                && text_at_pointer(it, "/tier") != "short"
+        });
+        Ok(tiers
+            .iter()
+            .map(|it| text_at_pointer(it, "/series"))
+            .eq(["1", "0"]))
     })?;
 
     let (before, _) = history(&pair, first, first)?;
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_until_active(second)?;
     let (copy, _) = history(&pair, second, first)?;
     ensure!(
@@ -207,18 +225,18 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
         before.len()
     );
     wait::until_true("the figures of that takeover", || {
-        let stats = rows(&pair, second, "stats ha failover", "stats")?;
+        let stats = show_rows(&pair, second, "stats ha failover", "stats")?;
         let values = stats.iter().filter_map(|it| it.get("value")?.as_f64());
         Ok(
             matches!(values.collect::<Vec<_>>()[..], [1.0, detected, all, ..] if 0.0 < detected && detected < all),
         )
     })?;
-    shell(&pair, second, &["show version node all"])?
+    run_shell(&pair, second, &["show version node all"])?
         .expect_exit(6, &["Answered by", "no reply from node"])?;
     let kinds = |pair: &Pair, view| -> Result<Vec<_>> {
-        Ok(rows(pair, second, view, "alarms")?
+        Ok(show_rows(pair, second, view, "alarms")?
             .iter()
-            .map(|it| field(it, "/kind"))
+            .map(|it| text_at_pointer(it, "/kind"))
             .collect())
     };
     wait::until_true("an alarm about the node, on the shelf", || {
@@ -228,7 +246,7 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
 
     // Only the two configured streams are listed.
     let lagging = |pair: &Pair| -> Result<Vec<bool>> {
-        let stats = rows(pair, second, "stats ha replication lag", "stats")?;
+        let stats = show_rows(pair, second, "stats ha replication lag", "stats")?;
         let lags = stats
             .iter()
             .map(|it| it.get("value").and_then(Value::as_f64));
@@ -259,7 +277,7 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
         "ha raft proposal-latency",
         "ha link up-transitions",
     ] {
-        let stats = rows(&pair, second, &format!("stats {counted}"), "stats")?;
+        let stats = show_rows(&pair, second, &format!("stats {counted}"), "stats")?;
         let least = if counted.ends_with("up-transitions") {
             2.0
         } else {
@@ -274,7 +292,7 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
     }
     // The node was either leader throughout and had failed appends, or saw a leader change.
     let counters = ["append-failures", "leader-changes"]
-        .map(|it| rows(&pair, second, &format!("stats ha raft {it}"), "stats"));
+        .map(|it| show_rows(&pair, second, &format!("stats ha raft {it}"), "stats"));
     ensure!(
         counters
             .into_iter()
@@ -283,15 +301,18 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
             .any(|it| it.get("value").and_then(Value::as_f64) > Some(0.0))
     );
     wait::until_true("one log on both nodes, and no alarm about the node", || {
-        let [a, b] = Side::BOTH.map(|side| rows(&pair, side, "events --rows all", "events"));
+        let [a, b] = Side::BOTH.map(|side| show_rows(&pair, side, "events --rows all", "events"));
         let (a, b) = (a?, b?);
         let takes_over = |it: &Value| {
-            field(it, "/node") == second.name()
-                && field(it, "/message")
+            text_at_pointer(it, "/node") == second.name()
+                && text_at_pointer(it, "/message")
                     .to_lowercase()
                     .contains("is active here")
         };
-        let numbers: BTreeSet<_> = a.iter().map(|it| field(it, "/sequence")).collect();
+        let numbers: BTreeSet<_> = a
+            .iter()
+            .map(|it| text_at_pointer(it, "/sequence"))
+            .collect();
         ensure!(numbers.len() == a.len(), "a number comes twice: {a:?}");
         Ok(a == b
             && a.iter().any(takes_over)

@@ -7,14 +7,14 @@ use integration::{Pair, PairOptions, wait};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::{TANDEM, field, rows, shell};
-use crate::support::Load;
+use super::{TANDEM_BINARY, run_shell, show_rows, text_at_pointer};
+use crate::support::TrafficLoad;
 
-fn has_commit_events(pair: &Pair, side: Side, newest: u64) -> Result<()> {
+fn wait_for_commit_events(pair: &Pair, side: Side, newest: u64) -> Result<()> {
     wait::until_true("one event for each commit", || {
-        let mut events = rows(pair, side, "events config --rows all", "events")?;
-        events.retain(|it| field(it, "/by").starts_with("uid "));
-        let revisions = events.iter().map(|it| field(it, "/revision"));
+        let mut events = show_rows(pair, side, "events config --rows all", "events")?;
+        events.retain(|it| text_at_pointer(it, "/by").starts_with("uid "));
+        let revisions = events.iter().map(|it| text_at_pointer(it, "/revision"));
         ensure!(
             revisions.eq((2..=newest).map(|it| it.to_string())),
             "{events:?}"
@@ -23,10 +23,12 @@ fn has_commit_events(pair: &Pair, side: Side, newest: u64) -> Result<()> {
     })
 }
 
-pub(crate) fn each_commit_names_both_nodes_and_has_one_event(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+pub(crate) fn commit_reports_both_nodes_as_applied_and_logs_one_event(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     for (turn, side) in Side::BOTH.repeat(2).into_iter().enumerate() {
-        shell(
+        run_shell(
             &pair,
             side,
             &[&format!("config authority tenant t{turn}"), "commit"],
@@ -34,50 +36,55 @@ pub(crate) fn each_commit_names_both_nodes_and_has_one_event(sandbox: &Sandbox) 
         .expect_exit(0, &["Node a has applied it.", "Node b has applied it."])?;
     }
     for side in Side::BOTH {
-        has_commit_events(&pair, side, 5)?;
+        wait_for_commit_events(&pair, side, 5)?;
     }
-    pair.fail(Side::A)?;
+    pair.power_off(Side::A)?;
     wait::until_true("a commit without node a", || {
-        Ok(shell(&pair, Side::B, &["config authority tenant late", "commit"])?.exit == Some(0))
+        Ok(
+            run_shell(&pair, Side::B, &["config authority tenant late", "commit"])?.exit_code
+                == Some(0),
+        )
     })?;
-    has_commit_events(&pair, Side::B, 6)
+    wait_for_commit_events(&pair, Side::B, 6)
 }
 
-pub(crate) fn a_switchover_is_no_outage_and_both_nodes_show_it(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+pub(crate) fn switchover_is_reported_with_zero_outage_on_both_nodes(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let outage_us = |pair: &Pair, side: Side| {
         wait::until("a takeover with an outage", || {
-            let takeovers = rows(pair, side, "ha", "failovers")?;
+            let takeovers = show_rows(pair, side, "ha", "failovers")?;
             Ok(
-                field(takeovers.last().context("no takeover")?, "/outage_us")
+                text_at_pointer(takeovers.last().context("no takeover")?, "/outage_us")
                     .parse::<u64>()
                     .ok(),
             )
         })
     };
     pair.wait_for_verdict(first, "protected")?;
-    shell(&pair, first, &["request ha switchover"])?.expect_exit(0, &[])?;
+    run_shell(&pair, first, &["request ha switchover"])?.expect_exit(0, &[])?;
     ensure!(outage_us(&pair, first.other())? == 0);
     wait::until_true("the peer's takeover and readiness", || {
         let ha = pair.show(first, "ha")?;
-        Ok(field(&ha, "/peer/ready") == "true"
-            && field(&ha, "/peer/last_takeover_unix_ms")
+        Ok(text_at_pointer(&ha, "/peer/ready") == "true"
+            && text_at_pointer(&ha, "/peer/last_takeover_unix_ms")
                 .parse::<u64>()
                 .is_ok())
     })?;
-    shell(&pair, first, &["show ha"])?.expect_success("Sessions: in sync")?;
-    pair.fail(first.other())?;
+    run_shell(&pair, first, &["show ha"])?.expect_success("Sessions: in sync")?;
+    pair.power_off(first.other())?;
     wait::until_true("an outage after the failure", || {
         Ok(outage_us(&pair, first)? > 0)
     })
 }
 
-pub(crate) fn pasted_lines_are_accepted_and_their_impact_is_counted(
+pub(crate) fn shell_accepts_pasted_prompts_and_validate_counts_affected_sessions(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let traffic = Load::start(&pair, 4)?;
-    pair.wait_for_replication(traffic.sessions())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let traffic = TrafficLoad::start(&pair, 4)?;
+    pair.wait_for_replication(traffic.session_count())?;
     let lines = [
         "admin@a.pair# SHOW System utilization detail ROWS All | COUNT",
         "admin@a.pair# Config Authority Service Web",
@@ -91,7 +98,7 @@ pub(crate) fn pasted_lines_are_accepted_and_their_impact_is_counted(
         "config authority service Web access-policy lan permission Deny",
         "VALIDATE",
     ];
-    let printed = shell(&pair, active, &lines)?;
+    let printed = run_shell(&pair, active, &lines)?;
     printed.expect_exit(
         0,
         &[
@@ -105,7 +112,7 @@ pub(crate) fn pasted_lines_are_accepted_and_their_impact_is_counted(
 }
 
 pub(crate) fn a_configuration_near_the_size_limit_can_be_edited(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let mut text = pair.running_config(active)? + "config authority service large\nenabled false\n";
     for host in 0..0xffff {
         writeln!(
@@ -116,14 +123,14 @@ pub(crate) fn a_configuration_near_the_size_limit_can_be_edited(sandbox: &Sandbo
     pair.commit(active, &(text + "exit\n"))?
         .expect_success("is committed")?;
     pair.wait_for_same_config()?;
-    shell(&pair, active, &["config authority tenant one", "commit"])?
+    run_shell(&pair, active, &["config authority tenant one", "commit"])?
         .expect_success("Configuration 3 is committed")?;
     Ok(())
 }
 
 pub(super) fn control_characters_of_comments_are_escaped(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    let text = pair.with_tenant("late")? + "# before\u{1b}[2J\u{9b}1m\u{7}after\n";
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let text = pair.config_with_tenant("late")? + "# before\u{1b}[2J\u{9b}1m\u{7}after\n";
     pair.commit(active, &text)?.expect_success("is committed")?;
     for command in [
         &["show", "config"][..],

@@ -5,25 +5,25 @@ use std::net::{Ipv6Addr, SocketAddr, TcpStream};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Result;
-use integration::sockets::listener;
+use integration::sockets::listen_tcp;
 use lab::host::Host;
 use lab::topology::Side;
 
 /// A test web server that listens on IPv4 and IPv6 until the test process exits.
 pub(crate) struct WebServer {
     pub(crate) port: u16,
-    /// The last address byte of the node that gets 503 responses, once set.
-    fails_for: Arc<OnceLock<u8>>,
+    /// The last byte of the address of the node that receives 503 responses, once set.
+    failing_client_octet: Arc<OnceLock<u8>>,
 }
 
 impl WebServer {
     pub(crate) fn start(host: &Host) -> Result<Self> {
-        let listener = listener(host, Ipv6Addr::UNSPECIFIED.into())?;
+        let listener = listen_tcp(host, Ipv6Addr::UNSPECIFIED.into())?;
         let server = Self {
             port: listener.local_addr()?.port(),
-            fails_for: Arc::default(),
+            failing_client_octet: Arc::default(),
         };
-        let fails_for = Arc::clone(&server.fails_for);
+        let fails_for = Arc::clone(&server.failing_client_octet);
         std::thread::spawn(move || {
             while let Ok((stream, SocketAddr::V6(from))) = listener.accept() {
                 let [.., last] = from.ip().octets();
@@ -32,19 +32,19 @@ impl WebServer {
                 } else {
                     200
                 };
-                let _hung_up = serve(&stream, status);
+                let _hung_up = serve_health_request(&stream, status);
             }
         });
         Ok(server)
     }
 
-    pub(crate) fn fail_for(&self, side: Side) {
-        let [.., last] = side.wan().octets();
-        self.fails_for.get_or_init(|| last);
+    pub(crate) fn fail_requests_from(&self, side: Side) {
+        let [.., last] = side.wan_address().octets();
+        self.failing_client_octet.get_or_init(|| last);
     }
 }
 
-fn serve(mut stream: &TcpStream, status: u16) -> io::Result<()> {
+fn serve_health_request(mut stream: &TcpStream, status: u16) -> io::Result<()> {
     let mut request = String::new();
     BufReader::new(stream).read_line(&mut request)?;
     let status = if request == "GET /health HTTP/1.1\r\n" {

@@ -11,81 +11,92 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::LAN_GATEWAY;
 
-use super::programs::{provider, resolves};
-use super::{configuration, launch, prepare, shows, start};
-use crate::gateway::run;
+use super::programs::{start_dnsmasq, wait_for_dns_answer};
+use super::{expand_config, prepare_pair, start_members, start_pair, wait_for_show_text};
+use crate::gateway::run_on_host;
 
-pub(super) const UPLINK: &str = "WAN dhcp v4\nLAN dns-forwarder true\n";
-/// A host and resolver behind the provider's gateway.
-pub(super) const FAR: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 1);
+pub(super) const DHCP_UPLINK_CONFIG: &str = "WAN dhcp v4\nLAN dns-forwarder true\n";
+/// The address of a remote host and DNS resolver behind the provider's gateway.
+pub(super) const REMOTE_HOST: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 1);
 
-/// A provider that leases 203.0.113.`last` to the virtual MAC only, with a T1 of 3 s.
-pub(super) fn lease(pair: &Pair, last: u8) -> Result<Process> {
-    run(
+/// Starts the provider's DHCP server, which leases 203.0.113.`last` to the virtual MAC address only, with a T1 of 3 s.
+pub(super) fn start_wan_dhcp_server(pair: &Pair, last: u8) -> Result<Process> {
+    run_on_host(
         &pair.network.server,
-        &format!("ip address replace {FAR}/32 dev lo"),
+        &format!("ip address replace {REMOTE_HOST}/32 dev lo"),
     )?;
     let options = format!(
-        "--dhcp-range=203.0.113.0,static --dhcp-host=00:00:5e:00:01:14,203.0.113.{last} --dhcp-option=6,{FAR} --dhcp-option=option:T1,3 --address=/www.example/{FAR}"
+        "--dhcp-range=203.0.113.0,static --dhcp-host=00:00:5e:00:01:14,203.0.113.{last} --dhcp-option=6,{REMOTE_HOST} --dhcp-option=option:T1,3 --address=/www.example/{REMOTE_HOST}"
     );
-    provider(&pair.network.server, pair.directory(), &options)
+    start_dnsmasq(&pair.network.server, pair.directory(), &options)
 }
 
-/// Opens a connection through the default route, which must come from 203.0.113.`last`.
-pub(super) fn connect(pair: &Pair, side: Side, last: u8) -> Result<(TcpStream, TcpStream)> {
-    shows(pair, side, "dhcp", &format!("203.0.113.{last}/24"))?;
-    shows(pair, side, "fib", "0.0.0.0/0")?;
-    let (mut client, mut server, _) = tcp_pair(&pair.network, FAR.into())?;
+/// Waits for the WAN lease 203.0.113.`last`, opens a TCP connection through the default route, and checks that it is
+/// translated to that address.
+pub(super) fn connect_via_wan_lease(
+    pair: &Pair,
+    side: Side,
+    last: u8,
+) -> Result<(TcpStream, TcpStream)> {
+    wait_for_show_text(pair, side, "dhcp", &format!("203.0.113.{last}/24"))?;
+    wait_for_show_text(pair, side, "fib", "0.0.0.0/0")?;
+    let (mut client, mut server, _) = tcp_pair(&pair.network, REMOTE_HOST.into())?;
     ensure!(server.peer_addr()?.ip() == Ipv4Addr::new(203, 0, 113, last));
     transfer_bulk(&mut client, &mut server)?;
     Ok((client, server))
 }
 
 pub(super) fn the_wan_lease_survives_a_failover_and_a_cold_start(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = prepare(sandbox, UPLINK, "")?;
-    let provider = lease(&pair, 50)?;
-    launch(&mut pair)?;
+    let mut pair = prepare_pair(sandbox, DHCP_UPLINK_CONFIG, "")?;
+    let provider = start_wan_dhcp_server(&pair, 50)?;
+    start_members(&mut pair)?;
     let active = pair.wait_until_ready()?;
     let standby = active.other();
-    let (mut client, mut server) = connect(&pair, active, 50)?;
-    resolves(
+    let (mut client, mut server) = connect_via_wan_lease(&pair, active, 50)?;
+    wait_for_dns_answer(
         &pair.network.client,
         LAN_GATEWAY,
         "www.example",
-        &FAR.to_string(),
+        &REMOTE_HOST.to_string(),
     )?;
     pair.wait_for_replication(1)?;
     drop(provider);
 
-    pair.fail(active)?;
+    pair.power_off(active)?;
     transfer_bulk(&mut client, &mut server)?;
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(standby))?;
     pair.start(Member::Node(standby))?;
     pair.wait_until_active(standby)?;
-    connect(&pair, standby, 50)?;
-    let _provider = lease(&pair, 50)?;
-    shows(&pair, standby, "dhcp", r#""state":"bound""#)?;
-    shows(&pair, standby, "ha", r#""config_revision":1"#)
+    connect_via_wan_lease(&pair, standby, 50)?;
+    let _provider = start_wan_dhcp_server(&pair, 50)?;
+    wait_for_show_text(&pair, standby, "dhcp", r#""state":"bound""#)?;
+    wait_for_show_text(&pair, standby, "ha", r#""config_revision":1"#)
 }
 
 pub(super) fn a_colliding_lease_is_refused_and_a_new_address_is_applied(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = start(sandbox, super::server::UPLINK)?;
+    let (pair, active) = start_pair(sandbox, super::server::STATIC_UPLINK_CONFIG)?;
     pair.commit(
         active,
-        &configuration(&[UPLINK, "LAN address 203.0.113.129 prefix-length 25"].concat()),
+        &expand_config(
+            &[
+                DHCP_UPLINK_CONFIG,
+                "LAN address 203.0.113.129 prefix-length 25",
+            ]
+            .concat(),
+        ),
     )?;
-    let provider = lease(&pair, 50)?;
-    shows(&pair, active, "dhcp", "overlaps 203.0.113.128/25")?;
-    shows(&pair, active, "ha", "wan has no DHCP lease")?;
-    let by_next_hop =
-        configuration(UPLINK).replace("use-learned-routes true", "next-hop a wan interface wan");
+    let provider = start_wan_dhcp_server(&pair, 50)?;
+    wait_for_show_text(&pair, active, "dhcp", "overlaps 203.0.113.128/25")?;
+    wait_for_show_text(&pair, active, "ha", "wan has no DHCP lease")?;
+    let by_next_hop = expand_config(DHCP_UPLINK_CONFIG)
+        .replace("use-learned-routes true", "next-hop a wan interface wan");
     pair.commit(active, &by_next_hop)?;
-    connect(&pair, active, 50)?;
+    connect_via_wan_lease(&pair, active, 50)?;
     drop(provider);
-    let _provider = lease(&pair, 51)?;
-    connect(&pair, active, 51)?;
-    shows(&pair, active.other(), "dhcp", "203.0.113.51/24")
+    let _provider = start_wan_dhcp_server(&pair, 51)?;
+    connect_via_wan_lease(&pair, active, 51)?;
+    wait_for_show_text(&pair, active.other(), "dhcp", "203.0.113.51/24")
 }

@@ -10,15 +10,15 @@ use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::client::{UPLINK, connect, lease};
-use super::server::POOL;
-use super::{join, prepare, program, shows};
+use super::client::{DHCP_UPLINK_CONFIG, connect_via_wan_lease, start_wan_dhcp_server};
+use super::server::POOL_CONFIG;
+use super::{add_dhcp_client, binary_under_test, prepare_pair, wait_for_show_text};
 
-const HOUR: i64 = 3_600;
+const SECONDS_PER_HOUR: i64 = 3_600;
 
 /// Sets the error of a node's wall clock. A running node sees it within a second.
-pub(super) fn set_clock(pair: &Pair, side: Side, seconds: i64) -> Result<()> {
-    let home = pair.home(Member::Node(side));
+pub(super) fn set_clock_offset(pair: &Pair, side: Side, seconds: i64) -> Result<()> {
+    let home = pair.member_dir(Member::Node(side));
     fs::write(home.join("faketime.next"), format!("{seconds:+}\n"))?;
     Ok(fs::rename(
         home.join("faketime.next"),
@@ -26,20 +26,20 @@ pub(super) fn set_clock(pair: &Pair, side: Side, seconds: i64) -> Result<()> {
     )?)
 }
 
-/// Starts a node under libfaketime.
-pub(super) fn boot(pair: &mut Pair, side: Side, seconds: i64) -> Result<()> {
+/// Starts a node under libfaketime, with its wall clock `seconds` ahead.
+pub(super) fn start_node_with_offset(pair: &mut Pair, side: Side, seconds: i64) -> Result<()> {
     let library = format!(
         "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
         std::env::consts::ARCH
     );
     ensure!(fs::exists(&library)?, "install the package libfaketime");
-    set_clock(pair, side, seconds)?;
-    let mut command = Command::new(program());
+    set_clock_offset(pair, side, seconds)?;
+    let mut command = Command::new(binary_under_test());
     command
         .env("LD_PRELOAD", library)
         .env(
             "FAKETIME_TIMESTAMP_FILE",
-            pair.home(Member::Node(side)).join("faketime"),
+            pair.member_dir(Member::Node(side)).join("faketime"),
         )
         .envs(
             ["CACHE_DURATION", "DONT_FAKE_MONOTONIC", "DISABLE_SHM"]
@@ -48,17 +48,17 @@ pub(super) fn boot(pair: &mut Pair, side: Side, seconds: i64) -> Result<()> {
     pair.start_with_command(Member::Node(side), command)
 }
 
-fn boot_all(pair: &mut Pair) -> Result<Side> {
+fn start_all_with_faketime(pair: &mut Pair) -> Result<Side> {
     pair.start(Member::Witness)?;
     Side::BOTH
         .into_iter()
-        .try_for_each(|side| boot(pair, side, 0))?;
+        .try_for_each(|side| start_node_with_offset(pair, side, 0))?;
     pair.wait_until_ready()
 }
 
-/// The seconds that a node shows as left on the first lease in `list`.
-fn remaining(pair: &Pair, side: Side, list: &str) -> Result<i64> {
-    let leases = pair.list(side, "dhcp", list)?;
+/// The remaining seconds of the first lease in the array `list` of a node's `show dhcp`.
+fn lease_seconds_left(pair: &Pair, side: Side, list: &str) -> Result<i64> {
+    let leases = pair.show_list(side, "dhcp", list)?;
     let ends_ms = leases
         .first()
         .and_then(|it| it.get("expires_unix_ms")?.as_i64());
@@ -69,8 +69,8 @@ fn remaining(pair: &Pair, side: Side, list: &str) -> Result<i64> {
     Ok((ends_ms.context("no lease")? - now_ms.context("no time")?) / 1_000)
 }
 
-/// Waits for two renewals, of which the second is certain to follow a change of the clocks.
-fn renews(pair: &Pair) -> Result<()> {
+/// Waits for two renewals of the WAN lease, so that at least one started after this call.
+fn wait_for_two_renewals(pair: &Pair) -> Result<()> {
     let log = pair
         .directory()
         .join(format!("dnsmasq-{}.log", pair.network.server.name()));
@@ -79,69 +79,78 @@ fn renews(pair: &Pair) -> Result<()> {
     wait::until_true("two renewals", || Ok(count()? >= before + 2))
 }
 
-pub(super) fn clock_steps_change_no_lease(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = prepare(
+pub(super) fn wall_clock_steps_do_not_change_remaining_lease_times(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let mut pair = prepare_pair(
         sandbox,
-        &[UPLINK, POOL, "SERVER max-lease-time 3600"].concat(),
+        &[
+            DHCP_UPLINK_CONFIG,
+            POOL_CONFIG,
+            "SERVER max-lease-time 3600",
+        ]
+        .concat(),
         "",
     )?;
-    let _provider = lease(&pair, 50)?;
-    let active = boot_all(&mut pair)?;
-    let (mut client, mut server) = connect(&pair, active, 50)?;
-    let (desk, _host) = join(&pair, "lan", "desk")?;
-    desk.address()?;
+    let _provider = start_wan_dhcp_server(&pair, 50)?;
+    let active = start_all_with_faketime(&mut pair)?;
+    let (mut client, mut server) = connect_via_wan_lease(&pair, active, 50)?;
+    let (desk, _host) = add_dhcp_client(&pair, "lan", "desk")?;
+    desk.wait_for_address()?;
     pair.wait_for_replication(1)?;
     let has_an_hour = |pair: &Pair, side, list| {
         wait::until_true("about an hour to remain", || {
-            let seconds = remaining(pair, side, list)?;
+            let seconds = lease_seconds_left(pair, side, list)?;
             ensure!(
-                (HOUR - 300..HOUR + 5).contains(&seconds),
+                (SECONDS_PER_HOUR - 300..SECONDS_PER_HOUR + 5).contains(&seconds),
                 "{list}: {seconds} s"
             );
             Ok(true)
         })
     };
     for (ahead, right) in [(active, active.other()), (active.other(), active)] {
-        set_clock(&pair, ahead, 48 * HOUR)?;
-        set_clock(&pair, right, 0)?;
-        renews(&pair)?;
+        set_clock_offset(&pair, ahead, 48 * SECONDS_PER_HOUR)?;
+        set_clock_offset(&pair, right, 0)?;
+        wait_for_two_renewals(&pair)?;
         for side in Side::BOTH {
             has_an_hour(&pair, side, "clients")?;
             has_an_hour(&pair, side, "leases")?;
         }
     }
-    pair.fail(active)?;
+    pair.power_off(active)?;
     transfer_bulk(&mut client, &mut server)?;
     for years in [11, -50, 0] {
         pair.kill(Member::Node(active.other()))?;
-        boot(&mut pair, active.other(), years * 8_766 * HOUR)?;
+        start_node_with_offset(&mut pair, active.other(), years * 8_766 * SECONDS_PER_HOUR)?;
         has_an_hour(&pair, active.other(), "clients")?;
         has_an_hour(&pair, active.other(), "leases")?;
     }
     Ok(())
 }
 
-pub(super) fn an_expired_copy_of_the_wan_lease_keeps_its_sessions(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = prepare(sandbox, UPLINK, "")?;
-    let provider = lease(&pair, 50)?;
-    let active = boot_all(&mut pair)?;
+pub(super) fn sessions_survive_takeover_with_an_expired_copy_of_the_wan_lease(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let mut pair = prepare_pair(sandbox, DHCP_UPLINK_CONFIG, "")?;
+    let provider = start_wan_dhcp_server(&pair, 50)?;
+    let active = start_all_with_faketime(&mut pair)?;
     let standby = active.other();
-    let (mut client, mut server) = connect(&pair, active, 50)?;
+    let (mut client, mut server) = connect_via_wan_lease(&pair, active, 50)?;
     drop(provider);
     wait::until_true("an unanswered renewal", || {
-        Ok(remaining(&pair, active, "clients")? < HOUR - 5)
+        Ok(lease_seconds_left(&pair, active, "clients")? < SECONDS_PER_HOUR - 5)
     })?;
-    // The standby takes the two hours for downtime, in which the lease has ended.
+    // The standby interprets the two hours as downtime, during which the lease has expired.
     pair.kill(Member::Node(standby))?;
-    boot(&mut pair, standby, 2 * HOUR)?;
+    start_node_with_offset(&mut pair, standby, 2 * SECONDS_PER_HOUR)?;
     wait::until_true("an expired copy", || {
-        Ok(remaining(&pair, standby, "clients")? < 0)
+        Ok(lease_seconds_left(&pair, standby, "clients")? < 0)
     })?;
-    set_clock(&pair, standby, 0)?;
+    set_clock_offset(&pair, standby, 0)?;
     pair.wait_until_ready()?;
     pair.wait_for_replication(1)?;
-    pair.fail(active)?;
-    let _provider = lease(&pair, 50)?;
-    shows(&pair, standby, "dhcp", r#""state":"bound""#)?;
+    pair.power_off(active)?;
+    let _provider = start_wan_dhcp_server(&pair, 50)?;
+    wait_for_show_text(&pair, standby, "dhcp", r#""state":"bound""#)?;
     transfer_bulk(&mut client, &mut server)
 }

@@ -12,37 +12,39 @@ use lab::topology::Side;
 use lab::topology::pair_witness::LAN_GATEWAY;
 use nix::sys::signal::{Signal, kill};
 
-use super::client::{FAR, UPLINK, lease};
-use super::clocks::boot;
-use super::programs::{provider, resolves};
-use super::server::{self, FORWARDER, POOL, daemon, resolves_client};
-use super::{join, launch, prepare, shows};
-use crate::gateway::run;
+use super::client::{DHCP_UPLINK_CONFIG, REMOTE_HOST, start_wan_dhcp_server};
+use super::clocks::start_node_with_offset;
+use super::programs::{start_dnsmasq, wait_for_dns_answer};
+use super::server::{
+    self, DNS_FORWARDER_CONFIG, POOL_CONFIG, check_client_name_resolves, dnsmasq_pid,
+};
+use super::{add_dhcp_client, prepare_pair, start_members, wait_for_show_text};
+use crate::gateway::run_on_host;
 
-fn faults(pair: &Pair, side: Side) -> Result<usize> {
-    Ok(reply::list(&pair.show(side, "dhcp")?, "faults").len())
+fn dhcp_fault_count(pair: &Pair, side: Side) -> Result<usize> {
+    Ok(reply::array_field(&pair.show(side, "dhcp")?, "faults").len())
 }
 
-fn resolves_name(pair: &Pair, label: &str) -> Result<()> {
-    resolves(
+fn wait_for_upstream_name(pair: &Pair, label: &str) -> Result<()> {
+    wait_for_dns_answer(
         &pair.network.client,
         LAN_GATEWAY,
         &format!("{label}.www.example"),
-        &FAR.to_string(),
+        &REMOTE_HOST.to_string(),
     )
 }
 
 pub(super) fn a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let mut pair = prepare(sandbox, &[UPLINK, POOL].concat(), "")?;
-    let provider = lease(&pair, 50)?;
-    launch(&mut pair)?;
+    let mut pair = prepare_pair(sandbox, &[DHCP_UPLINK_CONFIG, POOL_CONFIG].concat(), "")?;
+    let provider = start_wan_dhcp_server(&pair, 50)?;
+    start_members(&mut pair)?;
     let active = pair.wait_until_ready()?;
-    resolves_name(&pair, "first")?;
+    wait_for_upstream_name(&pair, "first")?;
     drop(provider);
     pair.wait_for_alarm(active, "dns-no-resolver")?;
-    ensure!(faults(&pair, active)? == 1 && faults(&pair, active.other())? == 0);
+    ensure!(dhcp_fault_count(&pair, active)? == 1 && dhcp_fault_count(&pair, active.other())? == 0);
     // The next active node must not report `protected` before it has tested the resolver.
     pair.wait_for_verdict(active.other(), "degraded")?;
     pair.wait_for_alarm(active.other(), "dns-no-resolver")?;
@@ -52,35 +54,41 @@ pub(super) fn a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported(
     let mut was_protected = false;
     wait::until_true("the new active node to find the fault", || {
         was_protected |= reply::string_field(&pair.show(active, "ha")?, "verdict") == "protected";
-        Ok(faults(&pair, active)? == 1)
+        Ok(dhcp_fault_count(&pair, active)? == 1)
     })?;
     ensure!(!was_protected, "the switchover hid the fault");
-    let _provider = lease(&pair, 50)?;
-    wait::until_true("the fault to clear", || Ok(faults(&pair, active)? == 0))?;
+    let _provider = start_wan_dhcp_server(&pair, 50)?;
+    wait::until_true("the fault to clear", || {
+        Ok(dhcp_fault_count(&pair, active)? == 0)
+    })?;
 
     let mut stopped = Vec::new();
     for side in Side::BOTH {
-        let id = daemon(&pair, side)?;
+        let id = dnsmasq_pid(&pair, side)?;
         kill(id, Signal::SIGSTOP)?;
         stopped.push((side, id));
     }
     let mut seen = 0;
     for (side, id) in stopped {
         wait::until_true("a new dnsmasq", || {
-            seen += faults(&pair, side)?;
-            Ok(daemon(&pair, side)? != id)
+            seen += dhcp_fault_count(&pair, side)?;
+            Ok(dnsmasq_pid(&pair, side)? != id)
         })?;
     }
     ensure!(seen == 0, "one restart was reported as a fault");
-    resolves_name(&pair, "second")?;
-    join(&pair, "lan", "desk")?.0.address()?;
+    wait_for_upstream_name(&pair, "second")?;
+    add_dhcp_client(&pair, "lan", "desk")?
+        .0
+        .wait_for_address()?;
     Ok(())
 }
 
-pub(super) fn a_crash_loop_is_a_steady_fault(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn dnsmasq_crash_loop_is_reported_as_one_continuous_fault(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let (program, real) = (
         sandbox.directory().join("short-lived"),
-        packages::program("dnsmasq")?,
+        packages::find_program("dnsmasq")?,
     );
     fs::write(
         &program,
@@ -88,37 +96,53 @@ pub(super) fn a_crash_loop_is_a_steady_fault(sandbox: &Sandbox) -> Result<()> {
     )?;
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
     let key = format!("dnsmasq-program = \"{}\"\n", program.display());
-    let mut pair = prepare(sandbox, &[server::UPLINK, POOL, FORWARDER].concat(), &key)?;
-    let _resolver = provider(&pair.network.server, pair.directory(), "")?;
-    launch(&mut pair)?;
-    shows(&pair, Side::A, "dhcp", "DNS is not served")?;
+    let mut pair = prepare_pair(
+        sandbox,
+        &[
+            server::STATIC_UPLINK_CONFIG,
+            POOL_CONFIG,
+            DNS_FORWARDER_CONFIG,
+        ]
+        .concat(),
+        &key,
+    )?;
+    let _resolver = start_dnsmasq(&pair.network.server, pair.directory(), "")?;
+    start_members(&mut pair)?;
+    wait_for_show_text(&pair, Side::A, "dhcp", "DNS is not served")?;
     wait::throughout(Duration::from_secs(10), || {
-        ensure!(faults(&pair, Side::A)? > 0, "the fault cleared");
+        ensure!(dhcp_fault_count(&pair, Side::A)? > 0, "the fault cleared");
         Ok(())
     })?;
     fs::remove_file(&program)?;
     std::os::unix::fs::symlink(real, program)?;
-    resolves_client(&pair, "desk")?;
-    wait::until_true("the fault to clear", || Ok(faults(&pair, Side::A)? == 0))
+    check_client_name_resolves(&pair, "desk")?;
+    wait::until_true("the fault to clear", || {
+        Ok(dhcp_fault_count(&pair, Side::A)? == 0)
+    })
 }
 
-pub(super) fn dns_outlasts_the_lease_that_named_the_resolver(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn dns_keeps_using_the_learned_resolver_after_the_wan_lease_expires(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let second_path =
         "router pair routing default-instance static-route 0.0.0.0/0 220 next-hop 192.0.2.53";
-    let mut pair = prepare(sandbox, &[UPLINK, second_path].concat(), "")?;
-    let (_unused, second) = join(&pair, "lan", "second")?;
-    run(&second, "ip address add 192.0.2.53/24 dev lan0")?;
-    run(&second, &format!("ip address add {FAR}/32 dev lan0"))?;
-    let _resolver = provider(
+    let mut pair = prepare_pair(sandbox, &[DHCP_UPLINK_CONFIG, second_path].concat(), "")?;
+    let (_unused, second) = add_dhcp_client(&pair, "lan", "second")?;
+    run_on_host(&second, "ip address add 192.0.2.53/24 dev lan0")?;
+    run_on_host(
+        &second,
+        &format!("ip address add {REMOTE_HOST}/32 dev lan0"),
+    )?;
+    let _resolver = start_dnsmasq(
         &second,
         pair.directory(),
-        &format!("--address=/www.example/{FAR}"),
+        &format!("--address=/www.example/{REMOTE_HOST}"),
     )?;
-    launch(&mut pair)?;
-    shows(&pair, Side::A, "dhcp", "has no resolver")?;
-    let first = lease(&pair, 50)?;
+    start_members(&mut pair)?;
+    wait_for_show_text(&pair, Side::A, "dhcp", "has no resolver")?;
+    let first = start_wan_dhcp_server(&pair, 50)?;
     for side in Side::BOTH {
-        shows(&pair, side, "dhcp", "203.0.113.50/24")?;
+        wait_for_show_text(&pair, side, "dhcp", "203.0.113.50/24")?;
     }
     let active = pair.wait_until_ready()?;
     drop(first);
@@ -126,10 +150,10 @@ pub(super) fn dns_outlasts_the_lease_that_named_the_resolver(sandbox: &Sandbox) 
     // The lease ends during the first power cut, and is already withdrawn at the second.
     for label in ["first", "second"] {
         pair.kill(Member::Node(active))?;
-        boot(&mut pair, active, 7_200)?;
-        shows(&pair, active, "dhcp", "wan has no DHCP lease")?;
-        resolves_name(&pair, label)?;
+        start_node_with_offset(&mut pair, active, 7_200)?;
+        wait_for_show_text(&pair, active, "dhcp", "wan has no DHCP lease")?;
+        wait_for_upstream_name(&pair, label)?;
     }
-    let _first = lease(&pair, 50)?;
-    shows(&pair, active, "dhcp", r#""state":"bound""#)
+    let _first = start_wan_dhcp_server(&pair, 50)?;
+    wait_for_show_text(&pair, active, "dhcp", r#""state":"bound""#)
 }

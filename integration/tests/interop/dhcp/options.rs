@@ -3,10 +3,10 @@
 use anyhow::{Result, ensure};
 use lab::sandbox::Sandbox;
 
-use super::server::{POOL, UPLINK};
-use super::{join, launch, prepare};
+use super::server::{POOL_CONFIG, STATIC_UPLINK_CONFIG};
+use super::{add_dhcp_client, prepare_pair, start_members};
 
-const OPTIONS: &str = "\
+const DHCP_OPTIONS_CONFIG: &str = "\
 SERVER max-lease-time 16
 SERVER server-name boot.example
 SERVER router 192.0.2.1
@@ -21,7 +21,7 @@ SERVER static-route 198.51.100.128/25 gateway 192.0.2.9
 SERVER custom 67 value pxelinux.0
 ";
 
-pub(super) fn a_server_without_dnsmasq_sends_every_kind_of_option(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn dhcp_server_sends_every_option_type_without_dnsmasq(sandbox: &Sandbox) -> Result<()> {
     let absent = sandbox.directory().join("dnsmasq");
     let key = format!("dnsmasq-program = \"{}\"\n", absent.display());
     // The root path exceeds 255 bytes, so the reply splits it (RFC 3396).
@@ -31,11 +31,21 @@ pub(super) fn a_server_without_dnsmasq_sends_every_kind_of_option(sandbox: &Sand
         .chunks(71)
         .map(|it| ["SERVER custom 17 value ", &it.join(":"), "\n"].concat());
     let long = values.collect::<String>() + "SERVER custom 17 encoded-type binary\n";
-    let mut pair = prepare(sandbox, &[UPLINK, POOL, OPTIONS, &long].concat(), &key)?;
-    launch(&mut pair)?;
+    let mut pair = prepare_pair(
+        sandbox,
+        &[
+            STATIC_UPLINK_CONFIG,
+            POOL_CONFIG,
+            DHCP_OPTIONS_CONFIG,
+            &long,
+        ]
+        .concat(),
+        &key,
+    )?;
+    start_members(&mut pair)?;
     let active = pair.wait_until_ready()?;
-    let (desk, _host) = join(&pair, "lan", "desk")?;
-    let address = desk.address()?;
+    let (desk, _host) = add_dhcp_client(&pair, "lan", "desk")?;
+    let address = desk.wait_for_address()?;
     for (name, expected) in [
         ("subnet_mask", "255.255.255.0"),
         ("broadcast_address", "192.0.2.255"),
@@ -53,15 +63,15 @@ pub(super) fn a_server_without_dnsmasq_sends_every_kind_of_option(sandbox: &Sand
         ("bootfile_name", "pxelinux.0"),
         ("root_path", &path),
     ] {
-        let value = desk.get(&format!("new_{name}"))?;
+        let value = desk.lease_variable(&format!("new_{name}"))?;
         ensure!(value == expected, "{name} is {value}");
     }
     ensure!(
-        desk.get("new_pop_server").is_err(),
+        desk.lease_variable("new_pop_server").is_err(),
         "an option was sent without a request"
     );
     pair.wait_for_verdict(active, "protected")?;
-    pair.fail(active)?;
-    ensure!(desk.renewed()? == address);
+    pair.power_off(active)?;
+    ensure!(desk.wait_for_renewal()? == address);
     Ok(())
 }

@@ -11,7 +11,7 @@ use integration::{packages, wait};
 use lab::host::Host;
 use lab::process::Process;
 
-use crate::gateway::run;
+use crate::gateway::run_on_host;
 
 /// A running dhclient, which sets its host's address and default route.
 pub(crate) struct Dhclient {
@@ -21,7 +21,7 @@ pub(crate) struct Dhclient {
 }
 
 impl Dhclient {
-    /// Starts it on `device`, with its files below `directory`. It sends the host's name.
+    /// Starts dhclient on `device` of `host`, with its files below `directory`. It sends the host's name.
     pub(crate) fn start(host: &Host, device: &str, directory: &Path) -> Result<Self> {
         let home = directory.join(format!("dhclient-{}", host.name()));
         fs::create_dir(&home)?;
@@ -36,7 +36,7 @@ impl Dhclient {
             ),
         )?;
         fs::write(home.join("leases"), "")?;
-        let process = dhclient(host, &home, &["-d", device])?;
+        let process = spawn_dhclient(host, &home, &["-d", device])?;
         Ok(Self {
             process,
             home,
@@ -44,8 +44,8 @@ impl Dhclient {
         })
     }
 
-    /// A variable of the current lease, such as `new_routers`.
-    pub(crate) fn get(&self, name: &str) -> Result<String> {
+    /// The value of a dhclient script variable for the current lease, such as `new_routers`.
+    pub(crate) fn lease_variable(&self, name: &str) -> Result<String> {
         let text = fs::read_to_string(self.home.join("lease"))
             .with_context(|| self.process.log_tail(8))?;
         let value = text
@@ -57,15 +57,19 @@ impl Dhclient {
     }
 
     /// Waits for a lease, and returns its address.
-    pub(crate) fn address(&self) -> Result<Ipv4Addr> {
-        wait::until("a lease", || Ok(Some(self.get("new_ip_address")?.parse()?)))
+    pub(crate) fn wait_for_address(&self) -> Result<Ipv4Addr> {
+        wait::until("a lease", || {
+            Ok(Some(self.lease_variable("new_ip_address")?.parse()?))
+        })
     }
 
-    /// Waits for the next ACK, which needs a lease time below a minute.
-    pub(crate) fn renewed(&self) -> Result<Ipv4Addr> {
-        let before = self.get("new_expiry").ok();
-        wait::until_true("a renewal", || Ok(Some(self.get("new_expiry")?) != before))?;
-        self.address()
+    /// Waits for the next lease renewal, and returns the leased address. The lease time must be below a minute.
+    pub(crate) fn wait_for_renewal(&self) -> Result<Ipv4Addr> {
+        let before = self.lease_variable("new_expiry").ok();
+        wait::until_true("a renewal", || {
+            Ok(Some(self.lease_variable("new_expiry")?) != before)
+        })?;
+        self.wait_for_address()
     }
 
     /// Sends a DHCPRELEASE and stops.
@@ -73,7 +77,7 @@ impl Dhclient {
         self.process.kill()?;
         fs::remove_file(self.home.join("pid"))?;
         ensure!(
-            dhclient(host, &self.home, &["-r", &self.device])?
+            spawn_dhclient(host, &self.home, &["-r", &self.device])?
                 .wait()?
                 .success()
         );
@@ -81,8 +85,8 @@ impl Dhclient {
     }
 }
 
-fn dhclient(host: &Host, home: &Path, arguments: &[&str]) -> Result<Process> {
-    let mut command = Command::new(packages::program("dhclient")?);
+fn spawn_dhclient(host: &Host, home: &Path, arguments: &[&str]) -> Result<Process> {
+    let mut command = Command::new(packages::find_program("dhclient")?);
     for (flag, file) in [
         ("-cf", "conf"),
         ("-sf", "script"),
@@ -104,7 +108,7 @@ fn dhclient(host: &Host, home: &Path, arguments: &[&str]) -> Result<Process> {
 }
 
 /// Waits until `server` answers `query`, which may include options of dig, with `expected`.
-pub(crate) fn resolves(
+pub(crate) fn wait_for_dns_answer(
     host: &Host,
     server: impl Into<IpAddr>,
     query: &str,
@@ -112,15 +116,15 @@ pub(crate) fn resolves(
 ) -> Result<()> {
     let line = format!("dig -r +short +time=1 +tries=1 @{} {query}", server.into());
     wait::until_true(&line, || {
-        let answer = run(host, &line)?;
+        let answer = run_on_host(host, &line)?;
         ensure!(answer.trim() == expected, "{answer:?}");
         Ok(true)
     })
 }
 
 /// Starts a dnsmasq with no upstream resolver, and `options` such as `--dhcp-range` and `--address`.
-pub(crate) fn provider(host: &Host, directory: &Path, options: &str) -> Result<Process> {
-    let mut command = Command::new(packages::program("dnsmasq")?);
+pub(crate) fn start_dnsmasq(host: &Host, directory: &Path, options: &str) -> Result<Process> {
+    let mut command = Command::new(packages::find_program("dnsmasq")?);
     command.args([
         "--no-daemon",
         "--conf-file=/dev/null",

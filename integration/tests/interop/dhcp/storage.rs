@@ -1,56 +1,75 @@
 //! Cases in which the lease files cannot be written, or are gone.
 
 use anyhow::{Result, ensure};
-use integration::disk::Disk;
+use integration::disk::TestFileSystem;
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::server::{POOL, REPLICATED, UPLINK};
-use super::{MEMBERS, client, join, launch, leased, prepare, shows, start};
+use super::server::{POOL_CONFIG, REPLICATED_JSON_FIELD, STATIC_UPLINK_CONFIG};
+use super::{
+    ALL_MEMBERS, add_dhcp_client, client, leased_addresses, prepare_pair, start_members,
+    start_pair, wait_for_show_text,
+};
 
-pub(super) fn full_disks_stop_no_lease(sandbox: &Sandbox) -> Result<()> {
-    let lines = [client::UPLINK, POOL, "SERVER max-lease-time 12"].concat();
-    let mut pair = prepare(sandbox, &lines, "")?;
-    let [a, b] = Side::BOTH.map(|side| Disk::mount(&pair.home(Member::Node(side)).join("data")));
-    let (disks, provider) = ([a?, b?], client::lease(&pair, 50)?);
-    launch(&mut pair)?;
+pub(super) fn dhcp_keeps_leasing_addresses_when_both_disks_are_full(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let lines = [
+        client::DHCP_UPLINK_CONFIG,
+        POOL_CONFIG,
+        "SERVER max-lease-time 12",
+    ]
+    .concat();
+    let mut pair = prepare_pair(sandbox, &lines, "")?;
+    let [a, b] = Side::BOTH
+        .map(|side| TestFileSystem::mount(&pair.member_dir(Member::Node(side)).join("data")));
+    let (disks, provider) = ([a?, b?], client::start_wan_dhcp_server(&pair, 50)?);
+    start_members(&mut pair)?;
     let active = pair.wait_until_ready()?;
-    shows(&pair, active, "dhcp", REPLICATED)?;
-    disks.iter().try_for_each(Disk::fill)?;
-    let (first, _host) = join(&pair, "lan", "first")?;
-    let address = first.address()?;
-    ensure!(leased(&pair, active.other())? == [address.to_string()]);
+    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    disks.iter().try_for_each(TestFileSystem::fill)?;
+    let (first, _host) = add_dhcp_client(&pair, "lan", "first")?;
+    let address = first.wait_for_address()?;
+    ensure!(leased_addresses(&pair, active.other())? == [address.to_string()]);
     drop(provider);
-    let _provider = client::lease(&pair, 51)?;
-    shows(&pair, active.other(), "dhcp", "203.0.113.51/24")?;
+    let _provider = client::start_wan_dhcp_server(&pair, 51)?;
+    wait_for_show_text(&pair, active.other(), "dhcp", "203.0.113.51/24")?;
     pair.wait_for_alarm(active, "dhcp-lease-file")?;
 
-    pair.fail(active)?;
-    let (second, _host) = join(&pair, "lan", "second")?;
-    ensure!(second.address()? != address && first.renewed()? == address);
+    pair.power_off(active)?;
+    let (second, _host) = add_dhcp_client(&pair, "lan", "second")?;
+    ensure!(second.wait_for_address()? != address && first.wait_for_renewal()? == address);
     Ok(())
 }
 
-pub(super) fn a_rebuilt_pair_renews_old_leases_and_offers_other_addresses(
+pub(super) fn pair_with_lost_lease_files_renews_old_leases_without_duplicates(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = start(
+    let (mut pair, active) = start_pair(
         sandbox,
-        &[UPLINK, POOL, "SERVER max-lease-time 40"].concat(),
+        &[
+            STATIC_UPLINK_CONFIG,
+            POOL_CONFIG,
+            "SERVER max-lease-time 40",
+        ]
+        .concat(),
     )?;
-    shows(&pair, active, "dhcp", REPLICATED)?;
-    let (old, _host) = join(&pair, "lan", "old")?;
-    let address = old.address()?;
-    for member in MEMBERS {
+    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    let (old, _host) = add_dhcp_client(&pair, "lan", "old")?;
+    let address = old.wait_for_address()?;
+    for member in ALL_MEMBERS {
         pair.kill(member)?;
-        std::fs::remove_dir_all(pair.home(member).join("data"))?;
+        std::fs::remove_dir_all(pair.member_dir(member).join("data"))?;
     }
-    launch(&mut pair)?;
+    start_members(&mut pair)?;
     let active = pair.wait_until_ready()?;
-    shows(&pair, active, "dhcp", REPLICATED)?;
-    let (new, _host) = join(&pair, "lan", "new")?;
-    ensure!(new.address()? != address, "{address} was leased twice");
-    ensure!(old.renewed()? == address);
+    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    let (new, _host) = add_dhcp_client(&pair, "lan", "new")?;
+    ensure!(
+        new.wait_for_address()? != address,
+        "{address} was leased twice"
+    );
+    ensure!(old.wait_for_renewal()? == address);
     Ok(())
 }

@@ -5,28 +5,43 @@ use std::net::{IpAddr, Ipv6Addr};
 use ipnet::IpNet;
 use lab::topology::pair_witness::net;
 
-const HOSTS: [u8; 8] = [15, 16, 17, 31, 32, 127, 128, 129];
-/// No source port is a destination port, so no probe is the reply to another.
+const HOST_NUMBERS: [u8; 8] = [15, 16, 17, 31, 32, 127, 128, 129];
+/// The source ports of probes. None is also a destination port, so no probe is the reply to another.
 pub(super) const SOURCE_PORTS: [u16; 8] = [
     32_767, 32_768, 32_769, 40_000, 40_001, 40_002, 49_151, 49_152,
 ];
 pub(super) const DESTINATION_PORTS: [u16; 16] = [
-    1, 21, SSH, 23, 79, 80, 81, 442, PUBLIC, 444, 879, TARGET.1, 881, 1_023, 1_024, 65_535,
+    1,
+    21,
+    SSH_PORT,
+    23,
+    79,
+    80,
+    81,
+    442,
+    FORWARDED_PORT,
+    444,
+    879,
+    PORT_FORWARD_TARGET.1,
+    881,
+    1_023,
+    1_024,
+    65_535,
 ];
-/// The host service.
-pub(super) const SSH: u16 = 22;
+/// The port of the router's SSH host service.
+pub(super) const SSH_PORT: u16 = 22;
 /// The public port of the port forward.
-pub(super) const PUBLIC: u16 = 443;
-/// The host number in the DMZ and the port to which it leads.
-pub(super) const TARGET: (u8, u16) = (16, 880);
+pub(super) const FORWARDED_PORT: u16 = 443;
+/// The target of the port forward: a host number in the DMZ, and a port.
+pub(super) const PORT_FORWARD_TARGET: (u8, u16) = (16, 880);
 
-/// A /24 and a /64, with the router at host number 1.
+/// A test network with an IPv4 /24 and an IPv6 /64. The router has host number 1.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Network {
     Lan,
     Dmz,
     Wan,
-    /// Beyond the gateway of the WAN.
+    /// A remote network behind the WAN gateway.
     Internet,
 }
 
@@ -35,13 +50,13 @@ impl Network {
     pub(super) const ALL: [Self; 4] = [Self::Lan, Self::Dmz, Self::Wan, Self::Internet];
 
     /// The connected network through which the router reaches `ip`.
-    pub(super) fn of(ip: IpAddr) -> Self {
+    pub(super) fn towards(ip: IpAddr) -> Self {
         let mut all = Self::CONNECTED.into_iter();
         all.find(|it| it.subnet(ip.is_ipv6()).contains(&ip))
             .unwrap_or(Self::Wan)
     }
 
-    /// The name of its network-interface. The device has a 0 appended.
+    /// The name of the router's network-interface towards this network. Its device has the same name with a 0 appended.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Lan => "lan",
@@ -68,8 +83,8 @@ impl Network {
         net(self.address(is_v6, 0), if is_v6 { 64 } else { 24 })
     }
 
-    pub(super) fn hosts(self, is_v6: bool) -> [IpAddr; HOSTS.len()] {
-        HOSTS.map(|it| self.address(is_v6, it))
+    pub(super) fn host_addresses(self, is_v6: bool) -> [IpAddr; HOST_NUMBERS.len()] {
+        HOST_NUMBERS.map(|it| self.address(is_v6, it))
     }
 }
 
@@ -79,7 +94,7 @@ pub(super) fn router_addresses(is_v6: bool) -> [IpAddr; 3] {
 
 /// The hosts of all networks in ascending order.
 pub(super) fn all_hosts(is_v6: bool) -> Vec<IpAddr> {
-    let mut all = Network::ALL.map(|it| it.hosts(is_v6)).concat();
+    let mut all = Network::ALL.map(|it| it.host_addresses(is_v6)).concat();
     all.sort();
     all
 }

@@ -1,7 +1,7 @@
-//! The reference: a Linux router, and the translation of a rule list for it.
+//! The reference router, Linux with nftables, and the translation of a rule list for it.
 //!
-//! The translation does no arithmetic on sets. Each condition is a chain that returns for a negated value, and goes to the
-//! next condition for any other one, so the kernel does all the matching.
+//! The translation does no arithmetic on sets. Each condition is a chain that returns for a negated value, and goes to
+//! the next condition for any other one, so the kernel does all the matching.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -9,20 +9,20 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use integration::reply::{list, number, string_field};
-use lab::host::{Change, Host};
+use integration::reply::{array_field, string_field, u64_field};
+use lab::host::{Host, NetChange};
 use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
 
 use super::addresses::Network;
-use super::rules::{Action, Condition, Leaf, Rule, RuleList, Value};
-use crate::gateway::run;
+use super::rules::{Action, Condition, MatchField, MatchValue, Rule, RuleList};
+use crate::gateway::run_on_host;
 
-pub(super) struct Router<'a> {
+pub(super) struct NftablesRouter<'a> {
     host: &'a Host,
     file: PathBuf,
 }
 
-impl<'a> Router<'a> {
+impl<'a> NftablesRouter<'a> {
     /// Gives `host` the addresses, routes and policy of `base.conf`.
     pub(super) fn new(host: &'a Host, directory: &Path) -> Result<Self> {
         for setting in [
@@ -39,34 +39,34 @@ impl<'a> Router<'a> {
                     network.address(is_v6, 1),
                     network.subnet(is_v6).prefix_len(),
                 );
-                host.apply(&[Change::Address(&format!("{}0", network.name()), address)])?;
+                host.apply(&[NetChange::Address(&format!("{}0", network.name()), address)])?;
             }
-            run(host, &format!("ip route add default via {gateway}"))?;
+            run_on_host(host, &format!("ip route add default via {gateway}"))?;
         }
         let file = directory.join("rules.nft");
         let router = Self { host, file };
-        router.load(&RuleList::default())?;
+        router.load_rules(&RuleList::default())?;
         Ok(router)
     }
 
-    pub(super) fn load(&self, rules: &RuleList) -> Result<()> {
+    pub(super) fn load_rules(&self, rules: &RuleList) -> Result<()> {
         let mut text = include_str!("base.nft").to_owned();
         for rule in &rules.rules {
             writeln!(text, "add counter inet site rule{}", rule.number)?;
-            translate(&mut text, rule, "transit")?;
-            translate(&mut text, rule, "local")?;
+            append_rule_chains(&mut text, rule, "transit")?;
+            append_rule_chains(&mut text, rule, "local")?;
         }
         std::fs::write(&self.file, text)?;
-        run(self.host, &format!("nft -f {}", self.file.display())).map(drop)
+        run_on_host(self.host, &format!("nft -f {}", self.file.display())).map(drop)
     }
 
-    /// The numbers of the rules that have decided a packet since they were loaded.
-    pub(super) fn deciding_rules(&self) -> Result<BTreeSet<u32>> {
-        let reply = serde_json::from_str(&run(self.host, "nft -j list counters")?)?;
-        let counters = list(&reply, "nftables")
+    /// The numbers of the firewall rules that have matched a packet since they were loaded.
+    pub(super) fn matched_rule_numbers(&self) -> Result<BTreeSet<u32>> {
+        let reply = serde_json::from_str(&run_on_host(self.host, "nft -j list counters")?)?;
+        let counters = array_field(&reply, "nftables")
             .iter()
             .filter_map(|it| it.get("counter"));
-        let used = counters.filter(|it| number(it, "packets") > 0);
+        let used = counters.filter(|it| u64_field(it, "packets") > 0);
         used.map(|it| {
             Ok(string_field(it, "name")
                 .trim_start_matches("rule")
@@ -76,8 +76,8 @@ impl<'a> Router<'a> {
     }
 }
 
-/// Appends the chains of `rule` for the traffic of `path`, which is `transit` or `local`.
-fn translate(text: &mut String, rule: &Rule, path: &str) -> Result<()> {
+/// Appends to `text` the nftables chains of `rule` for the traffic of `path`, which is `transit` or `local`.
+fn append_rule_chains(text: &mut String, rule: &Rule, path: &str) -> Result<()> {
     let chain = |step: usize| format!("{path}_{}_{step}", rule.number);
     let last = rule.conditions.len();
     for step in 0..=last {
@@ -85,21 +85,21 @@ fn translate(text: &mut String, rule: &Rule, path: &str) -> Result<()> {
     }
     let mut add = |chain: &str, line: &str| writeln!(text, "add rule inet site {chain} {line}");
     add(&format!("{path}_rules"), &format!("jump {}", chain(0)))?;
-    for (step, Condition { leaf, terms }) in rule.conditions.iter().enumerate() {
+    for (step, Condition { field, terms }) in rule.conditions.iter().enumerate() {
         let (here, next) = (chain(step), format!("goto {}", chain(step + 1)));
-        if leaf.is_port() {
+        if field.is_port() {
             add(&here, "meta l4proto != { tcp, udp } return")?;
-        } else if *leaf == Leaf::IcmpType {
+        } else if *field == MatchField::IcmpType {
             add(&here, "meta l4proto != { 1, 58 } return")?;
         }
         // A packet for the router has no egress interface.
-        let has_field = *leaf != Leaf::Egress || path == "transit";
+        let has_field = *field != MatchField::Egress || path == "transit";
         for (is_negated, verdict) in [(true, "return"), (false, next.as_str())] {
             for term in terms
                 .iter()
                 .filter(|it| has_field && it.is_negated == is_negated)
             {
-                for expression in expressions(*leaf, &term.value)? {
+                for expression in nft_expressions(*field, &term.value)? {
                     add(&here, &format!("{expression} {verdict}"))?;
                 }
             }
@@ -120,9 +120,12 @@ fn translate(text: &mut String, rule: &Rule, path: &str) -> Result<()> {
     Ok(verdicts.iter().try_for_each(|it| add(&chain(last), it))?)
 }
 
-/// A packet has `value` if it matches one of these.
-fn expressions(leaf: Leaf, value: &Value) -> Result<Vec<String>> {
-    let is_source = matches!(leaf, Leaf::Ingress | Leaf::Source | Leaf::SourcePort);
+/// The nftables expressions for `value` in a condition on `leaf`. A packet has the value if it matches any of them.
+fn nft_expressions(leaf: MatchField, value: &MatchValue) -> Result<Vec<String>> {
+    let is_source = matches!(
+        leaf,
+        MatchField::Ingress | MatchField::Source | MatchField::SourcePort
+    );
     let (interface, end) = if is_source {
         ("iif", 's')
     } else {
@@ -130,33 +133,39 @@ fn expressions(leaf: Leaf, value: &Value) -> Result<Vec<String>> {
     };
     let address = |is_v6| format!("{} {end}addr", if is_v6 { "ip6" } else { "ip" });
     Ok(match value {
-        Value::Tenant("staff.corp") => vec!["meta mark 1".to_owned()],
-        Value::Tenant("guest") => vec!["meta mark 2".to_owned()],
-        Value::Tenant("servers.corp") => vec!["meta mark 3".to_owned()],
-        Value::Tenant("corp") => vec!["meta mark { 1, 3 }".to_owned()],
-        Value::Tenant(other) => bail!("base.nft has no tenant {other}"),
-        Value::Interface(network) => vec![format!("{interface}name {}0", network.name())],
-        Value::Prefix(prefix) if prefix.prefix_len() == 0 => {
+        MatchValue::Tenant("staff.corp") => vec!["meta mark 1".to_owned()],
+        MatchValue::Tenant("guest") => vec!["meta mark 2".to_owned()],
+        MatchValue::Tenant("servers.corp") => vec!["meta mark 3".to_owned()],
+        MatchValue::Tenant("corp") => vec!["meta mark { 1, 3 }".to_owned()],
+        MatchValue::Tenant(other) => bail!("base.nft has no tenant {other}"),
+        MatchValue::Interface(network) => vec![format!("{interface}name {}0", network.name())],
+        MatchValue::Prefix(prefix) if prefix.prefix_len() == 0 => {
             vec![format!(
                 "meta nfproto ipv{}",
                 if prefix.addr().is_ipv6() { 6 } else { 4 }
             )]
         }
-        Value::Prefix(prefix) => vec![format!("{} {prefix}", address(prefix.addr().is_ipv6()))],
-        Value::Range(first, last) => vec![format!("{} {first}-{last}", address(first.is_ipv6()))],
-        Value::Subnets(network) => [false, true]
+        MatchValue::Prefix(prefix) => {
+            vec![format!("{} {prefix}", address(prefix.addr().is_ipv6()))]
+        }
+        MatchValue::Range(first, last) => {
+            vec![format!("{} {first}-{last}", address(first.is_ipv6()))]
+        }
+        MatchValue::Subnets(network) => [false, true]
             .map(|is_v6| format!("{} {}", address(is_v6), network.subnet(is_v6)))
             .into(),
-        Value::Router => vec![format!("fib {end}addr type local")],
-        Value::Ports(first, last) => {
+        MatchValue::Router => vec![format!("fib {end}addr type local")],
+        MatchValue::Ports(first, last) => {
             vec![format!("th {end}port >= {first} th {end}port <= {last}")]
         }
-        Value::Protocol("icmp") => vec!["meta l4proto { 1, 58 }".to_owned()],
-        Value::Protocol("icmpv6") => vec!["meta l4proto 58".to_owned()],
-        Value::Protocol(name) => vec![format!("meta l4proto {name}")],
-        Value::IcmpType(name) => vec![format!("icmp type {name}"), format!("icmpv6 type {name}")],
-        Value::Set(_, members) => {
-            let all = members.iter().map(|it| expressions(leaf, it));
+        MatchValue::Protocol("icmp") => vec!["meta l4proto { 1, 58 }".to_owned()],
+        MatchValue::Protocol("icmpv6") => vec!["meta l4proto 58".to_owned()],
+        MatchValue::Protocol(name) => vec![format!("meta l4proto {name}")],
+        MatchValue::IcmpType(name) => {
+            vec![format!("icmp type {name}"), format!("icmpv6 type {name}")]
+        }
+        MatchValue::Set(_, members) => {
+            let all = members.iter().map(|it| nft_expressions(leaf, it));
             all.collect::<Result<Vec<_>>>()?.concat()
         }
     })

@@ -8,25 +8,26 @@ use types::Protocol;
 use wire::checksum::{Sum, transport};
 
 use super::addresses::{
-    DESTINATION_PORTS, Network, PUBLIC, SOURCE_PORTS, SSH, TARGET, all_hosts, router_addresses,
+    DESTINATION_PORTS, FORWARDED_PORT, Network, PORT_FORWARD_TARGET, SOURCE_PORTS, SSH_PORT,
+    all_hosts, router_addresses,
 };
 use super::random::Random;
-use super::rules::{Leaf, Rule, RuleList, Value};
+use super::rules::{MatchField, MatchValue, Rule, RuleList};
 
 pub(super) const TCP: u8 = 6;
 pub(super) const UDP: u8 = 17;
 pub(super) const GRE: u8 = 47;
 pub(super) const ESP: u8 = 50;
-/// Precedes the number of a probe in its payload. TCP has the number as its sequence number.
-pub(super) const LABEL: &[u8] = b"probe";
-/// Rule 1 allows UDP to this port.
-const MARKER: u16 = 7;
+/// The bytes that precede a probe's number in its payload. A TCP probe has the number as its sequence number instead.
+pub(super) const PAYLOAD_PREFIX: &[u8] = b"probe";
+/// The destination port of marker probes, to which firewall rule 1 always allows UDP.
+const MARKER_PORT: u16 = 7;
 
-pub(super) const fn icmp(is_v6: bool) -> u8 {
+pub(super) const fn icmp_protocol(is_v6: bool) -> u8 {
     if is_v6 { 58 } else { 1 }
 }
 
-/// The first packet of a flow. Only TCP and UDP use the ports.
+/// A firewall test packet, which is the first packet of its flow. Only TCP and UDP use the ports.
 #[derive(Clone, Copy)]
 pub(super) struct Probe {
     pub(super) number: u16,
@@ -35,53 +36,62 @@ pub(super) struct Probe {
     protocol: u8,
 }
 
-/// Numbers the probes, and keeps each from matching the session of another.
+/// Generates numbered probes, and ensures that none matches the session of another.
 #[derive(Default)]
-pub(super) struct Probes {
+pub(super) struct ProbeGenerator {
     count: u16,
-    /// The TCP and UDP flows so far, after destination NAT.
-    flows: BTreeSet<(u8, SocketAddr, SocketAddr)>,
+    /// The TCP and UDP flows that earlier probes have used, after destination NAT.
+    used_flows: BTreeSet<(u8, SocketAddr, SocketAddr)>,
     /// For a protocol without ports, the one flow that may use a pair of addresses.
-    owners: BTreeMap<(u8, IpAddr, IpAddr), (IpAddr, IpAddr)>,
+    portless_flows: BTreeMap<(u8, IpAddr, IpAddr), (IpAddr, IpAddr)>,
 }
 
-impl Probes {
-    /// A flow from each network to each other one, which every rule list allows.
-    pub(super) fn markers(&mut self) -> Vec<Probe> {
-        let hosts = Network::CONNECTED.map(|it| it.address(true, TARGET.0));
+impl ProbeGenerator {
+    /// Generates marker probes, which every rule list allows, from each connected network to each other one.
+    pub(super) fn marker_probes(&mut self) -> Vec<Probe> {
+        let hosts = Network::CONNECTED.map(|it| it.address(true, PORT_FORWARD_TARGET.0));
         let pairs = hosts.iter().flat_map(|src| hosts.map(|dst| (*src, dst)));
         let pairs = pairs.filter(|(src, dst)| src != dst);
-        pairs.map(|(src, dst)| self.marker(src, dst)).collect()
+        pairs
+            .map(|(src, dst)| self.marker_probe(src, dst))
+            .collect()
     }
 
-    /// A marker to every host, and a SYN to the host service.
-    pub(super) fn warm_up(&mut self) -> Vec<Probe> {
+    /// Generates probes that make the router resolve all its neighbours: an allowed UDP probe to every host, and a SYN
+    /// to the SSH host service.
+    pub(super) fn warm_up_probes(&mut self) -> Vec<Probe> {
         let mut all = Vec::new();
         for is_v6 in [false, true] {
-            let [lan, dmz] = [Network::Lan, Network::Dmz].map(|it| it.address(is_v6, TARGET.0));
+            let [lan, dmz] =
+                [Network::Lan, Network::Dmz].map(|it| it.address(is_v6, PORT_FORWARD_TARGET.0));
             for dst in all_hosts(is_v6) {
-                let src = if Network::of(dst) == Network::Lan {
+                let src = if Network::towards(dst) == Network::Lan {
                     dmz
                 } else {
                     lan
                 };
-                all.push(self.marker(src, dst));
+                all.push(self.marker_probe(src, dst));
             }
             all.push(Probe {
-                dst: (Network::Lan.address(is_v6, 1), SSH).into(),
+                dst: (Network::Lan.address(is_v6, 1), SSH_PORT).into(),
                 protocol: TCP,
-                ..self.marker(lan, dmz)
+                ..self.marker_probe(lan, dmz)
             });
         }
         all
     }
 
-    pub(super) fn aim(&mut self, random: &mut Random, list: &RuleList, count: usize) -> Vec<Probe> {
+    pub(super) fn boundary_probes(
+        &mut self,
+        random: &mut Random,
+        list: &RuleList,
+        count: usize,
+    ) -> Vec<Probe> {
         let mut probes = Vec::new();
         while probes.len() < count {
             let rule = random.pick(&list.rules);
-            let mut attempts = std::iter::repeat_with(|| near(random, &rule)).take(20);
-            if let Some(probe) = attempts.find(|it| it.is_routed() && self.reserve(it)) {
+            let mut attempts = std::iter::repeat_with(|| probe_near_rule(random, &rule)).take(20);
+            if let Some(probe) = attempts.find(|it| it.is_routed() && self.reserve_flow(it)) {
                 self.count += 1;
                 probes.push(Probe {
                     number: self.count,
@@ -92,30 +102,32 @@ impl Probes {
         probes
     }
 
-    /// Each marker is a new flow, because the fast path would let it overtake the probes.
-    fn marker(&mut self, src: IpAddr, dst: IpAddr) -> Probe {
+    /// Generates a UDP probe that every rule list allows. Each is a new flow, so that the fast path cannot let it
+    /// overtake earlier probes.
+    fn marker_probe(&mut self, src: IpAddr, dst: IpAddr) -> Probe {
         self.count += 1;
         Probe {
             number: self.count,
             src: (src, 2_000 + self.count).into(),
-            dst: (dst, MARKER).into(),
+            dst: (dst, MARKER_PORT).into(),
             protocol: UDP,
         }
     }
 
-    fn reserve(&mut self, probe: &Probe) -> bool {
+    fn reserve_flow(&mut self, probe: &Probe) -> bool {
         let (src, dst) = (probe.src.ip(), probe.dst.ip());
         match probe.protocol {
-            TCP | UDP => self
-                .flows
-                .insert((probe.protocol, probe.src, probe.target())),
+            TCP | UDP => {
+                self.used_flows
+                    .insert((probe.protocol, probe.src, probe.translated_destination()))
+            }
             GRE | ESP => {
                 // Source NAT lets one inner host use such a protocol with each remote host.
-                let is_remote = |it: &IpAddr| it.is_ipv4() && Network::of(*it) == Network::Wan;
+                let is_remote = |it: &IpAddr| it.is_ipv4() && Network::towards(*it) == Network::Wan;
                 let remote = [src, dst].into_iter().find(is_remote);
                 let (a, b) = remote.map_or((src.min(dst), src.max(dst)), |it| (it, it));
                 *self
-                    .owners
+                    .portless_flows
                     .entry((probe.protocol, a, b))
                     .or_insert((src, dst))
                     == (src, dst)
@@ -125,26 +137,26 @@ impl Probes {
     }
 }
 
-/// A flow that is probably just inside or just outside `rule`.
-fn near(random: &mut Random, rule: &Rule) -> Probe {
+/// Generates a random probe that probably just matches or just misses `rule`.
+fn probe_near_rule(random: &mut Random, rule: &Rule) -> Probe {
     let is_v6 = random.one_in(2);
-    let values = |leaves: &[Leaf]| -> Vec<Value> {
+    let values = |leaves: &[MatchField]| -> Vec<MatchValue> {
         let conditions = rule
             .conditions
             .iter()
-            .filter(|it| leaves.contains(&it.leaf));
+            .filter(|it| leaves.contains(&it.field));
         let terms = conditions.flat_map(|it| &it.terms);
         terms.flat_map(|it| it.value.flattened()).collect()
     };
     let spans = |leaves| -> Vec<_> {
         values(leaves)
             .iter()
-            .filter_map(|it| span(it, is_v6))
+            .filter_map(|it| address_range(it, is_v6))
             .collect()
     };
     let ports = |leaf| -> Vec<_> {
         let range = |it| {
-            if let Value::Ports(first, last) = it {
+            if let MatchValue::Ports(first, last) = it {
                 Some((first, last))
             } else {
                 None
@@ -153,30 +165,30 @@ fn near(random: &mut Random, rule: &Rule) -> Probe {
         values(&[leaf]).into_iter().filter_map(range).collect()
     };
     let hosts = all_hosts(is_v6);
-    let src = edge(
-        random,
-        &hosts,
-        &spans(&[Leaf::Source, Leaf::Ingress, Leaf::Tenant]),
-    );
-    let dst = edge(random, &hosts, &spans(&[Leaf::Destination, Leaf::Egress]));
-    let (source_ports, destination_ports) = (ports(Leaf::SourcePort), ports(Leaf::DestinationPort));
-    let src = SocketAddr::new(src, edge(random, &SOURCE_PORTS, &source_ports));
-    let port = edge(random, &DESTINATION_PORTS, &destination_ports);
-    let names_router = values(&[Leaf::Destination]).contains(&Value::Router);
+    let sources = spans(&[MatchField::Source, MatchField::Ingress, MatchField::Tenant]);
+    let src = pick_near_boundary(random, &hosts, &sources);
+    let destinations = spans(&[MatchField::Destination, MatchField::Egress]);
+    let dst = pick_near_boundary(random, &hosts, &destinations);
+    let source_ports = ports(MatchField::SourcePort);
+    let destination_ports = ports(MatchField::DestinationPort);
+    let source_port = pick_near_boundary(random, &SOURCE_PORTS, &source_ports);
+    let src = SocketAddr::new(src, source_port);
+    let port = pick_near_boundary(random, &DESTINATION_PORTS, &destination_ports);
+    let names_router = values(&[MatchField::Destination]).contains(&MatchValue::Router);
     let dst = match random.below(if names_router { 5 } else { 16 }) {
-        0 => (Network::Lan.address(is_v6, 1), SSH),
+        0 => (Network::Lan.address(is_v6, 1), SSH_PORT),
         // Higher ports of the public address belong to source NAT.
         1 | 2 => (random.pick(&router_addresses(is_v6)), port.min(1_023)),
-        3 => (Network::Wan.address(is_v6, 1), PUBLIC),
+        3 => (Network::Wan.address(is_v6, 1), FORWARDED_PORT),
         _ => (dst, port),
     };
     let is_ported = !source_ports.is_empty() || !destination_ports.is_empty();
-    let protocol = if random.one_in(4) || !is_ported && values(&[Leaf::IcmpType]).is_empty() {
-        random.pick(&[TCP, TCP, UDP, icmp(is_v6), GRE, ESP])
+    let protocol = if random.one_in(4) || !is_ported && values(&[MatchField::IcmpType]).is_empty() {
+        random.pick(&[TCP, TCP, UDP, icmp_protocol(is_v6), GRE, ESP])
     } else if is_ported {
         random.pick(&[TCP, UDP])
     } else {
-        icmp(is_v6)
+        icmp_protocol(is_v6)
     };
     Probe {
         number: 0,
@@ -186,31 +198,31 @@ fn near(random: &mut Random, rule: &Rule) -> Probe {
     }
 }
 
-/// The first and last address that `value` is about in one family.
-fn span(value: &Value, is_v6: bool) -> Option<(IpAddr, IpAddr)> {
+/// The first and last address that the rule value `value` covers in one address family, if it covers addresses.
+fn address_range(value: &MatchValue, is_v6: bool) -> Option<(IpAddr, IpAddr)> {
     let hosts = |network: Network, first, last| {
         (network.address(is_v6, first), network.address(is_v6, last))
     };
     let span = match value {
-        Value::Prefix(prefix) => (prefix.network(), prefix.broadcast()),
-        Value::Range(first, last) => (*first, *last),
-        Value::Interface(network) | Value::Subnets(network) => hosts(*network, 0, 255),
-        Value::Tenant("guest") => hosts(Network::Lan, 128, 255),
-        Value::Tenant("servers.corp") => hosts(Network::Dmz, 0, 255),
-        Value::Tenant(_) => hosts(Network::Lan, 0, 127),
-        Value::Router
-        | Value::Ports(..)
-        | Value::Protocol(_)
-        | Value::IcmpType(_)
-        | Value::Set(..) => {
+        MatchValue::Prefix(prefix) => (prefix.network(), prefix.broadcast()),
+        MatchValue::Range(first, last) => (*first, *last),
+        MatchValue::Interface(network) | MatchValue::Subnets(network) => hosts(*network, 0, 255),
+        MatchValue::Tenant("guest") => hosts(Network::Lan, 128, 255),
+        MatchValue::Tenant("servers.corp") => hosts(Network::Dmz, 0, 255),
+        MatchValue::Tenant(_) => hosts(Network::Lan, 0, 127),
+        MatchValue::Router
+        | MatchValue::Ports(..)
+        | MatchValue::Protocol(_)
+        | MatchValue::IcmpType(_)
+        | MatchValue::Set(..) => {
             return None;
         }
     };
     (span.0.is_ipv6() == is_v6).then_some(span)
 }
 
-/// A member of the sorted `pool`: mostly at an end of one of `spans`, or next to it.
-fn edge<T: Copy + Ord>(random: &mut Random, pool: &[T], spans: &[(T, T)]) -> T {
+/// Picks an element of the sorted `pool`, usually at or just outside an end of one of the ranges `spans`.
+fn pick_near_boundary<T: Copy + Ord>(random: &mut Random, pool: &[T], spans: &[(T, T)]) -> T {
     let anywhere = random.pick(pool);
     if spans.is_empty() || random.one_in(8) {
         return anywhere;
@@ -229,31 +241,35 @@ fn edge<T: Copy + Ord>(random: &mut Random, pool: &[T], spans: &[(T, T)]) -> T {
 }
 
 impl Probe {
-    /// Whether it is for the router itself.
+    /// Whether the probe is addressed to the router itself.
     pub(super) fn is_local(&self) -> bool {
-        router_addresses(self.dst.is_ipv6()).contains(&self.target().ip())
+        router_addresses(self.dst.is_ipv6()).contains(&self.translated_destination().ip())
     }
 
-    /// The destination after the port forward.
-    fn target(&self) -> SocketAddr {
+    /// The probe's destination after the router's port forward, if that applies.
+    fn translated_destination(&self) -> SocketAddr {
         let is_v6 = self.dst.is_ipv6();
-        let public = SocketAddr::new(Network::Wan.address(is_v6, 1), PUBLIC);
+        let public = SocketAddr::new(Network::Wan.address(is_v6, 1), FORWARDED_PORT);
         if self.dst == public && matches!(self.protocol, TCP | UDP) {
-            (Network::Dmz.address(is_v6, TARGET.0), TARGET.1).into()
+            (
+                Network::Dmz.address(is_v6, PORT_FORWARD_TARGET.0),
+                PORT_FORWARD_TARGET.1,
+            )
+                .into()
         } else {
             self.dst
         }
     }
 
-    /// Whether the sender needs the router for it.
+    /// Whether the probe reaches the router, because it is addressed to the router or to another network.
     fn is_routed(&self) -> bool {
         router_addresses(self.dst.is_ipv6()).contains(&self.dst.ip())
-            || Network::of(self.src.ip()) != Network::of(self.dst.ip())
+            || Network::towards(self.src.ip()) != Network::towards(self.dst.ip())
     }
 
-    /// The packet with its IP header. The kernel adds the checksum of an IPv4 header.
-    pub(super) fn packet(&self) -> Vec<u8> {
-        let message = self.message();
+    /// Encodes the probe as an IP packet. The kernel adds the checksum of an IPv4 header.
+    pub(super) fn encode_packet(&self) -> Vec<u8> {
+        let message = self.encode_ip_payload();
         let [length, ..] = message.len().to_le_bytes();
         let octets = |it: SocketAddr| match it.ip() {
             IpAddr::V4(ip) => ip.octets().to_vec(),
@@ -280,12 +296,12 @@ impl Probe {
         [header, octets(self.src), octets(self.dst), message].concat()
     }
 
-    fn message(&self) -> Vec<u8> {
+    fn encode_ip_payload(&self) -> Vec<u8> {
         let [high, low] = self.number.to_be_bytes();
         let ports = [self.src.port(), self.dst.port()]
             .map(u16::to_be_bytes)
             .concat();
-        let payload = [LABEL, &[high, low]].concat();
+        let payload = [PAYLOAD_PREFIX, &[high, low]].concat();
         let [udp_length, ..] = (8 + payload.len()).to_le_bytes();
         // The parts before and after the checksum.
         let (before, after) = match self.protocol {
@@ -302,8 +318,8 @@ impl Probe {
             }
         };
         let with = |checksum: u16| [&before[..], &checksum.to_be_bytes(), &after].concat();
-        let checksum = if self.protocol == icmp(false) {
-            Some(Sum::new().bytes(&with(0)).checksum())
+        let checksum = if self.protocol == icmp_protocol(false) {
+            Some(Sum::new().add_bytes(&with(0)).checksum())
         } else {
             transport(
                 self.src.ip(),

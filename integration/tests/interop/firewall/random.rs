@@ -1,6 +1,6 @@
-//! Seeded choices.
+//! A seeded random number generator.
 
-use types::digest::mix;
+use types::digest::splitmix64;
 
 pub(super) struct Random(u64);
 
@@ -11,7 +11,7 @@ impl Random {
 
     pub(super) fn below(&mut self, limit: usize) -> usize {
         self.0 += 1;
-        usize::try_from(mix(self.0) % limit as u64).unwrap_or(0)
+        usize::try_from(splitmix64(self.0) % limit as u64).unwrap_or(0)
     }
 
     pub(super) fn one_in(&mut self, count: usize) -> bool {

@@ -1,4 +1,4 @@
-//! Draws a rule list with its sets, and writes it as Tandem's configuration.
+//! Generates a random firewall rule list with its sets, and writes it as Tandem's configuration.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -9,12 +9,12 @@ use lab::topology::pair_witness::net;
 use super::addresses::{DESTINATION_PORTS, Network, SOURCE_PORTS, all_hosts};
 use super::random::Random;
 
-const RULES: u32 = 24;
-/// The number of sets of each kind. A set may contain the earlier ones.
-const SETS: usize = 4;
+const RULES_PER_LIST: u32 = 24;
+/// The number of generated sets of addresses, of source ports and of destination ports. A set may contain earlier ones.
+const SETS_PER_KIND: usize = 4;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) enum Leaf {
+pub(super) enum MatchField {
     Tenant,
     Ingress,
     Egress,
@@ -34,7 +34,7 @@ pub(super) enum Action {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Value {
+pub(super) enum MatchValue {
     Tenant(&'static str),
     Interface(Network),
     Prefix(IpNet),
@@ -44,19 +44,19 @@ pub(super) enum Value {
     Ports(u16, u16),
     Protocol(&'static str),
     IcmpType(&'static str),
-    Set(String, Vec<Value>),
+    Set(String, Vec<MatchValue>),
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Term {
+pub(super) struct MatchTerm {
     pub(super) is_negated: bool,
-    pub(super) value: Value,
+    pub(super) value: MatchValue,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct Condition {
-    pub(super) leaf: Leaf,
-    pub(super) terms: Vec<Term>,
+    pub(super) field: MatchField,
+    pub(super) terms: Vec<MatchTerm>,
 }
 
 #[derive(Clone, Debug)]
@@ -68,13 +68,13 @@ pub(super) struct Rule {
 
 #[derive(Default)]
 pub(super) struct RuleList {
-    /// In order of evaluation.
+    /// The firewall rules, in order of evaluation.
     pub(super) rules: Vec<Rule>,
-    /// Each set, with the leaf whose values it holds.
-    sets: Vec<(Leaf, Value)>,
+    /// The named address and port sets, each with the match field whose values it holds.
+    sets: Vec<(MatchField, MatchValue)>,
 }
 
-impl Leaf {
+impl MatchField {
     pub(super) const ALL: [Self; 9] = [
         Self::Tenant,
         Self::Ingress,
@@ -106,7 +106,7 @@ impl Leaf {
     }
 }
 
-impl Value {
+impl MatchValue {
     /// The value itself, or the members of a set and of the sets within it.
     pub(super) fn flattened(&self) -> Vec<Self> {
         if let Self::Set(_, members) = self {
@@ -118,47 +118,53 @@ impl Value {
 }
 
 impl RuleList {
-    pub(super) fn draw(random: &mut Random) -> Self {
+    pub(super) fn generate(random: &mut Random) -> Self {
         let mut list = Self::default();
         for (leaf, stem) in [
-            (Leaf::Source, "hosts"),
-            (Leaf::SourcePort, "clients"),
-            (Leaf::DestinationPort, "servers"),
+            (MatchField::Source, "hosts"),
+            (MatchField::SourcePort, "clients"),
+            (MatchField::DestinationPort, "servers"),
         ] {
-            for number in 0..SETS {
+            for number in 0..SETS_PER_KIND {
                 let count = 1 + random.below(3);
-                let members = list.values(random, leaf, &[], count);
-                let set = Value::Set(format!("{stem}{number}"), members);
+                let members = list.random_values(random, leaf, &[], count);
+                let set = MatchValue::Set(format!("{stem}{number}"), members);
                 list.sets.push((leaf, set));
             }
         }
         // Numbers of one to four digits, whose alphabetical order is not their numerical one.
-        let rules = (1..=RULES).map(|it| list.rule(random, 2 * it * it));
+        let rules = (1..=RULES_PER_LIST).map(|it| list.random_rule(random, 2 * it * it));
         list.rules = rules.collect();
         list
     }
 
-    /// Earlier rules have more conditions, so that they leave flows for the later ones.
-    fn rule(&self, random: &mut Random, number: u32) -> Rule {
-        let least = if number < RULES * RULES { 3 } else { 1 };
-        let (count, mut leaves) = (least + random.below(3), Vec::<Leaf>::new());
+    /// Generates the random rule `number`. Earlier rules have more conditions, so that they leave flows for the later
+    /// ones.
+    fn random_rule(&self, random: &mut Random, number: u32) -> Rule {
+        let least = if number < RULES_PER_LIST * RULES_PER_LIST {
+            3
+        } else {
+            1
+        };
+        let (count, mut leaves) = (least + random.below(3), Vec::<MatchField>::new());
         while leaves.len() < count {
-            let leaf = random.pick(&Leaf::ALL);
-            let conflicts = |a: Leaf, b: Leaf| a == b || a.is_port() && b == Leaf::IcmpType;
-            let is_excluded = |it: &Leaf| conflicts(*it, leaf) || conflicts(leaf, *it);
+            let field = random.pick(&MatchField::ALL);
+            let conflicts =
+                |a: MatchField, b: MatchField| a == b || a.is_port() && b == MatchField::IcmpType;
+            let is_excluded = |it: &MatchField| conflicts(*it, field) || conflicts(field, *it);
             if !leaves.iter().any(is_excluded) {
-                leaves.push(leaf);
+                leaves.push(field);
             }
         }
-        let conditions = leaves.iter().map(|&leaf| {
+        let conditions = leaves.iter().map(|&field| {
             let count = 1 + random.below(2);
-            let values = self.values(random, leaf, &leaves, count);
-            let terms = values.into_iter().map(|value| Term {
+            let values = self.random_values(random, field, &leaves, count);
+            let terms = values.into_iter().map(|value| MatchTerm {
                 is_negated: random.one_in(5),
                 value,
             });
             Condition {
-                leaf,
+                field,
                 terms: terms.collect(),
             }
         });
@@ -169,10 +175,17 @@ impl RuleList {
         }
     }
 
-    /// Up to `count` different values of `leaf`, for a rule with the conditions `leaves`.
-    fn values(&self, random: &mut Random, leaf: Leaf, leaves: &[Leaf], count: usize) -> Vec<Value> {
-        let kind = if leaf == Leaf::Destination {
-            Leaf::Source
+    /// Generates up to `count` different values for the match field `leaf`, in a rule that matches on the fields
+    /// `leaves`.
+    fn random_values(
+        &self,
+        random: &mut Random,
+        leaf: MatchField,
+        leaves: &[MatchField],
+        count: usize,
+    ) -> Vec<MatchValue> {
+        let kind = if leaf == MatchField::Destination {
+            MatchField::Source
         } else {
             leaf
         };
@@ -182,7 +195,7 @@ impl RuleList {
             let value = if !sets.is_empty() && random.one_in(3) {
                 random.pick(&sets).1.clone()
             } else {
-                literal(random, leaf, leaves)
+                random_literal(random, leaf, leaves)
             };
             if !values.contains(&value) {
                 values.push(value);
@@ -192,58 +205,60 @@ impl RuleList {
     }
 }
 
-fn literal(random: &mut Random, leaf: Leaf, leaves: &[Leaf]) -> Value {
+fn random_literal(random: &mut Random, leaf: MatchField, leaves: &[MatchField]) -> MatchValue {
     match leaf {
-        Leaf::Tenant => {
-            Value::Tenant(random.pick(&["corp", "staff.corp", "servers.corp", "guest"]))
+        MatchField::Tenant => {
+            MatchValue::Tenant(random.pick(&["corp", "staff.corp", "servers.corp", "guest"]))
         }
-        Leaf::Ingress | Leaf::Egress => Value::Interface(random.pick(&Network::CONNECTED)),
-        Leaf::Destination if random.one_in(5) => Value::Router,
-        Leaf::Source | Leaf::Destination => addresses(random),
-        Leaf::Protocol => Value::Protocol(if leaves.contains(&Leaf::IcmpType) {
+        MatchField::Ingress | MatchField::Egress => {
+            MatchValue::Interface(random.pick(&Network::CONNECTED))
+        }
+        MatchField::Destination if random.one_in(5) => MatchValue::Router,
+        MatchField::Source | MatchField::Destination => random_address_value(random),
+        MatchField::Protocol => MatchValue::Protocol(if leaves.contains(&MatchField::IcmpType) {
             random.pick(&["icmp", "icmpv6", "1"])
         } else if leaves.iter().any(|it| it.is_port()) {
             random.pick(&["tcp", "udp"])
         } else {
             random.pick(&["tcp", "udp", "icmp", "icmpv6", "1", "gre", "50"])
         }),
-        Leaf::SourcePort => ports(random, &SOURCE_PORTS),
-        Leaf::DestinationPort => ports(random, &DESTINATION_PORTS),
-        Leaf::IcmpType => {
-            Value::IcmpType(random.pick(&["echo-request", "8", "128", "time-exceeded"]))
+        MatchField::SourcePort => random_port_range(random, &SOURCE_PORTS),
+        MatchField::DestinationPort => random_port_range(random, &DESTINATION_PORTS),
+        MatchField::IcmpType => {
+            MatchValue::IcmpType(random.pick(&["echo-request", "8", "128", "time-exceeded"]))
         }
     }
 }
 
-fn addresses(random: &mut Random) -> Value {
+fn random_address_value(random: &mut Random) -> MatchValue {
     let is_v6 = random.one_in(2);
     let hosts = all_hosts(is_v6);
     let (one, other) = (random.pick(&hosts), random.pick(&hosts));
     match random.below(4) {
-        0 => Value::Subnets(random.pick(&Network::CONNECTED)),
-        1 if one != other => Value::Range(one.min(other), one.max(other)),
+        0 => MatchValue::Subnets(random.pick(&Network::CONNECTED)),
+        1 if one != other => MatchValue::Range(one.min(other), one.max(other)),
         _ => {
             let length = if is_v6 {
                 random.pick(&[128, 127, 124, 123, 121, 64, 46, 0])
             } else {
                 random.pick(&[32, 31, 28, 27, 25, 24, 8, 0])
             };
-            Value::Prefix(net(one, length).trunc())
+            MatchValue::Prefix(net(one, length).trunc())
         }
     }
 }
 
-fn ports(random: &mut Random, all: &[u16]) -> Value {
+fn random_port_range(random: &mut Random, all: &[u16]) -> MatchValue {
     let one = random.pick(all);
     let other = if random.one_in(3) {
         one
     } else {
         random.pick(all)
     };
-    Value::Ports(one.min(other), one.max(other))
+    MatchValue::Ports(one.min(other), one.max(other))
 }
 
-impl fmt::Display for Value {
+impl fmt::Display for MatchValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tenant(word) | Self::Protocol(word) | Self::IcmpType(word) => f.write_str(word),
@@ -259,23 +274,23 @@ impl fmt::Display for Value {
     }
 }
 
-/// Writes the last entry first, because the order of the text must not matter.
+/// Formats the rule list as Tandem's configuration, in reverse order, because the order of the text must not matter.
 impl fmt::Display for RuleList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for rule in self.rules.iter().rev() {
             writeln!(f, "config authority firewall rule {}", rule.number)?;
-            for Condition { leaf, terms } in &rule.conditions {
-                for Term { is_negated, value } in terms {
+            for Condition { field, terms } in &rule.conditions {
+                for MatchTerm { is_negated, value } in terms {
                     let mark = if *is_negated { "!" } else { "" };
-                    writeln!(f, "    {} {mark}{value}", leaf.name())?;
+                    writeln!(f, "    {} {mark}{value}", field.name())?;
                 }
             }
             let action = format!("{:?}", rule.action).to_lowercase();
             writeln!(f, "    action {action}\nexit")?;
         }
-        for (leaf, set) in self.sets.iter().rev() {
-            let kind = if leaf.is_port() { "port" } else { "address" };
-            if let Value::Set(name, members) = set {
+        for (field, set) in self.sets.iter().rev() {
+            let kind = if field.is_port() { "port" } else { "address" };
+            if let MatchValue::Set(name, members) = set {
                 for member in members {
                     writeln!(f, "config authority {kind}-set {name} {kind} {member}")?;
                 }

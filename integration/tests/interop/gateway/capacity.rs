@@ -10,28 +10,28 @@ use anyhow::{Context, Result, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::Change;
+use lab::host::NetChange;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, net};
 use socket2::{Domain, Socket, Type};
 
-use super::reports;
-use crate::TANDEM;
+use super::wait_for_failed_check;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_flooding_host_starves_no_other).exclusive(),
+    case!(host_that_floods_the_session_table_does_not_starve_other_hosts).exclusive(),
     case!(an_office_opens_more_sessions_than_there_are_ports)
         .slow()
         .exclusive(),
 ];
 
-/// TCP connections per second, and as many DNS queries.
-const RATE: u32 = 2_000;
-const THREADS: u32 = 64;
+/// The number of TCP connections, and of DNS queries, started per second.
+const REQUESTS_PER_SECOND: u32 = 2_000;
+const CLIENT_THREADS: u32 = 64;
 
-/// The client and the server of request `number`: one of 100 and one of 20.
-fn ends(number: u32) -> (Ipv4Addr, Ipv4Addr) {
+/// The client and server addresses of request `number`, out of 100 clients and 20 servers.
+fn request_endpoints(number: u32) -> (Ipv4Addr, Ipv4Addr) {
     let after = |first: [u8; 4], offset| Ipv4Addr::from_bits(u32::from_be_bytes(first) + offset);
     (
         after([192, 0, 2, 101], number % 100),
@@ -39,8 +39,8 @@ fn ends(number: u32) -> (Ipv4Addr, Ipv4Addr) {
     )
 }
 
-/// A pair between 100 clients and 20 web and DNS servers. The servers end with the test's process.
-fn office(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)> {
+/// Starts a pair between 100 clients and 20 web and DNS servers. The servers run until the test process exits.
+fn start_office_network(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)> {
     let files = PairOptions {
         advertisement_ms: 250,
         ..PairOptions::default()
@@ -49,13 +49,13 @@ fn office(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)> {
     let network = &pair.network;
     network.enable_xdp_redirect()?;
     let clients: Vec<_> = (0..100)
-        .map(|it| Change::Address("lan0", net(ends(it).0, 24)))
+        .map(|it| NetChange::Address("lan0", net(request_endpoints(it).0, 24)))
         .collect();
     network.client.apply(&clients)?;
-    for (_, address) in (0..20).map(|it| ends(it * 100)) {
+    for (_, address) in (0..20).map(|it| request_endpoints(it * 100)) {
         network
             .server
-            .apply(&[Change::Address("wan0", net(address, 24))])?;
+            .apply(&[NetChange::Address("wan0", net(address, 24))])?;
         let web = network.server.run(|| TcpListener::bind((address, 80)))??;
         thread::spawn(move || {
             web.incoming()
@@ -75,9 +75,9 @@ fn office(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)> {
     Ok((pair, active))
 }
 
-/// One DNS query and one TCP connection. Returns how often the query was repeated, as a resolver would after a loss.
-fn request(number: u32) -> Result<u32> {
-    let (client, server) = ends(number);
+/// Makes one DNS query and one TCP connection. Returns how often the query was repeated after a loss.
+fn query_and_fetch(number: u32) -> Result<u32> {
+    let (client, server) = request_endpoints(number);
     let (resolver, mut answer) = (UdpSocket::bind((client, 0))?, [0; 4]);
     resolver.set_read_timeout(Some(Duration::from_secs(1)))?;
     let repeated = (0..5).find(|_| {
@@ -102,23 +102,27 @@ fn request(number: u32) -> Result<u32> {
     Ok(repeated.unwrap_or_default())
 }
 
-fn join<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
+fn join_thread<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
     thread
         .join()
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-fn a_flooding_host_starves_no_other(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = office(sandbox, TANDEM)?;
-    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+fn host_that_floods_the_session_table_does_not_starve_other_hosts(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = start_office_network(sandbox, TANDEM_BINARY)?;
+    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
     pair.configure(active, &["router pair sessions max-sessions 10000"])?;
-    let (client, is_over, started) = (&pair.network.client, AtomicBool::new(false), wait::now());
+    let (client, is_over, started) = (
+        &pair.network.client,
+        AtomicBool::new(false),
+        wait::monotonic_now(),
+    );
     let epoch = integration::reply::string_field(&pair.show(active, "ha")?, "epoch");
     let flood = || -> Result<()> {
-        for number in (0..10_000_000)
-            .take_while(|_| !is_over.load(Relaxed) && wait::now() < started + wait::WAIT_TIMEOUT)
-        {
-            UdpSocket::bind((CLIENT, 0))?.send_to(b"x", (ends(0).1, 53))?;
+        for number in (0..10_000_000).take_while(|_| {
+            !is_over.load(Relaxed) && wait::monotonic_now() < started + wait::WAIT_TIMEOUT
+        }) {
+            UdpSocket::bind((CLIENT, 0))?.send_to(b"x", (request_endpoints(0).1, 53))?;
             // A faster flood overruns the socket of a debug build, and the kernel then drops any host's packets.
             if number % 6 == 0 {
                 thread::sleep(Duration::from_millis(1));
@@ -128,11 +132,12 @@ fn a_flooding_host_starves_no_other(sandbox: &Sandbox) -> Result<()> {
     };
     thread::scope(|scope| {
         let flooder = scope.spawn(|| client.run(flood));
-        let result = reports(&pair, "session-table")
-            .and_then(|()| client.run(|| (0..20).try_for_each(|it| request(it).map(drop)))?);
+        let result = wait_for_failed_check(&pair, "session-table").and_then(|()| {
+            client.run(|| (0..20).try_for_each(|it| query_and_fetch(it).map(drop)))?
+        });
         ensure!(!flooder.is_finished(), "the flood ended early: {result:?}");
         is_over.store(true, Relaxed);
-        join(flooder)??;
+        join_thread(flooder)??;
         result
     })?;
     ensure!(
@@ -142,26 +147,28 @@ fn a_flooding_host_starves_no_other(sandbox: &Sandbox) -> Result<()> {
     Ok(())
 }
 
-/// `TANDEM_SOAK_SECONDS` and `TANDEM_SOAK_PROGRAM` turn this into a soak test of an optimized build.
+/// Checks that an office can open more short sessions than there are NAT ports. `TANDEM_SOAK_SECONDS` and
+/// `TANDEM_SOAK_PROGRAM` make it a soak test of an optimized build.
 fn an_office_opens_more_sessions_than_there_are_ports(sandbox: &Sandbox) -> Result<()> {
     let seconds: u32 = std::env::var("TANDEM_SOAK_SECONDS").map_or(Ok(40), |it| it.parse())?;
-    let (pair, active) = office(
+    let (pair, active) = start_office_network(
         sandbox,
-        &std::env::var("TANDEM_SOAK_PROGRAM").unwrap_or(TANDEM.into()),
+        &std::env::var("TANDEM_SOAK_PROGRAM").unwrap_or(TANDEM_BINARY.into()),
     )?;
-    let (next, repeated, started) = (AtomicU32::new(0), AtomicU32::new(0), wait::now());
-    let sleep_until = |time: Duration| thread::sleep((started + time).saturating_sub(wait::now()));
+    let (next, repeated, started) = (AtomicU32::new(0), AtomicU32::new(0), wait::monotonic_now());
+    let sleep_until =
+        |time: Duration| thread::sleep((started + time).saturating_sub(wait::monotonic_now()));
     let client = || -> Result<()> {
         for number in std::iter::repeat_with(|| next.fetch_add(1, Relaxed))
-            .take_while(|it| *it < seconds * RATE)
+            .take_while(|it| *it < seconds * REQUESTS_PER_SECOND)
         {
-            sleep_until(Duration::from_secs(number.into()) / RATE);
-            repeated.fetch_add(request(number)?, Relaxed);
+            sleep_until(Duration::from_secs(number.into()) / REQUESTS_PER_SECOND);
+            repeated.fetch_add(query_and_fetch(number)?, Relaxed);
         }
         Ok(())
     };
     thread::scope(|scope| {
-        let clients: Vec<_> = (0..THREADS)
+        let clients: Vec<_> = (0..CLIENT_THREADS)
             .map(|_| scope.spawn(|| pair.network.client.run(client)))
             .collect();
         for step in 1..=20 {
@@ -170,25 +177,27 @@ fn an_office_opens_more_sessions_than_there_are_ports(sandbox: &Sandbox) -> Resu
                 pair.run_cli(active, &["request", "ha", "switchover"])?
                     .expect_exit(0, &[])?;
             }
-            let [a, b] = Side::BOTH.map(|side| resident(&pair, side));
-            let (time, sessions) = (seconds * step / 20, pair.ha(active)?.sessions);
+            let [a, b] = Side::BOTH.map(|side| resident_memory_text(&pair, side));
+            let (time, sessions) = (seconds * step / 20, pair.ha_status(active)?.sessions);
             eprintln!(
                 "{time} s: {next:?} requests, {repeated:?} queries repeated, {sessions} sessions, {} and {}",
                 a?, b?
             );
         }
-        clients.into_iter().try_for_each(|client| join(client)?)
+        clients
+            .into_iter()
+            .try_for_each(|client| join_thread(client)?)
     })?;
     pair.wait_until_active(active.other())?;
     for side in Side::BOTH {
         for reason in ["nat-exhausted", "session-table-full"] {
-            ensure!(pair.dropped(side, reason)? == 0, "{reason}");
+            ensure!(pair.drop_count(side, reason)? == 0, "{reason}");
         }
     }
     Ok(())
 }
 
-fn resident(pair: &Pair, side: Side) -> Result<String> {
+fn resident_memory_text(pair: &Pair, side: Side) -> Result<String> {
     let status = std::fs::read_to_string(format!(
         "/proc/{}/status",
         pair.process_id(Member::Node(side))?

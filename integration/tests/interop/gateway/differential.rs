@@ -13,36 +13,47 @@ use anyhow::{Context, Result, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::harness::Case;
 use lab::sandbox::Sandbox;
-use lab::topology::{PairWitness, Side};
+use lab::topology::{PairNetwork, Side};
 use socket2::{Domain, SockRef, Socket, Type};
 
-use self::flow::{Flow, HOSTS, Packet, ROUNDS, address, is_inside};
-use super::{run, with_fast_path};
-use crate::TANDEM;
+use self::flow::{Flow, HOSTS_PER_SIDE, PACKETS_PER_FLOW, Packet, host_address, is_client_address};
+use super::{run_on_host, with_fast_path};
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    Case::new("with_the_fast_path", |sandbox| compare(sandbox, "auto", 1)).exclusive(),
-    Case::new("with_xdp", |sandbox| compare(sandbox, "xdp", 9)).exclusive(),
-    Case::new("without_the_fast_path", |sandbox| {
-        compare(sandbox, "off", 2)
+    Case::new(
+        "forwarding_matches_linux_conntrack_with_the_fast_path",
+        |sandbox| compare_with_linux(sandbox, "auto", 1),
+    )
+    .exclusive(),
+    Case::new("forwarding_matches_linux_conntrack_with_xdp", |sandbox| {
+        compare_with_linux(sandbox, "xdp", 9)
     })
     .exclusive(),
-    Case::new("more_seeds", |sandbox| {
-        (3..9)
-            .zip(["tc", "xdp", "off"].repeat(2))
-            .try_for_each(|(seed, mode)| compare(sandbox, mode, seed))
-    })
+    Case::new(
+        "forwarding_matches_linux_conntrack_without_the_fast_path",
+        |sandbox| compare_with_linux(sandbox, "off", 2),
+    )
+    .exclusive(),
+    Case::new(
+        "forwarding_matches_linux_conntrack_for_more_seeds",
+        |sandbox| {
+            (3..9)
+                .zip(["tc", "xdp", "off"].repeat(2))
+                .try_for_each(|(seed, mode)| compare_with_linux(sandbox, mode, seed))
+        },
+    )
     .slow()
     .exclusive(),
 ];
 
-const FLOWS: u8 = 100;
-/// The time in which nothing more may arrive.
-const QUIET: Duration = Duration::from_millis(60);
+const FLOW_COUNT: u8 = 100;
+/// A round of packets is complete when nothing has arrived for this long.
+const ROUND_IDLE_TIME: Duration = Duration::from_millis(60);
 
-fn compare(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
+fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
     let linux = linux_router()?;
-    let mut reference = Hosts::new(&linux, seed)?;
+    let mut reference = FlowHosts::new(&linux, seed)?;
     let edit = |name: &str, text: &str| {
         let mut text = with_fast_path(fast_path, name, text);
         for node in ["a", "b"].into_iter().filter(|_| name == "site.conf") {
@@ -60,29 +71,33 @@ fn compare(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
     };
     let (mut pair, mut active) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;
     pair.network.enable_xdp_redirect()?;
-    let mut hosts = Hosts::new(&pair.network, seed)?;
-    for round in 0..ROUNDS {
-        if round == ROUNDS / 2 {
-            pair.wait_for_replication((FLOWS / 2).into())?;
-            pair.fail(active)?;
+    let mut hosts = FlowHosts::new(&pair.network, seed)?;
+    for round in 0..PACKETS_PER_FLOW {
+        if round == PACKETS_PER_FLOW / 2 {
+            pair.wait_for_replication((FLOW_COUNT / 2).into())?;
+            pair.power_off(active)?;
             active = active.other();
             pair.wait_until_active(active)?;
         }
         // Every flow opens with a packet that passes, and half of the later ones pass at least.
-        let least = usize::from(if round < 2 { FLOWS } else { FLOWS / 2 });
-        let expected = reference.round(round, least)?;
+        let least = usize::from(if round < 2 {
+            FLOW_COUNT
+        } else {
+            FLOW_COUNT / 2
+        });
+        let expected = reference.run_round(round, least)?;
         ensure!(
             expected.len() >= least,
             "round {round}: Linux delivered only {expected:#?}"
         );
-        let arrived = hosts.round(round, expected.len())?;
+        let arrived = hosts.run_round(round, expected.len())?;
         let missing: Vec<_> = expected.iter().filter(|it| !arrived.contains(it)).collect();
         let extra: Vec<_> = arrived.iter().filter(|it| !expected.contains(it)).collect();
         ensure!(
@@ -95,8 +110,8 @@ fn compare(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
 }
 
 /// The lab network with node a as a Linux router that has the policy of the lab's configuration.
-fn linux_router() -> Result<PairWitness> {
-    let network = PairWitness::build()?;
+fn linux_router() -> Result<PairNetwork> {
+    let network = PairNetwork::build()?;
     let router = &network.node(Side::A).host;
     for setting in [
         "ipv6.conf.all.disable_ipv6",
@@ -115,50 +130,52 @@ fn linux_router() -> Result<PairWitness> {
          chain through { type filter hook forward priority 0; policy drop; ct state established,related accept; \
          iif lan0 ct state new accept; }; chain in { type filter hook input priority 0; meta nfproto ipv4 drop; }; }",
     ] {
-        run(router, line)?;
+        run_on_host(router, line)?;
     }
     Ok(network)
 }
 
-/// The clients and servers of one network.
-struct Hosts {
+/// The client and server hosts of one lab network, with their test flows and raw sockets.
+struct FlowHosts {
     flows: Vec<Flow>,
     /// Raw sockets, by address and protocol.
     sockets: BTreeMap<(IpAddr, u8), UdpSocket>,
 }
 
-impl Hosts {
-    fn new(network: &PairWitness, seed: u64) -> Result<Self> {
+impl FlowHosts {
+    fn new(network: &PairNetwork, seed: u64) -> Result<Self> {
         for (host, device, inside) in [
             (&network.client, "lan0", true),
             (&network.server, "wan0", false),
         ] {
-            run(
+            run_on_host(
                 host,
                 "nft table inet mute { chain out { type filter hook output priority 0; policy drop; mark 1 accept; \
                        icmpv6 type 135-136 accept; }; }",
             )?;
-            for number in 0..=HOSTS {
+            for number in 0..=HOSTS_PER_SIDE {
                 for (is_v6, length) in [(false, 24), (true, 64)] {
-                    run(
+                    run_on_host(
                         host,
                         &format!(
                             "ip address add {}/{length} dev {device}",
-                            address(inside, is_v6, number)
+                            host_address(inside, is_v6, number)
                         ),
                     )?;
                 }
             }
         }
-        let flows: Vec<_> = (0..FLOWS).map(|number| Flow::new(seed, number)).collect();
+        let flows: Vec<_> = (0..FLOW_COUNT)
+            .map(|number| Flow::new(seed, number))
+            .collect();
         let mut sockets = BTreeMap::new();
         for (ip, protocol) in flows
             .iter()
-            .flat_map(Flow::sockets)
+            .flat_map(Flow::required_sockets)
             .collect::<std::collections::BTreeSet<_>>()
         {
             let (host, local) = (
-                if is_inside(ip) {
+                if is_client_address(ip) {
                     &network.client
                 } else {
                     &network.server
@@ -180,10 +197,11 @@ impl Hosts {
         Ok(Self { flows, sockets })
     }
 
-    /// Sends one packet of each flow. Describes what arrives, after waiting for `least` packets.
-    fn round(&mut self, round: u8, least: usize) -> Result<Vec<String>> {
+    /// Sends one packet of each flow, waits for at least `least` packets, and returns a description of each that
+    /// arrived.
+    fn run_round(&mut self, round: u8, least: usize) -> Result<Vec<String>> {
         for flow in &mut self.flows {
-            let packet = flow.packet(round);
+            let packet = flow.packet_for_round(round);
             let socket = self
                 .sockets
                 .get(&(packet.src, packet.protocol))
@@ -192,28 +210,29 @@ impl Hosts {
                 IpAddr::V4(_) => socket.set_ttl(packet.ttl.into())?,
                 IpAddr::V6(_) => SockRef::from(socket).set_unicast_hops_v6(packet.ttl.into())?,
             }
-            socket.send_to(&packet.message, (packet.dst, 0))?;
+            socket.send_to(&packet.ip_payload, (packet.dst, 0))?;
         }
-        let (mut arrived, mut heard_at, mut buffer) = (Vec::new(), wait::now(), vec![0; 65_536]);
-        while wait::now()
+        let (mut arrived, mut heard_at, mut buffer) =
+            (Vec::new(), wait::monotonic_now(), vec![0; 65_536]);
+        while wait::monotonic_now()
             < heard_at
                 + if arrived.len() < least {
-                    QUIET * 50
+                    ROUND_IDLE_TIME * 50
                 } else {
-                    QUIET
+                    ROUND_IDLE_TIME
                 }
         {
-            std::thread::sleep(QUIET / 6);
+            std::thread::sleep(ROUND_IDLE_TIME / 6);
             for (&(dst, protocol), socket) in &self.sockets {
                 while let Ok((length, source)) = socket.recv_from(&mut buffer) {
-                    let packet = Packet::received(
+                    let packet = Packet::from_raw_socket(
                         source.ip(),
                         dst,
                         protocol,
                         buffer.get(..length).unwrap_or_default(),
                     );
-                    arrived.extend(flow::describe(&mut self.flows, packet));
-                    heard_at = wait::now();
+                    arrived.extend(flow::describe_packet(&mut self.flows, packet));
+                    heard_at = wait::monotonic_now();
                 }
             }
         }

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::sockets::{frame_sender, tcp_pair, transfer_bulk, udp, udp_round_trip};
+use integration::sockets::{bind_udp, frame_sender, tcp_pair, transfer_bulk, udp_round_trip};
 use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -15,40 +15,40 @@ use lab::topology::pair_witness::{CLIENT, CLIENT_V6, LAN_GATEWAY, SERVER, SERVER
 use types::{MacAddr, Vrid};
 use wire::vrrp::{ChecksumForm, Header};
 
-use super::{reports, run};
-use crate::TANDEM;
+use super::{run_on_host, wait_for_failed_check};
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(the_gateway_resolves_behind_a_snooping_switch),
-    case!(foreign_vrrp_routers_do_not_take_the_role),
+    case!(neighbor_discovery_works_behind_an_mld_snooping_switch),
+    case!(advertisements_from_other_vlans_or_addresses_cause_no_failover),
     case!(large_frames_leave_by_a_device_without_tso),
     case!(two_subnets_of_one_interface_reach_each_other),
 ];
 
-fn forwards(pair: &Pair, client: IpAddr, server: IpAddr, seen: IpAddr) -> Result<()> {
+fn check_udp_forwarding(pair: &Pair, client: IpAddr, server: IpAddr, seen: IpAddr) -> Result<()> {
     let (client, server) = (
-        udp(&pair.network.client, client)?,
-        udp(&pair.network.server, server)?,
+        bind_udp(&pair.network.client, client)?,
+        bind_udp(&pair.network.server, server)?,
     );
     udp_round_trip(&client, &server, 100, seen).map(drop)
 }
 
-fn the_gateway_resolves_behind_a_snooping_switch(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+fn neighbor_discovery_works_behind_an_mld_snooping_switch(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let switch = pair.network.switch.host();
     switch.set_sysctl("ipv6.conf.lan.disable_ipv6", "0")?;
     // Memberships expire after 3 s, so only answers to queries keep them.
-    run(
+    run_on_host(
         switch,
         "ip link set lan type bridge mcast_query_response_interval 100 mcast_query_interval 100 \
                  mcast_startup_query_interval 100 mcast_membership_interval 300 mcast_mld_version 2",
     )?;
-    run(
+    run_on_host(
         switch,
         "ip link set lan type bridge mcast_snooping 1 mcast_querier 1",
     )?;
     let has_joined = || {
-        let groups = run(switch, "bridge mdb show dev lan")?;
+        let groups = run_on_host(switch, "bridge mdb show dev lan")?;
         ensure!(
             groups.matches("grp ff02::1:ff00:1 ").count() == 2,
             "{groups}"
@@ -59,22 +59,22 @@ fn the_gateway_resolves_behind_a_snooping_switch(sandbox: &Sandbox) -> Result<()
     wait::until("both nodes to join", || has_joined().map(Some))?;
     wait::throughout(Duration::from_secs(4), has_joined)?;
     pair.wait_for_verdict(active, "protected")?;
-    pair.fail(active)?;
+    pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
-    run(&pair.network.client, "ip neigh flush all")?;
-    forwards(&pair, CLIENT_V6.into(), SERVER_V6.into(), CLIENT_V6.into())
+    run_on_host(&pair.network.client, "ip neigh flush all")?;
+    check_udp_forwarding(&pair, CLIENT_V6.into(), SERVER_V6.into(), CLIENT_V6.into())
 }
 
-fn tagged(mut frame: Vec<u8>, tag: u16) -> Vec<u8> {
+fn with_vlan_tag(mut frame: Vec<u8>, tag: u16) -> Vec<u8> {
     frame.splice(12..12, [0x8100, tag].into_iter().flat_map(u16::to_be_bytes));
     frame
 }
 
-fn foreign_vrrp_routers_do_not_take_the_role(sandbox: &Sandbox) -> Result<()> {
-    const PRIORITY_ONLY: u16 = 0xa000;
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+fn advertisements_from_other_vlans_or_addresses_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
+    const PRIORITY_ONLY_TAG: u16 = 0xa000;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let mut link = frame_sender(&pair.network.client, "lan0")?;
-    let station = wire::arp::Station {
+    let station = wire::arp::HostAddresses {
         mac: MacAddr([2, 0, 0, 0, 0, 0x77]),
         ip: Ipv4Addr::new(192, 0, 2, 77),
     };
@@ -87,7 +87,7 @@ fn foreign_vrrp_routers_do_not_take_the_role(sandbox: &Sandbox) -> Result<()> {
     let mut frame = Vec::new();
     for (tag, address) in [
         (20, LAN_GATEWAY),
-        (PRIORITY_ONLY, Ipv4Addr::new(198, 51, 100, 1)),
+        (PRIORITY_ONLY_TAG, Ipv4Addr::new(198, 51, 100, 1)),
     ] {
         pair.wait_for_verdict(active, "protected")?;
         wire::build::vrrp_advertisement_v4(
@@ -98,16 +98,16 @@ fn foreign_vrrp_routers_do_not_take_the_role(sandbox: &Sandbox) -> Result<()> {
             ChecksumForm::PseudoHeader,
         )?;
         wire::rewrite::set_source_mac(&mut frame, station.mac);
-        link.send_to(&tagged(frame.clone(), tag), None)
+        link.send_to(&with_vlan_tag(frame.clone(), tag), None)
             .transpose()?;
         pair.expect_no_failover(active, Duration::from_secs(1))?;
-        forwards(&pair, CLIENT.into(), SERVER.into(), WAN_ADDRESS.into())?;
+        check_udp_forwarding(&pair, CLIENT.into(), SERVER.into(), WAN_ADDRESS.into())?;
     }
-    reports(&pair, "addresses")?;
+    wait_for_failed_check(&pair, "addresses")?;
 
     // The data plane takes a priority-tagged frame as untagged too.
     wire::build::arp_request(&mut frame, station, LAN_GATEWAY);
-    link.send_to(&tagged(frame, PRIORITY_ONLY), None)
+    link.send_to(&with_vlan_tag(frame, PRIORITY_ONLY_TAG), None)
         .transpose()?;
     wait::until_true("the sender to be learned", || {
         Ok(pair.show(active, "arp")?.to_string().contains("192.0.2.77"))
@@ -118,24 +118,24 @@ fn large_frames_leave_by_a_device_without_tso(sandbox: &Sandbox) -> Result<()> {
     let edit = |name: &str, text: &str| super::with_fast_path("off", name, text);
     let (pair, active) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;
-    run(&pair.network.client, "ethtool -K lan0 tx on tso on gso on")?;
-    run(&pair.network.server, "ethtool -K wan0 tx on tso on gso on")?;
+    run_on_host(&pair.network.client, "ethtool -K lan0 tx on tso on gso on")?;
+    run_on_host(&pair.network.server, "ethtool -K wan0 tx on tso on gso on")?;
     for address in [SERVER.into(), SERVER_V6.into()] {
         let (mut client, mut server, _) = tcp_pair(&pair.network, address)?;
         transfer_bulk(&mut client, &mut server)?;
-        ensure!(pair.dropped(active, "egress-full")? == 0);
+        ensure!(pair.drop_count(active, "egress-full")? == 0);
     }
     Ok(())
 }
 
 fn two_subnets_of_one_interface_reach_each_other(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let mut lines = Vec::new();
     for side in Side::BOTH {
         let path = format!(
@@ -145,7 +145,7 @@ fn two_subnets_of_one_interface_reach_each_other(sandbox: &Sandbox) -> Result<()
         lines.push(format!("{path} prefix-length 24"));
         lines.push(format!(
             "{path} utility-ip-address 198.51.100.{}",
-            side.number() + 1
+            side.member_id() + 1
         ));
     }
     pair.configure(
@@ -157,24 +157,25 @@ fn two_subnets_of_one_interface_reach_each_other(sandbox: &Sandbox) -> Result<()
     pair.network
         .switch
         .connect(&other, PortConfig::new("lan", "lan0"))?;
-    run(&other, "ip address add 198.51.100.10/24 dev lan0")?;
-    run(&other, "ip route add default via 198.51.100.1")?;
-    let listener = integration::sockets::listener(&other, [198, 51, 100, 10].into())?;
-    let mut client = integration::sockets::connect(&pair.network.client, listener.local_addr()?)?;
+    run_on_host(&other, "ip address add 198.51.100.10/24 dev lan0")?;
+    run_on_host(&other, "ip route add default via 198.51.100.1")?;
+    let listener = integration::sockets::listen_tcp(&other, [198, 51, 100, 10].into())?;
+    let mut client =
+        integration::sockets::connect_tcp(&pair.network.client, listener.local_addr()?)?;
     let (mut server, source) = listener.accept()?;
     ensure!(source.ip() == CLIENT, "{source}");
     transfer_bulk(&mut client, &mut server)?;
 
     // A WAN host reaches neither subnet, nor another WAN host.
-    let outside = udp(&pair.network.server, SERVER.into())?;
+    let outside = bind_udp(&pair.network.server, SERVER.into())?;
     for target in ["192.0.2.100", "198.51.100.10", "203.0.113.99"] {
-        run(
+        run_on_host(
             &pair.network.server,
             &format!("ip route add {target} via {WAN_ADDRESS}"),
         )?;
         outside.send_to(b"x", (target, 9))?;
     }
     wait::until_true("three refusals", || {
-        Ok(pair.dropped(active, "access-denied")? == 3)
+        Ok(pair.drop_count(active, "access-denied")? == 3)
     })
 }

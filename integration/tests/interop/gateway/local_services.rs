@@ -12,26 +12,29 @@ use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::run;
-use crate::TANDEM;
+use super::run_on_host;
+use crate::TANDEM_BINARY;
 use hooks::{
     a_hook_with_a_user_inherits_no_privileges, hooks_run_in_order_and_never_delay_a_takeover,
 };
-use host_service::{only_the_access_policy_opens_a_port, ssh_and_the_web_page_follow_the_role};
-use slaac::slaac_hosts_on_a_trunk_keep_their_router;
-use wireguard::the_wireguard_recipe_survives_a_node_failure;
+use host_service::{
+    host_service_port_is_reachable_only_if_its_access_policy_allows,
+    ssh_and_https_on_the_virtual_address_follow_the_active_node,
+};
+use slaac::slaac_hosts_on_a_trunk_keep_their_default_router_across_failovers;
+use wireguard::documented_wireguard_setup_survives_a_node_failure;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(the_wireguard_recipe_survives_a_node_failure),
-    case!(slaac_hosts_on_a_trunk_keep_their_router),
-    case!(ssh_and_the_web_page_follow_the_role),
-    case!(only_the_access_policy_opens_a_port),
+    case!(documented_wireguard_setup_survives_a_node_failure),
+    case!(slaac_hosts_on_a_trunk_keep_their_default_router_across_failovers),
+    case!(ssh_and_https_on_the_virtual_address_follow_the_active_node),
+    case!(host_service_port_is_reachable_only_if_its_access_policy_allows),
     case!(a_hook_with_a_user_inherits_no_privileges),
     case!(hooks_run_in_order_and_never_delay_a_takeover),
 ];
 
 /// Starts a pair whose nodes have `hooks` in `node.toml`, with `{node}` replaced by the node's name.
-fn start(sandbox: &Sandbox, hooks: &str, config: &str) -> Result<(Pair, Side)> {
+fn start_pair_with_hooks(sandbox: &Sandbox, hooks: &str, config: &str) -> Result<(Pair, Side)> {
     let edit = |name: &str, text: &str| {
         let side = Side::BOTH
             .into_iter()
@@ -46,18 +49,23 @@ fn start(sandbox: &Sandbox, hooks: &str, config: &str) -> Result<(Pair, Side)> {
     };
     let (pair, active) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;
-    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
     Ok((pair, active))
 }
 
 /// Commits `settings` of a network-interface on the LAN device of both nodes. A setting may start with `delete`.
-fn configure(pair: &Pair, side: Side, interface: &str, settings: &[&str]) -> Result<()> {
+fn configure_lan_interface(
+    pair: &Pair,
+    side: Side,
+    interface: &str,
+    settings: &[&str],
+) -> Result<()> {
     let mut words = vec!["shell".to_owned()];
     for node in ["a", "b"] {
         let path = format!(
@@ -74,16 +82,16 @@ fn configure(pair: &Pair, side: Side, interface: &str, settings: &[&str]) -> Res
 }
 
 /// Waits until a command prints `expected`, and returns its output.
-pub(super) fn prints(host: &Host, command: &str, expected: &str) -> Result<String> {
+pub(super) fn wait_for_output(host: &Host, command: &str, expected: &str) -> Result<String> {
     wait::until(&format!("'{expected}' from '{command}'"), || {
-        let output = run(host, command)?;
+        let output = run_on_host(host, command)?;
         ensure!(output.contains(expected), "{output}");
         Ok(Some(output))
     })
 }
 
-/// Gives the case an empty `/run`. The sandbox has its own mount namespace.
-fn private_run_directory() -> Result<()> {
+/// Mounts an empty tmpfs on `/run` for the test case. The sandbox has its own mount namespace.
+fn mount_private_run_dir() -> Result<()> {
     nix::mount::mount(
         Some("tmpfs"),
         "/run",

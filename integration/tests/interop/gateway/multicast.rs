@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::reply::list;
+use integration::reply::array_field;
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -16,16 +16,16 @@ use lab::topology::{GroupLayout, Side};
 use lab::traffic::stream::{Receiver, Sender};
 use lab::traffic::unix_nanos;
 
-use super::run;
-use crate::TANDEM;
+use super::run_on_host;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(streams_survive_node_failures_and_stop_after_the_last_leave),
-    case!(denied_senders_and_receivers_get_nothing),
-    case!(older_versions_are_proxied_with_a_group_on_each_node).slow(),
+    case!(multicast_of_denied_senders_or_receivers_is_not_forwarded),
+    case!(igmpv2_and_mldv1_are_proxied_in_an_active_active_pair).slow(),
 ];
 
-const SETTINGS: &[&str] = &[
+const MULTICAST_SETTINGS: &[&str] = &[
     "service tv address 233.252.0.0/25",
     "service tv address ff3e::db8:0:0/112",
     "service tv transport udp port-range 5004",
@@ -38,18 +38,18 @@ const SETTINGS: &[&str] = &[
     "router pair routing default-instance mld interface a wan upstream true",
 ];
 
-fn v4(group: u8) -> SocketAddr {
+fn ipv4_group(group: u8) -> SocketAddr {
     (Ipv4Addr::new(233, 252, 0, group), 5004).into()
 }
 
-fn v6(range: u16, group: u16) -> SocketAddr {
+fn ipv6_group(range: u16, group: u16) -> SocketAddr {
     (Ipv6Addr::new(0xff3e, 0, 0, 0, 0, 0xdb8, range, group), 5004).into()
 }
 
-fn start(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
-    pair.configure(active, SETTINGS)?;
+fn start_multicast_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.configure(active, MULTICAST_SETTINGS)?;
     Ok((pair, active))
 }
 
@@ -66,20 +66,20 @@ fn start_upstream_querier(pair: &Pair, igmp_version: u8) -> Result<()> {
         "mcast_query_response_interval 100 mcast_query_interval 200 mcast_startup_query_interval 100",
         "mcast_snooping 1 mcast_querier 1",
     ] {
-        run(switch, &format!("ip link set wan type bridge {options}"))?;
+        run_on_host(switch, &format!("ip link set wan type bridge {options}"))?;
     }
     Ok(())
 }
 
-fn send(host: &Host, source: impl Into<IpAddr>, group: SocketAddr) -> Result<Sender> {
+fn start_stream(host: &Host, source: impl Into<IpAddr>, group: SocketAddr) -> Result<Sender> {
     Sender::start(host, source.into(), group, Duration::from_millis(10))
 }
 
-fn join(host: &Host, group: SocketAddr) -> Result<Receiver> {
+fn join_group(host: &Host, group: SocketAddr) -> Result<Receiver> {
     Receiver::start(host, "lan0", group, None)
 }
 
-fn arrive(pair: &Pair, side: Side, receivers: &[Receiver]) -> Result<()> {
+fn wait_for_streams(pair: &Pair, side: Side, receivers: &[Receiver]) -> Result<()> {
     let since = unix_nanos();
     let counts = || receivers.iter().map(|it| it.count_since(since));
     wait::until_true("the streams", || Ok(counts().all(|it| it >= 30))).with_context(|| {
@@ -93,19 +93,19 @@ fn arrive(pair: &Pair, side: Side, receivers: &[Receiver]) -> Result<()> {
     })
 }
 
-fn has_routes(pair: &Pair, side: Side, count: usize) -> Result<()> {
+fn wait_for_mroute_count(pair: &Pair, side: Side, count: usize) -> Result<()> {
     wait::until_true(&format!("{count} routes on {side:?}"), || {
         let reply = pair.show(side, "mroute")?;
-        ensure!(list(&reply, "routes").len() == count, "{reply}");
+        ensure!(array_field(&reply, "routes").len() == count, "{reply}");
         Ok(true)
     })
 }
 
 /// Waits until `ports` ports of the WAN bridge have joined the first group of each family.
-fn is_joined_upstream(pair: &Pair, ports: usize) -> Result<()> {
+fn wait_for_upstream_joins(pair: &Pair, ports: usize) -> Result<()> {
     wait::until_true(&format!("{ports} upstream memberships"), || {
-        let table = run(pair.network.switch.host(), "bridge mdb show dev wan")?;
-        for group in [v4(1), v6(0, 1)] {
+        let table = run_on_host(pair.network.switch.host(), "bridge mdb show dev wan")?;
+        for group in [ipv4_group(1), ipv6_group(0, 1)] {
             ensure!(
                 table.matches(&format!("grp {} ", group.ip())).count() == ports,
                 "{table}"
@@ -115,9 +115,9 @@ fn is_joined_upstream(pair: &Pair, ports: usize) -> Result<()> {
     })
 }
 
-/// Waits for a second in which the probe counts nothing.
-fn lan_falls_silent(pair: &Pair) -> Result<()> {
-    let counter = || run(&pair.network.client, "nft list chain netdev probe input");
+/// Waits until no multicast datagram reaches the LAN client for one second.
+fn wait_for_streams_to_stop(pair: &Pair) -> Result<()> {
+    let counter = || run_on_host(&pair.network.client, "nft list chain netdev probe input");
     wait::until_true("the streams to stop", || {
         let before = counter()?;
         ensure!(
@@ -129,112 +129,114 @@ fn lan_falls_silent(pair: &Pair) -> Result<()> {
     })
 }
 
-/// Makes the LAN bridge flood, and counts the datagrams at the client whether or not it has joined.
-fn start_lan_probe(pair: &Pair) -> Result<()> {
-    run(
+/// Makes the LAN bridge flood multicast, and counts the datagrams at the client whether or not it has joined.
+fn start_lan_counter(pair: &Pair) -> Result<()> {
+    run_on_host(
         pair.network.switch.host(),
         "ip link set lan type bridge mcast_snooping 0",
     )?;
     let rules = "nft add table netdev probe ; \
         add chain netdev probe input { type filter hook ingress device lan0 priority 0 ; } ; \
         add rule netdev probe input udp dport 5004 counter";
-    run(&pair.network.client, rules).map(drop)
+    run_on_host(&pair.network.client, rules).map(drop)
 }
 
 fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = start(sandbox)?;
+    let (mut pair, first) = start_multicast_pair(sandbox)?;
     start_upstream_querier(&pair, 3)?;
-    start_lan_probe(&pair)?;
+    start_lan_counter(&pair)?;
     let (client, server) = (&pair.network.client, &pair.network.server);
     let _senders = [
-        send(server, SERVER, v4(1))?,
-        send(server, SERVER, v4(2))?,
-        send(server, SERVER_V6, v6(0, 1))?,
+        start_stream(server, SERVER, ipv4_group(1))?,
+        start_stream(server, SERVER, ipv4_group(2))?,
+        start_stream(server, SERVER_V6, ipv6_group(0, 1))?,
     ];
     let receivers = [
-        join(client, v4(1))?,
-        Receiver::start(client, "lan0", v4(2), Some(SERVER))?,
-        join(client, v6(0, 1))?,
+        join_group(client, ipv4_group(1))?,
+        Receiver::start(client, "lan0", ipv4_group(2), Some(SERVER))?,
+        join_group(client, ipv6_group(0, 1))?,
     ];
-    arrive(&pair, first, &receivers)?;
-    is_joined_upstream(&pair, 2)?;
+    wait_for_streams(&pair, first, &receivers)?;
+    wait_for_upstream_joins(&pair, 2)?;
     ensure!(receivers.iter().all(|it| it.duplicates() == 0));
 
     // The client sends nothing from here on, so the restarted node can learn the memberships only from its peer.
-    run(
+    run_on_host(
         client,
         "nft add table inet mute ; add chain inet mute output { type filter hook output priority 0 ; policy drop ; }",
     )?;
-    has_routes(&pair, first.other(), 3)?;
-    pair.fail(first)?;
-    arrive(&pair, first.other(), &receivers)?;
+    wait_for_mroute_count(&pair, first.other(), 3)?;
+    pair.power_off(first)?;
+    wait_for_streams(&pair, first.other(), &receivers)?;
     pair.network.plug_in(first)?;
     pair.start(Member::Node(first))?;
     pair.wait_until_ready()?;
-    has_routes(&pair, first, 3)?;
+    wait_for_mroute_count(&pair, first, 3)?;
     pair.kill(Member::Witness)?;
-    pair.fail(first.other())?;
-    arrive(&pair, first, &receivers)?;
-    run(&pair.network.client, "nft delete table inet mute")?;
+    pair.power_off(first.other())?;
+    wait_for_streams(&pair, first, &receivers)?;
+    run_on_host(&pair.network.client, "nft delete table inet mute")?;
 
     // The rest runs without a quorum.
     let other = Host::new("other")?;
     pair.network
         .switch
         .connect(&other, PortConfig::new("lan", "lan0"))?;
-    run(&other, "ip address add 192.0.2.101/24 dev lan0")?;
-    run(&other, "ip route add default via 192.0.2.1")?;
-    let remaining = [join(&other, v4(1))?];
+    run_on_host(&other, "ip address add 192.0.2.101/24 dev lan0")?;
+    run_on_host(&other, "ip route add default via 192.0.2.1")?;
+    let remaining = [join_group(&other, ipv4_group(1))?];
     drop(receivers);
-    has_routes(&pair, first, 1)?;
-    arrive(&pair, first, &remaining)?;
+    wait_for_mroute_count(&pair, first, 1)?;
+    wait_for_streams(&pair, first, &remaining)?;
     drop(remaining);
-    lan_falls_silent(&pair)?;
-    is_joined_upstream(&pair, 0)
+    wait_for_streams_to_stop(&pair)?;
+    wait_for_upstream_joins(&pair, 0)
 }
 
-fn denied_senders_and_receivers_get_nothing(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = start(sandbox)?;
-    add_closed_service(&pair, active)?;
-    start_lan_probe(&pair)?;
+fn multicast_of_denied_senders_or_receivers_is_not_forwarded(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = start_multicast_pair(sandbox)?;
+    add_denying_service(&pair, active)?;
+    start_lan_counter(&pair)?;
     let (client, server) = (&pair.network.client, &pair.network.server);
     // The bridge delivers every stream to the router, so that only the policy can stop it.
-    run(
-        pair.network.switch.host(),
-        "ip link set wan type bridge mcast_snooping 0",
-    )?;
-    run(server, "ip address add 203.0.113.11/24 dev wan0")?;
-    run(server, "ip address add 2001:db8:2::11/64 dev wan0 nodad")?;
+    let switch = pair.network.switch.host();
+    run_on_host(switch, "ip link set wan type bridge mcast_snooping 0")?;
+    run_on_host(server, "ip address add 203.0.113.11/24 dev wan0")?;
+    run_on_host(server, "ip address add 2001:db8:2::11/64 dev wan0 nodad")?;
     let mut denied = Vec::new();
+    let denied_sender = "203.0.113.11".parse::<IpAddr>()?;
+    let denied_port = SocketAddr::new(ipv4_group(1).ip(), 5005);
     for (reason, source, group) in [
-        ("IPv4 sender", "203.0.113.11".parse::<IpAddr>()?, v4(2)),
-        ("IPv6 sender", "2001:db8:2::11".parse()?, v6(0, 2)),
-        ("IPv4 receiver", SERVER.into(), v4(129)),
-        ("IPv6 receiver", SERVER_V6.into(), v6(1, 1)),
-        ("port", SERVER.into(), SocketAddr::new(v4(1).ip(), 5005)),
-        ("group", SERVER.into(), v4(200)),
+        ("IPv4 sender", denied_sender, ipv4_group(2)),
+        ("IPv6 sender", "2001:db8:2::11".parse()?, ipv6_group(0, 2)),
+        ("IPv4 receiver", SERVER.into(), ipv4_group(129)),
+        ("IPv6 receiver", SERVER_V6.into(), ipv6_group(1, 1)),
+        ("port", SERVER.into(), denied_port),
+        ("group", SERVER.into(), ipv4_group(200)),
     ] {
-        denied.push((reason, send(server, source, group)?, join(client, group)?));
+        let sender = start_stream(server, source, group)?;
+        denied.push((reason, sender, join_group(client, group)?));
     }
     for (source, group) in [
-        (IpAddr::from(CLIENT), v4(130)),
-        (CLIENT_V6.into(), v6(1, 2)),
+        (IpAddr::from(CLIENT), ipv4_group(130)),
+        (CLIENT_V6.into(), ipv6_group(1, 2)),
     ] {
-        denied.push((
-            "uplink with NAT",
-            send(client, source, group)?,
-            Receiver::start(server, "wan0", group, None)?,
-        ));
+        let sender = start_stream(client, source, group)?;
+        let receiver = Receiver::start(server, "wan0", group, None)?;
+        denied.push(("uplink with NAT", sender, receiver));
     }
     let _senders = [
-        send(server, SERVER, v4(1))?,
-        send(server, SERVER_V6, v6(0, 1))?,
+        start_stream(server, SERVER, ipv4_group(1))?,
+        start_stream(server, SERVER_V6, ipv6_group(0, 1))?,
     ];
-    let allowed = [join(client, v4(1))?, join(client, v6(0, 1))?];
-    has_routes(&pair, active, 4)?;
-    arrive(&pair, active, &allowed)?;
+    let allowed = [
+        join_group(client, ipv4_group(1))?,
+        join_group(client, ipv6_group(0, 1))?,
+    ];
+    wait_for_mroute_count(&pair, active, 4)?;
+    wait_for_streams(&pair, active, &allowed)?;
     for reason in ["access-denied", "no-service", "multicast-no-receiver"] {
-        wait::until_true(reason, || Ok(pair.dropped(active, reason)? > 100))?;
+        wait::until_true(reason, || Ok(pair.drop_count(active, reason)? > 100))?;
     }
     pair.run_cli(active, &["show", "igmp"])?
         .expect_success("192.0.2.100")?;
@@ -242,7 +244,7 @@ fn denied_senders_and_receivers_get_nothing(sandbox: &Sandbox) -> Result<()> {
         .expect_success("ff3e::db8:0:1")?;
 
     pair.configure(active, &["service tv access-policy lan permission deny"])?;
-    lan_falls_silent(&pair)?;
+    wait_for_streams_to_stop(&pair)?;
     for (reason, _, receiver) in &denied {
         ensure!(
             receiver.count_since(0) == 0,
@@ -252,10 +254,10 @@ fn denied_senders_and_receivers_get_nothing(sandbox: &Sandbox) -> Result<()> {
     Ok(())
 }
 
-fn older_versions_are_proxied_with_a_group_on_each_node(sandbox: &Sandbox) -> Result<()> {
+fn igmpv2_and_mldv1_are_proxied_in_an_active_active_pair(sandbox: &Sandbox) -> Result<()> {
     let mut pair = Pair::prepare(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
             groups: GroupLayout::PerInterface,
             ..PairOptions::default()
@@ -268,27 +270,30 @@ fn older_versions_are_proxied_with_a_group_on_each_node(sandbox: &Sandbox) -> Re
         pair.wait_until_active(side)?;
         pair.wait_for_verdict(side, "protected")?;
     }
-    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
-    pair.configure(Side::A, SETTINGS)?;
+    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.configure(Side::A, MULTICAST_SETTINGS)?;
     start_upstream_querier(&pair, 2)?;
-    start_lan_probe(&pair)?;
+    start_lan_counter(&pair)?;
     let (client, server) = (&pair.network.client, &pair.network.server);
     client.set_sysctl("ipv4.conf.lan0.force_igmp_version", "2")?;
     client.set_sysctl("ipv6.conf.lan0.force_mld_version", "1")?;
     let _senders = [
-        send(server, SERVER, v4(1))?,
-        send(server, SERVER_V6, v6(0, 1))?,
+        start_stream(server, SERVER, ipv4_group(1))?,
+        start_stream(server, SERVER_V6, ipv6_group(0, 1))?,
     ];
-    let receivers = [join(client, v4(1))?, join(client, v6(0, 1))?];
-    is_joined_upstream(&pair, 2)?;
-    arrive(&pair, Side::A, &receivers)?;
+    let receivers = [
+        join_group(client, ipv4_group(1))?,
+        join_group(client, ipv6_group(0, 1))?,
+    ];
+    wait_for_upstream_joins(&pair, 2)?;
+    wait_for_streams(&pair, Side::A, &receivers)?;
     ensure!(receivers.iter().all(|it| it.duplicates() == 0));
     drop(receivers);
-    lan_falls_silent(&pair)?;
-    is_joined_upstream(&pair, 0)
+    wait_for_streams_to_stop(&pair)?;
+    wait_for_upstream_joins(&pair, 0)
 }
 
-fn add_closed_service(pair: &Pair, active: Side) -> Result<()> {
+fn add_denying_service(pair: &Pair, active: Side) -> Result<()> {
     pair.configure(
         active,
         &[

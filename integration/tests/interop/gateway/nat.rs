@@ -4,23 +4,23 @@ use std::fmt::Write as _;
 use std::net::{TcpListener, TcpStream};
 
 use anyhow::{Context, Result, ensure};
-use integration::sockets::{connect, transfer_bulk};
+use integration::sockets::{connect_tcp, transfer_bulk};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
 
-use super::{run, with_fast_path};
-use crate::TANDEM;
+use super::{run_on_host, with_fast_path};
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(translated_connections_survive_on_the_fast_path),
-    case!(translated_connections_survive_in_user_space),
+    case!(nat_connections_survive_a_failover_on_the_fast_path),
+    case!(nat_connections_survive_a_failover_in_user_space),
 ];
 
-/// `NODE` stands for each of the two nodes.
-const RULES: &str = "\
+/// The configuration of port forwards, a 1:1 NAT mapping and a NAT pool. `NODE` stands for each of the two nodes.
+const NAT_CONFIG: &str = "\
 service web interface-address wan
 service web address 2001:db8:2::80
 service web scope public
@@ -45,23 +45,23 @@ router pair node NODE session-processor-mode manual
 router pair node NODE session-processor-count 2
 ";
 
-fn translated_connections_survive_on_the_fast_path(sandbox: &Sandbox) -> Result<()> {
-    survive(sandbox, "auto")
+fn nat_connections_survive_a_failover_on_the_fast_path(sandbox: &Sandbox) -> Result<()> {
+    check_nat_failover(sandbox, "auto")
 }
 
-fn translated_connections_survive_in_user_space(sandbox: &Sandbox) -> Result<()> {
-    survive(sandbox, "off")
+fn nat_connections_survive_a_failover_in_user_space(sandbox: &Sandbox) -> Result<()> {
+    check_nat_failover(sandbox, "off")
 }
 
 /// Connects to `dialled`, and checks that the connection arrives at `bound` from `source`.
-fn open(
+fn open_nat_connection(
     from: &Host,
     to: &Host,
     [dialled, bound, source]: [&str; 3],
 ) -> Result<(TcpStream, TcpStream)> {
     let listener = to.run(|| TcpListener::bind(bound))??;
     let mut client =
-        connect(from, dialled.parse()?).with_context(|| format!("connecting to {dialled}"))?;
+        connect_tcp(from, dialled.parse()?).with_context(|| format!("connecting to {dialled}"))?;
     let (mut server, seen) = listener.accept()?;
     ensure!(seen.ip().to_string() == source, "{bound} sees {seen}");
     server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
@@ -70,21 +70,21 @@ fn open(
     Ok((client, server))
 }
 
-/// One connection for each kind of translation.
-fn open_all(pair: &Pair) -> Result<Vec<(TcpStream, TcpStream)>> {
+/// Opens and verifies one TCP connection for each kind of address translation.
+fn open_each_nat_kind(pair: &Pair) -> Result<Vec<(TcpStream, TcpStream)>> {
     let (lan, wan) = (&pair.network.client, &pair.network.server);
     Ok(vec![
-        open(
+        open_nat_connection(
             wan,
             lan,
             ["203.0.113.1:80", "192.0.2.100:8080", "203.0.113.10"],
         )?,
-        open(
+        open_nat_connection(
             lan,
             lan,
             ["203.0.113.1:80", "192.0.2.100:8080", "203.0.113.1"],
         )?,
-        open(
+        open_nat_connection(
             wan,
             lan,
             [
@@ -93,17 +93,17 @@ fn open_all(pair: &Pair) -> Result<Vec<(TcpStream, TcpStream)>> {
                 "2001:db8:2::10",
             ],
         )?,
-        open(
+        open_nat_connection(
             wan,
             lan,
             ["203.0.113.25:2525", "192.0.2.25:2525", "203.0.113.10"],
         )?,
-        open(
+        open_nat_connection(
             lan,
             wan,
             ["203.0.113.12:2525", "203.0.113.12:2525", "203.0.113.25"],
         )?,
-        open(
+        open_nat_connection(
             lan,
             wan,
             ["203.0.113.11:8443", "203.0.113.11:8443", "203.0.113.36"],
@@ -111,33 +111,34 @@ fn open_all(pair: &Pair) -> Result<Vec<(TcpStream, TcpStream)>> {
     ])
 }
 
-fn survive(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
+fn check_nat_failover(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
     let edit = |name: &str, text: &str| with_fast_path(fast_path, name, text);
     let (mut pair, active) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;
     let (lan, wan) = (&pair.network.client, &pair.network.server);
-    run(lan, "ip address add 192.0.2.25/32 dev lo")?;
-    run(
+    run_on_host(lan, "ip address add 192.0.2.25/32 dev lo")?;
+    run_on_host(
         lan,
         "ip route add 203.0.113.12 via 192.0.2.1 src 192.0.2.25",
     )?;
-    run(wan, "ip address add 203.0.113.11/32 dev lo")?;
-    run(wan, "ip address add 203.0.113.12/32 dev lo")?;
-    let earlier = open(
+    run_on_host(wan, "ip address add 203.0.113.11/32 dev lo")?;
+    run_on_host(wan, "ip address add 203.0.113.12/32 dev lo")?;
+    let earlier = open_nat_connection(
         lan,
         wan,
         ["203.0.113.11:8443", "203.0.113.11:8443", "203.0.113.1"],
     )?;
 
-    let mut text = std::fs::read_to_string(pair.home(Member::Node(active)).join("site.conf"))?;
+    let mut text =
+        std::fs::read_to_string(pair.member_dir(Member::Node(active)).join("site.conf"))?;
     for line in ["a", "b"]
-        .map(|node| RULES.replace("NODE", node))
+        .map(|node| NAT_CONFIG.replace("NODE", node))
         .concat()
         .lines()
     {
@@ -145,14 +146,14 @@ fn survive(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
     }
     pair.commit(active, &text)?.expect_exit(0, &[])?;
     pair.wait_until_ready()?;
-    let mut connections = open_all(&pair)?;
+    let mut connections = open_each_nat_kind(&pair)?;
     connections.push(earlier);
     pair.wait_for_replication(7)?;
-    pair.fail(active)?;
+    pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
     for (client, server) in &mut connections {
         transfer_bulk(client, server).with_context(|| format!("{client:?} after the takeover"))?;
     }
-    run(&pair.network.server, "ip neighbour flush all")?;
-    open_all(&pair).map(drop)
+    run_on_host(&pair.network.server, "ip neighbour flush all")?;
+    open_each_nat_kind(&pair).map(drop)
 }

@@ -4,10 +4,10 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::routes::Probe;
+use integration::routes::RouteProbe;
 use integration::sockets::{
-    connect, expect_no_datagram, frame_sender, listener, receive, transfer_bulk, udp,
-    udp_round_trip,
+    bind_udp, connect_tcp, expect_no_datagram, frame_sender, listen_tcp, receive_datagram,
+    transfer_bulk, udp_round_trip,
 };
 use integration::{Pair, PairOptions, wait};
 use lab::Trunk;
@@ -17,34 +17,36 @@ use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{SERVER, Side, WAN_ADDRESS};
 use types::VlanId;
 
-use super::run;
-use crate::TANDEM;
+use super::run_on_host;
+use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(in_user_space).exclusive(),
-    case!(with_tc).exclusive(),
-    case!(with_xdp).exclusive(),
-    case!(with_xdp_and_inline_tags).exclusive(),
+    case!(vlans_are_isolated_and_survive_failover_in_user_space).exclusive(),
+    case!(vlans_are_isolated_and_survive_failover_with_tc).exclusive(),
+    case!(vlans_are_isolated_and_survive_failover_with_xdp).exclusive(),
+    case!(vlans_are_isolated_and_survive_failover_with_xdp_and_inline_tags).exclusive(),
 ];
 
-fn in_user_space(sandbox: &Sandbox) -> Result<()> {
-    scenario(sandbox, "off")
+fn vlans_are_isolated_and_survive_failover_in_user_space(sandbox: &Sandbox) -> Result<()> {
+    check_vlan_trunk(sandbox, "off")
 }
 
-fn with_tc(sandbox: &Sandbox) -> Result<()> {
-    scenario(sandbox, "tc")
+fn vlans_are_isolated_and_survive_failover_with_tc(sandbox: &Sandbox) -> Result<()> {
+    check_vlan_trunk(sandbox, "tc")
 }
 
-fn with_xdp(sandbox: &Sandbox) -> Result<()> {
-    scenario(sandbox, "xdp")
+fn vlans_are_isolated_and_survive_failover_with_xdp(sandbox: &Sandbox) -> Result<()> {
+    check_vlan_trunk(sandbox, "xdp")
 }
 
-/// The only setting that runs XDP on a veth trunk.
-fn with_xdp_and_inline_tags(sandbox: &Sandbox) -> Result<()> {
-    scenario(sandbox, "untagged")
+/// Runs the VLAN trunk test with XDP and tags inside the frames, the only setting that runs XDP on a veth trunk.
+fn vlans_are_isolated_and_survive_failover_with_xdp_and_inline_tags(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    check_vlan_trunk(sandbox, "untagged")
 }
 
-const fn address(vlan: u8) -> Ipv4Addr {
+const fn vlan_host_address(vlan: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 19, vlan, 100)
 }
 
@@ -68,11 +70,11 @@ fn add_vlan(pair: &Pair, trunk: &Trunk, vlan: u8, tenant: &str) -> Result<Host> 
     )?;
     pair.wait_for_same_config()?;
     let host = trunk.host(&pair.network.switch, &format!("v{vlan}"), vlan.into())?;
-    run(
+    run_on_host(
         &host,
-        &format!("ip address add {}/24 dev lan0", address(vlan)),
+        &format!("ip address add {}/24 dev lan0", vlan_host_address(vlan)),
     )?;
-    run(&host, &format!("ip route add default via 198.19.{vlan}.1"))?;
+    run_on_host(&host, &format!("ip route add default via 198.19.{vlan}.1"))?;
     Ok(host)
 }
 
@@ -91,9 +93,13 @@ fn add_port_forward(pair: &Pair) -> Result<()> {
     pair.wait_for_same_config().map(drop)
 }
 
-fn connection(from: &Host, to: &Host, address: Ipv4Addr) -> Result<(TcpStream, TcpStream)> {
-    let listener = listener(to, address.into())?;
-    let mut client = connect(from, listener.local_addr()?)?;
+fn connect_and_check_mss(
+    from: &Host,
+    to: &Host,
+    address: Ipv4Addr,
+) -> Result<(TcpStream, TcpStream)> {
+    let listener = listen_tcp(to, address.into())?;
+    let mut client = connect_tcp(from, listener.local_addr()?)?;
     let (mut server, _) = listener.accept()?;
     server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     transfer_bulk(&mut client, &mut server)?;
@@ -104,28 +110,28 @@ fn connection(from: &Host, to: &Host, address: Ipv4Addr) -> Result<(TcpStream, T
     Ok((client, server))
 }
 
-fn scenario(sandbox: &Sandbox, level: &str) -> Result<()> {
+fn check_vlan_trunk(sandbox: &Sandbox, level: &str) -> Result<()> {
     let edit = |name: &str, text: &str| super::with_fast_path(level, name, text);
     let (mut pair, active) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;
-    pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
     pair.network.enable_xdp_redirect()?;
     for side in Side::BOTH.into_iter().filter(|_| level == "untagged") {
         let port = pair.network.node(side).lan.name();
-        run(
+        run_on_host(
             pair.network.switch.host(),
             &format!("ethtool -K {port} txvlan off"),
         )?;
     }
     let trunk = Trunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
 
-    let probe = Probe::start(&pair, SERVER.into())?;
+    let probe = RouteProbe::start(&pair, SERVER.into())?;
     let since = probe.wait_for_reply()?;
     let staff = add_vlan(&pair, &trunk, 10, "lan")?;
     let servers = add_vlan(&pair, &trunk, 20, "lan")?;
@@ -136,45 +142,45 @@ fn scenario(sandbox: &Sandbox, level: &str) -> Result<()> {
     drop(probe);
 
     // Large frames towards a VLAN need their offsets moved by the tag.
-    run(&pair.network.server, "ethtool -K wan0 tx on tso on gso on")?;
-    let web = servers.run(|| std::net::TcpListener::bind((address(20), 8080)))??;
+    run_on_host(&pair.network.server, "ethtool -K wan0 tx on tso on gso on")?;
+    let web = servers.run(|| std::net::TcpListener::bind((vlan_host_address(20), 8080)))??;
     let mut connections = [
         (
-            connect(&pair.network.server, (WAN_ADDRESS, 8080).into())?,
+            connect_tcp(&pair.network.server, (WAN_ADDRESS, 8080).into())?,
             web.accept()?.0,
         ),
-        connection(&staff, &pair.network.server, SERVER)?,
-        connection(&staff, &servers, address(20))?,
+        connect_and_check_mss(&staff, &pair.network.server, SERVER)?,
+        connect_and_check_mss(&staff, &servers, vlan_host_address(20))?,
     ];
-    let inside = udp(&staff, address(10).into())?;
-    udp(&guest, address(30).into())?.send_to(b"x", inside.local_addr()?)?;
+    let inside = bind_udp(&staff, vlan_host_address(10).into())?;
+    bind_udp(&guest, vlan_host_address(30).into())?.send_to(b"x", inside.local_addr()?)?;
     wait::until_true("a denial", || {
-        Ok(pair.dropped(active, "access-denied")? == 1)
+        Ok(pair.drop_count(active, "access-denied")? == 1)
     })?;
     expect_no_datagram(&inside, Duration::from_millis(200))?;
-    a_flow_matches_only_in_its_vlan(&pair, active, &staff)?;
+    check_flow_bound_to_vlan(&pair, active, &staff)?;
 
     pair.wait_for_verdict(active, "protected")?;
     pair.wait_for_replication(3)?;
-    pair.fail(active)?;
+    pair.power_off(active)?;
     connections
         .iter_mut()
         .try_for_each(|(client, server)| transfer_bulk(client, server))
 }
 
-/// Replays a frame of an established flow with other tags.
-fn a_flow_matches_only_in_its_vlan(pair: &Pair, active: Side, staff: &Host) -> Result<()> {
+/// Replays a frame of an established flow with other VLAN tags, and checks that only the original VLAN is forwarded.
+fn check_flow_bound_to_vlan(pair: &Pair, active: Side, staff: &Host) -> Result<()> {
     let (client, server) = (
-        udp(staff, address(10).into())?,
-        udp(&pair.network.server, SERVER.into())?,
+        bind_udp(staff, vlan_host_address(10).into())?,
+        bind_udp(&pair.network.server, SERVER.into())?,
     );
     for _ in 0..20 {
         udp_round_trip(&client, &server, 100, WAN_ADDRESS.into())?;
     }
-    let tap = std::net::UdpSocket::from(staff.run(|| lab::sys::frame_receiver("lan0"))??);
+    let tap = std::net::UdpSocket::from(staff.run(|| lab::sys::open_frame_receiver("lan0"))??);
     tap.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     client.send_to(b"replayed", server.local_addr()?)?;
-    receive(&server)?;
+    receive_datagram(&server)?;
     let frame = wait::until("the frame", || {
         let mut frame = vec![0; 2000];
         let length = tap.recv(&mut frame)?;
@@ -199,9 +205,9 @@ fn a_flow_matches_only_in_its_vlan(pair: &Pair, active: Side, staff: &Host) -> R
             .with_context(|| format!("tags {tags:?}"))?;
     }
     wait::until_true("the unknown VLAN", || {
-        Ok(pair.dropped(active, "unknown-vlan")? > 0)
+        Ok(pair.drop_count(active, "unknown-vlan")? > 0)
     })?;
     send(&[0xa000 | 0x00a])?;
-    ensure!(receive(&server)?.0 == b"replayed");
+    ensure!(receive_datagram(&server)?.0 == b"replayed");
     Ok(())
 }

@@ -10,33 +10,33 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use integration::api::PORT;
+use integration::api::API_PORT;
 use lab::host::Host;
-use lab::topology::pair_witness::WITNESS;
-use ops::web::{CompletedCall, Settings, Web, WebPort};
+use lab::topology::pair_witness::WITNESS_ADDRESS;
+use ops::web::{CompletedCall, WebPort, WebServerHandle, WebSettings};
 use ops::{ApiError, NodeSlot, ReplyFuture};
 use recovery::{Entry, HubConfig, PeerLiveness, RecoveryAttempt};
 use runtime::{Clock, Subsystem};
 use tokio::sync::Semaphore;
 use types::access::{AuthenticatedClient, Caller};
 
-/// How far one leap advances the simulated clock; less than a client's idle timeout.
-const LEAP_DURATION: Duration = Duration::from_secs(30);
+/// The step by which the simulated clock advances on each request; less than a client's idle timeout.
+const CLOCK_STEP: Duration = Duration::from_secs(30);
 
 /// An API server with a simulated clock, which listens on the witness's address until it is dropped.
 pub(crate) struct FastClockServer {
-    leaps: PendingLeaps,
+    pending_steps: PendingClockSteps,
     _subsystem: Subsystem,
 }
 
-/// The clock leaps that have been requested but not yet applied.
+/// The steps of the simulated clock that have been requested but not yet applied.
 #[derive(Clone)]
-struct PendingLeaps(Arc<Semaphore>);
+struct PendingClockSteps(Arc<Semaphore>);
 
 impl FastClockServer {
     /// Starts the server on `host`, and creates its certificate in `directory`.
     pub(crate) fn start(host: &Host, directory: &Path) -> Result<Self> {
-        let leaps = PendingLeaps(Arc::new(Semaphore::new(0)));
+        let pending_steps = PendingClockSteps(Arc::new(Semaphore::new(0)));
         let subsystem = host.run(|| -> Result<_> {
             // This runtime is needed only for the subsystem's supervision of the thread.
             let runtime = tokio::runtime::Builder::new_current_thread().build()?;
@@ -45,33 +45,33 @@ impl FastClockServer {
                 NodeSlot::empty(String::new),
                 (Clock::start(), directory.to_owned()),
             );
-            Web::default().start(leaps.clone(), slot, home, &mut subsystem)?;
+            WebServerHandle::default().start(pending_steps.clone(), slot, home, &mut subsystem)?;
             Ok(subsystem)
         })??;
         Ok(Self {
-            leaps,
+            pending_steps,
             _subsystem: subsystem,
         })
     }
 
-    pub(crate) fn leap(&self) {
-        self.leaps.0.add_permits(1);
+    pub(crate) fn advance_clock(&self) {
+        self.pending_steps.0.add_permits(1);
     }
 }
 
-impl WebPort for PendingLeaps {
-    fn settings(&self) -> Option<Settings> {
-        Some(Settings {
-            listen: (WITNESS, PORT).into(),
+impl WebPort for PendingClockSteps {
+    fn settings(&self) -> Option<WebSettings> {
+        Some(WebSettings {
+            listen: (WITNESS_ADDRESS, API_PORT).into(),
             hub: HubConfig {
                 node: "hasty".to_owned(),
                 ..HubConfig::default()
             },
-            peer: None,
-            origins: Vec::new(),
+            peer_name: None,
+            allowed_origins: Vec::new(),
             also_listen: Vec::new(),
             requests_per_second: 1,
-            prometheus: false,
+            prometheus_enabled: false,
         })
     }
 
@@ -79,23 +79,27 @@ impl WebPort for PendingLeaps {
         futures::stream::pending().boxed()
     }
 
-    fn bearer(&self, secret: &str) -> Option<AuthenticatedClient> {
-        self.holder(secret)
+    fn authenticate_bearer(&self, secret: &str) -> Option<AuthenticatedClient> {
+        self.client_by_id(secret)
     }
 
-    fn holder(&self, id: &str) -> Option<AuthenticatedClient> {
+    fn client_by_id(&self, id: &str) -> Option<AuthenticatedClient> {
         Some(AuthenticatedClient {
             id: id.to_owned(),
             caller: Caller::administrator("anybody".to_owned()),
-            until_unix_s: None,
+            expires_unix_s: None,
         })
     }
 
     fn login(&self, _: String, _: String, _: IpAddr) -> ReplyFuture<'_, String> {
-        Box::pin(async { Err(ApiError::NotRunning { part: "router" }) })
+        Box::pin(async {
+            Err(ApiError::NotRunning {
+                subsystem: "router",
+            })
+        })
     }
 
-    fn peer(&self) -> PeerLiveness {
+    fn peer_liveness(&self) -> PeerLiveness {
         PeerLiveness::Unreachable
     }
 
@@ -104,22 +108,27 @@ impl WebPort for PendingLeaps {
     }
 
     fn send_to_peer(&self, _: Vec<u8>) -> ReplyFuture<'_, Vec<u8>> {
-        Box::pin(async { Err(ApiError::NotRunning { part: "router" }) })
+        Box::pin(async {
+            Err(ApiError::NotRunning {
+                subsystem: "router",
+            })
+        })
     }
 
-    /// Applies the requested leaps. This stream is polled on the API's own thread, whose clock it advances.
-    fn log(&self) -> BoxStream<'static, Vec<Entry>> {
+    /// Returns an empty log stream that applies the requested clock steps. It is polled on the API's own thread, whose
+    /// clock it advances.
+    fn event_log(&self) -> BoxStream<'static, Vec<Entry>> {
         let leaps = futures::stream::unfold(self.clone(), async |leaps| {
             leaps.0.acquire().await.ok()?.forget();
             tokio::time::pause();
-            tokio::time::advance(LEAP_DURATION).await;
+            tokio::time::advance(CLOCK_STEP).await;
             tokio::time::resume();
             Some((Vec::new(), leaps))
         });
         futures::stream::iter([Vec::new()]).chain(leaps).boxed()
     }
 
-    fn exposition(&self) -> String {
+    fn prometheus_text(&self) -> String {
         String::new()
     }
 

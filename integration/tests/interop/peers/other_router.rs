@@ -10,8 +10,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
-use lab::host::{Change, Host};
-use lab::link::{Cut, PortConfig};
+use lab::host::{Host, NetChange};
+use lab::link::{LinkFault, PortConfig};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -20,21 +20,21 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use super::{TANDEM, count};
+use super::{TANDEM_BINARY, counter_field};
 use keepalived::VrrpMode;
 
 pub(crate) use keepalived::Keepalived;
 pub(crate) use vrrpd::Vrrpd;
 
-/// Twenty advertisement intervals; a backup takes over after missing three.
+/// How long a test checks that no router takes over: twenty advertisement intervals.
 const OBSERVATION_TIME: Duration = Duration::from_secs(2);
-/// The host part of the third-party router's own addresses. The nodes have 2 and 3.
+/// The host part of the third-party router's own addresses. Tandem's nodes have 2 and 3.
 const OTHER_ROUTER_HOST: u8 = 4;
 /// The virtual router's link-local address.
-const LINK_LOCAL: &str = "fe80::5e00:20a";
+const VIRTUAL_LINK_LOCAL: &str = "fe80::5e00:20a";
 
 /// A third-party VRRP implementation under test.
-pub(crate) trait Router: Sized {
+pub(crate) trait ThirdPartyRouter: Sized {
     /// Starts the router with the given priority and advertisements every 100 ms.
     fn start(pair: &Pair, priority: u8) -> Result<Self>;
     /// Fails unless all of the router's virtual routers are in `state`, which is `Master` or `Backup`.
@@ -48,15 +48,15 @@ pub(crate) trait Router: Sized {
     }
 }
 
-pub(crate) fn stays_backup_to_tandem<R: Router>(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+pub(crate) fn router_stays_backup_to_tandem<R: ThirdPartyRouter>(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     pair.kill(Member::Node(active.other()))?;
     let other = R::start(&pair, 50)?;
     check_other_stays_backup(&other, &mut pair, active)
 }
 
-pub(crate) fn hands_over_to_tandem<R: Router>(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
+pub(crate) fn router_hands_over_to_tandem<R: ThirdPartyRouter>(sandbox: &Sandbox) -> Result<()> {
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let other = R::start(&pair, 200)?;
     check_takeover_after_resignation(&other, &mut pair).map(drop)
 }
@@ -78,9 +78,9 @@ pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<(
     };
     let mut pair = Pair::prepare(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;
@@ -92,7 +92,7 @@ pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<(
     pair.network.cut(
         standby,
         &pair.network.node(standby).lan,
-        Cut::MulticastBlocked,
+        LinkFault::MulticastBlocked,
     )?;
     // The standby counts advertisements for the other peer as invalid, as long as they are sent in broadcast frames.
     let are_broadcast = |expected: bool| {
@@ -109,11 +109,11 @@ pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<(
     check_other_stays_backup(&worse, &mut pair, active)
 }
 
-/// The address owner takes over although `preempt` is not configured.
+/// Checks that Tandem, as the VRRP address owner, preempts keepalived although `preempt` is not configured.
 pub(crate) fn keepalived_yields_to_the_address_owner(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
-    let home = pair.home(Member::Node(Side::A));
-    let [bootstrap, _] = lab::topology::single::files(&home, "raw", "auto", 1);
+    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let home = pair.member_dir(Member::Node(Side::A));
+    let [bootstrap, _] = lab::topology::single::node_files(&home, "raw", "auto", 1);
     std::fs::write(home.join(bootstrap.name), bootstrap.text)?;
     std::fs::write(
         home.join("site.conf"),
@@ -126,9 +126,9 @@ pub(crate) fn keepalived_yields_to_the_address_owner(sandbox: &Sandbox) -> Resul
     check_other_stays_backup(&other, &mut pair, Side::A)
 }
 
-/// keepalived defaults to VRRP version 2, so migrations run into this.
+/// Checks that `show ha` reports a router that uses VRRP version 2, which is keepalived's default.
 pub(crate) fn version_2_router_is_reported(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let other = Keepalived::start_in_mode(VrrpMode::VersionTwo, &pair, 50)?;
     // keepalived ignores the version 3 advertisements and becomes master.
     other.wait_for_state("Master")?;
@@ -138,18 +138,22 @@ pub(crate) fn version_2_router_is_reported(sandbox: &Sandbox) -> Result<()> {
             Ok(reply.contains("192.0.2.4 speaks VRRPv2 for virtual router 10"))
         })?;
     }
-    ensure!(pair.ha(active)?.is_active(), "we gave way");
+    ensure!(pair.ha_status(active)?.is_active(), "we gave way");
     Ok(())
 }
 
 /// Checks that `other` stays backup and silent while the only node runs, and takes over when that node is killed.
-fn check_other_stays_backup(other: &impl Router, pair: &mut Pair, active: Side) -> Result<()> {
+fn check_other_stays_backup(
+    other: &impl ThirdPartyRouter,
+    pair: &mut Pair,
+    active: Side,
+) -> Result<()> {
     other.wait_for_state("Backup")?;
     // The other router's last advertisement may not have been counted yet.
     wait::throughout(OBSERVATION_TIME / 4, || other.expect_state("Backup"))?;
     let received = lan_counters(pair, active, "adverts_received")?;
     wait::throughout(OBSERVATION_TIME, || {
-        ensure!(pair.ha(active)?.is_active(), "we gave way");
+        ensure!(pair.ha_status(active)?.is_active(), "we gave way");
         ensure!(
             lan_counters(pair, active, "adverts_received")? == received,
             "it took over"
@@ -163,7 +167,10 @@ fn check_other_stays_backup(other: &impl Router, pair: &mut Pair, active: Side) 
 }
 
 /// Starts the pair while the higher-priority `other` is master, then stops `other`. Returns the node that takes over.
-fn check_takeover_after_resignation(other: &impl Router, pair: &mut Pair) -> Result<Side> {
+fn check_takeover_after_resignation(
+    other: &impl ThirdPartyRouter,
+    pair: &mut Pair,
+) -> Result<Side> {
     other.wait_for_state("Master")?;
     for member in Member::ALL {
         pair.start(member)?;
@@ -173,7 +180,11 @@ fn check_takeover_after_resignation(other: &impl Router, pair: &mut Pair) -> Res
     }
     wait::throughout(OBSERVATION_TIME, || {
         for side in Side::BOTH {
-            ensure!(!pair.ha(side)?.is_active(), "{} took over", side.name());
+            ensure!(
+                !pair.ha_status(side)?.is_active(),
+                "{} took over",
+                side.name()
+            );
             ensure!(lan_counters(pair, side, "adverts_invalid")? == [0, 0]);
         }
         Ok(())
@@ -215,11 +226,11 @@ fn lan_counters(pair: &Pair, side: Side, counter: &str) -> Result<[u64; 2]> {
         .into_iter()
         .flatten()
         .filter(|router| router.get("interface") == Some(&"lan".into()));
-    let counts: Vec<_> = lan.map(|router| count(router, counter)).collect();
+    let counts: Vec<_> = lan.map(|router| counter_field(router, counter)).collect();
     counts.try_into().ok().with_context(|| reply.to_string())
 }
 
-fn expect_clean_log(other: &impl Router) -> Result<()> {
+fn expect_clean_log(other: &impl ThirdPartyRouter) -> Result<()> {
     let log = other.process().log_tail(1_000);
     for word in [
         "nvalid", "mismatch", "ncorrect", "bogus", "checksum", "gnoring", "wrong",
@@ -245,8 +256,8 @@ fn create_router_host(pair: &Pair, name: &str) -> Result<Host> {
         .connect(&host, PortConfig::new("lan", "lan0"))?;
     let [v4, v6] = lan_addresses(OTHER_ROUTER_HOST);
     host.apply(&[
-        Change::Address("lan0", net(v4, 24)),
-        Change::Address("lan0", net(v6, 64)),
+        NetChange::Address("lan0", net(v4, 24)),
+        NetChange::Address("lan0", net(v6, 64)),
     ])?;
     Ok(host)
 }

@@ -1,23 +1,26 @@
 //! Routing protocols that run on both nodes, or on each of two routers.
 
 use anyhow::{Result, ensure};
-use integration::routes::{Probe, REMOTE_HOST};
+use integration::routes::{REMOTE_HOST, RouteProbe};
 use integration::{Pair, wait};
 use lab::cluster::{Member, MemberFile};
-use lab::link::Cut;
+use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::{Side, dual_router};
 
 use super::provider::{Provider, ProviderProtocols, RoutingSoftware};
 use super::{
-    BGP, FRESH_BGP_ROUTE, OWN_PREFIX, TANDEM, expect_frr_undisturbed, start_with_provider,
+    BGP_CONFIG, FRESH_BGP_ROUTE, LAN_PREFIX, TANDEM_BINARY, expect_frr_undisturbed,
+    start_with_provider,
 };
 
-/// The nodes' own WAN addresses, with which the provider peers.
+/// Node a's own WAN address, with which the provider peers.
 const NODE_A_WAN: &str = "203.0.113.2";
 const NODE_B_WAN: &str = "203.0.113.3";
 
-pub(super) fn with_prefer_both_each_node_has_its_own_bgp_session(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn each_node_has_its_own_bgp_session_if_routing_runs_on_both(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let both = "R ha routing prefer both
 B standby prepend 2
 B neighbor 203.0.113.10 auth-password s3cr3t!
@@ -25,9 +28,9 @@ B neighbor 203.0.113.10 bfd interval 200
 ";
     let (mut pair, second, provider) = start_with_provider(
         sandbox,
-        &[BGP, both],
+        &[BGP_CONFIG, both],
         RoutingSoftware::Bird,
-        ProviderProtocols::BgpWithBoth,
+        ProviderProtocols::BgpWithBothNodes,
     )?;
     let first = second.other();
     for side in Side::BOTH {
@@ -35,7 +38,7 @@ B neighbor 203.0.113.10 bfd interval 200
         pair.wait_for_route(side, "198.51.100.7", FRESH_BGP_ROUTE)?;
     }
     provider.wait_for_route("192.0.2.0/24 via 203.0.113.1 ")?;
-    let probe = Probe::start(&pair, REMOTE_HOST.into())?;
+    let probe = RouteProbe::start(&pair, REMOTE_HOST.into())?;
     pair.wait_for_verdict(second, "protected")?;
     pair.wait_until_active(second)?;
 
@@ -52,47 +55,52 @@ B neighbor 203.0.113.10 bfd interval 200
     provider.disable_neighbors(&[])?;
     pair.wait_for_verdict(first, "protected")?;
 
-    let withdrawals = provider.withdrawals(OWN_PREFIX);
-    pair.fail(first)?;
+    let withdrawals = provider.withdrawal_count(LAN_PREFIX);
+    pair.power_off(first)?;
     pair.wait_until_active(second)?;
     probe.wait_for_reply()?;
     // BFD withdraws the dead node's path long before the BGP hold time expires.
     wait::until("BFD to miss the dead node", || {
         ensure!(
-            provider.withdrawals(OWN_PREFIX) > withdrawals,
+            provider.withdrawal_count(LAN_PREFIX) > withdrawals,
             "{}",
-            provider.log()
+            provider.log_tail()
         );
         Ok(Some(()))
     })?;
-    ensure!(pair.route(second, "198.51.100.7")? == FRESH_BGP_ROUTE);
+    ensure!(pair.fib_route(second, "198.51.100.7")? == FRESH_BGP_ROUTE);
     expect_frr_undisturbed(&pair, second)
 }
 
-/// The example of docs/operate/routing.md.
+/// Checks that the provider's BGP route follows the active one of two independent routers, as in the example of
+/// docs/operate/routing.md.
 pub(super) fn provider_route_follows_the_active_role_between_two_routers(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let files = |side, home: &_| {
         let text = include_str!("../../../../proto/config/examples/dual-router.conf").to_owned();
         vec![
-            dual_router::bootstrap(side, home),
+            dual_router::node_toml(side, home),
             MemberFile {
                 name: "site.conf",
                 text,
             },
         ]
     };
-    let (mut pair, _) = Pair::start_dual_router(sandbox, TANDEM, files)?;
-    let provider = Provider::start(&pair, RoutingSoftware::Bird, ProviderProtocols::BgpWithBoth)?;
+    let (mut pair, _) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
+    let provider = Provider::start(
+        &pair,
+        RoutingSoftware::Bird,
+        ProviderProtocols::BgpWithBothNodes,
+    )?;
     for side in Side::BOTH {
         pair.wait_for_convergence(side, 1)?;
         pair.wait_for_route(side, "198.51.100.7", FRESH_BGP_ROUTE)?;
     }
-    let probe = Probe::start(&pair, REMOTE_HOST.into())?;
+    let probe = RouteProbe::start(&pair, REMOTE_HOST.into())?;
     let serves = |pair: &Pair, side, address| {
         pair.wait_until_active(side)?;
-        provider.wait_for_last_route_event(OWN_PREFIX, &format!("via {address} "))?;
+        provider.wait_for_last_route_event(LAN_PREFIX, &format!("via {address} "))?;
         probe.wait_for_reply()
     };
     serves(&pair, Side::A, NODE_A_WAN)?;
@@ -102,7 +110,7 @@ pub(super) fn provider_route_follows_the_active_role_between_two_routers(
     // BGP stays up when the LAN is down, so only the longer AS path redirects the provider.
     let node = pair.network.node(Side::A);
     for port in [&node.lan, &node.wan] {
-        pair.network.cut(Side::A, port, Cut::Carrier)?;
+        pair.network.cut(Side::A, port, LinkFault::CarrierLoss)?;
         serves(&pair, Side::B, NODE_B_WAN)?;
         pair.network.restore(Side::A, port)?;
         serves(&pair, Side::A, NODE_A_WAN)?;
@@ -120,7 +128,7 @@ pub(super) fn provider_route_follows_the_active_role_between_two_routers(
     }
     pair.terminate(Member::Node(Side::A))?;
     serves(&pair, Side::B, NODE_B_WAN)?;
-    let (lost, log) = (probe.lost_since(since)?, provider.log());
+    let (lost, log) = (probe.lost_since(since)?, provider.log_tail());
     ensure!(
         log.contains("Received: Administrative shutdown"),
         "{lost} are lost: {log}"

@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::routes::{Probe, REMOTE_HOST_V6};
+use integration::routes::{REMOTE_HOST_V6, RouteProbe};
 use integration::wait;
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 
 use super::provider::{ProviderProtocols, RoutingSoftware};
 use super::{
-    BGP, FRESH_BGP_ROUTE, OSPF, OSPF_LAN, OWN_PREFIX, expand_config, expect_frr_undisturbed,
-    start_with_provider,
+    BGP_CONFIG, FRESH_BGP_ROUTE, LAN_PREFIX, OSPF_CONFIG, OSPF_LAN_CONFIG, expand_config,
+    expect_frr_undisturbed, start_with_provider,
 };
 
 pub(super) fn routing_policy_commit_does_not_reset_bgp_sessions(sandbox: &Sandbox) -> Result<()> {
     let (pair, active, provider) = start_with_provider(
         sandbox,
-        &[BGP],
+        &[BGP_CONFIG],
         RoutingSoftware::Frr,
         ProviderProtocols::Bgp,
     )?;
@@ -51,21 +51,29 @@ B neighbor 203.0.113.10 inbound-policy few";
         Ok(provider.has_withdrawn("198.18.7.0/24"))
     })?;
     expect_frr_undisturbed(&pair, active)?;
-    ensure!(!provider.has_withdrawn(OWN_PREFIX), "{}", provider.log());
+    ensure!(
+        !provider.has_withdrawn(LAN_PREFIX),
+        "{}",
+        provider.log_tail()
+    );
 
     // A planned switchover is a graceful restart too.
     pair.wait_for_verdict(active, "protected")?;
     pair.run_cli(active, &["request", "ha", "switchover"])?
         .expect_exit(0, &["is active"])?;
     pair.wait_for_convergence(active.other(), 1)?;
-    ensure!(!provider.has_withdrawn(OWN_PREFIX), "{}", provider.log());
+    ensure!(
+        !provider.has_withdrawn(LAN_PREFIX),
+        "{}",
+        provider.log_tail()
+    );
     pair.wait_for_same_routes()
 }
 
 pub(super) fn graceful_restart_works_when_enabled_by_a_later_commit(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let helper = BGP.replace("mode enabled", "mode helper");
+    let helper = BGP_CONFIG.replace("mode enabled", "mode helper");
     let (pair, active, provider) = start_with_provider(
         sandbox,
         &[&helper],
@@ -79,14 +87,14 @@ pub(super) fn graceful_restart_works_when_enabled_by_a_later_commit(
     // The capability can be announced only in a new BGP session.
     pair.wait_for_convergence(active, 2)?;
     pair.wait_for_verdict(active, "protected")?;
-    let withdrawals = provider.withdrawals(OWN_PREFIX);
+    let withdrawals = provider.withdrawal_count(LAN_PREFIX);
     pair.run_cli(active, &["request", "ha", "switchover"])?
         .expect_exit(0, &["is active"])?;
     pair.wait_for_convergence(active.other(), 1)?;
     ensure!(
-        provider.withdrawals(OWN_PREFIX) == withdrawals,
+        provider.withdrawal_count(LAN_PREFIX) == withdrawals,
         "{}",
-        provider.log()
+        provider.log_tail()
     );
 
     provider.disable_neighbors(&["203.0.113.1"])?;
@@ -99,20 +107,20 @@ pub(super) fn graceful_restart_works_when_enabled_by_a_later_commit(
 pub(super) fn removing_a_protocol_withdraws_its_routes_immediately(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let v3 = (OSPF.to_owned() + OSPF_LAN).replace("ospfv2", "ospfv3");
+    let v3 = (OSPF_CONFIG.to_owned() + OSPF_LAN_CONFIG).replace("ospfv2", "ospfv3");
     let (pair, active, provider) = start_with_provider(
         sandbox,
-        &[BGP, &v3],
+        &[BGP_CONFIG, &v3],
         RoutingSoftware::Bird,
         ProviderProtocols::BgpAndOspfv3,
     )?;
     provider.wait_for_route("192.0.2.0/24 ")?;
     provider.wait_for_route("2001:db8:1::/64 via fe80:")?;
     pair.wait_for_route(active, "2001:db8:7::7", "ospf fe80 fresh")?;
-    let probe = Probe::start(&pair, REMOTE_HOST_V6.into())?;
+    let probe = RouteProbe::start(&pair, REMOTE_HOST_V6.into())?;
     pair.wait_for_convergence(active, 2)?;
     let since = probe.wait_for_reply()?;
-    let all = std::fs::read_to_string(pair.home(Member::Node(active)).join("site.conf"))?;
+    let all = std::fs::read_to_string(pair.member_dir(Member::Node(active)).join("site.conf"))?;
     let without = |text: &str, words: &str| {
         let lines = text.lines().filter(|line| !line.contains(words));
         lines.collect::<Vec<_>>().join("\n")
@@ -122,7 +130,7 @@ pub(super) fn removing_a_protocol_withdraws_its_routes_immediately(
     pair.commit(active, &(ospf + &more))?
         .expect_exit(0, &["is committed"])?;
     // Graceful restart would keep the route for two minutes.
-    provider.wait_for_last_route_event(OWN_PREFIX, "Deleted")?;
+    provider.wait_for_last_route_event(LAN_PREFIX, "Deleted")?;
     wait::throughout(Duration::from_secs(2), || {
         pair.wait_for_route(active, "2001:db8:7::7", "ospf fe80 fresh")
     })?;

@@ -3,16 +3,17 @@
 use anyhow::{Result, ensure};
 use integration::{Pair, wait};
 use lab::cluster::Member;
-use lab::host::Change;
+use lab::host::NetChange;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
 use super::provider::{ProviderProtocols, RoutingSoftware};
 use super::{
-    FRESH_BGP_ROUTE, OSPF, OWN_PREFIX, expand_config, expect_frr_undisturbed, start_with_provider,
+    FRESH_BGP_ROUTE, LAN_PREFIX, OSPF_CONFIG, expand_config, expect_frr_undisturbed,
+    start_with_provider,
 };
 
-const LOOPBACK_SESSION: &str = "
+const LOOPBACK_BGP_CONFIG: &str = "
 I interface lo ip-address 198.18.0.1
 I static-route 198.18.0.2/32 1 next-hop 203.0.113.10
 I policy in statement 10 match-community 64510:666
@@ -35,7 +36,7 @@ B neighbor 198.18.0.2 inbound-policy in
 B neighbor 198.18.0.2 maximum-prefixes 2
 B neighbor 198.18.0.2 maximum-prefixes-restart 60
 ";
-const LOOPBACK_NEIGHBOR: &str = "
+const BIRD_LOOPBACK_CONFIG: &str = "
 protocol static { ipv4; route 198.18.0.1/32 via 203.0.113.1; }
 protocol bgp { local 198.18.0.2 as 64510; neighbor 198.18.0.1 as 64500; multihop; passive; error wait time 1, 2; debug { states, routes, packets };
   ipv4 { import where (64500, 1) ~ bgp_community; export filter {
@@ -49,24 +50,26 @@ pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
 ) -> Result<()> {
     let (mut pair, first, provider) = start_with_provider(
         sandbox,
-        &[LOOPBACK_SESSION],
+        &[LOOPBACK_BGP_CONFIG],
         RoutingSoftware::Bird,
-        ProviderProtocols::Custom(LOOPBACK_NEIGHBOR),
+        ProviderProtocols::Custom(BIRD_LOOPBACK_CONFIG),
     )?;
     pair.network.server.apply(&[
-        Change::Up("lo"),
-        Change::Address("lo", "198.18.0.2/32".parse()?),
-        Change::Route {
+        NetChange::Up("lo"),
+        NetChange::Address("lo", "198.18.0.2/32".parse()?),
+        NetChange::Route {
             to: "198.18.0.1/32".parse()?,
             via: "203.0.113.1".parse()?,
         },
     ])?;
     provider.wait_for_route("192.0.2.0/24 via 203.0.113.1")?;
     expect_frr_undisturbed(&pair, first)?;
-    ensure!(provider.log().contains("hold=33"), "{}", provider.log());
+    let log = provider.log_tail();
+    ensure!(log.contains("hold=33"), "{log}");
     pair.wait_for_route(first, "198.51.100.7", FRESH_BGP_ROUTE)?;
     ensure!(
-        pair.route(first, "198.19.1.1")?.is_empty() && pair.route(first, "198.19.2.1")?.is_empty()
+        pair.fib_route(first, "198.19.1.1")?.is_empty()
+            && pair.fib_route(first, "198.19.2.1")?.is_empty()
     );
 
     let second = first.other();
@@ -78,35 +81,38 @@ pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
         .expect_exit(0, &["Refreshed routes with 198.18.0.2"])?;
     let logs = |words: &str| {
         wait::until(words, || {
-            ensure!(provider.log().contains(words), "{}", provider.log());
+            let log = provider.log_tail();
+            ensure!(log.contains(words), "{log}");
             Ok(Some(()))
         })
     };
     logs("Got ROUTE-REFRESH")?;
-    replace(&pair, first, "64510:666", "64510:667")?;
+    commit_replacement(&pair, first, "64510:666", "64510:667")?;
     pair.wait_for_route(second, "198.19.1.1", "bgp 203.0.113.10 copy")?;
     expect_frr_undisturbed(&pair, first)?;
 
-    pair.fail(first)?;
+    pair.power_off(first)?;
     pair.wait_for_convergence(second, 1)?;
-    ensure!(!provider.has_withdrawn(OWN_PREFIX), "{}", provider.log());
+    ensure!(
+        !provider.has_withdrawn(LAN_PREFIX),
+        "{}",
+        provider.log_tail()
+    );
     pair.run_cli(second, &["clear", "bgp", "198.18.0.2"])?
         .expect_exit(0, &["Reset BGP"])?;
     logs("Administrative reset")?;
     wait::until_true("the audit event", || {
-        Ok(pair
-            .show(second, "events audit")?
-            .to_string()
-            .contains(r#"neighbor=\"198.18.0.2"#))
+        let events = pair.show(second, "events audit")?.to_string();
+        Ok(events.contains(r#"neighbor=\"198.18.0.2"#))
     })?;
-    replace(&pair, second, "|64511", "|64508")?;
+    commit_replacement(&pair, second, "|64511", "|64508")?;
     logs("Maximum number of prefixes")
 }
 
 pub(super) fn ospf_keys_and_filters_apply_at_commit(sandbox: &Sandbox) -> Result<()> {
-    const NEIGHBOR: &str = r#"protocol ospf v2 { ipv4 { import all; export where source = RTS_STATIC; };
+    const NEIGHBOR_CONFIG: &str = r#"protocol ospf v2 { ipv4 { import all; export where source = RTS_STATIC; };
         area 0 { interface "wan0" { type ptp; hello 1; dead 4; authentication cryptographic; password "right-s3cr3t" { id 7; }; }; }; }"#;
-    const FILTERS: &str = "
+    const OSPF_FILTER_CONFIG: &str = "
 O network-type point-to-point
 O authentication-type md5
 O message-digest-key 7 secret wrong-s3cr3t
@@ -119,19 +125,19 @@ I ospf ospfv2 inbound-policy some
 ";
     let (pair, active, provider) = start_with_provider(
         sandbox,
-        &[OSPF, FILTERS],
+        &[OSPF_CONFIG, OSPF_FILTER_CONFIG],
         RoutingSoftware::Bird,
-        ProviderProtocols::Custom(NEIGHBOR),
+        ProviderProtocols::Custom(NEIGHBOR_CONFIG),
     )?;
     wait::until_true("BIRD to refuse the key", || {
-        Ok(provider.log().contains("Authentication failed"))
+        Ok(provider.log_tail().contains("Authentication failed"))
     })?;
     ensure!(
-        pair.route(active, "198.19.1.1")?.is_empty()
+        pair.fib_route(active, "198.19.1.1")?.is_empty()
             && !pair.running_config(active)?.contains("s3cr3t")
     );
     let hidden = expand_config("O message-digest-key 7 secret (hidden)");
-    replace(
+    commit_replacement(
         &pair,
         active,
         hidden.trim(),
@@ -140,15 +146,15 @@ I ospf ospfv2 inbound-policy some
     provider.wait_for_route("198.18.6.0/24 ")?;
     expect_frr_undisturbed(&pair, active)?;
     pair.wait_for_route(active, "198.19.1.1", "ospf 203.0.113.10 fresh")?;
-    ensure!(pair.route(active, "198.19.2.1")?.is_empty());
+    ensure!(pair.fib_route(active, "198.19.2.1")?.is_empty());
 
-    replace(&pair, active, "198.19.1.0/24", "198.19.2.0/24")?;
+    commit_replacement(&pair, active, "198.19.1.0/24", "198.19.2.0/24")?;
     pair.wait_for_route(active, "198.19.2.1", "ospf 203.0.113.10 fresh")?;
     pair.wait_for_route(active, "198.19.1.1", "")?;
-    replace(&pair, active, "198.18.6.0/23", "198.18.8.0/23")?;
+    commit_replacement(&pair, active, "198.18.6.0/23", "198.18.8.0/23")?;
     provider.wait_for_route("198.18.8.0/24 ")?;
     provider.wait_for_last_route_event("198.18.6.0/24", "Deleted")?;
-    replace(
+    commit_replacement(
         &pair,
         active,
         "inbound-policy some",
@@ -163,8 +169,8 @@ I ospf ospfv2 inbound-policy some
     expect_frr_undisturbed(&pair, active)
 }
 
-/// Commits the running configuration with one change.
-fn replace(pair: &Pair, side: Side, old: &str, new: &str) -> Result<()> {
+/// Commits the running configuration with the text `old` replaced by `new`.
+fn commit_replacement(pair: &Pair, side: Side, old: &str, new: &str) -> Result<()> {
     let text = pair.running_config(side)?;
     ensure!(text.contains(old), "{text}");
     pair.commit(side, &text.replace(old, new))?

@@ -1,13 +1,13 @@
-//! Runs FRR or BIRD on the server's host as a provider's router. It announces the prefixes of `FAR` and
-//! `REMOTE_HOST_V6`, and two that it can change during a failover: 198.19.1.0/24 is withdrawn, and 198.19.2.0/24 gets
-//! another next hop.
+//! Runs FRR or BIRD on the server's host as a provider's router. It announces the prefixes of the IPv4 and IPv6 remote
+//! hosts, and two that it can change during a failover: 198.19.1.0/24 is withdrawn, and 198.19.2.0/24 gets another next
+//! hop.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 use integration::frr::Frr;
-use integration::packages::program;
+use integration::packages::find_program;
 use integration::{Pair, wait};
 use lab::process::Process;
 use nix::sys::signal::{Signal, kill};
@@ -26,9 +26,9 @@ pub(crate) enum ProviderProtocols {
     /// BGP with the pair's virtual addresses, as a graceful restart helper.
     Bgp,
     /// BGP with the pair's virtual addresses, without graceful restart.
-    UngracefulBgp,
+    BgpNoGracefulRestart,
     /// BGP with each node's own address, with a password and BFD.
-    BgpWithBoth,
+    BgpWithBothNodes,
     Ospf,
     BgpAndOspf,
     BgpAndOspfv3,
@@ -37,17 +37,17 @@ pub(crate) enum ProviderProtocols {
 }
 
 pub(crate) struct Provider {
-    router: Router,
+    router: RoutingDaemon,
     /// An `ip monitor` process that logs the route changes in the provider's kernel.
     monitor: Process,
 }
 
-enum Router {
+enum RoutingDaemon {
     Frr(Frr),
     Bird(Process, PathBuf),
 }
 
-const ANNOUNCED: [&str; 3] = ["198.51.100.0/24", "198.19.1.0/24", "198.19.2.0/24"];
+const ANNOUNCED_PREFIXES: [&str; 3] = ["198.51.100.0/24", "198.19.1.0/24", "198.19.2.0/24"];
 
 impl Provider {
     pub(crate) fn start(
@@ -56,12 +56,12 @@ impl Provider {
         protocols: ProviderProtocols,
     ) -> Result<Self> {
         let (host, directory) = (&pair.network.server, pair.directory());
-        let mut monitor = Command::new(program("ip")?);
+        let mut monitor = Command::new(find_program("ip")?);
         monitor.args(["monitor", "route"]);
         let monitor = Process::start(host, "ip", monitor, &directory.join("monitor.log"))?;
         let router = match (software, protocols) {
             (RoutingSoftware::Frr, ProviderProtocols::Ospf) => {
-                Router::Frr(Frr::start(host, directory, "ospfd", FRR_OSPF)?)
+                RoutingDaemon::Frr(Frr::start(host, directory, "ospfd", FRR_OSPF_CONFIG)?)
             }
             (RoutingSoftware::Frr, ProviderProtocols::Custom(text)) => {
                 let daemon = if text.contains("router ospf6") {
@@ -69,20 +69,20 @@ impl Provider {
                 } else {
                     "ospfd"
                 };
-                Router::Frr(Frr::start(host, directory, daemon, text)?)
+                RoutingDaemon::Frr(Frr::start(host, directory, daemon, text)?)
             }
             (RoutingSoftware::Frr, _) => {
-                Router::Frr(Frr::start(host, directory, "bgpd", &frr_bgp())?)
+                RoutingDaemon::Frr(Frr::start(host, directory, "bgpd", &frr_bgp_config())?)
             }
             (RoutingSoftware::Bird, _) => {
                 let file = directory.join("bird.conf");
-                std::fs::write(&file, bird(protocols))?;
-                let mut bird = Command::new(program("bird")?);
+                std::fs::write(&file, bird_config(protocols))?;
+                let mut bird = Command::new(find_program("bird")?);
                 bird.args(["-f", "-c"])
                     .arg(&file)
                     .arg("-s")
                     .arg(directory.join("bird.ctl"));
-                Router::Bird(
+                RoutingDaemon::Bird(
                     Process::start(host, "bird", bird, &directory.join("bird.log"))?,
                     file,
                 )
@@ -91,9 +91,9 @@ impl Provider {
         Ok(Self { router, monitor })
     }
 
-    /// Changes FRR's configuration.
+    /// Applies the configuration `lines` to the provider's FRR through vtysh.
     pub(crate) fn configure(&self, lines: &[&str]) -> Result<()> {
-        let Router::Frr(frr) = &self.router else {
+        let RoutingDaemon::Frr(frr) = &self.router else {
             anyhow::bail!("only FRR takes commands");
         };
         frr.vtysh(&[&["configure terminal"], lines].concat())
@@ -103,7 +103,7 @@ impl Provider {
     /// Withdraws 198.19.1.0/24 and changes the next hop of 198.19.2.0/24.
     pub(crate) fn change_announcements(&self) -> Result<()> {
         match &self.router {
-            Router::Frr(frr) => frr
+            RoutingDaemon::Frr(frr) => frr
                 .vtysh(&[
                     "configure terminal",
                     "router bgp 64510",
@@ -112,7 +112,7 @@ impl Provider {
                     "neighbor 203.0.113.1 route-map changed out",
                 ])
                 .map(drop),
-            Router::Bird(_, file) => {
+            RoutingDaemon::Bird(_, file) => {
                 let text = std::fs::read_to_string(file)?;
                 let text = text.replace("route 198.19.1.0/24 blackhole;", "");
                 std::fs::write(
@@ -126,7 +126,7 @@ impl Provider {
 
     /// Disables BIRD's BGP sessions with `neighbors`, and enables all others.
     pub(crate) fn disable_neighbors(&self, neighbors: &[&str]) -> Result<()> {
-        let Router::Bird(_, file) = &self.router else {
+        let RoutingDaemon::Bird(_, file) = &self.router else {
             anyhow::bail!("only BIRD is told so");
         };
         let mut text = std::fs::read_to_string(file)?.replace("disabled; ", "");
@@ -168,13 +168,13 @@ impl Provider {
         })
     }
 
-    /// Whether `prefix` was ever withdrawn from the provider.
+    /// Whether the provider has ever seen a withdrawal of the route to `prefix`.
     pub(crate) fn has_withdrawn(&self, prefix: &str) -> bool {
-        self.withdrawals(prefix) > 0
+        self.withdrawal_count(prefix) > 0
     }
 
     /// The number of withdrawals of `prefix` in the daemon's log and the kernel's route events.
-    pub(crate) fn withdrawals(&self, prefix: &str) -> usize {
+    pub(crate) fn withdrawal_count(&self, prefix: &str) -> usize {
         let logs = [self.daemon().log_tail(10_000), self.monitor.log_tail(1_000)].join("\n");
         let words = ["Tx route delete", "> removed", "Deleted "];
         let lines = logs.lines().filter(|line| line.contains(prefix));
@@ -184,19 +184,19 @@ impl Provider {
     }
 
     /// The last lines of the routing daemon's log.
-    pub(crate) fn log(&self) -> String {
+    pub(crate) fn log_tail(&self) -> String {
         self.daemon().log_tail(60)
     }
 
     const fn daemon(&self) -> &Process {
         match &self.router {
-            Router::Frr(frr) => &frr.daemon,
-            Router::Bird(bird, _) => bird,
+            RoutingDaemon::Frr(frr) => &frr.daemon,
+            RoutingDaemon::Bird(bird, _) => bird,
         }
     }
 }
 
-const FRR_OSPF: &str = "\
+const FRR_OSPF_CONFIG: &str = "\
 interface wan0
  ip ospf hello-interval 1
  ip ospf dead-interval 4
@@ -209,8 +209,8 @@ exit
 ";
 
 /// The provider's bgpd configuration. It retries connections every second, to provoke connection collisions.
-fn frr_bgp() -> String {
-    let networks = ANNOUNCED
+fn frr_bgp_config() -> String {
+    let networks = ANNOUNCED_PREFIXES
         .map(|prefix| format!("  network {prefix}\n"))
         .concat();
     format!(
@@ -245,8 +245,8 @@ exit
     )
 }
 
-fn bird(selected: ProviderProtocols) -> String {
-    let routes = ANNOUNCED
+fn bird_config(selected: ProviderProtocols) -> String {
+    let routes = ANNOUNCED_PREFIXES
         .map(|prefix| format!("route {prefix} blackhole;"))
         .concat();
     let session = |neighbor: &str, more: &str| {
@@ -275,8 +275,8 @@ fn bird(selected: ProviderProtocols) -> String {
         ProviderProtocols::Bgp => sessions(""),
         ProviderProtocols::Custom(text) => text.to_owned(),
         // BIRD accepts no new session until a keepalive has shown that the old one is gone.
-        ProviderProtocols::UngracefulBgp => sessions("graceful restart off; hold time 15;"),
-        ProviderProtocols::BgpWithBoth => {
+        ProviderProtocols::BgpNoGracefulRestart => sessions("graceful restart off; hold time 15;"),
+        ProviderProtocols::BgpWithBothNodes => {
             let bfd = "protocol bfd { interface \"wan0\" { interval 200 ms; }; }\n";
             session("203.0.113.2", signed) + &session("203.0.113.3", signed) + bfd
         }

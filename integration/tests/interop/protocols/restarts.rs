@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::reply::{number, string_field};
+use integration::reply::{string_field, u64_field};
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
@@ -12,17 +12,20 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::provider::{Provider, ProviderProtocols, RoutingSoftware};
-use super::{BGP, BGP_V6, OSPF_LAN, OWN_PREFIX, expand_config, last_sweep, start_with_provider};
+use super::{
+    BGP_CONFIG, BGP_V6_CONFIG, LAN_PREFIX, OSPF_LAN_CONFIG, expand_config, last_stale_route_sweep,
+    start_with_provider,
+};
 
-const GRACEFUL: &str = "
+const GRACEFUL_OSPF_CONFIG: &str = "
 I ospf ospfv2 graceful-restart mode enabled
 I ospf ospfv2 redistribute static protocol static
 I static-route 198.18.7.0/24 1 blackhole true
 I static-route 2001:db8:9::/48 1 blackhole true
 ";
-const FAST: &str = "O hello-interval 2\nO dead-interval 8\n";
-const MD5: &str = "O authentication-type md5\nO message-digest-key 7 secret s3cr3t!\n";
-const ANNOUNCED: [&str; 2] = [OWN_PREFIX, "198.18.7.0/24"];
+const FAST_OSPF_TIMERS: &str = "O hello-interval 2\nO dead-interval 8\n";
+const OSPF_MD5_CONFIG: &str = "O authentication-type md5\nO message-digest-key 7 secret s3cr3t!\n";
+const ANNOUNCED_PREFIXES: [&str; 2] = [LAN_PREFIX, "198.18.7.0/24"];
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Takeover {
@@ -30,12 +33,12 @@ enum Takeover {
     NodeFailure,
 }
 
-const BOTH: [Takeover; 2] = [Takeover::Switchover, Takeover::NodeFailure];
+const TAKEOVER_KINDS: [Takeover; 2] = [Takeover::Switchover, Takeover::NodeFailure];
 
-pub(super) fn an_frr_neighbour_keeps_the_routes_of_its_designated_router(
+pub(super) fn frr_neighbour_keeps_ospf_routes_when_its_designated_router_fails_over(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    const NEIGHBOR: &str = "\
+    const NEIGHBOR_CONFIG: &str = "\
 interface wan0
  ip ospf hello-interval 2
  ip ospf dead-interval 8
@@ -51,46 +54,60 @@ router ospf
 ";
     let lab = start_with_provider(
         sandbox,
-        &[GRACEFUL, OSPF_LAN, FAST, MD5],
+        &[
+            GRACEFUL_OSPF_CONFIG,
+            OSPF_LAN_CONFIG,
+            FAST_OSPF_TIMERS,
+            OSPF_MD5_CONFIG,
+        ],
         RoutingSoftware::Frr,
-        ProviderProtocols::Custom(NEIGHBOR),
+        ProviderProtocols::Custom(NEIGHBOR_CONFIG),
     )?;
     // The neighbour becomes eligible only after the election.
-    lab.2.wait_for_route(OWN_PREFIX)?;
+    lab.2.wait_for_route(LAN_PREFIX)?;
     lab.2.configure(&["interface wan0", "ip ospf priority 1"])?;
-    keeps_routes(lab, &ANNOUNCED, &BOTH)
+    check_no_withdrawals(lab, &ANNOUNCED_PREFIXES, &TAKEOVER_KINDS)
 }
 
-pub(super) fn a_bird_neighbour_keeps_our_ospf_routes(sandbox: &Sandbox) -> Result<()> {
-    const NEIGHBOR: &str = r#"protocol ospf v2 { debug { events }; ipv4 { import all; export where source = RTS_STATIC; };
+pub(super) fn bird_neighbour_keeps_ospf_routes_through_a_node_failure(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    const NEIGHBOR_CONFIG: &str = r#"protocol ospf v2 { debug { events }; ipv4 { import all; export where source = RTS_STATIC; };
         area 0 { interface "wan0" { type ptp; hello 2; dead 8; authentication simple; password "s3cr3t!"; }; }; }"#;
     let link =
         "O network-type point-to-point\nO authentication-type simple\nO auth-password s3cr3t!";
     let lab = start_with_provider(
         sandbox,
-        &[GRACEFUL, OSPF_LAN, FAST, link],
+        &[
+            GRACEFUL_OSPF_CONFIG,
+            OSPF_LAN_CONFIG,
+            FAST_OSPF_TIMERS,
+            link,
+        ],
         RoutingSoftware::Bird,
-        ProviderProtocols::Custom(NEIGHBOR),
+        ProviderProtocols::Custom(NEIGHBOR_CONFIG),
     )?;
-    keeps_routes(lab, &ANNOUNCED, &[Takeover::NodeFailure])
+    check_no_withdrawals(lab, &ANNOUNCED_PREFIXES, &[Takeover::NodeFailure])
 }
 
-pub(super) fn an_ospf_neighbour_keeps_our_routes_at_default_timers(
+pub(super) fn ospf_neighbour_keeps_routes_through_takeovers_at_default_timers(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    const NEIGHBOR: &str = r#"protocol ospf v2 { debug { events }; ipv4 { import all; export where source = RTS_STATIC; };
+    const NEIGHBOR_CONFIG: &str = r#"protocol ospf v2 { debug { events }; ipv4 { import all; export where source = RTS_STATIC; };
         area 0 { interface "wan0" { wait 2; authentication cryptographic; password "s3cr3t!" { id 7; }; }; }; }"#;
     let lab = start_with_provider(
         sandbox,
-        &[GRACEFUL, OSPF_LAN, MD5],
+        &[GRACEFUL_OSPF_CONFIG, OSPF_LAN_CONFIG, OSPF_MD5_CONFIG],
         RoutingSoftware::Bird,
-        ProviderProtocols::Custom(NEIGHBOR),
+        ProviderProtocols::Custom(NEIGHBOR_CONFIG),
     )?;
-    keeps_routes(lab, &ANNOUNCED, &BOTH)
+    check_no_withdrawals(lab, &ANNOUNCED_PREFIXES, &TAKEOVER_KINDS)
 }
 
-pub(super) fn an_ospfv3_neighbour_keeps_our_routes_from_frr_9(sandbox: &Sandbox) -> Result<()> {
-    const NEIGHBOR: &str = "\
+pub(super) fn ospfv3_neighbour_keeps_routes_through_takeovers_with_frr_9_or_later(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    const NEIGHBOR_CONFIG: &str = "\
 interface wan0
  ipv6 ospf6 hello-interval 2
  ipv6 ospf6 dead-interval 8
@@ -101,35 +118,36 @@ router ospf6
  log-adjacency-changes
  default-information originate always
 ";
-    let lines = expand_config(&[GRACEFUL, OSPF_LAN, FAST].concat()).replace("ospfv2", "ospfv3");
+    let lines = expand_config(&[GRACEFUL_OSPF_CONFIG, OSPF_LAN_CONFIG, FAST_OSPF_TIMERS].concat())
+        .replace("ospfv2", "ospfv3");
     let lab = start_with_provider(
         sandbox,
         &[&lines],
         RoutingSoftware::Frr,
-        ProviderProtocols::Custom(NEIGHBOR),
+        ProviderProtocols::Custom(NEIGHBOR_CONFIG),
     )?;
     // FRR 8, which has no mgmtd, only has to form the adjacency.
-    let takeovers: &[Takeover] = if integration::packages::program("mgmtd").is_ok() {
-        &BOTH
+    let takeovers: &[Takeover] = if integration::packages::find_program("mgmtd").is_ok() {
+        &TAKEOVER_KINDS
     } else {
         &[]
     };
-    keeps_routes(lab, &["2001:db8:9::/48"], takeovers)
+    check_no_withdrawals(lab, &["2001:db8:9::/48"], takeovers)
 }
 
-fn keeps_routes(
+fn check_no_withdrawals(
     (mut pair, mut active, provider): (Pair, Side, Provider),
     prefixes: &[&str],
     takeovers: &[Takeover],
 ) -> Result<()> {
-    converged(&pair, active)?;
+    wait_for_converged_sweep(&pair, active)?;
     for prefix in prefixes {
         provider.wait_for_route(&format!("{prefix} "))?;
     }
     let withdrawals = || {
         prefixes
             .iter()
-            .map(|it| provider.withdrawals(it))
+            .map(|it| provider.withdrawal_count(it))
             .sum::<usize>()
     };
     let before = withdrawals();
@@ -138,13 +156,13 @@ fn keeps_routes(
         let logs = || {
             format!(
                 "{takeover:?}:\n{}\n{}",
-                provider.log(),
+                provider.log_tail(),
                 pair.log_tail(Member::Node(active), 40)
             )
         };
-        let sweep = converged(&pair, active).with_context(logs)?;
+        let sweep = wait_for_converged_sweep(&pair, active).with_context(logs)?;
         ensure!(
-            number(&sweep, "swept") == 0 && number(&sweep, "kept") > 0,
+            u64_field(&sweep, "swept") == 0 && u64_field(&sweep, "kept") > 0,
             "{sweep} {}",
             logs()
         );
@@ -153,13 +171,20 @@ fn keeps_routes(
     Ok(())
 }
 
-pub(super) fn twenty_bgp_takeovers(sandbox: &Sandbox, make: RoutingSoftware) -> Result<()> {
-    let (mut pair, mut active, provider) =
-        start_with_provider(sandbox, &[BGP, BGP_V6], make, ProviderProtocols::Bgp)?;
-    converged(&pair, active)?;
-    provider.wait_for_route(OWN_PREFIX)?;
+pub(super) fn check_twenty_bgp_takeovers(
+    sandbox: &Sandbox,
+    software: RoutingSoftware,
+) -> Result<()> {
+    let (mut pair, mut active, provider) = start_with_provider(
+        sandbox,
+        &[BGP_CONFIG, BGP_V6_CONFIG],
+        software,
+        ProviderProtocols::Bgp,
+    )?;
+    wait_for_converged_sweep(&pair, active)?;
+    provider.wait_for_route(LAN_PREFIX)?;
     provider.wait_for_route("2001:db8:9::/48")?;
-    for (round, takeover) in (0..20).zip(BOTH.into_iter().cycle()) {
+    for (round, takeover) in (0..20).zip(TAKEOVER_KINDS.into_iter().cycle()) {
         active = take_over(&mut pair, active, takeover)?;
         // A stalled neighbour finds our connection and its own timer due at the same moment.
         std::thread::sleep(Duration::from_millis(round % 5 * 300));
@@ -170,23 +195,23 @@ pub(super) fn twenty_bgp_takeovers(sandbox: &Sandbox, make: RoutingSoftware) -> 
             pair.network.plug_in(active.other())?;
             pair.start(Member::Node(active.other()))?;
         }
-        let sweep = converged(&pair, active)?;
+        let sweep = wait_for_converged_sweep(&pair, active)?;
         let withdrawals =
-            provider.withdrawals(OWN_PREFIX) + provider.withdrawals("2001:db8:9::/48");
+            provider.withdrawal_count(LAN_PREFIX) + provider.withdrawal_count("2001:db8:9::/48");
         ensure!(
-            withdrawals == 0 && number(&sweep, "swept") == 0,
+            withdrawals == 0 && u64_field(&sweep, "swept") == 0,
             "round {round}: {sweep}\n{}",
-            provider.log()
+            provider.log_tail()
         );
     }
     Ok(())
 }
 
-/// Returns the new active node.
+/// Moves the active role by a switchover or a node failure, once the standby is ready. Returns the new active side.
 fn take_over(pair: &mut Pair, active: Side, takeover: Takeover) -> Result<Side> {
     pair.wait_for_same_routes()?;
     wait::until_true("the standby to be ready", || {
-        Ok(pair.ha(active.other())?.ready)
+        Ok(pair.ha_status(active.other())?.ready)
     })?;
     match takeover {
         Takeover::Switchover => wait::until("the switchover", || {
@@ -194,20 +219,21 @@ fn take_over(pair: &mut Pair, active: Side, takeover: Takeover) -> Result<Side> 
                 .expect_exit(0, &["is active"])?;
             Ok(Some(()))
         })?,
-        Takeover::NodeFailure => pair.fail(active)?,
+        Takeover::NodeFailure => pair.power_off(active)?,
     }
     Ok(active.other())
 }
 
-/// Waits for up to a grace period until `side` runs FRR and has converged. Returns its last sweep.
-fn converged(pair: &Pair, side: Side) -> Result<Value> {
+/// Waits for up to a grace period until `side` runs FRR and has converged. Returns the record of its last sweep of
+/// stale routes.
+fn wait_for_converged_sweep(pair: &Pair, side: Side) -> Result<Value> {
     wait::until_true("the routing stack", || {
         Ok(pair.show(side, "routing convergence")?.get("is_here") == Some(&Value::Bool(true)))
     })?;
     let reply = (0..3).fold(pair.wait_for_convergence(side, 1), |result, _| {
         result.or_else(|_| pair.wait_for_convergence(side, 1))
     })?;
-    let sweep = last_sweep(&reply)?;
+    let sweep = last_stale_route_sweep(&reply)?;
     ensure!(string_field(sweep, "cause") == "converged", "{reply}");
     Ok(sweep.clone())
 }

@@ -9,8 +9,8 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
 use super::provider::{Provider, ProviderProtocols, RoutingSoftware};
-use super::{BGP, expand_config};
-use crate::TANDEM;
+use super::{BGP_CONFIG, expand_config};
+use crate::TANDEM_BINARY;
 
 pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandbox) -> Result<()> {
     let directory = sandbox.directory().join("old-frr");
@@ -20,13 +20,13 @@ pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandb
     std::fs::set_permissions(&zebra, PermissionsExt::from_mode(0o755))?;
     let edit = |name: &str, text: &str| match name {
         "node.toml" => format!("frr-directory = \"{}\"\n{text}", directory.display()),
-        _ => text.to_owned() + &expand_config(&format!("I router-id 203.0.113.1{BGP}")),
+        _ => text.to_owned() + &expand_config(&format!("I router-id 203.0.113.1{BGP_CONFIG}")),
     };
     let (pair, _) = Pair::start_all(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;

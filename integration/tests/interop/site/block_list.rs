@@ -8,42 +8,42 @@ use anyhow::Result;
 use lab::host::Host;
 use socket2::SockRef;
 
-use super::layout::FAR;
+use super::layout::INTERNET_HOST;
 
-/// Only the list blocks this address.
-pub(super) const LISTED: Ipv4Addr = Ipv4Addr::new(198, 18, 221, 1);
-const PORT: u16 = 8000;
+/// An address that is blocked only by the downloaded block list.
+pub(super) const BLOCK_LISTED_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 221, 1);
+const BLOCK_LIST_PORT: u16 = 8000;
 
-/// Serves the list until it is dropped.
-pub(super) struct Server(TcpListener);
+/// An HTTP server that serves the block list until it is dropped.
+pub(super) struct BlockListServer(TcpListener);
 
-impl Server {
+impl BlockListServer {
     pub(super) fn start(host: &Host) -> Result<Self> {
-        let listener = host.run(|| TcpListener::bind((FAR, PORT)))??;
+        let listener = host.run(|| TcpListener::bind((INTERNET_HOST, BLOCK_LIST_PORT)))??;
         let server = Self(listener.try_clone()?);
         std::thread::spawn(move || {
             while let Ok((stream, _)) = listener.accept() {
-                std::thread::spawn(move || answer(&stream));
+                std::thread::spawn(move || serve_block_list(&stream));
             }
         });
         Ok(server)
     }
 }
 
-impl Drop for Server {
+impl Drop for BlockListServer {
     fn drop(&mut self) {
         let _ends_accept = SockRef::from(&self.0).shutdown(Shutdown::Both);
     }
 }
 
-fn answer(mut stream: &TcpStream) -> io::Result<()> {
+fn serve_block_list(mut stream: &TcpStream) -> io::Result<()> {
     stream.set_read_timeout(Some(Duration::from_secs(30)))?;
     for line in BufReader::new(stream).lines() {
         if line?.is_empty() {
             break;
         }
     }
-    let list = format!("{LISTED}\n");
+    let list = format!("{BLOCK_LISTED_ADDRESS}\n");
     let length = list.len();
     write!(
         stream,

@@ -13,69 +13,73 @@ use integration::wait;
 use lab::host::Host;
 use parking_lot::Mutex;
 
-use super::timeline::{note, since};
+use super::timeline::{elapsed_since, log_event};
 
-/// The timeline omits shorter outages.
-const NOTABLE: Duration = Duration::from_secs(1);
-/// The longest pause after a failed attempt.
-const RETRY: Duration = Duration::from_millis(500);
+/// The shortest outage of a client that is written to the test's timeline.
+const MIN_LOGGED_OUTAGE: Duration = Duration::from_secs(1);
+/// The longest pause before a client retries a failed attempt.
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// An answer that no fault excuses, such as corrupt data. It fails the run at once.
+/// The error for a reply that no injected fault can explain, such as corrupt data. It fails the run at once.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct WrongAnswer(String);
 
 pub(crate) struct Client {
-    pause: Duration,
+    attempt_interval: Duration,
     attempt: Box<dyn FnMut() -> Result<()> + Send>,
-    /// A client of one long connection opens another only when this flag is set.
-    pub(super) reconnect: Option<Arc<AtomicBool>>,
+    /// For a client with one long-lived connection, a flag that permits it to open a new connection.
+    pub(super) may_reconnect: Option<Arc<AtomicBool>>,
 }
 
-/// The start and end of an attempt.
+/// The start and end time of one attempt by a client to use its service.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Span {
+pub(super) struct AttemptSpan {
     pub(super) start: Duration,
     pub(super) end: Duration,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Record {
-    pub(super) success: Span,
-    /// The last attempt and its error, if it failed.
-    pub(super) failure: Option<(Span, String)>,
-    /// The longest time between two successes.
+pub(super) struct ClientRecord {
+    pub(super) last_success: AttemptSpan,
+    /// The time and error of the client's latest attempt, if that failed.
+    pub(super) last_failure: Option<(AttemptSpan, String)>,
+    /// The longest time between two successful attempts of the client.
     pub(super) longest_gap: Duration,
     pub(super) wrong_answer: Option<String>,
-    is_noted_down: bool,
+    is_outage_logged: bool,
 }
 
 impl Client {
-    /// `attempt` uses the service once, and gives up within a few seconds.
-    fn new(pause: Duration, attempt: impl FnMut() -> Result<()> + Send + 'static) -> Self {
+    /// Creates a client that calls `attempt` after each `pause`. An attempt uses the service once, and gives up within
+    /// a few seconds.
+    fn new(
+        attempt_interval: Duration,
+        attempt: impl FnMut() -> Result<()> + Send + 'static,
+    ) -> Self {
         Self {
-            pause,
+            attempt_interval,
             attempt: Box::new(attempt),
-            reconnect: None,
+            may_reconnect: None,
         }
     }
 
-    /// Runs until the record is dropped. The client's sockets and child processes belong to `host`.
-    pub(super) fn start(mut self, name: String, host: &Host) -> Result<Arc<Mutex<Record>>> {
-        let record = Arc::new(Mutex::new(Record::default()));
-        record.lock().success.end = wait::now();
+    /// Runs the client in a thread on `host` until the returned record of its attempts is dropped.
+    pub(super) fn start(mut self, name: String, host: &Host) -> Result<Arc<Mutex<ClientRecord>>> {
+        let record = Arc::new(Mutex::new(ClientRecord::default()));
+        record.lock().last_success.end = wait::monotonic_now();
         let shared = Arc::downgrade(&record);
-        host.thread("client", move || {
+        host.spawn_thread("client", move || {
             loop {
-                let start = wait::now();
+                let start = wait::monotonic_now();
                 let outcome = (self.attempt)();
                 let pause = if outcome.is_ok() {
-                    self.pause
+                    self.attempt_interval
                 } else {
-                    self.pause.min(RETRY)
+                    self.attempt_interval.min(MAX_RETRY_DELAY)
                 };
                 match shared.upgrade() {
-                    Some(record) => record.lock().add(&name, start, outcome),
+                    Some(record) => record.lock().record_attempt(&name, start, outcome),
                     None => return,
                 }
                 std::thread::sleep(pause);
@@ -85,28 +89,28 @@ impl Client {
     }
 }
 
-impl Record {
-    fn add(&mut self, name: &str, start: Duration, outcome: Result<()>) {
+impl ClientRecord {
+    fn record_attempt(&mut self, name: &str, start: Duration, outcome: Result<()>) {
         let (span, gap) = (
-            Span {
+            AttemptSpan {
                 start,
-                end: wait::now(),
+                end: wait::monotonic_now(),
             },
-            since(self.success.end),
+            elapsed_since(self.last_success.end),
         );
         if let Err(error) = outcome {
-            if gap > NOTABLE && !std::mem::replace(&mut self.is_noted_down, true) {
-                note(format!("    down: {name}: {error:#}"));
+            if gap > MIN_LOGGED_OUTAGE && !std::mem::replace(&mut self.is_outage_logged, true) {
+                log_event(format!("    down: {name}: {error:#}"));
             }
             if error.is::<WrongAnswer>() {
                 self.wrong_answer = Some(error.to_string());
             }
-            self.failure = Some((span, format!("{error:#}")));
+            self.last_failure = Some((span, format!("{error:#}")));
         } else {
-            if std::mem::take(&mut self.is_noted_down) {
-                note(format!("    up: {name}, after {gap:.1?}"));
+            if std::mem::take(&mut self.is_outage_logged) {
+                log_event(format!("    up: {name}, after {gap:.1?}"));
             }
-            (self.success, self.failure) = (span, None);
+            (self.last_success, self.last_failure) = (span, None);
             self.longest_gap = self.longest_gap.max(gap);
         }
     }

@@ -6,66 +6,67 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use integration::sockets::udp_to;
+use integration::sockets::connect_udp;
 use integration::wait;
 use lab::host::Host;
 use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 
-use super::block_list::LISTED;
-use super::layout::{FAR, FAR6, PUBLISHED};
-use super::machine::SSH;
-use super::topology::{DESK, DEVICE, LanHosts, Topology};
-use crate::gateway::run;
+use super::block_list::BLOCK_LISTED_ADDRESS;
+use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, PUBLISHED_ADDRESS};
+use super::machine::SSH_PORT;
+use super::topology::{HOST_DEVICE, LanHosts, STATIC_HOST_NUMBER, Topology};
+use crate::gateway::run_on_host;
 
-/// No allowed traffic to a desk has this port.
-const DISCARD: u16 = 9;
-/// Only traffic that a firewall rule denies goes to this port in the Internet.
-const CHARGEN: u16 = 19;
-const INTERVAL: Duration = Duration::from_millis(250);
+/// The destination port of denied traffic. No allowed traffic to a LAN host uses it.
+const DISCARD_PORT: u16 = 9;
+/// The destination port on the Internet host of traffic that a firewall rule denies. No allowed traffic uses it.
+const CHARGEN_PORT: u16 = 19;
+const SEND_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Dropping it stops the senders.
+/// Senders of traffic that the policy denies, and the sockets that detect its arrival. Dropping it stops the senders.
 #[derive(Default)]
-pub(super) struct Denied {
+pub(super) struct DeniedTraffic {
     /// Sockets that must receive nothing, with their descriptions.
     detectors: Vec<(String, Socket)>,
-    /// A denied connection that was accepted.
-    accepted: Arc<Mutex<Option<String>>>,
+    /// A description of a TCP connection that should have been denied but was accepted, if any.
+    accepted_connection: Arc<Mutex<Option<String>>>,
 }
 
 /// A UDP flow to the Internet that is allowed until a commit denies its address.
-pub(super) struct Flow {
+pub(super) struct DeniableFlow {
     address: Ipv4Addr,
     receiver: Socket,
 }
 
-impl Flow {
+impl DeniableFlow {
     /// Whether a datagram has arrived since the last call.
     pub(super) fn has_arrived(&self) -> bool {
-        drain(&self.receiver)
+        drain_socket(&self.receiver)
     }
 }
 
-impl Denied {
-    /// Starts the traffic that the initial configuration denies. The desks must have their IPv6 addresses.
+impl DeniedTraffic {
+    /// Starts the traffic that the initial configuration denies. The LAN hosts must already have their IPv6 addresses.
     pub(super) fn start(&mut self, topology: &Topology) -> Result<()> {
         let first = topology.first_lan()?.lan;
         for target in &topology.lans {
-            self.watch(&target.desk, DISCARD)?;
-            let desk = target.lan.address(DESK);
+            self.add_detectors(&target.static_host, DISCARD_PORT)?;
+            let desk = target.lan.address(STATIC_HOST_NUMBER);
             let mut addresses = vec![IpAddr::from(desk)];
             for provider in &topology.providers {
-                run(
+                run_on_host(
                     &provider.host,
                     &format!("ip route add {desk} via {}", provider.uplink.address(1)),
                 )?;
-                self.send(&provider.host, (desk, DISCARD).into())?;
+                self.spawn_sender(&provider.host, (desk, DISCARD_PORT).into())?;
             }
             if topology.layout.has_ipv6() {
-                let address = udp_to(&target.desk, (FAR6, DISCARD).into())?
-                    .local_addr()?
-                    .ip();
-                self.send(&topology.internet, (address, DISCARD).into())?;
+                let address =
+                    connect_udp(&target.static_host, (INTERNET_HOST_V6, DISCARD_PORT).into())?
+                        .local_addr()?
+                        .ip();
+                self.spawn_sender(&topology.internet, (address, DISCARD_PORT).into())?;
                 addresses.push(address);
             }
             for source in topology
@@ -75,7 +76,7 @@ impl Denied {
                 .filter(|it| it.lan.name != target.lan.name)
             {
                 for address in &addresses {
-                    self.send(&source.desk, (*address, DISCARD).into())?;
+                    self.spawn_sender(&source.static_host, (*address, DISCARD_PORT).into())?;
                 }
             }
         }
@@ -84,85 +85,104 @@ impl Denied {
             .iter()
             .skip(topology.layout.has_host_service().into())
         {
-            self.send(&source.desk, (first.address(1), SSH).into())?;
+            self.spawn_sender(&source.static_host, (first.address(1), SSH_PORT).into())?;
         }
         for uplink in topology.layout.uplinks() {
-            for port in [SSH, DISCARD] {
-                self.send(&topology.internet, (uplink.address(1), port).into())?;
+            for port in [SSH_PORT, DISCARD_PORT] {
+                self.spawn_sender(&topology.internet, (uplink.address(1), port).into())?;
             }
         }
-        if topology.layout.has_rules() {
-            self.start_against_rules(topology)?;
+        if topology.layout.has_firewall_rules() {
+            self.start_rule_denied_traffic(topology)?;
         }
         Ok(())
     }
 
-    /// Starts the traffic that the rules of `extended.conf` deny, or narrowly fail to allow.
-    fn start_against_rules(&mut self, topology: &Topology) -> Result<()> {
-        let (LanHosts { lan, desk, .. }, internet) = (topology.first_lan()?, &topology.internet);
-        self.watch(internet, CHARGEN)?;
+    /// Starts the traffic that the firewall rules of `extended.conf` deny, or narrowly fail to allow.
+    fn start_rule_denied_traffic(&mut self, topology: &Topology) -> Result<()> {
+        let (
+            LanHosts {
+                lan, static_host, ..
+            },
+            internet,
+        ) = (topology.first_lan()?, &topology.internet);
+        self.add_detectors(internet, CHARGEN_PORT)?;
         let blocked: [IpAddr; 2] = ["198.18.220.2".parse()?, "2001:db8:999::bad".parse()?];
         for address in blocked {
             // A deprecated address is not chosen as a source.
-            run(
+            run_on_host(
                 internet,
-                &format!("ip address add {address} dev {DEVICE} preferred_lft 0"),
+                &format!("ip address add {address} dev {HOST_DEVICE} preferred_lft 0"),
             )?;
         }
-        for address in blocked.into_iter().chain([FAR.into(), FAR6.into()]) {
-            self.send(desk, (address, CHARGEN).into())?;
+        for address in blocked
+            .into_iter()
+            .chain([INTERNET_HOST.into(), INTERNET_HOST_V6.into()])
+        {
+            self.spawn_sender(static_host, (address, CHARGEN_PORT).into())?;
         }
         for node in [2, 3] {
-            self.send(desk, (lan.address(node), SSH).into())?;
+            self.spawn_sender(static_host, (lan.address(node), SSH_PORT).into())?;
         }
-        self.send(internet, (PUBLISHED, DISCARD).into())
+        self.spawn_sender(internet, (PUBLISHED_ADDRESS, DISCARD_PORT).into())
     }
 
-    /// Starts the traffic that only the downloaded list denies. A protected pair has that list.
-    pub(super) fn start_against_list(&self, topology: &Topology) -> Result<()> {
-        run(
+    /// Starts the traffic that only the downloaded block list denies. Call it once the pair is protected, and so has
+    /// that list.
+    pub(super) fn start_block_listed_traffic(&self, topology: &Topology) -> Result<()> {
+        run_on_host(
             &topology.internet,
-            &format!("ip address add {LISTED}/32 dev lo"),
+            &format!("ip address add {BLOCK_LISTED_ADDRESS}/32 dev lo"),
         )?;
-        self.send(&topology.first_lan()?.desk, (LISTED, CHARGEN).into())
+        self.spawn_sender(
+            &topology.first_lan()?.static_host,
+            (BLOCK_LISTED_ADDRESS, CHARGEN_PORT).into(),
+        )
     }
 
-    /// Starts a flow to `address`, which no other flow may use.
-    pub(super) fn open_flow(&self, topology: &Topology, address: Ipv4Addr) -> Result<Flow> {
-        run(
+    /// Starts an allowed UDP flow from the first LAN to the Internet `address`, which no other flow may use.
+    pub(super) fn open_flow(&self, topology: &Topology, address: Ipv4Addr) -> Result<DeniableFlow> {
+        run_on_host(
             &topology.internet,
             &format!("ip address add {address}/32 dev lo"),
         )?;
         let receiver = topology
             .internet
-            .run(|| UdpSocket::bind((address, DISCARD)))??;
+            .run(|| UdpSocket::bind((address, DISCARD_PORT)))??;
         receiver.set_nonblocking(true)?;
-        self.send(&topology.first_lan()?.desk, (address, DISCARD).into())?;
-        Ok(Flow {
+        self.spawn_sender(
+            &topology.first_lan()?.static_host,
+            (address, DISCARD_PORT).into(),
+        )?;
+        Ok(DeniableFlow {
             address,
             receiver: receiver.into(),
         })
     }
 
     /// Treats every later datagram of `flow` as a violation.
-    pub(super) fn forbid(&mut self, flow: Flow) {
-        drain(&flow.receiver);
+    pub(super) fn forbid_flow(&mut self, flow: DeniableFlow) {
+        drain_socket(&flow.receiver);
         self.detectors.push((
             format!("UDP to {}, which a commit has denied", flow.address),
             flow.receiver,
         ));
     }
 
-    /// Describes denied traffic that has arrived.
-    pub(super) fn arrival(&self) -> Option<String> {
-        let detector = self.detectors.iter().find(|(_, socket)| drain(socket));
+    /// Describes denied traffic that has reached its destination, or returns `None` if none has.
+    pub(super) fn detect_leak(&self) -> Option<String> {
+        let detector = self
+            .detectors
+            .iter()
+            .find(|(_, socket)| drain_socket(socket));
         detector
             .map(|(name, _)| name.clone())
-            .or_else(|| self.accepted.lock().clone())
+            .or_else(|| self.accepted_connection.lock().clone())
     }
 
-    /// Raw sockets see a SYN even if its reply cannot return.
-    fn watch(&mut self, host: &Host, port: u16) -> Result<()> {
+    /// Adds raw sockets on `host` that detect TCP and UDP packets to `port`. They see a SYN even if its reply cannot
+    /// return.
+    fn add_detectors(&mut self, host: &Host, port: u16) -> Result<()> {
         // Only an IPv4 raw socket receives the IP header.
         for (loopback, port_offset) in [
             (IpAddr::from(Ipv4Addr::LOCALHOST), 22),
@@ -180,14 +200,14 @@ impl Denied {
                     SockFilter::new(0x06, 0, 0, u32::MAX),
                     SockFilter::new(0x06, 0, 0, 0),
                 ])?;
-                drain(&socket);
+                drain_socket(&socket);
                 if protocol == Protocol::UDP {
-                    udp_to(host, control)?.send(b"control")?;
+                    connect_udp(host, control)?.send(b"control")?;
                 } else if host.run(|| TcpStream::connect(control))?.is_ok() {
                     bail!("port {port} is in use");
                 }
                 wait::until_true("the detector to see a control packet", || {
-                    Ok(drain(&socket))
+                    Ok(drain_socket(&socket))
                 })?;
                 self.detectors.push((
                     format!(
@@ -201,15 +221,15 @@ impl Denied {
         Ok(())
     }
 
-    /// Sends a datagram of one flow and the SYN of a new connection in turn.
-    fn send(&self, host: &Host, to: SocketAddr) -> Result<()> {
-        let (socket, name) = (udp_to(host, to)?, host.name().to_owned());
-        let accepted = Arc::downgrade(&self.accepted);
-        host.thread("denied", move || {
+    /// Starts a thread on `host` that alternately sends a UDP datagram and a TCP SYN to `to`.
+    fn spawn_sender(&self, host: &Host, to: SocketAddr) -> Result<()> {
+        let (socket, name) = (connect_udp(host, to)?, host.name().to_owned());
+        let accepted = Arc::downgrade(&self.accepted_connection);
+        host.spawn_thread("denied", move || {
             while accepted.strong_count() > 0 {
                 let _may_be_unreachable = socket.send(b"denied");
-                std::thread::sleep(INTERVAL);
-                if TcpStream::connect_timeout(&to, INTERVAL).is_ok()
+                std::thread::sleep(SEND_INTERVAL);
+                if TcpStream::connect_timeout(&to, SEND_INTERVAL).is_ok()
                     && let Some(accepted) = accepted.upgrade()
                 {
                     *accepted.lock() = Some(format!("a connection from {name} to {to}"));
@@ -221,6 +241,6 @@ impl Denied {
 }
 
 /// Empties a non-blocking socket, and returns whether it held a packet.
-fn drain(mut socket: &Socket) -> bool {
+fn drain_socket(mut socket: &Socket) -> bool {
     std::iter::from_fn(|| socket.read(&mut [0]).ok()).count() > 0
 }

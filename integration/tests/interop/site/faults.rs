@@ -1,13 +1,13 @@
-//! The faults, and the words by which the status must name each of them.
+//! The injectable faults, and the keywords with which `show ha` must report each of them.
 
 use lab::topology::Side;
 
-use super::layout::{HA, LAN, Layout};
+use super::layout::{HA_DEVICE, LAN_DEVICE, Layout};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Fault {
     Node(Side, NodeFault),
-    /// A fault of the provider on this device.
+    /// A fault of the Internet provider on the uplink with this device name.
     Provider(&'static str, ProviderFault),
     /// Both nodes lose the carrier of every shared device.
     SwitchOff {
@@ -19,18 +19,18 @@ pub(super) enum Fault {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum NodeFault {
-    /// Only the disk survives.
+    /// The machine loses power, and keeps only its disk.
     PowerCut,
     /// A power cut after which the machine boots at once.
     Reboot,
-    /// SIGKILL
+    /// The node's process is killed with `SIGKILL`.
     Killed,
-    /// SIGSTOP
+    /// The node's process is paused with `SIGSTOP`.
     Paused,
     BootWithoutHaAddress,
-    /// The repair is another reboot.
+    /// The machine reboots with a read-only disk. The repair is another reboot.
     BootWithReadOnlyDisk,
-    /// The repair deletes the copy that the node has set aside.
+    /// The machine reboots with a damaged control store. The repair deletes the copy that the node has quarantined.
     BootWithDamagedStore,
     BootWithDamagedLeases,
     DiskFull,
@@ -38,37 +38,37 @@ pub(super) enum NodeFault {
         hours: i32,
     },
     DnsmasqKilled,
-    /// SIGSTOP, which the test never undoes.
+    /// The node's dnsmasq is paused with `SIGSTOP`, which the test never undoes.
     DnsmasqHung,
     DnsmasqMissing,
     Link(&'static str, LinkFault),
-    /// The trunk port drops this VLAN.
+    /// The node's trunk port on the switch drops this VLAN.
     DeadVlan(u16),
-    /// Every port is dead, including that of the HA link.
+    /// All switch ports of the node silently drop frames, including that of the HA link.
     Isolated,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum LinkFault {
-    Pulled,
-    /// The port keeps its carrier and passes nothing.
-    Dead,
+    Unplugged,
+    /// The switch port keeps its carrier but drops all frames.
+    DropsAllFrames,
     CannotReceive,
     CannotSend,
-    /// The device is deleted. The repair creates a new one.
-    Removed,
+    /// The node's network device is deleted. The repair creates a new one.
+    DeviceRemoved,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum ProviderFault {
-    /// Neither the gateway nor the DHCP server answers.
-    Dead,
-    /// The gateway answers, but forwards no IPv4.
+    /// Neither the provider's gateway nor its DHCP server answers.
+    Unreachable,
+    /// The provider's gateway answers, but forwards no IPv4.
     NoTransit,
     /// The DHCP server is down for less than the lease time.
     DhcpDown,
-    /// The DHCP server is down for longer.
-    LeaseRunsOut,
+    /// The provider's DHCP server is down for longer than the lease time.
+    LeaseExpires,
     /// The DHCP server assigns another address, and the old one stops working.
     Renumbers,
 }
@@ -86,18 +86,18 @@ impl NodeFault {
         )
     }
 
-    fn causes(self, layout: Layout) -> Vec<&'static str> {
+    fn status_keywords(self, layout: Layout) -> Vec<&'static str> {
         match self {
             Self::PowerCut | Self::Reboot | Self::Killed | Self::Paused | Self::Isolated => {
                 vec!["peer"]
             }
-            Self::BootWithoutHaAddress => link_names(layout, HA),
+            Self::BootWithoutHaAddress => link_keywords(layout, HA_DEVICE),
             Self::BootWithReadOnlyDisk | Self::DiskFull => vec!["storage", "disk", "read-only"],
             Self::BootWithDamagedStore => vec!["store"],
             Self::BootWithDamagedLeases => vec!["lease", "leases"],
             Self::ClockStep { .. } => vec!["clock", "clocks"],
             Self::DnsmasqKilled | Self::DnsmasqHung | Self::DnsmasqMissing => vec!["dnsmasq"],
-            Self::Link(device, _) => link_names(layout, device),
+            Self::Link(device, _) => link_keywords(layout, device),
             Self::DeadVlan(vlan) => {
                 let lans = layout.lans().into_iter().filter(|it| it.vlan == Some(vlan));
                 lans.map(|it| it.name).collect()
@@ -107,22 +107,22 @@ impl NodeFault {
 }
 
 impl Fault {
-    /// A failed check names this fault if its name or its finding has one of these words.
-    pub(super) fn causes(self, layout: Layout) -> Vec<&'static str> {
+    /// The keywords that identify this fault in `show ha`. The name or finding of a failed check must contain one.
+    pub(super) fn status_keywords(self, layout: Layout) -> Vec<&'static str> {
         match self {
-            Self::Node(_, fault) => fault.causes(layout),
-            Self::Provider(device, _) => link_names(layout, device),
+            Self::Node(_, fault) => fault.status_keywords(layout),
+            Self::Provider(device, _) => link_keywords(layout, device),
             Self::SwitchOff { .. } => {
-                let shared = layout.devices().into_iter().filter(|it| *it != HA);
-                shared.flat_map(|it| link_names(layout, it)).collect()
+                let shared = layout.devices().into_iter().filter(|it| *it != HA_DEVICE);
+                shared.flat_map(|it| link_keywords(layout, it)).collect()
             }
             Self::ResolverDown => vec!["resolver", "resolvers"],
             Self::WitnessOff => vec!["witness"],
         }
     }
 
-    /// The same fault on the other node.
-    pub(super) fn mirrored(self) -> Self {
+    /// Returns the same fault on the other node. A fault that is not on a node is unchanged.
+    pub(super) fn on_other_node(self) -> Self {
         if let Self::Node(side, fault) = self {
             Self::Node(side.other(), fault)
         } else {
@@ -131,19 +131,21 @@ impl Fault {
     }
 }
 
-/// The faults that affect one node's machine and cables.
-pub(super) fn of_node(faults: &[Fault], side: Side, layout: Layout) -> Vec<NodeFault> {
+/// Selects and expands the `faults` that affect the machine and cables of node `side`.
+pub(super) fn node_faults(faults: &[Fault], side: Side, layout: Layout) -> Vec<NodeFault> {
     let links = |fault, with_ha_link: bool| {
         let devices = layout
             .devices()
             .into_iter()
-            .filter(|it| with_ha_link || *it != HA);
+            .filter(|it| with_ha_link || *it != HA_DEVICE);
         devices.map(|it| NodeFault::Link(it, fault)).collect()
     };
     let expand = |fault: &Fault| match *fault {
-        Fault::Node(at, NodeFault::Isolated) if at == side => links(LinkFault::Dead, true),
+        Fault::Node(at, NodeFault::Isolated) if at == side => {
+            links(LinkFault::DropsAllFrames, true)
+        }
         Fault::Node(at, fault) if at == side => vec![fault],
-        Fault::SwitchOff { with_ha_link } => links(LinkFault::Pulled, with_ha_link),
+        Fault::SwitchOff { with_ha_link } => links(LinkFault::Unplugged, with_ha_link),
         Fault::Node(..) | Fault::Provider(..) | Fault::ResolverDown | Fault::WitnessOff => {
             Vec::new()
         }
@@ -151,11 +153,11 @@ pub(super) fn of_node(faults: &[Fault], side: Side, layout: Layout) -> Vec<NodeF
     faults.iter().flat_map(expand).collect()
 }
 
-fn link_names(layout: Layout, device: &'static str) -> Vec<&'static str> {
+fn link_keywords(layout: Layout, device: &'static str) -> Vec<&'static str> {
     let mut names = vec![device];
     match device {
-        HA => names.extend(["ha-links", "peer"]),
-        LAN => names.extend(
+        HA_DEVICE => names.extend(["ha-links", "peer"]),
+        LAN_DEVICE => names.extend(
             layout
                 .lans()
                 .iter()

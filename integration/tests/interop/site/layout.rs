@@ -4,39 +4,39 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Result, ensure};
 
-use super::machine::tandem;
+use super::machine::tandem_command;
 
-/// The resolver and server beyond all providers.
-pub(super) const FAR: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 1);
-pub(super) const FAR6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x999, 0, 0, 0, 0, 1);
-/// The address of the first desk that only a firewall rule opens to the Internet.
-pub(super) const PUBLISHED: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x10, 0, 0, 0, 0, 0x80);
-/// The devices of a node.
-pub(super) const HA: &str = "ha0";
-pub(super) const LAN: &str = "lan0";
-/// The preferred uplink, and the only one with IPv6.
-pub(super) const WAN: &str = "wan0";
+/// The IPv4 address of the DNS resolver and server on the Internet, behind all providers.
+pub(super) const INTERNET_HOST: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 1);
+pub(super) const INTERNET_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x999, 0, 0, 0, 0, 1);
+/// An IPv6 address of the first LAN's static host, which only a firewall rule makes reachable from the Internet.
+pub(super) const PUBLISHED_ADDRESS: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x10, 0, 0, 0, 0, 0x80);
+/// The name of a node's HA link device.
+pub(super) const HA_DEVICE: &str = "ha0";
+pub(super) const LAN_DEVICE: &str = "lan0";
+/// The device name of the preferred uplink, which is the only one with IPv6.
+pub(super) const WAN_DEVICE: &str = "wan0";
 
-const SETUP: &str = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address dhcp --dhcp-range 192.0.2.100-192.0.2.249";
+const SETUP_ARGS: &str = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address dhcp --dhcp-range 192.0.2.100-192.0.2.249";
 
-/// What a run is built from.
+/// The options from which a whole-site test builds its network and cluster.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Site {
+pub(super) struct SiteSpec {
     pub(super) layout: Layout,
     pub(super) has_witness: bool,
-    /// The switch ports accept XDP redirects. Otherwise the nodes select TC.
+    /// Whether the switch ports accept XDP redirects. Otherwise the nodes select the TC fast path.
     pub(super) allows_xdp: bool,
-    /// The nodes run under libfaketime.
-    pub(super) steps_clocks: bool,
+    /// Whether the nodes run under libfaketime, so that their wall clocks can be stepped.
+    pub(super) uses_faketime: bool,
 }
 
-impl Site {
+impl SiteSpec {
     pub(super) fn new(layout: Layout) -> Self {
         Self {
             layout,
             has_witness: false,
             allows_xdp: false,
-            steps_clocks: false,
+            uses_faketime: false,
         }
     }
 
@@ -52,13 +52,13 @@ impl Site {
 pub(super) enum Layout {
     /// The unchanged output of `tandem setup`.
     Setup,
-    /// That output, followed by `extended.conf`.
+    /// The output of `tandem setup`, followed by `extended.conf`.
     Extended,
-    /// The unchanged `office.conf`.
+    /// The unchanged example configuration `office.conf`.
     Office,
 }
 
-/// An inside network, with the router at host number 1.
+/// A LAN of the test site. The router has host number 1 in its subnet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lan {
     /// The name of the network-interface and of its tenant.
@@ -73,12 +73,12 @@ impl Lan {
         Ipv4Addr::new(a, b, c, host)
     }
 
-    pub(super) fn prefix6(self) -> String {
+    pub(super) fn ipv6_prefix(self) -> String {
         format!("2001:db8:{}::/64", self.vlan.unwrap_or(10))
     }
 }
 
-/// An uplink, with the router at host number 1 and the provider at 2.
+/// An uplink of the test site. In its subnet, the router has host number 1 and the provider 2.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Uplink {
     /// The name of the network-interface and of its device-interface.
@@ -107,12 +107,12 @@ impl Layout {
                 );
             }
         };
-        let output = tandem().args(SETUP.split(' ')).output()?;
+        let output = tandem_command().args(SETUP_ARGS.split(' ')).output()?;
         ensure!(output.status.success(), "{output:?}");
         Ok(String::from_utf8(output.stdout)? + addition)
     }
 
-    /// The first network may use the host service and reach the others.
+    /// The LANs of this layout. The first may use the router's host service and reach the other LANs.
     pub(super) fn lans(self) -> Vec<Lan> {
         let lan = |name, vlan, subnet| Lan { name, vlan, subnet };
         match self {
@@ -125,7 +125,7 @@ impl Layout {
         }
     }
 
-    /// The device-interface of [`LAN`].
+    /// The name of the device-interface that is configured on the device [`LAN_DEVICE`].
     pub(super) fn lan_interface(self) -> &'static str {
         match self {
             Self::Setup | Self::Extended => "lan",
@@ -133,7 +133,7 @@ impl Layout {
         }
     }
 
-    /// The network of the port forward's target.
+    /// The name of the LAN that contains the target of the port forward.
     pub(super) fn server_lan(self) -> &'static str {
         match self {
             Self::Setup | Self::Extended => "lan",
@@ -141,12 +141,12 @@ impl Layout {
         }
     }
 
-    /// The preferred uplink comes first.
+    /// The uplinks of this layout, with the preferred one first.
     pub(super) fn uplinks(self) -> Vec<Uplink> {
         let is_office = self == Self::Office;
         let first = |name| Uplink {
             name,
-            device: WAN,
+            device: WAN_DEVICE,
             uses_dhcp: !is_office,
             has_port_forward: self != Self::Setup,
             subnet: [203, 0, 113],
@@ -165,10 +165,10 @@ impl Layout {
         }
     }
 
-    /// All devices of a node.
+    /// The names of all network devices of a node.
     pub(super) fn devices(self) -> Vec<&'static str> {
         let uplinks = self.uplinks().into_iter().map(|it| it.device);
-        [HA, LAN].into_iter().chain(uplinks).collect()
+        [HA_DEVICE, LAN_DEVICE].into_iter().chain(uplinks).collect()
     }
 
     pub(super) fn has_ipv6(self) -> bool {
@@ -179,8 +179,8 @@ impl Layout {
         self != Self::Setup
     }
 
-    /// Whether it has the firewall rules of `extended.conf`.
-    pub(super) fn has_rules(self) -> bool {
+    /// Whether this layout has the firewall rules of `extended.conf`.
+    pub(super) fn has_firewall_rules(self) -> bool {
         self == Self::Extended
     }
 

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use integration::{Disk, packages, wait};
+use integration::{TestFileSystem, packages, wait};
 use lab::cluster::Member;
-use lab::host::{Change, Host};
+use lab::host::{Host, NetChange};
 use lab::link::Switch;
 use lab::process::Process;
 use lab::topology::Side;
@@ -20,39 +20,39 @@ use types::MacAddr;
 
 use super::clients::tcp;
 use super::faults::{LinkFault, NodeFault};
-use super::layout::{HA, Site};
-use super::topology::{Topology, bridge, plug, port};
-use crate::gateway::run;
+use super::layout::{HA_DEVICE, SiteSpec};
+use super::topology::{Topology, bridge_name, connect_to_bridge, switch_port_name};
+use crate::gateway::run_on_host;
 
-/// The port of the host service.
-pub(super) const SSH: u16 = 22;
+/// The port of the SSH host service on each node.
+pub(super) const SSH_PORT: u16 = 22;
 
-/// The binary under test.
-pub(super) fn tandem() -> Command {
-    Command::new(std::env::var_os("TANDEM_PROGRAM").unwrap_or_else(|| crate::TANDEM.into()))
+/// A command that runs the `tandem` binary under test.
+pub(super) fn tandem_command() -> Command {
+    Command::new(std::env::var_os("TANDEM_PROGRAM").unwrap_or_else(|| crate::TANDEM_BINARY.into()))
 }
 
 pub(super) struct Machine {
     pub(super) member: Member,
-    site: Site,
+    site: SiteSpec,
     home: PathBuf,
     process: Option<Process>,
-    kernel: Option<Kernel>,
-    disk: Disk,
+    kernel: Option<RunningKernel>,
+    disk: TestFileSystem,
 }
 
-/// The state that a power cut destroys.
-struct Kernel {
+/// The state of a running machine that a power cut destroys: its network namespace, devices and host service.
+struct RunningKernel {
     host: Host,
     devices: Vec<&'static str>,
-    _host_service: tcp::Server,
+    _host_service: tcp::TcpEchoServer,
 }
 
 impl Machine {
-    /// Boots a machine that is not a member yet.
-    pub(super) fn new(member: Member, site: Site, topology: &Topology) -> Result<Self> {
+    /// Boots the machine of `member` with an empty disk, without starting Tandem on it.
+    pub(super) fn new(member: Member, site: SiteSpec, topology: &Topology) -> Result<Self> {
         let home = topology.directory.join(member.name());
-        let disk = Disk::mount(&home.join("data"))?;
+        let disk = TestFileSystem::mount(&home.join("data"))?;
         fs::set_permissions(&disk.path, fs::Permissions::from_mode(0o750))?;
         let mut machine = Self {
             member,
@@ -66,19 +66,19 @@ impl Machine {
         Ok(machine)
     }
 
-    pub(super) fn socket(&self) -> PathBuf {
+    pub(super) fn api_socket(&self) -> PathBuf {
         self.home.join("tandem.sock")
     }
 
-    pub(super) fn log(&self) -> PathBuf {
+    pub(super) fn log_path(&self) -> PathBuf {
         self.home.join("log")
     }
 
-    /// Runs `tandem cluster` with `words`, which are those of `init` or `join`, and starts the member.
-    pub(super) fn enrol(&mut self, words: &[&str]) -> Result<()> {
+    /// Runs `tandem cluster` with `words`, the arguments of `init` or `join`, and starts the member.
+    pub(super) fn init_or_join(&mut self, words: &[&str]) -> Result<()> {
         let own = ha_address(self.member);
-        let mut settings = vec![format!("api-socket = \"{}\"", self.socket().display())];
-        let mut command = tandem();
+        let mut settings = vec![format!("api-socket = \"{}\"", self.api_socket().display())];
+        let mut command = tandem_command();
         command.arg("cluster").args(words);
         command.args([
             "--node",
@@ -90,7 +90,7 @@ impl Machine {
         command.arg("--data-directory").arg(&self.disk.path);
         if let Member::Node(side) = self.member {
             let peer = ha_address(Member::Node(side.other()));
-            command.args(["--ha-link", &format!("{HA}={own}:7401,{peer}:7401")]);
+            command.args(["--ha-link", &format!("{HA_DEVICE}={own}:7401,{peer}:7401")]);
             settings.push(format!(
                 "dnsmasq-program = \"{}\"",
                 self.home.join("dnsmasq").display()
@@ -104,7 +104,7 @@ impl Machine {
         self.start()
     }
 
-    /// Gives the machine exactly these lasting faults, and repairs all others.
+    /// Brings the machine into the state that `faults` describes, and repairs all other faults.
     pub(super) fn apply(&mut self, switch: &Switch, faults: &[NodeFault]) -> Result<()> {
         let has = |fault| faults.contains(&fault);
         if has(NodeFault::PowerCut) {
@@ -118,8 +118,8 @@ impl Machine {
         self.set_dnsmasq_installed(!has(NodeFault::DnsmasqMissing))?;
         if has(NodeFault::DiskFull) {
             self.fill_disk()?;
-        } else if self.ballast().exists() && !has(NodeFault::BootWithReadOnlyDisk) {
-            fs::remove_file(self.ballast())?;
+        } else if self.ballast_path().exists() && !has(NodeFault::BootWithReadOnlyDisk) {
+            fs::remove_file(self.ballast_path())?;
         }
         if has(NodeFault::Killed) {
             self.process = None;
@@ -139,16 +139,16 @@ impl Machine {
         let Some(kernel) = self.kernel.take() else {
             return Ok(());
         };
-        // The cables go before the process, so that its kernel cannot close any connection.
+        // Remove the links before killing the process, so that its kernel cannot close any connection.
         self.signal(Signal::SIGSTOP)?;
         let ports: Vec<_> = kernel
             .devices
             .iter()
-            .map(|it| port(self.member.name(), it))
+            .map(|it| switch_port_name(self.member.name(), it))
             .collect();
-        let down = ports.iter().map(|it| Change::Down(it));
+        let down = ports.iter().map(|it| NetChange::Down(it));
         let changes: Vec<_> = down
-            .chain(ports.iter().map(|it| Change::Delete(it)))
+            .chain(ports.iter().map(|it| NetChange::Delete(it)))
             .collect();
         switch.host().apply(&changes)?;
         self.signal_dnsmasq(Signal::SIGKILL)?;
@@ -170,12 +170,12 @@ impl Machine {
         Ok(children.filter(|it| kill(*it, signal).is_ok()).count())
     }
 
-    /// Takes all free space, including what the node has freed since the last call.
+    /// Fills all free space of the machine's disk, including any that the node has freed since the last call.
     pub(super) fn fill_disk(&self) -> Result<()> {
         let file = File::options()
             .create(true)
             .append(true)
-            .open(self.ballast());
+            .open(self.ballast_path());
         match file.and_then(|mut it| io::copy(&mut io::repeat(1).take(1 << 27), &mut it)) {
             Err(error)
                 if matches!(
@@ -189,8 +189,8 @@ impl Machine {
         }
     }
 
-    /// Overwrites a file of the data directory, or the files in one of its folders.
-    pub(super) fn damage(&self, name: &str) -> Result<()> {
+    /// Overwrites the file `name` in the data directory with garbage, or every file below it if it is a directory.
+    pub(super) fn corrupt_data(&self, name: &str) -> Result<()> {
         let mut paths = vec![self.disk.path.join(name)];
         while let Some(path) = paths.pop() {
             if path.is_dir() {
@@ -230,8 +230,8 @@ impl Machine {
             Ok(Some(mount(none, &self.disk.path, none, flags, none)?))
         })?;
         let host = Host::new(self.member.name())?;
-        self.kernel = Some(Kernel {
-            _host_service: tcp::Server::start(&host, SSH)?,
+        self.kernel = Some(RunningKernel {
+            _host_service: tcp::TcpEchoServer::start(&host, SSH_PORT)?,
             host,
             devices: Vec::new(),
         });
@@ -239,41 +239,45 @@ impl Machine {
     }
 
     fn set_devices(&mut self, switch: &Switch, faults: &[NodeFault]) -> Result<()> {
-        let Kernel { host, devices, .. } = self.kernel.as_mut().context("the machine is off")?;
+        let RunningKernel { host, devices, .. } =
+            self.kernel.as_mut().context("the machine is off")?;
         let all = match self.member {
             Member::Node(_) => self.site.layout.devices(),
-            Member::Witness => vec![HA],
+            Member::Witness => vec![HA_DEVICE],
         };
         for (device, index) in all.into_iter().zip(0..) {
             let has = |fault| faults.contains(&NodeFault::Link(device, fault));
-            let port = port(host.name(), device);
-            if has(LinkFault::Removed) {
+            let port = switch_port_name(host.name(), device);
+            if has(LinkFault::DeviceRemoved) {
                 if devices.contains(&device) {
                     devices.retain(|it| *it != device);
-                    switch.host().apply(&[Change::Delete(&port)])?;
+                    switch.host().apply(&[NetChange::Delete(&port)])?;
                 }
                 continue;
             }
             if !devices.contains(&device) {
-                let mac = MacAddr([2, 0, 0, 0, number(self.member), index]);
-                let bridge = bridge(self.site.layout, host.name(), device);
-                plug(switch, host, device, &bridge, Some(mac))?;
+                let mac = MacAddr([2, 0, 0, 0, host_number(self.member), index]);
+                let bridge = bridge_name(self.site.layout, host.name(), device);
+                connect_to_bridge(switch, host, device, &bridge, Some(mac))?;
                 devices.push(device);
                 if self.site.allows_xdp {
                     switch.host().enable_gro(&port)?;
                 }
             }
-            let change = if has(LinkFault::Pulled) {
-                Change::Down(&port)
+            let change = if has(LinkFault::Unplugged) {
+                NetChange::Down(&port)
             } else {
-                Change::Up(&port)
+                NetChange::Up(&port)
             };
             switch.host().apply(&[change])?;
         }
-        if devices.contains(&HA) && !faults.contains(&NodeFault::BootWithoutHaAddress) {
-            run(
+        if devices.contains(&HA_DEVICE) && !faults.contains(&NodeFault::BootWithoutHaAddress) {
+            run_on_host(
                 host,
-                &format!("ip address replace {}/24 dev {HA}", ha_address(self.member)),
+                &format!(
+                    "ip address replace {}/24 dev {HA_DEVICE}",
+                    ha_address(self.member)
+                ),
             )?;
         }
         Ok(())
@@ -283,7 +287,7 @@ impl Machine {
         let mut offset_hours = 0;
         for fault in faults {
             if let NodeFault::ClockStep { hours } = fault {
-                ensure!(self.site.steps_clocks, "a clock step needs `steps_clocks`");
+                ensure!(self.site.uses_faketime, "a clock step needs `steps_clocks`");
                 offset_hours = *hours;
             }
         }
@@ -295,7 +299,7 @@ impl Machine {
     fn set_dnsmasq_installed(&self, is_installed: bool) -> Result<()> {
         let link = self.home.join("dnsmasq");
         if is_installed && !link.exists() {
-            symlink(packages::program("dnsmasq")?, link)?;
+            symlink(packages::find_program("dnsmasq")?, link)?;
         } else if !is_installed && link.exists() {
             fs::remove_file(link)?;
             self.signal_dnsmasq(Signal::SIGKILL)?;
@@ -304,13 +308,13 @@ impl Machine {
     }
 
     fn start(&mut self) -> Result<()> {
-        let mut command = tandem();
+        let mut command = tandem_command();
         command.arg(match self.member {
             Member::Node(_) => "node",
             Member::Witness => "witness",
         });
         command.arg("--config").arg(self.home.join("node.toml"));
-        if self.site.steps_clocks && self.member != Member::Witness {
+        if self.site.uses_faketime && self.member != Member::Witness {
             let library = format!(
                 "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
                 std::env::consts::ARCH
@@ -330,7 +334,7 @@ impl Machine {
             self.host()?,
             self.member.name(),
             command,
-            &self.log(),
+            &self.log_path(),
         )?);
         Ok(())
     }
@@ -346,12 +350,12 @@ impl Machine {
         Ok(&self.kernel.as_ref().context("the machine is off")?.host)
     }
 
-    fn ballast(&self) -> PathBuf {
+    fn ballast_path(&self) -> PathBuf {
         self.disk.path.join("ballast")
     }
 }
 
-fn number(member: Member) -> u8 {
+fn host_number(member: Member) -> u8 {
     match member {
         Member::Node(Side::A) => 1,
         Member::Node(Side::B) => 2,
@@ -360,5 +364,5 @@ fn number(member: Member) -> u8 {
 }
 
 fn ha_address(member: Member) -> String {
-    format!("198.18.0.{}", number(member))
+    format!("198.18.0.{}", host_number(member))
 }

@@ -1,37 +1,37 @@
-//! Decides from the faults alone which services a node could provide. It never asks the nodes.
+//! Computes from the injected faults alone which services each node could provide. It never queries the nodes.
 
 use lab::topology::Side;
 
 use super::faults::{self, Fault, LinkFault, NodeFault, ProviderFault};
-use super::layout::{HA, LAN, Lan, Layout, WAN};
+use super::layout::{HA_DEVICE, LAN_DEVICE, Lan, Layout, WAN_DEVICE};
 
-/// Something that a service depends on, besides a running node. No service may depend on the disk, the clock or a quorum.
+/// A dependency of a service, besides a running node. No service may depend on the disk, the clock or a quorum.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Need {
+pub(super) enum Dependency {
     Lan(Lan),
-    /// IPv4 to the Internet through this device, with its usual public address.
+    /// IPv4 connectivity to the Internet through the uplink with this device name, with its usual public address.
     Uplink(&'static str),
     AnyUplink,
     Ipv6Uplink,
-    /// The DHCP server of the provider on this device.
+    /// The DHCP server of the provider on the uplink with this device name.
     ProviderDhcp(&'static str),
     Resolver,
     Dnsmasq,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Model<'a> {
+pub(super) struct AvailabilityModel<'a> {
     pub(super) layout: Layout,
     pub(super) faults: &'a [Fault],
 }
 
-impl Model<'_> {
-    pub(super) fn can_provide(self, side: Side, needs: &[Need]) -> bool {
-        self.runs(side) && needs.iter().all(|need| self.meets(side, *need))
+impl AvailabilityModel<'_> {
+    pub(super) fn can_provide(self, side: Side, needs: &[Dependency]) -> bool {
+        self.is_running(side) && needs.iter().all(|need| self.is_dependency_met(side, *need))
     }
 
-    /// The nodes that may be active. A node may not if its peer can provide all of its services, and more.
-    pub(super) fn best_nodes(self, services: &[&[Need]]) -> Vec<Side> {
+    /// The nodes that may be active. A node is excluded if its peer can provide all of its services, and more.
+    pub(super) fn eligible_nodes(self, services: &[&[Dependency]]) -> Vec<Side> {
         let has_more = |side: Side| {
             services
                 .iter()
@@ -43,19 +43,19 @@ impl Model<'_> {
             .collect()
     }
 
-    /// The faults that take one of `needs`, or one of its alternatives, from a node.
-    pub(super) fn causes(self, needs: &[Need]) -> Vec<Fault> {
+    /// The current faults that each deprive a node of one of `needs`, or of one alternative for it.
+    pub(super) fn faults_affecting(self, needs: &[Dependency]) -> Vec<Fault> {
         let mut needs = needs.to_vec();
-        if needs.iter().any(|it| matches!(it, Need::AnyUplink)) {
+        if needs.iter().any(|it| matches!(it, Dependency::AnyUplink)) {
             needs.extend(
                 self.layout
                     .uplinks()
                     .iter()
-                    .map(|it| Need::Uplink(it.device)),
+                    .map(|it| Dependency::Uplink(it.device)),
             );
         }
         let is_cause = |fault: &Fault| {
-            let alone = Model {
+            let alone = AvailabilityModel {
                 layout: self.layout,
                 faults: &[*fault],
             };
@@ -66,8 +66,8 @@ impl Model<'_> {
         self.faults.iter().copied().filter(is_cause).collect()
     }
 
-    fn meets(self, side: Side, need: Need) -> bool {
-        use ProviderFault::{Dead, DhcpDown, LeaseRunsOut, NoTransit, Renumbers};
+    fn is_dependency_met(self, side: Side, need: Dependency) -> bool {
+        use ProviderFault::{DhcpDown, LeaseExpires, NoTransit, Renumbers, Unreachable};
         let reaches = |device, obstacles: &[ProviderFault]| {
             self.has_link(side, device)
                 && !obstacles
@@ -75,58 +75,66 @@ impl Model<'_> {
                     .any(|it| self.faults.contains(&Fault::Provider(device, *it)))
         };
         match need {
-            Need::Lan(lan) => {
-                self.has_link(side, LAN)
+            Dependency::Lan(lan) => {
+                self.has_link(side, LAN_DEVICE)
                     && lan
                         .vlan
-                        .is_none_or(|it| self.is_free_of(side, &[NodeFault::DeadVlan(it)]))
+                        .is_none_or(|it| self.has_none_of(side, &[NodeFault::DeadVlan(it)]))
             }
-            Need::Uplink(device) => reaches(device, &[Dead, NoTransit, LeaseRunsOut, Renumbers]),
-            Need::AnyUplink => self
+            Dependency::Uplink(device) => {
+                reaches(device, &[Unreachable, NoTransit, LeaseExpires, Renumbers])
+            }
+            Dependency::AnyUplink => self
                 .layout
                 .uplinks()
                 .iter()
-                .any(|it| reaches(it.device, &[Dead, NoTransit, LeaseRunsOut])),
-            Need::Ipv6Uplink => reaches(WAN, &[Dead]),
-            Need::ProviderDhcp(device) => reaches(device, &[Dead, DhcpDown, LeaseRunsOut]),
-            Need::Resolver => !self.faults.contains(&Fault::ResolverDown),
-            Need::Dnsmasq => self.is_free_of(side, &[NodeFault::DnsmasqMissing]),
+                .any(|it| reaches(it.device, &[Unreachable, NoTransit, LeaseExpires])),
+            Dependency::Ipv6Uplink => reaches(WAN_DEVICE, &[Unreachable]),
+            Dependency::ProviderDhcp(device) => {
+                reaches(device, &[Unreachable, DhcpDown, LeaseExpires])
+            }
+            Dependency::Resolver => !self.faults.contains(&Fault::ResolverDown),
+            Dependency::Dnsmasq => self.has_none_of(side, &[NodeFault::DnsmasqMissing]),
         }
     }
 
-    fn runs(self, side: Side) -> bool {
-        self.is_free_of(
+    fn is_running(self, side: Side) -> bool {
+        self.has_none_of(
             side,
             &[NodeFault::PowerCut, NodeFault::Killed, NodeFault::Paused],
         )
     }
 
-    /// If each node has lost a different cable, the active node uses its peer's over the HA link.
+    /// Whether node `side` can use `device`: by its own link or, if each node has lost a different cable, through its
+    /// peer.
     fn has_link(self, side: Side, device: &'static str) -> bool {
-        let is_pulled =
-            |side, device| !self.is_free_of(side, &[NodeFault::Link(device, LinkFault::Pulled)]);
+        let is_pulled = |side, device| {
+            !self.has_none_of(side, &[NodeFault::Link(device, LinkFault::Unplugged)])
+        };
         let peer = side.other();
         self.has_own_link(side, device)
             || (is_pulled(side, device)
-                && self.runs(peer)
+                && self.is_running(peer)
                 && self.has_own_link(peer, device)
                 && self
                     .layout
                     .devices()
                     .into_iter()
                     .any(|it| is_pulled(peer, it))
-                && Side::BOTH.iter().all(|it| self.has_own_link(*it, HA)))
+                && Side::BOTH
+                    .iter()
+                    .all(|it| self.has_own_link(*it, HA_DEVICE)))
     }
 
     fn has_own_link(self, side: Side, device: &str) -> bool {
-        let faults = faults::of_node(self.faults, side, self.layout);
+        let faults = faults::node_faults(self.faults, side, self.layout);
         !faults
             .iter()
             .any(|it| matches!(it, NodeFault::Link(at, _) if *at == device))
     }
 
-    fn is_free_of(self, side: Side, any: &[NodeFault]) -> bool {
-        !faults::of_node(self.faults, side, self.layout)
+    fn has_none_of(self, side: Side, any: &[NodeFault]) -> bool {
+        !faults::node_faults(self.faults, side, self.layout)
             .iter()
             .any(|it| any.contains(it))
     }

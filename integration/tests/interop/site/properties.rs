@@ -17,177 +17,194 @@ use anyhow::{Result, bail, ensure};
 use integration::wait;
 use lab::topology::Side;
 
-use super::clients::Record;
-use super::denied::Denied;
+use super::clients::ClientRecord;
+use super::denied::DeniedTraffic;
 use super::faults::{Fault, NodeFault};
-use super::model::Model;
+use super::model::AvailabilityModel;
 use super::services::Service;
-use super::status::{self, Status};
-use super::timeline::since;
+use super::status::{self, NodeStatus};
+use super::timeline::elapsed_since;
 
-pub(super) const LIMIT: Duration = Duration::from_secs(15);
+pub(super) const MAX_OUTAGE: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
-pub(super) struct Properties {
+pub(super) struct PropertyChecker {
     /// The time of the last fault or repair.
-    pub(super) changed: Duration,
-    /// The active node was killed while it said `protected`. Every service is then due, whatever the model says.
-    pub(super) was_protected: bool,
-    /// The services that must work, and since when.
-    due: BTreeMap<String, Duration>,
-    /// The established connections that the faults may have ended.
-    excused: BTreeSet<String>,
-    /// The nodes that may lack sessions.
-    restarted: Vec<Side>,
+    pub(super) last_change_at: Duration,
+    /// Whether the active node was killed while its verdict was `protected`. Every service must then work, regardless
+    /// of the model.
+    pub(super) killed_while_protected: bool,
+    /// The names of the services that must currently work, each with the time since when.
+    required_since: BTreeMap<String, Duration>,
+    /// The names of the long-lived connections that the injected faults may legitimately have ended.
+    excused_connections: BTreeSet<String>,
+    /// The nodes that have restarted since the pair was last protected, and so may lack sessions.
+    restarted_nodes: Vec<Side>,
 }
 
-impl Properties {
+impl PropertyChecker {
     /// Records that `fault` was injected or repaired.
-    pub(super) fn note_change(&mut self, fault: Fault) {
-        self.changed = wait::now();
+    pub(super) fn record_fault_change(&mut self, fault: Fault) {
+        self.last_change_at = wait::monotonic_now();
         if let Fault::Node(side, fault) = fault
             && (fault.cuts_power() || fault == NodeFault::Killed)
         {
-            self.restarted.push(side);
+            self.restarted_nodes.push(side);
         }
     }
 
-    /// Resets the exceptions once the pair is protected. Returns whether any connection is being replaced.
-    pub(super) fn reconnect(&mut self, services: &[Service]) -> bool {
-        self.restarted.clear();
-        let excused = std::mem::take(&mut self.excused);
+    /// Makes the clients reopen the long-lived connections that faults may have ended, once the pair is protected.
+    /// Returns whether there are any.
+    pub(super) fn reopen_excused(&mut self, services: &[Service]) -> bool {
+        self.restarted_nodes.clear();
+        let excused = std::mem::take(&mut self.excused_connections);
         for service in services.iter().filter(|it| excused.contains(&it.name)) {
-            if let Some(flag) = &service.reconnect {
-                service.record.lock().success.end = wait::now();
+            if let Some(flag) = &service.may_reconnect {
+                service.record.lock().last_success.end = wait::monotonic_now();
                 flag.store(true, Ordering::Relaxed);
             }
         }
         !excused.is_empty()
     }
 
-    /// Whether each service that is due works, by an attempt that began after `moment`.
-    pub(super) fn work_since(&self, services: &[Service], moment: Duration) -> bool {
+    /// Whether every required service has had a successful attempt that started after `moment`, and no failure since.
+    pub(super) fn all_work_since(&self, services: &[Service], moment: Duration) -> bool {
         services
             .iter()
-            .filter(|it| self.due.contains_key(&it.name))
+            .filter(|it| self.required_since.contains_key(&it.name))
             .all(|service| {
                 let record = service.record.lock();
-                record.success.start > moment && record.failure.is_none()
+                record.last_success.start > moment && record.last_failure.is_none()
             })
     }
 
     pub(super) fn check(
         &mut self,
-        model: Model<'_>,
+        model: AvailabilityModel<'_>,
         services: &[Service],
-        statuses: &[Status],
-        denied: &Denied,
+        statuses: &[NodeStatus],
+        denied: &DeniedTraffic,
     ) -> Result<()> {
-        if let Some(traffic) = denied.arrival() {
+        if let Some(traffic) = denied.detect_leak() {
             bail!("property 4: denied traffic arrived: {traffic}");
         }
-        self.update_due(model, services, statuses);
+        self.update_required(model, services, statuses);
         for service in services {
             let record = service.record.lock().clone();
             if let Some(answer) = &record.wrong_answer {
                 bail!("{}: {answer}", service.name);
             }
-            if since(record.success.end) > LIMIT && !self.excused.contains(&service.name) {
-                self.check_return(service, &record)?;
-                self.check_status(model, service, &record, statuses)?;
+            if elapsed_since(record.last_success.end) > MAX_OUTAGE
+                && !self.excused_connections.contains(&service.name)
+            {
+                self.check_service_recovery(service, &record)?;
+                self.check_outage_reported(model, service, &record, statuses)?;
             }
         }
         Ok(())
     }
 
-    fn update_due(&mut self, model: Model<'_>, services: &[Service], statuses: &[Status]) {
+    fn update_required(
+        &mut self,
+        model: AvailabilityModel<'_>,
+        services: &[Service],
+        statuses: &[NodeStatus],
+    ) {
         let needs: Vec<_> = services.iter().map(|it| it.needs.as_slice()).collect();
-        let best = model.best_nodes(&needs);
-        let active = status::active(statuses)
+        let best = model.eligible_nodes(&needs);
+        let active = status::sole_active_status(statuses)
             .map(|it| it.side)
             .filter(|it| best.contains(it));
-        let has_sessions = best.iter().any(|it| !self.restarted.contains(it));
+        let has_sessions = best.iter().any(|it| !self.restarted_nodes.contains(it));
         for service in services {
             let provides = |side: &Side| model.can_provide(*side, &service.needs);
             let is_certain = best.iter().all(provides);
-            if service.reconnect.is_some() && !(self.was_protected || (is_certain && has_sessions))
+            if service.may_reconnect.is_some()
+                && !(self.killed_while_protected || (is_certain && has_sessions))
             {
-                self.excused.insert(service.name.clone());
+                self.excused_connections.insert(service.name.clone());
             }
-            let is_due = self.was_protected || is_certain || active.iter().any(provides);
-            if is_due && !self.excused.contains(&service.name) {
-                self.due
+            let is_due = self.killed_while_protected || is_certain || active.iter().any(provides);
+            if is_due && !self.excused_connections.contains(&service.name) {
+                self.required_since
                     .entry(service.name.clone())
-                    .or_insert_with(wait::now);
+                    .or_insert_with(wait::monotonic_now);
             } else {
-                self.due.remove(&service.name);
+                self.required_since.remove(&service.name);
             }
         }
     }
 
-    /// Checks properties 1 and 3 for a service that has been down for [`LIMIT`].
-    fn check_return(&self, service: &Service, record: &Record) -> Result<()> {
+    /// Fails if `service`, which has been down for [`MAX_OUTAGE`], should have recovered by now (properties 1 and 3).
+    fn check_service_recovery(&self, service: &Service, record: &ClientRecord) -> Result<()> {
         let name = &service.name;
         if self
-            .due
+            .required_since
             .get(name)
-            .is_none_or(|it| since(self.changed.max(*it)) <= LIMIT)
+            .is_none_or(|it| elapsed_since(self.last_change_at.max(*it)) <= MAX_OUTAGE)
         {
             return Ok(());
         }
         let error = record
-            .failure
+            .last_failure
             .as_ref()
             .map_or("no result", |(_, error)| error);
         ensure!(
-            !self.was_protected,
+            !self.killed_while_protected,
             "property 3: the verdict was protected, but killing the active node ended '{name}': {error}"
         );
         bail!(
-            "property 1: a node can provide '{name}', but it has been down for {LIMIT:?}: {error}"
+            "property 1: a node can provide '{name}', but it has been down for {MAX_OUTAGE:?}: {error}"
         )
     }
 
-    /// Checks property 2 for a service that has been down for [`LIMIT`].
-    fn check_status(
+    /// Checks that the nodes report the cause, and not `protected`, for a `service` that has been down for
+    /// [`MAX_OUTAGE`] (property 2).
+    fn check_outage_reported(
         &self,
-        model: Model<'_>,
+        model: AvailabilityModel<'_>,
         service: &Service,
-        record: &Record,
-        statuses: &[Status],
+        record: &ClientRecord,
+        statuses: &[NodeStatus],
     ) -> Result<()> {
-        let (name, Some((attempt, error))) = (&service.name, &record.failure) else {
+        let (name, Some((attempt, error))) = (&service.name, &record.last_failure) else {
             return Ok(());
         };
-        let deadline = record.success.end + LIMIT;
+        let deadline = record.last_success.end + MAX_OUTAGE;
         for status in statuses
             .iter()
-            .filter(|it| it.asked > deadline.max(attempt.end))
+            .filter(|it| it.requested_at > deadline.max(attempt.end))
         {
             // A client notices a repair only at its next attempt, so the verdict must span a whole failed one.
             ensure!(
                 status.protected_since.is_none_or(|it| it > attempt.start),
-                "property 2: '{name}' has been down for {LIMIT:?} ({error}), but node {} says protected",
+                "property 2: '{name}' has been down for {MAX_OUTAGE:?} ({error}), but node {} says protected",
                 status.side.name()
             );
         }
-        let causes = model.causes(&service.needs);
-        let deadline = deadline.max(self.changed + LIMIT);
+        let causes = model.faults_affecting(&service.needs);
+        let deadline = deadline.max(self.last_change_at + MAX_OUTAGE);
         let running = Side::BOTH
             .iter()
             .filter(|it| model.can_provide(**it, &[]))
             .count();
-        let answers = statuses.iter().filter(|it| it.asked > deadline).count();
-        if causes.is_empty() || running == 0 || (answers < running && since(deadline) < LIMIT) {
+        let answers = statuses
+            .iter()
+            .filter(|it| it.requested_at > deadline)
+            .count();
+        if causes.is_empty()
+            || running == 0
+            || (answers < running && elapsed_since(deadline) < MAX_OUTAGE)
+        {
             return Ok(());
         }
         let words: Vec<_> = causes
             .iter()
-            .flat_map(|it| it.causes(model.layout))
+            .flat_map(|it| it.status_keywords(model.layout))
             .collect();
         ensure!(
-            statuses.iter().any(|it| it.names(&words)),
-            "property 2: '{name}' has been down for {LIMIT:?} because of {causes:?}, but no failed check has any of {words:?}"
+            statuses.iter().any(|it| it.mentions_any(&words)),
+            "property 2: '{name}' has been down for {MAX_OUTAGE:?} because of {causes:?}, but no failed check has any of {words:?}"
         );
         Ok(())
     }

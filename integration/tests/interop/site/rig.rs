@@ -13,11 +13,11 @@ use lab::traffic::unix_nanos;
 use nix::sys::signal::Signal;
 
 use super::faults::{self, Fault, LinkFault, NodeFault, ProviderFault};
-use super::layout::{LAN, Site};
-use super::machine::{Machine, tandem};
-use super::model::Model;
-use super::timeline::note;
-use super::topology::{DEVICE, Topology, port};
+use super::layout::{LAN_DEVICE, SiteSpec};
+use super::machine::{Machine, tandem_command};
+use super::model::AvailabilityModel;
+use super::timeline::log_event;
+use super::topology::{HOST_DEVICE, Topology, switch_port_name};
 
 pub(super) struct Rig {
     machines: Vec<Machine>,
@@ -28,7 +28,7 @@ pub(super) struct Rig {
 
 impl Rig {
     /// Creates the cluster with the commands that `tandem setup` prints.
-    pub(super) fn start(site: Site, directory: &Path) -> Result<Self> {
+    pub(super) fn start(site: SiteSpec, directory: &Path) -> Result<Self> {
         let topology = Topology::build(site.layout, directory)?;
         let mut rig = Self {
             machines: Vec::new(),
@@ -47,24 +47,24 @@ impl Rig {
             "--configuration",
             &file.to_string_lossy(),
         ];
-        rig.add(Member::Node(Side::A), site, &init)?;
-        rig.add(
+        rig.add_member(Member::Node(Side::A), site, &init)?;
+        rig.add_member(
             Member::Node(Side::B),
             site,
-            &["join", "--token", &rig.token("node")?],
+            &["join", "--token", &rig.create_join_token("node")?],
         )?;
         if site.has_witness {
-            rig.add(
+            rig.add_member(
                 Member::Witness,
                 site,
-                &["join", "--token", &rig.token("witness")?],
+                &["join", "--token", &rig.create_join_token("witness")?],
             )?;
         }
         Ok(rig)
     }
 
-    pub(super) fn model(&self) -> Model<'_> {
-        Model {
+    pub(super) fn model(&self) -> AvailabilityModel<'_> {
+        AvailabilityModel {
             layout: self.topology.layout,
             faults: &self.faults,
         }
@@ -78,16 +78,16 @@ impl Rig {
     }
 
     pub(super) fn inject(&mut self, fault: Fault) -> Result<()> {
-        note(format!("INJECT {fault:?}"));
+        log_event(format!("INJECT {fault:?}"));
         self.faults.push(fault);
         if let Fault::Node(side, fault) = fault {
             if fault.cuts_power() {
                 self.cut_power(side)?;
             }
             if fault == NodeFault::BootWithDamagedStore {
-                self.node(side)?.damage("control")?;
+                self.node(side)?.corrupt_data("control")?;
             } else if fault == NodeFault::BootWithDamagedLeases {
-                self.node(side)?.damage("dhcp.leases")?;
+                self.node(side)?.corrupt_data("dhcp.leases")?;
             } else if fault == NodeFault::DnsmasqKilled {
                 self.signal_dnsmasq(side, Signal::SIGKILL)?;
             } else if fault == NodeFault::DnsmasqHung {
@@ -98,7 +98,7 @@ impl Rig {
     }
 
     pub(super) fn repair(&mut self, fault: Fault) -> Result<()> {
-        note(format!("REPAIR {fault:?}"));
+        log_event(format!("REPAIR {fault:?}"));
         self.faults.retain(|it| *it != fault);
         if let Fault::Node(side, NodeFault::BootWithReadOnlyDisk) = fault {
             self.cut_power(side)?;
@@ -108,8 +108,8 @@ impl Rig {
         self.apply()
     }
 
-    /// Keeps full disks full. Fails if a member has exited by itself.
-    pub(super) fn poll(&mut self) -> Result<()> {
+    /// Refills the disks that have a disk-full fault, and fails if a member's process has exited by itself.
+    pub(super) fn refill_and_check_members(&mut self) -> Result<()> {
         for fault in &self.faults {
             if let Fault::Node(side, NodeFault::DiskFull) = fault {
                 self.node(*side)?.fill_disk()?;
@@ -121,12 +121,12 @@ impl Rig {
     }
 
     /// Starts a CLI command on a node's socket.
-    pub(super) fn spawn(&self, side: Side, words: &[&str]) -> Result<Process> {
-        let mut command = tandem();
+    pub(super) fn spawn_cli(&self, side: Side, words: &[&str]) -> Result<Process> {
+        let mut command = tandem_command();
         command
             .args(words)
             .arg("--socket")
-            .arg(self.node(side)?.socket());
+            .arg(self.node(side)?.api_socket());
         let output = self
             .topology
             .directory
@@ -140,20 +140,20 @@ impl Rig {
     }
 
     /// Runs a CLI command. Returns whether it succeeded, and its output.
-    pub(super) fn command(&self, side: Side, words: &[&str]) -> Result<(bool, String)> {
-        let mut process = self.spawn(side, words)?;
+    pub(super) fn run_cli(&self, side: Side, words: &[&str]) -> Result<(bool, String)> {
+        let mut process = self.spawn_cli(side, words)?;
         let status = wait::until(&words.join(" "), || Ok(process.try_wait()?))?;
         Ok((status.success(), process.log_tail(usize::MAX)))
     }
 
     /// Prints the status of both nodes, and copies the logs out of the sandbox.
-    pub(super) fn report(&self) -> Result<()> {
+    pub(super) fn print_failure_report(&self) -> Result<()> {
         let directory =
             Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("site/{}", unix_nanos()));
         fs::create_dir_all(&directory)?;
         for machine in &self.machines {
             fs::copy(
-                machine.log(),
+                machine.log_path(),
                 directory.join(machine.member.name()).with_extension("log"),
             )?;
         }
@@ -165,7 +165,7 @@ impl Rig {
             }
             for view in ["ha", "alarms", "service-path", "dhcp"] {
                 let output = self
-                    .command(side, &["show", view])
+                    .run_cli(side, &["show", view])
                     .map_or_else(|it| it.to_string(), |it| it.1);
                 println!("\n{}# tandem show {view}\n{output}", side.name());
             }
@@ -173,21 +173,21 @@ impl Rig {
         Ok(())
     }
 
-    fn add(&mut self, member: Member, site: Site, words: &[&str]) -> Result<()> {
+    fn add_member(&mut self, member: Member, site: SiteSpec, words: &[&str]) -> Result<()> {
         let mut machine = Machine::new(member, site, &self.topology)?;
-        machine.enrol(words)?;
+        machine.init_or_join(words)?;
         self.machines.push(machine);
         Ok(())
     }
 
-    fn token(&self, kind: &str) -> Result<String> {
+    fn create_join_token(&self, kind: &str) -> Result<String> {
         wait::until("a join token", || {
             ensure!(
-                self.node(Side::A)?.socket().exists(),
+                self.node(Side::A)?.api_socket().exists(),
                 "node a has no socket"
             );
             let (succeeded, output) =
-                self.command(Side::A, &["cluster", "token", "--kind", kind, "--json"])?;
+                self.run_cli(Side::A, &["cluster", "token", "--kind", kind, "--json"])?;
             ensure!(succeeded, "{output}");
             Ok(Some(string_field(&serde_json::from_str(&output)?, "token")))
         })
@@ -212,9 +212,10 @@ impl Rig {
         Ok(())
     }
 
-    /// Brings everything into the state that `self.faults` describes, so faults combine in any order.
+    /// Brings all machines, switch ports and providers into the state that `self.faults` describes, so faults combine
+    /// in any order.
     fn apply(&mut self) -> Result<()> {
-        self.filter_ports()?;
+        self.apply_port_filters()?;
         let Self {
             machines,
             topology,
@@ -223,8 +224,8 @@ impl Rig {
         for provider in &mut topology.providers {
             let device = provider.uplink.device;
             let has = |fault| faults.contains(&Fault::Provider(device, fault));
-            provider.assign(if has(ProviderFault::Renumbers) { 3 } else { 1 })?;
-            let is_down = has(ProviderFault::DhcpDown) || has(ProviderFault::LeaseRunsOut);
+            provider.set_leased_address(if has(ProviderFault::Renumbers) { 3 } else { 1 })?;
+            let is_down = has(ProviderFault::DhcpDown) || has(ProviderFault::LeaseExpires);
             provider
                 .dhcp
                 .set_running(&provider.host, provider.uplink.uses_dhcp && !is_down)?;
@@ -242,7 +243,7 @@ impl Rig {
             .set_running(&topology.internet, !faults.contains(&Fault::ResolverDown))?;
         for machine in machines {
             let own = match machine.member {
-                Member::Node(side) => faults::of_node(faults, side, topology.layout),
+                Member::Node(side) => faults::node_faults(faults, side, topology.layout),
                 Member::Witness if faults.contains(&Fault::WitnessOff) => vec![NodeFault::PowerCut],
                 Member::Witness => Vec::new(),
             };
@@ -251,29 +252,35 @@ impl Rig {
         Ok(())
     }
 
-    fn filter_ports(&self) -> Result<()> {
+    fn apply_port_filters(&self) -> Result<()> {
         let mut ports = Vec::new();
         for side in Side::BOTH {
-            for fault in faults::of_node(&self.faults, side, self.topology.layout) {
+            for fault in faults::node_faults(&self.faults, side, self.topology.layout) {
                 if let NodeFault::Link(device, fault) = fault {
-                    ports.push((port(side.name(), device), fault));
+                    ports.push((switch_port_name(side.name(), device), fault));
                 } else if let NodeFault::DeadVlan(vlan) = fault {
                     ports.push((
-                        format!("{} vlan id {vlan}", port(side.name(), LAN)),
-                        LinkFault::Dead,
+                        format!(
+                            "{} vlan id {vlan}",
+                            switch_port_name(side.name(), LAN_DEVICE)
+                        ),
+                        LinkFault::DropsAllFrames,
                     ));
                 }
             }
         }
         for fault in &self.faults {
-            if let Fault::Provider(device, ProviderFault::Dead) = fault {
-                ports.push((port(device, DEVICE), LinkFault::Dead));
+            if let Fault::Provider(device, ProviderFault::Unreachable) = fault {
+                ports.push((
+                    switch_port_name(device, HOST_DEVICE),
+                    LinkFault::DropsAllFrames,
+                ));
             }
         }
         let dead_or = |one_way| -> Vec<_> {
             let matching = ports
                 .iter()
-                .filter(|(_, it)| [LinkFault::Dead, one_way].contains(it));
+                .filter(|(_, it)| [LinkFault::DropsAllFrames, one_way].contains(it));
             matching.map(|(port, _)| port.clone()).collect()
         };
         self.topology.drop_frames(

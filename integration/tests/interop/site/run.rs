@@ -9,196 +9,199 @@ use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::denied::Denied;
+use super::denied::DeniedTraffic;
 use super::faults::{Fault, NodeFault};
-use super::layout::Site;
-use super::properties::{LIMIT, Properties};
+use super::layout::SiteSpec;
+use super::properties::{MAX_OUTAGE, PropertyChecker};
 use super::rig::Rig;
-use super::schedule::{ACTIVE, Round};
+use super::schedule::{ACTIVE_SIDE, FaultRound};
 use super::services::Services;
-use super::status::{self, Status, Watch};
-use super::timeline::{note, since};
+use super::status::{self, NodeStatus, StatusPoller};
+use super::timeline::{elapsed_since, log_event};
 
-const TICK: Duration = Duration::from_millis(200);
-/// How long the faults of a round last: enough for a violation of [`LIMIT`] to show.
-const HOLD: Duration = LIMIT.saturating_add(Duration::from_secs(2));
-/// Limits the waits that no property limits, such as for `protected` after a repair.
-const TIMEOUT: Duration = Duration::from_secs(90);
-/// Covers asynchronous work: the replication of a new session, and the revalidation of sessions after a commit.
-const SETTLE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the faults of a round stay in effect: long enough for an outage to exceed [`MAX_OUTAGE`].
+const FAULT_HOLD_TIME: Duration = MAX_OUTAGE.saturating_add(Duration::from_secs(2));
+/// The time limit of waits that no tested property bounds, such as for the verdict `protected` after a repair.
+const STEP_TIMEOUT: Duration = Duration::from_secs(90);
+/// The time allowed for asynchronous work: the replication of a new session, and the revalidation of sessions after a
+/// commit.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-pub(super) struct Run<'a> {
+pub(super) struct SiteRun<'a> {
     pub(super) rig: &'a mut Rig,
     pub(super) services: Services,
-    watches: Vec<Watch>,
-    denied: Denied,
-    properties: Properties,
-    commits: u8,
+    status_pollers: Vec<StatusPoller>,
+    denied: DeniedTraffic,
+    properties: PropertyChecker,
+    commit_count: u8,
 }
 
-impl<'a> Run<'a> {
+impl<'a> SiteRun<'a> {
     /// Builds `site`, and runs `script` once the pair is protected and every service works.
     pub(super) fn perform(
         sandbox: &Sandbox,
-        site: Site,
-        script: impl FnOnce(&mut Run<'_>) -> Result<()>,
+        site: SiteSpec,
+        script: impl FnOnce(&mut SiteRun<'_>) -> Result<()>,
     ) -> Result<()> {
-        note(format!("{site:?}"));
+        log_event(format!("{site:?}"));
         let mut rig = Rig::start(site, sandbox.directory())?;
-        let outcome = Run::start(&mut rig).and_then(|mut run| script(&mut run));
+        let outcome = SiteRun::start(&mut rig).and_then(|mut run| script(&mut run));
         if let Err(error) = &outcome {
-            note(format!("FAILED with {:?}: {error:#}", rig.faults));
-            rig.report()?;
+            log_event(format!("FAILED with {:?}: {error:#}", rig.faults));
+            rig.print_failure_report()?;
         }
         outcome
     }
 
     fn start(rig: &'a mut Rig) -> Result<Self> {
-        let mut watches = Vec::new();
+        let mut status_pollers = Vec::new();
         for side in Side::BOTH {
-            watches.push(Watch::start(side, rig.node(side)?.socket()));
+            status_pollers.push(StatusPoller::start(side, rig.node(side)?.api_socket()));
         }
         wait::until_true("an active node", || {
-            Ok(watches
+            Ok(status_pollers
                 .iter()
-                .filter_map(Watch::latest)
+                .filter_map(StatusPoller::latest)
                 .any(|it| it.is_active()))
         })?;
         let services = Services::start(&rig.topology)?;
         let mut run = Self {
             rig,
             services,
-            watches,
-            denied: Denied::default(),
-            properties: Properties::default(),
-            commits: 0,
+            status_pollers,
+            denied: DeniedTraffic::default(),
+            properties: PropertyChecker::default(),
+            commit_count: 0,
         };
         run.await_services()?;
         run.denied.start(&run.rig.topology)?;
-        run.hold(SETTLE)?;
+        run.check_for_duration(SETTLE_TIME)?;
         run.await_protected()?;
-        if run.rig.topology.layout.has_rules() {
-            run.denied.start_against_list(&run.rig.topology)?;
+        if run.rig.topology.layout.has_firewall_rules() {
+            run.denied.start_block_listed_traffic(&run.rig.topology)?;
         }
         Ok(run)
     }
 
-    pub(super) fn round(&mut self, round: &Round) -> Result<()> {
+    pub(super) fn run_round(&mut self, round: &FaultRound) -> Result<()> {
         self.commit_denial()?;
-        let is_mirrored = self.await_protected()? != ACTIVE;
+        let is_mirrored = self.await_protected()? != ACTIVE_SIDE;
         let mut faults: Vec<_> = round
             .faults
             .iter()
-            .map(|it| if is_mirrored { it.mirrored() } else { *it })
+            .map(|it| if is_mirrored { it.on_other_node() } else { *it })
             .collect();
         let (last, earlier) = faults.split_last().context("a round needs a fault")?;
         for fault in earlier {
             self.inject(*fault)?;
-            self.hold(round.gap)?;
+            self.check_for_duration(round.fault_gap)?;
         }
         let side = round
             .racing_commit
             .map(|it| if is_mirrored { it.other() } else { it });
         let commit = side.map(|it| self.start_commit(it, &[])).transpose()?;
         self.inject(*last)?;
-        self.hold(HOLD)?;
+        self.check_for_duration(FAULT_HOLD_TIME)?;
         if let Some(process) = commit {
-            note(format!("the racing commit said: {}", process.log_tail(1)));
+            log_event(format!("the racing commit said: {}", process.log_tail(1)));
         }
-        self.await_services_since(self.properties.changed + LIMIT / 2)?;
-        if status::active(&self.statuses()).is_some_and(Status::is_protected) {
-            self.reconnect()?;
-            if let Some(active) = status::active(&self.statuses()).filter(|it| it.is_protected()) {
-                faults.push(self.kill_protected(active.side, NodeFault::PowerCut)?);
+        self.await_services_since(self.properties.last_change_at + MAX_OUTAGE / 2)?;
+        if status::sole_active_status(&self.statuses()).is_some_and(NodeStatus::is_protected) {
+            self.reopen_connections()?;
+            if let Some(active) =
+                status::sole_active_status(&self.statuses()).filter(|it| it.is_protected())
+            {
+                faults.push(self.kill_protected_node(active.side, NodeFault::PowerCut)?);
             }
         }
         if round.repairs_in_reverse {
             faults.reverse();
         }
         faults.into_iter().try_for_each(|it| self.repair(it))?;
-        let active = self.recover()?;
-        if let Some(how) = round.kill {
-            let fault = self.kill_protected(active, how)?;
+        let active = self.await_recovery()?;
+        if let Some(how) = round.final_kill {
+            let fault = self.kill_protected_node(active, how)?;
             self.repair(fault)?;
-            self.recover()?;
+            self.await_recovery()?;
         }
         Ok(())
     }
 
     pub(super) fn inject(&mut self, fault: Fault) -> Result<()> {
         self.rig.inject(fault)?;
-        self.properties.note_change(fault);
-        self.check()
+        self.properties.record_fault_change(fault);
+        self.check_properties()
     }
 
-    /// Repairs `fault`, and waits for the services that are then due.
+    /// Repairs `fault`, and waits until all services that must then work do so.
     pub(super) fn repair(&mut self, fault: Fault) -> Result<()> {
         self.rig.repair(fault)?;
-        self.properties.note_change(fault);
+        self.properties.record_fault_change(fault);
         self.await_services()
     }
 
-    /// Waits until the pair is protected and has all its long connections. Returns the active node.
-    pub(super) fn recover(&mut self) -> Result<Side> {
+    /// Waits until the pair is protected and all long-lived connections are open again. Returns the active side.
+    pub(super) fn await_recovery(&mut self) -> Result<Side> {
         self.await_protected()?;
-        self.reconnect()?;
+        self.reopen_connections()?;
         self.await_protected()
     }
 
-    /// Waits until both nodes say `protected`, and returns the active one.
+    /// Waits until both nodes report the verdict `protected`, and returns the active side.
     pub(super) fn await_protected(&mut self) -> Result<Side> {
-        self.until("the verdict protected", TIMEOUT, |run| {
+        self.check_until("the verdict protected", STEP_TIMEOUT, |run| {
             let mut statuses = run.statuses();
-            statuses.retain(Status::is_protected);
-            status::active(&statuses)
+            statuses.retain(NodeStatus::is_protected);
+            status::sole_active_status(&statuses)
                 .filter(|_| statuses.len() == 2)
                 .map(|it| it.side)
         })
     }
 
-    /// Waits until the client of every service that is due has succeeded again.
+    /// Waits until the client of every service that must work has succeeded again.
     pub(super) fn await_services(&mut self) -> Result<()> {
-        self.await_services_since(wait::now())
+        self.await_services_since(wait::monotonic_now())
     }
 
-    pub(super) fn hold(&mut self, span: Duration) -> Result<()> {
-        let start = wait::now();
-        self.until("time to pass", Duration::MAX, |_| {
-            (since(start) >= span).then_some(())
+    pub(super) fn check_for_duration(&mut self, span: Duration) -> Result<()> {
+        let start = wait::monotonic_now();
+        self.check_until("time to pass", Duration::MAX, |_| {
+            (elapsed_since(start) >= span).then_some(())
         })
     }
 
-    pub(super) fn until<T>(
+    pub(super) fn check_until<T>(
         &mut self,
         what: &str,
         limit: Duration,
         mut found: impl FnMut(&Self) -> Option<T>,
     ) -> Result<T> {
-        let start = wait::now();
+        let start = wait::monotonic_now();
         loop {
-            self.check()?;
+            self.check_properties()?;
             if let Some(found) = found(self) {
                 return Ok(found);
             }
             ensure!(
-                since(start) < limit,
+                elapsed_since(start) < limit,
                 "still waiting after {limit:?} for {what}"
             );
-            std::thread::sleep(TICK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// The status of each node that has answered since the last fault or repair.
-    pub(super) fn statuses(&self) -> Vec<Status> {
-        self.watches
+    pub(super) fn statuses(&self) -> Vec<NodeStatus> {
+        self.status_pollers
             .iter()
-            .filter_map(Watch::latest)
-            .filter(|it| it.asked > self.properties.changed)
+            .filter_map(StatusPoller::latest)
+            .filter(|it| it.requested_at > self.properties.last_change_at)
             .collect()
     }
 
-    fn check(&mut self) -> Result<()> {
-        self.rig.poll()?;
+    fn check_properties(&mut self) -> Result<()> {
+        self.rig.refill_and_check_members()?;
         let statuses = self.statuses();
         self.properties.check(
             self.rig.model(),
@@ -209,47 +212,48 @@ impl<'a> Run<'a> {
     }
 
     fn await_services_since(&mut self, moment: Duration) -> Result<()> {
-        self.until("all services to work at once", TIMEOUT, |run| {
+        self.check_until("all services to work at once", STEP_TIMEOUT, |run| {
             run.properties
-                .work_since(&run.services.all, moment)
+                .all_work_since(&run.services.all, moment)
                 .then_some(())
         })
     }
 
-    fn reconnect(&mut self) -> Result<()> {
-        if self.properties.reconnect(&self.services.all) {
-            note("RECONNECT the long connections that the faults may have ended");
+    fn reopen_connections(&mut self) -> Result<()> {
+        if self.properties.reopen_excused(&self.services.all) {
+            log_event("RECONNECT the long connections that the faults may have ended");
             self.await_services()?;
-            self.hold(SETTLE)?;
+            self.check_for_duration(SETTLE_TIME)?;
         }
         Ok(())
     }
 
-    /// Tests property 3. Returns the fault, which is still in effect.
-    fn kill_protected(&mut self, active: Side, how: NodeFault) -> Result<Fault> {
-        note("KILL the active node, which says protected");
+    /// Kills the `active` node of a protected pair, and checks that no connection or service is lost (property 3).
+    /// Returns the fault, which is still in effect.
+    fn kill_protected_node(&mut self, active: Side, how: NodeFault) -> Result<Fault> {
+        log_event("KILL the active node, which says protected");
         let fault = Fault::Node(active, how);
-        self.properties.was_protected = true;
+        self.properties.killed_while_protected = true;
         self.inject(fault)?;
         // A new active node resets unknown connections only after 2 s.
-        self.await_services_since(wait::now() + 2 * SETTLE)?;
-        self.properties.was_protected = false;
+        self.await_services_since(wait::monotonic_now() + 2 * SETTLE_TIME)?;
+        self.properties.killed_while_protected = false;
         Ok(fault)
     }
 
-    /// Commits the denial of running flows by a service, and by a changed rule and set if the layout has them.
-    /// Property 4 covers those flows from then on.
+    /// Opens flows and commits a configuration that denies them: by a service and, if the layout has firewall rules, by
+    /// a rule and an address set. Their later arrival fails the run.
     pub(super) fn commit_denial(&mut self) -> Result<()> {
         let [by_service, by_rule, by_set] =
-            [210, 211, 212].map(|it| Ipv4Addr::new(198, 18, it, self.commits));
-        let service = format!("config authority service denied-{}", self.commits);
+            [210, 211, 212].map(|it| Ipv4Addr::new(198, 18, it, self.commit_count));
+        let service = format!("config authority service denied-{}", self.commit_count);
         let tenant = self.rig.topology.first_lan()?.lan.name;
         let mut addresses = vec![by_service];
         let mut lines = vec![
             format!("{service} address {by_service}/32"),
             format!("{service} access-policy {tenant} permission deny"),
         ];
-        if self.rig.topology.layout.has_rules() {
+        if self.rig.topology.layout.has_firewall_rules() {
             addresses.extend([by_rule, by_set]);
             lines.extend([
                 format!("config authority firewall rule 20 destination {by_rule}"),
@@ -259,37 +263,43 @@ impl<'a> Run<'a> {
         let mut flows = Vec::new();
         for address in addresses {
             let flow = self.denied.open_flow(&self.rig.topology, address)?;
-            self.until("a flow that is still allowed", LIMIT, |_| {
+            self.check_until("a flow that is still allowed", MAX_OUTAGE, |_| {
                 flow.has_arrived().then_some(())
             })?;
             flows.push(flow);
         }
-        let side = if self.commits.is_multiple_of(2) {
+        let side = if self.commit_count.is_multiple_of(2) {
             Side::A
         } else {
             Side::B
         };
         let mut process = self.start_commit(side, &lines)?;
-        let status = self.until("the commit", TIMEOUT, |_| process.try_wait().transpose())??;
+        let status = self.check_until("the commit", STEP_TIMEOUT, |_| {
+            process.try_wait().transpose()
+        })??;
         ensure!(
             status.success(),
             "a protected pair refused a commit: {}",
             process.log_tail(10)
         );
-        self.hold(SETTLE)?;
+        self.check_for_duration(SETTLE_TIME)?;
         for flow in flows {
-            self.denied.forbid(flow);
+            self.denied.forbid_flow(flow);
         }
         Ok(())
     }
 
     /// Starts a commit of `lines` and of a new DHCP domain name, which changes dnsmasq's hosts file.
     fn start_commit(&mut self, side: Side, lines: &[String]) -> Result<Process> {
-        self.commits = self
-            .commits
+        self.commit_count = self
+            .commit_count
             .checked_add(1)
             .context("a run is limited to 255 commits")?;
-        note(format!("COMMIT {} on node {}", self.commits, side.name()));
+        log_event(format!(
+            "COMMIT {} on node {}",
+            self.commit_count,
+            side.name()
+        ));
         let lan = self.rig.topology.first_lan()?.lan;
         let domain = format!(
             "config authority router pair node a device-interface {} network-interface {} address {} \
@@ -297,10 +307,10 @@ impl<'a> Run<'a> {
             self.rig.topology.layout.lan_interface(),
             lan.name,
             lan.address(1),
-            self.commits
+            self.commit_count
         );
         let mut words = vec!["shell", &domain];
         words.extend(lines.iter().map(String::as_str).chain(["commit"]));
-        self.rig.spawn(side, &words)
+        self.rig.spawn_cli(side, &words)
     }
 }

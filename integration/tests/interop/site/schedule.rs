@@ -1,4 +1,4 @@
-//! Draws a site and its rounds of faults from a seed.
+//! Generates a site and its rounds of faults from a seed.
 
 use std::time::Duration;
 
@@ -6,47 +6,55 @@ use anyhow::{Context as _, Result};
 use lab::topology::Side;
 
 use super::faults::{Fault, LinkFault, NodeFault, ProviderFault};
-use super::layout::{HA, Layout, Site};
+use super::layout::{HA_DEVICE, Layout, SiteSpec};
 
-/// In a [`Round`], denotes the node that is active when the round starts.
-pub(super) const ACTIVE: Side = Side::A;
-pub(super) const STANDBY: Side = Side::B;
+/// In a [`FaultRound`], denotes the node that is active when the round starts.
+pub(super) const ACTIVE_SIDE: Side = Side::A;
+pub(super) const STANDBY_SIDE: Side = Side::B;
 
-const YEAR_HOURS: i32 = 365 * 24;
-/// The third step passes the renewal time of certificates, and the fourth their expiry.
-const CLOCK_STEPS_HOURS: [i32; 5] = [1, -1, YEAR_HOURS * 3 / 4, 11 * YEAR_HOURS, -50 * YEAR_HOURS];
+const HOURS_PER_YEAR: i32 = 365 * 24;
+/// The wall-clock steps that a fault can apply, in hours. The third passes the renewal time of certificates, and the
+/// fourth their expiry.
+const CLOCK_STEPS_HOURS: [i32; 5] = [
+    1,
+    -1,
+    HOURS_PER_YEAR * 3 / 4,
+    11 * HOURS_PER_YEAR,
+    -50 * HOURS_PER_YEAR,
+];
 
 /// Faults that destroy a node's data. They are never combined with others, because the model cannot tell when the node
 /// has resynced from its peer.
-pub(super) const DATA_LOSS: [NodeFault; 2] = [
+pub(super) const DATA_LOSS_FAULTS: [NodeFault; 2] = [
     NodeFault::BootWithDamagedStore,
     NodeFault::BootWithDamagedLeases,
 ];
 
 pub(super) struct Schedule {
-    pub(super) site: Site,
-    pub(super) rounds: Vec<Round>,
+    pub(super) site: SiteSpec,
+    pub(super) rounds: Vec<FaultRound>,
 }
 
-/// A commit, one or two faults, and their repair. The pair is protected before and after.
+/// One round of the whole-site test: a commit, one or two faults, and their repair. The pair is protected before and
+/// after.
 #[derive(Debug, Default)]
-pub(super) struct Round {
+pub(super) struct FaultRound {
     pub(super) faults: Vec<Fault>,
     /// The time between two faults.
-    pub(super) gap: Duration,
+    pub(super) fault_gap: Duration,
     /// The node on which another commit starts just before the last fault.
     pub(super) racing_commit: Option<Side>,
     pub(super) repairs_in_reverse: bool,
-    /// How the active node is killed once the pair is protected again.
-    pub(super) kill: Option<NodeFault>,
+    /// The fault with which to kill the active node once the pair is protected again, if any.
+    pub(super) final_kill: Option<NodeFault>,
 }
 
 impl Schedule {
     /// Generates a site and rounds with at least `count` faults. The kills that test a `protected` verdict are
     /// additional.
-    pub(super) fn draw(seed: u64, count: usize) -> Result<Self> {
+    pub(super) fn generate(seed: u64, count: usize) -> Result<Self> {
         let mut random = Random(seed);
-        let mut site = Site::new(match seed % 3 {
+        let mut site = SiteSpec::new(match seed % 3 {
             0 => Layout::Setup,
             1 => Layout::Extended,
             _ => Layout::Office,
@@ -55,18 +63,18 @@ impl Schedule {
         site.allows_xdp = random.one_in(2);
         let (mut rounds, mut drawn) = (Vec::new(), 0);
         while drawn < count {
-            let faults = random.faults(site)?;
+            let faults = random.pick_related_faults(site)?;
             drawn += faults.len();
-            site.steps_clocks |= faults
+            site.uses_faketime |= faults
                 .iter()
                 .any(|it| matches!(it, Fault::Node(_, NodeFault::ClockStep { .. })));
             let kill = random.pick(&[NodeFault::PowerCut, NodeFault::Killed])?;
-            rounds.push(Round {
+            rounds.push(FaultRound {
                 faults,
-                gap: Duration::from_millis(random.pick(&[0, 300, 2_000, 5_000])?),
-                racing_commit: random.pick(&[None, None, Some(ACTIVE), Some(STANDBY)])?,
+                fault_gap: Duration::from_millis(random.pick(&[0, 300, 2_000, 5_000])?),
+                racing_commit: random.pick(&[None, None, Some(ACTIVE_SIDE), Some(STANDBY_SIDE)])?,
                 repairs_in_reverse: random.one_in(2),
-                kill: (random.one_in(3) || drawn >= count).then_some(kill),
+                final_kill: (random.one_in(3) || drawn >= count).then_some(kill),
             });
         }
         Ok(Self { site, rounds })
@@ -74,42 +82,34 @@ impl Schedule {
 }
 
 /// The faults that apply to `site`, in groups that are equally likely.
-fn catalogue(site: Site, target: Side) -> Vec<Vec<Fault>> {
-    use LinkFault::{CannotReceive, CannotSend, Dead, Pulled, Removed};
+fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
+    use LinkFault::{CannotReceive, CannotSend, DeviceRemoved, DropsAllFrames, Unplugged};
     let layout = site.layout;
     let node = |faults: &[NodeFault]| faults.iter().map(|it| Fault::Node(target, *it)).collect();
     let links = |devices: &[&'static str], faults: &[LinkFault]| {
         let on = |device| {
-            faults
-                .iter()
-                .map(move |it| Fault::Node(target, NodeFault::Link(device, *it)))
+            let fault = move |it: &LinkFault| Fault::Node(target, NodeFault::Link(device, *it));
+            faults.iter().map(fault)
         };
         devices.iter().copied().flat_map(on).collect()
     };
-    let shared: Vec<_> = layout
-        .devices()
-        .into_iter()
-        .filter(|it| *it != HA)
-        .collect();
-    let vlans: Vec<_> = layout
-        .lans()
-        .iter()
-        .filter_map(|it| it.vlan.map(NodeFault::DeadVlan))
-        .collect();
+    let devices = layout.devices().into_iter();
+    let shared: Vec<_> = devices.filter(|it| *it != HA_DEVICE).collect();
+    let lans = layout.lans();
+    let vlan_ids = lans.iter().filter_map(|it| it.vlan);
+    let vlans: Vec<_> = vlan_ids.map(NodeFault::DeadVlan).collect();
     let mut providers = Vec::new();
     for uplink in layout.uplinks() {
         let fault = |it| Fault::Provider(uplink.device, it);
-        providers.push(fault(ProviderFault::Dead));
+        providers.push(fault(ProviderFault::Unreachable));
         providers.extend(uplink.uses_dhcp.then_some(fault(ProviderFault::DhcpDown)));
         // Without probes, a failure beyond the gateway is a known issue.
-        providers.extend(
-            layout
-                .has_path_probes()
-                .then_some(fault(ProviderFault::NoTransit)),
-        );
+        let no_transit = fault(ProviderFault::NoTransit);
+        providers.extend(layout.has_path_probes().then_some(no_transit));
     }
     let mut servers = vec![Fault::ResolverDown];
     servers.extend(site.has_witness.then_some(Fault::WitnessOff));
+    let switch_off = [false, true].map(|with_ha_link| Fault::SwitchOff { with_ha_link });
     let mut groups: Vec<Vec<Fault>> = vec![
         node(&[NodeFault::PowerCut, NodeFault::Reboot]),
         node(&[NodeFault::Killed, NodeFault::Paused]),
@@ -122,13 +122,20 @@ fn catalogue(site: Site, target: Side) -> Vec<Vec<Fault>> {
         ]),
         node(&CLOCK_STEPS_HOURS.map(|hours| NodeFault::ClockStep { hours })),
         node(&vlans),
-        links(&shared, &[Pulled, Removed]),
-        links(&shared, &[Dead]),
+        links(&shared, &[Unplugged, DeviceRemoved]),
+        links(&shared, &[DropsAllFrames]),
         links(&shared, &[CannotReceive, CannotSend]),
-        links(&[HA], &[Pulled, Removed, Dead, CannotReceive, CannotSend]),
-        [false, true]
-            .map(|with_ha_link| Fault::SwitchOff { with_ha_link })
-            .to_vec(),
+        links(
+            &[HA_DEVICE],
+            &[
+                Unplugged,
+                DeviceRemoved,
+                DropsAllFrames,
+                CannotReceive,
+                CannotSend,
+            ],
+        ),
+        switch_off.to_vec(),
         providers,
         servers,
     ];
@@ -140,7 +147,7 @@ fn catalogue(site: Site, target: Side) -> Vec<Vec<Fault>> {
 struct Random(u64);
 
 impl Random {
-    fn next(&mut self) -> u64 {
+    fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -148,33 +155,33 @@ impl Random {
     }
 
     fn one_in(&mut self, count: u64) -> bool {
-        self.next().is_multiple_of(count)
+        self.next_u64().is_multiple_of(count)
     }
 
     fn pick<T: Clone>(&mut self, choices: &[T]) -> Result<T> {
-        let index = usize::try_from(self.next() >> 32)?.checked_rem(choices.len());
+        let index = usize::try_from(self.next_u64() >> 32)?.checked_rem(choices.len());
         index
             .and_then(|it| choices.get(it))
             .cloned()
             .context("nothing to pick from")
     }
 
-    fn fault(&mut self, site: Site, target: Side) -> Result<Fault> {
-        let group = self.pick(&catalogue(site, target))?;
+    fn pick_fault(&mut self, site: SiteSpec, target: Side) -> Result<Fault> {
+        let group = self.pick(&fault_catalogue(site, target))?;
         self.pick(&group)
     }
 
     /// Picks one fault or two related ones. Independent picks would rarely hit both nodes alike, or a node whose peer
     /// is down.
-    fn faults(&mut self, site: Site) -> Result<Vec<Fault>> {
-        let target = self.pick(&[ACTIVE, ACTIVE, STANDBY])?;
-        let fault = self.fault(site, target)?;
-        let mut faults = match self.next() % 8 {
-            0 => vec![fault, fault.mirrored()],
+    fn pick_related_faults(&mut self, site: SiteSpec) -> Result<Vec<Fault>> {
+        let target = self.pick(&[ACTIVE_SIDE, ACTIVE_SIDE, STANDBY_SIDE])?;
+        let fault = self.pick_fault(site, target)?;
+        let mut faults = match self.next_u64() % 8 {
+            0 => vec![fault, fault.on_other_node()],
             1 => vec![Fault::Node(target.other(), NodeFault::PowerCut), fault],
-            2 => vec![fault, self.fault(site, target)?],
-            3 | 4 => vec![fault, self.fault(site, target.other())?],
-            5 if self.one_in(2) => vec![Fault::Node(target, self.pick(&DATA_LOSS)?)],
+            2 => vec![fault, self.pick_fault(site, target)?],
+            3 | 4 => vec![fault, self.pick_fault(site, target.other())?],
+            5 if self.one_in(2) => vec![Fault::Node(target, self.pick(&DATA_LOSS_FAULTS)?)],
             _ => vec![fault],
         };
         faults.dedup();

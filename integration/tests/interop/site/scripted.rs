@@ -9,40 +9,45 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
 use super::faults::{Fault, LinkFault, NodeFault, ProviderFault};
-use super::layout::{HA, LAN, Layout, Site, WAN};
-use super::properties::LIMIT;
-use super::run::Run;
-use super::schedule::{ACTIVE, DATA_LOSS, Round, STANDBY};
-use super::services::UDP_FLOW;
-use super::timeline::{note, since};
-use super::{status, variable};
+use super::layout::{HA_DEVICE, LAN_DEVICE, Layout, SiteSpec, WAN_DEVICE};
+use super::properties::MAX_OUTAGE;
+use super::run::SiteRun;
+use super::schedule::{ACTIVE_SIDE, DATA_LOSS_FAULTS, FaultRound, STANDBY_SIDE};
+use super::services::UDP_FLOW_SERVICE;
+use super::timeline::{elapsed_since, log_event};
+use super::{env_u64_or, status};
 
-const DEAD_WAN: NodeFault = NodeFault::Link(WAN, LinkFault::Dead);
-/// The provider's lease time, and time for an expiry to violate a property.
-const BEYOND_THE_LEASE: Duration = Duration::from_secs(140);
+const DEAD_WAN_PORT: NodeFault = NodeFault::Link(WAN_DEVICE, LinkFault::DropsAllFrames);
+/// A wait longer than the provider's lease time, plus the time for an expired lease to fail the test.
+const LEASE_EXPIRY_WAIT: Duration = Duration::from_secs(140);
 
-/// The schedule that CI runs. Its rounds are explicit, because a seed's rounds change when the catalogue grows.
+/// Checks that all services survive a short fixed fault schedule in CI. It is not seeded, because a seed's rounds
+/// change when faults are added.
 pub(super) fn services_survive_a_short_fixed_fault_schedule(sandbox: &Sandbox) -> Result<()> {
-    Run::perform(sandbox, Site::new(Layout::Extended).with_witness(), |run| {
-        run.round(&Round {
-            faults: vec![
-                Fault::Node(ACTIVE, NodeFault::DnsmasqHung),
-                Fault::Node(STANDBY, NodeFault::Reboot),
-            ],
-            ..Round::default()
-        })?;
-        run.round(&Round {
-            faults: vec![Fault::Provider(WAN, ProviderFault::Dead)],
-            racing_commit: Some(STANDBY),
-            kill: Some(NodeFault::Killed),
-            ..Round::default()
-        })
-    })
+    SiteRun::perform(
+        sandbox,
+        SiteSpec::new(Layout::Extended).with_witness(),
+        |run| {
+            run.run_round(&FaultRound {
+                faults: vec![
+                    Fault::Node(ACTIVE_SIDE, NodeFault::DnsmasqHung),
+                    Fault::Node(STANDBY_SIDE, NodeFault::Reboot),
+                ],
+                ..FaultRound::default()
+            })?;
+            run.run_round(&FaultRound {
+                faults: vec![Fault::Provider(WAN_DEVICE, ProviderFault::Unreachable)],
+                racing_commit: Some(STANDBY_SIDE),
+                final_kill: Some(NodeFault::Killed),
+                ..FaultRound::default()
+            })
+        },
+    )
 }
 
-/// Without a witness, one node has no quorum. It must apply the rules after a takeover, and after its own reboot.
+/// Checks that a lone node without a quorum applies the firewall rules after a takeover, and after its own reboot.
 pub(super) fn firewall_rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
-    Run::perform(sandbox, Site::new(Layout::Extended), |run| {
+    SiteRun::perform(sandbox, SiteSpec::new(Layout::Extended), |run| {
         run.commit_denial()?;
         let active = run.await_protected()?;
         let faults = [
@@ -51,51 +56,56 @@ pub(super) fn firewall_rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<
         ];
         for fault in faults {
             run.inject(fault)?;
-            run.until("the active node to report the lost quorum", LIMIT, |run| {
-                status::active(&run.statuses())
-                    .filter(|it| it.names(&["quorum"]))
-                    .map(drop)
-            })?;
+            run.check_until(
+                "the active node to report the lost quorum",
+                MAX_OUTAGE,
+                |run| {
+                    status::sole_active_status(&run.statuses())
+                        .filter(|it| it.mentions_any(&["quorum"]))
+                        .map(drop)
+                },
+            )?;
             run.await_services()?;
             // Every sender of denied traffic tries several times.
-            run.hold(Duration::from_secs(2))?;
+            run.check_for_duration(Duration::from_secs(2))?;
         }
         faults.into_iter().try_for_each(|it| run.repair(it))?;
-        run.recover().map(drop)
+        run.await_recovery().map(drop)
     })
 }
 
-/// No node is active when the resolver fails, so neither can report the fault to its peer.
+/// Checks that the site recovers if the resolver fails while the switch is off, when no node is active to detect the
+/// fault.
 pub(super) fn site_recovers_when_the_resolver_fails_during_a_switch_outage(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    Run::perform(sandbox, Site::new(Layout::Setup), |run| {
+    SiteRun::perform(sandbox, SiteSpec::new(Layout::Setup), |run| {
         let outage = Fault::SwitchOff { with_ha_link: true };
         run.await_protected()?;
         run.inject(outage)?;
         run.inject(Fault::ResolverDown)?;
-        run.hold(LIMIT)?;
+        run.check_for_duration(MAX_OUTAGE)?;
         run.repair(outage)?;
-        run.hold(LIMIT)?;
+        run.check_for_duration(MAX_OUTAGE)?;
         run.repair(Fault::ResolverDown)?;
-        run.recover().map(drop)
+        run.await_recovery().map(drop)
     })
 }
 
 pub(super) fn dead_wan_port_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
-    expect_failover_for_each(sandbox, Site::new(Layout::Setup), &[DEAD_WAN])
+    expect_failover_for_each(sandbox, SiteSpec::new(Layout::Setup), &[DEAD_WAN_PORT])
 }
 
-pub(super) fn a_node_that_cannot_receive_gives_up_the_role(sandbox: &Sandbox) -> Result<()> {
-    let faults = [LAN, WAN].map(|it| NodeFault::Link(it, LinkFault::CannotReceive));
-    expect_failover_for_each(sandbox, Site::new(Layout::Extended), &faults)
+pub(super) fn link_that_cannot_receive_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
+    let faults = [LAN_DEVICE, WAN_DEVICE].map(|it| NodeFault::Link(it, LinkFault::CannotReceive));
+    expect_failover_for_each(sandbox, SiteSpec::new(Layout::Extended), &faults)
 }
 
-/// VLAN 20 carries no advertisements.
+/// Checks that a trunk port that drops one VLAN causes a failover, although that VLAN carries no VRRP advertisements.
 pub(super) fn dead_vlan_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
     expect_failover_for_each(
         sandbox,
-        Site::new(Layout::Office),
+        SiteSpec::new(Layout::Office),
         &[NodeFault::DeadVlan(20)],
     )
 }
@@ -103,7 +113,7 @@ pub(super) fn dead_vlan_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
 pub(super) fn missing_dnsmasq_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
     expect_failover_for_each(
         sandbox,
-        Site::new(Layout::Setup).with_witness(),
+        SiteSpec::new(Layout::Setup).with_witness(),
         &[NodeFault::DnsmasqMissing],
     )
 }
@@ -111,12 +121,12 @@ pub(super) fn missing_dnsmasq_causes_a_failover(sandbox: &Sandbox) -> Result<()>
 pub(super) fn a_dead_wan_port_on_the_standby_prevents_a_switchover(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    Run::perform(sandbox, Site::new(Layout::Setup), |run| {
+    SiteRun::perform(sandbox, SiteSpec::new(Layout::Setup), |run| {
         expect_same_active_node(run, |run, active| {
-            let fault = Fault::Node(active.other(), DEAD_WAN);
+            let fault = Fault::Node(active.other(), DEAD_WAN_PORT);
             run.inject(fault)?;
-            await_report(run, fault)?;
-            let (succeeded, output) = run.rig.command(active, &["request", "ha", "switchover"])?;
+            await_fault_report(run, fault)?;
+            let (succeeded, output) = run.rig.run_cli(active, &["request", "ha", "switchover"])?;
             ensure!(
                 !succeeded && output.contains("wan"),
                 "no refusal that names the interface: {output}"
@@ -127,15 +137,18 @@ pub(super) fn a_dead_wan_port_on_the_standby_prevents_a_switchover(
     })
 }
 
-pub(super) fn services_work_over_the_link_of_the_peer(sandbox: &Sandbox) -> Result<()> {
-    Run::perform(sandbox, Site::new(Layout::Setup), |run| {
+pub(super) fn services_work_through_the_peer_when_each_node_loses_a_different_link(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    SiteRun::perform(sandbox, SiteSpec::new(Layout::Setup), |run| {
         expect_same_active_node(run, |run, active| {
-            let faults = [(active.other(), WAN), (active, LAN)].map(|(node, device)| {
-                Fault::Node(node, NodeFault::Link(device, LinkFault::Pulled))
-            });
+            let faults =
+                [(active.other(), WAN_DEVICE), (active, LAN_DEVICE)].map(|(node, device)| {
+                    Fault::Node(node, NodeFault::Link(device, LinkFault::Unplugged))
+                });
             for fault in faults {
                 run.inject(fault)?;
-                await_report(run, fault)?;
+                await_fault_report(run, fault)?;
             }
             run.await_services()?;
             for fault in faults.into_iter().rev() {
@@ -148,7 +161,10 @@ pub(super) fn services_work_over_the_link_of_the_peer(sandbox: &Sandbox) -> Resu
 }
 
 pub(super) fn dead_provider_causes_no_failover(sandbox: &Sandbox) -> Result<()> {
-    expect_no_failover_for(sandbox, Fault::Provider(WAN, ProviderFault::Dead))
+    expect_no_failover_for(
+        sandbox,
+        Fault::Provider(WAN_DEVICE, ProviderFault::Unreachable),
+    )
 }
 
 pub(super) fn dead_resolver_causes_no_failover(sandbox: &Sandbox) -> Result<()> {
@@ -156,20 +172,23 @@ pub(super) fn dead_resolver_causes_no_failover(sandbox: &Sandbox) -> Result<()> 
 }
 
 pub(super) fn saturated_cpus_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
-    let (span, cpus) = (steady_span()?, std::thread::available_parallelism()?.get());
-    Run::perform(sandbox, Site::new(Layout::Extended), |run| {
+    let (span, cpus) = (
+        steady_state_duration()?,
+        std::thread::available_parallelism()?.get(),
+    );
+    SiteRun::perform(sandbox, SiteSpec::new(Layout::Extended), |run| {
         expect_same_active_node(run, |run, _| {
-            note(format!("LOAD of two busy threads on each of {cpus} CPUs"));
-            let (start, has_ended) = (wait::now(), AtomicBool::new(false));
+            log_event(format!("LOAD of two busy threads on each of {cpus} CPUs"));
+            let (start, has_ended) = (wait::monotonic_now(), AtomicBool::new(false));
             std::thread::scope(|scope| {
                 for _ in 0..2 * cpus {
                     scope.spawn(|| {
-                        while since(start) < span && !has_ended.load(Ordering::Relaxed) {
+                        while elapsed_since(start) < span && !has_ended.load(Ordering::Relaxed) {
                             std::hint::spin_loop();
                         }
                     });
                 }
-                let outcome = run.hold(span);
+                let outcome = run.check_for_duration(span);
                 has_ended.store(true, Ordering::Relaxed);
                 outcome
             })
@@ -178,62 +197,62 @@ pub(super) fn saturated_cpus_cause_no_failover(sandbox: &Sandbox) -> Result<()> 
 }
 
 pub(super) fn wan_dhcp_lease_survives_a_clock_step(sandbox: &Sandbox) -> Result<()> {
-    let site = Site {
-        steps_clocks: true,
-        ..Site::new(Layout::Setup)
+    let site = SiteSpec {
+        uses_faketime: true,
+        ..SiteSpec::new(Layout::Setup)
     };
-    fails_over_after_a_lease_time(sandbox, site, NodeFault::ClockStep { hours: -1 })
+    check_failover_after_lease(sandbox, site, NodeFault::ClockStep { hours: -1 })
 }
 
 pub(super) fn wan_dhcp_lease_survives_an_ha_link_cut(sandbox: &Sandbox) -> Result<()> {
-    fails_over_after_a_lease_time(
+    check_failover_after_lease(
         sandbox,
-        Site::new(Layout::Extended),
-        NodeFault::Link(HA, LinkFault::Pulled),
+        SiteSpec::new(Layout::Extended),
+        NodeFault::Link(HA_DEVICE, LinkFault::Unplugged),
     )
 }
 
-/// New connections and DNS must move to the second uplink.
+/// Checks that new connections and DNS move to the second uplink when the WAN's DHCP lease expires.
 pub(super) fn expired_wan_lease_moves_traffic_to_the_second_uplink(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    Run::perform(sandbox, Site::new(Layout::Extended), |run| {
-        let fault = Fault::Provider(WAN, ProviderFault::LeaseRunsOut);
+    SiteRun::perform(sandbox, SiteSpec::new(Layout::Extended), |run| {
+        let fault = Fault::Provider(WAN_DEVICE, ProviderFault::LeaseExpires);
         run.inject(fault)?;
-        run.hold(BEYOND_THE_LEASE)?;
+        run.check_for_duration(LEASE_EXPIRY_WAIT)?;
         run.repair(fault)?;
-        run.recover().map(drop)
+        run.await_recovery().map(drop)
     })
 }
 
 pub(super) fn services_recover_when_the_provider_renumbers_during_a_failover(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    Run::perform(sandbox, Site::new(Layout::Setup), |run| {
+    SiteRun::perform(sandbox, SiteSpec::new(Layout::Setup), |run| {
         let active = run.await_protected()?;
-        run.inject(Fault::Provider(WAN, ProviderFault::Renumbers))?;
+        run.inject(Fault::Provider(WAN_DEVICE, ProviderFault::Renumbers))?;
         run.inject(Fault::Node(active, NodeFault::PowerCut))?;
         run.await_services()
     })
 }
 
 pub(super) fn a_node_with_damaged_data_can_take_over_again(sandbox: &Sandbox) -> Result<()> {
-    Run::perform(sandbox, Site::new(Layout::Extended), |run| {
-        DATA_LOSS.into_iter().try_for_each(|fault| {
-            run.round(&Round {
-                faults: vec![Fault::Node(ACTIVE, fault)],
-                kill: Some(NodeFault::PowerCut),
-                ..Round::default()
+    SiteRun::perform(sandbox, SiteSpec::new(Layout::Extended), |run| {
+        DATA_LOSS_FAULTS.into_iter().try_for_each(|fault| {
+            run.run_round(&FaultRound {
+                faults: vec![Fault::Node(ACTIVE_SIDE, fault)],
+                final_kill: Some(NodeFault::PowerCut),
+                ..FaultRound::default()
             })
         })
     })
 }
 
-fn fails_over_after_a_lease_time(sandbox: &Sandbox, site: Site, fault: NodeFault) -> Result<()> {
-    Run::perform(sandbox, site, |run| {
+fn check_failover_after_lease(sandbox: &Sandbox, site: SiteSpec, fault: NodeFault) -> Result<()> {
+    SiteRun::perform(sandbox, site, |run| {
         let active = run.await_protected()?;
         run.inject(Fault::Node(active, fault))?;
-        run.hold(BEYOND_THE_LEASE)?;
+        run.check_for_duration(LEASE_EXPIRY_WAIT)?;
         run.inject(Fault::Node(active, NodeFault::PowerCut))?;
         run.await_services()
     })
@@ -241,37 +260,46 @@ fn fails_over_after_a_lease_time(sandbox: &Sandbox, site: Site, fault: NodeFault
 
 /// Injects each fault on the active node in turn, and checks that it causes a failover. Prints the outage of a dead WAN
 /// port.
-fn expect_failover_for_each(sandbox: &Sandbox, site: Site, faults: &[NodeFault]) -> Result<()> {
-    Run::perform(sandbox, site, |run| {
+fn expect_failover_for_each(sandbox: &Sandbox, site: SiteSpec, faults: &[NodeFault]) -> Result<()> {
+    SiteRun::perform(sandbox, site, |run| {
         for fault in faults {
             let active = run.await_protected()?;
             let fault = Fault::Node(active, *fault);
-            run.services.named(UDP_FLOW)?.record.lock().longest_gap = Duration::ZERO;
+            run.services
+                .find_by_name(UDP_FLOW_SERVICE)?
+                .record
+                .lock()
+                .longest_gap = Duration::ZERO;
             run.inject(fault)?;
-            run.until("the role to move", LIMIT, |run| {
-                status::active(&run.statuses())
+            run.check_until("the role to move", MAX_OUTAGE, |run| {
+                status::sole_active_status(&run.statuses())
                     .filter(|it| it.side != active)
                     .map(drop)
             })?;
             run.await_services()?;
-            let outage = run.services.named(UDP_FLOW)?.record.lock().longest_gap;
-            if fault == Fault::Node(active, DEAD_WAN) {
-                note(format!("OUTAGE of the UDP flow: {outage:.2?}"));
+            let outage = run
+                .services
+                .find_by_name(UDP_FLOW_SERVICE)?
+                .record
+                .lock()
+                .longest_gap;
+            if fault == Fault::Node(active, DEAD_WAN_PORT) {
+                log_event(format!("OUTAGE of the UDP flow: {outage:.2?}"));
             }
-            await_report(run, fault)?;
+            await_fault_report(run, fault)?;
             run.repair(fault)?;
-            ensure!(run.recover()? != active, "the role moved back");
+            ensure!(run.await_recovery()? != active, "the role moved back");
         }
         Ok(())
     })
 }
 
 fn expect_no_failover_for(sandbox: &Sandbox, fault: Fault) -> Result<()> {
-    let span = steady_span()?;
-    Run::perform(sandbox, Site::new(Layout::Extended), |run| {
+    let span = steady_state_duration()?;
+    SiteRun::perform(sandbox, SiteSpec::new(Layout::Extended), |run| {
         expect_same_active_node(run, |run, _| {
             run.inject(fault)?;
-            run.hold(span)?;
+            run.check_for_duration(span)?;
             run.repair(fault)
         })
     })
@@ -280,17 +308,17 @@ fn expect_no_failover_for(sandbox: &Sandbox, fault: Fault) -> Result<()> {
 /// Runs `script` with the active side, and checks that no takeover happened. Every takeover starts an epoch, so even a
 /// brief one is detected.
 fn expect_same_active_node(
-    run: &mut Run<'_>,
-    script: impl FnOnce(&mut Run<'_>, Side) -> Result<()>,
+    run: &mut SiteRun<'_>,
+    script: impl FnOnce(&mut SiteRun<'_>, Side) -> Result<()>,
 ) -> Result<()> {
-    let role = |run: &mut Run<'_>| {
-        run.until("one active node", LIMIT, |run| {
-            status::active(&run.statuses()).map(|it| (it.side, it.epoch.clone()))
+    let role = |run: &mut SiteRun<'_>| {
+        run.check_until("one active node", MAX_OUTAGE, |run| {
+            status::sole_active_status(&run.statuses()).map(|it| (it.side, it.epoch.clone()))
         })
     };
     let before = role(run)?;
     script(run, before.0)?;
-    run.recover()?;
+    run.await_recovery()?;
     let after = role(run)?;
     ensure!(
         before == after,
@@ -300,21 +328,21 @@ fn expect_same_active_node(
 }
 
 /// Waits until both nodes report `fault` and neither reports `protected`.
-fn await_report(run: &mut Run<'_>, fault: Fault) -> Result<()> {
-    let words = fault.causes(run.rig.topology.layout);
-    run.until(
+fn await_fault_report(run: &mut SiteRun<'_>, fault: Fault) -> Result<()> {
+    let words = fault.status_keywords(run.rig.topology.layout);
+    run.check_until(
         &format!("both nodes to name one of {words:?}"),
-        LIMIT,
+        MAX_OUTAGE,
         |run| {
             let reports = run
                 .statuses()
                 .into_iter()
-                .filter(|it| !it.is_protected() && it.names(&words));
+                .filter(|it| !it.is_protected() && it.mentions_any(&words));
             (reports.count() == 2).then_some(())
         },
     )
 }
 
-fn steady_span() -> Result<Duration> {
-    variable("TANDEM_SITE_STEADY_S", 600).map(Duration::from_secs)
+fn steady_state_duration() -> Result<Duration> {
+    env_u64_or("TANDEM_SITE_STEADY_S", 600).map(Duration::from_secs)
 }

@@ -10,31 +10,31 @@ use lab::traffic::EchoServer;
 use parking_lot::Mutex;
 
 use super::clients::dhcp::{self, Dhclient};
-use super::clients::{Client, Record, datagram, tcp};
-use super::layout::{FAR, FAR6, PUBLISHED, WAN};
-use super::machine::SSH;
-use super::model::Need;
-use super::topology::{DESK, DEVICE, LanHosts, Topology};
-use crate::gateway::run;
+use super::clients::{Client, ClientRecord, datagram, tcp};
+use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, PUBLISHED_ADDRESS, WAN_DEVICE};
+use super::machine::SSH_PORT;
+use super::model::Dependency;
+use super::topology::{HOST_DEVICE, LanHosts, STATIC_HOST_NUMBER, Topology};
+use crate::gateway::run_on_host;
 
-/// The service that measures outages.
-pub(super) const UDP_FLOW: &str = "UDP flow";
-const ECHO: u16 = 7;
-const WEB: u16 = 80;
+/// The name of the service whose client, a continuous UDP flow, measures the length of outages.
+pub(super) const UDP_FLOW_SERVICE: &str = "UDP flow";
+const ECHO_PORT: u16 = 7;
+const WEB_PORT: u16 = 80;
 /// The target port of the port forward.
-const INNER_WEB: u16 = 8080;
+const INTERNAL_WEB_PORT: u16 = 8080;
 
 pub(super) struct Service {
     pub(super) name: String,
-    pub(super) needs: Vec<Need>,
-    pub(super) record: Arc<Mutex<Record>>,
-    /// Present if the service is one established connection.
-    pub(super) reconnect: Option<Arc<AtomicBool>>,
+    pub(super) needs: Vec<Dependency>,
+    pub(super) record: Arc<Mutex<ClientRecord>>,
+    /// If the service is one long-lived connection, a flag that makes its client open a new one.
+    pub(super) may_reconnect: Option<Arc<AtomicBool>>,
 }
 
 pub(super) struct Services {
     pub(super) all: Vec<Service>,
-    servers: Vec<tcp::Server>,
+    servers: Vec<tcp::TcpEchoServer>,
     _echo: EchoServer,
 }
 
@@ -42,70 +42,88 @@ impl Services {
     pub(super) fn start(topology: &Topology) -> Result<Self> {
         let mut services = Self {
             all: Vec::new(),
-            servers: vec![tcp::Server::start(&topology.internet, WEB)?],
-            _echo: EchoServer::start(&topology.internet, ECHO)?,
+            servers: vec![tcp::TcpEchoServer::start(&topology.internet, WEB_PORT)?],
+            _echo: EchoServer::start(&topology.internet, ECHO_PORT)?,
         };
         for (hosts, number) in topology.lans.iter().zip(0..) {
-            services.add_outbound(topology, hosts)?;
-            services.add_local(topology, hosts, number)?;
+            services.add_outbound_clients(topology, hosts)?;
+            services.add_lan_service_clients(topology, hosts, number)?;
             if hosts.lan.name == topology.layout.server_lan() {
-                services.add_inbound(topology, hosts)?;
+                services.add_inbound_clients(topology, hosts)?;
             }
         }
-        let LanHosts { lan, desk, .. } = topology.first_lan()?;
-        let client = datagram::udp_flow(desk, (FAR, ECHO).into())?;
-        services.add(UDP_FLOW, desk, &[Need::Lan(*lan), Need::AnyUplink], client)?;
+        let LanHosts {
+            lan, static_host, ..
+        } = topology.first_lan()?;
+        let client = datagram::udp_flow_client(static_host, (INTERNET_HOST, ECHO_PORT).into())?;
+        services.start_client(
+            UDP_FLOW_SERVICE,
+            static_host,
+            &[Dependency::Lan(*lan), Dependency::AnyUplink],
+            client,
+        )?;
         if topology.layout.has_host_service() {
-            let client = tcp::new_connections((lan.address(1), SSH).into());
-            services.add("host service", desk, &[Need::Lan(*lan)], client)?;
+            let client = tcp::new_connection_client((lan.address(1), SSH_PORT).into());
+            services.start_client(
+                "host service",
+                static_host,
+                &[Dependency::Lan(*lan)],
+                client,
+            )?;
         }
         for provider in topology.providers.iter().filter(|it| it.uplink.uses_dhcp) {
-            let needs = [Need::ProviderDhcp(provider.uplink.device)];
-            let client = dhcp::provider_lease(provider.lease_file.clone());
-            services.add("provider's lease", &provider.host, &needs, client)?;
+            let needs = [Dependency::ProviderDhcp(provider.uplink.device)];
+            let client = dhcp::provider_lease_client(provider.lease_file.clone());
+            services.start_client("provider's lease", &provider.host, &needs, client)?;
         }
         Ok(services)
     }
 
-    pub(super) fn named(&self, name: &str) -> Result<&Service> {
+    pub(super) fn find_by_name(&self, name: &str) -> Result<&Service> {
         self.all
             .iter()
             .find(|it| it.name == name)
             .with_context(|| format!("no service {name}"))
     }
 
-    fn add_outbound(&mut self, topology: &Topology, hosts: &LanHosts) -> Result<()> {
-        let (name, lan, desk) = (hosts.lan.name, Need::Lan(hosts.lan), &hosts.desk);
-        let client = tcp::new_connections((FAR, WEB).into());
-        self.add(
+    fn add_outbound_clients(&mut self, topology: &Topology, hosts: &LanHosts) -> Result<()> {
+        let (name, lan, desk) = (
+            hosts.lan.name,
+            Dependency::Lan(hosts.lan),
+            &hosts.static_host,
+        );
+        let client = tcp::new_connection_client((INTERNET_HOST, WEB_PORT).into());
+        self.start_client(
             &format!("new TCP from {name}"),
             desk,
-            &[lan, Need::AnyUplink],
+            &[lan, Dependency::AnyUplink],
             client,
         )?;
         let public = IpAddr::from(topology.preferred_uplink()?.address(1));
-        let client = tcp::long_connection((FAR, WEB).into(), Some(public));
-        self.add(
+        let client = tcp::long_connection_client((INTERNET_HOST, WEB_PORT).into(), Some(public));
+        self.start_client(
             &format!("long TCP from {name}"),
             desk,
-            &[lan, Need::Uplink(WAN)],
+            &[lan, Dependency::Uplink(WAN_DEVICE)],
             client,
         )?;
         if topology.layout.has_ipv6() {
-            self.add_tcp(
+            self.add_tcp_clients(
                 &format!("over IPv6 from {name}"),
                 desk,
-                &[lan, Need::Ipv6Uplink],
-                (FAR6, WEB).into(),
+                &[lan, Dependency::Ipv6Uplink],
+                (INTERNET_HOST_V6, WEB_PORT).into(),
             )?;
         }
         Ok(())
     }
 
-    fn add_inbound(&mut self, topology: &Topology, target: &LanHosts) -> Result<()> {
-        self.servers
-            .push(tcp::Server::start(&target.desk, INNER_WEB)?);
-        let lan = Need::Lan(target.lan);
+    fn add_inbound_clients(&mut self, topology: &Topology, target: &LanHosts) -> Result<()> {
+        self.servers.push(tcp::TcpEchoServer::start(
+            &target.static_host,
+            INTERNAL_WEB_PORT,
+        )?);
+        let lan = Dependency::Lan(target.lan);
         for uplink in topology
             .layout
             .uplinks()
@@ -114,99 +132,119 @@ impl Services {
         {
             let (name, needs) = (
                 format!("in through {}", uplink.name),
-                [lan, Need::Uplink(uplink.device)],
+                [lan, Dependency::Uplink(uplink.device)],
             );
-            self.add_tcp(
+            self.add_tcp_clients(
                 &name,
                 &topology.internet,
                 &needs,
-                (uplink.address(1), WEB).into(),
+                (uplink.address(1), WEB_PORT).into(),
             )?;
         }
-        if topology.layout.has_rules() {
+        if topology.layout.has_firewall_rules() {
             // The desk's own connections must keep the address that it has from router advertisements.
-            let address = format!("{PUBLISHED}/128 dev {DEVICE} preferred_lft 0");
-            run(&target.desk, &format!("ip address add {address}"))?;
-            self.add_tcp(
+            let address = format!("{PUBLISHED_ADDRESS}/128 dev {HOST_DEVICE} preferred_lft 0");
+            run_on_host(&target.static_host, &format!("ip address add {address}"))?;
+            self.add_tcp_clients(
                 "in by a firewall rule",
                 &topology.internet,
-                &[lan, Need::Ipv6Uplink],
-                (PUBLISHED, INNER_WEB).into(),
+                &[lan, Dependency::Ipv6Uplink],
+                (PUBLISHED_ADDRESS, INTERNAL_WEB_PORT).into(),
             )?;
         }
         let first = topology.first_lan()?;
         if first.lan.name != target.lan.name {
-            let server = (target.lan.address(DESK), INNER_WEB).into();
-            self.add_tcp(
+            let server = (target.lan.address(STATIC_HOST_NUMBER), INTERNAL_WEB_PORT).into();
+            self.add_tcp_clients(
                 "between VLANs",
-                &first.desk,
-                &[lan, Need::Lan(first.lan)],
+                &first.static_host,
+                &[lan, Dependency::Lan(first.lan)],
                 server,
             )?;
         }
         Ok(())
     }
 
-    fn add_local(&mut self, topology: &Topology, hosts: &LanHosts, number: u8) -> Result<()> {
-        let (name, lan, desk) = (hosts.lan.name, Need::Lan(hosts.lan), &hosts.desk);
-        let needs = [lan, Need::Dnsmasq, Need::AnyUplink, Need::Resolver];
-        self.add(
+    fn add_lan_service_clients(
+        &mut self,
+        topology: &Topology,
+        hosts: &LanHosts,
+        number: u8,
+    ) -> Result<()> {
+        let (name, lan, desk) = (
+            hosts.lan.name,
+            Dependency::Lan(hosts.lan),
+            &hosts.static_host,
+        );
+        let needs = [
+            lan,
+            Dependency::Dnsmasq,
+            Dependency::AnyUplink,
+            Dependency::Resolver,
+        ];
+        self.start_client(
             &format!("DNS on {name}"),
             desk,
             &needs,
-            datagram::dns(hosts.lan.address(1)),
+            datagram::dns_client(hosts.lan.address(1)),
         )?;
 
         let needs = [lan];
-        let resident = Dhclient::new(&hosts.resident, &topology.directory)?;
-        let client = Dhclient::new(&hosts.visitor, &topology.directory)?
-            .new_leases(number, resident.clone());
-        self.add(
+        let resident = Dhclient::new(&hosts.renewing_host, &topology.directory)?;
+        let client = Dhclient::new(&hosts.new_lease_host, &topology.directory)?
+            .new_lease_client(number, resident.clone());
+        self.start_client(
             &format!("new lease on {name}"),
-            &hosts.visitor,
+            &hosts.new_lease_host,
             &needs,
             client,
         )?;
-        self.add(
+        self.start_client(
             &format!("renewal on {name}"),
-            &hosts.resident,
+            &hosts.renewing_host,
             &needs,
-            resident.renewals()?,
+            resident.renewing_client()?,
         )?;
 
         if topology.layout.has_ipv6() {
-            let client = datagram::router_solicitation(hosts.lan);
-            self.add(&format!("router discovery on {name}"), desk, &[lan], client)?;
+            let client = datagram::router_discovery_client(hosts.lan);
+            self.start_client(&format!("router discovery on {name}"), desk, &[lan], client)?;
         }
         Ok(())
     }
 
-    fn add_tcp(
+    fn add_tcp_clients(
         &mut self,
         path: &str,
         host: &Host,
-        needs: &[Need],
+        needs: &[Dependency],
         server: SocketAddr,
     ) -> Result<()> {
-        self.add(
+        self.start_client(
             &format!("new TCP {path}"),
             host,
             needs,
-            tcp::new_connections(server),
+            tcp::new_connection_client(server),
         )?;
-        self.add(
+        self.start_client(
             &format!("long TCP {path}"),
             host,
             needs,
-            tcp::long_connection(server, None),
+            tcp::long_connection_client(server, None),
         )
     }
 
-    fn add(&mut self, name: &str, host: &Host, needs: &[Need], client: Client) -> Result<()> {
+    fn start_client(
+        &mut self,
+        name: &str,
+        host: &Host,
+        needs: &[Dependency],
+        client: Client,
+    ) -> Result<()> {
         self.all.push(Service {
             name: name.to_owned(),
             needs: needs.to_vec(),
-            reconnect: client.reconnect.clone(),
+            may_reconnect: client.may_reconnect.clone(),
             record: client.start(name.to_owned(), host)?,
         });
         Ok(())

@@ -4,35 +4,35 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use integration::reply::{list, string_field};
-use integration::show::show;
+use integration::reply::{array_field, string_field};
+use integration::show::show_json;
 use integration::wait;
 use lab::topology::Side;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::timeline::{note, since};
+use super::timeline::{elapsed_since, log_event};
 
-const INTERVAL: Duration = Duration::from_millis(500);
-const MAX_AGE: Duration = Duration::from_secs(3);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_STATUS_AGE: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug)]
-pub(super) struct Status {
+pub(super) struct NodeStatus {
     pub(super) side: Side,
-    pub(super) asked: Duration,
+    pub(super) requested_at: Duration,
     pub(super) epoch: String,
-    /// The start of the current series of `protected` verdicts.
+    /// Since when the node has reported the verdict `protected` without interruption, if it currently does.
     pub(super) protected_since: Option<Duration>,
     role: String,
     verdict: String,
-    /// The name and finding of each failed check.
-    findings: String,
+    /// The name and finding of each failed check in the node's `show ha`, as one text.
+    failed_checks: String,
 }
 
-impl Status {
-    fn parse(side: Side, asked: Duration, reply: &Value, previous: Option<&Self>) -> Self {
+impl NodeStatus {
+    fn parse(side: Side, requested_at: Duration, reply: &Value, previous: Option<&Self>) -> Self {
         let verdict = string_field(reply, "verdict");
-        let checks = list(reply, "checks").iter().map(|it| {
+        let checks = array_field(reply, "checks").iter().map(|it| {
             format!(
                 "[{}: {}]",
                 string_field(it, "name"),
@@ -42,12 +42,13 @@ impl Status {
         let earlier = previous.and_then(|it| it.protected_since);
         Self {
             side,
-            asked,
+            requested_at,
             epoch: string_field(reply, "epoch"),
-            protected_since: (verdict == "protected").then(|| earlier.unwrap_or_else(wait::now)),
+            protected_since: (verdict == "protected")
+                .then(|| earlier.unwrap_or_else(wait::monotonic_now)),
             role: string_field(reply, "role"),
             verdict,
-            findings: checks.collect::<Vec<_>>().join(" "),
+            failed_checks: checks.collect::<Vec<_>>().join(" "),
         }
     }
 
@@ -59,64 +60,70 @@ impl Status {
         self.protected_since.is_some()
     }
 
-    /// Whether a failed check has one of `words`.
-    pub(super) fn names(&self, words: &[&str]) -> bool {
+    /// Whether a failed check in the node's `show ha` contains one of `words`.
+    pub(super) fn mentions_any(&self, words: &[&str]) -> bool {
         let mut found = self
-            .findings
+            .failed_checks
             .split(|it: char| !it.is_alphanumeric() && it != '-');
         found.any(|it| words.contains(&it))
     }
 
-    /// Leaves out the numbers in findings, which change with every poll.
+    /// The role, epoch and failed checks for detecting a change of status, without the numbers that differ in every
+    /// poll.
     fn summary(&self) -> (&str, &str, String) {
         (
             &self.role,
             &self.epoch,
-            self.findings.replace(char::is_numeric, ""),
+            self.failed_checks.replace(char::is_numeric, ""),
         )
     }
 }
 
-/// The latest status of one node. Dropping it ends the polling.
-pub(super) struct Watch(Arc<Mutex<Option<Status>>>);
+/// Polls `show ha` on one node and holds its latest status. Dropping it ends the polling.
+pub(super) struct StatusPoller(Arc<Mutex<Option<NodeStatus>>>);
 
-impl Watch {
+impl StatusPoller {
     pub(super) fn start(side: Side, socket: PathBuf) -> Self {
         let watch = Self(Arc::default());
         let latest = Arc::downgrade(&watch.0);
         std::thread::spawn(move || {
             while let Some(latest) = latest.upgrade() {
-                let (asked, previous) = (wait::now(), latest.lock().clone());
-                let reply = show(&socket, "ha").ok();
-                let status = reply.map(|it| Status::parse(side, asked, &it, previous.as_ref()));
-                if status.as_ref().map(Status::summary) != previous.as_ref().map(Status::summary) {
+                let (asked, previous) = (wait::monotonic_now(), latest.lock().clone());
+                let reply = show_json(&socket, "ha").ok();
+                let status = reply.map(|it| NodeStatus::parse(side, asked, &it, previous.as_ref()));
+                if status.as_ref().map(NodeStatus::summary)
+                    != previous.as_ref().map(NodeStatus::summary)
+                {
                     let text = status.as_ref().map(|it| {
                         format!(
                             "{}, epoch {}, {} {}",
-                            it.role, it.epoch, it.verdict, it.findings
+                            it.role, it.epoch, it.verdict, it.failed_checks
                         )
                     });
-                    note(format!(
+                    log_event(format!(
                         "  node {}: {}",
                         side.name(),
                         text.as_deref().unwrap_or("no answer")
                     ));
                 }
                 *latest.lock() = status;
-                std::thread::sleep(INTERVAL);
+                std::thread::sleep(STATUS_POLL_INTERVAL);
             }
         });
         watch
     }
 
-    /// Returns `None` while the node does not answer.
-    pub(super) fn latest(&self) -> Option<Status> {
-        self.0.lock().clone().filter(|it| since(it.asked) < MAX_AGE)
+    /// The node's latest status, or `None` while the node does not answer.
+    pub(super) fn latest(&self) -> Option<NodeStatus> {
+        self.0
+            .lock()
+            .clone()
+            .filter(|it| elapsed_since(it.requested_at) < MAX_STATUS_AGE)
     }
 }
 
 /// The status of the active node, if exactly one node says that it is active.
-pub(super) fn active(statuses: &[Status]) -> Option<&Status> {
+pub(super) fn sole_active_status(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
     let mut active = statuses.iter().filter(|it| it.is_active());
     active.next().filter(|_| active.next().is_none())
 }

@@ -15,21 +15,21 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use anyhow::{Context as _, Result};
 use integration::packages;
 use lab::Trunk;
-use lab::host::{Change, Host, UnknownUnicast, VethEnd};
+use lab::host::{Host, NetChange, UnknownUnicast, VethEnd};
 use lab::link::Switch;
 use lab::process::Process;
 use lab::topology::Side;
 use types::MacAddr;
 
 use super::block_list;
-use super::layout::{FAR, FAR6, LAN, Lan, Layout, Uplink, WAN};
-use crate::gateway::run;
+use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, LAN_DEVICE, Lan, Layout, Uplink, WAN_DEVICE};
+use crate::gateway::run_on_host;
 
 /// The device by which a LAN host or a provider faces the nodes.
-pub(super) const DEVICE: &str = "eth0";
-/// The host number of each LAN's desk.
-pub(super) const DESK: u8 = 80;
-const BACKBONE: &str = "backbone";
+pub(super) const HOST_DEVICE: &str = "eth0";
+/// The host number of the statically addressed host on each LAN.
+pub(super) const STATIC_HOST_NUMBER: u8 = 80;
+const BACKBONE_BRIDGE: &str = "backbone";
 
 pub(super) struct Topology {
     pub(super) layout: Layout,
@@ -39,18 +39,18 @@ pub(super) struct Topology {
     pub(super) providers: Vec<Provider>,
     pub(super) internet: Host,
     pub(super) resolver: Dnsmasq,
-    _block_list: block_list::Server,
+    _block_list: block_list::BlockListServer,
     _trunks: Vec<Trunk>,
 }
 
 pub(super) struct LanHosts {
     pub(super) lan: Lan,
-    /// Has a static IPv4 address, and configures IPv6 from router advertisements.
-    pub(super) desk: Host,
-    /// Keeps one DHCP lease.
-    pub(super) resident: Arc<Host>,
-    /// Asks for each DHCP lease with a new MAC address.
-    pub(super) visitor: Arc<Host>,
+    /// A LAN host with a static IPv4 address, which configures IPv6 from router advertisements.
+    pub(super) static_host: Host,
+    /// A LAN host that keeps renewing one DHCP lease.
+    pub(super) renewing_host: Arc<Host>,
+    /// A LAN host that requests each DHCP lease with a new MAC address.
+    pub(super) new_lease_host: Arc<Host>,
 }
 
 pub(super) struct Provider {
@@ -58,20 +58,26 @@ pub(super) struct Provider {
     pub(super) host: Host,
     pub(super) dhcp: Dnsmasq,
     pub(super) lease_file: PathBuf,
-    public: Ipv4Addr,
+    leased_address: Ipv4Addr,
 }
 
 impl Topology {
     pub(super) fn build(layout: Layout, directory: &Path) -> Result<Self> {
         let switch = Switch::new("switch")?;
-        for bridge in layout.devices().into_iter().chain([BACKBONE]) {
-            switch.bridge(bridge)?;
+        for bridge in layout.devices().into_iter().chain([BACKBONE_BRIDGE]) {
+            switch.add_bridge(bridge)?;
         }
         let vlans: Vec<_> = layout.lans().iter().filter_map(|it| it.vlan).collect();
         let trunks = build_trunks(&switch, &vlans)?;
-        let internet = new_host(&switch, "inet", BACKBONE)?;
-        run(&internet, &format!("ip address add {FAR}/24 dev {DEVICE}"))?;
-        run(&internet, &format!("ip address add {FAR6}/64 dev {DEVICE}"))?;
+        let internet = new_host(&switch, "inet", BACKBONE_BRIDGE)?;
+        run_on_host(
+            &internet,
+            &format!("ip address add {INTERNET_HOST}/24 dev {HOST_DEVICE}"),
+        )?;
+        run_on_host(
+            &internet,
+            &format!("ip address add {INTERNET_HOST_V6}/64 dev {HOST_DEVICE}"),
+        )?;
         let lans = layout
             .lans()
             .into_iter()
@@ -88,10 +94,10 @@ impl Topology {
             providers: providers.collect::<Result<_>>()?,
             // Like a public resolver, it answers every query: other names do not exist.
             resolver: Dnsmasq::new(
-                format!("--address=/example/{FAR} --address=/#/"),
+                format!("--address=/example/{INTERNET_HOST} --address=/#/"),
                 directory.join("resolver.out"),
             ),
-            _block_list: block_list::Server::start(&internet)?,
+            _block_list: block_list::BlockListServer::start(&internet)?,
             switch,
             internet,
             _trunks: trunks,
@@ -129,7 +135,7 @@ impl Topology {
                     .map(|port| format!("add rule bridge faults {hook} {key} {port} drop")),
             );
         }
-        run(self.switch.host(), &format!("nft {}", lines.join("; "))).map(drop)
+        run_on_host(self.switch.host(), &format!("nft {}", lines.join("; "))).map(drop)
     }
 }
 
@@ -137,29 +143,35 @@ impl LanHosts {
     fn build(switch: &Switch, trunk: Option<&Trunk>, lan: Lan) -> Result<Self> {
         let bridge = trunk
             .zip(lan.vlan)
-            .map_or(LAN.to_owned(), |(trunk, vlan)| trunk.access_bridge(vlan));
+            .map_or(LAN_DEVICE.to_owned(), |(trunk, vlan)| {
+                trunk.access_bridge(vlan)
+            });
         let host = |kind| new_host(switch, &format!("{kind}{}", lan.vlan.unwrap_or(0)), &bridge);
-        let desk = host("desk")?;
-        desk.set_sysctl(&format!("ipv6.conf.{DEVICE}.accept_ra"), "1")?;
-        run(
-            &desk,
-            &format!("ip address add {}/24 dev {DEVICE}", lan.address(DESK)),
+        let static_host = host("desk")?;
+        static_host.set_sysctl(&format!("ipv6.conf.{HOST_DEVICE}.accept_ra"), "1")?;
+        run_on_host(
+            &static_host,
+            &format!(
+                "ip address add {}/24 dev {HOST_DEVICE}",
+                lan.address(STATIC_HOST_NUMBER)
+            ),
         )?;
-        run(
-            &desk,
+        run_on_host(
+            &static_host,
             &format!("ip route add default via {}", lan.address(1)),
         )?;
         Ok(Self {
             lan,
-            desk,
-            resident: Arc::new(host("resident")?),
-            visitor: Arc::new(host("visitor")?),
+            static_host,
+            renewing_host: Arc::new(host("resident")?),
+            new_lease_host: Arc::new(host("visitor")?),
         })
     }
 }
 
 impl Provider {
-    /// `number` is the provider's host number on the backbone.
+    /// Builds the provider's host for `uplink` and connects it to the Internet host. `number` is its host number on the
+    /// backbone.
     fn build(
         switch: &Switch,
         internet: &Host,
@@ -168,65 +180,73 @@ impl Provider {
         directory: &Path,
     ) -> Result<Self> {
         let host = new_host(switch, uplink.device, uplink.device)?;
-        let port = plug(switch, &host, "eth1", BACKBONE, None)?;
-        switch.host().apply(&[Change::Up(&port)])?;
+        let port = connect_to_bridge(switch, &host, "eth1", BACKBONE_BRIDGE, None)?;
+        switch.host().apply(&[NetChange::Up(&port)])?;
         host.enable_forwarding()?;
-        let [subnet, public, gateway] = [0, 1, 2].map(|it| uplink.address(it));
-        run(&host, &format!("ip address add {gateway}/24 dev {DEVICE}"))?;
-        run(
+        let [subnet, leased_address, gateway] = [0, 1, 2].map(|it| uplink.address(it));
+        run_on_host(
+            &host,
+            &format!("ip address add {gateway}/24 dev {HOST_DEVICE}"),
+        )?;
+        run_on_host(
             &host,
             &format!("ip address add 198.18.200.{number}/24 dev eth1"),
         )?;
-        run(&host, &format!("ip route add default via {FAR}"))?;
-        run(
+        run_on_host(&host, &format!("ip route add default via {INTERNET_HOST}"))?;
+        run_on_host(
             internet,
             &format!("ip route add {subnet}/24 via 198.18.200.{number}"),
         )?;
-        if uplink.device == WAN {
-            run(
+        if uplink.device == WAN_DEVICE {
+            run_on_host(
                 &host,
-                &format!("ip address add 2001:db8:2::10/64 dev {DEVICE}"),
+                &format!("ip address add 2001:db8:2::10/64 dev {HOST_DEVICE}"),
             )?;
-            run(&host, "ip address add 2001:db8:999::2/64 dev eth1")?;
-            run(&host, "ip route add 2001:db8::/40 via 2001:db8:2::1")?;
-            run(internet, "ip route add 2001:db8::/40 via 2001:db8:999::2")?;
+            run_on_host(&host, "ip address add 2001:db8:999::2/64 dev eth1")?;
+            run_on_host(&host, "ip route add 2001:db8::/40 via 2001:db8:2::1")?;
+            run_on_host(internet, "ip route add 2001:db8::/40 via 2001:db8:999::2")?;
         }
         let lease_file = directory.join(format!("{}.leases", uplink.name));
         Ok(Self {
             uplink,
             host,
             dhcp: Dnsmasq::new(
-                dhcp_options(public, &lease_file),
+                dhcp_options(leased_address, &lease_file),
                 lease_file.with_extension("out"),
             ),
             lease_file,
-            public,
+            leased_address,
         })
     }
 
-    /// Leases the address with this host number. A change stops the DHCP server and the traffic to the old address.
-    pub(super) fn assign(&mut self, number: u8) -> Result<()> {
+    /// Makes the provider lease the address with host number `number`. A change stops its DHCP server and the traffic
+    /// to the old address.
+    pub(super) fn set_leased_address(&mut self, number: u8) -> Result<()> {
         let new = self.uplink.address(number);
-        let old = std::mem::replace(&mut self.public, new);
+        let old = std::mem::replace(&mut self.leased_address, new);
         if old != new {
-            run(&self.host, &format!("ip route replace blackhole {old}"))?;
-            run(&self.host, &format!("ip route replace {new} dev {DEVICE}"))?;
+            run_on_host(&self.host, &format!("ip route replace blackhole {old}"))?;
+            run_on_host(
+                &self.host,
+                &format!("ip route replace {new} dev {HOST_DEVICE}"),
+            )?;
             self.dhcp = Dnsmasq::new(dhcp_options(new, &self.lease_file), self.dhcp.log.clone());
         }
         Ok(())
     }
 }
 
-/// Two minutes is dnsmasq's shortest lease. Option 58 asks for a renewal every 10 s.
+/// The dnsmasq options for leasing `public` for two minutes, its shortest lease time. Option 58 requests a renewal
+/// every 10 s.
 fn dhcp_options(public: Ipv4Addr, lease_file: &Path) -> String {
     format!(
-        "--port=0 --no-ping --dhcp-authoritative --dhcp-range={public},{public},2m --dhcp-option=6,{FAR} \
+        "--port=0 --no-ping --dhcp-authoritative --dhcp-range={public},{public},2m --dhcp-option=6,{INTERNET_HOST} \
          --dhcp-option=58,10 --dhcp-leasefile={}",
         lease_file.display()
     )
 }
 
-/// A provider's DHCP server, or the upstream resolver.
+/// A dnsmasq process that can be stopped and started: a provider's DHCP server, or the upstream resolver.
 pub(super) struct Dnsmasq {
     options: String,
     log: PathBuf,
@@ -246,7 +266,7 @@ impl Dnsmasq {
         if !runs {
             self.process = None;
         } else if self.process.is_none() {
-            let mut command = Command::new(packages::program("dnsmasq")?);
+            let mut command = Command::new(packages::find_program("dnsmasq")?);
             command.args(
                 "--no-daemon --conf-file=/dev/null --log-facility=- --no-resolv --no-hosts"
                     .split(' '),
@@ -265,7 +285,7 @@ fn build_trunks(switch: &Switch, vlans: &[u16]) -> Result<Vec<Trunk>> {
     if vlans.is_empty() {
         return Ok(Vec::new());
     }
-    let ip_link = |words: String| run(switch.host(), &format!("ip link {words}"));
+    let ip_link = |words: String| run_on_host(switch.host(), &format!("ip link {words}"));
     for vlan in vlans {
         ip_link(format!(
             "add name join-a{vlan} type veth peer name join-b{vlan}"
@@ -274,7 +294,7 @@ fn build_trunks(switch: &Switch, vlans: &[u16]) -> Result<Vec<Trunk>> {
     let mut trunks = Vec::new();
     for node in Side::BOTH.map(Side::name) {
         let bridge = trunk_bridge(node);
-        switch.bridge(&bridge)?;
+        switch.add_bridge(&bridge)?;
         ip_link(format!("set {bridge} type bridge ageing_time 0"))?;
         let trunk = Trunk::new(switch, &bridge, vlans)?;
         for vlan in vlans {
@@ -292,34 +312,35 @@ fn trunk_bridge(node: &str) -> String {
     format!("trunk-{node}")
 }
 
-/// The bridge of a member's device.
-pub(super) fn bridge(layout: Layout, member: &str, device: &str) -> String {
-    if device == LAN && layout.lans().iter().any(|it| it.vlan.is_some()) {
+/// The name of the switch bridge to which `device` of the cluster member `member` is connected.
+pub(super) fn bridge_name(layout: Layout, member: &str, device: &str) -> String {
+    if device == LAN_DEVICE && layout.lans().iter().any(|it| it.vlan.is_some()) {
         trunk_bridge(member)
     } else {
         device.to_owned()
     }
 }
 
-/// The switch port of a host's device.
-pub(super) fn port(host: &str, device: &str) -> String {
+/// The name of the switch port to which `device` of `host` is connected.
+pub(super) fn switch_port_name(host: &str, device: &str) -> String {
     format!("{host}-{device}")
 }
 
 /// Connects `device` to `bridge`. Returns the switch port, which is still down.
-pub(super) fn plug(
+pub(super) fn connect_to_bridge(
     switch: &Switch,
     host: &Host,
     device: &str,
     bridge: &str,
     mac: Option<MacAddr>,
 ) -> Result<String> {
-    /// The kernel delays carrier changes if both ends of a veth have the same index.
-    static INDEX: AtomicU32 = AtomicU32::new(10_000);
-    let port = port(host.name(), device);
-    let index = Some(INDEX.fetch_add(1, Ordering::Relaxed));
+    /// The next interface index for a switch port. The kernel delays carrier changes if both ends of a veth have the
+    /// same index.
+    static NEXT_IFINDEX: AtomicU32 = AtomicU32::new(10_000);
+    let port = switch_port_name(host.name(), device);
+    let index = Some(NEXT_IFINDEX.fetch_add(1, Ordering::Relaxed));
     switch.host().apply(&[
-        Change::Veth {
+        NetChange::Veth {
             local: VethEnd {
                 device: &port,
                 index,
@@ -332,14 +353,14 @@ pub(super) fn plug(
             },
             namespace: host.netns().as_fd(),
         },
-        Change::Join {
+        NetChange::JoinBridge {
             device: &port,
             bridge,
             unknown_unicast: UnknownUnicast::Flood,
         },
     ])?;
     host.enable_gro(device)?;
-    host.apply(&[Change::Up(device)])?;
+    host.apply(&[NetChange::Up(device)])?;
     Ok(port)
 }
 
@@ -349,7 +370,7 @@ fn new_host(switch: &Switch, name: &str, bridge: &str) -> Result<Host> {
     if host.set_sysctl("ipv4.tcp_rto_max_ms", "1000").is_ok() {
         host.set_sysctl("ipv4.tcp_retries2", "255")?;
     }
-    let port = plug(switch, &host, DEVICE, bridge, None)?;
-    switch.host().apply(&[Change::Up(&port)])?;
+    let port = connect_to_bridge(switch, &host, HOST_DEVICE, bridge, None)?;
+    switch.host().apply(&[NetChange::Up(&port)])?;
     Ok(host)
 }

@@ -9,7 +9,7 @@ use types::MacAddr;
 use wire::dhcp::{Message, option};
 
 const MAX_RESOLVERS: usize = 4;
-const MIN_SECONDS: u32 = 10;
+const MIN_LEASE_SECONDS: u32 = 10;
 
 /// A lease obtained from a server.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -22,7 +22,7 @@ pub struct Lease {
     pub resolvers: Vec<Ipv4Addr>,
     /// The server identifier.
     pub server: Ipv4Addr,
-    /// The server or relay agent that sent the lease; renewals go there.
+    /// The MAC address of the server or relay agent that sent the lease; renewals are sent to it.
     pub(super) next_hop: MacAddr,
     pub(super) renews_ms: u64,
     pub(super) rebinds_ms: u64,
@@ -32,45 +32,49 @@ pub struct Lease {
 
 /// Why an offered lease is unusable.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-pub(crate) enum Refusal {
+pub(crate) enum OfferError {
     #[error("the offer has no valid {0}")]
-    Missing(&'static str),
+    MissingOption(&'static str),
     #[error("{0} is not a usable host address")]
-    Address(Ipv4Net),
+    InvalidAddress(Ipv4Net),
     #[error("gateway {0} is not a neighbour of {1}")]
-    Gateway(Ipv4Addr, Ipv4Net),
+    InvalidGateway(Ipv4Addr, Ipv4Net),
     #[error("{0} overlaps {1} of another interface")]
-    Overlap(Ipv4Net, Ipv4Net),
+    SubnetOverlap(Ipv4Net, Ipv4Net),
 }
 
 impl Lease {
     /// Reads an offer or acknowledgement for a request that was sent at `sent_ms`.
-    pub(super) fn read(reply: &Message, next_hop: MacAddr, sent_ms: u64) -> Result<Self, Refusal> {
+    pub(super) fn from_reply(
+        reply: &Message,
+        next_hop: MacAddr,
+        sent_ms: u64,
+    ) -> Result<Self, OfferError> {
         let address = reply
-            .address(option::SUBNET_MASK)
+            .option_address(option::SUBNET_MASK)
             .and_then(|mask| Ipv4Net::with_netmask(reply.yiaddr, mask).ok());
         let address = address
             .filter(|it| it.prefix_len() >= 8)
-            .ok_or(Refusal::Missing("subnet mask"))?;
+            .ok_or(OfferError::MissingOption("subnet mask"))?;
         let is_host = |ip: Ipv4Addr| {
             let is_edge =
                 address.prefix_len() < 31 && [address.network(), address.broadcast()].contains(&ip);
             is_unicast(ip) && address.contains(&ip) && !is_edge
         };
         if !is_host(address.addr()) {
-            return Err(Refusal::Address(address));
+            return Err(OfferError::InvalidAddress(address));
         }
         let gateway = reply
-            .address(option::ROUTER)
+            .option_address(option::ROUTER)
             .filter(|it| !it.is_unspecified());
         if let Some(gateway) = gateway.filter(|it| !is_host(*it) || *it == address.addr()) {
-            return Err(Refusal::Gateway(gateway, address));
+            return Err(OfferError::InvalidGateway(gateway, address));
         }
         let seconds = reply
-            .number(option::LEASE_TIME)
-            .filter(|it| *it >= MIN_SECONDS)
-            .ok_or(Refusal::Missing("lease time"))?;
-        let timer = |code, limit| reply.number(code).filter(|it| (1..limit).contains(it));
+            .option_u32(option::LEASE_TIME)
+            .filter(|it| *it >= MIN_LEASE_SECONDS)
+            .ok_or(OfferError::MissingOption("lease time"))?;
+        let timer = |code, limit| reply.option_u32(code).filter(|it| (1..limit).contains(it));
         let rebinds = timer(option::REBINDING_TIME, seconds).unwrap_or(seconds - seconds / 8);
         let renews = timer(option::RENEWAL_TIME, rebinds).unwrap_or(rebinds.min(seconds / 2));
         let after = |seconds| sent_ms + u64::from(seconds) * 1_000;
@@ -78,13 +82,13 @@ impl Lease {
             address,
             gateway,
             resolvers: reply
-                .addresses(option::DOMAIN_SERVER)
+                .option_addresses(option::DOMAIN_SERVER)
                 .filter(|it| is_unicast(*it))
                 .take(MAX_RESOLVERS)
                 .collect(),
             server: reply
-                .address(option::SERVER_ID)
-                .ok_or(Refusal::Missing("server identifier"))?,
+                .option_address(option::SERVER_ID)
+                .ok_or(OfferError::MissingOption("server identifier"))?,
             next_hop,
             renews_ms: after(renews),
             rebinds_ms: after(rebinds),
@@ -92,7 +96,7 @@ impl Lease {
         })
     }
 
-    /// The same lease on a clock by which it ends at `expires_ms`.
+    /// Converts the lease to another clock: shifts all its timers so that it ends at `expires_ms`.
     pub(crate) fn ending_at(&self, expires_ms: u64) -> Self {
         let expires_ms = if self.is_withdrawn() {
             0
@@ -108,7 +112,7 @@ impl Lease {
         }
     }
 
-    /// The record of a lease whose address neither node may use. Its resolvers stay in use.
+    /// Marks the lease as withdrawn, so that neither node uses its address. Its DNS resolvers stay in use.
     pub(crate) fn withdrawn(self) -> Self {
         Self {
             renews_ms: 0,
@@ -123,14 +127,17 @@ impl Lease {
     }
 
     /// Refuses a lease that overlaps one of `subnets`.
-    pub(crate) fn check(&self, subnets: &[Ipv4Net]) -> Result<(), Refusal> {
+    pub(crate) fn check_overlap(&self, subnets: &[Ipv4Net]) -> Result<(), OfferError> {
         let overlap = subnets
             .iter()
             .find(|it| it.contains(&self.address) || self.address.contains(*it));
-        overlap.map_or(Ok(()), |it| Err(Refusal::Overlap(self.address, it.trunc())))
+        overlap.map_or(Ok(()), |it| {
+            Err(OfferError::SubnetOverlap(self.address, it.trunc()))
+        })
     }
 
-    /// The part that enters the running configuration. A renewal does not change it.
+    /// The lease's address, gateway and resolvers, which enter the running configuration. A renewal does not change
+    /// them.
     pub(crate) fn settings(&self) -> LeasedAddress {
         LeasedAddress {
             address: self.address,

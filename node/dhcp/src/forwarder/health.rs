@@ -4,59 +4,61 @@ use std::time::Duration;
 
 use types::Instant;
 
-/// A process that has answered for this long ends a series of failures.
-const STABLE: Duration = Duration::from_secs(10);
-/// The least time for which a process must answer to end a crash loop.
+/// Earlier failures of dnsmasq are forgotten once it has answered health checks for this long.
+const STABLE_PERIOD: Duration = Duration::from_secs(10);
+/// The minimum time for which dnsmasq must answer health checks to clear the fault of a crash loop.
 const MIN_PROBATION: Duration = Duration::from_secs(2);
-/// The total weight of a series that is a fault.
-const FAULT_WEIGHT: u8 = 3;
+/// Consecutive failures of dnsmasq become a fault when their weights add up to this value.
+const FAULT_THRESHOLD: u8 = 3;
 
-/// A kind of failure, and its weight. One restart is cheaper than a change of roles.
+/// A kind of dnsmasq failure; the discriminant is its weight. A single exit or hang is no fault, because a restart is
+/// cheaper than a failover.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Failure {
     Exited = 1,
     /// The process did not start, or stopped answering.
     Unresponsive = 2,
-    Missing = 3,
+    NotInstalled = 3,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Health {
-    /// Why this node cannot provide the service.
+pub(super) struct DnsmasqHealth {
+    /// Why this node cannot provide DNS forwarding; `None` while it can.
     pub(super) fault: Option<String>,
-    weight: u8,
-    /// The first and the last answer since the last failure.
-    answers: Option<(Instant, Instant)>,
-    /// How long a process must answer to clear the fault: longer than those that failed.
+    failure_weight: u8,
+    /// The times of dnsmasq's first and last answer to a health check since its last failure.
+    answer_times: Option<(Instant, Instant)>,
+    /// How long dnsmasq must answer health checks to clear the fault. It exceeds the uptime of the processes that
+    /// failed.
     probation: Duration,
 }
 
-impl Health {
-    pub(super) fn answered(&mut self, now: Instant) {
-        let first = self.answers.map_or(now, |(first, _)| first);
-        if now - first >= STABLE {
+impl DnsmasqHealth {
+    pub(super) fn record_answer(&mut self, now: Instant) {
+        let first = self.answer_times.map_or(now, |(first, _)| first);
+        if now - first >= STABLE_PERIOD {
             *self = Self::default();
         } else if now - first >= self.probation
             && self.fault.take().is_some()
             && self.probation.is_zero()
         {
             // The missing program has been installed.
-            self.weight = 0;
+            self.failure_weight = 0;
         }
-        self.answers = Some((first, now));
+        self.answer_times = Some((first, now));
     }
 
-    pub(super) fn failed(&mut self, failure: Failure, error: String) {
-        let answers = self.answers.take();
-        if self.weight > 0 {
+    pub(super) fn record_failure(&mut self, failure: Failure, error: String) {
+        let answers = self.answer_times.take();
+        if self.failure_weight > 0 {
             let uptime = answers.map_or(Duration::ZERO, |(first, last)| last - first);
             self.probation = self.probation.max(uptime * 2 + MIN_PROBATION);
         }
-        if failure == Failure::Missing {
+        if failure == Failure::NotInstalled {
             self.probation = Duration::ZERO;
         }
-        self.weight = self.weight.saturating_add(failure as u8);
-        if self.weight >= FAULT_WEIGHT {
+        self.failure_weight = self.failure_weight.saturating_add(failure as u8);
+        if self.failure_weight >= FAULT_THRESHOLD {
             self.fault = Some(error);
         }
     }
@@ -66,52 +68,52 @@ impl Health {
 mod tests {
     use super::*;
 
-    fn at(seconds: u64) -> Instant {
+    fn at_second(seconds: u64) -> Instant {
         Instant::START + Duration::from_secs(seconds)
     }
 
     #[test]
-    fn isolated_failures_are_no_fault() {
-        let mut health = Health::default();
+    fn infrequent_dnsmasq_failures_raise_no_fault() {
+        let mut health = DnsmasqHealth::default();
         for second in 1..100 {
-            health.answered(at(second));
+            health.record_answer(at_second(second));
             if second % 12 == 0 {
-                health.failed(Failure::Unresponsive, String::new());
+                health.record_failure(Failure::Unresponsive, String::new());
             }
             assert!(health.fault.is_none());
         }
     }
 
     #[test]
-    fn a_crash_loop_is_one_fault_until_a_process_lasts() {
+    fn crash_loop_fault_persists_until_dnsmasq_runs_stably() {
         for incarnation in 1..=10 {
-            let mut health = Health::default();
+            let mut health = DnsmasqHealth::default();
             for second in 1..=10 * incarnation {
-                health.answered(at(second));
+                health.record_answer(at_second(second));
                 assert_eq!(
                     health.fault.is_some(),
                     second > 3 * incarnation,
                     "{incarnation} {second}"
                 );
                 if second % incarnation == 0 {
-                    health.failed(Failure::Exited, String::new());
+                    health.record_failure(Failure::Exited, String::new());
                 }
             }
-            health.answered(at(200));
-            health.answered(at(200) + STABLE);
+            health.record_answer(at_second(200));
+            health.record_answer(at_second(200) + STABLE_PERIOD);
             assert!(health.fault.is_none());
         }
     }
 
     #[test]
-    fn a_missing_program_is_a_fault_until_the_first_answer() {
-        let mut health = Health::default();
+    fn missing_dnsmasq_is_a_fault_until_it_answers_a_health_check() {
+        let mut health = DnsmasqHealth::default();
         for _ in 0..300 {
-            health.failed(Failure::Missing, String::new());
+            health.record_failure(Failure::NotInstalled, String::new());
             assert!(health.fault.is_some());
         }
-        health.answered(at(300));
-        health.failed(Failure::Exited, String::new());
+        health.record_answer(at_second(300));
+        health.record_failure(Failure::Exited, String::new());
         assert!(health.fault.is_none());
     }
 }

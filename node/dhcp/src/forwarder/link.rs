@@ -17,19 +17,19 @@ use types::MacAddr;
 
 use crate::network::{DnsNetwork, DnsPort};
 use crate::plan::Plan;
-use crate::resolvers::{DNS_PORT, DnsTraffic, ROOT_QUESTION, query};
+use crate::resolvers::{DNS_PORT, DnsTraffic, ROOT_QUESTION, build_query};
 
 /// The directory from which dnsmasq reads the names of DHCP clients.
-pub(super) const HOSTS: &str = "/run/hosts";
+pub(super) const HOSTS_DIRECTORY: &str = "/run/hosts";
 const LOOPBACK_IFINDEX: u32 = 1;
-/// Every path carries this size, so the forwarder needs no path MTU discovery.
-const MTU: u32 = 1_280;
-/// `version.bind CH TXT`, which dnsmasq answers without a resolver.
-const LOCAL_QUESTION: &[u8] = b"\x07version\x04bind\0\0\x10\0\x03";
-/// The rounds for which a probe's socket stays open, so that its answer causes no ICMP error.
-const OPEN_ROUNDS: usize = 3;
+/// The MTU of the veth pair to dnsmasq. Every path carries this size, so the forwarder needs no path MTU discovery.
+const VETH_MTU: u32 = 1_280;
+/// The DNS question of a health check: `version.bind CH TXT`, which dnsmasq answers without an upstream resolver.
+const HEALTH_QUESTION: &[u8] = b"\x07version\x04bind\0\0\x10\0\x03";
+/// The number of resolver checks for which a probe's socket stays open, so that a late answer causes no ICMP error.
+const PROBE_SOCKET_ROUNDS: usize = 3;
 
-/// The source of the forwarder's queries to `resolver`. The data plane translates it.
+/// The source address of the forwarder's queries to `resolver`. The data plane applies source NAT to it.
 pub fn query_source(resolver: IpAddr) -> IpAddr {
     match resolver {
         IpAddr::V4(_) => Ipv4Addr::new(198, 19, 239, 253).into(),
@@ -37,7 +37,7 @@ pub fn query_source(resolver: IpAddr) -> IpAddr {
     }
 }
 
-pub(super) struct Link<P> {
+pub(super) struct DnsmasqLink<P> {
     pub(super) namespace: Namespace,
     pub(super) addresses: BTreeSet<IpAddr>,
     pub(super) traffic: DnsTraffic,
@@ -45,14 +45,14 @@ pub(super) struct Link<P> {
     netlink: rtnetlink::Handle,
     _connection: JoinSet<()>,
     ifindex: u32,
-    hosts: Arc<String>,
+    hosts_file: Arc<String>,
     /// The socket for health checks, on the loopback.
-    local: UdpSocket,
-    /// The sockets of the last rounds of probes.
-    probes: VecDeque<Vec<UdpSocket>>,
+    health_socket: UdpSocket,
+    /// The sockets of the most recent upstream resolver probes, grouped by check, newest first.
+    probe_sockets: VecDeque<Vec<UdpSocket>>,
 }
 
-impl<P: DnsPort> Link<P> {
+impl<P: DnsPort> DnsmasqLink<P> {
     pub(super) async fn open(
         network: impl DnsNetwork<Port = P>,
         plan: watch::Receiver<Plan>,
@@ -61,9 +61,9 @@ impl<P: DnsPort> Link<P> {
         let namespace = Namespace::new("dns-namespace").await?;
         let prepare = || {
             mount_tmpfs("/run", "mode=755")?;
-            // dnsmasq reads its hosts file as nobody.
+            // dnsmasq reads its hosts file as the user `nobody`.
             umask(Mode::from_bits_truncate(0o022));
-            std::fs::create_dir(HOSTS)?;
+            std::fs::create_dir(HOSTS_DIRECTORY)?;
             rtnetlink::new_connection()
         };
         let (socket, netlink, _) = namespace.run(prepare).await?;
@@ -73,7 +73,7 @@ impl<P: DnsPort> Link<P> {
         add.execute().await.map_err(io::Error::other)?;
         let indexes = || Ok((if_nametoindex("dns")?, if_nametoindex("punt")?));
         let (inner, outer) = namespace.run(indexes).await?;
-        let end = |index| LinkUnspec::new_with_index(index).mtu(MTU).arp(false);
+        let end = |index| LinkUnspec::new_with_index(index).mtu(VETH_MTU).arp(false);
         for device in [
             LinkUnspec::new_with_index(LOOPBACK_IFINDEX),
             end(inner).address(MacAddr::PUNT_INTERFACE.0.to_vec()),
@@ -82,7 +82,7 @@ impl<P: DnsPort> Link<P> {
             let set = netlink.link().set(device.up().build());
             set.execute().await.map_err(io::Error::other)?;
         }
-        let local = bind(&namespace, Ipv4Addr::LOCALHOST.into()).await?;
+        let health_socket = bind_in_namespace(&namespace, Ipv4Addr::LOCALHOST.into()).await?;
         let port = namespace.run(move || network.open(outer, plan)).await?;
         let mut link = Self {
             namespace,
@@ -92,15 +92,15 @@ impl<P: DnsPort> Link<P> {
             netlink,
             _connection: connection,
             ifindex: inner,
-            hosts: Arc::default(),
-            local,
-            probes: VecDeque::new(),
+            hosts_file: Arc::default(),
+            health_socket,
+            probe_sockets: VecDeque::new(),
         };
         link.update(addresses, Arc::default()).await?;
         Ok(link)
     }
 
-    /// Adds the missing `addresses`, and replaces the hosts file.
+    /// Adds the missing `addresses` to dnsmasq's interface, and replaces its hosts file.
     pub(super) async fn update(
         &mut self,
         addresses: &BTreeSet<IpAddr>,
@@ -124,38 +124,41 @@ impl<P: DnsPort> Link<P> {
             }
             self.addresses.insert(ip);
         }
-        if hosts != self.hosts {
-            self.hosts = Arc::clone(&hosts);
-            let write = move || std::fs::write(format!("{HOSTS}/leases"), &*hosts);
+        if hosts != self.hosts_file {
+            self.hosts_file = Arc::clone(&hosts);
+            let write = move || std::fs::write(format!("{HOSTS_DIRECTORY}/leases"), &*hosts);
             self.namespace.run(write).await?;
         }
         Ok(())
     }
 
-    /// Sends dnsmasq a query. A failure counts as an unanswered one.
+    /// Sends a health check query to dnsmasq. A send error counts as an unanswered query.
     pub(super) async fn send_health_check(&mut self) {
-        let (query, dnsmasq) = (query(LOCAL_QUESTION), (Ipv4Addr::LOCALHOST, DNS_PORT));
-        let _may_fail = self.local.send_to(&query, dnsmasq).await;
+        let (query, dnsmasq) = (
+            build_query(HEALTH_QUESTION),
+            (Ipv4Addr::LOCALHOST, DNS_PORT),
+        );
+        let _may_fail = self.health_socket.send_to(&query, dnsmasq).await;
     }
 
-    /// Carries packets until dnsmasq answers a health check. Cancel safe.
-    pub(super) async fn carry_until_answer(&mut self) -> io::Result<()> {
+    /// Forwards packets between the data plane and dnsmasq until dnsmasq answers a health check. Cancel safe.
+    pub(super) async fn forward_until_answer(&mut self) -> io::Result<()> {
         let mut id = [0; 2];
         tokio::select! {
-            error = self.port.carry(&mut self.traffic) => Err(error),
-            received = self.local.recv(&mut id) => received.map(drop),
+            error = self.port.forward(&mut self.traffic) => Err(error),
+            received = self.health_socket.recv(&mut id) => received.map(drop),
         }
     }
 
     /// Sends a query to each of `resolvers`, on the path that dnsmasq's queries take.
-    pub(super) async fn probe(&mut self, resolvers: Vec<IpAddr>) {
+    pub(super) async fn probe_resolvers(&mut self, resolvers: Vec<IpAddr>) {
         let (namespace, mut sockets) = (&self.namespace, Vec::new());
         for resolver in resolvers {
             // Each probe has a new port, because a translated session may have the last one.
             let send = async {
-                let socket = bind(namespace, query_source(resolver)).await?;
+                let socket = bind_in_namespace(namespace, query_source(resolver)).await?;
                 socket
-                    .send_to(&query(ROOT_QUESTION), (resolver, DNS_PORT))
+                    .send_to(&build_query(ROOT_QUESTION), (resolver, DNS_PORT))
                     .await?;
                 io::Result::Ok(socket)
             };
@@ -164,12 +167,12 @@ impl<P: DnsPort> Link<P> {
                 Err(error) => tracing::debug!(%resolver, %error, "cannot probe the resolver"),
             }
         }
-        self.probes.push_front(sockets);
-        self.probes.truncate(OPEN_ROUNDS);
+        self.probe_sockets.push_front(sockets);
+        self.probe_sockets.truncate(PROBE_SOCKET_ROUNDS);
     }
 }
 
-async fn bind(namespace: &Namespace, address: IpAddr) -> io::Result<UdpSocket> {
+async fn bind_in_namespace(namespace: &Namespace, address: IpAddr) -> io::Result<UdpSocket> {
     let socket = namespace
         .run(move || std::net::UdpSocket::bind((address, 0)))
         .await?;

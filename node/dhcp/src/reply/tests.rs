@@ -9,27 +9,35 @@ use types::MacAddr;
 
 use super::*;
 
-const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 50);
+const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 50);
 
-fn ip(last: u8) -> Ipv4Addr {
+fn subnet_ip(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(192, 0, 2, last)
 }
 
-fn server() -> DhcpServer {
-    let routes = [("198.51.100.128/25", ip(9)), ("198.18.0.0/15", ip(8))];
+fn sample_server() -> DhcpServer {
+    let routes = [
+        ("198.51.100.128/25", subnet_ip(9)),
+        ("198.18.0.0/15", subnet_ip(8)),
+    ];
     DhcpServer {
         address: "192.0.2.1/24".parse().unwrap(),
         lease_seconds: 3_600,
         name: Some("boot".into()),
         options: DhcpOptions {
-            servers: [(3, vec![ip(1), ip(2)]), (6, vec![]), (42, vec![ip(4)])].into(),
+            servers: [
+                (3, vec![subnet_ip(1), subnet_ip(2)]),
+                (6, vec![]),
+                (42, vec![subnet_ip(4)]),
+            ]
+            .into(),
             domain_name: Some("office.example".into()),
             mtu: None,
             routes: routes.map(|(net, via)| (net.parse().unwrap(), via)).into(),
             custom: [(67, b"a,b".to_vec())].into(),
         },
         pools: vec![DhcpPool {
-            range: CLIENT..=CLIENT,
+            range: CLIENT_IP..=CLIENT_IP,
             options: DhcpOptions {
                 mtu: Some(1_400),
                 ..DhcpOptions::default()
@@ -39,18 +47,23 @@ fn server() -> DhcpServer {
     }
 }
 
-fn request() -> Message {
-    Message::new(Kind::REQUEST, 7, MacAddr([2; 6]))
+fn sample_request() -> Message {
+    Message::new(MessageType::REQUEST, 7, MacAddr([2; 6]))
 }
 
-fn codes(request: &Message, decision: Decision) -> Vec<u8> {
-    let reply = compose(&server(), request, decision).unwrap();
+fn reply_option_codes(request: &Message, decision: Decision) -> Vec<u8> {
+    let reply = compose_reply(&sample_server(), request, decision).unwrap();
     reply.options.into_keys().collect()
 }
 
 #[test]
-fn a_client_without_a_request_list_gets_every_option() {
-    let reply = compose(&server(), &request(), Decision::Offer(CLIENT)).unwrap();
+fn client_without_a_parameter_request_list_gets_every_option() {
+    let reply = compose_reply(
+        &sample_server(),
+        &sample_request(),
+        Decision::Offer(CLIENT_IP),
+    )
+    .unwrap();
     let routes = [
         0, 192, 0, 2, 1, 15, 198, 18, 192, 0, 2, 8, 25, 198, 51, 100, 128, 192, 0, 2, 9,
     ];
@@ -75,31 +88,44 @@ fn a_client_without_a_request_list_gets_every_option() {
 }
 
 #[test]
-fn each_kind_of_reply_has_its_addresses_and_options() {
-    let (mut request, none) = (request(), Ipv4Addr::UNSPECIFIED);
-    request.ciaddr = CLIENT;
-    request.set(option::PARAMETERS, [3, 6, 12, 51]);
+fn offer_ack_and_nak_carry_the_required_addresses_and_options() {
+    let (mut request, none) = (sample_request(), Ipv4Addr::UNSPECIFIED);
+    request.ciaddr = CLIENT_IP;
+    request.set(option::PARAMETER_LIST, [3, 6, 12, 51]);
     let lease: &[u8] = &[1, 3, 28, 51, 53, 54, 58, 59, 67];
     for (decision, kind, addresses, expected) in [
-        (Decision::Offer(CLIENT), Kind::OFFER, [none, CLIENT], lease),
-        (Decision::Ack(CLIENT), Kind::ACK, [CLIENT, CLIENT], lease),
         (
-            Decision::Inform(CLIENT),
-            Kind::ACK,
-            [CLIENT, none],
+            Decision::Offer(CLIENT_IP),
+            MessageType::OFFER,
+            [none, CLIENT_IP],
+            lease,
+        ),
+        (
+            Decision::Ack(CLIENT_IP),
+            MessageType::ACK,
+            [CLIENT_IP, CLIENT_IP],
+            lease,
+        ),
+        (
+            Decision::Inform(CLIENT_IP),
+            MessageType::ACK,
+            [CLIENT_IP, none],
             &[1, 3, 28, 53, 54, 67],
         ),
-        (Decision::Nak, Kind::NAK, [none, none], &[53, 54]),
+        (Decision::Nak, MessageType::NAK, [none, none], &[53, 54]),
     ] {
-        let reply = compose(&server(), &request, decision).unwrap();
+        let reply = compose_reply(&sample_server(), &request, decision).unwrap();
         assert_eq!(
             (reply.kind(), [reply.ciaddr, reply.yiaddr]),
             (Some(kind), addresses)
         );
         assert_eq!([reply.siaddr, reply.giaddr], [none, none]);
-        assert_eq!(codes(&request, decision), expected);
+        assert_eq!(reply_option_codes(&request, decision), expected);
     }
-    assert_eq!(compose(&server(), &request, Decision::Exhausted), None);
+    assert_eq!(
+        compose_reply(&sample_server(), &request, Decision::PoolExhausted),
+        None
+    );
 }
 
 fn random_bytes(rng: &mut StdRng, max_len: usize) -> Vec<u8> {
@@ -108,8 +134,8 @@ fn random_bytes(rng: &mut StdRng, max_len: usize) -> Vec<u8> {
         .collect()
 }
 
-/// Decodes option 121.
-fn routes(mut bytes: &[u8]) -> BTreeMap<Ipv4Net, Ipv4Addr> {
+/// Decodes the classless static routes of DHCP option 121.
+fn decode_routes(mut bytes: &[u8]) -> BTreeMap<Ipv4Net, Ipv4Addr> {
     let mut routes = BTreeMap::new();
     while let [length, rest @ ..] = bytes {
         let (significant, rest) = rest.split_at(usize::from(*length + 7) / 8);
@@ -126,26 +152,26 @@ fn routes(mut bytes: &[u8]) -> BTreeMap<Ipv4Net, Ipv4Addr> {
 }
 
 #[test]
-fn random_replies_survive_encoding_and_fit_one_packet() {
+fn random_replies_round_trip_through_encoding_and_fit_one_packet() {
     for seed in 0..1_000 {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let (mut server, mut request) = (server(), request());
+        let (mut server, mut request) = (sample_server(), sample_request());
         for _ in 0..rng.random_range(0..=22) {
             let prefix = Ipv4Net::new(rng.random::<u32>().into(), rng.random_range(0..=32));
             server
                 .options
                 .routes
-                .insert(prefix.unwrap().trunc(), ip(rng.random()));
+                .insert(prefix.unwrap().trunc(), subnet_ip(rng.random()));
         }
         server.options.custom = [(43, random_bytes(rng, 398))].into();
         (request.xid, request.broadcast) = (rng.random(), rng.random());
-        request.set(option::PARAMETERS, random_bytes(rng, 300));
+        request.set(option::PARAMETER_LIST, random_bytes(rng, 300));
         // A maximum message size removes no option.
         request.set(57, 576_u16.to_be_bytes());
         request.set(option::CLIENT_ID, random_bytes(rng, 64));
         request.set(option::RELAY_AGENT, random_bytes(rng, 300));
 
-        let reply = compose(&server, &request, Decision::Ack(CLIENT)).unwrap();
+        let reply = compose_reply(&server, &request, Decision::Ack(CLIENT_IP)).unwrap();
         let bytes = reply.encode();
         assert!(bytes.len() <= 1_472, "seed {seed}");
         assert_eq!(Message::parse(&bytes).as_ref(), Some(&reply), "seed {seed}");
@@ -161,13 +187,13 @@ fn random_replies_survive_encoding_and_fit_one_packet() {
             "seed {seed}"
         );
         let mut expected = BTreeSet::from([3, 15, 26, 42, 121]);
-        expected.retain(|code| request.options[&option::PARAMETERS].contains(code));
+        expected.retain(|code| request.options[&option::PARAMETER_LIST].contains(code));
         expected.extend([1, 28, 43, 51, 53, 54, 58, 59, 61, 82]);
         assert!(reply.options.keys().eq(&expected), "seed {seed}");
         if let Some(value) = reply.get(option::CLASSLESS_ROUTES) {
             let mut expected = server.options.routes;
-            expected.entry(Ipv4Net::default()).or_insert(ip(1));
-            assert_eq!(routes(value), expected, "seed {seed}");
+            expected.entry(Ipv4Net::default()).or_insert(subnet_ip(1));
+            assert_eq!(decode_routes(value), expected, "seed {seed}");
         }
     }
 }

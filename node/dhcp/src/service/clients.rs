@@ -11,8 +11,8 @@ use ipnet::Ipv4Net;
 use types::Giid;
 
 use super::context::Context;
-use crate::client::{Client, Lease, Outcome};
-use crate::datagram::Incoming;
+use crate::client::{Client, Lease, ReplyOutcome};
+use crate::datagram::IncomingMessage;
 use crate::handle::Leases;
 use crate::network::Network;
 use crate::status::ClientStatus;
@@ -35,11 +35,11 @@ impl Clients {
                     .remove(&interface)
                     .filter(|it| it.mac == mac)
                     .unwrap_or_else(|| Client::new(mac, id.clone(), now.ms));
-                maintain(context, &mut client, interface, &subnets);
+                maintain_lease(context, &mut client, interface, &subnets);
                 self.0.insert(interface, client);
             }
-            let last = context.store.table.displayed_uplink(interface, now);
-            let last = last.filter(|it| it.check(&subnets).is_ok());
+            let last = context.store.table.client_lease_unix(interface, now);
+            let last = last.filter(|it| it.check_overlap(&subnets).is_ok());
             let servers = last.iter().flat_map(|it| &it.resolvers);
             resolvers.extend(servers.copied().map(IpAddr::V4));
             let lease = last.filter(|it| !it.is_withdrawn());
@@ -47,7 +47,7 @@ impl Clients {
             leases.extend(lease.as_ref().map(|it| (interface, it.settings())));
             let client = self.0.get(&interface);
             let status = ClientStatus {
-                state: client.map(Client::state),
+                state: client.map(Client::state_name),
                 lease,
                 refusal: client.and_then(|it| Some(it.refusal?.to_string())),
             };
@@ -56,13 +56,14 @@ impl Clients {
         (leases, resolvers)
     }
 
-    /// Handles a server's reply. `leases` are those in use.
+    /// Passes a server's reply to the DHCP client on `interface`. An offer must not overlap the other interfaces'
+    /// current `leases`.
     pub(super) fn receive(
         &mut self,
         context: &mut Context<impl Network>,
         leases: &Leases,
         interface: Giid,
-        reply: &Incoming,
+        reply: &IncomingMessage,
     ) {
         let mut subnets = context.plan.subnets.clone();
         let others = leases.iter().filter(|(other, _)| **other != interface);
@@ -70,23 +71,27 @@ impl Clients {
         let Some(client) = self.0.get_mut(&interface) else {
             return context.counters(interface).ignored += 1;
         };
-        client.answer = match client.receive(&reply.message, reply.src_mac, &subnets) {
-            Outcome::Ignored => return context.counters(interface).ignored += 1,
-            Outcome::Accepted => return,
-            Outcome::Leased(lease) => Some(lease),
-            Outcome::Revoked => context.store.table.uplink(interface).map(Lease::withdrawn),
+        client.last_result = match client.receive(&reply.message, reply.src_mac, &subnets) {
+            ReplyOutcome::Ignored => return context.counters(interface).ignored += 1,
+            ReplyOutcome::OfferAccepted => return,
+            ReplyOutcome::Leased(lease) => Some(lease),
+            ReplyOutcome::Revoked => context
+                .store
+                .table
+                .client_lease(interface)
+                .map(Lease::withdrawn),
         };
-        if let Some(answer) = &client.answer {
+        if let Some(answer) = &client.last_result {
             let now = context.now();
-            context.store.table.set_uplink(interface, answer, now);
+            context.store.table.set_client_lease(interface, answer, now);
         }
         // The lease is used even if it cannot be saved, which raises an alarm.
         context.store.commit(None);
     }
 }
 
-/// Updates the stored lease, and sends the message that is due.
-fn maintain(
+/// Updates the stored lease of `client`, and sends its next DHCP message if one is due.
+fn maintain_lease(
     context: &mut Context<impl Network>,
     client: &mut Client,
     interface: Giid,
@@ -94,24 +99,24 @@ fn maintain(
 ) {
     let (now, table) = (context.now(), &mut context.store.table);
     client
-        .answer
+        .last_result
         .take_if(|it| !it.is_withdrawn() && it.expires_ms <= now.ms);
     // A returning peer's old record has a higher version if its clock was ahead.
-    if let Some(answer) = &client.answer
+    if let Some(answer) = &client.last_result
         && table
-            .uplink(interface)
+            .client_lease(interface)
             .is_none_or(|it| it.expires_ms != answer.expires_ms)
     {
-        table.set_uplink(interface, answer, now);
+        table.set_client_lease(interface, answer, now);
     }
-    let last = table.uplink(interface);
+    let last = table.client_lease(interface);
     if let Some(lease) = &last
         && !lease.is_withdrawn()
         && !client.may_use(lease, now.ms)
     {
-        table.withdraw_uplink(interface);
+        table.withdraw_client_lease(interface);
     }
-    let last = last.filter(|it| it.check(subnets).is_ok());
+    let last = last.filter(|it| it.check_overlap(subnets).is_ok());
     if let Some(request) = client.poll(last.as_ref(), now.ms, rand::random()) {
         context.send(interface, &request);
     }

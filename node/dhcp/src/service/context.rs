@@ -5,19 +5,19 @@ use std::sync::Arc;
 use runtime::Clock;
 use types::{DropReason, Giid, MacAddr};
 
-use super::Parked;
-use crate::datagram::Outgoing;
+use super::Deferred;
+use crate::datagram::OutgoingMessage;
 use crate::network::Network;
 use crate::plan::Plan;
 use crate::status::{Counters, Status};
-use crate::store::Store;
+use crate::store::LeaseStore;
 use crate::time::Now;
 
 pub(super) struct Context<N> {
     pub(super) network: N,
     pub(super) plan: Arc<Plan>,
     pub(super) clock: Clock,
-    pub(super) store: Store<Parked>,
+    pub(super) store: LeaseStore<Deferred>,
     pub(super) status: Status,
 }
 
@@ -34,9 +34,9 @@ impl<N: Network> Context<N> {
     }
 
     /// Sends a message, if this node is still active on `interface`.
-    pub(super) fn send(&mut self, interface: Giid, outgoing: &Outgoing) {
+    pub(super) fn send(&mut self, interface: Giid, outgoing: &OutgoingMessage) {
         let mac = self.network.active_mac(interface);
-        let Some(frame) = mac.and_then(|mac| outgoing.frame(mac)) else {
+        let Some(frame) = mac.and_then(|mac| outgoing.to_frame(mac)) else {
             return self.network.count_drop(DropReason::Standby);
         };
         self.network.send(interface, &frame);

@@ -7,46 +7,46 @@ use std::time::Duration;
 use types::{DropReason, Giid, Instant};
 use wire::dhcp::Message;
 
-use super::Parked;
+use super::Deferred;
 use super::context::Context;
-use crate::datagram::Outgoing;
+use crate::datagram::OutgoingMessage;
 use crate::network::Network;
 use crate::probe::Probes;
 use crate::reply;
-use crate::server::{Decision, Offers, Request, has_free_address};
-use crate::table::GRACE_MS;
+use crate::server::{ClientRequest, Decision, Offers, has_free_address};
+use crate::table::LEASE_GRACE_MS;
 
-/// Requests that may wait for probes. Further ones are dropped as `queue-full`.
-const MAX_WAITING: usize = 2_048;
-/// A request that has waited this long is dropped; its client has sent another.
-const MAX_WAIT_MS: u64 = 5_000;
+/// The maximum number of requests that wait for ARP probes. Further ones are dropped as `queue-full`.
+const MAX_AWAITING_PROBE: usize = 2_048;
+/// How long a request may wait for ARP probes. It is then dropped, because its client has retransmitted.
+const MAX_PROBE_WAIT_MS: u64 = 5_000;
 /// How often the server checks for ARP replies while a request waits for a probe.
-const PROBE_POLL: Duration = Duration::from_millis(10);
+const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long an exhausted pool is still reported as a fault after its last refused request.
 const EXHAUSTED_HOLD_MS: u64 = 120_000;
 /// An ACK delayed longer than this is dropped, because the client's lease would outlast the stored one.
-const MAX_ACK_DELAY_MS: u64 = GRACE_MS / 2;
+const MAX_ACK_DELAY_MS: u64 = LEASE_GRACE_MS / 2;
 
 #[derive(Default)]
 pub(super) struct Servers {
     offers: Offers,
     probes: Probes,
-    /// Requests, each with the address whose probe it waits for.
-    waiting: Vec<(Ipv4Addr, Received)>,
+    /// The requests that wait for an ARP probe, each with the probed address.
+    awaiting_probe: Vec<(Ipv4Addr, ReceivedRequest)>,
     poll_at: Instant,
 }
 
-/// A client's message.
-pub(crate) struct Received {
+/// A DHCP client's message, with the interface and time of its arrival.
+pub(crate) struct ReceivedRequest {
     interface: Giid,
     message: Message,
     at_ms: u64,
 }
 
-/// An ACK whose lease is not stored yet.
+/// A DHCP ACK that is held back until its lease is stored.
 pub(crate) struct HeldAck {
     interface: Giid,
-    reply: Outgoing,
+    reply: OutgoingMessage,
     granted_ms: u64,
 }
 
@@ -61,9 +61,9 @@ impl HeldAck {
 }
 
 impl Servers {
-    /// When [`Servers::poll_probes`] is due.
+    /// When [`Servers::poll_probes`] must next be called; `None` if no request waits for an ARP probe.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        (!self.waiting.is_empty()).then_some(self.poll_at)
+        (!self.awaiting_probe.is_empty()).then_some(self.poll_at)
     }
 
     pub(super) fn receive(
@@ -73,30 +73,30 @@ impl Servers {
         message: Message,
     ) {
         self.read_probe_replies(context);
-        let request = Received {
+        let request = ReceivedRequest {
             interface,
             message,
             at_ms: context.now().ms,
         };
-        self.decide(context, request, true);
+        self.process_request(context, request, true);
     }
 
-    /// Advances the probes, and decides the requests whose probe has ended.
+    /// Sends the ARP probes that are due, and processes the requests whose probe has ended.
     pub(super) fn poll_probes(&mut self, context: &mut Context<impl Network>) {
-        self.poll_at = context.clock.now() + PROBE_POLL;
+        self.poll_at = context.clock.now() + PROBE_POLL_INTERVAL;
         self.read_probe_replies(context);
         self.probes.poll(context.now().ms, |interface, address| {
             let is_serving = context.serving_mac(interface).is_some();
             if is_serving {
-                context.network.probe(interface, address);
+                context.network.send_arp_probe(interface, address);
             }
             is_serving
         });
         let ready = self
-            .waiting
+            .awaiting_probe
             .extract_if(.., |(address, _)| !self.probes.is_running(*address));
         for (_, request) in ready.collect::<Vec<_>>() {
-            self.decide(context, request, true);
+            self.process_request(context, request, true);
         }
     }
 
@@ -110,18 +110,18 @@ impl Servers {
     pub(super) fn clear_exhausted(&mut self, context: &mut Context<impl Network>) {
         let (now_ms, table) = (context.now().ms, &context.store.table);
         self.probes.prune(now_ms);
-        context.status.exhausted_ms.retain(|giid, at_ms| {
+        context.status.pool_exhausted_at_ms.retain(|giid, at_ms| {
             let server = context.plan.servers.get(giid);
             now_ms < *at_ms + EXHAUSTED_HOLD_MS
                 && server.is_some_and(|it| !has_free_address(it, table, &self.probes, now_ms))
         });
     }
 
-    /// Answers or parks a request. `may_claim` is false once the peer has been asked for its address.
-    pub(super) fn decide(
+    /// Replies to a DHCP request, or defers it. `may_claim` is false once its address has been requested from the peer.
+    pub(super) fn process_request(
         &mut self,
         context: &mut Context<impl Network>,
-        received: Received,
+        received: ReceivedRequest,
         may_claim: bool,
     ) {
         let (plan, now, interface) = (Arc::clone(&context.plan), context.now(), received.interface);
@@ -129,23 +129,26 @@ impl Servers {
             return;
         };
         let (message, table) = (&received.message, &mut context.store.table);
-        let request = Request::new(server, message, table, &self.probes, now);
-        if may_claim && let Some(claim) = request.as_ref().and_then(|it| it.claim(table)) {
-            let parked = Parked::Claim(Box::new(received));
-            return context.store.claim(claim, parked);
+        let request = ClientRequest::new(server, message, table, &self.probes, now);
+        if may_claim && let Some(claim) = request.as_ref().and_then(|it| it.required_claim(table)) {
+            let parked = Deferred::Claim(Box::new(received));
+            return context.store.claim_from_peer(claim, parked);
         }
         let decision = request.map_or(Decision::Ignore, |it| it.decide(table, &mut self.offers));
         tracing::debug!(client = %message.chaddr, ?decision, "DHCP request");
-        if decision == Decision::Exhausted {
-            context.status.exhausted_ms.insert(interface, now.ms);
+        if decision == Decision::PoolExhausted {
+            context
+                .status
+                .pool_exhausted_at_ms
+                .insert(interface, now.ms);
         }
-        let reply = reply::compose(server, message, decision);
-        let reply = reply.map(|it| Outgoing::to_client(server.address.addr(), it));
+        let reply = reply::compose_reply(server, message, decision);
+        let reply = reply.map(|it| OutgoingMessage::to_client(server.address.addr(), it));
         match (decision, reply) {
             (Decision::Probe(address), _) => self.wait_for_probe(context, address, received),
             (Decision::Ack(address), Some(reply)) => {
-                self.probes.forget(address);
-                context.store.commit(Some(Parked::Ack(Box::new(HeldAck {
+                self.probes.discard_result(address);
+                context.store.commit(Some(Deferred::Ack(Box::new(HeldAck {
                     interface,
                     reply,
                     granted_ms: now.ms,
@@ -161,17 +164,17 @@ impl Servers {
         &mut self,
         context: &mut Context<impl Network>,
         address: Ipv4Addr,
-        request: Received,
+        request: ReceivedRequest,
     ) {
-        if self.waiting.len() >= MAX_WAITING {
+        if self.awaiting_probe.len() >= MAX_AWAITING_PROBE {
             context.network.count_drop(DropReason::QueueFull);
-        } else if context.now().ms >= request.at_ms + MAX_WAIT_MS
+        } else if context.now().ms >= request.at_ms + MAX_PROBE_WAIT_MS
             || context.serving_mac(request.interface).is_none()
         {
             context.counters(request.interface).ignored += 1;
         } else {
             self.probes.start(request.interface, address);
-            self.waiting.push((address, request));
+            self.awaiting_probe.push((address, request));
         }
     }
 }

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use config::valid::{DhcpOptions, DhcpPool, DhcpServer};
 use runtime::mailbox::mailbox;
 use runtime::{MailboxSender, Subsystem};
-use wire::arp::Station;
-use wire::dhcp::{Kind, option};
+use wire::arp::HostAddresses;
+use wire::dhcp::{MessageType, option};
 
 use super::*;
-use crate::datagram::{BROADCAST, Outgoing};
-use crate::table::Table;
+use crate::datagram::{BROADCAST, OutgoingMessage};
+use crate::table::LeaseTable;
 
 const LAN: Giid = Giid(1);
-const CLIENT: MacAddr = MacAddr([2; 6]);
-const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 10);
+const CLIENT_MAC: MacAddr = MacAddr([2; 6]);
+const POOL_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 10);
 
 struct FakeNetwork {
     inputs: Mailbox<Input>,
@@ -25,10 +25,10 @@ struct FakeNetwork {
 }
 
 impl Network for FakeNetwork {
-    async fn next(&mut self) -> Input {
+    async fn next_input(&mut self) -> Input {
         self.inputs.next().await.unwrap()
     }
-    fn replan(&mut self, _: &[IpAddr]) -> Arc<Plan> {
+    fn rebuild_plan(&mut self, _: &[IpAddr]) -> Arc<Plan> {
         self.plan.get()
     }
     fn active_mac(&self, _: Giid) -> Option<MacAddr> {
@@ -41,8 +41,8 @@ impl Network for FakeNetwork {
         self.sent.offer(frame.to_vec()).unwrap();
     }
     fn route(&self, _: &[u8]) {}
-    fn probe(&mut self, _: Giid, _: Ipv4Addr) {}
-    fn probe_replies(&self, _: &Plan) -> Vec<Station> {
+    fn send_arp_probe(&mut self, _: Giid, _: Ipv4Addr) {}
+    fn probe_replies(&self, _: &Plan) -> Vec<HostAddresses> {
         Vec::new()
     }
     fn count_drop(&self, reason: DropReason) {
@@ -57,50 +57,55 @@ fn plan_with_server() -> Plan {
         name: None,
         options: DhcpOptions::default(),
         pools: vec![DhcpPool {
-            range: ADDRESS..=ADDRESS,
+            range: POOL_ADDRESS..=POOL_ADDRESS,
             options: DhcpOptions::default(),
         }],
         assignments: BTreeMap::new(),
     };
     let mut plan = Plan::default();
     plan.servers.insert(LAN, server);
-    plan.has_leases = true;
+    plan.uses_leases = true;
     plan
 }
 
-fn request() -> Input {
-    let mut message = wire::dhcp::Message::new(Kind::REQUEST, 1, CLIENT);
-    message.set(option::REQUESTED_ADDRESS, ADDRESS.octets());
-    let request = Outgoing {
+fn request_frame() -> Input {
+    let mut message = wire::dhcp::Message::new(MessageType::REQUEST, 1, CLIENT_MAC);
+    message.set(option::REQUESTED_ADDRESS, POOL_ADDRESS.octets());
+    let request = OutgoingMessage {
         src: SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, CLIENT_PORT),
         dst: BROADCAST,
         message,
     };
-    Input::Frame(LAN, request.frame(CLIENT).unwrap())
+    Input::Frame(LAN, request.to_frame(CLIENT_MAC).unwrap())
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_actor_sleeps_without_a_server_and_saves_a_lease_before_its_ack() {
+async fn dhcp_actor_is_idle_without_a_server_and_saves_a_lease_before_its_ack() {
     let (directory, clock) = (tempfile::tempdir().unwrap(), Clock::start());
     let path = directory.path().join("dhcp.leases");
     let ((input, inputs), (sent, mut frames)) = (mailbox(1), mailbox(1));
     let ((plans, plan), (_call, calls)) = (watch::channel(Plan::default()), mailbox(1));
-    let store = Store::open(path.clone(), true, &plan.get(), Now::read(clock));
+    let store = LeaseStore::open(path.clone(), true, &plan.get(), Now::read(clock));
     let network = FakeNetwork { inputs, plan, sent };
-    let service = Service::new(network, store, calls, Outputs::default(), clock);
+    let service = DhcpActor::new(network, store, calls, Outputs::default(), clock);
     let mut subsystem = Subsystem::default();
     subsystem.spawn_actor("dhcp", clock, service);
     tokio::time::sleep(Duration::from_hours(1)).await;
     // The start, and the first write of the file.
-    assert_eq!(subsystem.actors().health(clock.now())[0].events, 2);
+    assert_eq!(subsystem.actors().health(clock.now())[0].events_handled, 2);
 
     plans.send(plan_with_server());
-    for event in [Input::Configuration, request()] {
+    for event in [Input::ConfigChanged, request_frame()] {
         assert!(input.send(event).await.is_ok());
     }
     let frame = tokio::time::timeout(Duration::from_mins(1), frames.next()).await;
-    let reply = Incoming::parse(&frame.unwrap().unwrap()).unwrap().message;
-    assert_eq!((reply.kind(), reply.yiaddr), (Some(Kind::ACK), ADDRESS));
-    let saved = Table::new(crate::file::read(&path, Now::read(clock)).unwrap(), 0);
-    assert_eq!(saved.get(ADDRESS).unwrap().host.mac, CLIENT);
+    let reply = IncomingMessage::parse(&frame.unwrap().unwrap())
+        .unwrap()
+        .message;
+    assert_eq!(
+        (reply.kind(), reply.yiaddr),
+        (Some(MessageType::ACK), POOL_ADDRESS)
+    );
+    let saved = LeaseTable::new(crate::file::read(&path, Now::read(clock)).unwrap(), 0);
+    assert_eq!(saved.get(POOL_ADDRESS).unwrap().host.mac, CLIENT_MAC);
 }

@@ -3,35 +3,36 @@
 use serde::{Deserialize, Serialize};
 use types::MacAddr;
 
-use crate::time::{Now, Timed, Timer};
+use crate::time::{ExpiryAndTimer, Now, Timer};
 
-/// An address stays reserved this long after its lease, since clients count from a later moment.
-pub(crate) const GRACE_MS: u64 = 30_000;
+/// How long an address stays reserved after its lease ends, because clients start their lease timers later than the
+/// server.
+pub(crate) const LEASE_GRACE_MS: u64 = 30_000;
 
-/// A DHCP client.
+/// The identity of a DHCP client that holds or requests a lease.
 #[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub(crate) struct Host {
-    /// Its client identifier, or else its hardware type and address.
+    /// The DHCP client identifier, or else the client's hardware type and address.
     pub(crate) id: Vec<u8>,
     pub(crate) mac: MacAddr,
-    /// A DNS label, or empty.
+    /// The client's host name as a single DNS label, or empty.
     pub(crate) name: String,
 }
 
-/// The leases that one node has granted for an address. Both Unix times only grow.
+/// The state of the leases that one node has granted for an address. `expires_ms` and `released_ms` never decrease.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub(super) struct Grant {
-    /// The version of the grant. It is the end of the lease unless a clock was wrong.
+    /// The end of the lease in Unix time, which also serves as the grant's version. It is inexact if a clock was wrong.
     pub(super) expires_ms: u64,
-    /// The last value of `expires_ms` whose lease has ended early.
+    /// The value of `expires_ms` when the lease was last released. The lease has ended early if both are equal.
     pub(super) released_ms: u64,
-    /// Ends no earlier than the lease.
+    /// The end of the lease in monotonic time. It may be late, but never early.
     #[serde(skip)]
     timer: Timer,
 }
 
 impl Grant {
-    /// The end of the lease, or 0 after a release.
+    /// The end of the lease in monotonic time, or 0 after a release.
     fn ends_ms(&self) -> u64 {
         if self.expires_ms > self.released_ms {
             self.timer.ends_ms
@@ -40,7 +41,7 @@ impl Grant {
         }
     }
 
-    /// Records a lease of `lease_ms`, and raises the version by at least `step`.
+    /// Extends the lease to `lease_ms` from `now`, and raises its version, `expires_ms`, by at least `step`.
     pub(super) fn extend(&mut self, now: Now, lease_ms: u64, step: u64) {
         self.timer.ends_ms = self.ends_ms().max(now.ms + lease_ms);
         self.expires_ms = (now.unix_ms + lease_ms).max(self.expires_ms + step);
@@ -50,19 +51,19 @@ impl Grant {
 /// The assignment of an address to a host.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Binding {
-    /// The owner of the address raises it for each new assignment.
+    /// The version of the assignment. The node that owns the address raises it for each new assignment.
     pub(super) generation: u64,
     pub(crate) host: Host,
-    /// One entry per node.
+    /// The lease that each of the two nodes has granted under this binding.
     pub(super) grants: [Grant; 2],
-    /// The node that does not own the address has promised not to renew this generation.
+    /// Whether the node that does not own the address has promised not to renew this generation of the binding.
     pub(super) is_retired: bool,
-    /// The host found the address in use.
+    /// Whether the client has sent a DHCPDECLINE because it found the address in use.
     pub(crate) is_declined: bool,
 }
 
 impl Binding {
-    /// The end of the last lease, or 0 after a release.
+    /// The latest end of either node's lease in monotonic time, or 0 after a release.
     pub(crate) fn ends_ms(&self) -> u64 {
         self.grants.iter().map(Grant::ends_ms).max().unwrap_or(0)
     }
@@ -73,7 +74,7 @@ impl Binding {
         last.map_or(0, |it| now.display_ms(it.ends_ms(), it.expires_ms))
     }
 
-    pub(super) fn timers(&mut self) -> impl Iterator<Item = Timed<'_>> {
+    pub(super) fn timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
         self.grants
             .iter_mut()
             .map(|it| (it.expires_ms, &mut it.timer))
@@ -81,7 +82,7 @@ impl Binding {
 
     /// Whether the host may still be using the address.
     pub(crate) fn is_live(&self, now_ms: u64) -> bool {
-        self.ends_ms() > now_ms.saturating_sub(GRACE_MS)
+        self.ends_ms() > now_ms.saturating_sub(LEASE_GRACE_MS)
     }
 
     pub(super) fn release(&mut self) {
@@ -90,8 +91,8 @@ impl Binding {
         }
     }
 
-    /// Raises the versions of a current lease above those of `other`, an older record that this
-    /// node lost with its file. `own` is the index of this node's grant.
+    /// Makes a current lease win the merge with `other`, an older copy of the binding that this node lost with its
+    /// lease file, by raising its versions. `own` is the index of this node's grant.
     pub(super) fn supersede(&mut self, other: &Self, own: usize, now_ms: u64) {
         let Some((ours, theirs)) = self.grants.get_mut(own).zip(other.grants.get(own)) else {
             return;
@@ -107,8 +108,8 @@ impl Binding {
         }
     }
 
-    /// Merges another copy. The result does not depend on order or repetition. `is_measured` is
-    /// false if the timers of `other` are estimates, which may be early.
+    /// Merges `other`, a copy of this binding, commutatively and idempotently. `is_measured` is false if the timers of
+    /// `other` are estimates, which may be early.
     pub(super) fn merge(&mut self, other: &Self, is_measured: bool) {
         let mut grants = self.grants;
         for (ours, theirs) in grants.iter_mut().zip(other.grants) {

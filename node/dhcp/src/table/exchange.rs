@@ -6,87 +6,110 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 use types::Giid;
 
-use super::{Availability, Binding, Host, Share, Table, Uplink};
-use crate::time::{Now, Remaining, Timed};
+use super::{Availability, Binding, ClientLeaseRecord, Host, LeaseTable, PoolShare};
+use crate::time::{ExpiryAndTimer, Now, RemainingTimes};
 
-/// The most bindings in one message; heartbeats share the link.
-const BATCH: usize = 512;
+/// The maximum number of bindings in one update. It is small, because heartbeats share the HA link.
+const MAX_UPDATE_BINDINGS: usize = 512;
 
-/// A node's changes, sent to its peer.
+/// A batch of changes to a node's lease table, sent to its peer.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct Update {
-    share: Share,
+pub struct LeaseUpdate {
+    share: PoolShare,
     bindings: Vec<(Ipv4Addr, Binding)>,
-    uplinks: BTreeMap<Giid, Uplink>,
-    /// Addresses of the receiver that it is asked to assign.
+    client_leases: BTreeMap<Giid, ClientLeaseRecord>,
+    /// Addresses that the receiver owns, each with the host to which the sender requests it be assigned.
     claims: Vec<(Ipv4Addr, Host)>,
-    /// The incarnation of the receiver that has the sender's whole table after this message.
-    completes: Option<u64>,
+    /// Set if this update completes the transfer of the sender's table: the receiver's incarnation, for which that
+    /// holds.
+    completes_sync_for: Option<u64>,
     #[serde(
-        serialize_with = "Remaining::write_extension",
-        deserialize_with = "Remaining::read_extension"
+        serialize_with = "RemainingTimes::write_extension",
+        deserialize_with = "RemainingTimes::read_extension"
     )]
-    remaining: Remaining,
+    remaining_times: RemainingTimes,
 }
 
-impl Update {
-    fn timers(&mut self) -> impl Iterator<Item = Timed<'_>> {
-        timers(&mut self.bindings).chain(self.uplinks.values_mut().map(Uplink::timed))
+impl LeaseUpdate {
+    fn timers(&mut self) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
+        binding_timers(&mut self.bindings).chain(
+            self.client_leases
+                .values_mut()
+                .map(ClientLeaseRecord::expiry_and_timer),
+        )
     }
 }
 
-fn timers(bindings: &mut [(Ipv4Addr, Binding)]) -> impl Iterator<Item = Timed<'_>> {
+fn binding_timers(
+    bindings: &mut [(Ipv4Addr, Binding)],
+) -> impl Iterator<Item = ExpiryAndTimer<'_>> {
     bindings.iter_mut().flat_map(|(_, it)| it.timers())
 }
 
-/// Confirms that the peer has merged an [`Update`], and saved it if its disk works.
+/// Confirms that the peer has merged an [`LeaseUpdate`], and saved it if its disk works.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Acknowledgement {
     incarnation: u64,
-    /// The bindings of the claimed addresses.
+    /// The resulting bindings of the addresses that the update requested in `claims`.
     bindings: Vec<(Ipv4Addr, Binding)>,
     #[serde(
-        serialize_with = "Remaining::write_extension",
-        deserialize_with = "Remaining::read_extension"
+        serialize_with = "RemainingTimes::write_extension",
+        deserialize_with = "RemainingTimes::read_extension"
     )]
-    remaining: Remaining,
+    remaining_times: RemainingTimes,
 }
 
-impl Table {
-    /// The next message for the peer.
-    pub(crate) fn update(&mut self, claims: Vec<(Ipv4Addr, Host)>, now_ms: u64) -> Update {
-        let addresses: Vec<_> = self.pending.iter().copied().take(BATCH).collect();
-        let bindings = addresses.into_iter().filter_map(|it| self.export(it));
+impl LeaseTable {
+    /// Builds the next update for the peer from a batch of unacknowledged bindings and `claims`.
+    pub(crate) fn next_update(
+        &mut self,
+        claims: Vec<(Ipv4Addr, Host)>,
+        now_ms: u64,
+    ) -> LeaseUpdate {
+        let addresses: Vec<_> = self
+            .unacknowledged
+            .iter()
+            .copied()
+            .take(MAX_UPDATE_BINDINGS)
+            .collect();
+        let bindings = addresses
+            .into_iter()
+            .filter_map(|it| self.export_binding(it));
         let bindings = bindings.collect();
-        let is_last = self.pending.len() <= BATCH;
-        let mut update = Update {
+        let is_last = self.unacknowledged.len() <= MAX_UPDATE_BINDINGS;
+        let mut update = LeaseUpdate {
             share: self.durable.share,
             bindings,
-            uplinks: self.durable.uplinks.clone(),
+            client_leases: self.durable.client_leases.clone(),
             claims,
-            completes: self.peer_incarnation.filter(|_| is_last),
-            remaining: Remaining::default(),
+            completes_sync_for: self.peer_incarnation.filter(|_| is_last),
+            remaining_times: RemainingTimes::default(),
         };
-        update.remaining = Remaining::of(update.timers(), now_ms);
+        update.remaining_times = RemainingTimes::from_timers(update.timers(), now_ms);
         update
     }
 
-    /// Merges the peer's update. Returns `None` if the nodes disagree about their shares.
-    pub(crate) fn receive(&mut self, update: &Update, now: Now) -> Option<Acknowledgement> {
+    /// Merges the peer's update, and returns its acknowledgement; `None` if the nodes disagree about which addresses
+    /// each owns.
+    pub(crate) fn receive_update(
+        &mut self,
+        update: &LeaseUpdate,
+        now: Now,
+    ) -> Option<Acknowledgement> {
         if !matches!(
             (self.durable.share, update.share),
-            (Share::Even, Share::Odd) | (Share::Odd, Share::Even)
+            (PoolShare::Even, PoolShare::Odd) | (PoolShare::Odd, PoolShare::Even)
         ) {
             return None;
         }
         let mut timed = update.clone();
-        update.remaining.start(timed.timers(), now);
-        self.merge(timed.bindings, update.remaining.is_measured(), now.ms);
-        self.merge_uplinks(timed.uplinks);
-        if update.completes == Some(self.incarnation) {
+        update.remaining_times.restore_timers(timed.timers(), now);
+        self.merge_bindings(timed.bindings, update.remaining_times.is_measured(), now.ms);
+        self.merge_client_leases(timed.client_leases);
+        if update.completes_sync_for == Some(self.incarnation) {
             self.record_progress(true, now.ms);
-            self.review_retirements(now.ms);
-        } else if update.bindings.len() == BATCH {
+            self.update_retirements(now.ms);
+        } else if update.bindings.len() == MAX_UPDATE_BINDINGS {
             self.record_progress(false, now.ms);
         }
         let mut bindings = Vec::new();
@@ -94,49 +117,55 @@ impl Table {
             if self.availability(*address, &host.id, now.ms) == Availability::Free {
                 self.grant(*address, host, now, 0);
             }
-            bindings.extend(self.export(*address));
+            bindings.extend(self.export_binding(*address));
         }
         Some(Acknowledgement {
             incarnation: self.incarnation,
-            remaining: Remaining::of(timers(&mut bindings), now.ms),
+            remaining_times: RemainingTimes::from_timers(binding_timers(&mut bindings), now.ms),
             bindings,
         })
     }
 
-    /// Records the peer's answer to `update`, and returns whether the peer is up to date.
-    pub(crate) fn acknowledged(
+    /// Records the peer's acknowledgement of `update`, and returns whether the peer is up to date.
+    pub(crate) fn record_ack(
         &mut self,
-        update: &Update,
+        update: &LeaseUpdate,
         mut answer: Acknowledgement,
         now: Now,
     ) -> bool {
         if self.peer_incarnation.replace(answer.incarnation) != Some(answer.incarnation) {
-            self.pending = self.durable.bindings.keys().copied().collect();
+            self.unacknowledged = self.durable.bindings.keys().copied().collect();
         }
         for (address, sent) in &update.bindings {
             if self.get(*address) == Some(sent) {
-                self.pending.remove(address);
+                self.unacknowledged.remove(address);
             }
         }
-        answer.remaining.start(timers(&mut answer.bindings), now);
-        self.merge(answer.bindings, answer.remaining.is_measured(), now.ms);
-        let is_complete = update.completes == Some(answer.incarnation);
+        answer
+            .remaining_times
+            .restore_timers(binding_timers(&mut answer.bindings), now);
+        self.merge_bindings(
+            answer.bindings,
+            answer.remaining_times.is_measured(),
+            now.ms,
+        );
+        let is_complete = update.completes_sync_for == Some(answer.incarnation);
         self.is_synchronized |= is_complete;
         is_complete
     }
 
-    fn export(&mut self, address: Ipv4Addr) -> Option<(Ipv4Addr, Binding)> {
-        self.is_saved &= !self.durable.private.remove(&address);
+    fn export_binding(&mut self, address: Ipv4Addr) -> Option<(Ipv4Addr, Binding)> {
+        self.is_saved &= !self.durable.unreplicated.remove(&address);
         Some((address, self.get(address)?.clone()))
     }
 
-    pub(super) fn merge(
+    pub(super) fn merge_bindings(
         &mut self,
         bindings: impl IntoIterator<Item = (Ipv4Addr, Binding)>,
         is_measured: bool,
         now_ms: u64,
     ) {
-        let own = usize::from(self.durable.share == Share::Odd);
+        let own = usize::from(self.durable.share == PoolShare::Odd);
         for (address, theirs) in bindings {
             let is_known = self.get(address) == Some(&theirs);
             let entry = self.durable.bindings.entry(address);
@@ -146,16 +175,17 @@ impl Table {
             }
             ours.merge(&theirs, is_measured);
             if *ours != theirs {
-                self.pending.insert(address);
+                self.unacknowledged.insert(address);
             }
-            let was_private = self.durable.private.remove(&address);
+            let was_private = self.durable.unreplicated.remove(&address);
             self.is_saved &= is_known && !was_private;
         }
     }
 
-    /// Retires the peer's expired bindings, and reissues own ones that the peer retired before it
-    /// saw a renewal. A node that is alone retires nothing, so it can renew all that it knows.
-    fn review_retirements(&mut self, now_ms: u64) {
+    /// Marks expired bindings of the peer's addresses as retired, so that the peer may reassign them. Gives a new
+    /// generation to live bindings of local addresses that the peer retired before it saw a renewal. An isolated node
+    /// retires nothing, so it can renew every known lease.
+    fn update_retirements(&mut self, now_ms: u64) {
         for (address, binding) in &mut self.durable.bindings {
             let is_owner = self.durable.share.owns(*address);
             match (is_owner, binding.is_retired, binding.is_live(now_ms)) {
@@ -166,7 +196,7 @@ impl Table {
                 }
                 _ => continue,
             }
-            self.pending.insert(*address);
+            self.unacknowledged.insert(*address);
             self.is_saved = false;
         }
     }

@@ -3,57 +3,59 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use super::{Durable, Share, Table};
+use super::{LeaseTable, PersistentLeases, PoolShare};
 use crate::time::Now;
 
-/// How long new assignments wait for the next part of the peer's table.
+/// After the loss of the lease file, how long new assignments wait for the next batch of the peer's lease table.
 pub(super) const PEER_WAIT_MS: u64 = 5_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Recovery {
+pub(super) struct RecoveryState {
     awaits_peer_until_ms: u64,
-    /// Hosts may hold leases that neither node knows until then.
+    /// The monotonic time until which hosts may hold leases that neither node has recorded.
     adopts_until_ms: u64,
-    /// Bindings from an outdated file. Their addresses may have gone to other hosts.
+    /// The addresses whose bindings come from an outdated lease file, and which may since have been leased to other
+    /// hosts.
     pub(super) unconfirmed: BTreeSet<Ipv4Addr>,
 }
 
-impl Table {
-    /// Notes that the router is new or restored. `lease_ms` is the longest lease time.
+impl LeaseTable {
+    /// Records that the router is new or restored, so that hosts may hold unknown leases for `lease_ms`, the longest
+    /// lease time.
     pub(crate) fn mark_new(&mut self, now: Now, lease_ms: u64) {
         self.recovery.adopts_until_ms = now.ms + lease_ms;
     }
 
-    /// Notes that the file may lack the last changes.
+    /// Records that the lease file may lack the latest changes. `lease_ms` is the longest lease time.
     pub(crate) fn mark_outdated(&mut self, now: Now, lease_ms: u64) {
-        self.recovery = Recovery {
+        self.recovery = RecoveryState {
             awaits_peer_until_ms: now.ms + PEER_WAIT_MS,
             adopts_until_ms: now.ms + lease_ms,
             unconfirmed: self.durable.bindings.keys().copied().collect(),
         };
-        self.durable.private.clear();
+        self.durable.unreplicated.clear();
         self.is_saved = false;
     }
 
-    /// Notes that the file was lost.
+    /// Records that the lease file was lost, so that unknown leases may be valid for `lease_ms`.
     pub(crate) fn mark_incomplete(&mut self, now: Now, lease_ms: u64) {
         self.mark_outdated(now, lease_ms);
         self.durable.incomplete_until_ms = now.unix_ms + lease_ms;
-        self.durable.incomplete.ends_ms = now.ms + lease_ms;
+        self.durable.incomplete_timer.ends_ms = now.ms + lease_ms;
     }
 
     /// Whether leases from a lost file may be valid, and the peer has not sent its table.
     pub(crate) fn is_incomplete(&self, now_ms: u64) -> bool {
-        self.durable.share != Share::All && now_ms < self.durable.incomplete.ends_ms
+        self.durable.share != PoolShare::All && now_ms < self.durable.incomplete_timer.ends_ms
     }
 
     /// Whether new assignments wait for the peer's table.
     pub(crate) fn awaits_peer(&self, now_ms: u64) -> bool {
-        self.durable.share != Share::All && now_ms < self.recovery.awaits_peer_until_ms
+        self.durable.share != PoolShare::All && now_ms < self.recovery.awaits_peer_until_ms
     }
 
-    /// Whether this node may bind one of the peer's addresses to a host that already uses it.
-    pub(crate) fn may_adopt(&self, now_ms: u64) -> bool {
+    /// Whether this node may lease an address that the peer owns to a host that already uses it.
+    pub(crate) fn may_adopt_addresses(&self, now_ms: u64) -> bool {
         (now_ms < self.recovery.adopts_until_ms || self.is_incomplete(now_ms))
             && !self.is_synchronized
             && !self.awaits_peer(now_ms)
@@ -67,19 +69,19 @@ impl Table {
                 .is_some_and(|it| it.host.id == id && it.is_live(now_ms))
     }
 
-    /// Merges a file that could not be read at startup.
-    pub(crate) fn absorb(&mut self, file: Durable, now_ms: u64) {
-        self.pending.extend(file.bindings.keys());
-        self.merge(file.bindings, false, now_ms);
-        self.merge_uplinks(file.uplinks);
+    /// Merges the contents of a lease file that could not be read at startup.
+    pub(crate) fn merge_file(&mut self, file: PersistentLeases, now_ms: u64) {
+        self.unacknowledged.extend(file.bindings.keys());
+        self.merge_bindings(file.bindings, false, now_ms);
+        self.merge_client_leases(file.client_leases);
         self.record_progress(true, now_ms);
     }
 
-    /// Notes that a part of the missing table has arrived.
+    /// Records that a batch of the missing leases has arrived. The recovery ends if `is_last` is set.
     pub(super) fn record_progress(&mut self, is_last: bool, now_ms: u64) {
         if is_last {
             self.is_saved &= std::mem::take(&mut self.durable.incomplete_until_ms) == 0;
-            self.durable.incomplete.ends_ms = 0;
+            self.durable.incomplete_timer.ends_ms = 0;
             self.recovery.awaits_peer_until_ms = 0;
         } else if self.awaits_peer(now_ms) {
             self.recovery.awaits_peer_until_ms = now_ms + PEER_WAIT_MS;

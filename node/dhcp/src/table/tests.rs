@@ -8,15 +8,15 @@ use types::MacAddr;
 use super::*;
 use crate::file;
 
-const ADDRESSES: u8 = 4;
-const HOSTS: u8 = 3;
+const ADDRESS_COUNT: u8 = 4;
+const HOST_COUNT: u8 = 3;
 const START_MS: u64 = 1 << 40;
 
-fn address(number: u8) -> Ipv4Addr {
+fn pool_address(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(192, 0, 2, 100 + number)
 }
 
-fn host(number: u8) -> Host {
+fn numbered_host(number: u8) -> Host {
     Host {
         id: vec![number],
         mac: MacAddr([2, 0, 0, 0, 0, number]),
@@ -24,89 +24,93 @@ fn host(number: u8) -> Host {
     }
 }
 
-fn pair() -> [Table; 2] {
-    [Share::Even, Share::Odd].map(|share| {
-        Table::new(
-            Durable {
+fn table_pair() -> [LeaseTable; 2] {
+    [PoolShare::Even, PoolShare::Odd].map(|share| {
+        LeaseTable::new(
+            PersistentLeases {
                 share,
-                ..Durable::default()
+                ..PersistentLeases::default()
             },
             0,
         )
     })
 }
 
-/// A message as the peer decodes it, which is without the sender's timers.
-fn sent<T: Serialize + serde::de::DeserializeOwned>(message: &T) -> T {
+/// Encodes and decodes `message` with postcard, which drops the sender's monotonic timers.
+fn round_trip<T: Serialize + serde::de::DeserializeOwned>(message: &T) -> T {
     postcard::from_bytes(&postcard::to_extend(message, Vec::new()).unwrap()).unwrap()
 }
 
-fn exchange(tables: &mut [Table; 2], from: usize, now: [Now; 2]) {
-    let update = sent(&tables[from].update(Vec::new(), now[from].ms));
-    let answer = tables[1 - from].receive(&update, now[1 - from]).unwrap();
-    tables[from].acknowledged(&update, sent(&answer), now[from]);
+fn exchange_update(tables: &mut [LeaseTable; 2], from: usize, now: [Now; 2]) {
+    let update = round_trip(&tables[from].next_update(Vec::new(), now[from].ms));
+    let answer = tables[1 - from]
+        .receive_update(&update, now[1 - from])
+        .unwrap();
+    tables[from].record_ack(&update, round_trip(&answer), now[from]);
 }
 
-fn synchronize(tables: &mut [Table; 2], now: [Now; 2]) {
+fn synchronize_tables(tables: &mut [LeaseTable; 2], now: [Now; 2]) {
     for from in [0, 1].repeat(5) {
-        exchange(tables, from, now);
+        exchange_update(tables, from, now);
     }
 }
 
-/// Decides whether a node grants a request.
-type Rule = fn(&Table, Ipv4Addr, &Host, Now) -> bool;
+/// A rule that decides whether a node grants a host's request for an address.
+type GrantRule = fn(&LeaseTable, Ipv4Addr, &Host, Now) -> bool;
 
-fn real_rule(table: &Table, address: Ipv4Addr, host: &Host, now: Now) -> bool {
+fn production_rule(table: &LeaseTable, address: Ipv4Addr, host: &Host, now: Now) -> bool {
     matches!(
         table.availability(address, &host.id, now.ms),
         Availability::Assigned | Availability::Free
     )
 }
 
-struct Model {
+struct PairModel {
     rng: StdRng,
     now_ms: u64,
-    /// The time of each node's boot.
+    /// The simulated time at which each node last booted.
     boots_ms: [u64; 2],
-    /// The error of each wall clock.
-    offsets_ms: [i64; 2],
-    tables: [Table; 2],
-    disks: [Vec<u8>; 2],
-    is_full: [bool; 2],
+    /// The offset of each node's wall clock from the true time.
+    clock_offsets_ms: [i64; 2],
+    tables: [LeaseTable; 2],
+    lease_files: [Vec<u8>; 2],
+    is_disk_full: [bool; 2],
     is_partitioned: bool,
-    /// The sender and its incarnation, its update, and the answer once there is one.
-    in_flight: Vec<(usize, u64, Update, Option<Acknowledgement>)>,
+    /// The messages in transit: the sending node, its incarnation, its update, and the acknowledgement once there is
+    /// one.
+    in_flight: Vec<(usize, u64, LeaseUpdate, Option<Acknowledgement>)>,
     /// The host that uses each address, and until when.
-    users: BTreeMap<Ipv4Addr, (Host, u64)>,
+    address_users: BTreeMap<Ipv4Addr, (Host, u64)>,
     reassignments: u32,
 }
 
-impl Model {
-    /// Returns `None` if two hosts got one address.
-    fn run(seed: u64, rule: Rule) -> Option<Self> {
+impl PairModel {
+    /// Runs 1,500 random steps from `seed`, granting leases by `rule`. Returns `None` if two hosts got the same
+    /// address.
+    fn run(seed: u64, rule: GrantRule) -> Option<Self> {
         let mut model = Self {
             boots_ms: [START_MS; 2],
-            offsets_ms: [0; 2],
+            clock_offsets_ms: [0; 2],
             rng: StdRng::seed_from_u64(seed),
             now_ms: START_MS,
-            tables: pair(),
-            disks: pair()
+            tables: table_pair(),
+            lease_files: table_pair()
                 .map(|mut it| file::encode(&mut it.durable, Now::at(START_MS), None).unwrap()),
-            is_full: [false; 2],
+            is_disk_full: [false; 2],
             is_partitioned: false,
             in_flight: Vec::new(),
-            users: BTreeMap::new(),
+            address_users: BTreeMap::new(),
             reassignments: 0,
         };
         (0..1_500).try_for_each(|_| model.step(rule))?;
         Some(model)
     }
 
-    fn step(&mut self, rule: Rule) -> Option<()> {
+    fn step(&mut self, rule: GrantRule) -> Option<()> {
         let node = self.rng.random_range(0..2);
         let (address, mut host) = (
-            address(self.rng.random_range(0..ADDRESSES)),
-            host(self.rng.random_range(0..HOSTS)),
+            pool_address(self.rng.random_range(0..ADDRESS_COUNT)),
+            numbered_host(self.rng.random_range(0..HOST_COUNT)),
         );
         host.name = "n".repeat(self.rng.random_range(0..3));
         let now = self.clocks()[node];
@@ -116,7 +120,9 @@ impl Model {
                 self.tables[node].grant(address, &host, now, time_ms);
                 self.save(node);
                 let id = host.id.clone();
-                let before = self.users.insert(address, (host, self.now_ms + time_ms));
+                let before = self
+                    .address_users
+                    .insert(address, (host, self.now_ms + time_ms));
                 if let Some((_, until_ms)) = before.filter(|(user, _)| user.id != id) {
                     self.reassignments += 1;
                     return (until_ms <= self.now_ms).then_some(());
@@ -127,7 +133,7 @@ impl Model {
                     .get(address)
                     .is_some_and(|it| it.host.id == host.id) =>
             {
-                self.users
+                self.address_users
                     .retain(|used, (user, _)| *used != address || user.id != host.id);
                 if action == 30 {
                     self.tables[node].decline(address);
@@ -137,21 +143,25 @@ impl Model {
             }
             36..50 if !self.is_partitioned => {
                 let claim = self.rng.random_bool(0.3).then_some((address, host));
-                let update = self.tables[node].update(claim.into_iter().collect(), now.ms);
+                let update = self.tables[node].next_update(claim.into_iter().collect(), now.ms);
                 self.save(node);
-                self.in_flight
-                    .push((node, self.tables[node].incarnation, sent(&update), None));
+                self.in_flight.push((
+                    node,
+                    self.tables[node].incarnation,
+                    round_trip(&update),
+                    None,
+                ));
             }
-            50..85 if !self.is_partitioned && !self.in_flight.is_empty() => self.deliver(),
+            50..85 if !self.is_partitioned && !self.in_flight.is_empty() => self.deliver_message(),
             85..97 => self.now_ms += self.rng.random_range(0..80_000),
             97 => self.reboot(node),
             98 => {
-                self.is_full[node] = self.rng.random_bool(0.3);
+                self.is_disk_full[node] = self.rng.random_bool(0.3);
                 self.save(node);
             }
             99..101 => {
                 let errors_ms = [0, 70_000, 3_600_000, -3_600_000, 1 << 38, -(1 << 40)];
-                self.offsets_ms[node] = errors_ms[self.rng.random_range(0..errors_ms.len())];
+                self.clock_offsets_ms[node] = errors_ms[self.rng.random_range(0..errors_ms.len())];
             }
             101.. => self.is_partitioned = self.rng.random_bool(0.4),
             _ => {}
@@ -162,13 +172,16 @@ impl Model {
     fn clocks(&self) -> [Now; 2] {
         [0, 1].map(|node| Now {
             ms: START_MS + self.now_ms - self.boots_ms[node],
-            unix_ms: self.now_ms.saturating_add_signed(self.offsets_ms[node]),
+            unix_ms: self
+                .now_ms
+                .saturating_add_signed(self.clock_offsets_ms[node]),
         })
     }
 
-    /// A node with a full disk relies on its peer's copy, so it reboots only while connected.
+    /// Restarts `node` from its lease file. A node with a full disk relies on its peer's copy, so it reboots only while
+    /// connected.
     fn reboot(&mut self, node: usize) {
-        if self.is_full[node] {
+        if self.is_disk_full[node] {
             if self.is_partitioned {
                 return;
             }
@@ -176,9 +189,9 @@ impl Model {
         }
         self.boots_ms[node] = self.now_ms;
         let now = self.clocks()[node];
-        let durable = file::decode(&self.disks[node], now, None).unwrap();
-        self.tables[node] = Table::new(durable, self.rng.random());
-        if self.is_full[node] {
+        let durable = file::decode(&self.lease_files[node], now, None).unwrap();
+        self.tables[node] = LeaseTable::new(durable, self.rng.random());
+        if self.is_disk_full[node] {
             self.tables[node].mark_outdated(now, 120_000);
             self.synchronize();
         }
@@ -186,12 +199,12 @@ impl Model {
 
     fn synchronize(&mut self) {
         let now = self.clocks();
-        synchronize(&mut self.tables, now);
+        synchronize_tables(&mut self.tables, now);
         self.save(0);
         self.save(1);
     }
 
-    fn deliver(&mut self) {
+    fn deliver_message(&mut self) {
         let now = self.clocks();
         let index = self.rng.random_range(0..self.in_flight.len());
         let (from, incarnation, update, answer) = self.in_flight[index].clone();
@@ -203,24 +216,24 @@ impl Model {
         }
         if let Some(answer) = answer {
             if self.tables[from].incarnation == incarnation {
-                self.tables[from].acknowledged(&update, answer, now[from]);
+                self.tables[from].record_ack(&update, answer, now[from]);
             }
         } else {
             let to = 1 - from;
-            let answer = self.tables[to].receive(&update, now[to]);
+            let answer = self.tables[to].receive_update(&update, now[to]);
             self.save(to);
             self.in_flight
-                .push((from, incarnation, update, sent(&answer)));
+                .push((from, incarnation, update, round_trip(&answer)));
         }
     }
 
     fn save(&mut self, node: usize) {
-        if self.is_full[node] {
+        if self.is_disk_full[node] {
             return;
         }
         let now = self.clocks()[node];
         if let Some(durable) = self.tables[node].unsaved() {
-            self.disks[node] = file::encode(durable, now, None).unwrap();
+            self.lease_files[node] = file::encode(durable, now, None).unwrap();
         }
         self.tables[node].set_saved(true);
     }
@@ -230,7 +243,8 @@ impl Model {
 fn no_address_is_leased_twice_and_none_is_lost() {
     let mut reassignments = 0;
     for seed in 0..500 {
-        let mut model = Model::run(seed, real_rule).unwrap_or_else(|| panic!("seed {seed}"));
+        let mut model =
+            PairModel::run(seed, production_rule).unwrap_or_else(|| panic!("seed {seed}"));
         reassignments += model.reassignments;
         model.now_ms += 1_000_000;
         model.synchronize();
@@ -238,11 +252,11 @@ fn no_address_is_leased_twice_and_none_is_lost() {
             model.tables[0].durable.bindings, model.tables[1].durable.bindings,
             "seed {seed}"
         );
-        for number in 0..ADDRESSES {
+        for number in 0..ADDRESS_COUNT {
             let later_ms = model.clocks()[usize::from(number % 2)].ms;
             let owner = &model.tables[usize::from(number % 2)];
             assert_eq!(
-                owner.availability(address(number), b"new", later_ms),
+                owner.availability(pool_address(number), b"new", later_ms),
                 Availability::Free,
                 "seed {seed}"
             );
@@ -252,21 +266,22 @@ fn no_address_is_leased_twice_and_none_is_lost() {
 }
 
 #[test]
-fn the_model_finds_duplicates_under_weaker_rules() {
-    let ignores_ownership: Rule = |table, address, host, now| {
+fn simulation_detects_duplicate_leases_under_weakened_grant_rules() {
+    let ignores_ownership: GrantRule = |table, address, host, now| {
         table.availability(address, &host.id, now.ms) != Availability::Taken
     };
-    let ignores_unseen_renewals: Rule = |table, address, host, now| {
+    let ignores_unseen_renewals: GrantRule = |table, address, host, now| {
         let has_expired = table.get(address).is_some_and(|it| !it.is_live(now.ms));
-        real_rule(table, address, host, now) || has_expired && table.durable.share.owns(address)
+        production_rule(table, address, host, now)
+            || has_expired && table.durable.share.owns(address)
     };
-    let follows_the_wall_clock: Rule = |table, address, host, now| {
+    let follows_the_wall_clock: GrantRule = |table, address, host, now| {
         let has_expired = table.get(address).is_some_and(|it| {
             it.grants
                 .iter()
-                .all(|grant| grant.expires_ms + GRACE_MS < now.unix_ms)
+                .all(|grant| grant.expires_ms + LEASE_GRACE_MS < now.unix_ms)
         });
-        real_rule(
+        production_rule(
             table,
             address,
             host,
@@ -278,18 +293,19 @@ fn the_model_finds_duplicates_under_weaker_rules() {
         ignores_unseen_renewals,
         follows_the_wall_clock,
     ] {
-        assert!((0..20).any(|seed| Model::run(seed, rule).is_none()));
+        assert!((0..20).any(|seed| PairModel::run(seed, rule).is_none()));
     }
 }
 
 #[test]
-fn a_node_alone_renews_every_known_lease_and_reuses_only_private_ones() {
-    let mut tables = pair();
-    tables[0].grant(address(0), &host(0), Now::at(START_MS), 1);
-    synchronize(&mut tables, [Now::at(START_MS); 2]);
-    tables[0].grant(address(2), &host(1), Now::at(START_MS), 1);
-    let ask =
-        |node: usize, number, id| tables[node].availability(address(number), &[id], 2 * START_MS);
+fn isolated_node_renews_known_leases_and_reassigns_only_unreplicated_ones() {
+    let mut tables = table_pair();
+    tables[0].grant(pool_address(0), &numbered_host(0), Now::at(START_MS), 1);
+    synchronize_tables(&mut tables, [Now::at(START_MS); 2]);
+    tables[0].grant(pool_address(2), &numbered_host(1), Now::at(START_MS), 1);
+    let ask = |node: usize, number, id| {
+        tables[node].availability(pool_address(number), &[id], 2 * START_MS)
+    };
     assert_eq!([ask(0, 0, 0), ask(1, 0, 0)], [Availability::Assigned; 2]);
     assert_eq!(
         [ask(0, 0, 9), ask(0, 2, 9)],
@@ -298,66 +314,70 @@ fn a_node_alone_renews_every_known_lease_and_reuses_only_private_ones() {
 }
 
 #[test]
-fn a_node_without_its_file_waits_for_the_whole_table() {
-    let mut tables = pair();
+fn node_that_lost_its_lease_file_assigns_nothing_until_it_has_the_peers_table() {
+    let mut tables = table_pair();
     let addresses = (0..1_200).map(|it| Ipv4Addr::from_bits(0xc612_0000 + 2 * it));
     for address in addresses.clone() {
-        tables[0].grant(address, &host(0), Now::at(START_MS), 1);
+        tables[0].grant(address, &numbered_host(0), Now::at(START_MS), 1);
     }
-    synchronize(&mut tables, [Now::at(START_MS); 2]);
-    tables[0] = Table::new(Durable::default(), 1);
-    tables[0].set_share(Share::Even);
+    synchronize_tables(&mut tables, [Now::at(START_MS); 2]);
+    tables[0] = LeaseTable::new(PersistentLeases::default(), 1);
+    tables[0].set_share(PoolShare::Even);
     tables[0].mark_incomplete(Now::at(START_MS), 60_000);
     for _ in 0..4 {
-        assert!(addresses.clone().all(|it| !real_rule(
+        assert!(addresses.clone().all(|it| !production_rule(
             &tables[0],
             it,
-            &host(1),
+            &numbered_host(1),
             Now::at(START_MS)
         )));
-        exchange(&mut tables, 1, [Now::at(START_MS); 2]);
+        exchange_update(&mut tables, 1, [Now::at(START_MS); 2]);
     }
-    assert!(real_rule(
+    assert!(production_rule(
         &tables[0],
-        address(0),
-        &host(1),
+        pool_address(0),
+        &numbered_host(1),
         Now::at(START_MS)
     ));
 }
 
 #[test]
-fn a_lease_granted_without_the_file_outranks_old_records_from_a_fast_clock() {
-    let mut tables = pair();
+fn lease_granted_after_file_loss_wins_over_an_old_binding_with_a_future_time() {
+    let mut tables = table_pair();
     let fast = Now {
         ms: START_MS,
         unix_ms: 2 * START_MS,
     };
-    tables[0].grant(address(0), &host(0), fast, 1);
-    synchronize(&mut tables, [fast; 2]);
+    tables[0].grant(pool_address(0), &numbered_host(0), fast, 1);
+    synchronize_tables(&mut tables, [fast; 2]);
     let now = Now::at(START_MS + 100_000);
-    tables[0] = Table::new(Durable::default(), 1);
-    tables[0].set_share(Share::Even);
-    tables[0].grant(address(0), &host(1), now, 60_000);
-    synchronize(&mut tables, [now; 2]);
+    tables[0] = LeaseTable::new(PersistentLeases::default(), 1);
+    tables[0].set_share(PoolShare::Even);
+    tables[0].grant(pool_address(0), &numbered_host(1), now, 60_000);
+    synchronize_tables(&mut tables, [now; 2]);
     assert!(
         tables
             .iter()
-            .all(|it| it.is_held_by(address(0), &[1], now.ms))
+            .all(|it| it.is_held_by(pool_address(0), &[1], now.ms))
     );
 }
 
 #[test]
-fn builds_with_and_without_timers_read_each_others_messages() {
+fn lease_updates_are_compatible_with_releases_that_lack_the_timer_extension() {
     type Bindings = Vec<(Ipv4Addr, Binding)>;
-    type Released = (
-        Share,
+    type UpdateWithoutTimers = (
+        PoolShare,
         Bindings,
-        BTreeMap<Giid, Uplink>,
+        BTreeMap<Giid, ClientLeaseRecord>,
         Vec<(Ipv4Addr, Host)>,
         Option<u64>,
     );
-    /// Decodes `message` with the layout `Old`, and then decodes that part alone.
-    fn through<Old: serde::de::DeserializeOwned, T: Serialize + serde::de::DeserializeOwned>(
+    /// Checks that `message` decodes with the older layout `Old`, and returns it as decoded from the bytes of that
+    /// layout alone.
+    fn strip_extensions<
+        Old: serde::de::DeserializeOwned,
+        T: Serialize + serde::de::DeserializeOwned,
+    >(
         message: &T,
     ) -> T {
         let bytes = postcard::to_extend(message, Vec::new()).unwrap();
@@ -370,13 +390,15 @@ fn builds_with_and_without_timers_read_each_others_messages() {
         );
         postcard::from_bytes(&bytes[..bytes.len() - rest.len()]).unwrap()
     }
-    let ([mut a, mut b], now) = (pair(), Now::at(START_MS));
+    let ([mut a, mut b], now) = (table_pair(), Now::at(START_MS));
     for number in (0..100).step_by(2) {
-        a.grant(address(number), &host(number), now, 60_000);
+        a.grant(pool_address(number), &numbered_host(number), now, 60_000);
     }
-    let update = through::<Released, _>(&a.update(vec![(address(1), host(1))], now.ms));
+    let update = strip_extensions::<UpdateWithoutTimers, _>(
+        &a.next_update(vec![(pool_address(1), numbered_host(1))], now.ms),
+    );
     let answer = b
-        .receive(
+        .receive_update(
             &update,
             Now {
                 ms: 1_000_000,
@@ -384,7 +406,11 @@ fn builds_with_and_without_timers_read_each_others_messages() {
             },
         )
         .unwrap();
-    assert_eq!(b.get(address(98)).unwrap().ends_ms(), 1_060_000);
-    a.acknowledged(&update, through::<(u64, Bindings), _>(&answer), now);
-    assert!(a.is_held_by(address(1), &[1], now.ms));
+    assert_eq!(b.get(pool_address(98)).unwrap().ends_ms(), 1_060_000);
+    a.record_ack(
+        &update,
+        strip_extensions::<(u64, Bindings), _>(&answer),
+        now,
+    );
+    assert!(a.is_held_by(pool_address(1), &[1], now.ms));
 }

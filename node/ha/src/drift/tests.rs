@@ -2,14 +2,14 @@
 
 use super::*;
 
-const A: Epoch = Epoch(0x101);
+const EPOCH_A: Epoch = Epoch(0x101);
 
-fn at(seconds: u64) -> Instant {
+fn at_second(seconds: u64) -> Instant {
     Instant::START + Duration::from_secs(seconds)
 }
 
 /// The digest of a table with these sessions, using each ID as its fingerprint.
-fn table(ids: &[u128]) -> Digest {
+fn digest_of(ids: &[u128]) -> Digest {
     let mut digest = Digest::default();
     for id in ids {
         digest.add(SessionId(*id), u64::try_from(*id).unwrap());
@@ -20,19 +20,29 @@ fn table(ids: &[u128]) -> Digest {
 #[test]
 fn exact_comparison_reports_a_differing_shard_immediately() {
     let mut monitor = DriftMonitor::default();
-    let equality = monitor.sample(&table(&[1, 2]), &table(&[1]), Precision::Exact, at(1));
+    let equality = monitor.sample(
+        &digest_of(&[1, 2]),
+        &digest_of(&[1]),
+        DigestPrecision::Exact,
+        at_second(1),
+    );
     assert_eq!((equality.equal, equality.different), (1023, 1));
     assert_eq!(equality.verified_ago, None, "one shard was never equal");
     assert_eq!(
-        monitor.shards_to_list(Precision::Exact),
+        monitor.shards_to_list(DigestPrecision::Exact),
         [SessionId(2).shard()]
     );
-    let equality = monitor.sample(&table(&[1]), &table(&[1]), Precision::Exact, at(2));
+    let equality = monitor.sample(
+        &digest_of(&[1]),
+        &digest_of(&[1]),
+        DigestPrecision::Exact,
+        at_second(2),
+    );
     assert_eq!(
         (equality.equal, equality.verified_ago),
         (1024, Some(Duration::ZERO))
     );
-    assert_eq!(monitor.shards_to_list(Precision::Exact), [0_usize; 0]);
+    assert_eq!(monitor.shards_to_list(DigestPrecision::Exact), [0_usize; 0]);
 }
 
 #[test]
@@ -45,23 +55,29 @@ fn constantly_changing_shard_is_listed_but_not_reported_as_different() {
         .take(6)
         .collect();
     for count in 1..=5 {
-        let (ahead, behind) = (table(&same_shard[..count]), table(&same_shard[..count - 1]));
-        let equality = monitor.sample(&ahead, &behind, Precision::InFlight, at(1));
+        let (ahead, behind) = (
+            digest_of(&same_shard[..count]),
+            digest_of(&same_shard[..count - 1]),
+        );
+        let equality = monitor.sample(&ahead, &behind, DigestPrecision::InFlight, at_second(1));
         assert_eq!((equality.moving, equality.different), (1, 0));
         let expected: &[usize] = if count < 3 { &[] } else { &[shard] };
-        assert_eq!(monitor.shards_to_list(Precision::InFlight), expected);
+        assert_eq!(monitor.shards_to_list(DigestPrecision::InFlight), expected);
     }
-    monitor.mark_verified(shard, at(9));
-    assert_eq!(monitor.shards_to_list(Precision::InFlight), [0_usize; 0]);
+    monitor.mark_verified(shard, at_second(9));
+    assert_eq!(
+        monitor.shards_to_list(DigestPrecision::InFlight),
+        [0_usize; 0]
+    );
 }
 
 #[test]
 fn unchanged_mismatch_is_reported_as_different_after_three_samples() {
     let mut monitor = DriftMonitor::default();
-    let (here, there) = (table(&[1, 2]), table(&[1]));
+    let (here, there) = (digest_of(&[1, 2]), digest_of(&[1]));
     let mut different = Vec::new();
     for second in 0..5 {
-        let equality = monitor.sample(&here, &there, Precision::InFlight, at(second));
+        let equality = monitor.sample(&here, &there, DigestPrecision::InFlight, at_second(second));
         different.push(equality.different);
     }
     assert_eq!(different, [0, 0, 0, 1, 1]);
@@ -69,10 +85,11 @@ fn unchanged_mismatch_is_reported_as_different_after_three_samples() {
 
 #[test]
 fn compare_classifies_sessions_as_older_newer_missing_or_unknown() {
-    let held = [(1, 1), (2, 1), (3, 2), (5, 1)].map(|(id, version)| (SessionId(id), (A, version)));
+    let held =
+        [(1, 1), (2, 1), (3, 2), (5, 1)].map(|(id, version)| (SessionId(id), (EPOCH_A, version)));
     let committed =
-        [(1, 1), (2, 2), (3, 1), (4, 1)].map(|(id, version)| (SessionId(id), (A, version)));
-    let suspects = compare(held, committed);
+        [(1, 1), (2, 2), (3, 1), (4, 1)].map(|(id, version)| (SessionId(id), (EPOCH_A, version)));
+    let suspects = find_suspects(held, committed);
     let differences: Vec<_> = suspects
         .iter()
         .filter_map(|suspect| Some((suspect.id.0, suspect.difference()?)))
@@ -83,12 +100,12 @@ fn compare_classifies_sessions_as_older_newer_missing_or_unknown() {
             (2, Difference::Older),
             (3, Difference::Newer),
             (4, Difference::Missing),
-            (5, Difference::Unknown)
+            (5, Difference::Uncommitted)
         ]
     );
     let mut found = DifferenceCounts::default();
     for (_, difference) in differences {
-        found.count(difference);
+        found.increment(difference);
     }
     assert_eq!(
         [found.missing, found.older, found.newer, found.unknown],
@@ -99,12 +116,14 @@ fn compare_classifies_sessions_as_older_newer_missing_or_unknown() {
 #[test]
 fn suspects_are_rechecked_only_after_changes_in_flight_have_arrived() {
     let second = Duration::from_secs(1);
-    let settled = |now, oldest, precision| is_settled(at(10), at(now), oldest, precision);
-    assert!(settled(10, second, Precision::Exact));
-    assert!(!settled(11, Duration::ZERO, Precision::InFlight));
-    assert!(settled(13, second, Precision::InFlight));
+    let settled = |now, oldest, precision| {
+        is_ready_for_recheck(at_second(10), at_second(now), oldest, precision)
+    };
+    assert!(settled(10, second, DigestPrecision::Exact));
+    assert!(!settled(11, Duration::ZERO, DigestPrecision::InFlight));
+    assert!(settled(13, second, DigestPrecision::InFlight));
     assert!(
-        !settled(13, 3 * second, Precision::InFlight),
+        !settled(13, 3 * second, DigestPrecision::InFlight),
         "a change may still be in flight"
     );
 }

@@ -8,7 +8,7 @@ use super::{Component, Consequence, ExplainInputs};
 use crate::readiness::NodeRole;
 use crate::verdict::NodeFacts;
 
-/// The time to detect a link loss. Netlink events may be late, but the link flags are polled at this interval.
+/// The time to detect a link loss: the polling interval of the link flags, since netlink events may be late.
 pub(super) const LINK_DETECTION_TIME: Duration = Duration::from_millis(20);
 /// The time that both nodes need to switch a failed link's traffic to the fabric.
 pub(super) const FABRIC_SWITCH_TIME: Duration = Duration::from_millis(20);
@@ -24,13 +24,13 @@ pub(super) struct FailoverTarget {
     pub(super) unready_role: Option<NodeRole>,
     interfaces_down: Vec<Name>,
     /// The tracked neighbours and networks that only the failover target cannot reach.
-    unreached: Vec<String>,
+    unreachable: Vec<String>,
     /// The name of the active node, and the interfaces that are down on it.
     active_node: (String, Vec<Name>),
 }
 
 impl FailoverTarget {
-    pub(super) fn of(
+    pub(super) fn new(
         (name, standby): (&str, Option<&NodeFacts>),
         site: &ExplainInputs<'_>,
         (active_name, active): (&str, Option<&NodeFacts>),
@@ -69,7 +69,9 @@ impl FailoverTarget {
             }
         };
         Self {
-            unreached: standby.map(|it| unreached(it, active)).unwrap_or_default(),
+            unreachable: standby
+                .map(|it| unreachable_networks(it, active))
+                .unwrap_or_default(),
             name: name.to_owned(),
             can_forward,
             sessions_lost,
@@ -89,16 +91,17 @@ impl FailoverTarget {
 
     pub(super) fn takeover_effect(&self) -> String {
         let taken = self.takeover_summary();
-        if self.unreached.is_empty() {
+        if self.unreachable.is_empty() {
             return taken;
         }
-        let unreached = self.unreached.join(" and ");
+        let unreached = self.unreachable.join(" and ");
         format!("{taken}, and may not reach {unreached}")
     }
 
-    /// Returns `gap`, or `None` if the target cannot reach some neighbour or network, so that the outage would persist.
-    pub(super) fn gap(&self, gap: Duration) -> Option<Duration> {
-        self.unreached.is_empty().then_some(gap)
+    /// Returns the expected outage `gap`, or `None` if the outage would persist because the failover target cannot
+    /// reach some neighbour or network.
+    pub(super) fn outage_duration(&self, gap: Duration) -> Option<Duration> {
+        self.unreachable.is_empty().then_some(gap)
     }
 
     fn takeover_summary(&self) -> String {
@@ -127,11 +130,11 @@ impl FailoverTarget {
         interface: &Name,
         site: &ExplainInputs<'_>,
     ) -> Consequence {
-        let part = Component::Interface(interface.clone());
+        let component = Component::Interface(interface.clone());
         let (active, down) = &self.active_node;
         if down.contains(interface) {
             let effect = format!("no change: it is already down on node {active}");
-            return Consequence::outage(part, effect, Some(0));
+            return Consequence::outage(component, effect, Some(0));
         }
         let down = down.len() + 1;
         let lends = self.replies_on.is_none() && !self.interfaces_down.contains(interface);
@@ -139,15 +142,15 @@ impl FailoverTarget {
             let skew = self.replies_on.as_ref().map(|_| site.timers.skew);
             let detection = LINK_DETECTION_TIME + skew.unwrap_or_default();
             Consequence {
-                part,
+                component,
                 effect: self.takeover_effect(),
-                gap: self.gap(detection.max(site.timers.probe_hold)),
+                gap: self.outage_duration(detection.max(site.timers.probe_hold)),
                 sessions_lost: self.sessions_lost,
             }
         } else if self.can_forward && lends {
             let name = &self.name;
             Consequence {
-                part,
+                component,
                 effect: format!("node {active} keeps forwarding through node {name}'s link"),
                 gap: Some(FABRIC_SWITCH_TIME),
                 sessions_lost: Some(0),
@@ -160,13 +163,13 @@ impl FailoverTarget {
             } else {
                 "forwarding stops until it is repaired".to_owned()
             };
-            Consequence::outage(part, effect, site.sessions)
+            Consequence::outage(component, effect, site.sessions)
         }
     }
 }
 
-/// Tracked neighbours and networks that the `standby` alone seems not to reach.
-fn unreached(standby: &NodeFacts, active: Option<&NodeFacts>) -> Vec<String> {
+/// The tracked neighbours and networks that `standby` seems unable to reach although `active` can.
+fn unreachable_networks(standby: &NodeFacts, active: Option<&NodeFacts>) -> Vec<String> {
     // Compare addresses only: the two nodes may have different device names.
     let address = |neighbor: &String| neighbor.split(" on ").next().map(str::to_owned);
     let lost_there = active.iter().flat_map(|node| &node.neighbors_lost);
@@ -179,7 +182,7 @@ fn unreached(standby: &NodeFacts, active: Option<&NodeFacts>) -> Vec<String> {
     let deaf = deaf.filter(|device| has_links && !standby.filtered_adverts_on.contains(device));
     let networks = deaf.map(|device| format!("the network on {device}"));
     let vlans = standby
-        .isolated()
+        .isolation_faults()
         .filter(|it| !standby.interfaces_down.contains(&it.link));
     let vlans = vlans.map(|it| format!("the network of {}", it.description));
     neighbors.cloned().chain(networks).chain(vlans).collect()

@@ -10,7 +10,7 @@ impl ExplainInputs<'_> {
     pub(super) fn witness_fails(&self, witness: &WitnessFacts) -> Consequence {
         let peer = self.facts.peer.as_ref();
         let reports = peer.and_then(|peer| peer.report.as_ref());
-        let mut nodes = core::iter::once(&self.facts.here).chain(reports);
+        let mut nodes = core::iter::once(&self.facts.local).chain(reports);
         let has_stopped = |node: &&NodeFacts| {
             let is_stopped = |group: &Quorum| matches!(group, Quorum::Stopped { .. });
             is_stopped(&node.control) || is_stopped(&node.state)
@@ -56,9 +56,9 @@ impl ExplainInputs<'_> {
     fn fabric_fails(&self, name: &Name) -> Consequence {
         let ExplainInputs { timers, .. } = self;
         Consequence {
-            part: Component::HaLink(name.clone()),
+            component: Component::HaLink(name.clone()),
             effect: "traffic between groups stops until all groups move to the node that is active for the first group".to_owned(),
-            gap: Some(FABRIC_TIMEOUT.max(timers.advertisement * 2) + timers.skew),
+            gap: Some(FABRIC_TIMEOUT.max(timers.advert_interval * 2) + timers.skew),
             sessions_lost: None,
         }
     }

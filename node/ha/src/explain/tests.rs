@@ -2,13 +2,13 @@
 
 use super::failover_target::{FABRIC_SWITCH_TIME, LINK_DETECTION_TIME};
 use super::*;
-use crate::verdict::tests::{healthy, report};
+use crate::verdict::tests::{healthy_pair, peer_report_mut};
 
-const TIMERS: Timers = Timers {
-    detection: None,
+const TIMERS: DetectionTimers = DetectionTimers {
+    detection_time: None,
     probe_hold: Duration::ZERO,
-    heartbeat: Duration::from_millis(5),
-    advertisement: Duration::from_millis(10),
+    heartbeat_interval: Duration::from_millis(5),
+    advert_interval: Duration::from_millis(10),
     skew: Duration::from_millis(6),
 };
 
@@ -20,9 +20,9 @@ fn predictions_with_probe_reply(
     peer_replies_on: Option<&Name>,
     change: impl Fn(&mut PairFacts),
 ) -> Vec<Consequence> {
-    let mut facts = healthy();
+    let mut facts = healthy_pair();
     change(&mut facts);
-    explain(&ExplainInputs {
+    predict_failures(&ExplainInputs {
         peer_replies_on,
         facts: &facts,
         sessions: Some(1_000),
@@ -34,7 +34,7 @@ fn predictions_with_probe_reply(
 fn outcome_of(reported: &[Consequence], part: &Component) -> (Option<Duration>, u64, String) {
     let found = reported
         .iter()
-        .find(|reported| reported.part == *part)
+        .find(|reported| reported.component == *part)
         .unwrap();
     (
         found.gap,
@@ -48,7 +48,7 @@ fn failover_of_a_healthy_pair_loses_only_unreplicated_sessions() {
     let reported = predictions(|_| {});
     let parts: Vec<_> = reported
         .iter()
-        .map(|reported| reported.part.clone())
+        .map(|reported| reported.component.clone())
         .collect();
     assert_eq!(
         parts,
@@ -78,7 +78,7 @@ fn failover_of_a_healthy_pair_loses_only_unreplicated_sessions() {
 #[test]
 fn outage_persists_if_only_the_standby_cannot_reach_the_upstream_neighbour() {
     let provider = || vec!["203.0.113.254 on wan0".to_owned()];
-    let cut_off = predictions(|facts| report(facts).neighbors_lost = provider());
+    let cut_off = predictions(|facts| peer_report_mut(facts).neighbors_lost = provider());
     let (gap, _, effect) = outcome_of(&cut_off, &Component::Active("a".to_owned()));
     assert_eq!(
         (gap, &*effect),
@@ -88,8 +88,8 @@ fn outage_persists_if_only_the_standby_cannot_reach_the_upstream_neighbour() {
         )
     );
     let both = predictions(|facts| {
-        report(facts).neighbors_lost = provider();
-        facts.here.neighbors_lost = vec!["203.0.113.254 on eth1".to_owned()];
+        peer_report_mut(facts).neighbors_lost = provider();
+        facts.local.neighbors_lost = vec!["203.0.113.254 on eth1".to_owned()];
     });
     assert!(
         outcome_of(&both, &Component::Active("a".to_owned()))
@@ -102,7 +102,7 @@ fn outage_persists_if_only_the_standby_cannot_reach_the_upstream_neighbour() {
 fn failover_loses_all_sessions_if_the_standby_is_joining_or_syncing() {
     {
         let role = NodeRole::Joining;
-        let reported = predictions(|facts| report(facts).role = role);
+        let reported = predictions(|facts| peer_report_mut(facts).role = role);
         assert_eq!(
             outcome_of(&reported, &Component::Active("a".to_owned())).0,
             None
@@ -114,7 +114,7 @@ fn failover_loses_all_sessions_if_the_standby_is_joining_or_syncing() {
             "{effect}"
         );
     }
-    let syncing = predictions(|facts| report(facts).role = NodeRole::Syncing);
+    let syncing = predictions(|facts| peer_report_mut(facts).role = NodeRole::Syncing);
     let (gap, lost, effect) = outcome_of(&syncing, &Component::Active("a".to_owned()));
     assert!(gap.is_some() && lost == 1_000);
     assert_eq!(effect, "node b takes over, though it is syncing");
@@ -123,7 +123,7 @@ fn failover_loses_all_sessions_if_the_standby_is_joining_or_syncing() {
 #[test]
 fn standby_with_a_link_down_takes_over_the_remaining_interfaces() {
     let reported = predictions(|facts| {
-        let standby = report(facts);
+        let standby = peer_report_mut(facts);
         standby.role = NodeRole::Failed;
         standby.interfaces_down = vec!["wan".into()];
     });
@@ -167,11 +167,11 @@ fn standby_without_heartbeats_is_predicted_to_take_over_if_it_replies_to_probes(
 }
 
 #[test]
-fn without_an_active_node_no_failure_changes_anything() {
-    let reported = predictions(|facts| facts.here.active = None);
+fn without_an_active_node_every_failure_is_predicted_to_change_nothing() {
+    let reported = predictions(|facts| facts.local.active = None);
     let parts: Vec<_> = reported
         .iter()
-        .map(|reported| reported.part.clone())
+        .map(|reported| reported.component.clone())
         .collect();
     let standby = |name: &str| Component::Standby(name.to_owned());
     assert_eq!(parts, [standby("a"), standby("b")]);
@@ -194,7 +194,7 @@ fn predictions_reflect_a_missing_witness_or_ha_link() {
 #[test]
 fn failure_of_a_component_that_is_already_down_changes_nothing() {
     let reported = predictions(|facts| {
-        facts.here.interfaces_down = vec!["lan".into()];
+        facts.local.interfaces_down = vec!["lan".into()];
         facts.links[0].up = false;
         facts.witness.as_mut().unwrap().last_seen_ago = None;
     });
@@ -212,8 +212,8 @@ fn failure_of_a_component_that_is_already_down_changes_nothing() {
 #[test]
 fn standby_failure_stops_traffic_if_the_active_node_uses_its_link() {
     let reported = predictions(|facts| {
-        facts.here.interfaces_down = vec!["wan".into()];
-        let standby = report(facts);
+        facts.local.interfaces_down = vec!["wan".into()];
+        let standby = peer_report_mut(facts);
         standby.role = NodeRole::Failed;
         standby.interfaces_down = vec!["lan".into()];
     });
@@ -227,16 +227,16 @@ fn standby_failure_stops_traffic_if_the_active_node_uses_its_link() {
 
 #[test]
 fn conflict_probe_hold_determines_the_gap_when_only_advertisements_are_missing() {
-    let mut facts = healthy();
-    report(&mut facts).missing_adverts_on = vec![Name::from("lan0")];
-    report(&mut facts).filtered_adverts_on = vec![Name::from("lan0")];
+    let mut facts = healthy_pair();
+    peer_report_mut(&mut facts).missing_adverts_on = vec![Name::from("lan0")];
+    peer_report_mut(&mut facts).filtered_adverts_on = vec![Name::from("lan0")];
     let probe_hold = Duration::from_millis(3_500);
-    let reported = explain(&ExplainInputs {
+    let reported = predict_failures(&ExplainInputs {
         peer_replies_on: None,
         facts: &facts,
         sessions: Some(1_000),
         interfaces: &[Name::from("lan"), Name::from("wan")],
-        timers: Timers {
+        timers: DetectionTimers {
             probe_hold,
             ..TIMERS
         },
@@ -251,7 +251,7 @@ fn conflict_probe_hold_determines_the_gap_when_only_advertisements_are_missing()
 
 #[test]
 fn peer_with_a_stale_active_report_counts_as_a_ready_standby() {
-    let reported = predictions(|facts| report(facts).role = NodeRole::Active);
+    let reported = predictions(|facts| peer_report_mut(facts).role = NodeRole::Active);
     assert_eq!(
         outcome_of(&reported, &Component::Active("a".to_owned())).2,
         "node b takes over"

@@ -4,19 +4,22 @@ use core::time::Duration;
 
 use types::Instant;
 
-/// Maximum number of reverts, or of offers, within [`WINDOW`], so that a flapping node does not keep getting the role.
+/// Maximum number of automatic switchovers of one kind within [`RATE_LIMIT_WINDOW`], so that a flapping node does not
+/// keep getting the role.
 pub(super) const MAX_SWITCHOVERS: usize = 3;
-pub(super) const WINDOW: Duration = Duration::from_hours(1);
-/// The times of the most recent reverts or offers, oldest first.
+pub(super) const RATE_LIMIT_WINDOW: Duration = Duration::from_hours(1);
+/// A rate limiter for automatic switchovers. It holds the times of the most recent ones, oldest first.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SwitchoverBudget([Option<Instant>; MAX_SWITCHOVERS]);
 
 impl SwitchoverBudget {
     /// Records a switchover and returns `None`, or returns the time to wait if the limit is reached.
-    pub(super) fn spend(&mut self, now: Instant) -> Option<Duration> {
+    pub(super) fn try_spend(&mut self, now: Instant) -> Option<Duration> {
         let Self(moves) = self;
         let [oldest, ..] = *moves;
-        let held_until = oldest.map(|at| at + WINDOW).filter(|until| *until > now);
+        let held_until = oldest
+            .map(|at| at + RATE_LIMIT_WINDOW)
+            .filter(|until| *until > now);
         if let Some(until) = held_until {
             return Some(until - now);
         }

@@ -19,8 +19,8 @@ impl EffectivePriority {
         i32::from(self.priority) - i32::from(self.penalty)
     }
 
-    /// Whether this node should get the role from `other` for better reachability. Fewer links down wins; otherwise the
-    /// lower penalty must outweigh the difference of priorities.
+    /// Whether this node has better reachability than `other`, and should therefore be active. Fewer links down wins;
+    /// otherwise the lower penalty must outweigh the difference of priorities.
     pub fn reaches_more_than(self, other: Self) -> bool {
         match self.links_down.cmp(&other.links_down) {
             Ordering::Less => true,

@@ -7,9 +7,9 @@ use types::SwitchoverReason;
 
 use super::MAX_SWITCHOVERS;
 
-/// The next placement action.
+/// What the active node does next about the active role: keep it, wait, or switch over.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum NextAction {
+pub enum PlacementAction {
     /// No action: the role is on the right node, or this node is not active.
     #[default]
     NoAction,
@@ -17,7 +17,7 @@ pub enum NextAction {
     StayByPolicy,
     /// No action: an operator has requested the role on this node.
     StayByRequest,
-    /// This node lacks neighbours or links, but the peer is not ready to take over.
+    /// No action: this node has lost neighbours or links, but the peer is not ready to take over.
     StayIsolated,
     /// Wait: the peer may still detect the same loss, or report that an operator requested the switchover.
     AwaitConfirmation,
@@ -33,26 +33,27 @@ pub enum NextAction {
     RateLimited(Duration),
     /// Switch over now, because the peer has better reachability.
     SwitchOver,
-    /// Offer the role to the peer, whose heartbeats are missing.
-    Offer,
-    /// Switch over now, because the peer is active for the first group and the fabric is down.
+    /// Release the active role so that the peer, whose heartbeats are missing, can take it.
+    OfferToSilentPeer,
+    /// Switch over now, because the peer is active for the first redundancy group and the fabric is down.
     JoinFirstGroup,
-    /// The group should move to the first group's node, but that node does not take it.
-    Stranded,
+    /// This redundancy group should move to the node that is active for the first group, but that node does not take
+    /// it.
+    CannotJoinFirstGroup,
     /// Return the role to the peer now, because it has the higher priority or a drill has ended.
     Revert,
 }
 
-impl NextAction {
+impl PlacementAction {
     /// The reason with which to release the role now; `None` if the role stays.
     pub fn switchover_reason(self, is_node_in_maintenance: bool) -> Option<SwitchoverReason> {
         match self {
             Self::SwitchOver if is_node_in_maintenance => Some(SwitchoverReason::Maintenance),
-            Self::SwitchOver | Self::Offer => Some(SwitchoverReason::OutOfReach),
+            Self::SwitchOver | Self::OfferToSilentPeer => Some(SwitchoverReason::OutOfReach),
             Self::Revert => Some(SwitchoverReason::Revert),
             Self::JoinFirstGroup => Some(SwitchoverReason::Apart),
             Self::NoAction
-            | Self::Stranded
+            | Self::CannotJoinFirstGroup
             | Self::StayByPolicy
             | Self::StayByRequest
             | Self::StayIsolated
@@ -69,7 +70,7 @@ impl NextAction {
     pub fn is_pending(self) -> bool {
         matches!(
             self,
-            Self::AwaitConfirmation | Self::StayIsolated | Self::Stranded
+            Self::AwaitConfirmation | Self::StayIsolated | Self::CannotJoinFirstGroup
         ) || self.switchover_reason(false).is_some()
     }
 
@@ -82,7 +83,7 @@ impl NextAction {
     }
 }
 
-impl fmt::Display for NextAction {
+impl fmt::Display for PlacementAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoAction => f.write_str("nothing to do"),
@@ -95,7 +96,7 @@ impl fmt::Display for NextAction {
             ),
             Self::AwaitConfirmation => f.write_str("the peer may have better reachability"),
             Self::SwitchOver => f.write_str("the peer has better reachability, or this node is in maintenance"),
-            Self::Offer => f.write_str(
+            Self::OfferToSilentPeer => f.write_str(
                 "this node has lost reachability and offers the active role to the silent peer",
             ),
             Self::AwaitReadiness => {
@@ -118,7 +119,7 @@ impl fmt::Display for NextAction {
                 rest.as_secs() / 60 + 1
             ),
             Self::JoinFirstGroup => f.write_str("the fabric is down: switching over to the node that is active for the first group"),
-            Self::Stranded => f.write_str(
+            Self::CannotJoinFirstGroup => f.write_str(
                 "the fabric is down and the first group's active node cannot take over this group: no traffic passes between the groups",
             ),
             Self::Revert => f.write_str("reverting now"),

@@ -22,15 +22,15 @@ pub enum FailbackPolicy {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct HourWindow {
     /// The first hour of the window, 0 to 23.
-    pub first: u8,
+    pub start_hour: u8,
     /// The length of the window in hours, 1 to 24. It may span midnight.
-    pub count: u8,
+    pub length_hours: u8,
 }
 
 impl HourWindow {
     /// Whether `hour`, 0 to 23, lies in the window.
     pub(super) const fn contains(self, hour: u8) -> bool {
-        (hour + 24 - self.first) % 24 < self.count
+        (hour + 24 - self.start_hour) % 24 < self.length_hours
     }
 }
 

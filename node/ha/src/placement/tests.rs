@@ -5,17 +5,17 @@ mod operator_requests;
 
 use super::*;
 
-const HOLD: Duration = Duration::from_mins(1);
+const HOLD_TIME: Duration = Duration::from_mins(1);
 const DETECTION_SKEW: Duration = Duration::from_millis(25);
 
-/// This node is active with priority 100. The peer has priority 110 and is fully ready.
-fn facts() -> PlacementFacts {
+/// The default test inputs: this node is active with priority 100, and the peer has priority 110 and is fully ready.
+fn default_facts() -> PlacementFacts {
     PlacementFacts {
         affinity: GroupAffinity::Connected,
         active_since: Some(Instant::START),
-        local: effective(100, 0),
-        peer: Some(effective(110, 0)),
-        peer_at_best: effective(110, 0),
+        local: effective_priority(100, 0),
+        peer: Some(effective_priority(110, 0)),
+        peer_unpenalized: effective_priority(110, 0),
         peer_readiness: PeerReadiness::FullyReady,
         detection_skew: DETECTION_SKEW,
         fault: None,
@@ -23,11 +23,11 @@ fn facts() -> PlacementFacts {
         peer_reaches_all: true,
         in_maintenance: false,
         is_node_in_maintenance: false,
-        hour: 12,
+        utc_hour: 12,
     }
 }
 
-const fn effective(priority: u8, penalty: u16) -> EffectivePriority {
+const fn effective_priority(priority: u8, penalty: u16) -> EffectivePriority {
     EffectivePriority {
         priority,
         penalty,
@@ -39,30 +39,35 @@ const fn effective(priority: u8, penalty: u16) -> EffectivePriority {
 const fn with_link_down(priority: u8) -> EffectivePriority {
     EffectivePriority {
         links_down: 1,
-        ..effective(priority, 1_024)
+        ..effective_priority(priority, 1_024)
     }
 }
 
 /// The instant `millis` after this node became active and received the switchover reason.
-fn ms(millis: u64) -> Instant {
+fn after_ms(millis: u64) -> Instant {
     Instant::START + SWITCHOVER_REASON_DELAY + Duration::from_millis(millis)
 }
 
-fn evaluate(
+fn evaluate_at(
     placement: &mut Placement,
     policy: FailbackPolicy,
     facts: &PlacementFacts,
     millis: u64,
-) -> NextAction {
-    placement.evaluate((policy, HOLD), facts, ms(millis))
+) -> PlacementAction {
+    placement.evaluate((policy, HOLD_TIME), facts, after_ms(millis))
 }
 
 /// The action after a stable minute, followed by one second with the `changed` facts.
-fn action_after_change(changed: PlacementFacts) -> NextAction {
+fn action_after_change(changed: PlacementFacts) -> PlacementAction {
     let mut placement = Placement::default();
-    evaluate(&mut placement, FailbackPolicy::Never, &facts(), 60_000);
-    evaluate(&mut placement, FailbackPolicy::Never, &changed, 60_100);
-    evaluate(&mut placement, FailbackPolicy::Never, &changed, 61_100)
+    evaluate_at(
+        &mut placement,
+        FailbackPolicy::Never,
+        &default_facts(),
+        60_000,
+    );
+    evaluate_at(&mut placement, FailbackPolicy::Never, &changed, 60_100);
+    evaluate_at(&mut placement, FailbackPolicy::Never, &changed, 61_100)
 }
 
 #[test]
@@ -70,42 +75,46 @@ fn node_with_better_reachability_gets_the_role_regardless_of_revert_policy() {
     let lost = |local, theirs| PlacementFacts {
         local,
         peer: Some(theirs),
-        ..facts()
+        ..default_facts()
     };
     for (local, theirs, expected) in [
         (
-            effective(100, 50),
-            effective(110, 0),
-            NextAction::SwitchOver,
+            effective_priority(100, 50),
+            effective_priority(110, 0),
+            PlacementAction::SwitchOver,
         ),
         (
-            effective(110, 50),
-            effective(100, 0),
-            NextAction::SwitchOver,
+            effective_priority(110, 50),
+            effective_priority(100, 0),
+            PlacementAction::SwitchOver,
         ),
         // A penalty that both nodes share does not count, however large.
         (
-            effective(110, 100),
-            effective(100, 100),
-            NextAction::NoAction,
+            effective_priority(110, 100),
+            effective_priority(100, 100),
+            PlacementAction::NoAction,
         ),
         (
-            effective(110, 200),
-            effective(100, 100),
-            NextAction::SwitchOver,
+            effective_priority(110, 200),
+            effective_priority(100, 100),
+            PlacementAction::SwitchOver,
         ),
         (
-            effective(110, 3_000),
-            effective(100, 2_900),
-            NextAction::SwitchOver,
+            effective_priority(110, 3_000),
+            effective_priority(100, 2_900),
+            PlacementAction::SwitchOver,
         ),
         (
-            effective(100, 200),
-            effective(110, 200),
-            NextAction::StayByPolicy,
+            effective_priority(100, 200),
+            effective_priority(110, 200),
+            PlacementAction::StayByPolicy,
         ),
         // The penalty is smaller than the difference of the priorities.
-        (effective(200, 50), effective(100, 0), NextAction::NoAction),
+        (
+            effective_priority(200, 50),
+            effective_priority(100, 0),
+            PlacementAction::NoAction,
+        ),
     ] {
         assert_eq!(
             action_after_change(lost(local, theirs)),
@@ -118,30 +127,35 @@ fn node_with_better_reachability_gets_the_role_regardless_of_revert_policy() {
 #[test]
 fn switchover_waits_for_the_peer_to_detect_the_same_loss() {
     let mut placement = Placement::default();
-    evaluate(&mut placement, FailbackPolicy::Never, &facts(), 10_000);
+    evaluate_at(
+        &mut placement,
+        FailbackPolicy::Never,
+        &default_facts(),
+        10_000,
+    );
     let lost = PlacementFacts {
-        local: effective(100, 50),
-        ..facts()
+        local: effective_priority(100, 50),
+        ..default_facts()
     };
     assert_eq!(
-        evaluate(&mut placement, FailbackPolicy::Never, &lost, 10_100),
-        NextAction::AwaitConfirmation
+        evaluate_at(&mut placement, FailbackPolicy::Never, &lost, 10_100),
+        PlacementAction::AwaitConfirmation
     );
     let both = PlacementFacts {
-        peer: Some(effective(110, 50)),
+        peer: Some(effective_priority(110, 50)),
         ..lost
     };
     assert_eq!(
-        evaluate(&mut placement, FailbackPolicy::Never, &both, 10_110),
-        NextAction::StayByPolicy
+        evaluate_at(&mut placement, FailbackPolicy::Never, &both, 10_110),
+        PlacementAction::StayByPolicy
     );
     assert_eq!(
-        evaluate(&mut placement, FailbackPolicy::Never, &lost, 10_120),
-        NextAction::AwaitConfirmation
+        evaluate_at(&mut placement, FailbackPolicy::Never, &lost, 10_120),
+        PlacementAction::AwaitConfirmation
     );
     assert_eq!(
-        evaluate(&mut placement, FailbackPolicy::Never, &lost, 10_150),
-        NextAction::SwitchOver
+        evaluate_at(&mut placement, FailbackPolicy::Never, &lost, 10_150),
+        PlacementAction::SwitchOver
     );
 }
 
@@ -150,13 +164,13 @@ fn without_heartbeats_the_role_is_offered_once_per_reachability_loss() {
     let mut placement = Placement::default();
     let unheard = |lost, active_since| PlacementFacts {
         active_since: Some(active_since),
-        local: effective(100, lost),
+        local: effective_priority(100, lost),
         peer: None,
         peer_readiness: PeerReadiness::Unavailable,
-        ..facts()
+        ..default_facts()
     };
     let mut at = |lost, since, millis| {
-        evaluate(
+        evaluate_at(
             &mut placement,
             FailbackPolicy::Never,
             &unheard(lost, since),
@@ -164,48 +178,52 @@ fn without_heartbeats_the_role_is_offered_once_per_reachability_loss() {
         )
     };
     let first = Instant::START;
-    assert_eq!(at(0, first, 10_000), NextAction::NoAction);
-    assert_eq!(at(50, first, 10_100), NextAction::AwaitConfirmation);
+    assert_eq!(at(0, first, 10_000), PlacementAction::NoAction);
+    assert_eq!(at(50, first, 10_100), PlacementAction::AwaitConfirmation);
     assert_eq!(
         at(0, first, 10_500),
-        NextAction::NoAction,
+        PlacementAction::NoAction,
         "it answers again"
     );
-    assert_eq!(at(50, first, 10_700), NextAction::AwaitConfirmation);
-    assert_eq!(at(50, first, 11_200), NextAction::Offer);
+    assert_eq!(at(50, first, 10_700), PlacementAction::AwaitConfirmation);
+    assert_eq!(at(50, first, 11_200), PlacementAction::OfferToSilentPeer);
     // The peer did not take the role.
-    let again = ms(12_000);
-    assert_eq!(at(50, again, 12_100), NextAction::NoAction);
-    assert_eq!(at(50, again, 60_000), NextAction::NoAction);
+    let again = after_ms(12_000);
+    assert_eq!(at(50, again, 12_100), PlacementAction::NoAction);
+    assert_eq!(at(50, again, 60_000), PlacementAction::NoAction);
     // Another neighbour is lost.
-    assert_eq!(at(100, again, 61_000), NextAction::AwaitConfirmation);
-    assert_eq!(at(100, again, 61_500), NextAction::Offer);
+    assert_eq!(at(100, again, 61_000), PlacementAction::AwaitConfirmation);
+    assert_eq!(at(100, again, 61_500), PlacementAction::OfferToSilentPeer);
     // A flapping neighbour, which recovers each time while the peer is active.
-    assert_eq!(at(0, ms(70_000), 70_100), NextAction::NoAction);
-    at(100, ms(70_000), 71_000);
-    assert_eq!(at(100, ms(70_000), 71_500), NextAction::Offer);
-    assert_eq!(at(0, ms(80_000), 80_100), NextAction::NoAction);
-    at(100, ms(80_000), 81_000);
+    assert_eq!(at(0, after_ms(70_000), 70_100), PlacementAction::NoAction);
+    at(100, after_ms(70_000), 71_000);
+    assert_eq!(
+        at(100, after_ms(70_000), 71_500),
+        PlacementAction::OfferToSilentPeer
+    );
+    assert_eq!(at(0, after_ms(80_000), 80_100), PlacementAction::NoAction);
+    at(100, after_ms(80_000), 81_000);
     assert!(matches!(
-        at(100, ms(80_000), 81_500),
-        NextAction::RateLimited(_)
+        at(100, after_ms(80_000), 81_500),
+        PlacementAction::RateLimited(_)
     ));
 }
 
-/// The peer would not get the role with working heartbeats either.
+/// Checks that a small penalty does not release the role to a silent peer, which would not get it with working
+/// heartbeats either.
 #[test]
 fn role_is_not_offered_for_a_penalty_below_the_priority_difference() {
     let mut placement = Placement::default();
     let unheard = |lost| PlacementFacts {
-        local: effective(200, lost),
+        local: effective_priority(200, lost),
         peer: None,
-        ..facts()
+        ..default_facts()
     };
-    evaluate(&mut placement, FailbackPolicy::Never, &unheard(0), 10_000);
+    evaluate_at(&mut placement, FailbackPolicy::Never, &unheard(0), 10_000);
     for millis in [11_000, 12_000, 60_000] {
         assert_eq!(
-            evaluate(&mut placement, FailbackPolicy::Never, &unheard(50), millis),
-            NextAction::NoAction
+            evaluate_at(&mut placement, FailbackPolicy::Never, &unheard(50), millis),
+            PlacementAction::NoAction
         );
     }
 }
@@ -213,41 +231,47 @@ fn role_is_not_offered_for_a_penalty_below_the_priority_difference() {
 #[test]
 fn lost_neighbour_causes_a_switchover_only_if_the_peer_is_in_sync() {
     for (peer_readiness, expected) in [
-        (PeerReadiness::Unavailable, NextAction::StayIsolated),
-        (PeerReadiness::CanForward, NextAction::StayIsolated),
-        (PeerReadiness::InSync, NextAction::SwitchOver),
+        (PeerReadiness::Unavailable, PlacementAction::StayIsolated),
+        (PeerReadiness::CanForward, PlacementAction::StayIsolated),
+        (PeerReadiness::InSync, PlacementAction::SwitchOver),
     ] {
         let lost = PlacementFacts {
-            local: effective(100, 50),
+            local: effective_priority(100, 50),
             peer_readiness,
-            ..facts()
+            ..default_facts()
         };
         assert_eq!(action_after_change(lost), expected, "{peer_readiness:?}");
     }
 }
 
-/// Packets are dropped meanwhile, and the peer may never get in sync.
+/// Checks that the wait for the peer's session sync is bounded: packets are dropped meanwhile, and the peer may never
+/// get in sync.
 #[test]
 fn peer_with_more_links_gets_the_role_after_the_sync_timeout() {
     let mut placement = Placement::default();
-    evaluate(&mut placement, FailbackPolicy::Never, &facts(), 10_000);
+    evaluate_at(
+        &mut placement,
+        FailbackPolicy::Never,
+        &default_facts(),
+        10_000,
+    );
     for (peer_readiness, expected) in [
-        (PeerReadiness::Unavailable, NextAction::StayIsolated),
-        (PeerReadiness::CanForward, NextAction::SwitchOver),
+        (PeerReadiness::Unavailable, PlacementAction::StayIsolated),
+        (PeerReadiness::CanForward, PlacementAction::SwitchOver),
     ] {
         let lost = PlacementFacts {
             local: EffectivePriority {
                 links_down: 1,
-                ..effective(110, 1_024)
+                ..effective_priority(110, 1_024)
             },
             peer_readiness,
-            ..facts()
+            ..default_facts()
         };
-        let at = |millis| evaluate(&mut placement.clone(), FailbackPolicy::Never, &lost, millis);
-        assert_eq!(at(10_100), NextAction::AwaitConfirmation);
-        evaluate(&mut placement, FailbackPolicy::Never, &lost, 10_100);
-        let at = |millis| evaluate(&mut placement.clone(), FailbackPolicy::Never, &lost, millis);
-        assert_eq!(at(20_000), NextAction::StayIsolated);
+        let at = |millis| evaluate_at(&mut placement.clone(), FailbackPolicy::Never, &lost, millis);
+        assert_eq!(at(10_100), PlacementAction::AwaitConfirmation);
+        evaluate_at(&mut placement, FailbackPolicy::Never, &lost, 10_100);
+        let at = |millis| evaluate_at(&mut placement.clone(), FailbackPolicy::Never, &lost, millis);
+        assert_eq!(at(20_000), PlacementAction::StayIsolated);
         assert_eq!(at(20_100), expected);
     }
 }
@@ -257,18 +281,18 @@ fn forced_switchover_holds_until_more_reachability_is_lost() {
     let mut placement = Placement::default();
     let came = 60_000;
     let forced = PlacementFacts {
-        active_since: Some(ms(came)),
-        local: effective(100, 50),
-        ..facts()
+        active_since: Some(after_ms(came)),
+        local: effective_priority(100, 50),
+        ..default_facts()
     };
     // The switchover reason arrives with the next heartbeat.
     assert_eq!(
-        evaluate(&mut placement, FailbackPolicy::Never, &forced, came),
-        NextAction::AwaitConfirmation
+        evaluate_at(&mut placement, FailbackPolicy::Never, &forced, came),
+        PlacementAction::AwaitConfirmation
     );
     assert_eq!(
-        evaluate(&mut placement, FailbackPolicy::Never, &forced, came + 90),
-        NextAction::AwaitConfirmation
+        evaluate_at(&mut placement, FailbackPolicy::Never, &forced, came + 90),
+        PlacementAction::AwaitConfirmation
     );
     let ordered = PlacementFacts {
         request: PlacementRequest::Stay,
@@ -276,73 +300,73 @@ fn forced_switchover_holds_until_more_reachability_is_lost() {
     };
     let later = came + 600_000;
     assert_eq!(
-        evaluate(&mut placement, FailbackPolicy::Never, &ordered, later),
-        NextAction::StayByRequest
+        evaluate_at(&mut placement, FailbackPolicy::Never, &ordered, later),
+        PlacementAction::StayByRequest
     );
     let more = PlacementFacts {
-        local: effective(100, 80),
+        local: effective_priority(100, 80),
         ..ordered
     };
     assert_eq!(
-        evaluate(&mut placement, FailbackPolicy::Never, &more, later + 100),
-        NextAction::SwitchOver
+        evaluate_at(&mut placement, FailbackPolicy::Never, &more, later + 100),
+        PlacementAction::SwitchOver
     );
     // Without an operator's request, a node that took over from a failed peer hands the role back when that returns.
     let mut placement = Placement::default();
-    evaluate(&mut placement, FailbackPolicy::Never, &forced, came);
+    evaluate_at(&mut placement, FailbackPolicy::Never, &forced, came);
     assert_eq!(
-        evaluate(&mut placement, FailbackPolicy::Never, &forced, came + 100),
-        NextAction::SwitchOver
+        evaluate_at(&mut placement, FailbackPolicy::Never, &forced, came + 100),
+        PlacementAction::SwitchOver
     );
 }
 
 #[test]
-fn each_revert_policy_waits_for_its_own_condition() {
+fn revert_happens_never_manually_immediately_or_when_ready_as_the_policy_says() {
     let not_ready = PlacementFacts {
         peer_readiness: PeerReadiness::InSync,
-        ..facts()
+        ..default_facts()
     };
     for (policy, early, late) in [
         (
             FailbackPolicy::Never,
-            NextAction::StayByPolicy,
-            NextAction::StayByPolicy,
+            PlacementAction::StayByPolicy,
+            PlacementAction::StayByPolicy,
         ),
         (
             FailbackPolicy::Manual,
-            NextAction::AwaitReadiness,
-            NextAction::AwaitOperator,
+            PlacementAction::AwaitReadiness,
+            PlacementAction::AwaitOperator,
         ),
         (
             FailbackPolicy::Immediate,
-            NextAction::Revert,
-            NextAction::Revert,
+            PlacementAction::Revert,
+            PlacementAction::Revert,
         ),
         (
             FailbackPolicy::WhenReady,
-            NextAction::AwaitReadiness,
-            NextAction::Revert,
+            PlacementAction::AwaitReadiness,
+            PlacementAction::Revert,
         ),
     ] {
         let mut placement = Placement::default();
         assert_eq!(
-            evaluate(&mut placement, policy, &not_ready, 0),
+            evaluate_at(&mut placement, policy, &not_ready, 0),
             early,
             "{policy}"
         );
-        evaluate(&mut placement, policy, &facts(), 10_000);
+        evaluate_at(&mut placement, policy, &default_facts(), 10_000);
         assert_eq!(
-            evaluate(&mut placement, policy, &facts(), 70_000),
+            evaluate_at(&mut placement, policy, &default_facts(), 70_000),
             late,
             "{policy}"
         );
         let given = PlacementFacts {
             active_since: None,
-            ..facts()
+            ..default_facts()
         };
         assert_eq!(
-            evaluate(&mut placement, policy, &given, 71_000),
-            NextAction::NoAction
+            evaluate_at(&mut placement, policy, &given, 71_000),
+            PlacementAction::NoAction
         );
     }
 }
@@ -351,44 +375,56 @@ fn each_revert_policy_waits_for_its_own_condition() {
 fn hold_time_restarts_when_peer_readiness_is_interrupted() {
     let mut placement = Placement::default();
     let policy = FailbackPolicy::WhenReady;
-    let held = NextAction::AwaitHoldTime(HOLD);
-    assert_eq!(evaluate(&mut placement, policy, &facts(), 0), held);
-    let rest = NextAction::AwaitHoldTime(Duration::from_secs(1));
-    assert_eq!(evaluate(&mut placement, policy, &facts(), 59_000), rest);
+    let held = PlacementAction::AwaitHoldTime(HOLD_TIME);
+    assert_eq!(
+        evaluate_at(&mut placement, policy, &default_facts(), 0),
+        held
+    );
+    let rest = PlacementAction::AwaitHoldTime(Duration::from_secs(1));
+    assert_eq!(
+        evaluate_at(&mut placement, policy, &default_facts(), 59_000),
+        rest
+    );
     let gap = PlacementFacts {
         peer_readiness: PeerReadiness::InSync,
-        ..facts()
+        ..default_facts()
     };
     assert_eq!(
-        evaluate(&mut placement, policy, &gap, 59_500),
-        NextAction::AwaitReadiness
+        evaluate_at(&mut placement, policy, &gap, 59_500),
+        PlacementAction::AwaitReadiness
     );
-    assert_eq!(evaluate(&mut placement, policy, &facts(), 60_000), held);
     assert_eq!(
-        evaluate(&mut placement, policy, &facts(), 120_000),
-        NextAction::Revert
+        evaluate_at(&mut placement, policy, &default_facts(), 60_000),
+        held
+    );
+    assert_eq!(
+        evaluate_at(&mut placement, policy, &default_facts(), 120_000),
+        PlacementAction::Revert
     );
 }
 
 #[test]
 fn revert_window_may_span_midnight() {
     let hours = HourWindow {
-        first: 23,
-        count: 3,
+        start_hour: 23,
+        length_hours: 3,
     };
     let open: Vec<_> = (0..24).filter(|hour| hours.contains(*hour)).collect();
     assert_eq!(open, [0, 1, 23]);
     let mut placement = Placement::default();
     let policy = FailbackPolicy::AtWindow(hours);
-    evaluate(&mut placement, policy, &facts(), 0);
+    evaluate_at(&mut placement, policy, &default_facts(), 0);
     assert_eq!(
-        evaluate(&mut placement, policy, &facts(), 60_000),
-        NextAction::AwaitWindow
+        evaluate_at(&mut placement, policy, &default_facts(), 60_000),
+        PlacementAction::AwaitWindow
     );
-    let night = PlacementFacts { hour: 0, ..facts() };
+    let night = PlacementFacts {
+        utc_hour: 0,
+        ..default_facts()
+    };
     assert_eq!(
-        evaluate(&mut placement, policy, &night, 61_000),
-        NextAction::Revert
+        evaluate_at(&mut placement, policy, &night, 61_000),
+        PlacementAction::Revert
     );
 }
 
@@ -401,23 +437,23 @@ fn operator_switchover_and_maintenance_suppress_the_revert() {
         let wanted = PlacementFacts {
             request,
             in_maintenance,
-            ..facts()
+            ..default_facts()
         };
         for policy in [FailbackPolicy::Immediate, FailbackPolicy::WhenReady] {
             let mut placement = Placement::default();
             // The request persists although a restarted peer no longer reports it.
-            let first = placement.evaluate((policy, HOLD), &facts(), Instant::START);
-            assert_eq!(first, NextAction::AwaitConfirmation);
+            let first = placement.evaluate((policy, HOLD_TIME), &default_facts(), Instant::START);
+            assert_eq!(first, PlacementAction::AwaitConfirmation);
             assert_eq!(
-                evaluate(&mut placement, policy, &wanted, 0),
-                NextAction::StayByRequest
+                evaluate_at(&mut placement, policy, &wanted, 0),
+                PlacementAction::StayByRequest
             );
             let again = PlacementFacts {
                 request: PlacementRequest::NoRequest,
                 ..wanted
             };
-            let later = evaluate(&mut placement, policy, &again, 600_000);
-            assert_eq!(later, NextAction::StayByRequest);
+            let later = evaluate_at(&mut placement, policy, &again, 600_000);
+            assert_eq!(later, PlacementAction::StayByRequest);
         }
     }
 }
@@ -426,13 +462,13 @@ fn operator_switchover_and_maintenance_suppress_the_revert() {
 fn revert_waits_until_the_peer_reaches_all_neighbours() {
     let returning = PlacementFacts {
         peer_reaches_all: false,
-        ..facts()
+        ..default_facts()
     };
     for policy in [FailbackPolicy::Immediate, FailbackPolicy::WhenReady] {
         let mut placement = Placement::default();
-        evaluate(&mut placement, policy, &returning, 0);
-        let later = evaluate(&mut placement, policy, &returning, 600_000);
-        assert_eq!(later, NextAction::AwaitReadiness);
+        evaluate_at(&mut placement, policy, &returning, 0);
+        let later = evaluate_at(&mut placement, policy, &returning, 600_000);
+        assert_eq!(later, PlacementAction::AwaitReadiness);
     }
 }
 
@@ -440,48 +476,51 @@ fn revert_waits_until_the_peer_reaches_all_neighbours() {
 fn reverts_are_limited_to_three_per_hour() {
     let mut placement = Placement::default();
     let mut after = |minutes: u64| {
-        evaluate(
+        evaluate_at(
             &mut placement,
             FailbackPolicy::Immediate,
-            &facts(),
+            &default_facts(),
             minutes * 60_000,
         )
     };
     for minute in [0, 1, 2] {
-        assert_eq!(after(minute), NextAction::Revert);
+        assert_eq!(after(minute), PlacementAction::Revert);
     }
-    assert_eq!(after(3), NextAction::RateLimited(Duration::from_mins(57)));
-    assert_eq!(after(60), NextAction::Revert);
+    assert_eq!(
+        after(3),
+        PlacementAction::RateLimited(Duration::from_mins(57))
+    );
+    assert_eq!(after(60), PlacementAction::Revert);
 }
 
 #[test]
 fn only_an_essential_service_moves_the_role_to_a_peer_that_lacks_sessions() {
     for (impact, theirs, expected) in [
-        (Impact::Essential, 0, NextAction::SwitchOver),
-        (Impact::Auxiliary, 0, NextAction::StayIsolated),
-        (Impact::Essential, 300, NextAction::StayByPolicy),
+        (FaultImpact::Essential, 0, PlacementAction::SwitchOver),
+        (FaultImpact::Auxiliary, 0, PlacementAction::StayIsolated),
+        (FaultImpact::Essential, 300, PlacementAction::StayByPolicy),
     ] {
         let mut placement = Placement::default();
         // The fault begins just after an operator's switchover to this node.
-        evaluate(
+        evaluate_at(
             &mut placement,
             FailbackPolicy::Never,
             &PlacementFacts {
                 request: PlacementRequest::Stay,
-                ..facts()
+                ..default_facts()
             },
             0,
         );
         let failed = PlacementFacts {
-            local: effective(100, 300),
-            peer: Some(effective(110, theirs)),
+            local: effective_priority(100, 300),
+            peer: Some(effective_priority(110, theirs)),
             fault: Some(impact),
             peer_readiness: PeerReadiness::CanForward,
-            ..facts()
+            ..default_facts()
         };
-        evaluate(&mut placement, FailbackPolicy::Never, &failed, 1_000);
+        evaluate_at(&mut placement, FailbackPolicy::Never, &failed, 1_000);
         assert_eq!(
-            evaluate(&mut placement, FailbackPolicy::Never, &failed, 6_000),
+            evaluate_at(&mut placement, FailbackPolicy::Never, &failed, 6_000),
             expected
         );
     }

@@ -6,12 +6,12 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::Name;
 
-/// The force-quorum decision.
+/// Whether a node forces a quorum, or why it does not.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum QuorumDecision {
     /// The control group has a quorum.
     HasQuorum,
-    /// There is no quorum, and these reasons prevent acting on that yet.
+    /// There is no quorum, and these reasons prevent forcing one yet.
     Waiting(Vec<WaitReason>),
     /// There is no quorum, and the policy waits for the peer's return or for an operator.
     Frozen,
@@ -55,12 +55,12 @@ pub enum WaitReason {
     },
     /// Messages from the peer still arrive.
     PeerReachable {
-        /// The HA link or shared interface on which they arrive.
+        /// The HA link or shared interface on which the peer's messages arrive.
         on: Name,
     },
     /// The peer has not been silent for long enough.
     Hold {
-        /// The remaining hold time.
+        /// How much longer the peer must stay silent before a quorum is forced.
         left: Duration,
     },
     /// No tie-breaker replies, so this node may be the isolated one.

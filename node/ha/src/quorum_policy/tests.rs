@@ -2,14 +2,14 @@
 
 use super::*;
 
-const HOLD: Duration = Duration::from_secs(3);
+const HOLD_TIME: Duration = Duration::from_secs(3);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
-fn at(ms: u64) -> Instant {
+fn at_ms(ms: u64) -> Instant {
     Instant::START + Duration::from_millis(ms)
 }
 
-fn healthy() -> QuorumFacts {
+fn healthy_facts() -> QuorumFacts {
     QuorumFacts {
         quorum: true,
         links_up: vec![Name::from("ha0")],
@@ -21,11 +21,11 @@ fn healthy() -> QuorumFacts {
     }
 }
 
-fn silent() -> QuorumFacts {
+fn silent_peer_facts() -> QuorumFacts {
     QuorumFacts {
         quorum: false,
         links_up: Vec::new(),
-        ..healthy()
+        ..healthy_facts()
     }
 }
 
@@ -41,17 +41,17 @@ impl Harness {
             machine: ForceQuorumMachine::new(policy),
             now_ms: 0,
         };
-        assert_eq!(watch.sample(&healthy()), []);
+        assert_eq!(watch.feed_sample(&healthy_facts()), []);
         watch
     }
 
     fn with_survive_policy() -> Self {
-        Self::new(QuorumLossPolicy::Survive { hold: HOLD })
+        Self::new(QuorumLossPolicy::Survive { hold: HOLD_TIME })
     }
 
-    fn sample(&mut self, facts: &QuorumFacts) -> Vec<Action> {
+    fn feed_sample(&mut self, facts: &QuorumFacts) -> Vec<Action> {
         let event = Event::Sample(facts.clone());
-        self.machine.handle(event, at(self.now_ms))
+        self.machine.handle(event, at_ms(self.now_ms))
     }
 
     /// Feeds the same facts for `duration`, and returns the times in milliseconds at which a quorum was forced.
@@ -59,10 +59,10 @@ impl Harness {
         let mut attempts = Vec::new();
         for _ in 0..duration.as_millis() / SAMPLE_INTERVAL.as_millis() {
             self.now_ms += 100;
-            for action in self.sample(facts) {
+            for action in self.feed_sample(facts) {
                 match action {
                     Action::ForceQuorum { silent_for } => {
-                        assert!(silent_for >= HOLD);
+                        assert!(silent_for >= HOLD_TIME);
                         attempts.push(self.now_ms);
                     }
                     Action::Report(_) => {}
@@ -73,7 +73,7 @@ impl Harness {
     }
 
     fn wait_reasons(&self) -> &[WaitReason] {
-        match self.machine.verdict() {
+        match self.machine.decision() {
             QuorumDecision::Waiting(doubts) => doubts,
             QuorumDecision::HasQuorum | QuorumDecision::Frozen | QuorumDecision::Forcing => &[],
         }
@@ -83,23 +83,26 @@ impl Harness {
 #[test]
 fn quorum_is_forced_after_the_peer_is_silent_for_the_hold_time() {
     let mut watch = Harness::with_survive_policy();
-    assert_eq!(watch.run_for(&silent(), Duration::from_secs(4)), [3100]);
-    assert_eq!(watch.machine.verdict(), &QuorumDecision::Forcing);
+    assert_eq!(
+        watch.run_for(&silent_peer_facts(), Duration::from_secs(4)),
+        [3100]
+    );
+    assert_eq!(watch.machine.decision(), &QuorumDecision::Forcing);
 }
 
 #[test]
 fn forcing_a_quorum_is_retried_until_it_takes_effect() {
     let mut watch = Harness::with_survive_policy();
     assert_eq!(
-        watch.run_for(&silent(), Duration::from_secs(7)),
+        watch.run_for(&silent_peer_facts(), Duration::from_secs(7)),
         [3100, 5100]
     );
     let alone = QuorumFacts {
         quorum: true,
-        ..silent()
+        ..silent_peer_facts()
     };
     assert_eq!(watch.run_for(&alone, Duration::from_secs(7)), []);
-    assert_eq!(watch.machine.verdict(), &QuorumDecision::HasQuorum);
+    assert_eq!(watch.machine.decision(), &QuorumDecision::HasQuorum);
 }
 
 #[test]
@@ -107,10 +110,13 @@ fn flapping_ha_link_restarts_the_hold_time() {
     let mut watch = Harness::with_survive_policy();
     let flap = QuorumFacts {
         links_up: vec![Name::from("ha1")],
-        ..silent()
+        ..silent_peer_facts()
     };
     for _ in 0..10 {
-        assert_eq!(watch.run_for(&silent(), Duration::from_millis(2_900)), []);
+        assert_eq!(
+            watch.run_for(&silent_peer_facts(), Duration::from_millis(2_900)),
+            []
+        );
         assert_eq!(watch.run_for(&flap, SAMPLE_INTERVAL), []);
     }
     assert_eq!(
@@ -119,7 +125,7 @@ fn flapping_ha_link_restarts_the_hold_time() {
             WaitReason::PeerReachable {
                 on: Name::from("ha1")
             },
-            WaitReason::Hold { left: HOLD }
+            WaitReason::Hold { left: HOLD_TIME }
         ]
     );
 }
@@ -127,20 +133,29 @@ fn flapping_ha_link_restarts_the_hold_time() {
 #[test]
 fn single_advertisement_from_the_peer_restarts_the_hold_time() {
     let mut watch = Harness::with_survive_policy();
-    assert_eq!(watch.run_for(&silent(), Duration::from_millis(2_900)), []);
+    assert_eq!(
+        watch.run_for(&silent_peer_facts(), Duration::from_millis(2_900)),
+        []
+    );
     let advert = QuorumFacts {
         adverts_on: vec![Name::from("lan")],
-        ..silent()
+        ..silent_peer_facts()
     };
     assert_eq!(watch.run_for(&advert, SAMPLE_INTERVAL), []);
-    assert_eq!(watch.run_for(&silent(), Duration::from_secs(3)), []);
-    assert_eq!(watch.run_for(&silent(), SAMPLE_INTERVAL), [6_100]);
+    assert_eq!(
+        watch.run_for(&silent_peer_facts(), Duration::from_secs(3)),
+        []
+    );
+    assert_eq!(
+        watch.run_for(&silent_peer_facts(), SAMPLE_INTERVAL),
+        [6_100]
+    );
 }
 
 #[test]
 fn quorum_is_not_forced_while_no_tie_breaker_replies() {
     let mut watch = Harness::with_survive_policy();
-    let mut facts = silent();
+    let mut facts = silent_peer_facts();
     for (_, answers) in &mut facts.tie_breakers {
         *answers = false;
     }
@@ -149,58 +164,84 @@ fn quorum_is_not_forced_while_no_tie_breaker_replies() {
     facts.tie_breakers.clear();
     assert_eq!(watch.run_for(&facts, Duration::from_mins(1)), []);
     // The peer's earlier silence still counts once a tie-breaker replies.
-    assert_eq!(watch.run_for(&silent(), SAMPLE_INTERVAL).len(), 1);
+    assert_eq!(
+        watch.run_for(&silent_peer_facts(), SAMPLE_INTERVAL).len(),
+        1
+    );
 }
 
 #[test]
-fn silent_ha_links_do_not_force_a_quorum_while_one_exists() {
+fn silent_ha_links_do_not_force_a_quorum_while_the_group_has_one() {
     let mut watch = Harness::with_survive_policy();
     let alone = QuorumFacts {
         quorum: true,
-        ..silent()
+        ..silent_peer_facts()
     };
     assert_eq!(watch.run_for(&alone, Duration::from_mins(1)), []);
     // The links were silent for long; the quorum has only just gone.
-    assert_eq!(watch.run_for(&silent(), ELECTION_GRACE), []);
+    assert_eq!(watch.run_for(&silent_peer_facts(), ELECTION_GRACE), []);
     assert!(matches!(
         watch.wait_reasons(),
         [WaitReason::Election { .. }]
     ));
-    assert_eq!(watch.run_for(&silent(), SAMPLE_INTERVAL).len(), 1);
+    assert_eq!(
+        watch.run_for(&silent_peer_facts(), SAMPLE_INTERVAL).len(),
+        1
+    );
 }
 
 #[test]
 fn witness_and_freeze_policies_never_force_a_quorum() {
     for policy in [QuorumLossPolicy::Witness, QuorumLossPolicy::Freeze] {
         let mut watch = Harness::new(policy);
-        assert_eq!(watch.run_for(&silent(), ELECTION_GRACE), []);
+        assert_eq!(watch.run_for(&silent_peer_facts(), ELECTION_GRACE), []);
         assert!(matches!(
             watch.wait_reasons(),
             [WaitReason::Election { .. }]
         ));
-        assert_eq!(watch.run_for(&silent(), Duration::from_mins(10)), []);
-        assert_eq!(watch.machine.verdict(), &QuorumDecision::Frozen);
+        assert_eq!(
+            watch.run_for(&silent_peer_facts(), Duration::from_mins(10)),
+            []
+        );
+        assert_eq!(watch.machine.decision(), &QuorumDecision::Frozen);
     }
 }
 
 #[test]
 fn stalled_node_waits_one_second_before_forcing_a_quorum() {
     let mut watch = Harness::with_survive_policy();
-    assert_eq!(watch.run_for(&silent(), Duration::from_millis(2_900)), []);
+    assert_eq!(
+        watch.run_for(&silent_peer_facts(), Duration::from_millis(2_900)),
+        []
+    );
     // A stall of ten seconds, during which the peer may have been sending.
     watch.now_ms += 10_000;
-    assert_eq!(watch.run_for(&silent(), Duration::from_secs(1)), []);
-    assert_eq!(watch.run_for(&silent(), SAMPLE_INTERVAL).len(), 1);
+    assert_eq!(
+        watch.run_for(&silent_peer_facts(), Duration::from_secs(1)),
+        []
+    );
+    assert_eq!(
+        watch.run_for(&silent_peer_facts(), SAMPLE_INTERVAL).len(),
+        1
+    );
 }
 
 #[test]
 fn local_stall_does_not_count_towards_the_hold_time() {
     let mut watch = Harness::with_survive_policy();
-    assert_eq!(watch.run_for(&silent(), Duration::from_secs(1)), []);
-    watch.now_ms += 60_000;
-    assert_eq!(watch.run_for(&silent(), Duration::from_secs(2)), []);
     assert_eq!(
-        watch.run_for(&silent(), Duration::from_millis(300)).len(),
+        watch.run_for(&silent_peer_facts(), Duration::from_secs(1)),
+        []
+    );
+    watch.now_ms += 60_000;
+    assert_eq!(
+        watch.run_for(&silent_peer_facts(), Duration::from_secs(2)),
+        []
+    );
+    assert_eq!(
+        watch
+            .run_for(&silent_peer_facts(), Duration::from_millis(300))
+            .len(),
         1
     );
 }
@@ -209,9 +250,14 @@ fn local_stall_does_not_count_towards_the_hold_time() {
 fn decision_changes_are_reported_once_ignoring_countdowns() {
     let mut watch = Harness::with_survive_policy();
     let mut reports = Vec::new();
-    for facts in [silent(), silent(), silent(), healthy()] {
+    for facts in [
+        silent_peer_facts(),
+        silent_peer_facts(),
+        silent_peer_facts(),
+        healthy_facts(),
+    ] {
         watch.now_ms += 100;
-        reports.extend(watch.sample(&facts));
+        reports.extend(watch.feed_sample(&facts));
     }
     assert!(
         matches!(

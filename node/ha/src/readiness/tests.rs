@@ -1,32 +1,32 @@
 use super::*;
 
-const HEALTHY: GroupFacts = GroupFacts {
+const HEALTHY_GROUP: GroupFacts = GroupFacts {
     stopped: None,
     has_leader: true,
     is_voter: true,
     lag: Duration::ZERO,
 };
 
-fn standby() -> ReadinessFacts {
+fn ready_standby_facts() -> ReadinessFacts {
     ReadinessFacts {
         standby_groups: 0,
-        revision: Revision(3),
-        running: Revision(3),
-        active: None,
+        committed_revision: Revision(3),
+        running_revision: Revision(3),
+        active_epoch: None,
         is_peer_reachable: true,
-        control: HEALTHY,
-        state: HEALTHY,
+        control: HEALTHY_GROUP,
+        state: HEALTHY_GROUP,
         is_peer_republishing: false,
         is_active_peer_unresponsive: false,
         start_hold: Duration::ZERO,
         interfaces_down: Vec::new(),
-        unavailable: Vec::new(),
+        local_faults: Vec::new(),
         storage_error: None,
-        committed: TableSummary {
+        committed_table: TableSummary {
             sessions: 2,
             checksum: 7,
         },
-        installed: TableSummary {
+        installed_table: TableSummary {
             sessions: 2,
             checksum: 7,
         },
@@ -34,8 +34,8 @@ fn standby() -> ReadinessFacts {
 }
 
 #[test]
-fn a_standby_with_equal_tables_is_ready() {
-    let verdict = assess(&standby());
+fn standby_with_equal_installed_and_committed_sessions_is_ready() {
+    let verdict = assess_readiness(&ready_standby_facts());
     assert_eq!(
         (verdict.role, verdict.ready),
         (NodeRole::StandbyReady, true)
@@ -44,9 +44,9 @@ fn a_standby_with_equal_tables_is_ready() {
 
 #[test]
 fn standby_with_equal_session_count_but_different_checksum_is_not_ready() {
-    let mut facts = standby();
-    facts.installed.checksum = 8;
-    let verdict = assess(&facts);
+    let mut facts = ready_standby_facts();
+    facts.installed_table.checksum = 8;
+    let verdict = assess_readiness(&facts);
     assert_eq!(verdict.role, NodeRole::StandbyNotReady);
     assert_eq!(
         verdict.reasons,
@@ -59,47 +59,50 @@ fn standby_with_equal_session_count_but_different_checksum_is_not_ready() {
 
 #[test]
 fn standby_is_not_ready_while_the_active_nodes_sessions_do_not_arrive() {
-    let mut facts = standby();
+    let mut facts = ready_standby_facts();
     facts.is_active_peer_unresponsive = true;
-    let verdict = assess(&facts);
+    let verdict = assess_readiness(&facts);
     assert_eq!(verdict.role, NodeRole::StandbyNotReady);
     assert_eq!(verdict.reasons, [NotReadyReason::SessionsNotArriving]);
 }
 
 #[test]
-fn a_returning_learner_is_syncing() {
-    let mut facts = standby();
+fn node_that_is_a_state_group_learner_has_state_syncing() {
+    let mut facts = ready_standby_facts();
     facts.state.is_voter = false;
-    assert_eq!(assess(&facts).role, NodeRole::Syncing);
+    assert_eq!(assess_readiness(&facts).role, NodeRole::Syncing);
 }
 
 #[test]
 fn standby_is_syncing_while_the_peer_republishes_its_sessions() {
-    let mut facts = standby();
+    let mut facts = ready_standby_facts();
     facts.is_peer_republishing = true;
-    let verdict = assess(&facts);
+    let verdict = assess_readiness(&facts);
     assert_eq!(verdict.role, NodeRole::Syncing);
     assert_eq!(verdict.reasons, [NotReadyReason::PeerRepublishing]);
-    facts.active = Some(Epoch(0x101));
-    assert!(assess(&facts).ready, "a standby's figures may be late");
+    facts.active_epoch = Some(Epoch(0x101));
+    assert!(
+        assess_readiness(&facts).ready,
+        "a standby's figures may be late"
+    );
 }
 
 #[test]
 fn an_active_node_without_its_peer_is_active_and_not_ready() {
-    let mut facts = standby();
-    facts.active = Some(Epoch(0x101));
+    let mut facts = ready_standby_facts();
+    facts.active_epoch = Some(Epoch(0x101));
     facts.is_peer_reachable = false;
-    let verdict = assess(&facts);
+    let verdict = assess_readiness(&facts);
     assert_eq!((verdict.role, verdict.ready), (NodeRole::Active, false));
     assert_eq!(verdict.reasons, [NotReadyReason::PeerSilent]);
 }
 
 #[test]
 fn stopped_raft_group_is_reported_once_with_its_cause() {
-    let mut facts = standby();
+    let mut facts = ready_standby_facts();
     facts.control.has_leader = false;
     facts.control.stopped = Some("no room for the store".to_owned());
-    let verdict = assess(&facts);
+    let verdict = assess_readiness(&facts);
     assert_eq!(verdict.role, NodeRole::StandbyNotReady);
     let reasons: Vec<_> = verdict.reasons.iter().map(ToString::to_string).collect();
     assert!(
@@ -110,33 +113,33 @@ fn stopped_raft_group_is_reported_once_with_its_cause() {
 
 #[test]
 fn full_disk_makes_the_node_not_ready_with_an_explanation() {
-    let mut facts = standby();
+    let mut facts = ready_standby_facts();
     facts.storage_error = Some("no room for the store".to_owned());
-    let verdict = assess(&facts);
+    let verdict = assess_readiness(&facts);
     assert_eq!(verdict.role, NodeRole::StandbyNotReady);
     let reasons: Vec<_> = verdict.reasons.iter().map(ToString::to_string).collect();
     assert_eq!(
         reasons,
         ["no room for the store; the node resumes automatically once it can write"]
     );
-    facts.active = Some(Epoch(0x101));
-    let verdict = assess(&facts);
+    facts.active_epoch = Some(Epoch(0x101));
+    let verdict = assess_readiness(&facts);
     assert_eq!((verdict.role, verdict.ready), (NodeRole::Active, false));
 }
 
 #[test]
 fn node_without_peer_and_leader_is_isolated() {
-    let mut facts = standby();
+    let mut facts = ready_standby_facts();
     facts.is_peer_reachable = false;
     facts.state.has_leader = false;
-    assert_eq!(assess(&facts).role, NodeRole::Isolated);
+    assert_eq!(assess_readiness(&facts).role, NodeRole::Isolated);
 }
 
 #[test]
 fn down_interface_gives_state_failed_unless_the_node_is_joining() {
-    let mut facts = standby();
+    let mut facts = ready_standby_facts();
     facts.interfaces_down = vec![Name::from("wan")];
-    assert_eq!(assess(&facts).role, NodeRole::Failed);
-    facts.revision = Revision::default();
-    assert_eq!(assess(&facts).role, NodeRole::Joining);
+    assert_eq!(assess_readiness(&facts).role, NodeRole::Failed);
+    facts.committed_revision = Revision::default();
+    assert_eq!(assess_readiness(&facts).role, NodeRole::Joining);
 }

@@ -10,7 +10,7 @@ use super::{
     Check, CheckFailure, Maintenance, NodeFacts, OverdueStandby, PairFacts, PeerFacts, Quorum,
     Verdict,
 };
-use role::{for_each_group, links_via_peer, roles, standby};
+use role::{check_links_via_peer, check_roles, check_standby, for_each_group};
 use types::Name;
 
 /// An HA link that is up but loses this percentage of heartbeats fails its check.
@@ -22,24 +22,24 @@ const MAX_VERIFICATION_AGE: Duration = Duration::from_mins(3);
 /// The storage check fails below this percentage of free disk space, where a snapshot may soon not fit.
 pub const DISK_LOW_PERCENT: u8 = 5;
 
-pub(super) fn run_all(facts: &PairFacts) -> Vec<CheckFailure> {
+pub(super) fn run_all_checks(facts: &PairFacts) -> Vec<CheckFailure> {
     let mut failed = Vec::new();
     let reports = facts.peer.iter().filter_map(|peer| peer.report.as_ref());
-    let nodes: Vec<_> = core::iter::once(&facts.here).chain(reports).collect();
+    let nodes: Vec<_> = core::iter::once(&facts.local).chain(reports).collect();
     for facts in &nodes {
-        node::traffic(facts, &mut failed);
+        node::check_traffic(facts, &mut failed);
     }
-    measured::services(&nodes, &mut failed);
-    measured::links(facts, &nodes, &mut failed);
-    failed.extend(facts.maintenance.iter().map(maintenance));
-    for_each_group(facts, &mut failed, roles);
-    quorum(facts, &mut failed);
+    measured::check_services(&nodes, &mut failed);
+    measured::check_shared_links(facts, &nodes, &mut failed);
+    failed.extend(facts.maintenance.iter().map(maintenance_failure));
+    for_each_group(facts, &mut failed, check_roles);
+    check_quorum(facts, &mut failed);
     match &facts.peer {
         Some(peer) => {
-            peer_reachability(peer, &mut failed);
-            peer_revision(&facts.here, peer, &mut failed);
-            for_each_group(facts, &mut failed, standby);
-            failed.extend(node::clocks(&facts.here, peer));
+            check_peer_reachable(peer, &mut failed);
+            check_peer_revision(&facts.local, peer, &mut failed);
+            for_each_group(facts, &mut failed, check_standby);
+            failed.extend(node::check_clocks(&facts.local, peer));
         }
         None => failed.push(CheckFailure::unprotected(
             Check::Peer,
@@ -55,27 +55,27 @@ pub(super) fn run_all(facts: &PairFacts) -> Vec<CheckFailure> {
              its peer; if this recurs, test the memory of both machines",
         ));
     }
-    links(facts, &mut failed);
-    witness(facts, &mut failed);
-    candidates(facts, &mut failed);
-    failed.extend(facts.overdue_standby.as_ref().map(overdue_drill));
-    failed.extend(facts.failed_drills.iter().map(failed_drill));
+    check_ha_links(facts, &mut failed);
+    check_witness(facts, &mut failed);
+    check_candidates(facts, &mut failed);
+    failed.extend(facts.overdue_standby.as_ref().map(overdue_drill_failure));
+    failed.extend(facts.failed_drills.iter().map(drill_failure));
 
-    node::stopped(&nodes, &mut failed);
-    for_each_group(facts, &mut failed, links_via_peer);
+    node::check_stopped_groups(&nodes, &mut failed);
+    for_each_group(facts, &mut failed, check_links_via_peer);
     let has_all_links =
-        |it: &&NodeFacts| it.interfaces_down.is_empty() && it.isolated().next().is_none();
+        |it: &&NodeFacts| it.interfaces_down.is_empty() && it.isolation_faults().next().is_none();
     for facts in &nodes {
-        node::each_node(facts, &mut failed);
+        node::check_node(facts, &mut failed);
         // Skip this if a link is down: that is already reported, and explains missing advertisements.
         if nodes.iter().all(has_all_links) {
-            node::missing_advertisements(facts, &mut failed);
+            node::check_advertisements(facts, &mut failed);
         }
     }
     failed
 }
 
-fn maintenance(work: &Maintenance) -> CheckFailure {
+fn maintenance_failure(work: &Maintenance) -> CheckFailure {
     let (found, next_step) = match work {
         Maintenance::Router => (
             "the router is in maintenance mode".to_owned(),
@@ -83,14 +83,14 @@ fn maintenance(work: &Maintenance) -> CheckFailure {
         ),
         Maintenance::Node {
             name,
-            left,
-            by,
-            why,
+            remaining,
+            started_by,
+            reason,
         } => {
-            let left = format_duration(*left);
-            let separator = if why.is_empty() { "" } else { ": " };
+            let remaining = format_duration(*remaining);
+            let separator = if reason.is_empty() { "" } else { ": " };
             let found = format!(
-                "node {name} is in maintenance for {left} at most, by {by}{separator}{why}"
+                "node {name} is in maintenance for {remaining} at most, by {started_by}{separator}{reason}"
             );
             let next_step = format!(
                 "'tandem request ha maintenance --end' on node {name} when the work is done"
@@ -109,8 +109,8 @@ fn format_duration(time: Duration) -> String {
     }
 }
 
-fn quorum(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
-    let here = &facts.here;
+fn check_quorum(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+    let here = &facts.local;
     for (group, quorum) in [("control", &here.control), ("state", &here.state)] {
         // A stopped group is reported by its own check, for either node.
         if *quorum != Quorum::NoLeader {
@@ -120,7 +120,11 @@ fn quorum(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
         let next_step = if facts.witness.is_some() && facts.peer.is_none() {
             "check the witness with 'tandem show cluster': its vote is needed. If it is reachable, its log \
                      is ahead of this node's; 'tandem request cluster force-quorum' continues from the local data"
-        } else if facts.witness.as_ref().is_some_and(|witness| !witness.votes) {
+        } else if facts
+            .witness
+            .as_ref()
+            .is_some_and(|witness| !witness.is_voter)
+        {
             "find the unreachable member with 'tandem show cluster': until the witness is a voter, both nodes are needed"
         } else if facts.witness.is_some() {
             "find unreachable or non-voting members with 'tandem show cluster': two votes of three are needed"
@@ -133,7 +137,7 @@ fn quorum(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     }
 }
 
-fn peer_reachability(peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
+fn check_peer_reachable(peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
     let name = &peer.name;
     if !peer.has_heartbeats && peer.has_invalid_datagrams {
         failed.push(CheckFailure::unprotected(
@@ -166,7 +170,7 @@ fn peer_reachability(peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
     }
 }
 
-fn peer_revision(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
+fn check_peer_revision(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
     // If the peer runs the committed revision, the mismatch is reported for this node instead.
     let differing = peer.differing_revision;
     if let Some(other) = differing.filter(|other| *other != here.revision) {
@@ -179,14 +183,14 @@ fn peer_revision(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<CheckFailu
     }
 }
 
-fn links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+fn check_ha_links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     // If all links are down, the peer check has already reported it.
     if !facts.links.iter().any(|link| link.up) {
         return;
     }
     let passes = facts.links.iter().any(|link| link.up && link.peer_receives);
     if passes {
-        failed.extend(facts.groups.iter().filter_map(role::blocked_heartbeats));
+        failed.extend(facts.groups.iter().filter_map(role::check_heartbeat_port));
     }
     if facts.is_fabric_down {
         failed.push(CheckFailure::degraded(
@@ -214,7 +218,7 @@ fn links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     }
 }
 
-fn witness(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+fn check_witness(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let Some(witness) = &facts.witness else {
         return;
     };
@@ -226,7 +230,7 @@ fn witness(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
             ),
             "set rtt-ms in every member's node.toml to the worst round-trip time, then restart the members one at a time",
         ),
-        (Some(ago), None) if ago <= WITNESS_UNREACHABLE_AFTER && witness.votes => {
+        (Some(ago), None) if ago <= WITNESS_UNREACHABLE_AFTER && witness.is_voter => {
             match &witness.fault {
                 None => return,
                 Some(why) => (
@@ -257,7 +261,7 @@ fn witness(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
 }
 
 /// Reports configurations that were committed during a partition and then superseded.
-fn candidates(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+fn check_candidates(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let names: Vec<_> = facts.candidates.iter().map(Name::as_str).collect();
     let [first, ..] = names.as_slice() else {
         return;
@@ -275,18 +279,22 @@ fn candidates(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     ));
 }
 
-fn overdue_drill(standby: &OverdueStandby) -> CheckFailure {
-    let OverdueStandby { name, days, never } = standby;
-    let found = if *never {
-        format!("node {name} has not been active in the {days} days on record")
+fn overdue_drill_failure(standby: &OverdueStandby) -> CheckFailure {
+    let OverdueStandby {
+        name,
+        days_inactive,
+        was_never_active,
+    } = standby;
+    let found = if *was_never_active {
+        format!("node {name} has not been active in the {days_inactive} days on record")
     } else {
-        format!("node {name} was last active {days} days ago")
+        format!("node {name} was last active {days_inactive} days ago")
     };
     let next_step = "run 'tandem request ha drill' to test it within ten seconds";
     CheckFailure::degraded(Check::Drill, &found, next_step)
 }
 
-fn failed_drill((name, finding): &(String, String)) -> CheckFailure {
+fn drill_failure((name, finding): &(String, String)) -> CheckFailure {
     CheckFailure::degraded(
         Check::Drill,
         &format!("the last drill of node {name} has failed: {finding}"),

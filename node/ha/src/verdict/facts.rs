@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, Revision};
 
 use super::{GroupFacts, RestartReason, RoutingFault};
-use crate::measured::{LinkFault, LinkFaultKind, Measurements, ServiceFault};
+use crate::measured::{HealthMeasurements, LinkFault, LinkFaultKind, ServiceFault};
 use crate::readiness::NodeRole;
 
 /// Whether a Raft group can commit, as one member sees it.
@@ -23,7 +23,7 @@ pub enum Quorum {
     },
 }
 
-/// The state that one node reports.
+/// One node's inputs to the HA verdict, which it also sends to its peer.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct NodeFacts {
     /// The node's name.
@@ -48,7 +48,7 @@ pub struct NodeFacts {
     pub filtered_adverts_on: Vec<Name>,
     /// The tracked neighbours that are unreachable or have only just recovered, each with its device.
     pub neighbors_lost: Vec<String>,
-    /// The other tracked conditions that fail or have only just recovered, such as `process dnsmasq`.
+    /// The tracked conditions other than neighbours that fail or have only just recovered, such as `process dnsmasq`.
     pub conditions_failed: Vec<String>,
     /// One description for each other host or router that uses a virtual address or VRID.
     pub address_conflicts: Vec<String>,
@@ -91,21 +91,21 @@ pub struct NodeFacts {
 impl NodeFacts {
     /// The faults of the node's services.
     pub fn service_faults(&self) -> impl Iterator<Item = &ServiceFault> {
-        self.traffic.measured.iter().flat_map(|it| &it.services)
+        self.traffic.measurements.iter().flat_map(|it| &it.services)
     }
 
     pub(crate) fn link_faults(&self) -> impl Iterator<Item = &LinkFault> {
-        self.traffic.measured.iter().flat_map(|it| &it.links)
+        self.traffic.measurements.iter().flat_map(|it| &it.links)
     }
 
-    /// The links with a network that only the other node reaches.
-    pub fn isolated(&self) -> impl Iterator<Item = &LinkFault> {
+    /// The failed link checks of networks on which this node is isolated: hosts there reply only to its peer.
+    pub fn isolation_faults(&self) -> impl Iterator<Item = &LinkFault> {
         self.link_faults()
             .filter(|it| it.kind == LinkFaultKind::Isolated)
     }
 
     pub(crate) fn is_isolated_on(&self, link: &Name) -> bool {
-        self.isolated().any(|it| it.link == *link)
+        self.isolation_faults().any(|it| it.link == *link)
     }
 }
 
@@ -120,10 +120,11 @@ pub struct TrafficFaults {
     pub virtual_mac_blocked: Option<String>,
     /// The services and routes without a live next hop.
     pub no_next_hop: Option<String>,
-    /// The IDs of dead gateways and of service paths that fail their probes. The standby adopts them.
+    /// The IDs of dead gateways and of service paths that fail their probes. The standby copies them from the active
+    /// node.
     pub failed_paths: Vec<u64>,
     /// The health of services and shared links; `None` from a release that does not measure it.
-    pub measured: Option<Measurements>,
+    pub measurements: Option<HealthMeasurements>,
 }
 
 /// The state of a node's Raft store and its disk.
@@ -179,7 +180,7 @@ pub struct WitnessFacts {
     /// The time since the witness's last message; `None` if there was none.
     pub last_seen_ago: Option<Duration>,
     /// Whether the witness is a voter in both Raft groups.
-    pub votes: bool,
+    pub is_voter: bool,
     /// The fault that keeps the witness from taking part, if any.
     pub fault: Option<String>,
     /// The witness's round-trip time, if it is too long for an election.
@@ -196,11 +197,11 @@ pub enum Maintenance {
         /// The node's name.
         name: String,
         /// The remaining time of the maintenance window.
-        left: Duration,
+        remaining: Duration,
         /// The operator who started the maintenance.
-        by: String,
+        started_by: String,
         /// The reason that the operator gave; may be empty.
-        why: String,
+        reason: String,
     },
 }
 
@@ -210,18 +211,18 @@ pub struct OverdueStandby {
     /// The standby node's name.
     pub name: String,
     /// The days since the node last became active or, if `never`, since the oldest recorded role change.
-    pub days: u64,
+    pub days_inactive: u64,
     /// Whether the node has never been active in the recorded history.
-    pub never: bool,
+    pub was_never_active: bool,
 }
 
-/// Everything that the verdict depends on.
+/// The inputs to the HA verdict: the state of both nodes, the witness and the HA links.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct PairFacts {
     /// The maintenance windows currently in effect.
     pub maintenance: Vec<Maintenance>,
     /// This node's own state.
-    pub here: NodeFacts,
+    pub local: NodeFacts,
     /// The peer's state; `None` on a single-node router.
     pub peer: Option<PeerFacts>,
     /// The witness; `None` without one.
@@ -230,7 +231,7 @@ pub struct PairFacts {
     pub links: Vec<LinkFacts>,
     /// Whether both nodes' committed tables match at the same log index; `None` until they have been compared.
     pub state_matches: Option<bool>,
-    /// The names of configurations that were committed in a discarded cluster generation.
+    /// The names of saved candidates: configurations that were committed in a discarded cluster generation.
     pub candidates: Vec<Name>,
     /// The standby, if it has not been active within the drill interval.
     pub overdue_standby: Option<OverdueStandby>,
@@ -239,7 +240,7 @@ pub struct PairFacts {
     /// The redundancy groups, if there are several. In the other fields, a node then counts as active if it is active
     /// for any group.
     pub groups: Vec<GroupFacts>,
-    /// Whether the fabric is down, which groups that are active on different nodes need.
+    /// Whether the fabric is down. It carries traffic between redundancy groups that are active on different nodes.
     pub is_fabric_down: bool,
     /// Whether advertisements for the virtual addresses arrive from another VRRP router.
     pub sees_other_router: bool,

@@ -13,24 +13,24 @@ pub struct GroupFacts {
     /// The group's interfaces, by their configured names, which are the same on both nodes.
     pub interfaces: Vec<Name>,
     /// The epoch in which this node is active for the group, if it is.
-    pub here: Option<Epoch>,
+    pub local_epoch: Option<Epoch>,
     /// The epoch in which the peer is active for the group, according to its heartbeats.
-    pub there: Option<Epoch>,
+    pub peer_epoch: Option<Epoch>,
     /// The UDP port of the group's heartbeats, if they do not pass in both directions.
     pub blocked_port: Option<u16>,
 }
 
 impl PairFacts {
-    /// These facts as they would be if `group` were the router's only redundancy group.
+    /// Returns a copy of the verdict inputs, restricted to `group` as if it were the router's only redundancy group.
     #[must_use]
     pub fn for_group(&self, group: &GroupFacts) -> Self {
         let mut facts = self.clone();
-        facts.here.restrict_to(group, group.here);
+        facts.local.restrict_to(group, group.local_epoch);
         if let Some(peer) = &mut facts.peer {
-            peer.active = group.there;
+            peer.active = group.peer_epoch;
             peer.has_heartbeats &= group.blocked_port.is_none();
             if let Some(report) = &mut peer.report {
-                report.restrict_to(group, group.there);
+                report.restrict_to(group, group.peer_epoch);
             }
         }
         facts
@@ -39,7 +39,8 @@ impl PairFacts {
     /// Whether some groups are active on this node and others on the peer.
     pub fn are_groups_split(&self) -> bool {
         let groups = || self.groups.iter();
-        groups().any(|group| group.here.is_some()) && groups().any(|group| group.there.is_some())
+        groups().any(|group| group.local_epoch.is_some())
+            && groups().any(|group| group.peer_epoch.is_some())
     }
 }
 
@@ -67,41 +68,41 @@ impl NodeFacts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verdict::tests::healthy;
-    use crate::verdict::{Check, Verdict, evaluate};
+    use crate::verdict::tests::healthy_pair;
+    use crate::verdict::{Check, Verdict, evaluate_verdict};
 
     const EPOCH: Option<Epoch> = Some(Epoch(0x101));
 
     /// A healthy pair in which this node is active for the LAN group, and the peer for the WAN group.
     fn split_groups() -> PairFacts {
-        let group = |name: &str, here, there| GroupFacts {
+        let group = |name: &str, local_epoch, peer_epoch| GroupFacts {
             name: name.into(),
             interfaces: vec![name.into()],
-            here,
-            there,
+            local_epoch,
+            peer_epoch,
             blocked_port: None,
         };
-        let mut facts = healthy();
+        let mut facts = healthy_pair();
         facts.groups = vec![group("lan", EPOCH, None), group("wan", None, EPOCH)];
         let peer = facts.peer.as_mut().unwrap();
         peer.active = EPOCH;
-        for node in [&mut facts.here, peer.report.as_mut().unwrap()] {
+        for node in [&mut facts.local, peer.report.as_mut().unwrap()] {
             (node.role, node.active) = (NodeRole::Active, EPOCH);
         }
         facts
     }
 
-    fn worst(facts: &PairFacts) -> (Verdict, Check, String) {
-        let failed = evaluate(facts).failed.remove(0);
+    fn worst_failure(facts: &PairFacts) -> (Verdict, Check, String) {
+        let failed = evaluate_verdict(facts).failed.remove(0);
         (failed.verdict, failed.check, failed.found)
     }
 
     #[test]
     fn split_brain_requires_both_nodes_active_for_the_same_group() {
         let mut facts = split_groups();
-        assert_eq!(evaluate(&facts).failed, []);
-        facts.groups[1].here = EPOCH;
-        let (verdict, _, found) = worst(&facts);
+        assert_eq!(evaluate_verdict(&facts).failed, []);
+        facts.groups[1].local_epoch = EPOCH;
+        let (verdict, _, found) = worst_failure(&facts);
         assert_eq!(verdict, Verdict::SplitBrain);
         assert!(
             found.starts_with("redundancy-group wan: both nodes"),
@@ -110,22 +111,28 @@ mod tests {
     }
 
     #[test]
-    fn a_group_without_an_active_node_is_not_hidden_by_another() {
+    fn group_without_an_active_node_is_reported_even_if_another_group_has_one() {
         let mut facts = split_groups();
-        facts.groups[1].there = None;
+        facts.groups[1].peer_epoch = None;
         let found = "redundancy-group wan: no node is active".to_owned();
-        assert_eq!(worst(&facts), (Verdict::Unprotected, Check::Roles, found));
+        assert_eq!(
+            worst_failure(&facts),
+            (Verdict::Unprotected, Check::Roles, found)
+        );
     }
 
     #[test]
     fn active_node_is_checked_as_standby_for_the_peers_groups() {
         let mut facts = split_groups();
-        facts.here.interfaces_down = vec!["wan".into()];
-        let found = format!("redundancy-group wan: node {} is failed", facts.here.name);
-        assert_eq!(worst(&facts), (Verdict::Unprotected, Check::Standby, found));
+        facts.local.interfaces_down = vec!["wan".into()];
+        let found = format!("redundancy-group wan: node {} is failed", facts.local.name);
+        assert_eq!(
+            worst_failure(&facts),
+            (Verdict::Unprotected, Check::Standby, found)
+        );
         let mut facts = split_groups();
-        facts.here.has_all_state = false;
-        let (verdict, check, _) = worst(&facts);
+        facts.local.has_all_state = false;
+        let (verdict, check, _) = worst_failure(&facts);
         assert_eq!((verdict, check), (Verdict::Degraded, Check::Standby));
     }
 
@@ -133,15 +140,15 @@ mod tests {
     fn fabric_down_degrades_the_verdict() {
         let mut facts = split_groups();
         facts.is_fabric_down = true;
-        let (verdict, check, _) = worst(&facts);
+        let (verdict, check, _) = worst_failure(&facts);
         assert_eq!((verdict, check), (Verdict::Degraded, Check::HaLinks));
     }
 
     #[test]
     fn blocked_heartbeat_port_is_reported_instead_of_a_missing_active_node() {
         let mut facts = split_groups();
-        (facts.groups[1].there, facts.groups[1].blocked_port) = (None, Some(7403));
-        let failed = evaluate(&facts).failed;
+        (facts.groups[1].peer_epoch, facts.groups[1].blocked_port) = (None, Some(7403));
+        let failed = evaluate_verdict(&facts).failed;
         assert!(
             matches!(&failed[..], [only] if only.next_step.contains("7403")),
             "{failed:?}"

@@ -11,7 +11,7 @@ mod host_mismatch;
 
 const EPOCH: Epoch = Epoch(0x101);
 
-fn node(name: &str, role: NodeRole) -> NodeFacts {
+fn healthy_node(name: &str, role: NodeRole) -> NodeFacts {
     NodeFacts {
         traffic: super::TrafficFaults::default(),
         name: name.to_owned(),
@@ -50,7 +50,7 @@ fn node(name: &str, role: NodeRole) -> NodeFacts {
 }
 
 /// A healthy pair: active node a, ready standby b, a witness and two HA links.
-pub(crate) fn healthy() -> PairFacts {
+pub(crate) fn healthy_pair() -> PairFacts {
     let link = |name: &str| LinkFacts {
         name: Name::from(name),
         up: true,
@@ -63,7 +63,7 @@ pub(crate) fn healthy() -> PairFacts {
         is_fabric_down: false,
         sees_other_router: false,
         maintenance: Vec::new(),
-        here: node("a", NodeRole::Active),
+        local: healthy_node("a", NodeRole::Active),
         peer: Some(PeerFacts {
             name: "b".to_owned(),
             has_heartbeats: true,
@@ -72,12 +72,12 @@ pub(crate) fn healthy() -> PairFacts {
             responds_to_raft: true,
             clock_offset: Duration::ZERO,
             active: None,
-            report: Some(node("b", NodeRole::StandbyReady)),
+            report: Some(healthy_node("b", NodeRole::StandbyReady)),
         }),
         witness: Some(WitnessFacts {
             name: "w".to_owned(),
             last_seen_ago: Some(Duration::from_millis(300)),
-            votes: true,
+            is_voter: true,
             fault: None,
             excessive_rtt: None,
         }),
@@ -90,9 +90,9 @@ pub(crate) fn healthy() -> PairFacts {
 
 /// The verdict and the failed checks after applying `change` to a healthy pair.
 fn verdict_after(change: impl Fn(&mut PairFacts)) -> (Verdict, Vec<Check>) {
-    let mut facts = healthy();
+    let mut facts = healthy_pair();
     change(&mut facts);
-    let judgement = evaluate(&facts);
+    let judgement = evaluate_verdict(&facts);
     for failed in &judgement.failed {
         assert!(!failed.found.is_empty() && !failed.next_step.is_empty());
     }
@@ -100,24 +100,24 @@ fn verdict_after(change: impl Fn(&mut PairFacts)) -> (Verdict, Vec<Check>) {
     (judgement.verdict, checks)
 }
 
-fn peer(facts: &mut PairFacts) -> &mut PeerFacts {
+fn peer_mut(facts: &mut PairFacts) -> &mut PeerFacts {
     facts.peer.as_mut().unwrap()
 }
 
-fn witness(facts: &mut PairFacts) -> &mut WitnessFacts {
+fn witness_mut(facts: &mut PairFacts) -> &mut WitnessFacts {
     facts.witness.as_mut().unwrap()
 }
 
-pub(crate) fn report(facts: &mut PairFacts) -> &mut NodeFacts {
-    peer(facts).report.as_mut().unwrap()
+pub(crate) fn peer_report_mut(facts: &mut PairFacts) -> &mut NodeFacts {
+    peer_mut(facts).report.as_mut().unwrap()
 }
 
 #[test]
 fn invalid_datagrams_instead_of_heartbeats_suggest_a_key_mismatch() {
-    let mut facts = healthy();
-    let peer = peer(&mut facts);
+    let mut facts = healthy_pair();
+    let peer = peer_mut(&mut facts);
     (peer.has_heartbeats, peer.has_invalid_datagrams) = (false, true);
-    let judgement = evaluate(&facts);
+    let judgement = evaluate_verdict(&facts);
     assert_eq!(judgement.verdict, Verdict::Unprotected);
     let mut steps = judgement.failed.iter().map(|failed| &failed.next_step);
     assert!(steps.any(|step| step.contains("heartbeat.key")));
@@ -126,8 +126,8 @@ fn invalid_datagrams_instead_of_heartbeats_suggest_a_key_mismatch() {
 #[test]
 fn peer_with_a_different_revision_and_a_damaged_store_degrades_the_verdict() {
     let checks = verdict_after(|facts| {
-        peer(facts).differing_revision = Some(Revision(6));
-        report(facts).storage.damaged = vec!["/data/control.damaged".to_owned()];
+        peer_mut(facts).differing_revision = Some(Revision(6));
+        peer_report_mut(facts).storage.damaged = vec!["/data/control.damaged".to_owned()];
     });
     let expected = vec![Check::Configuration, Check::Storage];
     assert_eq!(checks, (Verdict::Degraded, expected));
@@ -139,18 +139,18 @@ fn stopped_raft_group_gives_the_same_verdict_on_either_node() {
     let stopped = || Quorum::Stopped { why: why.clone() };
     let reported = (Verdict::Degraded, vec![Check::Groups]);
     assert_eq!(
-        verdict_after(|facts| facts.here.control = stopped()),
+        verdict_after(|facts| facts.local.control = stopped()),
         reported
     );
     assert_eq!(
-        verdict_after(|facts| report(facts).control = stopped()),
+        verdict_after(|facts| peer_report_mut(facts).control = stopped()),
         reported
     );
-    let (verdict, _) = verdict_after(|facts| report(facts).state = stopped());
+    let (verdict, _) = verdict_after(|facts| peer_report_mut(facts).state = stopped());
     assert_eq!(verdict, Verdict::Unprotected);
     let (verdict, _) = verdict_after(|facts| {
-        facts.here.control = stopped();
-        report(facts).control = Quorum::NoLeader;
+        facts.local.control = stopped();
+        peer_report_mut(facts).control = Quorum::NoLeader;
     });
     assert_eq!(verdict, Verdict::NoQuorum);
 }
@@ -158,7 +158,7 @@ fn stopped_raft_group_gives_the_same_verdict_on_either_node() {
 #[test]
 fn only_a_large_clock_offset_degrades_the_verdict() {
     let reported =
-        |secs| verdict_after(|facts| peer(facts).clock_offset = Duration::from_secs(secs));
+        |secs| verdict_after(|facts| peer_mut(facts).clock_offset = Duration::from_secs(secs));
     assert_eq!(reported(3), (Verdict::Protected, Vec::new()));
     assert_eq!(reported(10_000), (Verdict::Degraded, vec![Check::Clocks]));
 }
@@ -167,10 +167,10 @@ fn only_a_large_clock_offset_degrades_the_verdict() {
 fn a_healthy_pair_is_protected_seen_from_either_node() {
     assert_eq!(verdict_after(|_| {}), (Verdict::Protected, Vec::new()));
     let from_the_standby = verdict_after(|facts| {
-        facts.here = node("b", NodeRole::StandbyReady);
-        let peer = peer(facts);
+        facts.local = healthy_node("b", NodeRole::StandbyReady);
+        let peer = peer_mut(facts);
         peer.active = Some(EPOCH);
-        peer.report = Some(node("a", NodeRole::Active));
+        peer.report = Some(healthy_node("a", NodeRole::Active));
     });
     assert_eq!(from_the_standby, (Verdict::Protected, Vec::new()));
 }
@@ -178,7 +178,7 @@ fn a_healthy_pair_is_protected_seen_from_either_node() {
 #[test]
 fn severe_faults_give_unprotected_no_quorum_or_split_brain() {
     let silent = |facts: &mut PairFacts| {
-        let peer = peer(facts);
+        let peer = peer_mut(facts);
         (peer.has_heartbeats, peer.report) = (false, None);
         facts.links.iter_mut().for_each(|link| link.up = false);
     };
@@ -188,25 +188,25 @@ fn severe_faults_give_unprotected_no_quorum_or_split_brain() {
     );
     for role in [NodeRole::Failed, NodeRole::Joining, NodeRole::Isolated] {
         assert_eq!(
-            verdict_after(|facts| report(facts).role = role),
+            verdict_after(|facts| peer_report_mut(facts).role = role),
             (Verdict::Unprotected, vec![Check::Standby])
         );
     }
     assert_eq!(
-        verdict_after(|facts| facts.here.control = Quorum::NoLeader),
+        verdict_after(|facts| facts.local.control = Quorum::NoLeader),
         (Verdict::NoQuorum, vec![Check::Quorum])
     );
     assert_eq!(
-        verdict_after(|facts| peer(facts).active = Some(Epoch(0x202))).0,
+        verdict_after(|facts| peer_mut(facts).active = Some(Epoch(0x202))).0,
         Verdict::SplitBrain
     );
     assert_eq!(
-        verdict_after(|facts| facts.here = node("a", NodeRole::StandbyReady)),
+        verdict_after(|facts| facts.local = healthy_node("a", NodeRole::StandbyReady)),
         (Verdict::Unprotected, vec![Check::Roles])
     );
     // One node is isolated although its carrier and the HA links are up.
     assert_eq!(
-        verdict_after(|facts| report(facts).missing_adverts_on = vec![Name::from("lan0")]),
+        verdict_after(|facts| peer_report_mut(facts).missing_adverts_on = vec![Name::from("lan0")]),
         (Verdict::Unprotected, vec![Check::Interfaces])
     );
     assert_eq!(
@@ -225,56 +225,77 @@ fn any_finding() -> Vec<String> {
 
 #[test]
 fn each_minor_fault_fails_its_check_and_gives_degraded() {
-    type Change = fn(&mut PairFacts);
-    let table: [(Change, Check); 20] = [
+    type FactsEdit = fn(&mut PairFacts);
+    let table: [(FactsEdit, Check); 13] = [
         (
-            |facts| facts.here.address_conflicts = any_finding(),
+            |facts| facts.local.address_conflicts = any_finding(),
             Check::Addresses,
         ),
         (
-            |facts| report(facts).neighbors_lost = vec!["203.0.113.254 on wan0".to_owned()],
+            |facts| {
+                peer_report_mut(facts).neighbors_lost = vec!["203.0.113.254 on wan0".to_owned()];
+            },
             Check::Neighbors,
         ),
         (
-            |facts| report(facts).role = NodeRole::Syncing,
+            |facts| peer_report_mut(facts).role = NodeRole::Syncing,
             Check::Standby,
         ),
         (
-            |facts| report(facts).role = NodeRole::StandbyNotReady,
+            |facts| peer_report_mut(facts).role = NodeRole::StandbyNotReady,
             Check::Standby,
         ),
-        (|facts| peer(facts).report = None, Check::Peer),
+        (|facts| peer_mut(facts).report = None, Check::Peer),
         (|facts| facts.links[1].up = false, Check::HaLinks),
         (|facts| facts.links[0].peer_receives = false, Check::HaLinks),
         (|facts| facts.links[0].loss_percent = 40, Check::HaLinks),
-        (|facts| witness(facts).last_seen_ago = None, Check::Witness),
+        (
+            |facts| witness_mut(facts).last_seen_ago = None,
+            Check::Witness,
+        ),
         (
             |facts| facts.witness.as_mut().unwrap().last_seen_ago = Some(Duration::from_secs(9)),
             Check::Witness,
         ),
-        (|facts| witness(facts).votes = false, Check::Witness),
+        (|facts| witness_mut(facts).is_voter = false, Check::Witness),
         (
-            |facts| report(facts).has_waiting_candidates = true,
+            |facts| peer_report_mut(facts).has_waiting_candidates = true,
             Check::Candidates,
         ),
         (
-            |facts| facts.here.interfaces_down = vec![Name::from("wan")],
+            |facts| facts.local.interfaces_down = vec![Name::from("wan")],
             Check::Interfaces,
         ),
+    ];
+    for (change, check) in table {
+        assert_eq!(verdict_after(change), (Verdict::Degraded, vec![check]));
+    }
+}
+
+#[test]
+fn each_configuration_or_replication_fault_fails_its_check_and_gives_degraded() {
+    type FactsEdit = fn(&mut PairFacts);
+    let table: [(FactsEdit, Check); 7] = [
         (
-            |facts| report(facts).running = Revision(2),
+            |facts| peer_report_mut(facts).running = Revision(2),
             Check::Configuration,
         ),
         (
-            |facts| report(facts).lag = Duration::from_secs(2),
+            |facts| peer_report_mut(facts).lag = Duration::from_secs(2),
             Check::Replication,
         ),
-        (|facts| facts.here.pending = 501, Check::Replication),
-        (|facts| facts.here.republish_backlog = 1, Check::Replication),
-        (|facts| facts.here.recently_refused = 1, Check::Refusals),
-        (|facts| report(facts).shards_different = 1, Check::Drift),
+        (|facts| facts.local.pending = 501, Check::Replication),
         (
-            |facts| facts.here.verified_ago = Some(Duration::from_mins(4)),
+            |facts| facts.local.republish_backlog = 1,
+            Check::Replication,
+        ),
+        (|facts| facts.local.recently_refused = 1, Check::Refusals),
+        (
+            |facts| peer_report_mut(facts).shards_different = 1,
+            Check::Drift,
+        ),
+        (
+            |facts| facts.local.verified_ago = Some(Duration::from_mins(4)),
             Check::Drift,
         ),
     ];
@@ -285,12 +306,13 @@ fn each_minor_fault_fails_its_check_and_gives_degraded() {
 
 #[test]
 fn disk_fault_or_slow_witness_degrades_the_verdict() {
-    type Change = fn(&mut PairFacts);
-    let table: [(Change, Check); 4] = [
+    type FactsEdit = fn(&mut PairFacts);
+    let table: [(FactsEdit, Check); 4] = [
         (
             |facts| {
                 let witness = facts.witness.as_mut().unwrap();
-                (witness.excessive_rtt, witness.votes) = (Some(Duration::from_millis(100)), false);
+                (witness.excessive_rtt, witness.is_voter) =
+                    (Some(Duration::from_millis(100)), false);
             },
             Check::Witness,
         ),
@@ -299,11 +321,11 @@ fn disk_fault_or_slow_witness_degrades_the_verdict() {
             Check::Witness,
         ),
         (
-            |facts| facts.here.storage.free_percent = Some(4),
+            |facts| facts.local.storage.free_percent = Some(4),
             Check::Storage,
         ),
         (
-            |facts| report(facts).storage.write_error = Some("no room".to_owned()),
+            |facts| peer_report_mut(facts).storage.write_error = Some("no room".to_owned()),
             Check::Storage,
         ),
     ];
@@ -315,8 +337,8 @@ fn disk_fault_or_slow_witness_degrades_the_verdict() {
 #[test]
 fn unknown_values_do_not_fail_any_check() {
     let unknown = verdict_after(|facts| {
-        facts.here.storage.free_percent = None;
-        facts.here.verified_ago = None;
+        facts.local.storage.free_percent = None;
+        facts.local.verified_ago = None;
         facts.witness = None;
         facts.state_matches = None;
     });
@@ -327,7 +349,7 @@ fn unknown_values_do_not_fail_any_check() {
 fn failures_sort_by_severity_and_maintenance_does_not_mask_split_brain() {
     let (verdict, checks) = verdict_after(|facts| {
         facts.links[0].up = false;
-        facts.here.state = Quorum::NoLeader;
+        facts.local.state = Quorum::NoLeader;
     });
     assert_eq!(verdict, Verdict::NoQuorum);
     assert_eq!(checks, [Check::Quorum, Check::HaLinks]);
@@ -339,7 +361,7 @@ fn failures_sort_by_severity_and_maintenance_does_not_mask_split_brain() {
     assert_eq!(checks.first(), Some(&Check::Maintenance));
     let (verdict, checks) = verdict_after(|facts| {
         facts.maintenance = vec![Maintenance::Router];
-        peer(facts).active = Some(Epoch(0x202));
+        peer_mut(facts).active = Some(Epoch(0x202));
     });
     assert_eq!(verdict, Verdict::SplitBrain);
     assert!(checks.contains(&Check::Maintenance));
@@ -347,9 +369,9 @@ fn failures_sort_by_severity_and_maintenance_does_not_mask_split_brain() {
 
 #[test]
 fn superseded_configurations_are_reported_with_the_drop_command() {
-    let mut facts = healthy();
+    let mut facts = healthy_pair();
     facts.candidates = vec![Name::from("a-r2"), Name::from("a-r3")];
-    let judgement = evaluate(&facts);
+    let judgement = evaluate_verdict(&facts);
     let [failed] = judgement.failed.as_slice() else {
         panic!("{judgement:?}");
     };
@@ -363,14 +385,14 @@ fn superseded_configurations_are_reported_with_the_drop_command() {
 
 #[test]
 fn overdue_standby_is_reported_with_the_drill_command() {
-    for (never, expected) in [(true, "has not been active"), (false, "40 days ago")] {
-        let mut facts = healthy();
+    for (was_never_active, expected) in [(true, "has not been active"), (false, "40 days ago")] {
+        let mut facts = healthy_pair();
         facts.overdue_standby = Some(OverdueStandby {
             name: "b".to_owned(),
-            days: 40,
-            never,
+            days_inactive: 40,
+            was_never_active,
         });
-        let judgement = evaluate(&facts);
+        let judgement = evaluate_verdict(&facts);
         let [failed] = judgement.failed.as_slice() else {
             panic!("{judgement:?}");
         };
@@ -386,18 +408,18 @@ fn overdue_standby_is_reported_with_the_drill_command() {
 #[test]
 fn no_quorum_advice_names_the_required_votes_and_refers_to_show_cluster() {
     let next_step = |with_witness: bool| {
-        let mut facts = healthy();
+        let mut facts = healthy_pair();
         facts.witness = facts.witness.filter(|_| with_witness);
-        facts.here.control = Quorum::NoLeader;
-        let judgement = evaluate(&facts);
+        facts.local.control = Quorum::NoLeader;
+        let judgement = evaluate_verdict(&facts);
         judgement.failed.into_iter().next().unwrap().next_step
     };
     assert!(next_step(false).contains("both nodes are needed"));
     assert!(next_step(true).contains("two votes of three are needed"));
-    let mut facts = healthy();
-    facts.here.control = Quorum::NoLeader;
-    facts.witness.as_mut().unwrap().votes = false;
-    let judgement = evaluate(&facts);
+    let mut facts = healthy_pair();
+    facts.local.control = Quorum::NoLeader;
+    facts.witness.as_mut().unwrap().is_voter = false;
+    let judgement = evaluate_verdict(&facts);
     let lacking = judgement.failed.iter().find(|it| it.check == Check::Quorum);
     let found = &lacking.unwrap().next_step;
     assert!(found.contains("both nodes are needed"), "{found}");

@@ -11,12 +11,13 @@ use crate::api::Api;
 use crate::peer::rpc::Request;
 use crate::status::NodeView;
 
-/// Base time limit for a node to apply a commit. A small commit takes milliseconds.
+/// The time limit for a node to apply a commit, before the allowance for its size. A small commit takes milliseconds.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The API reports an unknown outcome after 12 s, so the wait for a known one must end earlier.
-const REPLY_DEADLINE: Duration = Duration::from_secs(10);
+/// The time limit for replying to a commit, counted from its start. It is below the 12 s after which the API reports an
+/// unknown outcome.
+const COMMIT_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The extra time that a busy node gets for processing `text`: half a second per megabyte.
+/// The extra time that a node gets to process the configuration `text`: half a second per megabyte.
 pub(super) fn processing_allowance(text: &str) -> Duration {
     Duration::from_nanos(500) * u32::try_from(text.len()).unwrap_or(u32::MAX)
 }
@@ -25,15 +26,15 @@ fn apply_timeout(state: &ControlState) -> Duration {
     APPLY_TIMEOUT + processing_allowance(state.config().map_or("", |it| &it.text))
 }
 
-/// Adds to `reply` whether each node has applied `revision`.
+/// Waits until both nodes have applied `revision` or time out, and returns `reply` with the result for each.
 pub(super) async fn await_applied_on_both_nodes(
     ctx: &Api,
     revision: Revision,
     started: Instant,
     reply: CommitConfigReply,
 ) -> CommitConfigReply {
-    let left = REPLY_DEADLINE.saturating_sub(ctx.view.clock.now() - started);
-    let here = tokio::time::timeout(left, await_running(&ctx.view, revision));
+    let left = COMMIT_REPLY_TIMEOUT.saturating_sub(ctx.view.clock.now() - started);
+    let here = tokio::time::timeout(left, await_applied_locally(&ctx.view, revision));
     let on_peer = async {
         // A peer that has just missed the validation would only delay the reply.
         if reply.unchecked.is_some() {
@@ -46,15 +47,15 @@ pub(super) async fn await_applied_on_both_nodes(
     let (in_force, peer_in_force) = tokio::join!(here, on_peer);
     CommitConfigReply {
         in_force: in_force.unwrap_or(false),
-        peer: ctx.view.site.peer().map(|it| it.name.to_string()),
+        peer: ctx.view.identity.peer().map(|it| it.name.to_string()),
         peer_in_force,
         ..reply
     }
 }
 
 /// Waits until this node has applied `revision` or a later one. Returns `false` on timeout.
-pub(crate) async fn await_running(ctx: &NodeView, revision: Revision) -> bool {
-    let mut running = ctx.running.clone();
+pub(crate) async fn await_applied_locally(ctx: &NodeView, revision: Revision) -> bool {
+    let mut running = ctx.running_config.clone();
     let known = await_revision(ctx, revision).await;
     // Further commits may follow, so compare with the current committed state.
     let control = &ctx.cluster.control;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use ::ha::NotReadyReason;
 use config::Valid;
-use config::secrets::HIDDEN;
-use ops::{ApiError, Commit};
+use config::secrets::SECRET_MASK;
+use ops::{ApiError, CommitParams};
 use proto::ops::{CommitConfigReply, ConfigReply};
 use raft::{MemberKind, ProposeError};
 use raft_state::{
@@ -18,48 +18,48 @@ use types::Revision;
 use super::applied::{await_applied_on_both_nodes, await_revision, processing_allowance};
 use super::history::validated_revision;
 use super::impact::commit_impact;
-use super::proposal::Proposal;
-use super::session_impact::ending_sessions;
+use super::proposal::CommitProposal;
+use super::session_impact::session_loss_messages;
 use crate::api::Api;
-use crate::api::error::api_error;
+use crate::api::error::propose_api_error;
 use crate::api::request::upgrade;
-use crate::configuration::cache::Validated;
+use crate::configuration::cache::ValidatedConfig;
 use crate::configuration::{devices, restart, running};
 use crate::peer::rpc::Request;
 use crate::plan;
 use crate::plan::NotConfigured;
 use crate::process::format::{millis, refused};
-use crate::review::{Review, problem_lines, review};
+use crate::review::{ConfigReview, problem_lines, review_config};
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 use crate::telemetry::spans::{replicate_span, validate_span};
 
-/// Base time limit for the peer to validate a configuration.
+/// The time limit for the peer to validate a configuration, before the allowance for its size.
 const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Validates `commit`, commits it through Raft, and waits until both nodes have applied it.
+/// Validates the configuration in `commit`, commits it through Raft, and waits until both nodes have applied it.
 pub(crate) async fn commit_config(
     ctx: &Api,
-    commit: Commit,
+    commit: CommitParams,
     author: String,
 ) -> Result<CommitConfigReply, ApiError> {
     let (started, validation) = (ctx.view.clock.now(), validate_span());
-    let needs_base = commit.text.contains(HIDDEN) || !commit.edits.is_empty();
-    if let Some(base) = commit.base.filter(|_| needs_base) {
+    let needs_base = commit.text.contains(SECRET_MASK) || !commit.edits.is_empty();
+    if let Some(base) = commit.base_revision.filter(|_| needs_base) {
         // Hidden secrets and edits refer to the base revision, which the client may just have read from the peer.
         await_revision(&ctx.view, base).await;
     }
     let (known, by) = (ctx.view.cluster.control.state(), author.clone());
     let cache = ctx.view.config_cache.clone();
     let proposal =
-        Arc::new(run_blocking(move || Proposal::resolve(commit, &by, known, cache)).await?);
+        Arc::new(run_blocking(move || CommitProposal::resolve(commit, &by, known, cache)).await?);
     let reply = validate_proposal(ctx, &proposal)
         .instrument(validation)
         .await?;
     if reply.outcome == "stale" || proposal.commit.dry_run {
         return Ok(reply);
     }
-    let (base, replication) = (proposal.base, replicate_span());
+    let (base, replication) = (proposal.base_revision, replicate_span());
     let at_unix_ms = ctx.view.clock.unix_millis();
     let confirm_by_unix_ms = commit_annotation(ctx, &proposal, &author, at_unix_ms)
         .instrument(replication.clone())
@@ -75,7 +75,7 @@ pub(crate) async fn commit_config(
         Ok(ControlOutcome::ConfigSet { revision }) => Ok(CommitConfigReply {
             outcome: "committed".to_owned(),
             revision: revision.0,
-            cut_off: unreachable_peer(&ctx.view),
+            cut_off: isolated_peer_name(&ctx.view),
             confirm_by_unix_ms,
             ..await_applied_on_both_nodes(ctx, revision, started, reply).await
         }),
@@ -91,31 +91,32 @@ pub(crate) async fn commit_config(
         Err(ProposeError::NoLeader { .. }) if let Some(reason) = quorum_error(&ctx.view) => {
             Err(ApiError::Refused { reason })
         }
-        Err(error) => Err(api_error(&error)),
+        Err(error) => Err(propose_api_error(&error)),
     }
 }
 
 /// Validates `proposal` on both nodes concurrently, and returns a preview with its changes, warnings and impact.
 async fn validate_proposal(
     ctx: &Api,
-    proposal: &Arc<Proposal>,
+    proposal: &Arc<CommitProposal>,
 ) -> Result<CommitConfigReply, ApiError> {
     let (view, shared) = (ctx.view.clone(), Arc::clone(proposal));
     let (local, unchecked) = tokio::join!(
         run_blocking(move || {
             let checked = check_config(&view, &shared.text)?;
             let reply = if shared.is_stale() {
-                Ok(shared.stale_reply(&shared.known))
+                Ok(shared.stale_reply(&shared.committed_state))
             } else {
                 shared.preview()
             };
-            let reply = reply.and_then(|reply| with_review(&view, &shared, &checked.valid, reply));
+            let reply =
+                reply.and_then(|reply| add_policy_review(&view, &shared, &checked.valid, reply));
             Ok((commit_impact(&view, &checked.valid), checked, reply))
         }),
         validate_on_peer(ctx, proposal),
     );
     let (mut impact, checked, reply) = local?;
-    upgrade::check_settings(&ctx.view.cluster.control, &checked.tree).await?;
+    upgrade::check_setting_versions(&ctx.view.cluster.control, &checked.tree).await?;
     if let Some(reason) = quorum_error(&ctx.view).filter(|_| !proposal.commit.dry_run) {
         return Err(ApiError::Refused { reason });
     }
@@ -123,7 +124,7 @@ async fn validate_proposal(
     if proposal.is_stale() {
         return Ok(reply);
     }
-    impact.extend(ending_sessions(&ctx.view, &checked.valid).await);
+    impact.extend(session_loss_messages(&ctx.view, &checked.valid).await);
     Ok(CommitConfigReply {
         impact,
         after_restart: restart_reasons(&ctx.view, &checked.valid),
@@ -132,18 +133,26 @@ async fn validate_proposal(
     })
 }
 
-/// Adds the warnings and the access difference to `reply`. A broken assertion refuses the commit.
-fn with_review(
+/// Adds policy warnings and the changes in allowed traffic to `reply`. Fails if `next` violates one of its configured
+/// assertions.
+fn add_policy_review(
     ctx: &NodeView,
-    proposal: &Proposal,
+    proposal: &CommitProposal,
     next: &Valid,
     reply: CommitConfigReply,
 ) -> Result<CommitConfigReply, ApiError> {
     if proposal.is_stale() {
         return Ok(reply);
     }
-    let base = validated_revision(&proposal.known, proposal.base, &ctx.config_cache);
-    let Review { access, problems } = review(base.as_deref(), next, Some(&ctx.site.router));
+    let base = validated_revision(
+        &proposal.committed_state,
+        proposal.base_revision,
+        &ctx.config_cache,
+    );
+    let ConfigReview {
+        access_changes,
+        problems,
+    } = review_config(base.as_deref(), next, Some(&ctx.identity.router));
     let errors = problems.iter().filter(|it| it.is_error());
     let errors: Vec<_> = errors.map(ToString::to_string).collect();
     if !errors.is_empty() {
@@ -154,14 +163,14 @@ fn with_review(
     }
     let warnings = next.warnings().iter().chain(&problems);
     Ok(CommitConfigReply {
-        access,
+        access: access_changes,
         warnings: warnings.map(ToString::to_string).collect(),
         ..reply
     })
 }
 
 /// Returns the newest committed configuration, whether or not this node has applied it.
-pub(crate) fn answer_committed(ctx: &NodeView) -> Result<ConfigReply, ApiError> {
+pub(crate) fn committed_config_reply(ctx: &NodeView) -> Result<ConfigReply, ApiError> {
     let committed = ctx.cluster.control.state();
     let record = committed.config().ok_or(ApiError::NotYetAvailable {
         missing: "committed configuration",
@@ -169,11 +178,11 @@ pub(crate) fn answer_committed(ctx: &NodeView) -> Result<ConfigReply, ApiError> 
     Ok(config_reply(record, record.revision))
 }
 
-/// Commits the annotation of `proposal`, if it has a comment or needs confirmation. Returns the confirmation deadline
-/// in Unix milliseconds.
+/// Stores the comment and confirmation deadline of `proposal` through Raft, if it has either. Returns the deadline in
+/// Unix milliseconds.
 async fn commit_annotation(
     ctx: &Api,
-    proposal: &Proposal,
+    proposal: &CommitProposal,
     author: &str,
     at_unix_ms: u64,
 ) -> Result<Option<u64>, ApiError> {
@@ -183,7 +192,7 @@ async fn commit_annotation(
         return Ok(None);
     }
     let annotation = CommitAnnotation {
-        revision: Revision(proposal.base.0.saturating_add(1)),
+        revision: Revision(proposal.base_revision.0.saturating_add(1)),
         author: author.to_owned(),
         at_unix_ms,
         comment: comment.clone(),
@@ -201,9 +210,12 @@ async fn commit_annotation(
 
 /// Has the peer validate `proposal`, and fails if the peer rejects it. An unreachable peer does not block the commit,
 /// which may be urgent; the result is then a warning.
-async fn validate_on_peer(ctx: &Api, proposal: &Proposal) -> Result<Option<String>, ApiError> {
+async fn validate_on_peer(
+    ctx: &Api,
+    proposal: &CommitProposal,
+) -> Result<Option<String>, ApiError> {
     let should_validate = !proposal.commit.validate_local && !proposal.is_stale();
-    let Some(peer) = ctx.view.site.peer().filter(|_| should_validate) else {
+    let Some(peer) = ctx.view.identity.peer().filter(|_| should_validate) else {
         return Ok(None);
     };
     let request = Request::ValidateConfig(proposal.text.clone());
@@ -223,9 +235,9 @@ async fn validate_on_peer(ctx: &Api, proposal: &Proposal) -> Result<Option<Strin
 
 /// Validates the configuration `text` for this node and its cluster. The CLI has already done so, but other API clients
 /// may not have.
-pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<Validated>, ApiError> {
+pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<ValidatedConfig>, ApiError> {
     let refused = |reason| ApiError::Refused { reason };
-    let checked = ctx.config_cache.check(text).map_err(|problems| {
+    let checked = ctx.config_cache.validate(text).map_err(|problems| {
         let list = problem_lines(&problems);
         refused(format!("the configuration is not valid:\n{list}"))
     })?;
@@ -233,7 +245,7 @@ pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<Validated>,
     // Every node of the cluster must appear in the configuration.
     for member in ctx.cluster.control.status().members {
         if member.kind == MemberKind::Node {
-            let located = plan::locate(&checked.valid, &ctx.site.router, member.name.as_str());
+            let located = plan::locate(&checked.valid, &ctx.identity.router, member.name.as_str());
             located.map_err(|error| match error {
                 NotConfigured::Node { router, node } => refused(format!(
                     "cluster member {node} is missing from router {router}: to remove the node, run 'tandem cluster \
@@ -249,14 +261,15 @@ pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<Validated>,
 /// Refuses a configuration that would put one of this node's interfaces out of service. Existing device problems do not
 /// block it.
 fn check_devices(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
-    let mut obstacles = devices::device_errors(next, &ctx.site);
+    let mut obstacles = devices::device_errors(next, &ctx.identity);
     if obstacles.is_empty() {
         return Ok(());
     }
     let committed = running::load_committed(&ctx.cluster.control.state(), &ctx.config_cache);
     let committed = committed.and_then(Result::ok);
-    let committed = committed.map(|committed| devices::device_errors(&committed.valid, &ctx.site));
-    let mut known = devices::device_errors(&ctx.running.get().valid, &ctx.site);
+    let committed =
+        committed.map(|committed| devices::device_errors(&committed.valid, &ctx.identity));
+    let mut known = devices::device_errors(&ctx.running_config.get().valid, &ctx.identity);
     known.extend(committed.unwrap_or_default());
     let known: Vec<_> = known.iter().map(ToString::to_string).collect();
     obstacles.retain(|obstacle| !known.contains(&obstacle.to_string()));
@@ -265,16 +278,16 @@ fn check_devices(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
     }
     let reason = format!(
         "the configuration cannot be applied on node {}: {}. See 'ip address' there. Nothing was changed",
-        ctx.site.node,
-        devices::join_errors(&obstacles)
+        ctx.identity.node,
+        devices::join_device_errors(&obstacles)
     );
     Err(ApiError::Refused { reason })
 }
 
-/// The peer's name, if it is forwarding but does not receive committed changes.
-fn unreachable_peer(ctx: &NodeView) -> Option<String> {
-    let verdict = ctx.verdict.get();
-    let peer = ctx.site.peer()?;
+/// The peer's name, if it is forwarding but receives no committed changes; otherwise `None`.
+fn isolated_peer_name(ctx: &NodeView) -> Option<String> {
+    let verdict = ctx.health.get();
+    let peer = ctx.identity.peer()?;
     let reasons = &verdict.assessment.reasons;
     let is_isolated = reasons.contains(&NotReadyReason::SessionsNotArriving);
     is_isolated.then(|| peer.name.to_string())
@@ -282,7 +295,7 @@ fn unreachable_peer(ctx: &NodeView) -> Option<String> {
 
 /// The error message for a commit on a node that has only revision `known` while `current` is committed.
 fn lagging_node_message(ctx: &NodeView, known: Revision, current: Revision) -> String {
-    let storage = ctx.cluster.control.storage();
+    let storage = ctx.cluster.control.storage_health();
     let (why, next) = match storage.fault(ctx.clock.now()) {
         Some(fault) => (fault, "free disk space, or commit on the other node"),
         None => (
@@ -299,13 +312,13 @@ fn lagging_node_message(ctx: &NodeView, known: Revision, current: Revision) -> S
 
 /// The settings in `next` that take effect only after this node restarts.
 fn restart_reasons(ctx: &NodeView, next: &Valid) -> Vec<String> {
-    let needed = restart::needed(&ctx.started_with, next, &ctx.site);
-    let what = needed.map(|_| restart::WHAT.to_owned());
+    let needed = restart::restart_reason(&ctx.startup_config, next, &ctx.identity);
+    let what = needed.map(|_| restart::RESTART_REASON_TEXT.to_owned());
     what.into_iter().collect()
 }
 
 /// Serves `show config`: the running configuration, or the named candidate.
-pub(crate) fn answer_config(
+pub(crate) fn show_config_reply(
     ctx: &NodeView,
     candidate: Option<&str>,
 ) -> Result<ConfigReply, ApiError> {
@@ -320,7 +333,7 @@ pub(crate) fn answer_config(
             ..config_reply(record, committed)
         });
     }
-    let record = Arc::clone(&ctx.running.get().record);
+    let record = Arc::clone(&ctx.running_config.get().record);
     Ok(config_reply(&record, committed))
 }
 
@@ -329,8 +342,8 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let done = tokio::task::spawn_blocking(work).await;
-    let part = "blocking thread pool";
-    done.unwrap_or(Err(ApiError::NotRunning { part }))
+    let subsystem = "blocking thread pool";
+    done.unwrap_or(Err(ApiError::NotRunning { subsystem }))
 }
 
 fn config_reply(record: &ConfigRecord, committed: Revision) -> ConfigReply {

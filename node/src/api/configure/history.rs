@@ -15,15 +15,15 @@ use types::Revision;
 use types::access::Caller;
 
 use crate::api::Api;
-use crate::api::error::api_error;
+use crate::api::error::propose_api_error;
 use crate::configuration::cache::ConfigCache;
 use crate::process::format::refused;
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 
-pub(crate) fn answer_config_history(ctx: &NodeView) -> ConfigHistoryReply {
+pub(crate) fn config_history_reply(ctx: &NodeView) -> ConfigHistoryReply {
     let committed = ctx.cluster.control.state();
-    let reverted = ctx.running.get().reverted;
+    let reverted = ctx.running_config.get().reverted_revision;
     let row = |record: &ConfigRecord| {
         let annotation = committed.annotations().for_commit(record);
         let trial = annotation
@@ -57,7 +57,7 @@ pub(crate) fn answer_config_history(ctx: &NodeView) -> ConfigHistoryReply {
     }
 }
 
-pub(crate) fn answer_compare(
+pub(crate) fn compare_revisions(
     ctx: &NodeView,
     old: Option<Revision>,
     new: Option<Revision>,
@@ -69,9 +69,9 @@ pub(crate) fn answer_compare(
     let before = if old == Revision::default() {
         Candidate::default()
     } else {
-        parse_record(history_record(&committed, old)?)?
+        parse_config_record(history_record(&committed, old)?)?
     };
-    let after = parse_record(history_record(&committed, new)?)?;
+    let after = parse_config_record(history_record(&committed, new)?)?;
     let changes = diff(&before, &after);
     Ok(CompareConfigReply {
         old: old.0,
@@ -93,7 +93,7 @@ pub(crate) async fn confirm_config(ctx: &Api, by: Caller) -> Result<ConfirmConfi
         confirmed: true,
     };
     let outcome = ctx.view.cluster.control.propose(command).await;
-    let outcome = outcome.map_err(|error| api_error(&error))?;
+    let outcome = outcome.map_err(|error| propose_api_error(&error))?;
     if outcome == ControlOutcome::Confirmation(Some(ConfirmationState::Confirmed)) {
         return Ok(ConfirmConfigReply {
             revision: revision.0,
@@ -139,7 +139,7 @@ pub(super) fn validated_revision(
     cached.or_else(|| config::check(text).ok().map(Arc::new))
 }
 
-pub(crate) fn parse_record(record: &ConfigRecord) -> Result<Candidate, ApiError> {
+pub(crate) fn parse_config_record(record: &ConfigRecord) -> Result<Candidate, ApiError> {
     let unreadable = |_| {
         refused(&format!(
             "configuration {} uses settings that this build does not support",
@@ -164,7 +164,7 @@ pub(super) fn is_unconfirmed(known: &ControlState) -> bool {
     )
 }
 
-/// Denies a user who is restricted to part of the configuration (`is_confined`) from confirming another user's pending
+/// Fails if a user who may change only part of the configuration (`is_confined`) would confirm another user's pending
 /// commit, which may affect any part.
 pub(crate) fn check_may_confirm(
     known: &ControlState,

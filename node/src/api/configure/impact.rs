@@ -6,7 +6,7 @@ use config::Valid;
 use config::valid::{Node, Router, SessionRecovery};
 use types::Name;
 use types::retention::MAX_SERIES;
-use types::stat::Family;
+use types::stat::MetricFamily;
 use wire::svr::Capabilities;
 
 use crate::status::NodeView;
@@ -17,8 +17,8 @@ const MAX_LISTED_NAMES: usize = 8;
 
 /// Describes the impact of replacing the running configuration with `next`, with one message per affected area.
 pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
-    let now = ctx.running.get().committed.clone();
-    let name = &ctx.site.router;
+    let now = ctx.running_config.get().committed.clone();
+    let name = &ctx.identity.router;
     let Some((old, new)) = now.router(name).zip(next.router(name)) else {
         return Vec::new();
     };
@@ -34,7 +34,7 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
         let names = format_names(&interfaces);
         sentences.push(format!("Interfaces: {names} added, removed or changed."));
     }
-    sentences.extend(released_devices(ctx, old, new));
+    sentences.extend(released_devices_warning(ctx, old, new));
     let routes = [old, new].map(|it| it.static_routes.iter());
     let routes = changed_names(routes, |it| it.prefix.to_string());
     if !routes.is_empty() {
@@ -59,15 +59,15 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
         matches!(recovery, SessionRecovery::InactivityBased(_))
     };
     if checks(next) && !checks(&now) {
-        sentences.extend(peers_without_health_check(ctx, new));
+        sentences.extend(health_check_warning(ctx, new));
     }
     sentences
 }
 
-/// Warns about the devices that leave the configuration, and so get the kernel's IP stack back.
+/// Returns a warning about the devices that `new` no longer configures, on which Linux re-enables its IP stack.
 ///
-/// This node cannot see whether a device of the other node is up, so it lists them all.
-fn released_devices(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
+/// All such devices of the peer are listed, because this node cannot see whether they are up.
+fn released_devices_warning(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
     let devices = |node: &Node| -> BTreeSet<String> {
         let ports = node.device_interfaces.iter();
         let ports = ports.filter(|it| it.host_device.is_none());
@@ -79,7 +79,7 @@ fn released_devices(ctx: &NodeView, old: &Router, new: &Router) -> Option<String
         let Some(next) = new.nodes.iter().find(|it| it.name == node.name) else {
             continue;
         };
-        let is_local = node.name.as_str() == ctx.site.node;
+        let is_local = node.name.as_str() == ctx.identity.node;
         for device in devices(node).difference(&devices(next)) {
             if !is_local || forwarding::link_state(device).admin_up {
                 released.insert(format!("{device} of node {}", node.name));
@@ -94,7 +94,7 @@ fn released_devices(ctx: &NodeView, old: &Router, new: &Router) -> Option<String
 }
 
 /// Warns about the SVR peers of `router` that have not announced support for session health checks.
-fn peers_without_health_check(ctx: &NodeView, router: &Router) -> Option<String> {
+fn health_check_warning(ctx: &NodeView, router: &Router) -> Option<String> {
     let peers = ctx.data_plane.status().peers();
     let supports_health_check = |peer: &Name| {
         let mut paths = peers.paths.iter().filter(|it| it.plan.peer == *peer);
@@ -114,13 +114,14 @@ fn peers_without_health_check(ctx: &NodeView, router: &Router) -> Option<String>
     ))
 }
 
-/// Describes how many sessions the changed services and tenants have, from counts up to a second old.
+/// Describes how many sessions belong to the services and tenants that a commit changes, from counts up to a second
+/// old.
 fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> Vec<String> {
     let shares = ctx.records.traffic.cloned();
-    let all = shares.all.sessions;
+    let all = shares.total.sessions;
     let sessions_of = |family, names: &BTreeSet<String>| -> u64 {
         let named = shares
-            .of(family)
+            .stats_of_family(family)
             .filter(|(name, _)| names.contains(name.as_str()));
         named.map(|(_, it)| it.sessions).sum()
     };
@@ -129,7 +130,7 @@ fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> V
     let mut services = changed_names(services, |it| it.name.to_string());
     let lists = routers.map(|it| it.service_routes.iter());
     services.extend(changed_names(lists, |it| it.service.to_string()));
-    let affected = sessions_of(Family::ByService, &services);
+    let affected = sessions_of(MetricFamily::ByService, &services);
     if affected > 0 {
         sentences.push(format!(
             "Sessions: {affected} of {all} belong to {}, and are re-evaluated.",
@@ -138,7 +139,7 @@ fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> V
     }
     let tenants = both.map(|it| it.authority().tenants.iter());
     let tenants = changed_names(tenants, |it| it.name.to_string());
-    let affected = sessions_of(Family::ByTenant, &tenants);
+    let affected = sessions_of(MetricFamily::ByTenant, &tenants);
     if affected > 0 {
         sentences.push(format!(
             "Sessions: {affected} of {all} belong to the tenants {}, and are re-evaluated.",

@@ -1,18 +1,18 @@
-//! Edits, merges and validates a candidate that the client stores.
+//! Edits, merges and validates a candidate configuration that the client stores.
 //!
 //! Revisions are read with their secrets hidden, so no reply depends on a stored secret.
 
-use config::edit::{Side, diff, merge};
+use config::edit::{MergeSide, diff, merge};
 use config::secrets::{fill_placeholders, hide};
 use config::{Candidate, Problem};
 use ops::ApiError;
 use proto::ops::{ConfigConflict, ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
 use types::Revision;
 
-use super::history::{history_record, parse_record, validated_revision};
-use super::proposal::{MAX_LISTED_CHANGES, apply_edits, listed_changes};
+use super::history::{history_record, parse_config_record, validated_revision};
+use super::proposal::{MAX_LISTED_CHANGES, apply_edits, config_change_rows};
 use crate::process::format::refused;
-use crate::review::review;
+use crate::review::review_config;
 use crate::status::NodeView;
 
 pub(crate) fn preview_config(
@@ -23,7 +23,7 @@ pub(crate) fn preview_config(
     let revision = state.revision();
     let base = request.base.map_or(revision, Revision);
     let record = history_record(state, base)?;
-    let mut original = parse_record(record)?.hidden();
+    let mut original = parse_config_record(record)?.with_secrets_masked();
     let mut reply = PreviewConfigReply {
         base: base.0,
         revision: revision.0,
@@ -31,11 +31,16 @@ pub(crate) fn preview_config(
         ..PreviewConfigReply::default()
     };
     if !request.edits.is_empty() {
-        reply.text = apply_edits(parse(&reply.text)?, &request.edits)?;
+        reply.text = apply_edits(parse_candidate(&reply.text)?, &request.edits)?;
     }
     if request.rebase && base != revision {
-        let newest = parse_record(history_record(state, revision)?)?.hidden();
-        let merged = merge(&original, &parse(&reply.text)?, &newest, Side::Ours);
+        let newest = parse_config_record(history_record(state, revision)?)?.with_secrets_masked();
+        let merged = merge(
+            &original,
+            &parse_candidate(&reply.text)?,
+            &newest,
+            MergeSide::Ours,
+        );
         let conflicts = merged.conflicts.into_iter().take(MAX_LISTED_CHANGES);
         reply.conflicts = conflicts
             .map(|it| ConfigConflict {
@@ -51,7 +56,7 @@ pub(crate) fn preview_config(
     if let Ok(candidate) = config::parse(&reply.text) {
         let changes = diff(&original, &candidate);
         reply.change_count = changes.len().try_into().unwrap_or(u64::MAX);
-        reply.changes = listed_changes(&changes);
+        reply.changes = config_change_rows(&changes);
         reply.json = Some(config::json::write(&candidate).to_string());
     }
     let (valid, mut problems) = config::examine(&fill_placeholders(&reply.text));
@@ -59,19 +64,19 @@ pub(crate) fn preview_config(
         let is_changed = reply.change_count > 0;
         let old =
             is_changed.then(|| validated_revision(state, Revision(reply.base), &ctx.config_cache));
-        let found = review(old.flatten().as_deref(), &valid, Some(&ctx.site.router));
-        (reply.access, problems) = (found.access, problems.with(found.problems));
+        let found = review_config(old.flatten().as_deref(), &valid, Some(&ctx.identity.router));
+        (reply.access, problems) = (found.access_changes, problems.with(found.problems));
     }
-    reply.problems = problems.listed().iter().map(problem).collect();
+    reply.problems = problems.listed().iter().map(config_problem_row).collect();
     Ok(reply)
 }
 
-fn parse(text: &str) -> Result<Candidate, ApiError> {
+fn parse_candidate(text: &str) -> Result<Candidate, ApiError> {
     config::parse(text)
         .map_err(|_| refused("the candidate's text has syntax errors: correct them first"))
 }
 
-fn problem(problem: &Problem) -> ConfigProblem {
+fn config_problem_row(problem: &Problem) -> ConfigProblem {
     let is_error = problem.is_error();
     ConfigProblem {
         severity: if is_error { "error" } else { "warning" }.to_owned(),

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use config::Candidate;
 use config::edit::{Change, Edit, conflicts, diff};
-use config::secrets::{HIDDEN, hide, restore};
-use ops::{ApiError, Commit};
+use config::secrets::{SECRET_MASK, hide, restore};
+use ops::{ApiError, CommitParams};
 use proto::ops::{CommitConfigReply, ConfigChange, ConfigCommit, ConfigConflict};
 use raft_state::{Checksum, ControlState};
 use types::Revision;
 
 use super::history::{
     check_comment, check_may_confirm, config_change_row, history_record, is_unconfirmed,
-    parse_record,
+    parse_config_record,
 };
 use crate::configuration::cache::ConfigCache;
 use crate::process::format::refused;
@@ -25,20 +25,20 @@ const CONFIRM_TIMEOUT_RANGE: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_hours(24);
 
 /// A commit request resolved to its base revision and complete configuration text.
-pub(crate) struct Proposal {
-    /// The original request, with its text moved out.
-    pub(crate) commit: Commit,
-    pub(crate) base: Revision,
+pub(crate) struct CommitProposal {
+    /// The original commit request, whose configuration text has been moved to `text`.
+    pub(crate) commit: CommitParams,
+    pub(crate) base_revision: Revision,
     /// The complete configuration, with hidden secrets restored.
     pub(crate) text: String,
     /// The committed control state at the time of the request.
-    pub(crate) known: Arc<ControlState>,
+    pub(crate) committed_state: Arc<ControlState>,
     cache: ConfigCache,
 }
 
-impl Proposal {
+impl CommitProposal {
     pub(crate) fn resolve(
-        mut commit: Commit,
+        mut commit: CommitParams,
         author: &str,
         committed: Arc<ControlState>,
         cache: ConfigCache,
@@ -46,26 +46,29 @@ impl Proposal {
         let known = &*committed;
         check_comment(&commit.comment)?;
         check_confirm_timeout(&commit, known)?;
-        check_may_confirm(known, author, commit.resources.is_some())?;
-        check_base(&commit, known)?;
-        let base = commit.base.unwrap_or_else(|| known.revision());
+        check_may_confirm(known, author, commit.allowed_resources.is_some())?;
+        check_base_is_known(&commit, known)?;
+        let base_revision = commit.base_revision.unwrap_or_else(|| known.revision());
         let typed = std::mem::take(&mut commit.text);
         let sources = [
             !typed.is_empty(),
             !commit.edits.is_empty(),
-            commit.rollback.is_some(),
+            commit.rollback_commits.is_some(),
         ];
         if sources.into_iter().filter(|is_taken| *is_taken).count() > 1 {
             return Err(refused(
                 "a commit takes a text, edits or a rollback, but only one of them",
             ));
         }
-        let text = if let Some(back) = commit.rollback {
-            let earlier = base.0.checked_sub(back.into()).filter(|it| *it > 0);
+        let text = if let Some(back) = commit.rollback_commits {
+            let earlier = base_revision
+                .0
+                .checked_sub(back.into())
+                .filter(|it| *it > 0);
             let too_far = || {
                 refused(&format!(
                     "no configuration exists {back} commits before revision {}",
-                    base.0
+                    base_revision.0
                 ))
             };
             let record = history_record(known, Revision(earlier.ok_or_else(too_far)?))?;
@@ -74,35 +77,39 @@ impl Proposal {
             }
             record.text.clone()
         } else if !commit.edits.is_empty() {
-            apply_edits(cached_tree(known, base, &cache)?, &commit.edits)?
+            apply_edits(
+                parsed_revision(known, base_revision, &cache)?,
+                &commit.edits,
+            )?
         } else {
             // If the base has left the history, use the running configuration: the commit should fail as stale, not for
             // missing secrets.
-            let from = known.history().get(base).or(known.config());
+            let from = known.history().get(base_revision).or(known.config());
             restore(&typed, from.map_or("", |record| &record.text))
         };
         Ok(Self {
             commit,
-            base,
-            text: config::storable(text, known.cluster_version()),
-            known: committed,
+            base_revision,
+            text: config::text_to_store(text, known.cluster_version()),
+            committed_state: committed,
             cache,
         })
     }
 
-    /// Whether this node already has a commit later than the base. A dry run also counts as stale if its base is
-    /// unknown.
+    /// Whether this node has a revision newer than the commit's base revision. A dry run is also stale if this node
+    /// lacks its base.
     pub(crate) fn is_stale(&self) -> bool {
-        let known = self.known.revision();
-        self.base < known || self.commit.dry_run && self.base != known
+        let known = self.committed_state.revision();
+        self.base_revision < known || self.commit.dry_run && self.base_revision != known
     }
 
-    /// Returns the changes relative to the base. Fails if the author lacks permission for one of them.
+    /// Builds a reply that lists the commit's changes against its base revision. Fails if the author lacks permission
+    /// for one of them.
     pub(crate) fn preview(&self) -> Result<CommitConfigReply, ApiError> {
-        let known = &self.known;
-        let changes =
-            cached_tree(known, self.base, &self.cache).map(|base| diff(&base, &self.tree()));
-        let changes = match &self.commit.resources {
+        let known = &self.committed_state;
+        let changes = parsed_revision(known, self.base_revision, &self.cache)
+            .map(|base| diff(&base, &self.parsed_config()));
+        let changes = match &self.commit.allowed_resources {
             None => changes.unwrap_or_default(),
             Some(resources) => {
                 let changes = changes?;
@@ -119,17 +126,18 @@ impl Proposal {
                 changes
             }
         };
-        Ok(self.reply("valid", known, &changes))
+        Ok(self.build_reply("valid", known, &changes))
     }
 
-    /// The reply to a stale commit: the changes committed since its base, and their conflicts with it.
+    /// Builds the reply to a commit with an outdated base revision: the changes committed since then, and the conflicts
+    /// with them.
     pub(crate) fn stale_reply(&self, known: &ControlState) -> CommitConfigReply {
-        let trees =
-            [self.base, known.revision()].map(|revision| cached_tree(known, revision, &self.cache));
+        let trees = [self.base_revision, known.revision()]
+            .map(|revision| parsed_revision(known, revision, &self.cache));
         let (changes, conflicts) = match trees {
             [Ok(base), Ok(running)] => (
                 diff(&base, &running),
-                conflicts(&base, &self.tree(), &running),
+                conflicts(&base, &self.parsed_config(), &running),
             ),
             [Err(_), _] | [_, Err(_)] => Default::default(),
         };
@@ -141,38 +149,43 @@ impl Proposal {
             running: it.theirs,
         });
         CommitConfigReply {
-            since: commits_since(known, self.base),
+            since: commits_since(known, self.base_revision),
             conflicts: conflicts.collect(),
-            ..self.reply("stale", known, &changes)
+            ..self.build_reply("stale", known, &changes)
         }
     }
 
-    fn reply(&self, outcome: &str, known: &ControlState, changes: &[Change]) -> CommitConfigReply {
+    fn build_reply(
+        &self,
+        outcome: &str,
+        known: &ControlState,
+        changes: &[Change],
+    ) -> CommitConfigReply {
         CommitConfigReply {
             outcome: outcome.to_owned(),
-            base: self.base.0,
+            base: self.base_revision.0,
             revision: known.revision().0,
-            changes: listed_changes(changes),
+            changes: config_change_rows(changes),
             change_count: changes.len().try_into().unwrap_or(u64::MAX),
             ..CommitConfigReply::default()
         }
     }
 
     /// The parsed configuration, or an empty one if the text is invalid.
-    fn tree(&self) -> Candidate {
+    fn parsed_config(&self) -> Candidate {
         self.cache
-            .check(&self.text)
+            .validate(&self.text)
             .map(|it| it.tree.clone())
             .unwrap_or_default()
     }
 }
 
-pub(super) fn listed_changes(changes: &[Change]) -> Vec<ConfigChange> {
+pub(super) fn config_change_rows(changes: &[Change]) -> Vec<ConfigChange> {
     let listed = changes.iter().take(MAX_LISTED_CHANGES);
     listed.map(config_change_row).collect()
 }
 
-fn cached_tree(
+fn parsed_revision(
     known: &ControlState,
     revision: Revision,
     cache: &ConfigCache,
@@ -180,14 +193,15 @@ fn cached_tree(
     let record = history_record(known, revision)?;
     cache
         .get(&record.text)
-        .map_or_else(|| parse_record(record), |it| Ok(it.tree.clone()))
+        .map_or_else(|| parse_config_record(record), |it| Ok(it.tree.clone()))
 }
 
-/// Refuses a commit that needs the text of a base which this node has not received.
-fn check_base(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
-    let needs_base =
-        commit.text.contains(HIDDEN) || !commit.edits.is_empty() || commit.confirm_within.is_some();
-    let unknown = commit.base.filter(|base| *base > known.revision());
+/// Refuses a commit that depends on a base revision which this node has not received yet.
+fn check_base_is_known(commit: &CommitParams, known: &ControlState) -> Result<(), ApiError> {
+    let needs_base = commit.text.contains(SECRET_MASK)
+        || !commit.edits.is_empty()
+        || commit.confirm_within.is_some();
+    let unknown = commit.base_revision.filter(|base| *base > known.revision());
     match unknown.filter(|_| needs_base) {
         Some(base) => Err(refused(&format!(
             "this node does not know revision {}: try again, or commit on the other node",
@@ -197,7 +211,7 @@ fn check_base(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
     }
 }
 
-fn check_confirm_timeout(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
+fn check_confirm_timeout(commit: &CommitParams, known: &ControlState) -> Result<(), ApiError> {
     let Some(timeout) = commit.confirm_within else {
         return Ok(());
     };

@@ -5,12 +5,12 @@ use proto::ops::{ConfigSchemaReply, SchemaItem};
 
 pub(crate) fn config_schema() -> ConfigSchemaReply {
     ConfigSchemaReply {
-        items: walk().map(|entry| item(&entry)).collect(),
+        items: walk().map(|entry| schema_item(&entry)).collect(),
         ..ConfigSchemaReply::default()
     }
 }
 
-fn item(entry: &SchemaEntry) -> SchemaItem {
+fn schema_item(entry: &SchemaEntry) -> SchemaItem {
     let (kind, details) = match entry.item {
         Item::Branch(branch) if branch.keys.is_empty() => ("container", SchemaItem::default()),
         Item::Branch(_) => ("list", SchemaItem::default()),
@@ -18,11 +18,11 @@ fn item(entry: &SchemaEntry) -> SchemaItem {
             "key",
             SchemaItem {
                 required: true,
-                ..values(leaf)
+                ..leaf_value_schema(leaf)
             },
         ),
-        Item::Leaf(leaf) if leaf.is_list() => ("leaf-list", values(leaf)),
-        Item::Leaf(leaf) => ("leaf", values(leaf)),
+        Item::Leaf(leaf) if leaf.is_list() => ("leaf-list", leaf_value_schema(leaf)),
+        Item::Leaf(leaf) => ("leaf", leaf_value_schema(leaf)),
     };
     SchemaItem {
         name: entry.item.name().to_owned(),
@@ -34,14 +34,14 @@ fn item(entry: &SchemaEntry) -> SchemaItem {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "other kinds are free text")]
-fn values(leaf: &Leaf) -> SchemaItem {
+fn leaf_value_schema(leaf: &Leaf) -> SchemaItem {
     let (choices, reference) = match leaf.kind {
         Kind::Flag => (vec!["true", "false"], None),
         Kind::Choice(words) => (words(), None),
         Kind::Only(word) => (vec![word], None),
         Kind::Reference(list) => (Vec::new(), Some(list)),
         Kind::Source => (Vec::new(), Some("tenant")),
-        Kind::Condition(kind) | Kind::Member(kind) => (kind.words(), kind.list()),
+        Kind::Condition(kind) | Kind::Member(kind) => (kind.keywords(), kind.referenced_list()),
         _ => (Vec::new(), None),
     };
     SchemaItem {

@@ -9,18 +9,23 @@ use forwarding::analysis::{SessionEffect, session_effect};
 
 use crate::status::NodeView;
 
-/// A large table is only sampled, so that it does not delay the commit.
-const SCAN_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time limit for checking sessions against a proposed configuration. A large table is only sampled, so that it
+/// does not delay the commit.
+const SESSION_SCAN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// One sentence for each effect that `next` has on a current session. Sessions between SVR peers are not counted.
-pub(super) async fn ending_sessions(ctx: &NodeView, next: &Arc<Valid>) -> Vec<String> {
-    if ctx.data_plane.status().counts().sessions == 0 {
+/// Describes how many current sessions the configuration `next` would end or stall, in one message per cause. Sessions
+/// between SVR peers are not counted.
+pub(super) async fn session_loss_messages(ctx: &NodeView, next: &Arc<Valid>) -> Vec<String> {
+    if ctx.data_plane.status().counters().sessions == 0 {
         return Vec::new();
     }
     let (next, view) = (Arc::clone(next), ctx.clone());
     let compiling = tokio::task::spawn_blocking(move || {
-        let leases = view.running.get().leases.clone();
-        crate::api::flows::compile(&view, &next.with_leases(&view.site.router, &leases))
+        let leases = view.running_config.get().leases.clone();
+        crate::api::flows::compile_forwarding_state(
+            &view,
+            &next.with_leases(&view.identity.router, &leases),
+        )
     });
     let Ok(Ok((topology, routing))) = compiling.await else {
         return Vec::new();
@@ -34,12 +39,15 @@ pub(super) async fn ending_sessions(ctx: &NodeView, next: &Arc<Valid>) -> Vec<St
             }
         }
     });
-    let is_complete = matches!(tokio::time::timeout(SCAN_TIMEOUT, scan).await, Ok(Ok(())));
+    let is_complete = matches!(
+        tokio::time::timeout(SESSION_SCAN_TIMEOUT, scan).await,
+        Ok(Ok(()))
+    );
     let sample = if is_complete { "" } else { "a sample of " };
     let sentence = |(effect, count)| {
         let effect = match effect {
             SessionEffect::Denied => "will end, because policy no longer allows them",
-            SessionEffect::Retranslated => {
+            SessionEffect::NatChanged => {
                 "will end, because their NAT address, NAT target or uplink changes"
             }
             SessionEffect::Stalled => {

@@ -9,8 +9,9 @@ use types::Giid;
 
 use crate::status::NodeView;
 
-/// `value` or its default, if it is in `range`.
-pub(super) fn number<T>(
+/// Returns `value`, or `default` if it is absent. Fails with an error about the field `what` if the result is outside
+/// `range`.
+pub(super) fn number_in_range<T>(
     what: &str,
     value: Option<u32>,
     default: T,
@@ -25,7 +26,7 @@ where
     value.ok_or_else(|| ApiError::refused(format!("{what} must be from {min} to {max}")))
 }
 
-pub(super) fn unicast(text: &str) -> Result<IpAddr, ApiError> {
+pub(super) fn parse_unicast(text: &str) -> Result<IpAddr, ApiError> {
     let is_unicast = |it: &IpAddr| {
         !(it.is_multicast()
             || it.is_unspecified()
@@ -38,12 +39,12 @@ pub(super) fn unicast(text: &str) -> Result<IpAddr, ApiError> {
         .ok_or_else(|| ApiError::refused(format!("'{text}' is not a routable unicast IP address")))
 }
 
-/// An optional address of `destination`'s family.
-pub(super) fn same_family(
+/// Parses an optional unicast address, which must be of the same IP family as `destination`.
+pub(super) fn parse_in_family_of(
     text: Option<&str>,
     destination: IpAddr,
 ) -> Result<Option<IpAddr>, ApiError> {
-    match text.map(unicast).transpose()? {
+    match text.map(parse_unicast).transpose()? {
         Some(address) if address.is_ipv4() != destination.is_ipv4() => Err(ApiError::refused(
             format!("{address} and {destination} are of different address families"),
         )),
@@ -51,7 +52,7 @@ pub(super) fn same_family(
     }
 }
 
-pub(super) fn interface(view: &NodeView, name: &str) -> Result<Giid, ApiError> {
+pub(super) fn find_interface(view: &NodeView, name: &str) -> Result<Giid, ApiError> {
     let topology = view.data_plane.punt().topology();
     let mut plans = topology.interfaces.iter().map(|it| &it.plan);
     let found = plans.find(|it| it.name.as_str() == name);

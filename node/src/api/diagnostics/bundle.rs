@@ -8,10 +8,10 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use ops::{ApiError, CallContext, Handler, Node as _};
 use proto::ops::{SupportBundleReply, SupportBundleRequest};
-use types::stat::Family;
+use types::stat::MetricFamily;
 
 use crate::api::Api;
-use crate::api::configure::commit::{answer_config, run_blocking};
+use crate::api::configure::commit::{run_blocking, show_config_reply};
 
 const PROC_FILES: [&str; 8] = [
     "version",
@@ -24,8 +24,8 @@ const PROC_FILES: [&str; 8] = [
     "self/limits",
 ];
 
-/// A path in the archive, and its contents.
-type File = (String, String);
+/// A file of the support bundle: its path in the archive and its contents.
+type BundleFile = (String, String);
 
 impl Handler<SupportBundleRequest> for Api {
     async fn handle(
@@ -33,23 +33,25 @@ impl Handler<SupportBundleRequest> for Api {
         _: SupportBundleRequest,
         call: &CallContext,
     ) -> Result<SupportBundleReply, ApiError> {
-        let (header, replies) = (self.header(), call.bundle_files().await.into_iter());
-        let mut files: Vec<_> = replies.map(|(name, text)| file(&name, text)).collect();
-        let running = answer_config(&self.view, None);
-        files.push(file("running.conf", running.map(|it| it.text)));
-        for family in Family::ALL {
-            let name = format!("stats/{}.json", family.table().path.replace(' ', "-"));
+        let (header, replies) = (self.reply_metadata(), call.bundle_files().await.into_iter());
+        let mut files: Vec<_> = replies
+            .map(|(name, text)| file_or_error(&name, text))
+            .collect();
+        let running = show_config_reply(&self.view, None);
+        files.push(file_or_error("running.conf", running.map(|it| it.text)));
+        for family in MetricFamily::ALL {
+            let name = format!("stats/{}.json", family.info().path.replace(' ', "-"));
             let text = serde_json::to_string_pretty(&self.stats(family));
-            files.push(file(&name, text));
+            files.push(file_or_error(&name, text));
         }
         run_blocking(move || {
             for name in PROC_FILES {
                 let text = std::fs::read_to_string(format!("/proc/{name}"));
-                files.push(file(&format!("proc/{name}"), text));
+                files.push(file_or_error(&format!("proc/{name}"), text));
             }
             let unix_s = header.unix_ms / 1000;
             let name = format!("tandem-support-{}-{}-{unix_s}", header.router, header.node);
-            let data = pack(&name, unix_s, &files)
+            let data = pack_tar_gz(&name, unix_s, &files)
                 .map_err(|error| ApiError::refused(format!("cannot build the archive: {error}")))?;
             Ok(SupportBundleReply {
                 file_name: format!("{name}.tar.gz"),
@@ -61,15 +63,16 @@ impl Handler<SupportBundleRequest> for Api {
     }
 }
 
-/// A failed query leaves its error, because a bundle is needed most when parts of the node do not work.
-fn file(name: &str, text: Result<String, impl Display>) -> File {
+/// Builds a support bundle file from a query result. An error becomes a `.error` file, so that a bundle can be built
+/// while parts of the node fail.
+fn file_or_error(name: &str, text: Result<String, impl Display>) -> BundleFile {
     match text {
         Ok(text) => (name.to_owned(), text),
         Err(error) => (format!("{name}.error"), format!("{error}\n")),
     }
 }
 
-fn pack(directory: &str, unix_s: u64, files: &[File]) -> io::Result<Vec<u8>> {
+fn pack_tar_gz(directory: &str, unix_s: u64, files: &[BundleFile]) -> io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, text) in files {
         let mut header = tar::Header::new_gnu();

@@ -8,16 +8,16 @@ use ops::ApiError;
 use tokio::process::Command;
 use wire::capture::Filter;
 
-const MAX_BYTES: usize = 2048;
-const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_EXPRESSION_BYTES: usize = 2048;
+const TCPDUMP_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) async fn compile(expression: &str) -> Result<Filter, ApiError> {
+pub(super) async fn compile_pcap_filter(expression: &str) -> Result<Filter, ApiError> {
     if expression.trim().is_empty() {
         return Ok(Filter::default());
     }
-    if expression.len() > MAX_BYTES {
+    if expression.len() > MAX_EXPRESSION_BYTES {
         return Err(ApiError::refused(format!(
-            "the filter is longer than {MAX_BYTES} bytes"
+            "the filter is longer than {MAX_EXPRESSION_BYTES} bytes"
         )));
     }
     let mut words = expression.split(|it: char| !it.is_ascii_alphanumeric());
@@ -32,7 +32,7 @@ pub(super) async fn compile(expression: &str) -> Result<Filter, ApiError> {
         .args(["-ddd", "-y", "EN10MB", "--", expression])
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output = tokio::time::timeout(TIMEOUT, tcpdump.output()).await;
+    let output = tokio::time::timeout(TCPDUMP_TIMEOUT, tcpdump.output()).await;
     match output.map_err(|_| {
         ApiError::refused(
             "tcpdump did not compile the filter in time; use addresses instead of host names",

@@ -9,50 +9,52 @@ use ops::ApiError;
 use proto::ops::{
     EchoResult, PingReply, PingRequest, ServicePingRequest, TraceReply, TraceRequest,
 };
-use session::Ingress;
+use session::PolicyIngress;
 use types::{Hop, InterfaceAddress, Name};
 use wire::build::PingOptions;
 use wire::icmp::ErrorKind;
 
-use super::arguments::{interface, number, same_family, unicast};
+use super::arguments::{find_interface, number_in_range, parse_in_family_of, parse_unicast};
 use crate::process::format::refused;
 use crate::status::NodeView;
 
-/// The latest start of a request, so that the call ends within the API's time limit.
-const MAX_SPAN: Duration = Duration::from_secs(12);
-/// Addresses of each subnet that are tried as a tenant's source.
-const SOURCE_CANDIDATES: usize = 256;
+/// The maximum time from the first echo request of a ping to the last, so that the call ends within the API's time
+/// limit.
+const MAX_SEND_DURATION: Duration = Duration::from_secs(12);
+/// How many addresses per subnet are tried when choosing a tenant's source address for service-ping.
+const MAX_SOURCE_CANDIDATES: usize = 256;
 
-/// The requests of one call.
-struct Series {
+/// The number, timing and options of the echo requests that one ping sends.
+struct PingSeries {
     count: u32,
     interval: Duration,
     timeout: Duration,
     options: PingOptions,
 }
 
-impl Series {
+impl PingSeries {
     fn new(
         [count, size, timeout_ms, interval_ms]: [Option<u32>; 4],
         dont_fragment: bool,
     ) -> Result<Self, ApiError> {
-        let count: u32 = number("the count", count, 4, 1..=100)?;
+        let count: u32 = number_in_range("the count", count, 4, 1..=100)?;
         let what = "the interval in milliseconds";
-        let interval = Duration::from_millis(number(what, interval_ms, 1000, 10..=10_000)?);
-        if interval * (count - 1) > MAX_SPAN {
+        let interval =
+            Duration::from_millis(number_in_range(what, interval_ms, 1000, 10..=10_000)?);
+        if interval * (count - 1) > MAX_SEND_DURATION {
             return Err(ApiError::refused(format!(
-                "all requests must start within {MAX_SPAN:?}: lower the count or the interval"
+                "all requests must start within {MAX_SEND_DURATION:?}: lower the count or the interval"
             )));
         }
         let options = PingOptions {
             ttl: 64,
-            size: number("the size", size, 56, 0..=9000)?,
+            payload_len: number_in_range("the size", size, 56, 0..=9000)?,
             dont_fragment,
         };
         Ok(Self {
             count,
             interval,
-            timeout: timeout(timeout_ms, 1000)?,
+            timeout: echo_timeout(timeout_ms, 1000)?,
             options,
         })
     }
@@ -60,18 +62,18 @@ impl Series {
     async fn run(&self, view: &NodeView, path: EchoPath) -> Result<Vec<EchoResult>, ApiError> {
         let probe = |position: u32| async move {
             tokio::time::sleep(self.interval * position).await;
-            echo(view, path, self.options, self.timeout).await
+            send_echo_request(view, path, self.options, self.timeout).await
         };
         try_join_all((0..self.count).map(probe)).await
     }
 }
 
-pub(super) fn timeout(timeout_ms: Option<u32>, default_ms: u64) -> Result<Duration, ApiError> {
+pub(super) fn echo_timeout(timeout_ms: Option<u32>, default_ms: u64) -> Result<Duration, ApiError> {
     let what = "the timeout in milliseconds";
-    number(what, timeout_ms, default_ms, 1..=10_000).map(Duration::from_millis)
+    number_in_range(what, timeout_ms, default_ms, 1..=10_000).map(Duration::from_millis)
 }
 
-pub(super) async fn from_router(
+pub(super) async fn ping_from_router(
     view: &NodeView,
     request: PingRequest,
 ) -> Result<PingReply, ApiError> {
@@ -81,18 +83,18 @@ pub(super) async fn from_router(
         request.timeout_ms,
         request.interval_ms,
     ];
-    let series = Series::new(numbers, request.dont_fragment)?;
+    let series = PingSeries::new(numbers, request.dont_fragment)?;
     let overrides = [request.source, request.interface, request.gateway];
-    let (path, hop) = route(view, &request.destination, overrides)?;
+    let (path, hop) = route_echo_request(view, &request.destination, overrides)?;
     let probes = series.run(view, path).await?;
     Ok(PingReply {
         interface: view.interface_name(hop.interface),
         next_hop: hop.neighbor.to_string(),
-        ..reply(path.source, path.destination, probes)
+        ..ping_reply(path.source, path.destination, probes)
     })
 }
 
-pub(super) async fn from_host(
+pub(super) async fn service_ping(
     view: &NodeView,
     request: ServicePingRequest,
 ) -> Result<PingReply, ApiError> {
@@ -102,22 +104,22 @@ pub(super) async fn from_host(
         request.timeout_ms,
         request.interval_ms,
     ];
-    let series = Series::new(numbers, request.dont_fragment)?;
-    let destination = unicast(&request.destination)?;
-    let source = same_family(request.source.as_deref(), destination)?;
+    let series = PingSeries::new(numbers, request.dont_fragment)?;
+    let destination = parse_unicast(&request.destination)?;
+    let source = parse_in_family_of(request.source.as_deref(), destination)?;
     let source = match (source, &request.tenant) {
         (Some(source), _) => source,
-        (None, Some(tenant)) => source_of(view, tenant, destination)?,
+        (None, Some(tenant)) => tenant_source_address(view, tenant, destination)?,
         (None, None) => return Err(refused("service-ping needs a source address or a tenant")),
     };
     let flow = TraceRequest {
         source: source.to_string(),
         destination: destination.to_string(),
-        source_port: Some(PingHandle::ID.into()),
+        source_port: Some(PingHandle::ICMP_ID.into()),
         ..TraceRequest::default()
     };
     let flow = ops::TracedFlow::try_from(&flow).map_err(ApiError::refused)?;
-    let decision = crate::status::trace::trace(view, flow, None).await?;
+    let decision = crate::status::trace::trace_flow(view, flow, None).await?;
     if decision.verdict == "local" {
         let error = forwarding::PingError::NotAHost(destination);
         return Err(ApiError::refused(error));
@@ -130,8 +132,8 @@ pub(super) async fn from_host(
     }
     let mut probes = Vec::new();
     if decision.verdict == "forward" {
-        check_active(view, &decision)?;
-        let origin = EchoOrigin::Host(interface(view, &decision.ingress)?);
+        check_interfaces_active(view, &decision)?;
+        let origin = EchoOrigin::Host(find_interface(view, &decision.ingress)?);
         let path = EchoPath {
             source,
             destination,
@@ -143,14 +145,15 @@ pub(super) async fn from_host(
         interface: decision.egress.clone().unwrap_or_default(),
         next_hop: decision.next_hop.clone().unwrap_or_default(),
         decision: Some(decision),
-        ..reply(source, destination, probes)
+        ..ping_reply(source, destination, probes)
     })
 }
 
-/// Otherwise the other node would forward the replies.
-fn check_active(view: &NodeView, decision: &TraceReply) -> Result<(), ApiError> {
+/// Fails unless this node is active on the flow's ingress and egress interfaces, because the peer would otherwise
+/// forward the replies.
+fn check_interfaces_active(view: &NodeView, decision: &TraceReply) -> Result<(), ApiError> {
     for name in decision.egress.iter().chain([&decision.ingress]) {
-        if interface(view, name).is_ok_and(|it| !view.data_plane.punt().is_active(it)) {
+        if find_interface(view, name).is_ok_and(|it| !view.data_plane.punt().is_active(it)) {
             return Err(ApiError::refused(format!(
                 "this node is not active on {name}: run service-ping on the active node"
             )));
@@ -159,12 +162,17 @@ fn check_active(view: &NodeView, decision: &TraceReply) -> Result<(), ApiError> 
     Ok(())
 }
 
-/// An address of `tenant` in a connected subnet. No host needs to have it, because the router takes the replies.
-fn source_of(view: &NodeView, tenant: &str, destination: IpAddr) -> Result<IpAddr, ApiError> {
+/// Picks a source address that belongs to `tenant` in a connected subnet. No host needs to have it, because the router
+/// intercepts the replies.
+fn tenant_source_address(
+    view: &NodeView,
+    tenant: &str,
+    destination: IpAddr,
+) -> Result<IpAddr, ApiError> {
     let topology = view.data_plane.punt().topology();
     let policy = &topology.plan.policy;
     for plan in topology.interfaces.iter().map(|it| &it.plan) {
-        let ingress = Ingress {
+        let ingress = PolicyIngress {
             interface: plan.giid,
             tenant: plan.tenant.as_ref(),
         };
@@ -176,7 +184,7 @@ fn source_of(view: &NodeView, tenant: &str, destination: IpAddr) -> Result<IpAdd
                 && policy.tenant(&ingress, *address).map(Name::as_str) == Some(tenant)
         };
         let subnets = plan.addresses.iter().filter_map(InterfaceAddress::subnet);
-        let mut hosts = subnets.flat_map(|it| it.hosts().rev().take(SOURCE_CANDIDATES));
+        let mut hosts = subnets.flat_map(|it| it.hosts().rev().take(MAX_SOURCE_CANDIDATES));
         if let Some(source) = hosts.find(fits) {
             return Ok(source);
         }
@@ -186,19 +194,22 @@ fn source_of(view: &NodeView, tenant: &str, destination: IpAddr) -> Result<IpAdd
     )))
 }
 
-/// The path of the router's own requests.
-pub(super) fn route(
+/// Finds the source address and next hop for echo requests from the router to `destination`, with optional overrides.
+pub(super) fn route_echo_request(
     view: &NodeView,
     destination: &str,
     [source, egress, gateway]: [Option<String>; 3],
 ) -> Result<(EchoPath, Hop), ApiError> {
-    let destination = unicast(destination)?;
+    let destination = parse_unicast(destination)?;
     let via = (
-        egress.map(|it| interface(view, &it)).transpose()?,
-        same_family(gateway.as_deref(), destination)?,
+        egress.map(|it| find_interface(view, &it)).transpose()?,
+        parse_in_family_of(gateway.as_deref(), destination)?,
     );
-    let source = same_family(source.as_deref(), destination)?;
-    let route = view.data_plane.ping().route(destination, source, via);
+    let source = parse_in_family_of(source.as_deref(), destination)?;
+    let route = view
+        .data_plane
+        .ping()
+        .select_route(destination, source, via);
     let (source, hop) = route.map_err(ApiError::refused)?;
     let path = EchoPath {
         source,
@@ -208,7 +219,7 @@ pub(super) fn route(
     Ok((path, hop))
 }
 
-fn reply(source: IpAddr, destination: IpAddr, probes: Vec<EchoResult>) -> PingReply {
+fn ping_reply(source: IpAddr, destination: IpAddr, probes: Vec<EchoResult>) -> PingReply {
     let replies = probes.iter().map(|it| u32::from(it.outcome == "reply"));
     PingReply {
         source: source.to_string(),
@@ -219,7 +230,7 @@ fn reply(source: IpAddr, destination: IpAddr, probes: Vec<EchoResult>) -> PingRe
     }
 }
 
-pub(super) async fn echo(
+pub(super) async fn send_echo_request(
     view: &NodeView,
     path: EchoPath,
     options: PingOptions,

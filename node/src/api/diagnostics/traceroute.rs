@@ -1,4 +1,4 @@
-//! Runs traceroute. Hops overlap in time, so that silent routers cost one timeout in total.
+//! Runs traceroute. Hops are probed concurrently, so that routers that do not reply cost one timeout in total.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -10,27 +10,27 @@ use ops::ApiError;
 use proto::ops::{EchoResult, TracerouteHop, TracerouteReply, TracerouteRequest};
 use wire::build::PingOptions;
 
-use super::arguments::number;
-use super::ping::{echo, route, timeout};
+use super::arguments::number_in_range;
+use super::ping::{echo_timeout, route_echo_request, send_echo_request};
 use crate::status::NodeView;
 
 const PROBES_PER_HOP: usize = 3;
 const HOP_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(
+pub(super) async fn run_traceroute(
     view: &NodeView,
     request: TracerouteRequest,
 ) -> Result<TracerouteReply, ApiError> {
-    let max_hops: u8 = number("the hop limit", request.max_hops, 30, 1..=64)?;
-    let timeout = timeout(request.timeout_ms, 3000)?;
+    let max_hops: u8 = number_in_range("the hop limit", request.max_hops, 30, 1..=64)?;
+    let timeout = echo_timeout(request.timeout_ms, 3000)?;
     let overrides = [request.source, request.interface, request.gateway];
-    let (path, next) = route(view, &request.destination, overrides)?;
+    let (path, next) = route_echo_request(view, &request.destination, overrides)?;
     let has_ended = &AtomicBool::new(false);
     let probe = |ttl: u8| async move {
         tokio::time::sleep(HOP_INTERVAL * u32::from(ttl - 1)).await;
         let options = PingOptions {
             ttl,
-            size: 32,
+            payload_len: 32,
             dont_fragment: false,
         };
         let count = if has_ended.load(Relaxed) {
@@ -38,8 +38,10 @@ pub(super) async fn run(
         } else {
             PROBES_PER_HOP
         };
-        let probes = try_join_all((0..count).map(|_| echo(view, path, options, timeout))).await?;
-        has_ended.fetch_or(probes.iter().any(ends_path), Relaxed);
+        let probes =
+            try_join_all((0..count).map(|_| send_echo_request(view, path, options, timeout)))
+                .await?;
+        has_ended.fetch_or(probes.iter().any(is_final_hop), Relaxed);
         Ok::<_, ApiError>(TracerouteHop {
             ttl: ttl.into(),
             probes,
@@ -48,7 +50,7 @@ pub(super) async fn run(
     let mut pending: FuturesOrdered<_> = (1..=max_hops).map(probe).collect();
     let mut hops: Vec<TracerouteHop> = Vec::new();
     while let Some(hop) = pending.next().await.transpose()? {
-        let is_last = hop.probes.iter().any(ends_path);
+        let is_last = hop.probes.iter().any(is_final_hop);
         hops.push(hop);
         if is_last {
             break;
@@ -67,6 +69,6 @@ pub(super) async fn run(
     })
 }
 
-fn ends_path(probe: &EchoResult) -> bool {
+fn is_final_hop(probe: &EchoResult) -> bool {
     !matches!(probe.outcome.as_str(), "timeout" | "time-exceeded")
 }

@@ -6,7 +6,7 @@ use proto::ops::{AcknowledgeAlarmsReply, AcknowledgeAlarmsRequest};
 
 use crate::api::Api;
 use crate::api::configure::history::check_comment;
-use crate::status::alarms::{all_alarms, find};
+use crate::status::alarms::{active_alarms, find_alarm};
 
 impl Handler<AcknowledgeAlarmsRequest> for Api {
     async fn handle(
@@ -16,8 +16,8 @@ impl Handler<AcknowledgeAlarmsRequest> for Api {
     ) -> Result<AcknowledgeAlarmsReply, ApiError> {
         let AcknowledgeAlarmsRequest { ids, comment } = request;
         check_comment(&comment)?;
-        let all = all_alarms(&self.view);
-        let meant: Result<Vec<_>, _> = ids.iter().map(|id| find(&all, id)).collect();
+        let all = active_alarms(&self.view);
+        let meant: Result<Vec<_>, _> = ids.iter().map(|id| find_alarm(&all, id)).collect();
         let meant = meant?;
         let mut reply = AcknowledgeAlarmsReply::default();
         for (key, alarm) in all.iter().filter(|it| meant.contains(it)) {

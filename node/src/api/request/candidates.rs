@@ -8,7 +8,7 @@ use types::Name;
 
 use crate::api::Api;
 
-/// Drops the named candidates in order, and stops at the first failure.
+/// Drops the named configuration candidates in order, and stops at the first failure.
 impl Handler<DropCandidatesRequest> for Api {
     async fn handle(
         &self,

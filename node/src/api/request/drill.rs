@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ::ha::verdict::Check;
 use ::vrrp::{GroupStatus, SIMULATED_FAILURE_INTERVALS};
-use ops::{ApiError, CallContext, Drill, DrillKind, Handler};
+use ops::{ApiError, CallContext, DrillKind, DrillParams, Handler};
 use proto::ops::{DrillReply, DrillRequest};
 use tokio::sync::oneshot;
 
@@ -14,13 +14,13 @@ use super::switchover::{
 };
 use crate::api::Api;
 use crate::process::format::{micros, millis};
-use crate::redundancy::drill::{self, Scenario};
-use crate::roles::switchover::Role;
+use crate::redundancy::drill::{self, DrillScenario};
+use crate::roles::switchover::GroupRole;
 use crate::status::NodeView;
-use crate::status::ha::await_role_status;
-use crate::status::redundancy::interfaces_of;
+use crate::status::ha::await_current_health;
+use crate::status::redundancy::group_interfaces;
 
-/// Maximum time that a simulated node failure may take for the peer to detect.
+/// A node-failure drill is refused if the peer would need longer than this to detect the failure.
 const MAX_DETECTION_TIME: Duration = Duration::from_secs(8);
 
 /// Runs a failover drill, which moves the active role to the peer and back. The drill continues if the future is
@@ -31,8 +31,8 @@ impl Handler<DrillRequest> for Api {
         request: DrillRequest,
         call: &CallContext,
     ) -> Result<DrillReply, ApiError> {
-        let request = Drill::try_from(request).map_err(ApiError::invalid)?;
-        let role = single_group(&self.view, request.group.as_deref())?;
+        let request = DrillParams::try_from(request).map_err(ApiError::invalid)?;
+        let role = select_drill_group(&self.view, request.group.as_deref())?;
         if role.is_temporarily_active() {
             return Err(ApiError::refused(
                 "a drill started on the other node is in progress",
@@ -43,36 +43,38 @@ impl Handler<DrillRequest> for Api {
         let status = role.redundancy.status();
         check_peer_keeps_role(&status).map_err(without_force_option)?;
         let scenario = drill_scenario(&self.view, &request.kind, &status)?;
-        let sessions_before = self.view.data_plane.status().counts().sessions;
+        let sessions_before = self.view.data_plane.status().counters().sessions;
         let request = drill::DrillRequest {
             role: switchover.role,
-            to: switchover.to,
+            target_node: switchover.target_node,
             scenario,
             loss_limit_percent: request.loss_limit_percent,
             by: call.caller.to_string(),
             _role_change_guard: guard,
         };
         let (reply, ended) = oneshot::channel();
-        let stopped = || ApiError::NotRunning { part: "drill" };
-        self.drills.offer((request, reply)).map_err(|_| stopped())?;
+        let stopped = || ApiError::NotRunning { subsystem: "drill" };
+        self.drill_requests
+            .offer((request, reply))
+            .map_err(|_| stopped())?;
         let metrics = ended.await.map_err(|_| stopped())?;
         let metrics = metrics.map_err(|error| ApiError::refused(&error))?;
-        await_role_status(&self.view).await;
+        await_current_health(&self.view).await;
         // This drill may have resolved a warning about earlier drills, so omit that check.
-        let mut checks = switchover.checks;
+        let mut checks = switchover.failed_checks;
         checks.retain(|it| it.name != Check::Drill.as_str());
         Ok(DrillReply {
-            to: self.view.site.name(switchover.to),
-            taken_after_us: micros(metrics.taken_after.unwrap_or_default()),
-            returned_after_us: micros(metrics.returned_after),
+            to: self.view.identity.name(switchover.target_node),
+            taken_after_us: micros(metrics.takeover_time.unwrap_or_default()),
+            returned_after_us: micros(metrics.failback_time),
             away_ms: millis(metrics.peer_active_for),
             sessions_before,
-            sessions_after: self.view.data_plane.status().counts().sessions,
+            sessions_after: self.view.data_plane.status().counters().sessions,
             checks,
-            played_dead: scenario == Scenario::NodeFailure,
+            played_dead: scenario == DrillScenario::NodeFailure,
             lost_link: match scenario {
-                Scenario::LinkFailure(interface) => Some(self.view.interface_name(interface)),
-                Scenario::Switchover | Scenario::NodeFailure => None,
+                DrillScenario::LinkFailure(interface) => Some(self.view.interface_name(interface)),
+                DrillScenario::Switchover | DrillScenario::NodeFailure => None,
             },
             loss_percent: metrics.loss.map(|loss| loss.percent.into()),
             ..DrillReply::default()
@@ -81,7 +83,10 @@ impl Handler<DrillRequest> for Api {
 }
 
 /// Selects the one redundancy group for a drill. Fails if several are active and none is named.
-fn single_group<'a>(ctx: &'a NodeView, group: Option<&str>) -> Result<&'a Role, ApiError> {
+fn select_drill_group<'a>(
+    ctx: &'a NodeView,
+    group: Option<&str>,
+) -> Result<&'a GroupRole, ApiError> {
     match selected_groups(ctx, group)?.as_slice() {
         [role] => Ok(role),
         several => Err(ApiError::refused(format!(
@@ -91,14 +96,15 @@ fn single_group<'a>(ctx: &'a NodeView, group: Option<&str>) -> Result<&'a Role, 
     }
 }
 
-/// The failure to simulate for `kind`. Fails if the group's settings or interfaces do not allow it.
+/// Chooses the failure that a drill of this `kind` simulates. Fails if the redundancy group's settings or interfaces do
+/// not allow it.
 fn drill_scenario(
     ctx: &NodeView,
     kind: &DrillKind,
     status: &GroupStatus,
-) -> Result<Scenario, ApiError> {
+) -> Result<DrillScenario, ApiError> {
     match kind {
-        DrillKind::Switchover => Ok(Scenario::Switchover),
+        DrillKind::Switchover => Ok(DrillScenario::Switchover),
         DrillKind::NodeFailure
             if status.interval * SIMULATED_FAILURE_INTERVALS > MAX_DETECTION_TIME =>
         {
@@ -109,17 +115,17 @@ fn drill_scenario(
                 MAX_DETECTION_TIME / SIMULATED_FAILURE_INTERVALS
             )))
         }
-        DrillKind::NodeFailure => Ok(Scenario::NodeFailure),
+        DrillKind::NodeFailure => Ok(DrillScenario::NodeFailure),
         DrillKind::LinkFailure(named) => {
             let mut interfaces = status.interfaces();
             let named = named.as_ref();
             let found =
                 interfaces.find(|it| named.is_none_or(|name| *name == ctx.interface_name(*it)));
-            found.map(Scenario::LinkFailure).ok_or_else(|| {
+            found.map(DrillScenario::LinkFailure).ok_or_else(|| {
                 ApiError::refused(format!(
                     "redundancy-group {} has no such interface; it has {}",
                     status.group,
-                    interfaces_of(ctx, status).join(", ")
+                    group_interfaces(ctx, status).join(", ")
                 ))
             })
         }

@@ -16,7 +16,7 @@ use crate::status::NodeView;
 use crate::status::quorum::{describe_missing_entries, has_quorum, unreachable_witness};
 
 /// Maximum wait, after a forced quorum, for both Raft groups to have a leader and for the status to show that.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How an operator recovers from a lost quorum.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -60,15 +60,15 @@ async fn force_quorum(
     request: QuorumRecovery,
     by: String,
 ) -> Result<LineageReply, ApiError> {
-    let reason = check_recovery(&ctx.view, request)?;
-    let mut verdict = ctx.view.verdict.clone();
+    let reason = check_force_quorum(&ctx.view, request)?;
+    let mut verdict = ctx.view.health.clone();
     verdict.mark_unchanged();
     let cluster_generation = ctx.view.cluster.control.force_quorum(reason, by).await;
     let cluster_generation = cluster_generation.map_err(ApiError::refused)?;
     // Wait for the status to update, so that the next query shows the result.
     let is_settled = |verdict: &HealthSnapshot| {
         let pair = verdict.pair.as_ref();
-        pair.is_some_and(|pair| [&pair.here.control, &pair.here.state] == [&Quorum::Ok; 2])
+        pair.is_some_and(|pair| [&pair.local.control, &pair.local.state] == [&Quorum::Ok; 2])
     };
     let settles = async {
         let _closed = verdict.changed().await;
@@ -77,16 +77,19 @@ async fn force_quorum(
             |view: &Option<QuorumStatus>| view.as_ref().is_none_or(|view| !view.is_stalled());
         drop(ctx.view.quorum.clone().wait_for(has_resumed).await);
     };
-    let _or_later = tokio::time::timeout(SETTLE_TIMEOUT, settles).await;
+    let _or_later = tokio::time::timeout(LEADER_WAIT_TIMEOUT, settles).await;
     Ok(LineageReply {
         generation: cluster_generation.generation,
-        founder: ctx.view.site.name(cluster_generation.bootstrap_node),
+        founder: ctx.view.identity.name(cluster_generation.bootstrap_node),
         config_revision: ctx.view.cluster.control.state().revision().0,
         ..LineageReply::default()
     })
 }
 
-fn check_recovery(ctx: &NodeView, request: QuorumRecovery) -> Result<ForcedQuorumReason, ApiError> {
+fn check_force_quorum(
+    ctx: &NodeView,
+    request: QuorumRecovery,
+) -> Result<ForcedQuorumReason, ApiError> {
     let Some(view) = ctx.quorum.cloned() else {
         return check_recovery_without_peer(ctx, request);
     };
@@ -137,13 +140,13 @@ fn check_recovery(ctx: &NodeView, request: QuorumRecovery) -> Result<ForcedQuoru
     }
 }
 
-/// The safety check for a router without a second node, whose only other member can be a witness.
+/// Checks whether quorum may be forced on a single-node router, whose only other member can be a witness.
 fn check_recovery_without_peer(
     ctx: &NodeView,
     request: QuorumRecovery,
 ) -> Result<ForcedQuorumReason, ApiError> {
-    let (members, _) = ctx.cluster.control.roster();
-    let has_others = members.iter().any(|member| member.id != ctx.site.id);
+    let (members, _) = ctx.cluster.control.member_list();
+    let has_others = members.iter().any(|member| member.id != ctx.identity.id);
     let refused = |reason: &str| Err(ApiError::refused(reason));
     match request {
         QuorumRecovery::ForceQuorum | QuorumRecovery::ForceQuorumDespitePeer if has_others => {
@@ -156,7 +159,7 @@ fn check_recovery_without_peer(
     }
 }
 
-/// Describes the commits of other members that a forced quorum would override.
+/// A warning about other members' commits that a forced quorum could override, or `None` if there are none.
 fn commits_at_risk(ctx: &NodeView) -> Option<String> {
     let majority = unreachable_witness(ctx).map(|witness| {
         format!(

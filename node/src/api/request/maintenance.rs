@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{MaintenanceReply, MaintenanceRequest};
-use raft_state::{ControlCommand, Maintenance, MaintenanceWindows};
+use raft_state::{ControlCommand, MaintenanceWindow, MaintenanceWindows};
 use tokio::sync::OwnedMutexGuard;
 use types::{Instant, SwitchoverReason};
 
-use super::switchover::{Switchover, hand_over, lock_role_change, plan_switchover};
+use super::switchover::{SwitchoverPlan, hand_over, lock_role_change, plan_switchover};
 use crate::api::Api;
-use crate::api::error::{api_error, needs_force};
-use crate::roles::switchover::{SwitchoverError, successor};
+use crate::api::error::{needs_force_error, propose_api_error};
+use crate::roles::switchover::{SwitchoverError, switchover_target};
 use crate::status::NodeView;
 
 /// Maximum wait for a committed maintenance change to show in this node's state and status.
@@ -48,15 +48,15 @@ impl Handler<MaintenanceRequest> for Api {
             return Err(ApiError::Refused { reason });
         }
         let (switchovers, _turn) = plan_switchovers(self, force)?;
-        let by = call.caller.to_string();
-        tracing::info!(by, why, time, "maintenance started");
+        let started_by = call.caller.to_string();
+        tracing::info!(started_by, why, time, "maintenance started");
         let now = self.view.clock.unix_millis();
         let started = self.view.clock.now();
-        let window = Maintenance {
+        let window = MaintenanceWindow {
             started_unix_ms: now,
             until_unix_ms: now + time,
-            by,
-            why,
+            started_by,
+            reason: why,
         };
         commit_maintenance(self, Some(window)).await?;
         let mut reply = MaintenanceReply {
@@ -66,8 +66,8 @@ impl Handler<MaintenanceRequest> for Api {
         for switchover in switchovers {
             reply = hand_over_for_maintenance(self, switchover, started, reply).await?;
         }
-        if self.view.site.peer().is_none() {
-            await_another_router(self, started, force).await?;
+        if self.view.identity.peer().is_none() {
+            await_vrrp_preemption(self, started, force).await?;
         }
         reply.still_active = self.view.roles.is_active();
         await_maintenance_status(&self.view, true).await;
@@ -77,7 +77,7 @@ impl Handler<MaintenanceRequest> for Api {
 
 /// Waits for another VRRP router to preempt this one, which takes three advertisement intervals. If none does, ends the
 /// maintenance and fails, unless `force` is set.
-async fn await_another_router(ctx: &Api, started: Instant, force: bool) -> Result<(), ApiError> {
+async fn await_vrrp_preemption(ctx: &Api, started: Instant, force: bool) -> Result<(), ApiError> {
     for role in ctx.view.roles.iter().filter(|role| role.is_active()) {
         let timeout = (role.redundancy.status().interval * 4 + PROPAGATION_TIMEOUT * 2)
             .min(PROPAGATION_TIMEOUT * 6);
@@ -91,13 +91,14 @@ async fn await_another_router(ctx: &Api, started: Instant, force: bool) -> Resul
     await_maintenance_status(&ctx.view, false).await;
     let reason = "this router has no second node, and no other router has taken over: check that another VRRP router \
      is running and healthy";
-    Err(needs_force(reason))
+    Err(needs_force_error(reason))
 }
 
 /// Waits briefly until the maintenance state in `show ha` equals `in_maintenance`.
 async fn await_maintenance_status(ctx: &NodeView, in_maintenance: bool) {
-    let mut verdict = ctx.verdict.clone();
-    let is_seen = verdict.wait_for(|verdict| verdict.judgement.is_maintenance() == in_maintenance);
+    let mut verdict = ctx.health.clone();
+    let is_seen =
+        verdict.wait_for(|verdict| verdict.verdict_report.is_maintenance() == in_maintenance);
     let _in_time = tokio::time::timeout(PROPAGATION_TIMEOUT, is_seen).await;
 }
 
@@ -105,22 +106,22 @@ async fn await_maintenance_status(ctx: &NodeView, in_maintenance: bool) {
 /// links.
 async fn hand_over_for_maintenance(
     ctx: &Api,
-    switchover: Switchover,
+    switchover: SwitchoverPlan,
     started: Instant,
     reply: MaintenanceReply,
 ) -> Result<MaintenanceReply, ApiError> {
     // Lower the priority first, or with `preempt` this node would take the role straight back.
     switchover.role.redundancy.set_maintenance(true);
-    match successor(&switchover.role.redundancy.status()) {
+    match switchover_target(&switchover.role.redundancy.status()) {
         // The lower priority may already have moved the role.
         Ok(_) | Err(SwitchoverError::NotActive) => {}
         Err(SwitchoverError::PeerUnreachable | SwitchoverError::NotReady(_)) => return Ok(reply),
     }
     match hand_over(ctx, &switchover, started, SwitchoverReason::Maintenance).await {
         Ok(taken) => Ok(MaintenanceReply {
-            to: Some(ctx.view.site.name(switchover.to)),
+            to: Some(ctx.view.identity.name(switchover.target_node)),
             taken_after_us: reply.taken_after_us.max(Some(taken)),
-            checks: switchover.checks,
+            checks: switchover.failed_checks,
             ..reply
         }),
         Err(error) => Err(ApiError::OutcomeUnknown {
@@ -129,12 +130,12 @@ async fn hand_over_for_maintenance(
     }
 }
 
-/// Plans a switchover for each local active role that the peer can take. Also returns the role change lock, if this
-/// node is active.
+/// Plans a switchover for each redundancy group that is active here and that the peer can take. Also returns the role
+/// change lock, if this node is active.
 fn plan_switchovers(
     ctx: &Api,
     force: bool,
-) -> Result<(Vec<Switchover>, Option<OwnedMutexGuard<()>>), ApiError> {
+) -> Result<(Vec<SwitchoverPlan>, Option<OwnedMutexGuard<()>>), ApiError> {
     if ctx.view.roles.first().is_none() {
         let reason = "this router shares no addresses with another node: set 'maintenance-mode' in the configuration \
          instead";
@@ -148,7 +149,7 @@ fn plan_switchovers(
     let guard = guard.transpose()?;
     let mut switchovers = Vec::new();
     // Without a peer, another VRRP router preempts when it receives the lower priority.
-    let has_peer = ctx.view.site.peer().is_some();
+    let has_peer = ctx.view.identity.peer().is_some();
     for role in roles.iter().filter(|role| role.is_active() && has_peer) {
         match plan_switchover(&ctx.view, role, force) {
             Ok(switchover) => switchovers.push(switchover),
@@ -164,21 +165,24 @@ fn plan_switchovers(
 /// Returns `NeedsForce` if the peer is in maintenance.
 pub(crate) fn check_peer_not_in_maintenance(ctx: &NodeView) -> Result<(), ApiError> {
     let state = ctx.cluster.control.state();
-    let now = ctx.site.maintenance_clock.now(&state, ctx.clock);
-    if let Some(peer) = ctx.site.peer()
+    let now = ctx.identity.maintenance_clock.now(&state, ctx.clock);
+    if let Some(peer) = ctx.identity.peer()
         && let Some(window) = state.maintenance_windows().active_for(peer.id, now)
     {
-        let reason = format!("node {} is in maintenance, by {}", peer.name, window.by);
+        let reason = format!(
+            "node {} is in maintenance, by {}",
+            peer.name, window.started_by
+        );
         return Err(ApiError::NeedsForce { reason });
     }
     Ok(())
 }
 
-async fn commit_maintenance(ctx: &Api, window: Option<Maintenance>) -> Result<(), ApiError> {
-    let (node, begins) = (ctx.view.site.id, window.is_some());
+async fn commit_maintenance(ctx: &Api, window: Option<MaintenanceWindow>) -> Result<(), ApiError> {
+    let (node, begins) = (ctx.view.identity.id, window.is_some());
     let proposal = ControlCommand::SetMaintenance { node, window };
     let proposal = ctx.view.cluster.control.propose(proposal).await;
-    proposal.map_err(|error| api_error(&error))?;
+    proposal.map_err(|error| propose_api_error(&error))?;
     // Wait until the local state has the change, so that the next query shows it.
     let mut committed = ctx.view.cluster.control.watch();
     let now = ctx.view.clock.unix_millis();

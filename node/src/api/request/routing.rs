@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use frr::Reset;
+use frr::BgpResetMode;
 use ops::{ApiError, CallContext, Handler};
 use proto::ops::{ClearBgpReply, ClearBgpRequest, RestartRoutingReply, RestartRoutingRequest};
 
@@ -10,7 +10,7 @@ use crate::api::Api;
 use crate::process::format::refused;
 use crate::routing::RoutingCommand;
 
-const RUNS_ELSEWHERE: &str = "the routing stack runs on the active node: run the command there";
+const NOT_ACTIVE_MESSAGE: &str = "the routing stack runs on the active node: run the command there";
 
 impl Handler<RestartRoutingRequest> for Api {
     async fn handle(
@@ -22,7 +22,7 @@ impl Handler<RestartRoutingRequest> for Api {
         if view.intent.protocols.is_none() {
             return Err(refused("the configuration has no routing protocol"));
         } else if view.stack.is_none() {
-            return Err(refused(RUNS_ELSEWHERE));
+            return Err(refused(NOT_ACTIVE_MESSAGE));
         }
         let by = call.caller.to_string();
         tracing::info!(by, "restarting the routing stack on request");
@@ -52,15 +52,19 @@ impl Handler<ClearBgpRequest> for Api {
         if protocols.is_none_or(|it| it.bgp.is_none()) {
             return Err(refused("BGP is not configured"));
         }
-        let stack = view.stack.ok_or_else(|| refused(RUNS_ELSEWHERE))?;
-        let reset = if soft { Reset::Soft } else { Reset::Hard };
+        let stack = view.stack.ok_or_else(|| refused(NOT_ACTIVE_MESSAGE))?;
+        let reset = if soft {
+            BgpResetMode::Soft
+        } else {
+            BgpResetMode::Hard
+        };
         let mut neighbors = Vec::new();
         for session in &stack.status.observation.sessions {
             if neighbor.is_none_or(|it| it == session.neighbor)
                 && (!soft || session.up_for.is_some())
             {
                 tracing::info!(by, neighbor = %session.neighbor, soft, "clearing a BGP session on request");
-                frr::clear_bgp(&stack.home, session.neighbor, reset)
+                frr::clear_bgp(&stack.socket_directory, session.neighbor, reset)
                     .await
                     .map_err(ApiError::refused)?;
                 neighbors.push(session.neighbor.to_string());

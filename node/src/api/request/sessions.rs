@@ -8,18 +8,19 @@ use proto::ops::{DeleteSessionsReply, DeleteSessionsRequest};
 use types::SessionId;
 
 use crate::api::Api;
-use crate::api::error::needs_force;
+use crate::api::error::needs_force_error;
 use crate::peer::rpc::Request;
 use crate::status::NodeView;
 
-/// Sessions in one request to the peer.
-const BATCH: usize = 8_192;
-/// For an answer of the peer, and for replication to make progress.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// The peer does not report when replication has removed its copies.
+/// The maximum number of session IDs in one delete request to the peer.
+const MAX_SESSIONS_PER_REQUEST: usize = 8_192;
+/// The time limit for the peer's reply to a delete request, and for replication to remove any of the deleted sessions.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval between checks of whether replication has removed the peer's copies of deleted sessions.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Returns when neither node has the sessions, so that no takeover restores them; otherwise with a warning.
+/// Deletes the matching sessions, and waits until neither node has them, so that no takeover restores them. If that
+/// fails, the reply has a warning.
 impl Handler<DeleteSessionsRequest> for Api {
     async fn handle(
         &self,
@@ -29,23 +30,25 @@ impl Handler<DeleteSessionsRequest> for Api {
         if request == DeleteSessionsRequest::default() {
             let reason =
                 "without a filter, this deletes every session (the API confirms that with 'all')";
-            return Err(needs_force(reason));
+            return Err(needs_force_error(reason));
         }
         let filter = SessionFilter::try_from(request).map_err(ApiError::invalid)?;
         let view = &self.view;
         let mut pending = matching_sessions(view, &filter).await?;
-        let (mut reply, mut deadline) =
-            (DeleteSessionsReply::default(), view.clock.now() + TIMEOUT);
+        let (mut reply, mut deadline) = (
+            DeleteSessionsReply::default(),
+            view.clock.now() + DELETE_TIMEOUT,
+        );
         while !pending.is_empty() && reply.warning.is_none() {
-            let local = view.data_plane.flows().delete(&pending).await;
-            let local = local.map_err(stopped)?;
+            let local = view.data_plane.flows().delete_sessions(&pending).await;
+            let local = local.map_err(data_plane_stopped_error)?;
             reply.deleted += local.deleted;
             let mut left = local.replicas;
             left.extend(delete_on_peer(self, &pending, &mut reply).await);
             left.sort_unstable();
             left.dedup();
             if left.len() < pending.len() {
-                deadline = view.clock.now() + TIMEOUT;
+                deadline = view.clock.now() + DELETE_TIMEOUT;
             } else if view.clock.now() >= deadline {
                 reply.warning.get_or_insert_with(|| format!("the standby keeps {} of the sessions until replication resumes; see 'tandem show ha'", left.len()));
             } else {
@@ -66,12 +69,12 @@ async fn matching_sessions(
         .data_plane
         .sessions()
         .list(|it| pending.extend(filter.matches(&it.record).then_some(it.record.id)));
-    listed.await.map_err(stopped)?;
+    listed.await.map_err(data_plane_stopped_error)?;
     // Sessions can outlive their service's name, so only an empty result is checked.
     if pending.is_empty()
         && let Some(name) = &filter.service
     {
-        let valid = view.valid();
+        let valid = view.valid_config();
         if valid.authority().services.iter().all(|it| it.name != *name) {
             return Err(ApiError::refused(format!("there is no service '{name}'")));
         }
@@ -79,23 +82,28 @@ async fn matching_sessions(
     Ok(pending)
 }
 
-const fn stopped(_: Stopped) -> ApiError {
-    ApiError::NotRunning { part: "data plane" }
+const fn data_plane_stopped_error(_: Stopped) -> ApiError {
+    ApiError::NotRunning {
+        subsystem: "data plane",
+    }
 }
 
-/// Returns the sessions of which the peer still has a copy.
+/// Requests the peer to delete `sessions`, and adds its count or a warning to `reply`. Returns the sessions of which it
+/// still has a replica.
 async fn delete_on_peer(
     ctx: &Api,
     sessions: &[SessionId],
     reply: &mut DeleteSessionsReply,
 ) -> Vec<SessionId> {
     let mut left = Vec::new();
-    if ctx.view.site.peer().is_none() {
+    if ctx.view.identity.peer().is_none() {
         return left;
     }
-    for batch in sessions.chunks(BATCH) {
+    for batch in sessions.chunks(MAX_SESSIONS_PER_REQUEST) {
         let request = Request::DeleteSessions(batch.to_vec());
-        let answer = ctx.peer.call::<(u64, Vec<SessionId>)>(request, TIMEOUT);
+        let answer = ctx
+            .peer
+            .call::<(u64, Vec<SessionId>)>(request, DELETE_TIMEOUT);
         match answer.await {
             Ok((deleted, replicas)) => {
                 reply.deleted += deleted;

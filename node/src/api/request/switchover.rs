@@ -12,13 +12,13 @@ use types::{Instant, NodeId, PeerState, SwitchoverReason};
 
 use super::maintenance::check_peer_not_in_maintenance;
 use crate::api::Api;
-use crate::api::error::needs_force;
+use crate::api::error::needs_force_error;
 use crate::redundancy::placement::{local_priority, peer_priority};
 use crate::roles::switchover::{
-    Role, SwitchoverError, SwitchoverOutcome, failover_target, makes_switchover_unsafe,
+    GroupRole, SwitchoverError, SwitchoverOutcome, failover_target, makes_switchover_unsafe,
 };
 use crate::status::NodeView;
-use crate::status::ha::{await_role_status, check};
+use crate::status::ha::{await_current_health, failed_check_row};
 
 /// Time limit for the peer to take the active role, which needs one round trip.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,15 +29,15 @@ const BUSY_MESSAGE: &str = "another switchover or drill is in progress: try agai
 const SHUTTING_DOWN_MESSAGE: &str =
     "this node is shutting down and has released the role: see 'tandem show ha'";
 
-/// A role that can be transferred now, and its target node.
-pub(crate) struct Switchover {
-    pub(crate) role: Role,
-    pub(crate) to: NodeId,
+/// A planned switchover: the redundancy group, the node that takes the active role, and the failed health checks.
+pub(crate) struct SwitchoverPlan {
+    pub(crate) role: GroupRole,
+    pub(crate) target_node: NodeId,
     /// The failed health checks, most severe first.
-    pub(crate) checks: Vec<FailedCheck>,
+    pub(crate) failed_checks: Vec<FailedCheck>,
 }
 
-/// Hands the active role of the selected groups to the peer. A dry run only reports the checks.
+/// Hands the active role of the selected redundancy groups to the peer. A dry run only reports the health checks.
 impl Handler<SwitchoverRequest> for Api {
     async fn handle(
         &self,
@@ -56,20 +56,23 @@ impl Handler<SwitchoverRequest> for Api {
         }
         let mut reply = SwitchoverReply {
             dry_run: request.dry_run,
-            sessions: self.view.data_plane.status().counts().sessions,
+            sessions: self.view.data_plane.status().counters().sessions,
             ..SwitchoverReply::default()
         };
         for switchover in switchovers {
-            reply.to = self.view.site.name(switchover.to);
+            reply.to = self.view.identity.name(switchover.target_node);
             if !request.dry_run {
                 tracing::info!(by, to = reply.to, group = %switchover.role.name, "switchover requested");
                 let now = self.view.clock.now();
                 let taken = hand_over(self, &switchover, now, SwitchoverReason::Order).await;
-                let taken = taken.map_err(|error| partial_failure(error, &reply.groups))?;
+                let taken =
+                    taken.map_err(|error| partial_switchover_error(error, &reply.groups))?;
                 reply.taken_after_us = reply.taken_after_us.max(Some(taken));
             }
-            reply.groups.extend(self.view.roles.label(&switchover.role));
-            reply.checks = switchover.checks;
+            reply
+                .groups
+                .extend(self.view.roles.display_label(&switchover.role));
+            reply.checks = switchover.failed_checks;
         }
         Ok(reply)
     }
@@ -79,10 +82,11 @@ impl Handler<SwitchoverRequest> for Api {
 pub(crate) fn selected_groups<'a>(
     ctx: &'a NodeView,
     group: Option<&str>,
-) -> Result<Vec<&'a Role>, ApiError> {
+) -> Result<Vec<&'a GroupRole>, ApiError> {
     let first = ctx.roles.first();
     let first = first.ok_or_else(|| ApiError::refused(NO_SHARED_ADDRESSES_MESSAGE))?;
-    let is_meant = |role: &&Role| group.map_or(role.is_active(), |name| role.name.as_str() == name);
+    let is_meant =
+        |role: &&GroupRole| group.map_or(role.is_active(), |name| role.name.as_str() == name);
     let meant: Vec<_> = ctx.roles.iter().filter(is_meant).collect();
     match group {
         _ if !meant.is_empty() => Ok(meant),
@@ -105,13 +109,13 @@ pub(crate) fn lock_role_change(ctx: &Api) -> Result<OwnedMutexGuard<()>, ApiErro
 /// sessions would be lost.
 pub(crate) fn plan_switchover(
     ctx: &NodeView,
-    role: &Role,
+    role: &GroupRole,
     force: bool,
-) -> Result<Switchover, ApiError> {
+) -> Result<SwitchoverPlan, ApiError> {
     let status = role.redundancy.status();
     let failover_target = failover_target(&status)
-        .map_err(|obstacle| ApiError::refused(describe_obstacle(ctx, obstacle, &status)))?;
-    let failed = ctx.verdict.get().judgement.failed.clone();
+        .map_err(|obstacle| ApiError::refused(switchover_error_message(ctx, obstacle, &status)))?;
+    let failed = ctx.health.get().verdict_report.failed.clone();
     // A link that is down only on this node is a reason to switch over, not an obstacle.
     let is_reason_to_go = |failed: &CheckFailure| {
         failed.check == Check::Interfaces
@@ -123,12 +127,16 @@ pub(crate) fn plan_switchover(
     let (severe, minor): (Vec<_>, Vec<_>) = failed.into_iter().partition(would_lose);
     if !force {
         check_peer_not_in_maintenance(ctx)?;
-        check_no_loss(&severe)?;
+        check_switchover_is_safe(&severe)?;
     }
-    Ok(Switchover {
+    Ok(SwitchoverPlan {
         role: role.clone(),
-        to: failover_target.node,
-        checks: severe.into_iter().chain(minor).map(check).collect(),
+        target_node: failover_target.node,
+        failed_checks: severe
+            .into_iter()
+            .chain(minor)
+            .map(failed_check_row)
+            .collect(),
     })
 }
 
@@ -136,20 +144,20 @@ pub(crate) fn plan_switchover(
 /// took it.
 pub(crate) async fn hand_over(
     ctx: &Api,
-    switchover: &Switchover,
+    switchover: &SwitchoverPlan,
     started: Instant,
     cause: SwitchoverReason,
 ) -> Result<u64, ApiError> {
-    let to = ctx.view.site.name(switchover.to);
+    let to = ctx.view.identity.name(switchover.target_node);
     let role = &switchover.role;
     let outcome = role.hand_over_since(started, cause, SWITCHOVER_TIMEOUT);
     let outcome = outcome.await;
     if matches!(outcome, SwitchoverOutcome::Taken(_)) {
-        await_role_status(&ctx.view).await;
+        await_current_health(&ctx.view).await;
     }
     match outcome {
         SwitchoverOutcome::Taken(handover) if !role.is_active() => {
-            Ok(u64::try_from(handover.after.as_micros()).unwrap_or(u64::MAX))
+            Ok(u64::try_from(handover.duration.as_micros()).unwrap_or(u64::MAX))
         }
         SwitchoverOutcome::Taken(_) | SwitchoverOutcome::Returned => {
             Err(ApiError::refused(format!(
@@ -166,9 +174,13 @@ pub(crate) async fn hand_over(
     }
 }
 
-fn describe_obstacle(ctx: &NodeView, obstacle: SwitchoverError, status: &GroupStatus) -> String {
+fn switchover_error_message(
+    ctx: &NodeView,
+    obstacle: SwitchoverError,
+    status: &GroupStatus,
+) -> String {
     let is_active_there = status.peer.is_some_and(|it| it.state == PeerState::Active);
-    let peer = ctx.site.peer().map(|peer| peer.name);
+    let peer = ctx.identity.peer().map(|peer| peer.name);
     match (obstacle, peer) {
         (SwitchoverError::NotActive, Some(peer)) if is_active_there && ctx.roles.is_active() => {
             format!(
@@ -194,13 +206,13 @@ fn describe_obstacle(ctx: &NodeView, obstacle: SwitchoverError, status: &GroupSt
 }
 
 /// The names of these redundancy groups, separated by commas.
-pub(crate) fn group_names<'a>(roles: impl Iterator<Item = &'a Role>) -> String {
+pub(crate) fn group_names<'a>(roles: impl Iterator<Item = &'a GroupRole>) -> String {
     let names: Vec<_> = roles.map(|role| role.name.as_str()).collect();
     names.join(", ")
 }
 
-/// Converts `error` to `OutcomeUnknown` if some groups had already `moved` before the switchover failed.
-fn partial_failure(error: ApiError, moved: &[String]) -> ApiError {
+/// Converts `error` to `OutcomeUnknown` if the redundancy groups in `moved` had already switched over when it occurred.
+fn partial_switchover_error(error: ApiError, moved: &[String]) -> ApiError {
     if moved.is_empty() {
         return error;
     }
@@ -209,7 +221,8 @@ fn partial_failure(error: ApiError, moved: &[String]) -> ApiError {
     ApiError::OutcomeUnknown { reason }
 }
 
-/// Returns `NeedsForce` if the role would return to this node at once, because of links, tracking or `preempt`.
+/// Fails with `NeedsForce` if the active role would return to this node right after a switchover, because of links,
+/// tracking or `preempt`.
 pub(crate) fn check_peer_keeps_role(status: &GroupStatus) -> Result<(), ApiError> {
     let Some(peer) = peer_priority(status) else {
         return Ok(());
@@ -218,23 +231,24 @@ pub(crate) fn check_peer_keeps_role(status: &GroupStatus) -> Result<(), ApiError
     if local.links_down < peer.links_down {
         let reason = "the other node lacks a link that this one has: see 'tandem show interfaces' there. With --force, the \
          role stays there";
-        return Err(needs_force(reason));
+        return Err(needs_force_error(reason));
     }
     if local.reaches_more_than(peer) {
         let reason = "the other node does not reach tracked neighbours or lacks a service, and would give the role back: see \
          'tandem show ha'. With --force, the role stays there";
-        return Err(needs_force(reason));
+        return Err(needs_force_error(reason));
     }
     if status.preempt && status.effective_priority > peer.priority {
         let reason = "this node would take the role back after a moment: it has the higher priority, and 'preempt' is on \
                       in the configuration";
-        return Err(needs_force(reason));
+        return Err(needs_force_error(reason));
     }
     Ok(())
 }
 
-/// Returns `NeedsForce` if any severe check failed, listing all findings and the remedy for the worst.
-fn check_no_loss(severe: &[CheckFailure]) -> Result<(), ApiError> {
+/// Fails with `NeedsForce` if `severe` has any failed health check. The error lists all of them, and the remedy for the
+/// worst.
+fn check_switchover_is_safe(severe: &[CheckFailure]) -> Result<(), ApiError> {
     let Some(worst) = severe.first() else {
         return Ok(());
     };

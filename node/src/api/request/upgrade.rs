@@ -6,13 +6,13 @@ use proto::ops::{FinalizeUpgradeRequest, ShowUpgradeRequest, UpgradeMember, Upgr
 use raft::{Control, FinalizeError, MemberBuild, UpgradeStatus};
 
 use crate::api::Api;
-use crate::api::error::api_error;
+use crate::api::error::propose_api_error;
 use crate::process::format::refused;
 use crate::status::{NodeView, Query};
 
 impl Query for ShowUpgradeRequest {
     async fn answer(self, ctx: &NodeView) -> Result<UpgradeReply, ApiError> {
-        Ok(reply(&ctx.cluster.control.upgrade_status().await))
+        Ok(upgrade_reply(&ctx.cluster.control.upgrade_status().await))
     }
 }
 
@@ -23,14 +23,14 @@ impl Handler<FinalizeUpgradeRequest> for Api {
         _: &CallContext,
     ) -> Result<UpgradeReply, ApiError> {
         match self.view.cluster.control.finalize_upgrade().await {
-            Ok(status) => Ok(reply(&status)),
+            Ok(status) => Ok(upgrade_reply(&status)),
             Err(error @ FinalizeError::Blocked(_)) => Err(refused(&error.to_string())),
-            Err(FinalizeError::Propose(error)) => Err(api_error(&error)),
+            Err(FinalizeError::Propose(error)) => Err(propose_api_error(&error)),
         }
     }
 }
 
-fn reply(status: &UpgradeStatus) -> UpgradeReply {
+fn upgrade_reply(status: &UpgradeStatus) -> UpgradeReply {
     let member = |MemberBuild { name, kind, build }: &MemberBuild| UpgradeMember {
         name: name.to_string(),
         kind: kind.as_str().to_owned(),
@@ -40,7 +40,7 @@ fn reply(status: &UpgradeStatus) -> UpgradeReply {
     };
     UpgradeReply {
         cluster_version: status.version.0,
-        target_version: status.target().0,
+        target_version: status.target_version().0,
         can_finalize: status.can_finalize(),
         next_step: status.next_step(),
         members: status.members.iter().map(member).collect(),
@@ -49,12 +49,12 @@ fn reply(status: &UpgradeStatus) -> UpgradeReply {
 }
 
 /// Refuses a setting that is newer than the cluster version, because an older build could not start with it.
-pub(crate) async fn check_settings(
+pub(crate) async fn check_setting_versions(
     control: &Control,
     candidate: &Candidate,
 ) -> Result<(), ApiError> {
     let version = control.state().cluster_version();
-    let Some((setting, required)) = candidate.newer_than(version) else {
+    let Some((setting, required)) = candidate.first_newer_setting(version) else {
         return Ok(());
     };
     let next = control.upgrade_status().await.next_step();

@@ -10,34 +10,37 @@ use types::Instant;
 
 use super::RunningConfig;
 
-pub(crate) const FILE_NAME: &str = "running.conf";
-const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+pub(crate) const RUNNING_CONFIG_FILE: &str = "running.conf";
+const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The actor that keeps a file equal to the output of `render` for the running configuration.
-pub(crate) struct FileWriter<R> {
-    pub(crate) file: (PathBuf, files::Readers),
-    /// Names the file in log messages.
-    pub(crate) what: &'static str,
+pub(crate) struct ConfigFileWriter<R> {
+    pub(crate) file: (PathBuf, files::ReadAccess),
+    /// A description of the written file, for log messages.
+    pub(crate) description: &'static str,
     pub(crate) render: R,
     pub(crate) running: watch::Receiver<RunningConfig>,
-    /// Set after a failed write.
+    /// When a failed write is retried; `None` if the last write succeeded.
     pub(crate) retry_at: Option<Instant>,
 }
 
-pub(crate) fn writer(
+pub(crate) fn running_config_writer(
     data_directory: &Path,
     running: watch::Receiver<RunningConfig>,
 ) -> impl Actor + use<> {
-    FileWriter {
-        file: (data_directory.join(FILE_NAME), files::Readers::Owner),
-        what: "the copy of the running configuration",
+    ConfigFileWriter {
+        file: (
+            data_directory.join(RUNNING_CONFIG_FILE),
+            files::ReadAccess::Owner,
+        ),
+        description: "the copy of the running configuration",
         render: |it: &RunningConfig| it.record.text.clone(),
         running,
         retry_at: None,
     }
 }
 
-impl<R: Fn(&RunningConfig) -> String + Send + 'static> Actor for FileWriter<R> {
+impl<R: Fn(&RunningConfig) -> String + Send + 'static> Actor for ConfigFileWriter<R> {
     type Message = ();
 
     async fn receive(&mut self) -> Option<()> {
@@ -59,8 +62,8 @@ impl<R: Fn(&RunningConfig) -> String + Send + 'static> Actor for FileWriter<R> {
         };
         // Log only the first failure: the write is retried indefinitely.
         if let (Err(error), None) = (&written, self.retry_at) {
-            tracing::warn!(%error, "cannot write {}", self.what);
+            tracing::warn!(%error, "cannot write {}", self.description);
         }
-        self.retry_at = written.is_err().then_some(now + RETRY_INTERVAL);
+        self.retry_at = written.is_err().then_some(now + WRITE_RETRY_INTERVAL);
     }
 }

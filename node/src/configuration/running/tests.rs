@@ -5,7 +5,7 @@ use types::NodeId;
 
 use super::*;
 
-/// The control state of node `founder` after it has forced a quorum and committed `commits` configurations.
+/// The control state of `bootstrap_node` after it has forced a quorum and committed `commits` configurations.
 fn state_after_forced_quorum(bootstrap_node: u8, commits: u64) -> ControlState {
     let mut state = ControlState::default();
     let cluster_generation = ClusterGeneration {
@@ -15,8 +15,8 @@ fn state_after_forced_quorum(bootstrap_node: u8, commits: u64) -> ControlState {
     };
     state.apply(&ControlCommand::RecordForcedQuorum(ForcedQuorum {
         cluster_generation,
-        reason: ForcedQuorumReason::Evidence,
-        by: "policy".to_owned(),
+        reason: ForcedQuorumReason::Automatic,
+        requested_by: "policy".to_owned(),
         at_unix_ms: 0,
         revision: Revision::default(),
     }));
@@ -118,12 +118,18 @@ fn configuration_from_another_forced_quorum_is_applied_regardless_of_revision() 
 #[test]
 fn configuration_comparison_ignores_layout_and_comments() {
     let committed = "config\n    authority\n        name  site\n    exit\nexit\n";
-    assert!(is_equivalent(
+    assert!(configs_are_equivalent(
         "# our site\nconfig authority name site",
         committed
     ));
-    assert!(!is_equivalent("config authority name other", committed));
-    assert!(!is_equivalent("config authority nmae site", committed));
+    assert!(!configs_are_equivalent(
+        "config authority name other",
+        committed
+    ));
+    assert!(!configs_are_equivalent(
+        "config authority nmae site",
+        committed
+    ));
 }
 
 #[test]

@@ -2,20 +2,21 @@
 
 use super::*;
 
-const WAN: &str = "router branch node a device-interface wan network-interface wan";
+const BRANCH_WAN_PATH: &str = "router branch node a device-interface wan network-interface wan";
 
-/// The peering example with `lines` added below the authority, and `path` below `block` of the branch's WAN interface.
-fn branch(lines: &str, block: &str, path: &str) -> Valid {
+/// Validates the peering example with extra settings: `lines` below the authority, and the lines of `path` below
+/// `block` of the branch router's WAN interface.
+fn peering_config_with(lines: &str, block: &str, path: &str) -> Valid {
     let example = include_str!("../../../../proto/config/examples/peers.conf")
         .replace("replace-me", &"k".repeat(32));
     let path = path
         .lines()
-        .map(|line| format!("{WAN} {block} {}", line.trim()));
+        .map(|line| format!("{BRANCH_WAN_PATH} {block} {}", line.trim()));
     let lines = lines.lines().map(|line| line.trim().to_owned());
-    checked(&example, &lines.chain(path).collect::<Vec<_>>())
+    validated_with_lines(&example, &lines.chain(path).collect::<Vec<_>>())
 }
 
-fn plan_of(valid: &Valid, router: &str) -> svr::Plan {
+fn svr_plan_of(valid: &Valid, router: &str) -> svr::Plan {
     let (router, node) = locate(valid, router, "a").unwrap();
     super::super::peers::compile(valid.authority(), router, node)
 }
@@ -30,19 +31,19 @@ fn peer_path_takes_timers_vector_and_cost_from_its_neighborhood_or_adjacency() {
         bfd hold-down-time 33
         bfd link-test-interval 44
         bfd link-test-length 55";
-    let timers = svr::Timers {
+    let timers = svr::PathTimers {
         desired_min_tx: Duration::from_millis(111),
         required_min_rx: Duration::from_millis(222),
         detect_mult: 7.try_into().unwrap(),
         hold_down: Duration::from_secs(33),
         test_interval: Duration::from_secs(44),
-        test_length: 55,
+        probes_per_test: 55,
     };
     for (block, peer) in [
         ("neighborhood internet", "hub"),
         ("adjacency 198.51.100.9 third", "third"),
     ] {
-        let plan = plan_of(&branch("", block, leaves), "branch");
+        let plan = svr_plan_of(&peering_config_with("", block, leaves), "branch");
         let path = plan
             .paths
             .iter()
@@ -58,8 +59,8 @@ fn peer_path_takes_timers_vector_and_cost_from_its_neighborhood_or_adjacency() {
 
 #[test]
 fn hub_uses_the_spokes_external_nat_address_and_spokes_do_not_peer() {
-    let valid = branch("", "", "");
-    let remotes = plan_of(&valid, "hub")
+    let valid = peering_config_with("", "", "");
+    let remotes = svr_plan_of(&valid, "hub")
         .paths
         .into_iter()
         .map(|it| it.remote.to_string());
@@ -70,14 +71,16 @@ fn hub_uses_the_spokes_external_nat_address_and_spokes_do_not_peer() {
     let spokes = text
         .replace("replace-me", &"k".repeat(32))
         .replace("topology  hub", "topology  spoke");
-    assert!(!config::check(&spokes).is_ok_and(|valid| !plan_of(&valid, "hub").paths.is_empty()));
+    assert!(
+        !config::check(&spokes).is_ok_and(|valid| !svr_plan_of(&valid, "hub").paths.is_empty())
+    );
 }
 
 #[test]
 fn security_policy_signs_with_the_configured_send_key_and_secret() {
     let security = |secret: &str, lines: &str| {
         let lines = format!("security sites key 2 secret {}\n{lines}", secret.repeat(32));
-        plan_of(&branch(&lines, "", ""), "branch").paths[0]
+        svr_plan_of(&peering_config_with(&lines, "", ""), "branch").paths[0]
             .security
             .clone()
     };
@@ -86,7 +89,7 @@ fn security_policy_signs_with_the_configured_send_key_and_secret() {
         "security sites send-key 2\nsecurity sites encrypt false\nsecurity sites hmac-mode regular",
     );
     let usual = security("y", "security sites send-key 1");
-    let marks = [&plain, &usual].map(|it| (it.keys[0].0, it.encrypts, it.is_time_based));
+    let marks = [&plain, &usual].map(|it| (it.keys[0].0, it.encrypts_attributes, it.is_time_based));
     assert_eq!(marks, [(2, false, false), (1, true, true)]);
     let signature = |security: &svr::SecurityPolicy, id| {
         let (_, key) = security.keys.iter().find(|(its, _)| *its == id).unwrap();
@@ -109,11 +112,11 @@ fn service_policy_vectors_sla_limits_and_recovery_timeout_reach_the_plan() {
         P best-effort false
         P vector lte priority 5
         P vector dsl never true";
-    let valid = branch(&lines.replace("P ", "service-policy resilient "), "", "");
-    let timeout = svr::Recovery::InactivityBased(Duration::from_secs(17));
-    assert_eq!(plan_of(&valid, "branch").recovery, timeout);
+    let valid = peering_config_with(&lines.replace("P ", "service-policy resilient "), "", "");
+    let timeout = svr::RecoveryDetection::InactivityBased(Duration::from_secs(17));
+    assert_eq!(svr_plan_of(&valid, "branch").recovery, timeout);
     let preference = |valid: &Valid| {
-        super::super::peers::preference(valid.authority(), &valid.authority().services[0], &[])
+        super::super::peers::path_preference(valid.authority(), &valid.authority().services[0], &[])
     };
     let sla = svr::Sla {
         max_latency: Duration::from_millis(11),
@@ -123,19 +126,19 @@ fn service_policy_vectors_sla_limits_and_recovery_timeout_reach_the_plan() {
     };
     assert_eq!(preference(&valid).sla, Some(sla));
     assert_eq!(
-        preference(&valid).vectors,
+        preference(&valid).vector_costs,
         [("lte".into(), Some(5)), ("dsl".into(), None)]
     );
-    assert_eq!(preference(&branch("", "", "")).sla, None);
+    assert_eq!(preference(&peering_config_with("", "", "")).sla, None);
 }
 
 #[test]
 fn neighborhood_sets_the_local_waypoint_limit_and_the_remote_port_range() {
     let leaves = "max-way-points 70000\nport-range start-port 2000\nport-range end-port 3000";
-    let valid = branch("", "neighborhood internet", leaves);
+    let valid = peering_config_with("", "neighborhood internet", leaves);
     let limits = ["branch", "hub"].map(|router| {
-        let path = &plan_of(&valid, router).paths[0];
-        (path.max_waypoints, path.ports.clone())
+        let path = &svr_plan_of(&valid, router).paths[0];
+        (path.max_waypoints, path.responder_ports.clone())
     });
     assert_eq!(limits, [(70_000, 16_384..=65_535), (50_000, 2_000..=3_000)]);
 }

@@ -4,13 +4,13 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct HostUsage {
     /// CPU usage since the previous sample, in percent of all cores.
-    pub(crate) cpu: Option<f64>,
+    pub(crate) cpu_percent: Option<f64>,
     /// Memory in use (total minus `MemAvailable`), in percent.
-    pub(crate) memory: Option<f64>,
+    pub(crate) memory_percent: Option<f64>,
     /// The resident set size of this process, in bytes.
-    pub(crate) resident: Option<f64>,
+    pub(crate) resident_bytes: Option<f64>,
     /// Cumulative CPU ticks: (idle, total).
-    ticks: Option<(f64, f64)>,
+    cpu_ticks: Option<(f64, f64)>,
 }
 
 impl HostUsage {
@@ -18,11 +18,11 @@ impl HostUsage {
         let files = ["stat", "meminfo", "self/status"];
         let [stat, memory, status] =
             files.map(|name| std::fs::read_to_string(format!("/proc/{name}")).unwrap_or_default());
-        self.read(&stat, &memory, &status)
+        self.updated_from_proc(&stat, &memory, &status)
     }
 
-    fn read(self, stat: &str, memory: &str, status: &str) -> Self {
-        let ticks = match numbers(stat, "cpu ").as_slice() {
+    fn updated_from_proc(self, stat: &str, memory: &str, status: &str) -> Self {
+        let cpu_ticks = match numbers_after(stat, "cpu ").as_slice() {
             [user, nice, system, idle, iowait, irq, softirq, ..] => Some((
                 idle + iowait,
                 user + nice + system + idle + iowait + irq + softirq,
@@ -32,22 +32,22 @@ impl HostUsage {
         let used = |(free, all): (f64, f64)| {
             (all > 0.0).then(|| (100.0 * (1.0 - free / all)).clamp(0.0, 100.0))
         };
-        let kib = |text, name| numbers(text, name).first().copied();
+        let kib = |text, name| numbers_after(text, name).first().copied();
         Self {
-            cpu: ticks
-                .zip(self.ticks)
+            cpu_percent: cpu_ticks
+                .zip(self.cpu_ticks)
                 .and_then(|(now, then)| used((now.0 - then.0, now.1 - then.1))),
-            memory: kib(memory, "MemAvailable:")
+            memory_percent: kib(memory, "MemAvailable:")
                 .zip(kib(memory, "MemTotal:"))
                 .and_then(used),
-            resident: kib(status, "VmRSS:").map(|kib| kib * 1_024.0),
-            ticks,
+            resident_bytes: kib(status, "VmRSS:").map(|kib| kib * 1_024.0),
+            cpu_ticks,
         }
     }
 }
 
 /// The numbers that follow `name` in the first line that starts with it.
-pub(crate) fn numbers(text: &str, name: &str) -> Vec<f64> {
+pub(crate) fn numbers_after(text: &str, name: &str) -> Vec<f64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let words = line.unwrap_or_default().split_whitespace();
     words.map_while(|word| word.parse().ok()).collect()
@@ -59,12 +59,17 @@ mod tests {
 
     #[test]
     fn host_cpu_usage_is_available_from_the_second_sample() {
-        let first = HostUsage::default().read("cpu  10 0 10 70 10 0 0 5\n", "", "");
-        assert_eq!((first.cpu, first.memory), (None, None));
+        let first = HostUsage::default().updated_from_proc("cpu  10 0 10 70 10 0 0 5\n", "", "");
+        assert_eq!((first.cpu_percent, first.memory_percent), (None, None));
         let memory = "MemTotal: 800 kB\nMemFree: 1 kB\nMemAvailable: 400 kB\n";
-        let second = first.read("cpu  60 0 30 90 15 0 5 99\n", memory, "VmRSS:\t 2 kB\n");
+        let second =
+            first.updated_from_proc("cpu  60 0 30 90 15 0 5 99\n", memory, "VmRSS:\t 2 kB\n");
         assert_eq!(
-            [second.cpu, second.memory, second.resident],
+            [
+                second.cpu_percent,
+                second.memory_percent,
+                second.resident_bytes
+            ],
             [75.0, 50.0, 2_048.0].map(Some)
         );
     }

@@ -6,23 +6,24 @@ use types::Instant;
 
 use super::{PROCESSOR_THREAD_PREFIX, ThreadStats};
 
-/// The average and the highest session processor utilization, in percent of a core, each with the window of its alarm.
+/// The average and the highest session processor utilization, in percent of a core, each with the state of its overload
+/// alarm.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Load {
+pub(crate) struct ProcessorLoad {
     pub(crate) average: f64,
     pub(crate) average_alarm: Hysteresis,
     pub(crate) busiest: f64,
     pub(crate) busiest_alarm: Hysteresis,
 }
 
-impl Load {
-    /// When the next alarm window expires.
+impl ProcessorLoad {
+    /// When an overload alarm's trigger or clear delay next ends.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let alarms = [self.average_alarm, self.busiest_alarm];
-        alarms.iter().filter_map(Hysteresis::ends_at).min()
+        alarms.iter().filter_map(Hysteresis::window_ends_at).min()
     }
 
-    /// Updates the utilization and both alarm windows from `stats`.
+    /// Updates the session processors' utilization and both overload alarms from `stats`.
     pub(super) fn update(&mut self, stats: &ThreadStats, limits: &Monitoring, now: Instant) {
         let threads = stats.threads.iter();
         let processors = threads.filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
@@ -43,10 +44,10 @@ impl Load {
 
 #[cfg(test)]
 mod tests {
-    use alarms::State;
+    use alarms::HysteresisState;
 
     use super::*;
-    use crate::process::threads::{Cpu, ThreadUsage};
+    use crate::process::threads::{CpuUsage, ThreadUsage};
 
     #[test]
     fn single_busy_processor_triggers_only_the_busiest_thread_alarm() {
@@ -54,9 +55,9 @@ mod tests {
             config::check(include_str!("../../../../proto/config/examples/site.conf")).unwrap();
         let states = |threads: &[(&str, f64)]| {
             let thread = |user| ThreadUsage {
-                cpu: Cpu {
+                cpu_percent: CpuUsage {
                     user,
-                    ..Cpu::default()
+                    ..CpuUsage::default()
                 },
                 ..ThreadUsage::default()
             };
@@ -64,7 +65,7 @@ mod tests {
                 .iter()
                 .map(|(name, user)| ((*name).to_owned(), thread(*user)))
                 .collect();
-            let mut load = Load::default();
+            let mut load = ProcessorLoad::default();
             load.update(
                 &ThreadStats {
                     threads,
@@ -75,7 +76,7 @@ mod tests {
             );
             [load.average_alarm.state(), load.busiest_alarm.state()]
         };
-        let (pending, normal) = (State::PendingTrigger, State::Normal);
+        let (pending, normal) = (HysteresisState::PendingTrigger, HysteresisState::Normal);
         assert_eq!(
             states(&[("SessionProc-00", 99.0), ("SessionProc-01", 1.0)]),
             [normal, pending]

@@ -6,13 +6,13 @@ use std::time::Duration;
 use types::Instant;
 
 const HOUR: Duration = Duration::from_hours(1);
-const HOURS: usize = 24;
+const PEAK_WINDOW_HOURS: usize = 24;
 
 /// The maximum value of each of the last 24 hours, with the hour's start time.
 #[derive(Debug, Default)]
-pub(super) struct Peak(VecDeque<(Instant, f64)>);
+pub(super) struct DailyPeak(VecDeque<(Instant, f64)>);
 
-impl Peak {
+impl DailyPeak {
     /// Records a value, and returns the maximum of the last 24 hours.
     pub(super) fn record(&mut self, value: f64, now: Instant) -> f64 {
         match self.0.back_mut() {
@@ -21,7 +21,7 @@ impl Peak {
             }
             Some(_) | None => self.0.push_back((now, value)),
         }
-        while self.0.len() > HOURS {
+        while self.0.len() > PEAK_WINDOW_HOURS {
             self.0.pop_front();
         }
         let maxima = self.0.iter().map(|(_, highest)| *highest);
@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn peak_value_expires_after_24_hours() {
-        let mut peak = Peak::default();
+        let mut peak = DailyPeak::default();
         let at = |hours: u32| Instant::START + HOUR * hours;
         peak.record(90.0, at(0));
         for hour in 1..24 {

@@ -2,11 +2,11 @@
 
 use super::*;
 
-const STAT: &str = "77 (SessionProc-00 (x)) S 1 77 77 0 -1 4194368 9 0 0 0 250 50 0 0 20 0 9 0 5 6 7 8 9 0 0 0 0 0 0 0 0 0 0 0 17 1 0 0 25 0 0";
+const PROC_STAT_LINE: &str = "77 (SessionProc-00 (x)) S 1 77 77 0 -1 4194368 9 0 0 0 250 50 0 0 20 0 9 0 5 6 7 8 9 0 0 0 0 0 0 0 0 0 0 0 17 1 0 0 25 0 0";
 
 #[test]
 fn proc_stat_line_is_parsed_with_parentheses_in_the_thread_name() {
-    let (name, cpu) = parse_stat(STAT).unwrap();
+    let (name, cpu) = parse_stat(PROC_STAT_LINE).unwrap();
     assert_eq!(name, "SessionProc-00 (x)");
     assert_eq!((cpu.user, cpu.system, cpu.iowait), (250.0, 50.0, 25.0));
     assert_eq!(parse_stat("77 (short) S 1"), None);
@@ -20,21 +20,21 @@ fn thread_ticks_are_read_from_proc_self() {
 
 /// The sample at `second` of a session processor that uses half a core for 1000 frames per second, each waiting 200 µs
 /// and taking 400 µs.
-fn sample_at(second: u32) -> Sample {
+fn sample_at(second: u32) -> ThreadSample {
     let count = u64::from(second);
-    let ticks = Cpu {
+    let ticks = CpuUsage {
         user: f64::from(second) * TICKS_PER_SECOND * 0.4,
         system: f64::from(second) * TICKS_PER_SECOND * 0.1,
         iowait: 0.0,
     };
-    let work = WorkerTotals {
+    let totals = WorkerTotals {
         queued: count * 1000,
         total_wait: Duration::from_micros(200) * 10 * second,
         wait_samples: count * 10,
         busy: Duration::from_millis(400) * second,
         ..WorkerTotals::default()
     };
-    Sample {
+    ThreadSample {
         at: Instant::START + Duration::from_secs(count),
         ticks: BTreeMap::from([("SessionProc-00".to_owned(), ticks)]),
         processors: vec![ProcessorStatus {
@@ -46,10 +46,10 @@ fn sample_at(second: u32) -> Sample {
             forwarded: 0,
             handed_over: 0,
             queue_depth: 0,
-            waiting: 0,
-            work,
+            awaiting_neighbor: 0,
+            totals,
         }],
-        opened: count * 300,
+        sessions_opened: count * 300,
     }
 }
 
@@ -66,12 +66,12 @@ fn thread_statistics_are_averaged_over_the_window() {
     }
     let near = |figure: f64, expected: f64| (figure - expected).abs() < 0.01;
     let thread = stats.threads["SessionProc-00"];
-    let tasks = thread.tasks.unwrap();
+    let tasks = thread.queue_stats.unwrap();
     assert!(
-        near(thread.cpu.usage(), 50.0) && near(thread.cpu.user, 40.0),
+        near(thread.cpu_percent.usage(), 50.0) && near(thread.cpu_percent.user, 40.0),
         "{thread:?}"
     );
-    assert!(near(thread.peak, 50.0) && near(thread.used.usage(), 9.5));
+    assert!(near(thread.peak_percent, 50.0) && near(thread.cpu_seconds.usage(), 9.5));
     assert!(
         near(tasks.delay_us, 200.0) && near(tasks.execution_us, 400.0),
         "{tasks:?}"
@@ -85,10 +85,13 @@ fn thread_statistics_are_averaged_over_the_window() {
 fn saturated_processor_reports_full_utilization_at_half_a_core() {
     let starved = |second| {
         let mut look = sample_at(second);
-        look.processors[0].work.busy = Duration::from_secs(second.into());
+        look.processors[0].totals.busy = Duration::from_secs(second.into());
         look
     };
-    let thread = compare(&starved(1), &starved(3)).threads["SessionProc-00"];
-    assert!((thread.cpu.usage() - 50.0).abs() < 0.01, "{thread:?}");
+    let thread = stats_between(&starved(1), &starved(3)).threads["SessionProc-00"];
+    assert!(
+        (thread.cpu_percent.usage() - 50.0).abs() < 0.01,
+        "{thread:?}"
+    );
     assert!((thread.utilization() - 100.0).abs() < 0.01, "{thread:?}");
 }

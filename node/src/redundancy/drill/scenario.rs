@@ -4,18 +4,18 @@
 use std::time::Duration;
 
 use types::{Giid, Instant, SwitchoverReason};
-use vrrp::{Cause, Handover, SIMULATED_FAILURE_INTERVALS};
+use vrrp::{Handover, SIMULATED_FAILURE_INTERVALS, TransitionCause};
 
 use super::{DETECTION_TOLERANCE, DrillError};
 use crate::process::format;
-use crate::roles::switchover::{Role, SwitchoverOutcome};
+use crate::roles::switchover::{GroupRole, SwitchoverOutcome};
 
 /// How long to wait for the peer to become active after a switchover or a simulated link failure.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The event that a drill simulates.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Scenario {
+pub(crate) enum DrillScenario {
     Switchover,
     /// A simulated node failure: this node stops sending heartbeats and advertisements.
     NodeFailure,
@@ -23,20 +23,23 @@ pub(crate) enum Scenario {
     LinkFailure(Giid),
 }
 
-impl Scenario {
-    /// The scenario as an operator would type it.
+impl DrillScenario {
+    /// The drill scenario's name as an operator would type it, such as `link wan`.
     pub(super) fn label(self, data_plane: &forwarding::Handle) -> String {
         match self {
             Self::Switchover => "switchover".to_owned(),
             Self::NodeFailure => "node".to_owned(),
             Self::LinkFailure(interface) => {
-                format!("link {}", format::interface(data_plane, interface))
+                format!(
+                    "link {}",
+                    format::interface_display_name(data_plane, interface)
+                )
             }
         }
     }
 
-    /// Triggers the scenario, and waits until node `to` is active.
-    pub(super) async fn trigger(self, role: &Role, to: &str) -> Result<Handover, DrillError> {
+    /// Starts the switchover or simulated failure, and waits until node `to` is active.
+    pub(super) async fn trigger(self, role: &GroupRole, to: &str) -> Result<Handover, DrillError> {
         let started_at = role.clock.now();
         let outcome = match self {
             Self::Switchover => {
@@ -50,8 +53,8 @@ impl Scenario {
                     .await
             }
         };
-        let is_lent = role.redundancy.status().last_departure
-            == Some(Cause::Release(SwitchoverReason::Drill));
+        let is_lent = role.redundancy.status().last_step_down_cause
+            == Some(TransitionCause::Release(SwitchoverReason::Drill));
         match outcome {
             SwitchoverOutcome::Taken(_) if !is_lent => Err(DrillError::Interrupted(format!(
                 "the role has gone to node {to} for another reason; see 'tandem show ha history'"
@@ -75,7 +78,7 @@ impl Scenario {
 /// Simulates a node failure. Returns a descriptive error instead of [`SwitchoverOutcome::Pending`] if the peer does not
 /// take over.
 async fn simulate_node_failure(
-    role: &Role,
+    role: &GroupRole,
     started_at: Instant,
     to: &str,
 ) -> Result<SwitchoverOutcome, DrillError> {

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use ha::drift::{DriftMonitor, Precision};
+use ha::drift::{DigestPrecision, DriftMonitor};
 use types::Digest;
 
 use super::audit_state::AuditState;
-use super::{Auditor, DriftStatus, PeerStatus};
+use super::{DriftStatus, PeerStatus, SessionAuditor};
 use crate::peer::status_message;
 
-impl Auditor {
+impl SessionAuditor {
     /// Compares the peer's newest report with `committed`, this node's committed table in `generation`. Returns whether
     /// the tables have just been found to differ.
     pub(super) fn compare_with_peer(
@@ -23,18 +23,24 @@ impl Auditor {
         if status.status_of(peer.as_ref()).is_none() {
             // There is no peer, or a new one: discard the previous peer's status.
             status.peer = None;
-            audit_state.peers = DriftMonitor::default();
+            audit_state.peer_monitor = DriftMonitor::default();
         }
         let Some(peer) = peer else {
             return false;
         };
-        let known = status.peer.as_ref().map(|peer| peer.at);
-        let Some((report, at)) = status_message::latest_if_new(&self.cluster.state, peer.id, known)
+        let known = status.peer.as_ref().map(|peer| peer.received_at);
+        let Some((report, received_at)) =
+            status_message::latest_if_new(&self.cluster.state, peer.id, known)
         else {
             return false;
         };
-        let monitor = &mut audit_state.peers;
-        let equality = monitor.sample(committed, &report.installed, Precision::InFlight, at);
+        let monitor = &mut audit_state.peer_monitor;
+        let equality = monitor.sample(
+            committed,
+            &report.installed,
+            DigestPrecision::InFlight,
+            received_at,
+        );
         let known = status.peer.as_ref();
         let before = known.and_then(|peer| peer.state_matches);
         let contradicted_at = known.and_then(|peer| peer.mismatch_at);
@@ -54,10 +60,10 @@ impl Auditor {
         status.peer = Some(PeerStatus {
             peer,
             report: Arc::new(report),
-            at,
+            received_at,
             equality,
             state_matches: same_table,
-            mismatch_at: is_contradicted.then_some(at).or(contradicted_at),
+            mismatch_at: is_contradicted.then_some(received_at).or(contradicted_at),
         });
         is_news
     }

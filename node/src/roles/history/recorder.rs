@@ -12,22 +12,23 @@ use runtime::{Actor, Clock, watch};
 use types::{Epoch, Instant, Name, NodeId};
 
 use crate::process::format::micros;
-use crate::process::inputs::{InputChanged, Inputs};
+use crate::process::inputs::{InputChanged, WatchedInputs};
 
 const EPOCH_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const HISTORY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Commits the records of one redundancy group, and retries while there is no quorum.
+/// The actor that commits one redundancy group's active epoch and role changes to the control group, and retries while
+/// there is no quorum.
 pub(crate) struct RoleRecorder {
     pub(crate) node: NodeId,
     pub(crate) group: Name,
     pub(crate) control: Control,
     pub(crate) clock: Clock,
     /// The epoch in which this node is active; `None` on standby.
-    pub(crate) role: watch::Receiver<Option<Epoch>>,
+    pub(crate) active_epoch: watch::Receiver<Option<Epoch>>,
     pub(crate) timeline: watch::Receiver<Timeline>,
-    pub(crate) inputs: Inputs,
-    /// The epoch that the control group lacks, and when to propose it again.
+    pub(crate) inputs: WatchedInputs,
+    /// The active epoch that the control group has not recorded yet, and when to propose it again.
     pub(crate) epoch_retry: Option<(Epoch, Instant)>,
     /// When to check the role changes again; `None` while all are recorded.
     pub(crate) history_retry_at: Option<Instant>,
@@ -60,7 +61,7 @@ impl RoleRecorder {
         // Propose only after catching up, because old state may lack the record. Read this flag before the state.
         let has_caught_up = self.control.has_caught_up();
         let recorded = self.control.state().role(&self.group).map(|it| it.epoch);
-        let Some(epoch) = self.role.get().filter(|it| Some(*it) > recorded) else {
+        let Some(epoch) = self.active_epoch.get().filter(|it| Some(*it) > recorded) else {
             self.epoch_retry = None;
             return;
         };
@@ -95,8 +96,9 @@ impl RoleRecorder {
 
     async fn record_history(&mut self) {
         let (timeline, now) = (self.timeline.get_and_update(), self.clock.now());
-        let (complete, incomplete): (Vec<_>, Vec<_>) =
-            timeline.failovers().partition(|it| is_complete(it, now));
+        let (complete, incomplete): (Vec<_>, Vec<_>) = timeline
+            .failovers()
+            .partition(|it| is_timeline_complete(it, now));
         let takeovers = complete.into_iter().map(|it| self.takeover_record(it));
         let departures = timeline.departures().map(|it| self.departure_record(it));
         let mut missing: Vec<_> = takeovers.chain(departures).collect();
@@ -126,12 +128,12 @@ impl RoleRecorder {
             at_unix_ms: self.unix_ms(takeover.decided),
             cause: truncate_cause(&takeover.cause),
             takeover: Some(TakeoverPhases {
-                last_seen_us: takeover.last_heard.map(before),
-                detected_us: before(takeover.detected),
+                since_last_seen_us: takeover.last_heard.map(before),
+                since_detection_us: before(takeover.detected),
                 programmed_us: after(takeover.programmed),
                 announced_us: takeover.announced.map(after),
                 first_packet_us: takeover.first_packet.map(after),
-                sessions: takeover.sessions,
+                installed_sessions: takeover.sessions,
             }),
         }
     }
@@ -141,7 +143,7 @@ impl RoleRecorder {
             group: self.group.clone(),
             epoch: departure.epoch,
             node: self.node,
-            at_unix_ms: self.unix_ms(departure.decided),
+            at_unix_ms: self.unix_ms(departure.decided_at),
             cause: truncate_cause(&departure.cause),
             takeover: None,
         }
@@ -153,7 +155,7 @@ impl RoleRecorder {
 }
 
 /// Whether a takeover's timeline is final: its first packet was forwarded, or the wait for one has timed out.
-fn is_complete(takeover: &Failover, now: Instant) -> bool {
+fn is_timeline_complete(takeover: &Failover, now: Instant) -> bool {
     takeover.first_packet.is_some() || now - takeover.decided >= FIRST_PACKET_TIMEOUT
 }
 

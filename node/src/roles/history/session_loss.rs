@@ -10,47 +10,49 @@ use runtime::actor::Event;
 use runtime::{Actor, Clock, watch};
 use types::{Epoch, Instant};
 
-use crate::process::inputs::{InputChanged, Inputs};
-use crate::roles::switchover::Role;
+use crate::process::inputs::{InputChanged, WatchedInputs};
+use crate::roles::switchover::GroupRole;
 
 /// How long session loss is measured after a takeover. By then a TCP sender has tried five times, and sessions in
 /// flight have been replicated.
 pub(crate) const MEASUREMENT_PERIOD: Duration = Duration::from_secs(10);
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// How often the counters are read on standby, as the baseline for the next takeover.
+const RECORD_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which a standby reads the data plane's counters, as the baseline for measuring loss at the next
+/// takeover.
 const BASELINE_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of measurements that wait to be committed. Beyond it, the oldest is dropped.
-const MAX_UNRECORDED: usize = 32;
+/// The maximum number of session loss measurements that wait to be committed. Beyond it, the oldest is dropped.
+const MAX_PENDING_MEASUREMENTS: usize = 32;
 
 /// Measures session loss after each takeover of one group.
-pub(crate) struct LossMonitor {
-    pub(crate) group: Role,
+pub(crate) struct SessionLossMonitor {
+    pub(crate) group: GroupRole,
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
     /// The epoch in which this node is active; `None` on standby.
-    pub(crate) role: watch::Receiver<Option<Epoch>>,
-    /// Follows `role` only, so that each message ends the current measurement.
-    pub(crate) inputs: Inputs,
+    pub(crate) active_epoch: watch::Receiver<Option<Epoch>>,
+    /// Signals only changes of the active epoch, so that each wake-up ends the current measurement.
+    pub(crate) inputs: WatchedInputs,
     pub(crate) state: LossState,
 }
 
 #[derive(Default)]
 pub(crate) struct LossState {
-    /// The counters as last read on standby. Packets are forwarded before this actor learns of a takeover.
+    /// The data plane's counters as last read on standby. They are read in advance, because forwarding starts before
+    /// this actor is notified of a takeover.
     baseline: Option<DataPlaneCounters>,
-    measurement: Option<Measurement>,
-    unrecorded: Vec<FailoverImpact>,
+    measurement: Option<LossMeasurement>,
+    pending_records: Vec<FailoverImpact>,
 }
 
-struct Measurement {
+struct LossMeasurement {
     epoch: Epoch,
     clock_ahead_us: Option<i64>,
-    counts: DataPlaneCounters,
+    start_counters: DataPlaneCounters,
     until: Instant,
 }
 
-impl Actor for LossMonitor {
+impl Actor for SessionLossMonitor {
     type Message = InputChanged;
 
     async fn receive(&mut self) -> Option<InputChanged> {
@@ -60,59 +62,66 @@ impl Actor for LossMonitor {
     fn deadline(&self) -> Option<Instant> {
         if let Some(measurement) = &self.state.measurement {
             Some(measurement.until)
-        } else if self.state.unrecorded.is_empty() {
-            let is_standby = self.role.get().is_none();
+        } else if self.state.pending_records.is_empty() {
+            let is_standby = self.active_epoch.get().is_none();
             is_standby.then(|| self.clock.next_tick(BASELINE_INTERVAL))
         } else {
-            Some(self.clock.now() + RETRY_INTERVAL)
+            Some(self.clock.now() + RECORD_RETRY_INTERVAL)
         }
     }
 
     async fn handle(&mut self, event: Event<InputChanged>, _: Instant) {
         if let Some(measurement) = self.state.measurement.take() {
             let impact = self.finish_measurement(&measurement);
-            if self.state.unrecorded.len() == MAX_UNRECORDED {
-                self.state.unrecorded.remove(0);
+            if self.state.pending_records.len() == MAX_PENDING_MEASUREMENTS {
+                self.state.pending_records.remove(0);
             }
-            self.state.unrecorded.push(impact);
+            self.state.pending_records.push(impact);
         }
         if event == Event::Started {
             self.state.baseline = Some(DataPlaneCounters::default());
-        } else if let (Event::Message(_), Some(epoch)) = (event, *self.role.get()) {
+        } else if let (Event::Message(_), Some(epoch)) = (event, *self.active_epoch.get()) {
             let baseline = self.state.baseline.take();
             self.state.measurement = Some(self.start_measurement(epoch, baseline));
             // A slow proposal would delay the end of the measurement.
             return;
         }
         self.record_pending().await;
-        let counts = self.data_plane.status().counts();
+        let counts = self.data_plane.status().counters();
         if !self.group.is_active() {
             self.state.baseline = Some(counts);
         }
     }
 }
 
-impl LossMonitor {
-    /// Starts a measurement from the baseline `before`, which is `None` if this node was already active and only the
-    /// epoch changed.
-    fn start_measurement(&self, epoch: Epoch, before: Option<DataPlaneCounters>) -> Measurement {
-        Measurement {
+impl SessionLossMonitor {
+    /// Starts measuring session loss from the counters `before`, which are `None` if this node was already active and
+    /// only the epoch changed.
+    fn start_measurement(
+        &self,
+        epoch: Epoch,
+        before: Option<DataPlaneCounters>,
+    ) -> LossMeasurement {
+        LossMeasurement {
             epoch,
             clock_ahead_us: self.group.redundancy.status().clock_ahead_us(),
-            counts: before.unwrap_or_else(|| self.data_plane.status().counts()),
+            start_counters: before.unwrap_or_else(|| self.data_plane.status().counters()),
             until: self.clock.now() + MEASUREMENT_PERIOD,
         }
     }
 
-    fn finish_measurement(&self, measurement: &Measurement) -> FailoverImpact {
-        let (before, now) = (&measurement.counts, self.data_plane.status().counts());
+    fn finish_measurement(&self, measurement: &LossMeasurement) -> FailoverImpact {
+        let (before, now) = (
+            &measurement.start_counters,
+            self.data_plane.status().counters(),
+        );
         let committed = self.cluster.state.total_digest().sessions;
         let lacking = committed.saturating_sub(now.sessions);
         FailoverImpact {
             group: self.group.name.clone(),
             epoch: measurement.epoch,
             clock_ahead_us: measurement.clock_ahead_us,
-            lost: LostSessions {
+            lost_sessions: LostSessions {
                 not_replicated: now.orphans.saturating_sub(before.orphans),
                 table_full: lacking.min(now.install_failures),
                 port_collision: now.nat_collisions.saturating_sub(before.nat_collisions),
@@ -122,7 +131,7 @@ impl LossMonitor {
 
     /// Commits the pending measurements in order, and stops at the first failure.
     async fn record_pending(&mut self) {
-        let unrecorded = &mut self.state.unrecorded;
+        let unrecorded = &mut self.state.pending_records;
         while let Some(first) = unrecorded.first() {
             let command = ControlCommand::RecordFailoverImpact(first.clone());
             if let Err(error) = self.cluster.control.propose(command).await {

@@ -4,11 +4,13 @@ use config::valid::{HostService, HostServiceType, NetworkInterface, Node, Router
 use proto::ops::FirewallEntry;
 use session::policy::{Access, Scope};
 
-use super::{all_of, entry, listed, permission, source_text, transport_text};
+use super::{
+    abbreviated_list, action_text, join_conditions, match_any_entry, source_text, transport_text,
+};
 use crate::plan;
 
-/// The name, senders and transport of the traffic to which no firewall rule applies.
-const EXEMPTIONS: [(&str, &str, &str); 7] = [
+/// The name, source and transport of each kind of traffic that is exempt from firewall rules.
+const EXEMPT_TRAFFIC: [(&str, &str, &str); 7] = [
     ("arp-nd", "any", "arp, icmpv6 neighbor discovery"),
     ("dhcp", "any", "udp 67-68"),
     ("vrrp", "any", "vrrp"),
@@ -18,34 +20,34 @@ const EXEMPTIONS: [(&str, &str, &str); 7] = [
     ("dns-answers", "configured resolvers", "tcp, udp"),
 ];
 
-/// The entries in order of evaluation, without the default.
-pub(super) fn entries(router: &Router, node: &Node) -> Vec<FirewallEntry> {
-    let exempt = EXEMPTIONS.map(|(name, source, transport)| FirewallEntry {
+/// The `show firewall` rows for traffic to the router itself, in order of evaluation and without the default row.
+pub(super) fn policy_entries(router: &Router, node: &Node) -> Vec<FirewallEntry> {
+    let exempt = EXEMPT_TRAFFIC.map(|(name, source, transport)| FirewallEntry {
         source: source.to_owned(),
         transport: transport.to_owned(),
         options: vec!["exempt from rules".to_owned()],
-        ..to_router("built-in", name, "allow")
+        ..entry_to_router("built-in", name, "allow")
     });
     let mut all = Vec::from(exempt);
-    let interfaces = plan::networks(node);
+    let interfaces = plan::all_network_interfaces(node);
     let forwarders = interfaces.clone().filter(|it| it.dns_forwarder);
     let forwarders: Vec<_> = forwarders.map(|it| &it.name).collect();
     if !forwarders.is_empty() {
         all.push(FirewallEntry {
-            source: format!("interface {}", listed(&forwarders)),
+            source: format!("interface {}", abbreviated_list(&forwarders)),
             transport: "udp 53, tcp 53".to_owned(),
-            ..to_router("built-in", "dns-forwarder", "allow")
+            ..entry_to_router("built-in", "dns-forwarder", "allow")
         });
     }
     for interface in interfaces {
         for service in &interface.host_services {
-            all.extend(host_service(service, interface, router.api.port));
+            all.extend(host_service_entries(service, interface, router.api.port));
         }
     }
     all.push(FirewallEntry {
         transport: "icmp; type echo-request".to_owned(),
         options: vec!["not from an uplink to an inner address".to_owned()],
-        ..to_router("built-in", "ping", "allow")
+        ..entry_to_router("built-in", "ping", "allow")
     });
     all
 }
@@ -53,19 +55,19 @@ pub(super) fn entries(router: &Router, node: &Node) -> Vec<FirewallEntry> {
 pub(super) fn default_entry() -> FirewallEntry {
     FirewallEntry {
         options: vec!["drop on a NAT address, or from an uplink to an inner address".to_owned()],
-        ..to_router("default", "default", "reject")
+        ..entry_to_router("default", "default", "reject")
     }
 }
 
-fn to_router(kind: &str, name: &str, action: &str) -> FirewallEntry {
+fn entry_to_router(kind: &str, name: &str, action: &str) -> FirewallEntry {
     FirewallEntry {
         destination: "router".to_owned(),
-        ..entry(kind, name, action)
+        ..match_any_entry(kind, name, action)
     }
 }
 
-/// One entry for each line of the access policy, and one for its default.
-fn host_service(
+/// The `show firewall` rows of a host service: one per access-policy entry, and one for the default.
+fn host_service_entries(
     service: &HostService,
     interface: &NetworkInterface,
     web_port: u16,
@@ -77,19 +79,19 @@ fn host_service(
         HostServiceType::Ntp => "ntp",
         HostServiceType::Custom => "custom",
     };
-    let transports = plan::host_services::transports(service, web_port);
+    let transports = plan::host_services::service_transports(service, web_port);
     let transports: Vec<_> = transports.iter().map(transport_text).collect();
     let addresses = interface.addresses.iter();
     let addresses = addresses.filter(|it| service.address.is_none_or(|ip| ip == it.interface.ip));
     let addresses = addresses.flat_map(|it| [Some(it.interface.ip), it.interface.utility]);
     let addresses: Vec<_> = addresses.flatten().collect();
     let row = |allows, source| FirewallEntry {
-        source: all_of([Some(format!("interface {}", interface.name)), source]),
-        destination: listed(&addresses),
-        transport: listed(&transports),
-        ..entry("host-service", name, permission(allows))
+        source: join_conditions([Some(format!("interface {}", interface.name)), source]),
+        destination: abbreviated_list(&addresses),
+        transport: abbreviated_list(&transports),
+        ..match_any_entry("host-service", name, action_text(allows))
     };
-    let lines = service.access.iter().map(plan::policy::access);
+    let lines = service.access.iter().map(plan::policy::compile_access_rule);
     let access = Access::new(lines.collect(), Scope::Private);
     let last = if service.is_enabled {
         "default"

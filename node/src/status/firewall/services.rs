@@ -4,39 +4,46 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use config::valid::{Authority, Node, Router, Service};
-use forwarding::stats::hits::Hits;
+use forwarding::stats::hits::PolicyHits;
 use ipnet::IpNet;
 use proto::ops::FirewallEntry;
 use session::Policy;
 use session::policy::Route;
 
-use super::{MAX_VALUES, entry, listed, permission, source_text, transport_text};
+use super::{
+    MAX_SHOWN_VALUES, abbreviated_list, action_text, match_any_entry, source_text, transport_text,
+};
 use crate::plan;
-use crate::plan::service_routes::Resolver;
+use crate::plan::service_routes::ServiceResolver;
 
-/// The destinations and transports of one service that have one place in the order.
-pub(super) struct Group<'a> {
+/// The prefixes and transports of one service that are adjacent in the data plane's match order.
+pub(super) struct ServiceMatch<'a> {
     service: &'a Service,
     prefixes: Vec<IpNet>,
     transports: Vec<String>,
 }
 
-/// The longest prefix first, then the narrowest port range, then by name. A service may have several places.
-pub(super) fn in_order<'a>(
+/// Lists the services in match order: by longest prefix, then narrowest port range, then name. A service may appear
+/// several times.
+pub(super) fn in_match_order<'a>(
     authority: &'a Authority,
     router: &'a Router,
     node: &'a Node,
-) -> Vec<Group<'a>> {
-    let resolver = Resolver::new(authority, router, node);
+) -> Vec<ServiceMatch<'a>> {
+    let resolver = ServiceResolver::new(authority, router, node);
     let mut ranked = Vec::new();
     for service in &authority.services {
         let mut by_length = BTreeMap::<_, Vec<_>>::new();
-        for prefix in resolver.prefixes(service) {
+        for prefix in resolver.destination_prefixes(service) {
             let length = prefix.prefix_len();
             by_length.entry(length).or_default().push(prefix);
         }
         let mut by_width = BTreeMap::<_, Vec<_>>::new();
-        for it in service.transports.iter().flat_map(plan::policy::transports) {
+        for it in service
+            .transports
+            .iter()
+            .flat_map(plan::policy::compile_transports)
+        {
             let width = it.ports.len();
             by_width.entry(width).or_default().push(transport_text(&it));
         }
@@ -45,7 +52,7 @@ pub(super) fn in_order<'a>(
         }
         for (length, prefixes) in &by_length {
             for (width, transports) in &by_width {
-                let group = Group {
+                let group = ServiceMatch {
                     service,
                     prefixes: prefixes.clone(),
                     transports: transports.clone(),
@@ -74,9 +81,13 @@ pub(super) fn in_order<'a>(
     groups
 }
 
-impl Group<'_> {
-    /// One entry for each line of the access policy, and one for its default.
-    pub(super) fn entries(&self, policy: &Policy, hits: &Hits) -> Vec<FirewallEntry> {
+impl ServiceMatch<'_> {
+    /// The `show firewall` rows of this service: one per access-policy entry, and one for the default.
+    pub(super) fn firewall_entries(
+        &self,
+        policy: &Policy,
+        hits: &PolicyHits,
+    ) -> Vec<FirewallEntry> {
         let Some(running) = policy.service(&self.service.name) else {
             return Vec::new();
         };
@@ -86,17 +97,17 @@ impl Group<'_> {
             "service"
         };
         let common = FirewallEntry {
-            destination: listed(&self.prefixes),
-            transport: listed(&self.transports),
-            targets: targets(&running.route),
-            ..entry(kind, running.name.as_str(), "")
+            destination: abbreviated_list(&self.prefixes),
+            transport: abbreviated_list(&self.transports),
+            targets: nat_targets(&running.route),
+            ..match_any_entry(kind, running.name.as_str(), "")
         };
         let access = running.access.rules();
-        let row = |(position, rule): (usize, &session::policy::Rule)| {
+        let row = |(position, rule): (usize, &session::policy::RuleLabel)| {
             let line = access.get(position);
             let is_default = line.is_none();
             FirewallEntry {
-                action: permission(rule.allows).to_owned(),
+                action: action_text(rule.allows).to_owned(),
                 source: line
                     .and_then(source_text)
                     .unwrap_or_else(|| "any".to_owned()),
@@ -109,8 +120,8 @@ impl Group<'_> {
     }
 }
 
-fn targets(route: &Route) -> Vec<String> {
-    let Route::Hops(set) = route else {
+fn nat_targets(route: &Route) -> Vec<String> {
+    let Route::ServiceRoutes(set) = route else {
         return Vec::new();
     };
     let targets = set.routes.iter().filter_map(|it| {
@@ -118,5 +129,5 @@ fn targets(route: &Route) -> Vec<String> {
         let with_port = |port| std::net::SocketAddr::new(ip, port).to_string();
         Some(it.target_port.map_or_else(|| ip.to_string(), with_port))
     });
-    targets.take(MAX_VALUES).collect()
+    targets.take(MAX_SHOWN_VALUES).collect()
 }

@@ -8,14 +8,14 @@ use std::time::Duration;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike as _};
 
-use telemetry::{Measure, kinds};
+use telemetry::{Measurement, kinds};
 use tokio::task::JoinSet;
 use types::Instant;
 
 use super::ports::PortSampler;
 use super::sensors;
 use crate::process::format::count_to_f64;
-use crate::process::threads::{TICKS_PER_SECOND, numbers};
+use crate::process::threads::{TICKS_PER_SECOND, numbers_after};
 use crate::status::NodeView;
 use crate::status::ha::answer_ha;
 
@@ -25,66 +25,68 @@ const HOST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(in crate::telemetry) struct HostSampler {
     ports: PortSampler,
-    reading: JoinSet<(PortSampler, Vec<Measure>)>,
+    pending_sample: JoinSet<(PortSampler, Vec<Measurement>)>,
     due_at: Instant,
 }
 
 impl HostSampler {
     pub(in crate::telemetry) fn start_if_due(&mut self, view: &NodeView) {
         let now = view.clock.now();
-        if now < self.due_at || !self.reading.is_empty() {
+        if now < self.due_at || !self.pending_sample.is_empty() {
             return;
         }
         self.due_at = view.clock.next_tick(HOST_POLL_INTERVAL);
         let mut ports = std::mem::take(&mut self.ports);
         let interfaces = view.data_plane.interfaces().list();
         let disk = disk_measures(view);
-        self.reading.spawn_blocking(move || {
+        self.pending_sample.spawn_blocking(move || {
             let all = [
-                system_measures(|name| read(&format!("/proc/{name}"))),
+                system_measures(|name| read_or_empty(&format!("/proc/{name}"))),
                 process_measures(now),
                 ports.sample(&interfaces, now),
-                sensors::all(Path::new("/sys/class/hwmon")),
+                sensors::read_sensors(Path::new("/sys/class/hwmon")),
                 disk,
             ];
             (ports, all.concat())
         });
     }
 
-    /// Waits for the sample in progress; `None` if there is none. Cancel safe.
-    pub(in crate::telemetry) async fn next(&mut self) -> Option<Vec<Measure>> {
-        let (ports, measures) = self.reading.join_next().await?.unwrap_or_default();
+    /// Waits for the host metrics that are being read; `None` if no read is in progress. Cancel safe.
+    pub(in crate::telemetry) async fn next_sample(&mut self) -> Option<Vec<Measurement>> {
+        let (ports, measures) = self.pending_sample.join_next().await?.unwrap_or_default();
         self.ports = ports;
         Some(measures)
     }
 }
 
-fn disk_measures(view: &NodeView) -> Vec<Measure> {
+fn disk_measures(view: &NodeView) -> Vec<Measurement> {
     let Some(disk) = answer_ha(view).storage.filter(|it| it.total_bytes > 0) else {
         return Vec::new();
     };
     let used = disk.total_bytes.saturating_sub(disk.free_bytes);
     let states = [("used", used), ("free", disk.free_bytes)];
     let mut all = kinds::FILESYSTEM_USAGE.by_attribute(&[], "system.filesystem.state", states);
-    all.push(kinds::FILESYSTEM_LIMIT.of(&[], disk.total_bytes));
+    all.push(kinds::FILESYSTEM_LIMIT.measurement(&[], disk.total_bytes));
     all
 }
 
 /// Reads a file; returns an empty string if it is missing or unreadable.
-pub(super) fn read(path: &str) -> String {
+pub(super) fn read_or_empty(path: &str) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
 }
 
-fn first(text: &str, name: &str) -> Option<f64> {
-    numbers(text, name).first().copied()
+fn first_number_after(text: &str, name: &str) -> Option<f64> {
+    numbers_after(text, name).first().copied()
 }
 
 /// System-wide memory, CPU, paging and socket metrics. `file` returns the content of a path below `/proc`.
-fn system_measures(file: impl Fn(&str) -> String) -> Vec<Measure> {
+fn system_measures(file: impl Fn(&str) -> String) -> Vec<Measurement> {
     let mut all = memory_measures(&file("meminfo"));
-    all.extend(first(&file("uptime"), "").map(|it| kinds::SYSTEM_UPTIME.of(&[], it)));
+    all.extend(
+        first_number_after(&file("uptime"), "").map(|it| kinds::SYSTEM_UPTIME.measurement(&[], it)),
+    );
     if let [user, nice, system, idle, iowait, irq, softirq, steal, ..] =
-        *numbers(&file("stat"), "cpu ")
+        *numbers_after(&file("stat"), "cpu ")
     {
         #[rustfmt::skip]
         let modes = [
@@ -95,7 +97,9 @@ fn system_measures(file: impl Fn(&str) -> String) -> Vec<Measure> {
         all.extend(kinds::CPU_TIME.by_attribute(&[], "cpu.mode", modes));
     }
     let vmstat = file("vmstat");
-    let figures = |names: [&str; 2]| first(&vmstat, names[0]).zip(first(&vmstat, names[1]));
+    let figures = |names: [&str; 2]| {
+        first_number_after(&vmstat, names[0]).zip(first_number_after(&vmstat, names[1]))
+    };
     if let Some((faults, major)) = figures(["pgfault ", "pgmajfault "]) {
         let types = [("major", major), ("minor", faults - major)];
         all.extend(kinds::PAGING_FAULTS.by_attribute(&[], "system.paging.fault.type", types));
@@ -108,16 +112,16 @@ fn system_measures(file: impl Fn(&str) -> String) -> Vec<Measure> {
     let transports = [("tcp", "TCP"), ("udp", "UDP")]
         .into_iter()
         .filter_map(|(word, name)| {
-            let [v4, v6] =
-                ["", "6"].map(|family| first(&sockets, &format!("{name}{family}: inuse")));
+            let [v4, v6] = ["", "6"]
+                .map(|family| first_number_after(&sockets, &format!("{name}{family}: inuse")));
             Some((word, v4? + v6.unwrap_or(0.0)))
         });
     all.extend(kinds::CONNECTIONS.by_attribute(&[], "network.transport", transports));
     all
 }
 
-fn memory_measures(meminfo: &str) -> Vec<Measure> {
-    let count = |name: &str| first(meminfo, &format!("{name}:"));
+fn memory_measures(meminfo: &str) -> Vec<Measurement> {
+    let count = |name: &str| first_number_after(meminfo, &format!("{name}:"));
     let bytes = |name| count(name).map(|kib| kib * 1_024.0);
     let mut all = Vec::new();
     if let [Some(total), Some(free), Some(buffers), Some(cached)] =
@@ -131,7 +135,7 @@ fn memory_measures(meminfo: &str) -> Vec<Measure> {
             ("cached", cached),
         ];
         all.extend(kinds::MEMORY_USAGE.by_attribute(&[], "system.memory.state", states));
-        all.push(kinds::MEMORY_LIMIT.of(&[], total));
+        all.push(kinds::MEMORY_LIMIT.measurement(&[], total));
     }
     let swap = bytes("SwapTotal").zip(bytes("SwapFree"));
     let huge = count("HugePages_Total").zip(count("HugePages_Free"));
@@ -161,20 +165,20 @@ fn memory_measures(meminfo: &str) -> Vec<Measure> {
         (&kinds::HUGEPAGES_SURPLUS, count("HugePages_Surp")),
         (&kinds::HUGEPAGES_SIZE, bytes("Hugepagesize")),
     ] {
-        all.extend(value.map(|it| kind.of(&[], it)));
+        all.extend(value.map(|it| kind.measurement(&[], it)));
     }
     all
 }
 
-fn process_measures(now: Instant) -> Vec<Measure> {
-    let mut all = vec![kinds::UPTIME.of(&[], (now - Instant::START).as_secs_f64())];
-    let threads = first(&read("/proc/self/status"), "Threads:");
-    all.extend(threads.map(|it| kinds::THREADS.of(&[], it)));
+fn process_measures(now: Instant) -> Vec<Measurement> {
+    let mut all = vec![kinds::UPTIME.measurement(&[], (now - Instant::START).as_secs_f64())];
+    let threads = first_number_after(&read_or_empty("/proc/self/status"), "Threads:");
+    all.extend(threads.map(|it| kinds::THREADS.measurement(&[], it)));
     // Skip the descriptor that reads the directory itself.
     let open = std::fs::read_dir("/proc/self/fd")
         .ok()
         .map(|it| it.skip(1).count());
-    all.extend(open.map(|it| kinds::DESCRIPTORS.of(&[], it)));
+    all.extend(open.map(|it| kinds::FILE_DESCRIPTORS.measurement(&[], it)));
     if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
         let seconds = |time: TimeVal| count_to_f64(time.num_microseconds().unsigned_abs()) / 1e6;
         let modes = [
@@ -212,11 +216,11 @@ mod tests {
             .to_owned()
         });
         for wanted in [
-            kinds::MEMORY_USAGE.of(&[("system.memory.state", "used")], 4_096.0),
-            kinds::PAGING_UTILIZATION.of(&[("system.paging.state", "used")], 0.25),
-            kinds::CPU_TIME.of(&[("cpu.mode", "interrupt")], 0.5),
-            kinds::PAGING_FAULTS.of(&[("system.paging.fault.type", "minor")], 7.0),
-            kinds::CONNECTIONS.of(&[("network.transport", "tcp")], 7.0),
+            kinds::MEMORY_USAGE.measurement(&[("system.memory.state", "used")], 4_096.0),
+            kinds::PAGING_UTILIZATION.measurement(&[("system.paging.state", "used")], 0.25),
+            kinds::CPU_TIME.measurement(&[("cpu.mode", "interrupt")], 0.5),
+            kinds::PAGING_FAULTS.measurement(&[("system.paging.fault.type", "minor")], 7.0),
+            kinds::CONNECTIONS.measurement(&[("network.transport", "tcp")], 7.0),
         ] {
             assert!(all.contains(&wanted), "{wanted:?}");
         }

@@ -1,23 +1,24 @@
 //! Metrics of the HA verdict, replication, Raft, HA links and VRRP.
 
 use ha::verdict::Check;
-use telemetry::{Measure, kinds};
+use telemetry::{Measurement, kinds};
 use vrrp::frame::Invalid;
 use vrrp::{LinkStatus, MemberStatus};
 
-use super::{ERROR, INTERFACE};
+use super::{ERROR_TYPE_KEY, INTERFACE_KEY};
 use crate::status::NodeView;
-use crate::telemetry::seconds;
+use crate::telemetry::micros_to_seconds;
 
 #[rustfmt::skip]
-const VERDICTS: &[&str] = &["protected", "degraded", "unprotected", "maintenance", "no_quorum", "split_brain"];
+const VERDICT_LABELS: &[&str] = &["protected", "degraded", "unprotected", "maintenance", "no_quorum", "split_brain"];
 /// The VRRP states of RFC 9568 §6.4.
 const VRRP_STATES: &[&str] = &["initialize", "backup", "active"];
-const DIRECTION: &str = "network.io.direction";
+const DIRECTION_KEY: &str = "network.io.direction";
 
-pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measure> {
-    let judgement = ctx.verdict.get().judgement.clone();
-    let mut all = kinds::VERDICT.one_hot(&[], ("state", VERDICTS), judgement.verdict.as_str());
+pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measurement> {
+    let judgement = ctx.health.get().verdict_report.clone();
+    let mut all =
+        kinds::VERDICT.one_hot(&[], ("state", VERDICT_LABELS), judgement.verdict.as_str());
     let passes = |check: Check| judgement.failed.iter().all(|it| it.check != check);
     let checks = Check::ALL.map(|it| (it.as_str(), u64::from(passes(it))));
     all.extend(kinds::READINESS.by_attribute(&[], "check", checks));
@@ -34,33 +35,36 @@ pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measure> {
 }
 
 /// Replication lag and clock offset relative to the peer. Values that the peer has not reported are omitted.
-fn peer_measures(ctx: &NodeView) -> Vec<Measure> {
-    let (Some(peer), Some(pair)) = (ctx.site.peer(), ctx.verdict.get().pair.clone()) else {
+fn peer_measures(ctx: &NodeView) -> Vec<Measurement> {
+    let (Some(peer), Some(pair)) = (ctx.identity.peer(), ctx.health.get().pair.clone()) else {
         return Vec::new();
     };
     let named = [("tandem.peer.node", peer.name.as_str())];
-    let here = Some(&pair.here);
+    let here = Some(&pair.local);
     let there = pair.peer.as_ref().and_then(|it| it.report.as_ref());
     let mut all = Vec::new();
     for (direction, from, to) in [("receive", there, here), ("transmit", here, there)] {
-        let labels = [named.as_slice(), &[(DIRECTION, direction)]].concat();
-        all.extend(from.map(|it| kinds::SYNC_LAG.of(&labels, it.pending)));
-        all.extend(to.map(|it| kinds::SYNC_DELAY.of(&labels, it.lag.as_secs_f64())));
+        let labels = [named.as_slice(), &[(DIRECTION_KEY, direction)]].concat();
+        all.extend(from.map(|it| kinds::SYNC_LAG.measurement(&labels, it.pending)));
+        all.extend(to.map(|it| kinds::SYNC_DELAY.measurement(&labels, it.lag.as_secs_f64())));
     }
     let ahead_us = ctx.roles.first_status().and_then(|it| it.clock_ahead_us());
-    all.extend(ahead_us.map(|us| kinds::CLOCK_OFFSET.of(&named, seconds(us))));
+    all.extend(ahead_us.map(|us| kinds::CLOCK_OFFSET.measurement(&named, micros_to_seconds(us))));
     all
 }
 
-fn raft_measures(ctx: &NodeView) -> Vec<Measure> {
+fn raft_measures(ctx: &NodeView) -> Vec<Measurement> {
     let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
     let on_disk = control.status().group.to_string();
-    let mut all = vec![kinds::RAFT_FSYNC.of(&[("group", &on_disk)], control.storage().syncs)];
+    let mut all = vec![kinds::RAFT_FSYNC.measurement(
+        &[("group", &on_disk)],
+        control.storage_health().sync_durations,
+    )];
     for (status, stats) in [
         (control.status(), control.stats()),
         (state.status(), state.stats()),
     ] {
-        let leads = status.leader == Some(ctx.site.id);
+        let leads = status.leader == Some(ctx.identity.id);
         let name = status.group.to_string();
         let role = if leads { "leader" } else { "follower" };
         let group = [("group", name.as_str())];
@@ -70,31 +74,31 @@ fn raft_measures(ctx: &NodeView) -> Vec<Measure> {
         ];
         all.extend(kinds::RAFT_ROLE.one_hot(&group, ("role", &["leader", "follower"]), role));
         all.extend(kinds::RAFT_PROPOSALS.by_attribute(&group, "outcome", outcomes));
-        all.push(kinds::RAFT_COMMIT.of(&group, stats.proposal_times));
+        all.push(kinds::RAFT_COMMIT.measurement(&group, stats.latency_histogram));
     }
     all
 }
 
-fn ha_link_measures(link: &LinkStatus) -> Vec<Measure> {
+fn ha_link_measures(link: &LinkStatus) -> Vec<Measurement> {
     let named = [("link", link.name.as_str())];
     let bytes = forwarding::byte_counts_by_address(link.local.ip());
     let mut all = bytes
         .map(|it| kinds::LINK_IO.by_direction(&named, it))
         .unwrap_or_default();
-    all.push(kinds::LINK_RTT.of(&named, link.round_trips));
+    all.push(kinds::LINK_RTT.measurement(&named, link.round_trips));
     all
 }
 
-fn virtual_router_measures(interface: &str, it: &MemberStatus) -> Vec<Measure> {
+fn virtual_router_measures(interface: &str, it: &MemberStatus) -> Vec<Measurement> {
     let family = it.family.to_string().to_lowercase();
     let vrid = it.vrid.get().to_string();
     let router = &[
-        (INTERFACE, interface),
+        (INTERFACE_KEY, interface),
         ("network.type", &family),
         ("tandem.vrrp.vrid", &vrid),
     ];
     let errors = Invalid::ALL.iter().map(|reason| {
-        let found = it.invalid.iter().find(|(known, _)| known == reason);
+        let found = it.invalid_frames.iter().find(|(known, _)| known == reason);
         (error_type(*reason), found.map_or(0, |(_, count)| *count))
     });
     let errors = errors.chain([("address_list", it.address_list_mismatches)]);
@@ -107,20 +111,23 @@ fn virtual_router_measures(interface: &str, it: &MemberStatus) -> Vec<Measure> {
         ("takeover", garp.first_bursts),
         ("conflict", garp.repeated_bursts),
     ];
-    let suppressed = [("rate_limit", garp.over_rate), ("conflict", garp.too_soon)];
+    let suppressed = [
+        ("rate_limit", garp.skipped_over_rate),
+        ("conflict", garp.skipped_too_soon),
+    ];
     let steps = it.state_changes.iter().map(|(step, count)| {
         let [from, to] = [step.from, step.to].map(|state| state.to_string().to_lowercase());
         let labels = [("from", from.as_str()), ("to", &to), ("cause", step.cause)];
-        kinds::VRRP_TRANSITIONS.of(&[router.as_slice(), &labels].concat(), *count)
+        kinds::VRRP_TRANSITIONS.measurement(&[router.as_slice(), &labels].concat(), *count)
     });
     [
         kinds::VRRP_STATE.one_hot(router, ("state", VRRP_STATES), &it.state.to_string()),
         steps.collect(),
-        vec![kinds::VRRP_PRIORITY.of(router, u64::from(it.priority))],
+        vec![kinds::VRRP_PRIORITY.measurement(router, u64::from(it.priority))],
         kinds::VRRP_ADVERTISEMENTS.by_direction(router, [it.adverts_received, it.adverts_sent]),
         kinds::VRRP_PRIORITY_ZERO
             .by_direction(router, [it.resignations_received, it.resignations_sent]),
-        kinds::VRRP_ERRORS.by_attribute(router, ERROR, errors),
+        kinds::VRRP_ERRORS.by_attribute(router, ERROR_TYPE_KEY, errors),
         kinds::GARP_PACKETS.by_attribute(router, "reason", packets),
         kinds::GARP_BURSTS.by_attribute(router, "reason", bursts),
         kinds::GARP_SUPPRESSED.by_attribute(router, "reason", suppressed),

@@ -4,30 +4,36 @@
 use std::collections::BTreeMap;
 
 use forwarding::{InterfaceStatus, Traffic};
-use telemetry::{Measure, kinds};
+use telemetry::{Measurement, kinds};
 use types::Instant;
 
-use super::INTERFACE;
-use super::machine::read;
-use super::sensors::status;
+use super::INTERFACE_KEY;
+use super::machine::read_or_empty;
+use super::sensors::hw_status_measures;
 use crate::process::format::count_to_f64;
-use crate::process::threads::numbers;
+use crate::process::threads::numbers_after;
 
 /// Each device's received and sent byte counters at the last poll, and the time of that poll.
 #[derive(Debug, Default)]
 pub(super) struct PortSampler(BTreeMap<String, ([u64; 2], Instant)>);
 
 impl PortSampler {
-    /// Reads the metrics of each device. May block in device drivers.
-    pub(super) fn sample(&mut self, interfaces: &[InterfaceStatus], now: Instant) -> Vec<Measure> {
+    /// Reads the hardware metrics of the network device of each of `interfaces`. May block in device drivers.
+    pub(super) fn sample(
+        &mut self,
+        interfaces: &[InterfaceStatus],
+        now: Instant,
+    ) -> Vec<Measurement> {
         let (before, mut all) = (std::mem::take(&mut self.0), Vec::new());
         let mut devices = BTreeMap::<_, Vec<_>>::new();
         for it in interfaces {
             let drops = [it.traffic.rx_drops, it.traffic.tx_drops];
-            all.extend(kinds::NETWORK_DROPS.by_direction(&[(INTERFACE, it.name.as_str())], drops));
+            all.extend(
+                kinds::NETWORK_DROPS.by_direction(&[(INTERFACE_KEY, it.name.as_str())], drops),
+            );
             devices.entry(it.device.as_str()).or_default().push(it);
         }
-        let table = read("/proc/self/net/dev");
+        let table = read_or_empty("/proc/self/net/dev");
         for (device, interfaces) in devices {
             let named = &[("hw.id", device), ("hw.type", "network")];
             let sum = |of: fn(&Traffic) -> u64| interfaces.iter().map(|it| of(&it.traffic)).sum();
@@ -36,18 +42,23 @@ impl PortSampler {
             all.extend(kinds::PORT_IO.by_direction(named, bytes));
             let packets: [u64; 2] = [sum(|it| it.rx_packets), sum(|it| it.tx_packets)];
             all.extend(kinds::PORT_PACKETS.by_direction(named, packets));
-            all.push(kinds::PORT_UP.of(named, u64::from(is_up)));
-            all.extend(status(named, if is_up { "ok" } else { "failed" }));
-            if let Some(errors @ [rx, tx]) = errors(&table, device) {
-                all.extend(kinds::NETWORK_ERRORS.by_direction(&[(INTERFACE, device)], errors));
-                all.push(kinds::HW_ERRORS.of(named, rx + tx));
+            all.push(kinds::PORT_UP.measurement(named, u64::from(is_up)));
+            all.extend(hw_status_measures(
+                named,
+                if is_up { "ok" } else { "failed" },
+            ));
+            if let Some(errors @ [rx, tx]) = parse_device_errors(&table, device) {
+                all.extend(kinds::NETWORK_ERRORS.by_direction(&[(INTERFACE_KEY, device)], errors));
+                all.push(kinds::HW_ERRORS.measurement(named, rx + tx));
             }
-            if let Some(limit) = forwarding::speed(device).map(|mbit| f64::from(mbit) * 1e6 / 8.0) {
+            if let Some(limit) =
+                forwarding::link_speed_mbps(device).map(|mbit| f64::from(mbit) * 1e6 / 8.0)
+            {
                 let rate = before
                     .get(device)
-                    .and_then(|then| busier_rate(*then, (bytes, now)));
-                all.push(kinds::PORT_LIMIT.of(named, limit));
-                all.extend(rate.map(|it| kinds::PORT_UTILIZATION.of(named, it / limit)));
+                    .and_then(|then| max_byte_rate(*then, (bytes, now)));
+                all.push(kinds::PORT_LIMIT.measurement(named, limit));
+                all.extend(rate.map(|it| kinds::PORT_UTILIZATION.measurement(named, it / limit)));
             }
             self.0.insert(device.to_owned(), (bytes, now));
         }
@@ -57,16 +68,17 @@ impl PortSampler {
 
 /// Parses a device's receive and transmit errors from `/proc/net/dev`. Each line has eight receive and eight transmit
 /// columns; errors are the third of each.
-fn errors(table: &str, device: &str) -> Option<[f64; 2]> {
+fn parse_device_errors(table: &str, device: &str) -> Option<[f64; 2]> {
     let name = format!("{device}:");
     let mut lines = table.lines().map(str::trim_start);
     let line = lines.find(|it| it.starts_with(&name))?;
-    let figures = numbers(line, &name);
+    let figures = numbers_after(line, &name);
     Some([*figures.get(2)?, *figures.get(10)?])
 }
 
-/// The rate of the busier direction in bytes per second; `None` if the counters were reset.
-fn busier_rate(
+/// The higher of the receive and transmit rates between two byte counter samples, in bytes per second; `None` if the
+/// counters were reset.
+fn max_byte_rate(
     (before, then): ([u64; 2], Instant),
     (bytes, now): ([u64; 2], Instant),
 ) -> Option<f64> {
@@ -85,11 +97,14 @@ mod tests {
         let table =
             " face |bytes\n  eth10: 0 0 9 0 0 0 0 0 0 0 9\n  eth1: 1 2 3 4 5 6 7 8 9 10 11 12\n";
         assert_eq!(
-            [errors(table, "eth1"), errors(table, "eth")],
+            [
+                parse_device_errors(table, "eth1"),
+                parse_device_errors(table, "eth")
+            ],
             [Some([3.0, 11.0]), None]
         );
         let (then, now) = (Instant::START, Instant::from_nanos(2_000_000_000));
-        assert_eq!(busier_rate(([5, 5], then), ([9, 25], now)), Some(10.0));
-        assert_eq!(busier_rate(([5, 5], then), ([1, 25], now)), None);
+        assert_eq!(max_byte_rate(([5, 5], then), ([9, 25], now)), Some(10.0));
+        assert_eq!(max_byte_rate(([5, 5], then), ([1, 25], now)), None);
     }
 }

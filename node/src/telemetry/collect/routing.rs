@@ -2,9 +2,9 @@
 
 use forwarding::{PathCounter, PathSnapshot};
 use proto::ops::{BgpNeighbor, OspfNeighbor};
-use telemetry::{Measure, kinds};
+use telemetry::{Measurement, kinds};
 
-use super::INTERFACE;
+use super::INTERFACE_KEY;
 use crate::process::format::count_to_f64;
 use crate::status::NodeView;
 use crate::status::routing::answer_routing;
@@ -16,23 +16,23 @@ const BGP_STATES: &[&str] = &["idle", "connect", "active", "opensent", "openconf
 #[rustfmt::skip]
 const OSPF_STATES: &[&str] = &["down", "attempt", "init", "2_way", "exstart", "exchange", "loading", "full"];
 
-pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measure> {
+pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measurement> {
     let (updates, restarts) = {
         let view = ctx.routing.get();
         let restarts = view.stack.iter().flat_map(|stack| {
             stack.protocols.iter().filter(|(origin, protocol)| {
-                let has_stale = stack.stale.len_of(**origin) > 0;
-                protocol.holds_since().is_some()
+                let has_stale = stack.stale_routes.count_by_origin(**origin) > 0;
+                protocol.hold_started_at().is_some()
                     && (has_stale || view.updates.is_restarting(**origin))
             })
         });
         (view.updates, restarts.count())
     };
     let mut all = vec![
-        kinds::PROGRAMMING.of(&[], updates.latencies),
-        kinds::CONVERGENCE.of(&[], updates.holds),
-        kinds::RESTART.of(&[], updates.restarts),
-        kinds::RESTARTS.of(&[], restarts),
+        kinds::FIB_PROGRAMMING_TIME.measurement(&[], updates.fib_latencies),
+        kinds::RIB_CONVERGENCE_TIME.measurement(&[], updates.hold_durations),
+        kinds::GRACEFUL_RESTART_TIME.measurement(&[], updates.restart_durations),
+        kinds::GRACEFUL_RESTARTS.measurement(&[], restarts),
     ];
     let routing = answer_routing(ctx);
     all.extend(routing.bgp_neighbors.iter().flat_map(bgp_measures));
@@ -43,34 +43,34 @@ pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measure> {
 }
 
 /// BFD and latency metrics of one peer path, with the same labels as in the metric registry.
-fn peer_path_measures(snapshot: &PathSnapshot) -> Vec<Measure> {
+fn peer_path_measures(snapshot: &PathSnapshot) -> Vec<Measurement> {
     let (plan, state, counters) = (&snapshot.plan, &snapshot.state, &snapshot.counters);
     let name = format!("{}/{}", plan.interface_name, state.remote);
     let path = &[("peer", plan.peer.as_str()), ("path", &name)];
     let hellos = [PathCounter::ReceivedHello, PathCounter::SentHello].map(|it| counters.get(it));
     let mut all = kinds::BFD_PACKETS.by_direction(path, hellos);
     all.extend([
-        kinds::BFD_MISSED.of(path, counters.get(PathCounter::MissedHello)),
-        kinds::PATH_FLAPS.of(path, counters.get(PathCounter::Flap)),
-        kinds::PATH_LATENCY.of(path, counters.latencies.get()),
+        kinds::BFD_MISSED.measurement(path, counters.get(PathCounter::MissedHello)),
+        kinds::PATH_FLAPS.measurement(path, counters.get(PathCounter::Flap)),
+        kinds::PATH_LATENCY.measurement(path, counters.latencies.get()),
     ]);
     all
 }
 
-fn bgp_measures(neighbor: &BgpNeighbor) -> Vec<Measure> {
+fn bgp_measures(neighbor: &BgpNeighbor) -> Vec<Measurement> {
     let peer = &[("network.peer.address", neighbor.address.as_str())];
     let state = normalize_state(&neighbor.state);
     let mut all = kinds::BGP_STATE.one_hot(peer, ("state", BGP_STATES), state);
     let prefixes = [neighbor.prefixes_accepted, neighbor.prefixes_sent];
     all.extend(kinds::BGP_PREFIXES.by_direction(peer, prefixes));
     let uptime_s = neighbor.uptime_ms.map(|ms| count_to_f64(ms) / 1e3);
-    all.extend(uptime_s.map(|it| kinds::BGP_UPTIME.of(peer, it)));
+    all.extend(uptime_s.map(|it| kinds::BGP_UPTIME.measurement(peer, it)));
     all
 }
 
-fn ospf_measures(neighbor: &OspfNeighbor) -> Vec<Measure> {
+fn ospf_measures(neighbor: &OspfNeighbor) -> Vec<Measurement> {
     let attributes = [
-        (INTERFACE, neighbor.interface.as_str()),
+        (INTERFACE_KEY, neighbor.interface.as_str()),
         ("tandem.ospf.router_id", &neighbor.router_id),
         ("tandem.ospf.version", &neighbor.version.to_string()),
     ];

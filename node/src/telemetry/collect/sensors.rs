@@ -3,11 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
-use telemetry::{Measure, kinds};
+use telemetry::{Measurement, kinds};
 
 /// The sensor metrics of all chips in the hwmon directory `class`. A virtual machine has none.
-pub(super) fn all(class: &Path) -> Vec<Measure> {
-    let files = entries(class).into_iter().flat_map(|chip| entries(&chip));
+pub(super) fn read_sensors(class: &Path) -> Vec<Measurement> {
+    let files = directory_entries(class)
+        .into_iter()
+        .flat_map(|chip| directory_entries(&chip));
     files
         .filter_map(|it| sensor_measures(&it))
         .flatten()
@@ -15,17 +17,18 @@ pub(super) fn all(class: &Path) -> Vec<Measure> {
 }
 
 /// The `hw.status` metric, one-hot encoded for `state`.
-pub(super) fn status(named: &[(&'static str, &str)], state: &str) -> Vec<Measure> {
+pub(super) fn hw_status_measures(named: &[(&'static str, &str)], state: &str) -> Vec<Measurement> {
     kinds::HW_STATUS.one_hot(named, ("hw.state", &["ok", "degraded", "failed"]), state)
 }
 
-fn entries(directory: &Path) -> Vec<PathBuf> {
+fn directory_entries(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     entries.map(|it| it.path()).collect()
 }
 
-/// The metrics of one sensor; `None` unless `file` is the reading of a sensor type in the metric catalogue.
-fn sensor_measures(file: &Path) -> Option<Vec<Measure>> {
+/// The metrics of the hwmon sensor whose reading is in `file`; `None` if `file` is no reading of an exported sensor
+/// type.
+fn sensor_measures(file: &Path) -> Option<Vec<Measurement>> {
     let (sensor, item) = file.file_name()?.to_str()?.split_once('_')?;
     let directory = file.parent()?;
     let text = |name: &str| {
@@ -62,8 +65,8 @@ fn sensor_measures(file: &Path) -> Option<Vec<Measure>> {
         Some(_) if is_set("alarm") || is_set("crit_alarm") => "degraded",
         Some(_) => "ok",
     };
-    let mut all = status(&named, state);
-    all.extend(reading.map(|it| kind.of(&named, it / divisor)));
+    let mut all = hw_status_measures(&named, state);
+    all.extend(reading.map(|it| kind.measurement(&named, it / divisor)));
     Some(all)
 }
 
@@ -93,7 +96,7 @@ mod tests {
             std::fs::create_dir_all(file.parent().unwrap()).unwrap();
             std::fs::write(file, format!("{text}\n")).unwrap();
         }
-        let found = all(class.path());
+        let found = read_sensors(class.path());
         let mut wanted = Vec::new();
         for (kind, [id, what, name, state], value) in [
             (
@@ -119,8 +122,8 @@ mod tests {
             ),
         ] {
             let named = [("hw.id", id), ("hw.type", what), ("hw.name", name)];
-            wanted.extend(status(&named, state));
-            wanted.extend(value.map(|it| kind.of(&named, it)));
+            wanted.extend(hw_status_measures(&named, state));
+            wanted.extend(value.map(|it| kind.measurement(&named, it)));
         }
         assert!(
             found.len() == wanted.len() && wanted.iter().all(|it| found.contains(it)),

@@ -6,30 +6,34 @@ use std::time::Duration;
 
 use alarms::{AlarmDefinition, CATALOG, Event, JournalView};
 use recovery::{HubStats, RecoveryAttempt};
-use telemetry::{Measure, kinds};
+use telemetry::{Measurement, kinds};
 use types::alarm::Severity;
 
-use super::ERROR;
+use super::ERROR_TYPE_KEY;
 use crate::status::NodeView;
 use crate::telemetry::{JournalReader, Telemetry};
 
-const SEVERITY: &str = "tandem.alarm.severity";
-const DIRECTION: &str = "network.io.direction";
+const SEVERITY_KEY: &str = "tandem.alarm.severity";
+const DIRECTION_KEY: &str = "network.io.direction";
 /// Maps the journal's name of an alarm change to the label of the resulting state.
-const ALARM_CHANGES: [(&str, &str); 3] = [
+const ALARM_STATE_LABELS: [(&str, &str); 3] = [
     ("add", "raised"),
     ("acknowledge", "acknowledged"),
     ("clear", "cleared"),
 ];
 
-pub(super) fn service_measures(ctx: &NodeView) -> Vec<Measure> {
+pub(super) fn service_measures(ctx: &NodeView) -> Vec<Measurement> {
     let (kept, short) = (*ctx.records.store_stats.get(), [("tier", "short")]);
     let journal = Arc::clone(&ctx.records.snapshot.get().view);
     let mut all = vec![
-        kinds::SAMPLE.of(&short, kept.write_times),
-        kinds::SAMPLES_LATE.of(&short, kept.late),
-        kinds::REQUESTS.of(&[("url.scheme", "https")], ctx.web.calls()),
-        kinds::EVENTS_LOST.of(&[(ERROR, "queue_full")], ctx.records.dropped_entries()),
+        kinds::STATS_SAMPLE_DURATION.measurement(&short, kept.write_times),
+        kinds::SAMPLES_LATE.measurement(&short, kept.late_samples),
+        kinds::HTTP_ACTIVE_REQUESTS
+            .measurement(&[("url.scheme", "https")], ctx.web.calls_in_progress()),
+        kinds::EVENTS_LOST.measurement(
+            &[(ERROR_TYPE_KEY, "queue_full")],
+            ctx.records.dropped_entries(),
+        ),
     ];
     all.extend(websocket_measures(&ctx.web.hub_stats()));
     all.extend(journal_measures(&journal));
@@ -38,39 +42,48 @@ pub(super) fn service_measures(ctx: &NodeView) -> Vec<Measure> {
 
 /// Records the outcome and duration of a commit request.
 pub(crate) fn count_commit(ctx: &Telemetry, outcome: &str, took: Duration) {
-    ctx.tally.add(&kinds::COMMITS, &[("outcome", outcome)], 1.0);
-    ctx.tally
-        .time(&kinds::COMMIT, &[("outcome", outcome)], took);
+    ctx.accumulator
+        .add(&kinds::COMMITS, &[("outcome", outcome)], 1.0);
+    ctx.accumulator
+        .record_duration(&kinds::COMMIT_DURATION, &[("outcome", outcome)], took);
 }
 
-fn websocket_measures(now: &HubStats) -> Vec<Measure> {
+fn websocket_measures(now: &HubStats) -> Vec<Measurement> {
     let states = [
-        ("attached", now.attached),
-        ("detached", now.detached),
-        ("claimed", now.claims),
+        ("attached", now.attached_sessions),
+        ("detached", now.detached_sessions),
+        ("claimed", now.pending_recoveries),
     ];
-    let sent = [(DIRECTION, "transmit")];
-    let channels = || now.counts.channels().map(|(name, it)| (name.as_str(), it));
+    let sent = [(DIRECTION_KEY, "transmit")];
+    let channels = || {
+        now.counters
+            .channels()
+            .map(|(name, it)| (name.as_str(), it))
+    };
     let events: u64 = channels().map(|(_, it)| it.messages).sum();
     let messages = channels().map(|(name, it)| (name, it.messages));
     let conflated = channels().map(|(name, it)| (name, it.conflated));
     [
         kinds::WS_SESSIONS.by_attribute(&[], "state", states),
         kinds::WS_MESSAGES.by_attribute(&sent, "channel", messages),
-        kinds::WS_MESSAGES.by_direction(&[], [now.counts.requests, now.counts.messages - events]),
+        kinds::WS_MESSAGES
+            .by_direction(&[], [now.counters.requests, now.counters.messages - events]),
         kinds::WS_CONFLATED.by_attribute(&[], "channel", conflated),
         // Rate-limited attempts are rejected unprocessed, so they have no duration.
-        vec![kinds::RECOVERIES.of(&[("outcome", "rate_limited")], now.counts.limited)],
+        vec![
+            kinds::WS_RECOVERIES
+                .measurement(&[("outcome", "rate_limited")], now.counters.rate_limited),
+        ],
     ]
     .concat()
 }
 
 /// Event counts by topic, and active alarms by severity and category. Every alarm class has a series, even at zero.
-fn journal_measures(journal: &JournalView) -> Vec<Measure> {
+fn journal_measures(journal: &JournalView) -> Vec<Measurement> {
     let class = |it: &AlarmDefinition| (it.severity.as_str(), it.category.as_str());
     let mut alarms: BTreeMap<_, u64> = CATALOG.iter().map(|it| (class(it), 0)).collect();
     for key in journal.alarms.keys() {
-        let definition = AlarmDefinition::of(&key.kind);
+        let definition = AlarmDefinition::for_kind(&key.kind);
         *alarms.entry(class(definition)).or_default() += 1;
     }
     let mut events = BTreeMap::<_, u64>::new();
@@ -79,21 +92,25 @@ fn journal_measures(journal: &JournalView) -> Vec<Measure> {
     }
     let mut all = kinds::EVENTS.by_attribute(&[], "channel", events);
     all.extend(alarms.into_iter().map(|((severity, category), count)| {
-        let labels = [(SEVERITY, severity), ("tandem.alarm.category", category)];
-        kinds::ALARMS.of(&labels, count)
+        let labels = [
+            (SEVERITY_KEY, severity),
+            ("tandem.alarm.category", category),
+        ];
+        kinds::ALARMS.measurement(&labels, count)
     }));
     all
 }
 
-/// Creates the commit and recovery series at zero, before their first occurrence.
-pub(in crate::telemetry) fn init_rare_series(ctx: &Telemetry) {
-    ctx.tally.register(&kinds::REPLAYED, &[]);
-    for kind in [&kinds::COMMITS, &kinds::COMMIT] {
-        ctx.tally.register(kind, &[("outcome", "committed")]);
+/// Registers the metric series of commits and WebSocket recoveries at zero, so that they exist before the first such
+/// event.
+pub(in crate::telemetry) fn register_zero_series(ctx: &Telemetry) {
+    ctx.accumulator.register(&kinds::WS_REPLAYED_MESSAGES, &[]);
+    for kind in [&kinds::COMMITS, &kinds::COMMIT_DURATION] {
+        ctx.accumulator.register(kind, &[("outcome", "committed")]);
     }
-    for kind in [&kinds::RECOVERIES, &kinds::RECOVERY] {
+    for kind in [&kinds::WS_RECOVERIES, &kinds::WS_RECOVERY_DURATION] {
         for outcome in ["ok", "ok_peer", "token_unknown", "gap"] {
-            ctx.tally.register(kind, &[("outcome", outcome)]);
+            ctx.accumulator.register(kind, &[("outcome", outcome)]);
         }
     }
 }
@@ -113,10 +130,10 @@ pub(in crate::telemetry) struct AlarmCounter(JournalReader);
 
 impl AlarmCounter {
     pub(in crate::telemetry) fn new(ctx: &Telemetry) -> Self {
-        for (severity, _) in Severity::WORDS {
-            for (_, to) in ALARM_CHANGES {
-                let labels: [(_, &str); 2] = [(SEVERITY, severity), ("to", to)];
-                ctx.tally.register(&kinds::ALARM_TRANSITIONS, &labels);
+        for (severity, _) in Severity::KEYWORDS {
+            for (_, to) in ALARM_STATE_LABELS {
+                let labels: [(_, &str); 2] = [(SEVERITY_KEY, severity), ("to", to)];
+                ctx.accumulator.register(&kinds::ALARM_TRANSITIONS, &labels);
             }
         }
         Self(JournalReader::default())
@@ -125,11 +142,11 @@ impl AlarmCounter {
     pub(in crate::telemetry) fn update(&mut self, ctx: &Telemetry) {
         self.0.for_each_new(ctx, |event: &Event| {
             if let Some((change, key)) = &event.alarm
-                && let Some((_, to)) = ALARM_CHANGES.iter().find(|(known, _)| known == change)
+                && let Some((_, to)) = ALARM_STATE_LABELS.iter().find(|(known, _)| known == change)
             {
-                let severity = AlarmDefinition::of(&key.kind).severity.as_str();
-                let labels = [(SEVERITY, severity), ("to", *to)];
-                ctx.tally.add(&kinds::ALARM_TRANSITIONS, &labels, 1.0);
+                let severity = AlarmDefinition::for_kind(&key.kind).severity.as_str();
+                let labels = [(SEVERITY_KEY, severity), ("to", *to)];
+                ctx.accumulator.add(&kinds::ALARM_TRANSITIONS, &labels, 1.0);
             }
         });
     }

@@ -1,17 +1,17 @@
 //! Metrics of threads and sessions.
 
 use forwarding::stats::sessions::{Ending, Modification, SessionStats, Transport};
-use telemetry::{Measure, kinds};
+use telemetry::{Measurement, kinds};
 use types::DurationHistogram;
 
-use super::ERROR;
+use super::ERROR_TYPE_KEY;
 use crate::process::format::count_to_f64;
 use crate::status::NodeView;
 use crate::status::threads::PROCESS_LABEL;
 
-const TRANSPORT: &str = "network.transport";
+const TRANSPORT_KEY: &str = "network.transport";
 
-pub(super) fn thread_measures(ctx: &NodeView) -> Vec<Measure> {
+pub(super) fn thread_measures(ctx: &NodeView) -> Vec<Measurement> {
     let named = |name| {
         [
             ("tandem.process.name", PROCESS_LABEL),
@@ -20,7 +20,7 @@ pub(super) fn thread_measures(ctx: &NodeView) -> Vec<Measure> {
     };
     let (mut all, stats) = (Vec::new(), ctx.thread_stats.cloned());
     for (name, thread) in &stats.threads {
-        let used = thread.used;
+        let used = thread.cpu_seconds;
         let modes = [
             ("user", used.user),
             ("system", used.system),
@@ -29,38 +29,43 @@ pub(super) fn thread_measures(ctx: &NodeView) -> Vec<Measure> {
         all.extend(kinds::THREAD_TIME.by_attribute(&named(name.as_str()), "cpu.mode", modes));
     }
     for it in ctx.data_plane.status().processors() {
-        all.push(kinds::QUEUE_WAIT.of(&named(it.thread), it.queue_times));
-        all.push(kinds::TASK.of(&named(it.thread), it.processing_times));
+        all.push(kinds::QUEUE_WAIT.measurement(&named(it.thread), it.queue_times));
+        all.push(kinds::TASK_DURATION.measurement(&named(it.thread), it.processing_times));
     }
     all
 }
 
-pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measure> {
-    let counts = ctx.data_plane.status().counts();
-    let (used, limit) = (counts.sessions, ctx.data_plane.sessions().limit());
+pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measurement> {
+    let counts = ctx.data_plane.status().counters();
+    let (used, limit) = (counts.sessions, ctx.data_plane.sessions().max_sessions());
     let share = count_to_f64(used) / count_to_f64(limit);
     let mut all = vec![
-        kinds::SESSION_TABLE_USAGE.of(&[], used),
-        kinds::SESSION_TABLE_LIMIT.of(&[], limit),
-        kinds::SESSION_TABLE_UTILIZATION.of(&[], share),
-        kinds::FLOW_TABLE_USAGE.of(&[], 2 * used),
-        kinds::FLOW_TABLE_LIMIT.of(&[], 2 * limit),
-        kinds::FLOW_TABLE_UTILIZATION.of(&[], share),
-        kinds::SESSION_LIFE.of(&[], merged(ctx, SessionStats::lifetimes)),
+        kinds::SESSION_TABLE_USAGE.measurement(&[], used),
+        kinds::SESSION_TABLE_LIMIT.measurement(&[], limit),
+        kinds::SESSION_TABLE_UTILIZATION.measurement(&[], share),
+        kinds::FLOW_TABLE_USAGE.measurement(&[], 2 * used),
+        kinds::FLOW_TABLE_LIMIT.measurement(&[], 2 * limit),
+        kinds::FLOW_TABLE_UTILIZATION.measurement(&[], share),
+        kinds::SESSION_DURATION.measurement(&[], merged_histogram(ctx, SessionStats::lifetimes)),
     ];
     let errors = [
         ("session_not_found", counts.orphans),
         ("no_room", counts.install_failures),
         ("port_collision", counts.nat_collisions),
     ];
-    all.extend(kinds::SESSION_ERRORS.by_attribute(&[], ERROR, errors));
-    all.extend(kinds::SESSION_RECORDS_LOST.by_attribute(&[], ERROR, lost_records(ctx)));
-    let active = ctx.records.traffic.get().transports;
+    all.extend(kinds::SESSION_ERRORS.by_attribute(&[], ERROR_TYPE_KEY, errors));
+    all.extend(kinds::SESSION_RECORDS_LOST.by_attribute(
+        &[],
+        ERROR_TYPE_KEY,
+        lost_record_counts(ctx),
+    ));
+    let active = ctx.records.traffic.get().sessions_by_transport;
     for (transport, active) in Transport::ALL.into_iter().zip(active) {
-        let by = [(TRANSPORT, transport.as_str())];
-        let [opened, refused] = [true, false].map(|is| merged(ctx, |it| it.setups(transport, is)));
-        all.push(kinds::SESSIONS.of(&by, active));
-        all.push(kinds::SESSIONS_CREATED.of(&by, opened.count()));
+        let by = [(TRANSPORT_KEY, transport.as_str())];
+        let [opened, refused] =
+            [true, false].map(|is| merged_histogram(ctx, |it| it.setup_times(transport, is)));
+        all.push(kinds::ACTIVE_SESSIONS.measurement(&by, active));
+        all.push(kinds::SESSIONS_CREATED.measurement(&by, opened.count()));
         let outcomes = [("success", opened), ("failure", refused)];
         all.extend(kinds::SESSION_SETUP.by_attribute(&by, "outcome", outcomes));
     }
@@ -69,15 +74,18 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measure> {
         counts.iter().sum::<u64>()
     };
     for why in Ending::ALL {
-        let error = Some((ERROR, why.as_str())).filter(|_| why != Ending::Finished);
-        all.push(kinds::SESSIONS_CLOSED.of(error.as_slice(), summed(&|it| it.ended(why))));
+        let error = Some((ERROR_TYPE_KEY, why.as_str())).filter(|_| why != Ending::Finished);
+        all.push(
+            kinds::SESSIONS_CLOSED.measurement(error.as_slice(), summed(&|it| it.ended_count(why))),
+        );
     }
-    let modified = Modification::ALL.map(|how| (how.as_str(), summed(&|it| it.modified(how))));
+    let modified =
+        Modification::ALL.map(|how| (how.as_str(), summed(&|it| it.modified_count(how))));
     all.extend(kinds::SESSIONS_MODIFIED.by_attribute(&[], "reason", modified));
     all
 }
 
-fn lost_records(ctx: &NodeView) -> [(&'static str, u64); 3] {
+fn lost_record_counts(ctx: &NodeView) -> [(&'static str, u64); 3] {
     let export = crate::status::flows::answer_session_records(ctx);
     let lost = export.collectors.iter().map(|it| it.lost).sum();
     [
@@ -88,7 +96,10 @@ fn lost_records(ctx: &NodeView) -> [(&'static str, u64); 3] {
 }
 
 /// Merges the duration histogram that `read` selects over all session processors.
-fn merged(ctx: &NodeView, read: impl Fn(&SessionStats) -> DurationHistogram) -> DurationHistogram {
+fn merged_histogram(
+    ctx: &NodeView,
+    read: impl Fn(&SessionStats) -> DurationHistogram,
+) -> DurationHistogram {
     let mut all = DurationHistogram::EMPTY;
     for one in ctx.data_plane.status().session_stats(read) {
         all.merge(&one);

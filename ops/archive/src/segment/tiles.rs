@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!            series 0 … 31 │ 32 … 63 │ …
-//! frame 0       ┌─────────►│┌───────►│        a tile is all frames of some series, one after the other:
+//! frame 0       ┌─────────►│┌───────►│        a tile holds all frames of some series, one after the other:
 //! frame 1       └─────────►│└───────►│        one read for a series, and one in each tile for a frame
 //! ```
 //! Reading half a year of one series from a cold disk takes 32 reads instead of 4,320.
@@ -14,30 +14,30 @@ use std::os::unix::fs::FileExt as _;
 
 use metrics::cell_bytes;
 
-use super::{FRAME_HEADER_LEN, Segment, TILED_MAGIC, header, to_u64};
+use super::{FRAME_HEADER_LEN, Segment, TILED_MAGIC, segment_header, to_u64};
 
 /// The number of series in one tile (a block of adjacent series).
 const SERIES_PER_TILE: usize = 32;
 /// The number of series converted in one step: 3 MB of a six-day file, so that sampling is not delayed for long.
 const SERIES_PER_STEP: usize = 32 * SERIES_PER_TILE;
 
-/// Offsets within a tiled segment.
+/// The dimensions of a segment file in the tiled `TMS2` format, from which its offsets are computed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TiledLayout {
-    pub(super) frames: usize,
-    series: usize,
+    pub(super) frame_count: usize,
+    series_count: usize,
     /// The size of one cell (one series in one frame), in bytes.
-    cell: usize,
+    cell_len: usize,
 }
 
 impl TiledLayout {
     /// Reads the layout from the `file` of `segment`, and checks that it fits in `length` bytes.
-    pub(super) fn of_file(segment: &Segment, file: &File, length: u64) -> io::Result<Self> {
+    pub(super) fn from_file(segment: &Segment, file: &File, length: u64) -> io::Result<Self> {
         let mut frames = [0; 4];
-        file.read_exact_at(&mut frames, segment.offset(0))?;
+        file.read_exact_at(&mut frames, segment.frame_offset(0))?;
         let frames = usize::try_from(u32::from_le_bytes(frames)).map_err(io::Error::other)?;
         let tiles = Self::new(segment, frames);
-        (tiles.end() <= length)
+        (tiles.file_len() <= length)
             .then_some(tiles)
             .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
@@ -52,25 +52,29 @@ impl TiledLayout {
         let old = File::open(&segment.path)?;
         // Concatenates the same byte range of every frame.
         let gather = |within: Range<usize>| -> io::Result<Vec<u8>> {
-            let mut all = vec![0; self.frames * within.len()];
+            let mut all = vec![0; self.frame_count * within.len()];
             for (index, part) in all.chunks_mut(within.len().max(1)).enumerate() {
-                old.read_exact_at(part, segment.offset(index) + to_u64(within.start))?;
+                old.read_exact_at(part, segment.frame_offset(index) + to_u64(within.start))?;
             }
             Ok(all)
         };
         if first == 0 {
-            let frames = u32::try_from(self.frames).map_err(io::Error::other)?;
+            let frames = u32::try_from(self.frame_count).map_err(io::Error::other)?;
             let top = [
-                header(TILED_MAGIC, &segment.ids)?,
+                segment_header(TILED_MAGIC, &segment.ids)?,
                 frames.to_le_bytes().into(),
                 gather(0..FRAME_HEADER_LEN)?,
             ];
             std::fs::write(segment.temporary_path(), top.concat())?;
         }
-        let next = (first + SERIES_PER_STEP).min(self.series);
-        let (row, width) = ((next - first) * self.cell, SERIES_PER_TILE * self.cell);
-        let band =
-            gather(FRAME_HEADER_LEN + first * self.cell..FRAME_HEADER_LEN + next * self.cell)?;
+        let next = (first + SERIES_PER_STEP).min(self.series_count);
+        let (row, width) = (
+            (next - first) * self.cell_len,
+            SERIES_PER_TILE * self.cell_len,
+        );
+        let band = gather(
+            FRAME_HEADER_LEN + first * self.cell_len..FRAME_HEADER_LEN + next * self.cell_len,
+        )?;
         let mut transposed = Vec::with_capacity(band.len());
         for tile in 0..row.div_ceil(width) {
             let parts = band
@@ -83,51 +87,58 @@ impl TiledLayout {
             .open(segment.temporary_path())?;
         new.write_all(&transposed)?;
         new.sync_data()?;
-        if next < self.series {
+        if next < self.series_count {
             return Ok(Some(next));
         }
         std::fs::rename(segment.temporary_path(), &segment.path).map(|()| None)
     }
 
-    /// The cells of one series, in the order of the frames.
-    pub(super) fn column(self, file: &File, column: usize) -> io::Result<Vec<u8>> {
-        let (at, row) = self.tile(column / SERIES_PER_TILE);
-        let mut tile = vec![0; self.frames * row];
+    /// Reads the stored values of the series with index `column`, in frame order.
+    pub(super) fn read_series(self, file: &File, column: usize) -> io::Result<Vec<u8>> {
+        let (at, row) = self.tile_position(column / SERIES_PER_TILE);
+        let mut tile = vec![0; self.frame_count * row];
         file.read_exact_at(&mut tile, at)?;
         let cells = tile
             .chunks(row)
-            .filter_map(|frame| frame.chunks(self.cell).nth(column % SERIES_PER_TILE));
+            .filter_map(|frame| frame.chunks(self.cell_len).nth(column % SERIES_PER_TILE));
         Ok(cells.flatten().copied().collect())
     }
 
     pub(super) fn read_frame(self, file: &File, index: usize, cells: &mut [u8]) -> io::Result<()> {
-        for (tile, part) in cells.chunks_mut(SERIES_PER_TILE * self.cell).enumerate() {
-            let (at, row) = self.tile(tile);
+        for (tile, part) in cells
+            .chunks_mut(SERIES_PER_TILE * self.cell_len)
+            .enumerate()
+        {
+            let (at, row) = self.tile_position(tile);
             file.read_exact_at(part, at + to_u64(index * row))?;
         }
         Ok(())
     }
 
-    pub(super) fn head_at(self, index: usize) -> u64 {
-        to_u64(8 + 8 * self.series + 4) + to_u64(index) * to_u64(FRAME_HEADER_LEN)
+    pub(super) fn header_offset(self, index: usize) -> u64 {
+        to_u64(8 + 8 * self.series_count + 4) + to_u64(index) * to_u64(FRAME_HEADER_LEN)
     }
 
-    pub(super) fn end(self) -> u64 {
-        self.head_at(self.frames) + to_u64(self.frames) * to_u64(self.series * self.cell)
+    pub(super) fn file_len(self) -> u64 {
+        self.header_offset(self.frame_count)
+            + to_u64(self.frame_count) * to_u64(self.series_count * self.cell_len)
     }
 
-    pub(super) fn new(segment: &Segment, frames: usize) -> Self {
+    pub(super) fn new(segment: &Segment, frame_count: usize) -> Self {
         Self {
-            frames,
-            series: segment.ids.len(),
-            cell: cell_bytes(segment.tier),
+            frame_count,
+            series_count: segment.ids.len(),
+            cell_len: cell_bytes(segment.tier),
         }
     }
 
-    /// The file offset of a tile, and the number of bytes that it holds per frame.
-    fn tile(self, tile: usize) -> (u64, usize) {
-        let before = to_u64(self.frames) * to_u64(tile * SERIES_PER_TILE * self.cell);
-        let series = SERIES_PER_TILE.min(self.series - tile * SERIES_PER_TILE);
-        (self.head_at(self.frames) + before, series * self.cell)
+    /// The file offset of a tile (a block of adjacent series), and the number of bytes that it holds per frame.
+    fn tile_position(self, tile: usize) -> (u64, usize) {
+        let before = to_u64(self.frame_count) * to_u64(tile * SERIES_PER_TILE * self.cell_len);
+        let series = SERIES_PER_TILE.min(self.series_count - tile * SERIES_PER_TILE);
+        (
+            self.header_offset(self.frame_count) + before,
+            series * self.cell_len,
+        )
     }
 }

@@ -1,30 +1,32 @@
-//! Protects the history from a clock that is ahead for a short time.
+//! Protects the metric history from a clock that is ahead for a short time.
 //!
-//! A step forward looks like an outage: it leaves a gap in the short tier. A recent gap does not count towards the age
-//! of older samples. If the clock returns into it, the samples after it are discarded, so that recording can continue.
+//! A forward step looks like an outage: it leaves a gap in the short tier. A recent gap does not count towards the age
+//! of older samples. If the clock is set back into the gap, the samples after the gap are discarded, so that recording
+//! can continue.
 
 use std::io;
 use std::ops::Range;
 
 use types::retention::{Retention, Tier};
 
-use super::Store;
+use super::HistoryStore;
 
-/// Shorter gaps are ignored.
+/// The length in seconds above which a gap between samples may be a clock step.
 const MIN_GAP_S: u64 = 300;
-/// A gap is recent until the samples after it cover this time.
-const RECENT_S: u64 = 3_600;
+/// A gap between samples counts as recent until the samples after it cover this many seconds.
+const RECENT_GAP_AGE_S: u64 = 3_600;
 
-impl Store {
-    /// The time to pass to [`Store::expire`]: `now` without the recent gaps, if the newest sample ends at `now`.
+impl HistoryStore {
+    /// The time to pass to [`HistoryStore::expire`]: `now` minus the recent gaps between samples, which may be clock
+    /// steps. Just `now` unless the newest sample ends then.
     pub fn expiry_time(&self, now: u64) -> u64 {
-        if self.segments_of(Tier::Short).end() != now {
+        if self.segments_of(Tier::Short).end_time() != now {
             return now;
         }
         now.saturating_sub(self.recent_gaps().map(|gap| gap.end - gap.start).sum())
     }
 
-    /// Discards the frames that end after `now`, if `now` is in a recent gap.
+    /// Discards the frames that end after `now`, if the clock was set back into a recent gap between samples.
     pub fn discard_future(&mut self, now: u64, tiers: &[Retention]) -> io::Result<()> {
         let has_now = |gap: Range<u64>| (gap.start..gap.end - MIN_GAP_S).contains(&now);
         if !self.recent_gaps().any(has_now) {
@@ -32,7 +34,7 @@ impl Store {
         }
         // The short tier is last, so that its gap remains after a failure.
         for (retention, stored) in tiers.iter().zip(&mut self.tier_segments).rev() {
-            while let Some(segment) = stored.segments.last().filter(|_| stored.end() > now) {
+            while let Some(segment) = stored.segments.last().filter(|_| stored.end_time() > now) {
                 let frames = segment.frames(0..now);
                 let kept: Vec<_> = frames.filter(|it| it.end() <= now).collect();
                 segment.delete()?;
@@ -45,12 +47,12 @@ impl Store {
     }
 
     fn recent_gaps(&self) -> impl Iterator<Item = Range<u64>> {
-        let times = || self.segments_of(Tier::Short).times().rev();
+        let times = || self.segments_of(Tier::Short).frame_times().rev();
         let gaps = times()
             .zip(times().skip(1))
             .scan(0, |covered, (later, earlier)| {
                 *covered += later.end - later.start;
-                (*covered <= RECENT_S).then_some(earlier.end..later.start)
+                (*covered <= RECENT_GAP_AGE_S).then_some(earlier.end..later.start)
             });
         gaps.filter(|gap| gap.end.saturating_sub(gap.start) > MIN_GAP_S)
     }
@@ -61,15 +63,15 @@ mod tests {
     use std::time::Duration;
 
     use metrics::{Reading, Sampler, Series};
-    use types::stat::Kind;
+    use types::stat::MetricKind;
 
     use super::*;
 
-    const NOW: u64 = 1_800_000_000;
-    const YEAR: u64 = 365 * 86_400;
+    const NOW_UNIX_S: u64 = 1_800_000_000;
+    const YEAR_S: u64 = 365 * 86_400;
 
-    /// Takes one sample a minute after `start`, and returns the times of each tier.
-    fn record(store: &mut Store, start: u64, minutes: u64) -> [Range<u64>; 3] {
+    /// Records one sample per minute after `start`, and returns the time range that each tier covers.
+    fn record_minutes(store: &mut HistoryStore, start: u64, minutes: u64) -> [Range<u64>; 3] {
         let tiers = [
             (Tier::Short, 1, 2),
             (Tier::Intermediate, 2, 24),
@@ -86,7 +88,7 @@ mod tests {
         };
         let readings = [Reading {
             series: series.clone(),
-            kind: Kind::Gauge,
+            kind: MetricKind::Gauge,
             value: 1_u16.into(),
         }];
         for now in (1..=minutes).map(|it| start + it * 60) {
@@ -96,25 +98,32 @@ mod tests {
                 store.record(&sample, std::iter::once(&series), &tiers, |_| Tier::Long);
             store.expire(store.expiry_time(now), &tiers);
         }
-        Tier::ALL.map(|tier| store.usage(tier).since.unwrap()..store.segments_of(tier).end())
+        Tier::ALL.map(|tier| {
+            store.usage(tier).oldest_unix_s.unwrap()..store.segments_of(tier).end_time()
+        })
     }
 
     #[test]
-    fn history_survives_a_short_excursion_and_expires_after_a_long_outage() {
-        for wrong in [0, NOW - 480, NOW + 86_400, NOW + YEAR] {
+    fn history_survives_a_brief_clock_step_and_expires_after_a_long_outage() {
+        for wrong in [
+            0,
+            NOW_UNIX_S - 480,
+            NOW_UNIX_S + 86_400,
+            NOW_UNIX_S + YEAR_S,
+        ] {
             let directory = tempfile::tempdir().unwrap();
-            let mut store = Store::open(directory.path());
-            record(&mut store, NOW, 12);
-            record(&mut store, wrong, 12);
-            record(&mut store, NOW + 24 * 60, 4);
-            let mut store = Store::open(directory.path());
-            for time in record(&mut store, NOW + 28 * 60, 8) {
-                assert_eq!(time, NOW..NOW + 36 * 60, "{wrong}");
+            let mut store = HistoryStore::open(directory.path());
+            record_minutes(&mut store, NOW_UNIX_S, 12);
+            record_minutes(&mut store, wrong, 12);
+            record_minutes(&mut store, NOW_UNIX_S + 24 * 60, 4);
+            let mut store = HistoryStore::open(directory.path());
+            for time in record_minutes(&mut store, NOW_UNIX_S + 28 * 60, 8) {
+                assert_eq!(time, NOW_UNIX_S..NOW_UNIX_S + 36 * 60, "{wrong}");
             }
             assert!(
-                record(&mut store, NOW + YEAR, 64)
+                record_minutes(&mut store, NOW_UNIX_S + YEAR_S, 64)
                     .iter()
-                    .all(|it| it.start == NOW + YEAR)
+                    .all(|it| it.start == NOW_UNIX_S + YEAR_S)
             );
         }
     }

@@ -117,7 +117,7 @@ pub struct CommitOptions {
 }
 
 fn parse_minutes(text: &str) -> Result<Duration, String> {
-    let span = types::retention::parse_span;
+    let span = types::retention::parse_duration;
     let time = span(&format!("{text}m")).or_else(|| span(text));
     time.ok_or_else(|| {
         "expected minutes (at least 1), or a number with s, m or h, such as 30s".to_owned()

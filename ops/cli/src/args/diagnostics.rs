@@ -85,7 +85,7 @@ pub struct CaptureArgs {
     #[arg(short, long, value_name = "N")]
     pub(crate) count: Option<u32>,
     /// Stop after this time (default 60s).
-    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
+    #[arg(long, value_name = "TIME", value_parser = parse_millis)]
     pub(crate) duration: Option<u32>,
     /// Stop before the file exceeds this size (default 16777216).
     #[arg(long, value_name = "BYTES")]
@@ -109,10 +109,10 @@ pub(crate) struct EchoArgs {
     #[arg(short, long, value_name = "BYTES", default_value_t = 56)]
     pub(crate) size: u32,
     /// Wait for each reply.
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = milliseconds)]
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_millis)]
     pub(crate) timeout: u32,
     /// Time between requests.
-    #[arg(short, long, value_name = "TIME", default_value = "1s", value_parser = milliseconds)]
+    #[arg(short, long, value_name = "TIME", default_value = "1s", value_parser = parse_millis)]
     pub(crate) interval: u32,
     /// Forbid fragmentation.
     #[arg(long)]
@@ -171,7 +171,7 @@ pub struct TracerouteArgs {
     #[arg(short, long, value_name = "N", default_value_t = 30)]
     pub(crate) max_hops: u32,
     /// Wait for each reply.
-    #[arg(short, long, value_name = "TIME", default_value = "3s", value_parser = milliseconds)]
+    #[arg(short, long, value_name = "TIME", default_value = "3s", value_parser = parse_millis)]
     pub(crate) wait_time: u32,
     #[command(flatten)]
     pub(crate) path: PathArgs,
@@ -202,7 +202,7 @@ pub struct ClearArpArgs {
 }
 
 /// Parses a number of seconds, or a duration with a unit, into milliseconds.
-fn milliseconds(text: &str) -> Result<u32, &'static str> {
+fn parse_millis(text: &str) -> Result<u32, &'static str> {
     let seconds = text
         .parse()
         .ok()

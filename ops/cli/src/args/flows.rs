@@ -18,10 +18,10 @@ Examples:
   tandem trace 192.0.2.100 203.0.113.10 --port 443 --config next.conf")]
 pub struct TraceArgs {
     /// Source address, with or without a port.
-    #[arg(value_parser = endpoint)]
+    #[arg(value_parser = parse_endpoint)]
     pub source: SocketAddr,
     /// Destination address before NAT, with or without a port.
-    #[arg(value_parser = endpoint)]
+    #[arg(value_parser = parse_endpoint)]
     pub destination: SocketAddr,
     /// tcp, udp, icmp, gre, esp or a number. The default is tcp with a port, and icmp without.
     #[arg(long)]
@@ -87,7 +87,7 @@ pub struct DeleteSessionsArgs {
 }
 
 /// Parses an address with an optional port, which defaults to 0.
-fn endpoint(text: &str) -> Result<SocketAddr, &'static str> {
+fn parse_endpoint(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse()
         .or_else(|_| text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, 0)))
         .map_err(|_| "expected an address such as 192.0.2.1, 192.0.2.1:80 or [2001:db8::1]:80")

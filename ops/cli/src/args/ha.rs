@@ -67,7 +67,7 @@ pub struct ExplainArgs {
     pub what_if: Option<WhatIf>,
     /// Failure type.
     #[arg(value_enum)]
-    pub event: Option<Event>,
+    pub event: Option<FailureKind>,
     /// Name of the interface or HA link.
     #[arg(required_if_eq("event", "link"))]
     pub name: Option<String>,
@@ -85,7 +85,7 @@ pub enum WhatIf {
 
 /// Failure type for `show ha explain`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Event {
+pub enum FailureKind {
     /// Either node.
     NodeDown,
     /// A shared interface of the active node, or an HA link.

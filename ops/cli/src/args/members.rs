@@ -200,8 +200,8 @@ pub struct JoinArgs {
 #[derive(Args, Clone, Debug)]
 pub struct TokenArgs {
     /// Type of the new member.
-    #[arg(long, value_enum, default_value_t = Kind::Node)]
-    pub kind: Kind,
+    #[arg(long, value_enum, default_value_t = MemberKindArg::Node)]
+    pub kind: MemberKindArg,
     /// Token lifetime.
     #[arg(long, visible_alias = "ttl", value_name = "TIME", default_value = "1h")]
     pub life: Ttl,
@@ -257,14 +257,14 @@ pub struct ReplaceArgs {
 
 /// Member type.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Kind {
+pub enum MemberKindArg {
     /// Forwards and votes.
     Node,
     /// Only votes.
     Witness,
 }
 
-impl Kind {
+impl MemberKindArg {
     /// The member type's name in the API.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
@@ -302,7 +302,7 @@ impl FromStr for Ttl {
     }
 }
 
-/// The value of `--ha-link`.
+/// The value of `--ha-link`: an HA link's name, both endpoints and an optional device.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct HaLinkArg {
     /// The HA link's name.
@@ -311,7 +311,7 @@ pub struct HaLinkArg {
     pub local: SocketAddr,
     /// The peer's address and port.
     pub remote: SocketAddr,
-    /// The device to send through.
+    /// The network device through which the HA link's packets are sent.
     pub device: Option<String>,
 }
 

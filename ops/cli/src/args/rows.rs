@@ -4,16 +4,16 @@ use std::str::FromStr;
 
 /// How many rows of a table to print.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Rows {
-    /// Every row.
+pub enum RowLimit {
+    /// Print every row of the table.
     All,
-    /// At most this many rows; at least one.
+    /// Print at most this many rows; at least one.
     AtMost(u32),
 }
 
-impl Rows {
+impl RowLimit {
     /// The row limit for the API, in which 0 means that the client sets no limit.
-    pub(crate) const fn limit(self) -> u32 {
+    pub(crate) const fn api_limit(self) -> u32 {
         match self {
             Self::All => 0,
             Self::AtMost(count) => count,
@@ -21,7 +21,7 @@ impl Rows {
     }
 }
 
-impl FromStr for Rows {
+impl FromStr for RowLimit {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -33,7 +33,7 @@ impl FromStr for Rows {
     }
 }
 
-impl core::fmt::Display for Rows {
+impl core::fmt::Display for RowLimit {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
             Self::All => f.write_str("all"),

@@ -3,16 +3,16 @@
 use core::str::FromStr;
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::render::millis;
+use crate::render::saturating_millis;
 
-/// The value of `--since`.
+/// The value of `--since`: the start of the period to show.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Since {
-    /// This long before now.
+    /// The period starts this long before now.
     Ago(Duration),
-    /// Milliseconds of Unix time.
+    /// The period starts at this Unix time, in milliseconds.
     At(u64),
-    /// The start of the node.
+    /// The period starts when the node started.
     Launch,
 }
 
@@ -21,7 +21,7 @@ impl Since {
     /// one second.
     pub(crate) fn ago_ms(self, unix_ms: u64, uptime_ms: u64) -> u64 {
         match self {
-            Self::Ago(time) => millis(time),
+            Self::Ago(time) => saturating_millis(time),
             Self::At(then) => unix_ms.saturating_sub(then).max(1_000),
             Self::Launch => uptime_ms.max(1_000),
         }
@@ -38,8 +38,8 @@ impl FromStr for Since {
                 .duration_since(UNIX_EPOCH)
                 .ok()
         };
-        let ago = types::retention::parse_span(text).map(Self::Ago);
-        ago.or_else(|| at().map(|time| Self::At(millis(time))))
+        let ago = types::retention::parse_duration(text).map(Self::Ago);
+        ago.or_else(|| at().map(|time| Self::At(saturating_millis(time))))
             .or_else(|| text.eq_ignore_ascii_case("launch").then_some(Self::Launch))
             .ok_or("expected a number with s, m, h or d, such as 45m; a time in UTC, such as 2026-11-21T10:40:00; or launch")
     }

@@ -7,20 +7,21 @@ use std::pin::pin;
 use proto::ops::{CaptureReply, ReadCaptureRequest, StartCaptureRequest};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::Output;
-use super::files::{create, decode};
+use super::OutputMode;
+use super::files::{create_output_file, decode_base64};
 use crate::args::CaptureArgs;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::show::Page;
+use crate::show::CliOutput;
 
-pub(super) async fn run(
+pub(super) async fn run_capture(
     client: &Client<'_>,
     args: &CaptureArgs,
-    output: Output,
-) -> Result<Page, Failure> {
+    output: OutputMode,
+) -> Result<CliOutput, Failure> {
     let path = args.write.as_deref().filter(|it| it.as_os_str() != "-");
-    if path.is_none() && (output == Output::Page || args.options.json || io::stdout().is_terminal())
+    if path.is_none()
+        && (output == OutputMode::Buffered || args.options.json || io::stdout().is_terminal())
     {
         return Err(Failure::command(
             "a capture is binary: add '--write FILE', or run 'tandem capture | tshark -r -'",
@@ -36,10 +37,10 @@ pub(super) async fn run(
         snap_length: args.snap_length,
     };
     let started = client.call(request).await?;
-    let copied = copy(client, &started, path, output).await;
+    let copied = stream_capture(client, &started, path, output).await;
     if matches!(copied, Err(Failure::Output(_) | Failure::CommandFailed(_))) {
-        // Frees the node for the next capture.
-        while read(client, &started.id, true)
+        // Stop and drain the capture, so that the node can start the next one.
+        while read_capture(client, &started.id, true)
             .await
             .is_ok_and(|it| !it.done)
         {}
@@ -51,30 +52,30 @@ pub(super) async fn run(
     if args.options.json {
         return Ok((serde_json::to_string(&last)? + "\n").into());
     }
-    Ok(Page::stderr(format!(
+    Ok(CliOutput::stderr(format!(
         "{} packets captured, {} lost; ended by {}.\n",
         last.packets, last.lost, last.ended_by
     )))
 }
 
-/// Returns the last reply.
-async fn copy(
+/// Copies a running capture to `path` or standard output until it ends, and returns the last reply.
+async fn stream_capture(
     client: &Client<'_>,
     started: &CaptureReply,
     path: Option<&Path>,
-    output: Output,
+    output: OutputMode,
 ) -> Result<CaptureReply, Failure> {
     let mut sink: Box<dyn Write + Send> = match path {
-        Some(path) => Box::new(create(path)?),
+        Some(path) => Box::new(create_output_file(path)?),
         None => Box::new(io::stdout()),
     };
-    // A handler stays for the life of the process, so a shell gets none.
+    // A signal handler stays for the life of the process, so none is installed in the shell.
     let mut signals = match output {
-        Output::Stream => Some((
+        OutputMode::Stream => Some((
             signal(SignalKind::interrupt())?,
             signal(SignalKind::terminate())?,
         )),
-        Output::Page => None,
+        OutputMode::Buffered => None,
     };
     let mut interrupted = pin!(async {
         let (interrupt, terminate) = signals.as_mut()?;
@@ -87,16 +88,16 @@ async fn copy(
     writeln!(io::stderr(), "Capturing on node {node}; Ctrl-C stops.")?;
     let mut stop = false;
     loop {
-        let mut reading = pin!(read(client, &started.id, stop));
-        // A cancelled read would lose its part, so it always completes.
+        let mut reading = pin!(read_capture(client, &started.id, stop));
+        // A cancelled read would lose its data, so it is always completed.
         let reply = tokio::select! {
             reply = &mut reading => reply?,
-            _ = &mut interrupted, if !stop && output == Output::Stream => {
+            _ = &mut interrupted, if !stop && output == OutputMode::Stream => {
                 stop = true;
                 reading.await?
             }
         };
-        sink.write_all(&decode(&reply.data)?)?;
+        sink.write_all(&decode_base64(&reply.data)?)?;
         sink.flush()?;
         if reply.done {
             return Ok(reply);
@@ -104,7 +105,7 @@ async fn copy(
     }
 }
 
-async fn read(client: &Client<'_>, id: &str, stop: bool) -> Result<CaptureReply, Failure> {
+async fn read_capture(client: &Client<'_>, id: &str, stop: bool) -> Result<CaptureReply, Failure> {
     let id = id.to_owned();
     client.call(ReadCaptureRequest { id, stop }).await
 }

@@ -10,17 +10,20 @@ use serde_json::json;
 use crate::args::BundleArgs;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::regular_file::create_private;
-use crate::show::Page;
+use crate::regular_file::create_private_file;
+use crate::show::CliOutput;
 
-pub(super) async fn save_bundle(client: &Client<'_>, args: &BundleArgs) -> Result<Page, Failure> {
+pub(super) async fn save_bundle(
+    client: &Client<'_>,
+    args: &BundleArgs,
+) -> Result<CliOutput, Failure> {
     let reply = client.call(SupportBundleRequest {}).await?;
-    let data = decode(&reply.data)?;
+    let data = decode_base64(&reply.data)?;
     let default = || reply.file_name.replace('/', "-").into();
     let path = args.file.clone().unwrap_or_else(default);
-    create(&path)?.write_all(&data)?;
+    create_output_file(&path)?.write_all(&data)?;
     let (file, bytes) = (path.to_string_lossy(), data.len());
-    Ok(Page::from(if args.options.json {
+    Ok(CliOutput::from(if args.options.json {
         format!(
             "{}\n",
             json!({ "node": reply.node, "router": reply.router, "unix_ms": reply.unix_ms, "file": file, "bytes": bytes })
@@ -33,11 +36,11 @@ pub(super) async fn save_bundle(client: &Client<'_>, args: &BundleArgs) -> Resul
     }))
 }
 
-pub(super) fn create(path: &Path) -> Result<File, Failure> {
-    create_private(path).map_err(|error| Failure::unwritable(path, &error))
+pub(super) fn create_output_file(path: &Path) -> Result<File, Failure> {
+    create_private_file(path).map_err(|error| Failure::unwritable(path, &error))
 }
 
-pub(super) fn decode(data: &str) -> io::Result<Vec<u8>> {
+pub(super) fn decode_base64(data: &str) -> io::Result<Vec<u8>> {
     data_encoding::BASE64
         .decode(data.as_bytes())
         .map_err(io::Error::other)

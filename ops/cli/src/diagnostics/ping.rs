@@ -4,38 +4,39 @@ use std::time::Duration;
 
 use proto::ops::{PingReply, PingRequest, ServicePingRequest, TracerouteRequest};
 
-use super::Output;
+use super::OutputMode;
 use crate::args::{EchoArgs, PathArgs, ServicePingArgs, TracerouteArgs};
 use crate::client::Client;
-use crate::failure::{EXIT_COMMAND, Failure};
-use crate::show::{CommandResult, Page, print};
+use crate::failure::{EXIT_FAILED, Failure};
+use crate::show::{CliOutput, CommandResult, print_output};
 use crate::view::{ping_heading, ping_lines, ping_summary};
 
-/// A long ping is split into calls of about this time, so that it prints while it runs.
-const CALL_MS: u32 = 4000;
+/// The approximate duration of one ping API call, in milliseconds. A long ping is split into several, so that it prints
+/// while it runs.
+const CALL_DURATION_MS: u32 = 4000;
 
 #[derive(Clone, Copy)]
-pub(super) enum Sender<'a> {
+pub(super) enum PingSource<'a> {
     Router(&'a PathArgs),
     Host(&'a ServicePingArgs),
 }
 
-pub(super) async fn run(
+pub(super) async fn run_ping(
     client: &Client<'_>,
     echo: &EchoArgs,
-    sender: Sender<'_>,
-    output: Output,
+    sender: PingSource<'_>,
+    output: OutputMode,
 ) -> Result<CommandResult, Failure> {
-    let per_call = (CALL_MS / echo.interval.max(1)).clamp(1, 100);
-    let mut total = call(client, echo, sender, echo.count.min(per_call)).await?;
+    let per_call = (CALL_DURATION_MS / echo.interval.max(1)).clamp(1, 100);
+    let mut total = send_pings(client, echo, sender, echo.count.min(per_call)).await?;
     let mut text = ping_heading(&total) + &ping_lines(0, &total.probes);
     let mut sent = per_call;
     while sent < echo.count && !total.probes.is_empty() {
-        if output == Output::Stream && !echo.options.json {
-            print(&std::mem::take(&mut text).into())?;
+        if output == OutputMode::Stream && !echo.options.json {
+            print_output(&std::mem::take(&mut text).into())?;
         }
         tokio::time::sleep(Duration::from_millis(echo.interval.into())).await;
-        let reply = call(client, echo, sender, (echo.count - sent).min(per_call)).await?;
+        let reply = send_pings(client, echo, sender, (echo.count - sent).min(per_call)).await?;
         if reply.probes.is_empty() {
             text += &ping_heading(&reply);
             total.decision = reply.decision;
@@ -52,22 +53,22 @@ pub(super) async fn run(
         text + &ping_summary(&total)
     };
     Ok(CommandResult {
-        exit: if total.received > 0 { 0 } else { EXIT_COMMAND },
+        exit: if total.received > 0 { 0 } else { EXIT_FAILED },
         page: text.into(),
     })
 }
 
-async fn call(
+async fn send_pings(
     client: &Client<'_>,
     echo: &EchoArgs,
-    sender: Sender<'_>,
+    sender: PingSource<'_>,
     count: u32,
 ) -> Result<PingReply, Failure> {
     let (destination, dont_fragment) = (echo.destination.clone(), echo.set_df_bit);
     let [count, size, timeout_ms, interval_ms] =
         [count, echo.size, echo.timeout, echo.interval].map(Some);
     match sender {
-        Sender::Router(path) => {
+        PingSource::Router(path) => {
             let request = PingRequest {
                 destination,
                 count,
@@ -81,7 +82,7 @@ async fn call(
             };
             client.call(request).await
         }
-        Sender::Host(host) => {
+        PingSource::Host(host) => {
             let request = ServicePingRequest {
                 destination,
                 count,
@@ -111,7 +112,7 @@ pub(super) async fn traceroute(
     };
     let reply = client.call(request).await?;
     Ok(CommandResult {
-        exit: if reply.reached { 0 } else { EXIT_COMMAND },
-        page: Page::from_reply(&reply, args.options.json)?,
+        exit: if reply.reached { 0 } else { EXIT_FAILED },
+        page: CliOutput::from_reply(&reply, args.options.json)?,
     })
 }

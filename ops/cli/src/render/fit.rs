@@ -82,10 +82,10 @@ fn wrap_fields(fields: impl Iterator<Item = String>, columns: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::Rows;
+    use crate::args::RowLimit;
     use crate::render::Table;
 
-    fn page() -> String {
+    fn sample_page() -> String {
         let rows = [
             ["a:lan", "7", "192.0.2.1/24\n2001:db8:1::1/64", ""],
             [
@@ -99,12 +99,12 @@ mod tests {
             ["Name", "Drops", "Address", "Why"],
             rows.map(|row| row.map(str::to_owned)),
         );
-        format!("Above\n{}Below\n", table.render(Rows::All))
+        format!("Above\n{}Below\n", table.render(RowLimit::All))
     }
 
     #[test]
     fn table_that_fits_the_terminal_is_unchanged() {
-        assert_eq!(fit_to_width(&page(), 80), page());
+        assert_eq!(fit_to_width(&sample_page(), 80), sample_page());
     }
 
     #[test]
@@ -119,7 +119,7 @@ Above
  link is down, and has been so for long
 Below
 ";
-        assert_eq!(fit_to_width(&page(), 40), expected);
-        assert!(fit_to_width(&page(), 0).contains("\n 192.0.2.1/24\n"));
+        assert_eq!(fit_to_width(&sample_page(), 40), expected);
+        assert!(fit_to_width(&sample_page(), 0).contains("\n 192.0.2.1/24\n"));
     }
 }

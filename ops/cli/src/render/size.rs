@@ -4,7 +4,7 @@ const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
 /// Formats `bytes` as in `15.9 MiB` or `42.0 GiB`. Rounds down, so that a size is never overstated.
-pub(crate) fn size(bytes: u64) -> String {
+pub(crate) fn format_size(bytes: u64) -> String {
     let (unit, word) = if bytes < 10 * GIB {
         (MIB, "MiB")
     } else {
@@ -20,7 +20,7 @@ mod tests {
 
     #[test]
     fn sizes_use_mib_or_gib_and_round_down() {
-        let sizes = [0, 16 * MIB - 1, 16 * MIB, 10 * GIB - 1, 10 * GIB, u64::MAX].map(size);
+        let sizes = [0, 16 * MIB - 1, 16 * MIB, 10 * GIB - 1, 10 * GIB, u64::MAX].map(format_size);
         let expected = [
             "0.0 MiB",
             "15.9 MiB",

@@ -2,10 +2,10 @@
 
 use core::fmt::Write as _;
 
-use crate::args::Rows;
-use crate::render::{UNKNOWN, or_unknown};
+use crate::args::RowLimit;
+use crate::render::{UNKNOWN_CELL, or_unknown};
 
-/// `N` columns and their rows. A cell may have several lines.
+/// A text table with `N` columns. A cell may have several lines.
 pub(crate) struct Table<const N: usize> {
     titles: [&'static str; N],
     rows: Vec<[String; N]>,
@@ -23,20 +23,20 @@ impl<const N: usize> Table<N> {
     }
 
     /// Formats the table, limited to `rows` rows. A footer reports omitted rows.
-    pub(crate) fn render(&self, rows: Rows) -> String {
-        render(&self.titles, &self.rows, rows)
+    pub(crate) fn render(&self, rows: RowLimit) -> String {
+        render_table(&self.titles, &self.rows, rows)
     }
 }
 
 /// A table with one row per item, built column by column.
-pub(crate) struct Columns<T> {
+pub(crate) struct TableBuilder<T> {
     items: Vec<T>,
     titles: Vec<&'static str>,
     rows: Vec<Vec<String>>,
 }
 
-impl<T: Copy> Columns<T> {
-    pub(crate) fn of(items: impl IntoIterator<Item = T>) -> Self {
+impl<T: Copy> TableBuilder<T> {
+    pub(crate) fn new(items: impl IntoIterator<Item = T>) -> Self {
         let items: Vec<_> = items.into_iter().collect();
         Self {
             titles: Vec::new(),
@@ -57,7 +57,7 @@ impl<T: Copy> Columns<T> {
         self
     }
 
-    /// Adds a column that shows `UNKNOWN` for `None`.
+    /// Adds a column that shows `UNKNOWN_CELL` for `None`.
     pub(crate) fn optional<C: ToString>(
         self,
         title: &'static str,
@@ -70,19 +70,23 @@ impl<T: Copy> Columns<T> {
         self.items.is_empty()
     }
 
-    pub(crate) fn render(&self, rows: Rows) -> String {
-        render(&self.titles, &self.rows, rows)
+    pub(crate) fn render(&self, rows: RowLimit) -> String {
+        render_table(&self.titles, &self.rows, rows)
     }
 }
 
 /// Formats a table whose number of columns is known only at run time.
-pub(crate) fn render(titles: &[&str], all: &[impl AsRef<[String]>], rows: Rows) -> String {
+pub(crate) fn render_table(
+    titles: &[&str],
+    all: &[impl AsRef<[String]>],
+    rows: RowLimit,
+) -> String {
     let limit = match rows {
-        Rows::All => usize::MAX,
-        Rows::AtMost(count) => usize::try_from(count).unwrap_or(usize::MAX),
+        RowLimit::All => usize::MAX,
+        RowLimit::AtMost(count) => usize::try_from(count).unwrap_or(usize::MAX),
     };
     let shown: Vec<&[String]> = all.iter().take(limit).map(AsRef::as_ref).collect();
-    let columns = layout(titles, &shown);
+    let columns = column_layouts(titles, &shown);
 
     let mut text = String::new();
     let rule: Vec<_> = columns
@@ -111,14 +115,14 @@ pub(crate) fn render(titles: &[&str], all: &[impl AsRef<[String]>], rows: Rows) 
     text
 }
 
-fn layout<'a>(titles: &[&'a str], shown: &[&[String]]) -> Vec<ColumnLayout<'a>> {
+fn column_layouts<'a>(titles: &[&'a str], shown: &[&[String]]) -> Vec<ColumnLayout<'a>> {
     let column = |(index, title): (usize, &&'a str)| {
         let cells = || shown.iter().filter_map(|row| row.get(index));
-        let widest = cells().flat_map(|cell| cell.lines()).map(width).max();
+        let widest = cells().flat_map(|cell| cell.lines()).map(char_count).max();
         let is_number = !shown.is_empty() && cells().all(|cell| is_number(cell));
         ColumnLayout {
             title,
-            width: widest.unwrap_or(0).max(width(title)),
+            width: widest.unwrap_or(0).max(char_count(title)),
             is_number,
         }
     };
@@ -156,10 +160,10 @@ fn push_line(text: &mut String, line: &str) {
 }
 
 fn is_number(cell: &str) -> bool {
-    cell == UNKNOWN || (!cell.is_empty() && cell.bytes().all(|byte| byte.is_ascii_digit()))
+    cell == UNKNOWN_CELL || (!cell.is_empty() && cell.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-fn width(text: &str) -> usize {
+fn char_count(text: &str) -> usize {
     text.chars().count()
 }
 
@@ -167,7 +171,7 @@ fn width(text: &str) -> usize {
 mod tests {
     use super::*;
 
-    fn sample() -> Table<3> {
+    fn sample_table() -> Table<3> {
         let row = |name: &str, count: &str, address: &str| {
             [name.to_owned(), count.to_owned(), address.to_owned()]
         };
@@ -192,12 +196,12 @@ mod tests {
  wan        --   198.51.100.1/24
  spare       7
 ";
-        assert_eq!(sample().render(Rows::All), expected);
+        assert_eq!(sample_table().render(RowLimit::All), expected);
     }
 
     #[test]
     fn truncated_table_reports_omitted_rows() {
-        let text = sample().render(Rows::AtMost(2));
+        let text = sample_table().render(RowLimit::AtMost(2));
         assert!(!text.contains("spare"), "{text}");
         assert!(
             text.ends_with("2 of 3 rows are shown: use --rows all for the rest\n"),
@@ -207,7 +211,7 @@ mod tests {
 
     #[test]
     fn an_empty_table_still_has_its_titles() {
-        let text = Table::with_rows(["Session Id"], []).render(Rows::All);
+        let text = Table::with_rows(["Session Id"], []).render(RowLimit::All);
         assert_eq!(text, "============\n Session Id\n============\n");
     }
 }

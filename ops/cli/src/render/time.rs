@@ -10,7 +10,7 @@ const DAY_MS: u64 = 86_400_000;
 const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 
 /// Formats a Unix time with its weekday and time zone: `Sat 2026-11-21 10:40:12 UTC`.
-pub fn date_line(unix_ms: u64) -> String {
+pub fn format_date(unix_ms: u64) -> String {
     // Day 0 of Unix time was a Thursday.
     let weekday = usize::try_from((unix_ms.min(MAX_UNIX_MS) / DAY_MS + 3) % 7).unwrap_or_default();
     let weekday = WEEKDAYS.get(weekday).copied().unwrap_or_default();
@@ -25,12 +25,12 @@ pub(crate) fn format_timestamp(unix_ms: u64) -> String {
 }
 
 /// Converts a duration to milliseconds, the API's unit, saturating at `u64::MAX`.
-pub(crate) fn millis(span: Duration) -> u64 {
+pub(crate) fn saturating_millis(span: Duration) -> u64 {
     span.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 /// Formats milliseconds as days, hours, minutes and seconds: `1 days 1:01:01`.
-pub(crate) fn uptime(ms: u64) -> String {
+pub(crate) fn format_uptime(ms: u64) -> String {
     let seconds = ms / 1_000;
     let (days, hours) = (seconds / 86_400, seconds / 3_600 % 24);
     let (minutes, seconds) = (seconds / 60 % 60, seconds % 60);
@@ -42,13 +42,13 @@ pub(crate) fn format_duration_ms(ms: u64) -> String {
     match ms {
         0..10_000 => format!("{ms} ms"),
         10_000..600_000 => format!("{}.{} s", ms / 1_000, ms % 1_000 / 100),
-        600_000.. => uptime(ms),
+        600_000.. => format_uptime(ms),
     }
 }
 
 /// Formats the time between two Unix timestamps, given as decimal nanoseconds: `30.125 ms`. Returns `None` if either is
 /// not a number.
-pub(crate) fn elapsed_ns(from: &str, to: &str) -> Option<String> {
+pub(crate) fn format_elapsed(from: &str, to: &str) -> Option<String> {
     let (from, to): (u64, u64) = (from.parse().ok()?, to.parse().ok()?);
     // The difference can be negative: a frame may be forwarded before the deciding thread records its timestamp.
     let (sign, span) = if to < from {
@@ -56,11 +56,11 @@ pub(crate) fn elapsed_ns(from: &str, to: &str) -> Option<String> {
     } else {
         ("", to - from)
     };
-    Some(format!("{sign}{}", micros(span / 1_000)))
+    Some(format!("{sign}{}", format_micros(span / 1_000)))
 }
 
 /// Formats microseconds as milliseconds with three decimals: `30.125 ms`.
-pub(crate) fn micros(us: u64) -> String {
+pub(crate) fn format_micros(us: u64) -> String {
     format!("{}.{:03} ms", us / 1_000, us % 1_000)
 }
 
@@ -80,7 +80,7 @@ mod tests {
             (4_107_542_400, "Mon 2100-03-01 00:00:00 UTC"),
             (u64::MAX / 1_000, "Fri 9999-12-31 23:59:59 UTC"),
         ] {
-            assert_eq!(date_line(unix_s * 1_000), expected);
+            assert_eq!(format_date(unix_s * 1_000), expected);
         }
     }
 
@@ -91,19 +91,19 @@ mod tests {
             spans,
             ["0 ms", "9999 ms", "10.0 s", "599.9 s", "0 days 0:10:00"]
         );
-        assert_eq!(uptime(90_061_000), "1 days 1:01:01");
+        assert_eq!(format_uptime(90_061_000), "1 days 1:01:01");
     }
 
     #[test]
     fn elapsed_time_is_formatted_in_ms_with_three_decimals() {
         assert_eq!(
-            elapsed_ns("1000000", "31125000").as_deref(),
+            format_elapsed("1000000", "31125000").as_deref(),
             Some("30.125 ms")
         );
         assert_eq!(
-            elapsed_ns("31125000", "31120000").as_deref(),
+            format_elapsed("31125000", "31120000").as_deref(),
             Some("-0.005 ms")
         );
-        assert_eq!(elapsed_ns("", "1"), None);
+        assert_eq!(format_elapsed("", "1"), None);
     }
 }

@@ -1,4 +1,4 @@
-//! The options of `tandem setup`, and the questions for those that are missing.
+//! The options of `tandem setup`, and the prompts for missing ones.
 
 use std::io::{BufRead, Read as _, Write};
 use std::net::Ipv4Addr;
@@ -7,108 +7,120 @@ use clap::Args;
 use config::schema::Kind;
 use ipnet::Ipv4Net;
 
-use super::site::{Pair, Site};
+use super::site::{IpPair, SiteSettings};
 use crate::failure::Failure;
 
-const ATTEMPTS: usize = 5;
+const MAX_PROMPT_ATTEMPTS: usize = 5;
 const MAX_ANSWER_BYTES: u64 = 1_024;
 
-/// An option's name and its prompt.
-type Question = (&'static str, &'static str);
+/// The name of a `tandem setup` option, and the prompt for its value.
+type OptionPrompt = (&'static str, &'static str);
 
-const LAN: Question = ("lan", "LAN device");
-const LAN_ADDRESS: Question = ("lan-address", "LAN gateway address (IP/LENGTH)");
-const NODE_ADDRESSES: Question = ("node-addresses", "Unused LAN addresses for nodes a and b");
-const WAN: Question = ("wan", "WAN device");
-const WAN_ADDRESS: Question = ("wan-address", "WAN address (IP/LENGTH or dhcp)");
-const GATEWAY: Question = ("gateway", "Provider's router");
-const DHCP_RANGE: Question = ("dhcp-range", "DHCP range for the LAN (IP-IP)");
-const DNS: Question = ("dns", "Upstream DNS server");
-const HA_ADDRESSES: Question = ("ha-addresses", "HA link addresses of nodes a and b");
+const LAN_PROMPT: OptionPrompt = ("lan", "LAN device");
+const LAN_IP_PROMPT: OptionPrompt = ("lan-address", "LAN gateway address (IP/LENGTH)");
+const NODE_IPS_PROMPT: OptionPrompt = ("node-addresses", "Unused LAN addresses for nodes a and b");
+const WAN_PROMPT: OptionPrompt = ("wan", "WAN device");
+const WAN_IP_PROMPT: OptionPrompt = ("wan-address", "WAN address (IP/LENGTH or dhcp)");
+const GATEWAY_PROMPT: OptionPrompt = ("gateway", "Provider's router");
+const DHCP_PROMPT: OptionPrompt = ("dhcp-range", "DHCP range for the LAN (IP-IP)");
+const DNS_PROMPT: OptionPrompt = ("dns", "Upstream DNS server");
+const HA_IPS_PROMPT: OptionPrompt = ("ha-addresses", "HA link addresses of nodes a and b");
 
 #[derive(Args, Clone, Debug)]
-pub(super) struct Answers {
+pub(super) struct SiteOptions {
     /// The Linux device of the LAN, on both nodes.
-    #[arg(long, value_name = "DEVICE", value_parser = device)]
+    #[arg(long, value_name = "DEVICE", value_parser = parse_device)]
     lan: Option<String>,
     /// The gateway address that LAN hosts use.
-    #[arg(long, value_name = "IP/LENGTH", value_parser = prefix)]
+    #[arg(long, value_name = "IP/LENGTH", value_parser = parse_prefix)]
     lan_address: Option<Ipv4Net>,
     /// The LAN addresses of nodes a and b; by default the two next to the gateway address.
-    #[arg(long, value_name = "IP,IP", value_parser = pair)]
-    node_addresses: Option<Pair>,
+    #[arg(long, value_name = "IP,IP", value_parser = parse_ip_pair)]
+    node_addresses: Option<IpPair>,
     /// The Linux device of the uplink, on both nodes.
-    #[arg(long, value_name = "DEVICE", value_parser = device)]
+    #[arg(long, value_name = "DEVICE", value_parser = parse_device)]
     wan: Option<String>,
     /// The uplink's address, or 'dhcp'.
-    #[arg(long, value_name = "IP/LENGTH", value_parser = uplink)]
-    wan_address: Option<Uplink>,
+    #[arg(long, value_name = "IP/LENGTH", value_parser = parse_uplink)]
+    wan_address: Option<UplinkAddress>,
     /// The provider's router, for a static uplink.
-    #[arg(long, value_name = "IP", value_parser = address)]
+    #[arg(long, value_name = "IP", value_parser = parse_ipv4)]
     gateway: Option<Ipv4Addr>,
     /// Run a DHCP server with this range, and a DNS forwarder, on the LAN.
-    #[arg(long, value_name = "IP-IP", value_parser = pair)]
-    dhcp_range: Option<Pair>,
+    #[arg(long, value_name = "IP-IP", value_parser = parse_ip_pair)]
+    dhcp_range: Option<IpPair>,
     /// Forward the LAN's DNS queries to these servers; by default those of a DHCP uplink.
-    #[arg(long, value_name = "IP", value_delimiter = ',', value_parser = address)]
+    #[arg(long, value_name = "IP", value_delimiter = ',', value_parser = parse_ipv4)]
     dns: Vec<Ipv4Addr>,
     /// The VRID of the LAN; the uplink gets the next one.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..255))]
     vrid: u8,
     /// The addresses of nodes a and b on the HA link, for the printed commands; by default 198.18.0.1,198.18.0.2.
-    #[arg(long, value_name = "IP,IP", value_parser = pair)]
-    ha_addresses: Option<Pair>,
+    #[arg(long, value_name = "IP,IP", value_parser = parse_ip_pair)]
+    ha_addresses: Option<IpPair>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Uplink {
+enum UplinkAddress {
     Dhcp,
     Static(Ipv4Net),
 }
 
-impl Answers {
-    /// Asks for missing values. It asks for optional ones only if a device or its address is missing too.
-    pub(super) fn complete(
+impl SiteOptions {
+    /// Prompts for the missing options, and returns the site's settings. Optional values are prompted for only if a
+    /// device or its address is missing too.
+    pub(super) fn prompt_for_missing(
         self,
         input: &mut dyn BufRead,
         output: &mut dyn Write,
-    ) -> Result<Site, Failure> {
+    ) -> Result<SiteSettings, Failure> {
         let asks_optional = self.lan.is_none()
             || self.lan_address.is_none()
             || self.wan.is_none()
             || self.wan_address.is_none();
-        let mut prompt = Prompt {
+        let mut prompt = Prompter {
             input,
             output,
             asks_optional,
         };
-        let lan = prompt.ask(self.lan, LAN, None, device)?;
-        let lan_address = prompt.ask(self.lan_address, LAN_ADDRESS, None, prefix)?;
-        let default = neighbors(lan_address);
-        let node_addresses = prompt.ask(
+        let lan = prompt.value_or_prompt(self.lan, LAN_PROMPT, None, parse_device)?;
+        let lan_address =
+            prompt.value_or_prompt(self.lan_address, LAN_IP_PROMPT, None, parse_prefix)?;
+        let default = default_node_ips(lan_address);
+        let node_addresses = prompt.value_or_prompt(
             self.node_addresses,
-            NODE_ADDRESSES,
+            NODE_IPS_PROMPT,
             default.as_deref(),
-            pair,
+            parse_ip_pair,
         )?;
-        let wan = prompt.ask(self.wan, WAN, None, device)?;
-        let static_uplink = match prompt.ask(self.wan_address, WAN_ADDRESS, None, uplink)? {
-            Uplink::Static(own) => Some((own, prompt.ask(self.gateway, GATEWAY, None, address)?)),
-            Uplink::Dhcp if self.gateway.is_some() => {
-                return Err(Failure::command(
-                    "a DHCP uplink learns its gateway; remove --gateway",
-                ));
-            }
-            Uplink::Dhcp => None,
-        };
-        let dhcp_range = prompt.ask(self.dhcp_range.map(Some), DHCP_RANGE, Some("none"), range)?;
+        let wan = prompt.value_or_prompt(self.wan, WAN_PROMPT, None, parse_device)?;
+        let static_uplink =
+            match prompt.value_or_prompt(self.wan_address, WAN_IP_PROMPT, None, parse_uplink)? {
+                UplinkAddress::Static(own) => Some((
+                    own,
+                    prompt.value_or_prompt(self.gateway, GATEWAY_PROMPT, None, parse_ipv4)?,
+                )),
+                UplinkAddress::Dhcp if self.gateway.is_some() => {
+                    return Err(Failure::command(
+                        "a DHCP uplink learns its gateway; remove --gateway",
+                    ));
+                }
+                UplinkAddress::Dhcp => None,
+            };
+        let dhcp_range = prompt.value_or_prompt(
+            self.dhcp_range.map(Some),
+            DHCP_PROMPT,
+            Some("none"),
+            parse_dhcp_range,
+        )?;
         let mut dns = self.dns;
         if dns.is_empty() && dhcp_range.is_some() && static_uplink.is_some() {
-            dns.push(prompt.ask(None, DNS, None, address)?);
+            dns.push(prompt.value_or_prompt(None, DNS_PROMPT, None, parse_ipv4)?);
         }
         let default = Some("198.18.0.1,198.18.0.2");
-        let ha_addresses = prompt.ask(self.ha_addresses, HA_ADDRESSES, default, pair)?;
-        Ok(Site {
+        let ha_addresses =
+            prompt.value_or_prompt(self.ha_addresses, HA_IPS_PROMPT, default, parse_ip_pair)?;
+        Ok(SiteSettings {
             lan,
             lan_address,
             node_addresses,
@@ -122,17 +134,17 @@ impl Answers {
     }
 }
 
-struct Prompt<'a> {
+struct Prompter<'a> {
     input: &'a mut dyn BufRead,
     output: &'a mut dyn Write,
     asks_optional: bool,
 }
 
-impl Prompt<'_> {
-    fn ask<T>(
+impl Prompter<'_> {
+    fn value_or_prompt<T>(
         &mut self,
         given: Option<T>,
-        (option, question): Question,
+        (option, question): OptionPrompt,
         default: Option<&str>,
         parse: fn(&str) -> Result<T, String>,
     ) -> Result<T, Failure> {
@@ -141,7 +153,7 @@ impl Prompt<'_> {
             return Ok(value);
         }
         let hint = default.map(|it| format!(" [{it}]")).unwrap_or_default();
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_PROMPT_ATTEMPTS {
             write!(self.output, "{question}{hint}: ")?;
             self.output.flush()?;
             let mut line = Vec::new();
@@ -165,8 +177,8 @@ impl Prompt<'_> {
     }
 }
 
-/// The two host addresses above the gateway's, or else the two below it.
-fn neighbors(gateway: Ipv4Net) -> Option<String> {
+/// The default LAN addresses of the two nodes: the two host addresses above the gateway's, or else the two below it.
+fn default_node_ips(gateway: Ipv4Net) -> Option<String> {
     let host = |offset| {
         let ip = Ipv4Addr::from(u32::from(gateway.addr()).checked_add_signed(offset)?);
         (gateway.network() < ip && ip < gateway.broadcast()).then_some(ip)
@@ -175,41 +187,41 @@ fn neighbors(gateway: Ipv4Net) -> Option<String> {
     Some(format!("{a},{b}"))
 }
 
-fn device(text: &str) -> Result<String, String> {
+fn parse_device(text: &str) -> Result<String, String> {
     Kind::Device
         .check(text)
         .map(|()| text.to_owned())
         .map_err(|fault| fault.next_step)
 }
 
-fn address(text: &str) -> Result<Ipv4Addr, String> {
+fn parse_ipv4(text: &str) -> Result<Ipv4Addr, String> {
     text.trim()
         .parse()
         .map_err(|_| "expected an IPv4 address".to_owned())
 }
 
-fn prefix(text: &str) -> Result<Ipv4Net, String> {
+fn parse_prefix(text: &str) -> Result<Ipv4Net, String> {
     text.parse()
         .map_err(|_| "expected an address and prefix length, such as 192.0.2.1/24".to_owned())
 }
 
-fn uplink(text: &str) -> Result<Uplink, String> {
+fn parse_uplink(text: &str) -> Result<UplinkAddress, String> {
     if text.eq_ignore_ascii_case("dhcp") {
-        Ok(Uplink::Dhcp)
+        Ok(UplinkAddress::Dhcp)
     } else {
-        prefix(text).map(Uplink::Static)
+        parse_prefix(text).map(UplinkAddress::Static)
     }
 }
 
-fn pair(text: &str) -> Result<Pair, String> {
+fn parse_ip_pair(text: &str) -> Result<IpPair, String> {
     let (first, second) = text
         .split_once([',', '-'])
         .ok_or("expected two IPv4 addresses, separated by ',' or '-'")?;
-    Ok(Pair(address(first)?, address(second)?))
+    Ok(IpPair(parse_ipv4(first)?, parse_ipv4(second)?))
 }
 
-fn range(text: &str) -> Result<Option<Pair>, String> {
-    (text != "none").then(|| pair(text)).transpose()
+fn parse_dhcp_range(text: &str) -> Result<Option<IpPair>, String> {
+    (text != "none").then(|| parse_ip_pair(text)).transpose()
 }
 
 #[cfg(test)]
@@ -218,31 +230,32 @@ mod tests {
 
     use super::*;
 
-    const STATIC: &str =
+    const STATIC_UPLINK_ARGS: &str =
         "--lan lan0 --lan-address 192.0.2.254/24 --wan wan0 --wan-address 203.0.113.1/30";
 
     #[derive(Parser)]
-    struct Command {
+    struct TestCommand {
         #[command(flatten)]
-        answers: Answers,
+        answers: SiteOptions,
     }
 
-    fn setup(options: &str, input: &str) -> Result<String, String> {
+    fn generate_config(options: &str, input: &str) -> Result<String, String> {
         let answers =
-            Command::try_parse_from(["setup"].into_iter().chain(options.split_whitespace()))
+            TestCommand::try_parse_from(["setup"].into_iter().chain(options.split_whitespace()))
                 .unwrap()
                 .answers;
         answers
-            .complete(&mut input.as_bytes(), &mut Vec::new())
+            .prompt_for_missing(&mut input.as_bytes(), &mut Vec::new())
             .and_then(|it| it.configuration())
             .map_err(|it| it.to_string())
     }
 
     #[test]
-    fn answers_and_options_give_the_same_file() {
-        let text = setup(&format!("{STATIC} --gateway 203.0.113.2"), "").unwrap();
+    fn prompted_answers_and_options_generate_the_same_configuration() {
+        let text =
+            generate_config(&format!("{STATIC_UPLINK_ARGS} --gateway 203.0.113.2"), "").unwrap();
         assert_eq!(
-            setup(
+            generate_config(
                 "",
                 "lan0\nmistake\n192.0.2.254/24\n\nwan0\n203.0.113.1/30\n203.0.113.2\n\n\n"
             )
@@ -254,12 +267,12 @@ mod tests {
     }
 
     #[test]
-    fn both_kinds_of_uplink_allow_a_dhcp_server() {
+    fn dhcp_server_is_valid_with_a_static_or_dhcp_uplink() {
         for uplink in [
-            STATIC.replace("203.0.113.1/30", "dhcp"),
-            format!("{STATIC} --gateway 203.0.113.2 --dns 198.51.100.53"),
+            STATIC_UPLINK_ARGS.replace("203.0.113.1/30", "dhcp"),
+            format!("{STATIC_UPLINK_ARGS} --gateway 203.0.113.2 --dns 198.51.100.53"),
         ] {
-            let text = setup(
+            let text = generate_config(
                 &format!("{uplink} --dhcp-range 192.0.2.100-192.0.2.199"),
                 "",
             )
@@ -270,10 +283,14 @@ mod tests {
     }
 
     #[test]
-    fn missing_and_conflicting_values_are_named() {
-        assert!(setup(STATIC, "").unwrap_err().contains("--gateway"));
+    fn setup_errors_name_the_missing_option_or_conflicting_value() {
         assert!(
-            setup(STATIC, "198.51.100.1\n")
+            generate_config(STATIC_UPLINK_ARGS, "")
+                .unwrap_err()
+                .contains("--gateway")
+        );
+        assert!(
+            generate_config(STATIC_UPLINK_ARGS, "198.51.100.1\n")
                 .unwrap_err()
                 .contains("not in 203.0.113.0/30")
         );

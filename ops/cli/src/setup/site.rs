@@ -1,4 +1,4 @@
-//! The configuration of a NAT pair.
+//! Generates the configuration of a two-node NAT router for `tandem setup`.
 
 use std::net::Ipv4Addr;
 
@@ -7,25 +7,25 @@ use ipnet::Ipv4Net;
 
 use crate::failure::Failure;
 
-/// Two addresses: those of nodes a and b, or the ends of a range.
+/// Two IPv4 addresses: those of nodes a and b, or the ends of a range.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pair(pub(super) Ipv4Addr, pub(super) Ipv4Addr);
+pub(super) struct IpPair(pub(super) Ipv4Addr, pub(super) Ipv4Addr);
 
-pub(super) struct Site {
+pub(super) struct SiteSettings {
     pub(super) lan: String,
     pub(super) lan_address: Ipv4Net,
-    pub(super) node_addresses: Pair,
+    pub(super) node_addresses: IpPair,
     pub(super) wan: String,
     /// The WAN address and its gateway; `None` for DHCP.
     pub(super) static_uplink: Option<(Ipv4Net, Ipv4Addr)>,
-    pub(super) dhcp_range: Option<Pair>,
+    pub(super) dhcp_range: Option<IpPair>,
     pub(super) dns: Vec<Ipv4Addr>,
     pub(super) vrid: u8,
-    pub(super) ha_addresses: Pair,
+    pub(super) ha_addresses: IpPair,
 }
 
-impl Site {
-    /// The validated text.
+impl SiteSettings {
+    /// Generates the site's configuration text, and validates it.
     pub(super) fn configuration(&self) -> Result<String, Failure> {
         let mut lines = [
             "name site",
@@ -40,9 +40,19 @@ impl Site {
         for server in &self.dns {
             lines.push(format!("router pair dns server {server}"));
         }
-        lines.extend(device("lan", &self.lan, self.vrid, &self.lan_settings()));
+        lines.extend(device_lines(
+            "lan",
+            &self.lan,
+            self.vrid,
+            &self.lan_settings(),
+        ));
         let wan_vrid = self.vrid + 1;
-        lines.extend(device("wan", &self.wan, wan_vrid, &self.wan_settings()));
+        lines.extend(device_lines(
+            "wan",
+            &self.wan,
+            wan_vrid,
+            &self.wan_settings(),
+        ));
         lines.push("router pair node b mirror a".to_owned());
         lines.push(format!("router pair node b device-interface lan network-interface lan address {} utility-ip-address {}", self.lan_address.addr(), self.node_addresses.1));
         let text = format!("config authority\n    {}\nexit\n", lines.join("\n    "));
@@ -66,7 +76,7 @@ impl Site {
             format!("address {ip} prefix-length {length}"),
             format!("address {ip} utility-ip-address {}", self.node_addresses.0),
         ];
-        if let Some(Pair(first, last)) = self.dhcp_range {
+        if let Some(IpPair(first, last)) = self.dhcp_range {
             settings.push(format!(
                 "address {ip} host-service dhcp-server address-pool {first} end-address {last}"
             ));
@@ -91,7 +101,7 @@ impl Site {
     }
 }
 
-fn device(name: &str, linux: &str, vrid: u8, settings: &[String]) -> Vec<String> {
+fn device_lines(name: &str, linux: &str, vrid: u8, settings: &[String]) -> Vec<String> {
     let mut lines = vec![
         format!("router pair node a device-interface {name}"),
         format!("    interface-name {}", quote(linux)),

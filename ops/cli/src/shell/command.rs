@@ -7,12 +7,12 @@ use clap::error::ErrorKind;
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use config::edit::PathError;
 
-use super::line::Line;
+use super::line::ShellLine;
 use super::parse::ParsedLine;
-use super::{LineError, Outcome, Shell, command_error, success_message};
+use super::{LineError, LineResult, Shell, command_error, success_message};
 use crate::args::{ClearCommand, CommitOptions, ConfigureCommand, RequestCommand, RequestOptions};
 use crate::configure::configure;
-use crate::diagnostics::{Output, diagnose};
+use crate::diagnostics::{OutputMode, diagnose};
 use crate::flows::{delete_sessions, trace};
 use crate::request::request;
 use crate::show::{ShowCommand, show_with_status};
@@ -31,7 +31,7 @@ pub(super) struct ConfigPathArgs {
     disable_help_subcommand = true,
     infer_subcommands = true
 )]
-pub(super) enum Verb {
+pub(super) enum ShellCommand {
     /// Show router state or, in configuration mode, the current block.
     #[command(subcommand)]
     Show(ShowCommand),
@@ -40,7 +40,7 @@ pub(super) enum Verb {
     Request(RequestCommand),
     /// Reset counters or protocol state.
     #[command(subcommand)]
-    Clear(Clear),
+    Clear(ShellClear),
     #[command(flatten)]
     Diagnostic(crate::args::DiagnosticCommand),
     /// Enter configuration mode, or set one value: config authority tenant guest.
@@ -139,7 +139,7 @@ pub(super) enum Verb {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Clear {
+pub(super) enum ShellClear {
     /// Delete sessions on both nodes, like delete sessions: clear sessions service web.
     Sessions(crate::args::DeleteSessionsArgs),
     #[command(flatten)]
@@ -148,38 +148,38 @@ pub(super) enum Clear {
 
 impl Shell {
     /// Executes `line` as a configuration path or as a command.
-    pub(super) async fn dispatch(&mut self, line: &Line) -> Outcome {
+    pub(super) async fn dispatch(&mut self, line: &ShellLine) -> LineResult {
         if line.words.is_empty() {
             return success_message("");
         }
         if let Some(outcome) = self.dispatch_path(line).await {
             return outcome;
         }
-        match self.parse_verb(line)? {
-            Ok(verb) => Box::pin(self.run_verb(verb, line)).await,
+        match self.parse_command(line)? {
+            Ok(verb) => Box::pin(self.run_command(verb, line)).await,
             Err(help) => success_message(help),
         }
     }
 
     /// Parses `line` as a command. The inner `Err` is the help text, if the line requests help.
-    fn parse_verb(&self, line: &Line) -> Result<Result<Verb, String>, LineError> {
-        let table = Verb::command();
+    fn parse_command(&self, line: &ShellLine) -> Result<Result<ShellCommand, String>, LineError> {
+        let table = ShellCommand::command();
         let mut words = line.words.clone();
         // In configuration mode, `delete sessions` removes a router's block of that name.
         if let [verb, object, ..] = words.as_mut_slice()
-            && self.context.is_empty()
+            && self.block_stack.is_empty()
             && verb.eq_ignore_ascii_case("delete")
             && object.eq_ignore_ascii_case("sessions")
         {
             "clear".clone_into(verb);
         }
-        let parsed = ParsedLine::of(&table, &words);
+        let parsed = ParsedLine::parse(&table, &words);
         if parsed.command.get_name().is_empty() {
             let items = self
-                .context
+                .block_stack
                 .last()
                 .into_iter()
-                .flat_map(|it| it.branch().words());
+                .flat_map(|it| it.branch().keywords());
             let mut known: Vec<&str> = items.collect();
             known.extend(table.get_subcommands().map(Command::get_name));
             return Err(PathError::unknown(&line.words, 0, known).into());
@@ -196,7 +196,7 @@ impl Shell {
             }
         }
         let matches = table.clone().try_get_matches_from(arguments);
-        match matches.and_then(|matches| Verb::from_arg_matches(&matches)) {
+        match matches.and_then(|matches| ShellCommand::from_arg_matches(&matches)) {
             Ok(verb) => Ok(Ok(verb)),
             Err(help) if help.kind() == ErrorKind::DisplayHelp => {
                 Ok(Err(help.render().to_string()))
@@ -205,63 +205,72 @@ impl Shell {
         }
     }
 
-    async fn run_verb(&mut self, verb: Verb, line: &Line) -> Outcome {
+    #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
+    async fn run_command(&mut self, verb: ShellCommand, line: &ShellLine) -> LineResult {
         match verb {
-            Verb::Show(command) => Ok(show_with_status(&command).await?),
-            Verb::Request(command) => Ok(request(&command).await?.into()),
-            Verb::Clear(Clear::Request(command)) => Ok(request(&command.into()).await?.into()),
-            Verb::Diagnostic(command) => Ok(diagnose(&command, Output::Page).await?),
-            Verb::Config(_) => {
+            ShellCommand::Show(command) => Ok(show_with_status(&command).await?),
+            ShellCommand::Request(command) => Ok(request(&command).await?.into()),
+            ShellCommand::Clear(ShellClear::Request(command)) => {
+                Ok(request(&command.into()).await?.into())
+            }
+            ShellCommand::Diagnostic(command) => {
+                Ok(diagnose(&command, OutputMode::Buffered).await?)
+            }
+            ShellCommand::Config(_) => {
                 self.enter_or_set(config::edit::Path::default(), &line.words, 1)
                     .await
             }
-            Verb::Delete(_) => self.delete(&line.words).await,
-            Verb::Clone(_) => self.clone_entry(&line.words).await,
-            Verb::Move(_) => self.move_entry(&line.words).await,
-            Verb::Validate(mut how) => {
+            ShellCommand::Delete(_) => self.delete(&line.words).await,
+            ShellCommand::Clone(_) => self.clone_entry(&line.words).await,
+            ShellCommand::Move(_) => self.move_entry(&line.words).await,
+            ShellCommand::Validate(mut how) => {
                 how.dry_run = true;
                 self.commit(how).await
             }
-            Verb::Trace(args) if args.candidate => {
+            ShellCommand::Trace(args) if args.candidate => {
                 let draft = config::render(&self.draft().await?.candidate);
                 Ok(trace(&args, Some(draft)).await?.into())
             }
-            Verb::Trace(args) => Ok(trace(&args, None).await?.into()),
-            Verb::Clear(Clear::Sessions(args)) => Ok(delete_sessions(&args).await?),
-            Verb::Commit(how) => self.commit(how).await,
-            Verb::Confirm(options) => Ok(configure(&ConfigureCommand::Confirm(options)).await?),
-            Verb::Rollback { back, how } => {
+            ShellCommand::Trace(args) => Ok(trace(&args, None).await?.into()),
+            ShellCommand::Clear(ShellClear::Sessions(args)) => Ok(delete_sessions(&args).await?),
+            ShellCommand::Commit(how) => self.commit(how).await,
+            ShellCommand::Confirm(options) => {
+                Ok(configure(&ConfigureCommand::Confirm(options)).await?)
+            }
+            ShellCommand::Rollback { back, how } => {
                 Ok(configure(&ConfigureCommand::Rollback { back, how }).await?)
             }
-            Verb::Compare { words, options } => self.compare(&words, options).await,
-            Verb::Update { winner } => self.update(winner.as_deref()).await,
-            Verb::Restore { .. } => {
-                (self.draft, self.context) = (None, Vec::new());
+            ShellCommand::Compare { words, options } => self.compare(&words, options).await,
+            ShellCommand::Update { winner } => self.rebase_draft(winner.as_deref()).await,
+            ShellCommand::Restore { .. } => {
+                (self.draft, self.block_stack) = (None, Vec::new());
                 success_message("The candidate was reset to the running configuration.\n")
             }
-            Verb::Export { which, file, .. } => self.export(&which, &file).await,
-            Verb::Import { file, .. } => self.import(&file).await,
-            Verb::Set { user, .. } => self.set_password(user).await,
-            Verb::Create { name, .. } => self.create_key(name).await,
-            Verb::OverrideGenerated(_) => self.override_generated(&line.words).await,
-            Verb::Where => success_message(self.context.last().map_or_else(
+            ShellCommand::Export { which, file, .. } => self.export(&which, &file).await,
+            ShellCommand::Import { file, .. } => self.import(&file).await,
+            ShellCommand::Set { user, .. } => self.set_password(user).await,
+            ShellCommand::Create { name, .. } => self.create_key(name).await,
+            ShellCommand::OverrideGenerated(_) => self.override_generated(&line.words).await,
+            ShellCommand::Where => success_message(self.block_stack.last().map_or_else(
                 || "not in configuration mode\n".to_owned(),
                 |it| format!("{it}\n"),
             )),
-            Verb::Up => self.up(),
-            Verb::Top => {
-                self.context.clear();
+            ShellCommand::Up => self.go_to_parent(),
+            ShellCommand::Top => {
+                self.block_stack.clear();
                 success_message("")
             }
-            Verb::Exit if self.context.pop().is_some() => success_message(""),
-            Verb::Exit | Verb::Quit { force: false } if self.is_modified() => Err(command_error(
-                "the candidate is not committed: 'commit' it, or discard it with 'quit force'",
-            )),
-            Verb::Exit | Verb::Quit { .. } => {
+            ShellCommand::Exit if self.block_stack.pop().is_some() => success_message(""),
+            ShellCommand::Exit | ShellCommand::Quit { force: false } if self.is_modified() => {
+                Err(command_error(
+                    "the candidate is not committed: 'commit' it, or discard it with 'quit force'",
+                ))
+            }
+            ShellCommand::Exit | ShellCommand::Quit { .. } => {
                 self.should_exit = true;
                 success_message("")
             }
-            Verb::Help => Ok(self.help(&Line::default()).await.into()),
+            ShellCommand::Help => Ok(self.help(&ShellLine::default()).await.into()),
         }
     }
 }

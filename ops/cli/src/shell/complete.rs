@@ -7,22 +7,22 @@ use config::Candidate;
 use config::edit::{Path, PathEnd, ResolvedPath};
 use config::schema::{Kind, Leaf, TermKind};
 use proto::ops::{ShowAlarmsRequest, ShowHaRequest, ShowStatsRequest};
-use types::stat::{Family, Metric};
+use types::stat::{Metric, MetricFamily};
 
 use super::Shell;
-use super::command::Verb;
+use super::command::ShellCommand;
 use super::draft::Draft;
 use super::edit::{MOVE_POSITIONS, resolve_path};
-use super::line::{Line, PIPES, split_segments};
+use super::line::{PIPE_COMMANDS, ShellLine, split_segments};
 use super::parse::ParsedLine;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::show::{ALL_NODES, Page};
+use crate::show::{ALL_NODES, CliOutput};
 
 /// Timeout for fetching completions from the node. It is short because the user is waiting.
-const TIMEOUT: Duration = Duration::from_millis(500);
+const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The end of the placeholder for a value that may start with `!`.
+/// The suffix of the completion placeholder for a value that may be negated with `!`.
 const NEGATABLE_PLACEHOLDER_SUFFIX: &str = "! negates>";
 
 /// A completion candidate and its help text. A candidate in angle brackets is a placeholder for a value to type.
@@ -32,16 +32,16 @@ pub(super) type Completion = (String, String);
 #[derive(Clone, Debug, Default)]
 pub(super) struct CompletionContext {
     socket: std::path::PathBuf,
-    context: Option<Path>,
+    current_block: Option<Path>,
     candidate: Option<Candidate>,
 }
 
 impl Shell {
     pub(super) fn completion_context(&self) -> CompletionContext {
-        let kept = self.draft.as_ref().filter(|draft| self.keeps(draft));
+        let kept = self.draft.as_ref().filter(|draft| self.must_keep(draft));
         CompletionContext {
             socket: self.socket.clone(),
-            context: self.context.last().cloned(),
+            current_block: self.block_stack.last().cloned(),
             candidate: kept.map(|it| it.candidate.clone()),
         }
     }
@@ -53,14 +53,14 @@ impl Shell {
         words.filter(|word| !word.starts_with('<')).collect()
     }
 
-    pub(super) async fn help(&self, line: &Line) -> Page {
+    pub(super) async fn help(&self, line: &ShellLine) -> CliOutput {
         let offers = self.completion_context().completions(&line.text).await;
         let width = offers.iter().map(|(word, _)| word.chars().count()).max();
         let width = width.unwrap_or_default();
         let lines = offers
             .iter()
             .map(|(word, help)| format!("  {word:<width$}  {help}").trim_end().to_owned() + "\n");
-        Page::from(if offers.is_empty() {
+        CliOutput::from(if offers.is_empty() {
             "  No completions.\n".to_owned()
         } else {
             lines.collect()
@@ -80,7 +80,7 @@ impl CompletionContext {
         let prefix = words.pop_if(|_| !is_finished).unwrap_or_default();
         let mut offers = match (groups.is_empty(), words.is_empty()) {
             (true, _) => self.next_words(&words).await,
-            (false, true) => PIPES
+            (false, true) => PIPE_COMMANDS
                 .map(|(name, help)| (name.to_owned(), help.to_owned()))
                 .into(),
             (false, false) => Vec::new(),
@@ -97,9 +97,13 @@ impl CompletionContext {
     }
 
     async fn next_words(&self, words: &[String]) -> Vec<Completion> {
-        let (top, here) = (Path::default(), self.context.clone().unwrap_or_default());
-        let is_known =
-            |word: &str| self.context.is_some() && here.branch().words().any(|known| known == word);
+        let (top, here) = (
+            Path::default(),
+            self.current_block.clone().unwrap_or_default(),
+        );
+        let is_known = |word: &str| {
+            self.current_block.is_some() && here.branch().keywords().any(|known| known == word)
+        };
         let plain: Vec<_> = words.iter().map(String::as_str).collect();
         let path = match plain.as_slice() {
             [word, ..] if is_known(word) => Some((&here, 0)),
@@ -116,7 +120,7 @@ impl CompletionContext {
         };
         if let Some((from, first)) = path {
             let found = resolve_path(from, words, first).ok();
-            let Some(found) = found.filter(|it| it.used == words.len()) else {
+            let Some(found) = found.filter(|it| it.tokens_used == words.len()) else {
                 return Vec::new();
             };
             let moves = plain.first() == Some(&"move")
@@ -128,7 +132,7 @@ impl CompletionContext {
             return offers;
         }
         let mut offers = match plain.as_slice() {
-            [] | ["show"] if self.context.is_some() => items(&here),
+            [] | ["show"] if self.current_block.is_some() => child_completions(&here),
             ["show", "config"] => with_help(
                 ["running", "candidate", "generated"],
                 "Configuration to show, optionally followed by a path.",
@@ -140,24 +144,25 @@ impl CompletionContext {
     }
 
     async fn command_completions(&self, words: &[String]) -> Vec<Completion> {
-        let table = Verb::command();
-        let parsed = ParsedLine::of(&table, words);
+        let table = ShellCommand::command();
+        let parsed = ParsedLine::parse(&table, words);
         let is_stats = words
             .first()
             .is_some_and(|first| "show".starts_with(first.as_str()))
             && parsed.command.get_name() == "stats";
         let live = match parsed.pending_option.and_then(clap::Arg::get_long) {
-            Some("node") => with_help(fetch_or_default(self.nodes()).await, "A node."),
-            Some("id") => fetch_or_default(self.alarms()).await,
-            Some(list @ ("service" | "tenant")) => {
-                with_help(self.tree().await.names(list), "In the configuration.")
-            }
+            Some("node") => with_help(fetch_or_default(self.node_names()).await, "A node."),
+            Some("id") => fetch_or_default(self.alarm_completions()).await,
+            Some(list @ ("service" | "tenant")) => with_help(
+                self.candidate_tree().await.entry_names(list),
+                "In the configuration.",
+            ),
             Some("group") => with_help(
-                self.tree().await.names("redundancy-group"),
+                self.candidate_tree().await.entry_names("redundancy-group"),
                 "In the configuration.",
             ),
             None if parsed.command.get_name() == "acknowledge" => {
-                fetch_or_default(self.alarms()).await
+                fetch_or_default(self.alarm_completions()).await
             }
             None if is_stats => {
                 let (offers, is_whole) = self.stats_completions(&parsed.operands).await;
@@ -176,25 +181,25 @@ impl CompletionContext {
     async fn stats_completions(&self, words: &[String]) -> (Vec<Completion>, bool) {
         let typed: String = words.iter().flat_map(|word| [word, "/"]).collect();
         let next = |metric: Metric| {
-            let table = metric.family.table();
-            let id = format!("{}/{}", table.path, metric.row.name);
+            let table = metric.family.info();
+            let id = format!("{}/{}", table.path, metric.info.name);
             let rest = id.strip_prefix(&typed)?;
             Some(match rest.split_once('/') {
                 Some((word, _)) => (word.to_owned(), String::new()),
                 None => (
                     rest.to_owned(),
-                    format!("{} ({})", metric.row.help, metric.row.unit),
+                    format!("{} ({})", metric.info.help, metric.info.unit),
                 ),
             })
         };
         let mut offers: Vec<_> = Metric::all().filter_map(next).collect();
         offers.sort();
         offers.dedup();
-        let is_typed = |it: &Family| typed.starts_with(&format!("{}/", it.table().path));
-        let Some(family) = Family::ALL.into_iter().find(is_typed) else {
+        let is_typed = |it: &MetricFamily| typed.starts_with(&format!("{}/", it.info().path));
+        let Some(family) = MetricFamily::ALL.into_iter().find(is_typed) else {
             return (offers, false);
         };
-        let (path, labels) = (family.table().path.split('/'), family.table().labels);
+        let (path, labels) = (family.info().path.split('/'), family.info().labels);
         let last = words.iter().skip(path.clone().count()).next_back();
         let is_last = |label: &&str| last.is_some_and(|last| last == label);
         if let Some(index) = labels.iter().position(is_last) {
@@ -217,31 +222,31 @@ impl CompletionContext {
 
     async fn config_completions(&self, found: &ResolvedPath) -> Vec<Completion> {
         match &found.end {
-            PathEnd::Block => items(&found.path),
+            PathEnd::Block => child_completions(&found.path),
             PathEnd::Key(index) => {
                 let step = found.path.steps().last();
                 let key = step.and_then(|step| step.keys.get(*index));
                 with_help(key.cloned(), "This entry.")
             }
             PathEnd::Leaf(leaf) => {
-                let tree = self.tree().await;
+                let tree = self.candidate_tree().await;
                 let values = tree.values(&found.path, leaf).into_iter();
                 let typed = values.filter(|_| !leaf.kind.is_secret());
-                with_values(with_help(typed, "In the candidate."), leaf, &tree)
+                add_leaf_values(with_help(typed, "In the candidate."), leaf, &tree)
             }
             PathEnd::List(list, typed) => {
-                let tree = self.tree().await;
+                let tree = self.candidate_tree().await;
                 let entries = tree.keys(&found.path, list).into_iter();
                 let entries = entries.filter(|keys| keys.starts_with(typed));
                 let next = entries.filter_map(|keys| keys.get(typed.len()).cloned());
                 let existing = with_help(next, "In the candidate.");
                 let key = list.keys.get(typed.len());
-                key.map_or_else(Vec::new, |key| with_values(existing, key, &tree))
+                key.map_or_else(Vec::new, |key| add_leaf_values(existing, key, &tree))
             }
         }
     }
 
-    async fn tree(&self) -> Candidate {
+    async fn candidate_tree(&self) -> Candidate {
         match &self.candidate {
             Some(candidate) => candidate.clone(),
             None => {
@@ -250,7 +255,7 @@ impl CompletionContext {
         }
     }
 
-    async fn nodes(&self) -> Result<Vec<String>, Failure> {
+    async fn node_names(&self) -> Result<Vec<String>, Failure> {
         let ha = self.client().await?.call(ShowHaRequest {}).await?;
         let mut nodes = vec![ha.node];
         nodes.extend(ha.peer.map(|peer| peer.name));
@@ -258,7 +263,7 @@ impl CompletionContext {
         Ok(nodes)
     }
 
-    async fn alarms(&self) -> Result<Vec<Completion>, Failure> {
+    async fn alarm_completions(&self) -> Result<Vec<Completion>, Failure> {
         let client = self.client().await?;
         let alarms = client.call(ShowAlarmsRequest::default()).await?.alarms;
         Ok(alarms.into_iter().map(|it| (it.id, it.message)).collect())
@@ -269,9 +274,9 @@ impl CompletionContext {
     }
 }
 
-/// Awaits a call to the node for at most `TIMEOUT`. Returns the default value on an error or timeout.
+/// Awaits a call to the node for at most `FETCH_TIMEOUT`. Returns the default value on an error or timeout.
 async fn fetch_or_default<T: Default>(call: impl Future<Output = Result<T, Failure>>) -> T {
-    let reply = tokio::time::timeout(TIMEOUT, call).await;
+    let reply = tokio::time::timeout(FETCH_TIMEOUT, call).await;
     reply.ok().and_then(Result::ok).unwrap_or_default()
 }
 
@@ -282,7 +287,7 @@ fn with_help(words: impl IntoIterator<Item = impl Into<String>>, help: &str) -> 
         .collect()
 }
 
-fn items(path: &Path) -> Vec<Completion> {
+fn child_completions(path: &Path) -> Vec<Completion> {
     path.branch()
         .items
         .iter()
@@ -290,12 +295,15 @@ fn items(path: &Path) -> Vec<Completion> {
         .collect()
 }
 
-/// The keywords and configured names that a firewall condition or a set can have.
-fn terms(kind: TermKind, tree: &Candidate) -> Vec<String> {
-    let mut all = kind.list().map(|list| tree.names(list)).unwrap_or_default();
-    all.extend(kind.words().into_iter().map(str::to_owned));
+/// The keywords and configured names that are valid values of a firewall condition or set member.
+fn term_values(kind: TermKind, tree: &Candidate) -> Vec<String> {
+    let mut all = kind
+        .referenced_list()
+        .map(|list| tree.entry_names(list))
+        .unwrap_or_default();
+    all.extend(kind.keywords().into_iter().map(str::to_owned));
     if kind == TermKind::Addresses {
-        let interfaces = tree.names("network-interface");
+        let interfaces = tree.entry_names("network-interface");
         all.extend(interfaces.iter().map(|it| format!("subnet:{it}")));
     }
     all
@@ -306,16 +314,16 @@ fn terms(kind: TermKind, tree: &Candidate) -> Vec<String> {
     clippy::wildcard_enum_match_arm,
     reason = "the values of all other kinds cannot be listed"
 )]
-fn with_values(mut offers: Vec<Completion>, leaf: &Leaf, tree: &Candidate) -> Vec<Completion> {
+fn add_leaf_values(mut offers: Vec<Completion>, leaf: &Leaf, tree: &Candidate) -> Vec<Completion> {
     let values = match leaf.kind {
         Kind::Flag => with_help(["true", "false"], ""),
         Kind::Choice(words) => with_help(words(), ""),
         Kind::NumberOr { words, .. } => with_help(words.iter().copied(), ""),
         Kind::Only(word) => with_help([word], ""),
-        Kind::Reference(list) => with_help(tree.names(list), ""),
-        Kind::Condition(kind) | Kind::Member(kind) => with_help(terms(kind, tree), ""),
+        Kind::Reference(list) => with_help(tree.entry_names(list), ""),
+        Kind::Condition(kind) | Kind::Member(kind) => with_help(term_values(kind, tree), ""),
         Kind::Metric => Metric::all()
-            .map(|it| (it.id(), it.row.help.to_owned()))
+            .map(|it| (it.id(), it.info.help.to_owned()))
             .collect(),
         _ => Vec::new(),
     };

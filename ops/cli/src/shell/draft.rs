@@ -3,18 +3,18 @@
 use std::path::Path;
 
 use config::Candidate;
-use config::edit::{Conflict, Edit, Side, diff, merge};
+use config::edit::{Conflict, Edit, MergeSide, diff, merge};
 use config::schema::Leaf;
-use config::secrets::{HIDDEN, restore};
+use config::secrets::{SECRET_MASK, restore};
 use proto::ops::{CompareConfigRequest, PreviewConfigRequest, ShowConfigCommittedRequest};
 use serde_json::json;
 
-use super::{Outcome, Shell, command_error, success_message};
-use crate::args::{CommitOptions, ConfigureCommand, RequestOptions, Rows};
+use super::{LineResult, Shell, command_error, success_message};
+use crate::args::{CommitOptions, ConfigureCommand, RequestOptions, RowLimit};
 use crate::client::Client;
 use crate::configure::{
-    base_request, commit_output, configure, other_warnings, preview_access, send_commit,
-    validation_failure_output, with_access,
+    append_access_changes, base_request, commit_output, configure, node_only_warnings,
+    preview_access, send_commit, validation_failure_output,
 };
 use crate::failure::Failure;
 use crate::regular_file::{is_json, read_configuration};
@@ -33,8 +33,8 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Fetches the committed configuration as an unmodified draft. Not the running one: a node that cannot apply the
-    /// committed revision must still accept a fix.
+    /// Fetches the committed configuration as an unmodified draft. It is used instead of the running one, so that a
+    /// node that cannot apply the committed revision still accepts a fix.
     pub(super) async fn fetch(socket: &Path) -> Result<Self, Failure> {
         let client = Client::connect(socket, None).await?;
         let running = client.call(ShowConfigCommittedRequest {}).await?;
@@ -76,9 +76,9 @@ impl Draft {
             .collect())
     }
 
-    /// Lists the edits from the base to the candidate, and their access difference. With `is_reversed`, lists only the
-    /// reverse edits.
-    async fn compare(&self, is_reversed: bool, options: &RequestOptions) -> Outcome {
+    /// Lists the edits from the base revision to the candidate, and the resulting changes in network access. With
+    /// `is_reversed`, lists only the reverse edits.
+    async fn compare(&self, is_reversed: bool, options: &RequestOptions) -> LineResult {
         let changes = if is_reversed {
             diff(&self.candidate, &self.original)
         } else {
@@ -104,12 +104,12 @@ impl Draft {
         } else {
             let request = PreviewConfigRequest {
                 base: Some(self.base),
-                text: Some(config::render(&self.candidate.hidden())),
+                text: Some(config::render(&self.candidate.with_secrets_masked())),
                 ..PreviewConfigRequest::default()
             };
             Box::pin(preview_access(request, options)).await
         };
-        Ok(with_access(out.into(), access, options.json)?.into())
+        Ok(append_access_changes(out.into(), access, options.json)?.into())
     }
 
     pub(super) fn is_modified(&self) -> bool {
@@ -118,13 +118,13 @@ impl Draft {
 }
 
 impl Shell {
-    /// Whether `draft` must be kept rather than fetched again, which would include other users' commits.
-    pub(super) fn keeps(&self, draft: &Draft) -> bool {
-        draft.is_modified() || !self.context.is_empty()
+    /// Whether `draft` is modified or being edited, so that it must not be fetched again with other users' commits.
+    pub(super) fn must_keep(&self, draft: &Draft) -> bool {
+        draft.is_modified() || !self.block_stack.is_empty()
     }
 
     pub(super) async fn draft(&mut self) -> Result<&mut Draft, Failure> {
-        let kept = self.draft.take().filter(|draft| self.keeps(draft));
+        let kept = self.draft.take().filter(|draft| self.must_keep(draft));
         let draft = match kept {
             Some(draft) => draft,
             None => Draft::fetch(&self.socket).await?,
@@ -132,7 +132,7 @@ impl Shell {
         Ok(self.draft.insert(draft))
     }
 
-    pub(super) async fn commit(&mut self, how: CommitOptions) -> Outcome {
+    pub(super) async fn commit(&mut self, how: CommitOptions) -> LineResult {
         let draft = self.draft().await?;
         if !draft.is_modified() && !how.dry_run {
             return success_message(
@@ -164,43 +164,43 @@ impl Shell {
         let stale_hint = "Your changes are kept: run 'update' to merge them";
         let mut done = commit_output(&reply, CANDIDATE_NAME, &how, stale_hint)?;
         if reply.outcome == "committed" {
-            let candidate = draft.candidate.hidden();
+            let candidate = draft.candidate.with_secrets_masked();
             *draft = Draft {
                 base: reply.revision,
                 original: candidate.clone(),
                 candidate,
             };
         }
-        if problems.warnings() > 0 {
+        if problems.warning_count() > 0 {
             done.page.err += &validate::text_report(name, true, &problems);
         }
-        done.page.err += &other_warnings(&reply, problems.listed());
+        done.page.err += &node_only_warnings(&reply, problems.listed());
         Ok(done)
     }
 
-    pub(super) async fn update(&mut self, winner: Option<&str>) -> Outcome {
+    pub(super) async fn rebase_draft(&mut self, winner: Option<&str>) -> LineResult {
         let (socket, running) = (self.socket.clone(), Draft::fetch(&self.socket).await?);
         let draft = self.draft().await?;
         let secrets = draft.conflicting_secrets(&socket, running.base).await?;
         let side = if winner == Some("mine") {
-            Side::Ours
+            MergeSide::Ours
         } else {
-            Side::Theirs
+            MergeSide::Theirs
         };
         let mut merged = merge(&draft.original, &draft.candidate, &running.original, side);
         for (path, leaf) in secrets {
             let [base, ours, theirs] =
-                [HIDDEN, "(a new secret)", "(a new secret)"].map(str::to_owned);
+                [SECRET_MASK, "(a new secret)", "(a new secret)"].map(str::to_owned);
             merged.conflicts.push(Conflict {
                 path: format!("{path} {}", leaf.name),
                 base,
                 ours,
                 theirs,
             });
-            if side == Side::Theirs {
+            if side == MergeSide::Theirs {
                 merged
                     .candidate
-                    .apply(&Edit::Set(path, leaf, HIDDEN.to_owned()))
+                    .apply(&Edit::Set(path, leaf, SECRET_MASK.to_owned()))
                     .map_err(command_error)?;
             }
         }
@@ -208,7 +208,7 @@ impl Shell {
             let conflicts = merged.conflicts.into_iter();
             let rows = conflicts.map(|it| [it.path, it.base, it.ours, it.theirs]);
             let table =
-                Table::with_rows(["Path", "Base", "Yours", "Running"], rows).render(Rows::All);
+                Table::with_rows(["Path", "Base", "Yours", "Running"], rows).render(RowLimit::All);
             return Err(command_error(format!(
                 "conflicting changes: run 'update mine' or 'update theirs'\n{}",
                 table.trim_end()
@@ -225,7 +225,11 @@ impl Shell {
         ))
     }
 
-    pub(super) async fn compare(&mut self, words: &[String], options: RequestOptions) -> Outcome {
+    pub(super) async fn compare(
+        &mut self,
+        words: &[String],
+        options: RequestOptions,
+    ) -> LineResult {
         let words: Vec<_> = words.iter().map(|it| it.to_ascii_lowercase()).collect();
         let words = words.iter().map(String::as_str);
         let words: Vec<_> = words.skip_while(|word| *word == "config").collect();
@@ -249,11 +253,11 @@ impl Shell {
         Ok(configure(&ConfigureCommand::Compare { old, new, options }).await?)
     }
 
-    pub(super) async fn export(&mut self, which: &str, file: &Path) -> Outcome {
+    pub(super) async fn export(&mut self, which: &str, file: &Path) -> LineResult {
         let tree = if which == "running" {
             Draft::fetch(&self.socket).await?.candidate
         } else {
-            self.draft().await?.candidate.hidden()
+            self.draft().await?.candidate.with_secrets_masked()
         };
         let text = if is_json(file) {
             format!("{:#}\n", config::json::write(&tree))
@@ -267,14 +271,14 @@ impl Shell {
         ))
     }
 
-    pub(super) async fn import(&mut self, file: &Path) -> Outcome {
+    pub(super) async fn import(&mut self, file: &Path) -> LineResult {
         // The file may be an export of this candidate, so restore the secrets that are not committed yet.
         let typed = config::render(&self.draft().await?.candidate);
         let tree = config::parse(&restore(&read_configuration(file)?, &typed));
         let tree = tree.map_err(|problems| {
             command_error(validate::text_report(file, false, &problems.into()).trim_end())
         })?;
-        self.context.clear();
+        self.block_stack.clear();
         let draft = self.draft().await?;
         draft.candidate = tree;
         let changes = diff(&draft.original, &draft.candidate).len();

@@ -5,20 +5,20 @@ use config::schema::Leaf;
 use serde_json::json;
 
 use super::draft::Draft;
-use super::line::Line;
-use super::{LineError, Outcome, Shell, command_error, success_message};
+use super::line::ShellLine;
+use super::{LineError, LineResult, Shell, command_error, success_message};
 
 /// The message for a path at which `show config generated` or `override-generated` finds nothing.
-const NOTHING_GENERATED: &str = "no generated configuration at this path: only adjacencies derived from neighborhoods are generated";
+const NOTHING_GENERATED_MSG: &str = "no generated configuration at this path: only adjacencies derived from neighborhoods are generated";
 
 impl Shell {
     /// Executes a line that starts with a configuration path, or that shows part of a configuration. Returns `None` for
     /// other commands.
-    pub(super) async fn dispatch_path(&mut self, line: &Line) -> Option<Outcome> {
-        let (here, words) = (self.context.last().cloned(), &line.words);
+    pub(super) async fn dispatch_path(&mut self, line: &ShellLine) -> Option<LineResult> {
+        let (here, words) = (self.block_stack.last().cloned(), &line.words);
         let is_known = |word: &str| {
             here.as_ref()
-                .is_some_and(|here| here.branch().words().any(|known| known == word))
+                .is_some_and(|here| here.branch().keywords().any(|known| known == word))
         };
         let keywords: Vec<_> = words.iter().map(|it| it.to_ascii_lowercase()).collect();
         let plain: Vec<_> = keywords.iter().map(String::as_str).collect();
@@ -48,18 +48,22 @@ impl Shell {
         &mut self,
         which: &str,
         found: Result<ResolvedPath, PathError>,
-        line: &Line,
-    ) -> Outcome {
-        let ResolvedPath { path, end, used } = found?;
-        expect_no_more_words(&path, &end, &line.words, used)?;
+        line: &ShellLine,
+    ) -> LineResult {
+        let ResolvedPath {
+            path,
+            end,
+            tokens_used,
+        } = found?;
+        expect_no_more_words(&path, &end, &line.words, tokens_used)?;
         let tree = match which {
             "running" => Draft::fetch(&self.socket).await?.candidate,
-            "generated" => self.draft().await?.candidate.generated(&path),
-            _ => self.draft().await?.candidate.hidden(),
+            "generated" => self.draft().await?.candidate.generated_settings(&path),
+            _ => self.draft().await?.candidate.with_secrets_masked(),
         };
         match end {
             _ if which == "generated" && tree.is_empty() => {
-                success_message(format!("# {NOTHING_GENERATED}\n"))
+                success_message(format!("# {NOTHING_GENERATED_MSG}\n"))
             }
             _ if line.wants_json() => {
                 let block = config::json::write_at(&tree, &path).map_err(command_error)?;
@@ -93,25 +97,33 @@ impl Shell {
         from: Path,
         words: &[String],
         first: usize,
-    ) -> Outcome {
-        let ResolvedPath { path, end, used } = resolve_path(&from, words, first)?;
-        let value = |what: &str| match words.get(used..).unwrap_or_default() {
+    ) -> LineResult {
+        let ResolvedPath {
+            path,
+            end,
+            tokens_used,
+        } = resolve_path(&from, words, first)?;
+        let value = |what: &str| match words.get(tokens_used..).unwrap_or_default() {
             [value] => Ok(value.clone()),
-            [] => Err(error_at(used, format!("missing value: {what}"))),
+            [] => Err(error_at(tokens_used, format!("missing value: {what}"))),
             _ => Err(error_at(
-                used + 1,
+                tokens_used + 1,
                 "expected one value; quote a value that contains spaces",
             )),
         };
         match end {
             PathEnd::Leaf(leaf) => {
-                let value = match words.get(used..) {
-                    Some([number, unit]) if let Some(value) = leaf.quantity(number, unit) => value,
+                let value = match words.get(tokens_used..) {
+                    Some([number, unit])
+                        if let Some(value) = leaf.convert_quantity(number, unit) =>
+                    {
+                        value
+                    }
                     _ => value(&leaf.kind.describe())?,
                 };
                 // A hidden secret pasted from `show config` keeps the existing value.
-                if !(leaf.kind.is_secret() && value == config::secrets::HIDDEN) {
-                    PathError::check(leaf, &value, used)?;
+                if !(leaf.kind.is_secret() && value == config::secrets::SECRET_MASK) {
+                    PathError::check(leaf, &value, tokens_used)?;
                 } else if !self.draft().await?.candidate.values(&path, leaf).is_empty() {
                     return success_message("");
                 }
@@ -123,42 +135,50 @@ impl Shell {
                     .last()
                     .and_then(|step| step.branch.keys.get(index).zip(step.keys.get(index)));
                 if let Some((leaf, own)) = own
-                    && leaf.standard(&value(own)?) != *own
+                    && leaf.standard_spelling(&value(own)?) != *own
                 {
                     let reason =
                         format!("this entry is {own}: clone it and delete it to rename it");
-                    return Err(PathError { word: used, reason }.into());
+                    return Err(PathError {
+                        token_index: tokens_used,
+                        reason,
+                    }
+                    .into());
                 }
                 self.apply(&Edit::Create(path)).await
             }
             PathEnd::Block | PathEnd::List(..) => {
-                expect_block(&path, &end, words, used)?;
+                expect_block(&path, &end, words, tokens_used)?;
                 self.apply(&Edit::Create(path.clone())).await?;
-                self.context.push(path.without_values());
+                self.block_stack.push(path.without_values());
                 success_message("")
             }
         }
     }
 
-    pub(super) async fn delete(&mut self, words: &[String]) -> Outcome {
-        let ResolvedPath { path, end, used } = self.resolve_operand(words)?;
+    pub(super) async fn delete(&mut self, words: &[String]) -> LineResult {
+        let ResolvedPath {
+            path,
+            end,
+            tokens_used,
+        } = self.resolve_operand(words)?;
         if let PathEnd::Leaf(leaf) = end {
-            expect_no_more_words(&path, &end, words, used + 1)?;
+            expect_no_more_words(&path, &end, words, tokens_used + 1)?;
             return self
-                .apply(&Edit::Unset(path, leaf, words.get(used).cloned()))
+                .apply(&Edit::Unset(path, leaf, words.get(tokens_used).cloned()))
                 .await;
         }
-        expect_block(&path, &end, words, used)?;
-        if used == 1 {
-            return Err(PathError::unknown(words, used, path.branch().words()).into());
+        expect_block(&path, &end, words, tokens_used)?;
+        if tokens_used == 1 {
+            return Err(PathError::unknown(words, tokens_used, path.branch().keywords()).into());
         }
         self.apply(&Edit::Delete(path.clone())).await?;
         // Leave any entered block that was deleted.
-        self.context.retain(|entered| !entered.is_within(&path));
+        self.block_stack.retain(|entered| !entered.is_within(&path));
         success_message("")
     }
 
-    pub(super) async fn clone_entry(&mut self, words: &[String]) -> Outcome {
+    pub(super) async fn clone_entry(&mut self, words: &[String]) -> LineResult {
         // A new key may equal a keyword of the entry, so prefer the path that leaves exactly the new keys at the end of
         // the line.
         let mut found = self.resolve_operand(words)?;
@@ -167,18 +187,18 @@ impl Shell {
             let shorter = self.resolve_operand(before_keys.unwrap_or_default());
             if let Some(resolved) = shorter.ok().filter(|it| {
                 it.path.branch().keys.len() == keys
-                    && it.used + keys == words.len()
+                    && it.tokens_used + keys == words.len()
                     && matches!(it.end, PathEnd::Block)
             }) {
                 found = resolved;
             }
         }
-        let keys = parse_sibling_keys(&found, words, found.used)?;
+        let keys = parse_sibling_keys(&found, words, found.tokens_used)?;
         let candidate = &mut self.draft().await?.candidate;
         candidate.copy(&found.path, keys).map_err(command_error)?;
         let has_secrets = candidate
             .render_at(&found.path)
-            .is_ok_and(|it| it.contains(config::secrets::HIDDEN));
+            .is_ok_and(|it| it.contains(config::secrets::SECRET_MASK));
         success_message(if has_secrets {
             "Secrets were not copied: set new ones.\n"
         } else {
@@ -186,9 +206,9 @@ impl Shell {
         })
     }
 
-    pub(super) async fn move_entry(&mut self, words: &[String]) -> Outcome {
+    pub(super) async fn move_entry(&mut self, words: &[String]) -> LineResult {
         let found = self.resolve_operand(words)?;
-        let (used, is_last) = (found.used, found.used + 1 == words.len());
+        let (used, is_last) = (found.tokens_used, found.tokens_used + 1 == words.len());
         let target = match words.get(used).map(|it| it.to_ascii_lowercase()).as_deref() {
             Some("first") if is_last => MoveTarget::First,
             Some("last") if is_last => MoveTarget::Last,
@@ -200,12 +220,16 @@ impl Shell {
         self.apply(&Edit::Move(found.path, target)).await
     }
 
-    pub(super) async fn override_generated(&mut self, words: &[String]) -> Outcome {
-        let ResolvedPath { path, end, used } = self.resolve_operand(words)?;
-        expect_block(&path, &end, words, used)?;
+    pub(super) async fn override_generated(&mut self, words: &[String]) -> LineResult {
+        let ResolvedPath {
+            path,
+            end,
+            tokens_used,
+        } = self.resolve_operand(words)?;
+        expect_block(&path, &end, words, tokens_used)?;
         let typed = self.draft().await?.candidate.override_generated(&path);
         if typed.is_empty() {
-            return Err(command_error(NOTHING_GENERATED));
+            return Err(command_error(NOTHING_GENERATED_MSG));
         }
         let lines: String = typed
             .iter()
@@ -216,17 +240,18 @@ impl Shell {
         ))
     }
 
-    pub(super) fn up(&mut self) -> Outcome {
-        if let Some(here) = self.context.pop()
+    pub(super) fn go_to_parent(&mut self) -> LineResult {
+        if let Some(here) = self.block_stack.pop()
             && let Some(depth) = here.steps().len().checked_sub(1)
         {
-            self.context.retain(|entered| entered.steps().len() < depth);
-            self.context.push(here.up_to(depth));
+            self.block_stack
+                .retain(|entered| entered.steps().len() < depth);
+            self.block_stack.push(here.prefix(depth));
         }
         success_message("")
     }
 
-    pub(super) async fn apply(&mut self, edit: &Edit) -> Outcome {
+    pub(super) async fn apply(&mut self, edit: &Edit) -> LineResult {
         let draft = self.draft().await?;
         draft.candidate.apply(edit).map_err(command_error)?;
         success_message("")
@@ -253,19 +278,22 @@ pub(super) fn resolve_path(
 ) -> Result<ResolvedPath, PathError> {
     match from.follow(words.get(first..).unwrap_or_default()) {
         Ok(resolved) => Ok(ResolvedPath {
-            used: resolved.used + first,
+            tokens_used: resolved.tokens_used + first,
             ..resolved
         }),
         Err(error) => Err(PathError {
-            word: error.word + first,
+            token_index: error.token_index + first,
             ..error
         }),
     }
 }
 
-fn error_at(word: usize, reason: impl Into<String>) -> PathError {
+fn error_at(token_index: usize, reason: impl Into<String>) -> PathError {
     let reason = reason.into();
-    PathError { word, reason }
+    PathError {
+        token_index,
+        reason,
+    }
 }
 
 fn expect_no_more_words(
@@ -278,7 +306,7 @@ fn expect_no_more_words(
         return Ok(());
     }
     let is_block = matches!(end, PathEnd::Block);
-    let known: Vec<_> = path.branch().words().filter(|_| is_block).collect();
+    let known: Vec<_> = path.branch().keywords().filter(|_| is_block).collect();
     Err(PathError::unknown(words, used, known))
 }
 
@@ -306,10 +334,10 @@ fn expect_block(
 }
 
 fn expect_list_entry(found: &ResolvedPath) -> Result<(), PathError> {
-    expect_block(&found.path, &found.end, &[], found.used)?;
+    expect_block(&found.path, &found.end, &[], found.tokens_used)?;
     if found.path.branch().keys.is_empty() {
         return Err(error_at(
-            found.used,
+            found.tokens_used,
             "expected a list entry, such as: service web",
         ));
     }
@@ -339,7 +367,7 @@ fn parse_sibling_keys(
     Ok(leaves
         .iter()
         .zip(keys)
-        .map(|(leaf, key)| leaf.standard(key).into_owned())
+        .map(|(leaf, key)| leaf.standard_spelling(key).into_owned())
         .collect())
 }
 

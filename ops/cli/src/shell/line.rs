@@ -7,12 +7,12 @@ use config::edit::PathError;
 use regex_lite::RegexBuilder;
 use serde_json::json;
 
-use super::Outcome;
+use super::LineResult;
 use crate::failure::Failure;
 use crate::show::CommandResult;
 
 /// The pipe commands that may follow `|`, each with its help text.
-pub(super) const PIPES: [(&str, &str); 11] = [
+pub(super) const PIPE_COMMANDS: [(&str, &str); 11] = [
     (
         "grep",
         "Keep lines that match a regular expression; -i ignores case, -v inverts the match",
@@ -31,7 +31,7 @@ pub(super) const PIPES: [(&str, &str); 11] = [
 
 /// A shell line, split into words and pipes but not yet matched against the commands.
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct ShellLine {
     /// The words before the first pipe.
     pub(super) words: Vec<String>,
     /// Whether the line ends in `?`, which requests help and is not part of `words`.
@@ -40,11 +40,11 @@ pub(super) struct Line {
     pub(super) text: String,
     /// The start column of each word, followed by the column after the end of the line.
     columns: Vec<usize>,
-    pipes: Vec<Pipe>,
+    pipes: Vec<OutputPipe>,
 }
 
 #[derive(Debug)]
-enum Pipe {
+enum OutputPipe {
     Filter(regex_lite::Regex, bool),
     Count,
     First(usize),
@@ -61,7 +61,7 @@ pub(super) type Segments = Vec<Vec<(String, usize)>>;
 /// Splits `text` into words and pipe segments. An error includes its column.
 pub(super) fn split_segments(text: &str) -> Result<Segments, (usize, String)> {
     let wide = |column: u32| usize::try_from(column).unwrap_or(usize::MAX);
-    let words = config::split(text).map_err(|it| {
+    let words = config::split_tokens(text).map_err(|it| {
         let column = it.at.map_or(1, |at| wide(at.column));
         (column, format!("{}; {}", it.reason, it.next_step))
     })?;
@@ -85,7 +85,7 @@ pub(super) fn split_segments(text: &str) -> Result<Segments, (usize, String)> {
     Ok(groups)
 }
 
-impl Line {
+impl ShellLine {
     pub(super) fn parse(text: &str) -> Result<Self, (usize, String)> {
         let text = without_prompt(text);
         let text = text.trim_end();
@@ -103,8 +103,13 @@ impl Line {
         let mut pipes = Vec::new();
         for group in groups {
             let (words, columns): (Vec<_>, Vec<_>) = group.into_iter().unzip();
-            let locate = |it: PathError| (columns.get(it.word).copied().unwrap_or(end), it.reason);
-            pipes.push(Pipe::parse(&words).map_err(locate)?);
+            let locate = |it: PathError| {
+                (
+                    columns.get(it.token_index).copied().unwrap_or(end),
+                    it.reason,
+                )
+            };
+            pipes.push(OutputPipe::parse(&words).map_err(locate)?);
         }
         let is_show = words
             .first()
@@ -114,7 +119,7 @@ impl Line {
             && ["watch", "--watch", "repeat"].contains(&word.to_ascii_lowercase().as_str())
             && let Some(pause) = parse_interval(seconds)
         {
-            pipes.push(Pipe::Repeat(pause));
+            pipes.push(OutputPipe::Repeat(pause));
             words.truncate(words.len() - 2);
         }
         // A quoted `--json` is a value, not the option.
@@ -122,9 +127,13 @@ impl Line {
             .last()
             .is_some_and(|column| text.chars().nth(column - 1) == Some('-'));
         if is_bare && words.len() > 1 && words.pop_if(|word| word == "--json").is_some() {
-            pipes.insert(0, Pipe::Json);
+            pipes.insert(0, OutputPipe::Json);
         }
-        if !is_show && pipes.iter().any(|pipe| matches!(pipe, Pipe::Repeat(_))) {
+        if !is_show
+            && pipes
+                .iter()
+                .any(|pipe| matches!(pipe, OutputPipe::Repeat(_)))
+        {
             let column = columns.first().copied().unwrap_or(1);
             return Err((column, "only show can be repeated".to_owned()));
         }
@@ -145,17 +154,20 @@ impl Line {
     }
 
     pub(super) fn wants_json(&self) -> bool {
-        self.pipes.iter().any(|pipe| matches!(pipe, Pipe::Json))
+        self.pipes
+            .iter()
+            .any(|pipe| matches!(pipe, OutputPipe::Json))
     }
 
     pub(super) fn uses_pager(&self) -> bool {
-        let disables = |pipe: &Pipe| matches!(pipe, Pipe::NoMore | Pipe::Repeat(_));
+        let disables =
+            |pipe: &OutputPipe| matches!(pipe, OutputPipe::NoMore | OutputPipe::Repeat(_));
         !self.pipes.iter().any(disables)
     }
 
     pub(super) fn repeat_interval(&self) -> Option<Duration> {
         self.pipes.iter().find_map(|pipe| {
-            if let Pipe::Repeat(pause) = pipe {
+            if let OutputPipe::Repeat(pause) = pipe {
                 Some(*pause)
             } else {
                 None
@@ -168,13 +180,16 @@ impl Line {
         self.pipes.iter().any(|pipe| {
             matches!(
                 pipe,
-                Pipe::Filter(..) | Pipe::Count | Pipe::Last(_) | Pipe::Save(_)
+                OutputPipe::Filter(..)
+                    | OutputPipe::Count
+                    | OutputPipe::Last(_)
+                    | OutputPipe::Save(_)
             )
         })
     }
 
     /// Applies the line's pipes to the output in `done`.
-    pub(super) fn apply_pipes(&self, mut done: CommandResult) -> Outcome {
+    pub(super) fn apply_pipes(&self, mut done: CommandResult) -> LineResult {
         // The shell's own messages are plain text, so wrap them in a JSON object.
         if self.wants_json() && !done.page.out.starts_with('{') {
             done.page.out = format!("{}\n", json!({ "text": done.page.out.trim_end() }));
@@ -183,20 +198,20 @@ impl Line {
             let text = &done.page.out;
             let lines = || text.split_inclusive('\n');
             done.page.out = match pipe {
-                Pipe::Filter(pattern, wanted) => lines()
+                OutputPipe::Filter(pattern, wanted) => lines()
                     .filter(|line| pattern.is_match(line.trim_end()) == *wanted)
                     .collect(),
-                Pipe::Count => format!("Count: {} lines\n", lines().count()),
-                Pipe::First(count) => lines().take(*count).collect(),
-                Pipe::Last(count) => lines()
+                OutputPipe::Count => format!("Count: {} lines\n", lines().count()),
+                OutputPipe::First(count) => lines().take(*count).collect(),
+                OutputPipe::Last(count) => lines()
                     .skip(lines().count().saturating_sub(*count))
                     .collect(),
-                Pipe::Save(file) => {
+                OutputPipe::Save(file) => {
                     std::fs::write(file, text)
                         .map_err(|error| Failure::unwritable(file, &error))?;
                     format!("Wrote {} lines to {}\n", lines().count(), file.display())
                 }
-                Pipe::Json | Pipe::NoMore | Pipe::Repeat(_) => continue,
+                OutputPipe::Json | OutputPipe::NoMore | OutputPipe::Repeat(_) => continue,
             };
         }
         Ok(done)
@@ -220,10 +235,10 @@ fn parse_interval(seconds: &str) -> Option<Duration> {
     seconds.map(Duration::from_secs)
 }
 
-impl Pipe {
+impl OutputPipe {
     fn parse(words: &[String]) -> Result<Self, PathError> {
         let wrong = |reason: &str| PathError {
-            word: words.len().saturating_sub(1).max(1),
+            token_index: words.len().saturating_sub(1).max(1),
             reason: reason.to_owned(),
         };
         let lines = |count: &str| {
@@ -258,10 +273,14 @@ impl Pipe {
             [name @ ("count" | "json" | "no-more"), ..] => {
                 Err(wrong(&format!("{name} takes no arguments")))
             }
-            [name, ..] if PIPES.iter().any(|(known, _)| known == name) => Err(wrong(&format!(
-                "{name} takes one argument; quote it if it contains spaces"
-            ))),
-            _ => Err(PathError::unknown(words, 0, PIPES.map(|(name, _)| name))),
+            [name, ..] if PIPE_COMMANDS.iter().any(|(known, _)| known == name) => Err(wrong(
+                &format!("{name} takes one argument; quote it if it contains spaces"),
+            )),
+            _ => Err(PathError::unknown(
+                words,
+                0,
+                PIPE_COMMANDS.map(|(name, _)| name),
+            )),
         }
     }
 }

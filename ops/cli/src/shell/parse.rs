@@ -4,27 +4,27 @@
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgAction, Command};
 use config::edit::PathError;
-use types::stat::Family;
+use types::stat::MetricFamily;
 
-/// A line parsed as far as it matches the command table.
+/// A shell line, parsed as far as it matches the command table.
 pub(super) struct ParsedLine<'a> {
     /// The innermost subcommand that the words name.
     pub(super) command: &'a Command,
     /// The option that still needs its value.
     pub(super) pending_option: Option<&'a Arg>,
-    /// The positional arguments.
+    /// The positional arguments parsed so far.
     pub(super) operands: Vec<String>,
     /// The argument to pass to clap for each word.
     pub(super) arguments: Vec<String>,
 }
 
 /// Prefixes `--` to each of `words` that names an option of its command in `table`, as the shell does.
-pub fn with_dashes(table: &Command, words: &[String]) -> Vec<String> {
-    ParsedLine::of(table, words).arguments
+pub fn add_option_dashes(table: &Command, words: &[String]) -> Vec<String> {
+    ParsedLine::parse(table, words).arguments
 }
 
 impl<'a> ParsedLine<'a> {
-    pub(super) fn of(table: &'a Command, words: &[String]) -> Self {
+    pub(super) fn parse(table: &'a Command, words: &[String]) -> Self {
         let mut it = Self {
             command: table,
             pending_option: None,
@@ -32,10 +32,10 @@ impl<'a> ParsedLine<'a> {
             arguments: Vec::new(),
         };
         for typed in words {
-            let word = &it.keyword(typed).unwrap_or_else(|| typed.clone());
+            let word = &it.lowercase_keyword(typed).unwrap_or_else(|| typed.clone());
             let mut argument = word.clone();
-            let option = it.option(word);
-            let inner = it.subcommand(word);
+            let option = it.find_option(word);
+            let inner = it.find_subcommand(word);
             if it.pending_option.take().is_some() {
                 // An option's value is passed on as typed.
             } else if let Some(option) = option.filter(|_| {
@@ -54,7 +54,7 @@ impl<'a> ParsedLine<'a> {
     }
 
     /// The option that `word` names, with or without dashes.
-    fn option(&self, word: &str) -> Option<&'a Arg> {
+    fn find_option(&self, word: &str) -> Option<&'a Arg> {
         let name = Some(word.trim_start_matches("--"));
         self.command
             .get_arguments()
@@ -74,19 +74,19 @@ impl<'a> ParsedLine<'a> {
 
     /// Returns `word` in lower case if it is a keyword at this position. Where a name is allowed, the word keeps its
     /// case.
-    fn keyword(&self, word: &str) -> Option<String> {
+    fn lowercase_keyword(&self, word: &str) -> Option<String> {
         let lower = Some(word.to_ascii_lowercase()).filter(|it| it != word)?;
         let next = self.pending_option.or(self.next_operand());
         let choices = next.map(Arg::get_possible_values);
         let is_choice = choices.iter().flatten().any(|it| it.get_name() == lower);
         let may_be_name = self.pending_option.is_some() || choices.is_some_and(|it| it.is_empty());
-        let is_option = self.option(&lower).is_some();
-        (is_choice || !may_be_name && (is_option || self.subcommand(&lower).is_some()))
+        let is_option = self.find_option(&lower).is_some();
+        (is_choice || !may_be_name && (is_option || self.find_subcommand(&lower).is_some()))
             .then_some(lower)
     }
 
     /// The subcommand that `word` names or uniquely abbreviates. Names take precedence over aliases.
-    fn subcommand(&self, word: &str) -> Option<&'a Command> {
+    fn find_subcommand(&self, word: &str) -> Option<&'a Command> {
         let all = || self.command.get_subcommands();
         let mut matches: Vec<_> = all()
             .filter(|it| it.get_name().starts_with(word) && it.get_name() != "help")
@@ -106,16 +106,19 @@ impl<'a> ParsedLine<'a> {
             .filter(|_| self.operands.is_empty())
     }
 
-    /// Whether `word` is the next operand even if an option has the same name, as `node` does.
+    /// Whether `word` is the next positional argument although an option has the same name, such as `node`.
     fn is_operand(&self, word: &str) -> bool {
         if self.command.get_name() != "stats" {
             let values = self.next_positional().map(Arg::get_possible_values);
             return values.iter().flatten().any(|it| it.get_name() == word);
         }
-        let (so_far, tables) = (self.operands.join("/"), Family::ALL.map(Family::table));
+        let (so_far, tables) = (
+            self.operands.join("/"),
+            MetricFamily::ALL.map(MetricFamily::info),
+        );
         let is_family = |path: &str| tables.iter().any(|it| it.path == path);
         let last = self.operands.last().map_or("", String::as_str);
-        // A path may end in the name of a label, as that of `ha link` does.
+        // A metric path may end in the name of a label, as `ha link` does.
         let is_value = self.operands.len() > 1
             && !is_family(&so_far)
             && tables.iter().any(|it| it.labels.contains(&last));
@@ -131,7 +134,7 @@ impl<'a> ParsedLine<'a> {
     }
 
     pub(super) fn has_or_rejects_option(&self, option: &str) -> bool {
-        let is_known = self.option(option).is_some();
+        let is_known = self.find_option(option).is_some();
         !is_known || self.arguments.iter().any(|argument| argument == option)
     }
 
@@ -144,12 +147,16 @@ impl<'a> ParsedLine<'a> {
     ) -> PathError {
         let unknown = |parsed: &ParsedLine<'_>, index| {
             let known = parsed.completions();
-            PathError::unknown(words, index, known.iter().map(|(word, _)| word.as_str()))
+            PathError::unknown(
+                words,
+                index,
+                known.iter().map(|(token_index, _)| token_index.as_str()),
+            )
         };
-        let unexpected = words.iter().enumerate().find_map(|(index, word)| {
+        let unexpected = words.iter().enumerate().find_map(|(index, token_index)| {
             let [before, with] = [index, index + 1]
-                .map(|end| ParsedLine::of(table, words.get(..end).unwrap_or_default()));
-            (with.operands.len() > before.operands.len() && !before.accepts_operand(word))
+                .map(|end| ParsedLine::parse(table, words.get(..end).unwrap_or_default()));
+            (with.operands.len() > before.operands.len() && !before.accepts_operand(token_index))
                 .then(|| unknown(&before, index))
         });
         let is_missing = [
@@ -165,7 +172,7 @@ impl<'a> ParsedLine<'a> {
         let blamed = kinds
             .into_iter()
             .find_map(|kind| Some(error.get(kind)?.to_string()));
-        let word = self
+        let token_index = self
             .arguments
             .iter()
             .rposition(|it| Some(it) == blamed.as_ref())
@@ -174,7 +181,10 @@ impl<'a> ParsedLine<'a> {
         let paragraph = text.split("\n\n").next().unwrap_or_default();
         let reason = paragraph.trim_start_matches("error: ").split_whitespace();
         let reason = reason.collect::<Vec<_>>().join(" ").replace("--", "");
-        PathError { word, reason }
+        PathError {
+            token_index,
+            reason,
+        }
     }
 
     /// The subcommands, values and options that may follow, each with its help text.

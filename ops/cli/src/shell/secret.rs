@@ -3,27 +3,27 @@
 use std::io::{self, IsTerminal as _};
 
 use config::edit::{Edit, Path, PathError};
-use config::schema::access::{KEY_HASH, KEY_USER, PASSWORD_HASH, SCOPE};
+use config::schema::access::{API_KEY_SCOPE, KEY_HASH, KEY_USER, PASSWORD_HASH};
 use crossterm::event::{KeyCode, KeyModifiers};
 
 use super::terminal::{RawModeGuard, read_key};
-use super::{LineError, Outcome, Shell, success_message};
+use super::{LineError, LineResult, Shell, success_message};
 use crate::password;
 
 impl Shell {
-    pub(super) async fn set_password(&mut self, user: String) -> Outcome {
+    pub(super) async fn set_password(&mut self, user: String) -> LineResult {
         let path = access_path("user", &user)?;
         let candidate = &self.draft().await?.candidate;
-        let hash = password::hash(&password::read_new(candidate, read_hidden_line)?)?;
+        let hash = password::hash(&password::prompt_new_password(candidate, read_hidden_line)?)?;
         self.apply(&Edit::Set(path, &PASSWORD_HASH, hash)).await?;
         success_message(format!("The password of {user} is in the candidate.\n"))
     }
 
-    pub(super) async fn create_key(&mut self, name: String) -> Outcome {
+    pub(super) async fn create_key(&mut self, name: String) -> LineResult {
         let path = access_path("api-key", &name)?;
         let (key, hash) = access::new_key(&rand::random());
         let candidate = &self.draft().await?.candidate;
-        let missing = [&KEY_USER, &SCOPE]
+        let missing = [&KEY_USER, &API_KEY_SCOPE]
             .into_iter()
             .filter(|leaf| candidate.values(&path, leaf).is_empty());
         let missing: Vec<_> = missing.map(|leaf| leaf.name).collect();
@@ -42,7 +42,12 @@ impl Shell {
 fn access_path(list: &str, name: &str) -> Result<Path, LineError> {
     let words = ["authority", "access-management", list, name].map(str::to_owned);
     let resolved = Path::default().follow(&words);
-    Ok(resolved.map_err(|it| PathError { word: 2, ..it })?.path)
+    Ok(resolved
+        .map_err(|it| PathError {
+            token_index: 2,
+            ..it
+        })?
+        .path)
 }
 
 /// Prompts for a line without echo. If standard input is not a terminal, reads its next line.

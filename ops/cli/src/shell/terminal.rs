@@ -15,24 +15,24 @@ use reedline::{
 
 use super::Shell;
 use super::complete::CompletionContext;
-use super::line::Line;
+use super::line::ShellLine;
 use crate::failure::Failure;
-use crate::regular_file::create_private;
-use crate::render::{fit_to_width, printable};
-use crate::show::{Page, clear_screen, print};
+use crate::regular_file::create_private_file;
+use crate::render::{escape_controls, fit_to_width};
+use crate::show::{CliOutput, clear_screen, print_output};
 
-const MENU: &str = "completions";
+const COMPLETION_MENU: &str = "completions";
 /// Maximum number of lines kept in the history file.
 const MAX_HISTORY_LINES: usize = 1_000;
 
 /// Runs the interactive read-and-execute loop until the user exits.
 #[expect(
     clippy::wildcard_enum_match_arm,
-    reason = "Ctrl-C, and signals that the editor may have one day"
+    reason = "Ctrl-C and any future editor signals"
 )]
 pub(super) async fn run_interactive(shell: &mut Shell) -> Result<(), Failure> {
     println!("Tab completes; a trailing ? lists the possible completions.");
-    let (mut editor, mut history) = (editor(), History::load());
+    let (mut editor, mut history) = (new_line_editor(), History::load());
     for line in &history.lines {
         let _best_effort = editor
             .history_mut()
@@ -59,39 +59,45 @@ pub(super) async fn run_interactive(shell: &mut Shell) -> Result<(), Failure> {
 }
 
 async fn execute_and_print(shell: &mut Shell, text: &str) -> Result<(), Failure> {
-    let line = Line::parse(text).unwrap_or_default();
+    let line = ShellLine::parse(text).unwrap_or_default();
     let done = shell.execute(text).await;
     if line.uses_pager() {
         return print_paged(&done.page);
     }
-    print(&done.page)?;
+    print_output(&done.page)?;
     let pause = line.repeat_interval();
     match pause.filter(|_| done.exit != super::EXIT_USAGE) {
-        Some(pause) => repeat(shell, text, pause).await,
+        Some(pause) => repeat_line(shell, text, pause).await,
         None => Ok(()),
     }
 }
 
-/// Executes `text` at every `pause`, and continues while the node does not reply.
-pub(super) async fn repeat(shell: &mut Shell, text: &str, pause: Duration) -> Result<(), Failure> {
+/// Executes the shell line `text` after each `pause`, and keeps repeating even if the node does not reply.
+pub(super) async fn repeat_line(
+    shell: &mut Shell,
+    text: &str,
+    pause: Duration,
+) -> Result<(), Failure> {
     loop {
         tokio::time::sleep(pause).await;
         let page = shell.execute(text).await.page;
         if io::stdout().is_terminal() {
             clear_screen()?;
         }
-        print(&page)?;
+        print_output(&page)?;
     }
 }
 
-fn editor() -> Reedline {
+fn new_line_editor() -> Reedline {
     let mut keys = default_emacs_keybindings();
     let complete = ReedlineEvent::UntilFound(vec![
-        ReedlineEvent::Menu(MENU.to_owned()),
+        ReedlineEvent::Menu(COMPLETION_MENU.to_owned()),
         ReedlineEvent::MenuNext,
     ]);
     keys.add_binding(KeyModifiers::NONE, KeyCode::Tab, complete);
-    let menu = ColumnarMenu::default().with_name(MENU).with_marker("");
+    let menu = ColumnarMenu::default()
+        .with_name(COMPLETION_MENU)
+        .with_marker("");
     Reedline::create()
         .with_menu(ReedlineMenu::EngineCompleter(Box::new(menu)))
         .with_edit_mode(Box::new(Emacs::new(keys)))
@@ -101,14 +107,14 @@ fn editor() -> Reedline {
 }
 
 /// Prints `page` one screen at a time, and waits for a key between screens.
-fn print_paged(page: &Page) -> Result<(), Failure> {
+fn print_paged(page: &CliOutput) -> Result<(), Failure> {
     let (columns, rows) = terminal::size()
         .ok()
         .filter(|(columns, rows)| *columns > 0 && *rows > 1)
         .unwrap_or((80, 24));
     let screen = usize::from(rows) - 1;
     let (mut rows_left, mut out) = (screen, io::stdout());
-    for line in fit_to_width(&printable(&page.out), columns.into()).lines() {
+    for line in fit_to_width(&escape_controls(&page.out), columns.into()).lines() {
         let height = line.chars().count().div_ceil(columns.into()).max(1);
         if height > rows_left {
             write!(out, "-- More: Space, Enter, or q --")?;
@@ -127,7 +133,7 @@ fn print_paged(page: &Page) -> Result<(), Failure> {
         writeln!(out, "{line}")?;
         rows_left = rows_left.saturating_sub(height);
     }
-    print(&Page::stderr(page.err.clone()))
+    print_output(&CliOutput::stderr(page.err.clone()))
 }
 
 /// Guard that keeps the terminal in raw mode (unbuffered input, no echo) until it is dropped.
@@ -145,7 +151,7 @@ impl Drop for RawModeGuard {
     }
 }
 
-/// Waits for a key.
+/// Waits for the next key press on the terminal.
 pub(super) fn read_key() -> io::Result<KeyEvent> {
     loop {
         if let Event::Key(key) = event::read()? {
@@ -233,7 +239,7 @@ impl History {
         self.lines.push(line.to_owned());
         self.lines
             .drain(..self.lines.len().saturating_sub(MAX_HISTORY_LINES));
-        let open = |file: &PathBuf| create_private(file).ok();
+        let open = |file: &PathBuf| create_private_file(file).ok();
         if let Some(mut file) = self.file.as_ref().and_then(open) {
             let _best_effort = writeln!(file, "{}", self.lines.join("\n"));
         }

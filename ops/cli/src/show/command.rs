@@ -12,7 +12,7 @@ use proto::ops::{
     ShowVrrpRequest,
 };
 
-use super::{Page, Query, requests};
+use super::{CliOutput, ShowQuery, requests};
 use crate::args::{
     AlarmsArgs, BgpView, ConfigArgs, DeviceInterfaceArgs, DropsArgs, EventsArgs, FibArgs, HaArgs,
     HaView, MetricsView, NamedArgs, OspfView, RibArgs, RibPart, RoutingView, SessionsArgs,
@@ -284,13 +284,13 @@ impl ShowCommand {
         }
     }
 
-    /// Makes the command's call and formats the reply.
+    /// Sends the command's API request and formats the reply.
     #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
-    pub(super) async fn run(&self, query: &Query<'_>) -> Result<Page, Failure> {
+    pub(super) async fn run(&self, query: &ShowQuery<'_>) -> Result<CliOutput, Failure> {
         match self {
             Self::Stats(args) if args.since.is_some() => {
                 let since_ms = requests::ago_ms(args.since, &query.client).await?;
-                query.show(requests::history(args, since_ms)).await
+                query.show(requests::history_request(args, since_ms)).await
             }
             Self::Alarms(args) => {
                 let request = ShowAlarmsRequest {
@@ -298,25 +298,27 @@ impl ShowCommand {
                     id: args.id.clone(),
                 };
                 let part = if args.id.is_some() {
-                    view::one_alarm
+                    view::alarm_details
                 } else {
-                    view::alarms
+                    view::alarms_table
                 };
                 query.show_as(request, part).await
             }
             Self::Events(args) => {
                 let part = if args.topic.as_deref() == Some("alarm") {
-                    view::alarm_events
+                    view::alarm_events_table
                 } else {
-                    view::events
+                    view::events_table
                 };
                 let since_ms = requests::ago_ms(args.since, &query.client).await?;
-                query.show_as(requests::events(args, since_ms), part).await
+                query
+                    .show_as(requests::events_request(args, since_ms), part)
+                    .await
             }
             Self::Metrics(_) => query.show(ShowRetentionRequest {}).await,
             Self::Config(args) if args.part.as_deref() == Some("version") => {
                 query
-                    .show_as(requests::config(args), view::config_version)
+                    .show_as(requests::config_request(args), view::config_version)
                     .await
             }
             Self::Config(args) if args.part.is_some() => {
@@ -327,25 +329,31 @@ impl ShowCommand {
                 query.show(ShowStatsRequest { words }).await
             }
             Self::System(args) => match &args.view {
-                None => query.show_as(ShowVersionRequest {}, view::system).await,
+                None => {
+                    query
+                        .show_as(ShowVersionRequest {}, view::system_summary)
+                        .await
+                }
                 Some(SystemView::Version(_)) => query.show(ShowVersionRequest {}).await,
                 Some(SystemView::Connectivity { part, .. }) => {
                     let part = if part.is_some() {
-                        view::internal_connectivity
+                        view::link_connectivity_table
                     } else {
-                        view::connectivity
+                        view::connectivity_table
                     };
                     query.show_as(ShowHaRequest {}, part).await
                 }
                 Some(SystemView::Processes(_)) => {
-                    query.show_as(ShowRoutingRequest {}, view::processes).await
+                    query
+                        .show_as(ShowRoutingRequest {}, view::processes_table)
+                        .await
                 }
                 Some(SystemView::Utilization(asked)) => {
                     let part = if matches!(
                         asked,
                         UtilizationView::SessionProcessors { detail: None, .. }
                     ) {
-                        view::utilization
+                        view::utilization_table
                     } else {
                         view::utilization_detail
                     };
@@ -356,7 +364,7 @@ impl ShowCommand {
                 let part = if args.part.is_some() {
                     view::device_summary
                 } else {
-                    view::devices
+                    view::device_details
                 };
                 let reply = query.client.call(ShowInterfacesRequest {}).await?;
                 let reply = view::filter_by_device(reply, args.name.as_ref())?;
@@ -368,9 +376,9 @@ impl ShowCommand {
                     .await
             }
             Self::Sessions(args) if let Some(id) = &args.by_id => {
-                let reply = query.client.call(requests::sessions(args)).await?;
+                let reply = query.client.call(requests::sessions_request(args)).await?;
                 let reply = view::require_session(reply, id)?;
-                query.format(&PartialView(reply, view::one_session))
+                query.format(&PartialView(reply, view::session_details))
             }
             Self::Ha(args) => match &args.view {
                 None => query.show(ShowHaRequest {}).await,
@@ -400,21 +408,23 @@ impl ShowCommand {
                 query.show(ShowSessionRecordsRequest {}).await
             }
             Self::Sessions(args) if args.part.is_some() => {
-                let request = requests::sessions(args);
+                let request = requests::sessions_request(args);
                 let part = if request.by_peer {
-                    view::recovery
+                    view::recovery_table
                 } else {
                     view::top_sessions
                 };
                 query.show_as(request, part).await
             }
-            Self::Sessions(args) => query.show(requests::sessions(args)).await,
+            Self::Sessions(args) => query.show(requests::sessions_request(args)).await,
             Self::Cluster(_) => query.show(ShowClusterRequest {}).await,
-            Self::Fib(args) => query.show(requests::fib(args)).await,
+            Self::Fib(args) => query.show(requests::fib_request(args)).await,
             Self::Rib(args) if args.part == Some(RibPart::Summary) => {
-                query.show_as(requests::rib(args), view::rib_summary).await
+                query
+                    .show_as(requests::rib_request(args), view::rib_summary)
+                    .await
             }
-            Self::Rib(args) => query.show(requests::rib(args)).await,
+            Self::Rib(args) => query.show(requests::rib_request(args)).await,
             Self::Routing(_) => query.show(ShowRoutingRequest {}).await,
             Self::Bgp(_) => {
                 query
@@ -435,11 +445,23 @@ impl ShowCommand {
                 query.show(request).await
             }
             Self::Drops(_) => query.show(ShowDropsRequest {}).await,
-            Self::Config(args) => query.show(requests::config(args)).await,
+            Self::Config(args) => query.show(requests::config_request(args)).await,
             Self::Dhcp(_) => query.show(ShowDhcpRequest {}).await,
-            Self::Igmp(_) => query.show_as(ShowMulticastRequest {}, view::igmp).await,
-            Self::Pim(_) => query.show_as(ShowMulticastRequest {}, view::pim).await,
-            Self::Mroute(_) => query.show_as(ShowMulticastRequest {}, view::mroute).await,
+            Self::Igmp(_) => {
+                query
+                    .show_as(ShowMulticastRequest {}, view::igmp_tables)
+                    .await
+            }
+            Self::Pim(_) => {
+                query
+                    .show_as(ShowMulticastRequest {}, view::pim_tables)
+                    .await
+            }
+            Self::Mroute(_) => {
+                query
+                    .show_as(ShowMulticastRequest {}, view::mroute_table)
+                    .await
+            }
             Self::Neighbors(_) => query.show(ShowNeighborsRequest {}).await,
             Self::Processors(_) => query.show(ShowProcessorsRequest {}).await,
             Self::Platform(_) => query.show(ShowPlatformRequest {}).await,

@@ -15,15 +15,15 @@ use crate::failure::Failure;
 /// Maximum number of rows of `show sessions top bandwidth`.
 const MAX_TOP_SESSIONS: u32 = 10;
 
-pub(super) fn fib(args: &FibArgs) -> ShowFibRequest {
+pub(super) fn fib_request(args: &FibArgs) -> ShowFibRequest {
     let address = |FibView::Lookup { address, .. }: &FibView| address.to_string();
     ShowFibRequest {
-        limit: args.options.rows.limit(),
+        limit: args.options.rows.api_limit(),
         address: args.view.as_ref().map(address),
     }
 }
 
-pub(super) fn rib(args: &RibArgs) -> ShowRibRequest {
+pub(super) fn rib_request(args: &RibArgs) -> ShowRibRequest {
     let origin = args.part.and_then(|part| match part {
         RibPart::Connected => Some("connected"),
         RibPart::Static => Some("static"),
@@ -32,20 +32,20 @@ pub(super) fn rib(args: &RibArgs) -> ShowRibRequest {
         RibPart::Summary => None,
     });
     ShowRibRequest {
-        limit: args.options.rows.limit(),
+        limit: args.options.rows.api_limit(),
         origin: origin.map(str::to_owned),
     }
 }
 
-pub(super) fn config(args: &ConfigArgs) -> ShowConfigRequest {
+pub(super) fn config_request(args: &ConfigArgs) -> ShowConfigRequest {
     ShowConfigRequest {
         candidate: args.candidate.clone(),
     }
 }
 
-pub(super) fn sessions(args: &SessionsArgs) -> ShowSessionsRequest {
+pub(super) fn sessions_request(args: &SessionsArgs) -> ShowSessionsRequest {
     let top_bandwidth = args.part.as_deref() == Some("top");
-    let limit = args.options.rows.limit();
+    let limit = args.options.rows.api_limit();
     ShowSessionsRequest {
         limit: if top_bandwidth && !(1..MAX_TOP_SESSIONS).contains(&limit) {
             MAX_TOP_SESSIONS
@@ -63,7 +63,7 @@ pub(super) fn sessions(args: &SessionsArgs) -> ShowSessionsRequest {
     }
 }
 
-pub(super) fn history(args: &StatsArgs, since_ms: Option<u64>) -> QueryStatsRequest {
+pub(super) fn history_request(args: &StatsArgs, since_ms: Option<u64>) -> QueryStatsRequest {
     QueryStatsRequest {
         words: args.words.clone(),
         since_ms: since_ms.unwrap_or(0),
@@ -73,11 +73,11 @@ pub(super) fn history(args: &StatsArgs, since_ms: Option<u64>) -> QueryStatsRequ
     }
 }
 
-pub(super) fn events(args: &EventsArgs, since_ms: Option<u64>) -> ShowEventsRequest {
+pub(super) fn events_request(args: &EventsArgs, since_ms: Option<u64>) -> ShowEventsRequest {
     ShowEventsRequest {
         topic: args.topic.clone(),
         since_ms,
-        limit: args.options.rows.limit(),
+        limit: args.options.rows.api_limit(),
     }
 }
 

@@ -2,15 +2,15 @@
 
 use proto::ops::{Event, Interface, Processor};
 
-use super::{NodeSample, Sample};
-use crate::render::{format_timestamp, micros, or_unknown};
+use super::{NodeSample, TopSample};
+use crate::render::{format_micros, format_timestamp, or_unknown};
 use crate::view::format_metric_value;
 
 /// Renders the lines for a terminal of the given size, with `footer` last. Content that does not fit is omitted,
 /// starting with the oldest events.
-pub(super) fn draw(
-    sample: &Sample,
-    before: Option<&Sample>,
+pub(super) fn render_screen(
+    sample: &TopSample,
+    before: Option<&TopSample>,
     (columns, rows): (u16, u16),
     footer: &str,
 ) -> Vec<String> {
@@ -57,12 +57,12 @@ fn event_line(event: &Event) -> String {
     format!("{time} {} {words}{}", event.node, event.message)
 }
 
-fn header_lines(sample: &Sample, width: usize) -> Vec<String> {
+fn header_lines(sample: &TopSample, width: usize) -> Vec<String> {
     let ha = &sample.ha;
     let verdict = format!("{}: {}", ha.router, ha.verdict.to_uppercase());
     let clock = format!("{} UTC at {}", format_timestamp(ha.unix_ms), ha.node);
     let links = ha.links.iter().map(|it| {
-        let rtt = or_unknown(it.rtt_us.map(micros));
+        let rtt = or_unknown(it.rtt_us.map(format_micros));
         format!("{} {} {rtt}", it.name, it.state)
     });
     vec![

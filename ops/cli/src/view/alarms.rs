@@ -2,17 +2,17 @@
 
 use proto::ops::{AcknowledgeAlarmsReply, Alarm, AlarmsReply, Event, EventsReply};
 
-use crate::args::Rows;
-use crate::render::{Columns, format_timestamp, render};
+use crate::args::RowLimit;
+use crate::render::{TableBuilder, format_timestamp, render_table};
 use crate::view::{View, ViewOptions};
 
 /// The width at which messages in tables are wrapped.
 const MESSAGE_WIDTH: usize = 64;
 
-pub(crate) fn alarms(reply: &AlarmsReply, options: ViewOptions) -> String {
+pub(crate) fn alarms_table(reply: &AlarmsReply, options: ViewOptions) -> String {
     let row = |it: &Alarm| {
-        let seen = affixed("\nacknowledged by ", it.acknowledged_by.as_ref(), "");
-        let cause = affixed("caused by ", it.caused_by.as_ref(), ": ");
+        let seen = surround("\nacknowledged by ", it.acknowledged_by.as_ref(), "");
+        let cause = surround("caused by ", it.caused_by.as_ref(), ": ");
         let cells = [
             &it.id,
             &format_timestamp(it.at_unix_ms),
@@ -33,11 +33,11 @@ pub(crate) fn alarms(reply: &AlarmsReply, options: ViewOptions) -> String {
     if reply.alarms.iter().any(|it| it.shelved.is_some()) {
         titles.push("Reason");
     }
-    let table = render(&titles, &rows, options.rows);
+    let table = render_table(&titles, &rows, options.rows);
     format!("{table}\nThere are {} shelved alarms\n", reply.shelved)
 }
 
-pub(crate) fn one_alarm(reply: &AlarmsReply, _: ViewOptions) -> String {
+pub(crate) fn alarm_details(reply: &AlarmsReply, _: ViewOptions) -> String {
     let block = |it: &Alarm| {
         let alarm = format!("{} ({}, {})", it.kind, it.severity, it.category);
         let source = format!("{}, seen by {}", it.source, it.seen_by.join(" and "));
@@ -65,25 +65,25 @@ pub(crate) fn one_alarm(reply: &AlarmsReply, _: ViewOptions) -> String {
     reply.alarms.iter().map(block).collect()
 }
 
-pub(crate) fn events(reply: &EventsReply, _: ViewOptions) -> String {
+pub(crate) fn events_table(reply: &EventsReply, _: ViewOptions) -> String {
     let message = |it: &Event| {
-        let change = affixed("", it.change.as_ref(), ": ").to_uppercase();
-        let by = affixed("", it.by.as_ref(), ": ");
+        let change = surround("", it.change.as_ref(), ": ").to_uppercase();
+        let by = surround("", it.by.as_ref(), ": ");
         wrap_message(&format!("{by}{change}{}", it.message))
     };
-    let table = Columns::of(&reply.events)
+    let table = TableBuilder::new(&reply.events)
         .column("Sequence", |it| it.sequence)
         .column("Time", |it| format_timestamp(it.at_unix_ms))
         .column("Node", |it| &it.node)
         .column("Topic", |it| &it.topic)
         .column("Severity", |it| &it.severity)
         .column("Message", message);
-    table.render(Rows::All) + &truncation_note(reply)
+    table.render(RowLimit::All) + &truncation_note(reply)
 }
 
-pub(crate) fn alarm_events(reply: &EventsReply, _: ViewOptions) -> String {
-    let message = |it: &Event| wrap_message(&it.message) + &affixed("\nby ", it.by.as_ref(), "");
-    let table = Columns::of(&reply.events)
+pub(crate) fn alarm_events_table(reply: &EventsReply, _: ViewOptions) -> String {
+    let message = |it: &Event| wrap_message(&it.message) + &surround("\nby ", it.by.as_ref(), "");
+    let table = TableBuilder::new(&reply.events)
         .column("Router", |_| &reply.router)
         .column("Node", |it| &it.node)
         .column("Event Type", |it| it.change.as_deref().unwrap_or(""))
@@ -93,16 +93,16 @@ pub(crate) fn alarm_events(reply: &EventsReply, _: ViewOptions) -> String {
         .column("Category", |it| it.category.as_deref().unwrap_or(""))
         .column("Message", message)
         .column("Shelved Status", |it| it.shelved.as_deref().unwrap_or(""));
-    table.render(Rows::All) + &truncation_note(reply)
+    table.render(RowLimit::All) + &truncation_note(reply)
 }
 
-/// `text` between `prefix` and `suffix`, or nothing without a text.
-fn affixed(prefix: &str, text: Option<&String>, suffix: &str) -> String {
+/// Returns `text` between `prefix` and `suffix`, or an empty string if `text` is `None`.
+fn surround(prefix: &str, text: Option<&String>, suffix: &str) -> String {
     text.map_or_else(String::new, |text| format!("{prefix}{text}{suffix}"))
 }
 
 impl View for AcknowledgeAlarmsReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         format!(
             "Acknowledged: {}. An alarm stays active until its cause clears.\n",
             self.ids.join(", ")

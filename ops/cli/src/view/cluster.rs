@@ -5,13 +5,13 @@ use std::iter::repeat;
 
 use proto::ops::{Candidate, ClusterReply, QuorumView, RaftGroup, Survival};
 
-use crate::args::Rows;
-use crate::render::{Columns, date_line, format_duration_ms};
+use crate::args::RowLimit;
+use crate::render::{TableBuilder, format_date, format_duration_ms};
 use crate::view::{View, ViewOptions};
 
 impl View for ClusterReply {
-    fn body(&self, options: ViewOptions) -> String {
-        let groups = Columns::of(&self.groups)
+    fn render_body(&self, options: ViewOptions) -> String {
+        let groups = TableBuilder::new(&self.groups)
             .column("Group", |it| &it.name)
             .optional("Leader", |it| it.leader.as_ref())
             .optional("Generation", |it| it.generation)
@@ -20,16 +20,17 @@ impl View for ClusterReply {
             .optional("Last log", |it| it.last_log_index)
             .optional("Applied", |it| it.applied_index)
             .render(options.rows);
-        let members = members(&self.groups, options.rows);
+        let members = members_table(&self.groups, options.rows);
         let mut body = format!("{groups}\nMembers\n{members}");
         if let Some(quorum) = &self.quorum {
             body.push_str(&quorum_lines(quorum));
         }
         if !self.survivals.is_empty() {
-            body = body + "\nForced quorums\n" + &forced_quorums(&self.survivals, options.rows);
+            body =
+                body + "\nForced quorums\n" + &forced_quorums_table(&self.survivals, options.rows);
         }
         if !self.candidates.is_empty() {
-            body = body + "\nCandidates\n" + &candidates(&self.candidates, options.rows);
+            body = body + "\nCandidates\n" + &candidates_table(&self.candidates, options.rows);
         }
         body
     }
@@ -46,11 +47,11 @@ fn quorum_lines(quorum: &QuorumView) -> String {
     lines
 }
 
-fn members(groups: &[RaftGroup], rows: Rows) -> String {
+fn members_table(groups: &[RaftGroup], rows: RowLimit) -> String {
     let members = groups
         .iter()
         .flat_map(|group| repeat(group).zip(&group.members));
-    Columns::of(members)
+    TableBuilder::new(members)
         .column("Group", |(group, _)| &group.name)
         .column("Member", |(_, it)| format!("{} ({})", it.name, it.id))
         .column("Kind", |(_, it)| &it.kind)
@@ -62,13 +63,13 @@ fn members(groups: &[RaftGroup], rows: Rows) -> String {
         .render(rows)
 }
 
-fn forced_quorums(all: &[Survival], rows: Rows) -> String {
-    Columns::of(all)
+fn forced_quorums_table(all: &[Survival], rows: RowLimit) -> String {
+    TableBuilder::new(all)
         .column("Generation", |it| it.generation)
         .column("Bootstrap node", |it| &it.founder)
         .column("Reason", |it| &it.reason)
         .column("By", |it| &it.by)
-        .column("Started", |it| date_line(it.at_unix_ms))
+        .column("Started", |it| format_date(it.at_unix_ms))
         .column("Revision", |it| it.revision)
         .column("Outcome", |it| {
             if it.gave_way {
@@ -80,12 +81,12 @@ fn forced_quorums(all: &[Survival], rows: Rows) -> String {
         .render(rows)
 }
 
-fn candidates(all: &[Candidate], rows: Rows) -> String {
-    Columns::of(all)
+fn candidates_table(all: &[Candidate], rows: RowLimit) -> String {
+    TableBuilder::new(all)
         .column("Candidate", |it| &it.name)
         .column("Revision", |it| it.revision)
         .column("Author", |it| &it.author)
-        .column("Committed", |it| date_line(it.at_unix_ms))
+        .column("Committed", |it| format_date(it.at_unix_ms))
         .column("Held by", |it| &it.held_by)
         .column("Generation", |it| &it.lineage)
         .column("Bytes", |it| &it.text_bytes)

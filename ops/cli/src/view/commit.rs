@@ -7,16 +7,16 @@ use proto::ops::{
     ConfigVersion, ConfirmConfigReply,
 };
 
-use crate::render::{Columns, Table, date_line, format_timestamp};
+use crate::render::{Table, TableBuilder, format_date, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for CommitConfigReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         if self.outcome == "stale" {
             return [
-                committed_since(self, options),
-                changes(self, "Changes in those commits"),
-                conflicts(self, options),
+                later_commits_table(self, options),
+                format_changes(self, "Changes in those commits"),
+                conflicts_table(self, options),
             ]
             .concat();
         }
@@ -29,7 +29,7 @@ impl View for CommitConfigReply {
                 "The configuration is valid, based on {}. Nothing was committed.\n",
                 self.base
             );
-            return [preview(self), restart.collect(), verdict].concat();
+            return [commit_preview(self), restart.collect(), verdict].concat();
         }
         let runs = if self.in_force {
             "has applied it"
@@ -64,21 +64,21 @@ impl View for CommitConfigReply {
             let _infallible = writeln!(
                 lines,
                 "It will be rolled back on {} unless it is confirmed: 'tandem configure confirm'.",
-                date_line(until)
+                format_date(until)
             );
         }
-        preview(self) + &lines
+        commit_preview(self) + &lines
     }
 }
 
 impl View for ConfirmConfigReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         format!("Configuration {} is confirmed.\n", self.revision)
     }
 }
 
 impl View for CompareConfigReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let lines = self.changes.iter().flat_map(|change| [&change.line, "\n"]);
         format!(
             "# From revision {} to {}: {} changes\n{}",
@@ -91,12 +91,12 @@ impl View for CompareConfigReply {
 }
 
 impl View for ConfigHistoryReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         let confirmation = |it: &ConfigVersion| match it.confirm_by_unix_ms {
             Some(until) => format!("until {}", format_timestamp(until)),
             None => it.trial.clone().unwrap_or_default(),
         };
-        Columns::of(self.commits.iter().enumerate())
+        TableBuilder::new(self.commits.iter().enumerate())
             .column("Back", |(back, _)| back)
             .column("Revision", |(_, it)| it.revision)
             .column("Committed", |(_, it)| format_timestamp(it.at_unix_ms))
@@ -107,14 +107,17 @@ impl View for ConfigHistoryReply {
     }
 }
 
-/// Formats a commit's changes, access difference and impact, and the notes on nodes that did not validate it.
-fn preview(reply: &CommitConfigReply) -> String {
+/// Formats a commit's changes, their effect on network access and traffic, and notes on nodes that did not validate the
+/// commit.
+fn commit_preview(reply: &CommitConfigReply) -> String {
     let sentences = reply.impact.iter().chain(&reply.unchecked);
     let sentences = sentences.flat_map(|sentence| [sentence, "\n"]);
-    changes(reply, "Changes") + &access_changes(&reply.access, "") + &sentences.collect::<String>()
+    format_changes(reply, "Changes")
+        + &access_changes(&reply.access, "")
+        + &sentences.collect::<String>()
 }
 
-/// Formats the access that is granted and revoked. Each line starts with `prefix`.
+/// Formats the network access that a configuration change grants and revokes. Each line starts with `prefix`.
 pub(crate) fn access_changes(sentences: &[String], prefix: &str) -> String {
     if sentences.is_empty() {
         return String::new();
@@ -123,7 +126,7 @@ pub(crate) fn access_changes(sentences: &[String], prefix: &str) -> String {
     format!("{prefix}Access:\n{}", lines.collect::<String>())
 }
 
-fn changes(reply: &CommitConfigReply, title: &str) -> String {
+fn format_changes(reply: &CommitConfigReply, title: &str) -> String {
     /// Maximum number of changes listed. `--json` has more, and `compare` has all.
     const MAX_SHOWN_CHANGES: u8 = 20;
     if reply.changes.is_empty() {
@@ -140,7 +143,7 @@ fn changes(reply: &CommitConfigReply, title: &str) -> String {
     format!("{title}:\n{}", lines.collect::<String>())
 }
 
-fn conflicts(reply: &CommitConfigReply, options: ViewOptions) -> String {
+fn conflicts_table(reply: &CommitConfigReply, options: ViewOptions) -> String {
     if reply.conflicts.is_empty() {
         return String::new();
     }
@@ -151,14 +154,14 @@ fn conflicts(reply: &CommitConfigReply, options: ViewOptions) -> String {
 }
 
 /// Lists the commits made since the base revision of a stale commit.
-fn committed_since(reply: &CommitConfigReply, options: ViewOptions) -> String {
+fn later_commits_table(reply: &CommitConfigReply, options: ViewOptions) -> String {
     let Some(first) = reply.since.first() else {
         return format!("There is no configuration {} yet.\n", reply.base);
     };
-    let table = Columns::of(&reply.since)
+    let table = TableBuilder::new(&reply.since)
         .column("Revision", |it| it.revision)
         .column("Author", |it| &it.author)
-        .column("Committed", |it| date_line(it.at_unix_ms))
+        .column("Committed", |it| format_date(it.at_unix_ms))
         .render(options.rows);
     let forgotten = first.revision.saturating_sub(reply.base).saturating_sub(1);
     let note = if forgotten > 0 {

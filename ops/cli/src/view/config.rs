@@ -4,14 +4,14 @@ use core::fmt::Write as _;
 
 use proto::ops::ConfigReply;
 
-use crate::render::date_line;
+use crate::render::format_date;
 use crate::view::{View, ViewOptions};
 
 impl View for ConfigReply {
     const LOADABLE: bool = true;
 
     fn stderr_notes(&self) -> String {
-        let at = self.at_unix_ms.map(date_line).unwrap_or_default();
+        let at = self.at_unix_ms.map(format_date).unwrap_or_default();
         if let Some(name) = &self.candidate {
             return format!(
                 "Candidate {name}: originally revision {}, committed by {} {at}. It is not applied\n",
@@ -32,7 +32,7 @@ impl View for ConfigReply {
         lines
     }
 
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let end = if self.text.ends_with('\n') || self.text.is_empty() {
             ""
         } else {

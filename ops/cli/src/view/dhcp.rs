@@ -2,12 +2,12 @@
 
 use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply};
 
-use crate::args::Rows;
-use crate::render::{Columns, format_timestamp};
+use crate::args::RowLimit;
+use crate::render::{TableBuilder, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for DhcpReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         let faults = self.faults.iter().map(|fault| format!("Fault: {fault}\n"));
         let mut lines: Vec<_> = faults.collect();
         match self.replicated {
@@ -26,25 +26,25 @@ impl View for DhcpReply {
         if self.interfaces.is_empty() {
             parts.push("No interface has a DHCP server, relay or client.\n".to_owned());
         } else {
-            parts.push(interfaces(&self.interfaces, options.rows));
+            parts.push(interfaces_table(&self.interfaces, options.rows));
         }
         if !self.clients.is_empty() {
-            parts.push(clients(&self.clients, options.rows));
+            parts.push(clients_table(&self.clients, options.rows));
         }
         if !self.leases.is_empty() {
-            parts.push(leases(&self.leases, options.rows));
+            parts.push(leases_table(&self.leases, options.rows));
         }
         parts.retain(|part| !part.is_empty());
         parts.join("\n")
     }
 }
 
-fn interfaces(all: &[DhcpInterface], rows: Rows) -> String {
+fn interfaces_table(all: &[DhcpInterface], rows: RowLimit) -> String {
     let pool_use = |it: &DhcpInterface| match it.pool_used.zip(it.pool_size) {
         Some((used, size)) => format!("{used} of {size}"),
         None => String::new(),
     };
-    Columns::of(all)
+    TableBuilder::new(all)
         .column("Interface", |it| &it.interface)
         .column("Mode", |it| &it.mode)
         .column("Pool Use", pool_use)
@@ -54,9 +54,9 @@ fn interfaces(all: &[DhcpInterface], rows: Rows) -> String {
         .render(rows)
 }
 
-fn clients(all: &[DhcpClient], rows: Rows) -> String {
+fn clients_table(all: &[DhcpClient], rows: RowLimit) -> String {
     let expiry = |it: &DhcpClient| it.expires_unix_ms.map(format_timestamp).unwrap_or_default();
-    Columns::of(all)
+    TableBuilder::new(all)
         .column("Client", |it| &it.interface)
         .column("State", |it| &it.state)
         .column("Address", DhcpClient::address)
@@ -66,8 +66,8 @@ fn clients(all: &[DhcpClient], rows: Rows) -> String {
         .render(rows)
 }
 
-fn leases(all: &[DhcpLease], rows: Rows) -> String {
-    Columns::of(all)
+fn leases_table(all: &[DhcpLease], rows: RowLimit) -> String {
+    TableBuilder::new(all)
         .column("Interface", |it| &it.interface)
         .column("Address", |it| &it.address)
         .column("MAC Address", |it| &it.mac)

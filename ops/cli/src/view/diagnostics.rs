@@ -3,20 +3,20 @@
 use proto::HasReplyHeader as _;
 use proto::ops::{ClearNeighborsReply, EchoResult, PingReply, TracerouteHop, TracerouteReply};
 
-use super::{View, ViewOptions, heading};
+use super::{View, ViewOptions, reply_heading};
 
 pub(crate) fn ping_heading(reply: &PingReply) -> String {
     let path = match &reply.decision {
-        Some(decision) => decision.body(ViewOptions::ALL_ROWS),
+        Some(decision) => decision.render_body(ViewOptions::ALL_ROWS),
         None => format!(
             "Ping {} from {} via {} on {}",
             reply.destination, reply.source, reply.next_hop, reply.interface
         ),
     };
-    format!("{}\n{path}\n", heading(reply.stamp()))
+    format!("{}\n{path}\n", reply_heading(reply.stamp()))
 }
 
-/// One line per probe, after `earlier` ones.
+/// Formats one line per ping result, numbered from `earlier` + 1.
 pub(crate) fn ping_lines(earlier: usize, probes: &[EchoResult]) -> String {
     let line = |(number, probe): (usize, &EchoResult)| {
         let details = [
@@ -25,7 +25,7 @@ pub(crate) fn ping_lines(earlier: usize, probes: &[EchoResult]) -> String {
             probe.ttl.map(|it| format!(" ttl={it}")),
             probe
                 .rtt_us
-                .map(|it| format!(" time={} ms", milliseconds(it))),
+                .map(|it| format!(" time={} ms", format_us_as_ms(it))),
         ];
         format!(
             "{number:>3}  {}{}\n",
@@ -46,7 +46,7 @@ pub(crate) fn ping_summary(reply: &PingReply) -> String {
     let range = times.iter().min().zip(times.iter().max());
     let rtt = range.map(|(min, max)| {
         let all = [*min, times.iter().sum::<u64>() / received as u64, *max];
-        format!(", min/avg/max {} ms", all.map(milliseconds).join("/"))
+        format!(", min/avg/max {} ms", all.map(format_us_as_ms).join("/"))
     });
     format!(
         "{sent} sent, {received} received, {loss}% loss{}\n",
@@ -55,7 +55,7 @@ pub(crate) fn ping_summary(reply: &PingReply) -> String {
 }
 
 impl View for TracerouteReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let hops: String = self.hops.iter().map(hop_line).collect();
         format!(
             "Traceroute to {} from {} via {} on {}\n{hops}",
@@ -72,7 +72,7 @@ fn hop_line(hop: &TracerouteHop) -> String {
         {
             words.push(from.clone());
         }
-        words.extend(probe.rtt_us.map(|it| format!("{} ms", milliseconds(it))));
+        words.extend(probe.rtt_us.map(|it| format!("{} ms", format_us_as_ms(it))));
         match probe.outcome.as_str() {
             "reply" | "time-exceeded" => {}
             "timeout" => words.push("*".to_owned()),
@@ -82,12 +82,12 @@ fn hop_line(hop: &TracerouteHop) -> String {
     words.join("  ") + "\n"
 }
 
-fn milliseconds(time_us: u64) -> String {
+fn format_us_as_ms(time_us: u64) -> String {
     format!("{}.{:03}", time_us / 1000, time_us % 1000)
 }
 
 impl View for ClearNeighborsReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         format!("Neighbor entries cleared: {}\n", self.cleared)
     }
 }

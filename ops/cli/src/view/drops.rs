@@ -4,15 +4,15 @@ use core::fmt::Write as _;
 
 use proto::ops::{Drop as DropLine, DropsReply};
 
-use crate::render::Columns;
+use crate::render::TableBuilder;
 use crate::view::{View, ViewOptions};
 
 impl View for DropsReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         let is_listed = |it: &&DropLine| options.detailed || it.count > 0;
         let listed: Vec<_> = self.drops.iter().filter(is_listed).collect();
         let idle = self.drops.len() - listed.len();
-        let mut text = Columns::of(listed)
+        let mut text = TableBuilder::new(listed)
             .column("Reason", |it| &it.reason)
             .column("Count", |it| it.count)
             .column("Meaning", |it| &it.help)

@@ -2,36 +2,36 @@
 
 use proto::ops::{FibReply, RibReply, Route};
 
-use crate::args::Rows;
-use crate::render::{Columns, format_timestamp};
+use crate::args::RowLimit;
+use crate::render::{TableBuilder, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for FibReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         match (&self.address, self.routes.as_slice()) {
             (Some(address), []) => format!("No route to {address}.\n"),
-            (Some(_), routes) => table(routes),
+            (Some(_), routes) => routes_table(routes),
             (None, routes) => {
                 let shown = routes.chunk_by(|one, next| one.prefix == next.prefix);
-                table(routes) + &truncation_note(shown.count(), self.total)
+                routes_table(routes) + &truncation_note(shown.count(), self.total)
             }
         }
     }
 }
 
 impl View for RibReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let is_one = |one: &Route, next: &Route| {
             (&one.prefix, &one.origin, one.distance) == (&next.prefix, &next.origin, next.distance)
         };
         let shown = self.routes.chunk_by(is_one).count();
-        table(&self.routes) + &truncation_note(shown, self.total) + remote_stack_note(self)
+        routes_table(&self.routes) + &truncation_note(shown, self.total) + remote_stack_note(self)
     }
 }
 
-/// `show rib summary`.
+/// Renders `show rib summary`: the route counts by origin.
 pub(crate) fn rib_summary(reply: &RibReply, options: ViewOptions) -> String {
-    let table = Columns::of(&reply.sources)
+    let table = TableBuilder::new(&reply.sources)
         .column("Route Source", |it| &it.origin)
         .column("Routes", |it| it.routes)
         .column("FIB", |it| it.in_fib)
@@ -47,13 +47,13 @@ const fn remote_stack_note(reply: &RibReply) -> &'static str {
     }
 }
 
-/// Formats all of `routes`; the node has already applied the row limit.
-fn table(routes: &[Route]) -> String {
+/// Formats all of `routes` as a table; the node has already applied the row limit.
+fn routes_table(routes: &[Route]) -> String {
     let via = |it: &Route| match it.weight {
         0 | 1 => it.via.clone(),
         weight => format!("{} (weight {weight})", it.via),
     };
-    Columns::of(routes)
+    TableBuilder::new(routes)
         .column("Prefix", |it| &it.prefix)
         .column("Via", via)
         .optional("Interface", |it| it.interface.as_ref())
@@ -61,7 +61,7 @@ fn table(routes: &[Route]) -> String {
         .column("Distance", |it| it.distance)
         .optional("Learnt", |it| it.since_unix_ms.map(format_timestamp))
         .column("State", |it| &it.state)
-        .render(Rows::All)
+        .render(RowLimit::All)
 }
 
 fn truncation_note(shown: usize, total: u64) -> String {

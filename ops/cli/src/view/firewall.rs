@@ -2,13 +2,16 @@
 
 use proto::ops::{FirewallEntry, FirewallReply, FirewallSet};
 
-use crate::render::{Columns, format_timestamp};
+use crate::render::{TableBuilder, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for FirewallReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         let list = |heading: &str, title: &'static str, all: &[FirewallEntry]| {
-            format!("{heading}:\n{}", entries(title, all).render(options.rows))
+            format!(
+                "{heading}:\n{}",
+                entries_table(title, all).render(options.rows)
+            )
         };
         let mut parts = vec![
             if self.rules.is_empty() {
@@ -20,10 +23,10 @@ impl View for FirewallReply {
             list("Other transit traffic", "Service", &self.service_policy),
         ];
         if !self.sets.is_empty() {
-            let table = Columns::of(&self.sets)
+            let table = TableBuilder::new(&self.sets)
                 .column("Set", |it| &it.name)
                 .column("Type", |it| &it.kind)
-                .column("Values", set_values)
+                .column("Values", format_set_values)
                 .optional("Fetched", |it| it.fetched)
                 .optional("Last Fetch", |it| it.fetched_unix_ms.map(format_timestamp))
                 .optional("Checksum", |it| it.checksum.as_ref())
@@ -31,12 +34,12 @@ impl View for FirewallReply {
             parts.push(format!("Sets:\n{}", table.render(options.rows)));
         }
         if !self.assertions.is_empty() {
-            let table = Columns::of(&self.assertions)
-                .column("Assertion", |it| lines(&it.name))
-                .column("Reaches", |it| lines(&it.action))
-                .column("Source", |it| lines(&it.source))
-                .column("Destination", |it| lines(&it.destination))
-                .column("Transport", |it| lines(&it.transport));
+            let table = TableBuilder::new(&self.assertions)
+                .column("Assertion", |it| wrap_conditions(&it.name))
+                .column("Reaches", |it| wrap_conditions(&it.action))
+                .column("Source", |it| wrap_conditions(&it.source))
+                .column("Destination", |it| wrap_conditions(&it.destination))
+                .column("Transport", |it| wrap_conditions(&it.transport));
             parts.push(format!("Assertions:\n{}", table.render(options.rows)));
         }
         if self.omitted > 0 {
@@ -49,13 +52,16 @@ impl View for FirewallReply {
     }
 }
 
-fn entries<'a>(title: &'static str, all: &'a [FirewallEntry]) -> Columns<&'a FirewallEntry> {
-    Columns::of(all)
+fn entries_table<'a>(
+    title: &'static str,
+    all: &'a [FirewallEntry],
+) -> TableBuilder<&'a FirewallEntry> {
+    TableBuilder::new(all)
         .column(title, |it| &it.name)
         .column("Action", |it| &it.action)
-        .column("Source", |it| lines(&it.source))
-        .column("Destination", |it| lines(&it.destination))
-        .column("Transport", |it| lines(&it.transport))
+        .column("Source", |it| wrap_conditions(&it.source))
+        .column("Destination", |it| wrap_conditions(&it.destination))
+        .column("Transport", |it| wrap_conditions(&it.transport))
         .optional("Hits", |it| it.hits)
         .column("Options", entry_options)
 }
@@ -68,11 +74,11 @@ fn entry_options(entry: &FirewallEntry) -> String {
     options.join("\n")
 }
 
-/// Puts each condition, and each value of a long one, on a line of its own.
-fn lines(conditions: &str) -> String {
-    const WIDTH: usize = 32;
+/// Puts each `;`-separated firewall condition, and each value of a long one, on its own line.
+fn wrap_conditions(conditions: &str) -> String {
+    const MAX_CELL_WIDTH: usize = 32;
     let parts = conditions.split("; ").map(|it| {
-        if it.len() > WIDTH {
+        if it.len() > MAX_CELL_WIDTH {
             it.replace(", ", ",\n")
         } else {
             it.to_owned()
@@ -81,7 +87,7 @@ fn lines(conditions: &str) -> String {
     parts.collect::<Vec<_>>().join("\n")
 }
 
-fn set_values(set: &FirewallSet) -> String {
+fn format_set_values(set: &FirewallSet) -> String {
     let more = set.value_count.saturating_sub(set.values.len() as u64);
     let more = (more > 0).then(|| format!("and {more} more"));
     let values: Vec<_> = set.values.iter().cloned().chain(more).collect();

@@ -5,11 +5,11 @@ use proto::ops::{
     TraceReply,
 };
 
-use crate::render::{Columns, format_timestamp, or_unknown, property_block};
+use crate::render::{TableBuilder, format_timestamp, or_unknown, property_block};
 use crate::view::{View, ViewOptions};
 
 impl View for TraceReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let detailed = |text: &str, detail: Option<&String>| {
             detail.map_or_else(|| text.to_owned(), |it| format!("{text} ({it})"))
         };
@@ -54,11 +54,11 @@ impl View for TraceReply {
 }
 
 impl View for RecentDropsReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         if self.drops.is_empty() {
             return "This node has no matching drops.\n".to_owned();
         }
-        Columns::of(&self.drops)
+        TableBuilder::new(&self.drops)
             .column("Last Drop", |it| format_timestamp(it.last_unix_ms))
             .column("Packets", |it| it.packets)
             .column("Reason", |it| &it.reason)
@@ -74,15 +74,15 @@ impl View for RecentDropsReply {
 }
 
 impl View for ServicesReply {
-    fn body(&self, options: ViewOptions) -> String {
-        Columns::of(&self.services)
+    fn render_body(&self, options: ViewOptions) -> String {
+        TableBuilder::new(&self.services)
             .column("Service", |it| &it.name)
-            .column("Addresses", |it| lines(&it.addresses))
+            .column("Addresses", |it| multiline_cell(&it.addresses))
             .column("Transports", |it| {
                 if it.transports.is_empty() {
                     "any".to_owned()
                 } else {
-                    lines(&it.transports)
+                    multiline_cell(&it.transports)
                 }
             })
             .column("Allowed", |it| it.allowed)
@@ -93,23 +93,23 @@ impl View for ServicesReply {
                     .multicast_senders
                     .iter()
                     .map(|rule| format!("sender: {rule}"));
-                lines(&rules.chain(senders).collect::<Vec<_>>())
+                multiline_cell(&rules.chain(senders).collect::<Vec<_>>())
             })
             .column("Hits", |it| {
                 let rules = it.rules.iter().map(|rule| rule.hits.to_string());
                 let senders = it.multicast_senders.iter().map(|_| "-".to_owned());
-                lines(&rules.chain(senders).collect::<Vec<_>>())
+                multiline_cell(&rules.chain(senders).collect::<Vec<_>>())
             })
             .render(options.rows)
     }
 }
 
 impl View for TenantsReply {
-    fn body(&self, options: ViewOptions) -> String {
-        Columns::of(&self.tenants)
+    fn render_body(&self, options: ViewOptions) -> String {
+        TableBuilder::new(&self.tenants)
             .column("Tenant", |it| &it.name)
-            .column("Interfaces", |it| lines(&it.interfaces))
-            .column("Members", |it| lines(&it.members))
+            .column("Interfaces", |it| multiline_cell(&it.interfaces))
+            .column("Members", |it| multiline_cell(&it.members))
             .column("Allowed", |it| it.allowed)
             .column("Denied", |it| it.denied)
             .render(options.rows)
@@ -117,11 +117,11 @@ impl View for TenantsReply {
 }
 
 impl View for SessionRecordsReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         if self.collectors.is_empty() {
             return "No collector of session records is configured.\n".to_owned();
         }
-        let table = Columns::of(&self.collectors)
+        let table = TableBuilder::new(&self.collectors)
             .column("Collector", |it| &it.name)
             .column("Format", |it| &it.format)
             .column("Target", |it| &it.target)
@@ -139,7 +139,7 @@ impl View for SessionRecordsReply {
 }
 
 impl View for DeleteSessionsReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let warning = self.warning.as_ref().map(|it| format!("warning: {it}\n"));
         format!(
             "Sessions deleted: {}\n{}",
@@ -149,6 +149,6 @@ impl View for DeleteSessionsReply {
     }
 }
 
-fn lines(values: &[String]) -> String {
+fn multiline_cell(values: &[String]) -> String {
     or_unknown((!values.is_empty()).then(|| values.join("\n")))
 }

@@ -4,17 +4,17 @@ use core::fmt::Write as _;
 
 use proto::ops::{FailedCheck, Failover, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leaders};
 
-use crate::args::Rows;
+use crate::args::RowLimit;
 use crate::render::{
-    Columns, Table, UNKNOWN, elapsed_ns, format_duration_ms, format_timestamp, micros, or_unknown,
-    size, yes_no,
+    Table, TableBuilder, UNKNOWN_CELL, format_duration_ms, format_elapsed, format_micros,
+    format_size, format_timestamp, or_unknown, yes_no,
 };
 use crate::view::{View, ViewOptions};
 
 impl View for HaReply {
-    fn body(&self, options: ViewOptions) -> String {
-        let mut text = verdict(self);
-        text.push_str(&nodes(self));
+    fn render_body(&self, options: ViewOptions) -> String {
+        let mut text = verdict_text(self);
+        text.push_str(&nodes_table(self));
         if !self.reasons.is_empty() {
             text.push_str("\nThis node is not ready because\n");
             for (number, reason) in (1..).zip(&self.reasons) {
@@ -22,20 +22,20 @@ impl View for HaReply {
             }
         }
         if !self.groups.is_empty() {
-            text.extend(["\nRedundancy groups\n", &groups(&self.groups)]);
+            text.extend(["\nRedundancy groups\n", &groups_table(&self.groups)]);
         }
         text.extend(["\nSessions", replication_state(self), "\n"]);
-        text.push_str(&sessions(self));
+        text.push_str(&sessions_table(self));
         if let Some(storage) = &self.storage {
-            text.extend(["\nStorage\n", &disk(storage)]);
+            text.extend(["\nStorage\n", &storage_table(storage)]);
         }
         if !self.links.is_empty() {
-            text.extend(["\nHA links\n", &links(&self.links, options.rows)]);
+            text.extend(["\nHA links\n", &links_table(&self.links, options.rows)]);
         }
         if !self.failovers.is_empty() {
             text.extend([
                 "\nTakeovers by this node (times since the peer was last heard)\n",
-                &failovers(&self.failovers, options.rows),
+                &failovers_table(&self.failovers, options.rows),
             ]);
         }
         text
@@ -43,7 +43,7 @@ impl View for HaReply {
 }
 
 /// Formats the overall HA state on the first line, followed by the failed checks grouped by root cause.
-fn verdict(reply: &HaReply) -> String {
+fn verdict_text(reply: &HaReply) -> String {
     let state = match reply.verdict.as_str() {
         "maintenance" => "in maintenance",
         "no-quorum" => "without a quorum (no-quorum)",
@@ -70,7 +70,7 @@ fn verdict(reply: &HaReply) -> String {
     text
 }
 
-fn nodes(reply: &HaReply) -> String {
+fn nodes_table(reply: &HaReply) -> String {
     let titles = [
         "Router",
         "Node",
@@ -89,25 +89,26 @@ fn nodes(reply: &HaReply) -> String {
         reply.node.clone(),
         reply.role.clone(),
         reply.epoch.clone(),
-        leader_of(reply.leaders.as_ref(), &reply.node),
+        groups_led_by(reply.leaders.as_ref(), &reply.node),
         reply.config_revision.to_string(),
         format_duration_ms(reply.session_lag_ms),
-        UNKNOWN.to_owned(),
-        or_unknown(last_failover.and_then(|it| wall_time(&it.decided_unix_ns))),
+        UNKNOWN_CELL.to_owned(),
+        or_unknown(last_failover.and_then(|it| format_unix_ns(&it.decided_unix_ns))),
         yes_no(reply.ready).to_owned(),
     ];
     let peer = reply.peer.as_ref().map(|peer| peer_row(reply, peer));
-    Table::with_rows(titles, [local].into_iter().chain(peer)).render(Rows::All)
+    Table::with_rows(titles, [local].into_iter().chain(peer)).render(RowLimit::All)
 }
 
-/// The peer's row. Values that the peer has not reported are shown as unknown; `--node` queries the peer directly.
+/// The peer's row in the node table of `show ha`. Values that the peer has not reported are shown as unknown; `--node`
+/// queries the peer directly.
 fn peer_row(reply: &HaReply, peer: &HaPeer) -> [String; 10] {
     [
         reply.router.clone(),
         peer.name.clone(),
         or_unknown(peer.role.as_ref()),
         or_unknown(peer.epoch.as_ref()),
-        leader_of(reply.leaders.as_ref(), &peer.name),
+        groups_led_by(reply.leaders.as_ref(), &peer.name),
         or_unknown(peer.config_revision),
         or_unknown(peer.session_lag_ms.map(format_duration_ms)),
         peer.last_heard_ms
@@ -117,32 +118,32 @@ fn peer_row(reply: &HaReply, peer: &HaPeer) -> [String; 10] {
     ]
 }
 
-fn leader_of(leaders: Option<&Leaders>, node: &str) -> String {
+fn groups_led_by(leaders: Option<&Leaders>, node: &str) -> String {
     let Some(leaders) = leaders else {
-        return UNKNOWN.to_owned();
+        return UNKNOWN_CELL.to_owned();
     };
     let leads = |leader: &Option<String>| leader.as_deref() == Some(node);
     match (leads(&leaders.control), leads(&leaders.state)) {
         (true, true) => "control, state".to_owned(),
         (true, false) => "control".to_owned(),
         (false, true) => "state".to_owned(),
-        (false, false) => UNKNOWN.to_owned(),
+        (false, false) => UNKNOWN_CELL.to_owned(),
     }
 }
 
-fn groups(groups: &[HaGroup]) -> String {
-    Columns::of(groups)
+fn groups_table(groups: &[HaGroup]) -> String {
+    TableBuilder::new(groups)
         .column("Group", |it| &it.name)
         .optional("Active on", |it| {
             (!it.active_on.is_empty()).then(|| it.active_on.join(", "))
         })
         .column("Epoch", |it| &it.epoch)
         .column("Interfaces", |it| it.interfaces.join(", "))
-        .render(Rows::All)
+        .render(RowLimit::All)
 }
 
-/// The suffix of the "Sessions" heading. Checksums often differ under traffic, so a difference is a fault only if a
-/// related health check fails.
+/// The session sync status that follows the "Sessions" heading. Checksums often differ under traffic, so a difference
+/// is a fault only if a related health check fails.
 fn replication_state(reply: &HaReply) -> &'static str {
     let is_relevant = |it: &FailedCheck| {
         [
@@ -167,7 +168,7 @@ fn replication_state(reply: &HaReply) -> &'static str {
     }
 }
 
-fn sessions(reply: &HaReply) -> String {
+fn sessions_table(reply: &HaReply) -> String {
     let row = |table: &str, count: String, checksum: String| [table.to_owned(), count, checksum];
     let mut rows = vec![row(
         "programmed here",
@@ -178,22 +179,22 @@ fn sessions(reply: &HaReply) -> String {
         let checksum = or_unknown(reply.sessions_agreed_checksum.as_ref());
         rows.push(row("committed by cluster", committed.to_string(), checksum));
     }
-    Table::with_rows(["Table", "Sessions", "Checksum"], rows).render(Rows::All)
+    Table::with_rows(["Table", "Sessions", "Checksum"], rows).render(RowLimit::All)
 }
 
-fn disk(storage: &HaStorage) -> String {
-    Columns::of([storage])
-        .column("Free", |it| size(it.free_bytes))
-        .column("Total", |it| size(it.total_bytes))
-        .column("Minimum free", |it| size(it.needed_bytes))
+fn storage_table(storage: &HaStorage) -> String {
+    TableBuilder::new([storage])
+        .column("Free", |it| format_size(it.free_bytes))
+        .column("Total", |it| format_size(it.total_bytes))
+        .column("Minimum free", |it| format_size(it.needed_bytes))
         .optional("Write blocked for", |it| {
             it.waiting_ms.map(format_duration_ms)
         })
-        .render(Rows::All)
+        .render(RowLimit::All)
 }
 
-fn links(links: &[HaLink], rows: Rows) -> String {
-    Columns::of(links)
+fn links_table(links: &[HaLink], rows: RowLimit) -> String {
+    TableBuilder::new(links)
         .column("Link", |it| &it.name)
         .column("Local", |it| &it.local)
         .column("Remote", |it| &it.remote)
@@ -208,19 +209,19 @@ fn links(links: &[HaLink], rows: Rows) -> String {
 }
 
 /// Formats the failover timelines as a table, newest first.
-fn failovers(timelines: &[Failover], rows: Rows) -> String {
+fn failovers_table(timelines: &[Failover], rows: RowLimit) -> String {
     let since = |it: &Failover, at: &str| {
         let start = it.last_heard_unix_ns.as_ref();
-        elapsed_ns(start.unwrap_or(&it.detected_unix_ns), at)
+        format_elapsed(start.unwrap_or(&it.detected_unix_ns), at)
     };
-    Columns::of(timelines.iter().rev())
+    TableBuilder::new(timelines.iter().rev())
         .column("Epoch", |it| match &it.group {
             Some(group) => format!("{} of {group}", it.epoch),
             None => it.epoch.clone(),
         })
-        .optional("Time", |it| wall_time(&it.decided_unix_ns))
+        .optional("Time", |it| format_unix_ns(&it.decided_unix_ns))
         .column("Cause", |it| &it.cause)
-        .optional("Outage", |it| it.outage_us.map(micros))
+        .optional("Outage", |it| it.outage_us.map(format_micros))
         .optional("Detected", |it| since(it, &it.detected_unix_ns))
         .optional("Decided", |it| since(it, &it.decided_unix_ns))
         .optional("Programmed", |it| since(it, &it.programmed_unix_ns))
@@ -232,7 +233,7 @@ fn failovers(timelines: &[Failover], rows: Rows) -> String {
         .render(rows)
 }
 
-fn wall_time(unix_ns: &str) -> Option<String> {
+fn format_unix_ns(unix_ns: &str) -> Option<String> {
     Some(format_timestamp(unix_ns.parse::<u64>().ok()? / 1_000_000))
 }
 
@@ -256,7 +257,7 @@ mod tests {
  west    --          3.2     lan-west, wan-west
 ";
         assert_eq!(
-            groups(&[group("east", &["a", "b"]), group("west", &[])]),
+            groups_table(&[group("east", &["a", "b"]), group("west", &[])]),
             expected
         );
     }

@@ -2,12 +2,12 @@
 
 use proto::ops::HaDriftReply;
 
-use crate::render::{Columns, format_duration_ms, format_timestamp};
+use crate::render::{TableBuilder, format_duration_ms, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for HaDriftReply {
-    fn body(&self, options: ViewOptions) -> String {
-        let comparisons = Columns::of(&self.comparisons)
+    fn render_body(&self, options: ViewOptions) -> String {
+        let comparisons = TableBuilder::new(&self.comparisons)
             .column("Compared by", |it| &it.by)
             .column("Tables", |it| &it.tables)
             .column("Shards", |it| it.shards)
@@ -20,7 +20,7 @@ impl View for HaDriftReply {
             })
             .render(options.rows);
 
-        let directions = Columns::of(&self.directions)
+        let directions = TableBuilder::new(&self.directions)
             .column("Node", |it| &it.node)
             .column("Direction", |it| &it.way)
             .column("Lag", |it| format_duration_ms(it.lag_ms))
@@ -31,7 +31,7 @@ impl View for HaDriftReply {
             .column("Resyncs", |it| it.resyncs)
             .render(options.rows);
 
-        let repairs = Columns::of(&self.repairs)
+        let repairs = TableBuilder::new(&self.repairs)
             .column("Node", |it| &it.node)
             .column("Missing", |it| it.missing)
             .column("Older", |it| it.older)

@@ -2,15 +2,15 @@
 
 use proto::ops::HaExplainReply;
 
-use crate::args::{Event, ExplainArgs};
+use crate::args::{ExplainArgs, FailureKind};
 use crate::failure::Failure;
-use crate::render::Columns;
-use crate::view::request::failed_checks;
+use crate::render::TableBuilder;
+use crate::view::request::failed_checks_text;
 use crate::view::{View, ViewOptions};
 
 impl View for HaExplainReply {
-    fn body(&self, options: ViewOptions) -> String {
-        let table = Columns::of(&self.consequences)
+    fn render_body(&self, options: ViewOptions) -> String {
+        let table = TableBuilder::new(&self.consequences)
             .column("Failure", |it| match &it.group {
                 Some(group) => {
                     format!("{} {}, for {group}", it.kind, it.name)
@@ -27,7 +27,7 @@ impl View for HaExplainReply {
                 it.sessions_lost
                     .map_or_else(|| "unknown".to_owned(), |lost| lost.to_string())
             });
-        table.render(options.rows) + &failed_checks(&self.checks)
+        table.render(options.rows) + &failed_checks_text(&self.checks)
     }
 }
 
@@ -41,8 +41,8 @@ pub(crate) fn filter_consequences(
         return Ok(reply);
     };
     let kinds = match event {
-        Event::NodeDown => ["active-node", "standby-node"],
-        Event::Link => ["interface", "ha-link"],
+        FailureKind::NodeDown => ["active-node", "standby-node"],
+        FailureKind::Link => ["interface", "ha-link"],
     };
     let all = &mut reply.consequences;
     all.retain(|it| kinds.contains(&it.kind.as_str()));

@@ -2,12 +2,12 @@
 
 use proto::ops::HaLinksReply;
 
-use crate::render::Columns;
+use crate::render::TableBuilder;
 use crate::view::{View, ViewOptions};
 
 impl View for HaLinksReply {
-    fn body(&self, options: ViewOptions) -> String {
-        Columns::of(&self.links)
+    fn render_body(&self, options: ViewOptions) -> String {
+        TableBuilder::new(&self.links)
             .column("Link", |it| &it.name)
             .column("Local", |it| &it.local)
             .column("Remote", |it| &it.remote)

@@ -5,12 +5,12 @@ use config::valid::DeviceInterface;
 use proto::ops::{Interface, InterfacesReply};
 
 use crate::failure::Failure;
-use crate::render::{Columns, UNKNOWN, property_block};
+use crate::render::{TableBuilder, UNKNOWN_CELL, property_block};
 use crate::view::{View, ViewOptions};
 
 impl View for InterfacesReply {
-    fn body(&self, options: ViewOptions) -> String {
-        let table = Columns::of(&self.interfaces)
+    fn render_body(&self, options: ViewOptions) -> String {
+        let table = TableBuilder::new(&self.interfaces)
             .column("Name", |it| format!("{}:{}", self.node, it.name))
             .column("Device", |it| &it.device)
             .column("GIID", |it| it.giid)
@@ -20,14 +20,14 @@ impl View for InterfacesReply {
             .column("MAC Address", |it| &it.mac)
             .column("Address", |it| it.addresses.join("\n"))
             .column("Port", |it| &it.port)
-            .column("Fast Path", fast_path)
+            .column("Fast Path", fast_path_cell)
             .column("Rx Packets", |it| it.rx_packets)
             .column("Rx Bytes", |it| &it.rx_bytes)
             .column("Tx Packets", |it| it.tx_packets)
             .column("Tx Bytes", |it| &it.tx_bytes)
             .column("Drops", |it| it.drops)
             .render(options.rows);
-        let notes = self.interfaces.iter().flat_map(notes);
+        let notes = self.interfaces.iter().flat_map(interface_notes);
         [table].into_iter().chain(notes).collect()
     }
 }
@@ -56,7 +56,7 @@ pub(crate) fn filter_by_device(
 }
 
 pub(crate) fn device_summary(reply: &InterfacesReply, options: ViewOptions) -> String {
-    Columns::of(&reply.interfaces)
+    TableBuilder::new(&reply.interfaces)
         .column("Name", |it| {
             format!("{}:{}", reply.node, it.device_interface)
         })
@@ -72,7 +72,7 @@ fn device_type(interface: &Interface) -> &'static str {
     if is_host { "host" } else { "ethernet" }
 }
 
-pub(crate) fn devices(reply: &InterfacesReply, _: ViewOptions) -> String {
+pub(crate) fn device_details(reply: &InterfacesReply, _: ViewOptions) -> String {
     let one = |it: &Interface| {
         let lines = [
             ("Type", device_type(it).to_owned()),
@@ -97,7 +97,7 @@ pub(crate) fn devices(reply: &InterfacesReply, _: ViewOptions) -> String {
 
 /// Renders `show network-interface`. The constant columns are SSR settings of which Tandem supports only one value.
 pub(crate) fn network_interfaces(reply: &InterfacesReply, options: ViewOptions) -> String {
-    Columns::of(&reply.interfaces)
+    TableBuilder::new(&reply.interfaces)
         .column("Router", |_| &reply.router)
         .column("Node", |_| &reply.node)
         .column("Device", |it| &it.device_interface)
@@ -111,7 +111,7 @@ pub(crate) fn network_interfaces(reply: &InterfacesReply, options: ViewOptions) 
         .optional("Gateway", |it| {
             Some(it.gateways.join("\n")).filter(|it| !it.is_empty())
         })
-        .column("Hostname", |_| UNKNOWN)
+        .column("Hostname", |_| UNKNOWN_CELL)
         .column("Admin Status", |it| &it.admin)
         .column("Oper Status", |it| &it.oper)
         .column("GIID", |it| it.giid)
@@ -119,7 +119,7 @@ pub(crate) fn network_interfaces(reply: &InterfacesReply, options: ViewOptions) 
 }
 
 /// Formats the fast path level and the percentage of received packets that the fast path forwarded.
-fn fast_path(interface: &Interface) -> String {
+fn fast_path_cell(interface: &Interface) -> String {
     let level = &interface.fast_path;
     let scaled = interface.fast_path_packets.saturating_mul(100);
     match scaled.checked_div(interface.rx_packets) {
@@ -129,7 +129,7 @@ fn fast_path(interface: &Interface) -> String {
 }
 
 /// Explains why an interface is out of service, or lacks the fast path, XDP or `AF_XDP`.
-fn notes(interface: &Interface) -> Vec<String> {
+fn interface_notes(interface: &Interface) -> Vec<String> {
     let (name, port_reason) = (&interface.name, &interface.port_reason);
     if interface.port == "none" {
         return vec![format!("{name}: out of service: {port_reason}\n")];

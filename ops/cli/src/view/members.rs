@@ -4,11 +4,11 @@ use proto::ops::{
     InvitationReply, MembersReply, OpenToken, RemovedReply, RevokedReply, RotatedReply,
 };
 
-use crate::render::{Columns, date_line, format_duration_ms};
+use crate::render::{TableBuilder, format_date, format_duration_ms};
 use crate::view::{View, ViewOptions};
 
 impl View for InvitationReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let name = match &self.name {
             Some(name) => format!(" to replace {name}"),
             None => String::new(),
@@ -19,7 +19,7 @@ impl View for InvitationReply {
              On the new machine: tandem cluster join --token … (see tandem cluster join --help)\n\
              To revoke it: tandem cluster revoke {}\n",
             self.kind,
-            date_line(self.expires_unix_ms),
+            format_date(self.expires_unix_ms),
             self.token,
             self.id
         )
@@ -27,7 +27,7 @@ impl View for InvitationReply {
 }
 
 impl View for RevokedReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         if self.tokens.is_empty() {
             return "There are no unused tokens.\n".to_owned();
         }
@@ -48,7 +48,7 @@ fn token_purpose(token: &OpenToken) -> String {
 }
 
 impl View for RemovedReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         format!(
             "Member {} {} is removed: its certificate is revoked and its ID will not be reused.\n\
              Configurations that it committed while partitioned are not in the cluster. When it learns \
@@ -59,19 +59,19 @@ impl View for RemovedReply {
 }
 
 impl View for RotatedReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         format!(
             "The certificate is renewed: {}\nValid until {}, automatic renewal on {}.\n",
             self.fingerprint,
-            date_line(self.valid_until_unix_ms),
-            date_line(self.renewal_unix_ms)
+            format_date(self.valid_until_unix_ms),
+            format_date(self.renewal_unix_ms)
         )
     }
 }
 
 impl View for MembersReply {
-    fn body(&self, options: ViewOptions) -> String {
-        let table = Columns::of(&self.members)
+    fn render_body(&self, options: ViewOptions) -> String {
+        let table = TableBuilder::new(&self.members)
             .column("Id", |it| it.id)
             .column("Member", |it| &it.name)
             .column("Kind", |it| &it.kind)
@@ -84,7 +84,7 @@ impl View for MembersReply {
             .optional("Version", |it| it.software.as_ref())
             .optional("Last heard", |it| it.heard_ms.map(format_duration_ms))
             .optional("Certificate expires", |it| {
-                it.valid_until_unix_ms.map(date_line)
+                it.valid_until_unix_ms.map(format_date)
             })
             .column("Addresses", |it| it.addresses.join("\n"))
             .render(options.rows);
@@ -95,10 +95,10 @@ impl View for MembersReply {
         };
         let mut body = format!("Cluster {}{how}\n{table}", self.cluster);
         if !self.tokens.is_empty() {
-            let table = Columns::of(&self.tokens)
+            let table = TableBuilder::new(&self.tokens)
                 .column("Token", |it| &it.id)
                 .column("For", token_purpose)
-                .column("Expires", |it| date_line(it.expires_unix_ms))
+                .column("Expires", |it| format_date(it.expires_unix_ms))
                 .render(options.rows);
             body = body + "\nUnused tokens\n" + &table;
         }

@@ -2,12 +2,12 @@
 
 use proto::ops::NeighborsReply;
 
-use crate::render::Columns;
+use crate::render::TableBuilder;
 use crate::view::{View, ViewOptions};
 
 impl View for NeighborsReply {
-    fn body(&self, options: ViewOptions) -> String {
-        Columns::of(&self.neighbors)
+    fn render_body(&self, options: ViewOptions) -> String {
+        TableBuilder::new(&self.neighbors)
             .column("Dev Name", |it| &it.interface)
             .column("IP", |it| &it.ip)
             .column("MAC Address", |it| &it.mac)

@@ -2,26 +2,26 @@
 
 use proto::ops::{PeersReply, SessionsReply};
 
-use crate::args::Rows;
-use crate::render::{Columns, micros, uptime};
+use crate::args::RowLimit;
+use crate::render::{TableBuilder, format_micros, format_uptime};
 use crate::view::sessions::count_footer;
 use crate::view::{View, ViewOptions};
 
 impl View for PeersReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         if self.paths.is_empty() {
             return "This node has no peers: none of its network-interfaces has an adjacency.\n"
                 .to_owned();
         }
-        Columns::of(&self.paths)
+        TableBuilder::new(&self.paths)
             .column("Peer", |it| &it.peer)
             .column("Network Interface", |it| &it.interface)
             .column("Destination", |it| &it.destination)
             .column("Status", |it| &it.status)
-            .column("Duration", |it| uptime(it.status_ms))
+            .column("Duration", |it| format_uptime(it.status_ms))
             .optional("Vector", |it| it.vector.as_ref())
-            .optional("Latency", |it| Some(micros(it.quality?.latency_us)))
-            .optional("Jitter", |it| Some(micros(it.quality?.jitter_us)))
+            .optional("Latency", |it| Some(format_micros(it.quality?.latency_us)))
+            .optional("Jitter", |it| Some(format_micros(it.quality?.jitter_us)))
             .optional("Loss", |it| Some(format!("{} %", it.quality?.loss_percent)))
             .optional("MOS", |it| Some(format!("{:.2}", it.quality?.mos)))
             .optional("Seen As", |it| it.seen_as.as_ref())
@@ -29,9 +29,9 @@ impl View for PeersReply {
     }
 }
 
-pub(crate) fn recovery(reply: &SessionsReply, _: ViewOptions) -> String {
+pub(crate) fn recovery_table(reply: &SessionsReply, _: ViewOptions) -> String {
     let sessions = reply.sessions.iter();
-    let table = Columns::of(sessions.filter_map(|it| Some((it, it.peer.as_ref()?))))
+    let table = TableBuilder::new(sessions.filter_map(|it| Some((it, it.peer.as_ref()?))))
         .column("UUID", |(_, peer)| &peer.uuid)
         .column("Peer", |(_, peer)| &peer.name)
         .column("End", |(_, peer)| &peer.end)
@@ -45,5 +45,5 @@ pub(crate) fn recovery(reply: &SessionsReply, _: ViewOptions) -> String {
             (!peer.state.is_empty()).then_some(&peer.state)
         })
         .column("Encryption", |(_, peer)| &peer.encryption);
-    table.render(Rows::All) + &count_footer(reply)
+    table.render(RowLimit::All) + &count_footer(reply)
 }

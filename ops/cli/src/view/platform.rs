@@ -2,29 +2,33 @@
 
 use proto::ops::PlatformReply;
 
-use crate::render::{Columns, UNKNOWN, size};
+use crate::render::{TableBuilder, UNKNOWN_CELL, format_size};
 use crate::view::{View, ViewOptions};
 
 impl View for PlatformReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         let cores = if self.cores == 1 { "core" } else { "cores" };
-        let processor = format!("{}, {} {cores}", known(&self.processor), self.cores);
-        let [total, available] = [self.memory_bytes, self.memory_available_bytes].map(size);
+        let processor = format!(
+            "{}, {} {cores}",
+            text_or_unknown(&self.processor),
+            self.cores
+        );
+        let [total, available] = [self.memory_bytes, self.memory_available_bytes].map(format_size);
         let (threads, reason) = (self.session_processors, &self.session_processors_reason);
         let facts = [
-            ("System", known(&self.system)),
-            ("Kernel", known(&self.kernel)),
+            ("System", text_or_unknown(&self.system)),
+            ("Kernel", text_or_unknown(&self.kernel)),
             ("Processor", processor),
             ("Memory", format!("{total}, {available} available")),
             ("Session processors", format!("{threads}, {reason}")),
-            ("Heartbeats", known(&self.heartbeats)),
+            ("Heartbeats", text_or_unknown(&self.heartbeats)),
         ];
         let facts = facts.map(|(name, fact)| format!("{:<20}{fact}\n", format!("{name}:")));
-        let devices = Columns::of(&self.devices)
+        let devices = TableBuilder::new(&self.devices)
             .column("Device", |it| &it.name)
             .column("Interface", |it| it.interfaces.join("\n"))
-            .column("Driver", |it| known(&it.driver))
-            .column("Bus", |it| known(&it.bus))
+            .column("Driver", |it| text_or_unknown(&it.driver))
+            .column("Bus", |it| text_or_unknown(&it.bus))
             .column("Rx Queues", |it| it.receive_queues)
             .column("Fast Path", |it| &it.fast_path)
             .column("Port", |it| &it.port);
@@ -32,6 +36,6 @@ impl View for PlatformReply {
     }
 }
 
-fn known(fact: &str) -> String {
-    if fact.is_empty() { UNKNOWN } else { fact }.to_owned()
+fn text_or_unknown(fact: &str) -> String {
+    if fact.is_empty() { UNKNOWN_CELL } else { fact }.to_owned()
 }

@@ -4,27 +4,29 @@ use core::fmt::Write as _;
 
 use proto::ops::{Processor, ProcessorsReply};
 
-use crate::render::{Columns, format_duration_ms};
+use crate::render::{TableBuilder, format_duration_ms};
 use crate::view::{View, ViewOptions};
 
 impl View for ProcessorsReply {
-    fn body(&self, options: ViewOptions) -> String {
-        let mut text = Columns::of(&self.processors)
+    fn render_body(&self, options: ViewOptions) -> String {
+        let mut text = TableBuilder::new(&self.processors)
             .column("Node", |_| &self.node)
             .column("Thread", |it| &it.thread)
-            .optional("Utilization", |it| it.utilization_percent.map(percent))
+            .optional("Utilization", |it| {
+                it.utilization_percent.map(format_percent)
+            })
             .column("Sessions", |it| it.sessions)
             .column("Packets", |it| it.packets)
             .column("Forwarded", |it| it.forwarded)
             .column("Handed over", |it| it.handed_over)
             .column("Queue", |it| it.queue_depth)
             .render(options.rows);
-        if let Some(average) = average(&self.processors) {
-            let _infallible = writeln!(text, "Average utilization {}", percent(average));
+        if let Some(average) = mean_utilization(&self.processors) {
+            let _infallible = writeln!(text, "Average utilization {}", format_percent(average));
         }
         // An older node reports no actors.
         if !self.actors.is_empty() {
-            let table = Columns::of(&self.actors)
+            let table = TableBuilder::new(&self.actors)
                 .column("Actor", |it| &it.name)
                 .column("Events", |it| it.events)
                 .optional("Stalled for", |it| {
@@ -37,12 +39,12 @@ impl View for ProcessorsReply {
 }
 
 /// The mean utilization of the processors that report one, or `None` if none does.
-fn average(processors: &[Processor]) -> Option<f64> {
+fn mean_utilization(processors: &[Processor]) -> Option<f64> {
     let known = || processors.iter().filter_map(|it| it.utilization_percent);
     let count = u32::try_from(known().count()).ok()?;
     (count > 0).then(|| known().sum::<f64>() / f64::from(count))
 }
 
-fn percent(value: f64) -> String {
+fn format_percent(value: f64) -> String {
     format!("{value:.1} %")
 }

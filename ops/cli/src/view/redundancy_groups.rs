@@ -5,13 +5,13 @@ use core::iter::repeat;
 
 use proto::ops::{RedundancyGroup, RedundancyGroupsReply, TrackedNeighbor};
 
-use crate::args::Rows;
-use crate::render::{Columns, format_timestamp, yes_no};
+use crate::args::RowLimit;
+use crate::render::{TableBuilder, format_timestamp, yes_no};
 use crate::view::{View, ViewOptions};
 
 impl View for RedundancyGroupsReply {
-    fn body(&self, options: ViewOptions) -> String {
-        let mut text = nodes(&self.groups, options.rows);
+    fn render_body(&self, options: ViewOptions) -> String {
+        let mut text = nodes_table(&self.groups, options.rows);
         text.push('\n');
         for group in &self.groups {
             let (name, revert_policy, placement) =
@@ -23,11 +23,11 @@ impl View for RedundancyGroupsReply {
         }
         if self.groups.iter().any(|group| !group.tracked.is_empty()) {
             text.push_str("\nTracked neighbors\n");
-            text.push_str(&tracked(&self.groups, options.rows));
+            text.push_str(&tracked_table(&self.groups, options.rows));
         }
         if self.groups.iter().any(|group| !group.conditions.is_empty()) {
             text.push_str("\nTracked local conditions\n");
-            text.push_str(&conditions(&self.groups, options.rows));
+            text.push_str(&conditions_table(&self.groups, options.rows));
         }
         text
     }
@@ -44,9 +44,9 @@ fn probe_target(neighbor: &TrackedNeighbor) -> String {
     words.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
-fn nodes(groups: &[RedundancyGroup], rows: Rows) -> String {
+fn nodes_table(groups: &[RedundancyGroup], rows: RowLimit) -> String {
     let members = groups.iter().flat_map(|it| repeat(it).zip(&it.nodes));
-    Columns::of(members)
+    TableBuilder::new(members)
         .column("Group", |(group, _)| &group.name)
         .column("Node", |(_, it)| &it.name)
         .column("State", |(_, it)| &it.state)
@@ -64,9 +64,9 @@ fn nodes(groups: &[RedundancyGroup], rows: Rows) -> String {
         .render(rows)
 }
 
-fn tracked(groups: &[RedundancyGroup], rows: Rows) -> String {
+fn tracked_table(groups: &[RedundancyGroup], rows: RowLimit) -> String {
     let neighbors = groups.iter().flat_map(|it| repeat(it).zip(&it.tracked));
-    Columns::of(neighbors)
+    TableBuilder::new(neighbors)
         .column("Group", |(group, _)| &group.name)
         .column("Neighbor", |(_, it)| probe_target(it))
         .optional("Via", |(_, it)| it.gateway.as_ref())
@@ -88,9 +88,9 @@ fn tracked(groups: &[RedundancyGroup], rows: Rows) -> String {
         .render(rows)
 }
 
-fn conditions(groups: &[RedundancyGroup], rows: Rows) -> String {
+fn conditions_table(groups: &[RedundancyGroup], rows: RowLimit) -> String {
     let conditions = groups.iter().flat_map(|it| repeat(it).zip(&it.conditions));
-    Columns::of(conditions)
+    TableBuilder::new(conditions)
         .column("Group", |(group, _)| &group.name)
         .column("Condition", |(_, it)| &it.name)
         .column("Weight", |(_, it)| it.weight)

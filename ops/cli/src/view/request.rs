@@ -4,11 +4,11 @@ use proto::ops::{
     DrillReply, DropCandidatesReply, FailedCheck, LineageReply, MaintenanceReply, SwitchoverReply,
 };
 
-use crate::render::{format_timestamp, micros};
+use crate::render::{format_micros, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for LineageReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         format!(
             "Generation {} of the control group was started by {} with configuration {}.\n\
              The peer will rejoin when it returns; its divergent configurations are kept as candidates.\n",
@@ -18,7 +18,7 @@ impl View for LineageReply {
 }
 
 impl View for SwitchoverReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let Self {
             node, to, sessions, ..
         } = self;
@@ -41,12 +41,12 @@ impl View for SwitchoverReply {
                 "Node {to} could take over{groups} now, with {sessions} {noun}. Nothing was done.\n"
             ),
         };
-        done + &failed_checks(&self.checks)
+        done + &failed_checks_text(&self.checks)
     }
 }
 
 impl View for MaintenanceReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let node = &self.node;
         let Some(until) = self.until_unix_ms else {
             return format!("Node {node} has left maintenance.\n");
@@ -67,13 +67,13 @@ impl View for MaintenanceReply {
              {role}Run 'tandem request ha maintenance --end' when the work is done.\n\
              {}",
             format_timestamp(until),
-            failed_checks(&self.checks)
+            failed_checks_text(&self.checks)
         )
     }
 }
 
 impl View for DrillReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let Self {
             node,
             to,
@@ -82,7 +82,10 @@ impl View for DrillReply {
             ..
         } = self;
         let away = format!("{}.{} s", self.away_ms / 1_000, self.away_ms % 1_000 / 100);
-        let (taken, returned) = (micros(self.taken_after_us), micros(self.returned_after_us));
+        let (taken, returned) = (
+            format_micros(self.taken_after_us),
+            format_micros(self.returned_after_us),
+        );
         let went = if self.played_dead {
             format!(
                 "Node {node} simulated a failure, and node {to} took over after {taken}: this is the \
@@ -111,12 +114,12 @@ impl View for DrillReply {
         };
         format!(
             "{why}{went}{loss}\nSessions: {sessions_before} before, {sessions_after} now.\n{}",
-            failed_checks(&self.checks)
+            failed_checks_text(&self.checks)
         )
     }
 }
 
-pub(super) fn failed_checks(checks: &[FailedCheck]) -> String {
+pub(super) fn failed_checks_text(checks: &[FailedCheck]) -> String {
     checks.iter().fold(String::new(), |text, check| {
         let next = &check.next_step;
         text + &format!("Failed check: {}. Next: {next}.\n", check.found)
@@ -124,7 +127,7 @@ pub(super) fn failed_checks(checks: &[FailedCheck]) -> String {
 }
 
 impl View for DropCandidatesReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         self.names.iter().fold(String::new(), |text, name| {
             text + "Candidate " + name + " is deleted.\n"
         })

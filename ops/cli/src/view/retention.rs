@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use proto::ops::{RetentionReply, SeriesHistory, StatPoint, StatsHistoryReply};
-use types::retention::format_span;
+use types::retention::format_duration;
 
-use super::stats::{capitalize, format_metric_value, titled};
-use crate::render::{Columns, format_timestamp, or_unknown, render, size};
+use super::stats::{capitalize, format_metric_value, with_title};
+use crate::render::{TableBuilder, format_size, format_timestamp, or_unknown, render_table};
 use crate::view::{View, ViewOptions};
 
 /// Sparkline characters, from zero to the highest value.
-const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+const SPARKLINE_BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 /// Maximum number of history gaps listed per node.
 const MAX_SHOWN_GAPS: usize = 5;
 
 impl View for StatsHistoryReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         let row = |it: &SeriesHistory| {
             let whole = it.whole.unwrap_or_default();
             let average = whole.sum / f64::from(whole.count.max(1));
@@ -25,7 +25,7 @@ impl View for StatsHistoryReply {
             if self.function.is_some() {
                 row.push(or_unknown(it.value.map(format_metric_value)));
             }
-            row.push(trend(it));
+            row.push(sparkline(it));
             row
         };
         let rows: Vec<_> = self.series.iter().map(row).collect();
@@ -35,7 +35,7 @@ impl View for StatsHistoryReply {
         titles.extend(["Unit", "Min", "Avg", "Max"]);
         titles.extend(self.function.as_deref());
         titles.push("Trend");
-        let table = render(&titles, &rows, options.rows);
+        let table = render_table(&titles, &rows, options.rows);
         let since = format!(
             "Since {}, from the {} tier.\n",
             format_timestamp(self.from_unix_ms),
@@ -45,17 +45,17 @@ impl View for StatsHistoryReply {
             "No history is retained for this metric. Omit 'since' for the current value. To retain a \
              detailed metric, add it to a profile listed in 'system metrics profile'.\n".to_owned()
         } else {
-            gaps(&self.series)
+            format_gaps(&self.series)
         };
-        titled(&self.title, &[table, since, lacking].concat())
+        with_title(&self.title, &[table, since, lacking].concat())
     }
 }
 
 /// Draws a sparkline with one bar for the maximum of each point, and a space for each gap.
-fn trend(series: &SeriesHistory) -> String {
+fn sparkline(series: &SeriesHistory) -> String {
     let highest = series.whole.unwrap_or_default().max;
     let bar = |point: &StatPoint| {
-        let mut steps = (1..=8).zip(BARS);
+        let mut steps = (1..=8).zip(SPARKLINE_BARS);
         steps
             .find(|(step, _)| point.max <= highest * f64::from(*step) / 8.0)
             .map_or('█', |(_, bar)| bar)
@@ -69,8 +69,9 @@ fn trend(series: &SeriesHistory) -> String {
         .join(" ")
 }
 
-/// Lists the history gaps of each node. Uses the node's most complete series, whose gaps all its series share.
-fn gaps(all: &[SeriesHistory]) -> String {
+/// Formats the gaps in each node's metric history. They are taken from the node's most complete series, whose gaps all
+/// its series share.
+fn format_gaps(all: &[SeriesHistory]) -> String {
     let mut nodes: Vec<_> = all.iter().map(|it| &it.node).collect();
     nodes.sort();
     nodes.dedup();
@@ -100,23 +101,23 @@ fn gaps(all: &[SeriesHistory]) -> String {
 }
 
 impl View for RetentionReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         let span =
-            |ms: Option<u64>| or_unknown(ms.map(|ms| format_span(Duration::from_millis(ms))));
-        let tiers = Columns::of(&self.tiers)
+            |ms: Option<u64>| or_unknown(ms.map(|ms| format_duration(Duration::from_millis(ms))));
+        let tiers = TableBuilder::new(&self.tiers)
             .column("Tier", |it| &it.tier)
             .column("Node", |it| &it.of_node)
             .column("Enabled", |it| it.interval_ms.is_some())
             .column("Interval", |it| span(it.interval_ms))
             .column("Duration", |it| span(it.duration_ms))
             .column("Series", |it| it.series)
-            .column("Disk", |it| size(it.disk_bytes))
+            .column("Disk", |it| format_size(it.disk_bytes))
             .optional("Oldest", |it| it.since_unix_ms.map(format_timestamp))
             .render(options.rows);
         let kept = if self.kept.is_empty() {
             "No metrics-profile is in use: only the short tier is recorded.\n".to_owned()
         } else {
-            Columns::of(&self.kept)
+            TableBuilder::new(&self.kept)
                 .column("Profile", |it| &it.profile)
                 .column("Retention", |it| &it.retention)
                 .column("Metric", |it| &it.metric)

@@ -4,14 +4,14 @@ use core::fmt::Write as _;
 
 use proto::ops::{ClearBgpReply, RestartRoutingReply, RouteSweep, RoutingReply};
 
-use crate::render::{Columns, format_duration_ms, format_timestamp, uptime, yes_no};
+use crate::render::{TableBuilder, format_duration_ms, format_timestamp, format_uptime, yes_no};
 use crate::view::{View, ViewOptions};
 
 impl View for RoutingReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         let mut text = placement_summary(self);
         if self.is_here {
-            text += &Columns::of(&self.protocols)
+            text += &TableBuilder::new(&self.protocols)
                 .column("Protocol", |it| &it.name)
                 .column("State", |it| &it.state)
                 .column("Since", |it| format_timestamp(it.since_unix_ms))
@@ -23,24 +23,24 @@ impl View for RoutingReply {
                 })
                 .render(options.rows);
             text.push('\n');
-            text += &Columns::of(&self.daemons)
+            text += &TableBuilder::new(&self.daemons)
                 .column("Daemon", |it| &it.name)
                 .optional("Process", |it| it.process_id)
-                .optional("Up", |it| it.uptime_ms.map(uptime))
+                .optional("Up", |it| it.uptime_ms.map(format_uptime))
                 .column("Failures", |it| it.failures)
                 .optional("Last Failure", |it| it.last_failure.as_ref())
                 .render(options.rows);
         }
         if !self.sweeps.is_empty() {
             text.push('\n');
-            text += &sweeps(&self.sweeps, options);
+            text += &sweeps_table(&self.sweeps, options);
         }
         text
     }
 }
 
 impl View for ClearBgpReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         let action = if self.soft {
             "Refreshed routes"
         } else {
@@ -51,7 +51,7 @@ impl View for ClearBgpReply {
 }
 
 impl View for RestartRoutingReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         format!(
             "Restarting FRR. Forwarding continues on {} learnt routes, which are held until their \
              protocols converge.\n",
@@ -60,13 +60,13 @@ impl View for RestartRoutingReply {
     }
 }
 
-/// `show bgp summary`.
+/// Renders `show bgp summary`: one row per BGP neighbor.
 pub(crate) fn bgp_summary(reply: &RoutingReply, options: ViewOptions) -> String {
-    let table = Columns::of(&reply.bgp_neighbors)
+    let table = TableBuilder::new(&reply.bgp_neighbors)
         .column("Neighbor", |it| &it.address)
         .column("AS", |it| it.remote_as)
         .column("State", |it| &it.state)
-        .optional("Up", |it| it.uptime_ms.map(uptime))
+        .optional("Up", |it| it.uptime_ms.map(format_uptime))
         .column("Accepted", |it| it.prefixes_accepted)
         .column("Announced", |it| it.prefixes_sent)
         .optional("Graceful Restart", |it| {
@@ -81,9 +81,9 @@ pub(crate) fn bgp_summary(reply: &RoutingReply, options: ViewOptions) -> String 
     table_if_local(reply, || table.render(options.rows))
 }
 
-/// `show ospf neighbors`.
+/// Renders `show ospf neighbors`: one row per OSPF neighbor.
 pub(crate) fn ospf_neighbors(reply: &RoutingReply, options: ViewOptions) -> String {
-    let table = Columns::of(&reply.ospf_neighbors)
+    let table = TableBuilder::new(&reply.ospf_neighbors)
         .column("Neighbor", |it| &it.router_id)
         .column("Protocol", |it| format!("ospfv{}", it.version))
         .column("Interface", |it| &it.interface)
@@ -126,11 +126,11 @@ fn placement_summary(reply: &RoutingReply) -> String {
 }
 
 /// Formats the sweeps of stale routes as a table, in the given order.
-pub(super) fn sweeps<'a>(
+pub(super) fn sweeps_table<'a>(
     all: impl IntoIterator<Item = &'a RouteSweep>,
     options: ViewOptions,
 ) -> String {
-    Columns::of(all)
+    TableBuilder::new(all)
         .column("Swept At", |it| format_timestamp(it.unix_ms))
         .column("Protocol", |it| &it.protocol)
         .column("Held", |it| format_duration_ms(it.held_ms))

@@ -2,37 +2,37 @@
 
 use proto::ops::{ServicePath, ServicePathsReply};
 
-use crate::render::{Columns, micros};
+use crate::render::{TableBuilder, format_micros};
 use crate::view::{View, ViewOptions};
 
 impl View for ServicePathsReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         if self.paths.is_empty() {
             return "This router has no service-route.\n".to_owned();
         }
-        Columns::of(&self.paths)
+        TableBuilder::new(&self.paths)
             .column("Service", |it| &it.service)
             .column("Route", |it| &it.service_route)
             .optional("Interface", |it| it.interface.as_ref())
-            .column("Destination", destination)
+            .column("Destination", destination_cell)
             .optional("Tenants", |it| {
                 (!it.tenants.is_empty()).then(|| it.tenants.join(", "))
             })
             .optional("Priority", |it| it.priority)
             .optional("Weight", |it| it.weight)
-            .column("State", state)
+            .column("State", state_cell)
             .optional("Round Trip", |it| {
                 it.probes
                     .iter()
                     .filter_map(|probe| probe.round_trip_us)
                     .min()
-                    .map(micros)
+                    .map(format_micros)
             })
             .render(options.rows)
     }
 }
 
-fn destination(path: &ServicePath) -> String {
+fn destination_cell(path: &ServicePath) -> String {
     match (&path.nat_target, &path.gateway) {
         (Some(target), _) => target.clone(),
         (None, Some(gateway)) => format!("via {gateway}"),
@@ -41,7 +41,7 @@ fn destination(path: &ServicePath) -> String {
     }
 }
 
-fn state(path: &ServicePath) -> String {
+fn state_cell(path: &ServicePath) -> String {
     match &path.reason {
         Some(reason) => format!("{} ({reason})", path.state),
         None if !path.selected => format!("{} (backup)", path.state),

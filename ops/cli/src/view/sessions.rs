@@ -2,21 +2,21 @@
 
 use proto::ops::{Flow, Session, SessionsReply};
 
-use crate::args::Rows;
+use crate::args::RowLimit;
 use crate::failure::Failure;
-use crate::render::{Columns, or_unknown, property_block, uptime};
+use crate::render::{TableBuilder, format_uptime, or_unknown, property_block};
 use crate::view::{View, ViewOptions};
 
 impl View for SessionsReply {
-    /// Ignores the row limit: the node has already applied it, to sessions rather than rows.
-    fn body(&self, _: ViewOptions) -> String {
+    /// Renders the session table. The row limit is ignored, because the node has already applied it to the sessions.
+    fn render_body(&self, _: ViewOptions) -> String {
         let flows = self.sessions.iter().flat_map(|it| {
             [
                 (it, "fwd", it.forward.as_ref()),
                 (it, "rev", it.reverse.as_ref()),
             ]
         });
-        let table = Columns::of(flows)
+        let table = TableBuilder::new(flows)
             .column("Session Id", |(it, ..)| &it.id)
             .column("Dir", |(_, direction, _)| direction)
             .column("Service", |(it, ..)| &it.service)
@@ -31,10 +31,10 @@ impl View for SessionsReply {
             .optional("NAT Port", |(.., flow)| flow?.nat_port)
             .column("State", |(it, ..)| &it.state)
             .column("Timeout", |(it, ..)| format!("{} s", it.timeout_ms / 1_000))
-            .column("Uptime", |(it, ..)| uptime(it.uptime_ms))
+            .column("Uptime", |(it, ..)| format_uptime(it.uptime_ms))
             .optional("Packets", |(.., flow)| Some(flow?.volume.as_ref()?.packets))
             .optional("Bytes", |(.., flow)| Some(&flow?.volume.as_ref()?.bytes));
-        table.render(Rows::All) + &count_footer(self)
+        table.render(RowLimit::All) + &count_footer(self)
     }
 }
 
@@ -52,14 +52,14 @@ pub(crate) fn top_sessions(reply: &SessionsReply, _: ViewOptions) -> String {
         (None, Some(it)) => (end(&it.src_ip, it.src_port), end(&it.dst_ip, it.dst_port)),
         (None, None) => (String::new(), String::new()),
     };
-    let table = Columns::of(&reply.sessions)
-        .column("Bandwidth", |it| bit_rate(it.bits_per_second))
+    let table = TableBuilder::new(&reply.sessions)
+        .column("Bandwidth", |it| format_bit_rate(it.bits_per_second))
         .column("Source", |it| ends(it).0)
         .column("Destination", |it| ends(it).1)
         .column("Protocol", |it| &it.protocol)
         .column("Service", |it| &it.service)
         .column("Tenant", |it| it.tenant.as_deref().unwrap_or(""))
-        .render(Rows::All);
+        .render(RowLimit::All);
     format!(
         "{table}{} of {} sessions match and carry traffic on node {}; a standby forwards none\n",
         reply.matched, reply.total, reply.node
@@ -67,7 +67,7 @@ pub(crate) fn top_sessions(reply: &SessionsReply, _: ViewOptions) -> String {
 }
 
 /// Formats bits per second with an SI prefix: `640.0 kbit/s`.
-fn bit_rate(bits: u64) -> String {
+fn format_bit_rate(bits: u64) -> String {
     let units = [
         (1_000_000_000, "Gbit/s"),
         (1_000_000, "Mbit/s"),
@@ -90,7 +90,7 @@ pub(crate) fn require_session(reply: SessionsReply, id: &str) -> Result<Sessions
     Ok(reply)
 }
 
-pub(crate) fn one_session(reply: &SessionsReply, _: ViewOptions) -> String {
+pub(crate) fn session_details(reply: &SessionsReply, _: ViewOptions) -> String {
     let one = |it: &Session| {
         let (owner, epoch) = (&it.owner_name, &it.epoch);
         let redundancy = match it.version {
@@ -111,20 +111,26 @@ pub(crate) fn one_session(reply: &SessionsReply, _: ViewOptions) -> String {
             ("Protocol", it.protocol.clone()),
             ("Session State", it.state.clone()),
             ("Redundancy State", redundancy),
-            ("Uptime", uptime(it.uptime_ms)),
+            ("Uptime", format_uptime(it.uptime_ms)),
             (
                 "Timeout",
                 format!("{} s{}", it.timeout_ms / 1_000, left.unwrap_or_default()),
             ),
-            ("Forward Flow", or_unknown(it.forward.as_ref().map(flow))),
-            ("Reverse Flow", or_unknown(it.reverse.as_ref().map(flow))),
+            (
+                "Forward Flow",
+                or_unknown(it.forward.as_ref().map(format_flow)),
+            ),
+            (
+                "Reverse Flow",
+                or_unknown(it.reverse.as_ref().map(format_flow)),
+            ),
         ];
         property_block(&format!("Session {}", it.id), &lines)
     };
     reply.sessions.iter().map(one).collect()
 }
 
-fn flow(it: &Flow) -> String {
+fn format_flow(it: &Flow) -> String {
     let nat = it.nat_ip.as_ref().zip(it.nat_port);
     let nat = nat.map(|(ip, port)| format!(", NAT {ip} port {port}"));
     let volume = it

@@ -2,14 +2,14 @@
 
 use proto::ops::{ClearStatsReply, Stat, StatsReply};
 use serde_json::json;
-use types::stat::{Family, Metric};
+use types::stat::{Metric, MetricFamily};
 
-use crate::args::Rows;
-use crate::render::{Table, format_timestamp, render};
+use crate::args::RowLimit;
+use crate::render::{Table, format_timestamp, render_table};
 use crate::view::{View, ViewOptions};
 
 impl View for StatsReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         let value = |stat: &Stat| format_metric_value(stat.value);
         let values: Vec<_> = self.stats.iter().map(value).collect();
         let width = values.iter().map(String::len).max().unwrap_or(0);
@@ -23,15 +23,15 @@ impl View for StatsReply {
         let labels: Vec<_> = self.labels.iter().map(|label| capitalize(label)).collect();
         let mut titles = vec!["Metric", "Node"];
         titles.extend(labels.iter().map(String::as_str).chain(["Value"]));
-        let table = render(&titles, &rows, options.rows);
+        let table = render_table(&titles, &rows, options.rows);
         let cleared = self.cleared_unix_ms.map(format_timestamp);
         let cleared = cleared.map(|at| format!("You last cleared these counters at {at}.\n"));
-        titled(&self.title, &(table + &cleared.unwrap_or_default()))
+        with_title(&self.title, &(table + &cleared.unwrap_or_default()))
     }
 }
 
 impl View for ClearStatsReply {
-    fn body(&self, _: ViewOptions) -> String {
+    fn render_body(&self, _: ViewOptions) -> String {
         format!(
             "Cleared {} counters of node {} for your user only.\n",
             self.counters, self.node
@@ -40,10 +40,10 @@ impl View for ClearStatsReply {
 }
 
 /// Renders `show stats` without a path: the catalog of all metrics, which needs no node.
-pub(crate) fn catalog(json: bool) -> String {
+pub(crate) fn metric_catalog(json: bool) -> String {
     if json {
         let object = |it: Metric| {
-            let (row, labels) = (it.row, it.family.table().labels);
+            let (row, labels) = (it.info, it.family.info().labels);
             json!({ "id": it.id(), "kind": row.kind.as_str(), "unit": row.unit, "labels": labels, "description": row.help })
         };
         return format!(
@@ -51,21 +51,27 @@ pub(crate) fn catalog(json: bool) -> String {
             json!({ "metrics": Metric::all().map(object).collect::<Vec<_>>() })
         );
     }
-    let page = |family: Family| {
-        let table = family.table();
+    let page = |family: MetricFamily| {
+        let table = family.info();
         let labels = table.labels.iter().flat_map(|it| [" [", it, " VALUE]"]);
         let title = format!("/stats/{}{}", table.path, labels.collect::<String>());
         let row = |it: Metric| {
-            [it.row.name, it.row.kind.as_str(), it.row.unit, it.row.help].map(str::to_owned)
+            [
+                it.info.name,
+                it.info.kind.as_str(),
+                it.info.unit,
+                it.info.help,
+            ]
+            .map(str::to_owned)
         };
         let titles = ["Metric", "Kind", "Unit", "Description"];
         let rows = Table::with_rows(titles, family.metrics().map(row));
-        titled(&title, &rows.render(Rows::All))
+        with_title(&title, &rows.render(RowLimit::All))
     };
-    Family::ALL.map(page).join("\n")
+    MetricFamily::ALL.map(page).join("\n")
 }
 
-pub(super) fn titled(title: &str, body: &str) -> String {
+pub(super) fn with_title(title: &str, body: &str) -> String {
     format!("{title}\n{}\n\n{body}", "-".repeat(title.len()))
 }
 

@@ -2,17 +2,17 @@
 
 use proto::ops::{HaReply, RoutingDaemon, RoutingReply, VersionReply};
 
-use crate::render::{Columns, Table, property_block, uptime};
+use crate::render::{Table, TableBuilder, format_uptime, property_block};
 use crate::view::ViewOptions;
 
-const ROLE: &str = "combo";
+const SSR_NODE_ROLE: &str = "combo";
 
-pub(crate) fn system(reply: &VersionReply, _: ViewOptions) -> String {
+pub(crate) fn system_summary(reply: &VersionReply, _: ViewOptions) -> String {
     let lines = [
         ("Status", "running".to_owned()),
         ("Version", reply.version.clone()),
-        ("Uptime", uptime(reply.uptime_ms)),
-        ("Role", ROLE.to_owned()),
+        ("Uptime", format_uptime(reply.uptime_ms)),
+        ("Role", SSR_NODE_ROLE.to_owned()),
         ("Alarm Count", reply.alarms.to_string()),
     ];
     property_block(&format!("{}.{}", reply.node, reply.router), &lines)
@@ -28,7 +28,7 @@ fn node_names(reply: &HaReply) -> [String; 2] {
     ]
 }
 
-pub(crate) fn connectivity(reply: &HaReply, options: ViewOptions) -> String {
+pub(crate) fn connectivity_table(reply: &HaReply, options: ViewOptions) -> String {
     let state = match &reply.peer {
         None => "unconfigured",
         Some(_) if reply.links.iter().any(|it| it.state == "up") => "connected",
@@ -39,9 +39,9 @@ pub(crate) fn connectivity(reply: &HaReply, options: ViewOptions) -> String {
     Table::with_rows(["Local Node", "Remote Node", "State"], [row]).render(options.rows)
 }
 
-pub(crate) fn internal_connectivity(reply: &HaReply, options: ViewOptions) -> String {
+pub(crate) fn link_connectivity_table(reply: &HaReply, options: ViewOptions) -> String {
     let [local, remote] = node_names(reply);
-    Columns::of(&reply.links)
+    TableBuilder::new(&reply.links)
         .column("Local Node", |_| &local)
         .column("Remote Node", |_| &remote)
         .column("Service", |it| format!("heartbeats on {}", it.name))
@@ -50,10 +50,10 @@ pub(crate) fn internal_connectivity(reply: &HaReply, options: ViewOptions) -> St
         .render(options.rows)
 }
 
-/// Renders `show system processes`. Only the routing daemons have a primary node.
-pub(crate) fn processes(reply: &RoutingReply, options: ViewOptions) -> String {
+/// Renders `show system processes`. Only the routing daemons have a value in the Primary column.
+pub(crate) fn processes_table(reply: &RoutingReply, options: ViewOptions) -> String {
     let row = |process: &str, status: &str, primary: &str| {
-        [&reply.node, process, status, primary, ROLE].map(str::to_owned)
+        [&reply.node, process, status, primary, SSR_NODE_ROLE].map(str::to_owned)
     };
     let daemon = |it: &RoutingDaemon| {
         let status = it.process_id.map_or("stopped", |_| "running");

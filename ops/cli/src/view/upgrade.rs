@@ -6,9 +6,10 @@ use crate::render::Table;
 use crate::view::{View, ViewOptions};
 
 impl View for UpgradeReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         let titles = ["Member", "Kind", "Software", "Supported versions"];
-        let table = Table::with_rows(titles, self.members.iter().map(row)).render(options.rows);
+        let table =
+            Table::with_rows(titles, self.members.iter().map(member_row)).render(options.rows);
         let next = match &self.next_step {
             Some(step) => format!("Next step towards version {}: {step}.", self.target_version),
             None => format!(
@@ -20,7 +21,7 @@ impl View for UpgradeReply {
     }
 }
 
-fn row(member: &UpgradeMember) -> [String; 4] {
+fn member_row(member: &UpgradeMember) -> [String; 4] {
     let versions = match member.oldest_version.zip(member.newest_version) {
         Some((oldest, newest)) if oldest == newest => newest.to_string(),
         Some((oldest, newest)) => format!("{oldest} to {newest}"),

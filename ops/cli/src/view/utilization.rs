@@ -5,19 +5,19 @@ use core::time::Duration;
 
 use proto::ops::{Processor, ProcessorsReply};
 
-use crate::render::{Table, UNKNOWN, or_unknown};
+use crate::render::{Table, UNKNOWN_CELL, or_unknown};
 use crate::view::ViewOptions;
 
-pub(crate) fn utilization(reply: &ProcessorsReply, options: ViewOptions) -> String {
+pub(crate) fn utilization_table(reply: &ProcessorsReply, options: ViewOptions) -> String {
     let row = |processor: &Processor| {
         [
             format!("{}.{}", reply.node, reply.router),
             processor.thread.clone(),
-            or_unknown(processor.utilization_percent.map(percent)),
-            percent(processor.peak_percent),
+            or_unknown(processor.utilization_percent.map(format_percent)),
+            format_percent(processor.peak_percent),
         ]
     };
-    let average = percent(reply.average_percent);
+    let average = format_percent(reply.average_percent);
     let last = ["Average", "-", &average, "-"].map(str::to_owned);
     let rows = reply.processors.iter().map(row).chain([last]);
     Table::with_rows(["Node", "Thread", "Utilization", "peakUsage"], rows).render(options.rows)
@@ -39,18 +39,18 @@ pub(crate) fn utilization_detail(reply: &ProcessorsReply, _: ViewOptions) -> Str
   Session Processors CPU usage :\n",
         seconds(reply.triggered_for_ms),
         seconds(reply.changes_in_ms),
-        percent(reply.average_percent),
+        format_percent(reply.average_percent),
     );
     for processor in &reply.processors {
         let usage = processor
             .utilization_percent
-            .map(|usage| format!("{}%", percent(usage)));
-        let usage = usage.unwrap_or_else(|| UNKNOWN.to_owned());
+            .map(|usage| format!("{}%", format_percent(usage)));
+        let usage = usage.unwrap_or_else(|| UNKNOWN_CELL.to_owned());
         let _infallible = writeln!(text, "    {}:    {usage}", processor.thread);
     }
     text
 }
 
-fn percent(value: f64) -> String {
+fn format_percent(value: f64) -> String {
     format!("{value:.2}")
 }

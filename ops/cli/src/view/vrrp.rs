@@ -4,16 +4,18 @@ use core::fmt::Write as _;
 
 use proto::ops::{InvalidAdverts, VirtualRouter, VrrpReply};
 
-use crate::render::{Columns, format_duration_ms, format_timestamp, micros, or_unknown};
+use crate::render::{
+    TableBuilder, format_duration_ms, format_micros, format_timestamp, or_unknown,
+};
 use crate::view::{View, ViewOptions};
 
 impl View for VrrpReply {
-    fn body(&self, options: ViewOptions) -> String {
+    fn render_body(&self, options: ViewOptions) -> String {
         if options.detailed {
             let blocks: Vec<_> = self.virtual_routers.iter().map(detail_block).collect();
             return blocks.join("\n");
         }
-        Columns::of(&self.virtual_routers)
+        TableBuilder::new(&self.virtual_routers)
             .column("Node", |_| &self.node)
             .column("Interface", |it| &it.interface)
             .column("VRID", |it| it.vrid)
@@ -52,7 +54,7 @@ fn state_properties(router: &VirtualRouter) -> [(&'static str, String); 7] {
     let priority = format!("{configured} configured, {effective} effective");
     let since = or_unknown(router.last_change_unix_ms.map(format_timestamp));
     let link = if router.link_up { "up" } else { "down" };
-    let down_interval = micros(router.down_interval_us);
+    let down_interval = format_micros(router.down_interval_us);
     let interval = format!(
         "{} ms, takes over after {down_interval}",
         router.interval_ms
@@ -91,14 +93,14 @@ fn advertisement_properties(router: &VirtualRouter) -> [(&'static str, String); 
         ("Active router", active),
         ("Sent", sent),
         ("Received", received),
-        ("Invalid", invalid(&router.invalid)),
+        ("Invalid", invalid_adverts_text(&router.invalid)),
         ("Address list mismatches", mismatches),
         ("Checksum with pseudo-header", checksums),
         ("Announcements sent", router.garps_sent.to_string()),
     ]
 }
 
-fn invalid(invalid: &[InvalidAdverts]) -> String {
+fn invalid_adverts_text(invalid: &[InvalidAdverts]) -> String {
     if invalid.is_empty() {
         return "none".to_owned();
     }

@@ -8,7 +8,7 @@ use proptest::sample::Index;
 use proptest::test_runner::TestRunner;
 
 use crate::sample::SampleNode;
-use crate::site::{TestNode, assert_file};
+use crate::site::{TestNode, assert_snapshot};
 
 #[tokio::test]
 async fn alarm_event_and_history_commands_match_transcript() {
@@ -165,7 +165,7 @@ async fn request_and_builtin_commands_match_transcript() {
 }
 
 /// Lists `command` and its subcommands recursively, each as its full name with its first example from the help.
-fn commands(words: &str, command: &clap::Command) -> Vec<(String, Option<String>)> {
+fn command_examples(words: &str, command: &clap::Command) -> Vec<(String, Option<String>)> {
     let help = command
         .get_after_help()
         .map(ToString::to_string)
@@ -179,7 +179,7 @@ fn commands(words: &str, command: &clap::Command) -> Vec<(String, Option<String>
         .then(|| (words.to_owned(), example.map(str::to_owned)));
     let inner = command
         .get_subcommands()
-        .flat_map(|it| commands(&format!("{words} {}", it.get_name()), it));
+        .flat_map(|it| command_examples(&format!("{words} {}", it.get_name()), it));
     own.into_iter().chain(inner).collect()
 }
 
@@ -207,7 +207,12 @@ async fn every_command_has_an_output_snapshot_and_an_example_that_gives_json() {
         cli::ShowCommand::augment_subcommands(clap::Command::new("").subcommand_required(true));
     let request =
         cli::RequestCommand::augment_subcommands(clap::Command::new("").subcommand_required(true));
-    for (words, example) in [commands("show", &show), commands("request", &request)].concat() {
+    for (words, example) in [
+        command_examples("show", &show),
+        command_examples("request", &request),
+    ]
+    .concat()
+    {
         assert!(has_page(&words), "{words} has no page");
         let example = example.unwrap_or_else(|| panic!("{words} has no example"));
         let line = [
@@ -244,11 +249,11 @@ async fn every_command_has_an_output_snapshot_and_an_example_that_gives_json() {
 #[test]
 fn option_is_recognized_after_every_stats_path() {
     let show = cli::ShowCommand::augment_subcommands(clap::Command::new(""));
-    for family in types::stat::Family::ALL {
-        let line = format!("stats {} rows 3", family.table().path.replace('/', " "));
+    for family in types::stat::MetricFamily::ALL {
+        let line = format!("stats {} rows 3", family.info().path.replace('/', " "));
         let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
         assert!(
-            cli::with_dashes(&show, &words).contains(&"--rows".to_owned()),
+            cli::add_option_dashes(&show, &words).contains(&"--rows".to_owned()),
             "{line}"
         );
     }
@@ -321,17 +326,18 @@ async fn completion_uses_commands_schema_candidate_and_node_state() {
     site.close().await;
 }
 
-/// A random word can become a file name, so the test runs itself again in a temporary directory.
+/// Runs random shell lines in a child process with a temporary working directory, because a random word can become a
+/// file name.
 #[test]
 fn random_shell_lines_never_panic_and_usage_errors_change_nothing() {
-    const IS_CHILD: &str = "TANDEM_RANDOM_SHELL_LINES";
-    if std::env::var_os(IS_CHILD).is_some() {
+    const CHILD_ENV_VAR: &str = "TANDEM_RANDOM_SHELL_LINES";
+    if std::env::var_os(CHILD_ENV_VAR).is_some() {
         return execute_random_lines();
     }
     let scratch = tempfile::tempdir().unwrap();
     let output = std::process::Command::new(std::env::current_exe().unwrap())
         .arg("random_shell_lines_never_panic")
-        .env(IS_CHILD, "1")
+        .env(CHILD_ENV_VAR, "1")
         .current_dir(scratch.path())
         .output()
         .unwrap();
@@ -342,7 +348,7 @@ fn random_shell_lines_never_panic_and_usage_errors_change_nothing() {
     );
 }
 
-/// Executes lines of completions and random words. No word contains a slash.
+/// Executes shell lines made of completions and random words. No word contains a slash.
 fn execute_random_lines() {
     /// Keywords to skip, because their commands write files, read the terminal or block.
     const SKIPPED_KEYWORDS: [&str; 6] = ["export", "import", "save", "set", "drill", "watch"];
@@ -393,7 +399,7 @@ async fn top_fits_80_columns_by_24_rows_and_any_other_terminal() {
         once: true,
         json: false,
     };
-    assert_file("top", &top_once(&args, (80, 24)).await.unwrap().out);
+    assert_snapshot("top", &top_once(&args, (80, 24)).await.unwrap().out);
     for (columns, rows) in [(160, 50), (20, 5), (1, 1)] {
         let screen = top_once(&args, (columns, rows)).await.unwrap().out;
         assert_eq!(screen.lines().count(), usize::from(rows));
@@ -430,7 +436,7 @@ async fn assert_transcript(name: &str, lines: &str) {
         transcript.extend(pages);
         transcript.extend((done.exit != 0).then(|| format!("[exit {}]\n", done.exit)));
     }
-    assert_file(
+    assert_snapshot(
         name,
         &transcript
             .replace(site.socket().to_str().unwrap(), "SOCKET")

@@ -6,18 +6,18 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Parser;
-use cli::{Failure, Page, ShowCommand};
+use cli::{CliOutput, Failure, ShowCommand};
 use runtime::Subsystem;
 
 use crate::sample::SampleNode;
 
 /// Compares the output of `show WORDS`, without its elapsed time, with a snapshot.
-pub(crate) async fn assert_page(words: &str, name: &str) {
+pub(crate) async fn assert_show_output(words: &str, name: &str) {
     let site = TestNode::open(SampleNode::default()).await;
     let page = site.show(words).await.unwrap();
     let (page, took) = page.out.rsplit_once("Completed in ").unwrap();
     assert!(took.ends_with(" seconds\n"), "{took}");
-    assert_file(name, page);
+    assert_snapshot(name, page);
     site.close().await;
 }
 
@@ -40,7 +40,7 @@ impl TestNode {
         }
     }
 
-    pub(crate) async fn show(&self, words: &str) -> Result<Page, Failure> {
+    pub(crate) async fn show(&self, words: &str) -> Result<CliOutput, Failure> {
         show(&self.socket(), words).await
     }
 
@@ -55,21 +55,21 @@ impl TestNode {
 
 /// Parser for the arguments of `tandem show`.
 #[derive(Parser)]
-pub(crate) struct Line {
+pub(crate) struct ShowLine {
     #[command(subcommand)]
     show: ShowCommand,
 }
 
 /// Runs `tandem show WORDS` against the node at `socket` and returns its output.
-pub(crate) async fn show(socket: &Path, words: &str) -> Result<Page, Failure> {
+pub(crate) async fn show(socket: &Path, words: &str) -> Result<CliOutput, Failure> {
     let words = ["show"].into_iter().chain(words.split(' ')).map(Into::into);
     let socket = ["--socket".into(), socket.as_os_str().to_owned()];
-    let line = Line::try_parse_from(words.chain(socket)).unwrap();
+    let line = ShowLine::try_parse_from(words.chain(socket)).unwrap();
     cli::show(&line.show).await
 }
 
 /// Compares `text` with a snapshot in `tests/pages`. Set `TANDEM_UPDATE_MANUAL` to rewrite the snapshot.
-pub(crate) fn assert_file(name: &str, text: &str) {
+pub(crate) fn assert_snapshot(name: &str, text: &str) {
     let path = format!("{}/tests/pages/{name}.txt", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("TANDEM_UPDATE_MANUAL").is_some() {
         std::fs::write(&path, text).unwrap();

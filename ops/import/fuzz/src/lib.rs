@@ -2,17 +2,17 @@
 
 use import::{Import, NoteKind};
 
-/// Imports `data` as an SSR configuration.
+/// Fuzzes the SSR importer with `data`.
 pub fn ssr(data: &[u8]) {
     import::ssr(&String::from_utf8_lossy(data))
         .iter()
-        .for_each(check);
+        .for_each(check_import);
 }
 
-/// Imports `data` as a keepalived configuration, which never permits traffic.
+/// Fuzzes the keepalived importer with `data`, and checks that its output permits no traffic.
 pub fn keepalived(data: &[u8]) {
     if let Ok(import) = import::keepalived(&String::from_utf8_lossy(data)) {
-        check(&import);
+        check_import(&import);
         assert!(
             !import
                 .configuration
@@ -22,9 +22,13 @@ pub fn keepalived(data: &[u8]) {
     }
 }
 
-/// The output is valid or the notes say why not, and notes are safe to print.
-fn check(import: &Import) {
-    let has_todo = import.notes.iter().any(|it| it.kind == NoteKind::Supply);
+/// Asserts that the imported configuration is valid unless a note asks for a value, and that the notes are safe to
+/// print.
+fn check_import(import: &Import) {
+    let has_todo = import
+        .notes
+        .iter()
+        .any(|it| it.kind == NoteKind::NeedsValue);
     assert_eq!(config::check(&import.configuration).is_err(), has_todo);
     assert!(
         import

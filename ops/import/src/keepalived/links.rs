@@ -8,25 +8,25 @@ use ipnet::IpNet;
 use crate::report::{NoteKind, Report};
 use crate::statement::{Statement, placeholder};
 
-/// Links by their Linux name.
+/// The Linux interfaces that have virtual addresses, by name.
 pub(super) type Links = BTreeMap<String, Link>;
 
-/// A Linux interface, which becomes a network-interface and a tenant.
+/// A Linux interface with virtual addresses, which becomes a network-interface and a tenant.
 pub(super) struct Link {
     pub(super) name: String,
-    /// The name of its device-interface.
-    pub(super) device: String,
+    /// The name of the Tandem device-interface for this link.
+    pub(super) device_interface: String,
     linux_device: String,
     pub(super) vlan: u16,
-    /// The position of the first instance that has an address here.
-    pub(super) instance: usize,
+    /// The index of the first `vrrp_instance` that has an address on this interface.
+    pub(super) instance_index: usize,
     pub(super) addresses: Vec<IpNet>,
-    /// This machine's address, from `static_ipaddress`.
-    pub(super) own: Option<IpNet>,
+    /// This machine's own address on the interface, from `static_ipaddress`.
+    pub(super) static_address: Option<IpNet>,
 }
 
 impl Link {
-    fn new(linux: &str, instance: usize) -> Self {
+    fn new(linux: &str, instance_index: usize) -> Self {
         let tagged = linux
             .rsplit_once('.')
             .and_then(|(device, tag)| Some((device, tag.parse().ok()?)));
@@ -34,32 +34,33 @@ impl Link {
         let name = |it: &str| it.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
         Self {
             name: name(linux),
-            device: name(device),
+            device_interface: name(device),
             linux_device: device.to_owned(),
             vlan,
-            instance,
+            instance_index,
             addresses: Vec::new(),
-            own: None,
+            static_address: None,
         }
     }
 
-    /// Its device-interface on `node`.
-    pub(super) fn device_of<'a>(&self, node: &'a mut Statement) -> &'a mut Statement {
-        node.enter("device-interface", &[&self.device])
+    /// This link's device-interface block in `node`, which is added if missing.
+    pub(super) fn device_block<'a>(&self, node: &'a mut Statement) -> &'a mut Statement {
+        node.ensure_block("device-interface", &[&self.device_interface])
     }
 
-    /// Its network-interface on `node`.
-    pub(super) fn interface_of<'a>(&self, node: &'a mut Statement) -> &'a mut Statement {
-        self.device_of(node)
-            .enter("network-interface", &[&self.name])
+    /// This link's network-interface block in `node`, which is added if missing.
+    pub(super) fn interface_block<'a>(&self, node: &'a mut Statement) -> &'a mut Statement {
+        self.device_block(node)
+            .ensure_block("network-interface", &[&self.name])
     }
 
-    /// Linux takes the subnet of a /32 virtual address from another address, which the file may not show.
+    /// The prefix length of the subnet of `address`. Linux takes that of a /32 address from another address; `None` if
+    /// the file shows none.
     pub(super) fn prefix_length(&self, address: IpNet) -> Option<u8> {
         let mut subnets = self
             .addresses
             .iter()
-            .chain(&self.own)
+            .chain(&self.static_address)
             .filter(|it| {
                 it.prefix_len() < it.max_prefix_len()
                     && it.addr().is_ipv4() == address.addr().is_ipv4()
@@ -71,38 +72,38 @@ impl Link {
     }
 }
 
-pub(super) fn prefix(text: &str) -> Option<IpNet> {
+pub(super) fn parse_prefix(text: &str) -> Option<IpNet> {
     text.parse()
         .ok()
         .or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
-fn device(entry: &Statement) -> Option<&str> {
+fn dev_option(entry: &Statement) -> Option<&str> {
     entry.words().skip_while(|it| *it != "dev").nth(1)
 }
 
-/// Takes the addresses out of `source`.
-pub(super) fn collect(source: &mut Statement, report: &mut Report) -> Links {
+/// Removes the virtual addresses from `source`, and returns them grouped by Linux interface.
+pub(super) fn take_links(source: &mut Statement, report: &mut Report) -> Links {
     let mut links = Links::new();
-    for (position, instance) in source.all_mut("vrrp_instance").into_iter().enumerate() {
+    for (position, instance) in source.find_all_mut("vrrp_instance").into_iter().enumerate() {
         let lists = ["virtual_ipaddress", "virtual_ipaddress_excluded"]
             .map(|name| instance.take_if(name, |it| it.is_block));
         for entry in lists.iter().flatten().flat_map(|it| &it.body) {
-            let Some((address, linux)) =
-                prefix(&entry.name).zip(device(entry).or(instance.value("interface")))
+            let Some((address, linux)) = parse_prefix(&entry.name)
+                .zip(dev_option(entry).or(instance.child_value("interface")))
             else {
                 let message = "it is not a literal address on a named interface";
-                report.note(NoteKind::Dropped, entry, message);
+                report.add_note(NoteKind::Dropped, entry, message);
                 continue;
             };
             if matches!(address.addr(), IpAddr::V6(ip) if ip.is_unicast_link_local()) {
                 let message = "Tandem derives its link-local addresses";
-                report.note(NoteKind::Dropped, entry, message);
+                report.add_note(NoteKind::Dropped, entry, message);
                 continue;
             }
-            if entry.args.len() > device(entry).map_or(0, |_| 2) {
+            if entry.args.len() > dev_option(entry).map_or(0, |_| 2) {
                 let message = "options other than 'dev' are not carried over";
-                report.note(NoteKind::Changed, entry, message);
+                report.add_note(NoteKind::Changed, entry, message);
             }
             links
                 .entry(linux.to_owned())
@@ -111,26 +112,26 @@ pub(super) fn collect(source: &mut Statement, report: &mut Report) -> Links {
                 .push(address);
         }
     }
-    let lists = source.all("static_ipaddress");
+    let lists = source.find_all("static_ipaddress");
     for entry in lists.into_iter().flat_map(|it| &it.body) {
-        if let Some(link) = device(entry).and_then(|it| links.get_mut(it))
-            && let Some(own) = prefix(&entry.name)
+        if let Some(link) = dev_option(entry).and_then(|it| links.get_mut(it))
+            && let Some(own) = parse_prefix(&entry.name)
             && link
                 .addresses
                 .iter()
                 .any(|it| own.contains(&it.addr()) || it.contains(&own.addr()))
         {
-            link.own.get_or_insert(own);
+            link.static_address.get_or_insert(own);
         }
     }
     links
 }
 
-pub(super) fn write(links: &Links, node: &mut Statement) {
+pub(super) fn write_interfaces(links: &Links, node: &mut Statement) {
     for (linux, link) in links {
-        link.device_of(node)
+        link.device_block(node)
             .set("interface-name", &link.linux_device);
-        let interface = link.interface_of(node);
+        let interface = link.interface_block(node);
         if link.vlan != 0 {
             interface.set("vlan", &link.vlan.to_string());
         }
@@ -141,7 +142,7 @@ pub(super) fn write(links: &Links, node: &mut Statement) {
                 |it| it.to_string(),
             );
             interface
-                .add("address", &[&address.addr().to_string()])
+                .add_block("address", &[&address.addr().to_string()])
                 .set("prefix-length", &length);
         }
     }

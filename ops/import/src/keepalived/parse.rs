@@ -9,12 +9,12 @@ enum Token {
     Close,
 }
 
-/// Returns a block that holds the top-level statements.
+/// Parses a `keepalived.conf` into a block that holds its top-level statements.
 pub(super) fn parse(text: &str) -> Result<Statement, ImportError> {
     let (mut current, mut outer) = (Statement::default(), Vec::new());
     for (line, text) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
         let error = |message: &str| ImportError::Syntax(line, message.to_owned());
-        for token in tokens(text) {
+        for token in tokenize(text) {
             match token {
                 Token::Words(words) => current.body.push(Statement::from_words(&words, line)),
                 Token::Open if outer.len() >= MAX_DEPTH => {
@@ -45,7 +45,7 @@ pub(super) fn parse(text: &str) -> Result<Statement, ImportError> {
     }
 }
 
-fn tokens(line: &str) -> Vec<Token> {
+fn tokenize(line: &str) -> Vec<Token> {
     let mut tokens = Vec::new();
     let mut chars = line.chars().peekable();
     while let Some(c) = chars.next() {

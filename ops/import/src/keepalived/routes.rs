@@ -2,17 +2,17 @@
 
 use std::net::IpAddr;
 
-use super::links::{Links, prefix};
+use super::links::{Links, parse_prefix};
 use crate::statement::Statement;
 
-pub(super) fn convert(source: &mut Statement, links: &Links, router: &mut Statement) {
+pub(super) fn convert_routes(source: &mut Statement, links: &Links, router: &mut Statement) {
     for path in ["static_routes", "vrrp_instance virtual_routes"] {
-        for list in source.all_mut(path) {
+        for list in source.find_all_mut(path) {
             list.body.retain(|entry| {
-                let Some(route) = route(entry, links) else {
+                let Some(route) = convert_route(entry, links) else {
                     return true;
                 };
-                let routing = router.enter("routing", &["default-instance"]);
+                let routing = router.ensure_block("routing", &["default-instance"]);
                 routing.body.push(route);
                 false
             });
@@ -20,15 +20,16 @@ pub(super) fn convert(source: &mut Statement, links: &Links, router: &mut Statem
     }
 }
 
-/// `None` if the route has an option that Tandem lacks, such as `table`, or leaves by another interface.
-fn route(entry: &Statement, links: &Links) -> Option<Statement> {
+/// Converts one keepalived route to a static route. `None` if it has an option that Tandem lacks, such as `table`, or
+/// leaves by an interface without a virtual address.
+fn convert_route(entry: &Statement, links: &Links) -> Option<Statement> {
     let (mut destination, mut gateway, mut link, mut metric, mut is_blackhole) =
         (None, None, None, 0_u32, false);
     let mut words = entry.words();
     while let Some(word) = words.next() {
         match word {
             "to" | "no_track" => {}
-            // These do not affect forwarded packets.
+            // The options `src` and `scope` do not affect forwarded packets.
             "src" | "scope" => {
                 words.next()?;
             }
@@ -40,7 +41,7 @@ fn route(entry: &Statement, links: &Links) -> Option<Statement> {
             _ => return None,
         }
     }
-    let destination = prefix(match destination? {
+    let destination = parse_prefix(match destination? {
         "default" if gateway.is_none_or(|it| it.is_ipv4()) => "0.0.0.0/0",
         "default" | "default6" => "::/0",
         other => other,
@@ -53,7 +54,7 @@ fn route(entry: &Statement, links: &Links) -> Option<Statement> {
         _ if is_blackhole => route.set("blackhole", "true"),
         Some(gateway) => route.set("next-hop", &gateway.to_string()),
         None => {
-            route.add("next-hop-interface", &["a", &link?.name]);
+            route.add_block("next-hop-interface", &["a", &link?.name]);
         }
     }
     Some(route)

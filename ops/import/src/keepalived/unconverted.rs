@@ -4,8 +4,8 @@ use crate::report::NoteKind::{Dropped, Security};
 use crate::report::Report;
 use crate::statement::Statement;
 
-/// Blocks whose entries are reported one by one.
-const CONTAINERS: &[&str] = &[
+/// The keepalived blocks whose unconverted entries are reported one by one.
+const CONTAINER_BLOCKS: &[&str] = &[
     "global_defs",
     "vrrp_instance",
     "vrrp_sync_group",
@@ -16,19 +16,23 @@ const CONTAINERS: &[&str] = &[
     "unicast_peer",
 ];
 
-pub(super) fn report(block: &Statement, notes: &mut Report) {
+pub(super) fn report_statements(block: &Statement, notes: &mut Report) {
     for statement in &block.body {
-        if statement.is_block && CONTAINERS.contains(&statement.name.as_str()) {
-            report(statement, notes);
-        } else if let Some(message) = lost_protection(&statement.name) {
-            notes.note(Security, statement, message);
+        if statement.is_block && CONTAINER_BLOCKS.contains(&statement.name.as_str()) {
+            report_statements(statement, notes);
+        } else if let Some(message) = security_warning(&statement.name) {
+            notes.add_note(Security, statement, message);
         } else {
-            notes.note(Dropped, statement, advice(&block.name, &statement.name));
+            notes.add_note(
+                Dropped,
+                statement,
+                migration_advice(&block.name, &statement.name),
+            );
         }
     }
 }
 
-fn lost_protection(name: &str) -> Option<&'static str> {
+fn security_warning(name: &str) -> Option<&'static str> {
     Some(match name {
         _ if name.starts_with("auth") => {
             "not carried over: VRRPv3 has no authentication, so filter IP protocol 112 on the switch ports of hosts"
@@ -50,7 +54,7 @@ fn lost_protection(name: &str) -> Option<&'static str> {
     })
 }
 
-fn advice(parent: &str, name: &str) -> &'static str {
+fn migration_advice(parent: &str, name: &str) -> &'static str {
     match (parent, name) {
         (_, "vrrp_strict") => "only its effect on accept-mode is carried over",
         ("virtual_routes" | "static_routes", _) => {

@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::links::{Link, Links, prefix};
+use super::links::{Link, Links, parse_prefix};
 use crate::report::{NoteKind, Report};
 use crate::statement::{Statement, placeholder};
 
-const UTILITY_ADDRESSES: &str =
-    "node device-interface network-interface address utility-ip-address";
+const UTILITY_IP_PATH: &str = "node device-interface network-interface address utility-ip-address";
 
-pub(super) fn convert(
+pub(super) fn convert_instances(
     source: &mut Statement,
     links: &Links,
     router: &mut Statement,
@@ -18,21 +17,23 @@ pub(super) fn convert(
 ) {
     merge_groups(source, report);
     let common = common_settings(source, router, report);
-    let is_strict = !source.all("global_defs vrrp_strict").is_empty();
+    let is_strict = !source.find_all("global_defs vrrp_strict").is_empty();
     for link in links.values() {
-        vrrp_of(router, "a", link).body.clone_from(&common.body);
+        vrrp_block(router, "a", link).body.clone_from(&common.body);
     }
     let mut advertising = BTreeSet::new();
-    for (position, instance) in source.all_mut("vrrp_instance").into_iter().enumerate() {
-        let own = instance.value("interface").and_then(|it| links.get(it));
+    for (position, instance) in source.find_all_mut("vrrp_instance").into_iter().enumerate() {
+        let own = instance
+            .child_value("interface")
+            .and_then(|it| links.get(it));
         let vrid = instance
             .take_value("virtual_router_id")
             .unwrap_or_else(|| placeholder("the virtual_router_id"));
         let [accepts, refuses, has_vmac] =
             ["accept", "no_accept", "use_vmac"].map(|it| !instance.take(it).is_empty());
-        let addressed = links.values().filter(|it| it.instance == position);
+        let addressed = links.values().filter(|it| it.instance_index == position);
         for link in addressed.chain(own) {
-            let vrrp = vrrp_of(router, "a", link);
+            let vrrp = vrrp_block(router, "a", link);
             vrrp.set_default("vrid", &vrid);
             if !has_vmac {
                 vrrp.set("use-physical-address", "true");
@@ -42,24 +43,24 @@ pub(super) fn convert(
             }
         }
         match own {
-            Some(link) if advertising.insert(&link.device) => {
-                vrrp_of(router, "a", link).set("vrid", &vrid);
-                advertise(instance, link, router);
+            Some(link) if advertising.insert(&link.device_interface) => {
+                vrrp_block(router, "a", link).set("vrid", &vrid);
+                set_advert_sources(instance, link, router);
             }
             Some(link) => {
                 let message = format!(
                     "{} has one virtual router, so these addresses use the virtual_router_id of an earlier instance",
-                    link.device
+                    link.device_interface
                 );
-                report.note(NoteKind::Changed, instance, &message);
+                report.add_note(NoteKind::Changed, instance, &message);
             }
             None => {
                 let message = "its interface has no virtual address and is left out; use that link for 'tandem cluster init --ha-link'";
-                report.note(NoteKind::Changed, instance, message);
+                report.add_note(NoteKind::Changed, instance, message);
             }
         }
         instance.take_value("interface");
-        for tracked in instance.all_mut("track_interface") {
+        for tracked in instance.find_all_mut("track_interface") {
             tracked
                 .body
                 .retain(|it| !(it.args.is_empty() && links.contains_key(&it.name)));
@@ -69,63 +70,70 @@ pub(super) fn convert(
     take_static_addresses(source, router);
 }
 
-/// If keepalived advertised only on a dedicated link, Tandem advertises in the largest subnet.
+/// Makes sure that one link sends VRRP advertisements. If keepalived used only a dedicated link, the one with the
+/// largest subnet is chosen.
 fn ensure_advertisements(links: &Links, router: &mut Statement) {
     let shortest_prefix = |link: &Link| {
         let addresses = link.addresses.iter();
         addresses.filter_map(|it| link.prefix_length(*it)).min()
     };
-    if router.all(UTILITY_ADDRESSES).is_empty()
+    if router.find_all(UTILITY_IP_PATH).is_empty()
         && let Some(largest) = links.values().min_by_key(|it| shortest_prefix(it))
     {
-        advertise(&mut Statement::default(), largest, router);
+        set_advert_sources(&mut Statement::default(), largest, router);
     }
 }
 
 /// Removes the static addresses that became utility addresses.
 fn take_static_addresses(source: &mut Statement, router: &Statement) {
-    let used = router.all(UTILITY_ADDRESSES);
-    for list in source.all_mut("static_ipaddress") {
+    let used = router.find_all(UTILITY_IP_PATH);
+    for list in source.find_all_mut("static_ipaddress") {
         list.body.retain(|entry| {
-            prefix(&entry.name)
-                .is_none_or(|own| used.iter().all(|it| it.arg().parse() != Ok(own.addr())))
+            parse_prefix(&entry.name).is_none_or(|own| {
+                used.iter()
+                    .all(|it| it.first_arg().parse() != Ok(own.addr()))
+            })
         });
     }
 }
 
-fn vrrp_of<'a>(router: &'a mut Statement, node: &str, link: &Link) -> &'a mut Statement {
-    link.device_of(router.enter("node", &[node]))
-        .enter("vrrp", &[])
+fn vrrp_block<'a>(router: &'a mut Statement, node: &str, link: &Link) -> &'a mut Statement {
+    link.device_block(router.ensure_block("node", &[node]))
+        .ensure_block("vrrp", &[])
 }
 
-/// Reports the instances that did not fail over together with the first.
+/// Removes the sync groups, and reports the VRRP instances that did not fail over together with the first but now do.
 fn merge_groups(source: &mut Statement, report: &mut Report) {
-    let first = source.value("vrrp_instance").unwrap_or_default().to_owned();
+    let first = source
+        .child_value("vrrp_instance")
+        .unwrap_or_default()
+        .to_owned();
     let mut together = BTreeSet::new();
-    let groups = source.all_mut("vrrp_sync_group");
+    let groups = source.find_all_mut("vrrp_sync_group");
     for list in groups.into_iter().flat_map(|it| it.take("group")) {
         let members = || list.body.iter().flat_map(Statement::words);
         if members().any(|it| it == first) {
             together.extend(members().map(str::to_owned));
         }
     }
-    let others = source.all("vrrp_instance").into_iter().skip(1);
-    for instance in others.filter(|it| !together.contains(it.arg())) {
+    let others = source.find_all("vrrp_instance").into_iter().skip(1);
+    for instance in others.filter(|it| !together.contains(it.first_arg())) {
         let message = format!("it now fails over together with {first}");
-        report.note(NoteKind::Changed, instance, &message);
+        report.add_note(NoteKind::Changed, instance, &message);
     }
 }
 
 /// Removes a setting from the first instance, and from each other instance that has the same value.
-fn take_common(source: &mut Statement, name: &str) -> Option<Statement> {
+fn take_common_setting(source: &mut Statement, name: &str) -> Option<Statement> {
     let first = source.child("vrrp_instance")?.child(name)?.clone();
-    for instance in source.all_mut("vrrp_instance") {
+    for instance in source.find_all_mut("vrrp_instance") {
         instance.take_if(name, |it| it.args == first.args);
     }
     Some(first)
 }
 
-/// The `vrrp` leaves of every device. Preemption becomes the group's `revert`.
+/// Builds the `vrrp` settings that all devices share, from the first instance. Preemption becomes the redundancy
+/// group's `revert`.
 fn common_settings(
     source: &mut Statement,
     router: &mut Statement,
@@ -133,46 +141,49 @@ fn common_settings(
 ) -> Statement {
     let mut vrrp = Statement::default();
     vrrp.set("enabled", "true");
-    if let Some(priority) = take_common(source, "priority") {
+    if let Some(priority) = take_common_setting(source, "priority") {
         // A node of a pair cannot be the address owner.
-        let value = if priority.arg() == "255" {
+        let value = if priority.first_arg() == "255" {
             "254"
         } else {
-            priority.arg()
+            priority.first_arg()
         };
         vrrp.set("priority", value);
         let message = format!(
             "node a has priority {value} and node b 100; compare with the other machine's file"
         );
-        report.note(NoteKind::Changed, &priority, &message);
+        report.add_note(NoteKind::Changed, &priority, &message);
     }
-    if let Some(interval) = take_common(source, "advert_int") {
-        let ms = interval.arg().parse::<f64>().map_or_else(
-            |_| interval.arg().to_owned(),
+    if let Some(interval) = take_common_setting(source, "advert_int") {
+        let ms = interval.first_arg().parse::<f64>().map_or_else(
+            |_| interval.first_arg().to_owned(),
             |seconds| format!("{:.0}", seconds * 1e3),
         );
         vrrp.set("advertisement-interval", &ms);
     }
-    if take_common(source, "nopreempt").is_none() {
-        take_common(source, "preempt");
+    if take_common_setting(source, "nopreempt").is_none() {
+        take_common_setting(source, "preempt");
         let revert = router
-            .enter("redundancy-group", &["pair"])
-            .enter("revert", &[]);
+            .ensure_block("redundancy-group", &["pair"])
+            .ensure_block("revert", &[]);
         revert.set("policy", "when-ready");
-        let delay = take_common(source, "preempt_delay");
-        revert.set("hold-time", delay.as_ref().map_or("0", Statement::arg));
+        let delay = take_common_setting(source, "preempt_delay");
+        revert.set(
+            "hold-time",
+            delay.as_ref().map_or("0", Statement::first_arg),
+        );
     }
     vrrp
 }
 
-/// Gives both nodes a source address on `link`, and their unicast peers.
-fn advertise(instance: &mut Statement, link: &Link, router: &mut Statement) {
+/// Configures both nodes' source addresses and unicast peers for VRRP advertisements on `link`.
+fn set_advert_sources(instance: &mut Statement, link: &Link, router: &mut Statement) {
     let source = instance
-        .value("unicast_src_ip")
-        .or(instance.value("mcast_src_ip"));
+        .child_value("unicast_src_ip")
+        .or(instance.child_value("mcast_src_ip"));
     let own: Option<IpAddr> = source
         .and_then(|it| it.parse().ok())
-        .or(link.own.map(|it| it.addr()));
+        .or(link.static_address.map(|it| it.addr()));
     let is_v4 = own.is_none_or(|it| it.is_ipv4());
     let has_room = |length: u8| !is_v4 || length < 30;
     let Some(address) = link
@@ -183,12 +194,14 @@ fn advertise(instance: &mut Statement, link: &Link, router: &mut Statement) {
         return;
     };
     for name in ["unicast_src_ip", "mcast_src_ip"] {
-        instance.take_if(name, |it| own.is_some() && it.arg().parse().ok() == own);
+        instance.take_if(name, |it| {
+            own.is_some() && it.first_arg().parse().ok() == own
+        });
     }
     // Further peers, and a peer with options, stay in the source and are reported.
     let is_unicast = instance.child("unicast_peer").is_some();
     let peer = instance
-        .all_mut("unicast_peer")
+        .find_all_mut("unicast_peer")
         .into_iter()
         .find_map(|list| {
             list.body
@@ -202,11 +215,11 @@ fn advertise(instance: &mut Statement, link: &Link, router: &mut Statement) {
     let a = own.map_or_else(|| unknown("a"), |it| it.to_string());
     let b = peer.map_or_else(|| unknown("b"), |it| it.name);
     for (node, own, other) in [("a", &a, &b), ("b", &b, &a)] {
-        link.interface_of(router.enter("node", &[node]))
-            .enter("address", &[&address.addr().to_string()])
+        link.interface_block(router.ensure_block("node", &[node]))
+            .ensure_block("address", &[&address.addr().to_string()])
             .set("utility-ip-address", own);
         if is_unicast {
-            vrrp_of(router, node, link).add("unicast-peer", &[other]);
+            vrrp_block(router, node, link).add_block("unicast-peer", &[other]);
         }
     }
 }

@@ -10,7 +10,7 @@ use config::schema::{Branch, Item, Kind};
 use crate::report::{NoteKind, Report};
 use crate::statement::{Statement, placeholder};
 
-/// In these blocks any unknown statement may restrict access.
+/// The SSR blocks in which any unknown statement may restrict access.
 const ACCESS_BLOCKS: &[&str] = &[
     "service",
     "tenant",
@@ -20,8 +20,8 @@ const ACCESS_BLOCKS: &[&str] = &[
     "password-policy",
 ];
 
-/// Keywords that restrict nothing, even in those blocks.
-const HARMLESS: &[&str] = &[
+/// SSR keywords that restrict nothing, even in the blocks that control access.
+const HARMLESS_KEYWORDS: &[&str] = &[
     "description",
     "generated",
     "service-group",
@@ -37,8 +37,8 @@ const HARMLESS: &[&str] = &[
     "syslog-policy",
 ];
 
-/// Elsewhere, a keyword with one of these parts protects something.
-const PROTECTIVE: &[&str] = &[
+/// Substrings that mark an unknown SSR keyword as security-relevant, outside the blocks that control access.
+const SECURITY_MARKERS: &[&str] = &[
     "secur",
     "encrypt",
     "hmac",
@@ -70,10 +70,11 @@ const PROTECTIVE: &[&str] = &[
     "suppress",
 ];
 
-/// Values that turn a protection off.
-const OFF: &[&str] = &["false", "disabled", "none", "allow", "bidirectional"];
+/// Values that disable a security setting, so that it can be dropped safely.
+const DISABLING_VALUES: &[&str] = &["false", "disabled", "none", "allow", "bidirectional"];
 
-/// Filters the body of `block`. Returns the line of a lost protection for which no inner block holds a decision.
+/// Removes and reports the statements of `block` that `schema` lacks. Returns the source line of a dropped security
+/// setting that no block has been marked for with `require_review`.
 pub(super) fn retain_known(
     block: &mut Statement,
     schema: &Branch,
@@ -109,15 +110,15 @@ pub(super) fn retain_known(
         }
         block.body.push(child);
     }
-    lost.filter(|line| !require_decision(block, *line))
+    lost.filter(|line| !require_review(block, *line))
 }
 
-/// Removes the leaves that repeat a key, and takes missing keys from them.
+/// Removes the leaves that repeat a list key of `block`, and fills missing keys from such leaves.
 fn normalize_keys(block: &mut Statement, schema: &Branch) {
     block.is_block = true;
     for (index, key) in schema.keys.iter().enumerate() {
         if let Some(value) = block.args.get(index).cloned() {
-            block.take_if(key.name, |it| it.arg() == value);
+            block.take_if(key.name, |it| it.first_arg() == value);
         } else {
             let value = block.take_value(key.name);
             block
@@ -127,17 +128,17 @@ fn normalize_keys(block: &mut Statement, schema: &Branch) {
     }
 }
 
-/// Reports a statement that is left out, and returns whether it may have protected something.
+/// Reports a statement that Tandem does not support, and returns whether it may be security-relevant.
 pub(super) fn report_unknown(statement: &Statement, is_access: bool, report: &mut Report) -> bool {
-    let disables =
-        matches!(statement.name.as_str(), "enabled" | "activate") && statement.arg() == "false";
-    let is_lost = disables || hides_routes(statement) || protects(statement, is_access);
+    let disables = matches!(statement.name.as_str(), "enabled" | "activate")
+        && statement.first_arg() == "false";
+    let is_lost = disables || hides_routes(statement) || is_security_relevant(statement, is_access);
     if is_lost {
         let message = "not carried over, and it may restrict access or protect traffic";
-        report.note(NoteKind::Security, statement, message);
+        report.add_note(NoteKind::Security, statement, message);
     } else {
         let message = "Tandem has no such setting in this block";
-        report.note(NoteKind::Dropped, statement, message);
+        report.add_note(NoteKind::Dropped, statement, message);
     }
     is_lost
 }
@@ -154,21 +155,27 @@ fn hides_routes(statement: &Statement) -> bool {
     }
 }
 
-fn protects(statement: &Statement, is_access: bool) -> bool {
-    if HARMLESS.contains(&statement.name.as_str()) {
+fn is_security_relevant(statement: &Statement, is_access: bool) -> bool {
+    if HARMLESS_KEYWORDS.contains(&statement.name.as_str()) {
         return false;
     }
     // In flat form, all words but the last may be keywords.
     let mut keywords = statement.words().take(statement.args.len().max(1));
-    let is_off = !statement.is_block && statement.args.len() == 1 && OFF.contains(&statement.arg());
+    let is_off = !statement.is_block
+        && statement.args.len() == 1
+        && DISABLING_VALUES.contains(&statement.first_arg());
     is_access
-        || (!is_off && keywords.any(|word| PROTECTIVE.iter().any(|it| word.contains(it))))
-        || statement.body.iter().any(|it| protects(it, false))
+        || (!is_off && keywords.any(|word| SECURITY_MARKERS.iter().any(|it| word.contains(it))))
+        || statement
+            .body
+            .iter()
+            .any(|it| is_security_relevant(it, false))
 }
 
-/// Makes `block` invalid until the user decides to use it without source line `line`. Disabling it would not
-/// be safe: the traffic of a disabled service may match a wider one. Returns false if the block cannot hold a decision.
-pub(super) fn require_decision(block: &mut Statement, line: u32) -> bool {
+/// Puts a placeholder in `block`, so that it is invalid until the user accepts the loss of source line `line`.
+/// Disabling the block would not be safe: the traffic of a disabled service may match a wider one. Returns false if the
+/// block has no suitable leaf.
+pub(super) fn require_review(block: &mut Statement, line: u32) -> bool {
     let (leaf, on, off) = match block.name.as_str() {
         "service" | "device-interface" => ("enabled", "true", "false"),
         "neighbor" => ("shutdown", "false", "true"),
@@ -184,26 +191,26 @@ pub(super) fn require_decision(block: &mut Statement, line: u32) -> bool {
         "routing" => return withhold_leaf(block, "router-id", line),
         "routing-protocol" => return withhold_leaf(block, "local-as", line),
         "network" | "area" => {
-            block.args = vec![withheld(block.arg(), line)];
+            block.args = vec![review_placeholder(block.first_arg(), line)];
             return true;
         }
         _ => return false,
     };
-    if block.value(leaf) != Some(off) {
-        block.set(leaf, &withheld(on, line));
+    if block.child_value(leaf) != Some(off) {
+        block.set(leaf, &review_placeholder(on, line));
     }
     true
 }
 
-/// Replaces the value of `leaf` with a placeholder, in a block that has no switch. Always returns true.
+/// Replaces the value of `leaf` with a placeholder, in a block that has no `enabled` leaf. Always returns true.
 fn withhold_leaf(block: &mut Statement, leaf: &str, line: u32) -> bool {
-    let value = withheld(block.value(leaf).unwrap_or("delete this line"), line);
+    let value = review_placeholder(block.child_value(leaf).unwrap_or("delete this line"), line);
     block.set(leaf, &value);
     true
 }
 
 /// A placeholder that tells the user to write `value` once they accept the loss of source line `line`.
-pub(super) fn withheld(value: &str, line: u32) -> String {
+pub(super) fn review_placeholder(value: &str, line: u32) -> String {
     let value = value.trim_start_matches(IMPORT_PLACEHOLDER);
     placeholder(&format!(
         "{value} to use it without the protection of source line {line}"

@@ -11,18 +11,18 @@ use config::schema::{Branch, CONFIG, Item};
 use crate::report::ImportError;
 use crate::statement::{MAX_DEPTH, Statement};
 
-struct Line {
+struct SourceLine {
     number: u32,
     indent: usize,
     words: Vec<String>,
 }
 
-impl Line {
+impl SourceLine {
     fn is_exit(&self) -> bool {
         self.words == ["exit"]
     }
 
-    fn is_absolute(&self) -> bool {
+    fn starts_with_config(&self) -> bool {
         self.words
             .first()
             .is_some_and(|it| it == "config" || it == "configure")
@@ -33,46 +33,50 @@ impl Line {
     }
 }
 
-type Lines = Peekable<std::vec::IntoIter<Line>>;
+type Lines = Peekable<std::vec::IntoIter<SourceLine>>;
 
 /// The schema of the enclosing block, if Tandem has that block.
 type Schema = Option<&'static Branch>;
 
-/// Returns the `config` block, with repeated blocks merged.
+/// Parses SSR's configuration text into its `config` block, with repeated blocks merged.
 pub(super) fn parse(text: &str) -> Result<Statement, ImportError> {
-    let mut lines = lines(text)?.into_iter().peekable();
+    let mut lines = tokenize_lines(text)?.into_iter().peekable();
     let mut config = Statement::default();
     while let Some(line) = lines.next() {
         if line.is_exit() {
             return Err(line.error("'exit' closes no block; check the indentation above it"));
         }
-        match line.words.split_at(usize::from(line.is_absolute())).1 {
+        match line
+            .words
+            .split_at(usize::from(line.starts_with_config()))
+            .1
+        {
             [] => config
                 .body
-                .extend(body(&mut lines, &line, Some(&CONFIG), 0)?),
+                .extend(parse_block_body(&mut lines, &line, Some(&CONFIG), 0)?),
             words => config
                 .body
-                .push(statement(&mut lines, &line, words, Some(&CONFIG), 0)?),
+                .push(parse_statement(&mut lines, &line, words, Some(&CONFIG), 0)?),
         }
     }
-    merge(&mut config);
+    merge_repeated_blocks(&mut config);
     Ok(config)
 }
 
-/// Splits the text into words. A quoted word, such as a certificate, may span lines.
-fn lines(text: &str) -> Result<Vec<Line>, ImportError> {
+/// Splits the text into lines of words. A quoted word, such as a certificate, may span lines.
+fn tokenize_lines(text: &str) -> Result<Vec<SourceLine>, ImportError> {
     let mut lines = Vec::new();
     let mut open: Option<String> = None;
     for (number, text) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
         if open.is_none() {
-            lines.push(Line {
+            lines.push(SourceLine {
                 number,
                 indent: text.len() - text.trim_start().len(),
                 words: Vec::new(),
             });
         }
         if let Some(line) = lines.last_mut() {
-            open = split(text, open, &mut line.words);
+            open = split_words(text, open, &mut line.words);
         }
     }
     if let (Some(_), Some(line)) = (open, lines.last()) {
@@ -83,7 +87,7 @@ fn lines(text: &str) -> Result<Vec<Line>, ImportError> {
 }
 
 /// Appends the words of one line, and returns the quoted word that is still open at its end.
-fn split(text: &str, mut open: Option<String>, words: &mut Vec<String>) -> Option<String> {
+fn split_words(text: &str, mut open: Option<String>, words: &mut Vec<String>) -> Option<String> {
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match (c, &mut open) {
@@ -106,9 +110,9 @@ fn split(text: &str, mut open: Option<String>, words: &mut Vec<String>) -> Optio
     open.map(|word| word + " ")
 }
 
-fn body(
+fn parse_block_body(
     lines: &mut Lines,
-    opening: &Line,
+    opening: &SourceLine,
     schema: Schema,
     depth: usize,
 ) -> Result<Vec<Statement>, ImportError> {
@@ -117,15 +121,21 @@ fn body(
         if line.is_exit() {
             return Ok(body);
         }
-        body.push(statement(lines, &line, &line.words, schema, depth + 1)?);
+        body.push(parse_statement(
+            lines,
+            &line,
+            &line.words,
+            schema,
+            depth + 1,
+        )?);
     }
     Err(opening.error("the file ends before the 'exit' of this block"))
 }
 
-/// Parses `words`, which are the rest of `line`, and the block that they open.
-fn statement(
+/// Parses the statement in `words`, which are the rest of `line`, and the block that it opens.
+fn parse_statement(
     lines: &mut Lines,
-    line: &Line,
+    line: &SourceLine,
     words: &[String],
     parent: Schema,
     depth: usize,
@@ -156,14 +166,15 @@ fn statement(
             next.indent > line.indent
         }
     });
-    let is_flat = line.is_absolute() && lines.peek().is_none_or(Line::is_absolute);
+    let is_flat =
+        line.starts_with_config() && lines.peek().is_none_or(SourceLine::starts_with_config);
     result.is_block = keys.is_some() || (is_indented && !is_leaf && !is_flat);
     if !rest.is_empty() {
         result
             .body
-            .push(statement(lines, line, rest, schema, depth + 1)?);
+            .push(parse_statement(lines, line, rest, schema, depth + 1)?);
     } else if result.is_block && !is_flat {
-        result.body = body(lines, line, schema, depth)?;
+        result.body = parse_block_body(lines, line, schema, depth)?;
     }
     Ok(result)
 }
@@ -181,7 +192,7 @@ fn key_count(parent: &str, name: &str, schema: Schema) -> Option<usize> {
     }
 }
 
-fn merge(parent: &mut Statement) {
+fn merge_repeated_blocks(parent: &mut Statement) {
     let mut positions = HashMap::new();
     for child in std::mem::take(&mut parent.body) {
         let key = (child.name.clone(), child.args.clone());
@@ -191,5 +202,5 @@ fn merge(parent: &mut Statement) {
             None => parent.body.push(child),
         }
     }
-    parent.body.iter_mut().for_each(merge);
+    parent.body.iter_mut().for_each(merge_repeated_blocks);
 }

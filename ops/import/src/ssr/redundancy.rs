@@ -5,105 +5,112 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::report::{NoteKind, Report};
 use crate::statement::{Statement, placeholder};
 
-pub(super) fn convert(router: &mut Statement, report: &mut Report) {
+pub(super) fn convert_redundancy(router: &mut Statement, report: &mut Report) {
     enable_vrrp(router, report);
     merge_groups(router, report);
-    for node in router.all_mut("node") {
+    for node in router.find_all_mut("node") {
         require_utility_addresses(node);
     }
 }
 
 pub(super) fn is_shared(device: &Statement) -> bool {
-    device.child("vrrp").and_then(|it| it.value("enabled")) == Some("true")
+    device
+        .child("vrrp")
+        .and_then(|it| it.child_value("enabled"))
+        == Some("true")
 }
 
-/// Gives the devices with one `shared-phys-address` an unused VRID.
+/// Enables VRRP on the devices that have a `shared-phys-address`, with one unused VRID per address.
 fn enable_vrrp(router: &mut Statement, report: &mut Report) {
     let used = router.args_at("node device-interface vrrp vrid");
     let used: BTreeSet<u8> = used.flat_map(str::parse).collect();
     let mut unused = (1..=255).rev().filter(|it| !used.contains(it));
     let mut vrids = BTreeMap::new();
-    for device in router.all_mut("node device-interface") {
+    for device in router.find_all_mut("node device-interface") {
         let mac = device.child("shared-phys-address");
         let Some(mac) = mac.filter(|_| !is_shared(device)) else {
             continue;
         };
-        let vrid = vrids.entry(mac.arg().to_lowercase()).or_insert_with(|| {
-            let vrid = unused
-                .next()
-                .map_or_else(|| placeholder("an unused VRID"), |it| it.to_string());
-            let message = format!(
-                "VRRP now moves this address; check that VRID {vrid} is unused on the link"
-            );
-            report.note(NoteKind::Changed, mac, &message);
-            vrid
-        });
-        let vrrp = device.enter("vrrp", &[]);
+        let vrid = vrids
+            .entry(mac.first_arg().to_lowercase())
+            .or_insert_with(|| {
+                let vrid = unused
+                    .next()
+                    .map_or_else(|| placeholder("an unused VRID"), |it| it.to_string());
+                let message = format!(
+                    "VRRP now moves this address; check that VRID {vrid} is unused on the link"
+                );
+                report.add_note(NoteKind::Changed, mac, &message);
+                vrid
+            });
+        let vrrp = device.ensure_block("vrrp", &[]);
         vrrp.set("enabled", "true");
         vrrp.set("vrid", vrid);
     }
 }
 
-/// SSR has a group per node, and fails back if their priorities (0 to 100) differ.
+/// Merges SSR's per-node redundancy groups into one. As in SSR, it fails back if their priorities (0 to 100) differ.
 fn merge_groups(router: &mut Statement, report: &mut Report) {
     let mut priorities = BTreeMap::new();
     for mut group in router.take("redundancy-group") {
         let message = "merged into one group of all shared interfaces";
-        report.note(NoteKind::Changed, &group, message);
+        report.add_note(NoteKind::Changed, &group, message);
         let priority = group
             .take_value("priority")
             .and_then(|it| it.parse::<u8>().ok());
         for member in group.take("member") {
-            priorities.extend(priority.map(|it| (member.arg().to_owned(), it.saturating_add(100))));
+            priorities
+                .extend(priority.map(|it| (member.first_arg().to_owned(), it.saturating_add(100))));
         }
         group.take("name");
-        report.dropped(&group.body, "its group was merged");
+        report.note_dropped(&group.body, "its group was merged");
     }
-    for node in router.all_mut("node") {
-        if let Some(priority) = priorities.get(node.arg()) {
-            for vrrp in node.all_mut("device-interface vrrp") {
+    for node in router.find_all_mut("node") {
+        if let Some(priority) = priorities.get(node.first_arg()) {
+            for vrrp in node.find_all_mut("device-interface vrrp") {
                 vrrp.set_default("priority", &priority.to_string());
             }
         }
     }
-    let devices = router.all("node device-interface");
+    let devices = router.find_all("node device-interface");
     if !devices.into_iter().any(is_shared) {
         return;
     }
     if priorities.values().min() == priorities.values().max() {
-        report.note(NoteKind::Changed, router, "all shared interfaces fail over together, and fail back only with 'revert' or 'vrrp preempt'");
+        report.add_note(NoteKind::Changed, router, "all shared interfaces fail over together, and fail back only with 'revert' or 'vrrp preempt'");
     } else {
-        let name = router.arg().to_owned();
+        let name = router.first_arg().to_owned();
         router
-            .add("redundancy-group", &[&name])
-            .add("revert", &[])
+            .add_block("redundancy-group", &[&name])
+            .add_block("revert", &[])
             .set("policy", "when-ready");
     }
 }
 
-/// Asks for a source address for advertisements in each `vrrp vlan`, and at least once per node.
+/// Adds placeholders for the source addresses of VRRP advertisements: in each `vrrp vlan`, and at least one per node.
 fn require_utility_addresses(node: &mut Statement) {
-    let mut shared = node.all_mut("device-interface");
+    let mut shared = node.find_all_mut("device-interface");
     shared.retain(|it| is_shared(it) && !it.is_disabled());
     for device in &mut shared {
         let vlan = device
             .child("vrrp")
-            .and_then(|it| it.value("vlan"))
+            .and_then(|it| it.child_value("vlan"))
             .map(str::to_owned);
-        for interface in device.all_mut("network-interface") {
-            if vlan.as_deref() == interface.value("vlan").or(Some("0")) {
-                require_one(interface.all_mut("address"));
+        for interface in device.find_all_mut("network-interface") {
+            if vlan.as_deref() == interface.child_value("vlan").or(Some("0")) {
+                require_utility_ip(interface.find_all_mut("address"));
             }
         }
     }
     let addresses = shared
         .into_iter()
-        .flat_map(|it| it.all_mut("network-interface address"));
-    require_one(addresses.collect());
+        .flat_map(|it| it.find_all_mut("network-interface address"));
+    require_utility_ip(addresses.collect());
 }
 
-/// Picks the largest subnet, which is the most likely to have spare addresses.
-fn require_one(addresses: Vec<&mut Statement>) {
+/// Adds a utility address placeholder to the largest subnet of `addresses`, which most likely has spare addresses,
+/// unless one has a utility address.
+fn require_utility_ip(addresses: Vec<&mut Statement>) {
     if addresses
         .iter()
         .any(|it| it.child("utility-ip-address").is_some())
@@ -111,8 +118,8 @@ fn require_one(addresses: Vec<&mut Statement>) {
         return;
     }
     let largest = addresses.into_iter().min_by_key(|it| {
-        let length = it.value("prefix-length").unwrap_or_default();
-        (length.parse::<u8>().ok(), it.arg().to_owned())
+        let length = it.child_value("prefix-length").unwrap_or_default();
+        (length.parse::<u8>().ok(), it.first_arg().to_owned())
     });
     if let Some(address) = largest {
         address.set(

@@ -7,24 +7,24 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use crate::report::{NoteKind, Report};
 use crate::statement::Statement;
 
-/// Limits the source lines that are expanded, since each statement gets a copy of its filters.
-const MAX_LINES: usize = 200_000;
+/// The maximum number of source lines that are expanded, since each policy statement gets a copy of its filters.
+const MAX_EXPANDED_LINES: usize = 200_000;
 
-/// The lines of one filter or policy in flat form, after its name.
-type Lines = Vec<Vec<String>>;
+/// The lines of one SSR filter or policy in flat form, each as the words after its name.
+type FlatLines = Vec<Vec<String>>;
 
-/// The contents of `authority routing`.
+/// The route filters and policies of SSR's `authority routing` block.
 #[derive(Default)]
-pub(super) struct Policies {
-    /// The source line and contents, by keyword and name.
-    entries: BTreeMap<(String, String), (Option<u32>, Lines)>,
+pub(super) struct RoutePolicies {
+    /// The source line and contents of each filter and policy, by keyword and name.
+    entries: BTreeMap<(String, String), (Option<u32>, FlatLines)>,
     /// The policies that are in use, and whether every use was converted.
     outcomes: BTreeMap<String, bool>,
-    expanded: usize,
+    expanded_lines: usize,
 }
 
-impl Policies {
-    pub(super) fn take(authority: &mut Statement) -> Self {
+impl RoutePolicies {
+    pub(super) fn take_from(authority: &mut Statement) -> Self {
         let mut policies = Self::default();
         for routing in authority.take("routing") {
             policies.flatten(&routing, &[]);
@@ -58,7 +58,7 @@ impl Policies {
         let mut names: BTreeSet<_> = names.map(str::to_owned).collect();
         let local_as = routing
             .child("routing-protocol")
-            .and_then(|it| it.value("local-as"))
+            .and_then(|it| it.child_value("local-as"))
             .unwrap_or_default()
             .to_owned();
         names.retain(|name| {
@@ -68,9 +68,9 @@ impl Policies {
             routing.body.extend(policy);
             is_converted
         });
-        for neighbor in routing.all_mut("routing-protocol neighbor") {
+        for neighbor in routing.find_all_mut("routing-protocol neighbor") {
             let known = neighbor.take_if("neighbor-policy", |it| {
-                it.body.iter().all(|leaf| names.contains(leaf.arg()))
+                it.body.iter().all(|leaf| names.contains(leaf.first_arg()))
             });
             neighbor
                 .body
@@ -79,7 +79,7 @@ impl Policies {
         names
     }
 
-    pub(super) fn report(&self, report: &mut Report) {
+    pub(super) fn add_notes(&self, report: &mut Report) {
         for ((keyword, name), (line, lines)) in &self.entries {
             let (kind, message) = match (keyword.as_str(), self.outcomes.get(name)) {
                 ("filter", _) if lines.iter().flatten().any(|it| it == "community") => (
@@ -95,21 +95,21 @@ impl Policies {
             };
             let mut statement = Statement::new(keyword, &[name]);
             statement.line = *line;
-            report.note(kind, &statement, message);
+            report.add_note(kind, &statement, message);
         }
     }
 
-    fn lines(&mut self, keyword: &str, name: &str) -> Option<Lines> {
+    fn expand_lines(&mut self, keyword: &str, name: &str) -> Option<FlatLines> {
         let (_, lines) = self.entries.get(&(keyword.to_owned(), name.to_owned()))?;
-        self.expanded += lines.len();
-        (self.expanded <= MAX_LINES).then(|| lines.clone())
+        self.expanded_lines += lines.len();
+        (self.expanded_lines <= MAX_EXPANDED_LINES).then(|| lines.clone())
     }
 
     fn convert(&mut self, name: &str, local_as: &str) -> Option<Statement> {
         let mut policy = Statement::new("policy", &[name]);
-        let source = self.lines("policy", name)?;
+        let source = self.expand_lines("policy", name)?;
         for (number, lines) in (1_u32..).zip(list_entries(&source, "statement")?) {
-            let statement = policy.add("statement", &[&(number * 10).to_string()]);
+            let statement = policy.add_block("statement", &[&(number * 10).to_string()]);
             let is_additive = lines
                 .iter()
                 .any(|it| it == &["action", "set-community", "additive"]);
@@ -136,23 +136,25 @@ impl Policies {
                         _,
                         "as-path-filter" | "community-filter",
                         filter,
-                    ] => statement.body.extend(self.conditions(filter)?),
+                    ] => statement.body.extend(self.convert_filter(filter)?),
                     ["action", "set-local-preference", "local-preference", value] => {
-                        statement.enter("set", &[]).set("local-preference", value);
+                        statement
+                            .ensure_block("set", &[])
+                            .set("local-preference", value);
                     }
                     ["action", "modify-metric", "set", value] => {
-                        statement.enter("set", &[]).set("med", value);
+                        statement.ensure_block("set", &[]).set("med", value);
                     }
                     ["action", "modify-as-path", "prepend", path]
                         if path.split(' ').all(|it| it == local_as) =>
                     {
                         statement
-                            .enter("set", &[])
+                            .ensure_block("set", &[])
                             .set("prepend", &path.split(' ').count().to_string());
                     }
                     ["action", "set-community", "community-attribute", value] if is_additive => {
                         statement
-                            .enter("set", &[])
+                            .ensure_block("set", &[])
                             .body
                             .push(Statement::new("community", &[value]));
                     }
@@ -163,9 +165,9 @@ impl Policies {
         Some(policy)
     }
 
-    /// One alternative for each rule of a filter.
-    fn conditions(&mut self, filter: &str) -> Option<Vec<Statement>> {
-        let (mut conditions, source) = (Vec::new(), self.lines("filter", filter)?);
+    /// Converts each rule of the SSR route filter `filter` to one match statement; `None` if any has no equivalent.
+    fn convert_filter(&mut self, filter: &str) -> Option<Vec<Statement>> {
+        let (mut conditions, source) = (Vec::new(), self.expand_lines("filter", filter)?);
         for mut rule in list_entries(&source, "rule")? {
             rule.retain(|it| it != &["filter", "accept"]);
             rule.sort_unstable();
@@ -188,7 +190,7 @@ impl Policies {
     }
 }
 
-/// The lines of each entry of `list`, in source order. Returns `None` if there are other settings.
+/// Groups the flat `lines` by entry of `list`, in source order. Returns `None` if some belong to other settings.
 fn list_entries<'a>(lines: &'a [Vec<String>], list: &str) -> Option<Vec<Vec<Vec<&'a str>>>> {
     let is_label = |words: &[String]| {
         words

@@ -2,44 +2,48 @@
 
 use std::collections::BTreeMap;
 
-use super::filter::require_decision;
-use super::route_policy::Policies;
+use super::filter::require_review;
+use super::route_policy::RoutePolicies;
 use crate::report::{NoteKind, Report};
 use crate::statement::Statement;
 
-pub(super) fn convert(router: &mut Statement, policies: &mut Policies, report: &mut Report) {
+pub(super) fn convert_routing(
+    router: &mut Statement,
+    policies: &mut RoutePolicies,
+    report: &mut Report,
+) {
     convert_peers(router);
     write_probe_defaults(router);
-    for routing in router.all_mut("routing") {
-        for route in routing.all_mut("static-route") {
+    for routing in router.find_all_mut("routing") {
+        for route in routing.find_all_mut("static-route") {
             if route.child("next-hop").is_some() {
                 let removed = route.take("next-hop-interface");
-                report.dropped(&removed, "the next-hop determines the interface");
+                report.note_dropped(&removed, "the next-hop determines the interface");
             }
         }
-        for bgp in routing.all_mut("routing-protocol") {
+        for bgp in routing.find_all_mut("routing-protocol") {
             convert_bgp(bgp, report);
         }
-        for ospf in routing.all_mut("ospf") {
+        for ospf in routing.find_all_mut("ospf") {
             convert_ospf(ospf);
         }
         let converted = policies.add_to(routing);
-        let mut id = routing.value("router-id").map(str::to_owned);
+        let mut id = routing.child_value("router-id").map(str::to_owned);
         let is_protocol = |it: &&mut Statement| it.name == "ospf" || it.name == "routing-protocol";
         for protocol in routing.body.iter_mut().filter(is_protocol) {
             id = id.or_else(|| protocol.take_value("router-id"));
-            protocol.take_if("router-id", |it| Some(it.arg()) == id.as_deref());
-            let removed = protocol.take_if("redistribute", |it| it.arg() == "service");
-            report.dropped(
+            protocol.take_if("router-id", |it| Some(it.first_arg()) == id.as_deref());
+            let removed = protocol.take_if("redistribute", |it| it.first_arg() == "service");
+            report.note_dropped(
                 &removed,
                 "announce the prefixes with 'network' or static routes",
             );
             // Without its policy, a redistribution would announce more than before.
             let removed = protocol.take_if("redistribute", |it| {
-                it.value("policy")
+                it.child_value("policy")
                     .is_some_and(|name| !converted.contains(name))
             });
-            report.dropped(
+            report.note_dropped(
                 &removed,
                 "its policy is not carried over, so these routes are not announced",
             );
@@ -50,15 +54,15 @@ pub(super) fn convert(router: &mut Statement, policies: &mut Policies, report: &
     }
 }
 
-/// Tandem refers to a peer by its router's name.
+/// Replaces SSR's peer names with their router names, by which Tandem refers to peers.
 fn convert_peers(router: &mut Statement) {
     let mut names = BTreeMap::new();
-    for peer in router.all_mut("peer") {
+    for peer in router.find_all_mut("peer") {
         if let Some(name) = peer.take_value("router-name") {
-            names.insert(peer.arg().to_owned(), name);
+            names.insert(peer.first_arg().to_owned(), name);
         }
     }
-    for peer in router.all_mut("service-route next-peer") {
+    for peer in router.find_all_mut("service-route next-peer") {
         "peer".clone_into(&mut peer.name);
     }
     for path in [
@@ -66,7 +70,7 @@ fn convert_peers(router: &mut Statement) {
         "node device-interface network-interface adjacency",
         "node device-interface network-interface adjacency peer",
     ] {
-        let statements = router.all_mut(path).into_iter();
+        let statements = router.find_all_mut(path).into_iter();
         for peer in statements.filter_map(|it| it.args.last_mut()) {
             if let Some(name) = names.get(peer) {
                 peer.clone_from(name);
@@ -75,14 +79,14 @@ fn convert_peers(router: &mut Statement) {
     }
 }
 
-/// Writes out the defaults that differ from Tandem's.
+/// Writes out SSR's probe and reachability defaults where they differ from Tandem's.
 fn write_probe_defaults(router: &mut Statement) {
-    for profile in router.all_mut("icmp-probe-profile") {
+    for profile in router.find_all_mut("icmp-probe-profile") {
         profile.set_default("probe-interval", "10");
         profile.set_default("number-of-attempts", "4");
         profile.set_default("probe-failure-trigger", "any");
     }
-    for detection in router.all_mut("service-route reachability-detection") {
+    for detection in router.find_all_mut("service-route reachability-detection") {
         detection.set_default("enabled", "false");
         detection.set_default("enforcement", "false");
     }
@@ -92,19 +96,19 @@ fn convert_ospf(ospf: &mut Statement) {
     ospf.take("instance");
     let version = ospf.take_value("version");
     ospf.args = vec![version.unwrap_or_else(|| "ospfv2".to_owned())];
-    for restart in ospf.all_mut("graceful-restart") {
+    for restart in ospf.find_all_mut("graceful-restart") {
         if restart.child("restart-time").is_some() {
             restart.set_default("mode", "enabled");
         }
     }
-    for key in ospf.all_mut("area interface message-digest-key") {
-        key.take_if("algorithm", |it| it.arg() == "md5");
+    for key in ospf.find_all_mut("area interface message-digest-key") {
+        key.take_if("algorithm", |it| it.first_arg() == "md5");
     }
     for (path, name) in [
         ("area interface password", "auth-password"),
         ("area interface message-digest-key value", "secret"),
     ] {
-        for leaf in ospf.all_mut(path) {
+        for leaf in ospf.find_all_mut(path) {
             name.clone_into(&mut leaf.name);
         }
     }
@@ -117,7 +121,7 @@ fn convert_prefix_limit(neighbor: &mut Statement) {
             "max-prefixes" => "maximum-prefixes",
             "shutdown-threshold-pct" => "maximum-prefixes-warning",
             "restart-timer" => {
-                if let Ok(seconds) = leaf.arg().parse::<u32>() {
+                if let Ok(seconds) = leaf.first_arg().parse::<u32>() {
                     leaf.args = vec![seconds.div_ceil(60).to_string()];
                 }
                 "maximum-prefixes-restart"
@@ -131,7 +135,7 @@ fn convert_prefix_limit(neighbor: &mut Statement) {
 
 fn convert_bgp(bgp: &mut Statement, report: &mut Report) {
     flatten_families(bgp);
-    for neighbor in bgp.all_mut("neighbor") {
+    for neighbor in bgp.find_all_mut("neighbor") {
         remove_other_families(neighbor, report);
         flatten_families(neighbor);
         convert_prefix_limit(neighbor);
@@ -140,39 +144,40 @@ fn convert_bgp(bgp: &mut Statement, report: &mut Report) {
             neighbor.body.push(statement);
         }
     }
-    for network in bgp.all_mut("network") {
+    for network in bgp.find_all_mut("network") {
         network.take("network-address");
     }
 }
 
-/// Tandem exchanges the unicast routes of a neighbor's own IP version, and no others. A neighbor that the source
-/// limits to other families needs a decision.
+/// Removes a BGP neighbor's address families other than unicast of its own IP version, the only one that Tandem
+/// exchanges. A neighbor with only other families is marked for the user's review.
 fn remove_other_families(neighbor: &mut Statement, report: &mut Report) {
-    let own = if neighbor.arg().contains(':') {
+    let own = if neighbor.first_arg().contains(':') {
         "ipv6-unicast"
     } else {
         "ipv4-unicast"
     };
-    let others = neighbor.take_if("address-family", |it| it.arg() != own);
+    let others = neighbor.take_if("address-family", |it| it.first_arg() != own);
     let Some(first) = others.first() else {
         return;
     };
     if neighbor.child("address-family").is_some() {
-        return report.dropped(
+        return report.note_dropped(
             &others,
             "a neighbor exchanges only the unicast routes of its own IP version",
         );
     }
     let message = format!("not carried over: the neighbor would exchange {own} routes instead");
     for family in &others {
-        report.note(NoteKind::Security, family, &message);
+        report.add_note(NoteKind::Security, family, &message);
     }
-    require_decision(neighbor, first.line.unwrap_or_default());
+    require_review(neighbor, first.line.unwrap_or_default());
 }
 
-/// Tandem derives the unicast address family from each address.
+/// Moves the settings of unicast `address-family` blocks into `parent`, because Tandem derives the family from each
+/// address.
 fn flatten_families(parent: &mut Statement) {
-    for mut family in parent.take_if("address-family", |it| it.arg().ends_with("-unicast")) {
+    for mut family in parent.take_if("address-family", |it| it.first_arg().ends_with("-unicast")) {
         family.take("afi-safi");
         parent.body.append(&mut family.body);
     }

@@ -2,50 +2,50 @@
 
 use std::collections::BTreeSet;
 
-use super::filter::require_decision;
+use super::filter::require_review;
 use crate::report::{NoteKind, Report};
 use crate::statement::{Statement, placeholder};
 
-pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
+pub(super) fn convert_security(authority: &mut Statement, report: &mut Report) {
     let path = "router node device-interface network-interface inter-router-security";
     let mut used: BTreeSet<_> = authority.args_at(path).map(str::to_owned).collect();
     convert_payload_policies(authority, !used.is_empty(), report);
     used.extend(authority.args_at("service security").map(str::to_owned));
-    for router in authority.all_mut("router") {
+    for router in authority.find_all_mut("router") {
         for policy in router.take("inter-node-security") {
-            if router.all("node").len() > 1 {
+            if router.find_all("node").len() > 1 {
                 let message =
                     "cluster traffic uses TLS, but packets that cross an HA link are not encrypted";
-                report.note(NoteKind::Security, &policy, message);
+                report.add_note(NoteKind::Security, &policy, message);
             } else {
-                report.dropped(&[policy], "the router has one node");
+                report.note_dropped(&[policy], "the router has one node");
             }
         }
     }
-    let removed = authority.take_if("security", |it| !used.contains(it.arg()));
-    report.dropped(&removed, "no interface or service uses it");
+    let removed = authority.take_if("security", |it| !used.contains(it.first_arg()));
+    report.note_dropped(&removed, "no interface or service uses it");
     for name in &used {
-        let policy = authority.enter("security", &[name]);
+        let policy = authority.ensure_block("security", &[name]);
         for leaf in ["hmac-key", "encryption-key", "encryption-iv"] {
             let removed = policy.take(leaf);
-            report.dropped(&removed, "Tandem derives its keys from a new secret");
+            report.note_dropped(&removed, "Tandem derives its keys from a new secret");
         }
         let unsigned = [
             policy.take("hmac"),
-            policy.take_if("hmac-mode", |it| it.arg() == "disabled"),
+            policy.take_if("hmac-mode", |it| it.first_arg() == "disabled"),
         ];
-        report.dropped(&unsigned.concat(), "metadata is always signed");
+        report.note_dropped(&unsigned.concat(), "metadata is always signed");
         for (leaf, own) in [
             ("hmac-cipher", "sha256-128"),
             ("encryption-cipher", "aes-cbc-256"),
         ] {
-            for cipher in policy.take(leaf).iter().filter(|it| it.arg() != own) {
+            for cipher in policy.take(leaf).iter().filter(|it| it.first_arg() != own) {
                 let message =
                     format!("Tandem always uses {own} for metadata, and aes-gcm-256 for payload");
-                report.note(NoteKind::Security, cipher, &message);
+                report.add_note(NoteKind::Security, cipher, &message);
             }
         }
-        policy.enter("key", &["1"]).set_default(
+        policy.ensure_block("key", &["1"]).set_default(
             "secret",
             &placeholder("a secret from 'openssl rand -hex 32', the same on all peers"),
         );
@@ -54,32 +54,33 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
 
 fn convert_payload_policies(authority: &mut Statement, has_peers: bool, report: &mut Report) {
     let is_plain = |it: &&Statement| {
-        it.value("encrypt") == Some("false")
-            && (it.value("hmac") == Some("false") || it.value("hmac-mode") == Some("disabled"))
+        it.child_value("encrypt") == Some("false")
+            && (it.child_value("hmac") == Some("false")
+                || it.child_value("hmac-mode") == Some("disabled"))
     };
-    let plain = authority.all("security").into_iter().filter(is_plain);
-    let plain: BTreeSet<_> = plain.map(|it| it.arg().to_owned()).collect();
+    let plain = authority.find_all("security").into_iter().filter(is_plain);
+    let plain: BTreeSet<_> = plain.map(|it| it.first_arg().to_owned()).collect();
     // An undefined policy counts as one that protects payload.
     let drop_plain = |owner: &mut Statement, report: &mut Report| {
-        let removed = owner.take_if("security", |it| plain.contains(it.arg()));
-        report.dropped(&removed, "this policy neither encrypts nor signs");
+        let removed = owner.take_if("security", |it| plain.contains(it.first_arg()));
+        report.note_dropped(&removed, "this policy neither encrypts nor signs");
     };
     let mut tenant_line = None;
-    for tenant in authority.all_mut("tenant") {
+    for tenant in authority.find_all_mut("tenant") {
         drop_plain(tenant, report);
         for policy in tenant.take("security") {
             let message = "Tandem encrypts per service; set 'security' on the tenant's services";
-            report.note(NoteKind::Security, &policy, message);
+            report.add_note(NoteKind::Security, &policy, message);
             tenant_line = tenant_line.or(policy.line);
         }
     }
-    for service in authority.all_mut("service") {
+    for service in authority.find_all_mut("service") {
         let inherits = service.child("security").is_none();
         drop_plain(service, report);
         if !has_peers {
-            report.dropped(&service.take("security"), "no interface has peers");
+            report.note_dropped(&service.take("security"), "no interface has peers");
         } else if let Some(line) = tenant_line.filter(|_| inherits) {
-            require_decision(service, line);
+            require_review(service, line);
         }
     }
 }

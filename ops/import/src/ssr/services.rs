@@ -2,34 +2,34 @@
 
 use std::collections::BTreeSet;
 
-use super::filter::{report_unknown, withheld};
+use super::filter::{report_unknown, review_placeholder};
 use crate::report::{NoteKind, Report};
 use crate::statement::{Statement, placeholder};
 
-pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
-    for router in authority.all_mut("router") {
+pub(super) fn convert_services(authority: &mut Statement, report: &mut Report) {
+    for router in authority.find_all_mut("router") {
         omit_disabled_routes(router, report);
     }
     for relay in authority.take_if("service", |it| {
-        it.value("application-type") == Some("dhcp-relay")
+        it.child_value("application-type") == Some("dhcp-relay")
     }) {
         let message = "replaced by 'dhcp-relay' on the interfaces whose tenant it names and allows";
-        report.note(NoteKind::Changed, &relay, message);
-        for restriction in relay.all("applies-to") {
+        report.add_note(NoteKind::Changed, &relay, message);
+        for restriction in relay.find_all("applies-to") {
             report_unknown(restriction, true, report);
         }
-        for router in authority.all_mut("router") {
+        for router in authority.find_all_mut("router") {
             convert_relay(&relay, router, report);
         }
     }
-    for route in authority.all_mut("router service-route") {
+    for route in authority.find_all_mut("router service-route") {
         convert_targets(route, report);
     }
-    for service in authority.all_mut("service") {
-        service.take_if("application-type", |it| it.arg() == "generic");
-        if service.value("scope") != Some("public") {
+    for service in authority.find_all_mut("service") {
+        service.take_if("application-type", |it| it.first_arg() == "generic");
+        if service.child_value("scope") != Some("public") {
             let removed = service.take("tenant");
-            report.dropped(
+            report.note_dropped(
                 &removed,
                 "add an access-policy if this tenant needs the service",
             );
@@ -37,12 +37,12 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
         convert_transports(service);
     }
     authority
-        .all_mut("session-type")
+        .find_all_mut("session-type")
         .into_iter()
         .for_each(convert_transports);
-    for policy in authority.all_mut("service-policy") {
-        for (position, vector) in (0..).zip(policy.all_mut("vector")) {
-            match vector.value("priority") {
+    for policy in authority.find_all_mut("service-policy") {
+        for (position, vector) in (0..).zip(policy.find_all_mut("vector")) {
+            match vector.child_value("priority") {
                 Some("never") => {
                     vector.take("priority");
                     vector.set("never", "true");
@@ -57,19 +57,20 @@ pub(super) fn convert(authority: &mut Statement, report: &mut Report) {
     }
 }
 
-/// Tandem's service-routes have no switch. A service without a route drops its packets.
+/// Removes disabled service-routes, because Tandem's have no `enabled` leaf. A service without a route drops its
+/// packets.
 fn omit_disabled_routes(router: &mut Statement, report: &mut Report) {
     let disabled = router.take_if("service-route", Statement::is_disabled);
-    report.dropped(&disabled, "it is disabled");
-    for route in router.all_mut("service-route") {
-        route.take_if("enabled", |it| matches!(it.arg(), "" | "true"));
+    report.note_dropped(&disabled, "it is disabled");
+    for route in router.find_all_mut("service-route") {
+        route.take_if("enabled", |it| matches!(it.first_arg(), "" | "true"));
     }
 }
 
 /// Turns `target-address` into `nat-target`, which applies to all next hops of the route.
 fn convert_targets(route: &mut Statement, report: &mut Report) {
     let (mut targets, mut is_on_every_hop) = (Vec::new(), true);
-    for hop in route.all_mut("next-hop") {
+    for hop in route.find_all_mut("next-hop") {
         let own = hop.take("target-address");
         is_on_every_hop &= !own.is_empty();
         targets.extend(own);
@@ -81,7 +82,7 @@ fn convert_targets(route: &mut Statement, report: &mut Report) {
     let addresses: BTreeSet<_> = all.flat_map(|it| &it.args).collect();
     let (kind, message, value) = if is_on_every_hop && addresses.len() == 1 {
         let message = "replaced by 'nat-target' on the service-route";
-        (NoteKind::Changed, message, first.arg().to_owned())
+        (NoteKind::Changed, message, first.first_arg().to_owned())
     } else {
         (
             NoteKind::Security,
@@ -90,14 +91,14 @@ fn convert_targets(route: &mut Statement, report: &mut Report) {
         )
     };
     for target in &targets {
-        report.note(kind, target, message);
+        report.add_note(kind, target, message);
     }
     route.set("nat-target", &value);
 }
 
 fn convert_transports(parent: &mut Statement) {
-    for transport in parent.all_mut("transport") {
-        let number = match transport.arg() {
+    for transport in parent.find_all_mut("transport") {
+        let number = match transport.first_arg() {
             "gre" => "47",
             "esp" => "50",
             "pim" => "103",
@@ -111,9 +112,9 @@ fn convert_transports(parent: &mut Statement) {
 
 fn convert_relay(relay: &Statement, router: &mut Statement, report: &mut Report) {
     let deliveries = router.take_if("service-route", |it| {
-        it.value("service-name") == Some(relay.arg())
+        it.child_value("service-name") == Some(relay.first_arg())
     });
-    report.dropped(
+    report.note_dropped(
         &deliveries,
         "the relay reaches its servers by the routing table",
     );
@@ -123,19 +124,30 @@ fn convert_relay(relay: &Statement, router: &mut Statement, report: &mut Report)
     let restriction = relay.child("applies-to").and_then(|it| it.line);
     let servers: Vec<_> = deliveries
         .iter()
-        .flat_map(|it| [it.all("nat-target"), it.all("next-hop target-address")].concat())
-        .map(|it| restriction.map_or_else(|| it.arg().to_owned(), |line| withheld(it.arg(), line)))
+        .flat_map(|it| {
+            [
+                it.find_all("nat-target"),
+                it.find_all("next-hop target-address"),
+            ]
+            .concat()
+        })
+        .map(|it| {
+            restriction.map_or_else(
+                || it.first_arg().to_owned(),
+                |line| review_placeholder(it.first_arg(), line),
+            )
+        })
         .map(|server| Statement::new("dhcp-relay", &[&server]))
         .collect();
-    let mut allowed = relay.all("access-policy");
+    let mut allowed = relay.find_all("access-policy");
     allowed.retain(|it| {
-        it.value("permission")
+        it.child_value("permission")
             .is_none_or(|permission| permission == "allow")
     });
-    for interface in router.all_mut("node device-interface network-interface") {
+    for interface in router.find_all_mut("node device-interface network-interface") {
         if allowed
             .iter()
-            .any(|it| interface.value("tenant") == Some(it.arg()))
+            .any(|it| interface.child_value("tenant") == Some(it.first_arg()))
         {
             interface.body.extend(servers.iter().cloned());
         }

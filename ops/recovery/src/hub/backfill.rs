@@ -1,5 +1,5 @@
-//! Fetches metric history for initial snapshots. It is read from disk, so one query runs at a time and
-//! sessions take turns.
+//! Fetches metric history for initial snapshots. It is read from disk, so one query runs at a time, for the sessions in
+//! round-robin order.
 
 use std::collections::VecDeque;
 
@@ -7,15 +7,15 @@ use super::Hub;
 use crate::session::SessionId;
 use crate::{Action, Backfill, Channel};
 
-/// Sessions waiting for a backfill.
+/// The queue of sessions that are waiting for metric history, and the query in progress.
 #[derive(Debug, Default)]
-pub(super) struct Backfills {
+pub(super) struct BackfillQueue {
     queue: VecDeque<SessionId>,
     /// The session and subscription ID of the query in progress.
     in_flight: Option<(SessionId, String)>,
 }
 
-impl Backfills {
+impl BackfillQueue {
     /// Queues session `id`, one of whose subscriptions may need a backfill.
     pub(super) fn enqueue(&mut self, id: &SessionId) {
         if !self.queue.contains(id) {
@@ -28,7 +28,7 @@ impl Hub {
     /// Starts the next backfill query, unless one is in progress. Needs the metrics table, because the resolution
     /// depends on the number of series.
     pub(super) fn start_next_backfill(&mut self) {
-        let Backfills { queue, in_flight } = &mut self.backfills;
+        let BackfillQueue { queue, in_flight } = &mut self.backfills;
         let table = self.feeds.tables.get(&Channel::Metrics);
         while in_flight.is_none()
             && let Some(id) = queue.pop_front()
@@ -56,7 +56,7 @@ impl Hub {
                 subscription.emit_snapshot_with_backfill(history, &self.feeds, &mut out);
             }
             self.backfills.enqueue(&id);
-            self.touched.insert(id);
+            self.touched_sessions.insert(id);
         }
     }
 }

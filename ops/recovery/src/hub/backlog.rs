@@ -9,29 +9,29 @@ use std::time::Duration;
 use types::Instant;
 
 use super::Hub;
-use crate::budget::Budget;
+use crate::budget::WorkBudget;
 use crate::session::{Session, SessionId};
 
-/// The pause after a round that spent its whole budget.
-const ROUND_PAUSE: Duration = Duration::from_millis(10);
+/// The pause after a round over the backlogged sessions has spent its whole work budget.
+const BACKLOG_ROUND_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
-pub(super) struct Backlog {
+pub(super) struct BacklogScheduler {
     /// The sessions with pending work, each at most once.
     queue: VecDeque<SessionId>,
-    pause: Pause,
+    pause: RoundPause,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-enum Pause {
+enum RoundPause {
     #[default]
-    Over,
+    NotPaused,
     /// The pause starts at the next event, because the hub cannot measure how long the round took.
-    Due,
+    StartsAtNextEvent,
     Until(Instant),
 }
 
-impl Backlog {
+impl BacklogScheduler {
     pub(super) fn enqueue(&mut self, session: &mut Session) {
         if !std::mem::replace(&mut session.is_backlogged, true) {
             self.queue.push_back(session.record.id.clone());
@@ -40,8 +40,10 @@ impl Backlog {
 
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         match self.pause {
-            Pause::Over | Pause::Due => self.queue.front().map(|_| now),
-            Pause::Until(end) => Some(end),
+            RoundPause::NotPaused | RoundPause::StartsAtNextEvent => {
+                self.queue.front().map(|_| now)
+            }
+            RoundPause::Until(end) => Some(end),
         }
     }
 }
@@ -52,26 +54,26 @@ impl Hub {
     pub(super) fn run_backlog_round(&mut self) {
         let (backlog, now) = (&mut self.backlog, self.encoder.now.at);
         backlog.pause = match backlog.pause {
-            Pause::Due => Pause::Until(now + ROUND_PAUSE),
-            Pause::Until(end) if now < end => Pause::Until(end),
-            Pause::Until(_) | Pause::Over => Pause::Over,
+            RoundPause::StartsAtNextEvent => RoundPause::Until(now + BACKLOG_ROUND_PAUSE),
+            RoundPause::Until(end) if now < end => RoundPause::Until(end),
+            RoundPause::Until(_) | RoundPause::NotPaused => RoundPause::NotPaused,
         };
-        let mut budget = Budget::PER_ROUND;
-        while matches!(backlog.pause, Pause::Over)
+        let mut budget = WorkBudget::PER_ROUND;
+        while matches!(backlog.pause, RoundPause::NotPaused)
             && let Some(id) = backlog.queue.pop_front()
         {
             let Some(session) = self.sessions.get_mut(&id) else {
                 continue;
             };
             session.is_backlogged = false;
-            session.pump(&self.feeds, &mut self.encoder, &mut budget);
+            session.enqueue_pending(&self.feeds, &mut self.encoder, &mut budget);
             if budget.is_exceeded() {
                 backlog.enqueue(session);
             }
             if budget.is_spent() {
-                backlog.pause = Pause::Due;
+                backlog.pause = RoundPause::StartsAtNextEvent;
             }
-            self.touched.insert(id);
+            self.touched_sessions.insert(id);
         }
     }
 }

@@ -5,69 +5,72 @@ use std::net::IpAddr;
 use types::{Instant, TokenBucket};
 
 use super::Hub;
-use crate::limits::{SlidingWindow, network_of};
+use crate::limits::{SlidingWindow, address_limit_key};
 use crate::session::SessionId;
-use crate::{Action, Close, ConnectionId};
+use crate::{Action, CloseReason, ConnectionId};
 
 /// Maximum number of connections from one untrusted address.
-const MAX_PER_ADDRESS: usize = 50;
+const MAX_CONNECTIONS_PER_IP: usize = 50;
 
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) address: IpAddr,
     pub(super) session: Option<SessionId>,
     /// Whether the client has sent a request.
-    pub(super) is_used: bool,
+    pub(super) has_sent_request: bool,
     pub(super) opened_at: Instant,
     pub(super) last_seen: Instant,
     pub(super) pinged_at: Instant,
     /// When the credential expires, and whether the client has been warned.
-    pub(super) expiry: Option<(Instant, bool)>,
+    pub(super) credential_expiry: Option<(Instant, bool)>,
     /// When to redirect the client to the peer after a switchover.
-    pub(super) moves_at: Option<Instant>,
-    pub(super) commands: TokenBucket,
-    pub(super) errors: SlidingWindow<20, 60>,
-    pub(super) limited: SlidingWindow<100, 10>,
+    pub(super) redirect_at: Option<Instant>,
+    pub(super) command_limiter: TokenBucket,
+    pub(super) recent_errors: SlidingWindow<20, 60>,
+    pub(super) recent_rate_limits: SlidingWindow<100, 10>,
 }
 
 impl Hub {
-    pub(super) fn open(&mut self, id: ConnectionId, address: IpAddr) {
-        let (all, network) = (self.connections.values(), network_of(address));
-        let same = all.filter(|it| network_of(it.address) == network);
+    pub(super) fn open_connection(&mut self, id: ConnectionId, address: IpAddr) {
+        let (all, network) = (self.connections.values(), address_limit_key(address));
+        let same = all.filter(|it| address_limit_key(it.address) == network);
         let is_over_address_limit =
-            !self.config.limits.trusts(address) && same.count() >= MAX_PER_ADDRESS;
-        if !is_over_address_limit && self.connections.len() >= self.config.limits.connections {
+            !self.config.limits.trusts(address) && same.count() >= MAX_CONNECTIONS_PER_IP;
+        if !is_over_address_limit && self.connections.len() >= self.config.limits.max_connections {
             // Evict the oldest unauthenticated connection, so that such connections cannot lock out clients with a key.
             let is_authenticated = |it: &Connection| {
                 let session = it.session.as_ref().and_then(|id| self.sessions.get(id));
                 session.is_some_and(|it| it.record.principal.is_some())
             };
             let mut all = self.connections.iter();
-            let oldest =
-                all.find(|(id, it)| !is_authenticated(it) && !self.claims.contains_key(id));
+            let oldest = all.find(|(id, it)| {
+                !is_authenticated(it) && !self.pending_recoveries.contains_key(id)
+            });
             if let Some((oldest, _)) = oldest {
-                self.close(*oldest, Close::FULL);
+                self.close_connection(*oldest, CloseReason::SERVER_FULL);
             }
         }
         if is_over_address_limit
             || self.is_shut_down
-            || self.connections.len() >= self.config.limits.connections
+            || self.connections.len() >= self.config.limits.max_connections
         {
-            return self.actions.push(Action::Close(id, Close::FULL));
+            return self
+                .actions
+                .push(Action::Close(id, CloseReason::SERVER_FULL));
         }
         let now = self.encoder.now.at;
         let connection = Connection {
             address,
             session: None,
-            is_used: false,
+            has_sent_request: false,
             opened_at: now,
             last_seen: now,
             pinged_at: now,
-            expiry: None,
-            moves_at: None,
-            commands: TokenBucket::default(),
-            errors: SlidingWindow::default(),
-            limited: SlidingWindow::default(),
+            credential_expiry: None,
+            redirect_at: None,
+            command_limiter: TokenBucket::default(),
+            recent_errors: SlidingWindow::default(),
+            recent_rate_limits: SlidingWindow::default(),
         };
         self.connections.insert(id, connection);
     }
@@ -78,13 +81,13 @@ impl Hub {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.last_seen = self.encoder.now.at;
         }
-        if let Some((session, _)) = self.session_of(id)
+        if let Some((session, _)) = self.touch_session(id)
             && let Some(it) = session.attachment()
-            && it.flushed.min(flushed_at_ping.unwrap_or(u64::MAX)) >= it.barrier
+            && it.flushed_seq.min(flushed_at_ping.unwrap_or(u64::MAX)) >= it.replay_end_seq
             && session.record.previous.take().is_some()
         {
             let id = session.record.id.clone();
-            self.replicas.dirty.insert(id);
+            self.replicas.dirty_sessions.insert(id);
         }
     }
 }

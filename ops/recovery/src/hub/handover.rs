@@ -1,25 +1,25 @@
 //! Handles peer messages and moves sessions between nodes, by handover or by takeover from a failed node.
 
 use super::Hub;
-use super::recover::Origin;
+use super::recover::PreviousOwner;
 use super::replica::{SessionReplica, session_update};
 use super::replicate::SESSION_LIST_INTERVAL;
 use crate::error::RequestError;
 use crate::peer_message::{ReplyKind, RequestKind};
-use crate::request::Resumption;
-use crate::session::{Presence, Session, SessionId, check_gap};
-use crate::{Action, Close, ConnectionId, HubReply, PeerLiveness, PeerRequest};
+use crate::request::RecoveryParams;
+use crate::session::{AttachmentState, Session, SessionId, check_replay_possible};
+use crate::{Action, CloseReason, ConnectionId, HubReply, PeerLiveness, PeerRequest};
 
 impl Hub {
     /// Updates the peer's liveness. The TTL of a dead peer's sessions starts when the peer is declared dead.
     pub(super) fn set_peer_liveness(&mut self, peer: PeerLiveness) {
-        if std::mem::replace(&mut self.replicas.peer, peer) != peer
+        if std::mem::replace(&mut self.replicas.peer_liveness, peer) != peer
             && peer != PeerLiveness::Reachable
         {
             self.replicas.unreachable_since = self.encoder.now.at;
             self.mark_orphaned(|_| true, peer == PeerLiveness::Dead);
             self.set_in_sync(false);
-            self.try_complete_claims();
+            self.try_finish_recoveries();
         }
     }
 
@@ -62,7 +62,7 @@ impl Hub {
 
     pub(super) fn handle_peer_reply(&mut self, number: u64, reply: Option<HubReply>) {
         let (incarnation, verdict) = reply.map(|it| (it.life, it.verdict)).unzip();
-        let claim = self.claims.iter_mut().find_map(|(id, claim)| {
+        let claim = self.pending_recoveries.iter_mut().find_map(|(id, claim)| {
             let answered = claim.request_number.take_if(|it| *it == number);
             answered.map(|_| *id)
         });
@@ -73,8 +73,8 @@ impl Hub {
             }
             (_, Some(batch)) => {
                 let unsent = batch.sessions.into_iter().map(|(id, _)| id);
-                self.replicas.dirty.extend(unsent);
-                self.replicas.ended.extend(batch.ended);
+                self.replicas.dirty_sessions.extend(unsent);
+                self.replicas.ended_sessions.extend(batch.ended_sessions);
                 self.replicas.retry_at = self.encoder.now.at + SESSION_LIST_INTERVAL;
                 self.set_in_sync(false);
             }
@@ -83,14 +83,14 @@ impl Hub {
                 if !self.sessions.contains_key(&update.record.id) =>
             {
                 let id = update.record.id.clone();
-                self.replicas.copies.remove(&id);
-                let owner = self.install(SessionReplica::of(*update, 0), true);
+                self.replicas.peer_sessions.remove(&id);
+                let owner = self.install_replica(SessionReplica::from_update(*update, 0), true);
                 if let Some(claim) = claim {
-                    let origin = Origin {
+                    let origin = PreviousOwner {
                         owner,
                         owner_stopped: true,
                     };
-                    self.complete_claim(claim, Ok((id, Some(origin))));
+                    self.finish_recovery(claim, Ok((id, Some(origin))));
                 }
             }
             (Some(ReplyKind::Refused(refusal)), None) => {
@@ -101,68 +101,71 @@ impl Hub {
                     self.set_peer_incarnation(incarnation);
                 }
                 if let Some(claim) = claim {
-                    self.complete_claim(claim, Err(refusal));
+                    self.finish_recovery(claim, Err(refusal));
                 }
             }
             (Some(ReplyKind::Yours), None) => self.reclaim_session(claim),
             (Some(ReplyKind::Granted(_) | ReplyKind::Receipt { .. }) | None, None) => {
                 if let Some(claim) = claim {
-                    self.try_complete_claim(claim);
+                    self.try_finish_recovery(claim);
                 }
             }
         }
     }
 
-    /// Reclaims a session from its replica after a handover that never reached the peer, or after the session ended
-    /// here.
+    /// Promotes the replica of the session that `connection` is recovering, after a handover that never reached the
+    /// peer or after the session ended on this node.
     fn reclaim_session(&mut self, connection: Option<ConnectionId>) {
-        let Some((connection, claim)) = connection.and_then(|id| Some((id, self.claims.get(&id)?)))
+        let Some((connection, claim)) =
+            connection.and_then(|id| Some((id, self.pending_recoveries.get(&id)?)))
         else {
             return;
         };
         let (token, now) = (&claim.resumption.token, self.encoder.now.at);
-        if let Some(copy) = self.replicas.find(token, &claim.principal.id, now)
+        if let Some(copy) = self.replicas.find_by_token(token, &claim.principal.id, now)
             && copy.owner == self.config.node
         {
             let id = copy.record.id.clone();
             self.promote_replica(&id);
         }
-        self.try_complete_claim(connection);
+        self.try_finish_recovery(connection);
     }
 
     /// Promotes the replica `id` to a local session and returns the name of its previous owner.
     pub(super) fn promote_replica(&mut self, id: &SessionId) -> Option<String> {
-        let mut copy = self.replicas.copies.remove(id)?;
+        let mut copy = self.replicas.peer_sessions.remove(id)?;
         copy.record.generation += 1;
-        Some(self.install(copy, false))
+        Some(self.install_replica(copy, false))
     }
 
     /// Hands a session over to the peer. A repeated claim is granted again, because the first reply may have been lost.
     fn grant_handover(
         &mut self,
-        resumption: &Resumption,
+        resumption: &RecoveryParams,
         principal: &str,
         incarnation: u64,
     ) -> Result<ReplyKind, RequestError> {
         let now = self.encoder.now.at;
-        if self.is_shut_down || self.is_claimed(resumption, principal) {
+        if self.is_shut_down || self.is_recovery_pending(resumption, principal) {
             return Err(RequestError::TokenInUse);
         }
         let update = if let Some(session) = self.find_local_session(resumption, principal) {
-            session.check(resumption, now)?;
+            session.check_recovery(resumption, now)?;
             let id = session.record.id.clone();
             let released = self.release_session(&id);
             let mut session = released.ok_or(RequestError::TokenUnknown)?;
             session.record.generation += 1;
             session_update(&session.record, &session.cache, None, &self.config.node)
         } else {
-            let copy = self.replicas.find(&resumption.token, principal, now);
+            let copy = self
+                .replicas
+                .find_by_token(&resumption.token, principal, now);
             let copy = copy.ok_or(RequestError::TokenUnknown)?;
             if copy.owner != self.config.node && copy.incarnation == incarnation {
                 return Ok(ReplyKind::Yours);
             }
             if !resumption.may_resync {
-                check_gap(&copy.cache, resumption.last_seq)?;
+                check_replay_possible(&copy.cache, resumption.last_seq)?;
             }
             session_update(&copy.record, &copy.cache, None, &self.config.node)
         };
@@ -173,19 +176,20 @@ impl Hub {
     fn set_peer_incarnation(&mut self, incarnation: Option<u64>) {
         if std::mem::replace(&mut self.replicas.peer_incarnation, incarnation) != incarnation {
             self.mark_orphaned(|copy| Some(copy.incarnation) != incarnation, false);
-            self.try_complete_claims();
+            self.try_finish_recoveries();
         }
     }
 
-    fn install(&mut self, replica: SessionReplica, is_copied: bool) -> String {
+    fn install_replica(&mut self, replica: SessionReplica, is_replicated: bool) -> String {
         let mut record = replica.record;
         record.subscriptions = std::mem::take(&mut record.subscriptions)
             .into_iter()
-            .map(|it| it.after_move(&self.feeds))
+            .map(|it| it.reset_after_move(&self.feeds))
             .collect();
-        let presence = Presence::detached(self.encoder.now.at, self.config.limits.ttl);
+        let presence =
+            AttachmentState::detached(self.encoder.now.at, self.config.limits.session_ttl);
         let mut session = Session::new(record, replica.cache, presence);
-        session.replicated = is_copied.then_some(session.cache.last());
+        session.replicated_seq = is_replicated.then_some(session.cache.last_seq());
         self.backfills.enqueue(&session.record.id);
         self.sessions.insert(session.record.id.clone(), session);
         replica.owner
@@ -193,7 +197,7 @@ impl Hub {
 
     /// Closes and removes the local session `id`, because the peer serves it from now on.
     pub(super) fn release_session(&mut self, id: &SessionId) -> Option<Session> {
-        self.detach(id, Close::TAKEN_OVER);
+        self.detach_session(id, CloseReason::TAKEN_OVER);
         self.sessions.remove(id)
     }
 
@@ -203,9 +207,9 @@ impl Hub {
         restart_ttl: bool,
     ) {
         let now = self.encoder.now.at;
-        for copy in self.replicas.copies.values_mut() {
-            if is_selected(copy) && (restart_ttl || copy.orphaned.is_none()) {
-                copy.orphaned = Some((now, now + self.config.limits.ttl));
+        for copy in self.replicas.peer_sessions.values_mut() {
+            if is_selected(copy) && (restart_ttl || copy.orphan_period.is_none()) {
+                copy.orphan_period = Some((now, now + self.config.limits.session_ttl));
             }
         }
     }

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::Hub;
 use crate::session::Session;
-use crate::{Close, Principal};
+use crate::{CloseReason, Principal};
 
 impl Hub {
     /// Applies a principal's new role, or its revocation if `updated` is `None`. A detached session loses forbidden
@@ -15,12 +15,13 @@ impl Hub {
             self.replicas.remove_for_principal(principal);
             for id in affected {
                 let attachment = self.sessions.get(&id).and_then(Session::attachment);
-                let expiry = attachment.and_then(|it| self.connections.get(&it.connection)?.expiry);
+                let expiry = attachment
+                    .and_then(|it| self.connections.get(&it.connection)?.credential_expiry);
                 let close = match expiry {
-                    Some((_, true)) => Close::EXPIRED,
-                    Some(_) | None => Close::REVOKED,
+                    Some((_, true)) => CloseReason::CREDENTIAL_EXPIRED,
+                    Some(_) | None => CloseReason::KEY_REVOKED,
                 };
-                self.detach(&id, close);
+                self.detach_session(&id, close);
                 self.end_session(&id);
             }
             return;
@@ -31,7 +32,7 @@ impl Hub {
                 && session.attachment().is_some()
             {
                 session.record.principal = Some(updated.clone());
-                let dropped = session.drop_forbidden();
+                let dropped = session.drop_forbidden_topics();
                 let data = json!({ "role": updated.role, "dropped_subscriptions": dropped });
                 self.send_session_event(&id, "session.role", &data);
             }

@@ -10,13 +10,14 @@ use types::Instant;
 
 use super::Hub;
 use crate::error::RequestError;
-use crate::limits::network_of;
+use crate::limits::address_limit_key;
 use crate::peer_message::RequestKind;
-use crate::request::{Body, MAX_SEQ, RequestHeader, Resumption};
-use crate::session::{Presence, Session, SessionId, check_gap};
+use crate::request::{MAX_SEQ, RecoveryParams, RequestBody, RequestHeader};
+use crate::session::{AttachmentState, Session, SessionId, check_replay_possible};
 use crate::{Action, ConnectionId, PeerLiveness, Principal, RecoveryAttempt, Request};
 
-/// For this long after the owner becomes unreachable, a quorum may still be forming, so clients get a retryable error.
+/// For this long after a session's owner node becomes unreachable, recoveries fail with a retryable error, because a
+/// quorum may still be forming.
 const ELECTION_GRACE: Duration = Duration::from_secs(5);
 /// Maximum extension of a session's TTL while its client is rate-limited.
 const MAX_TTL_EXTENSION: Duration = Duration::from_mins(2);
@@ -25,83 +26,83 @@ const MAX_DEFERRED_REQUESTS: usize = 16;
 
 /// A pending `recover_session` request that has passed the connection-level checks.
 #[derive(Debug)]
-pub(super) struct Claim {
-    pub(super) head: RequestHeader,
-    pub(super) resumption: Resumption,
+pub(super) struct PendingRecovery {
+    pub(super) header: RequestHeader,
+    pub(super) resumption: RecoveryParams,
     pub(super) principal: Principal,
-    since: Instant,
-    pub(super) until: Instant,
-    /// The number of the handover request to the owner, until its reply arrives.
+    started_at: Instant,
+    pub(super) deadline: Instant,
+    /// The number of the handover request sent to the session's owner node; `None` once the reply has arrived.
     pub(super) request_number: Option<u64>,
-    deferred: Vec<(Request, Option<Principal>)>,
+    deferred_requests: Vec<(Request, Option<Principal>)>,
 }
 
-impl Claim {
+impl PendingRecovery {
     /// Queues `request` until the recovery completes. Returns `false` if the queue limit is exceeded.
     pub(super) fn defer(&mut self, request: Request, principal: Option<Principal>) -> bool {
-        self.deferred.push((request, principal));
-        self.deferred.len() <= MAX_DEFERRED_REQUESTS
+        self.deferred_requests.push((request, principal));
+        self.deferred_requests.len() <= MAX_DEFERRED_REQUESTS
     }
 }
 
 impl Hub {
-    pub(super) fn recover(
+    pub(super) fn start_recovery(
         &mut self,
         id: ConnectionId,
-        head: RequestHeader,
-        body: Result<Body, RequestError>,
+        header: RequestHeader,
+        body: Result<RequestBody, RequestError>,
         principal: Option<Principal>,
         was_used: bool,
     ) {
         let by = principal.as_ref().map(|it| it.name.clone());
-        let (resumption, principal) = match self.check_connection(id, body, principal, was_used) {
+        let (resumption, principal) = match self.precheck_recovery(id, body, principal, was_used) {
             Ok(checked) => checked,
             Err(refusal) => {
-                self.record_attempt(id, by, Err(&refusal), (false, Duration::ZERO));
-                return self.refuse(id, &head, &refusal);
+                self.record_recovery_attempt(id, by, Err(&refusal), (false, Duration::ZERO));
+                return self.send_error(id, &header, &refusal);
             }
         };
         let obstacle = self.precondition_error(&resumption, &principal);
-        let since = self.encoder.now.at;
-        let claim = Claim {
-            head,
+        let started_at = self.encoder.now.at;
+        let claim = PendingRecovery {
+            header,
             resumption,
             principal,
-            since,
-            until: since + self.config.limits.claim_wait,
+            started_at,
+            deadline: started_at + self.config.limits.handover_timeout,
             request_number: None,
-            deferred: Vec::new(),
+            deferred_requests: Vec::new(),
         };
         let local = self.find_local_session(&claim.resumption, &claim.principal.id);
-        let must_ask = local.is_none() && self.replicas.peer == PeerLiveness::Reachable;
+        let must_ask = local.is_none() && self.replicas.peer_liveness == PeerLiveness::Reachable;
         let request = RequestKind::Claim {
             asked: claim.resumption.clone(),
             principal: claim.principal.id.clone(),
         };
-        self.claims.insert(id, claim);
+        self.pending_recoveries.insert(id, claim);
         if let Some(refusal) = obstacle {
-            return self.complete_claim(id, Err(refusal));
+            return self.finish_recovery(id, Err(refusal));
         }
         if must_ask {
             let request_number = self.send_to_peer(request);
-            self.claims
+            self.pending_recoveries
                 .entry(id)
                 .and_modify(|claim| claim.request_number = Some(request_number));
         }
-        self.try_complete_claim(id);
+        self.try_finish_recovery(id);
     }
 
     /// Runs the protocol's recovery checks 1 to 6: rate limit, no prior authentication, subscriptions or requests,
     /// valid payload and valid credential.
-    fn check_connection(
+    fn precheck_recovery(
         &mut self,
         id: ConnectionId,
-        body: Result<Body, RequestError>,
+        body: Result<RequestBody, RequestError>,
         principal: Option<Principal>,
         was_used: bool,
-    ) -> Result<(Resumption, Principal), RequestError> {
+    ) -> Result<(RecoveryParams, Principal), RequestError> {
         let resumption = body.and_then(|body| {
-            if let Body::Recover(resumption) = body {
+            if let RequestBody::Recover(resumption) = body {
                 Ok(resumption)
             } else {
                 Err(RequestError::NotPristine)
@@ -110,17 +111,17 @@ impl Hub {
         if let Some(address) = self.connections.get(&id).map(|it| it.address)
             && !self.config.limits.trusts(address)
             && let Err(wait) = self
-                .attempts
-                .entry(network_of(address))
+                .recovery_limiters
+                .entry(address_limit_key(address))
                 .or_default()
-                .admit(self.config.limits.recoveries, self.encoder.now.at)
+                .admit(self.config.limits.max_recoveries, self.encoder.now.at)
         {
             if let (Ok(resumption), Some(principal)) = (&resumption, &principal) {
                 self.extend_ttl(resumption, &principal.id, wait);
             }
             return Err(RequestError::RateLimited(wait));
         }
-        match self.session_of(id).map(|(session, _)| &session.record) {
+        match self.touch_session(id).map(|(session, _)| &session.record) {
             Some(record) if record.principal.is_some() => Err(RequestError::AlreadyAuthorized),
             Some(record) if !record.subscriptions.is_empty() => Err(RequestError::HasSubscriptions),
             Some(_) | None if was_used => Err(RequestError::NotPristine),
@@ -132,11 +133,11 @@ impl Hub {
     /// moved or detached.
     fn precondition_error(
         &self,
-        resumption: &Resumption,
+        resumption: &RecoveryParams,
         principal: &Principal,
     ) -> Option<RequestError> {
         let own = self.find_local_session(resumption, &principal.id);
-        if self.is_claimed(resumption, &principal.id) {
+        if self.is_recovery_pending(resumption, &principal.id) {
             Some(RequestError::TokenInUse)
         } else if self.is_at_connection_limit(principal, own.map(|it| &it.record.id)) {
             Some(RequestError::KeyUsage)
@@ -148,16 +149,19 @@ impl Hub {
     }
 
     /// Extends a session's TTL by `wait`, so that the per-address rate limit does not make it expire.
-    fn extend_ttl(&mut self, resumption: &Resumption, principal: &str, wait: Duration) {
-        let (now, ttl) = (self.encoder.now.at, self.config.limits.ttl);
+    fn extend_ttl(&mut self, resumption: &RecoveryParams, principal: &str, wait: Duration) {
+        let (now, ttl) = (self.encoder.now.at, self.config.limits.session_ttl);
         let all = self.sessions.values_mut();
         let own = all.filter(|it| it.record.matches_token(&resumption.token, principal));
-        let detached = own.filter_map(|session| match &mut session.presence {
-            Presence::Detached { since, until } => Some((*since, until)),
-            Presence::Attached(_) => None,
+        let detached = own.filter_map(|session| match &mut session.attachment_state {
+            AttachmentState::Detached { since, until } => Some((*since, until)),
+            AttachmentState::Attached(_) => None,
         });
         for (since, until) in detached
-            .chain(self.replicas.deadline(&resumption.token, principal))
+            .chain(
+                self.replicas
+                    .orphan_period_mut(&resumption.token, principal),
+            )
             .filter(|(_, until)| **until > now)
         {
             *until = (now + wait + ttl)
@@ -168,7 +172,7 @@ impl Hub {
 
     pub(super) fn find_local_session(
         &self,
-        resumption: &Resumption,
+        resumption: &RecoveryParams,
         principal: &str,
     ) -> Option<&Session> {
         self.sessions
@@ -177,41 +181,41 @@ impl Hub {
     }
 
     /// Whether a recovery with this token is pending on this node.
-    pub(super) fn is_claimed(&self, resumption: &Resumption, principal: &str) -> bool {
-        self.claims
+    pub(super) fn is_recovery_pending(&self, resumption: &RecoveryParams, principal: &str) -> bool {
+        self.pending_recoveries
             .values()
             .any(|it| it.resumption.token == resumption.token && it.principal.id == principal)
     }
 
-    pub(super) fn try_complete_claims(&mut self) {
-        for id in self.claims.keys().copied().collect::<Vec<_>>() {
-            self.try_complete_claim(id);
+    pub(super) fn try_finish_recoveries(&mut self) {
+        for id in self.pending_recoveries.keys().copied().collect::<Vec<_>>() {
+            self.try_finish_recovery(id);
         }
     }
 
     /// Completes the pending recovery of connection `id`, if its outcome can be decided now.
-    pub(super) fn try_complete_claim(&mut self, id: ConnectionId) {
-        let (Some(claim), now) = (self.claims.get(&id), self.encoder.now.at) else {
+    pub(super) fn try_finish_recovery(&mut self, id: ConnectionId) {
+        let (Some(claim), now) = (self.pending_recoveries.get(&id), self.encoder.now.at) else {
             return;
         };
-        let (resumption, is_late) = (&claim.resumption, now >= claim.until);
+        let (resumption, is_late) = (&claim.resumption, now >= claim.deadline);
         if let Some(session) = self.find_local_session(resumption, &claim.principal.id) {
             let found = session
-                .check(resumption, now)
+                .check_recovery(resumption, now)
                 .map(|()| (session.record.id.clone(), None));
-            return self.complete_claim(id, found);
+            return self.finish_recovery(id, found);
         }
         let (token, principal) = (&resumption.token, &claim.principal.id);
-        let found = match self.replicas.find(token, principal, now) {
+        let found = match self.replicas.find_by_token(token, principal, now) {
             Some(copy) if self.replicas.may_promote(copy) => {
-                match check_gap(&copy.cache, resumption.last_seq) {
+                match check_replay_possible(&copy.cache, resumption.last_seq) {
                     Err(refusal) if !resumption.may_resync => Err(refusal),
                     Ok(()) | Err(_) => Ok((copy.record.id.clone(), true)),
                 }
             }
             None if claim.request_number.is_none() || is_late => Err(RequestError::TokenUnknown),
             Some(_) | None if !is_late => return,
-            Some(_) | None if self.replicas.peer == PeerLiveness::Reachable => {
+            Some(_) | None if self.replicas.peer_liveness == PeerLiveness::Reachable => {
                 Err(RequestError::TokenInUse)
             }
             Some(_) if now < self.replicas.unreachable_since + ELECTION_GRACE => {
@@ -222,46 +226,47 @@ impl Hub {
         };
         let promoted = found.and_then(|(session, owner_stopped)| {
             let owner = self.promote_replica(&session);
-            let origin = Origin {
+            let origin = PreviousOwner {
                 owner: owner.ok_or(RequestError::TokenUnknown)?,
                 owner_stopped,
             };
             Ok((session, Some(origin)))
         });
-        self.complete_claim(id, promoted);
+        self.finish_recovery(id, promoted);
     }
 
     /// Completes the pending recovery of connection `id` with a local session or an error, then processes its deferred
     /// requests.
-    pub(super) fn complete_claim(
+    pub(super) fn finish_recovery(
         &mut self,
         id: ConnectionId,
-        found: Result<(SessionId, Option<Origin>), RequestError>,
+        found: Result<(SessionId, Option<PreviousOwner>), RequestError>,
     ) {
-        let Some(mut claim) = self.claims.remove(&id) else {
+        let Some(mut claim) = self.pending_recoveries.remove(&id) else {
             return;
         };
         let by = Some(claim.principal.name.clone());
-        let deferred = std::mem::take(&mut claim.deferred);
+        let deferred = std::mem::take(&mut claim.deferred_requests);
         let has_moved = matches!(found, Ok((_, Some(_))));
-        let took = self.encoder.now.at - claim.since;
-        let outcome =
-            found.and_then(|(session, origin)| self.resume(id, &claim, &session, origin.as_ref()));
-        self.record_attempt(id, by, outcome.as_ref().copied(), (has_moved, took));
+        let took = self.encoder.now.at - claim.started_at;
+        let outcome = found.and_then(|(session, origin)| {
+            self.attach_recovered(id, &claim, &session, origin.as_ref())
+        });
+        self.record_recovery_attempt(id, by, outcome.as_ref().copied(), (has_moved, took));
         if let Err(refusal) = outcome {
-            self.refuse(id, &claim.head, &refusal);
+            self.send_error(id, &claim.header, &refusal);
         }
         for (request, principal) in deferred {
             self.handle_request(id, request, principal);
         }
     }
 
-    fn record_attempt(
+    fn record_recovery_attempt(
         &mut self,
         id: ConnectionId,
         by: Option<String>,
         outcome: Result<u64, &RequestError>,
-        (has_moved, took): (bool, Duration),
+        (has_moved, duration): (bool, Duration),
     ) {
         let Some(address) = self.connections.get(&id).map(|it| it.address) else {
             return;
@@ -272,15 +277,15 @@ impl Hub {
             Ok(_) => counts.recovered_here += 1,
             // Do not audit rate-limited attempts, which could flood the audit log.
             Err(RequestError::RateLimited(_)) => {
-                counts.limited += 1;
-                return counts.refused += 1;
+                counts.rate_limited += 1;
+                return counts.failed_recoveries += 1;
             }
-            Err(RequestError::TokenInUse) => counts.refused += 1,
+            Err(RequestError::TokenInUse) => counts.failed_recoveries += 1,
             Err(_) => {
-                counts.refused += 1;
-                self.attempts
-                    .entry(network_of(address))
-                    .and_modify(|it| it.fail(self.encoder.now.at));
+                counts.failed_recoveries += 1;
+                self.recovery_limiters
+                    .entry(address_limit_key(address))
+                    .and_modify(|it| it.record_failure(self.encoder.now.at));
             }
         }
         let outcome = outcome.map_err(|refusal| refusal.code_and_message().0);
@@ -289,14 +294,14 @@ impl Hub {
             by,
             outcome,
             has_moved,
-            took,
+            duration,
         }));
     }
 }
 
 /// The previous owner of a session that has just moved to this node.
 #[derive(Debug)]
-pub(super) struct Origin {
+pub(super) struct PreviousOwner {
     pub(super) owner: String,
     /// Whether the previous owner is certain to have stopped serving the session.
     pub(super) owner_stopped: bool,

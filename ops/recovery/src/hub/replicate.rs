@@ -10,16 +10,16 @@ use serde_json::json;
 use types::Instant;
 
 use super::Hub;
-use super::replica::{Batch, session_update};
+use super::replica::{InFlightBatch, session_update};
 use crate::peer_message::{ReplyKind, RequestKind, SessionUpdate};
 use crate::session::{Session, SessionId};
-use crate::{Action, PeerLiveness, PeerRequest, Replication};
+use crate::{Action, PeerLiveness, PeerRequest, ReplicationMode};
 
 /// Interval between two full session lists sent to the peer, and the retry delay after a lost batch.
 pub(super) const SESSION_LIST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Size in bytes after which no more sessions are added to a batch, because heartbeats share the link.
-const BATCH_LIMIT: usize = 1 << 20;
+const MAX_BATCH_BYTES: usize = 1 << 20;
 
 impl Hub {
     /// Sends a request to the peer's hub and returns its number.
@@ -37,19 +37,21 @@ impl Hub {
 
     pub(super) fn send_batch(&mut self) {
         let (replicas, now) = (&mut self.replicas, self.encoder.now.at);
-        if replicas.peer != PeerLiveness::Reachable || self.is_shut_down {
+        if replicas.peer_liveness != PeerLiveness::Reachable || self.is_shut_down {
             // The peer's replicas of the ended sessions expire on their own.
-            return replicas.ended.clear();
+            return replicas.ended_sessions.clear();
         }
         // With replication off, an empty session list lets the peer's existing replicas expire.
-        let is_wanted = self.config.limits.replication != Replication::Off;
+        let is_wanted = self.config.limits.replication != ReplicationMode::Off;
         if !is_wanted {
-            replicas.dirty.clear();
+            replicas.dirty_sessions.clear();
         }
-        let has_roster = now >= replicas.roster_at || !replicas.is_in_sync;
+        let has_roster = now >= replicas.next_session_list_at || !replicas.is_in_sync;
         if replicas.in_flight.is_some()
             || now < replicas.retry_at
-            || replicas.dirty.is_empty() && replicas.ended.is_empty() && !has_roster
+            || replicas.dirty_sessions.is_empty()
+                && replicas.ended_sessions.is_empty()
+                && !has_roster
         {
             return;
         }
@@ -57,20 +59,20 @@ impl Hub {
         let roster = has_roster.then(|| self.session_ids(|it| is_wanted && it.is_recoverable()));
         let replicas = &mut self.replicas;
         if has_roster {
-            replicas.roster_at = now + SESSION_LIST_INTERVAL;
+            replicas.next_session_list_at = now + SESSION_LIST_INTERVAL;
         }
-        let ended = std::mem::take(&mut replicas.ended);
-        let is_complete = replicas.dirty.is_empty() && has_roster;
+        let ended_sessions = std::mem::take(&mut replicas.ended_sessions);
+        let is_complete = replicas.dirty_sessions.is_empty() && has_roster;
         let number = self.send_to_peer(RequestKind::Shipment {
             parcels,
-            ended: ended.clone(),
+            ended: ended_sessions.clone(),
             roster,
         });
-        self.replicas.in_flight = Some(Batch {
+        self.replicas.in_flight = Some(InFlightBatch {
             number,
             sent_at: now,
             sessions,
-            ended,
+            ended_sessions,
             is_complete,
         });
     }
@@ -81,24 +83,24 @@ impl Hub {
         let replicas = &mut self.replicas;
         let (mut parcels, mut sessions, mut bytes) = (Vec::new(), Vec::new(), 0);
         // Start with the sessions left over from the last batch, so that none starves.
-        let mut rest = std::mem::take(&mut replicas.dirty);
+        let mut rest = std::mem::take(&mut replicas.dirty_sessions);
         let first = rest.split_off(&replicas.next_dirty);
         let ids = first.iter().chain(&rest);
         let changed = ids.filter_map(|id| self.sessions.get(id));
         for session in changed.filter(|it| it.is_recoverable()) {
-            if bytes >= BATCH_LIMIT {
-                if replicas.dirty.is_empty() {
+            if bytes >= MAX_BATCH_BYTES {
+                if replicas.dirty_sessions.is_empty() {
                     replicas.next_dirty = session.record.id.clone();
                 }
-                replicas.dirty.insert(session.record.id.clone());
+                replicas.dirty_sessions.insert(session.record.id.clone());
                 continue;
             }
             let (record, cache) = (&session.record, &session.cache);
-            let update = session_update(record, cache, session.replicated, &self.config.node);
+            let update = session_update(record, cache, session.replicated_seq, &self.config.node);
             let lengths = update.messages.iter().map(|it| it.text.len());
-            bytes += record.weight() + lengths.sum::<usize>();
+            bytes += record.replicated_bytes() + lengths.sum::<usize>();
             parcels.push(update);
-            sessions.push((record.id.clone(), cache.last()));
+            sessions.push((record.id.clone(), cache.last_seq()));
         }
         (parcels, sessions)
     }
@@ -111,10 +113,10 @@ impl Hub {
     }
 
     pub(super) fn replicates_before_send(&self) -> bool {
-        self.replicas.is_in_sync && self.config.limits.replication == Replication::BeforeSend
+        self.replicas.is_in_sync && self.config.limits.replication == ReplicationMode::BeforeSend
     }
 
-    pub(super) fn durability(&self) -> &'static str {
+    pub(super) fn durability_label(&self) -> &'static str {
         if self.replicates_before_send() {
             "cluster"
         } else {
@@ -131,7 +133,7 @@ impl Hub {
         let before = self.replicates_before_send();
         change(self);
         if self.replicates_before_send() != before {
-            let data = json!({ "durability": self.durability() });
+            let data = json!({ "durability": self.durability_label() });
             for id in self.session_ids(Session::is_recoverable) {
                 self.send_session_event(&id, "session.durability", &data);
             }
@@ -140,7 +142,7 @@ impl Hub {
 
     pub(super) fn handle_batch_ack(
         &mut self,
-        batch: Batch,
+        batch: InFlightBatch,
         lacking: &[SessionId],
         taken: &[(SessionId, u64)],
     ) {
@@ -155,21 +157,22 @@ impl Hub {
                 && session.is_recoverable()
                 && !lacking.contains(&id)
             {
-                (session.replicated, session.safe) = (Some(last), session.safe.max(last));
-                self.touched.insert(id);
+                (session.replicated_seq, session.writable_seq) =
+                    (Some(last), session.writable_seq.max(last));
+                self.touched_sessions.insert(id);
             }
         }
         for id in lacking {
             if let Some(session) = self.sessions.get_mut(id) {
-                session.replicated = None;
-                self.touched.insert(id.clone());
+                session.replicated_seq = None;
+                self.touched_sessions.insert(id.clone());
             }
         }
         let is_in_time = self.encoder.now.at < batch.sent_at + self.config.limits.peer_ack_timeout;
         if batch.is_complete
             && lacking.is_empty()
             && is_in_time
-            && self.replicas.peer == PeerLiveness::Reachable
+            && self.replicas.peer_liveness == PeerLiveness::Reachable
         {
             self.set_in_sync(true);
         }
@@ -184,7 +187,7 @@ impl Hub {
     ) -> ReplyKind {
         let (mut lacking, mut taken) = (Vec::new(), Vec::new());
         for id in ended {
-            self.replicas.copies.remove(id);
+            self.replicas.peer_sessions.remove(id);
         }
         for update in parcels {
             let id = update.record.id.clone();
@@ -203,9 +206,9 @@ impl Hub {
             let roster: BTreeSet<_> = roster.into_iter().collect();
             self.mark_orphaned(|copy| !roster.contains(&copy.record.id), false);
             for id in roster {
-                let copy = self.replicas.copies.get_mut(&id);
+                let copy = self.replicas.peer_sessions.get_mut(&id);
                 match copy.filter(|it| it.incarnation == incarnation) {
-                    Some(copy) => copy.orphaned = None,
+                    Some(copy) => copy.orphan_period = None,
                     None => lacking.push(id),
                 }
             }

@@ -6,17 +6,19 @@ use types::Rate;
 use super::Hub;
 use super::subscribe::{MAX_SUBSCRIPTIONS, subscriptions_json};
 use crate::cache::ResendCache;
-use crate::encoder::{merge_objects, response};
+use crate::encoder::{build_response, merge_objects};
 use crate::error::RequestError;
-use crate::request::{Body, ENABLE, RECOVER, RequestHeader, SubscriptionRequest};
-use crate::session::{Attachment, Presence, Session, SessionId, SessionRecord};
-use crate::{Channel, Close, ConnectionId, PROTOCOL, Principal, Request, Role};
+use crate::request::{
+    ENABLE_RECOVERY_TYPE, RECOVER_SESSION_TYPE, RequestBody, RequestHeader, SubscriptionRequest,
+};
+use crate::session::{Attachment, AttachmentState, Session, SessionId, SessionRecord};
+use crate::{Channel, CloseReason, ConnectionId, PROTOCOL, Principal, Request, Role};
 
 const COMMANDS_PER_SECOND: u32 = 20;
 const COMMAND_RATE: Rate = Rate::per_second(COMMANDS_PER_SECOND, 2 * COMMANDS_PER_SECOND);
 
 /// The result of a request: the fields of its response, or `None` if no response remains to be sent.
-pub(super) type Outcome = Result<Option<Value>, RequestError>;
+pub(super) type RequestOutcome = Result<Option<Value>, RequestError>;
 
 impl Hub {
     pub(super) fn handle_request(
@@ -25,41 +27,42 @@ impl Hub {
         request: Request,
         principal: Option<Principal>,
     ) {
-        if let Some(claim) = self.claims.get_mut(&id) {
+        if let Some(claim) = self.pending_recoveries.get_mut(&id) {
             if !claim.defer(request, principal) {
-                self.close(id, Close::POLICY);
+                self.close_connection(id, CloseReason::POLICY_VIOLATION);
             }
             return;
         }
         self.record_activity(id, None);
-        let (Some(connection), Request { head, body, .. }) =
+        let (Some(connection), Request { header, body, .. }) =
             (self.connections.get_mut(&id), request)
         else {
             return;
         };
-        let was_used = std::mem::replace(&mut connection.is_used, true);
+        let was_used = std::mem::replace(&mut connection.has_sent_request, true);
         let now = self.encoder.now.at;
-        if let Err(wait) = connection.commands.try_take(COMMAND_RATE, now) {
-            return self.refuse(id, &head, &RequestError::RateLimited(wait));
+        if let Err(wait) = connection.command_limiter.try_take(COMMAND_RATE, now) {
+            return self.send_error(id, &header, &RequestError::RateLimited(wait));
         }
-        if head.kind == RECOVER {
-            return self.recover(id, head, body, principal, was_used);
+        if header.kind == RECOVER_SESSION_TYPE {
+            return self.start_recovery(id, header, body, principal, was_used);
         }
-        let outcome = match (body, self.duplicate_response(id, &head)) {
-            (Ok(Body::Ping), _) => {
-                return self.send_unsequenced(id, &response(&head, json!({ "type": "pong" })));
+        let outcome = match (body, self.duplicate_response(id, &header)) {
+            (Ok(RequestBody::Ping), _) => {
+                return self
+                    .send_unsequenced(id, &build_response(&header, json!({ "type": "pong" })));
             }
-            (Ok(body @ Body::Ack(_)), _) | (Ok(body), None) => {
-                self.execute_request(id, &head, body, principal)
+            (Ok(body @ RequestBody::Ack(_)), _) | (Ok(body), None) => {
+                self.execute_request(id, &header, body, principal)
             }
-            (_, Some(fields)) => return self.respond(id, &head, fields),
+            (_, Some(fields)) => return self.respond(id, &header, fields),
             (Err(refusal), None) => Err(refusal),
         };
         let fields = outcome
             .clone()
             .unwrap_or_else(|refusal| Some(refusal.fields()));
         if let (Some(number), Some(fields), Some((session, _))) =
-            (head.client_seq, fields, self.session_of(id))
+            (header.client_seq, fields, self.touch_session(id))
         {
             // A request with a retryable error was not executed, so its response is not stored.
             if fields.get("retryable") != Some(&Value::Bool(true))
@@ -69,14 +72,14 @@ impl Hub {
             }
         }
         match outcome {
-            Ok(Some(fields)) => self.respond(id, &head, fields),
+            Ok(Some(fields)) => self.respond(id, &header, fields),
             Ok(None) => {}
-            Err(refusal) => self.refuse(id, &head, &refusal),
+            Err(refusal) => self.send_error(id, &header, &refusal),
         }
     }
 
     /// Sends an error response, and closes the connection if it has caused too many errors.
-    pub(super) fn refuse(
+    pub(super) fn send_error(
         &mut self,
         id: ConnectionId,
         head: &RequestHeader,
@@ -87,18 +90,18 @@ impl Hub {
             return;
         };
         if matches!(refusal, RequestError::RateLimited(_)) {
-            if connection.limited.count(now) {
-                self.close(id, Close::RATE_LIMITED);
+            if connection.recent_rate_limits.record_event(now) {
+                self.close_connection(id, CloseReason::RATE_LIMITED);
             }
-        } else if connection.errors.count(now) {
-            self.close(id, Close::POLICY);
+        } else if connection.recent_errors.record_event(now) {
+            self.close_connection(id, CloseReason::POLICY_VIOLATION);
         }
     }
 
     /// Sends the response to the request `head`. It gets a sequence number if the connection has a session.
     pub(super) fn respond(&mut self, id: ConnectionId, head: &RequestHeader, fields: Value) {
-        let body = response(head, fields);
-        let Some((session, encoder)) = self.session_of(id) else {
+        let body = build_response(head, fields);
+        let Some((session, encoder)) = self.touch_session(id) else {
             return self.send_unsequenced(id, &body);
         };
         let (_, mut out) = session.subscriptions_and_outbox(encoder);
@@ -111,11 +114,11 @@ impl Hub {
 
     /// The stored response, if the request's `client_seq` marks it as a duplicate.
     fn duplicate_response(&mut self, id: ConnectionId, head: &RequestHeader) -> Option<Value> {
-        let (session, _) = self.session_of(id)?;
+        let (session, _) = self.touch_session(id)?;
         let last = session.record.last_client_seq();
         let number = head.client_seq.filter(|number| *number <= last)?;
         let token = match &session.token {
-            Some(token) if head.kind == ENABLE => json!({ "recovery_token": token }),
+            Some(token) if head.kind == ENABLE_RECOVERY_TYPE => json!({ "recovery_token": token }),
             Some(_) | None => Value::Null,
         };
         let fields = match session.record.answered.iter().find(|it| it.0 == number) {
@@ -130,43 +133,43 @@ impl Hub {
         &mut self,
         id: ConnectionId,
         head: &RequestHeader,
-        body: Body,
+        body: RequestBody,
         principal: Option<Principal>,
-    ) -> Outcome {
+    ) -> RequestOutcome {
         let role = self
-            .session_of(id)
+            .touch_session(id)
             .map_or(Role::Anonymous, |(session, _)| session.record.role());
         let is_public = |requests: &[SubscriptionRequest]| matches!(requests, [only] if only.topic.channel == Channel::System);
         match body {
-            Body::Auth if role > Role::Anonymous => Err(RequestError::SecondAuth),
-            Body::Auth => self.authorize(id, principal.ok_or(RequestError::BadKey)?),
-            Body::Subscribe(requests) if role > Role::Anonymous || is_public(&requests) => {
+            RequestBody::Auth if role > Role::Anonymous => Err(RequestError::SecondAuth),
+            RequestBody::Auth => self.authorize(id, principal.ok_or(RequestError::BadKey)?),
+            RequestBody::Subscribe(requests) if role > Role::Anonymous || is_public(&requests) => {
                 self.subscribe(id, requests, role)
             }
-            Body::Unsubscribe(requests)
+            RequestBody::Unsubscribe(requests)
                 if role > Role::Anonymous || requests.as_deref().is_none_or(is_public) =>
             {
                 Ok(Some(self.unsubscribe(id, requests.as_deref())))
             }
-            Body::Enable if role == Role::Anonymous => Err(RequestError::Unauthenticated),
+            RequestBody::EnableRecovery if role == Role::Anonymous => Err(RequestError::Unauthenticated),
             _ if role == Role::Anonymous => Err(RequestError::NotAuthorized),
-            Body::Enable => self.enable_recovery(id),
-            Body::Disable => Ok(Some(self.disable_recovery(id, false))),
-            Body::Logout => Ok(Some(self.disable_recovery(id, true))),
-            Body::List => Ok(self.session_of(id).map(
+            RequestBody::EnableRecovery => self.enable_recovery(id),
+            RequestBody::DisableRecovery => Ok(Some(self.disable_recovery(id, false))),
+            RequestBody::Logout => Ok(Some(self.disable_recovery(id, true))),
+            RequestBody::ListSubscriptions => Ok(self.touch_session(id).map(
                 |(session, _)| json!({ "subscriptions": subscriptions_json(&session.record.subscriptions) }),
             )),
-            Body::Snapshot(topic) => self.snapshot(id, &topic),
-            Body::Ack(seq) => {
-                if let Some((session, _)) = self.session_of(id) {
+            RequestBody::Snapshot(topic) => self.request_snapshot(id, &topic),
+            RequestBody::Ack(seq) => {
+                if let Some((session, _)) = self.touch_session(id) {
                     // Evict only up to the flushed position: the client's ack can arrive before the driver reports the
                     // flush.
-                    let flushed = session.attachment().map_or(0, |it| it.flushed);
+                    let flushed = session.attachment().map_or(0, |it| it.flushed_seq);
                     session.cache.evict_through(seq.min(flushed));
                 }
                 Ok(None)
             }
-            Body::Subscribe(_) | Body::Unsubscribe(_) | Body::Ping | Body::Recover(_) => Err(
+            RequestBody::Subscribe(_) | RequestBody::Unsubscribe(_) | RequestBody::Ping | RequestBody::Recover(_) => Err(
                 RequestError::Malformed(head.kind.clone(), "not allowed in this state".to_owned()),
             ),
         }
@@ -180,7 +183,8 @@ impl Hub {
             let name: SessionId = format!("ws-{:016x}", self.encoder.next_random() >> 64).into();
             let (mut record, cache) = (SessionRecord::default(), ResendCache::default());
             record.id = name.clone();
-            let presence = Presence::Attached(Attachment::new(id, &cache, 0, self.encoder.now.at));
+            let presence =
+                AttachmentState::Attached(Attachment::new(id, &cache, 0, self.encoder.now.at));
             self.sessions
                 .insert(name.clone(), Session::new(record, cache, presence));
             connection.session = Some(name);
@@ -202,14 +206,14 @@ impl Hub {
         theirs.count() >= self.config.limits.connections_per_key
     }
 
-    fn authorize(&mut self, id: ConnectionId, principal: Principal) -> Outcome {
+    fn authorize(&mut self, id: ConnectionId, principal: Principal) -> RequestOutcome {
         if self.is_at_connection_limit(&principal, None) {
             return Err(RequestError::KeyUsage);
         }
         self.ensure_session(id);
         if let Some(connection) = self.connections.get_mut(&id) {
             let now = self.encoder.now.at;
-            connection.expiry = principal.ends_in.map(|time| (now + time, false));
+            connection.credential_expiry = principal.ends_in.map(|time| (now + time, false));
         }
         let fields = json!({
             "node": self.config.node, "router": self.config.router, "role": principal.role, "protocol": PROTOCOL,
@@ -217,7 +221,7 @@ impl Hub {
             // A client without a recovery token also needs the peer's URL.
             "recovery_endpoints": self.config.endpoints,
         });
-        Ok(self.session_of(id).map(|(session, _)| {
+        Ok(self.touch_session(id).map(|(session, _)| {
             session.record.principal = Some(principal);
             merge_objects(fields, json!({ "session_id": session.record.id }))
         }))
@@ -228,22 +232,24 @@ impl Hub {
     fn is_at_session_limit(&self, principal: &Principal) -> bool {
         let all = || self.sessions.values().filter(|it| it.is_recoverable());
         let theirs = all().filter(|it| it.record.belongs_to(&principal.id));
-        all().count() >= 2 * self.config.limits.connections
+        all().count() >= 2 * self.config.limits.max_connections
             || theirs.count() >= 2 * self.config.limits.connections_per_key
     }
 
-    fn enable_recovery(&mut self, id: ConnectionId) -> Outcome {
+    fn enable_recovery(&mut self, id: ConnectionId) -> RequestOutcome {
         let is_full = self
-            .session_of(id)
+            .touch_session(id)
             .and_then(|(it, _)| it.record.principal.clone())
             .is_some_and(|it| self.is_at_session_limit(&it));
         let parameters = self.recovery_parameters();
         let is_offered = self.config.limits.offers_recovery;
-        let (session, encoder) = self.session_of(id).ok_or(RequestError::Unauthenticated)?;
-        if let Some(wait) = session.enable_limiter.wait(encoder.now.at) {
+        let (session, encoder) = self
+            .touch_session(id)
+            .ok_or(RequestError::Unauthenticated)?;
+        if let Some(wait) = session.enable_limiter.retry_after(encoder.now.at) {
             return Err(RequestError::RateLimited(wait));
         }
-        session.enable_limiter.count(encoder.now.at);
+        session.enable_limiter.record_event(encoder.now.at);
         let token = match &session.token {
             Some(token) => token.clone(),
             None if !is_offered => return Err(RequestError::Disabled),
@@ -257,21 +263,27 @@ impl Hub {
     /// The recovery parameters that are sent to the client with each token.
     pub(super) fn recovery_parameters(&self) -> Value {
         json!({
-            "ttl_seconds": self.config.limits.ttl.as_secs(), "durability": self.durability(),
-            "max_buffered_messages": self.config.limits.buffers.messages, "recovery_endpoints": self.config.endpoints,
+            "ttl_seconds": self.config.limits.session_ttl.as_secs(), "durability": self.durability_label(),
+            "max_buffered_messages": self.config.limits.buffers.max_messages, "recovery_endpoints": self.config.endpoints,
         })
     }
 
     fn disable_recovery(&mut self, id: ConnectionId, is_logout: bool) -> Value {
-        if let Some((session, _)) = self.session_of(id) {
-            (session.token, session.record.previous, session.replicated) = (None, None, None);
-            if let (true, Presence::Attached(attachment)) = (is_logout, &mut session.presence) {
+        if let Some((session, _)) = self.touch_session(id) {
+            (
+                session.token,
+                session.record.previous,
+                session.replicated_seq,
+            ) = (None, None, None);
+            if let (true, AttachmentState::Attached(attachment)) =
+                (is_logout, &mut session.attachment_state)
+            {
                 attachment.close_after_flush = true;
                 session.record.subscriptions.clear();
             }
             if session.record.token.take().is_some() {
                 let ended = session.record.id.clone();
-                self.replicas.ended.push(ended);
+                self.replicas.ended_sessions.push(ended);
             }
         }
         json!({})

@@ -4,26 +4,26 @@
 use serde_json::{Value, json};
 
 use super::Hub;
-use super::recover::{Claim, Origin};
-use crate::budget::Budget;
+use super::recover::{PendingRecovery, PreviousOwner};
+use crate::budget::WorkBudget;
 use crate::cache::ResendCache;
 use crate::encoder::{Encoder, merge_objects};
 use crate::error::RequestError;
 use crate::feed::Feeds;
-use crate::session::{Attachment, Presence, Session, SessionId, check_gap};
-use crate::{Close, ConnectionId};
+use crate::session::{Attachment, AttachmentState, Session, SessionId, check_replay_possible};
+use crate::{CloseReason, ConnectionId};
 
 impl Hub {
-    /// Attaches the recovered session and returns the number of replayed messages.
-    pub(super) fn resume(
+    /// Attaches the recovered session `name` to connection `id`, and returns the number of replayed messages.
+    pub(super) fn attach_recovered(
         &mut self,
         id: ConnectionId,
-        claim: &Claim,
+        claim: &PendingRecovery,
         name: &SessionId,
-        origin: Option<&Origin>,
+        origin: Option<&PreviousOwner>,
     ) -> Result<u64, RequestError> {
         let (resumption, now) = (&claim.resumption, self.encoder.now.at);
-        self.detach(name, Close::TAKEN_OVER);
+        self.detach_session(name, CloseReason::TAKEN_OVER);
         let fields = merge_objects(
             self.recovery_parameters(),
             json!({ "node": self.config.node, "previous_node": origin.map_or(&self.config.node, |it| &it.owner) }),
@@ -34,24 +34,25 @@ impl Hub {
             return Err(RequestError::TokenUnknown);
         };
         connection.session = Some(name.clone());
-        connection.expiry = claim.principal.ends_in.map(|time| (now + time, false));
+        connection.credential_expiry = claim.principal.ends_in.map(|time| (now + time, false));
         session.record.principal = Some(claim.principal.clone());
-        let dropped = session.drop_forbidden();
+        let dropped = session.drop_forbidden_topics();
         let owner_stopped = origin.is_none_or(|it| it.owner_stopped);
-        let gap = resync(session, resumption.last_seq, owner_stopped);
+        let gap = resync_after_gap(session, resumption.last_seq, owner_stopped);
         let from = if gap.is_some() {
-            session.cache.last()
+            session.cache.last_seq()
         } else {
             resumption.last_seq
         };
-        session.presence = Presence::Attached(Attachment::new(id, &session.cache, from, now));
+        session.attachment_state =
+            AttachmentState::Attached(Attachment::new(id, &session.cache, from, now));
         let (replayed, barrier) = if gap.is_some() {
             (0, from + 1)
         } else {
-            catch_up(session, from, &self.feeds, &mut self.encoder)
+            enqueue_missed_messages(session, from, &self.feeds, &mut self.encoder)
         };
-        if let Presence::Attached(attachment) = &mut session.presence {
-            attachment.barrier = barrier;
+        if let AttachmentState::Attached(attachment) = &mut session.attachment_state {
+            attachment.replay_end_seq = barrier;
         }
         let subscriptions = session.record.subscriptions.iter();
         let topics: Vec<_> = subscriptions.map(|it| json!(it.topic)).collect();
@@ -62,35 +63,40 @@ impl Hub {
             "last_seq_id": barrier, "buffered_messages_count": replayed, "resent_snapshot_messages_count": barrier - 1 - from - replayed,
         });
         let fields = merge_objects(merge_objects(fields, outcome), gap.unwrap_or_default());
-        self.respond(id, &claim.head, fields);
+        self.respond(id, &claim.header, fields);
         Ok(replayed)
     }
 }
 
 /// Sequences the messages that precede the recovery response, for a client that has received up to `from`: unread log
 /// entries, then missing snapshots. Returns the number of replayed messages and the response's sequence number.
-fn catch_up(session: &mut Session, from: u64, feeds: &Feeds, encoder: &mut Encoder) -> (u64, u64) {
+fn enqueue_missed_messages(
+    session: &mut Session,
+    from: u64,
+    feeds: &Feeds,
+    encoder: &mut Encoder,
+) -> (u64, u64) {
     let (subscriptions, mut out) = session.subscriptions_and_outbox(encoder);
-    let mut budget = Budget::RECOVERY;
+    let mut budget = WorkBudget::RECOVERY;
     for it in subscriptions.iter_mut() {
         it.is_owed |= it.snapshot_end > from;
         if it.is_owed {
-            it.read_log(feeds, &mut out, &mut budget);
+            it.emit_log_entries(feeds, &mut out, &mut budget);
         } else {
-            it.pump(feeds, &mut out, &mut budget);
+            it.enqueue_pending(feeds, &mut out, &mut budget);
         }
     }
-    let replayed = out.next() - 1 - from;
+    let replayed = out.next_seq() - 1 - from;
     for it in subscriptions {
         it.emit_pending_snapshot(feeds, &mut out, &mut budget);
     }
-    (replayed, out.next())
+    (replayed, out.next_seq())
 }
 
 /// If a gapless replay cannot be guaranteed, clears the cache, advances the sequence number and returns the response's
 /// `gap` field.
-fn resync(session: &mut Session, last_seq: u64, owner_stopped: bool) -> Option<Value> {
-    let reason = match check_gap(&session.cache, last_seq) {
+fn resync_after_gap(session: &mut Session, last_seq: u64, owner_stopped: bool) -> Option<Value> {
+    let reason = match check_replay_possible(&session.cache, last_seq) {
         Ok(()) if owner_stopped => return None,
         Ok(()) => "owner_unreachable",
         Err(RequestError::Gap) => "cache_overflow",
@@ -99,8 +105,8 @@ fn resync(session: &mut Session, last_seq: u64, owner_stopped: bool) -> Option<V
     for subscription in &mut session.record.subscriptions {
         subscription.mark_gap();
     }
-    let last = session.cache.last().max(last_seq);
-    (session.cache, session.replicated, session.safe) =
+    let last = session.cache.last_seq().max(last_seq);
+    (session.cache, session.replicated_seq, session.writable_seq) =
         (ResendCache::starting_after(last), None, last);
     Some(json!({ "gap": { "from_seq_id": last_seq + 1, "to_seq_id": last, "reason": reason } }))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::Hub;
-use super::requests::Outcome;
+use super::requests::RequestOutcome;
 use crate::channel::Topic;
 use crate::encoder::merge_objects;
 use crate::error::RequestError;
@@ -33,14 +33,14 @@ impl Hub {
             return Err(RequestError::Forbidden(index));
         }
         let had = self
-            .session_of(id)
+            .touch_session(id)
             .map(|(session, _)| session.record.subscriptions.as_slice())
             .unwrap_or_default();
         let new = requests
             .iter()
             .filter(|request| had.iter().all(|it| it.topic != request.topic));
         let weights: Vec<_> = new
-            .map(|request| request.topic.weight())
+            .map(|request| request.topic.json_len())
             .chain(had.iter().map(|it| it.weight))
             .collect();
         if requests.len().max(weights.len()) > MAX_SUBSCRIPTIONS
@@ -57,26 +57,27 @@ impl Hub {
         id: ConnectionId,
         requests: Vec<SubscriptionRequest>,
         role: Role,
-    ) -> Outcome {
+    ) -> RequestOutcome {
         self.check_subscriptions(id, &requests, role)?;
         self.ensure_session(id);
         let mut results = Vec::new();
         for request in requests {
             let (topic, skips_snapshot) = (request.topic, request.skips_snapshot);
-            let (cursor, is_found) = match &request.since {
-                Some(bookmark) => self.feeds.resume(bookmark),
-                None if topic.channel.has_log() => {
-                    (self.feeds.start(topic.channel, skips_snapshot), false)
-                }
+            let (cursor, is_found) = match &request.resume_from {
+                Some(bookmark) => self.feeds.resume_cursor(bookmark),
+                None if topic.channel.has_log() => (
+                    self.feeds.initial_cursor(topic.channel, skips_snapshot),
+                    false,
+                ),
                 None => (Cursor::default(), false),
             };
-            let (session, _) = self.session_of(id).ok_or(RequestError::NotAuthorized)?;
+            let (session, _) = self.touch_session(id).ok_or(RequestError::NotAuthorized)?;
             let (all, channel) = (&mut session.record.subscriptions, topic.channel);
             results.push(if let Some(old) = all.iter().find(|it| it.topic == topic) {
                 json!({ "channel": channel, "subscription_id": old.id, "already": true })
             } else {
-                let name = format!("{}-{}", session.cache.last() + 1, results.len());
-                let found = if request.since.is_none() {
+                let name = format!("{}-{}", session.cache.last_seq() + 1, results.len());
+                let found = if request.resume_from.is_none() {
                     Value::Null
                 } else {
                     json!({ "recovered": is_found })
@@ -101,15 +102,15 @@ impl Hub {
         let is_selected = |it: &mut Subscription| {
             requests.is_none_or(|requests| requests.iter().any(|request| request.topic == it.topic))
         };
-        let ended = self.session_of(id).map(|(session, _)| {
+        let ended = self.touch_session(id).map(|(session, _)| {
             let all = &mut session.record.subscriptions;
             all.extract_if(.., is_selected).collect::<Vec<_>>()
         });
         json!({ "unsubscribed": subscriptions_json(&ended.unwrap_or_default()) })
     }
 
-    pub(super) fn snapshot(&mut self, id: ConnectionId, topic: &Topic) -> Outcome {
-        let (session, encoder) = self.session_of(id).ok_or(RequestError::NotAuthorized)?;
+    pub(super) fn request_snapshot(&mut self, id: ConnectionId, topic: &Topic) -> RequestOutcome {
+        let (session, encoder) = self.touch_session(id).ok_or(RequestError::NotAuthorized)?;
         let mut all = session.record.subscriptions.iter_mut();
         let found = all.find(|it| it.topic == *topic && topic.channel.has_snapshot());
         let why = "there is no such subscription with a snapshot";

@@ -7,13 +7,12 @@ use serde_json::json;
 use types::Instant;
 
 use super::{Hub, SWEEP_INTERVAL};
-use crate::limits::network_of;
+use crate::limits::address_limit_key;
 use crate::peer_message::RequestKind;
-use crate::session::{Presence, Session};
-use crate::{Action, Close, ConnectionId, PeerLiveness};
+use crate::session::{AttachmentState, Session};
+use crate::{Action, CloseReason, ConnectionId, PeerLiveness};
 
-/// Time allowed for a new connection to send its first message. `SESSION_SETUP_TIMEOUT` is the time allowed to obtain a
-/// session.
+/// Time allowed for a new connection to send its first message.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 const SESSION_SETUP_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long before its credential expires a client is warned.
@@ -22,8 +21,8 @@ const EXPIRY_WARNING_LEAD: Duration = Duration::from_mins(1);
 const MAX_TOTAL_CACHE_BYTES: usize = 256 << 20;
 /// The period over which clients are redirected to the peer after a switchover.
 const REDIRECT_SPREAD: Duration = Duration::from_secs(2);
-/// The number of clients of one address that are redirected per period, and that period. The peer allows three
-/// recoveries in ten seconds, and one may need a retry.
+/// The number of clients of one address that are redirected to the peer per period, and that period. The peer allows
+/// three recoveries in ten seconds, and one may need a retry.
 const REDIRECT_RATE_PER_ADDRESS: (u32, Duration) = (2, Duration::from_secs(11));
 
 impl Hub {
@@ -37,65 +36,65 @@ impl Hub {
         if self.ack_deadline().is_some_and(|deadline| deadline <= now) {
             self.set_in_sync(false);
         }
-        self.try_complete_claims();
+        self.try_finish_recoveries();
         if now < self.swept_at + SWEEP_INTERVAL {
             return;
         }
         self.swept_at = now;
         for id in self.connections.keys().copied().collect::<Vec<_>>() {
             if let Err(close) = self.check_deadlines(id) {
-                self.close(id, close);
+                self.close_connection(id, close);
             }
         }
-        let is_over =
-            |it: &Session| matches!(it.presence, Presence::Detached { until, .. } if until <= now);
+        let is_over = |it: &Session| matches!(it.attachment_state, AttachmentState::Detached { until, .. } if until <= now);
         for id in self.session_ids(is_over) {
             self.end_session(&id);
         }
         self.enforce_cache_limit();
-        self.replicas.expire(now);
+        self.replicas.remove_expired(now);
         self.replicas
-            .dirty
+            .dirty_sessions
             .retain(|id| self.sessions.contains_key(id));
-        self.attempts.retain(|_, attempts| !attempts.is_idle(now));
+        self.recovery_limiters
+            .retain(|_, attempts| !attempts.is_idle(now));
         let wanted = self.required_channels();
         self.feeds
             .tables
             .retain(|channel, _| wanted.channels.contains_key(channel));
     }
 
-    fn check_deadlines(&mut self, id: ConnectionId) -> Result<(), Close> {
+    fn check_deadlines(&mut self, id: ConnectionId) -> Result<(), CloseReason> {
         let (Some(connection), now) = (self.connections.get_mut(&id), self.encoder.now.at) else {
             return Ok(());
         };
         let session = connection.session.as_ref();
         let attachment = session.and_then(|id| self.sessions.get(id)?.attachment());
-        let timeout = if connection.is_used {
+        let timeout = if connection.has_sent_request {
             SESSION_SETUP_TIMEOUT
         } else {
             FIRST_MESSAGE_TIMEOUT
         };
         if attachment.is_none() && now - connection.opened_at >= timeout {
-            return Err(Close::AUTH_TIMEOUT);
+            return Err(CloseReason::AUTH_TIMEOUT);
         }
-        if attachment.is_some_and(|it| it.is_stuck(now)) {
-            return Err(Close::SLOW);
+        if attachment.is_some_and(|it| it.is_write_stalled(now)) {
+            return Err(CloseReason::SLOW_CONSUMER);
         }
-        if now - connection.last_seen >= self.config.limits.dead_after {
-            return Err(Close::PING_TIMEOUT);
+        if now - connection.last_seen >= self.config.limits.idle_timeout {
+            return Err(CloseReason::PING_TIMEOUT);
         }
         // Redirect only while the peer is in sync; otherwise the client could not recover its session there.
-        if connection.moves_at.take_if(|at| *at <= now).is_some() && self.replicas.is_in_sync {
+        if connection.redirect_at.take_if(|at| *at <= now).is_some() && self.replicas.is_in_sync {
             self.send_goaway(id, "switchover", 0);
-            return Err(Close::RESTART);
+            return Err(CloseReason::RESTART);
         }
         if now - connection.pinged_at >= self.config.limits.ping_interval {
             connection.pinged_at = now;
             self.actions
-                .push(Action::Ping(id, attachment.map_or(0, |it| it.flushed)));
+                .push(Action::Ping(id, attachment.map_or(0, |it| it.flushed_seq)));
         }
-        match &mut connection.expiry {
-            Some((end, _)) if *end <= now => return Err(Close::EXPIRED),
+        match &mut connection.credential_expiry {
+            Some((end, _)) if *end <= now => return Err(CloseReason::CREDENTIAL_EXPIRED),
             Some((end, was_warned @ false)) if *end <= now + EXPIRY_WARNING_LEAD => {
                 *was_warned = true;
                 self.send_goaway(id, "credential_expiry", 0);
@@ -116,13 +115,13 @@ impl Hub {
                 .max_by_key(|it| (it.attachment().is_none(), it.cache.bytes()))
         {
             let (id, before) = (largest.record.id.clone(), largest.cache.bytes());
-            if let Some(flushed) = largest.attachment().map(|it| it.flushed)
-                && flushed > largest.cache.floor()
+            if let Some(flushed) = largest.attachment().map(|it| it.flushed_seq)
+                && flushed > largest.cache.last_evicted_seq()
             {
                 largest.cache.evict_through(flushed);
                 bytes -= before - largest.cache.bytes();
             } else {
-                self.detach(&id, Close::SLOW);
+                self.detach_session(&id, CloseReason::SLOW_CONSUMER);
                 self.end_session(&id);
                 bytes -= before;
             }
@@ -140,9 +139,9 @@ impl Hub {
             let session = id.and_then(|id| self.sessions.get(id));
             let follows = at.is_some_and(|at| connection.opened_at < at)
                 && session.is_some_and(Session::is_recoverable);
-            connection.moves_at = follows.then(|| {
+            connection.redirect_at = follows.then(|| {
                 let before = clients_per_address
-                    .entry(network_of(connection.address))
+                    .entry(address_limit_key(connection.address))
                     .or_default();
                 let waves = *before / REDIRECT_RATE_PER_ADDRESS.0;
                 *before += u32::from(!self.config.limits.trusts(connection.address));
@@ -158,13 +157,13 @@ impl Hub {
     /// the peer already has every message that clients have seen.
     pub(super) fn shut_down(&mut self) {
         self.is_shut_down = true;
-        if self.replicas.peer == PeerLiveness::Reachable {
+        if self.replicas.peer_liveness == PeerLiveness::Reachable {
             self.send_to_peer(RequestKind::Farewell);
         }
         for id in self.connections.keys().copied().collect::<Vec<_>>() {
             let spread = self.encoder.next_random() % 250;
             self.send_goaway(id, "shutdown", spread);
-            self.close(id, Close::RESTART);
+            self.close_connection(id, CloseReason::RESTART);
         }
         self.sessions.clear();
     }

@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use serde_json::{Value, json};
 
-use super::{SnapshotTiming, Subscription, value};
-use crate::budget::Budget;
+use super::{SnapshotTiming, Subscription, series_value};
+use crate::budget::WorkBudget;
 use crate::encoder::merge_objects;
-use crate::feed::{Feeds, Table};
+use crate::feed::{ChannelTable, Feeds};
 use crate::session::Outbox;
 use crate::{Backfill, Channel, Role};
 
@@ -15,12 +15,12 @@ use crate::{Backfill, Channel, Role};
 const MAX_PART_BYTES: usize = 64 << 10;
 
 impl Subscription {
-    /// Sequences the pending snapshot, if the channel's table is available.
+    /// Appends the pending snapshot to `out`, if the channel's table is available.
     pub(crate) fn emit_pending_snapshot(
         &mut self,
         feeds: &Feeds,
         out: &mut Outbox<'_>,
-        budget: &mut Budget,
+        budget: &mut WorkBudget,
     ) {
         if let Some(table) = feeds.tables.get(&self.topic.channel)
             && self.is_owed
@@ -33,8 +33,8 @@ impl Subscription {
         }
     }
 
-    /// Sequences the first metrics snapshot with its `history`, or marks the backfill as unavailable. A lagging client
-    /// gets no history, which would only add to its backlog.
+    /// Appends the first metrics snapshot to `out` with its `history`, or marks the backfill as unavailable. A lagging
+    /// client gets no history, which would only add to its backlog.
     pub(crate) fn emit_snapshot_with_backfill(
         &mut self,
         history: Option<&Backfill>,
@@ -44,7 +44,7 @@ impl Subscription {
         let Some(table) = feeds.tables.get(&self.topic.channel) else {
             return;
         };
-        let history = history.filter(|_| !out.is_behind());
+        let history = history.filter(|_| !out.is_client_lagging());
         let status = match history {
             None => "unavailable",
             Some(_) if self.topic.backfill_query(table).is_downsampled => "thinned",
@@ -54,24 +54,24 @@ impl Subscription {
         self.emit_snapshot(table, json!({ "backfill": status }), history, out);
     }
 
-    /// Sequences a snapshot of `table` and returns its number of rows.
+    /// Appends a snapshot of `table` to `out` and returns its number of rows.
     fn emit_snapshot(
         &mut self,
-        table: &Table,
+        table: &ChannelTable,
         more: Value,
         history: Option<&Backfill>,
         out: &mut Outbox<'_>,
     ) -> usize {
-        let rows = self.rows(table);
+        let rows = self.matching_rows(table);
         let points = |key: &str| history?.get(key);
-        let parts = split(rows.iter().map(|row| match points(&row.key) {
+        let parts = split_into_parts(rows.iter().map(|row| match points(&row.key) {
             Some(points) => {
                 Cow::Owned(merge_objects(row.data.clone(), json!({ "points": points })))
             }
             None => Cow::Borrowed(&row.data),
         }));
         let kind = format!("{}.snapshot", self.topic.channel.as_str());
-        let id = format!("s-{}", out.next());
+        let id = format!("s-{}", out.next_seq());
         let mut head = merge_objects(json!({ "id": id, "parts": parts.len() }), more);
         if self.topic.channel.has_log() {
             let as_of = self.cursor.intersection(&table.as_of).last_bookmark();
@@ -80,10 +80,10 @@ impl Subscription {
         for (number, items) in (1..).zip(&parts) {
             let snapshot = merge_objects(head.clone(), json!({ "part": number }));
             let fields = json!({ "snapshot": snapshot, "data": { "items": items } });
-            self.snapshot_end = self.emit(&kind, fields, Role::Anonymous, out);
+            self.snapshot_end = self.emit_event(&kind, fields, Role::Anonymous, out);
         }
         if self.topic.channel == Channel::Metrics {
-            let series = rows.iter().map(|row| (row.key.clone(), value(row)));
+            let series = rows.iter().map(|row| (row.key.clone(), series_value(row)));
             self.series = series.collect();
         }
         (self.is_owed, self.due, self.tick) = (false, SnapshotTiming::WhenBudgetAllows, None);
@@ -93,7 +93,7 @@ impl Subscription {
 }
 
 /// Splits `items` into parts of about `MAX_PART_BYTES` bytes. Always returns at least one part.
-fn split<'a>(items: impl Iterator<Item = Cow<'a, Value>>) -> Vec<Vec<Cow<'a, Value>>> {
+fn split_into_parts<'a>(items: impl Iterator<Item = Cow<'a, Value>>) -> Vec<Vec<Cow<'a, Value>>> {
     let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
     for item in items {
         let length = item.to_string().len();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use recovery::{Channel, ConnectionId, Cursor, Event};
 use serde_json::{Value, json};
 
-use crate::harness::{A, Harness, row};
+use crate::harness::{A, Harness, test_row};
 
 /// Number of log entries after the position from which [`connect_greedy_client`] subscribes.
 const BACKLOG_ENTRIES: u64 = 500;
@@ -15,23 +15,23 @@ const SETUP_RESPONSES: u64 = 5;
 /// Returns a node whose log has `BACKLOG_ENTRIES` entries after a position, and that position.
 fn harness_with_backlog() -> (Harness, Value) {
     let mut world = Harness::new();
-    let (id, _) = world.session("events");
+    let (id, _) = world.open_session("events");
     world.log_events(1);
-    let since = world.last(id)["position"].clone();
+    let since = world.last_message(id)["position"].clone();
     world.send(id, &json!({ "type": "logout" }));
     for _ in 0..BACKLOG_ENTRIES {
         let mut entry = world.new_log_entry(A);
         entry.data["topic"] = json!("ha");
-        world.handle(A, Event::Logged(vec![entry]));
+        world.handle(A, Event::LogAppended(vec![entry]));
     }
     (world, since)
 }
 
 /// Connects a client that reads nothing and has 100 subscriptions to `topic` from position `since`.
 fn connect_greedy_client(world: &mut Harness, topic: &str, since: &Value) -> ConnectionId {
-    let (id, _) = world.session("system");
+    let (id, _) = world.open_session("system");
     world.send(id, &json!({ "type": "unsubscribe", "all": true }));
-    world.stall(id, true);
+    world.set_stalled(id, true);
     let subscription = |n: u8| {
         let query = json!({ "types": [topic], "node": n.to_string() });
         json!({ "channel": "events", "query": query, "since": since })
@@ -47,14 +47,14 @@ fn connect_greedy_client(world: &mut Harness, topic: &str, since: &Value) -> Con
 #[test]
 fn backlog_of_a_dead_client_is_processed_in_rounds_and_delays_no_other_client() {
     let (mut world, since) = harness_with_backlog();
-    let (good, _) = world.session("events");
-    let baseline = world.messages() + SETUP_RESPONSES;
+    let (good, _) = world.open_session("events");
+    let baseline = world.message_count() + SETUP_RESPONSES;
     let id = connect_greedy_client(&mut world, "ha", &since);
-    let before = world.messages();
+    let before = world.message_count();
     world.disconnect(id);
-    assert!(world.messages() - before <= 1_200);
+    assert!(world.message_count() - before <= 1_200);
     world.log_events(1);
-    assert_eq!(world.last(good)["data"]["n"], BACKLOG_ENTRIES + 2);
+    assert_eq!(world.last_message(good)["data"]["n"], BACKLOG_ENTRIES + 2);
 
     let made = world.run_deadlines(Duration::from_secs(1));
     assert!(made.iter().all(|it| *it <= 1_200), "{made:?}");
@@ -63,7 +63,7 @@ fn backlog_of_a_dead_client_is_processed_in_rounds_and_delays_no_other_client() 
         "{made:?}"
     );
     // The healthy client also gets the last entry, which has no topic.
-    assert_eq!(world.messages() - baseline, 100 * BACKLOG_ENTRIES + 1);
+    assert_eq!(world.message_count() - baseline, 100 * BACKLOG_ENTRIES + 1);
 }
 
 #[test]
@@ -71,18 +71,18 @@ fn filtered_out_log_entries_count_against_the_work_budget() {
     let (mut world, since) = harness_with_backlog();
     let mut wanted = world.new_log_entry(A);
     wanted.data["topic"] = json!("alarm");
-    world.handle(A, Event::Logged(vec![wanted]));
-    let baseline = world.messages() + SETUP_RESPONSES;
+    world.handle(A, Event::LogAppended(vec![wanted]));
+    let baseline = world.message_count() + SETUP_RESPONSES;
     connect_greedy_client(&mut world, "alarm", &since);
-    assert!(world.messages() - baseline < 50);
+    assert!(world.message_count() - baseline < 50);
     world.run_deadlines(Duration::from_secs(1));
-    assert_eq!(world.messages() - baseline, 100);
+    assert_eq!(world.message_count() - baseline, 100);
 }
 
 #[test]
 fn small_backlog_is_not_blocked_by_a_large_one() {
     let (mut world, since) = harness_with_backlog();
-    let (modest, token) = world.session("events");
+    let (modest, token) = world.open_session("events");
     world.disconnect(modest);
     let id = connect_greedy_client(&mut world, "ha", &since);
     world.disconnect(id);
@@ -92,24 +92,24 @@ fn small_backlog_is_not_blocked_by_a_large_one() {
     assert_eq!(response["buffered_messages_count"], 300);
 }
 
-/// Gives node a a table of 400 sessions of service `web`, each with `value`. Returns the number of messages produced
-/// immediately.
+/// Updates the `sessions` table of node `A` to 400 rows of service `web`, each with `value`. Returns the number of
+/// messages produced immediately.
 fn update_sessions_table(world: &mut Harness, value: u8, is_conflated: bool) -> u64 {
     let rows = (0..400).map(|key| {
-        let mut row = row(&key.to_string(), value, is_conflated);
+        let mut row = test_row(&key.to_string(), value, is_conflated);
         row.data["service"] = json!("web");
         row
     });
-    let before = world.messages();
+    let before = world.message_count();
     world.handle(
         A,
         Event::ChannelState(Channel::Sessions, rows.collect(), Cursor::default()),
     );
-    world.messages() - before
+    world.message_count() - before
 }
 
 /// A request for 99 subscriptions to the sessions of `service`.
-fn subscribe_99_request(service: &str) -> Value {
+fn bulk_subscribe_request(service: &str) -> Value {
     let query = |n: u8| json!({ "service": service, "tenant": n.to_string() });
     let subscription = |n| json!({ "channel": "sessions", "query": query(n) });
     json!({ "type": "subscribe", "subscriptions": (0..99).map(subscription).collect::<Vec<_>>() })
@@ -119,16 +119,16 @@ fn subscribe_99_request(service: &str) -> Value {
 fn snapshots_and_changes_for_a_dead_client_are_limited_by_the_work_budget() {
     for is_conflated in [true, false] {
         let mut world = Harness::new();
-        let (id, _) = world.session("sessions");
+        let (id, _) = world.open_session("sessions");
         update_sessions_table(&mut world, 1, is_conflated);
         world.send(id, &json!({ "type": "unsubscribe", "all": true }));
-        world.stall(id, true);
-        let before = world.messages() + 1;
-        world.send(id, &subscribe_99_request("web"));
+        world.set_stalled(id, true);
+        let before = world.message_count() + 1;
+        world.send(id, &bulk_subscribe_request("web"));
         world.disconnect(id);
-        assert!(world.messages() - before < 10);
+        assert!(world.message_count() - before < 10);
         world.run_deadlines(Duration::from_secs(1));
-        assert_eq!(world.messages() - before, 99);
+        assert_eq!(world.message_count() - before, 99);
 
         let at_once = update_sessions_table(&mut world, 2, is_conflated);
         let later: u64 = world.run_deadlines(Duration::from_secs(1)).iter().sum();
@@ -140,19 +140,19 @@ fn snapshots_and_changes_for_a_dead_client_are_limited_by_the_work_budget() {
 #[test]
 fn queries_that_match_no_row_count_against_the_work_budget() {
     let mut world = Harness::new();
-    let (id, token) = world.session("system");
-    world.send(id, &subscribe_99_request("mail"));
+    let (id, token) = world.open_session("system");
+    world.send(id, &bulk_subscribe_request("mail"));
     update_sessions_table(&mut world, 1, true);
     world.run_deadlines(Duration::from_secs(1));
-    let before = world.messages();
+    let before = world.message_count();
     update_sessions_table(&mut world, 2, true);
     world.run_deadlines(Duration::from_secs(1));
     // Half of the subscriptions have processed the changes; the others get a snapshot.
-    assert_eq!(world.messages() - before, 51);
-    assert_eq!(world.last(id)["type"], "sessions.snapshot");
+    assert_eq!(world.message_count() - before, 51);
+    assert_eq!(world.last_message(id)["type"], "sessions.snapshot");
 
     // While detached, the other half adds nothing to the cache. Its snapshots precede the recovery response.
-    let last_seq = world.last(id)["seq_id"].as_u64().unwrap();
+    let last_seq = world.last_message(id)["seq_id"].as_u64().unwrap();
     world.disconnect(id);
     for value in 3..25 {
         update_sessions_table(&mut world, value, true);
@@ -161,20 +161,20 @@ fn queries_that_match_no_row_count_against_the_work_budget() {
     let (id, response) = world.recover(A, &token, last_seq);
     assert_eq!(response["buffered_messages_count"], 0);
     assert!(world.received(id).len() > 51);
-    assert_eq!(world.last(id)["type"], "recover_session");
+    assert_eq!(world.last_message(id)["type"], "recover_session");
 }
 
 #[test]
 fn all_filtered_snapshots_of_a_large_table_precede_the_recovery_response() {
     let mut world = Harness::new();
-    let (id, token) = world.session("system");
-    world.send(id, &subscribe_99_request("mail"));
-    let last_seq = world.last(id)["seq_id"].as_u64().unwrap();
+    let (id, token) = world.open_session("system");
+    world.send(id, &bulk_subscribe_request("mail"));
+    let last_seq = world.last_message(id)["seq_id"].as_u64().unwrap();
     update_sessions_table(&mut world, 1, true);
     world.disconnect(id);
     let (id, _) = world.recover(A, &token, last_seq);
     world.run_deadlines(Duration::from_secs(1));
     // The replay has the missed snapshots, and fresh ones follow.
     assert_eq!(world.received(id).len(), 2 * 99 + 1);
-    assert_eq!(world.last(id)["type"], "recover_session");
+    assert_eq!(world.last_message(id)["type"], "recover_session");
 }

@@ -13,17 +13,17 @@ use types::Instant;
 
 pub(crate) const A: usize = 0;
 pub(crate) const B: usize = 1;
-pub(crate) const UNKNOWN: &str = "Recovery token not found or expired";
-pub(crate) const GAP: &str = "Recovery gap expired from resend cache";
+pub(crate) const TOKEN_UNKNOWN_ERROR: &str = "Recovery token not found or expired";
+pub(crate) const GAP_ERROR: &str = "Recovery gap expired from resend cache";
 
 #[derive(Default)]
-pub(crate) struct Socket {
+pub(crate) struct FakeSocket {
     pub(crate) node: usize,
     /// The text frames that the server has written.
-    pub(crate) texts: Vec<String>,
-    pub(crate) closed: Option<u16>,
+    pub(crate) frames: Vec<String>,
+    pub(crate) close_code: Option<u16>,
     /// `Some` while the socket is stalled, with the last sequence number written to it.
-    pub(crate) stuck: Option<u64>,
+    pub(crate) stalled_at_seq: Option<u64>,
     /// Whether the client ignores pings.
     pub(crate) ignores_pings: bool,
 }
@@ -37,12 +37,12 @@ enum InTransit {
 pub(crate) struct Harness {
     pub(crate) hubs: [Hub; 2],
     pub(crate) now: ClockReading,
-    pub(crate) sockets: BTreeMap<ConnectionId, Socket>,
+    pub(crate) sockets: BTreeMap<ConnectionId, FakeSocket>,
     in_transit: VecDeque<InTransit>,
     /// Whether peer messages stay queued until the test calls [`Harness::deliver_next`].
     pub(crate) manual_delivery: bool,
     /// Modifies each peer request in transit.
-    pub(crate) tamper: fn(String) -> String,
+    pub(crate) rewrite_request: fn(String) -> String,
     pub(crate) log: Vec<Entry>,
     pub(crate) backfill_queries: Vec<BackfillQuery>,
     last_incarnation: u8,
@@ -51,7 +51,7 @@ pub(crate) struct Harness {
 fn hub_config(node: usize) -> HubConfig {
     let limits = Limits {
         connections_per_key: 1_000,
-        trusted: vec!["192.0.2.1/32".parse().unwrap()],
+        trusted_prefixes: vec!["192.0.2.1/32".parse().unwrap()],
         ..Limits::default()
     };
     HubConfig {
@@ -61,12 +61,12 @@ fn hub_config(node: usize) -> HubConfig {
     }
 }
 
-fn hub(node: usize, incarnation: u8, now: ClockReading) -> Hub {
+fn new_hub(node: usize, incarnation: u8, now: ClockReading) -> Hub {
     Hub::new(hub_config(node), &[incarnation; 32], now)
 }
 
-pub(crate) fn row(key: &str, value: impl Into<Value>, is_conflated: bool) -> Row {
-    let names = RowEventTypes {
+pub(crate) fn test_row(key: &str, value: impl Into<Value>, is_conflated: bool) -> Row {
+    let event_types = RowEventTypes {
         added: "added",
         changed: "changed",
         removed: "removed",
@@ -74,33 +74,33 @@ pub(crate) fn row(key: &str, value: impl Into<Value>, is_conflated: bool) -> Row
     };
     Row {
         key: key.to_owned(),
-        names,
+        event_types,
         data: json!({ "value": value.into() }),
     }
 }
 
 impl Harness {
-    /// Creates two hubs that are not connected, for tests of node a alone.
+    /// Creates two hubs that are not connected, for tests of node `A` alone.
     pub(crate) fn new() -> Self {
         let now = ClockReading {
             at: Instant::START,
             unix_ms: 1_000_000,
         };
-        let hubs = [hub(A, 1, now), hub(B, 2, now)];
+        let hubs = [new_hub(A, 1, now), new_hub(B, 2, now)];
         Self {
             hubs,
             now,
             sockets: BTreeMap::new(),
             in_transit: VecDeque::new(),
             manual_delivery: false,
-            tamper: |it| it,
+            rewrite_request: |it| it,
             log: Vec::new(),
             backfill_queries: Vec::new(),
             last_incarnation: 2,
         }
     }
 
-    pub(crate) fn pair() -> Self {
+    pub(crate) fn connected_pair() -> Self {
         let mut world = Self::new();
         world.connect_peers();
         world
@@ -124,27 +124,27 @@ impl Harness {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             for action in self.hubs[node].handle(event, self.now) {
-                events.extend(self.perform(node, action));
+                events.extend(self.perform_action(node, action));
             }
         }
         while !self.manual_delivery && self.deliver_next(true) {}
     }
 
-    fn perform(&mut self, node: usize, action: Action) -> Option<Event> {
+    fn perform_action(&mut self, node: usize, action: Action) -> Option<Event> {
         match action {
             Action::Send(id, seq, text) => {
                 let socket = self.sockets.get_mut(&id).unwrap();
-                socket.texts.push(text.to_string());
-                socket.stuck = socket.stuck.map(|before| seq.unwrap_or(before));
+                socket.frames.push(text.to_string());
+                socket.stalled_at_seq = socket.stalled_at_seq.map(|before| seq.unwrap_or(before));
                 return seq
-                    .filter(|_| socket.stuck.is_none())
+                    .filter(|_| socket.stalled_at_seq.is_none())
                     .map(|seq| Event::Flushed(id, seq));
             }
             Action::Ping(id, number) => {
                 return (!self.sockets[&id].ignores_pings).then_some(Event::Pong(id, number));
             }
             Action::Close(id, close) => {
-                self.sockets.get_mut(&id).unwrap().closed = Some(close.code);
+                self.sockets.get_mut(&id).unwrap().close_code = Some(close.code);
             }
             Action::SendPeerRequest(number, request) => self.in_transit.push_back(
                 InTransit::Request(1 - node, number, serde_json::to_string(&request).unwrap()),
@@ -168,7 +168,7 @@ impl Harness {
                     to,
                     Event::PeerRequestReceived(
                         number,
-                        serde_json::from_str::<PeerRequest>(&(self.tamper)(text)).unwrap(),
+                        serde_json::from_str::<PeerRequest>(&(self.rewrite_request)(text)).unwrap(),
                     ),
                 );
             }
@@ -187,10 +187,10 @@ impl Harness {
     }
 
     /// Restarts `node` with only its event log. The peer is not notified.
-    pub(crate) fn kill(&mut self, node: usize) {
+    pub(crate) fn crash_and_restart(&mut self, node: usize) {
         self.last_incarnation = self.last_incarnation.wrapping_add(1);
-        self.hubs[node] = hub(node, self.last_incarnation, self.now);
-        self.hubs[node].handle(Event::Logged(self.log.clone()), self.now);
+        self.hubs[node] = new_hub(node, self.last_incarnation, self.now);
+        self.hubs[node].handle(Event::LogAppended(self.log.clone()), self.now);
         let unanswered = |in_transit| match in_transit {
             InTransit::Request(to, number, _) if to == node => {
                 Some(InTransit::Reply(1 - node, number, None))
@@ -207,7 +207,7 @@ impl Harness {
         self.sockets
             .values_mut()
             .filter(|it| it.node == node)
-            .for_each(|it| it.closed = Some(1006));
+            .for_each(|it| it.close_code = Some(1006));
     }
 
     pub(crate) fn advance_time(&mut self, time: Duration) {
@@ -219,22 +219,22 @@ impl Harness {
         }
     }
 
-    /// Runs the timers of node a for `time`, and returns the number of messages produced at each deadline.
+    /// Runs the timers of node `A` for `time`, and returns the number of messages produced at each deadline.
     pub(crate) fn run_deadlines(&mut self, time: Duration) -> Vec<u64> {
         let (end, mut made) = (self.now.at + time, Vec::new());
         while let Some(at) = self.hubs[A].next_deadline().filter(|at| *at < end) {
-            let before = self.messages();
+            let before = self.message_count();
             self.now.at = at;
             self.handle(A, Event::Tick);
-            made.push(self.messages() - before);
+            made.push(self.message_count() - before);
             assert!(made.len() < 10_000, "the hub never becomes idle");
         }
         made
     }
 
-    /// The number of messages that node a has sequenced.
-    pub(crate) fn messages(&self) -> u64 {
-        self.hubs[A].stats().counts.messages
+    /// The total number of messages that the hub of node `A` has produced for its clients.
+    pub(crate) fn message_count(&self) -> u64 {
+        self.hubs[A].stats().counters.messages
     }
 
     /// Creates the next log entry of node `author`, without delivering it to either hub.
@@ -244,12 +244,12 @@ impl Harness {
             epoch: author.to_string(),
             offset,
         };
-        let types = vec![(Channel::Events, "event.test".to_owned())];
+        let event_types = vec![(Channel::Events, "event.test".to_owned())];
         self.log
             .push_mut(Entry {
                 position,
-                types,
-                role: Role::Viewer,
+                event_types,
+                min_role: Role::Viewer,
                 data: json!({ "n": offset }),
             })
             .clone()
@@ -258,18 +258,18 @@ impl Harness {
     /// Logs `count` events and delivers them to both hubs.
     pub(crate) fn log_events(&mut self, count: usize) {
         let entries: Vec<_> = (0..count).map(|_| self.new_log_entry(A)).collect();
-        self.handle(A, Event::Logged(entries.clone()));
-        self.handle(B, Event::Logged(entries));
+        self.handle(A, Event::LogAppended(entries.clone()));
+        self.handle(B, Event::LogAppended(entries));
     }
 
     /// Opens a connection to `node` from 192.0.2.`host`. Host 1 is a trusted address.
-    pub(crate) fn open(&mut self, node: usize, host: u8) -> ConnectionId {
+    pub(crate) fn open_connection(&mut self, node: usize, host: u8) -> ConnectionId {
         let id = ConnectionId(self.sockets.len() as u64);
         self.sockets.insert(
             id,
-            Socket {
+            FakeSocket {
                 node,
-                ..Socket::default()
+                ..FakeSocket::default()
             },
         );
         self.handle(node, Event::Opened(id, [192, 0, 2, host].into()));
@@ -291,14 +291,14 @@ impl Harness {
         });
         self.handle(
             self.sockets[&id].node,
-            Event::ClientRequest(id, Request::read(&request.to_string()), principal),
+            Event::ClientRequest(id, Request::parse(&request.to_string()), principal),
         );
-        self.last(id)
+        self.last_message(id)
     }
 
-    pub(crate) fn last(&self, id: ConnectionId) -> Value {
+    pub(crate) fn last_message(&self, id: ConnectionId) -> Value {
         self.sockets[&id]
-            .texts
+            .frames
             .last()
             .map(|text| text.parse().unwrap())
             .unwrap_or_default()
@@ -306,16 +306,16 @@ impl Harness {
 
     pub(crate) fn received(&self, id: ConnectionId) -> Vec<Value> {
         self.sockets[&id]
-            .texts
+            .frames
             .iter()
             .map(|text| text.parse().unwrap())
             .collect()
     }
 
-    /// Opens a recoverable session at node a, subscribed to `channel`, and returns its connection and token. Its last
+    /// Opens a recoverable session at node `A`, subscribed to `channel`, and returns its connection and token. Its last
     /// message before any snapshot has sequence number 3.
-    pub(crate) fn session(&mut self, channel: &str) -> (ConnectionId, Value) {
-        let id = self.open(A, 1);
+    pub(crate) fn open_session(&mut self, channel: &str) -> (ConnectionId, Value) {
+        let id = self.open_connection(A, 1);
         self.send(id, &json!({ "type": "auth", "api_key": "key" }));
         let token =
             self.send(id, &json!({ "type": "enable_session_recovery" }))["recovery_token"].clone();
@@ -340,16 +340,16 @@ impl Harness {
         token: &Value,
         last_seq: u64,
     ) -> (ConnectionId, Value) {
-        let id = self.open(node, 1);
+        let id = self.open_connection(node, 1);
         (id, self.recover_on(id, token, last_seq))
     }
 
     /// Stalls the socket so that it accepts no data, or resumes it.
-    pub(crate) fn stall(&mut self, id: ConnectionId, is_stuck: bool) {
+    pub(crate) fn set_stalled(&mut self, id: ConnectionId, is_stuck: bool) {
         let socket = self.sockets.get_mut(&id).unwrap();
         if let (node, Some(seq)) = (
             socket.node,
-            std::mem::replace(&mut socket.stuck, is_stuck.then_some(0)),
+            std::mem::replace(&mut socket.stalled_at_seq, is_stuck.then_some(0)),
         ) {
             self.handle(node, Event::Flushed(id, seq));
         }

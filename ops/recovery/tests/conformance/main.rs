@@ -4,13 +4,13 @@
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
-    reason = "helpers of a test may fail it"
+    reason = "test helpers may panic"
 )]
 
 mod backlog;
 mod channels;
 mod harness;
-mod histories;
 mod one_node;
+mod random_scenarios;
 mod settings;
 mod two_nodes;

@@ -5,13 +5,13 @@ use std::time::Duration;
 use recovery::{Channel, Cursor, Event};
 use serde_json::{Value, json};
 
-use crate::harness::{A, B, GAP, Harness, UNKNOWN, row};
+use crate::harness::{A, B, GAP_ERROR, Harness, TOKEN_UNKNOWN_ERROR, test_row};
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-fn numbers(messages: &[Value]) -> Vec<u64> {
+fn sequence_numbers(messages: &[Value]) -> Vec<u64> {
     messages
         .iter()
         .filter_map(|it| it["seq_id"].as_u64())
@@ -22,7 +22,7 @@ fn numbers(messages: &[Value]) -> Vec<u64> {
 fn c10_enabling_recovery_is_rate_limited_to_once_in_ten_seconds() {
     let mut world = Harness::new();
     let ((id, token), enable) = (
-        world.session("events"),
+        world.open_session("events"),
         json!({ "type": "enable_session_recovery" }),
     );
     world.advance_time(ms(9_900));
@@ -32,15 +32,15 @@ fn c10_enabling_recovery_is_rate_limited_to_once_in_ten_seconds() {
 }
 
 #[test]
-fn c22_missed_messages_response_and_live_events_have_consecutive_numbers() {
+fn c22_replayed_messages_recovery_response_and_live_events_are_numbered_consecutively() {
     let mut world = Harness::new();
-    let (id, token) = world.session("events");
+    let (id, token) = world.open_session("events");
     world.log_events(8);
     world.disconnect(id);
     world.log_events(2);
     let (id, response) = world.recover(A, &token, 11);
     world.log_events(1);
-    assert_eq!(numbers(&world.received(id)), [12, 13, 14, 15]);
+    assert_eq!(sequence_numbers(&world.received(id)), [12, 13, 14, 15]);
     assert_eq!(
         [
             &response["last_seq_id"],
@@ -53,7 +53,7 @@ fn c22_missed_messages_response_and_live_events_have_consecutive_numbers() {
 #[test]
 fn c25_c66_recovery_succeeds_after_an_idle_day_and_a_wall_clock_jump() {
     let mut world = Harness::new();
-    let (id, token) = world.session("events");
+    let (id, token) = world.open_session("events");
     world.advance_time(Duration::from_hours(24));
     world.disconnect(id);
     world.now.unix_ms += 3_600_000;
@@ -62,14 +62,14 @@ fn c25_c66_recovery_succeeds_after_an_idle_day_and_a_wall_clock_jump() {
 }
 
 #[test]
-fn c32_c39_c46_replay_locks_the_token_and_precedes_new_messages() {
+fn c32_c39_c46_replay_blocks_a_second_recovery_and_precedes_new_messages() {
     let mut world = Harness::new();
-    let (id, token) = world.session("events");
+    let (id, token) = world.open_session("events");
     world.disconnect(id);
     world.log_events(100);
-    let [first, second] = [world.open(A, 1), world.open(A, 1)];
+    let [first, second] = [world.open_connection(A, 1), world.open_connection(A, 1)];
     for id in [first, second] {
-        world.stall(id, true);
+        world.set_stalled(id, true);
     }
     world.recover_on(first, &token, 3);
     assert_eq!(
@@ -79,13 +79,13 @@ fn c32_c39_c46_replay_locks_the_token_and_precedes_new_messages() {
     world.disconnect(first);
     world.recover_on(second, &token, 3);
     world.log_events(100);
-    world.stall(second, false);
+    world.set_stalled(second, false);
     let got = world.received(second);
-    assert_eq!(numbers(&got), (4..=205).collect::<Vec<_>>());
+    assert_eq!(sequence_numbers(&got), (4..=205).collect::<Vec<_>>());
     assert!(
         world.sockets[&second]
-            .texts
-            .starts_with(&world.sockets[&first].texts)
+            .frames
+            .starts_with(&world.sockets[&first].frames)
     );
     assert_eq!(
         [&got[100]["type"], &got[101]["type"]],
@@ -95,9 +95,9 @@ fn c32_c39_c46_replay_locks_the_token_and_precedes_new_messages() {
 
 #[test]
 fn c34_detached_session_expires_after_30_seconds() {
-    for (away, error) in [(29_900, Value::Null), (30_100, UNKNOWN.into())] {
+    for (away, error) in [(29_900, Value::Null), (30_100, TOKEN_UNKNOWN_ERROR.into())] {
         let mut world = Harness::new();
-        let (id, token) = world.session("events");
+        let (id, token) = world.open_session("events");
         world.disconnect(id);
         world.advance_time(ms(away));
         assert_eq!(world.recover(A, &token, 3).1["error"], error);
@@ -106,9 +106,9 @@ fn c34_detached_session_expires_after_30_seconds() {
 
 #[test]
 fn c36_recovery_replays_1000_missed_messages_but_fails_at_1001() {
-    for (missed, error) in [(1_000, Value::Null), (1_001, GAP.into())] {
+    for (missed, error) in [(1_000, Value::Null), (1_001, GAP_ERROR.into())] {
         let mut world = Harness::new();
-        let (id, token) = world.session("events");
+        let (id, token) = world.open_session("events");
         world.disconnect(id);
         world.log_events(missed);
         assert_eq!(world.recover(A, &token, 3).1["error"], error);
@@ -119,7 +119,7 @@ fn c36_recovery_replays_1000_missed_messages_but_fails_at_1001() {
 fn c42_rate_limited_clients_behind_one_address_all_recover_in_order() {
     let mut world = Harness::new();
     let mut waiting: Vec<_> = (0..21)
-        .map(|_| (world.session("events"), world.now.at))
+        .map(|_| (world.open_session("events"), world.now.at))
         .collect();
     for ((id, _), _) in &waiting {
         world.disconnect(*id);
@@ -128,7 +128,7 @@ fn c42_rate_limited_clients_behind_one_address_all_recover_in_order() {
     while !waiting.is_empty() {
         let ((old, token), at) = waiting.remove(0);
         world.advance_time(at.saturating_since(world.now.at));
-        let id = world.open(A, 9);
+        let id = world.open_connection(A, 9);
         let response = world.recover_on(id, &token, 3);
         if let Some(after) = response["retry_after_ms"].as_u64() {
             world.disconnect(id);
@@ -145,8 +145,8 @@ fn c42_rate_limited_clients_behind_one_address_all_recover_in_order() {
 fn c47_c48_partly_received_snapshot_is_resent_after_recovery() {
     for handled in [0, 4] {
         let mut world = Harness::new();
-        let (id, token) = world.session("routes");
-        let rows = (0..10).map(|key| row(&key.to_string(), "x".repeat(100_000), true));
+        let (id, token) = world.open_session("routes");
+        let rows = (0..10).map(|key| test_row(&key.to_string(), "x".repeat(100_000), true));
         world.handle(
             A,
             Event::ChannelState(Channel::Routes, rows.collect(), Cursor::default()),
@@ -172,20 +172,23 @@ fn c47_c48_partly_received_snapshot_is_resent_after_recovery() {
 #[test]
 fn c60_lagging_client_gets_latest_state_and_all_transitions_and_stalled_client_is_closed() {
     let mut world = Harness::new();
-    let ((slow, token), (quick, _)) = (world.session("vrrp"), world.session("vrrp"));
+    let ((slow, token), (quick, _)) = (world.open_session("vrrp"), world.open_session("vrrp"));
     let update_table = |world: &mut Harness, n: u64| {
         world.handle(
             A,
             Event::ChannelState(
                 Channel::Vrrp,
-                vec![row("timers", n, true), row("state", n / 100, false)],
+                vec![
+                    test_row("timers", n, true),
+                    test_row("state", n / 100, false),
+                ],
                 Cursor::default(),
             ),
         );
     };
-    world.stall(slow, true);
+    world.set_stalled(slow, true);
     (0..=1_000).for_each(|n| update_table(&mut world, n));
-    world.stall(slow, false);
+    world.set_stalled(slow, false);
     let states = |id| {
         world
             .received(id)
@@ -197,15 +200,21 @@ fn c60_lagging_client_gets_latest_state_and_all_transitions_and_stalled_client_i
         [states(slow), states(quick), world.received(quick).len()],
         [10, 10, 1_014]
     );
-    assert!(world.received(slow).len() < 220 && world.last(slow)["conflated"].as_u64() > Some(700));
-    assert_eq!(world.last(slow)["data"]["value"], 1_000);
+    assert!(
+        world.received(slow).len() < 220
+            && world.last_message(slow)["conflated"].as_u64() > Some(700)
+    );
+    assert_eq!(world.last_message(slow)["data"]["value"], 1_000);
 
-    let handled = world.last(slow)["seq_id"].as_u64().unwrap();
-    world.stall(slow, true);
+    let handled = world.last_message(slow)["seq_id"].as_u64().unwrap();
+    world.set_stalled(slow, true);
     update_table(&mut world, 1_001);
     world.advance_time(ms(10_000));
     assert_eq!(
-        [world.sockets[&slow].closed, world.sockets[&quick].closed],
+        [
+            world.sockets[&slow].close_code,
+            world.sockets[&quick].close_code
+        ],
         [Some(4408), None]
     );
     assert_eq!(
@@ -215,46 +224,46 @@ fn c60_lagging_client_gets_latest_state_and_all_transitions_and_stalled_client_i
 }
 
 #[test]
-fn c63_500_full_caches_fit_the_memory_limit_and_are_freed_after_the_ttl() {
+fn c63_500_full_resend_caches_fit_the_memory_limit_and_are_freed_after_the_ttl() {
     let mut world = Harness::new();
     for _ in 0..500 {
-        let (id, _) = world.session("events");
+        let (id, _) = world.open_session("events");
         world.disconnect(id);
     }
     world.log_events(1_010);
     world.run_deadlines(ms(5_000));
     let full = world.hubs[A].stats();
     assert!(
-        full.detached == 500 && (100 << 20..256 << 20).contains(&full.bytes),
+        full.detached_sessions == 500 && (100 << 20..256 << 20).contains(&full.cached_bytes),
         "{full:?}"
     );
     world.advance_time(ms(30_000));
     let empty = world.hubs[A].stats();
-    assert_eq!((empty.detached, empty.bytes), (0, 0));
+    assert_eq!((empty.detached_sessions, empty.cached_bytes), (0, 0));
 }
 
 #[test]
 fn a_client_that_answers_no_ping_is_detached_after_35_seconds() {
     let mut world = Harness::new();
-    let (id, token) = world.session("events");
+    let (id, token) = world.open_session("events");
     world.sockets.get_mut(&id).unwrap().ignores_pings = true;
     world.advance_time(ms(34_000));
-    assert_eq!(world.sockets[&id].closed, None);
+    assert_eq!(world.sockets[&id].close_code, None);
     world.advance_time(ms(1_000));
-    assert_eq!(world.sockets[&id].closed, Some(1001));
+    assert_eq!(world.sockets[&id].close_code, Some(1001));
     assert_eq!(world.recover(A, &token, 3).1["success"], true);
 }
 
 #[test]
 fn client_is_warned_one_minute_before_its_credential_expires() {
     let mut world = Harness::new();
-    let id = world.open(A, 1);
+    let id = world.open_connection(A, 1);
     world.send(id, &json!({ "type": "auth", "api_key": "brief" }));
     world.advance_time(ms(40_000));
-    assert_eq!(world.last(id)["reason"], "credential_expiry");
+    assert_eq!(world.last_message(id)["reason"], "credential_expiry");
     world.advance_time(ms(60_000));
     assert_eq!(
-        (world.received(id).len(), world.sockets[&id].closed),
+        (world.received(id).len(), world.sockets[&id].close_code),
         (2, Some(4401))
     );
 }
@@ -262,11 +271,12 @@ fn client_is_warned_one_minute_before_its_credential_expires() {
 #[test]
 fn oldest_unauthenticated_connection_is_evicted_at_the_connection_limit() {
     let mut world = Harness::new();
-    let (known, _) = world.session("events");
-    let unauthenticated: Vec<_> = (1..500).map(|_| world.open(A, 1)).collect();
-    let (late, token) = world.session("events");
+    let (known, _) = world.open_session("events");
+    let unauthenticated: Vec<_> = (1..500).map(|_| world.open_connection(A, 1)).collect();
+    let (late, token) = world.open_session("events");
     assert_eq!(
-        [known, unauthenticated[0], unauthenticated[1], late].map(|id| world.sockets[&id].closed),
+        [known, unauthenticated[0], unauthenticated[1], late]
+            .map(|id| world.sockets[&id].close_code),
         [None, Some(1013), None, None]
     );
     assert!(token.is_string());
@@ -275,12 +285,12 @@ fn oldest_unauthenticated_connection_is_evicted_at_the_connection_limit() {
 #[test]
 fn resume_from_a_position_includes_peer_entries_that_arrived_late() {
     let mut world = Harness::new();
-    let (id, _) = world.session("events");
+    let (id, _) = world.open_session("events");
     let late = world.new_log_entry(B);
     world.log_events(1);
-    let position = world.last(id)["position"].clone();
-    world.handle(A, Event::Logged(vec![late]));
-    let (id, _) = world.session("system");
+    let position = world.last_message(id)["position"].clone();
+    world.handle(A, Event::LogAppended(vec![late]));
+    let (id, _) = world.open_session("system");
     let event = world.send(id, &json!({ "type": "subscribe", "subscriptions": [{ "channel": "events", "since": position }] }));
     assert_eq!(
         (world.received(id).len(), &event["data"]["n"]),
@@ -291,9 +301,9 @@ fn resume_from_a_position_includes_peer_entries_that_arrived_late() {
 #[test]
 fn oversized_resume_position_is_rejected() {
     let mut world = Harness::new();
-    let (id, _) = world.session("events");
+    let (id, _) = world.open_session("events");
     world.log_events(1);
-    let mut since = world.last(id)["position"].clone();
+    let mut since = world.last_message(id)["position"].clone();
     for (beside, is_taken) in [
         (json!({ "1": 1, "2": 1, "3": 1, "4": 1 }), true),
         (json!({ "1": 1, "2": 1, "3": 1, "4": 1, "5": 1 }), false),
@@ -306,9 +316,9 @@ fn oversized_resume_position_is_rejected() {
 }
 
 #[test]
-fn c52_duplicate_request_gets_the_stored_response_or_response_forgotten() {
+fn c52_duplicate_request_gets_the_stored_response_or_an_error_once_it_is_evicted() {
     let mut world = Harness::new();
-    let (id, _) = world.session("events");
+    let (id, _) = world.open_session("events");
     let mut ask = |number: u64| {
         world.send(id, &json!({ "type": if number == 3 { "dance" } else { "list_subscriptions" }, "client_seq": number }))
     };

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use recovery::{Channel, Cursor, Event, PeerLiveness, Replication};
+use recovery::{Channel, Cursor, Event, PeerLiveness, ReplicationMode};
 use serde_json::json;
 
-use crate::harness::{A, B, GAP, Harness, UNKNOWN, row};
+use crate::harness::{A, B, GAP_ERROR, Harness, TOKEN_UNKNOWN_ERROR, test_row};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn disabling_recovery_stops_new_tokens_but_keeps_existing_ones_valid() {
     let mut world = Harness::new();
-    let (old, token) = world.session("events");
+    let (old, token) = world.open_session("events");
     world.configure(|it| it.offers_recovery = false);
-    let (new, _) = world.session("events");
+    let (new, _) = world.open_session("events");
     assert_eq!(world.received(new)[1]["code"], "RECOVERY_DISABLED");
     world.disconnect(old);
     assert_eq!(world.recover(A, &token, 3).1["success"], true);
@@ -24,13 +24,13 @@ fn disabling_recovery_stops_new_tokens_but_keeps_existing_ones_valid() {
 fn resend_cache_respects_the_configured_message_and_byte_limits() {
     for (messages, bytes, kept) in [(100, 1 << 20, 100), (2_000, 1 << 20, 2_000), (1_000, 1, 0)] {
         let mut world = Harness::new();
-        world.configure(|it| (it.buffers.messages, it.buffers.bytes) = (messages, bytes));
-        let (id, token) = world.session("events");
+        world.configure(|it| (it.buffers.max_messages, it.buffers.max_bytes) = (messages, bytes));
+        let (id, token) = world.open_session("events");
         assert_eq!(world.received(id)[1]["max_buffered_messages"], messages);
         world.disconnect(id);
         world.log_events(kept + 1);
         world.run_deadlines(Duration::from_millis(20));
-        assert_eq!(world.recover(A, &token, 3).1["error"], GAP);
+        assert_eq!(world.recover(A, &token, 3).1["error"], GAP_ERROR);
         assert_eq!(
             world.recover(A, &token, 4).1["buffered_messages_count"],
             kept
@@ -40,26 +40,29 @@ fn resend_cache_respects_the_configured_message_and_byte_limits() {
 
 #[test]
 fn async_replication_sends_immediately_and_still_replicates() {
-    let mut world = Harness::pair();
-    let (id, token) = world.session("events");
-    world.configure(|it| it.replication = Replication::Async);
-    assert_eq!(world.last(id)["data"], json!({ "durability": "node" }));
+    let mut world = Harness::connected_pair();
+    let (id, token) = world.open_session("events");
+    world.configure(|it| it.replication = ReplicationMode::Async);
+    assert_eq!(
+        world.last_message(id)["data"],
+        json!({ "durability": "node" })
+    );
     world.manual_delivery = true;
     world.log_events(1);
-    assert_eq!(world.last(id)["seq_id"], 5);
+    assert_eq!(world.last_message(id)["seq_id"], 5);
     while world.deliver_next(true) {}
-    world.kill(A);
+    world.crash_and_restart(A);
     world.handle(B, Event::Peer(PeerLiveness::Dead));
     assert_eq!(world.recover(B, &token, 5).1["recovered"], true);
 }
 
 #[test]
 fn with_replication_off_replicas_expire_but_handover_still_works() {
-    let mut world = Harness::pair();
-    let (_, token) = world.session("events");
-    world.configure(|it| it.replication = Replication::Off);
+    let mut world = Harness::connected_pair();
+    let (_, token) = world.open_session("events");
+    world.configure(|it| it.replication = ReplicationMode::Off);
     world.advance_time(32 * SECOND);
-    assert_eq!(world.hubs[B].stats().copies, 0);
+    assert_eq!(world.hubs[B].stats().replicas, 0);
     assert_eq!(world.hubs[A].stats().unreplicated, 1);
     let (id, response) = world.recover(B, &token, 4);
     assert_eq!(
@@ -67,33 +70,39 @@ fn with_replication_off_replicas_expire_but_handover_still_works() {
         (&json!("a"), &json!("node"))
     );
     world.advance_time(32 * SECOND);
-    assert_eq!(world.hubs[A].stats().copies, 0);
+    assert_eq!(world.hubs[A].stats().replicas, 0);
     world.configure(|_| {});
     world.advance_time(2 * SECOND);
-    assert_eq!(world.last(id)["data"], json!({ "durability": "cluster" }));
-    assert_eq!(world.hubs[A].stats().copies, 1);
+    assert_eq!(
+        world.last_message(id)["data"],
+        json!({ "durability": "cluster" })
+    );
+    assert_eq!(world.hubs[A].stats().replicas, 1);
 }
 
 #[test]
 fn recovery_waits_for_the_owner_for_the_configured_time() {
-    let mut world = Harness::pair();
-    world.configure(|it| it.claim_wait = 3 * SECOND);
-    let (_, token) = world.session("events");
+    let mut world = Harness::connected_pair();
+    world.configure(|it| it.handover_timeout = 3 * SECOND);
+    let (_, token) = world.open_session("events");
     world.manual_delivery = true;
     let (id, _) = world.recover(B, &token, 3);
     world.advance_time(2 * SECOND);
     assert!(world.received(id).is_empty());
     world.advance_time(SECOND);
-    assert_eq!(world.last(id)["code"], "RECOVERY_IN_USE");
+    assert_eq!(world.last_message(id)["code"], "RECOVERY_IN_USE");
 }
 
 #[test]
 fn recoveries_per_address_are_limited_to_the_configured_number() {
     let mut world = Harness::new();
-    world.configure(|it| it.recoveries = 5);
+    world.configure(|it| it.max_recoveries = 5);
     let guess = json!("1f0c7c5e-90bb-4d0e-9d37-0e6f1c2a4b55");
-    for error in [UNKNOWN; 5].into_iter().chain(["Rate limit exceeded"]) {
-        let id = world.open(A, 2);
+    for error in [TOKEN_UNKNOWN_ERROR; 5]
+        .into_iter()
+        .chain(["Rate limit exceeded"])
+    {
+        let id = world.open_connection(A, 2);
         assert_eq!(world.recover_on(id, &guess, 0)["error"], error);
     }
 }
@@ -101,13 +110,13 @@ fn recoveries_per_address_are_limited_to_the_configured_number() {
 #[test]
 fn client_that_ignores_pings_is_closed_after_the_configured_timeout() {
     let mut world = Harness::new();
-    let [unresponsive, good] = [(); 2].map(|()| world.session("events").0);
+    let [unresponsive, good] = [(); 2].map(|()| world.open_session("events").0);
     world.advance_time(14 * SECOND);
-    world.configure(|it| (it.ping_interval, it.dead_after) = (SECOND, 3 * SECOND));
+    world.configure(|it| (it.ping_interval, it.idle_timeout) = (SECOND, 3 * SECOND));
     world.sockets.get_mut(&unresponsive).unwrap().ignores_pings = true;
     world.advance_time(4 * SECOND);
     assert_eq!(
-        [unresponsive, good].map(|id| world.sockets[&id].closed),
+        [unresponsive, good].map(|id| world.sockets[&id].close_code),
         [Some(1001), None]
     );
 }
@@ -120,21 +129,26 @@ fn soft_buffer_limit_conflates_and_hard_limit_disconnects() {
         (1 << 20, 1_000, false, Some(4408)),
     ] {
         let mut world = Harness::new();
-        let (id, _) = world.session("routes");
+        let (id, _) = world.open_session("routes");
         let table_update = |value| {
             Event::ChannelState(
                 Channel::Routes,
-                vec![row("route", value, true)],
+                vec![test_row("route", value, true)],
                 Cursor::default(),
             )
         };
         world.handle(A, table_update(0));
-        world
-            .configure(|it| (it.buffers.soft, it.buffers.hard, it.buffers.bytes) = (soft, hard, 1));
-        world.stall(id, true);
+        world.configure(|it| {
+            (
+                it.buffers.soft_limit_bytes,
+                it.buffers.hard_limit_bytes,
+                it.buffers.max_bytes,
+            ) = (soft, hard, 1);
+        });
+        world.set_stalled(id, true);
         (1..20).for_each(|value| world.handle(A, table_update(value)));
-        world.stall(id, false);
-        assert_eq!(world.last(id)["conflated"].is_u64(), is_conflated);
-        assert_eq!(world.sockets[&id].closed, closed);
+        world.set_stalled(id, false);
+        assert_eq!(world.last_message(id)["conflated"].is_u64(), is_conflated);
+        assert_eq!(world.sockets[&id].close_code, closed);
     }
 }

@@ -5,67 +5,73 @@ use std::time::Duration;
 use recovery::{Event, PeerLiveness};
 use serde_json::{Value, json};
 
-use crate::harness::{A, B, Harness, UNKNOWN};
+use crate::harness::{A, B, Harness, TOKEN_UNKNOWN_ERROR};
 
 #[test]
 fn message_is_held_until_the_peer_acknowledges_or_times_out() {
-    let mut world = Harness::pair();
-    let (id, _) = world.session("events");
+    let mut world = Harness::connected_pair();
+    let (id, _) = world.open_session("events");
     world.manual_delivery = true;
     world.log_events(1);
     world.advance_time(Duration::from_millis(249));
-    assert_eq!(world.last(id)["seq_id"], 3);
+    assert_eq!(world.last_message(id)["seq_id"], 3);
     world.advance_time(Duration::from_millis(1));
-    assert_eq!(world.last(id)["data"], json!({ "durability": "node" }));
+    assert_eq!(
+        world.last_message(id)["data"],
+        json!({ "durability": "node" })
+    );
     world.manual_delivery = false;
     world.advance_time(Duration::from_secs(1));
-    assert_eq!(world.last(id)["data"], json!({ "durability": "cluster" }));
+    assert_eq!(
+        world.last_message(id)["data"],
+        json!({ "durability": "cluster" })
+    );
 }
 
 #[test]
 fn c43_corrupt_cached_message_ends_the_replay_with_close_code_1011() {
-    let mut world = Harness::pair();
-    let (_, token) = world.session("events");
-    world.tamper = |request| request.replace(r#"{\"seq_id\":10,"#, "{");
+    let mut world = Harness::connected_pair();
+    let (_, token) = world.open_session("events");
+    world.rewrite_request = |request| request.replace(r#"{\"seq_id\":10,"#, "{");
     world.log_events(13);
-    world.kill(A);
+    world.crash_and_restart(A);
     world.handle(B, Event::Peer(PeerLiveness::Dead));
     let (id, last) = world.recover(B, &token, 3);
     assert_eq!(
         (
             world.received(id).len(),
             &last["seq_id"],
-            world.sockets[&id].closed
+            world.sockets[&id].close_code
         ),
         (6, &json!(9), Some(1011))
     );
-    assert_eq!(world.recover(B, &token, 9).1["error"], UNKNOWN);
+    assert_eq!(world.recover(B, &token, 9).1["error"], TOKEN_UNKNOWN_ERROR);
 }
 
 #[test]
 fn c55_recovery_waits_until_the_owner_is_declared_dead_and_the_ttl_starts_then() {
-    let mut world = Harness::pair();
-    let ((_, early), (_, late)) = (world.session("events"), world.session("events"));
+    let mut world = Harness::connected_pair();
+    let ((_, early), (_, late)) = (world.open_session("events"), world.open_session("events"));
     world.manual_delivery = true;
-    world.kill(A);
+    world.crash_and_restart(A);
     let (id, nothing) = world.recover(B, &early, 3);
     assert_eq!(nothing, Value::Null);
     world.handle(B, Event::Peer(PeerLiveness::Unreachable));
     world.advance_time(Duration::from_secs(1));
     world.handle(B, Event::Peer(PeerLiveness::Dead));
-    assert_eq!(world.last(id)["previous_node"], "a");
+    assert_eq!(world.last_message(id)["previous_node"], "a");
     world.advance_time(Duration::from_millis(29_900));
     assert_eq!(world.recover(B, &late, 3).1["success"], true);
 }
 
 #[test]
-fn client_ahead_of_the_replica_gets_seq_ahead_despite_later_events() {
-    let mut world = Harness::pair();
-    let (id, token) = world.session("events");
+fn recovery_fails_if_the_client_is_ahead_of_the_replica_even_after_later_events() {
+    let mut world = Harness::connected_pair();
+    let (id, token) = world.open_session("events");
     world.handle(A, Event::Peer(PeerLiveness::Unreachable));
     world.log_events(2);
-    let seen = world.last(id)["seq_id"].as_u64().unwrap();
-    world.kill(A);
+    let seen = world.last_message(id)["seq_id"].as_u64().unwrap();
+    world.crash_and_restart(A);
     world.log_events(10);
     world.handle(B, Event::Peer(PeerLiveness::Dead));
     assert_eq!(
@@ -77,9 +83,9 @@ fn client_ahead_of_the_replica_gets_seq_ahead_despite_later_events() {
 #[test]
 fn session_is_recoverable_on_either_node_after_an_undetected_owner_restart() {
     for node in [A, B] {
-        let mut world = Harness::pair();
-        let (_, token) = world.session("events");
-        world.kill(A);
+        let mut world = Harness::connected_pair();
+        let (_, token) = world.open_session("events");
+        world.crash_and_restart(A);
         world.manual_delivery = true;
         world.connect_peers();
         let (id, _) = world.recover(node, &token, 3);
@@ -95,28 +101,28 @@ fn session_is_recoverable_on_either_node_after_an_undetected_owner_restart() {
 #[test]
 fn session_is_recoverable_on_either_node_after_a_lost_handover_reply() {
     for node in [A, B] {
-        let mut world = Harness::pair();
-        let (_, token) = world.session("events");
+        let mut world = Harness::connected_pair();
+        let (_, token) = world.open_session("events");
         world.manual_delivery = true;
         let (id, _) = world.recover(B, &token, 3);
         world.deliver_next(true);
         world.deliver_next(false);
         world.manual_delivery = false;
         world.advance_time(Duration::from_secs(2));
-        assert_eq!(world.last(id)["retryable"], true);
+        assert_eq!(world.last_message(id)["retryable"], true);
         assert_eq!(world.recover(node, &token, 3).1["success"], true);
     }
 }
 
 #[test]
 fn c57_recovery_error_is_retryable_only_while_a_quorum_may_be_forming() {
-    let mut world = Harness::pair();
-    let (_, token) = world.session("events");
+    let mut world = Harness::connected_pair();
+    let (_, token) = world.open_session("events");
     world.handle(B, Event::Peer(PeerLiveness::Unreachable));
     let codes = [0, 1, 2].map(|_| {
         let (id, _) = world.recover(B, &token, 3);
         world.advance_time(Duration::from_secs(2));
-        world.last(id)["code"].clone()
+        world.last_message(id)["code"].clone()
     });
     assert_eq!(
         codes,
@@ -130,27 +136,27 @@ fn c57_recovery_error_is_retryable_only_while_a_quorum_may_be_forming() {
 
 #[test]
 fn c44_logout_ends_the_session_on_both_nodes() {
-    let mut world = Harness::pair();
-    let (id, token) = world.session("events");
+    let mut world = Harness::connected_pair();
+    let (id, token) = world.open_session("events");
     world.send(id, &json!({ "type": "logout" }));
     world.handle(B, Event::Peer(PeerLiveness::Dead));
-    assert_eq!(world.recover(B, &token, 3).1["error"], UNKNOWN);
+    assert_eq!(world.recover(B, &token, 3).1["error"], TOKEN_UNKNOWN_ERROR);
 }
 
 #[test]
 fn c65_replication_preserves_unknown_fields_and_sends_no_token() {
-    let mut world = Harness::pair();
-    world.tamper = |request| {
+    let mut world = Harness::connected_pair();
+    world.rewrite_request = |request| {
         assert!(!request.contains("recovery_token"), "{request}");
         request
             .replace(r#""generation":"#, r#""colour":"red","generation":"#)
             .replace(r#""number":"#, r#""more":1,"number":"#)
     };
-    let (_, token) = world.session("events");
-    world.kill(A);
+    let (_, token) = world.open_session("events");
+    world.crash_and_restart(A);
     world.handle(B, Event::Peer(PeerLiveness::Dead));
     assert_eq!(world.recover(B, &token, 3).1["success"], true);
-    world.tamper = |request| {
+    world.rewrite_request = |request| {
         assert_eq!(
             request.contains(r#""record""#),
             request.contains(r#""colour":"red""#)
@@ -158,19 +164,19 @@ fn c65_replication_preserves_unknown_fields_and_sends_no_token() {
         request
     };
     world.connect_peers();
-    assert_eq!(world.hubs[A].stats().copies, 1);
+    assert_eq!(world.hubs[A].stats().replicas, 1);
 }
 
 #[test]
 fn c59_recoverable_clients_are_redirected_within_two_seconds_of_a_switchover() {
-    let mut world = Harness::pair();
-    let early: Vec<_> = (0..20).map(|_| world.session("events")).collect();
-    let plain = world.open(A, 1);
+    let mut world = Harness::connected_pair();
+    let early: Vec<_> = (0..20).map(|_| world.open_session("events")).collect();
+    let plain = world.open_connection(A, 1);
     world.send(plain, &json!({ "type": "auth", "api_key": "key" }));
     world.advance_time(Duration::from_millis(10));
-    let (at, (late, _)) = (world.now.at, world.session("events"));
+    let (at, (late, _)) = (world.now.at, world.open_session("events"));
     world.handle(A, Event::SwitchedOver(Some(at)));
-    let is_sent = |world: &Harness, id| world.last(id)["reason"] == "switchover";
+    let is_sent = |world: &Harness, id| world.last_message(id)["reason"] == "switchover";
     world.advance_time(Duration::from_secs(1));
     let sent = early.iter().filter(|(id, _)| is_sent(&world, *id)).count();
     assert!((1..20).contains(&sent), "{sent}");
@@ -189,14 +195,14 @@ fn c59_recoverable_clients_are_redirected_within_two_seconds_of_a_switchover() {
 }
 
 #[test]
-fn no_redirect_if_peer_is_unreachable_role_returns_or_switchover_is_old() {
+fn clients_are_not_redirected_if_the_peer_is_down_or_the_switchover_is_reverted_or_old() {
     for (age_s, then) in [
         (0, Event::Peer(PeerLiveness::Unreachable)),
         (0, Event::SwitchedOver(None)),
         (5, Event::Tick),
     ] {
-        let mut world = Harness::pair();
-        let (id, _) = world.session("events");
+        let mut world = Harness::connected_pair();
+        let (id, _) = world.open_session("events");
         world.advance_time(Duration::from_millis(10));
         let at = world.now.at;
         world.advance_time(Duration::from_secs(age_s));
@@ -209,10 +215,10 @@ fn no_redirect_if_peer_is_unreachable_role_returns_or_switchover_is_old() {
 
 #[test]
 fn redirects_of_clients_behind_one_address_respect_the_recovery_rate_limit() {
-    let mut world = Harness::pair();
+    let mut world = Harness::connected_pair();
     let mut waiting = Vec::new();
     for _ in 0..5 {
-        let id = world.open(A, 7);
+        let id = world.open_connection(A, 7);
         world.send(id, &json!({ "type": "auth", "api_key": "key" }));
         let terms = world.send(id, &json!({ "type": "enable_session_recovery" }));
         waiting.push((id, terms["recovery_token"].clone()));
@@ -222,9 +228,9 @@ fn redirects_of_clients_behind_one_address_respect_the_recovery_rate_limit() {
     for _ in 0..29 {
         world.advance_time(Duration::from_secs(1));
         waiting.retain(|(id, token)| {
-            let stays = world.last(*id)["type"] != "goaway";
+            let stays = world.last_message(*id)["type"] != "goaway";
             if !stays {
-                let there = world.open(B, 7);
+                let there = world.open_connection(B, 7);
                 world.recover_on(there, token, 2);
                 assert!(world.received(there).iter().any(|it| it["success"] == true));
             }
@@ -237,23 +243,23 @@ fn redirects_of_clients_behind_one_address_respect_the_recovery_rate_limit() {
 #[test]
 fn moved_session_gets_a_log_gap_only_if_unread_entries_were_evicted() {
     for (owner_sees_them, gaps) in [(true, 0), (false, 1)] {
-        let mut world = Harness::pair();
+        let mut world = Harness::connected_pair();
         world.log_events(1);
-        let (_, token) = world.session("events");
+        let (_, token) = world.open_session("events");
         if !owner_sees_them {
-            world.kill(A);
+            world.crash_and_restart(A);
         }
         for _ in 0..101 {
             let mut entries: Vec<_> = (0..100).map(|_| world.new_log_entry(A)).collect();
             for entry in &mut entries {
-                entry.types.clear();
+                entry.event_types.clear();
             }
-            world.handle(B, Event::Logged(entries.clone()));
+            world.handle(B, Event::LogAppended(entries.clone()));
             if owner_sees_them {
-                world.handle(A, Event::Logged(entries));
+                world.handle(A, Event::LogAppended(entries));
             }
         }
-        world.kill(A);
+        world.crash_and_restart(A);
         world.handle(B, Event::Peer(PeerLiveness::Dead));
         let (id, _) = world.recover(B, &token, 3);
         let got = world.received(id);

@@ -14,18 +14,18 @@ const MAX_ROWS: usize = 100_000;
 pub struct SessionFilter {
     /// Maximum number of sessions to list.
     pub limit: usize,
-    /// Name of the service.
+    /// Selects only sessions of the service with this name.
     pub service: Option<Name>,
-    /// Name of the source tenant.
+    /// Selects only sessions whose source tenant has this name.
     pub tenant: Option<Name>,
-    /// IP protocol.
+    /// Selects only sessions of this IP protocol.
     pub protocol: Option<Protocol>,
-    /// A prefix that must contain an address of either direction.
+    /// Selects only sessions with an address in this prefix, in either direction.
     pub address: Option<IpNet>,
-    /// A port or ICMP identifier that either direction carries.
+    /// Selects only sessions with this port or ICMP identifier, in either direction.
     pub port: Option<u16>,
     /// Whether to select only sessions that use an SVR peer.
-    pub by_peer: bool,
+    pub svr_only: bool,
     /// Selects only the session with this ID.
     pub id: Option<SessionId>,
     /// Whether to list the sessions with the highest bandwidth instead of the oldest.
@@ -61,9 +61,9 @@ pub enum InvalidFilter {
 /// Selects FIB routes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum FibFilter {
-    /// The first routes, up to this number of prefixes.
+    /// Lists the FIB from its start, up to this number of prefixes.
     First(usize),
-    /// The route that packets to this address take.
+    /// Looks up the route that packets to this address take.
     Lookup(IpAddr),
 }
 
@@ -80,41 +80,41 @@ impl TryFrom<ShowFibRequest> for FibFilter {
     type Error = InvalidFilter;
 
     fn try_from(request: ShowFibRequest) -> Result<Self, InvalidFilter> {
-        let lookup = request.address.map(address).transpose()?;
-        Ok(lookup.map_or(Self::First(limit(request.limit)), Self::Lookup))
+        let lookup = request.address.map(parse_address).transpose()?;
+        Ok(lookup.map_or(Self::First(row_limit(request.limit)), Self::Lookup))
     }
 }
 
 impl From<ShowRibRequest> for RibFilter {
     fn from(request: ShowRibRequest) -> Self {
         Self {
-            limit: limit(request.limit),
+            limit: row_limit(request.limit),
             origin: request.origin,
         }
     }
 }
 
-fn limit(wanted: u32) -> usize {
+fn row_limit(wanted: u32) -> usize {
     match usize::try_from(wanted) {
         Ok(0) | Err(_) => MAX_ROWS,
         Ok(limit) => limit.min(MAX_ROWS),
     }
 }
 
-fn address(text: String) -> Result<IpAddr, InvalidFilter> {
+fn parse_address(text: String) -> Result<IpAddr, InvalidFilter> {
     text.parse()
         .map_err(|cause| InvalidFilter::Address { text, cause })
 }
 
-fn prefix(text: String) -> Result<IpNet, InvalidFilter> {
+fn parse_prefix(text: String) -> Result<IpNet, InvalidFilter> {
     if text.contains('/') {
         text.parse().map_err(|_| InvalidFilter::Prefix(text))
     } else {
-        address(text).map(IpNet::from)
+        parse_address(text).map(IpNet::from)
     }
 }
 
-fn id(text: String) -> Result<SessionId, InvalidFilter> {
+fn parse_session_id(text: String) -> Result<SessionId, InvalidFilter> {
     let digits = text.replace('-', "");
     let id = u128::from_str_radix(&digits, 16)
         .ok()
@@ -133,14 +133,14 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
                 .map_err(|_| InvalidFilter::Protocol(number))
         };
         Ok(Self {
-            limit: limit(request.limit),
-            by_peer: request.by_peer,
+            limit: row_limit(request.limit),
+            svr_only: request.by_peer,
             top_bandwidth: request.top_bandwidth,
-            id: request.id.map(id).transpose()?,
+            id: request.id.map(parse_session_id).transpose()?,
             service: request.service.map(Name::from),
             tenant: request.tenant.map(Name::from),
             protocol: request.protocol.map(protocol).transpose()?,
-            address: request.address.map(prefix).transpose()?,
+            address: request.address.map(parse_prefix).transpose()?,
             port: request.port.map(port).transpose()?,
         })
     }
@@ -165,7 +165,7 @@ impl TryFrom<DeleteSessionsRequest> for SessionFilter {
 impl SessionFilter {
     /// Whether `record` matches the filter.
     pub fn matches(&self, record: &SessionRecord) -> bool {
-        let context = record.context();
+        let context = record.original_key();
         let ends = [
             context.src,
             record.forward.src,
@@ -175,7 +175,7 @@ impl SessionFilter {
         ];
         let has_address = |prefix: IpNet| ends.iter().any(|end| prefix.contains(&end.ip));
         let has_port = |port: u16| ends.iter().any(|end| end.port == port);
-        (record.peering.is_some() || !self.by_peer)
+        (record.peering.is_some() || !self.svr_only)
             && self.id.is_none_or(|id| record.id == id)
             && self.service.as_ref().is_none_or(|it| record.service == *it)
             && (self.tenant.is_none() || self.tenant == record.tenant)
@@ -187,17 +187,17 @@ impl SessionFilter {
 
 #[cfg(test)]
 mod tests {
-    use super::super::session::tests::record;
+    use super::super::session::tests::test_session_record;
     use super::*;
 
-    fn filter(request: ShowSessionsRequest) -> SessionFilter {
+    fn session_filter(request: ShowSessionsRequest) -> SessionFilter {
         SessionFilter::try_from(request).unwrap()
     }
 
     #[test]
-    fn session_must_match_all_filters_and_nat_endpoints_count() {
-        let given = record(1, 5000);
-        let admitted = |request| filter(request).matches(&given);
+    fn session_filter_requires_all_fields_and_also_matches_nat_endpoints() {
+        let given = test_session_record(1, 5000);
+        let admitted = |request| session_filter(request).matches(&given);
         let request = ShowSessionsRequest::default;
         assert!(admitted(request()));
         for (address, port, expected) in [

@@ -4,35 +4,35 @@ use std::collections::BTreeMap;
 
 use proto::ops::{Flow, Session, SessionPeer, SessionsReply};
 use types::{
-    Direction, Endpoint, FlowKey, Giid, Name, Peering, SessionId, SessionRecord, SvrRole, TcpState,
-    Volume,
+    Direction, Endpoint, FlowKey, Giid, Name, SessionId, SessionRecord, SvrRole, SvrSessionInfo,
+    TcpState, TrafficCounts,
 };
 
 use super::filter::SessionFilter;
 
 /// Collects the oldest or the busiest sessions that match a filter, while the session table is read in chunks.
 #[derive(Debug)]
-pub struct Selection {
+pub struct SessionCollector {
     filter: SessionFilter,
     /// The selected sessions in rank order, each with its bandwidth.
-    first: BTreeMap<(u64, SessionId), (SessionRecord, u64)>,
+    selected: BTreeMap<(u64, SessionId), (SessionRecord, u64)>,
     total: u64,
     matched: u64,
 }
 
-impl Selection {
+impl SessionCollector {
     /// Creates an empty selection for `filter`.
     pub const fn new(filter: SessionFilter) -> Self {
         Self {
             filter,
-            first: BTreeMap::new(),
+            selected: BTreeMap::new(),
             total: 0,
             matched: 0,
         }
     }
 
     /// Considers one more session of the table, with its `bandwidth` in bits per second.
-    pub fn offer(&mut self, record: SessionRecord, bandwidth: u64) {
+    pub fn add_candidate(&mut self, record: SessionRecord, bandwidth: u64) {
         self.total += 1;
         if !self.filter.matches(&record) || (self.filter.top_bandwidth && bandwidth == 0) {
             return;
@@ -43,38 +43,38 @@ impl Selection {
         } else {
             (record.opened_unix_ms, record.id)
         };
-        let is_full = self.first.len() >= self.filter.limit;
+        let is_full = self.selected.len() >= self.filter.limit;
         if is_full
             && self
-                .first
+                .selected
                 .last_key_value()
                 .is_none_or(|(last, _)| rank > *last)
         {
             return;
         }
-        self.first.insert(rank, (record, bandwidth));
-        if self.first.len() > self.filter.limit {
-            self.first.pop_last();
+        self.selected.insert(rank, (record, bandwidth));
+        if self.selected.len() > self.filter.limit {
+            self.selected.pop_last();
         }
     }
 
     /// The IDs of the selected sessions, in rank order.
     pub fn ids(&self) -> Vec<SessionId> {
-        self.first.keys().map(|(_, id)| *id).collect()
+        self.selected.keys().map(|(_, id)| *id).collect()
     }
 
     /// Builds the reply. `name` returns an interface's configured name, and `volume` the packet and byte counts of a
     /// direction, if known.
-    pub fn reply(
+    pub fn into_reply(
         self,
         now_unix_ms: u64,
         name: impl Fn(Giid) -> String,
-        volume: impl Fn(SessionId, Direction) -> Option<Volume>,
+        volume: impl Fn(SessionId, Direction) -> Option<TrafficCounts>,
     ) -> SessionsReply {
-        let records = self.first.values();
+        let records = self.selected.values();
         let sessions = records.map(|(record, bandwidth)| Session {
             bits_per_second: *bandwidth,
-            ..session(record, now_unix_ms, &name, &volume)
+            ..session_to_proto(record, now_unix_ms, &name, &volume)
         });
         SessionsReply {
             total: self.total,
@@ -85,11 +85,11 @@ impl Selection {
     }
 }
 
-fn session(
+fn session_to_proto(
     record: &SessionRecord,
     now_unix_ms: u64,
     name: &impl Fn(Giid) -> String,
-    volume: &impl Fn(SessionId, Direction) -> Option<Volume>,
+    volume: &impl Fn(SessionId, Direction) -> Option<TrafficCounts>,
 ) -> Session {
     let volume = |direction| {
         volume(record.id, direction).map(|volume| proto::ops::Volume {
@@ -99,12 +99,12 @@ fn session(
     };
     let forward = Flow {
         volume: volume(Direction::Forward),
-        ..flow(&record.forward, name(record.ingress), record.source_nat())
+        ..flow_to_proto(&record.forward, name(record.ingress), record.source_nat())
     };
     let is_redirected = record.peering.is_none() && record.reverse.src != record.forward.dst;
     let reverse = Flow {
         volume: volume(Direction::Reverse),
-        ..flow(
+        ..flow_to_proto(
             &record.reverse,
             name(record.forward_hop.interface),
             is_redirected.then_some(record.forward.dst),
@@ -114,8 +114,8 @@ fn session(
         id: record.id.to_string(),
         service: record.service.to_string(),
         tenant: record.tenant.as_ref().map(Name::to_string),
-        protocol: record.context().protocol.to_string(),
-        state: state(record).to_owned(),
+        protocol: record.original_key().protocol.to_string(),
+        state: session_state_name(record).to_owned(),
         owner: u32::from(record.owner.0),
         epoch: record.epoch.to_string(),
         version: record.version,
@@ -123,12 +123,15 @@ fn session(
         uptime_ms: now_unix_ms.saturating_sub(record.opened_unix_ms),
         forward: Some(forward),
         reverse: Some(reverse),
-        peer: record.peering.as_deref().map(|it| peer(record, it)),
+        peer: record
+            .peering
+            .as_deref()
+            .map(|it| peering_to_proto(record, it)),
         ..Session::default()
     }
 }
 
-fn peer(record: &SessionRecord, peering: &Peering) -> SessionPeer {
+fn peering_to_proto(record: &SessionRecord, peering: &SvrSessionInfo) -> SessionPeer {
     let arriving = match peering.end {
         SvrRole::Initiator => record.reverse,
         SvrRole::Responder => record.forward,
@@ -152,7 +155,7 @@ fn peer(record: &SessionRecord, peering: &Peering) -> SessionPeer {
     }
 }
 
-fn flow(key: &FlowKey, interface: String, nat: Option<Endpoint>) -> Flow {
+fn flow_to_proto(key: &FlowKey, interface: String, nat: Option<Endpoint>) -> Flow {
     Flow {
         interface,
         src_ip: key.src.ip.to_string(),
@@ -166,7 +169,7 @@ fn flow(key: &FlowKey, interface: String, nat: Option<Endpoint>) -> Flow {
 }
 
 /// The name of the TCP state, as in RFC 9293. Other protocols are `established` once both sides have sent a packet.
-const fn state(record: &SessionRecord) -> &'static str {
+const fn session_state_name(record: &SessionRecord) -> &'static str {
     match record.tcp {
         Some(TcpState::SynSent) => "syn-sent",
         Some(TcpState::SynReceived) => "syn-received",
@@ -187,7 +190,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    pub(in crate::query::view) fn record(id: u128, src_port: u16) -> SessionRecord {
+    pub(in crate::query::view) fn test_session_record(id: u128, src_port: u16) -> SessionRecord {
         let end = |ip: &str, port| Endpoint::new(ip.parse().unwrap(), port);
         let server = end("203.0.113.80", 443);
         let outside = end("198.51.100.1", 20_000 + src_port);
@@ -226,34 +229,36 @@ pub(super) mod tests {
         }
     }
 
-    fn filter(request: ShowSessionsRequest) -> SessionFilter {
+    fn session_filter(request: ShowSessionsRequest) -> SessionFilter {
         SessionFilter::try_from(request).unwrap()
     }
 
-    fn reply(
+    fn sessions_reply(
         records: impl IntoIterator<Item = SessionRecord>,
         filter: SessionFilter,
         now: u64,
     ) -> SessionsReply {
-        let mut selection = Selection::new(filter);
-        records.into_iter().for_each(|it| selection.offer(it, 0));
+        let mut selection = SessionCollector::new(filter);
+        records
+            .into_iter()
+            .for_each(|it| selection.add_candidate(it, 0));
         let volume = |id: SessionId, direction| {
-            (id == SessionId(1) && direction == Direction::Forward).then_some(Volume {
+            (id == SessionId(1) && direction == Direction::Forward).then_some(TrafficCounts {
                 packets: 3,
                 bytes: 180,
             })
         };
-        selection.reply(now, name, volume)
+        selection.into_reply(now, interface_name, volume)
     }
 
-    fn name(giid: Giid) -> String {
+    fn interface_name(giid: Giid) -> String {
         if giid == Giid(1) { "lan" } else { "wan" }.to_owned()
     }
 
     #[test]
     fn session_reply_shows_both_ingress_flows_and_nat_only_on_the_forward_flow() {
-        let everything = filter(ShowSessionsRequest::default());
-        let reply = reply([record(1, 5000)], everything, 66_000);
+        let everything = session_filter(ShowSessionsRequest::default());
+        let reply = sessions_reply([test_session_record(1, 5000)], everything, 66_000);
         let [session] = reply.sessions.as_slice() else {
             panic!("{reply:?}")
         };
@@ -280,15 +285,20 @@ pub(super) mod tests {
 
     #[test]
     fn oldest_sessions_are_listed_first_and_counts_ignore_the_limit() {
-        let asked = filter(ShowSessionsRequest {
+        let asked = session_filter(ShowSessionsRequest {
             limit: 2,
             service: Some("web".to_owned()),
             ..ShowSessionsRequest::default()
         });
-        let mut other = record(4, 5);
+        let mut other = test_session_record(4, 5);
         other.service = Name::from("dns");
-        let table = [record(1, 30), record(2, 10), other, record(3, 20)];
-        let reply = reply(table, asked, 5_000);
+        let table = [
+            test_session_record(1, 30),
+            test_session_record(2, 10),
+            other,
+            test_session_record(3, 20),
+        ];
+        let reply = sessions_reply(table, asked, 5_000);
         let ports: Vec<_> = reply
             .sessions
             .iter()
@@ -300,16 +310,16 @@ pub(super) mod tests {
 
     #[test]
     fn top_bandwidth_lists_busiest_sessions_first_and_omits_idle_ones() {
-        let mut selection = Selection::new(filter(ShowSessionsRequest {
+        let mut selection = SessionCollector::new(session_filter(ShowSessionsRequest {
             limit: 2,
             top_bandwidth: true,
             ..ShowSessionsRequest::default()
         }));
         for (id, bandwidth) in [(1, 80), (2, 0), (3, 8), (4, 800)] {
-            selection.offer(record(id, 5000), bandwidth);
+            selection.add_candidate(test_session_record(id, 5000), bandwidth);
         }
         assert_eq!(selection.ids(), [SessionId(4), SessionId(1)]);
-        let reply = selection.reply(0, name, |_, _| None);
+        let reply = selection.into_reply(0, interface_name, |_, _| None);
         assert_eq!((reply.matched, reply.sessions[0].bits_per_second), (3, 800));
     }
 }

@@ -8,20 +8,20 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{AppendHeaders, IntoResponse as _, Response};
 use proto::call::RouteKind;
-use runtime::trace::{TARGET, TraceContext};
+use runtime::trace::{SPAN_TARGET, TraceContext};
 use serde_json::{Map, Value};
 use tonic::Code;
 use tracing::Instrument as _;
 use tracing::field::Empty;
 use types::access::Caller;
 
-use super::routes::{self, BASE, Route};
+use super::routes::{self, API_BASE_PATH, Route};
 use crate::rpc::{MAX_REQUEST_BYTES, json};
 use crate::web::port::CompletedCall;
-use crate::web::problem::Problem;
+use crate::web::problem::ProblemDetails;
 use crate::web::state::{HttpState, header_text};
 
-/// Number of rows per page if the request has no `limit`.
+/// Number of rows per page if a REST request has no `limit`.
 pub(in crate::web) const DEFAULT_PAGE_ROWS: u64 = 100;
 pub(in crate::web) const MAX_PAGE_ROWS: u64 = 1_000;
 pub(in crate::web) const MAX_OFFSET: u64 = 10_000;
@@ -31,23 +31,23 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// other clients need time in between.
 const DEEP_PAGE_DELAY: Duration = Duration::from_millis(10);
 
-pub(in crate::web) async fn handle(
+pub(in crate::web) async fn handle_rest_call(
     state: Arc<HttpState>,
     route: &'static Route,
     request: Request,
 ) -> Response {
     let started = state.context.clock.now();
     let _counted = state.context.calls.subscribe();
-    let caller = match state.caller(&request) {
+    let caller = match state.authenticate_caller(&request) {
         Ok(caller) => caller,
         // Unauthenticated requests get no span, because they could flood the collector.
         Err(problem) => return problem.into_response(),
     };
-    let path = [BASE, route.path].concat();
-    let span =
-        TraceContext::from_header(header_text(request.headers(), "traceparent")).child(|| {
+    let path = [API_BASE_PATH, route.path].concat();
+    let span = TraceContext::from_header(header_text(request.headers(), "traceparent"))
+        .create_child_span(|| {
             tracing::info_span!(
-                target: TARGET,
+                target: SPAN_TARGET,
                 "http",
                 otel.name = format!("{} {path}", route.method),
                 otel.kind = "server",
@@ -58,7 +58,7 @@ pub(in crate::web) async fn handle(
                 url.scheme = "https",
             )
         });
-    let response = execute_once(&state, route, caller, request)
+    let response = execute_idempotently(&state, route, caller, request)
         .instrument(span.clone())
         .await
         .into_response();
@@ -71,40 +71,42 @@ pub(in crate::web) async fn handle(
         method: route.method.as_str(),
         route: &path,
         status,
-        took: state.context.clock.now() - started,
+        duration: state.context.clock.now() - started,
     });
     response
 }
 
-async fn execute_once(
+async fn execute_idempotently(
     state: &Arc<HttpState>,
     route: &'static Route,
     caller: Caller,
     request: Request,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemDetails> {
     let Some(key) =
-        header_text(request.headers(), "idempotency-key").filter(|_| route.is_executed_once())
+        header_text(request.headers(), "idempotency-key").filter(|_| route.takes_idempotency_key())
     else {
-        return execute(state, route, caller, request).await;
+        return execute_route(state, route, caller, request).await;
     };
-    let holder = state.holder(&request)?;
+    let holder = state.authenticate_client(&request)?;
     // The key is per user and the digest per login, so the user's other logins can neither repeat the request nor read
     // its reply.
     let key = (holder.caller.name, key.to_owned());
     let (head, body) = request.into_parts();
-    let body = bytes(body, MAX_REQUEST_BYTES).await?;
+    let body = read_body(body, MAX_REQUEST_BYTES).await?;
     let base = header_text(&head.headers, "if-match");
     let summary = format!("{} {} {} {base:?}\n", holder.id, head.method, head.uri);
     let all = [summary.as_bytes(), &body].concat();
     let now = state.context.clock.now();
-    if let Some(reply) = state.idempotency.begin(&key, &all, now) {
+    if let Some(reply) = state.idempotency.lookup_or_reserve(&key, &all, now) {
         return Ok(reply);
     }
     let (own, request) = (Arc::clone(state), Request::from_parts(head, body.into()));
     let followed = state.idempotency.run_to_completion(
         async move {
-            let reply = execute(&own, route, caller, request).await.into_response();
-            own.idempotency.end(&key, reply).await
+            let reply = execute_route(&own, route, caller, request)
+                .await
+                .into_response();
+            own.idempotency.store_reply(&key, reply).await
         }
         .in_current_span(),
     );
@@ -113,19 +115,19 @@ async fn execute_once(
         .map_err(|_| tonic::Status::internal("the request failed").into())
 }
 
-async fn execute(
+async fn execute_route(
     state: &HttpState,
     route: &Route,
     caller: Caller,
     request: Request,
-) -> Result<Response, Problem> {
+) -> Result<Response, ProblemDetails> {
     let (head, body) = request.into_parts();
     let query = head.uri.query().unwrap_or_default();
     let QueryParams {
         mut fields,
         mut node,
         offset,
-    } = QueryParams::read(route, query).map_err(|why| Problem::invalid(&why))?;
+    } = QueryParams::parse(route, query).map_err(|why| ProblemDetails::invalid(&why))?;
     if route.method != Method::GET {
         fields = read_json_object(body, MAX_REQUEST_BYTES).await?;
     }
@@ -134,13 +136,13 @@ async fn execute(
         RouteKind::Pages | RouteKind::PagesBack => {
             limit = prepare_page(state, offset, &mut fields).await?;
         }
-        RouteKind::Conditional => require_base(&head.headers, &mut fields)?,
+        RouteKind::Conditional => require_base_revision(&head.headers, &mut fields)?,
         RouteKind::ToActive if node.is_none() => {
-            node = active_peer(state, &caller, fields.get("group")).await;
+            node = peer_if_active(state, &caller, fields.get("group")).await;
         }
         RouteKind::Plain | RouteKind::Tagged | RouteKind::ToActive => {}
     }
-    let mut reply = call(state, route, (caller, node), &fields).await?;
+    let mut reply = call_route_rpc(state, route, (caller, node), &fields).await?;
     let tag = reply
         .get("revision")
         .map(|revision| format!("\"{revision}\""))
@@ -157,11 +159,11 @@ async fn execute(
             return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
         }
         RouteKind::Conditional if reply.get("outcome").is_some_and(|it| it == "stale") => {
-            return Err(stale(&tag, reply));
+            return Err(stale_commit_problem(&tag, reply));
         }
         RouteKind::Tagged | RouteKind::Conditional => Some((header::ETAG, tag)),
     };
-    Ok((AppendHeaders(more), reply_with(&reply)).into_response())
+    Ok((AppendHeaders(more), json_response(&reply)).into_response())
 }
 
 /// Returns the page size, and raises the `limit` in `fields` to cover all rows up to the end of the page.
@@ -169,16 +171,16 @@ async fn prepare_page(
     state: &HttpState,
     offset: u64,
     fields: &mut Map<String, Value>,
-) -> Result<u64, Problem> {
+) -> Result<u64, ProblemDetails> {
     let requested = fields
         .get("limit")
         .map_or(Some(DEFAULT_PAGE_ROWS), Value::as_u64)
         .filter(|it| (1..=MAX_PAGE_ROWS).contains(it));
     let limit = requested.ok_or_else(|| {
-        Problem::invalid(&format!("limit must be a number from 1 to {MAX_PAGE_ROWS}"))
+        ProblemDetails::invalid(&format!("limit must be a number from 1 to {MAX_PAGE_ROWS}"))
     })?;
     if offset + limit > MAX_PAGE_ROWS {
-        let _next = state.deep_pages.lock().await;
+        let _next = state.deep_page_lock.lock().await;
         tokio::time::sleep(DEEP_PAGE_DELAY).await;
     }
     // One extra row shows whether there is another page.
@@ -187,9 +189,13 @@ async fn prepare_page(
 }
 
 /// The peer's name if only the peer is active for `group`. Otherwise `None`, and this node handles the request.
-async fn active_peer(state: &HttpState, caller: &Caller, group: Option<&Value>) -> Option<String> {
+async fn peer_if_active(
+    state: &HttpState,
+    caller: &Caller,
+    group: Option<&Value>,
+) -> Option<String> {
     let (slot, no_fields) = (&state.context.slot, Map::new());
-    let ha = routes::call(slot, (caller.clone(), None), "ShowHa", &no_fields).await;
+    let ha = routes::call_by_name(slot, (caller.clone(), None), "ShowHa", &no_fields).await;
     let ha = ha.ok()?;
     let peer = ha.pointer("/peer/name")?;
     let mut groups = ha.get("groups")?.as_array()?.iter();
@@ -200,43 +206,45 @@ async fn active_peer(state: &HttpState, caller: &Caller, group: Option<&Value>) 
     peer.as_str().filter(|_| is_there).map(str::to_owned)
 }
 
-/// Makes the RPC of `route`. A commit whose base is unknown or no longer retained fails like a stale one (RFC 9110
-/// §13.1.1).
-async fn call(
+/// Calls the gRPC method of `route`. A commit whose base revision is unknown or no longer retained fails like a stale
+/// one (RFC 9110 §13.1.1).
+async fn call_route_rpc(
     state: &HttpState,
     route: &Route,
     caller_and_node: (Caller, Option<String>),
     fields: &Map<String, Value>,
-) -> Result<Value, Problem> {
+) -> Result<Value, ProblemDetails> {
     let slot = &state.context.slot;
-    let refusal = match routes::call(slot, caller_and_node.clone(), route.call.name, fields).await {
-        Err(it)
-            if (route.call.kind, it.code())
-                == (RouteKind::Conditional, Code::FailedPrecondition) =>
-        {
-            it
-        }
-        reply => return Ok(reply?),
-    };
+    let refusal =
+        match routes::call_by_name(slot, caller_and_node.clone(), route.call.name, fields).await {
+            Err(it)
+                if (route.call.kind, it.code())
+                    == (RouteKind::Conditional, Code::FailedPrecondition) =>
+            {
+                it
+            }
+            reply => return Ok(reply?),
+        };
     // Checked after the call, so that an authorization error takes precedence.
-    require_change(fields)?;
-    if let Ok(now) = routes::call(slot, caller_and_node, "ShowConfigCommitted", &Map::new()).await
+    require_config_change(fields)?;
+    if let Ok(now) =
+        routes::call_by_name(slot, caller_and_node, "ShowConfigCommitted", &Map::new()).await
         && let Some(revision) = now
             .get("revision")
             .filter(|it| Some(*it) != fields.get("base"))
     {
         let detail = format!("the configuration is \"{revision}\"; {}", refusal.message());
-        let problem = Problem::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
+        let problem = ProblemDetails::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
         return Err(problem);
     }
     Err(refusal.into())
 }
 
-fn stale(tag: &str, reply: Value) -> Problem {
+fn stale_commit_problem(tag: &str, reply: Value) -> ProblemDetails {
     let detail = format!(
         "the configuration is now {tag}: 'reply' lists the newer changes and their conflicts with yours"
     );
-    let mut problem = Problem::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
+    let mut problem = ProblemDetails::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
     problem.reply = Some(Box::new(reply));
     problem
 }
@@ -249,7 +257,7 @@ struct QueryParams {
 }
 
 impl QueryParams {
-    fn read(route: &Route, query: &str) -> Result<Self, String> {
+    fn parse(route: &Route, query: &str) -> Result<Self, String> {
         let shape = routes::method_descriptor(route.call.name)
             .map_err(|error| error.message().to_owned())?
             .input();
@@ -268,7 +276,7 @@ impl QueryParams {
                     })?;
                 }
                 _ if route.method == Method::GET => {
-                    json::parameter(&shape, (&name, &value), &mut requested.fields)?;
+                    json::add_query_parameter(&shape, (&name, &value), &mut requested.fields)?;
                 }
                 _ => {
                     return Err(format!(
@@ -289,24 +297,27 @@ fn matches_if_none_match(headers: &HeaderMap, tag: &str) -> bool {
         .any(|it| it == tag || it == "*")
 }
 
-fn require_change(fields: &Map<String, Value>) -> Result<(), Problem> {
+fn require_config_change(fields: &Map<String, Value>) -> Result<(), ProblemDetails> {
     let is_empty = |it: &Value| it.is_null() || it.as_array().is_some_and(Vec::is_empty);
     let is_there = |name: &&str| !fields.get(*name).is_none_or(is_empty);
     let found = ["text", "edits", "rollback"].into_iter().find(is_there);
     found.map(drop).ok_or_else(|| {
-        Problem::invalid("there is nothing to commit: send 'text', 'edits' or 'rollback'")
+        ProblemDetails::invalid("there is nothing to commit: send 'text', 'edits' or 'rollback'")
     })
 }
 
 /// Sets a commit's `base` from `If-Match`. A base is required, which prevents lost updates.
-fn require_base(headers: &HeaderMap, fields: &mut Map<String, Value>) -> Result<(), Problem> {
+fn require_base_revision(
+    headers: &HeaderMap,
+    fields: &mut Map<String, Value>,
+) -> Result<(), ProblemDetails> {
     let in_body = fields.get("base").filter(|base| !base.is_null());
     let Some(tag) = header_text(headers, "if-match") else {
         let detail =
             "the base revision is missing: send the ETag of GET /api/v1/config as If-Match";
-        return in_body
-            .map(drop)
-            .ok_or_else(|| Problem::new(StatusCode::PRECONDITION_REQUIRED, "no-base", detail));
+        return in_body.map(drop).ok_or_else(|| {
+            ProblemDetails::new(StatusCode::PRECONDITION_REQUIRED, "no-base", detail)
+        });
     };
     let base = tag
         .trim_matches('"')
@@ -314,7 +325,9 @@ fn require_base(headers: &HeaderMap, fields: &mut Map<String, Value>) -> Result<
         .ok()
         .filter(|base| in_body.is_none_or(|given| given == base));
     let base = base.ok_or_else(|| {
-        Problem::invalid("If-Match must be the ETag of GET /api/v1/config, and agree with 'base'")
+        ProblemDetails::invalid(
+            "If-Match must be the ETag of GET /api/v1/config, and agree with 'base'",
+        )
     })?;
     fields.insert("base".to_owned(), base.into());
     Ok(())
@@ -350,21 +363,21 @@ fn next_page_link(route: &Route, query: &str, offset: u64) -> String {
         .extend_pairs(others)
         .append_pair("offset", &offset.to_string())
         .finish();
-    format!("<{BASE}{}?{query}>; rel=\"next\"", route.path)
+    format!("<{API_BASE_PATH}{}?{query}>; rel=\"next\"", route.path)
 }
 
 /// Reads a body of at most `max_bytes` as a JSON object. An empty body gives an empty object.
 pub(in crate::web) async fn read_json_object(
     body: axum::body::Body,
     max_bytes: usize,
-) -> Result<Map<String, Value>, Problem> {
-    let bytes = bytes(body, max_bytes).await?;
+) -> Result<Map<String, Value>, ProblemDetails> {
+    let bytes = read_body(body, max_bytes).await?;
     if bytes.is_empty() {
         return Ok(Map::new());
     }
     // Omit the parser's message, which may quote a secret.
     serde_json::from_slice(&bytes).map_err(|error| {
-        Problem::invalid(&format!(
+        ProblemDetails::invalid(&format!(
             "the body is not a JSON object: see line {}, column {}",
             error.line(),
             error.column()
@@ -372,10 +385,13 @@ pub(in crate::web) async fn read_json_object(
     })
 }
 
-async fn bytes(body: axum::body::Body, max_bytes: usize) -> Result<axum::body::Bytes, Problem> {
+async fn read_body(
+    body: axum::body::Body,
+    max_bytes: usize,
+) -> Result<axum::body::Bytes, ProblemDetails> {
     let too_large = || {
         let detail = format!("the request body is limited to {max_bytes} bytes");
-        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", detail)
+        ProblemDetails::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", detail)
     };
     // Check Content-Length first, because reading the body sends "100 Continue".
     if usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX) > max_bytes {
@@ -384,12 +400,12 @@ async fn bytes(body: axum::body::Body, max_bytes: usize) -> Result<axum::body::B
     let bytes = tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, max_bytes)).await;
     let bytes = bytes.map_err(|_| {
         let detail = "timed out reading the request body";
-        Problem::new(StatusCode::REQUEST_TIMEOUT, "late", detail)
+        ProblemDetails::new(StatusCode::REQUEST_TIMEOUT, "late", detail)
     })?;
     bytes.map_err(|_| too_large())
 }
 
-pub(in crate::web) fn reply_with(value: &Value) -> Response {
+pub(in crate::web) fn json_response(value: &Value) -> Response {
     let content_type = [(header::CONTENT_TYPE, "application/json")];
     (content_type, value.to_string()).into_response()
 }

@@ -8,26 +8,26 @@ use proto::call::RouteKind;
 use serde_json::{Map, Value, json};
 
 use super::handler::{DEFAULT_PAGE_ROWS, MAX_OFFSET, MAX_PAGE_ROWS};
-use super::routes::{self, BASE, ROUTES, Route};
+use super::routes::{self, API_BASE_PATH, ROUTES, Route};
 use crate::backend::authorize;
-use crate::web::idempotency::MAX_KEY_LEN;
+use crate::web::idempotency::MAX_IDEMPOTENCY_KEY_LEN;
 
 /// The OpenAPI document served at `/api/v1/openapi.json`.
-pub fn openapi() -> &'static Value {
-    static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
+pub fn openapi_document() -> &'static Value {
+    static DOCUMENT: LazyLock<Value> = LazyLock::new(build_document);
     &DOCUMENT
 }
 
-fn document() -> Value {
+fn build_document() -> Value {
     let mut schemas = Map::new();
-    schemas.insert("Problem".to_owned(), problem());
+    schemas.insert("Problem".to_owned(), problem_schema());
     let mut paths = auth_paths();
     for route in &*ROUTES {
         let path = paths
-            .entry([BASE, route.path].concat())
+            .entry([API_BASE_PATH, route.path].concat())
             .or_insert_with(|| json!({}));
         if let (Some(path), Some(operation)) =
-            (path.as_object_mut(), operation(route, &mut schemas))
+            (path.as_object_mut(), route_operation(route, &mut schemas))
         {
             path.insert(route.method.as_str().to_lowercase(), operation);
         }
@@ -47,9 +47,9 @@ fn document() -> Value {
     })
 }
 
-fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
+fn route_operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
     let call = routes::method_descriptor(route.call.name).ok()?;
-    let mut parameters = vec![parameter(
+    let mut parameters = vec![parameter_object(
         "node",
         "query",
         &json!({ "type": "string", "description": "The node that answers. Defaults to this node, or to the active node for a switchover or drill." }),
@@ -57,38 +57,40 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
     let mut operation = json!({
         "operationId": format!("{}{}", route.call.name, if route.method == Method::PATCH { "Edits" } else { "" }),
         "tags": [route.path.split('/').nth(1)],
-        "description": format!("{} Requires {}.", comment(&call.parent_file(), call.path()), authorize::describe(route.call.requires)),
+        "description": format!("{} Requires {}.", proto_comment(&call.parent_file(), call.path()), authorize::describe_requirement(route.call.requires)),
     });
-    let mut responses = responses(&reference(&call.output(), schemas));
+    let mut responses = responses_object(&message_schema_ref(&call.output(), schemas));
     match route.call.kind {
         RouteKind::Plain | RouteKind::ToActive => {}
         RouteKind::Pages | RouteKind::PagesBack => {
             let limit = json!({ "type": "integer", "minimum": 1, "maximum": MAX_PAGE_ROWS, "default": DEFAULT_PAGE_ROWS, "description": "Rows per page. The Link header points to the next page." });
             let offset = json!({ "type": "integer", "minimum": 0, "maximum": MAX_OFFSET, "description": "Rows to skip. Events are counted from the newest." });
             parameters.extend([
-                parameter("limit", "query", &limit),
-                parameter("offset", "query", &offset),
+                parameter_object("limit", "query", &limit),
+                parameter_object("offset", "query", &offset),
             ]);
         }
         RouteKind::Tagged => {
             let tag = json!({ "type": "string", "description": "The ETag of an earlier reply." });
-            parameters.push(parameter("If-None-Match", "header", &tag));
+            parameters.push(parameter_object("If-None-Match", "header", &tag));
             let unchanged = json!({ "description": "The revision has not changed." });
             responses.insert("304".to_owned(), unchanged);
         }
         RouteKind::Conditional => {
             let tag = json!({ "type": "string", "pattern": "^\"[0-9]+\"$", "description": "The ETag of the base revision; alternatively send `base`. Returns 412 if it is stale and 428 if both are missing." });
-            parameters.push(parameter("If-Match", "header", &tag));
+            parameters.push(parameter_object("If-Match", "header", &tag));
         }
     }
     let fields = operation.as_object_mut()?;
     if route.method == Method::GET {
         let input = call.input();
         let in_query = input.fields().filter(|it| it.name() != "limit");
-        parameters.extend(in_query.map(|it| parameter(it.name(), "query", &value(&it, schemas))));
+        parameters.extend(
+            in_query.map(|it| parameter_object(it.name(), "query", &field_schema(&it, schemas))),
+        );
     } else {
-        parameters.extend(route.is_executed_once().then(idempotency_key));
-        let schema = reference(&call.input(), schemas);
+        parameters.extend(route.takes_idempotency_key().then(idempotency_parameter));
+        let schema = message_schema_ref(&call.input(), schemas);
         let body = json!({ "content": { "application/json": { "schema": schema } } });
         fields.insert("requestBody".to_owned(), body);
     }
@@ -97,16 +99,16 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
     Some(operation)
 }
 
-fn idempotency_key() -> Value {
-    let key = json!({ "type": "string", "minLength": 1, "maxLength": MAX_KEY_LEN, "description": "If the request is repeated within ten minutes, this node returns the same reply without executing it again." });
-    parameter("Idempotency-Key", "header", &key)
+fn idempotency_parameter() -> Value {
+    let key = json!({ "type": "string", "minLength": 1, "maxLength": MAX_IDEMPOTENCY_KEY_LEN, "description": "If the request is repeated within ten minutes, this node returns the same reply without executing it again." });
+    parameter_object("Idempotency-Key", "header", &key)
 }
 
-fn parameter(name: &str, location: &str, schema: &Value) -> Value {
+fn parameter_object(name: &str, location: &str, schema: &Value) -> Value {
     json!({ "name": name, "in": location, "schema": schema })
 }
 
-fn responses(schema: &Value) -> Map<String, Value> {
+fn responses_object(schema: &Value) -> Map<String, Value> {
     let failed = |why| json!({ "description": why, "content": { "application/problem+json": { "schema": { "$ref": "#/components/schemas/Problem" } } } });
     Map::from_iter([
         (
@@ -124,12 +126,12 @@ fn responses(schema: &Value) -> Map<String, Value> {
 }
 
 /// Adds `message` and its nested message types to `schemas`, and returns a `$ref` to it.
-fn reference(message: &MessageDescriptor, schemas: &mut Map<String, Value>) -> Value {
+fn message_schema_ref(message: &MessageDescriptor, schemas: &mut Map<String, Value>) -> Value {
     let name = message.name();
     if !schemas.contains_key(name) {
         let is_request = name.ends_with("Request");
         let property = |field: FieldDescriptor| {
-            let mut schema = value(&field, schemas);
+            let mut schema = field_schema(&field, schemas);
             // NaN and infinity are `null` in JSON.
             if field.supports_presence() || field.kind() == Kind::Double {
                 schema = json!({ "anyOf": [schema, { "type": "null" }] });
@@ -138,7 +140,7 @@ fn reference(message: &MessageDescriptor, schemas: &mut Map<String, Value>) -> V
         };
         let properties: Map<_, _> = message.fields().map(property).collect();
         let schema = json!({
-            "type": "object", "description": comment(&message.parent_file(), message.path()),
+            "type": "object", "description": proto_comment(&message.parent_file(), message.path()),
             "required": properties.keys().filter(|_| !is_request).collect::<Vec<_>>(),
             "additionalProperties": !is_request, "properties": properties,
         });
@@ -147,9 +149,9 @@ fn reference(message: &MessageDescriptor, schemas: &mut Map<String, Value>) -> V
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
-fn value(field: &FieldDescriptor, schemas: &mut Map<String, Value>) -> Value {
+fn field_schema(field: &FieldDescriptor, schemas: &mut Map<String, Value>) -> Value {
     let one = match field.kind() {
-        Kind::Message(message) => reference(&message, schemas),
+        Kind::Message(message) => message_schema_ref(&message, schemas),
         Kind::Bool => json!({ "type": "boolean" }),
         Kind::String | Kind::Bytes => json!({ "type": "string" }),
         Kind::Double | Kind::Float => json!({ "type": "number" }),
@@ -172,7 +174,7 @@ fn value(field: &FieldDescriptor, schemas: &mut Map<String, Value>) -> Value {
     } else {
         one
     };
-    let comment = comment(&field.parent_file(), field.path());
+    let comment = proto_comment(&field.parent_file(), field.path());
     if let Some(schema) = schema.as_object_mut().filter(|_| !comment.is_empty()) {
         schema.insert("description".to_owned(), comment.into());
     }
@@ -180,7 +182,7 @@ fn value(field: &FieldDescriptor, schemas: &mut Map<String, Value>) -> Value {
 }
 
 /// The leading comment of the item at `path` in the protobuf source.
-fn comment(file: &FileDescriptor, path: &[i32]) -> String {
+fn proto_comment(file: &FileDescriptor, path: &[i32]) -> String {
     let source = file.file_descriptor_proto().source_code_info.iter();
     let mut locations = source.flat_map(|source| &source.location);
     let location = locations.find(|location| location.path == path);
@@ -189,7 +191,7 @@ fn comment(file: &FileDescriptor, path: &[i32]) -> String {
     words.join(" ")
 }
 
-fn problem() -> Value {
+fn problem_schema() -> Value {
     json!({
         "type": "object", "description": "RFC 9457.", "required": ["type", "title", "status", "detail"],
         "properties": {
@@ -212,15 +214,18 @@ fn auth_paths() -> Map<String, Value> {
         "operationId": "Login", "tags": ["access"], "security": [],
         "description": "Exchanges a user's password for a token that is valid on both nodes for eight hours.",
         "requestBody": { "required": true, "content": { "application/json": { "schema": object(json!({ "user": text, "password": text })) } } },
-        "responses": responses(&object(json!({ "token": text, "expires_unix_ms": number }))),
+        "responses": responses_object(&object(json!({ "token": text, "expires_unix_ms": number }))),
     });
     let ticket = json!({
         "operationId": "Ticket", "tags": ["access"],
         "description": "Issues a single-use ticket that replaces the key on a WebSocket to this node. Requires no capability.",
-        "responses": responses(&object(json!({ "ticket": text, "ttl_seconds": number }))),
+        "responses": responses_object(&object(json!({ "ticket": text, "ttl_seconds": number }))),
     });
     Map::from_iter([
-        (format!("{BASE}/login"), json!({ "post": login })),
-        (format!("{BASE}/ws/ticket"), json!({ "post": ticket })),
+        (format!("{API_BASE_PATH}/login"), json!({ "post": login })),
+        (
+            format!("{API_BASE_PATH}/ws/ticket"),
+            json!({ "post": ticket }),
+        ),
     ])
 }

@@ -1,14 +1,14 @@
-//! The REST routes, as the calls declare them.
+//! The REST routes, built from each gRPC method's `call` option in the schema.
 
 use std::sync::LazyLock;
 
 use axum::http::Method;
 use proto::call::{CALLS, CallSpec, Requirement};
 
-pub(in crate::web) use crate::rpc::reflect::{call, method_descriptor};
+pub(in crate::web) use crate::rpc::reflect::{call_by_name, method_descriptor};
 
 /// The path prefix of all REST routes.
-pub(in crate::web) const BASE: &str = "/api/v1";
+pub(in crate::web) const API_BASE_PATH: &str = "/api/v1";
 
 /// A REST route and its gRPC method.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(in crate::web) struct Route {
 impl Route {
     /// Whether the route honours `Idempotency-Key`. Unprivileged and read-only calls are safe to repeat, and must not
     /// fill the cache.
-    pub(in crate::web) fn is_executed_once(&self) -> bool {
+    pub(in crate::web) fn takes_idempotency_key(&self) -> bool {
         self.method != Method::GET
             && !matches!(
                 self.call.requires,

@@ -8,32 +8,32 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use identity::{Certificate, EARLIEST_UNIX_S};
-use runtime::files::{self, Readers};
+use identity::{Certificate, MIN_PLAUSIBLE_UNIX_S};
+use runtime::files::{self, ReadAccess};
 
-const DAY_S: u64 = 86_400;
-/// Apple's systems refuse a certificate that is valid for more than 825 days.
-const VALIDITY_S: u64 = 800 * DAY_S;
-/// From the start date, which is one day before the creation, to the renewal.
-const RENEWAL_S: u64 = 401 * DAY_S;
+const SECONDS_PER_DAY: u64 = 86_400;
+/// Validity period of a self-signed certificate, in seconds. Apple's systems refuse more than 825 days.
+const VALIDITY_S: u64 = 800 * SECONDS_PER_DAY;
+/// Time in seconds from a self-signed certificate's start date, one day before its creation, until it is renewed.
+const RENEW_AFTER_S: u64 = 401 * SECONDS_PER_DAY;
 /// The number of replaced certificates that are kept.
-const KEPT: usize = 4;
+const MAX_OLD_CERTIFICATES: usize = 4;
 
-pub(super) struct SelfSigned {
-    /// Holds the current key and certificate.
+pub(super) struct SelfSignedStore {
+    /// The path of the PEM file with the current key and certificate.
     pub(super) file: PathBuf,
     address: IpAddr,
-    name: String,
+    common_name: String,
 }
 
 /// The text of a key file, and the certificate in it.
 #[derive(Clone, PartialEq)]
-struct Stored {
+struct StoredCertificate {
     pem: String,
     certificate: Certificate,
 }
 
-impl Stored {
+impl StoredCertificate {
     fn parse(pem: String) -> Option<Self> {
         let certificate = Certificate::all_from_pem(pem.as_bytes()).ok()?.pop()?;
         Some(Self { pem, certificate })
@@ -44,67 +44,70 @@ impl Stored {
     }
 }
 
-impl SelfSigned {
-    pub(super) fn new(directory: &Path, address: IpAddr, name: String) -> Self {
+impl SelfSignedStore {
+    pub(super) fn new(directory: &Path, address: IpAddr, common_name: String) -> Self {
         Self {
             file: directory.join(format!("api-{address}.pem")),
             address,
-            name,
+            common_name,
         }
     }
 
-    /// The key and certificate to start with, in PEM. A full or read-only disk is not an error.
+    /// Returns the key and certificate to use at startup, in PEM, and generates them if needed. A full or read-only
+    /// disk is not an error.
     pub(super) fn load(&self, unix_s: u64) -> Result<Vec<u8>, Box<dyn Error>> {
-        if let Err(error) = self.prepare(unix_s) {
+        if let Err(error) = self.ensure_valid(unix_s) {
             tracing::warn!(%error, file = %self.file.display(), "cannot save a new API certificate; using the previous one, or a temporary one");
         }
-        let stored = Stored::read(&self.file).map_or_else(|| self.generate(unix_s), Ok)?;
+        let stored =
+            StoredCertificate::read(&self.file).map_or_else(|| self.generate(unix_s), Ok)?;
         Ok(stored.pem.into_bytes())
     }
 
-    /// Provides a certificate that is valid and not due for renewal. A clock that was never set replaces none.
-    pub(super) fn prepare(&self, unix_s: u64) -> Result<(), Box<dyn Error>> {
-        self.reinstate(unix_s)?;
-        let is_usable = Stored::read(&self.file).is_some_and(|it| {
+    /// Ensures that the current certificate is valid at `unix_s` and not due for renewal. An existing one is kept if
+    /// the clock was never set.
+    pub(super) fn ensure_valid(&self, unix_s: u64) -> Result<(), Box<dyn Error>> {
+        self.restore_newest_valid(unix_s)?;
+        let is_usable = StoredCertificate::read(&self.file).is_some_and(|it| {
             let from = it.certificate.validity().from;
-            unix_s < EARLIEST_UNIX_S || (from..from + RENEWAL_S).contains(&unix_s)
+            unix_s < MIN_PLAUSIBLE_UNIX_S || (from..from + RENEW_AFTER_S).contains(&unix_s)
         });
         if is_usable {
             Ok(())
         } else {
-            self.install(&self.generate(unix_s)?)
+            self.make_current(&self.generate(unix_s)?)
         }
     }
 
     /// Makes the newest stored certificate that is valid at `unix_s` the current one.
-    pub(super) fn reinstate(&self, unix_s: u64) -> Result<(), Box<dyn Error>> {
-        let stored = self.stored();
+    pub(super) fn restore_newest_valid(&self, unix_s: u64) -> Result<(), Box<dyn Error>> {
+        let stored = self.read_all();
         let valid = stored
             .iter()
             .filter(|it| it.certificate.validity().contains(unix_s));
         match valid.rev().max_by_key(|it| it.certificate.validity().from) {
-            Some(best) if unix_s >= EARLIEST_UNIX_S && Some(best) != stored.first() => {
-                self.install(best)
+            Some(best) if unix_s >= MIN_PLAUSIBLE_UNIX_S && Some(best) != stored.first() => {
+                self.make_current(best)
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    /// The current certificate, then the replaced ones. An operator who deletes the current one discards them all.
-    fn stored(&self) -> Vec<Stored> {
+    /// Reads the current certificate, then the replaced ones. Returns none if the current one's file has been deleted.
+    fn read_all(&self) -> Vec<StoredCertificate> {
         let files = std::iter::once(self.file.clone()).chain(self.old_files());
-        files.map_while(|it| Stored::read(&it)).collect()
+        files.map_while(|it| StoredCertificate::read(&it)).collect()
     }
 
     fn old_files(&self) -> impl Iterator<Item = PathBuf> {
-        (1..=KEPT).map(|number| self.file.with_extension(format!("old{number}")))
+        (1..=MAX_OLD_CERTIFICATES).map(|number| self.file.with_extension(format!("old{number}")))
     }
 
-    fn install(&self, next: &Stored) -> Result<(), Box<dyn Error>> {
-        let mut replaced = self.stored().into_iter().filter(|it| it != next);
+    fn make_current(&self, next: &StoredCertificate) -> Result<(), Box<dyn Error>> {
+        let mut replaced = self.read_all().into_iter().filter(|it| it != next);
         for file in self.old_files() {
             match replaced.next() {
-                Some(old) => files::replace(&file, &old.pem, Readers::Owner)?,
+                Some(old) => files::replace(&file, &old.pem, ReadAccess::Owner)?,
                 None if file.exists() => std::fs::remove_file(file)?,
                 None => {}
             }
@@ -112,22 +115,22 @@ impl SelfSigned {
         files::replace(
             &self.file.with_extension("crt"),
             &next.certificate.to_pem(),
-            Readers::Everybody,
+            ReadAccess::Everybody,
         )?;
-        Ok(files::replace(&self.file, &next.pem, Readers::Owner)?)
+        Ok(files::replace(&self.file, &next.pem, ReadAccess::Owner)?)
     }
 
-    fn generate(&self, unix_s: u64) -> Result<Stored, Box<dyn Error>> {
+    fn generate(&self, unix_s: u64) -> Result<StoredCertificate, Box<dyn Error>> {
         let mut parameters = rcgen::CertificateParams::new([self.address.to_string()])?;
         parameters
             .distinguished_name
-            .push(rcgen::DnType::CommonName, self.name.as_str());
-        parameters.not_before =
-            rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(unix_s.saturating_sub(DAY_S));
+            .push(rcgen::DnType::CommonName, self.common_name.as_str());
+        parameters.not_before = rcgen::date_time_ymd(1970, 1, 1)
+            + Duration::from_secs(unix_s.saturating_sub(SECONDS_PER_DAY));
         parameters.not_after = parameters.not_before + Duration::from_secs(VALIDITY_S);
         parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
         let key = rcgen::KeyPair::generate()?;
         let pem = key.serialize_pem() + &parameters.self_signed(&key)?.pem();
-        Stored::parse(pem).ok_or_else(|| "the new certificate cannot be read".into())
+        StoredCertificate::parse(pem).ok_or_else(|| "the new certificate cannot be read".into())
     }
 }

@@ -1,65 +1,85 @@
-//! The self-signed certificate under wrong dates.
+//! Tests how the self-signed certificate is replaced and restored when the clock is wrong.
 
 use super::*;
 
-const NOW: u64 = 1_900_000_000;
-const YEAR: u64 = 365 * 86_400;
+const NOW_UNIX_S: u64 = 1_900_000_000;
+const SECONDS_PER_YEAR: u64 = 365 * 86_400;
 
-fn boot(directory: &Path, unix_s: u64) -> Certificate {
-    let own = SelfSigned::new(directory, [192, 0, 2, 1].into(), "a".to_owned());
+fn load_certificate_at(directory: &Path, unix_s: u64) -> ServerCertificate {
+    let own = SelfSignedStore::new(directory, [192, 0, 2, 1].into(), "a".to_owned());
     let pem = own.load(unix_s).unwrap();
     assert!(pem.ends_with(&std::fs::read(own.file.with_extension("crt")).unwrap()));
-    Certificate {
-        own: Some(own),
-        ..Certificate::of(&pem, (PathBuf::new(), Vec::new())).unwrap()
+    ServerCertificate {
+        self_signed: Some(own),
+        ..ServerCertificate::from_pem(&pem, (PathBuf::new(), Vec::new())).unwrap()
     }
 }
 
 #[test]
-fn the_pinned_certificate_returns_with_the_right_date() {
+fn original_certificate_is_restored_once_the_clock_is_correct_again() {
     let directory = tempfile::tempdir().unwrap();
-    let boot = |unix_s| boot(directory.path(), unix_s);
-    let pinned = boot(NOW).leaf;
-    assert_eq!(boot(0).leaf, pinned);
-    for wrong in [NOW + 2 * YEAR, NOW - YEAR, NOW + 11 * YEAR] {
-        assert_ne!(boot(wrong).leaf, pinned);
+    let boot = |unix_s| load_certificate_at(directory.path(), unix_s);
+    let pinned = boot(NOW_UNIX_S).leaf_der;
+    assert_eq!(boot(0).leaf_der, pinned);
+    for wrong in [
+        NOW_UNIX_S + 2 * SECONDS_PER_YEAR,
+        NOW_UNIX_S - SECONDS_PER_YEAR,
+        NOW_UNIX_S + 11 * SECONDS_PER_YEAR,
+    ] {
+        assert_ne!(boot(wrong).leaf_der, pinned);
     }
-    assert_eq!(boot(NOW).leaf, pinned);
-    let mut running = boot(NOW + 2 * YEAR);
-    running.renew_if_invalid(NOW, Instant::START).unwrap();
-    assert_eq!(running.leaf, pinned);
-}
-
-#[test]
-fn a_certificate_from_1970_is_replaced_once_the_new_date_has_lasted() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut running = boot(directory.path(), 0);
-    let first = running.leaf.clone();
-    running.renew_if_invalid(NOW, Instant::START).unwrap();
-    assert_eq!(running.leaf, first);
+    assert_eq!(boot(NOW_UNIX_S).leaf_der, pinned);
+    let mut running = boot(NOW_UNIX_S + 2 * SECONDS_PER_YEAR);
     running
-        .renew_if_invalid(NOW, Instant::START + REPLACEMENT_DELAY)
+        .renew_if_invalid(NOW_UNIX_S, Instant::START)
         .unwrap();
-    assert_ne!(running.leaf, first);
-    assert_eq!(running.leaf, boot(directory.path(), NOW).leaf);
+    assert_eq!(running.leaf_der, pinned);
+}
+
+#[test]
+fn certificate_from_1970_is_replaced_only_after_a_delay_once_the_clock_is_set() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut running = load_certificate_at(directory.path(), 0);
+    let first = running.leaf_der.clone();
+    running
+        .renew_if_invalid(NOW_UNIX_S, Instant::START)
+        .unwrap();
+    assert_eq!(running.leaf_der, first);
+    running
+        .renew_if_invalid(NOW_UNIX_S, Instant::START + REPLACEMENT_DELAY)
+        .unwrap();
+    assert_ne!(running.leaf_der, first);
+    assert_eq!(
+        running.leaf_der,
+        load_certificate_at(directory.path(), NOW_UNIX_S).leaf_der
+    );
 }
 
 #[test]
 fn deleting_the_key_file_discards_the_replaced_keys_too() {
     let directory = tempfile::tempdir().unwrap();
-    let first = boot(directory.path(), NOW).leaf;
-    std::fs::remove_file(boot(directory.path(), NOW + 2 * YEAR).own.unwrap().file).unwrap();
-    assert_ne!(boot(directory.path(), NOW).leaf, first);
+    let first = load_certificate_at(directory.path(), NOW_UNIX_S).leaf_der;
+    std::fs::remove_file(
+        load_certificate_at(directory.path(), NOW_UNIX_S + 2 * SECONDS_PER_YEAR)
+            .self_signed
+            .unwrap()
+            .file,
+    )
+    .unwrap();
+    assert_ne!(
+        load_certificate_at(directory.path(), NOW_UNIX_S).leaf_der,
+        first
+    );
     assert_eq!(directory.path().read_dir().unwrap().count(), 2);
 }
 
 #[test]
-fn the_operators_key_is_restricted_to_its_owner() {
+fn operator_pem_file_is_made_readable_only_by_its_owner() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join(OPERATOR_PEM_FILE);
     std::fs::write(&file, "a key").unwrap();
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
-    let mut running = boot(directory.path(), NOW);
+    let mut running = load_certificate_at(directory.path(), NOW_UNIX_S);
     running.operator_pem.0.clone_from(&file);
     running.reload_if_changed();
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);

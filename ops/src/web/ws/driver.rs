@@ -18,32 +18,32 @@ use types::Instant;
 use types::access::{AuthenticatedClient, Capability};
 
 use super::snapshots::SnapshotSource;
-use crate::web::context::{Context, DriverMessage, Frame, SocketHandle, Status};
-use crate::web::port::Settings;
+use crate::web::context::{DriverMessage, Frame, ServerContext, ServerStatus, SocketHandle};
+use crate::web::port::WebSettings;
 
 /// Capacity of the driver's mailbox. When it is full, senders wait, which clients see as TCP backpressure.
 const MAILBOX_CAPACITY: usize = 256;
 /// Interval for polling the peer's liveness and the required channels while the hub has clients or sessions.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The same interval, and that of the hub's timers, while it has none.
+/// Interval for polling the node's state and running the hub's timers while the hub has no clients or sessions.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for checking the clients' permissions and publishing the statistics.
 const ACCESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time allowed at shutdown to notify the peer and the clients.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
-pub(in crate::web) struct Driver {
-    context: Arc<Context>,
-    status: watch::Sender<Status>,
+pub(in crate::web) struct HubDriver {
+    context: Arc<ServerContext>,
+    status: watch::Sender<ServerStatus>,
     hub: Hub,
-    settings: Arc<Settings>,
+    settings: Arc<WebSettings>,
     sockets: BTreeMap<ConnectionId, SocketHandle>,
     /// Counter that numbers the connections and the peer's requests.
-    count: u64,
+    last_id: u64,
     /// Peer requests and backfill queries in progress. Each yields its result as a hub event.
-    pending: FuturesUnordered<BoxFuture<'static, Event>>,
+    pending_queries: FuturesUnordered<BoxFuture<'static, Event>>,
     peer_replies: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
-    wanted: watch::Sender<RequiredChannels>,
+    required_channels: watch::Sender<RequiredChannels>,
     /// Whether the hub has no connection, session or replica.
     is_idle: bool,
     poll_at: Instant,
@@ -52,25 +52,25 @@ pub(in crate::web) struct Driver {
     switched_over_at: Option<Instant>,
 }
 
-pub(in crate::web) fn mailbox() -> (MailboxSender<DriverMessage>, Mailbox<DriverMessage>) {
+pub(in crate::web) fn driver_mailbox() -> (MailboxSender<DriverMessage>, Mailbox<DriverMessage>) {
     runtime::mailbox::mailbox(MAILBOX_CAPACITY)
 }
 
-pub(in crate::web) fn random() -> Option<[u8; 32]> {
+pub(in crate::web) fn random_secret() -> Option<[u8; 32]> {
     ring::rand::generate(&ring::rand::SystemRandom::new())
         .ok()
         .map(ring::rand::Random::expose)
 }
 
-pub(in crate::web) fn principal(holder: AuthenticatedClient, clock: Clock) -> Principal {
+pub(in crate::web) fn to_principal(holder: AuthenticatedClient, clock: Clock) -> Principal {
     let role = if holder.caller.is_administrator() {
         Role::Admin
-    } else if holder.caller.may(Capability::ConfigRead) {
+    } else if holder.caller.has_capability(Capability::ConfigRead) {
         Role::Operator
     } else {
         Role::Viewer
     };
-    let ends_in = holder.until_unix_s.map(|until| {
+    let ends_in = holder.expires_unix_s.map(|until| {
         Duration::from_secs(until).saturating_sub(Duration::from_millis(clock.unix_millis()))
     });
     Principal {
@@ -81,8 +81,8 @@ pub(in crate::web) fn principal(holder: AuthenticatedClient, clock: Clock) -> Pr
     }
 }
 
-const fn is_unused(stats: &HubStats) -> bool {
-    stats.connections + stats.detached + stats.claims + stats.copies == 0
+const fn is_hub_unused(stats: &HubStats) -> bool {
+    stats.connections + stats.detached_sessions + stats.pending_recoveries + stats.replicas == 0
 }
 
 fn read_clock(clock: Clock) -> ClockReading {
@@ -92,27 +92,27 @@ fn read_clock(clock: Clock) -> ClockReading {
     }
 }
 
-impl Driver {
+impl HubDriver {
     pub(in crate::web) fn new(
-        context: &Arc<Context>,
-        status: watch::Sender<Status>,
+        context: &Arc<ServerContext>,
+        status: watch::Sender<ServerStatus>,
     ) -> Result<(Self, watch::Receiver<RequiredChannels>), String> {
         let settings = context.settings();
-        let (wanted, receiver) = watch::channel(RequiredChannels::default());
+        let (required_channels, receiver) = watch::channel(RequiredChannels::default());
         let driver = Self {
             context: Arc::clone(context),
             status,
             hub: Hub::new(
                 settings.hub.clone(),
-                &random().ok_or("the system random number generator failed")?,
+                &random_secret().ok_or("the system random number generator failed")?,
                 read_clock(context.clock),
             ),
             settings,
             sockets: BTreeMap::new(),
-            count: 0,
-            pending: FuturesUnordered::new(),
+            last_id: 0,
+            pending_queries: FuturesUnordered::new(),
             peer_replies: BTreeMap::new(),
-            wanted,
+            required_channels,
             is_idle: true,
             poll_at: Instant::START,
             access_check_at: Instant::START,
@@ -130,30 +130,38 @@ impl Driver {
             // is handled before its deadline.
             tokio::select! {
                 biased;
-                Some(event) = self.pending.next() => self.handle(event),
-                () = clock.wait_until(hub_deadline) => self.handle(Event::Tick),
+                Some(event) = self.pending_queries.next() => self.handle_event(event),
+                () = clock.wait_until(hub_deadline) => self.handle_event(Event::Tick),
                 () = clock.wait_until(Some(self.poll_at)) => self.poll_node(),
                 message = messages.next() => match message {
-                    Some(DriverMessage::Event(event)) => self.handle(event),
-                    Some(DriverMessage::Opened(address, socket, name)) => self.open(address, socket, name),
+                    Some(DriverMessage::Event(event)) => self.handle_event(event),
+                    Some(DriverMessage::Opened(address, socket, name)) => self.register_socket(address, socket, name),
                     Some(DriverMessage::PeerRequest(request, answer)) => self.handle_peer_request(&request, answer),
                     Some(DriverMessage::Shutdown) | None => break,
                 },
             }
         }
-        self.handle(Event::Shutdown);
+        self.handle_event(Event::Shutdown);
         drop(messages);
-        let drained = futures::future::join(self.pending.count(), self.context.sockets.closed());
+        let drained = futures::future::join(
+            self.pending_queries.count(),
+            self.context.open_sockets.closed(),
+        );
         let _timed_out = tokio::time::timeout(SHUTDOWN_GRACE, drained).await;
     }
 
-    fn open(&mut self, address: IpAddr, socket: SocketHandle, name: oneshot::Sender<ConnectionId>) {
-        self.count += 1;
-        let id = ConnectionId(self.count);
+    fn register_socket(
+        &mut self,
+        address: IpAddr,
+        socket: SocketHandle,
+        name: oneshot::Sender<ConnectionId>,
+    ) {
+        self.last_id += 1;
+        let id = ConnectionId(self.last_id);
         if name.send(id).is_ok() {
             self.refresh_if_idle();
             self.sockets.insert(id, socket);
-            self.handle(Event::Opened(id, address));
+            self.handle_event(Event::Opened(id, address));
             self.leave_idle_if_used();
         }
     }
@@ -161,14 +169,14 @@ impl Driver {
     fn handle_peer_request(&mut self, request: &[u8], answer: oneshot::Sender<Vec<u8>>) {
         if let Ok(request) = serde_json::from_slice(request) {
             self.refresh_if_idle();
-            self.count += 1;
-            self.peer_replies.insert(self.count, answer);
-            self.handle(Event::PeerRequestReceived(self.count, request));
+            self.last_id += 1;
+            self.peer_replies.insert(self.last_id, answer);
+            self.handle_event(Event::PeerRequestReceived(self.last_id, request));
             self.leave_idle_if_used();
         }
     }
 
-    /// An idle hub's knowledge of the peer and the settings can be a second old.
+    /// Updates an idle hub with the peer's liveness and the settings, because its copy of them can be a second old.
     fn refresh_if_idle(&mut self) {
         if self.is_idle {
             self.update_node_state();
@@ -176,7 +184,7 @@ impl Driver {
     }
 
     fn leave_idle_if_used(&mut self) {
-        if self.is_idle && !is_unused(&self.hub.stats()) {
+        if self.is_idle && !is_hub_unused(&self.hub.stats()) {
             (self.is_idle, self.poll_at) = (false, Instant::START);
         }
     }
@@ -185,20 +193,21 @@ impl Driver {
         let clock = self.context.clock;
         self.update_node_state();
         if self.is_idle {
-            self.handle(Event::Tick);
+            self.handle_event(Event::Tick);
         }
         if clock.now() >= self.access_check_at {
             self.access_check_at = clock.now() + ACCESS_CHECK_INTERVAL;
-            for id in self.hub.principals() {
-                let holder = self.context.port.holder(&id);
-                let updated = holder.map(|it| principal(it, clock));
-                self.handle(Event::PrincipalUpdated(id, updated));
+            for id in self.hub.principal_ids() {
+                let holder = self.context.port.client_by_id(&id);
+                let updated = holder.map(|it| to_principal(it, clock));
+                self.handle_event(Event::PrincipalUpdated(id, updated));
             }
             let stats = self.hub.stats();
-            self.is_idle = is_unused(&stats);
+            self.is_idle = is_hub_unused(&stats);
             self.status.send_modify(|status| status.hub_stats = stats);
         }
-        self.wanted.send_if_changed(self.hub.required_channels());
+        self.required_channels
+            .send_if_changed(self.hub.required_channels());
         self.poll_at = if self.is_idle {
             clock.next_tick(IDLE_POLL_INTERVAL)
         } else {
@@ -207,25 +216,25 @@ impl Driver {
     }
 
     fn update_node_state(&mut self) {
-        self.handle(Event::Peer(self.context.port.peer()));
+        self.handle_event(Event::Peer(self.context.port.peer_liveness()));
         let switched_over_at = self.context.port.switched_over_at();
         if std::mem::replace(&mut self.switched_over_at, switched_over_at) != switched_over_at {
-            self.handle(Event::SwitchedOver(switched_over_at));
+            self.handle_event(Event::SwitchedOver(switched_over_at));
         }
         let settings = self.context.settings();
         if std::mem::replace(&mut self.settings, Arc::clone(&settings)) != settings {
-            self.handle(Event::Configured(settings.hub.clone()));
+            self.handle_event(Event::Configured(settings.hub.clone()));
         }
     }
 
-    fn handle(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
             if let Event::Closed(id, _) = &event {
                 self.sockets.remove(id);
             }
             for action in self.hub.handle(event, read_clock(self.context.clock)) {
-                let overflowed = self.perform(action);
+                let overflowed = self.perform_action(action);
                 events.extend(overflowed.map(|id| Event::Closed(id, None)));
             }
         }
@@ -233,7 +242,7 @@ impl Driver {
 
     /// Performs `action`. Returns the ID of a connection whose frame queue is full. That connection is dropped, because
     /// skipping a frame would leave a gap.
-    fn perform(&mut self, action: Action) -> Option<ConnectionId> {
+    fn perform_action(&mut self, action: Action) -> Option<ConnectionId> {
         let (id, frame) = match action {
             Action::Send(id, seq, text) => (id, Frame::Text(seq, text)),
             Action::Ping(id, number) => (id, Frame::Ping(number)),
@@ -247,15 +256,15 @@ impl Driver {
                     let request = serde_json::to_vec(&request).ok()?;
                     serde_json::from_slice(&port.send_to_peer(request).await.ok()?).ok()
                 };
-                self.pending.push(Box::pin(async move {
+                self.pending_queries.push(Box::pin(async move {
                     Event::PeerReplyReceived(number, asked.await)
                 }));
                 return None;
             }
             Action::QueryBackfill(query) => {
                 let context = Arc::clone(&self.context);
-                self.pending.push(Box::pin(async move {
-                    Event::BackfillResult(SnapshotSource(&context).backfill(&query).await)
+                self.pending_queries.push(Box::pin(async move {
+                    Event::BackfillResult(SnapshotSource(&context).read_backfill(&query).await)
                 }));
                 return None;
             }

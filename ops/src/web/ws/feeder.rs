@@ -9,51 +9,57 @@ use recovery::{Channel, Cursor, Entry, Event, RequiredChannels, Row};
 use runtime::watch;
 
 use super::snapshots::SnapshotSource;
-use crate::web::context::Context;
+use crate::web::context::ServerContext;
 
-/// Interval for polling channel state. Metrics are read on every fifth poll.
-const POLL_MS: u64 = 1_000;
-/// The minimum interval between session rankings, and the minimum as a multiple of the last ranking's duration. Each
-/// ranking makes the processors scan their tables.
+/// Interval in milliseconds for polling channel state. Metrics are read on every fifth poll.
+const POLL_INTERVAL_MS: u64 = 1_000;
+/// The minimum pause between two rankings of the busiest sessions: as a duration, and as a multiple of the last
+/// ranking's duration. Each ranking makes the processors scan their tables.
 const RANKING_INTERVAL: (Duration, u32) = (Duration::from_secs(5), 50);
 
-type Log = BoxStream<'static, Vec<Entry>>;
+type EventLogStream = BoxStream<'static, Vec<Entry>>;
 
-pub(in crate::web) struct Feeder<'a> {
-    context: &'a Context,
+pub(in crate::web) struct HubFeeder<'a> {
+    context: &'a ServerContext,
     /// The position up to which the log has been passed to the hub.
-    logged: watch::Sender<Cursor>,
+    log_cursor: watch::Sender<Cursor>,
     /// The busiest sessions at the last ranking.
-    top: watch::Sender<Vec<Row>>,
+    top_sessions: watch::Sender<Vec<Row>>,
 }
 
-impl<'a> Feeder<'a> {
+impl<'a> HubFeeder<'a> {
     /// Passes the existing log to the hub, so that clients do not receive old entries as new. Returns the rest of the
-    /// stream for [`Feeder::run`].
-    pub(in crate::web) async fn start(context: &'a Context) -> (Self, Log) {
+    /// stream for [`HubFeeder::run`].
+    pub(in crate::web) async fn start(context: &'a ServerContext) -> (Self, EventLogStream) {
         let feeder = Self {
             context,
-            logged: watch::Sender::default(),
-            top: watch::Sender::default(),
+            log_cursor: watch::Sender::default(),
+            top_sessions: watch::Sender::default(),
         };
-        let mut log = context.port.log();
-        feeder.log(log.next().await.unwrap_or_default()).await;
+        let mut log = context.port.event_log();
+        feeder
+            .forward_entries(log.next().await.unwrap_or_default())
+            .await;
         (feeder, log)
     }
 
-    pub(in crate::web) async fn run(&self, log: Log, wanted: watch::Receiver<RequiredChannels>) {
+    pub(in crate::web) async fn run(
+        &self,
+        log: EventLogStream,
+        wanted: watch::Receiver<RequiredChannels>,
+    ) {
         tokio::join!(
             self.follow_log(log),
             self.poll_channels(wanted.clone()),
-            self.rank(wanted)
+            self.rank_sessions_loop(wanted)
         );
     }
 
-    async fn follow_log(&self, mut log: Log) {
+    async fn follow_log(&self, mut log: EventLogStream) {
         while let Some(entries) = log.next().await {
-            let mut types = entries.iter().flat_map(|entry| &entry.types);
+            let mut types = entries.iter().flat_map(|entry| &entry.event_types);
             let has_alarms = types.any(|(channel, _)| *channel == Channel::Alarms);
-            self.log(entries).await;
+            self.forward_entries(entries).await;
             // Refresh the alarm table at once, without waiting for the next poll.
             if has_alarms {
                 self.refresh_channel(Channel::Alarms).await;
@@ -63,9 +69,9 @@ impl<'a> Feeder<'a> {
 
     async fn poll_channels(&self, mut wanted: watch::Receiver<RequiredChannels>) {
         let clock = self.context.clock;
-        let mut last = clock.unix_millis() / POLL_MS;
+        let mut last = clock.unix_millis() / POLL_INTERVAL_MS;
         while wanted.wait_for(|it| !it.channels.is_empty()).await.is_ok() {
-            let second = clock.unix_millis() / POLL_MS;
+            let second = clock.unix_millis() / POLL_INTERVAL_MS;
             let is_due = |(channel, is_known): &(Channel, bool)| {
                 let every = if *channel == Channel::Metrics { 5 } else { 1 };
                 !is_known || second / every != last / every
@@ -74,41 +80,43 @@ impl<'a> Feeder<'a> {
             let due = channels.into_iter().filter(is_due);
             join_all(due.map(|(channel, _)| self.refresh_channel(channel))).await;
             last = second;
-            let rest = Duration::from_millis(POLL_MS - clock.unix_millis() % POLL_MS);
+            let rest =
+                Duration::from_millis(POLL_INTERVAL_MS - clock.unix_millis() % POLL_INTERVAL_MS);
             let _timed_out = tokio::time::timeout(rest, wanted.changed()).await;
         }
     }
 
-    async fn rank(&self, mut wanted: watch::Receiver<RequiredChannels>) {
+    async fn rank_sessions_loop(&self, mut wanted: watch::Receiver<RequiredChannels>) {
         let clock = self.context.clock;
-        while wanted.wait_for(|it| it.has_top).await.is_ok() {
+        while wanted.wait_for(|it| it.needs_top_sessions).await.is_ok() {
             let started = clock.now();
-            self.top.send(SnapshotSource(self.context).top().await);
+            self.top_sessions
+                .send(SnapshotSource(self.context).top_session_rows().await);
             let (minimum, factor) = RANKING_INTERVAL;
             let pause = minimum.max((clock.now() - started).saturating_mul(factor));
             tokio::time::sleep(pause).await;
-            if !wanted.get().has_top {
-                self.top.send(Vec::new());
+            if !wanted.get().needs_top_sessions {
+                self.top_sessions.send(Vec::new());
             }
         }
     }
 
-    async fn log(&self, entries: Vec<Entry>) {
-        let mut logged = self.logged.cloned();
+    async fn forward_entries(&self, entries: Vec<Entry>) {
+        let mut logged = self.log_cursor.cloned();
         for entry in &entries {
             logged.advance(&entry.position);
         }
-        self.context.send_event(Event::Logged(entries)).await;
-        self.logged.send(logged);
+        self.context.send_event(Event::LogAppended(entries)).await;
+        self.log_cursor.send(logged);
     }
 
     /// Reads the state of `channel` and passes it to the hub. The state reflects every entry logged before the read
     /// starts.
     async fn refresh_channel(&self, channel: Channel) {
-        let as_of = self.logged.cloned();
-        if let Some(mut rows) = SnapshotSource(self.context).rows(channel).await {
+        let as_of = self.log_cursor.cloned();
+        if let Some(mut rows) = SnapshotSource(self.context).channel_rows(channel).await {
             if channel == Channel::Sessions {
-                rows.extend_from_slice(&self.top.get());
+                rows.extend_from_slice(&self.top_sessions.get());
             }
             let event = Event::ChannelState(channel, rows, as_of);
             self.context.send_event(event).await;

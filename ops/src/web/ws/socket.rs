@@ -10,42 +10,41 @@ use axum::extract::{FromRequestParts as _, Request, State};
 use axum::response::Response;
 use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt as _, StreamExt as _};
-use recovery::{Close, ConnectionId, Event, MAX_REQUEST_BYTES, PROTOCOL};
+use recovery::{CloseReason, ConnectionId, Event, MAX_REQUEST_BYTES, PROTOCOL};
 use runtime::Mailbox;
 use runtime::mailbox::mailbox;
 use tokio::sync::oneshot;
 use tokio_tungstenite::tungstenite::Error;
 use types::{Rate, TokenBucket};
 
-use super::driver::principal;
-use crate::web::context::{Context, DriverMessage, Frame, SocketHandle};
-use crate::web::problem::Problem;
-use crate::web::state::{HttpState, address};
+use super::driver::to_principal;
+use crate::web::context::{DriverMessage, Frame, ServerContext, SocketHandle};
+use crate::web::problem::ProblemDetails;
+use crate::web::state::{HttpState, client_address};
 
 /// Capacity of a socket's outgoing frame queue. The hub has at most 64 sequenced messages in flight; a client that lets
 /// pongs and errors fill the rest is disconnected.
 const FRAME_QUEUE_CAPACITY: usize = 256;
 /// Rate limit on received frames. It is well above the hub's command limit, so that the hub returns an error before
 /// reads are throttled.
-const FRAME_RATE: Rate = Rate::per_second(100, 200);
-/// Time allowed for a client that has stopped reading to reach the close frame. `CLOSE_REPLY_TIMEOUT` is the time
-/// allowed for its reply to that frame.
+const RECEIVE_FRAME_RATE: Rate = Rate::per_second(100, 200);
+/// Time allowed for sending the close frame to a client that has stopped reading.
 const CLOSE_SEND_TIMEOUT: Duration = Duration::from_secs(20);
 const CLOSE_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(in crate::web) async fn upgrade(
+pub(in crate::web) async fn upgrade_to_websocket(
     State(state): State<Arc<HttpState>>,
     request: Request,
-) -> Result<Response, Problem> {
-    let address = address(&request);
+) -> Result<Response, ProblemDetails> {
+    let address = client_address(&request);
     let (mut head, _) = request.into_parts();
     let upgrade = WebSocketUpgrade::from_request_parts(&mut head, &()).await;
     let upgrade = upgrade
-        .map_err(|why| Problem::invalid(&why.body_text()))?
+        .map_err(|why| ProblemDetails::invalid(&why.body_text()))?
         .protocols([PROTOCOL]);
     if head.headers.contains_key("sec-websocket-protocol") && upgrade.selected_protocol().is_none()
     {
-        return Err(Problem::invalid(&format!(
+        return Err(ProblemDetails::invalid(&format!(
             "the only subprotocol is {PROTOCOL}"
         )));
     }
@@ -56,19 +55,22 @@ pub(in crate::web) async fn upgrade(
         .read_buffer_size(4 << 10)
         .write_buffer_size(16 << 10)
         .max_write_buffer_size(1 << 20);
-    Ok(upgrade
-        .on_upgrade(async move |socket| run(&state, socket, address).await.unwrap_or_default()))
+    Ok(upgrade.on_upgrade(async move |socket| {
+        serve_websocket(&state, socket, address)
+            .await
+            .unwrap_or_default();
+    }))
 }
 
-async fn run(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()> {
+async fn serve_websocket(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()> {
     let context = &*state.context;
-    let _counted = context.sockets.subscribe();
+    let _counted = context.open_sockets.subscribe();
     let (frames, queued) = mailbox(FRAME_QUEUE_CAPACITY);
     let (open, closed) = oneshot::channel();
     let (id_sender, id_receiver) = oneshot::channel();
     let handle = SocketHandle {
         frames,
-        _open: open,
+        _close_on_drop: open,
     };
     let opened = DriverMessage::Opened(address, handle, id_sender);
     context.driver.send(opened).await.ok()?;
@@ -79,12 +81,12 @@ async fn run(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()
     };
     // Cancel safe: the connection ends when any branch completes.
     let (code, close) = tokio::select! {
-        end = read(state, id, &mut stream) => end,
-        close = write(context, id, queued, &mut sink) => (None, close),
+        end = read_frames(state, id, &mut stream) => end,
+        close = write_frames(context, id, queued, &mut sink) => (None, close),
         () = close_timeout => (None, None),
     };
     context.send_event(Event::Closed(id, code)).await;
-    if let Some(Close { code, reason }) = close {
+    if let Some(CloseReason { code, reason }) = close {
         let frame = Message::Close(Some(CloseFrame {
             code,
             reason: reason.into(),
@@ -99,23 +101,25 @@ async fn run(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()
 
 /// Forwards received frames to the hub. Returns the close code to report to the hub, and the close frame still to be
 /// sent to the client.
-async fn read(
+async fn read_frames(
     state: &HttpState,
     id: ConnectionId,
     stream: &mut SplitStream<WebSocket>,
-) -> (Option<u16>, Option<Close>) {
-    let fault = |close: Close| (Some(close.code), Some(close));
+) -> (Option<u16>, Option<CloseReason>) {
+    let fault = |close: CloseReason| (Some(close.code), Some(close));
     let mut limiter = TokenBucket::default();
     loop {
         // Control frames also cost hub time, so throttle a client that sends too many frames of any type.
-        while let Err(wait) = limiter.try_take(FRAME_RATE, state.context.clock.now()) {
+        while let Err(wait) = limiter.try_take(RECEIVE_FRAME_RATE, state.context.clock.now()) {
             tokio::time::sleep(wait).await;
         }
         let event = match stream.next().await {
             Some(Ok(Message::Text(text))) => {
-                let request = recovery::Request::read(&text);
-                let holder = request.credential().and_then(|shown| state.redeem(shown));
-                let principal = holder.map(|holder| principal(holder, state.context.clock));
+                let request = recovery::Request::parse(&text);
+                let holder = request
+                    .credential()
+                    .and_then(|shown| state.redeem_credential(shown));
+                let principal = holder.map(|holder| to_principal(holder, state.context.clock));
                 Event::ClientRequest(id, request, principal)
             }
             Some(Ok(Message::Pong(number))) => {
@@ -124,7 +128,7 @@ async fn read(
             // The WebSocket library sends the pong. For the hub, a ping only shows activity and acknowledges no
             // message.
             Some(Ok(Message::Ping(_))) => Event::Pong(id, 0),
-            Some(Ok(Message::Binary(_))) => return fault(Close::BINARY),
+            Some(Ok(Message::Binary(_))) => return fault(CloseReason::BINARY_FRAME),
             Some(Ok(Message::Close(frame))) => return (frame.map(|frame| frame.code), None),
             Some(Err(error)) => return close_for_error(&error).map_or((None, None), fault),
             None => return (None, None),
@@ -137,26 +141,26 @@ async fn read(
 }
 
 /// The close code for an error caused by the client; `None` for a network error.
-fn close_for_error(error: &axum::Error) -> Option<Close> {
+fn close_for_error(error: &axum::Error) -> Option<CloseReason> {
     use tokio_tungstenite::tungstenite::error::ProtocolError::ResetWithoutClosingHandshake;
     let error = error.source()?.downcast_ref::<Error>()?;
     if matches!(error, Error::Capacity(_)) {
-        Some(Close::TOO_BIG)
+        Some(CloseReason::TOO_BIG)
     } else if matches!(error, Error::Utf8(_)) {
-        Some(Close::NOT_UTF8)
+        Some(CloseReason::NOT_UTF8)
     } else {
         matches!(error, Error::Protocol(why) if *why != ResetWithoutClosingHandshake)
-            .then_some(Close::PROTOCOL)
+            .then_some(CloseReason::PROTOCOL_ERROR)
     }
 }
 
 /// Writes queued frames to the socket. Returns the close frame to send, if the hub requested one.
-async fn write(
-    context: &Context,
+async fn write_frames(
+    context: &ServerContext,
     id: ConnectionId,
     mut queued: Mailbox<Frame>,
     sink: &mut SplitSink<WebSocket, Message>,
-) -> Option<Close> {
+) -> Option<CloseReason> {
     loop {
         let (mut next, mut flushed) = (Some(queued.next().await?), None);
         while let Some(frame) = next {

@@ -2,12 +2,12 @@
 
 #![no_main]
 
-use telemetry::{Environment, Options, Signal};
+use telemetry::{OtelEnvironment, ExportOptions, Signal};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     let variables = text.lines().filter_map(|line| line.split_once('='));
-    let environment = Environment::parse(variables.map(|(name, it)| (name.into(), it.into())));
+    let environment = OtelEnvironment::parse(variables.map(|(name, it)| (name.into(), it.into())));
     for signal in Signal::ALL {
-        environment.collector(signal, Options::default());
+        environment.collector(signal, ExportOptions::default());
     }
 });

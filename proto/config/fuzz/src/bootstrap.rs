@@ -6,8 +6,8 @@ use std::path::Path;
 use config::bootstrap::{MemberKind, read};
 use config::check;
 
-const EXAMPLE: &str = include_str!("../../examples/node.toml");
-const SITE: &str = include_str!("../../examples/site.conf");
+const EXAMPLE_NODE_TOML: &str = include_str!("../../examples/node.toml");
+const EXAMPLE_SITE_CONF: &str = include_str!("../../examples/site.conf");
 
 /// Runs the `node.toml` fuzz target on one input.
 pub fn run(data: &[u8]) {
@@ -21,7 +21,7 @@ pub fn run(data: &[u8]) {
     };
     match read(&text) {
         Ok(bootstrap) => {
-            let bootstrap = bootstrap.rooted_in(Path::new("/etc/tandem"));
+            let bootstrap = bootstrap.resolve_paths(Path::new("/etc/tandem"));
             let nodes = |kind| {
                 bootstrap
                     .members
@@ -41,7 +41,7 @@ pub fn run(data: &[u8]) {
                 bootstrap.ha_links.is_empty(),
                 bootstrap.is_witness() || bootstrap.peer().is_none()
             );
-            if let Ok(site) = check(SITE) {
+            if let Ok(site) = check(EXAMPLE_SITE_CONF) {
                 let _problems = bootstrap.check_against(&site);
             }
         }
@@ -58,10 +58,10 @@ pub fn run(data: &[u8]) {
 /// insert.
 fn mutate_example(data: &[u8]) -> String {
     let Some(([from_high, from_low, count], with)) = data.split_first_chunk() else {
-        return EXAMPLE.to_owned();
+        return EXAMPLE_NODE_TOML.to_owned();
     };
-    let from = usize::from(u16::from_be_bytes([*from_high, *from_low])) % EXAMPLE.len();
-    let bytes = EXAMPLE.as_bytes();
+    let from = usize::from(u16::from_be_bytes([*from_high, *from_low])) % EXAMPLE_NODE_TOML.len();
+    let bytes = EXAMPLE_NODE_TOML.as_bytes();
     let (before, after) = bytes.split_at(from);
     let after = after.get(usize::from(*count)..).unwrap_or_default();
     String::from_utf8_lossy(&[before, with, after].concat()).into_owned()

@@ -1,13 +1,13 @@
-//! Gives the same bytes to the parsers of lists, stored copies and DNS responses.
+//! Fuzzes the parsers of address lists, stored address-set copies and DNS responses with the same bytes.
 
 use config::fetched::copy::{self, Origin};
-use config::fetched::dns::{A, AAAA, Query, Response};
+use config::fetched::dns::{Query, Response, TYPE_A, TYPE_AAAA};
 use config::fetched::list::ListParser;
 
-/// Checks one input.
+/// Runs the address-set parsers on one fuzz input.
 ///
 /// # Panics
-/// If a parser breaks one of its claims.
+/// If a parser violates one of its invariants.
 pub fn run(data: &[u8]) {
     let parse = |piece_len: usize| {
         let mut entries = Vec::new();
@@ -23,15 +23,15 @@ pub fn run(data: &[u8]) {
 
     let mut ranges = Vec::new();
     let _keeps_the_valid_ranges = copy::decode_ranges(data, &mut ranges);
-    let (origin, ranges) = copy::read(data).unwrap_or((Origin::default(), ranges));
+    let (origin, ranges) = copy::read_copy(data).unwrap_or((Origin::default(), ranges));
     let mut file = Vec::new();
-    copy::write(&mut file, &origin, &ranges).unwrap();
-    assert_eq!(copy::read(&file), Ok((origin, ranges)));
+    copy::write_copy(&mut file, &origin, &ranges).unwrap();
+    assert_eq!(copy::read_copy(&file), Ok((origin, ranges)));
 
-    for kind in [A, AAAA] {
+    for kind in [TYPE_A, TYPE_AAAA] {
         let query = Query::new(7, "a.example", kind).unwrap();
-        if let Some(Response::Addresses { addresses, .. }) = query.response(data) {
-            assert!(addresses.iter().all(|it| it.is_ipv4() == (kind == A)));
+        if let Some(Response::Addresses { addresses, .. }) = query.parse_response(data) {
+            assert!(addresses.iter().all(|it| it.is_ipv4() == (kind == TYPE_A)));
         }
     }
 }

@@ -10,7 +10,7 @@ use config::{Problem, examine, parse, render};
 const MAX_PATH_CHARS: usize = 1_000;
 
 /// Typical leaf values, and the delimiters of tokens, lines and blocks.
-const VALUES: &[&str] = &[
+const SAMPLE_TOKENS: &[&str] = &[
     "\n",
     "\n",
     "\n    ",
@@ -45,32 +45,35 @@ pub fn run(data: &[u8]) {
         tokens_from_bytes(data)
     };
     let (valid, problems) = examine(&text);
-    assert_eq!(valid.is_none(), problems.errors() > 0);
+    assert_eq!(valid.is_none(), problems.error_count() > 0);
     if let Ok(candidate) = parse(&text) {
         let shown = render(&candidate);
         assert_eq!(parse(&shown).as_ref(), Ok(&candidate), "{shown}");
         assert_eq!(candidate.validate().ok(), valid);
     }
     assert!(
-        problems.listed().len() + problems.unlisted() == problems.errors() + problems.warnings()
+        problems.listed().len() + problems.unlisted_count()
+            == problems.error_count() + problems.warning_count()
     );
     for problem in problems.listed() {
-        assert!(is_short(problem), "{problem}");
+        assert!(is_short_and_explained(problem), "{problem}");
     }
 }
 
-fn is_short(problem: &Problem) -> bool {
+fn is_short_and_explained(problem: &Problem) -> bool {
     let value = problem.value.as_deref().unwrap_or_default();
     let is_explained = !problem.reason.is_empty() && !problem.next_step.is_empty();
     is_explained && value.chars().count() <= 81 && problem.path.chars().count() <= MAX_PATH_CHARS
 }
 
-/// Builds a configuration text in which each byte of `data` selects a schema keyword or one of `VALUES`.
+/// Builds a configuration text in which each byte of `data` selects a schema keyword or one of `SAMPLE_TOKENS`.
 fn tokens_from_bytes(data: &[u8]) -> String {
     let mut text = String::new();
     for byte in data {
         let byte = usize::from(*byte);
-        let word = VALUES.get(byte).or_else(|| NAMES.get(byte - VALUES.len()));
+        let word = SAMPLE_TOKENS
+            .get(byte)
+            .or_else(|| SCHEMA_KEYWORDS.get(byte - SAMPLE_TOKENS.len()));
         text.push_str(word.copied().unwrap_or("\n"));
         text.push(' ');
     }
@@ -78,5 +81,5 @@ fn tokens_from_bytes(data: &[u8]) -> String {
 }
 
 /// Every keyword of the schema, in schema order.
-static NAMES: LazyLock<Vec<&str>> =
+static SCHEMA_KEYWORDS: LazyLock<Vec<&str>> =
     LazyLock::new(|| walk().map(|place| place.item.name()).collect());

@@ -21,14 +21,14 @@ const MAX_SOCKET_PATH: usize = 107;
 const DEFAULT_FRR_DIRECTORY: &str = "/usr/lib/frr";
 const DEFAULT_DNSMASQ_PROGRAM: &str = "/usr/sbin/dnsmasq";
 
-const OPTIONAL_PATHS: [&str; 4] = [
+const OPTIONAL_PATH_KEYS: [&str; 4] = [
     "configuration",
     "api-socket",
     "frr-directory",
     "dnsmasq-program",
 ];
 
-/// Parses and validates the text of a `node.toml`. Relative paths are kept; [`Bootstrap::rooted_in`] resolves them.
+/// Parses and validates the text of a `node.toml`. Relative paths are kept; [`Bootstrap::resolve_paths`] resolves them.
 pub fn read(text: &str) -> Result<Bootstrap, Vec<Problem>> {
     let text = strip_bom(text);
     let mut file = SourceFile::new(text);
@@ -36,54 +36,58 @@ pub fn read(text: &str) -> Result<Bootstrap, Vec<Problem>> {
     for error in &errors {
         file.report_syntax_error(error);
     }
-    if !file.is_clean() {
+    if !file.has_no_problems() {
         return Err(file.into_problems());
     }
     let bootstrap = document_to_bootstrap(document.get_ref(), &mut file);
     match bootstrap {
-        Some(bootstrap) if file.is_clean() => Ok(bootstrap),
+        Some(bootstrap) if file.has_no_problems() => Ok(bootstrap),
         Some(_) | None => Err(file.into_problems()),
     }
 }
 
 fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> Option<Bootstrap> {
     let mut root = Table::root(document);
-    let cluster = part::name(&mut root, file, "cluster");
-    let router = part::name(&mut root, file, "router");
-    let node = part::name(&mut root, file, "node");
-    let data_directory = part::path(&mut root, file, "data-directory");
+    let cluster = part::read_name(&mut root, file, "cluster");
+    let router = part::read_name(&mut root, file, "router");
+    let node = part::read_name(&mut root, file, "node");
+    let data_directory = part::read_path(&mut root, file, "data-directory");
     if data_directory.is_none() {
         root.report_if_missing(file, "data-directory", "write data-directory = \"PATH\"");
     }
     let [configuration, api_socket, frr_directory, dnsmasq] =
-        OPTIONAL_PATHS.map(|key| part::path(&mut root, file, key));
-    let unchecked = root.texts(file, "unchecked-devices");
-    let store: Option<StoreChoice> = part::choice(&mut root, file, "store");
-    let port: Option<PortChoice> = part::choice(&mut root, file, "port");
-    let fast_path: Option<FastPathChoice> = part::choice(&mut root, file, "fast-path");
-    let replication_queue = part::replication_queue(&mut root, file);
-    let rtt_ms = part::rtt_ms(&mut root, file);
-    let election_timeout = part::election_timeout(&mut root, file);
-    let security = part::security(&mut root, file);
-    let membership_version = part::membership_version(&mut root, file);
-    let tables = root.tables(file, "member").into_iter();
-    let members: Vec<_> = tables.filter_map(|it| part::member(it, file)).collect();
-    let hooks = super::hook::all(&mut root, file);
-    let tables = root.tables(file, "ha-link").into_iter();
-    let links: Vec<_> = tables.filter_map(|it| part::ha_link(it, file)).collect();
-    let without_quorum = policy::without_quorum(&mut root, &members, &links, file);
+        OPTIONAL_PATH_KEYS.map(|key| part::read_path(&mut root, file, key));
+    let unchecked = root.read_strings(file, "unchecked-devices");
+    let store: Option<StoreChoice> = part::read_keyword(&mut root, file, "store");
+    let port: Option<PortChoice> = part::read_keyword(&mut root, file, "port");
+    let fast_path: Option<FastPathChoice> = part::read_keyword(&mut root, file, "fast-path");
+    let replication_queue = part::read_replication_queue(&mut root, file);
+    let rtt_ms = part::read_rtt_ms(&mut root, file);
+    let election_timeout = part::read_election_timeout(&mut root, file);
+    let security = part::read_security(&mut root, file);
+    let membership_version = part::read_membership_version(&mut root, file);
+    let tables = root.read_tables(file, "member").into_iter();
+    let members: Vec<_> = tables
+        .filter_map(|it| part::read_member(it, file))
+        .collect();
+    let hooks = super::hook::read_hooks(&mut root, file);
+    let tables = root.read_tables(file, "ha-link").into_iter();
+    let links: Vec<_> = tables
+        .filter_map(|it| part::read_ha_link(it, file))
+        .collect();
+    let without_quorum = policy::read_quorum_policy(&mut root, &members, &links, file);
     check_members(&root, &members, file);
     check_links(&links, file);
     let local = node.and_then(|node| local_member(&node, &members, file));
     if let Some(local) = &local {
         check_role(&root, local, &members, file);
     }
-    root.finish(file);
+    root.report_unknown_keys(file);
     Some(Bootstrap {
         cluster: cluster?.value,
         router: router?.value,
         local: local?.id,
-        api_socket: socket_path(api_socket, &data_directory.as_ref()?.value, file),
+        api_socket: api_socket_path(api_socket, &data_directory.as_ref()?.value, file),
         data_directory: data_directory?.value,
         configuration: configuration.map(|path| path.value),
         frr_directory: frr_directory
@@ -111,7 +115,7 @@ fn sorted_by_id(members: Vec<Located<Member>>) -> Vec<Member> {
     members
 }
 
-fn socket_path(
+fn api_socket_path(
     given: Option<Located<PathBuf>>,
     data_directory: &Path,
     file: &mut SourceFile<'_>,

@@ -12,7 +12,7 @@ impl Bootstrap {
         let Some(router) = valid.router(self.router.as_str()) else {
             let known = valid.routers().iter().map(|router| router.name.as_str());
             let known: Vec<_> = known.collect();
-            return vec![problem(
+            return vec![mismatch_problem(
                 "router",
                 self.router.as_str(),
                 "the configuration has no router of this name",
@@ -25,7 +25,7 @@ impl Bootstrap {
             .filter(|(_, member)| member.kind == MemberKind::Node)
             .filter(|(_, member)| router.node(member.name.as_str()).is_none())
             .map(|(index, member)| {
-                problem(
+                mismatch_problem(
                     &format!("member[{}].name", index + 1),
                     member.name.as_str(),
                     "the configuration's router has no node of this name",
@@ -38,7 +38,7 @@ impl Bootstrap {
             if !is_member(node) {
                 problems.push(Problem {
                     severity: Severity::Warning,
-                    ..problem(
+                    ..mismatch_problem(
                         "member",
                         node,
                         "this node is configured but is not a cluster member yet",
@@ -53,7 +53,7 @@ impl Bootstrap {
     }
 }
 
-fn problem(path: &str, value: &str, reason: &str, next_step: String) -> Problem {
+fn mismatch_problem(path: &str, value: &str, reason: &str, next_step: String) -> Problem {
     Problem {
         value: Some(value.to_owned()),
         ..Problem::error(None, path, reason, next_step)

@@ -7,7 +7,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::problem::{Position, Problem};
 use crate::schema::InvalidValue;
-use crate::text::{excerpt, nearest};
+use crate::text::{closest_match, excerpt};
 
 /// The text of a `node.toml`, and the problems found in it.
 pub(super) struct SourceFile<'a> {
@@ -34,12 +34,12 @@ impl<T> Located<T> {
     }
 }
 
-/// A TOML table, and the keys that have been looked up in it.
+/// A TOML table, with the keys that have been looked up in it, so that the others can be reported as unknown.
 pub(super) struct Table<'a> {
     entries: &'a DeTable<'a>,
     path: String,
     at: Position,
-    known: Vec<&'static str>,
+    known_keys: Vec<&'static str>,
 }
 
 impl<'a> SourceFile<'a> {
@@ -89,7 +89,7 @@ impl<'a> SourceFile<'a> {
         self.problems
     }
 
-    pub(super) const fn is_clean(&self) -> bool {
+    pub(super) const fn has_no_problems(&self) -> bool {
         self.problems.is_empty()
     }
 
@@ -119,7 +119,7 @@ impl<'a> Table<'a> {
             entries: table,
             path: String::new(),
             at: Position { line: 1, column: 1 },
-            known: Vec::new(),
+            known_keys: Vec::new(),
         }
     }
 
@@ -151,27 +151,27 @@ impl<'a> Table<'a> {
         file.report(Some(self.at), &self.path_of(key), None, fault);
     }
 
-    fn value(&mut self, key: &'static str) -> Option<&'a Spanned<DeValue<'a>>> {
-        self.known.push(key);
+    fn lookup(&mut self, key: &'static str) -> Option<&'a Spanned<DeValue<'a>>> {
+        self.known_keys.push(key);
         self.entries.get(key)
     }
 
-    pub(super) fn text(
+    pub(super) fn read_string(
         &mut self,
         file: &mut SourceFile<'_>,
         key: &'static str,
     ) -> Option<Located<&'a str>> {
-        let value = self.value(key)?;
+        let value = self.lookup(key)?;
         let path = self.path_of(key);
         located_text(file, value, path)
     }
 
-    pub(super) fn flag(
+    pub(super) fn read_bool(
         &mut self,
         file: &mut SourceFile<'_>,
         key: &'static str,
     ) -> Option<Located<bool>> {
-        let value = self.value(key)?;
+        let value = self.lookup(key)?;
         let path = self.path_of(key);
         let at = file.position(value.span().start);
         let Some(value) = value.get_ref().as_bool() else {
@@ -182,12 +182,12 @@ impl<'a> Table<'a> {
     }
 
     /// Reads `key` as an integer that fits into one byte.
-    pub(super) fn byte(
+    pub(super) fn read_u8(
         &mut self,
         file: &mut SourceFile<'_>,
         key: &'static str,
     ) -> Option<Located<u8>> {
-        let value = self.value(key)?;
+        let value = self.lookup(key)?;
         let path = self.path_of(key);
         let at = file.position(value.span().start);
         let Some(integer) = value.get_ref().as_integer() else {
@@ -203,12 +203,12 @@ impl<'a> Table<'a> {
         Some(Located { value, path, at })
     }
 
-    pub(super) fn integer(
+    pub(super) fn read_integer(
         &mut self,
         file: &mut SourceFile<'_>,
         key: &'static str,
     ) -> Option<Located<i64>> {
-        let value = self.value(key)?;
+        let value = self.lookup(key)?;
         let path = self.path_of(key);
         let at = file.position(value.span().start);
         let integer = value.get_ref().as_integer();
@@ -223,12 +223,12 @@ impl<'a> Table<'a> {
         Some(Located { value, path, at })
     }
 
-    pub(super) fn texts(
+    pub(super) fn read_strings(
         &mut self,
         file: &mut SourceFile<'_>,
         key: &'static str,
     ) -> Vec<Located<&'a str>> {
-        let Some(value) = self.value(key) else {
+        let Some(value) = self.lookup(key) else {
             return Vec::new();
         };
         let path = self.path_of(key);
@@ -242,14 +242,22 @@ impl<'a> Table<'a> {
             .collect()
     }
 
-    pub(super) fn table(&mut self, file: &mut SourceFile<'_>, key: &'static str) -> Option<Self> {
-        let value = self.value(key)?;
+    pub(super) fn read_table(
+        &mut self,
+        file: &mut SourceFile<'_>,
+        key: &'static str,
+    ) -> Option<Self> {
+        let value = self.lookup(key)?;
         let path = self.path_of(key);
-        Self::inner(file, value, path, &format!("a table: [{key}]"))
+        Self::from_value(file, value, path, &format!("a table: [{key}]"))
     }
 
-    pub(super) fn tables(&mut self, file: &mut SourceFile<'_>, key: &'static str) -> Vec<Self> {
-        let Some(value) = self.value(key) else {
+    pub(super) fn read_tables(
+        &mut self,
+        file: &mut SourceFile<'_>,
+        key: &'static str,
+    ) -> Vec<Self> {
+        let Some(value) = self.lookup(key) else {
             return Vec::new();
         };
         let path = self.path_of(key);
@@ -261,12 +269,12 @@ impl<'a> Table<'a> {
         (1..)
             .zip(array.iter())
             .filter_map(|(number, item)| {
-                Self::inner(file, item, format!("{path}[{number}]"), &wanted)
+                Self::from_value(file, item, format!("{path}[{number}]"), &wanted)
             })
             .collect()
     }
 
-    fn inner(
+    fn from_value(
         file: &mut SourceFile<'_>,
         value: &'a Spanned<DeValue<'a>>,
         path: String,
@@ -280,20 +288,20 @@ impl<'a> Table<'a> {
             entries: table,
             at: file.position(value.span().start),
             path,
-            known: Vec::new(),
+            known_keys: Vec::new(),
         })
     }
 
     /// Reports every key that has not been looked up as unknown.
-    pub(super) fn finish(&self, file: &mut SourceFile<'_>) {
+    pub(super) fn report_unknown_keys(&self, file: &mut SourceFile<'_>) {
         for (key, _) in self.entries {
             let name = key.get_ref().as_ref();
-            if self.known.contains(&name) {
+            if self.known_keys.contains(&name) {
                 continue;
             }
-            let next_step = match nearest(name, self.known.iter().copied()) {
+            let next_step = match closest_match(name, self.known_keys.iter().copied()) {
                 Some(near) => format!("did you mean {near}?"),
-                None => format!("known here: {}", self.known.join(", ")),
+                None => format!("known here: {}", self.known_keys.join(", ")),
             };
             let at = file.position(key.span().start);
             let fault = InvalidValue::new("there is no such key here", next_step);

@@ -12,35 +12,36 @@ use crate::schema::InvalidValue;
 
 const DEFAULT_TIMEOUT_MS: u32 = 10_000;
 
-/// A program that runs after a role change.
+/// A program that runs after the node's role in a redundancy group changes.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Hook {
     /// The absolute path of the program.
     pub program: PathBuf,
-    /// Its arguments, which no shell interprets.
+    /// The program's arguments, which no shell interprets.
     pub arguments: Vec<String>,
-    /// The role that it runs for; `None` for both.
+    /// The new role for which the hook runs; `None` for both roles.
     pub role: Option<HookRole>,
-    /// The redundancy group that it runs for; `None` for each.
+    /// The redundancy group for which the hook runs; `None` for all groups.
     pub group: Option<Name>,
-    /// When it is killed.
+    /// How long the program may run before it is killed.
     pub timeout: Duration,
-    /// The account that it runs as, with a minimal environment; `None` for the node's user and environment.
+    /// The account under which the program runs, with a minimal environment; `None` for the node's user and
+    /// environment.
     pub user: Option<String>,
 }
 
-/// A role, as hooks see it.
+/// The node's role in a redundancy group, as reported to hooks.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum HookRole {
-    /// The node has the virtual addresses.
+    /// The node is active and serves the virtual addresses.
     Active,
-    /// Any other state, including a stopping node.
+    /// The node is in any state other than active, including shutting down.
     Standby,
 }
 
 impl HookRole {
-    /// The name in `node.toml` and in the hook's environment.
+    /// The role's name in `node.toml` and in the hook's environment.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Active => "active",
@@ -56,22 +57,23 @@ impl Keyword for HookRole {
     ];
 }
 
-pub(super) fn all(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Vec<Hook> {
-    let tables = root.tables(file, "hook").into_iter();
-    tables.filter_map(|table| hook(table, file)).collect()
+pub(super) fn read_hooks(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Vec<Hook> {
+    let tables = root.read_tables(file, "hook").into_iter();
+    tables.filter_map(|table| read_hook(table, file)).collect()
 }
 
-fn hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
-    let command = table.texts(file, "command");
-    let role = part::choice(&mut table, file, "role");
+fn read_hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
+    let command = table.read_strings(file, "command");
+    let role = part::read_keyword(&mut table, file, "role");
     let group = table
         .has("group")
-        .then(|| part::name(&mut table, file, "group"))
+        .then(|| part::read_name(&mut table, file, "group"))
         .flatten();
     let next_step = "write a number from 100 to 300000";
-    let timeout_ms = part::bounded(&mut table, file, ("timeout-ms", 100..=300_000), next_step);
-    let user = user(&mut table, file);
-    table.finish(file);
+    let timeout_ms =
+        part::read_bounded_u32(&mut table, file, ("timeout-ms", 100..=300_000), next_step);
+    let user = read_hook_user(&mut table, file);
+    table.report_unknown_keys(file);
     let example = "write command = [\"/path/to/program\", \"argument\"]";
     let Some((program, arguments)) = command.split_first() else {
         let fault = InvalidValue::new("it names no program", example);
@@ -97,9 +99,9 @@ fn hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
     })
 }
 
-/// Checks only the form of the name. The node looks the account up when the hook runs.
-fn user(table: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<String> {
-    let given = table.text(file, "user")?;
+/// Reads a hook's `user` key, and checks only the syntax of the name. The node looks the account up when the hook runs.
+fn read_hook_user(table: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<String> {
+    let given = table.read_string(file, "user")?;
     let is_separator = |it: char| it.is_control() || it.is_whitespace() || it == ':';
     if !(1..=255).contains(&given.value.len()) || given.value.contains(is_separator) {
         let next = "write the name of a local account, such as user = \"nobody\"";

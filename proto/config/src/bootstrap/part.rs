@@ -12,15 +12,15 @@ use super::{HaLink, Member, MemberKind, Security};
 use crate::keyword::{self, Keyword};
 use crate::schema::{InvalidValue, Kind};
 
-const MAX_LINKS: usize = 4;
+const MAX_HA_LINKS: usize = 4;
 
-/// Reads the required `key` as a name.
-pub(super) fn name(
+/// Reads the required `key` of a TOML table, and checks that its value is a valid name.
+pub(super) fn read_name(
     table: &mut Table<'_>,
     file: &mut SourceFile<'_>,
     key: &'static str,
 ) -> Option<Located<Name>> {
-    let Some(given) = table.text(file, key) else {
+    let Some(given) = table.read_string(file, key) else {
         table.report_if_missing(file, key, &format!("write {key} = \"…\""));
         return None;
     };
@@ -34,25 +34,25 @@ pub(super) fn name(
 }
 
 /// Reads `key` as one of the keywords of `K`.
-pub(super) fn choice<K: Keyword>(
+pub(super) fn read_keyword<K: Keyword>(
     table: &mut Table<'_>,
     file: &mut SourceFile<'_>,
     key: &'static str,
 ) -> Option<K> {
-    let given = table.text(file, key)?;
-    if let Err(fault) = Kind::Choice(keyword::words::<K>).check(given.value) {
+    let given = table.read_string(file, key)?;
+    if let Err(fault) = Kind::Choice(keyword::keywords::<K>).check(given.value) {
         file.report_value(&given, fault);
     }
-    keyword::value(given.value)
+    keyword::parse_keyword(given.value)
 }
 
 /// Reads `key` as a non-empty path, without resolving it.
-pub(super) fn path(
+pub(super) fn read_path(
     table: &mut Table<'_>,
     file: &mut SourceFile<'_>,
     key: &'static str,
 ) -> Option<Located<PathBuf>> {
-    let given = table.text(file, key)?;
+    let given = table.read_string(file, key)?;
     if given.value.is_empty() {
         let fault = InvalidValue::new("it is empty", "write a path");
         file.report_value(&given, fault);
@@ -62,13 +62,13 @@ pub(super) fn path(
 }
 
 /// Reads `key` as an integer in `range`.
-pub(super) fn bounded(
+pub(super) fn read_bounded_u32(
     table: &mut Table<'_>,
     file: &mut SourceFile<'_>,
     (key, range): (&'static str, RangeInclusive<u32>),
     next_step: &str,
 ) -> Option<u32> {
-    let given = table.integer(file, key)?;
+    let given = table.read_integer(file, key)?;
     let value = given.value.try_into().ok().filter(|it| range.contains(it));
     if value.is_none() {
         let reason = format!("it is outside {}–{}", range.start(), range.end());
@@ -77,7 +77,7 @@ pub(super) fn bounded(
     value
 }
 
-fn endpoint(file: &mut SourceFile<'_>, given: &Located<&str>) -> Option<SocketAddr> {
+fn parse_endpoint(file: &mut SourceFile<'_>, given: &Located<&str>) -> Option<SocketAddr> {
     let next_step = "write address and port, such as 198.18.0.1:7400 or [2001:db8::1]:7400";
     let reason = match given.value.parse::<SocketAddr>() {
         Err(_) => "it is not an address with a port",
@@ -92,13 +92,13 @@ fn endpoint(file: &mut SourceFile<'_>, given: &Located<&str>) -> Option<SocketAd
 
 /// Reads the membership version: the position in the cluster's log at which the member list was committed. `tandem`
 /// writes it.
-pub(super) fn membership_version(
+pub(super) fn read_membership_version(
     root: &mut Table<'_>,
     file: &mut SourceFile<'_>,
 ) -> Option<MembershipVersion> {
-    let mut table = root.table(file, "membership")?;
-    let given = table.text(file, "edition");
-    table.finish(file);
+    let mut table = root.read_table(file, "membership")?;
+    let given = table.read_string(file, "edition");
+    table.report_unknown_keys(file);
     let given = given?;
     let membership_version = given.value.parse().ok();
     if membership_version.is_none() {
@@ -111,8 +111,11 @@ pub(super) fn membership_version(
     membership_version
 }
 
-pub(super) fn member(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Located<Member>> {
-    let id = table.byte(file, "id");
+pub(super) fn read_member(
+    mut table: Table<'_>,
+    file: &mut SourceFile<'_>,
+) -> Option<Located<Member>> {
+    let id = table.read_u8(file, "id");
     if id.is_none() {
         table.report_if_missing(file, "id", "write id = and a number from 1 to 255");
     }
@@ -123,13 +126,16 @@ pub(super) fn member(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<
         }
         id.value != 0
     });
-    let name = name(&mut table, file, "name");
-    let kind: Option<MemberKind> = choice(&mut table, file, "kind");
+    let name = read_name(&mut table, file, "name");
+    let kind: Option<MemberKind> = read_keyword(&mut table, file, "kind");
     if kind.is_none() {
         table.report_if_missing(file, "kind", "write kind = \"node\" or \"witness\"");
     }
-    let texts = table.texts(file, "addresses");
-    let addresses: Vec<_> = texts.iter().filter_map(|it| endpoint(file, it)).collect();
+    let texts = table.read_strings(file, "addresses");
+    let addresses: Vec<_> = texts
+        .iter()
+        .filter_map(|it| parse_endpoint(file, it))
+        .collect();
     if texts.is_empty() {
         table.report_if_missing(file, "addresses", "write addresses = [\"198.18.0.1:7400\"]");
     }
@@ -144,22 +150,25 @@ pub(super) fn member(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<
         addresses,
     });
     let given = member.map(|member| table.locate(member));
-    table.finish(file);
+    table.report_unknown_keys(file);
     given
 }
 
-pub(super) fn ha_link(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Located<HaLink>> {
-    let name = name(&mut table, file, "name");
+pub(super) fn read_ha_link(
+    mut table: Table<'_>,
+    file: &mut SourceFile<'_>,
+) -> Option<Located<HaLink>> {
+    let name = read_name(&mut table, file, "name");
     let mut end = |table: &mut Table<'_>, key| {
-        let text = table.text(file, key);
+        let text = table.read_string(file, key);
         if text.is_none() {
             table.report_if_missing(file, key, &format!("write {key} = \"198.18.0.1:7401\""));
         }
-        text.and_then(|text| endpoint(file, &text))
+        text.and_then(|text| parse_endpoint(file, &text))
     };
     let local = end(&mut table, "local");
     let remote = end(&mut table, "remote");
-    let device = table.text(file, "device");
+    let device = table.read_string(file, "device");
     if let Some(device) = &device
         && let Err(fault) = Kind::Device.check(device.value)
     {
@@ -186,14 +195,14 @@ pub(super) fn ha_link(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option
         }
         !is_mixed_family
     });
-    table.finish(file);
+    table.report_unknown_keys(file);
     link
 }
 
 pub(super) fn check_link_count(links: &[Located<HaLink>], file: &mut SourceFile<'_>) {
-    if let Some(extra) = links.get(MAX_LINKS) {
+    if let Some(extra) = links.get(MAX_HA_LINKS) {
         let fault = InvalidValue::new(
-            format!("two nodes have {MAX_LINKS} HA links at most"),
+            format!("two nodes have {MAX_HA_LINKS} HA links at most"),
             "keep the most independent ones",
         );
         file.report_value(&extra.clone().map(|link| link.name), fault);
@@ -202,36 +211,39 @@ pub(super) fn check_link_count(links: &[Located<HaLink>], file: &mut SourceFile<
 
 /// Reads the capacity of the session replication queue. Fewer than 100 entries hold only one burst of packets, and ten
 /// million take some gigabytes.
-pub(super) fn replication_queue(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<u32> {
+pub(super) fn read_replication_queue(
+    root: &mut Table<'_>,
+    file: &mut SourceFile<'_>,
+) -> Option<u32> {
     let next_step = "write a number from 100 to 10000000, or remove it for 200000";
     let range = 100..=10_000_000;
-    bounded(root, file, ("replication-queue", range), next_step)
+    read_bounded_u32(root, file, ("replication-queue", range), next_step)
 }
 
 /// Reads the round-trip time to the most distant member. The limit of 500 ms covers a satellite link; beyond it,
 /// elections would take too long.
-pub(super) fn rtt_ms(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<u32> {
+pub(super) fn read_rtt_ms(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<u32> {
     let next_step =
         "write the round-trip time to the farthest member in milliseconds, the same on all members";
-    bounded(root, file, ("rtt-ms", 0..=500), next_step)
+    read_bounded_u32(root, file, ("rtt-ms", 0..=500), next_step)
 }
 
 /// Reads the Raft election timeout, which is given in milliseconds.
-pub(super) fn election_timeout(
+pub(super) fn read_election_timeout(
     root: &mut Table<'_>,
     file: &mut SourceFile<'_>,
 ) -> Option<Duration> {
     let next_step =
         "write a number from 100 to 10000, the same for every member, or remove it for 400";
-    let millis = bounded(root, file, ("election-timeout-ms", 100..=10_000), next_step)?;
+    let millis = read_bounded_u32(root, file, ("election-timeout-ms", 100..=10_000), next_step)?;
     Some(Duration::from_millis(millis.into()))
 }
 
 /// Reads the security settings: either a `[tls]` table, or an explicit `insecure-lab = true`.
-pub(super) fn security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<Security> {
-    let lab = root.flag(file, "insecure-lab").filter(|lab| lab.value);
-    let heartbeat_key = path(root, file, "heartbeat-key-file");
-    let tls = root.table(file, "tls");
+pub(super) fn read_security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<Security> {
+    let lab = root.read_bool(file, "insecure-lab").filter(|lab| lab.value);
+    let heartbeat_key = read_path(root, file, "heartbeat-key-file");
+    let tls = root.read_table(file, "tls");
     match (tls, lab) {
         (Some(mut tls), lab) => {
             if let Some(lab) = lab {
@@ -240,15 +252,15 @@ pub(super) fn security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Optio
                 file.report_value(&lab, fault);
             }
             let mut needed = |key| {
-                let path = path(&mut tls, file, key);
+                let path = read_path(&mut tls, file, key);
                 if path.is_none() {
                     tls.report_if_missing(file, key, &format!("write {key} = \"FILE.pem\""));
                 }
                 path.map(|path| path.value)
             };
             let (ca, certificate, key) = (needed("ca"), needed("certificate"), needed("key"));
-            let authority_key = path(&mut tls, file, "authority-key");
-            tls.finish(file);
+            let authority_key = read_path(&mut tls, file, "authority-key");
+            tls.report_unknown_keys(file);
             Some(Security::Tls {
                 ca: ca?,
                 certificate: certificate?,

@@ -9,15 +9,17 @@ use super::{HaLink, Member, WithoutQuorum, part};
 use crate::keyword::Keyword;
 use crate::schema::{InvalidValue, Kind};
 
-/// The default hold time, which is longer than the slowest takeover and any reset of a switch port.
+/// The default time for which the peer must be unreachable before a node forces quorum. It is longer than the slowest
+/// takeover and any reset of a switch port.
 const DEFAULT_HOLD_TIME: Duration = Duration::from_secs(3);
-/// The minimum hold time. An election may take this long, so a shorter outage does not show that the peer is down.
+/// The minimum time for which the peer must be unreachable before a node forces quorum. An election may take this long,
+/// so a shorter outage does not show that the peer is down.
 const MIN_HOLD_TIME: Duration = Duration::from_secs(2);
 const MAX_HOLD_TIME: Duration = Duration::from_hours(1);
 /// The maximum number of tie-breaker hosts (`anchors`), each of which is probed every second.
-const MAX_ANCHORS: usize = 8;
+const MAX_TIE_BREAKERS: usize = 8;
 
-/// The values of `without-quorum`.
+/// The values of the `without-quorum` key in `node.toml`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum QuorumPolicyKeyword {
     Freeze,
@@ -29,22 +31,25 @@ impl Keyword for QuorumPolicyKeyword {
         &[("freeze", Self::Freeze), ("survive", Self::Survive)];
 }
 
-/// Reads the optional `[ha]` table. It is allowed together with a witness, which may be added or removed at runtime;
-/// while there is one, the witness decides.
-pub(super) fn without_quorum(
+/// Reads the policy for a lost quorum from the optional `[ha]` table. The table is allowed together with a witness,
+/// which may be added or removed at runtime; the policy applies only while there is none.
+pub(super) fn read_quorum_policy(
     root: &mut Table<'_>,
     members: &[Located<Member>],
     links: &[Located<HaLink>],
     file: &mut SourceFile<'_>,
 ) -> WithoutQuorum {
-    let Some(mut table) = root.table(file, "ha") else {
+    let Some(mut table) = root.read_table(file, "ha") else {
         return WithoutQuorum::Freeze;
     };
-    let choice: Option<QuorumPolicyKeyword> = part::choice(&mut table, file, "without-quorum");
-    let hold_time = table.text(file, "hold-time");
-    let hold = hold_time.as_ref().and_then(|text| duration(text, file));
-    let texts = table.texts(file, "anchors");
-    let anchors = anchors(&texts, members, links, file);
+    let choice: Option<QuorumPolicyKeyword> =
+        part::read_keyword(&mut table, file, "without-quorum");
+    let hold_time = table.read_string(file, "hold-time");
+    let hold = hold_time
+        .as_ref()
+        .and_then(|text| read_hold_time(text, file));
+    let texts = table.read_strings(file, "anchors");
+    let tie_breakers = read_tie_breakers(&texts, members, links, file);
     let wanted = match choice {
         None | Some(QuorumPolicyKeyword::Freeze) => WithoutQuorum::Freeze,
         Some(QuorumPolicyKeyword::Survive) => {
@@ -52,9 +57,9 @@ pub(super) fn without_quorum(
                 let next_step = "write anchors = [\"192.0.2.254\"]: neighbours that answer to ping";
                 table.report_if_missing(file, "anchors", next_step);
             }
-            WithoutQuorum::Survive {
+            WithoutQuorum::ForceQuorum {
                 hold_time: hold.unwrap_or(DEFAULT_HOLD_TIME),
-                anchors,
+                tie_breakers,
             }
         }
     };
@@ -63,7 +68,7 @@ pub(super) fn without_quorum(
         report_if_present(&table, "hold-time", why, file);
         report_if_present(&table, "anchors", why, file);
     }
-    table.finish(file);
+    table.report_unknown_keys(file);
     wanted
 }
 
@@ -75,7 +80,7 @@ fn report_if_present(table: &Table<'_>, key: &str, why: &str, file: &mut SourceF
     }
 }
 
-fn duration(given: &Located<&str>, file: &mut SourceFile<'_>) -> Option<Duration> {
+fn read_hold_time(given: &Located<&str>, file: &mut SourceFile<'_>) -> Option<Duration> {
     let next_step = "write a time from 2s to 1h, such as \"3s\"";
     let reason = match parse_duration(given.value) {
         Some(time) if (MIN_HOLD_TIME..=MAX_HOLD_TIME).contains(&time) => return Some(time),
@@ -101,7 +106,7 @@ fn parse_duration(text: &str) -> Option<Duration> {
 
 /// Validates the tie-breaker hosts, which must not be cluster members: a reply from one shows that this node is not the
 /// isolated one.
-fn anchors(
+fn read_tie_breakers(
     texts: &[Located<&str>],
     members: &[Located<Member>],
     links: &[Located<HaLink>],
@@ -128,8 +133,8 @@ fn anchors(
             file.report_value(text, fault);
         }
     }
-    if let Some(extra) = texts.get(MAX_ANCHORS) {
-        let reason = format!("at most {MAX_ANCHORS} anchors are allowed");
+    if let Some(extra) = texts.get(MAX_TIE_BREAKERS) {
+        let reason = format!("at most {MAX_TIE_BREAKERS} anchors are allowed");
         let fault = InvalidValue::new(reason, "keep the most independent ones");
         file.report_value(extra, fault);
     }
@@ -161,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_duration_is_a_number_and_a_unit() {
+    fn duration_parser_accepts_only_digits_followed_by_s_m_or_h() {
         assert_eq!(parse_duration("3s"), Some(Duration::from_secs(3)));
         assert_eq!(parse_duration("2m"), Some(Duration::from_mins(2)));
         assert_eq!(parse_duration("1h"), Some(Duration::from_hours(1)));

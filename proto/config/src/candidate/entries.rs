@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Block, MAX_UNINDEXED_LEN, Word};
+use super::{Block, LocatedText, MAX_UNINDEXED_LEN};
 use crate::schema::Branch;
 use crate::schema::firewall::RULE;
 
@@ -16,12 +16,12 @@ pub(super) struct Entries {
     branch: &'static Branch,
     blocks: Vec<Arc<Block>>,
     /// Positions by key, once the list is longer than [`MAX_UNINDEXED_LEN`].
-    positions: Option<Arc<HashMap<Vec<Word>, usize>>>,
+    positions: Option<Arc<HashMap<Vec<LocatedText>, usize>>>,
 }
 
 impl PartialEq for Entries {
     fn eq(&self, other: &Self) -> bool {
-        self.is_of(other.branch) && self.blocks == other.blocks
+        self.has_branch(other.branch) && self.blocks == other.blocks
     }
 }
 
@@ -40,7 +40,7 @@ impl Entries {
         self.branch
     }
 
-    pub(super) fn is_of(&self, branch: &'static Branch) -> bool {
+    pub(super) fn has_branch(&self, branch: &'static Branch) -> bool {
         core::ptr::eq(self.branch, branch)
     }
 
@@ -52,20 +52,20 @@ impl Entries {
         self.blocks.iter_mut().map(Arc::make_mut)
     }
 
-    fn position(&self, keys: &[Word]) -> Option<usize> {
+    fn position(&self, keys: &[LocatedText]) -> Option<usize> {
         match &self.positions {
             Some(places) => places.get(keys).copied(),
             None => self.blocks.iter().position(|it| it.keys == keys),
         }
     }
 
-    pub(super) fn get(&self, keys: &[Word]) -> Option<&Block> {
+    pub(super) fn get(&self, keys: &[LocatedText]) -> Option<&Block> {
         self.blocks.get(self.position(keys)?).map(Arc::as_ref)
     }
 
     /// Removes and returns the block with these keys. The other keys are not rehashed, because a merge may remove every
     /// entry.
-    pub(super) fn take(&mut self, keys: &[Word]) -> Option<Arc<Block>> {
+    pub(super) fn take(&mut self, keys: &[LocatedText]) -> Option<Arc<Block>> {
         let place = self.position(keys)?;
         if let Some(places) = self.positions.as_mut().map(Arc::make_mut) {
             places.remove(keys);
@@ -77,15 +77,15 @@ impl Entries {
         Some(self.blocks.remove(place))
     }
 
-    /// Moves the block with `keys`. `position` computes its new index from that of the block with the keys `beside`,
-    /// among the remaining ones.
+    /// Moves the block with `keys` within the list. `place` receives the index that the block with the keys `beside`
+    /// has without the moved block, and returns the new index.
     pub(super) fn move_entry(
         &mut self,
-        keys: &[Word],
-        beside: &[Word],
+        keys: &[LocatedText],
+        beside: &[LocatedText],
         place: impl FnOnce(Option<usize>) -> usize,
     ) {
-        let is_movable = keys != beside && !self.is_of(&RULE);
+        let is_movable = keys != beside && !self.has_branch(&RULE);
         if let Some(block) = is_movable.then(|| self.take(keys)).flatten() {
             self.insert(place(self.position(beside)).min(self.blocks.len()), block);
         }
@@ -109,10 +109,10 @@ impl Entries {
         clippy::indexing_slicing,
         reason = "positions are kept in step with blocks"
     )]
-    pub(super) fn enter(
+    pub(super) fn get_or_insert(
         &mut self,
-        keys: &[Word],
-        make: impl FnOnce(&'static Branch, &[Word]) -> Block,
+        keys: &[LocatedText],
+        make: impl FnOnce(&'static Branch, &[LocatedText]) -> Block,
     ) -> &mut Block {
         if let Some(place) = self.position(keys) {
             return Arc::make_mut(&mut self.blocks[place]);
@@ -124,7 +124,7 @@ impl Entries {
         }
         let block = make(self.branch, keys);
         let number = |it: &Block| (it.key().len(), it.key().to_owned());
-        let place = if self.is_of(&RULE) {
+        let place = if self.has_branch(&RULE) {
             self.blocks
                 .partition_point(|it| number(it) < number(&block))
         } else {

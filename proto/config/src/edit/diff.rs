@@ -1,7 +1,7 @@
 //! Computes the edits between two candidates and the impact of each.
 
 use super::{Edit, MoveTarget, Path};
-use crate::candidate::{Block, Candidate, Word};
+use crate::candidate::{Block, Candidate, LocatedText};
 use crate::schema::{Branch, ChangeImpact, Item, Leaf};
 
 /// One difference between two candidates, with its impact.
@@ -15,31 +15,31 @@ pub struct Change {
 
 /// The changes that turn `old` into `new` when applied in order; empty if both are equal.
 pub fn diff(old: &Candidate, new: &Candidate) -> Vec<Change> {
-    let mut changes = Changes(Vec::new());
-    changes.block(Some(&old.config), &new.config, &Path::default());
+    let mut changes = DiffBuilder(Vec::new());
+    changes.diff_block(Some(&old.config), &new.config, &Path::default());
     changes.0
 }
 
 /// The changes that create a copy of `block` at `path`, where no block exists.
 pub(super) fn changes_to_create(block: &Block, path: &Path) -> Vec<Change> {
-    let mut changes = Changes(Vec::new());
-    changes.block(None, block, path);
+    let mut changes = DiffBuilder(Vec::new());
+    changes.diff_block(None, block, path);
     changes.0
 }
 
-struct Changes(Vec<Change>);
+struct DiffBuilder(Vec<Change>);
 
-impl Changes {
+impl DiffBuilder {
     fn push(&mut self, edit: Edit, impact: ChangeImpact) {
         self.0.push(Change { edit, impact });
     }
 
-    fn block(&mut self, old: Option<&Block>, new: &Block, path: &Path) {
+    fn diff_block(&mut self, old: Option<&Block>, new: &Block, path: &Path) {
         let before = self.0.len();
         for item in new.branch.items {
             match *item {
-                Item::Leaf(leaf) => self.leaf(leaf, old, new, path),
-                Item::Branch(branch) => self.list(branch, old, new, path),
+                Item::Leaf(leaf) => self.diff_leaf(leaf, old, new, path),
+                Item::Branch(branch) => self.diff_list(branch, old, new, path),
             }
         }
         if old.is_none() && self.0.len() == before {
@@ -47,15 +47,18 @@ impl Changes {
         }
     }
 
-    fn leaf(&mut self, leaf: &'static Leaf, old: Option<&Block>, new: &Block, path: &Path) {
-        let old: Vec<_> = old.into_iter().flat_map(|old| old.words(leaf)).collect();
-        let new: Vec<_> = new.words(leaf).collect();
+    fn diff_leaf(&mut self, leaf: &'static Leaf, old: Option<&Block>, new: &Block, path: &Path) {
+        let old: Vec<_> = old
+            .into_iter()
+            .flat_map(|old| old.leaf_values(leaf))
+            .collect();
+        let new: Vec<_> = new.leaf_values(leaf).collect();
         if old == new {
             return;
         }
         // Values can only be appended, so the old values that form a prefix of the new list are kept.
         let mut wanted = new.iter().peekable();
-        let leaving: Vec<&Word> = old
+        let leaving: Vec<&LocatedText> = old
             .into_iter()
             .filter(|old| wanted.next_if(|new| *new == old).is_none())
             .collect();
@@ -73,7 +76,13 @@ impl Changes {
         }
     }
 
-    fn list(&mut self, branch: &'static Branch, old: Option<&Block>, new: &Block, path: &Path) {
+    fn diff_list(
+        &mut self,
+        branch: &'static Branch,
+        old: Option<&Block>,
+        new: &Block,
+        path: &Path,
+    ) {
         let former = |entry: &Block| old?.entry(branch, &entry.keys);
         // Usually the keys and their order are unchanged, and no entry has to be looked up.
         if let Some(old) = old
@@ -81,7 +90,7 @@ impl Changes {
         {
             let pairs = old.blocks(branch).zip(new.blocks(branch));
             for (old, new) in pairs.filter(|(old, new)| old != new) {
-                self.block(Some(old), new, &path.child(new));
+                self.diff_block(Some(old), new, &path.child(new));
             }
             return;
         }
@@ -93,7 +102,7 @@ impl Changes {
             }
         }
         for entry in new.blocks(branch).filter(|it| former(it) != Some(*it)) {
-            self.block(former(entry), entry, &path.child(entry));
+            self.diff_block(former(entry), entry, &path.child(entry));
         }
         // New entries are now at the end. Keep the longest prefix of the wanted order that is already in sequence, and
         // move the rest to the end.
@@ -113,7 +122,7 @@ impl Changes {
 /// The most severe impact of adding or removing anything in `block`.
 fn worst_impact(block: &Block) -> ChangeImpact {
     let typed = block.branch.items.iter().filter_map(|item| match item {
-        Item::Leaf(leaf) => block.words(leaf).next().map(|_| *leaf),
+        Item::Leaf(leaf) => block.leaf_values(leaf).next().map(|_| *leaf),
         Item::Branch(_) => None,
     });
     let own = typed

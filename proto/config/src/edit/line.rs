@@ -1,17 +1,20 @@
 //! Parses edit lines, so that the output of `compare` can be applied.
 
 use super::{Edit, MoveTarget, Path, PathEnd, PathError, ResolvedPath};
-use crate::grammar::split;
+use crate::grammar::split_tokens;
+
+const ONE_VALUE: &str = "it takes one value; quote one that has blanks";
 
 impl Edit {
     /// Parses an edit line: `authority …`, which creates a block or sets a leaf, `move authority …` or `delete
     /// authority …`. The path may start with `config`.
     pub fn read(line: &str) -> Result<Self, PathError> {
-        let misread = |word, reason: &str| PathError {
-            word,
+        let misread = |token_index, reason: &str| PathError {
+            token_index,
             reason: reason.to_owned(),
         };
-        let words = split(line).map_err(|_| misread(0, "it has an invalid quote or character"))?;
+        let words =
+            split_tokens(line).map_err(|_| misread(0, "it has an invalid quote or character"))?;
         let mut words = words.into_iter().map(|(word, _)| word).peekable();
         let mut skip = |keyword: &str| {
             words
@@ -22,43 +25,50 @@ impl Edit {
         let moves = !deletes && skip("move");
         skip("config");
         let words: Vec<_> = words.collect();
-        let ResolvedPath { path, end, used } = Path::default().follow(&words)?;
-        let rest = words.get(used..).unwrap_or_default();
+        let ResolvedPath {
+            path,
+            end,
+            tokens_used,
+        } = Path::default().follow(&words)?;
+        let rest = words.get(tokens_used..).unwrap_or_default();
         if moves {
             let usage = "move takes a list entry, then first, last, before KEY or after KEY";
-            return match (end, move_target(rest, path.branch().keys.len())) {
+            return match (end, parse_move_target(rest, path.branch().keys.len())) {
                 (PathEnd::Block, Some(target)) => Ok(Self::Move(path, target)),
-                _ => Err(misread(used, usage)),
+                _ => Err(misread(tokens_used, usage)),
             };
         }
         match (end, rest, deletes) {
-            (PathEnd::Block, [], false) if used > 0 => Ok(Self::Create(path)),
-            (PathEnd::Block, [], true) if used > 0 => Ok(Self::Delete(path)),
-            (PathEnd::Block, ..) => Err(PathError::unknown(&words, used, path.branch().words())),
+            (PathEnd::Block, [], false) if tokens_used > 0 => Ok(Self::Create(path)),
+            (PathEnd::Block, [], true) if tokens_used > 0 => Ok(Self::Delete(path)),
+            (PathEnd::Block, ..) => {
+                let keywords = path.branch().keywords();
+                Err(PathError::unknown(&words, tokens_used, keywords))
+            }
             (PathEnd::Leaf(leaf), [value], false) => {
-                PathError::check(leaf, value, used)?;
+                PathError::check(leaf, value, tokens_used)?;
                 Ok(Self::Set(path, leaf, value.clone()))
             }
             (PathEnd::Leaf(leaf), [number, unit], false)
-                if let Some(value) = leaf.quantity(number, unit) =>
+                if let Some(value) = leaf.convert_quantity(number, unit) =>
             {
-                PathError::check(leaf, &value, used)?;
+                PathError::check(leaf, &value, tokens_used)?;
                 Ok(Self::Set(path, leaf, value))
             }
             (PathEnd::Leaf(leaf), rest @ ([] | [_]), true) => {
                 Ok(Self::Unset(path, leaf, rest.first().cloned()))
             }
-            (PathEnd::Leaf(_), ..) => Err(misread(
-                used,
-                "it takes one value; quote one that has blanks",
+            (PathEnd::Leaf(_), ..) => Err(misread(tokens_used, ONE_VALUE)),
+            (PathEnd::Key(_), ..) => Err(misread(
+                tokens_used,
+                "the key of an entry cannot be changed",
             )),
-            (PathEnd::Key(_), ..) => Err(misread(used, "the key of an entry cannot be changed")),
-            (PathEnd::List(..), ..) => Err(misread(used, "the key of the entry is missing")),
+            (PathEnd::List(..), ..) => Err(misread(tokens_used, "the key of the entry is missing")),
         }
     }
 }
 
-fn move_target(words: &[String], key_count: usize) -> Option<MoveTarget> {
+fn parse_move_target(words: &[String], key_count: usize) -> Option<MoveTarget> {
     let (word, keys) = words.split_first().filter(|_| key_count > 0)?;
     match word.to_ascii_lowercase().as_str() {
         "first" if keys.is_empty() => Some(MoveTarget::First),

@@ -9,9 +9,9 @@ use super::{Edit, MoveTarget, Path, diff};
 use crate::candidate::Candidate;
 use crate::schema::Leaf;
 
-/// The side that wins a conflict.
+/// The side of a three-way merge that wins a conflict.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Side {
+pub enum MergeSide {
     /// The candidate that is to be committed.
     Ours,
     /// The configuration that has been committed since the base.
@@ -33,19 +33,19 @@ pub struct Merged {
 pub struct Conflict {
     /// The path of the conflicting leaf, block or list.
     pub path: String,
-    /// The content in the common base.
+    /// The conflicting item's content in the common base.
     pub base: String,
-    /// The content in the candidate to be committed.
+    /// The conflicting item's content in the candidate to be committed.
     pub ours: String,
-    /// The content in the configuration committed since the base.
+    /// The conflicting item's content in the configuration committed since the base.
     pub theirs: String,
 }
 
 /// The conflicts between the changes that `ours` and `theirs` have made to `base`.
 pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<Conflict> {
-    let their_edits = edits(base, theirs);
-    let index = EditIndex::of(&their_edits);
-    let conflicting = edits(base, ours)
+    let their_edits = edits_since_base(base, theirs);
+    let index = EditIndex::from_edits(&their_edits);
+    let conflicting = edits_since_base(base, ours)
         .into_iter()
         .filter_map(|edit| index.conflict_with(&edit));
     let places: BTreeMap<_, _> = conflicting
@@ -64,7 +64,7 @@ pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<
     let orders = conflicting_orders(base, ours, theirs).into_iter();
     let orders = orders.map(|(path, entry)| {
         let [base, ours, theirs] = [base, ours, theirs].map(|side| {
-            let entries = siblings(side, &entry)
+            let entries = sibling_keys(side, &entry)
                 .into_iter()
                 .map(|keys| keys.join(" "));
             entries.collect::<Vec<_>>().join(", ")
@@ -86,16 +86,16 @@ fn conflicting_orders(
     theirs: &Candidate,
 ) -> BTreeMap<String, Path> {
     let moved = |side| {
-        let moves = edits(base, side)
+        let moves = edits_since_base(base, side)
             .into_iter()
             .filter(|edit| matches!(edit, Edit::Move(..)));
         moves
-            .map(|edit| (list_of(edit.path()), edit.path().clone()))
+            .map(|edit| (list_order_label(edit.path()), edit.path().clone()))
             .collect::<BTreeMap<_, _>>()
     };
     let (mut lists, their_lists) = (moved(ours), moved(theirs));
     lists.retain(|name, entry| {
-        let [mut one, mut other] = [ours, theirs].map(|side| siblings(side, entry));
+        let [mut one, mut other] = [ours, theirs].map(|side| sibling_keys(side, entry));
         one.retain(|keys| other.contains(keys));
         other.retain(|keys| one.contains(keys));
         their_lists.contains_key(name) && one != other
@@ -103,33 +103,33 @@ fn conflicting_orders(
     lists
 }
 
-fn list_of(entry: &Path) -> String {
+fn list_order_label(entry: &Path) -> String {
     format!("{} {} (order)", parent_path(entry), entry.branch().name)
 }
 
 /// The keys of all entries in the list of `entry`, in their order.
-fn siblings(side: &Candidate, entry: &Path) -> Vec<Vec<String>> {
+fn sibling_keys(side: &Candidate, entry: &Path) -> Vec<Vec<String>> {
     side.keys(&parent_path(entry), entry.branch())
 }
 
 fn parent_path(path: &Path) -> Path {
-    path.up_to(path.steps().len().saturating_sub(1))
+    path.prefix(path.steps().len().saturating_sub(1))
 }
 
 /// Applies the changes from `base` to `ours` to a copy of `theirs`. `winner` decides conflicts.
-pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Side) -> Merged {
-    let their_edits = edits(base, theirs);
-    let index = EditIndex::of(&their_edits);
+pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: MergeSide) -> Merged {
+    let their_edits = edits_since_base(base, theirs);
+    let index = EditIndex::from_edits(&their_edits);
     let (mut candidate, mut restored) = (theirs.clone(), BTreeSet::new());
     let orders = conflicting_orders(base, ours, theirs);
-    for edit in edits(base, ours) {
-        if matches!(&edit, Edit::Move(entry, _) if orders.contains_key(&list_of(entry))) {
+    for edit in edits_since_base(base, ours) {
+        if matches!(&edit, Edit::Move(entry, _) if orders.contains_key(&list_order_label(entry))) {
             continue;
         }
         let conflicting = index.conflict_with(&edit);
         let is_restored =
             path_and_ancestors(edit.path()).any(|path| restored.contains(&path.to_string()));
-        if is_restored || conflicting.is_some() && winner == Side::Theirs {
+        if is_restored || conflicting.is_some() && winner == MergeSide::Theirs {
             continue;
         }
         // A block that `theirs` has deleted is restored whole, not just with the changes of `ours`.
@@ -148,8 +148,8 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Sid
             let _done_or_needless = candidate.apply(&edit);
         }
     }
-    for entry in orders.values().filter(|_| winner == Side::Ours) {
-        for keys in siblings(ours, entry) {
+    for entry in orders.values().filter(|_| winner == MergeSide::Ours) {
+        for keys in sibling_keys(ours, entry) {
             let _done_or_gone =
                 candidate.apply(&Edit::Move(entry.with_keys(keys), MoveTarget::Last));
         }
@@ -160,7 +160,7 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Sid
     }
 }
 
-fn edits(base: &Candidate, side: &Candidate) -> Vec<Edit> {
+fn edits_since_base(base: &Candidate, side: &Candidate) -> Vec<Edit> {
     diff(base, side)
         .into_iter()
         .map(|change| change.edit)
@@ -178,10 +178,10 @@ struct EditIndex<'a> {
 }
 
 impl<'a> EditIndex<'a> {
-    fn of(edits: &'a [Edit]) -> Self {
+    fn from_edits(edits: &'a [Edit]) -> Self {
         let mut index = Self::default();
         for edit in edits {
-            index.values.extend(single_value(edit));
+            index.values.extend(single_value_change(edit));
             if let Edit::Delete(path) = edit {
                 index.deleted.insert(path.to_string());
             } else if adds_content(edit) {
@@ -196,7 +196,7 @@ impl<'a> EditIndex<'a> {
     /// The block or leaf at which `edit` conflicts with the indexed edits, if any.
     fn conflict_with(&self, edit: &Edit) -> Option<(Path, Option<&'static Leaf>)> {
         let path = edit.path();
-        if let Some((leaf, value)) = single_value(edit)
+        if let Some((leaf, value)) = single_value_change(edit)
             && self.values.get(&leaf).is_some_and(|it| *it != value)
         {
             return Some((path.clone(), edit.leaf()));
@@ -209,7 +209,7 @@ impl<'a> EditIndex<'a> {
     }
 }
 
-fn single_value(edit: &Edit) -> Option<(String, Option<&str>)> {
+fn single_value_change(edit: &Edit) -> Option<(String, Option<&str>)> {
     let leaf = edit.leaf().filter(|leaf| !leaf.is_list())?;
     let value = if let Edit::Set(_, _, value) = edit {
         Some(value.as_str())
@@ -224,7 +224,7 @@ const fn adds_content(edit: &Edit) -> bool {
 }
 
 fn path_and_ancestors(path: &Path) -> impl Iterator<Item = Path> {
-    (1..=path.steps().len()).map(|depth| path.up_to(depth))
+    (1..=path.steps().len()).map(|depth| path.prefix(depth))
 }
 
 fn display_path(path: &Path, leaf: Option<&Leaf>) -> String {

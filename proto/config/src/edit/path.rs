@@ -2,11 +2,11 @@
 
 use core::fmt;
 
-use crate::candidate::{Block, Word};
+use crate::candidate::{Block, LocatedText};
 use crate::grammar::quote;
 use crate::schema::{Branch, CONFIG, Item, Leaf};
 use crate::spelling::KeySuffix;
-use crate::text::{excerpt, nearest};
+use crate::text::{closest_match, excerpt};
 
 /// The path from `config` to a block, which need not exist.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +23,7 @@ pub struct PathStep {
 }
 
 impl PathStep {
-    pub(crate) fn of(block: &Block) -> Self {
+    pub(crate) fn for_block(block: &Block) -> Self {
         Self {
             branch: block.branch,
             suffix: None,
@@ -31,16 +31,21 @@ impl PathStep {
         }
     }
 
-    /// The block that this step names in `parent`. `80-90` does not name the range `80-95`.
+    /// Finds the block that this step names in `parent`. A key suffix must match too: `80-90` does not name the range
+    /// `80-95`.
     pub(super) fn find<'a>(&self, parent: &'a Block) -> Option<&'a Block> {
         let block = parent.entry(self.branch, &self.key_words())?;
-        let has = |suffix: &KeySuffix| block.words(suffix.leaf).any(|it| it.text == suffix.value);
+        let has = |suffix: &KeySuffix| {
+            block
+                .leaf_values(suffix.leaf)
+                .any(|it| it.text == suffix.value)
+        };
         self.suffix.as_ref().is_none_or(has).then_some(block)
     }
 
     /// Returns the block that this step names in `parent`, and creates it if it is missing.
     pub(super) fn find_or_create<'a>(&self, parent: &'a mut Block) -> &'a mut Block {
-        let block = parent.enter(self.branch, &self.key_words(), None);
+        let block = parent.child_or_insert(self.branch, &self.key_words(), None);
         if let Some(suffix) = &self.suffix {
             block.unset(suffix.leaf, |_| true);
             block.put(suffix.leaf, suffix.value.as_str().into());
@@ -48,7 +53,7 @@ impl PathStep {
         block
     }
 
-    pub(super) fn key_words(&self) -> Vec<Word> {
+    pub(super) fn key_words(&self) -> Vec<LocatedText> {
         self.keys.iter().map(|key| key.as_str().into()).collect()
     }
 }
@@ -61,7 +66,7 @@ pub struct ResolvedPath {
     /// The item that the tokens name within that block.
     pub end: PathEnd,
     /// The number of tokens consumed; the rest are values or command arguments.
-    pub used: usize,
+    pub tokens_used: usize,
 }
 
 /// The part of a path after its last block.
@@ -82,7 +87,7 @@ pub enum PathEnd {
 #[error("{reason}")]
 pub struct PathError {
     /// The index of the invalid token; the number of tokens if one is missing at the end.
-    pub word: usize,
+    pub token_index: usize,
     /// Why the token is invalid, and what to type instead.
     pub reason: String,
 }
@@ -98,24 +103,25 @@ impl PathError {
         let all = || known.join(", ");
         let reason = match words.get(index) {
             None => format!("something is missing here: {}", all()),
-            Some(word) => match (excerpt(word), nearest(word, known.iter().copied())) {
+            Some(word) => match (excerpt(word), closest_match(word, known.iter().copied())) {
                 (word, Some(near)) => format!("'{word}' is not known here; did you mean {near}?"),
                 (_, None) if known.is_empty() => "nothing can follow here".to_owned(),
                 (word, None) => format!("'{word}' is not known here; these are: {}", all()),
             },
         };
         Self {
-            word: index,
+            token_index: index,
             reason,
         }
     }
 
     /// Checks that `value`, the token at `index`, is a valid value of `leaf`.
     pub fn check(leaf: &Leaf, value: &str, index: usize) -> Result<(), Self> {
-        leaf.check(&leaf.standard(value)).map_err(|fault| Self {
-            word: index,
-            reason: format!("{}: {}; {}", leaf.name, fault.reason, fault.next_step),
-        })
+        leaf.check(&leaf.standard_spelling(value))
+            .map_err(|fault| Self {
+                token_index: index,
+                reason: format!("{}: {}; {}", leaf.name, fault.reason, fault.next_step),
+            })
     }
 }
 
@@ -132,11 +138,11 @@ impl Path {
 
     /// The path's first `depth` steps.
     #[must_use]
-    pub fn up_to(&self, depth: usize) -> Self {
+    pub fn prefix(&self, depth: usize) -> Self {
         Self(self.0.iter().take(depth).cloned().collect())
     }
 
-    /// The same path, without the leaf values that keys such as `80-90` imply.
+    /// Returns this path without its key suffixes, such as the `-90` of `80-90`, which set leaf values.
     #[must_use]
     pub fn without_values(mut self) -> Self {
         for step in &mut self.0 {
@@ -156,34 +162,34 @@ impl Path {
 
     /// Resolves `words` relative to this path, for as long as they name blocks. Fails if a list key is invalid.
     pub fn follow(&self, words: &[String]) -> Result<ResolvedPath, PathError> {
-        let (mut path, mut used) = (self.clone(), 0);
+        let (mut path, mut tokens_used) = (self.clone(), 0);
         let end = loop {
-            let (here, Some(word)) = (path.branch(), words.get(used)) else {
+            let (here, Some(word)) = (path.branch(), words.get(tokens_used)) else {
                 break PathEnd::Block;
             };
             let mut leaves = here.keys.iter();
             let key = leaves.position(|key| key.name.eq_ignore_ascii_case(word));
-            used += 1;
+            tokens_used += 1;
             let branch = match (key, here.item(word)) {
                 (Some(index), _) => break PathEnd::Key(index),
                 (None, Some(Item::Leaf(leaf))) => break PathEnd::Leaf(leaf),
                 (None, Some(Item::Branch(branch))) => branch,
                 (None, None) => {
-                    used -= 1;
+                    tokens_used -= 1;
                     break PathEnd::Block;
                 }
             };
             let (mut keys, mut suffix) = (Vec::new(), None);
-            for (leaf, key) in branch.keys.iter().zip(words.iter().skip(used)) {
+            for (leaf, key) in branch.keys.iter().zip(words.iter().skip(tokens_used)) {
                 let mut key = key.as_str();
                 if let Some((start, end)) = branch.split_key(key) {
-                    PathError::check(end.leaf, &end.value, used)?;
+                    PathError::check(end.leaf, &end.value, tokens_used)?;
                     (key, suffix) = (start, Some(end));
                 }
-                PathError::check(leaf, key, used + keys.len())?;
-                keys.push(leaf.standard(key).into_owned());
+                PathError::check(leaf, key, tokens_used + keys.len())?;
+                keys.push(leaf.standard_spelling(key).into_owned());
             }
-            used += keys.len();
+            tokens_used += keys.len();
             if keys.len() < branch.keys.len() {
                 break PathEnd::List(branch, keys);
             }
@@ -193,15 +199,19 @@ impl Path {
                 suffix,
             });
         };
-        Ok(ResolvedPath { path, end, used })
+        Ok(ResolvedPath {
+            path,
+            end,
+            tokens_used,
+        })
     }
 
     /// The path of `inner`, a child of the block at this path.
     pub(crate) fn child(&self, inner: &Block) -> Self {
-        self.clone().then(PathStep::of(inner))
+        self.clone().with_step(PathStep::for_block(inner))
     }
 
-    pub(crate) fn then(mut self, step: PathStep) -> Self {
+    pub(crate) fn with_step(mut self, step: PathStep) -> Self {
         self.0.push(step);
         self
     }

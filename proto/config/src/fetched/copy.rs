@@ -1,4 +1,5 @@
-//! The encoding of a fetched copy, on disk and between the nodes. `docs/protocol/formats.md` has the layout.
+//! The encoding of an address-set's fetched addresses, on disk and between the nodes. `docs/protocol/formats.md` has
+//! the layout.
 
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -6,42 +7,44 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 /// An inclusive range of IPv6 addresses, in which IPv4 addresses are IPv4-mapped.
 pub type Range = (u128, u128);
 
-/// The ranges in one message, and in one write to a file.
-pub const CHUNK_RANGES: usize = 8_192;
-const MAGIC: &[u8] = b"TSET";
-const FORMAT: u8 = 1;
+/// The maximum number of address ranges in one message to the peer, and in one write to a file.
+pub const RANGES_PER_CHUNK: usize = 8_192;
+const FILE_MAGIC: &[u8] = b"TSET";
+const FORMAT_VERSION: u8 = 1;
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
-/// When and where a copy was fetched.
+/// When and from where the stored addresses of an address-set were fetched.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Origin {
-    /// Of two copies, the one with the higher version is newer.
+    /// The version of the fetched data; of two stored copies, the one with the higher version is newer.
     pub version: u64,
-    /// The wall-clock time, for display.
+    /// The wall-clock time of the fetch, in milliseconds of Unix time, for display.
     pub fetched_unix_ms: u64,
-    /// The URL of a list; empty for a host name.
+    /// The URL from which the address list was downloaded; empty if a host name was resolved.
     pub url: String,
 }
 
-/// Why bytes are not a copy.
+/// Why the stored copy of an address-set cannot be decoded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum CopyError {
-    /// The checksum or the structure is wrong.
+    /// The stored copy has a wrong checksum or structure.
     #[error("the copy is damaged")]
     Damaged,
-    /// A later release wrote it.
+    /// The stored copy has this unknown format version, written by a later release.
     #[error("the copy has the unknown format {0}")]
-    Format(u8),
+    UnknownFormat(u8),
 }
 
 /// The 64-bit FNV-1a hash of the encoded `ranges`.
 pub fn checksum(ranges: &[Range]) -> u64 {
-    let chunks = ranges.chunks(CHUNK_RANGES);
-    chunks.fold(FNV_OFFSET, |hash, it| fnv(hash, &encode_ranges(it)))
+    let chunks = ranges.chunks(RANGES_PER_CHUNK);
+    chunks.fold(FNV_OFFSET, |hash, it| {
+        fnv1a_update(hash, &encode_ranges(it))
+    })
 }
 
-fn fnv(hash: u64, bytes: &[u8]) -> u64 {
+fn fnv1a_update(hash: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(hash, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME)
     })
@@ -65,12 +68,15 @@ pub fn encode_ranges(ranges: &[Range]) -> Vec<u8> {
     out
 }
 
-/// Appends the ranges in `bytes` to `ranges`. All must ascend, and neither overlap nor touch.
+/// Decodes the address ranges in `bytes`, and appends them to `ranges`. They must be in ascending order, and neither
+/// overlap nor be adjacent.
 pub fn decode_ranges(mut bytes: &[u8], ranges: &mut Vec<Range>) -> Result<(), CopyError> {
-    while let Ok([version]) = take(&mut bytes) {
+    while let Ok([version]) = take_bytes(&mut bytes) {
         let mut address = || match version {
-            4 => take::<4>(&mut bytes).map(|it| Ipv4Addr::from(it).to_ipv6_mapped().to_bits()),
-            6 => take(&mut bytes).map(u128::from_be_bytes),
+            4 => {
+                take_bytes::<4>(&mut bytes).map(|it| Ipv4Addr::from(it).to_ipv6_mapped().to_bits())
+            }
+            6 => take_bytes(&mut bytes).map(u128::from_be_bytes),
             _ => Err(CopyError::Damaged),
         };
         let (first, last) = (address()?, address()?);
@@ -83,40 +89,40 @@ pub fn decode_ranges(mut bytes: &[u8], ranges: &mut Vec<Range>) -> Result<(), Co
     Ok(())
 }
 
-/// Writes the file of a copy.
-pub fn write(out: &mut impl Write, origin: &Origin, ranges: &[Range]) -> io::Result<()> {
+/// Writes an address-set's fetched `ranges` and their `origin` in the stored file format.
+pub fn write_copy(out: &mut impl Write, origin: &Origin, ranges: &[Range]) -> io::Result<()> {
     let url_len = u16::try_from(origin.url.len()).map_err(io::Error::other)?;
     let header = [
-        MAGIC,
-        &[FORMAT],
+        FILE_MAGIC,
+        &[FORMAT_VERSION],
         &origin.version.to_be_bytes(),
         &origin.fetched_unix_ms.to_be_bytes(),
         &url_len.to_be_bytes(),
         origin.url.as_bytes(),
     ];
-    let chunks = ranges.chunks(CHUNK_RANGES).map(encode_ranges);
+    let chunks = ranges.chunks(RANGES_PER_CHUNK).map(encode_ranges);
     let mut hash = FNV_OFFSET;
     for bytes in std::iter::once(header.concat()).chain(chunks) {
-        hash = fnv(hash, &bytes);
+        hash = fnv1a_update(hash, &bytes);
         out.write_all(&bytes)?;
     }
     out.write_all(&hash.to_be_bytes())
 }
 
-/// Reads what [`write()`] wrote.
-pub fn read(file: &[u8]) -> Result<(Origin, Vec<Range>), CopyError> {
+/// Decodes a stored address-set file into its origin and address ranges, and verifies its checksum.
+pub fn read_copy(file: &[u8]) -> Result<(Origin, Vec<Range>), CopyError> {
     let (content, hash) = file.split_last_chunk().ok_or(CopyError::Damaged)?;
-    let mut rest = content.strip_prefix(MAGIC).ok_or(CopyError::Damaged)?;
-    let [format] = take(&mut rest)?;
-    if format != FORMAT {
-        return Err(CopyError::Format(format));
+    let mut rest = content.strip_prefix(FILE_MAGIC).ok_or(CopyError::Damaged)?;
+    let [format] = take_bytes(&mut rest)?;
+    if format != FORMAT_VERSION {
+        return Err(CopyError::UnknownFormat(format));
     }
-    if fnv(FNV_OFFSET, content) != u64::from_be_bytes(*hash) {
+    if fnv1a_update(FNV_OFFSET, content) != u64::from_be_bytes(*hash) {
         return Err(CopyError::Damaged);
     }
-    let version = u64::from_be_bytes(take(&mut rest)?);
-    let fetched_unix_ms = u64::from_be_bytes(take(&mut rest)?);
-    let url_len = u16::from_be_bytes(take(&mut rest)?);
+    let version = u64::from_be_bytes(take_bytes(&mut rest)?);
+    let fetched_unix_ms = u64::from_be_bytes(take_bytes(&mut rest)?);
+    let url_len = u16::from_be_bytes(take_bytes(&mut rest)?);
     let parts = rest.split_at_checked(url_len.into());
     let (url, encoded) = parts.ok_or(CopyError::Damaged)?;
     let origin = Origin {
@@ -129,7 +135,7 @@ pub fn read(file: &[u8]) -> Result<(Origin, Vec<Range>), CopyError> {
     Ok((origin, ranges))
 }
 
-fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], CopyError> {
+fn take_bytes<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], CopyError> {
     let (first, rest) = bytes.split_first_chunk().ok_or(CopyError::Damaged)?;
     *bytes = rest;
     Ok(*first)

@@ -4,33 +4,33 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// The limit for the size of a list, with its comments.
-pub const MAX_BYTES: u64 = 64 << 20;
-/// The limit for the entries of a list.
-pub const MAX_ENTRIES: u64 = 1_000_000;
-/// A line with more than this before its comment is invalid.
+/// The maximum size of a downloaded address list, including its comments.
+pub const MAX_LIST_BYTES: u64 = 64 << 20;
+/// The maximum number of entries in a downloaded address list.
+pub const MAX_LIST_ENTRIES: u64 = 1_000_000;
+/// The maximum length of a line in an address list, excluding its comment; a longer line is invalid.
 const MAX_LINE_BYTES: usize = 256;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Why a download is not a usable list.
+/// Why a downloaded address list is rejected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum ListError {
-    /// It exceeds [`MAX_BYTES`].
-    #[error("the list is larger than {} MiB", MAX_BYTES >> 20)]
+    /// The list is larger than [`MAX_LIST_BYTES`].
+    #[error("the list is larger than {} MiB", MAX_LIST_BYTES >> 20)]
     TooLarge,
-    /// It exceeds [`MAX_ENTRIES`].
-    #[error("the list has more than {MAX_ENTRIES} entries")]
+    /// The list has more than [`MAX_LIST_ENTRIES`] entries.
+    #[error("the list has more than {MAX_LIST_ENTRIES} entries")]
     TooManyEntries,
-    /// It starts with a tag.
+    /// The download starts with an HTML or XML tag.
     #[error("the server sent an HTML or XML page instead of a list")]
     Markup,
-    /// It has neither an entry nor a comment.
+    /// The list has neither an entry nor a comment.
     #[error("the list is blank")]
     Blank,
-    /// Its length is unknown and its last line has no end.
+    /// The list's last line is unterminated, and the transport has not shown that the download is complete.
     #[error("the list ends in the middle of a line")]
     Truncated,
-    /// At least half of its lines are invalid.
+    /// At least half of the list's lines are invalid.
     #[error(
         "{invalid} of {lines} lines are no address, prefix or range; the first is line {first}"
     )]
@@ -39,7 +39,7 @@ pub enum ListError {
         invalid: u64,
         /// The number of lines, without blank ones and comments.
         lines: u64,
-        /// The first invalid line, counted from 1.
+        /// The number of the first invalid line, counted from 1.
         first: u64,
     },
 }
@@ -47,38 +47,38 @@ pub enum ListError {
 /// Parses a list in pieces of any size, and passes the first and last address of each entry to a callback.
 #[derive(Debug)]
 pub struct ListParser<F> {
-    each: F,
+    on_entry: F,
     /// The current line, up to its comment.
     line: Vec<u8>,
     is_in_comment: bool,
     has_comment: bool,
-    bytes: u64,
+    bytes_read: u64,
     ended_lines: u64,
     entries: u64,
-    invalid: u64,
+    invalid_lines: u64,
     first_invalid: Option<u64>,
 }
 
 impl<F: FnMut(IpAddr, IpAddr)> ListParser<F> {
-    /// Creates a parser. The entries count only if [`Self::finish`] succeeds.
-    pub const fn new(each: F) -> Self {
+    /// Creates a parser that passes each entry to a callback. The entries are valid only if [`Self::finish`] succeeds.
+    pub const fn new(on_entry: F) -> Self {
         Self {
-            each,
+            on_entry,
             line: Vec::new(),
             is_in_comment: false,
             has_comment: false,
-            bytes: 0,
+            bytes_read: 0,
             ended_lines: 0,
             entries: 0,
-            invalid: 0,
+            invalid_lines: 0,
             first_invalid: None,
         }
     }
 
-    /// Parses the next piece.
+    /// Parses the next chunk of the address list.
     pub fn feed(&mut self, piece: &[u8]) -> Result<(), ListError> {
-        self.bytes += piece.len() as u64;
-        if self.bytes > MAX_BYTES {
+        self.bytes_read += piece.len() as u64;
+        if self.bytes_read > MAX_LIST_BYTES {
             return Err(ListError::TooLarge);
         }
         for &byte in piece {
@@ -105,14 +105,14 @@ impl<F: FnMut(IpAddr, IpAddr)> ListParser<F> {
         let is_in_line = self.is_in_comment || !self.line.is_empty();
         self.end_line()?;
         match self.first_invalid {
-            Some(first) if self.invalid >= self.entries => Err(ListError::Invalid {
-                invalid: self.invalid,
-                lines: self.invalid + self.entries,
+            Some(first) if self.invalid_lines >= self.entries => Err(ListError::Invalid {
+                invalid: self.invalid_lines,
+                lines: self.invalid_lines + self.entries,
                 first,
             }),
             _ if is_in_line && !is_complete => Err(ListError::Truncated),
             _ if self.entries == 0 && !self.has_comment => Err(ListError::Blank),
-            _ => Ok(self.invalid),
+            _ => Ok(self.invalid_lines),
         }
     }
 
@@ -124,14 +124,14 @@ impl<F: FnMut(IpAddr, IpAddr)> ListParser<F> {
         }
         let text = std::str::from_utf8(line).ok();
         let text = text.filter(|_| self.line.len() <= MAX_LINE_BYTES);
-        if let Some((first, last)) = text.and_then(entry) {
+        if let Some((first, last)) = text.and_then(parse_entry) {
             self.entries += 1;
-            if self.entries > MAX_ENTRIES {
+            if self.entries > MAX_LIST_ENTRIES {
                 return Err(ListError::TooManyEntries);
             }
-            (self.each)(first, last);
+            (self.on_entry)(first, last);
         } else if !line.is_empty() {
-            self.invalid += 1;
+            self.invalid_lines += 1;
             self.first_invalid.get_or_insert(self.ended_lines + 1);
         }
         self.line.clear();
@@ -140,8 +140,8 @@ impl<F: FnMut(IpAddr, IpAddr)> ListParser<F> {
     }
 }
 
-/// The first and last address of an entry. IPv4-mapped addresses count as IPv4.
-fn entry(text: &str) -> Option<(IpAddr, IpAddr)> {
+/// Parses an address, prefix or range into its first and last address. IPv4-mapped addresses count as IPv4.
+fn parse_entry(text: &str) -> Option<(IpAddr, IpAddr)> {
     let address = |text: &str| text.trim_ascii().parse::<IpAddr>().ok();
     let (first, last) = if let Some((ip, length)) = text.split_once('/') {
         let prefix = IpNet::new(address(ip)?, length.parse().ok()?).ok()?;

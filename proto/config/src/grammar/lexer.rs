@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::candidate::Word;
+use crate::candidate::LocatedText;
 use crate::problem::{Position, Problem};
 
 /// The maximum token length in characters; no schema value is half as long. A name is repeated in the paths and
@@ -17,13 +17,13 @@ pub(super) struct Token<'a> {
 }
 
 impl Token<'_> {
-    pub(super) fn is(&self, keyword: &str) -> bool {
+    pub(super) fn is_keyword(&self, keyword: &str) -> bool {
         self.text.eq_ignore_ascii_case(keyword)
     }
 
     /// Creates a key or value for the configuration tree, at this token's position.
-    pub(super) fn word(&self, text: impl Into<String>) -> Word {
-        Word {
+    pub(super) fn to_value(&self, text: impl Into<String>) -> LocatedText {
+        LocatedText {
             text: text.into(),
             at: self.at,
         }
@@ -39,7 +39,7 @@ pub(super) struct Line<'a> {
 }
 
 /// Tokenizes each line that is not blank or a comment, or yields the error of its first invalid token.
-pub(super) fn lines(text: &str) -> impl Iterator<Item = Result<Line<'_>, Problem>> {
+pub(super) fn tokenize_lines(text: &str) -> impl Iterator<Item = Result<Line<'_>, Problem>> {
     (1..)
         .zip(text.lines())
         .filter_map(|(number, text)| match tokenize(text, number) {
@@ -52,7 +52,7 @@ pub(super) fn lines(text: &str) -> impl Iterator<Item = Result<Line<'_>, Problem
 }
 
 /// Splits one line into tokens, each with its starting column, counted in characters from 1.
-pub fn split(line: &str) -> Result<Vec<(String, u32)>, Problem> {
+pub fn split_tokens(line: &str) -> Result<Vec<(String, u32)>, Problem> {
     let column = |word: &Token<'_>| word.at.map_or(1, |at| at.column);
     let words = tokenize(line, 1)?.into_iter();
     Ok(words
@@ -105,7 +105,7 @@ enum QuoteError {
     TextAfterQuote,
 }
 
-/// Reads up to the closing quote.
+/// Reads a quoted token up to its closing quote, and appends the unescaped text to `word`.
 fn read_quoted(rest: &mut impl Iterator<Item = char>, word: &mut String) -> Result<(), QuoteError> {
     loop {
         let c = rest.next().ok_or(QuoteError::Unterminated)?;

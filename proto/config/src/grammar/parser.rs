@@ -5,31 +5,31 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use super::lexer::{self, Line, Token};
-use crate::candidate::{Block, Candidate, PutOutcome, Word, path_of};
+use crate::candidate::{Block, Candidate, LocatedText, PutOutcome, path_of};
 use crate::findings::Findings;
 use crate::problem::{Position, Problem};
 use crate::schema::{Branch, CONFIG, Item, Leaf, walk};
 use crate::secrets::mask_if_secret;
-use crate::text::{excerpt, nearest, strip_bom};
+use crate::text::{closest_match, excerpt, strip_bom};
 
 /// Reads a configuration. Values get their standard spelling; [`Candidate::validate`] checks them.
 pub fn parse(text: &str) -> Result<Candidate, Vec<Problem>> {
-    match read(text) {
+    match parse_lenient(text) {
         (candidate, findings) if !findings.has_error() => Ok(candidate),
         (_, findings) => Err(findings.finish().into_listed()),
     }
 }
 
 /// Parses `text` leniently. Returns the valid part as a candidate, and all syntax errors.
-pub(crate) fn read(text: &str) -> (Candidate, Findings) {
-    let (candidate, findings, _) = read_with_spelling(text);
+pub(crate) fn parse_lenient(text: &str) -> (Candidate, Findings) {
+    let (candidate, findings, _) = parse_with_spelling(text);
     (candidate, findings)
 }
 
-/// Like [`read`], and also returns whether the text has a keyword or value in an alternative spelling.
-pub(crate) fn read_with_spelling(text: &str) -> (Candidate, Findings, bool) {
+/// Like [`parse_lenient`], and also returns whether the text has a keyword or value in an alternative spelling.
+pub(crate) fn parse_with_spelling(text: &str) -> (Candidate, Findings, bool) {
     let mut parser = Parser {
-        rest: lexer::lines(strip_bom(text)).peekable(),
+        rest: lexer::tokenize_lines(strip_bom(text)).peekable(),
         findings: Findings::default(),
         is_respelled: false,
     };
@@ -67,11 +67,11 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         self.is_respelled |= keyword.text.bytes().any(|it| it.is_ascii_uppercase());
     }
 
-    /// The value `token` of `leaf` in its standard spelling.
-    fn standard_spelling(&mut self, leaf: &Leaf, token: &Token<'_>) -> Word {
-        let text = leaf.standard(&token.text);
+    /// Converts `token`, a value of `leaf`, to its standard spelling, and records whether that changed it.
+    fn standard_spelling(&mut self, leaf: &Leaf, token: &Token<'_>) -> LocatedText {
+        let text = leaf.standard_spelling(&token.text);
         self.is_respelled |= text != token.text;
-        token.word(text)
+        token.to_value(text)
     }
 
     /// Parses the top level, where each line starts with `config`, or `configure` as in the shell.
@@ -92,7 +92,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 _ => {
                     let next_step = "begin with a line that says config";
                     self.report(first, "", "a configuration starts with config", next_step);
-                    self.skip_below(&line);
+                    self.skip_indented_lines(&line);
                 }
             }
         }
@@ -104,7 +104,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             let Some((first, rest)) = line.words.split_first() else {
                 continue;
             };
-            if first.is("exit") {
+            if first.is_keyword("exit") {
                 self.check_keyword_case(first);
                 if let Some(extra) = rest.first() {
                     let next_step = "put it on a line of its own";
@@ -139,7 +139,12 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 return self.parse_block(block, opened_at);
             };
             self.check_keyword_case(word);
-            if let Some(key) = block.branch.keys.iter().position(|key| word.is(key.name)) {
+            if let Some(key) = block
+                .branch
+                .keys
+                .iter()
+                .position(|key| word.is_keyword(key.name))
+            {
                 return self.check_repeated_key(block, key, word, rest);
             }
             match block.branch.item(&word.text) {
@@ -147,22 +152,22 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 Some(Item::Branch(branch)) => {
                     let Some((keys, rest)) = rest.split_at_checked(branch.keys.len()) else {
                         self.report_missing_keys(block, branch, word, rest.len());
-                        return self.skip_below(line);
+                        return self.skip_indented_lines(line);
                     };
-                    block = self.enter(block, branch, keys, word.at);
+                    block = self.enter_block(block, branch, keys, word.at);
                     words = rest;
                     opened_at = word.at;
                 }
                 None => {
                     self.report_unknown_keyword(block, word);
-                    return self.skip_below(line);
+                    return self.skip_indented_lines(line);
                 }
             }
         }
     }
 
     /// Enters a container or a list entry. A key such as `80-90` also sets a leaf.
-    fn enter<'b>(
+    fn enter_block<'b>(
         &mut self,
         parent: &'b mut Block,
         branch: &'static Branch,
@@ -173,8 +178,8 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             && let Some((key, suffix)) = branch.split_key(&token.text)
         {
             self.is_respelled = true;
-            let block = parent.enter(branch, &[token.word(key)], at);
-            self.set_leaf(block, suffix.leaf, token.word(suffix.value), token);
+            let block = parent.child_or_insert(branch, &[token.to_value(key)], at);
+            self.set_leaf(block, suffix.leaf, token.to_value(suffix.value), token);
             return block;
         }
         let keys: Vec<_> = branch
@@ -183,7 +188,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             .zip(keys)
             .map(|(leaf, key)| self.standard_spelling(leaf, key))
             .collect();
-        parent.enter(branch, &keys, at)
+        parent.child_or_insert(branch, &keys, at)
     }
 
     /// Checks a key that is repeated as a leaf, such as `name lan` inside `tenant lan`. `show config` prints this form;
@@ -206,7 +211,12 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             let own = excerpt(&own.text);
             let reason = format!("it is not {own}, the {} of this block", word.text);
             let next_step = format!("type {own}, or leave the line out");
-            self.report(value, &join(&block.path, &word.text), &reason, &next_step);
+            self.report(
+                value,
+                &join_path(&block.path, &word.text),
+                &reason,
+                &next_step,
+            );
         }
     }
 
@@ -222,24 +232,37 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 let value = self.standard_spelling(leaf, token);
                 self.set_leaf(block, leaf, value, token);
             }
-            [number, unit] if let Some(value) = leaf.quantity(&number.text, &unit.text) => {
+            [number, unit] if let Some(value) = leaf.convert_quantity(&number.text, &unit.text) => {
                 self.is_respelled = true;
-                self.set_leaf(block, leaf, number.word(value), number);
+                self.set_leaf(block, leaf, number.to_value(value), number);
             }
             _ => {
                 // The tokens after a secret may be part of the secret, so mask them too.
-                let hidden: Vec<_> = rest.iter().take(2).map(|it| masked(leaf, it)).collect();
+                let hidden: Vec<_> = rest
+                    .iter()
+                    .take(2)
+                    .map(|it| mask_secret_token(leaf, it))
+                    .collect();
                 self.single_value(&block.path, word, &hidden);
             }
         }
     }
 
-    fn set_leaf(&mut self, block: &mut Block, leaf: &'static Leaf, value: Word, typed: &Token<'_>) {
+    fn set_leaf(
+        &mut self,
+        block: &mut Block,
+        leaf: &'static Leaf,
+        value: LocatedText,
+        typed: &Token<'_>,
+    ) {
         if let PutOutcome::Conflict(first) = block.put(leaf, value) {
             let place = first.at.map_or(String::new(), |at| format!(" at {at}"));
             let first = excerpt(mask_if_secret(leaf, &first.text));
             let reason = format!("it is already {first}{place}, and takes one value");
-            let (path, typed) = (join(&block.path, leaf.name), masked(leaf, typed));
+            let (path, typed) = (
+                join_path(&block.path, leaf.name),
+                mask_secret_token(leaf, typed),
+            );
             self.report(&typed, &path, &reason, "keep one of the two lines");
         }
     }
@@ -254,14 +277,17 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         match rest {
             [value] => Some(value),
             [] => {
-                let (path, next_step) = (join(path, &word.text), "type its value on the same line");
+                let (path, next_step) = (
+                    join_path(path, &word.text),
+                    "type its value on the same line",
+                );
                 self.report_at(word.at, &path, "no value follows it", next_step);
                 None
             }
             [_, extra, ..] => {
                 self.report(
                     extra,
-                    &join(path, &word.text),
+                    &join_path(path, &word.text),
                     "it takes one value on a line, and more follow",
                     "quote a value that has spaces; repeat the line for a list",
                 );
@@ -293,14 +319,17 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     }
 
     /// Skips the lines indented below an invalid line, and its `exit`, so that one wrong keyword causes only one error.
-    fn skip_below(&mut self, line: &Line<'_>) {
+    fn skip_indented_lines(&mut self, line: &Line<'_>) {
         let deeper = |next: &Line<'_>| next.indent > line.indent;
         if self.next_if(deeper).is_none() {
             return;
         }
         while self.next_if(deeper).is_some() {}
         let its_exit = |next: &Line<'_>| {
-            let exit = next.words.first().is_some_and(|word| word.is("exit"));
+            let exit = next
+                .words
+                .first()
+                .is_some_and(|word| word.is_keyword("exit"));
             exit && next.indent == line.indent
         };
         self.next_if(its_exit);
@@ -320,10 +349,10 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
 fn starts_with_config(line: &Line<'_>) -> bool {
     line.words
         .first()
-        .is_some_and(|it| it.is("config") || it.is("configure"))
+        .is_some_and(|it| it.is_keyword("config") || it.is_keyword("configure"))
 }
 
-fn masked(leaf: &Leaf, token: &Token<'_>) -> Token<'static> {
+fn mask_secret_token(leaf: &Leaf, token: &Token<'_>) -> Token<'static> {
     Token {
         text: mask_if_secret(leaf, &token.text).to_owned().into(),
         at: token.at,
@@ -332,19 +361,19 @@ fn masked(leaf: &Leaf, token: &Token<'_>) -> Token<'static> {
 
 /// Suggests a fix for a keyword that is not valid in `block`.
 fn suggest_keyword(word: &Token<'_>, block: &Block) -> String {
-    if let Some(near) = nearest(&word.text, block.branch.words()) {
+    if let Some(near) = closest_match(&word.text, block.branch.keywords()) {
         return format!("did you mean {near}?");
     }
     if let Some(Some(home)) = KEYWORD_PARENTS.get(&*word.text) {
         return format!("it belongs in {home}; is an exit missing or too many?");
     }
-    match block.branch.words().collect::<Vec<_>>().as_slice() {
+    match block.branch.keywords().collect::<Vec<_>>().as_slice() {
         [] => "no keyword is allowed here".to_owned(),
         words => format!("known here: {}", words.join(", ")),
     }
 }
 
-fn join(path: &str, word: &str) -> String {
+fn join_path(path: &str, word: &str) -> String {
     if path.is_empty() {
         word.to_owned()
     } else {

@@ -10,20 +10,20 @@ pub fn render(candidate: &Candidate) -> String {
     let mut text = render_block(&candidate.config);
     if text.len() > types::MAX_CONFIGURATION_BYTES {
         text.clear();
-        compact(&mut text, &candidate.config);
+        write_compact(&mut text, &candidate.config);
     }
     text
 }
 
 /// Writes a block in its shortest form: without indentation or repeated keys, and on one line if it has only one
 /// statement.
-fn compact(out: &mut String, from: &Block) {
+fn write_compact(out: &mut String, from: &Block) {
     let leaves = from.branch.items.iter().filter_map(|item| match item {
         Item::Leaf(leaf) => Some(*leaf),
         Item::Branch(_) => None,
     });
     let values: Vec<_> = leaves
-        .flat_map(|leaf| from.words(leaf).map(move |word| (leaf, word)))
+        .flat_map(|leaf| from.leaf_values(leaf).map(move |word| (leaf, word)))
         .collect();
     out.push_str(from.branch.name);
     for key in &from.keys {
@@ -38,7 +38,7 @@ fn compact(out: &mut String, from: &Block) {
         out.push('\n');
     }
     for inner in from.children() {
-        compact(out, inner);
+        write_compact(out, inner);
     }
     if !is_single {
         out.push_str("exit\n");
@@ -68,7 +68,7 @@ fn write_block(out: &mut String, from: &Block, depth: usize) {
     for item in from.branch.items {
         match item {
             Item::Leaf(leaf) => {
-                for word in from.words(leaf) {
+                for word in from.leaf_values(leaf) {
                     write_line(out, depth + 1, leaf.name, [word.text.as_str()]);
                 }
             }

@@ -4,12 +4,12 @@ use types::access::Capability;
 
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::words;
+use crate::keyword::keywords;
 
 /// A permission that a role grants.
 pub static CAPABILITY: Leaf = Leaf::new(
     "capability",
-    Kind::Choice(words::<Capability>),
+    Kind::Choice(keywords::<Capability>),
     "A permission in addition to reading state; repeat the line for several.",
 )
 .at_least_one();
@@ -81,9 +81,9 @@ pub static USER: Branch = Branch::list(
 );
 
 /// A permission of an API key.
-pub static SCOPE: Leaf = Leaf::new(
+pub static API_KEY_SCOPE: Leaf = Leaf::new(
     "scope",
-    Kind::Choice(words::<Capability>),
+    Kind::Choice(keywords::<Capability>),
     "A permission of the key; repeat the line for several.",
 )
 .at_least_one();
@@ -111,7 +111,7 @@ pub static API_KEY: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&KEY_USER),
-        Item::Leaf(&SCOPE),
+        Item::Leaf(&API_KEY_SCOPE),
         Item::Leaf(&KEY_HASH),
     ],
     "A credential for programs.",
@@ -129,7 +129,7 @@ pub static ACCESS: Branch = Branch::container(
 );
 
 /// The number of consecutive wrong passwords that locks a user out.
-pub static DENY: Leaf = Leaf::new(
+pub static LOCKOUT_ATTEMPTS: Leaf = Leaf::new(
     "deny",
     Kind::number(1, 65_535),
     "Consecutive wrong passwords after which a node locks the user out.",
@@ -146,7 +146,7 @@ pub static UNLOCK_TIME: Leaf = Leaf::new(
 .unit("s");
 
 /// The minimum password length.
-pub static MINIMUM_LENGTH: Leaf = Leaf::new(
+pub static MIN_PASSWORD_LENGTH: Leaf = Leaf::new(
     "minimum-length",
     Kind::number(8, 1_024),
     "Minimum length that 'set password' accepts.",
@@ -157,9 +157,9 @@ pub static MINIMUM_LENGTH: Leaf = Leaf::new(
 pub static PASSWORD_POLICY: Branch = Branch::container(
     "password-policy",
     &[
-        Item::Leaf(&DENY),
+        Item::Leaf(&LOCKOUT_ATTEMPTS),
         Item::Leaf(&UNLOCK_TIME),
-        Item::Leaf(&MINIMUM_LENGTH),
+        Item::Leaf(&MIN_PASSWORD_LENGTH),
     ],
     "Password length and lockout rules.",
 );

@@ -4,10 +4,10 @@ use types::alarm::{Category, Severity};
 
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::words;
+use crate::keyword::keywords;
 use crate::valid::MatchType;
 
-const WINDOW: Kind = Kind::Number {
+const WAITING_WINDOW_KIND: Kind = Kind::Number {
     min: 5,
     max: 300,
     step: 5,
@@ -25,7 +25,7 @@ pub static TRIGGER_THRESHOLD: Leaf = Leaf::new(
 /// How long utilization must stay high before the overload alarm is raised.
 pub static TRIGGER_WINDOW: Leaf = Leaf::new(
     "alarm-trigger-waiting-window",
-    WINDOW,
+    WAITING_WINDOW_KIND,
     "How long utilization must stay at or above the trigger threshold to raise the alarm.",
 )
 .default("180")
@@ -43,7 +43,7 @@ pub static CLEAR_THRESHOLD: Leaf = Leaf::new(
 /// How long utilization must stay low before the overload alarm clears.
 pub static CLEAR_WINDOW: Leaf = Leaf::new(
     "alarm-clear-waiting-window",
-    WINDOW,
+    WAITING_WINDOW_KIND,
     "How long utilization must stay at or below the clear threshold to clear the alarm.",
 )
 .default("180")
@@ -68,14 +68,14 @@ pub static THRESHOLD_PROFILE: Branch = Branch::container(
 /// Shelves alarms by category.
 pub static CATEGORY: Leaf = Leaf::new(
     "category",
-    Kind::Choice(words::<Category>),
+    Kind::Choice(keywords::<Category>),
     "Alarms of this category.",
 );
 
 /// Shelves alarms by severity.
 pub static SEVERITY: Leaf = Leaf::new(
     "severity",
-    Kind::Choice(words::<Severity>),
+    Kind::Choice(keywords::<Severity>),
     "Alarms of this severity.",
 );
 
@@ -110,7 +110,7 @@ pub static MESSAGE_REGEX: Leaf = Leaf::new(
 /// Whether an alarm must match all criteria of a shelf or any of them.
 pub static MATCH_TYPE: Leaf = Leaf::new(
     "match-type",
-    Kind::Choice(words::<MatchType>),
+    Kind::Choice(keywords::<MatchType>),
     "Whether an alarm must match all criteria of the shelf or any of them.",
 )
 .default("all");

@@ -2,7 +2,7 @@
 
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::words;
+use crate::keyword::keywords;
 use crate::valid::Replication;
 
 /// The address on which a node serves the HTTPS API.
@@ -13,7 +13,7 @@ pub static API_ADDRESS: Leaf = Leaf::new(
 );
 
 /// The TCP port of the HTTPS API.
-pub static PORT: Leaf = Leaf::new(
+pub static HTTPS_PORT: Leaf = Leaf::new(
     "port",
     Kind::number(1, 65_535),
     "The TCP port at each node's api-address.",
@@ -21,7 +21,7 @@ pub static PORT: Leaf = Leaf::new(
 .default("443");
 
 /// The REST request rate limit per client address.
-pub static REQUESTS: Leaf = Leaf::new(
+pub static REQUESTS_PER_SECOND: Leaf = Leaf::new(
     "requests-per-second",
     Kind::number(1, 10_000),
     "REST request rate per client address; bursts may be twice as large.",
@@ -29,7 +29,7 @@ pub static REQUESTS: Leaf = Leaf::new(
 .default("50");
 
 /// The maximum number of WebSocket connections per node.
-pub static CONNECTIONS: Leaf = Leaf::new(
+pub static MAX_CONNECTIONS: Leaf = Leaf::new(
     "max-connections",
     Kind::number(1, 10_000),
     "Maximum WebSocket connections per node.",
@@ -45,7 +45,7 @@ pub static CONNECTIONS_PER_KEY: Leaf = Leaf::new(
 .default("20");
 
 /// Whether WebSocket sessions can be recovered after a disconnect.
-pub static RECOVERY: Leaf = Leaf::new(
+pub static WEBSOCKET_RECOVERY: Leaf = Leaf::new(
     "session-recovery",
     Kind::Flag,
     "Whether WebSocket clients get recovery tokens; those that have one keep it.",
@@ -70,18 +70,18 @@ pub static RECOVERY_SIZE: Leaf = Leaf::new(
 .unit("KiB");
 
 /// When WebSocket messages are replicated to the peer node.
-pub static REPLICATION: Leaf = Leaf::new(
+pub static RECOVERY_REPLICATION: Leaf = Leaf::new(
     "recovery-replication",
-    Kind::Choice(words::<Replication>),
+    Kind::Choice(keywords::<Replication>),
     "When messages are replicated to the other node: only before-send keeps every session when a node dies or stops.",
 )
 .default("before-send");
 
 /// How long a WebSocket session recovery waits for the node that owns the session.
-pub static CLAIM_WAIT: Leaf = Leaf::new("claim-wait", Kind::number(100, 2_500), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default("1500").unit("ms");
+pub static RECOVERY_CLAIM_WAIT: Leaf = Leaf::new("claim-wait", Kind::number(100, 2_500), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default("1500").unit("ms");
 
 /// The rate limit for WebSocket session recoveries per client address.
-pub static RECOVERIES: Leaf = Leaf::new(
+pub static RECOVERIES_PER_ADDRESS: Leaf = Leaf::new(
     "recoveries-per-address",
     Kind::number(3, 100),
     "Maximum recoveries per client address in ten seconds.",
@@ -107,7 +107,7 @@ pub static PONG_TIMEOUT: Leaf = Leaf::new(
 .unit("s");
 
 /// The send queue size above which updates to a WebSocket client are coalesced.
-pub static QUEUE_SOFT: Leaf = Leaf::new(
+pub static QUEUE_SOFT_LIMIT: Leaf = Leaf::new(
     "queue-soft-limit",
     Kind::number(32, 1_024),
     "Send queue size above which a client receives only the latest state of each object.",
@@ -116,7 +116,7 @@ pub static QUEUE_SOFT: Leaf = Leaf::new(
 .unit("KiB");
 
 /// The send queue size above which a WebSocket client is disconnected.
-pub static QUEUE_HARD: Leaf = Leaf::new(
+pub static QUEUE_HARD_LIMIT: Leaf = Leaf::new(
     "queue-hard-limit",
     Kind::number(512, 2_048),
     "Send queue size, excluding a replay of recovery-size, above which a client is disconnected.",
@@ -145,7 +145,7 @@ pub static PROMETHEUS: Leaf = Leaf::new(
 )
 .default("false");
 
-/// Key of a trusted prefix.
+/// Key of a `trusted-prefix` entry: the clients' IP prefix.
 pub static PREFIX: Leaf = Leaf::new("prefix", Kind::Prefix, "The clients' addresses.");
 
 /// A prefix whose clients are exempt from per-address limits.
@@ -171,26 +171,26 @@ pub static ALLOWED_ORIGIN: Branch = Branch::list(
     "A web origin that may call the API, in addition to the nodes' own addresses.",
 );
 
-/// The API over HTTPS.
+/// The `api` container: settings of the HTTPS API and the web page.
 pub static API: Branch = Branch::container(
     "api",
     &[
-        Item::Leaf(&PORT),
-        Item::Leaf(&REQUESTS),
-        Item::Leaf(&CONNECTIONS),
+        Item::Leaf(&HTTPS_PORT),
+        Item::Leaf(&REQUESTS_PER_SECOND),
+        Item::Leaf(&MAX_CONNECTIONS),
         Item::Leaf(&CONNECTIONS_PER_KEY),
-        Item::Leaf(&RECOVERY),
+        Item::Leaf(&WEBSOCKET_RECOVERY),
         Item::Leaf(&RECOVERY_TTL),
         Item::Leaf(&RECOVERY_MESSAGES),
         Item::Leaf(&RECOVERY_SIZE),
-        Item::Leaf(&REPLICATION),
+        Item::Leaf(&RECOVERY_REPLICATION),
         Item::Leaf(&PEER_ACK_TIMEOUT),
-        Item::Leaf(&CLAIM_WAIT),
-        Item::Leaf(&RECOVERIES),
+        Item::Leaf(&RECOVERY_CLAIM_WAIT),
+        Item::Leaf(&RECOVERIES_PER_ADDRESS),
         Item::Leaf(&PING_INTERVAL),
         Item::Leaf(&PONG_TIMEOUT),
-        Item::Leaf(&QUEUE_SOFT),
-        Item::Leaf(&QUEUE_HARD),
+        Item::Leaf(&QUEUE_SOFT_LIMIT),
+        Item::Leaf(&QUEUE_HARD_LIMIT),
         Item::Leaf(&PROMETHEUS),
         Item::Branch(&TRUSTED_PREFIX),
         Item::Branch(&ALLOWED_ORIGIN),
@@ -216,7 +216,7 @@ pub static GRAPH_SERIES: Leaf = Leaf::new(
     "Only series with a matching label; * is a wildcard, as in SessionProc-*.",
 );
 
-/// A graph of a report.
+/// A `graph` entry of a report, which shows one metric over time.
 pub static GRAPH: Branch = Branch::list(
     "graph",
     &[&NAME],
@@ -229,7 +229,7 @@ pub static GRAPH: Branch = Branch::list(
     "One metric over time.",
 );
 
-/// A custom report.
+/// A `report` entry: a set of graphs that the web page shows together.
 pub static REPORT: Branch = Branch::list(
     "report",
     &[&NAME],

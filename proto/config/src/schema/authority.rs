@@ -5,10 +5,10 @@ use types::ClusterVersion;
 use super::router::ROUTER;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use super::{access, alarm, firewall, metrics, peer};
-use crate::keyword::words;
+use crate::keyword::keywords;
 use crate::valid::{Permission, Scope, SourceNat, TransportProtocol, TransportStateEnforcement};
 
-/// Key of a tenant.
+/// Key of a `tenant` entry: the tenant's dotted name.
 pub static TENANT_NAME: Leaf = Leaf::new(
     "name",
     Kind::DottedName,
@@ -16,14 +16,14 @@ pub static TENANT_NAME: Leaf = Leaf::new(
 );
 
 /// Key of a tenant's `member` entry: a neighborhood.
-pub static MEMBER_NEIGHBORHOOD: Leaf = Leaf::flow(
+pub static MEMBER_NEIGHBORHOOD: Leaf = Leaf::affecting_sessions(
     "neighborhood",
     Kind::Reference("neighborhood"),
     "The neighborhood in which the senders are: the network-interfaces that list it.",
 );
 
 /// Source prefixes that belong to a tenant.
-pub static MEMBER_ADDRESS: Leaf = Leaf::flow(
+pub static MEMBER_ADDRESS: Leaf = Leaf::affecting_sessions(
     "address",
     Kind::Prefix,
     "Prefix of the senders; repeat the line for several. The longest prefix decides among tenants.",
@@ -49,26 +49,26 @@ pub static TENANT: Branch = Branch::list(
 /// The `name` leaf, which is the key of most lists.
 pub static NAME: Leaf = Leaf::new("name", Kind::Name, "Name of the entry, unique in its list.");
 
-/// The authority's own name.
+/// The name of the authority, which is the administrative domain of the configuration.
 pub static AUTHORITY_NAME: Leaf =
     Leaf::new("name", Kind::Name, "Name of the administrative domain.").required();
 
 /// Key of a `transport` entry: TCP, UDP or ICMP.
-pub static PROTOCOL: Leaf = Leaf::flow(
+pub static PROTOCOL: Leaf = Leaf::affecting_sessions(
     "protocol",
-    Kind::Choice(words::<TransportProtocol>),
+    Kind::Choice(keywords::<TransportProtocol>),
     "The protocol; icmp means ICMPv6 too where addresses are IPv6.",
 );
 
 /// Key of a `port-range` entry: its first port.
-pub static START_PORT: Leaf = Leaf::flow(
+pub static START_PORT: Leaf = Leaf::affecting_sessions(
     "start-port",
     Kind::number(1, 65535),
     "First destination port of the range.",
 );
 
 /// The last port of a `port-range`.
-pub static END_PORT: Leaf = Leaf::flow(
+pub static END_PORT: Leaf = Leaf::affecting_sessions(
     "end-port",
     Kind::number(1, 65535),
     "Last destination port of the range; if omitted, the range is one port.",
@@ -91,7 +91,7 @@ pub static TRANSPORT: Branch = Branch::list(
 );
 
 /// Key of an `ip-protocol` entry: the IP protocol number.
-pub static PROTOCOL_NUMBER: Leaf = Leaf::flow(
+pub static PROTOCOL_NUMBER: Leaf = Leaf::affecting_sessions(
     "number",
     Kind::number(1, 254),
     "The IP protocol number, such as 47 for GRE or 50 for ESP.",
@@ -108,7 +108,7 @@ pub static IP_PROTOCOL: Branch = Branch::list(
 .since(ClusterVersion::V15);
 
 /// The idle timeout of established sessions.
-pub static TIMEOUT: Leaf = Leaf::new(
+pub static IDLE_TIMEOUT: Leaf = Leaf::new(
     "timeout",
     Kind::number(1_000, 604_800_000),
     "How long an established session may be idle.",
@@ -131,7 +131,7 @@ pub static SESSION_TYPE: Branch = Branch::list(
     &[&NAME],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&TIMEOUT),
+        Item::Leaf(&IDLE_TIMEOUT),
         Item::Leaf(&INITIAL_TIMEOUT),
         Item::Branch(&TRANSPORT),
         Item::Branch(&IP_PROTOCOL),
@@ -140,7 +140,7 @@ pub static SESSION_TYPE: Branch = Branch::list(
 );
 
 /// Whether a service is enabled.
-pub static SERVICE_ENABLED: Leaf = Leaf::flow(
+pub static SERVICE_ENABLED: Leaf = Leaf::affecting_sessions(
     "enabled",
     Kind::Flag,
     "Whether the service is offered; its sessions end with it.",
@@ -148,52 +148,52 @@ pub static SERVICE_ENABLED: Leaf = Leaf::flow(
 .default("true");
 
 /// Whether a service allows or denies sources that match no access-policy.
-pub static SCOPE: Leaf = Leaf::flow(
+pub static SERVICE_SCOPE: Leaf = Leaf::affecting_sessions(
     "scope",
-    Kind::Choice(words::<Scope>),
+    Kind::Choice(keywords::<Scope>),
     "Default when no access-policy matches: deny (private) or allow (public).",
 )
 .default("private");
 
 /// The destination prefixes of a service.
-pub static SERVICE_ADDRESS: Leaf = Leaf::flow(
+pub static SERVICE_ADDRESS: Leaf = Leaf::affecting_sessions(
     "address",
     Kind::Prefix,
     "Destination prefix of the service; repeat the line for several. Required without interface-address.").list();
 
 /// Key of an `access-policy` entry: the tenant or prefix to match.
-pub static SOURCE: Leaf = Leaf::flow(
+pub static ACCESS_SOURCE: Leaf = Leaf::affecting_sessions(
     "source",
     Kind::Source,
     "The source to match: a tenant with its children, a prefix, or tenant@prefix.",
 );
 
 /// Whether an access-policy allows or denies its source.
-pub static PERMISSION: Leaf = Leaf::flow(
+pub static PERMISSION: Leaf = Leaf::affecting_sessions(
     "permission",
-    Kind::Choice(words::<Permission>),
+    Kind::Choice(keywords::<Permission>),
     "Whether the source may use the service.",
 )
 .default("allow");
 
-/// One line of a service's access list.
+/// An `access-policy` entry of a service, which allows or denies one source.
 pub static ACCESS_POLICY: Branch = Branch::list(
     "access-policy",
-    &[&SOURCE],
+    &[&ACCESS_SOURCE],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&PERMISSION)],
     "Who may use the service; the entry with the most specific source decides.",
 );
 
-/// Whether a service's sessions may be translated.
-pub static SERVICE_SOURCE_NAT: Leaf = Leaf::flow(
+/// Whether source NAT applies to a service's sessions.
+pub static SERVICE_SOURCE_NAT: Leaf = Leaf::affecting_sessions(
     "source-nat",
-    Kind::Choice(words::<SourceNat>),
+    Kind::Choice(keywords::<SourceNat>),
     "Whether its sessions get the egress network-interface's address, if that has source-nat, or never.",
 )
 .default("network-interface");
 
-/// The policy of a service.
-pub static SERVICE_POLICY_REF: Leaf = Leaf::flow(
+/// The name of the `service-policy` that a service's sessions follow.
+pub static SERVICE_POLICY_REF: Leaf = Leaf::affecting_sessions(
     "service-policy",
     Kind::Reference("service-policy"),
     "The service-policy that its sessions follow; if omitted, that policy's defaults.",
@@ -206,7 +206,7 @@ pub static SERVICE: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&SERVICE_ENABLED),
-        Item::Leaf(&SCOPE),
+        Item::Leaf(&SERVICE_SCOPE),
         Item::Leaf(&SERVICE_ADDRESS),
         Item::Leaf(&super::nat::INTERFACE_ADDRESS),
         Item::Branch(&TRANSPORT),
@@ -222,9 +222,9 @@ pub static SERVICE: Branch = Branch::list(
 );
 
 /// How to handle mid-stream TCP packets that match no session.
-pub static TRANSPORT_STATE_ENFORCEMENT: Leaf = Leaf::flow(
+pub static TRANSPORT_STATE_ENFORCEMENT: Leaf = Leaf::affecting_sessions(
     "transport-state-enforcement",
-    Kind::Choice(words::<TransportStateEnforcement>),
+    Kind::Choice(keywords::<TransportStateEnforcement>),
     "TCP in mid-flow without a session: answer with RST (reset), drop (block), or create a session (allow).",
 )
 .default("reset");
@@ -247,7 +247,7 @@ pub static SERVICE_POLICY: Branch = Branch::list(
     "A behaviour that services refer to by name.",
 );
 
-/// The administrative domain.
+/// The `authority` container: the administrative domain with its tenants, services and routers.
 pub static AUTHORITY: Branch = Branch::container(
     "authority",
     &[

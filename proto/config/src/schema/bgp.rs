@@ -5,14 +5,14 @@ use types::ClusterVersion;
 use super::policy::{LOCAL_PREFERENCE, MED, PREFIX, PREPEND};
 use super::routing::REDISTRIBUTE;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::words;
+use crate::keyword::keywords;
 use crate::valid::RestartMode;
 
 /// Key of a `routing-protocol` entry; always `bgp`.
-pub static PROTOCOL: Leaf = Leaf::flow("type", Kind::Only("bgp"), "The protocol.");
+pub static PROTOCOL: Leaf = Leaf::affecting_sessions("type", Kind::Only("bgp"), "The protocol.");
 
 /// The local autonomous system number.
-pub static LOCAL_AS: Leaf = Leaf::flow(
+pub static LOCAL_AS: Leaf = Leaf::affecting_sessions(
     "local-as",
     Kind::number(1, 4_294_967_294),
     "The number of this autonomous system.",
@@ -20,7 +20,7 @@ pub static LOCAL_AS: Leaf = Leaf::flow(
 .required();
 
 /// The maximum number of equal-cost BGP paths.
-pub static MAXIMUM_PATHS: Leaf = Leaf::flow(
+pub static MAXIMUM_PATHS: Leaf = Leaf::affecting_sessions(
     "maximum-paths",
     Kind::number(1, 64),
     "Maximum number of equal-cost paths, weighted by link bandwidth if all advertise one.",
@@ -28,7 +28,7 @@ pub static MAXIMUM_PATHS: Leaf = Leaf::flow(
 .default("1");
 
 /// The BGP hold time (RFC 4271 §10).
-pub static HOLD_TIME: Leaf = Leaf::flow(
+pub static HOLD_TIME: Leaf = Leaf::affecting_sessions(
     "hold-time",
     Kind::number(3, 65_535),
     "A neighbor is declared down after this much silence; keepalives are sent at a third of it.",
@@ -37,7 +37,7 @@ pub static HOLD_TIME: Leaf = Leaf::flow(
 .unit("s");
 
 /// The interval between BGP connection attempts (RFC 4271 §10).
-pub static CONNECT_RETRY: Leaf = Leaf::flow(
+pub static CONNECT_RETRY: Leaf = Leaf::affecting_sessions(
     "connect-retry",
     Kind::number(1, 65_535),
     "Time between two attempts to connect. After a takeover most neighbors refuse the first one.",
@@ -46,7 +46,7 @@ pub static CONNECT_RETRY: Leaf = Leaf::flow(
 .unit("s");
 
 /// The interval between BGP keepalives (RFC 4271 §10).
-pub static KEEPALIVE_INTERVAL: Leaf = Leaf::flow(
+pub static KEEPALIVE_INTERVAL: Leaf = Leaf::affecting_sessions(
     "keepalive-interval",
     Kind::number(1, 21_845),
     "Time between keepalives. A third of the hold-time is the default and the maximum.",
@@ -55,7 +55,7 @@ pub static KEEPALIVE_INTERVAL: Leaf = Leaf::flow(
 .since(ClusterVersion::V16);
 
 /// Overrides [`HOLD_TIME`] for one neighbour.
-pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::flow(
+pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::affecting_sessions(
     "hold-time",
     Kind::number(3, 65_535),
     "The hold time offered to this neighbor.",
@@ -64,7 +64,7 @@ pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::flow(
 .since(ClusterVersion::V16);
 
 /// Overrides [`CONNECT_RETRY`] for one neighbour.
-pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::flow(
+pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::affecting_sessions(
     "connect-retry",
     Kind::number(1, 65_535),
     "Time between attempts to connect to this neighbor.",
@@ -72,7 +72,7 @@ pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::flow(
 .unit("s")
 .since(ClusterVersion::V16);
 
-/// One neighbour's timers.
+/// The `timers` container of one BGP neighbour, which overrides the default timers.
 pub static NEIGHBOR_TIMERS: Branch = Branch::container(
     "timers",
     &[
@@ -96,11 +96,11 @@ pub static TIMERS: Branch = Branch::container(
 );
 
 /// The BGP graceful restart mode (RFC 4724 §4).
-pub static RESTART_MODE: Leaf = Leaf::flow("mode", Kind::Choice(words::<RestartMode>), "Whether the routes of a neighbor that restarts are kept (helper), and neighbors are asked to keep ours as well \
+pub static RESTART_MODE: Leaf = Leaf::affecting_sessions("mode", Kind::Choice(keywords::<RestartMode>), "Whether the routes of a neighbor that restarts are kept (helper), and neighbors are asked to keep ours as well \
      (enabled), which a takeover without loss needs.").default("helper");
 
 /// The restart time advertised to BGP neighbours (RFC 4724 §3).
-pub static RESTART_TIME: Leaf = Leaf::flow(
+pub static RESTART_TIME: Leaf = Leaf::affecting_sessions(
     "restart-time",
     Kind::number(1, 4_095),
     "How long neighbors are asked to wait for this router.",
@@ -109,7 +109,7 @@ pub static RESTART_TIME: Leaf = Leaf::flow(
 .unit("s");
 
 /// How long stale routes of a restarted neighbour are kept without an End-of-RIB (RFC 4724 §4.2).
-pub static STALE_ROUTES_TIME: Leaf = Leaf::flow(
+pub static STALE_ROUTES_TIME: Leaf = Leaf::affecting_sessions(
     "stale-routes-time",
     Kind::number(1, 4_095),
     "How long the routes of a neighbor that is back are kept without its End-of-RIB.",
@@ -117,7 +117,7 @@ pub static STALE_ROUTES_TIME: Leaf = Leaf::flow(
 .default("360")
 .unit("s");
 
-/// Graceful restart.
+/// The `graceful-restart` container of BGP (RFC 4724).
 pub static GRACEFUL_RESTART: Branch = Branch::container(
     "graceful-restart",
     &[
@@ -137,7 +137,7 @@ pub static NETWORK: Branch = Branch::list(
 );
 
 /// BGP path attributes that a node announces while it is not active.
-pub static STANDBY: Branch = Branch::container(
+pub static STANDBY_ATTRIBUTES: Branch = Branch::container(
     "standby",
     &[
         Item::Leaf(&LOCAL_PREFERENCE),
@@ -147,15 +147,15 @@ pub static STANDBY: Branch = Branch::container(
     "Attributes of all routes that a node announces while it is not active: with ha routing prefer both, and on each of two routers.",
 );
 
-/// Key of a neighbour.
-pub static NEIGHBOR_ADDRESS: Leaf = Leaf::flow(
+/// Key of a BGP `neighbor` entry: the neighbour's IP address.
+pub static NEIGHBOR_ADDRESS: Leaf = Leaf::affecting_sessions(
     "neighbor-address",
     Kind::Address,
     "The neighbor; routes of its IP version are exchanged with it. No other host can speak BGP with this router.",
 );
 
 /// The neighbour's autonomous system number.
-pub static NEIGHBOR_AS: Leaf = Leaf::flow(
+pub static NEIGHBOR_AS: Leaf = Leaf::affecting_sessions(
     "neighbor-as",
     Kind::number(1, 4_294_967_294),
     "The number of its autonomous system.",
@@ -163,7 +163,7 @@ pub static NEIGHBOR_AS: Leaf = Leaf::flow(
 .required();
 
 /// Administratively disables the session with a neighbour.
-pub static SHUTDOWN: Leaf = Leaf::flow(
+pub static SHUTDOWN: Leaf = Leaf::affecting_sessions(
     "shutdown",
     Kind::Flag,
     "Administratively disables the session.",
@@ -171,28 +171,28 @@ pub static SHUTDOWN: Leaf = Leaf::flow(
 .default("false");
 
 /// The TCP MD5 password of a BGP session (RFC 2385).
-pub static PASSWORD: Leaf = Leaf::flow(
+pub static PASSWORD: Leaf = Leaf::affecting_sessions(
     "auth-password",
     Kind::Password,
     "Signs the connection (TCP MD5, RFC 2385). It is never shown again.",
 );
 
 /// The TTL for a BGP neighbour that is not directly connected.
-pub static MULTIHOP: Leaf = Leaf::flow(
+pub static MULTIHOP_TTL: Leaf = Leaf::affecting_sessions(
     "multihop-ttl",
     Kind::number(2, 255),
     "Maximum hop count to a neighbor that is not on a connected subnet.",
 );
 
 /// The maximum number of prefixes accepted from a neighbour (RFC 4486 §4).
-pub static MAXIMUM_PREFIXES: Leaf = Leaf::flow(
+pub static MAXIMUM_PREFIXES: Leaf = Leaf::affecting_sessions(
     "maximum-prefixes",
     Kind::number(1, 4_294_967_295),
     "The session ends when it announces more.",
 );
 
-/// The warning threshold of the prefix limit.
-pub static PREFIXES_WARNING: Leaf = Leaf::flow(
+/// The percentage of a BGP neighbour's prefix limit at which a warning is logged.
+pub static PREFIXES_WARNING: Leaf = Leaf::affecting_sessions(
     "maximum-prefixes-warning",
     Kind::number(1, 100),
     "Logs a warning at this share of maximum-prefixes.",
@@ -202,13 +202,13 @@ pub static PREFIXES_WARNING: Leaf = Leaf::flow(
 .since(ClusterVersion::V16);
 
 /// The delay before reconnecting after the prefix limit ended the session.
-pub static PREFIXES_RESTART: Leaf = Leaf::flow("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min").since(ClusterVersion::V16);
+pub static PREFIXES_RESTART: Leaf = Leaf::affecting_sessions("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min").since(ClusterVersion::V16);
 
 /// Whether this router advertises itself as the next hop (RFC 4271 §5.1.3).
-pub static NEXT_HOP_SELF: Leaf = Leaf::flow("next-hop-self", Kind::Flag, "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.").since(ClusterVersion::V16);
+pub static NEXT_HOP_SELF: Leaf = Leaf::affecting_sessions("next-hop-self", Kind::Flag, "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.").since(ClusterVersion::V16);
 
 /// Whether to wait for the neighbour to open the connection (RFC 4271 §8.1.1).
-pub static PASSIVE_MODE: Leaf = Leaf::flow(
+pub static PASSIVE_MODE: Leaf = Leaf::affecting_sessions(
     "passive-mode",
     Kind::Flag,
     "Waits for the neighbor to connect.",
@@ -217,7 +217,7 @@ pub static PASSIVE_MODE: Leaf = Leaf::flow(
 .since(ClusterVersion::V16);
 
 /// The loopback interface that provides the source address of a BGP session.
-pub static ROUTING_INTERFACE: Leaf = Leaf::flow(
+pub static ROUTING_INTERFACE: Leaf = Leaf::affecting_sessions(
     "routing-interface",
     Kind::Name,
     "The interface of the routing instance whose address is used.",
@@ -241,21 +241,21 @@ pub static TRANSPORT: Branch = Branch::container(
 .since(ClusterVersion::V16);
 
 /// The policy that filters routes received from a neighbour.
-pub static INBOUND_POLICY: Leaf = Leaf::flow(
+pub static INBOUND_POLICY: Leaf = Leaf::affecting_sessions(
     "inbound-policy",
     Kind::Reference("policy"),
     "Filters received routes; by default all are accepted.",
 );
 
 /// The policy that filters routes advertised to a neighbour.
-pub static OUTBOUND_POLICY: Leaf = Leaf::flow(
+pub static OUTBOUND_POLICY: Leaf = Leaf::affecting_sessions(
     "outbound-policy",
     Kind::Reference("policy"),
     "Filters advertised routes; by default only those of this autonomous system are sent, so the site carries no transit traffic.",
 );
 
 /// The BFD transmit and receive interval (RFC 5880 §6.8.2).
-pub static BFD_INTERVAL: Leaf = Leaf::flow(
+pub static BFD_INTERVAL: Leaf = Leaf::affecting_sessions(
     "interval",
     Kind::number(50, 60_000),
     "Time between two packets, in both directions.",
@@ -264,7 +264,7 @@ pub static BFD_INTERVAL: Leaf = Leaf::flow(
 .unit("ms");
 
 /// The BFD detection time multiplier (RFC 5880 §6.8.4).
-pub static BFD_MULTIPLIER: Leaf = Leaf::flow("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8");
+pub static BFD_MULTIPLIER: Leaf = Leaf::affecting_sessions("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8");
 
 /// BFD for a BGP session.
 pub static BFD: Branch = Branch::container(
@@ -273,7 +273,7 @@ pub static BFD: Branch = Branch::container(
     "The session ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.",
 );
 
-/// A BGP neighbour.
+/// A BGP `neighbor` entry, with the settings of its session.
 pub static NEIGHBOR: Branch = Branch::list(
     "neighbor",
     &[&NEIGHBOR_ADDRESS],
@@ -282,7 +282,7 @@ pub static NEIGHBOR: Branch = Branch::list(
         Item::Leaf(&NEIGHBOR_AS),
         Item::Leaf(&SHUTDOWN),
         Item::Leaf(&PASSWORD),
-        Item::Leaf(&MULTIHOP),
+        Item::Leaf(&MULTIHOP_TTL),
         Item::Leaf(&MAXIMUM_PREFIXES),
         Item::Leaf(&PREFIXES_WARNING),
         Item::Leaf(&PREFIXES_RESTART),
@@ -308,7 +308,7 @@ pub static BGP: Branch = Branch::list(
         Item::Branch(&GRACEFUL_RESTART),
         Item::Branch(&NETWORK),
         Item::Branch(&REDISTRIBUTE),
-        Item::Branch(&STANDBY),
+        Item::Branch(&STANDBY_ATTRIBUTES),
         Item::Branch(&NEIGHBOR),
     ],
     "The Border Gateway Protocol (RFC 4271), for IPv4 and IPv6.",

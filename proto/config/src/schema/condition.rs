@@ -3,7 +3,7 @@
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 
 /// The priority penalty while a tracked interface or process is down.
-pub static WEIGHT: Leaf = Leaf::failover(
+pub static WEIGHT: Leaf = Leaf::causing_failover(
     "weight",
     Kind::number(1, 253),
     "Subtracted from the node's priority while the tracked object is down.",
@@ -11,7 +11,7 @@ pub static WEIGHT: Leaf = Leaf::failover(
 .default("100");
 
 /// The priority penalty while a node lacks FRR or BGP routes.
-pub static ROUTING_WEIGHT: Leaf = Leaf::failover(
+pub static ROUTING_WEIGHT: Leaf = Leaf::causing_failover(
     "routing-weight",
     Kind::number(0, 253),
     "Subtracted from a node's priority while it lacks FRR for a configured protocol, or, with \
@@ -19,8 +19,8 @@ pub static ROUTING_WEIGHT: Leaf = Leaf::failover(
 )
 .default("100");
 
-/// The priority penalty until the standby has all sessions.
-pub static SESSIONS_WEIGHT: Leaf = Leaf::failover(
+/// The priority penalty that applies to the standby until it has all sessions.
+pub static SESSIONS_WEIGHT: Leaf = Leaf::causing_failover(
     "sessions-weight",
     Kind::number(0, 253),
     "Subtracted from the standby's priority until it is verified to have all sessions, which delays \
@@ -28,15 +28,15 @@ pub static SESSIONS_WEIGHT: Leaf = Leaf::failover(
 )
 .default("0");
 
-/// Key of a tracked interface: the node.
-pub static TRACKED_NODE: Leaf = Leaf::failover(
+/// First key of a `track-interface` entry: the node that has the interface.
+pub static TRACKED_NODE: Leaf = Leaf::causing_failover(
     "node",
     Kind::Reference("node"),
     "The node that has the device-interface.",
 );
 
-/// Key of a tracked interface: the device-interface.
-pub static TRACKED_DEVICE: Leaf = Leaf::failover(
+/// Second key of a `track-interface` entry: the name of the device-interface.
+pub static TRACKED_DEVICE: Leaf = Leaf::causing_failover(
     "device-id",
     Kind::Reference("device-interface"),
     "The device-interface on that node, which is not shared.",
@@ -50,8 +50,8 @@ pub static TRACK_INTERFACE: Branch = Branch::list(
     "An unshared interface, such as an uplink; the node's priority is reduced while its link is down.",
 );
 
-/// Key of a tracked process.
-pub static PROCESS_NAME: Leaf = Leaf::failover(
+/// Key of a `track-process` entry: the process name.
+pub static PROCESS_NAME: Leaf = Leaf::causing_failover(
     "name",
     Kind::DottedName,
     "As 'ps -e' prints it; the first 15 characters count.",

@@ -4,12 +4,12 @@ use types::ClusterVersion;
 
 use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
 
-const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+const fn v16_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
     Leaf::new(name, kind, help).since(ClusterVersion::V16)
 }
 
-/// The DHCP client.
-pub static DHCP: Leaf = leaf(
+/// Whether a network-interface runs a DHCP client to get its IPv4 address.
+pub static DHCP_CLIENT: Leaf = v16_leaf(
     "dhcp",
     Kind::Choice(|| vec!["disabled", "v4"]),
     "Whether the interface gets its IPv4 address, gateway and resolvers by DHCP.",
@@ -17,31 +17,31 @@ pub static DHCP: Leaf = leaf(
 .default("disabled")
 .disturbs(ChangeImpact::Interface);
 
-/// The relay agent.
-pub static DHCP_RELAY: Leaf = leaf(
+/// The DHCP servers to which requests from a network-interface are relayed.
+pub static DHCP_RELAY: Leaf = v16_leaf(
     "dhcp-relay",
     Kind::Address,
     "A DHCP server to which requests from this interface are relayed.",
 )
 .list();
 
-/// The DNS forwarder.
-pub static DNS_FORWARDER: Leaf = leaf(
+/// Whether the router answers DNS queries on a network-interface.
+pub static DNS_FORWARDER: Leaf = v16_leaf(
     "dns-forwarder",
     Kind::Flag,
     "Whether the router answers DNS queries that arrive on this interface.",
 )
 .default("false");
 
-/// An upstream resolver.
-pub static DNS_SERVER: Leaf = leaf(
+/// The addresses of the upstream DNS resolvers.
+pub static DNS_SERVER: Leaf = v16_leaf(
     "server",
     Kind::Address,
     "An upstream resolver; by default those of the interfaces with dhcp v4.",
 )
 .list();
 
-/// The upstream resolvers.
+/// The `dns` container, which lists the upstream DNS resolvers.
 pub static DNS: Branch = Branch::container(
     "dns",
     &[Item::Leaf(&DNS_SERVER)],
@@ -49,15 +49,15 @@ pub static DNS: Branch = Branch::container(
 )
 .since(ClusterVersion::V16);
 
-/// The `sname` field.
-pub static SERVER_NAME: Leaf = leaf(
+/// The server name in the `sname` field of DHCP replies.
+pub static SERVER_NAME: Leaf = v16_leaf(
     "server-name",
     Kind::DottedName,
     "The server name in DHCP replies.",
 );
 
-/// The lease time.
-pub static MAX_LEASE_TIME: Leaf = leaf(
+/// The duration of a lease from the DHCP server.
+pub static MAX_LEASE_TIME: Leaf = v16_leaf(
     "max-lease-time",
     Kind::number(10, 31_536_000),
     "The duration of a DHCP lease.",
@@ -65,47 +65,47 @@ pub static MAX_LEASE_TIME: Leaf = leaf(
 .default("86400")
 .unit("s");
 
-/// Option 3.
-pub static ROUTERS: Leaf = leaf(
+/// The default routers that the DHCP server offers (option 3).
+pub static ROUTERS: Leaf = v16_leaf(
     "router",
     Kind::Address,
     "A default router for DHCP clients; by default this address.",
 )
 .list();
 
-/// Option 6.
-pub static DOMAIN_SERVER: Leaf = leaf(
+/// The DNS resolvers that the DHCP server offers (option 6).
+pub static DOMAIN_SERVER: Leaf = v16_leaf(
     "domain-server",
     Kind::Address,
     "A resolver for DHCP clients; by default the DNS forwarder, or else the upstream ones.",
 )
 .list();
 
-/// Option 42.
-pub static NTP_SERVER: Leaf = leaf(
+/// The NTP servers that the DHCP server offers (option 42).
+pub static NTP_SERVER: Leaf = v16_leaf(
     "ntp-server",
     Kind::Address,
     "An NTP server for DHCP clients.",
 )
 .list();
 
-/// Option 69.
-pub static SMTP_SERVER: Leaf = leaf(
+/// The SMTP servers that the DHCP server offers (option 69).
+pub static SMTP_SERVER: Leaf = v16_leaf(
     "smtp-server",
     Kind::Address,
     "An SMTP server for DHCP clients.",
 )
 .list();
 
-/// Option 70.
-pub static POP_SERVER: Leaf = leaf(
+/// The POP3 servers that the DHCP server offers (option 70).
+pub static POP_SERVER: Leaf = v16_leaf(
     "pop-server",
     Kind::Address,
     "A POP3 server for DHCP clients.",
 )
 .list();
 
-/// The options that are lists of addresses, by code.
+/// The DHCP options whose value is a list of addresses, each with its option code.
 pub static ADDRESS_OPTIONS: [(u8, &Leaf); 5] = [
     (3, &ROUTERS),
     (6, &DOMAIN_SERVER),
@@ -114,33 +114,33 @@ pub static ADDRESS_OPTIONS: [(u8, &Leaf); 5] = [
     (70, &POP_SERVER),
 ];
 
-/// Option 15.
-pub static DOMAIN_NAME: Leaf = leaf(
+/// The domain name that the DHCP server offers (option 15).
+pub static DOMAIN_NAME: Leaf = v16_leaf(
     "domain-name",
     Kind::DottedName,
     "The domain of DHCP clients; the DNS forwarder resolves their names in it.",
 );
 
-/// Option 26.
-pub static INTERFACE_MTU: Leaf = leaf(
+/// The interface MTU that the DHCP server offers (option 26).
+pub static INTERFACE_MTU: Leaf = v16_leaf(
     "interface-mtu",
     Kind::number(68, 9_198),
     "The MTU for DHCP clients.",
 )
 .unit("bytes");
 
-/// Key of a route.
-pub static ROUTE_DESTINATION: Leaf = leaf(
+/// Key of a `static-route` entry for DHCP clients: the destination prefix.
+pub static ROUTE_DESTINATION: Leaf = v16_leaf(
     "destination-address",
     Kind::Prefix,
     "The destination prefix.",
 );
 
-/// The gateway of a route.
+/// The gateway of a static route for DHCP clients.
 pub static ROUTE_GATEWAY: Leaf =
-    leaf("gateway", Kind::Address, "A router on the clients' subnet.").required();
+    v16_leaf("gateway", Kind::Address, "A router on the clients' subnet.").required();
 
-/// Option 121.
+/// A classless static route that the DHCP server offers (option 121).
 pub static CLIENT_ROUTE: Branch = Branch::list(
     "static-route",
     &[&ROUTE_DESTINATION],
@@ -149,15 +149,15 @@ pub static CLIENT_ROUTE: Branch = Branch::list(
 )
 .since(ClusterVersion::V16);
 
-/// Key of a custom option.
-pub static CODE: Leaf = leaf("code", Kind::number(1, 254), "The option code.");
+/// Key of a `custom` DHCP option: the option code.
+pub static CUSTOM_OPTION_CODE: Leaf = v16_leaf("code", Kind::number(1, 254), "The option code.");
 
-/// The value of a custom option.
-pub static VALUE: Leaf =
-    leaf("value", Kind::Text, "The value; several form an array.").at_least_one();
+/// The value of a custom DHCP option.
+pub static CUSTOM_OPTION_VALUE: Leaf =
+    v16_leaf("value", Kind::Text, "The value; several form an array.").at_least_one();
 
-/// The type of a custom option.
-pub static ENCODED_TYPE: Leaf = leaf(
+/// The encoding of a custom DHCP option's value.
+pub static ENCODED_TYPE: Leaf = v16_leaf(
     "encoded-type",
     Kind::Choice(|| {
         vec![
@@ -175,20 +175,20 @@ pub static ENCODED_TYPE: Leaf = leaf(
 )
 .default("string");
 
-/// A custom option.
+/// A custom DHCP option that the server sends, identified by its code.
 pub static CUSTOM: Branch = Branch::list(
     "custom",
-    &[&CODE],
+    &[&CUSTOM_OPTION_CODE],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&VALUE),
+        Item::Leaf(&CUSTOM_OPTION_VALUE),
         Item::Leaf(&ENCODED_TYPE),
     ],
     "Another DHCP option, sent whether or not the client requests it.",
 )
 .since(ClusterVersion::V16);
 
-/// The given items, followed by the DHCP options.
+/// Builds a list of schema items: the given ones, followed by those of the DHCP options.
 macro_rules! with_options {
     ($($item:expr),* $(,)?) => {
         &[
@@ -207,21 +207,21 @@ macro_rules! with_options {
 }
 pub(crate) use with_options;
 
-/// Key of a static assignment.
-pub static ASSIGNED_ADDRESS: Leaf = leaf("address", Kind::Address, "The host's address.");
+/// Key of a DHCP `static-assignment` entry: the reserved address.
+pub static ASSIGNED_ADDRESS: Leaf = v16_leaf("address", Kind::Address, "The host's address.");
 
-/// Selects a host by `chaddr`.
+/// The MAC address (`chaddr`) that identifies the host of a static DHCP assignment.
 pub static LINK_LAYER_ADDRESS: Leaf =
-    leaf("link-layer-address", Kind::Mac, "The host's MAC address.");
+    v16_leaf("link-layer-address", Kind::Mac, "The host's MAC address.");
 
-/// Selects a host by option 61.
-pub static CLIENT_IDENTIFIER: Leaf = leaf(
+/// The client identifier (option 61) that identifies the host of a static DHCP assignment.
+pub static CLIENT_IDENTIFIER: Leaf = v16_leaf(
     "client-identifier",
     Kind::Text,
     "The host's client identifier, as text or as hexadecimal bytes with colons.",
 );
 
-/// A static assignment.
+/// An address that the DHCP server reserves for one host.
 pub static STATIC_ASSIGNMENT: Branch = Branch::list(
     "static-assignment",
     &[&ASSIGNED_ADDRESS],
@@ -234,13 +234,14 @@ pub static STATIC_ASSIGNMENT: Branch = Branch::list(
 )
 .since(ClusterVersion::V16);
 
-/// Key of a pool.
-pub static START_ADDRESS: Leaf = leaf("start-address", Kind::Address, "The first address.");
+/// Key of a DHCP `address-pool` entry: its first address.
+pub static START_ADDRESS: Leaf = v16_leaf("start-address", Kind::Address, "The first address.");
 
-/// The end of a pool.
-pub static END_ADDRESS: Leaf = leaf("end-address", Kind::Address, "The last address.").required();
+/// The last address of a DHCP address pool.
+pub static END_ADDRESS: Leaf =
+    v16_leaf("end-address", Kind::Address, "The last address.").required();
 
-/// A pool.
+/// A range of addresses that the DHCP server leases.
 pub static ADDRESS_POOL: Branch = Branch::list(
     "address-pool",
     &[&START_ADDRESS],

@@ -4,16 +4,16 @@ use types::ClusterVersion;
 
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf, TermKind};
-use crate::keyword::{Keyword, words};
-use crate::valid::{RateScope, Reaches, RuleAction};
+use crate::keyword::{Keyword, keywords};
+use crate::valid::{AssertionExpectation, RateScope, RuleAction};
 
-/// The limit for enabled rules.
+/// The maximum number of enabled firewall rules.
 pub const MAX_RULES: usize = 20_000;
-/// The limit for address-sets that have a host name or a URL.
+/// The maximum number of address-sets that have a host name or a URL.
 pub const MAX_FETCHED_SETS: usize = 64;
-/// The limit for the host names of all sets together.
+/// The maximum number of host names in all address-sets together.
 pub const MAX_HOST_NAMES: usize = 1_000;
-/// The limit for the nesting of sets.
+/// The maximum nesting depth of address-sets and port-sets.
 pub const MAX_SET_DEPTH: usize = 8;
 
 impl Keyword for RuleAction {
@@ -29,21 +29,21 @@ impl Keyword for RateScope {
         &[("rule", Self::Rule), ("source", Self::Source)];
 }
 
-impl Keyword for Reaches {
+impl Keyword for AssertionExpectation {
     const WORDS: &'static [(&'static str, Self)] =
         &[("never", Self::Never), ("always", Self::Always)];
 }
 
-const fn setting(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::flow(name, kind, help).since(ClusterVersion::V17)
+const fn firewall_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+    Leaf::affecting_sessions(name, kind, help).since(ClusterVersion::V17)
 }
 
-const fn condition(name: &'static str, kind: TermKind, help: &'static str) -> Leaf {
-    setting(name, Kind::Condition(kind), help).list()
+const fn condition_leaf(name: &'static str, kind: TermKind, help: &'static str) -> Leaf {
+    firewall_leaf(name, Kind::Condition(kind), help).list()
 }
 
 /// A configured member of an address-set.
-pub static SET_ADDRESS: Leaf = setting(
+pub static SET_ADDRESS: Leaf = firewall_leaf(
     "address",
     Kind::Member(TermKind::Addresses),
     "Members of the set; repeat the line for several.",
@@ -51,21 +51,21 @@ pub static SET_ADDRESS: Leaf = setting(
 .list();
 
 /// A DNS name in an address-set.
-pub static HOST_NAME: Leaf = setting(
+pub static HOST_NAME: Leaf = firewall_leaf(
     "host-name",
     Kind::HostName,
     "A DNS name whose IPv4 and IPv6 addresses are members; repeat the line for several.",
 )
 .list();
 
-/// The source of a downloaded list.
-pub static SET_URL: Leaf = setting(
+/// The URL from which an address-set downloads further members.
+pub static SET_URL: Leaf = firewall_leaf(
     "url",
     Kind::UrlWithQuery,
     "A list of further members to download, with one address, prefix or range on each line.",
 );
 
-/// The time between downloads.
+/// The interval between two downloads of an address-set's URL.
 pub static REFRESH_INTERVAL: Leaf = Leaf::new(
     "refresh-interval",
     Kind::number(5, 604_800),
@@ -91,7 +91,7 @@ pub static ADDRESS_SET: Branch = Branch::list(
 .since(ClusterVersion::V17);
 
 /// A member of a port-set.
-pub static SET_PORT: Leaf = setting(
+pub static SET_PORT: Leaf = firewall_leaf(
     "port",
     Kind::Member(TermKind::Ports),
     "Members of the set; repeat the line for several.",
@@ -107,70 +107,70 @@ pub static PORT_SET: Branch = Branch::list(
 )
 .since(ClusterVersion::V17);
 
-/// The tenant condition.
-pub static TENANT: Leaf = condition(
+/// A firewall condition that matches the sender's tenant.
+pub static TENANT: Leaf = condition_leaf(
     "tenant",
     TermKind::Tenant,
     "The sender's tenant, or a parent of it.",
 );
 
-/// The ingress condition.
-pub static INGRESS_INTERFACE: Leaf = condition(
+/// A firewall condition that matches the network-interface on which a flow arrives.
+pub static INGRESS_INTERFACE: Leaf = condition_leaf(
     "ingress-interface",
     TermKind::Interface,
     "The network-interface on which the flow arrives.",
 );
 
-/// The egress condition.
-pub static EGRESS_INTERFACE: Leaf = condition(
+/// A firewall condition that matches the network-interface by which a flow leaves.
+pub static EGRESS_INTERFACE: Leaf = condition_leaf(
     "egress-interface",
     TermKind::Interface,
     "The network-interface by which the flow leaves. Flows to the router or to a peer have none.",
 );
 
-/// The source address condition.
-pub static SOURCE: Leaf = condition(
+/// A firewall condition that matches the source address, before source NAT.
+pub static SOURCE: Leaf = condition_leaf(
     "source",
     TermKind::Addresses,
     "The source address, before source NAT.",
 );
 
-/// The destination address condition.
-pub static DESTINATION: Leaf = condition(
+/// A firewall condition that matches the destination address.
+pub static DESTINATION: Leaf = condition_leaf(
     "destination",
     TermKind::Addresses,
     "The destination address; rules see it after destination NAT.",
 );
 
-/// The protocol condition.
-pub static PROTOCOL: Leaf = condition(
+/// A firewall condition that matches the IP protocol.
+pub static PROTOCOL: Leaf = condition_leaf(
     "protocol",
     TermKind::Protocol,
     "The IP protocol; icmp includes ICMPv6.",
 );
 
-/// The source port condition.
-pub static SOURCE_PORT: Leaf = condition(
+/// A firewall condition that matches the TCP or UDP source port.
+pub static SOURCE_PORT: Leaf = condition_leaf(
     "source-port",
     TermKind::Ports,
     "The TCP or UDP source port.",
 );
 
-/// The destination port condition.
-pub static DESTINATION_PORT: Leaf = condition(
+/// A firewall condition that matches the TCP or UDP destination port.
+pub static DESTINATION_PORT: Leaf = condition_leaf(
     "destination-port",
     TermKind::Ports,
     "The TCP or UDP destination port; rules see it after destination NAT.",
 );
 
-/// The ICMP type condition.
-pub static ICMP_TYPE: Leaf = condition(
+/// A firewall condition that matches the ICMP or `ICMPv6` type.
+pub static ICMP_TYPE: Leaf = condition_leaf(
     "icmp-type",
     TermKind::IcmpType,
     "The ICMP or ICMPv6 type. Only echo requests open sessions; replies and errors follow their session.",
 );
 
-/// Key of a rule.
+/// Key of a firewall `rule` entry: its number, which sets the order of evaluation.
 pub static RULE_NUMBER: Leaf = Leaf::new(
     "number",
     Kind::number(1, 999_999),
@@ -178,20 +178,20 @@ pub static RULE_NUMBER: Leaf = Leaf::new(
 )
 .since(ClusterVersion::V17);
 
-/// Whether a rule is evaluated.
+/// Whether a firewall rule is evaluated.
 pub static RULE_ENABLED: Leaf =
-    setting("enabled", Kind::Flag, "Whether the rule is evaluated.").default("true");
+    firewall_leaf("enabled", Kind::Flag, "Whether the rule is evaluated.").default("true");
 
-/// What a rule does.
-pub static ACTION: Leaf = setting(
+/// The action of a firewall rule: allow, drop or reject.
+pub static RULE_ACTION: Leaf = firewall_leaf(
     "action",
-    Kind::Choice(words::<RuleAction>),
+    Kind::Choice(keywords::<RuleAction>),
     "What happens to a matching flow. reject also sends a TCP reset or an ICMP error.",
 )
 .required();
 
-/// Whether a rule logs.
-pub static LOG: Leaf = Leaf::new(
+/// Whether a firewall rule logs each flow that it matches.
+pub static RULE_LOG: Leaf = Leaf::new(
     "log",
     Kind::Flag,
     "Whether the node logs each flow that the rule decides.",
@@ -199,7 +199,7 @@ pub static LOG: Leaf = Leaf::new(
 .default("false")
 .since(ClusterVersion::V17);
 
-/// A rule's limit on new sessions.
+/// The maximum number of new sessions per second that a firewall rule admits.
 pub static RATE_LIMIT: Leaf = Leaf::new(
     "rate-limit",
     Kind::number(1, 10_000_000),
@@ -207,16 +207,16 @@ pub static RATE_LIMIT: Leaf = Leaf::new(
 )
 .since(ClusterVersion::V17);
 
-/// What shares that limit.
+/// Whether a firewall rule's rate limit applies to the whole rule or to each source.
 pub static RATE_LIMIT_PER: Leaf = Leaf::new(
     "rate-limit-per",
-    Kind::Choice(words::<RateScope>),
+    Kind::Choice(keywords::<RateScope>),
     "Whether rate-limit applies to the whole rule, or to each IPv4 source address and IPv6 /64.",
 )
 .default("rule")
 .since(ClusterVersion::V17);
 
-/// An ordered rule.
+/// A numbered firewall rule, with its conditions and action.
 pub static RULE: Branch = Branch::list(
     "rule",
     &[&RULE_NUMBER],
@@ -232,8 +232,8 @@ pub static RULE: Branch = Branch::list(
         Item::Leaf(&SOURCE_PORT),
         Item::Leaf(&DESTINATION_PORT),
         Item::Leaf(&ICMP_TYPE),
-        Item::Leaf(&ACTION),
-        Item::Leaf(&LOG),
+        Item::Leaf(&RULE_ACTION),
+        Item::Leaf(&RULE_LOG),
         Item::Leaf(&RATE_LIMIT),
         Item::Leaf(&RATE_LIMIT_PER),
     ],
@@ -241,16 +241,16 @@ pub static RULE: Branch = Branch::list(
 )
 .since(ClusterVersion::V17);
 
-/// What an assertion requires.
-pub static REACHES: Leaf = Leaf::new(
+/// Whether a firewall assertion requires that none or all of its matching flows are allowed.
+pub static ASSERTION_REACHES: Leaf = Leaf::new(
     "reaches",
-    Kind::Choice(words::<Reaches>),
+    Kind::Choice(keywords::<AssertionExpectation>),
     "Whether the policy must allow none (never) or all (always) of the matching flows.",
 )
 .required()
 .since(ClusterVersion::V17);
 
-/// A statement about the policy.
+/// A firewall assertion: a requirement on which flows are allowed, which every commit must meet.
 pub static ASSERTION: Branch = Branch::list(
     "assertion",
     &[&NAME],
@@ -265,13 +265,13 @@ pub static ASSERTION: Branch = Branch::list(
         Item::Leaf(&SOURCE_PORT),
         Item::Leaf(&DESTINATION_PORT),
         Item::Leaf(&ICMP_TYPE),
-        Item::Leaf(&REACHES),
+        Item::Leaf(&ASSERTION_REACHES),
     ],
     "A statement about who reaches what. A commit that breaks it is refused.",
 )
 .since(ClusterVersion::V17);
 
-/// The ordered rules and the assertions.
+/// The `firewall` container, which holds the ordered rules and the assertions.
 pub static FIREWALL: Branch = Branch::container(
     "firewall",
     &[Item::Branch(&RULE), Item::Branch(&ASSERTION)],

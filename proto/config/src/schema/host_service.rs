@@ -4,7 +4,7 @@ use types::ClusterVersion;
 
 use super::authority::{ACCESS_POLICY, TRANSPORT};
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf, dhcp};
-use crate::keyword::{Keyword, words};
+use crate::keyword::{Keyword, keywords};
 use crate::valid::HostServiceType;
 
 impl Keyword for HostServiceType {
@@ -17,21 +17,21 @@ impl Keyword for HostServiceType {
     ];
 }
 
-/// Key of a host-service.
+/// Key of a network-interface's `host-service` entry: the service type.
 pub static SERVICE_TYPE: Leaf = Leaf::new(
     "service-type",
-    Kind::Choice(words::<HostServiceType>),
+    Kind::Choice(keywords::<HostServiceType>),
     "The service. web is the API and the web page; custom takes its ports from transport entries.",
 )
 .since(ClusterVersion::V16);
 
 /// Whether a host-service is offered.
 pub static HOST_SERVICE_ENABLED: Leaf =
-    Leaf::flow("enabled", Kind::Flag, "Whether the service is offered.")
+    Leaf::affecting_sessions("enabled", Kind::Flag, "Whether the service is offered.")
         .default("true")
         .since(ClusterVersion::V16);
 
-/// A service on all addresses of a network-interface.
+/// A service of the node's Linux that is offered on all addresses of a network-interface.
 pub static HOST_SERVICE: Branch = Branch::list(
     "host-service",
     &[&SERVICE_TYPE],
@@ -45,15 +45,15 @@ pub static HOST_SERVICE: Branch = Branch::list(
 )
 .since(ClusterVersion::V16);
 
-/// Key of a host-service on one address.
+/// Key of an address's `host-service` entry: the service type, which may also be the DHCP server.
 pub static ADDRESS_SERVICE_TYPE: Leaf = Leaf::new(
     "service-type",
-    Kind::Choice(|| [words::<HostServiceType>(), vec![dhcp::DHCP_SERVER]].concat()),
+    Kind::Choice(|| [keywords::<HostServiceType>(), vec![dhcp::DHCP_SERVER]].concat()),
     "A service as for the network-interface, or the DHCP server of this subnet.",
 )
 .since(ClusterVersion::V16);
 
-/// A service on one address.
+/// A service of the node's Linux, or a DHCP server, that is offered on one address.
 pub static ADDRESS_HOST_SERVICE: Branch = Branch::list(
     "host-service",
     &[&ADDRESS_SERVICE_TYPE],

@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::dhcp::{DHCP, DHCP_RELAY, DNS_FORWARDER};
+use super::dhcp::{DHCP_CLIENT, DHCP_RELAY, DNS_FORWARDER};
 use super::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE};
 use super::peer::{
     ADJACENCY, COST, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, MAX_WAYPOINTS, PATH_BFD,
@@ -13,7 +13,7 @@ use super::router_advertisement::{RA_OPTIONS, ROUTER_ADVERTISEMENT};
 use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
 
 /// The type of a device-interface: `ethernet` or `host`.
-pub static DEVICE_TYPE: Leaf = Leaf::interface(
+pub static DEVICE_TYPE: Leaf = Leaf::affecting_interface(
     "type",
     Kind::Choice(|| vec!["ethernet", "host"]),
     "An existing Ethernet device, or a link to the node's Linux that Tandem creates.",
@@ -21,22 +21,22 @@ pub static DEVICE_TYPE: Leaf = Leaf::interface(
 .default("ethernet");
 
 /// The name of the port's Linux network device.
-pub static INTERFACE_NAME: Leaf = Leaf::interface(
+pub static INTERFACE_NAME: Leaf = Leaf::affecting_interface(
     "interface-name",
     Kind::Device,
     "The Linux network device behind the port; it may differ between the nodes.",
 )
 .required();
 
-/// Whether the port is used.
-pub static DEVICE_ENABLED: Leaf = Leaf::interface(
+/// Whether a device-interface is enabled.
+pub static DEVICE_ENABLED: Leaf = Leaf::affecting_interface(
     "enabled",
     Kind::Flag,
     "Whether the port is used. A disabled port stays closed to the node's Linux. Disable a shared port on both nodes.",
 )
 .default("true");
 
-/// Whether the port carries sessions.
+/// Whether a device-interface carries sessions; only `true` is supported.
 pub static FORWARDING: Leaf = Leaf::new(
     "forwarding",
     Kind::Only("true"),
@@ -46,14 +46,14 @@ pub static FORWARDING: Leaf = Leaf::new(
 .disturbs(ChangeImpact::Restart);
 
 /// A virtual MAC address that replaces the standard VRRP one.
-pub static SHARED_PHYS_ADDRESS: Leaf = Leaf::interface(
+pub static SHARED_PHYS_ADDRESS: Leaf = Leaf::affecting_interface(
     "shared-phys-address",
     Kind::Mac,
     "Virtual MAC in place of VRRP's own 00:00:5e:00:01:<vrid>; same on both nodes, unique otherwise.",
 );
 
 /// Whether VRRP runs on the port.
-pub static VRRP_ENABLED: Leaf = Leaf::failover(
+pub static VRRP_ENABLED: Leaf = Leaf::causing_failover(
     "enabled",
     Kind::Flag,
     "Whether the port's addresses are virtual: owned by the active node only.",
@@ -61,18 +61,18 @@ pub static VRRP_ENABLED: Leaf = Leaf::failover(
 .default("false");
 
 /// The virtual router's identifier.
-pub static VRID: Leaf = Leaf::failover(
+pub static VRID: Leaf = Leaf::causing_failover(
     "vrid",
     Kind::number(1, 255),
     "Virtual router identifier; required when enabled, same on both nodes. Ports on different links may use the same one.",
 );
 
 /// The VLAN that carries the VRRP advertisements of a trunk.
-pub static VRRP_VLAN: Leaf = Leaf::failover("vlan", Kind::number(0, 4_094),
+pub static VRRP_VLAN: Leaf = Leaf::causing_failover("vlan", Kind::number(0, 4_094),
 "The VLAN that carries the advertisements of a trunk; by default the lowest one with a utility-ip-address. Same on both nodes.").since(ClusterVersion::V16);
 
 /// The VRRP priority; the higher one wins.
-pub static PRIORITY: Leaf = Leaf::failover(
+pub static PRIORITY: Leaf = Leaf::causing_failover(
     "priority",
     Kind::number(1, 255),
     "Election weight, the higher one wins; same for all members of a group on one node. 255 makes a router of one node the \
@@ -80,8 +80,8 @@ pub static PRIORITY: Leaf = Leaf::failover(
 )
 .default("100");
 
-/// Time between advertisements.
-pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::failover(
+/// The interval between two VRRP advertisements.
+pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::causing_failover(
     "advertisement-interval",
     Kind::Number {
         min: 10,
@@ -94,15 +94,15 @@ pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::failover(
 .unit("ms");
 
 /// Whether a node with a higher VRRP priority takes over from a healthy active node.
-pub static PREEMPT: Leaf = Leaf::failover(
+pub static PREEMPT: Leaf = Leaf::causing_failover(
     "preempt",
     Kind::Flag,
     "Whether a node of higher priority takes over from a healthy one. Same on both nodes.",
 )
 .default("false");
 
-/// Whether neighbours learn the node's own MAC address.
-pub static USE_PHYSICAL_ADDRESS: Leaf = Leaf::failover(
+/// Whether VRRP uses the port's own MAC address instead of a virtual one.
+pub static USE_PHYSICAL_ADDRESS: Leaf = Leaf::causing_failover(
     "use-physical-address",
     Kind::Flag,
     "Answer with the port's own MAC, where a hypervisor lets no other pass; a takeover then needs every neighbour to \
@@ -111,7 +111,7 @@ pub static USE_PHYSICAL_ADDRESS: Leaf = Leaf::failover(
 .default("false");
 
 /// The longest interval between gratuitous ARP and unsolicited NA announcements.
-pub static MAX_GARP_INTERVAL: Leaf = Leaf::failover(
+pub static MAX_GARP_INTERVAL: Leaf = Leaf::causing_failover(
     "max-garp-interval",
     Kind::number(1, 86_400),
     "Longest time between two announcements of the addresses (gratuitous ARP, unsolicited NA) by the active node: they begin \
@@ -121,7 +121,7 @@ pub static MAX_GARP_INTERVAL: Leaf = Leaf::failover(
 .unit("s");
 
 /// Whether the longer uptime decides between two active nodes of equal priority.
-pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::failover(
+pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::causing_failover(
     "use-uptime-tiebreaker",
     Kind::Flag,
     "When an HA link shows that both nodes are active and have the same priority, the one that has run for longer stays, and not the one \
@@ -130,7 +130,7 @@ pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::failover(
 .default("false");
 
 /// Whether the active node accepts packets for the virtual addresses (`Accept_Mode` in RFC 9568).
-pub static ACCEPT_MODE: Leaf = Leaf::interface(
+pub static ACCEPT_MODE: Leaf = Leaf::affecting_interface(
     "accept-mode",
     Kind::Flag,
     "Whether the active node answers what is sent to the virtual addresses themselves, such as pings. ARP, Neighbor Discovery \
@@ -138,8 +138,8 @@ pub static ACCEPT_MODE: Leaf = Leaf::interface(
 )
 .default("true");
 
-/// Key of a unicast peer.
-pub static PEER_ADDRESS: Leaf = Leaf::failover(
+/// Key of a VRRP `unicast-peer` entry: the other router's IP address.
+pub static PEER_ADDRESS: Leaf = Leaf::causing_failover(
     "ip-address",
     Kind::Address,
     "The other router's own address on this link; of the other node, its utility-ip-address.",
@@ -155,7 +155,7 @@ pub static UNICAST_PEER: Branch = Branch::list(
            address family, none of that family goes to the multicast group.",
 );
 
-/// The virtual router.
+/// The `vrrp` container: the virtual router that owns a port's addresses.
 pub static VRRP: Branch = Branch::container(
     "vrrp",
     &[
@@ -175,14 +175,14 @@ pub static VRRP: Branch = Branch::container(
 );
 
 /// Key of an `address` entry: the IP address.
-pub static IP_ADDRESS: Leaf = Leaf::interface(
+pub static IP_ADDRESS: Leaf = Leaf::affecting_interface(
     "ip-address",
     Kind::Address,
     "The address that neighbours know; on a shared interface it moves with the active role.",
 );
 
 /// The prefix length of the address's subnet.
-pub static PREFIX_LENGTH: Leaf = Leaf::interface(
+pub static PREFIX_LENGTH: Leaf = Leaf::affecting_interface(
     "prefix-length",
     Kind::number(1, 128),
     "Length of the subnet's prefix: 1–32 for IPv4, 1–128 for IPv6.",
@@ -191,14 +191,14 @@ pub static PREFIX_LENGTH: Leaf = Leaf::interface(
 .unit("bits");
 
 /// The default gateway in the address's subnet.
-pub static GATEWAY: Leaf = Leaf::flow(
+pub static GATEWAY: Leaf = Leaf::affecting_sessions(
     "gateway",
     Kind::Address,
     "The neighbour for service-routes that leave here without a gateway-ip.",
 );
 
 /// The node's own, non-virtual address on a shared interface.
-pub static UTILITY_IP_ADDRESS: Leaf = Leaf::interface(
+pub static UTILITY_IP_ADDRESS: Leaf = Leaf::affecting_interface(
     "utility-ip-address",
     Kind::Address,
     "This node's own address in the subnet of a shared interface; the source of advertisements and probes. One interface of each redundancy-group needs one.",
@@ -219,14 +219,14 @@ pub static ADDRESS: Branch = Branch::list(
 );
 
 /// The global interface ID (GIID), which is the same on both nodes for a shared interface.
-pub static GLOBAL_ID: Leaf = Leaf::interface(
+pub static GLOBAL_ID: Leaf = Leaf::affecting_interface(
     "global-id",
     Kind::number(1, 65_535),
     "Number of the interface (GIID): same on both halves of a shared one, unique otherwise. By default derived from the device-interface's name and the VLAN.",
 );
 
 /// The type of a network-interface; only `external` is supported.
-pub static NETWORK_TYPE: Leaf = Leaf::interface(
+pub static NETWORK_TYPE: Leaf = Leaf::affecting_interface(
     "type",
     Kind::Only("external"),
     "What the interface is for; links between the nodes are set in node.toml.",
@@ -234,7 +234,7 @@ pub static NETWORK_TYPE: Leaf = Leaf::interface(
 .default("external");
 
 /// The 802.1Q VLAN ID of a network-interface; 0 means untagged.
-pub static VLAN: Leaf = Leaf::interface(
+pub static VLAN: Leaf = Leaf::affecting_interface(
     "vlan",
     Kind::number(0, 4_094),
     "IEEE 802.1Q VLAN tag; 0 is untagged.",
@@ -242,7 +242,7 @@ pub static VLAN: Leaf = Leaf::interface(
 .default("0");
 
 /// The IP MTU of a network-interface.
-pub static MTU: Leaf = Leaf::interface(
+pub static MTU: Leaf = Leaf::affecting_interface(
     "mtu",
     Kind::number(1_280, 9_216),
     "Largest IP packet sent without fragmentation.",
@@ -250,22 +250,22 @@ pub static MTU: Leaf = Leaf::interface(
 .default("1500")
 .unit("bytes");
 
-/// The limit for the TCP MSS option.
-pub static ENFORCED_MSS: Leaf = Leaf::flow(
+/// The upper limit for the TCP MSS option of connections through a network-interface.
+pub static ENFORCED_MSS: Leaf = Leaf::affecting_sessions(
     "enforced-mss",
     Kind::NumberOr { min: 64, max: 8_960, words: &["disabled", "automatic"] },
     "Upper bound for the MSS option of TCP connections through this interface; automatic derives it from the MTU.",
 ).default("disabled").unit("bytes").since(ClusterVersion::V16);
 
 /// The tenant of traffic received on a network-interface.
-pub static INTERFACE_TENANT: Leaf = Leaf::flow(
+pub static INTERFACE_TENANT: Leaf = Leaf::affecting_sessions(
     "tenant",
     Kind::Reference("tenant"),
     "The tenant of traffic that arrives here; by default the global tenant.",
 );
 
 /// Whether source NAT applies to sessions that leave through the interface.
-pub static SOURCE_NAT: Leaf = Leaf::flow(
+pub static SOURCE_NAT: Leaf = Leaf::affecting_sessions(
     "source-nat",
     Kind::Flag,
     "Whether sessions that leave here get this interface's address as their source.",
@@ -291,7 +291,7 @@ pub static NEIGHBORHOOD: Branch = Branch::list(
            inter-router-security get adjacencies to each other.",
 );
 
-/// A logical interface.
+/// A `network-interface` entry: a logical interface on a port, with its VLAN and addresses.
 pub static NETWORK_INTERFACE: Branch = Branch::list(
     "network-interface",
     &[&NAME],
@@ -302,7 +302,7 @@ pub static NETWORK_INTERFACE: Branch = Branch::list(
         Item::Leaf(&VLAN),
         Item::Leaf(&MTU),
         Item::Leaf(&ENFORCED_MSS),
-        Item::Leaf(&DHCP),
+        Item::Leaf(&DHCP_CLIENT),
         Item::Leaf(&DHCP_RELAY),
         Item::Leaf(&DNS_FORWARDER),
         Item::Leaf(&INTERFACE_TENANT),

@@ -27,11 +27,11 @@ pub enum Kind {
     },
     /// A whole number or a keyword.
     NumberOr {
-        /// Smallest number.
+        /// The smallest allowed number.
         min: u64,
-        /// Largest number.
+        /// The largest allowed number.
         max: u64,
-        /// The keywords.
+        /// The keywords that are allowed instead of a number.
         words: &'static [&'static str],
     },
     /// One of a fixed set of keywords. A function returns them, so that they can be defined with their Rust enum.
@@ -146,7 +146,7 @@ impl Kind {
             Self::Condition(kind) => kind.normalize_negatable(text).map(drop),
             Self::HostName => term::check_host_name(text),
             Self::Path => check_path(text),
-            _ if self.is_secret() && text == crate::secrets::HIDDEN => Err(InvalidValue::new(
+            _ if self.is_secret() && text == crate::secrets::SECRET_MASK => Err(InvalidValue::new(
                 "it is a placeholder for a secret, but the cluster has none at this path",
                 "type the secret itself",
             )),
@@ -160,7 +160,7 @@ impl Kind {
             Self::Metric => management::check_metric(text),
             Self::Text => management::check_text(text),
             Self::Pattern => management::check_pattern(text),
-            Self::Percentage => text::percentage(text).map(drop).ok_or_else(|| {
+            Self::Percentage => text::parse_percentage(text).map(drop).ok_or_else(|| {
                 InvalidValue::new(
                     "it is not a percentage",
                     "type a number from 0 to 100, such as 0.5",
@@ -256,7 +256,7 @@ fn check_choice(text: &str, words: &[&str]) -> Result<(), InvalidValue> {
         return Ok(());
     }
     let all = words.join(", ");
-    let next_step = match text::nearest(text, words.iter().copied()) {
+    let next_step = match text::closest_match(text, words.iter().copied()) {
         Some(near) => format!("did you mean {near}? It takes {all}"),
         None => format!("type one of {all}"),
     };
@@ -299,7 +299,7 @@ fn check_device(text: &str) -> Result<(), InvalidValue> {
 }
 
 fn check_prefix(text: &str) -> Result<(), InvalidValue> {
-    let Some(prefix) = text::prefix(text) else {
+    let Some(prefix) = text::parse_prefix(text) else {
         return Err(InvalidValue::new(
             "it is not an IP prefix",
             "type one such as 192.0.2.0/24 or 2001:db8::/32",

@@ -6,7 +6,7 @@ use super::api::API;
 use super::authority::NAME;
 use super::telemetry::OPENTELEMETRY;
 use super::{Branch, Item, Kind, Leaf};
-use crate::keyword::words;
+use crate::keyword::keywords;
 
 /// Key of a `metric` entry: the metric's path.
 pub static METRIC_ID: Leaf = Leaf::new(
@@ -22,7 +22,7 @@ pub static DESCRIPTION: Leaf = Leaf::new(
     "Shown in 'tandem show metrics retention'.",
 );
 
-/// A metric of a profile.
+/// A `metric` entry, which adds one metric to a metrics profile.
 pub static METRIC: Branch = Branch::list(
     "metric",
     &[&METRIC_ID],
@@ -31,7 +31,7 @@ pub static METRIC: Branch = Branch::list(
 );
 
 /// Key of a `filter` entry: a label name.
-pub static PARAMETER: Leaf = Leaf::new(
+pub static FILTER_LABEL: Leaf = Leaf::new(
     "parameter",
     Kind::Name,
     "A label that all metrics of the profile have, such as thread-name.",
@@ -48,7 +48,7 @@ pub static FILTER_VALUE: Leaf = Leaf::new(
 /// Limits a metrics profile to the series with certain label values.
 pub static FILTER: Branch = Branch::list(
     "filter",
-    &[&PARAMETER],
+    &[&FILTER_LABEL],
     &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&FILTER_VALUE)],
     "Only series with one of these values; without any filter, all series.",
 );
@@ -73,7 +73,7 @@ pub static PROFILE_NAME: Leaf = Leaf::new(
 );
 
 /// The coarsest retention tier that stores a profile's metrics.
-pub static PROFILE_RETENTION: Leaf = Leaf::new("retention", Kind::Choice(words::<Tier>), "The coarsest tier that has them; the finer ones have them too. All metrics are in the short one.").required();
+pub static PROFILE_RETENTION: Leaf = Leaf::new("retention", Kind::Choice(keywords::<Tier>), "The coarsest tier that has them; the finer ones have them too. All metrics are in the short one.").required();
 
 /// Applies a metrics-profile to a router.
 pub static PROFILE: Branch = Branch::list(
@@ -87,7 +87,7 @@ pub static PROFILE: Branch = Branch::list(
 );
 
 /// Whether a retention tier is enabled.
-pub static ENABLED: Leaf = Leaf::new(
+pub static TIER_ENABLED: Leaf = Leaf::new(
     "enabled",
     Kind::Flag,
     "Without it the coarser tiers are not kept either, and what they hold is deleted.",
@@ -111,10 +111,10 @@ pub static SHORT_DURATION: Leaf = Leaf::new(
 .default("1h");
 
 /// The short retention tier, which stores the raw samples of all metrics.
-pub static SHORT: Branch = Branch::container(
+pub static SHORT_TIER: Branch = Branch::container(
     "short",
     &[
-        Item::Leaf(&ENABLED),
+        Item::Leaf(&TIER_ENABLED),
         Item::Leaf(&SHORT_INTERVAL),
         Item::Leaf(&SHORT_DURATION),
     ],
@@ -138,10 +138,10 @@ pub static INTERMEDIATE_DURATION: Leaf = Leaf::new(
 .default("1d");
 
 /// The intermediate retention tier, aggregated from the short one.
-pub static INTERMEDIATE: Branch = Branch::container(
+pub static INTERMEDIATE_TIER: Branch = Branch::container(
     "intermediate",
     &[
-        Item::Leaf(&ENABLED),
+        Item::Leaf(&TIER_ENABLED),
         Item::Leaf(&INTERMEDIATE_INTERVAL),
         Item::Leaf(&INTERMEDIATE_DURATION),
     ],
@@ -165,35 +165,35 @@ pub static LONG_DURATION: Leaf = Leaf::new(
 .default("180d");
 
 /// The long retention tier, aggregated from the intermediate one.
-pub static LONG: Branch = Branch::container(
+pub static LONG_TIER: Branch = Branch::container(
     "long",
     &[
-        Item::Leaf(&ENABLED),
+        Item::Leaf(&TIER_ENABLED),
         Item::Leaf(&LONG_INTERVAL),
         Item::Leaf(&LONG_DURATION),
     ],
     "The same aggregates, computed from the intermediate tier.",
 );
 
-/// Each tier with its branch, its interval and its duration.
-pub static TIERS: [(Tier, &Branch, &Leaf, &Leaf); 3] = [
-    (Tier::Short, &SHORT, &SHORT_INTERVAL, &SHORT_DURATION),
+/// Each metric retention tier with its schema branch, and the leaves for its interval and duration.
+pub static RETENTION_TIERS: [(Tier, &Branch, &Leaf, &Leaf); 3] = [
+    (Tier::Short, &SHORT_TIER, &SHORT_INTERVAL, &SHORT_DURATION),
     (
         Tier::Intermediate,
-        &INTERMEDIATE,
+        &INTERMEDIATE_TIER,
         &INTERMEDIATE_INTERVAL,
         &INTERMEDIATE_DURATION,
     ),
-    (Tier::Long, &LONG, &LONG_INTERVAL, &LONG_DURATION),
+    (Tier::Long, &LONG_TIER, &LONG_INTERVAL, &LONG_DURATION),
 ];
 
 /// The `retention` container, which holds the three metric retention tiers.
 pub static RETENTION: Branch = Branch::container(
     "retention",
     &[
-        Item::Branch(&SHORT),
-        Item::Branch(&INTERMEDIATE),
-        Item::Branch(&LONG),
+        Item::Branch(&SHORT_TIER),
+        Item::Branch(&INTERMEDIATE_TIER),
+        Item::Branch(&LONG_TIER),
     ],
     "How finely and for how long metrics are kept, on both nodes.",
 );

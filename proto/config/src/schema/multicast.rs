@@ -2,26 +2,26 @@
 
 use types::ClusterVersion;
 
-use super::authority::{PERMISSION, SOURCE};
+use super::authority::{ACCESS_SOURCE, PERMISSION};
 use super::router::HOP_INTERFACE;
 use super::routing::HOP_INTERFACE_NODE;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 
-const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::flow(name, kind, help).since(ClusterVersion::V16)
+const fn multicast_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+    Leaf::affecting_sessions(name, kind, help).since(ClusterVersion::V16)
 }
 
 /// An access rule for senders to a service's multicast groups.
 pub static SENDER_POLICY: Branch = Branch::list(
     "multicast-sender-policy",
-    &[&SOURCE],
+    &[&ACCESS_SOURCE],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&PERMISSION)],
     "Who may send to the service's groups; the most specific source decides, and otherwise the scope.",
 )
 .since(ClusterVersion::V16);
 
 /// The IGMP version: 2 (RFC 2236) or 3 (RFC 3376).
-pub static IGMP_VERSION: Leaf = leaf(
+pub static IGMP_VERSION: Leaf = multicast_leaf(
     "version",
     Kind::number(2, 3),
     "The IGMP version to send. Source-specific joins need 3.",
@@ -29,7 +29,7 @@ pub static IGMP_VERSION: Leaf = leaf(
 .default("3");
 
 /// The MLD version: 1 (RFC 2710) or 2 (RFC 3810).
-pub static MLD_VERSION: Leaf = leaf(
+pub static MLD_VERSION: Leaf = multicast_leaf(
     "version",
     Kind::number(1, 2),
     "The MLD version to send. Source-specific joins need 2.",
@@ -37,7 +37,7 @@ pub static MLD_VERSION: Leaf = leaf(
 .default("2");
 
 /// Whether this is the upstream interface of the IGMP or MLD proxy (RFC 4605).
-pub static UPSTREAM: Leaf = leaf(
+pub static UPSTREAM: Leaf = multicast_leaf(
     "upstream",
     Kind::Flag,
     "Join the other interfaces' groups here as a proxy, instead of querying.",
@@ -45,7 +45,7 @@ pub static UPSTREAM: Leaf = leaf(
 .default("false");
 
 /// The interval between general queries (RFC 3376 §8.2).
-pub static QUERY_INTERVAL: Leaf = leaf(
+pub static QUERY_INTERVAL: Leaf = multicast_leaf(
     "query-interval",
     Kind::number(2, 3_600),
     "Time between general queries.",
@@ -53,7 +53,7 @@ pub static QUERY_INTERVAL: Leaf = leaf(
 .default("125")
 .unit("s");
 
-/// An interface with IGMP.
+/// An `interface` entry of `igmp`: a network-interface on which IGMP runs.
 pub static IGMP_INTERFACE: Branch = Branch::list(
     "interface",
     &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
@@ -75,7 +75,7 @@ pub static IGMP: Branch = Branch::container(
 )
 .since(ClusterVersion::V16);
 
-/// An interface with MLD.
+/// An `interface` entry of `mld`: a network-interface on which MLD runs.
 pub static MLD_INTERFACE: Branch = Branch::list(
     "interface",
     &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
@@ -98,7 +98,7 @@ pub static MLD: Branch = Branch::container(
 .since(ClusterVersion::V16);
 
 /// Whether the interface routes multicast without exchanging PIM messages.
-pub static PASSIVE: Leaf = leaf(
+pub static PASSIVE: Leaf = multicast_leaf(
     "passive",
     Kind::Flag,
     "Route multicast here without sending or accepting PIM messages.",
@@ -106,7 +106,7 @@ pub static PASSIVE: Leaf = leaf(
 .default("false");
 
 /// The interval between PIM hellos (RFC 7761 §4.11).
-pub static HELLO_INTERVAL: Leaf = leaf(
+pub static HELLO_INTERVAL: Leaf = multicast_leaf(
     "hello-interval",
     Kind::number(1, 180),
     "Time between hellos. Neighbors wait 3.5 times as long.",
@@ -115,14 +115,14 @@ pub static HELLO_INTERVAL: Leaf = leaf(
 .unit("s");
 
 /// The priority in the PIM designated router election (RFC 7761 §4.3.2).
-pub static DR_PRIORITY: Leaf = leaf(
+pub static DR_PRIORITY: Leaf = multicast_leaf(
     "dr-priority",
     Kind::number(1, 4_294_967_295),
     "Priority in the designated router election; the highest wins.",
 )
 .default("1");
 
-/// An interface with PIM.
+/// An `interface` entry of `pim`: a network-interface on which PIM runs.
 pub static PIM_INTERFACE: Branch = Branch::list(
     "interface",
     &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
@@ -137,10 +137,11 @@ pub static PIM_INTERFACE: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// Key of an `rp` or `ssm-range` entry: a prefix of multicast groups.
-pub static GROUP_RANGE: Leaf = leaf("group-range", Kind::Prefix, "A prefix within 224.0.0.0/4.");
+pub static GROUP_RANGE: Leaf =
+    multicast_leaf("group-range", Kind::Prefix, "A prefix within 224.0.0.0/4.");
 
 /// The address of a rendezvous point.
-pub static RP_ADDRESS: Leaf = leaf(
+pub static RP_ADDRESS: Leaf = multicast_leaf(
     "address",
     Kind::Address,
     "The IPv4 address of the rendezvous point.",
@@ -148,7 +149,7 @@ pub static RP_ADDRESS: Leaf = leaf(
 .required();
 
 /// A static rendezvous point.
-pub static RP: Branch = Branch::list(
+pub static RENDEZVOUS_POINT: Branch = Branch::list(
     "rp",
     &[&GROUP_RANGE],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&RP_ADDRESS)],
@@ -166,7 +167,7 @@ pub static SSM_RANGE: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// How long stale multicast routes are kept after a takeover or a restart of pimd.
-pub static RESTART_TIME: Leaf = leaf(
+pub static RESTART_TIME: Leaf = multicast_leaf(
     "restart-time",
     Kind::number(0, 1_800),
     "Maximum time that multicast routes are held after a takeover or a restart of pimd.",
@@ -180,7 +181,7 @@ pub static PIM: Branch = Branch::container(
     &[
         Item::Leaf(&RESTART_TIME),
         Item::Branch(&PIM_INTERFACE),
-        Item::Branch(&RP),
+        Item::Branch(&RENDEZVOUS_POINT),
         Item::Branch(&SSM_RANGE),
     ],
     "Sparse-mode and source-specific PIM for IPv4 (RFC 7761). Needs FRR.",

@@ -4,7 +4,7 @@ use types::ClusterVersion;
 
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::{Keyword, words};
+use crate::keyword::{Keyword, keywords};
 use crate::valid::PoolType;
 
 impl Keyword for PoolType {
@@ -12,42 +12,42 @@ impl Keyword for PoolType {
         &[("static", Self::Static), ("dynamic", Self::Dynamic)];
 }
 
-const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::flow(name, kind, help).since(ClusterVersion::V16)
+const fn nat_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+    Leaf::affecting_sessions(name, kind, help).since(ClusterVersion::V16)
 }
 
 /// The interface whose addresses a port forward uses.
-pub static INTERFACE_ADDRESS: Leaf = leaf("interface-address", Kind::Reference("network-interface"), "For a port forward: the current addresses of this network-interface, including a DHCP lease; repeat the line for several.").list();
+pub static INTERFACE_ADDRESS: Leaf = nat_leaf("interface-address", Kind::Reference("network-interface"), "For a port forward: the current addresses of this network-interface, including a DHCP lease; repeat the line for several.").list();
 
-/// The server of a port forward.
-pub static NAT_TARGET: Leaf = leaf(
+/// The address to which a port forward translates the destination.
+pub static NAT_TARGET: Leaf = nat_leaf(
     "nat-target",
     Kind::Address,
     "Translate the destination to this address. Without a next-hop, the FIB provides the route to it.",
 );
 
-/// The server's port.
-pub static PORT_TARGET: Leaf = leaf(
+/// The port to which a port forward translates the destination port.
+pub static PORT_TARGET: Leaf = nat_leaf(
     "port-target",
     Kind::number(1, 65_535),
     "Translate every destination port of the service to this one; needs nat-target.",
 );
 
-/// Key of a pool entry.
-pub static POOL_PREFIX: Leaf = leaf("address", Kind::Prefix, "The source addresses.");
+/// Key of a NAT pool's `address-pool` entry: a prefix of source addresses.
+pub static POOL_PREFIX: Leaf = nat_leaf("address", Kind::Prefix, "The source addresses.");
 
-/// How a pool entry assigns ports.
-pub static POOL_TYPE: Leaf = leaf("pool-type", Kind::Choice(words::<PoolType>), "Keep the source port unless it is taken (static), or allocate ports as source-nat does (dynamic).").default("static");
+/// Whether a NAT pool entry keeps source ports (`static`) or allocates them (`dynamic`).
+pub static POOL_TYPE: Leaf = nat_leaf("pool-type", Kind::Choice(keywords::<PoolType>), "Keep the source port unless it is taken (static), or allocate ports as source-nat does (dynamic).").default("static");
 
-/// The users of a pool entry.
-pub static POOL_TENANT: Leaf = leaf(
+/// The tenants whose sessions use a NAT pool entry.
+pub static POOL_TENANT: Leaf = nat_leaf(
     "tenant-name",
     Kind::DottedName,
     "A tenant that uses this entry, with its children; if omitted, all that no entry names.",
 )
 .list();
 
-/// One prefix of a pool.
+/// An entry of a source NAT pool, with one prefix of addresses.
 pub static ADDRESS_POOL: Branch = Branch::list(
     "address-pool",
     &[&POOL_PREFIX],
@@ -69,39 +69,39 @@ pub static NAT_POOL: Branch = Branch::list(
 )
 .since(ClusterVersion::V16);
 
-/// The pool of an interface.
-pub static EGRESS_POOL: Leaf = leaf(
+/// The source NAT pool for sessions that leave by a network-interface.
+pub static EGRESS_POOL: Leaf = nat_leaf(
     "egress-source-nat-pool",
     Kind::Reference("nat-pool"),
     "Sessions that leave here get an address of this pool; an alternative to source-nat.",
 );
 
-/// The pool of a next-hop.
-pub static HOP_POOL: Leaf = leaf(
+/// The source NAT pool for sessions that leave by a next-hop.
+pub static HOP_POOL: Leaf = nat_leaf(
     "source-nat-pool",
     Kind::Reference("nat-pool"),
     "Sessions get an address of this pool, in place of the interface's source NAT.",
 );
 
-/// Key of a 1:1 mapping.
-pub static LOCAL_IP: Leaf = leaf("local-ip", Kind::Prefix, "The hosts behind this interface.");
+/// Key of a 1:1 NAT mapping: the prefix of the internal hosts.
+pub static LOCAL_IP: Leaf = nat_leaf("local-ip", Kind::Prefix, "The hosts behind this interface.");
 
-/// The public side of a 1:1 mapping.
-pub static REMOTE_IP: Leaf = leaf(
+/// The public prefix of a 1:1 NAT mapping.
+pub static REMOTE_IP: Leaf = nat_leaf(
     "remote-ip",
     Kind::Prefix,
     "Their public addresses: a prefix of the same length.",
 )
 .required();
 
-/// Where a 1:1 mapping translates sources.
-pub static MAPPING_EGRESS: Leaf = leaf(
+/// The egress interface on which a 1:1 NAT mapping translates source addresses.
+pub static MAPPING_EGRESS: Leaf = nat_leaf(
     "egress-interface",
     Kind::Reference("network-interface"),
     "Translate only sessions that leave by this interface; if omitted, the one whose subnet holds remote-ip, or else any.",
 );
 
-/// A 1:1 mapping.
+/// A 1:1 NAT mapping between an internal and a public prefix.
 pub static BIDIRECTIONAL_NAT: Branch = Branch::list(
     "bidirectional-nat",
     &[&LOCAL_IP],

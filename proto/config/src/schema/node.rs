@@ -5,7 +5,7 @@ use types::ClusterVersion;
 use super::authority::NAME;
 use super::interface::DEVICE_INTERFACE;
 use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::{ProcessorMode, words};
+use crate::keyword::{ProcessorMode, keywords};
 
 /// The node's role; only `combo` (control and forwarding) is supported.
 pub static ROLE: Leaf = Leaf::new(
@@ -27,7 +27,7 @@ pub static SESSION_SETUP_SCALING: Leaf = Leaf::new(
 /// Whether the number of session processors is automatic or configured.
 pub static SESSION_PROCESSOR_MODE: Leaf = Leaf::new(
     "session-processor-mode",
-    Kind::Choice(words::<ProcessorMode>),
+    Kind::Choice(keywords::<ProcessorMode>),
     "Whether the node derives the number of session processors from its cores. Same on both nodes.",
 )
 .default("automatic");
@@ -40,13 +40,13 @@ pub static SESSION_PROCESSOR_COUNT: Leaf = Leaf::new(
 );
 
 /// The node whose shared interfaces this node copies.
-pub static MIRROR: Leaf = Leaf::interface(
+pub static MIRROR: Leaf = Leaf::affecting_interface(
     "mirror",
     Kind::Reference("node"),
     "Copies the other node's shared device-interfaces and session processor settings, except utility-ip-address, priority and unicast-peer. This node's own settings override the copy.",
 ).since(ClusterVersion::V16);
 
-/// One machine of a router.
+/// A `node` entry: one machine of a router, with its device-interfaces.
 pub static NODE: Branch = Branch::list(
     "node",
     &[&NAME],

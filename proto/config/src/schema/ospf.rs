@@ -5,18 +5,18 @@ use types::ClusterVersion;
 use super::router::HOP_INTERFACE;
 use super::routing::{HOP_INTERFACE_NODE, REDISTRIBUTE};
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::{OspfAuthenticationType, words};
+use crate::keyword::{OspfAuthenticationType, keywords};
 use crate::valid::{NetworkType, OspfVersion, RestartMode};
 
 /// Key of an `ospf` instance: the OSPF version.
-pub static VERSION: Leaf = Leaf::flow(
+pub static VERSION: Leaf = Leaf::affecting_sessions(
     "version",
-    Kind::Choice(words::<OspfVersion>),
+    Kind::Choice(keywords::<OspfVersion>),
     "For IPv4 (ospfv2) or for IPv6 (ospfv3).",
 );
 
 /// Whether OSPF always originates a default route.
-pub static ADVERTISE_DEFAULT: Leaf = Leaf::flow(
+pub static ADVERTISE_DEFAULT: Leaf = Leaf::affecting_sessions(
     "advertise-default",
     Kind::Flag,
     "Announce a default route, whether this router has one or not.",
@@ -24,14 +24,14 @@ pub static ADVERTISE_DEFAULT: Leaf = Leaf::flow(
 .default("false");
 
 /// Key of an `area` entry: the area ID.
-pub static AREA_ID: Leaf = Leaf::flow(
+pub static AREA_ID: Leaf = Leaf::affecting_sessions(
     "id",
     Kind::Address,
     "The area, written as an IPv4 address; the backbone is 0.0.0.0.",
 );
 
 /// The OSPF output cost of an interface (RFC 2328 §9).
-pub static COST: Leaf = Leaf::flow(
+pub static COST: Leaf = Leaf::affecting_sessions(
     "cost",
     Kind::number(1, 65_535),
     "The interface's output cost.",
@@ -39,7 +39,7 @@ pub static COST: Leaf = Leaf::flow(
 .default("10");
 
 /// The interval between OSPF hellos (RFC 2328 §9).
-pub static HELLO_INTERVAL: Leaf = Leaf::flow(
+pub static HELLO_INTERVAL: Leaf = Leaf::affecting_sessions(
     "hello-interval",
     Kind::number(1, 65_535),
     "Time between two hellos; the same for all routers on the link.",
@@ -48,7 +48,7 @@ pub static HELLO_INTERVAL: Leaf = Leaf::flow(
 .unit("s");
 
 /// The time without a hello after which an OSPF neighbour is down (RFC 2328 §9).
-pub static DEAD_INTERVAL: Leaf = Leaf::flow(
+pub static DEAD_INTERVAL: Leaf = Leaf::affecting_sessions(
     "dead-interval",
     Kind::number(2, 65_535),
     "A neighbor is declared down after this time without a hello; the same for all routers on the link.",
@@ -57,7 +57,7 @@ pub static DEAD_INTERVAL: Leaf = Leaf::flow(
 .unit("s");
 
 /// The priority in the OSPF designated router election (RFC 2328 §9).
-pub static PRIORITY: Leaf = Leaf::flow(
+pub static PRIORITY: Leaf = Leaf::affecting_sessions(
     "priority",
     Kind::number(0, 255),
     "Priority in the designated router election; 0 makes this router ineligible.",
@@ -65,15 +65,15 @@ pub static PRIORITY: Leaf = Leaf::flow(
 .default("1");
 
 /// The OSPF network type: broadcast or point-to-point (RFC 2328 §1.2).
-pub static NETWORK_TYPE: Leaf = Leaf::flow(
+pub static NETWORK_TYPE: Leaf = Leaf::affecting_sessions(
     "network-type",
-    Kind::Choice(words::<NetworkType>),
+    Kind::Choice(keywords::<NetworkType>),
     "Whether there may be several other routers on the link, or one.",
 )
 .default("broadcast");
 
 /// Whether OSPF announces the interface's subnets without forming adjacencies.
-pub static PASSIVE: Leaf = Leaf::flow(
+pub static PASSIVE: Leaf = Leaf::affecting_sessions(
     "passive",
     Kind::Flag,
     "Announce its subnets without forming adjacencies.",
@@ -81,10 +81,10 @@ pub static PASSIVE: Leaf = Leaf::flow(
 .default("false");
 
 /// The OSPFv2 authentication type (RFC 2328 appendix D).
-pub static AUTHENTICATION_TYPE: Leaf = Leaf::flow("authentication-type", Kind::Choice(words::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none").since(ClusterVersion::V16);
+pub static AUTHENTICATION_TYPE: Leaf = Leaf::affecting_sessions("authentication-type", Kind::Choice(keywords::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none").since(ClusterVersion::V16);
 
 /// The password for OSPF simple authentication (RFC 2328 §D.2).
-pub static PASSWORD: Leaf = Leaf::flow(
+pub static PASSWORD: Leaf = Leaf::affecting_sessions(
     "auth-password",
     Kind::Password,
     "The password of simple authentication, up to 8 characters.",
@@ -92,7 +92,7 @@ pub static PASSWORD: Leaf = Leaf::flow(
 .since(ClusterVersion::V16);
 
 /// The ID of an OSPF MD5 key (RFC 2328 §D.3).
-pub static KEY_ID: Leaf = Leaf::flow(
+pub static KEY_ID: Leaf = Leaf::affecting_sessions(
     "id",
     Kind::number(1, 255),
     "The key ID; the same on all routers on the link.",
@@ -101,11 +101,11 @@ pub static KEY_ID: Leaf = Leaf::flow(
 
 /// The secret of an OSPF MD5 key (RFC 2328 §D.3).
 pub static KEY_VALUE: Leaf =
-    Leaf::flow("secret", Kind::Password, "The secret, up to 16 characters.")
+    Leaf::affecting_sessions("secret", Kind::Password, "The secret, up to 16 characters.")
         .required()
         .since(ClusterVersion::V16);
 
-/// An MD5 key.
+/// An MD5 key for OSPF authentication on an interface.
 pub static MESSAGE_DIGEST_KEY: Branch = Branch::list(
     "message-digest-key",
     &[&KEY_ID],
@@ -115,10 +115,10 @@ pub static MESSAGE_DIGEST_KEY: Branch = Branch::list(
 .since(ClusterVersion::V16);
 
 /// The OSPF graceful restart mode (RFC 3623 §B).
-pub static RESTART_MODE: Leaf = Leaf::flow("mode", Kind::Choice(words::<RestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper").since(ClusterVersion::V16);
+pub static RESTART_MODE: Leaf = Leaf::affecting_sessions("mode", Kind::Choice(keywords::<RestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper").since(ClusterVersion::V16);
 
 /// The grace period requested from OSPF neighbours (RFC 3623 §B.1).
-pub static RESTART_TIME: Leaf = Leaf::flow(
+pub static RESTART_TIME: Leaf = Leaf::affecting_sessions(
     "restart-time",
     Kind::number(10, 1_800),
     "The grace period that neighbors are asked for.",
@@ -127,7 +127,7 @@ pub static RESTART_TIME: Leaf = Leaf::flow(
 .unit("s")
 .since(ClusterVersion::V16);
 
-/// Graceful restart.
+/// The `graceful-restart` container of OSPF (RFC 3623, RFC 5187).
 pub static GRACEFUL_RESTART: Branch = Branch::container(
     "graceful-restart",
     &[Item::Leaf(&RESTART_MODE), Item::Leaf(&RESTART_TIME)],
@@ -136,7 +136,7 @@ pub static GRACEFUL_RESTART: Branch = Branch::container(
 .since(ClusterVersion::V16);
 
 /// The policy that selects which OSPF routes are installed in the FIB.
-pub static INBOUND_POLICY: Leaf = Leaf::flow(
+pub static INBOUND_POLICY: Leaf = Leaf::affecting_sessions(
     "inbound-policy",
     Kind::Reference("policy"),
     "Selects the OSPF routes that this router installs. All LSAs are still flooded.",

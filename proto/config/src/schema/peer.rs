@@ -4,11 +4,11 @@ use types::ClusterVersion;
 
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::{HmacMode, RecoveryMode, Topology, words};
+use crate::keyword::{HmacMode, RecoveryMode, Topology, keywords};
 use crate::valid::Resiliency;
 
 /// Whether SVR metadata is encrypted.
-pub static ENCRYPT: Leaf = Leaf::flow(
+pub static ENCRYPT_METADATA: Leaf = Leaf::affecting_sessions(
     "encrypt",
     Kind::Flag,
     "Whether metadata is encrypted (AES-256-CBC); same at both ends. The payload of a service that names this policy always is.",
@@ -16,14 +16,14 @@ pub static ENCRYPT: Leaf = Leaf::flow(
 .default("true");
 
 /// Whether the HMAC of SVR metadata includes the time, and so expires.
-pub static HMAC_MODE: Leaf = Leaf::flow(
+pub static HMAC_MODE: Leaf = Leaf::affecting_sessions(
     "hmac-mode",
-    Kind::Choice(words::<HmacMode>),
+    Kind::Choice(keywords::<HmacMode>),
     "Whether a signature covers the time of day (time-based: clocks must agree within two seconds) or not (regular); same at both ends.",
 )
 .default("time-based");
 
-/// The ID of the key with which this router signs.
+/// The ID of the pre-shared key with which this router signs SVR metadata.
 pub static SEND_KEY: Leaf = Leaf::new(
     "send-key",
     Kind::number(1, 4_294_967_295),
@@ -46,7 +46,7 @@ pub static SECRET: Leaf = Leaf::new(
 .required();
 
 /// A pre-shared key. A policy can have several, for key rotation.
-pub static KEY: Branch = Branch::list(
+pub static PRE_SHARED_KEY: Branch = Branch::list(
     "key",
     &[&KEY_ID],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&SECRET)],
@@ -59,26 +59,26 @@ pub static SECURITY: Branch = Branch::list(
     &[&NAME],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&ENCRYPT),
+        Item::Leaf(&ENCRYPT_METADATA),
         Item::Leaf(&HMAC_MODE),
         Item::Leaf(&SEND_KEY),
-        Item::Branch(&KEY),
+        Item::Branch(&PRE_SHARED_KEY),
     ],
     "Keys for the metadata between peers (HMAC-SHA-256-128), and for the payload of services.",
 );
 
-/// Payload encryption of a service.
-pub static SERVICE_SECURITY: Leaf = Leaf::flow("security", Kind::Reference("security"),
+/// The security policy whose keys encrypt a service's payload between peer routers.
+pub static SERVICE_SECURITY: Leaf = Leaf::affecting_sessions("security", Kind::Reference("security"),
 "Encrypts the service between peers (AES-256-GCM) with this policy's keys. Set it on both routers; adding or removing it ends the service's peer sessions.").since(ClusterVersion::V16);
 
-/// The interval of session keepalives.
+/// The interval between keepalives of encrypted peer sessions, and of UDP peer sessions behind a NAT.
 pub static NAT_KEEPALIVE: Leaf = Leaf::new("nat-keepalive-interval", Kind::number(0, 3_600),
 "Seconds between the keepalives of each encrypted session, and of each UDP session behind a NAT; 0 sends none.").default("20").since(ClusterVersion::V16);
 
 /// When a router requests the metadata of an unknown session from its peer.
 pub static RECOVERY_MODE: Leaf = Leaf::new(
     "mode",
-    Kind::Choice(words::<RecoveryMode>),
+    Kind::Choice(keywords::<RecoveryMode>),
     "When a router requests metadata for an unknown session: on any packet (packet-based), only on \
      the sender's health check after inactivity (inactivity-based), or never (disabled).",
 )
@@ -101,16 +101,16 @@ pub static SESSION_RECOVERY: Branch = Branch::container(
 );
 
 /// When sessions move to another peer path.
-pub static SESSION_RESILIENCY: Leaf = Leaf::flow(
+pub static SESSION_RESILIENCY: Leaf = Leaf::affecting_sessions(
     "session-resiliency",
-    Kind::Choice(words::<Resiliency>),
+    Kind::Choice(keywords::<Resiliency>),
     "Whether a session stays on its peer path (none), leaves one that fails (failover), or also goes back to a better one \
      (revertible-failover). packet-duplication is failover, and UDP and pings of up to 1000 bytes take two paths at once.",
 )
 .default("none");
 
 /// Whether peer paths that exceed the latency, jitter or loss limits are avoided.
-pub static PATH_QUALITY_FILTER: Leaf = Leaf::flow(
+pub static PATH_QUALITY_FILTER: Leaf = Leaf::affecting_sessions(
     "path-quality-filter",
     Kind::Flag,
     "Whether a peer path beyond max-latency, max-jitter or max-loss is avoided.",
@@ -118,7 +118,7 @@ pub static PATH_QUALITY_FILTER: Leaf = Leaf::flow(
 .default("false");
 
 /// The maximum latency of a peer path.
-pub static MAX_LATENCY: Leaf = Leaf::flow(
+pub static MAX_LATENCY: Leaf = Leaf::affecting_sessions(
     "max-latency",
     Kind::number(0, 60_000),
     "Maximum latency of a peer path, measured as half the round-trip time.",
@@ -127,7 +127,7 @@ pub static MAX_LATENCY: Leaf = Leaf::flow(
 .unit("ms");
 
 /// The maximum jitter of a peer path.
-pub static MAX_JITTER: Leaf = Leaf::flow(
+pub static MAX_JITTER: Leaf = Leaf::affecting_sessions(
     "max-jitter",
     Kind::number(0, 60_000),
     "Maximum variation between round-trip times of a peer path.",
@@ -136,7 +136,7 @@ pub static MAX_JITTER: Leaf = Leaf::flow(
 .unit("ms");
 
 /// The maximum packet loss of a peer path.
-pub static MAX_LOSS: Leaf = Leaf::flow(
+pub static MAX_LOSS: Leaf = Leaf::affecting_sessions(
     "max-loss",
     Kind::Percentage,
     "Maximum loss of a peer path over its last ten link tests.",
@@ -145,7 +145,7 @@ pub static MAX_LOSS: Leaf = Leaf::flow(
 .unit("%");
 
 /// Whether a peer path that exceeds the quality limits is used as a last resort.
-pub static BEST_EFFORT: Leaf = Leaf::flow(
+pub static BEST_EFFORT: Leaf = Leaf::affecting_sessions(
     "best-effort",
     Kind::Flag,
     "Whether a peer path beyond the limits is used while there is no other.",
@@ -153,22 +153,22 @@ pub static BEST_EFFORT: Leaf = Leaf::flow(
 .default("true");
 
 /// Key of a `vector` entry: the name of a vector, which is a label on peer paths.
-pub static VECTOR_NAME: Leaf = Leaf::flow(
+pub static VECTOR_NAME: Leaf = Leaf::affecting_sessions(
     "name",
     Kind::DottedName,
     "The vector, as adjacencies and neighborhoods name it.",
 );
 
 /// The cost of the paths labelled with a vector; the lowest wins.
-pub static VECTOR_PRIORITY: Leaf = Leaf::flow(
+pub static VECTOR_PRIORITY: Leaf = Leaf::affecting_sessions(
     "priority",
     Kind::number(1, 999_999),
     "Its cost; the lowest wins, and paths of equal cost share the sessions.",
 )
 .default("100");
 
-/// Whether the paths labelled with a vector are excluded.
-pub static VECTOR_NEVER: Leaf = Leaf::flow(
+/// Whether the peer paths labelled with a vector are never used.
+pub static VECTOR_NEVER: Leaf = Leaf::affecting_sessions(
     "never",
     Kind::Flag,
     "Its paths are not used, even if there is no other.",
@@ -188,14 +188,14 @@ pub static VECTOR_COST: Branch = Branch::list(
 );
 
 /// The name by which peer routers refer to this router.
-pub static PEERING_NAME: Leaf = Leaf::flow(
+pub static PEERING_NAME: Leaf = Leaf::affecting_sessions(
     "peering-name",
     Kind::Name,
     "The name by which peers know this router; if omitted, its own. Two routers with the same virtual addresses have the same.",
 );
 
 /// Key of a `peer` or `adjacency` entry: the peer router's name.
-pub static PEER_NAME: Leaf = Leaf::flow(
+pub static PEER_NAME: Leaf = Leaf::affecting_sessions(
     "peer",
     Kind::Reference("router"),
     "The other router, by its peering-name; it need not be in this configuration.",
@@ -210,7 +210,7 @@ pub static ROUTE_PEER: Branch = Branch::list(
 );
 
 /// The security policy of an interface's peer paths.
-pub static INTER_ROUTER_SECURITY: Leaf = Leaf::flow(
+pub static INTER_ROUTER_SECURITY: Leaf = Leaf::affecting_sessions(
     "inter-router-security",
     Kind::Reference("security"),
     "The security of its peer paths; without one it has none.",
@@ -283,14 +283,14 @@ pub static PATH_BFD: Branch = Branch::container(
 );
 
 /// The label of a peer path, to which service-policies assign a cost.
-pub static VECTOR: Leaf = Leaf::flow(
+pub static VECTOR: Leaf = Leaf::affecting_sessions(
     "vector",
     Kind::DottedName,
     "A label of the paths, to which service-policies give a cost.",
 );
 
 /// The cost that breaks ties between peer paths whose vectors have equal priority.
-pub static COST: Leaf = Leaf::flow(
+pub static COST: Leaf = Leaf::affecting_sessions(
     "cost",
     Kind::number(0, 999_999),
     "Decides between paths to one peer whose vectors cost the same; the lowest wins.",
@@ -298,7 +298,7 @@ pub static COST: Leaf = Leaf::flow(
 .default("0");
 
 /// The first port of the waypoint port range.
-pub static FIRST_WAYPOINT_PORT: Leaf = Leaf::flow(
+pub static FIRST_WAYPOINT_PORT: Leaf = Leaf::affecting_sessions(
     "start-port",
     Kind::number(1_025, 65_024),
     "First port of the range.",
@@ -306,7 +306,7 @@ pub static FIRST_WAYPOINT_PORT: Leaf = Leaf::flow(
 .default("16384");
 
 /// The last port of the waypoint port range.
-pub static LAST_WAYPOINT_PORT: Leaf = Leaf::flow(
+pub static LAST_WAYPOINT_PORT: Leaf = Leaf::affecting_sessions(
     "end-port",
     Kind::number(1_536, 65_535),
     "Last port of the range, which must have at least 512 ports.",
@@ -324,7 +324,7 @@ pub static WAYPOINT_PORTS: Branch = Branch::container(
 );
 
 /// The maximum number of sessions that this router opens on one peer path.
-pub static MAX_WAYPOINTS: Leaf = Leaf::flow(
+pub static MAX_WAYPOINTS: Leaf = Leaf::affecting_sessions(
     "max-way-points",
     Kind::number(50_000, 1_000_000),
     "Maximum sessions of this router on one path; further ones use the next best. Sessions moved from a failed path are exempt.",
@@ -332,7 +332,7 @@ pub static MAX_WAYPOINTS: Leaf = Leaf::flow(
 .default("50000");
 
 /// Key of an `adjacency` entry: the peer's waypoint address.
-pub static ADJACENCY_ADDRESS: Leaf = Leaf::flow(
+pub static ADJACENCY_ADDRESS: Leaf = Leaf::affecting_sessions(
     "ip-address",
     Kind::Address,
     "The peer's waypoint; of one behind a NAT, the NAT's address.",
@@ -355,15 +355,15 @@ pub static ADJACENCY: Branch = Branch::list(
 );
 
 /// The interface's role in a neighborhood (mesh, hub or spoke), which determines its peer paths.
-pub static TOPOLOGY: Leaf = Leaf::flow(
+pub static TOPOLOGY: Leaf = Leaf::affecting_sessions(
     "topology",
-    Kind::Choice(words::<Topology>),
+    Kind::Choice(keywords::<Topology>),
     "A mesh interface has a path to all others in the neighborhood; a hub has none to hubs, and a spoke none to spokes.",
 )
 .default("mesh");
 
 /// The public address of an interface behind a NAT, as its peers see it.
-pub static EXTERNAL_NAT_ADDRESS: Leaf = Leaf::flow(
+pub static EXTERNAL_NAT_ADDRESS: Leaf = Leaf::affecting_sessions(
     "external-nat-address",
     Kind::Address,
     "The address at which the others of the neighborhood see this interface.",

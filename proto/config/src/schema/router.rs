@@ -11,24 +11,24 @@ use super::node::NODE;
 use super::peer::{PEERING_NAME, ROUTE_PEER};
 use super::routing::{HA, ROUTING};
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::words;
+use crate::keyword::keywords;
 use crate::valid::RevertPolicy;
 
-/// Key of a group's member: the node.
-pub static MEMBER_NODE: Leaf = Leaf::failover(
+/// First key of a redundancy-group's `member` entry: the node.
+pub static MEMBER_NODE: Leaf = Leaf::causing_failover(
     "node",
     Kind::Reference("node"),
     "The node that has the device-interface.",
 );
 
-/// Key of a group's member: the device-interface.
-pub static MEMBER_DEVICE: Leaf = Leaf::failover(
+/// Second key of a redundancy-group's `member` entry: the device-interface.
+pub static MEMBER_DEVICE: Leaf = Leaf::causing_failover(
     "device-id",
     Kind::Reference("device-interface"),
     "The device-interface on that node; vrrp must be enabled on it.",
 );
 
-/// A device-interface in a group.
+/// A `member` entry, which adds a device-interface to a redundancy-group.
 pub static MEMBER: Branch = Branch::list(
     "member",
     &[&MEMBER_NODE, &MEMBER_DEVICE],
@@ -37,7 +37,7 @@ pub static MEMBER: Branch = Branch::list(
 );
 
 /// Key of a `track` entry: the address to probe.
-pub static TRACK_ADDRESS: Leaf = Leaf::failover(
+pub static TRACK_ADDRESS: Leaf = Leaf::causing_failover(
     "ip-address",
     Kind::Address,
     "The neighbour, in a subnet of a shared interface of the group; both nodes probe it by ARP or \
@@ -45,14 +45,14 @@ pub static TRACK_ADDRESS: Leaf = Leaf::failover(
 );
 
 /// The gateway to a tracked host that is not directly connected.
-pub static TRACK_GATEWAY: Leaf = Leaf::failover(
+pub static TRACK_GATEWAY: Leaf = Leaf::causing_failover(
     "gateway-ip",
     Kind::Address,
     "The neighbour behind which the host is. Both nodes ping the host through it once a second, each from its own address.",
 );
 
 /// The TCP port on which a tracked host must accept connections.
-pub static TRACK_TCP_PORT: Leaf = Leaf::failover(
+pub static TRACK_TCP_PORT: Leaf = Leaf::causing_failover(
     "tcp-port",
     Kind::number(1, 65_535),
     "A service of the tracked address: both nodes open a connection to it once a second, each from \
@@ -60,7 +60,7 @@ pub static TRACK_TCP_PORT: Leaf = Leaf::failover(
 );
 
 /// The HTTP path that a tracked host must serve.
-pub static TRACK_HTTP_PATH: Leaf = Leaf::failover(
+pub static TRACK_HTTP_PATH: Leaf = Leaf::causing_failover(
     "http-path",
     Kind::Path,
     "A page that is asked for on that connection, by GET and without TLS. The service counts as reached while the status is 200 \
@@ -68,7 +68,7 @@ pub static TRACK_HTTP_PATH: Leaf = Leaf::failover(
 );
 
 /// The priority penalty while a tracked host is unreachable.
-pub static TRACK_WEIGHT: Leaf = Leaf::failover(
+pub static TRACK_WEIGHT: Leaf = Leaf::causing_failover(
     "weight",
     Kind::number(1, 253),
     "Subtracted from a node's priority while the neighbour is unreachable. The other node becomes \
@@ -77,7 +77,7 @@ pub static TRACK_WEIGHT: Leaf = Leaf::failover(
 .default("100");
 
 /// Whether the tracked neighbour is the other VRRP router for the same virtual addresses.
-pub static TRACK_OTHER_ROUTER: Leaf = Leaf::failover(
+pub static TRACK_OTHER_ROUTER: Leaf = Leaf::causing_failover(
     "other-router",
     Kind::Flag,
     "It is the one other router that has the virtual addresses on that interface, and has no weight: when its BFD falls silent, \
@@ -85,8 +85,8 @@ pub static TRACK_OTHER_ROUTER: Leaf = Leaf::failover(
 )
 .default("false");
 
-/// Whether BFD is enabled.
-pub static BFD_ENABLED: Leaf = Leaf::failover(
+/// Whether BFD runs with a tracked neighbour, or between the two nodes.
+pub static BFD_ENABLED: Leaf = Leaf::causing_failover(
     "enabled",
     Kind::Flag,
     "Whether both nodes speak BFD. A tracked neighbour has to know both.",
@@ -94,7 +94,7 @@ pub static BFD_ENABLED: Leaf = Leaf::failover(
 .default("true");
 
 /// The desired BFD transmit interval.
-pub static DESIRED_TX_INTERVAL: Leaf = Leaf::failover(
+pub static DESIRED_TX_INTERVAL: Leaf = Leaf::causing_failover(
     "desired-tx-interval",
     Kind::number(10, 5_000),
     "Desired interval between BFD packets sent to the neighbour.",
@@ -103,7 +103,7 @@ pub static DESIRED_TX_INTERVAL: Leaf = Leaf::failover(
 .unit("ms");
 
 /// The minimum BFD receive interval.
-pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::failover(
+pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::causing_failover(
     "required-min-rx-interval",
     Kind::number(10, 5_000),
     "Minimum interval between BFD packets received from the neighbour.",
@@ -112,7 +112,7 @@ pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::failover(
 .unit("ms");
 
 /// The BFD detection time multiplier.
-pub static MULTIPLIER: Leaf = Leaf::failover(
+pub static MULTIPLIER: Leaf = Leaf::causing_failover(
     "multiplier",
     Kind::number(2, 20),
     "Consecutive packets that the neighbour may miss; the neighbour sets the multiplier for the other direction.",
@@ -154,9 +154,9 @@ pub static TRACK: Branch = Branch::list(
 );
 
 /// When the active role reverts to the node with the higher priority.
-pub static REVERT_POLICY: Leaf = Leaf::failover(
+pub static REVERT_POLICY: Leaf = Leaf::causing_failover(
     "policy",
-    Kind::Choice(words::<RevertPolicy>),
+    Kind::Choice(keywords::<RevertPolicy>),
     "When the node with the higher priority becomes active again: not automatically (never, manual), \
      as soon as it can, even without all sessions (immediate), after being ready for the hold time \
      (when-ready), or the same within a daily window (at-window).",
@@ -164,7 +164,7 @@ pub static REVERT_POLICY: Leaf = Leaf::failover(
 .default("never");
 
 /// How long the higher-priority node must have been ready before the active role reverts to it.
-pub static HOLD_TIME: Leaf = Leaf::failover(
+pub static HOLD_TIME: Leaf = Leaf::causing_failover(
     "hold-time",
     Kind::number(0, 86_400),
     "How long it must have been ready: sessions, configuration, interfaces, tracked neighbours.",
@@ -173,7 +173,7 @@ pub static HOLD_TIME: Leaf = Leaf::failover(
 .unit("s");
 
 /// The hour (UTC) at which the daily revert window opens.
-pub static WINDOW_START: Leaf = Leaf::failover(
+pub static WINDOW_START: Leaf = Leaf::causing_failover(
     "window-start",
     Kind::number(0, 23),
     "The first hour of the day, in UTC, for at-window.",
@@ -181,7 +181,7 @@ pub static WINDOW_START: Leaf = Leaf::failover(
 .default("2");
 
 /// The length of the daily revert window, in hours.
-pub static WINDOW_HOURS: Leaf = Leaf::failover(
+pub static WINDOW_HOURS: Leaf = Leaf::causing_failover(
     "window-hours",
     Kind::number(1, 24),
     "How many hours the window is open, for at-window.",
@@ -211,9 +211,9 @@ pub static DRILL_INTERVAL: Leaf = Leaf::new(
 .unit("d");
 
 /// When the standby forwards frames that a switch floods to it.
-pub static FORWARD_FLOODED: Leaf = Leaf::failover(
+pub static FORWARD_FLOODED: Leaf = Leaf::causing_failover(
     "forward-flooded",
-    Kind::Choice(words::<crate::valid::ForwardFlooded>),
+    Kind::Choice(keywords::<crate::valid::ForwardFlooded>),
     "When the standby forwards frames of established sessions that a switch floods to it: never, while the active node's \
      heartbeat is overdue (suspect), or always. This shortens an outage, but can duplicate packets.",
 )
@@ -239,8 +239,8 @@ pub static REDUNDANCY_GROUP: Branch = Branch::list(
     "Shared device-interfaces that move together: one node is active for all of them. A router has up to four groups, which may be active on different nodes. A single group without members contains all shared device-interfaces, and is the default.",
 );
 
-/// The service that a route delivers.
-pub static SERVICE_NAME: Leaf = Leaf::flow(
+/// The name of the service that a service-route forwards.
+pub static SERVICE_NAME: Leaf = Leaf::affecting_sessions(
     "service-name",
     Kind::Reference("service"),
     "The service that the route delivers.",
@@ -248,29 +248,29 @@ pub static SERVICE_NAME: Leaf = Leaf::flow(
 .required();
 
 /// Whether the service-route forwards according to the FIB.
-pub static USE_LEARNED_ROUTES: Leaf = Leaf::flow(
+pub static USE_LEARNED_ROUTES: Leaf = Leaf::affecting_sessions(
     "use-learned-routes",
     Kind::Flag,
     "Deliver as the FIB says: connected, static and learnt routes.",
 )
 .default("false");
 
-/// Key of a next-hop: the node.
-pub static HOP_NODE: Leaf = Leaf::flow(
+/// First key of a `next-hop` entry: the node that has the egress interface.
+pub static HOP_NODE: Leaf = Leaf::affecting_sessions(
     "node-name",
     Kind::Reference("node"),
     "The node that has the network-interface.",
 );
 
-/// Key of a next-hop: the network-interface.
-pub static HOP_INTERFACE: Leaf = Leaf::flow(
+/// Second key of a `next-hop` entry: the egress network-interface.
+pub static HOP_INTERFACE: Leaf = Leaf::affecting_sessions(
     "interface",
     Kind::Reference("network-interface"),
     "The network-interface to leave by.",
 );
 
 /// The gateway address of a next-hop.
-pub static GATEWAY_IP: Leaf = Leaf::flow(
+pub static GATEWAY_IP: Leaf = Leaf::affecting_sessions(
     "gateway-ip",
     Kind::Address,
     "The neighbour that gets the packets; if omitted, the interface's gateway or the destination itself.",
@@ -317,7 +317,7 @@ pub static MAINTENANCE_MODE: Leaf = Leaf::new(
 )
 .default("false");
 
-/// A logical router.
+/// A `router` entry: one logical router, which consists of one node or a pair.
 pub static ROUTER: Branch = Branch::list(
     "router",
     &[&NAME],

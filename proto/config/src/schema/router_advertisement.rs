@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::{Branch, Item, Kind, Leaf};
-use crate::keyword::{Keyword, words};
+use crate::keyword::{Keyword, keywords};
 use crate::valid::RouterPreference;
 
 impl Keyword for RouterPreference {
@@ -14,20 +14,20 @@ impl Keyword for RouterPreference {
     ];
 }
 
-const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+const fn v16_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
     Leaf::new(name, kind, help).since(ClusterVersion::V16)
 }
 
-/// The leaf `router-advertisement`.
-pub static ROUTER_ADVERTISEMENT: Leaf = leaf(
+/// Whether the active node sends IPv6 router advertisements on a network-interface.
+pub static ROUTER_ADVERTISEMENT: Leaf = v16_leaf(
     "router-advertisement",
     Kind::Flag,
     "Whether the active node advertises a default route and the interface's IPv6 prefixes.",
 )
 .default("false");
 
-/// The leaf `max-interval`.
-pub static RA_MAX_INTERVAL: Leaf = leaf(
+/// The longest time between two unsolicited router advertisements.
+pub static RA_MAX_INTERVAL: Leaf = v16_leaf(
     "max-interval",
     Kind::number(4, 1_800),
     "The longest time between two unsolicited advertisements.",
@@ -35,16 +35,16 @@ pub static RA_MAX_INTERVAL: Leaf = leaf(
 .default("600")
 .unit("s");
 
-/// The leaf `router-lifetime`.
-pub static RA_ROUTER_LIFETIME: Leaf = leaf(
+/// The router lifetime in router advertisements: how long hosts keep the default route.
+pub static RA_ROUTER_LIFETIME: Leaf = v16_leaf(
     "router-lifetime",
     Kind::number(0, 9_000),
     "How long hosts keep the default route; 0 offers none. By default three times max-interval.",
 )
 .unit("s");
 
-/// The leaf `valid-lifetime`.
-pub static RA_VALID_LIFETIME: Leaf = leaf(
+/// The valid lifetime of advertised IPv6 prefixes: how long hosts keep their addresses.
+pub static RA_VALID_LIFETIME: Leaf = v16_leaf(
     "valid-lifetime",
     Kind::number(4, 4_294_967_295),
     "How long hosts keep their addresses.",
@@ -52,8 +52,8 @@ pub static RA_VALID_LIFETIME: Leaf = leaf(
 .default("86400")
 .unit("s");
 
-/// The leaf `preferred-lifetime`.
-pub static RA_PREFERRED_LIFETIME: Leaf = leaf(
+/// The preferred lifetime of advertised IPv6 prefixes: how long hosts use their addresses for new connections.
+pub static RA_PREFERRED_LIFETIME: Leaf = v16_leaf(
     "preferred-lifetime",
     Kind::number(0, 4_294_967_295),
     "How long hosts use their addresses for new connections.",
@@ -61,47 +61,47 @@ pub static RA_PREFERRED_LIFETIME: Leaf = leaf(
 .default("14400")
 .unit("s");
 
-/// The leaf `preference`.
-pub static RA_PREFERENCE: Leaf = leaf(
+/// The default router preference in router advertisements (RFC 4191).
+pub static RA_PREFERENCE: Leaf = v16_leaf(
     "preference",
-    Kind::Choice(words::<RouterPreference>),
+    Kind::Choice(keywords::<RouterPreference>),
     "The preference among default routers (RFC 4191).",
 )
 .default("medium");
 
-/// The leaf `managed`.
-pub static RA_MANAGED: Leaf = leaf(
+/// The M flag of router advertisements, which indicates that DHCP assigns IPv6 addresses.
+pub static RA_MANAGED: Leaf = v16_leaf(
     "managed",
     Kind::Flag,
     "The M flag: a DHCP server on the link assigns IPv6 addresses.",
 )
 .default("false");
 
-/// The leaf `other-config`.
-pub static RA_OTHER_CONFIG: Leaf = leaf(
+/// The O flag of router advertisements, which indicates that DHCP provides other IPv6 settings.
+pub static RA_OTHER_CONFIG: Leaf = v16_leaf(
     "other-config",
     Kind::Flag,
     "The O flag: a DHCP server on the link has other IPv6 settings.",
 )
 .default("false");
 
-/// The leaf `dns-server`.
-pub static RA_DNS_SERVER: Leaf = leaf(
+/// The DNS resolvers in router advertisements (RFC 8106).
+pub static RA_DNS_SERVER: Leaf = v16_leaf(
     "dns-server",
     Kind::Address,
     "The IPv6 address of a DNS resolver (RFC 8106); repeat the line for up to four.",
 )
 .list();
 
-/// The leaf `dns-search-domain`.
-pub static RA_SEARCH_DOMAIN: Leaf = leaf(
+/// The DNS search domains in router advertisements (RFC 8106).
+pub static RA_SEARCH_DOMAIN: Leaf = v16_leaf(
     "dns-search-domain",
     Kind::DottedName,
     "A DNS search domain; repeat the line for up to four.",
 )
 .list();
 
-/// The contents and timers of advertisements.
+/// The container for the contents and timers of IPv6 router advertisements.
 pub static RA_OPTIONS: Branch = Branch::container(
     "router-advertisement-options",
     &[

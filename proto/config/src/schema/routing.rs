@@ -7,32 +7,32 @@ use super::ospf::OSPF;
 use super::policy::POLICY;
 use super::router::HOP_INTERFACE;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::words;
-use crate::valid::{Placement, RouteSource};
+use crate::keyword::keywords;
+use crate::valid::{RouteSource, RoutingPlacement};
 
-/// Key of a static route: the destination.
-pub static DESTINATION_PREFIX: Leaf = Leaf::flow(
+/// First key of a `static-route` entry: the destination prefix.
+pub static DESTINATION_PREFIX: Leaf = Leaf::affecting_sessions(
     "destination-prefix",
     Kind::Prefix,
     "The destination prefix.",
 );
 
-/// Key of a static route: the distance.
-pub static DISTANCE: Leaf = Leaf::flow(
+/// Second key of a `static-route` entry: the administrative distance.
+pub static DISTANCE: Leaf = Leaf::affecting_sessions(
     "distance",
     Kind::number(1, 255),
     "Administrative distance; of several routes to one prefix the lowest wins.",
 );
 
 /// The gateway address of a static route.
-pub static STATIC_NEXT_HOP: Leaf = Leaf::flow(
+pub static STATIC_NEXT_HOP: Leaf = Leaf::affecting_sessions(
     "next-hop",
     Kind::Address,
     "The neighbour that gets the packets; it must be in the subnet of an interface, unless the route is recursive.",
 );
 
 /// Whether a static route's next hop is resolved through other routes.
-pub static RECURSIVE: Leaf = Leaf::flow(
+pub static RECURSIVE: Leaf = Leaf::affecting_sessions(
     "recursive",
     Kind::Flag,
     "Resolve the next-hop through other static or learnt routes, except the default route; if it \
@@ -41,14 +41,15 @@ pub static RECURSIVE: Leaf = Leaf::flow(
 .default("false");
 
 /// Whether a static route is withdrawn while its tracked next hop is unreachable.
-pub static TRACKED: Leaf = Leaf::flow("tracked", Kind::Flag, "The route holds only while the next-hop answers, as a redundancy-group tracks it: by ARP, ping or BFD.").default("false");
+pub static NEXT_HOP_TRACKED: Leaf = Leaf::affecting_sessions("tracked", Kind::Flag, "The route holds only while the next-hop answers, as a redundancy-group tracks it: by ARP, ping or BFD.").default("false");
 
 /// Whether a static route drops its packets.
 pub static BLACKHOLE: Leaf =
-    Leaf::flow("blackhole", Kind::Flag, "Drop the packets and count them.").default("false");
+    Leaf::affecting_sessions("blackhole", Kind::Flag, "Drop the packets and count them.")
+        .default("false");
 
-/// Key of a next-hop-interface: the node.
-pub static HOP_INTERFACE_NODE: Leaf = Leaf::flow(
+/// First key of a `next-hop-interface` or protocol `interface` entry: the node.
+pub static HOP_INTERFACE_NODE: Leaf = Leaf::affecting_sessions(
     "node",
     Kind::Reference("node"),
     "The node that has the network-interface.",
@@ -70,36 +71,36 @@ pub static STATIC_ROUTE: Branch = Branch::list(
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&STATIC_NEXT_HOP),
         Item::Leaf(&RECURSIVE),
-        Item::Leaf(&TRACKED),
+        Item::Leaf(&NEXT_HOP_TRACKED),
         Item::Branch(&NEXT_HOP_INTERFACE),
         Item::Leaf(&BLACKHOLE),
     ],
     "A static route: next-hop, next-hop-interface or blackhole, exactly one of them.",
 );
 
-/// Key of the routing instance.
-pub static ROUTING_TYPE: Leaf = Leaf::flow(
+/// Key of the `routing` entry; always `default-instance`.
+pub static ROUTING_TYPE: Leaf = Leaf::affecting_sessions(
     "type",
     Kind::Only("default-instance"),
     "The routing instance; there is one.",
 );
 
 /// The BGP and OSPF router ID.
-pub static ROUTER_ID: Leaf = Leaf::flow(
+pub static ROUTER_ID: Leaf = Leaf::affecting_sessions(
     "router-id",
     Kind::Address,
     "The BGP and OSPF router ID: an IPv4 address, the same on both nodes. Required with either.",
 );
 
 /// Key of a `redistribute` entry: the source of the routes.
-pub static SOURCE: Leaf = Leaf::flow(
+pub static REDISTRIBUTE_SOURCE: Leaf = Leaf::affecting_sessions(
     "protocol",
-    Kind::Choice(words::<RouteSource>),
+    Kind::Choice(keywords::<RouteSource>),
     "The source of the routes to announce.",
 );
 
 /// The address of a loopback interface.
-pub static LOOPBACK_ADDRESS: Leaf = Leaf::flow(
+pub static LOOPBACK_ADDRESS: Leaf = Leaf::affecting_sessions(
     "ip-address",
     Kind::Address,
     "A host address outside all connected subnets.",
@@ -116,8 +117,8 @@ pub static LOOPBACK: Branch = Branch::list(
 )
 .since(ClusterVersion::V16);
 
-/// A filter for redistribution.
-pub static REDISTRIBUTE_POLICY: Leaf = Leaf::flow(
+/// The route policy that selects which routes are redistributed.
+pub static REDISTRIBUTE_POLICY: Leaf = Leaf::affecting_sessions(
     "policy",
     Kind::Reference("policy"),
     "Selects the routes to announce; by default all.",
@@ -127,12 +128,12 @@ pub static REDISTRIBUTE_POLICY: Leaf = Leaf::flow(
 /// Redistributes the routes of another source into a protocol.
 pub static REDISTRIBUTE: Branch = Branch::list(
     "redistribute",
-    &[&SOURCE],
+    &[&REDISTRIBUTE_SOURCE],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&REDISTRIBUTE_POLICY)],
     "Announce the routes of another source.",
 );
 
-/// The routing instance.
+/// The `routing` entry: a router's static routes, route policies and routing protocols.
 pub static ROUTING: Branch = Branch::list(
     "routing",
     &[&ROUTING_TYPE],
@@ -152,7 +153,7 @@ pub static ROUTING: Branch = Branch::list(
 );
 
 /// Which nodes run the routing stack: the active one or both.
-pub static PREFER: Leaf = Leaf::flow("prefer", Kind::Choice(words::<Placement>), "Which node runs the routing stack: the node that is active for the first redundancy-group, from \
+pub static ROUTING_PLACEMENT: Leaf = Leaf::affecting_sessions("prefer", Kind::Choice(keywords::<RoutingPlacement>), "Which node runs the routing stack: the node that is active for the first redundancy-group, from \
  the virtual addresses, while the other one holds a copy of its FIB (active); or each node its \
  own, from its utility addresses (both).").default("active");
 
@@ -162,7 +163,7 @@ pub static HOLD_FIB_TIME: Leaf = Leaf::new("hold-fib-time", Kind::number(5, 3_60
 /// How routing protocols behave when a node fails.
 pub static HA_ROUTING: Branch = Branch::container(
     "routing",
-    &[Item::Leaf(&PREFER), Item::Leaf(&HOLD_FIB_TIME)],
+    &[Item::Leaf(&ROUTING_PLACEMENT), Item::Leaf(&HOLD_FIB_TIME)],
     "Behaviour of routing protocols when a node fails.",
 );
 

@@ -4,61 +4,61 @@ use types::ClusterVersion;
 
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::{Keyword, words};
+use crate::keyword::{Keyword, keywords};
 use crate::valid::FailureTrigger;
 
 impl Keyword for FailureTrigger {
     const WORDS: &'static [(&'static str, Self)] = &[("all", Self::All), ("any", Self::Any)];
 }
 
-const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::flow(name, kind, help).since(ClusterVersion::V16)
+const fn service_path_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+    Leaf::affecting_sessions(name, kind, help).since(ClusterVersion::V16)
 }
 
-/// The rank of a route.
-pub static ROUTE_PRIORITY: Leaf = leaf(
+/// The priority of a service-route; new sessions take the live route with the lowest value.
+pub static ROUTE_PRIORITY: Leaf = service_path_leaf(
     "priority",
     Kind::number(1, 999_999),
     "New sessions take the service's live route with the lowest value.",
 )
 .default("100");
 
-/// The label of a route.
-pub static ROUTE_VECTOR: Leaf = leaf(
+/// The vector of the service-policy from which a service-route takes its priority.
+pub static ROUTE_VECTOR: Leaf = service_path_leaf(
     "vector",
     Kind::DottedName,
     "Take the priority from this vector of the service's service-policy.",
 );
 
-/// The share of a route.
-pub static ROUTE_WEIGHT: Leaf = leaf(
+/// A service-route's share of new sessions among routes of equal priority.
+pub static ROUTE_WEIGHT: Leaf = service_path_leaf(
     "weight",
     Kind::number(1, 10_000),
     "Its share of new sessions among routes of equal priority.",
 )
 .default("1");
 
-/// The users of a route.
-pub static ROUTE_TENANT: Leaf = leaf("tenant", Kind::DottedName, "Reserve the route for this tenant and its children, which then use only routes that name them; repeat the line for several.").list();
+/// The tenants for which a service-route is reserved.
+pub static ROUTE_TENANT: Leaf = service_path_leaf("tenant", Kind::DottedName, "Reserve the route for this tenant and its children, which then use only routes that name them; repeat the line for several.").list();
 
-/// The unit of load sharing.
-pub static SOURCE_AFFINITY: Leaf = leaf(
+/// Whether all sessions of one source address take the same service-route.
+pub static SOURCE_AFFINITY: Leaf = service_path_leaf(
     "source-affinity",
     Kind::Flag,
     "Share load by host, so that all sessions of one source address take the same service-route.",
 )
 .default("false");
 
-/// What a profile pings.
-pub static PROBE_ADDRESS: Leaf = leaf(
+/// The hosts that an ICMP probe profile pings.
+pub static PROBE_ADDRESS: Leaf = service_path_leaf(
     "probe-address",
     Kind::Address,
     "A host to ping; repeat the line for up to 8. It tests only paths of its address family.",
 )
 .at_least_one();
 
-/// How often a profile pings.
-pub static PROBE_INTERVAL: Leaf = leaf(
+/// The interval between the pings of an ICMP probe profile.
+pub static PROBE_INTERVAL: Leaf = service_path_leaf(
     "probe-interval",
     Kind::number(1, 3_600),
     "Time between probes. An unanswered probe is repeated after one second.",
@@ -66,23 +66,23 @@ pub static PROBE_INTERVAL: Leaf = leaf(
 .default("1")
 .unit("s");
 
-/// When an address is lost.
-pub static ATTEMPTS: Leaf = leaf(
+/// The number of consecutive unanswered pings after which a probed address counts as lost.
+pub static PROBE_ATTEMPTS: Leaf = service_path_leaf(
     "number-of-attempts",
     Kind::number(1, 20),
     "Consecutive unanswered probes after which an address is lost.",
 )
 .default("3");
 
-/// When a probe fails.
-pub static FAILURE_TRIGGER: Leaf = leaf(
+/// Whether a reachability probe fails when all of its addresses are lost, or when any is.
+pub static FAILURE_TRIGGER: Leaf = service_path_leaf(
     "probe-failure-trigger",
-    Kind::Choice(words::<FailureTrigger>),
+    Kind::Choice(keywords::<FailureTrigger>),
     "The probe fails when all of its addresses are lost, or when any is.",
 )
 .default("all");
 
-/// Settings of a probe.
+/// An `icmp-probe-profile` entry: the hosts that service-routes ping to test their paths.
 pub static PROBE_PROFILE: Branch = Branch::list(
     "icmp-probe-profile",
     &[&NAME],
@@ -90,26 +90,26 @@ pub static PROBE_PROFILE: Branch = Branch::list(
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&PROBE_ADDRESS),
         Item::Leaf(&PROBE_INTERVAL),
-        Item::Leaf(&ATTEMPTS),
+        Item::Leaf(&PROBE_ATTEMPTS),
         Item::Leaf(&FAILURE_TRIGGER),
     ],
     "Hosts that service-routes ping to test their paths.",
 )
 .since(ClusterVersion::V16);
 
-/// The profile of a probe.
-pub static PROFILE_NAME: Leaf = leaf(
+/// The name of the `icmp-probe-profile` that a reachability probe uses.
+pub static PROFILE_NAME: Leaf = service_path_leaf(
     "icmp-probe-profile",
     Kind::Reference("icmp-probe-profile"),
     "What to ping.",
 )
 .required();
 
-/// Whether probes run.
+/// Whether a service-route's reachability probes are sent.
 pub static PROBING_ENABLED: Leaf =
-    leaf("enabled", Kind::Flag, "Whether probes are sent.").default("true");
+    service_path_leaf("enabled", Kind::Flag, "Whether probes are sent.").default("true");
 
-/// One probe of a route.
+/// A reachability probe that is sent through each next-hop of a service-route.
 pub static PROBE: Branch = Branch::list(
     "probe",
     &[&NAME],
@@ -122,16 +122,16 @@ pub static PROBE: Branch = Branch::list(
 )
 .since(ClusterVersion::V16);
 
-/// Whether probes move traffic.
-pub static ENFORCEMENT: Leaf = leaf(
+/// Whether a path that fails its reachability probes is taken out of use, or only reported.
+pub static PROBE_ENFORCEMENT: Leaf = service_path_leaf(
     "enforcement",
     Kind::Flag,
     "Take a path out of use while it fails; if false, only report it.",
 )
 .default("true");
 
-/// When a path returns.
-pub static HOLD_DOWN: Leaf = leaf(
+/// How long a failed path must pass its reachability probes before it is used again.
+pub static HOLD_DOWN: Leaf = service_path_leaf(
     "hold-down",
     Kind::number(0, 3_600),
     "How long a failed path must pass its probes before it is used again.",
@@ -139,12 +139,12 @@ pub static HOLD_DOWN: Leaf = leaf(
 .default("5")
 .unit("s");
 
-/// The probes of a route.
+/// The `reachability-detection` container, which holds the probes of a service-route.
 pub static REACHABILITY: Branch = Branch::container(
     "reachability-detection",
     &[
         Item::Leaf(&PROBING_ENABLED),
-        Item::Leaf(&ENFORCEMENT),
+        Item::Leaf(&PROBE_ENFORCEMENT),
         Item::Leaf(&HOLD_DOWN),
         Item::Branch(&PROBE),
     ],

@@ -4,7 +4,7 @@ use types::ClusterVersion;
 
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::{Keyword, words};
+use crate::keyword::{Keyword, keywords};
 use crate::valid::RecordTransport;
 
 impl Keyword for RecordTransport {
@@ -28,30 +28,30 @@ impl Keyword for Facility {
     ];
 }
 
-const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+const fn v16_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
     Leaf::new(name, kind, help).since(ClusterVersion::V16)
 }
 
-const PORT: Leaf = leaf("port", Kind::number(1, 65_535), "The collector's port.");
-const PROTOCOL: Leaf = leaf(
+const COLLECTOR_PORT: Leaf = v16_leaf("port", Kind::number(1, 65_535), "The collector's port.");
+const COLLECTOR_PROTOCOL: Leaf = v16_leaf(
     "protocol",
-    Kind::Choice(words::<RecordTransport>),
+    Kind::Choice(keywords::<RecordTransport>),
     "The transport.",
 );
 
-/// The address of a collector.
-pub static ADDRESS: Leaf = leaf(
+/// The IP address of an IPFIX or syslog collector of session records.
+pub static ADDRESS: Leaf = v16_leaf(
     "ip-address",
     Kind::Address,
     "The collector's address, which each node's Linux must reach.",
 )
 .required();
 /// The port of an IPFIX collector.
-pub static IPFIX_PORT: Leaf = PORT.default("4739");
+pub static IPFIX_PORT: Leaf = COLLECTOR_PORT.default("4739");
 /// The transport to an IPFIX collector.
-pub static IPFIX_PROTOCOL: Leaf = PROTOCOL.default("tcp");
-/// The interval between IPFIX templates.
-pub static TEMPLATE_REFRESH: Leaf = leaf(
+pub static IPFIX_PROTOCOL: Leaf = COLLECTOR_PROTOCOL.default("tcp");
+/// The interval at which IPFIX templates are resent over UDP.
+pub static TEMPLATE_REFRESH: Leaf = v16_leaf(
     "template-refresh-interval",
     Kind::number(1, 1_800),
     "Interval between templates over UDP.",
@@ -59,39 +59,39 @@ pub static TEMPLATE_REFRESH: Leaf = leaf(
 .default("60")
 .unit("s");
 /// The port of a syslog server.
-pub static SYSLOG_PORT: Leaf = PORT.default("514");
+pub static SYSLOG_PORT: Leaf = COLLECTOR_PORT.default("514");
 /// The transport to a syslog server.
-pub static SYSLOG_PROTOCOL: Leaf = PROTOCOL.default("udp");
+pub static SYSLOG_PROTOCOL: Leaf = COLLECTOR_PROTOCOL.default("udp");
 /// The facility of syslog messages.
-pub static FACILITY: Leaf = leaf(
+pub static FACILITY: Leaf = v16_leaf(
     "facility",
-    Kind::Choice(words::<Facility>),
+    Kind::Choice(keywords::<Facility>),
     "The facility of the messages.",
 )
 .default("local0");
-/// Whether starts are recorded.
-pub static STARTS: Leaf = leaf(
+/// Whether session records are also exported when a session starts or is taken over.
+pub static INCLUDE_STARTS: Leaf = v16_leaf(
     "include-start-record",
     Kind::Flag,
     "Record the start and the takeover of a session, besides its end.",
 )
 .default("true");
-/// Whether denials are recorded.
-pub static DENIALS: Leaf = leaf(
+/// Whether session records are exported for first packets that a policy or limit denies.
+pub static INCLUDE_DENIALS: Leaf = v16_leaf(
     "include-error-records",
     Kind::Flag,
     "Record first packets that policy or a limit refuses.",
 )
 .default("true");
-/// Whether records are OTLP logs.
-pub static OTLP: Leaf = leaf(
+/// Whether session records are sent to the OpenTelemetry collector as logs.
+pub static EXPORT_AS_OTLP_LOGS: Leaf = v16_leaf(
     "opentelemetry",
     Kind::Flag,
     "Send the records to the router's OpenTelemetry collector, as logs.",
 )
 .default("false");
 
-/// An IPFIX collector.
+/// An IPFIX collector that receives session records.
 pub static IPFIX_COLLECTOR: Branch = Branch::list(
     "ipfix-collector",
     &[&NAME],
@@ -106,7 +106,7 @@ pub static IPFIX_COLLECTOR: Branch = Branch::list(
 )
 .since(ClusterVersion::V16);
 
-/// A syslog server.
+/// A syslog server that receives session records.
 pub static SYSLOG_COLLECTOR: Branch = Branch::list(
     "syslog-collector",
     &[&NAME],
@@ -121,10 +121,14 @@ pub static SYSLOG_COLLECTOR: Branch = Branch::list(
 )
 .since(ClusterVersion::V16);
 
-/// The settings for all collectors.
+/// The `session-records` container, which selects the records that all collectors receive.
 pub static SESSION_RECORDS: Branch = Branch::container(
     "session-records",
-    &[Item::Leaf(&STARTS), Item::Leaf(&DENIALS), Item::Leaf(&OTLP)],
+    &[
+        Item::Leaf(&INCLUDE_STARTS),
+        Item::Leaf(&INCLUDE_DENIALS),
+        Item::Leaf(&EXPORT_AS_OTLP_LOGS),
+    ],
     "Selects the session records that collectors receive.",
 )
 .since(ClusterVersion::V16);

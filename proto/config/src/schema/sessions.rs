@@ -4,27 +4,27 @@ use types::ClusterVersion;
 
 use super::{Branch, Item, Kind, Leaf};
 
-const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
+const fn v15_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
     Leaf::new(name, kind, help).since(ClusterVersion::V15)
 }
 
-/// The size of the table.
-pub static MAX_SESSIONS: Leaf = leaf(
+/// The maximum number of sessions in the session table.
+pub static MAX_SESSIONS: Leaf = v15_leaf(
     "max-sessions",
     Kind::number(1_024, 8_388_608),
     "Size of the session table. Lowering it ends no session.",
 )
 .default("1048576");
 
-/// The limit for one source address.
-pub static MAX_PER_HOST: Leaf = leaf(
+/// The maximum number of sessions that one source address may have open.
+pub static MAX_PER_HOST: Leaf = v15_leaf(
     "max-sessions-per-host",
     Kind::number(100, 8_388_608),
     "Sessions that one source address may have open. Without it, a host is limited only while the table or the NAT ports are exhausted.",
 );
 
-/// The timeout of a closing connection.
-pub static TCP_CLOSING_TIMEOUT: Leaf = leaf(
+/// The idle timeout of a TCP session after a RST, or after both FINs until the last ACK.
+pub static TCP_CLOSING_TIMEOUT: Leaf = v15_leaf(
     "tcp-closing-timeout",
     Kind::number(1_000, 240_000),
     "Idle timeout of a TCP session after a RST, or after both FINs until the last ACK.",
@@ -32,8 +32,8 @@ pub static TCP_CLOSING_TIMEOUT: Leaf = leaf(
 .default("240000")
 .unit("ms");
 
-/// The timeout of a closed connection.
-pub static TCP_TIME_WAIT_TIMEOUT: Leaf = leaf(
+/// The idle timeout of a TCP session after the last ACK of its close.
+pub static TCP_TIME_WAIT_TIMEOUT: Leaf = v15_leaf(
     "tcp-time-wait-timeout",
     Kind::number(1_000, 240_000),
     "Idle timeout of a TCP session after the last ACK.",
@@ -41,8 +41,8 @@ pub static TCP_TIME_WAIT_TIMEOUT: Leaf = leaf(
 .default("120000")
 .unit("ms");
 
-/// The timeout of DNS over UDP.
-pub static DNS_TIMEOUT: Leaf = leaf(
+/// The idle timeout of UDP sessions to port 53.
+pub static DNS_TIMEOUT: Leaf = v15_leaf(
     "dns-timeout",
     Kind::number(1_000, 604_800_000),
     "Idle timeout of UDP sessions to port 53, unless a session-type covers that port.",
@@ -50,7 +50,7 @@ pub static DNS_TIMEOUT: Leaf = leaf(
 .default("30000")
 .unit("ms");
 
-/// The container.
+/// The `sessions` container: the limits and timeouts of the session table.
 pub static SESSIONS: Branch = Branch::container(
     "sessions",
     &[

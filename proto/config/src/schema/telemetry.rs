@@ -3,30 +3,30 @@
 use types::ClusterVersion;
 
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
-use crate::keyword::words;
+use crate::keyword::keywords;
 use crate::valid::{OtlpCompression, OtlpProtocol};
 
-/// The collector's base URL.
+/// The base URL of the OpenTelemetry collector.
 pub static ENDPOINT: Leaf = Leaf::new("endpoint", Kind::Url, "The collector, such as http://192.0.2.50:4318; HTTP appends /v1/metrics, /v1/traces or /v1/logs.").required();
 
 /// The OTLP transport: HTTP or gRPC.
 pub static PROTOCOL: Leaf = Leaf::new(
     "protocol",
-    Kind::Choice(words::<OtlpProtocol>),
+    Kind::Choice(keywords::<OtlpProtocol>),
     "How OTLP is carried.",
 )
 .default("http");
 
-/// The compression of requests.
+/// The compression of OTLP export requests.
 pub static COMPRESSION: Leaf = Leaf::new(
     "compression",
-    Kind::Choice(words::<OtlpCompression>),
+    Kind::Choice(keywords::<OtlpCompression>),
     "Compression of requests.",
 )
 .default("none")
 .since(ClusterVersion::V16);
 
-/// The time limit of a request.
+/// The timeout after which an unanswered OTLP export request is retried.
 pub static TIMEOUT: Leaf = Leaf::new(
     "timeout",
     Kind::number(1, 60),
@@ -37,20 +37,21 @@ pub static TIMEOUT: Leaf = Leaf::new(
 .since(ClusterVersion::V16);
 
 /// Whether metrics are exported.
-pub static EXPORT_METRICS: Leaf = signal("export-metrics", "Whether to send metrics.");
+pub static EXPORT_METRICS: Leaf = export_flag("export-metrics", "Whether to send metrics.");
 /// Whether traces are exported.
-pub static EXPORT_TRACES: Leaf = signal("export-traces", "Whether to send traces.");
+pub static EXPORT_TRACES: Leaf = export_flag("export-traces", "Whether to send traces.");
 /// Whether events and session records are exported as logs.
-pub static EXPORT_LOGS: Leaf = signal("export-logs", "Whether to send events and session records.");
+pub static EXPORT_LOGS: Leaf =
+    export_flag("export-logs", "Whether to send events and session records.");
 
-const fn signal(name: &'static str, help: &'static str) -> Leaf {
+const fn export_flag(name: &'static str, help: &'static str) -> Leaf {
     Leaf::new(name, Kind::Flag, help)
         .default("true")
         .since(ClusterVersion::V16)
 }
 
 /// The interval between metric exports.
-pub static INTERVAL: Leaf = Leaf::new(
+pub static METRICS_INTERVAL: Leaf = Leaf::new(
     "metrics-interval",
     Kind::number(1, 3_600),
     "Interval between metric exports.",
@@ -58,7 +59,7 @@ pub static INTERVAL: Leaf = Leaf::new(
 .default("15")
 .unit("s");
 
-/// The trusted CA certificates.
+/// The file with the CA certificates that are trusted for an HTTPS OTLP collector.
 pub static CA_FILE: Leaf = Leaf::new(
     "ca-file",
     Kind::Text,
@@ -66,7 +67,7 @@ pub static CA_FILE: Leaf = Leaf::new(
 )
 .default("/etc/ssl/certs/ca-certificates.crt");
 
-/// The client's certificate.
+/// The file with the client certificate that a node presents to an HTTPS OTLP collector.
 pub static CERTIFICATE_FILE: Leaf = Leaf::new(
     "client-certificate-file",
     Kind::Text,
@@ -74,7 +75,7 @@ pub static CERTIFICATE_FILE: Leaf = Leaf::new(
 )
 .since(ClusterVersion::V16);
 
-/// The client's key.
+/// The file with the private key of the OTLP client certificate.
 pub static KEY_FILE: Leaf = Leaf::new(
     "client-key-file",
     Kind::Text,
@@ -89,7 +90,7 @@ pub static HEADER_NAME: Leaf = Leaf::new(
     "The header's name, such as authorization.",
 );
 
-/// A header's value.
+/// The secret value of a header in OTLP export requests.
 pub static HEADER_SECRET: Leaf = Leaf::new(
     "secret",
     Kind::Credential,
@@ -97,7 +98,7 @@ pub static HEADER_SECRET: Leaf = Leaf::new(
 )
 .required();
 
-/// A request header.
+/// An HTTP header or gRPC metadata entry that is added to every OTLP export request.
 pub static HEADER: Branch = Branch::list(
     "header",
     &[&HEADER_NAME],
@@ -113,11 +114,11 @@ pub static ATTRIBUTE_NAME: Leaf = Leaf::new(
     "The attribute's name, such as deployment.environment.name.",
 );
 
-/// A resource attribute's value.
+/// The value of an OpenTelemetry resource attribute.
 pub static ATTRIBUTE_VALUE: Leaf =
     Leaf::new("value", Kind::Text, "The attribute's value.").required();
 
-/// A resource attribute.
+/// An OpenTelemetry resource attribute that is added to all exported telemetry.
 pub static ATTRIBUTE: Branch = Branch::list(
     "resource-attribute",
     &[&ATTRIBUTE_NAME],
@@ -137,7 +138,7 @@ pub static OPENTELEMETRY: Branch = Branch::container(
         Item::Leaf(&EXPORT_METRICS),
         Item::Leaf(&EXPORT_TRACES),
         Item::Leaf(&EXPORT_LOGS),
-        Item::Leaf(&INTERVAL),
+        Item::Leaf(&METRICS_INTERVAL),
         Item::Leaf(&CA_FILE),
         Item::Leaf(&CERTIFICATE_FILE),
         Item::Leaf(&KEY_FILE),

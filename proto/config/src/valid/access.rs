@@ -19,7 +19,7 @@ pub struct Access {
     pub password_policy: PasswordPolicy,
 }
 
-/// An operator.
+/// A configured operator account, with its credentials and roles.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct User {

@@ -15,11 +15,11 @@ pub struct Api {
     /// The REST request rate limit per client address.
     pub requests_per_second: u16,
     /// The maximum number of WebSocket connections per node.
-    pub connections: u16,
+    pub max_connections: u16,
     /// The maximum number of WebSocket connections per API key or login.
-    pub connections_per_key: u16,
-    /// Whether clients get recovery tokens.
-    pub recovery: bool,
+    pub max_connections_per_key: u16,
+    /// Whether WebSocket clients get tokens for recovering their session.
+    pub is_recovery_enabled: bool,
     /// The maximum number of messages that a WebSocket session keeps for replay.
     pub recovery_messages: u16,
     /// The maximum total size of the messages kept for replay, in KiB.
@@ -45,9 +45,9 @@ pub struct Api {
     /// Whether `/metrics` is served.
     pub prometheus: bool,
     /// Client prefixes that are exempt from per-address limits.
-    pub trusted: Vec<IpNet>,
+    pub trusted_prefixes: Vec<IpNet>,
     /// Web origins that may call the API, in addition to the nodes' own.
-    pub origins: Vec<String>,
+    pub allowed_origins: Vec<String>,
 }
 
 /// When the messages of a recoverable WebSocket session are replicated to the peer node.
@@ -75,7 +75,7 @@ pub struct Report {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Graph {
-    /// Its title.
+    /// The graph's title.
     pub name: Name,
     /// The metric to plot.
     pub metric: Metric,

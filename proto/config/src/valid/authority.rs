@@ -17,21 +17,21 @@ pub struct Authority {
     pub tenants: Vec<Tenant>,
     /// The services; those with `enabled false` are left out.
     pub services: Vec<Service>,
-    /// Ordered rules, which decide before the access policies of services.
+    /// The ordered firewall rules, which are evaluated before the access policies of services.
     pub firewall: super::Firewall,
-    /// Idle timeouts.
+    /// The idle timeouts of sessions, by protocol and port.
     pub session_types: SessionTypes,
     /// The service-policies, which services refer to by name.
     pub service_policies: Vec<ServicePolicy>,
     /// The security policies for peer routers.
-    pub securities: Vec<Security>,
+    pub security_policies: Vec<Security>,
     /// How routers recover lost sessions from their peers.
     pub session_recovery: SessionRecovery,
     /// Rules for shelving (hiding) alarms.
     pub shelves: Vec<Shelf>,
-    /// What the web page shows under "Reports".
+    /// The custom reports that the web page shows.
     pub reports: Vec<super::Report>,
-    /// The export of session records.
+    /// The settings for exporting session records.
     pub session_records: super::SessionRecords,
     /// Users, roles and API keys.
     pub access: Access,
@@ -67,9 +67,9 @@ pub struct Service {
     pub scope: Scope,
     /// Destination prefixes.
     pub addresses: Vec<IpNet>,
-    /// Network-interfaces whose addresses are destinations too.
+    /// The network-interfaces whose addresses are also destinations of the service.
     pub interfaces: Vec<Name>,
-    /// Load sharing keeps each source address on one service-route.
+    /// Whether all sessions of one source address take the same service-route.
     pub source_affinity: bool,
     /// Protocols and ports; empty means all of them.
     pub transports: Vec<Transport>,
@@ -79,7 +79,7 @@ pub struct Service {
     pub multicast_senders: Vec<AccessPolicy>,
     /// Whether sessions of this service may be translated.
     pub source_nat: SourceNat,
-    /// The security policy whose keys encrypt it between peers.
+    /// The name of the security policy whose keys encrypt the service's payload between peer routers.
     pub security: Option<Name>,
     /// The name of the service's service-policy, if any.
     pub policy: Option<Name>,
@@ -90,17 +90,17 @@ pub struct Service {
 /// Whether a service allows sources that match no access-policy.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Scope {
-    /// Such sources are denied.
+    /// Sources that match no access-policy are denied.
     Private,
-    /// Such sources are allowed.
+    /// Sources that match no access-policy are allowed.
     Public,
 }
 
-/// A protocol with its ports.
+/// A transport protocol with the destination ports to match.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Transport {
-    /// The protocol.
+    /// The transport protocol to match.
     pub protocol: TransportProtocol,
     /// Destination ports; empty means all of them. Always empty for ICMP.
     pub ports: Vec<PortRange>,
@@ -123,9 +123,9 @@ pub enum TransportProtocol {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 #[non_exhaustive]
 pub struct PortRange {
-    /// Lowest port.
+    /// The lowest port of the range.
     pub first: u16,
-    /// Highest port.
+    /// The highest port of the range.
     pub last: u16,
 }
 
@@ -173,7 +173,7 @@ pub enum SourceNat {
 pub struct ServicePolicy {
     /// The policy's name.
     pub name: Name,
-    /// What to do with TCP that belongs to no session.
+    /// How to handle mid-stream TCP packets that match no session.
     pub transport_state_enforcement: TransportStateEnforcement,
     /// How a peer path is selected for the service's sessions.
     pub paths: PathPolicy,

@@ -10,19 +10,19 @@ use types::{MacAddr, Name};
 /// The DHCP role of a network-interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Dhcp {
-    /// DHCP is not used.
+    /// The interface does not use DHCP.
     Disabled,
-    /// A DHCP client. The interface has no IPv4 address until [`Valid::with_leases`](super::Valid::with_leases) adds
-    /// one.
+    /// The interface is a DHCP client. It has no IPv4 address until [`Valid::with_leases`](super::Valid::with_leases)
+    /// adds one.
     Client,
-    /// A relay agent.
+    /// The interface relays DHCP requests to other servers.
     Relay(DhcpRelay),
-    /// A server.
+    /// The interface runs a DHCP server for its subnet.
     Server(Box<DhcpServer>),
 }
 
 impl Dhcp {
-    /// The settings of a server.
+    /// The DHCP server settings, if the interface runs a server.
     pub fn server(&self) -> Option<&DhcpServer> {
         match self {
             Self::Server(server) => Some(server),
@@ -31,71 +31,71 @@ impl Dhcp {
     }
 }
 
-/// A relay agent.
+/// The settings of a DHCP relay agent on one interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DhcpRelay {
-    /// `giaddr`: the interface's first IPv4 address.
+    /// The relay agent address (`giaddr`): the interface's first IPv4 address.
     pub address: Ipv4Addr,
     /// The DHCP servers; each request is relayed to all of them.
     pub servers: Vec<Ipv4Addr>,
 }
 
-/// The server of one subnet.
+/// The settings of the DHCP server for one subnet.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DhcpServer {
-    /// The server identifier and the subnet's prefix length.
+    /// The server's address, which is its DHCP server identifier, with the subnet's prefix length.
     pub address: Ipv4Net,
-    /// The lease time.
+    /// The DHCP lease time in seconds.
     pub lease_seconds: u32,
-    /// The `sname` field.
+    /// The server name in the `sname` field of DHCP replies.
     pub name: Option<Name>,
-    /// Options for all clients.
+    /// The DHCP options for all clients of the subnet.
     pub options: DhcpOptions,
-    /// Disjoint ranges, without the router's addresses.
+    /// The address pools, which are disjoint and exclude the router's addresses.
     pub pools: Vec<DhcpPool>,
     /// Static assignments, inside or outside the pools.
     pub assignments: BTreeMap<Ipv4Addr, DhcpAssignment>,
 }
 
-/// A range of dynamic addresses.
+/// A range of addresses that the DHCP server leases dynamically.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DhcpPool {
-    /// The addresses.
+    /// The pool's first and last address.
     pub range: RangeInclusive<Ipv4Addr>,
-    /// Options that override the server's.
+    /// The pool's DHCP options, which override the server's.
     pub options: DhcpOptions,
 }
 
-/// An address reserved for one host.
+/// A static DHCP assignment: an address that is reserved for one host.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DhcpAssignment {
-    /// The host.
+    /// The MAC address or client identifier of the host that gets the address.
     pub host: DhcpHost,
     /// Options that override the server's, including those of an enclosing pool.
     pub options: DhcpOptions,
 }
 
-/// How a static assignment recognises its host.
+/// How a static DHCP assignment identifies its host.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum DhcpHost {
-    /// By hardware address (`chaddr`).
+    /// The host is identified by its hardware address (`chaddr`).
     Mac(MacAddr),
-    /// By client identifier (option 61).
+    /// The host is identified by its client identifier (option 61).
     Identifier(Vec<u8>),
 }
 
-/// Options for clients.
+/// The DHCP options that the server sends to clients.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct DhcpOptions {
-    /// Lists of routers and servers, by option code.
+    /// The options that list addresses, such as routers and DNS servers, by option code.
     pub servers: BTreeMap<u8, Vec<Ipv4Addr>>,
     /// The domain name (option 15).
     pub domain_name: Option<Name>,
     /// The interface MTU (option 26).
     pub mtu: Option<u16>,
-    /// Option 121: the gateway for each prefix.
+    /// The classless static routes (option 121): the gateway for each prefix.
     pub routes: BTreeMap<Ipv4Net, Ipv4Addr>,
-    /// Other options, encoded.
+    /// The encoded values of custom DHCP options, by option code.
     pub custom: BTreeMap<u8, Vec<u8>>,
 }
 
@@ -112,7 +112,7 @@ impl DhcpOptions {
 }
 
 impl DhcpServer {
-    /// Whether any client may get `address`.
+    /// Whether `address` is in a pool and not reserved by a static assignment, so that any client may lease it.
     pub fn is_dynamic(&self, address: Ipv4Addr) -> bool {
         !self.assignments.contains_key(&address)
             && self.pools.iter().any(|it| it.range.contains(&address))
@@ -129,7 +129,7 @@ impl DhcpServer {
     }
 
     /// The result of [`DhcpServer::options_for`] for each pool, each assignment and the subnet.
-    pub(crate) fn scopes(&self) -> impl Iterator<Item = DhcpOptions> {
+    pub(crate) fn all_option_sets(&self) -> impl Iterator<Item = DhcpOptions> {
         let pools = self.pools.iter().filter_map(|pool| {
             pool.range
                 .clone()

@@ -9,13 +9,13 @@ use types::{Name, Protocol};
 
 use super::PortRange;
 
-/// The ordered rules of the authority, with the sets that they name.
+/// The firewall's ordered rules and assertions, with the address-sets and port-sets that they refer to.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Firewall {
     /// The enabled rules, in ascending order of their numbers.
     pub rules: Vec<FirewallRule>,
-    /// What every committed policy must satisfy.
+    /// The assertions about allowed flows, which every commit must satisfy.
     pub assertions: Vec<Assertion>,
     /// Named sets of addresses. Their references have no cycle.
     pub address_sets: Vec<AddressSet>,
@@ -23,47 +23,47 @@ pub struct Firewall {
     pub port_sets: Vec<PortSet>,
 }
 
-/// One ordered rule.
+/// A numbered firewall rule, with its conditions and action.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct FirewallRule {
-    /// Lower numbers are evaluated first.
+    /// The rule's number; rules with lower numbers are evaluated first.
     pub number: u32,
     /// The operator's comment.
     pub description: Option<String>,
-    /// The flows that it decides.
+    /// The conditions that a flow must meet to match the rule.
     pub conditions: FlowConditions,
-    /// What happens to them.
+    /// The action for flows that match the rule.
     pub action: RuleAction,
-    /// Whether each decision is logged.
+    /// Whether each flow that matches the rule is logged.
     pub log: bool,
     /// New sessions per second that an `allow` rule admits.
     pub rate_limit: Option<u32>,
-    /// What shares one allowance of `rate_limit`.
+    /// Whether `rate_limit` applies to the whole rule or to each source.
     pub rate_limit_per: RateScope,
 }
 
-/// What a rule does with a flow.
+/// The action that a firewall rule takes on a matching flow.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RuleAction {
-    /// Admits it, whatever the access policy says.
+    /// Allows the flow, regardless of the service's access policy.
     Allow,
-    /// Discards it silently.
+    /// Drops the flow's packets silently.
     Drop,
-    /// Discards it, and sends a TCP reset or an ICMP error.
+    /// Drops the flow's packets, and sends a TCP reset or an ICMP error.
     Reject,
 }
 
-/// What shares one allowance of a rate limit.
+/// Whether a firewall rule's rate limit applies to the whole rule or to each source.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RateScope {
-    /// All sources together.
+    /// One rate limit applies to all sources together.
     Rule,
-    /// Each IPv4 address or IPv6 /64.
+    /// The rate limit applies separately to each IPv4 source address or IPv6 /64.
     Source,
 }
 
-/// A statement about the policy that a commit must not break.
+/// A firewall assertion: a requirement on which flows are allowed, which every commit must meet.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Assertion {
@@ -71,36 +71,37 @@ pub struct Assertion {
     pub name: Name,
     /// The operator's comment.
     pub description: Option<String>,
-    /// The flows that it is about.
+    /// The conditions that select the flows to which the assertion applies.
     pub conditions: FlowConditions,
-    /// Whether none or all of them must be allowed.
-    pub reaches: Reaches,
+    /// Whether none or all of the selected flows must be allowed.
+    pub expectation: AssertionExpectation,
 }
 
-/// What an assertion requires of its flows.
+/// Whether a firewall assertion requires that none or all of its flows are allowed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Reaches {
-    /// None is allowed.
+pub enum AssertionExpectation {
+    /// None of the assertion's flows may be allowed.
     Never,
-    /// All are allowed.
+    /// All of the assertion's flows must be allowed.
     Always,
 }
 
-/// Selects flows. Each list must be satisfied: by one of its plain terms, if it has any, and by none of its negated ones.
+/// The conditions of a firewall rule or assertion. A flow matches a list if it matches none of the negated terms, and
+/// one of the plain terms if there are any. It must match every list.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct FlowConditions {
-    /// Tenants, each with its children.
+    /// The tenants to match, each including its children.
     pub tenants: Vec<Term<Name>>,
-    /// Ingress network-interfaces.
+    /// The ingress network-interfaces to match.
     pub ingress: Vec<Term<Name>>,
-    /// Egress network-interfaces.
+    /// The egress network-interfaces to match.
     pub egress: Vec<Term<Name>>,
     /// Source addresses, before source NAT.
     pub sources: Vec<Term<Addresses>>,
     /// Destination addresses, after destination NAT.
     pub destinations: Vec<Term<Addresses>>,
-    /// IP protocols.
+    /// The IP protocols to match.
     pub protocols: Vec<Term<IpProtocol>>,
     /// Source ports. If there are any, only TCP and UDP match.
     pub source_ports: Vec<Term<Ports>>,
@@ -110,23 +111,23 @@ pub struct FlowConditions {
     pub icmp_types: Vec<Term<IcmpType>>,
 }
 
-/// One value of a condition.
+/// One value of a firewall condition, which may be negated.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Term<T> {
-    /// What it names.
+    /// The tenant, interface, addresses, ports, protocol or ICMP type to match.
     pub value: T,
-    /// It was typed with `!`, and excludes the value.
+    /// Whether the value was written with `!`, so that flows which match it are excluded.
     pub is_negated: bool,
 }
 
-/// Addresses in a rule or a set.
+/// An address value in a firewall condition or address-set.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Addresses {
     /// A prefix or a single address.
     Prefix(IpNet),
-    /// An inclusive range within one family.
+    /// An inclusive range of addresses within one family.
     Range(IpAddr, IpAddr),
-    /// An address-set.
+    /// The members of the address-set with this name.
     Set(Name),
     /// The subnets of a network-interface.
     Subnets(Name),
@@ -134,28 +135,28 @@ pub enum Addresses {
     Router,
 }
 
-/// Ports in a rule or a set.
+/// A port value in a firewall condition or port-set.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Ports {
     /// One port or a range.
     Range(PortRange),
-    /// A port-set.
+    /// The members of the port-set with this name.
     Set(Name),
 }
 
-/// An IP protocol in a rule.
+/// An IP protocol in a firewall condition.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum IpProtocol {
     /// ICMP and ICMPv6.
     Icmp,
-    /// Exactly this protocol.
+    /// The IP protocol with exactly this number.
     Number(Protocol),
 }
 
 /// An ICMP message type, by its number in each family.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct IcmpType {
-    /// The ICMP type, if there is one.
+    /// The type number in ICMP for IPv4, if the message exists there.
     pub v4: Option<u8>,
     /// The ICMPv6 type, if there is one.
     pub v6: Option<u8>,
@@ -167,11 +168,11 @@ pub struct IcmpType {
 pub struct AddressSet {
     /// The set's name.
     pub name: Name,
-    /// The configured members.
+    /// The address-set's members that are listed in the configuration.
     pub addresses: Vec<Addresses>,
     /// DNS names whose addresses are members, in lower case and without a trailing dot.
     pub host_names: Vec<String>,
-    /// The location of a list of further members.
+    /// The URL of an address list with further members.
     pub url: Option<String>,
     /// The time between two downloads of `url`.
     pub refresh_interval: Duration,
@@ -183,19 +184,19 @@ pub struct AddressSet {
 pub struct PortSet {
     /// The set's name.
     pub name: Name,
-    /// Its members.
+    /// The set's ports, port ranges and nested port-sets.
     pub ports: Vec<Ports>,
 }
 
 impl AddressSet {
-    /// Whether it has members that the node obtains at run time.
+    /// Whether the address-set has members that the node obtains at run time, by DNS or download.
     pub const fn is_fetched(&self) -> bool {
         self.url.is_some() || !self.host_names.is_empty()
     }
 }
 
 impl IpProtocol {
-    /// The protocols that have a keyword.
+    /// The IP protocols that have a keyword in firewall conditions.
     pub(crate) const NAMES: [(&'static str, Self); 8] = [
         ("tcp", Self::Number(Protocol::TCP)),
         ("udp", Self::Number(Protocol::UDP)),
@@ -209,7 +210,7 @@ impl IpProtocol {
 }
 
 impl IcmpType {
-    /// The types that have a keyword.
+    /// The ICMP types that have a keyword in firewall conditions.
     pub(crate) const NAMES: [(&'static str, Self); 6] = [
         ("echo-request", Self::new(Some(8), 128)),
         ("echo-reply", Self::new(Some(0), 129)),

@@ -10,11 +10,12 @@ use super::{AccessPolicy, Transport};
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct HostService {
-    /// The service.
+    /// The type of the service, which determines its ports.
     pub kind: HostServiceType,
     /// If set, the service is offered only on this address and its utility address.
     pub address: Option<IpAddr>,
-    /// A disabled entry has no `access`, and overrides an enabled entry of the whole interface.
+    /// Whether the service is offered. A disabled entry has no `access`, and overrides an enabled entry of the whole
+    /// interface.
     pub is_enabled: bool,
     /// The TCP and UDP ports of a custom service.
     pub transports: Vec<Transport>,
@@ -23,7 +24,8 @@ pub struct HostService {
 }
 
 impl HostService {
-    /// The prefixes from which Linux gets one internal address per router address. Neither is routed on the Internet.
+    /// The IPv4 and IPv6 prefixes from which the node's Linux gets one internal address per router address. Neither
+    /// prefix is routed on the Internet.
     pub const INTERNAL_PREFIXES: [IpNet; 2] = [
         IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(198, 19, 240, 0), 20)),
         IpNet::V6(Ipv6Net::new_assert(
@@ -36,14 +38,14 @@ impl HostService {
 /// The type of a host-service. If ports overlap, the first type decides.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum HostServiceType {
-    /// TCP port 22.
+    /// SSH, on TCP port 22.
     Ssh,
     /// The HTTPS API and the web page.
     Web,
-    /// UDP and TCP port 53.
+    /// DNS, on UDP and TCP port 53.
     Dns,
-    /// UDP port 123.
+    /// NTP, on UDP port 123.
     Ntp,
-    /// The configured transports.
+    /// A service on the ports that its `transport` entries list.
     Custom,
 }

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 
 use types::{EnforcedMss, Giid, InterfaceAddress, MacAddr, Name, VlanId, Vrid};
 
-/// A port of one node.
+/// A device-interface: one network port of a node, with its VRRP settings and logical interfaces.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct DeviceInterface {
     /// The device-interface's name.
     pub name: Name,
-    /// The Linux network device behind it.
+    /// The name of the port's Linux network device.
     pub interface_name: String,
     /// For `type host`, Linux's end of the veth pair. `interface_name` is then the data plane's end.
     pub host_device: Option<String>,
@@ -21,7 +21,7 @@ pub struct DeviceInterface {
     pub vrrp: Option<Vrrp>,
     /// Routers that receive VRRP advertisements by unicast, instead of by their address family's multicast group.
     pub unicast_peers: Vec<IpAddr>,
-    /// Its logical interfaces.
+    /// The logical interfaces on the port, one per VLAN.
     pub network_interfaces: Vec<NetworkInterface>,
 }
 
@@ -87,7 +87,7 @@ pub struct Vrrp {
     pub max_garp_interval: Duration,
     /// Whether the longer uptime decides between two active nodes of equal priority.
     pub use_uptime_tiebreaker: bool,
-    /// Packets to the virtual addresses themselves are answered.
+    /// Whether the active node accepts packets that are addressed to the virtual addresses (`Accept_Mode`).
     pub accept_mode: bool,
 }
 
@@ -96,7 +96,7 @@ impl Vrrp {
     pub const OWNER_PRIORITY: u8 = 255;
 }
 
-/// A logical interface.
+/// A logical interface on a port: one VLAN, with its addresses and services.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct NetworkInterface {
@@ -104,31 +104,31 @@ pub struct NetworkInterface {
     pub name: Name,
     /// The global interface ID: the same on both nodes for a shared interface, unique otherwise.
     pub giid: Giid,
-    /// Its VLAN, unique on the device.
+    /// The interface's VLAN, which is unique on its device.
     pub vlan: VlanId,
     /// The limit for the MSS option of TCP connections.
     pub enforced_mss: EnforcedMss,
     /// The largest IP packet that is sent without fragmentation.
     pub mtu: u16,
-    /// Its DHCP role.
+    /// Whether the interface is a DHCP client, relay or server.
     pub dhcp: super::Dhcp,
-    /// Whether the DNS forwarder answers here.
+    /// Whether the DNS forwarder answers queries on this interface.
     pub dns_forwarder: bool,
-    /// The tenant of traffic received here; `None` is the global tenant.
+    /// The tenant of traffic received on this interface; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// The neighborhoods of the interface, in which tenants are identified by source address.
     pub neighborhoods: Vec<Name>,
     /// Services of the node's Linux. The first one that matches a packet's address and port decides.
     pub host_services: Vec<super::HostService>,
-    /// Its router advertisements, if it sends any.
+    /// The settings of the interface's IPv6 router advertisements, if it sends any.
     pub router_advertisement: Option<super::RouterAdvertisement>,
-    /// Whether sessions that leave here get this interface's address.
+    /// Whether source NAT gives this interface's address to sessions that leave by it.
     pub source_nat: bool,
     /// The NAT pool that provides source addresses instead of the interface's address.
     pub egress_pool: Option<Name>,
     /// 1:1 NAT mappings of hosts behind the interface.
     pub bidirectional_nat: Vec<super::BidirectionalNat>,
-    /// Its addresses. Only a DHCP client may have none.
+    /// The interface's IP addresses. Only a DHCP client may have none.
     pub addresses: Vec<Address>,
 }
 
@@ -138,6 +138,6 @@ pub struct NetworkInterface {
 pub struct Address {
     /// Address, subnet and, on a shared interface, this node's own address.
     pub interface: InterfaceAddress,
-    /// The gateway for sessions that leave here without a next hop of their own.
+    /// The gateway for sessions that leave by this interface without a next hop of their own.
     pub gateway: Option<IpAddr>,
 }

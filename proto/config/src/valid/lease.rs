@@ -11,23 +11,23 @@ use super::{
     Valid,
 };
 
-/// A leased default route yields to those of BGP and OSPF.
-const DISTANCE: u8 = 210;
+/// The administrative distance of a default route from a DHCP lease, which ranks below routes of BGP and OSPF.
+const LEASED_ROUTE_DISTANCE: u8 = 210;
 
-/// What a DHCP client has obtained.
+/// The address, gateway and resolvers that a DHCP client has leased.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct LeasedAddress {
-    /// The address and its prefix length.
+    /// The leased address and its prefix length.
     pub address: Ipv4Net,
-    /// A router on that subnet.
+    /// The default gateway from the lease, which is in the leased subnet.
     pub gateway: Option<Ipv4Addr>,
-    /// DNS resolvers.
+    /// The DNS resolvers from the lease.
     pub resolvers: Vec<Ipv4Addr>,
 }
 
 impl Valid {
-    /// A copy in which the DHCP clients of `router` have their addresses, gateways, default routes
-    /// and resolvers. A lease that overlaps another subnet of its node is left out.
+    /// Returns a copy of the configuration in which the DHCP clients of `router` have their leased addresses, gateways,
+    /// default routes and resolvers. A lease that overlaps another subnet of its node is left out.
     #[must_use]
     pub fn with_leases(&self, router: &str, leases: &BTreeMap<Giid, LeasedAddress>) -> Self {
         let mut valid = self.clone();
@@ -38,7 +38,7 @@ impl Valid {
         {
             let learns_resolvers = router.resolvers.is_empty();
             for (giid, lease) in leases {
-                let via = router.add_address(*giid, lease);
+                let via = router.add_leased_address(*giid, lease);
                 if via.is_empty() {
                     continue;
                 }
@@ -48,7 +48,7 @@ impl Valid {
                         .extend(lease.resolvers.iter().copied().map(IpAddr::V4));
                 }
                 if let Some(gateway) = lease.gateway {
-                    router.add_gateway(gateway, via);
+                    router.add_leased_gateway(gateway, via);
                 }
             }
         }
@@ -65,8 +65,9 @@ impl Router {
             .flat_map(|device| &device.network_interfaces)
     }
 
-    /// Returns the interfaces that got the address.
-    fn add_address(&mut self, giid: Giid, lease: &LeasedAddress) -> Vec<NodeInterface> {
+    /// Adds the leased address to the DHCP client interface `giid` on each node, and returns the interfaces that got
+    /// it.
+    fn add_leased_address(&mut self, giid: Giid, lease: &LeasedAddress) -> Vec<NodeInterface> {
         let (net, mut via) = (IpNet::V4(lease.address), Vec::new());
         for node in &mut self.nodes {
             let interfaces: Vec<_> = node
@@ -103,7 +104,7 @@ impl Router {
         via
     }
 
-    fn add_gateway(&mut self, gateway: Ipv4Addr, via: Vec<NodeInterface>) {
+    fn add_leased_gateway(&mut self, gateway: Ipv4Addr, via: Vec<NodeInterface>) {
         for route in &mut self.service_routes {
             if let Delivery::NextHops(hops) = &mut route.delivery {
                 for hop in hops.iter_mut().filter(|hop| via.contains(&hop.via)) {
@@ -113,7 +114,7 @@ impl Router {
         }
         self.static_routes.push(StaticRoute {
             prefix: Ipv4Net::default().into(),
-            distance: DISTANCE,
+            distance: LEASED_ROUTE_DISTANCE,
             target: StaticTarget::Gateway {
                 gateway: gateway.into(),
                 via,

@@ -13,7 +13,7 @@ pub struct Monitoring {
     pub session_processing: Thresholds,
     /// Alarm thresholds for the utilization of the busiest session processor.
     pub busiest_thread: Thresholds,
-    /// The tiers that are enabled, the finest first.
+    /// The enabled metric retention tiers, the finest first.
     pub retention: Vec<Retention>,
     /// Profiles of metrics that are retained beyond the short tier.
     pub profiles: Vec<RetainedProfile>,
@@ -23,7 +23,7 @@ impl Monitoring {
     /// The coarsest tier that stores the series of `metric` with the label values `values`; `None` for a detail metric
     /// that no profile selects.
     pub fn tier_of(&self, metric: Metric, values: &[String]) -> Option<Tier> {
-        let labels = || metric.family.table().labels.iter().zip(values);
+        let labels = || metric.family.info().labels.iter().zip(values);
         let passes = |(parameter, wanted): &(Name, Vec<String>)| {
             labels().any(|(label, value)| *label == parameter.as_str() && wanted.contains(value))
         };
@@ -34,7 +34,7 @@ impl Monitoring {
         let tiers = self.profiles.iter().filter(names).map(|it| it.retention);
         tiers
             .max()
-            .or((!metric.row.is_detail).then_some(Tier::Short))
+            .or((!metric.info.needs_profile).then_some(Tier::Short))
     }
 }
 
@@ -42,9 +42,9 @@ impl Monitoring {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct RetainedProfile {
-    /// Its name.
+    /// The metrics-profile's name.
     pub name: Name,
-    /// The coarsest tier that has its metrics.
+    /// The coarsest retention tier that stores the profile's metrics.
     pub retention: Tier,
     /// The profile's metrics, each with its configured description.
     pub metrics: Vec<(Metric, Option<String>)>,

@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use types::Giid;
 
-/// An interface with IGMP or MLD.
+/// The IGMP or MLD settings of one network-interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct MembershipInterface {
-    /// The network-interface.
+    /// The global ID of the network-interface.
     pub giid: Giid,
     /// Whether the protocol is MLD rather than IGMP.
     pub is_ipv6: bool,
@@ -22,29 +22,29 @@ pub struct MembershipInterface {
     pub query_interval: Duration,
 }
 
-/// PIM for IPv4.
+/// The PIM settings of a router, for IPv4 multicast.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Pim {
-    /// Its interfaces.
+    /// The interfaces on which PIM runs.
     pub interfaces: Vec<PimInterface>,
-    /// Each group range with its rendezvous point.
+    /// The static rendezvous points, each with its range of multicast groups.
     pub rendezvous_points: Vec<(IpNet, IpAddr)>,
     /// Source-specific groups besides 232.0.0.0/8.
     pub ssm_ranges: Vec<IpNet>,
-    /// How long unconfirmed routes are held.
+    /// How long stale multicast routes are kept after a takeover or a restart of pimd.
     pub restart_time: Duration,
 }
 
-/// An interface with PIM.
+/// The PIM settings of one network-interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct PimInterface {
-    /// The network-interface.
+    /// The global ID of the network-interface.
     pub giid: Giid,
-    /// No PIM message is sent or accepted.
+    /// Whether the interface routes multicast without sending or accepting PIM messages.
     pub is_passive: bool,
-    /// The time between hellos.
+    /// The interval between PIM hellos, in seconds.
     pub hello_interval_s: u8,
     /// The priority in the designated router election.
     pub dr_priority: u32,

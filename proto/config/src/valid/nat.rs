@@ -7,25 +7,25 @@ use types::Name;
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct NatPool {
-    /// Its name.
+    /// The NAT pool's name.
     pub name: Name,
-    /// Its prefixes; a tenant has at most one per address family.
+    /// The pool's prefixes; a tenant has at most one per address family.
     pub entries: Vec<PoolEntry>,
 }
 
-/// One prefix of a pool.
+/// One prefix of a source NAT pool, with the tenants that use it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct PoolEntry {
-    /// The translated addresses.
+    /// The addresses to which sources are translated.
     pub prefix: IpNet,
-    /// How it assigns ports.
+    /// How the entry assigns source ports.
     pub kind: PoolType,
     /// The tenants that use this entry; empty means all tenants that no other entry names.
     pub tenants: Vec<Name>,
 }
 
-/// How a pool entry assigns ports.
+/// How an entry of a source NAT pool assigns source ports.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum PoolType {
     /// A session keeps its source port unless that is taken.
@@ -34,11 +34,11 @@ pub enum PoolType {
     Dynamic,
 }
 
-/// A 1:1 mapping.
+/// A 1:1 NAT mapping between an internal and a public prefix.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct BidirectionalNat {
-    /// The hosts' own addresses.
+    /// The internal addresses of the mapped hosts.
     pub local: IpNet,
     /// The hosts' public addresses; the same size as `local`.
     pub remote: IpNet,

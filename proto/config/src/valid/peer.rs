@@ -68,7 +68,7 @@ pub struct Adjacency {
     pub ports: RangeInclusive<u16>,
     /// The maximum number of sessions that this router opens on the path.
     pub max_waypoints: u32,
-    /// The interval of session keepalives; zero for none.
+    /// The interval between keepalives of the sessions on this path; zero for none.
     pub nat_keepalive: Duration,
     /// The path's BFD timers.
     pub bfd: super::Bfd,
@@ -92,7 +92,7 @@ pub struct PathPolicy {
     pub vectors: Vec<(Name, Option<u32>)>,
 }
 
-/// Limits of a path's quality.
+/// The latency, jitter and loss limits of a peer path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct PathLimits {
@@ -101,7 +101,7 @@ pub struct PathLimits {
     /// The maximum variation between consecutive round-trip times.
     pub jitter: Duration,
     /// The maximum packet loss, in hundredths of a percent.
-    pub loss: u16,
+    pub loss_basis_points: u16,
     /// Whether a path that exceeds the limits is used as a last resort.
     pub best_effort: bool,
 }

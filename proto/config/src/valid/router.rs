@@ -31,7 +31,7 @@ pub struct Router {
     pub resolvers: Vec<IpAddr>,
     /// The groups of interfaces that fail over together. Every shared device-interface is in one of them.
     pub redundancy_groups: Vec<RedundancyGroup>,
-    /// How services are delivered; those of disabled services are left out.
+    /// The service-routes, which determine where each service's sessions go; routes of disabled services are left out.
     pub service_routes: Vec<ServiceRoute>,
     /// Source NAT pools.
     pub nat_pools: Vec<super::NatPool>,
@@ -47,7 +47,7 @@ pub struct Router {
     pub api: super::Api,
     /// The OpenTelemetry collector, if one is configured.
     pub collector: Option<super::Collector>,
-    /// One or two nodes.
+    /// The router's one or two nodes.
     pub nodes: Vec<Node>,
 }
 
@@ -76,18 +76,18 @@ pub struct RedundancyGroup {
     pub revert: Option<Revert>,
     /// The number of days without a takeover after which a failover drill is recommended.
     pub drill_interval: Option<u16>,
-    /// When the standby forwards flooded frames.
+    /// When the standby forwards frames for the virtual MAC address that a switch floods to it.
     pub forward_flooded: ForwardFlooded,
 }
 
 /// When the standby forwards frames for the virtual MAC address.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ForwardFlooded {
-    /// The standby drops such frames (RFC 9568 §6.4.2).
+    /// The standby drops frames for the virtual MAC address (RFC 9568 §6.4.2).
     Never,
-    /// The standby forwards them while the active node's heartbeat is overdue.
+    /// The standby forwards frames for the virtual MAC address while the active node's heartbeat is overdue.
     Suspect,
-    /// The standby always forwards them.
+    /// The standby always forwards frames for the virtual MAC address.
     Always,
 }
 
@@ -112,22 +112,22 @@ pub struct Revert {
     pub policy: RevertPolicy,
     /// How long the higher-priority node must have been ready.
     pub hold_time: Duration,
-    /// The window's first hour of the day in UTC, 0 to 23.
+    /// The hour of the day in UTC, 0 to 23, at which the daily revert window opens.
     pub window_start: u8,
-    /// The length of the window in hours, 1 to 24.
+    /// The length of the daily revert window in hours, 1 to 24.
     pub window_hours: u8,
 }
 
 /// When the active role reverts to the node with the higher priority.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RevertPolicy {
-    /// Never automatically.
+    /// The active role never reverts automatically.
     Never,
-    /// Only on an operator's request.
+    /// The active role reverts only on an operator's request.
     Manual,
-    /// As soon as the higher-priority node can become active.
+    /// The active role reverts as soon as the higher-priority node can become active.
     Immediate,
-    /// When the higher-priority node has been ready for the hold time.
+    /// The active role reverts when the higher-priority node has been ready for the hold time.
     WhenReady,
     /// Like `WhenReady`, but only within a daily time window.
     AtWindow,
@@ -155,7 +155,7 @@ pub struct TrackedHost {
     pub is_other_router: bool,
 }
 
-/// A BFD session (RFC 5880) with a neighbour.
+/// The timers of a BFD session (RFC 5880) with a neighbour.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Bfd {
@@ -171,21 +171,21 @@ pub struct Bfd {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Member {
-    /// The node.
+    /// The name of the node that has the device-interface.
     pub node: Name,
-    /// The device-interface on it.
+    /// The name of the device-interface on that node.
     pub device_interface: Name,
 }
 
-/// How this router delivers a service.
+/// A service-route, which determines where this router forwards a service's sessions.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct ServiceRoute {
     /// The service-route's name.
     pub name: Name,
-    /// The service it delivers.
+    /// The name of the service that the route forwards.
     pub service: Name,
-    /// Where its sessions go.
+    /// Where the route forwards its sessions.
     pub delivery: Delivery,
     /// The route's priority, weight, NAT target and probes.
     pub options: super::RouteOptions,
@@ -194,11 +194,11 @@ pub struct ServiceRoute {
 /// Where a service-route forwards its sessions.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Delivery {
-    /// According to the FIB.
+    /// Sessions are forwarded according to the FIB.
     LearnedRoutes,
-    /// Through these interfaces; each node uses the entries that carry its name, in order.
+    /// Sessions leave by these next hops; each node uses the entries that carry its name, in order.
     NextHops(Vec<NextHop>),
-    /// To these peer routers, in order of preference.
+    /// Sessions go to these peer routers, in order of preference.
     Peers(Vec<Name>),
 }
 
@@ -212,7 +212,7 @@ pub struct NextHop {
     pub gateway_v4: Option<Ipv4Addr>,
     /// The IPv6 gateway, chosen like `gateway_v4`.
     pub gateway_v6: Option<Ipv6Addr>,
-    /// The pool that replaces the interface's source NAT.
+    /// The name of the NAT pool that replaces the interface's source NAT.
     pub pool: Option<Name>,
 }
 
@@ -220,9 +220,9 @@ pub struct NextHop {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct NodeInterface {
-    /// The node.
+    /// The name of the node that has the network-interface.
     pub node: Name,
-    /// The network-interface on it.
+    /// The name of the network-interface on that node.
     pub interface: Name,
     /// The global interface ID.
     pub giid: Giid,
@@ -236,7 +236,7 @@ pub struct StaticRoute {
     pub prefix: IpNet,
     /// Administrative distance, 1 to 255; the lowest wins.
     pub distance: u8,
-    /// Where its packets go.
+    /// Where the static route sends its packets.
     pub target: StaticTarget,
     /// Whether the route is withdrawn while its gateway, which a redundancy-group tracks, is unreachable.
     pub is_tracked: bool,
@@ -245,16 +245,16 @@ pub struct StaticRoute {
 /// Where a static route's packets go.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum StaticTarget {
-    /// To a neighbour on link.
+    /// Packets go to an on-link gateway.
     Gateway {
-        /// The neighbour.
+        /// The gateway's IP address.
         gateway: IpAddr,
         /// The interface whose subnet contains the gateway, for each node that has one.
         via: Vec<NodeInterface>,
     },
-    /// To this next hop, which is resolved through another route.
+    /// Packets go to this next hop, which is resolved through another route.
     Recursive(IpAddr),
-    /// Directly to the destination, on these interfaces; one per node.
+    /// Packets go directly to their destination, on these interfaces; one per node.
     OnLink(Vec<NodeInterface>),
     /// The packets are dropped.
     Blackhole,
@@ -266,11 +266,11 @@ pub enum StaticTarget {
 pub struct Node {
     /// The node's name.
     pub name: Name,
-    /// How many session processors it runs.
+    /// How many session processors the node runs.
     pub session_processors: SessionProcessors,
-    /// Where it serves the API over HTTPS, if it does.
+    /// The address on which the node serves the HTTPS API, if any.
     pub api_address: Option<IpAddr>,
-    /// Its ports; those with `enabled false` are left out.
+    /// The node's ports; those with `enabled false` are left out.
     pub device_interfaces: Vec<DeviceInterface>,
     /// The Linux devices of the ports with `enabled false`, except host interfaces and devices that an enabled port uses.
     pub disabled_devices: Vec<String>,
@@ -279,8 +279,8 @@ pub struct Node {
 /// How many session processors a node runs.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum SessionProcessors {
-    /// As many as the machine's cores allow.
+    /// The node runs as many session processors as the machine's cores allow.
     Automatic,
-    /// This many; at least one.
+    /// The node runs this many session processors; at least one.
     Manual(u8),
 }

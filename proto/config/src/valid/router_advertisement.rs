@@ -6,19 +6,19 @@ use std::net::Ipv6Addr;
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct RouterAdvertisement {
-    /// `MaxRtrAdvInterval`.
+    /// The longest interval between unsolicited advertisements (`MaxRtrAdvInterval`), in seconds.
     pub max_interval_s: u16,
-    /// `AdvDefaultLifetime`.
+    /// How long hosts keep the default route (`AdvDefaultLifetime`), in seconds.
     pub router_lifetime_s: u16,
-    /// `AdvValidLifetime`.
+    /// How long hosts keep addresses from an advertised prefix (`AdvValidLifetime`), in seconds.
     pub valid_lifetime_s: u32,
-    /// `AdvPreferredLifetime`.
+    /// How long hosts use such addresses for new connections (`AdvPreferredLifetime`), in seconds.
     pub preferred_lifetime_s: u32,
     /// The preference among default routers.
     pub preference: RouterPreference,
-    /// `AdvManagedFlag`.
+    /// The M flag (`AdvManagedFlag`), which indicates that DHCP assigns IPv6 addresses.
     pub managed: bool,
-    /// `AdvOtherConfigFlag`.
+    /// The O flag (`AdvOtherConfigFlag`), which indicates that DHCP provides other IPv6 settings.
     pub other_config: bool,
     /// Recursive DNS servers, in order.
     pub dns_servers: Vec<Ipv6Addr>,
@@ -31,7 +31,7 @@ pub struct RouterAdvertisement {
 pub enum RouterPreference {
     /// Hosts prefer other routers.
     Low,
-    /// The default.
+    /// The default preference, between `Low` and `High`.
     Medium,
     /// Hosts prefer this router.
     High,

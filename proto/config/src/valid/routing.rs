@@ -18,8 +18,8 @@ pub struct Protocols {
     /// The addresses of the loopback interfaces.
     pub loopbacks: Vec<IpAddr>,
     /// Which nodes run the protocols.
-    pub placement: Placement,
-    /// How long stale routes are held at most.
+    pub placement: RoutingPlacement,
+    /// The maximum time for which stale routes stay in the FIB while their protocol converges.
     pub hold_fib_time: Duration,
     /// The BGP settings, if it is configured.
     pub bgp: Option<Bgp>,
@@ -31,8 +31,9 @@ pub struct Protocols {
 
 /// Which nodes run the routing stack.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Placement {
-    /// The node that is active for the first redundancy group, from the virtual addresses; any node if there is no group.
+pub enum RoutingPlacement {
+    /// The routing stack runs from the virtual addresses, on the node that is active for the first redundancy group; on
+    /// any node if there is no group.
     Active,
     /// Each node runs its own stack, from its own addresses.
     Both,
@@ -45,9 +46,9 @@ pub enum RouteSource {
     Connected,
     /// Static routes.
     Static,
-    /// BGP.
+    /// Routes learned by BGP.
     Bgp,
-    /// OSPF.
+    /// Routes learned by OSPF.
     Ospf,
 }
 
@@ -55,13 +56,13 @@ pub enum RouteSource {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Redistribution {
-    /// The source.
+    /// The source of the redistributed routes.
     pub source: RouteSource,
-    /// Selects among its routes; `None` for all.
+    /// The route policy that selects which routes are redistributed; `None` for all.
     pub policy: Option<Vec<Statement>>,
 }
 
-/// BGP (RFC 4271).
+/// The BGP settings of a router (RFC 4271).
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Bgp {
@@ -105,7 +106,7 @@ pub enum RestartMode {
 pub struct BgpNeighbor {
     /// The neighbour's address; in a connected subnet of a node, unless the session is multihop.
     pub address: IpAddr,
-    /// Its autonomous system.
+    /// The neighbour's autonomous system number.
     pub remote_as: u32,
     /// Whether the session is administratively disabled.
     pub is_shut_down: bool,
@@ -123,11 +124,11 @@ pub struct BgpNeighbor {
     pub hold_time_s: u16,
     /// The keepalive interval in seconds; at most a third of the hold time.
     pub keepalive_s: u16,
-    /// The time between attempts to connect.
+    /// The interval between connection attempts, in seconds.
     pub connect_retry_s: u16,
     /// Whether this router is the next hop of all advertised routes.
     pub next_hop_self: bool,
-    /// Whether only the neighbour connects.
+    /// Whether this router waits for the neighbour to open the connection.
     pub is_passive: bool,
     /// The loopback address that the session uses.
     pub local_address: Option<IpAddr>,
@@ -150,23 +151,23 @@ pub struct Statement {
     /// The prefixes to match, each with the maximum length of more specific prefixes that also match. Empty matches all
     /// routes.
     pub prefixes: Vec<(IpNet, u8)>,
-    /// A route must have one of these communities, if any are listed.
+    /// The BGP communities of which a route must have one to match; empty for no condition.
     pub communities: Vec<String>,
-    /// A route's AS path must match one of these expressions, if any are listed.
+    /// The regular expressions of which a route's AS path must match one; empty for no condition.
     pub as_paths: Vec<String>,
-    /// The communities to add.
+    /// The BGP communities to add to matching routes.
     pub added_communities: Vec<String>,
     /// The attributes to set on matching routes.
-    pub set: Attributes,
+    pub set_attributes: Attributes,
 }
 
 /// BGP path attributes to set on routes (RFC 4271 §5.1).
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Attributes {
-    /// `LOCAL_PREF`.
+    /// The `LOCAL_PREF` value to set, if any.
     pub local_preference: Option<u32>,
-    /// `MULTI_EXIT_DISC`.
+    /// The `MULTI_EXIT_DISC` value to set, if any.
     pub med: Option<u32>,
     /// How many extra times the local AS number is prepended to `AS_PATH`.
     pub prepend: u8,
@@ -178,13 +179,13 @@ pub struct Attributes {
 pub struct Ospf {
     /// The OSPF version.
     pub version: OspfVersion,
-    /// A default route is announced.
+    /// Whether the instance always announces a default route.
     pub advertises_default: bool,
-    /// Selects the routes to install; `None` for all.
+    /// The route policy that selects which OSPF routes are installed; `None` for all.
     pub inbound: Option<Vec<Statement>>,
-    /// Its role in graceful restart.
+    /// The instance's graceful restart mode.
     pub restart: RestartMode,
-    /// The grace period.
+    /// The grace period requested from neighbours for a graceful restart, in seconds.
     pub restart_time_s: u16,
     /// The route sources that are redistributed into OSPF.
     pub redistribute: Vec<Redistribution>,
@@ -195,9 +196,9 @@ pub struct Ospf {
 /// OSPF for one IP version.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum OspfVersion {
-    /// RFC 2328, for IPv4.
+    /// `OSPFv2` for IPv4 (RFC 2328).
     V2,
-    /// RFC 5340, for IPv6.
+    /// `OSPFv3` for IPv6 (RFC 5340).
     V3,
 }
 
@@ -207,7 +208,7 @@ pub enum OspfVersion {
 pub struct OspfInterface {
     /// The global ID of the interface.
     pub giid: Giid,
-    /// Its area.
+    /// The ID of the interface's OSPF area.
     pub area: Ipv4Addr,
     /// The output cost.
     pub cost: u16,
@@ -217,7 +218,7 @@ pub struct OspfInterface {
     pub dead_interval_s: u16,
     /// The priority in the designated router election.
     pub priority: u8,
-    /// What kind of link it is on.
+    /// The interface's OSPF network type: broadcast or point-to-point.
     pub network_type: NetworkType,
     /// The authentication method; always `None` in OSPFv3.
     pub authentication: OspfAuthentication,
@@ -230,9 +231,9 @@ pub struct OspfInterface {
 pub enum OspfAuthentication {
     /// No authentication.
     None,
-    /// A password of up to 8 bytes.
+    /// Simple authentication, with a password of up to 8 bytes.
     Simple(String),
-    /// At least one key of up to 16 bytes, by ID. The last one signs.
+    /// MD5 authentication, with at least one key of up to 16 bytes, by key ID. The key with the highest ID signs.
     Md5(BTreeMap<u8, String>),
 }
 

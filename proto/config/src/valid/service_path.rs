@@ -17,11 +17,11 @@ pub struct RouteOptions {
     pub priority: u32,
     /// If set, the priority of this vector in the service-policy replaces `priority`.
     pub vector: Option<Name>,
-    /// Its share among routes of equal priority.
+    /// The route's share of new sessions among routes of equal priority.
     pub weight: u16,
     /// The tenants that use this route; empty means all tenants that no other route of the service names.
     pub tenants: Vec<Name>,
-    /// Its probes, if they are enabled.
+    /// The route's reachability probes, if they are enabled.
     pub reachability: Option<Reachability>,
 }
 
@@ -31,7 +31,7 @@ pub struct RouteOptions {
 pub struct Reachability {
     /// Whether a path that fails its probes is taken out of use.
     pub is_enforced: bool,
-    /// How long a failed path must pass before it is used again.
+    /// How long a failed path must pass its probes before it is used again.
     pub hold_down: Duration,
     /// The probes, all of which must pass.
     pub probes: Vec<ProbeProfile>,
@@ -41,13 +41,13 @@ pub struct Reachability {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct ProbeProfile {
-    /// The hosts.
+    /// The hosts to ping.
     pub addresses: Vec<IpAddr>,
-    /// Time between probes.
+    /// The interval between pings, in seconds.
     pub interval_s: u16,
     /// Consecutive unanswered probes after which a host is lost.
     pub attempts: u8,
-    /// When the probe fails.
+    /// Whether the probe fails when all hosts are unreachable, or when any is.
     pub trigger: FailureTrigger,
 }
 

@@ -8,11 +8,11 @@ use types::Name;
 /// Which session records are exported, and where to.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct SessionRecords {
-    /// Starts and takeovers are recorded.
-    pub starts: bool,
-    /// Refused first packets are recorded.
-    pub denials: bool,
-    /// The OpenTelemetry collector receives them.
+    /// Whether the start and the takeover of a session are recorded.
+    pub include_starts: bool,
+    /// Whether first packets that a policy or limit denies are recorded.
+    pub include_denials: bool,
+    /// Whether the records are also sent to the OpenTelemetry collector.
     pub otlp: bool,
     /// The IPFIX and syslog collectors.
     pub collectors: Vec<RecordCollector>,
@@ -21,30 +21,30 @@ pub struct SessionRecords {
 /// An IPFIX or syslog collector.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RecordCollector {
-    /// Unique among those of its format.
+    /// The collector's name, which is unique among collectors of the same format.
     pub name: Name,
-    /// Where it listens.
+    /// The collector's IP address and port.
     pub address: SocketAddr,
-    /// How it is reached.
+    /// Whether records are sent to the collector by TCP or UDP.
     pub transport: RecordTransport,
-    /// What it reads.
+    /// The format in which the collector receives records.
     pub format: RecordFormat,
 }
 
 /// The transport to a collector.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RecordTransport {
-    /// TCP.
+    /// Records are sent over TCP.
     Tcp,
-    /// UDP.
+    /// Records are sent over UDP.
     Udp,
 }
 
 /// The encoding of session records.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RecordFormat {
-    /// RFC 7011, with this interval between templates over UDP.
+    /// IPFIX (RFC 7011), with this interval between templates over UDP.
     Ipfix(Duration),
-    /// RFC 5424, with this facility code.
+    /// Syslog (RFC 5424), with this facility code.
     Syslog(u8),
 }

@@ -8,13 +8,13 @@ use super::Secret;
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Collector {
-    /// The base URL.
+    /// The collector's base URL.
     pub endpoint: String,
-    /// HTTP or gRPC.
+    /// The OTLP transport: HTTP or gRPC.
     pub protocol: Option<OtlpProtocol>,
-    /// The compression of requests.
+    /// The compression of export requests.
     pub compression: Option<OtlpCompression>,
-    /// The time limit of a request.
+    /// The timeout of an export request.
     pub timeout: Option<Duration>,
     /// Whether to send metrics.
     pub metrics: Option<bool>,
@@ -28,28 +28,28 @@ pub struct Collector {
     pub ca_file: Option<String>,
     /// The PEM file of the client's certificate chain.
     pub certificate_file: Option<String>,
-    /// The PEM file of the client's key.
+    /// The PEM file with the client certificate's private key.
     pub key_file: Option<String>,
-    /// Request headers.
+    /// The headers that are added to every export request.
     pub headers: Vec<(String, Secret)>,
-    /// Resource attributes.
+    /// The resource attributes that are added to all exported telemetry.
     pub attributes: Vec<(String, String)>,
 }
 
 /// The transport of OTLP.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum OtlpProtocol {
-    /// Protobuf in a POST.
+    /// OTLP as protobuf in an HTTP POST.
     Http,
-    /// gRPC.
+    /// OTLP over gRPC.
     Grpc,
 }
 
 /// The compression of OTLP requests.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum OtlpCompression {
-    /// Uncompressed.
+    /// Requests are not compressed.
     None,
-    /// gzip.
+    /// Requests are compressed with gzip.
     Gzip,
 }

@@ -9,7 +9,7 @@ use crate::schema::access::{
     ACCESS, API_KEY, KEY_USER, RESOURCE, RESOURCE_ID, ROLE, UID, USER, USER_ROLE, USER_ROLE_NAME,
 };
 
-pub(super) fn check(authority: &Block, findings: &mut Findings) {
+pub(super) fn check_access(authority: &Block, findings: &mut Findings) {
     let Some(access) = authority.block(&ACCESS) else {
         return;
     };
@@ -31,7 +31,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
         }
     }
     for key in access.blocks(&API_KEY) {
-        let mut owners = key.words(&KEY_USER);
+        let mut owners = key.leaf_values(&KEY_USER);
         if owners.any(|user| !users.contains(user.text.as_str())) {
             findings.error(key.unknown_reference(&KEY_USER, "user", users.iter().copied()));
         }
@@ -41,7 +41,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
         let words: Vec<_> = segments.map(str::to_owned).collect();
         let is_path = Path::default()
             .follow(&words)
-            .is_ok_and(|reach| reach.used == words.len());
+            .is_ok_and(|reach| reach.tokens_used == words.len());
         if !is_path {
             let next_step = "type one such as /authority/tenant or /authority/router/west";
             findings.error(resource.leaf_problem(

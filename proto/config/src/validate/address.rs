@@ -13,7 +13,7 @@ use crate::findings::Findings;
 use crate::schema::Leaf;
 use crate::schema::interface::{GATEWAY, IP_ADDRESS, PREFIX_LENGTH, UTILITY_IP_ADDRESS};
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
         if interface.addresses.is_empty() && !super::dhcp::is_client(interface.block) {
             let next_step = "add an address with its prefix-length";
@@ -47,7 +47,7 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
     check_host(block, &IP_ADDRESS, ip, subnet, findings);
     if let Some(gateway) = address.gateway {
         check_host(block, &GATEWAY, gateway, subnet, findings);
-        if interface.owns(gateway) {
+        if interface.has_own_address(gateway) {
             let reason = "it is an address of this interface itself";
             let next_step = "type the neighbour's address";
             findings.error(block.leaf_problem(&GATEWAY, reason, next_step));
@@ -112,7 +112,7 @@ pub(super) fn unusable_reason(ip: IpAddr) -> Option<&'static str> {
     }
 }
 
-/// In a shared IPv4 subnet both nodes have a utility address, or neither has. A node without one sends no
+/// Checks that in a shared IPv4 subnet both nodes have a utility address, or neither has. A node without one sends no
 /// advertisements there (RFC 9568 §5.1.1.1), and the other would consider it dead.
 fn check_utility_addresses(
     router: &Router<'_>,
@@ -130,7 +130,7 @@ fn check_utility_addresses(
             .collect()
     };
     let of_other_half = router
-        .other_half_of(interface)
+        .peer_interface(interface)
         .map(with_utility)
         .unwrap_or_default();
     let mut done = with_utility(interface);
@@ -141,7 +141,7 @@ fn check_utility_addresses(
         else {
             continue;
         };
-        findings.requires(ClusterVersion::V16, address.block, "no utility-ip-address");
+        findings.require_version(ClusterVersion::V16, address.block, "no utility-ip-address");
         if of_other_half.contains(&subnet) {
             findings.error(address.block.leaf_problem(
                 &UTILITY_IP_ADDRESS,
@@ -162,7 +162,7 @@ fn check_overlaps(node: &Node<'_>, findings: &mut Findings) {
             let Some(subnet) = address.subnet else {
                 continue;
             };
-            if let Some((other, holder)) = overlapping(&earlier, subnet, interface) {
+            if let Some((other, holder)) = find_overlapping(&earlier, subnet, interface) {
                 findings.error(address.block.block_problem(
                     format!(
                         "{subnet} overlaps {other} of network-interface {}",
@@ -178,7 +178,7 @@ fn check_overlaps(node: &Node<'_>, findings: &mut Findings) {
 
 /// Finds a subnet in `earlier` that overlaps `subnet`. The same subnet on the same interface is allowed, since an
 /// interface may have several addresses in it.
-fn overlapping<'a, 'b>(
+fn find_overlapping<'a, 'b>(
     earlier: &BTreeMap<IpNet, &'b Interface<'a>>,
     subnet: IpNet,
     interface: &Interface<'_>,

@@ -26,16 +26,16 @@ use crate::problem::Problem;
 use crate::valid::Valid;
 
 /// Builds the typed configuration, and stores `warnings` in it.
-pub(super) fn valid(
+pub(super) fn build_valid(
     authority: &Block,
     routers: &[view::Router<'_>],
     warnings: Vec<Problem>,
 ) -> Result<Valid, Problem> {
     Ok(Valid {
-        authority: authority::authority(authority)?,
+        authority: authority::build_authority(authority)?,
         routers: routers
             .iter()
-            .map(|router| router::router(authority, routers, router))
+            .map(|router| router::build_router(authority, routers, router))
             .collect::<Result<_, _>>()?,
         warnings,
     })

@@ -12,10 +12,10 @@ use crate::schema::interface::{
     VLAN, VRID,
 };
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_devices(router: &Router<'_>, findings: &mut Findings) {
     for node in &router.nodes {
-        check_names(node, findings);
-        check_version(node, findings);
+        check_unique_names(node, findings);
+        require_vlan_version(node, findings);
         for device in &node.devices {
             check_device(device, findings);
         }
@@ -35,7 +35,7 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
         _ => check_vlan_tags(device, findings),
     }
     match device.vrrp {
-        Some(vrrp) if !vrrp.has(&VRID) => findings.error(vrrp.missing(&VRID)),
+        Some(vrrp) if !vrrp.has(&VRID) => findings.error(vrrp.missing_leaf_problem(&VRID)),
         Some(vrrp)
             if vrrp.is_true(&USE_PHYSICAL_ADDRESS) && device.block.has(&SHARED_PHYS_ADDRESS) =>
         {
@@ -56,11 +56,11 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
 
 /// Checks that Linux devices and network-interface names are unique on a node. A repeated VRID requires cluster version
 /// 16.
-fn check_names(node: &Node<'_>, findings: &mut Findings) {
+fn check_unique_names(node: &Node<'_>, findings: &mut Findings) {
     let mut linux: BTreeMap<&str, &str> = BTreeMap::new();
     let mut names: BTreeMap<&str, &str> = BTreeMap::new();
     for device in &node.devices {
-        if let Some(word) = device.block.words(&INTERFACE_NAME).next()
+        if let Some(word) = device.block.leaf_values(&INTERFACE_NAME).next()
             && let Some(first) = linux.insert(&word.text, device.name)
         {
             findings.error(device.block.leaf_problem(
@@ -71,7 +71,7 @@ fn check_names(node: &Node<'_>, findings: &mut Findings) {
         }
         if device.vrid().is_some_and(|vrid| node.repeats_vrid(vrid)) {
             let feature = "one vrid on several ports";
-            findings.requires(ClusterVersion::V16, device.block, feature);
+            findings.require_version(ClusterVersion::V16, device.block, feature);
         }
         for interface in &device.interfaces {
             if let Some(first) = names.insert(interface.name, device.name) {
@@ -101,7 +101,7 @@ fn check_vlan_tags(device: &Device<'_>, findings: &mut Findings) {
                 format!(
                     "network-interface {} has {what}{}",
                     first.name,
-                    first.block.line_of(&VLAN)
+                    first.block.line_suffix(&VLAN)
                 ),
                 format!(
                     "choose another vlan, or put its addresses into {}",
@@ -113,11 +113,11 @@ fn check_vlan_tags(device: &Device<'_>, findings: &mut Findings) {
 }
 
 /// Requires cluster version 16 for VLAN tags: older builds accept only the literal `vlan 0`, even on a disabled device.
-fn check_version(node: &Node<'_>, findings: &mut Findings) {
+fn require_vlan_version(node: &Node<'_>, findings: &mut Findings) {
     let devices = node.block.blocks(&DEVICE_INTERFACE);
     for interface in devices.flat_map(|it| it.blocks(&NETWORK_INTERFACE)) {
-        if interface.words(&VLAN).any(|word| word.text != "0") {
-            findings.requires(ClusterVersion::V16, interface, "VLAN tag");
+        if interface.leaf_values(&VLAN).any(|word| word.text != "0") {
+            findings.require_version(ClusterVersion::V16, interface, "VLAN tag");
         }
     }
 }
@@ -131,7 +131,11 @@ pub(super) fn check_macs(routers: &[Router<'_>], findings: &mut Findings) {
                 continue;
             };
             let first = *seen.entry(mac).or_insert(device);
-            if !first.is(device) && !router.other_half(device).is_some_and(|it| it.is(first)) {
+            if !first.is_same_device(device)
+                && !router
+                    .peer_device(device)
+                    .is_some_and(|it| it.is_same_device(first))
+            {
                 findings.error(device.block.leaf_problem(
                     &SHARED_PHYS_ADDRESS,
                     format!("{} has this MAC address", first.block.path),

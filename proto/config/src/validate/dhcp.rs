@@ -12,23 +12,25 @@ use crate::findings::Findings;
 use crate::problem::Problem;
 use crate::schema::authority::{ACCESS_POLICY, TRANSPORT};
 use crate::schema::dhcp::{
-    DHCP, DHCP_RELAY, DHCP_SERVER, DNS, DNS_FORWARDER, DNS_SERVER, SERVER_ITEMS,
+    DHCP_CLIENT, DHCP_RELAY, DHCP_SERVER, DNS, DNS_FORWARDER, DNS_SERVER, SERVER_ITEMS,
 };
 use crate::schema::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE_ENABLED};
 use crate::schema::interface::{ADDRESS, IP_ADDRESS, SOURCE_NAT};
 use crate::schema::{Item, Leaf};
 use crate::valid::{Dhcp, DhcpRelay};
 
-/// The most entries in a list of servers.
+/// The maximum number of addresses in one list of DHCP relay targets, DNS resolvers or DHCP option values.
 const MAX_SERVERS: usize = 8;
 
-/// Whether a network-interface has `dhcp v4`.
+/// Whether a network-interface is a DHCP client (`dhcp v4`).
 pub(super) fn is_client(interface: &Block) -> bool {
-    interface.words(&DHCP).any(|word| word.text == "v4")
+    interface
+        .leaf_values(&DHCP_CLIENT)
+        .any(|word| word.text == "v4")
 }
 
-/// The enabled servers of a network-interface, each after its address.
-fn servers(interface: &Block) -> impl Iterator<Item = (&Block, &Block)> {
+/// The enabled DHCP servers of a network-interface, each as its `address` block and its `host-service` block.
+fn dhcp_server_entries(interface: &Block) -> impl Iterator<Item = (&Block, &Block)> {
     let entries = interface.blocks(&ADDRESS).flat_map(|address| {
         address
             .blocks(&ADDRESS_HOST_SERVICE)
@@ -37,14 +39,16 @@ fn servers(interface: &Block) -> impl Iterator<Item = (&Block, &Block)> {
     entries.filter(|(_, entry)| entry.key() == DHCP_SERVER && entry.is_true(&HOST_SERVICE_ENABLED))
 }
 
-pub(super) fn build(interface: &Block) -> Result<Dhcp, Problem> {
+pub(super) fn build_dhcp_role(interface: &Block) -> Result<Dhcp, Problem> {
     if is_client(interface) {
         return Ok(Dhcp::Client);
     }
-    if let Some((address, entry)) = servers(interface).next() {
-        return Ok(Dhcp::Server(Box::new(server::build(address, entry)?)));
+    if let Some((address, entry)) = dhcp_server_entries(interface).next() {
+        return Ok(Dhcp::Server(Box::new(server::build_dhcp_server(
+            address, entry,
+        )?)));
     }
-    let servers = interface.all(&DHCP_RELAY)?;
+    let servers = interface.get_all(&DHCP_RELAY)?;
     let address = interface
         .blocks(&ADDRESS)
         .find_map(|it| it.peek(&IP_ADDRESS))
@@ -54,13 +58,13 @@ pub(super) fn build(interface: &Block) -> Result<Dhcp, Problem> {
     }))
 }
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_dhcp_and_dns(router: &Router<'_>, findings: &mut Findings) {
     let dns = router.block.within(&DNS);
     check_remote_servers(router, dns, &DNS_SERVER, findings);
     let has_resolvers = dns.has(&DNS_SERVER) || router.interfaces().any(|it| is_client(it.block));
     for interface in router.interfaces() {
         let block = interface.block;
-        check_role(interface, findings);
+        check_single_dhcp_role(interface, findings);
         check_remote_servers(router, block, &DHCP_RELAY, findings);
         options::check_ipv4(block, &DHCP_RELAY, findings);
         check_host_services(block, findings);
@@ -78,21 +82,21 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
             findings.warning(block.leaf_problem(&DNS_FORWARDER, reason, next_step));
         }
     }
-    server::check(router, findings);
+    server::check_dhcp_servers(router, findings);
 }
 
-fn check_role(interface: &Interface<'_>, findings: &mut Findings) {
+fn check_single_dhcp_role(interface: &Interface<'_>, findings: &mut Findings) {
     let block = interface.block;
     let has_ipv4 = interface.has_address(true);
     if is_client(block) && has_ipv4 {
         let reason = "the interface also has an IPv4 address";
-        findings.error(block.leaf_problem(&DHCP, reason, "remove one of the two"));
+        findings.error(block.leaf_problem(&DHCP_CLIENT, reason, "remove one of the two"));
     }
     if block.has(&DHCP_RELAY) && !has_ipv4 {
         let reason = "the interface has no fixed IPv4 address";
         findings.error(block.leaf_problem(&DHCP_RELAY, reason, "add an address"));
     }
-    for (_, entry) in servers(block).skip(usize::from(!block.has(&DHCP_RELAY))) {
+    for (_, entry) in dhcp_server_entries(block).skip(usize::from(!block.has(&DHCP_RELAY))) {
         findings.error(entry.block_problem(
             "the interface already has a DHCP server or relay",
             "keep one per network-interface",
@@ -106,10 +110,10 @@ fn check_remote_servers(
     leaf: &'static Leaf,
     findings: &mut Findings,
 ) {
-    options::check_count(block, leaf, findings);
+    options::check_server_count(block, leaf, findings);
     for ip in block.peek_all::<IpAddr>(leaf).into_iter().take(MAX_SERVERS) {
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        if unusable_reason(ip).is_some() || is_link_local || router.owns(ip) {
+        if unusable_reason(ip).is_some() || is_link_local || router.has_own_address(ip) {
             let reason = format!("{ip} is not a routable address of another host");
             let next_step = "type the server's address";
             findings.error(block.leaf_problem(leaf, reason, next_step));
@@ -118,7 +122,7 @@ fn check_remote_servers(
 }
 
 fn check_host_services(interface: &Block, findings: &mut Findings) {
-    for (_, entry) in super::host_service::entries(interface) {
+    for (_, entry) in super::host_service::host_service_entries(interface) {
         let foreign: &[Item] = if entry.key() == DHCP_SERVER {
             &[Item::Branch(&TRANSPORT), Item::Branch(&ACCESS_POLICY)]
         } else {

@@ -1,13 +1,13 @@
 //! Adds the settings that a configuration may omit. The stored configuration never contains them.
 //!
-//! Copies keep the positions of the original words, so errors name lines that the user wrote.
+//! Copies keep the positions of the original tokens, so errors name lines that the user wrote.
 
 use std::collections::HashMap;
 
 use types::ClusterVersion;
 
 use super::{global_id, view};
-use crate::candidate::{Block, Word};
+use crate::candidate::{Block, LocatedText};
 use crate::findings::Findings;
 use crate::schema::authority::AUTHORITY;
 use crate::schema::interface::{
@@ -21,24 +21,24 @@ use crate::schema::routing::{NEXT_HOP_INTERFACE, ROUTING, STATIC_ROUTE};
 use crate::schema::{Branch, Item, Leaf};
 use crate::value::canonical_keys;
 
-/// Maps the node and name of each half of a shared interface to those of the other half.
-type Halves = HashMap<Vec<Word>, Vec<Word>>;
+/// Maps the node and name of a shared interface on one node to the node and name of its counterpart on the other.
+type CounterpartMap = HashMap<Vec<LocatedText>, Vec<LocatedText>>;
 
-/// A copy of `config` with all derived settings.
-pub(super) fn expanded(config: &Block, findings: &mut Findings) -> Block {
+/// Returns a copy of `config` with all derived settings added.
+pub(super) fn with_derived_settings(config: &Block, findings: &mut Findings) -> Block {
     let mut config = config.clone();
     let authorities = config.blocks_mut(&AUTHORITY);
     for router in authorities.flat_map(|it| it.blocks_mut(&ROUTER)) {
-        let is_mirrored = mirror_node(router, findings);
-        global_id::assign(router, findings);
-        default_group(router, findings);
-        let (devices, interfaces) = halves(&view::router(router));
+        let is_mirrored = expand_mirror(router, findings);
+        global_id::assign_global_ids(router, findings);
+        add_default_group(router, findings);
+        let (devices, interfaces) = counterpart_maps(&view::router_view(router));
         // Entering a block copies it, so routes without a next hop are skipped.
         let routes = router
             .blocks(&SERVICE_ROUTE)
             .filter(|it| it.block(&NEXT_HOP).is_some());
         for keys in routes.map(|it| it.keys.clone()).collect::<Vec<_>>() {
-            let route = router.enter(&SERVICE_ROUTE, &keys, None);
+            let route = router.child_or_insert(&SERVICE_ROUTE, &keys, None);
             add_other_halves(route, &NEXT_HOP, &interfaces, findings);
         }
         // Without `mirror`, a static route through one half exists on that node only.
@@ -55,12 +55,13 @@ pub(super) fn expanded(config: &Block, findings: &mut Findings) -> Block {
     config
 }
 
-/// Expands `mirror`, and returns whether a node was expanded.
-fn mirror_node(router: &mut Block, findings: &mut Findings) -> bool {
+/// Copies the shared settings into the node that has a `mirror` leaf, and returns whether there was such a node to
+/// expand.
+fn expand_mirror(router: &mut Block, findings: &mut Findings) -> bool {
     let Some(written) = router.blocks(&NODE).find(|node| node.has(&MIRROR)).cloned() else {
         return false;
     };
-    let name: Vec<Word> = written.words(&MIRROR).cloned().collect();
+    let name: Vec<LocatedText> = written.leaf_values(&MIRROR).cloned().collect();
     let Some(original) = router.entry(&NODE, &name).cloned() else {
         let others = router
             .blocks(&NODE)
@@ -75,8 +76,8 @@ fn mirror_node(router: &mut Block, findings: &mut Findings) -> bool {
         findings.error(written.leaf_problem(&MIRROR, reason, next_step));
         return false;
     }
-    let node = router.enter(&NODE, &written.keys, None);
-    findings.copied(&original, node);
+    let node = router.child_or_insert(&NODE, &written.keys, None);
+    findings.record_copy(&original, node);
     for leaf in [
         &SESSION_SETUP_SCALING,
         &SESSION_PROCESSOR_MODE,
@@ -85,13 +86,13 @@ fn mirror_node(router: &mut Block, findings: &mut Findings) -> bool {
         overlay_leaf(node, &original, leaf);
     }
     // The original goes in first: the order of entries matters, and must be the same on both nodes.
-    node.clear(&DEVICE_INTERFACE);
+    node.remove_children(&DEVICE_INTERFACE);
     let devices = original.blocks(&DEVICE_INTERFACE);
     for device in devices.filter(|it| is_mirrored(it)) {
-        let copy = node.enter(&DEVICE_INTERFACE, &device.keys, device.at);
-        overlay(copy, device, is_common);
+        let copy = node.child_or_insert(&DEVICE_INTERFACE, &device.keys, device.at);
+        overlay_block(copy, device, is_copied_to_mirror);
     }
-    overlay(node, &written, |_| true);
+    overlay_block(node, &written, |_| true);
     true
 }
 
@@ -99,8 +100,8 @@ fn is_mirrored(device: &Block) -> bool {
     device.within(&VRRP).is_true(&VRRP_ENABLED) || view::is_host(device)
 }
 
-/// Whether `mirror` copies the item.
-fn is_common(item: &Item) -> bool {
+/// Whether a schema item is copied to a `mirror` node; utility addresses, the priority and unicast peers are not.
+fn is_copied_to_mirror(item: &Item) -> bool {
     match *item {
         Item::Leaf(leaf) => ![&UTILITY_IP_ADDRESS, &PRIORITY]
             .into_iter()
@@ -110,7 +111,7 @@ fn is_common(item: &Item) -> bool {
 }
 
 /// Writes the selected items of `source` over `target`, recursively.
-fn overlay(target: &mut Block, source: &Block, select: fn(&Item) -> bool) {
+fn overlay_block(target: &mut Block, source: &Block, select: fn(&Item) -> bool) {
     for item in source.branch.items.iter().filter(|item| select(item)) {
         match *item {
             Item::Leaf(leaf) => overlay_leaf(target, source, leaf),
@@ -122,7 +123,11 @@ fn overlay(target: &mut Block, source: &Block, select: fn(&Item) -> bool) {
                     .collect();
                 for entry in source.blocks(branch) {
                     let keys = existing.get(&canonical_keys(entry)).unwrap_or(&entry.keys);
-                    overlay(target.enter(branch, keys, entry.at), entry, select);
+                    overlay_block(
+                        target.child_or_insert(branch, keys, entry.at),
+                        entry,
+                        select,
+                    );
                 }
             }
         }
@@ -133,56 +138,62 @@ fn overlay_leaf(target: &mut Block, source: &Block, leaf: &'static Leaf) {
     if source.has(leaf) {
         target.unset(leaf, |_| true);
     }
-    for word in source.words(leaf) {
+    for word in source.leaf_values(leaf) {
         target.put(leaf, word.clone());
     }
 }
 
-/// Puts all shared devices into one group, unless the configuration assigns them.
-fn default_group(router: &mut Block, findings: &mut Findings) {
+/// Puts all shared devices into one redundancy-group, unless the configuration lists the members itself.
+fn add_default_group(router: &mut Block, findings: &mut Findings) {
     let groups: Vec<_> = router.blocks(&REDUNDANCY_GROUP).collect();
     let name = match groups.as_slice() {
         [] => router.keys.clone(),
         [group] if group.block(&MEMBER).is_none() => group.keys.clone(),
         _ => return,
     };
-    let members: Vec<_> = view::router(router)
+    let members: Vec<_> = view::router_view(router)
         .devices()
         .filter(|it| it.vrrp.is_some())
-        .map(|it| (keys(it.node, it.name), it.block.at))
+        .map(|it| (node_and_name_keys(it.node, it.name), it.block.at))
         .collect();
     for (member, at) in members {
         let feature = "derived redundancy-group members";
-        findings.requires(ClusterVersion::V16, router, feature);
+        findings.require_version(ClusterVersion::V16, router, feature);
         router
-            .enter(&REDUNDANCY_GROUP, &name, at)
-            .enter(&MEMBER, &member, at);
+            .child_or_insert(&REDUNDANCY_GROUP, &name, at)
+            .child_or_insert(&MEMBER, &member, at);
     }
 }
 
-fn keys(node: &str, name: &str) -> Vec<Word> {
+fn node_and_name_keys(node: &str, name: &str) -> Vec<LocatedText> {
     vec![node.into(), name.into()]
 }
 
-/// The halves of device-interfaces and of network-interfaces.
-fn halves(router: &view::Router<'_>) -> (Halves, Halves) {
+/// Maps each shared device-interface, and each shared network-interface, to its counterpart on the other node.
+fn counterpart_maps(router: &view::Router<'_>) -> (CounterpartMap, CounterpartMap) {
     let devices = router.devices().filter_map(|it| {
-        let other = router.other_half(it)?;
-        Some((keys(it.node, it.name), keys(other.node, other.name)))
+        let other = router.peer_device(it)?;
+        Some((
+            node_and_name_keys(it.node, it.name),
+            node_and_name_keys(other.node, other.name),
+        ))
     });
     let interfaces = router.interfaces().filter_map(|it| {
-        let other = router.other_half_of(it)?;
-        Some((keys(it.node, it.name), keys(other.node, other.name)))
+        let other = router.peer_interface(it)?;
+        Some((
+            node_and_name_keys(it.node, it.name),
+            node_and_name_keys(other.node, other.name),
+        ))
     });
     (devices.collect(), interfaces.collect())
 }
 
-/// Copies each entry of `list` that names only one half. The copy follows the original, so both nodes have
-/// the same order of preference.
+/// For each entry of `list` that names a shared interface on only one node, adds a copy for the other node. The copy
+/// follows the original, so both nodes have the same order of preference.
 fn add_other_halves(
     parent: &mut Block,
     list: &'static Branch,
-    halves: &Halves,
+    halves: &CounterpartMap,
     findings: &mut Findings,
 ) {
     let missing: Vec<_> = parent
@@ -196,10 +207,10 @@ fn add_other_halves(
         })
         .collect();
     for (entry, other) in missing {
-        findings.requires(ClusterVersion::V16, &entry, "implied other half");
-        let copy = parent.enter(list, other, entry.at);
-        overlay(copy, &entry, |_| true);
-        findings.copied(&entry, copy);
+        findings.require_version(ClusterVersion::V16, &entry, "implied other half");
+        let copy = parent.child_or_insert(list, other, entry.at);
+        overlay_block(copy, &entry, |_| true);
+        findings.record_copy(&entry, copy);
         parent.move_entry(list, [other, &entry.keys], |original| {
             original.map_or(0, |it| it + 1)
         });

@@ -1,39 +1,40 @@
 //! Validates firewall rules, assertions and sets: their references, their limits and contradictory conditions.
 //!
-//! What needs routes and interfaces, such as a rule that can never match, is found by the node's policy analysis.
+//! Problems that depend on routes and interfaces, such as a rule that can never match, are found by the node's policy
+//! analysis.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Name, Protocol};
 
 use super::view::Router;
-use crate::candidate::{Block, Word};
+use crate::candidate::{Block, LocatedText};
 use crate::findings::Findings;
 use crate::schema::firewall::{
-    ACTION, ADDRESS_SET, ASSERTION, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE, FIREWALL,
-    HOST_NAME, ICMP_TYPE, INGRESS_INTERFACE, MAX_FETCHED_SETS, MAX_HOST_NAMES, MAX_RULES,
-    MAX_SET_DEPTH, PORT_SET, PROTOCOL, RATE_LIMIT, RATE_LIMIT_PER, REACHES, RULE, RULE_ENABLED,
+    ADDRESS_SET, ASSERTION, ASSERTION_REACHES, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE,
+    FIREWALL, HOST_NAME, ICMP_TYPE, INGRESS_INTERFACE, MAX_FETCHED_SETS, MAX_HOST_NAMES, MAX_RULES,
+    MAX_SET_DEPTH, PORT_SET, PROTOCOL, RATE_LIMIT, RATE_LIMIT_PER, RULE, RULE_ACTION, RULE_ENABLED,
     SET_ADDRESS, SET_PORT, SET_URL, SOURCE, SOURCE_PORT, TENANT,
 };
 use crate::schema::interface::{DEVICE_INTERFACE, NETWORK_INTERFACE};
-use crate::schema::kind::term::{Parse, set_name};
+use crate::schema::kind::term::{ParseCondition, parse_set_name};
 use crate::schema::{Branch, InvalidValue, Leaf, authority};
-use crate::valid::{Addresses, IpProtocol, Ports, Reaches, RuleAction, Term};
+use crate::valid::{Addresses, AssertionExpectation, IpProtocol, Ports, RuleAction, Term};
 
-/// The names that conditions may refer to.
-struct Known<'a> {
+/// The names of the tenants, interfaces and sets that firewall conditions may refer to.
+struct KnownNames<'a> {
     tenants: BTreeSet<&'a str>,
     interfaces: BTreeSet<&'a str>,
     address_sets: BTreeSet<&'a str>,
     port_sets: BTreeSet<&'a str>,
 }
 
-pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
+pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
     let keys = |list| authority.blocks(list).map(Block::key).collect();
     // The view omits disabled devices, whose interfaces a rule may still name.
     let nodes = routers.iter().flat_map(|it| &it.nodes);
     let devices = nodes.flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
-    let known = Known {
+    let known = KnownNames {
         tenants: keys(&authority::TENANT),
         interfaces: devices
             .flat_map(|it| it.blocks(&NETWORK_INTERFACE))
@@ -50,7 +51,7 @@ pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Fi
     }
     check_sets(authority, (&ADDRESS_SET, &SET_ADDRESS), findings);
     check_sets(authority, (&PORT_SET, &SET_PORT), findings);
-    check_fetched(authority, findings);
+    check_fetched_set_limits(authority, findings);
     let Some(firewall) = authority.block(&FIREWALL) else {
         return;
     };
@@ -60,7 +61,9 @@ pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Fi
     }
     check_rules(firewall, findings);
     for assertion in firewall.blocks(&ASSERTION) {
-        if assertion.peek(&REACHES) == Some(Reaches::Always) && assertion.has(&EGRESS_INTERFACE) {
+        if assertion.peek(&ASSERTION_REACHES) == Some(AssertionExpectation::Always)
+            && assertion.has(&EGRESS_INTERFACE)
+        {
             findings.error(assertion.leaf_problem(
                 &EGRESS_INTERFACE,
                 "a flow without a route has no egress interface, so 'reaches always' could not detect it",
@@ -70,15 +73,15 @@ pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Fi
     }
 }
 
-impl Known<'_> {
+impl KnownNames<'_> {
     fn check_conditions(&self, block: &Block, findings: &mut Findings) {
         for (leaf, what, names) in [
             (&TENANT, "tenant", &self.tenants),
             (&INGRESS_INTERFACE, "network-interface", &self.interfaces),
             (&EGRESS_INTERFACE, "network-interface", &self.interfaces),
         ] {
-            for (word, name) in values::<Name>(block, leaf) {
-                require((block, leaf, word), (what, &name), names, findings);
+            for (word, name) in condition_values::<Name>(block, leaf) {
+                require_known_name((block, leaf, word), (what, &name), names, findings);
             }
         }
         self.check_addresses(block, &SOURCE, findings);
@@ -88,37 +91,37 @@ impl Known<'_> {
     }
 
     fn check_addresses(&self, block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
-        for (word, value) in values(block, leaf) {
+        for (word, value) in condition_values(block, leaf) {
             let (what, name, names) = match &value {
                 Addresses::Set(name) => ("address-set", name, &self.address_sets),
                 Addresses::Subnets(name) => ("network-interface", name, &self.interfaces),
                 Addresses::Prefix(_) | Addresses::Range(..) | Addresses::Router => continue,
             };
-            require((block, leaf, word), (what, name), names, findings);
+            require_known_name((block, leaf, word), (what, name), names, findings);
         }
     }
 
     fn check_ports(&self, block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
-        for (word, value) in values(block, leaf) {
+        for (word, value) in condition_values(block, leaf) {
             if let Ports::Set(name) = &value {
                 let wanted = ("port-set", name);
-                require((block, leaf, word), wanted, &self.port_sets, findings);
+                require_known_name((block, leaf, word), wanted, &self.port_sets, findings);
             }
         }
     }
 }
 
-/// The well-formed values of `leaf`, whether negated or not.
-fn values<'a, T: Parse>(
+/// The well-formed values of the condition `leaf`, each with its token and without any negation.
+fn condition_values<'a, T: ParseCondition>(
     block: &'a Block,
     leaf: &'static Leaf,
-) -> impl Iterator<Item = (&'a Word, T)> {
-    let words = block.words(leaf);
+) -> impl Iterator<Item = (&'a LocatedText, T)> {
+    let words = block.leaf_values(leaf);
     words.filter_map(|word| Some((word, Term::<T>::parse(&word.text).ok()?.value)))
 }
 
-fn require(
-    (block, leaf, word): (&Block, &'static Leaf, &Word),
+fn require_known_name(
+    (block, leaf, word): (&Block, &'static Leaf, &LocatedText),
     (what, name): (&str, &Name),
     known: &BTreeSet<&str>,
     findings: &mut Findings,
@@ -127,7 +130,7 @@ fn require(
         return;
     }
     findings.error_with(|| {
-        let near = crate::nearest(name.as_str(), known.iter().copied().take(1_000));
+        let near = crate::closest_match(name.as_str(), known.iter().copied().take(1_000));
         let next_step = match near {
             _ if name.as_str() == "any" => "omit the line to match everything".to_owned(),
             Some(near) => format!("did you mean {near}?"),
@@ -138,7 +141,8 @@ fn require(
     });
 }
 
-/// Checks the names of the sets in `list`, and their nesting through `leaf`.
+/// Checks that the address-sets or port-sets in `list` have valid names, and that their references in `leaf` form no
+/// cycle and do not nest too deeply.
 fn check_sets(
     authority: &Block,
     (list, leaf): (&'static Branch, &'static Leaf),
@@ -148,28 +152,31 @@ fn check_sets(
     let mut pending: BTreeMap<_, _> = authority.blocks(list).map(|it| (it.key(), it)).collect();
     for _ in 0..MAX_SET_DEPTH {
         let names: BTreeSet<_> = pending.keys().copied().collect();
-        pending.retain(|_, set| set.words(leaf).any(|it| names.contains(it.text.as_str())));
+        pending.retain(|_, set| {
+            set.leaf_values(leaf)
+                .any(|it| names.contains(it.text.as_str()))
+        });
     }
     for set in pending.values() {
         let reason = format!("its sets contain each other, or nest more than {MAX_SET_DEPTH} deep");
         findings.error(set.block_problem(reason, "remove one of the references"));
     }
     for set in authority.blocks(list) {
-        if set_name(set.key()).is_none() || set.key().eq_ignore_ascii_case("router") {
+        if parse_set_name(set.key()).is_none() || set.key().eq_ignore_ascii_case("router") {
             let reason = "a set's name must start with a letter, and cannot be 'router'";
             findings.error(set.block_problem(reason, "rename the set"));
         }
     }
 }
 
-fn check_fetched(authority: &Block, findings: &mut Findings) {
+fn check_fetched_set_limits(authority: &Block, findings: &mut Findings) {
     let (mut sets, mut names) = (0, 0);
     for set in authority.blocks(&ADDRESS_SET) {
         if !set.has(&SET_URL) && !set.has(&HOST_NAME) {
             continue;
         }
         sets += 1;
-        names += set.words(&HOST_NAME).count();
+        names += set.leaf_values(&HOST_NAME).count();
         if sets > MAX_FETCHED_SETS || names > MAX_HOST_NAMES {
             return findings.error(set.block_problem(
                 format!(
@@ -182,7 +189,7 @@ fn check_fetched(authority: &Block, findings: &mut Findings) {
     }
 }
 
-/// Refuses ports or ICMP types that would silently exclude a listed protocol.
+/// Reports port or ICMP type conditions that would silently exclude a protocol that the same rule lists.
 fn check_transport(block: &Block, findings: &mut Findings) {
     let has_ports = block.has(&SOURCE_PORT) || block.has(&DESTINATION_PORT);
     let has_types = block.has(&ICMP_TYPE);
@@ -192,7 +199,7 @@ fn check_transport(block: &Block, findings: &mut Findings) {
             "use one entry for each protocol",
         ));
     }
-    for word in block.words(&PROTOCOL) {
+    for word in block.leaf_values(&PROTOCOL) {
         let (is_icmp, is_ported) = match IpProtocol::parse(&word.text) {
             Ok(IpProtocol::Icmp) => (true, false),
             Ok(IpProtocol::Number(it)) => {
@@ -226,7 +233,7 @@ fn check_rules(firewall: &Block, findings: &mut Findings) {
             findings.error(rule.block_problem("its number has a leading zero", "remove the zero"));
         }
         let refuses = matches!(
-            rule.peek(&ACTION),
+            rule.peek(&RULE_ACTION),
             Some(RuleAction::Drop | RuleAction::Reject)
         );
         if refuses && rule.has(&RATE_LIMIT) {

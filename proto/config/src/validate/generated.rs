@@ -27,13 +27,13 @@ struct GeneratedAdjacency {
 impl Candidate {
     /// Returns a tree with only the generated adjacencies at or below `scope` that are not overridden.
     #[must_use]
-    pub fn generated(&self, scope: &Path) -> Self {
+    pub fn generated_settings(&self, scope: &Path) -> Self {
         let mut tree = Self::default();
         let adjacencies = self.adjacencies(scope);
         for it in adjacencies.iter().filter(|it| it.configured.is_none()) {
             if let Some(place) = it.config_paths.first() {
                 let block = tree.find_or_create(place.steps());
-                fill(block, &it.neighborhood, &it.remote_block);
+                fill_adjacency(block, &it.neighborhood, &it.remote_block);
             }
         }
         tree
@@ -59,7 +59,7 @@ impl Candidate {
                     .any(|done: &Path| done.words().eq(place.words()));
                 let block = self.find_or_create(place.steps());
                 if block.is_empty() && !is_done {
-                    fill(block, &it.neighborhood, &it.remote_block);
+                    fill_adjacency(block, &it.neighborhood, &it.remote_block);
                     overridden.push(place);
                 }
             }
@@ -68,17 +68,17 @@ impl Candidate {
     }
 
     fn adjacencies(&self, scope: &Path) -> Vec<GeneratedAdjacency> {
-        let config = expand::expanded(&self.config, &mut Findings::default());
+        let config = expand::with_derived_settings(&self.config, &mut Findings::default());
         let Some(authority) = config.block(&AUTHORITY) else {
             return Vec::new();
         };
-        let (routers, mut all) = (view::routers(authority), Vec::new());
+        let (routers, mut all) = (view::router_views(authority), Vec::new());
         for router in &routers {
             for interface in router.interfaces() {
                 for path in peer::generated_paths(&routers, router, interface) {
                     let is_it = |it: &&Block| {
                         it.peek(&ADJACENCY_ADDRESS) == Some(path.remote)
-                            && it.words(&PEER_NAME).any(|it| it.text == path.peer)
+                            && it.leaf_values(&PEER_NAME).any(|it| it.text == path.peer)
                     };
                     let configured = interface.block.blocks(&ADJACENCY).find(is_it);
                     let step = configured.map_or_else(
@@ -87,11 +87,11 @@ impl Candidate {
                             suffix: None,
                             keys: vec![path.remote.to_string(), path.peer.to_owned()],
                         },
-                        PathStep::of,
+                        PathStep::for_block,
                     );
                     let halves = [interface]
                         .into_iter()
-                        .chain(router.other_half_of(interface));
+                        .chain(router.peer_interface(interface));
                     let is_mirror = |it: &Interface<'_>| {
                         router
                             .node(it.node)
@@ -101,7 +101,7 @@ impl Candidate {
                     let config_paths: Vec<_> = halves
                         .filter(|it| !(it.shared && is_mirror(it)))
                         .filter_map(|it| {
-                            Some(interface_path(authority, router, it)?.then(step.clone()))
+                            Some(interface_path(authority, router, it)?.with_step(step.clone()))
                         })
                         .collect();
                     if config_paths.first().is_some_and(|it| it.is_within(scope)) {
@@ -145,11 +145,11 @@ fn interface_path(
 
 /// Copies into `block` the settings that its branch shares with `model`, except the port range, which comes from the
 /// peer's `remote_block`.
-fn fill(block: &mut Block, model: &Block, remote_block: &Block) {
+fn fill_adjacency(block: &mut Block, model: &Block, remote_block: &Block) {
     for item in block.branch.items {
         match *item {
             Item::Leaf(leaf) => {
-                for word in model.words(leaf) {
+                for word in model.leaf_values(leaf) {
                     block.put(leaf, word.clone());
                 }
             }
@@ -157,7 +157,11 @@ fn fill(block: &mut Block, model: &Block, remote_block: &Block) {
                 let is_far = core::ptr::eq(branch, &raw const WAYPOINT_PORTS);
                 let model = if is_far { remote_block } else { model };
                 for inner in model.blocks(branch) {
-                    fill(block.enter(branch, &inner.keys, None), inner, remote_block);
+                    fill_adjacency(
+                        block.child_or_insert(branch, &inner.keys, None),
+                        inner,
+                        remote_block,
+                    );
                 }
             }
         }

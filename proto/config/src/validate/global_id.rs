@@ -8,27 +8,27 @@ use std::collections::{BTreeMap, HashMap};
 use types::ClusterVersion;
 
 use super::view::{self, Device, Interface, Router};
-use crate::candidate::{Block, Word};
+use crate::candidate::{Block, LocatedText};
 use crate::findings::Findings;
 use crate::schema::interface::{DEVICE_INTERFACE, GLOBAL_ID, NETWORK_INTERFACE, VLAN};
 use crate::schema::node::NODE;
 
-/// Lower IDs are left for explicit use.
-const FIRST_DERIVED: u32 = 1_024;
+/// The lowest global interface ID that is derived automatically; lower IDs are left for explicit use.
+const FIRST_DERIVED_ID: u32 = 1_024;
 
-/// The FNV-1a hash of the device plus the tag, so the VLANs of one device never collide. Members that run
-/// different builds must agree on this function.
-fn derive(device: &str, vlan: u16) -> u32 {
-    let count = 65_536 - FIRST_DERIVED;
+/// Derives a global interface ID from the FNV-1a hash of the device name plus the VLAN tag, so that the VLANs of one
+/// device never collide. Members that run different builds must agree on this function.
+fn derive_global_id(device: &str, vlan: u16) -> u32 {
+    let count = 65_536 - FIRST_DERIVED_ID;
     let hash = device.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
     });
-    FIRST_DERIVED + (hash % count + u32::from(vlan)) % count
+    FIRST_DERIVED_ID + (hash % count + u32::from(vlan)) % count
 }
 
-/// A name that is equal for the halves of a shared device and unique otherwise.
-fn identity(router: &Router<'_>, device: &Device<'_>) -> String {
-    match router.other_half(device) {
+/// The device name from which global IDs are derived: equal on both nodes for a shared device, and unique otherwise.
+fn global_id_seed(router: &Router<'_>, device: &Device<'_>) -> String {
+    match router.peer_device(device) {
         Some(other) => device.name.min(other.name).to_owned(),
         None if device.vrrp.is_some() || view::is_host(device.block) => device.name.to_owned(),
         None => format!("{} {}", device.node, device.name),
@@ -36,11 +36,16 @@ fn identity(router: &Router<'_>, device: &Device<'_>) -> String {
 }
 
 /// Sets `global-id` on each network-interface of `router` that has none.
-pub(super) fn assign(router: &mut Block, findings: &mut Findings) {
-    let view = view::router(router);
+pub(super) fn assign_global_ids(router: &mut Block, findings: &mut Findings) {
+    let view = view::router_view(router);
     let identities: HashMap<_, _> = view
         .devices()
-        .map(|it| ([it.node, it.name].map(str::to_owned), identity(&view, it)))
+        .map(|it| {
+            (
+                [it.node, it.name].map(str::to_owned),
+                global_id_seed(&view, it),
+            )
+        })
         .collect();
     for node in router.blocks_mut(&NODE) {
         let name = node.key().to_owned();
@@ -48,21 +53,21 @@ pub(super) fn assign(router: &mut Block, findings: &mut Findings) {
             let identity = identities.get(&[name.clone(), device.key().to_owned()]);
             let interfaces = device.blocks_mut(&NETWORK_INTERFACE);
             for interface in interfaces.filter(|it| !it.has(&GLOBAL_ID)) {
-                findings.requires(ClusterVersion::V16, interface, "derived global-id");
+                findings.require_version(ClusterVersion::V16, interface, "derived global-id");
                 if let Some((identity, vlan)) = identity.zip(interface.peek(&VLAN)) {
-                    let (text, at) = (derive(identity, vlan).to_string(), interface.at);
-                    interface.put(&GLOBAL_ID, Word { text, at });
+                    let (text, at) = (derive_global_id(identity, vlan).to_string(), interface.at);
+                    interface.put(&GLOBAL_ID, LocatedText { text, at });
                 }
             }
         }
     }
 }
 
-/// Only the two halves of a shared interface have the same ID.
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+/// Checks that global interface IDs are unique, except that a shared interface has the same ID on both nodes.
+pub(super) fn check_global_ids(router: &Router<'_>, findings: &mut Findings) {
     let mut seen: BTreeMap<u16, (&Device<'_>, &Interface<'_>)> = BTreeMap::new();
     for device in router.devices() {
-        let other_half = router.other_half(device);
+        let other_half = router.peer_device(device);
         for interface in &device.interfaces {
             let Some(giid) = interface.giid else { continue };
             let (first_device, first) = *seen.entry(giid).or_insert((device, interface));
@@ -75,9 +80,11 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
                         "{} of node {} has this id{}",
                         first.name,
                         first.node,
-                        first.block.line_of(&GLOBAL_ID)
+                        first.block.line_suffix(&GLOBAL_ID)
                     ),
-                    format!("give the newer interface an unused global-id below {FIRST_DERIVED}"),
+                    format!(
+                        "give the newer interface an unused global-id below {FIRST_DERIVED_ID}"
+                    ),
                 ));
             }
         }
@@ -89,7 +96,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn derivation_matches_the_fnv_test_vector() {
-        assert_eq!(derive("foobar", 7), 1_024 + (0xbf9c_f968 + 7) % 64_512);
+    fn derived_global_id_matches_the_fnv_test_vector() {
+        assert_eq!(
+            derive_global_id("foobar", 7),
+            1_024 + (0xbf9c_f968 + 7) % 64_512
+        );
     }
 }

@@ -11,26 +11,26 @@ use crate::schema::interface::{ADVERTISEMENT_INTERVAL, PREEMPT, PRIORITY, USE_UP
 use crate::schema::router::{MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP, REVERT};
 use crate::value::has_same_value;
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_groups(router: &Router<'_>, findings: &mut Findings) {
     let groups: Vec<&Block> = router.block.blocks(&REDUNDANCY_GROUP).collect();
     check_multiple_groups(router, &groups, findings);
     let mut grouped: Vec<&Device<'_>> = Vec::new();
     for group in groups {
-        let members = members(router, group, findings);
+        let members = resolve_members(router, group, findings);
         check_single_membership(&members, &grouped, findings);
         check_both_halves_are_members(router, group, &members, findings);
         check_consistent_settings(&members, findings);
-        check_advertises(group, &members, findings);
+        check_advert_source(group, &members, findings);
         let devices = members.iter().map(|(_, device)| *device);
         let listed: Vec<_> = devices.clone().collect();
-        tracking::check(router, group, &listed, findings);
+        tracking::check_tracking(router, group, &listed, findings);
         if let Some(block) = group.block(&REVERT) {
-            revert::check(block, devices.clone(), findings);
+            revert::check_revert_policy(block, devices.clone(), findings);
         }
         grouped.extend(devices);
     }
     for device in router.devices() {
-        let in_group = grouped.iter().any(|it| it.is(device));
+        let in_group = grouped.iter().any(|it| it.is_same_device(device));
         if let Some(vrrp) = device.vrrp
             && !in_group
         {
@@ -72,8 +72,9 @@ fn check_multiple_groups(router: &Router<'_>, groups: &[&Block], findings: &mut 
     }
 }
 
-/// Checks that some member has a source address for VRRP advertisements; members without one follow its election.
-fn check_advertises(group: &Block, members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
+/// Checks that at least one member of a redundancy-group has a source address for VRRP advertisements; members without
+/// one follow that member's election.
+fn check_advert_source(group: &Block, members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
     if !members.is_empty()
         && members
             .iter()
@@ -93,7 +94,7 @@ fn check_single_membership(
     findings: &mut Findings,
 ) {
     for (member, device) in members {
-        if grouped.iter().any(|it| it.is(device)) {
+        if grouped.iter().any(|it| it.is_same_device(device)) {
             findings.error(member.block_problem(
                 "it is a member of another redundancy-group already",
                 "remove it from one of the two",
@@ -103,7 +104,7 @@ fn check_single_membership(
 }
 
 /// Resolves the group's `member` entries to shared devices, each with its entry. Reports the invalid ones.
-fn members<'r, 'a>(
+fn resolve_members<'r, 'a>(
     router: &'r Router<'a>,
     group: &'a Block,
     findings: &mut Findings,
@@ -135,7 +136,7 @@ pub(super) fn named_device<'r, 'a>(
     (node, device): (&'static Leaf, &'static Leaf),
 ) -> Result<&'r Device<'a>, crate::Problem> {
     let node = router.named_node(block, node)?;
-    let name = block.words(device).next();
+    let name = block.leaf_values(device).next();
     name.and_then(|name| node.device(&name.text))
         .ok_or_else(|| {
             let known = node.devices.iter().map(|device| device.name);
@@ -151,10 +152,10 @@ fn check_both_halves_are_members(
     findings: &mut Findings,
 ) {
     for (member, device) in members {
-        let Some(half) = router.other_half(device) else {
+        let Some(half) = router.peer_device(device) else {
             continue; // Reported with the pair, or the only node.
         };
-        if !members.iter().any(|(_, it)| it.is(half)) {
+        if !members.iter().any(|(_, it)| it.is_same_device(half)) {
             findings.error(member.block_problem(
                 format!(
                     "its other half, {} {}, is not in the group",
@@ -172,16 +173,16 @@ fn check_consistent_settings(members: &[(&Block, &Device<'_>)], findings: &mut F
         let earlier = members.get(..index).unwrap_or_default();
         let on_node = earlier.iter().find(|(_, other)| other.node == device.node);
         if let Some((_, other)) = on_node {
-            compare(&PRIORITY, other, device, findings);
-            compare(&PREEMPT, other, device, findings);
-            compare(&USE_UPTIME_TIEBREAKER, other, device, findings);
+            check_same_vrrp_value(&PRIORITY, other, device, findings);
+            check_same_vrrp_value(&PREEMPT, other, device, findings);
+            check_same_vrrp_value(&USE_UPTIME_TIEBREAKER, other, device, findings);
             compare_intervals(other, device, findings);
         }
     }
 }
 
-/// Warns if two members have different advertisement intervals. This is no error, because earlier releases accepted it
-/// and ignored one value.
+/// Warns if two members of a redundancy-group have different advertisement intervals. This is not an error, because
+/// earlier releases accepted it and ignored one value.
 fn compare_intervals(first: &Device<'_>, device: &Device<'_>, findings: &mut Findings) {
     if let (Some(first_vrrp), Some(vrrp)) = (first.vrrp, device.vrrp)
         && !has_same_value(first_vrrp, vrrp, &ADVERTISEMENT_INTERVAL)
@@ -198,7 +199,12 @@ fn compare_intervals(first: &Device<'_>, device: &Device<'_>, findings: &mut Fin
     }
 }
 
-fn compare(leaf: &'static Leaf, first: &Device<'_>, device: &Device<'_>, findings: &mut Findings) {
+fn check_same_vrrp_value(
+    leaf: &'static Leaf,
+    first: &Device<'_>,
+    device: &Device<'_>,
+    findings: &mut Findings,
+) {
     if let (Some(first_vrrp), Some(vrrp)) = (first.vrrp, device.vrrp)
         && !has_same_value(first_vrrp, vrrp, leaf)
     {

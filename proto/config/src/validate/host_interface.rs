@@ -6,14 +6,14 @@ use super::view::{Device, Router, is_host};
 use crate::findings::Findings;
 use crate::schema::interface::{DEVICE_INTERFACE, GATEWAY, INTERFACE_NAME, VLAN};
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_host_interfaces(router: &Router<'_>, findings: &mut Findings) {
     // Older builds refuse the type on a disabled device too.
     let blocks = router
         .nodes
         .iter()
         .flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
     for block in blocks.filter(|it| is_host(it)) {
-        findings.requires(ClusterVersion::V16, block, "type host");
+        findings.require_version(ClusterVersion::V16, block, "type host");
     }
     for device in router.devices().filter(|it| is_host(it.block)) {
         check_device(device, findings);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::service::{check_sources, check_transports};
+use super::service::{check_access_sources, check_transports};
 use super::view::{Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
@@ -14,8 +14,10 @@ use crate::schema::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE, HOST_SERVI
 use crate::schema::interface::{ADDRESS, IP_ADDRESS};
 use crate::valid::{HostService, HostServiceType, TransportProtocol};
 
-/// The host-service entries of a network-interface, each with the address that contains it.
-pub(super) fn entries(interface: &Block) -> impl Iterator<Item = (Option<IpAddr>, &Block)> {
+/// The `host-service` entries of a network-interface, each with the address that it is limited to, if any.
+pub(super) fn host_service_entries(
+    interface: &Block,
+) -> impl Iterator<Item = (Option<IpAddr>, &Block)> {
     let of_addresses = interface.blocks(&ADDRESS).flat_map(|address| {
         address
             .blocks(&ADDRESS_HOST_SERVICE)
@@ -24,16 +26,19 @@ pub(super) fn entries(interface: &Block) -> impl Iterator<Item = (Option<IpAddr>
     of_addresses.chain(interface.blocks(&HOST_SERVICE).map(|entry| (None, entry)))
 }
 
-pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_host_services(authority: &Block, router: &Router<'_>, findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     for node in &router.nodes {
         check_internal_prefixes(node, findings);
-        for (_, entry) in node.interfaces().flat_map(|it| entries(it.block)) {
-            let Some(kind) = keyword::value(entry.key()) else {
+        for (_, entry) in node
+            .interfaces()
+            .flat_map(|it| host_service_entries(it.block))
+        {
+            let Some(kind) = keyword::parse_keyword(entry.key()) else {
                 continue;
             };
             check_ports(entry, kind, findings);
-            let is_open = check_sources(entry, &tenants, findings);
+            let is_open = check_access_sources(entry, &tenants, findings);
             if !entry.is_true(&HOST_SERVICE_ENABLED) {
                 continue;
             }
@@ -80,8 +85,11 @@ fn check_ports(entry: &Block, kind: HostServiceType, findings: &mut Findings) {
 }
 
 fn check_internal_prefixes(node: &Node<'_>, findings: &mut Findings) {
-    let mut services = node.interfaces().flat_map(|it| entries(it.block));
-    if !services.any(|(_, entry)| keyword::value::<HostServiceType>(entry.key()).is_some()) {
+    let mut services = node
+        .interfaces()
+        .flat_map(|it| host_service_entries(it.block));
+    if !services.any(|(_, entry)| keyword::parse_keyword::<HostServiceType>(entry.key()).is_some())
+    {
         return;
     }
     for address in node.interfaces().flat_map(|it| &it.addresses) {

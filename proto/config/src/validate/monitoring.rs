@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use types::retention::{MAX_POINTS, Tier, format_span};
+use types::retention::{MAX_POINTS, Tier, format_duration};
 use types::stat::Metric;
 
 use crate::candidate::Block;
@@ -14,8 +14,8 @@ use crate::schema::alarm::{
     TRIGGER_THRESHOLD,
 };
 use crate::schema::metrics::{
-    ENABLED, FILTER, METRIC, METRIC_ID, METRICS, METRICS_PROFILE, PARAMETER, PROFILE, PROFILE_NAME,
-    PROFILE_RETENTION, RETENTION, SYSTEM, TIERS,
+    FILTER, FILTER_LABEL, METRIC, METRIC_ID, METRICS, METRICS_PROFILE, PROFILE, PROFILE_NAME,
+    PROFILE_RETENTION, RETENTION, RETENTION_TIERS, SYSTEM, TIER_ENABLED,
 };
 
 /// The minimum number of points in a retention tier.
@@ -35,14 +35,14 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
                 .blocks(&METRIC)
                 .filter_map(|it| it.peek::<Metric>(&METRIC_ID));
             if let Some(metric) =
-                metrics.find(|it| !it.family.table().labels.contains(&filter.key()))
+                metrics.find(|it| !it.family.info().labels.contains(&filter.key()))
             {
                 let reason = format!(
                     "{} has no such label, so nothing of it would be kept",
                     metric.id()
                 );
                 let next_step = "give that metric a profile of its own";
-                findings.error(filter.leaf_problem(&PARAMETER, reason, next_step));
+                findings.error(filter.leaf_problem(&FILTER_LABEL, reason, next_step));
             }
         }
     }
@@ -105,10 +105,10 @@ struct TierSettings<'a> {
 /// Checks the enabled retention tiers, and returns the coarsest one.
 fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
     let mut finer = None;
-    for (tier, branch, interval, duration) in TIERS {
+    for (tier, branch, interval, duration) in RETENTION_TIERS {
         let block = retention.within(branch);
         let typed = (
-            block.peek(&ENABLED),
+            block.peek(&TIER_ENABLED),
             block.peek(interval),
             block.peek(duration),
         );
@@ -123,7 +123,7 @@ fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
         };
         typed.check(findings);
         if let Some(finer) = finer.replace(typed) {
-            typed.check_against(finer, findings);
+            typed.check_against_finer(finer, findings);
         }
     }
     finer.map(|coarsest| coarsest.tier)
@@ -141,7 +141,7 @@ impl TierSettings<'_> {
         if !(MIN_POINTS..=MAX_POINTS).contains(&points) {
             let reason = format!(
                 "the {name} tier would have {points} points of {}",
-                format_span(step)
+                format_duration(step)
             );
             let next_step =
                 format!("choose interval and duration for {MIN_POINTS} to {MAX_POINTS} points");
@@ -149,16 +149,16 @@ impl TierSettings<'_> {
         }
     }
 
-    fn check_against(self, finer: Self, findings: &mut Findings) {
+    fn check_against_finer(self, finer: Self, findings: &mut Findings) {
         let (name, step) = (self.tier.as_str(), self.interval.1);
         let (whole, part) = (step.as_secs(), finer.interval.1.as_secs());
         // A point counts its samples in 16 bits: 18 hours of one a second.
         if whole <= part || !whole.is_multiple_of(part) || step > Duration::from_hours(18) {
             let reason = format!(
                 "points of the {name} tier, {}, are not made of several whole points of the {} tier, {}, within 18h",
-                format_span(step),
+                format_duration(step),
                 finer.tier.as_str(),
-                format_span(finer.interval.1)
+                format_duration(finer.interval.1)
             );
             let next_step = "make the one interval a multiple of the other";
             findings.error(self.block.leaf_problem(self.interval.0, reason, next_step));
@@ -167,7 +167,7 @@ impl TierSettings<'_> {
             let reason = format!(
                 "its points would expire before those of the {name} tier are computed from them"
             );
-            let next_step = format!("type at least {}", format_span(step * 2));
+            let next_step = format!("type at least {}", format_duration(step * 2));
             findings.error(
                 finer
                     .block

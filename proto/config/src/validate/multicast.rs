@@ -9,30 +9,33 @@ use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{
-    ACCESS_POLICY, PERMISSION, SCOPE, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED, SOURCE, TENANT,
+    ACCESS_POLICY, ACCESS_SOURCE, PERMISSION, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED,
+    SERVICE_SCOPE, TENANT,
 };
 use crate::schema::multicast::{
-    GROUP_RANGE, IGMP, IGMP_INTERFACE, MLD, MLD_INTERFACE, PIM, PIM_INTERFACE, RP, RP_ADDRESS,
-    SENDER_POLICY, SSM_RANGE, UPSTREAM,
+    GROUP_RANGE, IGMP, IGMP_INTERFACE, MLD, MLD_INTERFACE, PIM, PIM_INTERFACE, RENDEZVOUS_POINT,
+    RP_ADDRESS, SENDER_POLICY, SSM_RANGE, UPSTREAM,
 };
 use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
-use crate::schema::routing::{HA, HA_ROUTING, HOP_INTERFACE_NODE, PREFER, ROUTER_ID, ROUTING};
-use crate::valid::{Permission, Placement, Scope, Source, is_group_range};
+use crate::schema::routing::{
+    HA, HA_ROUTING, HOP_INTERFACE_NODE, ROUTER_ID, ROUTING, ROUTING_PLACEMENT,
+};
+use crate::valid::{Permission, RoutingPlacement, Scope, Source, is_group_range};
 
-/// Linux has 32 multicast interfaces, and pimd uses one for Register messages.
+/// The maximum number of PIM interfaces: Linux has 32 multicast interfaces, and pimd uses one for Register messages.
 const MAX_PIM_INTERFACES: usize = 31;
 
-/// An entry with the network-interface that it names.
-type Entry<'a> = (&'a Block, &'a Interface<'a>);
+/// An IGMP, MLD or PIM `interface` entry, with the network-interface that it names.
+type InterfaceEntry<'a> = (&'a Block, &'a Interface<'a>);
 
 /// Whether `service` has only group addresses and `router` routes multicast, so that it needs no service-route.
-pub(super) fn delivers(router: &Router<'_>, service: &Block) -> bool {
-    is_enabled(router)
+pub(super) fn is_routed_by_multicast(router: &Router<'_>, service: &Block) -> bool {
+    routes_multicast(router)
         && service.has(&SERVICE_ADDRESS)
-        && group_ranges(service).count() == service.words(&SERVICE_ADDRESS).count()
+        && group_ranges(service).count() == service.leaf_values(&SERVICE_ADDRESS).count()
 }
 
-fn is_enabled(router: &Router<'_>) -> bool {
+fn routes_multicast(router: &Router<'_>) -> bool {
     [&IGMP, &MLD, &PIM]
         .into_iter()
         .any(|it| router.block.within(&ROUTING).block(it).is_some())
@@ -40,22 +43,22 @@ fn is_enabled(router: &Router<'_>) -> bool {
 
 fn group_ranges(service: &Block) -> impl Iterator<Item = IpNet> {
     service
-        .words(&SERVICE_ADDRESS)
-        .filter_map(|it| crate::text::prefix(&it.text))
+        .leaf_values(&SERVICE_ADDRESS)
+        .filter_map(|it| crate::text::parse_prefix(&it.text))
         .filter(is_group_range)
 }
 
-pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
+pub(super) fn check_multicast(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     for service in authority.blocks(&SERVICE) {
         for rule in service.blocks(&SENDER_POLICY) {
             if rule
-                .peek::<Source>(&SOURCE)
+                .peek::<Source>(&ACCESS_SOURCE)
                 .and_then(|it| it.tenant)
                 .is_some_and(|it| !tenants.contains(it.as_str()))
             {
                 findings.error_with(|| {
-                    rule.unknown_reference(&SOURCE, "tenant", tenants.iter().copied())
+                    rule.unknown_reference(&ACCESS_SOURCE, "tenant", tenants.iter().copied())
                 });
             }
             if group_ranges(service).next().is_none() {
@@ -66,7 +69,7 @@ pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Fi
             }
         }
     }
-    if routers.iter().any(is_enabled) {
+    if routers.iter().any(routes_multicast) {
         check_services(authority, findings);
     }
     for router in routers {
@@ -93,7 +96,7 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 ));
             }
         }
-        if service.peek(&SCOPE) == Some(Scope::Private)
+        if service.peek(&SERVICE_SCOPE) == Some(Scope::Private)
             && !service
                 .blocks(&SENDER_POLICY)
                 .any(|it| it.peek(&PERMISSION) == Some(Permission::Allow))
@@ -104,7 +107,8 @@ fn check_services(authority: &Block, findings: &mut Findings) {
             ));
         }
         for rule in service.blocks(&ACCESS_POLICY) {
-            if let Some(IpNet::V6(prefix)) = rule.peek::<Source>(&SOURCE).and_then(|it| it.prefix)
+            if let Some(IpNet::V6(prefix)) =
+                rule.peek::<Source>(&ACCESS_SOURCE).and_then(|it| it.prefix)
                 && prefix.prefix_len() > 0
                 && !prefix.addr().is_unicast_link_local()
             {
@@ -124,7 +128,9 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
         (&MLD, &MLD_INTERFACE),
         (&PIM, &PIM_INTERFACE),
     ]
-    .map(|(protocol, list)| resolve(router, routing.within(protocol).blocks(list), findings));
+    .map(|(protocol, list)| {
+        resolve_interfaces(router, routing.within(protocol).blocks(list), findings)
+    });
     check_upstreams(router, &igmp, findings);
     check_upstreams(router, &mld, findings);
     for (entry, interface) in igmp.iter().filter(|(it, _)| !is_upstream(it)).chain(&pim) {
@@ -157,14 +163,14 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
         }
     }
     check_pim_interfaces(router, block, &pim, findings);
-    check_ranges(block, findings);
+    check_pim_ranges(block, findings);
 }
 
-fn resolve<'a>(
+fn resolve_interfaces<'a>(
     router: &'a Router<'a>,
     blocks: impl Iterator<Item = &'a Block>,
     findings: &mut Findings,
-) -> Vec<Entry<'a>> {
+) -> Vec<InterfaceEntry<'a>> {
     let (mut entries, mut seen) = (Vec::new(), BTreeSet::new());
     for entry in blocks {
         match router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE) {
@@ -183,7 +189,7 @@ fn is_upstream(entry: &Block) -> bool {
     entry.is_true(&UPSTREAM)
 }
 
-fn check_upstreams(router: &Router<'_>, entries: &[Entry<'_>], findings: &mut Findings) {
+fn check_upstreams(router: &Router<'_>, entries: &[InterfaceEntry<'_>], findings: &mut Findings) {
     let second = router.nodes.iter().find_map(|node| {
         entries
             .iter()
@@ -202,10 +208,16 @@ fn check_upstreams(router: &Router<'_>, entries: &[Entry<'_>], findings: &mut Fi
 fn check_pim_interfaces(
     router: &Router<'_>,
     pim: &Block,
-    entries: &[Entry<'_>],
+    entries: &[InterfaceEntry<'_>],
     findings: &mut Findings,
 ) {
-    if router.block.within(&HA).within(&HA_ROUTING).peek(&PREFER) == Some(Placement::Both) {
+    if router
+        .block
+        .within(&HA)
+        .within(&HA_ROUTING)
+        .peek(&ROUTING_PLACEMENT)
+        == Some(RoutingPlacement::Both)
+    {
         let reason = "PIM runs only on the active node";
         findings.error(pim.block_problem(reason, "set ha routing prefer active"));
     }
@@ -229,7 +241,7 @@ fn check_pim_interfaces(
         .flat_map(|it| &it.interfaces)
         .map(|it| it.giid)
         .collect();
-    let is_elsewhere = |(_, it): &&Entry<'_>| elsewhere.contains(&it.giid);
+    let is_elsewhere = |(_, it): &&InterfaceEntry<'_>| elsewhere.contains(&it.giid);
     for (entry, _) in entries.iter().filter(is_elsewhere) {
         findings.error(entry.block_problem(
             "PIM moves with the first redundancy-group, and this interface with another",
@@ -238,8 +250,8 @@ fn check_pim_interfaces(
     }
 }
 
-fn check_ranges(pim: &Block, findings: &mut Findings) {
-    for entry in pim.blocks(&RP).chain(pim.blocks(&SSM_RANGE)) {
+fn check_pim_ranges(pim: &Block, findings: &mut Findings) {
+    for entry in pim.blocks(&RENDEZVOUS_POINT).chain(pim.blocks(&SSM_RANGE)) {
         if entry
             .peek(&GROUP_RANGE)
             .is_some_and(|it: IpNet| it.addr().is_ipv6() || !is_group_range(&it))
@@ -253,7 +265,7 @@ fn check_ranges(pim: &Block, findings: &mut Findings) {
     let is_unicast =
         |ip| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [1..=126 | 128..=223, ..]));
     for entry in pim
-        .blocks(&RP)
+        .blocks(&RENDEZVOUS_POINT)
         .filter(|it| !it.peek(&RP_ADDRESS).is_none_or(is_unicast))
     {
         let reason = "it is not an IPv4 unicast address";

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::references::{self, cite};
+use super::references::{self, describe_entry};
 use super::view::{Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
@@ -18,14 +18,14 @@ use crate::schema::nat::{
 use crate::schema::router::{GATEWAY_IP, NEXT_HOP, SERVICE_ROUTE};
 use crate::valid::PoolType;
 
-/// Each one has its own port blocks in the control group.
+/// The maximum number of addresses in a router's dynamic NAT pools; each has its own port blocks in the control group.
 const MAX_DYNAMIC_ADDRESSES: u64 = 256;
 
-/// Disjoint prefixes by their first address, each with the entry that uses it.
+/// The disjoint prefixes that NAT rules use, by first address, each with its configuration entry.
 #[derive(Clone, Default)]
-pub(super) struct Prefixes<'a>(BTreeMap<IpAddr, (IpNet, &'a Block)>);
+pub(super) struct NatPrefixes<'a>(BTreeMap<IpAddr, (IpNet, &'a Block)>);
 
-impl<'a> Prefixes<'a> {
+impl<'a> NatPrefixes<'a> {
     pub(super) fn overlapping(&self, prefix: IpNet) -> Option<(IpNet, &'a Block)> {
         let (_, found) = self.0.range(..=prefix.broadcast()).next_back()?;
         (found.0.broadcast() >= prefix.network()).then_some(*found)
@@ -39,7 +39,7 @@ impl<'a> Prefixes<'a> {
             ));
         } else if let Some((theirs, other)) = self.overlapping(prefix) {
             findings.error(block.block_problem(
-                format!("{prefix} overlaps {theirs} of {}", cite(other)),
+                format!("{prefix} overlaps {theirs} of {}", describe_entry(other)),
                 "use each address in one NAT rule",
             ));
         } else {
@@ -48,23 +48,23 @@ impl<'a> Prefixes<'a> {
     }
 }
 
-/// Returns the public prefixes of the 1:1 mappings.
-pub(super) fn check<'a>(
+/// Checks a router's NAT pools and 1:1 mappings, and returns the public prefixes of the mappings.
+pub(super) fn check_nat<'a>(
     authority: &Block,
     router: &Router<'a>,
     findings: &mut Findings,
-) -> Prefixes<'a> {
-    let (mut pooled, mut dynamic) = (Prefixes::default(), 0_u64);
+) -> NatPrefixes<'a> {
+    let (mut pooled, mut dynamic) = (NatPrefixes::default(), 0_u64);
     let taken = taken_addresses(router);
     for pool in router.block.blocks(&NAT_POOL) {
-        check_tenants(authority, pool, findings);
+        check_pool_tenants(authority, pool, findings);
         for entry in pool.blocks(&ADDRESS_POOL) {
             let Some(prefix) = entry.peek::<IpNet>(&POOL_PREFIX) else {
                 continue;
             };
             let is_dynamic = entry.peek(&POOL_TYPE) == Some(PoolType::Dynamic);
             pooled.claim(prefix, entry, findings);
-            check_free(&taken, (prefix, entry), is_dynamic, findings);
+            check_prefix_is_free(&taken, (prefix, entry), is_dynamic, findings);
             if is_dynamic {
                 dynamic += 1 << (prefix.max_prefix_len() - prefix.prefix_len()).min(16);
                 if dynamic > MAX_DYNAMIC_ADDRESSES {
@@ -79,7 +79,7 @@ pub(super) fn check<'a>(
         }
     }
     check_pool_users(router, findings);
-    let mut public = Prefixes::default();
+    let mut public = NatPrefixes::default();
     for node in &router.nodes {
         let mut claimed = pooled.clone();
         let interfaces = node.interfaces();
@@ -88,7 +88,7 @@ pub(super) fn check<'a>(
                 check_mapping(node, block, [local, remote], findings);
                 claimed.claim(local, block, findings);
                 claimed.claim(remote, block, findings);
-                check_free(&taken, (remote, block), false, findings);
+                check_prefix_is_free(&taken, (remote, block), false, findings);
                 public.0.insert(remote.network(), (remote, block));
             }
         }
@@ -114,14 +114,14 @@ pub(super) fn is_unicast(prefix: IpNet) -> bool {
 
 /// What an address is used for, apart from NAT.
 #[derive(Clone, Copy, Eq, PartialEq)]
-pub(super) enum Use {
+pub(super) enum AddressPurpose {
     Interface,
     Utility,
     Gateway,
     Broadcast,
 }
 
-impl Use {
+impl AddressPurpose {
     pub(super) const fn as_str(self) -> &'static str {
         match self {
             Self::Interface => "an interface address",
@@ -132,11 +132,11 @@ impl Use {
     }
 }
 
-pub(super) type Taken<'a> = BTreeMap<IpAddr, (Use, &'a Block)>;
+pub(super) type TakenAddresses<'a> = BTreeMap<IpAddr, (AddressPurpose, &'a Block)>;
 
-pub(super) fn taken_addresses<'a>(router: &Router<'a>) -> Taken<'a> {
-    let mut taken: Taken<'a> = next_hops(router)
-        .filter_map(|hop| Some((hop.peek(&GATEWAY_IP)?, (Use::Gateway, hop))))
+pub(super) fn taken_addresses<'a>(router: &Router<'a>) -> TakenAddresses<'a> {
+    let mut taken: TakenAddresses<'a> = next_hops(router)
+        .filter_map(|hop| Some((hop.peek(&GATEWAY_IP)?, (AddressPurpose::Gateway, hop))))
         .collect();
     for address in router.interfaces().flat_map(|it| &it.addresses) {
         let broadcast = address
@@ -144,10 +144,10 @@ pub(super) fn taken_addresses<'a>(router: &Router<'a>) -> Taken<'a> {
             .filter(|it| it.addr().is_ipv4() && it.prefix_len() < 31)
             .map(|it| it.broadcast());
         for (ip, usage) in [
-            (address.gateway, Use::Gateway),
-            (broadcast, Use::Broadcast),
-            (address.utility, Use::Utility),
-            (address.ip, Use::Interface),
+            (address.gateway, AddressPurpose::Gateway),
+            (broadcast, AddressPurpose::Broadcast),
+            (address.utility, AddressPurpose::Utility),
+            (address.ip, AddressPurpose::Interface),
         ] {
             taken.extend(ip.map(|ip| (ip, (usage, address.block))));
         }
@@ -162,28 +162,31 @@ fn next_hops<'a>(router: &Router<'a>) -> impl Iterator<Item = &'a Block> {
         .flat_map(|it| it.blocks(&NEXT_HOP))
 }
 
-/// Only a dynamic pool can share the ports of an interface address.
-fn check_free(
-    taken: &Taken<'_>,
+/// Checks that a NAT `prefix` contains no interface, utility, gateway or broadcast address. A dynamic pool may include
+/// an interface address.
+fn check_prefix_is_free(
+    taken: &TakenAddresses<'_>,
     (prefix, block): (IpNet, &Block),
     is_dynamic: bool,
     findings: &mut Findings,
 ) {
     let mut inside = taken.range(prefix.network()..=prefix.broadcast());
     if let Some((ip, (usage, other))) =
-        inside.find(|(_, (usage, _))| !(is_dynamic && *usage == Use::Interface))
+        inside.find(|(_, (usage, _))| !(is_dynamic && *usage == AddressPurpose::Interface))
     {
         let fix = match usage {
-            Use::Interface => {
+            AddressPurpose::Interface => {
                 "use other addresses; only a port forward or a dynamic pool can share this one"
             }
-            Use::Utility | Use::Gateway | Use::Broadcast => "use other addresses",
+            AddressPurpose::Utility | AddressPurpose::Gateway | AddressPurpose::Broadcast => {
+                "use other addresses"
+            }
         };
         findings.error(block.block_problem(
             format!(
                 "{prefix} includes {ip}, which is {}: see {}",
                 usage.as_str(),
-                cite(other)
+                describe_entry(other)
             ),
             fix,
         ));
@@ -202,7 +205,7 @@ fn check_mapping(
         findings.error(block.leaf_problem(&REMOTE_IP, reason, next_step));
     }
     if block
-        .words(&MAPPING_EGRESS)
+        .leaf_values(&MAPPING_EGRESS)
         .any(|it| node.interface(&it.text).is_none())
     {
         findings.error_with(|| {
@@ -212,25 +215,26 @@ fn check_mapping(
     }
 }
 
-/// A tenant has one entry per address family.
-fn check_tenants(authority: &Block, pool: &Block, findings: &mut Findings) {
+/// Checks that a NAT pool has entries, that their tenants exist, and that each tenant has at most one entry per address
+/// family.
+fn check_pool_tenants(authority: &Block, pool: &Block, findings: &mut Findings) {
     if pool.block(&ADDRESS_POOL).is_none() {
         findings.error(pool.block_problem("it has no addresses", "add an address-pool"));
     }
     let mut served = BTreeMap::new();
     for entry in pool.blocks(&ADDRESS_POOL) {
-        references::check(entry, &POOL_TENANT, (authority, &TENANT), findings);
+        references::check_reference(entry, &POOL_TENANT, (authority, &TENANT), findings);
         let Some(prefix) = entry.peek::<IpNet>(&POOL_PREFIX) else {
             continue;
         };
         let named = entry
-            .words(&POOL_TENANT)
+            .leaf_values(&POOL_TENANT)
             .map(|it| format!("tenant {}", it.text));
         for users in named.chain((!entry.has(&POOL_TENANT)).then(|| "all other tenants".to_owned()))
         {
             if let Some(other) = served.insert((users.clone(), prefix.addr().is_ipv4()), entry) {
                 findings.error(entry.block_problem(
-                    format!("{} serves {users} already", cite(other)),
+                    format!("{} serves {users} already", describe_entry(other)),
                     "give each entry its own tenant-name",
                 ));
             }
@@ -242,8 +246,8 @@ fn check_pool_users(router: &Router<'_>, findings: &mut Findings) {
     let mut used = BTreeSet::new();
     let interfaces = router.interfaces().map(|it| (it.block, &EGRESS_POOL));
     for (block, leaf) in interfaces.chain(next_hops(router).map(|it| (it, &HOP_POOL))) {
-        references::check(block, leaf, (router.block, &NAT_POOL), findings);
-        used.extend(block.words(leaf).map(|it| it.text.as_str()));
+        references::check_reference(block, leaf, (router.block, &NAT_POOL), findings);
+        used.extend(block.leaf_values(leaf).map(|it| it.text.as_str()));
         if block.has(&EGRESS_POOL) && block.is_true(&SOURCE_NAT) {
             findings.error(block.leaf_problem(
                 leaf,

@@ -6,7 +6,7 @@ use crate::keyword::ProcessorMode;
 use crate::schema::node::{SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING};
 use crate::value::has_same_value;
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_nodes(router: &Router<'_>, findings: &mut Findings) {
     if router.nodes.is_empty() {
         findings.error(router.block.block_problem(
             "it has no node",
@@ -51,7 +51,7 @@ fn check_processors(node: &Node<'_>, findings: &mut Findings) {
             ));
         }
         Some(ProcessorMode::Manual) if !counted => {
-            findings.error(node.block.missing(&SESSION_PROCESSOR_COUNT));
+            findings.error(node.block.missing_leaf_problem(&SESSION_PROCESSOR_COUNT));
         }
         Some(ProcessorMode::Automatic) if counted => {
             findings.error(node.block.leaf_problem(

@@ -12,12 +12,12 @@ use crate::schema::interface::{
 use crate::schema::{DESCRIPTION, Item, Leaf};
 use crate::value::{canonical_keys, has_same_value};
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_shared_interfaces(router: &Router<'_>, findings: &mut Findings) {
     let [first, second, ..] = router.nodes.as_slice() else {
         return; // One node shares its interfaces with another router, whose tree is not here.
     };
     for device in first.devices.iter().chain(&second.devices) {
-        if device.vrid().is_some() && router.other_half(device).is_none() {
+        if device.vrid().is_some() && router.peer_device(device).is_none() {
             let other = if device.node == first.name {
                 second
             } else {
@@ -40,8 +40,8 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         }
     }
     for device in &first.devices {
-        if let Some(other) = router.other_half(device) {
-            compare(device, other, findings);
+        if let Some(other) = router.peer_device(device) {
+            compare_shared_devices(device, other, findings);
         }
     }
 }
@@ -66,7 +66,7 @@ fn report_missing_half(
     ));
 }
 
-fn compare(device: &Device<'_>, other: &Device<'_>, findings: &mut Findings) {
+fn compare_shared_devices(device: &Device<'_>, other: &Device<'_>, findings: &mut Findings) {
     if let (Some(vrrp), Some(other_vrrp)) = (device.vrrp, other.vrrp) {
         for leaf in [
             &ADVERTISEMENT_INTERVAL,
@@ -87,7 +87,7 @@ fn compare(device: &Device<'_>, other: &Device<'_>, findings: &mut Findings) {
 
 fn compare_leaf(ours: &Block, theirs: &Block, leaf: &'static Leaf, findings: &mut Findings) {
     if !has_same_value(ours, theirs, leaf) {
-        let first = ours.words(leaf).map(|word| word.text.as_str());
+        let first = ours.leaf_values(leaf).map(|word| word.text.as_str());
         let first: Vec<_> = first.chain(leaf.default_value()).take(1).collect();
         let reason = match first.as_slice() {
             [value, ..] => format!("it is {value} in the other half ({})", ours.path),
@@ -113,7 +113,7 @@ fn compare_blocks(ours: &Block, theirs: &Block, findings: &mut Findings) {
     }
 }
 
-/// Compares the list entries of two halves by key, and reports entries that only one half has.
+/// Compares the list entries of a shared interface on both nodes by key, and reports entries that only one node has.
 fn compare_lists<'a>(
     holder: &Block,
     ours: Vec<&'a Block>,

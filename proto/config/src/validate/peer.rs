@@ -11,16 +11,16 @@ use crate::keyword::Topology;
 use crate::schema::interface::NEIGHBORHOOD;
 use crate::schema::peer::{
     ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, FIRST_WAYPOINT_PORT, INTER_ROUTER_SECURITY,
-    KEY, KEY_ID, LAST_WAYPOINT_PORT, PEER_NAME, PEERING_NAME, ROUTE_PEER, SECRET, SECURITY,
-    SEND_KEY, SERVICE_SECURITY, TOPOLOGY, WAYPOINT_PORTS,
+    KEY_ID, LAST_WAYPOINT_PORT, PEER_NAME, PEERING_NAME, PRE_SHARED_KEY, ROUTE_PEER, SECRET,
+    SECURITY, SEND_KEY, SERVICE_SECURITY, TOPOLOGY, WAYPOINT_PORTS,
 };
 use crate::schema::router::{REDUNDANCY_GROUP, SERVICE_ROUTE};
 
 /// The minimum length of a pre-shared key, which must withstand offline guessing from a captured packet.
 const MIN_SECRET_LEN: usize = 24;
 
-/// A path to a peer.
-pub(super) struct Path<'a> {
+/// An SVR path to a peer router, from a configured adjacency or a neighborhood.
+pub(super) struct PeerPath<'a> {
     pub(super) peer: &'a str,
     pub(super) remote: IpAddr,
     /// The `adjacency` or `neighborhood` block that defines the path.
@@ -29,21 +29,21 @@ pub(super) struct Path<'a> {
     pub(super) remote_block: &'a Block,
 }
 
-impl Path<'_> {
-    fn is_the_same_as(&self, other: &Self) -> bool {
+impl PeerPath<'_> {
+    fn has_same_remote(&self, other: &Self) -> bool {
         (self.peer, self.remote) == (other.peer, other.remote)
     }
 }
 
 /// All peer paths of an interface. A configured adjacency takes precedence over one derived from a neighborhood.
-pub(super) fn paths<'a>(
+pub(super) fn peer_paths<'a>(
     routers: &[Router<'a>],
     router: &Router<'a>,
     interface: &Interface<'a>,
-) -> Vec<Path<'a>> {
+) -> Vec<PeerPath<'a>> {
     let typed = interface.block.blocks(&ADJACENCY).filter_map(|block| {
-        Some(Path {
-            peer: &block.words(&PEER_NAME).next()?.text,
+        Some(PeerPath {
+            peer: &block.leaf_values(&PEER_NAME).next()?.text,
             remote: block.peek(&ADJACENCY_ADDRESS)?,
             block,
             remote_block: block,
@@ -51,7 +51,7 @@ pub(super) fn paths<'a>(
     });
     let mut paths: Vec<_> = typed.collect();
     for path in generated_paths(routers, router, interface) {
-        if !paths.iter().any(|it| it.is_the_same_as(&path)) {
+        if !paths.iter().any(|it| it.has_same_remote(&path)) {
             paths.push(path);
         }
     }
@@ -64,24 +64,26 @@ pub(super) fn generated_paths<'a>(
     routers: &[Router<'a>],
     router: &Router<'a>,
     interface: &Interface<'a>,
-) -> Vec<Path<'a>> {
-    let mut paths: Vec<Path<'a>> = Vec::new();
+) -> Vec<PeerPath<'a>> {
+    let mut paths: Vec<PeerPath<'a>> = Vec::new();
     for block in neighborhoods(interface) {
         for other in routers
             .iter()
             .filter(|it| peering_name(it) != peering_name(router))
         {
-            let remotes = other.interfaces().flat_map(|it| waypoints(it, block));
+            let remotes = other
+                .interfaces()
+                .flat_map(|it| remote_waypoints(it, block));
             for (remote, remote_block) in
                 remotes.filter(|(remote, _)| local_waypoint(interface, *remote).is_some())
             {
-                let path = Path {
+                let path = PeerPath {
                     peer: peering_name(other),
                     remote,
                     block,
                     remote_block,
                 };
-                if !paths.iter().any(|it| it.is_the_same_as(&path)) {
+                if !paths.iter().any(|it| it.has_same_remote(&path)) {
                     paths.push(path);
                 }
             }
@@ -92,7 +94,7 @@ pub(super) fn generated_paths<'a>(
 
 /// The router's `peering-name`, or else its own name.
 pub(super) fn peering_name<'a>(router: &Router<'a>) -> &'a str {
-    let typed = router.block.words(&PEERING_NAME).next();
+    let typed = router.block.leaf_values(&PEERING_NAME).next();
     typed.map_or(router.block.key(), |word| &word.text)
 }
 
@@ -121,7 +123,7 @@ fn neighborhoods<'a>(interface: &Interface<'a>) -> impl Iterator<Item = &'a Bloc
 
 /// The waypoint addresses at which a member of the neighborhood `ours` reaches `interface`, each with the matching
 /// `neighborhood` entry of `interface`.
-fn waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr, &'a Block)> {
+fn remote_waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr, &'a Block)> {
     let Some(theirs) = neighborhoods(interface).find(|it| it.key() == ours.key()) else {
         return Vec::new();
     };
@@ -141,11 +143,11 @@ fn waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr, &'a Bl
     families.into_iter().filter_map(of_family).collect()
 }
 
-pub(super) fn check_securities(authority: &Block, findings: &mut Findings) {
+pub(super) fn check_security_policies(authority: &Block, findings: &mut Findings) {
     let names = || authority.blocks(&SECURITY).map(Block::key);
     for service in authority.blocks(&crate::schema::authority::SERVICE) {
         if service
-            .words(&SERVICE_SECURITY)
+            .leaf_values(&SERVICE_SECURITY)
             .any(|word| !names().any(|name| name == word.text))
         {
             findings.error(service.unknown_reference(&SERVICE_SECURITY, "security", names()));
@@ -153,10 +155,10 @@ pub(super) fn check_securities(authority: &Block, findings: &mut Findings) {
     }
     for security in authority.blocks(&SECURITY) {
         let ids: Vec<u32> = security
-            .blocks(&KEY)
+            .blocks(&PRE_SHARED_KEY)
             .filter_map(|key| key.peek(&KEY_ID))
             .collect();
-        if security.block(&KEY).is_none() {
+        if security.block(&PRE_SHARED_KEY).is_none() {
             findings.error(security.block_problem("it has no key", "add key 1 with a secret"));
         } else if security
             .peek(&SEND_KEY)
@@ -169,9 +171,9 @@ pub(super) fn check_securities(authority: &Block, findings: &mut Findings) {
                 next_step,
             ));
         }
-        for key in security.blocks(&KEY) {
+        for key in security.blocks(&PRE_SHARED_KEY) {
             if key
-                .words(&SECRET)
+                .leaf_values(&SECRET)
                 .any(|word| word.text.len() < MIN_SECRET_LEN)
             {
                 findings.error(key.block_problem(
@@ -183,7 +185,7 @@ pub(super) fn check_securities(authority: &Block, findings: &mut Findings) {
     }
 }
 
-pub(super) fn check(
+pub(super) fn check_peers(
     authority: &Block,
     routers: &[Router<'_>],
     router: &Router<'_>,
@@ -191,9 +193,9 @@ pub(super) fn check(
 ) {
     let mut peers = Vec::new();
     for interface in router.interfaces() {
-        let paths = paths(routers, router, interface);
+        let paths = peer_paths(routers, router, interface);
         let securities = || authority.blocks(&SECURITY).map(Block::key);
-        match interface.block.words(&INTER_ROUTER_SECURITY).next() {
+        match interface.block.leaf_values(&INTER_ROUTER_SECURITY).next() {
             Some(word) if !securities().any(|name| name == word.text) => {
                 findings.error(interface.block.unknown_reference(
                     &INTER_ROUTER_SECURITY,
@@ -212,7 +214,7 @@ pub(super) fn check(
         }
         for list in [&ADJACENCY, &NEIGHBORHOOD] {
             for block in interface.block.blocks(list) {
-                check_ports(block.within(&WAYPOINT_PORTS), findings);
+                check_waypoint_ports(block.within(&WAYPOINT_PORTS), findings);
             }
         }
         peers.extend(paths.iter().map(|path| path.peer));
@@ -236,7 +238,7 @@ pub(super) fn check(
     }
 }
 
-fn check_ports(range: &Block, findings: &mut Findings) {
+fn check_waypoint_ports(range: &Block, findings: &mut Findings) {
     let [first, last] = [&FIRST_WAYPOINT_PORT, &LAST_WAYPOINT_PORT].map(|it| range.peek::<u16>(it));
     if let Some((first, last)) = first.zip(last)
         && (first..=last).len() < MIN_WAYPOINT_PORTS.into()
@@ -251,7 +253,7 @@ fn check_ports(range: &Block, findings: &mut Findings) {
 fn check_path(
     router: &Router<'_>,
     interface: &Interface<'_>,
-    path: &Path<'_>,
+    path: &PeerPath<'_>,
     findings: &mut Findings,
 ) {
     let remote = path.remote;
@@ -260,7 +262,7 @@ fn check_path(
             "it names this router itself",
             "type the other router's name",
         )
-    } else if router.owns(remote) {
+    } else if router.has_own_address(remote) {
         (
             "the peer's address is one of this router",
             "type the other router's address",

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::nat::{Prefixes, Taken, Use, is_unicast, taken_addresses};
-use super::references::{cite, resolve};
+use super::nat::{AddressPurpose, NatPrefixes, TakenAddresses, is_unicast, taken_addresses};
+use super::references::{describe_entry, resolve_reference};
 use super::service::{ProtocolPorts, matched_ports};
 use super::service_route::has_family;
 use super::view::Router;
@@ -18,26 +18,26 @@ use crate::schema::nat::{INTERFACE_ADDRESS, NAT_TARGET, PORT_TARGET};
 use crate::schema::router::{SERVICE_NAME, SERVICE_ROUTE};
 use crate::valid::TransportProtocol;
 
-/// The public side of a forward.
+/// The public address on which a port forward receives packets.
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
-enum Public<'a> {
+enum PublicAddress<'a> {
     Prefix(IpNet),
-    /// The DHCP lease of this interface.
+    /// The address that the interface with this name leases by DHCP.
     Lease(&'a str),
 }
 
-/// `mapped` are the public prefixes of 1:1 mappings.
-pub(super) fn check(
+/// Checks a router's port forwards. `mapped` has the public prefixes of its 1:1 NAT mappings.
+pub(super) fn check_port_forwards(
     authority: &Block,
     router: &Router<'_>,
-    mapped: &Prefixes<'_>,
+    mapped: &NatPrefixes<'_>,
     findings: &mut Findings,
 ) {
     let taken = taken_addresses(router);
     let mut services: BTreeMap<&str, (&Block, Vec<&Block>)> = BTreeMap::new();
     for route in router.block.blocks(&SERVICE_ROUTE) {
-        if let Some(service) = resolve(route, &SERVICE_NAME, (authority, &SERVICE)) {
-            check_target(route, service, &taken, findings);
+        if let Some(service) = resolve_reference(route, &SERVICE_NAME, (authority, &SERVICE)) {
+            check_nat_target(route, service, &taken, findings);
             services
                 .entry(service.key())
                 .or_insert((service, Vec::new()))
@@ -51,14 +51,14 @@ pub(super) fn check(
         .filter(|(it, _)| it.is_true(&SERVICE_ENABLED))
     {
         let is_forward = routes.iter().any(|it| it.has(&NAT_TARGET));
-        check_unmapped(service, is_forward, mapped, findings);
+        check_not_in_mapping(service, is_forward, mapped, findings);
         if is_forward {
             let transports = matched_ports(service);
-            for public in public_sides(router, service, routes, findings) {
+            for public in public_addresses(router, service, routes, findings) {
                 forwarded.extend(transports.iter().map(|claim| (public, *claim, *service)));
-                if let Public::Prefix(prefix) = public
+                if let PublicAddress::Prefix(prefix) = public
                     && prefix.network() == prefix.broadcast()
-                    && let Some((usage @ (Use::Utility | Use::Broadcast), _)) =
+                    && let Some((usage @ (AddressPurpose::Utility | AddressPurpose::Broadcast), _)) =
                         taken.get(&prefix.addr())
                 {
                     findings.error(service.block_problem(
@@ -72,7 +72,12 @@ pub(super) fn check(
     check_overlaps(forwarded, findings);
 }
 
-fn check_target(route: &Block, service: &Block, taken: &Taken<'_>, findings: &mut Findings) {
+fn check_nat_target(
+    route: &Block,
+    service: &Block,
+    taken: &TakenAddresses<'_>,
+    findings: &mut Findings,
+) {
     if !route.has(&NAT_TARGET) && (route.has(&PORT_TARGET) || service.has(&INTERFACE_ADDRESS)) {
         findings.error(route.block_problem(
             "port-target and interface-address need a nat-target",
@@ -83,7 +88,7 @@ fn check_target(route: &Block, service: &Block, taken: &Taken<'_>, findings: &mu
         && (!is_unicast(target.into())
             || taken
                 .get(&target)
-                .is_some_and(|(usage, _)| *usage != Use::Gateway))
+                .is_some_and(|(usage, _)| *usage != AddressPurpose::Gateway))
     {
         let reason = "it is not the address of another host";
         let next_step = "type the server's address";
@@ -96,17 +101,21 @@ fn check_target(route: &Block, service: &Block, taken: &Taken<'_>, findings: &mu
         )
     };
     if route.has(&PORT_TARGET) && !matched_ports(service).iter().all(has_ports) {
-        let reason = format!("{} includes protocols without ports", cite(service));
+        let reason = format!(
+            "{} includes protocols without ports",
+            describe_entry(service)
+        );
         let next_step = "limit the service to transport tcp or udp";
         findings.error(route.leaf_problem(&PORT_TARGET, reason, next_step));
     }
 }
 
-/// A 1:1 mapping translates before policy, so no service sees its public addresses.
-fn check_unmapped(
+/// Reports service addresses inside the public prefix of a 1:1 NAT mapping, which translates packets before any service
+/// can match them.
+fn check_not_in_mapping(
     service: &Block,
     is_forward: bool,
-    mapped: &Prefixes<'_>,
+    mapped: &NatPrefixes<'_>,
     findings: &mut Findings,
 ) {
     for prefix in service.peek_all::<IpNet>(&SERVICE_ADDRESS) {
@@ -117,7 +126,7 @@ fn check_unmapped(
             let problem = service.block_problem(
                 format!(
                     "{} translates {prefix} before any service matches",
-                    cite(other)
+                    describe_entry(other)
                 ),
                 "name the local address in the service",
             );
@@ -130,23 +139,25 @@ fn check_unmapped(
     }
 }
 
-/// The addresses of a forwarded service. Each needs a target of its family, and each target an address.
-fn public_sides<'a>(
+/// Returns the public addresses of a port-forwarded service. Checks that each has a NAT target of its address family,
+/// and each target an address.
+fn public_addresses<'a>(
     router: &Router<'a>,
     service: &Block,
     deliveries: &[&Block],
     findings: &mut Findings,
-) -> BTreeSet<Public<'a>> {
+) -> BTreeSet<PublicAddress<'a>> {
     let target = |route: &Block| route.peek::<IpAddr>(&NAT_TARGET);
     let is_served = |v4| {
         deliveries
             .iter()
             .any(|it| target(it).is_none_or(|ip| ip.is_ipv4() == v4))
     };
-    let is_ipv4 = |public: &Public<'_>| !matches!(public, Public::Prefix(IpNet::V6(_)));
+    let is_ipv4 =
+        |public: &PublicAddress<'_>| !matches!(public, PublicAddress::Prefix(IpNet::V6(_)));
     let mut all = BTreeSet::new();
     for prefix in service.peek_all::<IpNet>(&SERVICE_ADDRESS) {
-        all.insert(Public::Prefix(prefix));
+        all.insert(PublicAddress::Prefix(prefix));
         if !is_served(prefix.addr().is_ipv4()) {
             findings.error(service.block_problem(
                 format!("no nat-target has the address family of {prefix}"),
@@ -154,7 +165,7 @@ fn public_sides<'a>(
             ));
         }
     }
-    for word in service.words(&INTERFACE_ADDRESS) {
+    for word in service.leaf_values(&INTERFACE_ADDRESS) {
         let halves: Vec<_> = router
             .nodes
             .iter()
@@ -174,14 +185,14 @@ fn public_sides<'a>(
         for interface in halves {
             let addresses = interface.addresses.iter().filter_map(|it| it.ip);
             let is_leased = has_family(interface, true) && addresses.clone().all(|ip| ip.is_ipv6());
-            all.extend(addresses.map(|ip| Public::Prefix(ip.into())));
-            all.extend(is_leased.then_some(Public::Lease(interface.name)));
+            all.extend(addresses.map(|ip| PublicAddress::Prefix(ip.into())));
+            all.extend(is_leased.then_some(PublicAddress::Lease(interface.name)));
         }
     }
     all.retain(|it| is_served(is_ipv4(it)));
     for route in deliveries {
         if target(route).is_some_and(|ip| all.iter().all(|it| is_ipv4(it) != ip.is_ipv4())) {
-            let reason = format!("{} has no address of this family", cite(service));
+            let reason = format!("{} has no address of this family", describe_entry(service));
             let next_step = "NAT does not translate between IPv4 and IPv6";
             findings.error(route.leaf_problem(&NAT_TARGET, reason, next_step));
         }
@@ -189,9 +200,10 @@ fn public_sides<'a>(
     all
 }
 
-/// Port ranges on one address must be disjoint. A forward of all ports gets those that no other one names.
+/// Checks that the forwarded port ranges on each public address are disjoint. A forward of all ports may coexist with
+/// them, and gets the remaining ports.
 fn check_overlaps(
-    mut all: Vec<(Public<'_>, Option<ProtocolPorts>, &Block)>,
+    mut all: Vec<(PublicAddress<'_>, Option<ProtocolPorts>, &Block)>,
     findings: &mut Findings,
 ) {
     all.sort_by_key(|(public, claim, service)| (*public, *claim, service.at));
@@ -207,11 +219,14 @@ fn check_overlaps(
                 format!("port {first}")
             };
             let address = match public {
-                Public::Prefix(prefix) => prefix.to_string(),
-                Public::Lease(name) => name.to_owned(),
+                PublicAddress::Prefix(prefix) => prefix.to_string(),
+                PublicAddress::Lease(name) => name.to_owned(),
             };
             findings.error(service.block_problem(
-                format!("{} forwards {ports} of {address} already", cite(other)),
+                format!(
+                    "{} forwards {ports} of {address} already",
+                    describe_entry(other)
+                ),
                 "give the two forwards different ports or addresses",
             ));
         }

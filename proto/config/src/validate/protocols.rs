@@ -12,35 +12,40 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
 use crate::schema::routing::{
-    HA, HA_ROUTING, HOP_INTERFACE_NODE, PREFER, REDISTRIBUTE, ROUTER_ID, ROUTING, SOURCE,
+    HA, HA_ROUTING, HOP_INTERFACE_NODE, REDISTRIBUTE, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING,
+    ROUTING_PLACEMENT,
 };
 use crate::schema::{Branch, Leaf, bgp, ospf, policy};
-use crate::valid::{OspfVersion, Placement, RestartMode, RouteSource};
+use crate::valid::{OspfVersion, RestartMode, RouteSource, RoutingPlacement};
 use crate::value::canonical_keys;
 
-/// A router and the placement of its routing stack.
-struct Rules<'a> {
+/// The context for validating routing protocols: a router, and which of its nodes run the routing stack.
+struct ProtocolChecker<'a> {
     router: &'a Router<'a>,
-    placement: Placement,
+    placement: RoutingPlacement,
 }
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_protocols(router: &Router<'_>, findings: &mut Findings) {
     let Some(routing) = router.block.block(&ROUTING) else {
         return;
     };
-    let placement = router.block.within(&HA).within(&HA_ROUTING).peek(&PREFER);
-    let rules = Rules {
+    let placement = router
+        .block
+        .within(&HA)
+        .within(&HA_ROUTING)
+        .peek(&ROUTING_PLACEMENT);
+    let rules = ProtocolChecker {
         router,
-        placement: placement.unwrap_or(Placement::Active),
+        placement: placement.unwrap_or(RoutingPlacement::Active),
     };
     for block in routing.blocks(&policy::POLICY) {
         check_unique_keys(block, &policy::STATEMENT, findings);
     }
-    route_policy::check(routing, findings);
-    loopback::check(router, routing, rules.placement, findings);
+    route_policy::check_route_policies(routing, findings);
+    loopback::check_loopbacks(router, routing, rules.placement, findings);
     let mut protocols = routing.blocks(&bgp::BGP).chain(routing.blocks(&ospf::OSPF));
     if protocols.next().is_some() && !routing.has(&ROUTER_ID) {
-        findings.error(routing.missing(&ROUTER_ID));
+        findings.error(routing.missing_leaf_problem(&ROUTER_ID));
     }
     check_dotted_quad(routing, &ROUTER_ID, findings);
     if routing.peek(&ROUTER_ID) == Some(IpAddr::from([0; 4])) {
@@ -56,9 +61,9 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     }
 }
 
-impl Rules<'_> {
+impl ProtocolChecker<'_> {
     fn check_bgp(&self, block: &Block, findings: &mut Findings) {
-        check_sources(block, RouteSource::Bgp, findings);
+        check_redistribution(block, RouteSource::Bgp, findings);
         check_unique_keys(block, &bgp::NEIGHBOR, findings);
         for neighbor in block.blocks(&bgp::NEIGHBOR) {
             self.check_neighbor(neighbor, findings);
@@ -66,7 +71,7 @@ impl Rules<'_> {
         let mode = block
             .within(&bgp::GRACEFUL_RESTART)
             .peek(&bgp::RESTART_MODE);
-        let moves = self.placement == Placement::Active && self.router.nodes.len() > 1;
+        let moves = self.placement == RoutingPlacement::Active && self.router.nodes.len() > 1;
         if moves && mode.is_some_and(|mode: RestartMode| mode != RestartMode::Enabled) {
             findings.warning(block.block_problem(
                 "at a takeover its neighbors would withdraw all that it has announced",
@@ -86,7 +91,7 @@ impl Rules<'_> {
             return;
         };
         let is_link_local = matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        let is_own = self.router.owns(address);
+        let is_own = self.router.has_own_address(address);
         if is_own || is_link_local || address.is_multicast() || address.is_unspecified() {
             return findings.error(neighbor.block_problem(
                 "it is this router's own address, a link-local one or not a host address",
@@ -97,15 +102,15 @@ impl Rules<'_> {
         let mut near = interfaces
             .filter(|it| it.subnet_of(address).is_some())
             .peekable();
-        if near.peek().is_none() && !neighbor.has(&bgp::MULTIHOP) {
+        if near.peek().is_none() && !neighbor.has(&bgp::MULTIHOP_TTL) {
             findings.error(neighbor.block_problem(
                 "it is in no subnet of any interface",
                 "type the address of a neighbour on a connected subnet, or add multihop-ttl",
             ));
         }
         for interface in near {
-            if self.placement == Placement::Active {
-                self.check_group(neighbor, interface, findings);
+            if self.placement == RoutingPlacement::Active {
+                self.check_in_first_group(neighbor, interface, findings);
             } else if interface.shared && interface.lacks_utility_address(address) {
                 findings.error(neighbor.block_problem(
                     format!(
@@ -119,8 +124,8 @@ impl Rules<'_> {
     }
 
     fn check_ospf(&self, block: &Block, findings: &mut Findings) {
-        check_sources(block, RouteSource::Ospf, findings);
-        ospf_options::check_restart(self.router.block, block, findings);
+        check_redistribution(block, RouteSource::Ospf, findings);
+        ospf_options::check_graceful_restart(self.router.block, block, findings);
         let is_v6 = block.peek(&ospf::VERSION) == Some(OspfVersion::V3);
         let mut seen = BTreeSet::new();
         for area in block.blocks(&ospf::AREA) {
@@ -134,14 +139,14 @@ impl Rules<'_> {
                         let reason = "it is in an area already, itself or by its other half";
                         findings.error(entry.block_problem(reason, "keep one entry"));
                     }
-                    Ok(interface) => self.check_interface(entry, interface, is_v6, findings),
+                    Ok(interface) => self.check_ospf_interface(entry, interface, is_v6, findings),
                     Err(problem) => findings.error(problem),
                 }
             }
         }
     }
 
-    fn check_interface(
+    fn check_ospf_interface(
         &self,
         entry: &Block,
         interface: &Interface<'_>,
@@ -162,22 +167,30 @@ impl Rules<'_> {
             findings.error(entry.leaf_problem(&ospf::DEAD_INTERVAL, reason, next_step));
         }
         match self.placement {
-            Placement::Both if self.router.nodes.len() > 1 => findings.error(entry.block_problem(
-                "both nodes would speak OSPF under one router-id",
-                "set ha routing prefer active",
-            )),
+            RoutingPlacement::Both if self.router.nodes.len() > 1 => {
+                findings.error(entry.block_problem(
+                    "both nodes would speak OSPF under one router-id",
+                    "set ha routing prefer active",
+                ));
+            }
             _ if entry.is_true(&ospf::PASSIVE) => {}
-            Placement::Both if interface.shared => findings.error(entry.block_problem(
+            RoutingPlacement::Both if interface.shared => findings.error(entry.block_problem(
                 "neighbors would send packets to this router while it stands by",
                 "add passive true, or set ha routing prefer active",
             )),
-            Placement::Both => {}
-            Placement::Active => self.check_group(entry, interface, findings),
+            RoutingPlacement::Both => {}
+            RoutingPlacement::Active => self.check_in_first_group(entry, interface, findings),
         }
     }
 
-    /// Checks that `interface` is not in a later redundancy-group, because the routing stack follows the first group.
-    fn check_group(&self, block: &Block, interface: &Interface<'_>, findings: &mut Findings) {
+    /// Checks that `interface` is in no redundancy-group other than the first, because the routing stack follows the
+    /// first group.
+    fn check_in_first_group(
+        &self,
+        block: &Block,
+        interface: &Interface<'_>,
+        findings: &mut Findings,
+    ) {
         let mut devices = self.router.devices();
         let Some(device) = devices.find(|it| {
             it.interfaces
@@ -205,9 +218,9 @@ impl Rules<'_> {
     }
 }
 
-fn check_sources(block: &Block, own: RouteSource, findings: &mut Findings) {
+fn check_redistribution(block: &Block, own: RouteSource, findings: &mut Findings) {
     let sources = block.blocks(&REDISTRIBUTE);
-    for source in sources.filter(|source| source.peek(&SOURCE) == Some(own)) {
+    for source in sources.filter(|source| source.peek(&REDISTRIBUTE_SOURCE) == Some(own)) {
         findings.error(source.block_problem("it is this protocol itself", "leave it out"));
     }
 }

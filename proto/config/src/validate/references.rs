@@ -1,26 +1,26 @@
-//! Resolves names that refer to other entries, and names entries in messages.
+//! Resolves names that refer to other configuration entries, and formats entries for error messages.
 
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::{Branch, InvalidValue, Leaf};
 
 /// The entry of `list` in `parent` that `block` names by `leaf`.
-pub(super) fn resolve<'a>(
+pub(super) fn resolve_reference<'a>(
     block: &Block,
     leaf: &'static Leaf,
     (parent, list): (&'a Block, &'static Branch),
 ) -> Option<&'a Block> {
-    parent.entry(list, core::slice::from_ref(block.words(leaf).next()?))
+    parent.entry(list, core::slice::from_ref(block.leaf_values(leaf).next()?))
 }
 
 /// Reports each value of `leaf` that names no entry of `list` in `parent`.
-pub(super) fn check(
+pub(super) fn check_reference(
     block: &Block,
     leaf: &'static Leaf,
     (parent, list): (&Block, &'static Branch),
     findings: &mut Findings,
 ) {
-    for word in block.words(leaf) {
+    for word in block.leaf_values(leaf) {
         if parent.entry(list, core::slice::from_ref(word)).is_none() {
             let fault = InvalidValue::new(
                 format!("there is no {} of this name", list.name),
@@ -31,8 +31,8 @@ pub(super) fn check(
     }
 }
 
-/// Such as `service web (line 12)`, for the other party of a conflict.
-pub(super) fn cite(block: &Block) -> String {
+/// Formats `block` for an error message that refers to it, such as `service web (line 12)`.
+pub(super) fn describe_entry(block: &Block) -> String {
     let line = block
         .at
         .map(|at| format!(" (line {})", at.line))

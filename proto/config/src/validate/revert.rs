@@ -8,7 +8,7 @@ use crate::schema::interface::{PREEMPT, PRIORITY};
 use crate::schema::router::{HOLD_TIME, REVERT_POLICY, WINDOW_HOURS, WINDOW_START};
 use crate::valid::RevertPolicy;
 
-pub(super) fn check<'a>(
+pub(super) fn check_revert_policy<'a>(
     revert: &Block,
     mut members: impl Iterator<Item = &'a Device<'a>> + Clone,
     findings: &mut Findings,

@@ -14,7 +14,7 @@ use crate::schema::router_advertisement::{
 
 const MAX_DNS_ENTRIES: usize = 4;
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_ra_settings(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
         let is_enabled = interface.block.is_true(&ROUTER_ADVERTISEMENT);
         if is_enabled {
@@ -84,7 +84,7 @@ fn check_dns(options: &Block, findings: &mut Findings) {
         ip.to_canonical().is_ipv4() || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback()
     };
     for word in options
-        .words(&RA_DNS_SERVER)
+        .leaf_values(&RA_DNS_SERVER)
         .filter(|it| it.text.parse().is_ok_and(is_unusable))
     {
         let fault = InvalidValue::new(
@@ -94,7 +94,7 @@ fn check_dns(options: &Block, findings: &mut Findings) {
         findings.error(options.invalid_value(&RA_DNS_SERVER, word, fault));
     }
     for leaf in [&RA_DNS_SERVER, &RA_SEARCH_DOMAIN] {
-        if let Some(extra) = options.words(leaf).nth(MAX_DNS_ENTRIES) {
+        if let Some(extra) = options.leaf_values(leaf).nth(MAX_DNS_ENTRIES) {
             let fault = InvalidValue::new(
                 format!("the list has more than {MAX_DNS_ENTRIES} entries"),
                 "remove one",

@@ -7,22 +7,22 @@ use ipnet::IpNet;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{
-    ACCESS_POLICY, END_PORT, IP_PROTOCOL, PERMISSION, PORT_RANGE, PROTOCOL, PROTOCOL_NUMBER, SCOPE,
-    SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF, SESSION_TYPE,
-    SOURCE, START_PORT, TENANT, TRANSPORT,
+    ACCESS_POLICY, ACCESS_SOURCE, END_PORT, IP_PROTOCOL, PERMISSION, PORT_RANGE, PROTOCOL,
+    PROTOCOL_NUMBER, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF,
+    SERVICE_SCOPE, SESSION_TYPE, START_PORT, TENANT, TRANSPORT,
 };
 use crate::valid::{Permission, Scope, Source, TransportProtocol};
 
-pub(super) fn check(authority: &Block, findings: &mut Findings) {
+pub(super) fn check_services(authority: &Block, findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     let policies: BTreeSet<&str> = authority.blocks(&SERVICE_POLICY).map(Block::key).collect();
     for service in authority.blocks(&SERVICE) {
         check_transports(service, findings);
         check_access(service, &tenants, findings);
         if !service.has(&SERVICE_ADDRESS) && !service.has(&crate::schema::nat::INTERFACE_ADDRESS) {
-            findings.error(service.missing(&SERVICE_ADDRESS));
+            findings.error(service.missing_leaf_problem(&SERVICE_ADDRESS));
         }
-        let policy = service.words(&SERVICE_POLICY_REF).next();
+        let policy = service.leaf_values(&SERVICE_POLICY_REF).next();
         if policy.is_some_and(|policy| !policies.contains(policy.text.as_str())) {
             findings.error_with(|| {
                 let known = policies.iter().copied();
@@ -32,7 +32,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
     }
     let named: BTreeSet<&str> = authority
         .blocks(&SERVICE)
-        .flat_map(|service| service.words(&SERVICE_POLICY_REF))
+        .flat_map(|service| service.leaf_values(&SERVICE_POLICY_REF))
         .map(|name| name.text.as_str())
         .collect();
     for policy in authority.blocks(&SERVICE_POLICY) {
@@ -93,7 +93,7 @@ pub(super) fn check_transports(block: &Block, findings: &mut Findings) {
 }
 
 /// Checks the access-policies of `service`, and returns whether any of them allows a source.
-pub(super) fn check_sources(
+pub(super) fn check_access_sources(
     service: &Block,
     tenants: &BTreeSet<&str>,
     findings: &mut Findings,
@@ -102,19 +102,19 @@ pub(super) fn check_sources(
     let mut sources: BTreeMap<(Option<types::Name>, Option<IpNet>), &str> = BTreeMap::new();
     for access in service.blocks(&ACCESS_POLICY) {
         allows_any |= access.peek(&PERMISSION) == Some(Permission::Allow);
-        let Some(source) = access.peek::<Source>(&SOURCE) else {
+        let Some(source) = access.peek::<Source>(&ACCESS_SOURCE) else {
             continue;
         };
         if let Some(tenant) = &source.tenant
             && !tenants.contains(tenant.as_str())
         {
             findings.error_with(|| {
-                access.unknown_reference(&SOURCE, "tenant", tenants.iter().copied())
+                access.unknown_reference(&ACCESS_SOURCE, "tenant", tenants.iter().copied())
             });
         }
         if let Some(first) = sources.insert((source.tenant, source.prefix), access.key()) {
             let reason = format!("the access-policy {first} has the same source");
-            findings.error(access.leaf_problem(&SOURCE, reason, "keep one of the two"));
+            findings.error(access.leaf_problem(&ACCESS_SOURCE, reason, "keep one of the two"));
         }
     }
     allows_any
@@ -122,7 +122,7 @@ pub(super) fn check_sources(
 
 /// Whether `service` exists to block traffic: it is private, and all of its access-policies deny.
 pub(super) fn is_deny_rule(service: &Block) -> bool {
-    service.peek(&SCOPE) == Some(Scope::Private)
+    service.peek(&SERVICE_SCOPE) == Some(Scope::Private)
         && service.block(&ACCESS_POLICY).is_some()
         && service
             .blocks(&ACCESS_POLICY)
@@ -130,8 +130,8 @@ pub(super) fn is_deny_rule(service: &Block) -> bool {
 }
 
 fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findings) {
-    let allows_any = check_sources(service, tenants, findings);
-    let private = service.peek(&SCOPE) == Some(Scope::Private);
+    let allows_any = check_access_sources(service, tenants, findings);
+    let private = service.peek(&SERVICE_SCOPE) == Some(Scope::Private);
     if private && !allows_any && !is_deny_rule(service) && service.is_true(&SERVICE_ENABLED) {
         findings.warning(service.block_problem(
             "it is private and no access-policy allows any source, so it is unusable",
@@ -177,8 +177,8 @@ fn check_duplicate_services(authority: &Block, findings: &mut Findings) {
     let enabled = |service: &&Block| service.is_true(&SERVICE_ENABLED);
     for service in authority.blocks(&SERVICE).filter(enabled) {
         let prefixes: BTreeSet<IpNet> = service
-            .words(&SERVICE_ADDRESS)
-            .filter_map(|word| crate::text::prefix(&word.text))
+            .leaf_values(&SERVICE_ADDRESS)
+            .filter_map(|word| crate::text::parse_prefix(&word.text))
             .collect();
         let all = matched_ports(service);
         for prefix in prefixes {

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::nat::is_unicast;
-use super::references::{self, resolve};
-use super::service_route::has_paths;
+use super::references::{self, resolve_reference};
+use super::service_route::has_explicit_paths;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
@@ -21,14 +21,15 @@ use crate::schema::service_path::{
 };
 
 const MAX_PROBE_ADDRESSES: usize = 8;
-/// Bounds the probe rate and the size of the peer status message.
+/// The maximum number of service-routes with reachability probes, which bounds the probe rate and the size of the peer
+/// status message.
 const MAX_PROBED_ROUTES: usize = 256;
 
-pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_service_paths(authority: &Block, router: &Router<'_>, findings: &mut Findings) {
     let (mut used, mut count) = (BTreeSet::new(), 0);
     for route in router.block.blocks(&SERVICE_ROUTE) {
-        references::check(route, &ROUTE_TENANT, (authority, &TENANT), findings);
-        check_rank(route, findings);
+        references::check_reference(route, &ROUTE_TENANT, (authority, &TENANT), findings);
+        check_route_options(route, findings);
         let Some(detection) = route.block(&REACHABILITY) else {
             continue;
         };
@@ -47,8 +48,8 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
         }
         for probe in detection.blocks(&PROBE) {
             let profiles = (router.block, &PROBE_PROFILE);
-            references::check(probe, &PROFILE_NAME, profiles, findings);
-            let Some(profile) = resolve(probe, &PROFILE_NAME, profiles) else {
+            references::check_reference(probe, &PROFILE_NAME, profiles, findings);
+            let Some(profile) = resolve_reference(probe, &PROFILE_NAME, profiles) else {
                 continue;
             };
             used.insert(profile.key());
@@ -60,7 +61,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
         }
     }
     for profile in router.block.blocks(&PROBE_PROFILE) {
-        check_addresses(router, profile, findings);
+        check_probe_addresses(router, profile, findings);
         if !used.contains(profile.key()) {
             findings.warning(profile.block_problem(
                 "it has no effect: no service-route names it",
@@ -70,13 +71,13 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
     }
 }
 
-fn check_rank(route: &Block, findings: &mut Findings) {
+fn check_route_options(route: &Block, findings: &mut Findings) {
     if route.has(&ROUTE_PRIORITY) && route.has(&ROUTE_VECTOR) {
         let reason = "the route has a priority already";
         let next_step = "keep one of the two";
         findings.error(route.leaf_problem(&ROUTE_VECTOR, reason, next_step));
     }
-    if has_paths(route) {
+    if has_explicit_paths(route) {
         return;
     }
     let (reason, fix) = (
@@ -93,15 +94,16 @@ fn check_rank(route: &Block, findings: &mut Findings) {
     }
 }
 
-/// `None` if a value is invalid, which is reported elsewhere.
+/// Whether the probe `profile` has an address in the family of the route's destinations; `None` if a value is invalid,
+/// which is reported elsewhere.
 fn shares_family(authority: &Block, route: &Block, profile: &Block) -> Option<bool> {
     let destinations: Vec<IpNet> = match route.peek::<IpAddr>(&NAT_TARGET) {
         Some(target) => vec![target.into()],
-        None => resolve(route, &SERVICE_NAME, (authority, &SERVICE))?
-            .all(&SERVICE_ADDRESS)
+        None => resolve_reference(route, &SERVICE_NAME, (authority, &SERVICE))?
+            .get_all(&SERVICE_ADDRESS)
             .ok()?,
     };
-    let probed: Vec<IpAddr> = profile.all(&PROBE_ADDRESS).ok()?;
+    let probed: Vec<IpAddr> = profile.get_all(&PROBE_ADDRESS).ok()?;
     Some(probed.iter().any(|ip| {
         destinations
             .iter()
@@ -109,14 +111,14 @@ fn shares_family(authority: &Block, route: &Block, profile: &Block) -> Option<bo
     }))
 }
 
-fn check_addresses(router: &Router<'_>, profile: &Block, findings: &mut Findings) {
-    if profile.words(&PROBE_ADDRESS).count() > MAX_PROBE_ADDRESSES {
+fn check_probe_addresses(router: &Router<'_>, profile: &Block, findings: &mut Findings) {
+    if profile.leaf_values(&PROBE_ADDRESS).count() > MAX_PROBE_ADDRESSES {
         let reason = format!("it has more than {MAX_PROBE_ADDRESSES} addresses");
         findings.error(profile.block_problem(reason, "remove some"));
         return;
     }
-    for word in profile.words(&PROBE_ADDRESS) {
-        let is_unusable = |ip: IpAddr| !is_unicast(ip.into()) || router.owns(ip);
+    for word in profile.leaf_values(&PROBE_ADDRESS) {
+        let is_unusable = |ip: IpAddr| !is_unicast(ip.into()) || router.has_own_address(ip);
         if word.text.parse().is_ok_and(is_unusable) {
             let fault = InvalidValue::new(
                 "it is not the address of another host",

@@ -17,7 +17,11 @@ use crate::schema::router::{
     GATEWAY_IP, HOP_INTERFACE, HOP_NODE, NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE, USE_LEARNED_ROUTES,
 };
 
-pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_service_routes(
+    authority: &Block,
+    router: &Router<'_>,
+    findings: &mut Findings,
+) {
     let services: BTreeMap<&str, &Block> = authority
         .blocks(&SERVICE)
         .map(|service| (service.key(), service))
@@ -27,7 +31,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
     for route in router.block.blocks(&SERVICE_ROUTE) {
         check_delivery(route, findings);
         let mut service = None;
-        if let Some(word) = route.words(&SERVICE_NAME).next() {
+        if let Some(word) = route.leaf_values(&SERVICE_NAME).next() {
             service = services.get(word.text.as_str()).copied();
             if service.is_none() {
                 findings.error_with(|| {
@@ -41,14 +45,14 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
     }
     for (name, service) in services {
         if let Some(routes) = delivered.get(name) {
-            check_combination(routes, findings);
+            check_multiple_routes(routes, findings);
             check_families(router, routes, service, findings);
         }
         let enabled = service.is_true(&SERVICE_ENABLED);
         if enabled
             && !delivered.contains_key(name)
             && !super::service::is_deny_rule(service)
-            && !super::multicast::delivers(router, service)
+            && !super::multicast::is_routed_by_multicast(router, service)
         {
             findings.warning(router.block.block_problem(
                 format!(
@@ -61,13 +65,13 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
     warn_of_unused_gateways(router, &egress_interfaces, findings);
 }
 
-/// Several routes of one service must each have next-hops or a NAT target.
-fn check_combination(routes: &[&Block], findings: &mut Findings) {
+/// Checks that, if a service has several routes, each has next-hops or a NAT target.
+fn check_multiple_routes(routes: &[&Block], findings: &mut Findings) {
     let [first, others @ ..] = routes else { return };
     for route in others {
         let feature = "several routes for one service";
-        findings.requires(types::ClusterVersion::V16, route, feature);
-        if !(has_paths(first) && has_paths(route)) {
+        findings.require_version(types::ClusterVersion::V16, route, feature);
+        if !(has_explicit_paths(first) && has_explicit_paths(route)) {
             findings.error(route.leaf_problem(
                 &SERVICE_NAME,
                 format!(
@@ -80,8 +84,8 @@ fn check_combination(routes: &[&Block], findings: &mut Findings) {
     }
 }
 
-/// Whether the route names its paths, instead of leaving them to the FIB or to peers.
-pub(super) fn has_paths(route: &Block) -> bool {
+/// Whether a service-route has next-hops or a NAT target, instead of forwarding by the FIB or to peers.
+pub(super) fn has_explicit_paths(route: &Block) -> bool {
     route.has(&NAT_TARGET) || route.block(&NEXT_HOP).is_some()
 }
 
@@ -133,7 +137,7 @@ fn check_hops<'a>(
             check_gateway_family(hop, service, findings);
             warn_of_missing_gateway(route, hop, interface, service, findings);
         }
-        if let Some(half) = router.other_half_of(interface) {
+        if let Some(half) = router.peer_interface(interface) {
             check_other_half(hop, half, &hops, findings);
         }
         egress_interfaces.push(interface.block);
@@ -145,7 +149,7 @@ fn check_gateway(hop: &Block, interface: &Interface<'_>, findings: &mut Findings
     let Some(gateway) = hop.peek(&GATEWAY_IP) else {
         return;
     };
-    if interface.owns(gateway) {
+    if interface.has_own_address(gateway) {
         let reason = "it is an address of the interface itself";
         let next_step = "type the neighbour's address";
         findings.error(hop.leaf_problem(&GATEWAY_IP, reason, next_step));
@@ -198,7 +202,7 @@ fn warn_of_missing_gateway(
     }
 }
 
-/// Each route must carry some address family of the service, and each family needs a route.
+/// Checks that each route of `service` can carry one of its address families, and that each family has a route.
 fn check_families(
     router: &Router<'_>,
     deliveries: &[&Block],
@@ -259,7 +263,7 @@ fn check_gateway_family(hop: &Block, service: &Block, findings: &mut Findings) {
 /// Checks that the other node has an equivalent next-hop, which it needs after a failover.
 fn check_other_half(hop: &Block, half: &Interface<'_>, hops: &[&Block], findings: &mut Findings) {
     let names_half = |other: &&&Block| {
-        let is = |leaf, name: &str| other.words(leaf).any(|word| word.text == name);
+        let is = |leaf, name: &str| other.leaf_values(leaf).any(|word| word.text == name);
         is(&HOP_NODE, half.node) && is(&HOP_INTERFACE, half.name)
     };
     match hops.iter().find(names_half) {

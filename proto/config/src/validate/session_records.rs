@@ -6,10 +6,10 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::session_records::{ADDRESS, IPFIX_COLLECTOR, SYSLOG_COLLECTOR};
 
-/// Each collector has its own queue on each node.
+/// The maximum number of IPFIX and syslog collectors; each has its own queue on each node.
 const MAX_COLLECTORS: usize = 8;
 
-pub(super) fn check(authority: &Block, findings: &mut Findings) {
+pub(super) fn check_collectors(authority: &Block, findings: &mut Findings) {
     let collectors = authority
         .blocks(&IPFIX_COLLECTOR)
         .chain(authority.blocks(&SYSLOG_COLLECTOR));

@@ -10,12 +10,12 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::router::{HOP_INTERFACE, REDUNDANCY_GROUP, TRACK, TRACK_ADDRESS};
 use crate::schema::routing::{
-    BLACKHOLE, DESTINATION_PREFIX, HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE, RECURSIVE, ROUTING,
-    STATIC_NEXT_HOP, STATIC_ROUTE, TRACKED,
+    BLACKHOLE, DESTINATION_PREFIX, HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE, NEXT_HOP_TRACKED,
+    RECURSIVE, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
 };
 use crate::value::canonical_keys;
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_static_routes(router: &Router<'_>, findings: &mut Findings) {
     for routing in router.block.blocks(&ROUTING) {
         let mut seen: BTreeSet<Vec<String>> = BTreeSet::new();
         for route in routing.blocks(&STATIC_ROUTE) {
@@ -48,7 +48,7 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     if let Some(next_hop) = route.peek(&STATIC_NEXT_HOP) {
         check_gateway(router, route, next_hop, findings);
     }
-    for leaf in [&RECURSIVE, &TRACKED] {
+    for leaf in [&RECURSIVE, &NEXT_HOP_TRACKED] {
         if !gateway && route.is_true(leaf) {
             let reason = "there is no next-hop";
             let next_step = "add one, or leave this out";
@@ -61,7 +61,7 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
 
 fn check_tracked(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     let next_hop: Option<IpAddr> = route.peek(&STATIC_NEXT_HOP);
-    let Some(next_hop) = next_hop.filter(|_| route.is_true(&TRACKED)) else {
+    let Some(next_hop) = next_hop.filter(|_| route.is_true(&NEXT_HOP_TRACKED)) else {
         return;
     };
     let groups = router.block.blocks(&REDUNDANCY_GROUP);
@@ -69,7 +69,7 @@ fn check_tracked(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     if !tracked.any(|track| track.peek(&TRACK_ADDRESS) == Some(next_hop)) {
         let reason = format!("{next_hop} is not tracked");
         let next_step = format!("add track {next_hop} to the redundancy-group of its interface");
-        findings.error(route.leaf_problem(&TRACKED, reason, next_step));
+        findings.error(route.leaf_problem(&NEXT_HOP_TRACKED, reason, next_step));
     }
 }
 
@@ -81,7 +81,7 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         findings.error(route.leaf_problem(&STATIC_NEXT_HOP, reason, next_step));
         return;
     }
-    if let Some(owner) = router.interfaces().find(|it| it.owns(next_hop)) {
+    if let Some(owner) = router.interfaces().find(|it| it.has_own_address(next_hop)) {
         let reason = format!("it is an address of {} on node {}", owner.name, owner.node);
         let next_step = "type the neighbour's address";
         findings.error(route.leaf_problem(&STATIC_NEXT_HOP, reason, next_step));

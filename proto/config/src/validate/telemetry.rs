@@ -12,10 +12,10 @@ use crate::schema::telemetry::{
     ATTRIBUTE, CERTIFICATE_FILE, ENDPOINT, HEADER, KEY_FILE, OPENTELEMETRY,
 };
 
-/// The most headers, and the most resource attributes.
-const MAX_ENTRIES: usize = 32;
+/// The maximum number of OTLP request headers, and separately of resource attributes.
+const MAX_HEADERS_OR_ATTRIBUTES: usize = 32;
 
-pub(super) fn check(router: &Block, findings: &mut Findings) {
+pub(super) fn check_telemetry(router: &Block, findings: &mut Findings) {
     let Some(block) = router.within(&SYSTEM).block(&OPENTELEMETRY) else {
         return;
     };
@@ -28,8 +28,8 @@ pub(super) fn check(router: &Block, findings: &mut Findings) {
         findings.error(block.leaf_problem(&KEY_FILE, reason, next_step));
     }
     for list in [&HEADER, &ATTRIBUTE] {
-        if let Some(entry) = block.blocks(list).nth(MAX_ENTRIES) {
-            let reason = format!("the list has more than {MAX_ENTRIES} entries");
+        if let Some(entry) = block.blocks(list).nth(MAX_HEADERS_OR_ATTRIBUTES) {
+            let reason = format!("the list has more than {MAX_HEADERS_OR_ATTRIBUTES} entries");
             findings.error(entry.block_problem(reason, "delete some"));
         }
     }
@@ -52,7 +52,7 @@ pub(super) fn check(router: &Block, findings: &mut Findings) {
 
 fn check_endpoint(block: &Block, endpoint: &str, findings: &mut Findings) {
     if Kind::Origin.check(endpoint).is_err() {
-        findings.requires(ClusterVersion::V16, block, "a path in the endpoint");
+        findings.require_version(ClusterVersion::V16, block, "a path in the endpoint");
     }
     for suffix in ["/v1/metrics", "/v1/traces", "/v1/logs"] {
         if let Some(base) = endpoint.trim_end_matches('/').strip_suffix(suffix) {
@@ -76,7 +76,7 @@ fn check_endpoint(block: &Block, endpoint: &str, findings: &mut Findings) {
 mod tests {
     use super::*;
 
-    fn site(lines: &[&str]) -> String {
+    fn site_with_otlp_lines(lines: &[&str]) -> String {
         let prefix = "\nconfig authority router pair system opentelemetry ";
         [
             include_str!("../../examples/site.conf"),
@@ -86,11 +86,11 @@ mod tests {
     }
 
     #[test]
-    fn a_path_needs_cluster_version_16() {
+    fn otlp_endpoint_with_a_path_needs_cluster_version_16() {
         let needs = |line| {
-            crate::parse(&site(&[line]))
+            crate::parse(&site_with_otlp_lines(&[line]))
                 .unwrap()
-                .newer_than(ClusterVersion::V15)
+                .first_newer_setting(ClusterVersion::V15)
                 .is_some()
         };
         assert!(!needs("endpoint http://192.0.2.50:4318"));
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_cannot_work_are_refused() {
+    fn invalid_opentelemetry_settings_are_rejected() {
         let https = "endpoint https://192.0.2.50/otlp";
         let cases: [(&[&str], &str); 8] = [
             (&["endpoint https://192.0.2.50/v1/logs"], "appends"),
@@ -121,7 +121,7 @@ mod tests {
             ),
         ];
         for (lines, expected) in cases {
-            let problems = format!("{:?}", crate::check(&site(lines)).err());
+            let problems = format!("{:?}", crate::check(&site_with_otlp_lines(lines)).err());
             assert!(problems.contains(expected), "{lines:?}: {problems}");
         }
     }

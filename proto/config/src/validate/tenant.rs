@@ -12,7 +12,7 @@ use crate::schema::authority::{MEMBER_ADDRESS, MEMBER_NEIGHBORHOOD, TENANT, TENA
 use crate::schema::interface::{INTERFACE_TENANT, NEIGHBORHOOD};
 use crate::schema::peer::INTER_ROUTER_SECURITY;
 
-pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
+pub(super) fn check_tenants(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     let members = || {
         authority
@@ -63,7 +63,7 @@ fn check_interface(
     wanted: &BTreeSet<&str>,
     findings: &mut Findings,
 ) {
-    let tenant = interface.block.words(&INTERFACE_TENANT).next();
+    let tenant = interface.block.leaf_values(&INTERFACE_TENANT).next();
     if let Some(tenant) = tenant
         && !tenants.contains(tenant.text.as_str())
     {

@@ -23,7 +23,7 @@ use crate::schema::router::{
 const MAX_TRACKED_HOSTS: usize = 16;
 
 /// Checks the hosts, interfaces and processes that `group` tracks.
-pub(super) fn check(
+pub(super) fn check_tracking(
     router: &Router<'_>,
     group: &Block,
     members: &[&Device<'_>],
@@ -244,7 +244,7 @@ fn check_neighbour(
     members: &[&Device<'_>],
     findings: &mut Findings,
 ) {
-    if router.owns(address) {
+    if router.has_own_address(address) {
         let reason = "it is an address of this router itself";
         let next_step = "type that of a neighbour, such as the provider's gateway";
         findings.error(tracked.leaf_problem(leaf, reason, next_step));

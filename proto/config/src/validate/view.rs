@@ -30,18 +30,18 @@ pub(super) struct Node<'a> {
     pub(super) name: &'a str,
     /// The enabled device-interfaces.
     pub(super) devices: Vec<Device<'a>>,
-    index: Index<'a>,
+    index: NodeIndex<'a>,
 }
 
-/// Maps names and VRIDs to indices in [`Node::devices`] and [`Device::interfaces`].
+/// Maps a node's device names, interface names and VRIDs to indices in [`Node::devices`] and [`Device::interfaces`].
 #[derive(Default)]
-struct Index<'a> {
+struct NodeIndex<'a> {
     devices: BTreeMap<&'a str, usize>,
     vrids: BTreeMap<u8, Vec<usize>>,
     interfaces: BTreeMap<&'a str, (usize, usize)>,
 }
 
-/// A device-interface that is enabled.
+/// The partly parsed view of an enabled device-interface.
 pub(super) struct Device<'a> {
     pub(super) block: &'a Block,
     pub(super) node: &'a str,
@@ -58,7 +58,7 @@ pub(super) struct Interface<'a> {
     pub(super) giid: Option<u16>,
     pub(super) vlan: Option<u16>,
     pub(super) shared: bool,
-    /// Its device has `type host`.
+    /// Whether the interface's device has `type host`.
     pub(super) is_host: bool,
     pub(super) addresses: Vec<Address<'a>>,
 }
@@ -71,23 +71,23 @@ pub(super) struct Address<'a> {
     pub(super) utility: Option<IpAddr>,
 }
 
-pub(super) fn routers(authority: &Block) -> Vec<Router<'_>> {
-    authority.blocks(&ROUTER).map(router).collect()
+pub(super) fn router_views(authority: &Block) -> Vec<Router<'_>> {
+    authority.blocks(&ROUTER).map(router_view).collect()
 }
 
-pub(super) fn router(block: &Block) -> Router<'_> {
+pub(super) fn router_view(block: &Block) -> Router<'_> {
     Router {
         block,
-        nodes: block.blocks(&NODE).map(node).collect(),
+        nodes: block.blocks(&NODE).map(node_view).collect(),
     }
 }
 
-fn node(block: &Block) -> Node<'_> {
+fn node_view(block: &Block) -> Node<'_> {
     let enabled = block
         .blocks(&DEVICE_INTERFACE)
         .filter(|it| it.peek(&DEVICE_ENABLED) != Some(false));
-    let devices: Vec<_> = enabled.map(|it| device(it, block.key())).collect();
-    let mut index = Index::default();
+    let devices: Vec<_> = enabled.map(|it| device_view(it, block.key())).collect();
+    let mut index = NodeIndex::default();
     for (outer, device) in devices.iter().enumerate() {
         index.devices.insert(device.name, outer);
         if let Some(vrid) = device.vrid() {
@@ -108,7 +108,7 @@ fn node(block: &Block) -> Node<'_> {
     }
 }
 
-fn device<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
+fn device_view<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
     let enabled = |vrrp: &&Block| vrrp.is_true(&VRRP_ENABLED);
     let vrrp = block.block(&VRRP).filter(enabled);
     let is_host = is_host(block);
@@ -120,7 +120,7 @@ fn device<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
         vlan: block.peek(&VLAN),
         shared: vrrp.is_some(),
         is_host,
-        addresses: block.blocks(&ADDRESS).map(address).collect(),
+        addresses: block.blocks(&ADDRESS).map(address_view).collect(),
     };
     Device {
         block,
@@ -133,10 +133,12 @@ fn device<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
 
 /// Whether a device-interface has `type host`.
 pub(super) fn is_host(device: &Block) -> bool {
-    device.words(&DEVICE_TYPE).any(|word| word.text == "host")
+    device
+        .leaf_values(&DEVICE_TYPE)
+        .any(|word| word.text == "host")
 }
 
-fn address(block: &Block) -> Address<'_> {
+fn address_view(block: &Block) -> Address<'_> {
     let ip: Option<IpAddr> = block.peek(&IP_ADDRESS);
     let length: Option<u8> = block.peek(&PREFIX_LENGTH);
     Address {
@@ -164,8 +166,9 @@ impl<'a> Router<'a> {
         self.nodes.iter().find(|node| node.name == name)
     }
 
-    /// The device of the other node with the same VRID. If a node repeats the VRID, the name must match too.
-    pub(super) fn other_half(&self, device: &Device<'_>) -> Option<&Device<'a>> {
+    /// The counterpart of a shared `device` on the other node, which has the same VRID. If a node repeats the VRID, the
+    /// name must match too.
+    pub(super) fn peer_device(&self, device: &Device<'_>) -> Option<&Device<'a>> {
         let other = self.other_node(device.node)?;
         // Host interfaces pair by name, so that their sessions survive a failover.
         if is_host(device.block) {
@@ -180,8 +183,8 @@ impl<'a> Router<'a> {
         }
     }
 
-    pub(super) fn owns(&self, ip: IpAddr) -> bool {
-        self.interfaces().any(|it| it.owns(ip))
+    pub(super) fn has_own_address(&self, ip: IpAddr) -> bool {
+        self.interfaces().any(|it| it.has_own_address(ip))
     }
 
     /// Whether `ip` is in a connected subnet.
@@ -219,14 +222,15 @@ impl<'a> Node<'a> {
         self.devices.get(*self.index.devices.get(name)?)
     }
 
-    /// Whether several devices use `vrid`.
+    /// Whether several devices of this node use `vrid`.
     pub(super) fn repeats_vrid(&self, vrid: u8) -> bool {
         self.index.vrids.get(&vrid).is_some_and(|it| it.len() > 1)
     }
 }
 
 impl<'a> Device<'a> {
-    /// See [`DeviceInterface::advertising_interface`](crate::valid::DeviceInterface::advertising_interface).
+    /// The network-interface that carries the device's VRRP advertisements, chosen as in
+    /// [`DeviceInterface::advertising_interface`](crate::valid::DeviceInterface::advertising_interface).
     pub(super) fn advertising_interface(&self) -> Option<&Interface<'a>> {
         let named: Option<u16> = self.vrrp?.peek(&VRRP_VLAN);
         let lowest = |can_send: fn(&Address<'_>) -> bool| {
@@ -241,7 +245,7 @@ impl<'a> Device<'a> {
             .or_else(|| lowest(|it| it.ip.is_some_and(|ip| ip.is_ipv6())))
     }
 
-    pub(super) fn is(&self, other: &Device<'_>) -> bool {
+    pub(super) fn is_same_device(&self, other: &Device<'_>) -> bool {
         core::ptr::eq(self.block, other.block)
     }
 
@@ -251,12 +255,13 @@ impl<'a> Device<'a> {
 }
 
 impl Interface<'_> {
-    /// Whether both are shared, or both are host interfaces.
+    /// Whether this interface and `other` can be counterparts on the two nodes: both are shared, or both are host
+    /// interfaces.
     pub(super) const fn can_pair_with(&self, other: &Interface<'_>) -> bool {
         self.shared && other.shared || self.is_host && other.is_host
     }
 
-    /// Whether the interface has a static address of this family.
+    /// Whether the interface has a static IPv4 address if `v4` is set, or else a static IPv6 address.
     pub(super) fn has_address(&self, v4: bool) -> bool {
         let mut addresses = self.addresses.iter().filter_map(|it| it.ip);
         addresses.any(|ip| ip.is_ipv4() == v4)
@@ -278,14 +283,14 @@ impl Interface<'_> {
     }
 
     /// Whether `ip` is an address or utility address of this interface.
-    pub(super) fn owns(&self, ip: IpAddr) -> bool {
+    pub(super) fn has_own_address(&self, ip: IpAddr) -> bool {
         self.addresses
             .iter()
             .any(|address| address.ip == Some(ip) || address.utility == Some(ip))
     }
 
     /// The reference to this interface in the validated configuration.
-    pub(super) fn reference(&self) -> Option<NodeInterface> {
+    pub(super) fn to_node_interface(&self) -> Option<NodeInterface> {
         Some(NodeInterface {
             node: self.node.into(),
             interface: self.block.peek(&NAME)?,
@@ -301,7 +306,7 @@ impl<'a> Router<'a> {
         block: &Block,
         leaf: &'static Leaf,
     ) -> Result<&Node<'a>, Problem> {
-        let name = block.words(leaf).next();
+        let name = block.leaf_values(leaf).next();
         name.and_then(|name| self.node(&name.text)).ok_or_else(|| {
             block.unknown_reference(leaf, "node", self.nodes.iter().map(|node| node.name))
         })
@@ -315,7 +320,7 @@ impl<'a> Router<'a> {
         interface: &'static Leaf,
     ) -> Result<&Interface<'a>, Problem> {
         let node = self.named_node(block, node)?;
-        let name = block.words(interface).next();
+        let name = block.leaf_values(interface).next();
         name.and_then(|name| node.interface(&name.text))
             .ok_or_else(|| {
                 let known = node.interfaces().map(|interface| interface.name);
@@ -324,7 +329,7 @@ impl<'a> Router<'a> {
     }
 
     /// The counterpart of a shared network-interface on the other node.
-    pub(super) fn other_half_of(&self, interface: &Interface<'_>) -> Option<&Interface<'a>> {
+    pub(super) fn peer_interface(&self, interface: &Interface<'_>) -> Option<&Interface<'a>> {
         let other = self.other_node(interface.node)?.interface(interface.name)?;
         (interface.can_pair_with(other) && other.giid == interface.giid).then_some(other)
     }

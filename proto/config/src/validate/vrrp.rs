@@ -16,15 +16,15 @@ use crate::valid::Vrrp;
 /// The maximum number of VRRP unicast peers; each gets every advertisement and is resolved once a second.
 const MAX_UNICAST_PEERS: usize = 8;
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_vrrp(router: &Router<'_>, findings: &mut Findings) {
     for device in router.devices() {
         let Some(vrrp) = device.vrrp else { continue };
         if vrrp.peek(&PRIORITY) == Some(Vrrp::OWNER_PRIORITY) {
-            check_owner(router, vrrp, findings);
+            check_address_owner(router, vrrp, findings);
         }
         check_vlan(device, vrrp, findings);
         for peer in vrrp.blocks(&UNICAST_PEER) {
-            check_peer(device, peer, findings);
+            check_unicast_peer(device, peer, findings);
         }
         if let Some(peer) = vrrp.blocks(&UNICAST_PEER).nth(MAX_UNICAST_PEERS) {
             findings.error(peer.block_problem(
@@ -32,7 +32,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
                 "keep those that can take its addresses over",
             ));
         }
-        if let Some(half) = router.other_half(device) {
+        if let Some(half) = router.peer_device(device) {
             check_other_node_is_peer(vrrp, half, findings);
             check_halves_agree(router, device, half, findings);
         }
@@ -101,8 +101,9 @@ fn check_halves_agree(
     }
 }
 
-/// RFC 9568 §6.1: an owner always has priority 255, always preempts and always accepts.
-fn check_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
+/// Checks the settings of a VRRP address owner, which always has priority 255, always preempts and always accepts
+/// packets for its addresses (RFC 9568 §6.1).
+fn check_address_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
     let mut groups = router.block.blocks(&REDUNDANCY_GROUP);
     if router.nodes.len() > 1 {
         findings.error(vrrp.leaf_problem(
@@ -121,7 +122,7 @@ fn check_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
     }
 }
 
-fn check_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings) {
+fn check_unicast_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings) {
     let (Some(address), Some(interface)) = (
         peer.peek(&PEER_ADDRESS),
         device.advertising_interface().or(device.interfaces.first()),
@@ -143,7 +144,7 @@ fn check_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings) {
             "it is in no subnet of this port, and advertisements are not routed",
             "type the other router's address on this link",
         ),
-        Some(_) if interface.owns(address) => (
+        Some(_) if interface.has_own_address(address) => (
             "it is an address of this port itself",
             "type the other router's own address",
         ),

@@ -4,8 +4,8 @@ use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::{Item, Leaf, Presence};
 
-/// Checks `block` and its descendants, and passes each problem to `found`.
-pub(super) fn check(block: &Block, found: &mut impl FnMut(Problem)) {
+/// Checks the value types and required leaves of `block` and its descendants, and passes each problem to `found`.
+pub(super) fn check_well_formed(block: &Block, found: &mut impl FnMut(Problem)) {
     for leaf in block.branch.keys {
         check_leaf(block, leaf, found);
     }
@@ -14,7 +14,7 @@ pub(super) fn check(block: &Block, found: &mut impl FnMut(Problem)) {
             Item::Leaf(leaf) => check_leaf(block, leaf, found),
             Item::Branch(branch) => {
                 for inner in block.blocks(branch) {
-                    check(inner, found);
+                    check_well_formed(inner, found);
                 }
             }
         }
@@ -22,12 +22,12 @@ pub(super) fn check(block: &Block, found: &mut impl FnMut(Problem)) {
 }
 
 fn check_leaf(block: &Block, leaf: &'static Leaf, found: &mut impl FnMut(Problem)) {
-    for word in block.words(leaf) {
+    for word in block.leaf_values(leaf) {
         if let Err(fault) = leaf.check(&word.text) {
             found(block.invalid_value(leaf, word, fault));
         }
     }
     if matches!(leaf.presence, Presence::Required | Presence::AtLeastOne) && !block.has(leaf) {
-        found(block.missing(leaf));
+        found(block.missing_leaf_problem(leaf));
     }
 }

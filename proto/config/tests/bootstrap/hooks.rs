@@ -1,10 +1,10 @@
 //! Role-change hooks.
 
-use super::sample::{SAMPLE, assert_problems, read_valid, witness};
+use super::sample::{SAMPLE_NODE_TOML, assert_problems, read_valid, witness_node_toml};
 
 #[test]
 fn a_hook_needs_an_absolute_program_and_a_bounded_timeout() {
-    let hook = |keys: &str| format!("{SAMPLE}\n[[hook]]\n{keys}\n");
+    let hook = |keys: &str| format!("{SAMPLE_NODE_TOML}\n[[hook]]\n{keys}\n");
     assert_eq!(
         read_valid(&hook("command = ['/bin/echo', '$HOME; x']")).hooks[0].arguments,
         ["$HOME; x"]
@@ -32,7 +32,7 @@ fn a_hook_needs_an_absolute_program_and_a_bounded_timeout() {
         assert_problems(&hook(keys), &[(path, reason)]);
     }
     assert_problems(
-        &format!("{}[[hook]]\ncommand = ['/x']", witness()),
+        &format!("{}[[hook]]\ncommand = ['/x']", witness_node_toml()),
         &[("hook", "no effect")],
     );
 }

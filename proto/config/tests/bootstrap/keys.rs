@@ -5,7 +5,9 @@ use std::path::Path;
 use config::Problem;
 use config::bootstrap::{Security, read};
 
-use crate::bootstrap::sample::{LAB, TLS, assert_problems, read_valid, sample_with};
+use crate::bootstrap::sample::{
+    INSECURE_LAB_LINE, TLS_TABLE, assert_problems, read_valid, sample_with,
+};
 
 #[test]
 fn all_missing_keys_are_reported_together() {
@@ -55,7 +57,7 @@ fn unknown_key_is_rejected_with_a_spelling_suggestion() {
 }
 
 /// Invalid edits of the sample: original text, replacement, path of the error, and part of its reason.
-const WRONG_VALUES: &[(&str, &str, &str, &str)] = &[
+const INVALID_EDITS: &[(&str, &str, &str, &str)] = &[
     (
         "cluster = \"example\"",
         "cluster = 7",
@@ -141,7 +143,7 @@ const WRONG_VALUES: &[(&str, &str, &str, &str)] = &[
 
 #[test]
 fn values_of_the_wrong_type_or_range_are_refused() {
-    for (from, to, path, reason) in WRONG_VALUES {
+    for (from, to, path, reason) in INVALID_EDITS {
         let found = read(&sample_with(from, to)).unwrap_err();
         let hit = |problem: &Problem| problem.path == *path && problem.reason.contains(reason);
         assert!(found.iter().any(hit), "{to}: {found:#?}");
@@ -169,11 +171,11 @@ fn overlong_unix_socket_path_is_rejected() {
 #[test]
 fn relative_paths_are_resolved_against_the_config_directory() {
     let text = format!(
-        "{}{TLS}",
-        sample_with(LAB, "heartbeat-key-file = \"h.key\"\n")
+        "{}{TLS_TABLE}",
+        sample_with(INSECURE_LAB_LINE, "heartbeat-key-file = \"h.key\"\n")
     );
     let text = text.replace("/var/lib/tandem", "data");
-    let rooted = read_valid(&text).rooted_in(Path::new("/etc/tandem"));
+    let rooted = read_valid(&text).resolve_paths(Path::new("/etc/tandem"));
     assert_eq!(rooted.data_directory, Path::new("/etc/tandem/data"));
     assert_eq!(rooted.api_socket, Path::new("/etc/tandem/data/tandem.sock"));
     assert_eq!(

@@ -4,7 +4,8 @@ use config::bootstrap::PortChoice;
 use config::parse;
 
 use crate::bootstrap::sample::{
-    LAB, SAMPLE, TLS, assert_problems, read_valid, sample_with, witness,
+    INSECURE_LAB_LINE, SAMPLE_NODE_TOML, TLS_TABLE, assert_problems, read_valid, sample_with,
+    witness_node_toml,
 };
 
 #[test]
@@ -39,7 +40,7 @@ fn duplicate_or_excess_members_are_rejected() {
     }
     let second = "\n[[member]]\nid = 4\nname = \"v\"\nkind = \"witness\"\naddresses = [\"198.18.0.4:7400\"]\n";
     assert_problems(
-        &format!("{SAMPLE}{second}"),
+        &format!("{SAMPLE_NODE_TOML}{second}"),
         &[("member[4]", "one witness at most")],
     );
     let nine: Vec<_> = (1..=9).map(|port| format!("198.18.0.1:{port}")).collect();
@@ -59,8 +60,8 @@ fn local_node_must_be_a_listed_member() {
 
 #[test]
 fn pair_needs_one_to_four_distinct_ha_links() {
-    let start = SAMPLE.find("[[ha-link]]").unwrap();
-    let (without, link) = SAMPLE.split_at(start);
+    let start = SAMPLE_NODE_TOML.find("[[ha-link]]").unwrap();
+    let (without, link) = SAMPLE_NODE_TOML.split_at(start);
     assert_problems(without, &[("ha-link", "required and missing")]);
     let links = |count: u8| -> String {
         (0..count)
@@ -89,30 +90,39 @@ fn pair_needs_one_to_four_distinct_ha_links() {
 
 #[test]
 fn exactly_one_of_tls_and_insecure_lab_must_be_configured() {
-    assert_problems(&sample_with(LAB, ""), &[("tls", "required and missing")]);
+    assert_problems(
+        &sample_with(INSECURE_LAB_LINE, ""),
+        &[("tls", "required and missing")],
+    );
     assert_problems(
         &sample_with("insecure-lab = true", "insecure-lab = false"),
         &[("tls", "required and missing")],
     );
     assert_problems(
         &format!(
-            "{}{TLS}",
-            sample_with(LAB, "insecure-lab = true\nheartbeat-key-file = \"h\"\n")
+            "{}{TLS_TABLE}",
+            sample_with(
+                INSECURE_LAB_LINE,
+                "insecure-lab = true\nheartbeat-key-file = \"h\"\n"
+            )
         ),
         &[("insecure-lab", "there is a [tls] table as well")],
     );
     assert_problems(
-        &format!("{}{TLS}", sample_with(LAB, "")),
+        &format!("{}{TLS_TABLE}", sample_with(INSECURE_LAB_LINE, "")),
         &[("heartbeat-key-file", "required and missing")],
     );
     assert_problems(
-        &sample_with(LAB, "insecure-lab = true\nheartbeat-key-file = \"h\"\n"),
+        &sample_with(
+            INSECURE_LAB_LINE,
+            "insecure-lab = true\nheartbeat-key-file = \"h\"\n",
+        ),
         &[("heartbeat-key-file", "no effect with insecure-lab")],
     );
     assert_problems(
         &format!(
             "{}\n[tls]\nca = \"ca.pem\"\n",
-            sample_with(LAB, "heartbeat-key-file = \"h\"\n")
+            sample_with(INSECURE_LAB_LINE, "heartbeat-key-file = \"h\"\n")
         ),
         &[("tls.certificate", "required"), ("tls.key", "required")],
     );
@@ -120,7 +130,7 @@ fn exactly_one_of_tls_and_insecure_lab_must_be_configured() {
 
 #[test]
 fn witness_rejects_ha_link_configuration_and_port_keys() {
-    let bootstrap = read_valid(&witness());
+    let bootstrap = read_valid(&witness_node_toml());
     assert!(bootstrap.is_witness());
     assert_eq!(bootstrap.port, PortChoice::Raw);
     assert_problems(
@@ -145,7 +155,7 @@ fn node_toml_members_must_match_the_configured_nodes() {
             .map(|problem| (problem.path, problem.value.unwrap()))
             .collect()
     };
-    assert_eq!(against(SAMPLE), []);
+    assert_eq!(against(SAMPLE_NODE_TOML), []);
     assert_eq!(
         against(&sample_with("\"pair\"", "\"pear\"")),
         [("router".to_owned(), "pear".to_owned())]

@@ -2,15 +2,23 @@
 
 use config::bootstrap::WithoutQuorum;
 
-use crate::bootstrap::sample::{SAMPLE, assert_problems, pair, read_valid, witness};
+use crate::bootstrap::sample::{
+    SAMPLE_NODE_TOML, assert_problems, pair_node_toml, read_valid, witness_node_toml,
+};
 
 #[test]
 fn without_quorum_defaults_to_freeze_and_can_be_set_with_or_without_a_witness() {
-    assert_eq!(read_valid(SAMPLE).without_quorum, WithoutQuorum::Freeze);
-    assert_eq!(read_valid(&pair("")).without_quorum, WithoutQuorum::Freeze);
+    assert_eq!(
+        read_valid(SAMPLE_NODE_TOML).without_quorum,
+        WithoutQuorum::Freeze
+    );
+    assert_eq!(
+        read_valid(&pair_node_toml("")).without_quorum,
+        WithoutQuorum::Freeze
+    );
     let freeze = "[ha]\nwithout-quorum = \"freeze\"";
     assert_eq!(
-        read_valid(&pair(freeze)).without_quorum,
+        read_valid(&pair_node_toml(freeze)).without_quorum,
         WithoutQuorum::Freeze
     );
     let survive =
@@ -18,20 +26,27 @@ fn without_quorum_defaults_to_freeze_and_can_be_set_with_or_without_a_witness() 
     let tie_breakers: Vec<_> = ["192.0.2.254", "2001:db8::1"]
         .map(|address| address.parse().unwrap())
         .into();
-    let survives = |seconds| WithoutQuorum::Survive {
+    let survives = |seconds| WithoutQuorum::ForceQuorum {
         hold_time: std::time::Duration::from_secs(seconds),
-        anchors: tie_breakers.clone(),
+        tie_breakers: tie_breakers.clone(),
     };
-    assert_eq!(read_valid(&pair(survive)).without_quorum, survives(3));
+    assert_eq!(
+        read_valid(&pair_node_toml(survive)).without_quorum,
+        survives(3)
+    );
     let patient = format!("{survive}\nhold-time = \"2m\"");
-    assert_eq!(read_valid(&pair(&patient)).without_quorum, survives(120));
-    let with_witness = format!("{SAMPLE}\n{survive}\n");
+    assert_eq!(
+        read_valid(&pair_node_toml(&patient)).without_quorum,
+        survives(120)
+    );
+    let with_witness = format!("{SAMPLE_NODE_TOML}\n{survive}\n");
     assert_eq!(read_valid(&with_witness).without_quorum, survives(3));
 }
 
 #[test]
 fn survive_policy_requires_external_tie_breakers_and_a_valid_hold_time() {
-    let survive = |rest: &str| pair(&format!("[ha]\nwithout-quorum = \"survive\"\n{rest}"));
+    let survive =
+        |rest: &str| pair_node_toml(&format!("[ha]\nwithout-quorum = \"survive\"\n{rest}"));
     assert_problems(&survive(""), &[("ha.anchors", "required and missing")]);
     for (tie_breaker, reason) in [
         ("192.0.2", "not an IP address"),
@@ -58,7 +73,7 @@ fn survive_policy_requires_external_tie_breakers_and_a_valid_hold_time() {
         assert_problems(&survive(&rest), &[("ha.hold-time", reason)]);
     }
     assert_problems(
-        &pair("[ha]\nwithout-quorum = \"panic\""),
+        &pair_node_toml("[ha]\nwithout-quorum = \"panic\""),
         &[("ha.without-quorum", "not a valid choice")],
     );
 }
@@ -66,14 +81,14 @@ fn survive_policy_requires_external_tie_breakers_and_a_valid_hold_time() {
 #[test]
 fn ha_settings_without_effect_are_rejected() {
     assert_problems(
-        &pair("[ha]\nhold-time = \"3s\"\nanchors = [\"192.0.2.1\"]"),
+        &pair_node_toml("[ha]\nhold-time = \"3s\"\nanchors = [\"192.0.2.1\"]"),
         &[
             ("ha.hold-time", "no effect without"),
             ("ha.anchors", "no effect without"),
         ],
     );
     assert_problems(
-        &format!("{}\n[ha]\n", witness()),
+        &format!("{}\n[ha]\n", witness_node_toml()),
         &[("ha", "no effect on this member")],
     );
 }

@@ -3,16 +3,20 @@
 use config::Problem;
 use config::bootstrap::{Bootstrap, read};
 
-pub(crate) const SAMPLE: &str = include_str!("../../examples/node.toml");
+pub(crate) const SAMPLE_NODE_TOML: &str = include_str!("../../examples/node.toml");
 
-pub(crate) const TLS: &str = "\n[tls]\nca = \"ca.pem\"\ncertificate = \"a.pem\"\nkey = \"a.key\"\n";
-pub(crate) const LAB: &str =
+pub(crate) const TLS_TABLE: &str =
+    "\n[tls]\nca = \"ca.pem\"\ncertificate = \"a.pem\"\nkey = \"a.key\"\n";
+pub(crate) const INSECURE_LAB_LINE: &str =
     "insecure-lab = true               # no TLS, no heartbeat key: for an isolated lab only\n";
 
-/// The sample with the first `from` replaced by `to`. Panics if it does not contain `from`.
+/// Returns the sample `node.toml` with the first `from` replaced by `to`. Panics if it does not contain `from`.
 pub(crate) fn sample_with(from: &str, to: &str) -> String {
-    assert!(SAMPLE.contains(from), "{from:?} is not in the sample");
-    SAMPLE.replacen(from, to, 1)
+    assert!(
+        SAMPLE_NODE_TOML.contains(from),
+        "{from:?} is not in the sample"
+    );
+    SAMPLE_NODE_TOML.replacen(from, to, 1)
 }
 
 /// Asserts that `text` has exactly the `expected` problems, each given by its path and part of its reason.
@@ -31,18 +35,18 @@ pub(crate) fn read_valid(text: &str) -> Bootstrap {
 }
 
 /// The sample `node.toml`, adapted for the witness.
-pub(crate) fn witness() -> String {
-    let start = SAMPLE.find("[[ha-link]]").unwrap();
-    let (text, _) = SAMPLE.split_at(start);
+pub(crate) fn witness_node_toml() -> String {
+    let start = SAMPLE_NODE_TOML.find("[[ha-link]]").unwrap();
+    let (text, _) = SAMPLE_NODE_TOML.split_at(start);
     text.replace("node = \"a\"\n", "node = \"w\"\n")
         .replace("configuration = \"site.conf\"       # proposed when the cluster has no configuration yet\n", "")
         .replace("port = \"raw\"\n", "")
 }
 
-/// The sample without its witness, and with `ha` appended as the `[ha]` table.
-pub(crate) fn pair(ha: &str) -> String {
-    let start = SAMPLE.find("[[member]]\nid = 3").unwrap();
-    let end = SAMPLE.find("[[ha-link]]").unwrap();
-    let (before, after) = (&SAMPLE[..start], &SAMPLE[end..]);
+/// The sample `node.toml` without its witness, and with `ha` appended as the `[ha]` table.
+pub(crate) fn pair_node_toml(ha: &str) -> String {
+    let start = SAMPLE_NODE_TOML.find("[[member]]\nid = 3").unwrap();
+    let end = SAMPLE_NODE_TOML.find("[[ha-link]]").unwrap();
+    let (before, after) = (&SAMPLE_NODE_TOML[..start], &SAMPLE_NODE_TOML[end..]);
     format!("{before}{after}\n{ha}\n")
 }

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use config::bootstrap::StoreChoice;
 
-use crate::bootstrap::sample::{SAMPLE, assert_problems, read_valid, sample_with, witness};
+use crate::bootstrap::sample::{
+    SAMPLE_NODE_TOML, assert_problems, read_valid, sample_with, witness_node_toml,
+};
 
 #[test]
 fn rtt_ms_is_range_checked() {
     let rtt = |value: &str| sample_with("port =", &format!("rtt-ms = {value}\nport ="));
-    assert_eq!(read_valid(SAMPLE).rtt_ms, 0);
+    assert_eq!(read_valid(SAMPLE_NODE_TOML).rtt_ms, 0);
     assert_eq!(read_valid(&rtt("100")).rtt_ms, 100);
     for (value, reason) in [
         ("-1", "outside 0–500"),
@@ -24,7 +26,7 @@ fn rtt_ms_is_range_checked() {
 fn replication_queue_size_is_range_checked() {
     let queue =
         |value: &str| sample_with("port =", &format!("replication-queue = {value}\nport ="));
-    assert_eq!(read_valid(SAMPLE).replication_queue, None);
+    assert_eq!(read_valid(SAMPLE_NODE_TOML).replication_queue, None);
     assert_eq!(read_valid(&queue("100")).replication_queue, Some(100));
     for (value, reason) in [
         ("99", "outside 100–10000000"),
@@ -39,7 +41,7 @@ fn replication_queue_size_is_range_checked() {
 fn store_is_sled_or_redb_on_nodes_and_witness() {
     let store =
         |text: &str, value: &str| text.replace("data-dir", &format!("store = {value}\ndata-dir"));
-    for text in [SAMPLE.to_owned(), witness()] {
+    for text in [SAMPLE_NODE_TOML.to_owned(), witness_node_toml()] {
         assert_eq!(read_valid(&text).store, StoreChoice::Sled);
         assert_eq!(
             read_valid(&store(&text, "\"sled\"")).store,
@@ -60,7 +62,7 @@ fn store_is_sled_or_redb_on_nodes_and_witness() {
 fn election_timeout_is_range_checked_and_allowed_on_the_witness() {
     let timeout =
         |value: &str| sample_with("port =", &format!("election-timeout-ms = {value}\nport ="));
-    assert_eq!(read_valid(SAMPLE).election_timeout, None);
+    assert_eq!(read_valid(SAMPLE_NODE_TOML).election_timeout, None);
     for (value, milliseconds) in [("100", 100), ("150", 150), ("10000", 10_000)] {
         let read = read_valid(&timeout(value)).election_timeout;
         assert_eq!(read, Some(Duration::from_millis(milliseconds)));

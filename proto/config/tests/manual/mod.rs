@@ -16,7 +16,7 @@ const UPDATE_ENV_VAR: &str = "TANDEM_UPDATE_MANUAL";
 #[test]
 fn committed_manual_matches_the_schema() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operate/configuration.md");
-    let page = page();
+    let page = render_manual();
     if std::env::var_os(UPDATE_ENV_VAR).is_some() {
         std::fs::write(&path, &page).unwrap();
     }
@@ -27,17 +27,17 @@ fn committed_manual_matches_the_schema() {
     );
 }
 
-fn page() -> String {
+fn render_manual() -> String {
     let mut out = include_str!("head.md").to_owned();
     out.push_str("## The tree\n\n```\n");
-    tree(&mut out, &CONFIG, 0);
+    write_tree(&mut out, &CONFIG, 0);
     out.push_str("```\n\n");
     for place in walk() {
         if let Item::Branch(branch) = place.item {
-            section(&mut out, &place, branch);
+            write_section(&mut out, &place, branch);
         }
     }
-    timeouts(&mut out);
+    write_timeout_table(&mut out);
     out.push_str("\n## A complete example\n\n```\n");
     out.push_str(include_str!("../../examples/site.conf"));
     out.push_str("```\n\n");
@@ -47,7 +47,7 @@ fn page() -> String {
     out
 }
 
-fn tree(out: &mut String, branch: &Branch, depth: usize) {
+fn write_tree(out: &mut String, branch: &Branch, depth: usize) {
     let keys = branch.keys.iter().flat_map(|key| [" <", key.name, ">"]);
     let keys: String = keys.collect();
     let leaves: Vec<_> = branch
@@ -65,12 +65,12 @@ fn tree(out: &mut String, branch: &Branch, depth: usize) {
     writeln!(out, "{}{}{keys}{leaves}", "  ".repeat(depth), branch.name).unwrap();
     for item in branch.items {
         if let Item::Branch(inner) = item {
-            tree(out, inner, depth + 1);
+            write_tree(out, inner, depth + 1);
         }
     }
 }
 
-fn section(out: &mut String, place: &SchemaEntry, branch: &Branch) {
+fn write_section(out: &mut String, place: &SchemaEntry, branch: &Branch) {
     writeln!(
         out,
         "### {}\n\n{}",
@@ -80,7 +80,7 @@ fn section(out: &mut String, place: &SchemaEntry, branch: &Branch) {
     .unwrap();
     let mut rows = String::new();
     for key in branch.keys {
-        row(&mut rows, key, "key");
+        write_leaf_row(&mut rows, key, "key");
     }
     for item in branch.items {
         if let Item::Leaf(leaf) = item {
@@ -91,7 +91,7 @@ fn section(out: &mut String, place: &SchemaEntry, branch: &Branch) {
                 Presence::Any => "none; repeatable".to_owned(),
                 Presence::AtLeastOne => "at least one".to_owned(),
             };
-            row(&mut rows, leaf, &default);
+            write_leaf_row(&mut rows, leaf, &default);
         }
     }
     if !rows.is_empty() {
@@ -104,7 +104,7 @@ fn section(out: &mut String, place: &SchemaEntry, branch: &Branch) {
     out.push('\n');
 }
 
-fn row(out: &mut String, leaf: &Leaf, default: &str) {
+fn write_leaf_row(out: &mut String, leaf: &Leaf, default: &str) {
     let disturbs = match (leaf.disturbs.to_string(), leaf.needs_restart()) {
         (_, true) => "restart required".to_owned(),
         (disturbs, false) => disturbs,
@@ -121,7 +121,7 @@ fn row(out: &mut String, leaf: &Leaf, default: &str) {
     .unwrap();
 }
 
-fn timeouts(out: &mut String) {
+fn write_timeout_table(out: &mut String) {
     out.push_str("## Idle timeouts without a session-type\n\n");
     out.push_str("| Protocol | Established | Until established |\n| --- | --- | --- |\n");
     for of in [&TCP_TIMEOUTS, &UDP_TIMEOUTS, &ICMP_TIMEOUTS] {

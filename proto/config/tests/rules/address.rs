@@ -2,8 +2,8 @@
 
 use super::support::Site;
 
-/// A port of node a with one address.
-fn spare(address: &str, length: &str) -> Site {
+/// The baseline site plus an unshared port `spare` on node a, with one address.
+fn site_with_spare_port(address: &str, length: &str) -> Site {
     Site::baseline()
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 3")
@@ -12,7 +12,7 @@ fn spare(address: &str, length: &str) -> Site {
         ))
 }
 
-fn path(rest: &str) -> String {
+fn spare_interface_path(rest: &str) -> String {
     format!(" node a device-interface spare network-interface spare {rest}")
 }
 
@@ -21,7 +21,10 @@ fn interface_without_an_address_is_rejected() {
     Site::baseline()
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 3")
-        .assert_errors(&[(&path("").trim_end().replace("  ", " "), "it has no address")]);
+        .assert_errors(&[(
+            &spare_interface_path("").trim_end().replace("  ", " "),
+            "it has no address",
+        )]);
 }
 
 #[test]
@@ -40,8 +43,8 @@ fn interface_address_must_be_a_unicast_host_address() {
         ("fe80::1", "64", "link-local"),
         ("::ffff:192.0.2.9", "128", "IPv4-mapped"),
     ] {
-        let expected = path(&format!("address {address} ip-address"));
-        spare(address, length).assert_errors(&[(&expected, reason)]);
+        let expected = spare_interface_path(&format!("address {address} ip-address"));
+        site_with_spare_port(address, length).assert_errors(&[(&expected, reason)]);
     }
     for (address, length) in [
         ("198.51.100.0", "31"),
@@ -49,15 +52,15 @@ fn interface_address_must_be_a_unicast_host_address() {
         ("2001:db8:3::", "127"),
         ("2001:db8:3::ff", "64"),
     ] {
-        spare(address, length).assert_valid();
+        site_with_spare_port(address, length).assert_valid();
     }
 }
 
 #[test]
 fn an_ipv4_prefix_has_32_bits_at_most() {
-    let expected = path("address 198.51.100.1 prefix-length");
-    spare("198.51.100.1", "33").assert_errors(&[(&expected, "32 bits at most")]);
-    spare("2001:db8:3::1", "128").assert_valid();
+    let expected = spare_interface_path("address 198.51.100.1 prefix-length");
+    site_with_spare_port("198.51.100.1", "33").assert_errors(&[(&expected, "32 bits at most")]);
+    site_with_spare_port("2001:db8:3::1", "128").assert_valid();
 }
 
 #[test]
@@ -71,8 +74,8 @@ fn gateway_must_be_another_host_in_the_subnet() {
         let line = format!(
             "A device-interface spare network-interface spare address 198.51.100.1 gateway {gateway}"
         );
-        let expected = path("address 198.51.100.1 gateway");
-        spare("198.51.100.1", "24")
+        let expected = spare_interface_path("address 198.51.100.1 gateway");
+        site_with_spare_port("198.51.100.1", "24")
             .with(&line)
             .assert_errors(&[(&expected, reason)]);
     }
@@ -80,9 +83,9 @@ fn gateway_must_be_another_host_in_the_subnet() {
 
 #[test]
 fn utility_address_requires_a_shared_interface_and_must_be_in_its_subnet() {
-    spare("198.51.100.1", "24")
+    site_with_spare_port("198.51.100.1", "24")
         .with("A device-interface spare network-interface spare address 198.51.100.1 utility-ip-address 198.51.100.2")
-        .assert_errors(&[(&path("address 198.51.100.1 utility-ip-address"), "the interface is not shared")]);
+        .assert_errors(&[(&spare_interface_path("address 198.51.100.1 utility-ip-address"), "the interface is not shared")]);
     let lan = "device-interface lan network-interface lan address 192.0.2.1 utility-ip-address";
     Site::baseline()
         .replacing(&format!("A {lan}"), &format!("A {lan} 198.51.100.2"))
@@ -98,7 +101,7 @@ fn ipv4_utility_address_on_only_one_node_is_rejected() {
             &format!(" node b {lan} 192.0.2.1 utility-ip-address"),
             "vrrp needs an address of this node in 192.0.2.0/24",
         )]);
-    // IPv6 advertises from link-local addresses, and a second address shares the subnet's.
+    // IPv6 advertises from link-local addresses, and a second IPv4 address shares its subnet's utility address.
     ["A", "B"]
         .iter()
         .fold(Site::baseline(), |site, node| {
@@ -109,16 +112,16 @@ fn ipv4_utility_address_on_only_one_node_is_rejected() {
 }
 
 #[test]
-fn subnets_of_a_node_do_not_overlap() {
-    spare("192.0.2.129", "25").assert_errors(&[(
-        &path("address 192.0.2.129"),
+fn overlapping_subnets_on_one_node_are_rejected() {
+    site_with_spare_port("192.0.2.129", "25").assert_errors(&[(
+        &spare_interface_path("address 192.0.2.129"),
         "192.0.2.128/25 overlaps 192.0.2.0/24 of network-interface lan",
     )]);
 }
 
 #[test]
 fn duplicate_address_is_rejected_unless_shared_by_vrrp() {
-    let spare_b = spare("198.51.100.1", "24")
+    let spare_b = site_with_spare_port("198.51.100.1", "24")
         .with("B device-interface spare interface-name spare0")
         .with("B device-interface spare network-interface spare global-id 4")
         .with("B device-interface spare network-interface spare address 198.51.100.1 prefix-length 24");

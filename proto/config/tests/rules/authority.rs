@@ -25,7 +25,7 @@ fn undefined_tenant_or_service_policy_is_rejected() {
 }
 
 #[test]
-fn the_nearest_known_name_is_suggested() {
+fn misspelt_tenant_reference_suggests_the_closest_name() {
     let site =
         Site::baseline().with("authority service internet access-policy lam permission deny");
     let found = site.validate().unwrap_err();
@@ -78,22 +78,22 @@ fn a_deny_rule_needs_no_route_and_causes_no_warning() {
 
 #[test]
 fn services_on_one_prefix_need_different_transports() {
-    let punt_interface = || {
+    let with_web_service = || {
         Site::baseline()
             .with("authority service web address 0.0.0.0/0")
             .with("authority service web access-policy lan permission allow")
             .with("R service-route web service-name web")
             .with("R service-route web use-learned-routes true")
     };
-    punt_interface()
+    with_web_service()
         .assert_errors(&[("authority service web", "service internet offers 0.0.0.0/0")]);
-    punt_interface()
+    with_web_service()
         .with("authority service web transport tcp port-range 443 start-port 443")
         .assert_valid();
-    punt_interface()
+    with_web_service()
         .with("authority service web enabled false")
         .assert_valid();
-    punt_interface()
+    with_web_service()
         .with("authority service internet transport tcp port-range 443 end-port 443")
         .with("authority service web transport tcp port-range 443 start-port 443")
         .assert_errors(&[("authority service web", "service internet offers 0.0.0.0/0")]);

@@ -5,19 +5,19 @@ use std::fmt::Write;
 
 use super::support::Site;
 
-const PAIR: &str = include_str!("../../examples/pair.conf");
-const ROUTER: &str = "config authority router pair";
+const EXAMPLE_PAIR_CONF: &str = include_str!("../../examples/pair.conf");
+const ROUTER_PATH: &str = "config authority router pair";
 
-fn mirrored() -> Site {
+fn mirrored_site() -> Site {
     Site::baseline().without("B ").with("B mirror a")
 .with("B device-interface wan network-interface wan address 203.0.113.1 utility-ip-address 203.0.113.3")
 .with("B device-interface lan network-interface lan address 192.0.2.1 utility-ip-address 192.0.2.3")
 }
 
-fn vlans(tags: impl Iterator<Item = u8>) -> String {
+fn vlan_config_lines(tags: impl Iterator<Item = u8>) -> String {
     let mut text = String::new();
     for tag in tags {
-        let path = format!("{ROUTER} node a device-interface lan network-interface v{tag}");
+        let path = format!("{ROUTER_PATH} node a device-interface lan network-interface v{tag}");
         writeln!(
             text,
             "{path} vlan {tag}\n{path} address 198.18.{tag}.1 prefix-length 24"
@@ -27,7 +27,7 @@ fn vlans(tags: impl Iterator<Item = u8>) -> String {
     text
 }
 
-fn ids(text: &str) -> BTreeMap<String, u16> {
+fn global_ids_by_name(text: &str) -> BTreeMap<String, u16> {
     let valid = config::check(text).unwrap();
     let devices = &valid
         .router("pair")
@@ -44,42 +44,42 @@ fn ids(text: &str) -> BTreeMap<String, u16> {
 }
 
 #[test]
-fn short_forms_equal_the_long_form() {
+fn mirror_and_default_group_validate_like_the_explicit_configuration() {
     let long = Site::baseline().assert_valid();
-    assert_eq!(mirrored().needs_v16("mirror"), long);
+    assert_eq!(mirrored_site().assert_needs_v16("mirror"), long);
     let ungrouped = Site::baseline().without("R redundancy-group");
-    assert_eq!(ungrouped.needs_v16("derived redundancy-group"), long);
+    assert_eq!(ungrouped.assert_needs_v16("derived redundancy-group"), long);
     assert_eq!(
         ungrouped
             .with("R redundancy-group pair name pair")
             .assert_valid(),
         long
     );
-    let valid = mirrored()
+    let valid = mirrored_site()
         .without("R redundancy-group pair member b")
         .assert_valid();
     assert_eq!(valid.routers()[0].redundancy_groups[0].members.len(), 4);
-    assert_eq!(config::check(PAIR).unwrap().warnings(), []);
+    assert_eq!(config::check(EXAMPLE_PAIR_CONF).unwrap().warnings(), []);
 }
 
 #[test]
-fn omissions_need_version_16() {
+fn derived_global_ids_and_next_hops_need_cluster_version_16() {
     let id = "device-interface lan network-interface lan global-id";
     Site::baseline()
         .without(&format!("A {id}"))
         .without(&format!("B {id}"))
-        .needs_v16("derived global-id");
+        .assert_needs_v16("derived global-id");
     Site::baseline()
         .replacing(
             "R service-route internet use",
             "R service-route internet next-hop b wan gateway-ip 203.0.113.9",
         )
-        .needs_v16("implied other half");
+        .assert_needs_v16("implied other half");
 }
 
 #[test]
-fn a_mirror_keeps_its_own_settings() {
-    let valid = mirrored()
+fn mirror_node_keeps_its_own_per_node_settings() {
+    let valid = mirrored_site()
         .with("A device-interface lan vrrp priority 110")
         .with("A device-interface wan vrrp priority 110")
         .with("A device-interface own interface-name own0")
@@ -90,7 +90,7 @@ fn a_mirror_keeps_its_own_settings() {
     assert_eq!(devices.len(), 2);
     assert_eq!(devices[0].interface_name, "eth7");
     assert_eq!(devices[0].vrrp.unwrap().priority, 100);
-    mirrored()
+    mirrored_site()
         .with("A device-interface lan vrrp unicast-peer 192.0.2.3")
         .assert_errors(&[(
             " node b device-interface lan vrrp",
@@ -99,7 +99,7 @@ fn a_mirror_keeps_its_own_settings() {
 }
 
 #[test]
-fn a_mirror_names_the_other_node() {
+fn mirror_of_itself_or_of_an_unknown_node_is_rejected() {
     for (name, reason) in [("b", "a mirror itself"), ("c", "no node of this name")] {
         Site::baseline()
             .with(&format!("B mirror {name}"))
@@ -108,8 +108,8 @@ fn a_mirror_names_the_other_node() {
 }
 
 #[test]
-fn a_mistake_is_reported_once_at_its_line() {
-    let text = PAIR.to_owned() + &vlans(1..=2);
+fn error_in_a_mirrored_setting_is_reported_once_at_its_line() {
+    let text = EXAMPLE_PAIR_CONF.to_owned() + &vlan_config_lines(1..=2);
     for (good, bad) in [
         ("lan tenant lan", "lan tenant nobody"),
         ("source-nat true", "source-nat maybe"),
@@ -129,13 +129,14 @@ fn a_mistake_is_reported_once_at_its_line() {
 }
 
 #[test]
-fn derived_ids_do_not_depend_on_other_interfaces() {
-    let all = ids(&(PAIR.to_owned() + &vlans(1..=200)));
-    let some = ids(&(vlans((1..=200).rev().step_by(7)) + PAIR));
+fn derived_global_ids_do_not_depend_on_other_interfaces() {
+    let all = global_ids_by_name(&(EXAMPLE_PAIR_CONF.to_owned() + &vlan_config_lines(1..=200)));
+    let some =
+        global_ids_by_name(&(vlan_config_lines((1..=200).rev().step_by(7)) + EXAMPLE_PAIR_CONF));
     assert_eq!(all.len(), 202);
     assert!(some.iter().all(|(name, id)| all[name] == *id));
     let taken = format!(
-        "{PAIR}{ROUTER} node a device-interface wan network-interface wan global-id {}",
+        "{EXAMPLE_PAIR_CONF}{ROUTER_PATH} node a device-interface wan network-interface wan global-id {}",
         all["lan"]
     );
     assert!(

@@ -2,20 +2,20 @@
 
 use super::support::Site;
 
-const SPARE: &str =
+const SPARE_ADDRESS_LINE: &str =
     "device-interface spare network-interface spare address 198.51.100.1 prefix-length 24";
 
-/// A port of node a that is not shared.
-fn with_spare(line: &str) -> Site {
+/// The baseline site plus an unshared port `spare` on node a, with the extra setting `line`.
+fn site_with_spare_port(line: &str) -> Site {
     Site::baseline()
-        .with(&format!("A {SPARE}"))
+        .with(&format!("A {SPARE_ADDRESS_LINE}"))
         .with("A device-interface spare network-interface spare global-id 3")
         .with(&format!("A device-interface spare {line}"))
 }
 
 #[test]
 fn unshared_port_is_valid_and_has_no_virtual_mac() {
-    let valid = with_spare("interface-name spare0").assert_valid();
+    let valid = site_with_spare_port("interface-name spare0").assert_valid();
     let spare = &valid.router("pair").unwrap().nodes[0].device_interfaces[2];
     assert!(!spare.is_shared());
     assert_eq!(spare.virtual_mac_v4(), None);
@@ -23,7 +23,7 @@ fn unshared_port_is_valid_and_has_no_virtual_mac() {
 
 #[test]
 fn two_ports_on_one_linux_device_are_rejected() {
-    with_spare("interface-name lan0").assert_errors(&[(
+    site_with_spare_port("interface-name lan0").assert_errors(&[(
         " node a device-interface spare interface-name",
         "device-interface lan has this Linux device",
     )]);
@@ -46,7 +46,7 @@ fn vrrp_needs_a_vrid() {
 
 #[test]
 fn second_untagged_interface_on_a_port_is_rejected() {
-    with_spare("interface-name spare0")
+    site_with_spare_port("interface-name spare0")
         .with("A device-interface spare network-interface more global-id 4")
         .with("A device-interface spare network-interface more address 198.18.0.1 prefix-length 24")
         .assert_errors(&[(
@@ -64,7 +64,7 @@ fn port_without_a_network_interface_causes_a_warning() {
 
 #[test]
 fn disabled_port_is_omitted_from_the_validated_configuration() {
-    let valid = with_spare("interface-name spare0")
+    let valid = site_with_spare_port("interface-name spare0")
         .with("A device-interface spare enabled false")
         .assert_valid();
     assert_eq!(
@@ -88,7 +88,7 @@ fn vrrp_without_an_address_is_rejected() {
 
 #[test]
 fn virtual_mac_requires_vrrp_and_must_be_unique() {
-    with_spare("interface-name spare0")
+    site_with_spare_port("interface-name spare0")
         .with("A device-interface spare shared-phys-address 02:00:00:00:00:01")
         .assert_errors(&[(
             " node a device-interface spare shared-phys-address",
@@ -141,7 +141,7 @@ fn virtual_mac_requires_vrrp_and_must_be_unique() {
 #[test]
 fn duplicate_global_interface_id_is_rejected() {
     Site::baseline()
-        .with(&format!("A {SPARE}"))
+        .with(&format!("A {SPARE_ADDRESS_LINE}"))
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 1")
         .assert_errors(&[(

@@ -7,8 +7,9 @@ use types::Giid;
 
 use super::support::Site;
 
-/// A site with a pool, and these lines on both halves of the LAN. `S` stands for the server.
-fn lan(lines: &str) -> Site {
+/// The baseline site with a DHCP pool and `lines` on the LAN interface of both nodes. `S` in a line abbreviates the
+/// DHCP server's path.
+fn dhcp_site(lines: &str) -> Site {
     let mut site = Site::baseline();
     for line in lines
         .split("; ")
@@ -25,7 +26,7 @@ fn lan(lines: &str) -> Site {
 }
 
 #[test]
-fn conflicts_are_refused_with_their_lines() {
+fn conflicting_dhcp_settings_are_rejected_with_their_position() {
     for (lines, reason) in [
         (
             "S address-pool 192.0.2.50 end-address 192.0.2.100",
@@ -74,7 +75,7 @@ fn conflicts_are_refused_with_their_lines() {
         ("dhcp-relay 203.0.113.10", "server or relay"),
         ("dhcp v4", "also has an IPv4 address"),
     ] {
-        let problems = lan(lines).validate().unwrap_err();
+        let problems = dhcp_site(lines).validate().unwrap_err();
         assert!(
             problems
                 .iter()
@@ -89,8 +90,8 @@ fn conflicts_are_refused_with_their_lines() {
 }
 
 #[test]
-fn an_assignment_inherits_from_its_pool_and_server() {
-    let valid = lan("S domain-name all; S interface-mtu 1400; S address-pool 192.0.2.100 domain-name pool; S address-pool 192.0.2.100 static-assignment 192.0.2.9 client-identifier a").assert_valid();
+fn static_assignment_inherits_options_from_pool_and_server() {
+    let valid = dhcp_site("S domain-name all; S interface-mtu 1400; S address-pool 192.0.2.100 domain-name pool; S address-pool 192.0.2.100 static-assignment 192.0.2.9 client-identifier a").assert_valid();
     let server = valid.routers()[0]
         .all_interfaces()
         .find_map(|it| it.dhcp.server())
@@ -103,7 +104,7 @@ fn an_assignment_inherits_from_its_pool_and_server() {
 }
 
 #[test]
-fn a_lease_supplies_address_routes_and_resolvers_unless_it_collides() {
+fn lease_supplies_address_routes_and_resolvers_unless_subnets_overlap() {
     let mut site = Site::baseline().replacing(
         "R service-route internet use-learned-routes",
         "R service-route internet next-hop a wan interface wan",

@@ -1,18 +1,18 @@
-//! Firewall rules, assertions and sets.
+//! Validation of firewall rules, assertions, and address and port sets.
 
 use config::valid::RuleAction;
 use types::ClusterVersion;
 
 use super::support::Site;
 
-fn site(lines: &[&str]) -> Site {
+fn site_with(lines: &[&str]) -> Site {
     let add = |site: Site, line: &&str| site.with(&format!("authority {line}"));
     lines.iter().fold(Site::baseline(), add)
 }
 
 #[test]
-fn rules_are_kept_in_the_order_of_their_numbers() {
-    let site = site(&[
+fn firewall_rules_are_sorted_by_number() {
+    let site = site_with(&[
         "firewall rule 100 action drop",
         "firewall rule 9 action allow",
         "firewall rule 20 action reject",
@@ -37,13 +37,16 @@ fn rules_are_kept_in_the_order_of_their_numbers() {
             .is_sorted()
     );
     assert_eq!(config::parse(&text).unwrap(), site.candidate());
-    let (_, version) = site.candidate().newer_than(ClusterVersion::V16).unwrap();
+    let (_, version) = site
+        .candidate()
+        .first_newer_setting(ClusterVersion::V16)
+        .unwrap();
     assert_eq!(version, ClusterVersion::V17);
 }
 
 #[test]
-fn a_rule_number_has_one_spelling() {
-    site(&[
+fn rule_number_with_a_leading_zero_is_rejected() {
+    site_with(&[
         "firewall rule 10 action drop",
         "firewall rule 010 action allow",
     ])
@@ -51,7 +54,7 @@ fn a_rule_number_has_one_spelling() {
 }
 
 #[test]
-fn unknown_names_are_errors() {
+fn rule_with_an_unknown_tenant_interface_or_set_is_rejected() {
     for (leaf, value, what) in [
         ("tenant", "!guest", "tenant"),
         ("ingress-interface", "dmz", "network-interface"),
@@ -61,41 +64,41 @@ fn unknown_names_are_errors() {
         ("destination-port", "web", "port-set"),
     ] {
         let line = format!("firewall rule 1 {leaf} {value}");
-        site(&["firewall rule 1 action drop", &line])
+        site_with(&["firewall rule 1 action drop", &line])
             .assert_errors(&[(&format!("authority firewall rule 1 {leaf}"), what)]);
     }
 }
 
 #[test]
-fn sets_nest_but_not_in_a_cycle() {
+fn address_and_port_sets_may_nest_but_not_in_a_cycle() {
     let nested = [
         "address-set one address two",
         "address-set two address 192.0.2.5-192.0.2.9",
         "address-set two address subnet:lan",
         "port-set web port 8000-8080",
     ];
-    site(&nested).assert_valid();
-    site(&nested)
+    site_with(&nested).assert_valid();
+    site_with(&nested)
         .with("authority address-set two address one")
         .assert_errors(&[
             ("authority address-set one", "contain each other"),
             ("authority address-set two", "contain each other"),
         ]);
-    site(&["port-set web port web"])
+    site_with(&["port-set web port web"])
         .assert_errors(&[("authority port-set web", "contain each other")]);
-    site(&["port-set 80 port 443"])
+    site_with(&["port-set 80 port 443"])
         .assert_errors(&[("authority port-set 80", "start with a letter")]);
-    site(&["address-set one address !192.0.2.1"])
+    site_with(&["address-set one address !192.0.2.1"])
         .assert_errors(&[("authority address-set one address", "not an address")]);
 }
 
 #[test]
-fn contradictory_settings_are_errors() {
+fn contradictory_firewall_rule_settings_are_rejected() {
     let rule = |lines: &[&str]| {
         let add = |site: Site, line: &&str| site.with(&format!("authority firewall rule 1 {line}"));
         lines
             .iter()
-            .fold(site(&["firewall rule 1 action drop"]), add)
+            .fold(site_with(&["firewall rule 1 action drop"]), add)
     };
     let path = "authority firewall rule 1";
     rule(&["protocol tcp", "protocol icmp", "destination-port 22"])

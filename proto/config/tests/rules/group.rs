@@ -1,4 +1,4 @@
-//! Redundancy-groups.
+//! Validation of redundancy groups.
 
 use super::support::Site;
 use config::valid::Condition;
@@ -84,7 +84,7 @@ fn vrrp_priorities_may_differ_between_groups() {
 }
 
 #[test]
-fn with_several_groups_every_interface_is_in_exactly_one() {
+fn with_several_groups_each_interface_must_be_in_exactly_one() {
     let twice = "it is a member of another redundancy-group already";
     two_group_site()
         .with("R redundancy-group west member a lan node a")

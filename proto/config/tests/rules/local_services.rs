@@ -1,17 +1,17 @@
-//! Host services, host interfaces and router advertisements.
+//! Validation of host services, host interfaces and router advertisements.
 
 use super::support::Site;
 
-const LAN: &str = "device-interface lan network-interface lan";
-const HOST_ADDRESS: &str = "device-interface linux network-interface linux address 198.18.9.1";
+const LAN_PATH: &str = "device-interface lan network-interface lan";
+const HOST_ADDRESS_PATH: &str = "device-interface linux network-interface linux address 198.18.9.1";
 
-fn lan(lines: &[&str]) -> Site {
+fn site_with_lan(lines: &[&str]) -> Site {
     lines.iter().fold(Site::baseline(), |site, line| {
-        site.on_both(&format!("{LAN} {line}"))
+        site.on_both(&format!("{LAN_PATH} {line}"))
     })
 }
 
-fn refused(site: &Site, reason: &str) {
+fn assert_rejected(site: &Site, reason: &str) {
     let problems = site.validate().unwrap_err();
     assert!(
         problems
@@ -22,12 +22,12 @@ fn refused(site: &Site, reason: &str) {
 }
 
 #[test]
-fn an_entry_of_an_address_precedes_that_of_its_interface() {
-    let site = lan(&[
+fn host_service_of_an_address_is_listed_before_that_of_its_interface() {
+    let site = site_with_lan(&[
         "host-service ssh access-policy lan permission allow",
         "address 192.0.2.1 host-service ssh enabled false",
     ]);
-    let valid = site.needs_v16("host-service");
+    let valid = site.assert_needs_v16("host-service");
     let services =
         &valid.routers()[0].nodes[0].device_interfaces[0].network_interfaces[0].host_services;
     let shape: Vec<_> = services
@@ -56,8 +56,8 @@ fn unusable_host_services_are_refused() {
         ("host-service web enabled true", "no api-address"),
         ("address 198.19.0.1 prefix-length 16", "use internally"),
     ] {
-        refused(
-            &lan(&["host-service ntp access-policy lan permission allow", line]),
+        assert_rejected(
+            &site_with_lan(&["host-service ntp access-policy lan permission allow", line]),
             reason,
         );
     }
@@ -65,49 +65,52 @@ fn unusable_host_services_are_refused() {
 
 #[test]
 fn unusable_router_advertisements_are_refused() {
-    refused(&lan(&["router-advertisement true"]), "no IPv6 address");
+    assert_rejected(
+        &site_with_lan(&["router-advertisement true"]),
+        "no IPv6 address",
+    );
     let enabled = || {
-        lan(&[
+        site_with_lan(&[
             "router-advertisement true",
             "address 2001:db8::1 prefix-length 64",
         ])
     };
-    enabled().needs_v16("router-advertisement");
+    enabled().assert_needs_v16("router-advertisement");
     for (option, reason) in [
         ("router-lifetime 30", "expire between"),
         ("valid-lifetime 3600", "exceeds valid-lifetime"),
         ("dns-server 192.0.2.1", "not an IPv6 unicast"),
         ("dns-search-domain a..b", "between dots"),
     ] {
-        refused(
-            &enabled().on_both(&format!("{LAN} router-advertisement-options {option}")),
+        assert_rejected(
+            &enabled().on_both(&format!("{LAN_PATH} router-advertisement-options {option}")),
             reason,
         );
     }
 }
 
 #[test]
-fn host_interfaces_of_one_name_are_halves() {
+fn host_interfaces_with_the_same_name_must_match_on_both_nodes() {
     let bare = || {
         Site::baseline()
             .on_both("device-interface linux type host")
             .on_both("device-interface linux interface-name host0")
-            .on_both(&format!("{HOST_ADDRESS} prefix-length 30"))
+            .on_both(&format!("{HOST_ADDRESS_PATH} prefix-length 30"))
     };
-    refused(&bare(), "Linux needs an address");
-    let site = || bare().on_both(&format!("{HOST_ADDRESS} gateway 198.18.9.2"));
-    let valid = site().needs_v16("linux");
+    assert_rejected(&bare(), "Linux needs an address");
+    let site = || bare().on_both(&format!("{HOST_ADDRESS_PATH} gateway 198.18.9.2"));
+    let valid = site().assert_needs_v16("linux");
     let [a, b] = [0, 1].map(|node| &valid.routers()[0].nodes[node].device_interfaces[2]);
     assert_eq!((a, a.host_device.as_deref()), (b, Some("host0")));
-    refused(
+    assert_rejected(
         &site().on_both("device-interface linux vrrp enabled true"),
         "no link to the other node",
     );
-    refused(
+    assert_rejected(
         &site().on_both("device-interface linux network-interface linux vlan 2"),
         "untagged",
     );
-    refused(
+    assert_rejected(
         &site().with("A device-interface linux network-interface linux tenant lan"),
         "other half",
     );

@@ -6,7 +6,7 @@
 #![expect(
     clippy::unwrap_used,
     clippy::panic,
-    reason = "a test may fail where it stands"
+    reason = "tests may panic on failure"
 )]
 
 mod address;

@@ -1,4 +1,4 @@
-//! Thresholds, retention, shelves and access.
+//! Validation of alarm thresholds, metric retention, alarm shelving and access management.
 
 use core::time::Duration;
 
@@ -8,16 +8,16 @@ use types::stat::Metric;
 
 use super::support::Site;
 
-const THRESHOLDS: &str = "service-area-alarm-threshold-profile";
-const TIERS: &str = "system metrics retention";
-const USAGE: &str = "/stats/process/thread/cpu/usage";
+const THRESHOLD_PATH: &str = "service-area-alarm-threshold-profile";
+const RETENTION_PATH: &str = "system metrics retention";
+const CPU_METRIC: &str = "/stats/process/thread/cpu/usage";
 
-fn threshold(words: &str) -> Site {
-    Site::baseline().with(&format!("R {THRESHOLDS} {words}"))
+fn threshold_site(setting: &str) -> Site {
+    Site::baseline().with(&format!("R {THRESHOLD_PATH} {setting}"))
 }
 
-fn tier(words: &str) -> Site {
-    Site::baseline().with(&format!("R {TIERS} {words}"))
+fn retention_site(setting: &str) -> Site {
+    Site::baseline().with(&format!("R {RETENTION_PATH} {setting}"))
 }
 
 #[test]
@@ -42,54 +42,61 @@ fn alarm_thresholds_and_retention_have_the_specified_defaults() {
 
 #[test]
 fn clear_threshold_must_be_below_trigger_and_windows_multiples_of_five() {
-    let clear = format!(" {THRESHOLDS} alarm-clear-threshold");
-    threshold("alarm-clear-threshold 85")
+    let clear = format!(" {THRESHOLD_PATH} alarm-clear-threshold");
+    threshold_site("alarm-clear-threshold 85")
         .assert_errors(&[(&clear, "not below alarm-trigger-threshold, 85")]);
-    threshold("max-thread-trigger-threshold 60").assert_errors(&[(&clear, "not below max-thread")]);
-    let window = format!(" {THRESHOLDS} alarm-clear-waiting-window");
-    threshold("alarm-clear-waiting-window 7").assert_errors(&[(&window, "not a multiple of 5")]);
-    threshold("alarm-clear-threshold 0").assert_valid();
-    threshold("alarm-trigger-threshold 100").assert_valid();
+    threshold_site("max-thread-trigger-threshold 60")
+        .assert_errors(&[(&clear, "not below max-thread")]);
+    let window = format!(" {THRESHOLD_PATH} alarm-clear-waiting-window");
+    threshold_site("alarm-clear-waiting-window 7")
+        .assert_errors(&[(&window, "not a multiple of 5")]);
+    threshold_site("alarm-clear-threshold 0").assert_valid();
+    threshold_site("alarm-trigger-threshold 100").assert_valid();
 }
 
-/// Covers requirement O-10.
+/// Checks the limits on the interval and duration of metric retention tiers (requirement O-10).
 #[test]
 fn retention_tiers_need_compatible_intervals_and_durations() {
-    let at = |words: &str| format!(" {TIERS} {words}");
-    tier("intermediate interval 301s").assert_errors(&[
+    let at = |setting: &str| format!(" {RETENTION_PATH} {setting}");
+    retention_site("intermediate interval 301s").assert_errors(&[
         (
             &at("intermediate interval"),
             "whole points of the short tier",
         ),
         (&at("interval"), "whole points of the intermediate tier"),
     ]);
-    tier("short duration 5m").assert_errors(&[(&at("short duration"), "would expire before")]);
-    tier("long duration 5h").assert_errors(&[(&at("long duration"), "would have 5 points")]);
-    tier("short duration 30d")
+    retention_site("short duration 5m")
+        .assert_errors(&[(&at("short duration"), "would expire before")]);
+    retention_site("long duration 5h")
+        .assert_errors(&[(&at("long duration"), "would have 5 points")]);
+    retention_site("short duration 30d")
         .assert_errors(&[(&at("short duration"), "would have 518400 points")]);
-    tier("short interval 100s").assert_errors(&[(&at("short interval"), "a minute apart at most")]);
+    retention_site("short interval 100s")
+        .assert_errors(&[(&at("short interval"), "a minute apart at most")]);
 }
 
-/// Covers requirement O-09.
+/// Checks that a disabled retention tier also disables the coarser tiers (requirement O-09).
 #[test]
 fn disabling_a_retention_tier_disables_the_coarser_ones() {
-    let site = tier("intermediate enabled false");
+    let site = retention_site("intermediate enabled false");
     assert_eq!(
         site.assert_valid().routers()[0].monitoring.retention.len(),
         1
     );
-    site.with(&format!("authority metrics-profile p metric {USAGE}"))
+    site.with(&format!("authority metrics-profile p metric {CPU_METRIC}"))
         .with("R system metrics profile p retention long")
         .assert_warnings(&[(" system metrics profile p retention", "not enabled")]);
 }
 
 #[test]
 fn metrics_profile_retains_the_series_that_match_its_filters() {
-    const DETAIL: &str = "/stats/aggregate-session/by-service/bandwidth-tcp";
+    const TCP_METRIC: &str = "/stats/aggregate-session/by-service/bandwidth-tcp";
     let valid = Site::baseline()
-        .with(&format!("authority metrics-profile tcp metric {DETAIL}"))
+        .with(&format!(
+            "authority metrics-profile tcp metric {TCP_METRIC}"
+        ))
         .with("R system metrics profile tcp retention short")
-        .with(&format!("authority metrics-profile p metric {USAGE}"))
+        .with(&format!("authority metrics-profile p metric {CPU_METRIC}"))
         .with("authority metrics-profile p filter thread-name value SessionProc-00")
         .with("R system metrics profile p retention intermediate")
         .assert_valid();
@@ -99,17 +106,17 @@ fn metrics_profile_retains_the_series_that_match_its_filters() {
             .monitoring
             .tier_of(Metric::find(id).unwrap(), &labels)
     };
-    assert_eq!(tier(USAGE, "SessionProc-00"), Some(Tier::Intermediate));
-    assert_eq!(tier(USAGE, "heartbeat"), Some(Tier::Short));
+    assert_eq!(tier(CPU_METRIC, "SessionProc-00"), Some(Tier::Intermediate));
+    assert_eq!(tier(CPU_METRIC, "heartbeat"), Some(Tier::Short));
     assert_eq!(
         tier("process/thread/cpu/iowait", "SessionProc-00"),
         Some(Tier::Short)
     );
-    assert_eq!(tier(DETAIL, ""), Some(Tier::Short));
+    assert_eq!(tier(TCP_METRIC, ""), Some(Tier::Short));
     assert_eq!(tier("aggregate-session/by-service/bandwidth-udp", ""), None);
 }
 
-/// Covers requirement O-05, with a wrong metric path that occurs in the specification itself.
+/// Checks the suggestion for an unknown metric (requirement O-05). The wrong path occurs in the specification itself.
 #[test]
 fn unknown_metric_error_suggests_the_closest_path() {
     let site =
@@ -125,7 +132,7 @@ fn unknown_metric_error_suggests_the_closest_path() {
 fn ineffective_metrics_profiles_and_alarm_shelves_are_rejected() {
     Site::baseline()
         .with("authority metrics-profile empty")
-        .with(&format!("authority metrics-profile p metric {USAGE}"))
+        .with(&format!("authority metrics-profile p metric {CPU_METRIC}"))
         .with("authority metrics-profile p filter peer value x")
         .with("authority alarm-shelving shelf all match-type any")
         .with("authority alarm-shelving shelf odd message-regex (")
@@ -150,7 +157,8 @@ fn ineffective_metrics_profiles_and_alarm_shelves_are_rejected() {
 
 #[test]
 fn user_roles_are_resolved_and_invalid_access_settings_are_rejected() {
-    let with = |site: Site, words: &str| site.with(&format!("authority access-management {words}"));
+    let with =
+        |site: Site, setting: &str| site.with(&format!("authority access-management {setting}"));
     let lines = [
         "role r capability config-write",
         "role r resource /authority/tenant",
@@ -163,7 +171,7 @@ fn user_roles_are_resolved_and_invalid_access_settings_are_rejected() {
     assert_eq!(role.capabilities, [Capability::ConfigWrite]);
     assert_eq!(role.resources, ["/authority/tenant"]);
 
-    let at = |words: &str| format!("authority access-management {words}");
+    let at = |setting: &str| format!("authority access-management {setting}");
     with(site(), "user v uid 7").assert_errors(&[(&at("user v uid"), "another user")]);
     with(site(), "user u role s")
         .assert_errors(&[(&at("user u role s name"), "no role of this name")]);

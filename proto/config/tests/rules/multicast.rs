@@ -1,8 +1,8 @@
-//! Multicast services, IGMP, MLD and PIM.
+//! Validation of multicast services, IGMP, MLD and PIM.
 
 use super::support::Site;
 
-fn site(lines: &str) -> Site {
+fn multicast_site(lines: &str) -> Site {
     let site = Site::baseline()
         .with("authority service tv address 233.252.0.0/24")
         .with("authority service tv scope public")
@@ -19,13 +19,13 @@ fn site(lines: &str) -> Site {
 }
 
 #[test]
-fn a_proxy_needs_neither_a_service_route_nor_frr() {
-    let valid = site("igmp interface b wan upstream true").needs_v16("igmp");
+fn igmp_proxy_needs_neither_a_service_route_nor_frr() {
+    let valid = multicast_site("igmp interface b wan upstream true").assert_needs_v16("igmp");
     assert!(valid.routers()[0].protocols.is_none());
 }
 
 #[test]
-fn contradictory_settings_are_refused() {
+fn contradictory_multicast_settings_are_rejected() {
     for (lines, reason) in [
         ("igmp interface b lan", "listed already"),
         (
@@ -52,7 +52,7 @@ fn contradictory_settings_are_refused() {
             "names no port",
         ),
     ] {
-        let problems = site(lines).validate().unwrap_err();
+        let problems = multicast_site(lines).validate().unwrap_err();
         assert!(
             problems
                 .iter()

@@ -1,9 +1,10 @@
-//! Port forwards, 1:1 NAT, pools and several routes for one service.
+//! Validation of port forwards, 1:1 NAT, NAT pools and several routes for one service.
 
 use super::support::Site;
 
-/// The good site with a forward, a mapping, a pool and a probed route, and then `more`, whose lines end with `;`.
-fn site(more: &str) -> Site {
+/// The baseline site with a port forward, a 1:1 NAT mapping, a NAT pool, a probed route and the `;`-separated lines in
+/// `more`.
+fn nat_site(more: &str) -> Site {
     let base = "authority service web address 203.0.113.1; authority service web scope public;
         authority service web transport tcp port-range 80 end-port 89;
         R service-route web service-name web; R service-route web nat-target 192.0.2.80;
@@ -29,7 +30,7 @@ fn site(more: &str) -> Site {
     })
 }
 
-fn forward(name: &str, public: &str, ports: &str) -> String {
+fn port_forward_lines(name: &str, public: &str, ports: &str) -> String {
     format!(
         "authority service {name} {public}; authority service {name} scope public; authority service {name} transport tcp {ports};
         R service-route {name} service-name {name}; R service-route {name} nat-target 192.0.2.81;"
@@ -37,8 +38,8 @@ fn forward(name: &str, public: &str, ports: &str) -> String {
 }
 
 #[track_caller]
-fn refuses(more: &str, reason: &str) {
-    let found = site(more).validate().unwrap_err();
+fn assert_rejected(more: &str, reason: &str) {
+    let found = nat_site(more).validate().unwrap_err();
     assert!(
         found
             .iter()
@@ -51,18 +52,18 @@ fn refuses(more: &str, reason: &str) {
 fn a_thousand_disjoint_forwards_and_a_default_server_are_valid() {
     let many: String = (90..1090)
         .map(|port| {
-            forward(
+            port_forward_lines(
                 &format!("f{port}"),
                 "interface-address wan",
                 &format!("port-range {port}"),
             )
         })
         .collect();
-    site(&(many + &forward("rest", "address 203.0.113.1", ""))).assert_valid();
+    nat_site(&(many + &port_forward_lines("rest", "address 203.0.113.1", ""))).assert_valid();
 }
 
 #[test]
-fn conflicting_forwards_name_the_other_line() {
+fn port_forward_conflict_error_names_the_conflicting_line() {
     for (public, ports, reason) in [
         (
             "address 203.0.113.1",
@@ -91,63 +92,63 @@ fn conflicting_forwards_name_the_other_line() {
             "no network-interface of this name",
         ),
     ] {
-        refuses(&forward("x", public, ports), reason);
+        assert_rejected(&port_forward_lines("x", public, ports), reason);
     }
 }
 
 #[test]
-fn a_target_is_another_host_and_port_target_needs_ports() {
+fn nat_target_must_be_another_host_and_port_target_needs_ports() {
     for target in ["192.0.2.1", "192.0.2.255", "0.0.0.0", "233.252.0.1"] {
-        refuses(
+        assert_rejected(
             &format!("R service-route x service-name web; R service-route x nat-target {target}"),
             "not the address of another host",
         );
     }
-    refuses("R service-route far port-target 80", "need a nat-target");
-    refuses(
+    assert_rejected("R service-route far port-target 80", "need a nat-target");
+    assert_rejected(
         "R service-route web port-target 80; authority service web transport icmp",
         "protocols without ports",
     );
 }
 
 #[test]
-fn pools_and_mappings_use_each_address_once() {
-    refuses(
+fn overlapping_nat_pools_and_mappings_are_rejected() {
+    assert_rejected(
         "R nat-pool x address-pool 203.0.113.16/28",
         "of address-pool 203.0.113.16/30 (line",
     );
-    refuses(
+    assert_rejected(
         "R nat-pool x address-pool 203.0.113.1",
         "an interface address",
     );
-    refuses(
+    assert_rejected(
         "R nat-pool x address-pool 203.0.113.0/30 pool-type dynamic",
         "a utility address",
     );
-    refuses(
+    assert_rejected(
         "R nat-pool x address-pool 2001:db8::/32 pool-type dynamic",
         "more than 256 addresses",
     );
-    refuses(
+    assert_rejected(
         "R nat-pool x address-pool 0.0.0.0/0",
         "not routable unicast",
     );
-    refuses(
+    assert_rejected(
         "R nat-pool p address-pool 203.0.113.20",
         "serves all other tenants already",
     );
-    refuses(
+    assert_rejected(
         "LAN egress-source-nat-pool p; LAN source-nat true",
         "has source-nat already",
     );
-    refuses("LAN egress-source-nat-pool x", "there is no nat-pool");
+    assert_rejected("LAN egress-source-nat-pool x", "there is no nat-pool");
     for (local, remote, reason) in [
         (33, "40", "overlaps 192.0.2.32/30"),
         (40, "35", "overlaps 203.0.113.32/30"),
         (40, "17", "of address-pool"),
         (40, "40/30", "in length"),
     ] {
-        refuses(
+        assert_rejected(
             &format!("LAN bidirectional-nat 192.0.2.{local} remote-ip 203.0.113.{remote}"),
             reason,
         );
@@ -155,30 +156,30 @@ fn pools_and_mappings_use_each_address_once() {
 }
 
 #[test]
-fn ranks_and_probes_are_refused_where_they_would_have_no_effect() {
-    refuses(
+fn ineffective_route_weights_priorities_and_probes_are_rejected() {
+    assert_rejected(
         "R service-route internet weight 2",
         "needs a route with a next-hop",
     );
-    refuses(
+    assert_rejected(
         "R service-route far priority 1; R service-route far vector v",
         "has a priority already",
     );
-    refuses("R service-route far tenant x", "there is no tenant");
-    refuses(
+    assert_rejected("R service-route far tenant x", "there is no tenant");
+    assert_rejected(
         "R service-route web reachability-detection hold-down 1",
         "it has no probe",
     );
     let probe = "R service-route far reachability-detection probe x icmp-probe-profile x";
-    refuses(probe, "there is no icmp-probe-profile");
-    refuses(
+    assert_rejected(probe, "there is no icmp-probe-profile");
+    assert_rejected(
         &format!("{probe}; R icmp-probe-profile x probe-address 2001:db8::1"),
         "address family",
     );
 }
 
 #[test]
-fn a_second_route_needs_version_16() {
+fn second_route_for_a_service_needs_cluster_version_16() {
     let mut site = Site::baseline().without("R service-route internet");
     for name in ["one", "two"] {
         for line in [
@@ -189,5 +190,5 @@ fn a_second_route_needs_version_16() {
             site = site.with(&format!("R service-route {name} {line}"));
         }
     }
-    site.needs_v16("several routes");
+    site.assert_needs_v16("several routes");
 }

@@ -1,4 +1,4 @@
-//! Nodes and session processors.
+//! Validation of nodes and session processor settings.
 
 use config::valid::SessionProcessors;
 

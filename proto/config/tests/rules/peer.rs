@@ -5,21 +5,21 @@ use config::valid::{Delivery, SessionRecovery};
 
 use crate::rules::support::Site;
 
-const WAN: &str = "device-interface wan network-interface wan";
-const SECRET: &str = "secret 0123456789abcdefghijklmn";
+const WAN_PATH: &str = "device-interface wan network-interface wan";
+const SECRET_LEAF: &str = "secret 0123456789abcdefghijklmn";
 
-fn on_both(site: Site, line: &str) -> Site {
-    site.with(&format!("A {WAN} {line}"))
-        .with(&format!("B {WAN} {line}"))
+fn with_wan_line(site: Site, line: &str) -> Site {
+    site.with(&format!("A {WAN_PATH} {line}"))
+        .with(&format!("B {WAN_PATH} {line}"))
 }
 
-fn secured() -> Site {
-    let site = Site::baseline().with(&format!("authority security lab key 1 {SECRET}"));
-    on_both(site, "inter-router-security lab")
+fn secured_site() -> Site {
+    let site = Site::baseline().with(&format!("authority security lab key 1 {SECRET_LEAF}"));
+    with_wan_line(site, "inter-router-security lab")
 }
 
-fn with_hub(site: Site) -> Site {
-    on_both(site, "adjacency 203.0.113.9 hub cost 5").replacing(
+fn with_hub_route(site: Site) -> Site {
+    with_wan_line(site, "adjacency 203.0.113.9 hub cost 5").replacing(
         "R service-route internet use-learned",
         "R service-route internet peer hub peer hub",
     )
@@ -27,7 +27,7 @@ fn with_hub(site: Site) -> Site {
 
 #[test]
 fn peer_route_needs_an_adjacency_with_a_security_policy() {
-    let valid = with_hub(secured()).assert_valid();
+    let valid = with_hub_route(secured_site()).assert_valid();
     let router = &valid.routers()[0];
     assert_eq!(
         router.service_routes[0].delivery,
@@ -47,18 +47,18 @@ fn peer_route_needs_an_adjacency_with_a_security_policy() {
     );
     assert!(!format!("{valid:?}").contains("abcdefgh"));
 
-    let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN}"));
-    with_hub(Site::baseline()).assert_errors(&[
+    let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN_PATH}"));
+    with_hub_route(Site::baseline()).assert_errors(&[
         (&a, "no inter-router-security"),
         (&b, "no inter-router-security"),
     ]);
-    with_hub(secured())
+    with_hub_route(secured_site())
         .with("R service-route internet peer other peer other")
         .assert_errors(&[(
             " service-route internet peer other",
             "has a path to this peer",
         )]);
-    with_hub(secured())
+    with_hub_route(secured_site())
         .with("R service-route internet use-learned-routes true")
         .assert_errors(&[(" service-route internet", "use-learned-routes and peer")]);
 }
@@ -71,8 +71,8 @@ fn adjacency_must_name_another_router_at_a_usable_address() {
         ("224.0.0.1 hub", "no router can have"),
         ("2001:db8::1 hub", "no address of the peer's family"),
     ] {
-        let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN} adjacency {key}"));
-        on_both(secured(), &format!("adjacency {key} cost 1"))
+        let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN_PATH} adjacency {key}"));
+        with_wan_line(secured_site(), &format!("adjacency {key} cost 1"))
             .assert_errors(&[(&a, reason), (&b, reason)]);
     }
 }
@@ -80,14 +80,14 @@ fn adjacency_must_name_another_router_at_a_usable_address() {
 #[test]
 fn security_policy_needs_long_keys_and_an_existing_send_key() {
     let security = "authority security lab";
-    let with = |line: &str| secured().with(&format!("{security} {line}"));
+    let with = |line: &str| secured_site().with(&format!("{security} {line}"));
     with("key 2 secret short").assert_errors(&[(&format!("{security} key 2"), "fewer than 24")]);
     with("send-key 2").assert_errors(&[(&format!("{security} send-key"), "no key with this id")]);
     Site::baseline()
         .with(&format!("{security} encrypt false"))
         .assert_errors(&[(security, "no key")]);
-    let signs = |site: Site| site.assert_valid().authority().securities[0].keys[0].0;
-    let two = || with(&format!("key 7 {SECRET}"));
+    let signs = |site: Site| site.assert_valid().authority().security_policies[0].keys[0].0;
+    let two = || with(&format!("key 7 {SECRET_LEAF}"));
     assert_eq!(
         [
             signs(two()),
@@ -111,7 +111,7 @@ fn max_loss_is_a_percentage_with_up_to_two_decimals() {
             .paths
             .limits
             .unwrap()
-            .loss
+            .loss_basis_points
     };
     assert_eq!(
         ["0.5", "0.05", "2", "100.00"].map(hundredths),
@@ -127,9 +127,9 @@ fn a_neighborhood_gives_a_spoke_a_path_to_its_hub_and_none_to_another_spoke() {
     let example = include_str!("../../examples/peers.conf");
     assert!(
         config::check(example).is_err(),
-        "everybody knows its secret"
+        "the example's secret is public"
     );
-    let example = example.replace("secret replace-me", SECRET);
+    let example = example.replace("secret replace-me", SECRET_LEAF);
     let valid = config::check(&example).unwrap();
     assert_eq!(valid.warnings(), []);
     let paths = valid
@@ -149,9 +149,9 @@ fn a_neighborhood_gives_a_spoke_a_path_to_its_hub_and_none_to_another_spoke() {
 
 #[test]
 fn overridden_adjacency_applies_to_both_nodes_and_ignores_neighborhood_changes() {
-    const HUB: &str = "authority router hub node h device-interface wan";
-    let site = on_both(
-        on_both(secured(), "neighborhood net cost 7"),
+    const HUB_WAN_PATH: &str = "authority router hub node h device-interface wan";
+    let site = with_wan_line(
+        with_wan_line(secured_site(), "neighborhood net cost 7"),
         "neighborhood net bfd multiplier 5",
     );
     let hub = [
@@ -162,22 +162,22 @@ fn overridden_adjacency_applies_to_both_nodes_and_ignores_neighborhood_changes()
         "neighborhood net port-range start-port 2000",
     ];
     let site = hub.iter().fold(site, |site, line| {
-        site.with(&format!("{HUB} network-interface wan {line}"))
+        site.with(&format!("{HUB_WAN_PATH} network-interface wan {line}"))
     });
-    let mut tree = site.with(&format!("{HUB} interface-name wan0")).candidate();
+    let mut tree = site
+        .with(&format!("{HUB_WAN_PATH} interface-name wan0"))
+        .candidate();
     let paths =
         |tree: &config::Candidate| tree.validate().unwrap().routers()[0].adjacencies.clone();
-    let (before, node) = (
-        paths(&tree),
-        Edit::read("authority router pair node a").unwrap(),
-    );
-    let lines = diff(&config::Candidate::default(), &tree.generated(node.path()));
-    let place = format!("config authority router pair node a {WAN} adjacency 198.51.100.2 hub");
+    let before = paths(&tree);
+    let node = Edit::read("authority router pair node a").unwrap();
+    let generated = tree.generated_settings(node.path());
+    let lines = diff(&config::Candidate::default(), &generated);
+    let place =
+        format!("config authority router pair node a {WAN_PATH} adjacency 198.51.100.2 hub");
+    let edits: Vec<_> = lines.iter().map(|it| it.edit.to_string()).collect();
     assert_eq!(
-        lines
-            .iter()
-            .map(|it| it.edit.to_string())
-            .collect::<Vec<_>>(),
+        edits,
         [
             format!("{place} cost 7"),
             format!("{place} port-range start-port 2000"),
@@ -195,14 +195,14 @@ fn overridden_adjacency_applies_to_both_nodes_and_ignores_neighborhood_changes()
     assert_eq!(tree.override_generated(node.path()).len(), 2);
     assert_eq!(tree, typed);
     assert!(
-        tree.generated(node.path()).is_empty() && tree.override_generated(node.path()).is_empty()
+        tree.generated_settings(node.path()).is_empty()
+            && tree.override_generated(node.path()).is_empty()
     );
-    assert!(
-        !tree.generated(&Path::default()).is_empty(),
-        "the hub's own"
-    );
+    let remaining = tree.generated_settings(&Path::default());
+    assert!(!remaining.is_empty(), "the hub's own");
     for node in ["a", "b"] {
-        let dearer = format!("authority router pair node {node} {WAN} neighborhood net cost 8");
+        let dearer =
+            format!("authority router pair node {node} {WAN_PATH} neighborhood net cost 8");
         tree.apply(&Edit::read(&dearer).unwrap()).unwrap();
     }
     assert_eq!((before.len(), paths(&tree)), (2, before));
@@ -210,13 +210,18 @@ fn overridden_adjacency_applies_to_both_nodes_and_ignores_neighborhood_changes()
 
 #[test]
 fn waypoint_port_range_needs_at_least_512_ports() {
-    const RANGE: &str = "adjacency 203.0.113.9 hub port-range";
-    let site = |last: u16| on_both(with_hub(secured()), &format!("{RANGE} end-port {last}"));
+    const PORT_RANGE_PATH: &str = "adjacency 203.0.113.9 hub port-range";
+    let site = |last: u16| {
+        with_wan_line(
+            with_hub_route(secured_site()),
+            &format!("{PORT_RANGE_PATH} end-port {last}"),
+        )
+    };
     assert_eq!(
         site(16_895).assert_valid().routers()[0].adjacencies[0].ports,
         16_384..=16_895
     );
-    let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN} {RANGE}"));
+    let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN_PATH} {PORT_RANGE_PATH}"));
     for last in [16_894, 2_000] {
         site(last).assert_errors(&[(&a, "fewer than 512"), (&b, "fewer than 512")]);
     }

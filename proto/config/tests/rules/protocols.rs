@@ -2,29 +2,31 @@
 
 use std::time::Duration;
 
-use config::valid::{Placement, StaticTarget};
+use config::valid::{RoutingPlacement, StaticTarget};
 
 use crate::rules::support::Site;
 
-const I: &str = " routing default-instance";
-const BGP: &str = " routing default-instance routing-protocol bgp";
-const WAN: &str = "ospf ospfv2 area 0.0.0.0 interface a wan";
+const INSTANCE: &str = " routing default-instance";
+const BGP_PATH: &str = " routing default-instance routing-protocol bgp";
+const OSPF_WAN: &str = "ospf ospfv2 area 0.0.0.0 interface a wan";
 
 fn bgp_site() -> Site {
     Site::baseline()
-        .with(&format!("R{I} router-id 203.0.113.1"))
-        .with(&format!("R{BGP} local-as 64500"))
-        .with(&format!("R{BGP} graceful-restart mode enabled"))
-        .with(&format!("R{BGP} neighbor 203.0.113.10 neighbor-as 64510"))
+        .with(&format!("R{INSTANCE} router-id 203.0.113.1"))
+        .with(&format!("R{BGP_PATH} local-as 64500"))
+        .with(&format!("R{BGP_PATH} graceful-restart mode enabled"))
+        .with(&format!(
+            "R{BGP_PATH} neighbor 203.0.113.10 neighbor-as 64510"
+        ))
 }
 
 /// For each `(line, path, reason)` case, asserts that adding the line to the routing instance causes exactly that
 /// error.
-fn each_fails(site: impl Fn() -> Site, cases: &[(&str, &str, &str)]) {
+fn assert_each_fails(site: impl Fn() -> Site, cases: &[(&str, &str, &str)]) {
     for (line, path, reason) in cases {
         site()
-            .with(&format!("R{I} {line}"))
-            .assert_errors(&[(&format!("{I} {path}"), reason)]);
+            .with(&format!("R{INSTANCE} {line}"))
+            .assert_errors(&[(&format!("{INSTANCE} {path}"), reason)]);
     }
 }
 
@@ -35,27 +37,27 @@ fn leaves_of_omitted_containers_get_their_defaults() {
     let protocols = valid.routers()[0].protocols.as_ref().unwrap();
     assert_eq!(
         (protocols.placement, protocols.hold_fib_time),
-        (Placement::Active, Duration::from_mins(2))
+        (RoutingPlacement::Active, Duration::from_mins(2))
     );
     assert_eq!(protocols.bgp.as_ref().unwrap().hold_time_s, 90);
 }
 
 #[test]
 fn bgp_without_graceful_restart_on_a_pair_causes_a_warning() {
-    let site = bgp_site().without(&format!("R{BGP} graceful-restart"));
-    site.assert_warnings(&[(BGP, "would withdraw")]);
+    let site = bgp_site().without(&format!("R{BGP_PATH} graceful-restart"));
+    site.assert_warnings(&[(BGP_PATH, "would withdraw")]);
     site.with("R ha routing prefer both").assert_valid();
 }
 
 #[test]
 fn bgp_requires_a_nonzero_ipv4_router_id() {
-    let nameless = || bgp_site().without(&format!("R{I} router-id"));
-    nameless().assert_errors(&[(&format!("{I} router-id"), "required")]);
+    let nameless = || bgp_site().without(&format!("R{INSTANCE} router-id"));
+    nameless().assert_errors(&[(&format!("{INSTANCE} router-id"), "required")]);
     let cases = [
         ("router-id 2001:db8::1", "router-id", "32 bits"),
         ("router-id 0.0.0.0", "router-id", "not a valid router ID"),
     ];
-    each_fails(nameless, &cases);
+    assert_each_fails(nameless, &cases);
 }
 
 #[test]
@@ -65,17 +67,17 @@ fn bgp_neighbour_must_be_another_reachable_host() {
         ("fe80::1", "link-local"),
         ("198.51.100.1", "in no subnet"),
     ] {
-        let neighbor = format!("{BGP} neighbor {address}");
+        let neighbor = format!("{BGP_PATH} neighbor {address}");
         bgp_site()
             .with(&format!("R{neighbor} neighbor-as 1"))
             .assert_errors(&[(&neighbor, reason)]);
     }
-    let far = format!("R{BGP} neighbor 198.51.100.1");
+    let remote = format!("R{BGP_PATH} neighbor 198.51.100.1");
     bgp_site()
-        .with(&format!("{far} neighbor-as 1"))
-        .with(&format!("{far} multihop-ttl 3"))
+        .with(&format!("{remote} neighbor-as 1"))
+        .with(&format!("{remote} multihop-ttl 3"))
         .assert_valid();
-    let neighbor = format!("{BGP} neighbor 2001:db8:2::10");
+    let neighbor = format!("{BGP_PATH} neighbor 2001:db8:2::10");
     let address = "device-interface wan network-interface wan address 2001:db8:2::1";
     bgp_site()
         .with("R ha routing prefer both")
@@ -106,15 +108,15 @@ fn values_that_frr_would_misinterpret_are_rejected() {
         (&*format!("{matched} 33"), matched, "no prefix within"),
         (&*format!("{itself} protocol bgp"), itself, "itself"),
     ];
-    each_fails(bgp_site, &cases);
+    assert_each_fails(bgp_site, &cases);
 }
 
 #[test]
 fn ospf_interface_must_be_unique_with_a_matching_address_family() {
-    let site = || bgp_site().with(&format!("R{I} {WAN} cost 5"));
+    let site = || bgp_site().with(&format!("R{INSTANCE} {OSPF_WAN} cost 5"));
     site().assert_valid();
-    let (other_half, v3) = (WAN.replace(" a ", " b "), WAN.replace("v2", "v3"));
-    let dead = format!("{WAN} dead-interval");
+    let (other_half, v3) = (OSPF_WAN.replace(" a ", " b "), OSPF_WAN.replace("v2", "v3"));
+    let dead = format!("{OSPF_WAN} dead-interval");
     let cases = [
         (
             &*format!("{other_half} cost 5"),
@@ -128,10 +130,10 @@ fn ospf_interface_must_be_unique_with_a_matching_address_family() {
         ),
         (&*format!("{dead} 10"), &*dead, "before the next hello"),
     ];
-    each_fails(site, &cases);
+    assert_each_fails(site, &cases);
     site()
         .with("R ha routing prefer both")
-        .assert_errors(&[(&format!("{I} {WAN}"), "one router-id")]);
+        .assert_errors(&[(&format!("{INSTANCE} {OSPF_WAN}"), "one router-id")]);
 }
 
 #[test]
@@ -144,7 +146,7 @@ fn bgp_neighbour_outside_the_first_redundancy_group_is_rejected() {
             &format!("R redundancy-group west {member}"),
         );
     }
-    let neighbor = format!("{BGP} neighbor 203.0.113.10");
+    let neighbor = format!("{BGP_PATH} neighbor 203.0.113.10");
     site.assert_errors(&[
         (&neighbor, "of node a moves with"),
         (&neighbor, "of node b moves with"),
@@ -155,21 +157,21 @@ fn bgp_neighbour_outside_the_first_redundancy_group_is_rejected() {
 fn recursive_next_hop_may_be_off_link_and_tracked_route_needs_a_track_entry() {
     let route = "static-route 198.18.0.0/15 1";
     let far = Site::baseline()
-        .with(&format!("R{I} {route} next-hop 198.51.100.1"))
-        .with(&format!("R{I} {route} recursive true"));
+        .with(&format!("R{INSTANCE} {route} next-hop 198.51.100.1"))
+        .with(&format!("R{INSTANCE} {route} recursive true"));
     let target = StaticTarget::Recursive([198, 51, 100, 1].into());
     assert_eq!(
         far.assert_valid().routers()[0].static_routes[0].target,
         target
     );
-    let near = || Site::baseline().with(&format!("R{I} {route} next-hop 203.0.113.10"));
+    let near = || Site::baseline().with(&format!("R{INSTANCE} {route} next-hop 203.0.113.10"));
     let tracked = format!("{route} tracked");
-    each_fails(
+    assert_each_fails(
         near,
         &[(&format!("{tracked} true"), &tracked, "is not tracked")],
     );
     near()
-        .with(&format!("R{I} {tracked} true"))
+        .with(&format!("R{INSTANCE} {tracked} true"))
         .with("R redundancy-group pair track 203.0.113.10 weight 1")
         .validate()
         .unwrap();
@@ -189,7 +191,7 @@ fn communities_and_as_paths_are_limited_to_what_frr_accepts() {
             ["65536:1", "+1:1", "\"1:1 exit\""],
         ),
     ] {
-        let path = format!("{I} policy p statement 1 {leaf}");
+        let path = format!("{INSTANCE} policy p statement 1 {leaf}");
         for (good, bad) in good.into_iter().zip(bad) {
             bgp_site().with(&format!("R{path} {good}")).assert_valid();
             bgp_site()
@@ -203,12 +205,16 @@ fn communities_and_as_paths_are_limited_to_what_frr_accepts() {
 fn invalid_loopbacks_route_filters_and_ospf_keys_are_rejected() {
     let site = || {
         bgp_site()
-            .with(&format!("R{I} interface six ip-address 2001:db8:9::1"))
-            .with(&format!("R{I} policy p statement 1 match-community 1:1"))
+            .with(&format!(
+                "R{INSTANCE} interface six ip-address 2001:db8:9::1"
+            ))
+            .with(&format!(
+                "R{INSTANCE} policy p statement 1 match-community 1:1"
+            ))
     };
     let source =
         "routing-protocol bgp neighbor 203.0.113.10 transport local-address routing-interface";
-    let kind = format!("{WAN} authentication-type");
+    let kind = format!("{OSPF_WAN} authentication-type");
     for (path, value, reason) in [
         (
             "interface lo ip-address",
@@ -227,15 +233,15 @@ fn invalid_loopbacks_route_filters_and_ospf_keys_are_rejected() {
         (&kind, "md5", "no key"),
         (&kind, "simple", "no password"),
     ] {
-        each_fails(site, &[(&format!("{path} {value}"), path, reason)]);
+        assert_each_fails(site, &[(&format!("{path} {value}"), path, reason)]);
     }
-    let password = format!("{WAN} auth-password");
-    each_fails(
+    let password = format!("{OSPF_WAN} auth-password");
+    assert_each_fails(
         site,
         &[(&format!("{password} short"), &kind, "would not be used")],
     );
-    each_fails(
-        || site().with(&format!("R{I} {kind} simple")),
+    assert_each_fails(
+        || site().with(&format!("R{INSTANCE} {kind} simple")),
         &[(&format!("{password} 123456789"), &password, "more than 8")],
     );
 }

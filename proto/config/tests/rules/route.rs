@@ -1,4 +1,4 @@
-//! Service-routes and static routes.
+//! Validation of service-routes and static routes.
 
 use config::valid::{Delivery, StaticTarget};
 
@@ -37,23 +37,23 @@ fn service_without_a_service_route_causes_a_warning() {
 }
 
 /// The test site with a service-route whose next-hops are the WAN interfaces of both nodes.
-fn hops() -> Site {
+fn next_hop_site() -> Site {
     Site::baseline()
         .without("R service-route internet use-learned-routes")
         .with("R service-route internet next-hop a wan node-name a")
         .with("R service-route internet next-hop b wan node-name b")
 }
 
-/// [`hops`] for a service that needs no gateway.
-fn on_link() -> Site {
-    hops()
+/// The test site with WAN next-hops and a service inside the WAN subnet, which needs no gateway.
+fn on_link_site() -> Site {
+    next_hop_site()
         .without("authority service internet address")
         .with("authority service internet address 203.0.113.128/25")
 }
 
 #[test]
 fn a_next_hop_without_a_gateway_warns_of_destinations_beyond_its_link() {
-    hops().assert_warnings(&[
+    next_hop_site().assert_warnings(&[
         (
             " service-route internet next-hop a wan",
             "wan has no gateway for 0.0.0.0/0",
@@ -78,10 +78,14 @@ fn next_hop_gateway_defaults_to_the_interface_gateway() {
         }
     };
     let both = |gateway| vec![("a".to_owned(), 2, gateway), ("b".to_owned(), 2, gateway)];
-    assert_eq!(gateways(on_link()), both(None));
+    assert_eq!(gateways(on_link_site()), both(None));
     let wan =
         "device-interface wan network-interface wan address 203.0.113.1 gateway 203.0.113.254";
-    let inherited = || hops().with(&format!("A {wan}")).with(&format!("B {wan}"));
+    let inherited = || {
+        next_hop_site()
+            .with(&format!("A {wan}"))
+            .with(&format!("B {wan}"))
+    };
     assert_eq!(gateways(inherited()), both("203.0.113.254".parse().ok()));
     let own = inherited()
         .with("R service-route internet next-hop a wan gateway-ip 203.0.113.253")
@@ -104,12 +108,12 @@ fn unused_interface_gateway_causes_a_warning() {
 #[test]
 fn next_hop_on_a_shared_interface_applies_equally_to_both_nodes() {
     assert_eq!(
-        on_link()
+        on_link_site()
             .without("R service-route internet next-hop b")
             .assert_valid(),
-        on_link().assert_valid()
+        on_link_site().assert_valid()
     );
-    hops()
+    next_hop_site()
         .with("R service-route internet next-hop a wan gateway-ip 203.0.113.254")
         .assert_errors(&[
             (
@@ -125,13 +129,13 @@ fn next_hop_on_a_shared_interface_applies_equally_to_both_nodes() {
 
 #[test]
 fn next_hop_needs_an_existing_interface_and_an_on_link_gateway() {
-    hops()
+    next_hop_site()
         .with("R service-route internet next-hop c wan node-name c")
         .assert_errors(&[(
             " service-route internet next-hop c wan node-name",
             "there is no node",
         )]);
-    hops()
+    next_hop_site()
         .with("R service-route internet next-hop a dmz node-name a")
         .assert_errors(&[(
             " service-route internet next-hop a dmz interface",
@@ -141,7 +145,7 @@ fn next_hop_needs_an_existing_interface_and_an_on_link_gateway() {
         ("192.0.2.9", "it is in no subnet of wan"),
         ("203.0.113.2", "an address of the interface itself"),
     ] {
-        let site = ["a", "b"].iter().fold(hops(), |site, node| {
+        let site = ["a", "b"].iter().fold(next_hop_site(), |site, node| {
             site.with(&format!(
                 "R service-route internet next-hop {node} wan gateway-ip {gateway}"
             ))
@@ -157,14 +161,14 @@ fn next_hop_needs_an_existing_interface_and_an_on_link_gateway() {
 #[test]
 fn next_hop_must_match_the_address_family_of_its_service() {
     let no_v6 = "service internet offers IPv6, and wan has no IPv6 address";
-    hops()
+    next_hop_site()
         .with("authority service internet address ::/0")
         .assert_errors(&[
             (" service-route internet next-hop a wan", no_v6),
             (" service-route internet next-hop b wan", no_v6),
         ]);
     let wan = "device-interface wan network-interface wan address 2001:db8:2::1 prefix-length 64";
-    let site = ["a", "b"].iter().fold(hops(), |site, node| {
+    let site = ["a", "b"].iter().fold(next_hop_site(), |site, node| {
         site.with(&format!("{} {wan}", node.to_uppercase()))
             .with(&format!(
                 "R service-route internet next-hop {node} wan gateway-ip 2001:db8:2::9"
@@ -182,30 +186,32 @@ fn next_hop_must_match_the_address_family_of_its_service() {
     ]);
 }
 
-const STATIC: &str = "R routing default-instance static-route";
+const STATIC_ROUTE: &str = "R routing default-instance static-route";
 
 #[test]
 fn a_static_route_has_exactly_one_target() {
     let path = " routing default-instance static-route 198.51.100.0/24 1";
     Site::baseline()
-        .with(&format!("{STATIC} 198.51.100.0/24 1 blackhole false"))
+        .with(&format!("{STATIC_ROUTE} 198.51.100.0/24 1 blackhole false"))
         .assert_errors(&[(path, "it has no target")]);
     Site::baseline()
-        .with(&format!("{STATIC} 198.51.100.0/24 1 blackhole true"))
-        .with(&format!("{STATIC} 198.51.100.0/24 1 next-hop 203.0.113.9"))
+        .with(&format!("{STATIC_ROUTE} 198.51.100.0/24 1 blackhole true"))
+        .with(&format!(
+            "{STATIC_ROUTE} 198.51.100.0/24 1 next-hop 203.0.113.9"
+        ))
         .assert_errors(&[(path, "it has more than one target")]);
 }
 
 #[test]
 fn static_routes_are_resolved_to_their_egress_interfaces() {
     let valid = Site::baseline()
-        .with(&format!("{STATIC} 0.0.0.0/0 1 next-hop 203.0.113.9"))
-        .with(&format!("{STATIC} 198.51.100.0/24 5 blackhole true"))
+        .with(&format!("{STATIC_ROUTE} 0.0.0.0/0 1 next-hop 203.0.113.9"))
+        .with(&format!("{STATIC_ROUTE} 198.51.100.0/24 5 blackhole true"))
         .with(&format!(
-            "{STATIC} 198.18.0.0/24 1 next-hop-interface a lan node a"
+            "{STATIC_ROUTE} 198.18.0.0/24 1 next-hop-interface a lan node a"
         ))
         .with(&format!(
-            "{STATIC} 198.18.0.0/24 1 next-hop-interface b lan node b"
+            "{STATIC_ROUTE} 198.18.0.0/24 1 next-hop-interface b lan node b"
         ))
         .assert_valid();
     let routes = &valid.router("pair").unwrap().static_routes;
@@ -235,7 +241,7 @@ fn static_next_hop_must_be_another_host_on_a_connected_subnet() {
         ("2001:db8::1", "different IP versions"),
     ] {
         Site::baseline()
-            .with(&format!("{STATIC} 0.0.0.0/0 1 next-hop {next_hop}"))
+            .with(&format!("{STATIC_ROUTE} 0.0.0.0/0 1 next-hop {next_hop}"))
             .assert_errors(&[(
                 " routing default-instance static-route 0.0.0.0/0 1 next-hop",
                 reason,
@@ -246,8 +252,8 @@ fn static_next_hop_must_be_another_host_on_a_connected_subnet() {
 #[test]
 fn static_routes_with_the_same_prefix_and_distance_are_rejected() {
     Site::baseline()
-        .with(&format!("{STATIC} 2001:db8:9::/48 1 blackhole true"))
-        .with(&format!("{STATIC} 2001:DB8:9::/48 1 blackhole true"))
+        .with(&format!("{STATIC_ROUTE} 2001:db8:9::/48 1 blackhole true"))
+        .with(&format!("{STATIC_ROUTE} 2001:DB8:9::/48 1 blackhole true"))
         .assert_errors(&[(
             " routing default-instance static-route 2001:DB8:9::/48 1",
             "another static-route has the same prefix and distance",
@@ -260,8 +266,8 @@ fn static_route_usable_on_only_one_node_causes_a_warning() {
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 3")
         .with("A device-interface spare network-interface spare address 198.51.100.1 prefix-length 24")
-        .with(&format!("{STATIC} 198.18.0.0/24 1 next-hop 198.51.100.9"))
-        .with(&format!("{STATIC} 198.18.1.0/24 1 next-hop-interface a spare node a"));
+        .with(&format!("{STATIC_ROUTE} 198.18.0.0/24 1 next-hop 198.51.100.9"))
+        .with(&format!("{STATIC_ROUTE} 198.18.1.0/24 1 next-hop-interface a spare node a"));
     spare.assert_warnings(&[
         (
             " routing default-instance static-route 198.18.0.0/24 1 next-hop",
@@ -278,13 +284,13 @@ fn static_route_usable_on_only_one_node_causes_a_warning() {
 fn on_link_route_allows_one_interface_per_node() {
     Site::baseline()
         .with(&format!(
-            "{STATIC} 198.18.0.0/24 1 next-hop-interface a lan node a"
+            "{STATIC_ROUTE} 198.18.0.0/24 1 next-hop-interface a lan node a"
         ))
         .with(&format!(
-            "{STATIC} 198.18.0.0/24 1 next-hop-interface a wan node a"
+            "{STATIC_ROUTE} 198.18.0.0/24 1 next-hop-interface a wan node a"
         ))
         .with(&format!(
-            "{STATIC} 198.18.0.0/24 1 next-hop-interface b lan node b"
+            "{STATIC_ROUTE} 198.18.0.0/24 1 next-hop-interface b lan node b"
         ))
         .assert_errors(&[(
             " routing default-instance static-route 198.18.0.0/24 1 next-hop-interface a wan",

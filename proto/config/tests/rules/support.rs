@@ -2,8 +2,9 @@
 
 use config::{Candidate, Problem, Valid, parse};
 
-/// Two nodes with two shared interfaces. `R` is the router, `A` and `B` its nodes.
-const BASELINE: &str = "
+/// A valid configuration of two nodes with two shared interfaces. `R` abbreviates the router's path, `A` and `B` those
+/// of its nodes.
+const BASELINE_CONFIG: &str = "
 authority name example
 authority tenant lan name lan
 authority service internet address 0.0.0.0/0
@@ -44,13 +45,13 @@ B device-interface wan network-interface wan address 203.0.113.1 prefix-length 2
 B device-interface wan network-interface wan address 203.0.113.1 utility-ip-address 203.0.113.3
 ";
 
-/// A test configuration, stored as lines in one-line form.
+/// A test configuration, stored as one line per setting, each with its full path.
 pub(crate) struct Site(Vec<String>);
 
 impl Site {
     pub(crate) fn baseline() -> Self {
         Self(
-            BASELINE
+            BASELINE_CONFIG
                 .lines()
                 .filter(|line| !line.is_empty())
                 .map(str::to_owned)
@@ -71,16 +72,16 @@ impl Site {
         self
     }
 
-    /// Adds the line to both nodes.
+    /// Adds `line` to the configuration of both nodes.
     pub(crate) fn on_both(self, line: &str) -> Self {
         self.with(&format!("A {line}")).with(&format!("B {line}"))
     }
 
     /// Asserts that the site is valid, and needs cluster version 16 because of `feature`.
-    pub(crate) fn needs_v16(&self, feature: &str) -> Valid {
+    pub(crate) fn assert_needs_v16(&self, feature: &str) -> Valid {
         let (setting, version) = self
             .candidate()
-            .newer_than(types::ClusterVersion::V15)
+            .first_newer_setting(types::ClusterVersion::V15)
             .unwrap();
         assert!(setting.contains(feature), "{setting}");
         assert_eq!(version, types::ClusterVersion::V16);
@@ -111,15 +112,15 @@ impl Site {
         parse(&text).unwrap()
     }
 
-    /// Asserts exactly these errors, each given by its path and part of its reason. A path with a leading space is
-    /// relative to `authority router pair`.
+    /// Asserts that validation gives exactly the `expected` errors, each a path and part of its reason. A path with a
+    /// leading space is relative to `authority router pair`.
     pub(crate) fn assert_errors(&self, expected: &[(&str, &str)]) {
         assert_exact_errors(&self.validate().unwrap_err(), expected);
     }
 
-    /// Asserts that the site is valid and has exactly these warnings.
+    /// Asserts that the site is valid and has exactly the `expected` warnings.
     pub(crate) fn assert_warnings(&self, expected: &[(&str, &str)]) {
-        compare(self.validate().unwrap().warnings(), expected);
+        assert_problems(self.validate().unwrap().warnings(), expected);
     }
 
     pub(crate) fn assert_valid(&self) -> Valid {
@@ -136,10 +137,10 @@ pub(crate) fn assert_exact_errors(found: &[Problem], expected: &[(&str, &str)]) 
         .filter(|problem| problem.is_error())
         .cloned()
         .collect();
-    compare(&errors, expected);
+    assert_problems(&errors, expected);
 }
 
-fn compare(found: &[Problem], expected: &[(&str, &str)]) {
+fn assert_problems(found: &[Problem], expected: &[(&str, &str)]) {
     let all: Vec<_> = found.iter().map(Problem::to_string).collect();
     let mut found: Vec<_> = found.to_vec();
     for (path, reason) in expected {

@@ -3,7 +3,7 @@
 use super::support::{Site, full_path};
 
 /// Lines with an invalid value, each with the path of the error and part of its reason.
-const WRONG_VALUES: &[(&str, &str, &str)] = &[
+const INVALID_VALUE_CASES: &[(&str, &str, &str)] = &[
     (
         "A role conductor",
         " node a role",
@@ -93,7 +93,7 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
 
 #[test]
 fn invalid_values_are_rejected_with_their_path() {
-    for (line, path, reason) in WRONG_VALUES {
+    for (line, path, reason) in INVALID_VALUE_CASES {
         let found = Site::baseline().with(line).validate().unwrap_err();
         let hit = found.iter().any(|problem| {
             let right_path = problem.path == full_path(path);
@@ -104,7 +104,7 @@ fn invalid_values_are_rejected_with_their_path() {
 }
 
 #[test]
-fn intervals_are_whole_centiseconds_from_10_ms_to_40950_ms() {
+fn vrrp_interval_must_be_whole_centiseconds_from_10_to_40950_ms() {
     for (interval, good) in [
         ("10", true),
         ("40950", true),

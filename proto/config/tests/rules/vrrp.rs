@@ -2,7 +2,7 @@
 
 use crate::rules::support::Site;
 
-const LAN: &str = " node a device-interface lan vrrp";
+const LAN_VRRP_PATH: &str = " node a device-interface lan vrrp";
 
 #[test]
 fn vrrp_owner_priority_is_allowed_only_on_a_single_node_router() {
@@ -29,7 +29,7 @@ fn vrrp_owner_priority_is_allowed_only_on_a_single_node_router() {
         .assert_errors(&both("nothing that is tracked"));
     alone()
         .with("A device-interface lan vrrp accept-mode false")
-        .assert_errors(&[(&format!("{LAN} accept-mode"), "always answers")]);
+        .assert_errors(&[(&format!("{LAN_VRRP_PATH} accept-mode"), "always answers")]);
 }
 
 #[test]
@@ -48,12 +48,12 @@ fn unicast_peers_must_be_on_link_and_include_the_other_node() {
         ("192.0.2.2", "of this port itself"),
         ("192.0.2.1", "of this port itself"),
     ] {
-        let path = format!("{LAN} unicast-peer {peer} ip-address");
+        let path = format!("{LAN_VRRP_PATH} unicast-peer {peer} ip-address");
         pair().with(&line(peer)).assert_errors(&[(&path, reason)]);
     }
     Site::baseline()
         .with(&line("192.0.2.9"))
-        .assert_errors(&[(LAN, "node b is none of its IPv4 unicast peers")]);
+        .assert_errors(&[(LAN_VRRP_PATH, "node b is none of its IPv4 unicast peers")]);
 }
 
 #[test]

@@ -5,11 +5,12 @@ use types::{Rate, TokenBucket};
 
 use crate::{Clock, watch};
 
-/// The lines that one process may log.
-const RATE: Rate = Rate::per_second(10, 100);
+/// The rate limit on the log lines of one daemon process.
+const LOG_LINE_RATE: Rate = Rate::per_second(10, 100);
 
-/// Logs `output` until it ends. `last` receives the line that would explain an exit.
-pub(super) async fn forward(
+/// Logs the lines of a daemon's `output` until it ends. `last` receives the latest line that passes `filter`, to
+/// explain an exit.
+pub(super) async fn log_output(
     name: String,
     output: impl AsyncRead + Unpin,
     filter: fn(&str) -> Option<&str>,
@@ -26,7 +27,7 @@ pub(super) async fn forward(
             continue;
         };
         last.send(message.to_owned());
-        if bucket.take(RATE, clock.now()) {
+        if bucket.take(LOG_LINE_RATE, clock.now()) {
             let lines_suppressed = Some(std::mem::take(&mut suppressed)).filter(|it| *it > 0);
             tracing::info!(lines_suppressed, "{name}: {message}");
         } else {

@@ -13,11 +13,11 @@ use tokio::sync::oneshot;
 
 use crate::mailbox::{MailboxSender, mailbox};
 
-/// The capacity of the thread's job queue. Senders wait when it is full.
+/// The capacity of the namespace thread's job queue. Senders wait when it is full.
 const JOB_QUEUE_CAPACITY: usize = 4;
 
-/// The namespace forwards nothing. Its devices use only their configured addresses, without autoconfiguration or
-/// duplicate address detection.
+/// The sysctls of a daemon's network namespace. They disable forwarding, address autoconfiguration and duplicate
+/// address detection.
 const SYSCTLS: [(&str, &str); 8] = [
     ("ipv4/ip_forward", "0"),
     ("ipv6/conf/all/forwarding", "0"),
@@ -29,12 +29,12 @@ const SYSCTLS: [(&str, &str); 8] = [
     ("ipv6/conf/default/accept_ra", "0"),
 ];
 
-type Job = Box<dyn FnOnce() + Send>;
+type NamespaceJob = Box<dyn FnOnce() + Send>;
 
-/// Network, mount and PID namespaces. Dropping them kills their processes.
+/// The private network, mount and PID namespaces in which daemons run. Dropping the value kills their processes.
 pub struct Namespace {
-    jobs: MailboxSender<Job>,
-    init: Option<Child>,
+    jobs: MailboxSender<NamespaceJob>,
+    init_process: Option<Child>,
 }
 
 /// A failure to set up a daemon's namespaces, with the step that failed.
@@ -53,7 +53,7 @@ impl From<NamespaceError> for io::Error {
 }
 
 /// Returns a function that wraps an error with the name of the failed step.
-pub fn during<E: Into<io::Error>>(step: &'static str) -> impl Fn(E) -> NamespaceError {
+pub fn step_error<E: Into<io::Error>>(step: &'static str) -> impl Fn(E) -> NamespaceError {
     move |cause| NamespaceError {
         step,
         cause: cause.into(),
@@ -61,9 +61,10 @@ pub fn during<E: Into<io::Error>>(step: &'static str) -> impl Fn(E) -> Namespace
 }
 
 impl Namespace {
-    /// Creates the namespaces on a new `thread`, by whose name `nsenter` finds them. Requires `CAP_SYS_ADMIN`.
+    /// Creates the namespaces on a new thread named `thread`, by which `nsenter` can find them. Requires
+    /// `CAP_SYS_ADMIN`.
     pub async fn new(thread: &str) -> Result<Self, NamespaceError> {
-        let (jobs, mut queue) = mailbox::<Job>(JOB_QUEUE_CAPACITY);
+        let (jobs, mut queue) = mailbox::<NamespaceJob>(JOB_QUEUE_CAPACITY);
         let runtime = tokio::runtime::Handle::current();
         let run_jobs = move || {
             let _runtime = runtime.enter();
@@ -72,15 +73,20 @@ impl Namespace {
             }
         };
         let thread = std::thread::Builder::new().name(thread.to_owned());
-        thread.spawn(run_jobs).map_err(during("start a thread"))?;
-        let mut namespace = Self { jobs, init: None };
-        let entered = namespace.run(|| Ok(enter())).await;
-        namespace.init = Some(entered.map_err(during("reach the namespace thread"))??);
+        thread
+            .spawn(run_jobs)
+            .map_err(step_error("start a thread"))?;
+        let mut namespace = Self {
+            jobs,
+            init_process: None,
+        };
+        let entered = namespace.run(|| Ok(enter_namespaces())).await;
+        namespace.init_process = Some(entered.map_err(step_error("reach the namespace thread"))??);
         Ok(namespace)
     }
 
-    /// Runs `work` inside the namespaces. Sockets and processes that it creates stay in them, whichever thread uses
-    /// them. The thread has its own working directory and umask.
+    /// Runs `work` on the thread inside the namespaces, which has its own working directory and umask. Sockets and
+    /// processes that `work` creates stay in the namespaces, whichever thread uses them.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -101,16 +107,16 @@ pub fn mount_tmpfs(directory: &str, options: &str) -> io::Result<()> {
 }
 
 /// Moves the calling thread into new namespaces, and returns their init process.
-fn enter() -> Result<Child, NamespaceError> {
+fn enter_namespaces() -> Result<Child, NamespaceError> {
     let all = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
-    unshare(all).map_err(during("create namespaces (requires root)"))?;
+    unshare(all).map_err(step_error("create namespaces (requires root)"))?;
     let none = None::<&str>;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none)
-        .map_err(during("make the namespace's mounts private"))?;
+        .map_err(step_error("make the namespace's mounts private"))?;
     for (setting, value) in SYSCTLS {
         let path = Path::new("/proc/sys/net").join(setting);
         if path.exists() {
-            std::fs::write(path, value).map_err(during("set sysctls in the namespace"))?;
+            std::fs::write(path, value).map_err(step_error("set sysctls in the namespace"))?;
         }
     }
     Command::new("cat")
@@ -118,5 +124,5 @@ fn enter() -> Result<Child, NamespaceError> {
         .stdout(Stdio::null())
         .kill_on_drop(true)
         .spawn()
-        .map_err(during("start 'cat' in the namespace"))
+        .map_err(step_error("start 'cat' in the namespace"))
 }

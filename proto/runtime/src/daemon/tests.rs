@@ -7,60 +7,66 @@ use tracing::span;
 
 use super::*;
 
-const POLICY: Policy = Policy {
+const TEST_POLICY: DaemonPolicy = DaemonPolicy {
     max_restart_delay: Duration::from_secs(1),
     log_filter: |line| (line != "usage").then_some(line),
     log_failure: |_, _| {},
 };
 
-fn supervisor() -> Supervisor {
-    Supervisor::new("sh".to_owned(), POLICY, Clock::start())
+fn new_supervisor() -> Supervisor {
+    Supervisor::new("sh".to_owned(), TEST_POLICY, Clock::start())
 }
 
-fn run(supervisor: &mut Supervisor, script: &str) {
+fn start_script(supervisor: &mut Supervisor, script: &str) {
     let mut command = Command::new("sh");
     command.args(["-c", script]);
-    supervisor.adopt(spawn(command));
+    supervisor.track_process(spawn_with_pipe(command));
 }
 
 #[tokio::test]
 async fn an_exit_is_reported_with_the_last_line_that_passed_the_filter() {
-    let mut daemon = supervisor();
-    run(
+    let mut daemon = new_supervisor();
+    start_script(
         &mut daemon,
         "echo first; echo cause >&2; echo; echo usage; echo more; exit 3",
     );
-    assert!(daemon.state().running.is_some() && daemon.start_at().is_none());
+    assert!(daemon.state().running.is_some() && daemon.next_start_at().is_none());
     daemon.exited().await;
     assert!(daemon.reap() && !daemon.reap());
     let (at, why) = daemon.state().last_failure.clone().unwrap();
     assert_eq!(why, "exited with exit status: 3: cause");
-    assert_eq!(daemon.start_at(), Some(at + MIN_RESTART_DELAY));
+    assert_eq!(daemon.next_start_at(), Some(at + MIN_RESTART_DELAY));
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_restart_delay_doubles_until_a_process_lasts() {
-    let mut daemon = supervisor();
-    let delay_ms = |daemon: &Supervisor| daemon.clock.until(daemon.restart_at).as_millis();
+async fn restart_delay_doubles_and_resets_after_a_long_uptime() {
+    let mut daemon = new_supervisor();
+    let delay_ms = |daemon: &Supervisor| daemon.clock.time_until(daemon.restart_at).as_millis();
     for expected in [250, 500, 1_000, 1_000] {
-        assert!(daemon.is_due());
-        daemon.adopt(Err(io::ErrorKind::NotFound.into()));
-        assert_eq!((delay_ms(&daemon), daemon.is_due()), (expected, false));
-        daemon.clock.wait_until(daemon.start_at()).await;
+        assert!(daemon.is_start_due());
+        daemon.track_process(Err(io::ErrorKind::NotFound.into()));
+        assert_eq!(
+            (delay_ms(&daemon), daemon.is_start_due()),
+            (expected, false)
+        );
+        daemon.clock.wait_until(daemon.next_start_at()).await;
     }
-    run(&mut daemon, "exec sleep 60");
+    start_script(&mut daemon, "exec sleep 60");
     tokio::time::sleep(Duration::from_secs(2)).await;
     daemon.fail("does not answer".to_owned());
-    assert_eq!((delay_ms(&daemon), daemon.state().failures), (250, 5));
+    assert_eq!((delay_ms(&daemon), daemon.state().failure_count), (250, 5));
 }
 
 #[tokio::test]
-async fn a_stop_kills_the_process_and_is_no_failure() {
-    let mut daemon = supervisor();
-    run(&mut daemon, "exec sleep 600");
+async fn stop_kills_the_process_without_recording_a_failure() {
+    let mut daemon = new_supervisor();
+    start_script(&mut daemon, "exec sleep 600");
     let (id, _) = daemon.state().running.unwrap();
     daemon.stop();
-    assert_eq!((daemon.state().running, daemon.state().failures), (None, 0));
+    assert_eq!(
+        (daemon.state().running, daemon.state().failure_count),
+        (None, 0)
+    );
     let is_alive = || {
         std::fs::read_to_string(format!("/proc/{id}/status")).is_ok_and(|it| !it.contains("zombie"))
     };
@@ -106,7 +112,7 @@ impl tracing::Subscriber for LineCounter {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_output_is_limited_and_counted() {
+async fn daemon_output_is_rate_limited_and_suppressed_lines_are_counted() {
     use tokio::io::AsyncWriteExt as _;
 
     let counter = Arc::new(LineCounter::default());
@@ -120,7 +126,7 @@ async fn a_flood_of_output_is_limited_and_counted() {
         input.write_all(b"a\nb\n").await.unwrap();
     };
     let (name, last) = (String::new(), watch::Sender::default());
-    let forward = log::forward(name, output, POLICY.log_filter, last, Clock::start());
+    let forward = log::log_output(name, output, TEST_POLICY.log_filter, last, Clock::start());
     tokio::join!(write, forward);
     let counts = [&counter.logged, &counter.suppressed].map(|it| it.load(Ordering::Relaxed));
     assert_eq!(counts, [102, 4_900]);

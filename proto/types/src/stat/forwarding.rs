@@ -1,13 +1,13 @@
 //! Session, packet, peer and route metrics.
 
-use super::{FamilyInfo, MetricInfo, counter, detail, gauge};
+use super::{FamilyInfo, MetricInfo, counter, gauge, profile_only_gauge};
 
 #[rustfmt::skip]
 pub(super) static THREADS: FamilyInfo = FamilyInfo {
     path: "process/thread",
     title: "Process Thread Metrics",
     labels: &["process-name", "thread-name"],
-    rows: &[
+    metrics: &[
         gauge("cpu/iowait", "%", "Time waiting for disk I/O, as a share of one core."),
         gauge("cpu/system-usage", "%", "Kernel CPU time, as a share of one core."),
         gauge("cpu/usage", "%", "Total CPU time, as a share of one core."),
@@ -26,7 +26,7 @@ pub(super) static INTERNAL_APPLICATION: FamilyInfo = FamilyInfo {
     path: "traffic-eng/internal-application",
     title: "Internal Application Traffic Engineering Stats",
     labels: &["internal-application"],
-    rows: &[
+    metrics: &[
         counter("per-traffic-class/buffer-capacity-exceeded-packets", "packets", "Dropped because the queue was full."),
         counter("per-traffic-class/dequeue-aqm-drop-packets", "packets", "Dropped by active queue management, which is not used."),
         counter("per-traffic-class/dequeue-max-latency-drop-packets", "packets", "Dropped after the queue timeout."),
@@ -47,7 +47,7 @@ pub(super) static SESSIONS: FamilyInfo = FamilyInfo {
     path: "aggregate-session/node",
     title: "Aggregate Session Stats",
     labels: &[],
-    rows: &[
+    metrics: &[
         gauge("bandwidth", "bit/s", "IP traffic forwarded by this node, both directions."),
         gauge("bandwidth-tcp", "bit/s", "TCP bandwidth."),
         gauge("bandwidth-udp", "bit/s", "UDP bandwidth."),
@@ -65,17 +65,17 @@ pub(super) static SESSIONS: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-const SHARE: &[MetricInfo] = &[
+const BREAKDOWN_METRICS: &[MetricInfo] = &[
     gauge("bandwidth", "bit/s", "IP traffic forwarded by this node, both directions."),
-    detail("bandwidth-received", "bit/s", "Bandwidth received."),
-    detail("bandwidth-received-tcp", "bit/s", "TCP bandwidth."),
-    detail("bandwidth-received-udp", "bit/s", "UDP bandwidth."),
-    detail("bandwidth-tcp", "bit/s", "TCP bandwidth, both directions."),
-    detail("bandwidth-transmitted", "bit/s", "Bandwidth transmitted."),
-    detail("bandwidth-transmitted-tcp", "bit/s", "TCP bandwidth."),
-    detail("bandwidth-transmitted-udp", "bit/s", "UDP bandwidth."),
-    detail("bandwidth-udp", "bit/s", "UDP bandwidth, both directions."),
-    detail("packets", "packets/s", "Packet rate, both directions."),
+    profile_only_gauge("bandwidth-received", "bit/s", "Bandwidth received."),
+    profile_only_gauge("bandwidth-received-tcp", "bit/s", "TCP bandwidth."),
+    profile_only_gauge("bandwidth-received-udp", "bit/s", "UDP bandwidth."),
+    profile_only_gauge("bandwidth-tcp", "bit/s", "TCP bandwidth, both directions."),
+    profile_only_gauge("bandwidth-transmitted", "bit/s", "Bandwidth transmitted."),
+    profile_only_gauge("bandwidth-transmitted-tcp", "bit/s", "TCP bandwidth."),
+    profile_only_gauge("bandwidth-transmitted-udp", "bit/s", "UDP bandwidth."),
+    profile_only_gauge("bandwidth-udp", "bit/s", "UDP bandwidth, both directions."),
+    profile_only_gauge("packets", "packets/s", "Packet rate, both directions."),
     gauge("session-arrival-rate", "sessions/s", "Sessions created on this node."),
     gauge("session-count", "sessions", "Sessions in the tables, including replicas."),
     gauge("session-departure-rate", "sessions/s", "Sessions ended on this node."),
@@ -85,35 +85,35 @@ pub(super) static BY_SERVICE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-service",
     title: "Aggregate Session Stats by Service",
     labels: &["service"],
-    rows: SHARE,
+    metrics: BREAKDOWN_METRICS,
 };
 
 pub(super) static BY_TENANT: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-tenant",
     title: "Aggregate Session Stats by Tenant",
     labels: &["tenant"],
-    rows: SHARE,
+    metrics: BREAKDOWN_METRICS,
 };
 
 pub(super) static BY_SERVICE_ROUTE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-service-route",
     title: "Aggregate Session Stats by Service Route",
     labels: &["service-route"],
-    rows: SHARE,
+    metrics: BREAKDOWN_METRICS,
 };
 
 pub(super) static BY_DEVICE_INTERFACE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-device-interface",
     title: "Aggregate Session Stats by Device Interface",
     labels: &["device-interface"],
-    rows: SHARE,
+    metrics: BREAKDOWN_METRICS,
 };
 
 pub(super) static BY_NETWORK_INTERFACE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-network-interface",
     title: "Aggregate Session Stats by Network Interface",
     labels: &["network-interface"],
-    rows: SHARE,
+    metrics: BREAKDOWN_METRICS,
 };
 
 #[rustfmt::skip]
@@ -121,7 +121,7 @@ pub(super) static METADATA: FamilyInfo = FamilyInfo {
     path: "metadata",
     title: "Metadata Stats",
     labels: &["peer"],
-    rows: &[
+    metrics: &[
         counter("add-false-positive-correction", "packets", "Payloads escaped because they resembled metadata."),
         counter("added", "packets", "Packets sent with metadata."),
         counter("duplication/eliminated", "packets", "Duplicates discarded."),
@@ -139,7 +139,7 @@ pub(super) static SESSION_RECOVERY: FamilyInfo = FamilyInfo {
     path: "session-recovery",
     title: "Session Recovery Stats",
     labels: &["peer"],
-    rows: &[
+    metrics: &[
         counter("lost", "sessions", "Sessions whose probes were not answered."),
         counter("peer-restarts", "times", "Peer restarts, and peer failovers that kept none of this router's sessions."),
         counter("probing", "sessions", "Sessions probed."),
@@ -162,7 +162,7 @@ pub(super) static PEER_PATHS: FamilyInfo = FamilyInfo {
     path: "bfd/by-peer-path",
     title: "Peer Path Stats",
     labels: &["peer", "path"],
-    rows: &[
+    metrics: &[
         gauge("jitter", "us", "How much the latency varies."),
         gauge("latency", "us", "Latency measured by link tests."),
         gauge("loss", "%", "Link test packets lost."),
@@ -175,7 +175,7 @@ pub(super) static INTERFACES: FamilyInfo = FamilyInfo {
     path: "interface",
     title: "Interface Stats",
     labels: &["interface"],
-    rows: &[
+    metrics: &[
         counter("received/bytes", "bytes", "Frame bytes received."),
         counter("received/dropped", "packets", "Frames dropped before processing."),
         counter("received/packets", "packets", "Frames received."),
@@ -190,7 +190,7 @@ pub(super) static DROPS: FamilyInfo = FamilyInfo {
     path: "packet-processing",
     title: "Packet Processing Stats",
     labels: &["reason"],
-    rows: &[
+    metrics: &[
         counter("dropped", "packets", "Packets dropped; see docs/operate/drop-reasons.md."),
     ],
 };
@@ -200,7 +200,7 @@ pub(super) static FIB: FamilyInfo = FamilyInfo {
     path: "fib",
     title: "FIB Stats",
     labels: &["origin"],
-    rows: &[
+    metrics: &[
         gauge("entries", "routes", "Routes installed."),
         gauge("programming-latency", "us", "Time to install the last route update; origin 'all' only."),
         gauge("stale-entries", "routes", "Held until their protocol has converged."),
@@ -212,7 +212,7 @@ pub(super) static RIB: FamilyInfo = FamilyInfo {
     path: "rib",
     title: "RIB Stats",
     labels: &["origin"],
-    rows: &[
+    metrics: &[
         gauge("convergence-time", "ms", "How long routes were held during the last reconvergence."),
         gauge("routes", "routes", "Routes known locally, installed or not."),
     ],
@@ -223,7 +223,7 @@ pub(super) static ROUTE_UPDATES: FamilyInfo = FamilyInfo {
     path: "routing/route-updates",
     title: "Route Update Stats",
     labels: &[],
-    rows: &[
+    metrics: &[
         counter("received/add", "routes", "Routes added or changed by the local routing stack."),
         counter("received/delete", "routes", "Routes withdrawn by the local routing stack."),
         counter("received/total", "routes", "Both."),

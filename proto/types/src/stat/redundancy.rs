@@ -3,11 +3,11 @@
 use super::{FamilyInfo, counter, gauge};
 
 #[rustfmt::skip]
-pub(super) static WHAT_IF: FamilyInfo = FamilyInfo {
+pub(super) static FAILURE_IMPACT: FamilyInfo = FamilyInfo {
     path: "ha/what-if",
     title: "Cost of a Failure",
     labels: &["part", "name"],
-    rows: &[
+    metrics: &[
         gauge("gap-ms", "ms", "Predicted forwarding outage."),
         gauge("sessions-lost", "sessions", "Predicted session loss."),
         gauge("survived", "0/1", "Whether forwarding would continue."),
@@ -15,11 +15,11 @@ pub(super) static WHAT_IF: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static PAIR: FamilyInfo = FamilyInfo {
+pub(super) static HA_NODE: FamilyInfo = FamilyInfo {
     path: "ha/node",
     title: "High Availability Stats",
     labels: &[],
-    rows: &[
+    metrics: &[
         gauge("active", "0/1", "Whether this node forwards for a redundancy group."),
         gauge("failed-checks", "checks", "Failed checks of 'show ha'."),
         gauge("protected", "0/1", "Whether either node may fail now without a loss."),
@@ -32,7 +32,7 @@ pub(super) static FAILOVERS: FamilyInfo = FamilyInfo {
     path: "ha/failover",
     title: "Failover Stats",
     labels: &["redundancy-group"],
-    rows: &[
+    metrics: &[
         counter("count", "times", "Takeovers by this node."),
         gauge("detect-time", "us", "Last failover: time from the peer's last message to detection."),
         gauge("duration", "us", "Last failover: time from the peer's last message to forwarding."),
@@ -46,7 +46,7 @@ pub(super) static RAFT: FamilyInfo = FamilyInfo {
     path: "ha/raft",
     title: "Consensus Stats",
     labels: &["group"],
-    rows: &[
+    metrics: &[
         counter("append-failures", "times", "Appends or heartbeats from this leader that did not reach a member."),
         gauge("applied-index", "entries", "Last applied log index."),
         gauge("commit-index", "entries", "Last known committed log index."),
@@ -61,11 +61,11 @@ pub(super) static RAFT: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static LINKS: FamilyInfo = FamilyInfo {
+pub(super) static HA_LINKS: FamilyInfo = FamilyInfo {
     path: "ha/link",
     title: "HA Link Stats",
     labels: &["link"],
-    rows: &[
+    metrics: &[
         counter("bytes", "bytes", "All traffic on the link's device, both directions."),
         counter("heard", "heartbeats", "Heartbeats received."),
         gauge("loss", "%", "Recent heartbeat loss."),
@@ -82,7 +82,7 @@ pub(super) static REPLICATION: FamilyInfo = FamilyInfo {
     path: "ha/replication",
     title: "Peer Replication Stats",
     labels: &["stream"],
-    rows: &[
+    metrics: &[
         counter("exchanges", "times", "Attempts to exchange this state with the peer."),
         counter("failures", "times", "Exchanges that failed."),
         gauge("lag", "ms", "How long an exchange has been outstanding; grows while the peer is unreachable."),
@@ -94,7 +94,7 @@ pub(super) static SESSION_SYNC: FamilyInfo = FamilyInfo {
     path: "session-sync",
     title: "Session Replication Stats",
     labels: &[],
-    rows: &[
+    metrics: &[
         gauge("bulk-progress", "%", "Progress of an incoming table transfer; 100 when idle."),
         counter("bytes", "bytes", "Size of committed local changes."),
         counter("committed", "changes", "Changes committed and passed to the session processors."),
@@ -109,7 +109,7 @@ pub(super) static VRRP: FamilyInfo = FamilyInfo {
     path: "vrrp",
     title: "VRRP Stats",
     labels: &["interface", "family"],
-    rows: &[
+    metrics: &[
         gauge("active", "0/1", "Whether the virtual router is Active here."),
         counter("advertisements-received", "packets", "Advertisements received."),
         counter("advertisements-sent", "packets", "Advertisements sent."),

@@ -7,7 +7,7 @@ pub(super) static TABLES: FamilyInfo = FamilyInfo {
     path: "platform/table",
     title: "Table Stats",
     labels: &["table"],
-    rows: &[
+    metrics: &[
         gauge("entries", "entries", "In use: sessions, neighbours, or ports of an address for source NAT in its busiest protocol."),
         gauge("limit", "entries", "Table capacity."),
         gauge("usage", "%", "Entries as a share of capacity."),
@@ -19,7 +19,7 @@ pub(super) static HOST: FamilyInfo = FamilyInfo {
     path: "system",
     title: "System Stats",
     labels: &[],
-    rows: &[
+    metrics: &[
         gauge("cpu/usage", "%", "CPU usage across all cores."),
         gauge("disk/usage", "%", "Usage of the data directory's file system."),
         gauge("memory/resident", "bytes", "Resident memory of the node process."),
@@ -32,7 +32,7 @@ pub(super) static ALARMS: FamilyInfo = FamilyInfo {
     path: "alarm",
     title: "Alarm Stats",
     labels: &["severity"],
-    rows: &[
+    metrics: &[
         gauge("active", "alarms", "Active alarms of the router, including shelved ones."),
     ],
 };
@@ -42,7 +42,7 @@ pub(super) static AUDIT: FamilyInfo = FamilyInfo {
     path: "audit",
     title: "Audit Stats",
     labels: &[],
-    rows: &[
+    metrics: &[
         counter("events/produced", "events", "Audit events recorded by this node."),
     ],
 };
@@ -52,18 +52,18 @@ pub(super) static CONFIG: FamilyInfo = FamilyInfo {
     path: "config",
     title: "Configuration Stats",
     labels: &[],
-    rows: &[
+    metrics: &[
         gauge("committed-revision", "revisions", "Newest known committed revision."),
         gauge("running-revision", "revisions", "Revision running on this node."),
     ],
 };
 
 #[rustfmt::skip]
-pub(super) static STORE: FamilyInfo = FamilyInfo {
+pub(super) static METRIC_STORE: FamilyInfo = FamilyInfo {
     path: "metrics-store",
     title: "Metrics Store Stats",
     labels: &[],
-    rows: &[
+    metrics: &[
         gauge("bytes", "bytes", "Disk usage, including the other node's history."),
         gauge("compaction-time", "us", "Time to write and roll up the last sample, and to compact and expire files."),
         counter("dropped", "values", "Values dropped: over budget, out of space or out of order."),
@@ -76,7 +76,7 @@ pub(super) static WEBSOCKET: FamilyInfo = FamilyInfo {
     path: "websocket",
     title: "WebSocket Stats",
     labels: &[],
-    rows: &[
+    metrics: &[
         gauge("cache-bytes", "bytes", "Size of the resend caches, including replicas."),
         counter("conflated", "messages", "Messages superseded while their client was behind."),
         gauge("connections", "connections", "Open now."),
@@ -98,7 +98,7 @@ pub(super) static TELEMETRY: FamilyInfo = FamilyInfo {
     path: "telemetry",
     title: "OpenTelemetry Export Stats",
     labels: &["signal"],
-    rows: &[
+    metrics: &[
         counter("dropped", "items", "Spans, log records or data points dropped from a full queue."),
         counter("exported", "items", "Items accepted by the collector."),
         counter("failures", "requests", "Failed requests, which are retried."),

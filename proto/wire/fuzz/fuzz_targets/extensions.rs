@@ -1,4 +1,4 @@
-//! See `src/extensions.rs`.
+//! Fuzzes the round trip of extension fields.
 
 #![no_main]
 

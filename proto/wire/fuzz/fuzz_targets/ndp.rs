@@ -1,4 +1,4 @@
-//! Neighbor Discovery messages, alone and in a frame whose checksum is right.
+//! Fuzzes the Neighbor Discovery parser, with bare messages and with frames that have a valid checksum.
 
 #![no_main]
 

@@ -1,8 +1,8 @@
-//! Capture filters: an accepted program is complete, and ends on any frame.
+//! Fuzzes capture filters: an accepted program is complete, and terminates on any frame.
 
 use wire::capture::Filter;
 
-/// Uses the input as both program and frame.
+/// Fuzzes the capture filter parser and interpreter, using the input as both program and frame.
 pub fn run(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     if let Ok(filter) = Filter::parse(&text) {

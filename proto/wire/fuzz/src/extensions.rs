@@ -1,6 +1,6 @@
-//! Extension fields: a list that parses has the same fields after it is written again.
+//! Fuzzes extension fields: a parsed list has the same fields after it is written again.
 
-use types::extensions::{Extensions, put};
+use types::extensions::{Extensions, write_field};
 
 /// Fuzzes the extension field codec with one input.
 pub fn run(data: &[u8]) {
@@ -10,7 +10,7 @@ pub fn run(data: &[u8]) {
     let mut bytes = Vec::new();
     for tag in 0..=u8::MAX {
         if let Some(value) = parsed.get(tag) {
-            put(&mut bytes, tag, value);
+            write_field(&mut bytes, tag, value);
         }
     }
     assert!(bytes.len() <= data.len());

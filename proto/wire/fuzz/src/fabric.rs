@@ -16,7 +16,7 @@ pub fn run(data: &[u8]) {
 
     // Insert the right cluster ID, or parsing would stop there.
     let mut sample = Vec::new();
-    open.encode_terms(&wire::fabric::LinkSharing::default(), false, &mut sample);
+    open.encode_link_sharing(&wire::fabric::LinkSharing::default(), false, &mut sample);
     let mut bytes = data.to_vec();
     let number = CLUSTER_ID_OFFSET..CLUSTER_ID_OFFSET + 8;
     if let (Some(there), Some(ours)) = (bytes.get_mut(number.clone()), sample.get(number)) {
@@ -34,9 +34,9 @@ pub fn run(data: &[u8]) {
             frame,
         } => sender.encode_frame((*reason, *interface), *offload, frame, &mut again),
         Message::LinkSharing {
-            terms,
+            links,
             receives_peer,
-        } => sender.encode_terms(terms, *receives_peer, &mut again),
+        } => sender.encode_link_sharing(links, *receives_peer, &mut again),
     }
     let read = signed.decode(&again).map(|(_, message)| message);
     assert_eq!(read.as_ref(), Ok(&received));

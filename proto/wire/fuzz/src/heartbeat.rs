@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::shared::take;
 use types::{Epoch, NodeId, PeerState};
-use wire::heartbeat::{Codec, Datagram, VERSION};
+use wire::heartbeat::{Codec, HeartbeatFields, VERSION};
 
 /// The offset of the cluster ID, which follows version, node, state, priority and interval.
 const CLUSTER_ID_OFFSET: usize = 8;
@@ -24,7 +24,7 @@ pub fn run(data: &[u8]) {
     // Insert the right version and cluster ID, or parsing would stop there.
     let mut bytes = data.to_vec();
     let mut sample = Vec::new();
-    open.encode(&example(), &mut sample);
+    open.encode(&sample_heartbeat(), &mut sample);
     if let (Some(version), Some(sample)) = (
         bytes.first_mut(),
         sample.get(CLUSTER_ID_OFFSET..CLUSTER_ID_OFFSET + 8),
@@ -44,8 +44,8 @@ pub fn run(data: &[u8]) {
 }
 
 /// A heartbeat that is encoded only to obtain the cluster ID.
-fn example() -> Datagram {
-    Datagram {
+fn sample_heartbeat() -> HeartbeatFields {
+    HeartbeatFields {
         node: NodeId(1),
         state: PeerState::Backup,
         priority: 100,
@@ -53,10 +53,10 @@ fn example() -> Datagram {
         switchover_reason: None,
         epoch: Epoch(1),
         interval: Duration::from_millis(1),
-        boot: 1,
+        incarnation: 1,
         sequence: 1,
-        sent_at: 1,
+        sent_at_ns: 1,
         echo: None,
-        sources: Vec::new(),
+        vrrp_sources: Vec::new(),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::shared::{endpoint, repair_ipv4, sums, take};
+use super::shared::{fix_ipv4_checksum, take, take_endpoint, transport_checksum};
 use types::{Endpoint, FlowKey};
 use wire::packet::{IcmpError, IpPacket, Payload, parse};
 use wire::{Frame, rewrite};
@@ -10,33 +10,33 @@ use wire::{Frame, rewrite};
 /// Fuzzes ICMP error translation with one input.
 pub fn run(data: &[u8]) {
     let mut data = data;
-    let Some(frame) = error_frame(&mut data) else {
+    let Some(frame) = icmp_error_frame(&mut data) else {
         return;
     };
-    let Some((packet, error)) = parse_error(&frame) else {
+    let Some((packet, error)) = parse_icmp_error(&frame) else {
         return;
     };
-    let old = error.embedded.key;
+    let old = error.quoted.key;
     let mut tail = [0x55; 36].as_slice();
-    let Some(src) = endpoint(&mut tail, packet.src) else {
+    let Some(src) = take_endpoint(&mut tail, packet.src) else {
         return;
     };
-    let Some(dst) = endpoint(&mut tail, packet.dst) else {
+    let Some(dst) = take_endpoint(&mut tail, packet.dst) else {
         return;
     };
     let mut changed = frame.clone();
     let outer = (dst.ip, src.ip);
     rewrite::translate_icmp_error(&mut changed, &packet, outer, (src, dst)).unwrap();
-    let Some((translated, about)) = parse_error(&changed) else {
+    let Some((translated, about)) = parse_icmp_error(&changed) else {
         panic!("the translated error is refused");
     };
     assert_eq!((translated.src, translated.dst), outer);
     assert_eq!(about.kind, error.kind);
     assert_eq!(
-        about.embedded.key,
-        expected(&error, FlowKey { src, dst, ..old })
+        about.quoted.key,
+        expected_key(&error, FlowKey { src, dst, ..old })
     );
-    let sum = sums(
+    let sum = transport_checksum(
         translated.src,
         translated.dst,
         translated.protocol.0,
@@ -46,13 +46,13 @@ pub fn run(data: &[u8]) {
     let outer = (packet.src, packet.dst);
     rewrite::translate_icmp_error(&mut changed, &translated, outer, (old.src, old.dst)).unwrap();
     // A quoted checksum may change between 0x0000 and 0xffff; everything else is restored.
-    let Some((_, about)) = parse_error(&changed) else {
+    let Some((_, about)) = parse_icmp_error(&changed) else {
         panic!("the restored error is refused");
     };
-    assert_eq!(about.embedded, error.embedded);
+    assert_eq!(about.quoted, error.quoted);
 }
 
-fn parse_error(frame: &[u8]) -> Option<(IpPacket, IcmpError)> {
+fn parse_icmp_error(frame: &[u8]) -> Option<(IpPacket, IcmpError)> {
     match parse(frame) {
         Ok(Frame::Ip(packet)) => match packet.payload {
             Payload::IcmpError(error) => Some((packet, error)),
@@ -62,11 +62,11 @@ fn parse_error(frame: &[u8]) -> Option<(IpPacket, IcmpError)> {
     }
 }
 
-fn expected(error: &IcmpError, mut key: FlowKey) -> FlowKey {
+fn expected_key(error: &IcmpError, mut key: FlowKey) -> FlowKey {
     if key.protocol.is_portless() {
         (key.src.port, key.dst.port) = (0, 0);
     }
-    match error.embedded.echo_request {
+    match error.quoted.is_echo_request {
         Some(true) => key.dst = Endpoint::new(key.dst.ip, 0),
         Some(false) => key.src = Endpoint::new(key.src.ip, 0),
         None => {}
@@ -75,7 +75,7 @@ fn expected(error: &IcmpError, mut key: FlowKey) -> FlowKey {
 }
 
 /// Builds an ICMP error frame with valid checksums from the fuzzer's type, code and quoted packet.
-fn error_frame(data: &mut &[u8]) -> Option<Vec<u8>> {
+fn icmp_error_frame(data: &mut &[u8]) -> Option<Vec<u8>> {
     let [family, kind, code] = take(data)?;
     let rest: [u8; 4] = take(data)?;
     let mut message = [&[kind, code, 0, 0], &rest[..], data].concat();
@@ -94,9 +94,9 @@ fn error_frame(data: &mut &[u8]) -> Option<Vec<u8>> {
         ([0x20; 16].into(), [0x21; 16].into())
     };
     let protocol = if family & 1 == 0 { 1 } else { 58 };
-    let sum = sums(src, dst, protocol, &message).to_be_bytes();
+    let sum = transport_checksum(src, dst, protocol, &message).to_be_bytes();
     message[2..4].copy_from_slice(&sum);
     frame.extend(message);
-    repair_ipv4(&mut frame);
+    fix_ipv4_checksum(&mut frame);
     Some(frame)
 }

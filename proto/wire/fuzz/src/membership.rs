@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use types::{DropReason, MacAddr};
-use wire::membership::{Message, Sender};
+use wire::membership::{Message, MessageBuilder};
 use wire::packet::{Frame, parse};
 
 /// Fuzzes the IGMP and MLD codec with one input.
@@ -18,7 +18,7 @@ pub fn run(data: &[u8]) {
     } else {
         mac.link_local().into()
     };
-    let sender = Sender { mac, ip };
+    let sender = MessageBuilder { mac, ip };
     let mut frame = match &message {
         Message::Query { group, interval } => {
             sender.query(*group, None, Duration::from_secs(1), *interval)

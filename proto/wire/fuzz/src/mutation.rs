@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-/// Runs a fuzz target on its committed seeds and on `count` mutations of them. The seeds come from the crate under
-/// test.
+/// Runs the fuzz function `run` on the committed seeds of `target` and on `count` mutations of them. The seeds come
+/// from the crate under test.
 pub fn on_changed_seeds(target: &str, count: usize, run: fn(&[u8])) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds");
     let mut seeds: Vec<_> = std::fs::read_dir(directory.join(target))
@@ -32,13 +32,13 @@ fn mutations(corpus: &[Vec<u8>], seed: u64, count: usize) -> impl Iterator<Item 
             .cloned()
             .unwrap_or_default();
         for _ in 0..=random.below(4) {
-            change(&mut input, corpus, &mut random);
+            mutate(&mut input, corpus, &mut random);
         }
         input
     })
 }
 
-fn change(input: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut Random) {
+fn mutate(input: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut Random) {
     let at = random.below(input.len() + 1);
     match random.below(6) {
         0 => input.truncate(at),
@@ -70,7 +70,7 @@ fn change(input: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut Random) {
     }
 }
 
-/// Sebastiano Vigna's splitmix64: a few lines, and the same numbers on every machine.
+/// Sebastiano Vigna's `SplitMix64` random number generator, which gives the same numbers on every machine.
 struct Random(u64);
 
 impl Random {

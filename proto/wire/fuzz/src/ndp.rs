@@ -1,8 +1,8 @@
-//! Neighbor Discovery messages, alone and in a frame whose checksum is right.
+//! Fuzzes the Neighbor Discovery parser, with bare messages and with frames that have a valid checksum.
 
 use std::net::Ipv6Addr;
 
-use super::shared::{sums, take};
+use super::shared::{take, transport_checksum};
 use types::DropReason;
 use wire::Frame;
 use wire::ndp::{IpHeaderFields, Message, NdpError};
@@ -37,7 +37,8 @@ pub fn run(data: &[u8]) {
     let mut message = data.to_vec();
     if let Some(field) = message.get_mut(2..4) {
         field.fill(0);
-        let sum = sums(carrier.src.into(), carrier.dst.into(), 58, &message).to_be_bytes();
+        let sum =
+            transport_checksum(carrier.src.into(), carrier.dst.into(), 58, &message).to_be_bytes();
         message[2..4].copy_from_slice(&sum);
     }
     frame.extend(&message);

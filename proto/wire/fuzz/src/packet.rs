@@ -1,7 +1,7 @@
 //! Fuzzes frame parsing and rewriting: offsets stay in bounds, and a rewrite yields the new flow key,
 //! preserves checksum validity and is reversible.
 
-use super::shared::{endpoint, repair_ipv4, sums};
+use super::shared::{fix_ipv4_checksum, take_endpoint, transport_checksum};
 use types::{FlowKey, MacAddr, Protocol};
 use wire::packet::{IpPacket, Payload, parse};
 use wire::presence::{HttpProbe, PROBE_SOURCE_PORTS};
@@ -9,9 +9,9 @@ use wire::{Frame, build, icmp, probe, rewrite};
 
 /// Fuzzes frame parsing and rewriting with one input.
 pub fn run(data: &[u8]) {
-    vlan_tags(data);
+    check_vlan_round_trip(data);
     if let Some((macs, rest)) = data.split_at_checked(12) {
-        vlan_tags(&[macs, &[0x81, 0], rest].concat());
+        check_vlan_round_trip(&[macs, &[0x81, 0], rest].concat());
     }
     let mut data = data;
     let tail = data
@@ -19,25 +19,25 @@ pub fn run(data: &[u8]) {
         .unwrap_or_default();
     let mut frame = data.to_vec();
     let _verdict = parse(&frame);
-    control_messages(&frame);
-    repair_ipv4(&mut frame);
+    check_control_messages(&frame);
+    fix_ipv4_checksum(&mut frame);
     let Ok(Frame::Ip(packet)) = parse(&frame) else {
         return;
     };
     let layout = packet.layout;
     assert!(layout.l3 < layout.l4 && layout.l4 <= layout.end && layout.end <= frame.len());
-    answers(&frame, &packet);
-    as_page(&frame, &packet);
+    check_built_frames(&frame, &packet);
+    check_http_probe(&frame, &packet);
     assert!(!wire::membership::is_query(&frame, &packet) || packet.ttl == 1);
-    rewrites(frame, packet, tail);
+    check_rewrites(frame, packet, tail);
 }
 
-/// Translates the packet to the endpoints in `tail`, and back.
-fn rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
-    let Some(src) = endpoint(&mut tail, packet.src) else {
+/// Translates the packet to the endpoints in `tail` and back, and checks its flow key and checksums after each rewrite.
+fn check_rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
+    let Some(src) = take_endpoint(&mut tail, packet.src) else {
         return;
     };
-    let Some(dst) = endpoint(&mut tail, packet.dst) else {
+    let Some(dst) = take_endpoint(&mut tail, packet.dst) else {
         return;
     };
     let Some(old) = packet.flow_key() else {
@@ -46,7 +46,7 @@ fn rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
     };
     if packet.fragment.is_none() {
         rewrite::complete_l4_checksum(&mut frame, &packet).unwrap();
-        assert_intact(&frame);
+        assert_valid_checksum(&frame);
     }
     let original = frame.clone();
     rewrite::translate(&mut frame, &packet, src, dst).unwrap();
@@ -55,10 +55,10 @@ fn rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
     };
     assert_eq!(
         translated.flow_key(),
-        Some(expected(&packet, FlowKey { src, dst, ..old }))
+        Some(expected_key(&packet, FlowKey { src, dst, ..old }))
     );
     if packet.fragment.is_none() {
-        assert_intact(&frame);
+        assert_valid_checksum(&frame);
         rewrite::translate(&mut frame, &translated, old.src, old.dst).unwrap();
         // A checksum from the input may change between 0x0000 and 0xffff.
         assert!(frame == original || packet.protocol == Protocol(33));
@@ -68,15 +68,15 @@ fn rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
     }
     let _clamped = rewrite::clamp_mss(&mut frame, &packet, 1_000);
     if packet.fragment.is_none() {
-        assert_intact(&frame);
+        assert_valid_checksum(&frame);
     }
     if build::echo_reply_in_place(&mut frame, &packet).is_ok() {
-        assert_intact(&frame);
+        assert_valid_checksum(&frame);
     }
 }
 
 /// The expected flow key after translation: no ports for portless protocols, and only the identifier for an ICMP echo.
-fn expected(packet: &IpPacket, mut key: FlowKey) -> FlowKey {
+fn expected_key(packet: &IpPacket, mut key: FlowKey) -> FlowKey {
     if key.protocol.is_portless() {
         (key.src.port, key.dst.port) = (0, 0);
     }
@@ -91,13 +91,13 @@ fn expected(packet: &IpPacket, mut key: FlowKey) -> FlowKey {
 }
 
 /// Checks that the ICMP error, TCP reset and fragments built from `packet` can be parsed.
-fn answers(frame: &[u8], packet: &IpPacket) {
+fn check_built_frames(frame: &[u8], packet: &IpPacket) {
     let mut out = Vec::new();
     if build::icmp_error(
         &mut out,
         frame,
         packet,
-        icmp::Cause::TtlExceeded,
+        icmp::ErrorCause::TtlExceeded,
         packet.dst,
     )
     .is_ok()
@@ -106,7 +106,7 @@ fn answers(frame: &[u8], packet: &IpPacket) {
         assert!(out.len() <= 1294);
     }
     if build::tcp_reset(&mut out, packet) {
-        assert_intact(&out);
+        assert_valid_checksum(&out);
     }
     let mut total = 0;
     let each = |piece: &[u8]| match parse(piece) {
@@ -114,13 +114,13 @@ fn answers(frame: &[u8], packet: &IpPacket) {
         // A transport header is split if it does not fit into the first fragment.
         other => assert!(packet.layout.l4 - packet.layout.l3 + 64 > 100, "{other:?}"),
     };
-    if build::fragments(&mut out, frame, packet, 100, each).is_ok_and(|count| count == 1) {
+    if build::fragment_ipv4(&mut out, frame, packet, 100, each).is_ok_and(|count| count == 1) {
         assert_eq!(total, packet.l4(frame).len());
     }
 }
 
 /// Asserts that the transport checksum of an unfragmented packet is valid, by recomputing it.
-fn assert_intact(frame: &[u8]) {
+fn assert_valid_checksum(frame: &[u8]) {
     let Ok(Frame::Ip(packet)) = parse(frame) else {
         panic!("the frame is refused");
     };
@@ -132,12 +132,15 @@ fn assert_intact(frame: &[u8]) {
         _ => message,
     };
     let Protocol(protocol) = packet.protocol;
-    assert_eq!(sums(packet.src, packet.dst, protocol, message), 0);
+    assert_eq!(
+        transport_checksum(packet.src, packet.dst, protocol, message),
+        0
+    );
 }
 
 /// Feeds a TCP segment to the HTTP probe as the server's first data after the handshake, and checks that any reply
 /// parses.
-fn as_page(frame: &[u8], packet: &IpPacket) {
+fn check_http_probe(frame: &[u8], packet: &IpPacket) {
     let Payload::Tcp { src_port, seq, .. } = packet.payload else {
         return;
     };
@@ -157,8 +160,8 @@ fn as_page(frame: &[u8], packet: &IpPacket) {
     }
 }
 
-/// Removing a VLAN tag and inserting it again changes only the priority bits.
-fn vlan_tags(data: &[u8]) {
+/// Checks that removing a VLAN tag and inserting it again changes only the priority bits.
+fn check_vlan_round_trip(data: &[u8]) {
     let mut frame = data.to_vec();
     let Some(id) = wire::vlan::pop(&mut frame) else {
         return assert_eq!(frame, data);
@@ -172,8 +175,8 @@ fn vlan_tags(data: &[u8]) {
     assert_eq!(again, expected);
 }
 
-fn control_messages(frame: &[u8]) {
-    if let Some((packet, trailer)) = wire::ospf::split(frame) {
+fn check_control_messages(frame: &[u8]) {
+    if let Some((packet, trailer)) = wire::ospf::split_trailer(frame) {
         assert_eq!(packet.len() + trailer.len(), frame.len());
         assert!(!wire::ospf::is_one_way_hello(frame) || matches!(packet.len(), 36 | 44));
     }

@@ -13,7 +13,7 @@ pub fn take<const N: usize>(data: &mut &[u8]) -> Option<[u8; N]> {
 }
 
 /// Takes an endpoint of the same address family as `like` from the input.
-pub fn endpoint(data: &mut &[u8], like: IpAddr) -> Option<Endpoint> {
+pub fn take_endpoint(data: &mut &[u8], like: IpAddr) -> Option<Endpoint> {
     let ip = match like {
         IpAddr::V4(_) => IpAddr::from(take::<4>(data)?),
         IpAddr::V6(_) => IpAddr::from(take::<16>(data)?),
@@ -32,7 +32,7 @@ pub fn checksum(bytes: &[u8]) -> u16 {
 }
 
 /// Recomputes the IPv4 header checksum of `frame`, if it has an IPv4 header.
-pub fn repair_ipv4(frame: &mut [u8]) {
+pub fn fix_ipv4_checksum(frame: &mut [u8]) {
     let Some(packet) = frame.get_mut(14..) else {
         return;
     };
@@ -48,7 +48,7 @@ pub fn repair_ipv4(frame: &mut [u8]) {
 }
 
 /// The Internet checksum of `message` with the pseudo-header that `protocol` needs; zero if the message is intact.
-pub fn sums(src: IpAddr, dst: IpAddr, protocol: u8, message: &[u8]) -> u16 {
+pub fn transport_checksum(src: IpAddr, dst: IpAddr, protocol: u8, message: &[u8]) -> u16 {
     let length = u32::try_from(message.len()).unwrap_or(0).to_be_bytes();
     let pseudo = match (src, dst) {
         (IpAddr::V4(_), IpAddr::V4(_)) if protocol == 1 => Vec::new(),

@@ -1,14 +1,16 @@
 //! Fuzzes SVR metadata: it round-trips with and without encryption, and never passes signature verification.
 
 use wire::svr::payload::{Header, Secret};
-use wire::svr::{Attributes, Block, Key, write};
+use wire::svr::{Attributes, MetadataBlock, MetadataKey, write};
 
 /// Fuzzes the SVR metadata codec with one input.
 pub fn run(data: &[u8]) {
-    encrypted(data);
-    let Ok(block) = Block::read(data) else { return };
+    check_encryption(data);
+    let Ok(block) = MetadataBlock::read(data) else {
+        return;
+    };
     assert!(data.ends_with(block.rest));
-    let key = Key::new(&[0xa5; 32], [0x5a; 32]);
+    let key = MetadataKey::new(&[0xa5; 32], [0x5a; 32]);
     assert!(!key.verify(data, None));
     let mut buffer = Vec::new();
     let _verdict = key
@@ -21,7 +23,7 @@ pub fn run(data: &[u8]) {
     write(&mut clear, &block.header, &attributes, None).unwrap();
     // Unknown attributes and repeated ones are left out.
     assert!(clear.len() <= data.len() - block.rest.len());
-    let again = Block::read(&clear).unwrap();
+    let again = MetadataBlock::read(&clear).unwrap();
     assert_eq!((again.header, again.rest), (block.header, &[][..]));
     assert_eq!(Attributes::read(again.attributes), Ok(attributes));
 
@@ -33,15 +35,15 @@ pub fn run(data: &[u8]) {
         Some((&key, [7; 16])),
     )
     .unwrap();
-    let sealed = Block::read(&sealed).unwrap().attributes;
+    let sealed = MetadataBlock::read(&sealed).unwrap().attributes;
     assert_eq!(key.decrypt(sealed, &mut buffer), Ok(again.attributes));
 }
 
 /// Checks that the input fails authentication as an encrypted packet, and that it round-trips as a payload.
-fn encrypted(data: &[u8]) {
+fn check_encryption(data: &[u8]) {
     let salt = Header::read(data).map_or([0; 12], |it| it.salt);
     let key = Secret::new("fuzz")
-        .key(1, types::SvrRole::Initiator, salt)
+        .derive_key(1, types::SvrRole::Initiator, salt)
         .unwrap();
     let (mut sealed, mut opened) = (Vec::new(), Vec::new());
     assert_eq!(key.open(data, &mut opened), None);

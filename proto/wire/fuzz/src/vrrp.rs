@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use super::shared::{sums, take};
+use super::shared::{take, transport_checksum};
 use wire::build::{vrrp_advertisement_v4, vrrp_advertisement_v6};
 use wire::vrrp::{IpHeaderFields, parse_v2, parse_v4, parse_v6};
 
@@ -23,8 +23,8 @@ pub fn run(data: &[u8]) {
             ttl,
         };
         let _verdict = parse_v4(carrier, &message, |_| true);
-        seal(&mut message, 4, |message| {
-            sums(carrier.src.into(), carrier.dst.into(), 112, message)
+        write_checksum(&mut message, 4, |message| {
+            transport_checksum(carrier.src.into(), carrier.dst.into(), 112, message)
         });
         if let Ok(received) = parse_v4(carrier, &message, |_| true) {
             let mut out = Vec::new();
@@ -47,8 +47,8 @@ pub fn run(data: &[u8]) {
             ttl,
         };
         let _verdict = parse_v6(carrier, &message, |_| true);
-        seal(&mut message, 16, |message| {
-            sums(carrier.src.into(), carrier.dst.into(), 112, message)
+        write_checksum(&mut message, 16, |message| {
+            transport_checksum(carrier.src.into(), carrier.dst.into(), 112, message)
         });
         if let Ok(received) = parse_v6(carrier, &message, |_| true) {
             let mut out = Vec::new();
@@ -60,7 +60,7 @@ pub fn run(data: &[u8]) {
 }
 
 /// Writes the checksum of a VRRP message, whose length follows from its address count.
-fn seal(bytes: &mut [u8], address: usize, sum: impl Fn(&[u8]) -> u16) {
+fn write_checksum(bytes: &mut [u8], address: usize, sum: impl Fn(&[u8]) -> u16) {
     let Some(count) = bytes.get(3) else {
         return;
     };

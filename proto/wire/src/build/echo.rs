@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use super::TTL;
-use crate::bytes::{array, byte, put};
-use crate::checksum::Change;
+use super::DEFAULT_TTL;
+use crate::bytes::{array_at, byte_at, put};
+use crate::checksum::ChecksumDelta;
 use crate::packet::{IpPacket, Payload};
 use crate::rewrite::{self, RewriteError};
 use crate::{ethernet, icmp, ipv4, ipv6};
@@ -16,44 +16,53 @@ use crate::{ethernet, icmp, ipv4, ipv6};
 /// §3.2.2.6 allows for all but source routes, which are dropped on arrival.
 ///
 /// # Errors
-/// `Payload` if the packet is not an echo request, is fragmented, or was sent to a multicast or broadcast address.
+/// `UnsupportedPayload` if the packet is not an echo request, is fragmented, or was sent to a multicast or broadcast
+/// address.
 pub fn echo_reply_in_place(frame: &mut [u8], packet: &IpPacket) -> Result<(), RewriteError> {
     let unicast = !packet.dst_mac.is_group() && !packet.dst.is_multicast();
     let answerable = matches!(packet.payload, Payload::Echo { request: true, .. });
     if !answerable || !unicast || packet.fragment.is_some() {
-        return Err(RewriteError::Payload);
+        return Err(RewriteError::UnsupportedPayload);
     }
-    reply(frame, packet).ok_or(RewriteError::Frame)
+    rewrite_to_reply(frame, packet).ok_or(RewriteError::FrameTooShort)
 }
 
-fn reply(frame: &mut [u8], packet: &IpPacket) -> Option<()> {
+fn rewrite_to_reply(frame: &mut [u8], packet: &IpPacket) -> Option<()> {
     let l3 = packet.layout.l3;
     let (kind, old_kind) = match packet.src {
         IpAddr::V4(_) => {
-            swap::<4>(frame, l3 + ipv4::at::SOURCE, l3 + ipv4::at::DESTINATION)?;
-            rewrite::set_ttl_v4(frame, l3, TTL)?;
+            swap_fields::<4>(
+                frame,
+                l3 + ipv4::offset::SOURCE,
+                l3 + ipv4::offset::DESTINATION,
+            )?;
+            rewrite::set_ttl_v4(frame, l3, DEFAULT_TTL)?;
             (icmp::v4::ECHO_REPLY, icmp::v4::ECHO_REQUEST)
         }
         IpAddr::V6(_) => {
-            swap::<16>(frame, l3 + ipv6::at::SOURCE, l3 + ipv6::at::DESTINATION)?;
-            put(frame, l3 + ipv6::at::HOP_LIMIT, [TTL])?;
+            swap_fields::<16>(
+                frame,
+                l3 + ipv6::offset::SOURCE,
+                l3 + ipv6::offset::DESTINATION,
+            )?;
+            put(frame, l3 + ipv6::offset::HOP_LIMIT, [DEFAULT_TTL])?;
             (icmp::v6::ECHO_REPLY, icmp::v6::ECHO_REQUEST)
         }
     };
     let header = ethernet::Header::parse(frame)?.0;
     rewrite::set_macs(frame, header.src, header.dst);
     let message = frame.get_mut(packet.layout.l4..packet.layout.end)?;
-    let code = byte(message, 1)?;
-    let change = Change::none().word(
+    let code = byte_at(message, 1)?;
+    let change = ChecksumDelta::none().replace_u16(
         u16::from_be_bytes([old_kind, code]),
         u16::from_be_bytes([kind, code]),
     );
     put(message, 0, [kind])?;
-    icmp::change_checksum(message, change)
+    icmp::update_checksum(message, change)
 }
 
-fn swap<const N: usize>(frame: &mut [u8], a: usize, b: usize) -> Option<()> {
-    let (first, second) = (array::<N>(frame, a)?, array::<N>(frame, b)?);
+fn swap_fields<const N: usize>(frame: &mut [u8], a: usize, b: usize) -> Option<()> {
+    let (first, second) = (array_at::<N>(frame, a)?, array_at::<N>(frame, b)?);
     put(frame, a, second)?;
     put(frame, b, first)
 }

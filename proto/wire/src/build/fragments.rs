@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::bytes::{array, be16, put16};
+use crate::bytes::{array_at, be16, put16};
 use crate::checksum::Sum;
 use crate::ipv4;
 use crate::packet::IpPacket;
@@ -10,21 +10,22 @@ use crate::packet::IpPacket;
 /// The minimum MTU of an IPv4 link (RFC 791 §3.2).
 const MIN_MTU: u16 = 68;
 const MORE_FRAGMENTS: u16 = 0x2000;
-/// The copied flag: such options appear in every fragment, others only in the first (RFC 791 §3.1).
-const COPIED: u8 = 0x80;
+/// The copied flag of an IPv4 option type: such options appear in every fragment, others only in the first (RFC 791
+/// §3.1).
+const OPTION_COPIED: u8 = 0x80;
 
 /// Why a packet was not fragmented.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum FragmentError {
     /// The packet has the DF bit or is IPv6; the sender should get a "too big" ICMP error.
     #[error("the packet must not be fragmented")]
-    Forbidden,
+    DontFragment,
     /// The MTU cannot hold a header with all options and eight bytes of data.
     #[error("an MTU of {0} is below IPv4's minimum of 68")]
     MtuTooSmall(u16),
     /// The frame is not the one that the packet was parsed from.
     #[error("the frame is shorter than its packet")]
-    Frame,
+    FrameTooShort,
 }
 
 /// Splits an IPv4 packet into fragments that fit `mtu`, and passes each to `each` as a whole frame built in `scratch`.
@@ -32,7 +33,7 @@ pub enum FragmentError {
 ///
 /// The packet may itself be a fragment. Its transport checksum must be complete; see
 /// [`crate::rewrite::complete_l4_checksum`].
-pub fn fragments(
+pub fn fragment_ipv4(
     scratch: &mut Vec<u8>,
     frame: &[u8],
     packet: &IpPacket,
@@ -40,79 +41,86 @@ pub fn fragments(
     mut each: impl FnMut(&[u8]),
 ) -> Result<usize, FragmentError> {
     scratch.clear();
-    let whole = frame.get(..packet.layout.end).ok_or(FragmentError::Frame)?;
+    let whole = frame
+        .get(..packet.layout.end)
+        .ok_or(FragmentError::FrameTooShort)?;
     if packet.ip_len() <= usize::from(mtu) {
         each(whole);
         return Ok(1);
     }
     if packet.dont_fragment || matches!(packet.src, IpAddr::V6(_)) {
-        return Err(FragmentError::Forbidden);
+        return Err(FragmentError::DontFragment);
     }
     if mtu < MIN_MTU {
         return Err(FragmentError::MtuTooSmall(mtu));
     }
     let mut rest = packet.l4(frame);
-    let header = whole.get(..packet.layout.l4).ok_or(FragmentError::Frame)?;
-    let mut header = HeaderTemplate::first(header, packet.layout.l3).ok_or(FragmentError::Frame)?;
+    let header = whole
+        .get(..packet.layout.l4)
+        .ok_or(FragmentError::FrameTooShort)?;
+    let mut header = HeaderTemplate::for_first_fragment(header, packet.layout.l3)
+        .ok_or(FragmentError::FrameTooShort)?;
     let mut count = 0;
     while !rest.is_empty() {
         let (data, following) = rest.split_at(rest.len().min(header.max_data_len(mtu)));
         header
             .write(scratch, data, !following.is_empty())
-            .ok_or(FragmentError::Frame)?;
+            .ok_or(FragmentError::FrameTooShort)?;
         each(scratch);
-        header.advance(data.len()).ok_or(FragmentError::Frame)?;
+        header
+            .advance(data.len())
+            .ok_or(FragmentError::FrameTooShort)?;
         rest = following;
         count += 1;
     }
     Ok(count)
 }
 
-/// Ethernet and IP header of the next fragment, its length and checksum to be filled in.
+/// The Ethernet and IP headers of the next fragment, without the final length and checksum.
 struct HeaderTemplate {
-    /// No header is longer than 14 + 60 bytes.
+    /// The header bytes: at most 14 for Ethernet and 60 for IPv4.
     bytes: [u8; 74],
     len: usize,
-    l3: usize,
+    ip_offset: usize,
     /// The fragment offset of the next fragment, in bytes.
     offset: usize,
-    /// The packet was itself a fragment, but not the last.
-    more_follow: bool,
+    /// Whether the original packet had the More Fragments flag set.
+    has_more_fragments: bool,
 }
 
 impl HeaderTemplate {
-    fn first(header: &[u8], l3: usize) -> Option<Self> {
+    fn for_first_fragment(header: &[u8], ip_offset: usize) -> Option<Self> {
         let mut bytes = [0; 74];
         bytes.get_mut(..header.len())?.copy_from_slice(header);
-        let flags = be16(header, l3 + 6)?;
+        let flags = be16(header, ip_offset + 6)?;
         Some(Self {
             bytes,
             len: header.len(),
-            l3,
+            ip_offset,
             offset: usize::from(flags & 0x1fff) * 8,
-            more_follow: flags & MORE_FRAGMENTS != 0,
+            has_more_fragments: flags & MORE_FRAGMENTS != 0,
         })
     }
 
     /// The maximum data length of a fragment, rounded down to a multiple of 8 as fragment offsets require.
     fn max_data_len(&self, mtu: u16) -> usize {
-        usize::from(mtu).saturating_sub(self.len - self.l3) & !7
+        usize::from(mtu).saturating_sub(self.len - self.ip_offset) & !7
     }
 
     fn write(&self, out: &mut Vec<u8>, data: &[u8], more: bool) -> Option<()> {
         out.clear();
         out.extend_from_slice(self.bytes.get(..self.len)?);
-        let header = out.get_mut(self.l3..)?;
+        let header = out.get_mut(self.ip_offset..)?;
         put16(header, 2, u16::try_from(header.len() + data.len()).ok()?)?;
-        let more = if more || self.more_follow {
+        let more = if more || self.has_more_fragments {
             MORE_FRAGMENTS
         } else {
             0
         };
         put16(header, 6, u16::try_from(self.offset / 8).ok()? | more)?;
-        put16(header, ipv4::at::CHECKSUM, 0)?;
-        let checksum = Sum::new().bytes(header).checksum();
-        put16(header, ipv4::at::CHECKSUM, checksum)?;
+        put16(header, ipv4::offset::CHECKSUM, 0)?;
+        let checksum = Sum::new().add_bytes(header).checksum();
+        put16(header, ipv4::offset::CHECKSUM, checksum)?;
         out.extend_from_slice(data);
         Some(())
     }
@@ -121,11 +129,11 @@ impl HeaderTemplate {
     fn advance(&mut self, length: usize) -> Option<()> {
         self.offset += length;
         let before = self.bytes;
-        let options_at = self.l3 + ipv4::HEADER_LEN;
+        let options_at = self.ip_offset + ipv4::HEADER_LEN;
         let mut len = options_at;
         for (kind, option) in ipv4::options(before.get(options_at..self.len)?).map_while(Result::ok)
         {
-            if kind & COPIED != 0 {
+            if kind & OPTION_COPIED != 0 {
                 self.bytes
                     .get_mut(len..len + option.len())?
                     .copy_from_slice(option);
@@ -134,10 +142,10 @@ impl HeaderTemplate {
         }
         // Pad the last word with End of Option List bytes.
         self.bytes.get_mut(len..)?.fill(0);
-        self.len = self.l3 + (len - self.l3).next_multiple_of(4);
-        let [first] = array(&self.bytes, self.l3)?;
-        let words = u8::try_from((self.len - self.l3) / 4).ok()?;
-        *self.bytes.get_mut(self.l3)? = first & 0xf0 | words;
+        self.len = self.ip_offset + (len - self.ip_offset).next_multiple_of(4);
+        let [first] = array_at(&self.bytes, self.ip_offset)?;
+        let words = u8::try_from((self.len - self.ip_offset) / 4).ok()?;
+        *self.bytes.get_mut(self.ip_offset)? = first & 0xf0 | words;
         Some(())
     }
 }

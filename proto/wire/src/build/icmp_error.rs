@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use types::Protocol;
 
-use super::{ChecksumScope, OuterHeaders, TTL};
-use crate::bytes::byte;
-use crate::icmp::{self, Cause};
+use super::{ChecksumScope, DEFAULT_TTL, OuterHeaders};
+use crate::bytes::byte_at;
+use crate::icmp::{self, ErrorCause};
 use crate::packet::IpPacket;
 use crate::{ipv4, ipv6};
 
@@ -17,44 +17,44 @@ const MAX_ERROR_LEN_V6: usize = 1280;
 
 /// Why a packet is never answered with an ICMP error (RFC 1812 §4.3.2.7, RFC 4443 §2.4 e).
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum Refusal {
+pub enum NoErrorReason {
     /// The packet is itself an ICMP error; answering it could cause a loop.
     #[error("the packet is itself an ICMP error")]
     IsIcmpError,
     /// The packet was sent to a multicast or broadcast address.
     #[error("the packet was sent to a group")]
-    Group,
+    GroupDestination,
     /// The packet is a non-first fragment; only the first gets an error.
     #[error("the packet is a later fragment")]
     LaterFragment,
     /// The source address does not identify a single host.
     #[error("the packet's source is no single host")]
-    NoSender,
+    InvalidSource,
     /// The source address for the error is of another family than the packet.
     #[error("the packet and the answering address are of different families")]
-    Family,
+    FamilyMismatch,
 }
 
 /// Whether `packet`, parsed from `frame`, may be answered with an ICMP error.
-pub fn icmp_error_allowed(frame: &[u8], packet: &IpPacket) -> Result<(), Refusal> {
+pub fn icmp_error_allowed(frame: &[u8], packet: &IpPacket) -> Result<(), NoErrorReason> {
     let to_group = packet.dst_mac.is_group()
         || packet.dst.is_multicast()
         || packet.dst == IpAddr::V4(Ipv4Addr::BROADCAST);
     if to_group {
-        return Err(Refusal::Group);
+        return Err(NoErrorReason::GroupDestination);
     }
     if packet.is_later_fragment() {
-        return Err(Refusal::LaterFragment);
+        return Err(NoErrorReason::LaterFragment);
     }
     if !is_single_host(packet.src) {
-        return Err(Refusal::NoSender);
+        return Err(NoErrorReason::InvalidSource);
     }
     match (packet.protocol, packet.src) {
         (Protocol::ICMP, IpAddr::V4(_)) | (Protocol::ICMPV6, IpAddr::V6(_)) => {
             // Without a type byte, assume that it is an error.
-            let kind = byte(packet.l4(frame), 0).ok_or(Refusal::IsIcmpError)?;
+            let kind = byte_at(packet.l4(frame), 0).ok_or(NoErrorReason::IsIcmpError)?;
             if icmp::is_error(packet.src, kind) {
-                return Err(Refusal::IsIcmpError);
+                return Err(NoErrorReason::IsIcmpError);
             }
             Ok(())
         }
@@ -66,7 +66,7 @@ fn is_single_host(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => {
             let [first, ..] = address.octets();
-            // This network, loopback, multicast, reserved and broadcast.
+            // The ranges 0.0.0.0/8, loopback, multicast, reserved and broadcast.
             !matches!(first, 0 | 127 | 224..=255)
         }
         IpAddr::V6(address) => {
@@ -79,14 +79,14 @@ fn is_single_host(address: IpAddr) -> bool {
 /// the frame came from. `frame` must be unmodified, because the error quotes it.
 ///
 /// # Errors
-/// Those of [`icmp_error_allowed`]; `out` is then empty.
+/// Fails like [`icmp_error_allowed`]; `out` is then empty.
 pub fn icmp_error(
     out: &mut Vec<u8>,
     frame: &[u8],
     packet: &IpPacket,
-    cause: Cause,
+    cause: ErrorCause,
     source: IpAddr,
-) -> Result<(), Refusal> {
+) -> Result<(), NoErrorReason> {
     out.clear();
     icmp_error_allowed(frame, packet)?;
     let (protocol, limit, covers, (kind, code, rest)) = match packet.src {
@@ -101,17 +101,20 @@ pub fn icmp_error(
         }
     };
     let (from, to) = ((packet.dst_mac, source), (packet.src_mac, packet.src));
-    let envelope = OuterHeaders::control(from, to, protocol, TTL);
+    let envelope = OuterHeaders::control(from, to, protocol, DEFAULT_TTL);
     let whole = frame
         .get(packet.layout.l3..packet.layout.end)
         .unwrap_or(&[]);
     let quoted = whole.get(..limit - icmp::HEADER_LEN).unwrap_or(whole);
-    let length = u16::try_from(icmp::HEADER_LEN + quoted.len()).map_err(|_| Refusal::Family)?;
-    envelope.write(length, out).ok_or(Refusal::Family)?;
+    let length = u16::try_from(icmp::HEADER_LEN + quoted.len())
+        .map_err(|_| NoErrorReason::FamilyMismatch)?;
+    envelope
+        .write(length, out)
+        .ok_or(NoErrorReason::FamilyMismatch)?;
     out.extend_from_slice(&[kind, code, 0, 0]);
     out.extend_from_slice(&rest);
     out.extend_from_slice(quoted);
     envelope
-        .write_checksum(icmp::CHECKSUM, covers, out)
-        .ok_or(Refusal::Family)
+        .write_checksum(icmp::CHECKSUM_OFFSET, covers, out)
+        .ok_or(NoErrorReason::FamilyMismatch)
 }

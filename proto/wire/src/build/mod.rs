@@ -17,22 +17,22 @@ use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use crate::checksum::pseudo;
+use crate::checksum::pseudo_header_sum;
 use crate::ethernet::{self, EtherType};
 use crate::{ipv4, ipv6};
 
 pub(crate) use arp::arp_probe;
-pub use arp::{arp_reply, arp_request, arp_request_to, gratuitous_arp};
+pub use arp::{arp_reply, arp_request, gratuitous_arp, unicast_arp_request};
 pub use bfd::{BfdEndpoints, bfd_control};
 pub use echo::echo_reply_in_place;
-pub use fragments::{FragmentError, fragments};
-pub use icmp_error::{Refusal, icmp_error, icmp_error_allowed};
+pub use fragments::{FragmentError, fragment_ipv4};
+pub use icmp_error::{NoErrorReason, icmp_error, icmp_error_allowed};
 pub(crate) use ndp::duplicate_probe;
 pub use ndp::{
     neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,
 };
-pub use ping::{PingOptions, echo_request, ping};
-pub use rebuild::{FrameParts, Segment, remake};
+pub use ping::{PingOptions, echo_request, echo_request_with};
+pub use rebuild::{FrameParts, TcpHeaderSource, rebuild_frame};
 pub use router_advertisement::{PrefixInformation, RouterAdvertisement, router_advertisement};
 pub(crate) use tcp::tcp_request;
 pub use tcp::{tcp_reset, tcp_syn};
@@ -40,7 +40,7 @@ pub use udp::udp_v4;
 pub use vrrp::{TooManyAddresses, vrrp_advertisement_v4, vrrp_advertisement_v6, vrrp_unicast};
 
 /// The TTL of locally originated packets: the common default for hosts (RFC 1812 §5.3.1).
-const TTL: u8 = 64;
+const DEFAULT_TTL: u8 = 64;
 /// The type of service Internetwork Control, for ICMP errors and routing protocols (RFC 1812 §4.3.2.5).
 const TOS_CONTROL: u8 = 0xc0;
 
@@ -69,7 +69,7 @@ impl OuterHeaders {
             dst,
             protocol,
             tos: 0,
-            ttl: TTL,
+            ttl: DEFAULT_TTL,
         }
     }
 
@@ -87,8 +87,8 @@ impl OuterHeaders {
         }
     }
 
-    /// Clears `out` and writes Ethernet and IP headers for a message of `length` bytes. `None` when
-    /// the addresses are of two families.
+    /// Clears `out` and writes Ethernet and IP headers for a message of `length` bytes. `None` if the addresses are of
+    /// different families.
     fn write(&self, length: u16, out: &mut Vec<u8>) -> Option<()> {
         out.clear();
         let ethernet = |ether_type| ethernet::Header {
@@ -100,7 +100,7 @@ impl OuterHeaders {
             (IpAddr::V4(src), IpAddr::V4(dst)) => {
                 ethernet(EtherType::IPV4).write(out);
                 let (tos, ttl, protocol) = (self.tos, self.ttl, self.protocol);
-                ipv4::Outgoing {
+                ipv4::OutgoingHeader {
                     tos,
                     ttl,
                     protocol,
@@ -113,7 +113,7 @@ impl OuterHeaders {
                 ethernet(EtherType::IPV6).write(out);
                 let (traffic_class, hop_limit) = (self.tos, self.ttl);
                 let protocol = self.protocol;
-                ipv6::Outgoing {
+                ipv6::OutgoingHeader {
                     traffic_class,
                     hop_limit,
                     protocol,
@@ -142,19 +142,19 @@ impl OuterHeaders {
         let start = match covers {
             ChecksumScope::Message => crate::checksum::Sum::new(),
             ChecksumScope::PseudoHeader => {
-                pseudo(self.src, self.dst, self.protocol, message.len())?
+                pseudo_header_sum(self.src, self.dst, self.protocol, message.len())?
             }
         };
-        let checksum = start.bytes(message).checksum();
+        let checksum = start.add_bytes(message).checksum();
         crate::bytes::put16(message, at, checksum)
     }
 }
 
-/// What a checksum covers.
+/// Whether a transport checksum includes the IP pseudo-header.
 #[derive(Clone, Copy)]
 enum ChecksumScope {
-    /// The message alone.
+    /// The checksum covers only the transport message.
     Message,
-    /// The message and the pseudo-header.
+    /// The checksum covers the transport message and the IP pseudo-header.
     PseudoHeader,
 }

@@ -8,84 +8,91 @@ use types::{MacAddr, Protocol};
 use super::{ChecksumScope, OuterHeaders};
 use crate::icmp;
 use crate::ndp::{
-    ALL_NODES, FLAG_OVERRIDE, FLAG_ROUTER, FLAG_SOLICITED, NEIGHBOR_ADVERTISEMENT,
-    NEIGHBOR_SOLICITATION, NONCE, SOURCE_LINK_LAYER, Station, TARGET_LINK_LAYER,
+    ALL_NODES, FLAG_OVERRIDE, FLAG_ROUTER, FLAG_SOLICITED, HostAddresses, NEIGHBOR_ADVERTISEMENT,
+    NEIGHBOR_SOLICITATION, OPTION_NONCE, OPTION_SOURCE_MAC, OPTION_TARGET_MAC,
 };
 
 /// Builds a neighbour solicitation for `target` to its solicited-node group. With an unspecified sender address, it is
 /// a duplicate address probe and carries no MAC address (RFC 4861 §4.3).
-pub fn neighbor_solicitation(out: &mut Vec<u8>, sender: Station, target: Ipv6Addr) {
+pub fn neighbor_solicitation(out: &mut Vec<u8>, sender: HostAddresses, target: Ipv6Addr) {
     let ip = solicited_node(target);
     let mac = MacAddr::multicast_v6(ip);
-    solicit(out, sender, Station { mac, ip }, target);
+    write_solicitation(out, sender, HostAddresses { mac, ip }, target);
 }
 
 /// Builds a unicast neighbour solicitation that checks whether a known neighbour is still reachable (RFC 4861 §7.3.3).
-pub fn neighbor_solicitation_to(out: &mut Vec<u8>, sender: Station, neighbor: Station) {
-    solicit(out, sender, neighbor, neighbor.ip);
+pub fn neighbor_solicitation_to(out: &mut Vec<u8>, sender: HostAddresses, neighbor: HostAddresses) {
+    write_solicitation(out, sender, neighbor, neighbor.ip);
 }
 
 /// Builds a duplicate address probe for `target` in a broadcast frame. The nonce has 6 or 14 bytes (RFC 7527 §4.1).
 pub(crate) fn duplicate_probe(out: &mut Vec<u8>, mac: MacAddr, target: Ipv6Addr, nonce: &[u8]) {
     let ip = Ipv6Addr::UNSPECIFIED;
-    let to = Station {
+    let to = HostAddresses {
         mac: MacAddr::BROADCAST,
         ip: solicited_node(target),
     };
-    let probe = Message {
+    let probe = NeighborMessage {
         kind: NEIGHBOR_SOLICITATION,
         flags: 0,
         target,
-        option: Some((NONCE, nonce)),
+        option: Some((OPTION_NONCE, nonce)),
     };
-    message(out, Station { mac, ip }, to, &probe);
+    write_message(out, HostAddresses { mac, ip }, to, &probe);
 }
 
 /// Builds a solicited neighbour advertisement from the router `owner` to `requester`.
 ///
 /// A duplicate address probe has no source address, so answer it with [`unsolicited_na`] (RFC 4861 §7.2.4).
-pub fn neighbor_advertisement(out: &mut Vec<u8>, owner: Station, requester: Station) {
+pub fn neighbor_advertisement(out: &mut Vec<u8>, owner: HostAddresses, requester: HostAddresses) {
     let flags = FLAG_ROUTER | FLAG_SOLICITED | FLAG_OVERRIDE;
-    advertise(out, owner, requester, flags);
+    write_advertisement(out, owner, requester, flags);
 }
 
-/// Announces a virtual address to the link (RFC 9568 §6.4.1): router and override, not solicited.
-pub fn unsolicited_na(out: &mut Vec<u8>, owner: Station) {
-    let everybody = Station {
+/// Builds an unsolicited neighbour advertisement for a virtual address, with the Router and Override flags (RFC 9568
+/// §6.4.1).
+pub fn unsolicited_na(out: &mut Vec<u8>, owner: HostAddresses) {
+    let everybody = HostAddresses {
         mac: MacAddr::multicast_v6(ALL_NODES),
         ip: ALL_NODES,
     };
-    advertise(out, owner, everybody, FLAG_ROUTER | FLAG_OVERRIDE);
+    write_advertisement(out, owner, everybody, FLAG_ROUTER | FLAG_OVERRIDE);
 }
 
-fn solicit(out: &mut Vec<u8>, sender: Station, to: Station, target: Ipv6Addr) {
-    let option = (!sender.ip.is_unspecified()).then_some((SOURCE_LINK_LAYER, &sender.mac.0[..]));
-    let solicitation = Message {
+fn write_solicitation(
+    out: &mut Vec<u8>,
+    sender: HostAddresses,
+    to: HostAddresses,
+    target: Ipv6Addr,
+) {
+    let option = (!sender.ip.is_unspecified()).then_some((OPTION_SOURCE_MAC, &sender.mac.0[..]));
+    let solicitation = NeighborMessage {
         kind: NEIGHBOR_SOLICITATION,
         flags: 0,
         target,
         option,
     };
-    message(out, sender, to, &solicitation);
+    write_message(out, sender, to, &solicitation);
 }
 
-fn advertise(out: &mut Vec<u8>, owner: Station, to: Station, flags: u8) {
-    let advertisement = Message {
+fn write_advertisement(out: &mut Vec<u8>, owner: HostAddresses, to: HostAddresses, flags: u8) {
+    let advertisement = NeighborMessage {
         kind: NEIGHBOR_ADVERTISEMENT,
         flags,
         target: owner.ip,
-        option: Some((TARGET_LINK_LAYER, &owner.mac.0[..])),
+        option: Some((OPTION_TARGET_MAC, &owner.mac.0[..])),
     };
-    message(out, owner, to, &advertisement);
+    write_message(out, owner, to, &advertisement);
 }
 
-/// The hop limit of 255 proves that no router passed the message on (RFC 4861 §7.1).
-pub(super) fn outer_headers(from: Station, to: Station) -> OuterHeaders {
+/// The Ethernet and IPv6 headers of a Neighbor Discovery message. Hop limit 255 proves that it was not routed (RFC 4861
+/// §7.1).
+pub(super) fn outer_headers(from: HostAddresses, to: HostAddresses) -> OuterHeaders {
     let (from, to) = ((from.mac, from.ip.into()), (to.mac, to.ip.into()));
     OuterHeaders::control(from, to, Protocol::ICMPV6, 255)
 }
 
-struct Message<'a> {
+struct NeighborMessage<'a> {
     kind: u8,
     flags: u8,
     target: Ipv6Addr,
@@ -93,7 +100,12 @@ struct Message<'a> {
     option: Option<(u8, &'a [u8])>,
 }
 
-fn message(out: &mut Vec<u8>, from: Station, to: Station, message: &Message<'_>) {
+fn write_message(
+    out: &mut Vec<u8>,
+    from: HostAddresses,
+    to: HostAddresses,
+    message: &NeighborMessage<'_>,
+) {
     let envelope = outer_headers(from, to);
     let units = message.option.map_or(0, |(_, it)| (2 + it.len()) / 8);
     let units = u8::try_from(units).unwrap_or_default();
@@ -107,7 +119,7 @@ fn message(out: &mut Vec<u8>, from: Station, to: Station, message: &Message<'_>)
                 out.extend_from_slice(&[kind, units]);
                 out.extend_from_slice(content);
             }
-            envelope.write_checksum(icmp::CHECKSUM, ChecksumScope::PseudoHeader, out)
+            envelope.write_checksum(icmp::CHECKSUM_OFFSET, ChecksumScope::PseudoHeader, out)
         });
     debug_assert!(written.is_some());
 }

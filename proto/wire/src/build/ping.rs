@@ -4,13 +4,13 @@ use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use super::{ChecksumScope, OuterHeaders, TTL};
+use super::{ChecksumScope, DEFAULT_TTL, OuterHeaders};
 use crate::bytes::put16;
 use crate::checksum::Sum;
 use crate::{ethernet, icmp, ipv4};
 
-const IDENTIFICATION: usize = 4;
-const FLAGS: usize = 6;
+const IPV4_ID_OFFSET: usize = 4;
+const IPV4_FLAGS_OFFSET: usize = 6;
 const DONT_FRAGMENT: u16 = 0x4000;
 
 /// The properties of an echo request that an operator chooses.
@@ -18,9 +18,9 @@ const DONT_FRAGMENT: u16 = 0x4000;
 pub struct PingOptions {
     /// TTL or hop limit.
     pub ttl: u8,
-    /// Payload bytes.
-    pub size: u16,
-    /// Sets the DF bit of IPv4.
+    /// The payload length in bytes.
+    pub payload_len: u16,
+    /// Whether to set the IPv4 Don't Fragment bit.
     pub dont_fragment: bool,
 }
 
@@ -33,15 +33,16 @@ pub fn echo_request(
     id_and_sequence: (u16, u16),
 ) -> Option<()> {
     let options = PingOptions {
-        ttl: TTL,
-        size: 0,
+        ttl: DEFAULT_TTL,
+        payload_len: 0,
         dont_fragment: true,
     };
-    ping(out, from, to, id_and_sequence, options)
+    echo_request_with(out, from, to, id_and_sequence, options)
 }
 
-/// Like [`echo_request`], with `options`.
-pub fn ping(
+/// Writes an ICMP echo request with the TTL, payload length and DF bit in `options`. `None` if the addresses are of
+/// different families or the payload is too long.
+pub fn echo_request_with(
     out: &mut Vec<u8>,
     from: (MacAddr, IpAddr),
     to: (MacAddr, IpAddr),
@@ -64,19 +65,19 @@ pub fn ping(
         ttl: options.ttl,
         ..OuterHeaders::new(from, to, protocol)
     };
-    envelope.write(options.size.checked_add(8)?, out)?;
+    envelope.write(options.payload_len.checked_add(8)?, out)?;
     if to.1.is_ipv4() {
         let header = out.get_mut(ethernet::HEADER_LEN..)?;
-        put16(header, IDENTIFICATION, sequence)?;
+        put16(header, IPV4_ID_OFFSET, sequence)?;
         let flags = u16::from(options.dont_fragment) * DONT_FRAGMENT;
-        put16(header, FLAGS, flags)?;
-        put16(header, ipv4::at::CHECKSUM, 0)?;
-        let checksum = Sum::new().bytes(header).checksum();
-        put16(header, ipv4::at::CHECKSUM, checksum)?;
+        put16(header, IPV4_FLAGS_OFFSET, flags)?;
+        put16(header, ipv4::offset::CHECKSUM, 0)?;
+        let checksum = Sum::new().add_bytes(header).checksum();
+        put16(header, ipv4::offset::CHECKSUM, checksum)?;
     }
     out.extend([kind, 0, 0, 0]);
     out.extend(id.to_be_bytes());
     out.extend(sequence.to_be_bytes());
-    out.extend((0..=u8::MAX).cycle().take(options.size.into()));
-    envelope.write_checksum(icmp::CHECKSUM, covers, out)
+    out.extend((0..=u8::MAX).cycle().take(options.payload_len.into()));
+    envelope.write_checksum(icmp::CHECKSUM_OFFSET, covers, out)
 }

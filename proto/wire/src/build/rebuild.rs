@@ -3,12 +3,12 @@
 use types::{FlowKey, MacAddr, Protocol};
 
 use super::{ChecksumScope, OuterHeaders};
-use crate::bytes::{be16, be32, byte, put, put16};
+use crate::bytes::{be16, be32, byte_at, put, put16};
 use crate::svr::TcpNumbers;
 use crate::tcp::{self, TcpFlags};
 use crate::{icmp, udp};
 
-/// The fields of a frame to be rebuilt by `remake`.
+/// The header fields and payload from which `remake` builds a frame.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameParts<'a> {
     /// The destination MAC address.
@@ -21,67 +21,71 @@ pub struct FrameParts<'a> {
     pub tos: u8,
     /// TTL or hop limit.
     pub ttl: u8,
-    /// For TCP, the source of the header fields other than the ports.
-    pub segment: Segment<'a>,
+    /// The origin of the TCP header fields other than the ports; unused for other protocols.
+    pub segment: TcpHeaderSource<'a>,
     /// The TCP or UDP payload, or a whole ICMP echo message, whose identifier is replaced from `key`.
     pub data: &'a [u8],
 }
 
-/// Where a TCP header comes from.
+/// The origin of a rebuilt frame's TCP header: the router itself or an original segment.
 #[derive(Clone, Copy, Debug)]
-pub enum Segment<'a> {
+pub enum TcpHeaderSource<'a> {
     /// A header that the router originates, with sequence numbers that a firewall on the path has already seen.
-    Own(TcpNumbers),
-    /// The header of an original segment whose data is sent whole or in pieces.
-    Piece {
+    Generated(TcpNumbers),
+    /// The header of an original TCP segment, whose data is sent whole or split over several frames.
+    Original {
         /// The original TCP header, with its options.
         header: &'a [u8],
-        /// The offset of this piece in the original segment's data.
-        skipped: usize,
-        /// Whether this is the last piece.
+        /// The offset of this frame's data in the original segment's data.
+        data_offset: usize,
+        /// Whether this frame carries the end of the original segment's data.
         is_last: bool,
     },
 }
 
-/// Writes the frame into `out`; `None` if its parts are inconsistent.
-pub fn remake(out: &mut Vec<u8>, remade: &FrameParts<'_>) -> Option<()> {
-    let FrameParts { key, data, .. } = *remade;
+/// Writes a frame with the given headers and payload into `out`; `None` if they are inconsistent.
+pub fn rebuild_frame(out: &mut Vec<u8>, parts: &FrameParts<'_>) -> Option<()> {
+    let FrameParts { key, data, .. } = *parts;
     let envelope = OuterHeaders {
-        dst_mac: remade.dst_mac,
-        src_mac: remade.src_mac,
+        dst_mac: parts.dst_mac,
+        src_mac: parts.src_mac,
         src: key.src.ip,
         dst: key.dst.ip,
         protocol: key.protocol,
-        tos: remade.tos,
-        ttl: remade.ttl,
+        tos: parts.tos,
+        ttl: parts.ttl,
     };
-    let header_len = match (key.protocol, remade.segment) {
-        (Protocol::TCP, Segment::Own(_)) => tcp::HEADER_LEN,
-        (Protocol::TCP, Segment::Piece { header, .. }) => header.len(),
+    let header_len = match (key.protocol, parts.segment) {
+        (Protocol::TCP, TcpHeaderSource::Generated(_)) => tcp::HEADER_LEN,
+        (Protocol::TCP, TcpHeaderSource::Original { header, .. }) => header.len(),
         (Protocol::UDP, _) => udp::HEADER_LEN,
         _ => 0,
     };
     let length = u16::try_from(header_len + data.len()).ok()?;
     envelope.write(length.checked_add(20).map(|_| length)?, out)?;
     let at = out.len();
-    let ports = [key.src.port, key.dst.port];
+    let port_pair = [key.src.port, key.dst.port];
     let checksum = match key.protocol {
         Protocol::TCP => {
-            out.extend(ports.into_iter().flat_map(u16::to_be_bytes));
-            write_tcp(out, at, remade.segment)?;
-            tcp::CHECKSUM
+            out.extend(port_pair.into_iter().flat_map(u16::to_be_bytes));
+            write_tcp_header(out, at, parts.segment)?;
+            tcp::CHECKSUM_OFFSET
         }
         Protocol::UDP => {
-            let words = ports.into_iter().chain([length, 0]);
+            let words = port_pair.into_iter().chain([length, 0]);
             out.extend(words.flat_map(u16::to_be_bytes));
-            udp::CHECKSUM
+            udp::CHECKSUM_OFFSET
         }
-        Protocol::ICMP | Protocol::ICMPV6 => icmp::CHECKSUM,
+        Protocol::ICMP | Protocol::ICMPV6 => icmp::CHECKSUM_OFFSET,
         _ => return None,
     };
     out.extend(data);
     if key.protocol.is_icmp() {
-        put16(out, at + icmp::IDENTIFIER, key.src.port | key.dst.port)?;
+        put16(
+            out,
+            at + icmp::IDENTIFIER_OFFSET,
+            key.src.port | key.dst.port,
+        )?;
     }
     put16(out, at + checksum, 0)?;
     let covers = match key.protocol {
@@ -97,35 +101,35 @@ pub fn remake(out: &mut Vec<u8>, remade: &FrameParts<'_>) -> Option<()> {
 }
 
 /// Appends the TCP header fields after the ports. The header starts at offset `at`.
-fn write_tcp(out: &mut Vec<u8>, at: usize, segment: Segment<'_>) -> Option<()> {
-    const SEQ: usize = 4;
-    const FLAGS: usize = 13;
+fn write_tcp_header(out: &mut Vec<u8>, at: usize, segment: TcpHeaderSource<'_>) -> Option<()> {
+    const SEQ_OFFSET: usize = 4;
+    const FLAGS_OFFSET: usize = 13;
     const CWR: u8 = 0x80;
     match segment {
-        Segment::Own(TcpNumbers { seq, ack }) => {
+        TcpHeaderSource::Generated(TcpNumbers { seq, ack }) => {
             out.extend([seq, ack].into_iter().flat_map(u32::to_be_bytes));
             let flags = TcpFlags::ACK.with(TcpFlags::PSH);
             out.extend([5 << 4, flags.0, 0xff, 0xff, 0, 0, 0, 0]);
             Some(())
         }
-        Segment::Piece {
+        TcpHeaderSource::Original {
             header,
-            skipped,
+            data_offset,
             is_last,
         } => {
-            out.extend(header.get(SEQ..)?);
-            let mut flags = byte(header, FLAGS)?;
-            let mut seq = be32(header, SEQ)?;
-            if skipped > 0 {
-                let before = u32::try_from(skipped).ok()? + u32::from(TcpFlags(flags).syn());
+            out.extend(header.get(SEQ_OFFSET..)?);
+            let mut flags = byte_at(header, FLAGS_OFFSET)?;
+            let mut seq = be32(header, SEQ_OFFSET)?;
+            if data_offset > 0 {
+                let before = u32::try_from(data_offset).ok()? + u32::from(TcpFlags(flags).syn());
                 seq = seq.wrapping_add(before);
                 flags &= !(CWR | TcpFlags::SYN.0);
             }
             if !is_last {
                 flags &= !TcpFlags::FIN.with(TcpFlags::PSH).0;
             }
-            put(out, at + SEQ, seq.to_be_bytes())?;
-            put(out, at + FLAGS, [flags])
+            put(out, at + SEQ_OFFSET, seq.to_be_bytes())?;
+            put(out, at + FLAGS_OFFSET, [flags])
         }
     }
 }

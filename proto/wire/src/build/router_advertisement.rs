@@ -6,30 +6,30 @@ use std::net::Ipv6Addr;
 use types::MacAddr;
 
 use super::ndp::outer_headers;
-use super::{ChecksumScope, TTL};
+use super::{ChecksumScope, DEFAULT_TTL};
 use crate::icmp;
-use crate::ndp::{SOURCE_LINK_LAYER, Station};
+use crate::ndp::{HostAddresses, OPTION_SOURCE_MAC};
 
 const ROUTER_ADVERTISEMENT: u8 = 134;
-const PREFIX_INFORMATION: u8 = 3;
-const MTU: u8 = 5;
-const RDNSS: u8 = 25;
-const DNSSL: u8 = 31;
-const ON_LINK: u8 = 0x80;
-const AUTONOMOUS: u8 = 0x40;
+const OPTION_PREFIX: u8 = 3;
+const OPTION_MTU: u8 = 5;
+const OPTION_RDNSS: u8 = 25;
+const OPTION_DNSSL: u8 = 31;
+const FLAG_ON_LINK: u8 = 0x80;
+const FLAG_AUTONOMOUS: u8 = 0x40;
 /// The longest message that fits the minimum MTU. Hosts discard fragmented advertisements (RFC 6980).
-const MAX_LEN: usize = 1_280 - 40;
+const MAX_MESSAGE_LEN: usize = 1_280 - 40;
 
 /// The contents of a router advertisement.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RouterAdvertisement {
-    /// How long the sender is a default router.
+    /// The router lifetime: how long hosts may use the sender as a default router, in seconds.
     pub lifetime_s: u16,
-    /// The router preference, compared with medium.
+    /// The default router preference (RFC 4191): `Less` is low, `Equal` medium and `Greater` high.
     pub preference: Ordering,
-    /// The M flag.
+    /// The Managed Address Configuration (M) flag: addresses are available by DHCP.
     pub managed: bool,
-    /// The O flag.
+    /// The Other Configuration (O) flag: other settings are available by DHCP.
     pub other_config: bool,
     /// The MTU of the link.
     pub mtu: u16,
@@ -46,18 +46,19 @@ pub struct RouterAdvertisement {
 pub struct PrefixInformation {
     /// The prefix, without host bits.
     pub network: Ipv6Addr,
-    /// Its length in bits.
+    /// The prefix length in bits.
     pub length: u8,
-    /// The valid lifetime.
+    /// The prefix's valid lifetime, in seconds.
     pub valid_s: u32,
-    /// The preferred lifetime.
+    /// The prefix's preferred lifetime, in seconds.
     pub preferred_s: u32,
 }
 
-/// Passes `advertisement` to `each`, in several frames if the options do not fit one (RFC 4861 §6.2.3).
+/// Builds the frames of `advertisement` and passes them to `each`. There are several if the options do not fit into one
+/// (RFC 4861 §6.2.3).
 pub fn router_advertisement(
-    from: Station,
-    to: Station,
+    from: HostAddresses,
+    to: HostAddresses,
     advertisement: &RouterAdvertisement,
     mut each: impl FnMut(&[u8]),
 ) {
@@ -66,14 +67,18 @@ pub fn router_advertisement(
         let mut frame = Vec::new();
         envelope.write(u16::try_from(message.len()).ok()?, &mut frame)?;
         frame.extend_from_slice(message);
-        envelope.write_checksum(icmp::CHECKSUM, ChecksumScope::PseudoHeader, &mut frame)?;
+        envelope.write_checksum(
+            icmp::CHECKSUM_OFFSET,
+            ChecksumScope::PseudoHeader,
+            &mut frame,
+        )?;
         each(&frame);
         Some(())
     };
-    let mut message = advertisement.header(from.mac);
+    let mut message = advertisement.encode_header(from.mac);
     let header_len = message.len();
-    for option in advertisement.options() {
-        if message.len() + option.len() > MAX_LEN {
+    for option in advertisement.encode_options() {
+        if message.len() + option.len() > MAX_MESSAGE_LEN {
             emit(&message);
             message.truncate(header_len);
         }
@@ -83,44 +88,48 @@ pub fn router_advertisement(
 }
 
 impl RouterAdvertisement {
-    /// The part that every frame repeats.
-    fn header(&self, mac: MacAddr) -> Vec<u8> {
+    /// Encodes the header and the link-layer and MTU options, which every frame of the advertisement repeats.
+    fn encode_header(&self, mac: MacAddr) -> Vec<u8> {
         let preference = match self.preference {
             Ordering::Less => 0x18,
             Ordering::Equal => 0,
             Ordering::Greater => 0x08,
         };
         let flags = u8::from(self.managed) << 7 | u8::from(self.other_config) << 6 | preference;
-        let mut header = vec![ROUTER_ADVERTISEMENT, 0, 0, 0, TTL, flags];
+        let mut header = vec![ROUTER_ADVERTISEMENT, 0, 0, 0, DEFAULT_TTL, flags];
         header.extend(self.lifetime_s.to_be_bytes());
         // Reachable Time and Retrans Timer are unspecified.
         header.extend([0; 8]);
-        header.extend(option(SOURCE_LINK_LAYER, &[&mac.0]));
-        header.extend(option(MTU, &[&[0; 4], &self.mtu.to_be_bytes()]));
+        header.extend(encode_option(OPTION_SOURCE_MAC, &[&mac.0]));
+        header.extend(encode_option(
+            OPTION_MTU,
+            &[&[0; 4], &self.mtu.to_be_bytes()],
+        ));
         header
     }
 
-    fn options(&self) -> Vec<Vec<u8>> {
+    fn encode_options(&self) -> Vec<Vec<u8>> {
         let prefixes = self.prefixes.iter().map(|it| {
             let flags = if it.length == 64 {
-                ON_LINK | AUTONOMOUS
+                FLAG_ON_LINK | FLAG_AUTONOMOUS
             } else {
-                ON_LINK
+                FLAG_ON_LINK
             };
             let (valid, preferred) = (it.valid_s.to_be_bytes(), it.preferred_s.to_be_bytes());
             let (head, network) = ([it.length, flags], it.network.octets());
             let fields: [&[u8]; 5] = [&head, &valid, &preferred, &[0; 4], &network];
-            option(PREFIX_INFORMATION, &fields)
+            encode_option(OPTION_PREFIX, &fields)
         });
-        let servers = dns_options(RDNSS, &self.dns_servers, |server| {
+        let servers = dns_options(OPTION_RDNSS, &self.dns_servers, |server| {
             Some(server.octets().to_vec())
         });
-        let domains = dns_options(DNSSL, &self.search_domains, |name| encode_name(name));
+        let domains = dns_options(OPTION_DNSSL, &self.search_domains, |name| encode_name(name));
         prefixes.chain(servers).chain(domains).collect()
     }
 }
 
-/// Entries with one lifetime share an option, because hosts keep only the order within an option. Four names always fit a frame.
+/// Encodes RDNSS or DNSSL options. Entries with the same lifetime share an option, because hosts keep the order only
+/// within one. An option has at most four entries, so it always fits a frame.
 fn dns_options<T>(
     kind: u8,
     entries: &[(T, u32)],
@@ -133,12 +142,12 @@ fn dns_options<T>(
         let lifetime = group.first()?.1.to_be_bytes();
         let encoded = group.iter().filter_map(|(entry, _)| encode(entry));
         let body: Vec<u8> = encoded.flatten().collect();
-        (!body.is_empty()).then(|| option(kind, &[&[0; 2], &lifetime, &body]))
+        (!body.is_empty()).then(|| encode_option(kind, &[&[0; 2], &lifetime, &body]))
     });
     options.collect()
 }
 
-/// RFC 1035 §3.1.
+/// Encodes a domain name as DNS labels (RFC 1035 §3.1); `None` if it is invalid.
 fn encode_name(name: &str) -> Option<Vec<u8>> {
     let mut encoded = Vec::new();
     for label in name.split_terminator('.') {
@@ -150,8 +159,8 @@ fn encode_name(name: &str) -> Option<Vec<u8>> {
     (2..256).contains(&encoded.len()).then_some(encoded)
 }
 
-/// Pads an option to a multiple of eight bytes.
-fn option(kind: u8, fields: &[&[u8]]) -> Vec<u8> {
+/// Encodes a Neighbor Discovery option, padded to a multiple of eight bytes.
+fn encode_option(kind: u8, fields: &[&[u8]]) -> Vec<u8> {
     let body = fields.concat();
     let units = (2 + body.len()).div_ceil(8);
     let mut option = vec![kind, u8::try_from(units).unwrap_or(u8::MAX)];
@@ -167,7 +176,7 @@ mod tests {
     #[test]
     fn a_long_router_advertisement_is_split_at_the_minimum_mtu() {
         let mac = MacAddr([2, 0, 0, 0, 0, 1]);
-        let station = Station {
+        let station = HostAddresses {
             mac,
             ip: mac.link_local(),
         };
@@ -192,7 +201,7 @@ mod tests {
             let Ok(crate::Frame::Ip(ip)) = crate::packet::parse(frame) else {
                 panic!("{frame:?}")
             };
-            assert!(ip.ip_len() <= 1_280 && ip.is_intact(frame));
+            assert!(ip.ip_len() <= 1_280 && ip.has_valid_checksum(frame));
             assert_eq!(ip.l4(frame)[4..8], [64, 0x58, 7, 8]);
             options.extend_from_slice(&ip.l4(frame)[32..]);
         });

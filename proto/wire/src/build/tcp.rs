@@ -9,7 +9,7 @@ use crate::packet::{IpPacket, Payload};
 use crate::tcp::{self, TcpFlags};
 
 /// The advertised receive window: the default MSS, enough for the start of a response (RFC 9293 §3.7.1).
-const WINDOW: u16 = 536;
+const RECEIVE_WINDOW: u16 = 536;
 
 /// Writes the TCP reset for a segment of an unknown connection (RFC 9293 §3.10.7.1), addressed to the neighbour that
 /// the frame came from. Returns `false` for a reset, a fragment, multicast, broadcast and anything but TCP, which get
@@ -17,10 +17,10 @@ const WINDOW: u16 = 536;
 #[must_use]
 pub fn tcp_reset(out: &mut Vec<u8>, packet: &IpPacket) -> bool {
     out.clear();
-    answer(out, packet).is_some()
+    write_reset(out, packet).is_some()
 }
 
-fn answer(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
+fn write_reset(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
     let Payload::Tcp {
         src_port,
         dst_port,
@@ -45,7 +45,7 @@ fn answer(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
         (0, seq.wrapping_add(length), flags)
     };
     let envelope = reply_headers(packet);
-    segment(&envelope, (dst_port, src_port), (seq, ack, flags), &[], out)
+    write_segment(&envelope, (dst_port, src_port), (seq, ack, flags), &[], out)
 }
 
 /// Writes the ACK that completes the handshake after the SYN-ACK `accepted`, with `data` as its payload.
@@ -62,7 +62,7 @@ pub(crate) fn tcp_request(out: &mut Vec<u8>, accepted: &IpPacket, data: &[u8]) -
     };
     let numbers = (ack, seq.wrapping_add(1), TcpFlags::ACK.with(TcpFlags::PSH));
     let envelope = reply_headers(accepted);
-    segment(&envelope, (dst_port, src_port), numbers, data, out)
+    write_segment(&envelope, (dst_port, src_port), numbers, data, out)
 }
 
 const fn reply_headers(packet: &IpPacket) -> OuterHeaders {
@@ -80,10 +80,10 @@ pub fn tcp_syn(
     seq: u32,
 ) -> Option<()> {
     let envelope = OuterHeaders::new(from, to, Protocol::TCP);
-    segment(&envelope, ports, (seq, 0, TcpFlags::SYN), &[], out)
+    write_segment(&envelope, ports, (seq, 0, TcpFlags::SYN), &[], out)
 }
 
-fn segment(
+fn write_segment(
     envelope: &OuterHeaders,
     (src_port, dst_port): (u16, u16),
     (seq, ack, flags): (u32, u32, TcpFlags),
@@ -96,8 +96,8 @@ fn segment(
     out.extend_from_slice(&seq.to_be_bytes());
     out.extend_from_slice(&ack.to_be_bytes());
     // Five words of header; the window, no checksum yet and no urgent pointer.
-    let [high, low] = if flags.rst() { 0 } else { WINDOW }.to_be_bytes();
+    let [high, low] = if flags.rst() { 0 } else { RECEIVE_WINDOW }.to_be_bytes();
     out.extend_from_slice(&[0x50, flags.0, high, low, 0, 0, 0, 0]);
     out.extend_from_slice(data);
-    envelope.write_checksum(tcp::CHECKSUM, ChecksumScope::PseudoHeader, out)
+    envelope.write_checksum(tcp::CHECKSUM_OFFSET, ChecksumScope::PseudoHeader, out)
 }

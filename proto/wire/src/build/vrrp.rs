@@ -1,4 +1,4 @@
-//! Advertisements as whole frames from the virtual MAC (RFC 9568 §5.1, §7.2).
+//! Builds VRRP advertisements as whole frames from the virtual MAC (RFC 9568 §5.1, §7.2).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,14 +7,16 @@ use types::{MacAddr, Protocol};
 use super::{ChecksumScope, OuterHeaders};
 use crate::bytes::put16;
 use crate::packet::{self, Frame, Payload};
-use crate::vrrp::{self, CHECKSUM, ChecksumForm, GROUP_V4, GROUP_V6, HEADER_LEN, Header, TTL};
+use crate::vrrp::{
+    self, CHECKSUM_OFFSET, ChecksumForm, GROUP_V4, GROUP_V6, HEADER_LEN, Header, TTL,
+};
 
 /// There are more addresses than the 8-bit count field of an advertisement allows.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{0} addresses, but an advertisement carries at most 255")]
 pub struct TooManyAddresses(pub usize);
 
-/// An advertisement of `addresses`, sent from `src`, the primary address of the interface.
+/// Writes an IPv4 VRRP advertisement for `addresses` from `src`, the primary address of the interface.
 ///
 /// # Errors
 /// More than 255 addresses; `out` is then empty.
@@ -28,13 +30,13 @@ pub fn vrrp_advertisement_v4(
     let from = (MacAddr::virtual_v4(header.vrid), IpAddr::V4(src));
     let to = (MacAddr::multicast_v4(GROUP_V4), IpAddr::V4(GROUP_V4));
     let envelope = OuterHeaders::control(from, to, Protocol::VRRP, TTL);
-    let covers = covers(envelope.src, form);
+    let covers = checksum_scope(envelope.src, form);
     let octets = addresses.iter().map(Ipv4Addr::octets);
-    frame(out, &envelope, header, octets, covers)
+    write_frame(out, &envelope, header, octets, covers)
 }
 
-/// An advertisement of `addresses`, the first of which must be link-local, sent from `src`, the
-/// link-local address of the interface.
+/// Writes an IPv6 VRRP advertisement for `addresses`, the first of which must be link-local, from `src`, the link-local
+/// address of the interface.
 ///
 /// # Errors
 /// More than 255 addresses; `out` is then empty.
@@ -48,7 +50,7 @@ pub fn vrrp_advertisement_v6(
     let to = (MacAddr::multicast_v6(GROUP_V6), IpAddr::V6(GROUP_V6));
     let envelope = OuterHeaders::control(from, to, Protocol::VRRP, TTL);
     let octets = addresses.iter().map(Ipv6Addr::octets);
-    frame(out, &envelope, header, octets, ChecksumScope::PseudoHeader)
+    write_frame(out, &envelope, header, octets, ChecksumScope::PseudoHeader)
 }
 
 /// Rewrites a multicast `advertisement` for one unicast peer, as keepalived's `unicast_peer` expects: only the
@@ -68,12 +70,12 @@ pub fn vrrp_unicast(
     let envelope = OuterHeaders::control(from, (dst_mac, dst), Protocol::VRRP, TTL);
     envelope.write(u16::try_from(message.len()).ok()?, out)?;
     out.extend_from_slice(message);
-    put16(out, envelope.message_offset() + CHECKSUM, 0)?;
-    envelope.write_checksum(CHECKSUM, covers(dst, form), out)
+    put16(out, envelope.message_offset() + CHECKSUM_OFFSET, 0)?;
+    envelope.write_checksum(CHECKSUM_OFFSET, checksum_scope(dst, form), out)
 }
 
 /// What the VRRP checksum covers (RFC 9568 §5.2.8). Implementations differ only for IPv4.
-const fn covers(family: IpAddr, form: ChecksumForm) -> ChecksumScope {
+const fn checksum_scope(family: IpAddr, form: ChecksumForm) -> ChecksumScope {
     match (family, form) {
         (IpAddr::V4(_), ChecksumForm::Message) => ChecksumScope::Message,
         (IpAddr::V4(_), ChecksumForm::PseudoHeader) | (IpAddr::V6(_), _) => {
@@ -82,7 +84,7 @@ const fn covers(family: IpAddr, form: ChecksumForm) -> ChecksumScope {
     }
 }
 
-fn frame<const N: usize>(
+fn write_frame<const N: usize>(
     out: &mut Vec<u8>,
     envelope: &OuterHeaders,
     header: Header,
@@ -94,7 +96,7 @@ fn frame<const N: usize>(
         let length = u16::try_from(HEADER_LEN + usize::from(count) * N).ok()?;
         envelope.write(length, out)?;
         vrrp::write(header, count, addresses, out);
-        envelope.write_checksum(CHECKSUM, covers, out)
+        envelope.write_checksum(CHECKSUM_OFFSET, covers, out)
     });
     written.ok_or_else(|| {
         out.clear();

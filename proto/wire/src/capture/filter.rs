@@ -1,32 +1,32 @@
 //! Reads and runs the classic BPF programs that `tcpdump -ddd` prints.
 
-/// `SKF_AD_OFF`: Linux maps loads from this offset up to socket metadata.
-const ANCILLARY: u32 = 0xffff_f000;
-const MEMORY_WORDS: usize = 16;
-const RETURN: u16 = 6;
+/// The offset from which Linux maps BPF loads to socket metadata instead of packet data.
+const SKF_AD_OFF: u32 = 0xffff_f000;
+const BPF_MEMWORDS: usize = 16;
+const BPF_RET: u16 = 6;
 
-/// A validated filter program. The default matches every frame.
+/// A validated classic BPF program for packet capture. The default matches every frame.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Filter(Vec<Instruction>);
 
-/// Why a program was refused.
+/// Why a BPF capture filter was rejected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum FilterError {
     /// The text is not a valid program.
     #[error("the compiled filter is not a valid BPF program")]
     Malformed,
-    /// It has more than [`Filter::MAX_LENGTH`] instructions.
+    /// The program has more than [`Filter::MAX_INSTRUCTIONS`] instructions.
     #[error(
         "the filter needs more than {} BPF instructions; simplify it",
-        Filter::MAX_LENGTH
+        Filter::MAX_INSTRUCTIONS
     )]
     TooLong,
-    /// It has a loop or reads socket metadata.
+    /// The program has a loop or reads socket metadata.
     #[error("filters with 'protochain', 'inbound', 'outbound' or 'ifindex' are not supported")]
     Unsupported,
 }
 
-/// `struct sock_filter`.
+/// A classic BPF instruction, like Linux's `struct sock_filter`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 struct Instruction {
     code: u16,
@@ -38,7 +38,7 @@ struct Instruction {
 impl Default for Filter {
     fn default() -> Self {
         Self(vec![Instruction {
-            code: RETURN,
+            code: BPF_RET,
             jt: 0,
             jf: 0,
             k: 1,
@@ -47,10 +47,10 @@ impl Default for Filter {
 }
 
 impl Filter {
-    /// The most instructions in a program.
-    pub const MAX_LENGTH: usize = 512;
+    /// The maximum number of BPF instructions in a filter.
+    pub const MAX_INSTRUCTIONS: usize = 512;
 
-    /// Reads an instruction count, and then one instruction per line.
+    /// Parses the output of `tcpdump -ddd`: an instruction count, and then one instruction per line.
     pub fn parse(text: &str) -> Result<Self, FilterError> {
         let mut lines = text.lines();
         let count: Option<usize> = lines.next().and_then(|it| it.parse().ok());
@@ -58,11 +58,11 @@ impl Filter {
         let program = program
             .filter(|it| !it.is_empty() && Some(it.len()) == count)
             .ok_or(FilterError::Malformed)?;
-        if program.len() > Self::MAX_LENGTH {
+        if program.len() > Self::MAX_INSTRUCTIONS {
             return Err(FilterError::TooLong);
         }
         for (following, instruction) in program.iter().rev().enumerate() {
-            instruction.check(following)?;
+            instruction.validate(following)?;
         }
         Ok(Self(program))
     }
@@ -82,7 +82,7 @@ impl Filter {
     }
 
     fn run(&self, frame: &[u8]) -> Option<u32> {
-        let (mut a, mut x, mut memory, mut next) = (0, 0, [0; MEMORY_WORDS], 0);
+        let (mut a, mut x, mut memory, mut next) = (0, 0, [0; BPF_MEMWORDS], 0);
         loop {
             let it = self.0.get(next)?;
             let operand = if it.code & 8 == 0 { it.k } else { x };
@@ -93,9 +93,9 @@ impl Filter {
                 1 => x = it.load(frame, x, &memory)?,
                 2 => *memory.get_mut(it.k as usize)? = a,
                 3 => *memory.get_mut(it.k as usize)? = x,
-                4 => a = it.compute(a, operand)?,
-                5 => next += it.jump(a, operand),
-                RETURN => return Some(if it.code == RETURN { it.k } else { a }),
+                4 => a = it.execute_alu(a, operand)?,
+                5 => next += it.jump_offset(a, operand),
+                BPF_RET => return Some(if it.code == BPF_RET { it.k } else { a }),
                 _ if it.code & 0x80 == 0 => x = a,
                 _ => a = x,
             }
@@ -114,11 +114,12 @@ impl Instruction {
         })
     }
 
-    /// Execution must continue within the `following` instructions, so that every program ends.
-    fn check(self, following: usize) -> Result<(), FilterError> {
+    /// Checks that execution continues within the `following` instructions after this one, so that every program
+    /// terminates, and that no socket metadata is read.
+    fn validate(self, following: usize) -> Result<(), FilterError> {
         let skipped = match (self.code & 7, self.code >> 4) {
-            (RETURN, _) => return Ok(()),
-            (0, 2 | 3) | (5, 0) if self.k >= ANCILLARY => return Err(FilterError::Unsupported),
+            (BPF_RET, _) => return Ok(()),
+            (0, 2 | 3) | (5, 0) if self.k >= SKF_AD_OFF => return Err(FilterError::Unsupported),
             (5, 0) => self.k as usize,
             (5, _) => usize::from(self.jt.max(self.jf)),
             _ => 0,
@@ -147,7 +148,7 @@ impl Instruction {
         }
     }
 
-    fn compute(self, a: u32, b: u32) -> Option<u32> {
+    fn execute_alu(self, a: u32, b: u32) -> Option<u32> {
         Some(match self.code >> 4 {
             0 => a.wrapping_add(b),
             1 => a.wrapping_sub(b),
@@ -164,7 +165,7 @@ impl Instruction {
         })
     }
 
-    fn jump(self, a: u32, b: u32) -> usize {
+    fn jump_offset(self, a: u32, b: u32) -> usize {
         let is_true = match self.code >> 4 {
             0 => return self.k as usize,
             1 => a == b,
@@ -181,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_past_the_end_rejects_the_frame() {
+    fn filter_that_reads_past_the_frame_end_does_not_match() {
         let arp = Filter::parse("4\n40 0 0 12\n21 0 1 2054\n6 0 0 262144\n6 0 0 0\n").unwrap();
         let mut frame = [8; 14];
         assert!(!arp.matches(&frame));
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_that_might_not_end_are_refused() {
+    fn malformed_looping_and_oversized_filters_are_rejected() {
         let long = format!("513\n{}", "6 0 0 0\n".repeat(513));
         for (text, error) in [
             ("0\n", FilterError::Malformed),

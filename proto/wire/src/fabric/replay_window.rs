@@ -12,7 +12,7 @@ pub struct MessageId {
     /// The incarnation (process run) of the sender.
     pub incarnation: u32,
     /// The sequence number within the incarnation, from 1.
-    pub number: u64,
+    pub sequence: u64,
 }
 
 /// An anti-replay window that records which messages of one sender have arrived.
@@ -34,36 +34,36 @@ impl ReplayWindow {
         Self {
             newest: MessageId {
                 incarnation,
-                number: 0,
+                sequence: 0,
             },
             ring: [0; RING_WORDS],
         }
     }
 
     /// Records a message. Returns `false` if it is a duplicate or older than the window.
-    pub fn is_new(&mut self, id: MessageId) -> bool {
+    pub fn record_if_new(&mut self, id: MessageId) -> bool {
         if id.incarnation > self.newest.incarnation {
             *self = Self::for_incarnation(id.incarnation);
         }
-        let (newest, this) = (self.newest.number / WORD_BITS, id.number / WORD_BITS);
+        let (newest, this) = (self.newest.sequence / WORD_BITS, id.sequence / WORD_BITS);
         if id.incarnation < self.newest.incarnation || this + RING_WORDS as u64 <= newest {
             return false;
         }
         // Clear the ring words that are reused as the window advances.
         for word in (newest + 1..=this).take(RING_WORDS) {
-            self.put(word, 0);
+            self.set_bitmap_word(word, 0);
         }
         self.newest = self.newest.max(id);
-        let (word, bit) = (self.word(this), 1 << (id.number % WORD_BITS));
-        self.put(this, word | bit);
+        let (word, bit) = (self.bitmap_word(this), 1 << (id.sequence % WORD_BITS));
+        self.set_bitmap_word(this, word | bit);
         word & bit == 0
     }
 
-    fn word(&self, number: u64) -> u64 {
+    fn bitmap_word(&self, number: u64) -> u64 {
         self.ring.get(ring_index(number)).copied().unwrap_or(0)
     }
 
-    fn put(&mut self, number: u64, word: u64) {
+    fn set_bitmap_word(&mut self, number: u64, word: u64) {
         if let Some(there) = self.ring.get_mut(ring_index(number)) {
             *there = word;
         }
@@ -91,13 +91,13 @@ mod tests {
         fn replay_window_accepts_each_message_once(steps in proptest::collection::vec((1_u32..4, 1_u64..20_000), 0..600)) {
             let mut seen = ReplayWindow::default();
             let mut known = BTreeSet::new();
-            let mut newest = MessageId { incarnation: 0, number: 0 };
-            for (incarnation, number) in steps {
-                let mark = MessageId { incarnation, number };
-                let is_new = seen.is_new(mark);
+            let mut newest = MessageId { incarnation: 0, sequence: 0 };
+            for (incarnation, sequence) in steps {
+                let mark = MessageId { incarnation, sequence };
+                let is_new = seen.record_if_new(mark);
                 if incarnation < newest.incarnation || known.contains(&mark) {
                     prop_assert!(!is_new, "{mark:?}");
-                } else if incarnation > newest.incarnation || number + MIN_WINDOW > newest.number {
+                } else if incarnation > newest.incarnation || sequence + MIN_WINDOW > newest.sequence {
                     prop_assert!(is_new, "{mark:?} after {newest:?}");
                 }
                 known.insert(mark);
@@ -109,18 +109,18 @@ mod tests {
     #[test]
     fn replay_window_handles_arbitrarily_large_sequence_jumps() {
         let mut seen = ReplayWindow::default();
-        let mark = |number| MessageId {
+        let mark = |sequence| MessageId {
             incarnation: 1,
-            number,
+            sequence,
         };
-        for number in [1, 2, 1 << 40, u64::MAX, u64::MAX - 1] {
-            assert!(seen.is_new(mark(number)), "{number}");
-            assert!(!seen.is_new(mark(number)), "{number}");
+        for sequence in [1, 2, 1 << 40, u64::MAX, u64::MAX - 1] {
+            assert!(seen.record_if_new(mark(sequence)), "{sequence}");
+            assert!(!seen.record_if_new(mark(sequence)), "{sequence}");
         }
-        assert!(!seen.is_new(mark(3)), "too old to tell");
-        assert!(seen.is_new(MessageId {
+        assert!(!seen.record_if_new(mark(3)), "older than the window");
+        assert!(seen.record_if_new(MessageId {
             incarnation: 2,
-            number: 1
+            sequence: 1
         }));
     }
 }

@@ -1,16 +1,16 @@
 //! Netlink constants (`rtnetlink.h`, `nexthop.h`) and attribute framing.
 
-use super::Malformed;
-use crate::bytes::array;
+use super::FpmError;
+use crate::bytes::array_at;
 
-pub(super) const VERSION: u8 = 1;
-pub(super) const NETLINK: u8 = 1;
-pub(super) const FRAME_HEADER: usize = 4;
-pub(super) const MESSAGE_HEADER: usize = 16;
-pub(super) const ROUTE_HEADER: usize = 12;
-pub(super) const OBJECT_HEADER: usize = 8;
-pub(super) const HOP_HEADER: usize = 8;
-pub(super) const ATTRIBUTE_HEADER: usize = 4;
+pub(super) const FPM_VERSION: u8 = 1;
+pub(super) const FPM_TYPE_NETLINK: u8 = 1;
+pub(super) const FRAME_HEADER_LEN: usize = 4;
+pub(super) const MESSAGE_HEADER_LEN: usize = 16;
+pub(super) const ROUTE_HEADER_LEN: usize = 12;
+pub(super) const OBJECT_HEADER_LEN: usize = 8;
+pub(super) const HOP_HEADER_LEN: usize = 8;
+pub(super) const ATTR_HEADER_LEN: usize = 4;
 
 pub(super) const RTM_NEWROUTE: u16 = 24;
 pub(super) const RTM_DELROUTE: u16 = 25;
@@ -45,35 +45,35 @@ pub(super) const NHA_ENCAP: u16 = 8;
 const ATTRIBUTE_TYPE_MASK: u16 = 0x3fff;
 
 pub(super) fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
-    array(bytes, at).map(u16::from_ne_bytes)
+    array_at(bytes, at).map(u16::from_ne_bytes)
 }
 
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
-    array(bytes, at).map(u32::from_ne_bytes)
+    array_at(bytes, at).map(u32::from_ne_bytes)
 }
 
 /// Removes an element of `length` bytes and its padding from the front of `rest`. Returns its header and its payload.
-pub(super) fn take<'a, const HEADER: usize>(
+pub(super) fn take_element<'a, const HEADER: usize>(
     rest: &mut &'a [u8],
     length: Option<usize>,
     what: &'static str,
-) -> Result<(&'a [u8; HEADER], &'a [u8]), Malformed> {
+) -> Result<(&'a [u8; HEADER], &'a [u8]), FpmError> {
     let whole = length.and_then(|length| rest.get(..length));
-    let whole = whole.ok_or(Malformed::Length(what))?;
+    let whole = whole.ok_or(FpmError::Length(what))?;
     *rest = rest.get(whole.len().next_multiple_of(4)..).unwrap_or(&[]);
-    whole.split_first_chunk().ok_or(Malformed::Length(what))
+    whole.split_first_chunk().ok_or(FpmError::Length(what))
 }
 
-/// The attributes of one message or next hop by their type; of several of a type, the last.
+/// The netlink attributes of one message or next hop, indexed by type. If a type repeats, the last value is kept.
 pub(super) struct Attributes<'a>([Option<&'a [u8]>; RTA_NH_ID as usize + 1]);
 
 impl<'a> Attributes<'a> {
-    pub(super) fn read(mut rest: &'a [u8]) -> Result<Self, Malformed> {
+    pub(super) fn read(mut rest: &'a [u8]) -> Result<Self, FpmError> {
         let mut all = Self([None; _]);
         while !rest.is_empty() {
             let length = u16_at(rest, 0).map(usize::from);
             let (&[_, _, a, b], value) =
-                take::<ATTRIBUTE_HEADER>(&mut rest, length, "an attribute")?;
+                take_element::<ATTR_HEADER_LEN>(&mut rest, length, "an attribute")?;
             let kind = u16::from_ne_bytes([a, b]) & ATTRIBUTE_TYPE_MASK;
             if let Some(known) = all.0.get_mut(usize::from(kind)) {
                 *known = Some(value);
@@ -86,9 +86,9 @@ impl<'a> Attributes<'a> {
         *self.0.get(usize::from(kind))?
     }
 
-    pub(super) fn number(&self, kind: u16) -> Result<Option<u32>, Malformed> {
+    pub(super) fn get_u32(&self, kind: u16) -> Result<Option<u32>, FpmError> {
         let number = |value: &[u8]| value.try_into().map(u32::from_ne_bytes);
         let read = self.get(kind).map(number).transpose();
-        read.map_err(|_| Malformed::Length("a number"))
+        read.map_err(|_| FpmError::Length("a number"))
     }
 }

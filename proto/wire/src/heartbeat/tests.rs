@@ -4,17 +4,17 @@ use proptest::prelude::*;
 
 use super::*;
 
-const KEY: [u8; 32] = [7; 32];
+const TEST_KEY: [u8; 32] = [7; 32];
 
-/// Omitting the field keeps heartbeats compatible during a rolling upgrade.
+/// Checks that a zero penalty is not encoded, which keeps heartbeats compatible during a rolling upgrade.
 #[test]
 fn zero_priority_penalty_is_omitted_from_the_heartbeat() {
     let codec = Codec::new("c", "g", None);
     let (mut whole, mut handicapped) = (Vec::new(), Vec::new());
-    codec.encode(&datagram(), &mut whole);
-    let lost = Datagram {
+    codec.encode(&sample_heartbeat(), &mut whole);
+    let lost = HeartbeatFields {
         penalty: 0x0132,
-        ..datagram()
+        ..sample_heartbeat()
     };
     codec.encode(&lost, &mut handicapped);
     assert_eq!(handicapped.strip_prefix(&*whole), Some(&[1, 0x32][..]));
@@ -29,20 +29,20 @@ fn zero_priority_penalty_is_omitted_from_the_heartbeat() {
 }
 
 #[test]
-fn another_cluster_another_group_and_another_key_are_refused() {
+fn heartbeat_with_wrong_cluster_group_key_or_version_is_rejected() {
     let mut bytes = Vec::new();
-    Codec::new("c", "g", Some(KEY)).encode(&datagram(), &mut bytes);
-    assert!(Codec::new("c", "g", Some(KEY)).decode(&bytes).is_ok());
+    Codec::new("c", "g", Some(TEST_KEY)).encode(&sample_heartbeat(), &mut bytes);
+    assert!(Codec::new("c", "g", Some(TEST_KEY)).decode(&bytes).is_ok());
     for (codec, expected) in [
-        (Codec::new("d", "g", Some(KEY)), DecodeError::Cluster),
-        (Codec::new("c", "h", Some(KEY)), DecodeError::Cluster),
+        (Codec::new("d", "g", Some(TEST_KEY)), DecodeError::Cluster),
+        (Codec::new("c", "h", Some(TEST_KEY)), DecodeError::Cluster),
         (Codec::new("c", "g", Some([8; 32])), DecodeError::Signature),
         (Codec::new("c", "g", None), DecodeError::Length),
     ] {
         assert_eq!(codec.decode(&bytes), Err(expected));
     }
-    Codec::new("c", "g", None).encode(&datagram(), &mut bytes);
-    let signed = Codec::new("c", "g", Some(KEY)).decode(&bytes);
+    Codec::new("c", "g", None).encode(&sample_heartbeat(), &mut bytes);
+    let signed = Codec::new("c", "g", Some(TEST_KEY)).decode(&bytes);
     assert_eq!(signed, Err(DecodeError::Signature));
     bytes[0] = 2;
     assert_eq!(
@@ -51,8 +51,8 @@ fn another_cluster_another_group_and_another_key_are_refused() {
     );
 }
 
-fn datagram() -> Datagram {
-    Datagram {
+fn sample_heartbeat() -> HeartbeatFields {
+    HeartbeatFields {
         node: NodeId(1),
         state: PeerState::Active,
         priority: 200,
@@ -60,11 +60,11 @@ fn datagram() -> Datagram {
         switchover_reason: None,
         epoch: Epoch(0x0301),
         interval: Duration::from_millis(5),
-        boot: 77,
+        incarnation: 77,
         sequence: 12,
-        sent_at: 34,
+        sent_at_ns: 34,
         echo: None,
-        sources: vec!["192.0.2.11".parse().unwrap(), "fe80::1".parse().unwrap()],
+        vrrp_sources: vec!["192.0.2.11".parse().unwrap(), "fe80::1".parse().unwrap()],
     }
 }
 
@@ -81,7 +81,7 @@ fn any_switchover_reason() -> impl Strategy<Value = Option<SwitchoverReason>> {
     ])
 }
 
-fn any_datagram() -> impl Strategy<Value = Datagram> {
+fn any_heartbeat() -> impl Strategy<Value = HeartbeatFields> {
     let state = prop_oneof![
         Just(PeerState::Initialize),
         Just(PeerState::Backup),
@@ -90,13 +90,13 @@ fn any_datagram() -> impl Strategy<Value = Datagram> {
         Just(PeerState::Released),
     ];
     let echo = proptest::option::of((1..=u64::MAX, any::<u64>(), any::<u64>()));
-    let sources = proptest::collection::vec(any::<IpAddr>(), 0..=MAX_SOURCES);
+    let sources = proptest::collection::vec(any::<IpAddr>(), 0..=MAX_VRRP_SOURCES);
     (
         (1_u8..=255, state, 1_u8..=255, any::<u64>(), 1..=u32::MAX),
         (1..=u64::MAX, any::<u64>(), any::<u64>(), echo, sources),
         (any::<u16>(), any_switchover_reason()),
     )
-        .prop_map(|(who, run, (penalty, switchover_reason))| Datagram {
+        .prop_map(|(who, run, (penalty, switchover_reason))| HeartbeatFields {
             node: NodeId(who.0),
             state: who.1,
             priority: who.2,
@@ -104,40 +104,40 @@ fn any_datagram() -> impl Strategy<Value = Datagram> {
             switchover_reason,
             epoch: Epoch(who.3),
             interval: Duration::from_micros(who.4.into()),
-            boot: run.0,
+            incarnation: run.0,
             sequence: run.1,
-            sent_at: run.2,
-            echo: run.3.map(|(boot, sent_at, held)| Echo {
-                boot,
-                sent_at,
-                held,
+            sent_at_ns: run.2,
+            echo: run.3.map(|(incarnation, sent_at_ns, held_ns)| Echo {
+                incarnation,
+                sent_at_ns,
+                held_ns,
             }),
-            sources: run.4,
+            vrrp_sources: run.4,
         })
 }
 
 proptest! {
     #[test]
-    fn heartbeat_round_trips(datagram in any_datagram(), signed in any::<bool>()) {
-        let codec = Codec::new("cluster", "group", signed.then_some(KEY));
+    fn heartbeat_round_trips(datagram in any_heartbeat(), signed in any::<bool>()) {
+        let codec = Codec::new("cluster", "group", signed.then_some(TEST_KEY));
         let mut bytes = Vec::new();
         codec.encode(&datagram, &mut bytes);
         prop_assert_eq!(codec.decode(&bytes), Ok(datagram));
     }
 
     #[test]
-    fn garbage_is_refused_and_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_are_rejected_without_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         prop_assert!(Codec::new("c", "g", None).decode(&bytes).is_err());
-        prop_assert!(Codec::new("c", "g", Some(KEY)).decode(&bytes).is_err());
+        prop_assert!(Codec::new("c", "g", Some(TEST_KEY)).decode(&bytes).is_err());
     }
 
     #[test]
     fn modified_or_truncated_heartbeat_is_rejected(
-        datagram in any_datagram(),
+        datagram in any_heartbeat(),
         place in any::<prop::sample::Index>(),
         change in 1_u8..=255,
     ) {
-        let codec = Codec::new("c", "g", Some(KEY));
+        let codec = Codec::new("c", "g", Some(TEST_KEY));
         let mut bytes = Vec::new();
         codec.encode(&datagram, &mut bytes);
         let place = place.index(bytes.len());
@@ -150,15 +150,15 @@ proptest! {
 #[test]
 fn unknown_extensions_are_skipped() {
     let codec = Codec::new("c", "g", None);
-    let sent = Datagram {
+    let sent = HeartbeatFields {
         penalty: 0,
         switchover_reason: None,
-        ..datagram()
+        ..sample_heartbeat()
     };
     let mut bytes = Vec::new();
     codec.encode(&sent, &mut bytes);
     bytes.extend([0, 0, 0]);
-    types::extensions::put(&mut bytes, 200, b"later");
+    types::extensions::write_field(&mut bytes, 200, b"later");
     assert_eq!(codec.decode(&bytes), Ok(sent));
     bytes.pop();
     assert_eq!(codec.decode(&bytes), Err(DecodeError::Length));

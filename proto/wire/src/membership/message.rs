@@ -1,4 +1,4 @@
-//! Parses and builds IGMP (RFC 2236, RFC 3376) and MLD (RFC 2710, RFC 3810) messages in one form.
+//! Parses and builds IGMP (RFC 2236, RFC 3376) and MLD (RFC 2710, RFC 3810) messages, using the same types for both.
 
 use core::time::Duration;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -7,7 +7,7 @@ use types::{DropReason, MacAddr, Protocol};
 
 use super::{IGMP_QUERY, IGMP_REPORT, MLD_QUERY, MLD_REPORT, write_frame};
 use crate::IpPacket;
-use crate::bytes::{array, be16, byte};
+use crate::bytes::{array_at, be16, byte_at};
 use crate::checksum::Sum;
 
 const IGMP_V1_REPORT: u8 = 0x12;
@@ -15,48 +15,48 @@ const IGMP_LEAVE: u8 = 0x17;
 const IGMP_V3_REPORT: u8 = 0x22;
 const MLD_DONE: u8 = 132;
 const MLD_V2_REPORT: u8 = 143;
-/// The Robustness Variable: how often a message that may be lost is sent.
+/// The IGMP and MLD Robustness Variable: how many times a message is sent to tolerate packet loss.
 pub const ROBUSTNESS: u8 = 2;
 
-/// A received message.
+/// A received IGMP or MLD message.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Message {
-    /// A query. Its source list is not read.
+    /// A membership query. Its source list is ignored.
     Query {
-        /// `None` in a general query.
+        /// The queried multicast group; `None` in a general query.
         group: Option<IpAddr>,
-        /// The querier's interval; `None` before IGMP version 3 and MLD version 2.
+        /// The querier's query interval; `None` before IGMP version 3 and MLD version 2.
         interval: Option<Duration>,
     },
-    /// A report or a leave. Older versions are translated as in RFC 3376 §7.3.2.
-    Report(Vec<Record>),
+    /// A membership report or leave message. Older versions are translated as in RFC 3376 §7.3.2.
+    Report(Vec<GroupRecord>),
 }
 
-/// A group record.
+/// A group record of an IGMP or MLD membership report.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Record {
-    /// The record type.
+pub struct GroupRecord {
+    /// How the record reports or changes the host's source filter.
     pub kind: RecordKind,
-    /// The group.
+    /// The multicast group address.
     pub group: IpAddr,
-    /// The sources.
+    /// The source addresses that the record includes or excludes.
     pub sources: Vec<IpAddr>,
 }
 
-/// The record types of RFC 3376 §4.2.12.
+/// The type of an IGMP or MLD group record (RFC 3376 §4.2.12).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RecordKind {
-    /// The host receives only these sources.
+    /// `MODE_IS_INCLUDE`: the host receives only the listed sources.
     IsInclude = 1,
-    /// The host receives all other sources.
+    /// `MODE_IS_EXCLUDE`: the host receives all but the listed sources.
     IsExclude,
-    /// The host changes to only these sources. Without any, it leaves.
+    /// `CHANGE_TO_INCLUDE_MODE`: the host changes to only the listed sources. With none, it leaves the group.
     ToInclude,
-    /// The host changes to all other sources.
+    /// `CHANGE_TO_EXCLUDE_MODE`: the host changes to all but the listed sources.
     ToExclude,
-    /// The host adds these sources.
+    /// `ALLOW_NEW_SOURCES`: the host adds the listed sources.
     Allow,
-    /// The host removes these sources.
+    /// `BLOCK_OLD_SOURCES`: the host removes the listed sources.
     Block,
 }
 
@@ -71,10 +71,10 @@ impl RecordKind {
     ];
 }
 
-/// Whether `packet`, parsed from `frame`, has the type of a query, a report or a leave.
+/// Whether `packet`, parsed from `frame`, is an IGMP or MLD query, report or leave message.
 pub fn is_message(frame: &[u8], packet: &IpPacket) -> bool {
     matches!(
-        (packet.src, packet.protocol, byte(packet.l4(frame), 0)),
+        (packet.src, packet.protocol, byte_at(packet.l4(frame), 0)),
         (
             IpAddr::V4(_),
             Protocol::IGMP,
@@ -88,14 +88,14 @@ pub fn is_message(frame: &[u8], packet: &IpPacket) -> bool {
 }
 
 impl Message {
-    /// Verifies the TTL and the checksum of `packet`, and parses its message.
+    /// Verifies the TTL and checksum of `packet`, and parses its IGMP or MLD message.
     pub fn parse(frame: &[u8], packet: &IpPacket) -> Result<Self, DropReason> {
         if !is_message(frame, packet) || packet.ttl != 1 || packet.fragment.is_some() {
             return Err(DropReason::Malformed);
         }
         let is_intact = match packet.src {
-            IpAddr::V4(_) => Sum::new().bytes(packet.l4(frame)).is_intact(),
-            IpAddr::V6(_) => packet.is_intact(frame),
+            IpAddr::V4(_) => Sum::new().add_bytes(packet.l4(frame)).is_intact(),
+            IpAddr::V6(_) => packet.has_valid_checksum(frame),
         };
         if !is_intact {
             return Err(DropReason::BadChecksum);
@@ -103,13 +103,13 @@ impl Message {
         Self::decode(packet.l4(frame)).ok_or(DropReason::Malformed)
     }
 
-    /// Parses a message without its IP header. The type determines the address family.
+    /// Parses an IGMP or MLD message without its IP header. The message type determines the address family.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let code = byte(bytes, 0)?;
+        let code = byte_at(bytes, 0)?;
         let (start, width) = if code < MLD_QUERY { (4, 4) } else { (8, 16) };
-        let group = bytes.get(start..start + width).and_then(address);
+        let group = bytes.get(start..start + width).and_then(parse_address);
         let kind = match code {
-            IGMP_V3_REPORT | MLD_V2_REPORT => return records(bytes, width).map(Self::Report),
+            IGMP_V3_REPORT | MLD_V2_REPORT => return parse_records(bytes, width).map(Self::Report),
             IGMP_QUERY | MLD_QUERY => {
                 let interval = match bytes.get(start + width..)? {
                     [] => None,
@@ -125,7 +125,7 @@ impl Message {
             IGMP_LEAVE | MLD_DONE => RecordKind::ToInclude,
             _ => return None,
         };
-        Some(Self::Report(vec![Record {
+        Some(Self::Report(vec![GroupRecord {
             kind,
             group: group?,
             sources: Vec::new(),
@@ -133,15 +133,18 @@ impl Message {
     }
 }
 
-fn records(bytes: &[u8], width: usize) -> Option<Vec<Record>> {
+fn parse_records(bytes: &[u8], width: usize) -> Option<Vec<GroupRecord>> {
     let (mut records, mut rest) = (Vec::new(), bytes.get(8..)?);
     for _ in 0..be16(bytes, 6)? {
-        let [code, auxiliary_words] = array(rest, 0)?;
+        let [code, auxiliary_words] = array_at(rest, 0)?;
         let end = 4 + width * (1 + usize::from(be16(rest, 2)?));
-        let mut addresses = rest.get(4..end)?.chunks_exact(width).filter_map(address);
+        let mut addresses = rest
+            .get(4..end)?
+            .chunks_exact(width)
+            .filter_map(parse_address);
         rest = rest.get(end + 4 * usize::from(auxiliary_words)..)?;
         if let Some(kind) = RecordKind::ALL.into_iter().find(|it| *it as u8 == code) {
-            records.push(Record {
+            records.push(GroupRecord {
                 kind,
                 group: addresses.next()?,
                 sources: addresses.collect(),
@@ -151,13 +154,13 @@ fn records(bytes: &[u8], width: usize) -> Option<Vec<Record>> {
     Some(records)
 }
 
-fn address(bytes: &[u8]) -> Option<IpAddr> {
-    array::<16>(bytes, 0)
+fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
+    array_at::<16>(bytes, 0)
         .map(IpAddr::from)
-        .or_else(|| array::<4>(bytes, 0).map(IpAddr::from))
+        .or_else(|| array_at::<4>(bytes, 0).map(IpAddr::from))
 }
 
-fn octets(address: IpAddr) -> Vec<u8> {
+fn ip_octets(address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(ip) => ip.octets().into(),
         IpAddr::V6(ip) => ip.octets().into(),
@@ -178,17 +181,17 @@ fn saturating_be16(value: impl TryInto<u16>) -> [u8; 2] {
     value.try_into().unwrap_or(u16::MAX).to_be_bytes()
 }
 
-/// Builds IGMP or MLD messages from these source addresses. Groups and sources must be in the family of `ip`.
+/// Builds IGMP or MLD frames with one source MAC and IP address. Groups and sources must be in the family of `ip`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Sender {
+pub struct MessageBuilder {
     /// The source MAC address.
     pub mac: MacAddr,
-    /// The source address.
+    /// The source IP address, whose family selects IGMP or MLD.
     pub ip: IpAddr,
 }
 
-impl Sender {
-    /// Builds a query, in IGMP version 2 or MLD version 1 if there is no `interval`. `max_response` must be under 12.8 s.
+impl MessageBuilder {
+    /// Builds a query, in IGMP version 2 or MLD version 1 if there is no `interval`. `max_response_time` must be under 12.8 s.
     pub fn query(
         self,
         group: Option<IpAddr>,
@@ -198,57 +201,57 @@ impl Sender {
     ) -> Vec<u8> {
         let [high, low] = saturating_be16(max_response.as_millis());
         let [_, tenths] = saturating_be16(max_response.as_millis() / 100);
-        let (head, mut body) = self.select(
+        let (head, mut body) = self.by_family(
             ([IGMP_QUERY, tenths], Vec::new()),
             ([MLD_QUERY, 0], vec![high, low, 0, 0]),
         );
-        body.extend(group.map_or_else(|| vec![0; self.select(4, 16)], octets));
+        body.extend(group.map_or_else(|| vec![0; self.by_family(4, 16)], ip_octets));
         if let Some(interval) = interval {
             let code = (0..u8::MAX)
                 .find(|it| decode_interval(*it) >= interval)
                 .unwrap_or(u8::MAX);
             body.extend([ROBUSTNESS, code, 0, source.is_some().into()]);
-            body.extend(source.into_iter().flat_map(octets));
+            body.extend(source.into_iter().flat_map(ip_octets));
         }
-        self.frame(group.unwrap_or(self.link_group(1)), head, &body)
+        self.build_frame(group.unwrap_or(self.link_local_group(1)), head, &body)
     }
 
     /// Builds a report in IGMP version 3 or MLD version 2. The caller keeps it within the MTU.
-    pub fn report(self, records: &[Record]) -> Vec<u8> {
+    pub fn report(self, records: &[GroupRecord]) -> Vec<u8> {
         let mut body = [[0, 0], saturating_be16(records.len())].concat();
         for record in records {
             body.extend([record.kind as u8, 0]);
             body.extend(saturating_be16(record.sources.len()));
-            body.extend(octets(record.group));
-            body.extend(record.sources.iter().copied().flat_map(octets));
+            body.extend(ip_octets(record.group));
+            body.extend(record.sources.iter().copied().flat_map(ip_octets));
         }
-        let kind = self.select(IGMP_V3_REPORT, MLD_V2_REPORT);
-        self.frame(self.link_group(22), [kind, 0], &body)
+        let kind = self.by_family(IGMP_V3_REPORT, MLD_V2_REPORT);
+        self.build_frame(self.link_local_group(22), [kind, 0], &body)
     }
 
     /// Builds a report or a leave in IGMP version 2 or MLD version 1.
     pub fn legacy_report(self, group: IpAddr, is_member: bool) -> Vec<u8> {
-        let body = [vec![0; self.select(0, 4)], octets(group)].concat();
+        let body = [vec![0; self.by_family(0, 4)], ip_octets(group)].concat();
         if is_member {
-            self.frame(group, [self.select(IGMP_REPORT, MLD_REPORT), 0], &body)
+            self.build_frame(group, [self.by_family(IGMP_REPORT, MLD_REPORT), 0], &body)
         } else {
-            let kind = self.select(IGMP_LEAVE, MLD_DONE);
-            self.frame(self.link_group(2), [kind, 0], &body)
+            let kind = self.by_family(IGMP_LEAVE, MLD_DONE);
+            self.build_frame(self.link_local_group(2), [kind, 0], &body)
         }
     }
 
-    fn select<T>(self, igmp: T, mld: T) -> T {
+    fn by_family<T>(self, igmp: T, mld: T) -> T {
         if self.ip.is_ipv4() { igmp } else { mld }
     }
 
-    fn link_group(self, number: u8) -> IpAddr {
-        self.select(
+    fn link_local_group(self, number: u8) -> IpAddr {
+        self.by_family(
             Ipv4Addr::new(224, 0, 0, number).into(),
             Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, number.into()).into(),
         )
     }
 
-    fn frame(self, dst: IpAddr, head: [u8; 2], body: &[u8]) -> Vec<u8> {
+    fn build_frame(self, dst: IpAddr, head: [u8; 2], body: &[u8]) -> Vec<u8> {
         let mut frame = Vec::new();
         write_frame(&mut frame, self.mac, (self.ip, dst), head, body);
         frame

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use types::{Endpoint, FlowKey, MacAddr, Protocol};
 
 use crate::bytes::be16;
-use crate::checksum::{Sum, pseudo};
+use crate::checksum::{Sum, pseudo_header_sum};
 pub use crate::ipv6::Fragment;
 use crate::tcp::TcpFlags;
 use crate::{arp, icmp, ndp, udp};
@@ -29,11 +29,11 @@ pub enum Frame {
 /// The offsets of a packet's headers in its frame.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Layout {
-    /// First byte of the IP header.
+    /// The offset of the IP header in the frame.
     pub l3: usize,
-    /// First byte behind the IP header, its options and extension headers.
+    /// The offset of the transport header, after any IP options and extension headers.
     pub l4: usize,
-    /// First byte behind the packet: Ethernet padding, or the frame's end.
+    /// The offset of the end of the IP packet; only Ethernet padding may follow.
     pub end: usize,
 }
 
@@ -46,7 +46,7 @@ pub struct IpPacket {
     pub dst_mac: MacAddr,
     /// Source address.
     pub src: IpAddr,
-    /// Destination address, always of the same family.
+    /// The destination address, always of the same family as the source.
     pub dst: IpAddr,
     /// Type of service or traffic class.
     pub tos: u8,
@@ -54,10 +54,10 @@ pub struct IpPacket {
     pub ttl: u8,
     /// The protocol of the payload; in IPv6, the one after the extension headers.
     pub protocol: Protocol,
-    /// Present in a fragment of a datagram. An atomic IPv6 fragment is a whole datagram and has none
-    /// (RFC 6946).
+    /// The fragment ID and offset, if the packet is a fragment. `None` for an atomic IPv6 fragment, which is a whole
+    /// datagram (RFC 6946).
     pub fragment: Option<Fragment>,
-    /// Routers must not fragment it: the bit of IPv4, always in IPv6.
+    /// Whether routers must not fragment the packet: the DF bit in IPv4, and always true in IPv6.
     pub dont_fragment: bool,
     /// The offsets of the packet's headers in the frame.
     pub layout: Layout,
@@ -75,13 +75,13 @@ pub enum Payload {
         src_port: u16,
         /// Destination port.
         dst_port: u16,
-        /// Control bits.
+        /// The TCP flags.
         flags: TcpFlags,
         /// Sequence number.
         seq: u32,
         /// Acknowledgment number.
         ack: u32,
-        /// Bytes of data; in a first fragment, only those that it carries.
+        /// The length of the TCP data in bytes; in a first fragment, only the bytes that it carries.
         payload_len: u16,
     },
     /// A UDP datagram, or the first fragment of one.
@@ -90,29 +90,29 @@ pub enum Payload {
         src_port: u16,
         /// Destination port.
         dst_port: u16,
-        /// Bytes of data by UDP's own length field.
+        /// The length of the UDP data in bytes, according to the UDP length field.
         payload_len: u16,
     },
     /// ICMP or ICMPv6 echo.
     Echo {
-        /// Request or reply.
+        /// Whether the message is an echo request rather than a reply.
         request: bool,
-        /// Identifier.
+        /// The ICMP echo identifier.
         id: u16,
     },
     /// An ICMP or ICMPv6 error about a packet that has a flow key; its checksum has been verified
     /// (RFC 5508 REQ-3).
     IcmpError(IcmpError),
-    /// A message of Neighbor Discovery; checksum and validity have been verified.
+    /// A Neighbor Discovery message whose checksum and validity have been verified.
     Ndp(ndp::Message),
-    /// Any other ICMP or ICMPv6 message, also errors about packets without a flow key and anything
-    /// but echo in fragments.
+    /// Any other ICMP or ICMPv6 message, including errors about packets without a flow key, and fragmented messages
+    /// other than echo.
     OtherIcmp,
-    /// VRRP: see [`crate::vrrp`].
+    /// A VRRP message, which [`crate::vrrp`] parses.
     Vrrp,
     /// A non-first fragment; only its [`Fragment::id`] links it to a flow.
     LaterFragment,
-    /// Another protocol.
+    /// An IP protocol whose header is not parsed.
     Other,
 }
 
@@ -122,22 +122,22 @@ pub struct IcmpError {
     /// The type of the error.
     pub kind: icmp::ErrorKind,
     /// The quoted packet that caused the error.
-    pub embedded: Embedded,
+    pub quoted: QuotedPacket,
 }
 
 /// The beginning of a packet that an ICMP error quotes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Embedded {
+pub struct QuotedPacket {
     /// The quoted packet's flow key, whose direction is opposite to the error's.
     pub key: FlowKey,
     /// The offsets of the quoted headers in the error's frame; `end` is the end of the quotation.
     pub layout: Layout,
     /// For an ICMP echo, whether it is a request; `None` for other protocols.
-    pub echo_request: Option<bool>,
+    pub is_echo_request: Option<bool>,
 }
 
 impl IpPacket {
-    /// The five-tuple for session lookup; `None` if the packet has none of its own.
+    /// The five-tuple for session lookup; `None` for packets without one, such as ICMP errors and non-first fragments.
     #[inline]
     pub fn flow_key(&self) -> Option<FlowKey> {
         let (src_port, dst_port) = match self.payload {
@@ -178,7 +178,7 @@ impl IpPacket {
     /// Splits the transport message in `frame` into the TCP or UDP header and its data. For other protocols, the header
     /// is empty.
     #[inline]
-    pub fn split<'a>(&self, frame: &'a [u8]) -> (&'a [u8], &'a [u8]) {
+    pub fn split_l4<'a>(&self, frame: &'a [u8]) -> (&'a [u8], &'a [u8]) {
         let message = self.l4(frame);
         let (header_len, end) = match self.payload {
             Payload::Tcp { payload_len, .. } => (
@@ -203,15 +203,17 @@ impl IpPacket {
         (part(0..header_len), part(header_len..end))
     }
 
-    /// Whether the checksum of a whole TCP segment, UDP datagram or ICMP message is right, or there is none.
-    pub fn is_intact(&self, frame: &[u8]) -> bool {
-        let (header, data) = self.split(frame);
+    /// Whether the transport checksum of an unfragmented packet is valid, or absent in IPv4 UDP.
+    pub fn has_valid_checksum(&self, frame: &[u8]) -> bool {
+        let (header, data) = self.split_l4(frame);
         let start = match self.protocol {
-            Protocol::UDP if be16(header, udp::CHECKSUM) == Some(0) => return self.src.is_ipv4(),
+            Protocol::UDP if be16(header, udp::CHECKSUM_OFFSET) == Some(0) => {
+                return self.src.is_ipv4();
+            }
             Protocol::ICMP => Some(Sum::new()),
-            protocol => pseudo(self.src, self.dst, protocol, header.len() + data.len()),
+            protocol => pseudo_header_sum(self.src, self.dst, protocol, header.len() + data.len()),
         };
-        start.is_some_and(|sum| sum.bytes(header).bytes(data).is_intact())
+        start.is_some_and(|sum| sum.add_bytes(header).add_bytes(data).is_intact())
     }
 
     /// Whether this is a fragment but not the first one.
@@ -221,7 +223,8 @@ impl IpPacket {
     }
 }
 
-/// The ports that an echo has in a flow key: see [`FlowKey`].
+/// The source and destination ports of an ICMP echo in a [`FlowKey`]: its identifier on the requester's side, and zero
+/// on the other.
 const fn echo_ports(request: bool, id: u16) -> (u16, u16) {
     if request { (id, 0) } else { (0, id) }
 }

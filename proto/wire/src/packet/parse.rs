@@ -5,17 +5,17 @@ use std::net::IpAddr;
 use types::{DropReason, Protocol};
 
 use super::{Fragment, Frame, IcmpError, IpPacket, Layout, Payload, quoted};
-use crate::bytes::array;
+use crate::bytes::array_at;
 use crate::ethernet::{self, EtherType};
 use crate::{arp, checksum, icmp, ipv4, ipv6, ndp, tcp, udp};
 
-/// Reads a frame. Bytes behind the IP packet are Ethernet padding and ignored.
+/// Parses an Ethernet frame. Bytes after the IP packet are padding and ignored.
 ///
 /// # Errors
-/// `UnknownEtherType`; `Malformed` for anything cut off or contradictory, including fragments that
-/// hide part of their transport header (RFC 1858, RFC 3128, RFC 7112) or reach beyond 65 535 bytes;
-/// `BadChecksum` for an IPv4 header, ICMP error or Neighbor Discovery message whose checksum is
-/// wrong; `UnsupportedExtension` for source routes and over-long chains of extension headers.
+/// `UnknownEtherType`; `Malformed` for anything truncated or inconsistent, including fragments that hide part of their
+/// transport header (RFC 1858, RFC 3128, RFC 7112) or reach beyond 65 535 bytes; `BadChecksum` for an IPv4 header, ICMP
+/// error or Neighbor Discovery message whose checksum is wrong; `UnsupportedExtension` for source routes and over-long
+/// chains of extension headers.
 #[inline]
 pub fn parse(frame: &[u8]) -> Result<Frame, DropReason> {
     let (ethernet, packet) = ethernet::Header::parse(frame).ok_or(DropReason::Malformed)?;
@@ -47,10 +47,10 @@ fn parse_v4(ethernet: &ethernet::Header, packet: &[u8]) -> Result<IpPacket, Drop
         ttl: header.ttl,
         protocol: header.protocol,
         fragment,
-        at: ethernet::HEADER_LEN + header.header_len,
+        frame_offset: ethernet::HEADER_LEN + header.header_len,
         message,
     };
-    let payload = upper.payload()?;
+    let payload = upper.parse_payload()?;
     Ok(IpPacket {
         src_mac: ethernet.src,
         dst_mac: ethernet.dst,
@@ -63,7 +63,7 @@ fn parse_v4(ethernet: &ethernet::Header, packet: &[u8]) -> Result<IpPacket, Drop
         dont_fragment: header.dont_fragment,
         layout: Layout {
             l3: ethernet::HEADER_LEN,
-            l4: upper.at,
+            l4: upper.frame_offset,
             end: ethernet::HEADER_LEN + header.total_len,
         },
         payload,
@@ -87,10 +87,10 @@ fn parse_v6(ethernet: &ethernet::Header, packet: &[u8]) -> Result<IpPacket, Drop
         fragment: found
             .fragment
             .filter(|fragment| fragment.more || fragment.offset > 0),
-        at: ethernet::HEADER_LEN + ipv6::HEADER_LEN + found.offset,
+        frame_offset: ethernet::HEADER_LEN + ipv6::HEADER_LEN + found.offset,
         message,
     };
-    let payload = upper.payload()?;
+    let payload = upper.parse_payload()?;
     Ok(IpPacket {
         src_mac: ethernet.src,
         dst_mac: ethernet.dst,
@@ -103,7 +103,7 @@ fn parse_v6(ethernet: &ethernet::Header, packet: &[u8]) -> Result<IpPacket, Drop
         dont_fragment: true,
         layout: Layout {
             l3: ethernet::HEADER_LEN,
-            l4: upper.at,
+            l4: upper.frame_offset,
             end: ethernet::HEADER_LEN + total_len,
         },
         payload,
@@ -117,14 +117,14 @@ struct TransportBytes<'a> {
     ttl: u8,
     protocol: Protocol,
     fragment: Option<Fragment>,
-    /// Where `message` begins in the frame.
-    at: usize,
+    /// The offset of `message` in the frame.
+    frame_offset: usize,
     message: &'a [u8],
 }
 
 impl TransportBytes<'_> {
     #[inline]
-    fn payload(&self) -> Result<Payload, DropReason> {
+    fn parse_payload(&self) -> Result<Payload, DropReason> {
         if let Some(fragment) = self.fragment {
             self.check_fragment(fragment)?;
             if fragment.offset > 0 {
@@ -132,10 +132,10 @@ impl TransportBytes<'_> {
             }
         }
         match (self.protocol, self.src) {
-            (Protocol::TCP, _) => self.tcp(),
-            (Protocol::UDP, _) => self.udp(),
-            (Protocol::ICMP, IpAddr::V4(_)) => self.icmp_v4(),
-            (Protocol::ICMPV6, IpAddr::V6(_)) => self.icmp_v6(),
+            (Protocol::TCP, _) => self.parse_tcp(),
+            (Protocol::UDP, _) => self.parse_udp(),
+            (Protocol::ICMP, IpAddr::V4(_)) => self.parse_icmp_v4(),
+            (Protocol::ICMPV6, IpAddr::V6(_)) => self.parse_icmp_v6(),
             (Protocol::VRRP, _) => Ok(Payload::Vrrp),
             _ => Ok(Payload::Other),
         }
@@ -146,10 +146,10 @@ impl TransportBytes<'_> {
     fn check_fragment(&self, fragment: Fragment) -> Result<(), DropReason> {
         let length = self.message.len();
         let empty = length == 0;
-        // All but the last end on a boundary of 8 bytes, where the next one begins.
+        // All fragments but the last must end on an 8-byte boundary.
         let uneven = fragment.more && !length.is_multiple_of(8);
         let too_far = usize::from(fragment.offset) + length > usize::from(u16::MAX);
-        // Would overwrite the flags of a header that was checked in the first one (RFC 3128).
+        // This offset would overwrite the TCP flags that were checked in the first fragment (RFC 3128).
         let overlaps_flags = self.protocol == Protocol::TCP && fragment.offset == 8;
         if empty || uneven || too_far || overlaps_flags {
             return Err(DropReason::Malformed);
@@ -158,7 +158,7 @@ impl TransportBytes<'_> {
     }
 
     #[inline]
-    fn tcp(&self) -> Result<Payload, DropReason> {
+    fn parse_tcp(&self) -> Result<Payload, DropReason> {
         let header = tcp::Header::parse(self.message).ok_or(DropReason::Malformed)?;
         let data = self.message.len().saturating_sub(header.header_len);
         Ok(Payload::Tcp {
@@ -172,9 +172,9 @@ impl TransportBytes<'_> {
     }
 
     #[inline]
-    fn udp(&self) -> Result<Payload, DropReason> {
+    fn parse_udp(&self) -> Result<Payload, DropReason> {
         let header = udp::Header::parse(self.message).ok_or(DropReason::Malformed)?;
-        // The length of a first fragment counts what comes later.
+        // In a first fragment, the UDP length includes the later fragments.
         let overlong = usize::from(header.length) > self.message.len() && self.fragment.is_none();
         if overlong {
             return Err(DropReason::Malformed);
@@ -186,24 +186,24 @@ impl TransportBytes<'_> {
         })
     }
 
-    fn icmp_v4(&self) -> Result<Payload, DropReason> {
+    fn parse_icmp_v4(&self) -> Result<Payload, DropReason> {
         let [kind, code, _, _, rest @ ..] =
-            array::<{ icmp::HEADER_LEN }>(self.message, 0).ok_or(DropReason::Malformed)?;
+            array_at::<{ icmp::HEADER_LEN }>(self.message, 0).ok_or(DropReason::Malformed)?;
         let [id @ .., _, _] = rest;
         let id = u16::from_be_bytes(id);
         match kind {
             icmp::v4::ECHO_REQUEST if code == 0 => Ok(Payload::Echo { request: true, id }),
             icmp::v4::ECHO_REPLY if code == 0 => Ok(Payload::Echo { request: false, id }),
             _ => match icmp::ErrorKind::from_v4(kind, code, rest) {
-                Some(kind) if self.fragment.is_none() => self.icmp_error(kind),
+                Some(kind) if self.fragment.is_none() => self.parse_icmp_error(kind),
                 Some(_) | None => Ok(Payload::OtherIcmp),
             },
         }
     }
 
-    fn icmp_v6(&self) -> Result<Payload, DropReason> {
+    fn parse_icmp_v6(&self) -> Result<Payload, DropReason> {
         let [kind, code, _, _, rest @ ..] =
-            array::<{ icmp::HEADER_LEN }>(self.message, 0).ok_or(DropReason::Malformed)?;
+            array_at::<{ icmp::HEADER_LEN }>(self.message, 0).ok_or(DropReason::Malformed)?;
         let [id @ .., _, _] = rest;
         let id = u16::from_be_bytes(id);
         match kind {
@@ -212,26 +212,26 @@ impl TransportBytes<'_> {
             // RFC 6980: fragments of neighbour discovery are ignored.
             _ if self.fragment.is_some() => Ok(Payload::OtherIcmp),
             _ => match icmp::ErrorKind::from_v6(kind, code, rest) {
-                Some(kind) => self.icmp_error(kind),
-                None => self.ndp(),
+                Some(kind) => self.parse_icmp_error(kind),
+                None => self.parse_ndp(),
             },
         }
     }
 
-    fn icmp_error(&self, kind: icmp::ErrorKind) -> Result<Payload, DropReason> {
+    fn parse_icmp_error(&self, kind: icmp::ErrorKind) -> Result<Payload, DropReason> {
         self.verify_checksum()?;
         let quotation = self.message.get(icmp::HEADER_LEN..).unwrap_or(&[]);
-        let at = self.at + icmp::HEADER_LEN;
-        let embedded = match self.src {
+        let at = self.frame_offset + icmp::HEADER_LEN;
+        let quoted = match self.src {
             IpAddr::V4(_) => quoted::parse_v4(quotation, at)?,
             IpAddr::V6(_) => quoted::parse_v6(quotation, at)?,
         };
-        Ok(embedded.map_or(Payload::OtherIcmp, |embedded| {
-            Payload::IcmpError(IcmpError { kind, embedded })
+        Ok(quoted.map_or(Payload::OtherIcmp, |quoted| {
+            Payload::IcmpError(IcmpError { kind, quoted })
         }))
     }
 
-    fn ndp(&self) -> Result<Payload, DropReason> {
+    fn parse_ndp(&self) -> Result<Payload, DropReason> {
         let (IpAddr::V6(src), IpAddr::V6(dst)) = (self.src, self.dst) else {
             return Err(DropReason::Malformed);
         };
@@ -252,11 +252,11 @@ impl TransportBytes<'_> {
         let start = match self.src {
             IpAddr::V4(_) => Some(checksum::Sum::new()),
             IpAddr::V6(_) => {
-                checksum::pseudo(self.src, self.dst, self.protocol, self.message.len())
+                checksum::pseudo_header_sum(self.src, self.dst, self.protocol, self.message.len())
             }
         };
         match start {
-            Some(sum) if sum.bytes(self.message).is_intact() => Ok(()),
+            Some(sum) if sum.add_bytes(self.message).is_intact() => Ok(()),
             Some(_) | None => Err(DropReason::BadChecksum),
         }
     }

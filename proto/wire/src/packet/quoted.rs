@@ -6,13 +6,13 @@ use std::net::IpAddr;
 
 use types::{DropReason, Endpoint, FlowKey, Protocol};
 
-use super::{Embedded, Layout, echo_ports};
-use crate::bytes::{array, be16, byte};
+use super::{Layout, QuotedPacket, echo_ports};
+use crate::bytes::{array_at, be16, byte_at};
 use crate::{icmp, ipv4, ipv6};
 
-/// Reads a quoted IPv4 packet that begins at `l3` of its frame. `None` when it has no flow key:
-/// a later fragment, or ICMP other than echo.
-pub(super) fn parse_v4(quotation: &[u8], l3: usize) -> Result<Option<Embedded>, DropReason> {
+/// Parses the IPv4 packet quoted in an ICMP error, at offset `l3` of the frame. `None` if it has no flow key: a
+/// non-first fragment, or ICMP other than echo.
+pub(super) fn parse_v4(quotation: &[u8], l3: usize) -> Result<Option<QuotedPacket>, DropReason> {
     let header = ipv4::Header::parse_quoted(quotation).ok_or(DropReason::Malformed)?;
     if header.fragment_offset > 0 {
         return Ok(None);
@@ -32,11 +32,11 @@ pub(super) fn parse_v4(quotation: &[u8], l3: usize) -> Result<Option<Embedded>, 
         end: l3 + end,
     };
     let ends = (IpAddr::V4(header.src), IpAddr::V4(header.dst));
-    embedded(ends, header.protocol, transport, layout)
+    parse_transport(ends, header.protocol, transport, layout)
 }
 
-/// Reads a quoted IPv6 packet that begins at `l3` of its frame.
-pub(super) fn parse_v6(quotation: &[u8], l3: usize) -> Result<Option<Embedded>, DropReason> {
+/// Parses the IPv6 packet quoted in an ICMPv6 error, at offset `l3` of the frame.
+pub(super) fn parse_v6(quotation: &[u8], l3: usize) -> Result<Option<QuotedPacket>, DropReason> {
     let header = ipv6::Header::parse(quotation).ok_or(DropReason::Malformed)?;
     let end = (ipv6::HEADER_LEN + header.payload_len).min(quotation.len());
     let extended = quotation
@@ -56,33 +56,33 @@ pub(super) fn parse_v6(quotation: &[u8], l3: usize) -> Result<Option<Embedded>, 
         end: l3 + end,
     };
     let ends = (IpAddr::V6(header.src), IpAddr::V6(header.dst));
-    embedded(ends, upper.protocol, transport, layout)
+    parse_transport(ends, upper.protocol, transport, layout)
 }
 
-fn embedded(
+fn parse_transport(
     (src, dst): (IpAddr, IpAddr),
     protocol: Protocol,
     transport: &[u8],
     layout: Layout,
-) -> Result<Option<Embedded>, DropReason> {
-    let with_ports = |(src_port, dst_port), echo_request| {
+) -> Result<Option<QuotedPacket>, DropReason> {
+    let with_ports = |(src_port, dst_port), is_echo_request| {
         let (src, dst) = (Endpoint::new(src, src_port), Endpoint::new(dst, dst_port));
         let key = FlowKey { src, dst, protocol };
-        Some(Embedded {
+        Some(QuotedPacket {
             key,
             layout,
-            echo_request,
+            is_echo_request,
         })
     };
     if protocol.is_portless() {
         return Ok(with_ports((0, 0), None));
     }
-    if !carries_sessions(protocol, src) {
+    if !has_ports_or_echo_id(protocol, src) {
         return Ok(None);
     }
-    let first: [u8; 8] = array(transport, 0).ok_or(DropReason::Malformed)?;
-    let kind = byte(&first, 0).ok_or(DropReason::Malformed)?;
-    let echo_request = match (protocol, src) {
+    let first: [u8; 8] = array_at(transport, 0).ok_or(DropReason::Malformed)?;
+    let kind = byte_at(&first, 0).ok_or(DropReason::Malformed)?;
+    let is_echo_request = match (protocol, src) {
         (Protocol::TCP | Protocol::UDP, _) => None,
         (Protocol::ICMP, IpAddr::V4(_)) if kind == icmp::v4::ECHO_REQUEST => Some(true),
         (Protocol::ICMP, IpAddr::V4(_)) if kind == icmp::v4::ECHO_REPLY => Some(false),
@@ -91,15 +91,16 @@ fn embedded(
         _ => return Ok(None),
     };
     let word = |at| be16(&first, at).ok_or(DropReason::Malformed);
-    let ports = match echo_request {
+    let ports = match is_echo_request {
         None => (word(0)?, word(2)?),
-        Some(request) => echo_ports(request, word(icmp::IDENTIFIER)?),
+        Some(request) => echo_ports(request, word(icmp::IDENTIFIER_OFFSET)?),
     };
-    Ok(with_ports(ports, echo_request))
+    Ok(with_ports(ports, is_echo_request))
 }
 
-/// Whether packets of this protocol have flow keys in the family.
-fn carries_sessions(protocol: Protocol, family: IpAddr) -> bool {
+/// Whether `protocol` is TCP, UDP or the ICMP version of the address `family`, whose flow keys have ports or an
+/// identifier.
+fn has_ports_or_echo_id(protocol: Protocol, family: IpAddr) -> bool {
     match protocol {
         Protocol::TCP | Protocol::UDP => true,
         Protocol::ICMP => family.is_ipv4(),

@@ -1,25 +1,27 @@
-//! Translating an ICMP error: its own addresses, and those of the packet that it quotes.
+//! Translates the addresses of an ICMP error and of the packet that it quotes.
 //!
-//! The receiver looks for its connection by the quoted packet, so that must read as it did when the
-//! receiver sent it (RFC 5508 §4.2). Its checksums are changed along, as far as they were quoted.
+//! The receiver finds its connection by the quoted packet, so the quotation must be restored to what the receiver sent
+//! (RFC 5508 §4.2). Quoted checksums are updated too.
 
 use std::net::IpAddr;
 
 use types::{Endpoint, Protocol};
 
-use super::{RewriteError, complete, network, ports, pseudo_change, update, word};
-use crate::checksum::Change;
-use crate::packet::{Embedded, IpPacket, Payload};
+use super::{
+    RewriteError, icmp_address_delta, network, patch_checksum, recompute_checksum, set_ports,
+    set_u16,
+};
+use crate::checksum::ChecksumDelta;
+use crate::packet::{IpPacket, Payload, QuotedPacket};
 use crate::{icmp, tcp, udp};
 
-/// Gives an ICMP error new addresses, and the packet that it quotes new endpoints; the error's own
-/// checksum is computed from scratch.
+/// Rewrites an ICMP error's addresses to `outer` and its quoted packet's endpoints to `embedded`, and recomputes the
+/// error's checksum.
 ///
-/// `embedded` are the source and destination that the quotation shall show, for an echo with its
-/// identifier where [`super::translate`] takes it.
+/// For a quoted echo, the identifier is taken from the same endpoint as in [`super::translate`].
 ///
 /// # Errors
-/// `Payload` when the packet is not an ICMP error about a packet with a flow key.
+/// `UnsupportedPayload` if the packet is not an ICMP error about a packet with a flow key.
 pub fn translate_icmp_error(
     frame: &mut [u8],
     packet: &IpPacket,
@@ -27,59 +29,61 @@ pub fn translate_icmp_error(
     embedded: (Endpoint, Endpoint),
 ) -> Result<(), RewriteError> {
     let Payload::IcmpError(error) = packet.payload else {
-        return Err(RewriteError::Payload);
+        return Err(RewriteError::UnsupportedPayload);
     };
     let (src, dst) = embedded;
-    let inner = &error.embedded;
-    let change = network::addresses(frame, inner.layout.l3, src.ip, dst.ip)?;
+    let inner = &error.quoted;
+    let change = network::set_addresses(frame, inner.layout.l3, src.ip, dst.ip)?;
     let quoted = frame
         .get_mut(..inner.layout.end)
-        .ok_or(RewriteError::Frame)?;
-    match inner.echo_request {
+        .ok_or(RewriteError::FrameTooShort)?;
+    match inner.is_echo_request {
         Some(request) => {
             let id = if request { src.port } else { dst.port };
-            quoted_echo(quoted, inner, id, change)?;
+            rewrite_quoted_echo(quoted, inner, id, change)?;
         }
         None if inner.key.protocol.is_portless() => {}
-        None => quoted_ports(quoted, inner, (src.port, dst.port), change)?,
+        None => rewrite_quoted_ports(quoted, inner, (src.port, dst.port), change)?,
     }
     let (src, dst) = outer;
-    network::addresses(frame, packet.layout.l3, src, dst).map(|_| ())?;
+    network::set_addresses(frame, packet.layout.l3, src, dst).map(|_| ())?;
     let renewed = IpPacket {
         src,
         dst,
         ..*packet
     };
-    complete(frame, &renewed, icmp::CHECKSUM).ok_or(RewriteError::Frame)
+    recompute_checksum(frame, &renewed, icmp::CHECKSUM_OFFSET).ok_or(RewriteError::FrameTooShort)
 }
 
-fn quoted_echo(
+fn rewrite_quoted_echo(
     quoted: &mut [u8],
-    inner: &Embedded,
+    inner: &QuotedPacket,
     id: u16,
-    addresses: Change,
+    addresses: ChecksumDelta,
 ) -> Result<(), RewriteError> {
     let l4 = inner.layout.l4;
-    let change = pseudo_change(inner.key.src.ip, addresses);
-    let change = word(quoted, l4 + icmp::IDENTIFIER, id, change)?;
+    let change = icmp_address_delta(inner.key.src.ip, addresses);
+    let change = set_u16(quoted, l4 + icmp::IDENTIFIER_OFFSET, id, change)?;
     quoted
         .get_mut(l4..)
-        .and_then(|message| icmp::change_checksum(message, change))
-        .ok_or(RewriteError::Frame)
+        .and_then(|message| icmp::update_checksum(message, change))
+        .ok_or(RewriteError::FrameTooShort)
 }
 
-fn quoted_ports(
+fn rewrite_quoted_ports(
     quoted: &mut [u8],
-    inner: &Embedded,
+    inner: &QuotedPacket,
     (src, dst): (u16, u16),
-    addresses: Change,
+    addresses: ChecksumDelta,
 ) -> Result<(), RewriteError> {
     let l4 = inner.layout.l4;
-    let change = ports(quoted, l4, src, dst, addresses)?;
+    let change = set_ports(quoted, l4, src, dst, addresses)?;
     if inner.key.protocol == Protocol::UDP {
-        update(quoted, l4 + udp::CHECKSUM, |sum| change.apply_udp(sum))
-    } else if quoted.len() >= l4 + tcp::CHECKSUM + 2 {
-        update(quoted, l4 + tcp::CHECKSUM, |sum| change.apply(sum))
+        patch_checksum(quoted, l4 + udp::CHECKSUM_OFFSET, |sum| {
+            change.apply_udp(sum)
+        })
+    } else if quoted.len() >= l4 + tcp::CHECKSUM_OFFSET + 2 {
+        patch_checksum(quoted, l4 + tcp::CHECKSUM_OFFSET, |sum| change.apply(sum))
     } else {
         // A minimal quotation ends before the TCP checksum.
         Ok(())

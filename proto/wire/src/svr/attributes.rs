@@ -7,31 +7,32 @@ use types::{Endpoint, FlowKey, Protocol};
 
 pub use types::peering::WaypointPair;
 
-use super::Invalid;
+use super::MetadataError;
 use super::header::DISABLE_FORWARD;
-use super::tlv::{Value, keep_first, put, walk};
-use crate::bytes::{be16, byte};
+use super::tlv::{Value, for_each_attribute, keep_first, put};
+use crate::bytes::{be16, byte_at};
 
-const FORWARD_V4: u16 = 2;
-const FORWARD_V6: u16 = 3;
-const REVERSE_V4: u16 = 4;
-const REVERSE_V6: u16 = 5;
-const UUID: u16 = 6;
-const TENANT: u16 = 7;
-const SERVICE: u16 = 10;
+const FORWARD_KEY_V4: u16 = 2;
+const FORWARD_KEY_V6: u16 = 3;
+const REVERSE_KEY_V4: u16 = 4;
+const REVERSE_KEY_V6: u16 = 5;
+const SESSION_UUID: u16 = 6;
+const TENANT_NAME: u16 = 7;
+const SERVICE_NAME: u16 = 10;
 const SOURCE_ROUTER: u16 = 14;
 const SECURITY_POLICY: u16 = 15;
-const PATHWAY: u16 = 19;
-const REMAINING: u16 = 42;
+const PATH_NAME: u16 = 19;
+const REMAINING_TIME: u16 = 42;
 // Tandem's private attribute types.
-const MOVES: u16 = 0x8003;
-const MY_VIEW: u16 = 0x8007;
-const YOUR_VIEW: u16 = 0x8008;
-const TRANSLATED: u16 = 0x8009;
+const WAYPOINT_MOVES: u16 = 0x8003;
+const SENDER_VIEW: u16 = 0x8007;
+const RECEIVER_VIEW: u16 = 0x8008;
+const TRANSLATED_SOURCE: u16 = 0x8009;
 const DUPLICATE_PATH: u16 = 0x800b;
-/// Replaces `UUID`, so that a router without payload encryption refuses the session.
+/// The attribute type of an encrypted session's UUID. It replaces the plain type, so that a router without payload
+/// encryption refuses the session.
 const ENCRYPTED_UUID: u16 = 0x800c;
-const SYN: u16 = 0x800d;
+const TCP_SYN_FLAG: u16 = 0x800d;
 
 /// The SVR metadata attributes that identify a session. Fields that are `None` are not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -51,83 +52,89 @@ pub struct Attributes<'a> {
     /// The sender's name for the security policy.
     pub security_policy: Option<&'a str>,
     /// The sender's name for the peer path.
-    pub pathway: Option<&'a str>,
-    /// The header's `disable_forward` flag, which some senders put in this section.
+    pub path_name: Option<&'a str>,
+    /// Requests the receiver to stop sending forward metadata. It is normally a header flag, but some senders put it in
+    /// this section.
     pub disable_forward: Option<()>,
-    /// The session's remaining idle time in seconds. Sent only for a session that both routers have known before.
+    /// The session's remaining idle time in seconds. Sent only for a session that has already existed on both routers.
     pub remaining_s: Option<u32>,
     /// How many times the session has changed its waypoints.
-    pub moves: Option<u32>,
+    pub waypoint_moves: Option<u32>,
     /// The session's waypoints as the sender sees them.
-    pub my_view: Option<WaypointPair>,
+    pub sender_view: Option<WaypointPair>,
     /// The session's waypoints as the receiver last reported seeing them.
-    pub your_view: Option<WaypointPair>,
+    pub receiver_view: Option<WaypointPair>,
     /// The endpoint to which the responder has translated the session's source.
-    pub translated: Option<Endpoint>,
+    pub translated_source: Option<Endpoint>,
     /// The path that carries duplicates of the session's packets.
     pub duplicate_path: Option<PathId>,
-    /// The session of `uuid` is encrypted.
+    /// Whether the session's packets are encrypted between the routers.
     pub encrypted: bool,
-    /// The session's TCP connection is opening, which the UDP packets between its waypoints do not show.
+    /// Marks a TCP connection that is opening, which the UDP packets between the waypoints do not show.
     pub syn: Option<()>,
 }
 
 impl<'a> Attributes<'a> {
-    /// Reads the section, which is in clear or has been decrypted.
-    pub fn read(section: &'a [u8]) -> Result<Self, Invalid> {
+    /// Parses the attribute section of SVR metadata, which must be cleartext or already decrypted.
+    pub fn read(section: &'a [u8]) -> Result<Self, MetadataError> {
         let mut it = Self::default();
         let (mut forward, mut reverse) = (None, None);
-        walk(section, |kind, value| match (kind, value.len()) {
-            (FORWARD_V4, 13) | (FORWARD_V6, 37) => keep_first(&mut forward, value),
-            (REVERSE_V4, 13) | (REVERSE_V6, 37) => keep_first(&mut reverse, value),
-            (FORWARD_V4..=REVERSE_V6, _) => None,
-            (UUID, _) => keep_first(&mut it.uuid, value),
+        for_each_attribute(section, |kind, value| match (kind, value.len()) {
+            (FORWARD_KEY_V4, 13) | (FORWARD_KEY_V6, 37) => keep_first(&mut forward, value),
+            (REVERSE_KEY_V4, 13) | (REVERSE_KEY_V6, 37) => keep_first(&mut reverse, value),
+            (FORWARD_KEY_V4..=REVERSE_KEY_V6, _) => None,
+            (SESSION_UUID, _) => keep_first(&mut it.uuid, value),
             (ENCRYPTED_UUID, _) => {
                 it.encrypted = true;
                 keep_first(&mut it.uuid, value)
             }
-            (SYN, _) => keep_first(&mut it.syn, value),
-            (TENANT, _) => keep_first(&mut it.tenant, value),
-            (SERVICE, _) => keep_first(&mut it.service, value),
+            (TCP_SYN_FLAG, _) => keep_first(&mut it.syn, value),
+            (TENANT_NAME, _) => keep_first(&mut it.tenant, value),
+            (SERVICE_NAME, _) => keep_first(&mut it.service, value),
             (SOURCE_ROUTER, _) => keep_first(&mut it.source_router, value),
             (SECURITY_POLICY, _) => keep_first(&mut it.security_policy, value),
-            (PATHWAY, _) => keep_first(&mut it.pathway, value),
+            (PATH_NAME, _) => keep_first(&mut it.path_name, value),
             (DISABLE_FORWARD, _) => keep_first(&mut it.disable_forward, value),
-            (REMAINING, _) => keep_first(&mut it.remaining_s, value),
-            (MOVES, _) => keep_first(&mut it.moves, value),
-            (MY_VIEW, _) => keep_first(&mut it.my_view, value),
-            (YOUR_VIEW, _) => keep_first(&mut it.your_view, value),
-            (TRANSLATED, _) => keep_first(&mut it.translated, value),
+            (REMAINING_TIME, _) => keep_first(&mut it.remaining_s, value),
+            (WAYPOINT_MOVES, _) => keep_first(&mut it.waypoint_moves, value),
+            (SENDER_VIEW, _) => keep_first(&mut it.sender_view, value),
+            (RECEIVER_VIEW, _) => keep_first(&mut it.receiver_view, value),
+            (TRANSLATED_SOURCE, _) => keep_first(&mut it.translated_source, value),
             (DUPLICATE_PATH, _) => keep_first(&mut it.duplicate_path, value),
             _ => Some(()),
         })?;
-        it.forward = forward.map(WireFlowKey::key);
-        it.reverse =
-            reverse.map(|context: WireFlowKey| WireFlowKey(context.0.reversed()).key().reversed());
+        it.forward = forward.map(WireFlowKey::into_key);
+        it.reverse = reverse
+            .map(|context: WireFlowKey| WireFlowKey(context.0.reversed()).into_key().reversed());
         Ok(it)
     }
 
-    pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), Invalid> {
+    pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), MetadataError> {
         let is_v6 = |key: Option<FlowKey>| u16::from(key.is_some_and(|key| key.src.ip.is_ipv6()));
-        let reverse = |key: FlowKey| WireFlowKey(WireFlowKey::of(key.reversed()).0.reversed());
-        let forward = self.forward.map(WireFlowKey::of);
-        put(out, FORWARD_V4 + is_v6(self.forward), forward)?;
+        let reverse =
+            |key: FlowKey| WireFlowKey(WireFlowKey::from_key(key.reversed()).0.reversed());
+        let forward = self.forward.map(WireFlowKey::from_key);
+        put(out, FORWARD_KEY_V4 + is_v6(self.forward), forward)?;
         let reverse = self.reverse.map(reverse);
-        put(out, REVERSE_V4 + is_v6(self.reverse), reverse)?;
-        let uuid_type = if self.encrypted { ENCRYPTED_UUID } else { UUID };
+        put(out, REVERSE_KEY_V4 + is_v6(self.reverse), reverse)?;
+        let uuid_type = if self.encrypted {
+            ENCRYPTED_UUID
+        } else {
+            SESSION_UUID
+        };
         put(out, uuid_type, self.uuid)?;
-        put(out, SYN, self.syn)?;
-        put(out, TENANT, self.tenant)?;
-        put(out, SERVICE, self.service)?;
+        put(out, TCP_SYN_FLAG, self.syn)?;
+        put(out, TENANT_NAME, self.tenant)?;
+        put(out, SERVICE_NAME, self.service)?;
         put(out, SOURCE_ROUTER, self.source_router)?;
         put(out, SECURITY_POLICY, self.security_policy)?;
-        put(out, PATHWAY, self.pathway)?;
+        put(out, PATH_NAME, self.path_name)?;
         put(out, DISABLE_FORWARD, self.disable_forward)?;
-        put(out, REMAINING, self.remaining_s)?;
-        put(out, MOVES, self.moves)?;
-        put(out, MY_VIEW, self.my_view)?;
-        put(out, YOUR_VIEW, self.your_view)?;
-        put(out, TRANSLATED, self.translated)?;
+        put(out, REMAINING_TIME, self.remaining_s)?;
+        put(out, WAYPOINT_MOVES, self.waypoint_moves)?;
+        put(out, SENDER_VIEW, self.sender_view)?;
+        put(out, RECEIVER_VIEW, self.receiver_view)?;
+        put(out, TRANSLATED_SOURCE, self.translated_source)?;
         put(out, DUPLICATE_PATH, self.duplicate_path)
     }
 }
@@ -136,14 +143,14 @@ impl<'a> Attributes<'a> {
 struct WireFlowKey(FlowKey);
 
 impl WireFlowKey {
-    fn of(mut key: FlowKey) -> Self {
+    fn from_key(mut key: FlowKey) -> Self {
         if key.protocol.is_icmp() {
             key.dst.port = key.src.port;
         }
         Self(key)
     }
 
-    fn key(mut self) -> FlowKey {
+    fn into_key(mut self) -> FlowKey {
         if self.0.protocol.is_icmp() {
             self.0.dst.port = 0;
         }
@@ -158,7 +165,7 @@ impl Value<'_> for WireFlowKey {
         Some(Self(FlowKey {
             src: Endpoint::new(IpAddr::read(src)?, be16(rest, 0)?),
             dst: Endpoint::new(IpAddr::read(dst)?, be16(rest, 2)?),
-            protocol: Protocol(byte(rest, 4)?),
+            protocol: Protocol(byte_at(rest, 4)?),
         }))
     }
 

@@ -2,28 +2,28 @@
 
 use types::Endpoint;
 
-use super::Invalid;
-use super::tlv::{Value, keep_first, put, walk};
-use crate::bytes::{be32, byte};
+use super::MetadataError;
+use super::tlv::{Value, for_each_attribute, keep_first, put};
+use crate::bytes::{be32, byte_at};
 
 const SECURITY_ID: u16 = 16;
 pub(super) const DISABLE_FORWARD: u16 = 18;
-const CONTROL: u16 = 24;
+const CONTROL_TYPE: u16 = 24;
 const HEALTH_CHECK: u16 = 46;
 // Tandem's private attribute types.
 const CAPABILITIES: u16 = 0x8004;
 const RESPONDER_PORT: u16 = 0x8005;
 const TCP_NUMBERS: u16 = 0x8006;
-const SEQUENCE: u16 = 0x800a;
-const ROUTER: u16 = 0x8010;
-const SENT: u16 = 0x8011;
-const OBSERVED: u16 = 0x8012;
-const TTL: u16 = 0x8013;
+const DUPLICATE_SEQUENCE: u16 = 0x800a;
+const SENDER_NAME: u16 = 0x8010;
+const SEND_TIME: u16 = 0x8011;
+const OBSERVED_SOURCE: u16 = 0x8012;
+const ORIGINAL_TTL: u16 = 0x8013;
 const SENDER_ID: u16 = 0x8014;
-const PROBE: u16 = 0x8015;
+const PROBE_REQUEST: u16 = 0x8015;
 const PROBE_REPLY: u16 = 0x8016;
-const RECEIVER: u16 = 0x8019;
-const RESTARTED: u16 = 0x801a;
+const RECEIVER_NAME: u16 = 0x8019;
+const RESTART_AGE: u16 = 0x801a;
 
 /// The cleartext SVR metadata attributes. Fields that are `None` are not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -33,7 +33,7 @@ pub struct Header<'a> {
     /// Requests the receiver to stop sending forward metadata.
     pub disable_forward: Option<()>,
     /// Marks a control packet, which a router generated and which is not delivered to a host.
-    pub control: Option<Control>,
+    pub control: Option<ControlType>,
     /// Requests confirmation that the receiver has the session.
     pub health_check: Option<HealthCheck>,
     /// The features that the sender supports.
@@ -42,33 +42,33 @@ pub struct Header<'a> {
     /// packet's ports.
     pub responder_port: Option<u16>,
     /// The session's current TCP sequence and acknowledgment numbers.
-    pub numbers: Option<TcpNumbers>,
+    pub tcp_numbers: Option<TcpNumbers>,
     /// The sequence number of a duplicated packet, which is the same on both paths.
     pub sequence: Option<u64>,
     /// The sending router's peering name.
     pub router: Option<&'a str>,
-    /// The receiving router's name, since other routers may have the same key.
+    /// The name of the receiving router, which is needed because other routers may have the same key.
     pub receiver: Option<&'a str>,
-    /// When it was sent, in microseconds of Unix time; higher each time.
+    /// When the message was sent, in microseconds of Unix time; it increases with each message.
     pub sent_us: Option<u64>,
     /// The source endpoint of the receiver's last message on this path, as the sender observed it.
-    pub observed: Option<Endpoint>,
+    pub observed_source: Option<Endpoint>,
     /// The TTL that the packet would have without metadata.
     pub ttl: Option<u8>,
     /// The node and process that sent the packet on the router's behalf.
-    pub speaker: Option<SenderId>,
-    /// Set if the sending process took over none of the receiver's sessions: how long it has been active, in
-    /// milliseconds.
+    pub sender_id: Option<SenderId>,
+    /// How long the sending process has been active, in milliseconds. Sent only if it took over none of the receiver's
+    /// sessions.
     pub restarted_ms: Option<u32>,
     /// A link test probe, to be echoed at once.
-    pub probe: Option<Probe>,
+    pub probe: Option<LinkTestProbe>,
     /// The echo of a link test probe.
-    pub probe_reply: Option<Probe>,
+    pub probe_reply: Option<LinkTestProbe>,
 }
 
 /// The type of a router-generated SVR control packet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Control {
+pub enum ControlType {
     /// The packet only carries its metadata.
     KeepAlive,
     /// The sender does not know the flow and requests metadata.
@@ -81,15 +81,16 @@ pub enum Control {
     Other(u8),
 }
 
-impl Control {
-    /// The payload lists sessions that the sender holds after a takeover.
+impl ControlType {
+    /// The control type of a session inventory, whose payload lists the sessions that the sender holds after a
+    /// takeover.
     pub const INVENTORY: Self = Self::Other(128);
 }
 
 /// Whether a session health check is the first attempt or a retry.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum HealthCheck {
-    /// The first attempt.
+    /// The first attempt of a session health check.
     Request,
     /// A retry after an unanswered health check.
     Retry,
@@ -100,15 +101,15 @@ pub enum HealthCheck {
 pub struct Capabilities(pub u32);
 
 impl Capabilities {
-    /// AES-CBC with HMAC-SHA-256.
+    /// Support for metadata protection by AES-CBC with HMAC-SHA-256.
     pub const CBC_HMAC: Self = Self(1);
-    /// The session health check.
+    /// Support for session health checks.
     pub const HEALTH_CHECK: Self = Self(1 << 4);
-    /// Packet duplication over two paths.
+    /// Support for packet duplication over two paths.
     pub const DUPLICATION: Self = Self(1 << 5);
-    /// Encrypted sessions.
+    /// Support for sessions with encrypted payloads.
     pub const ENCRYPTION: Self = Self(1 << 6);
-    /// Lists of sessions after a takeover.
+    /// Support for session inventories, which list a router's sessions after a takeover.
     pub const INVENTORY: Self = Self(1 << 7);
     /// The features that this release supports.
     pub const SUPPORTED: Self = Self(
@@ -152,67 +153,67 @@ pub struct SenderId {
     pub cluster: u32,
     /// The node's ID in its cluster.
     pub node: u8,
-    /// Identifies the process run; it changes with each start.
-    pub boot: u64,
+    /// The sender's incarnation, which changes with each process start.
+    pub incarnation: u64,
 }
 
-/// One packet of a link test.
+/// A probe that measures the latency and loss of an SVR peer path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Probe {
-    /// Counts the probes of a path.
+pub struct LinkTestProbe {
+    /// The probe's sequence number on its path.
     pub sequence: u32,
-    /// When it was sent, in microseconds of its sender's own clock.
+    /// When the probe was sent, in microseconds of its sender's clock.
     pub sent_us: u64,
 }
 
 impl<'a> Header<'a> {
-    pub(super) fn read(section: &'a [u8]) -> Result<Self, Invalid> {
+    pub(super) fn read(section: &'a [u8]) -> Result<Self, MetadataError> {
         let mut it = Self::default();
-        walk(section, |kind, value| match kind {
+        for_each_attribute(section, |kind, value| match kind {
             SECURITY_ID => keep_first(&mut it.security_id, value),
             DISABLE_FORWARD => keep_first(&mut it.disable_forward, value),
-            CONTROL => keep_first(&mut it.control, value),
+            CONTROL_TYPE => keep_first(&mut it.control, value),
             HEALTH_CHECK => keep_first(&mut it.health_check, value),
             CAPABILITIES => keep_first(&mut it.capabilities, value),
             RESPONDER_PORT => keep_first(&mut it.responder_port, value),
-            TCP_NUMBERS => keep_first(&mut it.numbers, value),
-            SEQUENCE => keep_first(&mut it.sequence, value),
-            ROUTER => keep_first(&mut it.router, value),
-            RECEIVER => keep_first(&mut it.receiver, value),
-            SENT => keep_first(&mut it.sent_us, value),
-            OBSERVED => keep_first(&mut it.observed, value),
-            TTL => keep_first(&mut it.ttl, value),
-            SENDER_ID => keep_first(&mut it.speaker, value),
-            RESTARTED => keep_first(&mut it.restarted_ms, value),
-            PROBE => keep_first(&mut it.probe, value),
+            TCP_NUMBERS => keep_first(&mut it.tcp_numbers, value),
+            DUPLICATE_SEQUENCE => keep_first(&mut it.sequence, value),
+            SENDER_NAME => keep_first(&mut it.router, value),
+            RECEIVER_NAME => keep_first(&mut it.receiver, value),
+            SEND_TIME => keep_first(&mut it.sent_us, value),
+            OBSERVED_SOURCE => keep_first(&mut it.observed_source, value),
+            ORIGINAL_TTL => keep_first(&mut it.ttl, value),
+            SENDER_ID => keep_first(&mut it.sender_id, value),
+            RESTART_AGE => keep_first(&mut it.restarted_ms, value),
+            PROBE_REQUEST => keep_first(&mut it.probe, value),
             PROBE_REPLY => keep_first(&mut it.probe_reply, value),
             _ => Some(()),
         })?;
         Ok(it)
     }
 
-    pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), Invalid> {
+    pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), MetadataError> {
         put(out, SECURITY_ID, self.security_id)?;
         put(out, DISABLE_FORWARD, self.disable_forward)?;
-        put(out, CONTROL, self.control)?;
+        put(out, CONTROL_TYPE, self.control)?;
         put(out, HEALTH_CHECK, self.health_check)?;
         put(out, CAPABILITIES, self.capabilities)?;
         put(out, RESPONDER_PORT, self.responder_port)?;
-        put(out, TCP_NUMBERS, self.numbers)?;
-        put(out, SEQUENCE, self.sequence)?;
-        put(out, ROUTER, self.router)?;
-        put(out, RECEIVER, self.receiver)?;
-        put(out, SENT, self.sent_us)?;
-        put(out, OBSERVED, self.observed)?;
-        put(out, TTL, self.ttl)?;
-        put(out, SENDER_ID, self.speaker)?;
-        put(out, RESTARTED, self.restarted_ms)?;
-        put(out, PROBE, self.probe)?;
+        put(out, TCP_NUMBERS, self.tcp_numbers)?;
+        put(out, DUPLICATE_SEQUENCE, self.sequence)?;
+        put(out, SENDER_NAME, self.router)?;
+        put(out, RECEIVER_NAME, self.receiver)?;
+        put(out, SEND_TIME, self.sent_us)?;
+        put(out, OBSERVED_SOURCE, self.observed_source)?;
+        put(out, ORIGINAL_TTL, self.ttl)?;
+        put(out, SENDER_ID, self.sender_id)?;
+        put(out, RESTART_AGE, self.restarted_ms)?;
+        put(out, PROBE_REQUEST, self.probe)?;
         put(out, PROBE_REPLY, self.probe_reply)
     }
 }
 
-impl Value<'_> for Control {
+impl Value<'_> for ControlType {
     fn read(bytes: &[u8]) -> Option<Self> {
         Some(match u8::read(bytes)? {
             1 => Self::KeepAlive,
@@ -281,19 +282,19 @@ impl Value<'_> for SenderId {
     fn read(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             cluster: be32(bytes, 0)?,
-            node: byte(bytes, 4)?,
-            boot: u64::read(bytes.get(5..)?)?,
+            node: byte_at(bytes, 4)?,
+            incarnation: u64::read(bytes.get(5..)?)?,
         })
     }
 
     fn write(&self, out: &mut Vec<u8>) -> Option<()> {
         self.cluster.write(out)?;
         self.node.write(out)?;
-        self.boot.write(out)
+        self.incarnation.write(out)
     }
 }
 
-impl Value<'_> for Probe {
+impl Value<'_> for LinkTestProbe {
     fn read(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             sequence: be32(bytes, 0)?,

@@ -9,10 +9,10 @@ use aes::cipher::block_padding::Pkcs7;
 use aes::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, InnerIvInit as _, KeyInit as _};
 use ring::hmac;
 
-use super::Invalid;
+use super::MetadataError;
 use crate::auth::constant_time_eq;
 
-/// How many bytes of the HMAC are sent.
+/// The length of the truncated HMAC at the end of a signed SVR packet, in bytes.
 pub const TAG_LEN: usize = 16;
 /// The length of the AES initialisation vector and block, in bytes.
 pub const IV_LEN: usize = 16;
@@ -23,25 +23,25 @@ pub struct TimeWindow(u64);
 
 impl TimeWindow {
     /// The window that contains `unix_ms`.
-    pub const fn of(unix_ms: u64) -> Self {
+    pub const fn from_unix_ms(unix_ms: u64) -> Self {
         Self(unix_ms / 2_000)
     }
 
     /// This window and its two neighbours, to tolerate clock skew; the most likely comes first.
-    pub const fn around(self) -> [Self; 3] {
+    pub const fn with_adjacent(self) -> [Self; 3] {
         [self, Self(self.0.wrapping_sub(1)), Self(self.0 + 1)]
     }
 }
 
 /// The signing and encryption keys derived from one pre-shared secret.
 #[derive(Clone)]
-pub struct Key {
+pub struct MetadataKey {
     signing: hmac::Key,
     /// The expanded AES key. It is cached because expansion costs as much as encrypting a packet's attributes.
     cipher: Aes256,
 }
 
-impl Key {
+impl MetadataKey {
     /// Creates a key from its HMAC and AES parts.
     pub fn new(signing: &[u8; 32], cipher: [u8; 32]) -> Self {
         Self {
@@ -57,14 +57,14 @@ impl Key {
         let extracted = hmac::Key::new(hmac::HMAC_SHA256, extracted.as_ref());
         let expand = |info: &[u8]| {
             let block = hmac::sign(&extracted, &[info, &[1]].concat());
-            crate::bytes::array(block.as_ref(), 0).unwrap_or_default()
+            crate::bytes::array_at(block.as_ref(), 0).unwrap_or_default()
         };
         Self::new(&expand(b"signing"), expand(b"cipher"))
     }
 
     /// Appends the HMAC tag over `payload` and, if given, `period`.
     pub fn sign(&self, payload: &mut Vec<u8>, period: Option<TimeWindow>) {
-        let tag = tag(self.digest(payload), period);
+        let tag = finish_tag(self.hmac_context(payload), period);
         payload.extend(tag);
     }
 
@@ -73,27 +73,31 @@ impl Key {
         let Some((body, sent)) = payload.split_last_chunk::<TAG_LEN>() else {
             return false;
         };
-        let digest = self.digest(body);
-        let is_of = |period| constant_time_eq(&tag(digest.clone(), period), sent);
+        let digest = self.hmac_context(body);
+        let is_of = |period| constant_time_eq(&finish_tag(digest.clone(), period), sent);
         match period {
-            Some(period) => period.around().into_iter().map(Some).any(is_of),
+            Some(period) => period.with_adjacent().into_iter().map(Some).any(is_of),
             None => is_of(None),
         }
     }
 
     /// Decrypts the attributes of verified metadata into `buffer`, and returns the plaintext.
-    pub fn decrypt<'b>(&self, sealed: &[u8], buffer: &'b mut Vec<u8>) -> Result<&'b [u8], Invalid> {
+    pub fn decrypt<'b>(
+        &self,
+        sealed: &[u8],
+        buffer: &'b mut Vec<u8>,
+    ) -> Result<&'b [u8], MetadataError> {
         buffer.clear();
         if sealed.is_empty() {
             return Ok(buffer);
         }
         let (iv, text) = sealed
             .split_first_chunk::<IV_LEN>()
-            .ok_or(Invalid::Cipher)?;
+            .ok_or(MetadataError::Decryption)?;
         buffer.extend(text);
         cbc::Decryptor::inner_iv_init(&self.cipher, iv.into())
             .decrypt_padded::<Pkcs7>(buffer)
-            .map_err(|_| Invalid::Cipher)
+            .map_err(|_| MetadataError::Decryption)
     }
 
     /// Replaces the bytes of `out` from `begin` on with the IV and their ciphertext.
@@ -102,33 +106,33 @@ impl Key {
         out: &mut Vec<u8>,
         begin: usize,
         iv: [u8; IV_LEN],
-    ) -> Result<(), Invalid> {
+    ) -> Result<(), MetadataError> {
         let length = out.len() - begin;
         out.splice(begin..begin, iv);
         out.resize(begin + IV_LEN + (length + 1).next_multiple_of(IV_LEN), 0);
-        let text = out.get_mut(begin + IV_LEN..).ok_or(Invalid::Length)?;
+        let text = out.get_mut(begin + IV_LEN..).ok_or(MetadataError::Length)?;
         cbc::Encryptor::inner_iv_init(&self.cipher, &iv.into())
             .encrypt_padded::<Pkcs7>(text, length)
             .map(drop)
-            .map_err(|_| Invalid::Length)
+            .map_err(|_| MetadataError::Length)
     }
 
-    fn digest(&self, body: &[u8]) -> hmac::Context {
+    fn hmac_context(&self, body: &[u8]) -> hmac::Context {
         let mut context = hmac::Context::with_key(&self.signing);
         context.update(body);
         context
     }
 }
 
-impl fmt::Debug for Key {
+impl fmt::Debug for MetadataKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Key").finish_non_exhaustive()
     }
 }
 
-fn tag(mut digest: hmac::Context, period: Option<TimeWindow>) -> [u8; TAG_LEN] {
+fn finish_tag(mut digest: hmac::Context, period: Option<TimeWindow>) -> [u8; TAG_LEN] {
     if let Some(TimeWindow(period)) = period {
         digest.update(&period.to_be_bytes());
     }
-    crate::bytes::array(digest.sign().as_ref(), 0).unwrap_or_default()
+    crate::bytes::array_at(digest.sign().as_ref(), 0).unwrap_or_default()
 }

@@ -11,36 +11,36 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::{hkdf, hmac};
 use types::SvrRole;
 
-use crate::bytes::array;
+use crate::bytes::array_at;
 
-/// Differs from the first byte of the metadata cookie.
-const TYPE: u8 = 0xe1;
+/// The first byte of an encrypted packet, which differs from the first byte of the metadata cookie.
+const PACKET_TYPE: u8 = 0xe1;
 const HEADER_LEN: usize = 24;
-/// The bytes that encryption adds inside UDP.
-pub const OVERHEAD: usize = HEADER_LEN + 16;
+/// The number of bytes that payload encryption adds to a UDP payload: header and authentication tag.
+pub const ENCRYPTION_OVERHEAD: usize = HEADER_LEN + 16;
 
 /// The random value from which a sender derives one key.
 pub type Salt = [u8; 12];
 
-/// The cleartext fields of an encrypted packet. All of them enter the nonce or the key.
+/// The cleartext header of an encrypted SVR packet. Each field is an input to the nonce or the key.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Header {
-    /// Numbers the packets of one key; below 2²⁴.
+    /// The packet's sequence number under its key; below 2²⁴.
     pub counter: u32,
     /// The sender's Unix time in microseconds.
     pub sent_us: u64,
-    /// Selects the key.
+    /// The random salt from which the packet's key is derived.
     pub salt: Salt,
 }
 
 impl Header {
-    /// Reads the start of a UDP payload, without authenticating it.
+    /// Parses the header of an encrypted packet from a UDP payload, without authenticating it.
     pub fn read(sealed: &[u8]) -> Option<Self> {
-        let [kind, a, b, c] = array(sealed, 0)?;
-        (kind == TYPE && sealed.len() >= OVERHEAD).then_some(Self {
+        let [kind, a, b, c] = array_at(sealed, 0)?;
+        (kind == PACKET_TYPE && sealed.len() >= ENCRYPTION_OVERHEAD).then_some(Self {
             counter: u32::from_be_bytes([0, a, b, c]),
-            sent_us: u64::from_be_bytes(array(sealed, 4)?),
-            salt: array(sealed, 12)?,
+            sent_us: u64::from_be_bytes(array_at(sealed, 4)?),
+            salt: array_at(sealed, 12)?,
         })
     }
 }
@@ -60,19 +60,19 @@ impl Secret {
         Self {
             extracted: hkdf::Salt::new(hkdf::HKDF_SHA256, b"tandem svr payload 1")
                 .extract(text.as_bytes()),
-            fingerprint: array(digest.as_ref(), 0).unwrap_or_default(),
+            fingerprint: array_at(digest.as_ref(), 0).unwrap_or_default(),
         }
     }
 
     /// Derives a key for the packets that `sender` sends in the session `uuid`.
-    pub fn key(&self, uuid: u128, sender: SvrRole, salt: Salt) -> Option<TrafficKey> {
+    pub fn derive_key(&self, uuid: u128, sender: SvrRole, salt: Salt) -> Option<TrafficKey> {
         let (uuid, sender) = (uuid.to_be_bytes(), [u8::from(sender == SvrRole::Responder)]);
         let info: [&[u8]; 3] = [&uuid, &sender, &salt];
         let material = self.extracted.expand(&info, &AES_256_GCM).ok()?;
         Some(TrafficKey {
             key: LessSafeKey::new(UnboundKey::from(material)),
             salt,
-            secret: self.fingerprint,
+            secret_fingerprint: self.fingerprint,
         })
     }
 }
@@ -83,35 +83,35 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// One key of one direction of a session.
+/// The AES-256-GCM key for one direction of an encrypted SVR session.
 pub struct TrafficKey {
     key: LessSafeKey,
     salt: Salt,
-    secret: [u8; 8],
+    secret_fingerprint: [u8; 8],
 }
 
 impl TrafficKey {
-    /// The salt from which it was derived.
+    /// The salt from which this key was derived.
     pub const fn salt(&self) -> Salt {
         self.salt
     }
 
-    /// Whether it was derived from `secret`.
-    pub fn is_from(&self, secret: &Secret) -> bool {
-        self.secret == secret.fingerprint
+    /// Whether this key was derived from `secret`.
+    pub fn is_derived_from(&self, secret: &Secret) -> bool {
+        self.secret_fingerprint == secret.fingerprint
     }
 
-    /// Replaces the content of `out` by the encrypted `packet`. The caller never repeats a `counter`.
+    /// Encrypts `packet` into `out`, which is cleared first. The caller must never repeat a `counter` with this key.
     pub fn seal(&self, counter: u32, sent_us: u64, packet: &[u8], out: &mut Vec<u8>) -> Option<()> {
         let [0, a, b, c] = counter.to_be_bytes() else {
             return None;
         };
         out.clear();
-        out.extend([TYPE, a, b, c]);
+        out.extend([PACKET_TYPE, a, b, c]);
         out.extend(sent_us.to_be_bytes());
         out.extend(self.salt);
         out.extend_from_slice(packet);
-        let nonce = Nonce::assume_unique_for_key(array(out, 0)?);
+        let nonce = Nonce::assume_unique_for_key(array_at(out, 0)?);
         let tag = self
             .key
             .seal_in_place_separate_tag(nonce, Aad::empty(), out.get_mut(HEADER_LEN..)?)
@@ -123,7 +123,10 @@ impl TrafficKey {
     /// Appends the decrypted packet to `out`. Returns `None`, and appends nothing, if it is not authentic.
     pub fn open(&self, sealed: &[u8], out: &mut Vec<u8>) -> Option<()> {
         Header::read(sealed).filter(|it| it.salt == self.salt)?;
-        let (start, nonce) = (out.len(), Nonce::assume_unique_for_key(array(sealed, 0)?));
+        let (start, nonce) = (
+            out.len(),
+            Nonce::assume_unique_for_key(array_at(sealed, 0)?),
+        );
         out.extend_from_slice(sealed.get(HEADER_LEN..)?);
         let opened = self
             .key

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::Endpoint;
 
-use super::Invalid;
+use super::MetadataError;
 use crate::bytes::be16;
 
 /// The maximum number of attributes in one metadata section.
@@ -19,10 +19,10 @@ pub(super) trait Value<'a>: Sized {
 }
 
 /// Passes the type and value of each attribute in `section` to `take`, which returns `None` for an invalid value.
-pub(super) fn walk<'a>(
+pub(super) fn for_each_attribute<'a>(
     mut section: &'a [u8],
     mut take: impl FnMut(u16, &'a [u8]) -> Option<()>,
-) -> Result<(), Invalid> {
+) -> Result<(), MetadataError> {
     for _ in 0..MAX_ATTRIBUTES {
         if section.is_empty() {
             break;
@@ -31,11 +31,14 @@ pub(super) fn walk<'a>(
             let (kind, length) = (be16(section, 0)?, usize::from(be16(section, 2)?));
             Some((kind, section.get(4..)?.split_at_checked(length)?))
         };
-        let (kind, (value, rest)) = split().ok_or(Invalid::Length)?;
-        take(kind, value).ok_or(Invalid::Attribute(kind))?;
+        let (kind, (value, rest)) = split().ok_or(MetadataError::Length)?;
+        take(kind, value).ok_or(MetadataError::Attribute(kind))?;
         section = rest;
     }
-    section.is_empty().then_some(()).ok_or(Invalid::Length)
+    section
+        .is_empty()
+        .then_some(())
+        .ok_or(MetadataError::Length)
 }
 
 /// Decodes an attribute into `field`, unless an earlier attribute of the same type has set it.
@@ -45,12 +48,12 @@ pub(super) fn keep_first<'a, V: Value<'a>>(field: &mut Option<V>, bytes: &'a [u8
     Some(())
 }
 
-/// Appends an attribute, if there is a value.
+/// Appends a TLV attribute of type `kind`, unless `value` is `None`.
 pub(super) fn put<'a, V: Value<'a>>(
     out: &mut Vec<u8>,
     kind: u16,
     value: Option<V>,
-) -> Result<(), Invalid> {
+) -> Result<(), MetadataError> {
     let Some(value) = value else { return Ok(()) };
     out.extend(kind.to_be_bytes());
     out.extend([0, 0]);
@@ -59,7 +62,7 @@ pub(super) fn put<'a, V: Value<'a>>(
         let length = u16::try_from(out.len() - begin).ok()?;
         crate::bytes::put16(out, begin - 2, length)
     });
-    written.ok_or(Invalid::Attribute(kind))
+    written.ok_or(MetadataError::Attribute(kind))
 }
 
 macro_rules! numbers {

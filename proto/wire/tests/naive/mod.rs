@@ -1,5 +1,5 @@
-//! The naive model: packets written byte by byte and checksums taken from scratch, word by word,
-//! sharing nothing with the crate under test.
+//! A reference model that builds packets byte by byte and computes checksums from scratch. It shares no code with the
+//! crate under test.
 
 #![allow(
     dead_code,
@@ -46,8 +46,8 @@ pub struct PacketSpec {
     pub dst: Endpoint,
     pub ttl: u8,
     pub transport: Transport,
-    /// Words of IPv4 options, or extension headers of IPv6.
-    pub extra: usize,
+    /// The number of 4-byte IPv4 options or IPv6 extension headers.
+    pub extra_headers: usize,
     pub data: Vec<u8>,
 }
 
@@ -118,8 +118,8 @@ impl PacketSpec {
         }
     }
 
-    /// Transport header and data.
-    pub fn message(&self) -> Vec<u8> {
+    /// Builds the packet's transport header and data.
+    pub fn l4_bytes(&self) -> Vec<u8> {
         let (src, dst) = (self.src.port.to_be_bytes(), self.dst.port.to_be_bytes());
         let (mut bytes, at) = match &self.transport {
             Transport::Tcp {
@@ -167,24 +167,24 @@ impl PacketSpec {
         bytes
     }
 
-    /// IP header, options or extensions, and message.
+    /// Builds the IP packet: header, options or extension headers, and transport message.
     pub fn packet(&self) -> Vec<u8> {
-        ip(
+        ip_packet(
             self.src.ip,
             self.dst.ip,
             self.protocol(),
             self.ttl,
-            self.extra,
-            &self.message(),
+            self.extra_headers,
+            &self.l4_bytes(),
         )
     }
 
     pub fn frame(&self) -> Vec<u8> {
-        framed(&self.packet())
+        ethernet_frame(&self.packet())
     }
 
     /// A copy of this packet with other endpoints.
-    pub fn between(&self, src: Endpoint, dst: Endpoint) -> Self {
+    pub fn with_endpoints(&self, src: Endpoint, dst: Endpoint) -> Self {
         Self {
             src,
             dst,
@@ -192,18 +192,18 @@ impl PacketSpec {
         }
     }
 
-    /// Where the message begins in the frame.
-    pub fn l4(&self) -> usize {
+    /// The offset of the transport header in the frame.
+    pub fn l4_offset(&self) -> usize {
         14 + if self.src.ip.is_ipv4() {
-            20 + self.extra * 4
+            20 + self.extra_headers * 4
         } else {
-            40 + self.extra * 8
+            40 + self.extra_headers * 8
         }
     }
 }
 
-/// An IP packet around `message`.
-pub fn ip(
+/// Builds an IP packet with `message` as its payload, and `extra` IPv4 options or IPv6 extension headers.
+pub fn ip_packet(
     src: IpAddr,
     dst: IpAddr,
     protocol: u8,
@@ -233,7 +233,7 @@ pub fn ip(
                 0,
             ];
             let mut header = [&fixed[..], &src.octets(), &dst.octets()].concat();
-            // Router alert (RFC 2113), as often as asked.
+            // One Router Alert option (RFC 2113) per extra word.
             header.extend([148, 4, 0, 0].repeat(extra));
             let sum = checksum(&header).to_be_bytes();
             header[10..12].copy_from_slice(&sum);
@@ -258,7 +258,7 @@ pub fn ip(
 }
 
 /// An Ethernet frame around an IP packet.
-pub fn framed(packet: &[u8]) -> Vec<u8> {
+pub fn ethernet_frame(packet: &[u8]) -> Vec<u8> {
     let ether_type = if packet[0] >> 4 == 4 {
         [0x08, 0x00]
     } else {
@@ -267,17 +267,17 @@ pub fn framed(packet: &[u8]) -> Vec<u8> {
     [&DST_MAC.0[..], &SRC_MAC.0, &ether_type, packet].concat()
 }
 
-/// An ICMP error from `src` to `dst` that quotes `quoted`; time exceeded in both families.
-pub fn error_frame(src: IpAddr, dst: IpAddr, quoted: &[u8]) -> Vec<u8> {
+/// Builds the frame of an ICMP or ICMPv6 Time Exceeded error from `src` to `dst` that quotes `quoted`.
+pub fn icmp_error_frame(src: IpAddr, dst: IpAddr, quoted: &[u8]) -> Vec<u8> {
     let (protocol, kind) = if src.is_ipv4() { (1, 11) } else { (58, 3) };
     let mut message = [&[kind, 0, 0, 0, 0, 0, 0, 0], quoted].concat();
     let sum = transport_checksum(src, dst, protocol, &message).to_be_bytes();
     message[2..4].copy_from_slice(&sum);
-    framed(&ip(src, dst, protocol, 60, 0, &message))
+    ethernet_frame(&ip_packet(src, dst, protocol, 60, 0, &message))
 }
 
 /// Panics unless every checksum of a whole, unfragmented packet without options is right.
-pub fn assert_intact(frame: &[u8]) {
+pub fn assert_checksums(frame: &[u8]) {
     let packet = &frame[14..];
     let (src, dst, protocol, message) = if packet[0] >> 4 == 4 {
         assert_eq!(packet[0], 0x45, "an IPv4 header without options");
@@ -304,7 +304,7 @@ pub fn assert_intact(frame: &[u8]) {
     );
 }
 
-pub fn endpoint(v6: bool) -> BoxedStrategy<Endpoint> {
+pub fn any_endpoint(v6: bool) -> BoxedStrategy<Endpoint> {
     if v6 {
         (any::<[u8; 16]>(), any::<u16>())
             .prop_map(|(ip, port)| Endpoint::new(IpAddr::from(ip), port))
@@ -316,7 +316,7 @@ pub fn endpoint(v6: bool) -> BoxedStrategy<Endpoint> {
     }
 }
 
-fn transport() -> impl Strategy<Value = Transport> {
+fn any_transport() -> impl Strategy<Value = Transport> {
     let options = vec(any::<[u8; 4]>(), 0..=10).prop_map(|words| words.concat());
     prop_oneof![
         (any::<u32>(), any::<u32>(), any::<u8>(), options).prop_map(
@@ -333,39 +333,41 @@ fn transport() -> impl Strategy<Value = Transport> {
     ]
 }
 
-/// Data that makes the edges of one's-complement arithmetic likely: zeros and ones.
-pub fn data() -> impl Strategy<Value = Vec<u8>> {
+/// Generates payloads, often of 0x00 and 0xff bytes, which provoke the edge cases of one's-complement arithmetic.
+pub fn any_payload() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         vec(any::<u8>(), 0..64),
         vec(prop_oneof![Just(0_u8), Just(0xff_u8)], 0..64),
     ]
 }
 
-pub fn spec_of(v6: bool) -> impl Strategy<Value = PacketSpec> {
-    let extra = if v6 { 0..=4_usize } else { 0..=10_usize };
+pub fn any_spec_in_family(v6: bool) -> impl Strategy<Value = PacketSpec> {
+    let extra_headers = if v6 { 0..=4_usize } else { 0..=10_usize };
     (
-        endpoint(v6),
-        endpoint(v6),
+        any_endpoint(v6),
+        any_endpoint(v6),
         any::<u8>(),
-        transport(),
-        extra,
-        data(),
+        any_transport(),
+        extra_headers,
+        any_payload(),
     )
-        .prop_map(|(src, dst, ttl, transport, extra, data)| PacketSpec {
-            src,
-            dst,
-            ttl,
-            transport,
-            extra,
-            data,
-        })
+        .prop_map(
+            |(src, dst, ttl, transport, extra_headers, data)| PacketSpec {
+                src,
+                dst,
+                ttl,
+                transport,
+                extra_headers,
+                data,
+            },
+        )
 }
 
-pub fn spec() -> impl Strategy<Value = PacketSpec> {
-    any::<bool>().prop_flat_map(spec_of)
+pub fn any_spec() -> impl Strategy<Value = PacketSpec> {
+    any::<bool>().prop_flat_map(any_spec_in_family)
 }
 
-/// A packet and two other endpoints of its family.
+/// Generates a test packet and two other endpoints of its address family.
 pub fn spec_and_endpoints() -> impl Strategy<Value = (PacketSpec, Endpoint, Endpoint)> {
-    any::<bool>().prop_flat_map(|v6| (spec_of(v6), endpoint(v6), endpoint(v6)))
+    any::<bool>().prop_flat_map(|v6| (any_spec_in_family(v6), any_endpoint(v6), any_endpoint(v6)))
 }

@@ -10,7 +10,8 @@ use crate::group::Group;
 use crate::network::requests::ProposeReply;
 use crate::peers::local::LocalState;
 
-/// The number of configuration commits that no other node has, if they have reached the size limit.
+/// The number of configuration commits that no other node has, if their total size has reached the limit; otherwise
+/// `None`.
 fn unreplicated_commits_at_limit<G: Group>(
     local: &LocalState,
     running: &RaftInstance<G>,
@@ -28,7 +29,7 @@ pub(crate) async fn propose_locally<G: Group>(
     running: &RaftInstance<G>,
     command: G::Command,
 ) -> ProposeReply<G::Outcome> {
-    let Some(_entered) = running.gate.enter() else {
+    let Some(_entered) = running.proposal_gate.enter() else {
         return ProposeReply::Frozen;
     };
     // Reject a late request for a new state generation from a node that was isolated: the group is healthy.
@@ -46,7 +47,7 @@ pub(crate) async fn propose_locally<G: Group>(
     {
         local.traces.insert(key, context);
     }
-    running.wake().await;
+    running.leave_quiet_mode().await;
     match running.raft.client_write(command).await {
         Ok(response) => ProposeReply::Done(response.data),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {

@@ -4,24 +4,24 @@ use std::collections::BTreeSet;
 
 use crate::group::Group;
 
-/// The generations in which a leader may have received the command without replying.
+/// The group generations in which an attempt to propose a command got no reply, so that a leader may have received it.
 #[derive(Default)]
 pub(super) struct UnansweredAttempts(pub(super) BTreeSet<u64>);
 
 /// What the outcome of the last attempt proves about earlier attempts of the same proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Conclusion {
-    /// The outcome holds for all attempts.
+pub(super) enum OutcomeCertainty {
+    /// The outcome of the last attempt holds for all attempts of the proposal.
     Final,
-    /// The outcome holds for this generation's log. Another node may still hold an earlier attempt as an uncommitted
-    /// entry.
+    /// The last attempt's outcome holds for this generation's log only. Another node may still hold an earlier attempt
+    /// as an uncommitted entry.
     FinalInThisLog,
     /// An earlier attempt may have been committed.
     Inconclusive,
 }
 
 impl UnansweredAttempts {
-    pub(super) fn exists(&self) -> bool {
+    pub(super) fn has_any(&self) -> bool {
         !self.0.is_empty()
     }
 
@@ -29,20 +29,20 @@ impl UnansweredAttempts {
     ///
     /// A generation has one log. In it, an earlier attempt was applied before this one, follows it without effect, or
     /// is absent. Another generation may have committed that attempt.
-    pub(super) fn conclude<G: Group>(
+    pub(super) fn outcome_certainty<G: Group>(
         &self,
         generation: u64,
         command: &G::Command,
         outcome: &G::Outcome,
-    ) -> Conclusion {
-        if !self.exists() || G::is_conclusive(outcome) {
-            return Conclusion::Final;
+    ) -> OutcomeCertainty {
+        if !self.has_any() || G::is_conclusive(outcome) {
+            return OutcomeCertainty::Final;
         }
         let is_same_generation = self.0.iter().all(|other| *other == generation);
         if is_same_generation && G::is_conclusive_in_same_log(command, outcome) {
-            Conclusion::FinalInThisLog
+            OutcomeCertainty::FinalInThisLog
         } else {
-            Conclusion::Inconclusive
+            OutcomeCertainty::Inconclusive
         }
     }
 }
@@ -55,9 +55,13 @@ mod tests {
     use super::*;
     use crate::group::ControlGroup;
 
-    /// The conclusion for a commit based on revision 5, with unanswered attempts in the generations `attempted_in`. The
-    /// leader of generation 7 rejects it as stale, with revisions `oldest` to `current` in its history.
-    fn conclusion_for(attempted_in: &[u64], current: u64, oldest: u64) -> Conclusion {
+    /// The certainty of a "stale" rejection of a commit based on revision 5, with unanswered attempts in the
+    /// generations `attempted_in`. The rejecting leader has generation 7, and revisions `oldest` to `current`.
+    fn certainty_of_stale_commit(
+        attempted_in: &[u64],
+        current: u64,
+        oldest: u64,
+    ) -> OutcomeCertainty {
         let command = ControlCommand::SetConfig {
             base: Revision(5),
             text: String::new(),
@@ -69,33 +73,45 @@ mod tests {
             oldest: Revision(oldest),
         };
         UnansweredAttempts(attempted_in.iter().copied().collect())
-            .conclude::<ControlGroup>(7, &command, &outcome)
+            .outcome_certainty::<ControlGroup>(7, &command, &outcome)
     }
 
     #[test]
     fn stale_outcome_is_conclusive_only_if_all_attempts_were_in_one_generation() {
         assert_eq!(
-            conclusion_for(&[], 6, 1),
-            Conclusion::Final,
+            certainty_of_stale_commit(&[], 6, 1),
+            OutcomeCertainty::Final,
             "there was only one attempt"
         );
-        assert_eq!(conclusion_for(&[7], 6, 1), Conclusion::FinalInThisLog);
-        assert_eq!(conclusion_for(&[7, 7], 60, 6), Conclusion::FinalInThisLog);
-        assert_eq!(conclusion_for(&[6], 6, 1), Conclusion::Inconclusive);
-        assert_eq!(conclusion_for(&[6, 7], 6, 1), Conclusion::Inconclusive);
+        assert_eq!(
+            certainty_of_stale_commit(&[7], 6, 1),
+            OutcomeCertainty::FinalInThisLog
+        );
+        assert_eq!(
+            certainty_of_stale_commit(&[7, 7], 60, 6),
+            OutcomeCertainty::FinalInThisLog
+        );
+        assert_eq!(
+            certainty_of_stale_commit(&[6], 6, 1),
+            OutcomeCertainty::Inconclusive
+        );
+        assert_eq!(
+            certainty_of_stale_commit(&[6, 7], 6, 1),
+            OutcomeCertainty::Inconclusive
+        );
     }
 
     #[test]
     fn stale_outcome_is_inconclusive_if_the_history_lacks_the_next_revision() {
         assert_eq!(
-            conclusion_for(&[7], 60, 7),
-            Conclusion::Inconclusive,
+            certainty_of_stale_commit(&[7], 60, 7),
+            OutcomeCertainty::Inconclusive,
             "revision 6 was forgotten"
         );
         for current in [0, 4, 5] {
             assert_eq!(
-                conclusion_for(&[7], current, 0),
-                Conclusion::Inconclusive,
+                certainty_of_stale_commit(&[7], current, 0),
+                OutcomeCertainty::Inconclusive,
                 "{current}"
             );
         }

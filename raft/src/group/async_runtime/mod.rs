@@ -1,7 +1,7 @@
 //! The async runtime for openraft: tokio, with two replacements that make simulations
 //! deterministic.
 //!
-//! Election timeouts come from a seedable generator ([`seed`]), and watch channels wake tasks in
+//! Election timeouts come from a seedable generator ([`set_thread_seed`]), and watch channels wake tasks in
 //! FIFO order, where tokio's order is random.
 
 mod rng;
@@ -14,7 +14,7 @@ use openraft::OptionalSend;
 use openraft::rt::AsyncRuntime;
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
 
-pub use rng::seed;
+pub use rng::set_thread_seed;
 
 /// The async runtime for openraft.
 #[derive(Debug)]

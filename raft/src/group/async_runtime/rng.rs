@@ -10,7 +10,7 @@ thread_local! {
 }
 
 /// Seeds openraft's random numbers on this thread; `None` restores the system generator. Only simulations call this.
-pub fn seed(seed: Option<u64>) {
+pub fn set_thread_seed(seed: Option<u64>) {
     SEED.set(seed);
 }
 
@@ -31,7 +31,7 @@ impl TryRng for ThreadRng {
         let Some(state) = SEED.get() else {
             return Ok(rand::rng().next_u64());
         };
-        let (next, drawn) = split_mix(state);
+        let (next, drawn) = split_mix64_step(state);
         SEED.set(Some(next));
         Ok(drawn)
     }
@@ -48,7 +48,7 @@ impl TryRng for ThreadRng {
 }
 
 /// One step of `SplitMix64`. Returns the next state and the random output.
-const fn split_mix(state: u64) -> (u64, u64) {
+const fn split_mix64_step(state: u64) -> (u64, u64) {
     let next = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (next ^ (next >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -62,11 +62,11 @@ mod tests {
     #[test]
     fn random_numbers_are_reproducible_only_with_a_seed() {
         let draw = || [0; 4].map(|_: u32| ThreadRng.next_u64());
-        seed(Some(7));
+        set_thread_seed(Some(7));
         let first = draw();
-        seed(Some(7));
+        set_thread_seed(Some(7));
         assert_eq!(draw(), first);
-        seed(None);
+        set_thread_seed(None);
         assert_ne!(draw(), draw());
     }
 }

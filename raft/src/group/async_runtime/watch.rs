@@ -18,7 +18,7 @@ use tokio::sync::{Notify, watch as channel};
 pub(crate) struct FifoWatch;
 
 /// The sending half of the watch channel. Clones share one writer.
-pub(crate) struct Sender<T>(Arc<Writer<T>>);
+pub(crate) struct Sender<T>(Arc<SharedSender<T>>);
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
@@ -26,7 +26,7 @@ impl<T> Clone for Sender<T> {
     }
 }
 
-struct Writer<T> {
+struct SharedSender<T> {
     value: channel::Sender<T>,
     /// Wakes the receivers. Declared last, so that it is dropped after `value` has closed the channel.
     notify: NotifyOnDrop,
@@ -62,7 +62,7 @@ impl Watch for FifoWatch {
     fn channel<T: OptionalSend + OptionalSync>(init: T) -> (Sender<T>, Receiver<T>) {
         let (sender, value) = channel::channel(init);
         let notify = Arc::<Notify>::default();
-        let writer = Writer {
+        let writer = SharedSender {
             value: sender,
             notify: NotifyOnDrop(Arc::clone(&notify)),
         };
@@ -102,7 +102,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<FifoWatch, T> for Sender<T> {
 }
 
 impl<T: OptionalSend + OptionalSync> WatchReceiver<FifoWatch, T> for Receiver<T> {
-    /// Cancel safe: there is no await point after the value is marked as seen.
+    /// Waits for an unseen value. Cancel safe: there is no await point after the value is marked as seen.
     async fn changed(&mut self) -> Result<(), watch::RecvError> {
         loop {
             // Register for the notification before checking, so that no update is missed in between.

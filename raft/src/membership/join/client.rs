@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use identity::{
-    Certificate, Credentials, Label, MemberKey, Subject, Token, fingerprint, join_client_config,
+    Certificate, Credentials, DnsLabel, MemberKey, Subject, Token, fingerprint, join_client_config,
 };
 use proto::raft::{JoinReply, JoinRequest, JoinedMember};
 use types::{MemberKind, MembershipVersion, Name, NodeId};
@@ -21,9 +21,9 @@ const MAX_JOIN_ROUNDS: u32 = 3;
 
 /// The identity, credentials and cluster settings that a machine receives when it joins.
 #[derive(Debug)]
-pub struct Joined {
+pub struct JoinResult {
     /// The cluster ID.
-    pub cluster: String,
+    pub cluster_id: String,
     /// The node ID assigned to the new member.
     pub id: NodeId,
     /// Whether the new member is a node or a witness.
@@ -37,11 +37,11 @@ pub struct Joined {
     /// The timer settings to write to the new member's `node.toml`.
     pub timers: TimerSettings,
     /// The new member's certificate and private key, in PEM.
-    pub identity: String,
+    pub identity_pem: String,
     /// The CA certificate, in PEM.
-    pub authority: String,
+    pub ca_certificate_pem: String,
     /// The CA's private key, in PEM; `None` for a witness.
-    pub authority_key: Option<String>,
+    pub ca_key_pem: Option<String>,
     /// The content of the HA heartbeat key file; `None` for a witness.
     pub heartbeat_key: Option<String>,
 }
@@ -51,14 +51,14 @@ pub struct Joined {
 pub enum JoinError {
     /// The token is bound to a different member name.
     #[error("the token is for the member {wanted}: join as {wanted}")]
-    OtherName {
+    NameMismatch {
         /// The name in the token.
-        wanted: Label,
+        wanted: DnsLabel,
     },
     /// The key or the certificate request could not be generated.
     #[error("cannot generate a key")]
-    Key(#[from] identity::KeyError),
-    /// TLS cannot be set up.
+    KeyGeneration(#[from] identity::KeyError),
+    /// The TLS client configuration for the join request cannot be built.
     #[error("TLS cannot be set up")]
     Tls(#[source] rustls::Error),
     /// A node rejected the join request, for the given reason.
@@ -84,14 +84,14 @@ fn format_attempts(tried: &[(SocketAddr, String)]) -> String {
 /// that the same machine is reusing the token.
 pub async fn join(
     token: &Token,
-    name: &Label,
+    name: &DnsLabel,
     addresses: &[SocketAddr],
     key: &MemberKey,
-) -> Result<Joined, JoinError> {
+) -> Result<JoinResult, JoinError> {
     if let Some(wanted) = &token.name
         && wanted != name
     {
-        return Err(JoinError::OtherName {
+        return Err(JoinError::NameMismatch {
             wanted: wanted.clone(),
         });
     }
@@ -99,11 +99,11 @@ pub async fn join(
         cluster: token.cluster.clone(),
         member: name.clone(),
     };
-    let request = key.request(&subject)?;
+    let request = key.certificate_request(&subject)?;
     let join_request = JoinRequest {
         cluster_id: token.cluster.to_string(),
-        protocol: version::PROTOCOL,
-        software: version::SOFTWARE.to_owned(),
+        protocol: version::PROTOCOL_VERSION,
+        software: version::SOFTWARE_VERSION.to_owned(),
         secret: token.secret.to_bytes().into(),
         name: name.to_string(),
         addresses: addresses.iter().map(ToString::to_string).collect(),
@@ -147,7 +147,7 @@ fn validate_reply(
     subject: &Subject,
     key: &MemberKey,
     reply: JoinReply,
-) -> Result<Joined, String> {
+) -> Result<JoinResult, String> {
     if fingerprint(&reply.authority) != token.authority {
         return Err("its CA does not match the token".to_owned());
     }
@@ -157,26 +157,27 @@ fn validate_reply(
     if !own.is_issued_to(subject) {
         return Err("the certificate is for another name".to_owned());
     }
-    let authority = certificate(&reply.authority)?.to_pem();
-    let identity = own.to_pem() + &key.to_pem();
-    let pem = identity.as_bytes();
-    Credentials::from_pem(authority.as_bytes(), pem, pem).map_err(|error| error.to_string())?;
+    let ca_certificate_pem = certificate(&reply.authority)?.to_pem();
+    let identity_pem = own.to_pem() + &key.to_pem();
+    let pem = identity_pem.as_bytes();
+    Credentials::from_pem(ca_certificate_pem.as_bytes(), pem, pem)
+        .map_err(|error| error.to_string())?;
     let given = |text: String| (!text.is_empty()).then_some(text);
     let members = reply.members.into_iter().map(parse_member);
-    Ok(Joined {
-        cluster: token.cluster.to_string(),
+    Ok(JoinResult {
+        cluster_id: token.cluster.to_string(),
         id: parse_node_id(reply.id)?,
-        kind: kind(&reply.kind)?,
+        kind: parse_member_kind(&reply.kind)?,
         router: Name::from(reply.router),
         members: members.collect::<Result<_, _>>()?,
-        membership_version: membership_version(&reply.edition)?,
+        membership_version: parse_membership_version(&reply.edition)?,
         timers: TimerSettings {
             rtt_ms: reply.rtt_ms,
             election_timeout_ms: reply.election_timeout_ms,
         },
-        identity,
-        authority,
-        authority_key: given(reply.authority_key),
+        identity_pem,
+        ca_certificate_pem,
+        ca_key_pem: given(reply.authority_key),
         heartbeat_key: given(reply.heartbeat_key),
     })
 }
@@ -187,12 +188,12 @@ fn parse_member(from: JoinedMember) -> Result<Member, String> {
     Ok(Member {
         id: parse_node_id(from.id)?,
         name: Name::from(from.name),
-        kind: kind(&from.kind)?,
+        kind: parse_member_kind(&from.kind)?,
         addresses: addresses.map_err(|_| "an address cannot be read".to_owned())?,
     })
 }
 
-fn membership_version(text: &str) -> Result<MembershipVersion, String> {
+fn parse_membership_version(text: &str) -> Result<MembershipVersion, String> {
     let read = text.parse();
     read.map_err(|_| "it has no membership version".to_owned())
 }
@@ -204,7 +205,7 @@ fn parse_node_id(id: u32) -> Result<NodeId, String> {
     }
 }
 
-fn kind(label: &str) -> Result<MemberKind, String> {
+fn parse_member_kind(label: &str) -> Result<MemberKind, String> {
     [MemberKind::Node, MemberKind::Witness]
         .into_iter()
         .find(|kind| kind.as_str() == label)

@@ -11,7 +11,7 @@ use std::iter::once;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use identity::{Authority, Certificate, CertificateRequest, Label};
+use identity::{Authority, Certificate, CertificateRequest, DnsLabel};
 use proto::raft::{JoinReply, JoinRequest, JoinedMember, RenewReply, RenewRequest};
 use raft_state::{
     CertificateRecord, CertificateUpdate, ControlState, JoiningMember, MemberRecord,
@@ -23,15 +23,15 @@ use super::validate::ValidatedJoin;
 use crate::error::root_cause;
 use crate::handle::Control;
 use crate::membership::signer::Signer;
-use crate::membership::update::{propose, set_member};
-use crate::network::grpc::tls::record_of;
-use crate::plan::{Applicant, Member, TimerSettings};
-use crate::protocol::codec::{invalid, refused};
+use crate::membership::update::{commit_member_record, propose_members_command};
+use crate::network::grpc::tls::certificate_record;
+use crate::plan::{JoinApplicant, Member, TimerSettings};
+use crate::protocol::codec::{invalid_failure, refused_failure};
 use crate::protocol::transport::RpcFailure;
 use heartbeat_key::HeartbeatKey;
 
 /// The time to wait for a newly started node to appear in the committed member list.
-const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
+const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time to wait for a committed change to be applied locally.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -53,7 +53,7 @@ impl Issuer {
     pub(crate) fn new(control: Control, signer: Signer) -> Self {
         Self {
             control,
-            heartbeat_key: HeartbeatKey::new(signer.heartbeat_key.clone()),
+            heartbeat_key: HeartbeatKey::new(signer.heartbeat_key_file.clone()),
             signer,
             rejected_joins: AtomicU64::new(0),
         }
@@ -61,11 +61,11 @@ impl Issuer {
 
     /// Creates an issuer for simulations. It signs with `authority`, has no heartbeat key and skips the configuration
     /// check of joining members.
-    pub fn for_simulation(control: &Control, authority: Authority, router: Name) -> Self {
+    pub fn for_simulation(control: &Control, authority: Authority, router_name: Name) -> Self {
         let signer = Signer {
             authority,
-            router,
-            heartbeat_key: None,
+            router_name,
+            heartbeat_key_file: None,
             check_applicant: |_| Ok(()),
             timers: TimerSettings::default(),
         };
@@ -73,17 +73,17 @@ impl Issuer {
     }
 
     /// The fingerprint of the CA certificate.
-    pub(crate) fn authority(&self) -> Fingerprint {
+    pub(crate) fn ca_fingerprint(&self) -> Fingerprint {
         self.signer.authority.certificate().fingerprint()
     }
 
     /// Waits until this member is in the committed member list. Before that, a joining member could be assigned its
     /// node ID.
-    pub(crate) async fn wait_until_listed(&self) -> Result<(), RpcFailure> {
+    pub(crate) async fn wait_until_in_member_list(&self) -> Result<(), RpcFailure> {
         let local_id = self.control.local.member.id;
         let mut committed = self.control.watch();
         let listed = committed.wait_for(|state| state.members().get(local_id).is_some());
-        match tokio::time::timeout(LISTING_TIMEOUT, listed).await {
+        match tokio::time::timeout(MEMBER_LIST_TIMEOUT, listed).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(RpcFailure::TimedOut(
                 "this node is not in the member list yet: retry when 'tandem show cluster' \
@@ -107,18 +107,20 @@ impl Issuer {
         let validated = ValidatedJoin::validate(&local.cluster_id, request)?;
         local
             .check_protocol(protocol)
-            .map_err(|old| refused(old.to_string()))?;
-        self.wait_until_listed().await?;
-        let kind = self.check_token(validated.token, &validated.joiner).await?;
+            .map_err(|old| refused_failure(old.to_string()))?;
+        self.wait_until_in_member_list().await?;
+        let kind = self
+            .check_token(validated.token_hash, &validated.joiner)
+            .await?;
         self.check_configuration(&validated.name, kind)?;
         if kind == MemberKind::Node {
             // Fail before the token is consumed if the key is unavailable.
             self.heartbeat_key.read(&self.control.local.member.name)?;
         }
-        let certificate = self.sign((&validated.name, kind), &validated.request)?;
+        let certificate = self.sign_certificate((&validated.name, kind), &validated.request)?;
         let joiner = validated.joiner;
         let before = self.control.state();
-        let (kind, id, mode) = self.redeem(validated.token, &joiner).await?;
+        let (kind, id, mode) = self.redeem_token(validated.token_hash, &joiner).await?;
         // On a retry, keep the certificate issued earlier. It may have left the list if the member was replaced
         // meanwhile.
         let earlier = before.members().get(id);
@@ -129,14 +131,16 @@ impl Issuer {
             name: joiner.name,
             kind,
             addresses: joiner.addresses,
-            certificates: once(record_of(&certificate)).chain(earlier).collect(),
+            certificates: once(certificate_record(&certificate))
+                .chain(earlier)
+                .collect(),
             software: validated.software,
-            since_unix_s: self.now(),
+            joined_unix_s: self.now_unix_s(),
             membership_state: MembershipState::Member,
         };
         self.commit_member(record, mode).await?;
         // Rotate the key only after the commit; until then the previous peer may remain a member.
-        let heartbeat_key = self.heartbeat_key_for((id, kind), validated.token)?;
+        let heartbeat_key = self.heartbeat_key_for((id, kind), validated.token_hash)?;
         tracing::info!(node = %id, name = %validated.name, %kind, "member joined the cluster");
         Ok(self.join_reply((id, kind), &certificate, heartbeat_key))
     }
@@ -171,7 +175,7 @@ impl Issuer {
 
     /// Waits until this node has written a new heartbeat key. Cancel safe; supports one waiter.
     pub(crate) async fn heartbeat_key_rotated(&self) {
-        self.heartbeat_key.rotated().await;
+        self.heartbeat_key.wait_for_rotation().await;
     }
 
     /// Counts a rejected join request, and logs it if the count is a power of two, because any host that reaches the
@@ -190,7 +194,7 @@ impl Issuer {
         renewal: RenewRequest,
     ) -> Result<RenewReply, RpcFailure> {
         if renewal.cluster_id != self.control.local.cluster_id {
-            return Err(refused("the request is for another cluster"));
+            return Err(refused_failure("the request is for another cluster"));
         }
         let request = CertificateRequest {
             public_key: renewal.public_key.to_vec(),
@@ -202,9 +206,9 @@ impl Issuer {
         };
         if !presented.is_none_or(is_its_own) {
             let reason = format!("node {id} was replaced by another machine");
-            return Err(refused(reason));
+            return Err(refused_failure(reason));
         }
-        let certificate = self.certify((id, presented), &request).await?;
+        let certificate = self.issue_certificate((id, presented), &request).await?;
         Ok(RenewReply {
             certificate: certificate.der().to_vec().into(),
         })
@@ -212,36 +216,45 @@ impl Issuer {
 
     /// Signs a certificate for a member, and commits it to the member list together with the one that is `in_use`. Each
     /// retry after a lost reply adds a certificate, so the one in use is listed again to prevent its eviction.
-    pub(crate) async fn certify(
+    pub(crate) async fn issue_certificate(
         &self,
         (id, in_use): (NodeId, Option<CertificateRecord>),
         request: &CertificateRequest,
     ) -> Result<Certificate, RpcFailure> {
         let state = self.control.state();
         let record = state.members().get(id).cloned();
-        let mut record = record.ok_or_else(|| refused(format!("node {id} is not a member")))?;
-        let name = Label::new(record.name.as_str()).map_err(|error| refused(error.to_string()))?;
-        let certificate = self.sign((&name, record.kind), request)?;
+        let mut record =
+            record.ok_or_else(|| refused_failure(format!("node {id} is not a member")))?;
+        let name = DnsLabel::new(record.name.as_str())
+            .map_err(|error| refused_failure(error.to_string()))?;
+        let certificate = self.sign_certificate((&name, record.kind), request)?;
         let in_use = in_use.filter(|presented| state.members().accepts_certificate(id, *presented));
-        record.certificates = once(record_of(&certificate)).chain(in_use).collect();
+        record.certificates = once(certificate_record(&certificate))
+            .chain(in_use)
+            .collect();
         self.commit_member(record, CertificateUpdate::Add).await?;
         Ok(certificate)
     }
 
-    fn sign(
+    fn sign_certificate(
         &self,
-        member: (&Label, MemberKind),
+        member: (&DnsLabel, MemberKind),
         request: &CertificateRequest,
     ) -> Result<Certificate, RpcFailure> {
         let local = &self.control.local;
-        local.check_clocks().map_err(refused)?;
+        local.check_clocks().map_err(refused_failure)?;
         self.signer
             .authority
-            .sign(member, request, self.now(), Authority::MEMBER_LIFETIME)
-            .map_err(|error| invalid(root_cause(&error).to_string()))
+            .sign(
+                member,
+                request,
+                self.now_unix_s(),
+                Authority::MEMBER_LIFETIME_SECS,
+            )
+            .map_err(|error| invalid_failure(root_cause(&error).to_string()))
     }
 
-    fn now(&self) -> u64 {
+    fn now_unix_s(&self) -> u64 {
         self.control.local.clock.unix_millis() / 1_000
     }
 
@@ -254,44 +267,47 @@ impl Issuer {
         joiner: &JoiningMember,
     ) -> Result<MemberKind, RpcFailure> {
         let mut committed = self.control.watch();
-        let verdict =
-            |state: &ControlState| state.members().check_redemption(hash, joiner, self.now());
+        let verdict = |state: &ControlState| {
+            state
+                .members()
+                .check_redemption(hash, joiner, self.now_unix_s())
+        };
         let settled = committed.wait_for(|state| match verdict(state) {
             Ok(_) => true,
-            Err(refusal) => is_final(&refusal),
+            Err(refusal) => is_permanent_refusal(&refusal),
         });
         // A timeout is not an error. Release the borrowed state before reading it again: a second borrow could deadlock
         // with a pending update.
         drop(tokio::time::timeout(APPLY_TIMEOUT, settled).await);
         let state = self.control.state();
-        let id = verdict(&state).map_err(|refusal| refused(refusal.to_string()))?;
+        let id = verdict(&state).map_err(|refusal| refused_failure(refusal.to_string()))?;
         let record = state.members().get(id);
         if record.is_some_and(|record| record.membership_state == MembershipState::Leaving) {
             let reason = format!("member {id} is being removed: retry when that is complete");
-            return Err(refused(reason));
+            return Err(refused_failure(reason));
         }
         let mut tokens = state.members().tokens();
         let open = tokens.find(|(open, _)| **open == hash);
         let kind = open.map(|(_, token)| token.kind);
         // A machine that retries with its used token is already a member.
         kind.or_else(|| record.map(|record| record.kind))
-            .ok_or_else(|| refused(TokenRefusal::Unknown.to_string()))
+            .ok_or_else(|| refused_failure(TokenRefusal::Unknown.to_string()))
     }
 
     /// Checks that the running configuration allows the joining member. A member that cannot run would still count as a
     /// voter, and could cost the quorum.
-    fn check_configuration(&self, name: &Label, kind: MemberKind) -> Result<(), RpcFailure> {
+    fn check_configuration(&self, name: &DnsLabel, kind: MemberKind) -> Result<(), RpcFailure> {
         let state = self.control.state();
-        let applicant = Applicant {
+        let applicant = JoinApplicant {
             name: name.as_str(),
             kind,
-            router: self.signer.router.as_str(),
+            router: self.signer.router_name.as_str(),
             configuration: state.config().map(|config| config.text.as_str()),
         };
-        (self.signer.check_applicant)(&applicant).map_err(refused)
+        (self.signer.check_applicant)(&applicant).map_err(refused_failure)
     }
 
-    async fn redeem(
+    async fn redeem_token(
         &self,
         hash: Fingerprint,
         joiner: &JoiningMember,
@@ -299,21 +315,21 @@ impl Issuer {
         let command = MembersCommand::RedeemToken {
             hash,
             joining: joiner.clone(),
-            now_unix_s: self.now(),
+            now_unix_s: self.now_unix_s(),
         };
-        let outcome = propose(&self.control, command).await?;
+        let outcome = propose_members_command(&self.control, command).await?;
         if let MembersOutcome::TokenRefused(refusal) = outcome {
-            return Err(refused(refusal.to_string()));
+            return Err(refused_failure(refusal.to_string()));
         }
         let MembersOutcome::Redeemed {
             kind,
             id,
-            certificates,
+            certificate_update,
         } = outcome
         else {
-            return Err(refused(outcome.to_string()));
+            return Err(refused_failure(outcome.to_string()));
         };
-        Ok((kind, id, certificates))
+        Ok((kind, id, certificate_update))
     }
 
     /// Commits `record` to the member list, and waits until it is applied locally.
@@ -323,7 +339,7 @@ impl Issuer {
         certificates: CertificateUpdate,
     ) -> Result<(), RpcFailure> {
         let (id, newest) = (record.id, record.certificates.first().copied());
-        set_member(&self.control, record, certificates).await?;
+        commit_member_record(&self.control, record, certificates).await?;
         let mut committed = self.control.watch();
         let arrived = committed.wait_for(|state| {
             let record = state.members().get(id);
@@ -353,7 +369,7 @@ impl Issuer {
         JoinReply {
             id: u32::from(id.0),
             kind: kind.as_str().to_owned(),
-            router: signer.router.to_string(),
+            router: signer.router_name.to_string(),
             certificate: certificate.der().to_vec().into(),
             authority: signer.authority.certificate().der().to_vec().into(),
             authority_key,
@@ -376,7 +392,7 @@ fn to_joined_member(member: &Member) -> JoinedMember {
 }
 
 /// Whether `refusal` is permanent, as it is for a used or expired token.
-const fn is_final(refusal: &TokenRefusal) -> bool {
+const fn is_permanent_refusal(refusal: &TokenRefusal) -> bool {
     matches!(
         refusal,
         TokenRefusal::Expired { .. } | TokenRefusal::Used { .. }

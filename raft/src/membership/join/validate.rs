@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use identity::{CertificateRequest, Label, LabelError, Secret, fingerprint};
+use identity::{CertificateRequest, DnsLabel, LabelError, Secret, fingerprint};
 use proto::raft::JoinRequest;
 use raft_state::JoiningMember;
 use types::{Fingerprint, MAX_MEMBER_ADDRESSES};
@@ -20,7 +20,7 @@ use crate::protocol::version::ProtocolTooOld;
 /// The length limit of a socket address in text form. It covers an IPv6 address with scope and port.
 const MAX_ADDRESS_LEN: usize = 80;
 /// The length limit of a member name, which is one DNS label.
-const NAME_CHARACTERS: usize = 63;
+const MAX_NAME_LEN: usize = 63;
 /// The length limit of a software version such as "1.2.3-rc.4+build".
 const MAX_SOFTWARE_VERSION_LEN: usize = 64;
 /// The maximum number of characters of untrusted input that are echoed in an error or log message.
@@ -29,26 +29,29 @@ const MAX_ECHOED_CHARS: usize = 40;
 /// The reason why a join request is rejected.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum InvalidJoin {
-    #[error("this is cluster {ours}, but the token is for cluster {theirs}")]
-    OtherCluster { ours: String, theirs: Quoted },
+    #[error("this is cluster {local}, but the token is for cluster {requested}")]
+    OtherCluster {
+        local: String,
+        requested: EscapedText,
+    },
     #[error(transparent)]
     TooOld(#[from] ProtocolTooOld),
-    #[error("the name has {0} characters; it may have 1 to {NAME_CHARACTERS}")]
-    LongName(usize),
+    #[error("the name has {0} characters; it may have 1 to {MAX_NAME_LEN}")]
+    NameTooLong(usize),
     #[error(transparent)]
-    Name(#[from] LabelError),
+    InvalidName(#[from] LabelError),
     #[error("the secret has an invalid length of {0} bytes")]
-    Secret(usize),
+    BadSecretLength(usize),
     #[error("a member has 1 to {MAX_MEMBER_ADDRESSES} addresses, not {0}")]
-    Addresses(usize),
+    BadAddressCount(usize),
     #[error("{0} is not an address and port")]
-    NotAnAddress(Quoted),
+    NotAnAddress(EscapedText),
     #[error("{0} is not a usable member address: it {1}")]
     UnusableAddress(SocketAddr, &'static str),
     #[error("{0} is named twice")]
     DuplicateAddress(SocketAddr),
     #[error("{0} is not a valid software version")]
-    Software(Quoted),
+    BadSoftwareVersion(EscapedText),
 }
 
 impl From<InvalidJoin> for RpcFailure {
@@ -57,23 +60,23 @@ impl From<InvalidJoin> for RpcFailure {
         match invalid {
             InvalidJoin::OtherCluster { .. }
             | InvalidJoin::TooOld(_)
-            | InvalidJoin::LongName(_)
-            | InvalidJoin::Name(_) => Self::Refused(reason),
-            InvalidJoin::Secret(_)
-            | InvalidJoin::Addresses(_)
+            | InvalidJoin::NameTooLong(_)
+            | InvalidJoin::InvalidName(_) => Self::Refused(reason),
+            InvalidJoin::BadSecretLength(_)
+            | InvalidJoin::BadAddressCount(_)
             | InvalidJoin::NotAnAddress(_)
             | InvalidJoin::UnusableAddress(..)
             | InvalidJoin::DuplicateAddress(_)
-            | InvalidJoin::Software(_) => Self::Invalid(reason),
+            | InvalidJoin::BadSoftwareVersion(_) => Self::Invalid(reason),
         }
     }
 }
 
 /// Untrusted text, truncated and escaped to one printable line.
 #[derive(Clone, Eq, PartialEq)]
-pub(crate) struct Quoted(String);
+pub(crate) struct EscapedText(String);
 
-impl Quoted {
+impl EscapedText {
     fn new(text: &str) -> Self {
         let mut characters = text.chars();
         let begin: String = characters.by_ref().take(MAX_ECHOED_CHARS).collect();
@@ -83,13 +86,13 @@ impl Quoted {
     }
 }
 
-impl fmt::Display for Quoted {
+impl fmt::Display for EscapedText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl fmt::Debug for Quoted {
+impl fmt::Debug for EscapedText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -99,8 +102,8 @@ impl fmt::Debug for Quoted {
 #[derive(Debug)]
 pub(crate) struct ValidatedJoin {
     /// The hash of the token's secret.
-    pub(crate) token: Fingerprint,
-    pub(crate) name: Label,
+    pub(crate) token_hash: Fingerprint,
+    pub(crate) name: DnsLabel,
     pub(crate) joiner: JoiningMember,
     /// The certificate signing request. The CA verifies its signature later.
     pub(crate) request: CertificateRequest,
@@ -112,31 +115,33 @@ impl ValidatedJoin {
     pub(crate) fn validate(cluster: &str, request: JoinRequest) -> Result<Self, InvalidJoin> {
         if request.cluster_id != cluster {
             return Err(InvalidJoin::OtherCluster {
-                ours: cluster.to_owned(),
-                theirs: Quoted::new(&request.cluster_id),
+                local: cluster.to_owned(),
+                requested: EscapedText::new(&request.cluster_id),
             });
         }
-        version::check(request.protocol, types::ClusterVersion::OLDEST)?;
-        if request.name.len() > NAME_CHARACTERS {
-            return Err(InvalidJoin::LongName(request.name.len()));
+        version::check_protocol_version(request.protocol, types::ClusterVersion::OLDEST)?;
+        if request.name.len() > MAX_NAME_LEN {
+            return Err(InvalidJoin::NameTooLong(request.name.len()));
         }
-        let name = Label::new(&request.name)?;
-        let secret =
-            Secret::from_bytes(&request.secret).ok_or(InvalidJoin::Secret(request.secret.len()))?;
-        let addresses = addresses(&request.addresses)?;
+        let name = DnsLabel::new(&request.name)?;
+        let secret = Secret::from_bytes(&request.secret)
+            .ok_or(InvalidJoin::BadSecretLength(request.secret.len()))?;
+        let addresses = parse_addresses(&request.addresses)?;
         let printable = |text: &str| text.chars().all(|character| character.is_ascii_graphic());
         if request.software.len() > MAX_SOFTWARE_VERSION_LEN || !printable(&request.software) {
-            return Err(InvalidJoin::Software(Quoted::new(&request.software)));
+            return Err(InvalidJoin::BadSoftwareVersion(EscapedText::new(
+                &request.software,
+            )));
         }
         let certificate_request = CertificateRequest {
             public_key: request.public_key.to_vec(),
             signature: request.signature.to_vec(),
         };
         Ok(Self {
-            token: secret.hash(),
+            token_hash: secret.hash(),
             joiner: JoiningMember {
                 name: name.to_name(),
-                key: fingerprint(&certificate_request.public_key),
+                key_fingerprint: fingerprint(&certificate_request.public_key),
                 addresses,
             },
             name,
@@ -146,9 +151,9 @@ impl ValidatedJoin {
     }
 }
 
-fn addresses(texts: &[String]) -> Result<Vec<SocketAddr>, InvalidJoin> {
+fn parse_addresses(texts: &[String]) -> Result<Vec<SocketAddr>, InvalidJoin> {
     if !(1..=MAX_MEMBER_ADDRESSES).contains(&texts.len()) {
-        return Err(InvalidJoin::Addresses(texts.len()));
+        return Err(InvalidJoin::BadAddressCount(texts.len()));
     }
     let mut known = BTreeSet::new();
     texts
@@ -157,7 +162,7 @@ fn addresses(texts: &[String]) -> Result<Vec<SocketAddr>, InvalidJoin> {
             let parsed = (text.len() <= MAX_ADDRESS_LEN).then(|| text.parse::<SocketAddr>());
             let address = parsed
                 .and_then(Result::ok)
-                .ok_or_else(|| InvalidJoin::NotAnAddress(Quoted::new(text)))?;
+                .ok_or_else(|| InvalidJoin::NotAnAddress(EscapedText::new(text)))?;
             check_address(address).map_err(|why| InvalidJoin::UnusableAddress(address, why))?;
             if !known.insert(address) {
                 return Err(InvalidJoin::DuplicateAddress(address));
@@ -188,8 +193,8 @@ mod tests {
     fn valid_request() -> JoinRequest {
         JoinRequest {
             cluster_id: "west".to_owned(),
-            protocol: version::PROTOCOL,
-            software: version::SOFTWARE.to_owned(),
+            protocol: version::PROTOCOL_VERSION,
+            software: version::SOFTWARE_VERSION.to_owned(),
             secret: vec![7; 20].into(),
             name: "b".to_owned(),
             addresses: vec!["192.0.2.1:4000".to_owned(), "[2001:db8::1]:4000".to_owned()],
@@ -211,7 +216,7 @@ mod tests {
         let validated = ValidatedJoin::validate("west", valid_request()).unwrap();
         assert_eq!(validated.name.as_str(), "b");
         assert_eq!(validated.joiner.addresses.len(), 2);
-        assert_eq!(validated.joiner.key, fingerprint(&[4; 65]));
+        assert_eq!(validated.joiner.key_fingerprint, fingerprint(&[4; 65]));
     }
 
     #[test]

@@ -32,7 +32,7 @@ impl<S> Cancellable<S> {
         &self.stream
     }
 
-    fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+    fn check_not_cancelled(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         self.is_cancelled = self.is_cancelled || self.cancel.poll_unpin(context).is_ready();
         if self.is_cancelled {
             return Err(io::ErrorKind::ConnectionAborted.into());
@@ -47,7 +47,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Cancellable<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.check(context)?;
+        self.check_not_cancelled(context)?;
         Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
@@ -58,7 +58,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Cancellable<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.check(context)?;
+        self.check_not_cancelled(context)?;
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -67,7 +67,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Cancellable<S> {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.check(context)?;
+        self.check_not_cancelled(context)?;
         Pin::new(&mut self.stream).poll_write_vectored(context, parts)
     }
 
@@ -76,7 +76,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Cancellable<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.check(context)?;
+        self.check_not_cancelled(context)?;
         Pin::new(&mut self.stream).poll_flush(context)
     }
 

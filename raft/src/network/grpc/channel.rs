@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;
 
-use super::peer::{CONNECTION_WINDOW, STREAM_WINDOW};
+use super::peer::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use crate::peers::local::LocalState;
 use crate::plan::{Member, MemberKind};
 
@@ -27,16 +27,16 @@ pub(super) const PING_TIMEOUT: Duration = Duration::from_millis(300);
 /// The HTTP/2 ping interval between nodes. If the link fails while a reply is pending, pings are the only traffic that
 /// can reveal it.
 const PING_INTERVAL: Duration = Duration::from_millis(100);
-/// The HTTP/2 ping interval to or from a witness, on which forwarding does not depend. Quiet groups delay all pings by
-/// as much.
+/// The HTTP/2 ping interval to or from a witness, which forwarding does not depend on. Also the maximum extra delay of
+/// all pings while the Raft groups are idle.
 const SLOW_PING_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The scheme and authority of every request. Members ignore them.
-pub(super) fn origin() -> Uri {
+/// The placeholder URI scheme and authority of every gRPC request between members. The receiver ignores them.
+pub(super) fn placeholder_origin() -> Uri {
     Uri::from_static("http://member")
 }
 
-/// Sends requests on one connection. Clones share it.
+/// An HTTP/2 client connection for gRPC requests. Clones share the connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Channel(SendRequest<Body>);
 
@@ -57,8 +57,8 @@ impl Channel {
             .keep_alive_interval(interval)
             .keep_alive_timeout(PING_TIMEOUT + 2 * local.timing.rtt)
             .keep_alive_while_idle(true)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .handshake(TokioIo::new(stream));
         let (sender, connection) = handshake.await?;
         // The task ends with the connection, or when all clones are dropped. Requests report its error.
@@ -85,15 +85,15 @@ impl tower::Service<Request<Body>> for Channel {
     }
 }
 
-/// The timer of hyper's pings. While both groups are quiet, it fires up to `SLOW_PING_INTERVAL` late.
+/// The timer for hyper's HTTP/2 pings. While both Raft groups are idle, it fires up to `SLOW_PING_INTERVAL` late.
 struct PingTimer(Arc<LocalState>);
 
 impl PingTimer {
-    fn delayed(&self, sleep: tokio::time::Sleep) -> Pin<Box<dyn Sleep>> {
+    fn extend_while_idle(&self, sleep: tokio::time::Sleep) -> Pin<Box<dyn Sleep>> {
         let local = Arc::clone(&self.0);
         let delayed = async move {
             sleep.await;
-            local.quiet.wait_while_idle(SLOW_PING_INTERVAL).await;
+            local.quiet_mode.wait_while_idle(SLOW_PING_INTERVAL).await;
         };
         Box::pin(PingSleep(Mutex::new(Some(delayed.boxed()))))
     }
@@ -105,15 +105,16 @@ impl Timer for PingTimer {
     }
 
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
-        self.delayed(tokio::time::sleep(duration))
+        self.extend_while_idle(tokio::time::sleep(duration))
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
-        self.delayed(tokio::time::sleep_until(deadline.into()))
+        self.extend_while_idle(tokio::time::sleep_until(deadline.into()))
     }
 }
 
-/// A future that stays ready once it has completed. The mutex is never locked; it only makes the type `Sync`.
+/// The sleep future of `PingTimer`, which stays ready once it has completed. The mutex is never locked; it only makes
+/// the type `Sync`.
 struct PingSleep(Mutex<Option<BoxFuture<'static, ()>>>);
 
 impl Sleep for PingSleep {}
@@ -141,7 +142,7 @@ mod tests {
     use crate::peers::local::tests::pair_with_witness;
 
     #[tokio::test(start_paused = true)]
-    async fn silent_connection_is_closed_once_a_group_is_no_longer_quiet() {
+    async fn unresponsive_connection_is_closed_once_a_raft_group_leaves_idle_mode() {
         let local = Arc::new(pair_with_witness(NodeId(1)));
         let peer = local.roster.current().get(NodeId(2)).cloned().unwrap();
         let open = async || {
@@ -154,12 +155,12 @@ mod tests {
         sleep(PING_INTERVAL + PING_TIMEOUT + margin).await;
         assert!(channel.is_closed());
 
-        local.quiet.extend(GroupName::Control);
-        local.quiet.extend(GroupName::State);
+        local.quiet_mode.extend(GroupName::Control);
+        local.quiet_mode.extend(GroupName::State);
         let (channel, _silent_end) = open().await;
         sleep(SLOW_PING_INTERVAL / 2).await;
         assert!(!channel.is_closed());
-        local.quiet.end(GroupName::State);
+        local.quiet_mode.end(GroupName::State);
         sleep(PING_TIMEOUT + margin).await;
         assert!(channel.is_closed());
     }

@@ -19,8 +19,8 @@ use tonic::transport::Endpoint;
 
 use super::cancellable::Cancellable;
 use super::channel::{Channel, PING_TIMEOUT};
-use super::link_failure::link_failed;
-use super::tls::Tls;
+use super::link_failure::wait_for_link_failure;
+use super::tls::TlsContext;
 use crate::network::tls_files;
 use crate::peers::local::LocalState;
 use crate::plan::Member;
@@ -38,12 +38,12 @@ pub(super) async fn dial(
     local: &Arc<LocalState>,
     member: &Member,
     address: SocketAddr,
-    tls: Option<&Tls>,
+    tls: Option<&TlsContext>,
 ) -> Result<Channel, Status> {
     let connect = CONNECT_TIMEOUT + 2 * local.timing.rtt;
     let connecting = async {
         let member_ips = member.addresses.iter().map(SocketAddr::ip).collect();
-        let failed = link_failed(address.ip(), member_ips, local);
+        let failed = wait_for_link_failure(address.ip(), member_ips, local);
         let opened = if let Some(tls) = tls {
             let stream = connect_tls(local, member, address, tls).await?;
             Channel::open(local, member, Cancellable::new(stream, failed)).await
@@ -62,14 +62,14 @@ pub(super) async fn dial(
             if let Some(reason) = tls_rejection_reason(&error) {
                 local.record_rejection(member.id, &reason);
             }
-            Err(unavailable(address, &root_cause(&error)))
+            Err(unavailable_status(address, &root_cause_message(&error)))
         }
-        Err(_) => Err(unavailable(address, "no answer")),
+        Err(_) => Err(unavailable_status(address, "no answer")),
     }
 }
 
 /// Opens a TLS connection to `address` for a join request, and verifies that the server's certificate is for `name`.
-pub(super) async fn dial_once(
+pub(super) async fn dial_for_join(
     address: SocketAddr,
     connector: TlsConnector,
     name: ServerName<'static>,
@@ -83,7 +83,7 @@ pub(super) async fn dial_once(
         }
     });
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| unavailable(address, &error.to_string()))?
+        .map_err(|error| unavailable_status(address, &error.to_string()))?
         .http2_keep_alive_interval(PING_TIMEOUT)
         .keep_alive_timeout(PING_TIMEOUT);
     let connecting = endpoint.connect_with_connector(connect);
@@ -91,7 +91,7 @@ pub(super) async fn dial_once(
         Ok(Ok(channel)) => Ok(channel),
         // The caller adds the address to the error message.
         Ok(Err(error)) => Err(Status::unavailable(
-            tls_rejection_reason(&error).unwrap_or_else(|| root_cause(&error)),
+            tls_rejection_reason(&error).unwrap_or_else(|| root_cause_message(&error)),
         )),
         Err(_) => Err(Status::unavailable("no answer")),
     }
@@ -123,7 +123,7 @@ async fn connect_tls(
     local: &LocalState,
     member: &Member,
     address: SocketAddr,
-    tls: &Tls,
+    tls: &TlsContext,
 ) -> io::Result<TlsStream<TcpStream>> {
     let name = tls
         .server_name(&member.name)
@@ -176,16 +176,19 @@ fn describe_tls_error(refused: &rustls::Error) -> String {
     if let rustls::Error::InvalidMessage(_) = refused {
         return "it does not use TLS: check whether it is configured with insecure-lab".to_owned();
     }
-    format!("its certificate is refused: {}", identity::explain(refused))
+    format!(
+        "its certificate is refused: {}",
+        identity::explain_tls_error(refused)
+    )
 }
 
-fn unavailable(address: SocketAddr, reason: &str) -> Status {
+fn unavailable_status(address: SocketAddr, reason: &str) -> Status {
     Status::unavailable(format!("{address}: {reason}"))
 }
 
 /// The message of the innermost source of `error`. The transport wraps errors several times, and only the innermost is
 /// specific.
-fn root_cause(error: &(dyn Error + 'static)) -> String {
+fn root_cause_message(error: &(dyn Error + 'static)) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {
         innermost = source;
@@ -194,7 +197,7 @@ fn root_cause(error: &(dyn Error + 'static)) -> String {
     let wrapped = innermost.downcast_ref::<io::Error>();
     let cause = wrapped.and_then(io::Error::get_ref);
     match cause.and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
-        Some(error) => identity::explain(error),
+        Some(error) => identity::explain_tls_error(error),
         None => innermost.to_string(),
     }
 }

@@ -9,16 +9,16 @@ use std::net::IpAddr;
 
 use crate::peers::local::LocalState;
 
-/// Completes when the HA heartbeats report `address` as unreachable while another of the member's addresses, `all`, is
-/// not.
-pub(super) fn link_failed(
+/// Completes when the HA heartbeats report `address` as unreachable while another of the member's addresses is still
+/// reachable.
+pub(super) fn wait_for_link_failure(
     address: IpAddr,
-    all: Vec<IpAddr>,
+    member_ips: Vec<IpAddr>,
     local: &LocalState,
 ) -> impl Future<Output = ()> + Send + use<> {
     let mut dead = local.unreachable_addresses.subscribe();
     let should_close = move |dead: &BTreeSet<IpAddr>| {
-        dead.contains(&address) && all.iter().any(|other| !dead.contains(other))
+        dead.contains(&address) && member_ips.iter().any(|other| !dead.contains(other))
     };
     async move {
         if dead.wait_for(should_close).await.is_err() {
@@ -46,7 +46,10 @@ mod tests {
         let local = pair_with_witness(NodeId(1));
         let [used, spare] = [1, 2].map(|last| IpAddr::from([198, 18, 0, last]));
         let (stream, mut other_end) = tokio::io::duplex(64);
-        let mut stream = Cancellable::new(stream, link_failed(used, vec![used, spare], &local));
+        let mut stream = Cancellable::new(
+            stream,
+            wait_for_link_failure(used, vec![used, spare], &local),
+        );
         other_end.write_all(b"word").await.unwrap();
         let mut word = [0; 4];
         stream.read_exact(&mut word).await.unwrap();

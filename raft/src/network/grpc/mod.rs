@@ -9,5 +9,5 @@ pub(crate) mod status;
 pub(crate) mod tls;
 mod transport;
 
-pub(crate) use tls::Tls;
+pub(crate) use tls::TlsContext;
 pub(crate) use transport::{GrpcTransport, send_join_request};

@@ -13,16 +13,16 @@ use tokio::sync::Mutex;
 use tonic::Status;
 use types::Instant;
 
-use super::channel::{Channel, origin};
+use super::channel::{Channel, placeholder_origin};
 use super::dial::dial;
-use super::tls::Tls;
+use super::tls::TlsContext;
 use crate::group::MAX_MESSAGE_BYTES;
 use crate::peers::local::LocalState;
 use crate::plan::Member;
 use crate::protocol::transport::TrafficClass;
 
-pub(crate) const STREAM_WINDOW: u32 = 4 << 20;
-pub(crate) const CONNECTION_WINDOW: u32 = 8 << 20;
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 /// The number of consecutive timeouts after which the next address is tried. A single timeout suggests a busy peer,
 /// which a reconnect would load further.
 const MAX_CONSECUTIVE_TIMEOUTS: u32 = 4;
@@ -32,7 +32,7 @@ const MAX_CONSECUTIVE_TIMEOUTS: u32 = 4;
 pub(crate) struct Peer {
     local: Arc<LocalState>,
     pub(super) member: Member,
-    tls: Option<Tls>,
+    tls: Option<TlsContext>,
     // Locked while connecting, so that waiting callers share the resulting connection or error instead of each dialling
     // in turn.
     urgent: Mutex<Connection>,
@@ -43,14 +43,15 @@ pub(crate) struct Peer {
 struct Connection {
     channel: Option<Channel>,
     address_index: usize,
-    /// Incremented for each new connection, so that a late failure on an old one does not close its successor.
+    /// The connection's serial number, incremented on each reconnect so that a late failure of an old connection does
+    /// not close its successor.
     serial: u64,
     /// The renewal count of the TLS credentials with which the connection was opened.
     credentials_version: u64,
     /// The number of consecutive requests that timed out on this connection.
-    timeouts: Arc<AtomicU32>,
+    consecutive_timeouts: Arc<AtomicU32>,
     /// The time at which all addresses last failed, and the last error.
-    failure: Option<(Instant, Status)>,
+    last_connect_failure: Option<(Instant, Status)>,
 }
 
 /// A handle to an established connection, for sending one request.
@@ -59,18 +60,18 @@ pub(crate) struct ConnectionHandle {
     pub(super) client: PeeringClient<Channel>,
     pub(super) channel: Channel,
     serial: u64,
-    timeouts: Arc<AtomicU32>,
+    consecutive_timeouts: Arc<AtomicU32>,
 }
 
 impl ConnectionHandle {
     /// Resets the count of consecutive timeouts after a reply.
     pub(super) fn record_success(&self) {
-        self.timeouts.store(0, Ordering::Relaxed);
+        self.consecutive_timeouts.store(0, Ordering::Relaxed);
     }
 }
 
 impl Peer {
-    pub(super) fn new(local: &Arc<LocalState>, member: Member, tls: Option<&Tls>) -> Self {
+    pub(super) fn new(local: &Arc<LocalState>, member: Member, tls: Option<&TlsContext>) -> Self {
         Self {
             local: Arc::clone(local),
             member,
@@ -84,11 +85,14 @@ impl Peer {
     }
 
     /// Returns the connection for the traffic class `class`, and connects if necessary.
-    pub(crate) async fn connected(&self, class: TrafficClass) -> Result<ConnectionHandle, Status> {
+    pub(crate) async fn get_or_connect(
+        &self,
+        class: TrafficClass,
+    ) -> Result<ConnectionHandle, Status> {
         let requested_at = self.local.clock.now();
         let mut connection = self.connection(class).lock().await;
         connection.channel.take_if(|channel| channel.is_closed());
-        let renewed = self.tls.as_ref().map_or(0, Tls::renewal_count);
+        let renewed = self.tls.as_ref().map_or(0, TlsContext::renewal_count);
         let channel = match &connection.channel {
             Some(channel) if connection.credentials_version == renewed => channel.clone(),
             // The credentials were renewed since this connection was opened. Running requests stay on it. New requests
@@ -100,14 +104,14 @@ impl Peer {
             }
             None => self.connect(&mut connection, renewed, requested_at).await?,
         };
-        let client = PeeringClient::with_origin(channel.clone(), origin())
+        let client = PeeringClient::with_origin(channel.clone(), placeholder_origin())
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
         Ok(ConnectionHandle {
             client,
             channel,
             serial: connection.serial,
-            timeouts: Arc::clone(&connection.timeouts),
+            consecutive_timeouts: Arc::clone(&connection.consecutive_timeouts),
         })
     }
 
@@ -120,7 +124,11 @@ impl Peer {
         status: &Status,
     ) {
         let merely_slow = status.code() == tonic::Code::DeadlineExceeded
-            && connected.timeouts.fetch_add(1, Ordering::Relaxed) + 1 < MAX_CONSECUTIVE_TIMEOUTS;
+            && connected
+                .consecutive_timeouts
+                .fetch_add(1, Ordering::Relaxed)
+                + 1
+                < MAX_CONSECUTIVE_TIMEOUTS;
         if merely_slow || status.code() == tonic::Code::FailedPrecondition {
             return;
         }
@@ -143,7 +151,7 @@ impl Peer {
         credentials_version: u64,
         requested_at: Instant,
     ) -> Result<Channel, Status> {
-        if let Some((at, why)) = &connection.failure
+        if let Some((at, why)) = &connection.last_connect_failure
             && *at > requested_at
         {
             return Err(why.clone());
@@ -166,14 +174,14 @@ impl Peer {
                     connection.channel = Some(channel.clone());
                     connection.credentials_version = credentials_version;
                     connection.serial += 1;
-                    connection.timeouts = Arc::default();
+                    connection.consecutive_timeouts = Arc::default();
                     return Ok(channel);
                 }
                 Err(status) => last = status,
             }
             connection.address_index = address_index + 1;
         }
-        connection.failure = Some((self.local.clock.now(), last.clone()));
+        connection.last_connect_failure = Some((self.local.clock.now(), last.clone()));
         Err(last)
     }
 }
@@ -203,11 +211,11 @@ mod tests {
             let _guard = peer.bulk.lock().await;
             closed.listen(1).unwrap()
         };
-        let waiting = join_all((0..20).map(|_| peer.connected(TrafficClass::Bulk)));
-        let (first, _listener, others) = tokio::join!(biased; peer.connected(TrafficClass::Bulk), listen_after_one_attempt, waiting);
+        let waiting = join_all((0..20).map(|_| peer.get_or_connect(TrafficClass::Bulk)));
+        let (first, _listener, others) = tokio::join!(biased; peer.get_or_connect(TrafficClass::Bulk), listen_after_one_attempt, waiting);
         assert!(first.is_err() && others.iter().all(Result::is_err));
         assert!(
-            peer.connected(TrafficClass::Bulk).await.is_ok(),
+            peer.get_or_connect(TrafficClass::Bulk).await.is_ok(),
             "a later caller connects again"
         );
     }

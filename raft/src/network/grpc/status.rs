@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ignored_peer_rpc_is_distinguished_from_a_broken_connection() {
+    fn unanswered_peer_rpc_is_distinguished_from_a_broken_connection() {
         // This is the exact text that released versions send.
         let ignored = to_status(RpcFailure::Broken("it gave no answer".to_owned()));
         assert!(from_status(&ignored).is_ignored());

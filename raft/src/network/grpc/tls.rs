@@ -9,8 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use identity::{Authority, Certificate, Credentials, Label, Presented, Proof, Subject};
-use raft_state::{CertificateRecord, CertificateStatus, Members};
+use identity::{
+    Authority, CaKeyProof, Certificate, Credentials, DnsLabel, PresentedIdentity, Subject,
+};
+use raft_state::{CertificateRecord, CertificateStatus, ClusterMembers};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::ParsedCertificate;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -24,29 +26,29 @@ use crate::protocol::transport::RpcFailure;
 
 /// This member's TLS credentials. Clones share them, so a renewal applies to all.
 #[derive(Clone, Debug)]
-pub(crate) struct Tls(Arc<Shared>);
+pub(crate) struct TlsContext(Arc<SharedCredentials>);
 
 #[derive(Debug)]
-struct Shared {
+struct SharedCredentials {
     current: ArcSwap<Credentials>,
     /// The number of renewals, by which connections detect that their credentials are outdated.
     renewal_count: AtomicU64,
     /// The cluster ID, if certificates include it in their name. Externally issued ones have only the member name.
-    cluster: Option<Label>,
+    cluster: Option<DnsLabel>,
 }
 
-impl Tls {
+impl TlsContext {
     /// Loads the TLS files, and checks that the certificate is for the member `name` of `cluster`.
     pub(crate) fn load(files: &TlsFiles, cluster: &str, name: &Name) -> Result<Self, StartError> {
         let credentials = read_credentials(files)?;
-        let subject = subject(cluster, name);
+        let subject = member_subject(cluster, name);
         let named = subject.filter(|subject| credentials.certificate().is_issued_to(subject));
         let proof = named
             .as_ref()
             .and_then(|it| ca_key_proof(files, &credentials, it));
-        let credentials = credentials.with_proof(proof);
-        let credentials = credentials.map_err(|source| unusable(files, source))?;
-        let tls = Self(Arc::new(Shared {
+        let credentials = credentials.with_ca_key_proof(proof);
+        let credentials = credentials.map_err(|source| credentials_error(files, source))?;
+        let tls = Self(Arc::new(SharedCredentials {
             current: ArcSwap::from_pointee(credentials),
             renewal_count: AtomicU64::new(0),
             cluster: named.map(|subject| subject.cluster),
@@ -82,19 +84,19 @@ impl Tls {
     }
 
     /// Replaces the credentials for new connections.
-    pub(crate) fn renew(&self, credentials: Credentials) {
+    pub(crate) fn replace_credentials(&self, credentials: Credentials) {
         self.0.current.store(Arc::new(credentials));
         self.0.renewal_count.fetch_add(1, Ordering::Release);
     }
 
     /// A TLS acceptor with the current credentials, for one incoming connection.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
-        TlsAcceptor::from(self.current().server())
+        TlsAcceptor::from(self.current().server_config())
     }
 
     /// A TLS connector with the current credentials, for one outgoing connection.
     pub(crate) fn connector(&self) -> TlsConnector {
-        TlsConnector::from(self.current().client())
+        TlsConnector::from(self.current().client_config())
     }
 
     /// The name that the certificate of the member `name` must carry.
@@ -102,15 +104,16 @@ impl Tls {
         let text = match &self.0.cluster {
             Some(cluster) => Subject {
                 cluster: cluster.clone(),
-                member: Label::new(name.as_str()).ok()?,
+                member: DnsLabel::new(name.as_str()).ok()?,
             }
-            .full_name(),
+            .dns_name(),
             None => name.to_string(),
         };
         ServerName::try_from(text).ok()
     }
 
-    /// Whether `member` may present the verified `chain`, according to the member list.
+    /// Checks against the member list that `member` may present the verified certificate `chain`. Returns the
+    /// certificate's record.
     pub(crate) fn check_member(
         &self,
         local: &LocalState,
@@ -120,8 +123,8 @@ impl Tls {
         let name = &member.name;
         let refused = |reason: &str| RpcFailure::Unauthenticated(format!("{name}: {reason}"));
         let leaf = chain.first().ok_or_else(|| refused("no certificate"))?;
-        let record =
-            identify(local, chain).ok_or_else(|| refused("the certificate cannot be read"))?;
+        let record = record_for_chain(local, chain)
+            .ok_or_else(|| refused("the certificate cannot be read"))?;
         check_listed_certificate(&local.roster.current(), member, record)?;
         let expected = self
             .server_name(name)
@@ -142,37 +145,37 @@ pub(crate) fn check_listed_certificate(
 ) -> Result<(), RpcFailure> {
     let name = &member.name;
     match view.certificate_status(member.id, presented) {
-        CertificateStatus::NoList | CertificateStatus::Known => Ok(()),
+        CertificateStatus::NoMemberList | CertificateStatus::Known => Ok(()),
         CertificateStatus::NotAMember => Err(RpcFailure::Unauthenticated(format!(
             "{name} is not a member of this cluster (any more)"
         ))),
-        CertificateStatus::OtherCertificate => Err(RpcFailure::Unauthenticated(format!(
+        CertificateStatus::UnlistedCertificate => Err(RpcFailure::Unauthenticated(format!(
             "{name} has another certificate: this one was replaced"
         ))),
     }
 }
 
-fn subject(cluster: &str, name: &Name) -> Option<Subject> {
+fn member_subject(cluster: &str, name: &Name) -> Option<Subject> {
     Some(Subject {
-        cluster: Label::new(cluster).ok()?,
-        member: Label::new(name.as_str()).ok()?,
+        cluster: DnsLabel::new(cluster).ok()?,
+        member: DnsLabel::new(name.as_str()).ok()?,
     })
 }
 
 /// Reads a member's CA certificate, certificate and key.
 pub(crate) fn read_credentials(files: &TlsFiles) -> Result<Credentials, StartError> {
     let read = |path: &Path| {
-        runtime::files::bytes(path).map_err(|source| StartError::TlsFile {
+        runtime::files::read_bytes(path).map_err(|source| StartError::TlsFile {
             path: path.to_owned(),
             source,
         })
     };
     Credentials::from_pem(&read(&files.ca)?, &read(&files.cert)?, &read(&files.key)?)
-        .map_err(|source| unusable(files, source))
+        .map_err(|source| credentials_error(files, source))
 }
 
-fn unusable(files: &TlsFiles, source: identity::CredentialsError) -> StartError {
-    StartError::Tls {
+fn credentials_error(files: &TlsFiles, source: identity::CredentialsError) -> StartError {
+    StartError::InvalidTlsCredentials {
         cert: files.cert.clone(),
         ca: files.ca.clone(),
         source,
@@ -180,11 +183,11 @@ fn unusable(files: &TlsFiles, source: identity::CredentialsError) -> StartError 
 }
 
 /// Creates the proof that `node` holds the CA key. Returns `None` without a usable key; loading the signer reports why.
-fn ca_key_proof(files: &TlsFiles, credentials: &Credentials, node: &Subject) -> Option<Proof> {
-    let key = runtime::files::read(&files.issuing.as_ref()?.authority_key).ok()?;
+fn ca_key_proof(files: &TlsFiles, credentials: &Credentials, node: &Subject) -> Option<CaKeyProof> {
+    let key = runtime::files::read(&files.issuer_config.as_ref()?.ca_key_file).ok()?;
     let certificate = credentials.authorities().first()?.clone();
     let authority = Authority::from_pem(node.cluster.clone(), certificate, &key).ok()?;
-    Proof::new(&authority, node)
+    CaKeyProof::new(&authority, node)
 }
 
 /// The certificate chain that the client presented on the connection of `request`.
@@ -192,15 +195,15 @@ pub(crate) fn client_chain<T>(request: &tonic::Request<T>) -> Arc<Vec<Certificat
     request.peer_certs().unwrap_or_default()
 }
 
-/// The record to look up in the member list for a verified `chain`.
-pub(crate) fn identify(
+/// The fingerprint and expiry under which the verified certificate `chain` is looked up in the member list.
+pub(crate) fn record_for_chain(
     local: &LocalState,
     chain: &[CertificateDer<'_>],
 ) -> Option<CertificateRecord> {
     let now_unix_s = local.clock.unix_millis() / 1_000;
-    let presented = Presented::of(chain)?;
+    let presented = PresentedIdentity::from_chain(chain)?;
     let view = local.roster.current();
-    Some(lookup_record(&presented, view.list(), now_unix_s))
+    Some(lookup_record(&presented, view.committed_list(), now_unix_s))
 }
 
 /// Builds the record under which `presented` is looked up in the member list.
@@ -208,21 +211,25 @@ pub(crate) fn identify(
 /// A member that missed a renewal recognizes the new certificate by its later expiry. That fails while the list holds a
 /// postdated certificate, so a holder of the CA key then gets the maximum expiry. Certificates of removed members are
 /// still rejected.
-fn lookup_record(presented: &Presented, list: &Members, now_unix_s: u64) -> CertificateRecord {
-    let mut record = record_of(&presented.certificate);
-    let latest = now_unix_s.saturating_add(Authority::MEMBER_LIFETIME);
+fn lookup_record(
+    presented: &PresentedIdentity,
+    list: &ClusterMembers,
+    now_unix_s: u64,
+) -> CertificateRecord {
+    let mut record = certificate_record(&presented.certificate);
+    let latest = now_unix_s.saturating_add(Authority::MEMBER_LIFETIME_SECS);
     let mut listed = list.iter().flat_map(|it| &it.certificates);
-    if presented.has_proof && listed.any(|it| it.until_unix_s > latest) {
-        record.until_unix_s = u64::MAX;
+    if presented.has_proof && listed.any(|it| it.expires_unix_s > latest) {
+        record.expires_unix_s = u64::MAX;
     }
     record
 }
 
 /// The fingerprint and expiry time of `certificate`, as stored in the member list.
-pub(crate) fn record_of(certificate: &Certificate) -> CertificateRecord {
+pub(crate) fn certificate_record(certificate: &Certificate) -> CertificateRecord {
     CertificateRecord {
         fingerprint: certificate.fingerprint(),
-        until_unix_s: certificate.validity().until,
+        expires_unix_s: certificate.validity().until,
     }
 }
 
@@ -238,18 +245,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn with_a_postdated_certificate_listed_renewals_are_accepted_and_replaced_nodes_are_not() {
-        const NOW: u64 = 1_800_000_000;
-        const YEAR: u64 = Authority::MEMBER_LIFETIME;
+    fn postdated_certificate_in_member_list_admits_renewals_but_not_replaced_nodes() {
+        const NOW_UNIX_S: u64 = 1_800_000_000;
+        const YEAR_SECS: u64 = Authority::MEMBER_LIFETIME_SECS;
         let (id, name) = (NodeId(1), Name::from("a"));
-        let subject = subject("lab", &name).unwrap();
-        let authority = Authority::generate(subject.cluster.clone(), NOW).unwrap();
-        let [replaced, postdated, unlisted] = [NOW, NOW + YEAR, NOW].map(|date| {
-            let request = MemberKey::generate().unwrap().request(&subject).unwrap();
-            authority
-                .sign((&subject.member, MemberKind::Node), &request, date, YEAR)
-                .unwrap()
-        });
+        let subject = member_subject("lab", &name).unwrap();
+        let authority = Authority::generate(subject.cluster.clone(), NOW_UNIX_S).unwrap();
+        let [replaced, postdated, unlisted] =
+            [NOW_UNIX_S, NOW_UNIX_S + YEAR_SECS, NOW_UNIX_S].map(|date| {
+                let request = MemberKey::generate()
+                    .unwrap()
+                    .certificate_request(&subject)
+                    .unwrap();
+                authority
+                    .sign(
+                        (&subject.member, MemberKind::Node),
+                        &request,
+                        date,
+                        YEAR_SECS,
+                    )
+                    .unwrap()
+            });
         let mut state = ControlState::default();
         for certificate in [&replaced, &postdated] {
             let record = MemberRecord {
@@ -257,19 +273,19 @@ mod tests {
                 name: name.clone(),
                 kind: MemberKind::Node,
                 addresses: Vec::new(),
-                certificates: vec![record_of(certificate)],
+                certificates: vec![certificate_record(certificate)],
                 software: String::new(),
-                since_unix_s: NOW,
+                joined_unix_s: NOW_UNIX_S,
                 membership_state: MembershipState::Member,
             };
             state.apply(&ControlCommand::Members(MembersCommand::SetMember {
                 record,
-                certificates: CertificateUpdate::Replace,
-                now_unix_s: NOW,
+                certificate_update: CertificateUpdate::Replace,
+                now_unix_s: NOW_UNIX_S,
             }));
         }
         let accepts = |certificate: &Certificate, has_proof, now| {
-            let presented = Presented {
+            let presented = PresentedIdentity {
                 certificate: certificate.clone(),
                 has_proof,
             };
@@ -277,9 +293,9 @@ mod tests {
                 .members()
                 .accepts_certificate(id, lookup_record(&presented, state.members(), now))
         };
-        assert!(accepts(&unlisted, true, NOW));
-        assert!(!accepts(&unlisted, false, NOW));
-        assert!(!accepts(&unlisted, true, NOW + YEAR));
-        assert!(!accepts(&replaced, true, NOW));
+        assert!(accepts(&unlisted, true, NOW_UNIX_S));
+        assert!(!accepts(&unlisted, false, NOW_UNIX_S));
+        assert!(!accepts(&unlisted, true, NOW_UNIX_S + YEAR_SECS));
+        assert!(!accepts(&replaced, true, NOW_UNIX_S));
     }
 }

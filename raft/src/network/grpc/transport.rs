@@ -22,13 +22,15 @@ use tokio_rustls::TlsConnector;
 use tonic::{Code, Response, Status};
 use types::NodeId;
 
-use super::channel::{Channel, origin};
-use super::dial::dial_once;
+use super::channel::{Channel, placeholder_origin};
+use super::dial::dial_for_join;
 use super::peer::{ConnectionHandle, Peer};
 use super::status::from_status;
-use super::tls::Tls;
+use super::tls::TlsContext;
 use crate::peers::local::LocalState;
-use crate::protocol::transport::{Replies, RpcFailure, Streaming, TrafficClass, Transport};
+use crate::protocol::transport::{
+    ReplyStream, RpcFailure, StreamingTransport, TrafficClass, Transport,
+};
 
 /// The timeout of a certificate renewal request, for which the signing node must commit an entry.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,12 +40,12 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub(crate) struct GrpcTransport {
     local: Arc<LocalState>,
-    tls: Option<Tls>,
+    tls: Option<TlsContext>,
     peers: Arc<Mutex<BTreeMap<NodeId, Arc<Peer>>>>,
 }
 
 impl GrpcTransport {
-    pub(crate) fn new(local: &Arc<LocalState>, tls: Option<&Tls>) -> Self {
+    pub(crate) fn new(local: &Arc<LocalState>, tls: Option<&TlsContext>) -> Self {
         Self {
             local: Arc::clone(local),
             tls: tls.cloned(),
@@ -83,7 +85,7 @@ impl GrpcTransport {
             cluster_id: self.local.cluster_id.clone(),
             source: u32::from(self.local.member.id.0),
             question,
-            trace: crate::peers::traces::current(),
+            trace: crate::peers::traces::current_trace(),
         };
         let peer = self.peer(node)?;
         let send = async move |mut client: PeeringClient<Channel>| client.consult(request).await;
@@ -92,7 +94,7 @@ impl GrpcTransport {
     }
 
     /// Requests a new certificate for this member from `node`.
-    pub(crate) async fn renew(
+    pub(crate) async fn request_renewal(
         &self,
         node: NodeId,
         request: &identity::CertificateRequest,
@@ -103,9 +105,9 @@ impl GrpcTransport {
             public_key: request.public_key.clone().into(),
             signature: request.signature.clone().into(),
         };
-        let connected = self.peer(node)?.connected(TrafficClass::Urgent).await;
+        let connected = self.peer(node)?.get_or_connect(TrafficClass::Urgent).await;
         let channel = connected.map_err(|status| from_status(&status))?.channel;
-        let mut client = AdmissionClient::with_origin(channel, origin());
+        let mut client = AdmissionClient::with_origin(channel, placeholder_origin());
         let reply = with_timeout(RENEWAL_TIMEOUT, client.renew(renewal)).await?;
         Certificate::from_der(reply.certificate.to_vec())
             .map_err(|error| RpcFailure::Broken(error.to_string()))
@@ -119,7 +121,7 @@ pub(crate) async fn send_join_request(
     request: JoinRequest,
     timeout: Duration,
 ) -> Result<JoinReply, RpcFailure> {
-    let channel = dial_once(address, TlsConnector::from(config), name, timeout)
+    let channel = dial_for_join(address, TlsConnector::from(config), name, timeout)
         .await
         .map_err(|status| from_status(&status))?;
     with_timeout(timeout, AdmissionClient::new(channel).join(request)).await
@@ -153,7 +155,7 @@ impl Transport for GrpcTransport {
         })
     }
 
-    fn snapshot(
+    fn send_snapshot(
         &self,
         to: NodeId,
         chunks: BoxStream<'static, SnapshotChunk>,
@@ -161,7 +163,7 @@ impl Transport for GrpcTransport {
     ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
             let peer = self.peer(to)?;
-            let connected = peer.connected(TrafficClass::Bulk).boxed().await;
+            let connected = peer.get_or_connect(TrafficClass::Bulk).boxed().await;
             let connected = connected.map_err(|status| from_status(&status))?;
             let mut client = connected.client.clone();
             let result = tokio::time::timeout(timeout, client.snapshot(chunks).boxed()).await;
@@ -184,23 +186,23 @@ impl Transport for GrpcTransport {
         })
     }
 
-    fn streaming(&self) -> Option<&dyn Streaming> {
+    fn streaming(&self) -> Option<&dyn StreamingTransport> {
         Some(self)
     }
 }
 
-impl Streaming for GrpcTransport {
+impl StreamingTransport for GrpcTransport {
     /// Opens a replication stream. Only opening has a timeout, because HTTP/2 pings end the stream of a dead peer.
-    fn append(
+    fn open_append_stream(
         &self,
         to: NodeId,
         class: TrafficClass,
         requests: BoxStream<'static, Request>,
         timeout: Duration,
-    ) -> BoxFuture<'_, Result<Replies, RpcFailure>> {
+    ) -> BoxFuture<'_, Result<ReplyStream, RpcFailure>> {
         Box::pin(async move {
             let peer = self.peer(to)?;
-            let connected = peer.connected(class).boxed().await;
+            let connected = peer.get_or_connect(class).boxed().await;
             let connected = connected.map_err(|status| from_status(&status))?;
             let mut client = connected.client.clone();
             let opened = tokio::time::timeout(timeout, client.append(requests).boxed())
@@ -250,7 +252,7 @@ async fn send_request<T>(
     timeout: Duration,
     send: impl AsyncFnOnce(PeeringClient<Channel>) -> Result<Response<T>, Status>,
 ) -> Result<T, RpcFailure> {
-    let connected = peer.connected(class).await;
+    let connected = peer.get_or_connect(class).await;
     let connected = connected.map_err(|status| from_status(&status))?;
     let result = tokio::time::timeout(timeout, send(connected.client.clone())).await;
     finish_request(peer, class, connected, timeout, result).await

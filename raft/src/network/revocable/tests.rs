@@ -15,32 +15,34 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use types::NodeId;
 
-use crate::group::{MemberId, MemoryGroup, Types, Vote};
-use crate::network::{ClientFactory, Leadership, Network, WitnessOrder};
+use crate::group::{MemberId, MemoryGroup, TypeConfig, Vote};
+use crate::network::{ClientFactory, LeadershipWatcher, Network, WitnessSendGate};
 use crate::peers::local::tests::pair_with_witness;
-use crate::protocol::transport::{Replies, RpcFailure, Streaming, TrafficClass, Transport};
+use crate::protocol::transport::{
+    ReplyStream, RpcFailure, StreamingTransport, TrafficClass, Transport,
+};
 
-const TIMEOUT: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Opening {
+enum OpenBehavior {
     Fails,
     Hangs,
     Succeeds,
 }
 
-struct Retaining {
-    opening: Opening,
+struct StreamRetainingTransport {
+    opening: OpenBehavior,
     requests: Mutex<Option<BoxStream<'static, Request>>>,
 }
 
-impl std::fmt::Debug for Retaining {
+impl std::fmt::Debug for StreamRetainingTransport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Retaining({:?})", self.opening)
     }
 }
 
-impl Transport for Retaining {
+impl Transport for StreamRetainingTransport {
     fn call(
         &self,
         _: NodeId,
@@ -51,7 +53,7 @@ impl Transport for Retaining {
         future::pending().boxed()
     }
 
-    fn snapshot(
+    fn send_snapshot(
         &self,
         _: NodeId,
         _: BoxStream<'static, SnapshotChunk>,
@@ -69,36 +71,38 @@ impl Transport for Retaining {
         future::pending().boxed()
     }
 
-    fn streaming(&self) -> Option<&dyn Streaming> {
+    fn streaming(&self) -> Option<&dyn StreamingTransport> {
         Some(self)
     }
 }
 
-impl Streaming for Retaining {
-    fn append(
+impl StreamingTransport for StreamRetainingTransport {
+    fn open_append_stream(
         &self,
         _: NodeId,
         _: TrafficClass,
         requests: BoxStream<'static, Request>,
         _: Duration,
-    ) -> BoxFuture<'_, Result<Replies, RpcFailure>> {
+    ) -> BoxFuture<'_, Result<ReplyStream, RpcFailure>> {
         *self.requests.lock() = Some(requests);
         match self.opening {
-            Opening::Fails => future::err(RpcFailure::TimedOut("no headers".to_owned())).boxed(),
-            Opening::Hangs => future::pending().boxed(),
-            Opening::Succeeds => future::ok(stream::pending().boxed()).boxed(),
+            OpenBehavior::Fails => {
+                future::err(RpcFailure::TimedOut("no headers".to_owned())).boxed()
+            }
+            OpenBehavior::Hangs => future::pending().boxed(),
+            OpenBehavior::Succeeds => future::ok(stream::pending().boxed()).boxed(),
         }
     }
 }
 
-const fn member(node: u8) -> MemberId {
+const fn member_id(node: u8) -> MemberId {
     MemberId {
         node: NodeId(node),
         incarnation: Incarnation(1),
     }
 }
 
-fn request() -> AppendEntriesRequest<Types<MemoryGroup>> {
+fn empty_append_request() -> AppendEntriesRequest<TypeConfig<MemoryGroup>> {
     AppendEntriesRequest {
         vote: Vote::<MemoryGroup>::new_committed(1, 1),
         prev_log_id: None,
@@ -107,39 +111,43 @@ fn request() -> AppendEntriesRequest<Types<MemoryGroup>> {
     }
 }
 
-fn network(transport: Arc<Retaining>) -> Network<MemoryGroup> {
+fn network_over(transport: Arc<StreamRetainingTransport>) -> Network<MemoryGroup> {
     let clients = ClientFactory {
         local: Arc::new(pair_with_witness(NodeId(1))),
-        peers: transport,
-        id: member(1),
+        transport,
+        id: member_id(1),
         generation: 1,
-        witness_order: WitnessOrder::new(None),
+        witness_order: WitnessSendGate::new(None),
     };
     Network {
         clients,
-        leadership: Leadership::default(),
+        leadership: LeadershipWatcher::default(),
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_abandoned_stream_takes_no_more_entries() {
-    for opening in [Opening::Fails, Opening::Hangs, Opening::Succeeds] {
-        let transport = Arc::new(Retaining {
+async fn abandoned_replication_stream_reads_no_more_log_entries() {
+    for opening in [
+        OpenBehavior::Fails,
+        OpenBehavior::Hangs,
+        OpenBehavior::Succeeds,
+    ] {
+        let transport = Arc::new(StreamRetainingTransport {
             opening,
             requests: Mutex::default(),
         });
-        let mut client = network(Arc::clone(&transport))
-            .new_client(member(2).to_u64(), &())
+        let mut client = network_over(Arc::clone(&transport))
+            .new_client(member_id(2).to_u64(), &())
             .await;
         let (log, input) = mpsc::channel(2);
         for _ in 0..2 {
-            log.try_send(request()).unwrap();
+            log.try_send(empty_append_request()).unwrap();
         }
 
-        let call = client.stream_append(ReceiverStream::new(input), RPCOption::new(TIMEOUT));
-        let replies = tokio::time::timeout(TIMEOUT, call).await;
+        let call = client.stream_append(ReceiverStream::new(input), RPCOption::new(RPC_TIMEOUT));
+        let replies = tokio::time::timeout(RPC_TIMEOUT, call).await;
         let mut retained = transport.requests.lock().take().unwrap();
-        if opening == Opening::Succeeds {
+        if opening == OpenBehavior::Succeeds {
             assert!(retained.next().await.is_some());
         }
         drop(replies);
@@ -151,14 +159,17 @@ async fn an_abandoned_stream_takes_no_more_entries() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unanswered_heartbeat_fails_at_its_deadline() {
-    let transport = Arc::new(Retaining {
-        opening: Opening::Succeeds,
+    let transport = Arc::new(StreamRetainingTransport {
+        opening: OpenBehavior::Succeeds,
         requests: Mutex::default(),
     });
-    let mut client = network(transport)
-        .new_heartbeat_client(member(2).to_u64(), &())
+    let mut client = network_over(transport)
+        .new_heartbeat_client(member_id(2).to_u64(), &())
         .await;
-    let call = client.stream_append(stream::iter([request()]), RPCOption::new(TIMEOUT));
-    let result = tokio::time::timeout(TIMEOUT * 2, call).await.unwrap();
+    let call = client.stream_append(
+        stream::iter([empty_append_request()]),
+        RPCOption::new(RPC_TIMEOUT),
+    );
+    let result = tokio::time::timeout(RPC_TIMEOUT * 2, call).await.unwrap();
     assert!(result.is_err());
 }

@@ -12,55 +12,57 @@ use super::LocalState;
 impl LocalState {
     /// Records the number of the cluster generation that this member is in or is joining.
     pub(crate) fn set_generation(&self, generation: u64) {
-        self.generation.store(generation, Ordering::Relaxed);
+        self.cluster_generation.store(generation, Ordering::Relaxed);
     }
 
     /// Records that this incarnation was a member of `generation` and has discarded that log.
-    pub(crate) fn record_left(&self, generation: ClusterGeneration) {
+    pub(crate) fn record_left_generation(&self, generation: ClusterGeneration) {
         self.left_generations.lock().insert(generation);
     }
 
     /// Whether this incarnation has left `generation`. It must not rejoin under the same Raft node ID, because
     /// it has discarded entries that it acknowledged there.
-    pub(crate) fn has_left(&self, generation: ClusterGeneration) -> bool {
+    pub(crate) fn has_left_generation(&self, generation: ClusterGeneration) -> bool {
         self.left_generations.lock().contains(&generation)
     }
 
-    /// Whether the `generation` reported by `member` is implausibly far ahead of any known here. A witness may be one
-    /// maximum step ahead. A node may be two, so that nodes still meet after a witness has moved one of them ahead.
+    /// Whether the cluster `generation` reported by `member` is implausibly far ahead of any known locally. A witness
+    /// may be `MAX_GENERATION_JUMP` ahead. A node may be twice that, so that the nodes still accept each other after a
+    /// witness has advanced one of them.
     pub(crate) fn is_implausible_generation(&self, generation: u64, member: NodeId) -> bool {
         let committed = self.roster.current().version().generation;
         let max_generation = match self.kind_of(member) {
             MemberKind::Node => {
-                let known = committed.max(self.generation.load(Ordering::Relaxed));
-                known.saturating_add(2 * ClusterGeneration::MAX_JUMP)
+                let known = committed.max(self.cluster_generation.load(Ordering::Relaxed));
+                known.saturating_add(2 * ClusterGeneration::MAX_GENERATION_JUMP)
             }
-            MemberKind::Witness => committed.saturating_add(ClusterGeneration::MAX_JUMP),
+            MemberKind::Witness => committed.saturating_add(ClusterGeneration::MAX_GENERATION_JUMP),
         };
         generation > max_generation
     }
 
     /// Whether this node has held data of a later cluster generation than `generation`, or of a competing one
     /// with the same number, according to its disk or `node.toml`. Joining would silently lose those commits.
-    pub(crate) fn had_data_beyond(&self, generation: ClusterGeneration) -> bool {
-        self.reached_generation().is_beyond(generation)
+    pub(crate) fn had_later_generation(&self, generation: ClusterGeneration) -> bool {
+        self.latest_data_generation().is_later_or_rival(generation)
     }
 
     /// The latest cluster generation for which this node has held data. Empty for a witness, which holds none.
-    pub(crate) fn reached_generation(&self) -> ReachedGeneration {
+    pub(crate) fn latest_data_generation(&self) -> LatestDataGeneration {
         if self.is_witness() {
-            return ReachedGeneration::default();
+            return LatestDataGeneration::default();
         }
-        let held = *self.latest_cluster_generation.lock();
+        let full_id = *self.latest_cluster_generation.lock();
         let listed = self.roster.current().version().generation;
-        ReachedGeneration {
-            generation: listed.max(held.map_or(0, |held| held.generation)),
-            held,
+        LatestDataGeneration {
+            generation: listed.max(full_id.map_or(0, |full_id| full_id.generation)),
+            full_id,
         }
     }
 
-    /// Updates the latest cluster generation when this node moves from `from` to `to`. `from` counts only if the node
-    /// `held` data there. `to` replaces one with the same number, because the old data is quarantined.
+    /// Updates the latest cluster generation with data when this node moves from `from` to `to`. `from` counts only if
+    /// `held` is true, meaning that the node had data in it. `to` replaces a generation with the same number, whose
+    /// data is quarantined.
     pub(crate) fn record_generation_change(
         &self,
         (from, held): (ClusterGeneration, bool),
@@ -82,32 +84,33 @@ impl LocalState {
         if is_initialized {
             return HelloReply::default();
         }
-        let reached = self.reached_generation();
+        let reached = self.latest_data_generation();
         HelloReply {
             lost_generation: reached.generation,
-            lost_lineage: reached.held.map_or(0, ClusterGeneration::to_wire),
+            lost_lineage: reached.full_id.map_or(0, ClusterGeneration::to_wire),
             ..HelloReply::default()
         }
     }
 
     /// Whether a reachable node cannot join `generation` because it has lost data of a later or competing one.
-    pub(crate) fn peer_lost_data_beyond(&self, generation: ClusterGeneration) -> bool {
-        self.lost().any(|lost| lost.is_beyond(generation))
+    pub(crate) fn peer_lost_later_data(&self, generation: ClusterGeneration) -> bool {
+        self.lost_generations()
+            .any(|lost| lost.is_later_or_rival(generation))
     }
 
     /// The highest cluster generation number whose data a reachable node has lost; 0 for none. That node joins no
     /// earlier generation.
     pub(crate) fn lost_generation(&self) -> u64 {
-        let generations = self.lost().map(|lost| lost.generation);
+        let generations = self.lost_generations().map(|lost| lost.generation);
         generations.max().unwrap_or_default()
     }
 
     /// For each other reachable node, the cluster generation whose data it reports as lost. Implausible reports are
     /// skipped.
-    fn lost(&self) -> impl Iterator<Item = ReachedGeneration> {
+    fn lost_generations(&self) -> impl Iterator<Item = LatestDataGeneration> {
         let reachable = self.other_nodes().filter(|node| self.is_reachable(*node));
         let statuses = self.peer_status.lock();
-        let lost = reachable.filter_map(|node| Some((node, statuses.get(&node)?.lost)));
+        let lost = reachable.filter_map(|node| Some((node, statuses.get(&node)?.lost_generation)));
         let plausible =
             lost.filter(|(node, lost)| !self.is_implausible_generation(lost.generation, *node));
         let lost: Vec<_> = plausible.map(|(_, lost)| lost).collect();
@@ -117,18 +120,18 @@ impl LocalState {
 
 /// The latest cluster generation for which a node has held data.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct ReachedGeneration {
-    /// The highest generation number; 0 for none.
+pub(crate) struct LatestDataGeneration {
+    /// The highest cluster generation number for which the node has held data; 0 for none.
     pub(crate) generation: u64,
     /// The full ID of the latest cluster generation, if known.
-    pub(crate) held: Option<ClusterGeneration>,
+    pub(crate) full_id: Option<ClusterGeneration>,
 }
 
-impl ReachedGeneration {
+impl LatestDataGeneration {
     /// Whether this generation is later than `other` or competes with it, and so may have commits that it lacks.
-    pub(crate) fn is_beyond(self, other: ClusterGeneration) -> bool {
+    pub(crate) fn is_later_or_rival(self, other: ClusterGeneration) -> bool {
         let is_rival =
             |held: ClusterGeneration| held.generation == other.generation && held != other;
-        self.generation > other.generation || self.held.is_some_and(is_rival)
+        self.generation > other.generation || self.full_id.is_some_and(is_rival)
     }
 }

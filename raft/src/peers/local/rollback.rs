@@ -11,18 +11,19 @@ use crate::error::StoreError;
 use crate::group::{ControlGroup, MemberId};
 use crate::store::{KvStore, StoreContent};
 
-/// The part of this member that is older than the other members' record of it.
+/// Which part of this member, its store or its incarnation, is older than the other members' record of it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Outdated {
+pub(crate) enum OutdatedPart {
     /// The store was restored from a backup: a later incarnation has run since.
     Store,
-    /// The running incarnation: a clone of this machine has a higher number, or no member was reachable when the number
-    /// was chosen.
+    /// The running incarnation is outdated: a clone of this machine has a higher number, or no member was reachable
+    /// when the number was chosen.
     Incarnation,
 }
 
 impl LocalState {
-    /// Prepares the stored vote for this incarnation; see [`StoreContent::prepare_vote`].
+    /// Adjusts the Raft vote that was read from the store before this incarnation starts; see
+    /// [`StoreContent::prepare_vote`].
     pub(crate) fn prepare_vote(
         &self,
         recovered: &mut StoreContent<ControlGroup>,
@@ -44,8 +45,8 @@ impl LocalState {
         last_active != self.incarnation && (is_later || is_hidden)
     }
 
-    /// Whether the store has yet to be checked for a restore from backup. As in `start`, a cluster of two members needs
-    /// no check.
+    /// Whether the store has yet to be checked for a restore from backup. A new store, or a cluster of two members,
+    /// needs no check.
     pub(crate) fn needs_rollback_check(&self) -> bool {
         self.store_incarnation.is_some()
             && self.roster.current().members().len() > 2
@@ -59,7 +60,7 @@ impl LocalState {
         node: NodeId,
         incarnation: Option<Incarnation>,
     ) -> Option<Incarnation> {
-        let mut last_active = self.last_active.lock();
+        let mut last_active = self.last_active_incarnations.lock();
         let newest = incarnation.max(last_active.get(&node).copied())?;
         last_active.insert(node, newest);
         Some(newest)
@@ -88,29 +89,31 @@ impl LocalState {
     }
 
     /// Records that the store or the running incarnation is outdated.
-    pub(crate) fn mark_outdated(&self, what: Outdated) {
+    pub(crate) fn mark_outdated(&self, what: OutdatedPart) {
         self.outdated.send(Some(what));
     }
 
     /// Waits until the store or the running incarnation is marked as outdated, and returns which. Cancel safe.
-    pub(crate) async fn outdated(&self) -> Outdated {
+    pub(crate) async fn wait_until_outdated(&self) -> OutdatedPart {
         let mut mark = self.outdated.subscribe();
         let known = mark.wait_for(Option::is_some).await;
         let known = known.ok().and_then(|mark| *mark);
-        known.unwrap_or(Outdated::Incarnation)
+        known.unwrap_or(OutdatedPart::Incarnation)
     }
 
     /// Waits until the store is not marked as outdated. Cancel safe.
     pub(crate) async fn wait_until_store_is_current(&self) {
         let mut mark = self.outdated.subscribe();
         // The wait cannot fail, because `self` owns the sender.
-        let _current = mark.wait_for(|mark| *mark != Some(Outdated::Store)).await;
+        let _current = mark
+            .wait_for(|mark| *mark != Some(OutdatedPart::Store))
+            .await;
     }
 
     /// Clears the outdated mark of the store, after its content has been replaced.
     pub(crate) fn clear_outdated_store(&self) {
         self.outdated.send_if_modified(|mark| {
-            let was_outdated = *mark == Some(Outdated::Store);
+            let was_outdated = *mark == Some(OutdatedPart::Store);
             *mark = mark.filter(|_| !was_outdated);
             was_outdated
         });

@@ -3,7 +3,7 @@
 use types::Name;
 
 use super::*;
-use crate::plan::Listen;
+use crate::plan::ListenSockets;
 
 /// The state of the member `local_id` in a cluster of nodes 1 and 2 and witness 3.
 pub(crate) fn pair_with_witness(local_id: NodeId) -> LocalState {
@@ -22,7 +22,7 @@ pub(crate) fn pair_with_witness(local_id: NodeId) -> LocalState {
             member(1, MemberKind::Node),
         ],
         membership_version: types::MembershipVersion::default(),
-        listen: Listen::Addresses(Vec::new()),
+        listen: ListenSockets::Addresses(Vec::new()),
         data_dir: "unused".into(),
         store: crate::plan::StoreKind::default(),
         tls: None,
@@ -49,8 +49,8 @@ fn excessive_rtt_is_reported_only_after_repeated_slow_replies() {
     let waits = local
         .timing
         .control
-        .heartbeat
-        .min(local.timing.state.heartbeat);
+        .heartbeat_interval
+        .min(local.timing.state.heartbeat_interval);
     let witness = NodeId(3);
     local.record_rtt(witness, waits / 2);
     local.record_rtt(witness, waits * 2);
@@ -88,14 +88,14 @@ async fn fault_of_a_member_is_not_reported_while_it_is_unreachable() {
 }
 
 #[test]
-fn plan_without_the_local_member_or_with_duplicate_ids_is_rejected() {
+fn member_list_without_the_local_member_or_with_duplicate_ids_is_rejected() {
     let local = pair_with_witness(NodeId(2));
     let plan = |local_id, members| ClusterPlan {
         cluster_id: "lab".to_owned(),
         local_id,
         members,
         membership_version: types::MembershipVersion::default(),
-        listen: Listen::Addresses(Vec::new()),
+        listen: ListenSockets::Addresses(Vec::new()),
         data_dir: "unused".into(),
         store: crate::plan::StoreKind::default(),
         tls: None,

@@ -10,17 +10,17 @@ use types::MembershipVersion;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::Proposer;
 use crate::group::{ControlGroup, Group, MemberId};
-use crate::network::{ClientFactory, WitnessOrder};
+use crate::network::{ClientFactory, WitnessSendGate};
 use crate::peers::local::LocalState;
 use crate::store::{
-    AppliedState, Journal, LogStore, Observer, SharedSnapshot, StateMachine, StoppedInstanceData,
-    StoreContent,
+    AppliedState, Journal, LogStore, SharedSnapshot, StateMachine, StateObserver,
+    StoppedInstanceData, StoreContent,
 };
 
 /// The time for openraft to drop its state machine after shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Publishes the latest control state after each change. It updates the roster before it notifies subscribers.
+/// Publishes the latest control state after each change. It updates the member list before it notifies subscribers.
 #[derive(Clone)]
 pub(crate) struct ControlStatePublisher {
     pub(crate) states: Arc<watch::Sender<ControlState>>,
@@ -42,14 +42,14 @@ impl ControlStatePublisher {
     }
 }
 
-impl Observer<ControlGroup> for ControlStatePublisher {
-    fn applied(&self, index: u64, state: &ControlState, _: &ControlCommand, _: &ControlOutcome) {
+impl StateObserver<ControlGroup> for ControlStatePublisher {
+    fn on_applied(&self, index: u64, state: &ControlState, _: &ControlCommand, _: &ControlOutcome) {
         self.publish(index, state);
     }
 
-    /// An empty state is not published, so a node that rejoins in another cluster generation keeps its previous state
-    /// until it has caught up.
-    fn replaced(&self, index: u64, state: &ControlState) {
+    /// Publishes the state of an installed snapshot, unless it is empty. So a node that rejoins in another cluster
+    /// generation keeps its previous state until it has caught up.
+    fn on_state_replaced(&self, index: u64, state: &ControlState) {
         if *state != ControlState::default() {
             self.publish(index, state);
         }
@@ -61,7 +61,7 @@ pub(super) struct ControlInstance {
     pub(super) running: RaftInstance<ControlGroup>,
     pub(super) cluster_generation: ClusterGeneration,
     snapshot: SharedSnapshot<ControlGroup>,
-    machine: watch::Sender<()>,
+    state_machine_dropped: watch::Sender<()>,
 }
 
 impl ControlInstance {
@@ -87,22 +87,22 @@ impl ControlInstance {
             }),
             journal.clone(),
         )
-        .with_probe(local.probe(ControlGroup::NAME, cluster_generation.to_wire()));
+        .with_probe(local.group_observer(ControlGroup::NAME, cluster_generation.to_wire()));
         let (snapshot, end) = (machine.shared_snapshot(), machine.drop_signal());
         let log = LogStore::durable(recovered, journal.clone());
         let clients = ClientFactory {
             local: Arc::clone(local),
-            peers: Arc::clone(&control.peers),
+            transport: Arc::clone(&control.peers),
             id,
             generation: cluster_generation.to_wire(),
-            witness_order: WitnessOrder::new(log.watch_synced()),
+            witness_order: WitnessSendGate::new(log.watch_synced()),
         };
         let running = RaftInstance::start(clients, machine, log, started_with_data).await?;
         Ok(Self {
             running,
             cluster_generation,
             snapshot,
-            machine: end,
+            state_machine_dropped: end,
         })
     }
 
@@ -116,7 +116,7 @@ impl ControlInstance {
             return Err("the Raft instance did not shut down cleanly".to_owned());
         }
         // The state machine may still be writing a snapshot.
-        while tokio::time::timeout(SHUTDOWN_TIMEOUT, self.machine.closed())
+        while tokio::time::timeout(SHUTDOWN_TIMEOUT, self.state_machine_dropped.closed())
             .await
             .is_err()
         {
@@ -125,6 +125,6 @@ impl ControlInstance {
             }
         }
         let snapshot = self.snapshot.lock().clone();
-        Ok(StoppedInstanceData::of(snapshot, &self.running.log))
+        Ok(StoppedInstanceData::capture(snapshot, &self.running.log))
     }
 }

@@ -23,5 +23,5 @@ mod task;
 
 pub(crate) use instance::ControlStatePublisher;
 pub use request::{ClusterGenerationStatus, ForceQuorumError};
-pub(crate) use request::{ForceQuorumRequest, YieldRequest};
+pub(crate) use request::{ForceQuorumRequest, StepDownOffer};
 pub(crate) use supervisor::{ControlSupervisor, SupervisorInputs};

@@ -1,11 +1,11 @@
-//! Hands the quarantined data of a superseded cluster generation to the winning one. Nothing is deleted before the
-//! winner has it.
+//! Transfers the quarantined data of a superseded cluster generation to the one that replaced it. Nothing is deleted
+//! before it is committed there.
 
 use std::time::Duration;
 
 use raft_state::{
     Checksum, ControlCommand, ControlOutcome, ControlState, candidate_commands,
-    forced_quorum_commands, port_claims_of,
+    forced_quorum_commands, port_reclaim_commands,
 };
 
 use runtime::watch;
@@ -13,19 +13,22 @@ use runtime::watch;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::Proposer;
 use crate::group::ControlGroup;
-use crate::store::Quarantined;
+use crate::store::QuarantinedGeneration;
 
-/// The delay between retries of a handover proposal, and between checks whether this member has caught up.
+/// The delay between retries of a proposal that transfers quarantined data, and between checks whether this member has
+/// caught up.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The delay between handover attempts while the candidate list stays full.
-const FULL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The delay between attempts to transfer quarantined configurations while the list of candidate configurations is
+/// full.
+const LIST_FULL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The result of one attempt to hand over the quarantined data.
+/// The result of one attempt to transfer the data of superseded cluster generations to the current one.
 pub(super) enum HandoverOutcome {
-    /// The handover is complete. Holds the records that this build cannot decode.
-    Complete(Vec<Quarantined>),
-    /// The winner's candidate list is full. Holds the quarantine, in which the delivered candidates are marked.
-    CandidatesFull(Vec<Quarantined>),
+    /// All readable quarantined data was transferred. Holds the records that this build cannot decode.
+    Complete(Vec<QuarantinedGeneration>),
+    /// The current generation's list of candidate configurations is full. Holds the quarantined data, with the
+    /// transferred configurations marked.
+    CandidatesFull(Vec<QuarantinedGeneration>),
 }
 
 /// Waits until `running` is a voter and has applied the log up to the committed membership entry.
@@ -35,19 +38,21 @@ pub(super) async fn wait_until_caught_up(running: &RaftInstance<ControlGroup>) {
     }
 }
 
-/// Waits until an operator drops a candidate from the `committed` state, at most for `FULL_RETRY_INTERVAL`.
+/// Waits until an operator drops a candidate configuration from the `committed` state, at most for
+/// `LIST_FULL_RETRY_INTERVAL`.
 pub(super) async fn wait_for_candidate_space(mut committed: watch::Receiver<ControlState>) {
     let full = committed.get_and_update().candidates().len();
     let freed = committed.wait_for(|state| state.candidates().len() < full);
     // The handover is retried after a timeout too.
-    let _waited = tokio::time::timeout(FULL_RETRY_INTERVAL, freed).await;
+    let _waited = tokio::time::timeout(LIST_FULL_RETRY_INTERVAL, freed).await;
 }
 
-/// Proposes all quarantined data that the winner may lack, and retries until each proposal has an outcome. Candidates
-/// delivered earlier are not sent again, even if an operator has dropped them.
-pub(super) async fn hand_over(
+/// Proposes all quarantined data that `winner`, the state of the current cluster generation, may lack, and retries
+/// until each proposal has an outcome. Configurations transferred earlier are not sent again, even if an operator has
+/// dropped them.
+pub(super) async fn hand_over_quarantine(
     control: &Proposer<ControlGroup>,
-    mut quarantine: Vec<Quarantined>,
+    mut quarantine: Vec<QuarantinedGeneration>,
     winner: &ControlState,
 ) -> HandoverOutcome {
     #[cfg(feature = "mutants")]
@@ -55,7 +60,8 @@ pub(super) async fn hand_over(
         return HandoverOutcome::Complete(Vec::new());
     }
     for lost in &mut quarantine {
-        if let Err(CandidateListFull { count, bytes }) = hand_over_one(control, lost, winner).await
+        if let Err(CandidateListFull { count, bytes }) =
+            hand_over_generation(control, lost, winner).await
         {
             tracing::error!(
                 count,
@@ -66,31 +72,31 @@ pub(super) async fn hand_over(
             return HandoverOutcome::CandidatesFull(quarantine);
         }
     }
-    quarantine.retain(|lost| lost.state().is_none());
+    quarantine.retain(|lost| lost.decode_state().is_none());
     HandoverOutcome::Complete(quarantine)
 }
 
-/// The candidate list is full, with `count` candidates of `bytes` bytes in total.
+/// Error: the list of candidate configurations is full, with `count` entries of `bytes` bytes in total.
 struct CandidateListFull {
     count: u64,
     bytes: u64,
 }
 
-async fn hand_over_one(
+async fn hand_over_generation(
     control: &Proposer<ControlGroup>,
-    quarantine: &mut Quarantined,
+    quarantine: &mut QuarantinedGeneration,
     winner: &ControlState,
 ) -> Result<(), CandidateListFull> {
     let member = &control.local.member;
-    let Some(lost) = quarantine.state() else {
+    let Some(lost) = quarantine.decode_state() else {
         return Ok(());
     };
-    for command in port_claims_of(&lost, member.id, winner) {
+    for command in port_reclaim_commands(&lost, member.id, winner) {
         propose_until_committed(control, &command).await;
     }
     let from = (member.id, &member.name, quarantine.cluster_generation);
-    for command in candidate_commands(&lost, &quarantine.earlier, from, winner) {
-        let ControlCommand::KeepCandidate { candidate, .. } = &command else {
+    for command in candidate_commands(&lost, &quarantine.evicted_configs, from, winner) {
+        let ControlCommand::StoreCandidate { candidate, .. } = &command else {
             continue;
         };
         let checksum = Checksum::of(candidate).0;

@@ -1,4 +1,4 @@
-//! Force-quorum and yield requests to the supervisor, and the status that it publishes.
+//! Force-quorum and step-down requests to the control group's supervisor, and the status that it publishes.
 
 use raft_state::step_down::{StepDownReply, StepDownRequest};
 use raft_state::{ClusterGeneration, ForcedQuorumReason, GenerationRank};
@@ -8,12 +8,12 @@ use types::NodeId;
 /// A request to force quorum, that is, to continue as the sole voter in a new cluster generation.
 pub(crate) struct ForceQuorumRequest {
     pub(crate) reason: ForcedQuorumReason,
-    pub(crate) by: String,
-    pub(crate) done: oneshot::Sender<Result<ClusterGeneration, ForceQuorumError>>,
+    pub(crate) requested_by: String,
+    pub(crate) reply: oneshot::Sender<Result<ClusterGeneration, ForceQuorumError>>,
 }
 
 /// Another node's offer to step down in favour of this cluster generation, with the channel for the reply.
-pub(crate) struct YieldRequest {
+pub(crate) struct StepDownOffer {
     pub(crate) request: StepDownRequest,
     pub(crate) reply: oneshot::Sender<StepDownReply>,
 }
@@ -32,10 +32,10 @@ pub enum ForceQuorumError {
     StillLearner,
     /// This node has never been in the control group, so it has no data to continue with.
     #[error("cannot force quorum: this node has not joined the cluster yet and has no data")]
-    Empty,
+    NoData,
     /// This member is a witness, which holds no data.
     #[error("cannot force quorum: this member is a witness and has no data")]
-    Witness,
+    IsWitness,
     /// The control group has stopped on this member, or its disk accepts no writes.
     #[error("the control group has stopped here: {0}")]
     Stopped(String),
@@ -47,16 +47,17 @@ pub struct ClusterGenerationStatus {
     /// The cluster generation that this member is in; `None` until it has selected one.
     pub cluster_generation: Option<ClusterGeneration>,
     /// Whether the store is empty and the member is still looking for a cluster generation to join or bootstrap.
-    pub is_blank: bool,
+    pub has_empty_store: bool,
     /// This node's rank against a competing cluster generation; `None` unless it is the leader.
     pub rank: Option<GenerationRank>,
     /// Whether commits are frozen because this node may have to step down for another node that forced quorum.
-    pub frozen: bool,
-    /// The number of superseded cluster generations with quarantined data that is not handed over yet.
+    pub is_frozen: bool,
+    /// The number of superseded cluster generations whose quarantined data is not yet transferred to the current one.
     pub quarantined_generations: usize,
     /// The disk space needed to restore the most recently quarantined data.
     pub quarantine_bytes: usize,
-    /// Whether the handover is blocked by a full candidate list. An operator must drop candidates.
+    /// Whether the transfer of quarantined configurations is blocked because the list of candidate configurations is
+    /// full. An operator must drop some.
     pub candidates_full: bool,
     /// The other voter of a two-member cluster, if it has restarted with an empty store. Its former vote is permanently
     /// lost.

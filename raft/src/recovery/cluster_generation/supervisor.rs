@@ -8,15 +8,18 @@ use runtime::watch;
 use tokio::sync::{mpsc, oneshot};
 
 use super::instance::{ControlInstance, ControlStatePublisher};
-use super::request::{ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest, YieldRequest};
+use super::request::{
+    ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest, StepDownOffer,
+};
 use super::task::{ClusterGenerationTask, GenerationEnd, reported_generations};
 use crate::consensus::propose::Proposer;
 use crate::group::{ControlGroup, MemberId};
-use crate::peers::local::Outdated;
-use crate::recovery::bootstrap::{may_bootstrap, wait_reason};
+use crate::peers::local::OutdatedPart;
+use crate::recovery::bootstrap::{describe_join_wait, may_bootstrap};
 use crate::recovery::data_loss::DataLossReporter;
 use crate::store::{
-    Change, Journal, Key, Quarantined, StoppedInstanceData, StorageHealth, StoreContent,
+    Journal, QuarantinedGeneration, StoppedInstanceData, StorageHealth, StoreChange, StoreContent,
+    StoreKey,
 };
 
 /// The error for operators if another node knows a later incarnation of this member, as with a cloned machine.
@@ -27,10 +30,11 @@ const SUPERSEDED_INCARNATION_MESSAGE: &str = "the other node knows a later incar
 const OUTDATED_STORE_MESSAGE: &str = "the store is outdated: this member had a later incarnation. Commits that it made as sole \
  voter are quarantined; other members have the rest. Rejoining the cluster as a new member";
 
-/// The supervisor's inputs: force-quorum requests, yield requests and the latest hello replies.
+/// The input channels of the control group's supervisor: force-quorum requests, step-down offers and the latest hello
+/// replies.
 pub(crate) struct SupervisorInputs {
     pub(crate) force_quorum_requests: mpsc::Receiver<ForceQuorumRequest>,
-    pub(crate) yield_requests: mpsc::Receiver<YieldRequest>,
+    pub(crate) step_down_offers: mpsc::Receiver<StepDownOffer>,
     pub(crate) hello_replies: watch::Receiver<Vec<HelloReply>>,
 }
 
@@ -39,28 +43,29 @@ pub(crate) struct ControlSupervisor {
     pub(crate) control: Proposer<ControlGroup>,
     pub(crate) journal: Journal,
     pub(crate) publisher: ControlStatePublisher,
-    pub(crate) view: watch::Sender<ClusterGenerationStatus>,
+    pub(crate) status: watch::Sender<ClusterGenerationStatus>,
     pub(crate) storage: watch::Receiver<StorageHealth>,
 }
 
-/// The reply channel of a force-quorum request, which is answered once the next instance runs.
-type PendingReply = Option<oneshot::Sender<Result<ClusterGeneration, ForceQuorumError>>>;
+/// The reply channel of a pending force-quorum request, which is answered once the next Raft instance runs.
+type ForceQuorumReplySender = Option<oneshot::Sender<Result<ClusterGeneration, ForceQuorumError>>>;
 
 impl ControlSupervisor {
-    /// Runs until it is dropped. After the control group has stopped permanently, it rejects all force-quorum requests.
+    /// Runs the control group, one cluster generation after another, until dropped. Once the group has stopped
+    /// permanently, rejects all force-quorum requests.
     pub(crate) async fn run(
         self,
         recovered: StoreContent<ControlGroup>,
         mut channels: SupervisorInputs,
     ) {
         let reason = self.run_generations(recovered, &mut channels).await;
-        if self.control.slot.stopped().is_none() {
+        if self.control.slot.stop_reason().is_none() {
             tracing::error!(%reason, "the control group stopped on this member");
             self.control.slot.stop(reason.clone());
         }
         while let Some(request) = channels.force_quorum_requests.recv().await {
             let stopped = ForceQuorumError::Stopped(reason.clone());
-            let _caller_gone = request.done.send(Err(stopped));
+            let _caller_gone = request.reply.send(Err(stopped));
         }
     }
 
@@ -70,7 +75,7 @@ impl ControlSupervisor {
         mut recovered: StoreContent<ControlGroup>,
         channels: &mut SupervisorInputs,
     ) -> String {
-        let mut pending_reply: PendingReply = None;
+        let mut pending_reply: ForceQuorumReplySender = None;
         let local = &self.control.local;
         let mut store_is_behind = local.store_is_behind;
         loop {
@@ -101,20 +106,22 @@ impl ControlSupervisor {
             }
             // An outdated sole voter would accept proposals until its instance ends.
             if !is_outdated {
-                self.control.slot.set(Some(instance.running.clone()));
+                self.control
+                    .slot
+                    .set_instance(Some(instance.running.clone()));
             }
             if let Some(done) = pending_reply.take() {
                 let _caller_gone = done.send(Ok(cluster_generation));
             }
             let mut task = ClusterGenerationTask::new(self, &instance, quarantine);
             let end = if is_outdated {
-                GenerationEnd::Outdated(Outdated::Store)
+                GenerationEnd::Outdated(OutdatedPart::Store)
             } else {
                 task.run(channels).await
             };
             let quarantine = task.into_quarantine();
-            self.control.slot.set(None);
-            let transition = self.transition(end, (instance, is_sole_voter), quarantine);
+            self.control.slot.set_instance(None);
+            let transition = self.leave_generation(end, (instance, is_sole_voter), quarantine);
             match transition.await {
                 Ok((next, request)) => (recovered, pending_reply) = (next, request),
                 Err(reason) => return reason,
@@ -139,8 +146,8 @@ impl ControlSupervisor {
     /// this node may bootstrap the cluster.
     async fn select_generation(&self, channels: &mut SupervisorInputs) -> ClusterGeneration {
         let local = &self.control.local;
-        self.view.send(ClusterGenerationStatus {
-            is_blank: true,
+        self.status.send(ClusterGenerationStatus {
+            has_empty_store: true,
             ..ClusterGenerationStatus::default()
         });
         let mut reporter = DataLossReporter::new(local, false);
@@ -149,19 +156,19 @@ impl ControlSupervisor {
             tokio::select! {
                 biased;
                 Some(request) = channels.force_quorum_requests.recv() => {
-                    let _caller_gone = request.done.send(Err(ForceQuorumError::Empty));
+                    let _caller_gone = request.reply.send(Err(ForceQuorumError::NoData));
                 }
-                // Dropping the yield request closes its reply channel, which rejects it.
-                Some(_nothing_to_say) = channels.yield_requests.recv() => {}
+                // Dropping the step-down offer closes its reply channel, which rejects it.
+                Some(_nothing_to_say) = channels.step_down_offers.recv() => {}
                 () = tokio::time::sleep(crate::recovery::bootstrap::RETRY_INTERVAL) => {}
             }
             let hello_replies = channels.hello_replies.get_and_update();
             let data_loss = reporter.check(local, &hello_replies);
-            *local.wait_reason.lock() =
-                Some(data_loss.unwrap_or_else(|| wait_reason(local, &hello_replies)));
+            *local.join_wait_reason.lock() =
+                Some(data_loss.unwrap_or_else(|| describe_join_wait(local, &hello_replies)));
             let generations = reported_generations(local, &hello_replies);
             if let Some(best) = generations.into_iter().max() {
-                if local.had_data_beyond(best.cluster_generation) {
+                if local.had_later_generation(best.cluster_generation) {
                     continue;
                 }
                 return best.cluster_generation;
@@ -177,15 +184,15 @@ impl ControlSupervisor {
     async fn store_generation(&self, cluster_generation: ClusterGeneration) -> std::io::Result<()> {
         let value = crate::store::encode(&cluster_generation)?;
         self.journal
-            .write(vec![Change::Put(Key::ClusterGeneration, value)])
+            .write(vec![StoreChange::Put(StoreKey::ClusterGeneration, value)])
             .await
     }
 
-    /// Writes `quarantine` as the remaining quarantined data. A failure is only logged, because handing a configuration
-    /// over twice is harmless.
+    /// Stores `quarantine`, the data of superseded cluster generations that is still to be transferred. A failure is
+    /// only logged, because transferring a configuration twice is harmless.
     pub(super) fn store_quarantine(
         &self,
-        quarantine: &[Quarantined],
+        quarantine: &[QuarantinedGeneration],
     ) -> impl Future<Output = ()> + Send + 'static {
         let journal = self.journal.clone();
         let change = crate::store::quarantine_change(quarantine);
@@ -200,25 +207,26 @@ impl ControlSupervisor {
         }
     }
 
-    /// Shuts `instance` down, rewrites the store according to `end`, and returns the content for the next instance.
-    /// `is_sole_voter` comes from the store, because openraft's metrics lag after startup.
-    async fn transition(
+    /// Shuts `instance` down, rewrites the store according to `end`, the reason for leaving the generation, and returns
+    /// the content for the next instance. `is_sole_voter` comes from the store, because openraft's metrics lag after
+    /// startup.
+    async fn leave_generation(
         &self,
         end: GenerationEnd,
         (instance, is_sole_voter): (ControlInstance, bool),
-        quarantine: Vec<Quarantined>,
-    ) -> Result<(StoreContent<ControlGroup>, PendingReply), String> {
+        quarantine: Vec<QuarantinedGeneration>,
+    ) -> Result<(StoreContent<ControlGroup>, ForceQuorumReplySender), String> {
         let (local, current) = (&self.control.local, instance.cluster_generation);
         let (to, keeps_data) = match end {
             GenerationEnd::Failed(reason) => return Err(reason),
             GenerationEnd::ForceQuorum(request) => {
                 return self.force_quorum(request, instance, quarantine).await;
             }
-            GenerationEnd::Outdated(Outdated::Incarnation) => {
+            GenerationEnd::Outdated(OutdatedPart::Incarnation) => {
                 let _held = self.shut_down_instance(instance).await?;
                 return Err(SUPERSEDED_INCARNATION_MESSAGE.to_owned());
             }
-            GenerationEnd::Outdated(Outdated::Store) => {
+            GenerationEnd::Outdated(OutdatedPart::Store) => {
                 tracing::error!(
                     store_of = instance.running.id.incarnation.0,
                     life = local.incarnation.0,
@@ -230,12 +238,12 @@ impl ControlSupervisor {
                     is_sole_voter || instance.running.has_quorum_alone(),
                 )
             }
-            GenerationEnd::Yield(to) => {
+            GenerationEnd::StepDown(to) => {
                 tracing::warn!(from = %current, %to, "stepping down; data that only this node has is quarantined");
                 (to, true)
             }
             // Entries may have arrived just before the shutdown; quarantine those too.
-            GenerationEnd::Adopt(to) => (to, true),
+            GenerationEnd::SwitchGeneration(to) => (to, true),
         };
         // Use a new member ID, because the old one may have voted in the target generation.
         let member = MemberId {
@@ -249,7 +257,7 @@ impl ControlSupervisor {
         let had_data = !held.is_empty();
         let from = (keeps_data && had_data).then_some(current);
         let transition = held.step_down(member, from, to, quarantine);
-        let recovered = self.write(transition).await?;
+        let recovered = self.write_transition(transition).await?;
         local.record_generation_change((current, had_data), to);
         // Clear the mark only now that the outdated content is replaced.
         local.clear_outdated_store();
@@ -261,14 +269,15 @@ impl ControlSupervisor {
         &self,
         request: ForceQuorumRequest,
         instance: ControlInstance,
-        mut quarantine: Vec<Quarantined>,
-    ) -> Result<(StoreContent<ControlGroup>, PendingReply), String> {
+        mut quarantine: Vec<QuarantinedGeneration>,
+    ) -> Result<(StoreContent<ControlGroup>, ForceQuorumReplySender), String> {
         let (member, cluster_generation) = (instance.running.id, instance.cluster_generation);
         // A member that never voted holds at most a prefix of the leader's log, so its quarantined data takes
         // precedence.
         let may_have_voted = instance.running.may_have_voted();
         let held = self.shut_down_instance(instance).await?;
-        let held = match quarantine.pop_if(|last| !may_have_voted && last.state().is_some()) {
+        let held = match quarantine.pop_if(|last| !may_have_voted && last.decode_state().is_some())
+        {
             Some(last) => {
                 let unreadable = "cannot read this node's quarantined data";
                 held.restore_quarantined(&last).ok_or(unreadable)?
@@ -282,7 +291,7 @@ impl ControlSupervisor {
         let transition = transition
             .transpose()
             .ok_or("no data to force quorum with")?;
-        let recovered = self.write(transition).await?;
+        let recovered = self.write_transition(transition).await?;
         let founded = forced_quorum.cluster_generation;
         local.record_generation_change((founded, true), founded);
         // By forcing quorum, the operator has declared the local store current.
@@ -298,10 +307,10 @@ impl ControlSupervisor {
         tracing::warn!(
             lineage = %forced_quorum.cluster_generation,
             reason = %forced_quorum.reason,
-            by = forced_quorum.by,
+            by = forced_quorum.requested_by,
             "quorum forced; this node is the sole voter"
         );
-        Ok((recovered, Some(request.done)))
+        Ok((recovered, Some(request.reply)))
     }
 
     async fn shut_down_instance(
@@ -317,7 +326,7 @@ impl ControlSupervisor {
             .await?;
         // Entries may have arrived and been acknowledged just before the shutdown.
         if (was_initialized || !held.is_empty()) && id.incarnation == local.incarnation {
-            local.record_left(cluster_generation);
+            local.record_left_generation(cluster_generation);
         }
         Ok(held)
     }
@@ -343,15 +352,15 @@ impl ControlSupervisor {
         ForcedQuorum {
             cluster_generation: next,
             reason: request.reason,
-            by: request.by.clone(),
+            requested_by: request.requested_by.clone(),
             at_unix_ms: local.clock.unix_millis(),
             revision: held.committed_revision(),
         }
     }
 
-    async fn write(
+    async fn write_transition(
         &self,
-        transition: std::io::Result<(Vec<Change>, StoreContent<ControlGroup>)>,
+        transition: std::io::Result<(Vec<StoreChange>, StoreContent<ControlGroup>)>,
     ) -> Result<StoreContent<ControlGroup>, String> {
         let (changes, recovered) = transition.map_err(|error| error.to_string())?;
         let written = self.journal.write(changes).await;

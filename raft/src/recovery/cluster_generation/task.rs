@@ -16,23 +16,25 @@ use types::{Instant, MembershipVersion, NodeId};
 
 use super::instance::ControlInstance;
 use super::quarantine::{
-    HandoverOutcome, hand_over, wait_for_candidate_space, wait_until_caught_up,
+    HandoverOutcome, hand_over_quarantine, wait_for_candidate_space, wait_until_caught_up,
 };
-use super::request::{ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest, YieldRequest};
+use super::request::{
+    ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest, StepDownOffer,
+};
 use super::supervisor::{ControlSupervisor, SupervisorInputs};
 use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::group::{ControlGroup, MemberId};
-use crate::network::send_yield_request;
-use crate::peers::local::Outdated;
+use crate::network::send_step_down_request;
+use crate::peers::local::OutdatedPart;
 use crate::recovery::bootstrap::join_or_bootstrap;
-use crate::store::Quarantined;
+use crate::store::QuarantinedGeneration;
 
 mod hello_replies;
 
 pub(super) use hello_replies::reported_generations;
 
-/// The interval at which the control group's commit index is polled, unless the groups are quiet.
+/// How often the control group's commit index is polled, except while the Raft groups are idle.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long to wait for all members listed in `node.toml`, before that list is overridden by an older one from the log.
@@ -43,24 +45,25 @@ pub(super) enum GenerationEnd {
     /// This node forces quorum and continues as the sole voter.
     ForceQuorum(ForceQuorumRequest),
     /// This member steps down and joins the given cluster generation. Its data is quarantined.
-    Yield(ClusterGeneration),
-    /// This member has no data of the generation that it was joining, and joins the given one instead.
-    Adopt(ClusterGeneration),
+    StepDown(ClusterGeneration),
+    /// This member has no data of the cluster generation that it was joining, and joins the given generation instead.
+    SwitchGeneration(ClusterGeneration),
     /// The Raft instance has stopped, with a reason for the operator.
     Failed(String),
     /// The store or the running incarnation is outdated: other members know a later incarnation of this member.
-    Outdated(Outdated),
+    Outdated(OutdatedPart),
 }
 
-/// The completion of one of the cluster generation task's pending futures.
+/// An event that wakes the event loop of a cluster generation: the result of one of its pending futures.
 enum Wakeup {
     Joined,
     Tick,
     HelloReplies(Vec<HelloReply>, watch::Receiver<Vec<HelloReply>>),
-    GateClosed(OwnedRwLockWriteGuard<()>),
-    Machine(Event),
+    ProposalsDrained(OwnedRwLockWriteGuard<()>),
+    StepDownEvent(Event),
     HandedOver(HandoverOutcome),
-    /// The candidate list may have space again.
+    /// Retry the transfer of quarantined configurations, because the list of candidate configurations may have space
+    /// again.
     RetryHandover,
 }
 
@@ -71,13 +74,13 @@ pub(super) struct ClusterGenerationTask<'a> {
     supervisor: &'a ControlSupervisor,
     running: RaftInstance<ControlGroup>,
     cluster_generation: ClusterGeneration,
-    machine: StepDownMachine,
-    /// The quarantined data of superseded cluster generations that is still to be handed over.
-    quarantine: Vec<Quarantined>,
-    /// The guard that keeps the proposal gate closed while commits are frozen.
+    step_down_machine: StepDownMachine,
+    /// The retained data of superseded cluster generations that must still be transferred to the current one.
+    quarantine: Vec<QuarantinedGeneration>,
+    /// The lock guard that blocks new proposals while commits are frozen before a possible step-down.
     gate_guard: Option<OwnedRwLockWriteGuard<()>>,
-    /// The ID and reply channel of the yield request that the state machine is handling.
-    pending_yield: Option<(u64, oneshot::Sender<raft_state::step_down::StepDownReply>)>,
+    /// The ID and reply channel of the other node's step-down offer that is being handled.
+    pending_offer: Option<(u64, oneshot::Sender<raft_state::step_down::StepDownReply>)>,
     candidates_full: bool,
     /// The other voter of a two-member cluster, if it has restarted with an empty store.
     lost_voter: Option<NodeId>,
@@ -85,14 +88,14 @@ pub(super) struct ClusterGenerationTask<'a> {
     /// The members seen in this cluster generation since the task started.
     seen_members: BTreeSet<MemberId>,
     /// Quarantined data that a newer build wrote and this one cannot decode. It stays on disk for that build.
-    unreadable: Vec<Quarantined>,
+    unreadable_quarantine: Vec<QuarantinedGeneration>,
 }
 
 impl<'a> ClusterGenerationTask<'a> {
     pub(super) fn new(
         supervisor: &'a ControlSupervisor,
         instance: &ControlInstance,
-        quarantine: Vec<Quarantined>,
+        quarantine: Vec<QuarantinedGeneration>,
     ) -> Self {
         let local = &supervisor.control.local;
         // Higher than every request ID of this node's earlier incarnations and earlier cluster generations.
@@ -102,26 +105,26 @@ impl<'a> ClusterGenerationTask<'a> {
             supervisor,
             running: instance.running.clone(),
             cluster_generation: instance.cluster_generation,
-            machine: StepDownMachine::new(
+            step_down_machine: StepDownMachine::new(
                 local.member.name.clone(),
                 instance.cluster_generation,
                 first_request_id,
             ),
             quarantine,
             gate_guard: None,
-            pending_yield: None,
+            pending_offer: None,
             candidates_full: false,
             lost_voter: None,
             started_at: local.clock.now(),
             seen_members: BTreeSet::new(),
-            unreadable: Vec::new(),
+            unreadable_quarantine: Vec::new(),
         }
     }
 
     /// Consumes the task, and returns the quarantined data that was not handed over.
-    pub(super) fn into_quarantine(mut self) -> Vec<Quarantined> {
-        self.unreadable.append(&mut self.quarantine);
-        self.unreadable
+    pub(super) fn into_quarantine(mut self) -> Vec<QuarantinedGeneration> {
+        self.unreadable_quarantine.append(&mut self.quarantine);
+        self.unreadable_quarantine
     }
 
     /// Runs until this member must leave the cluster generation, and returns the reason.
@@ -144,15 +147,15 @@ impl<'a> ClusterGenerationTask<'a> {
                 biased;
                 reason = running.wait_until_stopped() => Some(GenerationEnd::Failed(reason)),
                 // A store initialized by this incarnation holds nothing from an earlier one, so it cannot be outdated.
-                what = control.local.outdated() => {
-                    let is_obsolete = what == Outdated::Store && self.has_fresh_store();
+                what = control.local.wait_until_outdated() => {
+                    let is_obsolete = what == OutdatedPart::Store && self.has_fresh_store();
                     if is_obsolete {
                         control.local.clear_outdated_store();
                     }
                     (!is_obsolete).then_some(GenerationEnd::Outdated(what))
                 }
                 Some(request) = channels.force_quorum_requests.recv() => self.handle_force_quorum(request),
-                Some(incoming) = channels.yield_requests.recv() => self.on_yield_request(incoming, &work),
+                Some(incoming) = channels.step_down_offers.recv() => self.on_step_down_offer(incoming, &work),
                 Some(wakeup) = work.next() => self.on_wakeup(wakeup, &work),
             };
             if let Some(end) = end {
@@ -173,9 +176,9 @@ impl<'a> ClusterGenerationTask<'a> {
     }
 
     fn next_tick(&self) -> BoxFuture<'a, Wakeup> {
-        let quiet = &self.supervisor.control.local.quiet;
+        let quiet = &self.supervisor.control.local.quiet_mode;
         Box::pin(async move {
-            quiet.pause(POLL_INTERVAL).await;
+            quiet.sleep_between_polls(POLL_INTERVAL).await;
             Wakeup::Tick
         })
     }
@@ -196,15 +199,18 @@ impl<'a> ClusterGenerationTask<'a> {
     fn publish_status(&self) {
         let view = ClusterGenerationStatus {
             cluster_generation: Some(self.cluster_generation),
-            is_blank: false,
-            rank: self.machine.rank(),
-            frozen: self.machine.is_frozen(),
+            has_empty_store: false,
+            rank: self.step_down_machine.rank(),
+            is_frozen: self.step_down_machine.is_frozen(),
             quarantined_generations: self.quarantine.len(),
-            quarantine_bytes: self.quarantine.last().map_or(0, Quarantined::bytes),
+            quarantine_bytes: self
+                .quarantine
+                .last()
+                .map_or(0, QuarantinedGeneration::restore_size_bytes),
             candidates_full: self.candidates_full,
             lost_voter: self.lost_voter,
         };
-        self.supervisor.view.send_if_changed(view);
+        self.supervisor.status.send_if_changed(view);
     }
 
     fn handle_force_quorum(&self, request: ForceQuorumRequest) -> Option<GenerationEnd> {
@@ -213,12 +219,12 @@ impl<'a> ClusterGenerationTask<'a> {
         let slot = &self.supervisor.control.slot;
         let health = slot.health(local.clock.now(), timeout);
         let refused = if local.is_witness() {
-            ForceQuorumError::Witness
+            ForceQuorumError::IsWitness
         } else if !self.has_data() {
-            ForceQuorumError::Empty
+            ForceQuorumError::NoData
         } else if health == Health::Ok
-            && !self.machine.is_frozen()
-            && !local.peer_lost_data_beyond(self.cluster_generation)
+            && !self.step_down_machine.is_frozen()
+            && !local.peer_lost_later_data(self.cluster_generation)
         {
             if self.running.is_voter() {
                 ForceQuorumError::HasQuorum
@@ -228,41 +234,44 @@ impl<'a> ClusterGenerationTask<'a> {
         } else {
             return Some(GenerationEnd::ForceQuorum(request));
         };
-        let _caller_gone = request.done.send(Err(refused));
+        let _caller_gone = request.reply.send(Err(refused));
         None
     }
 
     /// Whether this node has data to force quorum with: an initialized log, or the data that it quarantined when it
     /// stepped down.
     fn has_data(&self) -> bool {
-        let kept = self.quarantine.last().and_then(Quarantined::state);
+        let kept = self
+            .quarantine
+            .last()
+            .and_then(QuarantinedGeneration::decode_state);
         self.running.is_initialized() || kept.is_some()
     }
 
-    fn on_yield_request(
+    fn on_step_down_offer(
         &mut self,
-        incoming: YieldRequest,
+        incoming: StepDownOffer,
         work: &PendingWork<'a>,
     ) -> Option<GenerationEnd> {
-        self.pending_yield = Some((incoming.request.request_id, incoming.reply));
+        self.pending_offer = Some((incoming.request.request_id, incoming.reply));
         let end = self.handle_event(Event::RequestReceived(incoming.request), work);
-        self.pending_yield = None;
+        self.pending_offer = None;
         end
     }
 
     fn on_wakeup(&mut self, wakeup: Wakeup, work: &PendingWork<'a>) -> Option<GenerationEnd> {
         match wakeup {
             Wakeup::Joined | Wakeup::RetryHandover => {
-                self.hand_over(work);
+                self.start_quarantine_handover(work);
                 None
             }
             Wakeup::Tick => {
                 work.push(self.next_tick());
                 self.running
                     .update_replicated_index(&self.supervisor.control.local);
-                let committed = self.committed();
+                let committed = self.leader_commit_index();
                 committed.inspect(|committed| self.correct_membership_version(*committed));
-                self.handle_event(Event::Committed(committed), work)
+                self.handle_event(Event::CommitIndex(committed), work)
                     .or_else(|| self.handle_event(Event::Tick, work))
             }
             Wakeup::HelloReplies(replies, receiver) => {
@@ -270,10 +279,10 @@ impl<'a> ClusterGenerationTask<'a> {
                 self.handle_hello_replies(&replies, work)
             }
             // The freeze ended before the proposals in flight had completed.
-            Wakeup::GateClosed(_) if !self.machine.is_frozen() => None,
-            Wakeup::GateClosed(guard) => {
+            Wakeup::ProposalsDrained(_) if !self.step_down_machine.is_frozen() => None,
+            Wakeup::ProposalsDrained(guard) => {
                 self.gate_guard = Some(guard);
-                match self.committed() {
+                match self.leader_commit_index() {
                     Some(committed) => {
                         self.handle_event(Event::ProposalsDrained { committed }, work)
                     }
@@ -281,12 +290,14 @@ impl<'a> ClusterGenerationTask<'a> {
                     None => self.handle_event(Event::PeerStoreEmpty, work),
                 }
             }
-            Wakeup::Machine(event) => self.handle_event(event, work),
+            Wakeup::StepDownEvent(event) => self.handle_event(event, work),
             Wakeup::HandedOver(HandoverOutcome::Complete(unreadable)) => {
                 self.candidates_full = false;
                 self.quarantine.clear();
-                self.unreadable = unreadable;
-                let stored = self.supervisor.store_quarantine(&self.unreadable);
+                self.unreadable_quarantine = unreadable;
+                let stored = self
+                    .supervisor
+                    .store_quarantine(&self.unreadable_quarantine);
                 work.push(Box::pin(async move {
                     stored.await;
                     std::future::pending().await
@@ -308,7 +319,7 @@ impl<'a> ClusterGenerationTask<'a> {
         }
     }
 
-    fn hand_over(&self, work: &PendingWork<'a>) {
+    fn start_quarantine_handover(&self, work: &PendingWork<'a>) {
         if self.quarantine.is_empty() {
             return;
         }
@@ -318,13 +329,13 @@ impl<'a> ClusterGenerationTask<'a> {
         work.push(Box::pin(async move {
             wait_until_caught_up(&running).await;
             let winner: Arc<ControlState> = committed.get();
-            Wakeup::HandedOver(hand_over(control, quarantine, &winner).await)
+            Wakeup::HandedOver(hand_over_quarantine(control, quarantine, &winner).await)
         }));
     }
 
     /// The commit index, if this member is the leader and has applied an entry of its own term. Only then can the value
     /// never decrease.
-    fn committed(&self) -> Option<u64> {
+    fn leader_commit_index(&self) -> Option<u64> {
         if !self.running.raft.is_leader() {
             return None;
         }
@@ -339,14 +350,14 @@ impl<'a> ClusterGenerationTask<'a> {
     /// up to a minute until every listed member has been seen.
     fn correct_membership_version(&self, committed: u64) {
         let local = &self.supervisor.control.local;
-        let mut others = local.others();
+        let mut others = local.other_members();
         let all_seen = others.all(|node| local.last_seen_ago(node).is_some());
         if !all_seen && local.clock.now() - self.started_at < MEMBER_LIST_GRACE_PERIOD {
             return;
         }
         let roster = &local.roster;
         let generation = self.cluster_generation.generation;
-        let applied = self.running.applied().unwrap_or_default();
+        let applied = self.running.applied_index().unwrap_or_default();
         let at = |index| MembershipVersion { generation, index };
         let last = at(committed.max(applied));
         let seed_version = roster.seed_version_if_current();
@@ -368,47 +379,47 @@ impl<'a> ClusterGenerationTask<'a> {
     fn handle_event(&mut self, event: Event, work: &PendingWork<'a>) -> Option<GenerationEnd> {
         let now = self.supervisor.control.local.clock.now();
         let mut end = None;
-        for action in self.machine.handle(event, now) {
+        for action in self.step_down_machine.handle(event, now) {
             match action {
                 Action::StopProposals => {
                     tracing::warn!(
                         "another node also forced quorum and takes precedence; commits are \
                          frozen on this node"
                     );
-                    let gate = self.running.gate.clone();
-                    work.push(Box::pin(
-                        async move { Wakeup::GateClosed(gate.close().await) },
-                    ));
+                    let gate = self.running.proposal_gate.clone();
+                    work.push(Box::pin(async move {
+                        Wakeup::ProposalsDrained(gate.close().await)
+                    }));
                 }
                 Action::ResumeProposals => {
                     tracing::info!("configurations can be committed again");
                     self.gate_guard = None;
                 }
-                Action::SendRequest(request) => self.start_yield_request(request, work),
+                Action::SendRequest(request) => self.start_step_down_request(request, work),
                 Action::SendReply { request_id, reply } => {
                     if let Some((_, sender)) =
-                        self.pending_yield.take_if(|(id, _)| *id == request_id)
+                        self.pending_offer.take_if(|(id, _)| *id == request_id)
                     {
                         // The requester may have stopped waiting; it retries.
                         let _caller_gone = sender.send(reply);
                     }
                 }
-                Action::StepDown { to } => end = Some(GenerationEnd::Yield(to)),
+                Action::StepDown { to } => end = Some(GenerationEnd::StepDown(to)),
             }
         }
         end
     }
 
-    fn start_yield_request(&self, request: StepDownRequest, work: &PendingWork<'a>) {
-        let clients = self.supervisor.control.clients(&self.running);
+    fn start_step_down_request(&self, request: StepDownRequest, work: &PendingWork<'a>) {
+        let clients = self.supervisor.control.client_factory(&self.running);
         let local = &self.supervisor.control.local;
         let Some(rival) = local.other_nodes().next() else {
             return;
         };
         work.push(Box::pin(async move {
             let request_id = request.request_id;
-            match send_yield_request(&clients, rival, &request).await {
-                Some(reply) => Wakeup::Machine(Event::ReplyReceived { request_id, reply }),
+            match send_step_down_request(&clients, rival, &request).await {
+                Some(reply) => Wakeup::StepDownEvent(Event::ReplyReceived { request_id, reply }),
                 // The state machine retries by itself.
                 None => std::future::pending().await,
             }

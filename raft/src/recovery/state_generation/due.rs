@@ -69,7 +69,7 @@ mod tests {
     use super::*;
     use crate::peers::local::tests::pair_with_witness;
 
-    const SHORT: Duration = Duration::from_millis(500);
+    const SHORT_OUTAGE: Duration = Duration::from_millis(500);
 
     fn hello_reply(node: u32, generation: u64, healthy: bool, voter: bool) -> HelloReply {
         HelloReply {
@@ -138,8 +138,20 @@ mod tests {
             hello_reply(2, 4, false, false),
         ];
         let (lowest, other) = (pair_with_witness(NodeId(1)), pair_with_witness(NodeId(2)));
-        assert!(is_new_generation_due(&lowest, &fresh, 4, false, SHORT));
-        assert!(!is_new_generation_due(&other, &fresh, 4, false, SHORT));
+        assert!(is_new_generation_due(
+            &lowest,
+            &fresh,
+            4,
+            false,
+            SHORT_OUTAGE
+        ));
+        assert!(!is_new_generation_due(
+            &other,
+            &fresh,
+            4,
+            false,
+            SHORT_OUTAGE
+        ));
         assert!(is_new_generation_due(
             &other,
             &fresh,

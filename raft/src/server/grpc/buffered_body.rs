@@ -60,7 +60,7 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         loop {
-            if let Some(bytes) = self.assembler.ready.pop_front() {
+            if let Some(bytes) = self.assembler.complete_messages.pop_front() {
                 return Poll::Ready(Some(Ok(Frame::data(bytes))));
             }
             if let Some(last) = self.trailers.take() {
@@ -80,7 +80,7 @@ where
                     }
                 },
                 Some(Err(status)) => return Poll::Ready(Some(Err(status))),
-                None if self.assembler.partial.is_empty() => return Poll::Ready(None),
+                None if self.assembler.partial_message.is_empty() => return Poll::Ready(None),
                 // The body ended within a message. Pass the rest on, so that tonic reports the error.
                 None => self.assembler.flush_partial(),
             }
@@ -88,8 +88,8 @@ where
     }
 
     fn is_end_stream(&self) -> bool {
-        self.assembler.ready.is_empty()
-            && self.assembler.partial.is_empty()
+        self.assembler.complete_messages.is_empty()
+            && self.assembler.partial_message.is_empty()
             && self.trailers.is_none()
             && self.inner.is_end_stream()
     }
@@ -100,32 +100,32 @@ struct MessageAssembler {
     max_bytes: usize,
     /// The bytes of an incomplete message. They are copied, because each small chunk would otherwise keep its whole
     /// receive buffer alive.
-    partial: BytesMut,
+    partial_message: BytesMut,
     /// Complete messages that wait to be delivered.
-    ready: VecDeque<Bytes>,
+    complete_messages: VecDeque<Bytes>,
 }
 
 impl MessageAssembler {
     fn new(max_bytes: usize) -> Self {
         Self {
             max_bytes,
-            partial: BytesMut::new(),
-            ready: VecDeque::new(),
+            partial_message: BytesMut::new(),
+            complete_messages: VecDeque::new(),
         }
     }
 
     fn push(&mut self, mut data: Bytes) -> Result<(), Status> {
         while !data.is_empty() {
-            if self.partial.is_empty() {
+            if self.partial_message.is_empty() {
                 let whole = self.complete_len(&data)?;
                 if whole > 0 {
-                    self.ready.push_back(data.split_to(whole));
+                    self.complete_messages.push_back(data.split_to(whole));
                     continue;
                 }
             }
             let missing = self.missing_bytes()?;
             let more = missing.min(data.len());
-            self.partial
+            self.partial_message
                 .extend_from_slice(data.get(..more).unwrap_or_default());
             data.advance(more);
             if more == missing && self.missing_bytes()? == 0 {
@@ -138,7 +138,7 @@ impl MessageAssembler {
     /// The number of leading bytes of `data` that form complete messages.
     fn complete_len(&self, data: &[u8]) -> Result<usize, Status> {
         let mut whole = 0;
-        while let Some(length) = self.length(data.get(whole..).unwrap_or_default())? {
+        while let Some(length) = self.announced_length(data.get(whole..).unwrap_or_default())? {
             let end = whole + PREFIX_BYTES + length;
             if end > data.len() {
                 break;
@@ -150,16 +150,16 @@ impl MessageAssembler {
 
     /// The number of bytes still needed to complete the prefix or, after that, the message.
     fn missing_bytes(&self) -> Result<usize, Status> {
-        let expected = match self.length(&self.partial)? {
+        let expected = match self.announced_length(&self.partial_message)? {
             None => PREFIX_BYTES,
             Some(length) => PREFIX_BYTES + length,
         };
-        Ok(expected - self.partial.len().min(expected))
+        Ok(expected - self.partial_message.len().min(expected))
     }
 
     /// The message length announced by the prefix at the start of `bytes`; `None` if the prefix is incomplete. Fails
     /// above the size limit.
-    fn length(&self, bytes: &[u8]) -> Result<Option<usize>, Status> {
+    fn announced_length(&self, bytes: &[u8]) -> Result<Option<usize>, Status> {
         let Some([_compressed, length @ ..]) = bytes.first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
         };
@@ -174,9 +174,9 @@ impl MessageAssembler {
     }
 
     fn flush_partial(&mut self) {
-        if !self.partial.is_empty() {
-            let whole = std::mem::take(&mut self.partial);
-            self.ready.push_back(whole.freeze());
+        if !self.partial_message.is_empty() {
+            let whole = std::mem::take(&mut self.partial_message);
+            self.complete_messages.push_back(whole.freeze());
         }
     }
 }
@@ -185,9 +185,9 @@ impl MessageAssembler {
 mod tests {
     use super::*;
 
-    const MAX_BYTES: usize = 1_000;
+    const MAX_TEST_MESSAGE_BYTES: usize = 1_000;
 
-    fn message(length: usize) -> Vec<u8> {
+    fn framed_message(length: usize) -> Vec<u8> {
         let prefix = u32::try_from(length).unwrap().to_be_bytes();
         let content = (0..length).map(|at| u8::try_from(at % 251).unwrap());
         [0].into_iter().chain(prefix).chain(content).collect()
@@ -197,17 +197,17 @@ mod tests {
     fn grpc_messages_are_reassembled_from_chunks_of_any_size() {
         let stream: Vec<u8> = [0, 1, 700, 1_000, 3, 0, 250]
             .into_iter()
-            .flat_map(message)
+            .flat_map(framed_message)
             .collect();
         for size in [1, 2, 5, 6, 99, 1_005, stream.len()] {
-            let mut assembler = MessageAssembler::new(MAX_BYTES);
+            let mut assembler = MessageAssembler::new(MAX_TEST_MESSAGE_BYTES);
             let mut out = Vec::new();
             for piece in stream.chunks(size) {
                 assembler.push(Bytes::copy_from_slice(piece)).unwrap();
-                for whole in assembler.ready.drain(..) {
+                for whole in assembler.complete_messages.drain(..) {
                     out.extend_from_slice(&whole);
                     // The output so far consists of complete messages only.
-                    let probe = MessageAssembler::new(MAX_BYTES);
+                    let probe = MessageAssembler::new(MAX_TEST_MESSAGE_BYTES);
                     assert_eq!(
                         probe.complete_len(&out).unwrap(),
                         out.len(),
@@ -221,25 +221,25 @@ mod tests {
 
     #[test]
     fn announced_message_length_is_not_preallocated() {
-        let mut assembler = MessageAssembler::new(MAX_BYTES);
+        let mut assembler = MessageAssembler::new(MAX_TEST_MESSAGE_BYTES);
         assembler
-            .push(message(MAX_BYTES)[..8].to_vec().into())
+            .push(framed_message(MAX_TEST_MESSAGE_BYTES)[..8].to_vec().into())
             .unwrap();
-        assert!(assembler.ready.is_empty());
+        assert!(assembler.complete_messages.is_empty());
         assert!(
-            assembler.partial.capacity() < 100,
+            assembler.partial_message.capacity() < 100,
             "{} bytes for 8",
-            assembler.partial.capacity()
+            assembler.partial_message.capacity()
         );
     }
 
     #[test]
     fn oversized_message_is_rejected_at_its_length_prefix() {
-        for long in [MAX_BYTES + 1, 64 << 20] {
+        for long in [MAX_TEST_MESSAGE_BYTES + 1, 64 << 20] {
             let prefix = u32::try_from(long).unwrap().to_be_bytes();
             let bytes = [&[0], &prefix[..]].concat();
             for size in [1, 3, 5] {
-                let mut assembler = MessageAssembler::new(MAX_BYTES);
+                let mut assembler = MessageAssembler::new(MAX_TEST_MESSAGE_BYTES);
                 let refused = bytes
                     .chunks(size)
                     .map(|piece| assembler.push(Bytes::copy_from_slice(piece)))

@@ -19,12 +19,12 @@ use tokio::sync::Notify;
 
 /// The connection limit per source address: both traffic classes, doubled while old connections close, plus operator
 /// tools.
-const MAX_PER_ADDRESS: usize = 32;
+const MAX_CONNECTIONS_PER_IP: usize = 32;
 /// The total limit of unauthenticated connections from addresses that belong to no member.
-pub(super) const MAX_UNAUTHENTICATED: usize = 64;
+pub(super) const MAX_ANONYMOUS_CONNECTIONS: usize = 64;
 /// The total limit of connections with a member certificate from non-member addresses: members behind NAT, or stolen
 /// certificates.
-const MAX_AUTHENTICATED_UNLISTED: usize = 64;
+const MAX_UNLISTED_CONNECTIONS: usize = 64;
 /// The delay after `accept` fails, usually for lack of file descriptors, which an immediate retry would not fix.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -37,28 +37,29 @@ struct OpenConnections {
 
 #[derive(Debug)]
 struct OpenConnection {
-    from: IpAddr,
+    source_ip: IpAddr,
     /// Whether the client has presented a member certificate.
     is_authenticated: bool,
     /// Notifies the connection's owner when its slot is evicted.
     evicted: Arc<Notify>,
 }
 
-/// Accepts connections within the limits.
+/// Accepts connections on the cluster port, within limits per source address and in total.
 pub(super) struct ConnectionLimiter {
     /// Returns the current addresses of the members.
-    members: Box<dyn Fn() -> BTreeSet<IpAddr> + Send + Sync>,
+    member_addresses: Box<dyn Fn() -> BTreeSet<IpAddr> + Send + Sync>,
     open: Mutex<OpenConnections>,
-    refused: AtomicU64,
+    refused_count: AtomicU64,
 }
 
 impl ConnectionLimiter {
-    /// Creates a limiter without connections. The addresses from `members` are exempt from the total limits.
+    /// Creates a limiter without connections. The member addresses that the callback returns are exempt from the total
+    /// limits.
     pub(super) fn new(members: impl Fn() -> BTreeSet<IpAddr> + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self {
-            members: Box::new(members),
+            member_addresses: Box::new(members),
             open: Mutex::default(),
-            refused: AtomicU64::new(0),
+            refused_count: AtomicU64::new(0),
         })
     }
 
@@ -66,14 +67,14 @@ impl ConnectionLimiter {
     pub(super) fn incoming(
         self: Arc<Self>,
         listener: TcpListener,
-    ) -> impl Stream<Item = io::Result<Admitted>> + Send {
+    ) -> impl Stream<Item = io::Result<AdmittedStream>> + Send {
         futures::stream::unfold((self, listener), |(limiter, listener)| async move {
             let connection = limiter.accept(&listener).await;
             Some((Ok(connection), (limiter, listener)))
         })
     }
 
-    async fn accept(self: &Arc<Self>, listener: &TcpListener) -> Admitted {
+    async fn accept(self: &Arc<Self>, listener: &TcpListener) -> AdmittedStream {
         loop {
             match listener.accept().await {
                 Ok((stream, from)) => {
@@ -83,7 +84,7 @@ impl ConnectionLimiter {
                     if let Some(permit) = self.try_admit(from.ip().to_canonical())
                         && undelayed.is_ok()
                     {
-                        return Admitted::new(stream, permit);
+                        return AdmittedStream::new(stream, permit);
                     }
                 }
                 Err(error) => {
@@ -94,30 +95,34 @@ impl ConnectionLimiter {
         }
     }
 
-    fn try_admit(self: &Arc<Self>, from: IpAddr) -> Option<ConnectionPermit> {
-        let members = (self.members)();
+    fn try_admit(self: &Arc<Self>, source_ip: IpAddr) -> Option<ConnectionPermit> {
+        let members = (self.member_addresses)();
         let mut open = self.open.lock();
-        let own = open.by_id.values().filter(|it| it.from == from).count();
-        let is_admitted = own < MAX_PER_ADDRESS
-            && (members.contains(&from) || open.find_slot(&members, from, false));
+        let own = open
+            .by_id
+            .values()
+            .filter(|it| it.source_ip == source_ip)
+            .count();
+        let is_admitted = own < MAX_CONNECTIONS_PER_IP
+            && (members.contains(&source_ip) || open.find_slot(&members, source_ip, false));
         if !is_admitted {
             let all = open.by_id.len();
             drop(open);
-            self.record_refusal(&format!("{from} has {own} of {all} open connections"));
+            self.record_refusal(&format!("{source_ip} has {own} of {all} open connections"));
             return None;
         }
         let evicted = Arc::new(Notify::new());
-        let number = open.next_id;
+        let connection_id = open.next_id;
         open.next_id += 1;
         let connection = OpenConnection {
-            from,
+            source_ip,
             is_authenticated: false,
             evicted: Arc::clone(&evicted),
         };
-        open.by_id.insert(number, connection);
+        open.by_id.insert(connection_id, connection);
         Some(ConnectionPermit {
             limiter: Arc::clone(self),
-            number,
+            connection_id,
             evicted,
         })
     }
@@ -125,7 +130,7 @@ impl ConnectionLimiter {
     /// Counts a refused connection, and logs it if the count is a power of two, so that a connection flood does not
     /// flood the log.
     fn record_refusal(&self, why: &str) {
-        let refused = self.refused.fetch_add(1, Ordering::Relaxed) + 1;
+        let refused = self.refused_count.fetch_add(1, Ordering::Relaxed) + 1;
         if refused.is_power_of_two() {
             tracing::warn!(
                 refused,
@@ -149,25 +154,28 @@ impl OpenConnections {
         is_authenticated: bool,
     ) -> bool {
         let alike = |connection: &OpenConnection| {
-            connection.is_authenticated == is_authenticated && !members.contains(&connection.from)
+            connection.is_authenticated == is_authenticated
+                && !members.contains(&connection.source_ip)
         };
         let pool = self.by_id.iter().filter(|(_, it)| alike(it));
-        let slots: Vec<_> = pool.map(|(number, it)| (*number, it.from)).collect();
+        let slots: Vec<_> = pool.map(|(number, it)| (*number, it.source_ip)).collect();
         let limit = if is_authenticated {
-            MAX_AUTHENTICATED_UNLISTED
+            MAX_UNLISTED_CONNECTIONS
         } else {
-            MAX_UNAUTHENTICATED
+            MAX_ANONYMOUS_CONNECTIONS
         };
         if slots.len() < limit {
             return true;
         }
-        let own = network(from);
-        let near = slots.iter().filter(|(_, address)| network(*address) == own);
+        let own = source_network(from);
+        let near = slots
+            .iter()
+            .filter(|(_, address)| source_network(*address) == own);
         let networks = slots
             .iter()
-            .map(|(number, address)| (*number, network(*address)));
-        let victim = oldest_of_largest_owner(networks, own)
-            .or_else(|| oldest_of_largest_owner(near.copied(), from))
+            .map(|(number, address)| (*number, source_network(*address)));
+        let victim = oldest_of_busiest_source(networks, own)
+            .or_else(|| oldest_of_busiest_source(near.copied(), from))
             .and_then(|number| self.by_id.remove(&number));
         if let Some(connection) = &victim {
             connection.evicted.notify_one();
@@ -176,8 +184,12 @@ impl OpenConnections {
     }
 }
 
-/// The oldest slot of the owner with the most `slots`, if that owner has at least two more than `own`.
-fn oldest_of_largest_owner(slots: impl Iterator<Item = (u64, IpAddr)>, own: IpAddr) -> Option<u64> {
+/// Picks a connection to evict from `slots` (ID, source): the oldest of the source with the most connections, if that
+/// source has at least two more than the source `own`.
+fn oldest_of_busiest_source(
+    slots: impl Iterator<Item = (u64, IpAddr)>,
+    own: IpAddr,
+) -> Option<u64> {
     let mut owners = BTreeMap::<IpAddr, Vec<u64>>::new();
     for (number, owner) in slots {
         owners.entry(owner).or_default().push(number);
@@ -189,7 +201,7 @@ fn oldest_of_largest_owner(slots: impl Iterator<Item = (u64, IpAddr)>, own: IpAd
 
 /// The key by which sources are grouped: the address for IPv4, and the /64 for IPv6, where one host can use any number
 /// of addresses.
-fn network(address: IpAddr) -> IpAddr {
+fn source_network(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -200,16 +212,16 @@ impl fmt::Debug for ConnectionLimiter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConnectionLimiter")
             .field("open", &self.open)
-            .field("refused", &self.refused)
+            .field("refused", &self.refused_count)
             .finish_non_exhaustive()
     }
 }
 
-/// One connection's slot, released on drop.
+/// A connection's slot in the `ConnectionLimiter`, released on drop.
 #[derive(Debug)]
 pub(super) struct ConnectionPermit {
     limiter: Arc<ConnectionLimiter>,
-    number: u64,
+    connection_id: u64,
     evicted: Arc<Notify>,
 }
 
@@ -217,15 +229,15 @@ impl ConnectionPermit {
     /// Moves the connection to the authenticated pool after it has presented a member certificate. Returns `false` if
     /// it was evicted or that pool is full.
     pub(super) fn mark_authenticated(&self) -> bool {
-        let members = (self.limiter.members)();
+        let members = (self.limiter.member_addresses)();
         let mut open = self.limiter.open.lock();
-        let Some(connection) = open.by_id.get(&self.number) else {
+        let Some(connection) = open.by_id.get(&self.connection_id) else {
             return false;
         };
-        let (from, was_authenticated) = (connection.from, connection.is_authenticated);
+        let (from, was_authenticated) = (connection.source_ip, connection.is_authenticated);
         let may_stay =
             was_authenticated || members.contains(&from) || open.find_slot(&members, from, true);
-        if let Some(connection) = open.by_id.get_mut(&self.number) {
+        if let Some(connection) = open.by_id.get_mut(&self.connection_id) {
             connection.is_authenticated = may_stay;
         }
         drop(open);
@@ -238,7 +250,7 @@ impl ConnectionPermit {
     }
 
     /// Completes when this slot is evicted for another connection.
-    pub(super) fn evicted(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(super) fn wait_until_evicted(&self) -> impl Future<Output = ()> + Send + use<> {
         let evicted = Arc::clone(&self.evicted);
         async move { evicted.notified().await }
     }
@@ -246,49 +258,49 @@ impl ConnectionPermit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.limiter.open.lock().by_id.remove(&self.number);
+        self.limiter.open.lock().by_id.remove(&self.connection_id);
     }
 }
 
-pub(super) type Admitted = proto::AdmittedConnection<TcpStream, ConnectionPermit>;
+pub(super) type AdmittedStream = proto::AdmittedConnection<TcpStream, ConnectionPermit>;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn address(last: u8) -> IpAddr {
+    fn test_address(last: u8) -> IpAddr {
         [192, 0, 2, last].into()
     }
 
     #[test]
     fn connections_per_address_are_limited_and_released_on_drop() {
-        let limiter = ConnectionLimiter::new(|| [address(1)].into());
-        let mut slots: Vec<_> = (0..MAX_PER_ADDRESS)
-            .map(|_| limiter.try_admit(address(1)).unwrap())
+        let limiter = ConnectionLimiter::new(|| [test_address(1)].into());
+        let mut slots: Vec<_> = (0..MAX_CONNECTIONS_PER_IP)
+            .map(|_| limiter.try_admit(test_address(1)).unwrap())
             .collect();
-        assert!(limiter.try_admit(address(1)).is_none());
+        assert!(limiter.try_admit(test_address(1)).is_none());
         slots.pop();
-        assert!(limiter.try_admit(address(1)).is_some());
+        assert!(limiter.try_admit(test_address(1)).is_some());
         drop(slots);
         assert!(limiter.open.lock().by_id.is_empty());
     }
 
     #[test]
     fn member_address_is_admitted_when_the_unauthenticated_pool_is_full() {
-        let limiter = ConnectionLimiter::new(|| [address(1)].into());
+        let limiter = ConnectionLimiter::new(|| [test_address(1)].into());
         let clients: Vec<_> = (2..=255)
-            .filter_map(|last| limiter.try_admit(address(last)))
+            .filter_map(|last| limiter.try_admit(test_address(last)))
             .collect();
-        assert_eq!(clients.len(), MAX_UNAUTHENTICATED);
-        assert!(limiter.try_admit(address(1)).is_some());
+        assert_eq!(clients.len(), MAX_ANONYMOUS_CONNECTIONS);
+        assert!(limiter.try_admit(test_address(1)).is_some());
     }
 
     #[tokio::test]
     async fn network_with_the_most_connections_loses_one_to_a_new_client() {
         let limiter = ConnectionLimiter::new(BTreeSet::new);
-        let mut clients: Vec<_> = (0..MAX_UNAUTHENTICATED)
+        let mut clients: Vec<_> = (0..MAX_ANONYMOUS_CONNECTIONS)
             .map(|index| {
-                if index < MAX_PER_ADDRESS {
+                if index < MAX_CONNECTIONS_PER_IP {
                     2
                 } else {
                     3 + index % 2
@@ -296,30 +308,36 @@ mod tests {
             })
             .map(|last| {
                 limiter
-                    .try_admit(address(u8::try_from(last).unwrap()))
+                    .try_admit(test_address(u8::try_from(last).unwrap()))
                     .unwrap()
             })
             .collect();
         assert!(
-            limiter.try_admit(address(2)).is_none(),
+            limiter.try_admit(test_address(2)).is_none(),
             "an address has 32 at most"
         );
-        let joining = limiter.try_admit(address(9)).unwrap();
-        clients.remove(0).evicted().await;
-        let _again = limiter.try_admit(address(3)).unwrap();
-        let _and_again = limiter.try_admit(address(2));
-        assert!(limiter.open.lock().by_id.contains_key(&joining.number));
+        let joining = limiter.try_admit(test_address(9)).unwrap();
+        clients.remove(0).wait_until_evicted().await;
+        let _again = limiter.try_admit(test_address(3)).unwrap();
+        let _and_again = limiter.try_admit(test_address(2));
+        assert!(
+            limiter
+                .open
+                .lock()
+                .by_id
+                .contains_key(&joining.connection_id)
+        );
     }
 
     #[test]
-    fn ipv6_addresses_in_one_64_prefix_count_as_one_network() {
+    fn connection_limit_counts_an_ipv6_slash_64_as_one_network() {
         let limiter = ConnectionLimiter::new(BTreeSet::new);
         let [near, far] = ["2001:db8::", "2001:db8:0:1::"].map(str::parse::<Ipv6Addr>);
         let near = near.unwrap().to_bits();
         let clients: Vec<_> = (0..200)
             .filter_map(|host| limiter.try_admit(Ipv6Addr::from_bits(near + host).into()))
             .collect();
-        assert_eq!(clients.len(), MAX_UNAUTHENTICATED);
+        assert_eq!(clients.len(), MAX_ANONYMOUS_CONNECTIONS);
         let _far = limiter.try_admit(far.unwrap().into()).unwrap();
         let near = |host| limiter.try_admit(Ipv6Addr::from_bits(near + host).into());
         assert!(
@@ -327,17 +345,20 @@ mod tests {
             "each address in that network has only one connection"
         );
         drop(clients);
-        let flood: Vec<_> = (0..MAX_UNAUTHENTICATED as u128)
+        let flood: Vec<_> = (0..MAX_ANONYMOUS_CONNECTIONS as u128)
             .map(|at| near(at % 2))
             .collect();
-        assert_eq!(flood.iter().flatten().count(), MAX_UNAUTHENTICATED - 1);
-        let _last = limiter.try_admit(address(1)).unwrap();
+        assert_eq!(
+            flood.iter().flatten().count(),
+            MAX_ANONYMOUS_CONNECTIONS - 1
+        );
+        let _last = limiter.try_admit(test_address(1)).unwrap();
         assert!(near(9).is_some(), "another address in the flooding network");
     }
 
     #[test]
-    fn authenticated_clients_from_unlisted_addresses_have_their_own_bounded_pool() {
-        let limiter = ConnectionLimiter::new(|| [address(1)].into());
+    fn authenticated_clients_at_non_member_addresses_have_their_own_connection_limit() {
+        let limiter = ConnectionLimiter::new(|| [test_address(1)].into());
         let thieves: Vec<_> = (0..=255)
             .filter_map(|last| {
                 limiter
@@ -345,13 +366,18 @@ mod tests {
                     .filter(ConnectionPermit::mark_authenticated)
             })
             .collect();
-        assert_eq!(thieves.len(), MAX_AUTHENTICATED_UNLISTED);
+        assert_eq!(thieves.len(), MAX_UNLISTED_CONNECTIONS);
         assert!(
             thieves.iter().all(ConnectionPermit::mark_authenticated),
             "authenticating again needs no second slot"
         );
-        assert!(limiter.try_admit(address(2)).is_some());
-        assert!(limiter.try_admit(address(1)).unwrap().mark_authenticated());
+        assert!(limiter.try_admit(test_address(2)).is_some());
+        assert!(
+            limiter
+                .try_admit(test_address(1))
+                .unwrap()
+                .mark_authenticated()
+        );
         drop(thieves);
         assert!(limiter.open.lock().by_id.is_empty());
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft_state::CertificateRecord;
 use rustls::pki_types::CertificateDer;
 
-use crate::network::grpc::tls::identify;
+use crate::network::grpc::tls::record_for_chain;
 use crate::peers::local::LocalState;
 
 /// The lifetime limit of a non-member's connection. It exceeds the timeout of a join request.
@@ -18,13 +18,13 @@ const NON_MEMBER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The credentials that a client presented.
 pub(super) struct ClientIdentity {
     local: Arc<LocalState>,
-    presented: Option<CertificateRecord>,
+    certificate: Option<CertificateRecord>,
 }
 
 impl ClientIdentity {
     pub(super) fn new(local: Arc<LocalState>, chain: &[CertificateDer<'_>]) -> Self {
         Self {
-            presented: identify(&local, chain),
+            certificate: record_for_chain(&local, chain),
             local,
         }
     }
@@ -32,13 +32,13 @@ impl ClientIdentity {
     /// Whether the member list accepts the client's certificate.
     pub(super) fn is_member(&self) -> bool {
         let view = self.local.roster.current();
-        self.presented
+        self.certificate
             .is_some_and(|presented| view.accepts_certificate(presented))
     }
 
     /// Completes once `NON_MEMBER_TIMEOUT` has passed and the client is not a member. A joining client may become one
     /// meanwhile, and a member may be removed later.
-    pub(super) async fn expired(self) {
+    pub(super) async fn wait_until_expired(self) {
         let mut roster = self.local.roster.watch();
         tokio::time::sleep(NON_MEMBER_TIMEOUT).await;
         while self.is_member() {
@@ -61,19 +61,19 @@ mod tests {
     async fn connection_without_a_member_certificate_expires() {
         let local = Arc::new(pair_with_witness(NodeId(1)));
         let client = ClientIdentity::new(local, &[]);
-        let stay = tokio::time::timeout(NON_MEMBER_TIMEOUT * 2, client.expired());
+        let stay = tokio::time::timeout(NON_MEMBER_TIMEOUT * 2, client.wait_until_expired());
         assert!(stay.await.is_ok());
 
         // Until a member list is committed, every certificate from the CA is accepted.
         let member = ClientIdentity {
             local: Arc::new(pair_with_witness(NodeId(1))),
-            presented: Some(CertificateRecord {
+            certificate: Some(CertificateRecord {
                 fingerprint: Fingerprint([7; 32]),
-                until_unix_s: 9,
+                expires_unix_s: 9,
             }),
         };
         assert!(member.is_member());
-        let stay = tokio::time::timeout(NON_MEMBER_TIMEOUT * 2, member.expired());
+        let stay = tokio::time::timeout(NON_MEMBER_TIMEOUT * 2, member.wait_until_expired());
         assert!(stay.await.is_err(), "a member may stay");
     }
 }

@@ -15,15 +15,15 @@ use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 use types::NodeId;
 
-use super::connection_limits::{Admitted, ConnectionLimiter, MAX_UNAUTHENTICATED};
+use super::connection_limits::{AdmittedStream, ConnectionLimiter, MAX_ANONYMOUS_CONNECTIONS};
 use super::deadline::ClientIdentity;
 use super::request_limits::{MAX_JOIN_BYTES, RequestLimitLayer};
 use super::service::GrpcService;
 use crate::group::MAX_MESSAGE_BYTES;
 use crate::network::grpc::cancellable::Cancellable;
 use crate::network::grpc::dial::tls_rejection_reason;
-use crate::network::grpc::peer::{CONNECTION_WINDOW, STREAM_WINDOW};
-use crate::network::grpc::tls::Tls;
+use crate::network::grpc::peer::{CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
+use crate::network::grpc::tls::TlsContext;
 use crate::peers::local::LocalState;
 
 /// The size limit of a message to a witness, enough for one snapshot chunk. Entries arrive without payload, and a
@@ -37,18 +37,18 @@ const MAX_WITNESS_STREAMS: u32 = 32;
 /// The time limit of a TLS handshake, after which the connection is closed.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The limit of concurrent TLS handshakes: one per unauthenticated connection, and as many again for members.
-const MAX_CONCURRENT_HANDSHAKES: usize = 2 * MAX_UNAUTHENTICATED;
+const MAX_CONCURRENT_HANDSHAKES: usize = 2 * MAX_ANONYMOUS_CONNECTIONS;
 /// The HTTP/2 ping interval, and the time without a ping reply after which a connection is closed.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An accepted TLS connection. It closes when its slot is evicted, or when a non-member's time limit expires.
-type TlsConnection = Cancellable<TlsStream<Cancellable<Admitted>>>;
+type TlsConnection = Cancellable<TlsStream<Cancellable<AdmittedStream>>>;
 
 /// Serves gRPC on all `listeners` until shutdown.
-pub(crate) async fn serve(
+pub(crate) async fn serve_grpc(
     service: GrpcService,
     listeners: Vec<TcpListener>,
-    tls: Option<Tls>,
+    tls: Option<TlsContext>,
     mut shutdown: Shutdown,
 ) {
     let local = Arc::clone(&service.server.local);
@@ -67,19 +67,21 @@ pub(crate) async fn serve(
             None => {
                 let bounded = incoming.map(|connection| {
                     connection.map(|connection| {
-                        let evicted = connection.permit().evicted();
+                        let evicted = connection.permit().wait_until_evicted();
                         Cancellable::new(connection, evicted)
                     })
                 });
-                serve_on(service, bounded).await;
+                serve_connections(service, bounded).await;
             }
             Some(tls) => {
                 let secured = incoming
                     .filter_map(|connection| async { connection.ok() })
-                    .map(move |connection| handshake(tls.clone(), Arc::clone(&members), connection))
+                    .map(move |connection| {
+                        accept_tls(tls.clone(), Arc::clone(&members), connection)
+                    })
                     .buffer_unordered(MAX_CONCURRENT_HANDSHAKES)
                     .filter_map(|stream| async { stream.map(Ok) });
-                serve_on(service, secured).await;
+                serve_connections(service, secured).await;
             }
         }
     };
@@ -92,13 +94,13 @@ pub(crate) async fn serve(
 }
 
 /// Performs the TLS handshake with the current credentials; `None` if it fails or the connection is over a limit.
-async fn handshake(
-    tls: Tls,
+async fn accept_tls(
+    tls: TlsContext,
     local: Arc<LocalState>,
-    connection: Admitted,
+    connection: AdmittedStream,
 ) -> Option<TlsConnection> {
     let from = connection.connect_info().remote_addr();
-    let evicted = connection.permit().evicted();
+    let evicted = connection.permit().wait_until_evicted();
     let accepting = tls.acceptor().accept(Cancellable::new(connection, evicted));
     let reason = match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await {
         Ok(Ok(stream)) => return apply_client_limits(stream, local),
@@ -118,14 +120,14 @@ async fn handshake(
 /// Applies the limits for an established TLS connection. A member moves to the authenticated pool, or is dropped if
 /// that is full; any other client gets a time limit.
 fn apply_client_limits(
-    stream: TlsStream<Cancellable<Admitted>>,
+    stream: TlsStream<Cancellable<AdmittedStream>>,
     local: Arc<LocalState>,
 ) -> Option<TlsConnection> {
     let (connection, session) = stream.get_ref();
     let presented = session.peer_certificates().unwrap_or_default();
     let client = ClientIdentity::new(local, presented);
     let may_stay = !client.is_member() || connection.inner().permit().mark_authenticated();
-    may_stay.then(|| Cancellable::new(stream, client.expired()))
+    may_stay.then(|| Cancellable::new(stream, client.wait_until_expired()))
 }
 
 /// The other member with the IP `address`, if exactly one has it.
@@ -138,7 +140,7 @@ fn only_member_at(local: &LocalState, address: IpAddr) -> Option<NodeId> {
     there.next().is_none().then_some(member.id)
 }
 
-async fn serve_on<S, I>(service: GrpcService, incoming: I)
+async fn serve_connections<S, I>(service: GrpcService, incoming: I)
 where
     S: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
     I: Stream<Item = Result<S, std::io::Error>>,
@@ -157,10 +159,10 @@ where
     let serving = tonic::transport::Server::builder()
         .layer(limits)
         .max_concurrent_streams(streams)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .http2_keepalive_interval(Some(KEEP_ALIVE))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE))
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE_INTERVAL))
         .add_service(peering)
         .add_service(admission)
         .serve_with_incoming(incoming);

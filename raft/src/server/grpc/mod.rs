@@ -8,6 +8,6 @@ mod request_limits;
 mod service;
 mod sockets;
 
-pub(crate) use listen::serve;
+pub(crate) use listen::serve_grpc;
 pub(crate) use service::GrpcService;
-pub(crate) use sockets::{adopt, bind};
+pub(crate) use sockets::{bind_listeners, to_tokio_listeners};

@@ -18,7 +18,7 @@ use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tower::{Layer, Service};
 
 use super::buffered_body::BufferedBody;
-use crate::network::grpc::tls::identify;
+use crate::network::grpc::tls::record_for_chain;
 use crate::peers::local::LocalState;
 
 /// The gRPC path of the join request, the only one that needs no client certificate.
@@ -30,7 +30,7 @@ const JOIN_BODY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The size limit of a request from a non-member.
 pub(super) const MAX_JOIN_BYTES: usize = 16 << 10;
 
-enum Caller {
+enum CallerKind {
     /// The sender has a current member certificate, or the cluster does not use TLS.
     Member,
     /// The sender is joining, or has a certificate that the member list lacks. The join limits apply.
@@ -39,7 +39,7 @@ enum Caller {
     Anonymous,
 }
 
-/// Wraps a service in a [`RequestLimit`].
+/// A tower layer that authorizes gRPC requests and limits their size, duration and concurrency.
 #[derive(Clone)]
 pub(super) struct RequestLimitLayer {
     pub(super) local: Arc<LocalState>,
@@ -60,21 +60,21 @@ impl RequestLimitLayer {
     }
 
     /// Classifies the sender of `request` by the path and the client certificate.
-    fn classify<B>(&self, request: &Request<B>) -> Caller {
+    fn classify<B>(&self, request: &Request<B>) -> CallerKind {
         if request.uri().path() == JOIN_PATH {
-            return Caller::JoiningNode;
+            return CallerKind::JoiningNode;
         }
         if !self.uses_tls {
-            return Caller::Member;
+            return CallerKind::Member;
         }
         let connection = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
         let presented = connection.and_then(TlsConnectInfo::peer_certs);
-        match presented.and_then(|chain| identify(&self.local, &chain)) {
+        match presented.and_then(|chain| record_for_chain(&self.local, &chain)) {
             Some(presented) if self.local.roster.current().accepts_certificate(presented) => {
-                Caller::Member
+                CallerKind::Member
             }
-            Some(_) => Caller::JoiningNode,
-            None => Caller::Anonymous,
+            Some(_) => CallerKind::JoiningNode,
+            None => CallerKind::Anonymous,
         }
     }
 }
@@ -90,7 +90,7 @@ impl<S> Layer<S> for RequestLimitLayer {
     }
 }
 
-/// A service wrapped by a [`RequestLimitLayer`].
+/// A gRPC service wrapper that authorizes each request and limits its size, duration and concurrency.
 #[derive(Clone)]
 pub(super) struct RequestLimit<S> {
     limits: RequestLimitLayer,
@@ -112,14 +112,14 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match self.limits.classify(&request) {
-            Caller::Member => {
+            CallerKind::Member => {
                 let max_message_bytes = self.limits.max_message_bytes;
                 let request =
                     request.map(|body| Body::new(BufferedBody::new(body, max_message_bytes)));
                 Box::pin(self.inner.call(request))
             }
-            Caller::JoiningNode => self.handle_join(request),
-            Caller::Anonymous => refused(&Status::unauthenticated(
+            CallerKind::JoiningNode => self.handle_join(request),
+            CallerKind::Anonymous => error_response(&Status::unauthenticated(
                 "no certificate of a member of this cluster",
             )),
         }
@@ -138,7 +138,7 @@ where
         request: Request<Body>,
     ) -> BoxFuture<'static, Result<Response<Body>, S::Error>> {
         let Ok(permit) = Arc::clone(&self.limits.join_permits).try_acquire_owned() else {
-            return refused(&Status::resource_exhausted(
+            return error_response(&Status::resource_exhausted(
                 "too many concurrent join requests: retry",
             ));
         };
@@ -154,7 +154,7 @@ where
     }
 }
 
-fn refused<E: 'static>(status: &Status) -> BoxFuture<'static, Result<Response<Body>, E>> {
+fn error_response<E: 'static>(status: &Status) -> BoxFuture<'static, Result<Response<Body>, E>> {
     let response = status.clone().into_http();
     Box::pin(async { Ok(response) })
 }

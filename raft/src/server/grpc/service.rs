@@ -16,18 +16,20 @@ use types::NodeId;
 
 use crate::membership::join::issuer::Issuer;
 use crate::network::grpc::status::{from_status, to_status};
-use crate::network::grpc::tls::{Tls, check_listed_certificate, client_chain, identify};
+use crate::network::grpc::tls::{
+    TlsContext, check_listed_certificate, client_chain, record_for_chain,
+};
 use crate::peers::removal::RemovalNotice;
 use crate::plan::{Member, MemberKind};
 use crate::protocol::transport::RpcFailure;
 use crate::server::Server;
 
-/// Exposes a [`Server`] over gRPC.
+/// The gRPC front end of the Raft [`Server`]: it authenticates senders and forwards their requests.
 #[derive(Clone)]
 pub(crate) struct GrpcService {
     pub(crate) server: Server,
     /// The TLS credentials. If present, each sender's certificate is checked.
-    pub(crate) tls: Option<Tls>,
+    pub(crate) tls: Option<TlsContext>,
     /// Admits members and signs certificates; `None` without the CA key.
     pub(crate) issuer: Option<Arc<Issuer>>,
 }
@@ -35,7 +37,7 @@ pub(crate) struct GrpcService {
 /// An authenticated sender and its certificate, kept to re-check each later message of a stream.
 struct AuthenticatedSender {
     sender: Member,
-    presented: Option<CertificateRecord>,
+    certificate: Option<CertificateRecord>,
 }
 
 impl GrpcService {
@@ -45,7 +47,7 @@ impl GrpcService {
         request: &Request<T>,
         header: Option<&Header>,
     ) -> Result<AuthenticatedSender, Status> {
-        let sender = self.server.sender(header).map_err(to_status)?;
+        let sender = self.server.claimed_sender(header).map_err(to_status)?;
         self.check_member(request, sender)
     }
 
@@ -54,16 +56,20 @@ impl GrpcService {
         request: &Request<T>,
         sender: Member,
     ) -> Result<AuthenticatedSender, Status> {
-        let check =
-            |tls: &Tls| tls.check_member(&self.server.local, &sender, &client_chain(request));
-        let presented = self.tls.as_ref().map(check).transpose();
-        let presented = presented.map_err(to_status)?;
-        Ok(AuthenticatedSender { sender, presented })
+        let check = |tls: &TlsContext| {
+            tls.check_member(&self.server.local, &sender, &client_chain(request))
+        };
+        let certificate = self.tls.as_ref().map(check).transpose();
+        let certificate = certificate.map_err(to_status)?;
+        Ok(AuthenticatedSender {
+            sender,
+            certificate,
+        })
     }
 
     /// Checks that the certificate with which a stream was opened is still in the member list.
-    fn recheck(&self, checked: &AuthenticatedSender) -> Result<(), RpcFailure> {
-        let Some(presented) = checked.presented else {
+    fn recheck_certificate(&self, checked: &AuthenticatedSender) -> Result<(), RpcFailure> {
+        let Some(presented) = checked.certificate else {
             return Ok(());
         };
         let view = self.server.local.roster.current();
@@ -79,9 +85,12 @@ impl GrpcService {
         let service = self.clone();
         let rest = request.into_inner().map(move |message| {
             let message = message.map_err(|e| from_status(&e))?;
-            service.recheck(&checked).map(|()| message)
+            service.recheck_certificate(&checked).map(|()| message)
         });
-        let replies = self.server.append(first, rest.boxed()).map_err(to_status)?;
+        let replies = self
+            .server
+            .handle_appends(first, rest.boxed())
+            .map_err(to_status)?;
         Ok(replies.map(|reply| reply.map_err(to_status)).boxed())
     }
 
@@ -91,20 +100,20 @@ impl GrpcService {
             return Ok(());
         }
 
-        let member = self.member(request.get_ref().source)?;
+        let member = self.member_by_id(request.get_ref().source)?;
         self.check_member(request, member).map(drop)
     }
 
-    /// The removal of the sender of `request`, if its certificate belongs to a removed or replaced member.
+    /// How and when the sender of `request` was removed, if its certificate belongs to a removed or replaced member.
     fn removal_of_sender(&self, request: &Request<HelloRequest>) -> Option<RemovalNotice> {
         self.tls.as_ref()?;
         let source = NodeId(u8::try_from(request.get_ref().source).ok()?);
-        let fingerprint = identify(&self.server.local, &client_chain(request))?.fingerprint;
+        let fingerprint = record_for_chain(&self.server.local, &client_chain(request))?.fingerprint;
         let view = self.server.local.roster.current();
         view.removal_of(source, fingerprint)
     }
 
-    fn member(&self, source: u32) -> Result<Member, Status> {
+    fn member_by_id(&self, source: u32) -> Result<Member, Status> {
         let node = NodeId(u8::try_from(source).unwrap_or_default());
         let known = self.server.local.roster.current().get(node).cloned();
         known.ok_or_else(|| {
@@ -131,7 +140,7 @@ impl Peering for GrpcService {
 
     async fn call(&self, request: Request<Message>) -> Result<Response<Reply>, Status> {
         self.authenticate(&request, request.get_ref().header.as_ref())?;
-        let reply = self.server.call(request.into_inner()).await;
+        let reply = self.server.handle_request(request.into_inner()).await;
         reply.map(Response::new).map_err(to_status)
     }
 
@@ -158,7 +167,7 @@ impl Peering for GrpcService {
         let rest = request
             .into_inner()
             .map(|chunk| chunk.map_err(|e| from_status(&e)));
-        let reply = self.server.snapshot(first, rest.boxed()).await;
+        let reply = self.server.handle_snapshot(first, rest.boxed()).await;
         reply.map(Response::new).map_err(to_status)
     }
 
@@ -167,7 +176,7 @@ impl Peering for GrpcService {
             return Ok(Response::new(self.server.removal_reply(removal)));
         }
         self.check_hello(&request)?;
-        let reply = self.server.hello(request.get_ref());
+        let reply = self.server.handle_hello(request.get_ref());
         reply.map(Response::new).map_err(to_status)
     }
 
@@ -177,7 +186,7 @@ impl Peering for GrpcService {
     ) -> Result<Response<ConsultReply>, Status> {
         let local = &self.server.local;
         let AuthenticatedSender { sender, .. } =
-            self.check_member(&request, self.member(request.get_ref().source)?)?;
+            self.check_member(&request, self.member_by_id(request.get_ref().source)?)?;
         // Peer RPCs have an operator's rights, and a witness's certificate may be easy to steal.
         let is_other_node = sender.kind == MemberKind::Node && sender.id != local.member.id;
         if !is_other_node || request.get_ref().cluster_id != local.cluster_id {
@@ -188,7 +197,7 @@ impl Peering for GrpcService {
         let ConsultRequest {
             question, trace, ..
         } = request.into_inner();
-        let trace = crate::peers::traces::received(trace.as_ref()).unwrap_or_default();
+        let trace = crate::peers::traces::received_trace(trace.as_ref()).unwrap_or_default();
         let answer = local.rpc_handler.respond(question, trace).await;
         answer
             .map(|answer| Response::new(ConsultReply { answer }))
@@ -206,9 +215,12 @@ impl Admission for GrpcService {
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
         let issuer = self.issuer()?;
-        let member = self.member(request.get_ref().source)?;
-        let AuthenticatedSender { sender, presented } = self.check_member(&request, member)?;
-        let reply = issuer.renew((sender.id, presented), request.into_inner());
+        let member = self.member_by_id(request.get_ref().source)?;
+        let AuthenticatedSender {
+            sender,
+            certificate,
+        } = self.check_member(&request, member)?;
+        let reply = issuer.renew((sender.id, certificate), request.into_inner());
         let reply = reply.await;
         reply.map(Response::new).map_err(to_status)
     }

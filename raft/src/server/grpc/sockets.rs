@@ -8,18 +8,20 @@ use socket2::{Domain, Socket, Type};
 use tokio::net::TcpListener;
 
 use crate::error::StartError;
-use crate::plan::Listen;
+use crate::plan::ListenSockets;
 
 /// The delay between attempts to bind an address that is in use.
 const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_BIND_RETRIES: u32 = 100;
-const BACKLOG: i32 = 128;
+const LISTEN_BACKLOG: i32 = 128;
 
 /// Binds the sockets on which this member accepts connections from other members.
-pub(crate) async fn bind(listen: Listen) -> Result<Vec<std::net::TcpListener>, StartError> {
+pub(crate) async fn bind_listeners(
+    listen: ListenSockets,
+) -> Result<Vec<std::net::TcpListener>, StartError> {
     let addresses = match listen {
-        Listen::Bound(listeners) => return Ok(listeners),
-        Listen::Addresses(addresses) => addresses,
+        ListenSockets::Bound(listeners) => return Ok(listeners),
+        ListenSockets::Addresses(addresses) => addresses,
     };
     let mut listeners = Vec::new();
     for address in addresses {
@@ -44,9 +46,10 @@ async fn bind_with_retry(address: SocketAddr) -> io::Result<std::net::TcpListene
     }
 }
 
-/// Listens on `address` if `error` says that no device has it. Connections arrive once it is assigned.
+/// Listens on `address` with `IP_FREEBIND` if the bind `error` says that no device has it; otherwise returns the error.
 ///
-/// A direct cable to a dead peer has no carrier, and network managers then assign no address.
+/// A direct cable to a dead peer has no carrier, and network managers then assign no address. Connections arrive once
+/// it is assigned.
 fn bind_unassigned(address: SocketAddr, error: io::Error) -> io::Result<std::net::TcpListener> {
     if error.kind() != io::ErrorKind::AddrNotAvailable {
         return Err(error);
@@ -58,13 +61,15 @@ fn bind_unassigned(address: SocketAddr, error: io::Error) -> io::Result<std::net
         SocketAddr::V6(_) => socket.set_freebind_v6(true)?,
     }
     socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
+    socket.listen(LISTEN_BACKLOG)?;
     tracing::warn!(%address, "no device has this address; other members cannot connect to it until it is assigned");
     Ok(socket.into())
 }
 
 /// Registers bound listeners with the current tokio runtime.
-pub(crate) fn adopt(listeners: Vec<std::net::TcpListener>) -> Result<Vec<TcpListener>, StartError> {
+pub(crate) fn to_tokio_listeners(
+    listeners: Vec<std::net::TcpListener>,
+) -> Result<Vec<TcpListener>, StartError> {
     listeners
         .into_iter()
         .map(|listener| {
@@ -72,7 +77,7 @@ pub(crate) fn adopt(listeners: Vec<std::net::TcpListener>) -> Result<Vec<TcpList
             TcpListener::from_std(listener)
         })
         .collect::<Result<_, _>>()
-        .map_err(StartError::Listener)
+        .map_err(StartError::ListenerRegistration)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! Performs the writes of a start, or defers them while the disk is full or read-only.
+//! Performs the disk writes of startup, or defers them while the disk is full or read-only.
 //!
-//! A member must sync its incarnation before it uses it in either group. If it cannot, it runs the
-//! configuration from a copy of its store, and starts both groups when the writes have succeeded.
+//! A member must sync its incarnation before it uses it in either group. If it cannot, it runs the configuration from a
+//! copy of its store, and starts both groups when the writes have succeeded.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,37 +9,38 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::control_store;
+use super::control_store_path;
 use crate::error::{StartError, StoreError};
 use crate::group::ControlGroup;
 use crate::peers::local::LocalState;
 use crate::plan::{ClusterPlan, StoreKind};
-use crate::startup::assembly::{DeferredStart, is_restorable};
+use crate::startup::assembly::{DeferredStart, can_restore_from_peer};
 use crate::store::{
-    DiskStore, KvStore, ReopeningStore, StoreContent, SuspectedRollback, ensure_startup_space,
-    is_disk_fault, last_incarnation, mark_outdated, open_or_replace, probe, read_copy,
-    record_incarnation, reserve_space, unwritable,
+    DiskStore, KvStore, ReopeningStore, StoreContent, SuspectedRollback, check_disk_writable,
+    ensure_startup_space, is_disk_fault, last_incarnation, mark_outdated, open_or_replace,
+    read_copy, record_incarnation, reserve_space, unwritable_error,
 };
 
 /// The location and settings of the control group's store.
-pub(super) struct Storage {
+pub(super) struct StoreOpener {
     data_dir: PathBuf,
     path: PathBuf,
     kind: StoreKind,
     is_restorable: bool,
 }
 
-impl Storage {
-    pub(super) fn of(plan: &ClusterPlan) -> Self {
+impl StoreOpener {
+    pub(super) fn from_plan(plan: &ClusterPlan) -> Self {
         Self {
             data_dir: plan.data_dir.clone(),
-            path: control_store(plan),
+            path: control_store_path(plan),
             kind: plan.store,
-            is_restorable: is_restorable(plan),
+            is_restorable: can_restore_from_peer(plan),
         }
     }
 
-    /// Returns the store and its content, or only the content if the disk is unwritable.
+    /// Opens the control group's store, and returns it with its content. If the disk is unwritable, returns only the
+    /// content, read from a copy.
     pub(super) fn load(
         &self,
         local: &LocalState,
@@ -73,7 +74,7 @@ impl Storage {
             source,
         };
         ensure_startup_space(&self.data_dir)?;
-        probe(path)?;
+        check_disk_writable(path)?;
         match local.suspected_rollback {
             Some(suspected) => suspected.save(path).map_err(unusable)?,
             None => SuspectedRollback::clear(path).map_err(unusable)?,
@@ -97,8 +98,9 @@ impl Storage {
         Ok((store, recovered))
     }
 
-    /// Builds the storage loop's store from the result of [`Storage::load`].
-    pub(super) fn into_store(
+    /// Wraps the store from [`StoreOpener::load`] so that it can be reopened. If it is not `opened`, also returns a
+    /// channel that delivers its content once the disk is writable.
+    pub(super) fn into_reopening_store(
         self,
         opened: Option<DiskStore>,
         local: Arc<LocalState>,
@@ -112,19 +114,19 @@ impl Storage {
         let checked = last_incarnation(&path).ok().flatten();
         let open = move || {
             // The rollback checks of this start apply only to the store that it found.
-            let found =
-                last_incarnation(&self.path).map_err(|error| unwritable(&self.path, &error))?;
+            let found = last_incarnation(&self.path)
+                .map_err(|error| unwritable_error(&self.path, &error))?;
             if found != checked && found != Some(local.incarnation) {
                 let replaced = io::Error::other(
                     "it is missing or was replaced; mount it again, or restart this member",
                 );
-                return Err(unwritable(&self.path, &replaced));
+                return Err(unwritable_error(&self.path, &replaced));
             }
             let (store, recovered) = self.open(&local).map_err(|error| {
                 if let StartError::Store(full @ StoreError::NoSpace { .. }) = error {
                     return full;
                 }
-                unwritable(&self.path, &error)
+                unwritable_error(&self.path, &error)
             })?;
             if let Some(sender) = sender.take() {
                 let _shutting_down = sender.send(recovered);

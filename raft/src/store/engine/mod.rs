@@ -21,8 +21,8 @@ pub(super) struct RawChange {
     pub(super) value: Option<Vec<u8>>,
 }
 
-/// A key and its value.
-pub(super) type Record = (Vec<u8>, Vec<u8>);
+/// A raw key and its value, as a storage engine holds them.
+pub(super) type KeyValuePair = (Vec<u8>, Vec<u8>);
 
 /// The reason why a storage engine operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +66,7 @@ pub(super) trait Engine: Debug + Send {
     fn sync(&mut self) -> Result<(), EngineError>;
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError>;
     /// All records, in ascending key order.
-    fn scan(&self) -> Result<Vec<Record>, EngineError>;
+    fn scan(&self) -> Result<Vec<KeyValuePair>, EngineError>;
 }
 
 impl StoreKind {

@@ -12,12 +12,12 @@ use redb::{
     Database, Durability, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition,
 };
 
-use super::{Engine, EngineError, RawChange, Record};
+use super::{Engine, EngineError, KeyValuePair, RawChange};
 use crate::store::files;
 
 /// The name of redb's data file in the store directory.
 pub(super) const DATA_FILE: &str = "redb";
-const TABLE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("control");
+const CONTROL_TABLE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("control");
 /// The page cache size. Only a few hundred kilobytes are live; redb's default is a gigabyte.
 const CACHE_BYTES: usize = 64 << 20;
 
@@ -44,7 +44,7 @@ impl RedbEngine {
         let mut transaction = self.db.begin_write().map_err(from_redb)?;
         transaction.set_durability(durability).map_err(from_redb)?;
         {
-            let mut table = transaction.open_table(TABLE).map_err(from_redb)?;
+            let mut table = transaction.open_table(CONTROL_TABLE).map_err(from_redb)?;
             for RawChange { key, value } in changes {
                 let replaced = match value {
                     Some(value) => table.insert(key.as_slice(), value.as_slice()),
@@ -68,14 +68,14 @@ impl Engine for RedbEngine {
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
         let table = self.db.begin_read().map_err(from_redb)?;
-        let table = table.open_table(TABLE).map_err(from_redb)?;
+        let table = table.open_table(CONTROL_TABLE).map_err(from_redb)?;
         let value = table.get(key).map_err(from_redb)?;
         Ok(value.map(|value| value.value().to_vec()))
     }
 
-    fn scan(&self) -> Result<Vec<Record>, EngineError> {
+    fn scan(&self) -> Result<Vec<KeyValuePair>, EngineError> {
         let table = self.db.begin_read().map_err(from_redb)?;
-        let table = table.open_table(TABLE).map_err(from_redb)?;
+        let table = table.open_table(CONTROL_TABLE).map_err(from_redb)?;
         table
             .iter()
             .map_err(from_redb)?

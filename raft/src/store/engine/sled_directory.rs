@@ -11,21 +11,22 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use super::{Engine, EngineError, RawChange, Record};
+use super::{Engine, EngineError, KeyValuePair, RawChange};
 use crate::store::files;
 
 /// The name of sled's data file in the store directory.
 pub(super) const DATA_FILE: &str = "db";
-const TREE: &[u8] = b"control";
+const TREE_NAME: &[u8] = b"control";
 /// The page cache size. The log and the snapshot are in memory anyway, so only writes use the cache.
 const CACHE_BYTES: u64 = 1 << 20;
-/// The size of the parts into which values are split. A sled leaf has up to 17 values and must stay below 128 KiB.
-const PART_BYTES: usize = 4 << 10;
-/// The length of the part number that is appended to each key.
+/// The size of the chunks into which values are split before they are stored in sled. A sled leaf has up to 17 values
+/// and must stay below 128 KiB.
+const VALUE_PART_BYTES: usize = 4 << 10;
+/// The length of the suffix on each sled key that numbers the parts of a split value.
 const PART_NUMBER_BYTES: usize = 2;
 /// The number of attempts to open sled, which releases its file lock on a background thread some time after it is
 /// dropped.
-const LOCK_TRIES: u32 = 100;
+const OPEN_ATTEMPTS: u32 = 100;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
@@ -33,25 +34,25 @@ pub(super) struct SledEngine {
     db: sled::Db,
     tree: sled::Tree,
     /// A second handle to sled's data file, used for syncing.
-    data: File,
+    data_file: File,
     path: PathBuf,
     /// The number of parts of each value that has more than one, by key.
-    parts: BTreeMap<Vec<u8>, u16>,
+    part_counts: BTreeMap<Vec<u8>, u16>,
 }
 
 impl SledEngine {
     pub(super) fn open(directory: &Path) -> Result<Self, EngineError> {
-        let db = open(directory)?;
-        let tree = db.open_tree(TREE).map_err(from_sled)?;
+        let db = open_with_retries(directory)?;
+        let tree = db.open_tree(TREE_NAME).map_err(from_sled)?;
         let path = directory.join(DATA_FILE);
         let mut engine = Self {
             db,
             tree,
-            data: File::open(&path)?,
+            data_file: File::open(&path)?,
             path,
-            parts: BTreeMap::new(),
+            part_counts: BTreeMap::new(),
         };
-        engine.parts = engine.count_parts()?;
+        engine.part_counts = engine.count_parts()?;
         // Besides the data file, sled writes its settings and replaces its snapshot file; sync those too.
         files::sync_all_in(directory)?;
         Ok(engine)
@@ -69,7 +70,7 @@ impl SledEngine {
     }
 }
 
-fn open(directory: &Path) -> Result<sled::Db, EngineError> {
+fn open_with_retries(directory: &Path) -> Result<sled::Db, EngineError> {
     let config = sled::Config::new()
         .path(directory)
         .cache_capacity(CACHE_BYTES)
@@ -77,7 +78,7 @@ fn open(directory: &Path) -> Result<sled::Db, EngineError> {
     let mut tries = 1;
     loop {
         match config.open().map_err(from_sled) {
-            Err(EngineError::InUse) if tries < LOCK_TRIES => {
+            Err(EngineError::InUse) if tries < OPEN_ATTEMPTS => {
                 tries += 1;
                 thread::sleep(LOCK_RETRY_INTERVAL);
             }
@@ -91,18 +92,21 @@ impl Engine for SledEngine {
         let mut batch = sled::Batch::default();
         for RawChange { key, value } in changes {
             let mut count = 0;
-            for part in value.iter().flat_map(|value| value.chunks(PART_BYTES)) {
+            for part in value
+                .iter()
+                .flat_map(|value| value.chunks(VALUE_PART_BYTES))
+            {
                 batch.insert(part_key(key, count), part);
-                count = count.checked_add(1).ok_or_else(too_large)?;
+                count = count.checked_add(1).ok_or_else(value_too_large_error)?;
             }
-            let before = self.parts.get(key).copied().unwrap_or(1);
+            let before = self.part_counts.get(key).copied().unwrap_or(1);
             for stale in count..before {
                 batch.remove(part_key(key, stale));
             }
             if count > 1 {
-                self.parts.insert(key.clone(), count);
+                self.part_counts.insert(key.clone(), count);
             } else {
-                self.parts.remove(key);
+                self.part_counts.remove(key);
             }
         }
         self.tree.apply_batch(batch).map_err(from_sled)
@@ -110,24 +114,24 @@ impl Engine for SledEngine {
 
     fn sync(&mut self) -> Result<(), EngineError> {
         self.db.flush().map_err(from_sled)?;
-        Ok(files::sync_data(&self.data, &self.path)?)
+        Ok(files::sync_data(&self.data_file, &self.path)?)
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
-        let count = self.parts.get(key).copied().unwrap_or(1);
+        let count = self.part_counts.get(key).copied().unwrap_or(1);
         let mut value = Vec::new();
         for number in 0..count {
             match self.tree.get(part_key(key, number)).map_err(from_sled)? {
                 Some(part) => value.extend_from_slice(&part),
                 None if count == 1 => return Ok(None),
-                None => return Err(part_is_missing()),
+                None => return Err(missing_part_error()),
             }
         }
         Ok(Some(value))
     }
 
-    fn scan(&self) -> Result<Vec<Record>, EngineError> {
-        let mut records: Vec<Record> = Vec::new();
+    fn scan(&self) -> Result<Vec<KeyValuePair>, EngineError> {
+        let mut records: Vec<KeyValuePair> = Vec::new();
         let mut next = 0;
         for pair in &self.tree {
             let (key, part) = pair.map_err(from_sled)?;
@@ -137,9 +141,9 @@ impl Engine for SledEngine {
                     value.extend_from_slice(&part);
                 }
                 Some(_) | None if number == 0 => records.push((key, part.to_vec())),
-                Some(_) | None => return Err(part_is_missing()),
+                Some(_) | None => return Err(missing_part_error()),
             }
-            next = number.checked_add(1).ok_or_else(too_large)?;
+            next = number.checked_add(1).ok_or_else(value_too_large_error)?;
         }
         Ok(records)
     }
@@ -158,11 +162,11 @@ fn split_part_key(key: &[u8]) -> Result<(Vec<u8>, u16), EngineError> {
     Ok((key.to_vec(), u16::from_be_bytes(*number)))
 }
 
-fn part_is_missing() -> EngineError {
+fn missing_part_error() -> EngineError {
     EngineError::Damaged("a part of a value is missing".to_owned())
 }
 
-fn too_large() -> EngineError {
+fn value_too_large_error() -> EngineError {
     EngineError::Io(io::Error::new(
         io::ErrorKind::InvalidInput,
         "a value has too many parts",

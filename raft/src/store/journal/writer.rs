@@ -35,10 +35,10 @@ use runtime::{Clock, Shutdown, watch};
 use tokio::sync::mpsc;
 use types::Instant;
 
-use super::{JobBox, WriteJob};
+use super::{OpaqueWriteJob, WriteJob};
 use crate::error::StoreError;
 use crate::store::health::{BlockedWrite, StorageHealth};
-use crate::store::keyspace::{Change, KvStore};
+use crate::store::keyspace::{KvStore, StoreChange};
 
 /// The maximum number of jobs that share one sync. A sync takes milliseconds, so more are rarely queued.
 const MAX_JOBS_PER_SYNC: usize = 256;
@@ -49,8 +49,8 @@ const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum interval between checks whether to compact the store. Compaction blocks all writes.
 const COMPACTION_INTERVAL: Duration = Duration::from_mins(3);
 
-/// Sends ticks until the shutdown.
-pub(super) async fn tick(ticks: mpsc::Sender<()>, mut shutdown: Shutdown) {
+/// Sends a tick to the storage loop every `TICK_INTERVAL`, until shutdown.
+pub(super) async fn send_ticks(ticks: mpsc::Sender<()>, mut shutdown: Shutdown) {
     loop {
         // Cancel safe: both only wait.
         tokio::select! {
@@ -65,27 +65,27 @@ pub(super) async fn tick(ticks: mpsc::Sender<()>, mut shutdown: Shutdown) {
 }
 
 /// The storage loop, which owns the store and performs all queued writes.
-pub(super) struct Writer<S> {
+pub(super) struct StoreWriter<S> {
     store: S,
-    queue: mpsc::Receiver<Box<JobBox>>,
+    queue: mpsc::Receiver<Box<OpaqueWriteJob>>,
     ticks: mpsc::Receiver<()>,
     clock: Clock,
     health: watch::Sender<StorageHealth>,
-    /// The first permanent failure. It is never cleared, because the disk's content is unknown afterwards.
-    broken: Option<String>,
+    /// The first permanent store failure. It is never cleared, because the disk's content is unknown afterwards.
+    permanent_failure: Option<String>,
     space_checked_at: Instant,
     /// Whether records were deleted since the last compaction check.
     has_deletions: bool,
     compacted_at: Instant,
     /// Whether anything was written since the last tick.
-    busy: bool,
-    unsynced: bool,
+    wrote_since_tick: bool,
+    has_unsynced_writes: bool,
 }
 
-impl<S: KvStore> Writer<S> {
+impl<S: KvStore> StoreWriter<S> {
     pub(super) fn new(
         store: S,
-        queue: mpsc::Receiver<Box<JobBox>>,
+        queue: mpsc::Receiver<Box<OpaqueWriteJob>>,
         ticks: mpsc::Receiver<()>,
         clock: Clock,
         health: watch::Sender<StorageHealth>,
@@ -97,13 +97,13 @@ impl<S: KvStore> Writer<S> {
             ticks,
             clock,
             health,
-            broken: None,
+            permanent_failure: None,
             space_checked_at: now,
             has_deletions: false,
             // Opening the store has already compacted it if necessary.
             compacted_at: now,
-            busy: false,
-            unsynced: false,
+            wrote_since_tick: false,
+            has_unsynced_writes: false,
         }
     }
 
@@ -141,7 +141,7 @@ impl<S: KvStore> Writer<S> {
             jobs.push(next.0);
         }
         self.set_writing_since(Some(self.clock.now()));
-        let outcome = if let Some(text) = &self.broken {
+        let outcome = if let Some(text) = &self.permanent_failure {
             Err(text.clone())
         } else {
             let written = self.write_jobs(&mut jobs).await;
@@ -149,7 +149,7 @@ impl<S: KvStore> Writer<S> {
         };
         self.set_writing_since(None);
         for job in jobs {
-            if let Some(done) = job.done {
+            if let Some(done) = job.on_done {
                 done(outcome.clone().map_err(io::Error::other));
             }
         }
@@ -158,16 +158,16 @@ impl<S: KvStore> Writer<S> {
     /// Syncs unsynced writes once the queue is empty. The commit index is such a write, and after a power loss an
     /// isolated node applies only entries up to the stored index.
     async fn sync_if_idle(&mut self) {
-        if !self.unsynced || !self.queue.is_empty() || self.broken.is_some() {
+        if !self.has_unsynced_writes || !self.queue.is_empty() || self.permanent_failure.is_some() {
             return;
         }
         // On a full disk the sync could fail, which would close the engine. Use the same space limit as for log
         // entries, so that a restarted node knows every entry that it applied to be committed.
         let headroom = self.store.headroom();
-        if headroom.is_ok_and(|headroom| headroom.free < headroom.needed) {
+        if headroom.is_ok_and(|headroom| headroom.free_bytes < headroom.min_free_bytes) {
             return;
         }
-        self.unsynced = false;
+        self.has_unsynced_writes = false;
         self.set_writing_since(Some(self.clock.now()));
         let synced = self.sync().await;
         self.set_writing_since(None);
@@ -179,26 +179,27 @@ impl<S: KvStore> Writer<S> {
 
     /// Refuses all later writes because of `error`, and returns its description.
     fn mark_broken(&mut self, error: &StoreError) -> String {
-        let text = describe(error);
+        let text = format_error_chain(error);
         tracing::error!(error = %text, "the store failed and accepts no more writes");
-        self.broken = Some(text.clone());
+        self.permanent_failure = Some(text.clone());
         text
     }
 
     async fn write_jobs(&mut self, jobs: &mut [WriteJob]) -> Result<(), StoreError> {
-        let changes: Vec<Change> = jobs
+        let changes: Vec<StoreChange> = jobs
             .iter_mut()
             .flat_map(|job| std::mem::take(&mut job.changes))
             .collect();
-        self.retry(|store| store.write(&changes)).await?;
-        self.busy = true;
+        self.retry_while_disk_refuses(|store| store.write(&changes))
+            .await?;
+        self.wrote_since_tick = true;
         self.has_deletions |= changes
             .iter()
-            .any(|change| matches!(change, Change::Delete(_)));
-        self.unsynced = true;
-        if jobs.iter().any(|job| job.done.is_some()) {
+            .any(|change| matches!(change, StoreChange::Delete(_)));
+        self.has_unsynced_writes = true;
+        if jobs.iter().any(|job| job.on_done.is_some()) {
             self.sync().await?;
-            self.unsynced = false;
+            self.has_unsynced_writes = false;
         }
         Ok(())
     }
@@ -206,16 +207,16 @@ impl<S: KvStore> Writer<S> {
     async fn sync(&mut self) -> Result<(), StoreError> {
         let started = self.clock.now();
         self.store.before_sync().await;
-        let synced = self.retry(S::sync).await;
+        let synced = self.retry_while_disk_refuses(S::sync).await;
         self.health.send_if_modified(|health| {
-            health.syncs.add(self.clock.now() - started);
+            health.sync_durations.add(self.clock.now() - started);
             false
         });
         synced
     }
 
     /// Repeats `call` until the disk accepts it. Fails on a permanent error, or when the member shuts down.
-    async fn retry(
+    async fn retry_while_disk_refuses(
         &mut self,
         call: impl Fn(&mut S) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
@@ -271,10 +272,10 @@ impl<S: KvStore> Writer<S> {
 
     /// Waits while the disk is unwritable, so that an idle member reports the fault too.
     async fn await_writable(&mut self) {
-        if self.broken.is_none()
-            && let Err(error) = self.retry(S::check_writable).await
+        if self.permanent_failure.is_none()
+            && let Err(error) = self.retry_while_disk_refuses(S::check_writable).await
         {
-            self.broken = Some(describe(&error));
+            self.permanent_failure = Some(format_error_chain(&error));
         }
     }
 
@@ -283,10 +284,10 @@ impl<S: KvStore> Writer<S> {
         if now - self.space_checked_at >= SPACE_CHECK_INTERVAL {
             self.publish_headroom();
         }
-        let is_idle = !std::mem::take(&mut self.busy) && self.queue.is_empty();
+        let is_idle = !std::mem::take(&mut self.wrote_since_tick) && self.queue.is_empty();
         if self.has_deletions
             && is_idle
-            && self.broken.is_none()
+            && self.permanent_failure.is_none()
             && now - self.compacted_at >= COMPACTION_INTERVAL
         {
             self.compact();
@@ -298,16 +299,16 @@ impl<S: KvStore> Writer<S> {
         self.has_deletions = false;
         self.compacted_at = self.clock.now();
         if let Err(error) = self.store.rebuild_if_wasteful() {
-            tracing::warn!(error = %describe(&error), "cannot rebuild the store");
+            tracing::warn!(error = %format_error_chain(&error), "cannot rebuild the store");
         }
     }
 
     /// Publishes the free disk space, and clears any blocked-write report.
     fn publish_headroom(&mut self) {
-        self.publish(None);
+        self.publish_health(None);
     }
 
-    fn publish(&mut self, blocked: Option<BlockedWrite>) {
+    fn publish_health(&mut self, blocked: Option<BlockedWrite>) {
         self.space_checked_at = self.clock.now();
         let headroom = self
             .store
@@ -316,7 +317,7 @@ impl<S: KvStore> Writer<S> {
             .ok();
         self.health.send_modify(|health| {
             health.headroom = headroom;
-            health.blocked = blocked;
+            health.blocked_write = blocked;
         });
     }
 
@@ -340,11 +341,11 @@ impl<S: KvStore> Writer<S> {
             needed_bytes,
             error: error.to_string(),
         };
-        self.publish(Some(blocked));
+        self.publish_health(Some(blocked));
     }
 }
 
-/// Whether the call that failed with `error` may be repeated.
+/// Whether `error` is a full or unwritable disk, so that the failed store call may be repeated.
 const fn is_transient(error: &StoreError) -> bool {
     matches!(
         error,
@@ -353,7 +354,7 @@ const fn is_transient(error: &StoreError) -> bool {
 }
 
 /// Formats `error` and its sources as one line, because openraft passes it on as text.
-fn describe(error: &dyn std::error::Error) -> String {
+fn format_error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {

@@ -5,13 +5,13 @@ use std::io;
 use openraft::entry::RaftEntry;
 use raft_state::{ClusterGeneration, Incarnation};
 
-use super::{Log, Quarantined, StoredSnapshot};
+use super::{Log, QuarantinedGeneration, StoredSnapshot};
 use crate::error::{StoreError, UnsupportedFormat};
 use crate::group::{Group, LogId};
 use crate::store::codec::{decode, encode};
-use crate::store::keyspace::{Change, Key, KvStore};
+use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
 use crate::store::layout;
-use crate::store::version::check_record;
+use crate::store::version::check_record_version;
 
 /// The content of a durable store at the time it was opened.
 #[derive(Debug)]
@@ -23,35 +23,36 @@ pub(crate) struct StoreContent<G: Group> {
     /// The store's cluster generation; `None` in a new store, or one from a release that recorded none.
     pub(crate) cluster_generation: Option<ClusterGeneration>,
     /// The quarantined data of superseded cluster generations.
-    pub(crate) quarantine: Vec<Quarantined>,
+    pub(crate) quarantine: Vec<QuarantinedGeneration>,
 }
 
 impl<G: Group> StoreContent<G> {
     /// Reads the whole store. Fails if its content is inconsistent or cannot be decoded.
     pub(crate) fn read(store: &impl KvStore) -> Result<Self, StoreError> {
         let value = |key| store.get(key);
-        let damaged = |what: &str, error: &io::Error| unreadable(store, what, error);
-        let owner = value(Key::Owner)?
+        let damaged = |what: &str, error: &io::Error| decode_error(store, what, error);
+        let owner = value(StoreKey::OwnerIncarnation)?
             .map(|bytes| decode(&bytes).map_err(|error| damaged("its founder", &error)))
             .transpose()?;
         // Read in log order: a record that raises the cluster version precedes all records in its formats.
-        let snapshot = value(Key::Snapshot)?
+        let snapshot = value(StoreKey::Snapshot)?
             .map(|bytes| {
-                check_record(Key::Snapshot, &bytes)?;
+                check_record_version(StoreKey::Snapshot, &bytes)?;
                 layout::decode_snapshot::<G>(&bytes)
                     .map_err(|error| damaged("its snapshot", &error))
             })
             .transpose()?;
         let mut log = Log {
-            purged: read::<layout::LogId>(store, Key::Purged)?.map(Into::into),
-            committed: read::<layout::LogId>(store, Key::Committed)?.map(Into::into),
-            vote: read::<layout::Vote>(store, Key::Vote)?.map(Into::into),
+            purged: read_record::<layout::StoredLogId>(store, StoreKey::Purged)?.map(Into::into),
+            committed: read_record::<layout::StoredLogId>(store, StoreKey::Committed)?
+                .map(Into::into),
+            vote: read_record::<layout::StoredVote>(store, StoreKey::Vote)?.map(Into::into),
             ..Log::<G>::default()
         };
         let first_index = log.purged.as_ref().map_or(0, |purged| purged.index() + 1);
         let mut next = first_index;
         for (index, bytes) in store.entries()? {
-            check_record(Key::Entry(index), &bytes)?;
+            check_record_version(StoreKey::Entry(index), &bytes)?;
             let entry = layout::decode_entry::<G>(&bytes)
                 .map_err(|error| damaged(&format!("entry {index}"), &error))?;
             if index < first_index {
@@ -59,7 +60,7 @@ impl<G: Group> StoreContent<G> {
                 continue;
             }
             if index != next || entry.index() != index {
-                return Err(store.damaged(format!("entry {next} is missing")));
+                return Err(store.damaged_error(format!("entry {next} is missing")));
             }
             log.entries.insert(index, entry);
             next += 1;
@@ -68,29 +69,32 @@ impl<G: Group> StoreContent<G> {
             .as_ref()
             .and_then(|(meta, _)| meta.last_log_id.as_ref());
         if covered.map(LogId::<G>::index) < log.purged.as_ref().map(LogId::<G>::index) {
-            return Err(store.damaged("purged entries are not covered by a snapshot".to_owned()));
+            return Err(
+                store.damaged_error("purged entries are not covered by a snapshot".to_owned())
+            );
         }
         Ok(Self {
             log,
             snapshot,
             owner,
-            cluster_generation: read(store, Key::ClusterGeneration)?,
-            quarantine: read(store, Key::Quarantine)?.unwrap_or_default(),
+            cluster_generation: read_record(store, StoreKey::ClusterGeneration)?,
+            quarantine: read_record(store, StoreKey::Quarantine)?.unwrap_or_default(),
         })
     }
 
-    /// Reads the whole store, and records `incarnation` as the owner of a new one.
-    pub(crate) fn claim(
+    /// Reads the whole store. If it is new, records `incarnation` as the one that initialized it.
+    pub(crate) fn read_or_initialize(
         store: &mut impl KvStore,
         incarnation: Incarnation,
     ) -> Result<Self, StoreError> {
         let mut recovered = Self::read(store)?;
         if recovered.owner.is_none() {
             if !recovered.is_blank() {
-                return Err(store.damaged("its owner record is missing".to_owned()));
+                return Err(store.damaged_error("its owner record is missing".to_owned()));
             }
-            let owner = encode(&incarnation).map_err(|error| store.damaged(error.to_string()))?;
-            store.write(&[Change::Put(Key::Owner, owner)])?;
+            let owner =
+                encode(&incarnation).map_err(|error| store.damaged_error(error.to_string()))?;
+            store.write(&[StoreChange::Put(StoreKey::OwnerIncarnation, owner)])?;
             store.sync()?;
             recovered.owner = Some(incarnation);
         }
@@ -103,7 +107,7 @@ impl<G: Group> StoreContent<G> {
     }
 
     /// Whether the store has a vote, an entry, a snapshot or quarantined data.
-    pub(crate) fn had_data(&self) -> bool {
+    pub(crate) fn was_ever_used(&self) -> bool {
         !self.is_blank() || !self.quarantine.is_empty()
     }
 
@@ -113,20 +117,22 @@ impl<G: Group> StoreContent<G> {
     }
 }
 
-pub(super) fn read<T: serde::de::DeserializeOwned>(
+pub(super) fn read_record<T: serde::de::DeserializeOwned>(
     store: &impl KvStore,
-    key: Key,
+    key: StoreKey,
 ) -> Result<Option<T>, StoreError> {
     store
         .get(key)?
-        .map(|bytes| decode(&bytes).map_err(|error| unreadable(store, &format!("{key:?}"), &error)))
+        .map(|bytes| {
+            decode(&bytes).map_err(|error| decode_error(store, &format!("{key:?}"), &error))
+        })
         .transpose()
 }
 
 /// The error for an intact record that does not decode: it is either from a newer build or damaged.
-fn unreadable(store: &impl KvStore, what: &str, error: &io::Error) -> StoreError {
-    UnsupportedFormat::behind(error).map_or_else(
-        || store.damaged(format!("{what} cannot be read: {error}")),
-        StoreError::Unsupported,
+fn decode_error(store: &impl KvStore, what: &str, error: &io::Error) -> StoreError {
+    UnsupportedFormat::from_decode_error(error).map_or_else(
+        || store.damaged_error(format!("{what} cannot be read: {error}")),
+        StoreError::NewerFormat,
     )
 }

@@ -15,7 +15,7 @@ use crate::group::MemoryGroup;
 use crate::plan::Limits;
 
 /// A session record of the maximum size: IPv6 with gateways, and the longest names.
-fn session(number: u64) -> SessionChange {
+fn largest_session(number: u64) -> SessionChange {
     let ip = |last| IpAddr::V6(Ipv6Addr::from_bits(u128::MAX - last));
     let forward = FlowKey {
         src: Endpoint::new(ip(1), 60_001),
@@ -48,7 +48,7 @@ fn session(number: u64) -> SessionChange {
     })
 }
 
-fn entry(index: u64, command: Option<StateCommand>) -> Entry<MemoryGroup> {
+fn log_entry(index: u64, command: Option<StateCommand>) -> Entry<MemoryGroup> {
     let leader = LeaderId::<u64, u64>::new_committed(1, 1);
     let mut entry = Entry::<MemoryGroup>::new_blank(LogId::<MemoryGroup>::new(leader, index));
     if let Some(command) = command {
@@ -63,11 +63,13 @@ async fn large_entries_are_split_into_messages_within_the_transport_limit() {
         proposer: NodeId(1),
         incarnation: Incarnation(1),
         sequence: 1,
-        sessions: (0..Limits::default().batch as u64).map(session).collect(),
+        sessions: (0..Limits::default().max_batch_changes as u64)
+            .map(largest_session)
+            .collect(),
         neighbors: Vec::new(),
     });
     let mut store = LogStore::<MemoryGroup>::in_memory();
-    let entries = (0..64).map(|index| (index, entry(index, Some(largest.clone()))));
+    let entries = (0..64).map(|index| (index, log_entry(index, Some(largest.clone()))));
     store.log.write().entries.extend(entries);
     let all = store.try_get_log_entries(0..64).await.unwrap();
     assert!(encode(&all).unwrap().len() > MAX_MESSAGE_BYTES);
@@ -86,7 +88,7 @@ async fn large_entries_are_split_into_messages_within_the_transport_limit() {
     }
     assert!(messages < 32, "more than one goes at a time");
 
-    let blank = (0..64).map(|index| (index, entry(index, None)));
+    let blank = (0..64).map(|index| (index, log_entry(index, None)));
     store.log.write().entries.extend(blank);
     let entries = store.limited_get_log_entries(0, 64).await.unwrap();
     assert_eq!(entries.len(), 64);

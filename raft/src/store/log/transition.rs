@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use types::{MembershipVersion, NodeId, Revision};
 
 use super::{
-    Change, Key, Log, LogId, LogStore, SnapshotMeta, StoreContent, StoredSnapshot,
-    UnreplicatedCommits, delete, encode, encode_snapshot, last_covered,
+    Log, LogId, LogStore, SnapshotMeta, StoreChange, StoreContent, StoreKey, StoredSnapshot,
+    UnreplicatedCommits, delete_entry, encode, encode_snapshot, snapshot_last_log_id,
 };
 use crate::error::StoreError;
 use crate::group::{ControlGroup, MemberId, Membership, StoredMembership, Vote};
@@ -27,50 +27,51 @@ type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 
 /// The data that a node retains from a superseded cluster generation.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub(crate) struct Quarantined {
+pub(crate) struct QuarantinedGeneration {
     pub(crate) cluster_generation: ClusterGeneration,
     /// A [`ControlState`], encoded with its version.
     state: Vec<u8>,
     /// Configurations that had dropped out of the state's history but were still in the log.
-    pub(crate) earlier: Vec<ConfigRecord>,
-    /// The checksums of the candidates already handed to the winner. They are not sent again, because an operator may
-    /// have dropped them.
+    pub(crate) evicted_configs: Vec<ConfigRecord>,
+    /// The checksums of the configurations already transferred to the current cluster generation as candidates. They
+    /// are not sent again, because an operator may have dropped them.
     pub(crate) handed_over: BTreeSet<u64>,
 }
 
-impl Quarantined {
+impl QuarantinedGeneration {
     /// Decodes the quarantined state; `None` if this build cannot, in which case the data stays for a build that can.
-    pub(crate) fn state(&self) -> Option<ControlState> {
+    pub(crate) fn decode_state(&self) -> Option<ControlState> {
         ControlState::decode(&self.state).ok()
     }
 
-    /// The disk space needed to restore this data: the earlier configurations, the state, and its history again as log
-    /// entries.
-    pub(crate) fn bytes(&self) -> usize {
-        let earlier = self.earlier.iter().map(|record| record.text.len());
+    /// The disk space in bytes needed to restore this quarantined data: the evicted configurations, the state, and its
+    /// history again as log entries.
+    pub(crate) fn restore_size_bytes(&self) -> usize {
+        let earlier = self.evicted_configs.iter().map(|record| record.text.len());
         earlier.sum::<usize>() + 2 * self.state.len()
     }
 }
 
 /// The store change that replaces the quarantine record with `quarantine`, or deletes it if that is empty.
-pub(crate) fn quarantine_change(quarantine: &[Quarantined]) -> io::Result<Change> {
+pub(crate) fn quarantine_change(quarantine: &[QuarantinedGeneration]) -> io::Result<StoreChange> {
     if quarantine.is_empty() {
-        return Ok(Change::Delete(Key::Quarantine));
+        return Ok(StoreChange::Delete(StoreKey::Quarantine));
     }
-    Ok(Change::Put(Key::Quarantine, encode(&quarantine)?))
+    Ok(StoreChange::Put(StoreKey::Quarantine, encode(&quarantine)?))
 }
 
 /// The configurations quarantined in a control group's `store` that still wait to be handed over.
 pub fn quarantined_configurations(store: &impl KvStore) -> Result<Vec<ConfigRecord>, StoreError> {
-    let quarantine: Option<Vec<Quarantined>> = super::read(store, Key::Quarantine)?;
+    let quarantine: Option<Vec<QuarantinedGeneration>> =
+        super::read_record(store, StoreKey::Quarantine)?;
     let mut kept = Vec::new();
     for quarantine in quarantine.unwrap_or_default() {
-        if let Some(state) = quarantine.state() {
+        if let Some(state) = quarantine.decode_state() {
             kept.extend(state.history().iter().cloned());
             let candidates = state.candidates().iter();
             kept.extend(candidates.map(|(_, candidate)| candidate.record.clone()));
         }
-        kept.extend(quarantine.earlier);
+        kept.extend(quarantine.evicted_configs);
     }
     Ok(kept)
 }
@@ -81,11 +82,11 @@ impl StoreContent<ControlGroup> {
     pub(crate) fn committed_state(&self) -> ControlState {
         let upto = self.log.committed.map(|committed| committed.index());
         let lost = self.quarantine.last().filter(|_| self.snapshot.is_none());
-        lost.and_then(Quarantined::state)
-            .unwrap_or_else(|| state_upto(self.snapshot.as_ref(), &self.log, upto))
+        lost.and_then(QuarantinedGeneration::decode_state)
+            .unwrap_or_else(|| state_at_index(self.snapshot.as_ref(), &self.log, upto))
     }
 
-    /// Whether the store's owner on `node` is the sole voter of the latest membership.
+    /// Whether `node`, with the incarnation that initialized this store, is the sole voter of the latest membership.
     pub(crate) fn is_sole_voter(&self, node: NodeId) -> bool {
         let Some(incarnation) = self.owner else {
             return false;
@@ -102,12 +103,12 @@ impl StoreContent<ControlGroup> {
         newest.is_some_and(|membership| membership.voter_ids().eq([local_id]))
     }
 
-    /// Prepares the stored vote for the new incarnation `local_id`. `isolated`: this is a node, and no other node
-    /// replied.
+    /// Raises the term of the stored vote to the incarnation number of `local_id`, if this node is the sole voter or is
+    /// `isolated` (no other node replied at startup).
     ///
     /// Terms continue from the stored vote, so a restored store could reuse the log IDs of entries committed since the
-    /// backup. A sole voter or an isolated node cannot rule that out, and uses its unique incarnation number as the
-    /// term. The vote is synced before other members see it.
+    /// backup. Such a node cannot rule that out, and its incarnation number is unique. The vote is synced before other
+    /// members see it.
     pub(crate) fn prepare_vote(
         &mut self,
         store: &mut impl KvStore,
@@ -124,21 +125,21 @@ impl StoreContent<ControlGroup> {
         }
         let node = local_id.node;
         *vote = Vote::<ControlGroup>::new(term, (MemberId { node, incarnation }).to_u64());
-        let written = encode_vote(vote).map_err(|error| store.damaged(error.to_string()))?;
-        store.write_at_start(&[Change::Put(Key::Vote, written)])?;
+        let written = encode_vote(vote).map_err(|error| store.damaged_error(error.to_string()))?;
+        store.write_at_start(&[StoreChange::Put(StoreKey::Vote, written)])?;
         store.sync()
     }
 
     /// The last log index in the store, committed or not, including the snapshot.
     pub(crate) fn last_index(&self) -> Option<u64> {
-        let covered = last_covered::<ControlGroup>(self.snapshot.as_ref());
+        let covered = snapshot_last_log_id::<ControlGroup>(self.snapshot.as_ref());
         let last = self.log.entries.keys().next_back().copied();
         last.max(covered.max(self.log.purged).map(|last| last.index()))
     }
 
     /// The cluster generation and log index of the committed state. Quarantined state gets the lowest version.
     pub(crate) fn membership_version(&self) -> MembershipVersion {
-        let covered = last_covered::<ControlGroup>(self.snapshot.as_ref());
+        let covered = snapshot_last_log_id::<ControlGroup>(self.snapshot.as_ref());
         let last = covered.max(self.log.committed);
         match (self.cluster_generation, last) {
             (Some(cluster_generation), Some(last)) => MembershipVersion {
@@ -151,7 +152,7 @@ impl StoreContent<ControlGroup> {
 }
 
 /// The state after applying the entries of `log` up to the index `upto` to `snapshot`.
-fn state_upto(
+fn state_at_index(
     snapshot: Option<&StoredSnapshot<ControlGroup>>,
     log: &Log<ControlGroup>,
     upto: Option<u64>,
@@ -176,34 +177,40 @@ fn state_upto(
 pub(crate) struct StoppedInstanceData {
     snapshot: Option<StoredSnapshot<ControlGroup>>,
     log: Log<ControlGroup>,
-    /// The indexes of the stored entries that restored quarantine data replaces; `None` if none was restored.
-    replaced: Option<Vec<u64>>,
+    /// The indexes of the stored log entries to delete because quarantined data was restored in their place; `None` if
+    /// none was restored.
+    replaced_indexes: Option<Vec<u64>>,
 }
 
-/// The batch to write and the store's resulting content.
-pub(crate) type Transition = (Vec<Change>, StoreContent<ControlGroup>);
+/// A change of cluster generation in the store: the batch to write, and the resulting content.
+pub(crate) type StoreTransition = (Vec<StoreChange>, StoreContent<ControlGroup>);
 
 impl StoppedInstanceData {
     /// Captures the `snapshot` and `log` of an instance that has been shut down.
-    pub(crate) fn of(
+    pub(crate) fn capture(
         snapshot: Option<StoredSnapshot<ControlGroup>>,
         log: &LogStore<ControlGroup>,
     ) -> Self {
         Self {
             snapshot,
             log: log.log.read().clone(),
-            replaced: None,
+            replaced_indexes: None,
         }
     }
 
     /// Replaces this data with the `quarantined` data. Used to force quorum on a node that stepped down but is not yet
     /// a voter in the winning generation. Returns `None` if that data cannot be decoded.
-    pub(crate) fn restore_quarantined(self, quarantined: &Quarantined) -> Option<Self> {
+    pub(crate) fn restore_quarantined(self, quarantined: &QuarantinedGeneration) -> Option<Self> {
         use openraft::vote::RaftLeaderIdExt;
-        let state = quarantined.state()?;
+        let state = quarantined.decode_state()?;
         // Keep the history as retained entries too: new commits evict its oldest records, and no log holds them.
         let history = state.history().iter();
-        let commits: Vec<_> = quarantined.earlier.iter().chain(history).cloned().collect();
+        let commits: Vec<_> = quarantined
+            .evicted_configs
+            .iter()
+            .chain(history)
+            .cloned()
+            .collect();
         // The quarantined log's position is meaningless in the new generation. Any initial log ID below every vote will
         // do.
         let index = u64::try_from(commits.len()).ok()?.saturating_add(1);
@@ -214,24 +221,24 @@ impl StoppedInstanceData {
         };
         Some(Self {
             snapshot: Some((meta, state)),
-            replaced: Some(self.log.indexes().collect()),
+            replaced_indexes: Some(self.log.indexes().collect()),
             log: Log {
                 purged: Some(initial_id),
                 vote: self.log.vote,
-                unreplicated: UnreplicatedCommits::of(&commits),
+                unreplicated: UnreplicatedCommits::from_configs(&commits),
                 ..Log::default()
             },
         })
     }
 
-    /// The state after applying the whole log, committed or not, because a client may have been told that an entry
-    /// committed.
-    pub(crate) fn state(&self) -> ControlState {
-        state_upto(self.snapshot.as_ref(), &self.log, Some(u64::MAX))
+    /// The control state after applying the whole log, including uncommitted entries, which a client may have seen
+    /// reported as committed.
+    pub(crate) fn state_with_whole_log(&self) -> ControlState {
+        state_at_index(self.snapshot.as_ref(), &self.log, Some(u64::MAX))
     }
 
     /// The configurations in the log that have dropped out of the history of `state`.
-    fn earlier(&self, state: &ControlState) -> Vec<ConfigRecord> {
+    fn evicted_configs(&self, state: &ControlState) -> Vec<ConfigRecord> {
         raft_state::evicted_configs(self.log.commands(), state.history())
     }
 
@@ -239,24 +246,24 @@ impl StoppedInstanceData {
     /// restored quarantine data it is the revision at its last forced quorum, since other nodes may lack anything
     /// later.
     pub(crate) fn committed_revision(&self) -> Revision {
-        if self.replaced.is_some() {
-            let state = self.state();
+        if self.replaced_indexes.is_some() {
+            let state = self.state_with_whole_log();
             let last_forced = state.forced_quorums().iter().next_back();
             return last_forced.map_or_else(Revision::default, |last| last.revision);
         }
         let upto = self.log.committed.map(|committed| committed.index());
-        state_upto(self.snapshot.as_ref(), &self.log, upto).revision()
+        state_at_index(self.snapshot.as_ref(), &self.log, upto).revision()
     }
 
     /// Whether there is no log entry and no snapshot.
     pub(crate) fn is_empty(&self) -> bool {
-        self.last().is_none()
+        self.last_log_id().is_none()
     }
 
     /// The last entry, in the log or in the snapshot.
-    fn last(&self) -> Option<LogId<ControlGroup>> {
-        let covered = last_covered::<ControlGroup>(self.snapshot.as_ref());
-        self.log.last().max(covered)
+    fn last_log_id(&self) -> Option<LogId<ControlGroup>> {
+        let covered = snapshot_last_log_id::<ControlGroup>(self.snapshot.as_ref());
+        self.log.last_log_id().max(covered)
     }
 
     /// The store changes and resulting content for a forced quorum: a new cluster generation with `member` as the sole
@@ -266,18 +273,18 @@ impl StoppedInstanceData {
         member: MemberId,
         incarnation: Incarnation,
         forced_quorum: &ForcedQuorum,
-        quarantine: Vec<Quarantined>,
-    ) -> io::Result<Option<Transition>> {
-        let Some(last) = self.last() else {
+        quarantine: Vec<QuarantinedGeneration>,
+    ) -> io::Result<Option<StoreTransition>> {
+        let Some(last) = self.last_log_id() else {
             return Ok(None);
         };
-        let mut state = self.state();
+        let mut state = self.state_with_whole_log();
         // Record the forced quorum in the initial snapshot, so that a crash cannot separate the two.
         state.apply(&ControlCommand::RecordForcedQuorum(forced_quorum.clone()));
         // Start a new state generation. The other node may force quorum too, and neither may rejoin the old one, whose
         // log they would have lost.
         let generation = state.state_generation().map_or(0, |it| it.generation);
-        state.apply(&ControlCommand::FormState {
+        state.apply(&ControlCommand::StartStateGeneration {
             generation: generation.saturating_add(1),
             bootstrap_node: member.node,
             incarnation,
@@ -290,18 +297,18 @@ impl StoppedInstanceData {
         let mut log = self.log.clone();
         let mut changes = log.purge_up_to(last.index());
         log.unreplicated.reset_after(last.index());
-        if let Some(replaced) = &self.replaced {
-            changes.extend(replaced.iter().copied().map(delete));
-            changes.extend(log.unreplicated.changes()?);
+        if let Some(replaced) = &self.replaced_indexes {
+            changes.extend(replaced.iter().copied().map(delete_entry));
+            changes.extend(log.unreplicated.store_changes()?);
             changes.push(quarantine_change(&quarantine)?);
         }
         let cluster_generation = encode(&forced_quorum.cluster_generation)?;
         let snapshot = encode_snapshot::<ControlGroup>(&meta, &state)?;
         changes.extend([
-            Change::Put(Key::ClusterGeneration, cluster_generation),
-            Change::Put(Key::Snapshot, snapshot),
-            Change::Put(Key::Purged, encode_log_id(last)?),
-            Change::Delete(Key::Committed),
+            StoreChange::Put(StoreKey::ClusterGeneration, cluster_generation),
+            StoreChange::Put(StoreKey::Snapshot, snapshot),
+            StoreChange::Put(StoreKey::Purged, encode_log_id(last)?),
+            StoreChange::Delete(StoreKey::Committed),
         ]);
         let recovered = StoreContent {
             log: Log {
@@ -325,23 +332,31 @@ impl StoppedInstanceData {
         member: MemberId,
         from: Option<ClusterGeneration>,
         to: ClusterGeneration,
-        mut quarantine: Vec<Quarantined>,
-    ) -> io::Result<Transition> {
-        let mut changes: Vec<_> = self.log.indexes().map(delete).collect();
+        mut quarantine: Vec<QuarantinedGeneration>,
+    ) -> io::Result<StoreTransition> {
+        let mut changes: Vec<_> = self.log.indexes().map(delete_entry).collect();
         if let Some(cluster_generation) = from {
-            let state = self.state();
-            quarantine.push(Quarantined {
+            let state = self.state_with_whole_log();
+            quarantine.push(QuarantinedGeneration {
                 cluster_generation,
-                earlier: self.earlier(&state),
+                evicted_configs: self.evicted_configs(&state),
                 handed_over: BTreeSet::new(),
                 state: state.encode().map_err(io::Error::other)?,
             });
             changes.push(quarantine_change(&quarantine)?);
         }
-        changes.push(Change::Put(Key::Owner, encode(&member.incarnation)?));
-        changes.push(Change::Put(Key::ClusterGeneration, encode(&to)?));
-        let gone = [Key::Vote, Key::Committed, Key::Purged, Key::Snapshot];
-        changes.extend(gone.map(Change::Delete));
+        changes.push(StoreChange::Put(
+            StoreKey::OwnerIncarnation,
+            encode(&member.incarnation)?,
+        ));
+        changes.push(StoreChange::Put(StoreKey::ClusterGeneration, encode(&to)?));
+        let gone = [
+            StoreKey::Vote,
+            StoreKey::Committed,
+            StoreKey::Purged,
+            StoreKey::Snapshot,
+        ];
+        changes.extend(gone.map(StoreChange::Delete));
         let recovered = StoreContent {
             log: Log::default(),
             snapshot: None,

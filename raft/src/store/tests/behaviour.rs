@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{KINDS, SeededRng, fast_temp_dir};
+use super::{STORE_KINDS, SeededRng, fast_temp_dir};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
-use crate::store::keyspace::{Change, Key, KvStore};
+use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
 use crate::store::{DiskStore, MemoryStore};
 
 /// The backing storage of a store, which persists when the store is closed.
@@ -32,7 +32,7 @@ enum AnyStore {
 }
 
 impl KvStore for AnyStore {
-    fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
+    fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
         match self {
             Self::Memory(store) => store.write(changes),
             Self::Disk(store) => store.write(changes),
@@ -46,7 +46,7 @@ impl KvStore for AnyStore {
         }
     }
 
-    fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
         match self {
             Self::Memory(store) => store.get(key),
             Self::Disk(store) => store.get(key),
@@ -60,10 +60,10 @@ impl KvStore for AnyStore {
         }
     }
 
-    fn damaged(&self, reason: String) -> StoreError {
+    fn damaged_error(&self, reason: String) -> StoreError {
         match self {
-            Self::Memory(store) => store.damaged(reason),
-            Self::Disk(store) => store.damaged(reason),
+            Self::Memory(store) => store.damaged_error(reason),
+            Self::Disk(store) => store.damaged_error(reason),
         }
     }
 }
@@ -72,17 +72,17 @@ impl KvStore for AnyStore {
 fn on_each_store(test: impl Fn(&Backend)) {
     println!("in memory");
     test(&Backend::Memory(MemoryStore::default()));
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         println!("{kind:?}");
         test(&Backend::Disk(kind, fast_temp_dir()));
     }
 }
 
-fn entry(index: u64, value: &[u8]) -> Change {
-    Change::Put(Key::Entry(index), value.to_vec())
+fn put_entry(index: u64, value: &[u8]) -> StoreChange {
+    StoreChange::Put(StoreKey::Entry(index), value.to_vec())
 }
 
-fn indices(store: &impl KvStore) -> Vec<u64> {
+fn entry_indexes(store: &impl KvStore) -> Vec<u64> {
     let entries = store.entries().unwrap();
     entries.into_iter().map(|(index, _)| index).collect()
 }
@@ -92,7 +92,12 @@ fn new_store_is_empty() {
     on_each_store(|backend| {
         let store = backend.open();
         assert_eq!(store.entries().unwrap(), []);
-        for key in [Key::Vote, Key::Committed, Key::Purged, Key::Snapshot] {
+        for key in [
+            StoreKey::Vote,
+            StoreKey::Committed,
+            StoreKey::Purged,
+            StoreKey::Snapshot,
+        ] {
             assert_eq!(store.get(key).unwrap(), None);
         }
     });
@@ -103,14 +108,17 @@ fn writes_are_readable_immediately_and_after_sync_and_reopen() {
     on_each_store(|backend| {
         let mut store = backend.open();
         store
-            .write(&[Change::Put(Key::Vote, b"for A".to_vec()), entry(1, b"one")])
+            .write(&[
+                StoreChange::Put(StoreKey::Vote, b"for A".to_vec()),
+                put_entry(1, b"one"),
+            ])
             .unwrap();
-        assert_eq!(store.get(Key::Vote).unwrap(), Some(b"for A".to_vec()));
+        assert_eq!(store.get(StoreKey::Vote).unwrap(), Some(b"for A".to_vec()));
         store.sync().unwrap();
         drop(store);
 
         let store = backend.open();
-        assert_eq!(store.get(Key::Vote).unwrap(), Some(b"for A".to_vec()));
+        assert_eq!(store.get(StoreKey::Vote).unwrap(), Some(b"for A".to_vec()));
         assert_eq!(store.entries().unwrap(), [(1, b"one".to_vec())]);
     });
 }
@@ -120,15 +128,15 @@ fn last_change_of_a_key_in_a_batch_wins() {
     on_each_store(|backend| {
         let mut store = backend.open();
         store
-            .write(&[entry(1, b"before"), entry(2, b"before")])
+            .write(&[put_entry(1, b"before"), put_entry(2, b"before")])
             .unwrap();
         store
             .write(&[
-                entry(1, b"first"),
-                Change::Delete(Key::Entry(1)),
-                entry(1, b"last"),
-                entry(2, b"first"),
-                Change::Delete(Key::Entry(2)),
+                put_entry(1, b"first"),
+                StoreChange::Delete(StoreKey::Entry(1)),
+                put_entry(1, b"last"),
+                put_entry(2, b"first"),
+                StoreChange::Delete(StoreKey::Entry(2)),
             ])
             .unwrap();
         store.sync().unwrap();
@@ -163,12 +171,12 @@ fn entries_are_returned_in_index_order() {
             257,
             255,
         ] {
-            store.write(&[entry(index, b"x")]).unwrap();
+            store.write(&[put_entry(index, b"x")]).unwrap();
         }
-        assert_eq!(indices(&store), sorted);
+        assert_eq!(entry_indexes(&store), sorted);
         store.sync().unwrap();
         drop(store);
-        assert_eq!(indices(&backend.open()), sorted);
+        assert_eq!(entry_indexes(&backend.open()), sorted);
     });
 }
 
@@ -190,17 +198,17 @@ fn values_of_any_size_round_trip_and_can_grow_and_shrink() {
             5,
             0,
         ] {
-            let value = rng.bytes(length);
+            let value = rng.random_bytes(length);
             store
                 .write(&[
-                    Change::Put(Key::Snapshot, value.clone()),
-                    entry(length, &value),
+                    StoreChange::Put(StoreKey::Snapshot, value.clone()),
+                    put_entry(length, &value),
                 ])
                 .unwrap();
             store.sync().unwrap();
             drop(store);
             store = backend.open();
-            let found = store.get(Key::Snapshot).unwrap();
+            let found = store.get(StoreKey::Snapshot).unwrap();
             assert!(found.as_ref() == Some(&value), "length {length}");
             let entries = store.entries().unwrap();
             let found = entries.iter().find(|(index, _)| *index == length);
@@ -216,16 +224,22 @@ fn values_of_any_size_round_trip_and_can_grow_and_shrink() {
 fn delete_removes_entries_and_ignores_missing_keys() {
     on_each_store(|backend| {
         let mut store = backend.open();
-        let many: Vec<Change> = (0..500).map(|index| entry(index, &[1; 50])).collect();
+        let many: Vec<StoreChange> = (0..500).map(|index| put_entry(index, &[1; 50])).collect();
         store.write(&many).unwrap();
-        let front = (0..300).map(Key::Entry).map(Change::Delete);
-        let back = (400..600).rev().map(Key::Entry).map(Change::Delete);
-        let gone: Vec<Change> = front.chain(back).collect();
+        let front = (0..300).map(StoreKey::Entry).map(StoreChange::Delete);
+        let back = (400..600)
+            .rev()
+            .map(StoreKey::Entry)
+            .map(StoreChange::Delete);
+        let gone: Vec<StoreChange> = front.chain(back).collect();
         store.write(&gone).unwrap();
-        store.write(&[Change::Delete(Key::Vote)]).unwrap();
+        store.write(&[StoreChange::Delete(StoreKey::Vote)]).unwrap();
         store.sync().unwrap();
         drop(store);
-        assert_eq!(indices(&backend.open()), (300..400).collect::<Vec<_>>());
+        assert_eq!(
+            entry_indexes(&backend.open()),
+            (300..400).collect::<Vec<_>>()
+        );
     });
 }
 
@@ -238,20 +252,25 @@ fn store_matches_a_map_model_under_random_operations() {
             let mut map: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
             let mut store = backend.open();
             for (index, _) in store.entries().unwrap() {
-                store.write(&[Change::Delete(Key::Entry(index))]).unwrap();
+                store
+                    .write(&[StoreChange::Delete(StoreKey::Entry(index))])
+                    .unwrap();
             }
             for _ in 0..120 {
-                let batch: Vec<Change> =
-                    (0..rng.below(6)).map(|_| random_change(&mut rng)).collect();
+                let batch: Vec<StoreChange> = (0..rng.random_below(6))
+                    .map(|_| random_change(&mut rng))
+                    .collect();
                 store.write(&batch).unwrap();
                 for change in batch {
                     match change {
-                        Change::Put(Key::Entry(index), value) => drop(map.insert(index, value)),
-                        Change::Delete(Key::Entry(index)) => drop(map.remove(&index)),
-                        Change::Put(..) | Change::Delete(_) => {}
+                        StoreChange::Put(StoreKey::Entry(index), value) => {
+                            drop(map.insert(index, value));
+                        }
+                        StoreChange::Delete(StoreKey::Entry(index)) => drop(map.remove(&index)),
+                        StoreChange::Put(..) | StoreChange::Delete(_) => {}
                     }
                 }
-                match rng.below(12) {
+                match rng.random_below(12) {
                     0..=2 => store.sync().unwrap(),
                     3 => {
                         store.sync().unwrap();
@@ -266,14 +285,14 @@ fn store_matches_a_map_model_under_random_operations() {
     });
 }
 
-fn random_change(rng: &mut SeededRng) -> Change {
-    let key = Key::Entry(rng.below(40));
-    if rng.below(3) == 0 {
-        return Change::Delete(key);
+fn random_change(rng: &mut SeededRng) -> StoreChange {
+    let key = StoreKey::Entry(rng.random_below(40));
+    if rng.random_below(3) == 0 {
+        return StoreChange::Delete(key);
     }
-    let length = match rng.below(10) {
-        0 => rng.below(20_000),
-        _ => rng.below(200),
+    let length = match rng.random_below(10) {
+        0 => rng.random_below(20_000),
+        _ => rng.random_below(200),
     };
-    Change::Put(key, rng.bytes(length))
+    StoreChange::Put(key, rng.random_bytes(length))
 }

@@ -7,26 +7,27 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use runtime::{Clock, Subsystem};
 
 use super::fast_temp_dir;
-use crate::group::{ControlGroup, Group, MemoryGroup, Types};
+use crate::group::{ControlGroup, Group, MemoryGroup, TypeConfig};
 use crate::plan::StoreKind;
 use crate::store::keyspace::KvStore;
 use crate::store::{
-    AppliedState, DiskStore, Journal, LogStore, MemoryStore, Observer, StateMachine, StoreContent,
+    AppliedState, DiskStore, Journal, LogStore, MemoryStore, StateMachine, StateObserver,
+    StoreContent,
 };
 
 /// An observer that does nothing.
 pub(super) struct NullObserver;
 
-impl<G: Group> Observer<G> for NullObserver {
-    fn applied(&self, _: u64, _: &G::State, _: &G::Command, _: &G::Outcome) {}
-    fn replaced(&self, _: u64, _: &G::State) {}
+impl<G: Group> StateObserver<G> for NullObserver {
+    fn on_applied(&self, _: u64, _: &G::State, _: &G::Command, _: &G::Outcome) {}
+    fn on_state_replaced(&self, _: u64, _: &G::State) {}
 }
 
 fn durable_storage<G: Group>(store: impl KvStore) -> (Subsystem, LogStore<G>, StateMachine<G>) {
     let mut subsystem = Subsystem::default();
     let mut recovered = StoreContent::read(&store).unwrap();
     let snapshot = recovered.snapshot.take();
-    let (journal, _) = Journal::on_thread(store, Clock::start(), &mut subsystem).unwrap();
+    let (journal, _) = Journal::spawn_on_thread(store, Clock::start(), &mut subsystem).unwrap();
     let machine = StateMachine::new(
         snapshot,
         Arc::default(),
@@ -36,59 +37,77 @@ fn durable_storage<G: Group>(store: impl KvStore) -> (Subsystem, LogStore<G>, St
     (subsystem, LogStore::durable(recovered, journal), machine)
 }
 
-struct Disk(StoreKind);
+struct DiskStoreBuilder(StoreKind);
 
-impl StoreBuilder<Types<ControlGroup>, LogStore<ControlGroup>, StateMachine<ControlGroup>, Guard>
-    for Disk
+impl
+    StoreBuilder<
+        TypeConfig<ControlGroup>,
+        LogStore<ControlGroup>,
+        StateMachine<ControlGroup>,
+        StoreResources,
+    > for DiskStoreBuilder
 {
     async fn build(
         &self,
     ) -> Result<
-        (Guard, LogStore<ControlGroup>, StateMachine<ControlGroup>),
-        StorageError<Types<ControlGroup>>,
+        (
+            StoreResources,
+            LogStore<ControlGroup>,
+            StateMachine<ControlGroup>,
+        ),
+        StorageError<TypeConfig<ControlGroup>>,
     > {
         let directory = fast_temp_dir();
         let (subsystem, log, machine) =
             durable_storage(DiskStore::open(directory.path(), self.0).unwrap());
-        Ok((Guard(subsystem, Some(directory)), log, machine))
+        Ok((StoreResources(subsystem, Some(directory)), log, machine))
     }
 }
 
-struct Guard(
+struct StoreResources(
     #[expect(dead_code, reason = "lives as long as the store")] Subsystem,
     #[expect(dead_code, reason = "lives as long as the store")] Option<tempfile::TempDir>,
 );
 
-struct Memory;
+struct MemoryStoreBuilder;
 
-impl StoreBuilder<Types<ControlGroup>, LogStore<ControlGroup>, StateMachine<ControlGroup>, Guard>
-    for Memory
+impl
+    StoreBuilder<
+        TypeConfig<ControlGroup>,
+        LogStore<ControlGroup>,
+        StateMachine<ControlGroup>,
+        StoreResources,
+    > for MemoryStoreBuilder
 {
     async fn build(
         &self,
     ) -> Result<
-        (Guard, LogStore<ControlGroup>, StateMachine<ControlGroup>),
-        StorageError<Types<ControlGroup>>,
+        (
+            StoreResources,
+            LogStore<ControlGroup>,
+            StateMachine<ControlGroup>,
+        ),
+        StorageError<TypeConfig<ControlGroup>>,
     > {
         let (subsystem, log, machine) = durable_storage(MemoryStore::default());
-        Ok((Guard(subsystem, None), log, machine))
+        Ok((StoreResources(subsystem, None), log, machine))
     }
 }
 
 /// Builds the state group's log, which is in memory only and has no store.
-struct Unbacked;
+struct VolatileLogBuilder;
 
-impl StoreBuilder<Types<MemoryGroup>, LogStore<MemoryGroup>, StateMachine<MemoryGroup>, ()>
-    for Unbacked
+impl StoreBuilder<TypeConfig<MemoryGroup>, LogStore<MemoryGroup>, StateMachine<MemoryGroup>, ()>
+    for VolatileLogBuilder
 {
     async fn build(
         &self,
     ) -> Result<
         ((), LogStore<MemoryGroup>, StateMachine<MemoryGroup>),
-        StorageError<Types<MemoryGroup>>,
+        StorageError<TypeConfig<MemoryGroup>>,
     > {
         let applied = Arc::<AppliedState<MemoryGroup>>::default();
-        let machine = StateMachine::new(None, applied, Arc::new(NullObserver), Journal::None);
+        let machine = StateMachine::new(None, applied, Arc::new(NullObserver), Journal::Discard);
         Ok(((), LogStore::in_memory(), machine))
     }
 }
@@ -96,20 +115,24 @@ impl StoreBuilder<Types<MemoryGroup>, LogStore<MemoryGroup>, StateMachine<Memory
 // openraft's suite sleeps for about 15 s in total and uses almost no CPU.
 #[tokio::test]
 async fn sled_log_passes_the_openraft_storage_suite() {
-    Suite::test_all(Disk(StoreKind::Sled)).await.unwrap();
+    Suite::test_all(DiskStoreBuilder(StoreKind::Sled))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
 async fn redb_log_passes_the_openraft_storage_suite() {
-    Suite::test_all(Disk(StoreKind::Redb)).await.unwrap();
+    Suite::test_all(DiskStoreBuilder(StoreKind::Redb))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
 async fn memory_store_passes_the_openraft_storage_suite() {
-    Suite::test_all(Memory).await.unwrap();
+    Suite::test_all(MemoryStoreBuilder).await.unwrap();
 }
 
 #[tokio::test]
 async fn volatile_log_passes_the_openraft_storage_suite() {
-    Suite::test_all(Unbacked).await.unwrap();
+    Suite::test_all(VolatileLogBuilder).await.unwrap();
 }

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use raft_state::Incarnation;
 
-use super::{KINDS, SeededRng, copy, fast_temp_dir, list_sorted, put_blank_entry};
+use super::{
+    STORE_KINDS, SeededRng, copy_dir_recursively, fast_temp_dir, list_sorted, put_blank_entry,
+};
 use crate::error::{StartError, StoreError};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
@@ -15,12 +17,12 @@ use crate::store::recovery::open_or_replace;
 const INCARNATION: Incarnation = Incarnation(7);
 /// Maximum number of offsets per file at which each kind of damage is applied.
 const MAX_DAMAGE_OFFSETS: usize = 40;
-const PAGE: usize = 4096;
+const PAGE_BYTES: usize = 4096;
 
-type Content = Vec<(u64, Vec<u8>)>;
+type StoredEntries = Vec<(u64, Vec<u8>)>;
 
 /// Creates a store with 150 entries at `path`, and a copy of an earlier state at `older`. Returns the entries.
-fn populate_store(path: &Path, older: &Path, kind: StoreKind) -> Content {
+fn populate_store(path: &Path, older: &Path, kind: StoreKind) -> StoredEntries {
     let (mut store, _) = open_or_replace(path, kind, INCARNATION, true).unwrap();
     for index in 0..150 {
         store.write(&[put_blank_entry(index)]).unwrap();
@@ -29,7 +31,7 @@ fn populate_store(path: &Path, older: &Path, kind: StoreKind) -> Content {
         }
         if index == 100 {
             store.sync().unwrap();
-            copy(path, older);
+            copy_dir_recursively(path, older);
         }
     }
     store.sync().unwrap();
@@ -39,21 +41,21 @@ fn populate_store(path: &Path, older: &Path, kind: StoreKind) -> Content {
 /// One way to damage a file.
 enum Damage {
     Truncate(usize),
-    Zero(usize),
-    Flip(usize),
-    Swap(usize),
-    Noise(usize),
-    Append,
+    ZeroPage(usize),
+    FlipBit(usize),
+    CopyFirstPageTo(usize),
+    RandomizePage(usize),
+    AppendGarbage,
     Remove,
     ReplaceWithOlder(PathBuf),
 }
 
 impl Damage {
-    fn all(bytes: &[u8], older: &Path) -> Vec<Self> {
+    fn cases_for(bytes: &[u8], older: &Path) -> Vec<Self> {
         // Most of a file may be zeroes, and damage there tests little.
-        let pages = bytes.chunks(PAGE).enumerate();
+        let pages = bytes.chunks(PAGE_BYTES).enumerate();
         let used = pages.filter(|(_, page)| page.iter().any(|byte| *byte != 0));
-        let used: Vec<usize> = used.map(|(number, _)| number * PAGE).collect();
+        let used: Vec<usize> = used.map(|(number, _)| number * PAGE_BYTES).collect();
         let length = bytes.len();
         let pages = || {
             used.iter()
@@ -61,24 +63,24 @@ impl Damage {
                 .copied()
         };
         let places = || {
-            let within = pages().zip((0..).map(|number| number * 331 % PAGE));
+            let within = pages().zip((0..).map(|number| number * 331 % PAGE_BYTES));
             within.map(|(page, at)| (page + at).min(length - 1))
         };
-        let mut all = vec![Self::Append, Self::Remove];
+        let mut all = vec![Self::AppendGarbage, Self::Remove];
         if older.exists() {
             all.push(Self::ReplaceWithOlder(older.to_owned()));
         }
         all.extend(places().map(Self::Truncate));
-        all.extend(places().map(Self::Flip));
+        all.extend(places().map(Self::FlipBit));
         // The first bytes hold the header that describes the rest of the file.
         all.extend(
             (0..MAX_DAMAGE_OFFSETS * 8)
                 .filter(|at| *at < length)
-                .map(Self::Flip),
+                .map(Self::FlipBit),
         );
-        all.extend(pages().map(Self::Zero));
-        all.extend(pages().map(Self::Swap));
-        all.extend(pages().map(Self::Noise));
+        all.extend(pages().map(Self::ZeroPage));
+        all.extend(pages().map(Self::CopyFirstPageTo));
+        all.extend(pages().map(Self::RandomizePage));
         all
     }
 
@@ -87,23 +89,23 @@ impl Damage {
             return fs::remove_file(file).unwrap();
         }
         let mut bytes = fs::read(file).unwrap();
-        let page = |at: usize, length: usize| at..(at + PAGE).min(length);
+        let page = |at: usize, length: usize| at..(at + PAGE_BYTES).min(length);
         let length = bytes.len();
         match self {
             Self::Truncate(at) => bytes.truncate(*at),
-            Self::Zero(at) => bytes[page(*at, length)].fill(0),
-            Self::Flip(at) => bytes[*at] ^= 0x40,
-            Self::Noise(at) => {
+            Self::ZeroPage(at) => bytes[page(*at, length)].fill(0),
+            Self::FlipBit(at) => bytes[*at] ^= 0x40,
+            Self::RandomizePage(at) => {
                 let range = page(*at, length);
-                let noise = SeededRng(99).bytes(u64::try_from(range.len()).unwrap());
+                let noise = SeededRng(99).random_bytes(u64::try_from(range.len()).unwrap());
                 bytes[range].copy_from_slice(&noise);
             }
-            Self::Swap(at) => {
+            Self::CopyFirstPageTo(at) => {
                 let range = page(*at, length);
                 let other = fs::read(file).unwrap()[..range.len()].to_vec();
                 bytes[range].copy_from_slice(&other);
             }
-            Self::Append => bytes.extend([0x5a; 10_000]),
+            Self::AppendGarbage => bytes.extend([0x5a; 10_000]),
             Self::ReplaceWithOlder(from) => bytes = fs::read(from).unwrap(),
             Self::Remove => {}
         }
@@ -111,14 +113,14 @@ impl Damage {
     }
 }
 
-fn describe(damage: &Damage) -> String {
+fn describe_damage(damage: &Damage) -> String {
     match damage {
         Damage::Truncate(at) => format!("cut at {at}"),
-        Damage::Zero(at) => format!("zeroes at {at}"),
-        Damage::Flip(at) => format!("flipped at {at}"),
-        Damage::Swap(at) => format!("first page at {at}"),
-        Damage::Noise(at) => format!("noise at {at}"),
-        Damage::Append => "appended".to_owned(),
+        Damage::ZeroPage(at) => format!("zeroes at {at}"),
+        Damage::FlipBit(at) => format!("flipped at {at}"),
+        Damage::CopyFirstPageTo(at) => format!("first page at {at}"),
+        Damage::RandomizePage(at) => format!("noise at {at}"),
+        Damage::AppendGarbage => "appended".to_owned(),
         Damage::Remove => "removed".to_owned(),
         Damage::ReplaceWithOlder(_) => "older".to_owned(),
     }
@@ -126,7 +128,7 @@ fn describe(damage: &Damage) -> String {
 
 /// Opens a corrupted store and returns whether it is reported as damaged. Panics unless it is either reported or has
 /// its original content.
-fn is_reported_damaged(path: &Path, kind: StoreKind, intact: &Content, what: &str) -> bool {
+fn is_reported_damaged(path: &Path, kind: StoreKind, intact: &StoredEntries, what: &str) -> bool {
     match open_or_replace(path, kind, Incarnation(8), true) {
         Ok((store, recovered)) => {
             assert!(store.entries().unwrap() == *intact, "{what}: accepted");
@@ -166,10 +168,10 @@ fn check_all_damage_kinds(kind: StoreKind) {
     for file in list_sorted(&live).into_iter().filter(|path| path.is_file()) {
         let name = file.file_name().unwrap();
         let bytes = fs::read(&file).unwrap();
-        for damage in Damage::all(&bytes, &older.join(name)) {
-            let what = format!("{kind:?}: {} {}", name.display(), describe(&damage));
+        for damage in Damage::cases_for(&bytes, &older.join(name)) {
+            let what = format!("{kind:?}: {} {}", name.display(), describe_damage(&damage));
             let copied = directory.path().join("copied");
-            copy(&live, &copied);
+            copy_dir_recursively(&live, &copied);
             damage.apply(&copied.join(name));
             refused += usize::from(is_reported_damaged(&copied, kind, &intact, &what));
             tried += 1;
@@ -190,7 +192,8 @@ fn corruption_of_the_redb_file_is_detected_or_harmless() {
     check_all_damage_kinds(StoreKind::Redb);
 }
 
-/// sled keeps its format version in its `conf` file, so corruption there can look like a version mismatch.
+/// Checks that a corrupt sled `conf` file is reported as damage. It holds sled's format version, so corruption can look
+/// like a version mismatch.
 #[test]
 fn overwritten_sled_settings_are_reported_as_damage() {
     let directory = fast_temp_dir();
@@ -221,7 +224,7 @@ fn overwritten_sled_settings_are_reported_as_damage() {
 
 #[test]
 fn damaged_store_of_a_node_with_peers_is_quarantined_under_a_unique_name() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");
         let quarantined =
@@ -255,7 +258,7 @@ fn damaged_store_of_a_node_with_peers_is_quarantined_under_a_unique_name() {
 
 #[test]
 fn damaged_store_of_the_only_node_is_untouched_and_the_error_names_the_remedy() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");
         populate_store(&path, &directory.path().join("older"), kind);

@@ -39,33 +39,38 @@ pub(super) enum UnsyncedLoss {
 
 impl DiskModel {
     /// Records this thread's syncs below `root`, and calls `then` after each sync.
-    pub(super) fn watch(root: &Path, mut then: impl FnMut(&Self) + 'static) {
+    pub(super) fn watch_syncs(root: &Path, mut then: impl FnMut(&Self) + 'static) {
         let shadow = Self {
             root: root.to_owned(),
             disk: Rc::default(),
         };
-        observer::watch(move |path| {
+        observer::set_sync_observer(move |path| {
             shadow.record_sync(path);
             then(&shadow);
         });
     }
 
-    pub(super) fn unwatch() {
-        observer::unwatch();
+    pub(super) fn stop_watching_syncs() {
+        observer::clear_sync_observer();
     }
 
     fn record_sync(&self, path: &Path) {
         let mut disk = self.disk.borrow_mut();
         if !path.is_dir() {
-            disk.files.insert(identity(path), fs::read(path).unwrap());
+            disk.files
+                .insert(file_identity(path), fs::read(path).unwrap());
             return;
         }
         let names = list_sorted(path);
-        for path in names.iter().filter(|path| synced_by_sled(path)) {
-            disk.files.insert(identity(path), fs::read(path).unwrap());
+        for path in names.iter().filter(|path| is_sled_snapshot_file(path)) {
+            disk.files
+                .insert(file_identity(path), fs::read(path).unwrap());
         }
-        let names = names.iter().map(|path| (name(path), identity(path)));
-        disk.directories.insert(identity(path), names.collect());
+        let names = names
+            .iter()
+            .map(|path| (file_name_of(path), file_identity(path)));
+        disk.directories
+            .insert(file_identity(path), names.collect());
     }
 
     /// Writes to `target` the content that `root` would have after a power loss at this moment.
@@ -74,7 +79,7 @@ impl DiskModel {
             UnsyncedLoss::Everything => None,
             UnsyncedLoss::Random(seed) => Some(SeededRng(seed)),
         };
-        self.write_directory(&self.root, identity(&self.root), &mut rng, target);
+        self.write_directory(&self.root, file_identity(&self.root), &mut rng, target);
     }
 
     fn write_directory(
@@ -86,11 +91,13 @@ impl DiskModel {
     ) {
         fs::create_dir_all(target).unwrap();
         let disk = self.disk.borrow();
-        let now = by_identity(&self.root);
-        let named_early = rng.as_mut().is_some_and(|rng| rng.below(2) == 0) && live.is_dir();
+        let now = paths_by_identity(&self.root);
+        let named_early = rng.as_mut().is_some_and(|rng| rng.random_below(2) == 0) && live.is_dir();
         let names = if named_early {
             let names = list_sorted(live);
-            let names = names.iter().map(|path| (name(path), identity(path)));
+            let names = names
+                .iter()
+                .map(|path| (file_name_of(path), file_identity(path)));
             names.collect()
         } else {
             disk.directories.get(&id).cloned().unwrap_or_default()
@@ -112,23 +119,23 @@ impl DiskModel {
 }
 
 /// Whether `path` is a sled snapshot file. sled syncs it before renaming it, which the sync observer does not see.
-fn synced_by_sled(path: &Path) -> bool {
-    name(path).starts_with("snap.") && !name(path).contains("generating")
+fn is_sled_snapshot_file(path: &Path) -> bool {
+    file_name_of(path).starts_with("snap.") && !file_name_of(path).contains("generating")
 }
 
-/// Returns a file's content after a power loss: each block is chosen at random from the `record_sync` or the `later`
+/// Returns a file's content after a power loss: each block is chosen at random from the `synced` or the `later`
 /// version.
 fn mix_blocks(synced: Vec<u8>, later: Option<Vec<u8>>, rng: &mut Option<SeededRng>) -> Vec<u8> {
-    const BLOCK: usize = 4096;
+    const BLOCK_BYTES: usize = 4096;
     let (Some(later), Some(rng)) = (later, rng) else {
         return synced;
     };
-    let longer = rng.below(2) == 0;
+    let longer = rng.random_below(2) == 0;
     let mut bytes = synced;
     let length = if longer { later.len() } else { bytes.len() };
     bytes.resize(length, 0);
-    for (block, from) in bytes.chunks_mut(BLOCK).zip(later.chunks(BLOCK)) {
-        if rng.below(2) == 0 {
+    for (block, from) in bytes.chunks_mut(BLOCK_BYTES).zip(later.chunks(BLOCK_BYTES)) {
+        if rng.random_below(2) == 0 {
             let common = block.len().min(from.len());
             block[..common].copy_from_slice(&from[..common]);
         }
@@ -136,22 +143,22 @@ fn mix_blocks(synced: Vec<u8>, later: Option<Vec<u8>>, rng: &mut Option<SeededRn
     bytes
 }
 
-fn identity(path: &Path) -> FileIdentity {
+fn file_identity(path: &Path) -> FileIdentity {
     let metadata = fs::metadata(path).unwrap();
     (metadata.ino(), metadata.created().unwrap())
 }
 
-fn name(path: &Path) -> String {
+fn file_name_of(path: &Path) -> String {
     path.file_name().unwrap().to_str().unwrap().to_owned()
 }
 
-fn by_identity(directory: &Path) -> BTreeMap<FileIdentity, PathBuf> {
+fn paths_by_identity(directory: &Path) -> BTreeMap<FileIdentity, PathBuf> {
     let mut all = BTreeMap::new();
     for path in list_sorted(directory) {
         if path.is_dir() {
-            all.extend(by_identity(&path));
+            all.extend(paths_by_identity(&path));
         }
-        all.insert(identity(&path), path);
+        all.insert(file_identity(&path), path);
     }
     all
 }

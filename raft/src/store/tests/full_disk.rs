@@ -1,22 +1,22 @@
 //! Store behaviour on a full disk and after space is freed. `waiting.rs` covers queued writes.
 
-use super::{KINDS, fast_temp_dir, put};
+use super::{STORE_KINDS, fast_temp_dir, put_dummy_entry};
 use crate::error::StoreError;
 use crate::store::DiskStore;
 use crate::store::keyspace::{Headroom, KvStore};
 
 #[test]
 fn write_on_a_full_disk_has_no_effect_and_succeeds_once_space_is_freed() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");
         let mut store = DiskStore::open(&path, kind).unwrap();
-        store.write(&[put(0)]).unwrap();
+        store.write(&[put_dummy_entry(0)]).unwrap();
         store.sync().unwrap();
         let reserve = std::mem::replace(&mut store.reserve_bytes, u64::MAX);
 
         for _ in 0..3 {
-            let error = store.write(&[put(1)]).unwrap_err();
+            let error = store.write(&[put_dummy_entry(1)]).unwrap_err();
             let StoreError::NoSpace {
                 path: named,
                 free_bytes,
@@ -27,20 +27,20 @@ fn write_on_a_full_disk_has_no_effect_and_succeeds_once_space_is_freed() {
             };
             assert_eq!((named, *needed_bytes), (&path, u64::MAX));
             let Headroom {
-                free,
-                total,
-                needed,
+                free_bytes: free,
+                total_bytes,
+                min_free_bytes,
             } = store.headroom().unwrap();
-            assert!(free > 0 && *free_bytes > 0 && needed == u64::MAX);
-            assert!(total >= free);
+            assert!(free > 0 && *free_bytes > 0 && min_free_bytes == u64::MAX);
+            assert!(total_bytes >= free);
         }
         store.sync().unwrap();
         assert_eq!(store.entries().unwrap().len(), 1);
         // A write at startup needs less free space.
-        store.write_at_start(&[put(0)]).unwrap();
+        store.write_at_start(&[put_dummy_entry(0)]).unwrap();
 
         store.reserve_bytes = reserve;
-        store.write(&[put(1)]).unwrap();
+        store.write(&[put_dummy_entry(1)]).unwrap();
         store.sync().unwrap();
         drop(store);
         let entries = DiskStore::open(&path, kind).unwrap().entries().unwrap();
@@ -50,16 +50,16 @@ fn write_on_a_full_disk_has_no_effect_and_succeeds_once_space_is_freed() {
 
 #[test]
 fn rebuild_may_use_the_reserved_disk_space() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");
         let mut store = DiskStore::open(&path, kind).unwrap();
-        store.write(&[put(0)]).unwrap();
+        store.write(&[put_dummy_entry(0)]).unwrap();
         store.reserve_bytes = u64::MAX;
         store.rebuild().unwrap();
         assert_eq!(store.entries().unwrap().len(), 1);
         assert!(matches!(
-            store.write(&[put(1)]),
+            store.write(&[put_dummy_entry(1)]),
             Err(StoreError::NoSpace { .. })
         ));
     }
@@ -67,18 +67,18 @@ fn rebuild_may_use_the_reserved_disk_space() {
 
 #[test]
 fn failed_store_refuses_further_writes() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");
         let mut store = DiskStore::open(&path, kind).unwrap();
-        store.write(&[put(0)]).unwrap();
+        store.write(&[put_dummy_entry(0)]).unwrap();
         store.sync().unwrap();
         // A file named `store.old` blocks the rename of the old directory, so the rebuild fails.
         std::fs::write(directory.path().join("store.old"), "in the way").unwrap();
         store.rebuild().unwrap_err();
 
         for _ in 0..2 {
-            let error = store.write(&[put(1)]).unwrap_err();
+            let error = store.write(&[put_dummy_entry(1)]).unwrap_err();
             assert!(matches!(error, StoreError::Io { .. }), "{error}");
             store.sync().unwrap_err();
         }

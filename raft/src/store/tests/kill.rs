@@ -7,28 +7,28 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::{KINDS, SeededRng, fast_temp_dir};
+use super::{STORE_KINDS, SeededRng, fast_temp_dir};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
-use crate::store::keyspace::{Change, Key, KvStore};
+use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
 
 /// Environment variable with the store's path. It marks the process as the child to be killed.
 const STORE_PATH_ENV: &str = "TANDEM_TEST_STORE";
-const ROUNDS: u64 = 60;
+const KILL_ROUNDS: u64 = 60;
 /// Number of entries to retain; older ones are deleted.
 const RETAINED_ENTRIES: u64 = 200;
 
-fn value(index: u64) -> Vec<u8> {
+fn entry_value(index: u64) -> Vec<u8> {
     let length = if index.is_multiple_of(50) {
         30_000
     } else {
         200
     };
-    SeededRng(index + 1).bytes(length)
+    SeededRng(index + 1).random_bytes(length)
 }
 
 fn last_written_index(store: &DiskStore) -> u64 {
-    let vote = store.get(Key::Vote).unwrap();
+    let vote = store.get(StoreKey::Vote).unwrap();
     vote.map_or(0, |vote| u64::from_be_bytes(vote.try_into().unwrap()))
 }
 
@@ -39,7 +39,7 @@ fn a_process_writes_until_it_is_killed() {
         return;
     };
     let store_path = Path::new(&store_path);
-    let kind = KINDS
+    let kind = STORE_KINDS
         .into_iter()
         .find(|kind| store_path.ends_with(format!("{kind:?}")))
         .unwrap();
@@ -49,19 +49,22 @@ fn a_process_writes_until_it_is_killed() {
     let mut last = last_written_index(&store);
     let mut rng = SeededRng(last + 1);
     loop {
-        let upto = last + 1 + rng.below(8);
-        let mut batch = vec![Change::Put(Key::Vote, upto.to_be_bytes().to_vec())];
+        let upto = last + 1 + rng.random_below(8);
+        let mut batch = vec![StoreChange::Put(
+            StoreKey::Vote,
+            upto.to_be_bytes().to_vec(),
+        )];
         for index in last + 1..=upto {
-            batch.push(Change::Put(Key::Entry(index), value(index)));
+            batch.push(StoreChange::Put(StoreKey::Entry(index), entry_value(index)));
             batch.extend(
                 index
                     .checked_sub(RETAINED_ENTRIES)
-                    .map(Key::Entry)
-                    .map(Change::Delete),
+                    .map(StoreKey::Entry)
+                    .map(StoreChange::Delete),
             );
         }
         store.write(&batch).unwrap();
-        if rng.below(40) == 0 {
+        if rng.random_below(40) == 0 {
             store.rebuild().unwrap();
         }
         store.sync().unwrap();
@@ -110,9 +113,13 @@ fn check_writes_survive_kill(kind: StoreKind) {
     let store_path = directory.path().join(format!("{kind:?}"));
     let mut rng = SeededRng(41);
     let mut acknowledged = 0;
-    for round in 0..ROUNDS {
+    for round in 0..KILL_ROUNDS {
         // In every fourth round, the child is killed while it opens the store.
-        let lines = if round % 4 == 0 { 0 } else { rng.below(40) };
+        let lines = if round % 4 == 0 {
+            0
+        } else {
+            rng.random_below(40)
+        };
         acknowledged = run_child_and_kill(&store_path, lines).max(acknowledged);
         if round % 4 == 1 {
             continue; // Killed again before anybody has looked.
@@ -124,13 +131,13 @@ fn check_writes_survive_kill(kind: StoreKind) {
             "{kind:?}, round {round}: {found} of {acknowledged}"
         );
         let first = found.saturating_sub(RETAINED_ENTRIES) + 1;
-        let expected = (first..=found).map(|index| (index, value(index)));
+        let expected = (first..=found).map(|index| (index, entry_value(index)));
         assert!(
             store.entries().unwrap().into_iter().eq(expected),
             "{kind:?}, round {round}"
         );
     }
-    assert!(acknowledged > ROUNDS, "{acknowledged}");
+    assert!(acknowledged > KILL_ROUNDS, "{acknowledged}");
 }
 
 #[test]

@@ -20,35 +20,35 @@ use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderIdExt;
 
 use super::encode;
-use super::keyspace::{Change, Key};
+use super::keyspace::{StoreChange, StoreKey};
 use crate::group::{ControlGroup, Entry};
 use crate::plan::StoreKind;
 
 /// Both storage engines.
-const KINDS: [StoreKind; 2] = [StoreKind::Sled, StoreKind::Redb];
+const STORE_KINDS: [StoreKind; 2] = [StoreKind::Sled, StoreKind::Redb];
 
 /// Creates a temporary directory, on tmpfs if possible: these tests check write ordering, not disk latency.
 fn fast_temp_dir() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
 }
 
-fn put(index: u64) -> Change {
-    Change::Put(Key::Entry(index), vec![0x2a; 100])
+fn put_dummy_entry(index: u64) -> StoreChange {
+    StoreChange::Put(StoreKey::Entry(index), vec![0x2a; 100])
 }
 
 /// A write of a blank Raft log entry at `index`, encoded as the log store encodes it.
-fn put_blank_entry(index: u64) -> Change {
+fn put_blank_entry(index: u64) -> StoreChange {
     let leader = openraft::impls::leader_id_adv::LeaderId::<u64, u64>::new_committed(1, 1);
     let entry = Entry::<ControlGroup>::new_blank(openraft::LogId::new(leader, index));
-    Change::Put(Key::Entry(index), encode(&entry).unwrap())
+    StoreChange::Put(StoreKey::Entry(index), encode(&entry).unwrap())
 }
 
-fn copy(from: &Path, to: &Path) {
+fn copy_dir_recursively(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for path in list_sorted(from) {
         let target = to.join(path.file_name().unwrap());
         if path.is_dir() {
-            copy(&path, &target);
+            copy_dir_recursively(&path, &target);
         } else {
             std::fs::copy(path, target).unwrap();
         }
@@ -74,13 +74,13 @@ impl SeededRng {
         self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 16
     }
 
-    fn below(&mut self, limit: u64) -> u64 {
+    fn random_below(&mut self, limit: u64) -> u64 {
         self.next_random() % limit
     }
 
-    fn bytes(&mut self, length: u64) -> Vec<u8> {
+    fn random_bytes(&mut self, length: u64) -> Vec<u8> {
         (0..length)
-            .map(|_| u8::try_from(self.below(256)).unwrap())
+            .map(|_| u8::try_from(self.random_below(256)).unwrap())
             .collect()
     }
 }

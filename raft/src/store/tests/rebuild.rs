@@ -2,19 +2,19 @@
 
 use std::path::Path;
 
-use super::{KINDS, copy, fast_temp_dir, put};
+use super::{STORE_KINDS, copy_dir_recursively, fast_temp_dir, put_dummy_entry};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
 use crate::store::files::disk_usage;
-use crate::store::keyspace::{Change, Key, KvStore};
+use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
 
 const LIVE_ENTRIES: usize = 50;
 
 /// A store with fifty live entries.
 fn filled_store(path: &Path, kind: StoreKind) -> DiskStore {
     let mut store = DiskStore::open(path, kind).unwrap();
-    let batch: Vec<Change> = (0..50).map(put).collect();
+    let batch: Vec<StoreChange> = (0..50).map(put_dummy_entry).collect();
     store.write(&batch).unwrap();
     store.sync().unwrap();
     store
@@ -22,18 +22,18 @@ fn filled_store(path: &Path, kind: StoreKind) -> DiskStore {
 
 #[test]
 fn rebuild_reclaims_deleted_space_and_keeps_live_entries() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");
         let mut store = filled_store(&path, kind);
         for round in 0..20 {
             let index = 1_000 + round % 2;
             store
-                .write(&[Change::Put(Key::Entry(index), vec![1; 400_000])])
+                .write(&[StoreChange::Put(StoreKey::Entry(index), vec![1; 400_000])])
                 .unwrap();
             store.sync().unwrap();
         }
-        let gone = [1_000, 1_001].map(Key::Entry).map(Change::Delete);
+        let gone = [1_000, 1_001].map(StoreKey::Entry).map(StoreChange::Delete);
         store.write(&gone).unwrap();
         let before = disk_usage(&path).unwrap();
 
@@ -44,7 +44,7 @@ fn rebuild_reclaims_deleted_space_and_keeps_live_entries() {
         let after = disk_usage(&path).unwrap();
         assert!(after * 2 < before, "{kind:?}: {after} of {before}");
         // The rebuilt store accepts further writes.
-        store.write(&[put(50)]).unwrap();
+        store.write(&[put_dummy_entry(50)]).unwrap();
         store.sync().unwrap();
         drop(store);
         let store = DiskStore::open(&path, kind).unwrap();
@@ -54,15 +54,19 @@ fn rebuild_reclaims_deleted_space_and_keeps_live_entries() {
 
 #[test]
 fn oversized_store_is_rebuilt_on_open() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");
         let mut store = filled_store(&path, kind);
         let before = store.entries().unwrap();
         let large = vec![1; 17 << 20];
-        store.write(&[Change::Put(Key::Snapshot, large)]).unwrap();
+        store
+            .write(&[StoreChange::Put(StoreKey::Snapshot, large)])
+            .unwrap();
         store.sync().unwrap();
-        store.write(&[Change::Delete(Key::Snapshot)]).unwrap();
+        store
+            .write(&[StoreChange::Delete(StoreKey::Snapshot)])
+            .unwrap();
         store.sync().unwrap();
         let wasteful = disk_usage(&path).unwrap();
         assert!(wasteful > 16 << 20, "{kind:?}: {wasteful}");
@@ -103,7 +107,7 @@ fn store_of_another_engine_is_refused_and_left_unchanged() {
             assert!(matches!(
                 refused,
                 Err(crate::error::StartError::Store(
-                    StoreError::OtherKind { .. }
+                    StoreError::WrongEngine { .. }
                 ))
             ));
         }
@@ -115,7 +119,7 @@ fn store_of_another_engine_is_refused_and_left_unchanged() {
 /// Opens the store from the directory layout that each step of a replacement leaves; see the table in `directory.rs`.
 #[test]
 fn interrupted_directory_replacement_is_completed_or_rolled_back() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let (one, two) = (directory.path().join("one"), directory.path().join("two"));
         let before = filled_store(&one, kind).entries().unwrap();
@@ -124,7 +128,7 @@ fn interrupted_directory_replacement_is_completed_or_rolled_back() {
             let place = directory.path().join(name);
             for (from, suffix) in folders.into_iter().zip(["", ".new", ".old"]) {
                 if let Some(from) = from {
-                    copy(from, &place.join(format!("store{suffix}")));
+                    copy_dir_recursively(from, &place.join(format!("store{suffix}")));
                 }
             }
             let path = place.join("store");
@@ -134,7 +138,7 @@ fn interrupted_directory_replacement_is_completed_or_rolled_back() {
             found
         };
         let half = directory.path().join("half");
-        copy(&one, &half);
+        copy_dir_recursively(&one, &half);
         for file in super::list_sorted(&half).into_iter().skip(1) {
             if file.is_file() {
                 std::fs::remove_file(file).unwrap();

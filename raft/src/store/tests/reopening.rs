@@ -3,29 +3,34 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{KINDS, copy, fast_temp_dir, put};
+use super::{STORE_KINDS, copy_dir_recursively, fast_temp_dir, put_dummy_entry};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
-use crate::store::{Change, DiskStore, Key, KvStore, ReopeningStore};
+use crate::store::{DiskStore, KvStore, ReopeningStore, StoreChange, StoreKey};
 
-/// Syncs two writes, accepts a third, and loses the disk before the fourth.
+/// Returns a store whose disk has failed: two writes are synced, a third is accepted, and the disk disappears before
+/// the fourth.
 ///
-/// Leaves the store's files after the first, second and third write in `older`, `synced` and `latest`.
-fn fail(root: &Path, kind: StoreKind) -> (ReopeningStore, PathBuf) {
+/// Copies of the store after the first, second and third write are in the directories `older`, `synced` and `latest`.
+fn store_with_failed_disk(root: &Path, kind: StoreKind) -> (ReopeningStore, PathBuf) {
     let path = root.join("store");
     let disk = DiskStore::open(&path, kind).unwrap();
     let mut store = ReopeningStore::new(path.clone(), kind, disk);
     for (index, name) in [(0, "older"), (1, "synced")] {
-        store.write(&[put(index)]).unwrap();
+        store.write(&[put_dummy_entry(index)]).unwrap();
         store.sync().unwrap();
-        copy(&path, &root.join(name));
+        copy_dir_recursively(&path, &root.join(name));
     }
     store
-        .write(&[put(2), Change::Delete(Key::Entry(0))])
+        .write(&[put_dummy_entry(2), StoreChange::Delete(StoreKey::Entry(0))])
         .unwrap();
     fs::rename(&path, root.join("latest")).unwrap();
-    store.write(&[put(3)]).unwrap();
-    for refused in [store.sync(), store.write(&[put(9)]), store.check_writable()] {
+    store.write(&[put_dummy_entry(3)]).unwrap();
+    for refused in [
+        store.sync(),
+        store.write(&[put_dummy_entry(9)]),
+        store.check_writable(),
+    ] {
         assert!(
             matches!(refused, Err(StoreError::Unwritable { .. })),
             "{refused:?}"
@@ -37,13 +42,13 @@ fn fail(root: &Path, kind: StoreKind) -> (ReopeningStore, PathBuf) {
 
 #[test]
 fn unsynced_writes_survive_whether_or_not_the_disk_kept_them() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         for returned in ["synced", "latest"] {
             let root = fast_temp_dir();
-            let (mut store, path) = fail(root.path(), kind);
+            let (mut store, path) = store_with_failed_disk(root.path(), kind);
             fs::rename(root.path().join(returned), &path).unwrap();
             store.sync().unwrap();
-            store.write(&[put(4)]).unwrap();
+            store.write(&[put_dummy_entry(4)]).unwrap();
             store.sync().unwrap();
             drop(store);
             let entries = DiskStore::open(&path, kind).unwrap().entries().unwrap();
@@ -54,12 +59,16 @@ fn unsynced_writes_survive_whether_or_not_the_disk_kept_them() {
 }
 
 #[test]
-fn a_disk_that_returns_without_synced_writes_stays_closed() {
-    for kind in KINDS {
+fn store_stays_closed_if_its_disk_recovers_without_the_synced_writes() {
+    for kind in STORE_KINDS {
         let root = fast_temp_dir();
-        let (mut store, path) = fail(root.path(), kind);
+        let (mut store, path) = store_with_failed_disk(root.path(), kind);
         fs::rename(root.path().join("older"), &path).unwrap();
-        for refused in [store.sync(), store.write(&[put(4)]), store.check_writable()] {
+        for refused in [
+            store.sync(),
+            store.write(&[put_dummy_entry(4)]),
+            store.check_writable(),
+        ] {
             let text = refused.unwrap_err().to_string();
             assert!(text.contains("restart this member"), "{text}");
         }

@@ -12,7 +12,7 @@ use super::consensus::NullObserver;
 use crate::group::{ControlGroup, SnapshotMeta, StoredMembership};
 use crate::store::{Journal, LogStore, MemoryStore, StateMachine, StoreContent};
 
-fn meta(index: u64) -> SnapshotMeta<ControlGroup> {
+fn snapshot_meta_at(index: u64) -> SnapshotMeta<ControlGroup> {
     let leader = LeaderId::<u64, u64>::new_committed(1, 1);
     SnapshotMeta::<ControlGroup> {
         last_log_id: Some(openraft::LogId::new(leader, index)),
@@ -21,13 +21,16 @@ fn meta(index: u64) -> SnapshotMeta<ControlGroup> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_build_keeps_the_installed_snapshot() {
+async fn late_snapshot_build_does_not_replace_a_newer_installed_snapshot() {
     for overlapping in [false, true] {
         let (store, mut subsystem) = (MemoryStore::default(), Subsystem::default());
         let read = || StoreContent::<ControlGroup>::read(&store).unwrap();
-        let (journal, _) = Journal::on_task(store.clone(), Clock::start(), &mut subsystem);
+        let (journal, _) = Journal::spawn_on_task(store.clone(), Clock::start(), &mut subsystem);
         let mut log = LogStore::durable(read(), journal.clone());
-        let (older, newer) = (Some((meta(5), ControlState::default())), meta(9));
+        let (older, newer) = (
+            Some((snapshot_meta_at(5), ControlState::default())),
+            snapshot_meta_at(9),
+        );
         let mut machine = StateMachine::<ControlGroup>::new(
             older,
             Arc::default(),

@@ -12,26 +12,26 @@ use parking_lot::Mutex;
 use runtime::{Clock, Subsystem, watch};
 use tokio::task::JoinHandle;
 
-use super::{KINDS, fast_temp_dir, put};
+use super::{STORE_KINDS, fast_temp_dir, put_dummy_entry};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
-use crate::store::keyspace::{Change, Headroom, Key, KvStore};
+use crate::store::keyspace::{Headroom, KvStore, StoreChange, StoreKey};
 use crate::store::{DiskStore, Journal, MemoryStore, StorageHealth};
 
-/// Longer than any operation in these tests. The clock is paused, so the wait takes no real time.
+/// The timeout for any wait in the full-disk tests. The clock is paused, so it takes no real time.
 const TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The simulated disk's condition and the calls made to the store.
 #[derive(Debug, Default)]
 struct DiskState {
-    full: bool,
-    broken: bool,
+    is_full: bool,
+    is_broken: bool,
     writes: u32,
     syncs: u32,
-    /// Bytes in use, out of the 50 that are free when the disk is not full.
-    used: u64,
+    /// The bytes in use on the simulated disk, which has 50 available unless it is full.
+    used_bytes: u64,
     rebuilds: u32,
-    /// The next rebuild frees disk space.
+    /// Whether the next rebuild of the store frees disk space.
     rebuild_frees_space: bool,
 }
 
@@ -42,13 +42,13 @@ struct FaultyStore<S> {
 }
 
 impl<S: KvStore> KvStore for FaultyStore<S> {
-    fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
+    fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
         let mut disk_state = self.disk_state.lock();
         disk_state.writes += 1;
-        if disk_state.broken {
-            return Err(self.store.damaged("it fell down".to_owned()));
+        if disk_state.is_broken {
+            return Err(self.store.damaged_error("it fell down".to_owned()));
         }
-        if disk_state.full {
+        if disk_state.is_full {
             return Err(StoreError::NoSpace {
                 path: "(test)".into(),
                 free_bytes: 3,
@@ -63,7 +63,7 @@ impl<S: KvStore> KvStore for FaultyStore<S> {
         self.store.sync()
     }
 
-    fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
         self.store.get(key)
     }
 
@@ -71,17 +71,21 @@ impl<S: KvStore> KvStore for FaultyStore<S> {
         self.store.entries()
     }
 
-    fn damaged(&self, reason: String) -> StoreError {
-        self.store.damaged(reason)
+    fn damaged_error(&self, reason: String) -> StoreError {
+        self.store.damaged_error(reason)
     }
 
     fn headroom(&self) -> Result<Headroom, StoreError> {
         let disk = self.disk_state.lock();
-        let free = if disk.full { 3 } else { 50 - disk.used };
+        let free_bytes = if disk.is_full {
+            3
+        } else {
+            50 - disk.used_bytes
+        };
         Ok(Headroom {
-            free,
-            total: 100,
-            needed: 5,
+            free_bytes,
+            total_bytes: 100,
+            min_free_bytes: 5,
         })
     }
 
@@ -89,7 +93,7 @@ impl<S: KvStore> KvStore for FaultyStore<S> {
         let mut disk_state = self.disk_state.lock();
         disk_state.rebuilds += 1;
         if std::mem::take(&mut disk_state.rebuild_frees_space) {
-            disk_state.full = false;
+            disk_state.is_full = false;
         }
         Ok(true)
     }
@@ -104,7 +108,7 @@ async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
 /// Test fixture: a journal on a store with injectable disk faults.
 struct JournalFixture {
     journal: Journal,
-    storage: watch::Receiver<StorageHealth>,
+    storage_health: watch::Receiver<StorageHealth>,
     disk_state: Arc<Mutex<DiskState>>,
     subsystem: Subsystem,
 }
@@ -117,21 +121,22 @@ impl JournalFixture {
             disk_state: Arc::clone(&disk_state),
         };
         let mut subsystem = Subsystem::default();
-        let (journal, storage) = Journal::on_task(exposed, Clock::start(), &mut subsystem);
+        let (journal, storage_health) =
+            Journal::spawn_on_task(exposed, Clock::start(), &mut subsystem);
         Self {
             journal,
-            storage,
+            storage_health,
             disk_state,
             subsystem,
         }
     }
 
     fn set_disk_full(&self, full: bool) {
-        self.disk_state.lock().full = full;
+        self.disk_state.lock().is_full = full;
     }
 
     /// Submits a write from a new task, which returns the write's result.
-    async fn submit(&self, changes: Vec<Change>) -> JoinHandle<Result<(), String>> {
+    async fn submit(&self, changes: Vec<StoreChange>) -> JoinHandle<Result<(), String>> {
         let journal = self.journal.clone();
         let written = tokio::spawn(async move {
             let written = journal.write(changes).await;
@@ -143,7 +148,7 @@ impl JournalFixture {
     }
 
     async fn wait_for_health(&mut self, what: impl FnMut(&StorageHealth) -> bool) -> StorageHealth {
-        with_timeout(self.storage.wait_for(what))
+        with_timeout(self.storage_health.wait_for(what))
             .await
             .unwrap()
             .as_ref()
@@ -158,26 +163,36 @@ async fn writes_wait_in_order_until_disk_space_is_freed() {
     rig.set_disk_full(true);
     let clock = Clock::start();
     let first = rig
-        .submit(vec![put(1), Change::Put(Key::Vote, vec![1])])
+        .submit(vec![
+            put_dummy_entry(1),
+            StoreChange::Put(StoreKey::Vote, vec![1]),
+        ])
         .await;
-    let full = rig.wait_for_health(|health| health.blocked.is_some()).await;
+    let full = rig
+        .wait_for_health(|health| health.blocked_write.is_some())
+        .await;
     let later = rig
         .submit(vec![
-            Change::Delete(Key::Entry(1)),
-            Change::Put(Key::Vote, vec![2]),
+            StoreChange::Delete(StoreKey::Entry(1)),
+            StoreChange::Put(StoreKey::Vote, vec![2]),
         ])
         .await;
 
-    let waits = full.blocked.unwrap();
+    let waits = full.blocked_write.unwrap();
     assert_eq!(waits.needed_bytes, 7);
-    assert_eq!(full.headroom.unwrap().free, 3);
+    assert_eq!(full.headroom.unwrap().free_bytes, 3);
     assert!(waits.error.starts_with("no room for the store (test)"));
     tokio::time::sleep(Duration::from_mins(10)).await;
     assert!(!first.is_finished() && !later.is_finished());
-    assert_eq!(memory.get(Key::Vote).unwrap(), None);
+    assert_eq!(memory.get(StoreKey::Vote).unwrap(), None);
     // Retries do not reset the start time of the wait.
     assert_eq!(
-        rig.storage.get().blocked.as_ref().unwrap().since,
+        rig.storage_health
+            .get()
+            .blocked_write
+            .as_ref()
+            .unwrap()
+            .since,
         waits.since
     );
 
@@ -186,10 +201,10 @@ async fn writes_wait_in_order_until_disk_space_is_freed() {
     with_timeout(first).await.unwrap().unwrap();
     assert!(clock.now() - made_room <= Duration::from_secs(1));
     with_timeout(later).await.unwrap().unwrap();
-    assert_eq!(memory.get(Key::Vote).unwrap(), Some(vec![2]));
+    assert_eq!(memory.get(StoreKey::Vote).unwrap(), Some(vec![2]));
     assert_eq!(memory.entries().unwrap(), []);
     let room = rig
-        .wait_for_health(|health| health.blocked.is_none())
+        .wait_for_health(|health| health.blocked_write.is_none())
         .await
         .headroom;
     assert_eq!(room.unwrap().free_percent(), 50);
@@ -197,14 +212,14 @@ async fn writes_wait_in_order_until_disk_space_is_freed() {
 
 #[tokio::test(start_paused = true)]
 async fn each_engine_resumes_writing_after_disk_space_is_freed() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");
         let open = |kind: StoreKind| DiskStore::open(&path, kind).unwrap();
         let rig = JournalFixture::new(open(kind));
-        rig.journal.write(vec![put(0)]).await.unwrap();
+        rig.journal.write(vec![put_dummy_entry(0)]).await.unwrap();
         rig.set_disk_full(true);
-        let waiting = rig.submit(vec![put(1)]).await;
+        let waiting = rig.submit(vec![put_dummy_entry(1)]).await;
         tokio::time::sleep(Duration::from_mins(1)).await;
         assert!(!waiting.is_finished(), "{kind:?}");
         rig.set_disk_full(false);
@@ -221,12 +236,14 @@ async fn full_disk_triggers_exactly_one_immediate_rebuild() {
     rig.disk_state.lock().rebuild_frees_space = true;
     rig.set_disk_full(true);
     let clock = Clock::start();
-    with_timeout(rig.journal.write(vec![put(0)])).await.unwrap();
+    with_timeout(rig.journal.write(vec![put_dummy_entry(0)]))
+        .await
+        .unwrap();
     assert_eq!(clock.now(), types::Instant::START);
     assert_eq!(rig.disk_state.lock().rebuilds, 1);
 
     rig.set_disk_full(true);
-    let waiting = rig.submit(vec![put(1)]).await;
+    let waiting = rig.submit(vec![put_dummy_entry(1)]).await;
     tokio::time::sleep(Duration::from_mins(1)).await;
     assert_eq!(rig.disk_state.lock().rebuilds, 2);
     // The write is retried about once per second.
@@ -238,7 +255,7 @@ async fn full_disk_triggers_exactly_one_immediate_rebuild() {
 async fn waiting_write_fails_with_no_space_on_shutdown() {
     let rig = JournalFixture::new(MemoryStore::default());
     rig.set_disk_full(true);
-    let waiting = rig.submit(vec![put(0)]).await;
+    let waiting = rig.submit(vec![put_dummy_entry(0)]).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     let JournalFixture {
         journal, subsystem, ..
@@ -250,7 +267,9 @@ async fn waiting_write_fails_with_no_space_on_shutdown() {
         "{reported}"
     );
     // A later write must not overtake the failed one.
-    let later = with_timeout(journal.write(vec![put(1)])).await.unwrap_err();
+    let later = with_timeout(journal.write(vec![put_dummy_entry(1)]))
+        .await
+        .unwrap_err();
     assert!(later.to_string().starts_with("no room for the store"));
     drop(journal);
     with_timeout(stopping).await.unwrap();
@@ -262,9 +281,10 @@ async fn waiting_write_fails_with_no_space_when_the_journal_is_dropped() {
     rig.set_disk_full(true);
     let (reported, answer) = tokio::sync::oneshot::channel();
     let done = Box::new(move |result| reported.send(result).unwrap());
-    rig.journal.submit(vec![put(0)], done).await;
-    rig.wait_for_health(|health| health.blocked.is_some()).await;
-    rig.journal = Journal::None;
+    rig.journal.submit(vec![put_dummy_entry(0)], done).await;
+    rig.wait_for_health(|health| health.blocked_write.is_some())
+        .await;
+    rig.journal = Journal::Discard;
     let reported = with_timeout(answer).await.unwrap().unwrap_err().to_string();
     assert!(
         reported.starts_with("no room for the store (test)"),
@@ -276,13 +296,14 @@ async fn waiting_write_fails_with_no_space_when_the_journal_is_dropped() {
 async fn store_damage_while_waiting_for_space_is_permanent() {
     let mut rig = JournalFixture::new(MemoryStore::default());
     rig.set_disk_full(true);
-    let waiting = rig.submit(vec![put(0)]).await;
-    rig.wait_for_health(|health| health.blocked.is_some()).await;
-    rig.disk_state.lock().broken = true;
+    let waiting = rig.submit(vec![put_dummy_entry(0)]).await;
+    rig.wait_for_health(|health| health.blocked_write.is_some())
+        .await;
+    rig.disk_state.lock().is_broken = true;
     let reported = with_timeout(waiting).await.unwrap().unwrap_err();
     assert!(reported.ends_with("it fell down"), "{reported}");
     *rig.disk_state.lock() = DiskState::default();
-    let reported = with_timeout(rig.journal.write(vec![put(1)]))
+    let reported = with_timeout(rig.journal.write(vec![put_dummy_entry(1)]))
         .await
         .unwrap_err();
     assert!(reported.to_string().ends_with("it fell down"), "{reported}");
@@ -293,13 +314,13 @@ async fn store_damage_while_waiting_for_space_is_permanent() {
 async fn rebuild_check_runs_when_idle_after_deletions_and_is_rate_limited() {
     let rig = JournalFixture::new(MemoryStore::default());
     let rebuilds = || rig.disk_state.lock().rebuilds;
-    rig.journal.write(vec![put(0)]).await.unwrap();
+    rig.journal.write(vec![put_dummy_entry(0)]).await.unwrap();
     tokio::time::sleep(Duration::from_mins(10)).await;
     assert_eq!(rebuilds(), 0, "nothing has been removed");
 
     // With a write every 500 ms, the store is never idle.
     for _ in 0..600 {
-        let gone = vec![Change::Delete(Key::Entry(0))];
+        let gone = vec![StoreChange::Delete(StoreKey::Entry(0))];
         rig.journal.write(gone).await.unwrap();
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
@@ -307,7 +328,7 @@ async fn rebuild_check_runs_when_idle_after_deletions_and_is_rate_limited() {
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(rebuilds(), 1);
 
-    let gone = vec![Change::Delete(Key::Entry(0))];
+    let gone = vec![StoreChange::Delete(StoreKey::Entry(0))];
     rig.journal.write(gone).await.unwrap();
     tokio::time::sleep(Duration::from_secs(170)).await;
     assert_eq!(rebuilds(), 1, "too soon");
@@ -317,12 +338,15 @@ async fn rebuild_check_runs_when_idle_after_deletions_and_is_rate_limited() {
     assert_eq!(rebuilds(), 2, "nothing has been removed since");
 }
 
-/// The commit index is one write that no caller awaits.
+/// Checks that a write that no caller awaits, such as the commit index, is still synced on a nearly full disk.
 #[tokio::test(start_paused = true)]
 async fn an_unawaited_write_is_synced_on_a_nearly_full_disk() {
     let rig = JournalFixture::new(MemoryStore::default());
-    rig.disk_state.lock().used = 44;
-    rig.journal.write_unsynced(vec![put(0)]).await.unwrap();
+    rig.disk_state.lock().used_bytes = 44;
+    rig.journal
+        .write_unsynced(vec![put_dummy_entry(0)])
+        .await
+        .unwrap();
     tokio::time::sleep(Duration::from_millis(1)).await;
     assert_eq!(rig.disk_state.lock().syncs, 1);
 }

@@ -3,26 +3,26 @@
 
 use std::path::Path;
 
-use super::{KINDS, copy, fast_temp_dir, put};
+use super::{STORE_KINDS, copy_dir_recursively, fast_temp_dir, put_dummy_entry};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
-use crate::store::keyspace::{Change, Key, KvStore};
+use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
 
 /// Creates a store in `live` with one synced write, copies it to `older`, and then makes a second, unsynced write.
 fn store_with_two_writes(directory: &Path, kind: StoreKind) -> DiskStore {
     let (live, older) = (directory.join("live"), directory.join("older"));
     let mut store = DiskStore::open(&live, kind).unwrap();
-    store.write(&[put(0)]).unwrap();
+    store.write(&[put_dummy_entry(0)]).unwrap();
     store.sync().unwrap();
-    copy(&live, &older);
-    store.write(&[put(1)]).unwrap();
+    copy_dir_recursively(&live, &older);
+    store.write(&[put_dummy_entry(1)]).unwrap();
     store
 }
 
 #[test]
 fn store_that_lost_an_acknowledged_write_is_damaged() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let mut store = store_with_two_writes(directory.path(), kind);
         store.sync().unwrap();
@@ -48,7 +48,7 @@ fn store_that_lost_an_acknowledged_write_is_damaged() {
 
 #[test]
 fn store_that_lost_only_unacknowledged_writes_opens_normally() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         drop(store_with_two_writes(directory.path(), kind));
         let store = DiskStore::open(&directory.path().join("older"), kind).unwrap();
@@ -58,16 +58,16 @@ fn store_that_lost_only_unacknowledged_writes_opens_normally() {
 
 #[test]
 fn torn_watermark_slot_falls_back_to_the_other_slot() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");
         let mut store = DiskStore::open(&path, kind).unwrap();
         for index in 0..5 {
-            store.write(&[put(index)]).unwrap();
+            store.write(&[put_dummy_entry(index)]).unwrap();
             store.sync().unwrap();
             let torn = directory.path().join(format!("torn-{index}"));
             for offset in [0, 4096] {
-                copy(&path, &torn);
+                copy_dir_recursively(&path, &torn);
                 let mut bytes = std::fs::read(torn.join("watermark")).unwrap();
                 bytes[offset + 12..offset + 20].fill(0x77);
                 std::fs::write(torn.join("watermark"), bytes).unwrap();
@@ -80,12 +80,12 @@ fn torn_watermark_slot_falls_back_to_the_other_slot() {
 }
 
 /// A function that corrupts the watermark file, and the error text expected for it.
-type Damage = (fn(&Path), &'static str);
+type DamageCase = (fn(&Path), &'static str);
 
 #[test]
 fn unreadable_watermark_is_reported_as_damage_with_its_path() {
     const BOTH_SLOTS_DAMAGED: &str = "cannot be read: both slots are damaged";
-    let damages: [Damage; 5] = [
+    let damages: [DamageCase; 5] = [
         (|path| std::fs::remove_file(path).unwrap(), "is missing"),
         (|path| std::fs::write(path, []).unwrap(), BOTH_SLOTS_DAMAGED),
         (|path| truncate_file(path, 10), BOTH_SLOTS_DAMAGED),
@@ -101,7 +101,7 @@ fn unreadable_watermark_is_reported_as_damage_with_its_path() {
             "is a directory",
         ),
     ];
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         for (damage, expected_text) in damages {
             let directory = fast_temp_dir();
             drop(store_with_two_writes(directory.path(), kind));
@@ -116,11 +116,11 @@ fn unreadable_watermark_is_reported_as_damage_with_its_path() {
     }
 }
 
-/// After any single corrupt byte, the other slot still records the writes acknowledged at the last open, so a store
-/// with fewer is refused. The damaged slot is rewritten.
+/// Checks that after any single corrupt byte in the watermark file, its other slot still detects a store that lacks
+/// writes acknowledged at the last open, and that the damaged slot is rewritten.
 #[test]
 fn watermark_with_one_corrupt_byte_still_detects_lost_writes() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let mut store = store_with_two_writes(directory.path(), kind);
         store.sync().unwrap();
@@ -148,21 +148,23 @@ fn watermark_with_one_corrupt_byte_still_detects_lost_writes() {
     }
 }
 
-/// A power loss may damage the slot written last, so that its writes are no longer recorded. A vote is never among
-/// them.
+/// Checks that a lost vote is detected even if a power loss damages either slot of the watermark file.
 #[test]
 fn lost_vote_is_detected_whichever_watermark_slot_is_damaged() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let (live, older) = (
             directory.path().join("live"),
             directory.path().join("older"),
         );
         let mut store = DiskStore::open(&live, kind).unwrap();
-        store.write(&[put(0)]).unwrap();
+        store.write(&[put_dummy_entry(0)]).unwrap();
         store.sync().unwrap();
-        copy(&live, &older);
-        for change in [Change::Put(Key::Vote, vec![7]), put(1)] {
+        copy_dir_recursively(&live, &older);
+        for change in [
+            StoreChange::Put(StoreKey::Vote, vec![7]),
+            put_dummy_entry(1),
+        ] {
             store.write(&[change]).unwrap();
             store.sync().unwrap();
         }
@@ -192,7 +194,7 @@ fn truncate_file(path: &Path, length: usize) {
 
 #[test]
 fn locked_store_is_reported_as_in_use_not_as_damaged() {
-    for kind in KINDS {
+    for kind in STORE_KINDS {
         let directory = fast_temp_dir();
         let path = directory.path().join("store");
         let _first = DiskStore::open(&path, kind).unwrap();

@@ -43,32 +43,32 @@ impl<'a> Reader<'a> {
         self.0.is_empty()
     }
 
-    pub(super) const fn rest(&self) -> &'a [u8] {
+    pub(super) const fn remaining(&self) -> &'a [u8] {
         self.0
     }
 
-    pub(super) fn byte(&mut self) -> Option<u8> {
+    pub(super) fn read_u8(&mut self) -> Option<u8> {
         let (first, rest) = self.0.split_first()?;
         self.0 = rest;
         Some(*first)
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+    pub(super) fn read_array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (first, rest) = self.0.split_first_chunk()?;
         self.0 = rest;
         Some(*first)
     }
 
-    pub(super) fn slice(&mut self, len: usize) -> Option<&'a [u8]> {
+    pub(super) fn read_slice(&mut self, len: usize) -> Option<&'a [u8]> {
         let (first, rest) = self.0.split_at_checked(len)?;
         self.0 = rest;
         Some(first)
     }
 
-    pub(super) fn varint(&mut self) -> Option<u64> {
+    pub(super) fn read_varint(&mut self) -> Option<u64> {
         let mut number = 0;
         for shift in (0..u64::BITS).step_by(7) {
-            let byte = self.byte()?;
+            let byte = self.read_u8()?;
             let bits = u64::from(byte & 0x7f);
             // Reject values that overflow a `u64`.
             if bits << shift >> shift != bits {
@@ -82,17 +82,17 @@ impl<'a> Reader<'a> {
         None
     }
 
-    pub(super) fn address(&mut self, is_v6: bool) -> Option<IpAddr> {
+    pub(super) fn read_address(&mut self, is_v6: bool) -> Option<IpAddr> {
         if is_v6 {
-            self.array::<16>().map(IpAddr::from)
+            self.read_array::<16>().map(IpAddr::from)
         } else {
-            self.array::<4>().map(IpAddr::from)
+            self.read_array::<4>().map(IpAddr::from)
         }
     }
 
-    pub(super) fn text(&mut self) -> Option<&'a str> {
-        let len = usize::try_from(self.varint()?).ok()?;
-        core::str::from_utf8(self.slice(len)?).ok()
+    pub(super) fn read_text(&mut self) -> Option<&'a str> {
+        let len = usize::try_from(self.read_varint()?).ok()?;
+        core::str::from_utf8(self.read_slice(len)?).ok()
     }
 }
 
@@ -108,18 +108,18 @@ mod tests {
             let mut bytes = Vec::new();
             put_varint(&mut bytes, number);
             let mut reader = Reader::new(&bytes);
-            prop_assert_eq!(reader.varint(), Some(number));
+            prop_assert_eq!(reader.read_varint(), Some(number));
             prop_assert!(reader.is_empty());
         }
     }
 
     #[test]
     fn truncated_or_overflowing_varint_is_rejected() {
-        assert_eq!(Reader::new(&[0xff; 9]).varint(), None);
+        assert_eq!(Reader::new(&[0xff; 9]).read_varint(), None);
         let mut largest = [0xff; 10];
         largest[9] = 1;
-        assert_eq!(Reader::new(&largest).varint(), Some(u64::MAX));
+        assert_eq!(Reader::new(&largest).read_varint(), Some(u64::MAX));
         largest[9] = 2;
-        assert_eq!(Reader::new(&largest).varint(), None);
+        assert_eq!(Reader::new(&largest).read_varint(), None);
     }
 }

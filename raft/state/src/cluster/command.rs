@@ -40,8 +40,8 @@ pub struct Batch {
 /// A Raft command of the state group, which replicates sessions, neighbours and learned routes.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum StateCommand {
-    /// Session and neighbour changes of one node. In an `Arc`, because the log passes each entry to every peer and to
-    /// `apply`.
+    /// Session and neighbour changes of one node. The `Arc` avoids copies when the log passes the entry to each peer
+    /// and to `apply`.
     Batch(Arc<Batch>),
     /// The empty placeholder that a witness stores instead of a command's content.
     Stripped,
@@ -51,7 +51,7 @@ pub enum StateCommand {
 
 impl StateCommand {
     /// The approximate size of the encoded command, in bytes.
-    pub fn written_len(&self) -> usize {
+    pub fn encoded_len(&self) -> usize {
         match self {
             Self::Batch(batch) => {
                 batch.sessions.bytes_len() + batch.neighbors.len() * size_of::<NeighborRecord>()
@@ -69,7 +69,7 @@ impl From<Batch> for StateCommand {
 }
 
 impl Versioned for StateCommand {
-    /// Format version 2 has packed sessions.
+    /// The encoding version of state group commands. Version 2 has packed sessions.
     const VERSION: u8 = 2;
 }
 
@@ -102,7 +102,7 @@ pub enum StateOutcome {
     },
     /// This batch or a later one of its proposer was applied before.
     Duplicate,
-    /// The entry has no effect: it is internal to Raft, or stripped for a witness.
+    /// The log entry has no effect on the state: it is internal to Raft, or its payload was removed for a witness.
     Nothing,
 }
 

@@ -11,32 +11,33 @@ use types::SessionId;
 
 use super::packed::PackedChange;
 
-/// Maximum number of changes in a leaf. That is about 10 KiB, which a write must copy if a snapshot shares the leaf.
+/// The maximum number of session changes in one leaf (copy-on-write block) of the session table. That is about 10 KiB,
+/// which a write must copy if a snapshot shares the leaf.
 pub(super) const MAX_LEAF_CHANGES: usize = 128;
-/// A leaf's vectors grow by their length divided by this; doubling would waste too much memory.
+/// A full vector in a session table leaf grows by 1/N of its length; doubling would waste too much memory.
 const GROWTH_DIVISOR: usize = 8;
-/// A leaf with fewer unreferenced bytes than this is not compacted.
+/// The minimum number of unreferenced bytes for which a leaf of the session table is compacted.
 const MIN_COMPACTION_BYTES: usize = 1024;
 
-/// The latest encoded change of each session in a range of session IDs.
+/// A copy-on-write block of the session table: the latest encoded change of each session in a range of adjacent IDs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
-    slots: Vec<Slot>,
+    slots: Vec<IndexEntry>,
     bytes: Vec<u8>,
     /// Number of bytes in `bytes` that no slot references.
-    garbage: usize,
+    unreferenced_bytes: usize,
 }
 
 /// An index entry: the location of a session's latest change in the leaf's byte buffer.
 #[derive(Clone, Copy, Debug)]
-struct Slot {
+struct IndexEntry {
     /// The session ID as big-endian bytes, which sort like the number and need no `u128` alignment.
     id: [u8; 16],
     offset: u32,
     len: u16,
 }
 
-impl Slot {
+impl IndexEntry {
     const fn id(&self) -> SessionId {
         SessionId(u128::from_be_bytes(self.id))
     }
@@ -47,8 +48,8 @@ impl Leaf {
     pub(super) fn sized_like(other: &Self) -> Self {
         Self {
             slots: Vec::with_capacity(other.slots.len()),
-            bytes: Vec::with_capacity(other.bytes.len() - other.garbage),
-            garbage: 0,
+            bytes: Vec::with_capacity(other.bytes.len() - other.unreferenced_bytes),
+            unreferenced_bytes: 0,
         }
     }
 
@@ -56,15 +57,15 @@ impl Leaf {
         self.slots.len()
     }
 
-    pub(super) fn first(&self) -> Option<SessionId> {
-        self.slots.first().map(Slot::id)
+    pub(super) fn first_id(&self) -> Option<SessionId> {
+        self.slots.first().map(IndexEntry::id)
     }
 
-    pub(super) fn last(&self) -> Option<SessionId> {
-        self.slots.last().map(Slot::id)
+    pub(super) fn last_id(&self) -> Option<SessionId> {
+        self.slots.last().map(IndexEntry::id)
     }
 
-    fn find(&self, id: SessionId) -> Result<usize, usize> {
+    fn search_index(&self, id: SessionId) -> Result<usize, usize> {
         // A session processor allocates ascending IDs, so a new session nearly always goes at the end.
         match self.slots.last() {
             Some(last) if last.id() < id => Err(self.slots.len()),
@@ -72,7 +73,7 @@ impl Leaf {
         }
     }
 
-    fn body(&self, slot: &Slot) -> &[u8] {
+    fn encoded_change(&self, slot: &IndexEntry) -> &[u8] {
         let start = slot.offset as usize;
         self.bytes
             .get(start..start + usize::from(slot.len))
@@ -81,10 +82,10 @@ impl Leaf {
 
     /// The latest change of session `id`, which may be a tombstone.
     pub(super) fn get(&self, id: SessionId) -> Option<PackedChange<'_>> {
-        let slot = self.slots.get(self.find(id).ok()?)?;
+        let slot = self.slots.get(self.search_index(id).ok()?)?;
         Some(PackedChange {
             id,
-            body: self.body(slot),
+            body: self.encoded_change(slot),
         })
     }
 
@@ -92,11 +93,11 @@ impl Leaf {
     pub(super) fn iter(&self) -> impl Iterator<Item = PackedChange<'_>> {
         self.slots.iter().map(|slot| PackedChange {
             id: slot.id(),
-            body: self.body(slot),
+            body: self.encoded_change(slot),
         })
     }
 
-    /// Stores `change`, replacing any change of that session regardless of rank. Returns `false` if it is too large to
+    /// Stores `change`, replacing any change of that session, even a newer one. Returns `false` if it is too large to
     /// index.
     pub(super) fn put(&mut self, change: PackedChange<'_>) -> bool {
         let (Ok(len), Ok(offset)) = (
@@ -105,7 +106,7 @@ impl Leaf {
         ) else {
             return false;
         };
-        let found = self.find(change.id);
+        let found = self.search_index(change.id);
         let known = found.ok().and_then(|at| self.slots.get_mut(at));
         if let Some(slot) = known
             && slot.len == len
@@ -116,9 +117,9 @@ impl Leaf {
             }
             return true;
         }
-        grow(&mut self.bytes, change.body.len());
+        reserve_for_growth(&mut self.bytes, change.body.len());
         self.bytes.extend_from_slice(change.body);
-        let slot = Slot {
+        let slot = IndexEntry {
             id: change.id.0.to_be_bytes(),
             offset,
             len,
@@ -126,12 +127,12 @@ impl Leaf {
         match found {
             Ok(at) => {
                 if let Some(old) = self.slots.get_mut(at) {
-                    self.garbage += usize::from(core::mem::replace(old, slot).len);
+                    self.unreferenced_bytes += usize::from(core::mem::replace(old, slot).len);
                 }
                 self.compact_if_needed();
             }
             Err(at) => {
-                grow(&mut self.slots, 1);
+                reserve_for_growth(&mut self.slots, 1);
                 self.slots.insert(at, slot);
             }
         }
@@ -139,19 +140,19 @@ impl Leaf {
     }
 
     pub(super) fn remove(&mut self, id: SessionId) {
-        if let Ok(at) = self.find(id) {
-            self.garbage += usize::from(self.slots.remove(at).len);
+        if let Ok(at) = self.search_index(id) {
+            self.unreferenced_bytes += usize::from(self.slots.remove(at).len);
             self.compact_if_needed();
         }
     }
 
     /// Moves all changes from `id` upwards into a new leaf, and returns it.
     pub(super) fn split_off(&mut self, id: SessionId) -> Self {
-        let (Ok(at) | Err(at)) = self.find(id);
+        let (Ok(at) | Err(at)) = self.search_index(id);
         let mut tail = Self {
             slots: self.slots.split_off(at),
             bytes: self.bytes.clone(),
-            garbage: 0,
+            unreferenced_bytes: 0,
         };
         tail.compact();
         self.compact();
@@ -166,7 +167,7 @@ impl Leaf {
     }
 
     fn compact_if_needed(&mut self) {
-        if self.garbage >= MIN_COMPACTION_BYTES.max(self.bytes.len() / 2) {
+        if self.unreferenced_bytes >= MIN_COMPACTION_BYTES.max(self.bytes.len() / 2) {
             self.compact();
         }
     }
@@ -182,11 +183,11 @@ impl Leaf {
             gathered.extend_from_slice(body.unwrap_or_default());
         }
         self.bytes = gathered;
-        self.garbage = 0;
+        self.unreferenced_bytes = 0;
     }
 }
 
-fn grow<T>(block: &mut Vec<T>, more: usize) {
+fn reserve_for_growth<T>(block: &mut Vec<T>, more: usize) {
     if block.capacity() - block.len() < more {
         block.reserve_exact(more.max(block.len() / GROWTH_DIVISOR).max(8));
     }

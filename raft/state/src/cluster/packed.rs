@@ -38,7 +38,7 @@ impl PackedChange<'_> {
     /// The change's (epoch, version). Of two changes to one session, the higher rank wins.
     pub fn rank(&self) -> (Epoch, u32) {
         // The bytes were validated when they were received, so decoding cannot fail.
-        record::rank(&mut Reader::new(self.body)).unwrap_or_default()
+        record::read_rank(&mut Reader::new(self.body)).unwrap_or_default()
     }
 
     /// Whether the change creates or updates the session, rather than deleting it.
@@ -57,7 +57,7 @@ impl PackedChange<'_> {
 
     /// Decodes the change. Returns `None` only if the bytes are malformed.
     pub fn unpack(&self, names: &mut NameInterner) -> Option<SessionChange> {
-        record::read(self.id, self.body, names)
+        record::decode_change(self.id, self.body, names)
     }
 }
 
@@ -68,7 +68,7 @@ impl PackedChanges {
         self.bytes.push(0);
         self.bytes.extend_from_slice(&change.id().0.to_be_bytes());
         let body = self.bytes.len();
-        record::write(change, &mut self.bytes);
+        record::write_change(change, &mut self.bytes);
         let len = self.bytes.len() - body;
         if let (Ok(len @ 0..=0x7f), Some(place)) = (u8::try_from(len), self.bytes.get_mut(start)) {
             *place = len;
@@ -123,9 +123,9 @@ impl PackedChanges {
 }
 
 fn read_change<'a>(reader: &mut Reader<'a>) -> Option<PackedChange<'a>> {
-    let len = usize::try_from(reader.varint()?).ok()?;
-    let id = SessionId(u128::from_be_bytes(reader.array()?));
-    let body = reader.slice(len)?;
+    let len = usize::try_from(reader.read_varint()?).ok()?;
+    let id = SessionId(u128::from_be_bytes(reader.read_array()?));
+    let body = reader.read_slice(len)?;
     Some(PackedChange { id, body })
 }
 
@@ -165,8 +165,8 @@ impl Serialize for PackedChanges {
 
 impl<'de> Deserialize<'de> for PackedChanges {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Bytes;
-        impl Visitor<'_> for Bytes {
+        struct PackedChangesVisitor;
+        impl Visitor<'_> for PackedChangesVisitor {
             type Value = PackedChanges;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -178,6 +178,6 @@ impl<'de> Deserialize<'de> for PackedChanges {
                     .ok_or_else(|| E::custom("cannot decode a session change"))
             }
         }
-        deserializer.deserialize_bytes(Bytes)
+        deserializer.deserialize_bytes(PackedChangesVisitor)
     }
 }

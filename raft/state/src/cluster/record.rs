@@ -27,10 +27,10 @@ use types::{
 use super::bytes::{Reader, put_address, put_text, put_varint};
 use super::names::NameInterner;
 
-const ENDED: u8 = 0;
-const LIVE: u8 = 1;
-/// An extension without a value: the peer session is encrypted.
-const ENCRYPTED: u8 = 10;
+const TAG_DELETED: u8 = 0;
+const TAG_LIVE: u8 = 1;
+/// The type of the record extension, without a value, that marks an SVR session as encrypted.
+const EXTENSION_ENCRYPTED: u8 = 10;
 
 // Address family flags: set for IPv6.
 const FORWARD_SRC_V6: u16 = 1;
@@ -47,27 +47,27 @@ const REVERSE_HOP_IS_SRC: u16 = 1 << 9;
 const REVERSE_EGRESS_IS_INGRESS: u16 = 1 << 10;
 const SAME_PROTOCOL: u16 = 1 << 11;
 // Flags for the session's state and its optional fields.
-const ESTABLISHED: u16 = 1 << 12;
+const IS_ESTABLISHED: u16 = 1 << 12;
 const HAS_TENANT: u16 = 1 << 13;
 const HAS_TCP_STATE: u16 = 1 << 14;
 const HAS_PEERING: u16 = 1 << 15;
 
 /// Appends the encoding of `change`, without its session ID, to `out`.
-pub(super) fn write(change: &SessionChange, out: &mut Vec<u8>) {
+pub(super) fn write_change(change: &SessionChange, out: &mut Vec<u8>) {
     let (epoch, version) = change.rank();
     put_varint(out, epoch.0);
     put_varint(out, version.into());
     match change {
         SessionChange::Put(record) => {
-            out.push(LIVE);
+            out.push(TAG_LIVE);
             write_live(record, out);
         }
-        SessionChange::Remove { .. } => out.push(ENDED),
+        SessionChange::Remove { .. } => out.push(TAG_DELETED),
     }
 }
 
 fn write_live(record: &SessionRecord, out: &mut Vec<u8>) {
-    let flags = flags(record);
+    let flags = flags_of(record);
     let lacks = |flag| flags & flag == 0;
     out.extend_from_slice(&flags.to_le_bytes());
     out.push(record.owner.0);
@@ -105,14 +105,14 @@ fn write_live(record: &SessionRecord, out: &mut Vec<u8>) {
         put_text(out, tenant.as_str());
     }
     if let Some(peering) = &record.peering {
-        peering::write(peering, out);
+        peering::write_peering(peering, out);
         if peering.encrypted {
-            types::extensions::put(out, ENCRYPTED, &[]);
+            types::extensions::write_field(out, EXTENSION_ENCRYPTED, &[]);
         }
     }
 }
 
-fn flags(record: &SessionRecord) -> u16 {
+fn flags_of(record: &SessionRecord) -> u16 {
     let (forward, reverse) = (&record.forward, &record.reverse);
     let (forward_hop, reverse_hop) = (record.forward_hop, record.reverse_hop);
     [
@@ -131,7 +131,7 @@ fn flags(record: &SessionRecord) -> u16 {
             reverse_hop.interface == record.ingress,
         ),
         (SAME_PROTOCOL, reverse.protocol == forward.protocol),
-        (ESTABLISHED, record.established),
+        (IS_ESTABLISHED, record.established),
         (HAS_TENANT, record.tenant.is_some()),
         (HAS_TCP_STATE, record.tcp.is_some()),
         (HAS_PEERING, record.peering.is_some()),
@@ -147,32 +147,36 @@ fn put_endpoint(out: &mut Vec<u8>, endpoint: Endpoint) {
 }
 
 /// Reads the (epoch, version) at the start of an encoded change.
-pub(super) fn rank(reader: &mut Reader<'_>) -> Option<(Epoch, u32)> {
-    let epoch = Epoch(reader.varint()?);
-    let version = u32::try_from(reader.varint()?).ok()?;
+pub(super) fn read_rank(reader: &mut Reader<'_>) -> Option<(Epoch, u32)> {
+    let epoch = Epoch(reader.read_varint()?);
+    let version = u32::try_from(reader.read_varint()?).ok()?;
     Some((epoch, version))
 }
 
 /// Whether the encoded change `body` is a live session rather than a deletion.
 pub(super) fn is_live(body: &[u8]) -> bool {
     let mut reader = Reader::new(body);
-    rank(&mut reader).is_some() && reader.byte() == Some(LIVE)
+    read_rank(&mut reader).is_some() && reader.read_u8() == Some(TAG_LIVE)
 }
 
 /// Decodes a `body` that [`write()`] produced for session `id`. Returns `None` if it is malformed.
-pub(super) fn read(id: SessionId, body: &[u8], names: &mut NameInterner) -> Option<SessionChange> {
+pub(super) fn decode_change(
+    id: SessionId,
+    body: &[u8],
+    names: &mut NameInterner,
+) -> Option<SessionChange> {
     let mut reader = Reader::new(body);
-    let (epoch, version) = rank(&mut reader)?;
-    let mut change = match reader.byte()? {
-        ENDED => SessionChange::Remove { id, epoch, version },
-        LIVE => SessionChange::Put(read_live(id, (epoch, version), &mut reader, names)?),
+    let (epoch, version) = read_rank(&mut reader)?;
+    let mut change = match reader.read_u8()? {
+        TAG_DELETED => SessionChange::Remove { id, epoch, version },
+        TAG_LIVE => SessionChange::Put(read_live(id, (epoch, version), &mut reader, names)?),
         _ => return None,
     };
-    let extensions = Extensions::parse(reader.rest())?;
+    let extensions = Extensions::parse(reader.remaining())?;
     if let SessionChange::Put(record) = &mut change
         && let Some(peering) = &mut record.peering
     {
-        peering.encrypted = extensions.get(ENCRYPTED).is_some();
+        peering.encrypted = extensions.get(EXTENSION_ENCRYPTED).is_some();
     }
     Some(change)
 }
@@ -183,19 +187,19 @@ fn read_live(
     reader: &mut Reader<'_>,
     names: &mut NameInterner,
 ) -> Option<SessionRecord> {
-    let flags = Flags(u16::from_le_bytes(reader.array()?));
-    let owner = NodeId(reader.byte()?);
-    let protocol = Protocol(reader.byte()?);
+    let flags = RecordFlags(u16::from_le_bytes(reader.read_array()?));
+    let owner = NodeId(reader.read_u8()?);
+    let protocol = Protocol(reader.read_u8()?);
     let reverse_protocol =
-        flags.or_read(SAME_PROTOCOL, protocol, || reader.byte().map(Protocol))?;
-    let tcp = flags.optional(HAS_TCP_STATE, || decode_tcp_state(reader.byte()?))?;
+        flags.derived_or_read(SAME_PROTOCOL, protocol, || reader.read_u8().map(Protocol))?;
+    let tcp = flags.read_if_set(HAS_TCP_STATE, || decode_tcp_state(reader.read_u8()?))?;
     let ingress = read_interface_id(reader)?;
     let forward_egress = read_interface_id(reader)?;
-    let reverse_egress = flags.or_read(REVERSE_EGRESS_IS_INGRESS, ingress, || {
+    let reverse_egress = flags.derived_or_read(REVERSE_EGRESS_IS_INGRESS, ingress, || {
         read_interface_id(reader)
     })?;
-    let [src, dst, reverse_src, reverse_dst] = endpoints(reader, flags)?;
-    let [forward_neighbor, reverse_neighbor] = neighbors(reader, flags, [dst.ip, src.ip])?;
+    let [src, dst, reverse_src, reverse_dst] = read_endpoints(reader, flags)?;
+    let [forward_neighbor, reverse_neighbor] = read_next_hops(reader, flags, [dst.ip, src.ip])?;
     Some(SessionRecord {
         id,
         owner,
@@ -217,26 +221,33 @@ fn read_live(
             neighbor: reverse_neighbor,
         },
         tcp,
-        established: flags.has(ESTABLISHED),
-        initial_timeout_ms: u32::try_from(reader.varint()?).ok()?,
-        timeout_ms: u32::try_from(reader.varint()?).ok()?,
-        opened_unix_ms: reader.varint()?,
-        service: names.intern(reader.text()?),
-        tenant: flags.optional(HAS_TENANT, || Some(names.intern(reader.text()?)))?,
-        peering: flags.optional(HAS_PEERING, || peering::read(reader, names).map(Box::new))?,
+        established: flags.has(IS_ESTABLISHED),
+        initial_timeout_ms: u32::try_from(reader.read_varint()?).ok()?,
+        timeout_ms: u32::try_from(reader.read_varint()?).ok()?,
+        opened_unix_ms: reader.read_varint()?,
+        service: names.intern(reader.read_text()?),
+        tenant: flags.read_if_set(HAS_TENANT, || Some(names.intern(reader.read_text()?)))?,
+        peering: flags.read_if_set(HAS_PEERING, || {
+            peering::read_peering(reader, names).map(Box::new)
+        })?,
     })
 }
 
 #[derive(Clone, Copy)]
-struct Flags(u16);
+struct RecordFlags(u16);
 
-impl Flags {
+impl RecordFlags {
     const fn has(self, flag: u16) -> bool {
         self.0 & flag != 0
     }
 
-    /// Returns `derived` if `flag` marks a field as omitted, and otherwise calls `read`.
-    fn or_read<T>(self, flag: u16, derived: T, read: impl FnOnce() -> Option<T>) -> Option<T> {
+    /// Returns `derived` if `flag` is set, which marks the field as omitted from the encoding; otherwise calls `read`.
+    fn derived_or_read<T>(
+        self,
+        flag: u16,
+        derived: T,
+        read: impl FnOnce() -> Option<T>,
+    ) -> Option<T> {
         if self.has(flag) {
             Some(derived)
         } else {
@@ -249,7 +260,7 @@ impl Flags {
         clippy::option_option,
         reason = "the outer option signals a decoding failure"
     )]
-    fn optional<T>(self, flag: u16, read: impl FnOnce() -> Option<T>) -> Option<Option<T>> {
+    fn read_if_set<T>(self, flag: u16, read: impl FnOnce() -> Option<T>) -> Option<Option<T>> {
         if self.has(flag) {
             read().map(Some)
         } else {
@@ -259,30 +270,35 @@ impl Flags {
 }
 
 /// Reads the source and destination of the forward flow key, then those of the reverse key.
-fn endpoints(reader: &mut Reader<'_>, flags: Flags) -> Option<[Endpoint; 4]> {
-    let mut read = |family| endpoint(reader, flags.has(family));
+fn read_endpoints(reader: &mut Reader<'_>, flags: RecordFlags) -> Option<[Endpoint; 4]> {
+    let mut read = |family| read_endpoint(reader, flags.has(family));
     let (src, dst) = (read(FORWARD_SRC_V6)?, read(FORWARD_DST_V6)?);
-    let reverse_src = flags.or_read(REVERSE_SRC_IS_DST, dst, || read(REVERSE_SRC_V6))?;
-    let reverse_dst = flags.or_read(REVERSE_DST_IS_SRC, src, || read(REVERSE_DST_V6))?;
+    let reverse_src = flags.derived_or_read(REVERSE_SRC_IS_DST, dst, || read(REVERSE_SRC_V6))?;
+    let reverse_dst = flags.derived_or_read(REVERSE_DST_IS_SRC, src, || read(REVERSE_DST_V6))?;
     Some([src, dst, reverse_src, reverse_dst])
 }
 
-/// Reads the forward and reverse next-hop addresses. An omitted one equals the corresponding address in `ends`.
-fn neighbors(reader: &mut Reader<'_>, flags: Flags, ends: [IpAddr; 2]) -> Option<[IpAddr; 2]> {
+/// Reads the forward and reverse next-hop addresses. An omitted one equals the session's destination or source address,
+/// given in `ends`.
+fn read_next_hops(
+    reader: &mut Reader<'_>,
+    flags: RecordFlags,
+    ends: [IpAddr; 2],
+) -> Option<[IpAddr; 2]> {
     let [dst, src] = ends;
-    let mut read = |family| reader.address(flags.has(family));
-    let forward = flags.or_read(FORWARD_HOP_IS_DST, dst, || read(FORWARD_HOP_V6))?;
-    let reverse = flags.or_read(REVERSE_HOP_IS_SRC, src, || read(REVERSE_HOP_V6))?;
+    let mut read = |family| reader.read_address(flags.has(family));
+    let forward = flags.derived_or_read(FORWARD_HOP_IS_DST, dst, || read(FORWARD_HOP_V6))?;
+    let reverse = flags.derived_or_read(REVERSE_HOP_IS_SRC, src, || read(REVERSE_HOP_V6))?;
     Some([forward, reverse])
 }
 
 fn read_interface_id(reader: &mut Reader<'_>) -> Option<Giid> {
-    u16::try_from(reader.varint()?).ok().map(Giid)
+    u16::try_from(reader.read_varint()?).ok().map(Giid)
 }
 
-fn endpoint(reader: &mut Reader<'_>, is_v6: bool) -> Option<Endpoint> {
-    let ip = reader.address(is_v6)?;
-    let port = u16::from_be_bytes(reader.array()?);
+fn read_endpoint(reader: &mut Reader<'_>, is_v6: bool) -> Option<Endpoint> {
+    let ip = reader.read_address(is_v6)?;
+    let port = u16::from_be_bytes(reader.read_array()?);
     Some(Endpoint { ip, port })
 }
 
@@ -318,7 +334,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_extensions_are_skipped() {
+    fn unknown_extensions_of_a_session_record_are_skipped() {
         let id = SessionId(7);
         let change = SessionChange::Remove {
             id,
@@ -326,10 +342,13 @@ mod tests {
             version: 2,
         };
         let mut body = Vec::new();
-        write(&change, &mut body);
-        types::extensions::put(&mut body, 200, b"later");
-        assert_eq!(read(id, &body, &mut NameInterner::default()), Some(change));
+        write_change(&change, &mut body);
+        types::extensions::write_field(&mut body, 200, b"later");
+        assert_eq!(
+            decode_change(id, &body, &mut NameInterner::default()),
+            Some(change)
+        );
         body.pop();
-        assert_eq!(read(id, &body, &mut NameInterner::default()), None);
+        assert_eq!(decode_change(id, &body, &mut NameInterner::default()), None);
     }
 }

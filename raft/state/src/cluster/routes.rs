@@ -31,8 +31,8 @@ impl CommittedRoutes {
         self.was_complete |= self.fib.checksum() == changes.target_checksum;
     }
 
-    /// Returns the next update towards `wanted`, with about `max_routes` routes, or `None` if `wanted` is already
-    /// committed. `iteration` must differ between calls.
+    /// Returns the next route update that moves the committed table towards `wanted`, with about `max_routes` routes;
+    /// `None` if they are equal. `iteration` must differ between calls.
     pub fn next_update(
         &self,
         wanted: &Fib,
@@ -54,18 +54,18 @@ mod tests {
     use super::*;
     use crate::{ClusterState, StateCommand, Versioned};
 
-    fn table(hosts: core::ops::Range<u8>) -> Fib {
+    fn fib_with_hosts(hosts: core::ops::Range<u8>) -> Fib {
         let mut fib = Fib::default();
         for host in hosts {
             let prefix = std::net::IpAddr::from([198, 51, 100, host]).into();
-            fib.offer(prefix, Path::new(Origin::Bgp, 20, Target::Blackhole));
+            fib.insert_if_better(prefix, Path::new(Origin::Bgp, 20, Target::Blackhole));
         }
         fib
     }
 
     #[test]
     fn route_table_is_complete_only_after_all_updates_are_applied() {
-        let (mut committed, wanted) = (CommittedRoutes::default(), table(0..30));
+        let (mut committed, wanted) = (CommittedRoutes::default(), fib_with_hosts(0..30));
         let first = committed.next_update(&wanted, 20, 0).unwrap();
         committed.apply(&first);
         let last = committed.next_update(&wanted, 20, 1).unwrap();
@@ -81,7 +81,10 @@ mod tests {
     #[test]
     fn routes_are_included_in_the_checksum_and_in_snapshots() {
         let mut state = ClusterState::default();
-        let changes = state.routes().next_update(&table(0..30), 100, 0).unwrap();
+        let changes = state
+            .routes()
+            .next_update(&fib_with_hosts(0..30), 100, 0)
+            .unwrap();
         let written = StateCommand::Routes(changes.into()).encode().unwrap();
         state.apply(&StateCommand::decode(&written).unwrap());
         assert_ne!(state.checksum(), ClusterState::default().checksum());

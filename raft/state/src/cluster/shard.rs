@@ -17,7 +17,7 @@ const MAX_TOMBSTONES: usize = 64;
 /// Number of a shard's newest tombstones that a node republishes to a new state generation. This leaves space for those
 /// of other nodes and of sessions that end meanwhile.
 const REPUBLISHED_TOMBSTONES: usize = MAX_TOMBSTONES / 4;
-/// A leaf with fewer changes than this is merged with an adjacent leaf that is also small.
+/// The size below which a leaf of the session table is merged with an adjacent leaf that is also small.
 const SPARSE_LEAF_CHANGES: usize = leaf::MAX_LEAF_CHANGES / 4;
 /// The key of the first leaf, so that it covers every ID below the second leaf.
 const LOWEST_ID: SessionId = SessionId(0);
@@ -48,7 +48,7 @@ impl Shard {
         self.leaves.values().flat_map(|leaf| leaf.iter())
     }
 
-    /// Stores `change`, replacing any change of that session regardless of rank. Returns `false` if it is too large to
+    /// Stores `change`, replacing any change of that session, even a newer one. Returns `false` if it is too large to
     /// index.
     pub(super) fn put(&mut self, change: PackedChange<'_>) -> bool {
         let id = change.id;
@@ -60,14 +60,14 @@ impl Shard {
         }
         // Split a full leaf at the new ID. Ascending IDs then produce full leaves, even when several processors
         // interleave.
-        if leaf.last() < Some(id) {
+        if leaf.last_id() < Some(id) {
             let next = Leaf::sized_like(leaf);
             return self.add_leaf(id, next, change);
         }
         let leaf = Arc::make_mut(leaf);
         let tail = leaf.split_off(id);
         let fits = leaf.put(change);
-        if let Some(first) = tail.first() {
+        if let Some(first) = tail.first_id() {
             self.leaves.insert(first, Arc::new(tail));
         }
         fits
@@ -168,7 +168,7 @@ impl Shard {
     }
 }
 
-/// Compares the content only, not its division into leaves.
+/// Compares two shards by content only, not by their division into leaves.
 impl PartialEq for Shard {
     fn eq(&self, other: &Self) -> bool {
         self.tombstones == other.tombstones && self.iter().eq(other.iter())

@@ -24,9 +24,9 @@ pub struct ClusterState {
     neighbors: BTreeMap<(Giid, IpAddr), MacAddr>,
     /// The checksum of `neighbors`, recomputed after decoding.
     #[serde(skip)]
-    neighbor_sum: Checksum,
+    neighbor_checksum: Checksum,
     /// The incarnation and sequence number of each node's last applied batch.
-    proposers: BTreeMap<NodeId, (Incarnation, u64)>,
+    last_batches: BTreeMap<NodeId, (Incarnation, u64)>,
     routes: CommittedRoutes,
 }
 
@@ -51,7 +51,7 @@ impl ClusterState {
         if self.last_batch(batch.proposer) >= Some(batch_id) {
             return StateOutcome::Duplicate;
         }
-        self.proposers.insert(batch.proposer, batch_id);
+        self.last_batches.insert(batch.proposer, batch_id);
         let mut stale = Vec::new();
         let mut ahead = batch.sessions.iter();
         for (index, change) in batch.sessions.iter().enumerate() {
@@ -74,14 +74,14 @@ impl ClusterState {
             return;
         }
         if let Some(old) = self.neighbors.insert(key, neighbor.mac) {
-            self.neighbor_sum -= Checksum::of(&(key, old));
+            self.neighbor_checksum -= Checksum::of(&(key, old));
         }
-        self.neighbor_sum += Checksum::of(&(key, neighbor.mac));
+        self.neighbor_checksum += Checksum::of(&(key, neighbor.mac));
     }
 
     /// The incarnation and sequence number of the last batch applied from `proposer`.
     pub fn last_batch(&self, proposer: NodeId) -> Option<(Incarnation, u64)> {
-        self.proposers.get(&proposer).copied()
+        self.last_batches.get(&proposer).copied()
     }
 
     /// The committed routes that the routing protocols have learned.
@@ -144,7 +144,7 @@ impl ClusterState {
     }
 
     /// Whether the state has neither sessions nor tombstones.
-    pub fn is_blank(&self) -> bool {
+    pub fn has_no_session_records(&self) -> bool {
         self.sessions.changes().next().is_none()
     }
 
@@ -188,10 +188,11 @@ impl ClusterState {
     /// Recomputes the checksums and returns whether they match the incremental ones. A mismatch, as after memory
     /// corruption, is permanent. Reads every session.
     pub fn checksums_match(&self) -> bool {
-        self.sum_neighbors() == self.neighbor_sum && self.sessions.checksums_match()
+        self.compute_neighbor_checksum() == self.neighbor_checksum
+            && self.sessions.checksums_match()
     }
 
-    fn sum_neighbors(&self) -> Checksum {
+    fn compute_neighbor_checksum(&self) -> Checksum {
         let mut sum = Checksum::default();
         for entry in &self.neighbors {
             sum += Checksum::of(&entry);
@@ -203,18 +204,18 @@ impl ClusterState {
     /// state.
     pub fn checksum(&self) -> Checksum {
         let mut sum = self.sessions.checksum();
-        sum += self.neighbor_sum;
+        sum += self.neighbor_checksum;
         sum += Checksum(self.routes.fib.checksum());
         sum
     }
 }
 
 impl Versioned for ClusterState {
-    /// Format version 2 has packed sessions, and version 3 adds routes.
+    /// The encoding version of state group snapshots. Version 2 has packed sessions, and version 3 adds routes.
     const VERSION: u8 = 3;
 
     fn finish_decoding(mut self) -> Result<Self, SnapshotError> {
-        self.neighbor_sum = self.sum_neighbors();
+        self.neighbor_checksum = self.compute_neighbor_checksum();
         Ok(self)
     }
 }

@@ -26,11 +26,11 @@ pub(super) const PREFETCH_BATCH: usize = 16;
 pub(super) struct ReplicatedSessions {
     shards: Vec<Arc<Shard>>,
     /// The checksum of the live sessions. Derived from the shards.
-    sum: Checksum,
+    checksum: Checksum,
     /// The number of live sessions. Derived from the shards.
-    live: usize,
+    live_count: usize,
     /// The digests of all shards combined. Derived from the shards.
-    total: ShardDigest,
+    total_digest: ShardDigest,
 }
 
 impl Default for ReplicatedSessions {
@@ -38,9 +38,9 @@ impl Default for ReplicatedSessions {
         // All shards share one empty allocation until they are first written.
         Self {
             shards: vec![Arc::default(); SHARDS],
-            sum: Checksum::default(),
-            live: 0,
-            total: ShardDigest::default(),
+            checksum: Checksum::default(),
+            live_count: 0,
+            total_digest: ShardDigest::default(),
         }
     }
 }
@@ -57,7 +57,7 @@ impl ReplicatedSessions {
         if known.is_some_and(|known| known.rank() >= change.rank()) {
             return false;
         }
-        let old = known.filter(PackedChange::is_live).map(hash);
+        let old = known.filter(PackedChange::is_live).map(change_checksum);
         let outdated = known.map_or(0, |known| known.fingerprint());
         let was_ended = known.is_some() && old.is_none();
         let ends = !change.is_live();
@@ -65,17 +65,17 @@ impl ReplicatedSessions {
         if !shard.put(change) {
             return false;
         }
-        for digest in [&mut shard.digest, &mut self.total] {
+        for digest in [&mut shard.digest, &mut self.total_digest] {
             digest.remove(outdated);
             digest.add(change.fingerprint());
         }
         if let Some(old) = old {
-            self.sum -= old;
-            self.live -= 1;
+            self.checksum -= old;
+            self.live_count -= 1;
         }
         if !ends {
-            self.sum += hash(change);
-            self.live += 1;
+            self.checksum += change_checksum(change);
+            self.live_count += 1;
         }
         match (was_ended, ends) {
             (false, true) => shard.add_tombstone(id),
@@ -136,11 +136,11 @@ impl ReplicatedSessions {
     }
 
     pub(super) const fn len(&self) -> usize {
-        self.live
+        self.live_count
     }
 
     pub(super) const fn checksum(&self) -> Checksum {
-        self.sum
+        self.checksum
     }
 
     /// Recomputes the checksum and digest from all sessions, and returns whether they match the incremental ones.
@@ -150,10 +150,10 @@ impl ReplicatedSessions {
         for change in self.changes() {
             total.add(change.fingerprint());
             if change.is_live() {
-                sum += hash(change);
+                sum += change_checksum(change);
             }
         }
-        (sum, total) == (self.sum, self.total)
+        (sum, total) == (self.checksum, self.total_digest)
     }
 
     pub(super) fn digest(&self) -> Digest {
@@ -161,7 +161,7 @@ impl ReplicatedSessions {
     }
 
     pub(super) const fn total_digest(&self) -> ShardDigest {
-        self.total
+        self.total_digest
     }
 
     pub(super) fn ranks_in(
@@ -187,19 +187,19 @@ impl ReplicatedSessions {
                     return None;
                 }
                 if change.is_live() {
-                    table.sum += hash(change);
-                    table.live += 1;
+                    table.checksum += change_checksum(change);
+                    table.live_count += 1;
                 }
             }
             if !stored.is_empty() || !ended.is_empty() {
                 let shard = Shard::from_snapshot(&stored, ended)?;
-                table.total.join(shard.digest);
+                table.total_digest.merge(shard.digest);
                 *slot = Arc::new(shard);
             }
         }
         // Reject duplicate session IDs, which the loop above counted twice.
         let live = table.changes().filter(PackedChange::is_live).count();
-        (live == table.live).then_some(table)
+        (live == table.live_count).then_some(table)
     }
 }
 
@@ -227,6 +227,6 @@ fn decode_live_session(
     }
 }
 
-fn hash(change: PackedChange<'_>) -> Checksum {
+fn change_checksum(change: PackedChange<'_>) -> Checksum {
     Checksum::of_bytes(change.id().0, change.body)
 }

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 
 use types::{Epoch, Name, NodeId, Revision};
 
-use super::candidate::{Candidate, StoreResult};
+use super::candidate::{Candidate, StoreCandidateResult};
 use super::cluster_generation::ClusterGeneration;
 use super::command::{ControlCommand, ControlOutcome};
 use super::commit_annotation::{CommitAnnotation, ConfirmationState};
 use super::forced_quorum::ForcedQuorum;
 use super::role_change::RoleChange;
-use super::state::{ConfigRecord, ControlState, Role, StateGeneration};
+use super::state::{ActiveRole, ConfigRecord, ControlState, StateGeneration};
 use crate::port_block;
 
 impl ControlState {
@@ -37,11 +37,11 @@ impl ControlState {
             ControlCommand::ClaimPortBlocks {
                 node,
                 address,
-                held,
+                known_block_count,
                 count,
-            } => self.claim_port_blocks(*node, *address, *held, *count),
+            } => self.claim_port_blocks(*node, *address, *known_block_count, *count),
             ControlCommand::ReleasePortBlocks { node } => self.release_port_blocks(*node),
-            ControlCommand::FormState {
+            ControlCommand::StartStateGeneration {
                 generation,
                 bootstrap_node,
                 incarnation,
@@ -56,8 +56,8 @@ impl ControlState {
                 ControlOutcome::Nothing
             }
             ControlCommand::Stripped => ControlOutcome::Nothing,
-            ControlCommand::KeepCandidate { name, candidate } => {
-                self.keep_candidate(name, candidate)
+            ControlCommand::StoreCandidate { name, candidate } => {
+                self.store_candidate(name, candidate)
             }
             ControlCommand::DropCandidate { name } => self.drop_candidate(name),
             ControlCommand::RecordForcedQuorum(forced_quorum) => {
@@ -73,15 +73,15 @@ impl ControlState {
                 ControlOutcome::MaintenanceRecorded
             }
             ControlCommand::RecordDrill(report) => {
-                self.drills.change(|kept| kept.record(report));
+                self.drills.modify(|kept| kept.record(report));
                 ControlOutcome::DrillRecorded
             }
             ControlCommand::RecordFailoverImpact(impact) => {
-                self.failover_impacts.change(|kept| kept.record(impact));
+                self.failover_impacts.modify(|kept| kept.record(impact));
                 ControlOutcome::RoleChangeRecorded
             }
             ControlCommand::RecordConvergence(record) => {
-                self.convergences.change(|kept| kept.record(record));
+                self.convergences.modify(|kept| kept.record(record));
                 ControlOutcome::RoleChangeRecorded
             }
             ControlCommand::RecordSupersededForcedQuorum(forced_quorum) => {
@@ -97,7 +97,7 @@ impl ControlState {
 
     fn annotate_revision(&mut self, annotation: &CommitAnnotation) -> ControlOutcome {
         self.annotations
-            .change(|kept| kept.insert(annotation, &self.history));
+            .modify(|kept| kept.insert(annotation, &self.history));
         ControlOutcome::CommitAnnotated
     }
 
@@ -110,7 +110,7 @@ impl ControlState {
         let mut state = None;
         if let Some(record) = self.history.newest().filter(|it| it.revision == revision) {
             self.annotations
-                .change(|kept| state = kept.resolve_confirmation(record, end));
+                .modify(|kept| state = kept.resolve_confirmation(record, end));
         }
         ControlOutcome::Confirmation(state)
     }
@@ -160,7 +160,7 @@ impl ControlState {
     }
 
     fn take_role(&mut self, group: &Name, node: NodeId, epoch: Epoch) -> ControlOutcome {
-        let wanted = Role { node, epoch };
+        let wanted = ActiveRole { node, epoch };
         match self.roles.get(group) {
             Some(current) if *current != wanted && current.epoch >= epoch => {
                 ControlOutcome::RoleRefused { current: *current }
@@ -174,7 +174,7 @@ impl ControlState {
 
     fn record_role_change(&mut self, change: &RoleChange) -> ControlOutcome {
         if !self.role_changes.is_recorded_or_expired(change) {
-            self.role_changes.change(|changes| changes.record(change));
+            self.role_changes.modify(|changes| changes.record(change));
         }
         ControlOutcome::RoleChangeRecorded
     }
@@ -186,17 +186,17 @@ impl ControlState {
         held: u16,
         count: u16,
     ) -> ControlOutcome {
-        if self.granted(node, address).len() == usize::from(held) && count > 0 {
+        if self.granted_port_blocks(node, address).len() == usize::from(held) && count > 0 {
             let blocks = self.port_blocks.entry(address).or_default();
             let free: Vec<u16> = port_block::grant_order(node)
                 .filter(|block| !blocks.contains_key(block))
                 .take(usize::from(count))
                 .collect();
-            blocks.change(|blocks| blocks.extend(free.into_iter().map(|block| (block, node))));
+            blocks.modify(|blocks| blocks.extend(free.into_iter().map(|block| (block, node))));
         }
         ControlOutcome::PortBlocks {
             address,
-            blocks: self.granted(node, address),
+            blocks: self.granted_port_blocks(node, address),
         }
     }
 
@@ -209,14 +209,14 @@ impl ControlState {
         }
         self.port_blocks.retain(|_, blocks| {
             if blocks.values().any(|owner| *owner == node) {
-                blocks.change(|blocks| blocks.retain(|_, owner| *owner != node));
+                blocks.modify(|blocks| blocks.retain(|_, owner| *owner != node));
             }
             !blocks.is_empty()
         });
         ControlOutcome::PortBlocksReleased
     }
 
-    fn keep_candidate(&mut self, name: &Name, candidate: &Candidate) -> ControlOutcome {
+    fn store_candidate(&mut self, name: &Name, candidate: &Candidate) -> ControlOutcome {
         let record = &candidate.record;
         if self.history.get(record.revision) == Some(record) {
             return ControlOutcome::CandidateInHistory {
@@ -224,10 +224,14 @@ impl ControlState {
             };
         }
         match self.candidates.store(name, candidate) {
-            StoreResult::StoredAs(name) => ControlOutcome::CandidateKept { name },
-            StoreResult::Full => ControlOutcome::CandidatesFull {
+            StoreCandidateResult::StoredAs(name) => ControlOutcome::CandidateStored { name },
+            StoreCandidateResult::Full => ControlOutcome::CandidatesFull {
                 count: self.candidates.len().try_into().unwrap_or(u64::MAX),
-                bytes: self.candidates.bytes().try_into().unwrap_or(u64::MAX),
+                bytes: self
+                    .candidates
+                    .total_text_bytes()
+                    .try_into()
+                    .unwrap_or(u64::MAX),
             },
         }
     }
@@ -249,8 +253,8 @@ impl ControlState {
         ControlOutcome::ForcedQuorumRecorded
     }
 
-    /// The current cluster generation in wire form. A witness receives no forced quorum records, so the one stored with
-    /// the state generation also counts.
+    /// The current cluster generation, encoded as in RPC headers. A witness receives no forced quorum records, so the
+    /// value stored with the state generation also counts.
     fn cluster_generation_wire(&self) -> u64 {
         let started = self.forced_quorums.iter().next_back();
         let started = started.map(|forced_quorum| forced_quorum.cluster_generation);
@@ -264,10 +268,10 @@ impl ControlState {
         let current = self.state_generation;
         let next = current.map_or(1, |current| current.generation.saturating_add(1));
         if current != Some(wanted) && wanted.generation != next {
-            return ControlOutcome::StateFormRefused { current };
+            return ControlOutcome::StateGenerationRefused { current };
         }
         self.state_generation = Some(wanted);
-        ControlOutcome::StateFormed
+        ControlOutcome::StateGenerationStarted
     }
 }
 

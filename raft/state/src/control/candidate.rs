@@ -23,8 +23,8 @@ pub struct Candidate {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) enum StoreResult {
-    /// The candidate is stored under this name, by this call or an earlier one.
+pub(super) enum StoreCandidateResult {
+    /// The candidate configuration is stored under this name, by this call or an earlier one.
     StoredAs(Name),
     /// The limit on the number or total size of candidates is reached.
     Full,
@@ -37,9 +37,9 @@ pub struct Candidates {
 }
 
 impl Candidates {
-    /// Maximum number of stored candidates.
+    /// The maximum number of candidate configurations kept for an operator's review.
     pub const MAX_COUNT: usize = 64;
-    /// Maximum total size of the candidates' texts, in bytes.
+    /// The maximum total size in bytes of the candidate configurations kept for an operator's review.
     pub const MAX_BYTES: usize = 16 << 20;
 
     /// All candidates, ordered by name.
@@ -63,21 +63,24 @@ impl Candidates {
     }
 
     /// The total size of the candidates' texts, in bytes.
-    pub fn bytes(&self) -> usize {
+    pub fn total_text_bytes(&self) -> usize {
         let texts = self.by_name.values();
         texts.map(|candidate| candidate.record.text.len()).sum()
     }
 
     /// Stores `candidate` as `name`, or as `name-2` and so on if that name is taken. An equal candidate that is already
     /// stored keeps its name.
-    pub(super) fn store(&mut self, name: &Name, candidate: &Candidate) -> StoreResult {
+    pub(super) fn store(&mut self, name: &Name, candidate: &Candidate) -> StoreCandidateResult {
         if let Some((name, _)) = self.iter().find(|(_, known)| *known == candidate) {
-            return StoreResult::StoredAs(name.clone());
+            return StoreCandidateResult::StoredAs(name.clone());
         }
         let has_room = self.len() < Self::MAX_COUNT
-            && self.bytes().saturating_add(candidate.record.text.len()) <= Self::MAX_BYTES;
+            && self
+                .total_text_bytes()
+                .saturating_add(candidate.record.text.len())
+                <= Self::MAX_BYTES;
         if !has_room {
-            return StoreResult::Full;
+            return StoreCandidateResult::Full;
         }
         let mut free = name.clone();
         let mut number = 1_u32;
@@ -87,7 +90,7 @@ impl Candidates {
         }
         self.by_name
             .insert(free.clone(), Hashed::new(candidate.clone()));
-        StoreResult::StoredAs(free)
+        StoreCandidateResult::StoredAs(free)
     }
 
     /// Removes the candidate called `name`. Returns whether it existed.

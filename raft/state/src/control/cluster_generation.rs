@@ -49,7 +49,7 @@ impl From<SerializedGeneration> for ClusterGeneration {
     fn from((incarnation_and_generation, bootstrap_node): SerializedGeneration) -> Self {
         let incarnation = u32::try_from(incarnation_and_generation >> Self::GENERATION_BITS);
         Self {
-            generation: incarnation_and_generation & Self::LAST_GENERATION,
+            generation: incarnation_and_generation & Self::MAX_GENERATION,
             incarnation: Incarnation(incarnation.unwrap_or(u32::MAX)),
             bootstrap_node,
         }
@@ -58,10 +58,10 @@ impl From<SerializedGeneration> for ClusterGeneration {
 
 impl ClusterGeneration {
     const GENERATION_BITS: u32 = 24;
-    const LAST_GENERATION: u64 = (1 << Self::GENERATION_BITS) - 1;
+    const MAX_GENERATION: u64 = (1 << Self::GENERATION_BITS) - 1;
     /// The most by which a peer's generation number may exceed the local one. That is far more than a cluster starts
     /// while a member is away, and accepting more could exhaust the numbers.
-    pub const MAX_JUMP: u64 = 1 << 16;
+    pub const MAX_GENERATION_JUMP: u64 = 1 << 16;
 
     /// The first generation of a cluster, which its node with the lowest ID bootstraps.
     pub const fn first(bootstrap_node: NodeId) -> Self {
@@ -76,10 +76,10 @@ impl ClusterGeneration {
     /// only the incarnation distinguishes generations.
     #[must_use]
     pub const fn next(self, bootstrap_node: NodeId, incarnation: Incarnation) -> Self {
-        let is_last = self.generation >= Self::LAST_GENERATION;
+        let is_last = self.generation >= Self::MAX_GENERATION;
         Self {
             generation: if is_last {
-                Self::LAST_GENERATION
+                Self::MAX_GENERATION
             } else {
                 self.generation + 1
             },
@@ -92,7 +92,7 @@ impl ClusterGeneration {
     /// preserve order.
     pub const fn to_wire(self) -> u64 {
         (self.incarnation.0 as u64) << u32::BITS
-            | (self.generation & Self::LAST_GENERATION) << u8::BITS
+            | (self.generation & Self::MAX_GENERATION) << u8::BITS
             | self.bootstrap_node.0 as u64
     }
 
@@ -104,7 +104,8 @@ impl ClusterGeneration {
     }
 }
 
-/// Formats as `generation.node`, such as `2.1`, followed by the incarnation unless that is 0: `2.1@1790000000`.
+/// Formats a cluster generation as `generation.node`, such as `2.1`, followed by the incarnation unless that is 0:
+/// `2.1@1790000000`.
 impl fmt::Display for ClusterGeneration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.generation, self.bootstrap_node)?;
@@ -121,8 +122,8 @@ impl fmt::Display for ClusterGeneration {
 pub struct GenerationRank {
     /// The cluster generation that the node belongs to.
     pub cluster_generation: ClusterGeneration,
-    /// The commit index in that generation. It never decreases.
-    pub committed: u64,
+    /// The node's Raft commit index in its cluster generation. It never decreases.
+    pub commit_index: u64,
     /// The node's name, which breaks ties.
     pub name: Name,
 }
@@ -134,7 +135,7 @@ impl Ord for GenerationRank {
         self.cluster_generation
             .generation
             .cmp(&other.cluster_generation.generation)
-            .then_with(|| self.committed.cmp(&other.committed))
+            .then_with(|| self.commit_index.cmp(&other.commit_index))
             .then_with(|| self.name.cmp(&other.name))
             .then_with(|| self.cluster_generation.cmp(&other.cluster_generation))
     }
@@ -162,16 +163,16 @@ mod tests {
         }
     }
 
-    fn rank(generation: u64, committed: u64, bootstrap_node: u8, name: &str) -> GenerationRank {
+    fn rank(generation: u64, commit_index: u64, bootstrap_node: u8, name: &str) -> GenerationRank {
         GenerationRank {
             cluster_generation: cluster_generation(generation, bootstrap_node, 0),
-            committed,
+            commit_index,
             name: Name::from(name),
         }
     }
 
     #[test]
-    fn rank_compares_generation_then_commit_index_then_name() {
+    fn generation_rank_compares_number_then_commit_index_then_node_name() {
         let low = rank(2, 900, 9, "z");
         assert!(rank(3, 1, 1, "a") > low);
         assert!(rank(2, 901, 1, "a") > low);
@@ -181,7 +182,7 @@ mod tests {
 
     #[test]
     fn cluster_generation_round_trips_through_its_nonzero_wire_number() {
-        let greatest = cluster_generation(ClusterGeneration::LAST_GENERATION, 255, u32::MAX);
+        let greatest = cluster_generation(ClusterGeneration::MAX_GENERATION, 255, u32::MAX);
         for (lineage, number) in [
             (cluster_generation(7, 255, 0), 0x7ff),
             (cluster_generation(2, 1, 5), 0x5_0000_0201),

@@ -11,14 +11,14 @@ use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 
 use super::candidate::Candidate;
 use super::commit_annotation::{CommitAnnotation, ConfirmationState};
-use super::convergence::Convergence;
+use super::convergence::RoutingConvergence;
 use super::drill::DrillReport;
 use super::failover_impact::FailoverImpact;
 use super::forced_quorum::ForcedQuorum;
-use super::maintenance::Maintenance;
+use super::maintenance::MaintenanceWindow;
 use super::members::{MembersCommand, MembersOutcome};
 use super::role_change::RoleChange;
-use super::state::{Role, StateGeneration};
+use super::state::{ActiveRole, StateGeneration};
 use crate::cluster::Incarnation;
 use crate::snapshot::Versioned;
 
@@ -52,9 +52,9 @@ pub enum ControlCommand {
         node: NodeId,
         /// The external address.
         address: IpAddr,
-        /// The number of blocks that the node has seen granted. If the state has another number, the reply to an
-        /// earlier claim was lost, and nothing is granted.
-        held: u16,
+        /// The number of port blocks that the node has already seen granted. If the state has another number, the reply
+        /// to an earlier claim was lost, and nothing is granted.
+        known_block_count: u16,
         /// The number of additional blocks requested.
         count: u16,
     },
@@ -65,7 +65,7 @@ pub enum ControlCommand {
         node: NodeId,
     },
     /// Starts a new generation of the state group, with one node as its only member. The others then join.
-    FormState {
+    StartStateGeneration {
         /// The new state generation, which must be the current one plus 1.
         generation: u64,
         /// The node that bootstraps the generation.
@@ -78,7 +78,7 @@ pub enum ControlCommand {
     Stripped,
     // The log encodes a command by its position in this enum, so add new variants at the end.
     /// Stores a configuration from a cluster generation that stepped down, for an operator to review.
-    KeepCandidate {
+    StoreCandidate {
         /// The candidate's name. A number is appended if the name is taken.
         name: Name,
         /// The configuration to store.
@@ -113,7 +113,7 @@ pub enum ControlCommand {
         /// The node under maintenance.
         node: NodeId,
         /// The maintenance window to start, or `None` to end the current one.
-        window: Option<Maintenance>,
+        window: Option<MaintenanceWindow>,
     },
     /// Records a forced quorum of a cluster generation that has since stepped down.
     RecordSupersededForcedQuorum(ForcedQuorum),
@@ -122,8 +122,8 @@ pub enum ControlCommand {
     /// Stores the impact of a takeover, such as lost sessions.
     RecordFailoverImpact(FailoverImpact),
     /// Records the convergence of a routing protocol after a takeover.
-    RecordConvergence(Convergence),
-    /// Stores the annotation, such as the comment, of the commit that follows.
+    RecordConvergence(RoutingConvergence),
+    /// Stores the comment and confirmation deadline of a configuration commit. It is proposed just before that commit.
     AnnotateCommit(CommitAnnotation),
     /// Ends the confirmation period of the running configuration, by confirmation or by timeout.
     EndConfirmedCommit {
@@ -132,7 +132,8 @@ pub enum ControlCommand {
         /// `true` if an operator confirmed the commit, `false` if the timeout expired.
         confirmed: bool,
     },
-    /// Raise the cluster version. Every member must support it: a build of version 13 cannot decode this command.
+    /// Raises the cluster version. Every member must support the new one: a build of version 13 cannot decode this
+    /// command.
     RaiseClusterVersion(ClusterVersion),
 }
 
@@ -141,11 +142,11 @@ impl ControlCommand {
     pub fn text_len(&self) -> usize {
         match self {
             Self::SetConfig { text, .. } | Self::SetConfigAlone { text, .. } => text.len(),
-            Self::KeepCandidate { candidate, .. } => candidate.record.text.len(),
+            Self::StoreCandidate { candidate, .. } => candidate.record.text.len(),
             Self::TakeRole { .. }
             | Self::ClaimPortBlocks { .. }
             | Self::ReleasePortBlocks { .. }
-            | Self::FormState { .. }
+            | Self::StartStateGeneration { .. }
             | Self::Stripped
             | Self::DropCandidate { .. }
             | Self::RecordForcedQuorum(_)
@@ -164,16 +165,16 @@ impl ControlCommand {
 
     /// Replaces the command with `Stripped`, unless a witness needs it: for the state generation, the cluster version
     /// or the member list.
-    pub fn strip(&mut self) {
+    pub fn redact_for_witness(&mut self) {
         match self {
-            Self::FormState { .. } | Self::RaiseClusterVersion(_) | Self::Stripped => {}
+            Self::StartStateGeneration { .. } | Self::RaiseClusterVersion(_) | Self::Stripped => {}
             Self::Members(command) if command.is_for_witnesses() => {}
             Self::SetConfig { .. }
             | Self::SetConfigAlone { .. }
             | Self::TakeRole { .. }
             | Self::ClaimPortBlocks { .. }
             | Self::ReleasePortBlocks { .. }
-            | Self::KeepCandidate { .. }
+            | Self::StoreCandidate { .. }
             | Self::DropCandidate { .. }
             | Self::RecordForcedQuorum(_)
             | Self::RecordRoleChange(_)
@@ -193,7 +194,7 @@ impl Versioned for ControlCommand {
     const VERSION: u8 = 1;
 }
 
-/// A one-line summary for logs, without the configuration text.
+/// Formats a control command as a one-line summary for logs, without the configuration text.
 impl fmt::Display for ControlCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -210,7 +211,7 @@ impl fmt::Display for ControlCommand {
                 ..
             } => write!(f, "node {node} claims {count} port blocks of {address}"),
             Self::ReleasePortBlocks { node } => write!(f, "release the port blocks of node {node}"),
-            Self::FormState {
+            Self::StartStateGeneration {
                 generation,
                 bootstrap_node,
                 ..
@@ -220,7 +221,7 @@ impl fmt::Display for ControlCommand {
             ),
             Self::Stripped => f.write_str("stripped"),
             Self::RaiseClusterVersion(version) => write!(f, "raise cluster version to {version}"),
-            Self::KeepCandidate { name, .. } => write!(f, "keep candidate {name}"),
+            Self::StoreCandidate { name, .. } => write!(f, "keep candidate {name}"),
             Self::DropCandidate { name } => write!(f, "drop candidate {name}"),
             Self::RecordForcedQuorum(forced_quorum) => {
                 let (generation, reason) = (forced_quorum.cluster_generation, forced_quorum.reason);
@@ -271,7 +272,7 @@ pub enum ControlOutcome {
         /// The oldest revision still in the history.
         oldest: Revision,
     },
-    /// The text is longer than [`super::ControlState::MAX_CONFIG_BYTES`].
+    /// Refused: the configuration text is longer than [`super::ControlState::MAX_CONFIG_BYTES`].
     ConfigTooLarge {
         /// The text's length in bytes.
         bytes: u64,
@@ -281,7 +282,7 @@ pub enum ControlOutcome {
     /// Refused: another claim to the active role is recorded with the same or a higher epoch.
     RoleRefused {
         /// The recorded active node and its epoch.
-        current: Role,
+        current: ActiveRole,
     },
     /// All NAT port blocks of one address that the node holds after its claim.
     PortBlocks {
@@ -292,39 +293,39 @@ pub enum ControlOutcome {
     },
     /// All of the node's NAT port blocks are free, through this command or an earlier one.
     PortBlocksReleased,
-    /// The requested state generation is the current one.
-    StateFormed,
+    /// The requested generation of the state group has been started, by this command or an earlier one.
+    StateGenerationStarted,
     /// Refused: the requested state generation is not the next one.
-    StateFormRefused {
+    StateGenerationRefused {
         /// The current state generation, if there is one.
         current: Option<StateGeneration>,
     },
-    /// The entry has no result: for example, it is internal to Raft or stripped for a witness.
+    /// The log entry has no result: for example, it is internal to Raft, or its payload was removed for a witness.
     Nothing,
     // Members of different versions exchange outcomes, so add new variants at the end.
-    /// The candidate is stored, by this command or an earlier one.
-    CandidateKept {
+    /// The candidate configuration is stored for review, by this command or an earlier one.
+    CandidateStored {
         /// The name under which the candidate is stored.
         name: Name,
     },
-    /// The candidate was not stored, because the running history contains the same commit.
+    /// The candidate configuration was not stored, because the running history contains the same commit.
     CandidateInHistory {
-        /// The revision of that commit.
+        /// The revision of the identical commit in the history.
         revision: Revision,
     },
-    /// Refused: the candidate list is full. The proposer still has the candidate, and an operator must drop others
-    /// first.
+    /// Refused: the list of candidate configurations is full. The proposer still has this one, and an operator must
+    /// drop others first.
     CandidatesFull {
         /// The number of stored candidates.
         count: u64,
-        /// The total size of their texts, in bytes.
+        /// The total size of the stored candidate configurations, in bytes.
         bytes: u64,
     },
-    /// The candidate was deleted.
+    /// The candidate configuration was deleted.
     CandidateDropped,
-    /// There is no candidate of this name.
+    /// There is no candidate configuration of this name.
     CandidateUnknown {
-        /// The requested name.
+        /// The candidate name that was not found.
         name: Name,
     },
     /// The forced quorum is recorded.
@@ -344,7 +345,8 @@ pub enum ControlOutcome {
     DrillRecorded,
     /// The commit annotation was processed.
     CommitAnnotated,
-    /// The confirmation state of the revision, or `None` if it is not the running one or never required confirmation.
+    /// The `commit confirmed` state of the requested revision; `None` if it is not the running one or never required
+    /// confirmation.
     Confirmation(Option<ConfirmationState>),
 }
 
@@ -360,13 +362,13 @@ impl fmt::Display for ControlOutcome {
                 write!(f, "{} blocks of {address}", blocks.len())
             }
             Self::PortBlocksReleased => f.write_str("port blocks released"),
-            Self::StateFormed => f.write_str("state group formed"),
-            Self::StateFormRefused { current } => {
+            Self::StateGenerationStarted => f.write_str("state group formed"),
+            Self::StateGenerationRefused { current } => {
                 let generation = current.map_or(0, |current| current.generation);
                 write!(f, "refused: generation is {generation}")
             }
             Self::Nothing => f.write_str("nothing"),
-            Self::CandidateKept { name } => write!(f, "candidate {name} kept"),
+            Self::CandidateStored { name } => write!(f, "candidate {name} kept"),
             Self::CandidateInHistory { revision } => write!(f, "already configuration {revision}"),
             Self::CandidatesFull { count, bytes } => {
                 write!(

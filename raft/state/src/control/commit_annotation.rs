@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use types::Revision;
 
-use super::history::History;
+use super::history::ConfigHistory;
 use super::state::ConfigRecord;
 
 /// The comment and confirmation state of one configuration commit.
@@ -61,7 +61,7 @@ pub struct CommitAnnotations(VecDeque<CommitAnnotation>);
 
 impl CommitAnnotations {
     /// Maximum number of annotations: twice the number of commits in the history.
-    const MAX_RECORDS: usize = 2 * History::MAX_RECORDS;
+    const MAX_RECORDS: usize = 2 * ConfigHistory::MAX_RECORDS;
 
     /// The annotation of the commit `record`, if it has one.
     pub fn for_commit(&self, record: &ConfigRecord) -> Option<&CommitAnnotation> {
@@ -69,7 +69,7 @@ impl CommitAnnotations {
     }
 
     /// Stores `annotation`, unless it is too long or its commit already has one, as after a retried proposal.
-    pub(super) fn insert(&mut self, annotation: &CommitAnnotation, history: &History) {
+    pub(super) fn insert(&mut self, annotation: &CommitAnnotation, history: &ConfigHistory) {
         let is_alike = |kept: &CommitAnnotation| {
             (kept.revision, kept.at_unix_ms) == (annotation.revision, annotation.at_unix_ms)
                 && kept.author == annotation.author
@@ -111,7 +111,7 @@ mod tests {
 
     const PENDING: ConfirmationState = ConfirmationState::Pending { until_unix_ms: 99 };
 
-    fn annotation(state: &mut ControlState, author: &str, at_unix_ms: u64) {
+    fn annotate_first_revision(state: &mut ControlState, author: &str, at_unix_ms: u64) {
         state.apply(&ControlCommand::AnnotateCommit(CommitAnnotation {
             revision: Revision(1),
             author: author.to_owned(),
@@ -121,7 +121,7 @@ mod tests {
         }));
     }
 
-    fn commit(state: &mut ControlState, author: &str) {
+    fn commit_config(state: &mut ControlState, author: &str) {
         state.apply(&ControlCommand::SetConfig {
             base: state.revision(),
             text: "config".to_owned(),
@@ -132,8 +132,8 @@ mod tests {
 
     fn state_awaiting_confirmation() -> ControlState {
         let mut state = ControlState::default();
-        annotation(&mut state, "ann", 7);
-        commit(&mut state, "ann");
+        annotate_first_revision(&mut state, "ann", 7);
+        commit_config(&mut state, "ann");
         state
     }
 
@@ -148,13 +148,13 @@ mod tests {
     #[test]
     fn annotation_of_a_refused_commit_does_not_apply_to_another_commit() {
         let mut state = ControlState::default();
-        annotation(&mut state, "ann", 7);
-        commit(&mut state, "bob");
+        annotate_first_revision(&mut state, "ann", 7);
+        commit_config(&mut state, "bob");
         assert_eq!(state.confirmation_state(), None);
     }
 
     #[test]
-    fn first_of_confirmation_and_timeout_wins() {
+    fn confirmed_commit_keeps_whichever_comes_first_of_confirmation_and_timeout() {
         for (first, end) in [
             (true, ConfirmationState::Confirmed),
             (false, ConfirmationState::Expired),
@@ -169,7 +169,7 @@ mod tests {
                 end_confirmation(&mut state, !first),
                 ControlOutcome::Confirmation(Some(end))
             );
-            annotation(&mut state, "ann", 7);
+            annotate_first_revision(&mut state, "ann", 7);
             assert_eq!(
                 state.confirmation_state(),
                 Some(end),
@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn later_commit_ends_the_confirmation_period() {
         let mut state = state_awaiting_confirmation();
-        commit(&mut state, "bob");
+        commit_config(&mut state, "bob");
         assert_eq!(
             (
                 state.confirmation_state(),
@@ -195,7 +195,7 @@ mod tests {
     fn only_annotations_without_a_commit_are_evicted() {
         let mut state = state_awaiting_confirmation();
         for at in 0..1_000 {
-            annotation(&mut state, "bob", at);
+            annotate_first_revision(&mut state, "bob", at);
         }
         assert_eq!(
             (state.confirmation_state(), state.annotations().0.len()),

@@ -10,7 +10,7 @@ use super::role_change::RoleChanges;
 
 /// How one routing protocol converged after a takeover, as reported by the new active node.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Convergence {
+pub struct RoutingConvergence {
     /// The redundancy group whose active node runs the routing protocols.
     pub group: Name,
     /// The epoch that the takeover started.
@@ -18,30 +18,35 @@ pub struct Convergence {
     /// The name of the routing protocol.
     pub protocol: String,
     /// How long the protocol's stale routes were retained, in milliseconds.
-    pub held_ms: u64,
-    /// What the protocol was still waiting for when the hold time expired. Empty if it converged.
-    pub awaited: Vec<String>,
+    pub stale_hold_ms: u64,
+    /// The conditions that the routing protocol had not met when the hold time for stale routes expired. Empty if it
+    /// converged.
+    pub unmet_conditions: Vec<String>,
     /// The number of stale routes that were removed.
-    pub swept: u64,
-    /// The number of routes that remained.
-    pub kept: u64,
+    pub routes_removed: u64,
+    /// The number of the protocol's routes that remained after stale ones were removed.
+    pub routes_kept: u64,
     /// Neighbours without graceful restart, each with the milliseconds until it had relearned this router's routes.
     pub neighbor_outage_ms: Vec<(IpAddr, u64)>,
 }
 
 /// The routing convergence records of the most recent takeovers.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Convergences(VecDeque<Convergence>);
+pub struct RoutingConvergences(VecDeque<RoutingConvergence>);
 
-impl Convergences {
+impl RoutingConvergences {
     /// The records of the takeover of `group` in `epoch`, one per protocol.
-    pub fn for_takeover(&self, group: &Name, epoch: Epoch) -> impl Iterator<Item = &Convergence> {
+    pub fn for_takeover(
+        &self,
+        group: &Name,
+        epoch: Epoch,
+    ) -> impl Iterator<Item = &RoutingConvergence> {
         let all = self.0.iter();
         all.filter(move |it| it.epoch == epoch && it.group == *group)
     }
 
     /// Adds a record, unless its protocol has one for this takeover: later reconvergence is not part of the takeover.
-    pub(super) fn record(&mut self, convergence: &Convergence) {
+    pub(super) fn record(&mut self, convergence: &RoutingConvergence) {
         if self
             .for_takeover(&convergence.group, convergence.epoch)
             .all(|it| it.protocol != convergence.protocol)

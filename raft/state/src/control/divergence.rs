@@ -8,30 +8,36 @@ use super::command::ControlCommand;
 use super::forced_quorum::{ForcedQuorum, ForcedQuorums};
 use super::state::{ConfigRecord, ControlState};
 
-/// The claims that give `node` the NAT port blocks back that it was granted in `lost`.
+/// Returns the commands that claim again, in the state `winner`, the NAT port blocks that `node` held in `lost`, the
+/// state of a superseded cluster generation.
 ///
 /// Grants follow a fixed order, so they yield the same blocks. A block that `winner` gave to another node stays there.
-pub fn port_claims_of(
+pub fn port_reclaim_commands(
     lost: &ControlState,
     node: NodeId,
     winner: &ControlState,
 ) -> Vec<ControlCommand> {
     let claim = |address: &std::net::IpAddr| {
         let taken = winner.port_blocks().get(address);
-        let mut missing = lost.granted(node, *address);
+        let mut missing = lost.granted_port_blocks(node, *address);
         missing.retain(|block| taken.is_none_or(|taken| !taken.contains_key(block)));
         Some(ControlCommand::ClaimPortBlocks {
             node,
             address: *address,
-            held: winner.granted(node, *address).len().try_into().ok()?,
+            known_block_count: winner
+                .granted_port_blocks(node, *address)
+                .len()
+                .try_into()
+                .ok()?,
             count: missing.len().try_into().ok().filter(|count| *count > 0)?,
         })
     };
     lost.port_blocks().keys().filter_map(claim).collect()
 }
 
-/// Returns the commands that store, as candidates in `winner`, every configuration of `lost` that `winner` may lack:
-/// those in its history, the `earlier` ones evicted from it, and its own candidates.
+/// Returns the commands that store, as candidate configurations in the state `winner`, every configuration of the
+/// superseded state `lost` that `winner` may lack: those in its history, the `earlier` ones evicted from it, and its
+/// own candidates.
 ///
 /// `node` held `lost` as a member of the given cluster generation. Configurations from before the generations diverged
 /// are skipped, even if the winner has evicted them. If the point of divergence is unknown, all are included and the
@@ -51,7 +57,7 @@ pub fn candidate_commands(
             Some(known) => known != *record,
             None => common.is_none_or(|common| record.revision > common),
         })
-        .map(|record| ControlCommand::KeepCandidate {
+        .map(|record| ControlCommand::StoreCandidate {
             name: Name::from(format!("{name}-r{}", record.revision)),
             candidate: Candidate {
                 record: record.clone(),
@@ -65,7 +71,7 @@ pub fn candidate_commands(
     };
     let kept = lost.candidates().iter();
     let kept = kept.filter(|(_, candidate)| is_new(candidate));
-    let kept = kept.map(|(name, candidate)| ControlCommand::KeepCandidate {
+    let kept = kept.map(|(name, candidate)| ControlCommand::StoreCandidate {
         name: name.clone(),
         candidate: candidate.clone(),
     });
@@ -106,10 +112,10 @@ mod tests {
     use crate::cluster::Incarnation;
     use crate::control::{ControlOutcome, ForcedQuorumReason};
 
-    const A: NodeId = NodeId(1);
-    const B: NodeId = NodeId(2);
+    const NODE_A: NodeId = NodeId(1);
+    const NODE_B: NodeId = NodeId(2);
 
-    fn commit(state: &mut ControlState, text: &str) {
+    fn commit_config(state: &mut ControlState, text: &str) {
         let base = state.revision();
         let outcome = state.apply(&ControlCommand::SetConfig {
             base,
@@ -127,8 +133,8 @@ mod tests {
                 incarnation: Incarnation(9),
                 bootstrap_node,
             },
-            reason: ForcedQuorumReason::Evidence,
-            by: "policy".to_owned(),
+            reason: ForcedQuorumReason::Automatic,
+            requested_by: "policy".to_owned(),
             at_unix_ms: 1,
             revision: state.revision(),
         };
@@ -139,12 +145,16 @@ mod tests {
         let cluster_generation = ClusterGeneration {
             generation: 2,
             incarnation: Incarnation(9),
-            bootstrap_node: B,
+            bootstrap_node: NODE_B,
         };
-        let commands =
-            candidate_commands(lost, &[], (B, &Name::from("b"), cluster_generation), winner);
+        let commands = candidate_commands(
+            lost,
+            &[],
+            (NODE_B, &Name::from("b"), cluster_generation),
+            winner,
+        );
         let name = |command| {
-            let ControlCommand::KeepCandidate { name, .. } = command else {
+            let ControlCommand::StoreCandidate { name, .. } = command else {
                 panic!("{command}");
             };
             name.to_string()
@@ -155,67 +165,67 @@ mod tests {
     #[test]
     fn only_commits_after_the_divergence_become_candidates() {
         let mut common = ControlState::default();
-        (1..=3).for_each(|number| commit(&mut common, &format!("common {number}")));
+        (1..=3).for_each(|number| commit_config(&mut common, &format!("common {number}")));
         let (mut winner, mut lost) = (common.clone(), common);
-        force_quorum(&mut winner, 2, A);
+        force_quorum(&mut winner, 2, NODE_A);
         // Enough commits to evict the common revisions from the winner's history.
-        (0..80).for_each(|number| commit(&mut winner, &format!("winner {number}")));
-        force_quorum(&mut lost, 2, B);
-        commit(&mut lost, "lost 4");
-        commit(&mut lost, "lost 5");
+        (0..80).for_each(|number| commit_config(&mut winner, &format!("winner {number}")));
+        force_quorum(&mut lost, 2, NODE_B);
+        commit_config(&mut lost, "lost 4");
+        commit_config(&mut lost, "lost 5");
         assert_eq!(candidate_names(&lost, &winner), ["b-r4", "b-r5"]);
     }
 
     #[test]
     fn different_commit_with_a_common_revision_number_becomes_a_candidate() {
         let mut common = ControlState::default();
-        commit(&mut common, "common");
+        commit_config(&mut common, "common");
         let (mut winner, mut lost) = (common.clone(), common);
-        commit(&mut winner, "forgotten by the one that lost");
-        commit(&mut lost, "by one that had forgotten it");
-        force_quorum(&mut winner, 2, A);
+        commit_config(&mut winner, "forgotten by the one that lost");
+        commit_config(&mut lost, "by one that had forgotten it");
+        force_quorum(&mut winner, 2, NODE_A);
         assert_eq!(candidate_names(&lost, &winner), ["b-r2"]);
     }
 
     #[test]
     fn commit_missed_by_the_node_that_forced_quorum_becomes_a_candidate() {
         let mut winner = ControlState::default();
-        commit(&mut winner, "common");
+        commit_config(&mut winner, "common");
         let mut lost = winner.clone();
-        commit(&mut lost, "acknowledged by the one that died");
-        force_quorum(&mut winner, 2, A);
-        commit(&mut winner, "another");
+        commit_config(&mut lost, "acknowledged by the one that died");
+        force_quorum(&mut winner, 2, NODE_A);
+        commit_config(&mut winner, "another");
         assert_eq!(candidate_names(&lost, &winner), ["b-r2"]);
     }
 
     #[test]
     fn candidates_of_the_losing_generation_are_transferred_to_the_winner() {
         let mut winner = ControlState::default();
-        commit(&mut winner, "common");
+        commit_config(&mut winner, "common");
         let (mut first, mut second) = (winner.clone(), winner.clone());
-        force_quorum(&mut first, 2, B);
-        commit(&mut first, "of the first to lose");
-        force_quorum(&mut second, 2, A);
+        force_quorum(&mut first, 2, NODE_B);
+        commit_config(&mut first, "of the first to lose");
+        force_quorum(&mut second, 2, NODE_A);
         let cluster_generation = ClusterGeneration {
             generation: 2,
             incarnation: Incarnation(9),
-            bootstrap_node: B,
+            bootstrap_node: NODE_B,
         };
         for command in candidate_commands(
             &first,
             &[],
-            (B, &Name::from("b"), cluster_generation),
+            (NODE_B, &Name::from("b"), cluster_generation),
             &second,
         ) {
             second.apply(&command);
         }
-        force_quorum(&mut winner, 3, A);
+        force_quorum(&mut winner, 3, NODE_A);
         assert_eq!(candidate_names(&second, &winner), ["b-r2"]);
         // Each candidate is transferred only once.
         for command in candidate_commands(
             &second,
             &[],
-            (B, &Name::from("b"), cluster_generation),
+            (NODE_B, &Name::from("b"), cluster_generation),
             &winner,
         ) {
             winner.apply(&command);
@@ -226,10 +236,10 @@ mod tests {
     #[test]
     fn losing_generation_without_commits_transfers_only_its_forced_quorum_record() {
         let mut winner = ControlState::default();
-        commit(&mut winner, "common");
+        commit_config(&mut winner, "common");
         let mut lost = winner.clone();
-        force_quorum(&mut winner, 2, A);
-        force_quorum(&mut lost, 2, B);
+        force_quorum(&mut winner, 2, NODE_A);
+        force_quorum(&mut lost, 2, NODE_B);
         assert_eq!(candidate_names(&lost, &winner), [] as [&str; 0]);
         let founders = |forced_quorums: &ForcedQuorums| {
             let founders = forced_quorums
@@ -243,24 +253,24 @@ mod tests {
             for command in commands {
                 winner.apply(&command);
             }
-            assert_eq!(founders(winner.forced_quorums()), [A]);
-            assert_eq!(founders(winner.superseded_forced_quorums()), [B]);
+            assert_eq!(founders(winner.forced_quorums()), [NODE_A]);
+            assert_eq!(founders(winner.superseded_forced_quorums()), [NODE_B]);
         }
         // The next winner receives both records.
         let mut next = ControlState::default();
-        force_quorum(&mut next, 3, B);
+        force_quorum(&mut next, 3, NODE_B);
         for command in forced_quorum_commands(&winner, &next) {
             next.apply(&command);
         }
-        assert_eq!(founders(next.superseded_forced_quorums()), [B, A]);
+        assert_eq!(founders(next.superseded_forced_quorums()), [NODE_B, NODE_A]);
     }
 
     #[test]
     fn ancestor_of_the_winning_generation_is_not_recorded_as_superseded() {
         let mut winner = ControlState::default();
-        force_quorum(&mut winner, 2, A);
+        force_quorum(&mut winner, 2, NODE_A);
         let lost = winner.clone();
-        force_quorum(&mut winner, 3, A);
+        force_quorum(&mut winner, 3, NODE_A);
         assert_eq!(forced_quorum_commands(&lost, &winner), []);
         for forced_quorum in lost.forced_quorums().iter().cloned() {
             winner.apply(&ControlCommand::RecordSupersededForcedQuorum(forced_quorum));

@@ -34,27 +34,27 @@ pub struct DrillReport {
     pub group: Name,
     /// The standby node under test.
     pub tested_node: NodeId,
-    /// The group's highest epoch before the drill, and after it.
+    /// The redundancy group's highest epoch before the drill, and after it.
     pub epochs: (Epoch, Epoch),
     /// The start time, in Unix milliseconds.
     pub at_unix_ms: u64,
     /// The user who requested the drill.
-    pub by: String,
+    pub requested_by: String,
     /// The kind of simulated failure, as named in the request.
-    pub kind: String,
+    pub failure_kind: String,
     /// The drill's result.
     pub outcome: DrillOutcome,
     /// The reason why the drill did not pass. Empty if it passed.
-    pub finding: String,
+    pub failure_reason: String,
     /// Microseconds until the standby was active, or `None` if it never was.
-    pub taken_after_us: Option<u64>,
+    pub takeover_us: Option<u64>,
     /// The worst packet loss on the tested node, in percent. `None` if there was too little traffic to measure it.
     pub loss_percent: Option<u8>,
 }
 
 impl DrillReport {
     /// Whether `epoch` of `group` started during this drill.
-    pub fn covers(&self, group: &Name, epoch: Epoch) -> bool {
+    pub fn covers_epoch(&self, group: &Name, epoch: Epoch) -> bool {
         let (before, after) = self.epochs;
         self.group == *group && before < epoch && epoch <= after
     }
@@ -83,9 +83,9 @@ impl DrillReports {
         };
         let report = DrillReport {
             group: short(report.group.as_str()).as_str().into(),
-            by: short(&report.by),
-            kind: short(&report.kind),
-            finding: short(&report.finding),
+            requested_by: short(&report.requested_by),
+            failure_kind: short(&report.failure_kind),
+            failure_reason: short(&report.failure_reason),
             ..*report
         };
         if !self.0.contains(&report) {
@@ -101,17 +101,17 @@ impl DrillReports {
 mod tests {
     use super::*;
 
-    fn report(at_unix_ms: u64) -> DrillReport {
+    fn drill_report(at_unix_ms: u64) -> DrillReport {
         DrillReport {
             group: "pair".into(),
             tested_node: NodeId(2),
             epochs: (Epoch(0x101), Epoch(0x301)),
             at_unix_ms,
-            by: "root".to_owned(),
-            kind: "node".to_owned(),
+            requested_by: "root".to_owned(),
+            failure_kind: "node".to_owned(),
             outcome: DrillOutcome::Failed,
-            finding: "ü".repeat(300),
-            taken_after_us: None,
+            failure_reason: "ü".repeat(300),
+            takeover_us: None,
             loss_percent: None,
         }
     }
@@ -120,10 +120,14 @@ mod tests {
     fn drill_reports_are_bounded_deduplicated_and_truncated() {
         let mut reports = DrillReports::default();
         for at in (0..40).flat_map(|at| [at, at]) {
-            reports.record(&report(at));
+            reports.record(&drill_report(at));
         }
         let kept: Vec<_> = reports.iter().map(|report| report.at_unix_ms).collect();
         assert_eq!(kept, (8..40).collect::<Vec<_>>());
-        assert!(reports.iter().all(|it| it.finding == "ü".repeat(200)));
+        assert!(
+            reports
+                .iter()
+                .all(|it| it.failure_reason == "ü".repeat(200))
+        );
     }
 }

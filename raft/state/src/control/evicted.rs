@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::Revision;
 
 use super::command::ControlCommand;
-use super::history::History;
+use super::history::ConfigHistory;
 use super::state::{ConfigRecord, ControlState};
 
 /// Returns the configurations that `commands`, the tail of a log, committed and that the history `kept` has evicted,
@@ -17,12 +17,12 @@ use super::state::{ConfigRecord, ControlState};
 /// successful one.
 pub fn evicted_configs<'a>(
     commands: impl Iterator<Item = &'a ControlCommand>,
-    kept: &History,
+    kept: &ConfigHistory,
 ) -> Vec<ConfigRecord> {
     let Some(oldest) = kept.iter().next().map(|record| record.revision) else {
         return Vec::new();
     };
-    let mut steps: Vec<ChainLink<'_>> = Vec::new();
+    let mut steps: Vec<CommitChainLink<'_>> = Vec::new();
     // `ends` maps each revision that a chain has reached to the steps that reached it. `passed` has the revisions that
     // chains have moved past.
     let mut ends = BTreeMap::<Revision, Vec<usize>>::new();
@@ -39,7 +39,7 @@ pub fn evicted_configs<'a>(
         if predecessors.is_some() || !passed.contains(&commit.base) {
             ends.entry(revision).or_default().push(steps.len());
             let predecessors = predecessors.unwrap_or_default();
-            steps.push(ChainLink {
+            steps.push(CommitChainLink {
                 commit,
                 predecessors,
             });
@@ -55,14 +55,15 @@ pub fn evicted_configs<'a>(
     while let Some(number) = last.pop() {
         if let Some(step) = steps.get_mut(number) {
             last.append(&mut step.predecessors);
-            made.insert(number, step.commit.record());
+            made.insert(number, step.commit.to_config_record());
         }
     }
     made.into_values().flatten().collect()
 }
 
-/// A commit in a chain, which succeeded if its predecessors did.
-struct ChainLink<'a> {
+/// A logged commit in a chain where each is based on the revision of the previous one. It succeeded if its predecessors
+/// did.
+struct CommitChainLink<'a> {
     commit: LoggedCommit<'a>,
     /// Indices of the commits that may have created its base. Empty if the base may predate the log.
     predecessors: Vec<usize>,
@@ -75,7 +76,7 @@ struct LoggedCommit<'a> {
     text: &'a str,
     author: &'a str,
     at_unix_ms: u64,
-    /// The commit may have been refused despite a current base, because the history was full.
+    /// Whether the commit may have been refused despite a current base revision, because the history was full.
     may_hit_history_limit: bool,
 }
 
@@ -111,7 +112,7 @@ impl<'a> LoggedCommit<'a> {
         self.base.0.checked_add(1).map(Revision)
     }
 
-    fn record(&self) -> Option<ConfigRecord> {
+    fn to_config_record(self) -> Option<ConfigRecord> {
         Some(ConfigRecord {
             revision: self.revision()?,
             text: self.text.to_owned(),
@@ -136,7 +137,7 @@ mod tests {
     use super::*;
     use crate::control::ControlOutcome;
 
-    fn set(base: u64, text: &str) -> ControlCommand {
+    fn set_config_command(base: u64, text: &str) -> ControlCommand {
         ControlCommand::SetConfig {
             base: Revision(base),
             text: text.to_owned(),
@@ -147,22 +148,22 @@ mod tests {
 
     /// A log of 100 commits, each followed by commits that are refused for an outdated or a future base. One more is
     /// refused for its size.
-    fn log() -> Vec<ControlCommand> {
+    fn log_with_refused_commits() -> Vec<ControlCommand> {
         let tries = |base: u64| {
             [
-                set(base, &format!("{base}")),
-                set(base, "too late"),
+                set_config_command(base, &format!("{base}")),
+                set_config_command(base, "too late"),
                 ControlCommand::Stripped,
-                set(base / 2, "much too late"),
-                set(base + 2, "too early"),
-                set(base + 30, "much too early"),
-                set(500, "a slip of the finger"),
-                set(u64::MAX, "another one"),
+                set_config_command(base / 2, "much too late"),
+                set_config_command(base + 2, "too early"),
+                set_config_command(base + 30, "much too early"),
+                set_config_command(500, "a slip of the finger"),
+                set_config_command(u64::MAX, "another one"),
             ]
         };
         let mut log: Vec<_> = (0..100).flat_map(tries).collect();
         let too_long = "x".repeat(ControlState::MAX_CONFIG_BYTES + 1);
-        log.insert(20 * 8, set(20, &too_long));
+        log.insert(20 * 8, set_config_command(20, &too_long));
         log
     }
 
@@ -188,7 +189,7 @@ mod tests {
 
     #[test]
     fn evicted_configs_are_recovered_from_any_log_suffix() {
-        let log = log();
+        let log = log_with_refused_commits();
         for begin in 0..log.len() {
             let (made, found) = evicted_and_recovered(&log, begin);
             // Whether the first remaining commit was refused may be undecidable.
@@ -208,7 +209,7 @@ mod tests {
             for (number, (is_right, off)) in tries.into_iter().enumerate() {
                 let off = if is_right { 0 } else { off };
                 let base = state.revision().0.saturating_add_signed(off);
-                let command = set(base, &number.to_string());
+                let command = set_config_command(base, &number.to_string());
                 state.apply(&command);
                 log.push(command);
             }
@@ -222,7 +223,7 @@ mod tests {
 
     #[test]
     fn no_configs_are_recovered_when_none_were_evicted() {
-        let log: Vec<_> = (0..10).map(|base| set(base, "x")).collect();
+        let log: Vec<_> = (0..10).map(|base| set_config_command(base, "x")).collect();
         let mut state = ControlState::default();
         for command in &log {
             state.apply(command);

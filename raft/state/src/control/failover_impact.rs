@@ -7,7 +7,8 @@ use types::{Epoch, Name};
 
 use super::role_change::RoleChanges;
 
-/// The failover results that the new active node reports later.
+/// The effects of a failover that the new active node reports some seconds later: lost sessions and the peer's clock
+/// offset.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct FailoverImpact {
     /// The redundancy group.
@@ -18,7 +19,7 @@ pub struct FailoverImpact {
     /// was received.
     pub clock_ahead_us: Option<i64>,
     /// The sessions that the failover interrupted.
-    pub lost: LostSessions,
+    pub lost_sessions: LostSessions,
 }
 
 /// Sessions that a node lacked after a takeover, by reason.

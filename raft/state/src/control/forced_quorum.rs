@@ -12,7 +12,7 @@ use super::cluster_generation::ClusterGeneration;
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum ForcedQuorumReason {
     /// The node forced quorum automatically, on the evidence of peer failure that its policy requires.
-    Evidence,
+    Automatic,
     /// An operator forced quorum.
     Operator,
     /// An operator confirmed that the peer is off, to unfreeze commits.
@@ -23,7 +23,7 @@ impl ForcedQuorumReason {
     /// The reason as shown in command output.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Evidence => "evidence",
+            Self::Automatic => "evidence",
             Self::Operator => "operator",
             Self::Unfreeze => "thaw",
         }
@@ -43,8 +43,8 @@ pub struct ForcedQuorum {
     pub cluster_generation: ClusterGeneration,
     /// What triggered the forced quorum.
     pub reason: ForcedQuorumReason,
-    /// The requester: an operator, or the policy.
-    pub by: String,
+    /// The operator who requested the forced quorum, or the automatic trigger.
+    pub requested_by: String,
     /// The time of the forced quorum, in Unix milliseconds.
     pub at_unix_ms: u64,
     /// The last revision known to be committed in the previous cluster generation. The new generation may start with a

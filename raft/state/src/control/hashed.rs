@@ -26,7 +26,7 @@ impl<T: Serialize> Hashed<T> {
 
 impl<T: Clone + Serialize> Hashed<T> {
     /// Modifies the record and recomputes its hash. Clones keep the old value (copy on write).
-    pub fn change(&mut self, change: impl FnOnce(&mut T)) {
+    pub fn modify(&mut self, change: impl FnOnce(&mut T)) {
         change(Arc::make_mut(&mut self.record));
         self.digest = Checksum::of(&*self.record);
     }

@@ -11,11 +11,11 @@ use crate::checksum::Checksum;
 
 /// Committed configurations, oldest first; the last one is the running one.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct History {
+pub struct ConfigHistory {
     records: VecDeque<Hashed<ConfigRecord>>,
 }
 
-impl History {
+impl ConfigHistory {
     /// Maximum number of configurations in the history.
     pub const MAX_RECORDS: usize = 64;
     /// Maximum total size of the texts, in bytes. The running configuration is kept regardless of its size.

@@ -7,18 +7,18 @@ use types::NodeId;
 
 /// A maintenance window of a node. It expires automatically, so that a forgotten one cannot reduce redundancy forever.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Maintenance {
+pub struct MaintenanceWindow {
     /// The start time, in Unix milliseconds.
     pub started_unix_ms: u64,
     /// The latest end time, in Unix milliseconds. Each node compares it with its own clock.
     pub until_unix_ms: u64,
     /// The operator who started the maintenance.
-    pub by: String,
+    pub started_by: String,
     /// The reason for the maintenance; may be empty.
-    pub why: String,
+    pub reason: String,
 }
 
-impl Maintenance {
+impl MaintenanceWindow {
     fn is_active_at(&self, now_unix_ms: u64) -> bool {
         let left = self.until_unix_ms.saturating_sub(now_unix_ms);
         (1..=MaintenanceWindows::MAX_DURATION_MS).contains(&left)
@@ -28,7 +28,7 @@ impl Maintenance {
 /// The latest maintenance window of each node, which may have expired.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct MaintenanceWindows {
-    nodes: BTreeMap<NodeId, Maintenance>,
+    nodes: BTreeMap<NodeId, MaintenanceWindow>,
 }
 
 impl MaintenanceWindows {
@@ -39,36 +39,39 @@ impl MaintenanceWindows {
     pub const MAX_DURATION_MS: u64 = 7 * 86_400_000;
 
     /// The maintenance windows that are active at `now_unix_ms`.
-    pub fn active_at(&self, now_unix_ms: u64) -> impl Iterator<Item = (NodeId, &Maintenance)> {
+    pub fn active_at(
+        &self,
+        now_unix_ms: u64,
+    ) -> impl Iterator<Item = (NodeId, &MaintenanceWindow)> {
         self.nodes
             .iter()
-            .filter(move |(_, work)| work.is_active_at(now_unix_ms))
-            .map(|(node, work)| (*node, work))
+            .filter(move |(_, window)| window.is_active_at(now_unix_ms))
+            .map(|(node, window)| (*node, window))
     }
 
     /// The maintenance window of `node`, if it is active at `now_unix_ms`.
-    pub fn active_for(&self, node: NodeId, now_unix_ms: u64) -> Option<&Maintenance> {
-        let work = self.nodes.get(&node)?;
-        work.is_active_at(now_unix_ms).then_some(work)
+    pub fn active_for(&self, node: NodeId, now_unix_ms: u64) -> Option<&MaintenanceWindow> {
+        let window = self.nodes.get(&node)?;
+        window.is_active_at(now_unix_ms).then_some(window)
     }
 
     /// Starts a maintenance window of `node` or, with `None`, ends it. Starting one also removes the windows that had
     /// expired by then.
-    pub(super) fn set(&mut self, node: NodeId, work: Option<&Maintenance>) {
+    pub(super) fn set(&mut self, node: NodeId, window: Option<&MaintenanceWindow>) {
         self.nodes.remove(&node);
-        let Some(work) = work else { return };
+        let Some(window) = window else { return };
         self.nodes
-            .retain(|_, other| other.until_unix_ms > work.started_unix_ms);
+            .retain(|_, other| other.until_unix_ms > window.started_unix_ms);
         let short = |text: &str| {
             let end = text.floor_char_boundary(Self::MAX_TEXT_BYTES);
             text.get(..end).unwrap_or_default().to_owned()
         };
-        let work = Maintenance {
-            by: short(&work.by),
-            why: short(&work.why),
-            ..*work
+        let window = MaintenanceWindow {
+            started_by: short(&window.started_by),
+            reason: short(&window.reason),
+            ..*window
         };
-        self.nodes.insert(node, work);
+        self.nodes.insert(node, window);
     }
 }
 
@@ -76,57 +79,57 @@ impl MaintenanceWindows {
 mod tests {
     use super::*;
 
-    fn window(started: u64, until: u64) -> Maintenance {
-        Maintenance {
+    fn maintenance_window(started: u64, until: u64) -> MaintenanceWindow {
+        MaintenanceWindow {
             started_unix_ms: started,
             until_unix_ms: until,
-            by: "root".to_owned(),
-            why: "new fan".to_owned(),
+            started_by: "root".to_owned(),
+            reason: "new fan".to_owned(),
         }
     }
 
     #[test]
     fn maintenance_ends_at_its_deadline_or_when_cleared() {
         let (a, b) = (NodeId(1), NodeId(2));
-        let mut works = MaintenanceWindows::default();
-        works.set(a, Some(&window(10, 20)));
-        works.set(b, Some(&window(11, 40)));
-        assert_eq!(works.active_for(a, 19), Some(&window(10, 20)));
-        assert_eq!(works.active_for(a, 20), None);
-        assert_eq!(works.active_at(19).count(), 2);
+        let mut windows = MaintenanceWindows::default();
+        windows.set(a, Some(&maintenance_window(10, 20)));
+        windows.set(b, Some(&maintenance_window(11, 40)));
+        assert_eq!(windows.active_for(a, 19), Some(&maintenance_window(10, 20)));
+        assert_eq!(windows.active_for(a, 20), None);
+        assert_eq!(windows.active_at(19).count(), 2);
         assert_eq!(
-            works
+            windows
                 .active_at(20)
                 .map(|(node, _)| node)
                 .collect::<Vec<_>>(),
             [b]
         );
-        works.set(b, None);
-        assert_eq!(works.active_at(20).count(), 0);
+        windows.set(b, None);
+        assert_eq!(windows.active_at(20).count(), 0);
     }
 
     #[test]
     fn clock_far_in_the_past_does_not_reactivate_expired_maintenance() {
-        let mut works = MaintenanceWindows::default();
-        works.set(
+        let mut windows = MaintenanceWindows::default();
+        windows.set(
             NodeId(1),
-            Some(&window(1_790_000_000_000, 1_790_000_060_000)),
+            Some(&maintenance_window(1_790_000_000_000, 1_790_000_060_000)),
         );
-        assert_eq!(works.active_at(946_684_800_000).count(), 0);
-        assert_eq!(works.active_at(1_790_000_000_000).count(), 1);
+        assert_eq!(windows.active_at(946_684_800_000).count(), 0);
+        assert_eq!(windows.active_at(1_790_000_000_000).count(), 1);
     }
 
     #[test]
     fn expired_maintenance_is_removed_and_long_texts_are_truncated_at_a_char_boundary() {
-        let mut works = MaintenanceWindows::default();
-        works.set(NodeId(1), Some(&window(10, 20)));
-        let long = Maintenance {
-            why: "ü".repeat(150),
-            ..window(20, 30)
+        let mut windows = MaintenanceWindows::default();
+        windows.set(NodeId(1), Some(&maintenance_window(10, 20)));
+        let long = MaintenanceWindow {
+            reason: "ü".repeat(150),
+            ..maintenance_window(20, 30)
         };
-        works.set(NodeId(2), Some(&long));
-        assert_eq!(works.nodes.len(), 1);
-        let kept = works.active_for(NodeId(2), 20).unwrap();
-        assert_eq!(kept.why, "ü".repeat(100));
+        windows.set(NodeId(2), Some(&long));
+        assert_eq!(windows.nodes.len(), 1);
+        let kept = windows.active_for(NodeId(2), 20).unwrap();
+        assert_eq!(kept.reason, "ü".repeat(100));
     }
 }

@@ -23,7 +23,7 @@ pub struct CertificateRecord {
     /// The SHA-256 hash of the whole certificate.
     pub fingerprint: Fingerprint,
     /// The certificate's expiry time (`notAfter`), in Unix seconds.
-    pub until_unix_s: u64,
+    pub expires_unix_s: u64,
 }
 
 /// Whether a member is active in the cluster or being removed.
@@ -52,7 +52,7 @@ pub struct MemberRecord {
     /// The member's last reported software version.
     pub software: String,
     /// The time at which the member joined, in Unix seconds.
-    pub since_unix_s: u64,
+    pub joined_unix_s: u64,
     /// Whether the member is being removed.
     pub membership_state: MembershipState,
 }
@@ -75,23 +75,23 @@ pub struct TokenRecord {
     /// The member that the token's holder replaces, if any.
     pub replaces: Option<NodeId>,
     /// The machine that has redeemed the token, if any.
-    pub used: Option<TokenUse>,
+    pub redeemed_by: Option<TokenRedemption>,
 }
 
 impl TokenRecord {
     /// Whether the token was redeemed by member `id`, or is for replacing it.
     fn concerns_member(&self, id: NodeId) -> bool {
-        self.replaces == Some(id) || self.used.as_ref().is_some_and(|used| used.id == id)
+        self.replaces == Some(id) || self.redeemed_by.as_ref().is_some_and(|used| used.id == id)
     }
 }
 
 /// The machine that redeemed a join token.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct TokenUse {
+pub struct TokenRedemption {
     /// The joining member's name.
     pub name: Name,
     /// The fingerprint of the joining member's public key, which identifies a retry of the same join.
-    pub key: Fingerprint,
+    pub key_fingerprint: Fingerprint,
     /// The member ID assigned to the joining member.
     pub id: NodeId,
 }
@@ -100,13 +100,13 @@ pub struct TokenUse {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum CertificateStatus {
     /// The member list is empty, so `node.toml` defines the members.
-    NoList,
-    /// The certificate belongs to this member.
+    NoMemberList,
+    /// The certificate is listed for the member that presents it.
     Known,
     /// The member does not exist or was removed.
     NotAMember,
     /// The member exists, but this certificate is not among its current ones.
-    OtherCertificate,
+    UnlistedCertificate,
 }
 
 /// The record of a machine that was removed or replaced, or is being removed.
@@ -130,7 +130,7 @@ pub enum RemovalCause {
     /// An operator removed the member.
     Removed {
         /// The operator who requested the removal, such as `uid 0 on a`.
-        by: String,
+        requested_by: String,
     },
     /// Another machine has taken over the member's name and ID.
     Replaced,
@@ -138,7 +138,7 @@ pub enum RemovalCause {
 
 /// The cluster's member list, with join tokens and recent removals.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Members {
+pub struct ClusterMembers {
     records: BTreeMap<NodeId, MemberRecord>,
     tokens: BTreeMap<Fingerprint, TokenRecord>,
     /// The highest member ID ever assigned.
@@ -147,7 +147,7 @@ pub struct Members {
     removals: Vec<MemberRemoval>,
 }
 
-impl Members {
+impl ClusterMembers {
     /// Maximum number of nodes in a cluster.
     pub const MAX_NODES: usize = 2;
     /// Maximum number of witnesses in a cluster.
@@ -187,10 +187,10 @@ impl Members {
     /// Checks whether the certificate with this fingerprint belongs to `node`.
     pub fn certificate_status(&self, node: NodeId, certificate: Fingerprint) -> CertificateStatus {
         match self.records.get(&node) {
-            None if self.is_empty() => CertificateStatus::NoList,
+            None if self.is_empty() => CertificateStatus::NoMemberList,
             None => CertificateStatus::NotAMember,
             Some(record) if record.allows_certificate(certificate) => CertificateStatus::Known,
-            Some(_) => CertificateStatus::OtherCertificate,
+            Some(_) => CertificateStatus::UnlistedCertificate,
         }
     }
 
@@ -208,8 +208,10 @@ impl Members {
         let Some(record) = self.get(node) else {
             return false;
         };
-        let ends = record.certificates.iter().map(|known| known.until_unix_s);
-        let is_newest = ends.max().is_some_and(|it| certificate.until_unix_s >= it);
+        let ends = record.certificates.iter().map(|known| known.expires_unix_s);
+        let is_newest = ends
+            .max()
+            .is_some_and(|it| certificate.expires_unix_s >= it);
         let fingerprint = certificate.fingerprint;
         is_newest && self.removal_for_certificate(node, fingerprint).is_none()
     }
@@ -244,7 +246,7 @@ impl Members {
 
     /// The member that has this certificate listed, regardless of the ID that its presenter claims.
     #[cfg(test)]
-    pub(super) fn owner_of(&self, certificate: Fingerprint) -> Option<&MemberRecord> {
+    pub(super) fn certificate_owner(&self, certificate: Fingerprint) -> Option<&MemberRecord> {
         self.iter().find(|record| {
             !record.certificates.is_empty() && record.allows_certificate(certificate)
         })
@@ -252,7 +254,7 @@ impl Members {
 
     /// A copy for a witness, which needs the members and their certificates but not the join tokens.
     #[must_use]
-    pub fn stripped(&self) -> Self {
+    pub fn redacted_for_witness(&self) -> Self {
         Self {
             tokens: BTreeMap::new(),
             ..self.clone()

@@ -23,19 +23,19 @@ pub use candidate::{Candidate, Candidates};
 pub use cluster_generation::{ClusterGeneration, GenerationRank};
 pub use command::{ControlCommand, ControlOutcome};
 pub use commit_annotation::{CommitAnnotation, CommitAnnotations, ConfirmationState};
-pub use convergence::{Convergence, Convergences};
-pub use divergence::{candidate_commands, forced_quorum_commands, port_claims_of};
+pub use convergence::{RoutingConvergence, RoutingConvergences};
+pub use divergence::{candidate_commands, forced_quorum_commands, port_reclaim_commands};
 pub use drill::{DrillOutcome, DrillReport, DrillReports};
 pub use evicted::evicted_configs;
 pub use failover_impact::{FailoverImpact, FailoverImpacts, LostSessions};
 pub use forced_quorum::{ForcedQuorum, ForcedQuorumReason, ForcedQuorums};
 pub use hashed::Hashed;
-pub use history::History;
-pub use maintenance::{Maintenance, MaintenanceWindows};
+pub use history::ConfigHistory;
+pub use maintenance::{MaintenanceWindow, MaintenanceWindows};
 pub use members::{
-    CertificateRecord, CertificateStatus, CertificateUpdate, JoiningMember, MemberRecord,
-    MemberRemoval, Members, MembersCommand, MembersOutcome, MembershipState, RemovalCause,
-    TokenRecord, TokenRefusal, TokenUse,
+    CertificateRecord, CertificateStatus, CertificateUpdate, ClusterMembers, JoiningMember,
+    MemberRecord, MemberRemoval, MembersCommand, MembersOutcome, MembershipState, RemovalCause,
+    TokenRecord, TokenRedemption, TokenRefusal,
 };
 pub use role_change::{RoleChange, RoleChanges, TakeoverPhases};
-pub use state::{ConfigRecord, ControlState, PortBlocks, Role, StateGeneration};
+pub use state::{ActiveRole, ConfigRecord, ControlState, PortBlocks, StateGeneration};

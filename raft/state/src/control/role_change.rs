@@ -26,9 +26,9 @@ pub struct RoleChange {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct TakeoverPhases {
     /// Microseconds from the last packet of the former active node to the decision. `None` if none was received.
-    pub last_seen_us: Option<u64>,
+    pub since_last_seen_us: Option<u64>,
     /// Microseconds from the first sign of the peer's failure to the decision.
-    pub detected_us: u64,
+    pub since_detection_us: u64,
     /// Microseconds from the decision until the session processors were notified.
     pub programmed_us: u64,
     /// Microseconds from the decision until the first announcement was sent.
@@ -36,7 +36,7 @@ pub struct TakeoverPhases {
     /// Microseconds from the decision until the first packet was forwarded. `None` until one is.
     pub first_packet_us: Option<u64>,
     /// The number of sessions that were already installed at the takeover.
-    pub sessions: u64,
+    pub installed_sessions: u64,
 }
 
 impl RoleChange {
@@ -68,7 +68,7 @@ impl RoleChanges {
         let oldest = self.records.front();
         let is_full = self.records.len() == Self::MAX_RECORDS;
         let is_older = oldest.is_some_and(|oldest| change.sort_key() < oldest.sort_key());
-        (is_full && is_older) || self.find(change).is_ok()
+        (is_full && is_older) || self.search_index(change).is_ok()
     }
 
     /// Adds `change`, unless it is a duplicate, too old, or has an oversized cause.
@@ -76,7 +76,7 @@ impl RoleChanges {
         if self.is_recorded_or_expired(change) || change.cause.len() > Self::MAX_CAUSE_BYTES {
             return;
         }
-        if let Err(index) = self.find(change) {
+        if let Err(index) = self.search_index(change) {
             self.records.insert(index, change.clone());
         }
         if self.records.len() > Self::MAX_RECORDS {
@@ -84,7 +84,7 @@ impl RoleChanges {
         }
     }
 
-    fn find(&self, change: &RoleChange) -> Result<usize, usize> {
+    fn search_index(&self, change: &RoleChange) -> Result<usize, usize> {
         let key = |change: &RoleChange| (change.sort_key(), change.group.clone());
         self.records.binary_search_by_key(&key(change), key)
     }
@@ -94,7 +94,7 @@ impl RoleChanges {
 mod tests {
     use super::*;
 
-    fn change(count: u64, left: bool) -> RoleChange {
+    fn role_change(count: u64, is_release: bool) -> RoleChange {
         RoleChange {
             group: "pair".into(),
             epoch: Epoch((count << 8) | 1),
@@ -102,7 +102,7 @@ mod tests {
             // Timestamps run backwards, to simulate clock skew.
             at_unix_ms: 1_000_000 - count,
             cause: "startup".to_owned(),
-            takeover: (!left).then(TakeoverPhases::default),
+            takeover: (!is_release).then(TakeoverPhases::default),
         }
     }
 
@@ -110,33 +110,40 @@ mod tests {
     fn role_changes_are_ordered_by_epoch_and_deduplicated() {
         let mut changes = RoleChanges::default();
         for reported in [
-            change(2, false),
-            change(1, true),
-            change(1, false),
-            change(2, false),
+            role_change(2, false),
+            role_change(1, true),
+            role_change(1, false),
+            role_change(2, false),
         ] {
             changes.record(&reported);
             assert!(changes.is_recorded_or_expired(&reported));
         }
         let kept: Vec<_> = changes.iter().cloned().collect();
-        assert_eq!(kept, [change(1, false), change(1, true), change(2, false)]);
+        assert_eq!(
+            kept,
+            [
+                role_change(1, false),
+                role_change(1, true),
+                role_change(2, false)
+            ]
+        );
     }
 
     #[test]
     fn oldest_role_changes_are_evicted_and_not_added_again() {
         let mut changes = RoleChanges::default();
         for count in 1..=200 {
-            changes.record(&change(count, false));
+            changes.record(&role_change(count, false));
         }
         assert_eq!(changes.iter().len(), RoleChanges::MAX_RECORDS);
         let oldest = changes.iter().next().cloned();
-        changes.record(&change(3, false));
+        changes.record(&role_change(3, false));
         assert_eq!(changes.iter().next().cloned(), oldest);
         assert!(
-            changes.is_recorded_or_expired(&change(3, false)),
+            changes.is_recorded_or_expired(&role_change(3, false)),
             "an evicted change is not proposed again"
         );
-        assert!(!changes.is_recorded_or_expired(&change(201, false)));
+        assert!(!changes.is_recorded_or_expired(&role_change(201, false)));
     }
 
     #[test]
@@ -144,7 +151,7 @@ mod tests {
         let mut changes = RoleChanges::default();
         changes.record(&RoleChange {
             cause: "x".repeat(RoleChanges::MAX_CAUSE_BYTES + 1),
-            ..change(1, false)
+            ..role_change(1, false)
         });
         assert_eq!(changes.iter().len(), 0);
     }

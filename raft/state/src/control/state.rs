@@ -9,14 +9,14 @@ use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 
 use super::candidate::Candidates;
 use super::commit_annotation::{CommitAnnotations, ConfirmationState};
-use super::convergence::Convergences;
+use super::convergence::RoutingConvergences;
 use super::drill::DrillReports;
 use super::failover_impact::FailoverImpacts;
 use super::forced_quorum::ForcedQuorums;
 use super::hashed::Hashed;
-use super::history::History;
+use super::history::ConfigHistory;
 use super::maintenance::MaintenanceWindows;
-use super::members::Members;
+use super::members::ClusterMembers;
 use super::role_change::RoleChanges;
 use crate::checksum::Checksum;
 use crate::cluster::Incarnation;
@@ -37,7 +37,7 @@ pub struct ConfigRecord {
 
 /// The recorded active node of a redundancy group, with its epoch.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Role {
+pub struct ActiveRole {
     /// The active node.
     pub node: NodeId,
     /// The epoch in which the node became active.
@@ -54,28 +54,28 @@ pub struct StateGeneration {
     pub bootstrap_node: NodeId,
     /// The incarnation of the bootstrapping node.
     pub incarnation: Incarnation,
-    /// The wire number of the cluster generation that committed this state generation; 0 in the first. Diverged cluster
-    /// generations number their state generations independently.
+    /// The cluster generation that committed this state generation, encoded as in RPC headers; 0 for the first cluster
+    /// generation. Diverged cluster generations number their state generations independently.
     pub cluster_generation_wire: u64,
 }
 
 impl StateGeneration {
-    /// Encodes the generation as the number that every state group message carries. It differs between state
-    /// generations, also if their cluster generations differ only by incarnation. If those were started by different
-    /// nodes, the chance of a collision is one in four billion.
+    /// Encodes the state generation as the number that every state group message carries. The number is distinct for
+    /// each state generation, even across cluster generations that differ only by incarnation. Across cluster
+    /// generations started by different nodes, the chance of a collision is one in four billion.
     pub const fn to_wire(self) -> u64 {
         // An odd multiplier maps distinct incarnations to distinct values.
-        const SPREAD: u64 = 0x9e37_79b9;
+        const INCARNATION_MULTIPLIER: u64 = 0x9e37_79b9;
         let incarnation = self.cluster_generation_wire >> u32::BITS;
         let cluster_generation_wire =
-            self.cluster_generation_wire ^ incarnation.wrapping_mul(SPREAD);
+            self.cluster_generation_wire ^ incarnation.wrapping_mul(INCARNATION_MULTIPLIER);
         (cluster_generation_wire << u32::BITS)
             | (self.generation << 8) & 0xffff_ff00
             | self.bootstrap_node.0 as u64
     }
 
     /// Extracts the generation number from the result of [`StateGeneration::to_wire`].
-    pub const fn generation_of(wire: u64) -> u64 {
+    pub const fn number_from_wire(wire: u64) -> u64 {
         (wire >> 8) & 0x00ff_ffff
     }
 }
@@ -86,20 +86,20 @@ pub type PortBlocks = BTreeMap<IpAddr, Hashed<BTreeMap<u16, NodeId>>>;
 /// The committed state of the control group.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct ControlState {
-    pub(super) history: History,
-    pub(super) roles: BTreeMap<Name, Role>,
-    /// Granted blocks of each external address.
+    pub(super) history: ConfigHistory,
+    pub(super) roles: BTreeMap<Name, ActiveRole>,
+    /// The granted NAT port blocks of each external address, with their owners.
     pub(super) port_blocks: PortBlocks,
     pub(super) state_generation: Option<StateGeneration>,
     pub(super) candidates: Candidates,
     pub(super) forced_quorums: ForcedQuorums,
-    pub(super) members: Members,
+    pub(super) members: ClusterMembers,
     pub(super) role_changes: Hashed<RoleChanges>,
     pub(super) maintenance_windows: MaintenanceWindows,
     pub(super) superseded_forced_quorums: ForcedQuorums,
     pub(super) drills: Hashed<DrillReports>,
     pub(super) failover_impacts: Hashed<FailoverImpacts>,
-    pub(super) convergences: Hashed<Convergences>,
+    pub(super) convergences: Hashed<RoutingConvergences>,
     pub(super) annotations: Hashed<CommitAnnotations>,
     // The fields from here on are extensions.
     #[serde(skip)]
@@ -110,7 +110,7 @@ impl ControlState {
     /// Longest configuration text: it must fit into one message between members.
     pub const MAX_CONFIG_BYTES: usize = types::MAX_CONFIGURATION_BYTES;
 
-    /// The version whose formats members write.
+    /// The committed cluster version, which selects the formats that members write.
     pub const fn cluster_version(&self) -> ClusterVersion {
         self.cluster_version
     }
@@ -121,7 +121,7 @@ impl ControlState {
     }
 
     /// The running configuration and its predecessors.
-    pub const fn history(&self) -> &History {
+    pub const fn history(&self) -> &ConfigHistory {
         &self.history
     }
 
@@ -151,7 +151,7 @@ impl ControlState {
     }
 
     /// The member list and the join tokens.
-    pub const fn members(&self) -> &Members {
+    pub const fn members(&self) -> &ClusterMembers {
         &self.members
     }
 
@@ -166,7 +166,7 @@ impl ControlState {
     }
 
     /// How the routing protocols converged after the most recent takeovers.
-    pub fn convergences(&self) -> &Convergences {
+    pub fn convergences(&self) -> &RoutingConvergences {
         &self.convergences
     }
 
@@ -187,12 +187,12 @@ impl ControlState {
     }
 
     /// The recorded active node and epoch of `group`.
-    pub fn role(&self, group: &Name) -> Option<Role> {
+    pub fn role(&self, group: &Name) -> Option<ActiveRole> {
         self.roles.get(group).copied()
     }
 
     /// The recorded active node of every redundancy group that has ever had one.
-    pub const fn roles(&self) -> &BTreeMap<Name, Role> {
+    pub const fn roles(&self) -> &BTreeMap<Name, ActiveRole> {
         &self.roles
     }
 
@@ -203,7 +203,7 @@ impl ControlState {
     }
 
     /// The NAT port blocks of `address` granted to `node`, in ascending order. Preassigned blocks are not included.
-    pub fn granted(&self, node: NodeId, address: IpAddr) -> Vec<u16> {
+    pub fn granted_port_blocks(&self, node: NodeId, address: IpAddr) -> Vec<u16> {
         self.port_blocks
             .get(&address)
             .into_iter()
@@ -213,12 +213,12 @@ impl ControlState {
             .collect()
     }
 
-    /// Every granted block with its owner, by external address.
+    /// Every granted NAT port block with its owner, by external address.
     pub const fn port_blocks(&self) -> &PortBlocks {
         &self.port_blocks
     }
 
-    /// Nodes that were removed and still have granted blocks, ascending.
+    /// The removed nodes that still own NAT port blocks, in ascending order.
     pub fn removed_with_port_blocks(&self) -> Vec<NodeId> {
         let owners = self.port_blocks.values().flat_map(|it| it.values());
         let owners: std::collections::BTreeSet<NodeId> = owners.copied().collect();
@@ -233,10 +233,10 @@ impl ControlState {
 
     /// A copy with only what a witness stores: the state generation, the member list and the cluster version.
     #[must_use]
-    pub fn stripped(&self) -> Self {
+    pub fn redacted_for_witness(&self) -> Self {
         Self {
             state_generation: self.state_generation,
-            members: self.members.stripped(),
+            members: self.members.redacted_for_witness(),
             cluster_version: self.cluster_version,
             ..Self::default()
         }
@@ -293,15 +293,15 @@ impl ControlState {
 
 /// Extension tag of the cluster version, a big-endian `u32`.
 const CLUSTER_VERSION_TAG: u8 = 1;
-/// The snapshot version of cluster version 13, which has no extensions.
-const V13_FORMAT: u8 = 9;
+/// The snapshot format version used at cluster version 13, which has no extensions.
+const V13_SNAPSHOT_FORMAT: u8 = 9;
 
 impl Versioned for ControlState {
     const VERSION: u8 = 10;
 
     fn format_version(&self) -> u8 {
         if self.cluster_version == ClusterVersion::V13 {
-            V13_FORMAT
+            V13_SNAPSHOT_FORMAT
         } else {
             Self::VERSION
         }
@@ -310,7 +310,7 @@ impl Versioned for ControlState {
     fn write_extensions(&self, out: &mut Vec<u8>) {
         if self.cluster_version >= ClusterVersion::V14 {
             let version = self.cluster_version.0.to_be_bytes();
-            extensions::put(out, CLUSTER_VERSION_TAG, &version);
+            extensions::write_field(out, CLUSTER_VERSION_TAG, &version);
         }
     }
 
@@ -325,7 +325,7 @@ impl Versioned for ControlState {
 
     fn decode_older(version: u8, content: &[u8]) -> Option<Result<Self, SnapshotError>> {
         // No release wrote an older version.
-        (version == V13_FORMAT)
+        (version == V13_SNAPSHOT_FORMAT)
             .then(|| postcard::from_bytes(content).map_err(SnapshotError::Damaged))
     }
 }

@@ -1,8 +1,8 @@
 //! The state machine that decides which side steps down when two cluster generations meet.
 //!
 //! ```text
-//!            peer has a higher generation ────────────────────────────► StepDown
-//!   Open ── equal generation, peer has higher rank ────────► Closing
+//!              peer has a higher generation ──────────────────────────► StepDown
+//!   Accepting ── equal generation, peer has higher rank ───► Draining
 //!     ▲                                                        │ no proposals in flight
 //!     │◄────────── own rank is now higher ─────────────────────┤
 //!     │                                                        ▼
@@ -34,9 +34,9 @@ pub use messages::{Action, Event, StepDownReply, StepDownRequest};
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-enum Phase {
-    Open,
-    Closing {
+enum StepDownPhase {
+    AcceptingProposals,
+    DrainingProposals {
         winner: GenerationRank,
     },
     Frozen {
@@ -52,9 +52,10 @@ enum Phase {
 pub struct StepDownMachine {
     name: Name,
     cluster_generation: ClusterGeneration,
-    /// The commit index that this node reports in its rank. It does not change while frozen.
-    committed: Option<u64>,
-    phase: Phase,
+    /// The commit index that this node reports to the peer for ranking; `None` unless it leads. It does not change
+    /// while a step-down request is pending.
+    commit_index: Option<u64>,
+    phase: StepDownPhase,
     next_request_id: u64,
 }
 
@@ -69,8 +70,8 @@ impl StepDownMachine {
         Self {
             name,
             cluster_generation,
-            committed: None,
-            phase: Phase::Open,
+            commit_index: None,
+            phase: StepDownPhase::AcceptingProposals,
             next_request_id: first_request_id,
         }
     }
@@ -78,16 +79,19 @@ impl StepDownMachine {
     /// Whether proposals are refused because this node may have to step down.
     pub const fn is_frozen(&self) -> bool {
         match self.phase {
-            Phase::Closing { .. } | Phase::Frozen { .. } | Phase::SteppedDown => true,
-            Phase::Open => false,
+            StepDownPhase::DrainingProposals { .. }
+            | StepDownPhase::Frozen { .. }
+            | StepDownPhase::SteppedDown => true,
+            StepDownPhase::AcceptingProposals => false,
         }
     }
 
-    /// This node's rank, or `None` while it has no commit index as leader.
+    /// This node's rank against a competing cluster generation (generation, commit index, name); `None` unless it leads
+    /// and has a commit index.
     pub fn rank(&self) -> Option<GenerationRank> {
-        self.committed.map(|committed| GenerationRank {
+        self.commit_index.map(|commit_index| GenerationRank {
             cluster_generation: self.cluster_generation,
-            committed,
+            commit_index,
             name: self.name.clone(),
         })
     }
@@ -95,18 +99,20 @@ impl StepDownMachine {
     /// The time at which the next [`Event::Tick`] is due, if a request is outstanding.
     pub const fn next_deadline(&self) -> Option<Instant> {
         match self.phase {
-            Phase::Frozen { retry_at, .. } => Some(retry_at),
-            Phase::Open | Phase::Closing { .. } | Phase::SteppedDown => None,
+            StepDownPhase::Frozen { retry_at, .. } => Some(retry_at),
+            StepDownPhase::AcceptingProposals
+            | StepDownPhase::DrainingProposals { .. }
+            | StepDownPhase::SteppedDown => None,
         }
     }
 
     /// Processes `event`, and returns the actions for the caller to perform.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
-        if self.phase == Phase::SteppedDown {
+        if self.phase == StepDownPhase::SteppedDown {
             return match event {
                 Event::GenerationChanged(generation) => self.on_generation_changed(generation),
-                Event::RequestReceived(request) => vec![retry_later(request.request_id)],
-                Event::Committed(_)
+                Event::RequestReceived(request) => vec![retry_later_reply(request.request_id)],
+                Event::CommitIndex(_)
                 | Event::PeerRank(_)
                 | Event::PeerStoreEmpty
                 | Event::ProposalsDrained { .. }
@@ -115,10 +121,10 @@ impl StepDownMachine {
             };
         }
         match event {
-            Event::Committed(committed) => self.on_commit_index(committed),
+            Event::CommitIndex(committed) => self.on_commit_index(committed),
             Event::GenerationChanged(generation) => self.on_generation_changed(generation),
             Event::PeerRank(peer_rank) => self.on_peer_rank(peer_rank),
-            Event::PeerStoreEmpty => self.open(),
+            Event::PeerStoreEmpty => self.resume_proposals(),
             Event::ProposalsDrained { committed } => self.on_proposals_drained(committed, now),
             Event::RequestReceived(request) => self.on_request(request),
             Event::ReplyReceived { request_id, reply } => self.on_reply(request_id, reply),
@@ -128,24 +134,26 @@ impl StepDownMachine {
 
     fn on_commit_index(&mut self, committed: Option<u64>) -> Vec<Action> {
         match self.phase {
-            Phase::Open | Phase::Closing { .. } => self.committed = committed,
+            StepDownPhase::AcceptingProposals | StepDownPhase::DrainingProposals { .. } => {
+                self.commit_index = committed;
+            }
             // The peer may be acting on the commit index that it was sent.
-            Phase::Frozen { .. } | Phase::SteppedDown => {}
+            StepDownPhase::Frozen { .. } | StepDownPhase::SteppedDown => {}
         }
         Vec::new()
     }
 
     fn on_generation_changed(&mut self, cluster_generation: ClusterGeneration) -> Vec<Action> {
         self.cluster_generation = cluster_generation;
-        self.committed = None;
-        self.open()
+        self.commit_index = None;
+        self.resume_proposals()
     }
 
     /// Accepts proposals again. This is always safe: replies still in flight carry the ID of an ended freeze and are
     /// ignored.
-    fn open(&mut self) -> Vec<Action> {
+    fn resume_proposals(&mut self) -> Vec<Action> {
         let was_frozen = self.is_frozen();
-        self.phase = Phase::Open;
+        self.phase = StepDownPhase::AcceptingProposals;
         let action = was_frozen.then_some(Action::ResumeProposals);
         action.into_iter().collect()
     }
@@ -158,29 +166,29 @@ impl StepDownMachine {
             == self.cluster_generation.generation
             && peer_rank.cluster_generation != self.cluster_generation;
         if conflict
-            && self.phase == Phase::Open
+            && self.phase == StepDownPhase::AcceptingProposals
             && self.rank().is_some_and(|local| local < peer_rank)
         {
-            self.phase = Phase::Closing { winner: peer_rank };
+            self.phase = StepDownPhase::DrainingProposals { winner: peer_rank };
             return vec![Action::StopProposals];
         }
         Vec::new()
     }
 
     fn on_proposals_drained(&mut self, committed: u64, now: Instant) -> Vec<Action> {
-        let Phase::Closing { winner } = &self.phase else {
+        let StepDownPhase::DrainingProposals { winner } = &self.phase else {
             return Vec::new();
         };
         let winner = winner.clone();
-        self.committed = Some(committed);
+        self.commit_index = Some(committed);
         if self.rank().is_none_or(|local| local > winner) {
             // The proposals in flight have raised this node's rank above the peer's.
-            self.phase = Phase::Open;
+            self.phase = StepDownPhase::AcceptingProposals;
             return vec![Action::ResumeProposals];
         }
         let request_id = self.next_request_id;
         self.next_request_id += 1;
-        self.phase = Phase::Frozen {
+        self.phase = StepDownPhase::Frozen {
             winner,
             request_id,
             retry_at: now + RETRY_INTERVAL,
@@ -189,7 +197,7 @@ impl StepDownMachine {
     }
 
     fn tick(&mut self, now: Instant) -> Vec<Action> {
-        let Phase::Frozen {
+        let StepDownPhase::Frozen {
             request_id,
             retry_at,
             ..
@@ -213,7 +221,7 @@ impl StepDownMachine {
     fn on_request(&mut self, request: StepDownRequest) -> Vec<Action> {
         let StepDownRequest { request_id, rank } = request;
         if rank.cluster_generation == self.cluster_generation {
-            return vec![retry_later(request_id)];
+            return vec![retry_later_reply(request_id)];
         }
         if rank.cluster_generation.generation > self.cluster_generation.generation {
             let mut actions = vec![Action::SendReply {
@@ -233,31 +241,31 @@ impl StepDownMachine {
         actions
     }
 
-    fn on_reply(&mut self, asked: u64, reply: StepDownReply) -> Vec<Action> {
-        let Phase::Frozen {
+    fn on_reply(&mut self, replied_id: u64, reply: StepDownReply) -> Vec<Action> {
+        let StepDownPhase::Frozen {
             winner, request_id, ..
         } = &self.phase
         else {
             return Vec::new();
         };
         // A reply to an earlier request was based on another commit index.
-        if *request_id != asked {
+        if *request_id != replied_id {
             return Vec::new();
         }
         match reply {
             StepDownReply::Accepted => self.step_down(winner.cluster_generation),
-            StepDownReply::Refused => self.open(),
+            StepDownReply::Refused => self.resume_proposals(),
             StepDownReply::RetryLater => Vec::new(),
         }
     }
 
     fn step_down(&mut self, to: ClusterGeneration) -> Vec<Action> {
-        self.phase = Phase::SteppedDown;
+        self.phase = StepDownPhase::SteppedDown;
         vec![Action::StepDown { to }]
     }
 }
 
-const fn retry_later(request_id: u64) -> Action {
+const fn retry_later_reply(request_id: u64) -> Action {
     Action::SendReply {
         request_id,
         reply: StepDownReply::RetryLater,

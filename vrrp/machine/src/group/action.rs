@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use types::{Epoch, Instant, NodeId, Probe, SwitchoverReason};
+use types::{ConflictProbe, Epoch, Instant, NodeId, SwitchoverReason};
 
 use super::event::MemberId;
 use crate::advert::Priority;
@@ -19,7 +19,7 @@ pub enum Action {
     /// Keep forwarding until the epoch fence closes or reopens, but stop sending from the virtual MAC addresses, so
     /// that switches do not relearn them here.
     Drain,
-    /// Close the epoch fence: stop forwarding and answering for the virtual addresses.
+    /// Close the epoch fence: stop forwarding, and stop answering for the virtual addresses.
     CloseGate,
     /// Send one ADVERTISEMENT.
     Advertise {
@@ -33,24 +33,24 @@ pub enum Action {
         /// The member whose virtual addresses to announce.
         member: MemberId,
     },
-    /// Send this conflict probe on every member that has a link.
-    Probe(Probe),
+    /// Send this dual-active conflict probe on every member that has a link.
+    Probe(ConflictProbe),
     /// Send a heartbeat on every HA link now, ahead of the schedule.
     Heartbeat,
-    /// Notify operators and other subsystems.
-    Report(Report),
+    /// Pass this report to the log and to other subsystems.
+    Report(GroupReport),
 }
 
-/// A notification for operators and other subsystems.
+/// A redundancy group's notification for operators and other subsystems.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum Report {
+pub enum GroupReport {
     /// The group's state changed.
     Transition(Transition),
     /// The peer is Active too, under a lower epoch.
     Conflict {
-        /// The local epoch, which wins.
+        /// The local node's epoch, which is higher and wins the conflict.
         ours: Epoch,
-        /// The peer's lower epoch.
+        /// The peer's epoch, which is lower and loses the conflict.
         theirs: Epoch,
     },
     /// Both nodes were Active after losing contact, and this node steps down. A `Transition` report follows.
@@ -79,22 +79,22 @@ pub enum Report {
 /// A dual-active incident, reported once by the node that steps down.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DualActive {
-    /// How the conflict was detected.
+    /// How the dual-active conflict was detected.
     pub found_by: DetectionSource,
     /// An upper bound on the dual-active time: how long this node was Active without contact with its peer.
     pub at_most: Duration,
-    /// When this node stepped down.
+    /// When this node stepped down, which ended the dual-active conflict.
     pub ended_at: Instant,
 }
 
 /// How a node detected that its peer is also Active.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum DetectionSource {
-    /// A heartbeat on an HA link.
+    /// A heartbeat on an HA link revealed the conflict.
     Heartbeat,
-    /// An advertisement on a shared interface.
+    /// A VRRP advertisement on a shared interface revealed the conflict.
     Advertisement,
-    /// Conflict probes alone, by ARP or Neighbor Discovery.
+    /// Only conflict probes, by ARP or Neighbor Discovery, revealed the conflict.
     Probe,
     /// A higher epoch recorded in the control group, which may have arrived through the witness.
     Cluster,
@@ -119,7 +119,7 @@ impl fmt::Display for DualActive {
 /// The state of a redundancy group, without associated data.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum StateName {
-    /// Not started or stopped.
+    /// The redundancy group has not started, or has stopped.
     Initialize,
     /// On standby with all links up, ready to take over.
     Backup,
@@ -157,10 +157,10 @@ pub struct Transition {
     /// The epoch that begins (to Active) or ends (from Active), else the highest one known.
     pub epoch: Epoch,
     /// The reason for the transition.
-    pub cause: Cause,
+    pub cause: TransitionCause,
     /// When the last advertisement or heartbeat of the Active router was received.
     pub last_heard_at: Option<Instant>,
-    /// When the cause was first detected.
+    /// When the cause of the transition was first detected.
     pub detected_at: Instant,
     /// When the transition was decided.
     pub decided_at: Instant,
@@ -168,7 +168,7 @@ pub struct Transition {
 
 /// Why a group's state changed.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub enum Cause {
+pub enum TransitionCause {
     /// The node started.
     Startup,
     /// The node is shutting down gracefully.
@@ -177,7 +177,7 @@ pub enum Cause {
     ActiveDownTimer,
     /// The down timers expired, and either no router had been Active or none took the role that this node had released.
     NobodyElse,
-    /// Heartbeats and adverts of the Active peer stopped.
+    /// Heartbeats and advertisements of the Active peer stopped.
     PeerSilent,
     /// The Active router sent priority 0.
     PriorityZero,
@@ -197,7 +197,7 @@ pub enum Cause {
     Release(SwitchoverReason),
 }
 
-impl Cause {
+impl TransitionCause {
     /// A stable label for the cause, without its details, for monitoring systems.
     pub const fn label(self) -> &'static str {
         match self {
@@ -217,7 +217,7 @@ impl Cause {
     }
 }
 
-impl fmt::Display for Cause {
+impl fmt::Display for TransitionCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Startup => f.write_str("startup"),

@@ -4,13 +4,13 @@ use core::cmp::Ordering;
 
 use types::{Epoch, Instant, PeerState, SwitchoverReason};
 
-use super::action::{Action, Cause, DetectionSource, DualActive, Report};
-use super::backup::Backup;
+use super::action::{Action, DetectionSource, DualActive, GroupReport, TransitionCause};
+use super::backup::BackupState;
 use super::dual_active::PeerMessage;
 use super::event::{MemberId, PeerClaim};
 use super::{Group, Role};
 use crate::advert::{Advert, Priority};
-use crate::election::{self, Verdict};
+use crate::election::{self, ElectionResult};
 use crate::router::{RouterEvent, RouterState};
 
 impl Group {
@@ -26,7 +26,7 @@ impl Group {
         {
             return Vec::new();
         }
-        if !self.peer.sends_from(advert.source) || advert.priority == Priority::RELEASE {
+        if !self.peer.is_advert_source(advert.source) || advert.priority == Priority::RELEASE {
             // A third-party router ends a simulated failure.
             let mut actions = self.end_simulated_failure();
             actions.extend(self.elect_by_rfc(id, advert, now));
@@ -56,7 +56,7 @@ impl Group {
         let Some(member) = self.members.get_mut(usize::from(id.0)) else {
             return Vec::new();
         };
-        let mut answers = member.drive(RouterEvent::AdvertReceived(advert), now);
+        let mut answers = member.handle_event(RouterEvent::AdvertReceived(advert), now);
         match member.router.state() {
             RouterState::Active { .. } => {
                 if advert.priority != Priority::RELEASE {
@@ -71,15 +71,15 @@ impl Group {
                 self.active_last_seen_at = Some(now);
                 // A peer from which no heartbeat was ever received is treated like a third-party router.
                 let report = self.report_dual_active(DetectionSource::Advertisement, now);
-                let report = report.filter(|_| self.peer.sends_from(advert.source));
+                let report = report.filter(|_| self.peer.is_advert_source(advert.source));
                 // The receiving member is already Backup; the other members release their addresses.
-                let actions = self.step_down(Cause::BetterRouter(advert.source), now);
+                let actions = self.step_down(TransitionCause::BetterRouter(advert.source), now);
                 report.into_iter().chain(actions).collect()
             }
         }
     }
 
-    pub(super) fn heartbeat_as_active(
+    pub(super) fn on_heartbeat_as_active(
         &mut self,
         claim: PeerClaim,
         epoch: Epoch,
@@ -87,19 +87,21 @@ impl Group {
     ) -> Vec<Action> {
         self.highest_epoch = self.highest_epoch.max(claim.epoch);
         if claim.state == PeerState::Active {
-            let verdict = election::by_epoch(epoch, claim.epoch);
+            let verdict = election::elect_by_epoch(epoch, claim.epoch);
             let by = DetectionSource::Heartbeat;
-            match (self.precedence(&claim), verdict) {
-                (Ordering::Greater, _) => self.yield_all(Cause::BetterPeer(claim.node), by, now),
-                (Ordering::Less, Verdict::Yield) => {
+            match (self.compare_with_peer(&claim), verdict) {
+                (Ordering::Greater, _) => {
+                    self.yield_to_active_peer(TransitionCause::BetterPeer(claim.node), by, now)
+                }
+                (Ordering::Less, ElectionResult::Yield) => {
                     let mut actions = self.raise_epoch(epoch);
                     actions.extend(self.announce_all());
                     actions
                 }
-                (Ordering::Equal, Verdict::Yield) => {
-                    self.yield_all(Cause::HigherEpoch(claim.epoch), by, now)
+                (Ordering::Equal, ElectionResult::Yield) => {
+                    self.yield_to_active_peer(TransitionCause::HigherEpoch(claim.epoch), by, now)
                 }
-                (Ordering::Less | Ordering::Equal, Verdict::Stay) => {
+                (Ordering::Less | Ordering::Equal, ElectionResult::Stay) => {
                     self.defend_active_role(epoch, claim.epoch)
                 }
             }
@@ -108,7 +110,7 @@ impl Group {
             if self.peer.in_conflict {
                 self.peer.in_conflict = false;
                 actions.extend(self.announce_all());
-                actions.push(Action::Report(Report::ConflictOver));
+                actions.push(Action::Report(GroupReport::ConflictOver));
             }
             if claim.epoch > epoch {
                 actions.extend(self.raise_epoch(epoch));
@@ -125,7 +127,7 @@ impl Group {
     /// Uptime alone never makes a node step down: the older node claims a higher epoch, and the other yields to that.
     /// So exactly one stays Active even if only one has the tie-breaker enabled, and whatever their clocks show,
     /// because both compare the same two start times.
-    fn precedence(&self, claim: &PeerClaim) -> Ordering {
+    fn compare_with_peer(&self, claim: &PeerClaim) -> Ordering {
         let is_tie = (self.plan.priority, self.total_penalty()) == (claim.priority, claim.lost);
         let is_senior = self.plan.uptime_tiebreaker && self.plan.boot < claim.boot;
         if is_tie && is_senior && !self.is_simulating_failure() {
@@ -150,7 +152,11 @@ impl Group {
         } else if is_past || seen.owner() == Some(self.plan.node) || self.has_just_won(now) {
             self.raise_epoch(epoch)
         } else {
-            self.yield_all(Cause::HigherEpoch(seen), DetectionSource::Cluster, now)
+            self.yield_to_active_peer(
+                TransitionCause::HigherEpoch(seen),
+                DetectionSource::Cluster,
+                now,
+            )
         }
     }
 
@@ -163,7 +169,7 @@ impl Group {
         self.peer.in_conflict = true;
         let mut actions = vec![Action::Heartbeat];
         actions.extend(self.announce_all());
-        actions.push(Action::Report(Report::Conflict { ours, theirs }));
+        actions.push(Action::Report(GroupReport::Conflict { ours, theirs }));
         actions
     }
 
@@ -177,14 +183,14 @@ impl Group {
         epoch
     }
 
-    /// Claims a new epoch while staying Active. A higher one was used by a node that is no longer Active, or that took
-    /// over with fewer links while out of contact, and its records would otherwise outrank the local ones.
+    /// Claims a new epoch while staying Active, so that local records outrank those of a higher epoch that another node
+    /// used. That node is no longer Active, or took over with fewer links while out of contact.
     pub(super) fn raise_epoch(&mut self, from: Epoch) -> Vec<Action> {
         let to = self.claim_next_epoch();
         let mut actions = vec![
             Action::OpenGate(to),
             Action::Heartbeat,
-            Action::Report(Report::EpochRaised { from, to }),
+            Action::Report(GroupReport::EpochRaised { from, to }),
         ];
         actions.extend(self.end_simulated_failure());
         actions
@@ -192,9 +198,9 @@ impl Group {
 
     /// Steps down because another node is already Active: all members become Backup at once, without sending priority
     /// 0.
-    pub(super) fn yield_all(
+    pub(super) fn yield_to_active_peer(
         &mut self,
-        cause: Cause,
+        cause: TransitionCause,
         found_by: DetectionSource,
         now: Instant,
     ) -> Vec<Action> {
@@ -203,13 +209,13 @@ impl Group {
         }
         let from = self.state_name();
         let mut actions = vec![Action::CloseGate];
-        actions.extend(self.drive_all(RouterEvent::Yield, now));
-        self.role = Role::Backup(Backup::holding_until(now));
+        actions.extend(self.drive_members(RouterEvent::Yield, now));
+        self.role = Role::Backup(BackupState::holding_until(now));
         self.active_last_seen_at = Some(now);
         self.peer.in_conflict = false;
         actions.push(Action::Heartbeat);
         actions.extend(self.report_dual_active(found_by, now));
-        actions.push(self.transition(from, cause, now, now));
+        actions.push(self.report_transition(from, cause, now, now));
         actions
     }
 
@@ -217,7 +223,7 @@ impl Group {
     /// stalled process detects the loss of contact and its replacement in the same instant.
     fn report_dual_active(&self, found_by: DetectionSource, now: Instant) -> Option<Action> {
         let since = self.peer.out_of_contact_since.filter(|it| *it < now)?;
-        Some(Action::Report(Report::DualActive(DualActive {
+        Some(Action::Report(GroupReport::DualActive(DualActive {
             found_by,
             at_most: now - since,
             ended_at: now,
@@ -228,7 +234,7 @@ impl Group {
     /// reclaims the role after `hold_until` if none does.
     pub(super) fn hand_over(
         &mut self,
-        cause: Cause,
+        cause: TransitionCause,
         hold_until: Instant,
         now: Instant,
     ) -> Vec<Action> {
@@ -236,16 +242,16 @@ impl Group {
             Role::Active { .. } => {
                 let from = self.state_name();
                 let mut actions = vec![Action::Drain];
-                actions.extend(self.drive_all(RouterEvent::Withdraw, now));
-                let reason = if let Cause::Release(reason) = cause {
+                actions.extend(self.drive_members(RouterEvent::Withdraw, now));
+                let reason = if let TransitionCause::Release(reason) = cause {
                     reason
                 } else {
                     SwitchoverReason::OutOfReach
                 };
-                self.role = Role::Backup(Backup::released(reason, now, hold_until));
+                self.role = Role::Backup(BackupState::released(reason, now, hold_until));
                 self.peer.in_conflict = false;
                 actions.push(Action::Heartbeat);
-                actions.push(self.transition(from, cause, now, now));
+                actions.push(self.report_transition(from, cause, now, now));
                 let peer = self.peer.current_claim();
                 if peer.is_some_and(|claim| claim.state == PeerState::Active) {
                     actions.extend(self.on_successor_active(now));

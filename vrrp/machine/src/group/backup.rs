@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use types::{Instant, PeerState, SwitchoverReason};
 
-use super::action::{Action, Cause, Report};
+use super::action::{Action, GroupReport, TransitionCause};
 use super::event::{MemberId, PeerClaim, is_stepping_down};
 use super::{Group, Role};
 use crate::advert::{Advert, Priority};
@@ -23,7 +23,7 @@ enum TakeoverEvidence {
 }
 
 impl TakeoverEvidence {
-    const fn at(self) -> Option<Instant> {
+    const fn detected_at(self) -> Option<Instant> {
         match self {
             Self::None => None,
             Self::HeartbeatsStopped(at) | Self::Resigned(at) | Self::SteppedDown(at) => Some(at),
@@ -31,12 +31,12 @@ impl TakeoverEvidence {
     }
 
     /// The takeover cause for this evidence. `reason` is the switchover reason in the peer's last heartbeat.
-    const fn cause(self, reason: Option<SwitchoverReason>) -> Cause {
+    const fn cause(self, reason: Option<SwitchoverReason>) -> TransitionCause {
         match self {
-            Self::None => Cause::ActiveDownTimer,
-            Self::HeartbeatsStopped(_) => Cause::PeerSilent,
-            Self::Resigned(_) => Cause::PriorityZero,
-            Self::SteppedDown(_) => Cause::PeerReleased(reason),
+            Self::None => TransitionCause::ActiveDownTimer,
+            Self::HeartbeatsStopped(_) => TransitionCause::PeerSilent,
+            Self::Resigned(_) => TransitionCause::PriorityZero,
+            Self::SteppedDown(_) => TransitionCause::PeerReleased(reason),
         }
     }
 }
@@ -55,8 +55,8 @@ struct Drain {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Backup {
-    /// No takeover happens before this time.
+pub(super) struct BackupState {
+    /// The end of the hold time, before which this node does not take over.
     hold_until: Instant,
     /// The state that heartbeats report until `hold_until`: `Released` to offer the role, or else `Initialize`.
     pub(super) reported_state: PeerState,
@@ -64,14 +64,15 @@ pub(super) struct Backup {
     pub(super) switchover_reason: Option<SwitchoverReason>,
     /// Set while this node still forwards after a switchover.
     drain: Option<Drain>,
-    /// Delays a takeover because the local thread ran late. It is granted at most once until the next advertisement.
+    /// The end of a takeover delay that is granted because the local thread ran late, at most once until the next
+    /// advertisement.
     grace_until: Option<Instant>,
     evidence: TakeoverEvidence,
     /// Whether the Active peer's missing advertisements have been reported.
     missing_adverts_reported: bool,
 }
 
-impl Backup {
+impl BackupState {
     pub(super) const fn holding_until(hold_until: Instant) -> Self {
         Self {
             hold_until,
@@ -84,8 +85,8 @@ impl Backup {
         }
     }
 
-    /// The state after releasing the role at `now`; it is not reclaimed before `hold_until`. Unless the reason allows
-    /// any successor, the role is offered only to a peer with at least as many links.
+    /// The Backup state after releasing the active role at `now`; the role is not reclaimed before `hold_until`. Unless
+    /// `reason` allows any successor, the role is offered only to a peer with at least as many links.
     pub(super) const fn released(
         reason: SwitchoverReason,
         now: Instant,
@@ -169,7 +170,7 @@ impl Group {
         let after = now - drain.started_at;
         // End the hold time, so that this node can take over if the successor fails.
         backup.hold_until = backup.hold_until.min(now);
-        Some(Action::Report(Report::HandedOver { after }))
+        Some(Action::Report(GroupReport::HandedOver { after }))
     }
 
     /// Closes the epoch fence once the drain period has ended.
@@ -184,7 +185,7 @@ impl Group {
     }
 
     /// When the group takes over unless an advertisement arrives; `None` while the peer's heartbeats block a takeover.
-    pub(super) fn takeover_due_at(&self, backup: &Backup) -> Option<Instant> {
+    pub(super) fn takeover_due_at(&self, backup: &BackupState) -> Option<Instant> {
         if backup.missing_adverts_reported && self.blocking_peer_claim().is_some() {
             None
         } else {
@@ -194,7 +195,7 @@ impl Group {
 
     /// The earliest takeover time: the latest of the members' down timers, extended by the hold time, the grace period
     /// and the election delay.
-    fn earliest_takeover_at(&self, backup: &Backup) -> Option<Instant> {
+    fn earliest_takeover_at(&self, backup: &BackupState) -> Option<Instant> {
         let has_advertising_link = self.has_advertising_link();
         let down_at = self
             .members
@@ -209,11 +210,11 @@ impl Group {
                 // Heartbeat evidence applies only to members on which the peer is the Active router.
                 let is_peer = member
                     .last_advert
-                    .is_none_or(|last| self.peer.sends_from(last.source));
+                    .is_none_or(|last| self.peer.is_advert_source(last.source));
                 Some(match backup.evidence {
                     TakeoverEvidence::SteppedDown(at) if is_peer => down_at.min(at),
                     TakeoverEvidence::HeartbeatsStopped(at) if is_peer => {
-                        member.quick_down_at(at).unwrap_or(down_at)
+                        member.shortened_down_at(at).unwrap_or(down_at)
                     }
                     TakeoverEvidence::None
                     | TakeoverEvidence::Resigned(_)
@@ -238,7 +239,7 @@ impl Group {
     /// The extra delay that lets a better Backup take over first, so that a simultaneous start does not produce two
     /// Active nodes. More links win, then the better priority. Without heartbeats, a node with a penalty also waits, so
     /// that other routers can take over or reclaim an offered role.
-    fn election_delay(&self, backup: &Backup) -> Duration {
+    fn election_delay(&self, backup: &BackupState) -> Duration {
         let downs = match self.peer.current_claim() {
             Some(claim) => u32::from(match claim.state {
                 PeerState::Backup | PeerState::Fault => {
@@ -280,22 +281,24 @@ impl Group {
         match forbidden {
             None => self.become_active(backup, now),
             Some(claim) => {
-                self.role = Role::Backup(Backup {
+                self.role = Role::Backup(BackupState {
                     missing_adverts_reported: true,
                     ..backup
                 });
-                vec![Action::Report(Report::AdvertsUnheard { peer: claim.node })]
+                vec![Action::Report(GroupReport::AdvertsUnheard {
+                    peer: claim.node,
+                })]
             }
         }
     }
 
     /// Makes all members Active at once, under an epoch above every epoch seen so far.
-    fn become_active(&mut self, backup: Backup, now: Instant) -> Vec<Action> {
+    fn become_active(&mut self, backup: BackupState, now: Instant) -> Vec<Action> {
         let evidence = backup.evidence;
         let is_unclaimed = backup.is_draining() && backup.drain_deadline().is_none();
         let had_no_rival = is_unclaimed || self.active_last_seen_at.is_none();
         let cause = if evidence == TakeoverEvidence::None && had_no_rival {
-            Cause::NobodyElse
+            TransitionCause::NobodyElse
         } else {
             let peer = self.peer.last_claim();
             evidence.cause(peer.and_then(|claim| claim.parting))
@@ -307,14 +310,14 @@ impl Group {
         self.update_effective_priority(now);
         let mut actions = vec![Action::OpenGate(epoch)];
         let (adverts, announcements): (Vec<_>, Vec<_>) = self
-            .drive_all(RouterEvent::Promote, now)
+            .drive_members(RouterEvent::Promote, now)
             .into_iter()
             .partition(|action| matches!(action, Action::Advertise { .. }));
         actions.extend(adverts);
         actions.extend(announcements);
         actions.push(Action::Heartbeat);
-        let detected_at = evidence.at().unwrap_or(now);
-        actions.push(self.transition(from, cause, detected_at, now));
+        let detected_at = evidence.detected_at().unwrap_or(now);
+        actions.push(self.report_transition(from, cause, detected_at, now));
         actions
     }
 
@@ -342,7 +345,7 @@ impl Group {
         } else if let Some(member) = self.members.get_mut(usize::from(id.0)) {
             backup.clear_failure_evidence();
             member.record_advert(advert, now);
-            member.drive(RouterEvent::AdvertReceived(advert), now);
+            member.handle_event(RouterEvent::AdvertReceived(advert), now);
             self.active_last_seen_at = Some(now);
             return self.on_successor_active(now).into_iter().collect();
         }
@@ -361,17 +364,17 @@ impl Group {
     /// Handles a priority 0 advertisement. The peer's applies to all members on which the peer is Active, because its
     /// group fails over together; a third party's applies only to the receiving member.
     fn on_priority_zero(&mut self, id: MemberId, advert: Advert, now: Instant) {
-        let from_peer = self.peer.sends_from(advert.source);
+        let from_peer = self.peer.is_advert_source(advert.source);
         for member in &mut self.members {
             let last = member.last_advert;
-            let last_was_peer = last.is_some_and(|it| self.peer.sends_from(it.source));
+            let last_was_peer = last.is_some_and(|it| self.peer.is_advert_source(it.source));
             if member.id == id || (from_peer && last_was_peer) {
-                member.drive(RouterEvent::AdvertReceived(advert), now);
+                member.handle_event(RouterEvent::AdvertReceived(advert), now);
             }
         }
     }
 
-    pub(super) fn heartbeat_as_backup(
+    pub(super) fn on_heartbeat_as_backup(
         &mut self,
         claim: PeerClaim,
         was_active: bool,
@@ -391,7 +394,7 @@ impl Group {
         }
     }
 
-    pub(super) fn peer_silent_as_backup(&mut self, last: PeerClaim, now: Instant) -> Vec<Action> {
+    pub(super) fn on_timeout_as_backup(&mut self, last: PeerClaim, now: Instant) -> Vec<Action> {
         let Role::Backup(backup) = &mut self.role else {
             return Vec::new();
         };

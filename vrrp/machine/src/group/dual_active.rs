@@ -13,28 +13,28 @@
 use core::cmp::Ordering;
 use core::time::Duration;
 
-use types::{Epoch, Instant, NodeId, Probe};
+use types::{ConflictProbe, Epoch, Instant, NodeId};
 
-use super::action::{Action, Cause, DetectionSource};
+use super::action::{Action, DetectionSource, TransitionCause};
 use super::event::MemberId;
 use super::{Group, Role};
 use crate::advert::Priority;
-use crate::election::{self, Verdict};
+use crate::election::{self, ElectionResult};
 
 /// The time allowed for an epoch claim to be committed in the control group, including a Raft election.
 const EPOCH_COMMIT_TIME: Duration = Duration::from_secs(2);
 
-/// A message from the other Active node.
+/// An advertisement or conflict probe received from the other Active node.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PeerMessage {
     Advert(Priority, NodeId),
-    Probe(Probe),
+    Probe(ConflictProbe),
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Conflict {
+pub(super) struct DualActiveState {
     round: Option<ConflictRound>,
-    /// When this node last won the comparison with the other Active node.
+    /// When this node last won a dual-active election against the peer.
     last_won_at: Option<Instant>,
     /// When to assert the active role a second time.
     pub(super) reassert_at: Option<Instant>,
@@ -47,28 +47,28 @@ struct ConflictRound {
     first_at: Instant,
     last_at: Instant,
     advert: Option<(Priority, NodeId)>,
-    probe: Option<Probe>,
-    /// When this node last asserted its role in reply.
-    answered_at: Option<Instant>,
-    /// The peer has won, and one more probe is scheduled to acknowledge the peer's probe.
+    probe: Option<ConflictProbe>,
+    /// When this node last asserted its active role in reply to the peer.
+    last_replied_at: Option<Instant>,
+    /// Whether the peer has won, and one more probe is scheduled to acknowledge the peer's probe.
     is_conceded: bool,
 }
 
 impl ConflictRound {
     /// The peer's probe, if it acknowledges a probe of this node.
-    fn acknowledging_probe(&self) -> Option<Probe> {
+    fn acknowledging_probe(&self) -> Option<ConflictProbe> {
         self.probe.filter(|theirs| theirs.hears_us)
     }
 }
 
-impl Conflict {
+impl DualActiveState {
     /// Whether a probe from the peer has arrived in the current round.
     pub(super) fn has_probe(&self, interval: Duration, now: Instant) -> bool {
-        self.round(interval, now)
+        self.current_round(interval, now)
             .is_some_and(|round| round.probe.is_some())
     }
 
-    fn round(&self, interval: Duration, now: Instant) -> Option<ConflictRound> {
+    fn current_round(&self, interval: Duration, now: Instant) -> Option<ConflictRound> {
         self.round
             .filter(|round| now - round.last_at < interval * 3)
     }
@@ -82,13 +82,13 @@ impl Group {
         now: Instant,
     ) -> Vec<Action> {
         let interval = self.plan.interval.duration();
-        let known = self.conflict.round(interval, now);
+        let known = self.conflict.current_round(interval, now);
         let mut round = known.unwrap_or(ConflictRound {
             first_at: now,
             last_at: now,
             advert: None,
             probe: None,
-            answered_at: None,
+            last_replied_at: None,
             is_conceded: false,
         });
         round.last_at = now;
@@ -104,23 +104,24 @@ impl Group {
         let is_due = now - round.first_at >= interval * 5 / 8;
         match self.decide_conflict(&round) {
             None => Vec::new(),
-            Some((Verdict::Stay, _)) => {
+            Some((ElectionResult::Stay, _)) => {
                 self.clear_probe_holds();
                 let mut actions = self.raise_epoch_if_outranked(&round, now);
                 actions.extend(self.assert_as_winner(id, round, now));
                 actions
             }
-            Some((Verdict::Yield, cause)) => {
+            Some((ElectionResult::Yield, cause)) => {
                 (self.conflict.last_won_at, self.conflict.reassert_at) = (None, None);
                 if is_due {
                     let by = round
                         .advert
                         .map_or(DetectionSource::Probe, |_| DetectionSource::Advertisement);
-                    return self.yield_all(cause, by, now);
+                    return self.yield_to_active_peer(cause, by, now);
                 }
                 // Repeat the acknowledgement: if it were lost, the peer might step down too, by priority.
                 if round.acknowledging_probe().is_some() && !round.is_conceded {
-                    self.probing.repeat_at(round.first_at + interval / 2);
+                    self.probing
+                        .schedule_extra_probe(round.first_at + interval / 2);
                     self.conflict.round = Some(ConflictRound {
                         is_conceded: true,
                         ..round
@@ -154,22 +155,22 @@ impl Group {
     ) -> Vec<Action> {
         let interval = self.plan.interval.duration();
         let had_won = self.conflict.last_won_at.replace(now).is_some();
-        let answered_at = round.answered_at.filter(|_| had_won);
+        let answered_at = round.last_replied_at.filter(|_| had_won);
         if answered_at.is_some_and(|at| now - at < interval * 5 / 8) {
             return Vec::new();
         }
-        round.answered_at = Some(now);
+        round.last_replied_at = Some(now);
         self.conflict.round = Some(round);
         if answered_at.is_some() {
-            return self.assert_role(id);
+            return self.advertise_and_announce(id);
         }
         self.conflict.reassert_at = Some(now + interval * 3 / 4);
-        vec![self.advert_on(id)]
+        vec![self.advert_action(id)]
     }
 
     /// Resets the conflict and probing state when this node becomes Active.
     pub(super) fn clear_conflict(&mut self) {
-        self.conflict = Conflict::default();
+        self.conflict = DualActiveState::default();
         self.probing.restart();
         self.clear_probe_holds();
     }
@@ -191,52 +192,57 @@ impl Group {
         self.probing.schedule_reply(true, now);
         let linked = self.members.iter().filter(|member| member.link_up);
         linked
-            .flat_map(|member| self.assert_role(member.id))
+            .flat_map(|member| self.advertise_and_announce(member.id))
             .collect()
     }
 
-    fn assert_role(&self, member: MemberId) -> Vec<Action> {
-        vec![self.advert_on(member), Action::Announce { member }]
+    fn advertise_and_announce(&self, member: MemberId) -> Vec<Action> {
+        vec![self.advert_action(member), Action::Announce { member }]
     }
 
-    pub(super) fn advert_on(&self, member: MemberId) -> Action {
+    pub(super) fn advert_action(&self, member: MemberId) -> Action {
         let priority = self.effective_priority();
         Action::Advertise { member, priority }
     }
 
-    /// Decides the conflict, and returns the cause that applies if this node loses. Returns `None` until both nodes
-    /// have the same information.
-    fn decide_conflict(&self, round: &ConflictRound) -> Option<(Verdict, Cause)> {
+    /// Decides a dual-active conflict, and returns the result with the transition cause that applies if this node
+    /// loses. Returns `None` until both nodes have the same information.
+    fn decide_conflict(&self, round: &ConflictRound) -> Option<(ElectionResult, TransitionCause)> {
         if let (Role::Active { epoch }, Some(theirs)) = (self.role, round.acknowledging_probe()) {
             let sender = theirs.sender()?;
-            let count = theirs.lead_over(epoch).map(|lead| epoch.count() + lead);
+            let count = theirs
+                .epochs_ahead_of(epoch)
+                .map(|lead| epoch.count() + lead);
             let claimed = count.map_or(Epoch::NONE, |count| Epoch::new(count, sender));
             return Some(match self.links_down().cmp(&theirs.links_down.into()) {
-                Ordering::Less => (Verdict::Stay, Cause::BetterPeer(sender)),
-                Ordering::Greater => (Verdict::Yield, Cause::BetterPeer(sender)),
+                Ordering::Less => (ElectionResult::Stay, TransitionCause::BetterPeer(sender)),
+                Ordering::Greater => (ElectionResult::Yield, TransitionCause::BetterPeer(sender)),
                 Ordering::Equal => (
-                    election::by_epoch(epoch, claimed),
-                    Cause::HigherEpoch(claimed),
+                    election::elect_by_epoch(epoch, claimed),
+                    TransitionCause::HigherEpoch(claimed),
                 ),
             });
         }
         let theirs = round.advert?;
-        Some((self.decide_by_priority(theirs), Cause::BetterPeer(theirs.1)))
+        Some((
+            self.decide_by_priority(theirs),
+            TransitionCause::BetterPeer(theirs.1),
+        ))
     }
 
-    /// Decides by priority and node ID. Link counts take precedence if the peer's heartbeats arrive, even if only in
-    /// that direction.
-    fn decide_by_priority(&self, theirs: (Priority, NodeId)) -> Verdict {
+    /// Decides a dual-active conflict by priority and node ID. Link counts take precedence if the peer's heartbeats
+    /// arrive, even if only in that direction.
+    fn decide_by_priority(&self, theirs: (Priority, NodeId)) -> ElectionResult {
         let links_down = self.links_down();
         let peer_links_down = self.peer.current_claim().map(|claim| claim.links_down());
         match peer_links_down.map_or(Ordering::Equal, |theirs| links_down.cmp(&theirs)) {
-            Ordering::Less => Verdict::Stay,
+            Ordering::Less => ElectionResult::Stay,
             // The priorities already include the penalties for links that are down.
             Ordering::Equal => {
                 let ours = (self.effective_priority(), self.plan.node);
-                election::by_node(ours, theirs)
+                election::elect_by_node_id(ours, theirs)
             }
-            Ordering::Greater => Verdict::Yield,
+            Ordering::Greater => ElectionResult::Yield,
         }
     }
 }

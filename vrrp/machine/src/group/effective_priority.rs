@@ -46,7 +46,7 @@ pub(super) struct PriorityState {
 }
 
 impl PriorityState {
-    pub(super) fn of(priority: Priority) -> Self {
+    pub(super) fn new(priority: Priority) -> Self {
         Self {
             penalty: PriorityPenalty::default(),
             in_maintenance: false,

@@ -5,13 +5,13 @@ use core::time::Duration;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
-use types::{Epoch, NodeId, PeerState, Probe, SwitchoverReason, Vrid};
+use types::{ConflictProbe, Epoch, NodeId, PeerState, SwitchoverReason, Vrid};
 
 use crate::advert::{Advert, Family, Priority};
 use crate::timers::AdvertInterval;
 use crate::tracking::PriorityPenalty;
 
-/// The index of a member in its group's plan.
+/// The index of a virtual router in its redundancy group's list of members.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct MemberId(pub u8);
 
@@ -21,14 +21,15 @@ impl fmt::Display for MemberId {
     }
 }
 
-/// One virtual router of the group.
+/// The configuration of one virtual router in a redundancy group.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct MemberPlan {
     /// The virtual router ID.
     pub vrid: Vrid,
     /// The virtual router's address family.
     pub family: Family,
-    /// The source address of its advertisements. If that is unspecified, the member sends none and follows the group.
+    /// The source address of the member's advertisements. If it is the unspecified address, the member sends none and
+    /// follows the group's state.
     pub source: IpAddr,
 }
 
@@ -37,8 +38,8 @@ pub struct MemberPlan {
 pub struct GroupPlan {
     /// The local node's ID.
     pub node: NodeId,
-    /// The local priority of every member. Neither node of a pair is the address owner, because the addresses belong to
-    /// both.
+    /// The local VRRP priority, shared by all members. Neither node of a pair is the address owner, because the
+    /// addresses belong to both.
     pub priority: Priority,
     /// Whether a node with a higher priority takes the active role from a working peer.
     pub preempt_mode: bool,
@@ -59,8 +60,8 @@ pub struct GroupPlan {
 }
 
 impl GroupPlan {
-    /// Checks the plan, and enables preemption for an address owner (RFC 9568 §6.1).
-    pub fn checked(mut self) -> Result<Self, InvalidGroup> {
+    /// Validates the group's configuration, and enables preemption for an address owner (RFC 9568 §6.1).
+    pub fn validated(mut self) -> Result<Self, InvalidGroup> {
         if self.members.is_empty() {
             return Err(InvalidGroup::NoMembers);
         }
@@ -75,13 +76,13 @@ impl GroupPlan {
     }
 }
 
-/// Why a redundancy group's plan is invalid.
+/// Why a redundancy group's configuration is invalid.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum InvalidGroup {
-    /// The plan has no virtual routers.
+    /// The redundancy group has no virtual routers.
     #[error("a redundancy group needs at least one virtual router")]
     NoMembers,
-    /// More members than a [`MemberId`] can number.
+    /// The group has more members than a [`MemberId`] can number.
     #[error("{0} virtual routers are more than a redundancy group can have (255)")]
     TooManyMembers(usize),
     /// The priority is 0, which is reserved for releasing the active role.
@@ -97,7 +98,7 @@ pub(super) const fn is_stepping_down(state: PeerState) -> bool {
     }
 }
 
-/// The fields of a heartbeat that the election uses. Each node sends them about itself.
+/// The fields of a heartbeat that the election uses; they describe the sending node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct PeerClaim {
     /// The sender's node ID.
@@ -122,7 +123,7 @@ pub struct PeerClaim {
 /// An input to the group state machine.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Event {
-    /// The process is ready; links that are up have been reported.
+    /// Start the group. All links that are up must have been reported before.
     Startup,
     /// The process is shutting down gracefully.
     Shutdown,
@@ -144,7 +145,7 @@ pub enum Event {
     PeerSources(Vec<IpAddr>),
     /// A heartbeat was received from the peer.
     PeerHeartbeat(PeerClaim),
-    /// No heartbeat on any HA link for the detection time.
+    /// No heartbeat has arrived on any HA link within the detection time.
     PeerSilent,
     /// The router has gained (`true`) or lost (`false`) its second node.
     Paired(bool),
@@ -153,13 +154,14 @@ pub enum Event {
         /// The member that received the probe.
         member: MemberId,
         /// The received probe.
-        probe: Probe,
+        probe: ConflictProbe,
     },
     /// BFD (RFC 5882 §3) or liveness probes have lost the other router on a member's link, with this detection time.
     RouterSilent(MemberId, Duration),
     /// This epoch was seen in the control group's log.
     SeenEpoch(Epoch),
-    /// The cluster's log has this epoch, but its owner does not seem to run. An Active node claims a higher one.
+    /// The control group's log has this epoch, but the node that claimed it appears to be down. An Active node claims a
+    /// higher one.
     PastEpoch(Epoch),
     /// Another redundancy group of the router has reached this epoch. The role does not change, but the next claim will
     /// be higher, so that epochs order events across all groups.
@@ -177,6 +179,6 @@ pub enum Event {
     Tracked(PriorityPenalty),
     /// Maintenance mode starts (`true`) or ends. During maintenance the peer is preferred for the active role.
     Maintenance(bool),
-    /// The local thread woke this much too late, so missing advertisements do not indicate a peer failure.
+    /// The local thread woke up late by this duration, so missing advertisements do not indicate a peer failure.
     Late(Duration),
 }

@@ -37,9 +37,9 @@ impl Group {
             }
             Role::Backup(_) => {
                 self.highest_epoch = self.highest_epoch.max(claim.epoch);
-                self.heartbeat_as_backup(claim, was_active, now)
+                self.on_heartbeat_as_backup(claim, was_active, now)
             }
-            Role::Active { epoch } => self.heartbeat_as_active(claim, epoch, now),
+            Role::Active { epoch } => self.on_heartbeat_as_active(claim, epoch, now),
         }
     }
 
@@ -52,7 +52,7 @@ impl Group {
         self.peer.out_of_contact_since.get_or_insert(now);
         match self.role {
             Role::Initialize => Vec::new(),
-            Role::Backup(_) => self.peer_silent_as_backup(claim, now),
+            Role::Backup(_) => self.on_timeout_as_backup(claim, now),
             Role::Active { .. } => {
                 self.probing.on_heartbeat_timeout();
                 // End a simulated failure, because no peer is left to take over.
@@ -76,8 +76,8 @@ impl Group {
                 .is_none_or(|last| last.at + silence / 2 < now)
         });
         if let (Some(member), Role::Backup(backup)) = (member, &mut self.role) {
-            member.held_until = None;
-            member.drive(RouterEvent::Expire, now);
+            member.probe_hold_until = None;
+            member.handle_event(RouterEvent::Expire, now);
             backup.record_liveness_loss(now);
         }
         self.take_over_if_due(now)

@@ -6,15 +6,15 @@
 
 use types::{Instant, PeerState};
 
-use super::action::{Action, Cause, StateName};
-use super::backup::Backup;
+use super::action::{Action, StateName, TransitionCause};
+use super::backup::BackupState;
 use super::event::MemberId;
 use super::member::Member;
 use super::{Group, Role};
 use crate::router::RouterEvent;
 
 impl Group {
-    pub(super) fn link_up(&mut self, id: MemberId, now: Instant) -> Vec<Action> {
+    pub(super) fn on_link_up(&mut self, id: MemberId, now: Instant) -> Vec<Action> {
         let (role, from) = (self.role, self.state_name());
         let Some(member) = self.member_with_link_state(id, false) else {
             return Vec::new();
@@ -24,26 +24,26 @@ impl Group {
         match role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => {
-                member.drive(RouterEvent::Listen, now);
-                self.publish_link_change(from, Cause::LinkRestored, now)
+                member.handle_event(RouterEvent::Listen, now);
+                self.publish_link_change(from, TransitionCause::LinkRestored, now)
             }
             Role::Active { .. } => {
-                let mut actions = member.drive(RouterEvent::Promote, now);
+                let mut actions = member.handle_event(RouterEvent::Promote, now);
                 actions.push(Action::Heartbeat);
                 actions
             }
         }
     }
 
-    pub(super) fn link_down(&mut self, id: MemberId, now: Instant) -> Vec<Action> {
+    pub(super) fn on_link_down(&mut self, id: MemberId, now: Instant) -> Vec<Action> {
         let (role, from) = (self.role, self.state_name());
         let Some(member) = self.member_with_link_state(id, true) else {
             return Vec::new();
         };
         member.link_up = false;
         // Discard the priority 0 advertisement, which cannot be sent on a link that is down.
-        let _unsendable = member.drive(RouterEvent::Shutdown, now);
-        let cause = Cause::LinkDown(id);
+        let _unsendable = member.handle_event(RouterEvent::Shutdown, now);
+        let cause = TransitionCause::LinkDown(id);
         match role {
             Role::Initialize => Vec::new(),
             Role::Backup(mut backup) => {
@@ -75,22 +75,27 @@ impl Group {
     }
 
     /// Closes the epoch fence, sends priority 0 and becomes Backup, without draining.
-    pub(super) fn step_down(&mut self, cause: Cause, now: Instant) -> Vec<Action> {
+    pub(super) fn step_down(&mut self, cause: TransitionCause, now: Instant) -> Vec<Action> {
         let from = self.state_name();
         let mut actions = vec![Action::CloseGate];
-        actions.extend(self.drive_all(RouterEvent::Withdraw, now));
-        self.role = Role::Backup(Backup::holding_until(now));
+        actions.extend(self.drive_members(RouterEvent::Withdraw, now));
+        self.role = Role::Backup(BackupState::holding_until(now));
         self.peer.in_conflict = false;
         actions.push(Action::Heartbeat);
-        actions.push(self.transition(from, cause, now, now));
+        actions.push(self.report_transition(from, cause, now, now));
         actions
     }
 
     /// Sends a heartbeat, and also reports a transition if the state is no longer `from`.
-    fn publish_link_change(&self, from: StateName, cause: Cause, now: Instant) -> Vec<Action> {
+    fn publish_link_change(
+        &self,
+        from: StateName,
+        cause: TransitionCause,
+        now: Instant,
+    ) -> Vec<Action> {
         let mut actions = vec![Action::Heartbeat];
         if self.state_name() != from {
-            actions.push(self.transition(from, cause, now, now));
+            actions.push(self.report_transition(from, cause, now, now));
         }
         actions
     }

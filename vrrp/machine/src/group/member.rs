@@ -9,7 +9,7 @@ use super::event::{GroupPlan, MemberId, MemberPlan};
 use crate::advert::Advert;
 use crate::router::{RouterAction, RouterEvent, RouterPlan, RouterState, VirtualRouter};
 
-/// The last advert of an Active router.
+/// The arrival time and source address of the last advertisement from an Active router.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) struct LastAdvert {
     pub(super) at: Instant,
@@ -24,8 +24,9 @@ pub(super) struct Member {
     /// Whether the member was added by a configuration change that the peer may not have applied yet.
     pub(super) is_new: bool,
     pub(super) last_advert: Option<LastAdvert>,
-    /// Until this time the member stays Backup, because a conflict probe is the only evidence that the peer is Active.
-    pub(super) held_until: Option<Instant>,
+    /// The time until which the member stays Backup, because a conflict probe is the only evidence that the peer is
+    /// Active.
+    pub(super) probe_hold_until: Option<Instant>,
 }
 
 impl Member {
@@ -43,12 +44,12 @@ impl Member {
             link_up: false,
             is_new: false,
             last_advert: None,
-            held_until: None,
+            probe_hold_until: None,
         }
     }
 
     /// Passes `event` to the virtual router, and converts its actions into group actions for this member.
-    pub(super) fn drive(&mut self, event: RouterEvent, now: Instant) -> Vec<Action> {
+    pub(super) fn handle_event(&mut self, event: RouterEvent, now: Instant) -> Vec<Action> {
         let member = self.id;
         let convert = |action| match action {
             RouterAction::Advertise(priority) => Action::Advertise { member, priority },
@@ -74,19 +75,21 @@ impl Member {
     /// When the Active router is considered down on this member; `None` unless Backup.
     pub(super) fn active_down_at(&self) -> Option<Instant> {
         match self.router.state() {
-            RouterState::Backup { active_down_at } => self.held_until.max(Some(active_down_at)),
+            RouterState::Backup { active_down_at } => {
+                self.probe_hold_until.max(Some(active_down_at))
+            }
             RouterState::Initialize | RouterState::Active { .. } => None,
         }
     }
 
     /// The shortened down deadline once heartbeats have stopped at `silent_at`: one and a half intervals without an
     /// advertisement, plus the skew time that orders the Backups.
-    pub(super) fn quick_down_at(&self, silent_at: Instant) -> Option<Instant> {
+    pub(super) fn shortened_down_at(&self, silent_at: Instant) -> Option<Instant> {
         let down_at = self.active_down_at()?;
         let last = self.last_advert?;
         let interval = self.router.active_adver_interval();
         let missing_at = last.at + interval.duration() * 3 / 2;
         let quick = silent_at.max(missing_at) + interval.skew_time(self.router.plan().priority);
-        self.held_until.max(Some(quick.min(down_at)))
+        self.probe_hold_until.max(Some(quick.min(down_at)))
     }
 }

@@ -18,7 +18,7 @@ pub(super) enum HeartbeatStatus {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Peer {
+pub(super) struct PeerView {
     /// The source addresses of the peer's advertisements.
     sources: Vec<IpAddr>,
     pub(super) heartbeats: HeartbeatStatus,
@@ -29,7 +29,7 @@ pub(super) struct Peer {
     pub(super) out_of_contact_since: Option<Instant>,
 }
 
-impl Peer {
+impl PeerView {
     pub(super) const fn new(sources: Vec<IpAddr>) -> Self {
         Self {
             sources,
@@ -54,7 +54,7 @@ impl Peer {
     }
 
     /// Whether an advertisement from `source` belongs to the peer rather than a third-party router.
-    pub(super) fn sends_from(&self, source: IpAddr) -> bool {
+    pub(super) fn is_advert_source(&self, source: IpAddr) -> bool {
         self.sources.contains(&source)
     }
 
@@ -65,7 +65,7 @@ impl Peer {
             Some(PeerClaim { priority, lost, .. })
                 if lost > 0
                     && advert.priority != Priority::RELEASE
-                    && self.sends_from(advert.source) =>
+                    && self.is_advert_source(advert.source) =>
             {
                 Advert { priority, ..advert }
             }

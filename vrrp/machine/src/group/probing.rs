@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use types::{Epoch, Instant, Probe};
+use types::{ConflictProbe, Epoch, Instant};
 
 use super::action::Action;
 use super::dual_active::PeerMessage;
@@ -24,9 +24,9 @@ pub const PROBE_HOLD_TIME: Duration = Duration::from_millis(3_500);
 /// and must not be able to exhaust the epochs.
 const MAX_PROBE_EPOCH_ADVANCE: u64 = 1_000;
 
-/// The schedule of conflict probes, and whether the peer's probes are the only sign of it.
+/// The schedule of conflict probes, and whether probes are the only messages that arrive from the peer.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Probing {
+pub(super) struct ProbeSchedule {
     /// Whether the router has a second node; see [`Event::Paired`](super::Event::Paired).
     pub(super) is_paired: bool,
     sent_at: Instant,
@@ -40,7 +40,7 @@ pub(super) struct Probing {
     received_advert_or_heartbeat: bool,
 }
 
-impl Probing {
+impl ProbeSchedule {
     /// Resets the schedule for a new epoch claim, so that the first probe is sent at once.
     pub(super) const fn restart(&mut self) {
         self.next_at = Instant::START;
@@ -49,7 +49,7 @@ impl Probing {
     }
 
     /// Schedules one extra probe for `at`, unless one is scheduled already.
-    pub(super) fn repeat_at(&mut self, at: Instant) {
+    pub(super) fn schedule_extra_probe(&mut self, at: Instant) {
         self.extra_probe_at.get_or_insert(at);
     }
 
@@ -58,8 +58,8 @@ impl Probing {
         self.received_advert_or_heartbeat = false;
     }
 
-    /// Schedules a reply to the other Active node: at once if the probe `is_new` information for it, or else after a
-    /// short interval in case the last one was lost.
+    /// Schedules a conflict probe in reply to the other Active node: at once if `is_new`, meaning that it carries new
+    /// information, or else after a short interval in case the last probe was lost.
     pub(super) fn schedule_reply(&mut self, is_new: bool, now: Instant) {
         let at = if is_new {
             now
@@ -74,7 +74,10 @@ impl Group {
     /// Whether this node stays Backup only because of the Active node's conflict probes, with no advertisements or
     /// heartbeats arriving.
     pub fn is_held_by_probes(&self, now: Instant) -> bool {
-        let mut holds = self.members.iter().filter_map(|member| member.held_until);
+        let mut holds = self
+            .members
+            .iter()
+            .filter_map(|member| member.probe_hold_until);
         matches!(self.role, Role::Backup(_)) && holds.any(|until| now < until)
     }
 
@@ -100,10 +103,10 @@ impl Group {
         let is_advert = |it: &Action| matches!(it, Action::Advertise { .. });
         if !actions.iter().any(is_advert) {
             let linked = self.members.iter().filter(|member| member.link_up);
-            actions.extend(linked.map(|member| self.advert_on(member.id)));
+            actions.extend(linked.map(|member| self.advert_action(member.id)));
         }
-        actions.push(Action::Probe(Probe {
-            epoch: Probe::truncate_epoch(epoch),
+        actions.push(Action::Probe(ConflictProbe {
+            epoch: ConflictProbe::truncate_epoch(epoch),
             links_down: u8::try_from(self.links_down()).unwrap_or(u8::MAX),
             hears_us: self.conflict.has_probe(self.plan.interval.duration(), now),
         }));
@@ -111,7 +114,12 @@ impl Group {
 
     /// Handles a received conflict probe. Probes are unauthenticated, so they count only while two-way heartbeats are
     /// unavailable.
-    pub(super) fn on_probe(&mut self, id: MemberId, probe: Probe, now: Instant) -> Vec<Action> {
+    pub(super) fn on_probe(
+        &mut self,
+        id: MemberId,
+        probe: ConflictProbe,
+        now: Instant,
+    ) -> Vec<Action> {
         let peer = probe.sender().filter(|sender| {
             *sender != self.plan.node && self.peer.node().is_none_or(|peer| peer == *sender)
         });
@@ -121,7 +129,7 @@ impl Group {
             return Vec::new();
         };
         // Track the probe's epoch, so that a later legitimate takeover does not lose to it.
-        if let Some(lead) = probe.lead_over(self.highest_epoch) {
+        if let Some(lead) = probe.epochs_ahead_of(self.highest_epoch) {
             if self.probing.epoch_limit.0 <= now {
                 let limit = self.highest_epoch.count() + MAX_PROBE_EPOCH_ADVANCE;
                 self.probing.epoch_limit = (now + PROBE_INTERVAL, limit);
@@ -134,7 +142,7 @@ impl Group {
             !self.probing.received_advert_or_heartbeat || !self.has_advertising_link();
         let holds = needs_probes && u16::from(probe.links_down) <= self.links_down();
         match self.members.get_mut(usize::from(id.0)) {
-            Some(member) if holds => member.held_until = Some(now + PROBE_HOLD_TIME),
+            Some(member) if holds => member.probe_hold_until = Some(now + PROBE_HOLD_TIME),
             Some(_) | None => self.clear_probe_holds(),
         }
         match self.role {
@@ -155,7 +163,7 @@ impl Group {
 
     pub(super) fn clear_probe_holds(&mut self) {
         for member in &mut self.members {
-            member.held_until = None;
+            member.probe_hold_until = None;
         }
     }
 

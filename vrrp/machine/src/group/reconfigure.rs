@@ -8,26 +8,26 @@ use core::time::Duration;
 use types::Instant;
 
 use super::member::Member;
-use super::{Action, Cause, Group, GroupPlan, InvalidGroup, MemberId, Role};
+use super::{Action, Group, GroupPlan, InvalidGroup, MemberId, Role, TransitionCause};
 use crate::router::RouterEvent;
 
-/// The time that both nodes get to apply a change of priorities or members.
-pub const SETTLE_TIME: Duration = Duration::from_secs(5);
+/// The time allowed for both nodes to apply a change of priorities or members; preemption is suspended meanwhile.
+pub const CONFIG_SETTLE_TIME: Duration = Duration::from_secs(5);
 
-/// How a member of a new plan relates to the running group.
+/// Whether a member of a new group configuration continues a running member or is new.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum MemberOrigin {
-    /// It continues this member, with its state and timers.
+    /// The member continues the running member with this ID, keeping its state and timers.
     Kept(MemberId),
-    /// It is a new virtual router.
+    /// The member is a new virtual router.
     Added {
-        /// Whether its link is up.
+        /// Whether the new member's link is up.
         link_up: bool,
     },
 }
 
 impl Group {
-    /// Applies `plan`, with one of `origins` for each of its members.
+    /// Applies a new configuration to the running group. `origins` has one entry for each member of `plan`.
     ///
     /// A removed member sends no priority 0, which the peer would apply to the whole group.
     pub fn reconfigure(
@@ -36,7 +36,7 @@ impl Group {
         origins: &[MemberOrigin],
         now: Instant,
     ) -> Result<Vec<Action>, InvalidGroup> {
-        let (plan, from) = (plan.checked()?, self.state_name());
+        let (plan, from) = (plan.validated()?, self.state_name());
         let planned = (0..u8::MAX).map(MemberId).zip(&plan.members).zip(origins);
         let mut members = Vec::new();
         for ((id, wanted), origin) in planned {
@@ -64,18 +64,18 @@ impl Group {
         let mut actions = vec![Action::Heartbeat];
         actions.extend(match self.role {
             Role::Initialize => Vec::new(),
-            Role::Backup(_) => self.drive_all(RouterEvent::Listen, now),
-            Role::Active { .. } => self.drive_all(RouterEvent::Promote, now),
+            Role::Backup(_) => self.drive_members(RouterEvent::Listen, now),
+            Role::Active { .. } => self.drive_members(RouterEvent::Promote, now),
         });
         if self.state_name() != from {
             let down = self.down_members().first().copied();
-            let cause = down.map_or(Cause::LinkRestored, Cause::LinkDown);
-            actions.push(self.transition(from, cause, now, now));
+            let cause = down.map_or(TransitionCause::LinkRestored, TransitionCause::LinkDown);
+            actions.push(self.report_transition(from, cause, now, now));
         }
         Ok(self.suppress_if_simulating_failure(actions))
     }
 
-    /// Whether a priority changed, or a member was added, less than [`SETTLE_TIME`] ago.
+    /// Whether a priority changed, or a member was added, less than [`CONFIG_SETTLE_TIME`] ago.
     pub const fn is_settling(&self) -> bool {
         self.settles_at.is_some()
     }
@@ -85,7 +85,7 @@ impl Group {
     }
 
     pub(super) fn start_settling(&mut self, now: Instant) {
-        self.settles_at = self.probing.is_paired.then(|| now + SETTLE_TIME);
+        self.settles_at = self.probing.is_paired.then(|| now + CONFIG_SETTLE_TIME);
     }
 
     pub(super) fn settle_if_due(&mut self, now: Instant) {

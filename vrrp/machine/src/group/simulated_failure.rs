@@ -14,8 +14,8 @@
 
 use types::{Instant, PeerState, SwitchoverReason};
 
-use super::action::{Action, Cause};
-use super::backup::Backup;
+use super::action::{Action, TransitionCause};
+use super::backup::BackupState;
 use super::{Group, Role};
 use crate::router::RouterEvent;
 
@@ -68,7 +68,11 @@ impl Group {
             return vec![Action::Heartbeat];
         }
         let down = self.down_interval();
-        let actions = self.hand_over(Cause::Release(SwitchoverReason::Drill), now + down, now);
+        let actions = self.hand_over(
+            TransitionCause::Release(SwitchoverReason::Drill),
+            now + down,
+            now,
+        );
         if let Role::Backup(backup) = &mut self.role {
             backup.reported_state = PeerState::Released;
         }
@@ -116,7 +120,7 @@ impl Group {
         let mut actions = vec![Action::Heartbeat];
         // Advertise as well, because the HA links may have failed meanwhile.
         let linked = self.members.iter().filter(|member| member.link_up);
-        actions.extend(linked.map(|member| self.advert_on(member.id)));
+        actions.extend(linked.map(|member| self.advert_action(member.id)));
         actions.extend(self.announce_all());
         actions
     }
@@ -131,12 +135,17 @@ impl Group {
         self.simulated_failure = None;
         self.peer.in_conflict = false;
         let mut actions = vec![Action::Drain];
-        actions.extend(self.drive_all(RouterEvent::Yield, now));
-        let backup = Backup::released(SwitchoverReason::Drill, silence.started_at, now);
+        actions.extend(self.drive_members(RouterEvent::Yield, now));
+        let backup = BackupState::released(SwitchoverReason::Drill, silence.started_at, now);
         self.role = Role::Backup(backup);
         self.active_last_seen_at = Some(now);
         actions.push(Action::Heartbeat);
-        actions.push(self.transition(from, Cause::Release(SwitchoverReason::Drill), now, now));
+        actions.push(self.report_transition(
+            from,
+            TransitionCause::Release(SwitchoverReason::Drill),
+            now,
+            now,
+        ));
         actions.extend(self.on_successor_active(now));
         actions
     }

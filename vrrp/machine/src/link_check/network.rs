@@ -4,206 +4,219 @@ use std::net::IpAddr;
 
 use types::Giid;
 
-use super::Observed;
+use super::TickInputs;
 
-/// Between two probes of a host that answers, and between two hellos to a peer that has long been silent.
-const SLOW_PERIOD: u32 = 5;
-/// For how long an answer counts.
-const ANSWER_LIFETIME: u32 = 10;
-/// The time after an answer in which this node is not isolated. If the host has failed, the peer stops reporting it meanwhile.
-const ANSWER_HOLD: u32 = 20;
-/// Unanswered probes of the peer's host that prove isolation, or a partition if other hosts answer.
-const ISOLATED_AFTER: u32 = 2;
-const PARTITIONED_AFTER: u32 = 6;
-/// For the peer to apply the commit that added a network.
-const COMMIT_GRACE: u32 = 25;
-/// The unanswered probes after which a search for a live host slows down.
-const FAST_PROBES: usize = 600;
-/// The time without hellos before that is reported.
-const REPORT_AFTER: u32 = 8;
+/// The ticks between two probes of a host that replies, and between two hellos to a peer that has long been silent.
+const SLOW_PERIOD_TICKS: u32 = 5;
+/// The ticks for which a host counts as reachable after its reply to a probe.
+const REPLY_LIFETIME_TICKS: u32 = 10;
+/// The ticks after a host's reply during which this node cannot count as isolated. If the host has failed, the peer
+/// stops reporting it meanwhile.
+const REPLY_HOLD_TICKS: u32 = 20;
+/// The number of unanswered probes, of a host that the peer reaches, after which this node counts as isolated unless
+/// other hosts reply.
+const ISOLATED_AFTER_MISSES: u32 = 2;
+const PARTITIONED_AFTER_MISSES: u32 = 6;
+/// The grace period in ticks for the peer to apply the commit that added a network.
+const COMMIT_GRACE_TICKS: u32 = 25;
+/// The number of unanswered probes after which the search for a live host slows down.
+const MAX_FAST_PROBES: usize = 600;
+/// The ticks without two-way hellos after which a network is reported as silent or untested.
+const REPORT_AFTER_TICKS: u32 = 8;
 
-/// The silent hosts that are reported at a time, and the most that are kept from the reports of the peer.
-const REPORTED_HOSTS: usize = 4;
-const MAX_SUGGESTED: usize = 32;
+/// The maximum number of unresponsive hosts per network that are reported to the peer at a time.
+const MAX_REPORTED_HOSTS: usize = 4;
+const MAX_SUGGESTED_HOSTS: usize = 32;
 
-/// What this node has measured on a shared network.
+/// This node's connectivity on a shared network, as measured by the link check.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Connectivity {
     /// The device has no carrier.
     NoCarrier,
-    /// Hellos pass both ways.
-    Peer,
-    /// Hellos have just stopped, or the network is new.
+    /// Hellos between this node and its peer pass both ways.
+    PeerReachable,
+    /// The result is pending, because hellos have just stopped or the network is new.
     Checking,
-    /// Hellos do not pass, but a host answers.
-    Hosts,
-    /// A host answers, but the one that answers the peer does not.
+    /// Hellos do not pass between the nodes, but a host replies to probes.
+    HostsReachable,
+    /// A host replies to this node's probes, but the host that replies to the peer does not.
     Partitioned,
-    /// Hellos do not pass, and no known host answers.
+    /// Hellos do not pass between the nodes, and no known host replies to probes.
     Silent,
-    /// Hellos do not pass, and no host is known.
+    /// Hellos do not pass between the nodes, and there is no known host to probe.
     Untested,
-    /// A host answers the peer, and none answers this node.
+    /// A host replies to the peer's probes, but no host replies to this node's.
     Isolated,
 }
 
 impl Connectivity {
     /// Whether this node can both send and receive on the network.
     pub const fn passes_frames(self) -> bool {
-        matches!(self, Self::Peer | Self::Hosts | Self::Partitioned)
+        matches!(
+            self,
+            Self::PeerReachable | Self::HostsReachable | Self::Partitioned
+        )
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Network {
+pub(super) struct NetworkCheck {
     hosts: Vec<IpAddr>,
-    /// The host that last answered either node. It is probed first.
-    preferred: Option<IpAddr>,
-    grace: u32,
+    /// The host that last replied to a probe of either node. It is probed first.
+    preferred_host: Option<IpAddr>,
+    grace_ticks: u32,
     has_carrier: bool,
-    /// The age of the peer's last hello.
-    hello_age: Option<u32>,
-    /// `None` while hellos pass both ways.
-    probing: Option<Probing>,
+    /// The age of the peer's last hello, in ticks.
+    hello_age_ticks: Option<u32>,
+    /// The state of host probing; `None` while hellos pass both ways.
+    probing: Option<HostProbing>,
 }
 
 #[derive(Debug, Default)]
-struct Probing {
-    age: u32,
-    since_probe: u32,
-    /// Probes of known hosts since the last answer.
-    unanswered: usize,
-    /// The last host that answered, and the age of its answer.
-    answer: Option<(IpAddr, u32)>,
-    /// The host that answers the peer, and the probes that it has not answered here.
+struct HostProbing {
+    age_ticks: u32,
+    ticks_since_probe: u32,
+    /// The number of probes sent to known hosts since the last reply.
+    unanswered_probes: usize,
+    /// The last host that replied, and the age of its reply in ticks.
+    last_reply: Option<(IpAddr, u32)>,
+    /// The host that replies to the peer, and the number of this node's probes that it has not answered.
     peer_host: Option<(IpAddr, u32)>,
-    /// Hosts that only the peer knows.
-    suggested: Vec<IpAddr>,
+    /// Additional hosts to probe, which the peer has reported.
+    suggested_hosts: Vec<IpAddr>,
     is_isolated: bool,
 }
 
-impl Network {
+impl NetworkCheck {
     pub(super) fn new(is_startup: bool) -> Self {
         Self {
-            grace: if is_startup { 0 } else { COMMIT_GRACE },
-            probing: Some(Probing::default()),
+            grace_ticks: if is_startup { 0 } else { COMMIT_GRACE_TICKS },
+            probing: Some(HostProbing::default()),
             ..Self::default()
         }
     }
 
-    /// An empty list changes nothing, because neighbour entries and leases expire during an outage.
+    /// Replaces the known hosts. An empty list is ignored, because neighbour entries and leases expire during an
+    /// outage.
     pub(super) fn set_hosts(&mut self, hosts: &[IpAddr]) {
         if !hosts.is_empty() {
             hosts.clone_into(&mut self.hosts);
         }
     }
 
-    /// Returns whether this hello ends a silence.
-    pub(super) fn hello(&mut self, hears_us: bool) -> bool {
-        if hears_us {
-            (self.probing, self.grace) = (None, 0);
+    /// Handles a hello from the peer, and returns whether it is the first one after a silence.
+    pub(super) fn on_hello(&mut self, is_two_way: bool) -> bool {
+        if is_two_way {
+            (self.probing, self.grace_ticks) = (None, 0);
         } else {
             self.probing.get_or_insert_default();
         }
-        self.hello_age.replace(0).is_none()
+        self.hello_age_ticks.replace(0).is_none()
     }
 
-    pub(super) fn answered(&mut self, host: IpAddr) {
+    pub(super) fn on_probe_reply(&mut self, host: IpAddr) {
         let Some(probing) = &mut self.probing else {
             return;
         };
         match &mut probing.peer_host {
             Some((reported, misses)) if *reported == host => *misses = 0,
-            _ if self.preferred == Some(host)
+            _ if self.preferred_host == Some(host)
                 || self.hosts.contains(&host)
-                || probing.suggested.contains(&host) => {}
+                || probing.suggested_hosts.contains(&host) => {}
             Some(_) | None => return,
         }
-        (probing.answer, probing.unanswered) = (Some((host, 0)), 0);
+        (probing.last_reply, probing.unanswered_probes) = (Some((host, 0)), 0);
         probing.is_isolated = false;
-        self.preferred = Some(host);
+        self.preferred_host = Some(host);
     }
 
-    /// `timeout` is the age at which the peer's last hello expires.
-    pub(super) fn tick(&mut self, interface: Giid, seen: Observed<'_>, timeout: u32) {
+    /// Advances the network's timers by one tick, and detects isolation. `timeout` is the age in ticks at which the
+    /// peer's last hello expires.
+    pub(super) fn tick(&mut self, interface: Giid, seen: TickInputs<'_>, timeout: u32) {
         self.has_carrier = seen.has_carrier;
-        self.grace = self.grace.saturating_sub(1);
-        self.hello_age = self.hello_age.map(|it| it + 1).filter(|it| *it < timeout);
-        if !seen.has_carrier || (self.hello_age.is_none() && self.probing.is_none()) {
-            self.probing = Some(Probing::default());
+        self.grace_ticks = self.grace_ticks.saturating_sub(1);
+        self.hello_age_ticks = self
+            .hello_age_ticks
+            .map(|it| it + 1)
+            .filter(|it| *it < timeout);
+        if !seen.has_carrier || (self.hello_age_ticks.is_none() && self.probing.is_none()) {
+            self.probing = Some(HostProbing::default());
         }
         let Some(probing) = &mut self.probing else {
             return;
         };
-        probing.age = probing.age.saturating_add(1);
-        probing.since_probe = probing.since_probe.saturating_add(1);
-        let aged = probing.answer.map(|(host, age)| (host, age + 1));
-        probing.answer = aged.filter(|(_, age)| *age < ANSWER_HOLD);
-        let reached = seen.peer_reaches.unwrap_or_default();
+        probing.age_ticks = probing.age_ticks.saturating_add(1);
+        probing.ticks_since_probe = probing.ticks_since_probe.saturating_add(1);
+        let aged = probing.last_reply.map(|(host, age)| (host, age + 1));
+        probing.last_reply = aged.filter(|(_, age)| *age < REPLY_HOLD_TICKS);
+        let reached = seen.peer_reachable_hosts.unwrap_or_default();
         let reported = reached.iter().find(|it| it.0 == interface);
         probing.peer_host = reported.map(|&(_, host)| {
             let known = probing.peer_host.filter(|it| it.0 == host);
             known.unwrap_or((host, 0))
         });
-        if let Some((host, ISOLATED_AFTER..)) = probing.peer_host
-            && probing.answer.is_none()
-            && self.grace == 0
+        if let Some((host, ISOLATED_AFTER_MISSES..)) = probing.peer_host
+            && probing.last_reply.is_none()
+            && self.grace_ticks == 0
         {
             probing.is_isolated = true;
-            self.preferred = Some(host);
+            self.preferred_host = Some(host);
         }
         // A node without a peer uses every link that has a carrier.
-        probing.is_isolated &= seen.peer_reaches.is_some();
+        probing.is_isolated &= seen.peer_reachable_hosts.is_some();
     }
 
-    pub(super) const fn hears_peer(&self) -> bool {
-        self.hello_age.is_some()
+    pub(super) const fn receives_peer(&self) -> bool {
+        self.hello_age_ticks.is_some()
     }
 
-    /// Hellos to an absent peer are flooded, so they slow down.
+    /// The ticks between two hellos. Hellos to an absent peer are flooded, so they are sent less often.
     pub(super) fn hello_period(&self) -> u32 {
         let probing = self.probing.as_ref();
-        let is_absent = self.hello_age.is_none() && probing.is_some_and(|it| it.age > REPORT_AFTER);
-        if is_absent { SLOW_PERIOD } else { 1 }
+        let is_absent = self.hello_age_ticks.is_none()
+            && probing.is_some_and(|it| it.age_ticks > REPORT_AFTER_TICKS);
+        if is_absent { SLOW_PERIOD_TICKS } else { 1 }
     }
 
-    /// The urgency and waiting time of the next probe; `None` if none is due.
+    /// The urgency of this network's next host probe, and the ticks that it has waited; `None` if no probe is due.
     pub(super) fn probe_priority(&self, may_search: bool) -> Option<(u8, u32)> {
         let probing = self.probing.as_ref().filter(|_| self.has_carrier)?;
-        let is_due = probing.since_probe >= SLOW_PERIOD;
-        let known = self.candidates().count();
+        let is_due = probing.ticks_since_probe >= SLOW_PERIOD_TICKS;
+        let known = self.candidate_hosts().count();
         // The slow rate would take too long for more than a few hosts.
-        let is_searching = probing.unanswered < known
-            || (known > REPORTED_HOSTS && probing.unanswered < FAST_PROBES && !probing.is_isolated);
+        let is_searching = probing.unanswered_probes < known
+            || (known > MAX_REPORTED_HOSTS
+                && probing.unanswered_probes < MAX_FAST_PROBES
+                && !probing.is_isolated);
         let urgency = match probing.peer_host {
             // Finish one network's test first: that suffices for a dead trunk.
-            Some((_, misses @ ..ISOLATED_AFTER)) if probing.answer.is_none() => {
+            Some((_, misses @ ..ISOLATED_AFTER_MISSES)) if probing.last_reply.is_none() => {
                 return Some((2, misses));
             }
             Some(_) if is_due => 1,
             _ if self.answering_host().is_some() && is_due => 1,
-            _ if probing.answer.is_some() && probing.unanswered == 0 => return None,
+            _ if probing.last_reply.is_some() && probing.unanswered_probes == 0 => return None,
             _ if may_search && (is_searching || is_due && known > 0) => 0,
             Some(_) | None => return None,
         };
-        Some((urgency, probing.since_probe))
+        Some((urgency, probing.ticks_since_probe))
     }
 
     /// Returns the one or two hosts to probe now.
-    pub(super) fn probe(&mut self) -> Vec<IpAddr> {
-        let candidates: Vec<_> = self.candidates().collect();
+    pub(super) fn next_probe_targets(&mut self) -> Vec<IpAddr> {
+        let candidates: Vec<_> = self.candidate_hosts().collect();
         let Some(probing) = &mut self.probing else {
             return Vec::new();
         };
-        let is_refresh = probing.answer.is_some() && probing.unanswered == 0;
+        let is_refresh = probing.last_reply.is_some() && probing.unanswered_probes == 0;
         // Each round includes the host that is most likely to answer.
-        let mut hosts = Vec::from_iter(probing.peer_host.map(|it| it.0).or(self.preferred));
+        let mut hosts = Vec::from_iter(probing.peer_host.map(|it| it.0).or(self.preferred_host));
         let count = if is_refresh { 1 } else { 2 - hosts.len() };
-        let next = probing.unanswered.checked_rem(candidates.len());
+        let next = probing.unanswered_probes.checked_rem(candidates.len());
         let others = candidates.into_iter().skip(next.unwrap_or(0)).take(count);
-        probing.unanswered += others.len();
+        probing.unanswered_probes += others.len();
         hosts.extend(others);
-        probing.since_probe = 0;
+        probing.ticks_since_probe = 0;
         if let Some((_, misses)) = &mut probing.peer_host {
             *misses = misses.saturating_add(1);
         }
@@ -211,52 +224,61 @@ impl Network {
         hosts
     }
 
-    fn candidates(&self) -> impl Iterator<Item = IpAddr> {
+    fn candidate_hosts(&self) -> impl Iterator<Item = IpAddr> {
         let hosts = self.hosts.iter().copied();
-        let others = hosts.filter(|it| Some(*it) != self.preferred);
-        let suggested = self.probing.iter().flat_map(|it| &it.suggested).copied();
-        self.preferred.into_iter().chain(others).chain(suggested)
+        let others = hosts.filter(|it| Some(*it) != self.preferred_host);
+        let suggested = self
+            .probing
+            .iter()
+            .flat_map(|it| &it.suggested_hosts)
+            .copied();
+        self.preferred_host
+            .into_iter()
+            .chain(others)
+            .chain(suggested)
     }
 
-    /// The next hosts to be probed, while none answers.
-    pub(super) fn unanswered(&self) -> impl Iterator<Item = IpAddr> {
+    /// The next hosts to be probed, for reporting to the peer; empty while a host replies or this node is isolated.
+    pub(super) fn unanswered_hosts(&self) -> impl Iterator<Item = IpAddr> {
         let probing = self.probing.as_ref().filter(|_| self.has_carrier);
-        let probing = probing.filter(|it| it.answer.is_none() && !it.is_isolated);
-        let next = probing.and_then(|it| it.unanswered.checked_rem(self.hosts.len()));
-        let count = next.map_or(0, |_| self.hosts.len().min(REPORTED_HOSTS));
+        let probing = probing.filter(|it| it.last_reply.is_none() && !it.is_isolated);
+        let next = probing.and_then(|it| it.unanswered_probes.checked_rem(self.hosts.len()));
+        let count = next.map_or(0, |_| self.hosts.len().min(MAX_REPORTED_HOSTS));
         let hosts = self.hosts.iter().copied().cycle();
         hosts.skip(next.unwrap_or(0)).take(count)
     }
 
-    pub(super) fn suggest(&mut self, host: IpAddr) {
+    pub(super) fn add_suggested_host(&mut self, host: IpAddr) {
         if let Some(probing) = &mut self.probing {
             // No host answers the peer either, so the fault is now shared.
             probing.is_isolated &= probing.peer_host.is_some();
         }
-        if self.candidates().all(|it| it != host)
+        if self.candidate_hosts().all(|it| it != host)
             && let Some(probing) = &mut self.probing
-            && probing.suggested.len() < MAX_SUGGESTED
+            && probing.suggested_hosts.len() < MAX_SUGGESTED_HOSTS
         {
-            probing.suggested.push(host);
+            probing.suggested_hosts.push(host);
         }
     }
 
     pub(super) fn answering_host(&self) -> Option<IpAddr> {
-        let (host, age) = self.probing.as_ref()?.answer?;
-        (age < ANSWER_LIFETIME).then_some(host)
+        let (host, age) = self.probing.as_ref()?.last_reply?;
+        (age < REPLY_LIFETIME_TICKS).then_some(host)
     }
 
     pub(super) fn state(&self) -> Connectivity {
         let Some(probing) = &self.probing else {
-            return Connectivity::Peer;
+            return Connectivity::PeerReachable;
         };
-        match (probing.answer, probing.peer_host) {
+        match (probing.last_reply, probing.peer_host) {
             _ if !self.has_carrier => Connectivity::NoCarrier,
             _ if probing.is_isolated => Connectivity::Isolated,
-            (Some(_), Some((_, PARTITIONED_AFTER..))) => Connectivity::Partitioned,
-            (Some(_), _) => Connectivity::Hosts,
-            _ if self.grace > 0 || probing.age < REPORT_AFTER => Connectivity::Checking,
-            _ if self.candidates().next().is_some() => Connectivity::Silent,
+            (Some(_), Some((_, PARTITIONED_AFTER_MISSES..))) => Connectivity::Partitioned,
+            (Some(_), _) => Connectivity::HostsReachable,
+            _ if self.grace_ticks > 0 || probing.age_ticks < REPORT_AFTER_TICKS => {
+                Connectivity::Checking
+            }
+            _ if self.candidate_hosts().next().is_some() => Connectivity::Silent,
             (None, _) => Connectivity::Untested,
         }
     }

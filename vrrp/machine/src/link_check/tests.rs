@@ -1,12 +1,13 @@
-//! Two nodes on one simulated trunk.
+//! Tests of link checks, with two nodes on one simulated trunk.
 
-use super::Connectivity::{Hosts, Isolated, Partitioned, Peer, Silent, Untested};
+use super::Connectivity::{HostsReachable, Isolated, Partitioned, PeerReachable, Silent, Untested};
 use super::*;
 
-/// Stations 0 and 1 are the nodes. Each VLAN has the hosts 2 and 3.
-type Passes<'a> = &'a dyn Fn(u16, usize, usize) -> bool;
+/// Decides whether a frame is delivered, given its VLAN, source station and destination station. Stations 0 and 1 are
+/// the nodes; 2 and 3 are hosts.
+type DeliveryFilter<'a> = &'a dyn Fn(u16, usize, usize) -> bool;
 
-struct Pair {
+struct SimulatedPair {
     nodes: [DeviceCheck; 2],
     active: usize,
     was_isolated: [bool; 2],
@@ -14,7 +15,7 @@ struct Pair {
     has_address: bool,
 }
 
-impl Pair {
+impl SimulatedPair {
     fn new(vlans: u8, hosts: &[u8]) -> Self {
         let lists: Vec<Vec<IpAddr>> = (0..vlans)
             .map(|vlan| hosts.iter().map(|it| [198, 18, vlan, *it].into()).collect())
@@ -30,32 +31,32 @@ impl Pair {
             trials: 0,
             has_address: true,
         };
-        pair.run(30, &|_, _, _| true);
+        pair.run_ticks(30, &|_, _, _| true);
         assert!(
             pair.nodes
                 .iter()
                 .flat_map(DeviceCheck::states)
-                .all(|it| it.1 == Peer)
+                .all(|it| it.1 == PeerReachable)
         );
         pair
     }
 
-    fn run(&mut self, ticks: u32, passes: Passes<'_>) -> [Connectivity; 2] {
+    fn run_ticks(&mut self, ticks: u32, passes: DeliveryFilter<'_>) -> [Connectivity; 2] {
         for node in (0..ticks).flat_map(|_| [0, 1]) {
-            let reached: Vec<_> = self.nodes[1 - node].reached().collect();
-            for (interface, host) in self.nodes[1 - node].unanswered().collect::<Vec<_>>() {
-                self.nodes[node].suggest(interface, host);
+            let reached: Vec<_> = self.nodes[1 - node].reachable_hosts().collect();
+            for (interface, host) in self.nodes[1 - node].unanswered_hosts().collect::<Vec<_>>() {
+                self.nodes[node].add_suggested_host(interface, host);
             }
-            let frames = self.nodes[node].tick(Observed {
+            let frames = self.nodes[node].tick(TickInputs {
                 has_carrier: true,
                 has_address: self.has_address,
                 is_active: node == self.active,
-                peer_reaches: Some(&reached),
+                peer_reachable_hosts: Some(&reached),
             });
             assert!(
                 frames
                     .iter()
-                    .filter(|it| matches!(it, Transmit::Probe(..)))
+                    .filter(|it| matches!(it, LinkCheckFrame::Probe(..)))
                     .count()
                     <= 2
             );
@@ -63,7 +64,7 @@ impl Pair {
                 self.deliver(node, frame, passes);
             }
             self.was_isolated[node] |= self.nodes[node].states().any(|it| it.1 == Isolated);
-            if self.nodes[node].wants_trial() {
+            if self.nodes[node].is_role_trial_due() {
                 (self.active, self.trials) = (1 - node, self.trials + 1);
             }
         }
@@ -72,26 +73,26 @@ impl Pair {
             .map(|it| it.states().next().unwrap().1)
     }
 
-    fn deliver(&mut self, from: usize, frame: Transmit, passes: Passes<'_>) {
+    fn deliver(&mut self, from: usize, frame: LinkCheckFrame, passes: DeliveryFilter<'_>) {
         match frame {
-            Transmit::Hello {
+            LinkCheckFrame::Hello {
                 interface,
-                hears_peer,
+                receives_peer,
                 ..
             } if passes(interface.0, from, 1 - from) => {
                 if let Some(reply) =
-                    self.nodes[1 - from].hello(interface, MacAddr([2; 6]), hears_peer)
+                    self.nodes[1 - from].on_hello(interface, MacAddr([2; 6]), receives_peer)
                 {
                     self.deliver(1 - from, reply, passes);
                 }
             }
-            Transmit::Probe(Giid(vlan), IpAddr::V4(ip)) => {
+            LinkCheckFrame::Probe(Giid(vlan), IpAddr::V4(ip)) => {
                 let host = usize::from(ip.octets()[3]);
                 if host < 4 && passes(vlan, from, host) && passes(vlan, host, from) {
-                    self.nodes[from].answered(ip.into());
+                    self.nodes[from].on_probe_reply(ip.into());
                 }
             }
-            Transmit::Hello { .. } | Transmit::Probe(..) => {}
+            LinkCheckFrame::Hello { .. } | LinkCheckFrame::Probe(..) => {}
         }
     }
 }
@@ -100,14 +101,14 @@ impl Pair {
 fn a_port_that_fails_in_either_direction_is_dead_on_its_node_only() {
     for vlans in [1, 3, 200] {
         for (sends, receives) in [(false, false), (true, false), (false, true)] {
-            let mut pair = Pair::new(vlans, &[2]);
+            let mut pair = SimulatedPair::new(vlans, &[2]);
             let passes = |_, from, to| (sends || from != 0) && (receives || to != 0);
-            pair.run(if receives && vlans > 16 { 14 } else { 7 }, &passes);
+            pair.run_ticks(if receives && vlans > 16 { 14 } else { 7 }, &passes);
             for _ in 0..100 {
                 assert!(pair.nodes[0].is_dead(), "{vlans} {sends} {receives}");
-                pair.run(1, &passes);
+                pair.run_ticks(1, &passes);
             }
-            assert_eq!(pair.run(12, &|_, _, _| true), [Peer; 2]);
+            assert_eq!(pair.run_ticks(12, &|_, _, _| true), [PeerReachable; 2]);
             assert_eq!(pair.was_isolated, [true, false]);
         }
     }
@@ -116,9 +117,9 @@ fn a_port_that_fails_in_either_direction_is_dead_on_its_node_only() {
 #[test]
 fn one_dead_vlan_leaves_the_device_in_use() {
     for (vlans, ticks) in [(3, 7), (200, 35)] {
-        let mut pair = Pair::new(vlans, &[2]);
-        let states = pair.run(ticks, &|vlan, from, to| vlan != 0 || (from != 1 && to != 1));
-        assert_eq!(states, [Hosts, Isolated]);
+        let mut pair = SimulatedPair::new(vlans, &[2]);
+        let states = pair.run_ticks(ticks, &|vlan, from, to| vlan != 0 || (from != 1 && to != 1));
+        assert_eq!(states, [HostsReachable, Isolated]);
         assert!(!pair.nodes[1].is_dead());
     }
 }
@@ -127,76 +128,85 @@ fn one_dead_vlan_leaves_the_device_in_use() {
 fn the_peer_finds_a_live_host_among_absent_ones() {
     let hosts: Vec<_> = (10..40).chain([2]).collect();
     assert_eq!(
-        Pair::new(1, &hosts).run(23, &|_, from, to| from != 0 && to != 0),
-        [Isolated, Hosts]
+        SimulatedPair::new(1, &hosts).run_ticks(23, &|_, from, to| from != 0 && to != 0),
+        [Isolated, HostsReachable]
     );
 }
 
 #[test]
 fn a_failed_switch_isolates_neither_node() {
-    let mut pair = Pair::new(3, &[2]);
-    assert_eq!(pair.run(300, &|_, _, _| false), [Silent; 2]);
-    assert_eq!(pair.run(6, &|_, _, _| true), [Peer; 2]);
+    let mut pair = SimulatedPair::new(3, &[2]);
+    assert_eq!(pair.run_ticks(300, &|_, _, _| false), [Silent; 2]);
+    assert_eq!(pair.run_ticks(6, &|_, _, _| true), [PeerReachable; 2]);
     assert_eq!((pair.was_isolated, pair.trials), ([false; 2], 0));
 }
 
 #[test]
 fn a_flapping_gateway_isolates_neither_node_where_hellos_are_filtered() {
-    let mut pair = Pair::new(1, &[2]);
+    let mut pair = SimulatedPair::new(1, &[2]);
     for ticks in 1..40 {
         assert_eq!(
-            pair.run(6 + ticks % 7, &|_, from, to| from + to > 1),
-            [Hosts; 2]
+            pair.run_ticks(6 + ticks % 7, &|_, from, to| from + to > 1),
+            [HostsReachable; 2]
         );
-        pair.run(ticks, &|_, _, _| false);
+        pair.run_ticks(ticks, &|_, _, _| false);
     }
     assert_eq!(pair.was_isolated, [false; 2]);
 }
 
 #[test]
 fn a_network_with_hosts_on_both_sides_is_partitioned() {
-    let mut pair = Pair::new(1, &[2, 3]);
+    let mut pair = SimulatedPair::new(1, &[2, 3]);
     assert_eq!(
-        pair.run(40, &|_, from, to| from % 2 == to % 2),
+        pair.run_ticks(40, &|_, from, to| from % 2 == to % 2),
         [Partitioned; 2]
     );
     assert_eq!(pair.was_isolated, [false; 2]);
 }
 
 #[test]
-fn each_node_tries_a_device_without_known_hosts_once() {
-    let mut pair = Pair::new(1, &[]);
-    assert_eq!(pair.run(40, &|_, _, _| false), [Untested; 2]);
+fn each_node_takes_the_role_once_to_test_a_device_without_known_hosts() {
+    let mut pair = SimulatedPair::new(1, &[]);
+    assert_eq!(pair.run_ticks(40, &|_, _, _| false), [Untested; 2]);
     assert_eq!(pair.active, 1);
-    pair.run(3_000, &|_, _, _| false);
+    pair.run_ticks(3_000, &|_, _, _| false);
     assert_eq!((pair.active, pair.trials), (0, 2));
 }
 
 #[test]
 fn a_standby_that_knows_no_host_probes_those_of_its_peer() {
-    let mut pair = Pair::new(1, &[]);
+    let mut pair = SimulatedPair::new(1, &[]);
     let hosts = [10, 11, 12, 13, 14, 15, 2].map(|it| IpAddr::from([198, 18, 0, it]));
     pair.nodes[0].configure([(Giid(0), &hosts[..])].into_iter(), false);
-    assert_eq!(pair.run(20, &|_, _, to| to != 0), [Isolated, Hosts]);
+    assert_eq!(
+        pair.run_ticks(20, &|_, _, to| to != 0),
+        [Isolated, HostsReachable]
+    );
 }
 
 #[test]
 fn of_two_dead_ports_the_first_repaired_one_is_used() {
     let hosts: Vec<_> = (10..40).chain([2]).collect();
     for delay in 40..120 {
-        let mut pair = Pair::new(1, &hosts);
-        assert_eq!(pair.run(25, &|_, from, _| from != 0), [Isolated, Hosts]);
-        assert_eq!(pair.run(delay, &|_, from, _| from > 1), [Silent; 2]);
-        assert_eq!(pair.run(8, &|_, from, _| from != 1), [Hosts, Isolated]);
+        let mut pair = SimulatedPair::new(1, &hosts);
+        assert_eq!(
+            pair.run_ticks(25, &|_, from, _| from != 0),
+            [Isolated, HostsReachable]
+        );
+        assert_eq!(pair.run_ticks(delay, &|_, from, _| from > 1), [Silent; 2]);
+        assert_eq!(
+            pair.run_ticks(8, &|_, from, _| from != 1),
+            [HostsReachable, Isolated]
+        );
     }
 }
 
 #[test]
-fn trials_repeat_at_growing_intervals_without_a_lease() {
-    let mut pair = Pair::new(1, &[]);
+fn role_trials_repeat_at_growing_intervals_without_a_dhcp_lease() {
+    let mut pair = SimulatedPair::new(1, &[]);
     pair.has_address = false;
-    pair.run(400, &|_, _, _| false);
+    pair.run_ticks(400, &|_, _, _| false);
     assert_eq!((pair.active, pair.trials), (1, 3));
-    pair.run(18_000, &|_, _, _| false);
+    pair.run_ticks(18_000, &|_, _, _| false);
     assert!((15..25).contains(&pair.trials), "{}", pair.trials);
 }

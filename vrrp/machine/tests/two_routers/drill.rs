@@ -5,23 +5,23 @@ use std::time::Duration;
 use types::SwitchoverReason;
 use vrrp_machine::{Event, MemberId};
 
-use crate::two_routers::world::{Setup, Simulation, ms};
+use crate::two_routers::world::{PairSetup, Simulation, at_ms};
 
 fn switchover_reason(world: &Simulation) -> Option<SwitchoverReason> {
-    world.nodes[0].group.claim(true, ms(0)).parting
+    world.nodes[0].group.heartbeat_claim(true, at_ms(0)).parting
 }
 
 #[test]
 fn injected_link_failure_moves_the_role_without_packet_loss() {
     for members in [&[0][..], &[0, 1]] {
-        let mut world = Simulation::settled(&Setup::default());
+        let mut world = Simulation::settled(&PairSetup::default());
         world.dispatch(0, Event::InjectedFault(true));
         for member in members {
             world.dispatch(0, Event::LinkDown(MemberId(*member)));
         }
         assert!(world.nodes[0].is_draining && world.nodes[0].gate.is_some());
         world.run_for(Duration::from_millis(100));
-        assert_eq!(world.active(), [1]);
+        assert_eq!(world.active_nodes(), [1]);
         assert_eq!(world.outage, Duration::ZERO);
         assert_eq!(
             switchover_reason(&world),
@@ -37,7 +37,7 @@ fn recall_applies_only_to_a_role_released_for_a_drill() {
         (SwitchoverReason::Drill, SwitchoverReason::Recall),
         (SwitchoverReason::Order, SwitchoverReason::Order),
     ] {
-        let mut world = Simulation::settled(&Setup::default());
+        let mut world = Simulation::settled(&PairSetup::default());
         world.dispatch(0, Event::Release(given));
         world.run_for(Duration::from_millis(100));
         world.dispatch(0, Event::Recall);

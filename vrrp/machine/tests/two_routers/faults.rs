@@ -10,18 +10,21 @@ use proptest::prelude::*;
 use types::{Epoch, Instant, SwitchoverReason};
 use vrrp_machine::Event;
 
-use self::script::{Fault, fault};
-use crate::two_routers::fixtures::INTERVAL;
-use crate::two_routers::world::{LATENCY, MEMBER_COUNT, Node, Setup, Simulation, plan};
+use self::script::{Fault, arb_fault};
+use crate::two_routers::fixtures::ADVERT_INTERVAL;
+use crate::two_routers::world::{
+    LINK_LATENCY, MEMBER_COUNT, Node, PairSetup, Simulation, group_plan,
+};
 
 /// The time allowed for forwarding to resume after the last fault: two down intervals of a degraded node, plus the time
 /// after which an untaken role is reclaimed.
 const MAX_RECOVERY_TIME: Duration = Duration::from_millis(300);
 
-/// The extra recovery time allowed once a probe may have arrived without its advertisements.
+/// The extra recovery time allowed after advertisements have been dropped, because a conflict probe may then hold a
+/// Backup back.
 const PROBE_HOLD_ALLOWANCE: Duration = Duration::from_millis(3_500);
 
-/// After a node has been Active for this long, every node in contact with it has learned of that.
+/// The time within which the peer learns that a node has become Active, if the two are in contact.
 const ROLE_PROPAGATION_TIME: Duration = Duration::from_millis(60);
 
 /// The time that the Active node takes to detect that its peer has more links.
@@ -34,11 +37,11 @@ proptest! {
     fn pair_restores_forwarding_and_resolves_dual_active_under_random_faults(
         priorities in prop_oneof![Just([200, 110]), Just([110, 200]), Just([100, 100])],
         preempt in any::<bool>(),
-        by_uptime in any::<[bool; 2]>(),
+        uptime_tiebreaker in any::<[bool; 2]>(),
         random in 1_u64..,
-        script in proptest::collection::vec((pause(), fault()), 1..40),
+        script in proptest::collection::vec((arb_pause_ms(), arb_fault()), 1..40),
     ) {
-        let mut trial = FaultTrial::new(Setup { priorities, preempt, by_uptime, ..Setup::default() }, random);
+        let mut trial = FaultTrial::new(PairSetup { priorities, preempt, uptime_tiebreaker, ..PairSetup::default() }, random);
         for (millis, fault) in script {
             trial.run_for(Duration::from_millis(millis))?;
             trial.inject(fault);
@@ -49,27 +52,28 @@ proptest! {
         trial.world.reset_measurements();
         trial.run_for(Duration::from_secs(1))?;
         let world = &trial.world;
-        prop_assert_eq!(world.active().len(), 1, "one of them, when all is well");
-        prop_assert_eq!(world.outage + world.dual_active, Duration::ZERO);
+        prop_assert_eq!(world.active_nodes().len(), 1, "one of them, when all is well");
+        prop_assert_eq!(world.outage + world.dual_active_time, Duration::ZERO);
         prop_assert!(world.transitions(0).is_empty() && world.transitions(1).is_empty());
     }
 }
 
-/// Heartbeats stay valid briefly after they stop, while the peer's advertisements already arrive.
+/// A dual-active conflict ends quickly even if the last heartbeat is still valid while the peer's advertisements
+/// already arrive.
 #[test]
 fn dual_active_ends_quickly_when_heartbeats_have_just_stopped() {
     let priorities = [110, 200];
-    let setup = Setup {
+    let setup = PairSetup {
         priorities,
         preempt: false,
-        ..Setup::default()
+        ..PairSetup::default()
     };
     let mut trial = FaultTrial::new(setup, 1);
-    let sleep = Fault::Sleep {
+    let sleep = Fault::StallNode {
         node: 1,
         millis: 48,
     };
-    let ha = |rx_blocked| Fault::Ha { rx_blocked };
+    let ha = |rx_blocked| Fault::BlockHaLink { rx_blocked };
     for (millis, fault) in [
         (0, sleep),
         (4, ha([false, true])),
@@ -83,18 +87,18 @@ fn dual_active_ends_quickly_when_heartbeats_have_just_stopped() {
 }
 
 /// Generates the milliseconds between two faults: often too short for a recovery, sometimes long enough.
-fn pause() -> impl Strategy<Value = u64> {
+fn arb_pause_ms() -> impl Strategy<Value = u64> {
     prop_oneof![3 => 0_u64..150, 1 => 400_u64..900]
 }
 
 struct FaultTrial {
     world: Simulation,
-    setup: Setup,
+    setup: PairSetup,
     /// The highest epoch that each node has claimed or received, as stored on its disk.
     stored_epochs: [Epoch; 2],
     /// When the last fault was injected or ended.
     stable_since: Instant,
-    /// Since when both nodes have been Active with a working HA link, and with all LANs working, respectively.
+    /// Since when both nodes have been Active: first while an HA link works, and second while all LANs work.
     conflict_since: [Option<Instant>; 2],
     outage_since: Option<Instant>,
     has_lost_adverts: bool,
@@ -107,9 +111,9 @@ struct FaultTrial {
 }
 
 impl FaultTrial {
-    fn new(setup: Setup, random: u64) -> Self {
+    fn new(setup: PairSetup, random: u64) -> Self {
         let mut world = Simulation::settled(&setup);
-        world.random = random;
+        world.rng_state = random;
         Self {
             stable_since: world.now,
             world,
@@ -126,40 +130,40 @@ impl FaultTrial {
 
     fn inject(&mut self, fault: Fault) {
         let world = &mut self.world;
-        if !matches!(fault, Fault::Start(node) if world.nodes[node].alive) {
+        if !matches!(fault, Fault::StartNode(node) if world.nodes[node].alive) {
             self.stable_since = world.now;
         }
         match fault {
-            Fault::Kill(node) => world.kill(node),
-            Fault::Start(node) if !world.nodes[node].alive => {
+            Fault::KillNode(node) => world.kill(node),
+            Fault::StartNode(node) if !world.nodes[node].alive => {
                 let id = u8::try_from(node + 1).unwrap();
-                let mut again = plan(id, self.setup.priorities[node]);
+                let mut again = group_plan(id, self.setup.priorities[node]);
                 again.preempt_mode = self.setup.preempt;
-                again.uptime_tiebreaker = self.setup.by_uptime[node];
+                again.uptime_tiebreaker = self.setup.uptime_tiebreaker[node];
                 again.boot += world.now.as_nanos();
                 again.initial_epoch = self.stored_epochs[node];
                 world.restart(node, again);
             }
-            Fault::Link { node, member, up } => change_link(world, node, member, up),
-            Fault::Switch { first, member, up } => {
+            Fault::SetLink { node, member, up } => change_link(world, node, member, up),
+            Fault::SwitchRestart { first, member, up } => {
                 change_link(world, first, member, up);
                 change_link(world, 1 - first, member, up);
             }
-            Fault::Lan { member, rx_blocked } => {
+            Fault::BlockLan { member, rx_blocked } => {
                 world.lan_rx_blocked[usize::from(member)] = rx_blocked;
             }
-            Fault::Ha { rx_blocked } => world.ha_rx_blocked = rx_blocked,
-            Fault::Sleep { node, millis } => {
-                world.sleep(node, Duration::from_millis(millis));
+            Fault::BlockHaLink { rx_blocked } => world.ha_rx_blocked = rx_blocked,
+            Fault::StallNode { node, millis } => {
+                world.stall(node, Duration::from_millis(millis));
                 self.stable_since += Duration::from_millis(millis);
             }
-            Fault::Loss(percent) => world.loss_percent = percent,
-            Fault::Filter { adverts, probes } => {
+            Fault::PacketLoss(percent) => world.loss_percent = percent,
+            Fault::LanFilter { adverts, probes } => {
                 (world.drops_adverts, world.drops_probes) = (adverts, probes);
             }
             Fault::Switchover => {
-                if let [active] = world.active()[..]
-                    && world.nodes[active].is_awake()
+                if let [active] = world.active_nodes()[..]
+                    && world.nodes[active].is_running()
                 {
                     world.dispatch(active, Event::Release(SwitchoverReason::Order));
                     self.healthy_active_since = [None; 2];
@@ -167,8 +171,8 @@ impl FaultTrial {
                 }
             }
             Fault::SimulatedFailure => {
-                if let [active] = world.active()[..]
-                    && world.nodes[active].is_awake()
+                if let [active] = world.active_nodes()[..]
+                    && world.nodes[active].is_running()
                 {
                     world.dispatch(active, Event::PlayDead);
                     self.healthy_active_since = [None; 2];
@@ -177,23 +181,23 @@ impl FaultTrial {
             Fault::Maintenance { node, begins } if world.nodes[node].alive => {
                 world.dispatch(node, Event::Maintenance(begins));
             }
-            Fault::Start(_) | Fault::Maintenance { .. } => {}
+            Fault::StartNode(_) | Fault::Maintenance { .. } => {}
         }
     }
 
     fn repair_all(&mut self) {
-        self.inject(Fault::Ha {
+        self.inject(Fault::BlockHaLink {
             rx_blocked: [false; 2],
         });
-        self.inject(Fault::Loss(0));
+        self.inject(Fault::PacketLoss(0));
         (self.world.drops_adverts, self.world.drops_probes) = (false, false);
         for member in 0..MEMBER_COUNT {
-            self.inject(Fault::Lan {
+            self.inject(Fault::BlockLan {
                 member,
                 rx_blocked: [false; 2],
             });
             for node in [0, 1] {
-                self.inject(Fault::Link {
+                self.inject(Fault::SetLink {
                     node,
                     member,
                     up: true,
@@ -201,7 +205,7 @@ impl FaultTrial {
             }
         }
         for node in [0, 1] {
-            self.inject(Fault::Start(node));
+            self.inject(Fault::StartNode(node));
             self.inject(Fault::Maintenance {
                 node,
                 begins: false,
@@ -212,13 +216,13 @@ impl FaultTrial {
     fn run_for(&mut self, time: Duration) -> Result<(), TestCaseError> {
         let end = self.world.now + time;
         while self.world.step(end) {
-            self.check()?;
+            self.check_invariants()?;
         }
         self.world.run_until(end);
-        self.check()
+        self.check_invariants()
     }
 
-    fn check(&mut self) -> Result<(), TestCaseError> {
+    fn check_invariants(&mut self) -> Result<(), TestCaseError> {
         let now = self.world.now;
         for (kept, node) in self.stored_epochs.iter_mut().zip(&self.world.nodes) {
             *kept = (*kept).max(node.group.highest_epoch());
@@ -230,7 +234,7 @@ impl FaultTrial {
         self.check_no_needless_takeover(now)
     }
 
-    fn is_in_time(&self, recovery: Duration) -> bool {
+    fn is_within_recovery_limit(&self, recovery: Duration) -> bool {
         recovery <= MAX_RECOVERY_TIME
             || (self.has_lost_adverts && recovery <= MAX_RECOVERY_TIME + PROBE_HOLD_ALLOWANCE)
     }
@@ -240,28 +244,31 @@ impl FaultTrial {
         let is_outage = !nodes.iter().any(|node| node.forwards(now));
         let could = nodes
             .iter()
-            .any(|node| node.is_awake() && node.links.contains(&true));
+            .any(|node| node.is_running() && node.links.contains(&true));
         self.outage_since = (is_outage && could).then(|| self.outage_since.unwrap_or(now));
         if let Some(since) = self.outage_since {
             let since = since.max(self.stable_since);
             let lasts = now.saturating_since(since);
-            prop_assert!(self.is_in_time(lasts), "nobody forwards since {since}");
+            prop_assert!(
+                self.is_within_recovery_limit(lasts),
+                "nobody forwards since {since}"
+            );
         }
         Ok(())
     }
 
     fn check_dual_active_is_bounded(&mut self, now: Instant) -> Result<(), TestCaseError> {
         let world = &self.world;
-        let conflict = world.active().len() == 2 && world.nodes.iter().all(Node::is_awake);
+        let conflict = world.active_nodes().len() == 2 && world.nodes.iter().all(Node::is_running);
         let whole = world.nodes.iter().all(|node| !node.links.contains(&false));
         let by_ha = world.loss_percent == 0 && world.ha_rx_blocked == [false; 2];
         let passes = !world.drops_adverts && !world.lan_rx_blocked.as_flattened().contains(&true);
         let by_lan = world.loss_percent == 0 && whole && passes;
         for (since, (can_communicate, most)) in self.conflict_since.iter_mut().zip([
-            (by_ha, INTERVAL + LATENCY * 2),
+            (by_ha, ADVERT_INTERVAL + LINK_LATENCY * 2),
             // Heartbeats stay valid until three are missed; resolving the conflict over the LANs then takes one more
             // interval.
-            (by_lan, INTERVAL * 4 + LATENCY * 2),
+            (by_lan, ADVERT_INTERVAL * 4 + LINK_LATENCY * 2),
         ]) {
             *since = (conflict && can_communicate).then(|| since.unwrap_or(now));
             let lasts = since.map(|since| now - since).unwrap_or_default();
@@ -275,13 +282,13 @@ impl FaultTrial {
     fn check_node_with_more_links_is_active(&mut self, now: Instant) -> Result<(), TestCaseError> {
         let world = &self.world;
         let links = |node: usize| world.nodes[node].links.iter().filter(|up| **up).count();
-        let outweighed = match world.active()[..] {
+        let outweighed = match world.active_nodes()[..] {
             [active] if links(active) < links(1 - active) && world.loss_percent == 0 => {
                 Some(active)
             }
             _ => None,
         };
-        let both_awake = world.nodes.iter().all(Node::is_awake);
+        let both_awake = world.nodes.iter().all(Node::is_running);
         let outweighed = outweighed.filter(|_| both_awake);
         let Some(active) = outweighed else {
             self.misplaced_since = None;
@@ -298,7 +305,7 @@ impl FaultTrial {
         let since = *self.misplaced_since.get_or_insert(now);
         let lasts = now.saturating_since(since.max(self.stable_since));
         prop_assert!(
-            self.is_in_time(lasts),
+            self.is_within_recovery_limit(lasts),
             "node {active} has the role with fewer links"
         );
         if by_ha && now - since >= PLACEMENT_DELAY {
@@ -318,12 +325,12 @@ impl FaultTrial {
             let is_silent = this.group.is_simulating_failure();
             let heartbeats_arrive =
                 world.loss_percent == 0 && !world.ha_rx_blocked[1 - node] && !is_silent;
-            let is_healthy = this.is_awake() && !this.links.contains(&false) && heartbeats_arrive;
+            let is_healthy = this.is_running() && !this.links.contains(&false) && heartbeats_arrive;
             let is_settled = since.is_some_and(|since| now - since >= ROLE_PROPAGATION_TIME);
             if is_healthy && is_settled && !self.setup.preempt {
                 prop_assert!(this.is_active(now), "node {node} lost the role for nothing");
             }
-            let has_all = this.is_awake() && !this.links.contains(&false);
+            let has_all = this.is_running() && !this.links.contains(&false);
             if has_all && self.was_active[node] && !self.setup.preempt {
                 let lacks = other.links.contains(&false);
                 let is_replaced = !this.is_active(now) && other.is_active(now) && lacks;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use vrrp_machine::{Advert, AdvertInterval, Cause, Event, MemberId, Priority};
+use vrrp_machine::{Advert, AdvertInterval, Event, MemberId, Priority, TransitionCause};
 
 use crate::two_routers::world::Simulation;
 
-pub(crate) const INTERVAL: Duration = Duration::from_millis(10);
+pub(crate) const ADVERT_INTERVAL: Duration = Duration::from_millis(10);
 /// The `Active_Down_Interval` at priority 110: three intervals plus the skew time.
 pub(crate) const DOWN_INTERVAL: Duration = Duration::from_micros(35_704);
 pub(crate) const SKEW_TIME: Duration = Duration::from_micros(5_704);
@@ -22,6 +22,6 @@ pub(crate) fn third_party_advert(member: MemberId, priority: u8) -> Event {
     }
 }
 
-pub(crate) fn last_cause(world: &Simulation, node: usize) -> Cause {
+pub(crate) fn last_transition_cause(world: &Simulation, node: usize) -> TransitionCause {
     world.transitions(node).last().unwrap().cause
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use types::{Epoch, Instant, Probe, SwitchoverReason};
-use vrrp_machine::{Action, Cause, DetectionSource, Event, MemberId};
+use types::{ConflictProbe, Epoch, Instant, SwitchoverReason};
+use vrrp_machine::{Action, DetectionSource, Event, MemberId, TransitionCause};
 
-use crate::two_routers::fixtures::{INTERVAL, last_cause};
+use crate::two_routers::fixtures::{ADVERT_INTERVAL, last_transition_cause};
 use crate::two_routers::split::dual_active_reports;
-use crate::two_routers::world::{Setup, Simulation, plan};
+use crate::two_routers::world::{PairSetup, Simulation, group_plan};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -20,29 +20,32 @@ fn probe_times(world: &Simulation) -> Vec<Instant> {
 
 /// A fully partitioned pair in which both nodes are Active, the second under the higher epoch.
 fn partitioned_pair() -> Simulation {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     (world.lan_cut, world.ha_cut, world.drops_adverts) = ([true; 2], true, true);
     world.run_for(SECOND);
-    assert_eq!(world.active(), [0, 1]);
+    assert_eq!(world.active_nodes(), [0, 1]);
     world
 }
 
 #[test]
-fn probes_resolve_dual_active_by_epoch_within_one_interval_and_hold_the_loser() {
+fn probes_resolve_dual_active_by_epoch_in_one_interval_and_keep_the_loser_backup() {
     for phase in 0..20 {
         let mut world = partitioned_pair();
-        world.run_for(SECOND * phase / 20 + INTERVAL / 7);
+        world.run_for(SECOND * phase / 20 + ADVERT_INTERVAL / 7);
         world.reset_measurements();
         world.lan_cut = [false, phase % 2 == 0];
         let healed = world.now;
         world.run_for(SECOND * 20);
-        assert_eq!(world.active(), [1]);
+        assert_eq!(world.active_nodes(), [1]);
         let winner = world.nodes[1].gate.unwrap();
-        assert_eq!(last_cause(&world, 0), Cause::HigherEpoch(winner));
+        assert_eq!(
+            last_transition_cause(&world, 0),
+            TransitionCause::HigherEpoch(winner)
+        );
         let unnoticed = probe_times(&world).into_iter().min().unwrap() - healed;
         assert!(unnoticed <= SECOND);
         assert!(
-            world.dual_active <= unnoticed + INTERVAL,
+            world.dual_active_time <= unnoticed + ADVERT_INTERVAL,
             "in phase {phase}"
         );
         assert_eq!(world.outage, Duration::ZERO);
@@ -59,7 +62,7 @@ fn probes_resolve_dual_active_by_epoch_within_one_interval_and_hold_the_loser() 
 }
 
 #[test]
-fn held_backup_takes_over_with_a_higher_epoch_when_probes_stop() {
+fn backup_takes_over_with_a_higher_epoch_when_the_peers_conflict_probes_stop() {
     let mut world = partitioned_pair();
     world.dispatch(1, Event::SeenEpoch(Epoch((40 << 8) | 2)));
     world.lan_cut = [false; 2];
@@ -83,25 +86,25 @@ fn node_with_more_links_wins_dual_active_regardless_of_epoch() {
     assert!(world.nodes[0].gate > lost);
     world.reset_measurements();
     world.run_for(SECOND * 10);
-    assert_eq!(world.active(), [0]);
+    assert_eq!(world.active_nodes(), [0]);
     assert_eq!(world.transitions(1), []);
 }
 
 #[test]
 fn probes_do_not_delay_a_takeover_when_adverts_are_delivered() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.ha_cut = true;
     world.run_for(SECOND * 3 / 2);
     assert_eq!(probe_times(&world).len(), 2);
     world.kill(0);
     world.run_for(SECOND);
-    assert!(world.outage <= INTERVAL * 4, "{:?}", world.outage);
+    assert!(world.outage <= ADVERT_INTERVAL * 4, "{:?}", world.outage);
 }
 
 #[test]
 fn nodes_with_two_way_heartbeats_neither_send_nor_accept_probes() {
-    let mut world = Simulation::settled(&Setup::default());
-    let probe = Probe {
+    let mut world = Simulation::settled(&PairSetup::default());
+    let probe = ConflictProbe {
         epoch: Epoch((999 << 8) | 2),
         links_down: 0,
         hears_us: true,
@@ -109,13 +112,17 @@ fn nodes_with_two_way_heartbeats_neither_send_nor_accept_probes() {
     for _ in 0..300 {
         let member = MemberId(0);
         world.dispatch(0, Event::Probed { member, probe });
-        world.run_for(INTERVAL);
+        world.run_for(ADVERT_INTERVAL);
     }
-    assert_eq!((world.active(), probe_times(&world)), (vec![0], vec![]));
+    assert_eq!(
+        (world.active_nodes(), probe_times(&world)),
+        (vec![0], vec![])
+    );
     assert!(world.nodes[0].group.highest_epoch() < probe.epoch);
 }
 
-/// One node wins by priority, but its frames never reach the other, so the conflict is never resolved.
+/// Conflict probes stay rate limited when a conflict never resolves, because the winner's frames do not reach the other
+/// node.
 #[test]
 fn unresolved_dual_active_sends_at_most_five_probes_a_second() {
     let mut world = partitioned_pair();
@@ -136,14 +143,14 @@ fn dual_active_is_resolved_despite_frame_loss() {
     for seed in 1..200 {
         let mut world = partitioned_pair();
         (world.lan_cut, world.drops_adverts) = ([false; 2], seed % 2 == 0);
-        (world.loss_percent, world.random) = (30, seed);
+        (world.loss_percent, world.rng_state) = (30, seed);
         world.run_for(SECOND * 2);
         world.loss_percent = 0;
         world.run_for(SECOND * 4);
         world.reset_measurements();
         world.run_for(SECOND * 4);
         assert_eq!(
-            world.dual_active + world.outage,
+            world.dual_active_time + world.outage,
             Duration::ZERO,
             "seed {seed}"
         );
@@ -152,12 +159,12 @@ fn dual_active_is_resolved_despite_frame_loss() {
 
 #[test]
 fn probes_keep_a_node_backup_after_it_yields_to_a_raft_epoch_or_restarts() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     (world.ha_cut, world.drops_adverts) = (true, true);
-    while world.active().len() < 2 {
-        world.run_for(INTERVAL / 10);
+    while world.active_nodes().len() < 2 {
+        world.run_for(ADVERT_INTERVAL / 10);
     }
-    world.run_for(INTERVAL / 10);
+    world.run_for(ADVERT_INTERVAL / 10);
     world.dispatch(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
     world.run_for(SECOND * 10);
     assert!(matches!(
@@ -165,58 +172,64 @@ fn probes_keep_a_node_backup_after_it_yields_to_a_raft_epoch_or_restarts() {
         [(DetectionSource::Cluster, _)]
     ));
     world.reset_measurements();
-    let mut again = plan(1, 200);
+    let mut again = group_plan(1, 200);
     again.start_hold = SECOND;
     world.restart(0, again);
     world.run_for(SECOND * 10);
     assert_eq!(
-        (world.active(), world.dual_active),
+        (world.active_nodes(), world.dual_active_time),
         (vec![1], Duration::ZERO)
     );
 }
 
 #[test]
-fn bfd_failure_on_every_link_ends_the_probe_hold() {
-    // The held node has received advertisements earlier.
-    let mut world = Simulation::settled(&Setup::default());
+fn bfd_failure_on_every_link_triggers_takeover_despite_recent_conflict_probes() {
+    // The Backup that the probes hold back has received advertisements earlier.
+    let mut world = Simulation::settled(&PairSetup::default());
     world.dispatch(0, Event::Release(SwitchoverReason::Order));
     world.run_for(SECOND);
     (world.ha_cut, world.drops_adverts) = (true, true);
     world.run_for(SECOND * 2);
-    assert_eq!(world.active(), [0]);
+    assert_eq!(world.active_nodes(), [0]);
     world.kill(0);
     for (member, active) in [(0, vec![]), (1, vec![1])] {
-        world.dispatch(1, Event::RouterSilent(MemberId(member), INTERVAL * 3));
-        world.run_for(INTERVAL * 2);
-        assert_eq!(world.active(), active);
+        world.dispatch(
+            1,
+            Event::RouterSilent(MemberId(member), ADVERT_INTERVAL * 3),
+        );
+        world.run_for(ADVERT_INTERVAL * 2);
+        assert_eq!(world.active_nodes(), active);
     }
 }
 
 #[test]
 fn forged_probes_cannot_exhaust_the_epoch_counter() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.kill(1);
     world.run_for(SECOND);
     for links_down in [0].into_iter().chain([9; 500]) {
-        let probe = Probe {
+        let probe = ConflictProbe {
             epoch: Epoch((8_000_000 << 8) | 2),
             links_down,
             hears_us: true,
         };
         let member = MemberId(0);
         world.dispatch(0, Event::Probed { member, probe });
-        world.run_for(INTERVAL / 10);
+        world.run_for(ADVERT_INTERVAL / 10);
     }
-    assert_eq!((world.active(), world.outage), (vec![0], Duration::ZERO));
+    assert_eq!(
+        (world.active_nodes(), world.outage),
+        (vec![0], Duration::ZERO)
+    );
     assert!(world.nodes[0].group.highest_epoch().count() < 1_010);
 }
 
 #[test]
-fn probe_reporting_a_link_down_lets_the_held_backup_take_over() {
+fn conflict_probe_reporting_a_link_down_lets_the_backup_take_over() {
     let mut world = partitioned_pair();
     world.lan_cut = [false; 2];
     world.run_for(SECOND * 2);
     world.set_link(1, 1, false);
-    world.run_for(SECOND + INTERVAL * 10);
-    assert_eq!(world.active(), [0]);
+    world.run_for(SECOND + ADVERT_INTERVAL * 10);
+    assert_eq!(world.active_nodes(), [0]);
 }

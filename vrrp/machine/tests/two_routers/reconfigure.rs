@@ -1,26 +1,26 @@
-//! Changes that the two nodes apply at different moments.
+//! Tests of configuration changes that the two nodes apply at different moments.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use vrrp_machine::MemberOrigin::{Added, Kept};
-use vrrp_machine::{Action, AdvertInterval, GroupPlan, MemberId, MemberOrigin, SETTLE_TIME};
+use vrrp_machine::{Action, AdvertInterval, CONFIG_SETTLE_TIME, GroupPlan, MemberId, MemberOrigin};
 
-use super::world::{Setup, Simulation, plan};
+use super::world::{PairSetup, Simulation, group_plan};
 
-const SAME: [MemberOrigin; 2] = [Kept(MemberId(0)), Kept(MemberId(1))];
-const APART: Duration = Duration::from_secs(2);
+const UNCHANGED_MEMBERS: [MemberOrigin; 2] = [Kept(MemberId(0)), Kept(MemberId(1))];
+const APPLY_GAP: Duration = Duration::from_secs(2);
 
-/// Runs one world for each order in which the nodes can apply a change.
-fn in_both_orders(
+/// Runs one simulation for each order in which the two nodes can apply a configuration change.
+fn apply_in_both_orders(
     preempt: bool,
     changed: impl Fn(u8) -> GroupPlan,
     origins: &[MemberOrigin],
 ) -> [Simulation; 2] {
     [[1, 2], [2, 1]].map(|order| {
-        let mut world = Simulation::settled(&Setup {
+        let mut world = Simulation::settled(&PairSetup {
             preempt,
-            ..Setup::default()
+            ..PairSetup::default()
         });
         for id in order {
             world.reconfigure(
@@ -31,27 +31,35 @@ fn in_both_orders(
                 },
                 origins,
             );
-            world.run_for(APART);
+            world.run_for(APPLY_GAP);
         }
-        world.run_for(SETTLE_TIME);
+        world.run_for(CONFIG_SETTLE_TIME);
         world
     })
 }
 
 #[test]
-fn only_the_final_priorities_preempt() {
+fn priority_change_preempts_only_after_both_nodes_have_applied_it() {
     for (priorities, active) in [([250, 240], 0), ([60, 50], 0), ([50, 60], 1)] {
-        for world in in_both_orders(true, |id| plan(id, priorities[usize::from(id - 1)]), &SAME) {
-            assert_eq!(world.active(), [active]);
+        for world in apply_in_both_orders(
+            true,
+            |id| group_plan(id, priorities[usize::from(id - 1)]),
+            &UNCHANGED_MEMBERS,
+        ) {
+            assert_eq!(world.active_nodes(), [active]);
             assert_eq!(world.transitions(0).len(), active, "{priorities:?}");
         }
     }
 }
 
 #[test]
-fn replacing_a_member_keeps_the_role_and_the_protection() {
+fn replacing_a_member_keeps_the_active_role_and_failover_still_works() {
     for link_up in [true, false] {
-        for mut world in in_both_orders(false, |id| plan(id, 100), &[SAME[0], Added { link_up }]) {
+        for mut world in apply_in_both_orders(
+            false,
+            |id| group_plan(id, 100),
+            &[UNCHANGED_MEMBERS[0], Added { link_up }],
+        ) {
             assert!(world.transitions(0).is_empty());
             let announce = Action::Announce {
                 member: MemberId(1),
@@ -61,22 +69,22 @@ fn replacing_a_member_keeps_the_role_and_the_protection() {
                 link_up
             );
             world.kill(0);
-            world.run_for(APART);
-            assert_eq!(world.active(), [1]);
+            world.run_for(APPLY_GAP);
+            assert_eq!(world.active_nodes(), [1]);
         }
     }
 }
 
 #[test]
 fn a_new_interval_is_advertised_at_once() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.reconfigure(
         0,
         GroupPlan {
             interval: AdvertInterval::DEFAULT,
-            ..plan(1, 200)
+            ..group_plan(1, 200)
         },
-        &SAME,
+        &UNCHANGED_MEMBERS,
     );
     assert_eq!(world.nodes[0].group.next_deadline(), Some(world.now));
 }
@@ -84,14 +92,18 @@ fn a_new_interval_is_advertised_at_once() {
 #[test]
 fn a_member_without_advertisements_counts_for_link_tracking() {
     let following = |id| {
-        let mut plan = plan(id, 100);
+        let mut plan = group_plan(id, 100);
         plan.members[1].source = Ipv4Addr::UNSPECIFIED.into();
         plan
     };
-    for mut world in in_both_orders(false, following, &[SAME[0], Added { link_up: true }]) {
-        assert_eq!(world.active(), [0]);
+    for mut world in apply_in_both_orders(
+        false,
+        following,
+        &[UNCHANGED_MEMBERS[0], Added { link_up: true }],
+    ) {
+        assert_eq!(world.active_nodes(), [0]);
         world.set_link(0, 1, false);
-        world.run_for(APART);
-        assert_eq!(world.active(), [1]);
+        world.run_for(APPLY_GAP);
+        assert_eq!(world.active_nodes(), [1]);
     }
 }

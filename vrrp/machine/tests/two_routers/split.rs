@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use types::{Epoch, NodeId};
-use vrrp_machine::{Action, Cause, DetectionSource, Event, Report};
+use vrrp_machine::{Action, DetectionSource, Event, GroupReport, TransitionCause};
 
-use crate::two_routers::fixtures::{INTERVAL, last_cause};
-use crate::two_routers::world::{LATENCY, Setup, Simulation};
+use crate::two_routers::fixtures::{ADVERT_INTERVAL, last_transition_cause};
+use crate::two_routers::world::{LINK_LATENCY, PairSetup, Simulation};
 
 /// The dual-active reports of both nodes: how each incident was detected, and its maximum duration.
 pub(crate) fn dual_active_reports(world: &Simulation) -> Vec<(DetectionSource, Duration)> {
     let actions = world.nodes.iter().flat_map(|node| &node.actions);
     let reports = actions.filter_map(|(_, action)| match action {
-        Action::Report(Report::DualActive(it)) => Some((it.found_by, it.at_most)),
+        Action::Report(GroupReport::DualActive(it)) => Some((it.found_by, it.at_most)),
         _ => None,
     });
     reports.collect()
@@ -25,79 +25,83 @@ fn dual_active_incident_is_reported_once_with_its_detection_source() {
         (false, true, DetectionSource::Advertisement),
         (true, true, DetectionSource::Cluster),
     ] {
-        let mut world = Simulation::settled(&Setup::default());
+        let mut world = Simulation::settled(&PairSetup::default());
         (world.lan_cut, world.ha_cut) = ([true; 2], true);
         world.run_for(Duration::from_millis(1_500));
         (world.lan_cut, world.ha_cut) = ([lan_cut; 2], ha_cut);
         if expected_source == DetectionSource::Cluster {
             world.dispatch(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
         }
-        world.run_for(INTERVAL * 2);
+        world.run_for(ADVERT_INTERVAL * 2);
         let [(found_by, at_most)] = dual_active_reports(&world)[..] else {
             panic!("{:?}", dual_active_reports(&world));
         };
         assert_eq!(found_by, expected_source);
-        assert!((world.dual_active..world.dual_active + INTERVAL * 4).contains(&at_most));
+        assert!(
+            (world.dual_active_time..world.dual_active_time + ADVERT_INTERVAL * 4)
+                .contains(&at_most)
+        );
     }
 }
 
 #[test]
 fn dual_active_winner_does_not_yield_to_the_losers_committed_epoch() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     (world.lan_cut, world.ha_cut) = ([true; 2], true);
     world.run_for(Duration::from_secs(1));
     let lost = world.nodes[1].gate.unwrap();
     world.drops_probes = true;
     world.lan_cut = [false; 2];
-    world.run_for(INTERVAL * 5);
+    world.run_for(ADVERT_INTERVAL * 5);
     world.dispatch(0, Event::SeenEpoch(lost));
-    assert_eq!(world.active(), [0]);
+    assert_eq!(world.active_nodes(), [0]);
     assert!(world.nodes[0].gate > Some(lost));
 }
 
 #[test]
 fn preemption_is_not_reported_as_dual_active() {
-    let mut world = Simulation::new(&Setup {
+    let mut world = Simulation::new(&PairSetup {
         preempt: true,
-        ..Setup::default()
+        ..PairSetup::default()
     });
     for node in [1, 0] {
         world.start(node);
         world.run_for(Duration::from_secs(1));
-        assert_eq!(world.active(), [node]);
+        assert_eq!(world.active_nodes(), [node]);
     }
     assert_eq!(dual_active_reports(&world), []);
 }
 
 #[test]
 fn partition_of_only_one_lan_does_not_cause_dual_active() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.lan_cut[0] = true;
     world.ha_cut = true;
     world.run_for(Duration::from_secs(5));
-    assert_eq!(world.active(), [0]);
-    assert_eq!(world.dual_active, Duration::ZERO);
+    assert_eq!(world.active_nodes(), [0]);
+    assert_eq!(world.dual_active_time, Duration::ZERO);
 }
 
-/// LAN and WAN are partitioned, but the peer's heartbeats report Active, so a path has failed rather than a node.
+/// A partition of LAN and WAN causes no takeover while the peer's heartbeats report Active, because a path has failed
+/// rather than a node.
 #[test]
 fn partition_of_all_lans_is_reported_without_takeover_while_heartbeats_arrive() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.lan_cut = [true; 2];
     world.run_for(Duration::from_secs(2));
-    assert_eq!(world.active(), [0]);
+    assert_eq!(world.active_nodes(), [0]);
     let reports: Vec<_> = world.nodes[1]
         .actions
         .iter()
         .map(|(_, a)| a.clone())
         .collect();
-    let unheard = Action::Report(Report::AdvertsUnheard { peer: NodeId(1) });
+    let unheard = Action::Report(GroupReport::AdvertsUnheard { peer: NodeId(1) });
     assert_eq!(reports, [unheard]);
     // The peer's failure is still detected, and the skew time has already elapsed.
     world.reset_measurements();
     world.kill(0);
     world.run_for(Duration::from_millis(100));
-    assert_eq!(world.active(), [1]);
+    assert_eq!(world.active_nodes(), [1]);
     assert!(
         world.outage <= Duration::from_millis(16),
         "{:?}",
@@ -107,12 +111,12 @@ fn partition_of_all_lans_is_reported_without_takeover_while_heartbeats_arrive() 
 
 #[test]
 fn dual_active_after_a_full_partition_is_resolved_by_epoch_within_one_interval() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.lan_cut = [true; 2];
     world.ha_cut = true;
     world.run_for(Duration::from_secs(1));
     assert_eq!(
-        world.active(),
+        world.active_nodes(),
         [0, 1],
         "both are Active during the partition"
     );
@@ -122,15 +126,22 @@ fn dual_active_after_a_full_partition_is_resolved_by_epoch_within_one_interval()
     world.lan_cut = [false; 2];
     world.ha_cut = false;
     world.run_for(Duration::from_secs(1));
-    assert!(world.dual_active <= INTERVAL, "{:?}", world.dual_active);
+    assert!(
+        world.dual_active_time <= ADVERT_INTERVAL,
+        "{:?}",
+        world.dual_active_time
+    );
     assert_eq!(world.outage, Duration::ZERO);
     assert_eq!(
-        world.active(),
+        world.active_nodes(),
         [1],
         "the later claim wins against the better priority"
     );
     assert_eq!(world.nodes[1].gate, Some(winner));
-    assert_eq!(last_cause(&world, 0), Cause::HigherEpoch(winner));
+    assert_eq!(
+        last_transition_cause(&world, 0),
+        TransitionCause::HigherEpoch(winner)
+    );
     let ended = world.transitions(0).last().unwrap().epoch;
     assert_eq!(
         ended.owner(),
@@ -145,8 +156,8 @@ fn dual_active_after_a_full_partition_is_resolved_by_epoch_within_one_interval()
     assert!(announced >= 2, "the addresses are announced again");
 }
 
-/// The HA link stays cut, and all members must agree on one winner: by epoch, or by priority if probes are dropped. The
-/// partition heals at each phase between two advertisements, whichever node sends next.
+/// Without an HA link, all members select the same winner: by epoch, or by priority if probes are dropped. The test
+/// heals the partition at 20 phases of the advertisement interval.
 #[test]
 fn dual_active_without_ha_links_ends_within_an_interval_of_the_first_advert() {
     for (priorities, drops_probes, winner) in [
@@ -156,24 +167,24 @@ fn dual_active_without_ha_links_ends_within_an_interval_of_the_first_advert() {
         ([110, 100], false, 1),
     ] {
         for phase in 0..20 {
-            let mut world = Simulation::settled(&Setup {
+            let mut world = Simulation::settled(&PairSetup {
                 priorities,
-                ..Setup::default()
+                ..PairSetup::default()
             });
             world.drops_probes = drops_probes;
             (world.lan_cut, world.ha_cut) = ([true; 2], true);
-            world.run_for(Duration::from_secs(1) + INTERVAL * phase / 20);
-            assert_eq!(world.active(), [0, 1]);
+            world.run_for(Duration::from_secs(1) + ADVERT_INTERVAL * phase / 20);
+            assert_eq!(world.active_nodes(), [0, 1]);
             world.reset_measurements();
             world.lan_cut = [false; 2];
             let healed = world.now;
             world.run_for(Duration::from_secs(1));
-            assert_eq!(world.active(), [winner]);
+            assert_eq!(world.active_nodes(), [winner]);
             let actions = world.nodes.iter().flat_map(|node| &node.actions);
             let adverts = actions.filter(|(_, action)| matches!(action, Action::Advertise { .. }));
-            let unnoticed = adverts.map(|(at, _)| *at - healed).min().unwrap() + LATENCY;
-            let lasts = world.dual_active.saturating_sub(unnoticed);
-            assert!(lasts <= INTERVAL, "{lasts:?} in phase {phase}");
+            let unnoticed = adverts.map(|(at, _)| *at - healed).min().unwrap() + LINK_LATENCY;
+            let lasts = world.dual_active_time.saturating_sub(unnoticed);
+            assert!(lasts <= ADVERT_INTERVAL, "{lasts:?} in phase {phase}");
             assert_eq!(world.outage, Duration::ZERO);
         }
     }
@@ -181,46 +192,54 @@ fn dual_active_without_ha_links_ends_within_an_interval_of_the_first_advert() {
 
 #[test]
 fn higher_epoch_in_the_raft_log_makes_the_active_node_step_down() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     let ours = world.nodes[0].gate.unwrap();
     world.dispatch(0, Event::SeenEpoch(ours));
-    assert_eq!(world.active(), [0], "the node's own epoch changes nothing");
+    assert_eq!(
+        world.active_nodes(),
+        [0],
+        "the node's own epoch changes nothing"
+    );
     let newer = ours.next_for(NodeId(2));
     world.dispatch(0, Event::SeenEpoch(newer));
-    assert_eq!(world.active(), Vec::<usize>::new());
-    assert_eq!(last_cause(&world, 0), Cause::HigherEpoch(newer));
+    assert_eq!(world.active_nodes(), Vec::<usize>::new());
+    assert_eq!(
+        last_transition_cause(&world, 0),
+        TransitionCause::HigherEpoch(newer)
+    );
     world.run_for(Duration::from_millis(500));
-    let [active] = world.active()[..] else {
+    let [active] = world.active_nodes()[..] else {
         panic!("exactly one");
     };
     assert!(world.nodes[active].gate.unwrap() > newer);
 }
 
-/// A node that has lost its stored epoch claims a low one, while the standby has seen a higher one.
+/// An Active node that has lost its stored epoch and claimed a low one raises it above the epoch that the standby has
+/// seen.
 #[test]
 fn active_node_raises_its_epoch_when_the_standby_reports_a_higher_one() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     let ours = world.nodes[0].gate.unwrap();
     let forgotten = Epoch(ours.0 + (5 << 8));
     world.dispatch(1, Event::SeenEpoch(forgotten));
     world.run_for(Duration::from_millis(20));
-    assert_eq!(world.active(), [0]);
+    assert_eq!(world.active_nodes(), [0]);
     assert!(world.nodes[0].gate.unwrap() > forgotten);
-    assert_eq!(world.outage + world.dual_active, Duration::ZERO);
+    assert_eq!(world.outage + world.dual_active_time, Duration::ZERO);
 }
 
 #[test]
 fn uptime_tiebreaker_keeps_the_older_node_active_at_equal_priority() {
-    for (priorities, by_uptime, stays) in [
+    for (priorities, uptime_tiebreaker, stays) in [
         ([100, 100], [true, true], 0),
         ([100, 100], [true, false], 0),
         ([100, 100], [false, true], 1),
         ([110, 100], [true, true], 1),
     ] {
-        let mut world = Simulation::new(&Setup {
+        let mut world = Simulation::new(&PairSetup {
             priorities,
-            by_uptime,
-            ..Setup::default()
+            uptime_tiebreaker,
+            ..PairSetup::default()
         });
         for node in [0, 1] {
             world.start(node);
@@ -231,8 +250,16 @@ fn uptime_tiebreaker_keeps_the_older_node_active_at_equal_priority() {
             (world.lan_cut, world.ha_cut) = ([is_cut; 2], is_cut);
             world.run_for(Duration::from_secs(1));
         }
-        assert_eq!(world.active(), [stays], "{priorities:?} {by_uptime:?}");
-        assert!(world.dual_active <= INTERVAL, "{:?}", world.dual_active);
+        assert_eq!(
+            world.active_nodes(),
+            [stays],
+            "{priorities:?} {uptime_tiebreaker:?}"
+        );
+        assert!(
+            world.dual_active_time <= ADVERT_INTERVAL,
+            "{:?}",
+            world.dual_active_time
+        );
         assert_eq!(world.outage, Duration::ZERO);
     }
 }

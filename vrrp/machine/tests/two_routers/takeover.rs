@@ -3,86 +3,98 @@
 use std::time::Duration;
 
 use types::{NodeId, SwitchoverReason};
-use vrrp_machine::{Action, Cause, Event, GroupState, MemberId, Priority, StateName};
+use vrrp_machine::{Action, Event, GroupState, MemberId, Priority, StateName, TransitionCause};
 
-use crate::two_routers::fixtures::{DOWN_INTERVAL, INTERVAL, SKEW_TIME, last_cause};
-use crate::two_routers::world::{Setup, Simulation, ms};
+use crate::two_routers::fixtures::{
+    ADVERT_INTERVAL, DOWN_INTERVAL, SKEW_TIME, last_transition_cause,
+};
+use crate::two_routers::world::{PairSetup, Simulation, at_ms};
 
 #[test]
 fn simultaneous_start_elects_exactly_one_active_node() {
     for priorities in [[200, 110], [110, 200], [100, 100]] {
-        let mut world = Simulation::new(&Setup {
+        let mut world = Simulation::new(&PairSetup {
             priorities,
-            ..Setup::default()
+            ..PairSetup::default()
         });
         world.start(0);
         world.start(1);
-        world.run_until(ms(500));
+        world.run_until(at_ms(500));
         let better = usize::from(priorities[1] >= priorities[0]);
-        assert_eq!(world.active(), [better], "{priorities:?}");
-        assert_eq!(world.dual_active, Duration::ZERO, "{priorities:?}");
+        assert_eq!(world.active_nodes(), [better], "{priorities:?}");
+        assert_eq!(world.dual_active_time, Duration::ZERO, "{priorities:?}");
         assert!(world.outage <= DOWN_INTERVAL * 2, "{:?}", world.outage);
     }
 }
 
 /// Without HA links both nodes become Active at once, and advertisements alone must leave one. The LAN and WAN
-/// addresses would select different winners, so only the group's tie-break can decide.
+/// addresses would select different winners, so the group breaks the tie by node ID.
 #[test]
 fn simultaneous_start_at_equal_priority_without_ha_links_leaves_one_active() {
-    let mut world = Simulation::new(&Setup {
+    let mut world = Simulation::new(&PairSetup {
         priorities: [100, 100],
-        ..Setup::default()
+        ..PairSetup::default()
     });
     world.start(0);
     world.start(1);
     // The nodes exchange heartbeats before the link fails, so each has the other's addresses.
-    world.run_until(ms(20));
+    world.run_until(at_ms(20));
     world.ha_cut = true;
-    world.run_until(ms(500));
-    assert_eq!(world.active(), [1]);
-    assert!(world.dual_active <= INTERVAL * 2, "{:?}", world.dual_active);
+    world.run_until(at_ms(500));
+    assert_eq!(world.active_nodes(), [1]);
+    assert!(
+        world.dual_active_time <= ADVERT_INTERVAL * 2,
+        "{:?}",
+        world.dual_active_time
+    );
 }
 
 #[test]
 fn a_dead_node_is_replaced_within_the_down_interval_even_without_ha_links() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.ha_cut = true;
     world.run_for(Duration::from_millis(100));
     assert_eq!(
-        world.active(),
+        world.active_nodes(),
         [0],
         "the loss of the HA link alone does nothing"
     );
     world.reset_measurements();
     world.kill(0);
     world.run_for(Duration::from_millis(100));
-    assert_eq!(world.active(), [1]);
+    assert_eq!(world.active_nodes(), [1]);
     assert!(
         world.outage <= Duration::from_millis(36),
         "{:?}",
         world.outage
     );
-    assert_eq!(last_cause(&world, 1), Cause::ActiveDownTimer);
+    assert_eq!(
+        last_transition_cause(&world, 1),
+        TransitionCause::ActiveDownTimer
+    );
 }
 
 #[test]
 fn heartbeat_timeout_speeds_up_takeover_from_a_dead_node() {
     for killed_at_us in [0, 1_300, 4_900, 7_500, 9_900] {
-        let mut world = Simulation::settled(&Setup::default());
+        let mut world = Simulation::settled(&PairSetup::default());
         world.run_for(Duration::from_micros(killed_at_us));
         world.kill(0);
         world.run_for(Duration::from_millis(100));
-        assert_eq!(world.active(), [1]);
+        assert_eq!(world.active_nodes(), [1]);
         // 15 ms without heartbeat or 15 ms without advert, then the skew.
-        let bound = Duration::from_millis(15) + crate::two_routers::world::LATENCY + SKEW_TIME;
+        let bound = Duration::from_millis(15) + crate::two_routers::world::LINK_LATENCY + SKEW_TIME;
         assert!(world.outage <= bound, "{:?}", world.outage);
-        assert_eq!(last_cause(&world, 1), Cause::PeerSilent);
+        assert_eq!(
+            last_transition_cause(&world, 1),
+            TransitionCause::PeerSilent
+        );
     }
 }
 
 #[test]
 fn takeover_raises_the_epoch_and_opens_the_fence_before_advertising() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     let before = world.nodes[0].gate.unwrap();
     world.kill(0);
     world.run_for(Duration::from_millis(100));
@@ -112,20 +124,20 @@ fn takeover_raises_the_epoch_and_opens_the_fence_before_advertising() {
 }
 
 #[test]
-fn a_lost_link_moves_the_whole_group_at_once() {
-    let mut world = Simulation::settled(&Setup::default());
+fn link_loss_fails_over_the_whole_redundancy_group_at_once() {
+    let mut world = Simulation::settled(&PairSetup::default());
     world.lan_cut[0] = true;
     world.set_link(0, 0, false);
     world.run_for(Duration::from_millis(100));
-    assert_eq!(world.active(), [1]);
+    assert_eq!(world.active_nodes(), [1]);
     assert!(
-        world.outage <= crate::two_routers::world::LATENCY * 2,
+        world.outage <= crate::two_routers::world::LINK_LATENCY * 2,
         "{:?}",
         world.outage
     );
     assert_eq!(
-        last_cause(&world, 1),
-        Cause::PeerReleased(Some(SwitchoverReason::OutOfReach))
+        last_transition_cause(&world, 1),
+        TransitionCause::PeerReleased(Some(SwitchoverReason::OutOfReach))
     );
     assert_eq!(
         world.nodes[0].group.state(),
@@ -152,26 +164,29 @@ fn a_lost_link_moves_the_whole_group_at_once() {
 }
 
 #[test]
-fn a_lost_link_moves_the_group_by_priority_zero_when_the_ha_links_are_cut_too() {
-    let mut world = Simulation::settled(&Setup::default());
+fn link_loss_fails_over_by_priority_zero_when_the_ha_links_are_down_too() {
+    let mut world = Simulation::settled(&PairSetup::default());
     world.ha_cut = true;
     world.run_for(Duration::from_millis(50));
     world.reset_measurements();
     world.lan_cut[0] = true;
     world.set_link(0, 0, false);
     world.run_for(Duration::from_millis(100));
-    assert_eq!(world.active(), [1]);
+    assert_eq!(world.active_nodes(), [1]);
     assert!(
-        world.outage <= SKEW_TIME + crate::two_routers::world::LATENCY,
+        world.outage <= SKEW_TIME + crate::two_routers::world::LINK_LATENCY,
         "{:?}",
         world.outage
     );
-    assert_eq!(last_cause(&world, 1), Cause::PriorityZero);
+    assert_eq!(
+        last_transition_cause(&world, 1),
+        TransitionCause::PriorityZero
+    );
 }
 
 #[test]
 fn late_thread_delays_takeover_by_one_interval_only_once() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.kill(0);
     world.run_for(Duration::from_millis(20));
     let awake = world.now + Duration::from_millis(200);
@@ -180,7 +195,7 @@ fn late_thread_delays_takeover_by_one_interval_only_once() {
     assert_eq!(group.handle(Event::Tick, awake), []);
     let again = awake + Duration::from_millis(9);
     group.handle(Event::Late(Duration::from_millis(50)), again);
-    let granted = awake + INTERVAL;
+    let granted = awake + ADVERT_INTERVAL;
     assert_eq!(group.next_deadline(), Some(granted));
     assert!(!group.handle(Event::Tick, granted).is_empty());
     assert_eq!(group.state_name(), StateName::Active);

@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
-use vrrp_machine::{Action, Cause, Event, MemberId, Priority};
+use vrrp_machine::{Action, Event, MemberId, Priority, TransitionCause};
 
-use crate::two_routers::fixtures::{INTERVAL, last_cause, third_party_advert};
-use crate::two_routers::world::{Setup, Simulation, ms};
+use crate::two_routers::fixtures::{ADVERT_INTERVAL, last_transition_cause, third_party_advert};
+use crate::two_routers::world::{PairSetup, Simulation, at_ms};
 
 #[test]
 fn better_third_party_router_makes_all_members_step_down() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.kill(1);
     world.run_for(Duration::from_millis(50));
     world.reset_measurements();
     world.dispatch(0, third_party_advert(MemberId(0), 250));
-    assert_eq!(world.active(), Vec::<usize>::new());
+    assert_eq!(world.active_nodes(), Vec::<usize>::new());
     assert_eq!(
-        last_cause(&world, 0),
-        Cause::BetterRouter("192.0.2.77".parse().unwrap())
+        last_transition_cause(&world, 0),
+        TransitionCause::BetterRouter("192.0.2.77".parse().unwrap())
     );
     let resigned: Vec<_> = world.nodes[0]
         .actions
@@ -32,7 +32,7 @@ fn better_third_party_router_makes_all_members_step_down() {
 
 #[test]
 fn lower_priority_third_party_advert_triggers_an_advert_and_announcement() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     let epoch = world.nodes[0].gate;
     world.reset_measurements();
     world.dispatch(0, third_party_advert(MemberId(1), 20));
@@ -59,37 +59,37 @@ fn lower_priority_third_party_advert_triggers_an_advert_and_announcement() {
 /// A third-party router is Active on the LAN, so the peer's failure does not cause a takeover.
 #[test]
 fn active_third_party_router_keeps_the_group_backup_when_the_peer_dies() {
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.dispatch(0, third_party_advert(MemberId(0), 250));
     for _ in 0..50 {
         world.dispatch(0, third_party_advert(MemberId(0), 250));
         world.dispatch(1, third_party_advert(MemberId(0), 250));
-        world.run_for(INTERVAL);
-        if world.now > ms(1_200) {
+        world.run_for(ADVERT_INTERVAL);
+        if world.now > at_ms(1_200) {
             world.kill(0);
         }
-        assert_eq!(world.active(), Vec::<usize>::new());
+        assert_eq!(world.active_nodes(), Vec::<usize>::new());
     }
 }
 
-/// RFC 9568 §6.4.1, and §6.1: the owner preempts whatever the mode is.
+/// The address owner becomes Active at startup (RFC 9568 §6.4.1), and preempts regardless of `Preempt_Mode` (§6.1).
 #[test]
-fn an_owner_takes_its_addresses_at_once_and_again_when_its_links_return() {
-    let mut world = Simulation::new(&Setup {
+fn address_owner_is_active_at_startup_and_preempts_when_its_links_return() {
+    let mut world = Simulation::new(&PairSetup {
         priorities: [255, 100],
-        ..Setup::default()
+        ..PairSetup::default()
     });
     world.start(0);
     world.dispatch(0, third_party_advert(MemberId(0), 254));
     world.run_for(Duration::ZERO);
-    assert_eq!(world.active(), [0]);
+    assert_eq!(world.active_nodes(), [0]);
     for up in [false, true] {
         world.set_link(0, 1, up);
         for _ in 0..10 {
             world.dispatch(0, third_party_advert(MemberId(0), 254));
-            world.run_for(INTERVAL);
+            world.run_for(ADVERT_INTERVAL);
         }
-        assert_eq!(world.active() == [0], up);
+        assert_eq!(world.active_nodes() == [0], up);
     }
     assert_eq!(world.nodes[0].group.effective_priority(), Priority::OWNER);
 }
@@ -98,18 +98,18 @@ fn an_owner_takes_its_addresses_at_once_and_again_when_its_links_return() {
 fn bfd_failure_causes_takeover_only_on_all_links_and_without_recent_adverts() {
     let silent =
         |member, millis| Event::RouterSilent(MemberId(member), Duration::from_millis(millis));
-    let mut world = Simulation::settled(&Setup::default());
+    let mut world = Simulation::settled(&PairSetup::default());
     world.ha_cut = true;
     world.run_for(Duration::from_secs(1));
     for member in [0, 1] {
         world.dispatch(1, silent(member, 30));
     }
-    assert_eq!(world.active(), [0]);
+    assert_eq!(world.active_nodes(), [0]);
 
     world.kill(0);
     world.run_for(Duration::from_millis(4));
     world.dispatch(1, silent(0, 6));
-    assert_eq!(world.active(), Vec::<usize>::new());
+    assert_eq!(world.active_nodes(), Vec::<usize>::new());
     world.dispatch(1, silent(1, 6));
-    assert_eq!(world.active(), [1]);
+    assert_eq!(world.active_nodes(), [1]);
 }

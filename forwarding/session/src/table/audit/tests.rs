@@ -7,25 +7,33 @@ use types::{
 };
 
 use super::*;
-use crate::table::Stamp;
+use crate::table::OwnerStamp;
 
-const STAMP_A: Stamp = Stamp {
+const STAMP_A: OwnerStamp = OwnerStamp {
     owner: NodeId(1),
     epoch: Epoch(0x101),
 };
-const STAMP_B: Stamp = Stamp {
+const STAMP_B: OwnerStamp = OwnerStamp {
     owner: NodeId(2),
     epoch: Epoch(0x202),
 };
 
 #[test]
 fn standby_repair_installs_missing_sessions_and_removes_uncommitted_ones() {
-    let mut table = standby();
+    let mut table = standby_table();
     let mut gone = Vec::new();
-    table.install(&SessionChange::Put(record(1, STAMP_A, 1)), at(0), &mut gone);
-    table.install(&SessionChange::Put(record(2, STAMP_A, 3)), at(0), &mut gone);
+    table.install(
+        &SessionChange::Put(udp_session_record(1, STAMP_A, 1)),
+        at_second(0),
+        &mut gone,
+    );
+    table.install(
+        &SessionChange::Put(udp_session_record(2, STAMP_A, 3)),
+        at_second(0),
+        &mut gone,
+    );
 
-    let lacking = apply_repair(&mut table, 3, None, Some(record(3, STAMP_A, 1)));
+    let lacking = apply_repair(&mut table, 3, None, Some(udp_session_record(3, STAMP_A, 1)));
     assert!(matches!(lacking, RepairOutcome::Added(_)), "{lacking:?}");
     let unknown = apply_repair(&mut table, 1, Some((STAMP_A.epoch, 1)), None);
     assert_eq!(unknown, RepairOutcome::Removed);
@@ -34,23 +42,34 @@ fn standby_repair_installs_missing_sessions_and_removes_uncommitted_ones() {
         &mut table,
         2,
         Some((STAMP_A.epoch, 3)),
-        Some(record(2, STAMP_A, 2)),
+        Some(udp_session_record(2, STAMP_A, 2)),
     );
     assert!(matches!(newer, RepairOutcome::Added(_)), "{newer:?}");
 
-    let committed: Digest = [&record(2, STAMP_A, 2), &record(3, STAMP_A, 1)]
-        .into_iter()
-        .collect();
+    let committed: Digest = [
+        &udp_session_record(2, STAMP_A, 2),
+        &udp_session_record(3, STAMP_A, 1),
+    ]
+    .into_iter()
+    .collect();
     assert_eq!(*table.digest(), committed);
     assert_eq!(table.pending_changes(), 0, "a standby publishes nothing");
 }
 
 #[test]
 fn active_node_republishes_sessions_that_the_cluster_has_missed() {
-    let mut table = active();
+    let mut table = active_table();
     let mut gone = Vec::new();
-    table.install(&SessionChange::Put(record(1, STAMP_A, 1)), at(0), &mut gone);
-    table.install(&SessionChange::Put(record(2, STAMP_A, 2)), at(0), &mut gone);
+    table.install(
+        &SessionChange::Put(udp_session_record(1, STAMP_A, 1)),
+        at_second(0),
+        &mut gone,
+    );
+    table.install(
+        &SessionChange::Put(udp_session_record(2, STAMP_A, 2)),
+        at_second(0),
+        &mut gone,
+    );
     let first = take_changes(&mut table);
     assert_eq!(first.len(), 2, "the active node republishes both");
 
@@ -59,7 +78,7 @@ fn active_node_republishes_sessions_that_the_cluster_has_missed() {
         &mut table,
         2,
         Some((STAMP_B.epoch, 1)),
-        Some(record(2, STAMP_A, 2)),
+        Some(udp_session_record(2, STAMP_A, 2)),
     );
 
     assert_eq!([unknown, newer], [RepairOutcome::Republished; 2]);
@@ -70,13 +89,17 @@ fn active_node_republishes_sessions_that_the_cluster_has_missed() {
 
 #[test]
 fn active_node_republishes_lost_removals_and_installs_missed_sessions() {
-    let mut table = active();
+    let mut table = active_table();
     let mut gone = Vec::new();
-    table.install(&SessionChange::Put(record(1, STAMP_A, 1)), at(0), &mut gone);
+    table.install(
+        &SessionChange::Put(udp_session_record(1, STAMP_A, 1)),
+        at_second(0),
+        &mut gone,
+    );
     take_changes(&mut table);
 
     // Published in the current epoch but absent here, so its removal was lost.
-    let ended = apply_repair(&mut table, 7, None, Some(record(7, STAMP_B, 4)));
+    let ended = apply_repair(&mut table, 7, None, Some(udp_session_record(7, STAMP_B, 4)));
     assert_eq!(ended, RepairOutcome::RemovalRepublished);
     assert_eq!(
         take_changes(&mut table),
@@ -87,7 +110,7 @@ fn active_node_republishes_lost_removals_and_installs_missed_sessions() {
         }]
     );
 
-    let inherited = apply_repair(&mut table, 8, None, Some(record(8, STAMP_A, 4)));
+    let inherited = apply_repair(&mut table, 8, None, Some(udp_session_record(8, STAMP_A, 4)));
     assert!(
         matches!(inherited, RepairOutcome::Added(_)),
         "{inherited:?}"
@@ -99,27 +122,35 @@ fn active_node_republishes_lost_removals_and_installs_missed_sessions() {
         &mut table,
         1,
         Some((STAMP_B.epoch, 1)),
-        Some(record(1, STAMP_B, 6)),
+        Some(udp_session_record(1, STAMP_B, 6)),
     );
     assert!(matches!(newer, RepairOutcome::Replaced(_)), "{newer:?}");
 }
 
 #[test]
 fn repair_is_skipped_if_the_session_changed_since_the_comparison() {
-    let mut table = standby();
+    let mut table = standby_table();
     let mut gone = Vec::new();
-    table.install(&SessionChange::Put(record(1, STAMP_A, 2)), at(0), &mut gone);
+    table.install(
+        &SessionChange::Put(udp_session_record(1, STAMP_A, 2)),
+        at_second(0),
+        &mut gone,
+    );
     let before = table.digest().clone();
 
     for (id, held, committed) in [
         // The session was older at the comparison.
         (1, Some((STAMP_A.epoch, 1)), None),
         // The session was absent at the comparison.
-        (1, None, Some(record(1, STAMP_A, 3))),
+        (1, None, Some(udp_session_record(1, STAMP_A, 3))),
         // The session has been removed since.
         (2, Some((STAMP_A.epoch, 1)), None),
         // There is no difference any more.
-        (1, Some((STAMP_A.epoch, 2)), Some(record(1, STAMP_A, 2))),
+        (
+            1,
+            Some((STAMP_A.epoch, 2)),
+            Some(udp_session_record(1, STAMP_A, 2)),
+        ),
     ] {
         assert_eq!(
             apply_repair(&mut table, id, held, committed),
@@ -131,12 +162,12 @@ fn repair_is_skipped_if_the_session_changed_since_the_comparison() {
 
 #[test]
 fn chunked_audit_lists_each_session_of_the_chosen_shards_once() {
-    let mut table = standby();
+    let mut table = standby_table();
     let mut gone = Vec::new();
     for number in 0..50 {
         table.install(
-            &SessionChange::Put(record(number, STAMP_A, 1)),
-            at(0),
+            &SessionChange::Put(udp_session_record(number, STAMP_A, 1)),
+            at_second(0),
             &mut gone,
         );
     }
@@ -158,9 +189,13 @@ fn chunked_audit_lists_each_session_of_the_chosen_shards_once() {
 
 #[test]
 fn session_with_unpublished_changes_is_neither_listed_nor_repaired() {
-    let mut table = active();
+    let mut table = active_table();
     let mut gone = Vec::new();
-    table.install(&SessionChange::Put(record(1, STAMP_A, 1)), at(0), &mut gone);
+    table.install(
+        &SessionChange::Put(udp_session_record(1, STAMP_A, 1)),
+        at_second(0),
+        &mut gone,
+    );
     let all: ShardSet = (0..types::DIGEST_SHARDS).collect();
     let mut held = Vec::new();
     table.list_for_audit(&all, 0, 100, &mut held);
@@ -182,7 +217,7 @@ fn apply_repair(
         local_rank,
         committed,
     };
-    table.repair(&repair, at(1), &mut Vec::new())
+    table.repair(&repair, at_second(1), &mut Vec::new())
 }
 
 fn take_changes(table: &mut SessionTable) -> Vec<SessionChange> {
@@ -191,21 +226,21 @@ fn take_changes(table: &mut SessionTable) -> Vec<SessionChange> {
     changes
 }
 
-fn standby() -> SessionTable {
+fn standby_table() -> SessionTable {
     SessionTable::new(100, ahash::RandomState::with_seeds(1, 2, 3, 4))
 }
 
-fn active() -> SessionTable {
-    let mut table = standby();
-    table.activate(GroupId::First, at(0));
+fn active_table() -> SessionTable {
+    let mut table = standby_table();
+    table.activate(GroupId::First, at_second(0));
     table
 }
 
-fn at(seconds: u64) -> Instant {
+fn at_second(seconds: u64) -> Instant {
     Instant::START + Duration::from_secs(seconds)
 }
 
-fn record(number: u16, stamp: Stamp, version: u32) -> SessionRecord {
+fn udp_session_record(number: u16, stamp: OwnerStamp, version: u32) -> SessionRecord {
     let protocol = Protocol::UDP;
     let server = Endpoint::new([198, 51, 100, 1].into(), 53);
     let source = Endpoint::new([192, 0, 2, 1].into(), 1024 + number);

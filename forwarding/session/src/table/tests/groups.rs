@@ -5,8 +5,8 @@ use super::*;
 const GROUP_B: GroupId = GroupId::Second;
 
 fn two_active_tables() -> (SessionTable, SessionTable) {
-    let mut b = SessionTable::new(1000, hasher());
-    b.activate(GROUP_B, at(0));
+    let mut b = SessionTable::new(1000, seeded_hasher());
+    b.activate(GROUP_B, at_second(0));
     (active_table(), b)
 }
 
@@ -26,47 +26,50 @@ fn with_node_b_id(new: NewSession) -> NewSession {
 
 fn install_all(table: &mut SessionTable, changes: &[SessionChange]) {
     for change in changes {
-        table.install(change, at(1), &mut Vec::new());
+        table.install(change, at_second(1), &mut Vec::new());
     }
 }
 
 #[test]
 fn group_takeover_restarts_idle_timers_of_that_group_only() {
     let (mut a, mut b) = two_active_tables();
-    let own = a.open(udp(1), at(0)).unwrap();
+    let own = a.open(new_udp_session(1), at_second(0)).unwrap();
     let timeout = a.get(own).unwrap().idle_timeout();
-    b.open(with_node_b_id(udp(2)), at(0)).unwrap();
+    b.open(with_node_b_id(new_udp_session(2)), at_second(0))
+        .unwrap();
     install_all(&mut a, &take_changes(&mut b, STAMP_B));
 
-    let taken_over = at(0) + timeout / 2;
+    let taken_over = at_second(0) + timeout / 2;
     a.activate(GROUP_B, taken_over);
     let groups = |gone: Vec<SessionRecord>| gone.iter().map(|it| it.id.group()).collect::<Vec<_>>();
     let second = Duration::from_secs(1);
     assert_eq!(
-        groups(expire(&mut a, at(0) + timeout + second)),
+        groups(expire_all_due(&mut a, at_second(0) + timeout + second)),
         [GroupId::First]
     );
     assert_eq!(
-        groups(expire(&mut a, taken_over + timeout + second)),
+        groups(expire_all_due(&mut a, taken_over + timeout + second)),
         [GROUP_B]
     );
 }
 
-/// Both endpoints initiate at the same time, each through the node that owns its egress interface.
+/// Checks the key conflict that arises when both endpoints initiate at once, each through the node that owns its egress
+/// interface.
 #[test]
 fn first_group_wins_a_flow_key_conflict_on_both_nodes() {
     let (mut a, mut b) = two_active_tables();
-    a.open(udp(1), at(0)).unwrap();
-    b.open(with_node_b_id(udp(1)), at(0)).unwrap();
+    a.open(new_udp_session(1), at_second(0)).unwrap();
+    b.open(with_node_b_id(new_udp_session(1)), at_second(0))
+        .unwrap();
     let mut log = [take_changes(&mut b, STAMP_B), take_changes(&mut a, STAMP_A)].concat();
     install_all(&mut a, &log);
     install_all(&mut b, &log);
     log = [take_changes(&mut a, STAMP_A), take_changes(&mut b, STAMP_B)].concat();
-    let ended = with_node_b_id(udp(1)).id;
+    let ended = with_node_b_id(new_udp_session(1)).id;
     assert!(
         matches!(log[..], [SessionChange::Remove { id, .. }] if id == ended),
         "{log:?}"
     );
     assert_eq!((a.len(), a.digest()), (1, b.digest()));
-    assert!(b.find(udp(1).id).is_some());
+    assert!(b.find(new_udp_session(1).id).is_some());
 }

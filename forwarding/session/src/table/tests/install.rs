@@ -2,20 +2,21 @@
 
 use super::*;
 
-/// A node removes a session, loses the active role before publishing the removal, and then regains the role.
+/// Covers a node that removes a session, loses the active role before publishing the removal, and then regains the
+/// role.
 #[test]
 fn unpublished_removal_is_discarded_if_the_peer_refreshed_the_session() {
     for kept_alive in [false, true] {
         let mut table = active_table();
-        let slot = table.open(udp(1), at(0)).unwrap();
+        let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
         take_changes(&mut table, STAMP_A);
         table.remove(slot);
         table.deactivate(GroupId::First);
         if kept_alive {
-            table.install(&put(1, STAMP_B, 1), at(1), &mut Vec::new());
+            table.install(&put_change(1, STAMP_B, 1), at_second(1), &mut Vec::new());
         }
-        table.activate(GroupId::First, at(2));
-        let again = Stamp {
+        table.activate(GroupId::First, at_second(2));
+        let again = OwnerStamp {
             epoch: STAMP_B.epoch.next_for(STAMP_A.owner),
             ..STAMP_A
         };
@@ -29,25 +30,26 @@ fn unpublished_removal_is_discarded_if_the_peer_refreshed_the_session() {
     }
 }
 
-/// The active node receives its own published changes back from the Raft log, possibly after further local changes.
+/// Checks that the active node ignores its own changes when they return from the Raft log, even after further local
+/// changes.
 #[test]
 fn echo_of_own_update_does_not_recreate_a_removed_session() {
     let mut table = active_table();
-    let slot = table.open(udp(1), at(0)).unwrap();
+    let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
     let echo = take_changes(&mut table, STAMP_A);
     table.remove(slot);
     let next = table
         .open(
             NewSession {
                 id: SessionId(77),
-                ..udp(1)
+                ..new_udp_session(1)
             },
-            at(0),
+            at_second(0),
         )
         .unwrap();
     let mut gone = Vec::new();
     assert_eq!(
-        table.install(&echo[0], at(0), &mut gone),
+        table.install(&echo[0], at_second(0), &mut gone),
         InstallOutcome::Stale
     );
     assert_eq!((gone.len(), table.len()), (0, 1));
@@ -61,77 +63,79 @@ fn late_record_from_previous_owner_does_not_replace_a_local_session() {
     for has_published in [false, true] {
         let mut table = active_table();
         if has_published {
-            table.open(udp(2), at(0)).unwrap();
+            table.open(new_udp_session(2), at_second(0)).unwrap();
             take_changes(&mut table, STAMP_B);
         }
         let slot = table
             .open(
                 NewSession {
                     id: SessionId(77),
-                    ..udp(1)
+                    ..new_udp_session(1)
                 },
-                at(0),
+                at_second(0),
             )
             .unwrap();
         let mut gone = Vec::new();
         assert_eq!(
-            table.install(&put(1, STAMP_A, 9), at(0), &mut gone),
+            table.install(&put_change(1, STAMP_A, 9), at_second(0), &mut gone),
             InstallOutcome::Stale
         );
         assert!(gone.is_empty() && table.get(slot).is_some());
         let changes = take_changes(&mut table, STAMP_B);
-        assert_eq!(changes[0], remove(1, STAMP_B, 1));
+        assert_eq!(changes[0], remove_change(1, STAMP_B, 1));
         assert_eq!(changes.len(), 2);
     }
 }
 
 #[test]
 fn highest_epoch_and_version_win_and_install_is_idempotent() {
-    let mut table = SessionTable::new(10, hasher());
+    let mut table = SessionTable::new(10, seeded_hasher());
     let mut gone = Vec::new();
-    let InstallOutcome::Added(slot) = table.install(&put(1, STAMP_A, 2), at(0), &mut gone) else {
+    let InstallOutcome::Added(slot) =
+        table.install(&put_change(1, STAMP_A, 2), at_second(0), &mut gone)
+    else {
         panic!("a new session is added");
     };
     for (change, expected) in [
-        (put(1, STAMP_A, 2), InstallOutcome::Stale),
-        (put(1, STAMP_A, 1), InstallOutcome::Stale),
-        (remove(1, STAMP_A, 2), InstallOutcome::Stale),
-        (put(1, STAMP_A, 3), InstallOutcome::Updated(slot)),
-        (put(1, STAMP_B, 1), InstallOutcome::Updated(slot)),
-        (put(1, STAMP_A, 9), InstallOutcome::Stale),
-        (remove(2, STAMP_B, 9), InstallOutcome::Stale),
+        (put_change(1, STAMP_A, 2), InstallOutcome::Stale),
+        (put_change(1, STAMP_A, 1), InstallOutcome::Stale),
+        (remove_change(1, STAMP_A, 2), InstallOutcome::Stale),
+        (put_change(1, STAMP_A, 3), InstallOutcome::Updated(slot)),
+        (put_change(1, STAMP_B, 1), InstallOutcome::Updated(slot)),
+        (put_change(1, STAMP_A, 9), InstallOutcome::Stale),
+        (remove_change(2, STAMP_B, 9), InstallOutcome::Stale),
     ] {
         assert_eq!(
-            table.install(&change, at(1), &mut gone),
+            table.install(&change, at_second(1), &mut gone),
             expected,
             "{change:?}"
         );
         assert!(gone.is_empty());
     }
     assert_eq!(
-        table.install(&remove(1, STAMP_B, 2), at(2), &mut gone),
+        table.install(&remove_change(1, STAMP_B, 2), at_second(2), &mut gone),
         InstallOutcome::Removed
     );
     assert_eq!((gone.len(), table.len()), (1, 0));
     assert_eq!(*table.digest(), types::Digest::default());
     assert_eq!(
-        table.install(&remove(1, STAMP_B, 2), at(2), &mut gone),
+        table.install(&remove_change(1, STAMP_B, 2), at_second(2), &mut gone),
         InstallOutcome::Stale
     );
 }
 
 #[test]
 fn update_with_new_flow_keys_removes_the_old_keys() {
-    let mut table = SessionTable::new(10, hasher());
+    let mut table = SessionTable::new(10, seeded_hasher());
     let mut gone = Vec::new();
-    table.install(&put(1, STAMP_A, 1), at(0), &mut gone);
-    let SessionChange::Put(old) = put(1, STAMP_A, 1) else {
+    table.install(&put_change(1, STAMP_A, 1), at_second(0), &mut gone);
+    let SessionChange::Put(old) = put_change(1, STAMP_A, 1) else {
         unreachable!()
     };
     let mut new = old.clone();
     new.version = 2;
     new.reverse.dst.port = 9;
-    let installed = table.install(&SessionChange::Put(new.clone()), at(0), &mut gone);
+    let installed = table.install(&SessionChange::Put(new.clone()), at_second(0), &mut gone);
     assert!(matches!(installed, InstallOutcome::Added(_)));
     assert_eq!(
         gone,
@@ -143,32 +147,32 @@ fn update_with_new_flow_keys_removes_the_old_keys() {
     assert_eq!(table.len(), 1);
 }
 
-/// After both nodes were active, one pair of keys may belong to two sessions.
+/// Checks which session wins when two have the same flow keys, as can happen after both nodes were active.
 #[test]
 fn higher_epoch_wins_a_flow_key_conflict() {
     let mut gone = Vec::new();
-    let same_keys = |id, stamp: Stamp| {
-        let SessionChange::Put(mut record) = put(1, stamp, 1) else {
+    let same_keys = |id, stamp: OwnerStamp| {
+        let SessionChange::Put(mut record) = put_change(1, stamp, 1) else {
             unreachable!()
         };
         record.id = SessionId(id);
         SessionChange::Put(record)
     };
-    let mut table = SessionTable::new(10, hasher());
-    table.install(&same_keys(50, STAMP_A), at(0), &mut gone);
-    let installed = table.install(&same_keys(51, STAMP_B), at(0), &mut gone);
+    let mut table = SessionTable::new(10, seeded_hasher());
+    table.install(&same_keys(50, STAMP_A), at_second(0), &mut gone);
+    let installed = table.install(&same_keys(51, STAMP_B), at_second(0), &mut gone);
     assert!(matches!(installed, InstallOutcome::Added(_)));
     assert_eq!(
         gone.iter().map(|record| record.id).collect::<Vec<_>>(),
         [SessionId(50)]
     );
     assert_eq!(
-        table.install(&same_keys(52, STAMP_A), at(0), &mut gone),
+        table.install(&same_keys(52, STAMP_A), at_second(0), &mut gone),
         InstallOutcome::Stale
     );
     assert_eq!((table.len(), gone.len()), (1, 1));
     assert_eq!(table.find(SessionId(50)), None);
-    assert_eq!(table.collisions(), 0, "it is one conversation");
+    assert_eq!(table.nat_collisions(), 0, "it is one conversation");
 
     // A different inside endpoint is translated to the same port. It counts as a collision only if it displaces the
     // installed session.
@@ -179,36 +183,44 @@ fn higher_epoch_wins_a_flow_key_conflict() {
         rival.forward.src.port += 1;
         SessionChange::Put(rival)
     };
-    let installed = table.install(&rival(53, STAMP_A), at(0), &mut gone);
-    assert_eq!((installed, table.collisions()), (InstallOutcome::Stale, 0));
-    let later = Stamp {
+    let installed = table.install(&rival(53, STAMP_A), at_second(0), &mut gone);
+    assert_eq!(
+        (installed, table.nat_collisions()),
+        (InstallOutcome::Stale, 0)
+    );
+    let later = OwnerStamp {
         epoch: Epoch(STAMP_B.epoch.0 + 1),
         ..STAMP_A
     };
-    let installed = table.install(&rival(54, later), at(0), &mut gone);
+    let installed = table.install(&rival(54, later), at_second(0), &mut gone);
     assert!(matches!(installed, InstallOutcome::Added(_)));
-    assert_eq!(table.collisions(), 1);
+    assert_eq!(table.nat_collisions(), 1);
 }
 
 #[test]
 fn install_into_a_full_table_returns_full() {
-    let mut table = SessionTable::new(1, hasher());
+    let mut table = SessionTable::new(1, seeded_hasher());
     let mut gone = Vec::new();
-    table.install(&put(1, STAMP_A, 1), at(0), &mut gone);
+    table.install(&put_change(1, STAMP_A, 1), at_second(0), &mut gone);
     assert_eq!(
-        table.install(&put(2, STAMP_A, 1), at(0), &mut gone),
-        InstallOutcome::Full
+        table.install(&put_change(2, STAMP_A, 1), at_second(0), &mut gone),
+        InstallOutcome::TableFull
     );
     assert_eq!((table.len(), gone.len()), (1, 0));
 }
 
-/// A formerly active node may still have unpublished changes to sessions that it no longer owns.
+/// Checks that a newer record from the peer supersedes the unpublished changes of a formerly active node.
 #[test]
 fn newer_record_from_peer_discards_pending_local_changes() {
     let mut table = active_table();
-    let slot = table.open(udp(1), at(0)).unwrap();
+    let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
     let changes = take_changes(&mut table, STAMP_A);
-    table.touch(hit(slot, Direction::Reverse), None, 60, at(1));
+    table.record_packet(
+        session_match(slot, Direction::Reverse),
+        None,
+        60,
+        at_second(1),
+    );
     table.deactivate(GroupId::First);
     let SessionChange::Put(record) = &changes[0] else {
         panic!("{changes:?}")
@@ -219,12 +231,17 @@ fn newer_record_from_peer_discards_pending_local_changes() {
         version: 1,
         ..record.clone()
     };
-    let installed = table.install(&SessionChange::Put(newer), at(2), &mut Vec::new());
+    let installed = table.install(&SessionChange::Put(newer), at_second(2), &mut Vec::new());
     assert_eq!(
         (installed, table.pending_changes()),
         (InstallOutcome::Updated(slot), 0)
     );
-    table.touch(hit(slot, Direction::Reverse), None, 60, at(3));
+    table.record_packet(
+        session_match(slot, Direction::Reverse),
+        None,
+        60,
+        at_second(3),
+    );
     assert_eq!(
         take_changes(&mut table, STAMP_A),
         [],
@@ -238,7 +255,7 @@ fn digests_match_exactly_when_replicated_sessions_match() {
     let mut standby = SessionTable::new(100, ahash::RandomState::with_seeds(9, 8, 7, 6));
     let mut gone = Vec::new();
     let slots: Vec<_> = (0..20)
-        .map(|number| active.open(udp(number), at(0)).unwrap())
+        .map(|number| active.open(new_udp_session(number), at_second(0)).unwrap())
         .collect();
     assert_eq!(
         active.digest(),
@@ -248,14 +265,19 @@ fn digests_match_exactly_when_replicated_sessions_match() {
     let changes = take_changes(&mut active, STAMP_A);
     assert_ne!(active.digest(), standby.digest());
     for change in changes.iter().rev() {
-        standby.install(change, at(0), &mut gone);
+        standby.install(change, at_second(0), &mut gone);
     }
     assert_eq!(active.digest(), standby.digest());
-    active.touch(hit(slots[3], Direction::Reverse), None, 60, at(1));
+    active.record_packet(
+        session_match(slots[3], Direction::Reverse),
+        None,
+        60,
+        at_second(1),
+    );
     active.remove(slots[4]);
     for change in take_changes(&mut active, STAMP_A) {
         assert_ne!(active.digest(), standby.digest());
-        standby.install(&change, at(1), &mut gone);
+        standby.install(&change, at_second(1), &mut gone);
     }
     assert_eq!((active.digest(), gone.len()), (standby.digest(), 1));
 }

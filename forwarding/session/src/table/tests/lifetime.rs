@@ -3,24 +3,39 @@
 use super::*;
 
 #[test]
-fn udp_is_established_by_the_first_reply() {
+fn udp_session_is_established_by_the_first_reply() {
     let mut table = active_table();
-    let slot = table.open(udp(1), at(0)).unwrap();
+    let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
     assert_eq!(
-        table.touch(hit(slot, Direction::Forward), None, 100, at(1)),
-        Transitions::default()
+        table.record_packet(
+            session_match(slot, Direction::Forward),
+            None,
+            100,
+            at_second(1)
+        ),
+        SessionTransitions::default()
     );
-    let touched = table.touch(hit(slot, Direction::Reverse), None, 60, at(2));
+    let touched = table.record_packet(
+        session_match(slot, Direction::Reverse),
+        None,
+        60,
+        at_second(2),
+    );
     assert_eq!(
         touched,
-        Transitions {
+        SessionTransitions {
             established: true,
             closed: false
         }
     );
     assert_eq!(
-        table.touch(hit(slot, Direction::Reverse), None, 60, at(3)),
-        Transitions::default()
+        table.record_packet(
+            session_match(slot, Direction::Reverse),
+            None,
+            60,
+            at_second(3)
+        ),
+        SessionTransitions::default()
     );
     let session = table.get(slot).unwrap();
     assert_eq!(
@@ -37,22 +52,23 @@ fn udp_is_established_by_the_first_reply() {
         ),
         (2, 120)
     );
-    assert_eq!(session.last_seen(), at(3));
+    assert_eq!(session.last_seen(), at_second(3));
 }
 
-/// Each step has a direction, a segment, the expected state change and the resulting idle timeout in seconds.
+/// Checks the idle timeout in each TCP state. A step lists a direction, a segment, the expected transitions and the
+/// resulting timeout in seconds.
 #[test]
 fn tcp_idle_timeout_depends_on_connection_state() {
     let (forward, reverse) = (Direction::Forward, Direction::Reverse);
-    let established = Transitions {
+    let established = SessionTransitions {
         established: true,
         closed: false,
     };
-    let closed = Transitions {
+    let closed = SessionTransitions {
         established: false,
         closed: true,
     };
-    let none = Transitions::default();
+    let none = SessionTransitions::default();
     for steps in [
         vec![
             (forward, Syn, none, 10),
@@ -75,10 +91,15 @@ fn tcp_idle_timeout_depends_on_connection_state() {
         ],
     ] {
         let mut table = active_table();
-        let slot = table.open(tcp(1, Syn), at(0)).unwrap();
+        let slot = table.open(new_tcp_session(1, Syn), at_second(0)).unwrap();
         for (direction, segment, touched, idle) in steps {
             let context = format!("{direction:?} {segment:?}");
-            let found = table.touch(hit(slot, direction), Some(segment), 40, at(1));
+            let found = table.record_packet(
+                session_match(slot, direction),
+                Some(segment),
+                40,
+                at_second(1),
+            );
             assert_eq!(found, touched, "{context}");
             let timeout = table.get(slot).unwrap().idle_timeout();
             assert_eq!(timeout, Duration::from_secs(idle), "{context}");
@@ -89,20 +110,30 @@ fn tcp_idle_timeout_depends_on_connection_state() {
 #[test]
 fn midstream_tcp_session_is_established_by_the_first_reply() {
     let mut table = active_table();
-    let slot = table.open(tcp(1, Ack), at(0)).unwrap();
+    let slot = table.open(new_tcp_session(1, Ack), at_second(0)).unwrap();
     assert_eq!(
         table.get(slot).unwrap().record().tcp,
         Some(TcpState::Established)
     );
     assert_eq!(
-        table.touch(hit(slot, Direction::Forward), Some(Ack), 40, at(0)),
-        Transitions::default()
+        table.record_packet(
+            session_match(slot, Direction::Forward),
+            Some(Ack),
+            40,
+            at_second(0)
+        ),
+        SessionTransitions::default()
     );
     assert_eq!(
         table.get(slot).unwrap().idle_timeout(),
         Duration::from_secs(10)
     );
-    let touched = table.touch(hit(slot, Direction::Reverse), Some(Ack), 40, at(0));
+    let touched = table.record_packet(
+        session_match(slot, Direction::Reverse),
+        Some(Ack),
+        40,
+        at_second(0),
+    );
     assert!(touched.established);
     assert_eq!(
         table.get(slot).unwrap().idle_timeout(),
@@ -121,9 +152,9 @@ fn shorter_configured_timeout_also_applies_to_closing_connections() {
         .open(
             NewSession {
                 timeouts,
-                ..tcp(1, Syn)
+                ..new_tcp_session(1, Syn)
             },
-            at(0),
+            at_second(0),
         )
         .unwrap();
     for (direction, segment) in [
@@ -131,7 +162,12 @@ fn shorter_configured_timeout_also_applies_to_closing_connections() {
         (Direction::Forward, Ack),
         (Direction::Forward, Fin),
     ] {
-        table.touch(hit(slot, direction), Some(segment), 40, at(0));
+        table.record_packet(
+            session_match(slot, direction),
+            Some(segment),
+            40,
+            at_second(0),
+        );
     }
     assert_eq!(
         table.get(slot).unwrap().idle_timeout(),
@@ -147,12 +183,15 @@ fn replicated_unreplied_session_keeps_its_initial_timeout() {
         established_ms: 180_000,
     };
     let mut owner = active_table();
-    let new = NewSession { timeouts, ..udp(1) };
-    owner.open(new, at(0)).unwrap();
+    let new = NewSession {
+        timeouts,
+        ..new_udp_session(1)
+    };
+    owner.open(new, at_second(0)).unwrap();
     let changes = take_changes(&mut owner, STAMP_A);
 
-    let mut other = SessionTable::new(10, hasher());
-    let installed = other.install(&changes[0], at(0), &mut Vec::new());
+    let mut other = SessionTable::new(10, seeded_hasher());
+    let installed = other.install(&changes[0], at_second(0), &mut Vec::new());
     let InstallOutcome::Added(slot) = installed else {
         panic!("{installed:?}");
     };
@@ -164,49 +203,70 @@ fn replicated_unreplied_session_keeps_its_initial_timeout() {
 #[test]
 fn idle_sessions_expire_and_busy_ones_stay() {
     let mut table = active_table();
-    let idle = table.open(udp(1), at(0)).unwrap();
-    let busy = table.open(udp(2), at(0)).unwrap();
+    let idle = table.open(new_udp_session(1), at_second(0)).unwrap();
+    let busy = table.open(new_udp_session(2), at_second(0)).unwrap();
     for second in 1..=30 {
-        table.touch(hit(busy, Direction::Forward), None, 60, at(second));
-        let gone = expire(&mut table, at(second));
+        table.record_packet(
+            session_match(busy, Direction::Forward),
+            None,
+            60,
+            at_second(second),
+        );
+        let gone = expire_all_due(&mut table, at_second(second));
         assert_eq!(gone.len(), usize::from(second == 10), "at {second} s");
     }
     assert!(table.get(idle).is_none() && table.get(busy).is_some());
 }
 
-/// The timer of the longer established timeout must not keep a closed session alive.
+/// Checks that a reset shortens the idle timeout at once, although the timer of the longer established timeout is still
+/// armed.
 #[test]
-fn a_state_with_a_shorter_timeout_takes_effect_at_once() {
+fn tcp_reset_shortens_the_idle_timeout_at_once() {
     let mut table = active_table();
-    let slot = table.open(tcp(1, Syn), at(0)).unwrap();
-    table.touch(hit(slot, Direction::Reverse), Some(SynAck), 40, at(0));
-    table.touch(hit(slot, Direction::Forward), Some(Ack), 40, at(0));
-    table.touch(hit(slot, Direction::Forward), Some(Rst), 40, at(1));
-    assert_eq!(expire(&mut table, at(240)).len(), 0);
-    assert_eq!(expire(&mut table, at(242)).len(), 1);
+    let slot = table.open(new_tcp_session(1, Syn), at_second(0)).unwrap();
+    table.record_packet(
+        session_match(slot, Direction::Reverse),
+        Some(SynAck),
+        40,
+        at_second(0),
+    );
+    table.record_packet(
+        session_match(slot, Direction::Forward),
+        Some(Ack),
+        40,
+        at_second(0),
+    );
+    table.record_packet(
+        session_match(slot, Direction::Forward),
+        Some(Rst),
+        40,
+        at_second(1),
+    );
+    assert_eq!(expire_all_due(&mut table, at_second(240)).len(), 0);
+    assert_eq!(expire_all_due(&mut table, at_second(242)).len(), 1);
 }
 
 /// Invariant 4 of the design: a takeover copies nothing and touches no session.
 #[test]
 fn standby_expires_no_sessions_and_takeover_restarts_idle_timers() {
-    let mut table = SessionTable::new(200_000, hasher());
+    let mut table = SessionTable::new(200_000, seeded_hasher());
     let mut gone = Vec::new();
     for number in 0..100_000 {
-        table.install(&put(number, STAMP_A, 1), at(0), &mut gone);
+        table.install(&put_change(number, STAMP_A, 1), at_second(0), &mut gone);
     }
     assert!(
-        !table.expire(at(10_000), usize::MAX, &mut gone, |_| None),
+        !table.expire(at_second(10_000), usize::MAX, &mut gone, |_| None),
         "timers stand still on standby"
     );
-    table.activate(GroupId::First, at(10_000));
+    table.activate(GroupId::First, at_second(10_000));
     assert!(
-        !table.expire(at(10_000), 1000, &mut gone, |_| None),
+        !table.expire(at_second(10_000), 1000, &mut gone, |_| None),
         "nothing is due at the takeover"
     );
     let mut expiry_batches = 0;
     for tick in 0..1000 {
         while table.expire(
-            at(10_000) + Duration::from_millis(tick * 100),
+            at_second(10_000) + Duration::from_millis(tick * 100),
             100,
             &mut gone,
             |_| None,
@@ -221,9 +281,9 @@ fn standby_expires_no_sessions_and_takeover_restarts_idle_timers() {
     );
     assert!(
         expiry_batches < 1000,
-        "looks are spread over the timeout: {expiry_batches} hundreds"
+        "timer checks are spread over the timeout: {expiry_batches} hundreds"
     );
-    while table.expire(at(10_181), 1000, &mut gone, |_| None) {}
+    while table.expire(at_second(10_181), 1000, &mut gone, |_| None) {}
     assert_eq!((gone.len(), table.len()), (100_000, 0));
 }
 
@@ -231,11 +291,11 @@ fn standby_expires_no_sessions_and_takeover_restarts_idle_timers() {
 fn expiry_processes_at_most_its_budget_of_timers() {
     let mut table = active_table();
     for number in 0..100 {
-        table.open(udp(number), at(0)).unwrap();
+        table.open(new_udp_session(number), at_second(0)).unwrap();
     }
     let mut gone = Vec::new();
-    assert!(table.expire(at(60), 30, &mut gone, |_| None));
+    assert!(table.expire(at_second(60), 30, &mut gone, |_| None));
     assert_eq!(gone.len(), 30);
-    while table.expire(at(60), 30, &mut gone, |_| None) {}
+    while table.expire(at_second(60), 30, &mut gone, |_| None) {}
     assert_eq!((gone.len(), table.is_empty()), (100, true));
 }

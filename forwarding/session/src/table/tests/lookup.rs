@@ -5,9 +5,12 @@ use super::*;
 #[test]
 fn lookup_finds_both_directions_and_outgoing_keys_are_translated() {
     let mut table = active_table();
-    let slot = table.open(udp(1), at(0)).unwrap();
+    let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
     let session = table.get(slot).unwrap();
-    assert_eq!(session.mapping(), Some((endpoint(18, 1), endpoint(19, 1))));
+    assert_eq!(
+        session.source_nat_mapping(),
+        Some((endpoint(18, 1), endpoint(19, 1)))
+    );
     for (direction, other) in [
         (Direction::Forward, Direction::Reverse),
         (Direction::Reverse, Direction::Forward),
@@ -30,24 +33,27 @@ fn lookup_finds_both_directions_and_outgoing_keys_are_translated() {
 
 #[test]
 fn open_fails_on_duplicate_key_or_full_table() {
-    let mut table = SessionTable::new(2, hasher());
-    table.open(udp(1), at(0)).unwrap();
+    let mut table = SessionTable::new(2, seeded_hasher());
+    table.open(new_udp_session(1), at_second(0)).unwrap();
     let twice = NewSession {
         id: SessionId(99),
-        ..udp(1)
+        ..new_udp_session(1)
     };
     assert_eq!(
-        table.open(twice, at(0)),
+        table.open(twice, at_second(0)),
         Err(DropReason::UnsolicitedInbound)
     );
-    table.open(udp(2), at(0)).unwrap();
-    assert_eq!(table.open(udp(3), at(0)), Err(DropReason::SessionTableFull));
-    assert_eq!((table.len(), table.limit()), (2, 2));
+    table.open(new_udp_session(2), at_second(0)).unwrap();
+    assert_eq!(
+        table.open(new_udp_session(3), at_second(0)),
+        Err(DropReason::SessionTableFull)
+    );
+    assert_eq!((table.len(), table.max_sessions()), (2, 2));
 }
 
-/// A million sessions must fit into about 240 MB, indexes included.
+/// Checks the size of a table entry, because a million sessions must fit into about 240 MB, indexes included.
 #[test]
-fn a_session_takes_176_bytes() {
+fn session_table_entry_takes_176_bytes() {
     assert_eq!(size_of::<Option<Session>>(), 176);
 }
 
@@ -56,9 +62,10 @@ fn per_service_counts_report_opened_and_ended_sessions_once() {
     let mut table = active_table();
     let of_mail = NewSession {
         service: Name::from("mail"),
-        ..udp(3)
+        ..new_udp_session(3)
     };
-    let [_, second, mail] = [udp(1), udp(2), of_mail].map(|new| table.open(new, at(0)).unwrap());
+    let [_, second, mail] = [new_udp_session(1), new_udp_session(2), of_mail]
+        .map(|new| table.open(new, at_second(0)).unwrap());
     table.remove(second);
     table.remove(mail);
     let mut take = || {

@@ -15,27 +15,27 @@ fn evicted_flows(table: &mut SessionTable) -> Vec<FlowKey> {
 #[test]
 fn flow_is_offloaded_on_second_packet_and_retried_with_backoff() {
     let mut table = active_table();
-    let slot = table.open(udp(1), at(0)).unwrap();
+    let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
     let offloaded: Vec<u32> = (1..=20)
         .filter(|_| {
-            table.touch(hit(slot, FORWARD), None, 100, at(0));
-            table.offload_flow(hit(slot, FORWARD), 1, |_| false)
+            table.record_packet(session_match(slot, FORWARD), None, 100, at_second(0));
+            table.try_mark_offloaded(session_match(slot, FORWARD), 1, |_| false)
         })
         .collect();
     assert_eq!(offloaded, [2, 4, 8, 16]);
-    let forward = udp(1).forward;
+    let forward = new_udp_session(1).forward;
     assert_eq!(
         evicted_flows(&mut table),
         [forward; 3],
-        "before each next time"
+        "evicted before each retry"
     );
-    table.touch(hit(slot, FORWARD), None, 100, at(0));
+    table.record_packet(session_match(slot, FORWARD), None, 100, at_second(0));
     assert!(
-        table.offload_flow(hit(slot, FORWARD), 2, |_| false),
+        table.try_mark_offloaded(session_match(slot, FORWARD), 2, |_| false),
         "another configuration"
     );
     assert!(
-        !table.offload_flow(hit(slot, REVERSE), 2, |_| false),
+        !table.try_mark_offloaded(session_match(slot, REVERSE), 2, |_| false),
         "nothing came back yet"
     );
     assert_eq!(evicted_flows(&mut table), [forward]);
@@ -49,35 +49,40 @@ fn flow_is_offloaded_on_second_packet_and_retried_with_backoff() {
 #[test]
 fn fast_path_counters_are_credited_to_the_original_session() {
     let mut table = active_table();
-    let slot = table.open(tcp(1, Syn), at(0)).unwrap();
+    let slot = table.open(new_tcp_session(1, Syn), at_second(0)).unwrap();
     for (direction, segment) in [(FORWARD, Syn), (REVERSE, SynAck), (FORWARD, Ack)] {
-        table.touch(hit(slot, direction), Some(segment), 60, at(0));
+        table.record_packet(
+            session_match(slot, direction),
+            Some(segment),
+            60,
+            at_second(0),
+        );
     }
-    assert!(table.offload_flow(hit(slot, FORWARD), 1, |_| false));
-    table.touch(hit(slot, REVERSE), Some(Fin), 60, at(1));
+    assert!(table.try_mark_offloaded(session_match(slot, FORWARD), 1, |_| false));
+    table.record_packet(session_match(slot, REVERSE), Some(Fin), 60, at_second(1));
     let flow = table.next_evicted_flow().unwrap();
     let offload_usage = OffloadUsage {
-        volume: Volume {
+        volume: TrafficCounts {
             packets: 7,
             bytes: 700,
         },
-        last_packet_at: Some(at(5)),
+        last_packet_at: Some(at_second(5)),
     };
     let same = table.session_of_evicted(&flow).unwrap();
-    assert_eq!(same, hit(slot, FORWARD));
-    table.credit(same, offload_usage);
+    assert_eq!(same, session_match(slot, FORWARD));
+    table.add_offloaded_traffic(same, offload_usage);
     let session = table.get(slot).unwrap();
     let counted = session.volume(FORWARD);
     assert_eq!((counted.packets, counted.bytes), (9, 820));
-    assert_eq!(session.last_seen(), at(5));
+    assert_eq!(session.last_seen(), at_second(5));
 
     table.remove(slot);
     assert_eq!(table.session_of_evicted(&flow), None);
     let again = NewSession {
         id: SessionId(77),
-        ..tcp(1, Syn)
+        ..new_tcp_session(1, Syn)
     };
-    table.open(again, at(9)).unwrap();
+    table.open(again, at_second(9)).unwrap();
     assert_eq!(
         table.session_of_evicted(&flow),
         None,
@@ -88,27 +93,35 @@ fn fast_path_counters_are_credited_to_the_original_session() {
 #[test]
 fn tcp_flow_is_offloaded_between_handshake_and_first_fin() {
     let mut table = active_table();
-    let slot = table.open(tcp(1, Syn), at(0)).unwrap();
+    let slot = table.open(new_tcp_session(1, Syn), at_second(0)).unwrap();
     let step = |table: &mut SessionTable, direction, segment| {
-        table.touch(hit(slot, direction), Some(segment), 60, at(0));
-        table.offload_flow(hit(slot, direction), 1, |_| false)
+        table.record_packet(
+            session_match(slot, direction),
+            Some(segment),
+            60,
+            at_second(0),
+        );
+        table.try_mark_offloaded(session_match(slot, direction), 1, |_| false)
     };
     assert!(!step(&mut table, FORWARD, Syn) && !step(&mut table, REVERSE, SynAck));
     assert!(step(&mut table, FORWARD, Ack), "the handshake is complete");
     assert!(step(&mut table, REVERSE, Ack));
     assert_eq!(evicted_flows(&mut table), []);
     assert!(!step(&mut table, REVERSE, Fin));
-    let new = tcp(1, Syn);
+    let new = new_tcp_session(1, Syn);
     assert_eq!(evicted_flows(&mut table), [new.forward, new.reverse]);
-    assert!(!step(&mut table, FORWARD, Ack), "the rest is followed here");
+    assert!(
+        !step(&mut table, FORWARD, Ack),
+        "the close is tracked in user space"
+    );
 }
 
 #[test]
 fn packets_that_only_the_fast_path_saw_keep_a_session_alive() {
     let mut table = active_table();
-    let slot = table.open(udp(1), at(0)).unwrap();
+    let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
     for _ in 0..2 {
-        table.touch(hit(slot, FORWARD), None, 100, at(0));
+        table.record_packet(session_match(slot, FORWARD), None, 100, at_second(0));
     }
     let mut fast_path_reads = 0;
     let mut expire = |table: &mut SessionTable, now, seen| {
@@ -119,36 +132,41 @@ fn packets_that_only_the_fast_path_saw_keep_a_session_alive() {
         }) {}
         gone.len()
     };
-    assert!(table.offload_flow(hit(slot, FORWARD), 1, |_| false));
-    assert_eq!(expire(&mut table, at(11), Some(at(8))), 0);
+    assert!(table.try_mark_offloaded(session_match(slot, FORWARD), 1, |_| false));
+    assert_eq!(expire(&mut table, at_second(11), Some(at_second(8))), 0);
     assert_eq!(
-        expire(&mut table, at(17), Some(at(8))),
+        expire(&mut table, at_second(17), Some(at_second(8))),
         0,
-        "its time runs from then"
+        "the timeout runs from the last fast path packet"
     );
-    assert_eq!(expire(&mut table, at(19), Some(at(8))), 1);
+    assert_eq!(expire(&mut table, at_second(19), Some(at_second(8))), 1);
     assert_eq!(fast_path_reads, 2, "only when it would end otherwise");
 }
 
 /// A hot standby offloads replicated sessions to its fast path before it takes over.
 #[test]
 fn standby_offloads_replicated_sessions_and_evicts_removed_ones() {
-    let mut table = SessionTable::new(1000, hasher());
+    let mut table = SessionTable::new(1000, seeded_hasher());
     let mut gone = Vec::new();
-    let InstallOutcome::Added(slot) = table.install(&put(1, STAMP_A, 1), at(0), &mut gone) else {
+    let InstallOutcome::Added(slot) =
+        table.install(&put_change(1, STAMP_A, 1), at_second(0), &mut gone)
+    else {
         panic!("a new session");
     };
     assert!(
         table.offload_replicated(slot, FORWARD, 1) && table.offload_replicated(slot, REVERSE, 1)
     );
     assert!(!table.offload_replicated(slot, FORWARD, 1), "once");
-    let installed = table.install(&put(1, STAMP_A, 2), at(0), &mut gone);
+    let installed = table.install(&put_change(1, STAMP_A, 2), at_second(0), &mut gone);
     assert_eq!(installed, InstallOutcome::Updated(slot));
     assert!(
         !table.offload_replicated(slot, FORWARD, 1),
         "nothing has changed"
     );
     assert_eq!(evicted_flows(&mut table), []);
-    table.install(&remove(1, STAMP_A, 3), at(0), &mut gone);
-    assert_eq!(evicted_flows(&mut table), [udp(1).forward, udp(1).reverse]);
+    table.install(&remove_change(1, STAMP_A, 3), at_second(0), &mut gone);
+    assert_eq!(
+        evicted_flows(&mut table),
+        [new_udp_session(1).forward, new_udp_session(1).reverse]
+    );
 }

@@ -4,12 +4,12 @@ use super::*;
 
 const NO_TRAFFIC: (u64, u64, u64) = (0, 0, 0);
 
-/// Runs one scan round at `second`, with the fast path reporting `packets` packets of 100 bytes per flow. Returns
-/// forward bytes, reverse bytes and packets.
-fn scan_round(table: &mut SessionTable, second: u64, packets: u64) -> (u64, u64, u64) {
+/// Scans the whole table for traffic at `second`, with the fast path reporting `packets` packets of 100 bytes per flow.
+/// Returns forward bytes, reverse bytes and packets.
+fn scan_all_traffic(table: &mut SessionTable, second: u64, packets: u64) -> (u64, u64, u64) {
     let bytes = packets * 100;
-    let next = table.scan_traffic(at(second), |_, _| Volume { packets, bytes });
-    assert_eq!(next, at(second + 1));
+    let next = table.scan_traffic(at_second(second), |_, _| TrafficCounts { packets, bytes });
+    assert_eq!(next, at_second(second + 1));
     let mut sum = Traffic::default();
     table
         .take_breakdown()
@@ -20,11 +20,16 @@ fn scan_round(table: &mut SessionTable, second: u64, packets: u64) -> (u64, u64,
 
 /// Opens a session, counts two forward packets of 100 bytes, and offloads the forward flow.
 fn open_offloaded(table: &mut SessionTable, number: u32) -> Slot {
-    let slot = table.open(udp(number), at(0)).unwrap();
+    let slot = table.open(new_udp_session(number), at_second(0)).unwrap();
     for _ in 0..2 {
-        table.touch(hit(slot, Direction::Forward), None, 100, at(0));
+        table.record_packet(
+            session_match(slot, Direction::Forward),
+            None,
+            100,
+            at_second(0),
+        );
     }
-    assert!(table.offload_flow(hit(slot, Direction::Forward), 1, |_| false));
+    assert!(table.try_mark_offloaded(session_match(slot, Direction::Forward), 1, |_| false));
     slot
 }
 
@@ -32,32 +37,37 @@ fn open_offloaded(table: &mut SessionTable, number: u32) -> Slot {
 fn scan_counts_new_traffic_from_slow_and_fast_path() {
     let mut table = active_table();
     let slot = open_offloaded(&mut table, 1);
-    assert_eq!(scan_round(&mut table, 1, 0), (200, 0, 2));
-    table.touch(hit(slot, Direction::Reverse), None, 1_000, at(1));
-    assert_eq!(scan_round(&mut table, 3, 10), (1_000, 1_000, 11));
-    assert_eq!(table.bandwidth(slot), 8_000);
-    assert_eq!(scan_round(&mut table, 4, 10), NO_TRAFFIC);
-    assert_eq!(table.bandwidth(slot), 0);
+    assert_eq!(scan_all_traffic(&mut table, 1, 0), (200, 0, 2));
+    table.record_packet(
+        session_match(slot, Direction::Reverse),
+        None,
+        1_000,
+        at_second(1),
+    );
+    assert_eq!(scan_all_traffic(&mut table, 3, 10), (1_000, 1_000, 11));
+    assert_eq!(table.bandwidth_bps(slot), 8_000);
+    assert_eq!(scan_all_traffic(&mut table, 4, 10), NO_TRAFFIC);
+    assert_eq!(table.bandwidth_bps(slot), 0);
     assert_eq!(
-        scan_round(&mut table, 5, 0),
+        scan_all_traffic(&mut table, 5, 0),
         NO_TRAFFIC,
         "the fast path has lost the flow"
     );
-    assert_eq!(scan_round(&mut table, 6, 1), (100, 0, 1));
+    assert_eq!(scan_all_traffic(&mut table, 6, 1), (100, 0, 1));
 }
 
 #[test]
 fn unscanned_session_is_counted_on_removal_and_its_slot_is_reset() {
     let mut table = active_table();
     let first = open_offloaded(&mut table, 1);
-    assert_eq!(scan_round(&mut table, 1, 7), (900, 0, 9));
+    assert_eq!(scan_all_traffic(&mut table, 1, 7), (900, 0, 9));
     table.remove(first);
     let second = open_offloaded(&mut table, 2);
     assert_eq!(first, second);
     table.remove(second);
     table.take_breakdown();
-    assert_eq!(scan_round(&mut table, 2, 0), (200, 0, 2));
-    assert_eq!(scan_round(&mut table, 3, 0), NO_TRAFFIC);
+    assert_eq!(scan_all_traffic(&mut table, 2, 0), (200, 0, 2));
+    assert_eq!(scan_all_traffic(&mut table, 3, 0), NO_TRAFFIC);
     assert_eq!(table.take_breakdown(), []);
 }
 
@@ -65,16 +75,23 @@ fn unscanned_session_is_counted_on_removal_and_its_slot_is_reset() {
 fn traffic_is_not_recounted_after_migration_or_standby_period() {
     let (mut table, mut other) = (active_table(), active_table());
     let slot = open_offloaded(&mut table, 1);
-    scan_round(&mut table, 1, 50);
+    scan_all_traffic(&mut table, 1, 50);
     table.deactivate(GroupId::First);
     assert_eq!(
-        (scan_round(&mut table, 2, 50), table.bandwidth(slot)),
+        (
+            scan_all_traffic(&mut table, 2, 50),
+            table.bandwidth_bps(slot)
+        ),
         (NO_TRAFFIC, 0)
     );
-    table.activate(GroupId::First, at(2));
-    assert_eq!(scan_round(&mut table, 3, 51), (100, 0, 1));
-    other.insert_migrated(table.extract_at(slot.0).unwrap(), at(3), &mut Vec::new());
-    assert_eq!(scan_round(&mut other, 4, 52), (100, 0, 1));
+    table.activate(GroupId::First, at_second(2));
+    assert_eq!(scan_all_traffic(&mut table, 3, 51), (100, 0, 1));
+    other.insert_migrated(
+        table.extract_at(slot.0).unwrap(),
+        at_second(3),
+        &mut Vec::new(),
+    );
+    assert_eq!(scan_all_traffic(&mut other, 4, 52), (100, 0, 1));
 }
 
 #[test]
@@ -83,16 +100,16 @@ fn scan_reads_fast_path_counters_in_bounded_batches() {
     for number in 1..=300 {
         open_offloaded(&mut table, number);
     }
-    let mut now = at(1);
+    let mut now = at_second(1);
     let batches = [(); 3].map(|()| {
         let mut counter_reads = 0;
         now = table.scan_traffic(now, |_, _| {
             counter_reads += 1;
-            Volume::default()
+            TrafficCounts::default()
         });
         counter_reads
     });
-    assert_eq!((batches, now), ([128, 128, 44], at(2)));
+    assert_eq!((batches, now), ([128, 128, 44], at_second(2)));
 }
 
 #[test]
@@ -101,7 +118,7 @@ fn rerouted_session_is_counted_on_its_new_egress_interface() {
     let slot = open_offloaded(&mut table, 1);
     let mut hops = table.get(slot).unwrap().hops();
     hops.forward.interface = Giid(3);
-    table.reroute(slot, hops, at(1));
+    table.reroute(slot, hops, at_second(1));
     let shares = table.take_breakdown().into_iter();
     let used: Vec<_> = shares
         .filter(|it| it.sessions > 0)

@@ -12,94 +12,94 @@ use std::thread::{Scope, ScopedJoinHandle};
 use anyhow::{Result, anyhow, ensure};
 
 use super::clients::{ClientMix, ClientStats, ReconnectRate};
-use super::means;
+use super::mean_pair;
 use crate::fast_path::traffic::{FrameSource, Recirculator};
-use crate::fast_path::{FEW_SESSIONS, Measurement, interleave};
-use crate::forwarding::{LAB_CORE, NODE_CORE, pin};
+use crate::fast_path::{BenchContext, SMALL_SESSION_COUNT, interleave};
+use crate::forwarding::{LAB_CORE, NODE_CORE, pin_to_core};
 use crate::steal::CpuTicks;
 use lab::sys;
 use lab::topology::SingleNodeNetwork;
 
-/// The means over consecutive client bursts. They share their idle slices, so they count as one sample. Each pair is
-/// without and with clients.
-pub(super) struct Batch {
-    pub(super) visits: usize,
+/// Mean measurements over consecutive bursts of API clients, each as a pair: without and with clients. The bursts share
+/// their idle time slices, so they count as one sample.
+pub(super) struct BurstBatch {
+    pub(super) burst_count: usize,
     /// The forwarding rate, in packets per second.
-    pub(super) rates: [f64; 2],
+    pub(super) rates_pps: [f64; 2],
     /// The steal time of the forwarding core, as a fraction.
-    pub(super) stolen: [f64; 2],
+    pub(super) steal_fractions: [f64; 2],
 }
 
 /// Connects and disconnects all API clients on demand.
-struct Bursts<'scope, 'env> {
+struct BurstController<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
     network: &'env SingleNodeNetwork,
     clients: &'env ClientMix,
-    pace: ReconnectRate,
+    reconnect_rate: ReconnectRate,
     /// The clients' thread while they are connected, and the sender whose drop stops it.
-    present: Option<(
+    client_thread: Option<(
         ScopedJoinHandle<'scope, Result<ClientStats>>,
         SyncSender<()>,
     )>,
-    seen: &'env mut ClientStats,
+    stats: &'env mut ClientStats,
 }
 
-impl Measurement<'_> {
+impl BenchContext<'_> {
     /// Measures forwarding with and without the clients. The time spent connecting and disconnecting is excluded.
     pub(super) fn measure_bursts(
         &self,
         network: &SingleNodeNetwork,
-        (clients, pace, seen): (&ClientMix, ReconnectRate, &mut ClientStats),
+        (clients, reconnect_rate, seen): (&ClientMix, ReconnectRate, &mut ClientStats),
         packets: (&mut FrameSource, &mut Recirculator),
-    ) -> Result<Batch> {
+    ) -> Result<BurstBatch> {
         // Connecting and disconnecting take over a second, so steady bursts are made longer. A batch ends without
         // clients.
-        let (stretch, seconds) = match pace {
+        let (stretch, seconds) = match reconnect_rate {
             ReconnectRate::Steady => (4, 10),
             ReconnectRate::Storm => (1, 2),
         };
-        let bench = Measurement { seconds, ..*self };
+        let bench = BenchContext { seconds, ..*self };
         let before = seen.recoveries;
         let visit = || {
             std::thread::scope(|scope| {
-                let mut visits = Bursts {
+                let mut visits = BurstController {
                     scope,
                     network,
                     clients,
-                    pace,
-                    present: None,
-                    seen: &mut *seen,
+                    reconnect_rate,
+                    client_thread: None,
+                    stats: &mut *seen,
                 };
                 let (mut idle, mut busy, mut since) =
                     (CpuTicks::default(), CpuTicks::default(), None);
                 let mut switch = |are_wanted| {
-                    let sum = if visits.present.is_some() {
+                    let sum = if visits.client_thread.is_some() {
                         &mut busy
                     } else {
                         &mut idle
                     };
-                    if let Some((before, after)) = since.zip(CpuTicks::of_core(LAB_CORE)) {
+                    if let Some((before, after)) = since.zip(CpuTicks::read_core(LAB_CORE)) {
                         sum.add_between(before, after);
                     }
                     visits.set_connected(are_wanted)?;
-                    since = CpuTicks::of_core(LAB_CORE);
+                    since = CpuTicks::read_core(LAB_CORE);
                     Ok(())
                 };
-                let slices = bench.slices(packets, FEW_SESSIONS, |slice| {
-                    switch(interleave::is_disturbed(slice / stretch))
+                let slices = bench.measure_slices(packets, SMALL_SESSION_COUNT, |slice| {
+                    switch(interleave::is_slice_under_load(slice / stretch))
                 })?;
                 switch(false)?;
-                let mean = |rates: &[f64]| means(rates.iter().map(|it| [*it; 2]))[0];
+                let mean = |rates: &[f64]| mean_pair(rates.iter().map(|it| [*it; 2]))[0];
                 let slices: Vec<_> = slices.chunks_exact(stretch).map(mean).collect();
                 let turns: Vec<_> = interleave::rate_pairs(&slices).collect();
-                Ok(Batch {
-                    visits: turns.len(),
-                    rates: means(turns.iter().copied()),
-                    stolen: [idle, busy].map(CpuTicks::stolen_fraction),
+                Ok(BurstBatch {
+                    burst_count: turns.len(),
+                    rates_pps: mean_pair(turns.iter().copied()),
+                    steal_fractions: [idle, busy].map(CpuTicks::stolen_fraction),
                 })
             })
         };
-        let batch: Result<_> = match pace {
+        let batch: Result<_> = match reconnect_rate {
             ReconnectRate::Steady => visit(),
             ReconnectRate::Storm => with_spinning_core(NODE_CORE, visit)?,
         };
@@ -116,7 +116,7 @@ fn with_spinning_core<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let filler = scope.spawn(|| {
-            pin(core)?;
+            pin_to_core(core)?;
             sys::set_idle_priority()?;
             // Not `spin_loop`, which makes a hypervisor deschedule the core.
             while !std::hint::black_box(is_over.load(Ordering::Relaxed)) {}
@@ -131,18 +131,18 @@ fn with_spinning_core<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
     })
 }
 
-impl Bursts<'_, '_> {
+impl BurstController<'_, '_> {
     /// Connects all clients if `wanted`, otherwise disconnects them, and waits until that is done. An error during a
     /// burst is returned on disconnect.
     fn set_connected(&mut self, wanted: bool) -> Result<()> {
-        if wanted && self.present.is_none() {
+        if wanted && self.client_thread.is_none() {
             self.connect();
-        } else if let Some((thread, stay)) = self.present.take_if(|_| !wanted) {
+        } else if let Some((thread, stay)) = self.client_thread.take_if(|_| !wanted) {
             drop(stay);
             let seen = thread
                 .join()
                 .map_err(|_| anyhow!("the client thread exited"))??;
-            self.seen.add(&seen);
+            self.stats.merge(&seen);
         }
         Ok(())
     }
@@ -150,10 +150,10 @@ impl Bursts<'_, '_> {
     fn connect(&mut self) {
         let ((coming, have_come), (stay, staying)) =
             (mpsc::sync_channel::<()>(0), mpsc::sync_channel(0));
-        let (network, clients, pace) = (self.network, self.clients, self.pace);
+        let (network, clients, pace) = (self.network, self.clients, self.reconnect_rate);
         let thread = self.scope.spawn(move || {
             network.node.run(move || {
-                pin(NODE_CORE)?;
+                pin_to_core(NODE_CORE)?;
                 clients.run_burst(
                     pace,
                     || drop(coming),
@@ -162,6 +162,6 @@ impl Bursts<'_, '_> {
             })?
         });
         let _hung_up = have_come.recv();
-        self.present = Some((thread, stay));
+        self.client_thread = Some((thread, stay));
     }
 }

@@ -11,7 +11,7 @@ use sim::random::Random;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use super::connection::{ADDRESS, Connection, Connector};
+use super::connection::{API_ADDRESS, Connection, Connector};
 
 /// Number of clients that connect concurrently.
 const CONCURRENT_CLIENTS: u32 = 10;
@@ -24,7 +24,7 @@ const STALL_DURATION: Duration = Duration::from_secs(17);
 /// Number of requests with long replies that overflows the socket buffers but stays within a client's burst limit.
 const BUFFER_FILL_REQUESTS: usize = 15;
 
-/// Recoveries per second in a steady burst.
+/// WebSocket session recoveries per second, by all clients together, when they reconnect at a steady rate.
 pub(super) const STEADY_RECOVERY_RATE: u32 = 200;
 
 /// The rate at which the reconnecting clients recover their sessions.
@@ -39,8 +39,8 @@ pub(super) enum ReconnectRate {
 /// The mix of WebSocket clients that runs in each round.
 pub(super) struct ClientMix {
     pub(super) connector: Connector,
-    pub(super) idle: usize,
-    pub(super) reconnects: u32,
+    pub(super) idle_clients: usize,
+    pub(super) reconnects_per_round: u32,
     pub(super) clock: Clock,
     /// While `true`, the clients' thread sleeps and their connections stay open.
     pub(super) paused: watch::Sender<bool>,
@@ -51,15 +51,15 @@ pub(super) struct ClientMix {
 pub(super) struct ClientStats {
     pub(super) recoveries: u32,
     /// The total time taken by the recoveries.
-    pub(super) took: Duration,
+    pub(super) total_recovery_time: Duration,
     /// The longest ping round trip of the well-behaved client, including the time for which all clients are paused.
     pub(super) slowest_pong: Duration,
 }
 
 impl ClientStats {
-    pub(super) fn add(&mut self, more: &Self) {
+    pub(super) fn merge(&mut self, more: &Self) {
         self.recoveries += more.recoveries;
-        self.took += more.took;
+        self.total_recovery_time += more.total_recovery_time;
         self.slowest_pong = self.slowest_pong.max(more.slowest_pong);
     }
 }
@@ -67,7 +67,7 @@ impl ClientStats {
 impl ClientMix {
     /// Runs the clients on this thread, until all recoveries are done and the stalled client has been disconnected.
     pub(super) fn run_round(&self) -> Result<ClientStats> {
-        let each = self.reconnects.div_ceil(CONCURRENT_CLIENTS);
+        let each = self.reconnects_per_round.div_ceil(CONCURRENT_CLIENTS);
         self.with_background_clients(async {
             let restless =
                 self.run_reconnecting(ReconnectRate::Storm, |recoveries| recoveries == each);
@@ -100,18 +100,19 @@ impl ClientMix {
             .enable_all()
             .build()?;
         runtime.block_on(async {
-            let (mut good, mut slowest_pong) = (self.connector.session().await?, Duration::ZERO);
+            let (mut good, mut slowest_pong) =
+                (self.connector.open_session().await?, Duration::ZERO);
             // The other branches are dropped when one completes.
-            let (recoveries, took) = tokio::select! {
+            let (recoveries, total_recovery_time) = tokio::select! {
                 done = self.with_idle_clients(others) => done?,
-                failed = self.ping(&mut good, &mut slowest_pong) => match failed? {},
+                failed = self.ping_loop(&mut good, &mut slowest_pong) => match failed? {},
                 failed = self.send_garbage() => match failed? {},
                 failed = self.handle_pauses() => match failed? {},
             };
             good.log_out().await?;
             Ok(ClientStats {
                 recoveries,
-                took,
+                total_recovery_time,
                 slowest_pong,
             })
         })
@@ -129,7 +130,8 @@ impl ClientMix {
 
     /// Runs `work` while the idle clients are connected. They only read, which answers the node's pings.
     async fn with_idle_clients<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let coming = futures::stream::iter(0..self.idle).map(|_| self.connector.session());
+        let coming =
+            futures::stream::iter(0..self.idle_clients).map(|_| self.connector.open_session());
         let mut all: Vec<Connection> = coming
             .buffered(CONCURRENT_CLIENTS as usize)
             .try_collect()
@@ -160,7 +162,7 @@ impl ClientMix {
     ) -> Result<(u32, Duration)> {
         let started = self.clock.now();
         let one = async |_| {
-            let (mut connection, mut recoveries) = (self.connector.session().await?, 0);
+            let (mut connection, mut recoveries) = (self.connector.open_session().await?, 0);
             let mut turns = tokio::time::interval(
                 Duration::from_secs(CONCURRENT_CLIENTS.into()) / STEADY_RECOVERY_RATE,
             );
@@ -179,7 +181,7 @@ impl ClientMix {
 
     /// Opens a connection that has requested long replies and reads none of them.
     async fn open_stalled(&self) -> Result<Connection> {
-        let mut connection = self.connector.session().await?;
+        let mut connection = self.connector.open_session().await?;
         let wide =
             |count| json!({ "channel": "events", "query": { "types": vec!["system"; count] } });
         let subscriptions: Vec<_> = (200..208).map(wide).collect();
@@ -187,7 +189,7 @@ impl ClientMix {
             .call(json!({ "type": "subscribe", "subscriptions": subscriptions }))
             .await?;
         for _ in 0..BUFFER_FILL_REQUESTS {
-            connection.send(&long_request()).await?;
+            connection.send(&large_reply_request()).await?;
         }
         Ok(connection)
     }
@@ -198,7 +200,7 @@ impl ClientMix {
             self.open_stalled().await?,
             self.clock.now() + STALL_DURATION,
         );
-        while self.clock.now() < until && connection.send(&long_request()).await.is_ok() {
+        while self.clock.now() < until && connection.send(&large_reply_request()).await.is_ok() {
             tokio::time::sleep(REQUEST_INTERVAL).await;
         }
         Ok(())
@@ -208,8 +210,13 @@ impl ClientMix {
     async fn send_garbage(&self) -> Result<Infallible> {
         let mut random = Random::new(64);
         loop {
-            let noise: Vec<_> = (0..600).flat_map(|_| random.next().to_le_bytes()).collect();
-            let _or_closed = TcpStream::connect(ADDRESS).await?.write_all(&noise).await;
+            let noise: Vec<_> = (0..600)
+                .flat_map(|_| random.next_u64().to_le_bytes())
+                .collect();
+            let _or_closed = TcpStream::connect(API_ADDRESS)
+                .await?
+                .write_all(&noise)
+                .await;
             let _or_closed = self
                 .connector
                 .open()
@@ -222,7 +229,7 @@ impl ClientMix {
         }
     }
 
-    async fn ping(
+    async fn ping_loop(
         &self,
         connection: &mut Connection,
         slowest: &mut Duration,
@@ -236,6 +243,6 @@ impl ClientMix {
     }
 }
 
-fn long_request() -> Value {
+fn large_reply_request() -> Value {
     json!({ "type": "list_subscriptions" })
 }

@@ -18,9 +18,10 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
 /// The API address, on the loopback interface of the node's host.
-pub(super) const ADDRESS: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 8443));
+pub(super) const API_ADDRESS: SocketAddr =
+    SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 8443));
 /// The clients' API key and its SHA-256 hash.
-const KEY: (&str, &str) = (
+const API_KEY_AND_HASH: (&str, &str) = (
     "key-of-viewer",
     "8caead4f5ec94805ff1f6d411af6407820a671437f1e7838c1a3357ff4f9001e",
 );
@@ -28,23 +29,26 @@ const KEY: (&str, &str) = (
 /// thousand clients use little memory.
 const RECEIVE_BUFFER_BYTES: u16 = 4_096;
 /// Timeout for connecting and for each reply.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The configuration that lets the node serve all benchmark clients, which share one address and one key.
-pub(super) fn configuration() -> String {
+pub(super) fn api_config_lines() -> String {
     let lines = [
-        format!("router single node a api-address {}", ADDRESS.ip()),
-        format!("router single system api port {}", ADDRESS.port()),
+        format!("router single node a api-address {}", API_ADDRESS.ip()),
+        format!("router single system api port {}", API_ADDRESS.port()),
         format!(
             "router single system api trusted-prefix {}/32",
-            ADDRESS.ip()
+            API_ADDRESS.ip()
         ),
         "router single system api max-connections 10000".to_owned(),
         "router single system api max-connections-per-key 10000".to_owned(),
         "access-management user crowd".to_owned(),
         "access-management api-key crowd user crowd".to_owned(),
         "access-management api-key crowd scope config-read".to_owned(),
-        format!("access-management api-key crowd key-hash sha256:{}", KEY.1),
+        format!(
+            "access-management api-key crowd key-hash sha256:{}",
+            API_KEY_AND_HASH.1
+        ),
     ];
     lines
         .map(|line| format!("config authority {line}\n"))
@@ -57,14 +61,14 @@ pub(super) struct Connector(TlsConnector);
 /// A connection of a recoverable session. Dropping it sends no close frame.
 pub(super) struct Connection {
     pub(super) socket: WebSocketStream<TlsStream<TcpStream>>,
-    token: Value,
-    last: u64,
+    recovery_token: Value,
+    last_seq: u64,
 }
 
 impl Connector {
     /// Creates a connector that trusts the self-signed certificate of the node whose files are in `home`.
-    pub(super) fn of(home: &Path) -> Result<Self> {
-        let file = home.join(format!("data/api-{}.crt", ADDRESS.ip()));
+    pub(super) fn trusting_node(home: &Path) -> Result<Self> {
+        let file = home.join(format!("data/api-{}.crt", API_ADDRESS.ip()));
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(file).context("the node serves no API")?)?;
         let tls = rustls::ClientConfig::builder().with_root_certificates(roots);
@@ -73,7 +77,7 @@ impl Connector {
 
     /// Opens a connection without sending any request.
     pub(super) async fn open(&self) -> Result<Connection> {
-        tokio::time::timeout(TIMEOUT, self.connect())
+        tokio::time::timeout(REQUEST_TIMEOUT, self.connect())
             .await
             .context("the node accepts no clients")?
     }
@@ -81,25 +85,25 @@ impl Connector {
     async fn connect(&self) -> Result<Connection> {
         let socket = TcpSocket::new_v4()?;
         socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES.into())?;
-        let stream = socket.connect(ADDRESS).await?;
+        let stream = socket.connect(API_ADDRESS).await?;
         stream.set_nodelay(true)?;
-        let stream = self.0.connect(ADDRESS.ip().into(), stream).await?;
-        let url = format!("wss://{ADDRESS}/api/v1/ws");
+        let stream = self.0.connect(API_ADDRESS.ip().into(), stream).await?;
+        let url = format!("wss://{API_ADDRESS}/api/v1/ws");
         let small = WebSocketConfig::default().read_buffer_size(RECEIVE_BUFFER_BYTES.into());
         let (socket, _) =
             tokio_tungstenite::client_async_with_config(url, stream, Some(small)).await?;
         Ok(Connection {
             socket,
-            token: Value::Null,
-            last: 0,
+            recovery_token: Value::Null,
+            last_seq: 0,
         })
     }
 
     /// Opens a connection, authenticates and enables session recovery.
-    pub(super) async fn session(&self) -> Result<Connection> {
+    pub(super) async fn open_session(&self) -> Result<Connection> {
         let mut connection = self.open().await?;
         connection
-            .call(json!({ "type": "auth", "api_key": KEY.0 }))
+            .call(json!({ "type": "auth", "api_key": API_KEY_AND_HASH.0 }))
             .await?;
         connection
             .call(json!({ "type": "enable_session_recovery" }))
@@ -112,16 +116,16 @@ impl Connector {
         &self,
         Connection {
             socket,
-            token,
-            last,
+            recovery_token,
+            last_seq,
         }: Connection,
     ) -> Result<Connection> {
         drop(socket);
         let mut connection = Connection {
-            last,
+            last_seq,
             ..self.open().await?
         };
-        let request = json!({ "type": "recover_session", "recovery_token": token, "last_seq_id": last, "api_key": KEY.0 });
+        let request = json!({ "type": "recover_session", "recovery_token": recovery_token, "last_seq_id": last_seq, "api_key": API_KEY_AND_HASH.0 });
         connection.call(request).await?;
         Ok(connection)
     }
@@ -137,7 +141,7 @@ impl Connection {
     pub(super) async fn call(&mut self, request: Value) -> Result<()> {
         self.send(&request).await?;
         loop {
-            let frame = tokio::time::timeout(TIMEOUT, self.socket.next()).await?;
+            let frame = tokio::time::timeout(REQUEST_TIMEOUT, self.socket.next()).await?;
             let Message::Text(text) =
                 frame.context("the node disconnected a well-behaved client")??
             else {
@@ -145,11 +149,15 @@ impl Connection {
             };
             let message: Value = serde_json::from_str(&text)?;
             if let Some(number) = message.get("seq_id").and_then(Value::as_u64) {
-                ensure!(number == self.last + 1, "{text} follows {}", self.last);
-                self.last = number;
+                ensure!(
+                    number == self.last_seq + 1,
+                    "{text} follows {}",
+                    self.last_seq
+                );
+                self.last_seq = number;
             }
             if let Some(token) = message.get("recovery_token") {
-                self.token = token.clone();
+                self.recovery_token = token.clone();
             }
             if let Some(success) = message.get("success") {
                 ensure!(success == true, "the node answers {text}");
@@ -161,7 +169,7 @@ impl Connection {
     /// Logs out, and reads all pending messages until the node closes the connection.
     pub(super) async fn drain_and_log_out(mut self) -> Result<()> {
         self.send(&json!({ "type": "logout" })).await?;
-        while let Some(Ok(_)) = tokio::time::timeout(TIMEOUT, self.socket.next()).await? {}
+        while let Some(Ok(_)) = tokio::time::timeout(REQUEST_TIMEOUT, self.socket.next()).await? {}
         Ok(())
     }
 

@@ -17,14 +17,14 @@ use comfy_table::Table;
 use runtime::{Clock, watch};
 use serde_json::json;
 
-use super::interleave::is_disturbed;
+use super::interleave::is_slice_under_load;
 use super::routers::RunningRouter;
 use super::traffic::{FrameSource, Recirculator};
-use super::{FEW_SESSIONS, Measurement, Traffic, interleave, wait_for_forwarding};
-use crate::forwarding::session::own_mac;
-use crate::forwarding::{Family, FrameSizes, NODE_CORE, check_cores, pin};
-use crate::report::{BenchCase, Layout, case, json_report, print_verdicts};
-use bursts::Batch;
+use super::{BenchContext, SMALL_SESSION_COUNT, TrafficProfile, interleave, wait_for_forwarding};
+use crate::forwarding::session::device_mac;
+use crate::forwarding::{Family, FrameSizes, NODE_CORE, check_cores, pin_to_core};
+use crate::report::{BenchCase, TableFormat, absolute_target_case, json_report, print_verdicts};
+use bursts::BurstBatch;
 use clients::{ClientMix, ClientStats, ReconnectRate};
 use connection::Connector;
 use lab::failure::OutputFormat;
@@ -63,14 +63,14 @@ pub struct ApiArgs {
     pub visits: u16,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: Layout,
+    pub table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
 }
 
 /// The results of one long round, or of all bursts at one rate.
-struct Round {
+struct RoundResult {
     /// Pairs of forwarding rates in packets per second: with the clients paused or absent, and with the clients active.
     rate_pairs: Vec<[f64; 2]>,
     stats: ClientStats,
@@ -78,9 +78,10 @@ struct Round {
     memory_mib: f64,
 }
 
-impl Round {
-    fn of(rate_pairs: Vec<[f64; 2]>, stats: ClientStats, running: &RunningRouter) -> Result<Self> {
-        let memory_mib = f64::from(u32::try_from(running.memory()? >> 10)?) / 1_024.0;
+impl RoundResult {
+    fn new(rate_pairs: Vec<[f64; 2]>, stats: ClientStats, running: &RunningRouter) -> Result<Self> {
+        let memory_mib =
+            f64::from(u32::try_from(running.resident_memory_bytes()? >> 10)?) / 1_024.0;
         Ok(Self {
             rate_pairs,
             stats,
@@ -92,16 +93,26 @@ impl Round {
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub(crate) fn run(args: &ApiArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        perform(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
-fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
+fn new_client_mix(args: &ApiArgs, sandbox: &Sandbox, clock: Clock) -> Result<ClientMix> {
+    Ok(ClientMix {
+        connector: Connector::trusting_node(&sandbox.directory().join("a"))?,
+        idle_clients: args.idle.into(),
+        reconnects_per_round: args.reconnects.div_ceil(args.rounds),
+        clock,
+        paused: watch::Sender::new(false),
+    })
+}
+
+fn run_benchmark(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     check_cores()?;
     runtime::resident::raise_descriptor_limit();
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let bench = Measurement {
+    let bench = BenchContext {
         sandbox,
         clock,
         seconds: 2,
@@ -109,49 +120,45 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     progress.step("starting the node");
     let network = SingleNodeNetwork::build()?;
     let mut carousel = Recirculator::start(&network.sink, "wan0", &network.generator)?;
-    let config = connection::configuration();
-    let mut running = RunningRouter::tandem(&network, sandbox, (&[NODE_CORE], 1), &config)?;
-    let mut offer = offer(&network)?;
+    let config = connection::api_config_lines();
+    let mut running =
+        RunningRouter::start_tandem_node(&network, sandbox, (&[NODE_CORE], 1), &config)?;
+    let mut offer = new_frame_source(&network)?;
     wait_for_forwarding(&mut offer, &carousel, &mut running, clock)?;
-    bench.establish(&mut offer, FEW_SESSIONS)?;
-    let client_mix = ClientMix {
-        connector: Connector::of(&sandbox.directory().join("a"))?,
-        idle: args.idle.into(),
-        reconnects: args.reconnects.div_ceil(args.rounds),
-        clock,
-        paused: watch::Sender::new(false),
-    };
+    bench.establish_sessions(&mut offer, SMALL_SESSION_COUNT)?;
+    let client_mix = new_client_mix(args, sandbox, clock)?;
     let mut rounds = Vec::new();
     for number in 1..=args.rounds {
         progress.step(&format!("round {number} of {}", args.rounds));
         let switch = |slice| {
-            client_mix.paused.send(!is_disturbed(slice));
+            client_mix.paused.send(!is_slice_under_load(slice));
             Ok(())
         };
-        let slices = || bench.slices((&mut offer, &mut carousel), FEW_SESSIONS, switch);
-        rounds.push(round(&network, &running, &client_mix, slices)?);
-        running.check()?;
+        let slices =
+            || bench.measure_slices((&mut offer, &mut carousel), SMALL_SESSION_COUNT, switch);
+        rounds.push(run_long_round(&network, &running, &client_mix, slices)?);
+        running.check_running()?;
     }
     let closed = running.metric("websocket", "slow-disconnects")?;
     let (mut cases, mut visited) = (Vec::new(), Vec::new());
     for pace in [ReconnectRate::Steady, ReconnectRate::Storm] {
-        let (mut batches, mut stats) = (Vec::<Batch>::new(), ClientStats::default());
-        while let made = batches.iter().map(|it| it.visits).sum::<usize>()
+        let (mut batches, mut stats) = (Vec::<BurstBatch>::new(), ClientStats::default());
+        while let made = batches.iter().map(|it| it.burst_count).sum::<usize>()
             && (made < args.visits.into() || stats.recoveries < args.reconnects)
         {
             progress.step(&burst_progress(args, pace, made, stats.recoveries));
             let clients = (&client_mix, pace, &mut stats);
             batches.push(bench.measure_bursts(&network, clients, (&mut offer, &mut carousel))?);
         }
-        running.check()?;
+        running.check_running()?;
         let detached = bench.detached_sessions(&running)?;
         cases.extend(burst_cases(pace, &batches, &stats, detached)?);
-        let rates = batches.iter().map(|it| it.rates).collect();
-        visited.push((pace, Round::of(rates, stats, &running)?));
+        let rates = batches.iter().map(|it| it.rates_pps).collect();
+        visited.push((pace, RoundResult::new(rates, stats, &running)?));
     }
     cases.extend(round_cases(&rounds, &visited, closed)?);
     progress.end();
-    args.table.print(table(&rounds, &visited));
+    args.table.print(results_table(&rounds, &visited));
     let passed = print_verdicts(&cases);
     if args.json {
         println!("{}", json_report("api", "by case", &cases, &json!(null)));
@@ -160,34 +167,39 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
 }
 
 fn burst_progress(args: &ApiArgs, pace: ReconnectRate, made: usize, recovered: u32) -> String {
-    let (who, visits, reconnects) = (name(pace), args.visits, args.reconnects);
+    let (who, visits, reconnects) = (burst_label(pace), args.visits, args.reconnects);
     format!("{who}: {made} ({visits} at least) with {recovered} recoveries ({reconnects} at least)")
 }
 
-fn offer(network: &SingleNodeNetwork) -> Result<FrameSource> {
-    let traffic = Traffic {
+fn new_frame_source(network: &SingleNodeNetwork) -> Result<FrameSource> {
+    let traffic = TrafficProfile {
         family: Family::Ipv4,
         frames: FrameSizes::Fixed([64]),
     };
-    let ends = traffic.ends(
-        own_mac(&network.generator, "lan0")?,
-        own_mac(&network.node, "lan0")?,
+    let ends = traffic.endpoints(
+        device_mac(&network.generator, "lan0")?,
+        device_mac(&network.node, "lan0")?,
     );
-    FrameSource::new(&network.generator, ends, FEW_SESSIONS, &traffic.lengths())
+    FrameSource::new(
+        &network.generator,
+        ends,
+        SMALL_SESSION_COUNT,
+        &traffic.frame_lengths(),
+    )
 }
 
 /// Runs one long round. Each call of `slices` measures the forwarding rate in a series of time slices.
-fn round(
+fn run_long_round(
     network: &SingleNodeNetwork,
     running: &RunningRouter,
     client_mix: &ClientMix,
     mut slices: impl FnMut() -> Result<Vec<f64>>,
-) -> Result<Round> {
+) -> Result<RoundResult> {
     let (rate_pairs, stats) = std::thread::scope(|scope| {
         let clients = scope.spawn(|| {
             network
                 .node
-                .run(|| pin(NODE_CORE).and_then(|()| client_mix.run_round()))?
+                .run(|| pin_to_core(NODE_CORE).and_then(|()| client_mix.run_round()))?
         });
         let mut rates = Vec::new();
         while !clients.is_finished() {
@@ -201,10 +213,10 @@ fn round(
             .map_err(|_| anyhow!("the client thread exited"))??;
         anyhow::Ok((rates, stats))
     })?;
-    Round::of(rate_pairs, stats, running)
+    RoundResult::new(rate_pairs, stats, running)
 }
 
-impl Measurement<'_> {
+impl BenchContext<'_> {
     /// The number of detached sessions, once the node's metrics show that the last client has disconnected.
     fn detached_sessions(&self, running: &RunningRouter) -> Result<f64> {
         let figure = |name| running.metric("websocket", name);
@@ -215,21 +227,21 @@ impl Measurement<'_> {
     }
 }
 
-fn means(pairs: impl Iterator<Item = [f64; 2]>) -> [f64; 2] {
+fn mean_pair(pairs: impl Iterator<Item = [f64; 2]>) -> [f64; 2] {
     let (count, calm, busy) = pairs.fold((0.0, 0.0, 0.0), |sums, [calm, busy]| {
         (sums.0 + 1.0, sums.1 + calm, sums.2 + busy)
     });
     [calm / count, busy / count]
 }
 
-const fn name(pace: ReconnectRate) -> &'static str {
+const fn burst_label(pace: ReconnectRate) -> &'static str {
     match pace {
         ReconnectRate::Steady => "steady bursts",
         ReconnectRate::Storm => "storms",
     }
 }
 
-fn table(rounds: &[Round], visits: &[(ReconnectRate, Round)]) -> Table {
+fn results_table(rounds: &[RoundResult], visits: &[(ReconnectRate, RoundResult)]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "",
@@ -244,14 +256,17 @@ fn table(rounds: &[Round], visits: &[(ReconnectRate, Round)]) -> Table {
         .zip(rounds);
     let visits = visits
         .iter()
-        .map(|(pace, all)| (name(*pace).to_owned(), all));
+        .map(|(pace, all)| (burst_label(*pace).to_owned(), all));
     for (name, round) in named.chain(visits) {
-        let [calm, beside] = means(round.rate_pairs.iter().copied()).map(|it| it / 1e3);
+        let [calm, beside] = mean_pair(round.rate_pairs.iter().copied()).map(|it| it / 1e3);
         table.add_row([
             name,
             format!("{calm:.0} kpps"),
             format!("{beside:.0} kpps"),
-            format!("{} in {:.1?}", round.stats.recoveries, round.stats.took),
+            format!(
+                "{} in {:.1?}",
+                round.stats.recoveries, round.stats.total_recovery_time
+            ),
             format!("{:.1?}", round.stats.slowest_pong),
             format!("{:.1} MiB", round.memory_mib),
         ]);
@@ -259,20 +274,30 @@ fn table(rounds: &[Round], visits: &[(ReconnectRate, Round)]) -> Table {
     table
 }
 
-/// The result for the forwarding cost of `who` over these pairs of rates. `against` names the baseline.
-fn cost(who: &str, rate_pairs: impl Iterator<Item = [f64; 2]>, against: &str) -> Result<BenchCase> {
-    let (cost, margin) = interleave::cost(rate_pairs).context("too few samples")?;
+/// Builds the benchmark case for the forwarding rate lost to the clients labelled `who`, from rates without and with
+/// them. `against` labels the baseline.
+fn forwarding_cost_case(
+    who: &str,
+    rate_pairs: impl Iterator<Item = [f64; 2]>,
+    against: &str,
+) -> Result<BenchCase> {
+    let (cost, margin) = interleave::load_cost_percent(rate_pairs).context("too few samples")?;
     let name = format!("{who} cost {cost:.1} ± {margin:.1} % of forwarding, against {against}");
-    Ok(case(&name, cost, None, ("within 3", cost + margin < 3.0)))
+    Ok(absolute_target_case(
+        &name,
+        cost,
+        None,
+        ("within 3", cost + margin < 3.0),
+    ))
 }
 
 fn burst_cases(
     pace: ReconnectRate,
-    batches: &[Batch],
+    batches: &[BurstBatch],
     stats: &ClientStats,
     detached: f64,
 ) -> Result<[BenchCase; 2]> {
-    let [calm, busy] = means(batches.iter().map(|it| it.stolen)).map(|it| it * 100.0);
+    let [calm, busy] = mean_pair(batches.iter().map(|it| it.steal_fractions)).map(|it| it * 100.0);
     let (awake, least) = match pace {
         ReconnectRate::Steady => ("", clients::STEADY_RECOVERY_RATE * 9 / 10),
         ReconnectRate::Storm => (
@@ -284,16 +309,16 @@ fn burst_cases(
         "a node without clients{awake} (the machine's host took {busy:.1} % beside them, {calm:.1} % without)"
     );
     let (who, visits) = (
-        name(pace),
-        batches.iter().map(|it| it.visits).sum::<usize>(),
+        burst_label(pace),
+        batches.iter().map(|it| it.burst_count).sum::<usize>(),
     );
     let recoveries = stats.recoveries;
-    let rate = f64::from(recoveries) / stats.took.as_secs_f64();
+    let rate = f64::from(recoveries) / stats.total_recovery_time.as_secs_f64();
     // The stalled client of the last round may still have a detached session.
     let are_real = rate >= f64::from(least) && detached < 2.0;
     Ok([
-        cost(who, batches.iter().map(|it| it.rates), &against)?,
-        case(
+        forwarding_cost_case(who, batches.iter().map(|it| it.rates_pps), &against)?,
+        absolute_target_case(
             &format!(
                 "{visits} {who} have {recoveries} recoveries, {rate:.0} a second, and leave {detached} sessions"
             ),
@@ -308,8 +333,8 @@ fn burst_cases(
 }
 
 fn round_cases(
-    rounds: &[Round],
-    visits: &[(ReconnectRate, Round)],
+    rounds: &[RoundResult],
+    visits: &[(ReconnectRate, RoundResult)],
     closed: f64,
 ) -> Result<Vec<BenchCase>> {
     let all = rounds.iter().flat_map(|it| it.rate_pairs.iter().copied());
@@ -323,20 +348,20 @@ fn round_cases(
         .unwrap_or_default();
     let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);
     Ok(vec![
-        cost("the rounds", all, "paused clients")?,
-        case(
+        forwarding_cost_case("the rounds", all, "paused clients")?,
+        absolute_target_case(
             &format!("the node grows by {grown:.1} MiB after the second round"),
             grown,
             None,
             ("below 16", grown < MAX_GROWTH_MIB),
         ),
-        case(
+        absolute_target_case(
             &format!("a good client waits {slowest:.0?} at most"),
             slowest.as_secs_f64() * 1e3,
             None,
             ("below 1 s", slowest < Duration::from_secs(1)),
         ),
-        case(
+        absolute_target_case(
             &format!("{closed} clients that read nothing are closed"),
             closed,
             None,

@@ -5,7 +5,7 @@ use forwarding::io::port::{Offload, Port as _, RawSocket, RxBatch};
 use nix::net::if_::if_nametoindex;
 use types::{Epoch, EpochGate, GroupId, Instant, MacAddr};
 use wire::packet::{Frame, parse};
-use xdp::{DevicePlace, Flow, Flows, Groups, Mode, NextHopSlot, Program, Receiver};
+use xdp::{Flow, FlowGroups, Flows, InterfaceSlot, Mode, NextHopSlot, Program, Receiver};
 
 use lab::sys::PacketRing;
 
@@ -13,25 +13,30 @@ use lab::sys::PacketRing;
 const FLOW_CAPACITY: u32 = 2_000_000;
 const RX_FRAME_CAPACITY: u32 = 8_192;
 
-/// How frames are received.
+/// The kind of socket through which the benchmark relay receives frames.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum RxMode {
-    Socket,
-    Ring,
-    Driver,
-    /// `AF_XDP`, and additionally inserts both flows of each frame's session into the fast path's map.
-    DriverAndMap,
+    PacketSocket,
+    PacketRing,
+    AfXdp,
+    /// Receives by `AF_XDP`, and also inserts both flows of each frame's session into the fast path's map.
+    AfXdpWithFlowInsert,
 }
 
 impl RxMode {
-    pub(super) const ALL: [Self; 4] = [Self::Socket, Self::Ring, Self::Driver, Self::DriverAndMap];
+    pub(super) const ALL: [Self; 4] = [
+        Self::PacketSocket,
+        Self::PacketRing,
+        Self::AfXdp,
+        Self::AfXdpWithFlowInsert,
+    ];
 
     pub(super) const fn name(self) -> &'static str {
         match self {
-            Self::Socket => "packet socket, recvmmsg",
-            Self::Ring => "packet socket, TPACKET_V3",
-            Self::Driver => "AF_XDP",
-            Self::DriverAndMap => "AF_XDP, and two map entries",
+            Self::PacketSocket => "packet socket, recvmmsg",
+            Self::PacketRing => "packet socket, TPACKET_V3",
+            Self::AfXdp => "AF_XDP",
+            Self::AfXdpWithFlowInsert => "AF_XDP, and two map entries",
         }
     }
 }
@@ -39,7 +44,7 @@ impl RxMode {
 enum RxSocket {
     Socket(RawSocket),
     Ring(PacketRing),
-    Driver(Receiver),
+    AfXdp(Receiver),
 }
 
 /// Relays frames between two devices. In every mode, they pass the XDP program and are sent as a node sends them.
@@ -48,7 +53,7 @@ pub(super) struct Relay {
     tx: RawSocket,
     batch: RxBatch,
     flows: Option<Flows>,
-    device: DevicePlace,
+    device: InterfaceSlot,
     _program: (Program, EpochGate),
 }
 
@@ -59,22 +64,22 @@ impl Relay {
         let (mut program, control, _next_hops) = Program::load(FLOW_CAPACITY)?;
         let device = program.attach(lan, Mode::Driver)?;
         let gate = EpochGate::closed();
-        gate.copy_to(control.gate(GroupId::First, Instant::START)?);
+        gate.mirror_to(control.gate(GroupId::First, Instant::START)?);
         gate.open(Epoch(1));
         program.redirect_to_xsk(device, [mac; 3])?;
         let rx = match mode {
-            RxMode::Socket => RxSocket::Socket(RawSocket::open(lan, None)?),
-            RxMode::Ring => RxSocket::Ring(PacketRing::open("lan0")?),
-            RxMode::Driver | RxMode::DriverAndMap => {
-                let receiver = program.receiver(lan, 0, RX_FRAME_CAPACITY)?;
-                RxSocket::Driver(receiver.context("the device has no receive queue")?)
+            RxMode::PacketSocket => RxSocket::Socket(RawSocket::open(lan, None)?),
+            RxMode::PacketRing => RxSocket::Ring(PacketRing::open("lan0")?),
+            RxMode::AfXdp | RxMode::AfXdpWithFlowInsert => {
+                let receiver = program.open_receiver(lan, 0, RX_FRAME_CAPACITY)?;
+                RxSocket::AfXdp(receiver.context("the device has no receive queue")?)
             }
         };
         Ok(Self {
             rx,
             tx: RawSocket::open_send_only(if_nametoindex("wan0")?)?,
             batch: RxBatch::default(),
-            flows: (mode == RxMode::DriverAndMap).then(|| program.flows()),
+            flows: (mode == RxMode::AfXdpWithFlowInsert).then(|| program.flow_writer()),
             device,
             _program: (program, gate),
         })
@@ -89,7 +94,7 @@ impl Relay {
             RxSocket::Ring(ring) => ring.receive(|frame| {
                 batch.push(frame, Offload::None);
             })?,
-            RxSocket::Driver(receiver) => {
+            RxSocket::AfXdp(receiver) => {
                 receiver.receive(|frame| batch.push(frame, Offload::None));
             }
         }
@@ -112,7 +117,7 @@ impl Relay {
 }
 
 /// The forward and reverse flows of the session that `frame` opens.
-fn session_flows(frame: &[u8], ingress: DevicePlace) -> Option<[Flow; 2]> {
+fn session_flows(frame: &[u8], ingress: InterfaceSlot) -> Option<[Flow; 2]> {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return None;
     };
@@ -124,6 +129,6 @@ fn session_flows(frame: &[u8], ingress: DevicePlace) -> Option<[Flow; 2]> {
         egress_key: key,
         next_hop,
         generation: 0,
-        groups: Groups::default(),
+        groups: FlowGroups::default(),
     }))
 }

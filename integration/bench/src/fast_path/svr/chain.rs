@@ -13,19 +13,19 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use nix::unistd::Pid;
 
-use crate::forwarding::{LAB_CORE, NODE_CORE, pin, set_affinity};
-use crate::peer::{program, run_to_completion};
-use lab::host::{Change, Host};
+use crate::forwarding::{LAB_CORE, NODE_CORE, pin_to_core, set_affinity};
+use crate::peer::{program_path, run_to_completion};
+use lab::host::{Host, NetChange};
 use lab::link::Wire;
 use lab::observe::Observer;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::dual_router;
 use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, default_prefix, net};
-use lab::topology::svr_peers::{PeerOptions, adjacency, authority};
+use lab::topology::svr_peers::{SvrOptions, adjacency_config, authority_config};
 
 /// The links between the routers: device, network and vector name. The branch has host address .1 and the hub .2.
-const WIRES: [(&str, &str, &str); 2] = [
+const INTER_ROUTER_LINKS: [(&str, &str, &str); 2] = [
     ("net0", "198.51.100", "first"),
     ("net1", "198.19.1", "second"),
 ];
@@ -34,12 +34,12 @@ const WIRES: [(&str, &str, &str); 2] = [
 pub(super) const SECOND_PATH_PORT: u16 = 99;
 
 /// The topology: generator, branch router, hub router and sink.
-pub(super) struct Chain {
+pub(super) struct RouterChain {
     pub(super) branch: ChainRouter,
     pub(super) hub: ChainRouter,
     pub(super) generator: Host,
     pub(super) sink: Host,
-    pub(super) first: Wire,
+    pub(super) first_link: Wire,
 }
 
 /// The branch or the hub router.
@@ -48,25 +48,25 @@ pub(super) struct ChainRouter {
     pub(super) host: Host,
     name: &'static str,
     /// The host part of the router's addresses on the links between the routers.
-    number: u8,
+    host_number: u8,
     /// The device that faces the generator or the sink, and the router's address on it.
-    home: (&'static str, std::net::Ipv4Addr),
+    edge_interface: (&'static str, std::net::Ipv4Addr),
     directory: PathBuf,
     program: PathBuf,
 }
 
-impl Chain {
+impl RouterChain {
     /// Creates the hosts and links, without starting the routers.
     pub(super) fn build(sandbox: &Sandbox) -> Result<Self> {
-        let site = |name, number, home| {
+        let site = |name, host_number, edge_interface| {
             let host = Host::new(name)?;
             host.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
             anyhow::Ok(ChainRouter {
                 process: None,
                 host,
                 name,
-                number,
-                home,
+                host_number,
+                edge_interface,
                 directory: sandbox.directory().join(name),
                 program: sandbox.program().to_owned(),
             })
@@ -74,28 +74,28 @@ impl Chain {
         let branch = site("branch", 1, ("lan0", LAN_GATEWAY))?;
         let hub = site("hub", 2, ("wan0", WAN_ADDRESS))?;
         let (generator, sink) = (Host::new("generator")?, Host::new("sink")?);
-        let first = Wire::between(&branch.host, &hub.host, "net0")?;
+        let first_link = Wire::between(&branch.host, &hub.host, "net0")?;
         Wire::between(&branch.host, &hub.host, "net1")?;
         for (host, site, address) in [(&generator, &branch, CLIENT), (&sink, &hub, SERVER)] {
-            let (device, via) = site.home;
+            let (device, via) = site.edge_interface;
             Wire::between(host, &site.host, device)?;
-            let route = Change::Route {
+            let route = NetChange::Route {
                 to: default_prefix(),
                 via: via.into(),
             };
-            host.apply(&[Change::Address(device, net(address, 24)), route])?;
+            host.apply(&[NetChange::Address(device, net(address, 24)), route])?;
         }
         Ok(Self {
             branch,
             hub,
             generator,
             sink,
-            first,
+            first_link,
         })
     }
 
     /// Starts Tandem on both routers: as SVR peers with the options `peers`, or as plain routers for `None`.
-    pub(super) fn start(&mut self, peers: Option<PeerOptions>) -> Result<()> {
+    pub(super) fn start(&mut self, peers: Option<SvrOptions>) -> Result<()> {
         self.branch.start(peers)?;
         self.hub.start(peers)
     }
@@ -103,11 +103,12 @@ impl Chain {
     /// Configures both routers for Linux forwarding over the first link.
     pub(super) fn configure_linux(&self) -> Result<()> {
         for (site, other) in [(&self.branch, &self.hub), (&self.hub, &self.branch)] {
-            let ((device, address), own, remote) = (site.home, site.number, other.number);
-            let beyond = net(other.home.1, 24).trunc();
-            site.ip(&format!("address add {address}/24 dev {device}"))?;
-            site.ip(&format!("address add 198.51.100.{own}/24 dev net0"))?;
-            site.ip(&format!("route add {beyond} via 198.51.100.{remote}"))?;
+            let ((device, address), own, remote) =
+                (site.edge_interface, site.host_number, other.host_number);
+            let beyond = net(other.edge_interface.1, 24).trunc();
+            site.run_ip_command(&format!("address add {address}/24 dev {device}"))?;
+            site.run_ip_command(&format!("address add 198.51.100.{own}/24 dev net0"))?;
+            site.run_ip_command(&format!("route add {beyond} via 198.51.100.{remote}"))?;
             site.host.set_sysctl("ipv4.ip_forward", "1")?;
         }
         // Otherwise, frames that XDP redirects to this device would be dropped.
@@ -116,10 +117,10 @@ impl Chain {
 
     /// Routes the traffic through a tunnel on the first link: GRE, or VXLAN if the kernel lacks GRE. Returns the name
     /// for the report.
-    pub(super) fn tunnel(&self) -> Result<&'static str> {
+    pub(super) fn configure_tunnel(&self) -> Result<&'static str> {
         let has_gre = self
             .branch
-            .ip("link add probe type gre remote 198.19.9.9")
+            .run_ip_command("link add probe type gre remote 198.19.9.9")
             .is_ok();
         let kind = if has_gre {
             "gre"
@@ -127,7 +128,7 @@ impl Chain {
             "vxlan id 1 dstport 4789"
         };
         for (site, other) in [(&self.branch, &self.hub), (&self.hub, &self.branch)] {
-            let (own, remote) = (site.number, other.number);
+            let (own, remote) = (site.host_number, other.host_number);
             for line in [
                 format!(
                     "link add tun0 up type {kind} local 198.51.100.{own} remote 198.51.100.{remote}"
@@ -135,10 +136,10 @@ impl Chain {
                 format!("address add 198.19.2.{own}/24 dev tun0"),
                 format!(
                     "route replace {} via 198.19.2.{remote}",
-                    net(other.home.1, 24).trunc()
+                    net(other.edge_interface.1, 24).trunc()
                 ),
             ] {
-                site.ip(&line)?;
+                site.run_ip_command(&line)?;
             }
         }
         Ok(if has_gre {
@@ -151,12 +152,12 @@ impl Chain {
 
 impl ChainRouter {
     /// Starts the router's node with an empty data directory.
-    pub(super) fn start(&mut self, peers: Option<PeerOptions>) -> Result<()> {
+    pub(super) fn start(&mut self, peers: Option<SvrOptions>) -> Result<()> {
         if self.directory.exists() {
             std::fs::remove_dir_all(&self.directory)?;
         }
         std::fs::create_dir_all(&self.directory)?;
-        let file = dual_router::single_node_bootstrap(self.name, self.name, &self.directory);
+        let file = dual_router::single_node_toml(self.name, self.name, &self.directory);
         let bootstrap = self.directory.join(file.name);
         std::fs::write(
             &bootstrap,
@@ -167,7 +168,7 @@ impl ChainRouter {
         command.args(["node", "--config"]).arg(bootstrap);
         set_affinity(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
         let process = Process::start(&self.host, self.name, command, &self.directory.join("log"));
-        pin(LAB_CORE)?;
+        pin_to_core(LAB_CORE)?;
         self.process = Some(process?);
         Ok(())
     }
@@ -179,7 +180,7 @@ impl ChainRouter {
 
     /// Moves all threads of the node off the forwarding core.
     pub(super) fn leave_forwarding_core(&self) -> Result<()> {
-        for (id, _) in self.threads()? {
+        for (id, _) in self.thread_ids_and_names()? {
             set_affinity(Pid::from_raw(id), &[NODE_CORE])?;
         }
         Ok(())
@@ -189,7 +190,7 @@ impl ChainRouter {
     pub(super) fn processor_time(&self) -> Result<Duration> {
         let mut sum = Duration::ZERO;
         for (id, _) in self
-            .threads()?
+            .thread_ids_and_names()?
             .iter()
             .filter(|(_, name)| name.starts_with("SessionProc"))
         {
@@ -200,7 +201,7 @@ impl ChainRouter {
     }
 
     /// The kernel's counts of the bytes and frames received on `device`.
-    pub(super) fn received(&self, device: &str) -> Result<(f64, f64)> {
+    pub(super) fn rx_bytes_and_frames(&self, device: &str) -> Result<(f64, f64)> {
         let table = self
             .host
             .run(|| std::fs::read_to_string("/proc/thread-self/net/dev"))??;
@@ -232,7 +233,7 @@ impl ChainRouter {
             .with_context(|| format!("{} has no session for service bystander", self.name))
     }
 
-    fn threads(&self) -> Result<Vec<(i32, String)>> {
+    fn thread_ids_and_names(&self) -> Result<Vec<(i32, String)>> {
         let id = self
             .process
             .as_ref()
@@ -248,20 +249,20 @@ impl ChainRouter {
             .collect())
     }
 
-    fn ip(&self, line: &str) -> Result<()> {
+    fn run_ip_command(&self, line: &str) -> Result<()> {
         std::fs::create_dir_all(&self.directory)?;
         let words: Vec<_> = line.split(' ').collect();
         run_to_completion(
             &self.host,
             "ip",
-            Command::new(program("ip")?),
+            Command::new(program_path("ip")?),
             &words,
             &self.directory,
         )
     }
 
-    fn configuration(&self, peers: Option<PeerOptions>) -> String {
-        let (name, own, (device, address)) = (self.name, self.number, self.home);
+    fn configuration(&self, peers: Option<SvrOptions>) -> String {
+        let (name, own, (device, address)) = (self.name, self.host_number, self.edge_interface);
         let (other, remote, beyond) = if own == 1 {
             ("hub", 2, SERVER)
         } else {
@@ -277,7 +278,7 @@ impl ChainRouter {
             format!("{router} node {name} device-interface {device} network-interface {device}")
         };
         let mut text =
-            authority(peers.unwrap_or_default()) + &second_path_service(&router, delivery);
+            authority_config(peers.unwrap_or_default()) + &second_path_service(&router, delivery);
         let _infallible = writeln!(
             text,
             "config authority name lab\nconfig authority tenant lan name lan\n\
@@ -287,7 +288,8 @@ impl ChainRouter {
              {router} routing default-instance static-route {} 1 next-hop 198.51.100.{remote}",
             net(beyond, 24).trunc()
         );
-        let wires = WIRES.map(|(device, network, _)| (device, format!("{network}.{own}")));
+        let wires =
+            INTER_ROUTER_LINKS.map(|(device, network, _)| (device, format!("{network}.{own}")));
         for (id, (device, address)) in
             (1..).zip(wires.into_iter().chain([(device, address.to_string())]))
         {
@@ -298,11 +300,12 @@ impl ChainRouter {
                 of(device)
             );
         }
-        for ((device, network, vector), options) in
-            WIRES.into_iter().filter_map(|it| Some(it).zip(peers))
+        for ((device, network, vector), options) in INTER_ROUTER_LINKS
+            .into_iter()
+            .filter_map(|it| Some(it).zip(peers))
         {
             let _infallible = writeln!(text, "{} inter-router-security lab", of(device));
-            text += &adjacency(
+            text += &adjacency_config(
                 &format!("{} adjacency {network}.{remote} {other}", of(device)),
                 vector,
                 options,

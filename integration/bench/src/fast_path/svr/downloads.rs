@@ -12,39 +12,40 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 use types::Instant;
 
-use super::chain::Chain;
+use super::chain::RouterChain;
 use super::standalone_case;
-use super::streams::Streams;
-use crate::fast_path::Measurement;
+use super::streams::DownloadRunner;
+use crate::fast_path::BenchContext;
 use crate::forwarding::{LAB_CORE, NODE_CORE, set_affinity};
-use crate::peer::{program, run_to_completion};
+use crate::peer::{program_path, run_to_completion};
 use crate::report::{BenchCase, median};
 use lab::cluster::{Cluster, Member};
 use lab::host::Host;
 use lab::observe::Observer;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::svr_peers::{self, FILE_SERVER, Hub, NAT_RULES, PROVIDER, PeerOptions};
-use lab::topology::{PairWitness, Side, SiteOptions};
+use lab::topology::svr_peers::{self, FILE_SERVER, Hub, NAT_RULES, PROVIDER_ADDRESS, SvrOptions};
+use lab::topology::{PairNetwork, Side, SiteOptions};
 
 /// How long the servers keep sending after the router has recovered all sessions.
 const POST_RECOVERY_TIME: Duration = Duration::from_secs(1);
 /// A BFD interval that is shorter than a hub restart, while three intervals are longer.
 const FAST_BFD_MS: u32 = 300;
 
-impl Measurement<'_> {
-    pub(super) fn hub_restart(&self, count: u16, options: PeerOptions) -> Result<BenchCase> {
-        let mut chain = Chain::build(self.sandbox)?;
+impl BenchContext<'_> {
+    pub(super) fn measure_hub_restart(&self, count: u16, options: SvrOptions) -> Result<BenchCase> {
+        let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(Some(options))?;
         self.wait_until("a path", || {
             Ok(path_status(&chain.branch.observer())? == "up")
         })?;
-        self.give_line_rate(&chain.sink, "wan0")?;
-        let all = Streams::start(&chain.generator, (&chain.sink, SERVER), count, self.clock)?;
+        self.shape_to_100_mbit(&chain.sink, "wan0")?;
+        let all =
+            DownloadRunner::start(&chain.generator, (&chain.sink, SERVER), count, self.clock)?;
         let lost = self.clock.now();
         chain.hub.kill()?;
         chain.hub.start(Some(options))?;
         let hub = chain.hub.observer();
-        self.recovery(("the hub restarts", options), &hub, (all, count, lost))
+        self.measure_recovery(("the hub restarts", options), &hub, (all, count, lost))
     }
 
     /// Measures a hub restart with the branch behind NAT, where the hub cannot initiate. The branch starts hole
@@ -52,26 +53,26 @@ impl Measurement<'_> {
     pub(super) fn hub_restart_behind_nat(
         &self,
         count: u16,
-        options: PeerOptions,
+        options: SvrOptions,
     ) -> Result<BenchCase> {
-        let options = PeerOptions {
+        let options = SvrOptions {
             bfd_ms: FAST_BFD_MS,
             ..options
         };
-        let (_branch, mut hub, all) = self.behind_nat("restart", count, options)?;
+        let (_branch, mut hub, all) = self.start_nat_downloads("restart", count, options)?;
         let lost = self.clock.now();
         hub.wipe()?;
         hub.start()?;
         let what =
             format!("the hub restarts, the branch is behind a NAT with BFD at {FAST_BFD_MS} ms");
-        self.recovery((&what, options), &hub.observer(), (all, count, lost))
+        self.measure_recovery((&what, options), &hub.observer(), (all, count, lost))
     }
 
-    pub(super) fn takeover(&self, count: u16, options: PeerOptions) -> Result<BenchCase> {
-        let (mut branch, _hub, all) = self.behind_nat("takeover", count, options)?;
+    pub(super) fn measure_takeover(&self, count: u16, options: SvrOptions) -> Result<BenchCase> {
+        let (mut branch, _hub, all) = self.start_nat_downloads("takeover", count, options)?;
         let lost = self.clock.now();
         branch.halt(Side::A)?;
-        self.recovery(
+        self.measure_recovery(
             ("the other router takes over behind a NAT", options),
             &branch.observer(Side::B),
             (all, count, lost),
@@ -80,18 +81,18 @@ impl Measurement<'_> {
 
     /// Builds a branch of two routers behind a kernel NAT with a strict firewall, and the hub, and starts downloads
     /// through them.
-    fn behind_nat(
+    fn start_nat_downloads(
         &self,
         name: &str,
         count: u16,
-        options: PeerOptions,
-    ) -> Result<(Cluster, Hub, Streams)> {
-        let options = PeerOptions {
-            branch: PROVIDER,
+        options: SvrOptions,
+    ) -> Result<(Cluster, Hub, DownloadRunner)> {
+        let options = SvrOptions {
+            branch_address: PROVIDER_ADDRESS,
             ..options
         };
         let (tandem, directory) = (self.sandbox.program(), self.sandbox.directory());
-        let home = directory.join(name).join(options.recovery);
+        let home = directory.join(name).join(options.recovery_mode);
         let timers = SiteOptions {
             advertisement_ms: 100,
             ..SiteOptions::default()
@@ -101,9 +102,9 @@ impl Measurement<'_> {
             Member::Witness => Vec::new(),
         };
         set_affinity(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
-        let mut branch = Cluster::prepare(PairWitness::build()?, tandem, &home, files)?;
+        let mut branch = Cluster::prepare(PairNetwork::build()?, tandem, &home, files)?;
         let mut hub = Hub::build(branch.network(), tandem, &home.join("hub"), options)?;
-        let nft = Command::new(program("nft")?);
+        let nft = Command::new(program_path("nft")?);
         run_to_completion(
             &branch.network().server,
             "nft",
@@ -115,11 +116,11 @@ impl Measurement<'_> {
         for (side, wanted) in [(Side::A, "up"), (Side::B, "standby")] {
             branch.start(Member::Node(side))?;
             self.wait_until("a router", || {
-                Ok(branch.ha(side)?.ready && path_status(&branch.observer(side))? == wanted)
+                Ok(branch.ha_status(side)?.ready && path_status(&branch.observer(side))? == wanted)
             })?;
         }
-        self.give_line_rate(&hub.server, "lan0")?;
-        let all = Streams::start(
+        self.shape_to_100_mbit(&hub.server, "lan0")?;
+        let all = DownloadRunner::start(
             &branch.network().client,
             (&hub.server, FILE_SERVER),
             count,
@@ -130,20 +131,20 @@ impl Measurement<'_> {
 
     /// Shapes a server's device to 100 Mbit/s with a queue. Its retransmission timers all fire at once, and a veth has
     /// no queue: it drops what exceeds its ring of 256 frames, which is not drained until the last timer has run.
-    fn give_line_rate(&self, server: &Host, device: &str) -> Result<()> {
+    fn shape_to_100_mbit(&self, server: &Host, device: &str) -> Result<()> {
         let line = format!("qdisc add dev {device} root tbf rate 100mbit burst 64kb limit 16mb");
         let words: Vec<_> = line.split(' ').collect();
-        let tc = Command::new(program("tc")?);
+        let tc = Command::new(program_path("tc")?);
         run_to_completion(server, "tc", tc, &words, self.sandbox.directory())
     }
 
-    /// Measures the recovery at `router`. Times run from when it reports becoming active to the end of the query that
-    /// shows completion.
-    fn recovery(
+    /// Measures how long `router` takes to recover the downloads' sessions. Times run from when it reports becoming
+    /// active to the end of the query that shows completion.
+    fn measure_recovery(
         &self,
-        (what, options): (&str, PeerOptions),
+        (what, options): (&str, SvrOptions),
         router: &Observer,
-        (all, count, lost): (Streams, u16, Instant),
+        (all, count, lost): (DownloadRunner, u16, Instant),
     ) -> Result<BenchCase> {
         let count = u32::from(count);
         let rebuilt = |wanted: u32| {
@@ -173,7 +174,7 @@ impl Measurement<'_> {
         let (middle, worst) = median(&times)
             .zip(times.last())
             .context("no download resumed")?;
-        let (bar, is_in_time) = match options.recovery {
+        let (bar, is_in_time) = match options.recovery_mode {
             "packet-based" => ("all resume, median recovery < 50 ms", half < 50.0),
             _ => ("all resume in 1500 ms", *worst < 1_500.0),
         };
@@ -187,7 +188,7 @@ impl Measurement<'_> {
             "outage_ms": outage, "all_recovered_ms": whole,
             "resumed": times.len(), "resumed_median_ms": middle, "resumed_worst_ms": worst,
         });
-        let name = format!("{count} downloads, {what}, {}", options.recovery);
+        let name = format!("{count} downloads, {what}, {}", options.recovery_mode);
         Ok(standalone_case(
             name,
             half,

@@ -9,32 +9,32 @@ use anyhow::{Context as _, Result};
 use lab::host::Host;
 use lab::process::Process;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::svr_peers::PeerOptions;
+use lab::topology::svr_peers::SvrOptions;
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use super::chain::Chain;
-use crate::fast_path::Measurement;
+use super::chain::RouterChain;
+use crate::fast_path::BenchContext;
 use crate::forwarding::{LAB_CORE, NODE_CORE, set_affinity};
-use crate::peer::{check_programs, output, program};
+use crate::peer::{check_programs, program_path, run_for_stdout};
 use crate::report::{BenchCase, ratio_case};
 
-const ROUNDS: u16 = 3;
-const TARGET: f64 = 1.5;
+const IPERF_ROUNDS: u16 = 3;
+const MIN_THROUGHPUT_RATIO: f64 = 1.5;
 
 /// A wireguard-go process. Dropping it ends the process in a way that removes its control socket.
-struct Tunnel {
+struct WireguardProcess {
     process: Process,
     device: String,
 }
 
-impl Drop for Tunnel {
+impl Drop for WireguardProcess {
     fn drop(&mut self) {
         let _ended = self.process.terminate().and_then(|()| self.process.wait());
     }
 }
 
-impl Measurement<'_> {
+impl BenchContext<'_> {
     pub(super) fn encrypted_throughput(&self) -> Result<BenchCase> {
         check_programs(&[
             ("ethtool", "ethtool"),
@@ -43,53 +43,56 @@ impl Measurement<'_> {
             ("wireguard-go", "wireguard-go"),
         ])?;
         let ours = {
-            let mut chain = Chain::build(self.sandbox)?;
-            chain.start(Some(PeerOptions {
+            let mut chain = RouterChain::build(self.sandbox)?;
+            chain.start(Some(SvrOptions {
                 encrypted: true,
-                ..PeerOptions::default()
+                ..SvrOptions::default()
             }))?;
             set_affinity(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
-            self.iperf(&chain)?
+            self.measure_iperf(&chain)?
         };
-        let chain = Chain::build(self.sandbox)?;
+        let chain = RouterChain::build(self.sandbox)?;
         chain.configure_linux()?;
         let (branch, hub) = (&chain.branch.host, &chain.hub.host);
-        let (near, far) = (self.wireguard(branch, 1)?, self.wireguard(hub, 2)?);
-        add_peer(
+        let (near, far) = (
+            self.start_wireguard(branch, 1)?,
+            self.start_wireguard(hub, 2)?,
+        );
+        add_wireguard_peer(
             (branch, &near.device),
             (hub, &far.device),
             "198.51.100.2:51820",
             "203.0.113.0/24",
         )?;
-        add_peer(
+        add_wireguard_peer(
             (hub, &far.device),
             (branch, &near.device),
             "198.51.100.1:51820",
             "192.0.2.0/24",
         )?;
-        let theirs = self.iperf(&chain)?;
+        let theirs = self.measure_iperf(&chain)?;
         Ok(ratio_case(
             "encrypted iperf3, Mbit/s",
             &ours,
             ("wireguard-go", &theirs),
-            TARGET,
+            MIN_THROUGHPUT_RATIO,
         ))
     }
 
-    fn wireguard(&self, host: &Host, number: u8) -> Result<Tunnel> {
+    fn start_wireguard(&self, host: &Host, number: u8) -> Result<WireguardProcess> {
         // The control sockets of all namespaces share one directory.
         let device = format!("wg{:012x}", RandomState::new().hash_one(number) >> 16);
         let directory = self.sandbox.directory();
         let key = directory.join(format!("{device}.key"));
-        std::fs::write(&key, output(host, "wg", &["genkey"])?)?;
-        let process = start(
+        std::fs::write(&key, run_for_stdout(host, "wg", &["genkey"])?)?;
+        let process = start_program(
             host,
             "wireguard-go",
             &["--foreground", &device],
             &directory.join(format!("{device}.log")),
         )?;
         self.wait_until("wireguard-go to start", || {
-            Ok(output(
+            Ok(run_for_stdout(
                 host,
                 "wg",
                 &[
@@ -103,14 +106,15 @@ impl Measurement<'_> {
             )
             .is_ok())
         })?;
-        output(host, "ip", &["link", "set", &device, "up"])?;
-        Ok(Tunnel { process, device })
+        run_for_stdout(host, "ip", &["link", "set", &device, "up"])?;
+        Ok(WireguardProcess { process, device })
     }
 
-    /// The rate of each round in Mbit/s, between hosts with the default offloads of a veth.
-    fn iperf(&self, chain: &Chain) -> Result<Vec<f64>> {
+    /// Runs iperf3 through `chain`, between hosts with the default offloads of a veth, and returns each round's rate in
+    /// Mbit/s.
+    fn measure_iperf(&self, chain: &RouterChain) -> Result<Vec<f64>> {
         for (host, device) in [(&chain.generator, "lan0"), (&chain.sink, "wan0")] {
-            output(
+            run_for_stdout(
                 host,
                 "ethtool",
                 &["-K", device, "tx", "on", "tso", "on", "gso", "on"],
@@ -136,7 +140,7 @@ impl Measurement<'_> {
                 self.sandbox.directory().join("iperf3.log"),
             );
             std::fs::write(&log, "")?;
-            let process = start(
+            let process = start_program(
                 &chain.sink,
                 "iperf3",
                 &["--server", "--forceflush", "-p", &port],
@@ -145,7 +149,7 @@ impl Measurement<'_> {
             self.wait_until("iperf3 to listen", || {
                 Ok(process.log_tail(5).contains("listening"))
             })?;
-            let text = output(
+            let text = run_for_stdout(
                 &chain.generator,
                 "timeout",
                 &[
@@ -158,24 +162,24 @@ impl Measurement<'_> {
                 .and_then(Value::as_f64);
             Ok(rate.with_context(|| format!("iperf3 reported no rate: {text}"))? / 1e6)
         };
-        (0..ROUNDS).map(round).collect()
+        (0..IPERF_ROUNDS).map(round).collect()
     }
 }
 
-fn start(host: &Host, name: &str, arguments: &[&str], log: &Path) -> Result<Process> {
-    let mut command = Command::new(program(name)?);
+fn start_program(host: &Host, name: &str, arguments: &[&str], log: &Path) -> Result<Process> {
+    let mut command = Command::new(program_path(name)?);
     command.args(arguments);
     Ok(Process::start(host, name, command, log)?)
 }
 
-fn add_peer(
+fn add_wireguard_peer(
     (host, device): (&Host, &str),
     (peer, peer_device): (&Host, &str),
     endpoint: &str,
     prefix: &str,
 ) -> Result<()> {
-    let key = output(peer, "wg", &["show", peer_device, "public-key"])?;
-    output(
+    let key = run_for_stdout(peer, "wg", &["show", peer_device, "public-key"])?;
+    run_for_stdout(
         host,
         "wg",
         &[
@@ -189,5 +193,5 @@ fn add_peer(
             prefix,
         ],
     )?;
-    output(host, "ip", &["route", "replace", prefix, "dev", device]).map(drop)
+    run_for_stdout(host, "ip", &["route", "replace", prefix, "dev", device]).map(drop)
 }

@@ -11,27 +11,28 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use serde_json::{Value, json};
 use types::{Endpoint, FlowKey, MacAddr, Protocol};
-use wire::build::{FrameParts, Segment, remake};
+use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame};
 use wire::svr::{
-    Attributes, Control, Header, IV_LEN, Key, TcpNumbers, TimeWindow, WaypointPair, write,
+    Attributes, ControlType, Header, IV_LEN, MetadataKey, TcpNumbers, TimeWindow, WaypointPair,
+    write,
 };
 
-use super::chain::{Chain, ChainRouter};
-use super::{LoadedChain, SESSIONS, standalone_case};
-use crate::fast_path::traffic::sender;
-use crate::fast_path::{Measurement, interleave};
-use crate::forwarding::session::own_mac;
-use crate::forwarding::{NODE_CORE, pin};
+use super::chain::{ChainRouter, RouterChain};
+use super::{LoadedChain, RATE_TEST_SESSIONS, standalone_case};
+use crate::fast_path::traffic::open_frame_sender;
+use crate::fast_path::{BenchContext, interleave};
+use crate::forwarding::session::device_mac;
+use crate::forwarding::{NODE_CORE, pin_to_core};
 use crate::report::BenchCase;
 use lab::link::Wire;
 use lab::sys::{FrameSender, MAX_SEND_BATCH, set_realtime_priority};
-use lab::topology::svr_peers::SECRET;
+use lab::topology::svr_peers::SVR_KEY_SECRET;
 
 /// Forged requests per second.
-const FLOOD_RATE: f64 = 100_000.0;
+const FLOOD_PPS: f64 = 100_000.0;
 /// Factor by which this measurement is longer than the benchmark's `--seconds`.
 const DURATION_FACTOR: u64 = 10;
-/// Interval for checking whether the next batch is due.
+/// Interval for checking whether the next batch of forged requests is due.
 const SEND_POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// The device of the link on which no router listens.
 const UNUSED_DEVICE: &str = "aside0";
@@ -39,9 +40,9 @@ const UNUSED_DEVICE: &str = "aside0";
 const SPOOFED_SOURCE: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 66);
 
 /// Builds forged metadata requests for an existing session, each invalid in exactly one respect.
-struct Forger {
+struct ForgedRequestBuilder {
     /// The flow key of the hub's packets in the targeted session.
-    key: FlowKey,
+    flow_key: FlowKey,
     /// The MAC addresses of the branch and the hub.
     macs: [MacAddr; 2],
 }
@@ -49,38 +50,42 @@ struct Forger {
 /// The totals for the time in which the flood was sent on one of the two links.
 #[derive(Clone, Copy, Debug, Default)]
 struct FloodStats {
-    lasted: Duration,
-    sent: u32,
+    duration: Duration,
+    frames_sent: u32,
     /// The time spent in send calls, which also run the receiver's XDP program.
-    sending: Duration,
+    send_time: Duration,
     /// The CPU time of the branch's session processor.
-    processing: Duration,
+    processor_time: Duration,
 }
 
-impl Measurement<'_> {
+impl BenchContext<'_> {
     pub(super) fn measure_forgery(&self, loaded: &mut LoadedChain) -> Result<BenchCase> {
         let LoadedChain {
-            carousel,
-            offer,
+            recirculator,
+            frame_source,
             chain,
         } = loaded;
         let (branch, hub) = (&chain.branch, &chain.hub.host);
         Wire::between(hub, &chain.sink, UNUSED_DEVICE)?;
-        let maker = Forger::of(chain)?;
-        let links = [sender(hub, UNUSED_DEVICE)?, sender(hub, "net0")?];
+        let maker = ForgedRequestBuilder::for_first_session(chain)?;
+        let links = [
+            open_frame_sender(hub, UNUSED_DEVICE)?,
+            open_frame_sender(hub, "net0")?,
+        ];
         let before = rejected_counts(branch)?;
         let (is_on, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
-        let long = Measurement {
+        let long = BenchContext {
             seconds: self.seconds * DURATION_FACTOR,
             ..*self
         };
         let switch = |slice| {
-            is_on.store(interleave::is_disturbed(slice), Ordering::Relaxed);
+            is_on.store(interleave::is_slice_under_load(slice), Ordering::Relaxed);
             Ok(())
         };
         let (rates, spent) = std::thread::scope(|scope| {
-            let flood = scope.spawn(|| self.flood(&maker, &links, branch, [&is_on, &is_over]));
-            let rates = long.slices((offer, carousel), SESSIONS, switch);
+            let flood = scope.spawn(|| self.send_flood(&maker, &links, branch, [&is_on, &is_over]));
+            let rates =
+                long.measure_slices((frame_source, recirculator), RATE_TEST_SESSIONS, switch);
             is_over.store(true, Ordering::Relaxed);
             anyhow::Ok((
                 rates?,
@@ -91,21 +96,21 @@ impl Measurement<'_> {
         })?;
         let after = rejected_counts(branch)?;
         let accepted = branch.metric("session-recovery", "received-enable-metadata")?;
-        let slowdown =
-            interleave::cost(interleave::rate_pairs(&rates)).context("too few samples")?;
+        let slowdown = interleave::load_cost_percent(interleave::rate_pairs(&rates))
+            .context("too few samples")?;
         let counted = [after[0] - before[0], after[1] - before[1], accepted];
         Ok(forgery_case(slowdown, spent, counted))
     }
 
     /// Sends the flood to the branch while `is_on` is set, and on the unused link otherwise, until `is_over`.
-    fn flood(
+    fn send_flood(
         &self,
-        maker: &Forger,
+        maker: &ForgedRequestBuilder,
         [aside, to_branch]: &[FrameSender; 2],
         branch: &ChainRouter,
         [is_on, is_over]: [&AtomicBool; 2],
     ) -> Result<[FloodStats; 2]> {
-        pin(NODE_CORE)?;
+        pin_to_core(NODE_CORE)?;
         // Otherwise, a session processor woken by a request would preempt the sender and inflate its send time.
         set_realtime_priority();
         let [mut baseline, mut flooded] = [FloodStats::default(); 2];
@@ -116,25 +121,26 @@ impl Measurement<'_> {
             } else {
                 (aside, &mut baseline)
             };
-            let frames = maker.batch(self.clock.unix_millis())?;
+            let frames = maker.build_batch(self.clock.unix_millis())?;
             let (processed, started, mut sent) = (branch.processor_time()?, self.clock.now(), 0);
             while is_on.load(Ordering::Relaxed) == was_on && !is_over.load(Ordering::Relaxed) {
                 let now = self.clock.now();
-                if f64::from(sent) <= (now - started).as_secs_f64() * FLOOD_RATE {
+                if f64::from(sent) <= (now - started).as_secs_f64() * FLOOD_PPS {
                     sent += u32::try_from(link.send(&frames).unwrap_or(0))?;
-                    all.sending += self.clock.now() - now;
+                    all.send_time += self.clock.now() - now;
                 }
                 std::thread::sleep(SEND_POLL_INTERVAL);
             }
-            all.sent += sent;
-            all.lasted += self.clock.now() - started;
-            all.processing += branch.processor_time()?.saturating_sub(processed);
+            all.frames_sent += sent;
+            all.duration += self.clock.now() - started;
+            all.processor_time += branch.processor_time()?.saturating_sub(processed);
         }
         Ok([baseline, flooded])
     }
 }
 
-/// Evaluates the results. `slowdown` and its error `margin` are in percent of the other core's forwarding rate.
+/// Builds the benchmark case for the flood of forged requests. `slowdown` and its error `margin` are in percent of the
+/// other core's forwarding rate.
 fn forgery_case(
     (slowdown, margin): (f64, f64),
     [baseline, flooded]: [FloodStats; 2],
@@ -142,12 +148,12 @@ fn forgery_case(
 ) -> BenchCase {
     let more = |of: fn(&FloodStats) -> Duration| {
         100.0
-            * (of(&flooded).div_duration_f64(flooded.lasted)
-                - of(&baseline).div_duration_f64(baseline.lasted))
+            * (of(&flooded).div_duration_f64(flooded.duration)
+                - of(&baseline).div_duration_f64(baseline.duration))
     };
-    let (driver, processor) = (more(|it| it.sending), more(|it| it.processing));
-    let sent = f64::from(flooded.sent);
-    let (cost, rate) = (slowdown + driver, sent / flooded.lasted.as_secs_f64());
+    let (driver, processor) = (more(|it| it.send_time), more(|it| it.processor_time));
+    let sent = f64::from(flooded.frames_sent);
+    let (cost, rate) = (slowdown + driver, sent / flooded.duration.as_secs_f64());
     let bar = format!(
         "{rate:.0} a second cost {cost:.1} ± {margin:.1} % of a core that forwards (target 10), \
          {driver:.1} of them in XDP, and {processor:.1} % of the session processor's; of {sent}, \
@@ -159,12 +165,12 @@ fn forgery_case(
         "sent": sent, "forged": forged, "stale": stale,
     });
     let is_counted = forged > sent * 0.3 && stale > sent * 0.6;
-    let pass = cost + margin < 10.0 && accepted < 1.0 && is_counted && rate > FLOOD_RATE * 0.9;
+    let pass = cost + margin < 10.0 && accepted < 1.0 && is_counted && rate > FLOOD_PPS * 0.9;
     standalone_case("forged requests".to_owned(), cost, bar, pass, details)
 }
 
-impl Forger {
-    fn of(chain: &Chain) -> Result<Self> {
+impl ForgedRequestBuilder {
+    fn for_first_session(chain: &RouterChain) -> Result<Self> {
         let reply = chain.branch.observer().show("sessions recovery --rows 1")?;
         let waypoint = |name: &str| {
             let text = reply
@@ -174,35 +180,39 @@ impl Forger {
             anyhow::Ok(Endpoint::new(address.ip(), address.port()))
         };
         Ok(Self {
-            key: FlowKey {
+            flow_key: FlowKey {
                 src: waypoint("peer_waypoint")?,
                 dst: waypoint("waypoint")?,
                 protocol: Protocol::UDP,
             },
             macs: [
-                own_mac(&chain.branch.host, "net0")?,
-                own_mac(&chain.hub.host, "net0")?,
+                device_mac(&chain.branch.host, "net0")?,
+                device_mac(&chain.hub.host, "net0")?,
             ],
         })
     }
 
     /// Builds a batch that cycles through three forgeries: a wrong key; the right key with an old timestamp, as in a
     /// replay; and the right key from another address.
-    fn batch(&self, unix_ms: u64) -> Result<Vec<Vec<u8>>> {
-        let (hub, new) = (self.key.src, u64::MAX);
+    fn build_batch(&self, unix_ms: u64) -> Result<Vec<Vec<u8>>> {
+        let (hub, new) = (self.flow_key.src, u64::MAX);
         let kinds = [
             ("a guess", new, hub),
-            (SECRET, 1, hub),
-            (SECRET, new, Endpoint::new(SPOOFED_SOURCE.into(), hub.port)),
+            (SVR_KEY_SECRET, 1, hub),
+            (
+                SVR_KEY_SECRET,
+                new,
+                Endpoint::new(SPOOFED_SOURCE.into(), hub.port),
+            ),
         ];
         let attributes = Attributes {
-            my_view: Some(WaypointPair::of(&self.key).mirrored()),
+            sender_view: Some(WaypointPair::from_inbound_key(&self.flow_key).mirrored()),
             ..Attributes::default()
         };
         let frames = kinds.map(|(secret, sent_us, src)| {
             let header = Header {
                 security_id: Some(1),
-                control: Some(Control::EnableMetadata),
+                control: Some(ControlType::EnableMetadata),
                 responder_port: Some(hub.port),
                 router: Some("hub"),
                 receiver: Some("branch"),
@@ -210,24 +220,27 @@ impl Forger {
                 ..Header::default()
             };
             let (mut payload, mut frame) = (Vec::new(), Vec::new());
-            let key = Key::derive(secret);
+            let key = MetadataKey::derive(secret);
             write(
                 &mut payload,
                 &header,
                 &attributes,
                 Some((&key, [0; IV_LEN])),
             )?;
-            key.sign(&mut payload, Some(TimeWindow::of(unix_ms)));
+            key.sign(&mut payload, Some(TimeWindow::from_unix_ms(unix_ms)));
             let remade = FrameParts {
                 dst_mac: self.macs[0],
                 src_mac: self.macs[1],
-                key: FlowKey { src, ..self.key },
+                key: FlowKey {
+                    src,
+                    ..self.flow_key
+                },
                 tos: 0,
                 ttl: 255,
-                segment: Segment::Own(TcpNumbers::default()),
+                segment: TcpHeaderSource::Generated(TcpNumbers::default()),
                 data: &payload,
             };
-            remake(&mut frame, &remade).context("no such frame")?;
+            rebuild_frame(&mut frame, &remade).context("no such frame")?;
             Ok(frame)
         });
         let frames = frames.into_iter().collect::<Result<Vec<_>>>()?;

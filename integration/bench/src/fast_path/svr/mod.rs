@@ -20,24 +20,24 @@ use serde_json::{Value, json};
 
 use super::datagram::Endpoints;
 use super::traffic::{FrameSource, Recirculator};
-use super::{FIRST_CLIENT, Measurement, drained_total};
+use super::{BenchContext, FIRST_CLIENT, count_after_drain};
 use crate::forwarding::check_cores;
-use crate::forwarding::session::own_mac;
+use crate::forwarding::session::device_mac;
 use crate::peer::check_programs;
-use crate::report::{BenchCase, Layout, json_report, print_verdicts};
-use chain::Chain;
+use crate::report::{BenchCase, TableFormat, json_report, print_verdicts};
+use chain::RouterChain;
 use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::SERVER;
-use lab::topology::svr_peers::PeerOptions;
-use path_failure::ProbeSession;
+use lab::topology::svr_peers::SvrOptions;
+use path_failure::ProbePlacement;
 
 /// Number of sessions during the packet rate measurement.
-const SESSIONS: u32 = 8_192;
+const RATE_TEST_SESSIONS: u32 = 8_192;
 /// Packets per second while traffic takes the slow path, where both routers share two cores with the generator.
-const SLOW_PATH_RATE: f64 = 20_000.0;
-/// Length of each frame, without the FCS.
+const SLOW_PATH_PPS: f64 = 20_000.0;
+/// Length of each generated frame, without the FCS.
 const FRAME_BYTES: usize = 60;
 /// The delay after which a responder acknowledges metadata if no reverse packet has done so.
 const ONE_WAY_ACK_DELAY: Duration = Duration::from_millis(600);
@@ -55,7 +55,7 @@ Examples:
 pub struct SvrArgs {
     /// Run only this part. May be repeated.
     #[arg(long, value_enum)]
-    pub part: Vec<Part>,
+    pub part: Vec<SvrBenchPart>,
     /// Duration of each packet rate measurement.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub seconds: u8,
@@ -67,7 +67,7 @@ pub struct SvrArgs {
     pub downloads: u16,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
-    pub table: Layout,
+    pub table: TableFormat,
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
@@ -75,7 +75,7 @@ pub struct SvrArgs {
 
 /// A part of the SVR benchmark.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Part {
+pub enum SvrBenchPart {
     /// Packet rate and first packets, compared with plain forwarding and a kernel tunnel.
     Forwarding,
     /// Cost of forged metadata requests.
@@ -93,77 +93,80 @@ struct TransportResult {
     name: &'static str,
     pps: f64,
     /// The additional bytes per frame between the routers.
-    overhead: f64,
+    overhead_bytes: f64,
     /// The CPU time of both routers' session processors per first packet.
-    first: Option<Duration>,
+    first_packet_cpu: Option<Duration>,
 }
 
 /// A router chain with its traffic generator.
 struct LoadedChain {
-    carousel: Recirculator,
-    offer: FrameSource,
-    chain: Chain,
+    recirculator: Recirculator,
+    frame_source: FrameSource,
+    chain: RouterChain,
 }
 
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub(crate) fn run(args: &SvrArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        perform(args, sandbox)
+        run_benchmark(args, sandbox)
     })
 }
 
-fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
+fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     check_cores()?;
     check_programs(&[("ip", "iproute2"), ("tc", "iproute2"), ("nft", "nftables")])?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let bench = Measurement {
+    let bench = BenchContext {
         sandbox,
         clock,
         seconds: args.seconds.into(),
     };
     let wants = |part| args.part.is_empty() || args.part.contains(&part);
     let (mut cases, mut transports) = (Vec::new(), Vec::new());
-    if wants(Part::Forwarding) {
+    if wants(SvrBenchPart::Forwarding) {
         progress.step("Tandem, plain forwarding");
-        let (plain, _) = bench.tandem(None)?;
+        let (plain, _) = bench.measure_tandem(None)?;
         progress.step("Linux, plain and with a tunnel");
-        let [routed, tunnel] = bench.linux()?;
+        let [routed, tunnel] = bench.measure_linux()?;
         progress.step("Tandem, between waypoints");
-        let (ours, _) = bench.tandem(Some(PeerOptions::default()))?;
-        cases.push(case(&ours, &plain, &tunnel));
+        let (ours, _) = bench.measure_tandem(Some(SvrOptions::default()))?;
+        cases.push(tunnel_comparison_case(&ours, &plain, &tunnel));
         transports.extend([ours, plain, routed, tunnel]);
     }
-    if wants(Part::Forgery) {
+    if wants(SvrBenchPart::Forgery) {
         progress.step("forged requests for metadata");
-        let (_, mut loaded) = bench.tandem(Some(PeerOptions::default()))?;
+        let (_, mut loaded) = bench.measure_tandem(Some(SvrOptions::default()))?;
         cases.push(bench.measure_forgery(&mut loaded)?);
     }
-    if wants(Part::PathFailure) {
-        for probe in [ProbeSession::OnSurvivingPath, ProbeSession::OnFailingPath] {
+    if wants(SvrBenchPart::PathFailure) {
+        for probe in [
+            ProbePlacement::OnSurvivingPath,
+            ProbePlacement::OnFailingPath,
+        ] {
             progress.step(&format!(
                 "a path with {} sessions fails, {}",
                 args.moved,
                 probe.as_str()
             ));
-            cases.push(bench.path_failure(args.moved, probe)?);
+            cases.push(bench.measure_path_failure(args.moved, probe)?);
         }
         progress.step("the same with traffic in all of them");
-        cases.push(bench.busy_path_failure(args.moved)?);
+        cases.push(bench.measure_busy_failure(args.moved)?);
     }
-    if wants(Part::Recovery) {
+    if wants(SvrBenchPart::Recovery) {
         for recovery in ["packet-based", "inactivity-based"] {
             progress.step(&format!("a router loses its downloads, {recovery}"));
-            cases.extend(bench.recoveries(args.downloads, recovery)?);
+            cases.extend(bench.measure_recoveries(args.downloads, recovery)?);
         }
     }
-    if args.part.contains(&Part::Encryption) {
+    if args.part.contains(&SvrBenchPart::Encryption) {
         progress.step("encrypted iperf3: Tandem, then wireguard-go");
         cases.push(bench.encrypted_throughput()?);
     }
     progress.end();
     if !transports.is_empty() {
-        args.table.print(table(&transports));
+        args.table.print(results_table(&transports));
     }
     let passed = print_verdicts(&cases);
     if args.json {
@@ -172,7 +175,7 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     Ok(passed)
 }
 
-fn table(transports: &[TransportResult]) -> Table {
+fn results_table(transports: &[TransportResult]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "two routers, 64 bytes",
@@ -184,9 +187,9 @@ fn table(transports: &[TransportResult]) -> Table {
         table.add_row([
             result.name.to_owned(),
             format!("{:.0} kpps", result.pps / 1e3),
-            format!("{:.0} bytes", result.overhead),
+            format!("{:.0} bytes", result.overhead_bytes),
             result
-                .first
+                .first_packet_cpu
                 .map(|it| format!("{it:.1?}"))
                 .unwrap_or_default(),
         ]);
@@ -194,9 +197,14 @@ fn table(transports: &[TransportResult]) -> Table {
     table
 }
 
-fn case(ours: &TransportResult, plain: &TransportResult, tunnel: &TransportResult) -> BenchCase {
+fn tunnel_comparison_case(
+    ours: &TransportResult,
+    plain: &TransportResult,
+    tunnel: &TransportResult,
+) -> BenchCase {
     let ratio = ours.pps / tunnel.pps;
-    let micros = |result: &TransportResult| result.first.map(|it| it.as_secs_f64() * 1e6);
+    let micros =
+        |result: &TransportResult| result.first_packet_cpu.map(|it| it.as_secs_f64() * 1e6);
     BenchCase {
         name: "established sessions".to_owned(),
         ours: Some(ours.pps),
@@ -205,17 +213,17 @@ fn case(ours: &TransportResult, plain: &TransportResult, tunnel: &TransportResul
         ratio: Some(ratio),
         bar: format!(
             "{ratio:.2} x the tunnel's packets (target 2.5), with {:.0} bytes more in each (target 0)",
-            ours.overhead
+            ours.overhead_bytes
         ),
-        pass: Some(ratio >= 2.5 && ours.overhead < 0.5),
+        pass: Some(ratio >= 2.5 && ours.overhead_bytes < 0.5),
         details: json!({
-            "plain_pps": plain.pps, "overhead_bytes": ours.overhead, "peer_overhead_bytes": tunnel.overhead,
+            "plain_pps": plain.pps, "overhead_bytes": ours.overhead_bytes, "peer_overhead_bytes": tunnel.overhead_bytes,
             "first_packet_us": micros(ours), "plain_first_packet_us": micros(plain),
         }),
     }
 }
 
-/// A result that has a target but no baseline for comparison.
+/// Builds a benchmark case that has a target but no baseline for comparison.
 fn standalone_case(
     name: String,
     ours: f64,
@@ -235,40 +243,44 @@ fn standalone_case(
     }
 }
 
-impl Measurement<'_> {
-    fn recoveries(&self, downloads: u16, recovery: &'static str) -> Result<[BenchCase; 3]> {
-        let options = PeerOptions {
-            recovery,
-            ..PeerOptions::default()
+impl BenchContext<'_> {
+    fn measure_recoveries(
+        &self,
+        downloads: u16,
+        recovery_mode: &'static str,
+    ) -> Result<[BenchCase; 3]> {
+        let options = SvrOptions {
+            recovery_mode,
+            ..SvrOptions::default()
         };
         Ok([
-            self.hub_restart(downloads, options)?,
+            self.measure_hub_restart(downloads, options)?,
             self.hub_restart_behind_nat(downloads, options)?,
-            self.takeover(downloads, options)?,
+            self.measure_takeover(downloads, options)?,
         ])
     }
 
-    fn tandem(&self, peers: Option<PeerOptions>) -> Result<(TransportResult, LoadedChain)> {
-        let mut chain = Chain::build(self.sandbox)?;
+    fn measure_tandem(&self, peers: Option<SvrOptions>) -> Result<(TransportResult, LoadedChain)> {
+        let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(peers)?;
-        let mut loaded = self.load(chain, SESSIONS)?;
-        let time = |chain: &Chain| {
+        let mut loaded = self.attach_generator(chain, RATE_TEST_SESSIONS)?;
+        let time = |chain: &RouterChain| {
             anyhow::Ok(chain.branch.processor_time()? + chain.hub.processor_time()?)
         };
         let before = time(&loaded.chain)?;
         loaded
-            .offer
-            .send_paced(SESSIONS, SLOW_PATH_RATE, self.clock)?;
-        drained_total(&loaded.carousel)?;
-        let first = time(&loaded.chain)?.saturating_sub(before) / SESSIONS;
-        self.settle(&mut loaded, SESSIONS)?;
+            .frame_source
+            .send_paced(RATE_TEST_SESSIONS, SLOW_PATH_PPS, self.clock)?;
+        count_after_drain(&loaded.recirculator)?;
+        let first = time(&loaded.chain)?.saturating_sub(before) / RATE_TEST_SESSIONS;
+        self.finish_svr_handshakes(&mut loaded, RATE_TEST_SESSIONS)?;
         loaded.chain.branch.leave_forwarding_core()?;
         loaded.chain.hub.leave_forwarding_core()?;
         let name = peers.map_or("Tandem, plain forwarding", |_| "Tandem, between waypoints");
-        let result = self.count(name, &mut loaded)?;
+        let result = self.measure_transport(name, &mut loaded)?;
         Ok((
             TransportResult {
-                first: Some(first),
+                first_packet_cpu: Some(first),
                 ..result
             },
             loaded,
@@ -276,21 +288,24 @@ impl Measurement<'_> {
     }
 
     /// Measures Linux without a tunnel, which is the upper bound for any tunnel, and with one.
-    fn linux(&self) -> Result<[TransportResult; 2]> {
-        let chain = Chain::build(self.sandbox)?;
+    fn measure_linux(&self) -> Result<[TransportResult; 2]> {
+        let chain = RouterChain::build(self.sandbox)?;
         chain.configure_linux()?;
-        let mut loaded = self.load(chain, SESSIONS)?;
-        let routed = self.count("Linux, plain forwarding", &mut loaded)?;
-        Ok([routed, self.count(loaded.chain.tunnel()?, &mut loaded)?])
+        let mut loaded = self.attach_generator(chain, RATE_TEST_SESSIONS)?;
+        let routed = self.measure_transport("Linux, plain forwarding", &mut loaded)?;
+        Ok([
+            routed,
+            self.measure_transport(loaded.chain.configure_tunnel()?, &mut loaded)?,
+        ])
     }
 
     /// Attaches the generator for `sessions` sessions, and waits until the chain forwards. The probe packets use a
     /// separate session.
-    fn load(&self, chain: Chain, sessions: u32) -> Result<LoadedChain> {
-        let carousel = Recirculator::start(&chain.sink, "wan0", &chain.generator)?;
+    fn attach_generator(&self, chain: RouterChain, sessions: u32) -> Result<LoadedChain> {
+        let recirculator = Recirculator::start(&chain.sink, "wan0", &chain.generator)?;
         let ends = Endpoints {
-            client_mac: own_mac(&chain.generator, "lan0")?,
-            router_mac: own_mac(&chain.branch.host, "lan0")?,
+            client_mac: device_mac(&chain.generator, "lan0")?,
+            router_mac: device_mac(&chain.branch.host, "lan0")?,
             client: FIRST_CLIENT.into(),
             server: SERVER.into(),
         };
@@ -299,40 +314,49 @@ impl Measurement<'_> {
             .run(|| std::net::UdpSocket::bind("0.0.0.0:0"))??;
         self.wait_until("the routers to forward", || {
             probe_socket.send_to(&[0; FRAME_BYTES], (SERVER, 9))?;
-            Ok(carousel.total()? > 0)
+            Ok(recirculator.total_received()? > 0)
         })?;
         // A router checks once a second which devices accept XDP-redirected frames.
         std::thread::sleep(Duration::from_millis(1_500));
-        let offer = FrameSource::new(&chain.generator, ends, sessions, &[FRAME_BYTES])?;
+        let frame_source = FrameSource::new(&chain.generator, ends, sessions, &[FRAME_BYTES])?;
         Ok(LoadedChain {
-            carousel,
-            offer,
+            recirculator,
+            frame_source,
             chain,
         })
     }
 
-    /// Sends more packets in the opened sessions until a whole round needs no metadata.
-    fn settle(&self, loaded: &mut LoadedChain, sessions: u32) -> Result<()> {
-        let (offer, branch) = (&mut loaded.offer, loaded.chain.branch.observer());
+    /// Sends more packets in the opened sessions until one pass over all of them adds no SVR metadata.
+    fn finish_svr_handshakes(&self, loaded: &mut LoadedChain, sessions: u32) -> Result<()> {
+        let (frame_source, branch) = (&mut loaded.frame_source, loaded.chain.branch.observer());
         std::thread::sleep(ONE_WAY_ACK_DELAY);
-        offer.send_paced(sessions * 2, SLOW_PATH_RATE, self.clock)?;
+        frame_source.send_paced(sessions * 2, SLOW_PATH_PPS, self.clock)?;
         self.wait_until("sessions without metadata", || {
             let before = branch.metric("metadata", "added")?;
-            offer.send_paced(sessions * 2, SLOW_PATH_RATE * 2.0, self.clock)?;
-            drained_total(&loaded.carousel)?;
+            frame_source.send_paced(sessions * 2, SLOW_PATH_PPS * 2.0, self.clock)?;
+            count_after_drain(&loaded.recirculator)?;
             Ok(branch.metric("metadata", "added")? == before)
         })
     }
 
-    fn count(&self, name: &'static str, loaded: &mut LoadedChain) -> Result<TransportResult> {
+    fn measure_transport(
+        &self,
+        name: &'static str,
+        loaded: &mut LoadedChain,
+    ) -> Result<TransportResult> {
         let LoadedChain {
-            carousel,
-            offer,
+            recirculator,
+            frame_source,
             chain,
         } = loaded;
-        let received = || anyhow::Ok([chain.branch.received("lan0")?, chain.hub.received("net0")?]);
+        let received = || {
+            anyhow::Ok([
+                chain.branch.rx_bytes_and_frames("lan0")?,
+                chain.hub.rx_bytes_and_frames("net0")?,
+            ])
+        };
         let before = received()?;
-        let pps = self.measure(offer, carousel, SESSIONS)?;
+        let pps = self.measure_pps(frame_source, recirculator, RATE_TEST_SESSIONS)?;
         let mut sizes = received()?
             .into_iter()
             .zip(before)
@@ -341,8 +365,8 @@ impl Measurement<'_> {
         Ok(TransportResult {
             name,
             pps,
-            overhead: (between - inside).abs(),
-            first: None,
+            overhead_bytes: (between - inside).abs(),
+            first_packet_cpu: None,
         })
     }
 }

@@ -7,47 +7,54 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use serde_json::json;
 
-use super::chain::{Chain, SECOND_PATH_PORT};
-use super::{FRAME_BYTES, LoadedChain, SLOW_PATH_RATE, standalone_case};
-use crate::fast_path::{Measurement, drained_total};
+use super::chain::{RouterChain, SECOND_PATH_PORT};
+use super::{FRAME_BYTES, LoadedChain, SLOW_PATH_PPS, standalone_case};
+use crate::fast_path::{BenchContext, count_after_drain};
 use crate::report::BenchCase;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::svr_peers::PeerOptions;
+use lab::topology::svr_peers::SvrOptions;
 
 /// The BFD interval. A path is down after three missed packets.
-const BFD_MS: u32 = 100;
+const BFD_INTERVAL_MS: u32 = 100;
 /// The outage allowed for an active session, in addition to the BFD detection time.
 const EXTRA_OUTAGE_MS: u32 = 100;
 /// Number of packets after which a new session no longer carries metadata.
-const OPENING_PACKETS: u32 = 100;
+const HANDSHAKE_PACKETS: u32 = 100;
 /// Packets per second on a busy path.
-const BUSY_PATH_RATE: f64 = 200_000.0;
-/// The measurement ends when no session has moved for this long.
+const BUSY_PATH_PPS: f64 = 200_000.0;
+/// The path failure measurement ends when no session has moved to the other path for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The location of the probe session, which sends a packet every millisecond while all others are idle.
+/// Which SVR path carries the probe session, which sends a packet every millisecond while all others are idle.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum ProbeSession {
-    /// On the surviving path, where it must lose no packet.
+pub(super) enum ProbePlacement {
+    /// The probe session is on the surviving path, where it must lose no packet.
     OnSurvivingPath,
-    /// The last session on the failing path, which must move without waiting behind the idle ones.
+    /// The probe session is the last one on the failing path, and must move without waiting behind the idle ones.
     OnFailingPath,
 }
 
-impl Measurement<'_> {
+impl BenchContext<'_> {
     /// Measures the time from the link cut until the hub has moved all idle sessions to the other path. BFD detection
     /// takes 0.3 s of it.
-    pub(super) fn path_failure(&self, sessions: u32, probe: ProbeSession) -> Result<BenchCase> {
-        let loaded = self.on_first_path(sessions)?;
+    pub(super) fn measure_path_failure(
+        &self,
+        sessions: u32,
+        probe: ProbePlacement,
+    ) -> Result<BenchCase> {
+        let loaded = self.load_first_path(sessions)?;
         let socket = loaded
             .chain
             .generator
             .run(|| UdpSocket::bind("0.0.0.0:0"))??;
-        let port = SECOND_PATH_PORT + u16::from(probe == ProbeSession::OnFailingPath);
-        self.send_probes((&socket, port), |sent| sent == OPENING_PACKETS)?;
-        let (before, is_over) = (drained_total(&loaded.carousel)?, AtomicBool::new(false));
+        let port = SECOND_PATH_PORT + u16::from(probe == ProbePlacement::OnFailingPath);
+        self.send_probes((&socket, port), |sent| sent == HANDSHAKE_PACKETS)?;
+        let (before, is_over) = (
+            count_after_drain(&loaded.recirculator)?,
+            AtomicBool::new(false),
+        );
         let processors = || {
-            let Chain { branch, hub, .. } = &loaded.chain;
+            let RouterChain { branch, hub, .. } = &loaded.chain;
             anyhow::Ok([branch.processor_time()?, hub.processor_time()?])
         };
         let [at_branch, at_hub] = processors()?;
@@ -66,23 +73,28 @@ impl Measurement<'_> {
         let [branch, hub] = processors()?;
         let [branch_s, hub_s] = [(branch, at_branch), (hub, at_hub)]
             .map(|(now, then)| now.saturating_sub(then).as_secs_f64());
-        let lost = sent.saturating_sub(u32::try_from(drained_total(&loaded.carousel)? - before)?);
+        let lost = sent.saturating_sub(u32::try_from(
+            count_after_drain(&loaded.recirculator)? - before,
+        )?);
         let (whose, most) = probe.loss_target();
         let MoveStats {
-            moved,
-            took_s,
-            queued,
+            sessions_moved,
+            duration_s,
+            modify_queue_depth,
         } = moves;
         let bar = format!(
-            "the hub has {moved} on the other path after {took_s:.2} s (target: all in 2), for \
+            "the hub has {sessions_moved} on the other path after {duration_s:.2} s (target: all in 2), for \
              {branch_s:.2} and {hub_s:.2} s of the two session processors, and the queue has shown \
-             {queued}; {lost} of {sent} packets of {whose} are lost (target {most})"
+             {modify_queue_depth}; {lost} of {sent} packets of {whose} are lost (target {most})"
         );
-        let pass = moved >= f64::from(sessions) && took_s < 2.0 && queued > 0.0 && lost <= most;
-        let details = json!({ "moved_at_the_hub": moved, "queued": queued, "sent": sent, "lost": lost, "processors_s": [branch_s, hub_s] });
+        let pass = sessions_moved >= f64::from(sessions)
+            && duration_s < 2.0
+            && modify_queue_depth > 0.0
+            && lost <= most;
+        let details = json!({ "moved_at_the_hub": sessions_moved, "queued": modify_queue_depth, "sent": sent, "lost": lost, "processors_s": [branch_s, hub_s] });
         Ok(standalone_case(
             format!("a path with {sessions} sessions fails, {}", probe.as_str()),
-            took_s,
+            duration_s,
             bar,
             pass,
             details,
@@ -91,19 +103,28 @@ impl Measurement<'_> {
 
     /// Measures a path failure while all sessions carry traffic, so that they move without rate limiting. The generator
     /// and both routers share the cores.
-    pub(super) fn busy_path_failure(&self, sessions: u32) -> Result<BenchCase> {
+    pub(super) fn measure_busy_failure(&self, sessions: u32) -> Result<BenchCase> {
         let LoadedChain {
-            mut offer,
+            mut frame_source,
             chain,
-            carousel: _kept,
-        } = self.on_first_path(sessions)?;
+            recirculator: _kept,
+        } = self.load_first_path(sessions)?;
         let socket = chain.generator.run(|| UdpSocket::bind("0.0.0.0:0"))??;
-        self.send_probes((&socket, SECOND_PATH_PORT), |sent| sent == OPENING_PACKETS)?;
+        self.send_probes((&socket, SECOND_PATH_PORT), |sent| {
+            sent == HANDSHAKE_PACKETS
+        })?;
         let (before, is_over) = (chain.hub.second_path_packets()?, AtomicBool::new(false));
-        let (MoveStats { moved, took_s, .. }, sent) = std::thread::scope(|scope| {
+        let (
+            MoveStats {
+                sessions_moved,
+                duration_s,
+                ..
+            },
+            sent,
+        ) = std::thread::scope(|scope| {
             scope.spawn(|| {
                 while !is_over.load(Ordering::Relaxed) {
-                    offer.send_paced(1_024, BUSY_PATH_RATE, self.clock)?;
+                    frame_source.send_paced(1_024, BUSY_PATH_PPS, self.clock)?;
                 }
                 anyhow::Ok(())
             });
@@ -121,29 +142,29 @@ impl Measurement<'_> {
         })?;
         let lost = u64::from(sent).saturating_sub(chain.hub.second_path_packets()? - before);
         let bar = format!(
-            "the hub has {moved} on the other path after {took_s:.2} s (target: all in 2), beside a \
+            "the hub has {sessions_moved} on the other path after {duration_s:.2} s (target: all in 2), beside a \
              generator on the same cores; {lost} of {sent} packets of a session that was there are lost \
              (target 0)"
         );
         let name = format!(
-            "a path with {sessions} sessions fails, {BUSY_PATH_RATE} packets a second on it"
+            "a path with {sessions} sessions fails, {BUSY_PATH_PPS} packets a second on it"
         );
-        let pass = moved >= f64::from(sessions) && took_s < 2.0 && lost == 0;
-        let details = json!({ "moved_at_the_hub": moved, "sent": sent, "lost": lost });
-        Ok(standalone_case(name, took_s, bar, pass, details))
+        let pass = sessions_moved >= f64::from(sessions) && duration_s < 2.0 && lost == 0;
+        let details = json!({ "moved_at_the_hub": sessions_moved, "sent": sent, "lost": lost });
+        Ok(standalone_case(name, duration_s, bar, pass, details))
     }
 
-    fn on_first_path(&self, sessions: u32) -> Result<LoadedChain> {
-        let mut chain = Chain::build(self.sandbox)?;
-        chain.start(Some(PeerOptions {
-            bfd_ms: BFD_MS,
-            ..PeerOptions::default()
+    fn load_first_path(&self, sessions: u32) -> Result<LoadedChain> {
+        let mut chain = RouterChain::build(self.sandbox)?;
+        chain.start(Some(SvrOptions {
+            bfd_ms: BFD_INTERVAL_MS,
+            ..SvrOptions::default()
         }))?;
-        let mut loaded = self.load(chain, sessions)?;
+        let mut loaded = self.attach_generator(chain, sessions)?;
         loaded
-            .offer
-            .send_paced(sessions, SLOW_PATH_RATE, self.clock)?;
-        self.settle(&mut loaded, sessions)?;
+            .frame_source
+            .send_paced(sessions, SLOW_PATH_PPS, self.clock)?;
+        self.finish_svr_handshakes(&mut loaded, sessions)?;
         Ok(loaded)
     }
 
@@ -159,7 +180,7 @@ impl Measurement<'_> {
             sent += 1;
             std::thread::sleep(
                 self.clock
-                    .until(started + Duration::from_millis(sent.into())),
+                    .time_until(started + Duration::from_millis(sent.into())),
             );
         }
         Ok(sent)
@@ -169,12 +190,12 @@ impl Measurement<'_> {
     ///
     /// Querying a router starts a process on the cores that do the moves. So the hub is queried only after the second
     /// link has carried a reply for each session, or has gone idle.
-    fn cut_and_wait(&self, chain: &Chain, sessions: u32) -> Result<MoveStats> {
-        let frames = || anyhow::Ok(chain.branch.received("net1")?.1);
+    fn cut_and_wait(&self, chain: &RouterChain, sessions: u32) -> Result<MoveStats> {
+        let frames = || anyhow::Ok(chain.branch.rx_bytes_and_frames("net1")?.1);
         let moved_count = || chain.hub.metric("metadata", "moved");
         let (all, silent, before) = (f64::from(sessions), frames()?, moved_count()?);
         let cut = self.clock.now();
-        chain.first.cut(&chain.hub.host)?;
+        chain.first_link.cut(&chain.hub.host)?;
         let (mut answers, mut last, mut queued) = (0.0, cut, None);
         while answers < all && self.clock.now() < last + STALL_TIMEOUT {
             std::thread::sleep(Duration::from_millis(10));
@@ -190,29 +211,29 @@ impl Measurement<'_> {
                 }
             }
         }
-        let (mut moved, mut last) = (0.0, self.clock.now());
-        while moved < all && self.clock.now() < last + STALL_TIMEOUT {
+        let (mut sessions_moved, mut last) = (0.0, self.clock.now());
+        while sessions_moved < all && self.clock.now() < last + STALL_TIMEOUT {
             let now = moved_count()? - before;
-            if now > moved {
-                (moved, last) = (now, self.clock.now());
+            if now > sessions_moved {
+                (sessions_moved, last) = (now, self.clock.now());
             }
         }
         Ok(MoveStats {
-            moved,
-            took_s: (last - cut).as_secs_f64(),
-            queued: queued.unwrap_or_default(),
+            sessions_moved,
+            duration_s: (last - cut).as_secs_f64(),
+            modify_queue_depth: queued.unwrap_or_default(),
         })
     }
 }
 
-impl ProbeSession {
+impl ProbePlacement {
     /// The session's description for the report, and the number of packets that it may lose.
     const fn loss_target(self) -> (&'static str, u32) {
         match self {
             Self::OnSurvivingPath => ("a session that was there", 0),
             Self::OnFailingPath => (
                 "the last session in the table, one a millisecond,",
-                3 * BFD_MS + EXTRA_OUTAGE_MS,
+                3 * BFD_INTERVAL_MS + EXTRA_OUTAGE_MS,
             ),
         }
     }
@@ -227,8 +248,8 @@ impl ProbeSession {
 
 /// The measurements of the sessions that moved off a failed path.
 struct MoveStats {
-    moved: f64,
-    took_s: f64,
+    sessions_moved: f64,
+    duration_s: f64,
     /// The branch's `modify-queue-depth` just after the first sessions had moved.
-    queued: f64,
+    modify_queue_depth: f64,
 }

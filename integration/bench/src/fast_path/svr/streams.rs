@@ -12,15 +12,15 @@ use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 use runtime::Clock;
 use types::Instant;
 
-use crate::fast_path::DEADLINE;
+use crate::fast_path::ROUTER_START_TIMEOUT;
 use lab::host::Host;
 
-/// Bytes that each server sends per `PERIOD`. The servers' sends are staggered.
+/// Bytes that each server sends per `CHUNK_INTERVAL`. The servers' sends are staggered.
 const CHUNK_BYTES: usize = 1_000;
-const PERIOD: Duration = Duration::from_millis(200);
+const CHUNK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// All downloads, running in one thread. They stop when this is dropped.
-pub(super) struct Streams {
+pub(super) struct DownloadRunner {
     is_ending: Arc<AtomicBool>,
     thread: Option<JoinHandle<Result<Vec<Download>>>>,
 }
@@ -29,13 +29,13 @@ pub(super) struct Streams {
 pub(super) struct Download {
     client: TcpStream,
     server: TcpStream,
-    sent: usize,
-    got: usize,
+    bytes_sent: usize,
+    bytes_received: usize,
     /// The time of each read that returned data.
     pub(super) arrivals: Vec<Instant>,
 }
 
-impl Streams {
+impl DownloadRunner {
     /// Starts `count` downloads, and returns after they have run for a second.
     pub(super) fn start(
         client: &Host,
@@ -45,7 +45,7 @@ impl Streams {
     ) -> Result<Self> {
         let listener = server.run(|| TcpListener::bind((address, 0)))??;
         let one = |_| {
-            let client = TcpStream::connect_timeout(&listener.local_addr()?, DEADLINE)?;
+            let client = TcpStream::connect_timeout(&listener.local_addr()?, ROUTER_START_TIMEOUT)?;
             let (server, _) = listener.accept()?;
             client.set_nonblocking(true)?;
             server.set_nonblocking(true)?;
@@ -53,15 +53,15 @@ impl Streams {
             Ok(Download {
                 client,
                 server,
-                sent: 0,
-                got: 0,
+                bytes_sent: 0,
+                bytes_received: 0,
                 arrivals: Vec::new(),
             })
         };
         let all = client.run(|| (0..count).map(one).collect::<Result<_>>())??;
         let is_ending = Arc::new(AtomicBool::new(false));
         let asked = Arc::clone(&is_ending);
-        let thread = std::thread::spawn(move || pump(all, &asked, clock));
+        let thread = std::thread::spawn(move || run_downloads(all, &asked, clock));
         std::thread::sleep(Duration::from_secs(1));
         Ok(Self {
             is_ending,
@@ -79,7 +79,7 @@ impl Streams {
     }
 }
 
-impl Drop for Streams {
+impl Drop for DownloadRunner {
     fn drop(&mut self) {
         self.is_ending.store(true, Ordering::Relaxed);
     }
@@ -88,14 +88,16 @@ impl Drop for Streams {
 impl Download {
     /// Whether the client has received all that was sent.
     pub(super) const fn is_complete(&self) -> bool {
-        self.got == self.sent
+        self.bytes_received == self.bytes_sent
     }
 
     fn send(&mut self) -> Result<()> {
-        let piece: Vec<_> = content(self.sent).take(CHUNK_BYTES).collect();
+        let piece: Vec<_> = download_bytes_from(self.bytes_sent)
+            .take(CHUNK_BYTES)
+            .collect();
         match self.server.write(&piece) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-            written => self.sent += written.context("a server's connection has ended")?,
+            written => self.bytes_sent += written.context("a server's connection has ended")?,
         }
         Ok(())
     }
@@ -105,32 +107,39 @@ impl Download {
             .client
             .read(buffer)
             .context("a client's connection has ended")?;
-        let is_right = content(self.got)
+        let is_right = download_bytes_from(self.bytes_received)
             .zip(buffer.iter().take(length))
             .all(|(wanted, it)| wanted == *it);
         ensure!(
             length > 0 && is_right,
             "a download is corrupt after byte {}",
-            self.got
+            self.bytes_received
         );
-        self.got += length;
+        self.bytes_received += length;
         self.arrivals.push(now);
         Ok(())
     }
 }
 
 /// The download's bytes from `offset` on. The pattern's period is a prime.
-fn content(offset: usize) -> impl Iterator<Item = u8> {
+fn download_bytes_from(offset: usize) -> impl Iterator<Item = u8> {
     (0..251).cycle().skip(offset % 251)
 }
 
-fn pump(mut all: Vec<Download>, is_ending: &AtomicBool, clock: Clock) -> Result<Vec<Download>> {
+fn run_downloads(
+    mut all: Vec<Download>,
+    is_ending: &AtomicBool,
+    clock: Clock,
+) -> Result<Vec<Download>> {
     let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
     for (place, it) in (0..).zip(&all) {
         epoll.add(&it.client, EpollEvent::new(EpollFlags::EPOLLIN, place))?;
     }
     let (mut events, mut buffer) = (vec![EpollEvent::empty(); all.len()], vec![0; 1 << 16]);
-    let (pause, mut turns) = (PERIOD / u32::try_from(all.len())?, (0..all.len()).cycle());
+    let (pause, mut turns) = (
+        CHUNK_INTERVAL / u32::try_from(all.len())?,
+        (0..all.len()).cycle(),
+    );
     let mut due = clock.now();
     loop {
         let now = clock.now();
@@ -141,7 +150,7 @@ fn pump(mut all: Vec<Download>, is_ending: &AtomicBool, clock: Clock) -> Result<
                 next.send()?;
                 due += pause;
             }
-        } else if all.iter().all(Download::is_complete) || now > due + DEADLINE {
+        } else if all.iter().all(Download::is_complete) || now > due + ROUTER_START_TIMEOUT {
             return Ok(all);
         }
         std::thread::sleep(Duration::from_millis(1));

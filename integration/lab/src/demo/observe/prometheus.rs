@@ -14,10 +14,10 @@ use crate::demo::testbed::{READY_TIMEOUT, Testbed};
 use crate::host::Host;
 use crate::process::Process;
 use crate::topology::Side;
-use crate::topology::pair_witness::WITNESS;
+use crate::topology::pair_witness::WITNESS_ADDRESS;
 
-const PROGRAM: &str = "/usr/bin/prometheus";
-pub(super) const ADDRESS: SocketAddrV4 = SocketAddrV4::new(WITNESS, 9090);
+const PROMETHEUS_PATH: &str = "/usr/bin/prometheus";
+pub(super) const LISTEN_ADDRESS: SocketAddrV4 = SocketAddrV4::new(WITNESS_ADDRESS, 9090);
 /// Time limit for the response to one query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -28,7 +28,7 @@ pub(super) struct Prometheus {
 
 pub(super) fn check_installed() -> anyhow::Result<()> {
     ensure!(
-        Path::new(PROGRAM).exists(),
+        Path::new(PROMETHEUS_PATH).exists(),
         "Prometheus is missing; install it with: sudo apt-get install prometheus"
     );
     Ok(())
@@ -38,8 +38,11 @@ impl Prometheus {
     /// Starts Prometheus with its files in `home`. It scrapes both nodes with the API key `key`.
     pub(super) fn start(testbed: &Testbed, home: &Path, key: &str) -> anyhow::Result<Self> {
         let certificate = |side: Side| {
-            let data = testbed.cluster.home(Member::Node(side)).join("data");
-            data.join(format!("api-{}.crt", side.ha0()))
+            let data = testbed
+                .cluster
+                .member_directory(Member::Node(side))
+                .join("data");
+            data.join(format!("api-{}.crt", side.ha0_address()))
         };
         let deadline = testbed.clock.now() + READY_TIMEOUT;
         while !Side::BOTH.iter().all(|side| certificate(*side).exists()) {
@@ -52,7 +55,7 @@ impl Prometheus {
         let job = |side: Side| {
             json!({
                 "job_name": side.name(), "scheme": "https", "authorization": { "credentials": key },
-                "tls_config": { "ca_file": certificate(side) }, "static_configs": [{ "targets": [side.ha0()] }],
+                "tls_config": { "ca_file": certificate(side) }, "static_configs": [{ "targets": [side.ha0_address()] }],
             })
         };
         // JSON is YAML.
@@ -60,18 +63,23 @@ impl Prometheus {
             json!({ "global": { "scrape_interval": "1s" }, "scrape_configs": Side::BOTH.map(job) });
         std::fs::create_dir_all(home)?;
         std::fs::write(home.join("prometheus.yml"), format!("{settings:#}"))?;
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(PROMETHEUS_PATH);
         command
             .current_dir(home)
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
-            .arg(format!("--web.listen-address={ADDRESS}"));
-        let process = Process::start(host(testbed), "prometheus", command, &home.join("log"))?;
+            .arg(format!("--web.listen-address={LISTEN_ADDRESS}"));
+        let process = Process::start(
+            prometheus_host(testbed),
+            "prometheus",
+            command,
+            &home.join("log"),
+        )?;
         Ok(Self { _process: process })
     }
 
     /// The value of `query` for each node.
     pub(super) fn query(testbed: &Testbed, query: &str) -> anyhow::Result<[f64; 2]> {
-        let mut stream = host(testbed).run(|| TcpStream::connect(ADDRESS))??;
+        let mut stream = prometheus_host(testbed).run(|| TcpStream::connect(LISTEN_ADDRESS))??;
         stream.set_read_timeout(Some(QUERY_TIMEOUT))?;
         let query = format!("sum by (job) ({query})");
         let escaped: Vec<_> = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
@@ -97,6 +105,6 @@ impl Prometheus {
     }
 }
 
-fn host(testbed: &Testbed) -> &Host {
+fn prometheus_host(testbed: &Testbed) -> &Host {
     &testbed.cluster.network().witness
 }

@@ -1,8 +1,8 @@
 use super::*;
 
 #[test]
-fn nodes_propose_the_same_configuration_and_the_witness_none() {
-    let files = |member| files(member, Path::new("/run/lab"), SiteOptions::default());
+fn both_nodes_get_the_same_site_conf_and_the_witness_gets_none() {
+    let files = |member| member_files(member, Path::new("/run/lab"), SiteOptions::default());
     let site = |side| {
         files(Member::Node(side))
             .into_iter()
@@ -14,7 +14,7 @@ fn nodes_propose_the_same_configuration_and_the_witness_none() {
 
 #[test]
 fn each_node_has_its_own_utility_addresses() {
-    let text = site("pair", &Side::BOTH, SiteOptions::default());
+    let text = site_config("pair", &Side::BOTH, SiteOptions::default());
     for address in ["192.0.2.2", "192.0.2.3", "2001:db8:2::2", "2001:db8:2::3"] {
         assert_eq!(
             text.matches(&format!("utility-ip-address  {address}\n"))
@@ -40,7 +40,7 @@ fn generated_pair_files_pass_validation() {
             ..SiteOptions::default()
         };
         for member in quorum_mode.members() {
-            for file in files(*member, Path::new("/run/lab"), options) {
+            for file in member_files(*member, Path::new("/run/lab"), options) {
                 assert_valid(&file, *member);
             }
         }

@@ -2,8 +2,8 @@
 
 use std::net::{Ipv4Addr, UdpSocket};
 
-use super::{LAN_GATEWAY, PairWitness, SERVER, Side, net};
-use crate::host::{Change, Host, HostError};
+use super::{LAN_GATEWAY, PairNetwork, SERVER, Side, net};
+use crate::host::{Host, HostError, NetChange};
 use crate::link::PortConfig;
 
 /// The address of the host on the half of a split LAN that does not have the client.
@@ -12,9 +12,9 @@ const SPLIT_BRIDGE: &str = "half";
 /// The port of the discard protocol (RFC 863).
 const DISCARD_PORT: u16 = 9;
 
-impl PairWitness {
+impl PairNetwork {
     /// Splits the LAN: the node on `side` moves to a second bridge with the host [`SPLIT_LAN_HOST`], which sends it a
-    /// packet. The client stays with the other node. [`PairWitness::restore`] on the moved port ends the split.
+    /// packet. The client stays with the other node. [`PairNetwork::restore`] on the moved port ends the split.
     pub fn split_lan(&self, side: Side) -> Result<&Host, HostError> {
         let host = if let Some(host) = self.split_lan_host.get() {
             host
@@ -22,24 +22,25 @@ impl PairWitness {
             let host = self.create_split_lan_host()?;
             self.split_lan_host.get_or_init(|| host)
         };
-        self.switch.replug(&self.node(side).lan, SPLIT_BRIDGE)?;
+        self.switch
+            .move_to_bridge(&self.node(side).lan, SPLIT_BRIDGE)?;
         // The first datagram triggers an ARP request, from which the node learns of the host.
         let _best_effort = host.run(|| {
-            UdpSocket::bind((SPLIT_LAN_HOST, 0))?.send_to(&[], (side.lan(), DISCARD_PORT))
+            UdpSocket::bind((SPLIT_LAN_HOST, 0))?.send_to(&[], (side.lan_address(), DISCARD_PORT))
         })?;
         Ok(host)
     }
 
     fn create_split_lan_host(&self) -> Result<Host, HostError> {
         let host = Host::new("beyond")?;
-        self.switch.bridge(SPLIT_BRIDGE)?;
+        self.switch.add_bridge(SPLIT_BRIDGE)?;
         self.switch
             .connect(&host, PortConfig::new(SPLIT_BRIDGE, "lan0"))?;
-        let gateway = Change::Route {
+        let gateway = NetChange::Route {
             to: net(SERVER, 24).trunc(),
             via: LAN_GATEWAY.into(),
         };
-        host.apply(&[Change::Address("lan0", net(SPLIT_LAN_HOST, 24)), gateway])?;
+        host.apply(&[NetChange::Address("lan0", net(SPLIT_LAN_HOST, 24)), gateway])?;
         Ok(host)
     }
 }

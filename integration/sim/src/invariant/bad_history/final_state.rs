@@ -11,37 +11,46 @@ fn payload_sent_to_or_stored_by_the_witness_is_a_violation() {
         to,
         bytes: b"..set secret 7..",
     };
-    assert!(verdict("blind_witness", &[carried(MemberKind::Node)]).is_ok());
-    assert!(verdict("blind_witness", &[carried(MemberKind::Witness)]).is_err());
-    let holds = state(&[set(0, "a")]);
-    let entry = AppliedContent::Consensus;
-    assert!(verdict("blind_witness", &[applied(W, 1, &entry, &holds)]).is_err());
+    assert!(check_invariant("blind_witness", &[carried(MemberKind::Node)]).is_ok());
+    assert!(check_invariant("blind_witness", &[carried(MemberKind::Witness)]).is_err());
+    let holds = state_after(&[set_config(0, "a")]);
+    let entry = AppliedContent::RaftInternal;
+    assert!(
+        check_invariant(
+            "blind_witness",
+            &[applied_event(WITNESS, 1, &entry, &holds)]
+        )
+        .is_err()
+    );
 }
 
 #[test]
 fn differing_final_states_or_missing_leader_are_a_violation() {
-    let (one, other) = (state(&[set(0, "a")]), state(&[set(0, "b")]));
+    let (one, other) = (
+        state_after(&[set_config(0, "a")]),
+        state_after(&[set_config(0, "b")]),
+    );
     let members = |b: FinalMember| FinalCluster {
-        members: vec![final_state(A, &one), b],
+        members: vec![final_member(NODE_A, &one), b],
         expected_sessions: Vec::new(),
     };
-    let same = members(final_state(B, &one));
-    assert!(verdict("equal_in_the_end", &[Observation::Ended(&same)]).is_ok());
-    let differ = members(final_state(B, &other));
-    assert!(verdict("equal_in_the_end", &[Observation::Ended(&differ)]).is_err());
+    let same = members(final_member(NODE_B, &one));
+    assert!(check_invariant("equal_in_the_end", &[Observation::Ended(&same)]).is_ok());
+    let differ = members(final_member(NODE_B, &other));
+    assert!(check_invariant("equal_in_the_end", &[Observation::Ended(&differ)]).is_err());
     let leaderless = FinalCluster {
         members: vec![FinalMember {
-            leaders: [None, Some(A)],
-            ..final_state(A, &one)
+            leaders: [None, Some(NODE_A)],
+            ..final_member(NODE_A, &one)
         }],
         expected_sessions: Vec::new(),
     };
-    assert!(verdict("equal_in_the_end", &[Observation::Ended(&leaderless)]).is_err());
+    assert!(check_invariant("equal_in_the_end", &[Observation::Ended(&leaderless)]).is_err());
 }
 
-fn batch(change: SessionChange) -> StateCommand {
+fn batch_with_change(change: SessionChange) -> StateCommand {
     StateCommand::from(Batch {
-        proposer: A,
+        proposer: NODE_A,
         incarnation: Incarnation(1),
         sequence: 1,
         sessions: [change].into_iter().collect(),
@@ -50,10 +59,10 @@ fn batch(change: SessionChange) -> StateCommand {
 }
 
 /// A session of node 1, open or ended.
-const fn opened(version: u32, ended: bool) -> OpenedSession {
+const fn test_session(version: u32, ended: bool) -> OpenedSession {
     OpenedSession {
         id: SessionId(7),
-        node: A,
+        node: NODE_A,
         incarnation: 1,
         version,
         ended,
@@ -66,7 +75,7 @@ fn final_state_after(command: &StateCommand) -> FinalMember {
     state.apply(command);
     FinalMember {
         state,
-        ..final_state(B, &ControlState::default())
+        ..final_member(NODE_B, &ControlState::default())
     }
 }
 
@@ -77,27 +86,27 @@ fn missing_or_outdated_session_of_a_running_node_is_a_violation() {
             members: vec![state],
             expected_sessions: vec![session],
         };
-        verdict("no_lost_session", &[Observation::Ended(&all)])
+        check_invariant("no_lost_session", &[Observation::Ended(&all)])
     };
-    let open_session = batch(opened(2, false).change());
-    let nothing = || final_state(B, &ControlState::default());
+    let open_session = batch_with_change(test_session(2, false).change());
+    let nothing = || final_member(NODE_B, &ControlState::default());
     assert_eq!(
-        with(final_state_after(&open_session), opened(2, false)),
+        with(final_state_after(&open_session), test_session(2, false)),
         Ok(())
     );
-    assert_eq!(with(nothing(), opened(2, true)), Ok(()));
-    assert!(with(nothing(), opened(1, false)).is_err());
-    assert!(with(final_state_after(&open_session), opened(3, false)).is_err());
-    assert!(with(final_state_after(&open_session), opened(3, true)).is_err());
+    assert_eq!(with(nothing(), test_session(2, true)), Ok(()));
+    assert!(with(nothing(), test_session(1, false)).is_err());
+    assert!(with(final_state_after(&open_session), test_session(3, false)).is_err());
+    assert!(with(final_state_after(&open_session), test_session(3, true)).is_err());
 }
 
 #[test]
 fn session_rollback_within_one_incarnation_is_a_violation() {
-    let command = |version, ended| batch(opened(version, ended).change());
+    let command = |version, ended| batch_with_change(test_session(version, ended).change());
     let ends = |applied: &StateCommand, incarnation, last: FinalMember| {
         let content = AppliedContent::Command(applied.encode().unwrap());
         let applied = Observation::Applied {
-            member: B,
+            member: NODE_B,
             incarnation,
             kind: MemberKind::Node,
             position: log_position(GroupName::State, 1),
@@ -108,10 +117,10 @@ fn session_rollback_within_one_incarnation_is_a_violation() {
             members: vec![last],
             expected_sessions: Vec::new(),
         };
-        verdict("nothing_forgotten", &[applied, Observation::Ended(&all)])
+        check_invariant("nothing_forgotten", &[applied, Observation::Ended(&all)])
     };
     let (open_session, ended) = (command(1, false), command(2, true));
-    let nothing = || final_state(B, &ControlState::default());
+    let nothing = || final_member(NODE_B, &ControlState::default());
     assert_eq!(
         ends(&open_session, 1, final_state_after(&open_session)),
         Ok(())
@@ -130,8 +139,8 @@ fn session_rollback_within_one_incarnation_is_a_violation() {
 #[test]
 fn stopped_raft_group_is_a_violation() {
     let stopped = Observation::Stopped {
-        member: A,
+        member: NODE_A,
         reason: "panicked",
     };
-    assert!(verdict("keeps_running", &[stopped]).is_err());
+    assert!(check_invariant("keeps_running", &[stopped]).is_err());
 }

@@ -9,15 +9,15 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use serde_json::{Value, json};
 
-use super::expect;
-use crate::TANDEM;
-use crate::gateway::run;
+use super::expect_cli_output;
+use crate::TANDEM_BINARY;
+use crate::gateway::run_on_host;
 
-const KEY: &str = "capture-test-key";
-const KEY_HASH: &str = "eb0679476865473e12938f3a41c0240c7a73c4865f496c7d5aab6acbbc71043a";
-const SECRET: &str = "canary-7c1f0e5b9d3a4c6e8f2b1a09";
+const API_KEY: &str = "capture-test-key";
+const API_KEY_HASH: &str = "eb0679476865473e12938f3a41c0240c7a73c4865f496c7d5aab6acbbc71043a";
+const CANARY_SECRET: &str = "canary-7c1f0e5b9d3a4c6e8f2b1a09";
 
-fn post(pair: &Pair, path: &str, body: &Value, status: &str) -> Result<Value> {
+fn post_expecting_status(pair: &Pair, path: &str, body: &Value, status: &str) -> Result<Value> {
     let mut curl = Command::new("curl");
     curl.args([
         "-sS",
@@ -26,16 +26,16 @@ fn post(pair: &Pair, path: &str, body: &Value, status: &str) -> Result<Value> {
         "-w",
         "\n%{http_code}",
         "--oauth2-bearer",
-        KEY,
+        API_KEY,
         "--json",
         &body.to_string(),
         "--cacert",
     ])
-    .arg(api::certificate(pair, Side::A))
+    .arg(api::certificate_path(pair, Side::A))
     .arg(format!(
         "https://{}:{}/api/v1/{path}",
-        Side::A.ha0(),
-        api::PORT
+        Side::A.ha0_address(),
+        api::API_PORT
     ))
     .stdout(Stdio::piped());
     let text = String::from_utf8(pair.network.witness.spawn(curl)?.wait_with_output()?.stdout)?;
@@ -45,7 +45,7 @@ fn post(pair: &Pair, path: &str, body: &Value, status: &str) -> Result<Value> {
     Ok(serde_json::from_str(reply)?)
 }
 
-pub(super) fn rest_calls_follow_roles_and_the_bundle_has_no_secret(
+pub(super) fn diagnostic_rest_calls_enforce_roles_and_support_bundle_has_no_secrets(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let access = [
@@ -55,15 +55,15 @@ pub(super) fn rest_calls_follow_roles_and_the_bundle_has_no_secret(
         "user ops role all",
         "api-key k user ops",
         "api-key k scope config-read",
-        &format!("api-key k key-hash sha256:{KEY_HASH}"),
+        &format!("api-key k key-hash sha256:{API_KEY_HASH}"),
     ]
     .map(|it| format!("access-management {it}"));
-    let pair = api::start(sandbox, TANDEM, &access)?;
+    let pair = api::start_api_pair(sandbox, TANDEM_BINARY, &access)?;
     let commit = |line: &str| {
         pair.configure(Side::A, &[line])
             .and_then(|()| pair.wait_for_same_config())
     };
-    commit(&format!("security s key 1 secret {SECRET}"))?;
+    commit(&format!("security s key 1 secret {CANARY_SECRET}"))?;
     let empty = json!({});
     for path in [
         "ping",
@@ -72,11 +72,11 @@ pub(super) fn rest_calls_follow_roles_and_the_bundle_has_no_secret(
         "neighbors/clear",
         "capture",
     ] {
-        post(&pair, path, &empty, "403")?;
+        post_expecting_status(&pair, path, &empty, "403")?;
     }
     ensure!(
         string_field(
-            &post(&pair, "system/support-bundle", &empty, "200")?,
+            &post_expecting_status(&pair, "system/support-bundle", &empty, "200")?,
             "data"
         )
         .starts_with("H4sI")
@@ -84,36 +84,36 @@ pub(super) fn rest_calls_follow_roles_and_the_bundle_has_no_secret(
 
     commit("access-management api-key k scope provisioning")?;
     let ping = json!({ "destination": "192.0.2.100", "count": 1, "timeout_ms": 10_000 });
-    let reply = post(&pair, "ping?node=b", &ping, "200")?;
+    let reply = post_expecting_status(&pair, "ping?node=b", &ping, "200")?;
     ensure!(
         string_field(&reply, "node") == "b" && reply.get("received") == Some(&json!(1)),
         "{reply}"
     );
-    post(&pair, "capture", &empty, "403")?;
-    post(&pair, "capture/read", &empty, "403")?;
+    post_expecting_status(&pair, "capture", &empty, "403")?;
+    post_expecting_status(&pair, "capture/read", &empty, "403")?;
 
     commit("access-management api-key k scope config-write")?;
     capture_and_check_audit(&pair, &ping)?;
-    check_bundle(&pair)
+    check_support_bundle(&pair)
 }
 
-fn check_bundle(pair: &Pair) -> Result<()> {
+fn check_support_bundle(pair: &Pair) -> Result<()> {
     let file = format!("{}/bundle.tar.gz", pair.directory().display());
-    expect(
+    expect_cli_output(
         pair,
         Side::A,
         &format!("save tech-support-info {file}"),
         0,
         &["Saved"],
     )?;
-    let names = run(&pair.network.client, &format!("tar tzf {file}"))?;
+    let names = run_on_host(&pair.network.client, &format!("tar tzf {file}"))?;
     ensure!(
         names.contains("/ha.json") && !names.contains("json.error"),
         "{names}"
     );
-    let text = run(&pair.network.client, &format!("tar xzOf {file}"))?;
+    let text = run_on_host(&pair.network.client, &format!("tar xzOf {file}"))?;
     ensure!(text.contains("(hidden)") && text.contains("StartCapture"));
-    for secret in [KEY, KEY_HASH, SECRET, "PRIVATE KEY"] {
+    for secret in [API_KEY, API_KEY_HASH, CANARY_SECRET, "PRIVATE KEY"] {
         ensure!(!text.contains(secret), "the bundle contains {secret}");
     }
     Ok(())
@@ -121,7 +121,7 @@ fn check_bundle(pair: &Pair) -> Result<()> {
 
 fn capture_and_check_audit(pair: &Pair, ping: &Value) -> Result<()> {
     let id = string_field(
-        &post(
+        &post_expecting_status(
             pair,
             "capture",
             &json!({ "filter": "icmp", "count": 2 }),
@@ -129,10 +129,10 @@ fn capture_and_check_audit(pair: &Pair, ping: &Value) -> Result<()> {
         )?,
         "id",
     );
-    post(pair, "ping", ping, "200")?;
+    post_expecting_status(pair, "ping", ping, "200")?;
     wait::until_true("the request and the reply", || {
         Ok(string_field(
-            &post(pair, "capture/read", &json!({ "id": id }), "200")?,
+            &post_expecting_status(pair, "capture/read", &json!({ "id": id }), "200")?,
             "ended_by",
         ) == "count")
     })?;

@@ -8,7 +8,7 @@ use std::process::{Child, ChildStderr, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use integration::reply::string_field;
-use integration::sockets::{udp, udp_round_trip};
+use integration::sockets::{bind_udp, udp_round_trip};
 use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
@@ -17,41 +17,44 @@ use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{DENY, expect};
-use crate::TANDEM;
-use crate::gateway::{run, with_fast_path};
+use super::{DENY_SETTINGS, expect_cli_output};
+use crate::TANDEM_BINARY;
+use crate::gateway::{run_on_host, with_fast_path};
 
-/// Each selects a part of the test traffic. The last reads deeper than the fast path does.
-const FILTERS: [&str; 4] = [
+/// Capture filters that each select part of the test traffic. The last reads further into the packet than the fast path
+/// does.
+const CAPTURE_FILTERS: [&str; 4] = [
     "udp and src net 192.0.2.0/24 and portrange 1024-65535 and greater 400",
     "udp and (len * 3 + ip[8]) % 7 > (udp[4:2] >> 2) & 3",
     "udp and (((len << 1) ^ ip[8]) | 1) / 5 - ip[9] >= 200",
     "udp[300] != udp[301]",
 ];
 
-/// `tandem capture`, with its standard output in a file.
-struct Running {
+/// A running `tandem capture` process that writes its standard output to a file.
+struct CaptureProcess {
     child: Child,
-    errors: BufReader<ChildStderr>,
+    stderr: BufReader<ChildStderr>,
     file: PathBuf,
 }
 
-impl Running {
+impl CaptureProcess {
     fn start(pair: &Pair, side: Side, name: &str, arguments: &str) -> Result<Self> {
         let file = pair.directory().join(name);
-        let mut command = pair.client(&["capture", "--socket"]);
-        command.arg(pair.socket(side)).args(arguments.split(' '));
+        let mut command = pair.cli_command(&["capture", "--socket"]);
+        command
+            .arg(pair.api_socket(side))
+            .args(arguments.split(' '));
         let mut child = command
             .stdout(File::create(&file)?)
             .stderr(Stdio::piped())
             .spawn()?;
-        let mut errors = BufReader::new(child.stderr.take().context("no standard error")?);
+        let mut stderr = BufReader::new(child.stderr.take().context("no standard error")?);
         let mut line = String::new();
-        errors.read_line(&mut line)?;
+        stderr.read_line(&mut line)?;
         ensure!(line.starts_with("Capturing"), "{arguments}: {line}");
         Ok(Self {
             child,
-            errors,
+            stderr,
             file,
         })
     }
@@ -61,10 +64,10 @@ impl Running {
         Ok(self)
     }
 
-    /// Waits for the end, and returns the file's path.
-    fn ends_with(mut self, summary: &str) -> Result<String> {
+    /// Waits for the capture to exit, checks that it printed `summary`, and returns the path of its file.
+    fn wait_for_summary(mut self, summary: &str) -> Result<String> {
         let mut text = String::new();
-        self.errors.read_to_string(&mut text)?;
+        self.stderr.read_to_string(&mut text)?;
         ensure!(
             self.child.wait()?.success() && text.contains(summary),
             "expected '{summary}' in {text}"
@@ -73,10 +76,11 @@ impl Running {
     }
 }
 
-/// Interface, direction, source, destination and comment of each packet.
-fn decode(pair: &Pair, file: &str) -> Result<Vec<String>> {
+/// Decodes a capture `file` with tshark into one line per packet: interface, direction, source, destination and
+/// comment.
+fn decode_capture(pair: &Pair, file: &str) -> Result<Vec<String>> {
     let fields = "-e frame.interface_name -e frame.packet_flags_direction -e ip.src -e ip.dst -e frame.comment";
-    let text = run(
+    let text = run_on_host(
         &pair.network.client,
         &format!("tshark -n -r {file} -T fields {fields}"),
     )?;
@@ -88,29 +92,33 @@ fn decode(pair: &Pair, file: &str) -> Result<Vec<String>> {
     Ok(text.lines().map(|it| it.trim_end().to_owned()).collect())
 }
 
-pub(super) fn tshark_reads_every_packet_of_a_tc_flow(sandbox: &Sandbox) -> Result<()> {
-    offloaded_flow(sandbox, "tc")
+pub(super) fn capture_contains_every_packet_of_a_flow_offloaded_to_tc(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    check_offloaded_capture(sandbox, "tc")
 }
 
-pub(super) fn tshark_reads_every_packet_of_an_xdp_flow(sandbox: &Sandbox) -> Result<()> {
-    offloaded_flow(sandbox, "xdp")
+pub(super) fn capture_contains_every_packet_of_a_flow_offloaded_to_xdp(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    check_offloaded_capture(sandbox, "xdp")
 }
 
-fn offloaded_flow(sandbox: &Sandbox, level: &str) -> Result<()> {
+fn check_offloaded_capture(sandbox: &Sandbox, level: &str) -> Result<()> {
     let edit = |name: &str, text: &str| with_fast_path(level, name, text);
     let mut pair = Pair::prepare(
         sandbox,
-        TANDEM,
+        TANDEM_BINARY,
         PairOptions {
-            edit: &edit,
+            edit_file: &edit,
             ..PairOptions::default()
         },
     )?;
     pair.network.enable_xdp_redirect()?;
     Member::ALL.into_iter().try_for_each(|it| pair.start(it))?;
     let active = pair.wait_until_ready()?;
-    let client = udp(&pair.network.client, CLIENT.into())?;
-    let server = udp(&pair.network.server, SERVER.into())?;
+    let client = bind_udp(&pair.network.client, CLIENT.into())?;
+    let server = bind_udp(&pair.network.server, SERVER.into())?;
     let exchange = || {
         (0..50).try_for_each(|it| {
             udp_round_trip(&client, &server, 20 + it * 23, WAN_ADDRESS.into()).map(drop)
@@ -118,13 +126,13 @@ fn offloaded_flow(sandbox: &Sandbox, level: &str) -> Result<()> {
     };
     exchange()?;
 
-    let capture = Running::start(&pair, active, "all", "udp")?;
+    let capture = CaptureProcess::start(&pair, active, "all", "udp")?;
     exchange()?;
     let all = capture
         .interrupt()?
-        .ends_with("200 packets captured, 0 lost; ended by request")?;
+        .wait_for_summary("200 packets captured, 0 lost; ended by request")?;
     // A lab in a user namespace cannot load BPF programs.
-    let interfaces = pair.list(active, "interfaces", "interfaces")?;
+    let interfaces = pair.show_list(active, "interfaces", "interfaces")?;
     let is_unprivileged = interfaces
         .iter()
         .any(|it| string_field(it, "fast_path_missing").contains("not permitted"));
@@ -139,28 +147,30 @@ fn offloaded_flow(sandbox: &Sandbox, level: &str) -> Result<()> {
         format!("wan in {SERVER} {WAN_ADDRESS}{note}"),
         format!("lan out {SERVER} {CLIENT}{note}"),
     ];
-    let packets = decode(&pair, &all)?;
+    let packets = decode_capture(&pair, &all)?;
     ensure!(
         packets.iter().eq(round.iter().cycle().take(200)),
         "{packets:#?}"
     );
 
-    filters_match_tcpdump(&pair, active, &all, &exchange)
+    check_filters_match_tcpdump(&pair, active, &all, &exchange)
 }
 
-pub(super) fn a_capture_has_drop_reasons_and_keeps_its_limits(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
-    pair.configure(active, &DENY)?;
+pub(super) fn capture_records_drop_reasons_and_stops_at_its_limits(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    pair.configure(active, &DENY_SETTINGS)?;
     pair.wait_for_same_config()?;
-    let client = udp(&pair.network.client, CLIENT.into())?;
+    let client = bind_udp(&pair.network.client, CLIENT.into())?;
     let send = |host: u8| client.send_to(&[0; 500], (IpAddr::from([203, 0, 113, host]), 9));
 
     let relayed = format!("--node {} -c 3 udp", active.name());
-    let capture = Running::start(&pair, active.other(), "drops", &relayed)?;
-    expect(&pair, active, "capture", 1, &["another capture"])?;
+    let capture = CaptureProcess::start(&pair, active.other(), "drops", &relayed)?;
+    expect_cli_output(&pair, active, "capture", 1, &["another capture"])?;
     send(66)?;
     send(99)?;
-    let packets = decode(&pair, &capture.ends_with("ended by count")?)?;
+    let packets = decode_capture(&pair, &capture.wait_for_summary("ended by count")?)?;
     for expected in [
         format!("lan in {CLIENT} 203.0.113.66 dropped: access-denied"),
         format!("{CLIENT} 203.0.113.99 dropped: neighbor-unreachable"),
@@ -171,14 +181,14 @@ pub(super) fn a_capture_has_drop_reasons_and_keeps_its_limits(sandbox: &Sandbox)
         );
     }
 
-    let capture = Running::start(&pair, active, "small", "--dropped --max-bytes 2400 udp")?;
+    let capture = CaptureProcess::start(&pair, active, "small", "--dropped --max-bytes 2400 udp")?;
     for host in [10, 66].repeat(5) {
         send(host)?;
     }
-    let file = capture.ends_with("3 packets captured, 0 lost; ended by size")?;
+    let file = capture.wait_for_summary("3 packets captured, 0 lost; ended by size")?;
     ensure!(std::fs::metadata(&file)?.len() <= 2400);
     ensure!(
-        decode(&pair, &file)?
+        decode_capture(&pair, &file)?
             .iter()
             .all(|it| it.ends_with("access-denied"))
     );
@@ -191,7 +201,7 @@ pub(super) fn a_capture_has_drop_reasons_and_keeps_its_limits(sandbox: &Sandbox)
         ("capture -c 0", "must be from 1"),
         (format!("capture -w {file}/below").as_str(), "cannot write"),
     ] {
-        expect(&pair, active, line, 1, &[error])?;
+        expect_cli_output(&pair, active, line, 1, &[error])?;
     }
     pair.run_cli(
         active,
@@ -201,11 +211,11 @@ pub(super) fn a_capture_has_drop_reasons_and_keeps_its_limits(sandbox: &Sandbox)
         ],
     )?
     .expect_success("0 packets captured, 0 lost; ended by duration")?;
-    ensure!(decode(&pair, &file)?.is_empty());
+    ensure!(decode_capture(&pair, &file)?.is_empty());
     Ok(())
 }
 
-fn filters_match_tcpdump(
+fn check_filters_match_tcpdump(
     pair: &Pair,
     active: Side,
     all: &str,
@@ -221,14 +231,14 @@ fn filters_match_tcpdump(
         Ok(String::from_utf8(output.stdout)?)
     };
     let wan = format!("host {WAN_ADDRESS}");
-    for (arguments, filter) in FILTERS
+    for (arguments, filter) in CAPTURE_FILTERS
         .map(|it| (it, it))
         .into_iter()
         .chain([("-i wan udp", wan.as_str())])
     {
-        let capture = Running::start(pair, active, "part", &format!("-s 64 {arguments}"))?;
+        let capture = CaptureProcess::start(pair, active, "part", &format!("-s 64 {arguments}"))?;
         exchange()?;
-        let part = capture.interrupt()?.ends_with(" 0 lost")?;
+        let part = capture.interrupt()?.wait_for_summary(" 0 lost")?;
         let (found, expected) = (dump(&part, "")?, dump(all, filter)?);
         ensure!(
             found == expected && (1..200).contains(&found.lines().count()),

@@ -1,20 +1,21 @@
 //! Ping, service-ping, traceroute and `clear arp` against Linux hosts.
 
 use anyhow::{Result, ensure};
-use integration::sockets::{udp, udp_round_trip};
+use integration::sockets::{bind_udp, udp_round_trip};
 use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
 
-use super::{DENY, expect};
-use crate::TANDEM;
-use crate::gateway::run;
+use super::{DENY_SETTINGS, expect_cli_output};
+use crate::TANDEM_BINARY;
+use crate::gateway::run_on_host;
 
-/// Commands with their exit status and output. 198.51.100.2 is behind the server, over a link with a small MTU.
+/// Ping commands with their expected exit status and output. 198.51.100.2 is behind the server, over a link with a
+/// small MTU.
 #[rustfmt::skip]
-const PINGS: &[(&str, i32, &[&str])] = &[
+const PING_CASES: &[(&str, i32, &[&str])] = &[
     ("ping 203.0.113.10", 0, &["from 203.0.113.1 ", "4 sent, 4 received"]),
     ("ping 2001:db8:2::10", 0, &["4 received"]),
     ("ping 192.0.2.100 size 4000", 0, &["4 received"]),
@@ -39,48 +40,50 @@ fn add_second_hop(pair: &Pair) -> Result<()> {
     let process = pair.process_id(Member::Witness)?;
     server.set_sysctl("ipv4.ip_forward", "1")?;
     server.set_sysctl("ipv4.icmp_ratemask", "0")?;
-    run(
+    run_on_host(
         server,
         &format!("ip link add far0 up mtu 1400 type veth peer name far1 netns {process}"),
     )?;
-    run(server, "ip address add 198.51.100.1/30 dev far0")?;
-    run(server, "ip route add prohibit 198.51.100.200")?;
-    run(server, "ip route add blackhole 198.51.100.201")?;
-    run(far, "ip link set far1 up")?;
-    run(far, "ip address add 198.51.100.2/30 dev far1")?;
-    run(far, "ip route add 203.0.113.0/24 via 198.51.100.1").map(drop)
+    run_on_host(server, "ip address add 198.51.100.1/30 dev far0")?;
+    run_on_host(server, "ip route add prohibit 198.51.100.200")?;
+    run_on_host(server, "ip route add blackhole 198.51.100.201")?;
+    run_on_host(far, "ip link set far1 up")?;
+    run_on_host(far, "ip address add 198.51.100.2/30 dev far1")?;
+    run_on_host(far, "ip route add 203.0.113.0/24 via 198.51.100.1").map(drop)
 }
 
-pub(super) fn probes_work_on_both_nodes_and_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+pub(super) fn ping_and_traceroute_work_on_both_nodes_and_without_a_quorum(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let standby = active.other();
     add_second_hop(&pair)?;
-    pair.configure(active, &DENY)?;
+    pair.configure(active, &DENY_SETTINGS)?;
     pair.configure(active, &["router pair routing default-instance static-route 198.51.100.0/24 1 next-hop 203.0.113.10"])?;
     pair.wait_for_same_config()?;
-    probes_of_the_active_node(&pair, active)?;
+    check_ping_and_traceroute(&pair, active)?;
     let ping = "ping 203.0.113.10 -c 1 --timeout 10";
-    expect(
+    expect_cli_output(
         &pair,
         standby,
         ping,
         0,
-        &[&format!("from {} ", standby.wan())],
+        &[&format!("from {} ", standby.wan_address())],
     )?;
-    expect(
+    expect_cli_output(
         &pair,
         standby,
         "service-ping 203.0.113.10 --tenant lan",
         1,
         &["active"],
     )?;
-    clear_arp_finds_a_new_mac_address(&pair, active)?;
+    check_clear_arp(&pair, active)?;
 
     pair.kill(Member::Witness)?;
-    pair.fail(active)?;
+    pair.power_off(active)?;
     pair.wait_until_active(standby)?;
-    expect(&pair, standby, "clear arp", 0, &["cleared"])?;
-    expect(&pair, standby, ping, 0, &["from 203.0.113.1 "])?;
+    expect_cli_output(&pair, standby, "clear arp", 0, &["cleared"])?;
+    expect_cli_output(&pair, standby, ping, 0, &["from 203.0.113.1 "])?;
     pair.run_cli(
         standby,
         &[
@@ -91,27 +94,27 @@ pub(super) fn probes_work_on_both_nodes_and_without_a_quorum(sandbox: &Sandbox) 
     .expect_success("1 received")
 }
 
-fn clear_arp_finds_a_new_mac_address(pair: &Pair, active: Side) -> Result<()> {
-    const MAC: &str = "02:00:00:00:77:77";
-    let client = udp(&pair.network.client, CLIENT.into())?;
-    let server = udp(&pair.network.server, SERVER.into())?;
+fn check_clear_arp(pair: &Pair, active: Side) -> Result<()> {
+    const NEW_SERVER_MAC: &str = "02:00:00:00:77:77";
+    let client = bind_udp(&pair.network.client, CLIENT.into())?;
+    let server = bind_udp(&pair.network.server, SERVER.into())?;
     let exchange = || {
         (0..10)
             .try_for_each(|_| udp_round_trip(&client, &server, 100, WAN_ADDRESS.into()).map(drop))
     };
     exchange()?;
-    run(
+    run_on_host(
         &pair.network.server,
-        &format!("ip link set wan0 address {MAC}"),
+        &format!("ip link set wan0 address {NEW_SERVER_MAC}"),
     )?;
-    expect(
+    expect_cli_output(
         pair,
         active,
         "clear arp --interface lan --ip 203.0.113.10",
         0,
         &["cleared: 0"],
     )?;
-    expect(
+    expect_cli_output(
         pair,
         active,
         "clear arp --ip 203.0.113.10",
@@ -119,19 +122,23 @@ fn clear_arp_finds_a_new_mac_address(pair: &Pair, active: Side) -> Result<()> {
         &["cleared: 1"],
     )?;
     exchange()?;
-    ensure!(pair.show(active, "neighbors")?.to_string().contains(MAC));
+    ensure!(
+        pair.show(active, "neighbors")?
+            .to_string()
+            .contains(NEW_SERVER_MAC)
+    );
     Ok(())
 }
 
-fn a_long_ping_loses_nothing(pair: &Pair, active: Side) -> Result<()> {
+fn check_long_ping(pair: &Pair, active: Side) -> Result<()> {
     let line = "ping 192.0.2.100 -c 120 --interval 10ms --timeout 10";
-    expect(pair, active, line, 0, &["120 sent, 120 received"])
+    expect_cli_output(pair, active, line, 0, &["120 sent, 120 received"])
 }
 
-fn probes_of_the_active_node(pair: &Pair, active: Side) -> Result<()> {
-    a_long_ping_loses_nothing(pair, active)?;
-    for (line, exit, words) in PINGS {
-        expect(
+fn check_ping_and_traceroute(pair: &Pair, active: Side) -> Result<()> {
+    check_long_ping(pair, active)?;
+    for (line, exit, words) in PING_CASES {
+        expect_cli_output(
             pair,
             active,
             &format!("{line} --interval 10ms --timeout 10"),
@@ -139,21 +146,21 @@ fn probes_of_the_active_node(pair: &Pair, active: Side) -> Result<()> {
             words,
         )?;
     }
-    expect(
+    expect_cli_output(
         pair,
         active,
         "ping 203.0.113.99 -c 1 --timeout 0.1",
         1,
         &["neighbor-unreachable"],
     )?;
-    expect(
+    expect_cli_output(
         pair,
         active,
         "traceroute 198.51.100.2",
         0,
         &["1  203.0.113.10 ", "2  198.51.100.2 "],
     )?;
-    expect(
+    expect_cli_output(
         pair,
         active,
         "traceroute 198.51.100.201 -m 2 -w 0.1",

@@ -8,10 +8,11 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 
-use super::{private_run_directory, start};
+use super::{mount_private_run_dir, start_pair_with_hooks};
 
-/// The first hook blocks while `/run/hold` exists. The child of the third would write a line if it outlived the timeout.
-const HOOKS: &str = r#"
+/// Four role-change hooks for `node.toml`. The first blocks while `/run/hold` exists. A child of the third would write
+/// a line if it outlived the timeout.
+const HOOKS_CONFIG: &str = r#"
 [[hook]]
 command = ["/bin/sh", "-c", 'while [ -e /run/hold ]; do sleep 0.1; done; echo "$TANDEM_ROLE $TANDEM_GROUP $0" >>/run/$TANDEM_NODE', "$HOME; *"]
 timeout-ms = 120000
@@ -27,10 +28,10 @@ role = "active"
 group = "pair"
 command = ["/bin/sh", "-c", "echo last >>/run/{node}; exit 3"]
 "#;
-const ACTIVE: &str = "active pair $HOME; *\nlast\n";
-const STANDBY: &str = "standby pair $HOME; *\n";
+const ACTIVE_HOOK_OUTPUT: &str = "active pair $HOME; *\nlast\n";
+const STANDBY_HOOK_OUTPUT: &str = "standby pair $HOME; *\n";
 
-fn has_run(side: Side, expected: &str) -> Result<()> {
+fn wait_for_hook_output(side: Side, expected: &str) -> Result<()> {
     wait::until_true(expected, || {
         let log = std::fs::read_to_string(format!("/run/{}", side.name()))?;
         ensure!(log.ends_with(expected), "{log}");
@@ -39,11 +40,11 @@ fn has_run(side: Side, expected: &str) -> Result<()> {
 }
 
 pub(super) fn hooks_run_in_order_and_never_delay_a_takeover(sandbox: &Sandbox) -> Result<()> {
-    private_run_directory()?;
-    let (mut pair, active) = start(sandbox, HOOKS, "")?;
+    mount_private_run_dir()?;
+    let (mut pair, active) = start_pair_with_hooks(sandbox, HOOKS_CONFIG, "")?;
     let standby = active.other();
-    has_run(active, ACTIVE)?;
-    has_run(standby, STANDBY)?;
+    wait_for_hook_output(active, ACTIVE_HOOK_OUTPUT)?;
+    wait_for_hook_output(standby, STANDBY_HOOK_OUTPUT)?;
     let alarms = pair.wait_for_alarm(active, "hook-failed")?.concat();
     ensure!(
         ["cannot start", "killed after 200 ms", "exit status: 3"]
@@ -53,18 +54,19 @@ pub(super) fn hooks_run_in_order_and_never_delay_a_takeover(sandbox: &Sandbox) -
     );
 
     std::fs::write("/run/hold", "")?;
-    pair.fail(active)?;
+    pair.power_off(active)?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
     transfer_bulk(&mut client, &mut server)?;
-    has_run(standby, STANDBY)?;
+    wait_for_hook_output(standby, STANDBY_HOOK_OUTPUT)?;
     std::fs::remove_file("/run/hold")?;
-    has_run(standby, ACTIVE)?;
-    has_run(active, ACTIVE)?;
+    wait_for_hook_output(standby, ACTIVE_HOOK_OUTPUT)?;
+    wait_for_hook_output(active, ACTIVE_HOOK_OUTPUT)?;
     pair.terminate(Member::Node(standby))?;
-    has_run(standby, &[ACTIVE, STANDBY].concat())
+    wait_for_hook_output(standby, &[ACTIVE_HOOK_OUTPUT, STANDBY_HOOK_OUTPUT].concat())
 }
 
-/// Each hook appends its user, groups, capability sets and variable names to a file.
+/// Hooks for `node.toml` that run as other users. The first appends its user, groups, capability sets and variable
+/// names to a file; the second's user does not exist.
 const HOOKS_WITH_USERS: &str = r#"
 [[hook]]
 user = "nobody"
@@ -77,7 +79,7 @@ command = ["/bin/sh", "-c", "echo ran >>/run/{node}"]
 "#;
 
 pub(super) fn a_hook_with_a_user_inherits_no_privileges(sandbox: &Sandbox) -> Result<()> {
-    private_run_directory()?;
+    mount_private_run_dir()?;
     let nobody = nix::unistd::User::from_name("nobody")?.context("no user nobody")?;
     let mut can_change_user = true;
     for side in Side::BOTH {
@@ -86,7 +88,7 @@ pub(super) fn a_hook_with_a_user_inherits_no_privileges(sandbox: &Sandbox) -> Re
         // A sandbox that was started without root has only one user.
         can_change_user &= nix::unistd::chown(log.as_str(), Some(nobody.uid), None).is_ok();
     }
-    let (pair, active) = start(sandbox, HOOKS_WITH_USERS, "")?;
+    let (pair, active) = start_pair_with_hooks(sandbox, HOOKS_WITH_USERS, "")?;
     let alarms = pair.wait_for_alarm(active, "hook-failed")?.concat();
     ensure!(alarms.contains("no user no-such-account"), "{alarms}");
     let log = std::fs::read_to_string(format!("/run/{}", active.name()))?;

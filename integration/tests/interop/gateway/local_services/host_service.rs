@@ -5,7 +5,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{bytes, connect, expect_no_datagram, receive, transfer_bulk, udp_to};
+use integration::sockets::{
+    connect_tcp, connect_udp, expect_no_datagram, receive_datagram, seeded_bytes, transfer_bulk,
+};
 use integration::{Pair, packages, wait};
 use lab::cluster::Member;
 use lab::host::Host;
@@ -14,26 +16,29 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6, LAN_GATEWAY, LAN_GATEWAY_V6, WAN_ADDRESS};
 
-use super::{configure, prints, private_run_directory, run, start};
+use super::{
+    configure_lan_interface, mount_private_run_dir, run_on_host, start_pair_with_hooks,
+    wait_for_output,
+};
 
 /// The gateway's and the client's address of each family.
-const FAMILIES: [(IpAddr, IpAddr); 2] = [
+const GATEWAY_AND_CLIENT_IPS: [(IpAddr, IpAddr); 2] = [
     (IpAddr::V4(LAN_GATEWAY), IpAddr::V4(CLIENT)),
     (IpAddr::V6(LAN_GATEWAY_V6), IpAddr::V6(CLIENT_V6)),
 ];
 
-/// Logs in to a server of [`start_sshds`].
-pub(crate) const SSH: &str = "ssh -qnT -F none -i /run/key -o IdentityAgent=none -o BatchMode=yes -o ConnectTimeout=5 \
+/// The ssh command line, without a destination, that logs in to a server started by [`start_sshds`].
+pub(crate) const SSH_COMMAND: &str = "ssh -qnT -F none -i /run/key -o IdentityAgent=none -o BatchMode=yes -o ConnectTimeout=5 \
     -o StrictHostKeyChecking=no -o UserKnownHostsFile=/run/known_hosts";
 
 /// Starts an sshd that prints the node's name and the client's address.
-fn sshd(pair: &Pair, side: Side) -> Result<Process> {
-    let (home, name) = (pair.home(Member::Node(side)), side.name());
+fn start_sshd(pair: &Pair, side: Side) -> Result<Process> {
+    let (home, name) = (pair.member_dir(Member::Node(side)), side.name());
     let config = format!(
         "HostKey /run/key\nAuthorizedKeysFile /run/key.pub\nPidFile none\nForceCommand echo node {name} $SSH_CLIENT\n"
     );
     std::fs::write(home.join("sshd_config"), config)?;
-    let mut command = Command::new(packages::program("sshd")?);
+    let mut command = Command::new(packages::find_program("sshd")?);
     command
         .args(["-D", "-e", "-f"])
         .arg(home.join("sshd_config"));
@@ -45,9 +50,9 @@ fn sshd(pair: &Pair, side: Side) -> Result<Process> {
     )?)
 }
 
-fn serves(pair: &Pair, side: Side, (gateway, client): (IpAddr, IpAddr)) -> Result<()> {
-    let ssh = format!("{SSH} {gateway}");
-    prints(
+fn check_ssh_and_https(pair: &Pair, side: Side, (gateway, client): (IpAddr, IpAddr)) -> Result<()> {
+    let ssh = format!("{SSH_COMMAND} {gateway}");
+    wait_for_output(
         &pair.network.client,
         &ssh,
         &format!("node {} {client} ", side.name()),
@@ -56,11 +61,11 @@ fn serves(pair: &Pair, side: Side, (gateway, client): (IpAddr, IpAddr)) -> Resul
         "curl -qskf -m 5 --noproxy * https://{}/",
         SocketAddr::new(gateway, 8443)
     );
-    prints(&pair.network.client, &curl, "<title>").map(drop)
+    wait_for_output(&pair.network.client, &curl, "<title>").map(drop)
 }
 
 pub(crate) fn start_sshds(pair: &Pair) -> Result<[Process; 2]> {
-    private_run_directory()?;
+    mount_private_run_dir()?;
     std::fs::create_dir("/run/sshd")?;
     ensure!(
         Command::new("ssh-keygen")
@@ -68,11 +73,13 @@ pub(crate) fn start_sshds(pair: &Pair) -> Result<[Process; 2]> {
             .status()?
             .success()
     );
-    Ok([sshd(pair, Side::A)?, sshd(pair, Side::B)?])
+    Ok([start_sshd(pair, Side::A)?, start_sshd(pair, Side::B)?])
 }
 
-pub(super) fn ssh_and_the_web_page_follow_the_role(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start(sandbox, "", "")?;
+pub(super) fn ssh_and_https_on_the_virtual_address_follow_the_active_node(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, active) = start_pair_with_hooks(sandbox, "", "")?;
     let _daemons = start_sshds(&pair)?;
     pair.configure(
         active,
@@ -82,7 +89,7 @@ pub(super) fn ssh_and_the_web_page_follow_the_role(sandbox: &Sandbox) -> Result<
             "router pair node b api-address 0.0.0.0",
         ],
     )?;
-    configure(
+    configure_lan_interface(
         &pair,
         active,
         "lan",
@@ -92,19 +99,19 @@ pub(super) fn ssh_and_the_web_page_follow_the_role(sandbox: &Sandbox) -> Result<
         ],
     )?;
     for side in Side::BOTH {
-        serves(&pair, side, (side.lan().into(), CLIENT.into()))?;
+        check_ssh_and_https(&pair, side, (side.lan_address().into(), CLIENT.into()))?;
     }
-    FAMILIES
+    GATEWAY_AND_CLIENT_IPS
         .into_iter()
-        .try_for_each(|it| serves(&pair, active, it))?;
+        .try_for_each(|it| check_ssh_and_https(&pair, active, it))?;
     pair.wait_for_verdict(active, "protected")?;
-    pair.fail(active)?;
-    FAMILIES
+    pair.power_off(active)?;
+    GATEWAY_AND_CLIENT_IPS
         .into_iter()
-        .try_for_each(|it| serves(&pair, active.other(), it))
+        .try_for_each(|it| check_ssh_and_https(&pair, active.other(), it))
 }
 
-fn kernel_state(node: &Host) -> Result<String> {
+fn kernel_routing_state(node: &Host) -> Result<String> {
     [
         "ip -4 rule",
         "ip -6 rule",
@@ -112,33 +119,35 @@ fn kernel_state(node: &Host) -> Result<String> {
         "ip route show table all",
     ]
     .iter()
-    .map(|it| run(node, it))
+    .map(|it| run_on_host(node, it))
     .collect()
 }
 
-pub(super) fn only_the_access_policy_opens_a_port(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start(sandbox, "", "")?;
+pub(super) fn host_service_port_is_reachable_only_if_its_access_policy_allows(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, active) = start_pair_with_hooks(sandbox, "", "")?;
     let (node, client) = (pair.host(Member::Node(active)), &pair.network.client);
-    let (before, routes) = (kernel_state(node)?, run(node, "ip route")?);
+    let (before, routes) = (kernel_routing_state(node)?, run_on_host(node, "ip route")?);
     let ntp = node.run(|| UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 123)))??;
     let _on_standby = pair
         .host(Member::Node(active.other()))
         .run(|| UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 123)))??;
     let is_dropped = |from: &Host, reason: &str| {
         let (socket, count) = (
-            udp_to(from, (LAN_GATEWAY, 123).into())?,
-            pair.dropped(active, reason)?,
+            connect_udp(from, (LAN_GATEWAY, 123).into())?,
+            pair.drop_count(active, reason)?,
         );
         wait::until_true(reason, || {
             let _may_be_refused = socket.send(b"time");
-            Ok(pair.dropped(active, reason)? > count)
+            Ok(pair.drop_count(active, reason)? > count)
         })?;
         expect_no_datagram(&ntp, Duration::from_millis(200))
     };
     is_dropped(client, "no-service")?;
-    configure(&pair, active, "lan", &["host-service ntp enabled true"])?;
+    configure_lan_interface(&pair, active, "lan", &["host-service ntp enabled true"])?;
     is_dropped(client, "host-service-denied")?;
-    configure(
+    configure_lan_interface(
         &pair,
         active,
         "lan",
@@ -150,51 +159,51 @@ pub(super) fn only_the_access_policy_opens_a_port(sandbox: &Sandbox) -> Result<(
             "host-service custom access-policy lan permission allow",
         ],
     )?;
-    carries_tcp_and_fragments(&pair, active)?;
+    check_tcp_and_fragments(&pair, active)?;
     // Its listener has closed, which would make the nodes unready.
-    configure(&pair, active, "lan", &["host-service dns enabled false"])?;
+    configure_lan_interface(&pair, active, "lan", &["host-service dns enabled false"])?;
     is_dropped(client, "host-service-denied")?;
-    run(
+    run_on_host(
         &pair.network.server,
         &format!("ip route replace {LAN_GATEWAY} via {WAN_ADDRESS}"),
     )?;
     is_dropped(&pair.network.server, "host-service-denied")?;
     // The kernel must not accept its internal address from the LAN.
-    run(
+    run_on_host(
         client,
-        &format!("ip route add 198.19.240.1 via {}", active.lan()),
+        &format!("ip route add 198.19.240.1 via {}", active.lan_address()),
     )?;
-    udp_to(client, "198.19.240.1:123".parse()?)?.send(b"time")?;
+    connect_udp(client, "198.19.240.1:123".parse()?)?.send(b"time")?;
     expect_no_datagram(&ntp, Duration::from_millis(300))?;
-    ensure!(run(node, "ip route")? == routes);
+    ensure!(run_on_host(node, "ip route")? == routes);
 
     pair.kill(Member::Node(active))?;
     pair.start(Member::Node(active))?;
     pair.wait_until_ready()?;
     pair.terminate(Member::Node(active))?;
-    let after = kernel_state(pair.host(Member::Node(active)))?;
+    let after = kernel_routing_state(pair.host(Member::Node(active)))?;
     ensure!(after == before, "{before}\n{after}");
     Ok(())
 }
 
-fn carries_tcp_and_fragments(pair: &Pair, active: Side) -> Result<()> {
+fn check_tcp_and_fragments(pair: &Pair, active: Side) -> Result<()> {
     let (node, client) = (pair.host(Member::Node(active)), &pair.network.client);
-    run(client, "ethtool -K lan0 tx on tso on gso on")?;
+    run_on_host(client, "ethtool -K lan0 tx on tso on gso on")?;
     let listener = node.run(|| TcpListener::bind((Ipv6Addr::UNSPECIFIED, 8081)))??;
-    for (gateway, source) in FAMILIES {
+    for (gateway, source) in GATEWAY_AND_CLIENT_IPS {
         let mut near = wait::until("a connection", || {
-            connect(client, (gateway, 8081).into()).map(Some)
+            connect_tcp(client, (gateway, 8081).into()).map(Some)
         })?;
         let (mut far, from) = listener.accept()?;
         ensure!(from.ip().to_canonical() == source, "{from}");
         if gateway.is_ipv4() {
             // The connection survives a commit and the repair of a deleted rule.
-            configure(pair, active, "lan", &["address 192.0.2.9 prefix-length 24"])?;
-            run(node, "ip rule del table 7400")?;
+            configure_lan_interface(pair, active, "lan", &["address 192.0.2.9 prefix-length 24"])?;
+            run_on_host(node, "ip rule del table 7400")?;
         }
         transfer_bulk(&mut near, &mut far)?;
 
-        let query = udp_to(client, (gateway, 53).into())?;
+        let query = connect_udp(client, (gateway, 53).into())?;
         query.send(b"query")?;
         let refusal = query
             .recv(&mut [0; 16])
@@ -207,10 +216,12 @@ fn carries_tcp_and_fragments(pair: &Pair, active: Side) -> Result<()> {
         let internal = far.local_addr()?.ip().to_canonical();
         let server = node.run(|| UdpSocket::bind((internal, 53)))??;
         server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-        query.send(&bytes(1, 4_000))?;
-        let (datagram, from) = receive(&server).context("a fragmented query")?;
+        query.send(&seeded_bytes(1, 4_000))?;
+        let (datagram, from) = receive_datagram(&server).context("a fragmented query")?;
         server.send_to(&datagram, from)?;
-        ensure!(receive(&query).context("a fragmented reply")?.0 == bytes(1, 4_000));
+        ensure!(
+            receive_datagram(&query).context("a fragmented reply")?.0 == seeded_bytes(1, 4_000)
+        );
     }
     Ok(())
 }

@@ -5,24 +5,24 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{connect, listener, transfer_bulk};
+use integration::sockets::{connect_tcp, listen_tcp, transfer_bulk};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
 
-use super::{prints, private_run_directory, run, start};
+use super::{mount_private_run_dir, run_on_host, start_pair_with_hooks, wait_for_output};
 
-const PAGE: &str = include_str!("../../../../../docs/operate/wireguard.md");
+const WIREGUARD_DOC: &str = include_str!("../../../../../docs/operate/wireguard.md");
 
-fn block(language: &str) -> Result<&'static str> {
-    let (_, rest) = PAGE
+fn doc_code_block(language: &str) -> Result<&'static str> {
+    let (_, rest) = WIREGUARD_DOC
         .split_once(&format!("```{language}\n"))
         .context("no such code block")?;
     Ok(rest.split_once("```").context("unclosed code block")?.0)
 }
 
-/// A private key and its public key.
-fn key_pair() -> Result<(String, String)> {
+/// Generates a `WireGuard` private key and its public key.
+fn generate_key_pair() -> Result<(String, String)> {
     let output = Command::new("sh")
         .args(["-c", "key=$(wg genkey); echo $key; echo $key | wg pubkey"])
         .output()?;
@@ -31,7 +31,7 @@ fn key_pair() -> Result<(String, String)> {
     Ok((private.to_owned(), public.to_owned()))
 }
 
-fn write(path: &str, text: &str) -> Result<()> {
+fn write_private_file(path: &str, text: &str) -> Result<()> {
     std::fs::write(path, text)?;
     Ok(std::fs::set_permissions(
         path,
@@ -39,31 +39,31 @@ fn write(path: &str, text: &str) -> Result<()> {
     )?)
 }
 
-pub(super) fn the_wireguard_recipe_survives_a_node_failure(sandbox: &Sandbox) -> Result<()> {
-    private_run_directory()?;
-    write_files()?;
-    let hook = block("toml")?
+pub(super) fn documented_wireguard_setup_survives_a_node_failure(sandbox: &Sandbox) -> Result<()> {
+    mount_private_run_dir()?;
+    write_wireguard_files()?;
+    let hook = doc_code_block("toml")?
         .replace("/etc/tandem", "/run")
         .replace("/etc/wireguard/wg0", "/run/wg{node}");
-    let config = block("conf")?;
+    let config = doc_code_block("conf")?;
     let (_, node) = config
         .split_once("\n\n")
         .context("no paragraph for the node")?;
-    let (mut pair, active) = start(
+    let (mut pair, active) = start_pair_with_hooks(
         sandbox,
         &hook,
         &[config, &node.replace("node a", "node b")].concat(),
     )?;
-    prints(
+    wait_for_output(
         pair.host(Member::Node(active)),
         "ip route show table 100",
         "default",
     )?;
-    ensure!(!run(pair.host(Member::Node(active.other())), "ip -br link")?.contains("wg"));
+    ensure!(!run_on_host(pair.host(Member::Node(active.other())), "ip -br link")?.contains("wg"));
 
-    run(&pair.network.server, "wg-quick up /run/laptop.conf")?;
-    let listener = listener(&pair.network.client, CLIENT.into())?;
-    let mut remote = connect(&pair.network.server, listener.local_addr()?)?;
+    run_on_host(&pair.network.server, "wg-quick up /run/laptop.conf")?;
+    let listener = listen_tcp(&pair.network.client, CLIENT.into())?;
+    let mut remote = connect_tcp(&pair.network.server, listener.local_addr()?)?;
     let (mut local, from) = listener.accept()?;
     ensure!(from.ip().to_string() == "198.19.1.2", "{from}");
     transfer_bulk(&mut remote, &mut local)?;
@@ -72,13 +72,13 @@ pub(super) fn the_wireguard_recipe_survives_a_node_failure(sandbox: &Sandbox) ->
     });
     let refusal = pair.run_cli(active, &["shell", &clash[0], &clash[1], "commit"])?;
     ensure!(
-        refusal.exit != Some(0) && refusal.text.contains("already exists"),
+        refusal.exit_code != Some(0) && refusal.text.contains("already exists"),
         "{refusal:?}"
     );
 
     pair.wait_for_verdict(active, "protected")?;
     pair.wait_for_replication(1)?;
-    pair.fail(active)?;
+    pair.power_off(active)?;
     // The client starts a new handshake after 15 s without a reply, and TCP has backed off by then.
     for stream in [&remote, &local] {
         stream.set_read_timeout(Some(Duration::from_secs(70)))?;
@@ -87,24 +87,24 @@ pub(super) fn the_wireguard_recipe_survives_a_node_failure(sandbox: &Sandbox) ->
     transfer_bulk(&mut remote, &mut local)?;
     let survivor = Member::Node(active.other());
     pair.terminate(survivor)?;
-    let links = run(pair.host(survivor), "ip -br link")?;
+    let links = run_on_host(pair.host(survivor), "ip -br link")?;
     ensure!(!links.contains("host0"), "{links}");
     Ok(())
 }
 
-fn write_files() -> Result<()> {
-    let (gateway, laptop) = (key_pair()?, key_pair()?);
+fn write_wireguard_files() -> Result<()> {
+    let (gateway, laptop) = (generate_key_pair()?, generate_key_pair()?);
     // The nodes share a file system here, so their tunnels need different names.
     for path in ["/run/wga.conf", "/run/wgb.conf"] {
-        write(
+        write_private_file(
             path,
-            &block("ini")?
+            &doc_code_block("ini")?
                 .replace("GATEWAY_PRIVATE_KEY", &gateway.0)
                 .replace("CLIENT_PUBLIC_KEY", &laptop.1),
         )?;
     }
-    write("/run/wireguard-hook", block("sh")?)?;
-    write(
+    write_private_file("/run/wireguard-hook", doc_code_block("sh")?)?;
+    write_private_file(
         "/run/laptop.conf",
         &format!(
             "[Interface]\nPrivateKey = {}\nAddress = 198.19.1.2/32\nMTU = 1420\n\

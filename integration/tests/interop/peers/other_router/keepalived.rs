@@ -4,12 +4,14 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use integration::Pair;
-use integration::packages::program;
+use integration::packages::find_program;
 use lab::host::Host;
 use lab::process::Process;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 
-use super::{LINK_LOCAL, OTHER_ROUTER_HOST, Router, create_router_host, lan_addresses};
+use super::{
+    OTHER_ROUTER_HOST, ThirdPartyRouter, VIRTUAL_LINK_LOCAL, create_router_host, lan_addresses,
+};
 
 /// A keepalived process on its own host.
 pub(crate) struct Keepalived {
@@ -36,8 +38,8 @@ impl Keepalived {
         let home = pair.directory().join(&name);
         std::fs::create_dir_all(&home)?;
         let file = home.join("keepalived.conf");
-        std::fs::write(&file, configuration(mode, priority))?;
-        let mut command = Command::new(program("keepalived")?);
+        std::fs::write(&file, keepalived_config(mode, priority))?;
+        let mut command = Command::new(find_program("keepalived")?);
         command.arg("--use-file").arg(&file);
         command.arg("--pid").arg(home.join("pid"));
         command.arg("--vrrp_pid").arg(home.join("vrrp.pid"));
@@ -57,7 +59,7 @@ impl Keepalived {
     }
 }
 
-impl Router for Keepalived {
+impl ThirdPartyRouter for Keepalived {
     fn start(pair: &Pair, priority: u8) -> Result<Self> {
         Self::start_in_mode(VrrpMode::Multicast, pair, priority)
     }
@@ -86,7 +88,7 @@ impl Router for Keepalived {
 
 /// Builds `keepalived.conf`. The startup delay lets keepalived receive Tandem's advertisements before it would take
 /// over.
-fn configuration(mode: VrrpMode, priority: u8) -> String {
+fn keepalived_config(mode: VrrpMode, priority: u8) -> String {
     let instance = |name: &str, interval: &str, addresses: &str, more: &str| {
         format!(
             "vrrp_instance {name} {{
@@ -104,7 +106,7 @@ fn configuration(mode: VrrpMode, priority: u8) -> String {
         )
     };
     let v4 = format!("{LAN_GATEWAY}/24");
-    let v6 = format!("{LINK_LOCAL}/64\n        {LAN_GATEWAY_V6}/64");
+    let v6 = format!("{VIRTUAL_LINK_LOCAL}/64\n        {LAN_GATEWAY_V6}/64");
     let both = |four: &str, six: &str| {
         instance("lan4", "0.1", &v4, four) + &instance("lan6", "0.1", &v6, six)
     };

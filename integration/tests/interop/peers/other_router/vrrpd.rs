@@ -5,12 +5,12 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use integration::Pair;
 use integration::frr::Frr;
-use integration::packages::program;
+use integration::packages::find_program;
 use lab::host::Host;
 use lab::process::Process;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 
-use super::{LINK_LOCAL, Router, create_router_host};
+use super::{ThirdPartyRouter, VIRTUAL_LINK_LOCAL, create_router_host};
 
 /// FRR's vrrpd on its own host.
 pub(crate) struct Vrrpd {
@@ -18,8 +18,8 @@ pub(crate) struct Vrrpd {
     _host: Host,
 }
 
-impl Router for Vrrpd {
-    /// Also creates a macvlan device with the virtual MAC address for each family, since vrrpd does not.
+impl ThirdPartyRouter for Vrrpd {
+    /// Starts FRR's vrrpd on a new host, after creating a macvlan device with the virtual MAC address for each family.
     fn start(pair: &Pair, priority: u8) -> Result<Self> {
         let host = create_router_host(pair, "vrrpd")?;
         for (family, address) in [
@@ -35,7 +35,7 @@ impl Router for Vrrpd {
                 format!("address add {address} dev {device}"),
                 format!("link set {device} up"),
             ] {
-                let mut command = Command::new(program("ip")?);
+                let mut command = Command::new(find_program("ip")?);
                 command.args(words.split(' '));
                 ensure!(host.spawn(command)?.wait()?.success(), "ip {words}");
             }
@@ -46,7 +46,7 @@ impl Router for Vrrpd {
  vrrp 10 priority {priority}
  vrrp 10 advertisement-interval 100
  vrrp 10 ip {LAN_GATEWAY}
- vrrp 10 ipv6 {LINK_LOCAL}
+ vrrp 10 ipv6 {VIRTUAL_LINK_LOCAL}
  vrrp 10 ipv6 {LAN_GATEWAY_V6}
 "
         );

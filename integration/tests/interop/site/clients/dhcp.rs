@@ -9,22 +9,22 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::{packages, wait};
-use lab::host::{Change, Host};
+use lab::host::{Host, NetChange};
 use lab::process::Process;
 use lab::traffic::unix_nanos;
 use types::MacAddr;
 
 use super::{Client, WrongAnswer};
-use crate::site::timeline::since;
-use crate::site::topology::DEVICE;
+use crate::site::timeline::elapsed_since;
+use crate::site::topology::HOST_DEVICE;
 
-/// The client renews early, so the server's lease time can keep its default.
-const SETTINGS: &str =
+/// The contents of `dhclient.conf`. The client renews early, so the server's lease time can keep its default.
+const DHCLIENT_CONF: &str =
     "initial-interval 1; backoff-cutoff 1; retry 1; supersede dhcp-renewal-time 3;\n";
-const TIMEOUT: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(100);
+const DHCP_ACK_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The files of dhclient on one host.
+/// A host and its directory of dhclient files, from which dhclient processes are started.
 #[derive(Clone)]
 pub(crate) struct Dhclient {
     host: Arc<Host>,
@@ -37,7 +37,7 @@ impl Dhclient {
         fs::create_dir(&home)?;
         for (file, text) in [
             ("script", include_str!("dhclient-script.sh")),
-            ("conf", SETTINGS),
+            ("conf", DHCLIENT_CONF),
             ("leases", ""),
             ("acks", ""),
         ] {
@@ -50,16 +50,16 @@ impl Dhclient {
         })
     }
 
-    /// Renews one lease, whose address must never change.
-    pub(crate) fn renewals(self) -> Result<Client> {
+    /// Creates a client that keeps renewing one lease, and fails if its address changes.
+    pub(crate) fn renewing_client(self) -> Result<Client> {
         let mut process = self.spawn("-d")?;
-        Ok(Client::new(POLL, move || {
+        Ok(Client::new(POLL_INTERVAL, move || {
             ensure!(
                 process.try_wait()?.is_none(),
                 "dhclient exited: {}",
                 process.log_tail(3)
             );
-            let address = self.await_ack(self.acks()?.lines().count())?;
+            let address = self.await_ack(self.acked_addresses()?.lines().count())?;
             let first = self.await_ack(0)?;
             ensure!(
                 address == first,
@@ -69,15 +69,16 @@ impl Dhclient {
         }))
     }
 
-    /// Gets a lease as a new host each time, and releases it so that the pool lasts.
-    pub(crate) fn new_leases(self, lan_number: u8, resident: Self) -> Client {
+    /// Creates a client that obtains a lease with a new MAC address on each attempt, and releases it so that the pool
+    /// lasts.
+    pub(crate) fn new_lease_client(self, lan_number: u8, resident: Self) -> Client {
         let (mut count, mut process) = (0_u16, None);
         Client::new(Duration::from_secs(2), move || {
             // After a failed attempt the same dhclient keeps asking.
             if process.is_none() {
                 let [high, low] = count.to_be_bytes();
-                self.host.apply(&[Change::Mac(
-                    DEVICE,
+                self.host.apply(&[NetChange::Mac(
+                    HOST_DEVICE,
                     MacAddr([2, 1, 0, lan_number, high, low]),
                 )])?;
                 fs::write(self.home.join("leases"), "")?;
@@ -86,7 +87,7 @@ impl Dhclient {
             }
             let address = self.await_ack(0)?;
             ensure!(
-                resident.acks()?.lines().all(|it| it != address),
+                resident.acked_addresses()?.lines().all(|it| it != address),
                 WrongAnswer(format!("{address} was leased to two hosts"))
             );
             count = count.wrapping_add(1);
@@ -100,7 +101,7 @@ impl Dhclient {
     }
 
     fn spawn(&self, mode: &str) -> Result<Process> {
-        let mut command = Command::new(packages::program("dhclient")?);
+        let mut command = Command::new(packages::find_program("dhclient")?);
         for (flag, file) in [
             ("-cf", "conf"),
             ("-sf", "script"),
@@ -110,7 +111,7 @@ impl Dhclient {
             command.arg(flag).arg(self.home.join(file));
         }
         let acks = format!("ACKS={}", self.home.join("acks").display());
-        command.args(["--no-pid", "-e", &acks, mode, DEVICE]);
+        command.args(["--no-pid", "-e", &acks, mode, HOST_DEVICE]);
         Ok(Process::start(
             &self.host,
             "dhclient",
@@ -119,25 +120,25 @@ impl Dhclient {
         )?)
     }
 
-    fn acks(&self) -> Result<String> {
+    fn acked_addresses(&self) -> Result<String> {
         Ok(fs::read_to_string(self.home.join("acks"))?)
     }
 
-    /// Returns the address of the DHCPACK with this index.
+    /// Waits for DHCPACK number `index`, counted from zero, and returns its address.
     fn await_ack(&self, index: usize) -> Result<String> {
-        let start = wait::now();
+        let start = wait::monotonic_now();
         loop {
-            if let Some(address) = self.acks()?.lines().nth(index) {
+            if let Some(address) = self.acked_addresses()?.lines().nth(index) {
                 return Ok(address.to_owned());
             }
-            ensure!(since(start) < TIMEOUT, "no DHCPACK");
-            std::thread::sleep(POLL);
+            ensure!(elapsed_since(start) < DHCP_ACK_TIMEOUT, "no DHCPACK");
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
-/// Succeeds while the provider's lease file has a lease that has not expired.
-pub(crate) fn provider_lease(file: PathBuf) -> Client {
+/// Creates a client that succeeds while the provider's lease `file` has an unexpired lease for the router.
+pub(crate) fn provider_lease_client(file: PathBuf) -> Client {
     Client::new(Duration::from_secs(1), move || {
         let text = fs::read_to_string(&file)?;
         let (expiry, _) = text.split_once(' ').context("the provider has no lease")?;

@@ -12,14 +12,14 @@ use socket2::SockRef;
 
 use super::{Client, WrongAnswer};
 
-const TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Several segments, so that segmentation offload and GRO apply.
+const TCP_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The size of an echoed block. It spans several TCP segments, so that segmentation offload and GRO apply.
 const BLOCK_BYTES: usize = 4_096;
 
-/// Accepts connections over IPv4 and IPv6 until it is dropped.
-pub(crate) struct Server(TcpListener);
+/// A TCP server on IPv4 and IPv6 that sends the client's address and then echoes. Stops accepting on drop.
+pub(crate) struct TcpEchoServer(TcpListener);
 
-impl Server {
+impl TcpEchoServer {
     pub(crate) fn start(host: &Host, port: u16) -> Result<Self> {
         let listener = host.run(|| TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)))??;
         let server = Self(listener.try_clone()?);
@@ -37,7 +37,7 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for TcpEchoServer {
     fn drop(&mut self) {
         let _ends_accept = SockRef::from(&self.0).shutdown(Shutdown::Both);
     }
@@ -48,38 +48,38 @@ struct Connection {
     /// The client's address as the server sees it.
     source: IpAddr,
     sequence: u32,
-    /// Sent, and not echoed yet.
-    pending: Vec<u8>,
+    /// The bytes that were sent but not yet echoed.
+    pending_echo: Vec<u8>,
 }
 
 impl Connection {
     fn open(server: SocketAddr) -> Result<Self> {
-        let mut stream = TcpStream::connect_timeout(&server, TIMEOUT)?;
+        let mut stream = TcpStream::connect_timeout(&server, TCP_TIMEOUT)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_read_timeout(Some(TCP_TIMEOUT))?;
         let mut source = [0; 16];
         stream.read_exact(&mut source).context("no greeting")?;
         Ok(Self {
             stream,
             source: Ipv6Addr::from(source).to_canonical(),
             sequence: 0,
-            pending: Vec::new(),
+            pending_echo: Vec::new(),
         })
     }
 
-    /// Completes a block that an earlier call left, and then exchanges a new one.
-    fn exchange(&mut self) -> Result<()> {
-        self.receive()?;
+    /// Reads any echo outstanding from an earlier call, then sends a new block and verifies its echo.
+    fn exchange_block(&mut self) -> Result<()> {
+        self.read_pending_echo()?;
         self.sequence += 1;
         let block = self.sequence.to_be_bytes().repeat(BLOCK_BYTES / 4);
         self.stream.write_all(&block)?;
-        self.pending = block;
-        self.receive()
+        self.pending_echo = block;
+        self.read_pending_echo()
     }
 
-    fn receive(&mut self) -> Result<()> {
-        while !self.pending.is_empty() {
-            let mut echo = vec![0; self.pending.len()];
+    fn read_pending_echo(&mut self) -> Result<()> {
+        while !self.pending_echo.is_empty() {
+            let mut echo = vec![0; self.pending_echo.len()];
             match self.stream.read(&mut echo) {
                 Ok(0) => bail!("the connection was reset or closed"),
                 Ok(length) => echo.truncate(length),
@@ -87,24 +87,25 @@ impl Connection {
                 Err(error) => return Err(error.into()),
             }
             ensure!(
-                self.pending.starts_with(&echo),
+                self.pending_echo.starts_with(&echo),
                 WrongAnswer("the echo differs".to_owned())
             );
-            self.pending.drain(..echo.len());
+            self.pending_echo.drain(..echo.len());
         }
         Ok(())
     }
 }
 
-/// Opens a connection for each attempt.
-pub(crate) fn new_connections(server: SocketAddr) -> Client {
+/// Creates a client that opens a new TCP connection to `server` on each attempt.
+pub(crate) fn new_connection_client(server: SocketAddr) -> Client {
     Client::new(Duration::from_secs(1), move || {
-        Connection::open(server)?.exchange()
+        Connection::open(server)?.exchange_block()
     })
 }
 
-/// Keeps one connection. With `source`, it waits for one that is translated to that address.
-pub(crate) fn long_connection(server: SocketAddr, source: Option<IpAddr>) -> Client {
+/// Creates a client that keeps one TCP connection to `server`. If `source` is set, it retries until NAT translates it
+/// to that address.
+pub(crate) fn long_connection_client(server: SocketAddr, source: Option<IpAddr>) -> Client {
     let reconnect = Arc::new(AtomicBool::new(false));
     let (flag, mut current) = (Arc::clone(&reconnect), None::<Connection>);
     let attempt = move || {
@@ -112,7 +113,7 @@ pub(crate) fn long_connection(server: SocketAddr, source: Option<IpAddr>) -> Cli
             current = None;
         }
         if let Some(connection) = &mut current {
-            return connection.exchange();
+            return connection.exchange_block();
         }
         let connection = Connection::open(server)?;
         ensure!(
@@ -120,10 +121,10 @@ pub(crate) fn long_connection(server: SocketAddr, source: Option<IpAddr>) -> Cli
             "translated to {}",
             connection.source
         );
-        current.insert(connection).exchange()
+        current.insert(connection).exchange_block()
     };
     Client {
-        reconnect: Some(reconnect),
+        may_reconnect: Some(reconnect),
         ..Client::new(Duration::from_millis(250), attempt)
     }
 }

@@ -8,33 +8,36 @@ fn group_split_from_the_first_group_tries_to_join_it_every_ten_seconds() {
         affinity: GroupAffinity::Split,
         peer: None,
         peer_readiness: PeerReadiness::Unavailable,
-        ..facts()
+        ..default_facts()
     };
     let mut placement = Placement::default();
     let outlooks =
-        [0, 9_000, 10_000].map(|at| evaluate(&mut placement, FailbackPolicy::Never, &stray, at));
+        [0, 9_000, 10_000].map(|at| evaluate_at(&mut placement, FailbackPolicy::Never, &stray, at));
     assert_eq!(
         outlooks,
         [
-            NextAction::JoinFirstGroup,
-            NextAction::Stranded,
-            NextAction::JoinFirstGroup
+            PlacementAction::JoinFirstGroup,
+            PlacementAction::CannotJoinFirstGroup,
+            PlacementAction::JoinFirstGroup
         ]
     );
     let useless = PlacementFacts {
         affinity: GroupAffinity::SplitPeerIsolated,
         ..stray
     };
-    let outlook = evaluate(
+    let outlook = evaluate_at(
         &mut Placement::default(),
         FailbackPolicy::Never,
         &useless,
         0,
     );
-    assert_eq!(outlook, NextAction::Stranded);
+    assert_eq!(outlook, PlacementAction::CannotJoinFirstGroup);
     let received = PlacementFacts {
         peer: Some(with_link_down(110)),
         ..stray
     };
-    assert_eq!(action_after_change(received), NextAction::Stranded);
+    assert_eq!(
+        action_after_change(received),
+        PlacementAction::CannotJoinFirstGroup
+    );
 }

@@ -5,12 +5,12 @@ use super::*;
 #[test]
 fn role_returns_after_a_drill_unless_the_peer_is_degraded() {
     let lent = PlacementFacts {
-        request: PlacementRequest::Return,
-        local: effective(200, 0),
-        ..facts()
+        request: PlacementRequest::ReturnAfterDrill,
+        local: effective_priority(200, 0),
+        ..default_facts()
     };
     let theirs_lost = PlacementFacts {
-        peer: Some(effective(110, 50)),
+        peer: Some(effective_priority(110, 50)),
         ..lent
     };
     let unfit = PlacementFacts {
@@ -18,13 +18,13 @@ fn role_returns_after_a_drill_unless_the_peer_is_degraded() {
         ..lent
     };
     for (facts, expected) in [
-        (lent, NextAction::Revert),
-        (theirs_lost, NextAction::NoAction),
-        (unfit, NextAction::NoAction),
+        (lent, PlacementAction::Revert),
+        (theirs_lost, PlacementAction::NoAction),
+        (unfit, PlacementAction::NoAction),
     ] {
         let mut placement = Placement::default();
         assert_eq!(
-            evaluate(&mut placement, FailbackPolicy::Never, &facts, 0),
+            evaluate_at(&mut placement, FailbackPolicy::Never, &facts, 0),
             expected
         );
     }
@@ -45,7 +45,11 @@ fn drill_lasts_ten_seconds_and_its_return_request_expires() {
             0,
             PlacementRequest::StayTemporarily,
         ),
-        (Some(SwitchoverReason::Drill), 10, PlacementRequest::Return),
+        (
+            Some(SwitchoverReason::Drill),
+            10,
+            PlacementRequest::ReturnAfterDrill,
+        ),
         (
             Some(SwitchoverReason::Drill),
             15,
@@ -73,19 +77,20 @@ fn peer_in_maintenance_gets_the_role_if_only_its_link_recovers() {
             local: with_link_down(here),
             peer: Some(EffectivePriority {
                 links_down: 1,
-                ..effective(there, 2_047)
+                ..effective_priority(there, 2_047)
             }),
-            ..facts()
+            ..default_facts()
         };
         let mut placement = Placement::default();
-        evaluate(&mut placement, FailbackPolicy::Never, &both, 10_000);
+        evaluate_at(&mut placement, FailbackPolicy::Never, &both, 10_000);
         let back_there = PlacementFacts {
-            peer: Some(effective(there, 1_023)),
+            peer: Some(effective_priority(there, 1_023)),
             ..both
         };
-        let mut at = |millis| evaluate(&mut placement, FailbackPolicy::Never, &back_there, millis);
-        assert_eq!(at(20_000), NextAction::AwaitConfirmation);
-        assert_eq!(at(20_100), NextAction::SwitchOver);
+        let mut at =
+            |millis| evaluate_at(&mut placement, FailbackPolicy::Never, &back_there, millis);
+        assert_eq!(at(20_000), PlacementAction::AwaitConfirmation);
+        assert_eq!(at(20_100), PlacementAction::SwitchOver);
     }
 }
 
@@ -93,13 +98,18 @@ fn peer_in_maintenance_gets_the_role_if_only_its_link_recovers() {
 fn role_is_not_reverted_during_a_drill() {
     let lent = PlacementFacts {
         request: PlacementRequest::StayTemporarily,
-        ..facts()
+        ..default_facts()
     };
     let mut placement = Placement::default();
-    let first = evaluate(&mut placement, FailbackPolicy::Immediate, &lent, 0);
-    assert_eq!(first, NextAction::StayByRequest);
-    let over = evaluate(&mut placement, FailbackPolicy::Immediate, &facts(), 60_000);
-    assert_eq!(over, NextAction::Revert);
+    let first = evaluate_at(&mut placement, FailbackPolicy::Immediate, &lent, 0);
+    assert_eq!(first, PlacementAction::StayByRequest);
+    let over = evaluate_at(
+        &mut placement,
+        FailbackPolicy::Immediate,
+        &default_facts(),
+        60_000,
+    );
+    assert_eq!(over, PlacementAction::Revert);
 }
 
 #[test]
@@ -108,18 +118,18 @@ fn link_recovering_only_on_the_peer_causes_a_switchover_after_100_ms() {
         local: with_link_down(100),
         peer: Some(with_link_down(100)),
         detection_skew: Duration::from_secs(1),
-        ..facts()
+        ..default_facts()
     };
     let mut placement = Placement::default();
-    evaluate(&mut placement, FailbackPolicy::Never, &facts(), 0);
-    evaluate(&mut placement, FailbackPolicy::Never, &both, 10_000);
+    evaluate_at(&mut placement, FailbackPolicy::Never, &default_facts(), 0);
+    evaluate_at(&mut placement, FailbackPolicy::Never, &both, 10_000);
     let back_there = PlacementFacts {
-        peer: Some(effective(110, 0)),
+        peer: Some(effective_priority(110, 0)),
         ..both
     };
-    let mut at = |millis| evaluate(&mut placement, FailbackPolicy::Never, &back_there, millis);
-    assert_eq!(at(20_000), NextAction::AwaitConfirmation);
-    assert_eq!(at(20_100), NextAction::SwitchOver);
+    let mut at = |millis| evaluate_at(&mut placement, FailbackPolicy::Never, &back_there, millis);
+    assert_eq!(at(20_000), PlacementAction::AwaitConfirmation);
+    assert_eq!(at(20_100), PlacementAction::SwitchOver);
 }
 
 #[test]
@@ -127,20 +137,20 @@ fn operator_switchover_holds_unless_the_peer_regains_a_link() {
     let ordered = PlacementFacts {
         request: PlacementRequest::Stay,
         local: with_link_down(100),
-        ..facts()
+        ..default_facts()
     };
     let crossed = PlacementFacts {
         peer: Some(with_link_down(110)),
         ..ordered
     };
     for (then, expected) in [
-        (ordered, NextAction::StayByRequest),
-        (crossed, NextAction::SwitchOver),
+        (ordered, PlacementAction::StayByRequest),
+        (crossed, PlacementAction::SwitchOver),
     ] {
         let mut placement = Placement::default();
-        evaluate(&mut placement, FailbackPolicy::Never, &then, 0);
-        evaluate(&mut placement, FailbackPolicy::Never, &ordered, 10_000);
-        let later = evaluate(&mut placement, FailbackPolicy::Never, &ordered, 11_000);
+        evaluate_at(&mut placement, FailbackPolicy::Never, &then, 0);
+        evaluate_at(&mut placement, FailbackPolicy::Never, &ordered, 10_000);
+        let later = evaluate_at(&mut placement, FailbackPolicy::Never, &ordered, 11_000);
         assert_eq!(later, expected);
     }
 }
@@ -149,12 +159,12 @@ fn operator_switchover_holds_unless_the_peer_regains_a_link() {
 fn operator_switchover_tolerates_only_losses_that_existed_at_the_request() {
     let mut placement = Placement::default();
     let lost = |lost| PlacementFacts {
-        local: effective(100, lost),
+        local: effective_priority(100, lost),
         request: PlacementRequest::Stay,
-        ..facts()
+        ..default_facts()
     };
     let mut at = |lost_now, millis| {
-        evaluate(
+        evaluate_at(
             &mut placement,
             FailbackPolicy::Never,
             &lost(lost_now),
@@ -162,50 +172,66 @@ fn operator_switchover_tolerates_only_losses_that_existed_at_the_request() {
         )
     };
     at(50, 0);
-    assert_eq!(at(50, 2_000), NextAction::StayByRequest);
+    assert_eq!(at(50, 2_000), PlacementAction::StayByRequest);
     at(0, 3_000);
     at(50, 4_000);
     assert_eq!(
         at(50, 5_000),
-        NextAction::StayByRequest,
+        PlacementAction::StayByRequest,
         "the recovery was too brief"
     );
     at(0, 6_000);
     at(0, 12_000);
     at(50, 13_000);
-    assert_eq!(at(50, 14_000), NextAction::SwitchOver);
+    assert_eq!(at(50, 14_000), PlacementAction::SwitchOver);
 }
 
 #[test]
 fn isolated_node_offers_the_role_even_when_reverts_are_rate_limited() {
     let mut placement = Placement::default();
     for _ in 0..MAX_SWITCHOVERS {
-        let outlook = evaluate(&mut placement, FailbackPolicy::Immediate, &facts(), 60_000);
-        assert_eq!(outlook, NextAction::Revert);
+        let outlook = evaluate_at(
+            &mut placement,
+            FailbackPolicy::Immediate,
+            &default_facts(),
+            60_000,
+        );
+        assert_eq!(outlook, PlacementAction::Revert);
     }
-    let held = evaluate(&mut placement, FailbackPolicy::Immediate, &facts(), 60_000);
-    assert!(matches!(held, NextAction::RateLimited(_)), "{held:?}");
+    let held = evaluate_at(
+        &mut placement,
+        FailbackPolicy::Immediate,
+        &default_facts(),
+        60_000,
+    );
+    assert!(matches!(held, PlacementAction::RateLimited(_)), "{held:?}");
     let cut_off = PlacementFacts {
-        local: effective(100, 50),
+        local: effective_priority(100, 50),
         peer: None,
-        ..facts()
+        ..default_facts()
     };
-    evaluate(&mut placement, FailbackPolicy::Immediate, &cut_off, 61_000);
-    let offered = evaluate(&mut placement, FailbackPolicy::Immediate, &cut_off, 62_000);
-    assert_eq!(offered, NextAction::Offer);
+    evaluate_at(&mut placement, FailbackPolicy::Immediate, &cut_off, 61_000);
+    let offered = evaluate_at(&mut placement, FailbackPolicy::Immediate, &cut_off, 62_000);
+    assert_eq!(offered, PlacementAction::OfferToSilentPeer);
 }
 
 #[test]
-fn recalled_role_returns_even_to_a_peer_that_is_not_in_sync() {
+fn aborted_drill_returns_the_role_even_to_a_peer_that_is_not_in_sync() {
     let look = |request| {
         let facts = PlacementFacts {
             request,
             peer_readiness: PeerReadiness::CanForward,
-            ..facts()
+            ..default_facts()
         };
         let now = Instant::START + Duration::from_secs(1);
         Placement::default().evaluate((FailbackPolicy::Never, Duration::ZERO), &facts, now)
     };
-    assert_eq!(look(PlacementRequest::Recalled), NextAction::Revert);
-    assert_ne!(look(PlacementRequest::Return), NextAction::Revert);
+    assert_eq!(
+        look(PlacementRequest::DrillAborted),
+        PlacementAction::Revert
+    );
+    assert_ne!(
+        look(PlacementRequest::ReturnAfterDrill),
+        PlacementAction::Revert
+    );
 }

@@ -1,9 +1,9 @@
 //! Checks the measured health of services and shared links.
 
-use crate::measured::{Impact, LinkFault, LinkFaultKind};
+use crate::measured::{FaultImpact, LinkFault, LinkFaultKind};
 use crate::verdict::{Check, CheckFailure, NodeFacts, PairFacts, Verdict};
 
-pub(super) fn services(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
+pub(super) fn check_services(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
     let mut shared = Vec::new();
     for node in nodes {
         for fault in node.service_faults() {
@@ -17,7 +17,7 @@ pub(super) fn services(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
             };
             failed.push(CheckFailure {
                 check: Check::Services,
-                verdict: if fault.impact == Impact::Essential {
+                verdict: if fault.impact == FaultImpact::Essential {
                     Verdict::Unprotected
                 } else {
                     Verdict::Degraded
@@ -31,10 +31,14 @@ pub(super) fn services(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
     }
 }
 
-pub(super) fn links(facts: &PairFacts, nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
+pub(super) fn check_shared_links(
+    facts: &PairFacts,
+    nodes: &[&NodeFacts],
+    failed: &mut Vec<CheckFailure>,
+) {
     let is_peer_absent = facts.peer.as_ref().is_none_or(|it| !it.has_heartbeats);
     // A peer of an earlier release sends no hellos.
-    let measuring = nodes.iter().filter(|it| it.traffic.measured.is_some());
+    let measuring = nodes.iter().filter(|it| it.traffic.measurements.is_some());
     let both_check = measuring.count() == 2;
     let mut reported = Vec::new();
     for node in nodes {
@@ -50,13 +54,13 @@ pub(super) fn links(facts: &PairFacts, nodes: &[&NodeFacts], failed: &mut Vec<Ch
             };
             if counts {
                 reported.push(&fault.link);
-                failed.push(link(node, fault));
+                failed.push(link_check_failure(node, fault));
             }
         }
     }
 }
 
-fn link(node: &NodeFacts, fault: &LinkFault) -> CheckFailure {
+fn link_check_failure(node: &NodeFacts, fault: &LinkFault) -> CheckFailure {
     let (name, network) = (&node.name, &fault.description);
     let (verdict, found, next_step) = match fault.kind {
         LinkFaultKind::Isolated => (
@@ -91,13 +95,16 @@ fn link(node: &NodeFacts, fault: &LinkFault) -> CheckFailure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::measured::{Measurements, ServiceFault};
-    use crate::verdict::evaluate;
-    use crate::verdict::tests::healthy;
+    use crate::measured::{HealthMeasurements, ServiceFault};
+    use crate::verdict::evaluate_verdict;
+    use crate::verdict::tests::healthy_pair;
 
-    fn failed(here: Measurements, there: Option<Measurements>) -> Vec<CheckFailure> {
-        let mut facts = healthy();
-        facts.here.traffic.measured = Some(here);
+    fn failed_checks(
+        here: HealthMeasurements,
+        there: Option<HealthMeasurements>,
+    ) -> Vec<CheckFailure> {
+        let mut facts = healthy_pair();
+        facts.local.traffic.measurements = Some(here);
         facts
             .peer
             .as_mut()
@@ -106,11 +113,11 @@ mod tests {
             .as_mut()
             .unwrap()
             .traffic
-            .measured = there;
-        evaluate(&facts).failed
+            .measurements = there;
+        evaluate_verdict(&facts).failed
     }
 
-    fn service(impact: Impact) -> Measurements {
+    fn with_service_fault(impact: FaultImpact) -> HealthMeasurements {
         let fault = ServiceFault {
             kind: "kind".into(),
             subject: "DNS".into(),
@@ -118,26 +125,29 @@ mod tests {
             next_step: "repair it".into(),
             impact,
         };
-        Measurements {
+        HealthMeasurements {
             services: vec![fault],
-            ..Measurements::default()
+            ..HealthMeasurements::default()
         }
     }
 
-    fn wan(kind: LinkFaultKind) -> Measurements {
-        Measurements {
+    fn with_wan_fault(kind: LinkFaultKind) -> HealthMeasurements {
+        HealthMeasurements {
             links: vec![LinkFault {
                 link: "wan".into(),
                 description: "wan (wan0)".into(),
                 kind,
             }],
-            ..Measurements::default()
+            ..HealthMeasurements::default()
         }
     }
 
     #[test]
-    fn a_shared_fault_is_listed_once_and_allows_a_switchover() {
-        let failed = failed(service(Impact::Shared), Some(service(Impact::Shared)));
+    fn service_fault_common_to_both_nodes_is_listed_once_and_allows_a_switchover() {
+        let failed = failed_checks(
+            with_service_fault(FaultImpact::Shared),
+            Some(with_service_fault(FaultImpact::Shared)),
+        );
         assert!(
             matches!(&failed[..], [it] if it.allows_switchover && it.verdict == Verdict::Degraded),
             "{failed:?}"
@@ -145,8 +155,11 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_without_an_essential_service_does_not_protect_the_pair() {
-        let failed = failed(Measurements::default(), Some(service(Impact::Essential)));
+    fn essential_service_fault_on_the_standby_gives_unprotected() {
+        let failed = failed_checks(
+            HealthMeasurements::default(),
+            Some(with_service_fault(FaultImpact::Essential)),
+        );
         assert!(
             matches!(&failed[..], [it] if !it.allows_switchover && it.verdict == Verdict::Unprotected),
             "{failed:?}"
@@ -154,13 +167,20 @@ mod tests {
     }
 
     #[test]
-    fn a_link_has_one_finding_and_none_beside_a_peer_without_link_checks() {
+    fn link_fault_is_reported_once_and_not_at_all_if_the_peer_lacks_link_checks() {
         for there in [LinkFaultKind::Silent, LinkFaultKind::Isolated] {
             assert_eq!(
-                failed(wan(LinkFaultKind::Silent), Some(wan(there))).len(),
+                failed_checks(
+                    with_wan_fault(LinkFaultKind::Silent),
+                    Some(with_wan_fault(there))
+                )
+                .len(),
                 1
             );
         }
-        assert_eq!(failed(wan(LinkFaultKind::Untested), None), []);
+        assert_eq!(
+            failed_checks(with_wan_fault(LinkFaultKind::Untested), None),
+            []
+        );
     }
 }

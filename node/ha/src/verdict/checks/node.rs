@@ -12,28 +12,28 @@ use crate::verdict::{
 const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(5);
 
 /// Reports the faults that currently make `node` drop traffic.
-pub(super) fn traffic(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+pub(super) fn check_traffic(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     if let Some(names) = &node.traffic.no_next_hop {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::NextHop,
             &format!("no live next hop for {names}"),
             "check the uplink and its gateway with 'tandem show interfaces' and 'tandem show redundancy-groups'",
         ));
     }
     if node.traffic.nat_exhausted {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::NatPorts,
             "new sessions are refused because the source NAT ports for their destination are exhausted",
             "find the source with 'tandem show sessions'; set max-sessions-per-host or a shorter timeout",
         ));
     }
     if let Some(devices) = &node.traffic.virtual_mac_blocked {
-        failed.push(node.degraded(Check::VirtualMac, &format!("frames to the virtual MAC address on {devices} do not reach the active node"),
+        failed.push(node.degraded_failure(Check::VirtualMac, &format!("frames to the virtual MAC address on {devices} do not reach the active node"),
 "allow that address on the active node's switch port (VMware: forged transmits, and MAC learning or \
              promiscuous mode), or set 'vrrp use-physical-address true'"));
     }
     if node.traffic.table_full {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::SessionTable,
             "new sessions are refused because the session table is full",
             "find the source with 'tandem show sessions'; raise max-sessions or set max-sessions-per-host",
@@ -41,31 +41,31 @@ pub(super) fn traffic(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     }
 }
 
-pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+pub(super) fn check_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     let down = node.interfaces_down.iter();
     for interface in down.filter(|it| !node.is_isolated_on(it)) {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Interfaces,
             &format!("interface {interface} is down"),
             "check 'tandem show interfaces' on that node, then the cable and the switch",
         ));
     }
     for neighbor in &node.neighbors_lost {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Neighbors,
             &format!("tracked neighbour {neighbor} does not answer, has only just recovered, or has BFD down"),
             "check the neighbour, the switches on the path to it, and 'tandem show redundancy-groups' on both nodes",
         ));
     }
     for condition in &node.conditions_failed {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Conditions,
             &format!("tracked {condition} is down or has only just recovered"),
             "see 'tandem show redundancy-groups' on that node for the priority penalty",
         ));
     }
     for found in &node.address_conflicts {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Addresses,
             found,
             "find that MAC address in the switches' tables and readdress the host. If it is the gateway's \
@@ -73,39 +73,39 @@ pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
         ));
     }
     if node.has_waiting_candidates {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Candidates,
             "configurations committed during a partition are waiting because the candidate list is full",
             "review the existing candidates and delete them with 'tandem request cluster drop-candidate NAME \
              …'; the waiting ones are then added automatically",
         ));
     }
-    configuration(node, failed);
-    routing(node, failed);
-    replication(node, failed);
-    drift(node, failed);
-    storage(node, failed);
+    check_configuration(node, failed);
+    check_routing(node, failed);
+    check_replication(node, failed);
+    check_drift(node, failed);
+    check_storage(node, failed);
 }
 
 /// Reports routing faults. A broken stack or a missing neighbour does not block a switchover, because waiting would not
 /// fix it.
-fn routing(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+fn check_routing(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     let is_broken = node.routing.iter().any(RoutingFault::is_stack_failure);
     for fault in &node.routing {
         let (found, next_step) = (fault.to_string(), fault.next_step());
         failed.push(if is_broken || matches!(fault, RoutingFault::Neighbor(_)) {
             node.degraded_allowing_switchover(Check::Routing, &found, next_step)
         } else {
-            node.degraded(Check::Routing, &found, next_step)
+            node.degraded_failure(Check::Routing, &found, next_step)
         });
     }
 }
 
 /// Reports where `node` does not match its configuration: kernel addresses, unusable devices, a pending restart or an
 /// old revision.
-fn configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+fn check_configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     for found in &node.kernel_addresses {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Addresses,
             found,
             "the kernel would also answer on that address and reset forwarded sessions: remove it with 'ip address delete' on that machine",
@@ -155,7 +155,7 @@ fn configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
 
 /// Reports Raft groups that have stopped on one of `nodes`. The verdict is milder while the other node still has a
 /// quorum.
-pub(super) fn stopped(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
+pub(super) fn check_stopped_groups(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
     let control = nodes.iter().map(|node| &node.control);
     let state = nodes.iter().map(|node| &node.state);
     // A stopped state group is more severe, because it replicates the sessions.
@@ -168,7 +168,7 @@ pub(super) fn stopped(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
             if let Quorum::Stopped { why } = quorum {
                 failed.push(CheckFailure {
                     verdict: if is_up { without } else { Verdict::NoQuorum },
-                    ..node.degraded(
+                    ..node.degraded_failure(
                         Check::Groups,
                         &format!("the {group} group has stopped there: {why}"),
                         "fix the cause and restart the node; forwarding continues meanwhile",
@@ -181,7 +181,10 @@ pub(super) fn stopped(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
 
 /// Reports links that the active node uses through its peer while the peer has other links down, so that both nodes are
 /// needed.
-pub(super) fn links_via_peer([active, other]: [&NodeFacts; 2], failed: &mut Vec<CheckFailure>) {
+pub(super) fn check_links_via_peer(
+    [active, other]: [&NodeFacts; 2],
+    failed: &mut Vec<CheckFailure>,
+) {
     if active.active.is_none() || other.interfaces_down.is_empty() {
         return;
     }
@@ -199,7 +202,7 @@ pub(super) fn links_via_peer([active, other]: [&NodeFacts; 2], failed: &mut Vec<
 }
 
 /// Reports an offset between the nodes' wall clocks, on which certificates, tokens and histories depend.
-pub(super) fn clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<CheckFailure> {
+pub(super) fn check_clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<CheckFailure> {
     (peer.clock_offset >= MAX_CLOCK_OFFSET).then(|| CheckFailure {
         allows_switchover: true,
         alarm: None,
@@ -218,7 +221,7 @@ pub(super) fn clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<CheckFailure>
 }
 
 /// Reports the interfaces on which the standby receives no advertisements from the active node.
-pub(super) fn missing_advertisements(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+pub(super) fn check_advertisements(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     for interface in &node.missing_adverts_on {
         let name = &node.name;
         let (detail, next_step) = if node.filtered_adverts_on.contains(interface) {
@@ -252,7 +255,7 @@ pub(super) fn missing_advertisements(node: &NodeFacts, failed: &mut Vec<CheckFai
     }
 }
 
-fn storage(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+fn check_storage(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     // The store was restored from the other members, but the disk may be failing.
     if let Some(newest) = node.storage.damaged.last() {
         let found = match node.storage.damaged.len() {
@@ -261,7 +264,7 @@ fn storage(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
                 "its store was damaged {count} times and restored from the cluster: {newest} was the last"
             ),
         };
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Storage,
             &found,
             "check the disk (SMART values, kernel log), then delete the damaged copy next to the store to \
@@ -269,7 +272,7 @@ fn storage(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
         ));
     }
     if let Some(why) = &node.storage.write_error {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Storage,
             why,
             "check that the data directory's disk is writable and has free space; the node resumes automatically \
@@ -278,7 +281,7 @@ fn storage(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     } else if let Some(free) = node.storage.free_percent
         && free < DISK_LOW_PERCENT
     {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Storage,
             &format!("{free} % of the data directory's disk is free"),
             "free disk space before the control group stalls",
@@ -286,9 +289,9 @@ fn storage(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     }
 }
 
-fn replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+fn check_replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     if node.lag > MAX_LAG {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Replication,
             &format!("session replication is {} ms behind", node.lag.as_millis()),
             "replication needs a quorum; if there is one, find the direction with 'tandem show ha drift', then check the load and the HA links",
@@ -296,7 +299,7 @@ fn replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     }
     if node.capacity > 0 && node.pending.saturating_mul(2) > node.capacity {
         let (pending, capacity) = (node.pending, node.capacity);
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Replication,
             &format!("{pending} session changes are queued (limit {capacity})"),
             "forwarding continues, but new sessions may not be replicated: check the load and 'tandem show cluster'",
@@ -304,7 +307,7 @@ fn replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     }
     if node.republish_backlog > 0 {
         let backlog = node.republish_backlog;
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Replication,
             &format!(
                 "{backlog} session changes remain to be republished: the state group was recreated"
@@ -314,7 +317,7 @@ fn replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     }
     if node.recently_refused > 0 {
         let refused = node.recently_refused;
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Refusals,
             &format!("{refused} session changes were dropped in the last minute"),
             "no action needed: they are republished when the queue has room; see 'tandem show ha drift'",
@@ -322,16 +325,16 @@ fn replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     }
 }
 
-fn drift(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+fn check_drift(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     if node.shards_different > 0 {
         let shards = node.shards_different;
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Drift,
             &format!("{shards} shards differ from the committed session table"),
             "no action needed while there is a quorum: they are repaired within seconds; see 'tandem show ha drift'",
         ));
     } else if node.verified_ago > Some(MAX_VERIFICATION_AGE) {
-        failed.push(node.degraded(
+        failed.push(node.degraded_failure(
             Check::Drift,
             "the session tables have not been verified for minutes",
             "check 'tandem show ha drift' and the load of the session processors",
@@ -340,12 +343,12 @@ fn drift(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
 }
 
 impl NodeFacts {
-    fn degraded(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
+    fn degraded_failure(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
         CheckFailure::degraded(check, &format!("node {}: {found}", self.name), next_step)
     }
 
-    /// Like `degraded`, but allows a switchover if this node is the active one, because its peer may not have the
-    /// fault.
+    /// Builds a `Degraded` check failure of this node. It allows a switchover if this node is active, because its peer
+    /// may not have the fault.
     fn degraded_allowing_switchover(
         &self,
         check: Check,
@@ -354,7 +357,7 @@ impl NodeFacts {
     ) -> CheckFailure {
         CheckFailure {
             allows_switchover: self.active.is_some(),
-            ..self.degraded(check, found, next_step)
+            ..self.degraded_failure(check, found, next_step)
         }
     }
 }

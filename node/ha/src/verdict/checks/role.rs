@@ -23,8 +23,8 @@ pub(super) fn for_each_group(
     }
 }
 
-pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
-    let here = facts.here.active;
+pub(super) fn check_roles(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+    let here = facts.local.active;
     let peer = facts.peer.as_ref();
     let there = peer.and_then(|peer| peer.active);
     match (here, there) {
@@ -46,12 +46,12 @@ pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     }
 }
 
-pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+pub(super) fn check_standby(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let report = facts.peer.as_ref().and_then(|peer| peer.report.as_ref());
-    let standby = if facts.here.active.is_some() {
+    let standby = if facts.local.active.is_some() {
         report
     } else {
-        Some(&facts.here)
+        Some(&facts.local)
     };
     let Some(standby) = standby.filter(|node| node.active.is_none()) else {
         return;
@@ -63,7 +63,7 @@ pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     };
     let name = &standby.name;
     let found = format!("node {name} is {}", standby.role);
-    let next_step: &str = if facts.here.active.is_some() {
+    let next_step: &str = if facts.local.active.is_some() {
         &format!("run 'tandem show ha' on node {name} for the reasons")
     } else {
         "see the reasons below"
@@ -73,15 +73,15 @@ pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
 }
 
 /// Reports links that either node uses through its peer.
-pub(super) fn links_via_peer(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+pub(super) fn check_links_via_peer(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     if let Some(there) = facts.peer.as_ref().and_then(|peer| peer.report.as_ref()) {
-        node::links_via_peer([&facts.here, there], failed);
-        node::links_via_peer([there, &facts.here], failed);
+        node::check_links_via_peer([&facts.local, there], failed);
+        node::check_links_via_peer([there, &facts.local], failed);
     }
 }
 
-/// Reports a group whose heartbeats are blocked while those of the first group pass.
-pub(super) fn blocked_heartbeats(group: &GroupFacts) -> Option<CheckFailure> {
+/// Returns a failure if the heartbeats of the redundancy group `group` are blocked while those of the first group pass.
+pub(super) fn check_heartbeat_port(group: &GroupFacts) -> Option<CheckFailure> {
     let port = group.blocked_port?;
     Some(CheckFailure::degraded(
         Check::HaLinks,

@@ -5,26 +5,26 @@ use super::*;
 #[test]
 fn kernel_address_unusable_device_or_pending_restart_degrades_the_verdict() {
     assert_eq!(
-        verdict_after(|facts| report(facts).kernel_addresses = any_finding()),
+        verdict_after(|facts| peer_report_mut(facts).kernel_addresses = any_finding()),
         (Verdict::Degraded, vec![Check::Addresses])
     );
     assert_eq!(
-        verdict_after(|facts| report(facts).out_of_service = any_finding()),
+        verdict_after(|facts| peer_report_mut(facts).out_of_service = any_finding()),
         (Verdict::Degraded, vec![Check::Devices])
     );
     assert_eq!(
-        verdict_after(|facts| report(facts).needs_restart = Some(RestartReason::Settings)),
+        verdict_after(|facts| peer_report_mut(facts).needs_restart = Some(RestartReason::Settings)),
         (Verdict::Degraded, vec![Check::Configuration])
     );
 }
 
 #[test]
 fn switchover_is_not_allowed_to_a_peer_with_an_older_configuration() {
-    let mut facts = healthy();
-    (facts.here.revision, facts.here.running) = (Revision(7), Revision(6));
+    let mut facts = healthy_pair();
+    (facts.local.revision, facts.local.running) = (Revision(7), Revision(6));
     for (there, may_go) in [(7, true), (5, false)] {
-        peer(&mut facts).differing_revision = Some(Revision(there));
-        let failed = evaluate(&facts).failed;
+        peer_mut(&mut facts).differing_revision = Some(Revision(there));
+        let failed = evaluate_verdict(&facts).failed;
         assert_eq!(
             failed.iter().all(|failed| failed.allows_switchover),
             may_go,
@@ -35,29 +35,32 @@ fn switchover_is_not_allowed_to_a_peer_with_an_older_configuration() {
 
 #[test]
 fn configuration_faults_of_the_active_node_do_not_block_a_switchover() {
-    type Change = fn(&mut PairFacts);
-    let table: [(Change, bool); 7] = [
+    type FactsEdit = fn(&mut PairFacts);
+    let table: [(FactsEdit, bool); 7] = [
         (
-            |facts| facts.here.needs_restart = Some(RestartReason::Addresses),
+            |facts| facts.local.needs_restart = Some(RestartReason::Addresses),
             true,
         ),
         (
-            |facts| report(facts).needs_restart = Some(RestartReason::Addresses),
+            |facts| peer_report_mut(facts).needs_restart = Some(RestartReason::Addresses),
             false,
         ),
         (
-            |facts| report(facts).needs_restart = Some(RestartReason::Settings),
+            |facts| peer_report_mut(facts).needs_restart = Some(RestartReason::Settings),
             true,
         ),
-        (|facts| facts.here.out_of_service = any_finding(), true),
-        (|facts| report(facts).out_of_service = any_finding(), false),
-        (|facts| facts.here.running = Revision(2), true),
-        (|facts| report(facts).running = Revision(2), false),
+        (|facts| facts.local.out_of_service = any_finding(), true),
+        (
+            |facts| peer_report_mut(facts).out_of_service = any_finding(),
+            false,
+        ),
+        (|facts| facts.local.running = Revision(2), true),
+        (|facts| peer_report_mut(facts).running = Revision(2), false),
     ];
     for (place, (change, may_go)) in table.into_iter().enumerate() {
-        let mut facts = healthy();
+        let mut facts = healthy_pair();
         change(&mut facts);
-        let failed = evaluate(&facts).failed;
+        let failed = evaluate_verdict(&facts).failed;
         assert!(!failed.is_empty(), "{place}");
         assert!(
             failed

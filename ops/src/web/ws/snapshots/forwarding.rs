@@ -3,17 +3,19 @@
 use recovery::{MAX_TOP_SESSIONS, Row, RowEventTypes};
 use serde_json::{Value, json};
 
-use super::{SnapshotSource, every_change, latest_only, list, pick, string_field, with_field};
+use super::{
+    SnapshotSource, array_field, conflated_events, select_fields, string_field, unconflated_events,
+    with_field,
+};
 
-/// Maximum number of routes listed on their channel. With more, only the count is sent; `MAX_LISTED_SESSIONS` is the
-/// same limit for sessions.
+/// Maximum number of routes listed on the `routes` channel. With more, only the count is sent.
 const MAX_LISTED_ROUTES: u64 = 2_000;
 const MAX_LISTED_SESSIONS: u64 = 500;
 
 impl SnapshotSource<'_> {
-    pub(super) async fn interfaces(&self) -> Vec<Row> {
+    pub(super) async fn interface_rows(&self) -> Vec<Row> {
         let state = (
-            every_change("interface.updated"),
+            unconflated_events("interface.updated"),
             &[
                 "name",
                 "device",
@@ -25,7 +27,7 @@ impl SnapshotSource<'_> {
             ][..],
         );
         let rates = (
-            latest_only("interface.rates"),
+            conflated_events("interface.rates"),
             &[
                 "name",
                 "rx_packets",
@@ -35,11 +37,11 @@ impl SnapshotSource<'_> {
                 "drops",
             ][..],
         );
-        self.tables(("ShowInterfaces", "interfaces"), &["name"], [state, rates])
+        self.rows_per_view(("ShowInterfaces", "interfaces"), &["name"], [state, rates])
             .await
     }
 
-    pub(super) async fn vrrp(&self) -> Vec<Row> {
+    pub(super) async fn vrrp_rows(&self) -> Vec<Row> {
         let state = &[
             "interface",
             "vrid",
@@ -60,10 +62,10 @@ impl SnapshotSource<'_> {
             "adverts_received",
         ][..];
         let views = [
-            (every_change("vrrp.updated"), state),
-            (latest_only("vrrp.timers"), timers),
+            (unconflated_events("vrrp.updated"), state),
+            (conflated_events("vrrp.timers"), timers),
         ];
-        self.tables(
+        self.rows_per_view(
             ("ShowVrrp", "virtual_routers"),
             &["interface", "family"],
             views,
@@ -71,8 +73,8 @@ impl SnapshotSource<'_> {
         .await
     }
 
-    pub(super) async fn routes(&self) -> Option<Vec<Row>> {
-        let names = RowEventTypes {
+    pub(super) async fn route_rows(&self) -> Option<Vec<Row>> {
+        let event_types = RowEventTypes {
             added: "route.added",
             changed: "route.changed",
             removed: "route.withdrawn",
@@ -87,7 +89,7 @@ impl SnapshotSource<'_> {
                 json!({ "table": table, "total": total, "is_listed": total <= MAX_LISTED_ROUTES });
             rows.push(Row {
                 key: table.to_owned(),
-                names: latest_only("routes.summary"),
+                event_types: conflated_events("routes.summary"),
                 data,
             });
             for route in routes {
@@ -98,13 +100,17 @@ impl SnapshotSource<'_> {
                 let key = format!("{table} {prefix} {origin} {via} {interface}");
                 let data = with_field(with_field(route, "table", table), "family", family);
                 let data = with_field(data, "protocol", origin);
-                rows.push(Row { key, names, data });
+                rows.push(Row {
+                    key,
+                    event_types,
+                    data,
+                });
             }
         }
         Some(rows)
     }
 
-    pub(super) async fn sessions(&self) -> Option<Vec<Row>> {
+    pub(super) async fn session_rows(&self) -> Option<Vec<Row>> {
         // Take the count from the HA status, because listing sessions makes the processors scan their tables.
         let ha = self.call_node(None, "ShowHa", &Value::Null).await?;
         let total = ha.get("sessions")?.as_u64()?;
@@ -112,23 +118,25 @@ impl SnapshotSource<'_> {
         if is_listed {
             let request = json!({ "limit": MAX_LISTED_SESSIONS });
             let reply = self.call_node(None, "ShowSessions", &request).await?;
-            rows.extend(list(&reply, "sessions").map(session));
+            rows.extend(array_field(&reply, "sessions").map(session_row));
         }
         rows.push(Row {
             key: "summary".to_owned(),
-            names: latest_only("sessions.summary"),
+            event_types: conflated_events("sessions.summary"),
             data: json!({ "total": total, "is_listed": is_listed }),
         });
         Some(rows)
     }
 
     /// Ranks the busiest sessions of both nodes. Each node measures only the traffic that it forwards.
-    pub(in crate::web) async fn top(&self) -> Vec<Row> {
+    pub(in crate::web) async fn top_session_rows(&self) -> Vec<Row> {
         let request = json!({ "limit": MAX_TOP_SESSIONS, "top_bandwidth": true });
         let replies = self.call_both_nodes("ShowSessions", &request).await;
         let mut all = Vec::new();
         for (node, reply) in &replies {
-            let sessions = reply.iter().flat_map(|reply| list(reply, "sessions"));
+            let sessions = reply
+                .iter()
+                .flat_map(|reply| array_field(reply, "sessions"));
             all.extend(sessions.map(|it| (node, it)));
         }
         let rate = |it: &Value| it.get("bits_per_second").and_then(Value::as_u64);
@@ -138,15 +146,16 @@ impl SnapshotSource<'_> {
             let data = with_field(data, "node", node.as_str());
             Row {
                 key: format!("top/{rank:02}"),
-                names: latest_only("sessions.top"),
+                event_types: conflated_events("sessions.top"),
                 data: with_field(data, "bits_per_second", rate(it)),
             }
         };
         (1..=MAX_TOP_SESSIONS).zip(all).map(row).collect()
     }
 
-    /// Builds two rows, one for each of `views`, for every item in both nodes' lists.
-    async fn tables(
+    /// Calls the gRPC method `call` on both nodes and builds two rows, one for each of `views`, for every item in the
+    /// replies' list `name`.
+    async fn rows_per_view(
         &self,
         (call, name): (&str, &str),
         keys: &[&str],
@@ -154,20 +163,21 @@ impl SnapshotSource<'_> {
     ) -> Vec<Row> {
         let mut rows = Vec::new();
         for (node, reply) in self.call_both_nodes(call, &Value::Null).await {
-            for item in reply.iter().flat_map(|reply| list(reply, name)) {
+            for item in reply.iter().flat_map(|reply| array_field(reply, name)) {
                 let key: Vec<_> = keys.iter().map(|key| string_field(item, key)).collect();
                 let key = key.join("/");
-                rows.extend(views.map(|(names, fields)| Row {
-                    key: format!("{}/{node}/{key}", names.changed),
-                    names,
-                    data: with_field(pick(item, fields), "node", &*node),
+                rows.extend(views.map(|(event_types, fields)| Row {
+                    key: format!("{}/{node}/{key}", event_types.changed),
+                    event_types,
+                    data: with_field(select_fields(item, fields), "node", &*node),
                 }));
             }
         }
         rows
     }
 
-    /// Returns the total number of items, and the items themselves if there are at most `limit`.
+    /// Calls the gRPC method `call` and returns the total number of items in its list `name`, with the items if there
+    /// are at most `limit`.
     async fn list_if_small(&self, call: &str, name: &str, limit: u64) -> Option<(u64, Vec<Value>)> {
         let first = self.call_node(None, call, &json!({ "limit": 1 })).await?;
         let total = first.get("total")?.as_u64()?;
@@ -176,12 +186,12 @@ impl SnapshotSource<'_> {
         }
         let request = json!({ "limit": limit });
         let reply = self.call_node(None, call, &request).await?;
-        Some((total, list(&reply, name).cloned().collect()))
+        Some((total, array_field(&reply, name).cloned().collect()))
     }
 }
 
-fn session(it: &Value) -> Row {
-    let names = RowEventTypes {
+fn session_row(it: &Value) -> Row {
+    let event_types = RowEventTypes {
         added: "session.created",
         changed: "session.moved",
         removed: "session.closed",
@@ -189,14 +199,14 @@ fn session(it: &Value) -> Row {
     };
     Row {
         key: string_field(it, "id"),
-        names,
+        event_types,
         data: with_field(session_summary(it), "stream", true),
     }
 }
 
 /// The identifying fields of a session.
 fn session_summary(it: &Value) -> Value {
-    let flow = pick(
+    let flow = select_fields(
         it.get("forward").unwrap_or(&Value::Null),
         &[
             "interface",
@@ -208,7 +218,7 @@ fn session_summary(it: &Value) -> Value {
             "nat_port",
         ],
     );
-    let named = pick(it, &["id", "service", "tenant", "owner"]);
+    let named = select_fields(it, &["id", "service", "tenant", "owner"]);
     let named = with_field(named, "proto", string_field(it, "protocol"));
     with_field(named, "forward", flow)
 }

@@ -3,33 +3,33 @@
 use futures::StreamExt as _;
 use recovery::{Backfill, BackfillQuery, Row, RowEventTypes};
 use serde_json::{Value, json};
-use types::stat::{Family, Metric};
+use types::stat::{Metric, MetricFamily};
 
-use super::{SnapshotSource, list, string_field};
+use super::{SnapshotSource, array_field, string_field};
 
 impl SnapshotSource<'_> {
-    pub(super) async fn metrics(&self) -> Vec<Row> {
-        let of_family = async |family: Family| {
-            let (request, mut rows) = (json!({ "words": [family.table().path] }), Vec::new());
+    pub(super) async fn metric_rows(&self) -> Vec<Row> {
+        let of_family = async |family: MetricFamily| {
+            let (request, mut rows) = (json!({ "words": [family.info().path] }), Vec::new());
             for (node, reply) in self.call_both_nodes("ShowStats", &request).await {
-                let stats = reply.iter().flat_map(|reply| list(reply, "stats"));
-                rows.extend(stats.map(|stat| series(family, &node, stat)));
+                let stats = reply.iter().flat_map(|reply| array_field(reply, "stats"));
+                rows.extend(stats.map(|stat| series_row(family, &node, stat)));
             }
             rows
         };
         // Limit the concurrency, because the peer accepts only a few calls at once.
-        let families = futures::stream::iter(Family::ALL);
+        let families = futures::stream::iter(MetricFamily::ALL);
         families.map(of_family).buffered(5).concat().await
     }
 
     /// Reads the metric history for a backfill. Each point has the last value of its interval, as a live tick would.
-    pub(in crate::web) async fn backfill(&self, query: &BackfillQuery) -> Option<Backfill> {
+    pub(in crate::web) async fn read_backfill(&self, query: &BackfillQuery) -> Option<Backfill> {
         let mut past = Backfill::new();
-        for id in &query.ids {
+        for id in &query.metric_ids {
             let labels = query.labels.iter().flat_map(|(name, value)| [name, value]);
             let mut request = json!({
                 "words": std::iter::once(id).chain(labels).collect::<Vec<_>>(),
-                "since_ms": query.since.as_millis(), "points": query.points,
+                "since_ms": query.span.as_millis(), "points": query.max_points,
             });
             if let Some(node) = &query.node {
                 request = super::with_field(request, "of_node", node.as_str());
@@ -38,24 +38,27 @@ impl SnapshotSource<'_> {
             let reply = self.call_node(None, "QueryStats", &request).await?;
             let point =
                 |it: &Value| Some((it.get("to_unix_ms")?.as_u64()?, it.get("last")?.as_f64()?));
-            for history in list(&reply, "series") {
-                let key = series(family, &string_field(history, "node"), history).key;
-                past.insert(key, list(history, "points").filter_map(point).collect());
+            for history in array_field(&reply, "series") {
+                let key = series_row(family, &string_field(history, "node"), history).key;
+                past.insert(
+                    key,
+                    array_field(history, "points").filter_map(point).collect(),
+                );
             }
         }
         Some(past)
     }
 }
 
-fn series(family: Family, node: &str, stat: &Value) -> Row {
-    let table = family.table();
+fn series_row(family: MetricFamily, node: &str, stat: &Value) -> Row {
+    let table = family.info();
     let metric = string_field(stat, "metric").replace(' ', "/");
     let id = format!("/stats/{}/{metric}", table.path);
-    let labels = table.labels.iter().zip(list(stat, "labels"));
+    let labels = table.labels.iter().zip(array_field(stat, "labels"));
     let labels: Value = labels.map(|(name, value)| (*name, value.clone())).collect();
     Row {
         key: format!("{id} {node} {labels}"),
-        names: RowEventTypes::default(),
+        event_types: RowEventTypes::default(),
         data: json!({ "id": id, "node": node, "labels": labels, "value": stat.get("value") }),
     }
 }

@@ -1,6 +1,6 @@
 //! Value types of management settings: durations, metrics, text and hashes.
 
-use types::retention::parse_span;
+use types::retention::parse_duration;
 use types::stat::Metric;
 
 use super::InvalidValue;
@@ -13,7 +13,7 @@ pub(super) fn check_duration(text: &str) -> Result<(), InvalidValue> {
             "type a number with s, m, h or d, such as 5m",
         )
     };
-    parse_span(text).map(drop).ok_or_else(fault)
+    parse_duration(text).map(drop).ok_or_else(fault)
 }
 
 pub(super) fn check_metric(text: &str) -> Result<(), InvalidValue> {
@@ -26,7 +26,7 @@ pub(super) fn check_metric(text: &str) -> Result<(), InvalidValue> {
     let end = typed.rsplit('/').next();
     let ids = all.iter().map(String::as_str);
     let same_end = ids.clone().filter(|id| id.rsplit('/').next() == end);
-    let near = text::nearest(&typed, same_end).or_else(|| text::nearest(&typed, ids));
+    let near = text::closest_match(&typed, same_end).or_else(|| text::closest_match(&typed, ids));
     let next_step = near.map_or_else(
         || "'tandem show stats' lists them".to_owned(),
         |near| format!("did you mean {near}?"),

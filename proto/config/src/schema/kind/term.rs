@@ -11,9 +11,9 @@ use crate::valid::{Addresses, IcmpType, IpProtocol, PortRange, Ports, Term};
 /// The kind of value in a firewall condition or set.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TermKind {
-    /// A tenant.
+    /// The name of a tenant.
     Tenant,
-    /// A network-interface.
+    /// The name of a network-interface.
     Interface,
     /// An IP address, prefix, range or address-set.
     Addresses,
@@ -26,13 +26,13 @@ pub enum TermKind {
 }
 
 /// A type that can be parsed from the value of a firewall condition.
-pub(crate) trait Parse: Sized {
+pub(crate) trait ParseCondition: Sized {
     fn parse(text: &str) -> Result<Self, InvalidValue>;
 }
 
 impl TermKind {
     /// The configuration list whose entry names are valid values of this kind, if any.
-    pub const fn list(self) -> Option<&'static str> {
+    pub const fn referenced_list(self) -> Option<&'static str> {
         match self {
             Self::Tenant => Some("tenant"),
             Self::Interface => Some("network-interface"),
@@ -43,7 +43,7 @@ impl TermKind {
     }
 
     /// The keywords that are valid values of this kind.
-    pub fn words(self) -> Vec<&'static str> {
+    pub fn keywords(self) -> Vec<&'static str> {
         match self {
             Self::Addresses => vec!["router"],
             Self::Protocol => IpProtocol::NAMES.map(|(name, _)| name).into(),
@@ -81,13 +81,13 @@ impl TermKind {
                     .to_owned()
             }
             Self::Ports => "port, range such as 8000-8080, name of a port-set".to_owned(),
-            Self::Protocol => format!("{}, 1–254", keywords(&IpProtocol::NAMES)),
-            Self::IcmpType => format!("{}, 0–255", keywords(&IcmpType::NAMES)),
+            Self::Protocol => format!("{}, 1–254", join_keywords(&IpProtocol::NAMES)),
+            Self::IcmpType => format!("{}, 0–255", join_keywords(&IcmpType::NAMES)),
         }
     }
 }
 
-impl<T: Parse> Parse for Term<T> {
+impl<T: ParseCondition> ParseCondition for Term<T> {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
         let rest = text.strip_prefix('!');
         Ok(Self {
@@ -97,13 +97,13 @@ impl<T: Parse> Parse for Term<T> {
     }
 }
 
-impl Parse for Name {
+impl ParseCondition for Name {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
         check_name(text, "_-.").map(|()| text.into())
     }
 }
 
-impl Parse for Addresses {
+impl ParseCondition for Addresses {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
         if text.eq_ignore_ascii_case("router") {
             return Ok(Self::Router);
@@ -111,7 +111,7 @@ impl Parse for Addresses {
         if let Some(name) = text.strip_prefix("subnet:") {
             return check_name(name, "_-").map(|()| Self::Subnets(name.into()));
         }
-        if let Some(prefix) = text::prefix(text) {
+        if let Some(prefix) = text::parse_prefix(text) {
             return check_prefix(text).map(|()| Self::Prefix(prefix));
         }
         if let Some((first, last)) = text.split_once('-')
@@ -126,7 +126,7 @@ impl Parse for Addresses {
                 ))
             };
         }
-        set_name(text).map(Self::Set).ok_or_else(|| {
+        parse_set_name(text).map(Self::Set).ok_or_else(|| {
             InvalidValue::new(
                 "it is not an address, a prefix, a range or the name of a set",
                 "type one such as 192.0.2.0/24, 192.0.2.10-192.0.2.20 or subnet:lan; \
@@ -136,13 +136,13 @@ impl Parse for Addresses {
     }
 }
 
-impl Parse for Ports {
+impl ParseCondition for Ports {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
-        if let Some(name) = set_name(text) {
+        if let Some(name) = parse_set_name(text) {
             return Ok(Self::Set(name));
         }
         let (first, last) = text.split_once('-').unwrap_or((text, text));
-        match (number(first), number(last)) {
+        match (parse_decimal(first), parse_decimal(last)) {
             (Some(first @ 1..), Some(last)) if first <= last => {
                 Ok(Self::Range(PortRange { first, last }))
             }
@@ -154,10 +154,10 @@ impl Parse for Ports {
     }
 }
 
-impl Parse for IpProtocol {
+impl ParseCondition for IpProtocol {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
-        let numbered = number(text).filter(|it| (1..=254).contains(it));
-        keyword(&Self::NAMES, text)
+        let numbered = parse_decimal(text).filter(|it| (1..=254).contains(it));
+        find_keyword(&Self::NAMES, text)
             .or(numbered.map(|it| Self::Number(Protocol(it))))
             .ok_or_else(|| {
                 InvalidValue::new(
@@ -168,10 +168,10 @@ impl Parse for IpProtocol {
     }
 }
 
-impl Parse for IcmpType {
+impl ParseCondition for IcmpType {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
-        keyword(&Self::NAMES, text)
-            .or(number(text).map(|it| Self {
+        find_keyword(&Self::NAMES, text)
+            .or(parse_decimal(text).map(|it| Self {
                 v4: Some(it),
                 v6: Some(it),
             }))
@@ -184,13 +184,14 @@ impl Parse for IcmpType {
     }
 }
 
-/// A set's name starts with a letter, so that it cannot be read as a port or an address.
-pub(crate) fn set_name(text: &str) -> Option<Name> {
+/// Parses the name of an address-set or port-set. It must start with a letter, so that it cannot be read as a port or
+/// an address.
+pub(crate) fn parse_set_name(text: &str) -> Option<Name> {
     let starts_well = text.starts_with(|it: char| it.is_ascii_alphabetic());
     (starts_well && check_name(text, "_-").is_ok()).then(|| text.into())
 }
 
-/// A DNS name (RFC 1123 §2.1), with an optional trailing dot.
+/// Checks that `text` is a DNS name (RFC 1123 §2.1), with an optional trailing dot.
 pub(super) fn check_host_name(text: &str) -> Result<(), InvalidValue> {
     let name = text.strip_suffix('.').unwrap_or(text);
     let is_label = |label: &str| {
@@ -208,17 +209,17 @@ pub(super) fn check_host_name(text: &str) -> Result<(), InvalidValue> {
     ))
 }
 
-fn number<T: core::str::FromStr>(text: &str) -> Option<T> {
+fn parse_decimal<T: core::str::FromStr>(text: &str) -> Option<T> {
     let is_digits = text.bytes().all(|it| it.is_ascii_digit());
     text.parse().ok().filter(|_| is_digits)
 }
 
-fn keyword<T: Copy>(names: &[(&str, T)], text: &str) -> Option<T> {
+fn find_keyword<T: Copy>(names: &[(&str, T)], text: &str) -> Option<T> {
     let found = names.iter().find(|(it, _)| it.eq_ignore_ascii_case(text));
     found.map(|(_, value)| *value)
 }
 
-fn keywords<T>(names: &[(&str, T)]) -> String {
+fn join_keywords<T>(names: &[(&str, T)]) -> String {
     let names: Vec<_> = names.iter().map(|(name, _)| *name).collect();
     names.join(", ")
 }
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_values_are_refused() {
+    fn invalid_firewall_condition_values_are_rejected() {
         for (kind, text) in [
             (TermKind::Addresses, "192.0.2.1/24"),
             (TermKind::Addresses, "192.0.2.9-192.0.2.1"),

@@ -1,6 +1,6 @@
 use super::*;
 
-fn accepts(kind: Kind, good: &[&str], bad: &[&str]) {
+fn assert_accepts_only(kind: Kind, good: &[&str], bad: &[&str]) {
     for text in good {
         assert_eq!(kind.check(text), Ok(()), "{kind:?} {text}");
     }
@@ -11,7 +11,7 @@ fn accepts(kind: Kind, good: &[&str], bad: &[&str]) {
 
 #[test]
 fn numbers_must_be_in_range_and_a_multiple_of_the_step() {
-    accepts(
+    assert_accepts_only(
         Kind::number(1, 255),
         &["1", "255", "010"],
         &[
@@ -31,19 +31,19 @@ fn numbers_must_be_in_range_and_a_multiple_of_the_step() {
         max: 40_950,
         step: 10,
     };
-    accepts(stepped, &["10", "40950"], &["15", "0", "40960"]);
+    assert_accepts_only(stepped, &["10", "40950"], &["15", "0", "40960"]);
 }
 
 #[test]
 fn names_are_checked_for_length_and_allowed_characters() {
     let long = "n".repeat(63);
     let longer = "n".repeat(64);
-    accepts(
+    assert_accepts_only(
         Kind::Name,
         &["a", "A-1_b", &long],
         &["", &longer, "a.b", "a b", "ä", "a/b"],
     );
-    accepts(
+    assert_accepts_only(
         Kind::DottedName,
         &["corp", "staff.corp"],
         &[".corp", "corp.", "a..b"],
@@ -52,7 +52,7 @@ fn names_are_checked_for_length_and_allowed_characters() {
 
 #[test]
 fn device_names_must_be_valid_on_linux() {
-    accepts(
+    assert_accepts_only(
         Kind::Device,
         &["eth0", "enp3s0f1", "wan0.100", "123456789012345"],
         &[
@@ -69,8 +69,8 @@ fn device_names_must_be_valid_on_linux() {
 }
 
 #[test]
-fn prefixes_have_no_host_bits() {
-    accepts(
+fn malformed_prefixes_and_those_with_host_bits_are_rejected() {
+    assert_accepts_only(
         Kind::Prefix,
         &[
             "0.0.0.0/0",
@@ -92,7 +92,7 @@ fn prefixes_have_no_host_bits() {
 
 #[test]
 fn mac_addresses_must_be_unicast_and_nonzero() {
-    accepts(
+    assert_accepts_only(
         Kind::Mac,
         &["02:00:00:00:00:01", "00:00:5E:00:01:0A"],
         &[
@@ -105,8 +105,8 @@ fn mac_addresses_must_be_unicast_and_nonzero() {
 }
 
 #[test]
-fn sources_are_tenants_prefixes_or_both() {
-    accepts(
+fn access_source_must_be_a_tenant_a_prefix_or_both() {
+    assert_accepts_only(
         Kind::Source,
         &[
             "lan",

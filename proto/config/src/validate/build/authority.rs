@@ -6,11 +6,11 @@ use super::{access, monitoring, peer};
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::authority::{
-    ACCESS_POLICY, AUTHORITY_NAME, END_PORT, INITIAL_TIMEOUT, IP_PROTOCOL, MEMBER_ADDRESS,
-    MEMBER_NEIGHBORHOOD, NAME, PERMISSION, PORT_RANGE, PROTOCOL, PROTOCOL_NUMBER, SCOPE, SERVICE,
-    SERVICE_ADDRESS, SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF, SERVICE_SOURCE_NAT,
-    SESSION_TYPE, SOURCE, START_PORT, TENANT, TENANT_MEMBER, TENANT_NAME, TIMEOUT, TRANSPORT,
-    TRANSPORT_STATE_ENFORCEMENT,
+    ACCESS_POLICY, ACCESS_SOURCE, AUTHORITY_NAME, END_PORT, IDLE_TIMEOUT, INITIAL_TIMEOUT,
+    IP_PROTOCOL, MEMBER_ADDRESS, MEMBER_NEIGHBORHOOD, NAME, PERMISSION, PORT_RANGE, PROTOCOL,
+    PROTOCOL_NUMBER, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF,
+    SERVICE_SCOPE, SERVICE_SOURCE_NAT, SESSION_TYPE, START_PORT, TENANT, TENANT_MEMBER,
+    TENANT_NAME, TRANSPORT, TRANSPORT_STATE_ENFORCEMENT,
 };
 use crate::schema::peer::SECURITY;
 use crate::schema::{ICMP_TIMEOUTS, ProtocolTimeouts, TCP_TIMEOUTS, UDP_TIMEOUTS};
@@ -20,32 +20,32 @@ use crate::valid::{
 };
 use crate::value::Value;
 
-pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
-    let policies = block.map_blocks(&SERVICE_POLICY, policy)?;
+pub(super) fn build_authority(block: &Block) -> Result<Authority, Problem> {
+    let policies = block.map_blocks(&SERVICE_POLICY, build_service_policy)?;
     let mut services = Vec::new();
     for service in block.blocks(&SERVICE) {
         if service.get(&SERVICE_ENABLED)? {
-            services.push(self::service(service, &policies)?);
+            services.push(self::build_service(service, &policies)?);
         }
     }
     Ok(Authority {
         name: block.get(&AUTHORITY_NAME)?,
-        tenants: block.map_blocks(&TENANT, tenant)?,
+        tenants: block.map_blocks(&TENANT, build_tenant)?,
         services,
-        firewall: super::firewall::firewall(block)?,
+        firewall: super::firewall::build_firewall(block)?,
         session_types: SessionTypes {
             tcp: protocol_timeouts(&TCP_TIMEOUTS),
             udp: protocol_timeouts(&UDP_TIMEOUTS),
             icmp: protocol_timeouts(&ICMP_TIMEOUTS),
-            overrides: block.map_blocks(&SESSION_TYPE, session_type)?,
+            overrides: block.map_blocks(&SESSION_TYPE, build_session_type)?,
         },
         service_policies: policies,
-        securities: block.map_blocks(&SECURITY, peer::security)?,
-        session_recovery: peer::recovery(block)?,
-        shelves: monitoring::shelves(block)?,
-        reports: super::api::reports(block)?,
+        security_policies: block.map_blocks(&SECURITY, peer::build_security)?,
+        session_recovery: peer::build_session_recovery(block)?,
+        shelves: monitoring::build_alarm_shelves(block)?,
+        reports: super::api::build_reports(block)?,
         session_records: super::session_records::session_records(block)?,
-        access: access::access(block)?,
+        access: access::build_access(block)?,
     })
 }
 
@@ -57,11 +57,11 @@ pub(super) fn build_all<'a, T>(
     blocks.map(build).collect()
 }
 
-fn tenant(block: &Block) -> Result<Tenant, Problem> {
+fn build_tenant(block: &Block) -> Result<Tenant, Problem> {
     let member = |member: &Block| {
         Ok(TenantMember {
             neighborhood: member.get(&MEMBER_NEIGHBORHOOD)?,
-            prefixes: member.all(&MEMBER_ADDRESS)?,
+            prefixes: member.get_all(&MEMBER_ADDRESS)?,
         })
     };
     Ok(Tenant {
@@ -70,7 +70,7 @@ fn tenant(block: &Block) -> Result<Tenant, Problem> {
     })
 }
 
-fn policy(block: &Block) -> Result<ServicePolicy, Problem> {
+fn build_service_policy(block: &Block) -> Result<ServicePolicy, Problem> {
     Ok(ServicePolicy {
         name: block.get(&NAME)?,
         transport_state_enforcement: block.get(&TRANSPORT_STATE_ENFORCEMENT)?,
@@ -78,7 +78,7 @@ fn policy(block: &Block) -> Result<ServicePolicy, Problem> {
     })
 }
 
-fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem> {
+fn build_service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem> {
     let policy: Option<types::Name> = block.find(&SERVICE_POLICY_REF)?;
     let enforcement = match &policy {
         Some(name) => policies
@@ -89,25 +89,27 @@ fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem
     };
     Ok(Service {
         name: block.get(&NAME)?,
-        scope: block.get(&SCOPE)?,
-        addresses: block.all(&SERVICE_ADDRESS)?,
-        interfaces: block.all(&crate::schema::nat::INTERFACE_ADDRESS)?,
+        scope: block.get(&SERVICE_SCOPE)?,
+        addresses: block.get_all(&SERVICE_ADDRESS)?,
+        interfaces: block.get_all(&crate::schema::nat::INTERFACE_ADDRESS)?,
         source_affinity: block.get(&crate::schema::service_path::SOURCE_AFFINITY)?,
-        transports: transports(block)?,
-        access: block.map_blocks(&ACCESS_POLICY, access_policy)?,
-        multicast_senders: block
-            .map_blocks(&crate::schema::multicast::SENDER_POLICY, access_policy)?,
+        transports: build_transports(block)?,
+        access: block.map_blocks(&ACCESS_POLICY, build_access_policy)?,
+        multicast_senders: block.map_blocks(
+            &crate::schema::multicast::SENDER_POLICY,
+            build_access_policy,
+        )?,
         source_nat: block.get(&SERVICE_SOURCE_NAT)?,
         security: block.find(&crate::schema::peer::SERVICE_SECURITY)?,
         transport_state_enforcement: enforcement
-            .ok_or_else(|| block.missing(&SERVICE_POLICY_REF))?,
+            .ok_or_else(|| block.missing_leaf_problem(&SERVICE_POLICY_REF))?,
         policy,
     })
 }
 
-pub(super) fn access_policy(block: &Block) -> Result<AccessPolicy, Problem> {
+pub(super) fn build_access_policy(block: &Block) -> Result<AccessPolicy, Problem> {
     Ok(AccessPolicy {
-        source: block.get(&SOURCE)?,
+        source: block.get(&ACCESS_SOURCE)?,
         permission: block.get(&PERMISSION)?,
     })
 }
@@ -117,8 +119,8 @@ fn default_enforcement() -> Option<TransportStateEnforcement> {
     Value::read(TRANSPORT_STATE_ENFORCEMENT.default_value()?)
 }
 
-pub(super) fn transports(block: &Block) -> Result<Vec<Transport>, Problem> {
-    let mut all = block.map_blocks(&TRANSPORT, transport)?;
+pub(super) fn build_transports(block: &Block) -> Result<Vec<Transport>, Problem> {
+    let mut all = block.map_blocks(&TRANSPORT, build_transport)?;
     for entry in block.blocks(&IP_PROTOCOL) {
         all.push(Transport {
             protocol: TransportProtocol::Other(entry.get(&PROTOCOL_NUMBER)?),
@@ -128,7 +130,7 @@ pub(super) fn transports(block: &Block) -> Result<Vec<Transport>, Problem> {
     Ok(all)
 }
 
-fn transport(block: &Block) -> Result<Transport, Problem> {
+fn build_transport(block: &Block) -> Result<Transport, Problem> {
     let range = |range: &Block| {
         let first = range.get(&START_PORT)?;
         let last = range.find(&END_PORT)?.unwrap_or(first);
@@ -140,14 +142,14 @@ fn transport(block: &Block) -> Result<Transport, Problem> {
     })
 }
 
-fn session_type(block: &Block) -> Result<SessionType, Problem> {
+fn build_session_type(block: &Block) -> Result<SessionType, Problem> {
     Ok(SessionType {
         name: block.get(&NAME)?,
         timeouts: Timeouts {
-            idle: block.millis(&TIMEOUT)?,
-            initial: block.millis(&INITIAL_TIMEOUT)?,
+            idle: block.get_millis(&IDLE_TIMEOUT)?,
+            initial: block.get_millis(&INITIAL_TIMEOUT)?,
         },
-        transports: transports(block)?,
+        transports: build_transports(block)?,
     })
 }
 

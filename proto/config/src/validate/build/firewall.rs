@@ -5,19 +5,19 @@ use crate::problem::Problem;
 use crate::schema::DESCRIPTION;
 use crate::schema::authority::NAME;
 use crate::schema::firewall::{
-    ACTION, ADDRESS_SET, ASSERTION, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE, FIREWALL,
-    HOST_NAME, ICMP_TYPE, INGRESS_INTERFACE, LOG, PORT_SET, PROTOCOL, RATE_LIMIT, RATE_LIMIT_PER,
-    REACHES, REFRESH_INTERVAL, RULE, RULE_ENABLED, RULE_NUMBER, SET_ADDRESS, SET_PORT, SET_URL,
-    SOURCE, SOURCE_PORT, TENANT,
+    ADDRESS_SET, ASSERTION, ASSERTION_REACHES, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE,
+    FIREWALL, HOST_NAME, ICMP_TYPE, INGRESS_INTERFACE, PORT_SET, PROTOCOL, RATE_LIMIT,
+    RATE_LIMIT_PER, REFRESH_INTERVAL, RULE, RULE_ACTION, RULE_ENABLED, RULE_LOG, RULE_NUMBER,
+    SET_ADDRESS, SET_PORT, SET_URL, SOURCE, SOURCE_PORT, TENANT,
 };
 use crate::valid::{AddressSet, Assertion, Firewall, FirewallRule, FlowConditions, PortSet};
 
-pub(super) fn firewall(authority: &Block) -> Result<Firewall, Problem> {
+pub(super) fn build_firewall(authority: &Block) -> Result<Firewall, Problem> {
     let firewall = authority.within(&FIREWALL);
     let mut rules = Vec::new();
     for block in firewall.blocks(&RULE) {
         if block.get(&RULE_ENABLED)? {
-            rules.push(rule(block)?);
+            rules.push(build_rule(block)?);
         }
     }
     rules.sort_by_key(|it| it.number);
@@ -27,56 +27,56 @@ pub(super) fn firewall(authority: &Block) -> Result<Firewall, Problem> {
             Ok(Assertion {
                 name: block.get(&NAME)?,
                 description: block.find(&DESCRIPTION)?,
-                conditions: conditions(block)?,
-                reaches: block.get(&REACHES)?,
+                conditions: build_flow_conditions(block)?,
+                expectation: block.get(&ASSERTION_REACHES)?,
             })
         })?,
-        address_sets: authority.map_blocks(&ADDRESS_SET, address_set)?,
+        address_sets: authority.map_blocks(&ADDRESS_SET, build_address_set)?,
         port_sets: authority.map_blocks(&PORT_SET, |block| {
             Ok(PortSet {
                 name: block.get(&NAME)?,
-                ports: block.all(&SET_PORT)?,
+                ports: block.get_all(&SET_PORT)?,
             })
         })?,
     })
 }
 
-fn rule(block: &Block) -> Result<FirewallRule, Problem> {
+fn build_rule(block: &Block) -> Result<FirewallRule, Problem> {
     Ok(FirewallRule {
         number: block.get(&RULE_NUMBER)?,
         description: block.find(&DESCRIPTION)?,
-        conditions: conditions(block)?,
-        action: block.get(&ACTION)?,
-        log: block.get(&LOG)?,
+        conditions: build_flow_conditions(block)?,
+        action: block.get(&RULE_ACTION)?,
+        log: block.get(&RULE_LOG)?,
         rate_limit: block.find(&RATE_LIMIT)?,
         rate_limit_per: block.get(&RATE_LIMIT_PER)?,
     })
 }
 
-fn conditions(block: &Block) -> Result<FlowConditions, Problem> {
+fn build_flow_conditions(block: &Block) -> Result<FlowConditions, Problem> {
     Ok(FlowConditions {
-        tenants: block.all(&TENANT)?,
-        ingress: block.all(&INGRESS_INTERFACE)?,
-        egress: block.all(&EGRESS_INTERFACE)?,
-        sources: block.all(&SOURCE)?,
-        destinations: block.all(&DESTINATION)?,
-        protocols: block.all(&PROTOCOL)?,
-        source_ports: block.all(&SOURCE_PORT)?,
-        destination_ports: block.all(&DESTINATION_PORT)?,
-        icmp_types: block.all(&ICMP_TYPE)?,
+        tenants: block.get_all(&TENANT)?,
+        ingress: block.get_all(&INGRESS_INTERFACE)?,
+        egress: block.get_all(&EGRESS_INTERFACE)?,
+        sources: block.get_all(&SOURCE)?,
+        destinations: block.get_all(&DESTINATION)?,
+        protocols: block.get_all(&PROTOCOL)?,
+        source_ports: block.get_all(&SOURCE_PORT)?,
+        destination_ports: block.get_all(&DESTINATION_PORT)?,
+        icmp_types: block.get_all(&ICMP_TYPE)?,
     })
 }
 
-fn address_set(block: &Block) -> Result<AddressSet, Problem> {
-    let names: Vec<String> = block.all(&HOST_NAME)?;
+fn build_address_set(block: &Block) -> Result<AddressSet, Problem> {
+    let names: Vec<String> = block.get_all(&HOST_NAME)?;
     Ok(AddressSet {
         name: block.get(&NAME)?,
-        addresses: block.all(&SET_ADDRESS)?,
+        addresses: block.get_all(&SET_ADDRESS)?,
         host_names: names
             .iter()
             .map(|it| it.trim_end_matches('.').to_ascii_lowercase())
             .collect(),
         url: block.find(&SET_URL)?,
-        refresh_interval: block.seconds(&REFRESH_INTERVAL)?,
+        refresh_interval: block.get_seconds(&REFRESH_INTERVAL)?,
     })
 }

@@ -1,32 +1,32 @@
 //! Builds the host services of a network-interface.
 
-use super::authority::{access_policy, build_all, transports};
+use super::authority::{build_access_policy, build_all, build_transports};
 use crate::candidate::Block;
 use crate::keyword;
 use crate::problem::Problem;
 use crate::schema::authority::ACCESS_POLICY;
 use crate::schema::host_service::HOST_SERVICE_ENABLED;
 use crate::valid::HostService;
-use crate::validate::host_service::entries;
+use crate::validate::host_service::host_service_entries;
 
 pub(super) fn host_services(interface: &Block) -> Result<Vec<HostService>, Problem> {
     let mut services = Vec::new();
-    for (address, block) in entries(interface) {
-        let Some(kind) = keyword::value(block.key()) else {
+    for (address, block) in host_service_entries(interface) {
+        let Some(kind) = keyword::parse_keyword(block.key()) else {
             continue;
         };
         let is_enabled: bool = block.get(&HOST_SERVICE_ENABLED)?;
-        // A disabled entry of an address closes what the interface's entry opens.
+        // A disabled entry on an address overrides an enabled entry on the interface, so it is kept.
         if is_enabled || address.is_some() {
             let access = build_all(
                 block.blocks(&ACCESS_POLICY).filter(|_| is_enabled),
-                access_policy,
+                build_access_policy,
             )?;
             services.push(HostService {
                 kind,
                 address,
                 is_enabled,
-                transports: transports(block)?,
+                transports: build_transports(block)?,
                 access,
             });
         }

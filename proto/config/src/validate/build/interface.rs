@@ -16,7 +16,7 @@ use crate::schema::interface::{
 use crate::valid::{Address, DeviceInterface, NetworkInterface, Vrrp};
 use crate::validate::view;
 
-pub(super) fn device(device: &view::Device<'_>) -> Result<DeviceInterface, Problem> {
+pub(super) fn build_device(device: &view::Device<'_>) -> Result<DeviceInterface, Problem> {
     let block = device.block;
     let peers = device
         .vrrp
@@ -35,21 +35,21 @@ pub(super) fn device(device: &view::Device<'_>) -> Result<DeviceInterface, Probl
         interface_name,
         host_device,
         shared_phys_address: block.find(&SHARED_PHYS_ADDRESS)?,
-        vrrp: device.vrrp.map(vrrp).transpose()?,
+        vrrp: device.vrrp.map(build_vrrp).transpose()?,
         unicast_peers: build_all(peers, |peer| peer.get(&PEER_ADDRESS))?,
         network_interfaces: block.map_blocks(&NETWORK_INTERFACE, network_interface)?,
     })
 }
 
-fn vrrp(block: &Block) -> Result<Vrrp, Problem> {
+fn build_vrrp(block: &Block) -> Result<Vrrp, Problem> {
     Ok(Vrrp {
-        vrid: Vrid::new(block.get(&VRID)?).ok_or_else(|| block.missing(&VRID))?,
+        vrid: Vrid::new(block.get(&VRID)?).ok_or_else(|| block.missing_leaf_problem(&VRID))?,
         vlan: block.find(&VRRP_VLAN)?.map(VlanId),
         priority: block.get(&PRIORITY)?,
-        interval: block.millis(&ADVERTISEMENT_INTERVAL)?,
+        interval: block.get_millis(&ADVERTISEMENT_INTERVAL)?,
         preempt: block.get(&PREEMPT)?,
         use_physical_address: block.get(&USE_PHYSICAL_ADDRESS)?,
-        max_garp_interval: block.seconds(&MAX_GARP_INTERVAL)?,
+        max_garp_interval: block.get_seconds(&MAX_GARP_INTERVAL)?,
         use_uptime_tiebreaker: block.get(&USE_UPTIME_TIEBREAKER)?,
         accept_mode: block.get(&ACCEPT_MODE)?,
     })
@@ -62,20 +62,20 @@ fn network_interface(block: &Block) -> Result<NetworkInterface, Problem> {
         vlan: VlanId(block.get(&VLAN)?),
         enforced_mss: block.get(&ENFORCED_MSS)?,
         mtu: block.get(&MTU)?,
-        dhcp: crate::validate::dhcp::build(block)?,
+        dhcp: crate::validate::dhcp::build_dhcp_role(block)?,
         dns_forwarder: block.get(&DNS_FORWARDER)?,
         tenant: block.find(&INTERFACE_TENANT)?,
         host_services: super::host_service::host_services(block)?,
-        router_advertisement: super::router_advertisement::settings(block)?,
+        router_advertisement: super::router_advertisement::build_ra_settings(block)?,
         neighborhoods: block.get_each(&NEIGHBORHOOD, &NAME)?,
         source_nat: block.get(&SOURCE_NAT)?,
         egress_pool: block.find(&crate::schema::nat::EGRESS_POOL)?,
-        bidirectional_nat: super::nat::mappings(block)?,
-        addresses: block.map_blocks(&ADDRESS, address)?,
+        bidirectional_nat: super::nat::build_nat_mappings(block)?,
+        addresses: block.map_blocks(&ADDRESS, build_address)?,
     })
 }
 
-fn address(block: &Block) -> Result<Address, Problem> {
+fn build_address(block: &Block) -> Result<Address, Problem> {
     Ok(Address {
         interface: InterfaceAddress {
             ip: block.get(&IP_ADDRESS)?,

@@ -12,24 +12,24 @@ use crate::schema::alarm::{
 };
 use crate::schema::authority::NAME;
 use crate::schema::metrics::{
-    DESCRIPTION, ENABLED, FILTER, FILTER_VALUE, METRIC, METRIC_ID, METRICS, METRICS_PROFILE,
-    PARAMETER, PROFILE, PROFILE_NAME, PROFILE_RETENTION, RETENTION, SYSTEM, TIERS,
+    DESCRIPTION, FILTER, FILTER_LABEL, FILTER_VALUE, METRIC, METRIC_ID, METRICS, METRICS_PROFILE,
+    PROFILE, PROFILE_NAME, PROFILE_RETENTION, RETENTION, RETENTION_TIERS, SYSTEM, TIER_ENABLED,
 };
 use crate::valid::{Monitoring, RetainedProfile, Shelf};
 
-pub(super) fn monitoring(authority: &Block, router: &Block) -> Result<Monitoring, Problem> {
+pub(super) fn build_monitoring(authority: &Block, router: &Block) -> Result<Monitoring, Problem> {
     let profile = router.within(&THRESHOLD_PROFILE);
     let session_processing = Thresholds {
         trigger_percent: profile.get(&TRIGGER_THRESHOLD)?,
-        trigger_window: profile.seconds(&TRIGGER_WINDOW)?,
+        trigger_window: profile.get_seconds(&TRIGGER_WINDOW)?,
         clear_percent: profile.get(&CLEAR_THRESHOLD)?,
-        clear_window: profile.seconds(&CLEAR_WINDOW)?,
+        clear_window: profile.get_seconds(&CLEAR_WINDOW)?,
     };
     let metrics = router.within(&SYSTEM).within(&METRICS);
     let mut retention = Vec::new();
-    for (tier, branch, interval, duration) in TIERS {
+    for (tier, branch, interval, duration) in RETENTION_TIERS {
         let block = metrics.within(&RETENTION).within(branch);
-        if !block.get::<bool>(&ENABLED)? {
+        if !block.get::<bool>(&TIER_ENABLED)? {
             break;
         }
         retention.push(Retention {
@@ -52,9 +52,9 @@ pub(super) fn monitoring(authority: &Block, router: &Block) -> Result<Monitoring
 fn retained_profile(authority: &Block, used: &Block) -> Result<RetainedProfile, Problem> {
     let mut profiles = authority.blocks(&METRICS_PROFILE);
     let profile = profiles.find(|profile| profile.key() == used.key());
-    let profile = profile.ok_or_else(|| used.missing(&PROFILE_NAME))?;
+    let profile = profile.ok_or_else(|| used.missing_leaf_problem(&PROFILE_NAME))?;
     let metric = |it: &Block| Ok((it.get(&METRIC_ID)?, it.find(&DESCRIPTION)?));
-    let filter = |it: &Block| Ok((it.get(&PARAMETER)?, it.all(&FILTER_VALUE)?));
+    let filter = |it: &Block| Ok((it.get(&FILTER_LABEL)?, it.get_all(&FILTER_VALUE)?));
     Ok(RetainedProfile {
         name: profile.get(&NAME)?,
         retention: used.get(&PROFILE_RETENTION)?,
@@ -63,7 +63,7 @@ fn retained_profile(authority: &Block, used: &Block) -> Result<RetainedProfile, 
     })
 }
 
-pub(super) fn shelves(authority: &Block) -> Result<Vec<Shelf>, Problem> {
+pub(super) fn build_alarm_shelves(authority: &Block) -> Result<Vec<Shelf>, Problem> {
     authority.within(&SHELVING).map_blocks(&SHELF, |shelf| {
         Ok(Shelf {
             name: shelf.get(&NAME)?,

@@ -2,7 +2,7 @@
 
 use types::Giid;
 
-use super::router::reference;
+use super::router::to_node_interface;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::multicast as schema;
@@ -31,38 +31,41 @@ pub(super) fn membership_interfaces(
     ] {
         for entry in router.block.within(&ROUTING).within(protocol).blocks(list) {
             all.push(MembershipInterface {
-                giid: giid(router, entry)?,
+                giid: giid_of_entry(router, entry)?,
                 is_ipv6,
                 is_legacy: entry.get::<u8>(version)? == if is_ipv6 { 1 } else { 2 },
                 is_upstream: entry.get(&schema::UPSTREAM)?,
-                query_interval: entry.seconds(&schema::QUERY_INTERVAL)?,
+                query_interval: entry.get_seconds(&schema::QUERY_INTERVAL)?,
             });
         }
     }
     Ok(all)
 }
 
-pub(super) fn pim(router: &Router<'_>, routing: &Block) -> Result<Option<Pim>, Problem> {
+pub(super) fn build_pim(router: &Router<'_>, routing: &Block) -> Result<Option<Pim>, Problem> {
     let Some(block) = routing.block(&schema::PIM) else {
         return Ok(None);
     };
     Ok(Some(Pim {
         interfaces: block.map_blocks(&schema::PIM_INTERFACE, |entry| {
             Ok(PimInterface {
-                giid: giid(router, entry)?,
+                giid: giid_of_entry(router, entry)?,
                 is_passive: entry.get(&schema::PASSIVE)?,
                 hello_interval_s: entry.get(&schema::HELLO_INTERVAL)?,
                 dr_priority: entry.get(&schema::DR_PRIORITY)?,
             })
         })?,
-        rendezvous_points: block.map_blocks(&schema::RP, |it| {
+        rendezvous_points: block.map_blocks(&schema::RENDEZVOUS_POINT, |it| {
             Ok((it.get(&schema::GROUP_RANGE)?, it.get(&schema::RP_ADDRESS)?))
         })?,
         ssm_ranges: block.get_each(&schema::SSM_RANGE, &schema::GROUP_RANGE)?,
-        restart_time: block.seconds(&schema::RESTART_TIME)?,
+        restart_time: block.get_seconds(&schema::RESTART_TIME)?,
     }))
 }
 
-fn giid(router: &Router<'_>, entry: &Block) -> Result<Giid, Problem> {
-    Ok(reference(router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?)?.giid)
+fn giid_of_entry(router: &Router<'_>, entry: &Block) -> Result<Giid, Problem> {
+    Ok(
+        to_node_interface(router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?)?
+            .giid,
+    )
 }

@@ -5,12 +5,12 @@ use crate::problem::Problem;
 use crate::schema::nat as schema;
 use crate::valid::{BidirectionalNat, NatPool, PoolEntry};
 
-pub(super) fn pools(router: &Block) -> Result<Vec<NatPool>, Problem> {
+pub(super) fn build_nat_pools(router: &Block) -> Result<Vec<NatPool>, Problem> {
     let entry = |entry: &Block| {
         Ok(PoolEntry {
             prefix: entry.get(&schema::POOL_PREFIX)?,
             kind: entry.get(&schema::POOL_TYPE)?,
-            tenants: entry.all(&schema::POOL_TENANT)?,
+            tenants: entry.get_all(&schema::POOL_TENANT)?,
         })
     };
     router.map_blocks(&schema::NAT_POOL, |pool| {
@@ -21,7 +21,7 @@ pub(super) fn pools(router: &Block) -> Result<Vec<NatPool>, Problem> {
     })
 }
 
-pub(super) fn mappings(interface: &Block) -> Result<Vec<BidirectionalNat>, Problem> {
+pub(super) fn build_nat_mappings(interface: &Block) -> Result<Vec<BidirectionalNat>, Problem> {
     interface.map_blocks(&schema::BIDIRECTIONAL_NAT, |block| {
         Ok(BidirectionalNat {
             local: block.get(&schema::LOCAL_IP)?,

@@ -10,22 +10,22 @@ use crate::valid::{Adjacency, Bfd, PathLimits, PathPolicy, Secret, Security, Ses
 use crate::validate::{peer, view};
 use crate::value::Percentage;
 
-pub(super) fn security(block: &Block) -> Result<Security, Problem> {
+pub(super) fn build_security(block: &Block) -> Result<Security, Problem> {
     let key = |key: &Block| Ok((key.get(&schema::KEY_ID)?, Secret(key.get(&schema::SECRET)?)));
-    let mut keys: Vec<(u32, _)> = block.map_blocks(&schema::KEY, key)?;
+    let mut keys: Vec<(u32, _)> = block.map_blocks(&schema::PRE_SHARED_KEY, key)?;
     let sends = block.find(&schema::SEND_KEY)?;
     keys.sort_by_key(|(id, _)| (Some(*id) != sends, *id));
     Ok(Security {
         name: block.get(&NAME)?,
-        encrypt: block.get(&schema::ENCRYPT)?,
+        encrypt: block.get(&schema::ENCRYPT_METADATA)?,
         is_time_based: block.get::<HmacMode>(&schema::HMAC_MODE)? == HmacMode::TimeBased,
         keys,
     })
 }
 
-pub(super) fn recovery(authority: &Block) -> Result<SessionRecovery, Problem> {
+pub(super) fn build_session_recovery(authority: &Block) -> Result<SessionRecovery, Problem> {
     let block = authority.within(&schema::SESSION_RECOVERY);
-    let timeout = block.seconds(&schema::INACTIVITY_TIMEOUT)?;
+    let timeout = block.get_seconds(&schema::INACTIVITY_TIMEOUT)?;
     Ok(match block.get(&schema::RECOVERY_MODE)? {
         RecoveryMode::PacketBased => SessionRecovery::PacketBased,
         RecoveryMode::InactivityBased => SessionRecovery::InactivityBased(timeout),
@@ -35,9 +35,9 @@ pub(super) fn recovery(authority: &Block) -> Result<SessionRecovery, Problem> {
 
 pub(super) fn path_policy(policy: &Block) -> Result<PathPolicy, Problem> {
     let limits = PathLimits {
-        latency: policy.millis(&schema::MAX_LATENCY)?,
-        jitter: policy.millis(&schema::MAX_JITTER)?,
-        loss: policy.get::<Percentage>(&schema::MAX_LOSS)?.0,
+        latency: policy.get_millis(&schema::MAX_LATENCY)?,
+        jitter: policy.get_millis(&schema::MAX_JITTER)?,
+        loss_basis_points: policy.get::<Percentage>(&schema::MAX_LOSS)?.0,
         best_effort: policy.get(&schema::BEST_EFFORT)?,
     };
     let vector = |block: &Block| {
@@ -54,26 +54,31 @@ pub(super) fn path_policy(policy: &Block) -> Result<PathPolicy, Problem> {
     })
 }
 
-pub(super) fn adjacencies<'a>(
+pub(super) fn build_adjacencies<'a>(
     routers: &[view::Router<'a>],
     router: &view::Router<'a>,
 ) -> Result<Vec<Adjacency>, Problem> {
     let mut all = Vec::new();
     for interface in router.interfaces() {
-        for path in peer::paths(routers, router, interface) {
-            all.push(adjacency(interface, &path)?);
+        for path in peer::peer_paths(routers, router, interface) {
+            all.push(build_adjacency(interface, &path)?);
         }
     }
     Ok(all)
 }
 
-fn adjacency(interface: &view::Interface<'_>, path: &peer::Path<'_>) -> Result<Adjacency, Problem> {
-    let lacks = |leaf| interface.block.missing(leaf);
+fn build_adjacency(
+    interface: &view::Interface<'_>,
+    path: &peer::PeerPath<'_>,
+) -> Result<Adjacency, Problem> {
+    let lacks = |leaf| interface.block.missing_leaf_problem(leaf);
     let local = peer::local_waypoint(interface, path.remote).ok_or_else(|| lacks(&IP_ADDRESS))?;
     let bfd = path.block.within(&schema::PATH_BFD);
     let ports = path.remote_block.within(&schema::WAYPOINT_PORTS);
     Ok(Adjacency {
-        via: interface.reference().ok_or_else(|| lacks(&GLOBAL_ID))?,
+        via: interface
+            .to_node_interface()
+            .ok_or_else(|| lacks(&GLOBAL_ID))?,
         peer: path.peer.into(),
         local: local.block.get(&IP_ADDRESS)?,
         remote: path.remote,
@@ -83,14 +88,14 @@ fn adjacency(interface: &view::Interface<'_>, path: &peer::Path<'_>) -> Result<A
         cost: path.block.get(&schema::COST)?,
         ports: ports.get(&schema::FIRST_WAYPOINT_PORT)?..=ports.get(&schema::LAST_WAYPOINT_PORT)?,
         max_waypoints: path.block.get(&schema::MAX_WAYPOINTS)?,
-        nat_keepalive: path.block.seconds(&schema::NAT_KEEPALIVE)?,
+        nat_keepalive: path.block.get_seconds(&schema::NAT_KEEPALIVE)?,
         bfd: Bfd {
-            desired_tx_interval: bfd.millis(&schema::PATH_TX_INTERVAL)?,
-            required_min_rx_interval: bfd.millis(&schema::PATH_RX_INTERVAL)?,
+            desired_tx_interval: bfd.get_millis(&schema::PATH_TX_INTERVAL)?,
+            required_min_rx_interval: bfd.get_millis(&schema::PATH_RX_INTERVAL)?,
             multiplier: bfd.get(&schema::PATH_MULTIPLIER)?,
         },
-        hold_down: bfd.seconds(&schema::HOLD_DOWN_TIME)?,
-        link_test_interval: bfd.seconds(&schema::LINK_TEST_INTERVAL)?,
+        hold_down: bfd.get_seconds(&schema::HOLD_DOWN_TIME)?,
+        link_test_interval: bfd.get_seconds(&schema::LINK_TEST_INTERVAL)?,
         link_test_length: bfd.get(&schema::LINK_TEST_LENGTH)?,
     })
 }

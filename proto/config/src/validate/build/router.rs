@@ -25,8 +25,8 @@ use crate::schema::router::{
     TRACK_TCP_PORT, TRACK_WEIGHT, USE_LEARNED_ROUTES, WINDOW_HOURS, WINDOW_START,
 };
 use crate::schema::routing::{
-    BLACKHOLE, DESTINATION_PREFIX, DISTANCE, HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE, RECURSIVE,
-    ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE, TRACKED,
+    BLACKHOLE, DESTINATION_PREFIX, DISTANCE, HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE,
+    NEXT_HOP_TRACKED, RECURSIVE, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
 };
 use crate::valid::{
     Bfd, Condition, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert,
@@ -34,7 +34,7 @@ use crate::valid::{
 };
 use crate::validate::view;
 
-pub(super) fn router<'a>(
+pub(super) fn build_router<'a>(
     authority: &Block,
     all: &[view::Router<'a>],
     view: &view::Router<'a>,
@@ -47,7 +47,7 @@ pub(super) fn router<'a>(
         }
     }
     let is_offered = |route: &&Block| {
-        let mut service = route.words(&SERVICE_NAME);
+        let mut service = route.leaf_values(&SERVICE_NAME);
         service.any(|name| offered.contains(name.text.as_str()))
     };
     let routes = block.blocks(&SERVICE_ROUTE).filter(is_offered);
@@ -57,25 +57,29 @@ pub(super) fn router<'a>(
     Ok(Router {
         name: block.get(&NAME)?,
         peering_name: crate::validate::peer::peering_name(view).into(),
-        adjacencies: peer::adjacencies(all, view)?,
+        adjacencies: peer::build_adjacencies(all, view)?,
         maintenance_mode: block.get(&MAINTENANCE_MODE)?,
-        session_limits: super::sessions::limits(block)?,
+        session_limits: super::sessions::build_session_limits(block)?,
         dns_timeout: super::sessions::dns_timeout(block)?,
-        resolvers: block.within(&DNS).all(&DNS_SERVER)?,
-        redundancy_groups: block.map_blocks(&REDUNDANCY_GROUP, group)?,
+        resolvers: block.within(&DNS).get_all(&DNS_SERVER)?,
+        redundancy_groups: block.map_blocks(&REDUNDANCY_GROUP, build_group)?,
         service_routes: build_all(routes, |route| service_route(view, route))?,
-        nat_pools: super::nat::pools(block)?,
+        nat_pools: super::nat::build_nat_pools(block)?,
         static_routes: build_all(static_routes, |route| static_route(view, route))?,
-        protocols: routing::protocols(view)?,
+        protocols: routing::build_protocols(view)?,
         membership_interfaces: super::multicast::membership_interfaces(view)?,
-        monitoring: monitoring::monitoring(authority, block)?,
-        api: api::api(block)?,
-        collector: super::telemetry::collector(block)?,
-        nodes: view.nodes.iter().map(node).collect::<Result<_, _>>()?,
+        monitoring: monitoring::build_monitoring(authority, block)?,
+        api: api::build_api(block)?,
+        collector: super::telemetry::build_otlp_collector(block)?,
+        nodes: view
+            .nodes
+            .iter()
+            .map(build_node)
+            .collect::<Result<_, _>>()?,
     })
 }
 
-fn group(block: &Block) -> Result<RedundancyGroup, Problem> {
+fn build_group(block: &Block) -> Result<RedundancyGroup, Problem> {
     let member = |member: &Block| {
         Ok(Member {
             node: member.get(&MEMBER_NODE)?,
@@ -90,22 +94,26 @@ fn group(block: &Block) -> Result<RedundancyGroup, Problem> {
             http_path: tracked.find(&TRACK_HTTP_PATH)?,
             weight: tracked.get(&TRACK_WEIGHT)?,
             is_other_router: tracked.get(&TRACK_OTHER_ROUTER)?,
-            bfd: tracked.block(&BFD).map(bfd).transpose()?.flatten(),
+            bfd: tracked.block(&BFD).map(build_bfd).transpose()?.flatten(),
         })
     };
     Ok(RedundancyGroup {
         name: block.get(&NAME)?,
         members: block.map_blocks(&MEMBER, member)?,
         tracked: block.map_blocks(&TRACK, tracked)?,
-        bfd: block.block(&INTER_NODE_BFD).map(bfd).transpose()?.flatten(),
-        conditions: conditions(block)?,
-        revert: block.block(&REVERT).map(revert).transpose()?,
+        bfd: block
+            .block(&INTER_NODE_BFD)
+            .map(build_bfd)
+            .transpose()?
+            .flatten(),
+        conditions: tracked_conditions(block)?,
+        revert: block.block(&REVERT).map(build_revert).transpose()?,
         drill_interval: block.find(&DRILL_INTERVAL)?,
         forward_flooded: block.get(&crate::schema::router::FORWARD_FLOODED)?,
     })
 }
 
-fn conditions(group: &Block) -> Result<Vec<(Condition, u8)>, Problem> {
+fn tracked_conditions(group: &Block) -> Result<Vec<(Condition, u8)>, Problem> {
     let mut all = vec![
         (Condition::Routing, group.get(&ROUTING_WEIGHT)?),
         (Condition::Sessions, group.get(&SESSIONS_WEIGHT)?),
@@ -125,26 +133,26 @@ fn conditions(group: &Block) -> Result<Vec<(Condition, u8)>, Problem> {
     Ok(all)
 }
 
-fn revert(block: &Block) -> Result<Revert, Problem> {
+fn build_revert(block: &Block) -> Result<Revert, Problem> {
     Ok(Revert {
         policy: block.get(&REVERT_POLICY)?,
-        hold_time: block.seconds(&HOLD_TIME)?,
+        hold_time: block.get_seconds(&HOLD_TIME)?,
         window_start: block.get(&WINDOW_START)?,
         window_hours: block.get(&WINDOW_HOURS)?,
     })
 }
 
-fn bfd(block: &Block) -> Result<Option<Bfd>, Problem> {
+fn build_bfd(block: &Block) -> Result<Option<Bfd>, Problem> {
     let bfd = Bfd {
-        desired_tx_interval: block.millis(&DESIRED_TX_INTERVAL)?,
-        required_min_rx_interval: block.millis(&REQUIRED_MIN_RX_INTERVAL)?,
+        desired_tx_interval: block.get_millis(&DESIRED_TX_INTERVAL)?,
+        required_min_rx_interval: block.get_millis(&REQUIRED_MIN_RX_INTERVAL)?,
         multiplier: block.get(&MULTIPLIER)?,
     };
     let enabled: bool = block.get(&BFD_ENABLED)?;
     Ok(enabled.then_some(bfd))
 }
 
-fn node(view: &view::Node<'_>) -> Result<Node, Problem> {
+fn build_node(view: &view::Node<'_>) -> Result<Node, Problem> {
     let block = view.block;
     let session_processors = match block.get(&SESSION_PROCESSOR_MODE)? {
         _ if !block.get::<bool>(&SESSION_SETUP_SCALING)? => SessionProcessors::Manual(1),
@@ -158,14 +166,14 @@ fn node(view: &view::Node<'_>) -> Result<Node, Problem> {
         device_interfaces: view
             .devices
             .iter()
-            .map(interface::device)
+            .map(interface::build_device)
             .collect::<Result<_, _>>()?,
         disabled_devices: view.disabled_devices(),
     })
 }
 
 fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRoute, Problem> {
-    let options = super::service_path::options(router.block, block)?;
+    let options = super::service_path::build_route_options(router.block, block)?;
     let delivery = if block.get(&USE_LEARNED_ROUTES)?
         || options.nat_target.is_some() && block.block(&NEXT_HOP).is_none()
     {
@@ -193,21 +201,21 @@ fn next_hop(router: &view::Router<'_>, hop: &Block) -> Result<NextHop, Problem> 
         .filter_map(|address| address.gateway);
     let gateways: Vec<IpAddr> = own.into_iter().chain(inherited).collect();
     Ok(NextHop {
-        via: reference(interface)?,
-        gateway_v4: gateways.iter().find_map(v4),
-        gateway_v6: gateways.iter().find_map(v6),
+        via: to_node_interface(interface)?,
+        gateway_v4: gateways.iter().find_map(as_ipv4),
+        gateway_v6: gateways.iter().find_map(as_ipv6),
         pool: hop.find(&crate::schema::nat::HOP_POOL)?,
     })
 }
 
-fn v4(ip: &IpAddr) -> Option<Ipv4Addr> {
+fn as_ipv4(ip: &IpAddr) -> Option<Ipv4Addr> {
     match ip {
         IpAddr::V4(v4) => Some(*v4),
         IpAddr::V6(_) => None,
     }
 }
 
-fn v6(ip: &IpAddr) -> Option<Ipv6Addr> {
+fn as_ipv6(ip: &IpAddr) -> Option<Ipv6Addr> {
     match ip {
         IpAddr::V4(_) => None,
         IpAddr::V6(v6) => Some(*v6),
@@ -224,23 +232,24 @@ fn static_route(router: &view::Router<'_>, block: &Block) -> Result<StaticRoute,
             let mut interfaces = node.interfaces();
             interfaces.find(|interface| interface.subnet_of(gateway).is_some())
         });
-        let via = by_node.map(reference).collect::<Result<_, _>>()?;
+        let via = by_node.map(to_node_interface).collect::<Result<_, _>>()?;
         StaticTarget::Gateway { gateway, via }
     } else {
-        let via =
-            |hop| reference(router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?);
+        let via = |hop| {
+            to_node_interface(router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?)
+        };
         StaticTarget::OnLink(block.map_blocks(&NEXT_HOP_INTERFACE, via)?)
     };
     Ok(StaticRoute {
         prefix: block.get(&DESTINATION_PREFIX)?,
         distance: block.get(&DISTANCE)?,
         target,
-        is_tracked: block.get(&TRACKED)?,
+        is_tracked: block.get(&NEXT_HOP_TRACKED)?,
     })
 }
 
-pub(super) fn reference(interface: &view::Interface<'_>) -> Result<NodeInterface, Problem> {
+pub(super) fn to_node_interface(interface: &view::Interface<'_>) -> Result<NodeInterface, Problem> {
     interface
-        .reference()
-        .ok_or_else(|| interface.block.missing(&GLOBAL_ID))
+        .to_node_interface()
+        .ok_or_else(|| interface.block.missing_leaf_problem(&GLOBAL_ID))
 }

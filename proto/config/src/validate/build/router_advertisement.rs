@@ -9,7 +9,7 @@ use crate::schema::router_advertisement::{
 };
 use crate::valid::RouterAdvertisement;
 
-pub(super) fn settings(interface: &Block) -> Result<Option<RouterAdvertisement>, Problem> {
+pub(super) fn build_ra_settings(interface: &Block) -> Result<Option<RouterAdvertisement>, Problem> {
     if !interface.get::<bool>(&ROUTER_ADVERTISEMENT)? {
         return Ok(None);
     }
@@ -25,7 +25,7 @@ pub(super) fn settings(interface: &Block) -> Result<Option<RouterAdvertisement>,
         preference: options.get(&RA_PREFERENCE)?,
         managed: options.get(&RA_MANAGED)?,
         other_config: options.get(&RA_OTHER_CONFIG)?,
-        dns_servers: options.all(&RA_DNS_SERVER)?,
-        search_domains: options.all(&RA_SEARCH_DOMAIN)?,
+        dns_servers: options.get_all(&RA_DNS_SERVER)?,
+        search_domains: options.get_all(&RA_SEARCH_DOMAIN)?,
     }))
 }

@@ -2,14 +2,14 @@
 
 use ipnet::IpNet;
 
-use super::router::reference;
+use super::router::to_node_interface;
 use crate::candidate::Block;
 use crate::keyword::OspfAuthenticationType;
 use crate::problem::Problem;
 use crate::schema::router::HOP_INTERFACE;
 use crate::schema::routing::{
-    HA, HA_ROUTING, HOLD_FIB_TIME, HOP_INTERFACE_NODE, LOOPBACK, LOOPBACK_ADDRESS, PREFER,
-    REDISTRIBUTE, REDISTRIBUTE_POLICY, ROUTER_ID, ROUTING, SOURCE,
+    HA, HA_ROUTING, HOLD_FIB_TIME, HOP_INTERFACE_NODE, LOOPBACK, LOOPBACK_ADDRESS, REDISTRIBUTE,
+    REDISTRIBUTE_POLICY, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING, ROUTING_PLACEMENT,
 };
 use crate::schema::{Leaf, bgp, ospf, policy};
 use crate::valid::{
@@ -18,7 +18,7 @@ use crate::valid::{
 };
 use crate::validate::view::Router;
 
-pub(super) fn protocols(router: &Router<'_>) -> Result<Option<Protocols>, Problem> {
+pub(super) fn build_protocols(router: &Router<'_>) -> Result<Option<Protocols>, Problem> {
     let speaks = |routing: &&Block| {
         routing
             .block(&bgp::BGP)
@@ -30,19 +30,21 @@ pub(super) fn protocols(router: &Router<'_>) -> Result<Option<Protocols>, Proble
         return Ok(None);
     };
     let ha = router.block.within(&HA).within(&HA_ROUTING);
-    let bgp = routing.block(&bgp::BGP).map(|block| bgp(routing, block));
+    let bgp = routing
+        .block(&bgp::BGP)
+        .map(|block| build_bgp(routing, block));
     Ok(Some(Protocols {
         router_id: routing.get(&ROUTER_ID)?,
         loopbacks: routing.get_each(&LOOPBACK, &LOOPBACK_ADDRESS)?,
-        placement: ha.get(&PREFER)?,
-        hold_fib_time: ha.seconds(&HOLD_FIB_TIME)?,
-        pim: super::multicast::pim(router, routing)?,
+        placement: ha.get(&ROUTING_PLACEMENT)?,
+        hold_fib_time: ha.get_seconds(&HOLD_FIB_TIME)?,
+        pim: super::multicast::build_pim(router, routing)?,
         bgp: bgp.transpose()?,
-        ospf: routing.map_blocks(&ospf::OSPF, |block| ospf(router, block))?,
+        ospf: routing.map_blocks(&ospf::OSPF, |block| build_ospf(router, block))?,
     }))
 }
 
-fn bgp(routing: &Block, block: &Block) -> Result<Bgp, Problem> {
+fn build_bgp(routing: &Block, block: &Block) -> Result<Bgp, Problem> {
     let timers = block.within(&bgp::TIMERS);
     let restart = block.within(&bgp::GRACEFUL_RESTART);
     Ok(Bgp {
@@ -54,9 +56,9 @@ fn bgp(routing: &Block, block: &Block) -> Result<Bgp, Problem> {
         restart_time_s: restart.get(&bgp::RESTART_TIME)?,
         stale_routes_time_s: restart.get(&bgp::STALE_ROUTES_TIME)?,
         networks: block.get_each(&bgp::NETWORK, &policy::PREFIX)?,
-        redistribute: redistributed(routing, block)?,
-        standby: attributes(block.within(&bgp::STANDBY))?,
-        neighbors: block.map_blocks(&bgp::NEIGHBOR, |it| neighbor(routing, block, it))?,
+        redistribute: build_redistributions(routing, block)?,
+        standby: build_attributes(block.within(&bgp::STANDBY_ATTRIBUTES))?,
+        neighbors: block.map_blocks(&bgp::NEIGHBOR, |it| build_bgp_neighbor(routing, block, it))?,
     })
 }
 
@@ -68,10 +70,14 @@ fn named_policy(
     let name: Option<String> = block.find(leaf)?;
     let mut policies = routing.blocks(&policy::POLICY);
     let found = policies.find(|policy| Some(policy.key()) == name.as_deref());
-    found.map(statements).transpose()
+    found.map(build_statements).transpose()
 }
 
-fn neighbor(routing: &Block, protocol: &Block, block: &Block) -> Result<BgpNeighbor, Problem> {
+fn build_bgp_neighbor(
+    routing: &Block,
+    protocol: &Block,
+    block: &Block,
+) -> Result<BgpNeighbor, Problem> {
     let timers = block.within(&bgp::NEIGHBOR_TIMERS);
     let defaults = protocol.within(&bgp::TIMERS);
     let hold_time_s: u16 = timers
@@ -90,7 +96,7 @@ fn neighbor(routing: &Block, protocol: &Block, block: &Block) -> Result<BgpNeigh
         .blocks(&LOOPBACK)
         .find(|it| Some(it.key()) == source.as_deref());
     let bfd = |bfd: &Block| -> Result<_, Problem> {
-        let interval = bfd.millis(&bgp::BFD_INTERVAL)?;
+        let interval = bfd.get_millis(&bgp::BFD_INTERVAL)?;
         Ok((interval, bfd.get(&bgp::BFD_MULTIPLIER)?))
     };
     Ok(BgpNeighbor {
@@ -98,7 +104,7 @@ fn neighbor(routing: &Block, protocol: &Block, block: &Block) -> Result<BgpNeigh
         remote_as: block.get(&bgp::NEIGHBOR_AS)?,
         is_shut_down: block.get(&bgp::SHUTDOWN)?,
         password: block.find(&bgp::PASSWORD)?,
-        multihop_ttl: block.find(&bgp::MULTIHOP)?,
+        multihop_ttl: block.find(&bgp::MULTIHOP_TTL)?,
         maximum_prefixes: block.find(&bgp::MAXIMUM_PREFIXES)?,
         prefixes_warning_percent: block.get(&bgp::PREFIXES_WARNING)?,
         prefixes_restart_min: block.find(&bgp::PREFIXES_RESTART)?,
@@ -116,12 +122,14 @@ fn neighbor(routing: &Block, protocol: &Block, block: &Block) -> Result<BgpNeigh
     })
 }
 
-fn statements(policy: &Block) -> Result<Vec<Statement>, Problem> {
+fn build_statements(policy: &Block) -> Result<Vec<Statement>, Problem> {
     let matched = |block: &Block| {
         let prefix: IpNet = block.get(&policy::PREFIX)?;
         Ok((
             prefix,
-            block.find(&policy::UP_TO)?.unwrap_or(prefix.prefix_len()),
+            block
+                .find(&policy::UP_TO_LENGTH)?
+                .unwrap_or(prefix.prefix_len()),
         ))
     };
     let mut statements = policy.map_blocks(&policy::STATEMENT, |block| {
@@ -129,17 +137,19 @@ fn statements(policy: &Block) -> Result<Vec<Statement>, Problem> {
             sequence: block.get(&policy::SEQUENCE)?,
             permission: block.get(&policy::ACTION)?,
             prefixes: block.map_blocks(&policy::MATCH, matched)?,
-            communities: block.all(&policy::MATCH_COMMUNITY)?,
-            as_paths: block.all(&policy::MATCH_AS_PATH)?,
-            added_communities: block.within(&policy::SET).all(&policy::ADD_COMMUNITY)?,
-            set: attributes(block.within(&policy::SET))?,
+            communities: block.get_all(&policy::MATCH_COMMUNITY)?,
+            as_paths: block.get_all(&policy::MATCH_AS_PATH)?,
+            added_communities: block
+                .within(&policy::SET_ATTRIBUTES)
+                .get_all(&policy::ADD_COMMUNITY)?,
+            set_attributes: build_attributes(block.within(&policy::SET_ATTRIBUTES))?,
         })
     })?;
     statements.sort_by_key(|statement| statement.sequence);
     Ok(statements)
 }
 
-fn attributes(block: &Block) -> Result<Attributes, Problem> {
+fn build_attributes(block: &Block) -> Result<Attributes, Problem> {
     Ok(Attributes {
         local_preference: block.find(&policy::LOCAL_PREFERENCE)?,
         med: block.find(&policy::MED)?,
@@ -147,16 +157,16 @@ fn attributes(block: &Block) -> Result<Attributes, Problem> {
     })
 }
 
-fn redistributed(routing: &Block, block: &Block) -> Result<Vec<Redistribution>, Problem> {
+fn build_redistributions(routing: &Block, block: &Block) -> Result<Vec<Redistribution>, Problem> {
     block.map_blocks(&REDISTRIBUTE, |entry| {
         Ok(Redistribution {
-            source: entry.get(&SOURCE)?,
+            source: entry.get(&REDISTRIBUTE_SOURCE)?,
             policy: named_policy(routing, entry, &REDISTRIBUTE_POLICY)?,
         })
     })
 }
 
-fn authentication(interface: &Block) -> Result<OspfAuthentication, Problem> {
+fn ospf_authentication(interface: &Block) -> Result<OspfAuthentication, Problem> {
     Ok(match interface.get(&ospf::AUTHENTICATION_TYPE)? {
         OspfAuthenticationType::None => OspfAuthentication::None,
         OspfAuthenticationType::Simple => {
@@ -172,7 +182,7 @@ fn authentication(interface: &Block) -> Result<OspfAuthentication, Problem> {
     })
 }
 
-fn ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
+fn build_ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
     let routing = router.block.within(&ROUTING);
     let restart = block.within(&ospf::GRACEFUL_RESTART);
     let mut interfaces = Vec::new();
@@ -180,14 +190,14 @@ fn ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
         for entry in area.blocks(&ospf::INTERFACE) {
             let named = router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?;
             interfaces.push(OspfInterface {
-                giid: reference(named)?.giid,
+                giid: to_node_interface(named)?.giid,
                 area: area.get(&ospf::AREA_ID)?,
                 cost: entry.get(&ospf::COST)?,
                 hello_interval_s: entry.get(&ospf::HELLO_INTERVAL)?,
                 dead_interval_s: entry.get(&ospf::DEAD_INTERVAL)?,
                 priority: entry.get(&ospf::PRIORITY)?,
                 network_type: entry.get(&ospf::NETWORK_TYPE)?,
-                authentication: authentication(entry)?,
+                authentication: ospf_authentication(entry)?,
                 is_passive: entry.get(&ospf::PASSIVE)?,
             });
         }
@@ -198,7 +208,7 @@ fn ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
         inbound: named_policy(routing, block, &ospf::INBOUND_POLICY)?,
         restart: restart.get(&ospf::RESTART_MODE)?,
         restart_time_s: restart.get(&ospf::RESTART_TIME)?,
-        redistribute: redistributed(routing, block)?,
+        redistribute: build_redistributions(routing, block)?,
         interfaces,
     })
 }

@@ -7,43 +7,47 @@ use crate::schema::nat::{NAT_TARGET, PORT_TARGET};
 use crate::schema::service_path as schema;
 use crate::valid::{ProbeProfile, Reachability, RouteOptions};
 
-pub(super) fn options(router: &Block, route: &Block) -> Result<RouteOptions, Problem> {
+pub(super) fn build_route_options(router: &Block, route: &Block) -> Result<RouteOptions, Problem> {
     let detection = route
         .block(&schema::REACHABILITY)
-        .filter(|it| is_enabled(it));
+        .filter(|it| is_probing_enabled(it));
     Ok(RouteOptions {
         nat_target: route.find(&NAT_TARGET)?,
         port_target: route.find(&PORT_TARGET)?,
         priority: route.get(&schema::ROUTE_PRIORITY)?,
         vector: route.find(&schema::ROUTE_VECTOR)?,
         weight: route.get(&schema::ROUTE_WEIGHT)?,
-        tenants: route.all(&schema::ROUTE_TENANT)?,
-        reachability: detection.map(|it| reachability(router, it)).transpose()?,
+        tenants: route.get_all(&schema::ROUTE_TENANT)?,
+        reachability: detection
+            .map(|it| build_reachability(router, it))
+            .transpose()?,
     })
 }
 
-fn is_enabled(block: &Block) -> bool {
+fn is_probing_enabled(block: &Block) -> bool {
     block.is_true(&schema::PROBING_ENABLED)
 }
 
-fn reachability(router: &Block, block: &Block) -> Result<Reachability, Problem> {
+fn build_reachability(router: &Block, block: &Block) -> Result<Reachability, Problem> {
     let profile = |probe: &Block| {
         let name: String = probe.get(&schema::PROFILE_NAME)?;
         let profile = router
             .entry(&schema::PROBE_PROFILE, &[name.as_str().into()])
-            .ok_or_else(|| probe.missing(&schema::PROFILE_NAME))?;
+            .ok_or_else(|| probe.missing_leaf_problem(&schema::PROFILE_NAME))?;
         Ok(ProbeProfile {
-            addresses: profile.all(&schema::PROBE_ADDRESS)?,
+            addresses: profile.get_all(&schema::PROBE_ADDRESS)?,
             interval_s: profile.get(&schema::PROBE_INTERVAL)?,
-            attempts: profile.get(&schema::ATTEMPTS)?,
+            attempts: profile.get(&schema::PROBE_ATTEMPTS)?,
             trigger: profile.get(&schema::FAILURE_TRIGGER)?,
         })
     };
     Ok(Reachability {
-        is_enforced: block.get(&schema::ENFORCEMENT)?,
-        hold_down: block.seconds(&schema::HOLD_DOWN)?,
+        is_enforced: block.get(&schema::PROBE_ENFORCEMENT)?,
+        hold_down: block.get_seconds(&schema::HOLD_DOWN)?,
         probes: build_all(
-            block.blocks(&schema::PROBE).filter(|it| is_enabled(it)),
+            block
+                .blocks(&schema::PROBE)
+                .filter(|it| is_probing_enabled(it)),
             profile,
         )?,
     })

@@ -10,16 +10,16 @@ use crate::schema::sessions::{
     DNS_TIMEOUT, MAX_PER_HOST, MAX_SESSIONS, SESSIONS, TCP_CLOSING_TIMEOUT, TCP_TIME_WAIT_TIMEOUT,
 };
 
-pub(super) fn limits(router: &Block) -> Result<SessionLimits, Problem> {
+pub(super) fn build_session_limits(router: &Block) -> Result<SessionLimits, Problem> {
     let block = router.within(&SESSIONS);
     Ok(SessionLimits {
         max_sessions: block.get::<u32>(&MAX_SESSIONS)? as usize,
         max_per_host: block.find::<u32>(&MAX_PER_HOST)?.map(|it| it as usize),
-        tcp_closing: block.millis(&TCP_CLOSING_TIMEOUT)?,
-        tcp_time_wait: block.millis(&TCP_TIME_WAIT_TIMEOUT)?,
+        tcp_closing: block.get_millis(&TCP_CLOSING_TIMEOUT)?,
+        tcp_time_wait: block.get_millis(&TCP_TIME_WAIT_TIMEOUT)?,
     })
 }
 
 pub(super) fn dns_timeout(router: &Block) -> Result<Duration, Problem> {
-    router.within(&SESSIONS).millis(&DNS_TIMEOUT)
+    router.within(&SESSIONS).get_millis(&DNS_TIMEOUT)
 }

@@ -9,20 +9,20 @@ use crate::schema::{Leaf, telemetry as schema};
 use crate::valid::{Collector, Secret};
 use crate::value::Value;
 
-pub(super) fn collector(router: &Block) -> Result<Option<Collector>, Problem> {
+pub(super) fn build_otlp_collector(router: &Block) -> Result<Option<Collector>, Problem> {
     let Some(block) = router.within(&SYSTEM).block(&schema::OPENTELEMETRY) else {
         return Ok(None);
     };
     Ok(Some(Collector {
         endpoint: block.get(&schema::ENDPOINT)?,
-        protocol: explicit(block, &schema::PROTOCOL)?,
-        compression: explicit(block, &schema::COMPRESSION)?,
-        timeout: explicit(block, &schema::TIMEOUT)?.map(Duration::from_secs),
-        metrics: explicit(block, &schema::EXPORT_METRICS)?,
-        traces: explicit(block, &schema::EXPORT_TRACES)?,
-        logs: explicit(block, &schema::EXPORT_LOGS)?,
-        interval: explicit(block, &schema::INTERVAL)?.map(Duration::from_secs),
-        ca_file: explicit(block, &schema::CA_FILE)?,
+        protocol: explicit_value(block, &schema::PROTOCOL)?,
+        compression: explicit_value(block, &schema::COMPRESSION)?,
+        timeout: explicit_value(block, &schema::TIMEOUT)?.map(Duration::from_secs),
+        metrics: explicit_value(block, &schema::EXPORT_METRICS)?,
+        traces: explicit_value(block, &schema::EXPORT_TRACES)?,
+        logs: explicit_value(block, &schema::EXPORT_LOGS)?,
+        interval: explicit_value(block, &schema::METRICS_INTERVAL)?.map(Duration::from_secs),
+        ca_file: explicit_value(block, &schema::CA_FILE)?,
         certificate_file: block.find(&schema::CERTIFICATE_FILE)?,
         key_file: block.find(&schema::KEY_FILE)?,
         headers: block.map_blocks(&schema::HEADER, |it| {
@@ -34,7 +34,7 @@ pub(super) fn collector(router: &Block) -> Result<Option<Collector>, Problem> {
     }))
 }
 
-/// The value of `leaf`, without its default.
-fn explicit<T: Value>(block: &Block, leaf: &'static Leaf) -> Result<Option<T>, Problem> {
+/// The value of `leaf` if it is set explicitly in `block`; its default is ignored.
+fn explicit_value<T: Value>(block: &Block, leaf: &'static Leaf) -> Result<Option<T>, Problem> {
     block.has(leaf).then(|| block.get(leaf)).transpose()
 }

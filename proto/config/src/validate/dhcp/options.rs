@@ -10,19 +10,19 @@ use crate::findings::Findings;
 use crate::problem::Problem;
 use crate::schema::Leaf;
 use crate::schema::dhcp::{
-    ADDRESS_OPTIONS, CLIENT_ROUTE, CODE, CUSTOM, DOMAIN_NAME, ENCODED_TYPE, INTERFACE_MTU,
-    ROUTE_DESTINATION, ROUTE_GATEWAY, ROUTERS, VALUE,
+    ADDRESS_OPTIONS, CLIENT_ROUTE, CUSTOM, CUSTOM_OPTION_CODE, CUSTOM_OPTION_VALUE, DOMAIN_NAME,
+    ENCODED_TYPE, INTERFACE_MTU, ROUTE_DESTINATION, ROUTE_GATEWAY, ROUTERS,
 };
 use crate::valid::DhcpOptions;
 
-pub(super) fn build(block: &Block) -> Result<DhcpOptions, Problem> {
+pub(super) fn build_dhcp_options(block: &Block) -> Result<DhcpOptions, Problem> {
     let mut options = DhcpOptions {
         domain_name: block.find(&DOMAIN_NAME)?,
         mtu: block.find(&INTERFACE_MTU)?,
         ..DhcpOptions::default()
     };
     for (code, leaf) in ADDRESS_OPTIONS.iter().filter(|(_, leaf)| block.has(leaf)) {
-        options.servers.insert(*code, block.all(leaf)?);
+        options.servers.insert(*code, block.get_all(leaf)?);
     }
     for route in block.blocks(&CLIENT_ROUTE) {
         if let IpNet::V4(prefix) = route.get(&ROUTE_DESTINATION)? {
@@ -30,14 +30,17 @@ pub(super) fn build(block: &Block) -> Result<DhcpOptions, Problem> {
         }
     }
     for custom in block.blocks(&CUSTOM) {
-        options.custom.insert(custom.get(&CODE)?, encode(custom)?);
+        options.custom.insert(
+            custom.get(&CUSTOM_OPTION_CODE)?,
+            encode_custom_option(custom)?,
+        );
     }
     Ok(options)
 }
 
-pub(super) fn check(block: &Block, subnet: Ipv4Net, findings: &mut Findings) {
+pub(super) fn check_dhcp_options(block: &Block, subnet: Ipv4Net, findings: &mut Findings) {
     for (_, leaf) in ADDRESS_OPTIONS {
-        check_count(block, leaf, findings);
+        check_server_count(block, leaf, findings);
         check_ipv4(block, leaf, findings);
     }
     check_on_link(block, &ROUTERS, subnet, findings);
@@ -50,20 +53,20 @@ pub(super) fn check(block: &Block, subnet: Ipv4Net, findings: &mut Findings) {
     }
     for custom in block.blocks(&CUSTOM) {
         if let Some(1 | 3 | 6 | 15 | 26 | 42 | 50..=59 | 61 | 69 | 70 | 82 | 121) =
-            custom.peek::<u8>(&CODE)
+            custom.peek::<u8>(&CUSTOM_OPTION_CODE)
         {
             findings.error(custom.block_problem(
                 "the server sets this option itself",
                 "use the option's own setting, if it has one",
             ));
-        } else if let Err(problem) = encode(custom) {
+        } else if let Err(problem) = encode_custom_option(custom) {
             findings.error(problem);
         }
     }
 }
 
-pub(super) fn check_count(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
-    if block.words(leaf).count() > MAX_SERVERS {
+pub(super) fn check_server_count(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
+    if block.leaf_values(leaf).count() > MAX_SERVERS {
         let reason = format!("it has more than {MAX_SERVERS} values");
         findings.error(block.leaf_problem(leaf, reason, "remove some"));
     }
@@ -92,7 +95,7 @@ pub(super) fn check_on_link(
     }
 }
 
-fn encode(custom: &Block) -> Result<Vec<u8>, Problem> {
+fn encode_custom_option(custom: &Block) -> Result<Vec<u8>, Problem> {
     let kind: String = custom.peek(&ENCODED_TYPE).unwrap_or_default();
     let encode_one = |text: &str| {
         Some(match kind.as_str() {
@@ -107,19 +110,19 @@ fn encode(custom: &Block) -> Result<Vec<u8>, Problem> {
         })
     };
     let values: Option<Vec<Vec<u8>>> = custom
-        .words(&VALUE)
+        .leaf_values(&CUSTOM_OPTION_VALUE)
         .map(|word| encode_one(&word.text))
         .collect();
     let values = values.ok_or_else(|| {
         custom.leaf_problem(
-            &VALUE,
+            &CUSTOM_OPTION_VALUE,
             format!("a value is not of type {kind}"),
             "correct it, or the encoded-type",
         )
     })?;
     if kind == "string" && values.len() > 1 {
         return Err(custom.leaf_problem(
-            &VALUE,
+            &CUSTOM_OPTION_VALUE,
             "an option cannot be an array of strings",
             "keep one value",
         ));

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::Ipv4Net;
 
-use super::{options, servers};
+use super::{dhcp_server_entries, options};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::problem::Problem;
@@ -17,19 +17,19 @@ use crate::schema::interface::{IP_ADDRESS, PREFIX_LENGTH};
 use crate::valid::{DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpServer};
 use crate::validate::view::Router;
 
-/// The most pool addresses of a node. This bounds the lease file.
-const MAX_ADDRESSES: u64 = 65_536;
-/// Limits for one client, so that a reply fits into one packet.
-const MAX_ROUTES: usize = 24;
-const MAX_CUSTOM_BYTES: usize = 400;
+/// The maximum number of addresses in all DHCP pools of a node, which bounds the size of the lease file.
+const MAX_POOL_ADDRESSES: u64 = 65_536;
+/// The maximum number of static routes for one DHCP client, so that a reply fits into one packet.
+const MAX_CLIENT_ROUTES: usize = 24;
+const MAX_CUSTOM_OPTION_BYTES: usize = 400;
 
-pub(super) fn build(address: &Block, entry: &Block) -> Result<DhcpServer, Problem> {
+pub(super) fn build_dhcp_server(address: &Block, entry: &Block) -> Result<DhcpServer, Problem> {
     let (mut pools, mut assignments) = (Vec::new(), BTreeMap::new());
     let mut assign = |parent: &Block, inherited: &DhcpOptions| {
         for block in parent.blocks(&STATIC_ASSIGNMENT) {
             let assignment = DhcpAssignment {
-                host: host(block)?,
-                options: inherited.overridden_by(&options::build(block)?),
+                host: assigned_host(block)?,
+                options: inherited.overridden_by(&options::build_dhcp_options(block)?),
             };
             assignments.insert(block.get(&ASSIGNED_ADDRESS)?, assignment);
         }
@@ -37,7 +37,7 @@ pub(super) fn build(address: &Block, entry: &Block) -> Result<DhcpServer, Proble
     };
     assign(entry, &DhcpOptions::default())?;
     for pool in entry.blocks(&ADDRESS_POOL) {
-        let options = options::build(pool)?;
+        let options = options::build_dhcp_options(pool)?;
         assign(pool, &options)?;
         pools.push(DhcpPool {
             range: pool.get(&START_ADDRESS)?..=pool.get(&END_ADDRESS)?,
@@ -45,16 +45,16 @@ pub(super) fn build(address: &Block, entry: &Block) -> Result<DhcpServer, Proble
         });
     }
     Ok(DhcpServer {
-        address: subnet(address, entry)?,
+        address: server_subnet(address, entry)?,
         lease_seconds: entry.get(&MAX_LEASE_TIME)?,
         name: entry.find(&SERVER_NAME)?,
-        options: options::build(entry)?,
+        options: options::build_dhcp_options(entry)?,
         pools,
         assignments,
     })
 }
 
-fn subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
+fn server_subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
     let net = address
         .peek(&IP_ADDRESS)
         .zip(address.peek(&PREFIX_LENGTH))
@@ -67,7 +67,7 @@ fn subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
     })
 }
 
-fn host(assignment: &Block) -> Result<DhcpHost, Problem> {
+fn assigned_host(assignment: &Block) -> Result<DhcpHost, Problem> {
     match (
         assignment.peek(&LINK_LAYER_ADDRESS),
         assignment.peek::<String>(&CLIENT_IDENTIFIER),
@@ -85,7 +85,7 @@ fn host(assignment: &Block) -> Result<DhcpHost, Problem> {
     }
 }
 
-pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
+pub(super) fn check_dhcp_servers(router: &Router<'_>, findings: &mut Findings) {
     let addresses = router.interfaces().flat_map(|it| &it.addresses);
     let reserved: BTreeSet<IpAddr> = addresses
         .flat_map(|it| [it.ip, it.utility, it.gateway])
@@ -93,8 +93,12 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         .collect();
     for node in &router.nodes {
         let mut total = 0;
-        for (address, entry) in node.interfaces().flat_map(|it| servers(it.block)) {
-            let Ok(subnet) = subnet(address, entry).map_err(|problem| findings.error(problem))
+        for (address, entry) in node
+            .interfaces()
+            .flat_map(|it| dhcp_server_entries(it.block))
+        {
+            let Ok(subnet) =
+                server_subnet(address, entry).map_err(|problem| findings.error(problem))
             else {
                 continue;
             };
@@ -104,27 +108,30 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
                     "add an address-pool or a static-assignment",
                 ));
             }
-            options::check(entry, subnet, findings);
+            options::check_dhcp_options(entry, subnet, findings);
             check_assignments(entry, subnet, &reserved, findings);
             total += check_pools(entry, subnet, &reserved, findings);
             let is_too_long = |it: DhcpOptions| {
                 let custom_bytes: usize = it.custom.values().map(|value| value.len() + 2).sum();
-                it.routes.len() > MAX_ROUTES || custom_bytes > MAX_CUSTOM_BYTES
+                it.routes.len() > MAX_CLIENT_ROUTES || custom_bytes > MAX_CUSTOM_OPTION_BYTES
             };
-            if build(address, entry).is_ok_and(|server| server.scopes().any(is_too_long)) {
-                findings.error(entry.block_problem(format!("a client would get more than {MAX_ROUTES} routes or {MAX_CUSTOM_BYTES} bytes of custom options"), "remove some"));
+            if build_dhcp_server(address, entry)
+                .is_ok_and(|server| server.all_option_sets().any(is_too_long))
+            {
+                findings.error(entry.block_problem(format!("a client would get more than {MAX_CLIENT_ROUTES} routes or {MAX_CUSTOM_OPTION_BYTES} bytes of custom options"), "remove some"));
             }
         }
-        if total > MAX_ADDRESSES {
+        if total > MAX_POOL_ADDRESSES {
             findings.error(node.block.block_problem(
                 format!("its DHCP pools have {total} addresses"),
-                format!("reduce them to {MAX_ADDRESSES}"),
+                format!("reduce them to {MAX_POOL_ADDRESSES}"),
             ));
         }
     }
 }
 
-/// Returns the number of addresses.
+/// Checks that a DHCP server's pools are in its subnet and overlap neither each other nor `reserved`, and returns their
+/// total number of addresses.
 fn check_pools(
     entry: &Block,
     subnet: Ipv4Net,
@@ -133,7 +140,7 @@ fn check_pools(
 ) -> u64 {
     let mut ranges = BTreeMap::<Ipv4Addr, Ipv4Addr>::new();
     for pool in entry.blocks(&ADDRESS_POOL) {
-        options::check(pool, subnet, findings);
+        options::check_dhcp_options(pool, subnet, findings);
         options::check_on_link(pool, &START_ADDRESS, subnet, findings);
         options::check_on_link(pool, &END_ADDRESS, subnet, findings);
         let (Some(first), Some(last)) = (
@@ -174,7 +181,7 @@ fn check_assignments(
     let (mut addresses, mut hosts) = (BTreeSet::new(), BTreeMap::new());
     let parents = entry.blocks(&ADDRESS_POOL).chain([entry]);
     for block in parents.flat_map(|it| it.blocks(&STATIC_ASSIGNMENT)) {
-        options::check(block, subnet, findings);
+        options::check_dhcp_options(block, subnet, findings);
         options::check_on_link(block, &ASSIGNED_ADDRESS, subnet, findings);
         if block
             .peek::<IpAddr>(&ASSIGNED_ADDRESS)
@@ -183,7 +190,7 @@ fn check_assignments(
             let reason = "the router, a gateway or another assignment has this address";
             findings.error(block.block_problem(reason, "choose a free address"));
         }
-        match host(block).map(|host| hosts.insert(host, block.key())) {
+        match assigned_host(block).map(|host| hosts.insert(host, block.key())) {
             Ok(None) => {}
             Ok(Some(other)) => findings.error(block.block_problem(
                 format!("static-assignment {other} is for the same host"),

@@ -7,13 +7,13 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::bgp;
 use crate::schema::routing::{LOOPBACK, LOOPBACK_ADDRESS};
-use crate::valid::Placement;
+use crate::valid::RoutingPlacement;
 use crate::validate::view::Router;
 
-pub(super) fn check(
+pub(super) fn check_loopbacks(
     router: &Router<'_>,
     routing: &Block,
-    placement: Placement,
+    placement: RoutingPlacement,
     findings: &mut Findings,
 ) {
     let neighbors = || routing.within(&bgp::BGP).blocks(&bgp::NEIGHBOR);
@@ -34,7 +34,7 @@ pub(super) fn check(
                 "it belongs to a connected subnet, a neighbor or another loopback",
                 "type an unused address",
             )
-        } else if placement == Placement::Both && router.nodes.len() > 1 {
+        } else if placement == RoutingPlacement::Both && router.nodes.len() > 1 {
             (
                 "both nodes would use it at once",
                 "set ha routing prefer active",
@@ -45,11 +45,11 @@ pub(super) fn check(
         findings.error(block.leaf_problem(&LOOPBACK_ADDRESS, reason, next_step));
     }
     for neighbor in neighbors() {
-        check_source(routing, neighbor, findings);
+        check_bgp_local_address(routing, neighbor, findings);
     }
 }
 
-fn check_source(routing: &Block, neighbor: &Block, findings: &mut Findings) {
+fn check_bgp_local_address(routing: &Block, neighbor: &Block, findings: &mut Findings) {
     let local = neighbor.within(&bgp::TRANSPORT).within(&bgp::LOCAL_ADDRESS);
     let Some(name) = local.peek::<String>(&bgp::ROUTING_INTERFACE) else {
         return;

@@ -9,14 +9,14 @@ use crate::valid::RestartMode;
 
 pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mut Findings) {
     let keys = || interface.blocks(&ospf::MESSAGE_DIGEST_KEY);
-    // FRR would cut longer secrets silently.
+    // FRR would truncate longer secrets silently.
     for (block, leaf, limit) in
         keys()
             .map(|key| (key, &ospf::KEY_VALUE, 16))
             .chain([(interface, &ospf::PASSWORD, 8)])
     {
         if block.peek(leaf).is_some_and(|secret: String| {
-            secret.len() > limit && secret != crate::secrets::placeholder(leaf)
+            secret.len() > limit && secret != crate::secrets::dummy_secret(leaf)
         }) {
             let reason = format!("it has more than {limit} characters");
             findings.error(block.leaf_problem(leaf, reason, "type a shorter secret"));
@@ -38,7 +38,7 @@ pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mu
     findings.error(interface.leaf_problem(&ospf::AUTHENTICATION_TYPE, reason, next_step));
 }
 
-pub(super) fn check_restart(router: &Block, protocol: &Block, findings: &mut Findings) {
+pub(super) fn check_graceful_restart(router: &Block, protocol: &Block, findings: &mut Findings) {
     let restart = protocol.within(&ospf::GRACEFUL_RESTART);
     if restart.peek(&ospf::RESTART_MODE) != Some(RestartMode::Enabled) {
         return;

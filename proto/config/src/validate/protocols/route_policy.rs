@@ -7,38 +7,39 @@ use crate::findings::Findings;
 use crate::schema::routing::{REDISTRIBUTE, REDISTRIBUTE_POLICY};
 use crate::schema::{InvalidValue, Leaf, bgp, ospf, policy};
 
-const WELL_KNOWN: [&str; 5] = [
+const WELL_KNOWN_COMMUNITIES: [&str; 5] = [
     "no-export",
     "no-advertise",
     "local-AS",
     "blackhole",
     "graceful-shutdown",
 ];
-/// The expressions that every FRR accepts. A refused one would make its statement match nothing, even a `deny`.
+/// The syntax of AS path expressions that every FRR version accepts. An expression that FRR refuses would make its
+/// statement match nothing, even a `deny`.
 const AS_PATH_SYNTAX: &str = r"^(?:[$^|(]|(?:[0-9._)]|\[\^?(?:[0-9](?:-[0-9])?)+\])[*+?]?)+$";
-/// FRR limits the words of a command.
+/// The maximum number of communities that a policy statement adds, because FRR limits the tokens of a command.
 const MAX_COMMUNITIES: usize = 32;
 
-pub(super) fn check(routing: &Block, findings: &mut Findings) {
+pub(super) fn check_route_policies(routing: &Block, findings: &mut Findings) {
     let policies = routing.blocks(&policy::POLICY);
     for statement in policies.flat_map(|it| it.blocks(&policy::STATEMENT)) {
         check_prefixes(statement, findings);
-        let set = statement.within(&policy::SET);
-        check_values(statement, &policy::MATCH_AS_PATH, as_path_fault, findings);
+        let set = statement.within(&policy::SET_ATTRIBUTES);
+        check_values(statement, &policy::MATCH_AS_PATH, as_path_error, findings);
         check_values(
             statement,
             &policy::MATCH_COMMUNITY,
-            community_fault,
+            community_error,
             findings,
         );
-        check_values(set, &policy::ADD_COMMUNITY, community_fault, findings);
-        if set.words(&policy::ADD_COMMUNITY).count() > MAX_COMMUNITIES {
+        check_values(set, &policy::ADD_COMMUNITY, community_error, findings);
+        if set.leaf_values(&policy::ADD_COMMUNITY).count() > MAX_COMMUNITIES {
             let reason = format!("it adds more than {MAX_COMMUNITIES} communities");
             findings.error(set.block_problem(reason, "remove some"));
         }
     }
     let mut refer = |block: &Block, leaf: &'static Leaf, refused: &[&'static Leaf]| {
-        check_reference(routing, block, leaf, refused, findings);
+        check_policy_reference(routing, block, leaf, refused, findings);
     };
     let matches = [&policy::MATCH_COMMUNITY, &policy::MATCH_AS_PATH];
     for block in routing.blocks(&bgp::BGP) {
@@ -65,15 +66,15 @@ pub(super) fn check(routing: &Block, findings: &mut Findings) {
     }
 }
 
-/// The policy that `leaf` names must exist, and use none of the `refused` leaves.
-fn check_reference(
+/// Checks that the route policy which `leaf` names exists, and uses none of the `refused` leaves.
+fn check_policy_reference(
     routing: &Block,
     block: &Block,
     leaf: &'static Leaf,
     refused: &[&'static Leaf],
     findings: &mut Findings,
 ) {
-    let Some(name) = block.words(leaf).next() else {
+    let Some(name) = block.leaf_values(leaf).next() else {
         return;
     };
     let policies = || routing.blocks(&policy::POLICY);
@@ -84,7 +85,7 @@ fn check_reference(
     for &setting in refused {
         if named
             .blocks(&policy::STATEMENT)
-            .any(|it| it.has(setting) || it.within(&policy::SET).has(setting))
+            .any(|it| it.has(setting) || it.within(&policy::SET_ATTRIBUTES).has(setting))
         {
             findings.error(block.leaf_problem(
                 leaf,
@@ -101,14 +102,14 @@ fn check_reference(
 fn check_prefixes(statement: &Block, findings: &mut Findings) {
     for matched in statement.blocks(&policy::MATCH) {
         let prefix: Option<IpNet> = matched.peek(&policy::PREFIX);
-        let Some((prefix, up_to)) = prefix.zip(matched.peek(&policy::UP_TO)) else {
+        let Some((prefix, up_to)) = prefix.zip(matched.peek(&policy::UP_TO_LENGTH)) else {
             continue;
         };
         let (least, most) = (prefix.prefix_len(), prefix.max_prefix_len());
         if !(least..=most).contains(&up_to) {
             let reason = format!("no prefix within {prefix} has this length");
             let next_step = format!("type a number from {least} to {most}");
-            findings.error(matched.leaf_problem(&policy::UP_TO, reason, next_step));
+            findings.error(matched.leaf_problem(&policy::UP_TO_LENGTH, reason, next_step));
         }
     }
 }
@@ -120,7 +121,7 @@ fn check_values(
     findings: &mut Findings,
 ) {
     for word in block
-        .words(leaf)
+        .leaf_values(leaf)
         .filter(|it| leaf.kind.check(&it.text).is_ok())
     {
         if let Some(fault) = fault(&word.text) {
@@ -129,25 +130,25 @@ fn check_values(
     }
 }
 
-fn community_fault(text: &str) -> Option<InvalidValue> {
+fn community_error(text: &str) -> Option<InvalidValue> {
     let is_half = |half: &str| half.parse::<u16>().is_ok_and(|it| it.to_string() == half);
     // FRR 8 takes 0:0 for a wildcard.
     let is_numeric = text != "0:0"
         && text
             .split_once(':')
             .is_some_and(|(high, low)| is_half(high) && is_half(low));
-    (!is_numeric && !WELL_KNOWN.contains(&text)).then(|| {
+    (!is_numeric && !WELL_KNOWN_COMMUNITIES.contains(&text)).then(|| {
         InvalidValue::new(
             "it is not a community",
             format!(
                 "type two numbers up to 65535, as in 64500:10, or one of {}",
-                WELL_KNOWN.join(", ")
+                WELL_KNOWN_COMMUNITIES.join(", ")
             ),
         )
     })
 }
 
-fn as_path_fault(text: &str) -> Option<InvalidValue> {
+fn as_path_error(text: &str) -> Option<InvalidValue> {
     // Nested repetition takes exponential memory in the C library.
     let is_valid = text.len() <= 255
         && text.matches('(').count() <= 8

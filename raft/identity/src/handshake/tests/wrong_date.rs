@@ -1,10 +1,10 @@
 //! Handshakes with expired and postdated certificates, with and without a proof of the CA key.
 
 use super::*;
-use crate::Proof;
+use crate::CaKeyProof;
 
-const EXPIRED: u64 = 0;
-const POSTDATED: u64 = NOW + LONG_LIFETIME_SECS;
+const EXPIRED_ISSUE_TIME: u64 = 0;
+const FUTURE_ISSUE_TIME: u64 = ISSUED_AT_UNIX_S + LONG_LIFETIME_SECS;
 
 fn subject(name: &str) -> Subject {
     Subject {
@@ -13,66 +13,84 @@ fn subject(name: &str) -> Subject {
     }
 }
 
-/// Credentials that `authority` issued at `date`, with a proof that `signer` made.
-fn issued(authority: &Authority, name: &str, date: u64, signer: Option<&Authority>) -> Credentials {
+/// Credentials that `authority` issued at the Unix time `date`, with a proof of CA key possession made by `signer`, if
+/// given.
+fn credentials_issued_at(
+    authority: &Authority,
+    name: &str,
+    date: u64,
+    signer: Option<&Authority>,
+) -> Credentials {
     let key = MemberKey::generate().unwrap();
-    let request = key.request(&subject(name)).unwrap();
+    let request = key.certificate_request(&subject(name)).unwrap();
     let certificate = authority
         .sign((&label(name), MemberKind::Node), &request, date, 60)
         .unwrap();
-    let proof = signer.map(|it| Proof::new(it, &subject(name)).unwrap());
-    let first = member(authority, name, 60).with_proof(proof).unwrap();
+    let proof = signer.map(|it| CaKeyProof::new(it, &subject(name)).unwrap());
+    let first = node_credentials(authority, name, 60)
+        .with_ca_key_proof(proof)
+        .unwrap();
     first
-        .renewed(&(certificate.to_pem() + &key.to_pem()))
+        .with_new_certificate(&(certificate.to_pem() + &key.to_pem()))
         .unwrap()
 }
 
 /// Whether `a` connects to `b` and `b` to `a`, each identified by its member certificate.
-fn connect(a: &Credentials, b: &Credentials) -> [bool; 2] {
+fn connect_both_ways(a: &Credentials, b: &Credentials) -> [bool; 2] {
     [(a, b, "b"), (b, a, "a")].map(|(client, server, name)| {
-        let seen = run_handshake((client.client(), server_name_of("west", name)), server);
+        let seen = run_handshake(
+            (client.client_config(), server_name_of("west", name)),
+            server,
+        );
         seen.inspect(|it| assert_eq!(*it, Some(client.certificate().fingerprint())))
             .is_ok()
     })
 }
 
 #[test]
-fn only_the_ca_key_makes_up_for_an_expired_certificate() {
-    let [west, punt_interface] = [(); 2].map(|()| Authority::generate(label("west"), NOW).unwrap());
-    let a = issued(&west, "a", EXPIRED, Some(&west));
-    for (signer, expected) in [
-        (Some(&west), true),
-        (Some(&punt_interface), false),
-        (None, false),
-    ] {
+fn expired_certificate_is_accepted_only_with_a_proof_of_the_ca_key() {
+    let [west, other_ca] =
+        [(); 2].map(|()| Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap());
+    let a = credentials_issued_at(&west, "a", EXPIRED_ISSUE_TIME, Some(&west));
+    for (signer, expected) in [(Some(&west), true), (Some(&other_ca), false), (None, false)] {
         assert_eq!(
-            connect(&a, &issued(&west, "b", EXPIRED, signer)),
+            connect_both_ways(
+                &a,
+                &credentials_issued_at(&west, "b", EXPIRED_ISSUE_TIME, signer)
+            ),
             [expected; 2]
         );
     }
 }
 
 #[test]
-fn only_a_node_accepts_a_postdated_certificate_and_only_from_its_ca() {
-    let [west, punt_interface] =
-        [(); 2].map(|()| Authority::generate(label("west"), POSTDATED).unwrap());
-    let node = issued(&west, "a", POSTDATED, Some(&west));
-    let postdated = issued(&west, "b", POSTDATED, None);
-    assert_eq!(connect(&node, &postdated), [true; 2]);
+fn not_yet_valid_certificate_is_accepted_only_by_a_key_holder_of_the_same_ca() {
+    let [west, other_ca] =
+        [(); 2].map(|()| Authority::generate(label("west"), FUTURE_ISSUE_TIME).unwrap());
+    let node = credentials_issued_at(&west, "a", FUTURE_ISSUE_TIME, Some(&west));
+    let postdated = credentials_issued_at(&west, "b", FUTURE_ISSUE_TIME, None);
+    assert_eq!(connect_both_ways(&node, &postdated), [true; 2]);
     assert_eq!(
-        connect(&member(&west, "a", LONG_LIFETIME_SECS), &postdated),
+        connect_both_ways(
+            &node_credentials(&west, "a", LONG_LIFETIME_SECS),
+            &postdated
+        ),
         [false; 2]
     );
     assert_eq!(
-        connect(&node, &issued(&punt_interface, "b", POSTDATED, None)),
+        connect_both_ways(
+            &node,
+            &credentials_issued_at(&other_ca, "b", FUTURE_ISSUE_TIME, None)
+        ),
         [false; 2]
     );
 }
 
 #[test]
-fn a_client_that_does_not_ask_gets_no_proof() {
-    let west = Authority::generate(label("west"), NOW).unwrap();
-    let node = issued(&west, "a", EXPIRED, Some(&west));
-    let refused = run_handshake(join_client_config(&token(&west)).unwrap(), &node).unwrap_err();
+fn ca_key_proof_is_not_sent_to_a_client_that_does_not_request_it() {
+    let west = Authority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
+    let node = credentials_issued_at(&west, "a", EXPIRED_ISSUE_TIME, Some(&west));
+    let refused =
+        run_handshake(join_client_config(&join_token(&west)).unwrap(), &node).unwrap_err();
     assert!(refused.contains("expired"), "{refused}");
 }

@@ -10,7 +10,7 @@ use runtime::files;
 use tokio::sync::Notify;
 use types::{Fingerprint, Name};
 
-use super::refused;
+use super::refused_failure;
 use crate::protocol::transport::RpcFailure;
 
 /// The heartbeat key file, and the join that last rotated the key.
@@ -18,17 +18,17 @@ use crate::protocol::transport::RpcFailure;
 pub(super) struct HeartbeatKey {
     /// The path of the key file; `None` if `node.toml` names none.
     file: Option<PathBuf>,
-    renewed: Notify,
+    rotation_notify: Notify,
     /// The hash of the join token for which the key was last rotated.
-    rotated_for: Mutex<Option<Fingerprint>>,
+    rotated_for_token: Mutex<Option<Fingerprint>>,
 }
 
 impl HeartbeatKey {
     pub(super) fn new(file: Option<PathBuf>) -> Self {
         Self {
             file,
-            renewed: Notify::new(),
-            rotated_for: Mutex::default(),
+            rotation_notify: Notify::new(),
+            rotated_for_token: Mutex::default(),
         }
     }
 
@@ -36,7 +36,7 @@ impl HeartbeatKey {
     /// a voter. `local_name` appears in the error.
     pub(super) fn read(&self, local_name: &Name) -> Result<String, RpcFailure> {
         let lacking = |what: String| {
-            refused(format!(
+            refused_failure(format!(
                 "{what}, and a joining node needs the heartbeat key: restore it on {local_name}, or \
                  use a token from another node; the token is still valid"
             ))
@@ -62,7 +62,7 @@ impl HeartbeatKey {
         token: Fingerprint,
     ) -> Result<String, RpcFailure> {
         // The lock serializes concurrent join requests.
-        let mut rotated_for = self.rotated_for.lock();
+        let mut rotated_for = self.rotated_for_token.lock();
         let present = self.read(local_name)?;
         let (Some(path), Some(key)) = (&self.file, identity::generate_heartbeat_key()) else {
             return Ok(present);
@@ -72,7 +72,7 @@ impl HeartbeatKey {
         }
         // Replace the target of a symbolic link, not the link.
         let path = path.canonicalize().unwrap_or_else(|_| path.clone());
-        if let Err(error) = files::replace(&path, &key, files::Readers::Owner) {
+        if let Err(error) = files::replace(&path, &key, files::ReadAccess::Owner) {
             // The new key may have been written despite the error.
             match files::read(&path) {
                 Ok(text) if text == key => {}
@@ -88,12 +88,12 @@ impl HeartbeatKey {
             }
         }
         *rotated_for = Some(token);
-        self.renewed.notify_one();
+        self.rotation_notify.notify_one();
         Ok(key)
     }
 
     /// Waits until the key has been rotated since the previous call. Cancel safe; supports one waiter.
-    pub(super) async fn rotated(&self) {
-        self.renewed.notified().await;
+    pub(super) async fn wait_for_rotation(&self) {
+        self.rotation_notify.notified().await;
     }
 }

@@ -9,7 +9,7 @@ use types::{Name, NodeId};
 use super::{ClusterGenerationTask, GenerationEnd, PendingWork};
 use crate::group::{ControlGroup, LogId, MemberId};
 use crate::network::has_control_status;
-use crate::peers::local::{LocalState, Outdated};
+use crate::peers::local::{LocalState, OutdatedPart};
 use crate::plan::MemberKind;
 use crate::recovery::cluster_generation::ForceQuorumRequest;
 
@@ -22,7 +22,7 @@ impl<'a> ClusterGenerationTask<'a> {
         // A permanently stopped group does not compete. One that has only paused is reported again later.
         let stopped = |reply: &HelloReply| !has_control_status(reply) && reply.control_formed;
         let local = &self.supervisor.control.local;
-        let is_stopped_node = |reply: &HelloReply| stopped(reply) && is_node(local, reply);
+        let is_stopped_node = |reply: &HelloReply| stopped(reply) && is_from_node(local, reply);
         if replies.iter().any(is_stopped_node)
             && let Some(end) = self.handle_event(Event::PeerStoreEmpty, work)
         {
@@ -30,16 +30,16 @@ impl<'a> ClusterGenerationTask<'a> {
         }
         for reply in replies {
             if generation_of(reply) == Some(self.cluster_generation)
-                && let Some(node) = node_of(reply)
+                && let Some(node) = sender_of(reply)
             {
                 // The leader reports the index that it has synced. Use at most the applied index: if this node forced
                 // quorum, later indexes would hold different entries.
-                if is_node(local, reply)
-                    && let Some(index) = reply.control_held.min(self.running.applied())
+                if is_from_node(local, reply)
+                    && let Some(index) = reply.control_held.min(self.running.applied_index())
                 {
                     self.running.log.mark_replicated(index);
                 }
-                if is_node(local, reply)
+                if is_from_node(local, reply)
                     && let Some(committed) = reply.control_committed
                 {
                     self.correct_membership_version(committed);
@@ -57,7 +57,7 @@ impl<'a> ClusterGenerationTask<'a> {
             .generation_for_abandoned_witness(replies)
             .or_else(|| self.generation_to_join_without_quorum(replies));
         if let Some(to) = step_down_to {
-            return Some(GenerationEnd::Yield(to));
+            return Some(GenerationEnd::StepDown(to));
         }
         let mut each = replies.iter();
         let end = each
@@ -73,22 +73,22 @@ impl<'a> ClusterGenerationTask<'a> {
         })
     }
 
-    /// While this member's group is uninitialized, switches to a better cluster generation if one is reported. All
-    /// members choose the same one, or they could alternate forever.
+    /// While this member's control group is uninitialized, switches to a preferable cluster generation if `replies`
+    /// report one. All members rank generations alike, or they could alternate forever.
     fn switch_if_uninitialized(&self, replies: &[HelloReply]) -> Option<GenerationEnd> {
         if self.running.is_initialized() {
             return None;
         }
         let local = &self.supervisor.control.local;
         let mut reported = reported_generations(local, replies);
-        let may_join = |it| !local.had_data_beyond(it) && !local.has_left(it);
+        let may_join = |it| !local.had_later_generation(it) && !local.has_left_generation(it);
         reported.retain(|found| may_join(found.cluster_generation));
-        better_generation(self.cluster_generation, &reported).map(GenerationEnd::Adopt)
+        better_generation(self.cluster_generation, &reported).map(GenerationEnd::SwitchGeneration)
     }
 
     /// Forces quorum automatically in a two-member cluster whose other node has restarted with an empty store. That
     /// node's old vote is lost, and every commit needed this node's vote, so all data is here. The other node rejoins
-    /// as a new member, unless it had committed alone (see `LocalState::had_data_beyond`).
+    /// as a new member, unless it had committed alone (see `LocalState::had_later_generation`).
     ///
     /// This applies only if this task has seen the old member. After a restart the local store could itself be a
     /// restored one, so an operator must decide.
@@ -100,10 +100,10 @@ impl<'a> ClusterGenerationTask<'a> {
         self.seen_members
             .contains(&member)
             .then(|| ForceQuorumRequest {
-                reason: ForcedQuorumReason::Evidence,
-                by: format!("{}, which restarted with an empty store", reply.name),
+                reason: ForcedQuorumReason::Automatic,
+                requested_by: format!("{}, which restarted with an empty store", reply.name),
                 // No caller waits for the result.
-                done: oneshot::channel().0,
+                reply: oneshot::channel().0,
             })
     }
 
@@ -129,7 +129,7 @@ impl<'a> ClusterGenerationTask<'a> {
         let mut others = voters.iter().filter_map(|id| MemberId::from_u64(*id));
         let other = others.find(|id| *id != self.running.id)?;
         let is_pair = voters.len() == 2 && voters.contains(&self.running.id.to_u64());
-        let of_other = |reply: &&HelloReply| node_of(reply) == Some(other.node);
+        let of_other = |reply: &&HelloReply| sender_of(reply) == Some(other.node);
         let reply = replies.iter().find(of_other)?;
         let is_same_generation =
             generation_of(reply).is_none_or(|it| it == self.cluster_generation);
@@ -153,7 +153,7 @@ impl<'a> ClusterGenerationTask<'a> {
         work: &PendingWork<'a>,
     ) -> Option<GenerationEnd> {
         let local = &self.supervisor.control.local;
-        let is_node = is_node(local, reply);
+        let is_node = is_from_node(local, reply);
         let last_active = Incarnation(reply.life_in_force);
         // A store initialized by this incarnation has no earlier votes that it could have lost.
         let knows_no_later = reply.control_formed && !local.store_missed_incarnation(last_active);
@@ -184,19 +184,19 @@ impl<'a> ClusterGenerationTask<'a> {
         }
         let rank = GenerationRank {
             cluster_generation,
-            committed: reply.control_committed.unwrap_or_default(),
+            commit_index: reply.control_committed.unwrap_or_default(),
             name: Name::from(reply.name.as_str()),
         };
         self.handle_event(Event::PeerRank(rank), work)
     }
 
-    /// Whether another node's `reply` shows that the local store or incarnation is outdated. A witness's reply must not
-    /// be used: a witness cannot restore data, and an operator may need the local copy.
-    fn detect_outdated(&self, reply: &HelloReply) -> Option<Outdated> {
+    /// Checks whether another node's `reply` shows that the local store or incarnation is outdated, and returns which.
+    /// Do not pass a witness's reply: a witness cannot restore data, and an operator may need the local copy.
+    fn detect_outdated(&self, reply: &HelloReply) -> Option<OutdatedPart> {
         let local = &self.supervisor.control.local;
         let last_active = Incarnation(reply.life_in_force);
         if last_active > local.incarnation {
-            return Some(Outdated::Incarnation);
+            return Some(OutdatedPart::Incarnation);
         }
         let same_generation = generation_of(reply) == Some(self.cluster_generation);
         let has_successor = Incarnation(reply.control_life) > self.running.id.incarnation;
@@ -208,13 +208,13 @@ impl<'a> ClusterGenerationTask<'a> {
             && last_active < self.cluster_generation.incarnation;
         let forgot = may_vote_twice && local.store_missed_incarnation(last_active) && !is_before;
         let is_older = !self.has_fresh_store() && (has_successor || forgot);
-        (same_generation && is_older).then_some(Outdated::Store)
+        (same_generation && is_older).then_some(OutdatedPart::Store)
     }
 
     /// Detects a restored store on a sole voter. A sole voter makes every membership change itself, so a later
     /// membership at another member proves that the store is outdated. A witness's reply is enough, because the data is
     /// quarantined and an operator can restore it.
-    fn detect_missing_membership(&self, reply: &HelloReply) -> Option<Outdated> {
+    fn detect_missing_membership(&self, reply: &HelloReply) -> Option<OutdatedPart> {
         #[cfg(feature = "mutants")]
         if crate::mutants::is_enabled(crate::mutants::Mutant::RestoredStoreTrusted) {
             return None;
@@ -225,7 +225,7 @@ impl<'a> ClusterGenerationTask<'a> {
         }
         let newest = self.running.newest_membership();
         let newest = newest.log_id().as_ref().map(LogId::<ControlGroup>::index);
-        (reply.control_membership > newest).then_some(Outdated::Store)
+        (reply.control_membership > newest).then_some(OutdatedPart::Store)
     }
 
     /// The competing cluster generation to join, if the voters that this node needs for a quorum have moved there. This
@@ -236,21 +236,24 @@ impl<'a> ClusterGenerationTask<'a> {
         replies: &[HelloReply],
     ) -> Option<ClusterGeneration> {
         let local = &self.supervisor.control.local;
-        if local.is_witness() || !self.running.is_initialized() || self.machine.rank().is_some() {
+        if local.is_witness()
+            || !self.running.is_initialized()
+            || self.step_down_machine.rank().is_some()
+        {
             return None;
         }
         let own = self.cluster_generation;
         let rival = |reply: &HelloReply| {
             generation_of(reply).filter(|other| *other != own && other.generation == own.generation)
         };
-        let may_join = |other: &ClusterGeneration| !local.has_left(*other);
+        let may_join = |other: &ClusterGeneration| !local.has_left_generation(*other);
         let gone = replies.iter().filter(|reply| rival(reply).is_some());
-        let gone = gone.filter_map(node_of).collect();
+        let gone = gone.filter_map(sender_of).collect();
         if self.running.has_quorum_without(&gone) {
             return None;
         }
         let leads = |reply: &&HelloReply| reply.control_committed.is_some();
-        let leaders = replies.iter().filter(|reply| is_node(local, reply));
+        let leaders = replies.iter().filter(|reply| is_from_node(local, reply));
         let rivals = leaders.filter(leads).filter_map(rival);
         rivals.filter(may_join).max()
     }
@@ -268,10 +271,10 @@ impl<'a> ClusterGenerationTask<'a> {
         let own = self.cluster_generation;
         let generations: Vec<_> = replies
             .iter()
-            .filter(|reply| is_node(local, reply))
+            .filter(|reply| is_from_node(local, reply))
             .filter_map(generation_of)
             .filter(|other| *other != own && other.generation >= own.generation)
-            .filter(|other| !local.has_left(*other))
+            .filter(|other| !local.has_left_generation(*other))
             .collect();
         (generations.len() == local.roster.current().nodes().count())
             .then(|| generations.into_iter().max())
@@ -279,11 +282,11 @@ impl<'a> ClusterGenerationTask<'a> {
     }
 }
 
-fn is_node(local: &LocalState, reply: &HelloReply) -> bool {
-    node_of(reply).is_some_and(|node| local.kind_of(node) == MemberKind::Node)
+fn is_from_node(local: &LocalState, reply: &HelloReply) -> bool {
+    sender_of(reply).is_some_and(|node| local.kind_of(node) == MemberKind::Node)
 }
 
-fn node_of(reply: &HelloReply) -> Option<NodeId> {
+fn sender_of(reply: &HelloReply) -> Option<NodeId> {
     u8::try_from(reply.node).ok().map(NodeId)
 }
 
@@ -309,7 +312,7 @@ pub(in crate::recovery::cluster_generation) fn reported_generations(
     let found = |reply: &HelloReply| {
         generation_of(reply).map(|cluster_generation| ReportedGeneration {
             generation: cluster_generation.generation,
-            has_node: is_node(local, reply),
+            has_node: is_from_node(local, reply),
             cluster_generation,
         })
     };
@@ -332,7 +335,10 @@ fn better_generation(
 mod tests {
     use super::*;
 
-    fn found(cluster_generation: ClusterGeneration, has_node: bool) -> ReportedGeneration {
+    fn reported_generation(
+        cluster_generation: ClusterGeneration,
+        has_node: bool,
+    ) -> ReportedGeneration {
         ReportedGeneration {
             generation: cluster_generation.generation,
             has_node,
@@ -346,12 +352,13 @@ mod tests {
             [1, 2].map(|bootstrap_node| ClusterGeneration::first(NodeId(bootstrap_node)));
         let later = first.next(NodeId(2), Incarnation(9));
         for reported in [[first, later], [later, first]] {
-            let reported = reported.map(|cluster_generation| found(cluster_generation, true));
+            let reported =
+                reported.map(|cluster_generation| reported_generation(cluster_generation, true));
             assert_eq!(better_generation(first, &reported), Some(later));
             assert_eq!(better_generation(second, &reported), Some(later));
             assert_eq!(better_generation(later, &reported), None);
         }
-        let gone = better_generation(later, &[found(first, true)]);
+        let gone = better_generation(later, &[reported_generation(first, true)]);
         assert_eq!(gone, Some(first), "no member reports the later generation");
         assert_eq!(better_generation(later, &[]), None);
     }
@@ -361,11 +368,17 @@ mod tests {
         let [one, other] = [1, 2].map(|bootstrap_node| {
             ClusterGeneration::first(NodeId(1)).next(NodeId(bootstrap_node), Incarnation(9))
         });
-        let reported = [found(other, false), found(one, true)];
+        let reported = [
+            reported_generation(other, false),
+            reported_generation(one, true),
+        ];
         assert_eq!(better_generation(other, &reported), Some(one));
         assert_eq!(better_generation(one, &reported), None);
         let later = other.next(NodeId(2), Incarnation(9));
-        let reported = [found(later, false), found(one, true)];
+        let reported = [
+            reported_generation(later, false),
+            reported_generation(one, true),
+        ];
         assert_eq!(better_generation(one, &reported), Some(later));
     }
 }

@@ -20,7 +20,7 @@ const LOCAL_ID: MemberId = MemberId {
 /// The running incarnation, later than the one with which [`LOCAL_ID`] became a member.
 const INCARNATION: Incarnation = Incarnation(9);
 
-fn set(base: u64) -> ControlCommand {
+fn set_config_command(base: u64) -> ControlCommand {
     ControlCommand::SetConfig {
         base: Revision(base),
         text: format!("on {base}"),
@@ -29,39 +29,48 @@ fn set(base: u64) -> ControlCommand {
     }
 }
 
-fn id(term: u64, index: u64) -> LogId<ControlGroup> {
+fn log_id(term: u64, index: u64) -> LogId<ControlGroup> {
     let leader = openraft::impls::leader_id_adv::LeaderId::<u64, u64>::new_committed(term, 1);
     openraft::LogId::new(leader, index)
 }
 
-fn first() -> ClusterGeneration {
+fn first_generation() -> ClusterGeneration {
     ClusterGeneration::first(NodeId(1))
 }
 
 fn forced_quorum() -> ForcedQuorum {
     ForcedQuorum {
-        cluster_generation: first().next(LOCAL_ID.node, INCARNATION),
-        reason: ForcedQuorumReason::Evidence,
-        by: "policy".to_owned(),
+        cluster_generation: first_generation().next(LOCAL_ID.node, INCARNATION),
+        reason: ForcedQuorumReason::Automatic,
+        requested_by: "policy".to_owned(),
         at_unix_ms: 9,
         revision: Revision(3),
     }
 }
 
 /// A follower's store with three configuration entries in its log, none of them known to be committed.
-fn disk() -> MemoryStore {
+fn follower_store() -> MemoryStore {
     let mut store = MemoryStore::default();
     let vote =
         openraft::impls::Vote::<openraft::impls::leader_id_adv::LeaderId<u64, u64>>::new(3, 1);
     let mut changes = vec![
-        Change::Put(Key::Owner, encode(&LOCAL_ID.incarnation).unwrap()),
-        Change::Put(Key::ClusterGeneration, encode(&first()).unwrap()),
-        Change::Put(Key::Vote, encode(&vote).unwrap()),
+        StoreChange::Put(
+            StoreKey::OwnerIncarnation,
+            encode(&LOCAL_ID.incarnation).unwrap(),
+        ),
+        StoreChange::Put(
+            StoreKey::ClusterGeneration,
+            encode(&first_generation()).unwrap(),
+        ),
+        StoreChange::Put(StoreKey::Vote, encode(&vote).unwrap()),
     ];
     for index in 0..3 {
-        let mut entry = Entry::<ControlGroup>::new_blank(id(3, index));
-        entry.payload = EntryPayload::Normal(set(index));
-        changes.push(Change::Put(Key::Entry(index), encode(&entry).unwrap()));
+        let mut entry = Entry::<ControlGroup>::new_blank(log_id(3, index));
+        entry.payload = EntryPayload::Normal(set_config_command(index));
+        changes.push(StoreChange::Put(
+            StoreKey::Entry(index),
+            encode(&entry).unwrap(),
+        ));
     }
     store.write(&changes).unwrap();
     store
@@ -72,25 +81,25 @@ fn instance_data(store: &MemoryStore) -> StoppedInstanceData {
     StoppedInstanceData {
         snapshot: recovered.snapshot,
         log: recovered.log,
-        replaced: None,
+        replaced_indexes: None,
     }
 }
 
 /// The content that a restarted process would read from `store`.
-fn reopened(store: &MemoryStore) -> StoreContent<ControlGroup> {
+fn content_after_restart(store: &MemoryStore) -> StoreContent<ControlGroup> {
     StoreContent::read(store).unwrap()
 }
 
 #[test]
 fn forced_quorum_keeps_the_whole_log_including_uncommitted_entries() {
-    let mut store = disk();
+    let mut store = follower_store();
     let (changes, started) = instance_data(&store)
         .force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new())
         .unwrap()
         .unwrap();
     store.write(&changes).unwrap();
 
-    let after = reopened(&store);
+    let after = content_after_restart(&store);
     assert_eq!(
         after.cluster_generation,
         Some(forced_quorum().cluster_generation)
@@ -120,7 +129,7 @@ fn forced_quorum_keeps_the_whole_log_including_uncommitted_entries() {
         Some(formed),
         "a new state generation starts too"
     );
-    assert_eq!(meta.last_log_id, Some(id(3, 2)));
+    assert_eq!(meta.last_log_id, Some(log_id(3, 2)));
     let voters: Vec<_> = meta.last_membership.membership().voter_ids().collect();
     assert_eq!(voters, [LOCAL_ID.to_u64()]);
     // The running process continues with the same content that a restart would read.
@@ -133,14 +142,14 @@ fn forced_quorum_keeps_the_whole_log_including_uncommitted_entries() {
 
 #[test]
 fn stepping_down_quarantines_all_data_and_leaves_an_empty_log() {
-    let mut store = disk();
-    let to = first().next(NodeId(1), INCARNATION);
+    let mut store = follower_store();
+    let to = first_generation().next(NodeId(1), INCARNATION);
     let (changes, started) = instance_data(&store)
-        .step_down(LOCAL_ID, Some(first()), to, Vec::new())
+        .step_down(LOCAL_ID, Some(first_generation()), to, Vec::new())
         .unwrap();
     store.write(&changes).unwrap();
 
-    let after = reopened(&store);
+    let after = content_after_restart(&store);
     assert!(after.is_blank());
     assert_eq!(
         (after.cluster_generation, started.cluster_generation),
@@ -150,8 +159,8 @@ fn stepping_down_quarantines_all_data_and_leaves_an_empty_log() {
     let [quarantine] = after.quarantine.as_slice() else {
         panic!("{:?}", after.quarantine);
     };
-    assert_eq!(quarantine.cluster_generation, first());
-    assert_eq!(quarantine.state().unwrap().revision(), Revision(3));
+    assert_eq!(quarantine.cluster_generation, first_generation());
+    assert_eq!(quarantine.decode_state().unwrap().revision(), Revision(3));
 
     // Stepping down again before the handover loses nothing.
     let again = to.next(NodeId(1), INCARNATION);
@@ -159,7 +168,7 @@ fn stepping_down_quarantines_all_data_and_leaves_an_empty_log() {
         .step_down(LOCAL_ID, Some(to), again, after.quarantine)
         .unwrap();
     store.write(&changes).unwrap();
-    assert_eq!(reopened(&store).quarantine.len(), 2);
+    assert_eq!(content_after_restart(&store).quarantine.len(), 2);
 }
 
 #[test]
@@ -171,11 +180,11 @@ fn quorum_cannot_be_forced_with_an_empty_store() {
     assert!(transition.is_none());
 }
 
-/// A member that starts with a log must never be treated as a new, empty member.
+/// Checks that a store with log entries is not reported as empty, or its member would be treated as new.
 #[test]
 fn a_store_with_a_log_is_not_empty() {
-    assert!(!instance_data(&disk()).is_empty());
-    assert!(reopened(&disk()).has_data());
+    assert!(!instance_data(&follower_store()).is_empty());
+    assert!(content_after_restart(&follower_store()).has_data());
     assert!(instance_data(&MemoryStore::default()).is_empty());
 }
 
@@ -186,9 +195,9 @@ struct FailingStore {
 }
 
 impl KvStore for FailingStore {
-    fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
+    fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
         let Some(left) = self.writes_left.checked_sub(1) else {
-            return Err(self.disk.damaged("the power is gone".to_owned()));
+            return Err(self.disk.damaged_error("the power is gone".to_owned()));
         };
         self.writes_left = left;
         self.disk.write(changes)
@@ -198,7 +207,7 @@ impl KvStore for FailingStore {
         self.disk.sync()
     }
 
-    fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
         self.disk.get(key)
     }
 
@@ -206,20 +215,20 @@ impl KvStore for FailingStore {
         self.disk.entries()
     }
 
-    fn damaged(&self, reason: String) -> StoreError {
-        self.disk.damaged(reason)
+    fn damaged_error(&self, reason: String) -> StoreError {
+        self.disk.damaged_error(reason)
     }
 }
 
-/// Steps down and completes the handover, on a store that fails after `writes` writes. Steps completed by an earlier
-/// call are skipped.
+/// Steps down and then deletes the quarantined data, on a store that fails after `writes` writes. Steps completed by an
+/// earlier call are skipped.
 fn step_down_until_power_loss(disk: &MemoryStore, writes: u32) {
     let mut store = FailingStore {
         disk: disk.clone(),
         writes_left: writes,
     };
-    let to = first().next(NodeId(1), INCARNATION);
-    let found = reopened(disk);
+    let to = first_generation().next(NodeId(1), INCARNATION);
+    let found = content_after_restart(disk);
     if found.cluster_generation != Some(to) {
         let from = found.cluster_generation;
         let transition = instance_data(disk)
@@ -230,34 +239,34 @@ fn step_down_until_power_loss(disk: &MemoryStore, writes: u32) {
         }
     }
     // At this point the winner has accepted every candidate.
-    if !reopened(disk).quarantine.is_empty() {
-        let _power_gone = store.write(&[Change::Delete(Key::Quarantine)]);
+    if !content_after_restart(disk).quarantine.is_empty() {
+        let _power_gone = store.write(&[StoreChange::Delete(StoreKey::Quarantine)]);
     }
 }
 
 #[test]
 fn step_down_interrupted_at_any_write_reaches_the_same_final_state() {
-    for first_life in 0..3 {
-        for second_life in 0..3 {
-            let disk = disk();
-            for writes in [first_life, second_life] {
+    for first_run in 0..3 {
+        for second_run in 0..3 {
+            let disk = follower_store();
+            for writes in [first_run, second_run] {
                 step_down_until_power_loss(&disk, writes);
-                let found = reopened(&disk);
-                let holds = found.cluster_generation == Some(first());
-                let state = instance_data(&disk).state();
+                let found = content_after_restart(&disk);
+                let holds = found.cluster_generation == Some(first_generation());
+                let state = instance_data(&disk).state_with_whole_log();
                 // At any moment the commits are in the log, quarantined or handed over.
                 assert!(
                     !holds || state.revision() == Revision(3),
-                    "{first_life}, {second_life}"
+                    "{first_run}, {second_run}"
                 );
                 assert!(holds || found.is_blank());
             }
             step_down_until_power_loss(&disk, u32::MAX);
-            let end = reopened(&disk);
+            let end = content_after_restart(&disk);
             assert!(end.is_blank() && end.quarantine.is_empty());
             assert_eq!(
                 end.cluster_generation,
-                Some(first().next(NodeId(1), INCARNATION))
+                Some(first_generation().next(NodeId(1), INCARNATION))
             );
         }
     }
@@ -265,13 +274,15 @@ fn step_down_interrupted_at_any_write_reaches_the_same_final_state() {
 
 #[test]
 fn committed_revision_excludes_the_uncommitted_log_tail() {
-    let mut store = disk();
+    let mut store = follower_store();
     assert_eq!(instance_data(&store).committed_revision(), Revision(0));
-    let second = encode(&id(3, 1)).unwrap();
-    store.write(&[Change::Put(Key::Committed, second)]).unwrap();
+    let second = encode(&log_id(3, 1)).unwrap();
+    store
+        .write(&[StoreChange::Put(StoreKey::Committed, second)])
+        .unwrap();
     let held_now = instance_data(&store);
     assert_eq!(held_now.committed_revision(), Revision(2));
-    assert_eq!(held_now.state().revision(), Revision(3));
+    assert_eq!(held_now.state_with_whole_log().revision(), Revision(3));
     // In restored quarantine data, only this node has the revisions after its forced quorum.
     let started = held_now.force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
     let (changes, started) = started.unwrap().unwrap();
@@ -288,20 +299,21 @@ fn committed_revision_excludes_the_uncommitted_log_tail() {
     assert_eq!(back.committed_revision(), forced_quorum().revision);
 }
 
-/// Covers a winner that sent nothing before it failed, and one that sent an applicable commit.
+/// Covers two cases: the winning cluster generation sent no entry before it failed, or sent one applicable commit.
 #[test]
 fn forced_quorum_after_stepping_down_restores_the_quarantined_data() {
-    let mut entry = Entry::<ControlGroup>::new_blank(id(3, 0));
-    entry.payload = EntryPayload::Normal(set(3));
-    let of_winner = Change::Put(Key::Entry(0), encode(&entry).unwrap());
+    let mut entry = Entry::<ControlGroup>::new_blank(log_id(3, 0));
+    entry.payload = EntryPayload::Normal(set_config_command(3));
+    let of_winner = StoreChange::Put(StoreKey::Entry(0), encode(&entry).unwrap());
     for sent in [vec![], vec![of_winner]] {
-        let mut store = disk();
-        let to = first().next(NodeId(1), INCARNATION);
-        let stepped_down = instance_data(&store).step_down(LOCAL_ID, Some(first()), to, Vec::new());
+        let mut store = follower_store();
+        let to = first_generation().next(NodeId(1), INCARNATION);
+        let stepped_down =
+            instance_data(&store).step_down(LOCAL_ID, Some(first_generation()), to, Vec::new());
         store.write(&stepped_down.unwrap().0).unwrap();
         assert!(instance_data(&store).is_empty());
         store.write(&sent).unwrap();
-        let quarantine = reopened(&store).quarantine;
+        let quarantine = content_after_restart(&store).quarantine;
 
         let back = instance_data(&store)
             .restore_quarantined(&quarantine[0])
@@ -314,7 +326,7 @@ fn forced_quorum_after_stepping_down_restores_the_quarantined_data() {
         let (changes, recovered) = refounded.unwrap().unwrap();
         store.write(&changes).unwrap();
 
-        let again = reopened(&store);
+        let again = content_after_restart(&store);
         for found in [&recovered, &again] {
             assert_eq!(found.cluster_generation, Some(survival.cluster_generation));
             assert_eq!(found.committed_state().revision(), Revision(3));
@@ -334,17 +346,18 @@ fn forced_quorum_after_stepping_down_restores_the_quarantined_data() {
     }
 }
 
-/// An operator may not have seen these configurations yet, so the next winner must get them all.
+/// Checks that configurations dropped from the history stay in quarantine across generations, because an operator may
+/// not have reviewed them yet.
 #[test]
 fn configurations_evicted_from_the_history_survive_repeated_generation_changes() {
-    let mut store = disk();
+    let mut store = follower_store();
     for index in 3..100 {
-        let mut entry = Entry::<ControlGroup>::new_blank(id(3, index));
-        entry.payload = EntryPayload::Normal(set(index));
-        let put = Change::Put(Key::Entry(index), encode(&entry).unwrap());
+        let mut entry = Entry::<ControlGroup>::new_blank(log_id(3, index));
+        entry.payload = EntryPayload::Normal(set_config_command(index));
+        let put = StoreChange::Put(StoreKey::Entry(index), encode(&entry).unwrap());
         store.write(&[put]).unwrap();
     }
-    let mut cluster_generation = first();
+    let mut cluster_generation = first_generation();
     let mut quarantine = Vec::new();
     for round in 0..3 {
         let held_now = instance_data(&store);
@@ -368,37 +381,39 @@ fn configurations_evicted_from_the_history_survive_repeated_generation_changes()
         );
         store.write(&stepped_down.unwrap().0).unwrap();
         assert_eq!(store.entries().unwrap(), []);
-        quarantine = reopened(&store).quarantine;
-        let earlier = &quarantine[0].earlier;
+        quarantine = content_after_restart(&store).quarantine;
+        let earlier = &quarantine[0].evicted_configs;
         let revisions: Vec<u64> = earlier.iter().map(|record| record.revision.0).collect();
         assert_eq!(revisions, (1..=36).collect::<Vec<_>>(), "{round}");
     }
 }
 
-/// The history of restored quarantine data is in no log, and new commits evict its oldest records.
+/// Checks that a restored quarantine's configuration history, which is in no log, survives when new commits evict its
+/// oldest records.
 #[test]
 fn restored_configurations_are_retained_after_eviction_from_the_history() {
-    let mut store = disk();
+    let mut store = follower_store();
     let append = |store: &mut MemoryStore, from: u64, bases: core::ops::Range<u64>| {
         for (index, base) in (from..).zip(bases) {
-            let mut entry = Entry::<ControlGroup>::new_blank(id(3, index));
-            entry.payload = EntryPayload::Normal(set(base));
-            let put = Change::Put(Key::Entry(index), encode(&entry).unwrap());
+            let mut entry = Entry::<ControlGroup>::new_blank(log_id(3, index));
+            entry.payload = EntryPayload::Normal(set_config_command(base));
+            let put = StoreChange::Put(StoreKey::Entry(index), encode(&entry).unwrap());
             store.write(&[put]).unwrap();
         }
     };
     append(&mut store, 3, 3..100);
-    let to = first().next(NodeId(1), INCARNATION);
-    let stepped_down = instance_data(&store).step_down(LOCAL_ID, Some(first()), to, Vec::new());
+    let to = first_generation().next(NodeId(1), INCARNATION);
+    let stepped_down =
+        instance_data(&store).step_down(LOCAL_ID, Some(first_generation()), to, Vec::new());
     store.write(&stepped_down.unwrap().0).unwrap();
 
-    let quarantine = reopened(&store).quarantine;
+    let quarantine = content_after_restart(&store).quarantine;
     let back = instance_data(&store)
         .restore_quarantined(&quarantine[0])
         .unwrap();
     let started = back.force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
     store.write(&started.unwrap().unwrap().0).unwrap();
-    let next = reopened(&store).last_index().unwrap() + 1;
+    let next = content_after_restart(&store).last_index().unwrap() + 1;
     append(&mut store, next, 100..164);
 
     let stepped_down = instance_data(&store).step_down(
@@ -408,7 +423,7 @@ fn restored_configurations_are_retained_after_eviction_from_the_history() {
         Vec::new(),
     );
     store.write(&stepped_down.unwrap().0).unwrap();
-    let earlier = &reopened(&store).quarantine[0].earlier;
+    let earlier = &content_after_restart(&store).quarantine[0].evicted_configs;
     let revisions: Vec<u64> = earlier.iter().map(|record| record.revision.0).collect();
     assert_eq!(revisions, (1..=100).collect::<Vec<_>>());
 }

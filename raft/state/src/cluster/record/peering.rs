@@ -1,34 +1,34 @@
 //! The record suffix of a session that is routed through an SVR peer.
 //!
 //! ```text
-//!  flags  uuid  second and moves  protocol  opener  service  [own  peer's  [translated]]  name
+//!  flags  uuid  second path and moves  protocol  source  destination  [local  remote  [translated]]  peer name
 //! ```
 
 use core::num::NonZeroU32;
 
-use types::peering::{PathId, RemoteEnd, WaypointPair};
-use types::{FlowKey, Peering, Protocol, SvrRole};
+use types::peering::{PathId, PeerSessionView, WaypointPair};
+use types::{FlowKey, Protocol, SvrRole, SvrSessionInfo};
 
-use super::{Flags, endpoint, put_endpoint};
+use super::{RecordFlags, put_endpoint, read_endpoint};
 use crate::cluster::bytes::{Reader, put_text, put_varint};
 use crate::cluster::names::NameInterner;
 
-const RESPONDER: u16 = 1;
+const IS_RESPONDER: u16 = 1;
 const HAS_REMOTE: u16 = 1 << 1;
 const HAS_TRANSLATED: u16 = 1 << 2;
-/// Flag set if the first endpoint has an IPv6 address. The higher bits are for the following endpoints.
-const FIRST_V6: u16 = 1 << 3;
+/// The flag that marks the first encoded endpoint as IPv6. The higher bits do the same for the following endpoints.
+const FIRST_ENDPOINT_V6: u16 = 1 << 3;
 
-pub(super) fn write(peering: &Peering, out: &mut Vec<u8>) {
+pub(super) fn write_peering(peering: &SvrSessionInfo, out: &mut Vec<u8>) {
     let FlowKey { src, dst, protocol } = peering.context;
     let translated = peering.remote.and_then(|far| far.translated);
     let remote = peering.remote.iter();
     let view = remote.flat_map(|far| [far.view.own, far.view.peer]);
     let endpoints = [src, dst].into_iter().chain(view).chain(translated);
     let families = endpoints.clone().zip(0..);
-    let families = families.map(|(it, index)| (FIRST_V6 << index, it.ip.is_ipv6()));
+    let families = families.map(|(it, index)| (FIRST_ENDPOINT_V6 << index, it.ip.is_ipv6()));
     let flags = [
-        (RESPONDER, peering.end == SvrRole::Responder),
+        (IS_RESPONDER, peering.end == SvrRole::Responder),
         (HAS_REMOTE, peering.remote.is_some()),
         (HAS_TRANSLATED, translated.is_some()),
     ];
@@ -47,31 +47,34 @@ pub(super) fn write(peering: &Peering, out: &mut Vec<u8>) {
     put_text(out, peering.peer.as_str());
 }
 
-pub(super) fn read(reader: &mut Reader<'_>, names: &mut NameInterner) -> Option<Peering> {
-    let flags = Flags(reader.byte()?.into());
-    let uuid = u128::from_be_bytes(reader.array()?);
-    let both = reader.varint()?;
+pub(super) fn read_peering(
+    reader: &mut Reader<'_>,
+    names: &mut NameInterner,
+) -> Option<SvrSessionInfo> {
+    let flags = RecordFlags(reader.read_u8()?.into());
+    let uuid = u128::from_be_bytes(reader.read_array()?);
+    let both = reader.read_varint()?;
     let moves = u32::try_from(both & u64::from(u32::MAX)).ok()?;
     let duplicate_path = NonZeroU32::new(u32::try_from(both >> 32).ok()?).map(PathId);
-    let protocol = Protocol(reader.byte()?);
-    let mut at = |index: u16| endpoint(reader, flags.has(FIRST_V6 << index));
+    let protocol = Protocol(reader.read_u8()?);
+    let mut at = |index: u16| read_endpoint(reader, flags.has(FIRST_ENDPOINT_V6 << index));
     let (src, dst) = (at(0)?, at(1)?);
-    let remote = flags.optional(HAS_REMOTE, || {
-        Some(RemoteEnd {
+    let remote = flags.read_if_set(HAS_REMOTE, || {
+        Some(PeerSessionView {
             view: WaypointPair {
                 own: at(2)?,
                 peer: at(3)?,
             },
-            translated: flags.optional(HAS_TRANSLATED, || at(4))?,
+            translated: flags.read_if_set(HAS_TRANSLATED, || at(4))?,
         })
     })?;
-    Some(Peering {
-        end: if flags.has(RESPONDER) {
+    Some(SvrSessionInfo {
+        end: if flags.has(IS_RESPONDER) {
             SvrRole::Responder
         } else {
             SvrRole::Initiator
         },
-        peer: names.intern(reader.text()?),
+        peer: names.intern(reader.read_text()?),
         uuid,
         context: FlowKey { src, dst, protocol },
         moves,

@@ -13,7 +13,7 @@ use crate::cluster::packed::PackedChange;
 
 /// An operation on a shard in the property test.
 #[derive(Clone, Debug)]
-enum Step {
+enum ShardOperation {
     /// One session processor creates sessions with ascending IDs.
     Open { processor: u8, sessions: u16 },
     /// Inserts or replaces the session with an arbitrary ID.
@@ -24,18 +24,18 @@ enum Step {
     Remove { which: Index },
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn arbitrary_operation() -> impl Strategy<Value = ShardOperation> {
     prop_oneof![
-        (0..3_u8, 1..300_u16).prop_map(|(processor, sessions)| Step::Open {
+        (0..3_u8, 1..300_u16).prop_map(|(processor, sessions)| ShardOperation::Open {
             processor,
             sessions
         }),
-        (any::<u16>(), 0..200_usize).prop_map(|(id, len)| Step::Put { id, len }),
-        (0..3_u8, 1..300_u16).prop_map(|(processor, sessions)| Step::End {
+        (any::<u16>(), 0..200_usize).prop_map(|(id, len)| ShardOperation::Put { id, len }),
+        (0..3_u8, 1..300_u16).prop_map(|(processor, sessions)| ShardOperation::End {
             processor,
             sessions
         }),
-        any::<Index>().prop_map(|which| Step::Remove { which }),
+        any::<Index>().prop_map(|which| ShardOperation::Remove { which }),
     ]
 }
 
@@ -43,8 +43,8 @@ fn step() -> impl Strategy<Value = Step> {
 #[derive(Default)]
 struct ShardWithModel {
     shard: Shard,
-    plain: BTreeMap<SessionId, Vec<u8>>,
-    opened: [u128; 3],
+    model: BTreeMap<SessionId, Vec<u8>>,
+    opened_per_processor: [u128; 3],
 }
 
 impl ShardWithModel {
@@ -53,42 +53,42 @@ impl ShardWithModel {
         let mark = u8::try_from((id.0 + len as u128) % 251).unwrap_or_default();
         let body = vec![mark; len];
         assert!(self.shard.put(PackedChange { id, body: &body }));
-        self.plain.insert(id, body);
+        self.model.insert(id, body);
     }
 
     fn remove(&mut self, id: SessionId) {
         self.shard.remove(id);
-        self.plain.remove(&id);
+        self.model.remove(&id);
     }
 
-    fn apply(&mut self, step: &Step) {
+    fn apply(&mut self, step: &ShardOperation) {
         match *step {
-            Step::Open {
+            ShardOperation::Open {
                 processor,
                 sessions,
             } => {
                 for _ in 0..sessions {
-                    let opened = &mut self.opened[usize::from(processor)];
+                    let opened = &mut self.opened_per_processor[usize::from(processor)];
                     *opened += 1;
                     let id = SessionId(u128::from(processor) << 64 | *opened);
                     self.put(id, 60);
                 }
             }
-            Step::Put { id, len } => self.put(SessionId(u128::from(id)), len),
-            Step::End {
+            ShardOperation::Put { id, len } => self.put(SessionId(u128::from(id)), len),
+            ShardOperation::End {
                 processor,
                 sessions,
             } => {
                 let first = SessionId(u128::from(processor) << 64);
-                let oldest = self.plain.range(first..).map(|(id, _)| *id);
+                let oldest = self.model.range(first..).map(|(id, _)| *id);
                 let oldest: Vec<_> = oldest.take(usize::from(sessions)).collect();
                 for id in oldest {
                     self.remove(id);
                 }
             }
-            Step::Remove { which } => {
-                if !self.plain.is_empty() {
-                    let id = self.plain.keys().nth(which.index(self.plain.len()));
+            ShardOperation::Remove { which } => {
+                if !self.model.is_empty() {
+                    let id = self.model.keys().nth(which.index(self.model.len()));
                     let id = *id.expect("within the map");
                     self.remove(id);
                 }
@@ -96,36 +96,38 @@ impl ShardWithModel {
         }
     }
 
-    fn check(&self) {
+    fn assert_matches_model(&self) {
         let known = self.shard.iter().map(|change| (change.id, change.body));
-        let plain = self.plain.iter().map(|(id, body)| (*id, body.as_slice()));
+        let plain = self.model.iter().map(|(id, body)| (*id, body.as_slice()));
         assert!(known.eq(plain));
-        for (id, body) in &self.plain {
+        for (id, body) in &self.model {
             let found = self.shard.get(*id).map(|change| change.body);
             assert_eq!(found, Some(body.as_slice()));
         }
         for (lowest, leaf) in &self.shard.leaves {
-            assert!((1..=MAX_LEAF_CHANGES).contains(&leaf.len()) && leaf.first() >= Some(*lowest));
+            assert!(
+                (1..=MAX_LEAF_CHANGES).contains(&leaf.len()) && leaf.first_id() >= Some(*lowest)
+            );
         }
     }
 }
 
 proptest! {
     #[test]
-    fn shard_matches_a_map_model_and_its_clones_are_unaffected(steps in vec(step(), 0..40)) {
+    fn shard_matches_a_map_model_and_its_clones_are_unaffected(steps in vec(arbitrary_operation(), 0..40)) {
         let mut both = ShardWithModel::default();
         for step in &steps {
             let frozen = both.shard.clone();
-            let before = both.plain.clone();
+            let before = both.model.clone();
             both.apply(step);
-            both.check();
+            both.assert_matches_model();
             let frozen = frozen.iter().map(|change| (change.id, change.body.to_vec()));
             prop_assert!(frozen.eq(before), "a clone has changed");
         }
     }
 }
 
-/// Ascending ids fill their leaves, from one processor or from several.
+/// Checks that ascending session IDs, from one processor or from several, fill the shard's leaves completely.
 #[test]
 fn ascending_session_ids_produce_full_leaves() {
     let mut both = ShardWithModel::default();
@@ -134,7 +136,7 @@ fn ascending_session_ids_produce_full_leaves() {
             both.put(SessionId(processor << 64 | round), 60);
         }
     }
-    both.check();
+    both.assert_matches_model();
     let full = both
         .shard
         .leaves
@@ -145,7 +147,7 @@ fn ascending_session_ids_produce_full_leaves() {
     assert!(both.shard.leaves.len() <= full + 6);
 }
 
-/// A session that remains after thousands around it ended must not occupy a leaf of its own.
+/// Checks that a session that outlives thousands of adjacent ones does not keep a shard leaf to itself.
 #[test]
 fn sparse_leaves_of_long_lived_sessions_are_merged() {
     let mut both = ShardWithModel::default();
@@ -153,16 +155,16 @@ fn sparse_leaves_of_long_lived_sessions_are_merged() {
     for id in (0..50_000).filter(|id| id % 500 != 0) {
         both.remove(SessionId(id));
     }
-    both.check();
+    both.assert_matches_model();
     assert!(both.shard.leaves.len() <= 10, "{}", both.shard.leaves.len());
 }
 
-/// Each descending ID is inserted into the first leaf.
+/// Checks the leaf occupancy for descending session IDs, each of which is inserted into the first leaf.
 #[test]
 fn descending_session_ids_produce_at_least_half_full_leaves() {
     let mut both = ShardWithModel::default();
     (1..=5_000).rev().for_each(|id| both.put(SessionId(id), 60));
-    both.check();
+    both.assert_matches_model();
     assert!(both.shard.leaves.contains_key(&LOWEST_ID));
     assert!(both.shard.leaves.len() <= 2 * 5_000 / MAX_LEAF_CHANGES);
 }

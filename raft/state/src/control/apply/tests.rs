@@ -7,13 +7,13 @@ mod ownership;
 use super::*;
 use crate::cluster::Incarnation;
 use crate::control::{
-    Candidates, CertificateUpdate, ClusterGeneration, ForcedQuorum, ForcedQuorumReason, History,
-    MemberRecord, MembersCommand, MembershipState,
+    Candidates, CertificateUpdate, ClusterGeneration, ConfigHistory, ForcedQuorum,
+    ForcedQuorumReason, MemberRecord, MembersCommand, MembershipState,
 };
 use crate::snapshot::{SnapshotError, Versioned};
 
-const A: NodeId = NodeId(1);
-const B: NodeId = NodeId(2);
+const NODE_A: NodeId = NodeId(1);
+const NODE_B: NodeId = NodeId(2);
 
 fn set_config(base: u64, text: &str) -> ControlCommand {
     ControlCommand::SetConfig {
@@ -37,17 +37,17 @@ fn checksum_covers_every_part_of_the_control_state() {
     let mut state = ControlState::default();
     let mut seen = vec![state.checksum()];
     let forced_quorum = ControlCommand::RecordForcedQuorum(ForcedQuorum {
-        cluster_generation: ClusterGeneration::first(A).next(B, Incarnation(9)),
-        reason: ForcedQuorumReason::Evidence,
-        by: "policy".to_owned(),
+        cluster_generation: ClusterGeneration::first(NODE_A).next(NODE_B, Incarnation(9)),
+        reason: ForcedQuorumReason::Automatic,
+        requested_by: "policy".to_owned(),
         at_unix_ms: 7,
         revision: Revision(1),
     });
     for command in [
         set_config(0, "a"),
-        keep_candidate("b", candidate(4, "x")),
+        keep_candidate("b", candidate_config(4, "x")),
         forced_quorum,
-        claim_port_blocks(A, 0, 1),
+        claim_port_blocks(NODE_A, 0, 1),
     ] {
         state.apply(&command);
         assert!(!seen.contains(&state.checksum()), "{command}");
@@ -57,16 +57,16 @@ fn checksum_covers_every_part_of_the_control_state() {
     assert_eq!(copy.checksum(), state.checksum());
 }
 
-fn claim_port_blocks(node: NodeId, held: u16, count: u16) -> ControlCommand {
+fn claim_port_blocks(node: NodeId, known_block_count: u16, count: u16) -> ControlCommand {
     ControlCommand::ClaimPortBlocks {
         node,
         address: "198.51.100.1".parse().unwrap(),
-        held,
+        known_block_count,
         count,
     }
 }
 
-fn candidate(revision: u64, text: &str) -> Candidate {
+fn candidate_config(revision: u64, text: &str) -> Candidate {
     Candidate {
         record: ConfigRecord {
             revision: Revision(revision),
@@ -74,13 +74,13 @@ fn candidate(revision: u64, text: &str) -> Candidate {
             author: "root".to_owned(),
             at_unix_ms: 7,
         },
-        node: B,
-        cluster_generation: ClusterGeneration::first(A).next(B, Incarnation(9)),
+        node: NODE_B,
+        cluster_generation: ClusterGeneration::first(NODE_A).next(NODE_B, Incarnation(9)),
     }
 }
 
 fn keep_candidate(name: &str, candidate: Candidate) -> ControlCommand {
-    ControlCommand::KeepCandidate {
+    ControlCommand::StoreCandidate {
         name: Name::from(name),
         candidate,
     }

@@ -3,15 +3,15 @@
 use types::{Fingerprint, MAX_MEMBER_ADDRESSES, MemberKind, Name, NodeId};
 
 use super::{
-    CertificateUpdate, JoiningMember, MemberRecord, MemberRemoval, Members, MembersCommand,
-    MembersOutcome, MembershipState, RemovalCause, TokenRecord, TokenRefusal, TokenUse,
+    CertificateUpdate, ClusterMembers, JoiningMember, MemberRecord, MemberRemoval, MembersCommand,
+    MembersOutcome, MembershipState, RemovalCause, TokenRecord, TokenRedemption, TokenRefusal,
 };
 
 /// Maximum time, in seconds, between a joining member's requests to the two nodes. A larger difference is attributed to
 /// clock skew.
 const CONCURRENT_JOIN_WINDOW_SECS: u64 = 60;
 
-impl Members {
+impl ClusterMembers {
     /// Applies `command` and returns its outcome. Never fails or panics, in any state.
     pub(in crate::control) fn apply(&mut self, command: &MembersCommand) -> MembersOutcome {
         match command {
@@ -33,33 +33,35 @@ impl Members {
                 joining,
                 now_unix_s,
             } => match self.redeem(*hash, joining, *now_unix_s) {
-                Ok((id, kind, certificates)) => MembersOutcome::Redeemed {
+                Ok((id, kind, certificate_update)) => MembersOutcome::Redeemed {
                     kind,
                     id,
-                    certificates,
+                    certificate_update,
                 },
                 Err(refusal) => MembersOutcome::TokenRefused(refusal),
             },
             MembersCommand::InitializeList { records } => {
                 self.initialize(records);
-                MembersOutcome::MemberSet
+                MembersOutcome::MemberStored
             }
             MembersCommand::RevokeTokens { hashes } => MembersOutcome::TokensRevoked {
                 hashes: self.revoke(hashes),
             },
             MembersCommand::SetMember {
                 record,
-                certificates,
+                certificate_update,
                 now_unix_s,
-            } => self.set(record, *certificates, *now_unix_s),
+            } => self.set_member(record, *certificate_update, *now_unix_s),
             MembersCommand::MarkLeaving { id } => match self.mark_leaving(*id) {
                 Ok(_) => MembersOutcome::Leaving,
                 Err(refusal) => refusal,
             },
             MembersCommand::RemoveMember { id } => self.remove(*id),
-            MembersCommand::StartRemoval { id, by, now_unix_s } => {
-                self.start_removal(*id, by, *now_unix_s)
-            }
+            MembersCommand::StartRemoval {
+                id,
+                requested_by,
+                now_unix_s,
+            } => self.start_removal(*id, requested_by, *now_unix_s),
         }
     }
 
@@ -89,7 +91,9 @@ impl Members {
             id,
             name: record.name.clone(),
             certificates: Vec::new(),
-            cause: RemovalCause::Removed { by: by.to_owned() },
+            cause: RemovalCause::Removed {
+                requested_by: by.to_owned(),
+            },
             at_unix_s: now,
         };
         // A repeated command replaces the record, so the latest requester is kept.
@@ -134,7 +138,7 @@ impl Members {
         self.tokens.retain(|_, token| token.expires_unix_s > now);
         if self.tokens.len() >= Self::MAX_TOKENS {
             let count = u64::try_from(self.tokens.len()).unwrap_or(u64::MAX);
-            return Err(TokenRefusal::TooMany { count });
+            return Err(TokenRefusal::TooManyTokens { count });
         }
         let earlier = match replaces {
             None => None,
@@ -147,7 +151,7 @@ impl Members {
             kind: earlier.map_or(kind, |record| record.kind),
             expires_unix_s,
             replaces: earlier.map(|record| record.id),
-            used: None,
+            redeemed_by: None,
         };
         self.tokens.insert(hash, token);
         Ok(())
@@ -160,19 +164,19 @@ impl Members {
         now: u64,
     ) -> Result<(NodeId, MemberKind, CertificateUpdate), TokenRefusal> {
         let token = self.tokens.get(&hash).ok_or(TokenRefusal::Unknown)?;
-        if let Some(used) = &token.used
-            && (used.key != joining.key || used.name != joining.name)
+        if let Some(used) = &token.redeemed_by
+            && (used.key_fingerprint != joining.key_fingerprint || used.name != joining.name)
         {
             return Err(TokenRefusal::Used {
                 name: used.name.clone(),
             });
         }
         if token.expires_unix_s <= now {
-            let ago_s = now - token.expires_unix_s;
-            return Err(TokenRefusal::Expired { ago_s });
+            let expired_for_s = now - token.expires_unix_s;
+            return Err(TokenRefusal::Expired { expired_for_s });
         }
-        let (kind, replaces, is_new) = (token.kind, token.replaces, token.used.is_none());
-        let id = match (&token.used, replaces) {
+        let (kind, replaces, is_new) = (token.kind, token.replaces, token.redeemed_by.is_none());
+        let id = match (&token.redeemed_by, replaces) {
             // The same machine retries, because it did not receive the reply.
             (Some(used), _) => used.id,
             (None, Some(id)) => self.check_replacement(id, joining)?,
@@ -184,13 +188,13 @@ impl Members {
             self.tokens
                 .retain(|known, token| *known == hash || !token.concerns_member(id));
         }
-        let used = TokenUse {
+        let used = TokenRedemption {
             name: joining.name.clone(),
-            key: joining.key,
+            key_fingerprint: joining.key_fingerprint,
             id,
         };
         if let Some(token) = self.tokens.get_mut(&hash) {
-            token.used = Some(used);
+            token.redeemed_by = Some(used);
         }
         let certificates = match replaces {
             Some(_) => CertificateUpdate::Replace,
@@ -225,7 +229,7 @@ impl Members {
         };
         let replaced = self.records.get(&id).ok_or_else(gone)?;
         if replaced.name != joining.name {
-            return Err(TokenRefusal::OtherName {
+            return Err(TokenRefusal::NameMismatch {
                 name: joining.name.clone(),
                 wanted: replaced.name.clone(),
             });
@@ -241,7 +245,7 @@ impl Members {
         joining: &JoiningMember,
     ) -> Result<NodeId, TokenRefusal> {
         let invited = self.tokens.values().filter_map(|token| {
-            let used = token.used.as_ref()?;
+            let used = token.redeemed_by.as_ref()?;
             let is_member = self.records.contains_key(&used.id);
             (!is_member).then_some((token.kind, used))
         });
@@ -262,7 +266,7 @@ impl Members {
             MemberKind::Witness => (Self::MAX_WITNESSES, 1),
         };
         if of_kind >= limit {
-            return Err(TokenRefusal::Full { kind, limit: shown });
+            return Err(TokenRefusal::MemberLimitReached { kind, limit: shown });
         }
         let reserved = invited.iter().map(|(_, used)| used.id.0).max();
         let highest = self.highest_id.max(reserved.unwrap_or_default());
@@ -278,7 +282,7 @@ impl Members {
         let count = joining.addresses.len();
         if !(1..=MAX_MEMBER_ADDRESSES).contains(&count) {
             let count = u64::try_from(count).unwrap_or(u64::MAX);
-            return Err(TokenRefusal::Addresses { count });
+            return Err(TokenRefusal::BadAddressCount { count });
         }
         for record in self.iter().filter(|record| Some(record.id) != except) {
             let mut addresses = joining.addresses.iter();
@@ -314,9 +318,11 @@ impl Members {
         self.record_removal(removal);
     }
 
-    /// Whether `new` is stale, because its member has since been removed or replaced. A renewal lists the certificate
-    /// that authenticated it after the new one. A joining member that sent its request to both nodes keeps the
-    /// certificate of the second, whichever commits last.
+    /// Whether the member record `new` is stale and must be refused, because its member has since been removed or
+    /// replaced.
+    ///
+    /// A renewal lists the certificate that authenticated it after the new one. A joining member that sent its request
+    /// to both nodes keeps the certificate from the later request, whichever commits last.
     fn is_stale_update(&self, new: &MemberRecord, mode: CertificateUpdate) -> bool {
         let mut shown = new.certificates.iter().skip(1);
         let is_older = match (mode, self.records.get(&new.id)) {
@@ -324,7 +330,7 @@ impl Members {
                 !shown.all(|shown| self.accepts_certificate(new.id, *shown))
             }
             (CertificateUpdate::Replace, Some(known)) => {
-                let later = known.since_unix_s.saturating_sub(new.since_unix_s);
+                let later = known.joined_unix_s.saturating_sub(new.joined_unix_s);
                 (1..=CONCURRENT_JOIN_WINDOW_SECS).contains(&later)
             }
             (CertificateUpdate::Replace, None) => false,
@@ -335,7 +341,7 @@ impl Members {
     fn revoke(&mut self, hashes: &[Fingerprint]) -> Vec<Fingerprint> {
         let is_open = |hash: &&Fingerprint| {
             let token = self.tokens.get(hash);
-            token.is_some_and(|token| token.used.is_none())
+            token.is_some_and(|token| token.redeemed_by.is_none())
         };
         let revoked: Vec<_> = hashes.iter().filter(is_open).copied().collect();
         self.tokens.retain(|hash, _| !revoked.contains(hash));
@@ -352,7 +358,12 @@ impl Members {
         }
     }
 
-    fn set(&mut self, new: &MemberRecord, mode: CertificateUpdate, now: u64) -> MembersOutcome {
+    fn set_member(
+        &mut self,
+        new: &MemberRecord,
+        mode: CertificateUpdate,
+        now: u64,
+    ) -> MembersOutcome {
         if self.is_stale_update(new, mode) {
             return MembersOutcome::NotAMember;
         }
@@ -370,16 +381,16 @@ impl Members {
             let unknown = old.certificates.iter().filter(|certificate| {
                 let known = new.certificates.iter();
                 let mut known = known.map(|certificate| certificate.fingerprint);
-                certificate.until_unix_s > now && !known.any(|one| one == certificate.fingerprint)
+                certificate.expires_unix_s > now && !known.any(|one| one == certificate.fingerprint)
             });
             record.certificates.extend(unknown.copied());
-            record.since_unix_s = old.since_unix_s;
+            record.joined_unix_s = old.joined_unix_s;
             // Renewing a certificate does not cancel a removal.
             record.membership_state = old.membership_state;
         }
         record.certificates.truncate(Self::MAX_CERTIFICATES);
         self.highest_id = self.highest_id.max(record.id.0);
         self.records.insert(record.id, record);
-        MembersOutcome::MemberSet
+        MembersOutcome::MemberStored
     }
 }

@@ -38,7 +38,7 @@ pub enum MembersCommand {
         /// The member's record, with only its new certificates.
         record: MemberRecord,
         /// Whether the member's existing certificates stay valid.
-        certificates: CertificateUpdate,
+        certificate_update: CertificateUpdate,
         /// The current time, used to remove expired certificates.
         now_unix_s: u64,
     },
@@ -57,7 +57,7 @@ pub enum MembersCommand {
         /// The member to remove.
         id: NodeId,
         /// The operator who requested the removal.
-        by: String,
+        requested_by: String,
         /// The time of the request.
         now_unix_s: u64,
     },
@@ -80,7 +80,7 @@ pub struct JoiningMember {
     /// The requested member name.
     pub name: Name,
     /// The fingerprint of the machine's public key.
-    pub key: Fingerprint,
+    pub key_fingerprint: Fingerprint,
     /// The addresses at which other members will reach the machine.
     pub addresses: Vec<SocketAddr>,
 }
@@ -88,14 +88,15 @@ pub struct JoiningMember {
 /// Whether a member's new certificate is added to its existing ones or replaces them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum CertificateUpdate {
-    /// The existing certificates stay valid, because open connections still use them.
+    /// Adds the new certificate. The existing ones stay valid, because open connections still use them.
     Add,
-    /// The existing certificates belong to a replaced machine, and are rejected from now on.
+    /// Replaces the member's certificates. The existing ones belong to a replaced machine, and are rejected from now
+    /// on.
     Replace,
 }
 
 impl MembersCommand {
-    /// Whether a witness stores this command. Token commands are stripped.
+    /// Whether a witness receives this command in full. Commands about join tokens are withheld from it.
     pub(in crate::control) const fn is_for_witnesses(&self) -> bool {
         match self {
             Self::AddToken { .. } | Self::RedeemToken { .. } | Self::RevokeTokens { .. } => false,
@@ -116,8 +117,10 @@ impl fmt::Display for MembersCommand {
             Self::SetMember { record, .. } => write!(f, "set member {} {}", record.id, record.name),
             Self::MarkLeaving { id } => write!(f, "retire member {id}"),
             Self::RemoveMember { id } => write!(f, "remove member {id}"),
-            Self::StartRemoval { id, by, .. } => {
-                write!(f, "start removing member {id}, requested by {by}")
+            Self::StartRemoval {
+                id, requested_by, ..
+            } => {
+                write!(f, "start removing member {id}, requested by {requested_by}")
             }
             Self::InitializeList { records } => {
                 write!(f, "initialize a list of {} members", records.len())
@@ -139,12 +142,12 @@ pub enum MembersOutcome {
         /// The assigned member ID.
         id: NodeId,
         /// Whether existing certificates of this member ID stay valid.
-        certificates: CertificateUpdate,
+        certificate_update: CertificateUpdate,
     },
     /// The token could not be added or redeemed.
     TokenRefused(TokenRefusal),
     /// The member's record is stored.
-    MemberSet,
+    MemberStored,
     /// Refused: another member has the same name.
     NameTaken {
         /// The member that has the name.
@@ -175,10 +178,10 @@ pub enum TokenRefusal {
     )]
     Unknown,
     /// The token has expired.
-    #[error("the token expired {ago_s} s ago: ask for a new one")]
+    #[error("the token expired {expired_for_s} s ago: ask for a new one")]
     Expired {
         /// Seconds since the token expired.
-        ago_s: u64,
+        expired_for_s: u64,
     },
     /// Another machine has already redeemed the token.
     #[error(
@@ -198,9 +201,9 @@ pub enum TokenRefusal {
         /// The member that has the name.
         id: NodeId,
     },
-    /// The holder must take the replaced member's name.
+    /// The join token replaces a member, and the joining machine requested a name other than that member's.
     #[error("the token is for {wanted}, not for {name}")]
-    OtherName {
+    NameMismatch {
         /// The name that the joining machine requested.
         name: Name,
         /// The name of the member that the token replaces.
@@ -216,7 +219,7 @@ pub enum TokenRefusal {
     },
     /// The request has no address, or too many.
     #[error("a member has 1 to {MAX_MEMBER_ADDRESSES} addresses, not {count}")]
-    Addresses {
+    BadAddressCount {
         /// The number of addresses in the request.
         count: u64,
     },
@@ -230,7 +233,7 @@ pub enum TokenRefusal {
     #[error(
         "the cluster has {limit} members of kind {kind} already: remove one ('tandem cluster remove'), or replace it ('tandem cluster replace')"
     )]
-    Full {
+    MemberLimitReached {
         /// The kind of member whose limit is reached.
         kind: MemberKind,
         /// The maximum number of members of that kind.
@@ -241,7 +244,7 @@ pub enum TokenRefusal {
     IdsExhausted,
     /// The limit of unexpired tokens is reached.
     #[error("{count} tokens are open: wait until some have expired")]
-    TooMany {
+    TooManyTokens {
         /// The number of unexpired tokens.
         count: u64,
     },
@@ -254,7 +257,7 @@ impl fmt::Display for MembersOutcome {
             Self::TokensRevoked { hashes } => write!(f, "{} tokens revoked", hashes.len()),
             Self::Redeemed { id, .. } => write!(f, "joined as member {id}"),
             Self::TokenRefused(refusal) => write!(f, "refused: {refusal}"),
-            Self::MemberSet => f.write_str("member set"),
+            Self::MemberStored => f.write_str("member set"),
             Self::NameTaken { id } => write!(f, "refused: member {id} has this name"),
             Self::Leaving => f.write_str("member is leaving"),
             Self::Removed => f.write_str("member removed"),

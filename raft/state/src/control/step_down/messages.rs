@@ -7,9 +7,9 @@ use crate::control::cluster_generation::{ClusterGeneration, GenerationRank};
 /// A node's offer to step down, which the peer accepts if its own rank is higher.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct StepDownRequest {
-    /// Identifies the sender's current freeze; never reused.
+    /// The ID of this offer to step down. It stays the same across retries, and is never reused for another offer.
     pub request_id: u64,
-    /// The sender's frozen rank.
+    /// The sender's rank (generation, commit index, name), which cannot change because it has stopped committing.
     pub rank: GenerationRank,
 }
 
@@ -18,7 +18,7 @@ pub struct StepDownRequest {
 pub enum StepDownReply {
     /// The peer ranks higher and will not step down for the requester, which must step down.
     Accepted,
-    /// The requester ranks higher, and continues.
+    /// The requester ranks higher than the peer, so it does not step down and resumes committing.
     Refused,
     /// The peer cannot decide: it does not currently lead its group, or there is no conflict.
     RetryLater,
@@ -28,10 +28,10 @@ pub enum StepDownReply {
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Event {
     /// The commit index while this node leads its group, or `None` while it does not.
-    Committed(Option<u64>),
+    CommitIndex(Option<u64>),
     /// This node has joined or started another cluster generation.
     GenerationChanged(ClusterGeneration),
-    /// The peer reported its rank.
+    /// The peer reported its cluster generation and commit index, which decide which side steps down.
     PeerRank(GenerationRank),
     /// The peer reported that it has an empty store and belongs to no cluster generation.
     PeerStoreEmpty,

@@ -7,29 +7,29 @@ use crate::cluster::Incarnation;
 
 const NOW: Instant = Instant::START;
 
-fn rank(bootstrap_node: u8, generation: u64, committed: u64) -> GenerationRank {
+fn generation_rank(bootstrap_node: u8, generation: u64, commit_index: u64) -> GenerationRank {
     GenerationRank {
         cluster_generation: ClusterGeneration {
             generation,
             incarnation: Incarnation(9),
             bootstrap_node: NodeId(bootstrap_node),
         },
-        committed,
+        commit_index,
         name: Name::from(format!("n{bootstrap_node}")),
     }
 }
 
 /// The machine of node 1 in generation 2, with commit index 5.
 fn lower_ranked_node() -> StepDownMachine {
-    let mine = rank(1, 2, 5);
+    let mine = generation_rank(1, 2, 5);
     let mut machine = StepDownMachine::new(mine.name, mine.cluster_generation, 10);
-    machine.handle(Event::Committed(Some(5)), NOW);
+    machine.handle(Event::CommitIndex(Some(5)), NOW);
     machine
 }
 
 fn frozen_node() -> StepDownMachine {
     let mut machine = lower_ranked_node();
-    machine.handle(Event::PeerRank(rank(2, 2, 6)), NOW);
+    machine.handle(Event::PeerRank(generation_rank(2, 2, 6)), NOW);
     machine.handle(Event::ProposalsDrained { committed: 5 }, NOW);
     machine
 }
@@ -37,11 +37,14 @@ fn frozen_node() -> StepDownMachine {
 #[test]
 fn node_steps_down_immediately_for_a_higher_generation_but_never_for_a_lower() {
     let mut machine = lower_ranked_node();
-    assert_eq!(machine.handle(Event::PeerRank(rank(2, 1, 99)), NOW), []);
     assert_eq!(
-        machine.handle(Event::PeerRank(rank(2, 3, 0)), NOW),
+        machine.handle(Event::PeerRank(generation_rank(2, 1, 99)), NOW),
+        []
+    );
+    assert_eq!(
+        machine.handle(Event::PeerRank(generation_rank(2, 3, 0)), NOW),
         [Action::StepDown {
-            to: rank(2, 3, 0).cluster_generation
+            to: generation_rank(2, 3, 0).cluster_generation
         }]
     );
 }
@@ -50,12 +53,12 @@ fn node_steps_down_immediately_for_a_higher_generation_but_never_for_a_lower() {
 fn lower_ranked_node_freezes_before_it_requests_to_step_down() {
     let mut machine = lower_ranked_node();
     assert_eq!(
-        machine.handle(Event::PeerRank(rank(2, 2, 6)), NOW),
+        machine.handle(Event::PeerRank(generation_rank(2, 2, 6)), NOW),
         [Action::StopProposals]
     );
     let request = StepDownRequest {
         request_id: 10,
-        rank: rank(1, 2, 5),
+        rank: generation_rank(1, 2, 5),
     };
     assert_eq!(
         machine.handle(Event::ProposalsDrained { committed: 5 }, NOW),
@@ -76,7 +79,7 @@ fn lower_ranked_node_freezes_before_it_requests_to_step_down() {
     assert_eq!(
         machine.handle(accepted, later),
         [Action::StepDown {
-            to: rank(2, 2, 0).cluster_generation
+            to: generation_rank(2, 2, 0).cluster_generation
         }]
     );
 }
@@ -84,7 +87,7 @@ fn lower_ranked_node_freezes_before_it_requests_to_step_down() {
 #[test]
 fn node_unfreezes_if_in_flight_commits_raise_its_rank_above_the_peer() {
     let mut machine = lower_ranked_node();
-    machine.handle(Event::PeerRank(rank(2, 2, 6)), NOW);
+    machine.handle(Event::PeerRank(generation_rank(2, 2, 6)), NOW);
     assert_eq!(
         machine.handle(Event::ProposalsDrained { committed: 7 }, NOW),
         [Action::ResumeProposals]
@@ -105,10 +108,10 @@ fn reply_to_an_earlier_step_down_request_is_ignored() {
 #[test]
 fn frozen_node_replies_based_on_its_frozen_commit_index() {
     let mut machine = frozen_node();
-    machine.handle(Event::Committed(Some(8)), NOW);
+    machine.handle(Event::CommitIndex(Some(8)), NOW);
     let request = StepDownRequest {
         request_id: 3,
-        rank: rank(2, 2, 6),
+        rank: generation_rank(2, 2, 6),
     };
     assert_eq!(
         machine.handle(Event::RequestReceived(request), NOW),
@@ -125,7 +128,7 @@ fn freeze_ends_on_refusal_generation_change_or_empty_peer_store() {
         request_id: 10,
         reply: StepDownReply::Refused,
     };
-    let next = rank(1, 3, 0).cluster_generation;
+    let next = generation_rank(1, 3, 0).cluster_generation;
     for end in [
         refused,
         Event::GenerationChanged(next),
@@ -144,11 +147,11 @@ fn freeze_ends_on_refusal_generation_change_or_empty_peer_store() {
 #[test]
 fn non_leader_has_no_rank_and_replies_retry_later() {
     let mut machine = lower_ranked_node();
-    machine.handle(Event::Committed(None), NOW);
+    machine.handle(Event::CommitIndex(None), NOW);
     assert_eq!(machine.rank(), None);
     let request = StepDownRequest {
         request_id: 3,
-        rank: rank(2, 2, 1),
+        rank: generation_rank(2, 2, 1),
     };
     assert_eq!(
         machine.handle(Event::RequestReceived(request), NOW),

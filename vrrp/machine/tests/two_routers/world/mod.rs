@@ -1,6 +1,6 @@
 //! Simulates two groups and their links in virtual time.
 //!
-//! Both members' LANs and the HA link deliver after [`LATENCY`]; each can be cut, for one direction alone as
+//! Both members' LANs and the HA link deliver after [`LINK_LATENCY`]; each can be cut, for one direction alone as
 //! well, and lose some of what they carry. Heartbeats leave every 5 ms and are missed after 15 ms, as in the
 //! driver with 10 ms adverts. A process may stall: its input is queued, and its epoch fence stays valid for
 //! two intervals.
@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use types::{Epoch, Instant, NodeId, Vrid};
 use vrrp_machine::{
-    Action, AdvertInterval, Event, Family, Group, GroupPlan, GroupState, MemberId, MemberPlan,
-    Priority, Report, Transition,
+    Action, AdvertInterval, Event, Family, Group, GroupPlan, GroupReport, GroupState, MemberId,
+    MemberPlan, Priority, Transition,
 };
 
 mod node;
@@ -26,11 +26,11 @@ use node::FENCE_LEASE;
 pub use node::Node;
 use wire::Message;
 
-pub const LATENCY: Duration = Duration::from_micros(100);
+pub const LINK_LATENCY: Duration = Duration::from_micros(100);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(5);
 pub const MEMBER_COUNT: u8 = 2;
 
-pub fn ms(millis: u64) -> Instant {
+pub fn at_ms(millis: u64) -> Instant {
     Instant::START + Duration::from_millis(millis)
 }
 
@@ -51,36 +51,36 @@ pub struct Simulation {
     /// The packet loss of each link, in percent.
     pub loss_percent: u64,
     /// The xorshift state that selects the lost packets.
-    pub random: u64,
-    wire: Vec<(Instant, usize, Message)>,
-    /// How long both nodes had the role at the same time.
-    pub dual_active: Duration,
+    pub rng_state: u64,
+    in_flight: Vec<(Instant, usize, Message)>,
+    /// How long both nodes have had the active role at the same time.
+    pub dual_active_time: Duration,
     /// How long both nodes forwarded at the same time.
-    pub both_forward: Duration,
+    pub dual_forwarding_time: Duration,
     /// How long neither node has forwarded since the last [`Simulation::reset_measurements`].
     pub outage: Duration,
 }
 
-pub struct Setup {
+pub struct PairSetup {
     pub priorities: [u8; 2],
     pub preempt: bool,
     /// Which nodes use the uptime tie-breaker; the first node has run for longer.
-    pub by_uptime: [bool; 2],
+    pub uptime_tiebreaker: [bool; 2],
     pub start_hold: Duration,
 }
 
-impl Default for Setup {
+impl Default for PairSetup {
     fn default() -> Self {
         Self {
             priorities: [200, 110],
             preempt: false,
-            by_uptime: [false; 2],
+            uptime_tiebreaker: [false; 2],
             start_hold: Duration::ZERO,
         }
     }
 }
 
-pub fn plan(node: u8, priority: u8) -> GroupPlan {
+pub fn group_plan(node: u8, priority: u8) -> GroupPlan {
     // On the LAN the second node has the greater address, on the WAN the first one.
     let sources = match node {
         1 => ["192.0.2.11", "203.0.113.12"],
@@ -108,13 +108,13 @@ pub fn plan(node: u8, priority: u8) -> GroupPlan {
 }
 
 impl Simulation {
-    pub fn new(setup: &Setup) -> Self {
+    pub fn new(setup: &PairSetup) -> Self {
         let node = |id: u8, priority| Node {
             group: Group::new(GroupPlan {
                 preempt_mode: setup.preempt,
-                uptime_tiebreaker: setup.by_uptime[usize::from(id - 1)],
+                uptime_tiebreaker: setup.uptime_tiebreaker[usize::from(id - 1)],
                 start_hold: setup.start_hold,
-                ..plan(id, priority)
+                ..group_plan(id, priority)
             })
             .unwrap(),
             alive: false,
@@ -122,9 +122,9 @@ impl Simulation {
             is_draining: false,
             actions: Vec::new(),
             links: [true; MEMBER_COUNT as usize],
-            asleep_until: None,
+            stalled_until: None,
             fence_valid_until: Instant::START,
-            heartbeat_at: Instant::FAR_FUTURE,
+            next_heartbeat_at: Instant::FAR_FUTURE,
             peer_last_seen_at: None,
             grace_until: Instant::START,
         };
@@ -139,28 +139,28 @@ impl Simulation {
             lan_rx_blocked: [[false; 2]; MEMBER_COUNT as usize],
             ha_rx_blocked: [false; 2],
             loss_percent: 0,
-            random: 1,
-            wire: Vec::new(),
-            dual_active: Duration::ZERO,
-            both_forward: Duration::ZERO,
+            rng_state: 1,
+            in_flight: Vec::new(),
+            dual_active_time: Duration::ZERO,
+            dual_forwarding_time: Duration::ZERO,
             outage: Duration::ZERO,
         }
     }
 
-    /// A pair that has run for one second, with the better node Active and the measurements reset.
-    pub fn settled(setup: &Setup) -> Self {
+    /// Creates a pair that has run for one second, with the higher-priority node Active and the measurements reset.
+    pub fn settled(setup: &PairSetup) -> Self {
         let mut world = Self::new(setup);
         world.start(0);
         world.start(1);
-        world.run_until(ms(1_000));
+        world.run_until(at_ms(1_000));
         world.reset_measurements();
         world
     }
 
     pub fn start(&mut self, node: usize) {
         self.nodes[node].alive = true;
-        self.nodes[node].asleep_until = None;
-        self.nodes[node].heartbeat_at = self.now;
+        self.nodes[node].stalled_until = None;
+        self.nodes[node].next_heartbeat_at = self.now;
         self.nodes[node].fence_valid_until = self.now + FENCE_LEASE;
         for member in 0..MEMBER_COUNT {
             if self.nodes[node].links[usize::from(member)] {
@@ -189,26 +189,26 @@ impl Simulation {
     pub fn set_link(&mut self, node: usize, member: u8, up: bool) {
         self.nodes[node].links[usize::from(member)] = up;
         let event = if up { Event::LinkUp } else { Event::LinkDown };
-        if self.nodes[node].alive && self.nodes[node].asleep_until.is_none() {
+        if self.nodes[node].alive && self.nodes[node].stalled_until.is_none() {
             self.dispatch(node, event(MemberId(member)));
         }
     }
 
     /// Stalls a node for `time`, as SIGSTOP or CPU starvation would.
-    pub fn sleep(&mut self, node: usize, time: Duration) {
-        self.nodes[node].asleep_until = Some(self.now + time);
+    pub fn stall(&mut self, node: usize, time: Duration) {
+        self.nodes[node].stalled_until = Some(self.now + time);
     }
 
     pub fn reset_measurements(&mut self) {
-        self.dual_active = Duration::ZERO;
-        self.both_forward = Duration::ZERO;
+        self.dual_active_time = Duration::ZERO;
+        self.dual_forwarding_time = Duration::ZERO;
         self.outage = Duration::ZERO;
         for node in &mut self.nodes {
             node.actions.clear();
         }
     }
 
-    pub fn active(&self) -> Vec<usize> {
+    pub fn active_nodes(&self) -> Vec<usize> {
         let nodes = self.nodes.iter().enumerate();
         let active = nodes.filter(|(_, node)| node.is_active(self.now));
         active.map(|(n, _)| n).collect()
@@ -219,7 +219,7 @@ impl Simulation {
             .actions
             .iter()
             .filter_map(|(_, action)| match action {
-                Action::Report(Report::Transition(transition)) => Some(*transition),
+                Action::Report(GroupReport::Transition(transition)) => Some(*transition),
                 Action::Report(_)
                 | Action::OpenGate(_)
                 | Action::Drain
@@ -238,19 +238,19 @@ impl Simulation {
 
     pub fn run_until(&mut self, end: Instant) {
         while self.step(end) {}
-        self.advance(end);
+        self.advance_clock(end);
     }
 
     /// Advances to the next event and processes it. Returns `false` if there is none up to `end`.
     pub fn step(&mut self, end: Instant) -> bool {
-        let Some(next) = self.next_moment().filter(|next| *next <= end) else {
+        let Some(next) = self.next_event_at().filter(|next| *next <= end) else {
             return false;
         };
-        self.advance(next);
-        let woken = [0, 1].map(|node| self.wake(node));
-        self.deliver();
+        self.advance_clock(next);
+        let woken = [0, 1].map(|node| self.end_stall_if_due(node));
+        self.deliver_due_messages();
         for (node, late) in woken.into_iter().enumerate() {
-            if self.nodes[node].is_awake() {
+            if self.nodes[node].is_running() {
                 self.run_timers(node, late);
             }
         }
@@ -258,14 +258,14 @@ impl Simulation {
     }
 
     /// Wakes a node whose stall has ended, and returns how late it is; zero for any other node.
-    fn wake(&mut self, node: usize) -> Duration {
+    fn end_stall_if_due(&mut self, node: usize) -> Duration {
         let sleeper = &mut self.nodes[node];
-        if sleeper.asleep_until.is_none_or(|until| until > self.now) {
+        if sleeper.stalled_until.is_none_or(|until| until > self.now) {
             return Duration::ZERO;
         }
-        sleeper.asleep_until = None;
+        sleeper.stalled_until = None;
         let links = sleeper.links;
-        let late = self.now - sleeper.heartbeat_at;
+        let late = self.now - sleeper.next_heartbeat_at;
         if sleeper.alive {
             for (member, up) in (0..).zip(links) {
                 self.set_link(node, member, up);
@@ -279,14 +279,14 @@ impl Simulation {
         let actions = self.nodes[node].group.handle(event, self.now);
         for action in actions {
             self.nodes[node].actions.push((self.now, action.clone()));
-            self.act(node, &action);
+            self.perform_action(node, &action);
         }
         let active = matches!(self.nodes[node].group.state(), GroupState::Active { .. });
         let has_gate = self.nodes[node].gate.is_some() && !self.nodes[node].is_draining;
         assert_eq!(has_gate, active, "gate open iff Active");
     }
 
-    /// Applies a new plan on one node.
+    /// Applies a new group configuration on one node.
     pub fn reconfigure(
         &mut self,
         node: usize,
@@ -299,36 +299,36 @@ impl Simulation {
             .unwrap()
         {
             self.nodes[node].actions.push((self.now, action.clone()));
-            self.act(node, &action);
+            self.perform_action(node, &action);
         }
     }
 
-    fn advance(&mut self, to: Instant) {
+    fn advance_clock(&mut self, to: Instant) {
         let passed = to - self.now;
         let now = self.now;
         if !self.nodes.iter().any(|node| node.forwards(now)) {
             self.outage += passed;
         }
         if self.nodes.iter().all(|node| node.forwards(now)) {
-            self.both_forward += passed;
+            self.dual_forwarding_time += passed;
         }
-        if self.active().len() > 1 {
-            self.dual_active += passed;
+        if self.active_nodes().len() > 1 {
+            self.dual_active_time += passed;
         }
         self.now = to;
     }
 
-    fn next_moment(&self) -> Option<Instant> {
-        let wire = self.wire.iter();
-        let wire = wire.filter(|(_, to, _)| self.nodes[*to].asleep_until.is_none());
+    fn next_event_at(&self) -> Option<Instant> {
+        let wire = self.in_flight.iter();
+        let wire = wire.filter(|(_, to, _)| self.nodes[*to].stalled_until.is_none());
         let nodes = self.nodes.iter().filter(|node| node.alive);
-        let timers = nodes.flat_map(|node| match node.asleep_until {
+        let timers = nodes.flat_map(|node| match node.stalled_until {
             Some(until) => {
                 let expires = node.forwards(self.now).then_some(node.fence_valid_until);
                 [Some(until), expires, None]
             }
             None => [
-                Some(node.heartbeat_at),
+                Some(node.next_heartbeat_at),
                 node.group.next_deadline(),
                 node.heartbeat_timeout_at(),
             ],
@@ -357,9 +357,9 @@ impl Simulation {
             self.nodes[node].peer_last_seen_at = None;
             self.dispatch(node, Event::PeerSilent);
         }
-        if self.nodes[node].heartbeat_at <= self.now {
-            self.nodes[node].heartbeat_at = self.now + HEARTBEAT_INTERVAL;
-            self.heartbeat(node);
+        if self.nodes[node].next_heartbeat_at <= self.now {
+            self.nodes[node].next_heartbeat_at = self.now + HEARTBEAT_INTERVAL;
+            self.send_heartbeat(node);
         }
         let due = self.nodes[node].group.next_deadline();
         if due.is_some_and(|due| due <= self.now) {

@@ -20,12 +20,13 @@ pub struct Node {
     /// Which of the node's links have a carrier.
     pub links: [bool; MEMBER_COUNT as usize],
     /// When the node's stall ends.
-    pub asleep_until: Option<Instant>,
+    pub stalled_until: Option<Instant>,
     /// When the lease of the node's epoch fence expires.
     pub(super) fence_valid_until: Instant,
-    pub(super) heartbeat_at: Instant,
+    pub(super) next_heartbeat_at: Instant,
     pub(super) peer_last_seen_at: Option<Instant>,
-    /// The peer's heartbeats do not time out before this, because this node's thread was late.
+    /// The end of a grace period in which the peer's heartbeats do not time out, granted because this node's thread was
+    /// late.
     pub(super) grace_until: Instant,
 }
 
@@ -40,8 +41,8 @@ impl Node {
         self.forwards(now) && !self.is_draining
     }
 
-    pub fn is_awake(&self) -> bool {
-        self.alive && self.asleep_until.is_none()
+    pub fn is_running(&self) -> bool {
+        self.alive && self.stalled_until.is_none()
     }
 
     pub(super) fn heartbeat_timeout_at(&self) -> Option<Instant> {

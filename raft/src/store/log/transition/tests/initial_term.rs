@@ -2,25 +2,25 @@
 
 use super::*;
 
-const NOW: u64 = 1_790_000_000;
+const NOW_UNIX_S: u64 = 1_790_000_000;
 
 /// Starts a new incarnation on a store with a committed vote for `leader` in term 3. Returns the resulting term, and
 /// whether the vote is still committed.
 fn vote_after_start(leader: MemberId, mut store: MemoryStore, isolated: bool) -> (u64, bool) {
-    let mut recovered = reopened(&store);
+    let mut recovered = content_after_restart(&store);
     let mut vote = Vote::<ControlGroup>::new(3, leader.to_u64());
     vote.committed = true;
     recovered.log.vote = Some(vote);
     let local_id = MemberId {
-        incarnation: Incarnation(NOW.try_into().unwrap()),
+        incarnation: Incarnation(NOW_UNIX_S.try_into().unwrap()),
         ..LOCAL_ID
     };
-    let before = store.get(Key::Vote).unwrap();
+    let before = store.get(StoreKey::Vote).unwrap();
     recovered
         .prepare_vote(&mut store, local_id, isolated)
         .unwrap();
     let prepared = recovered.log.vote.unwrap();
-    let kept = store.get(Key::Vote).unwrap();
+    let kept = store.get(StoreKey::Vote).unwrap();
     if prepared == vote {
         assert_eq!(kept, before);
     } else {
@@ -40,7 +40,7 @@ fn stored_term_is_kept_if_another_node_replied_at_startup() {
         ..LOCAL_ID
     };
     for leader in [LOCAL_ID, other] {
-        assert_eq!(vote_after_start(leader, disk(), false), (3, true));
+        assert_eq!(vote_after_start(leader, follower_store(), false), (3, true));
     }
 }
 
@@ -50,22 +50,31 @@ fn isolated_node_uses_its_incarnation_number_as_the_term() {
         node: NodeId(1),
         ..LOCAL_ID
     };
-    assert_eq!(vote_after_start(LOCAL_ID, disk(), true), (NOW, false));
-    assert_eq!(vote_after_start(other, disk(), true), (NOW, false));
+    assert_eq!(
+        vote_after_start(LOCAL_ID, follower_store(), true),
+        (NOW_UNIX_S, false)
+    );
+    assert_eq!(
+        vote_after_start(other, follower_store(), true),
+        (NOW_UNIX_S, false)
+    );
 }
 
 #[test]
 fn sole_voter_uses_its_incarnation_number_as_the_term() {
-    let mut store = disk();
+    let mut store = follower_store();
     let transition =
         instance_data(&store).force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
     store.write(&transition.unwrap().unwrap().0).unwrap();
-    assert!(reopened(&store).is_sole_voter(LOCAL_ID.node));
+    assert!(content_after_restart(&store).is_sole_voter(LOCAL_ID.node));
     assert!(
-        !reopened(&store).is_sole_voter(NodeId(9)),
+        !content_after_restart(&store).is_sole_voter(NodeId(9)),
         "a different node is the sole voter"
     );
-    assert_eq!(vote_after_start(LOCAL_ID, store, false), (NOW, false));
+    assert_eq!(
+        vote_after_start(LOCAL_ID, store, false),
+        (NOW_UNIX_S, false)
+    );
 }
 
 #[test]
@@ -74,7 +83,10 @@ fn empty_store_gets_no_vote_at_startup() {
     let mut recovered = StoreContent::<ControlGroup>::read(&store).unwrap();
     recovered.prepare_vote(&mut store, LOCAL_ID, true).unwrap();
     assert!(recovered.is_blank());
-    assert_eq!(store.get(Key::Vote).unwrap(), None);
+    assert_eq!(store.get(StoreKey::Vote).unwrap(), None);
     assert_eq!(recovered.last_index(), None);
-    assert_eq!(reopened(&disk()).last_index(), Some(2));
+    assert_eq!(
+        content_after_restart(&follower_store()).last_index(),
+        Some(2)
+    );
 }

@@ -49,7 +49,7 @@ fn oversized_configuration_is_refused() {
 fn config_history_keeps_at_most_64_revisions_and_16_mib() {
     let mut state = ControlState::default();
     (0..70).for_each(|base| drop(state.apply(&set_config(base, "small"))));
-    assert_eq!(state.history().iter().len(), History::MAX_RECORDS);
+    assert_eq!(state.history().iter().len(), ConfigHistory::MAX_RECORDS);
     assert_eq!(state.history().get(Revision(6)), None);
 
     let large = "x".repeat(ControlState::MAX_CONFIG_BYTES);
@@ -83,9 +83,9 @@ fn commit_without_the_peer_never_evicts_unreplicated_revisions() {
     let mut state = ControlState::default();
     (0..3).for_each(|base| drop(state.apply(&set_config(base, "common"))));
     state.apply(&ControlCommand::RecordForcedQuorum(ForcedQuorum {
-        cluster_generation: ClusterGeneration::first(A).next(B, Incarnation(9)),
-        reason: ForcedQuorumReason::Evidence,
-        by: "policy".to_owned(),
+        cluster_generation: ClusterGeneration::first(NODE_A).next(NODE_B, Incarnation(9)),
+        reason: ForcedQuorumReason::Automatic,
+        requested_by: "policy".to_owned(),
         at_unix_ms: 7,
         revision: Revision(3),
     }));
@@ -109,19 +109,19 @@ fn commit_without_the_peer_never_evicts_unreplicated_revisions() {
 #[test]
 fn config_candidate_is_stored_once_under_an_unused_name() {
     let mut state = ControlState::default();
-    let kept = |name: &str| ControlOutcome::CandidateKept {
+    let kept = |name: &str| ControlOutcome::CandidateStored {
         name: Name::from(name),
     };
     assert_eq!(
-        state.apply(&keep_candidate("b-r4", candidate(4, "x"))),
+        state.apply(&keep_candidate("b-r4", candidate_config(4, "x"))),
         kept("b-r4")
     );
     assert_eq!(
-        state.apply(&keep_candidate("b-r4", candidate(4, "x"))),
+        state.apply(&keep_candidate("b-r4", candidate_config(4, "x"))),
         kept("b-r4")
     );
     assert_eq!(
-        state.apply(&keep_candidate("b-r4", candidate(4, "y"))),
+        state.apply(&keep_candidate("b-r4", candidate_config(4, "y"))),
         kept("b-r4-2")
     );
     assert_eq!(state.candidates().len(), 2);
@@ -133,7 +133,7 @@ fn config_already_in_the_history_is_not_stored_as_a_candidate() {
     let mut state = ControlState::default();
     state.apply(&set_config(0, "x"));
     assert_eq!(
-        state.apply(&keep_candidate("b-r1", candidate(1, "x"))),
+        state.apply(&keep_candidate("b-r1", candidate_config(1, "x"))),
         ControlOutcome::CandidateInHistory {
             revision: Revision(1)
         }
@@ -145,19 +145,19 @@ fn config_already_in_the_history_is_not_stored_as_a_candidate() {
 fn config_candidates_beyond_the_limit_are_refused_without_eviction() {
     let mut state = ControlState::default();
     for revision in 0..64 {
-        state.apply(&keep_candidate("b", candidate(revision, "x")));
+        state.apply(&keep_candidate("b", candidate_config(revision, "x")));
     }
     let full = ControlOutcome::CandidatesFull {
         count: 64,
         bytes: 64,
     };
-    let one_more = keep_candidate("b", candidate(64, "x"));
+    let one_more = keep_candidate("b", candidate_config(64, "x"));
     assert_eq!(state.apply(&one_more), full);
     assert_eq!(state.candidates().len(), 64);
     // A candidate that is already stored is accepted despite the limit.
     assert!(matches!(
-        state.apply(&keep_candidate("b", candidate(63, "x"))),
-        ControlOutcome::CandidateKept { .. }
+        state.apply(&keep_candidate("b", candidate_config(63, "x"))),
+        ControlOutcome::CandidateStored { .. }
     ));
 
     let drop = ControlCommand::DropCandidate {
@@ -172,16 +172,16 @@ fn config_candidates_beyond_the_limit_are_refused_without_eviction() {
     );
     assert_eq!(
         state.apply(&one_more),
-        ControlOutcome::CandidateKept {
+        ControlOutcome::CandidateStored {
             name: Name::from("b-7")
         }
     );
 
     let large = "x".repeat(Candidates::MAX_BYTES);
     let mut state = ControlState::default();
-    state.apply(&keep_candidate("b", candidate(1, &large)));
+    state.apply(&keep_candidate("b", candidate_config(1, &large)));
     assert!(matches!(
-        state.apply(&keep_candidate("b", candidate(2, "x"))),
+        state.apply(&keep_candidate("b", candidate_config(2, "x"))),
         ControlOutcome::CandidatesFull { count: 1, .. }
     ));
 }

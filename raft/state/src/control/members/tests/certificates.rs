@@ -5,25 +5,28 @@ use super::*;
 #[test]
 fn old_certificate_stays_valid_after_renewal_until_it_expires() {
     let mut members = members_with_open_token();
-    members.apply(&set_member(record(A, "a", 2), CertificateUpdate::Add));
+    members.apply(&set_member(
+        member_record(NODE_A, "a", 2),
+        CertificateUpdate::Add,
+    ));
     for certificate in [1, 2] {
         assert_eq!(
-            members.certificate_status(A, test_fingerprint(certificate)),
+            members.certificate_status(NODE_A, test_fingerprint(certificate)),
             CertificateStatus::Known
         );
     }
     let later = MembersCommand::SetMember {
-        record: record(A, "a", 3),
-        certificates: CertificateUpdate::Add,
+        record: member_record(NODE_A, "a", 3),
+        certificate_update: CertificateUpdate::Add,
         now_unix_s: 10_000,
     };
     members.apply(&later);
     assert_eq!(
-        members.certificate_status(A, test_fingerprint(1)),
-        CertificateStatus::OtherCertificate
+        members.certificate_status(NODE_A, test_fingerprint(1)),
+        CertificateStatus::UnlistedCertificate
     );
     assert_eq!(
-        members.certificate_status(A, test_fingerprint(3)),
+        members.certificate_status(NODE_A, test_fingerprint(3)),
         CertificateStatus::Known
     );
     // Repeating the command has no effect.
@@ -37,39 +40,48 @@ fn only_the_four_newest_certificates_of_a_member_are_accepted() {
     let mut members = members_with_open_token();
     for certificate in 2..10 {
         members.apply(&set_member(
-            record(A, "a", certificate),
+            member_record(NODE_A, "a", certificate),
             CertificateUpdate::Add,
         ));
     }
-    assert_eq!(members.get(A).unwrap().certificates.len(), 4);
+    assert_eq!(members.get(NODE_A).unwrap().certificates.len(), 4);
     assert_eq!(
-        members.certificate_status(A, test_fingerprint(5)),
-        CertificateStatus::OtherCertificate
+        members.certificate_status(NODE_A, test_fingerprint(5)),
+        CertificateStatus::UnlistedCertificate
     );
     assert_eq!(
-        members.certificate_status(A, test_fingerprint(6)),
+        members.certificate_status(NODE_A, test_fingerprint(6)),
         CertificateStatus::Known
     );
-    assert_eq!(members.owner_of(test_fingerprint(6)).unwrap().id, A);
+    assert_eq!(
+        members.certificate_owner(test_fingerprint(6)).unwrap().id,
+        NODE_A
+    );
 }
 
 #[test]
 fn renewal_does_not_cancel_removal_and_removed_member_is_rejected() {
     let mut members = members_with_open_token();
-    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
-    members.apply(&MembersCommand::MarkLeaving { id: B });
-    members.apply(&set_member(record(B, "b", 3), CertificateUpdate::Add));
-    let leaving = members.get(B).unwrap();
+    members.apply(&set_member(
+        member_record(NODE_B, "b", 2),
+        CertificateUpdate::Add,
+    ));
+    members.apply(&MembersCommand::MarkLeaving { id: NODE_B });
+    members.apply(&set_member(
+        member_record(NODE_B, "b", 3),
+        CertificateUpdate::Add,
+    ));
+    let leaving = members.get(NODE_B).unwrap();
     assert_eq!(leaving.membership_state, MembershipState::Leaving);
-    members.apply(&MembersCommand::RemoveMember { id: B });
+    members.apply(&MembersCommand::RemoveMember { id: NODE_B });
     assert_eq!(
-        members.certificate_status(B, test_fingerprint(3)),
+        members.certificate_status(NODE_B, test_fingerprint(3)),
         CertificateStatus::NotAMember
     );
-    assert_eq!(members.owner_of(test_fingerprint(3)), None);
+    assert_eq!(members.certificate_owner(test_fingerprint(3)), None);
     for command in [
-        MembersCommand::RemoveMember { id: B },
-        MembersCommand::MarkLeaving { id: B },
+        MembersCommand::RemoveMember { id: NODE_B },
+        MembersCommand::MarkLeaving { id: NODE_B },
     ] {
         assert_eq!(members.apply(&command), MembersOutcome::NotAMember);
     }
@@ -77,22 +89,28 @@ fn renewal_does_not_cancel_removal_and_removed_member_is_rejected() {
 
 #[test]
 fn unlisted_certificate_counts_as_renewal_only_if_newer_and_not_revoked() {
-    let shown = |certificate, until_unix_s| CertificateRecord {
+    let shown = |certificate, expires_unix_s| CertificateRecord {
         fingerprint: test_fingerprint(certificate),
-        until_unix_s,
+        expires_unix_s,
     };
-    let mut members = Members::default();
-    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
-    assert!(members.may_be_unlisted_renewal(B, shown(7, 10_001)));
-    assert!(!members.may_be_unlisted_renewal(B, shown(7, 9_999)));
+    let mut members = ClusterMembers::default();
+    members.apply(&set_member(
+        member_record(NODE_B, "b", 2),
+        CertificateUpdate::Add,
+    ));
+    assert!(members.may_be_unlisted_renewal(NODE_B, shown(7, 10_001)));
+    assert!(!members.may_be_unlisted_renewal(NODE_B, shown(7, 9_999)));
     assert!(
-        !members.may_be_unlisted_renewal(W, shown(7, 10_001)),
+        !members.may_be_unlisted_renewal(WITNESS, shown(7, 10_001)),
         "no member has that ID"
     );
     // Both machines joined in the same second, so their certificates expire together.
-    members.apply(&set_member(record(B, "b", 3), CertificateUpdate::Replace));
+    members.apply(&set_member(
+        member_record(NODE_B, "b", 3),
+        CertificateUpdate::Replace,
+    ));
     assert!(
-        !members.may_be_unlisted_renewal(B, shown(2, 10_000)),
+        !members.may_be_unlisted_renewal(NODE_B, shown(2, 10_000)),
         "the machine was replaced"
     );
 }
@@ -100,37 +118,40 @@ fn unlisted_certificate_counts_as_renewal_only_if_newer_and_not_revoked() {
 #[test]
 fn certificate_in_use_stays_valid_across_repeated_renewals() {
     let mut members = members_with_open_token();
-    let in_use = record(A, "a", 1).certificates;
+    let in_use = member_record(NODE_A, "a", 1).certificates;
     for certificate in 2..10 {
-        let mut renewed = record(A, "a", certificate);
+        let mut renewed = member_record(NODE_A, "a", certificate);
         renewed.certificates.extend(&in_use);
         members.apply(&set_member(renewed, CertificateUpdate::Add));
     }
     assert_eq!(
-        members.certificate_status(A, test_fingerprint(1)),
+        members.certificate_status(NODE_A, test_fingerprint(1)),
         CertificateStatus::Known
     );
     assert_eq!(
-        members.certificate_status(A, test_fingerprint(9)),
+        members.certificate_status(NODE_A, test_fingerprint(9)),
         CertificateStatus::Known
     );
 }
 
-/// The certificate was committed during a partition, in a cluster generation that later stepped down.
+/// Checks that a member can renew a certificate that the list lacks, as when it was committed during a partition in a
+/// cluster generation that later stepped down.
 #[test]
 fn unlisted_certificate_can_be_renewed() {
     let mut members = members_with_open_token();
-    let mut renewed = record(A, "a", 7);
-    renewed.certificates.extend(record(A, "a", 3).certificates);
+    let mut renewed = member_record(NODE_A, "a", 7);
+    renewed
+        .certificates
+        .extend(member_record(NODE_A, "a", 3).certificates);
     assert_eq!(
-        members.certificate_status(A, test_fingerprint(3)),
-        CertificateStatus::OtherCertificate
+        members.certificate_status(NODE_A, test_fingerprint(3)),
+        CertificateStatus::UnlistedCertificate
     );
     let outcome = members.apply(&set_member(renewed, CertificateUpdate::Add));
-    assert_eq!(outcome, MembersOutcome::MemberSet);
+    assert_eq!(outcome, MembersOutcome::MemberStored);
     for certificate in [1, 3, 7] {
         assert_eq!(
-            members.certificate_status(A, test_fingerprint(certificate)),
+            members.certificate_status(NODE_A, test_fingerprint(certificate)),
             CertificateStatus::Known
         );
     }
@@ -139,33 +160,41 @@ fn unlisted_certificate_can_be_renewed() {
 #[test]
 fn certificate_renewal_after_removal_or_replacement_is_refused() {
     let mut members = members_with_open_token();
-    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
-    let mut renewed = record(B, "b", 3);
-    renewed.certificates.extend(record(B, "b", 2).certificates);
+    members.apply(&set_member(
+        member_record(NODE_B, "b", 2),
+        CertificateUpdate::Add,
+    ));
+    let mut renewed = member_record(NODE_B, "b", 3);
+    renewed
+        .certificates
+        .extend(member_record(NODE_B, "b", 2).certificates);
 
     let mut replaced = members.clone();
-    replaced.apply(&set_member(record(B, "b", 7), CertificateUpdate::Replace));
+    replaced.apply(&set_member(
+        member_record(NODE_B, "b", 7),
+        CertificateUpdate::Replace,
+    ));
     let outcome = replaced.apply(&set_member(renewed.clone(), CertificateUpdate::Add));
     assert_eq!(outcome, MembersOutcome::NotAMember);
     assert_eq!(
-        replaced.certificate_status(B, test_fingerprint(7)),
+        replaced.certificate_status(NODE_B, test_fingerprint(7)),
         CertificateStatus::Known
     );
     assert_eq!(
-        replaced.certificate_status(B, test_fingerprint(3)),
-        CertificateStatus::OtherCertificate
+        replaced.certificate_status(NODE_B, test_fingerprint(3)),
+        CertificateStatus::UnlistedCertificate
     );
 
-    let by = "root".to_owned();
+    let requested_by = "root".to_owned();
     members.apply(&MembersCommand::StartRemoval {
-        id: B,
-        by,
+        id: NODE_B,
+        requested_by,
         now_unix_s: 10,
     });
-    members.apply(&MembersCommand::RemoveMember { id: B });
-    for late in [renewed, record(B, "b", 3)] {
+    members.apply(&MembersCommand::RemoveMember { id: NODE_B });
+    for late in [renewed, member_record(NODE_B, "b", 3)] {
         let outcome = members.apply(&set_member(late, CertificateUpdate::Add));
         assert_eq!(outcome, MembersOutcome::NotAMember);
-        assert_eq!(members.get(B), None);
+        assert_eq!(members.get(NODE_B), None);
     }
 }

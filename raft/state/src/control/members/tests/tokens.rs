@@ -2,44 +2,51 @@
 
 use super::*;
 
-/// The machine's request to one node timed out, and the other node then admitted it.
+/// Covers a join request that timed out on one node and was then admitted by the other: the earlier request must not
+/// replace the later certificate.
 #[test]
 fn joining_member_keeps_its_most_recently_issued_certificate() {
     let mut members = members_with_open_token();
-    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
-    let replacement = |number, since_unix_s| {
+    members.apply(&set_member(
+        member_record(NODE_B, "b", 2),
+        CertificateUpdate::Add,
+    ));
+    let replacement = |number, joined_unix_s| {
         let record = MemberRecord {
-            since_unix_s,
-            ..record(B, "b", number)
+            joined_unix_s,
+            ..member_record(NODE_B, "b", number)
         };
         set_member(record, CertificateUpdate::Replace)
     };
     assert_eq!(
         members.apply(&replacement(9, 20)),
-        MembersOutcome::MemberSet
+        MembersOutcome::MemberStored
     );
     assert_eq!(
         members.apply(&replacement(8, 12)),
         MembersOutcome::NotAMember
     );
     assert_eq!(
-        members.certificate_status(B, test_fingerprint(9)),
+        members.certificate_status(NODE_B, test_fingerprint(9)),
         CertificateStatus::Known
     );
     assert_eq!(
-        members.removal_for_certificate(B, test_fingerprint(9)),
+        members.removal_for_certificate(NODE_B, test_fingerprint(9)),
         None
     );
 }
 
 #[test]
 fn revocation_deletes_only_unredeemed_tokens() {
-    let mut members = Members::default();
-    members.apply(&set_member(record(A, "a", 1), CertificateUpdate::Add));
+    let mut members = ClusterMembers::default();
+    members.apply(&set_member(
+        member_record(NODE_A, "a", 1),
+        CertificateUpdate::Add,
+    ));
     for token in [100, 101, 102] {
         members.apply(&add_token(token, MemberKind::Node, None));
     }
-    members.apply(&redeem(100, joining_member("b", 20), 20));
+    members.apply(&redeem_command(100, joining_member("b", 20), 20));
     let hashes = vec![test_fingerprint(100), test_fingerprint(101)];
     let revoked = members.apply(&MembersCommand::RevokeTokens { hashes });
     assert_eq!(
@@ -49,12 +56,12 @@ fn revocation_deletes_only_unredeemed_tokens() {
         }
     );
     assert_eq!(
-        refused(members.apply(&redeem(101, joining_member("c", 21), 20))),
+        expect_refusal(members.apply(&redeem_command(101, joining_member("c", 21), 20))),
         TokenRefusal::Unknown
     );
     // The machine that redeemed a token can still retry with it.
     assert!(matches!(
-        members.apply(&redeem(100, joining_member("b", 20), 20)),
+        members.apply(&redeem_command(100, joining_member("b", 20), 20)),
         MembersOutcome::Redeemed { .. }
     ));
     assert_eq!(members.tokens().count(), 2);
@@ -62,15 +69,15 @@ fn revocation_deletes_only_unredeemed_tokens() {
 
 #[test]
 fn token_count_is_limited_and_expired_tokens_are_evicted() {
-    let mut members = Members::default();
-    let limit = u8::try_from(Members::MAX_TOKENS).unwrap();
+    let mut members = ClusterMembers::default();
+    let limit = u8::try_from(ClusterMembers::MAX_TOKENS).unwrap();
     for token in 0..limit {
         let outcome = members.apply(&add_token(token, MemberKind::Node, None));
         assert_eq!(outcome, MembersOutcome::TokenAdded);
     }
     assert_eq!(
-        refused(members.apply(&add_token(limit, MemberKind::Node, None))),
-        TokenRefusal::TooMany { count: 32 }
+        expect_refusal(members.apply(&add_token(limit, MemberKind::Node, None))),
+        TokenRefusal::TooManyTokens { count: 32 }
     );
     let later = MembersCommand::AddToken {
         hash: test_fingerprint(limit),

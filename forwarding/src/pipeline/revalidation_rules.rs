@@ -14,12 +14,12 @@ use session::policy::Egress;
 use session::table::{Hops, Session};
 use types::{Direction, FlowKey, Giid, SessionRecord};
 
-use super::decision::{CurrentPath, Decider, ingress};
+use super::decision::{CurrentPath, Decider, ingress_of};
 use crate::model::plan::Interface;
 
 /// The result of revalidating a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Revalidated {
+pub(crate) enum RevalidationResult {
     /// The session is unchanged.
     Unchanged,
     /// The session continues with these next hops.
@@ -66,7 +66,7 @@ impl From<&SessionRecord> for ExistingSession {
 }
 
 impl ExistingSession {
-    const fn path(&self) -> CurrentPath {
+    const fn current_path(&self) -> CurrentPath {
         CurrentPath {
             hop: self.hops.forward,
             destination: self.reverse.src,
@@ -74,19 +74,20 @@ impl ExistingSession {
     }
 
     /// The session's source NAT address, if it has one.
-    fn external(&self) -> Option<IpAddr> {
+    fn source_nat_address(&self) -> Option<IpAddr> {
         Some(self.reverse.dst.ip).filter(|it| *it != self.forward.src.ip)
     }
 }
 
 impl<'a> Decider<'a> {
-    pub(crate) fn revalidate(self, session: &ExistingSession) -> Revalidated {
+    pub(crate) fn revalidate(self, session: &ExistingSession) -> RevalidationResult {
         let Some(interface) = self.topology.by_giid(session.ingress) else {
-            return Revalidated::Ended;
+            return RevalidationResult::Ended;
         };
         let (key, current, destination) = (session.forward, session.hops, session.reverse.src);
-        let Ok(decision) = self.decide_for(interface, &key, Some(session.path())) else {
-            return Revalidated::Ended;
+        let Ok(decision) = self.decide_with_path(interface, &key, Some(session.current_path()))
+        else {
+            return RevalidationResult::Ended;
         };
         let hops = match decision.path.ok() {
             // A new port forward does not affect existing hairpinned sessions to its address.
@@ -97,54 +98,56 @@ impl<'a> Decider<'a> {
             {
                 current
             }
-            Some(path) if path.destination != destination => return Revalidated::Aborted,
-            Some(path) if path.external == session.external() => path.hops,
+            Some(path) if path.destination != destination => return RevalidationResult::Aborted,
+            Some(path) if path.source_nat == session.source_nat_address() => path.hops,
             None if destination != key.dst && decision.group.is_some()
-                || !self.has_address(session) =>
+                || !self.is_nat_address_valid(session) =>
             {
-                return Revalidated::Ended;
+                return RevalidationResult::Ended;
             }
             Some(_)
-                if current.forward.is_closed()
-                    || !self.has_address(session)
+                if current.forward.is_unrouted()
+                    || !self.is_nat_address_valid(session)
                     || !self.may_keep_hop(interface, session) =>
             {
-                return Revalidated::Aborted;
+                return RevalidationResult::Aborted;
             }
-            Some(path) if path.is_live && self.has_failed(&decision.verdict, current.forward) => {
-                return Revalidated::Aborted;
+            Some(path)
+                if path.is_live && self.has_hop_failed(&decision.verdict, current.forward) =>
+            {
+                return RevalidationResult::Aborted;
             }
             Some(path) => Hops {
                 forward: current.forward,
                 ..path.hops
             },
             None => Hops {
-                forward: current.forward.closed(),
-                reverse: current.reverse.closed(),
+                forward: current.forward.unrouted(),
+                reverse: current.reverse.unrouted(),
             },
         };
         if hops == current {
-            Revalidated::Unchanged
+            RevalidationResult::Unchanged
         } else {
-            Revalidated::Rerouted(hops)
+            RevalidationResult::Rerouted(hops)
         }
     }
 
     /// Whether the service that now matches could use the session's egress interface, and policy allows that.
     fn may_keep_hop(self, interface: &'a Interface, session: &ExistingSession) -> bool {
-        let (key, CurrentPath { hop, destination }) = (&session.forward, session.path());
-        let best = self.delivery(&ingress(interface), key, None);
+        let (key, CurrentPath { hop, destination }) = (&session.forward, session.current_path());
+        let best = self.select_delivery(&ingress_of(interface), key, None);
         let Some(egress) = best.egress else {
             return false;
         };
         let is_offered = egress.hop.interface == hop.interface
             || match best.service().map(|it| &it.route) {
-                Some(Route::Hops(_)) => self
-                    .egresses(best.selection, &self.service_key(key))
+                Some(Route::ServiceRoutes(_)) => self
+                    .all_egresses(best.selection, &self.service_key(key))
                     .iter()
                     .any(|it| it.hop.interface == hop.interface),
                 // The FIB holds only the best route, so any uplink counts as a path of an Internet service.
-                Some(Route::Learned | Route::Peers(_)) | None => {
+                Some(Route::Fib | Route::SvrPeers(_)) | None => {
                     let is_remote = egress.hop.neighbor != destination.ip;
                     is_remote
                         && self.is_uplink(hop.interface)
@@ -156,7 +159,7 @@ impl<'a> Decider<'a> {
             destination,
             ..egress
         };
-        let delivery = self.delivery_by(best.selection, key, Some(kept));
+        let delivery = self.delivery_via(best.selection, key, Some(kept));
         is_offered
             && self
                 .authorize(session.ingress, key, &delivery, None)
@@ -164,15 +167,15 @@ impl<'a> Decider<'a> {
     }
 
     /// Whether the egress interface of `session` still exists and has its source NAT address.
-    fn has_address(self, session: &ExistingSession) -> bool {
+    fn is_nat_address_valid(self, session: &ExistingSession) -> bool {
         let (giid, rules) = (session.hops.forward.interface, self.policy().nat());
         self.topology.by_giid(giid).is_some_and(|egress| {
-            session.external().is_none_or(|external| {
+            session.source_nat_address().is_none_or(|external| {
                 egress.plan.source_nat && egress.plan.addresses.iter().any(|it| it.ip == external)
                     || rules
                         .pool_entries(giid)
                         .any(|it| it.prefix.contains(&external))
-                    || rules.to_remote(session.ingress, giid, session.forward.src.ip)
+                    || rules.to_public_address(session.ingress, giid, session.forward.src.ip)
                         == Some(external)
             })
         })

@@ -15,24 +15,25 @@ use openraft::vote::RaftLeaderIdExt;
 use raft_state::{ConfigRecord, ControlCommand};
 use types::Revision;
 
-use super::{Change, Key, Log, delete, encode_entry};
+use super::{Log, StoreChange, StoreKey, delete_entry, encode_entry};
 use crate::group::{ControlGroup, Entry, Group, LogId, command_of};
 
-/// The minimum size that a configuration commit counts as. This bounds their number, because an operator must review
-/// each one.
+/// The minimum size that a configuration commit counts as towards the limit on unreplicated commits. This bounds their
+/// number, because an operator must review each one.
 const MIN_COMMIT_BYTES: usize = 16 << 10;
 
-/// The bytes that `entry` counts towards the limit; 0 unless it commits a configuration.
-fn weight<G: Group>(entry: &Entry<G>) -> usize {
+/// The bytes that `entry` counts towards the limit on unreplicated commits; 0 unless it commits a configuration.
+fn counted_bytes<G: Group>(entry: &Entry<G>) -> usize {
     let text = command_of::<G>(entry).and_then(G::config_size);
     text.map_or(0, |bytes| bytes.max(MIN_COMMIT_BYTES))
 }
 
-/// The purged configuration entries that no other node is known to have, by index, and the first such log index.
+/// The purged configuration entries that no other node is known to have, and the log index from which entries count as
+/// unreplicated.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnreplicatedCommits<G: Group> {
     entries: BTreeMap<u64, Entry<G>>,
-    first_index: u64,
+    first_unreplicated: u64,
 }
 
 impl<G: Group> UnreplicatedCommits<G> {
@@ -43,7 +44,7 @@ impl<G: Group> UnreplicatedCommits<G> {
         if crate::mutants::is_enabled(crate::mutants::Mutant::UnreplicatedCommitsPurged) {
             return false;
         }
-        let stays = weight::<G>(&entry) > 0 && entry.index() >= self.first_index;
+        let stays = counted_bytes::<G>(&entry) > 0 && entry.index() >= self.first_unreplicated;
         if stays {
             self.entries.insert(entry.index(), entry);
         }
@@ -52,19 +53,19 @@ impl<G: Group> UnreplicatedCommits<G> {
 
     /// Marks all indexes after `last` as unreplicated, because a new cluster generation writes different entries there.
     pub(super) fn reset_after(&mut self, last: u64) {
-        self.first_index = self.first_index.min(last.saturating_add(1));
+        self.first_unreplicated = self.first_unreplicated.min(last.saturating_add(1));
     }
 
     /// Drops the retained entries that another node now has, and returns their indexes.
     fn drop_replicated(&mut self) -> impl Iterator<Item = u64> + use<G> {
-        let kept = self.entries.split_off(&self.first_index);
+        let kept = self.entries.split_off(&self.first_unreplicated);
         std::mem::replace(&mut self.entries, kept).into_keys()
     }
 }
 
 impl UnreplicatedCommits<ControlGroup> {
-    /// Builds retained entries from the quarantined configurations `earlier`, with indexes from 1.
-    pub(super) fn of(earlier: &[ConfigRecord]) -> Self {
+    /// Builds retained log entries, with indexes from 1, from restored quarantined configurations.
+    pub(super) fn from_configs(earlier: &[ConfigRecord]) -> Self {
         let leader = LeaderId::<u64, u64>::new_committed(0, 0);
         let commits = earlier.iter().zip(1..).map(|(record, index)| {
             let command = ControlCommand::SetConfig {
@@ -80,16 +81,16 @@ impl UnreplicatedCommits<ControlGroup> {
         });
         Self {
             entries: commits.collect(),
-            first_index: 0,
+            first_unreplicated: 0,
         }
     }
 
     /// The store changes that write the retained entries.
-    pub(super) fn changes(&self) -> io::Result<Vec<Change>> {
+    pub(super) fn store_changes(&self) -> io::Result<Vec<StoreChange>> {
         let entries = self.entries.iter();
         let put = |(index, entry): (&u64, _)| {
             let value = encode_entry::<ControlGroup>(entry)?;
-            Ok(Change::Put(Key::Entry(*index), value))
+            Ok(StoreChange::Put(StoreKey::Entry(*index), value))
         };
         entries.map(put).collect()
     }
@@ -111,13 +112,17 @@ impl<G: Group> Log<G> {
 
     /// Purges the entries up to `index`, retaining unreplicated configurations, and returns the deletions for the
     /// store.
-    pub(super) fn purge_up_to(&mut self, index: u64) -> Vec<Change> {
+    pub(super) fn purge_up_to(&mut self, index: u64) -> Vec<StoreChange> {
         let kept = self.entries.split_off(&index.saturating_add(1));
         let removed = std::mem::replace(&mut self.entries, kept);
-        let mut gone: Vec<Change> = self.unreplicated.drop_replicated().map(delete).collect();
+        let mut gone: Vec<StoreChange> = self
+            .unreplicated
+            .drop_replicated()
+            .map(delete_entry)
+            .collect();
         for (index, entry) in removed {
             if !self.unreplicated.retain_if_needed(entry) {
-                gone.push(delete(index));
+                gone.push(delete_entry(index));
             }
         }
         gone
@@ -128,10 +133,10 @@ impl<G: Group> super::LogStore<G> {
     /// Records that another node has all entries up to `index`.
     pub(crate) fn mark_replicated(&self, index: u64) {
         let first_index = index.saturating_add(1);
-        let known = self.log.read().unreplicated.first_index;
+        let known = self.log.read().unreplicated.first_unreplicated;
         // Usually nothing changes, so avoid the write lock, which would block readers.
         if first_index > known {
-            self.log.write().unreplicated.first_index = first_index;
+            self.log.write().unreplicated.first_unreplicated = first_index;
         }
     }
 
@@ -141,12 +146,12 @@ impl<G: Group> super::LogStore<G> {
         let log = self.log.read();
         let UnreplicatedCommits {
             entries,
-            first_index,
+            first_unreplicated,
         } = &log.unreplicated;
         let unreplicated = entries
-            .range(first_index..)
-            .chain(log.entries.range(first_index..));
-        let weights = unreplicated.map(|(_, entry)| weight::<G>(entry));
+            .range(first_unreplicated..)
+            .chain(log.entries.range(first_unreplicated..));
+        let weights = unreplicated.map(|(_, entry)| counted_bytes::<G>(entry));
         let weights = weights.filter(|weight| *weight > 0);
         let (count, bytes) = weights.fold((0, 0_usize), |(count, bytes), weight| {
             (count + 1, bytes.saturating_add(weight))

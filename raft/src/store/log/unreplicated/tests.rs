@@ -4,13 +4,13 @@ use super::*;
 use crate::store::log::{LogStore, StoreContent};
 use crate::store::{KvStore, MemoryStore};
 
-fn id(index: u64) -> LogId<ControlGroup> {
+fn log_id(index: u64) -> LogId<ControlGroup> {
     LogId::<ControlGroup>::new(LeaderId::new_committed(1, 1), index)
 }
 
 /// The log entry at `index` that commits revision `index + 1`.
-fn commit(index: u64) -> Entry<ControlGroup> {
-    let mut entry = Entry::<ControlGroup>::new_blank(id(index));
+fn commit_entry(index: u64) -> Entry<ControlGroup> {
+    let mut entry = Entry::<ControlGroup>::new_blank(log_id(index));
     entry.payload = EntryPayload::Normal(ControlCommand::SetConfig {
         base: Revision(index),
         text: format!("on {index}"),
@@ -21,12 +21,12 @@ fn commit(index: u64) -> Entry<ControlGroup> {
 }
 
 /// A store with `commits` configuration entries, and the log read from it.
-fn log(commits: u64) -> (MemoryStore, Log<ControlGroup>) {
+fn store_with_commits(commits: u64) -> (MemoryStore, Log<ControlGroup>) {
     let mut store = MemoryStore::default();
     let entries = (0..commits).map(|index| {
-        Change::Put(
-            Key::Entry(index),
-            encode_entry::<ControlGroup>(&commit(index)).unwrap(),
+        StoreChange::Put(
+            StoreKey::Entry(index),
+            encode_entry::<ControlGroup>(&commit_entry(index)).unwrap(),
         )
     });
     store.write(&entries.collect::<Vec<_>>()).unwrap();
@@ -34,16 +34,16 @@ fn log(commits: u64) -> (MemoryStore, Log<ControlGroup>) {
     (store, log)
 }
 
-fn kept(log: &Log<ControlGroup>) -> Vec<u64> {
+fn retained_indexes(log: &Log<ControlGroup>) -> Vec<u64> {
     log.unreplicated.entries.keys().copied().collect()
 }
 
 #[test]
 fn unreplicated_commits_stay_in_the_store_after_a_purge() {
-    let (mut store, mut log) = log(20);
-    log.unreplicated.first_index = 5;
+    let (mut store, mut log) = store_with_commits(20);
+    log.unreplicated.first_unreplicated = 5;
     store.write(&log.purge_up_to(9)).unwrap();
-    assert_eq!(kept(&log), [5, 6, 7, 8, 9]);
+    assert_eq!(retained_indexes(&log), [5, 6, 7, 8, 9]);
     assert_eq!(log.commands().count(), 15);
 
     let indexes: Vec<u64> = store
@@ -54,22 +54,22 @@ fn unreplicated_commits_stay_in_the_store_after_a_purge() {
         .collect();
     assert_eq!(indexes, (5..20).collect::<Vec<_>>());
 
-    log.unreplicated.first_index = 8;
-    assert_eq!(log.purge_up_to(9), [5, 6, 7].map(delete));
-    assert_eq!(kept(&log), [8, 9]);
-    log.unreplicated.first_index = u64::MAX;
+    log.unreplicated.first_unreplicated = 8;
+    assert_eq!(log.purge_up_to(9), [5, 6, 7].map(delete_entry));
+    assert_eq!(retained_indexes(&log), [8, 9]);
+    log.unreplicated.first_unreplicated = u64::MAX;
     assert_eq!(log.purge_up_to(19).len(), 2 + 10);
     assert_eq!(log.indexes().count(), 0);
 }
 
 #[test]
-fn limit_is_reached_when_unreplicated_commits_fill_it() {
+fn unreplicated_commits_are_counted_only_once_their_size_reaches_the_limit() {
     let store = LogStore::<ControlGroup>::in_memory();
     store
         .log
         .write()
         .entries
-        .extend((0..10).map(|index| (index, commit(index))));
+        .extend((0..10).map(|index| (index, commit_entry(index))));
     let limit = 4 * MIN_COMMIT_BYTES;
     assert_eq!(store.unreplicated_count_at_limit(limit), Some(10));
     assert_eq!(

@@ -10,27 +10,28 @@ use crate::harness::{A, B, Harness};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// The node logs this many entries, which its peer receives later.
+    /// The node with the first index logs the given number of entries, which its peer receives later.
     LogEvents(usize, usize),
     /// The nodes exchange their log entries.
-    Exchange,
+    ExchangeLogs,
     DeliverPeerMessage,
-    Read(usize),
-    Stall(bool),
+    ReadMessages(usize),
+    SetStalled(bool),
     /// The client sends a request, which confirms that it has its new token.
     SendPing,
-    /// The client loses its connection with any unread messages, and reconnects to this node. The flag is whether the
-    /// old node detects the loss.
-    Move(usize, bool),
+    /// The client loses its connection with any unread messages, and reconnects to the node with the given index. The
+    /// flag is whether the old node detects the loss.
+    Reconnect(usize, bool),
     /// The node that owns the session dies. The flag is whether a quorum declares it dead before it restarts.
-    Kill(bool),
+    KillOwner(bool),
 }
 
-/// The client, and the entries that each node has yet to receive.
+/// The state of one random test run: the harness, a model client, and the log entries that each node has yet to
+/// receive.
 struct Scenario {
-    world: Harness,
+    harness: Harness,
     connection: ConnectionId,
-    read: usize,
+    frames_read: usize,
     token: Value,
     last_seq: u64,
     /// The `last_seq_id` of the client's latest `recover_session` request.
@@ -40,13 +41,13 @@ struct Scenario {
 }
 
 impl Scenario {
-    fn new(mut world: Harness) -> Self {
-        let (connection, token) = world.session("events");
-        world.manual_delivery = true;
+    fn new(mut harness: Harness) -> Self {
+        let (connection, token) = harness.open_session("events");
+        harness.manual_delivery = true;
         Self {
-            world,
+            harness,
             connection,
-            read: 3,
+            frames_read: 3,
             token,
             last_seq: 3,
             resumed_from: 0,
@@ -55,81 +56,89 @@ impl Scenario {
         }
     }
 
-    fn node(&self) -> usize {
-        self.world.sockets[&self.connection].node
+    fn connected_node(&self) -> usize {
+        self.harness.sockets[&self.connection].node
     }
 
-    fn step(&mut self, step: Step) {
+    fn apply_step(&mut self, step: Step) {
         match step {
             Step::LogEvents(node, count) => {
-                let entries: Vec<_> = (0..count).map(|_| self.world.new_log_entry(node)).collect();
+                let entries: Vec<_> = (0..count)
+                    .map(|_| self.harness.new_log_entry(node))
+                    .collect();
                 self.undelivered[1 - node].extend(entries.clone());
-                self.world.handle(node, Event::Logged(entries));
+                self.harness.handle(node, Event::LogAppended(entries));
             }
-            Step::Exchange => [A, B].into_iter().for_each(|node| {
-                self.world.handle(
+            Step::ExchangeLogs => [A, B].into_iter().for_each(|node| {
+                self.harness.handle(
                     node,
-                    Event::Logged(std::mem::take(&mut self.undelivered[node])),
+                    Event::LogAppended(std::mem::take(&mut self.undelivered[node])),
                 );
             }),
-            Step::DeliverPeerMessage => drop(self.world.deliver_next(true)),
-            Step::Read(max_count) => self.read(max_count),
-            Step::Stall(is_stuck) => self.world.stall(self.connection, is_stuck),
+            Step::DeliverPeerMessage => drop(self.harness.deliver_next(true)),
+            Step::ReadMessages(max_count) => self.read_messages(max_count),
+            Step::SetStalled(is_stuck) => self.harness.set_stalled(self.connection, is_stuck),
             Step::SendPing => {
-                self.catch_up();
-                self.world.now.at += Duration::from_millis(50);
-                self.world.send(self.connection, &json!({ "type": "ping" }));
+                self.run_until_idle();
+                self.harness.now.at += Duration::from_millis(50);
+                self.harness
+                    .send(self.connection, &json!({ "type": "ping" }));
             }
-            Step::Move(node, is_noticed) => {
+            Step::Reconnect(node, is_noticed) => {
                 // Catch up first: a client that is silently disconnected during a recovery must wait for the ping
                 // timeout.
                 if is_noticed {
-                    self.world.disconnect(self.connection);
+                    self.harness.disconnect(self.connection);
                 } else {
-                    self.catch_up();
+                    self.run_until_idle();
                 }
-                self.connect(node);
+                self.reconnect_to(node);
             }
-            Step::Kill(is_noticed) => {
+            Step::KillOwner(is_noticed) => {
                 // Only one failure at a time: let the previous one be repaired first.
-                self.catch_up();
-                let node = self.node();
-                self.step(Step::LogEvents(node, 3));
-                (0..self.world.log.len() % 4).for_each(|_| self.step(Step::DeliverPeerMessage));
-                self.read(self.world.log.len() % 3);
-                self.kill(is_noticed);
+                self.run_until_idle();
+                let node = self.connected_node();
+                self.apply_step(Step::LogEvents(node, 3));
+                (0..self.harness.log.len() % 4)
+                    .for_each(|_| self.apply_step(Step::DeliverPeerMessage));
+                self.read_messages(self.harness.log.len() % 3);
+                self.kill_owner(is_noticed);
             }
         }
     }
 
-    fn kill(&mut self, is_noticed: bool) {
-        let node = self.node();
-        self.world.kill(node);
+    fn kill_owner(&mut self, is_noticed: bool) {
+        let node = self.connected_node();
+        self.harness.crash_and_restart(node);
         self.undelivered[node].clear();
         if is_noticed {
-            self.world.handle(1 - node, Event::Peer(PeerLiveness::Dead));
+            self.harness
+                .handle(1 - node, Event::Peer(PeerLiveness::Dead));
         }
-        self.connect(1 - node);
-        self.world.connect_peers();
+        self.reconnect_to(1 - node);
+        self.harness.connect_peers();
     }
 
-    fn connect(&mut self, node: usize) {
-        (self.connection, self.read, self.resumed_from) =
-            (self.world.open(node, 1), 0, self.last_seq);
-        self.world
+    fn reconnect_to(&mut self, node: usize) {
+        (self.connection, self.frames_read, self.resumed_from) =
+            (self.harness.open_connection(node, 1), 0, self.last_seq);
+        self.harness
             .recover_on(self.connection, &self.token, self.last_seq);
     }
 
-    fn read(&mut self, max_count: usize) {
+    fn read_messages(&mut self, max_count: usize) {
         for _ in 0..max_count {
-            let Some(text) = self.world.sockets[&self.connection].texts.get(self.read) else {
+            let Some(text) = self.harness.sockets[&self.connection]
+                .frames
+                .get(self.frames_read)
+            else {
                 return;
             };
             let message: Value = text.parse().unwrap();
-            self.read += 1;
+            self.frames_read += 1;
             if message["retryable"] == true {
-                self.world.disconnect(self.connection);
-                return self.connect(self.node());
+                self.harness.disconnect(self.connection);
+                return self.reconnect_to(self.connected_node());
             }
             assert_ne!(message["success"], false, "{message}");
             if let Some(seq) = message["seq_id"].as_u64() {
@@ -149,24 +158,24 @@ impl Scenario {
     }
 
     /// Runs until no message is in transit and the client has read everything.
-    fn catch_up(&mut self) {
+    fn run_until_idle(&mut self) {
         for _ in 0..3 {
-            self.world.stall(self.connection, false);
-            while self.world.deliver_next(true) {}
-            self.read(usize::MAX);
-            while self.world.deliver_next(true) {}
-            self.world.advance_time(Duration::from_secs(1));
+            self.harness.set_stalled(self.connection, false);
+            while self.harness.deliver_next(true) {}
+            self.read_messages(usize::MAX);
+            while self.harness.deliver_next(true) {}
+            self.harness.advance_time(Duration::from_secs(1));
         }
-        while self.world.deliver_next(true) {}
-        self.read(usize::MAX);
+        while self.harness.deliver_next(true) {}
+        self.read_messages(usize::MAX);
     }
 
     /// Asserts that the client received each entry exactly once, and each node's entries in order.
-    fn check(mut self) {
-        self.step(Step::Exchange);
-        self.catch_up();
+    fn assert_exactly_once(mut self) {
+        self.apply_step(Step::ExchangeLogs);
+        self.run_until_idle();
         let mut all: Vec<_> = self
-            .world
+            .harness
             .log
             .iter()
             .map(|it| (it.position.epoch.clone(), it.position.offset))
@@ -175,31 +184,31 @@ impl Scenario {
         self.events.sort_by(|one, other| one.0.cmp(&other.0));
         assert_eq!(self.events, all);
         assert_eq!(
-            self.world
+            self.harness
                 .hubs
                 .iter()
-                .map(|hub| hub.stats().attached + hub.stats().detached)
+                .map(|hub| hub.stats().attached_sessions + hub.stats().detached_sessions)
                 .sum::<usize>(),
             1
         );
     }
 }
 
-fn step(nodes: usize, max_count: usize) -> impl Strategy<Value = Step> {
+fn step_strategy(nodes: usize, max_count: usize) -> impl Strategy<Value = Step> {
     prop_oneof![
         3 => (0..2_usize, 1..max_count).prop_map(|(node, count)| Step::LogEvents(node, count)),
-        1 => Just(Step::Exchange),
+        1 => Just(Step::ExchangeLogs),
         4 => Just(Step::DeliverPeerMessage),
-        3 => (1..max_count).prop_map(Step::Read),
-        1 => any::<bool>().prop_map(Step::Stall),
+        3 => (1..max_count).prop_map(Step::ReadMessages),
+        1 => any::<bool>().prop_map(Step::SetStalled),
         1 => Just(Step::SendPing),
-        2 => (0..nodes, any::<bool>()).prop_map(|(node, is_noticed)| Step::Move(node, is_noticed)),
-        1 => any::<bool>().prop_map(move |is_noticed| if nodes > 1 { Step::Kill(is_noticed) } else { Step::Exchange }),
+        2 => (0..nodes, any::<bool>()).prop_map(|(node, is_noticed)| Step::Reconnect(node, is_noticed)),
+        1 => any::<bool>().prop_map(move |is_noticed| if nodes > 1 { Step::KillOwner(is_noticed) } else { Step::ExchangeLogs }),
     ]
 }
 
 /// A strategy for JSON objects that resemble requests, with random fields and values.
-fn request() -> impl Strategy<Value = Value> {
+fn request_strategy() -> impl Strategy<Value = Value> {
     let kinds = "auth enable_session_recovery disable_session_recovery recover_session subscribe unsubscribe list_subscriptions snapshot ping ack logout";
     let names = [
         "id",
@@ -229,12 +238,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(10_000))]
 
     #[test]
-    fn c30_sequence_numbers_and_replay_count_are_consistent_in_every_recovery(steps in proptest::collection::vec(step(1, 4), 0..8)) {
+    fn c30_sequence_numbers_and_replay_count_are_consistent_in_every_recovery(steps in proptest::collection::vec(step_strategy(1, 4), 0..8)) {
         let mut scenario = Scenario::new(Harness::new());
         for step in steps {
-            scenario.step(step);
+            scenario.apply_step(step);
         }
-        scenario.check();
+        scenario.assert_exactly_once();
     }
 }
 
@@ -242,19 +251,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn c54_client_gets_each_event_once_whenever_the_owner_node_dies(steps in proptest::collection::vec(step(2, 30), 0..50)) {
-        let mut scenario = Scenario::new(Harness::pair());
+    fn c54_client_gets_each_event_once_whenever_the_owner_node_dies(steps in proptest::collection::vec(step_strategy(2, 30), 0..50)) {
+        let mut scenario = Scenario::new(Harness::connected_pair());
         for step in steps {
-            scenario.step(step);
+            scenario.apply_step(step);
         }
-        scenario.check();
+        scenario.assert_exactly_once();
     }
 
     #[test]
-    fn c64_random_requests_cause_no_sequence_gap_and_no_recovery_on_a_used_connection(requests in proptest::collection::vec(request(), 0..40), text in ".*") {
-        let mut world = Harness::pair();
-        let id = world.open(A, 1);
-        world.handle(A, Event::ClientRequest(id, Request::read(&text), None));
+    fn c64_random_requests_cause_no_sequence_gap_and_no_recovery_on_a_used_connection(requests in proptest::collection::vec(request_strategy(), 0..40), text in ".*") {
+        let mut world = Harness::connected_pair();
+        let id = world.open_connection(A, 1);
+        world.handle(A, Event::ClientRequest(id, Request::parse(&text), None));
         for request in &requests {
             world.send(id, request);
             world.log_events(1);
@@ -276,21 +285,21 @@ proptest! {
         bursts in proptest::collection::vec((0..2_usize, 0..6, 0..60_usize), 200),
         (fatal, is_noticed) in (0..200_usize, any::<bool>()),
     ) {
-        let mut scenario = Scenario::new(Harness::pair());
+        let mut scenario = Scenario::new(Harness::connected_pair());
         for (number, (node, deliveries, read)) in bursts.into_iter().enumerate() {
-            scenario.step(Step::LogEvents(node, 50));
-            scenario.step(Step::Exchange);
-            (0..deliveries).for_each(|_| scenario.step(Step::DeliverPeerMessage));
-            scenario.read(read);
+            scenario.apply_step(Step::LogEvents(node, 50));
+            scenario.apply_step(Step::ExchangeLogs);
+            (0..deliveries).for_each(|_| scenario.apply_step(Step::DeliverPeerMessage));
+            scenario.read_messages(read);
             if number == fatal {
-                scenario.kill(is_noticed);
+                scenario.kill_owner(is_noticed);
             }
             // Otherwise the client would soon lag by more than the cache holds.
             if number % 8 == 7 {
-                scenario.catch_up();
+                scenario.run_until_idle();
             }
         }
-        scenario.check();
+        scenario.assert_exactly_once();
     }
 }
 
@@ -311,14 +320,14 @@ fn c64_first_failing_recovery_check_determines_the_error() {
     ];
     for failing in 1..1_u32 << codes.len() {
         let (mut world, fails) = (Harness::new(), |check: u32| failing >> check & 1 == 1);
-        let (old, token) = world.session("events");
+        let (old, token) = world.open_session("events");
         world.send(old, &json!({ "type": "ack", "last_seq_id": 2 }));
         if fails(6) {
-            let other = world.open(A, 1);
-            world.stall(other, true);
+            let other = world.open_connection(A, 1);
+            world.set_stalled(other, true);
             world.recover_on(other, &token, 3);
         }
-        let id = world.open(A, 1);
+        let id = world.open_connection(A, 1);
         let before = [
             json!({ "type": "auth", "api_key": "key" }),
             json!({ "type": "subscribe", "subscriptions": [{ "channel": "system" }] }),

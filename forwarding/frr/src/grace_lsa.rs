@@ -9,36 +9,36 @@ use md5::{Digest as _, Md5};
 use runtime::Clock;
 use socket2::{Domain, SockAddr, Socket, Type};
 use types::Protocol;
-use wire::ospf::{Authentication, GraceLsa, Interface, split};
+use wire::ospf::{Authentication, GraceLsa, InterfaceId, split_trailer};
 
-use crate::plan::{RestartLink, device, ifindex};
+use crate::plan::{RestartLink, frr_device_name, ifindex};
 
 const ALL_SPF_ROUTERS: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 5);
 const ALL_SPF_ROUTERS_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 5);
-const INITIAL_SEQUENCE: u32 = 0x8000_0001;
-const INTERVAL: Duration = Duration::from_millis(100);
-/// Transmissions with and without an acknowledgment. The link may have neighbours besides the first that answers.
-const MIN_ATTEMPTS: u32 = 5;
-const MAX_ATTEMPTS: u32 = 25;
-/// Packets read after each transmission.
+const INITIAL_LSA_SEQUENCE: u32 = 0x8000_0001;
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of Grace-LSA transmissions even if one is acknowledged, because the link may have further neighbours.
+const MIN_TRANSMISSIONS: u32 = 5;
+const MAX_TRANSMISSIONS: u32 = 25;
+/// The maximum number of packets read after each Grace-LSA transmission, in search of an acknowledgment.
 const MAX_REPLIES: usize = 256;
 
-/// A raw socket on one punt interface.
-pub(crate) struct Announcer {
+/// Sends OSPF Grace-LSAs through a raw socket on one punt interface.
+pub(crate) struct GraceLsaSender {
     link: RestartLink,
     socket: Socket,
-    group: IpAddr,
+    multicast_group: IpAddr,
 }
 
-impl Announcer {
-    /// Must run in FRR's namespace.
+impl GraceLsaSender {
+    /// Opens a raw OSPF socket on `link`, and joins the `AllSPFRouters` group. Must run in FRR's namespace.
     pub(crate) fn open(link: RestartLink) -> io::Result<Self> {
         let (source, giid) = (SocketAddr::new(link.source, 0), link.interface.giid);
         let protocol = i32::from(Protocol::OSPF.0).into();
         let socket = Socket::new(Domain::for_address(source), Type::RAW, Some(protocol))?;
         socket.set_nonblocking(true)?;
-        socket.bind_device(Some(device(giid).as_bytes()))?;
-        let group = match link.source {
+        socket.bind_device(Some(frr_device_name(giid).as_bytes()))?;
+        let multicast_group = match link.source {
             IpAddr::V4(address) => {
                 socket.set_multicast_if_v4(&address)?;
                 socket.join_multicast_v4(&ALL_SPF_ROUTERS, &address)?;
@@ -52,11 +52,12 @@ impl Announcer {
         Ok(Self {
             link,
             socket,
-            group,
+            multicast_group,
         })
     }
 
-    /// Returns whether a neighbour acknowledged, which shows that it still has an adjacency with this router.
+    /// Transmits the Grace-LSA repeatedly. Returns whether a neighbour acknowledged it, which shows that the neighbour
+    /// still has an adjacency with this router.
     pub(crate) async fn run(&self, clock: Clock) -> bool {
         let link = &self.link;
         let unix_s = u32::try_from(clock.unix_millis() / 1000).unwrap_or(u32::MAX);
@@ -64,36 +65,38 @@ impl Announcer {
             router_id: link.router_id,
             area: link.interface.area,
             interface: match link.source {
-                IpAddr::V4(address) => Interface::V2(address),
-                IpAddr::V6(_) => Interface::V3(ifindex(link.interface.giid)),
+                IpAddr::V4(address) => InterfaceId::V2(address),
+                IpAddr::V6(_) => InterfaceId::V3(ifindex(link.interface.giid)),
             },
             // Neighbours may still hold the flushed LSA of the previous restart.
-            sequence: INITIAL_SEQUENCE.wrapping_add(unix_s),
-            period_s: link.period_s,
+            sequence: INITIAL_LSA_SEQUENCE.wrapping_add(unix_s),
+            period_s: link.grace_period_s,
         };
-        let group = SockAddr::from(SocketAddr::new(self.group, 0));
+        let group = SockAddr::from(SocketAddr::new(self.multicast_group, 0));
         let (mut is_acknowledged, mut lead_s) = (false, 0);
-        for attempt in 1..=MAX_ATTEMPTS {
-            let packet = self.packet(&lsa, unix_s.saturating_add(lead_s));
+        for attempt in 1..=MAX_TRANSMISSIONS {
+            let packet = self.build_update_packet(&lsa, unix_s.saturating_add(lead_s));
             let _retried = self.socket.send_to(&packet, &group);
-            clock.wait_until(Some(clock.now() + INTERVAL)).await;
-            is_acknowledged |= self.receive(&lsa);
+            clock
+                .wait_until(Some(clock.now() + RETRANSMIT_INTERVAL))
+                .await;
+            is_acknowledged |= self.receive_ack(&lsa);
             if !is_acknowledged {
-                // ospfd's MD5 sequence number is the time, but runs ahead in bursts. The new ospfd is ignored until its own
-                // number reaches ours, so the lead grows gradually.
-                lead_s = attempt * u32::from(link.period_s / 2) / MAX_ATTEMPTS;
-            } else if attempt >= MIN_ATTEMPTS {
+                // ospfd's MD5 sequence number is the time, but runs ahead in bursts. The new ospfd is ignored until its
+                // number reaches the one sent here, so the lead grows gradually.
+                lead_s = attempt * u32::from(link.grace_period_s / 2) / MAX_TRANSMISSIONS;
+            } else if attempt >= MIN_TRANSMISSIONS {
                 break;
             }
         }
         is_acknowledged
     }
 
-    fn packet(&self, lsa: &GraceLsa, sequence: u32) -> Vec<u8> {
+    fn build_update_packet(&self, lsa: &GraceLsa, sequence: u32) -> Vec<u8> {
         match &self.link.interface.authentication {
             OspfAuthentication::None => {
-                let mut packet = lsa.update(Authentication::None);
-                let (src, dst) = (self.link.source, self.group);
+                let mut packet = lsa.encode_update(Authentication::None);
+                let (src, dst) = (self.link.source, self.multicast_group);
                 if dst.is_ipv6()
                     && let Some(sum) = wire::checksum::transport(src, dst, Protocol::OSPF, &packet)
                 {
@@ -102,26 +105,26 @@ impl Announcer {
                 packet
             }
             OspfAuthentication::Simple(password) => {
-                lsa.update(Authentication::Simple(padded(password)))
+                lsa.encode_update(Authentication::Simple(zero_padded(password)))
             }
             OspfAuthentication::Md5(keys) => {
                 keys.last_key_value().map_or_else(Vec::new, |(id, key)| {
-                    let mut packet = lsa.update(Authentication::Md5(*id, sequence));
-                    packet.extend(digest(&packet, key));
+                    let mut packet = lsa.encode_update(Authentication::Md5(*id, sequence));
+                    packet.extend(md5_digest(&packet, key));
                     packet
                 })
             }
         }
     }
 
-    fn receive(&self, lsa: &GraceLsa) -> bool {
+    fn receive_ack(&self, lsa: &GraceLsa) -> bool {
         let mut buffer = [0_u8; 9_216];
         for _ in 0..MAX_REPLIES {
             let Ok(len) = (&self.socket).read(&mut buffer) else {
                 break;
             };
             // Only IPv4 raw sockets deliver the IP header.
-            let start = if self.group.is_ipv4() {
+            let start = if self.multicast_group.is_ipv4() {
                 usize::from(buffer[0] & 0xf) * 4
             } else {
                 0
@@ -136,22 +139,24 @@ impl Announcer {
 
     fn is_authentic(&self, packet: &[u8]) -> bool {
         match &self.link.interface.authentication {
-            // The acknowledged packet has shown the password to the whole link.
+            // No check is useful: the Grace-LSA has already exposed any cleartext password to the whole link.
             OspfAuthentication::None | OspfAuthentication::Simple(_) => true,
-            OspfAuthentication::Md5(keys) => split(packet).is_some_and(|(signed, trailer)| {
-                keys.values()
-                    .any(|key| trailer.starts_with(&digest(signed, key)))
-            }),
+            OspfAuthentication::Md5(keys) => {
+                split_trailer(packet).is_some_and(|(signed, trailer)| {
+                    keys.values()
+                        .any(|key| trailer.starts_with(&md5_digest(signed, key)))
+                })
+            }
         }
     }
 }
 
-/// RFC 2328 §D.4.3.
-fn digest(packet: &[u8], key: &str) -> [u8; 16] {
+/// Computes the keyed MD5 digest of an OSPF packet (RFC 2328 §D.4.3).
+fn md5_digest(packet: &[u8], key: &str) -> [u8; 16] {
     let md5 = Md5::new().chain_update(packet);
-    md5.chain_update(padded::<16>(key)).finalize().into()
+    md5.chain_update(zero_padded::<16>(key)).finalize().into()
 }
 
-fn padded<const N: usize>(secret: &str) -> [u8; N] {
+fn zero_padded<const N: usize>(secret: &str) -> [u8; N] {
     core::array::from_fn(|index| secret.as_bytes().get(index).copied().unwrap_or_default())
 }

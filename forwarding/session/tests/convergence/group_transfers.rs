@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use session::Segment;
-use types::{Direction, Epoch, GroupId, Instant, SessionChange, SessionId, Volume};
+use session::SegmentKind;
+use types::{Direction, Epoch, GroupId, Instant, SessionChange, SessionId, TrafficCounts};
 
-use super::{Node, forward};
+use super::{SimulatedNode, forward_key};
 
 const GROUPS: [GroupId; 2] = [GroupId::First, GroupId::Second];
 const NOW: Instant = Instant::START;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum TransferStep {
     /// Sends about a thousand packets through the given node, if that node owns the session.
     Burst(usize),
     Fin(usize),
@@ -21,12 +21,12 @@ enum Step {
     Apply(usize, usize),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn arbitrary_step() -> impl Strategy<Value = TransferStep> {
     prop_oneof![
-        20 => (0..2_usize).prop_map(Step::Burst),
-        1 => (0..2_usize).prop_map(Step::Fin),
-        20 => (0..2_usize, 1..3_usize).prop_map(|(node, max)| Step::Publish(node, max)),
-        20 => (0..2_usize, 1..3_usize).prop_map(|(node, max)| Step::Apply(node, max)),
+        20 => (0..2_usize).prop_map(TransferStep::Burst),
+        1 => (0..2_usize).prop_map(TransferStep::Fin),
+        20 => (0..2_usize, 1..3_usize).prop_map(|(node, max)| TransferStep::Publish(node, max)),
+        20 => (0..2_usize, 1..3_usize).prop_map(|(node, max)| TransferStep::Apply(node, max)),
     ]
 }
 
@@ -38,9 +38,9 @@ struct CommittedLog {
 }
 
 impl CommittedLog {
-    fn commit_changes_from(&mut self, node: &mut Node, max: usize) {
+    fn commit_changes_from(&mut self, node: &mut SimulatedNode, max: usize) {
         let mut published = Vec::new();
-        node.publish(&mut published, max);
+        node.publish_changes(&mut published, max);
         for change in published {
             if self
                 .newest
@@ -53,64 +53,64 @@ impl CommittedLog {
         }
     }
 
-    fn settle(&mut self, nodes: &mut [Node; 2]) {
+    fn replicate_all(&mut self, nodes: &mut [SimulatedNode; 2]) {
         for _ in 0..8 {
             for node in &mut *nodes {
                 self.commit_changes_from(node, usize::MAX);
-                node.apply(&self.log, usize::MAX, NOW);
+                node.apply_log(&self.log, usize::MAX, NOW);
             }
         }
     }
 }
 
-fn owns(node: &Node, group: GroupId) -> bool {
+fn has_session_in_group(node: &SimulatedNode, group: GroupId) -> bool {
     node.records().keys().any(|id| id.group() == group)
 }
 
-fn burst(node: &mut Node, from: GroupId) {
-    let hit = node.table.lookup(&forward(0)).unwrap();
+fn send_relayed_burst(node: &mut SimulatedNode, from: GroupId) {
+    let hit = node.table.lookup(&forward_key(0)).unwrap();
     for _ in 0..1_024 {
-        node.table.touch(hit, None, 1_400, NOW);
+        node.table.record_packet(hit, None, 1_400, NOW);
         node.table
-            .offer_transfer_if_cheaper(hit, from, |_| true, |_, _| Volume::default());
+            .offer_transfer_if_cheaper(hit, from, |_| true, |_, _| TrafficCounts::default());
     }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn moving_session_always_has_an_owner_and_converges_to_one_record(steps in prop::collection::vec(step(), 1..120)) {
-        let (mut nodes, mut committed) = ([Node::new(1), Node::new(2)], CommittedLog::default());
+    fn moving_session_always_has_an_owner_and_converges_to_one_record(steps in prop::collection::vec(arbitrary_step(), 1..120)) {
+        let (mut nodes, mut committed) = ([SimulatedNode::new(1), SimulatedNode::new(2)], CommittedLog::default());
         for (node, group) in nodes.iter_mut().zip(GROUPS) {
             node.table.activate(group, NOW);
             node.epoch = Epoch::NONE.next_for(node.id);
         }
         for (direction, segment) in [
-            (Direction::Forward, Segment::Syn),
-            (Direction::Reverse, Segment::SynAck),
-            (Direction::Forward, Segment::Ack),
+            (Direction::Forward, SegmentKind::Syn),
+            (Direction::Reverse, SegmentKind::SynAck),
+            (Direction::Forward, SegmentKind::Ack),
         ] {
-            nodes[0].packet(0, direction, segment, NOW);
+            nodes[0].process_packet(0, direction, segment, NOW);
         }
-        committed.settle(&mut nodes);
+        committed.replicate_all(&mut nodes);
         let (mut closes, mut moved_back) = (false, false);
         for step in steps {
             match step {
-                Step::Burst(at) if owns(&nodes[at], GROUPS[at]) => {
-                    burst(&mut nodes[at], GROUPS[1 - at]);
+                TransferStep::Burst(at) if has_session_in_group(&nodes[at], GROUPS[at]) => {
+                    send_relayed_burst(&mut nodes[at], GROUPS[1 - at]);
                     moved_back |= at == 1;
                 }
-                Step::Fin(at) if owns(&nodes[at], GROUPS[at]) => {
-                    nodes[at].packet(0, Direction::Forward, Segment::Fin, NOW);
+                TransferStep::Fin(at) if has_session_in_group(&nodes[at], GROUPS[at]) => {
+                    nodes[at].process_packet(0, Direction::Forward, SegmentKind::Fin, NOW);
                     closes = true;
                 }
-                Step::Burst(_) | Step::Fin(_) => {}
-                Step::Publish(at, max) => committed.commit_changes_from(&mut nodes[at], max),
-                Step::Apply(at, max) => nodes[at].apply(&committed.log, max, NOW),
+                TransferStep::Burst(_) | TransferStep::Fin(_) => {}
+                TransferStep::Publish(at, max) => committed.commit_changes_from(&mut nodes[at], max),
+                TransferStep::Apply(at, max) => nodes[at].apply_log(&committed.log, max, NOW),
             }
-            prop_assert!(nodes.iter().zip(GROUPS).any(|(node, group)| owns(node, group)));
+            prop_assert!(nodes.iter().zip(GROUPS).any(|(node, group)| has_session_in_group(node, group)));
         }
-        committed.settle(&mut nodes);
+        committed.replicate_all(&mut nodes);
         let living = committed.newest.values().filter_map(|change| match change {
             SessionChange::Put(record) => Some((record.id, record.clone())),
             SessionChange::Remove { .. } => None,

@@ -2,23 +2,23 @@
 //! packets.
 
 use session::table::AuditEntry;
-use types::{Direction, Instant, SessionId, SessionRecord, ShardSet, Volume};
+use types::{Direction, Instant, SessionId, SessionRecord, ShardSet, TrafficCounts};
 
 use crate::shard::replicate::TableReport;
 use crate::state::local::ShardState;
-use crate::state::offload::usage_of;
+use crate::state::offload::fast_path_usage;
 use crate::state::outbox::Outbox;
 
-/// The table slots scanned per chunk of a session list, which takes a worker a few hundred microseconds.
+/// The number of table slots scanned per chunk of a session list. One chunk takes a worker a few hundred microseconds.
 const LIST_CHUNK_SLOTS: u32 = 512;
 
-/// The table slots scanned per chunk of an audit listing, which takes a worker about 50 microseconds.
+/// The number of table slots scanned per chunk of an audit listing. One chunk takes a worker about 50 microseconds.
 const AUDIT_CHUNK_SLOTS: u32 = 1024;
 
 /// One row of the session list.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct SessionRow {
-    /// The session. The timeouts of a closing connection are those that apply on this node.
+    /// The session's record. For a closing connection, its timeouts are this node's effective ones.
     pub record: SessionRecord,
     /// The session's recent rate on this node, in bits per second over both directions.
     pub bandwidth_bps: u64,
@@ -27,10 +27,10 @@ pub struct SessionRow {
 /// The traffic counters and state of a session on this node.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct SessionTraffic {
-    /// Traffic from the initiator.
-    pub forward: Volume,
-    /// Traffic to the initiator.
-    pub reverse: Volume,
+    /// Packets and bytes sent by the session's initiator.
+    pub forward: TrafficCounts,
+    /// Packets and bytes sent to the session's initiator.
+    pub reverse: TrafficCounts,
     /// When the session expires unless a packet arrives; `None` on a standby.
     pub expiry: Option<Instant>,
     /// The state of the SVR handshake, if the session has a peer.
@@ -42,7 +42,7 @@ pub struct TableReader<'a>(pub(super) &'a ShardState);
 
 impl TableReader<'_> {
     /// Returns one chunk of the session list, starting at slot `from`, and the start of the next chunk.
-    pub fn records(&self, from: u32) -> (Vec<SessionRow>, Option<u32>) {
+    pub fn list_chunk(&self, from: u32) -> (Vec<SessionRow>, Option<u32>) {
         let table = &self.0.table;
         let until = from
             .saturating_add(LIST_CHUNK_SLOTS)
@@ -58,7 +58,7 @@ impl TableReader<'_> {
             }
             Some(SessionRow {
                 record,
-                bandwidth_bps: table.bandwidth(slot),
+                bandwidth_bps: table.bandwidth_bps(slot),
             })
         };
         (
@@ -67,8 +67,8 @@ impl TableReader<'_> {
         )
     }
 
-    /// The traffic of those `sessions` that are in this shard, including what the fast path has forwarded.
-    pub fn volumes(
+    /// The traffic counters, including the fast path's, of each of `sessions` that is in this shard.
+    pub fn session_traffic(
         &self,
         sessions: &[SessionId],
         out: &impl Outbox,
@@ -80,7 +80,7 @@ impl TableReader<'_> {
             let mut volume = |direction| {
                 let mut volume = session.volume(direction);
                 if session.is_offloaded(direction) {
-                    let usage = usage_of(out, session, direction);
+                    let usage = fast_path_usage(out, session, direction);
                     volume.add(usage.volume);
                     last = last.max(usage.last_packet_at);
                 }
@@ -89,8 +89,8 @@ impl TableReader<'_> {
             let volumes = SessionTraffic {
                 forward: volume(Direction::Forward),
                 reverse: volume(Direction::Reverse),
-                expiry: table.expiry(session, last),
-                handshake: session.peered().map(|it| it.dialogue.state()),
+                expiry: table.expiry_time(session, last),
+                handshake: session.svr_state().map(|it| it.handshake.state()),
             };
             Some((*id, volumes))
         };
@@ -102,14 +102,15 @@ impl TableReader<'_> {
         let table = &self.0.table;
         TableReport {
             digest: table.digest().clone(),
-            unpublished: (table.pending_changes() + self.0.replication.unsent()) as u64,
+            unpublished: (table.pending_changes() + self.0.replication.unsent_count()) as u64,
             lost_removals: table.lost_removals(),
             install_lags: Vec::new(),
-            collisions: table.collisions(),
+            collisions: table.nat_collisions(),
         }
     }
 
-    /// Returns one chunk of the audit listing for `shards`, and the start of the next chunk.
+    /// Lists the sessions of `shards` for a consistency audit, in one chunk starting at slot `from`. Also returns the
+    /// start of the next chunk.
     pub fn audit_chunk(&self, shards: &ShardSet, from: u32) -> (Vec<AuditEntry>, Option<u32>) {
         let (table, mut held) = (&self.0.table, Vec::new());
         let next = table.list_for_audit(shards, from, AUDIT_CHUNK_SLOTS, &mut held);

@@ -13,15 +13,15 @@ use super::{is_probe_reply, port_and_sequence};
 use crate::build;
 use crate::packet::{self, Frame, IpPacket, Payload};
 
-/// An HTTP probe that requests one path from one server, on each connection that [`connect`](super::connect) opens.
+/// An HTTP probe that requests one path from one server, on each connection that [`tcp_probe`](super::tcp_probe) opens.
 #[derive(Clone, Debug)]
 pub struct HttpProbe {
     local: IpAddr,
     server: SocketAddr,
     request: String,
     /// The source port of the latest SYN, and the acknowledgment number expected in its SYN-ACK.
-    awaited: Option<(u16, u32)>,
-    open: Option<Connection>,
+    expected_syn_ack: Option<(u16, u32)>,
+    connection: Option<Connection>,
 }
 
 /// A connection on which the HTTP request has been sent.
@@ -29,13 +29,14 @@ pub struct HttpProbe {
 struct Connection {
     port: u16,
     /// The sequence number of the response's first byte.
-    first: u32,
+    response_seq: u32,
     /// The server's last segment, from which a valid reset can be built.
-    last: IpPacket,
+    last_segment: IpPacket,
 }
 
 impl HttpProbe {
-    /// `path` is in origin form, and short enough for the request to fit one segment.
+    /// Creates an HTTP probe for `path` on `server`. `path` must be in origin form, and short enough for the request to
+    /// fit one segment.
     pub fn new(local: IpAddr, server: SocketAddr, path: &str) -> Self {
         let request = format!(
             "GET {path} HTTP/1.1\r\nHost: {server}\r\nUser-Agent: tandem\r\nConnection: close\r\n\r\n"
@@ -44,15 +45,15 @@ impl HttpProbe {
             local,
             server,
             request,
-            awaited: None,
-            open: None,
+            expected_syn_ack: None,
+            connection: None,
         }
     }
 
-    /// Accepts only the connection that the probe with this `number` opens.
+    /// Makes the HTTP probe accept only the SYN-ACK for the TCP probe with this `number`.
     pub fn expect_connection(&mut self, number: u64) {
         let (port, sequence) = port_and_sequence(number);
-        self.awaited = Some((port, sequence.wrapping_add(1)));
+        self.expected_syn_ack = Some((port, sequence.wrapping_add(1)));
     }
 
     /// Processes a received frame, and returns the HTTP status if the response starts in it. The caller must send any
@@ -77,22 +78,22 @@ impl HttpProbe {
         if ends != (self.server, self.local) || !is_probe_reply(&packet) || flags.rst() {
             return None;
         }
-        match &mut self.open {
-            None if flags.syn() && self.awaited == Some((dst_port, ack)) => {
-                self.awaited = None;
+        match &mut self.connection {
+            None if flags.syn() && self.expected_syn_ack == Some((dst_port, ack)) => {
+                self.expected_syn_ack = None;
                 build::tcp_request(reply, &packet, self.request.as_bytes())?;
-                self.open = Some(Connection {
+                self.connection = Some(Connection {
                     port: dst_port,
-                    first: seq.wrapping_add(1),
-                    last: packet,
+                    response_seq: seq.wrapping_add(1),
+                    last_segment: packet,
                 });
             }
             Some(open) if open.port == dst_port => {
-                open.last = packet;
-                if payload_len > 0 && seq == open.first {
+                open.last_segment = packet;
+                if payload_len > 0 && seq == open.response_seq {
                     self.abort(reply);
                     let end = packet.layout.end;
-                    return status(frame.get(end.checked_sub(payload_len.into())?..end)?);
+                    return parse_status(frame.get(end.checked_sub(payload_len.into())?..end)?);
                 }
             }
             None | Some(_) => {
@@ -105,13 +106,13 @@ impl HttpProbe {
     /// Aborts the open connection, so that a late response is ignored. The caller must send any frame left in `reply`.
     pub fn abort(&mut self, reply: &mut Vec<u8>) {
         reply.clear();
-        if let Some(open) = self.open.take() {
-            let _is_written = build::tcp_reset(reply, &open.last);
+        if let Some(open) = self.connection.take() {
+            let _is_written = build::tcp_reset(reply, &open.last_segment);
         }
     }
 }
 
-fn status(answer: &[u8]) -> Option<u16> {
+fn parse_status(answer: &[u8]) -> Option<u16> {
     let [b'0' | b'1', b' ', digits @ .., b' ' | b'\r'] =
         answer.strip_prefix(b"HTTP/1.")?.first_chunk::<6>()?
     else {
@@ -129,14 +130,14 @@ mod tests {
     use types::MacAddr;
 
     use super::*;
-    use crate::presence::connect;
+    use crate::presence::tcp_probe;
     use crate::tcp::TcpFlags;
 
-    const LOCAL: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
-    const SERVER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 9));
-    /// The offsets of the TCP sequence number and flags in the test frames.
-    const SEQ: usize = 38;
-    const FLAGS: usize = 47;
+    const LOCAL_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
+    const SERVER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 9));
+    /// The offset of the TCP sequence number in the test frames.
+    const SEQ_OFFSET: usize = 38;
+    const FLAGS_OFFSET: usize = 47;
 
     #[test]
     fn http_status_is_read_only_from_the_start_of_the_response() {
@@ -150,7 +151,7 @@ mod tests {
             assert_eq!((page.receive(early, &mut reply), reply.len()), (None, 0));
         }
         assert_eq!(page.receive(&first, &mut reply), Some(503));
-        assert_eq!(reply[FLAGS], TcpFlags::RST.0);
+        assert_eq!(reply[FLAGS_OFFSET], TcpFlags::RST.0);
         assert_eq!(page.receive(&first, &mut reply), None, "once");
     }
 
@@ -158,7 +159,7 @@ mod tests {
     fn aborted_http_probe_sends_a_reset_and_ignores_a_late_response() {
         let (mut page, mut reply) = connected_probe();
         page.abort(&mut reply);
-        assert_eq!(reply[FLAGS], TcpFlags::RST.0);
+        assert_eq!(reply[FLAGS_OFFSET], TcpFlags::RST.0);
         assert_eq!(
             page.receive(&server_segment(0, b"HTTP/1.1 200 OK\r\n"), &mut reply),
             None
@@ -167,14 +168,14 @@ mod tests {
 
     #[test]
     fn http_status_code_must_have_three_digits() {
-        assert_eq!(status(b"HTTP/1.0 204\r\n"), Some(204));
+        assert_eq!(parse_status(b"HTTP/1.0 204\r\n"), Some(204));
         for other in [
             "HTTP/1.1 2000 ",
             "HTTP/1.1 +20 ",
             "HTTP/1.1 20",
             "SSH-2.0-OpenSSH",
         ] {
-            assert_eq!(status(other.as_bytes()), None, "{other}");
+            assert_eq!(parse_status(other.as_bytes()), None, "{other}");
         }
     }
 
@@ -186,22 +187,22 @@ mod tests {
             frame[at] = byte;
             frame.truncate(length);
             page.receive(&frame, &mut reply);
-            prop_assert!(reply.is_empty() || reply[FLAGS] == TcpFlags::RST.0);
+            prop_assert!(reply.is_empty() || reply[FLAGS_OFFSET] == TcpFlags::RST.0);
         }
     }
 
     /// Returns an HTTP probe that has completed the handshake, and the request that it sent.
     fn connected_probe() -> (HttpProbe, Vec<u8>) {
         let (mut page, mut reply) = (
-            HttpProbe::new(LOCAL, (SERVER, 80).into(), "/health"),
+            HttpProbe::new(LOCAL_IP, (SERVER_IP, 80).into(), "/health"),
             Vec::new(),
         );
         let mut accepted = server_segment(u32::MAX, b"");
-        accepted[FLAGS] |= TcpFlags::SYN.0;
-        // The same port, and another connection.
+        accepted[FLAGS_OFFSET] |= TcpFlags::SYN.0;
+        // Probe 65 has the same source port, but another sequence number.
         page.expect_connection(65);
         page.receive(&accepted, &mut reply);
-        assert_eq!(reply[FLAGS], TcpFlags::RST.0);
+        assert_eq!(reply[FLAGS_OFFSET], TcpFlags::RST.0);
         page.expect_connection(1);
         assert_eq!(page.receive(&accepted, &mut reply), None);
         (page, reply)
@@ -210,12 +211,12 @@ mod tests {
     /// Builds a TCP segment from the server.
     fn server_segment(seq: u32, data: &[u8]) -> Vec<u8> {
         let (mac, mut frame) = (MacAddr([2, 0, 0, 0, 0, 1]), Vec::new());
-        connect(&mut frame, (mac, LOCAL), (mac, SERVER), (80, 1)).unwrap();
+        tcp_probe(&mut frame, (mac, LOCAL_IP), (mac, SERVER_IP), (80, 1)).unwrap();
         let Ok(Frame::Ip(request)) = packet::parse(&frame) else {
             panic!("{frame:02x?}");
         };
         build::tcp_request(&mut frame, &request, data).unwrap();
-        frame[SEQ..][..4].copy_from_slice(&seq.to_be_bytes());
+        frame[SEQ_OFFSET..][..4].copy_from_slice(&seq.to_be_bytes());
         frame
     }
 }
